@@ -6,6 +6,7 @@ import (
 	"math"
 	"runtime/debug"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -25,6 +26,8 @@ import (
 type activeController struct {
 	o     Options
 	queue <-chan *writeEvent
+	// eventsStarted counts the calls of processEvent.
+	eventsStarted *atomic.Int64
 	// applied is the metadata loader's list of callers that wait for an offset to be applied.
 	applied *offsetWaiters
 	failed  <-chan struct{}
@@ -134,6 +137,7 @@ func (a *activeController) drainQueue() {
 // when all subscribers have applied those records or, if there are none, the state that the event
 // read.
 func (a *activeController) processEvent(event *writeEvent) {
+	a.eventsStarted.Add(1)
 	records, err := a.generateRecords(event)
 	if err == nil && len(records) == 0 && event.skipCommitWait {
 		event.done <- nil

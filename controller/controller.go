@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -73,6 +74,11 @@ type Options struct {
 	// syncRequest replaces network requests in simulation, where no goroutines run. It is nil in
 	// production.
 	syncRequest func(address string, req kmsg.Request) (kmsg.Response, error)
+}
+
+// selfRepairEnabled returns minikafka.self.repair.enable, including the dynamic configs in image.
+func (o Options) selfRepairEnabled(image *metadata.Image) bool {
+	return config.Get(fsm.BrokerConfig(o.Config, image, o.NodeID), config.SelfRepairEnable)
 }
 
 // runAsync runs f on a new goroutine, or inline in simulation.
@@ -163,6 +169,8 @@ type Controller struct {
 	// forwarder routes the colocated broker's requests to the active controller. It is nil for a
 	// single controller.
 	forwarder *forwarder
+
+	eventsStarted atomic.Int64 // See leaderProgress.
 
 	queue     chan *writeEvent
 	quit      chan struct{} // closed by Close

@@ -177,13 +177,21 @@ func (c *Controller) Resign(ctx context.Context) {
 // ResignIfDiskHung transfers leadership if a write to the metadata directory has been outstanding
 // for longer than a commit may take, or if the directory is stalled. An idle leader writes nothing,
 // so raft alone would detect the hung disk only when it must commit the failover of its broker.
-// It does not block.
+// It stays if the disks of so many voters are overdue that they could not elect a successor, because an
+// idle leader still renews the brokers' leases. It must be called periodically on every voter, and does
+// not block.
 func (c *Controller) ResignIfDiskHung(outstanding time.Duration, stalled bool) {
 	r := c.replica
-	if c.IsStandalone() || outstanding == 0 || !stalled && outstanding < c.o.commitTimeout() {
+	if c.IsStandalone() {
 		return
 	}
-	if id, _ := c.Leader(); id != c.o.NodeID || len(*r.members.Load()) < 2 {
+	r.peers.diskOverdue.Store(outstanding > 0)
+	if id, _ := c.Leader(); id != c.o.NodeID || outstanding == 0 || !stalled && outstanding < c.o.commitTimeout() {
+		return
+	}
+	voters := r.members.Load().raftIDs()
+	overdue := r.peers.countDisksOverdue(voters)
+	if len(voters) < 2 || overdue > 0 && len(voters)-1-overdue <= len(voters)/2 {
 		return
 	}
 	r.enqueue(func() error {
@@ -195,6 +203,18 @@ func (c *Controller) ResignIfDiskHung(outstanding time.Duration, stalled bool) {
 		}
 		return err
 	})
+}
+
+// pipelineProgress returns this node's fields of a leaderProgress. It does not block.
+func (c *Controller) pipelineProgress() leaderProgress {
+	applied := c.loader.applied.endOffset()
+	committed, _ := c.loader.committed.get()
+	return leaderProgress{
+		applied:       applied,
+		eventsStarted: c.eventsStarted.Load(),
+		// Events also wait while a new leader's loader catches up, which the offsets cover.
+		eventsWaiting: len(c.queue) > 0 && applied >= committed,
+	}
 }
 
 // pollUntil polls condition until it holds, the timeout elapses or ctx is canceled.
@@ -254,6 +274,7 @@ func (c *Controller) handleRaftMessages(conn context.Context, content []byte) er
 		return errUnverifiedSender
 	}
 	c.fetchServer.replicas.recordFetch(v.VoterID, v.VoterDirectoryID, applied, c.o.Clock.Now())
+	c.replica.peers.recordDiskOverdue(batch.GetFrom(), batch.GetReject())
 	c.watchVoterConn(conn, v)
 	if len(messages) == 0 {
 		return nil

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"strconv"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -16,6 +17,8 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 
+	"minikafka/config"
+	"minikafka/controller/fsm"
 	"minikafka/metadata"
 )
 
@@ -206,7 +209,77 @@ func TestIdleLeaderResignsOnlyIfDiskIsHung(t *testing.T) {
 		require.Equal(t, leader.options.NodeID, id)
 
 		c.ResignIfDiskHung(c.o.commitTimeout(), false)
+		time.Sleep(10 * time.Second)
+		id, _ = followers[1].controller.Load().Leader()
+		require.Equal(t, leader.options.NodeID, id, "only one voter has a working disk")
+
+		followers[0].controller.Load().ResignIfDiskHung(0, false)
+		time.Sleep(time.Second)
+		c.ResignIfDiskHung(c.o.commitTimeout(), false)
 		n.waitForLeader(followers, time.Second)
 		leader.fsyncLatency.Store(0)
+	})
+}
+
+func TestLeaderWithBlockedLoaderResignsOnlyIfAnotherVoterApplies(t *testing.T) {
+	for name, c := range map[string]struct {
+		onAll, disabled, wantResigned bool
+	}{
+		"leader only":             {wantResigned: true},
+		"all voters":              {onAll: true},
+		"self-repair is disabled": {disabled: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				n := newTestNetwork(t, time.Millisecond)
+				overrides := staticQuorumConfig("prod")
+				overrides[config.SelfRepairEnable.Name()] = strconv.FormatBool(!c.disabled)
+				hosts := n.startQuorum(overrides)
+				leader, followers := n.waitForLeader(hosts, time.Minute)
+				time.Sleep(time.Second)
+				release := make(chan struct{})
+				defer close(release)
+				for _, h := range hosts {
+					if h == leader || c.onAll {
+						h.controller.Load().Subscribe("blocked", func(image *metadata.Image, _ *metadata.Delta) {
+							if image.Broker(7) != nil {
+								<-release
+							}
+						})
+					}
+				}
+				active := leader.controller.Load()
+				_, epoch := active.Leader()
+				ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+				defer cancel()
+				_, err := active.HandleLocally(ctx, registrationAt(active, 7, "broker"))
+				require.ErrorIs(t, err, context.DeadlineExceeded)
+				time.Sleep(4 * minLeaderStall)
+				id, newEpoch := followers[0].controller.Load().Leader()
+				require.Equal(t, c.wantResigned, id != leader.options.NodeID)
+				require.Equal(t, c.wantResigned, newEpoch != epoch)
+			})
+		})
+	}
+}
+
+func TestLeaderWithBlockedEventLoopResigns(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newTestNetwork(t, time.Millisecond)
+		leader, followers := n.waitForLeader(n.startQuorum(staticQuorumConfig("prod")), time.Minute)
+		time.Sleep(time.Second)
+		c := leader.controller.Load()
+		release := make(chan struct{})
+		defer close(release)
+		for range 2 {
+			c.queue <- &writeEvent{done: make(chan error, 1), generate: func(fsm.View) ([]metadata.Record, error) {
+				<-release
+				return nil, nil
+			}}
+		}
+		time.Sleep(minLeaderStall - time.Second)
+		id, _ := c.Leader()
+		require.Equal(t, leader.options.NodeID, id)
+		n.waitForLeader(followers, 5*time.Second)
 	})
 }

@@ -24,6 +24,8 @@ type metadataLoader struct {
 	nextOffset int64 // first offset not yet applied
 	// sawRecords is true if the log has metadata records or a snapshot with a positive end offset.
 	sawRecords bool
+	// lastRecordOffset is the offset of the last published metadata record, or 0 if there is none.
+	lastRecordOffset int64
 	// synchronous is true in simulation, where the loader has no goroutine and the simulator calls
 	// apply.
 	synchronous bool
@@ -117,6 +119,9 @@ func (a *metadataLoader) applyBatch(b protocol.Batch) error {
 		delta = nil
 	} else {
 		a.sawRecords = true
+	}
+	if delta != nil {
+		a.lastRecordOffset = position.Offset
 	}
 	a.publisher.Publish(image, delta)
 	a.nextOffset = position.Offset + 1

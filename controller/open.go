@@ -236,6 +236,7 @@ func (c *Controller) newActiveController(epoch, self int32, permit <-chan struct
 	heartbeats := fsm.NewHeartbeatManager(
 		proposed.Image(), self, config.Get(c.o.Config, config.BrokerSessionTimeoutMs), monotonic.Now(),
 	)
+	heartbeats.LastRecordOffset = c.loader.lastRecordOffset
 	heartbeats.FetchOffset = func(id int32) int64 {
 		if id == c.o.NodeID {
 			return c.loader.applied.endOffset()
@@ -245,6 +246,7 @@ func (c *Controller) newActiveController(epoch, self int32, permit <-chan struct
 	return &activeController{
 		o:              c.o,
 		queue:          c.queue,
+		eventsStarted:  &c.eventsStarted,
 		applied:        &c.loader.applied,
 		failed:         c.failed,
 		epoch:          epoch,

@@ -29,6 +29,11 @@ type raftMember struct {
 	// resignedEpoch is the epoch in which this node started a leadership transfer. It proposes
 	// nothing more in that epoch.
 	resignedEpoch int32
+	watchdog      leaderWatchdog
+	// pipelineProgress returns this node's fields of a leaderProgress.
+	pipelineProgress func() leaderProgress
+	// appliedOffset returns the offset below which another node has applied the log, or 0.
+	appliedOffset func(id int32) int64
 
 	// tickQueued is true while a raft tick is waiting in the events channel.
 	tickQueued    atomic.Bool
@@ -117,7 +122,31 @@ func (r *replica) tick() error {
 	if r.quorum.isLeader() && r.resignedEpoch == r.quorum.epoch() {
 		return r.transferLeadership() // Retry until another voter takes over.
 	}
-	return r.processReady()
+	return r.resignIfBlocked()
+}
+
+// resignIfBlocked runs the leaderWatchdog for one tick, and processes raft's pending output.
+func (r *replica) resignIfBlocked() error {
+	if r.activeEpoch == nil {
+		r.watchdog = leaderWatchdog{}
+		return r.processReady()
+	}
+	progress := r.pipelineProgress()
+	for _, v := range r.quorum.members {
+		if v.VoterID != r.o.NodeID {
+			progress.peerApplied = max(progress.peerApplied, r.appliedOffset(v.VoterID))
+		}
+	}
+	limit := max(minLeaderStall, r.o.commitTimeout())
+	if !r.watchdog.observe(progress, limit) || !r.o.selfRepairEnabled(r.loader.publisher.Image()) {
+		return r.processReady()
+	}
+	err := r.transferLeadership()
+	if r.activeEpoch == nil {
+		r.o.Logger.Error("metadata processing is blocked; resigning as the active controller",
+			"appliedOffset", progress.applied, "duration", limit)
+	}
+	return err
 }
 
 // stepMessages validates a peer's messages and passes them to raft, which ignores stale ones.
@@ -346,10 +375,18 @@ func (r *replica) deactivate() {
 // the controller first, because raft drops proposals during a transfer and later events would
 // depend on the dropped records.
 func (r *replica) transferLeadership() error {
-	transferee, maxMatch := raft.None, uint64(0)
+	transferee := raft.None
+	var maxMatch uint64
+	var maxApplied int64
 	r.quorum.node.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) {
-		if id != r.quorum.id && p.RecentActive && r.peers.isReachable(id) && !p.IsLearner && p.Match >= maxMatch {
-			transferee, maxMatch = id, p.Match
+		v := r.quorum.lookupController(id)
+		if id == r.quorum.id || v == nil || !p.RecentActive || !r.peers.isReachable(id) || p.IsLearner {
+			return
+		}
+		if applied := r.appliedOffset(v.VoterID); p.Match > maxMatch || p.Match == maxMatch && applied >= maxApplied {
+			transferee = id
+			maxMatch = p.Match
+			maxApplied = applied
 		}
 	})
 	if transferee != raft.None && r.quorum.isLeader() {

@@ -65,6 +65,7 @@ func (c *Controller) HandleLocally(ctx context.Context, req kmsg.Request) (kmsg.
 	var resp kmsg.Response
 	principal, _ := ctx.Value(forwardedPrincipalKey{}).(ForwardedPrincipal)
 	principal.tokenID = c.findTokenID(req)
+	before := c.Image()
 	if err := c.submitRequest(ctx, c.newWriteEvent(r, req, principal, &resp), req, principal); err != nil {
 		return nil, err // Do not read resp: the active controller's goroutine may still own it.
 	}
@@ -74,10 +75,26 @@ func (c *Controller) HandleLocally(ctx context.Context, req kmsg.Request) (kmsg.
 	if req.Key() == kmsg.BrokerHeartbeat.Int16() && !c.replica.hasMajorityContact() {
 		return nil, errNotLeader
 	}
+	c.logStalledBroker(before, req, resp)
 	if r.AwaitBrokers {
 		c.fetchServer.awaitBrokers(ctx)
 	}
 	return resp, nil
+}
+
+// logStalledBroker logs if a heartbeat has fenced a broker that did not ask for it. before is the image
+// from before the request.
+func (c *Controller) logStalledBroker(before *metadata.Image, req kmsg.Request, resp kmsg.Response) {
+	heartbeat, _ := req.(*kmsg.BrokerHeartbeatRequest)
+	result, _ := resp.(*kmsg.BrokerHeartbeatResponse)
+	if heartbeat == nil || result == nil || result.ErrorCode != 0 || !result.IsFenced ||
+		heartbeat.WantFence || heartbeat.WantShutdown {
+		return
+	}
+	if b := before.Broker(heartbeat.BrokerID); b != nil && !b.Fenced {
+		c.o.Logger.Warn("fenced a broker that has stopped applying metadata",
+			"broker", b.ID, "metadataOffset", heartbeat.CurrentMetadataOffset)
+	}
 }
 
 // clientTimeout returns the timeout field of req, or 0 (no limit) if it has none.

@@ -257,6 +257,7 @@ func (c *Controller) initRaftMember(inspection *Inspection, members voterSet) (c
 		forwarder: c.forwarder,
 		events:    make(chan func() error, 1024), activations: make(chan activeEpoch, 1), catchUpOffset: offsets,
 		peers: newPeerTransport(c.o, c.loader.applied.endOffset), localHandshake: c.localHandshake,
+		pipelineProgress: c.pipelineProgress, appliedOffset: c.fetchServer.replicas.endOffset,
 		electionTimer: electionTimer{epoch: inspection.state.leaderEpoch},
 		discovery:     discoveryState{idleTicks: map[uint64]int{}, leaderlessTicks: discoveryDelayTicks - 1},
 	}

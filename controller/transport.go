@@ -27,8 +27,9 @@ const (
 	// peerMsgHandshake carries a JSON peerHandshake in both the request and the response.
 	peerMsgHandshake = 1
 	// peerMsgRaft carries a raftpb.Message used as a container: Responses holds the raft messages,
-	// Index the sender's applied offset and Context its incarnation. The response is empty unless
-	// the recipient is wrong or the sender is unverified.
+	// Index the sender's applied offset and Context its incarnation. Reject is set if a write to the
+	// sender's metadata disk is overdue. The response is empty unless the recipient is wrong or the
+	// sender is unverified.
 	peerMsgRaft = 2
 
 	peerHeaderSize = 3
@@ -102,6 +103,9 @@ type peerTransport struct {
 	byID        map[uint64]*peer
 	// applied returns this node's applied offset, which the leader tracks.
 	applied func() int64
+	// diskOverdue is true while a write to this node's metadata disk is overdue.
+	diskOverdue atomic.Bool
+
 	ctx     context.Context //nolint:containedctx // canceled by close
 	stop    context.CancelFunc
 	senders sync.WaitGroup
@@ -116,6 +120,8 @@ type peer struct {
 	unreachable atomic.Bool
 	// lastAcked is the send time of the last request that the peer accepted.
 	lastAcked atomic.Pointer[time.Time]
+	// diskOverdue is the peer's last reported peerTransport.diskOverdue.
+	diskOverdue atomic.Bool
 
 	mu          sync.Mutex
 	queue       []*raftpb.Message
@@ -263,8 +269,30 @@ func (p *peerTransport) encodeQueuedMessages(to *peer) ([]byte, error) {
 		To:        new(to.id),
 		Index:     new(uint64(p.applied())),
 		Context:   []byte(p.incarnation),
+		Reject:    new(p.diskOverdue.Load()),
 		Responses: messages,
 	})
+}
+
+// recordDiskOverdue records the state of a peer's metadata disk.
+func (p *peerTransport) recordDiskOverdue(id uint64, overdue bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if from := p.byID[id]; from != nil {
+		from.diskOverdue.Store(overdue)
+	}
+}
+
+// countDisksOverdue returns the number of peers among ids that have reported an overdue write.
+func (p *peerTransport) countDisksOverdue(ids []uint64) (n int) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, id := range ids {
+		if other := p.byID[id]; other != nil && other.diskOverdue.Load() {
+			n++
+		}
+	}
+	return n
 }
 
 func (p *peerTransport) close() {

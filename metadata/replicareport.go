@@ -13,6 +13,8 @@ type ReplicaReport struct {
 	Suspected, Unreachable []int32
 	// Logs describes the local replicas of partitions for which NeedsUncleanRecovery is true.
 	Logs []LogPosition
+	// MetadataBlocked is true if the broker's metadata log has not accepted writes for a few seconds.
+	MetadataBlocked bool
 }
 
 // LogPosition is the end of a replica's log while its partition has no leader (KIP-966).
@@ -23,6 +25,30 @@ type LogPosition struct {
 	LeaderEpoch int32
 	LastEpoch   int32 // Leader epoch of the last record, or -1.
 	EndOffset   int64 // -1 if the replica has no usable log.
+	// Epochs holds the log's last leader epochs that have records, the latest first. Unused elements
+	// are zero.
+	Epochs [4]EpochRange
+	// Flushed is true if the replica flushes each record before it acknowledges it.
+	Flushed bool
+}
+
+// EpochRange is the offset range [Start, End) of a log's records from one leader epoch.
+type EpochRange struct {
+	Epoch      int32
+	Start, End int64
+}
+
+// Extends reports whether the log of p starts with the log of other. Two logs are identical up to an
+// offset at which their records have the same leader epoch. If either log does not report the epoch of
+// other's last record, the lengths decide.
+func (p *LogPosition) Extends(other *LogPosition) bool {
+	last := other.Epochs[0]
+	for _, r := range p.Epochs {
+		if r.Start < last.End && last.End <= r.End {
+			return r.Epoch == last.Epoch
+		}
+	}
+	return p.EndOffset >= other.EndOffset
 }
 
 // NeedsUncleanRecovery reports whether no replica of a replicated partition is certain to have all
@@ -32,12 +58,16 @@ func (p *Partition) NeedsUncleanRecovery() bool {
 }
 
 // Encode returns the three lists in order, each as a big-endian uint32 count and fixed-size
-// elements. An empty report has no bytes.
+// elements, and then a byte with the value 1 if MetadataBlocked is true. An empty report has no bytes.
 func (r *ReplicaReport) Encode() []byte {
-	if len(r.Suspected)+len(r.Unreachable)+len(r.Logs) == 0 {
+	if len(r.Suspected)+len(r.Unreachable)+len(r.Logs) == 0 && !r.MetadataBlocked {
 		return nil
 	}
-	return appendReportList(appendReportList(appendReportList(nil, r.Suspected), r.Unreachable), r.Logs)
+	b := appendReportList(appendReportList(appendReportList(nil, r.Suspected), r.Unreachable), r.Logs)
+	if r.MetadataBlocked {
+		b = append(b, 1)
+	}
+	return b
 }
 
 func appendReportList[T int32 | LogPosition](b []byte, list []T) []byte {
@@ -60,7 +90,8 @@ func DecodeReplicaReport(b []byte) (r ReplicaReport, err error) {
 	if r.Unreachable, b, err = decodeReportList[int32](b); err != nil {
 		return r, err
 	}
-	r.Logs, _, err = decodeReportList[LogPosition](b)
+	r.Logs, b, err = decodeReportList[LogPosition](b)
+	r.MetadataBlocked = len(b) > 0 && b[0] == 1
 	return r, err
 }
 

@@ -23,3 +23,12 @@ func TestReplicaReportRoundTripAndTruncation(t *testing.T) {
 	_, err = DecodeReplicaReport([]byte{0xff, 0xff, 0xff, 0xff})
 	require.ErrorIs(t, err, errTruncatedReport)
 }
+
+func TestReplicaReportKeepsEpochsAndFlags(t *testing.T) {
+	position := LogPosition{EndOffset: 9, Epochs: [4]EpochRange{{3, 5, 9}, {1, 0, 5}}, Flushed: true}
+	for _, want := range []ReplicaReport{{MetadataBlocked: true}, {Logs: []LogPosition{position}}} {
+		got, err := DecodeReplicaReport(want.Encode())
+		require.NoError(t, err)
+		require.Equal(t, want, got)
+	}
+}

@@ -27,7 +27,7 @@ func (m *Machine) brokerHeartbeat(
 	resp.IsCaughtUp = caughtUp
 	resp.IsFenced = b.Fenced
 	mayElect := session.recordReport(req)
-	wantFence := v.Heartbeats.hasStoppedApplying(v, b.ID) || req.WantFence
+	wantFence := v.Heartbeats.mustFence(v, b, req.WantFence)
 	switch {
 	case b.Fenced && req.WantShutdown, wantFence && req.WantShutdown:
 		return m.approveShutdown(v, b, records, resp)

@@ -21,8 +21,8 @@ type HeartbeatManager struct {
 	// FetchOffset, if not nil, returns the end offset of a broker's copy of the metadata log. It
 	// may be more recent than the offset in the broker's last heartbeat.
 	FetchOffset func(id int32) int64
-	// LastRecordOffset is the offset of the last metadata record that this controller has proposed, or
-	// 0. Control records do not count, because a broker need not report their offsets.
+	// LastRecordOffset is the offset of the last metadata record, including proposed ones, or 0 if
+	// it is unknown. Control records do not count, because a broker need not report their offsets.
 	LastRecordOffset int64
 }
 
@@ -44,9 +44,11 @@ type brokerSession struct {
 	// were closed too. See blocksRegistration.
 	disconnected, exited bool
 	report               brokerReport
-	// stuckSince is the time since which the broker has been behind most others at stuckOffset.
+	// stuckSince is the time since which the broker has been behind its peers at stuckOffset.
 	stuckSince  time.Time
 	stuckOffset int64
+	// lastApplying is the last time at which the broker had advanced or had nothing to apply.
+	lastApplying time.Time
 }
 
 // NewHeartbeatManager starts a session for each unfenced broker in image. It skips the in-process

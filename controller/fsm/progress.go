@@ -35,6 +35,7 @@ type brokerReport struct {
 	support                reportSupport
 	suspected, unreachable []int32
 	logs                   map[partitionID]metadata.LogPosition
+	metadataBlocked        bool
 }
 
 // findTag returns the value of a tagged field.
@@ -56,7 +57,12 @@ func (s *brokerSession) recordReport(req *kmsg.BrokerHeartbeatRequest) (mayElect
 		s.report = brokerReport{support: reportsUnsupported}
 		return isFirst
 	}
-	s.report = brokerReport{support: reportsSupported, suspected: r.Suspected, unreachable: r.Unreachable}
+	s.report = brokerReport{
+		support:         reportsSupported,
+		suspected:       r.Suspected,
+		unreachable:     r.Unreachable,
+		metadataBlocked: r.MetadataBlocked,
+	}
 	if len(r.Logs) > 0 {
 		s.report.logs = make(map[partitionID]metadata.LogPosition, len(r.Logs))
 	}
@@ -168,45 +174,81 @@ func (c *partitionChange) chooseLeaderFromEvidence(old *metadata.Partition) int3
 	return restricted.chooseLeader(old) // A safe candidate remains, so the election is clean.
 }
 
-// recoverLeader implements unclean recovery (KIP-966). It elects the replica whose last record has
-// the highest leader epoch and then offset. That log contains every committed record that any
-// replica has in an unbroken prefix.
+// recoverLeader implements unclean recovery (KIP-966). Before the power loss, the last known leader had
+// every committed record. A log that does not extend what remains of that one has fewer of them, even
+// if its last record has a higher epoch: a leader also commits the records of earlier epochs (figure 8
+// of the Raft paper). Among the logs that do, the highest last epoch and then end offset wins. The result
+// therefore keeps every record that Apache Kafka's election of the last known leader keeps.
 //
-// It waits for every replica that may have a log. One that left the ISR early is no exception: it
-// may have flushed records that the others lost. An unclean election does not wait. If a broker cannot
-// report, or the last known leader has no log, chooseLeader decides as Apache Kafka does.
+// It waits for every replica that may have a log. One that left the ISR early is no exception: it may
+// have flushed records that the others lost. It does not wait in an unclean election, or if the last
+// known leader flushed every record. If a broker cannot report, or the last known leader has no log,
+// chooseLeader decides as Apache Kafka does.
 func (c *partitionChange) recoverLeader(old *metadata.Partition) int32 {
 	lastLeader := c.target.LastKnownELR[0]
-	leader := int32(metadata.NoLeader)
-	best := metadata.LogPosition{LastEpoch: -1, EndOffset: -1}
-	waiting := false
-	for _, id := range c.target.Replicas {
-		report := c.evidence.report(id)
-		position, reported := report.logs[partitionID{c.topic.ID, c.partition}]
-		reported = reported && position.LeaderEpoch == old.LeaderEpoch && c.isAvailable(id)
-		hasLog := c.mayHaveLog(id) && (!reported || position.EndOffset >= 0)
-		order := cmp.Or(
-			cmp.Compare(position.LastEpoch, best.LastEpoch), cmp.Compare(position.EndOffset, best.EndOffset),
-		)
-		switch {
-		case report.support == reportsUnsupported, id == lastLeader && !hasLog:
-			return c.chooseLeader(old)
-		case !hasLog:
-		case !reported:
-			waiting = true
-		case order > 0 || order == 0 && id == lastLeader:
-			leader = id
-			best = position
-		}
-	}
-	switch {
-	case waiting && c.election != electUnclean:
-		return metadata.NoLeader
-	case leader == metadata.NoLeader, !slices.Contains(c.target.Replicas, lastLeader):
+	logs, complete, ok := c.reportedLogs(old.LeaderEpoch)
+	if !ok {
 		return c.chooseLeader(old)
+	}
+	remains := logs[lastLeader]
+	mayWait := c.election != electUnclean && !remains.Flushed
+	if mayWait && !complete {
+		return metadata.NoLeader
+	}
+	candidates := slices.DeleteFunc(slices.Clone(c.target.Replicas), func(id int32) bool {
+		log, reported := logs[id]
+		return !reported || !log.Extends(&remains) || !mayWait && !c.isAvailable(id)
+	})
+	if len(candidates) == 0 {
+		return c.chooseLeader(old)
+	}
+	// Among equal logs, an available replica comes first, and then the last known leader.
+	preference := func(id int32) int {
+		switch {
+		case !c.isAvailable(id):
+			return 0
+		case id != lastLeader:
+			return 1
+		}
+		return 2
+	}
+	leader := slices.MaxFunc(candidates, func(a, b int32) int {
+		return cmp.Or(
+			cmp.Compare(logs[a].LastEpoch, logs[b].LastEpoch),
+			cmp.Compare(logs[a].EndOffset, logs[b].EndOffset),
+			cmp.Compare(preference(a), preference(b)),
+		)
+	})
+	if !c.isAvailable(leader) {
+		return metadata.NoLeader
 	}
 	c.uncleanLeader = true
 	return leader
+}
+
+// reportedLogs returns the usable logs that the replicas have reported in leaderEpoch. complete is false
+// if a replica that may have a log has not reported. ok is false if a broker sends no reports or the last
+// known leader has no log.
+func (c *partitionChange) reportedLogs(leaderEpoch int32) (logs map[int32]metadata.LogPosition, complete, ok bool) {
+	lastLeader := c.target.LastKnownELR[0]
+	logs = map[int32]metadata.LogPosition{}
+	complete = true
+	for _, id := range c.target.Replicas {
+		report := c.evidence.report(id)
+		position, reported := report.logs[partitionID{c.topic.ID, c.partition}]
+		reported = reported && position.LeaderEpoch == leaderEpoch
+		hasLog := c.mayHaveLog(id) && (!reported || position.EndOffset >= 0)
+		switch {
+		case report.support == reportsUnsupported, id == lastLeader && !hasLog:
+			return nil, false, false
+		case !hasLog:
+		case reported:
+			logs[id] = position
+		default:
+			complete = false
+		}
+	}
+	return logs, complete, slices.Contains(c.target.Replicas, lastLeader)
 }
 
 // mayHaveLog is false if a replica's broker was unregistered, or its directory has failed or is lost.
@@ -219,26 +261,52 @@ func (c *partitionChange) mayHaveLog(id int32) bool {
 // One large metadata change can take many seconds to apply.
 const minMetadataStall = 30 * time.Second
 
-// hasStoppedApplying reports whether a broker must be fenced because its metadata offset has not
-// advanced for three session timeouts, during which most brokers were ahead of it. A stall that all
-// brokers share fences none. It must be called once for each heartbeat.
-func (h *HeartbeatManager) hasStoppedApplying(v View, id int32) bool {
-	s := h.brokers[id]
-	ahead, total := 0, 1
-	for other, session := range h.unfencedSessions(v.Image) {
-		if other.ID == id {
+// mustFence reports whether a broker must be or stay fenced, given the WantFence field of its heartbeat.
+// It must be called once for each heartbeat.
+//
+// Fencing a broker that cannot apply metadata helps only if the new leaders can. Its own request is
+// therefore granted only if at least half of the brokers do not have the fault.
+func (h *HeartbeatManager) mustFence(v View, b *metadata.Broker, wantFence bool) bool {
+	if wantFence && !b.Fenced && h.brokers[b.ID].report.metadataBlocked {
+		wantFence = h.areHalfBetter(v.Image, b.ID, func(peer *brokerSession) bool {
+			return !peer.report.metadataBlocked
+		})
+	}
+	return h.hasStoppedApplying(v, b.ID) || wantFence
+}
+
+// areHalfBetter reports whether at least half of the unfenced brokers, counting id, are peers of id that
+// satisfy isBetter. The in-process broker always does, because it sends no periodic heartbeats.
+func (h *HeartbeatManager) areHalfBetter(image *metadata.Image, id int32, isBetter func(*brokerSession) bool) bool {
+	better, total := 0, 1
+	for peer, session := range h.unfencedSessions(image) {
+		if peer.ID == id {
 			continue
 		}
 		total++
-		if session.metadataOffset > s.metadataOffset {
-			ahead++
+		if peer.ID == h.localBroker || isBetter(session) {
+			better++
 		}
 	}
-	isBehind := s.metadataOffset < h.LastRecordOffset && 2*ahead > total
-	if !isBehind || s.stuckSince.IsZero() || s.metadataOffset != s.stuckOffset {
-		s.stuckSince = v.Now
-		s.stuckOffset = s.metadataOffset
+	return 2*better >= total
+}
+
+// hasStoppedApplying reports whether a broker's metadata offset has not advanced for three session
+// timeouts, during which at least half of the brokers were ahead of it and applying. A stall that all
+// brokers share fences none, even if they stop at different offsets.
+func (h *HeartbeatManager) hasStoppedApplying(v View, id int32) bool {
+	s := h.brokers[id]
+	limit := max(minMetadataStall, 3*h.timeout)
+	isApplying := s.metadataOffset >= h.LastRecordOffset || s.metadataOffset != s.stuckOffset
+	s.stuckOffset = s.metadataOffset
+	if isApplying {
+		s.lastApplying = v.Now
 	}
-	return v.Now.Sub(s.stuckSince) >= max(minMetadataStall, 3*h.timeout) &&
-		config.Get(v.Config, config.SelfRepairEnable)
+	isBehind := !isApplying && h.areHalfBetter(v.Image, id, func(peer *brokerSession) bool {
+		return peer.metadataOffset > s.metadataOffset && v.Now.Sub(peer.lastApplying) < limit/2
+	})
+	if !isBehind || s.stuckSince.IsZero() {
+		s.stuckSince = v.Now
+	}
+	return v.Now.Sub(s.stuckSince) >= limit && config.Get(v.Config, config.SelfRepairEnable)
 }

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -63,13 +64,24 @@ func (s progressScenario) cannotReach(id int32, others ...int32) {
 	s.report(id, metadata.ReplicaReport{Suspected: others, Unreachable: others})
 }
 
+// reportLog reports a log whose records all have the same leader epoch.
 func (s progressScenario) reportLog(id, lastEpoch int32, end int64) {
-	s.report(id, metadata.ReplicaReport{Logs: []metadata.LogPosition{{
-		Topic:       s.image.TopicByName("t").ID,
-		LeaderEpoch: s.partition().LeaderEpoch,
-		LastEpoch:   lastEpoch,
-		EndOffset:   end,
-	}}})
+	s.reportPosition(id, logWithEpochs(metadata.EpochRange{Epoch: lastEpoch, End: end}))
+}
+
+func (s progressScenario) reportPosition(id int32, position metadata.LogPosition) {
+	position.Topic = s.image.TopicByName("t").ID
+	position.LeaderEpoch = s.partition().LeaderEpoch
+	s.report(id, metadata.ReplicaReport{Logs: []metadata.LogPosition{position}})
+}
+
+// logWithEpochs returns the position of a log with the given epochs, the latest first.
+func logWithEpochs(epochs ...metadata.EpochRange) metadata.LogPosition {
+	position := metadata.LogPosition{LastEpoch: epochs[0].Epoch, EndOffset: epochs[0].End}
+	if position.EndOffset > 0 {
+		copy(position.Epochs[:], epochs)
+	}
+	return position
 }
 
 func TestUnreachableLeaderIsReplacedUntilItResponds(t *testing.T) {
@@ -143,28 +155,86 @@ func newPowerLossScenario(t *testing.T) progressScenario {
 }
 
 func TestUncleanRecoveryElectsByLastEpochThenEndOffset(t *testing.T) {
-	type log struct {
-		lastEpoch int32
-		end       int64
+	// log takes the leader epoch and end offset of each epoch, in order.
+	log := func(values ...int64) metadata.LogPosition {
+		var epochs []metadata.EpochRange
+		var start int64
+		for pair := range slices.Chunk(values, 2) {
+			epochs = slices.Insert(epochs, 0, metadata.EpochRange{Epoch: int32(pair[0]), Start: start, End: pair[1]})
+			start = pair[1]
+		}
+		return logWithEpochs(epochs...)
 	}
+	type logs = [3]metadata.LogPosition
 	for name, c := range map[string]struct {
-		logs [3]log
+		logs logs
 		want int32
 	}{
-		"longest log":               {[3]log{{0, 10}, {0, 5}, {0, 5}}, 1},
-		"later epoch":               {[3]log{{0, 10}, {1, 7}, {0, 5}}, 2},
-		"last known leader on ties": {[3]log{{0, 10}, {0, 10}, {0, 10}}, 3},
-		"replica without a log":     {[3]log{{-1, -1}, {0, 1}, {-1, 0}}, 2},
+		"longest log":               {logs{log(0, 10), log(0, 5), log(0, 5)}, 1},
+		"later epoch":               {logs{log(0, 10), log(0, 5, 1, 7), log(0, 5)}, 2},
+		"last known leader on ties": {logs{log(0, 10), log(0, 10), log(0, 10)}, 3},
+		"replica without a log":     {logs{log(-1, -1), log(0, 1), log(-1, 0)}, 2},
+		// Broker 2 led epoch 1 and committed nothing. Broker 3 then committed its records of epoch 0.
+		"diverged, shorter log":    {logs{log(0, 10), log(0, 5, 1, 7), log(0, 10)}, 3},
+		"diverged, longer log":     {logs{log(0, 12), log(0, 5, 1, 20), log(0, 10)}, 1},
+		"diverged in older epochs": {logs{log(0, 10), log(0, 5, 1, 15, 2, 20), log(0, 10)}, 3},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newPowerLossScenario(t)
 			for id := int32(3); id >= 1; id-- {
 				require.EqualValues(t, metadata.NoLeader, s.partition().Leader, "broker %d has not reported", id)
-				s.reportLog(id, c.logs[id-1].lastEpoch, c.logs[id-1].end)
+				s.reportPosition(id, c.logs[id-1])
 			}
 			require.Equal(t, c.want, s.partition().Leader)
 			require.Equal(t, []int32{c.want}, s.partition().ISR)
 		})
+	}
+}
+
+func TestUncleanRecoveryWaitsForResignedReplicaOnlyIfItsLogIsLongest(t *testing.T) {
+	for end, want := range map[int64]int32{5: 2, 10: 2, 20: metadata.NoLeader} {
+		s := newPowerLossScenario(t)
+		assign := func(directory metadata.UUID) {
+			change, _ := assignDirectory(s.view(), s.image.Broker(1), directory, s.image.TopicByName("t").ID, 0, true)
+			s.apply(t, appendPartitionChange(nil, change))
+		}
+		assign(metadata.ResignedDirectory)
+		s.reportLog(1, 0, end)
+		s.reportLog(2, 0, 10)
+		s.reportLog(3, 0, 5)
+		require.Equal(t, want, s.partition().Leader, "end offset %d", end)
+		if want == metadata.NoLeader {
+			assign(metadata.UnassignedDirectory)
+			require.EqualValues(t, 1, s.partition().Leader, "the replica has returned")
+		}
+	}
+}
+
+func TestUncleanRecoveryDoesNotWaitIfLastLeaderFlushedEveryRecord(t *testing.T) {
+	s := newPowerLossScenario(t)
+	flushed := logWithEpochs(metadata.EpochRange{End: 10})
+	flushed.Flushed = true
+	s.reportPosition(2, flushed)
+	require.EqualValues(t, metadata.NoLeader, s.partition().Leader)
+	s.reportPosition(3, flushed)
+	require.EqualValues(t, 3, s.partition().Leader)
+}
+
+func TestBrokerWithBlockedMetadataIsFencedOnlyIfPeersAreBetter(t *testing.T) {
+	for blocked, wantFenced := range map[int32]bool{1: true, 2: false, 3: false} {
+		s := newProgressScenario(t, "1/2/3")
+		report := metadata.ReplicaReport{MetadataBlocked: true}
+		for id := int32(1); id <= blocked; id++ {
+			s.report(id, report)
+		}
+		for id := int32(1); id <= blocked; id++ {
+			req := &kmsg.BrokerHeartbeatRequest{BrokerID: id, BrokerEpoch: s.image.Broker(id).Epoch, WantFence: true}
+			req.UnknownTags.Set(privatetag.ReplicaReport, report.Encode())
+			records, resp := s.machine.brokerHeartbeat(s.view(), req)
+			s.apply(t, records)
+			require.Equal(t, wantFenced, resp.IsFenced, "broker %d of %d blocked ones", id, blocked)
+			require.Equal(t, wantFenced, s.image.Broker(id).Fenced)
+		}
 	}
 }
 
@@ -202,12 +272,13 @@ func TestBrokerThatStopsApplyingMetadataIsFenced(t *testing.T) {
 		controlRecords bool // The broker lacks only control records.
 		wantFenced     bool
 	}{
-		"one broker":              {behind: [3]int64{2, 0, 0}, wantFenced: true},
-		"control records":         {behind: [3]int64{2, 0, 0}, controlRecords: true},
-		"most brokers":            {behind: [3]int64{2, 2, 0}},
-		"all brokers":             {behind: [3]int64{2, 2, 2}},
-		"slow but advancing":      {behind: [3]int64{2, 0, 0}, advancing: true},
-		"self-repair is disabled": {behind: [3]int64{2, 0, 0}, disabled: true},
+		"one broker":               {behind: [3]int64{2, 0, 0}, wantFenced: true},
+		"control records":          {behind: [3]int64{2, 0, 0}, controlRecords: true},
+		"most brokers":             {behind: [3]int64{2, 2, 0}},
+		"all brokers":              {behind: [3]int64{2, 2, 2}},
+		"all at different offsets": {behind: [3]int64{4, 3, 2}},
+		"slow but advancing":       {behind: [3]int64{2, 0, 0}, advancing: true},
+		"self-repair is disabled":  {behind: [3]int64{2, 0, 0}, disabled: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newProgressScenario(t, "1/2/3")
@@ -222,13 +293,13 @@ func TestBrokerThatStopsApplyingMetadataIsFenced(t *testing.T) {
 				s.apply(t, records)
 			}
 			s.heartbeats = NewHeartbeatManager(s.image, NoBroker, 9*time.Second, s.now) // Forget the offsets.
-			if !c.controlRecords {
-				s.heartbeats.LastRecordOffset = offset + 10
-			}
 			for second := range 60 {
 				s.now = s.now.Add(time.Second)
 				if c.advancing && second%20 == 0 {
 					offset++
+				}
+				if !c.controlRecords {
+					s.heartbeats.LastRecordOffset = offset
 				}
 				for i, behind := range c.behind {
 					heartbeat(int32(i)+1, offset-behind)
