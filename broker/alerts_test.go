@@ -29,17 +29,20 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/broker"
-	"minikafka/brokertest"
 	"minikafka/health"
+	"minikafka/internal/testcluster"
 	"minikafka/internal/vfs"
+	"minikafka/protocol"
 )
 
 // TestEachPrometheusAlertRuleFires scrapes brokers with a real Prometheus and provokes the
 // condition of every rule in docs/alerts.yml. Run it with `make compat NAME=alerts`.
 func TestEachPrometheusAlertRuleFires(t *testing.T) {
 	const web = "minikafka.http.listeners=127.0.0.1:0"
-	nodes := brokertest.StartStaticQuorum(t, 3, web, "minikafka.log.scrub.interval.ms=1000")
+	nodes := testcluster.WithoutTasks().StartStaticQuorum(t, 3, web, "minikafka.log.scrub.interval.ms=1000",
+		"transaction.partition.verification.enable=false", "transaction.max.timeout.ms=1000")
 	var broken atomic.Bool
+	var outputBlocked atomic.Int64
 	a := newTestCA(t)
 	a.validity = 365 * 24 * time.Hour
 	settings := configMap{t, t.TempDir()}
@@ -55,7 +58,8 @@ func TestEachPrometheusAlertRuleFires(t *testing.T) {
 	unlimited := debug.SetMemoryLimit(256 << 20) // A broker reads its memory budget when it starts.
 	disks, err := tryStartWithOptions(t,
 		broker.Options{
-			Tasks: fixedTasks(tasks...),
+			Tasks:           fixedTasks(tasks...),
+			LogOutputStatus: func() (int64, time.Duration) { return 0, time.Duration(outputBlocked.Load()) },
 			FS: vfs.Faulty(vfs.NewMem(), func(_ vfs.Op, path string, _ int) error {
 				if broken.Load() && strings.HasPrefix(path, "/b/") {
 					return syscall.EIO
@@ -81,6 +85,8 @@ func TestEachPrometheusAlertRuleFires(t *testing.T) {
 	createTopicWithMinISR(t, c, "strict", "3", 1, 2, 3)
 	createTopicWithMinISR(t, c, "alone", "1", 3)
 	p.awaitNoAlerts(4)
+	createTopicWithMinISR(t, c, "hanging", "1", 1)
+	openTransaction(t, nodes.Node(1).Addr, "hanging")
 
 	stop := make(chan struct{})
 	written := produceUntilStopped(t, c, "written", stop)
@@ -123,6 +129,15 @@ func TestEachPrometheusAlertRuleFires(t *testing.T) {
 	produceCorruptRecord(t, c, nodes.Node(3).Dir, "alone")
 	p.awaitFiring("KafkaCorruptReplica")
 
+	outputBlocked.Store(int64(time.Minute))
+	p.awaitFiring("KafkaLogOutputBlocked")
+	speedUp := nodes.DelayDisk(2, testcluster.DiskDelay{Path: ".probe", Delay: 1100 * time.Millisecond})
+	p.awaitFiring("KafkaSlowWrites", "KafkaHangingTransaction")
+	speedUp()
+	unblock := nodes.BlockBrokerPort(1)
+	p.awaitFiring("KafkaPeerUnreachable")
+	unblock()
+
 	free := nodes.FillDisk(2)
 	p.awaitFiring("KafkaDiskUnwritable")
 	free()
@@ -134,6 +149,27 @@ func TestEachPrometheusAlertRuleFires(t *testing.T) {
 	nodes.KillNode(2)
 	p.awaitFiring("KafkaNoActiveController", "KafkaReplicationFailing")
 	require.Equal(t, p.rules, p.fired, "every alert rule must be triggered by this test")
+}
+
+// openTransaction writes a transactional record that no coordinator knows of.
+func openTransaction(t *testing.T, leader, topic string) {
+	t.Helper()
+	var b protocol.Builder
+	b.Reset(protocol.BuilderOptions{ProducerID: 1 << 40, Transactional: true})
+	b.Append(time.Now().UnixMilli(), nil, []byte("open"), nil)
+	batch, err := b.AppendTo(nil)
+	require.NoError(t, err)
+	client := protocol.Client{Address: leader}
+	defer client.Close()
+	resp, err := client.Do(t.Context(), &kmsg.ProduceRequest{
+		Version: 11, TransactionID: new("unknown"), Acks: -1, TimeoutMillis: 30_000, // Before transaction version 2.
+		Topics: []kmsg.ProduceRequestTopic{{
+			Topic:      topic,
+			Partitions: []kmsg.ProduceRequestTopicPartition{{Records: batch}},
+		}},
+	})
+	require.NoError(t, err)
+	require.Zero(t, resp.(*kmsg.ProduceResponse).Topics[0].Partitions[0].ErrorCode)
 }
 
 // provokeLimitAlerts makes a single broker with a 256 MiB budget reject an internal topic and new state.

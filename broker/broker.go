@@ -308,7 +308,7 @@ func (b *Broker) startBrokerRole(ctx context.Context) error {
 			}
 		},
 	})
-	b.stops.components.Push(b.partitions.Close)
+	b.stops.components.Push(b.store.StopUnlessStalled(b.partitions.Close))
 	b.health.SetPartitions(b.partitions)
 	b.progress.SetPhase(nodehealth.PhaseLoadingPartitions)
 	b.cluster.Subscribe("partitions", b.partitions.Apply)
@@ -319,7 +319,7 @@ func (b *Broker) startBrokerRole(ctx context.Context) error {
 		Logger:     b.logger(loggers.ReplicaFetcher),
 		Dial:       b.network.DialMirrorSource,
 	})
-	b.stops.components.Push(b.mirrors.Close)
+	b.stops.components.Push(b.store.StopUnlessStalled(b.mirrors.Close))
 	ids := txncoord.NewProducerIDManager(b.allocateProducerIDs)
 	peers := interbroker.Options{
 		NodeID:   b.nodeID,
@@ -331,12 +331,12 @@ func (b *Broker) startBrokerRole(ctx context.Context) error {
 	}
 	b.initShareCoordinator(peers)
 	b.groups = b.newGroupCoordinator()
-	b.stops.components.Push(b.groups.Close)
+	b.stops.components.Push(b.store.StopUnlessStalled(b.groups.Close))
 	localMarkers := &interbroker.MarkerWriter{Partitions: b.partitions, Groups: b.groups, Clock: b.opts.Clock}
 	markers := interbroker.NewMarkerSender(peers, localMarkers)
 	b.transactions = b.newTxnCoordinator(ids, markers)
 	partitionAdder := interbroker.NewPartitionAdder(peers, b.transactions)
-	b.stops.components.Push(b.transactions.Close, markers.Close, partitionAdder.Close)
+	b.stops.components.Push(b.store.StopUnlessStalled(b.transactions.Close, markers.Close, partitionAdder.Close))
 	b.cluster.Subscribe("interbroker", func(image *metadata.Image, delta *metadata.Delta) {
 		markers.Apply(image, delta)
 		partitionAdder.Apply(image, delta)
@@ -363,7 +363,7 @@ func (b *Broker) startBrokerRole(ctx context.Context) error {
 		Config:            b.currentConfig.Load,
 		ValidateConfig:    b.currentConfig.Validate,
 		Image:             b.cluster.Image,
-		MayBeReplaced:     b.lifecycle.Load().MayBeReplaced,
+		ConfirmMetadata:   b.lifecycle.Load().ConfirmMetadata,
 		MetadataStalled:   b.lifecycle.Load().MetadataStalled,
 		MirrorStatus:      b.mirrors.Status,
 		Partitions:        b.partitions,
@@ -598,5 +598,9 @@ func (b *Broker) drainConnections(ctx context.Context) {
 	if b.store != nil { // Closing its connection does not end a request that waits for disk space.
 		defer context.AfterFunc(ctx, func() { b.store.SetRetries(false) })()
 	}
-	b.network.Broker.Shutdown(ctx)
+	drain := func() { b.network.Broker.Shutdown(ctx) }
+	if b.store != nil { // A request that is blocked on a disk outlasts its connection.
+		drain = b.store.StopUnlessStalled(drain)
+	}
+	drain()
 }

@@ -69,7 +69,7 @@ func (b *Broker) startDirMonitor() {
 		Store: b.store, Image: b.cluster.Image, Controller: local,
 		Lifecycle: b.lifecycle.Load(), Partitions: b.partitions, Assignments: b.dirAssignments,
 		CloseConnections: b.network.Broker.CloseConnections, Fatal: b.handleFatalError,
-		Clock: b.opts.Clock, Logger: b.opts.Logger,
+		Listener: b.interBrokerListener, Dial: b.dialBroker, Clock: b.opts.Clock, Logger: b.opts.Logger,
 		SelfRepair: func() bool { return config.Get(b.currentConfig.Load(), config.SelfRepairEnable) },
 	}))
 }

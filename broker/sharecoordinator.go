@@ -37,5 +37,7 @@ func (b *Broker) initShareCoordinator(peers interbroker.Options) {
 		return b.handlers.CreateShareStateTopic(ctx)
 	})
 	b.offsetLister = interbroker.NewOffsetLister(peers, b.partitions)
-	b.stops.components.Push(b.sharePersister.Close, b.offsetLister.Close, b.shareCoordinator.Close)
+	b.stops.components.Push(
+		b.store.StopUnlessStalled(b.sharePersister.Close, b.offsetLister.Close, b.shareCoordinator.Close),
+	)
 }

@@ -24,7 +24,7 @@ func (b *Broker) startShareFetch(peers interbroker.Options) {
 	})
 	b.cluster.Subscribe("dead letters", deadLetters.Apply)
 	b.cluster.Subscribe("share sessions", b.shareFetch.Apply)
-	b.stops.components.Push(b.shareFetch.Close, deadLetters.Close)
+	b.stops.components.Push(b.store.StopUnlessStalled(b.shareFetch.Close, deadLetters.Close))
 	b.health.AddCheck(func(n *health.Node) {
 		if f := b.shareFetch.DeadLetterFailure(); f != nil {
 			message := fmt.Sprintf("share group %q: %v", f.Group, f.Err)

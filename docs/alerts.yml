@@ -107,6 +107,34 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot replicate {{ $value }} partitions."
           description: minikafka cluster health and the follower's log show the error.
+      - alert: KafkaPeerUnreachable
+        expr: minikafka_health_problems{code="peer_unreachable"} > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot reach {{ $value }} running brokers."
+          description: minikafka cluster health names them. Check the network and the limits of the inter-broker listener.
+      - alert: KafkaSlowWrites
+        expr: minikafka_health_problems{code=~"slow_commits|disk_slow"} > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Writes on {{ $labels.instance }} take more than a second ({{ $labels.code }})."
+          description: minikafka cluster health names the partitions or the disk. Check the disks, network and load of the replicas.
+      - alert: KafkaHangingTransaction
+        expr: minikafka_health_problems{code="hanging_transaction"} > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "A hanging transaction blocks read_committed consumers of {{ $value }} partitions on {{ $labels.instance }}."
+          description: Find it with kafka-transactions find-hanging, and end it with kafka-transactions abort.
+      - alert: KafkaLogOutputBlocked
+        expr: minikafka_health_problems{code="log_output_blocked"} > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot write its own log."
+          description: The node keeps serving, but drops log lines. Check the reader of its standard error.
       - alert: KafkaBackgroundTaskFailing
         expr: minikafka_health_problems{code="task_failing"} > 0
         for: 5m

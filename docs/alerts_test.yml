@@ -20,6 +20,11 @@ tests:
       - {series: 'minikafka_health_problems{instance="a",code="log_unavailable"}', values: '0x420'}
       - {series: 'minikafka_health_problems{instance="a",code="memory_limit"}', values: '0x420'}
       - {series: 'minikafka_health_problems{instance="a",code="internal_topic_missing"}', values: '0x420'}
+      - {series: 'minikafka_health_problems{instance="a",code="peer_unreachable"}', values: '0x420'}
+      - {series: 'minikafka_health_problems{instance="a",code="slow_commits"}', values: '0x420'}
+      - {series: 'minikafka_health_problems{instance="a",code="disk_slow"}', values: '0x420'}
+      - {series: 'minikafka_health_problems{instance="a",code="hanging_transaction"}', values: '0x420'}
+      - {series: 'minikafka_health_problems{instance="a",code="log_output_blocked"}', values: '0x420'}
       - {series: 'minikafka_health_problems{instance="a",code="task_failing"}', values: '0x420'}
       - {series: 'minikafka_health_problems{instance="a",code="mirror_degraded"}', values: '0x420'}
       - {series: 'minikafka_mirror_rpo_seconds{instance="a",mirror="dr"}', values: '1x420'}
@@ -55,6 +60,11 @@ tests:
       - {series: 'minikafka_health_problems{instance="a",code="log_unavailable"}', values: '1x420'}
       - {series: 'minikafka_health_problems{instance="a",code="memory_limit"}', values: '1x420'}
       - {series: 'minikafka_health_problems{instance="a",code="internal_topic_missing"}', values: '1x420'}
+      - {series: 'minikafka_health_problems{instance="a",code="peer_unreachable"}', values: '1x420'}
+      - {series: 'minikafka_health_problems{instance="a",code="slow_commits"}', values: '1x420'}
+      - {series: 'minikafka_health_problems{instance="a",code="disk_slow"}', values: '1x420'}
+      - {series: 'minikafka_health_problems{instance="a",code="hanging_transaction"}', values: '1x420'}
+      - {series: 'minikafka_health_problems{instance="a",code="log_output_blocked"}', values: '1x420'}
       - {series: 'minikafka_health_problems{instance="a",code="task_failing"}', values: '1x420'}
       - {series: 'minikafka_health_problems{instance="a",code="mirror_degraded"}', values: '1x420'}
       - {series: 'minikafka_mirror_rpo_seconds{instance="a",mirror="dr"}', values: '90x420'}
@@ -86,9 +96,11 @@ tests:
           - {labels: '{alertname="KafkaCorruptReplica"}', value: 1}
           - {labels: '{alertname="KafkaDiskFillingUp"}', value: 1}
           - {labels: '{alertname="KafkaDiskUnwritable"}', value: 2}
+          - {labels: '{alertname="KafkaHangingTransaction"}', value: 1}
           - {labels: '{alertname="KafkaHealthUnknown"}', value: 1}
           - {labels: '{alertname="KafkaInternalTopicMissing"}', value: 1}
           - {labels: '{alertname="KafkaLogDirectoryOffline"}', value: 1}
+          - {labels: '{alertname="KafkaLogOutputBlocked"}', value: 1}
           - {labels: '{alertname="KafkaLogUnavailable"}', value: 1}
           - {labels: '{alertname="KafkaMemoryLimitReached"}', value: 1}
           - {labels: '{alertname="KafkaMirrorDegraded"}', value: 1}
@@ -97,8 +109,10 @@ tests:
           - {labels: '{alertname="KafkaMirrorSkippedOffsets"}', value: 1}
           - {labels: '{alertname="KafkaNoActiveController"}', value: 1}
           - {labels: '{alertname="KafkaOfflinePartitions"}', value: 1}
+          - {labels: '{alertname="KafkaPeerUnreachable"}', value: 1}
           - {labels: '{alertname="KafkaQuorumAtRisk"}', value: 1}
           - {labels: '{alertname="KafkaReplicationFailing"}', value: 1}
+          - {labels: '{alertname="KafkaSlowWrites"}', value: 2}
           - {labels: '{alertname="KafkaUnderMinISRPartitions"}', value: 1}
           - {labels: '{alertname="KafkaUnderReplicatedPartitions"}', value: 1}
   - name: a node that is no longer scraped, and a target of another application

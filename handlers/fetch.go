@@ -66,6 +66,8 @@ type fetchCall struct {
 	quota     *security.ClientQuota // The consumer's fetch quota; nil if unlimited.
 	fetchOptions
 	denied bool // denied is true for a follower fetch whose principal lacks CLUSTER_ACTION.
+	// leadership is used only if an offset is beyond the log end.
+	leadership leadershipCheck
 	// idle holds the session's caught-up partitions, which the fetch does not read. It is nil if
 	// the session does not track them.
 	idle    *idlePartitions
@@ -382,12 +384,10 @@ func (c *fetchCall) readTarget(t *fetchTarget) (replication.ReadResult, error) {
 	}
 	// A follower redirects the consumer to the leader, which may have the offset.
 	// OFFSET_OUT_OF_RANGE would make the consumer reset its position.
-	if _, _, leads := t.partition.Leader(); !leads {
+	_, leaderEpoch, leads := t.partition.Leader()
+	isAhead := t.read.Offset >= t.partition.Log().LogStartOffset() // Past the log end, or from an unknown epoch.
+	if !leads || isAhead && c.leadership.mayBeReplaced(c.h, t.partition, leaderEpoch) {
 		return none, replication.ErrNotLeader
-	}
-	// The offset is past the log end or from an unknown epoch.
-	if t.read.Offset >= t.partition.Log().LogStartOffset() {
-		err = c.h.notLeaderIfReplaced(err)
 	}
 	return result, err
 }

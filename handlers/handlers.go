@@ -105,9 +105,9 @@ type Handlers struct {
 	TxnPartitionAdder TxnPartitionAdder
 	// Markers writes transaction markers on this broker's partitions.
 	Markers TxnMarkerWriter
-	// MayBeReplaced reports whether the controller may have elected other leaders without this
-	// broker knowing. It may be nil.
-	MayBeReplaced func() bool
+	// ConfirmMetadata reports whether Image includes every leader change from before the call. It
+	// waits for the controller, and may be nil.
+	ConfirmMetadata func() bool
 	// MetadataStalled reports whether a stalled disk keeps Image from advancing. It may be nil.
 	MetadataStalled func() bool
 	// HealthSnapshot returns this node's view of the cluster's health. It waits for the active

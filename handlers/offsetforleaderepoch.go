@@ -18,6 +18,7 @@ func (h *Handlers) handleOffsetForLeaderEpoch(
 		Version: req.Version, Topics: make([]kmsg.OffsetForLeaderEpochResponseTopic, len(req.Topics)),
 	}
 	replica := r.authorizeUnaudited(opClusterAction, resourceCluster, clusterResourceName)
+	var check leadershipCheck
 	for t := range req.Topics {
 		from, to := &req.Topics[t], &resp.Topics[t]
 		to.Topic = from.Topic
@@ -35,7 +36,7 @@ func (h *Handlers) handleOffsetForLeaderEpoch(
 			entry.EndOffset = -1
 			err := checkPartitionExists(topic, topicErr, requested.Partition)
 			if err == nil {
-				entry.LeaderEpoch, entry.EndOffset, err = h.endOffsetForEpoch(from.Topic, requested)
+				entry.LeaderEpoch, entry.EndOffset, err = h.endOffsetForEpoch(from.Topic, requested, &check)
 			}
 			entry.ErrorCode = h.errorCodeFor(err, kmsg.OffsetForLeaderEpoch, req.Version)
 		}
@@ -44,15 +45,18 @@ func (h *Handlers) handleOffsetForLeaderEpoch(
 }
 
 func (h *Handlers) endOffsetForEpoch(
-	topic string, requested *kmsg.OffsetForLeaderEpochRequestTopicPartition,
+	topic string, requested *kmsg.OffsetForLeaderEpochRequestTopicPartition, check *leadershipCheck,
 ) (int32, int64, error) {
 	partition := h.Partitions.Partition(topic, requested.Partition)
 	if partition == nil {
 		return -1, -1, replication.ErrNotLeader
 	}
+	_, leaderEpoch, _ := partition.Leader()
 	epoch, end, err := partition.EndOffsetForEpoch(requested.CurrentLeaderEpoch, requested.LeaderEpoch)
 	if err == nil && epoch < 0 {
-		err = h.notLeaderIfReplaced(nil)
+		if check.mayBeReplaced(h, partition, leaderEpoch) {
+			err = replication.ErrNotLeader
+		}
 	} else if err == nil {
 		if err := h.Partitions.CheckConfirmed(partition); err != nil {
 			return -1, -1, err
@@ -61,12 +65,21 @@ func (h *Handlers) endOffsetForEpoch(
 	return epoch, end, err
 }
 
-// notLeaderIfReplaced returns ErrNotLeader if this broker may have been replaced, and err otherwise.
-// It is used when a client is ahead of the local log. A consumer coming from a newer leader would
-// otherwise conclude that its records were lost and reset its offset.
-func (h *Handlers) notLeaderIfReplaced(err error) error {
-	if h.MayBeReplaced != nil && h.MayBeReplaced() {
-		return replication.ErrNotLeader
+// leadershipCheck confirms this broker's leadership when a client is ahead of the local log. A consumer
+// that comes from a newer leader would otherwise conclude that its records were lost, and reset its
+// offset. The zero value is ready for use in one request, which then waits for the controller only once.
+type leadershipCheck struct{ done, confirmed bool }
+
+// mayBeReplaced reports whether leaderEpoch, in which this broker led p, may have ended before the
+// request arrived.
+func (c *leadershipCheck) mayBeReplaced(h *Handlers, p *replication.Partition, leaderEpoch int32) bool {
+	if h.ConfirmMetadata == nil {
+		return false
 	}
-	return err
+	if !c.done {
+		c.done = true
+		c.confirmed = h.ConfirmMetadata()
+	}
+	t := h.Image().TopicByID(p.TopicID())
+	return !c.confirmed || t == nil || t.Partitions[p.TopicPartition().Partition].LeaderEpoch != leaderEpoch
 }

@@ -35,6 +35,7 @@ const (
 	DiskFailed           Code = "disk_failed"
 	DiskStalled          Code = "disk_stalled"
 	DiskFull             Code = "disk_full"
+	DiskSlow             Code = "disk_slow"
 	AddressConflict      Code = "address_conflict"
 	NodeUnreachable      Code = "node_unreachable"
 	ControllerDown       Code = "controller_down"
@@ -80,6 +81,7 @@ func codeTable() []codeInfo {
 		{BrokerDown, "Start the broker. If it was removed permanently, run minikafka broker decommission with its ID."},
 		{DiskFailed, "Repair or replace the disk, then restart the node."},
 		{DiskFull, "Add disk space, reduce retention or delete a topic."},
+		{DiskSlow, "Check the disk and its load. The node's replicas return when writes are fast again."},
 		{
 			AddressConflict,
 			"Give each broker its own address in advertised.listeners, and restart the brokers that you changed.",
@@ -117,7 +119,7 @@ func codeTable() []codeInfo {
 			ReplicationFailing,
 			"Check the follower's log, and its name resolution, network and credentials for the leader.",
 		},
-		{SlowCommits, "Check the disks, the network and the load of the partitions' followers."},
+		{SlowCommits, "Check the disks, the network and the load of the partitions' replicas."},
 		{HangingTransaction, "Find it with kafka-transactions find-hanging, and end it with kafka-transactions abort."},
 		{LogOutputBlocked, "Check the reader of the node's standard error, such as journald or the log driver."},
 		{TaskFailing, "Correct the cause; the node's log has the full error. The task retries by itself."},
@@ -465,6 +467,10 @@ func (r *Report) checkNode(s *Snapshot, n *Node) {
 
 // checkProgress adds the faults of a node that works only in part.
 func (r *Report) checkProgress(s *Snapshot, n *Node) {
+	for _, path := range n.SlowDirs {
+		message := fmt.Sprintf("disk of node %d (%s) takes more than a second per write", n.ID, path)
+		r.add(Problem{Code: DiskSlow, Severity: Degraded, Node: &n.ID, Message: message})
+	}
 	for _, peer := range n.UnreachableBrokers {
 		if !s.isFenced(peer) && !s.isFenced(n.ID) { // Fencing is already reported.
 			message := fmt.Sprintf("broker %d cannot reach broker %d", n.ID, peer)

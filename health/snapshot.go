@@ -118,6 +118,8 @@ type Node struct {
 	// NotReplicating holds the follower replicas whose fetches fail, and FetchError one of the errors.
 	NotReplicating PartitionSet `json:"notReplicating,omitzero"`
 	FetchError     string       `json:"fetchError,omitempty"`
+	// SlowDirs lists the directories whose writes complete, but persistently take a second or more.
+	SlowDirs []string `json:"slowDirs,omitempty"`
 	// UnreachableBrokers lists the unfenced brokers that do not respond to this one.
 	UnreachableBrokers []int32 `json:"unreachableBrokers,omitempty"`
 	// SlowCommits holds the partitions that the node leads and whose records persistently take more

@@ -47,16 +47,20 @@ func (d *delayCounter) observe(delayed, hadWork bool, limit int) {
 type progressSample struct {
 	logEnd  int64
 	hadWork bool // The log had grown since the check before.
+	writing bool // An append was in progress.
 }
 
-// checkProgress runs one check. It returns the followers that were delayed at it.
-func (s *isrTracker) checkProgress(now time.Time) (delayed []int32) {
+// checkProgress runs one check. writing is true if the leader is appending to its log. It returns the
+// followers that were delayed at the check.
+func (s *isrTracker) checkProgress(now time.Time, writing bool) (delayed []int32) {
 	sample := s.sample
-	s.sample = progressSample{logEnd: s.logEnd, hadWork: s.logEnd > sample.logEnd}
+	s.sample = progressSample{logEnd: s.logEnd, hadWork: s.logEnd > sample.logEnd, writing: writing}
 	if s.epochStart == epochNotStarted {
 		return nil
 	}
-	s.commitDelay.observe(s.highWatermark < sample.logEnd && !s.underMinISR(), sample.hadWork, slowCommitChecks/2)
+	leaderDelays := writing && sample.writing && s.logEnd == sample.logEnd
+	followersDelay := s.highWatermark < sample.logEnd && !s.underMinISR()
+	s.commitDelay.observe(leaderDelays || followersDelay, sample.hadWork, slowCommitChecks/2)
 	limit := s.slowFollowerChecks()
 	for i := range s.followers {
 		f := &s.followers[i]

@@ -66,7 +66,7 @@ func (m *Manager) checkFollowers() {
 	removed := map[int32]int{}
 	m.forEachReplicatedLeader(func(p *Partition) {
 		p.expireTailCheck()
-		for _, id := range p.isr.checkProgress(p.now()) {
+		for _, id := range p.isr.checkProgress(p.now(), !p.logIsIdle()) {
 			delayed[id] = true
 		}
 		if !enabled {
@@ -87,8 +87,8 @@ func (m *Manager) checkFollowers() {
 	}
 }
 
-// maxReportedLogs limits the size of a heartbeat.
-const maxReportedLogs = 10_000
+// maxReportedLogs limits the size of a heartbeat to about 500 KB.
+const maxReportedLogs = 4000
 
 // logPositions returns the ends of the open local logs whose partitions need unclean recovery.
 //
@@ -143,10 +143,17 @@ func (m *Manager) logPosition(t *metadata.Topic, partition int32) (position meta
 	if p.isLogUnusable() {
 		return position, true
 	}
+	position.EndOffset = p.log.LogEndOffset()
+	position.Flushed = p.log.Config().FlushMessages == 1
+	for i, end := 0, position.EndOffset; i < len(position.Epochs) && end > p.log.LogStartOffset(); i++ {
+		epoch, start := p.log.EpochStartAt(end - 1)
+		position.Epochs[i] = metadata.EpochRange{Epoch: epoch, Start: start, End: end}
+		end = start
+	}
 	// LatestEpoch may be an epoch without records, which says nothing about the records before it.
-	switch position.EndOffset = p.log.LogEndOffset(); {
+	switch {
 	case position.EndOffset > p.log.LogStartOffset():
-		position.LastEpoch = p.log.EpochAt(position.EndOffset - 1)
+		position.LastEpoch = position.Epochs[0].Epoch
 	case position.EndOffset > 0: // Retention has deleted all records.
 		position.LastEpoch = p.log.LatestEpoch()
 	}
@@ -162,7 +169,9 @@ const dirStallToSplit = 3 * time.Second
 func (m *Manager) maybeSplitFetchersByDir(image *metadata.Image) {
 	dirs := m.o.Store.DirStatuses()
 	dirs = dirs[:min(len(dirs), len(config.Get(m.o.Config(), config.LogDirs)))] // Omit a metadata directory.
-	isStalled := func(d logstore.DirStatus) bool { return d.Overdue >= dirStallToSplit || d.WritesBlocked }
+	isStalled := func(d logstore.DirStatus) bool {
+		return d.Overdue >= dirStallToSplit || d.WritesBlocked || d.WritesSlow
+	}
 	if len(dirs) < 2 || !slices.ContainsFunc(dirs, isStalled) {
 		return
 	}

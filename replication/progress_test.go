@@ -50,7 +50,7 @@ func (p *pacedPartition) run(d time.Duration, paces ...followerPace) {
 			}
 		}
 		if elapsed%progressCheckInterval == 0 {
-			p.checkProgress(p.now)
+			p.checkProgress(p.now, false)
 			p.maybeRemoveSlowFollower()
 			commit()
 		}
@@ -123,5 +123,22 @@ func TestSilentBrokerIsProbedBeforeItIsReported(t *testing.T) {
 		require.Equal(t, want.probe, probe, "after %d s", seconds)
 		require.Equal(t, want.suspected, report.Suspected, "after %d s", seconds)
 		require.Equal(t, want.unreachable, report.Unreachable, "after %d s", seconds)
+	}
+}
+
+func TestSlowLeaderAppendsCountAsSlowCommits(t *testing.T) {
+	for checksPerWrite, want := range map[int]bool{1: false, 3: true} {
+		p := newPacedPartition(2)
+		for check := range 60 {
+			if check%checksPerWrite == 0 {
+				p.onAppend(p.logEnd+1, p.now)
+				for id := int32(2); id <= 3; id++ {
+					p.onFetch(followerFetch{replica: id, offset: p.logEnd, eligible: true, now: p.now})
+				}
+			}
+			p.checkProgress(p.now, true)
+			p.now = p.now.Add(progressCheckInterval)
+		}
+		require.Equal(t, want, p.hasSlowCommits(), "%d checks per write", checksPerWrite)
 	}
 }

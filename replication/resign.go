@@ -42,8 +42,8 @@ type replicaCondition int8
 
 const (
 	conditionHealthy replicaCondition = iota
-	// conditionDegraded means that the replica can append and serve reads, but its fsyncs stall or
-	// it has corrupt records that no peer can repair.
+	// conditionDegraded means that the replica can append and serve reads, but its fsyncs stall, its
+	// writes are slow, or it has corrupt records that no peer can repair.
 	conditionDegraded
 	conditionCorrupt  // The replica fetches only the records that repair it.
 	conditionReadOnly // The disk is full, or Manager.Resign was called.
@@ -52,7 +52,7 @@ const (
 )
 
 // dirCondition returns the condition that a log directory imposes on its replicas.
-func dirCondition(state logstore.DirState, writesBlocked, full bool) replicaCondition {
+func dirCondition(state logstore.DirState, writesBlocked, full, slow bool) replicaCondition {
 	switch {
 	case state == logstore.DirFailed:
 		return conditionFailed
@@ -60,7 +60,7 @@ func dirCondition(state logstore.DirState, writesBlocked, full bool) replicaCond
 		return conditionBlocked
 	case full:
 		return conditionReadOnly
-	case state == logstore.DirStalled:
+	case state == logstore.DirStalled, slow:
 		return conditionDegraded
 	}
 	return conditionHealthy
@@ -84,7 +84,8 @@ func (p *Partition) logCondition() replicaCondition {
 func (p *Partition) mustResign() bool {
 	condition := p.logCondition()
 	if p.log != nil {
-		condition = max(condition, dirCondition(p.log.DirState(), p.log.WritesBlocked(), p.log.DirFull()))
+		l := p.log
+		condition = max(condition, dirCondition(l.DirState(), l.WritesBlocked(), l.DirFull(), l.WritesSlow()))
 	}
 	return condition >= conditionReadOnly || condition == conditionDegraded && p.role.Load().resigned
 }
@@ -186,9 +187,11 @@ func actionIf(condition bool, action resignAction) resignAction {
 	return resignNone
 }
 
-// awaitsElection reports whether the partition has no leader and self has all committed records.
+// awaitsElection reports whether the partition has no leader, and self has all committed records or
+// may have the longest log.
 func awaitsElection(state *metadata.Partition, self int32) bool {
-	return state.Leader == metadata.NoLeader && (slices.Contains(state.ISR, self) || slices.Contains(state.ELR, self))
+	return state.Leader == metadata.NoLeader &&
+		(slices.Contains(state.ISR, self) || slices.Contains(state.ELR, self) || state.NeedsUncleanRecovery())
 }
 
 // ReconcileResignations returns the directory assignments that resign unfit replicas and return
@@ -198,8 +201,8 @@ func awaitsElection(state *metadata.Partition, self int32) bool {
 func (m *Manager) ReconcileResignations(image *metadata.Image) (assignments []DirAssignment) {
 	states := map[logstore.UUID]replicaCondition{}
 	for _, d := range m.o.Store.DirStatuses() {
-		if d.State != logstore.DirOK {
-			states[d.ID] = dirCondition(d.State, d.WritesBlocked, d.Full)
+		if condition := dirCondition(d.State, d.WritesBlocked, d.Full, d.WritesSlow); condition != conditionHealthy {
+			states[d.ID] = condition
 		}
 	}
 	if !m.resignationsDirty.Swap(false) && len(states) == 0 {

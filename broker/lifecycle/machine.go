@@ -66,7 +66,8 @@ type Machine struct {
 	metadataStalled bool // The broker cannot apply metadata, so it asks to be fenced.
 	offline         []metadata.UUID
 	cordoned        [][16]byte
-	report          []byte    // Encoded metadata.ReplicaReport.
+	report          metadata.ReplicaReport
+	fenced          bool      // According to the last heartbeat response, or Manager.SetFenced.
 	due             time.Time // Time of the next request.
 	// State has changed since the last request, so the next one is due immediately.
 	dirty bool
@@ -109,17 +110,22 @@ func (m *Machine) BeginControlledShutdown() {
 // SetOfflineDirs sets the failed log directories to report in heartbeats.
 func (m *Machine) SetOfflineDirs(dirs []metadata.UUID) { m.offline, m.dirty = dirs, true }
 
-// SetMetadataStalled sets whether the metadata directory is stalled. While it is, heartbeats ask the
-// controller to fence the broker.
-func (m *Machine) SetMetadataStalled(stalled bool) {
-	m.metadataStalled, m.dirty = stalled, m.dirty || stalled != m.metadataStalled
+// SetMetadataStalled sets the state of the metadata directory. blocked is true if it has not accepted
+// writes for a few seconds. While stalled is true, heartbeats ask the controller to fence the broker.
+// The controller compares blocked among the brokers, so it must become true well before stalled.
+func (m *Machine) SetMetadataStalled(blocked, stalled bool) {
+	blocked = blocked || stalled
+	m.dirty = m.dirty || stalled != m.metadataStalled || blocked != m.report.MetadataBlocked
+	m.metadataStalled = stalled
+	m.report.MetadataBlocked = blocked
 }
 
-// SetReport sets the report to send in heartbeats. A change is sent immediately.
+// SetReport sets the report to send in heartbeats, except for its MetadataBlocked field. A change is
+// sent immediately.
 func (m *Machine) SetReport(r metadata.ReplicaReport) {
-	report := r.Encode()
-	m.dirty = m.dirty || !bytes.Equal(report, m.report)
-	m.report = report
+	r.MetadataBlocked = m.report.MetadataBlocked
+	m.dirty = m.dirty || !bytes.Equal(r.Encode(), m.report.Encode())
+	m.report = r
 }
 
 // SetCordonedDirs sets the log directories to report as accepting no new partitions.
@@ -181,7 +187,7 @@ func (m *Machine) NextRequest() kmsg.Request {
 	req.CurrentMetadataOffset = m.offset
 	req.WantFence = !m.ready && !m.stopping || m.metadataStalled
 	req.WantShutdown = m.stopping
-	req.UnknownTags.Set(privatetag.ReplicaReport, m.report)
+	req.UnknownTags.Set(privatetag.ReplicaReport, m.report.Encode())
 	for _, d := range m.offline {
 		req.OfflineLogDirs = append(req.OfflineLogDirs, d)
 	}
@@ -245,6 +251,7 @@ func (m *Machine) handleHeartbeatResponse(now time.Time, r *kmsg.BrokerHeartbeat
 		return kerr.ErrorForCode(r.ErrorCode)
 	}
 	m.caughtUp = m.caughtUp || r.IsCaughtUp
+	m.fenced = r.IsFenced
 	m.due = now.Add(m.interval)
 	switch {
 	case r.ShouldShutdown:

@@ -53,6 +53,9 @@ type Manager struct {
 	lease   lease
 	changed chan struct{} // Closed and replaced whenever machine changes.
 	err     error         // Error of the most recent request.
+	// sent counts the requests. acknowledged is the number of the last successful one, and
+	// acknowledgedOffset the leaseRenewal.offset of its response.
+	sent, acknowledged, acknowledgedOffset int64
 }
 
 // New returns a Manager that immediately starts registering the broker. Call Shutdown to stop it.
@@ -82,19 +85,21 @@ func (mgr *Manager) SetOfflineDirs(dirs []metadata.UUID) {
 	mgr.updateMachine(func(m *Machine) { m.SetOfflineDirs(dirs) })
 }
 
-// SetMetadataStalled asks the controller to fence the broker while stalled is true.
-func (mgr *Manager) SetMetadataStalled(stalled bool) {
-	if stalled != mgr.MetadataStalled() {
-		mgr.updateMachine(func(m *Machine) { m.SetMetadataStalled(stalled) })
-	}
+// SetMetadataStalled calls Machine.SetMetadataStalled.
+func (mgr *Manager) SetMetadataStalled(blocked, stalled bool) {
+	mgr.updateMachine(func(m *Machine) { m.SetMetadataStalled(blocked, stalled) })
 }
 
-// MetadataStalled returns the value last passed to SetMetadataStalled.
+// MetadataStalled reports whether the metadata directory is stalled and the broker is known to be fenced,
+// so that other brokers have newer metadata. If they have the same fault, the broker is not fenced.
 func (mgr *Manager) MetadataStalled() bool {
 	mgr.mu.Lock()
 	defer mgr.mu.Unlock()
-	return mgr.machine.metadataStalled
+	return mgr.machine.metadataStalled && mgr.machine.fenced
 }
+
+// SetFenced records that the broker is fenced, until a heartbeat response shows otherwise.
+func (mgr *Manager) SetFenced() { mgr.updateMachine(func(m *Machine) { m.fenced = true }) }
 
 // SetReport sets the report that heartbeats carry to the controller.
 func (mgr *Manager) SetReport(r metadata.ReplicaReport) {
@@ -141,6 +146,7 @@ func (mgr *Manager) run(ctx context.Context) {
 		}
 		mgr.mu.Lock()
 		req := mgr.machine.NextRequest()
+		mgr.sent++
 		mgr.mu.Unlock()
 		sentAt := mgr.clock.Now()
 		resp, err := mgr.opts.Controller.Request(ctx, req)
@@ -149,9 +155,9 @@ func (mgr *Manager) run(ctx context.Context) {
 		}
 		mgr.updateMachine(func(m *Machine) {
 			if mgr.err = m.HandleResponse(mgr.clock.Now(), resp, err); mgr.err == nil {
-				mgr.lease.addRenewal(
-					leaseRenewal{sentAt, controller.AppliedOffset(resp)}, mgr.opts.Controller.Image().Offset,
-				)
+				mgr.acknowledged = mgr.sent
+				mgr.acknowledgedOffset = controller.AppliedOffset(resp)
+				mgr.lease.addRenewal(leaseRenewal{sentAt, mgr.acknowledgedOffset}, mgr.opts.Controller.Image().Offset)
 			}
 		})
 		if ctx.Err() != nil {
@@ -209,14 +215,44 @@ func (mgr *Manager) MayBeFenced() bool {
 // minHeartbeatGrace is the minimum time by which a heartbeat must be late to count as missed.
 const minHeartbeatGrace = time.Second
 
-// MayBeReplaced is like MayBeFenced, but is true as soon as one heartbeat is missed. The controller
-// can move leadership without fencing, so the lease does not show that the metadata is current.
-func (mgr *Manager) MayBeReplaced() bool {
-	mgr.mu.Lock()
-	defer mgr.mu.Unlock()
+// metadataPollInterval is how often ConfirmMetadata checks the image. Subscribers do not see control
+// records.
+const metadataPollInterval = 5 * time.Millisecond
+
+// ConfirmMetadata reports whether the broker's image includes every change that the controller had
+// applied when the call began, like raft's ReadIndex. The lease cannot show this, because the controller
+// also moves leadership without fencing. An Apache Kafka controller reports no offset, so there it shows
+// only that the controller is reachable.
+//
+// It sends a heartbeat, which concurrent calls share, and blocks for at most about 1.5 heartbeat
+// intervals. It returns false immediately if the broker has already missed a heartbeat.
+func (mgr *Manager) ConfirmMetadata() bool {
+	if mgr.opts.Standalone {
+		return true
+	}
 	interval := mgr.opts.HeartbeatInterval
-	maxAge := interval + max(interval/2, minHeartbeatGrace)
-	return !mgr.opts.Standalone && !mgr.lease.renewedWithin(maxAge, mgr.clock.Now(), mgr.opts.Controller.Image().Offset)
+	timeout := interval + max(interval/2, minHeartbeatGrace)
+	var request int64
+	mgr.updateMachine(func(m *Machine) {
+		if mgr.lease.renewedWithin(timeout, mgr.clock.Now(), mgr.opts.Controller.Image().Offset) {
+			request = mgr.sent + 1
+			m.dirty = true
+		}
+	})
+	if request == 0 {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	defer cancel()
+	var offset int64
+	err := mgr.awaitCondition(ctx, func(*Machine) bool {
+		offset = mgr.acknowledgedOffset
+		return mgr.acknowledged >= request
+	})
+	for ; err == nil && mgr.opts.Controller.Image().Offset < offset; err = ctx.Err() {
+		time.Sleep(metadataPollInterval)
+	}
+	return err == nil
 }
 
 // Epoch returns the broker epoch, or -1 before registration.

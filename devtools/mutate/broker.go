@@ -213,8 +213,8 @@ var brokerMutants = []mutant{ //nolint:gochecknoglobals // immutable table
 	{
 		breaks: "a lagging follower does not cause a consumer offset reset",
 		pkg:    "handlers",
-		old:    "Leader(); !leads {",
-		new:    "Leader(); !leads && c.replica >= 0 {",
+		old:    "if !leads || isAhead",
+		new:    "if !leads && c.replica >= 0 || leads && isAhead",
 		test:   "TestFollowerReturnsNotLeaderForOutOfRangeOffset",
 	},
 	{

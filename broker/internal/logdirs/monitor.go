@@ -6,8 +6,14 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"net"
 	"slices"
+	"strconv"
+	"sync"
+	"sync/atomic"
 	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/broker/lifecycle"
 	"minikafka/config"
@@ -15,6 +21,7 @@ import (
 	"minikafka/internal/clock"
 	"minikafka/logstore"
 	"minikafka/metadata"
+	"minikafka/protocol"
 	"minikafka/replication"
 )
 
@@ -38,6 +45,9 @@ type MonitorOptions struct {
 	Lifecycle   *lifecycle.Manager
 	Partitions  *replication.Manager
 	Assignments *AssignmentsManager
+	// Listener is the inter-broker listener, and Dial opens an authenticated connection to it.
+	Listener string
+	Dial     func(ctx context.Context, network, address string) (net.Conn, error)
 	// CloseConnections closes the connections to the broker listeners and returns their number.
 	CloseConnections func() int
 	// Fatal stops the node.
@@ -52,6 +62,8 @@ type monitor struct {
 	// checksBehind counts the consecutive checks at which the metadata fsync was stalled and the node
 	// was behind the active controller.
 	checksBehind int
+	// wantsFence is true while the broker asks to be fenced because it cannot apply metadata.
+	wantsFence atomic.Bool
 }
 
 // StartMonitor starts checking the directories and acting on their states (ADR 0013). It returns
@@ -96,7 +108,13 @@ func StartMonitor(opts MonitorOptions) (stop func()) {
 	go func() {
 		defer close(sendsDone)
 		for range checked {
-			m.sendResignations(ctx)
+			switch l := m.opts.Lifecycle; {
+			case l == nil:
+			case !m.wantsFence.Load():
+				m.sendResignations(ctx)
+			case !l.MetadataStalled() && m.isFencedAccordingToPeers(ctx):
+				l.SetFenced()
+			}
 		}
 	}()
 	return func() {
@@ -149,7 +167,9 @@ func (m *monitor) reportDirStates() (unreported string) {
 	registration := m.opts.Image().Broker(m.opts.NodeID)
 	for _, d := range m.opts.Store.DirStatuses() {
 		if d.Metadata && !m.opts.Standalone { // A stalled sole controller cannot commit the fencing.
-			l.SetMetadataStalled(m.cannotApplyMetadata(d) && m.opts.SelfRepair())
+			blocked := d.WriteOverdue > 0 || m.opts.Controller != nil && d.Overdue >= logstore.OverdueWarning
+			m.wantsFence.Store(m.cannotApplyMetadata(d) && m.opts.SelfRepair())
+			l.SetMetadataStalled(blocked, m.wantsFence.Load())
 		}
 		if d.State == logstore.DirFailed &&
 			registration != nil &&
@@ -181,18 +201,48 @@ func (m *monitor) cannotApplyMetadata(d logstore.DirStatus) bool {
 	return d.WritesBlocked || m.checksBehind >= checksBehindToFence
 }
 
+// peerTimeout limits the requests of isFencedAccordingToPeers.
+const peerTimeout = 2 * time.Second
+
+// isFencedAccordingToPeers reports whether another broker omits this one from its Metadata response. A
+// controller with a stalled disk cannot follow elections, so its broker may get no heartbeat response.
+func (m *monitor) isFencedAccordingToPeers(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
+	defer cancel()
+	var fenced atomic.Bool
+	var requests sync.WaitGroup
+	for b := range m.opts.Image().Brokers() {
+		endpoint, ok := b.Endpoint(m.opts.Listener)
+		if !ok || b.ID == m.opts.NodeID {
+			continue
+		}
+		requests.Go(func() {
+			client := protocol.Client{
+				ID:      fmt.Sprintf("broker-%d-probe", m.opts.NodeID),
+				Address: net.JoinHostPort(endpoint.Host, strconv.Itoa(int(endpoint.Port))),
+				Dial:    m.opts.Dial,
+			}
+			defer client.Close()
+			resp, err := client.Do(ctx, &kmsg.MetadataRequest{Version: 1, Topics: []kmsg.MetadataRequestTopic{}})
+			isSelf := func(b kmsg.MetadataResponseBroker) bool { return b.NodeID == m.opts.NodeID }
+			if err == nil && !slices.ContainsFunc(resp.(*kmsg.MetadataResponse).Brokers, isSelf) {
+				fenced.Store(true)
+				cancel()
+			}
+		})
+	}
+	requests.Wait()
+	return fenced.Load()
+}
+
 // sendResignations reports resigning and returning replicas to the controller. The next check
 // repeats a failed request.
 func (m *monitor) sendResignations(ctx context.Context) {
-	l := m.opts.Lifecycle
-	if l == nil || l.MetadataStalled() {
-		return
-	}
 	assignments := m.opts.Partitions.ReconcileResignations(m.opts.Image())
 	if len(assignments) == 0 {
 		return
 	}
-	err := m.opts.Assignments.Send(ctx, l.Epoch(), assignments)
+	err := m.opts.Assignments.Send(ctx, m.opts.Lifecycle.Epoch(), assignments)
 	switch {
 	case ctx.Err() != nil:
 	case err != nil:

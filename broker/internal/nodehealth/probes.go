@@ -127,7 +127,7 @@ func (m *Monitor) unavailabilityReasons() (reasons []string) {
 func (m *Monitor) storageFault() string {
 	dirs := m.node.Store.DirStatuses()
 	if slices.ContainsFunc(dirs, func(d logstore.DirStatus) bool {
-		return d.Metadata && (d.WritesBlocked || m.opts.Lifecycle().MetadataStalled())
+		return d.Metadata && m.opts.Lifecycle().MetadataStalled()
 	}) {
 		return "metadata directory is stalled"
 	}

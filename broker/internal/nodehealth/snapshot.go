@@ -235,6 +235,9 @@ func (m *Monitor) localHealth(image *metadata.Image) health.Node {
 	}
 	dirs := m.node.Store.DirStatuses()
 	for _, d := range dirs {
+		if d.WritesSlow && d.State < logstore.DirStalled {
+			n.SlowDirs = append(n.SlowDirs, d.Path)
+		}
 		if d.State == logstore.DirOK && d.Overdue >= logstore.OverdueWarning {
 			// Writes already block, although the replicas resign only at log.dir.failure.timeout.ms.
 			d.State = logstore.DirStalled
