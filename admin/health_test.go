@@ -2,6 +2,7 @@ package admin
 
 import (
 	"fmt"
+	"path/filepath"
 	"testing"
 	"time"
 
@@ -95,11 +96,17 @@ func TestReassignmentKeepsClusterHealthyAndBrokersReady(t *testing.T) {
 	nodes := testcluster.WithoutTasks().StartWithSingleController(t, 3)
 	c := newHealthClient(t, nodes.Addrs()...)
 	createTopicOn(t, c, "1", 2)
-	nodes.PartitionNetwork(2, 3) // The new replica cannot catch up.
+	// The new replica cannot catch up. Unlike a network partition, this never becomes a health problem.
+	defer nodes.DelayDisk(3, testcluster.DiskDelay{Path: string(filepath.Separator) + "t-0"})()
 	require.NoError(t, c.raw.ProduceSync(t.Context(), &kgo.Record{Topic: "t"}).FirstErr())
 	_, err := c.AlterPartitionAssignments(t.Context(), kadm.AlterPartitionAssignmentsReq{"t": {0: {2, 3}}})
 	require.NoError(t, err)
-	require.Equal(t, 1, awaitHealth(t, c, health.Healthy, "").Reassigning)
+	require.EventuallyWithT(t, func(collect *assert.CollectT) {
+		r, err := c.Health(t.Context())
+		require.NoError(collect, err)
+		require.Equal(collect, 1, r.Reassigning)
+		require.Equal(collect, health.Healthy, r.Status, r.Problems)
+	}, time.Minute, 50*time.Millisecond)
 	require.True(t, nodes.Node(3).Health().Ready)
 }
 

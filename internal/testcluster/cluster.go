@@ -251,6 +251,7 @@ func (c *Cluster) assignPorts(id int) {
 func (c *Cluster) startProcess(id int) (*process, error) {
 	dir := filepath.Join(c.dir, fmt.Sprint("node", id))
 	p := &process{network: c.network, id: id, unreadable: c.unreadable[id]}
+	p.controllerAddr = c.voters[id]
 	properties := make([]string, len(c.properties))
 	for i, p := range c.properties {
 		properties[i] = expandDir(p, dir)
@@ -261,7 +262,7 @@ func (c *Cluster) startProcess(id int) (*process, error) {
 		Standalone: c.dynamicQuorum && id == 1,
 		FS:         p.fileSystem(c.starter.SkipFsync),
 		Listen:     p.listen,
-		Dial:       c.network.dialer(id, p.connected),
+		Dial:       p.dial,
 		Faults:     c.faults,
 	})
 	if err != nil {
@@ -372,10 +373,17 @@ func (c *Cluster) PartitionNetwork(a, b int) { c.network.setPartitioned(a, b, tr
 // BlockBrokerPort drops the traffic of other nodes to a node's broker listener, as a firewall rule
 // would. Clients, the controller quorum and the node's own connections are not affected.
 func (c *Cluster) BlockBrokerPort(id int) (unblock func()) {
-	address := c.ports[id]
-	c.network.setBlocked(address, true)
-	return func() { c.network.setBlocked(address, false) }
+	return c.network.block(blockRule{address: c.ports[id]})
 }
+
+// BlockControllerPort is like BlockBrokerPort for the controller listener in a multi-voter quorum.
+func (c *Cluster) BlockControllerPort(id int) (unblock func()) {
+	return c.network.block(blockRule{address: c.voters[id]})
+}
+
+// BlockOutbound drops the traffic of the connections that a node opens to other nodes. The connections
+// that they open to it are not affected.
+func (c *Cluster) BlockOutbound(id int) (unblock func()) { return c.network.block(blockRule{from: id}) }
 
 // HealNetwork implements brokertest.Cluster.HealNetwork.
 func (c *Cluster) HealNetwork() { c.network.heal() }

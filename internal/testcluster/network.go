@@ -16,7 +16,7 @@ type network struct {
 	mu          sync.Mutex
 	owners      map[string]int // node ID by listener host:port
 	partitioned map[[2]int]bool
-	blocked     map[string]bool // listener addresses that drop the traffic of other nodes
+	blocked     map[blockRule]bool
 	conns       map[*conn]struct{}
 	changed     chan struct{} // closed and replaced when a link or deadline changes
 }
@@ -25,7 +25,7 @@ func newNetwork() *network {
 	return &network{
 		owners:      map[string]int{},
 		partitioned: map[[2]int]bool{},
-		blocked:     map[string]bool{},
+		blocked:     map[blockRule]bool{},
 		conns:       map[*conn]struct{}{},
 		changed:     make(chan struct{}),
 	}
@@ -54,12 +54,22 @@ func (n *network) setPartitioned(a, b int, partitioned bool) {
 	n.applyChangeLocked()
 }
 
-// setBlocked blocks or unblocks the connections of other nodes to one listener.
-func (n *network) setBlocked(address string, blocked bool) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	n.blocked[address] = blocked
-	n.applyChangeLocked()
+// blockRule selects connections by one of its fields.
+type blockRule struct {
+	from    int    // The node that opens them.
+	address string // The listener that accepts them.
+}
+
+// block drops the traffic of the connections that match rule.
+func (n *network) block(rule blockRule) (unblock func()) {
+	set := func(blocked bool) {
+		n.mu.Lock()
+		defer n.mu.Unlock()
+		n.blocked[rule] = blocked
+		n.applyChangeLocked()
+	}
+	set(true)
+	return func() { set(false) }
 }
 
 // applyChangeLocked wakes blocked connections and delivers postponed closes. The caller must hold mu.
@@ -135,7 +145,9 @@ type conn struct {
 
 // isCutLocked reports whether the connection's traffic is dropped. The caller must hold network.mu.
 func (c *conn) isCutLocked() bool {
-	return c.network.partitioned[c.link] || c.network.blocked[c.address]
+	n := c.network
+	isBlocked := n.blocked[blockRule{address: c.address}] || n.blocked[blockRule{from: c.from}]
+	return n.partitioned[c.link] || isBlocked && c.link[0] != c.link[1]
 }
 
 // closeLocked closes the underlying connection. The caller must hold network.mu.

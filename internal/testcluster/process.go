@@ -28,6 +28,10 @@ type process struct {
 	diskFull     atomic.Bool  // makes the disk report no free space
 	stall        sync.RWMutex // holding the write lock blocks all disk writes
 	delay        atomic.Pointer[activeDelay]
+	failedPath   atomic.Pointer[string] // see Cluster.FailDisk
+	exhausted    exhaustedResources
+	// controllerAddr is the address of the controller listener in a multi-voter quorum, or "".
+	controllerAddr string
 
 	mu      sync.Mutex
 	closers []interface{ Close() error } // listeners and accepted connections
@@ -64,12 +68,12 @@ func (p *process) fileSystem(skipFsync bool) vfs.FS {
 		}
 		p.stall.RLock()
 		defer p.stall.RUnlock()
-		if p.diskDisabled.Load() {
+		if p.diskDisabled.Load() || p.hasFailed(name) {
 			return syscall.EIO
 		}
 		return nil
 	})
-	return delayedFS{faulty, &p.delay}
+	return delayedFS{exhaustibleFS{faulty, &p.exhausted}, &p.delay}
 }
 
 func (p *process) readError(name string) error {
@@ -126,6 +130,13 @@ func (f fillableFS) Space(name string) (total, usable int64, err error) {
 	return total, usable, err
 }
 
+func (p *process) dial(ctx context.Context, network, address string) (net.Conn, error) {
+	if p.exhausted[Descriptors].Load() {
+		return nil, &net.OpError{Op: "dial", Net: network, Err: os.NewSyscallError("socket", syscall.EMFILE)}
+	}
+	return p.network.dialer(p.id, p.connected)(ctx, network, address)
+}
+
 func (p *process) listen(network, address string) (net.Listener, error) {
 	l, err := net.Listen(network, address)
 	if err != nil {
@@ -155,6 +166,7 @@ func (l *trackingListener) Accept() (net.Conn, error) {
 	c, err := l.Listener.Accept()
 	if err == nil {
 		l.process.closeOnKill(c)
+		l.process.awaitConnectionSlot(l.Addr().String() != l.process.controllerAddr)
 	}
 	return c, err
 }

@@ -2,13 +2,13 @@ package testcluster_test
 
 import (
 	"context"
-	"encoding/json"
 	"flag"
 	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -16,19 +16,23 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/admin"
 	"minikafka/health"
-	"minikafka/internal/privatetag"
 	"minikafka/internal/testcluster"
 	"minikafka/internal/testtier"
 )
 
 // This file is the runtime fault matrix. docs/operations/runtime-faults.md describes its rows.
 
-var fullMatrix = flag.Bool("full-matrix", false, "run every cell of the runtime fault matrix")
+var (
+	fullMatrix    = flag.Bool("full-matrix", false, "run every cell of the runtime fault matrix, with time limits")
+	runtimeReport = flag.String("runtime.report", "", "write the results of the runtime matrix to this Markdown file")
+)
 
 const (
 	matrixTopic = "events"
@@ -37,6 +41,11 @@ const (
 	// faultTimeout is generous so that the tests pass on an overloaded machine.
 	faultTimeout = 2 * time.Minute
 	pollInterval = 250 * time.Millisecond
+	// maxOutage limits the time without an acknowledged write while one node is faulty. It is checked
+	// only with -full-matrix.
+	maxOutage = time.Minute
+	// settleTime exceeds the time that any automatic action takes with the configs of matrixCluster.
+	settleTime = 20 * time.Second
 )
 
 // target selects the nodes that have a fault.
@@ -49,14 +58,20 @@ const (
 	onAll        target = "all"
 )
 
+func targets() []target { return []target{onLeader, onFollower, onController, onAll} }
+
 type partitionStates = []kmsg.MetadataResponseTopicPartition
 
 // runtimeFault is a row of the matrix.
 type runtimeFault struct {
-	name   string
+	name string
+	// inject returns nil if the fault lasts until the node restarts.
 	inject func(c *testcluster.Cluster, id int) (remove func())
-	// handled reports whether the cluster has reacted as it must to the fault on one node.
-	handled func(partitions partitionStates, faulty int32, role target) bool
+	// handled reports whether the cluster has reacted as it must to the fault on one node. If it is nil,
+	// no reaction is required, and the fault lasts for settleTime.
+	handled func(partitions partitionStates, faulty int32) bool
+	// codes lists the health problems that name the fault. One of them must be reported.
+	codes []health.Code
 	// unreported lists the targets on which the fault need not show in health.
 	unreported []target
 	// servesOnAll is true if writes must succeed, and nodes stay ready, with the fault on all nodes.
@@ -68,6 +83,10 @@ type runtimeFault struct {
 }
 
 func runtimeFaults() []runtimeFault {
+	return slices.Concat(diskFaults(), resourceFaults(), networkFaults())
+}
+
+func diskFaults() []runtimeFault {
 	delay := func(dir string, d testcluster.DiskDelay) func(*testcluster.Cluster, int) func() {
 		return func(c *testcluster.Cluster, id int) func() {
 			onNode := d
@@ -75,53 +94,121 @@ func runtimeFaults() []runtimeFault {
 			return c.DelayDisk(id, onNode)
 		}
 	}
+	fail := func(dir string) func(*testcluster.Cluster, int) func() {
+		return func(c *testcluster.Cluster, id int) func() {
+			c.FailDisk(id, filepath.Join(c.Node(id).Dir, dir))
+			return nil
+		}
+	}
+	stalled := []health.Code{health.DiskStalled}
 	return []runtimeFault{{
 		name:    "full-disk",
 		inject:  (*testcluster.Cluster).FillDisk,
 		handled: leftISRs(matrixPartitions),
+		codes:   []health.Code{health.DiskFull},
 	}, {
 		name:    "stalled-disk",
 		inject:  delay("", testcluster.DiskDelay{}),
 		handled: leftISRs(matrixPartitions),
+		codes:   stalled,
 	}, {
 		name:    "stalled-directory",
 		inject:  delay("data2", testcluster.DiskDelay{}),
 		handled: leftISRs(1),
+		codes:   stalled,
 		short:   []target{onFollower},
 	}, {
 		name:        "stalled-data-fsync",
 		inject:      delay("data", testcluster.DiskDelay{SyncOnly: true}),
 		handled:     leftISRs(matrixPartitions),
+		codes:       stalled,
 		servesOnAll: true,
 	}, {
 		name:        "stalled-fsync",
 		inject:      delay("", testcluster.DiskDelay{SyncOnly: true}),
 		handled:     leftISRs(matrixPartitions),
+		codes:       stalled,
 		servesOnAll: true,
 		short:       []target{onAll},
 	}, {
-		name: "slow-writes",
-		inject: func(c *testcluster.Cluster, id int) func() {
-			path := string(filepath.Separator) + matrixTopic + "-"
-			return c.DelayDisk(id, testcluster.DiskDelay{Path: path, Delay: 3 * time.Second})
-		},
-		handled: func(partitions partitionStates, faulty int32, role target) bool {
-			return role != onFollower || leftISRs(matrixPartitions)(partitions, faulty, role)
-		},
-		unreported:  []target{onLeader, onController},
+		name:        "slow-disk",
+		inject:      delay("data", testcluster.DiskDelay{Delay: 2 * time.Second}),
+		handled:     leftISRs(matrixPartitions),
+		codes:       []health.Code{health.DiskSlow},
 		servesOnAll: true,
-		short:       []target{onFollower},
+		short:       []target{onLeader},
 	}, {
-		name:   "blocked-broker-port",
-		inject: (*testcluster.Cluster).BlockBrokerPort,
-		handled: func(partitions partitionStates, faulty int32, _ target) bool {
-			return !slices.ContainsFunc(partitions, func(p kmsg.MetadataResponseTopicPartition) bool {
-				return p.Leader == faulty
-			})
-		},
+		name:    "failed-directory",
+		inject:  fail("data2"),
+		handled: leftISRs(1),
+		codes:   []health.Code{health.DiskFailed},
+	}, {
+		name:       "failed-disk", // The node stops.
+		inject:     fail(""),
+		handled:    leftISRs(matrixPartitions),
+		codes:      []health.Code{health.BrokerDown},
+		unreported: []target{onAll}, // No node is left to respond.
+	}}
+}
+
+func resourceFaults() []runtimeFault {
+	exhaust := func(r testcluster.Resource) func(*testcluster.Cluster, int) func() {
+		return func(c *testcluster.Cluster, id int) func() { return c.Exhaust(id, r) }
+	}
+	return []runtimeFault{{
+		name:    "no-inodes",
+		inject:  exhaust(testcluster.Inodes),
+		handled: leftISRs(matrixPartitions),
+		codes:   []health.Code{health.DiskFull, health.DiskStalled},
+	}, {
+		name:       "no-descriptors",
+		inject:     exhaust(testcluster.Descriptors),
+		codes:      []health.Code{health.NodeUnreachable, health.BrokerDown},
+		unreported: []target{onAll}, // No node accepts the connection of the health check.
+	}, {
+		name:       "no-connections",
+		inject:     exhaust(testcluster.Connections),
+		codes:      []health.Code{health.NodeUnreachable},
+		unreported: []target{onAll},
+	}}
+}
+
+func networkFaults() []runtimeFault {
+	leadsNothing := func(partitions partitionStates, faulty int32) bool {
+		return !slices.ContainsFunc(partitions, func(p kmsg.MetadataResponseTopicPartition) bool {
+			return p.Leader == faulty
+		})
+	}
+	lostContact := []health.Code{health.BrokerDown, health.ControllerDown, health.PeerUnreachable, health.NoQuorum}
+	return []runtimeFault{{
+		name:             "blocked-broker-port",
+		inject:           (*testcluster.Cluster).BlockBrokerPort,
+		handled:          leadsNothing,
+		codes:            []health.Code{health.PeerUnreachable},
 		unreported:       []target{onFollower}, // No node connects to a broker that leads nothing.
 		keepsLeaderOnAll: true,
 		short:            []target{onLeader, onAll},
+	}, {
+		name:   "blocked-controller-port",
+		inject: (*testcluster.Cluster).BlockControllerPort,
+		codes:  lostContact,
+	}, {
+		name: "blocked-inbound",
+		inject: func(c *testcluster.Cluster, id int) func() {
+			unblockBroker := c.BlockBrokerPort(id)
+			unblockController := c.BlockControllerPort(id)
+			return func() {
+				unblockBroker()
+				unblockController()
+			}
+		},
+		handled: leadsNothing,
+		codes:   lostContact,
+	}, {
+		name:    "blocked-outbound",
+		inject:  (*testcluster.Cluster).BlockOutbound,
+		handled: leftISRs(matrixPartitions),
+		codes:   lostContact,
 	}, {
 		name: "isolated",
 		inject: func(c *testcluster.Cluster, id int) func() {
@@ -130,12 +217,13 @@ func runtimeFaults() []runtimeFault {
 			return c.HealNetwork
 		},
 		handled: leftISRs(matrixPartitions),
+		codes:   lostContact,
 	}}
 }
 
 // leftISRs returns a predicate that holds if the faulty node is outside exactly n ISRs.
-func leftISRs(n int) func(partitionStates, int32, target) bool {
-	return func(partitions partitionStates, faulty int32, _ target) bool {
+func leftISRs(n int) func(partitionStates, int32) bool {
+	return func(partitions partitionStates, faulty int32) bool {
 		left := 0
 		for _, p := range partitions {
 			if p.Leader >= 0 && !slices.Contains(p.ISR, faulty) {
@@ -149,82 +237,280 @@ func leftISRs(n int) func(partitionStates, int32, target) bool {
 func TestRuntimeFaultMatrix(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
+	var results sync.Map // The text of each cell in the report, by name.
+	t.Cleanup(func() { writeRuntimeReport(t, &results) })
 	for _, fault := range runtimeFaults() {
-		for _, role := range []target{onLeader, onFollower, onController, onAll} {
-			if *fullMatrix || slices.Contains(fault.short, role) {
-				t.Run(fault.name+"/"+string(role), func(t *testing.T) {
-					t.Parallel()
-					runMatrixCell(t, &fault, role)
-				})
+		for _, role := range targets() {
+			if !*fullMatrix && !slices.Contains(fault.short, role) {
+				continue
 			}
+			name := fault.name + "/" + string(role)
+			t.Run(name, func(t *testing.T) {
+				t.Parallel()
+				results.Store(name, "**failed**")
+				if result := runMatrixCell(t, &fault, role); !t.Failed() {
+					results.Store(name, result)
+				}
+			})
 		}
 	}
 }
 
-func runMatrixCell(t *testing.T, fault *runtimeFault, role target) {
-	c := startMatrixCluster(t)
-	controller := c.activeController()
-	replicas := []int32{controller%3 + 1, (controller+1)%3 + 1, controller}
-	if role == onController {
-		slices.Reverse(replicas)
+// writeRuntimeReport writes the table of docs/operations/fault-model.md.
+func writeRuntimeReport(t *testing.T, results *sync.Map) {
+	if *runtimeReport == "" {
+		return
 	}
-	c.createTopic(replicas)
-	stopWriting := c.startWriting()
-	c.awaitWrites()
-
-	faulty := map[target][]int32{
-		onLeader: replicas[:1], onFollower: replicas[1:2], onController: replicas[:1], onAll: replicas,
-	}[role]
-	var removers []func()
-	for _, id := range faulty {
-		removers = append(removers, fault.inject(c.Cluster, int(id)))
-	}
-	removeFault := func() {
-		for _, remove := range removers {
-			remove()
+	table := []byte("| Fault | Leader | Follower | Active controller | All nodes |\n|---|---|---|---|---|\n")
+	for _, fault := range runtimeFaults() {
+		table = fmt.Appendf(table, "| %s |", fault.name)
+		for _, role := range targets() {
+			result, _ := results.LoadOrStore(fault.name+"/"+string(role), "not run")
+			table = fmt.Appendf(table, " %s |", result)
 		}
+		table = append(table, '\n')
 	}
+	require.NoError(t, os.WriteFile(*runtimeReport, table, 0o600))
+}
+
+// runMatrixCell checks one cell and returns its text in the report.
+func runMatrixCell(t *testing.T, fault *runtimeFault, role target) (result string) {
+	var baseline service
+	if role == onAll && *fullMatrix {
+		t.Run("without-self-repair", func(t *testing.T) {
+			c := startMatrixCluster(t, "minikafka.self.repair.enable=false")
+			defer c.injectFault(fault, role)()
+			time.Sleep(settleTime)
+			baseline = c.observeService()
+		})
+	}
+	c := startMatrixCluster(t)
+	removeFault := c.injectFault(fault, role)
 	defer removeFault()
 	if role == onAll {
-		c.checkSharedFault(fault)
+		result = c.checkSharedFault(fault, baseline)
 	} else {
-		c.observer = faulty[0]%3 + 1
-		handled := func(p partitionStates) bool { return fault.handled(p, faulty[0], role) }
-		c.awaitPartitions("the cluster reacts", handled)
-		c.awaitWrites()
-		c.awaitPartitions("the reaction lasts", handled)
+		result = c.checkSingleFault(fault)
 	}
 	if !slices.Contains(fault.unreported, role) {
-		c.awaitHealth("health reports the fault", func(r *health.Report) bool { return r.Status != health.Healthy })
+		var code health.Code
+		c.awaitHealth(fmt.Sprint("health reports one of ", fault.codes), func(r *health.Report) bool {
+			namesFault := func(p health.Problem) bool { return slices.Contains(fault.codes, p.Code) }
+			i := slices.IndexFunc(r.Problems, namesFault)
+			if i >= 0 {
+				code = r.Problems[i].Code
+			}
+			return i >= 0
+		})
+		result += ", `" + string(code) + "`"
 	}
 
 	removeFault()
 	c.awaitWrites()
 	c.awaitPartitions("redundancy returns", isFullyReplicated)
 	c.awaitHealth("health recovers", func(r *health.Report) bool { return r.Status == health.Healthy })
-	stopWriting()
+	c.stopWriting()
 	c.requireAcknowledgedRecords()
+	return result
 }
 
-// checkSharedFault verifies that automatic actions do no harm if all nodes have the fault.
-func (c *matrixCluster) checkSharedFault(fault *runtimeFault) {
-	// No event marks the absence of an action. This exceeds the time that each of them takes.
-	time.Sleep(20 * time.Second)
+// injectFault creates the topic, starts writing to it and injects a fault. remove restarts the nodes if
+// the fault requires it, and may be called repeatedly.
+func (c *matrixCluster) injectFault(fault *runtimeFault, role target) (remove func()) {
+	controller := c.activeController()
+	replicas := []int32{controller%3 + 1, (controller+1)%3 + 1, controller}
+	if role == onController {
+		slices.Reverse(replicas)
+	}
+	c.createTopic(replicas, "segment.ms=10000") // Some faults affect only new files.
+	c.startWriting()
+	c.awaitWrites()
+	c.awaitPartitions("all replicas are in sync", isFullyReplicated)
+	// Brokers report the directories of new replicas after a delay. A metadata write that happens to be
+	// in flight would decide the outcome of a fault on all nodes.
+	time.Sleep(5 * time.Second)
+
+	c.faulty = map[target][]int32{
+		onLeader: replicas[:1], onFollower: replicas[1:2], onController: replicas[:1], onAll: replicas,
+	}[role]
+	c.observer = c.faulty[0]%3 + 1
+	c.longestWrite.Store(0)
+	var removers []func()
+	var mustRestart []int
+	for _, id := range c.faulty {
+		if remove := fault.inject(c.Cluster, int(id)); remove != nil {
+			removers = append(removers, remove)
+		} else {
+			mustRestart = append(mustRestart, int(id))
+		}
+	}
+	return sync.OnceFunc(func() {
+		for _, remove := range removers {
+			remove()
+		}
+		for _, id := range mustRestart {
+			c.KillNode(id)
+		}
+		c.StartNodes(mustRestart...)
+	})
+}
+
+// checkSingleFault verifies that the cluster serves writes despite one faulty node. It returns the
+// duration of the longest write.
+func (c *matrixCluster) checkSingleFault(fault *runtimeFault) string {
+	if fault.handled == nil {
+		time.Sleep(settleTime)
+		c.awaitWrites()
+	} else {
+		handled := func(p partitionStates) bool { return fault.handled(p, c.faulty[0]) }
+		c.awaitPartitions("the cluster reacts", handled)
+		c.awaitWrites()
+		c.awaitPartitions("the reaction lasts", handled)
+	}
+	outage := time.Duration(c.longestWrite.Load())
+	if *fullMatrix {
+		assert.Less(c.t, outage, maxOutage, "longest write")
+	}
+	return fmt.Sprintf("%.0f s", outage.Seconds())
+}
+
+// checkSharedFault verifies that automatic actions do no harm if all nodes have the fault. baseline is
+// the service without them. It returns a comparison of the two.
+func (c *matrixCluster) checkSharedFault(fault *runtimeFault, baseline service) string {
+	time.Sleep(settleTime) // No event marks the absence of an action.
 	if fault.keepsLeaderOnAll {
 		c.awaitPartitions("leadership stays", func(partitions partitionStates) bool {
 			return partitions[0].Leader == partitions[0].Replicas[0] &&
 				partitions[1].Leader == partitions[1].Replicas[0]
 		})
 	}
-	if !fault.servesOnAll {
-		return
+	want := baseline
+	if want.writable == 0 {
+		want.ready = 0 // A node is then ready only until it notices the fault.
 	}
-	c.awaitWrites()
+	if fault.servesOnAll {
+		want = service{writable: matrixPartitions, readable: matrixPartitions, ready: 3}
+	}
+	got := c.observeService()
+	for deadline := time.Now().Add(faultTimeout); !got.isAtLeast(want); got = c.observeService() {
+		require.True(c.t, time.Now().Before(deadline), "service is %v, want at least %v", got, want)
+	}
+	return fmt.Sprintf("%v (%v)", got, baseline)
+}
+
+// service counts the partitions that accept writes, those that a new consumer can read, and the nodes
+// that are ready.
+type service struct{ writable, readable, ready int }
+
+func (s service) String() string { return fmt.Sprintf("%d/%d/%d", s.writable, s.readable, s.ready) }
+
+func (s service) isAtLeast(other service) bool {
+	return s.writable >= other.writable && s.readable >= other.readable && s.ready >= other.ready
+}
+
+// observeService returns the service that clients get within settleTime.
+func (c *matrixCluster) observeService() (s service) {
+	ctx, cancel := context.WithTimeout(c.t.Context(), settleTime)
+	defer cancel()
+	var writable, readable atomic.Int32
+	var probes sync.WaitGroup
+	for partition := range int32(matrixPartitions) {
+		consumer := c.newConsumer(partition)
+		probes.Go(func() {
+			defer consumer.Close()
+			for ctx.Err() == nil {
+				if consumer.PollRecords(ctx, 1).NumRecords() > 0 {
+					readable.Add(1)
+					return
+				}
+			}
+		})
+		probes.Go(func() {
+			count := &c.acknowledged[partition]
+			for before := count.Load(); ctx.Err() == nil; time.Sleep(pollInterval) {
+				if count.Load() > before {
+					writable.Add(1)
+					return
+				}
+			}
+		})
+	}
+	probes.Wait()
+	s = service{writable: int(writable.Load()), readable: int(readable.Load())}
 	for id := 1; id <= 3; id++ {
-		require.EventuallyWithT(c.t, func(t *assert.CollectT) {
-			assert.Empty(t, c.Node(id).Health().Reasons)
-		}, faultTimeout, pollInterval, "node %d is ready", id)
+		if c.Node(id).Health().Ready {
+			s.ready++
+		}
 	}
+	return s
+}
+
+func TestBrokersAreFencedForBlockedMetadataOnlyIfOthersAreNot(t *testing.T) {
+	testtier.Slow(t)
+	t.Parallel()
+	c := newMatrixCluster(t, testcluster.Starter.StartWithDedicatedController)
+	c.createTopic([]int32{1, 2, 3})
+	c.startWriting()
+	c.awaitWrites()
+	var resume []func()
+	for id := 1; id <= 3; id++ {
+		resume = append(resume, c.DelayDisk(id, testcluster.DiskDelay{Path: filepath.Join(c.Node(id).Dir, "metadata")}))
+		defer resume[id-1]()
+	}
+	c.awaitHealth("all directories are stalled", func(r *health.Report) bool {
+		return len(slices.DeleteFunc(r.Problems, func(p health.Problem) bool {
+			return p.Code != health.DiskStalled || p.Since.IsZero()
+		})) == 3
+	})
+	time.Sleep(3 * time.Second) // No event marks the absence of an action.
+	c.awaitPartitions("brokers serve metadata", isFullyReplicated)
+	c.awaitWrites()
+	resume[1]()
+	resume[2]()
+	c.observer = 2
+	c.awaitPartitions("broker 1 is fenced", func(p partitionStates) bool { return leftISRs(matrixPartitions)(p, 1) })
+	c.awaitWrites()
+}
+
+func TestStalledDirectoryDoesNotBlockOtherDirectory(t *testing.T) {
+	testtier.Slow(t)
+	t.Parallel()
+	nodes := testcluster.WithoutTasks().StartCluster(t, 1, "log.dirs={dir}/data1,{dir}/data2",
+		"metadata.log.dir={dir}/metadata", "log.dir.failure.timeout.ms=8000", "log.retention.check.interval.ms=200")
+	c := &matrixCluster{Cluster: nodes, t: t, seeds: nodes.Addrs(), observer: 1}
+	c.client = c.newClient()
+	adminClient := kadm.NewClient(c.client)
+	c.createTopic([]int32{1})
+	c.startWriting()
+	c.awaitWrites()
+	node := nodes.Node(1)
+	resume := nodes.DelayDisk(1, testcluster.DiskDelay{Path: filepath.Join(node.Dir, "data2")})
+	defer resume()
+	c.awaitHealth("the directory is stalled", func(r *health.Report) bool { return r.Status != health.Healthy })
+
+	_, err := adminClient.CreateTopic(t.Context(), 2, 1, map[string]*string{"retention.ms": new("1")}, "new")
+	require.NoError(t, err)
+	producer := c.newClient() // Its connection is not blocked by a write to the stalled directory.
+	for partition := range int32(2) {
+		require.NoError(t, producer.ProduceSync(t.Context(), &kgo.Record{Topic: "new", Partition: partition}).FirstErr())
+	}
+	require.EventuallyWithT(t, func(collect *assert.CollectT) {
+		starts, err := adminClient.ListStartOffsets(t.Context(), "new")
+		require.NoError(collect, err)
+		require.EqualValues(collect, 1, starts["new"][0].Offset)
+		require.EqualValues(collect, 1, starts["new"][1].Offset)
+	}, faultTimeout, pollInterval, "retention runs")
+
+	stopped := make(chan error, 1)
+	go func() { stopped <- node.Stop(context.Background()) }()
+	marker := func(dir string) string { return filepath.Join(node.Dir, dir, ".kafka_cleanshutdown") }
+	require.EventuallyWithT(t, func(collect *assert.CollectT) {
+		require.FileExists(collect, marker("data1"))
+	}, faultTimeout, pollInterval)
+	require.NoFileExists(t, marker("data2"))
+	resume()
+	require.NoError(t, <-stopped)
+	require.FileExists(t, marker("data2"))
 }
 
 // Each partition loses its unflushed tail on another node, so that no choice of one broker is right
@@ -234,9 +520,9 @@ func TestPowerLossOnAllNodesElectsLongestLogs(t *testing.T) {
 	t.Parallel()
 	c := startMatrixCluster(t)
 	c.createTopic([]int32{1, 2, 3})
-	stopWriting := c.startWriting()
+	c.startWriting()
 	c.awaitWrites()
-	stopWriting()
+	c.stopWriting()
 	c.awaitPartitions("all replicas are in sync", isFullyReplicated)
 	dirs := []string{c.Node(1).Dir, c.Node(2).Dir, c.Node(3).Dir}
 	// Without a quorum, the ISRs stay as they are while the nodes fail one after another.
@@ -269,39 +555,56 @@ func TestPowerLossOnAllNodesElectsLongestLogs(t *testing.T) {
 	c.requireAcknowledgedRecords()
 }
 
-// matrixCluster is three combined nodes and a producer that records its acknowledgements.
+// matrixCluster is three brokers and a producer that records its acknowledgements.
 type matrixCluster struct {
 	*testcluster.Cluster
 	t        *testing.T
+	seeds    []string // The address of each broker, in order of their IDs.
 	client   *kgo.Client
 	observer int32 // The node whose metadata the test reads.
+	faulty   []int32
 	// acknowledged counts each partition's acknowledged records. Their values count from 0.
 	acknowledged [matrixPartitions]atomic.Int64
+	longestWrite atomic.Int64 // In nanoseconds.
+	stopWriting  func()
 }
 
-func startMatrixCluster(t *testing.T) *matrixCluster {
+// startMatrixCluster starts three combined nodes.
+func startMatrixCluster(t *testing.T, properties ...string) *matrixCluster {
+	return newMatrixCluster(t, testcluster.Starter.StartStaticQuorum, properties...)
+}
+
+func newMatrixCluster(
+	t *testing.T, start func(testcluster.Starter, testing.TB, int, ...string) *testcluster.Cluster, properties ...string,
+) *matrixCluster {
 	starter := testcluster.WithoutTasks()
 	starter.SkipFsync = true
-	c := &matrixCluster{t: t, observer: 1, Cluster: starter.StartStaticQuorum(t, 3,
-		"log.dirs={dir}/data1,{dir}/data2", "metadata.log.dir={dir}/metadata",
-		"min.insync.replicas=2", "log.dir.failure.timeout.ms=8000")}
+	properties = append(properties, "log.dirs={dir}/data1,{dir}/data2", "metadata.log.dir={dir}/metadata",
+		"min.insync.replicas=2", "log.dir.failure.timeout.ms=8000")
+	c := &matrixCluster{t: t, observer: 1, Cluster: start(starter, t, 3, properties...)}
+	c.seeds = []string{c.Node(1).Addr, c.Node(2).Addr, c.Node(3).Addr}
 	c.client = c.newClient()
 	return c
 }
 
 func (c *matrixCluster) newClient(opts ...kgo.Opt) *kgo.Client {
-	seeds := []string{c.Node(1).Addr, c.Node(2).Addr, c.Node(3).Addr}
 	client, err := kgo.NewClient(append(opts,
-		kgo.SeedBrokers(seeds...), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0),
+		kgo.SeedBrokers(c.seeds...), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0),
 		kgo.MetadataMinAge(100*time.Millisecond), kgo.MetadataMaxAge(2*time.Second), kgo.UnknownTopicRetries(-1))...)
 	require.NoError(c.t, err)
 	c.t.Cleanup(client.Close)
 	return client
 }
 
+func (c *matrixCluster) newConsumer(partition int32) *kgo.Client {
+	return c.newClient(kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{
+		matrixTopic: {partition: kgo.NewOffset().AtStart()},
+	}))
+}
+
 // request sends req to one node. It uses a new client, whose connection no other request blocks.
 func (c *matrixCluster) request(id int32, req kmsg.Request) (kmsg.Response, error) {
-	client, err := kgo.NewClient(kgo.SeedBrokers(c.Node(int(id)).Addr))
+	client, err := kgo.NewClient(kgo.SeedBrokers(c.seeds[id-1]))
 	if err != nil {
 		return nil, err
 	}
@@ -319,8 +622,13 @@ func (c *matrixCluster) activeController() (id int32) {
 	return id
 }
 
-func (c *matrixCluster) createTopic(replicas []int32) {
+// createTopic creates matrixTopic with the given "key=value" configs.
+func (c *matrixCluster) createTopic(replicas []int32, configs ...string) {
 	topic := kmsg.NewCreateTopicsRequestTopic()
+	for _, config := range configs {
+		name, value, _ := strings.Cut(config, "=")
+		topic.Configs = append(topic.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: name, Value: &value})
+	}
 	topic.Topic = matrixTopic
 	topic.NumPartitions = -1
 	topic.ReplicationFactor = -1
@@ -336,8 +644,8 @@ func (c *matrixCluster) createTopic(replicas []int32) {
 	require.Contains(c.t, []int16{0, kerr.TopicAlreadyExists.Code}, resp.Topics[0].ErrorCode)
 }
 
-// startWriting writes one record at a time to each partition, with acks=all.
-func (c *matrixCluster) startWriting() (stop func()) {
+// startWriting writes one record at a time to each partition, with acks=all, until stopWriting is called.
+func (c *matrixCluster) startWriting() {
 	ctx, cancel := context.WithCancel(c.t.Context())
 	var writers sync.WaitGroup
 	var clients []*kgo.Client
@@ -349,22 +657,31 @@ func (c *matrixCluster) startWriting() (stop func()) {
 			for ctx.Err() == nil {
 				value := strconv.AppendInt(nil, count.Load(), 10)
 				record := &kgo.Record{Topic: matrixTopic, Partition: partition, Value: value}
+				start := time.Now()
 				if client.ProduceSync(ctx, record).FirstErr() == nil {
+					c.recordWriteDuration(time.Since(start))
 					count.Add(1)
 				}
 				time.Sleep(100 * time.Millisecond)
 			}
 		})
 	}
-	stop = sync.OnceFunc(func() {
+	c.stopWriting = sync.OnceFunc(func() {
 		cancel()
 		for _, client := range clients {
 			client.Close()
 		}
 		writers.Wait()
 	})
-	c.t.Cleanup(stop)
-	return stop
+	c.t.Cleanup(c.stopWriting)
+}
+
+func (c *matrixCluster) recordWriteDuration(d time.Duration) {
+	for {
+		if old := c.longestWrite.Load(); int64(d) <= old || c.longestWrite.CompareAndSwap(old, int64(d)) {
+			return
+		}
+	}
 }
 
 // awaitWrites waits until each partition has acknowledged records that were sent after the call.
@@ -397,28 +714,17 @@ func (c *matrixCluster) awaitPartitions(description string, wanted func(partitio
 	}, faultTimeout, pollInterval, description)
 }
 
-// awaitHealth waits until the merged snapshots of all nodes satisfy wanted.
+// awaitHealth waits until the report of `minikafka cluster health` satisfies wanted.
 func (c *matrixCluster) awaitHealth(description string, wanted func(*health.Report) bool) {
 	c.t.Helper()
 	require.EventuallyWithT(c.t, func(t *assert.CollectT) {
-		var snapshots []*health.Snapshot
-		for id := int32(1); id <= 3; id++ {
-			req := kmsg.NewPtrDescribeClusterRequest()
-			req.UnknownTags.Set(privatetag.HealthSnapshot, nil)
-			resp, err := c.request(id, req)
-			if err != nil {
-				continue // A node with a stalled disk closes its connections.
-			}
-			resp.(*kmsg.DescribeClusterResponse).UnknownTags.Each(func(tag uint32, value []byte) {
-				if tag == privatetag.HealthSnapshot {
-					snapshot := new(health.Snapshot)
-					require.NoError(t, json.Unmarshal(value, snapshot))
-					snapshots = append(snapshots, snapshot)
-				}
-			})
-		}
-		require.NotEmpty(t, snapshots)
-		report := health.Evaluate(health.Merge(snapshots))
+		client, err := kgo.NewClient(kgo.SeedBrokers(c.seeds...))
+		require.NoError(t, err)
+		defer client.Close()
+		ctx, cancel := context.WithTimeout(c.t.Context(), 30*time.Second)
+		defer cancel()
+		report, err := admin.NewCluster(client).Health(ctx)
+		require.NoError(t, err)
 		require.True(t, wanted(report), "%+v", report)
 	}, faultTimeout, pollInterval, description)
 }
@@ -429,15 +735,14 @@ func (c *matrixCluster) requireAcknowledgedRecords() {
 	ctx, cancel := context.WithTimeout(c.t.Context(), faultTimeout)
 	defer cancel()
 	for partition := range int32(matrixPartitions) {
-		client := c.newClient(kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{
-			matrixTopic: {partition: kgo.NewOffset().AtStart()},
-		}))
+		client := c.newConsumer(partition)
 		want := c.acknowledged[partition].Load()
 		for next := int64(0); next < want; {
 			fetches := client.PollFetches(ctx)
 			require.NoError(c.t, ctx.Err(), "partition %d has %d of %d acknowledged records", partition, next, want)
 			for _, r := range fetches.Records() {
 				require.Equal(c.t, strconv.FormatInt(next, 10), string(r.Value), "partition %d", partition)
+				require.Equal(c.t, next, r.Offset, "partition %d", partition)
 				next++
 			}
 		}
