@@ -23,7 +23,8 @@ const (
 // healthSample is the result of one `minikafka cluster health` command.
 type healthSample struct {
 	startedAt time.Time
-	status    string // healthy, degraded, unhealthy or unknown
+	status    string   // healthy, degraded, unhealthy or unknown
+	codes     []string // The codes of the problems.
 	output    string
 }
 

@@ -67,7 +67,14 @@ func TestNoDataLossUnderHostFaults(t *testing.T) {
 	if *synced {
 		flush = 1
 	}
-	c := newCluster(t, *nodeCount, cmp.Or(*controllers, *nodeCount), *replicas, *apacheKafka,
+	options := clusterOptions{
+		nodes:         *nodeCount,
+		controllers:   cmp.Or(*controllers, *nodeCount),
+		replicas:      *replicas,
+		diskMegabytes: 4096,
+		apacheKafka:   *apacheKafka,
+	}
+	c := newCluster(t, options,
 		fmt.Sprint("log.flush.interval.messages=", flush),
 		fmt.Sprint("broker.session.timeout.ms=", brokerSessionTimeout.Milliseconds()),
 		"broker.heartbeat.interval.ms=500", "replica.lag.time.max.ms=5000",

@@ -20,8 +20,12 @@ import (
 	"minikafka/compat-tests/loopdisk"
 )
 
-// diskMegabytes is the size of each node's disk.
-const diskMegabytes = 4096
+// clusterOptions describes a cluster. The nodes with the lowest IDs are the controllers.
+type clusterOptions struct {
+	nodes, controllers, replicas int
+	diskMegabytes                int64 // The size of each node's disk.
+	apacheKafka                  bool
+}
 
 // node is a broker, and optionally a controller, with its own network namespace and disk.
 type node struct {
@@ -59,9 +63,10 @@ func nodeHostName(id int) string { return fmt.Sprintf("node%d.test", id) }
 
 func (x *node) dataDir() string { return filepath.Join(x.disk.Dir, "data") }
 
-// newCluster sets up the network and disks of n nodes without starting them. The nodes with the
-// lowest IDs are the controllers.
-func newCluster(t *testing.T, n, controllers, replicas int, apacheKafka bool, properties ...string) *cluster {
+// newCluster sets up the network and disks of the nodes without starting them.
+func newCluster(t *testing.T, o clusterOptions, properties ...string) *cluster {
+	n := o.nodes
+	replicas := o.replicas
 	binary, err := brokerproc.Binary()
 	if err != nil {
 		t.Fatal(err)
@@ -76,7 +81,7 @@ func newCluster(t *testing.T, n, controllers, replicas int, apacheKafka bool, pr
 	spec := brokerproc.ClusterSpec{}
 	impl := brokerproc.MiniKafka
 	// Three JVMs on two CPUs are slow, and fail to start with a shortened broker session timeout.
-	if apacheKafka {
+	if o.apacheKafka {
 		impl = brokerproc.ApacheKafka
 		c.recoveryTimeout = 6 * time.Minute
 		properties = append(properties, "broker.session.timeout.ms=9000", "broker.heartbeat.interval.ms=2000",
@@ -93,10 +98,10 @@ func newCluster(t *testing.T, n, controllers, replicas int, apacheKafka bool, pr
 		fmt.Sprint("transaction.state.log.min.isr=", replicas-1),
 	}, properties...)
 	for id := 1; id <= n; id++ {
-		x := &node{id: id, ip: nodeIP(id), disk: loopdisk.New(t, diskMegabytes)}
+		x := &node{id: id, ip: nodeIP(id), disk: loopdisk.New(t, o.diskMegabytes)}
 		x.setUpNetwork(t)
 		c.nodes = append(c.nodes, x)
-		spec.InitialNodes = append(spec.InitialNodes, x.spec(impl, id <= controllers))
+		spec.InitialNodes = append(spec.InitialNodes, x.spec(impl, id <= o.controllers))
 	}
 	c.Cluster = brokerproc.NewCluster(t, spec)
 	for i, x := range c.nodes {
@@ -238,8 +243,15 @@ func (c *cluster) checkHealth(ctx context.Context) healthSample {
 	// The exit status is nonzero for every status except healthy, so only the output matters.
 	out, _ := exec.CommandContext(ctx, c.binary, "cluster", "health", "--bootstrap-server", c.Addr(), "-o", "json").
 		Output()
-	report := struct{ Status string }{statusUnknown}
+	var report struct {
+		Status   string
+		Problems []struct{ Code string }
+	}
+	report.Status = statusUnknown
 	_ = json.Unmarshal(out, &report)
+	for _, p := range report.Problems {
+		sample.codes = append(sample.codes, p.Code)
+	}
 	sample.status = report.Status
 	sample.output = string(out)
 	return sample

@@ -88,6 +88,19 @@ func (d *Disk) Fill() (free func() error, err error) {
 	return func() error { return os.Remove(path) }, nil
 }
 
+// UseAllInodes creates empty files until no inode is free. free deletes them.
+func (d *Disk) UseAllInodes() (free func() error, err error) {
+	dir := filepath.Join(d.Dir, "inodes")
+	err = os.Mkdir(dir, 0o700)
+	for i := 0; err == nil; i++ {
+		err = syscall.Mknod(filepath.Join(dir, fmt.Sprint(i)), syscall.S_IFREG|0o600, 0)
+	}
+	if !errors.Is(err, syscall.ENOSPC) {
+		return nil, err
+	}
+	return func() error { return os.RemoveAll(dir) }, nil
+}
+
 func (d *Disk) ioctl(name string, request uintptr, value uint32) error {
 	f, err := os.Open(d.Dir)
 	if err != nil {

@@ -142,7 +142,7 @@ func chaosSuites() []suite {
 		hosts     = `compat_test -tags powerloss -exec "$in_namespaces" ./chaos `
 		floods    = `compat_test -tags floods ./badinput -run TestFloodsStayWithinMemoryLimit`
 		powerLoss = `compat_test -tags powerloss -exec "$in_namespaces" ./killtest -run 'PowerLoss|Disk|Fsync|Dir' `
-		runtime   = `go test -count=1 -timeout 0 -parallel 6 ./internal/testcluster -run 'RuntimeFault|PowerLoss' `
+		runtime   = `go test -count=1 -timeout 0 ./internal/testcluster -run 'RuntimeFault|PowerLoss' `
 		share     = `compat_test -tags sharefaults ./cluster -run TestShareGroup `
 		txnCheck  = `compat_test ./txncheck -run TestTransactionGuaranteesUnderFaults `
 		txnKill   = `compat_test ./killtest -run TestTransactionsAreAtomicUnderKill `
@@ -151,8 +151,8 @@ func chaosSuites() []suite {
 	)
 	return []suite{{
 		name: "hosts", doc: "Power, network, disk and process faults on three hosts", needs: "root",
-		full:  `MUTANT=${MUTANT:-} use_mutant && ` + hosts + `-duration "${MINUTES:-10}m"`,
-		short: hosts + `-duration 2m`,
+		full:  `MUTANT=${MUTANT:-} use_mutant && ` + hosts + `-run 'HostFaults|Detect' -duration "${MINUTES:-10}m"`,
+		short: hosts + `-run 'HostFaults|Detect' -duration 2m`,
 	}, {
 		name: "faults", doc: "Kill, pause or restart one of three brokers under load",
 		full:    `compat_test ./cluster -run TestNoAcknowledgedRecord -faults "${FAULTS:-200}"` + seed,
@@ -185,9 +185,19 @@ func chaosSuites() []suite {
 		full:  powerLoss + `-cycles "${CYCLES:-50}"`,
 		short: powerLoss + `-cycles 5`,
 	}, {
-		name: "matrix-runtime", doc: "Disk and network faults on a leader, a follower, the controller and all nodes",
-		full:  runtime + `-full-matrix`,
-		short: runtime,
+		name: "matrix-runtime", doc: "Runtime faults on a leader, a follower, the controller and all nodes",
+		full:  runtime + `-parallel 12 -full-matrix -runtime.report "$PWD/bin/runtime-matrix.md"`,
+		short: runtime + `-parallel 6`,
+	}, {
+		name: "matrix-processes", doc: "Each runtime fault on a broker, the controller and all of three hosts",
+		needs:   "root",
+		full:    hosts + `-run TestRuntimeFaultsOnProcesses -cells "${CELLS:-}"`,
+		notInCI: variantOfSuite,
+	}, {
+		name: "no-false-alarm", doc: "Saturating load, reassignments and rolling restarts cause no repair",
+		needs:   "root",
+		full:    hosts + `-run TestHeavyLoadCausesNoRepair -duration "${MINUTES:-60}m"`,
+		notInCI: measuresRates,
 	}, {
 		name: "share-groups", doc: "Random acknowledgements, lock timeouts, failed writes and leader changes",
 		full:  share + `-faults "${FAULTS:-100}"` + seed,
