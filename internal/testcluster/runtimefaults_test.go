@@ -448,7 +448,8 @@ func (c *matrixCluster) observeService() (s service) {
 func TestBrokersAreFencedForBlockedMetadataOnlyIfOthersAreNot(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
-	c := newMatrixCluster(t, testcluster.Starter.StartWithDedicatedController)
+	// No session expires on an overloaded machine, so only the stall can fence a broker.
+	c := newMatrixCluster(t, testcluster.Starter.StartWithDedicatedController, "broker.session.timeout.ms=600000")
 	c.createTopic([]int32{1, 2, 3})
 	c.startWriting()
 	c.awaitWrites()
