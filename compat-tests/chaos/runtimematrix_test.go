@@ -51,8 +51,9 @@ type runtimeFault struct {
 func runtimeFaults() []runtimeFault {
 	strace := func(syscalls, action string) func(*runtimeMatrix, *node) (func() error, error) {
 		return func(_ *runtimeMatrix, x *node) (func() error, error) {
-			return startUntilRepaired(exec.Command("strace", "-f", "-qq", "-p", strconv.Itoa(x.Pid()), "-o", "/dev/null",
-				"-e", "trace="+syscalls, "-e", "inject="+syscalls+":"+action))
+			return startUntilRepaired(
+				exec.Command("strace", "-f", "-qq", "-p", strconv.Itoa(x.Pid()), "-o", "/dev/null",
+					"-e", "trace="+syscalls, "-e", "inject="+syscalls+":"+action))
 		}
 	}
 	dropInbound := func(port string) func(*runtimeMatrix, *node) (func() error, error) {

@@ -493,7 +493,8 @@ func TestStalledDirectoryDoesNotBlockOtherDirectory(t *testing.T) {
 	require.NoError(t, err)
 	producer := c.newClient() // Its connection is not blocked by a write to the stalled directory.
 	for partition := range int32(2) {
-		require.NoError(t, producer.ProduceSync(t.Context(), &kgo.Record{Topic: "new", Partition: partition}).FirstErr())
+		require.NoError(t,
+			producer.ProduceSync(t.Context(), &kgo.Record{Topic: "new", Partition: partition}).FirstErr())
 	}
 	require.EventuallyWithT(t, func(collect *assert.CollectT) {
 		starts, err := adminClient.ListStartOffsets(t.Context(), "new")
@@ -576,7 +577,8 @@ func startMatrixCluster(t *testing.T, properties ...string) *matrixCluster {
 }
 
 func newMatrixCluster(
-	t *testing.T, start func(testcluster.Starter, testing.TB, int, ...string) *testcluster.Cluster, properties ...string,
+	t *testing.T, start func(testcluster.Starter, testing.TB, int, ...string) *testcluster.Cluster,
+	properties ...string,
 ) *matrixCluster {
 	starter := testcluster.WithoutTasks()
 	starter.SkipFsync = true
