@@ -246,7 +246,7 @@ func TestDeletedLogsAreRemovedWithoutDelayAboveBacklogLimit(t *testing.T) {
 	s := newLimitedStore(t)
 	require.Equal(t, time.Minute, s.scheduler.logDeletionDelay(time.Minute))
 	for range maxDelayedDeletions {
-		s.scheduler.scheduleDeletion(time.Minute, "", func() error { return nil })
+		s.scheduler.scheduleDeletion(s.dirs[0], time.Minute, "", func() error { return nil })
 	}
 	s.partition(0).SetConfig(Config{RetentionBytes: -1, RetentionMs: -1, FileDeleteDelay: time.Hour})
 	require.NoError(t, s.Delete(TopicPartition{"t", 0}))
