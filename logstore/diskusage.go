@@ -272,7 +272,7 @@ func (s *Store) DeleteStray(path string) error {
 		expired.expires = time.Time{}
 		d.inactive.totals.Store(&expired)
 	}
-	s.scheduler.scheduleDeletion(0, deleted, s.dirDeletionTask(d, tp, deleted))
+	s.scheduler.scheduleDeletion(d, 0, deleted, s.dirDeletionTask(d, tp, deleted))
 	s.opts.Logger.Info("deleting stray log", "stray", path)
 	return nil
 }
