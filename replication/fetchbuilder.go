@@ -15,14 +15,16 @@ type fetchBuilder struct {
 
 func (b *fetchBuilder) addPartition(p *fetcherPartition) {
 	p.position = p.p.currentFetchPosition(p.leaderEpoch)
+	p.logStart = p.p.log.LogStartOffset()
 	p.started = true
 	p.maxBytes = b.f.sizer.partitionLimit(&b.f.o.config, p.caughtUp, p.p.hasThrottledReplicas())
 	q := kmsg.NewFetchRequestTopicPartition()
 	q.Partition = p.key.partition
 	q.CurrentLeaderEpoch = p.leaderEpoch
 	q.FetchOffset = p.position.logEndOffset
-	q.LastFetchedEpoch, q.LogStartOffset, q.PartitionMaxBytes = p.position.lastEpoch, p.p.log.LogStartOffset(),
-		p.maxBytes
+	q.LastFetchedEpoch = p.position.lastEpoch
+	q.LogStartOffset = p.logStart
+	q.PartitionMaxBytes = p.maxBytes
 	i, ok := b.topics[p.key.topic]
 	if !ok {
 		i = len(b.req.Topics)

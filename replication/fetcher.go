@@ -95,6 +95,8 @@ type fetcherPartition struct {
 	// position is the fetch position last sent to the leader. The leader's fetch session keeps
 	// reading from it if maxPartitionsPerRequest postpones the next update.
 	position fetchPosition
+	// logStart is the log start offset last sent to the leader. Local retention also advances the log's.
+	logStart int64
 	maxBytes int32        // The fetch size last sent to the leader.
 	failure  failureState // Guarded by fetcher.mu and written only by the fetcher goroutine.
 	started  bool         // started is true once the partition has been fetched in this leader epoch.
@@ -483,13 +485,12 @@ func (f *fetcher) applyPartitionResponse(p *fetcherPartition, partResp *kmsg.Fet
 	var err error
 	switch action {
 	case actionAppend:
-		start := p.p.log.LogStartOffset()
 		err = p.p.appendAsFollower(p.position, partResp.RecordBatches, partResp.HighWatermark, partResp.LogStartOffset)
 		if err == nil {
 			p.resetBackoff()
 			f.clearFailure(&p.failure)
 			p.p.recordFetchedBytes(f.o.nodeID, len(partResp.RecordBatches))
-			if len(partResp.RecordBatches) == 0 && start == p.p.log.LogStartOffset() {
+			if len(partResp.RecordBatches) == 0 && p.logStart == p.p.log.LogStartOffset() {
 				// The fetch position is unchanged, so the next request can omit the partition.
 				return
 			}
