@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/internal/fetchsession"
 	"minikafka/internal/mirrorspec"
 )
 
@@ -43,6 +44,8 @@ type fetcher struct {
 	busy          bool
 	notBefore     time.Time // Earliest time of the next request.
 	lastLargeRead time.Time
+	// session belongs to the request in flight while busy is set.
+	session fetchsession.Session
 }
 
 // requestedPartition is a partition in a request, with the state that the request was built from.
@@ -77,6 +80,11 @@ func (f *fetcher) schedule(plan *schedule, maxBytes int) {
 	for _, p := range f.partitions {
 		switch ph := p.phase; {
 		case !f.isReady(p, &waiting):
+		case p.isHeld(plan.now, f.source.definition.HoldsDeletions()):
+			// A fetch would transfer records that cannot be appended, but the lag must stay current.
+			if waiting.isDue(p.lagCheckAt) {
+				due[phaseListEnd] = append(due[phaseListEnd], p)
+			}
 		case ph == phaseListStart || ph == phaseListEnd:
 			due[ph] = append(due[ph], p)
 		default:
@@ -105,8 +113,6 @@ func (f *fetcher) isReady(p *partition, waiting *schedule) bool {
 		return waiting.isDue(waiting.now.Add(minBackoff))
 	case !waiting.isDue(p.retryAt):
 		return false
-	case p.isHeld(waiting.now, f.source.definition.HoldsDeletions()):
-		return false // The fetcher is polled again within maxFetchWait.
 	}
 	if err := p.replica.CheckWritable(p.leaderEpoch); err != nil {
 		f.source.m.failLocally(p, err)
@@ -225,11 +231,15 @@ func (f *fetcher) newFetchTask(now time.Time, partitions []*partition, maxBytes 
 	req.MinBytes = 1
 	req.MaxBytes = int32(maxBytes)
 	lagging := 0
+	isIncremental := true
 	names := map[mirrorspec.TopicID]string{}
 	for _, p := range r.partitions {
 		if p.sourceHighWatermark < 0 || p.sourceHighWatermark > p.log.end {
 			lagging++
 		}
+		// The broker chooses the order within a session. Proving that the source has no record at an
+		// offset needs a known order, and a backlog dwarfs the size of a full request.
+		isIncremental = isIncremental && p.phase == phaseCopy && p.sourceHighWatermark <= max(p.log.end, p.gapEnd)
 		if p.phase != phaseCopy {
 			req.MaxWaitMillis = 0 // Report the new state without waiting for records.
 		}
@@ -252,16 +262,21 @@ func (f *fetcher) newFetchTask(now time.Time, partitions []*partition, maxBytes 
 		t := &req.Topics[len(req.Topics)-1]
 		t.Partitions = append(t.Partitions, entry)
 	}
+	if isIncremental {
+		f.session.Encode(req)
+	}
 	bufferLimit := minBufferBytes
 	if now.Sub(f.lastLargeRead) < bufferIdleTimeout {
 		bufferLimit = maxBytes
 	}
 	return f.conn.newTask(req, bufferLimit, func(response kmsg.Response, err error) {
 		size, throttleMs := 0, int32(0)
-		if resp, _ := response.(*kmsg.FetchResponse); err == nil {
-			if err, throttleMs = kerr.ErrorForCode(resp.ErrorCode), resp.ThrottleMillis; err == nil {
-				size = f.handleFetchResponse(r, resp, names)
-			}
+		if err != nil {
+			f.session.Reset()
+		} else {
+			resp := response.(*kmsg.FetchResponse)
+			throttleMs = resp.ThrottleMillis
+			size, err = f.handleFetchResponse(r, resp, names, isIncremental)
 		}
 		f.source.m.mu.Lock()
 		defer f.source.m.mu.Unlock()
@@ -275,11 +290,21 @@ func (f *fetcher) newFetchTask(now time.Time, partitions []*partition, maxBytes 
 	})
 }
 
-// handleFetchResponse applies a response and returns the size of its records. A throttled response
-// may omit partitions.
+// handleFetchResponse applies a response, and returns the size of its records or its top-level error. A
+// throttled response may omit partitions.
 func (f *fetcher) handleFetchResponse(
-	r request, resp *kmsg.FetchResponse, names map[mirrorspec.TopicID]string,
-) (size int) {
+	r request, resp *kmsg.FetchResponse, names map[mirrorspec.TopicID]string, inSession bool,
+) (size int, err error) {
+	wasEstablished := inSession && f.session.IsEstablished()
+	if inSession {
+		f.session.Decode(resp)
+	}
+	switch err := kerr.ErrorForCode(resp.ErrorCode); {
+	case wasEstablished && fetchsession.IsSessionError(err): // The next request creates a new session.
+		return 0, nil
+	case err != nil:
+		return 0, err
+	}
 	for i := range resp.Topics {
 		t := &resp.Topics[i]
 		for j := range t.Partitions {
@@ -290,7 +315,7 @@ func (f *fetcher) handleFetchResponse(
 			size += len(entry.RecordBatches)
 		}
 	}
-	return size
+	return size, nil
 }
 
 // handlePartitionResponse applies one partition's response. It holds Manager.mu only while it

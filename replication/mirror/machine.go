@@ -86,6 +86,8 @@ type copyMachine struct {
 
 	retryAt time.Time // Earliest time of the next request.
 	backoff time.Duration
+	// lagCheckAt is the time at which to query the source's high watermark while a restart is deferred.
+	lagCheckAt time.Time
 
 	// The remaining fields are reported in mirrorspec.PartitionStatus.
 	sourceHighWatermark int64
@@ -220,8 +222,14 @@ func (m *copyMachine) onOutOfRange(log logRange) {
 	m.epochRejected = lastEpoch >= 0
 }
 
-// onListedOffset handles the ListOffsets response in phaseListStart or phaseListEnd.
+// onListedOffset handles the ListOffsets response in phaseListStart or phaseListEnd, or the source's
+// high watermark in phaseRestart.
 func (m *copyMachine) onListedOffset(now time.Time, log logRange, offset int64) {
+	if m.phase == phaseRestart {
+		m.sourceHighWatermark = offset
+		m.lagCheckAt = now.Add(recheckInterval)
+		return
+	}
 	if m.phase == phaseListStart && offset < log.end {
 		m.phase = phaseListEnd
 		return

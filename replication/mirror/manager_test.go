@@ -414,3 +414,23 @@ func TestCopiedProducerIDIsIssuableOnlyInOpenLocalTransaction(t *testing.T) {
 		require.EqualValues(t, flagged, m.localID(marker(sourceID)))
 	}
 }
+
+func TestLagFollowsSourceWhileRestartIsHeld(t *testing.T) {
+	h := newHarness(t, 1)
+	h.holdsDeletions = true
+	h.setRate(0)
+	source := h.source[0]
+	h.produce(source, 1, 0)
+	h.run(time.Second)
+	h.produce(source, 2, 0)
+	source.start = 2
+	h.run(time.Second)
+	h.produce(source, 5, 0)
+	h.run(2 * recheckInterval)
+	status := h.partitionStatus(0)
+	require.True(t, status.AwaitsRelease)
+	require.EqualValues(t, 7, status.Lag())
+	require.NoError(t, h.replicas.Partition("t", 0).ReleaseCopied(2))
+	h.run(time.Second)
+	h.requireCopied(0)
+}

@@ -16,8 +16,11 @@ import (
 
 const (
 	metadataVersion = 12
-	// metadataMaxAge bounds the time for which a deposed source leader can go unnoticed.
-	metadataMaxAge = 10 * time.Second
+	// The age of the source's metadata bounds the time for which a deposed source leader can go
+	// unnoticed. The limit grows with the size of the response.
+	minMetadataMaxAge       = 10 * time.Second
+	maxMetadataMaxAge       = 30 * time.Second
+	metadataAgePerPartition = 100 * time.Millisecond
 	// deletionGracePeriod is how long a source partition must be missing before it counts as deleted.
 	// A source broker may not have learned of a new topic yet.
 	deletionGracePeriod = 2 * time.Second
@@ -125,7 +128,8 @@ func (s *source) schedule(plan *schedule, maxBytes int) {
 	if len(s.partitions) == 0 || s.invalid != nil {
 		return
 	}
-	refreshAfter := metadataMaxAge
+	refreshAfter := time.Duration(len(s.partitions)) * metadataAgePerPartition
+	refreshAfter = min(max(refreshAfter, minMetadataMaxAge), maxMetadataMaxAge)
 	if s.metadataStale {
 		refreshAfter = max(s.metadataBackoff, minBackoff)
 	}
