@@ -74,6 +74,7 @@ func mirrorSummary(d *mirror.Description) [][]string {
 			rows = append(rows, []string{label, value})
 		}
 	}
+	add("Idle groups:", "offsets of "+d.IdleGroupsTime.UTC().Format(time.RFC3339), !d.IdleGroupsTime.IsZero())
 	add("Waiting for:", d.BlockedBy, d.BlockedBy != "")
 	add("Lag:", pluralize(d.Lag, "offset")+" as of the last fetch", d.Lag >= 0)
 	add("Topics:", d.TopicPattern, d.TopicPattern != "")
@@ -165,6 +166,9 @@ func (s *session) printSwitchResult(r *mirror.SwitchResult, verb string) error {
 		if r.RPOSeconds != nil {
 			s.printf("RPO: %s. The records and group offsets committed before %s are copied.\n",
 				formatRPO(r.RPOSeconds), r.CheckpointTime.UTC().Format(time.RFC3339))
+		}
+		if !r.IdleGroupsTime.IsZero() {
+			s.printf("The offsets of idle groups were last read at %s.\n", r.IdleGroupsTime.UTC().Format(time.RFC3339))
 		}
 		s.printWarnings(r.Warnings)
 		if n := pluralize(len(r.Topics), "topic"); r.DryRun {

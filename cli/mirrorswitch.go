@@ -15,7 +15,7 @@ func addSwitchFlags(cmd *cobra.Command) *bool {
 func mirrorVerifyCommand() *cobra.Command {
 	cmd := mirrorNameCommand("verify", "Compare the copies with the source",
 		"minikafka mirror verify dr\nminikafka mirror verify dr --topic orders --checksums")
-	cmd.Long = "Compares the topics, partitions, start and end offsets, retention configs, group offsets and copied\n" +
+	cmd.Long = "Compares the topics, partitions, start and end offsets, retention configs, groups and copied\n" +
 		"ACLs of both clusters, and changes nothing. It exits with status 5 if a difference is unsafe: a\n" +
 		"switch-over would lose records, skip records or widen access because of it."
 	topics := addTopicsFlag(cmd)
@@ -59,7 +59,7 @@ func promoteCommand() *cobra.Command {
 	reverseConfig := cmd.Flags().String("reverse-config", "",
 		"client properties file with which the old source connects to this cluster")
 	reverseFrom := cmd.Flags().String("reverse-from", "",
-		"host:port list under which the old source reaches this cluster (default: the listener of --bootstrap-server)")
+		"host:port list under which the old source reaches this cluster (default: as before, or the listener of --bootstrap-server)")
 	force := cmd.Flags().Bool("force", false, "promote in spite of the unsafe differences that mirror verify lists")
 	return withMirrorAdmin(cmd, func(s *session, a *mirror.Admin, args []string) (err error) {
 		if *reverseConfig != "" && !*reverse {
@@ -132,6 +132,7 @@ func failbackCommand() *cobra.Command {
 		"On a second standby of the old source, the command redirects the mirror to --from in the same way."
 	from := cmd.Flags().String("from", "", "comma-separated host:port list of brokers in the cluster that took over")
 	parse := addRejoinFlags(cmd)
+	force := cmd.Flags().Bool("force", false, "continue in spite of unsafe differences in ACLs, configs or groups")
 	return withMirrorAdmin(cmd, func(s *session, a *mirror.Admin, args []string) error {
 		servers, err := parseFromFlag(*from)
 		if err != nil {
@@ -141,6 +142,7 @@ func failbackCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
+		opts.Force = *force
 		result, err := a.Failback(s.ctx, args[0], servers, opts)
 		if err != nil {
 			return err
@@ -153,7 +155,7 @@ func resyncCommand() *cobra.Command {
 	cmd := mirrorNameCommand("resync", "Make a failed or stopped topic follow its source again",
 		"minikafka mirror resync dr --topic orders --dry-run\nminikafka mirror resync dr --topic orders --save diverged")
 	cmd.Long = "Finds the last batch of each partition that matches the source, saves the records after it,\n" +
-		"truncates them, and resumes copying. A stale or recreated topic is copied again in full."
+		"truncates them, and resumes copying. A stale, recreated or deleted topic is copied again in full."
 	parse := addRejoinFlags(cmd)
 	cmd.Flag("topic").Usage = "local name of a topic of the mirror (required; repeatable)"
 	return withMirrorAdmin(cmd, func(s *session, a *mirror.Admin, args []string) error {

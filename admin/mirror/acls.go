@@ -1,6 +1,7 @@
 package mirror
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -240,26 +241,46 @@ func (l *link) planACLChanges(ctx context.Context) (plan []aclChange, copies []*
 	return planACLs(l.selector.selectACLs(source, topicNames(copies), added), local, added), copies, nil
 }
 
-// copyACLs makes the local ACLs follow those of a verified source.
-func (l *link) copyACLs(ctx context.Context) error {
+// copyACLs makes the local ACLs follow those of a verified source. If the error is errSourceRewound, it
+// has made every change except the withheld ones.
+func (l *link) copyACLs(ctx context.Context) (withheld []aclChange, err error) {
 	plan, copies, err := l.planACLChanges(ctx)
 	if err != nil || len(plan) == 0 {
-		return err
+		return nil, err
 	}
 	orphans, err := l.verifySource(ctx, copies)
 	switch {
 	case errors.Is(err, errSourceRewound):
-		// Adding a Deny only narrows access. Any other change could undo one that the source has lost.
-		plan = slices.DeleteFunc(plan, func(c aclChange) bool { return c.remove || !isDeny(c.ACL) })
+		// Adding a Deny only narrows access, and an ACL on one new topic affects no copied record. Any
+		// other change could undo one that the source has lost.
+		names := topicNames(copies)
+		isSafe := func(c aclChange) bool {
+			return !c.remove && (isDeny(c.ACL) ||
+				c.ResourceType == "topic" && !isPattern(c.ACL) && !slices.Contains(names, c.ResourceName))
+		}
+		withheld = slices.DeleteFunc(slices.Clone(plan), isSafe)
+		plan = slices.DeleteFunc(plan, func(c aclChange) bool { return !isSafe(c) })
 	case err != nil:
-		return err
+		return nil, err
 	}
 	// The source no longer needs the Denies of a topic that it has deleted, but the copy does.
 	plan = slices.DeleteFunc(plan, func(c aclChange) bool {
 		return c.remove && isDeny(c.ACL) && c.ResourceType == "topic" &&
 			slices.ContainsFunc(orphans, func(name string) bool { return matchesName(c.ACL, name) })
 	})
-	return errors.Join(err, applyACLPlan(plan, func(c aclChange) error { return l.applyACL(ctx, c) }))
+	return withheld, cmp.Or(applyACLPlan(plan, func(c aclChange) error { return l.applyACL(ctx, c) }), err)
+}
+
+// protectMissing copies the ACLs, and removes from plan.missing the topics that could then be more
+// accessible than in the source.
+func (l *link) protectMissing(ctx context.Context, plan *topicPlan) error {
+	withheld, err := l.copyACLs(ctx)
+	plan.missing = slices.DeleteFunc(plan.missing, func(p topicPair) bool {
+		return err != nil && !errors.Is(err, errSourceRewound) || slices.ContainsFunc(withheld, func(c aclChange) bool {
+			return !isDeny(c.ACL) && c.ResourceType == "topic" && matchesName(c.ACL, p.source.name)
+		})
+	})
+	return err
 }
 
 // errSourceRewound reports a source that has the right cluster ID but not the copied records.
@@ -289,10 +310,8 @@ func (l *link) verifySource(ctx context.Context, copies []*topic) (orphans []str
 			sources = append(sources, s)
 		}
 	}
-	if len(copies) > 0 && len(witnesses) == 0 {
-		return orphans, fmt.Errorf(
-			"%w: none of the copied topics is available there; delete the copies if that is intended",
-			errSourceRewound)
+	if err := l.checkWitnesses(ctx, copies, witnesses, orphans); err != nil {
+		return orphans, err
 	}
 	ends, err := l.source.listOffsets(ctx, sources, latestOffset)
 	if err != nil {
@@ -308,12 +327,42 @@ func (l *link) verifySource(ctx context.Context, copies []*topic) (orphans []str
 			}
 			end := ends[topicPartition{t.spec.SourceTopic, tp.partition}]
 			if end < copied || r != nil && r.Failure == mirrorspec.Diverged {
-				return orphans, fmt.Errorf("%w: it lacks copied records of partition %s; to follow it, run minikafka mirror resync %s --topic %s --save DIR",
-					errSourceRewound, tp, l.name, t.name)
+				return orphans, fmt.Errorf("%w: it lacks copied records of partition %s; to follow it, run %s",
+					errSourceRewound, tp, resyncCommand(l.name, t.name))
 			}
 		}
 	}
 	return orphans, nil
+}
+
+// checkWitnesses returns errSourceRewound unless the source still has one of the copied topics, the
+// witnesses. Once it has lacked them all, a topic that was copied afterwards proves nothing about the
+// earlier ones, so the state store remembers those until they return or are deleted or resynced.
+func (l *link) checkWitnesses(ctx context.Context, copies, witnesses []*topic, orphans []string) error {
+	key := stateKeyPrefix(l.name) + "lost-topics"
+	var lost []copyID
+	if _, err := l.store.Get(ctx, key, &lost); err != nil {
+		return err
+	}
+	wasLost := func(t *topic) bool { return slices.Contains(lost, t.copyID()) }
+	remains := func(t *topic) bool { return wasLost(t) && slices.Contains(orphans, t.name) }
+	switch {
+	case len(orphans) == len(copies) && slices.ContainsFunc(copies, func(t *topic) bool { return !wasLost(t) }):
+		ids := make([]copyID, len(copies))
+		for i, t := range copies {
+			ids[i] = t.copyID()
+		}
+		if err := l.store.Put(ctx, key, ids); err != nil {
+			return err
+		}
+	case len(copies) > 0 && len(witnesses) == 0:
+	case len(lost) == 0:
+		return nil
+	case slices.ContainsFunc(witnesses, wasLost) || !slices.ContainsFunc(copies, remains):
+		return l.store.Delete(ctx, key)
+	}
+	return fmt.Errorf("%w: the copied topics are not available there; delete their copies if that is intended",
+		errSourceRewound)
 }
 
 // applyACLPlan applies the changes in order. It stops at an error, because each change relies on the

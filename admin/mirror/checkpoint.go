@@ -47,6 +47,16 @@ type listedGroup struct {
 	isShare bool
 	// hasMembers is false if the broker does not list states, as before Apache Kafka 2.6.
 	hasMembers bool
+	// hasType is false if the broker does not list types. Such a broker has no group configs.
+	hasType bool
+}
+
+func newListedGroup(groupType, state string) listedGroup {
+	return listedGroup{
+		isShare:    strings.EqualFold(groupType, admin.ShareGroupType),
+		hasMembers: state != "" && state != "Empty" && state != "Dead",
+		hasType:    groupType != "",
+	}
 }
 
 // groupList holds groups by name.
@@ -83,19 +93,19 @@ func isShareGroup(partitions map[topicPartition]committedOffset) bool {
 	return false
 }
 
-// listGroups returns the selected groups of every type.
-func (c *cluster) listGroups(ctx context.Context, selects func(string) bool) (groupList, error) {
-	resp, err := kclient.Send(ctx, c.client, kmsg.NewPtrListGroupsRequest())
+// listGroups returns the selected groups of every type. If states are given, brokers that list states omit
+// the groups in other states.
+func (c *cluster) listGroups(ctx context.Context, selects func(string) bool, states ...string) (groupList, error) {
+	req := kmsg.NewPtrListGroupsRequest()
+	req.StatesFilter = states
+	resp, err := kclient.Send(ctx, c.client, req)
 	if err != nil {
 		return nil, err
 	}
 	groups := groupList{}
 	for _, g := range resp.Groups {
 		if selects(g.Group) {
-			groups[g.Group] = listedGroup{
-				isShare:    strings.EqualFold(g.GroupType, admin.ShareGroupType),
-				hasMembers: g.GroupState != "" && g.GroupState != "Empty" && g.GroupState != "Dead",
-			}
+			groups[g.Group] = newListedGroup(g.GroupType, g.GroupState)
 		}
 	}
 	return groups, kclient.ResponseError(resp.ErrorCode, nil)
@@ -295,56 +305,19 @@ func (c *cluster) listOffsets(ctx context.Context, topics []*topic, timestamp in
 // watermarks that were read after them. Every record that a group's members had produced before
 // they committed is below the watermarks. All partitions have their local names.
 type checkpoint struct {
-	time       time.Time // When the first request was sent.
+	time time.Time // When the first request was sent.
+	// groupsTime is the oldest time at which the groups were listed or one of them was read. It is before
+	// time if idle groups were not read again.
+	groupsTime time.Time
+	groups     groupList
 	offsets    groupOffsets
 	watermarks map[string][]int64 // Omits the topics that the source has deleted or recreated.
 	denied     []string           // Groups whose offsets the source principal may not read.
 }
 
-// takeCheckpoint reads the source's position for the given local topics.
+// takeCheckpoint reads all groups and high watermarks of the source for the given local topics.
 func (l *link) takeCheckpoint(ctx context.Context, topics []*topic) (*checkpoint, error) {
-	c := &checkpoint{time: time.Now(), offsets: groupOffsets{}, watermarks: map[string][]int64{}}
-	var offsets groupOffsets
-	if l.def.Groups != NoGroups {
-		groups, err := l.source.listGroups(ctx, l.selector.selectsGroup)
-		if err == nil {
-			offsets, c.denied, err = l.source.fetchOffsets(ctx, groups)
-		}
-		if err != nil {
-			return nil, explainSourceError(l.def, err)
-		}
-	}
-	// The partition counts must also be read after the group offsets.
-	source, err := l.readSource(ctx, sourceNames(topics), false)
-	if err != nil {
-		return nil, err
-	}
-	var sources []*topic
-	localNames := map[string]string{}
-	for _, t := range topics {
-		if s := source.topics[t.spec.SourceTopic]; t.isCopyOf(s) {
-			sources = append(sources, s)
-			localNames[s.name] = t.name
-		}
-	}
-	ends, err := l.source.listOffsets(ctx, sources, latestOffset)
-	if err != nil {
-		return nil, explainSourceError(l.def, err)
-	}
-	for _, s := range sources {
-		for _, tp := range s.partitions() {
-			c.watermarks[localNames[s.name]] = append(c.watermarks[localNames[s.name]], ends[tp])
-		}
-	}
-	for group, partitions := range offsets {
-		for tp, o := range partitions {
-			// A consumer would reset its position if the offset were beyond the log end.
-			if end, ok := ends[tp]; ok {
-				c.offsets.set(group, topicPartition{localNames[tp.topic], tp.partition}, o.limitedTo(end))
-			}
-		}
-	}
-	return c, nil
+	return new(sourcePoller).takeCheckpoint(ctx, l, topics, nil, time.Now())
 }
 
 // deniedError returns an error if the checkpoint lacks the offsets of a selected group.

@@ -38,6 +38,8 @@ type topic struct {
 	name    string
 	id      mirrorspec.TopicID
 	leaders []int32 // Indexed by partition; negative if the partition has no leader.
+	// leaderEpochs is indexed by partition.
+	leaderEpochs []int32
 	// replicationFactor is the smallest number of replicas, because a reassignment adds some.
 	replicationFactor int16
 	internal          bool
@@ -168,11 +170,13 @@ func newTopic(entry *kmsg.MetadataResponseTopic) *topic {
 		internal:          entry.IsInternal,
 		operations:        entry.AuthorizedOperations,
 		leaders:           slices.Repeat([]int32{-1}, len(entry.Partitions)),
+		leaderEpochs:      make([]int32, len(entry.Partitions)),
 		replicationFactor: int16(len(entry.Partitions[0].Replicas)),
 	}
 	for i := range entry.Partitions {
 		if p := &entry.Partitions[i]; p.Partition >= 0 && int(p.Partition) < len(t.leaders) {
 			t.leaders[p.Partition] = p.Leader
+			t.leaderEpochs[p.Partition] = p.LeaderEpoch
 			t.replicationFactor = min(t.replicationFactor, int16(len(p.Replicas)))
 		}
 	}
@@ -230,7 +234,7 @@ func allKeys(*topic) []string { return nil }
 // resourceConfigs is the DescribeConfigs result of one resource.
 type resourceConfigs struct {
 	values    map[string]string  // A sensitive config has the empty value.
-	overrides map[string]*string // The configs that are set on the topic.
+	overrides map[string]*string // The configs that are set on the resource.
 	err       error
 }
 
@@ -242,15 +246,22 @@ func describeTopics(
 	for i, t := range topics {
 		queries[i] = kclient.ConfigQuery{Resource: kclient.TopicResource(t.name), Keys: keys(t)}
 	}
+	return describeResources(ctx, from, queries)
+}
+
+// describeResources returns the results of queries for resources of one type, by name.
+func describeResources(
+	ctx context.Context, from kmsg.Requestor, queries []kclient.ConfigQuery,
+) (map[string]resourceConfigs, error) {
 	results, err := kclient.DescribeConfigs(ctx, from, queries...)
 	if err != nil {
 		return nil, err
 	}
-	byTopic := make(map[string]resourceConfigs, len(results))
+	byName := make(map[string]resourceConfigs, len(results))
 	for _, r := range results {
-		byTopic[r.Name] = resourceConfigs{values: r.Values(), overrides: r.Overrides(), err: r.Err}
+		byName[r.Name] = resourceConfigs{values: r.Values(), overrides: r.Overrides(), err: r.Err}
 	}
-	return byTopic, nil
+	return byName, nil
 }
 
 // describeBroker returns configs of a broker, or the cluster's defaults if id is empty.

@@ -267,7 +267,7 @@ func (l *link) define(ctx context.Context, plan *topicPlan, secret *mirrorspec.S
 	}
 	var err error
 	if l.def.ACLs {
-		err = l.copyACLs(ctx)
+		err = l.protectMissing(ctx, plan)
 	}
 	if err == nil {
 		err = errors.Join(l.createTopics(ctx, plan.missing, false)...)
@@ -338,8 +338,8 @@ func (a *Admin) switchActive(
 	i := slices.IndexFunc(topics, func(t *topic) bool { return !t.isActive() })
 	if i >= 0 && (len(names) > 0 || len(active) == 0) {
 		return nil, admin.Errorf(admin.ErrRejected,
-			"topic %s is %s and no longer follows its source; to mirror it again, run minikafka mirror resync %s --topic %[1]s",
-			topics[i].name, topics[i].spec.State, name)
+			"topic %s is %s and no longer follows its source; to mirror it again, run %s",
+			topics[i].name, topics[i].spec.State, resyncCommand(name, topics[i].name))
 	}
 	return &ChangeResult{Name: name, Topics: topicNames(active)}, a.changeState(ctx, active, state)
 }

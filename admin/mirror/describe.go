@@ -42,6 +42,8 @@ type Description struct {
 	// has a checkpoint.
 	RPOSeconds     *float64  `json:"rpoSeconds"`
 	CheckpointTime time.Time `json:"checkpointTime,omitzero"`
+	// IdleGroupsTime is set if the offsets of idle groups are older than CheckpointTime.
+	IdleGroupsTime time.Time `json:"idleGroupsTime,omitzero"`
 	// BlockedBy is the condition that the next checkpoint waits for.
 	BlockedBy string `json:"blockedBy,omitempty"`
 	// ActiveGroups lists groups whose offsets are not copied because they have local members.
@@ -176,8 +178,10 @@ func newDescription(
 	}
 	status := &state.status
 	d.DeleteDelaySeconds = deleteDelay(def).Seconds()
+	d.BlockedBy = status.BlockedBy
 	if !status.CheckpointTime.IsZero() && slices.ContainsFunc(active, state.covers) {
 		d.CheckpointTime = status.CheckpointTime
+		d.IdleGroupsTime = status.IdleGroupsTime
 		d.BlockedBy = status.cause(def.Paused, time.Now())
 		d.ActiveGroups = status.ActiveGroups
 		if err := state.checkValid(); err != nil && !slices.Contains(status.Errors, err.Error()) {
@@ -218,6 +222,7 @@ func newDescription(
 	}
 	if len(active) == 0 {
 		d.Lag = -1
+		d.BlockedBy = ""
 	}
 	return d
 }
@@ -289,9 +294,13 @@ func describeTopic(t *topic, reports leaderReports, state *syncState) TopicDescr
 	return d
 }
 
+func resyncCommand(mirror, topic string) string {
+	return fmt.Sprintf("minikafka mirror resync %s --topic %s --save DIR", mirror, topic)
+}
+
 // remedy returns the operator's next step for a partition that has stopped copying.
 func remedy(failure mirrorspec.Failure, mirror, topic string) string {
-	resync := fmt.Sprintf("minikafka mirror resync %s --topic %s --save DIR", mirror, topic)
+	resync := resyncCommand(mirror, topic)
 	failover := fmt.Sprintf("minikafka mirror failover %s --topic %s", mirror, topic)
 	switch failure {
 	case mirrorspec.Diverged, mirrorspec.Stale, mirrorspec.SourceRecreated:
@@ -315,7 +324,7 @@ func (d *Description) CheckRPO(limit time.Duration) error {
 		return fmt.Errorf("mirror %s has no recovery point for the topics in their initial copy: %s",
 			d.Name, listNames(d.InitialCopyTopics))
 	case d.RPOSeconds == nil && !d.CheckpointTime.IsZero():
-		return fmt.Errorf("the recovery point of mirror %s is invalid, because a disk is nearly full", d.Name)
+		return fmt.Errorf("the recovery point of mirror %s is invalid until the next checkpoint", d.Name)
 	case d.RPOSeconds == nil:
 		return fmt.Errorf("mirror %s has no recovery point: its state is %s", d.Name, d.State)
 	case *d.RPOSeconds > limit.Seconds():

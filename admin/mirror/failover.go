@@ -22,8 +22,10 @@ type SwitchResult struct {
 	DryRun bool   `json:"dryRun"`
 	// RPOSeconds is the age of the last checkpoint, or nil if there is none or the topics were
 	// already stopped. It is 0 after Promote.
-	RPOSeconds     *float64       `json:"rpoSeconds"`
-	CheckpointTime time.Time      `json:"checkpointTime,omitzero"`
+	RPOSeconds     *float64  `json:"rpoSeconds"`
+	CheckpointTime time.Time `json:"checkpointTime,omitzero"`
+	// IdleGroupsTime is set if the offsets of idle groups are older than CheckpointTime.
+	IdleGroupsTime time.Time      `json:"idleGroupsTime,omitzero"`
 	Topics         []StoppedTopic `json:"topics"`
 	Warnings       []string       `json:"warnings"`
 	// Reverse is the result of the failback that PromoteOptions.Reverse requests.
@@ -51,7 +53,7 @@ type StoppedPartition struct {
 // contacting the source. It aborts the open transactions. Each topic becomes writable as soon as all
 // of its partitions are ready. Without names, it also pauses the sync task.
 func (a *Admin) Failover(ctx context.Context, name string, names []string, dryRun bool) (*SwitchResult, error) {
-	_, local, topics, err := a.load(ctx, name, names)
+	def, local, topics, err := a.load(ctx, name, names)
 	if err != nil {
 		return nil, err
 	}
@@ -75,6 +77,7 @@ func (a *Admin) Failover(ctx context.Context, name string, names []string, dryRu
 	)
 	if result.RPOSeconds != nil {
 		result.CheckpointTime = state.status.CheckpointTime
+		result.IdleGroupsTime = state.status.IdleGroupsTime
 	}
 	if dryRun {
 		result.Topics = a.previewStop(ctx, topics, before)
@@ -87,15 +90,44 @@ func (a *Admin) Failover(ctx context.Context, name string, names []string, dryRu
 		if _, _, topics, err = a.load(ctx, name, nil); err != nil { // The task may have created a topic.
 			return nil, err
 		}
+		if err := a.stopDeleted(ctx, def, topics, deletedInSource(topics, before, state)); err != nil {
+			return nil, err
+		}
 	}
-	result.Topics, err = a.stop(ctx, topics, before)
+	result.Topics, err = a.stop(ctx, name, topics, before)
 	return result, err
+}
+
+// deletedInSource returns the active topics whose source topic is known to have been deleted.
+func deletedInSource(topics []*topic, reports leaderReports, state *syncState) []*topic {
+	return slices.DeleteFunc(withState(topics, mirrorspec.Mirroring, mirrorspec.Paused), func(t *topic) bool {
+		r := reports.current(t, 0)
+		wasDeleted := state.covers(t) && slices.Contains(state.status.DeletedTopics, t.name)
+		if r == nil {
+			return !wasDeleted
+		}
+		return r.Failure != mirrorspec.SourceDeleted && (!wasDeleted || r.Error == "" && r.LastFetchAgeMs >= 0)
+	})
+}
+
+// stopDeleted moves the deleted topics to Stopping, and marks them so that a failback does not copy them
+// back. If all topics are missing, the source has more likely lost its data.
+func (a *Admin) stopDeleted(ctx context.Context, def *mirrorspec.Mirror, topics, deleted []*topic) error {
+	if len(deleted) == len(topics) {
+		return nil
+	}
+	return a.writeStates(ctx, deleted, func(t *topic) mirrorspec.Topic {
+		spec := t.spec.WithState(mirrorspec.Stopping, time.Now())
+		spec.SourceClusterID = def.SourceClusterID
+		spec.SourceDeleted = true
+		return spec
+	})
 }
 
 func failoverWarnings(topics []*topic, reports leaderReports, state *syncState, stateErr error) []string {
 	var initial, live []string
-	for _, t := range withState(topics, mirrorspec.Mirroring, mirrorspec.Paused) {
-		if stateErr == nil && !state.covers(t) {
+	for _, t := range topics {
+		if stateErr == nil && t.spec.State.IsCopy() && !state.covers(t) {
 			initial = append(initial, t.name)
 		}
 		r := reports.current(t, 0)
@@ -108,6 +140,15 @@ func failoverWarnings(topics []*topic, reports leaderReports, state *syncState, 
 		warnings = append(warnings,
 			"the RPO does not apply to these topics, whose initial copy is incomplete and whose group offsets were not copied: "+
 				listNames(initial))
+	}
+	if deleted := deletedInSource(topics, reports, state); len(deleted) > 0 {
+		warnings = append(warnings,
+			"the RPO does not apply to these topics, which the source has deleted or lost; delete them unless you need them: "+
+				listNames(topicNames(deleted)))
+	}
+	if stopped := withState(topics, mirrorspec.Stopped); len(stopped) > 0 && len(stopped) < len(topics) {
+		warnings = append(warnings,
+			"the RPO does not apply to these topics, which were already stopped: "+listNames(topicNames(stopped)))
 	}
 	if len(live) > 0 {
 		warnings = append(warnings, "the source responded within the last 2s, and a failover does not stop its producers; minikafka mirror promote loses no records")
@@ -125,7 +166,7 @@ func failoverWarnings(topics []*topic, reports leaderReports, state *syncState, 
 }
 
 // stop moves the topics through Stopping to Stopped. before holds the source's high watermarks.
-func (a *Admin) stop(ctx context.Context, topics []*topic, before leaderReports) ([]StoppedTopic, error) {
+func (a *Admin) stop(ctx context.Context, name string, topics []*topic, before leaderReports) ([]StoppedTopic, error) {
 	// Truncating has no other successor than Mirroring, and completing it needs no source.
 	if err := a.finishTruncation(ctx, withState(topics, mirrorspec.Truncating)); err != nil {
 		return nil, err
@@ -162,6 +203,13 @@ func (a *Admin) stop(ctx context.Context, topics []*topic, before leaderReports)
 	if err != nil {
 		return nil, fmt.Errorf("%w\nThese topics are not writable yet: %s. Run the command again to continue",
 			err, listNames(topicNames(withState(topics, mirrorspec.Stopping))))
+	}
+	// A failover must work without the state topic. The sync task repeats the write before it could copy a
+	// topic again, unless the topic is deleted first.
+	storeCtx, cancel := context.WithTimeout(ctx, brokerTimeout)
+	defer cancel()
+	if err := a.writeTombstones(storeCtx, name, topics); err != nil {
+		a.progressf("failed to record the stopped topics; the sync task will retry: %v", err)
 	}
 	return describeStops(withState(topics, mirrorspec.Stopped), before, func(t *topic, tp topicPartition) (int64, int) {
 		if r := settled[tp]; r != nil {

@@ -156,17 +156,17 @@ func (l *link) pairWithSources(ctx context.Context, topics []*topic) (pairs []re
 // copyRetention gives the copies the retention configs and generations of their sources. Local
 // retention starts when a topic becomes writable, and with a stale config it would delete records that
 // the source keeps. The sync task copies both too, but it may be paused or failing.
-func (p *promotion) copyRetention(ctx context.Context, copies []*topic) error {
-	return p.retry(ctx, func() error {
-		pairs, err := p.pairWithSources(ctx, copies)
+func (l *link) copyRetention(ctx context.Context, copies []*topic) error {
+	return l.retry(ctx, func() error {
+		pairs, err := l.pairWithSources(ctx, copies)
 		if err != nil {
 			return err
 		}
-		described, err := p.describeRetention(ctx, pairs)
+		described, err := l.describeRetention(ctx, pairs)
 		if err != nil {
 			return err
 		}
-		return errors.Join(append(p.copyConfigs(ctx, described), p.copyLineage(ctx, described))...)
+		return errors.Join(append(l.copyConfigs(ctx, described), l.copyLineage(ctx, described))...)
 	})
 }
 

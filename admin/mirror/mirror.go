@@ -54,6 +54,8 @@ type Admin struct {
 
 	local *cluster
 	store *state.Store
+	// reachTimeout replaces the constant if it is not 0.
+	reachTimeout time.Duration
 }
 
 // NewAdmin returns an Admin for the cluster that client connects to. It has its own connections,

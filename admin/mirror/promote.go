@@ -28,7 +28,7 @@ type PromoteOptions struct {
 	Reverse       bool
 	ReverseSecret *mirrorspec.Secret
 	// ReverseServers are the addresses under which the old source reaches this cluster. The default is
-	// the listener that the caller uses.
+	// the addresses of an earlier reversal if they still work, and otherwise the caller's listener.
 	ReverseServers []string
 	// Force turns the unsafe differences that Verify would report into warnings. The result has no RPO
 	// if there are any.
@@ -46,6 +46,10 @@ type promotion struct {
 	warnings []string
 	deleted  []string // The copies whose source topic was deleted. They are not promoted.
 	isForced bool     // Force has overridden an unsafe difference.
+	// isTakenOver is true if an earlier command has paused the sync task and stopped all topics, so that
+	// nothing more may be copied from the source.
+	isTakenOver    bool
+	reverseServers []string // The addresses under which the old source will reach this cluster.
 }
 
 // Switching a topic between clusters
@@ -121,6 +125,7 @@ func (a *Admin) Promote(ctx context.Context, name string, opts PromoteOptions) (
 	if topics, err = p.leaveOutDeleted(ctx, topics); err != nil {
 		return nil, err
 	}
+	p.isTakenOver = def.Paused && len(withState(topics, mirrorspec.Mirroring)) == 0
 	reports, err := p.check(ctx, local, topics)
 	if err == nil && !isStopped { // Otherwise only the reversal remains, which compares the logs itself.
 		err = p.checkLogs(ctx, topics)
@@ -150,7 +155,7 @@ func (a *Admin) Promote(ctx context.Context, name string, opts PromoteOptions) (
 		reports = leaderReports{} // The lags are reported as unknown.
 	}
 	// From here on a topic may be writable, so an error must leave the source frozen.
-	if result.Topics, err = a.stop(ctx, topics, reports); err != nil {
+	if result.Topics, err = a.stop(ctx, name, topics, reports); err != nil {
 		return nil, err
 	}
 	if result.Warnings = p.warnings; final != nil && !p.isForced {
@@ -161,7 +166,7 @@ func (a *Admin) Promote(ctx context.Context, name string, opts PromoteOptions) (
 	case p.remote == nil && final != nil:
 		err = p.checkStillQuiet(ctx, drained, final)
 	case opts.Reverse:
-		result.Reverse, err = p.reverse(ctx, local, drained)
+		result.Reverse, err = p.reverse(ctx, drained)
 	case final != nil:
 		// The source is no longer needed, so only a confirmed change is an error.
 		if err := p.checkStillFrozen(ctx); errors.Is(err, admin.ErrRejected) {
@@ -251,12 +256,26 @@ func (p *promotion) accept(differences []Difference) error {
 		strings.Join(unsafe[:min(len(unsafe), maxListedNames)], "\n"), p.name)
 }
 
-// reverseServers returns the addresses under which the old source will reach this cluster.
-func (p *promotion) reverseServers(local *snapshot) []string {
-	if len(p.opts.ReverseServers) > 0 {
-		return p.opts.ReverseServers
+// chooseReverseServers returns working addresses under which the old source will reach this cluster.
+func (p *promotion) chooseReverseServers(ctx context.Context, local *snapshot) (servers []string, err error) {
+	candidates := [][]string{p.opts.ReverseServers}
+	if len(p.opts.ReverseServers) == 0 {
+		candidates = [][]string{local.addresses()}
+		// The caller may use a listener that only operators can reach.
+		if earlier, err := p.remote.Definition(ctx, p.name); err == nil {
+			candidates = slices.Insert(candidates, 0, earlier.BootstrapServers)
+		}
 	}
-	return local.addresses()
+	for _, servers := range candidates {
+		var back *cluster
+		reverse := mirrorspec.Mirror{BootstrapServers: servers, SourceClusterID: local.clusterID}
+		if back, _, err = connectSource(ctx, &reverse, p.opts.ReverseSecret); err == nil {
+			back.close()
+			return servers, nil
+		}
+	}
+	return nil, admin.Errorf(err, "--reverse would make this cluster the source, but %s",
+		strings.ReplaceAll(err.Error(), "--source-config", "--reverse-config"))
 }
 
 // check rejects a promotion that cannot complete, before anything is changed.
@@ -269,10 +288,14 @@ func (p *promotion) check(ctx context.Context, local *snapshot, topics []*topic)
 		return nil, err
 	}
 	for _, t := range topics {
-		if t.hasState(mirrorspec.Paused, mirrorspec.Truncating) {
+		if t.hasState(mirrorspec.Paused) {
 			return nil, admin.Errorf(admin.ErrRejected,
-				"topic %s is %s and cannot catch up; resume the mirror or complete its failback or resync first",
-				t.name, t.spec.State)
+				"topic %s is paused and cannot catch up; run minikafka mirror resume %s first", t.name, p.name)
+		}
+		if t.hasState(mirrorspec.Truncating) {
+			return nil, admin.Errorf(admin.ErrRejected,
+				"topic %s is truncating and cannot catch up; complete its failback, or run %s",
+				t.name, resyncCommand(p.name, t.name))
 		}
 		for _, tp := range t.partitions() {
 			if r := reports.current(t, tp.partition); r != nil && r.Failure != "" {
@@ -305,14 +328,8 @@ func (p *promotion) check(ctx context.Context, local *snapshot, topics []*topic)
 	if err := p.checkReverse(ctx, local, withState(topics, mirrorspec.Stopped)); err != nil {
 		return nil, err
 	}
-	reverse := mirrorspec.Mirror{BootstrapServers: p.reverseServers(local), SourceClusterID: local.clusterID}
-	back, _, err := connectSource(ctx, &reverse, p.opts.ReverseSecret)
-	if err != nil {
-		return nil, admin.Errorf(err, "--reverse would make this cluster the source, but %s",
-			strings.ReplaceAll(err.Error(), "--source-config", "--reverse-config"))
-	}
-	back.close()
-	return reports, nil
+	p.reverseServers, err = p.chooseReverseServers(ctx, local)
+	return reports, err
 }
 
 // checkReverse returns an error if the source could not follow this cluster after the promotion.
@@ -383,8 +400,8 @@ func (p *promotion) sourceTopics(ctx context.Context, copies []*topic) (sources 
 
 // refresh copies new topics, partitions, configs and ACLs, and returns the selected topics.
 func (p *promotion) refresh(ctx context.Context) ([]*topic, error) {
-	if !p.def.Paused {
-		for _, message := range errorMessages(p.syncTopics(ctx)) {
+	if !p.isTakenOver {
+		for _, message := range errorMessages(append(p.syncTopics(ctx), p.copyAllGroupConfigs(ctx))) {
 			p.warn(message)
 		}
 	}
@@ -399,7 +416,7 @@ func (p *promotion) refresh(ctx context.Context) ([]*topic, error) {
 // checkComplete returns an error if a promotion of the whole mirror would leave out a selected source
 // topic. Unless isSynced is set, it accepts the topics that are only not created yet.
 func (p *promotion) checkComplete(ctx context.Context, local *snapshot, isSynced bool) error {
-	if len(p.opts.Topics) > 0 || p.def.Paused {
+	if len(p.opts.Topics) > 0 || p.isTakenOver {
 		return nil
 	}
 	plan, err := p.planTopics(ctx, local)
@@ -414,7 +431,8 @@ func (p *promotion) checkComplete(ctx context.Context, local *snapshot, isSynced
 			"source topic %s has no copy yet; see minikafka mirror describe %s",
 			plan.missing[0].source.name, p.name))
 	}
-	return errors.Join(plan.problems...)
+	unfollowed, err := p.compareUnfollowed(ctx, plan.unfollowed)
+	return errors.Join(append(plan.problems, err, p.accept(unfollowed))...)
 }
 
 // drain returns the selected topics once those in Mirroring have every record and group offset of a
@@ -650,9 +668,14 @@ func (p *promotion) checkStillQuiet(ctx context.Context, copies []*topic, final 
 	return nil
 }
 
-func (p *promotion) reverse(ctx context.Context, local *snapshot, drained []*topic) (*RejoinResult, error) {
-	opts := RejoinOptions{Topics: p.opts.Topics, SourceSecret: p.opts.ReverseSecret, drained: topicNames(drained)}
-	result, err := p.remote.Failback(ctx, p.name, p.reverseServers(local), opts)
+func (p *promotion) reverse(ctx context.Context, drained []*topic) (*RejoinResult, error) {
+	opts := RejoinOptions{
+		Topics:       p.opts.Topics,
+		SourceSecret: p.opts.ReverseSecret,
+		Force:        p.opts.Force,
+		drained:      topicNames(drained),
+	}
+	result, err := p.remote.Failback(ctx, p.name, p.reverseServers, opts)
 	if err != nil {
 		return nil, fmt.Errorf(
 			"the topics are promoted, but the old source does not mirror them yet; the failback on %s failed there: %w",

@@ -10,9 +10,11 @@ import (
 	"strings"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"golang.org/x/sync/errgroup"
 
 	"minikafka/admin"
+	"minikafka/internal/kclient"
 	"minikafka/internal/mirrorspec"
 )
 
@@ -28,7 +30,10 @@ type RejoinOptions struct {
 	// SaveDir is the directory for the diverged records. It is created if necessary.
 	SaveDir string
 	Discard bool
-	DryRun  bool
+	// Force makes Failback report the unsafe differences that it cannot repair as warnings, as Resync
+	// always does.
+	Force  bool
+	DryRun bool
 
 	drained []string // The topics that Promote has just drained; see rejoinPair.
 }
@@ -145,7 +150,45 @@ func (a *Admin) Failback(
 	if err == nil && len(opts.Topics) == 0 {
 		result.Warnings = append(result.Warnings, l.skippedTopicWarnings(local, remote)...)
 	}
+	if err == nil && !opts.DryRun {
+		err = l.checkReachable(ctx)
+	}
 	return result, err
+}
+
+// reachTimeout is the time in which a broker either reaches its source or reports an error.
+const reachTimeout = 15 * time.Second
+
+// checkReachable returns an error if the brokers report that they cannot fetch from the source at all. The
+// caller may reach an address that they do not.
+func (l *link) checkReachable(ctx context.Context) error {
+	_, _, topics, err := l.load(ctx, l.name, nil)
+	if topics = withState(topics, mirrorspec.Mirroring); err != nil || len(topics) == 0 {
+		return err
+	}
+	waitCtx, cancel := context.WithTimeout(ctx, cmp.Or(l.reachTimeout, reachTimeout))
+	defer cancel()
+	var problem string
+	err = l.await(waitCtx, func() (string, error) {
+		reports, err := l.local.readReports(waitCtx)
+		for _, t := range topics {
+			switch r := reports.current(t, 0); {
+			case r == nil:
+			case r.SourceHighWatermark >= 0 || r.Failure != "" && r.Failure != mirrorspec.ClusterChanged:
+				return "", nil
+			default:
+				problem = cmp.Or(r.Error, problem)
+			}
+		}
+		return "the brokers to reach the source", err
+	})
+	if !errors.Is(err, ErrWaitExpired) || problem == "" {
+		return nil // Without a problem the brokers are only slow, and the topics are in their final state.
+	}
+	return admin.Errorf(admin.ErrUnavailable,
+		"the topics are read-only, but the brokers cannot fetch from %s: %s\n"+
+			"Set an address that they can reach with minikafka mirror alter %s --from HOST:PORT",
+		strings.Join(l.def.BootstrapServers, ","), problem, l.name)
 }
 
 // isSecondStandby reports whether the local mirror own has copied the same cluster as the mirror forward
@@ -190,6 +233,9 @@ func (l *link) followSibling(
 	result, err := l.rejoin(ctx, pairs, opts, func() error {
 		return l.local.writeDefinition(ctx, l.name, l.def, cmp.Or(opts.SourceSecret, new(mirrorspec.Secret)), false)
 	})
+	if err == nil && !opts.DryRun {
+		err = l.checkReachable(ctx)
+	}
 	if err == nil && len(orphans) > 0 {
 		result.Warnings = append(result.Warnings,
 			"these topics have no copy in the cluster at --from, so they keep their records but follow nothing: "+
@@ -208,6 +254,13 @@ func (l *link) skippedTopicWarnings(local, remote *snapshot) (warnings []string)
 			onlyLocal = append(onlyLocal, t.name)
 		case s.spec.Mirror != l.name:
 			unrelated = append(unrelated, t.name)
+		}
+	}
+	for _, s := range remote.mirrorTopics(l.name) {
+		if s.spec.SourceDeleted && local.topics[s.name] == nil {
+			warnings = append(warnings, fmt.Sprintf(
+				"topic %s was deleted in this cluster before the failover; to copy it back, run %s",
+				s.name, resyncCommand(l.name, s.name)))
 		}
 	}
 	if len(onlyLocal) > 0 {
@@ -270,8 +323,8 @@ func pairStoppedTopics(mirror string, remote []*topic, local *snapshot, named bo
 		case t.tookOverFrom(s):
 			return nil, admin.Errorf(admin.ErrRejected,
 				"this cluster took over topic %s more recently than the cluster at --from, so the failback belongs there; "+
-					"to give up the local records instead, run minikafka mirror resync %s --topic %[1]s", t.name,
-				mirror)
+					"to give up the local records instead, run %s",
+				t.name, resyncCommand(mirror, t.name))
 		default:
 			// A partition without a cut was added after the failover, so the two logs are unrelated.
 			pairs = append(pairs, rejoinPair{
@@ -285,22 +338,45 @@ func pairStoppedTopics(mirror string, remote []*topic, local *snapshot, named bo
 }
 
 // Resync makes topics of a mirror follow their source again after they have failed or were stopped.
-// It saves the records after the last batch that matches the source, and truncates them.
+// It saves the records after the last batch that matches the source, and truncates them. It copies a
+// named topic again if that was deleted in this cluster.
 func (a *Admin) Resync(ctx context.Context, name string, opts RejoinOptions) (*RejoinResult, error) {
-	def, _, topics, err := a.load(ctx, name, opts.Topics)
+	def, local, topics, err := a.load(ctx, name, nil)
 	if err != nil {
 		return nil, err
+	}
+	isAbsent := func(name string) bool { return local.topics[name] == nil }
+	present := slices.DeleteFunc(slices.Clone(opts.Topics), isAbsent)
+	absent := slices.DeleteFunc(slices.Clone(opts.Topics), func(name string) bool { return !isAbsent(name) })
+	if len(present) > 0 {
+		if topics, err = local.selectTopics(name, present); err != nil {
+			return nil, err
+		}
 	}
 	source, err := a.connectStoredSource(ctx, name, def, opts.SourceSecret)
 	if err != nil {
 		return nil, err
 	}
 	defer source.close()
-	remote, err := a.snapshot(ctx, source, sourceNames(topics))
-	if err != nil {
-		return nil, explainSourceError(def, err)
+	l := a.newLink(name, def, source)
+	if len(absent) > 0 {
+		if err := l.copyAgain(ctx, local, absent, opts.DryRun); err != nil {
+			return nil, err
+		}
+		if len(present) == 0 {
+			return &RejoinResult{Name: name, DryRun: opts.DryRun, Topics: []RejoinedTopic{}, Warnings: []string{}}, nil
+		}
 	}
-	reports, err := a.local.readReports(ctx)
+	opts.Force = true
+	return l.resync(ctx, topics, opts)
+}
+
+func (l *link) resync(ctx context.Context, topics []*topic, opts RejoinOptions) (*RejoinResult, error) {
+	remote, err := l.snapshot(ctx, l.source, sourceNames(topics))
+	if err != nil {
+		return nil, explainSourceError(l.def, err)
+	}
+	reports, err := l.local.readReports(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -308,14 +384,18 @@ func (a *Admin) Resync(ctx context.Context, name string, opts RejoinOptions) (*R
 	for _, t := range topics {
 		s := remote.topics[t.spec.SourceTopic]
 		switch {
+		case s == nil && !t.spec.State.IsCopy():
+			return nil, admin.Errorf(admin.ErrRejected,
+				"source topic %s does not exist, or the source principal lacks the DescribeConfigs ACL on it; "+
+					"keep the local topic as it is, or delete it", t.spec.SourceTopic)
 		case s == nil:
 			return nil, admin.Errorf(admin.ErrRejected,
 				"source topic %s does not exist, or the source principal lacks the DescribeConfigs ACL on it\n%s",
-				t.spec.SourceTopic, remedy(mirrorspec.SourceDeleted, name, t.name))
+				t.spec.SourceTopic, remedy(mirrorspec.SourceDeleted, l.name, t.name))
 		case s.spec.State.IsCopy() && s.isCopyOf(t):
 			return nil, admin.Errorf(admin.ErrRejected,
-				"source topic %s is now a copy of this cluster's topic; promote it to switch back",
-				s.name)
+				"source topic %s is now a copy of this cluster's topic; to switch back, "+
+					"run minikafka mirror promote %s --topic %[1]s --reverse on the source", s.name, l.name)
 		case t.hasState(mirrorspec.Stopping):
 			return nil, admin.Errorf(admin.ErrRejected,
 				"topic %s is stopping; complete minikafka mirror failover first",
@@ -332,9 +412,7 @@ func (a *Admin) Resync(ctx context.Context, name string, opts RejoinOptions) (*R
 			recopy:   isStale || !t.isCopyOf(s),
 		})
 	}
-	return a.newLink(name, def, source).rejoin(ctx, pairs, opts, func() error {
-		return a.setSyncPaused(ctx, name, false)
-	})
+	return l.rejoin(ctx, pairs, opts, func() error { return l.setSyncPaused(ctx, l.name, false) })
 }
 
 // rejoin makes the local topics follow their sources. It calls define once the diverged records are
@@ -382,8 +460,10 @@ func (l *link) rejoin(
 			"%w\nNo record was removed, and the topics may be frozen or paused. Run the command again to continue",
 			err)
 	}
-	if err = l.startTruncation(ctx, pairs, result); err == nil {
-		err = l.finishTruncation(ctx, all)
+	if err = l.startTruncation(ctx, pairs, result); err == nil && len(all) > 0 {
+		if err = l.reconcile(ctx, all, opts.Force, result); err == nil {
+			err = l.changeState(ctx, all, mirrorspec.Mirroring)
+		}
 	}
 	if err != nil {
 		return nil, fmt.Errorf(
@@ -391,6 +471,48 @@ func (l *link) rejoin(
 			err)
 	}
 	return result, nil
+}
+
+// reconcileAttempts bounds the repairs of reconcile. Another broker may not show a repair yet, and the
+// source may change meanwhile.
+const reconcileAttempts = 4
+
+// reconcile gives truncated topics the group offsets, retention configs and ACLs that are safe for the
+// source's records, before they copy any. It fails on the unsafe differences that Verify would still
+// report, or adds them to the warnings of result if force is set.
+func (l *link) reconcile(ctx context.Context, topics []*topic, force bool, result *RejoinResult) error {
+	var source groupOffsets
+	err := l.retry(ctx, func() (err error) {
+		_, source, err = l.readGroups(ctx, l.source)
+		return explainSourceError(l.def, err)
+	})
+	if err == nil {
+		err = l.settleTruncation(ctx, topics, source)
+	}
+	for attempt := 1; err == nil; attempt++ {
+		repairErrs := []error{l.copyRetention(ctx, topics), l.copyAllGroupConfigs(ctx)}
+		if l.def.ACLs {
+			_, err := l.copyACLs(ctx)
+			repairErrs = append(repairErrs, err)
+		}
+		differences, compareErr := l.compareSettings(ctx, topics)
+		if compareErr != nil && !isPermanent(compareErr) {
+			return compareErr
+		}
+		unsafe := append(unsafeMessages(differences), errorMessages([]error{compareErr})...)
+		switch {
+		case len(unsafe) == 0:
+			return nil
+		case attempt < reconcileAttempts && kclient.Sleep(ctx, minPollInterval<<attempt):
+		case force:
+			result.Warnings = slices.Concat(result.Warnings, unsafe, errorMessages(repairErrs))
+			return nil
+		default:
+			err = admin.Errorf(admin.ErrRejected, "%s\n--force follows the source in spite of these differences",
+				strings.Join(append(unsafe[:min(len(unsafe), maxListedNames)], errorMessages(repairErrs)...), "\n"))
+		}
+	}
+	return err
 }
 
 // checkUnchanged returns ErrRejected if another command has changed the state of a topic, which may
@@ -444,7 +566,19 @@ func (l *link) holdStill(ctx context.Context, topics []*topic) error {
 
 // compare finds the cut of each partition, and counts the diverged records. It saves them unless dir
 // is empty.
-func (l *link) compare(ctx context.Context, pairs []rejoinPair, dir string, dryRun bool) (*RejoinResult, error) {
+func (l *link) compare(
+	ctx context.Context, pairs []rejoinPair, dir string, dryRun bool,
+) (result *RejoinResult, err error) {
+	for {
+		// Retention also deletes the records of a frozen topic, and the source is in use.
+		result, err = l.compareOnce(ctx, pairs, dir, dryRun)
+		if !errors.Is(err, kerr.OffsetOutOfRange) || !kclient.Sleep(ctx, minPollInterval) {
+			return result, err
+		}
+	}
+}
+
+func (l *link) compareOnce(ctx context.Context, pairs []rejoinPair, dir string, dryRun bool) (*RejoinResult, error) {
 	result := &RejoinResult{
 		Name:     l.name,
 		DryRun:   dryRun,
@@ -502,9 +636,11 @@ func (l *link) startTruncation(ctx context.Context, pairs []rejoinPair, result *
 		}
 		if slices.Max(spec.Cuts) == 0 {
 			spec.CopyStartMs = spec.SinceMs
-		} else if slices.ContainsFunc(result.Topics[i].Partitions, func(p RejoinedPartition) bool { return p.Recopy }) {
-			// A new copyID takes the topic out of the RPO until it has caught up. The time must not
-			// advance further, because the other partitions keep their records.
+		} else if !p.local.isCopyOf(p.source) ||
+			slices.ContainsFunc(result.Topics[i].Partitions, func(p RejoinedPartition) bool { return p.Recopy }) {
+			// A new copyID takes the topic out of the RPO until it has caught up, because earlier checkpoints
+			// describe another source or removed records. The time must not advance further, because the
+			// other partitions keep their records.
 			spec.CopyStartMs++
 		}
 		topics = append(topics, p.local)
@@ -518,19 +654,25 @@ func (a *Admin) finishTruncation(ctx context.Context, topics []*topic) error {
 	if len(topics) == 0 {
 		return nil
 	}
-	if err := a.awaitReports(ctx, topics, checkSettled); err != nil {
-		return err
-	}
-	if err := a.await(ctx, func() (string, error) { return a.clampOffsets(ctx, topics) }); err != nil {
+	if err := a.settleTruncation(ctx, topics, nil); err != nil {
 		return err
 	}
 	return a.changeState(ctx, topics, mirrorspec.Mirroring)
 }
 
+// settleTruncation waits until the topics are truncated and their group offsets are clamped.
+func (a *Admin) settleTruncation(ctx context.Context, topics []*topic, source groupOffsets) error {
+	if err := a.awaitReports(ctx, topics, checkSettled); err != nil {
+		return err
+	}
+	return a.await(ctx, func() (string, error) { return a.clampOffsets(ctx, topics, source) })
+}
+
 // clampOffsets lowers the committed offsets that are beyond a cut, where a consumer would skip the
-// source's records. It also removes the leader epochs, so that the offsets follow the source's even
-// if those are lower. It returns a condition while a group with such an offset has members.
-func (a *Admin) clampOffsets(ctx context.Context, topics []*topic) (pending string, err error) {
+// source's records, or beyond the group's offset in source, which may be nil. It also removes the leader
+// epochs, so that the offsets keep following the source's downwards. It returns a condition while a group
+// with an offset beyond a cut has members.
+func (a *Admin) clampOffsets(ctx context.Context, topics []*topic, source groupOffsets) (pending string, err error) {
 	groups, err := a.local.listGroups(ctx, new(selector).selectsGroup)
 	if err != nil {
 		return "", err
@@ -553,9 +695,13 @@ func (a *Admin) clampOffsets(ctx context.Context, topics []*topic) (pending stri
 	for group, partitions := range offsets {
 		for tp, o := range partitions {
 			cut := specs[tp.topic].Cut(tp.partition)
-			if cut != mirrorspec.NoCut && (o.offset > cut || o.leaderEpoch >= 0) {
+			limit := cut
+			if remote, ok := source[group][topicPartition{specs[tp.topic].SourceTopic, tp.partition}]; ok {
+				limit = min(cut, remote.offset)
+			}
+			if cut != mirrorspec.NoCut && (o.offset > limit || o.leaderEpoch >= 0) {
 				beyondCut[group] = beyondCut[group] || o.offset > cut
-				changes.set(group, tp, o.limitedTo(cut))
+				changes.set(group, tp, o.limitedTo(limit))
 			}
 		}
 	}

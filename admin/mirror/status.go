@@ -181,7 +181,7 @@ func (r *leaderReport) checkCopied(end int64) string {
 		return "to recover from the failure " + string(r.Failure)
 	case r.AwaitsRelease:
 		return "to delete its records, as the source has; it keeps them for --delete-delay and until the other partitions have caught up"
-	case r.LastFetchAgeMs < 0: // An unverified copy can be longer than its source.
+	case r.LastFetchAgeMs < 0, r.Error != "": // Until the logs are compared again, an offset can name other records.
 		return "to be fetched from the source"
 	case max(r.CopiedOffset, r.HighWatermark) < end:
 		return fmt.Sprintf("to copy %d offsets", end-max(r.CopiedOffset, r.HighWatermark))

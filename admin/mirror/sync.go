@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -44,11 +45,16 @@ func maxRPO(def *mirrorspec.Mirror) time.Duration {
 	return cmp.Or(time.Duration(def.MaxRPOMs)*time.Millisecond, DefaultMaxRPO)
 }
 
+// syncTimers holds the intervals of the sync task's loops.
+type syncTimers struct{ topicSync, checkpoint, poll time.Duration }
+
 // syncer is the sync task of one mirror. The requests to the source have their own goroutines, so
 // that the RPO and the errors are reported while the source does not respond.
 type syncer struct {
 	*link
-	env *task.Env
+	env    *task.Env
+	timers syncTimers
+	poller sourcePoller // Only the goroutine of takeCheckpoints uses it.
 
 	// Only the goroutine of completeCheckpoints uses these fields.
 	state       *syncState
@@ -57,7 +63,7 @@ type syncer struct {
 	recommitAt  time.Time
 	copyError   error
 	deletions   heldDeletions
-	completedAt time.Time // The start of the last checkpoint that this run has completed.
+	completedAt time.Time // The groupsTime of the last checkpoint that this run has completed.
 	sample      Sample
 	lastWritten syncStatus
 	// divergenceDue is the time at which to store the changed divergences, or zero if there are none.
@@ -67,6 +73,7 @@ type syncer struct {
 	topics      []*topic // The active topics.
 	topicErrors []error
 	plan        topicPlan // The latest plan of followTopics.
+	groups      groupList // The groups of the latest checkpoint.
 	sourceError error
 	// requestedAt is the start of the checkpoint that is being read from the source, or zero.
 	requestedAt time.Time
@@ -81,6 +88,7 @@ type summary struct {
 	initialCopies    int
 	firstFailure     string
 	blockedBy        string
+	blockedFor       time.Duration // The time for which blockedBy has not been empty.
 	errors           []string
 }
 
@@ -99,56 +107,86 @@ func Sync(ctx context.Context, env *task.Env, name string, def mirrorspec.Mirror
 		return err
 	}
 	defer source.close()
-	s := &syncer{link: a.newLink(name, &def, source), env: env, copier: offsetCopier{local: a.local}}
-	if s.state, err = a.readSyncState(ctx, name); err != nil {
+	s, err := a.newLink(name, &def, source).newSyncer(ctx, env)
+	if err != nil {
 		return err
 	}
+	s.run(ctx)
+	return ctx.Err()
+}
+
+func (l *link) newSyncer(ctx context.Context, env *task.Env) (s *syncer, err error) {
+	l.rotations = newConfigRotations()
+	s = &syncer{
+		link:   l,
+		env:    env,
+		timers: syncTimers{topicSyncInterval, checkpointInterval, checkpointPollInterval},
+		copier: offsetCopier{local: l.local},
+	}
+	s.state, err = l.readSyncState(ctx, l.name)
+	return s, err
+}
+
+// run runs the task's loops until ctx is done.
+func (s *syncer) run(ctx context.Context) {
 	checkpoints := make(chan *checkpoint, 1)
 	var wg sync.WaitGroup
-	if !def.Paused {
+	if !s.def.Paused {
 		wg.Go(func() { s.followTopics(ctx) })
 		wg.Go(func() { s.takeCheckpoints(ctx, checkpoints) })
 	}
 	wg.Go(func() { s.completeCheckpoints(ctx, checkpoints) })
 	s.publish(ctx)
 	wg.Wait()
-	return ctx.Err()
 }
 
-// syncTopics copies the source's topics, partition counts, configs and ACLs once.
+// syncTopics copies the source's topics, partition counts, topic configs and ACLs once.
 func (l *link) syncTopics(ctx context.Context) []error {
-	var errs []error
-	// ACLs come first, so that a new topic is never readable without its deny ACLs.
-	if l.def.ACLs {
-		if err := l.copyACLs(ctx); err != nil {
-			errs = append(errs, err)
-		}
-	}
 	local, err := l.snapshot(ctx, l.local, nil)
-	if err != nil {
-		return append(errs, err)
-	}
-	plan, err := l.planTopics(ctx, local)
 	if err != nil {
 		return []error{err}
 	}
-	if l.lastPlan = plan; len(errs) > 0 {
-		plan.missing = nil
+	plan, planErr := l.planTopics(ctx, local)
+	if planErr != nil {
+		plan = new(topicPlan)
 	}
-	return slices.Concat(errs, plan.problems, l.applyTopics(ctx, plan))
+	var errs []error
+	// ACLs are read after the topics and written before them, so that a new topic is never readable
+	// without its Denies.
+	if l.def.ACLs {
+		if err := l.protectMissing(ctx, plan); err != nil {
+			errs = append(errs, err)
+		}
+	}
+	if planErr != nil {
+		return []error{planErr}
+	}
+	l.lastPlan = plan
+	errs = slices.Concat(errs, plan.problems, l.applyTopics(ctx, plan))
+	if err := l.writeTombstones(ctx, l.name, local.mirrorTopics(l.name)); err != nil {
+		errs = append(errs, err)
+	}
+	return errs
 }
 
 func (s *syncer) followTopics(ctx context.Context) {
 	for delay := time.Duration(0); kclient.Sleep(ctx, delay); {
-		if delay = topicSyncInterval; !s.runTopicRound(ctx) {
+		if delay = s.timers.topicSync; !s.runTopicRound(ctx) {
 			delay /= 2
 		}
 	}
 }
 
-// runTopicRound calls syncTopics, and reports whether it found no error and no frozen source topic.
+// runTopicRound calls syncTopics and copies group configs. It reports whether it found no error and no
+// frozen source topic.
 func (s *syncer) runTopicRound(ctx context.Context) bool {
 	errs := s.syncTopics(ctx)
+	s.mu.Lock()
+	groups := s.groups
+	s.mu.Unlock()
+	if err := s.copyGroupConfigs(ctx, groups); err != nil {
+		errs = append(errs, err)
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.topicErrors = errs; s.lastPlan != nil {
@@ -157,39 +195,43 @@ func (s *syncer) runTopicRound(ctx context.Context) bool {
 	return len(errs) == 0 && len(s.plan.frozenSources()) == 0
 }
 
-// takeCheckpoints sends a checkpoint of the active topics every checkpointInterval.
+// takeCheckpoints sends a checkpoint of the active topics at each interval.
 func (s *syncer) takeCheckpoints(ctx context.Context, out chan<- *checkpoint) {
 	for next := time.Now(); kclient.Sleep(ctx, time.Until(next)); {
-		s.mu.Lock()
-		topics := s.topics
-		if len(topics) == 0 {
-			s.sourceError = nil
-		}
-		s.mu.Unlock()
-		if next = time.Now().Add(checkpointPollInterval); len(topics) == 0 {
-			continue
-		}
-		next = time.Now().Add(checkpointInterval)
-		s.setRequestedAt(time.Now())
-		c, err := s.takeCheckpoint(ctx, topics)
-		s.setRequestedAt(time.Time{})
-		if err == nil {
-			err = c.deniedError()
+		start := time.Now()
+		next = start.Add(s.timers.checkpoint)
+		switch c, hasTopics := s.pollSource(ctx, start); {
+		case !hasTopics:
+			next = start.Add(s.timers.poll)
+		case c != nil:
 			select {
 			case out <- c:
 			case <-ctx.Done():
 			}
 		}
-		s.mu.Lock()
-		s.sourceError = err
-		s.mu.Unlock()
 	}
 }
 
-func (s *syncer) setRequestedAt(t time.Time) {
+// pollSource returns a checkpoint of the active topics. It returns nil if there are none, or after storing
+// an error in sourceError.
+func (s *syncer) pollSource(ctx context.Context, now time.Time) (c *checkpoint, hasTopics bool) {
+	s.mu.Lock()
+	topics := s.topics
+	recent := s.plan.source
+	s.requestedAt = now
+	s.mu.Unlock()
+	var err error
+	if len(topics) > 0 {
+		c, err = s.poller.takeCheckpoint(ctx, s.link, topics, recent, now)
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.requestedAt = t
+	s.requestedAt = time.Time{}
+	if s.sourceError = err; c != nil {
+		s.sourceError = c.deniedError()
+		s.groups = c.groups
+	}
+	return c, len(topics) > 0
 }
 
 func (s *syncer) completeCheckpoints(ctx context.Context, in <-chan *checkpoint) {
@@ -206,8 +248,8 @@ func (s *syncer) completeCheckpoints(ctx context.Context, in <-chan *checkpoint)
 			s.summary.errors = []string{err.Error()}
 			s.mu.Unlock()
 		}
-		if delay = 2 * checkpointInterval; s.tracker.shouldPoll(time.Now()) {
-			delay = checkpointPollInterval
+		if delay = 2 * s.timers.checkpoint; s.tracker.shouldPoll(time.Now()) {
+			delay = s.timers.poll
 		}
 	}
 }
@@ -254,10 +296,13 @@ func (s *syncer) runRound(ctx context.Context) error {
 	case len(frozen) > 0:
 		blockedBy = fmt.Sprintf("the sources of %s to be unfrozen; if another cluster has taken over, run minikafka mirror failback %s --from that cluster",
 			listNames(frozen), s.name)
-	case c == nil && blockedBy == "" && isSourceSlow:
-		blockedBy = "the source to return its group offsets and high watermarks; one of its brokers may be down"
-	case blockedBy != "" && slices.ContainsFunc(topics, reports.isUnavailable):
-		blockedBy += "; to continue without a topic, run minikafka mirror alter " + s.name + " --exclude TOPIC"
+	case c != nil && len(s.state.status.DeletedTopics) == len(included):
+		blockedBy = "a source topic, because the source has deleted or lost all of them"
+	case c == nil:
+		blockedBy = s.explainWait(blockedBy, topics, reports, isSourceSlow, errs[0] != nil)
+	}
+	if s.def.Paused && len(topics) > 0 {
+		blockedBy = "the mirror to be resumed"
 	}
 	s.state.status.BlockedBy = blockedBy
 	s.state.status.SkippedTopics = plan.skipped[:min(len(plan.skipped), maxReportedErrors)]
@@ -268,6 +313,31 @@ func (s *syncer) runRound(ctx context.Context) error {
 	s.summary = sum
 	s.mu.Unlock()
 	return s.writeStatus(ctx, topics, sum)
+}
+
+// explainWait returns the cause of a missing checkpoint, or "". blockedBy is the unmet condition of the
+// oldest pending checkpoint. If topics are unavailable, it adds the command that excludes them.
+func (s *syncer) explainWait(
+	blockedBy string, topics []*topic, reports leaderReports, isSourceSlow, hasSourceFailed bool,
+) string {
+	if blockedBy == "" && isSourceSlow {
+		blockedBy = "the source to return its group offsets and high watermarks; one of its brokers may be down"
+	}
+	unavailable := slices.DeleteFunc(slices.Clone(topics), func(t *topic) bool { return !reports.isUnavailable(t) })
+	if len(unavailable) == 0 || len(unavailable) == len(topics) || blockedBy == "" && !hasSourceFailed {
+		return blockedBy
+	}
+	// The flag replaces the expression, so the command repeats the current one.
+	patterns := sourceNames(unavailable[:min(len(unavailable), maxListedNames)])
+	names := listNames(patterns)
+	for i := range patterns {
+		patterns[i] = regexp.QuoteMeta(patterns[i])
+	}
+	if s.def.Exclude != "" {
+		patterns = slices.Insert(patterns, 0, s.def.Exclude)
+	}
+	return fmt.Sprintf("%s; to continue without %s, run minikafka mirror alter %s --exclude '%s'",
+		cmp.Or(blockedBy, "an unavailable source topic"), names, s.name, strings.Join(patterns, "|"))
 }
 
 // releaseDeletions lets the copies follow the deletions that no group offset can depend on any more.
@@ -358,6 +428,7 @@ func (s *syncer) uncoverOthers(ctx context.Context, keep []*topic) error {
 
 // commitCheckpoint copies the group offsets of a checkpoint that the included topics have reached. The
 // checkpoint of a frozen source is no recovery point, because its producers may have moved elsewhere.
+// Nor is that of a source without any of the topics, which may have lost records that were not copied.
 func (s *syncer) commitCheckpoint(ctx context.Context, c *checkpoint, included []*topic, isFrozen bool) error {
 	recommit := time.Now().After(s.recommitAt)
 	active, err := s.copier.copy(ctx, c, included, recommit)
@@ -367,8 +438,15 @@ func (s *syncer) commitCheckpoint(ctx context.Context, c *checkpoint, included [
 	if recommit {
 		s.recommitAt = time.Now().Add(recommitInterval)
 	}
-	if s.completedAt = c.time; !isFrozen {
-		s.state.status.CheckpointTime = c.time
+	status := &s.state.status
+	status.DeletedTopics = slices.DeleteFunc(topicNames(included), func(name string) bool {
+		return c.watermarks[name] != nil
+	})
+	if s.completedAt = c.groupsTime; !isFrozen && len(status.DeletedTopics) < len(included) {
+		status.CheckpointTime = c.time
+		if status.IdleGroupsTime = (time.Time{}); c.groupsTime.Before(c.time) {
+			status.IdleGroupsTime = c.groupsTime
+		}
 	}
 	s.state.status.ActiveGroups = active[:min(len(active), maxReportedErrors)]
 	joined := slices.DeleteFunc(slices.Clone(included), s.state.covers)
@@ -442,6 +520,7 @@ func (s *syncer) writeStatus(ctx context.Context, topics []*topic, sum summary) 
 	if !isDue && !last.Time.IsZero() &&
 		status.CheckpointTime.Equal(last.CheckpointTime) &&
 		slices.Equal(status.Errors, last.Errors) &&
+		slices.Equal(status.DeletedTopics, last.DeletedTopics) &&
 		(status.BlockedBy == last.BlockedBy || now.Sub(last.Time) < checkpointInterval) {
 		return nil
 	}
@@ -457,6 +536,7 @@ func (s *syncer) writeStatus(ctx context.Context, topics []*topic, sum summary) 
 // publish updates the metrics and the health report until ctx is done.
 func (s *syncer) publish(ctx context.Context) {
 	healthyAt := time.Now()
+	unblockedAt := healthyAt
 	var cause string
 	var causeAt time.Time
 	for kclient.Sleep(ctx, checkpointPollInterval) {
@@ -467,6 +547,10 @@ func (s *syncer) publish(ctx context.Context) {
 		if len(sum.errors) == 0 {
 			healthyAt = now
 		}
+		if sum.blockedBy == "" {
+			unblockedAt = now
+		}
+		sum.blockedFor = now.Sub(unblockedAt)
 		// The cause has measured values, and the broker logs each new message.
 		if cause == "" || now.Sub(causeAt) > errorGracePeriod {
 			cause = sum.blockedBy
@@ -482,10 +566,14 @@ func (s *syncer) publish(ctx context.Context) {
 // because the broker logs each new message.
 func (sum *summary) problem(limit time.Duration, now time.Time, withErrors bool) error {
 	var reasons []string
-	if !sum.checkpointTime.IsZero() && now.Sub(sum.checkpointTime) > limit {
+	switch {
+	case sum.checkpointTime.IsZero() && sum.blockedFor > limit:
+		reasons = append(reasons, "no checkpoint has completed", "waiting for "+sum.blockedBy)
+	case !sum.checkpointTime.IsZero() && now.Sub(sum.checkpointTime) > limit:
 		reasons = append(reasons, fmt.Sprintf("the RPO exceeds %v", limit))
-		if withErrors = true; sum.blockedBy != "" {
-			reasons = append(reasons, "waiting for "+sum.blockedBy)
+		if withErrors = true; sum.blockedBy != "" || len(sum.errors) == 0 {
+			reasons = append(reasons,
+				"waiting for "+cmp.Or(sum.blockedBy, "a request to this cluster; one of its brokers may be down"))
 		}
 	}
 	if sum.firstFailure != "" {

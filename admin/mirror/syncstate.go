@@ -38,7 +38,11 @@ type syncStatus struct {
 	Time time.Time `json:"time"`
 	// CheckpointTime is the start of the last completed checkpoint, or zero.
 	CheckpointTime time.Time `json:"checkpointTime,omitzero"`
-	BlockedBy      string    `json:"blockedBy,omitempty"`
+	// IdleGroupsTime is the time at which that checkpoint's oldest group offsets were read, if it is earlier.
+	IdleGroupsTime time.Time `json:"idleGroupsTime,omitzero"`
+	// DeletedTopics lists the copies whose source topic was missing in the last completed checkpoint.
+	DeletedTopics []string `json:"deletedTopics,omitempty"`
+	BlockedBy     string   `json:"blockedBy,omitempty"`
 	// ForcedDeletionTime is the last time at which a copy deleted records that were not released.
 	ForcedDeletionTime time.Time `json:"forcedDeletionTime,omitzero"`
 	// SkippedTopics explains the first selected topics that are left out on purpose.

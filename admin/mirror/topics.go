@@ -34,6 +34,8 @@ type link struct {
 	// tolerateProblems makes preflight report the topics that cannot be mirrored as warnings.
 	tolerateProblems bool
 	lastPlan         *topicPlan // The latest plan of syncTopics, or nil.
+	rotations        configRotations
+	requested        []string // The topics to copy even if they were deleted in this cluster.
 }
 
 func (a *Admin) newLink(name string, def *mirrorspec.Mirror, source *cluster) *link {
@@ -52,15 +54,41 @@ func (l *link) readSource(ctx context.Context, names []string, withOperations bo
 // topicPair is a source topic and its copy.
 type topicPair struct {
 	source, local *topic
-	configs       resourceConfigs // Configs of the source topic.
+	configs       resourceConfigs // The configs of the source topic that were read in this round.
 }
 
 // topicPlan holds the differences between the topics of the two clusters.
 type topicPlan struct {
+	source   *snapshot
 	missing  []topicPair // The local topics do not exist yet.
 	existing []topicPair
 	problems []error  // Topics that cannot be mirrored.
 	skipped  []string // One sentence for each selected topic that is left out on purpose.
+	// unfollowed holds the selected source topics that have a history with this cluster, but whose new
+	// records neither a copy nor the comparison of a stopped copy covers.
+	unfollowed []unfollowedTopic
+}
+
+// unfollowedTopic is an entry of topicPlan.unfollowed.
+type unfollowedTopic struct {
+	source *topic
+	cuts   []int64 // The offsets below which a user has deleted the same records here, or nil.
+	reason string  // Why nothing follows the topic, and the fix.
+}
+
+// noteUnfollowed adds the source topic s to plan.unfollowed if the local topic t is writable or frozen, and
+// s has replaced it. t may be nil.
+func (l *link) noteUnfollowed(plan *topicPlan, s, t *topic) {
+	switch {
+	case t == nil || t.spec.State.IsCopy() || !l.selector.selectsTopic(s.name):
+	case s.tookOverFrom(t):
+		plan.unfollowed = append(plan.unfollowed, unfollowedTopic{s, nil, fmt.Sprintf(
+			"it has taken over from the local topic; to follow it, run minikafka mirror failback %s --topic %s "+
+				"--from %s --save DIR", l.name, t.name, strings.Join(l.def.BootstrapServers, ","))})
+	case t.spec.Mirror == l.name && !t.isCopyOf(s) && !s.isCopyOf(t):
+		plan.unfollowed = append(plan.unfollowed, unfollowedTopic{s, nil,
+			"it was recreated after its copy had stopped; to follow it, run " + resyncCommand(l.name, t.name)})
+	}
 }
 
 // planTopics compares the source's topics with the local ones.
@@ -75,26 +103,25 @@ func (l *link) planTopics(ctx context.Context, local *snapshot) (*topicPlan, err
 	}
 	selected := slices.DeleteFunc(source.sortedTopics(), func(t *topic) bool {
 		if c := copies[t.name]; c != nil { // The leaders report a recreated source topic.
-			return !c.isActive() || !c.isCopyOf(t)
+			return c.spec.State.IsCopy() && (!c.isActive() || !c.isCopyOf(t))
 		}
 		return t.internal || !l.selector.selectsTopic(t.name)
 	})
-	states, err := describeTopics(ctx, l.source.client, selected, stateKeys)
+	states, err := l.readSourceStates(ctx, selected)
 	if err != nil {
 		return nil, explainSourceError(l.def, err)
 	}
-	configs, err := describeTopics(ctx, l.source.client, selected, allKeys)
-	if err != nil {
-		return nil, explainSourceError(l.def, err)
-	}
-	plan := new(topicPlan)
+	plan := &topicPlan{source: source}
 	var denied, clashes []string
 	for _, t := range selected {
-		pair := topicPair{t, copies[t.name], configs[t.name]}
-		err := cmp.Or(configs[t.name].err, states[t.name].err)
-		t.spec, _ = mirrorspec.ParseTopic(states[t.name].values) // An invalid state is the source's problem.
+		pair := topicPair{t, copies[t.name], states[t.name]}
+		err := pair.configs.err
+		name := l.def.Prefix + t.name
+		if l.noteUnfollowed(plan, t, local.topics[name]); pair.local != nil && !pair.local.isActive() {
+			continue
+		}
 		isSkipped, reason := l.skips(t, source, local)
-		switch name := l.def.Prefix + t.name; {
+		switch {
 		case admin.IsAuthorizationError(err) || !t.allows(kmsg.ACLOperationRead):
 			denied = append(denied, t.name)
 		case errors.Is(err, kerr.UnknownTopicOrPartition): // The topic was just created or deleted.
@@ -115,7 +142,69 @@ func (l *link) planTopics(ctx context.Context, local *snapshot) (*topicPlan, err
 		}
 	}
 	plan.addProblems(denied, clashes)
-	return plan, nil
+	if err := l.withholdDeleted(ctx, plan, local.clusterID); err != nil {
+		return nil, err
+	}
+	return plan, explainSourceError(l.def, l.readSourceConfigs(ctx, plan))
+}
+
+// readSourceStates sets the mirror states of source topics. It returns the results for the topics that it
+// has read, which include their retention configs. The others keep their last known states.
+func (l *link) readSourceStates(ctx context.Context, topics []*topic) (map[string]resourceConfigs, error) {
+	r := &l.rotations
+	isDue := r.states.next(topicNames(topics))
+	due := slices.DeleteFunc(slices.Clone(topics), func(t *topic) bool {
+		return !isDue[t.name] && r.specs[t.name] != nil && r.specs[t.name].id == t.id
+	})
+	results, err := describeTopics(ctx, l.source.client, due, func(t *topic) []string {
+		return append(stateKeys(t), retentionKeys(t)...)
+	})
+	if err != nil {
+		return nil, err
+	}
+	known := map[string]*topic{}
+	for _, t := range topics {
+		result, isRead := results[t.name]
+		if isRead {
+			t.spec, _ = mirrorspec.ParseTopic(result.values) // An invalid state is the source's problem.
+		} else {
+			t.spec = r.specs[t.name].spec
+		}
+		if result.err == nil {
+			known[t.name] = t
+		}
+	}
+	if r.states != nil {
+		r.specs = known
+	}
+	return results, nil
+}
+
+// readSourceConfigs reads all configs of the missing topics, and of the existing ones that are due.
+func (l *link) readSourceConfigs(ctx context.Context, plan *topicPlan) error {
+	var existing, due []*topic
+	for _, p := range plan.existing {
+		existing = append(existing, p.source)
+	}
+	for _, p := range plan.missing {
+		due = append(due, p.source)
+	}
+	isDue := l.rotations.topics.next(topicNames(existing))
+	due = append(due, slices.DeleteFunc(existing, func(t *topic) bool { return !isDue[t.name] })...)
+	results, err := describeTopics(ctx, l.source.client, due, allKeys)
+	if err != nil {
+		return err
+	}
+	for _, pairs := range [][]topicPair{plan.missing, plan.existing} {
+		for i := range pairs {
+			if result, isRead := results[pairs[i].source.name]; isRead {
+				pairs[i].configs = result
+			}
+		}
+	}
+	// The topic was just deleted, or the next round reports the error.
+	plan.missing = slices.DeleteFunc(plan.missing, func(p topicPair) bool { return p.configs.err != nil })
+	return nil
 }
 
 func (p *topicPlan) addProblems(denied, clashes []string) {
@@ -413,6 +502,7 @@ func (l *link) addPartitions(ctx context.Context, pairs []topicPair) (errs []err
 }
 
 func (l *link) copyConfigs(ctx context.Context, pairs []topicPair) (errs []error) {
+	pairs = slices.DeleteFunc(slices.Clone(pairs), func(p topicPair) bool { return len(p.configs.values) == 0 })
 	topics := make([]*topic, len(pairs))
 	for i, p := range pairs {
 		topics[i] = p.local

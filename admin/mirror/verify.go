@@ -27,7 +27,7 @@ const (
 	// Notice is a difference that remains, but is intended or harmless.
 	Notice Severity = "notice"
 	// Unsafe is a difference because of which a switch-over would lose records, skip records or widen
-	// access. Promote repairs it or fails.
+	// access. Promote and Failback repair it or fail.
 	Unsafe Severity = "unsafe"
 )
 
@@ -39,6 +39,16 @@ type Difference struct {
 
 func differencef(severity Severity, format string, args ...any) []Difference {
 	return []Difference{{severity, fmt.Sprintf(format, args...)}}
+}
+
+// unsafeMessages returns the messages of the unsafe differences.
+func unsafeMessages(differences []Difference) (messages []string) {
+	for _, d := range differences {
+		if d.Severity == Unsafe {
+			messages = append(messages, d.Message)
+		}
+	}
+	return messages
 }
 
 // VerifyOptions configures Verify.
@@ -59,13 +69,13 @@ type VerifyResult struct {
 
 // Check returns an error if a difference is Unsafe.
 func (r *VerifyResult) Check() error {
-	if slices.ContainsFunc(r.Differences, func(d Difference) bool { return d.Severity == Unsafe }) {
+	if len(unsafeMessages(r.Differences)) > 0 {
 		return fmt.Errorf("mirror %s has unsafe differences from its source", r.Name)
 	}
 	return nil
 }
 
-// Verify compares the topics, logs, retention configs, group offsets and copied ACLs of a mirror with
+// Verify compares the topics, logs, retention configs, groups and copied ACLs of a mirror with
 // those of its source. It changes nothing, and both clusters may be in use.
 func (a *Admin) Verify(ctx context.Context, name string, opts VerifyOptions) (*VerifyResult, error) {
 	def, local, topics, err := a.load(ctx, name, opts.Topics)
@@ -123,7 +133,37 @@ func (l *link) compareSelection(
 	for _, message := range plan.skipped {
 		found = append(found, Difference{Notice, message})
 	}
-	return found, nil
+	unfollowed, err := l.compareUnfollowed(ctx, plan.unfollowed)
+	return append(found, unfollowed...), err
+}
+
+// compareUnfollowed reports the topics that have records beyond their cuts.
+func (l *link) compareUnfollowed(ctx context.Context, topics []unfollowedTopic) (found []Difference, err error) {
+	sources := make([]*topic, len(topics))
+	for i, t := range topics {
+		sources[i] = t.source
+	}
+	err = l.retry(ctx, func() error {
+		found = nil
+		starts, startErr := l.source.listOffsets(ctx, sources, earliestOffset)
+		ends, endErr := l.source.listOffsets(ctx, sources, latestOffset)
+		err := cmp.Or(startErr, endErr)
+		for _, t := range topics {
+			hasRecords := false
+			for _, tp := range t.source.partitions() {
+				if err == nil && !hasRecords {
+					r := &logReader{l.Admin, l.source, t.source, tp.partition, -1, starts[tp], ends[tp]}
+					hasRecords, err = r.hasRecords(ctx, mirrorspec.Topic{Cuts: t.cuts}.Cut(tp.partition), r.end)
+				}
+			}
+			if hasRecords {
+				found = append(found, differencef(Unsafe, "source topic %s has records that no copy follows: %s",
+					t.source.name, t.reason)...)
+			}
+		}
+		return explainSourceError(l.def, err)
+	})
+	return found, err
 }
 
 // compareClusters compares the logs, retention configs and groups of the topics, and the mirror's ACLs.
@@ -132,8 +172,14 @@ func (l *link) compareClusters(ctx context.Context, topics []*topic, checksums b
 	if err != nil {
 		return nil, err
 	}
+	settings, err := l.compareSettings(ctx, topics)
+	return append(logs, settings...), err
+}
+
+// compareSettings is compareClusters without the logs.
+func (l *link) compareSettings(ctx context.Context, topics []*topic) ([]Difference, error) {
 	var configs, groups, acls []Difference
-	err = l.retry(ctx, func() error {
+	err := l.retry(ctx, func() error {
 		pairs, err := l.pairWithSources(ctx, topics)
 		if err == nil {
 			configs, err = l.compareRetention(ctx, pairs)
@@ -146,7 +192,7 @@ func (l *link) compareClusters(ctx context.Context, topics []*topic, checksums b
 		}
 		return err
 	})
-	return slices.Concat(logs, configs, groups, acls), err
+	return slices.Concat(configs, groups, acls), err
 }
 
 // compareLogs compares the partitions of the topics whose source topic exists and does not follow them.
@@ -193,7 +239,7 @@ func (l *link) compareLogs(ctx context.Context, topics []*topic, checksums bool)
 func (c *comparison) differences(ctx context.Context, mirror string, checksums bool) ([]Difference, error) {
 	t := c.local.topic
 	tp := topicPartition{t.name, c.local.partition}
-	resync := fmt.Sprintf("minikafka mirror resync %s --topic %s --save DIR", mirror, t.name)
+	resync := resyncCommand(mirror, t.name)
 	copied := c.local.end
 	if !t.spec.State.IsCopy() {
 		copied = max(0, c.knownCut) // A partition without a cut was added after the topic stopped.
@@ -301,7 +347,9 @@ func (c *comparison) firstDifferingBatch(ctx context.Context, end int64) (int64,
 
 // compareRetention compares the configs with which the copies will delete records once they are writable.
 func (l *link) compareRetention(ctx context.Context, pairs []rejoinPair) (found []Difference, err error) {
-	pairs = slices.DeleteFunc(slices.Clone(pairs), func(p rejoinPair) bool { return !p.local.isActive() })
+	pairs = slices.DeleteFunc(slices.Clone(pairs), func(p rejoinPair) bool {
+		return !p.local.isActive() && !p.local.hasState(mirrorspec.Truncating)
+	})
 	described, err := l.describeRetention(ctx, pairs)
 	if err != nil {
 		return nil, err
@@ -355,7 +403,7 @@ func groupsAhead(a, b groupOffsets) map[string]topicPartition {
 	return ahead
 }
 
-// compareGroups compares the offsets that the groups have in the source with those in the copies.
+// compareGroups compares the offsets and configs that the groups have in the source with the local ones.
 func (l *link) compareGroups(ctx context.Context, pairs []rejoinPair) (found []Difference, err error) {
 	// The local offsets are read first, so that a copied offset cannot appear to be ahead.
 	localGroups, local, err := l.readGroups(ctx, l.local)
@@ -391,7 +439,11 @@ func (l *link) compareGroups(ctx context.Context, pairs []rejoinPair) (found []D
 			found = append(found, differencef(Lag, "group %s is behind its source in topic %s", group, behind.name)...)
 		}
 	}
-	return found, nil
+	if !slices.ContainsFunc(pairs, func(p rejoinPair) bool { return p.local.spec.State.IsCopy() }) {
+		return found, nil
+	}
+	configs, err := l.compareGroupConfigs(ctx, sourceGroups)
+	return append(found, configs...), err
 }
 
 // compareOffsets returns a copy in which a group is ahead of its source and one in which it is behind,

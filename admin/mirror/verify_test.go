@@ -50,6 +50,8 @@ func TestGroupsOfEveryTypeArePromotedAndClamped(t *testing.T) {
 	east.commitAs("workers", 4, true)
 	_, err = west.Promote(west.ctx, testMirror, PromoteOptions{})
 	require.ErrorContains(t, err, "stopped following its source at offset 3")
+	west.produce(west.client, "d")
+	west.commitAs("workers", 4, true)
 	east.failBack(west)
 	require.EqualValues(t, 3, east.groupOffset("workers", true))
 }
@@ -159,7 +161,7 @@ func TestGenerationDecidesDirectionWhateverTheClocks(t *testing.T) {
 
 func TestSourceWithoutCopiedTopicsRemovesNoACL(t *testing.T) {
 	t.Parallel()
-	east, west := startModelSite(t), startModelSite(t)
+	east, west := startSecuredSite(t), startSecuredSite(t)
 	allow := admin.ACL{
 		Principal: "User:bob", Host: "*", Operation: "read", PermissionType: "allow",
 		ResourceType: "topic", ResourceName: "orders", PatternType: "literal",
@@ -167,7 +169,7 @@ func TestSourceWithoutCopiedTopicsRemovesNoACL(t *testing.T) {
 	_, err := admin.NewCluster(east.client).CreateACL(east.ctx, allow)
 	require.NoError(t, err)
 	east.CreateTopic("orders", 1)
-	west.create(east.site, mirrorspec.Mirror{ACLs: true})
+	west.create(east, mirrorspec.Mirror{ACLs: true})
 	west.awaitSyncedACLs(allow)
 	_, err = east.adm.DeleteTopic(east.ctx, "orders")
 	require.NoError(t, err)

@@ -97,6 +97,9 @@ type Lineage struct {
 	// Generation counts the switch-overs in the history of the records. A copy has the generation of
 	// its source, and raises it by one when it becomes writable. Freezing does not change it.
 	Generation int64 `json:"generation,omitempty"`
+	// SourceDeleted is true if a failover of the whole mirror has stopped the topic although the source
+	// had deleted it. A failback then does not copy the topic back.
+	SourceDeleted bool `json:"sourceDeleted,omitempty"`
 }
 
 // Topic is the mirroring config of a topic. The zero value describes an ordinary topic.

@@ -404,6 +404,7 @@ export type Mirror = {
   state: string
   rpoSeconds: number | null
   checkpointTime?: string
+  idleGroupsTime?: string
   blockedBy?: string
   activeGroups?: string[]
   errors: string[]
@@ -431,6 +432,7 @@ export type MirrorDetail = {
   state: string
   rpoSeconds: number | null
   checkpointTime?: string
+  idleGroupsTime?: string
   blockedBy?: string
   activeGroups?: string[]
   errors: string[]

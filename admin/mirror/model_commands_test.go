@@ -1,0 +1,237 @@
+package mirror
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"minikafka/admin"
+	"minikafka/internal/kclient"
+	"minikafka/internal/mirrorspec"
+)
+
+// command is a mirror command on a site.
+type command struct {
+	verb       string
+	site, from *modelSite
+	topics     []string
+	flags      step // The step with the flags, or nil.
+}
+
+func (c command) has(flag string) bool { return slices.Contains(c.flags, flag) }
+
+func (c command) String() string { return fmt.Sprint(c.verb, " ", c.topics, " on ", c.site.name) }
+
+func (m *model) runCommand(site *modelSite, s step) {
+	c := command{verb: s[0], site: site, from: m.primary["orders"], flags: s}
+	if s.topic() != "" {
+		c.topics = []string{s.topic()}
+		c.from = m.primary[s.topic()]
+	}
+	if c.from == site {
+		c.from = m.sites[slices.IndexFunc(m.sites, func(s *modelSite) bool { return s != site })]
+	}
+	if err := m.execute(c); isRefusal(err) && s.has("advice") {
+		m.checkAdvice(c, err, nil)
+	}
+}
+
+func isRefusal(err error) bool {
+	return errors.Is(err, admin.ErrRejected) || errors.Is(err, admin.ErrNotFound)
+}
+
+// mayBlock reports whether a command may have to wait for something that only a later step provides.
+func (m *model) mayBlock() bool {
+	return slices.ContainsFunc(m.sites, func(s *modelSite) bool {
+		return !s.isUp() || slices.ContainsFunc(slices.Collect(maps.Values(s.view.topics)), func(v *topicView) bool {
+			return len(v.open) > 0
+		})
+	})
+}
+
+// interruptedContext calls interrupt before a given request to any cluster. It counts the calls of Deadline,
+// of which the timeout of each request makes one.
+type interruptedContext struct {
+	context.Context
+	remaining atomic.Int64
+	interrupt func()
+}
+
+func (c *interruptedContext) Deadline() (time.Time, bool) {
+	if c.remaining.Add(-1) == 0 {
+		c.interrupt()
+	}
+	return c.Context.Deadline()
+}
+
+// execute runs a command and checks its result. Unless it is interrupted or waits for a site or a
+// transaction, a command must complete or refuse.
+func (m *model) execute(c command) error {
+	a := c.site.newAdmin()
+	closeAdmin := sync.OnceFunc(a.Close)
+	defer closeAdmin()
+	base, cancel := context.WithTimeout(m.t.Context(), *modelTimeout)
+	defer cancel()
+	ctx := &interruptedContext{Context: base, interrupt: func() {
+		if cancel(); c.has("kill") { // Without its client, the command cannot roll back.
+			closeAdmin()
+		}
+	}}
+	ctx.remaining.Store(int64(c.flags.interruption()))
+	mayBlock := m.mayBlock()
+	a.Progress = func(message string) {
+		if mayBlock && strings.HasPrefix(message, "waiting for") {
+			cancel()
+		}
+	}
+	before := m.views()
+	m.noteCommand(c)
+	stopTasks := m.startLiveTasks(c.has("live") && *modelLive)
+	result, err := m.call(ctx, a, c)
+	isInterrupted := errors.Is(base.Err(), context.Canceled)
+	stopTasks()
+	m.tracef("  %v: %+v, error: %v", c, result, err)
+	m.require(err == nil || isRefusal(err) || mayBlock || isInterrupted,
+		"%v neither completed nor refused: %v", c, err)
+	m.observe()
+	m.checkCommand(c, before, result, err)
+	return err
+}
+
+func (m *model) call(ctx context.Context, a *Admin, c command) (any, error) {
+	dryRun := c.has("dry")
+	rejoin := RejoinOptions{Topics: c.topics, SaveDir: m.saveDir, DryRun: dryRun}
+	if c.has("discard") {
+		rejoin = RejoinOptions{Topics: c.topics, Discard: true}
+	}
+	switch c.verb {
+	case "create":
+		return a.Create(ctx, testMirror, mirrorspec.Mirror{BootstrapServers: c.from.addrs[:1], ACLs: true}, nil, false)
+	case "exclude":
+		return a.Alter(ctx, testMirror, func(def *mirrorspec.Mirror) { def.Exclude = strings.Join(c.topics, "|") },
+			nil, false)
+	case "delete":
+		return a.Delete(ctx, testMirror, false)
+	case "pause":
+		return a.Pause(ctx, testMirror, c.topics)
+	case "resume":
+		return a.Resume(ctx, testMirror, c.topics)
+	case "verify":
+		return a.Verify(ctx, testMirror, VerifyOptions{Topics: c.topics, Checksums: true})
+	case "promote":
+		return a.Promote(ctx, testMirror, PromoteOptions{Topics: c.topics, Reverse: c.has("reverse"), DryRun: dryRun})
+	case "failover":
+		return a.Failover(ctx, testMirror, c.topics, dryRun)
+	case "failback":
+		return a.Failback(ctx, testMirror, c.from.addrs[:1], rejoin)
+	case "resync":
+		return a.Resync(ctx, testMirror, rejoin)
+	case "unfreeze":
+		return a.Unfreeze(ctx, c.topics, false)
+	}
+	return nil, fmt.Errorf("unknown step %q", c.verb)
+}
+
+// startLiveTasks runs the sync tasks until the result is called. A task stops soon after its definition
+// changes, as in a broker.
+func (m *model) startLiveTasks(isEnabled bool) (stop func()) {
+	all, cancelAll := context.WithCancel(m.t.Context())
+	var wg sync.WaitGroup
+	var running []*modelSite
+	for _, site := range m.sites {
+		if !isEnabled || !site.isUp() || site.view.def == nil {
+			continue
+		}
+		running = append(running, site)
+		s := m.startSyncer(site)
+		ctx, cancel := context.WithCancel(all)
+		wg.Go(func() { s.run(ctx) })
+		wg.Go(func() {
+			defer cancel()
+			for kclient.Sleep(ctx, 10*time.Millisecond) {
+				if def, err := site.Definition(ctx, testMirror); err != nil || def.Encode() != s.def.Encode() {
+					return
+				}
+			}
+		})
+	}
+	return func() {
+		cancelAll()
+		wg.Wait()
+		for _, site := range running {
+			site.stopSyncer()
+		}
+	}
+}
+
+// advicePattern matches a recommendation in an error. Its groups are the verb, the topic and the address.
+var advicePattern = regexp.MustCompile(
+	`minikafka mirror (resync|failover|failback|promote|resume|unfreeze|create)(?: dr)?(?: --topic (\w+))?` +
+		`(?: --from ([\d.:]+))?`)
+
+// adviceOf returns the first command that the refusal of c recommends.
+func (m *model) adviceOf(c command, refusal string) (advice command, ok bool) {
+	match := advicePattern.FindStringSubmatch(refusal)
+	if match == nil {
+		return advice, false
+	}
+	advice = command{verb: match[1], site: c.site, from: c.from}
+	if c.verb == "promote" && strings.Contains(refusal, "failback on "+c.site.view.def.BootstrapServers[0]) {
+		advice.site = c.site.source()
+		advice.from = c.site
+	}
+	if strings.Contains(refusal, match[0]+" --reverse on the source") {
+		advice.site = advice.site.source()
+		advice.flags = step{"reverse"}
+	}
+	if strings.Contains(refusal, "promote there first") {
+		advice.site = advice.from
+	}
+	if match[2] != "" {
+		advice.topics = []string{match[2]}
+	}
+	if match[3] != "" {
+		advice.from = m.siteAt(match[3])
+	}
+	return advice, true
+}
+
+// checkAdvice checks that the recommendations in a refusal make progress: following them and repeating the
+// command never leads to an earlier refusal. seen holds the refusals on the way.
+func (m *model) checkAdvice(c command, refusal error, seen []string) {
+	const maxRefusals = 8
+	key := fmt.Sprint(c, ": ", refusal)
+	advice, ok := m.adviceOf(c, refusal.Error())
+	if !ok || m.mayBlock() || len(seen) == maxRefusals {
+		return
+	}
+	m.require(!slices.Contains(seen, key), "the recommended commands make no progress:\n%s", strings.Join(seen, "\n"))
+	seen = append(seen, key)
+	if m.check(); m.mayBlock() {
+		return
+	}
+	if err := m.execute(advice); err != nil {
+		_, leadsOn := m.adviceOf(advice, err.Error())
+		m.require(leadsOn || manualFixPattern.MatchString(err.Error()),
+			"%s\nrecommends %v, which fails without naming a fix: %v", key, advice, err)
+		m.checkAdvice(advice, err, seen)
+		return
+	}
+	if m.check(); advice.verb == "create" { // It replaces the refused command.
+		return
+	}
+	if err := m.execute(c); isRefusal(err) {
+		m.checkAdvice(c, err, seen)
+	}
+}
+
+// manualFixPattern matches the recommendations that the model leaves to a person, because they delete
+// something or need an address.
+var manualFixPattern = regexp.MustCompile(`delete (it|them|one of)|correct the address`)
