@@ -247,6 +247,11 @@ export function MirrorPage({ name }: { name: string }) {
               {mirror.activeGroups.join(', ')}
             </p>
           )}
+          {mirror.skippedTopics?.map(message => (
+            <p key={message} class="notice">
+              {message}
+            </p>
+          ))}
           <div class="tiles">
             <Tile
               name="RPO"
@@ -277,6 +282,10 @@ export function MirrorPage({ name }: { name: string }) {
           </div>
           <p class="muted">
             Source: {mirror.bootstrapServers.join(', ')} (cluster {mirror.sourceClusterId}).
+            {mirror.deleteDelaySeconds &&
+              ` Deleted records are kept for ${formatRpo(mirror.deleteDelaySeconds)}.`}
+            {mirror.idleGroupsTime &&
+              ` The offsets of idle groups are from ${formatTime(mirror.idleGroupsTime)}.`}
             {mirror.blockedBy && ` The next checkpoint waits for ${mirror.blockedBy}.`}
           </p>
           <MirrorCharts mirror={mirror} />
