@@ -95,6 +95,12 @@ use_mutant() {
   go run ./devtools/sim/run -broker "$MINIKAFKA_TEST_BINARY"
 }
 
+# build_commit COMMIT: builds the minikafka of an earlier commit as $work/minikafka-COMMIT.
+build_commit() {
+  mkdir "$work/$1" && git archive "$1" | tar -x -C "$work/$1" &&
+    go build -C "$work/$1" -buildvcs=false -o "$work/minikafka-$1" ./cmd/minikafka
+}
+
 # fresh_kafka [key=value...]: restarts Apache Kafka at $kafka on an empty data directory.
 fresh_kafka() {
   compat-tests/apache-kafka stop "$work/kafka" && rm -rf "$work/kafka" &&

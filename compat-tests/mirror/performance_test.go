@@ -288,3 +288,34 @@ func TestThousandPartitionFailoverPerformance(t *testing.T) {
 		elapsed.Round(time.Millisecond), time.Since(start).Round(time.Millisecond), loadAverage())
 	require.Len(t, valuesOf(destination.read("topic0", readCommitted)), 2*partitions)
 }
+
+// TestIdleTrafficPerformance counts the IP packets in both directions between two sites.
+func TestIdleTrafficPerformance(t *testing.T) {
+	if !enterNetworkNamespace(t) {
+		return
+	}
+	const topics, partitions, groups = 100, 10, 2000
+	const maxBytesPerSecond, window = 30_000, 60 * time.Second
+	link := newWAN(t)
+	source := startSiteOn(t, link.east, 1, sourceImplementation())
+	destination := startSiteOn(t, link.west, 1, brokerproc.MiniKafka)
+	for i := range topics {
+		source.createTopic(fmt.Sprint("idle-topic-", i), partitions)
+	}
+	for i := range groups {
+		source.commitOffset(fmt.Sprint("idle-consumer-group-", i), fmt.Sprint("idle-topic-", i%topics), 0)
+	}
+	destination.mirror("create", mirrorName, "--from", source.Addr())
+	destination.awaitRPO(5 * time.Second)
+	time.Sleep(5 * time.Second)
+	before, start := link.bytes.Load(), time.Now()
+	var samples []float64
+	for ; time.Since(start) < window; time.Sleep(2170 * time.Millisecond) {
+		samples = append(samples, *destination.describe().RPOSeconds)
+	}
+	rate := float64(link.bytes.Load()-before) / time.Since(start).Seconds()
+	slices.Sort(samples)
+	t.Logf("idle traffic: %.1f kB/s; RPO: median %.2f s, max %.2f s; load average %s",
+		rate/1000, samples[len(samples)/2], slices.Max(samples), loadAverage())
+	require.Less(t, rate, float64(maxBytesPerSecond))
+}

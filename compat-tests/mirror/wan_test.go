@@ -62,7 +62,8 @@ func runCommand(t *testing.T, wrapper []string, script string) {
 // every kernel has netem. The test process reaches both namespaces without delay.
 type wan struct {
 	east, west network
-	down       atomic.Bool // The link drops all packets.
+	down       atomic.Bool  // The link drops all packets.
+	bytes      atomic.Int64 // The size of the packets in both directions.
 }
 
 func newWAN(t *testing.T) *wan {
@@ -146,6 +147,7 @@ func (w *wan) forward(dst, src *os.File) {
 		if err != nil {
 			return
 		}
+		w.bytes.Add(int64(size))
 		p.size, p.due = size, time.Now().Add(roundTrip/2)
 		inFlight <- p
 	}

@@ -1,6 +1,6 @@
 package main
 
-// mirrorMutants remove safety checks of the mirroring data path.
+// mirrorMutants remove safety checks of mirroring.
 var mirrorMutants = []mutant{ //nolint:gochecknoglobals // immutable table
 	{
 		breaks: "a copy resumes only after its last batch has matched the source's",
@@ -29,5 +29,49 @@ var mirrorMutants = []mutant{ //nolint:gochecknoglobals // immutable table
 		old:    "s.inMaximalISR(f.id) && f.logEndOffset != logEnd {",
 		new:    "s.inMaximalISR(f.id) && f.logEndOffset > logEnd {",
 		test:   "TestTruncationSettlesOnlyAfterFollowersHaveTruncated",
+	},
+	{
+		breaks: "a failback and a promotion compare the starts of the logs",
+		pkg:    "admin/mirror",
+		old:    "return c.source.hasRecords(ctx, from, localStart)",
+		new:    "return false, nil",
+		test:   "TestModelSavedSeeds/failback_log_start",
+	},
+	{
+		breaks:  "a copied batch has no producer ID that its cluster can issue",
+		pkg:     "replication/mirror",
+		old:     "if mirrorspec.IsIssuableProducerID(id) {",
+		new:     "if false {",
+		test:    "TestModelSavedSeeds/restored_producer_IDs",
+		testPkg: "admin/mirror",
+	},
+	{
+		breaks: "a promotion compares the topics that are already stopped",
+		pkg:    "admin/mirror",
+		old:    "copied, c.source.end); err != nil || !missing {",
+		new:    "copied, c.source.end); missing || !missing {",
+		test:   "TestModelSavedSeeds/promote_after_drill",
+	},
+	{
+		breaks:  "a copy follows a deletion only after a later checkpoint",
+		pkg:     "replication/mirror",
+		old:     "case !holds || sourceStart <= released:",
+		new:     "case holds || !holds:",
+		test:    "TestModelSavedSeeds/purge_before_checkpoint",
+		testPkg: "admin/mirror",
+	},
+	{
+		breaks: "a Deny ACL is copied even if the selection leaves its topic out",
+		pkg:    "admin/mirror",
+		old:    "(isSelected(acl) || slices.Contains(added, acl) || slices.ContainsFunc(allows, overlaps))",
+		new:    "(s.selectsACL(acl) || overlaps == nil)",
+		test:   "TestModelSavedSeeds/exclusion_drops_deny",
+	},
+	{
+		breaks: "only a verified source removes ACLs",
+		pkg:    "admin/mirror",
+		old:    "orphans, err := l.verifySource(ctx, copies)",
+		new:    "orphans, err := topicNames(copies[:0]), error(nil)",
+		test:   "TestModelSavedSeeds/empty_source_removes_ACLs",
 	},
 }

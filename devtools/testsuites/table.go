@@ -225,6 +225,7 @@ func chaosSuites() []suite {
 func featureSuites() []suite {
 	const (
 		mirror    = `compat_test -tags mirrorsuite -exec "$in_network_namespace" ./mirror `
+		model     = `go test -count=1 -timeout 0 -parallel 8 ./admin/mirror -run TestModelGeneratedSequences `
 		balancing = `compat_test -tags kafka ./balancing `
 		repair    = `compat_test -tags repair ./repair -parallel 3 `
 		scaling   = `compat_test -tags scaling ./scaling `
@@ -239,6 +240,15 @@ func featureSuites() []suite {
 	}, {
 		name: "mirror-from-kafka", doc: "mirror with Apache Kafka as the source", needs: "kafka langs root",
 		full:    mirror + `-skip Performance -kafka`,
+		notInCI: variantOfSuite,
+	}, {
+		name: "mirror-model", doc: "Generated sequences of mirror commands and faults on two and three clusters",
+		full:  model + `-model.seeds "${SEQUENCES:-1000}" -model.first "${SEED:-1}" -model.live`,
+		short: model + `-model.seeds 40 -model.shrink=false`,
+	}, {
+		name: "mirror-upgrade", doc: "Mirrors of the first version with mirroring work after an upgrade",
+		needs:   "root",
+		full:    `build_commit bfb01c62 && ` + mirror + `-run TestUpgrade -upgrade-from "$work/minikafka-bfb01c62"`,
 		notInCI: variantOfSuite,
 	}, {
 		name: "balancing", doc: "Balancing, decommissioning and repair under load",
