@@ -28,7 +28,7 @@ const (
 	corruptEpoch                         // Batches are valid except for their leader epoch.
 	missingRecords                       // An index or the manifest lists records that no segment has.
 	suspectedGap                         // Records are missing, unless compaction removed them.
-	staleState                           // Producer state or epochs were built from corrupt batches.
+	staleState                           // Readable, but producer state, epochs or offsets may be wrong.
 )
 
 // Corruption describes a corrupt range of a log.

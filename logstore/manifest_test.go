@@ -141,21 +141,35 @@ func TestDamagedMetaPropertiesIsRestoredFromCopy(t *testing.T) {
 }
 
 func TestFirstReadDetectsBaseOffsetChangedInsideCompactionGap(t *testing.T) {
-	w := newDirtyLog(t, nil, "a", "b", "b", "c") // Compaction removes offset 1.
-	w.clean()
-	require.NoError(t, w.s.Close(1))
-	path := "/d/compacted-0/" + segmentFileName(0, logSuffix)
-	data, err := w.fs.ReadFile(path)
-	require.NoError(t, err)
-	w.openStore(w.fs)
-	require.Len(t, readAll(t, w.l), 3)
-	require.NoError(t, w.s.Close(1))
+	for _, hasPeer := range []bool{true, false} {
+		w := newDirtyLog(t, nil, "a", "b", "b", "c") // Compaction removes offset 1.
+		w.clean()
+		require.NoError(t, w.s.Close(1))
+		path := "/d/compacted-0/" + segmentFileName(0, logSuffix)
+		data, err := w.fs.ReadFile(path)
+		require.NoError(t, err)
+		w.openStore(w.fs)
+		require.Len(t, readAll(t, w.l), 3)
+		require.NoError(t, w.s.Close(1))
 
-	data[7] ^= 1
-	writeTestFile(t, w.fs, path, data)
-	w.openStore(w.fs)
-	_, err = w.l.Read(0, 4, 1<<20, true)
-	require.ErrorIs(t, err, ErrCorruptRecords)
+		data[7] ^= 1
+		writeTestFile(t, w.fs, path, data)
+		w.openStore(w.fs)
+		w.s.SetReplicaHooks(ReplicaHooks{
+			OnCorruptionChange: func(*Log) {},
+			IsFullyReplicated:  func(*Log) bool { return true },
+			HasCompletePeer:    func(*Log) bool { return hasPeer },
+		})
+		_, err = w.l.Read(0, 4, 1<<20, true)
+		if hasPeer {
+			require.ErrorIs(t, err, ErrCorruptRecords)
+		} else {
+			require.NoError(t, err)
+			require.Len(t, readAll(t, w.l), 3, "the only copy stays readable")
+			require.Zero(t, w.l.MissingPrefixEnd())
+		}
+		require.ErrorIs(t, w.l.Corruption().Cause, errOffsetsChanged)
+	}
 }
 
 // Earlier versions delete a file with the suffix .deleted only if its name starts with an offset. A

@@ -50,7 +50,8 @@ func (l *Log) manifestOffsetsChecksum(s *segment, end int64) (uint32, error) {
 
 // verifyOffsets compares a loaded segment that ends at end with its checksum, unless that was done
 // before. The checksum does not locate the damage, so the result covers the entire segment.
-func (s *segment) verifyOffsets(end int64) (corrupt []Corruption, err error) {
+// Without a complete peer, the segment stays readable: its records are intact, and are the only copy.
+func (l *Log) verifyOffsets(s *segment, end int64) (corrupt []Corruption, err error) {
 	want := s.offsetsChecksum.Load()
 	if want == 0 || s.loadedSize == 0 || s.offsetsVerified.Load() {
 		return nil, nil
@@ -61,7 +62,11 @@ func (s *segment) verifyOffsets(end int64) (corrupt []Corruption, err error) {
 		return nil, err
 	case sum != want:
 		c := newStaleState(s, s.base, end, errOffsetsChanged)
-		c.kind = missingRecords
+		if l.hasCompletePeer() {
+			c.kind = missingRecords
+		} else {
+			s.offsetsVerified.Store(true)
+		}
 		return []Corruption{c}, nil
 	}
 	s.offsetsVerified.Store(true)

@@ -265,7 +265,7 @@ func (l *Log) verifySegment(segments segmentList, i int, from, maxBytes int64) (
 	r, err := v.verify(from, maxBytes)
 	if err == nil && !active {
 		var changed []Corruption
-		changed, err = s.verifyOffsets(v.endOffset)
+		changed, err = l.verifyOffsets(s, v.endOffset)
 		r.corrupt = append(r.corrupt, changed...)
 	}
 	hasGap := err == nil && r.atEnd && !active && r.next < v.endOffset && r.next >= l.logStart.Load() &&
