@@ -114,7 +114,13 @@ func (l *Log) copyTail(s *segment, offset int64) error {
 	if !found {
 		return nil
 	}
-	// The copy must fail on a full disk, because waiting for space would block the fetcher.
+	// The copy must fail on a full disk, because waiting for space would block the fetcher. It may use half
+	// of the reserve, so that a short tail does not prevent a replica on a full disk from following.
+	dir := l.logDir()
+	if free, err := dir.availableBytes(); err == nil && size-first.position > free+dir.space.reserve.Load()/2 {
+		return fmt.Errorf("%w: setting aside committed records of %s needs %d bytes",
+			ErrDiskFull, l.tp, size-first.position)
+	}
 	fsys := l.scheduler.store.retry.FS
 	path := l.setAsidePath(first.baseOffset)
 	out, err := fsys.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o644)

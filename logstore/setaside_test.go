@@ -48,3 +48,17 @@ func TestTruncateAndSetAsideKeepsLogOnFullDisk(t *testing.T) {
 	require.Len(t, readAll(t, w.l), 2)
 	require.Empty(t, w.s.SetAsideFiles())
 }
+
+// withoutSpace is a file system that reports no usable space.
+type withoutSpace struct{ vfs.FS }
+
+func (withoutSpace) Space(string) (total, usable int64, err error) { return 1 << 30, 0, nil }
+
+func TestTruncateAndSetAsideDoesNotUseUpDiskReserve(t *testing.T) {
+	w := newDirtyLog(t, nil, "a", "b")
+	require.NoError(t, w.s.Close(1))
+	w.openStore(withoutSpace{w.fs})
+	require.ErrorIs(t, w.l.TruncateAndSetAside(1), ErrDiskFull)
+	require.Len(t, readAll(t, w.l), 2)
+	require.Empty(t, w.s.SetAsideFiles())
+}
