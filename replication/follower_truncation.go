@@ -82,13 +82,15 @@ func (p *Partition) truncateLocked(offset int64, fully bool) error {
 	switch {
 	case fully:
 		truncateLog = p.log.TruncateFullyAndStartAt
-	case max(offset, p.log.LogStartOffset()) < p.highWatermark.Load() && p.role.Load().mirror == nil:
-		// This may be the last copy of these records. A mirror truncates on purpose, to match its source.
+	case p.role.Load().mirror != nil: // A mirror truncates on purpose, to match its source.
+	case max(offset, p.log.LogStartOffset()) < p.highWatermark.Load(), p.yieldedWithWrites.Load():
+		// This may be the last copy of these records.
 		truncateLog = p.log.TruncateAndSetAside
 	}
 	if err := truncateLog(offset); err != nil {
 		return fmt.Errorf("truncating follower log %v to offset %d: %w", p.tp, offset, err)
 	}
+	p.yieldedWithWrites.Store(false)
 	p.publishMu.Lock()
 	p.highWatermark.Store(p.log.HighWatermark())
 	p.publishMu.Unlock()

@@ -21,6 +21,8 @@ import (
 //
 // The wait ends after replica.lag.time.max.ms, because the peer may never return. Apache Kafka would
 // wait for it without a limit. A peer that returns later is still compared, as long as it is in the ELR.
+// If it then takes over, the records written since the wait ended (only acks=0 and acks=1 are possible
+// below the minimum ISR) are set aside.
 
 var errAwaitingPeer = fmt.Errorf(
 	"%w: no eligible replica has confirmed the end of the log since the unclean shutdown", ErrNotLeader)
@@ -79,6 +81,9 @@ func (p *Partition) checkTail(f FollowerFetch) error {
 			"topic", p.tp.Topic, "partition", p.tp.Partition, "logEndOffset", p.log.LogEndOffset(),
 			"replica", f.Replica, "replicaLogEndOffset", f.Offset)
 		c.yielded = true
+		if p.log.LogEndOffset() > p.isr.epochStart {
+			p.yieldedWithWrites.Store(true)
+		}
 		p.setAwaitsPeer(true)
 		c.yield()
 	default:

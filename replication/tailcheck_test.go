@@ -92,6 +92,10 @@ func TestKilledLeaderYieldsToLongerLogEvenAfterItsWait(t *testing.T) {
 	log := n.Partition("t", 0).Log()
 	require.Equal(t, []metadata.UUID{metadata.LostDirectory, metadata.UUID(log.DirID())}, n.assigned)
 	require.EqualValues(t, 5, log.LogEndOffset(), "the log must not be replaced")
+
+	p := n.Partition("t", 0)
+	require.NoError(t, p.truncateAsFollower(p.currentFetchPosition(2), 4, false))
+	require.Len(t, n.store.SetAsideFiles(), 1, "the record that was acknowledged after the wait is kept")
 }
 
 func TestKilledLeaderWithoutEligiblePeerDoesNotWait(t *testing.T) {
