@@ -2,6 +2,7 @@ package broker_test
 
 import (
 	"log/slog"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -29,7 +30,13 @@ func TestLogNamesChangesAndTheirPrincipal(t *testing.T) {
 	} {
 		require.Equal(t, 1, strings.Count(log.String(), want), "%s\n%s", want, log.String())
 	}
-	require.NotContains(t, log.String(), "level=WARN")
+	// These warnings are correct if the test's process is descheduled for a second or more.
+	stall := regexp.MustCompile("slow metadata fsync|controlled shutdown timed out|has not completed")
+	for line := range strings.Lines(log.String()) {
+		if !stall.MatchString(line) {
+			require.NotContains(t, line, "level=WARN")
+		}
+	}
 }
 
 func TestRestartLogsUncleanShutdownButNoOldEvents(t *testing.T) {

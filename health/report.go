@@ -99,7 +99,7 @@ func codeTable() []codeInfo {
 		},
 		{
 			ClockUntrusted,
-			"Check the host's time synchronization. Deletion resumes by itself 5 minutes after the last jump.",
+			"Check the host's time synchronization. Deletion resumes once the clock is steady and agrees with its peers.",
 		},
 		{
 			LogUnavailable,
