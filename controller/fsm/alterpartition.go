@@ -94,6 +94,7 @@ func alterISR(
 	for i, w := range newISR {
 		c.target.ISR[i] = w.BrokerID
 	}
+	c.evidence.recordISRChange(p, c.target.ISR, v.Now)
 	change := c.buildRecord()
 	if change != nil && change.Leader != nil && *change.Leader != request.BrokerID {
 		return change, kerr.NewLeaderElected

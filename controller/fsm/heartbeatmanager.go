@@ -49,6 +49,8 @@ type brokerSession struct {
 	stuckOffset int64
 	// lastApplying is the last time at which the broker had advanced or had nothing to apply.
 	lastApplying time.Time
+	// leftISR is, for each leader, the last time at which it removed this broker from an ISR.
+	leftISR map[int32]time.Time
 }
 
 // NewHeartbeatManager starts a session for each unfenced broker in image. It skips the in-process

@@ -96,6 +96,35 @@ func (e *evidence) report(id int32) brokerReport {
 	return brokerReport{}
 }
 
+// maxELRAge is how long after its removal from the ISR a replica may replace a leader that is still running.
+const maxELRAge = time.Minute
+
+// recordISRChange notes the replicas of p that its leader removes by proposing isr.
+func (e *evidence) recordISRChange(p *metadata.Partition, isr []int32, now time.Time) {
+	if e == nil {
+		return
+	}
+	for _, id := range p.ISR {
+		if s := e.sessions[id]; s != nil && !slices.Contains(isr, id) {
+			if s.leftISR == nil {
+				s.leftISR = map[int32]time.Time{}
+			}
+			s.leftISR[p.Leader] = now
+		}
+	}
+}
+
+// leftISRRecently reports whether leader has removed broker id from an ISR within maxELRAge and within
+// the broker's current session.
+func (e *evidence) leftISRRecently(id, leader int32, now time.Time) bool {
+	s := e.sessions[id]
+	if s == nil {
+		return false
+	}
+	left, ok := s.leftISR[leader]
+	return ok && now.Sub(left) <= maxELRAge
+}
+
 // electFromReports returns the records that replace unreachable leaders and end unclean recoveries.
 func electFromReports(v View) (records []metadata.Record) {
 	e := newEvidence(v)
@@ -107,8 +136,10 @@ func electFromReports(v View) (records []metadata.Record) {
 				continue
 			}
 			c := newPartitionChange(v, t, int32(i), func(id int32) bool { return v.Image.IsReplicaAvailable(p, id) })
-			if len(p.ISR) == 1 && c.isUnreachable(p.Leader) && slices.ContainsFunc(p.ELR, c.isReachable) {
-				// The leader has already removed its followers. The ELR has all committed records.
+			isSuccessor := func(id int32) bool { return c.isReachable(id) && e.leftISRRecently(id, p.Leader, v.Now) }
+			if len(p.ISR) == 1 && c.isUnreachable(p.Leader) && slices.ContainsFunc(p.ELR, isSuccessor) {
+				// The leader has already removed its followers. The ELR has all committed records, but
+				// lacks what the leader has acknowledged with acks=1 since then.
 				c.removeFromISR(p.Leader)
 			}
 			if r := c.buildRecord(); r != nil && r.Leader != nil {
@@ -190,8 +221,11 @@ func (c *partitionChange) recoverLeader(old *metadata.Partition) int32 {
 	if !ok {
 		return c.chooseLeader(old)
 	}
-	remains := logs[lastLeader]
+	remains, isKnown := logs[lastLeader]
 	mayWait := c.election != electUnclean && !remains.Flushed
+	if !mayWait && !isKnown && c.isAvailable(lastLeader) {
+		return c.chooseLeader(old) // No log is known to extend the last known leader's.
+	}
 	if mayWait && !complete {
 		return metadata.NoLeader
 	}
@@ -293,7 +327,8 @@ func (h *HeartbeatManager) areHalfBetter(image *metadata.Image, id int32, isBett
 
 // hasStoppedApplying reports whether a broker's metadata offset has not advanced for three session
 // timeouts, during which at least half of the brokers were ahead of it and applying. A stall that all
-// brokers share fences none, even if they stop at different offsets.
+// brokers share fences none, even if they stop at different offsets. An Apache Kafka broker is exempt,
+// because its offset also stands still while it creates many logs.
 func (h *HeartbeatManager) hasStoppedApplying(v View, id int32) bool {
 	s := h.brokers[id]
 	limit := max(minMetadataStall, 3*h.timeout)
@@ -305,7 +340,7 @@ func (h *HeartbeatManager) hasStoppedApplying(v View, id int32) bool {
 	isBehind := !isApplying && h.areHalfBetter(v.Image, id, func(peer *brokerSession) bool {
 		return peer.metadataOffset > s.metadataOffset && v.Now.Sub(peer.lastApplying) < limit/2
 	})
-	if !isBehind || s.stuckSince.IsZero() {
+	if !isBehind || s.stuckSince.IsZero() || s.report.support != reportsSupported {
 		s.stuckSince = v.Now
 	}
 	return v.Now.Sub(s.stuckSince) >= limit && config.Get(v.Config, config.SelfRepairEnable)

@@ -103,9 +103,8 @@ func TestUnreachableLeaderIsReplacedUntilItResponds(t *testing.T) {
 
 func TestUnreachableLeaderIsReplacedFromELR(t *testing.T) {
 	s := newProgressScenario(t, "1/2/3")
-	s.apply(t, []metadata.Record{&metadata.PartitionChangeRecord{
-		TopicID: s.image.TopicByName("t").ID, ISR: []int32{1}, EligibleLeaderReplicas: []int32{3},
-	}})
+	s.run("isr t-0 by=1 members=(1,3)", "isr t-0 by=1 members=(1)")
+	require.Equal(t, []int32{3}, s.partition().ELR)
 	s.cannotReach(2, 1)
 	require.EqualValues(t, 1, s.partition().Leader, "replica 2 may lack committed records")
 	s.cannotReach(3, 1)
@@ -115,6 +114,23 @@ func TestUnreachableLeaderIsReplacedFromELR(t *testing.T) {
 }
 
 func TestUnreachableLeaderStaysIfNoReplicaIsBetter(t *testing.T) {
+	// The leader may have acknowledged hours of records with acks=1, and the fault may be the follower's.
+	for name, leave := range map[string]func(progressScenario){
+		"the ELR member left long ago": func(s progressScenario) {
+			s.run("isr t-0 by=1 members=(1)")
+			s.now = s.now.Add(maxELRAge + time.Second)
+		},
+		"the ELR member was fenced": func(s progressScenario) { s.run("disconnect 2") },
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newProgressScenario(t, "1/2")
+			leave(s)
+			s.cannotReach(2, 1)
+			require.Equal(t, []int32{2}, s.partition().ELR)
+			require.False(t, s.image.Broker(2).Fenced)
+			require.EqualValues(t, 1, s.partition().Leader)
+		})
+	}
 	t.Run("all brokers are unreachable", func(t *testing.T) {
 		s := newProgressScenario(t, "1/2/3")
 		s.report(2, metadata.ReplicaReport{Suspected: []int32{1, 3}, Unreachable: []int32{1}})
@@ -263,6 +279,15 @@ func TestUncleanRecoveryWaitsForAbsentBrokerUnlessOverridden(t *testing.T) {
 	}
 }
 
+func TestUncleanElectionPrefersLastLeaderThatHasNotReported(t *testing.T) {
+	s := newPowerLossScenario(t)
+	s.reportLog(2, 0, 10)
+	s.report(3, metadata.ReplicaReport{})
+	change, _ := electLeader(s.view(), "t", s.image.TopicByName("t"), 0, true)
+	s.apply(t, appendPartitionChange(nil, change))
+	require.EqualValues(t, 3, s.partition().Leader)
+}
+
 func TestBrokerThatStopsApplyingMetadataIsFenced(t *testing.T) {
 	for name, c := range map[string]struct {
 		// behind is each broker's metadata lag. It stays constant in a cluster without changes.
@@ -270,8 +295,10 @@ func TestBrokerThatStopsApplyingMetadataIsFenced(t *testing.T) {
 		advancing      bool
 		disabled       bool
 		controlRecords bool // The broker lacks only control records.
+		apacheKafka    bool
 		wantFenced     bool
 	}{
+		"Apache Kafka broker":      {behind: [3]int64{2, 0, 0}, apacheKafka: true},
 		"one broker":               {behind: [3]int64{2, 0, 0}, wantFenced: true},
 		"control records":          {behind: [3]int64{2, 0, 0}, controlRecords: true},
 		"most brokers":             {behind: [3]int64{2, 2, 0}},
@@ -287,9 +314,14 @@ func TestBrokerThatStopsApplyingMetadataIsFenced(t *testing.T) {
 			}
 			offset := s.image.Offset
 			heartbeat := func(id int32, offset int64) {
-				records, _ := s.machine.brokerHeartbeat(s.view(), &kmsg.BrokerHeartbeatRequest{
+				req := &kmsg.BrokerHeartbeatRequest{
 					BrokerID: id, BrokerEpoch: s.image.Broker(id).Epoch, CurrentMetadataOffset: offset,
-				})
+				}
+				if !c.apacheKafka {
+					var report metadata.ReplicaReport
+					req.UnknownTags.Set(privatetag.ReplicaReport, report.Encode())
+				}
+				records, _ := s.machine.brokerHeartbeat(s.view(), req)
 				s.apply(t, records)
 			}
 			s.heartbeats = NewHeartbeatManager(s.image, NoBroker, 9*time.Second, s.now) // Forget the offsets.
