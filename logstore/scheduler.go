@@ -218,13 +218,13 @@ func (b *scheduler) flushRolledSegments() {
 	b.pendingFlushes = nil
 	b.mu.Unlock()
 	for _, l := range logs {
-		if l.logDir().isExhausted() { // A flush that waits for space would block retention.
-			b.mu.Lock()
-			b.pendingFlushes = append(b.pendingFlushes, l)
-			b.mu.Unlock()
-			continue
-		}
 		b.runInDir(l.logDir(), "", func() {
+			if l.logDir().isExhausted() { // A flush that waits for space would block retention.
+				b.mu.Lock()
+				b.pendingFlushes = append(b.pendingFlushes, l)
+				b.mu.Unlock()
+				return
+			}
 			l.flushScheduled.Store(false)
 			if err := l.flushInactive(); err != nil && l.offline.Load() == nil {
 				l.logger.Error("failed to flush rolled segments", "error", err)

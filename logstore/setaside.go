@@ -50,14 +50,17 @@ func (s *Store) noteSetAsideFile(path string) {
 // forgetDeletedSetAsideFiles is a periodic task that notices the files that an operator has deleted.
 func (s *Store) forgetDeletedSetAsideFiles(time.Time) {
 	for _, path := range s.SetAsideFiles() {
-		if !s.dirContaining(path).acceptsPeriodicWrites() {
+		dir := s.dirContaining(path)
+		if !dir.acceptsPeriodicWrites() {
 			continue
 		}
-		if _, err := s.opts.FS.Stat(path); errors.Is(err, fs.ErrNotExist) {
-			s.setAside.update(func(paths []string) []string {
-				return slices.DeleteFunc(paths, func(other string) bool { return other == path })
-			})
-		}
+		s.scheduler.runInDir(dir, path, func() {
+			if _, err := s.opts.FS.Stat(path); errors.Is(err, fs.ErrNotExist) {
+				s.setAside.update(func(paths []string) []string {
+					return slices.DeleteFunc(paths, func(other string) bool { return other == path })
+				})
+			}
+		})
 	}
 }
 

@@ -112,14 +112,14 @@ func TestSlowFollowerReturnsWhenRecoveredOrNeeded(t *testing.T) {
 
 func TestSilentBrokerIsProbedBeforeItIsReported(t *testing.T) {
 	limits := newReachabilityLimits(500*time.Millisecond, 30*time.Second)
-	for seconds, want := range map[time.Duration]struct{ probe, suspected, unreachable []int32 }{
+	for seconds, want := range map[int]struct{ probe, suspected, unreachable []int32 }{
 		1: {},
 		2: {probe: []int32{2}},
 		3: {probe: []int32{2, 3}, suspected: []int32{2}},
 		6: {probe: []int32{2, 3}, suspected: []int32{2}},
 		7: {probe: []int32{2, 3}, suspected: []int32{2}, unreachable: []int32{2}},
 	} {
-		probe, report := judgeSilence(map[int32]time.Duration{2: seconds * time.Second, 3: 0}, limits)
+		probe, report := judgeSilence(map[int32]time.Duration{2: time.Duration(seconds) * time.Second, 3: 0}, limits)
 		require.Equal(t, want.probe, probe, "after %d s", seconds)
 		require.Equal(t, want.suspected, report.Suspected, "after %d s", seconds)
 		require.Equal(t, want.unreachable, report.Unreachable, "after %d s", seconds)
