@@ -42,7 +42,7 @@ func (s *Store) releaseReserveFile(d *logDir, path string) bool {
 		keep = 0
 	}
 	for i := reserveFiles - 1; i >= keep; i-- {
-		if s.retry.FS.Remove(d.reservePath(i)) == nil {
+		if s.retry.Remove(d.reservePath(i)) == nil {
 			d.health.usesReserveFiles.Store(true)
 			return true
 		}

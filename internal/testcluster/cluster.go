@@ -210,9 +210,10 @@ func (c *Cluster) TryStartNode(id int) error { return c.TryStartNodes(id)[0] }
 // StartNodes implements brokertest.Cluster.StartNodes.
 func (c *Cluster) StartNodes(ids ...int) {
 	c.t.Helper()
-	for i, err := range c.TryStartNodes(ids...) {
-		if err != nil {
-			c.t.Fatalf("brokertest: node %d: %v", ids[i], err)
+	errs := c.TryStartNodes(ids...)
+	for i, id := range ids {
+		if errs[i] != nil {
+			c.t.Fatalf("brokertest: node %d: %v", id, errs[i])
 		}
 	}
 }

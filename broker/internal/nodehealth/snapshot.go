@@ -233,30 +233,7 @@ func (m *Monitor) localHealth(image *metadata.Image) health.Node {
 		n.SetAsideFiles = len(files)
 		n.SetAsideFile = files[0]
 	}
-	dirs := m.node.Store.DirStatuses()
-	for _, d := range dirs {
-		if d.WritesSlow && d.State < logstore.DirStalled {
-			n.SlowDirs = append(n.SlowDirs, d.Path)
-		}
-		if d.State == logstore.DirOK && d.Overdue >= logstore.OverdueWarning {
-			// Writes already block, although the replicas resign only at log.dir.failure.timeout.ms.
-			d.State = logstore.DirStalled
-			d.Since = time.Time{}
-		}
-		if d.State == logstore.DirOK {
-			continue
-		}
-		fault := map[logstore.DirState]health.Code{
-			logstore.DirFull:    health.DiskFull,
-			logstore.DirStalled: health.DiskStalled,
-		}[d.State]
-		n.Dirs = append(n.Dirs, health.Dir{
-			Path:    d.Path,
-			Fault:   cmp.Or(fault, health.DiskFailed),
-			Since:   d.Since,
-			Leaders: m.countLeaders(image, dirs, d.ID),
-		})
-	}
+	m.addDirFaults(&n, image)
 	if m.node.Partitions == nil { // A dedicated controller has no replicas.
 		return n
 	}
@@ -290,6 +267,34 @@ func (m *Monitor) localHealth(image *metadata.Image) health.Node {
 		}
 	}
 	return n
+}
+
+// addDirFaults adds the log directories that are slow, stalled, full or failed.
+func (m *Monitor) addDirFaults(n *health.Node, image *metadata.Image) {
+	dirs := m.node.Store.DirStatuses()
+	for _, d := range dirs {
+		if d.WritesSlow && d.State < logstore.DirStalled {
+			n.SlowDirs = append(n.SlowDirs, d.Path)
+		}
+		if d.State == logstore.DirOK && d.Overdue >= logstore.OverdueWarning {
+			// Writes already block, although the replicas resign only at log.dir.failure.timeout.ms.
+			d.State = logstore.DirStalled
+			d.Since = time.Time{}
+		}
+		if d.State == logstore.DirOK {
+			continue
+		}
+		fault := map[logstore.DirState]health.Code{
+			logstore.DirFull:    health.DiskFull,
+			logstore.DirStalled: health.DiskStalled,
+		}[d.State]
+		n.Dirs = append(n.Dirs, health.Dir{
+			Path:    d.Path,
+			Fault:   cmp.Or(fault, health.DiskFailed),
+			Since:   d.Since,
+			Leaders: m.countLeaders(image, dirs, d.ID),
+		})
+	}
 }
 
 // addProgress adds the faults that delay or block clients although the replicas are in sync.
