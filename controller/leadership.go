@@ -217,15 +217,18 @@ func (c *Controller) pipelineProgress() leaderProgress {
 	}
 }
 
-// pollUntil polls condition until it holds, the timeout elapses or ctx is canceled.
+// pollUntil polls condition until it holds, the timeout elapses or ctx is canceled. It sums the
+// intervals, so that a pause of the process does not use up the timeout. They grow, because on a busy
+// host the scheduling delays of thousands of short intervals would multiply the timeout.
 func (c *Controller) pollUntil(ctx context.Context, timeout time.Duration, condition func() bool) {
-	const pollInterval = time.Millisecond
-	for remaining := timeout; remaining > 0 && !condition(); remaining -= pollInterval {
+	for waited := time.Duration(0); waited < timeout && !condition(); {
+		interval := max(time.Millisecond, waited/8)
 		select {
-		case <-time.After(pollInterval):
+		case <-time.After(interval):
 		case <-ctx.Done():
 			return
 		}
+		waited += interval
 	}
 }
 
