@@ -66,7 +66,7 @@ var exampleContexts = []exampleContext{
 	},
 	{pattern: `^minikafka apply .*--watch`, until: "shop.orders"},
 	{pattern: `^minikafka diff`, script: "minikafka apply -f cluster.yaml"},
-	{pattern: `^minikafka broker decommission`, nodes: 5},
+	{pattern: `^minikafka broker (decommission|stray delete 4)`, nodes: 5},
 	{pattern: `^minikafka broker recommission`, nodes: 5, script: "minikafka broker decommission 3 --max-disk 100"},
 	{pattern: `^minikafka broker uncordon`, nodes: 3, script: "minikafka broker cordon 3"},
 	{pattern: `^minikafka (broker|cluster (autoscale|check-restart))`, nodes: 3},
