@@ -1,6 +1,7 @@
 package logstore
 
 import (
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
@@ -15,6 +16,7 @@ import (
 
 	"minikafka/internal/diskusage"
 	"minikafka/internal/vfs"
+	"minikafka/protocol"
 )
 
 // This file lists the deleted and stray logs of a log directory, and deletes stray logs on request.
@@ -46,6 +48,10 @@ type inactiveLog struct {
 	diskusage.StrayLog
 	modified    time.Time // Of the log's directory.
 	lastSegment string    // The path of the last segment that is not empty, or "".
+	// olderSegments holds the paths of the other such segments, until scanEnd has read their time indexes.
+	olderSegments []string
+	// lacksTimestamp reports that the largest timestamp of a segment is unknown.
+	lacksTimestamp bool
 	// position and scanned are the progress of scanEnd in lastSegment.
 	position   int64
 	scanned    diskusage.LogEnd
@@ -201,6 +207,9 @@ func (s *Store) describeInactiveLog(d *logDir, e fs.DirEntry) *inactiveLog {
 		}
 		if _, suffix, ok := parseSegmentFileName(f.Name()); ok && suffix == logSuffix && info.Size() > 0 {
 			l.Bytes += info.Size()
+			if l.lastSegment != "" {
+				l.olderSegments = append(l.olderSegments, l.lastSegment)
+			}
 			l.lastSegment = filepath.Join(path, f.Name())
 		}
 	}
@@ -211,6 +220,12 @@ func (s *Store) describeInactiveLog(d *logDir, e fs.DirEntry) *inactiveLog {
 func (s *Store) scanEnd(l *inactiveLog, deadline time.Time) error {
 	if l.lastSegment == "" {
 		l.End = new(l.scanned)
+		return nil
+	}
+	for ; len(l.olderSegments) > 0 && s.opts.Clock.Now().Before(deadline); l.olderSegments = l.olderSegments[1:] {
+		l.addTimestamp(s.lastIndexedTimestamp(l.olderSegments[0]))
+	}
+	if len(l.olderSegments) > 0 {
 		return nil
 	}
 	f, err := s.opts.FS.OpenFile(l.lastSegment, os.O_RDONLY, 0)
@@ -234,9 +249,38 @@ func (s *Store) scanEnd(l *inactiveLog, deadline time.Time) error {
 			return err
 		}
 		l.position = h.endPosition()
-		l.scanned = diskusage.LogEnd{Offset: h.lastOffset + 1, Epoch: h.epoch}
+		l.scanned.Offset = h.lastOffset + 1
+		l.scanned.Epoch = h.epoch
+		if h.epoch >= 0 { // A legacy message set has another header.
+			l.scanned.CRC = protocol.Batch(scanner.header()).CRC()
+		}
+		l.addTimestamp(h.maxTimestamp)
 	}
 	return nil
+}
+
+// addTimestamp updates the log's largest timestamp. A timestamp that is not positive makes it unknown.
+func (l *inactiveLog) addTimestamp(timestamp int64) {
+	l.scanned.MaxTimestamp = max(l.scanned.MaxTimestamp, timestamp)
+	if l.lacksTimestamp = l.lacksTimestamp || timestamp <= 0; l.lacksTimestamp {
+		l.scanned.MaxTimestamp = 0
+	}
+}
+
+// lastIndexedTimestamp returns the largest timestamp of the rolled segment at path, which is the last
+// entry of its time index, or 0 if that cannot be read.
+func (s *Store) lastIndexedTimestamp(path string) int64 {
+	f, err := s.opts.FS.OpenFile(strings.TrimSuffix(path, logSuffix)+timeIndexSuffix, os.O_RDONLY, 0)
+	if err != nil {
+		return 0
+	}
+	defer func() { _ = f.Close() }()
+	var entry [timeEntrySize]byte
+	size, err := f.Size()
+	if err != nil || size == 0 || size%timeEntrySize != 0 || readFull(f, entry[:], size-timeEntrySize) != nil {
+		return 0
+	}
+	return int64(binary.BigEndian.Uint64(entry[:]))
 }
 
 // DeleteStray deletes the stray log at path, in the background. It returns nil if the log no longer

@@ -10,6 +10,7 @@ import (
 
 	"minikafka/internal/diskusage"
 	"minikafka/internal/vfs"
+	"minikafka/protocol"
 )
 
 func TestDiskUsageDistinguishesDeletedStrayAndReassignedLogs(t *testing.T) {
@@ -41,7 +42,9 @@ func TestDiskUsageDistinguishesDeletedStrayAndReassignedLogs(t *testing.T) {
 	require.Equal(t, []diskusage.StrayLog{
 		{
 			Name: reassigned, Topic: "t", TopicID: UUID{1}, Bytes: size,
-			Reassigned: true, End: &diskusage.LogEnd{Offset: 6, Epoch: 5},
+			Reassigned: true, End: &diskusage.LogEnd{
+				Offset: 6, Epoch: 5, CRC: protocol.Batch(testBatch(t, 3, 1, "v")).CRC(), MaxTimestamp: 3,
+			},
 		},
 		{Name: other, Topic: "t", TopicID: UUID{1}, Partition: 1, Bytes: size},
 	}, usage.Strays)
@@ -73,5 +76,28 @@ func TestDeleteStrayRejectsOtherPaths(t *testing.T) {
 		"/d/x-stray-0/../t-0." + id + "-stray",
 	} {
 		require.Error(t, s.DeleteStray(path), path)
+	}
+}
+
+func TestStrayLogReportsLargestTimestampOfAllSegments(t *testing.T) {
+	for first, want := range map[int64]int64{9000: 9000, 10: 50, -1: 0} {
+		s, err := testStore(t, vfs.NewMem(), Options{Dirs: []string{"/d"}, ClusterID: "c"})
+		require.NoError(t, err)
+		tp := TopicPartition{Topic: "t"}
+		l, err := s.Create(tp, UUID{1}, Config{SegmentBytes: 1000, RetentionMs: -1, RetentionBytes: -1})
+		require.NoError(t, err)
+		for _, timestamp := range []int64{first, 50} { // Each batch fills a segment.
+			_, err = l.Append(testBatch(t, 1, timestamp, strings.Repeat("v", 600)), 0, OriginClient, -1)
+			require.NoError(t, err)
+		}
+		require.NoError(t, l.Flush())
+		require.NoError(t, s.MarkReassigned(tp))
+		var usage diskusage.Dir
+		require.Eventually(t, func() bool {
+			usage, err = s.DiskUsage("/d")
+			return err != nil || usage.Strays[0].End != nil
+		}, time.Minute, time.Millisecond)
+		require.NoError(t, err)
+		require.Equal(t, want, usage.Strays[0].End.MaxTimestamp)
 	}
 }

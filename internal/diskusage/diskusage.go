@@ -33,4 +33,9 @@ type StrayLog struct {
 type LogEnd struct {
 	Offset int64 `json:"offset"` // The offset after the last record, or 0 if the log has none.
 	Epoch  int32 `json:"epoch"`  // The leader epoch of the last record, or -1.
+	// CRC is the checksum of the last batch. A leader epoch can be reused after a loss of metadata, so
+	// Offset and Epoch alone do not identify that batch.
+	CRC uint32 `json:"crc"`
+	// MaxTimestamp is the largest timestamp in the log, in Unix milliseconds, or 0 if it is unknown.
+	MaxTimestamp int64 `json:"maxTimestamp,omitempty"`
 }
