@@ -16,7 +16,6 @@ import (
 
 	"minikafka/internal/kclient"
 	"minikafka/internal/minisr"
-	"minikafka/internal/systemtopic"
 	"minikafka/internal/topics"
 	"minikafka/lock"
 )
@@ -126,7 +125,8 @@ func (w Watchdog) Recheck(ctx context.Context, previous *Outage) *Outage {
 }
 
 // Check returns the current outage, or nil. It omits the topics that the principal may not describe,
-// and detects a full disk only with Describe on the cluster.
+// detects a full disk only with Describe on the cluster, and too few in-sync replicas only with that and
+// DescribeConfigs on the topic.
 func (w Watchdog) Check(ctx context.Context) (outage *Outage, _ error) {
 	req := kmsg.NewPtrMetadataRequest()
 	for _, name := range w.topicNames() {
@@ -194,12 +194,20 @@ func (w Watchdog) unwritableReason(ctx context.Context, topic string, p *kmsg.Me
 	if fault := diskFault(ctx, leader, topic, p.Partition); fault != "" {
 		return fmt.Sprintf("is on a %s disk of broker %d", fault, p.Leader)
 	}
+	return isrFault(ctx, leader, topic, p)
+}
+
+// isrFault returns a reason if p is known to have too few in-sync replicas, and otherwise "".
+func isrFault(ctx context.Context, leader kmsg.Requestor, topic string, p *kmsg.MetadataResponseTopicPartition) string {
 	if len(p.ISR) == len(p.Replicas) {
 		return ""
 	}
-	minISR := configuredMinISR(ctx, leader, topic)
-	if len(p.ISR) >= minISR ||
-		len(p.ISR) >= minisr.Effective(minISR, len(p.Replicas), countAdding(ctx, leader, topic, p.Partition)) {
+	minISR, err := configuredMinISR(ctx, leader, topic)
+	if err != nil || len(p.ISR) >= minISR {
+		return ""
+	}
+	adding, err := countAdding(ctx, leader, topic, p.Partition)
+	if err != nil || len(p.ISR) >= minisr.Effective(minISR, len(p.Replicas), adding) {
 		return ""
 	}
 	return fmt.Sprintf("has %d of the %d in-sync replicas that it needs", len(p.ISR), minISR)
@@ -231,24 +239,27 @@ func diskFault(ctx context.Context, leader kmsg.Requestor, topic string, partiti
 	return fault
 }
 
-// configuredMinISR returns a topic's min.insync.replicas, or the usual value if it cannot be read.
-func configuredMinISR(ctx context.Context, from kmsg.Requestor, topic string) int {
+// configuredMinISR returns a topic's min.insync.replicas.
+func configuredMinISR(ctx context.Context, from kmsg.Requestor, topic string) (int, error) {
 	const key = "min.insync.replicas"
 	query := kclient.ConfigQuery{Resource: kclient.TopicResource(topic), Keys: []string{key}}
-	configs, _ := kclient.DescribeResource(ctx, from, query) // A failure leaves no value.
-	if n, err := strconv.Atoi(configs.Values()[key]); err == nil {
-		return n
+	configs, err := kclient.DescribeResource(ctx, from, query)
+	if err != nil {
+		return 0, err
 	}
-	return systemtopic.MinISR
+	return strconv.Atoi(configs.Values()[key])
 }
 
-// countAdding returns the number of replicas that a reassignment is adding, or 0 if that is unknown.
-func countAdding(ctx context.Context, from kmsg.Requestor, topic string, partition int32) int {
+// countAdding returns the number of replicas that a reassignment is adding.
+func countAdding(ctx context.Context, from kmsg.Requestor, topic string, partition int32) (int, error) {
 	req := kmsg.NewPtrListPartitionReassignmentsRequest()
 	req.Topics = []kmsg.ListPartitionReassignmentsRequestTopic{{Topic: topic, Partitions: []int32{partition}}}
 	resp, err := kclient.Send(ctx, from, req)
-	if err != nil || len(resp.Topics) == 0 || len(resp.Topics[0].Partitions) == 0 {
-		return 0
+	if err != nil {
+		return 0, err
 	}
-	return len(resp.Topics[0].Partitions[0].AddingReplicas)
+	if len(resp.Topics) == 0 || len(resp.Topics[0].Partitions) == 0 {
+		return 0, kclient.ResponseError(resp.ErrorCode, resp.ErrorMessage)
+	}
+	return len(resp.Topics[0].Partitions[0].AddingReplicas), nil
 }
