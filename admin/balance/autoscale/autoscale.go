@@ -100,10 +100,9 @@ func (a *Autoscaler) scale(ctx context.Context, env *task.Env) error {
 	if _, err := a.store.Get(ctx, operationKey, &r.machine.op); err != nil {
 		return err
 	}
-	if r.machine.op.Phase == phaseIdle {
-		r.machine.op = a.unrecorded
+	if unrecorded := a.takeUnrecorded(time.Now()); r.machine.op.Phase == phaseIdle {
+		r.machine.op = unrecorded
 	}
-	a.unrecorded = operation{}
 	for {
 		err := r.runRound(ctx)
 		if ctx.Err() != nil {
@@ -122,7 +121,8 @@ func (a *Autoscaler) scale(ctx context.Context, env *task.Env) error {
 // lowers the number of brokers.
 func (a *Autoscaler) scaleUnlocked(ctx context.Context, env *task.Env, watchdog task.Watchdog, outage *task.Outage) {
 	env.Logger.Warn("the autoscaler's lock or state is unwritable; only adding brokers", "error", outage)
-	r := &runner{Autoscaler: a, env: env, machine: machine{opts: &a.opts, op: a.unrecorded, unlocked: true}}
+	r := &runner{Autoscaler: a, env: env, machine: machine{opts: &a.opts, unlocked: true}}
+	r.machine.op = a.takeUnrecorded(time.Now())
 	for outage != nil && ctx.Err() == nil {
 		unlocked := fmt.Errorf("the autoscaler runs without its lock and removes no broker: %w", outage)
 		env.Report(errors.Join(r.runRound(ctx), unlocked))
@@ -130,6 +130,17 @@ func (a *Autoscaler) scaleUnlocked(ctx context.Context, env *task.Env, watchdog 
 		outage = watchdog.Recheck(ctx, outage)
 	}
 	a.unrecorded = r.machine.op
+}
+
+// takeUnrecorded returns and forgets the unrecorded operation. It discards an operation that is older
+// than ProvisionTimeout, because another autoscaler may have held the lock and resized the cluster since.
+func (a *Autoscaler) takeUnrecorded(now time.Time) operation {
+	op := a.unrecorded
+	a.unrecorded = operation{}
+	if now.Sub(op.Since) > a.opts.ProvisionTimeout {
+		return operation{}
+	}
+	return op
 }
 
 var errUnrecorded = errors.New("failed to record the scaling operation")

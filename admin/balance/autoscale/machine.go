@@ -134,6 +134,13 @@ func isCordoned(b planner.Broker) bool {
 		!slices.ContainsFunc(b.Dirs, func(d planner.LogDir) bool { return !d.Cordoned && !d.Offline })
 }
 
+// hasKeptStrays reports whether a broker has stray logs that may hold the only copy of their records.
+func hasKeptStrays(b planner.Broker) bool {
+	return slices.ContainsFunc(b.Dirs, func(d planner.LogDir) bool { return d.StrayBytes > 0 })
+}
+
+const keepsStrays = "has stray logs that are not redundant; see minikafka broker stray list"
+
 // decision is the output of one round.
 type decision struct {
 	action  action
@@ -240,6 +247,9 @@ func (m *machine) chooseRemoval(o *observation) (id int32, obstacle string) {
 	}
 	if id < 0 {
 		return 0, "every broker is a controller quorum voter"
+	}
+	if b, _ := o.broker(id); hasKeptStrays(b) {
+		return 0, fmt.Sprintf("broker %d %s", id, keepsStrays)
 	}
 	if slices.ContainsFunc(o.Partitions, func(p planner.Partition) bool {
 		return len(p.Adding)+len(p.Removing) > 0 || len(p.ISR) < len(p.Replicas) || p.Leader < 0
@@ -350,6 +360,8 @@ func (m *machine) stepRemove(o *observation) decision {
 		return m.cancel(o, "it has replicas or is no longer draining")
 	case slices.Contains(o.voters, id):
 		return m.cancel(o, becameVoter)
+	case !m.provisioned && hasKeptStrays(b):
+		return m.cancel(o, "it "+keepsStrays)
 	case !m.provisioned && (!registered || slices.Contains(o.drained, id)):
 		d.action = actionScaleDown
 	case !registered:

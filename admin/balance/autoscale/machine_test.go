@@ -271,3 +271,28 @@ func TestRandomLoadAndRestartsConverge(t *testing.T) {
 		require.Equal(t, phaseIdle, s.machine.op.Phase)
 	}
 }
+
+func TestBrokerWithKeptStrayLogsIsNotRemoved(t *testing.T) {
+	for _, whileDraining := range []bool{false, true} {
+		s := grownSimulation(t)
+		for whileDraining && s.machine.op.Phase != phaseDrain {
+			s.run(1)
+		}
+		s.update(5, func(b *planner.Broker) { b.Dirs[0].StrayBytes = 1 })
+		s.run(100)
+		require.Empty(t, s.calls)
+		require.Contains(t, s.last.status, "not removing a broker: broker 5 has stray logs")
+		s.update(5, func(b *planner.Broker) { b.Dirs[0].StrayBytes = 0 })
+		s.run(100)
+		require.Contains(t, s.calls, "down 5")
+	}
+}
+
+func TestOldUnrecordedOperationIsDiscarded(t *testing.T) {
+	op := operation{Phase: phaseAdd, Since: time.Unix(1e9, 0), Count: 5}
+	for age, want := range map[time.Duration]operation{time.Minute: op, time.Hour: {}} {
+		a := &Autoscaler{opts: Options{ProvisionTimeout: 10 * time.Minute}, unrecorded: op}
+		require.Equal(t, want, a.takeUnrecorded(op.Since.Add(age)))
+		require.Zero(t, a.unrecorded)
+	}
+}
