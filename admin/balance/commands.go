@@ -40,7 +40,8 @@ func (b *Balancer) Balance(ctx context.Context, settings Settings, progress func
 	if err != nil {
 		return err
 	}
-	if len(plan.Moves)+len(j.moves)+len(o.redundantStrays()) == 0 && !j.hasThrottles() && plan.AwaitedSpace == "" {
+	work := len(plan.Moves) + len(j.moves) + len(o.redundantStrays()) + len(j.report.Enlarged)
+	if work == 0 && !j.hasThrottles() && plan.AwaitedSpace == "" {
 		switch {
 		case plan.Waiting != "":
 			return &BlockedError{"cannot balance the cluster: " + plan.Waiting, plan.Blocked}
@@ -321,6 +322,7 @@ func (c *command) run(ctx context.Context) error {
 	}
 	return watchdog.Alternate(ctx, c.runLocked, func(outage *task.Outage) (bool, error) {
 		e := c.newUnlockedExecutor(WatchOptions{Mode: ModeOff}, slog.New(slog.DiscardHandler), outage)
+		defer e.releaseCordons(ctx)
 		err := c.runRounds(ctx, e)
 		c.endedUnlocked = !errors.Is(err, errOutageEnded)
 		return c.endedUnlocked, cmp.Or(err, c.result)
@@ -412,6 +414,7 @@ var errOutageEnded = errors.New("the lock and the state topic are writable again
 
 // runRounds returns nil when the command is done and e has no move or throttle left.
 func (c *command) runRounds(ctx context.Context, e *executor) error {
+	var revertErr error // Cancel and Recommission report it.
 	for {
 		start, delay := time.Now(), 2*c.timeouts.round
 		// A command that is done stays until its moves end, because there may be no other executor to
@@ -419,7 +422,11 @@ func (c *command) runRounds(ctx context.Context, e *executor) error {
 		e.finishing = c.finishing || c.done
 		r, err := e.runRound(ctx)
 		if err == nil {
+			if c.finishing {
+				revertErr = cmp.Or(revertErr, r.revertErr)
+			}
 			if c.update(r.journal); c.done && r.report.Clean {
+				c.result = cmp.Or(c.result, revertErr)
 				return nil
 			}
 			// A move that cannot be reverted needs an operator, so Cancel would wait indefinitely.

@@ -291,6 +291,9 @@ func (r *round) syncCordons(ctx context.Context) error {
 
 // cordonDraining records a broker's previous cordon and then cordons all its log directories.
 func (r *round) cordonDraining(ctx context.Context, id int32) error {
+	if r.postponesCordons() {
+		return nil
+	}
 	values, err := describeConfigs(
 		ctx, toBroker(r.client, id), kmsg.ConfigResourceTypeBroker, []string{brokerName(id)}, cordonConfig,
 	)

@@ -50,7 +50,6 @@ type executor struct {
 	// mayRecover is true if the current obstacle arose after the requests were made; see blockedTimeout.
 	mayRecover   bool
 	stalledSince map[dirKey]time.Time
-	enlarged     map[string]bool // The internal topics for raiseMinISRs.
 
 	// factorBlockedSince has an entry for each pending factor request. It is zero unless the request
 	// is blocked.
@@ -67,7 +66,6 @@ func (b *Balancer) newExecutor(opts WatchOptions, logger *slog.Logger) *executor
 	return &executor{
 		Balancer: b, opts: opts, logger: logger, trackers: map[partitionKey]*moveTracker{},
 		failures: map[partitionKey]*failure{}, movedAt: map[partitionKey]time.Time{}, cordoned: map[int32]time.Time{},
-		enlarged: map[string]bool{},
 	}
 }
 
@@ -84,6 +82,7 @@ type round struct {
 	forRequest bool
 	pending    int   // The number of planned moves that did not start.
 	problem    error // A condition that needs an operator, but does not stop the round.
+	revertErr  error // Set if a reverted move has left extra replicas.
 	// factorObstacles holds, by request ID, the reasons why a factor request has no move to start.
 	factorObstacles map[string][]Blocked
 	// restoring reports that moves to end an outage are planned or running, and postponed that all other
@@ -196,7 +195,7 @@ func (e *executor) runRound(ctx context.Context) (*round, error) {
 // adoptReport continues from the report of the previous executor.
 func (r *round) adoptReport() {
 	previous := r.journal.report
-	r.report = report{Result: previous.Result}
+	r.report = report{Result: previous.Result, Enlarged: previous.Enlarged}
 	// After a long gap, a fenced broker may have been running in between.
 	if r.now.Sub(previous.UpdatedAt) < maxReportAge {
 		r.report.FencedSince = maps.Clone(previous.FencedSince)
@@ -531,7 +530,7 @@ func (r *round) isReportDue() bool {
 	essentials := func(p report) any {
 		return []any{
 			p.Mode, p.Result, p.Clean, p.Waiting, p.BlockedCount, p.PendingMoves > 0,
-			fmt.Sprint(p.Drains, p.Dead, p.FencedSince, len(p.Notes)),
+			fmt.Sprint(p.Drains, p.Dead, p.FencedSince, len(p.Notes), p.Enlarged),
 		}
 	}
 	return age >= reportInterval ||

@@ -111,28 +111,60 @@ func (o *observation) agreeOnRedundancy(topic string, replicas int, views map[in
 	o.redundancy[topic] = wanted
 }
 
-// raiseMinISRs raises min.insync.replicas of each internal topic whose replicas the executor has added,
-// once all its partitions have them in sync. It never lowers the value.
+// noteEnlargement adds the topic of a move to the report if the move gives it its wanted replicas.
+func (r *round) noteEnlargement(m *moveRecord) {
+	wanted := r.observation.redundancy[m.Topic]
+	if wanted.minISR > 0 && len(m.From) < wanted.factor && len(m.To) >= wanted.factor &&
+		!slices.Contains(r.report.Enlarged, m.Topic) {
+		r.report.Enlarged = append(slices.Clone(r.report.Enlarged), m.Topic)
+	}
+}
+
+// raiseMinISRs raises min.insync.replicas of each internal topic whose replicas an executor has added,
+// once all its partitions have them in sync and the running brokers agree. It never lowers the value.
 func (r *round) raiseMinISRs(ctx context.Context) error {
-	key := config.MinInsyncReplicas.Name()
-	for topic := range r.enlarged {
-		wanted := r.observation.redundancy[topic]
-		if slices.ContainsFunc(r.observation.Partitions, func(p planner.Partition) bool {
+	o := r.observation
+	for _, topic := range r.report.Enlarged {
+		wanted := o.redundancy[topic]
+		if slices.ContainsFunc(o.Partitions, func(p planner.Partition) bool {
 			return p.Topic == topic && (len(p.ISR) < wanted.factor || len(p.Adding) > 0)
 		}) {
 			continue
 		}
-		query := kclient.ConfigQuery{Resource: kclient.TopicResource(topic), Keys: []string{key}}
-		configs, _ := kclient.DescribeResource(ctx, r.source(), query) // A failure leaves no value.
-		if current, err := strconv.Atoi(configs.Values()[key]); err == nil && current < wanted.minISR {
-			ops := configOps{}
-			ops.set(topic, key, new(strconv.Itoa(wanted.minISR)))
-			if err := r.alterConfigs(ctx, r.source(), kmsg.ConfigResourceTypeTopic, ops); err != nil {
+		if o.partitions[partitionKey{topic, 0}] != nil {
+			raised, err := r.raiseMinISR(ctx, topic, wanted)
+			if err != nil {
 				return err
 			}
-			r.logger.Info("raised min.insync.replicas of an internal topic", "topic", topic, "value", wanted.minISR)
+			if !raised {
+				continue
+			}
 		}
-		delete(r.enlarged, topic)
+		r.report.Enlarged = subtract(r.report.Enlarged, []string{topic})
 	}
 	return nil
+}
+
+// raiseMinISR reports whether the topic now has at least the wanted min.insync.replicas. It changes nothing
+// if a running broker wants another redundancy, or if a value cannot be read.
+func (r *round) raiseMinISR(ctx context.Context, topic string, wanted redundancy) (bool, error) {
+	ids := r.observation.unfencedIDs()
+	views, _ := kclient.EachBroker(ctx, r.client, ids, requestTimeout, describeRedundancy)
+	if wanted.minISR == 0 || slices.ContainsFunc(ids, func(id int32) bool { return views[id][topic] != wanted }) {
+		return false, nil
+	}
+	key := config.MinInsyncReplicas.Name()
+	query := kclient.ConfigQuery{Resource: kclient.TopicResource(topic), Keys: []string{key}}
+	configs, _ := kclient.DescribeResource(ctx, r.source(), query) // A failure leaves no value.
+	current, _ := strconv.Atoi(configs.Values()[key])
+	if current == 0 || current >= wanted.minISR {
+		return current > 0, nil
+	}
+	ops := configOps{}
+	ops.set(topic, key, new(strconv.Itoa(wanted.minISR)))
+	if err := r.alterConfigs(ctx, r.source(), kmsg.ConfigResourceTypeTopic, ops); err != nil {
+		return false, err
+	}
+	r.logger.Info("raised min.insync.replicas of an internal topic", "topic", topic, "value", wanted.minISR)
+	return true, nil
 }

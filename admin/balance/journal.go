@@ -117,13 +117,14 @@ type journal struct {
 	rates   map[string]rateThrottle
 
 	outage string // The outage during which an unlocked executor read the journal, or empty.
+	stale  bool   // The unlocked executor could not read the topic, and uses the entries that it last read.
 	// stored holds the executor's entries as they are in the topic, except for the report.
 	stored map[string]string
 }
 
 // readJournal returns the journal as a command sees it. It may be stale during an outage.
 func (b *Balancer) readJournal(ctx context.Context) (*journal, error) {
-	current, err := b.store.List(ctx)
+	current, _, err := b.store.List(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -123,22 +123,23 @@ func (s *journalStore) readTopic(ctx context.Context) (entries, error) {
 	return stored, err
 }
 
-// List returns the entries, including the unsaved changes.
-func (s *journalStore) List(ctx context.Context) (entries, error) {
+// List returns the entries, including the unsaved changes. stale reports that an outage prevented the read.
+func (s *journalStore) List(ctx context.Context) (_ entries, stale bool, _ error) {
 	unsaved := s.unsavedChanges() // Before the read, so that a concurrent save hides nothing.
 	err := s.unlessOutage(ctx, func(ctx context.Context) error {
 		_, err := s.readTopic(ctx)
+		stale = err != nil
 		return err
 	})
 	if err != nil {
-		return nil, err
+		return nil, false, err
 	}
 	current := entries{}
 	s.mu.Lock()
 	maps.Copy(current, s.lastRead)
 	s.mu.Unlock()
 	current.apply(unsaved)
-	return current, nil
+	return current, stale, nil
 }
 
 // Write is like state.Store.Write, but leaves the changes unsaved if there is an outage.

@@ -109,6 +109,7 @@ func (r *round) trackMoves(ctx context.Context) error {
 	var reverts []*moveRecord
 	for key, m := range r.journal.moves {
 		p := r.observation.partitions[key]
+		r.noteEnlargement(m)
 		t := r.trackers[key]
 		if t == nil {
 			// The move is a predecessor's, or its submission failed. Its timeouts start now.
@@ -155,9 +156,6 @@ func (r *round) completeMove(m *moveRecord) {
 	delete(r.journal.moves, m.key())
 	delete(r.failures, m.key())
 	r.limitUnlockedCopies(m)
-	if wanted := r.observation.redundancy[m.Topic]; len(m.From) < wanted.factor && len(m.To) >= wanted.factor {
-		r.enlarged[m.Topic] = true
-	}
 	r.logger.Info("completed move", "partition", m.key().String(), "from", m.From, "to", m.To, "bytes", total)
 }
 
@@ -255,7 +253,7 @@ func (r *round) revertMoves(ctx context.Context, moves []*moveRecord) error {
 		return nil
 	}
 	cancellations := map[partitionKey][]int32{}
-	original := map[partitionKey][]int32{}
+	var canceled []*moveRecord
 	for _, m := range moves {
 		cancellations[m.key()] = nil
 		for _, id := range m.relocating() {
@@ -274,7 +272,7 @@ func (r *round) revertMoves(ctx context.Context, moves []*moveRecord) error {
 	for _, m := range moves {
 		switch err := rejected[m.key()]; {
 		case err == nil:
-			original[m.key()] = m.From
+			canceled = append(canceled, m)
 			fallthrough
 		case errors.Is(err, kerr.NoReassignmentInProgress):
 			delete(r.journal.moves, m.key())
@@ -284,9 +282,37 @@ func (r *round) revertMoves(ctx context.Context, moves []*moveRecord) error {
 			r.problem = fmt.Errorf("cannot revert the move of %s: %w", m.key(), err)
 		}
 	}
-	// A cancellation keeps the target's order, which may change the preferred leader. The controller
-	// rejects the original order if it includes a cordoned broker; the replicas are right regardless.
-	_, err = reassign(ctx, r.source(), original, false)
+	return r.restoreReplicas(ctx, canceled)
+}
+
+// restoreReplicas submits the original replica lists of canceled moves. A cancellation keeps the target's
+// order, which may change the preferred leader. If the move replaced another submission, it also keeps the
+// replicas that the other one added.
+func (r *round) restoreReplicas(ctx context.Context, canceled []*moveRecord) error {
+	reordered := map[partitionKey][]int32{}
+	enlarged := map[partitionKey][]int32{}
+	for _, m := range canceled {
+		p := r.observation.partitions[m.key()]
+		if kept := subtract(p.Replicas, p.Adding); len(kept) > len(m.From) && len(subtract(m.From, kept)) == 0 {
+			enlarged[m.key()] = m.From
+		} else {
+			reordered[m.key()] = m.From
+		}
+	}
+	rejected, err := reassign(ctx, r.source(), enlarged, true)
+	if err != nil {
+		return err
+	}
+	for key, err := range rejected {
+		r.revertErr = fmt.Errorf("partition %s has extra replicas after a revert; reassign it to %s: %w",
+			key, describeBrokers(enlarged[key]), err)
+		r.problem = r.revertErr
+		r.logger.Warn("failed to remove the extra replicas of a reverted move",
+			"partition", key.String(), "replicas", enlarged[key], "error", err)
+	}
+	// The controller rejects the original order if it includes a cordoned broker; the replicas are right
+	// regardless.
+	_, err = reassign(ctx, r.source(), reordered, false)
 	return r.endStep(err)
 }
 
@@ -364,6 +390,7 @@ func (r *round) startMoves(ctx context.Context) error {
 	}
 	for _, m := range copies {
 		r.journal.moves[m.key()] = m
+		r.noteEnlargement(m)
 	}
 	// This commits the journal. It runs without new moves too, to unthrottle those that have ended.
 	if err := r.syncThrottles(ctx, r.settings.rate()); err != nil || len(copies)+len(elections) == 0 {

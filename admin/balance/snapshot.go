@@ -131,6 +131,8 @@ type collector struct {
 	logs    map[replicaKey]replicaLog
 	logsAt  time.Time
 	deleted []deletedLog
+
+	batchChecks map[dirKey]batchCheck // By the broker and path of each stray log.
 }
 
 func newCollector(client *kgo.Client) *collector { return &collector{client: client, source: -1} }

@@ -134,6 +134,9 @@ type report struct {
 	FencedSince    map[int32]time.Time `json:"fencedSince,omitempty"`
 	CompletedBytes int64               `json:"completedBytes"`
 	Resume         planner.GoalSet     `json:"resume"`
+	// Enlarged lists the internal topics that receive replicas and whose min.insync.replicas has yet to be
+	// raised. Reports share the slice, so it is never modified in place.
+	Enlarged []string `json:"enlarged,omitempty"`
 }
 
 // Status returns the executor's latest report. It changes nothing in the cluster.

@@ -7,8 +7,11 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
+	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -23,6 +26,9 @@ import (
 // maxDeletionsPerRequest keeps a request below the broker's size limit for privatetag.DeleteStrayLogs.
 const maxDeletionsPerRequest = 100
 
+// batchCheckInterval is the time for which a collector reuses the result of checkLastBatch.
+const batchCheckInterval = time.Minute
+
 // StrayLog is a log that a broker has set aside and does not serve.
 type StrayLog struct {
 	Broker    int32  `json:"broker"`
@@ -32,12 +38,20 @@ type StrayLog struct {
 	Partition int32  `json:"partition"`
 	Bytes     int64  `json:"bytes"`
 	// Redundant reports that the replica was reassigned away, the partition is fully replicated, and
-	// its leader's log extends to the end of this one. An executor deletes such a log.
+	// its leader has this log's last batch, or all its records have expired. An executor deletes such a log.
 	Redundant bool `json:"redundant"`
 	// KeptBecause is the reason why the log is not redundant, or empty.
 	KeptBecause string `json:"keptBecause,omitempty"`
 
 	reported diskusage.StrayLog
+	checked  batchCheck
+}
+
+// batchCheck is the result of checkLastBatch. It is zero if there is none.
+type batchCheck struct {
+	at          time.Time
+	end         diskusage.LogEnd
+	keptBecause string
 }
 
 // Path returns the path of the log's directory on its broker.
@@ -50,7 +64,7 @@ func (l *StrayLog) Path() string {
 
 // ListStrayLogs returns the stray logs of all brokers, sorted by broker. reporting has an entry for each
 // registered broker, which is false if the broker is down or does not report stray logs, like Apache
-// Kafka. It needs Describe on the cluster, and on a topic to find its stray logs redundant.
+// Kafka. It needs Describe on the cluster, and Read on a topic to find its stray logs redundant.
 func ListStrayLogs(ctx context.Context, client *kgo.Client) (_ []StrayLog, reporting map[int32]bool, _ error) {
 	c := newCollector(client)
 	c.allowHiddenTopics = true
@@ -108,6 +122,8 @@ func deleteStrayLogs(ctx context.Context, broker kmsg.Requestor, paths []string)
 
 // findRedundantStrays classifies the observation's stray logs. Missing evidence keeps a log.
 func (c *collector) findRedundantStrays(ctx context.Context, o *observation) {
+	previous := c.batchChecks
+	c.batchChecks = map[dirKey]batchCheck{}
 	if len(o.strays) == 0 {
 		return
 	}
@@ -119,6 +135,9 @@ func (c *collector) findRedundantStrays(ctx context.Context, o *observation) {
 	byLeader := map[int32][]*StrayLog{}
 	for i := range o.strays {
 		l := &o.strays[i]
+		if check := previous[dirKey{l.Broker, l.Path()}]; o.at.Sub(check.at) < batchCheckInterval {
+			l.checked = check
+		}
 		var p *planner.Partition
 		if name, ok := names[l.reported.TopicID]; ok {
 			l.Topic = name
@@ -133,6 +152,10 @@ func (c *collector) findRedundantStrays(ctx context.Context, o *observation) {
 		func(ctx context.Context, id int32, leader kmsg.Requestor) (struct{}, error) {
 			return struct{}{}, compareWithLeader(ctx, leader, byLeader[id])
 		})
+	for i := range o.strays {
+		l := &o.strays[i]
+		c.batchChecks[dirKey{l.Broker, l.Path()}] = l.checked
+	}
 }
 
 // reasonToKeep returns why a stray log must be kept whatever its leader's log holds, or "". p is the
@@ -154,9 +177,11 @@ func (o *observation) reasonToKeep(l *diskusage.StrayLog, p *planner.Partition) 
 	return ""
 }
 
-// compareWithLeader marks the logs that are a prefix of their leader's log as redundant. By the log
-// matching property, that is so if the leader has the log's last epoch up to the log's end (KIP-101).
-// An unclean election, or a restore of the metadata, fails this test.
+// compareWithLeader marks the logs as redundant that are a prefix of their leader's log, or have expired.
+//
+// The leader must have a log's last epoch up to the log's end (KIP-101). That is not sufficient: a leader
+// also confirms an epoch that precedes its log start offset, and a partition reuses epochs after a loss of
+// metadata. checkLastBatch excludes both.
 func compareWithLeader(ctx context.Context, leader kmsg.Requestor, logs []*StrayLog) error {
 	for len(logs) > 0 {
 		// A request can name a partition only once, but several brokers may have a copy of it.
@@ -169,7 +194,7 @@ func compareWithLeader(ctx context.Context, leader kmsg.Requestor, logs []*Stray
 		for _, t := range resp.Topics {
 			for _, p := range t.Partitions {
 				if l := batch[partitionKey{t.Topic, p.Partition}]; l != nil && p.ErrorCode == 0 {
-					l.setLeaderEnd(diskusage.LogEnd{Offset: p.EndOffset, Epoch: p.LeaderEpoch})
+					l.classify(ctx, leader, diskusage.LogEnd{Offset: p.EndOffset, Epoch: p.LeaderEpoch})
 				}
 			}
 		}
@@ -205,14 +230,81 @@ func newEpochRequest(batch map[partitionKey]*StrayLog) *kmsg.OffsetForLeaderEpoc
 	return req
 }
 
-// setLeaderEnd decides on the log, given the end of its last epoch in the leader's log.
-func (l *StrayLog) setLeaderEnd(leader diskusage.LogEnd) {
-	end := l.reported.End
-	l.Redundant = end.Offset == 0 || end.Epoch >= 0 && leader.Epoch == end.Epoch && leader.Offset >= end.Offset
-	l.KeptBecause = ""
-	if !l.Redundant {
+// classify sets Redundant and KeptBecause, given the end of the log's last epoch in the leader's log.
+func (l *StrayLog) classify(ctx context.Context, leader kmsg.Requestor, epochEnd diskusage.LogEnd) {
+	switch end := *l.reported.End; {
+	case end.Offset == 0:
+		l.KeptBecause = ""
+	case end.Epoch < 0 || epochEnd.Epoch != end.Epoch || epochEnd.Offset < end.Offset:
 		l.KeptBecause = "it has records that the partition's leader lacks; they were uncommitted, or were lost"
+	case l.checked.end == end:
+		l.KeptBecause = l.checked.keptBecause
+	default:
+		reason, err := l.checkLastBatch(ctx, leader)
+		if err != nil {
+			l.KeptBecause = "failed to compare it with the partition's leader: " + err.Error()
+			break
+		}
+		l.KeptBecause = reason
+		l.checked = batchCheck{time.Now(), end, reason}
 	}
+	l.Redundant = l.KeptBecause == ""
+}
+
+// checkLastBatch fetches the log's last offset from the leader, and returns the reason to keep the log,
+// or "". The leader's log must extend to that offset.
+func (l *StrayLog) checkLastBatch(ctx context.Context, leader kmsg.Requestor) (keptBecause string, _ error) {
+	end := l.reported.End
+	p := kmsg.NewFetchRequestTopicPartition()
+	p.Partition = l.Partition
+	p.FetchOffset = end.Offset - 1
+	p.PartitionMaxBytes = 1 // The first batch is returned in full (KIP-74).
+	req := kmsg.NewPtrFetchRequest()
+	req.ReplicaID = -1
+	req.Topics = []kmsg.FetchRequestTopic{{
+		Topic: l.Topic, TopicID: l.reported.TopicID, Partitions: []kmsg.FetchRequestTopicPartition{p},
+	}}
+	resp, err := kclient.Send(ctx, leader, req)
+	if err != nil {
+		return "", err
+	}
+	if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
+		return "", errors.New("the Fetch response has no partition")
+	}
+	var batch kmsg.RecordBatch
+	switch fetched := &resp.Topics[0].Partitions[0]; {
+	case fetched.ErrorCode == kerr.OffsetOutOfRange.Code:
+		return l.checkExpired(ctx, leader)
+	case fetched.ErrorCode != 0:
+		return "", kclient.ResponseError(fetched.ErrorCode, nil)
+	case batch.ReadFrom(fetched.RecordBatches) != nil:
+		return "", errors.New("the Fetch response has no complete batch")
+	}
+	if batch.FirstOffset+int64(batch.LastOffsetDelta) != end.Offset-1 || uint32(batch.CRC) != end.CRC {
+		return "the partition's leader lacks its last batch; that was compacted, or was lost", nil
+	}
+	return "", nil
+}
+
+// checkExpired returns "" if retention.ms would have deleted all records of the log, even if no other
+// replica ever had them. Otherwise it returns the reason to keep the log. Deletions by size or by
+// DeleteRecords prove nothing, because they may have applied to other records with the same offsets.
+func (l *StrayLog) checkExpired(ctx context.Context, leader kmsg.Requestor) (keptBecause string, _ error) {
+	const policyKey = "cleanup.policy"
+	const retentionKey = "retention.ms"
+	query := kclient.ConfigQuery{Resource: kclient.TopicResource(l.Topic), Keys: []string{policyKey, retentionKey}}
+	configs, err := kclient.DescribeResource(ctx, leader, query)
+	if err != nil {
+		return "", err
+	}
+	values := configs.Values()
+	retention, err := strconv.ParseInt(values[retentionKey], 10, 64)
+	newest := l.reported.End.MaxTimestamp
+	if err == nil && retention >= 0 && slices.Contains(splitList(values[policyKey]), "delete") &&
+		newest > 0 && time.Now().UnixMilli()-newest > retention {
+		return "", nil
+	}
+	return "it ends before the leader's log start offset, and its records are not known to have expired", nil
 }
 
 func (o *observation) redundantStrays() []StrayLog {
@@ -225,10 +317,26 @@ func (r *round) reclaimStrays(ctx context.Context) error {
 	if len(logs) == 0 || r.finishing || r.journal.control.Paused {
 		return nil
 	}
+	if r.journal.stale { // The operator may have paused balancing.
+		r.observation.countAsKept(logs)
+		return nil
+	}
 	if err := DeleteStrayLogs(ctx, r.client, logs); err != nil {
 		r.problem = err
 	} else {
 		r.logger.Info("deleted the stray logs of reassigned replicas", "logs", len(logs))
 	}
 	return nil
+}
+
+// countAsKept keeps the planner from waiting for the space of redundant logs that will not be deleted.
+func (o *observation) countAsKept(logs []StrayLog) {
+	for i := range logs {
+		l := &logs[i]
+		dirs := o.broker(l.Broker).Dirs
+		if j := slices.IndexFunc(dirs, func(d planner.LogDir) bool { return d.Path == l.Dir }); j >= 0 {
+			dirs[j].DeletingBytes -= l.Bytes
+			dirs[j].StrayBytes += l.Bytes
+		}
+	}
 }

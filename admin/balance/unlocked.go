@@ -2,6 +2,7 @@ package balance
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"log/slog"
 	"maps"
@@ -9,6 +10,7 @@ import (
 	"time"
 
 	"minikafka/admin/balance/planner"
+	"minikafka/admin/state"
 	"minikafka/admin/task"
 	"minikafka/internal/kclient"
 )
@@ -25,7 +27,8 @@ import (
 //     are limited by Settings.Moves, which counts the reassignments of all clients.
 //  2. It submits a move only for a partition without a reassignment, and cancels only a reassignment
 //     whose target is in its journal. If two submissions cross, the later replaces the earlier. Each is
-//     a complete replica list, so the result is one of the two, and never a mixture.
+//     a complete replica list, so a completed move yields one of the two. A cancellation also keeps the
+//     replicas that the earlier one added, which revertMoves then removes.
 //  3. Only the controller removes a replica, and only once the new replicas are in sync.
 //  4. It does not balance load, and copies a partition at most maxAttempts times, so executors with
 //     conflicting requests come to an end.
@@ -37,6 +40,8 @@ type unlockedState struct {
 	since  time.Time
 	local  entries // The executor's changes to the journal.
 	copies map[partitionKey]int
+	// servesRequests reports that the latest round no longer waited for the outage to end.
+	servesRequests bool
 }
 
 func (b *Balancer) newUnlockedExecutor(opts WatchOptions, logger *slog.Logger, outage *task.Outage) *executor {
@@ -70,7 +75,7 @@ func (e *executor) awaitNextRound(ctx context.Context, delay time.Duration) erro
 
 // readUnlockedJournal returns the journal with the executor's own changes, and without throttles.
 func (e *executor) readUnlockedJournal(ctx context.Context) (*journal, error) {
-	current, err := e.store.List(ctx)
+	current, stale, err := e.store.List(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -80,6 +85,7 @@ func (e *executor) readUnlockedJournal(ctx context.Context) (*journal, error) {
 		return nil, err
 	}
 	j.outage = e.unlocked.outage.Error()
+	j.stale = stale
 	clear(j.topics)
 	clear(j.rates)
 	j.stored, err = j.encode()
@@ -87,22 +93,76 @@ func (e *executor) readUnlockedJournal(ctx context.Context) (*journal, error) {
 }
 
 // commitUnlocked applies changes to the executor's own view of the journal. The end of a drain is saved
-// like a request, because a later executor would otherwise drain a broker that reuses the ID.
+// like a request, because a later executor would otherwise drain a broker that reuses the ID. So is
+// the removal of a cordon. A new cordon is saved at once if possible, because a later executor could not
+// tell it from an operator's.
 func (e *executor) commitUnlocked(ctx context.Context, changes map[string]any) error {
 	encoded, err := encodeEntries(changes)
 	if err != nil {
 		return err
 	}
-	for key := range encoded {
-		if keyKind(key) == drainPrefix {
+	hasNewCordon := false
+	for key, value := range encoded {
+		isCordon := keyKind(key) == cordonPrefix
+		hasNewCordon = hasNewCordon || isCordon && value != nil
+		if keyKind(key) == drainPrefix || isCordon && value == nil {
 			delete(encoded, key)
+			delete(e.unlocked.local, key)
 			if err := e.store.Delete(ctx, key); err != nil {
 				return err
 			}
 		}
 	}
 	maps.Copy(e.unlocked.local, encoded)
-	return nil
+	if hasNewCordon {
+		_, err = e.saveCordons(ctx)
+	}
+	return err
+}
+
+// saveCordons moves the executor's cordon records to the topic, and returns those that remain in memory.
+func (e *executor) saveCordons(ctx context.Context) (unsaved entries, _ error) {
+	unsaved = maps.Clone(e.unlocked.local)
+	maps.DeleteFunc(unsaved, func(key string, _ json.RawMessage) bool { return keyKind(key) != cordonPrefix })
+	if len(unsaved) == 0 {
+		return unsaved, nil
+	}
+	err := e.store.unlessOutage(ctx, func(ctx context.Context) error {
+		if err := e.store.save(ctx, unsaved); err != nil {
+			return err
+		}
+		maps.DeleteFunc(e.unlocked.local, func(key string, _ json.RawMessage) bool { return unsaved[key] != nil })
+		clear(unsaved)
+		return nil
+	})
+	return unsaved, err
+}
+
+// releaseCordons must be called when an unlocked executor stops, even if ctx is done. It saves the
+// executor's cordon records. If that is impossible, it restores the cordons, because no successor could.
+// A drained broker keeps its cordon, because it has been reported as safe to stop.
+func (e *executor) releaseCordons(ctx context.Context) {
+	ctx = context.WithoutCancel(ctx)
+	saveCtx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	unsaved, _ := e.saveCordons(saveCtx) // After an error, all records are unsaved.
+	j, err := decodeJournal(unsaved)
+	if err != nil {
+		return // The executor has encoded the entries itself.
+	}
+	for id, record := range j.cordons {
+		if slices.ContainsFunc(e.report.Drains, func(d DrainStatus) bool { return d.Broker == id && d.Drained }) {
+			continue
+		}
+		if err := e.setCordon(ctx, id, record.Previous); err != nil {
+			e.logger.Warn("failed to restore a cordon; run minikafka broker uncordon", "broker", id, "error", err)
+		}
+	}
+}
+
+// postponesCordons reports whether a cordon should wait, because it cannot be recorded yet.
+func (e *executor) postponesCordons() bool {
+	return e.unlocked != nil && !e.unlocked.servesRequests && e.unlocked.outage.Includes(state.Topic, 0)
 }
 
 // planRestoration plans the moves that end the outage, and reports whether all other work must wait.
@@ -123,6 +183,7 @@ func (r *round) planRestoration() (exclusive bool) {
 	}
 	// An outage may also end by itself, and then the moves can be throttled.
 	r.postponed = r.restoring || r.now.Sub(r.unlocked.since) < 2*r.timeouts.propagation
+	r.unlocked.servesRequests = !r.postponed
 	return r.postponed
 }
 
@@ -173,6 +234,7 @@ func (b *Balancer) record(ctx context.Context, changes map[string]any) error {
 	}
 	defer b.store.dropUnsaved(unsaved)
 	e := b.newUnlockedExecutor(WatchOptions{Mode: ModeOff}, slog.New(slog.DiscardHandler), outage)
+	defer e.releaseCordons(ctx)
 	e.finishing = true
 	for {
 		r, err := e.runRound(ctx)

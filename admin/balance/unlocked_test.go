@@ -102,6 +102,118 @@ func TestUnlockedExecutorsDrainWhatTheyCanAndNameTheRest(t *testing.T) {
 	require.ErrorContains(t, b.Pause(t.Context()), "cannot record the request: "+state.Topic+"-0 has no leader")
 }
 
+func TestUnlockedExecutorDoesNotLosePreviousCordon(t *testing.T) {
+	c := startCluster(t, 4)
+	c.createSystemTopics()
+	c.createTopic("t", 1, []int32{3})
+	c.place(state.Topic, 1)
+	c.place(topics.Locks, 4)
+	c.place(topics.ConsumerOffsets, 1, 2)
+	newBalancer := func() *Balancer {
+		b := c.newBalancer()
+		b.timeouts.propagation = 500 * time.Millisecond
+		return b
+	}
+	c.StopNode(4)
+	c.awaitOutage(topics.Locks + "-0 has no leader")
+	require.NoError(t, newBalancer().Decommission(t.Context(), testSettings(), nil, 3))
+	c.awaitConfigs("3 cordoned.log.dirs=*")
+	require.NoError(t, newBalancer().Recommission(t.Context(), 3))
+	c.awaitConfigs()
+	j, err := newBalancer().readJournal(t.Context())
+	require.NoError(t, err)
+	require.Empty(t, j.cordons)
+}
+
+func TestInterruptedExecutorRestoresCordonThatItCannotRecord(t *testing.T) {
+	c := startCluster(t, 3)
+	c.createSystemTopics()
+	c.createTopic("t", 1, []int32{2})
+	c.place(state.Topic, 3)
+	c.StopNode(3)
+	c.awaitOutage(state.Topic + "-0 has no leader")
+	b := c.newBalancer()
+	outage := &task.Outage{Partitions: []task.UnwritablePartition{{Topic: state.Topic}}}
+	e := b.newUnlockedExecutor(WatchOptions{}, slog.New(slog.DiscardHandler), outage)
+	j, err := e.readUnlockedJournal(t.Context())
+	require.NoError(t, err)
+	require.True(t, j.stale)
+	r := &round{executor: e, journal: j}
+	require.NoError(t, r.cordonDraining(t.Context(), 2))
+	require.Empty(t, j.cordons, "the outage may still end")
+	e.unlocked.servesRequests = true
+	require.NoError(t, r.cordonDraining(t.Context(), 2))
+	c.awaitConfigs("2 cordoned.log.dirs=*")
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	e.releaseCordons(ctx)
+	c.awaitConfigs()
+}
+
+// observedRound returns a round of a new executor, with the current observation and an empty journal.
+func (c *testCluster) observedRound(t require.TestingT) *round {
+	b := c.newBalancer()
+	o, err := b.collector.collect(c.t.Context())
+	require.NoError(t, err)
+	j, err := decodeJournal(nil)
+	require.NoError(t, err)
+	e := b.newExecutor(WatchOptions{}, slog.New(slog.DiscardHandler))
+	return &round{executor: e, journal: j, observation: o, now: o.at}
+}
+
+func TestRevertOfCrossedSubmissionsRestoresReplicas(t *testing.T) {
+	c := startCluster(t, 4)
+	c.createTopic("t", 1, []int32{1}, []int32{2})
+	require.NoError(t, c.newBalancer().Cordon(t.Context(), 2))
+	c.eventually(func(t *assert.CollectT) { // Wait until the controller knows of the cordon.
+		rejected, err := reassign(c.t.Context(), c.client, map[partitionKey][]int32{{"t", 1}: {2}}, false)
+		require.NoError(t, err)
+		require.NotEmpty(t, rejected)
+	})
+	c.StopNode(3) // The moves cannot complete.
+	c.StopNode(4)
+	for _, target := range [][]int32{{3}, {4}} {
+		rejected, err := reassign(
+			t.Context(), c.client, map[partitionKey][]int32{{"t", 0}: target, {"t", 1}: target}, false,
+		)
+		require.NoError(t, err)
+		require.Empty(t, rejected)
+	}
+	var r *round
+	c.eventually(func(t *assert.CollectT) { r = c.observedRound(t) })
+	require.NoError(t, r.revertMoves(t.Context(), []*moveRecord{
+		{Topic: "t", From: []int32{1}, To: []int32{4}},
+		{Topic: "t", Partition: 1, From: []int32{2}, To: []int32{4}},
+	}))
+	c.awaitReplicas("t", []int32{1}, []int32{2, 3})
+	require.ErrorContains(t, r.problem, "partition t-1 has extra replicas after a revert")
+}
+
+func TestSuccessorRaisesMinISROnceBrokersAgree(t *testing.T) {
+	c := startCluster(t, 2)
+	c.createSystemTopics()
+	c.StartNode(3)
+	c.place(state.Topic, 1, 2, 3)
+	first := c.observedRound(t)
+	first.noteEnlargement(&moveRecord{Topic: state.Topic, From: []int32{1, 2}, To: []int32{1, 2, 3}})
+	require.NoError(t, first.commit(t.Context(), first.journal, map[string]any{reportKey: first.report}))
+
+	// Only the observed broker wants this value.
+	raised, err := first.raiseMinISR(t.Context(), state.Topic, redundancy{factor: 3, minISR: 3})
+	require.NoError(t, err)
+	require.False(t, raised)
+
+	c.eventually(func(t *assert.CollectT) {
+		const key = "min.insync.replicas"
+		require.NoError(t, c.newBalancer().Balance(c.t.Context(), testSettings(), nil))
+		values, err := describeConfigs(
+			c.t.Context(), c.client, kmsg.ConfigResourceTypeTopic, []string{state.Topic}, key,
+		)
+		require.NoError(t, err)
+		require.Equal(t, new("2"), values[state.Topic][key])
+	})
+}
+
 func TestContinuousModeRestoresUnwritablePartitions(t *testing.T) {
 	c := startCluster(t, 6)
 	c.createSystemTopics()

@@ -88,6 +88,7 @@ func (b *Balancer) Run(ctx context.Context, env *task.Env, contention task.Optio
 func (b *Balancer) watchUnlocked(ctx context.Context, env *task.Env, opts WatchOptions, outage *task.Outage) error {
 	env.Logger.Warn("the balancer's lock or journal is unwritable; repairing without them", "error", outage)
 	e := b.newUnlockedExecutor(opts, env.Logger, outage)
+	defer e.releaseCordons(ctx)
 	for {
 		start := time.Now()
 		delay := opts.Interval
