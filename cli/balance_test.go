@@ -100,3 +100,11 @@ func TestRackFailureEffects(t *testing.T) {
 	}, failureEffects([]int32{1, 2}, topics, minISR, voters))
 	require.Empty(t, failureEffects([]int32{3}, topics, minISR, voters))
 }
+
+func TestDrainedBrokerWithStrayLogsIsNotSafeToStop(t *testing.T) {
+	broker := drainedBroker{ID: 4}
+	require.Contains(t, broker.describe(), "safe to stop")
+	broker.StrayLogs = []balance.StrayLog{{Bytes: 1}}
+	require.NotContains(t, broker.describe(), "safe to stop")
+	require.Contains(t, broker.describe(), "minikafka broker stray list 4")
+}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/base64"
 	"errors"
+	"fmt"
 	"slices"
 	"strconv"
 	"strings"
@@ -120,6 +121,8 @@ type drainedBroker struct {
 	ID           int32 `json:"id"`
 	Unregistered bool  `json:"unregistered"`
 	Voter        bool  `json:"voter"` // The node is still a voter of the controller quorum.
+	// StrayLogs are the broker's stray logs that may hold the only copy of their records.
+	StrayLogs []balance.StrayLog `json:"strayLogs,omitempty"`
 }
 
 func (c *decommissionCmd) run(s *session, ids []int32) error {
@@ -186,6 +189,13 @@ func (s *session) printDecommissioned(ctx context.Context, b *balance.Balancer, 
 			"the brokers are drained, but checking whether they are voters failed: %w\nRun the command again",
 			err)
 	}
+	var strays []balance.StrayLog
+	if len(status.Drains) > 0 { // Otherwise the brokers are unregistered, and report nothing.
+		if strays, _, err = balance.ListStrayLogs(ctx, s.client); err != nil {
+			return exitErrorf(exitUnavailable,
+				"the brokers are drained, but listing their stray logs failed: %w\nRun the command again", err)
+		}
+	}
 	s.unreachable.Store(nil)
 	result := decommissionResult{moveTotals: bar.result()}
 	for _, id := range ids {
@@ -193,6 +203,9 @@ func (s *session) printDecommissioned(ctx context.Context, b *balance.Balancer, 
 			ID: id,
 			Unregistered: !slices.ContainsFunc(status.Drains, func(d balance.DrainStatus) bool {
 				return d.Broker == id
+			}),
+			StrayLogs: slices.DeleteFunc(slices.Clone(strays), func(l balance.StrayLog) bool {
+				return l.Broker != id || l.Redundant || l.Bytes == 0
 			}),
 		}
 		for _, v := range quorum.CurrentVoters {
@@ -205,19 +218,29 @@ func (s *session) printDecommissioned(ctx context.Context, b *balance.Balancer, 
 			s.printf("%s\n", strings.TrimSpace(summary))
 		}
 		for _, broker := range result.Brokers {
-			switch {
-			case broker.Unregistered:
-				s.printf("Broker %d has no replicas and is unregistered. If its ID is reused, run: minikafka broker uncordon %[1]d\n", broker.ID)
-			case broker.Voter:
-				s.printf("Broker %d has no replicas.\n", broker.ID)
-			default:
-				s.printf("Broker %d has no replicas and is safe to stop. Afterwards, run this command again to unregister it.\n", broker.ID)
-			}
+			s.printf("%s\n", broker.describe())
 			if broker.Voter {
 				s.printVoterHint(quorum.CurrentVoters, broker.ID)
 			}
 		}
 	})
+}
+
+// describe returns the broker's state and the operator's next step.
+func (b *drainedBroker) describe() string {
+	switch {
+	case b.Unregistered:
+		return fmt.Sprintf("Broker %d has no replicas and is unregistered. "+
+			"If its ID is reused, run: minikafka broker uncordon %[1]d", b.ID)
+	case len(b.StrayLogs) > 0:
+		return fmt.Sprintf("Broker %d has no replicas, but keeps %s, which may hold the only copy of records.\n"+
+			"Review them with \"minikafka broker stray list %[1]d\", save or delete them, and run this command again.",
+			b.ID, describeStrayLogs(b.StrayLogs))
+	case b.Voter:
+		return fmt.Sprintf("Broker %d has no replicas.", b.ID)
+	}
+	return fmt.Sprintf("Broker %d has no replicas and is safe to stop. "+
+		"Afterwards, run this command again to unregister it.", b.ID)
 }
 
 // printVoterHint explains how to retire a voter. The voters of a static quorum have no directory ID.
