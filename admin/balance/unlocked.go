@@ -65,7 +65,7 @@ func (e *executor) awaitNextRound(ctx context.Context, delay time.Duration) erro
 	}
 	if outage := e.watchdog(0).Recheck(ctx, e.unlocked.outage); outage != nil {
 		e.unlocked.outage = outage
-		return nil
+		return nil //nolint:nilerr // A continuing outage is the executor's normal state.
 	}
 	if err := e.store.trySave(ctx, e.unlocked.local); err != nil {
 		e.logger.Warn("failed to record the running moves; they complete unthrottled", "error", err)
