@@ -115,6 +115,7 @@ type classicGroup struct {
 	supported      map[string]int // protocol name → number of supporting members
 	// largeBytesTotal is the total size of the members of at least largeMemberThreshold bytes.
 	largeBytesTotal int
+	reservation     rebalanceReservation
 	// subscribed is the set of topics that the members subscribe to, or nil if unknown.
 	subscribed map[string]bool
 
@@ -296,6 +297,7 @@ func (g *classicGroup) nextGeneration(nowMs int64, maxBytes int) {
 		g.transitionTo(CompletingRebalance, nowMs)
 	} else {
 		g.protocol = nil
+		g.resetReservation()
 		g.transitionTo(Empty, nowMs)
 	}
 	g.subscribed = g.computeSubscribedTopics(maxBytes)
@@ -396,6 +398,7 @@ func loadClassicGroup(id string, v *kmsg.GroupMetadataValue) *classicGroup {
 		g.state, g.synced = Stable, true
 	}
 	g.subscribed = g.computeSubscribedTopics(math.MaxInt)
+	g.resetReservation()
 	return g
 }
 

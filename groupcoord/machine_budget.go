@@ -40,6 +40,9 @@ func (m *Machine) reserveJoin(j joinContext) bool {
 	bytes := joining.memoryBytes() + listedBytes(j.req.ProtocolType)
 	if g := m.findClassicGroup(j.req.Group); g != nil && g.byID[joining.id] != nil {
 		bytes -= g.byID[joining.id].memoryBytes() + listedBytes(g.protocolType)
+		if bytes > 0 && g.fitsReservation(bytes) {
+			return true
+		}
 	} else if g := m.findConsumerGroup(j.req.Group); g != nil && g.members[joining.id] != nil {
 		bytes -= g.members[joining.id].memoryBytes()
 	} else {
@@ -72,15 +75,69 @@ func (m *Machine) reserveCommit(c *Commit) bool {
 	return m.reserve(c.Client, c.Group, bytes)
 }
 
-// reserveAssignment reserves the memory by which new assignments exceed the previous ones. Small
-// assignments are covered by memberBytes.
-func (m *Machine) reserveAssignment(g *classicGroup, previous [][]byte) bool {
-	bytes := 0
-	for i, member := range g.members {
-		bytes += len(member.assignment) - max(len(previous[i]), memberBytes)
+// rebalanceReservation is the memory that a classic group keeps for its members' protocol metadata and
+// assignments until it is empty, so that it can rebalance when the budget is exhausted. Both vary without
+// net growth: survivors take over the partitions of a departed member, a cooperative rebalance leaves
+// partitions unassigned for one generation, and a rejoining member repeats its assignment in its metadata.
+//
+// The group is charged at least the larger field. Only a reservation or loading the group raises
+// reservedBytes, so repeated rebalances cannot raise the limit.
+type rebalanceReservation struct {
+	reservedBytes int // The metadata, and twice the assignments, of the generation that last reserved memory.
+	peakBytes     int // The largest metadata and assignments of a stable generation.
+}
+
+// rebalanceBytes returns the total size of the members' protocol metadata and of their assignments.
+func (g *classicGroup) rebalanceBytes() (metadata, assignments int) {
+	for _, member := range g.members {
+		metadata += protocolMetadataBytes(member.protocols)
+		assignments += len(member.assignment)
 	}
+	return metadata, assignments
+}
+
+// fitsReservation reports whether the group's reservation covers its current metadata and assignments,
+// and the given growth in bytes. A small excess is covered by memberBytes.
+func (g *classicGroup) fitsReservation(growth int) bool {
+	r := g.reservation
+	if r.reservedBytes == 0 {
+		return false
+	}
+	metadata, assignments := g.rebalanceBytes()
+	return metadata+assignments+growth <= max(r.reservedBytes+len(g.members)*memberBytes, r.peakBytes)
+}
+
+// resetReservation sizes the group's reservation for its current members.
+func (g *classicGroup) resetReservation() {
+	metadata, assignments := g.rebalanceBytes()
+	g.reservation = rebalanceReservation{reservedBytes: metadata + 2*assignments, peakBytes: metadata + assignments}
+}
+
+// unusedReservationBytes returns the part of the group's reservation that its members do not occupy.
+func (g *classicGroup) unusedReservationBytes() int {
+	metadata, assignments := g.rebalanceBytes()
+	return max(0, max(g.reservation.reservedBytes, g.reservation.peakBytes)-metadata-assignments)
+}
+
+// reserveAssignment reserves memory for the members' new assignments, which have replaced previous,
+// unless the group's reservation covers them.
+func (m *Machine) reserveAssignment(g *classicGroup, previous [][]byte) bool {
+	metadata, assignments := g.rebalanceBytes()
+	if g.fitsReservation(0) {
+		g.reservation.peakBytes = max(g.reservation.peakBytes, metadata+assignments)
+		return true
+	}
+	held := metadata
+	for _, assignment := range previous {
+		held += len(assignment)
+	}
+	held = max(held, g.reservation.reservedBytes, g.reservation.peakBytes) + len(g.members)*memberBytes
 	leader := g.byID[g.leader]
-	return m.reserve(Client{ID: leader.clientID, Host: leader.clientHost}, g.id, bytes)
+	if !m.reserve(Client{ID: leader.clientID, Host: leader.clientHost}, g.id, metadata+2*assignments-held) {
+		return false
+	}
+	g.resetReservation()
+	return true
 }
 
 // measure estimates the memory of all groups, offsets and timers, in bytes.
@@ -91,7 +148,11 @@ func (m *Machine) measure() int {
 		n += m.offsetsBytes(pending, 2) // Including the entries in openTxns.
 	}
 	for id, g := range m.groups {
-		n += m.meter.Attribute(id, groupBytes+listedBytes(id)+g.memoryBytes())
+		bytes := groupBytes + listedBytes(id) + g.memoryBytes()
+		if classic, ok := g.(*classicGroup); ok {
+			bytes += classic.unusedReservationBytes()
+		}
+		n += m.meter.Attribute(id, bytes)
 	}
 	return n
 }

@@ -194,13 +194,21 @@ func (m *Machine) applyLeaderAssignment(g *classicGroup, req *kmsg.SyncGroupRequ
 		before[i] = member.assignment
 		member.assignment = assignments[member.id]
 	}
-	r := g.metadataRecord()
-	if coordinator.RecordSize(r) > m.settings.MaxBatchBytes() || !m.reserveAssignment(g, before) {
+	reject := func(e *kerr.Error, reason string) {
 		for i, member := range g.members {
 			member.assignment = before[i]
 		}
-		m.failAllSyncs(g, kerr.UnknownServerError)
-		m.prepareRebalance(g, "group metadata record exceeds max.message.bytes")
+		m.failAllSyncs(g, e)
+		m.prepareRebalance(g, reason)
+	}
+	if !m.fitsInBatch(g.metadataRecord()) {
+		reject(kerr.UnknownServerError, "group metadata record exceeds max.message.bytes")
+		return
+	}
+	if !m.reserveAssignment(g, before) {
+		// In SyncGroup, the Java consumer treats COORDINATOR_LOAD_IN_PROGRESS as fatal, and retries
+		// REBALANCE_IN_PROGRESS without a backoff.
+		reject(kerr.CoordinatorNotAvailable, "assignment exceeds the memory budget for groups")
 		return
 	}
 	g.transitionTo(Stable, m.nowMs())

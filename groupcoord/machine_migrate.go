@@ -256,6 +256,7 @@ func (m *Machine) downgradeGroup(g *consumerGroup, leaving map[string]bool, reba
 		}
 		member.assignment = encodeClassicAssignment(member.metadata(name), assigned, m.topics)
 	}
+	classic.resetReservation()
 	m.dropGroup(g.id)
 	m.groups[g.id] = classic
 	m.appendRecord(classic.metadataRecord())

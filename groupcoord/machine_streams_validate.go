@@ -383,10 +383,28 @@ func (m *Machine) reserveStreamsMemory(c Client, hb *streamsHeartbeat) *apiError
 		}
 	}
 	hb.reservedTasks = hb.maxTasks()
-	growth += taskBytes * max(0, hb.reservedTasks-g.reservedTasks)
+	// reservedTasks is not persisted. The tasks of a loaded assignment were admitted before.
+	isLoaded := g.reservedTasks == 0 && hb.existing != nil && g.assignedTaskCount() >= hb.resolved.taskCount
+	if !isLoaded {
+		growth += taskBytes * max(0, hb.reservedTasks-g.reservedTasks)
+	}
 	if g.topology == nil {
 		growth += topologyBytesFactor * len(hb.topology.encoded)
 	}
+	apiErr := m.reserveStreamsMember(c, hb, held, growth)
+	if apiErr != nil && hb.existing != nil && len(hb.TaskOffsets)+len(hb.TaskEndOffsets) > 0 {
+		// Task offsets grow when a member takes over tasks. They are only hints for the assignor, so the
+		// member keeps its previous offsets rather than losing its session.
+		hb.next.offsets = hb.existing.offsets
+		hb.next.endOffsets = hb.existing.endOffsets
+		apiErr = m.reserveStreamsMember(c, hb, held, growth)
+	}
+	return apiErr
+}
+
+// reserveStreamsMember reserves the bytes by which the sender's metadata exceeds held, plus growth.
+func (m *Machine) reserveStreamsMember(c Client, hb *streamsHeartbeat, held, growth int) *apiError {
+	g := hb.group
 	if e := m.reserveMemberMemory(g.id, hb.next.metadataBytes(), chargeableBytes(held)); e != nil {
 		return protocol.NewAPIError(e, "The broker's memory limit for group member metadata has been reached.")
 	}

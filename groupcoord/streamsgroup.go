@@ -302,14 +302,20 @@ func (g *streamsGroup) largeMemberBytes() (n int) {
 }
 
 func (g *streamsGroup) memoryBytes() (n int) {
-	tasks := 0
 	for _, member := range g.members {
 		n += memberBytes + member.metadataBytes()
-		tasks += max(g.target[member.id].Len(), member.current.Assigned.Len())
 	}
-	n += taskBytes * max(tasks, g.reservedTasks)
+	n += taskBytes * max(g.assignedTaskCount(), g.reservedTasks)
 	if g.topology != nil {
 		n += topologyBytesFactor * len(g.topology.encoded)
+	}
+	return n
+}
+
+// assignedTaskCount returns the number of tasks in the members' target or current assignments.
+func (g *streamsGroup) assignedTaskCount() (n int) {
+	for _, member := range g.members {
+		n += max(g.target[member.id].Len(), member.current.Assigned.Len())
 	}
 	return n
 }
