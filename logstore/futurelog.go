@@ -372,6 +372,7 @@ func (l *Log) adoptFutureLog(next *Log) {
 	next.appendMu.Lock()
 	defer next.appendMu.Unlock()
 	next.offline.CompareAndSwap(nil, &offlineError{errClosed})
+	next.producers.setAccounted(0)
 	old, segments := l.segments(), next.segments()
 	for _, s := range segments {
 		s.indexMu.Lock()
