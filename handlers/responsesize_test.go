@@ -3,7 +3,9 @@ package handlers
 import (
 	"context"
 	"slices"
+	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -11,6 +13,10 @@ import (
 
 	"minikafka/coordinator"
 	"minikafka/groupcoord"
+	"minikafka/metadata"
+	"minikafka/protocol"
+	"minikafka/sharecoord"
+	"minikafka/txncoord"
 )
 
 // A new API must be added to one of these lists, after a check of how large its response can be.
@@ -85,4 +91,110 @@ func TestEntryReserverAlwaysAdmitsFirstEntry(t *testing.T) {
 	require.False(t, large.reserve(ctx, 1))
 	require.True(t, small.reserve(ctx, 60))
 	require.False(t, small.reserve(ctx, 60))
+}
+
+func TestDescribeProducersReservesMemoryForEachProducer(t *testing.T) {
+	const producers = 50
+	n := newTestBroker(t)
+	for id := range int64(producers) {
+		var b protocol.Builder
+		b.Reset(protocol.BuilderOptions{ProducerID: id})
+		b.Append(time.Now().UnixMilli(), nil, nil, nil)
+		batch, err := b.AppendTo(nil)
+		require.NoError(t, err)
+		require.Zero(t, n.produceOne(produceRequest(9, 1, "t", 0, batch)).ErrorCode)
+	}
+	req := &kmsg.DescribeProducersRequest{Topics: []kmsg.DescribeProducersRequestTopic{
+		{Topic: "t", Partitions: []int32{0, 1}},
+		{Topic: "unknown", Partitions: []int32{0}},
+	}}
+	reserved := n.EstimateResponseBytes(req)
+	require.Equal(t, producers*describedProducerBytes, reserved)
+	resp := n.handleDescribeProducers(t.Context(), &Request{}, req).Response.(*kmsg.DescribeProducersResponse)
+	require.Len(t, resp.Topics[0].Partitions[0].ActiveProducers, producers)
+	require.Less(t, len(resp.AppendTo(nil)), reserved)
+}
+
+// runWithReservation runs an asynchronous handler, and returns its response and the bytes that it reserved.
+func runWithReservation(t *testing.T, result Result, maxBytes int) (resp kmsg.Response, reserved int) {
+	t.Helper()
+	resp = result.Async(WithResponseReservation(t.Context(), ResponseReservation{
+		MaxBytes: maxBytes,
+		Grow: func(_ context.Context, bytes int) error {
+			reserved = bytes
+			return nil
+		},
+	}))
+	return resp, reserved
+}
+
+func TestDescribeTransactionsRejectsEntriesAboveReservation(t *testing.T) {
+	const idBytes = 1000
+	n := newTestBroker(t)
+	n.Transactions = txncoord.NewService(txncoord.ServiceOptions{
+		NodeID: 1, Clock: n.Clock, Logger: n.Logger, Config: n.Config(),
+		TransactionVersion: func() int16 { return 2 },
+		OpenLog:            func(int32, int32) coordinator.Log { return &coordinator.MemLog{} },
+	})
+	t.Cleanup(n.Transactions.Close)
+	n.Transactions.Apply(n.Image(), &metadata.Delta{Topics: map[metadata.UUID]*metadata.Topic{
+		{1}: {Name: txncoord.Topic, Partitions: []metadata.Partition{{Leader: 1}}},
+	}})
+	req := &kmsg.DescribeTransactionsRequest{}
+	for _, letter := range []string{"a", "b", "c"} {
+		req.TransactionalIDs = append(req.TransactionalIDs, strings.Repeat(letter, idBytes))
+	}
+	require.Positive(t, n.EstimateResponseBytes(req))
+	describe := func(maxBytes int) (codes []int16, reserved int) {
+		resp, reserved := runWithReservation(t, n.handleDescribeTransactions(t.Context(), &Request{}, req), maxBytes)
+		for _, state := range resp.(*kmsg.DescribeTransactionsResponse).TransactionStates {
+			codes = append(codes, state.ErrorCode)
+		}
+		return codes, reserved
+	}
+	notFound := kerr.TransactionalIDNotFound.Code
+	require.Eventually(t, func() bool { // Waits for the shard to load.
+		codes, _ := describe(1 << 20)
+		return slices.Equal(codes, []int16{notFound, notFound, notFound})
+	}, time.Minute, time.Millisecond)
+	codes, reserved := describe(3 * idBytes)
+	require.Equal(t, []int16{notFound, notFound, kerr.CoordinatorLoadInProgress.Code}, codes)
+	require.Greater(t, reserved, 2*idBytes)
+}
+
+// emptyShareState is a sharecoord.Client and LatestOffsetLister whose results are all zero.
+type emptyShareState struct{}
+
+func (emptyShareState) Do(_ context.Context, requests []sharecoord.Request) []sharecoord.Response {
+	return make([]sharecoord.Response, len(requests))
+}
+
+func (emptyShareState) LatestOffsets(_ context.Context, keys []sharecoord.Key) ([]int64, []*kerr.Error) {
+	return make([]int64, len(keys)), make([]*kerr.Error, len(keys))
+}
+
+func TestDescribeShareGroupOffsetsRejectsGroupsAboveReservation(t *testing.T) {
+	n := newTestBroker(t)
+	n.apply(&metadata.FeatureLevelRecord{Name: "share.version", FeatureLevel: 1})
+	n.ShareState = emptyShareState{}
+	n.LatestOffsets = emptyShareState{}
+	req := &kmsg.DescribeShareGroupOffsetsRequest{}
+	for _, id := range []string{"a", "b", "c"} {
+		req.Groups = append(req.Groups, kmsg.DescribeShareGroupOffsetsRequestGroup{
+			GroupID: id,
+			Topics:  []kmsg.DescribeShareGroupOffsetsRequestGroupTopic{{Topic: "t", Partitions: []int32{0, 1, 2}}},
+		})
+	}
+	require.Positive(t, n.EstimateResponseBytes(req))
+	const groupBytes = len("t") + 4*responseEntryBytes
+	resp, reserved := runWithReservation(
+		t, n.handleDescribeShareGroupOffsets(t.Context(), &Request{}, req), 3*groupBytes-1)
+	require.Equal(t, 2*groupBytes, reserved)
+	groups := resp.(*kmsg.DescribeShareGroupOffsetsResponse).Groups
+	for _, g := range groups[:2] {
+		require.Zero(t, g.ErrorCode)
+		require.Len(t, g.Topics[0].Partitions, 3)
+	}
+	require.Equal(t, kerr.CoordinatorLoadInProgress.Code, groups[2].ErrorCode)
+	require.Empty(t, groups[2].Topics)
 }
