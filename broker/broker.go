@@ -245,7 +245,8 @@ func (b *Broker) start(ctx context.Context) error {
 	b.cluster.Subscribe("health", b.health.TrackFencing)
 	b.cluster.Subscribe("addresses", prefetcher.Apply)
 	b.cluster.Subscribe("address conflicts", b.health.LogSharedAddresses)
-	b.cluster.Subscribe("memory", (&nodememory.Monitor{Pool: b.memory, NodeID: b.nodeID}).Apply)
+	memory := &nodememory.Monitor{Pool: b.memory, NodeID: b.nodeID, SetFollowers: b.store.SetFollowers}
+	b.cluster.Subscribe("memory", memory.Apply)
 	b.cluster.Subscribe("revocation", b.network.CloseRevoked)
 	b.cluster.Subscribe("quotas", b.quotas.OnMetadataUpdate)
 	if config.IsBroker(b.opts.Config) {

@@ -15,7 +15,7 @@ var (
 	ErrLoading        = errors.New("the coordinator is loading")
 	ErrUnavailable    = errors.New("too few in-sync replicas for a write")
 	ErrTimedOut       = errors.New("timed out waiting for records to be committed")
-	ErrBusy           = errors.New("coordinator request queue is full")
+	ErrBusy           = errors.New("coordinator has no capacity for the request")
 	ErrFailed         = errors.New("coordinator failed and is reloading")
 )
 

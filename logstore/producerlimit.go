@@ -25,6 +25,7 @@ import (
 //   - Above half of its limit, a periodic sweep expires the entries that have been idle for the window.
 //   - A leader admits a producer that is new to a log only if the account admits that log, so the
 //     largest logs are rejected first. The limit leaves as much again to followers, which cannot reject.
+//     A follower of more than two leaders divides that among them; see followerShares.
 //   - Beyond that headroom, a replica that copies or replays days of a log evicts the entries with old
 //     record timestamps; see shedEntries. An in-sync replica keeps all entries.
 //   - Before the state displaces connections, followers stop replicating new producers into the largest
@@ -59,6 +60,7 @@ type producerLimit struct {
 	seed        maphash.Seed
 
 	largeLogs atomic.Int64 // Logs with more than minRetainedProducers entries.
+	shares    followerShares
 
 	// mu guards the remaining fields. It is acquired after Log.appendMu, and never for an append of
 	// a producer that the log knows.
@@ -121,7 +123,9 @@ func (s *producerState) setAccounted(n int) {
 	if s.limit == nil {
 		return
 	}
-	s.limit.account.Add((int64(n) - old) * producerEntryBytes)
+	growth := (int64(n) - old) * producerEntryBytes
+	s.limit.account.Add(growth)
+	s.limit.shares.add(s.partition, growth)
 	switch {
 	case n > minRetainedProducers && old <= minRetainedProducers:
 		s.limit.largeLogs.Add(1)
@@ -138,11 +142,11 @@ func (s *producerState) setAccounted(n int) {
 // The batches that follow a recently rejected one are therefore rejected too. Hash collisions can
 // make the limit forget a rejection, but a pipelined batch follows within milliseconds.
 func (s *producerState) admitProducer(b protocol.Batch) error {
-	l, n := s.limit, int64(len(s.byID))
+	l := s.limit
 	if l == nil {
 		return nil
 	}
-	fits := n < minRetainedProducers || l.account.Admits(n*producerEntryBytes, producerEntryBytes)
+	fits := s.hasCapacity()
 	// A retry has the timestamp of its original, so this rejects every retry of an evicted batch.
 	e := s.eviction
 	if !e.at.IsZero() && b.MaxTimestamp() <= e.maxTimestamp && l.clock.Now().Sub(e.at) < l.retryWindow {
@@ -168,12 +172,30 @@ func (s *producerState) admitProducer(b protocol.Batch) error {
 	if fits && !followsRejected {
 		return nil
 	}
+	return s.rejectProducer()
+}
+
+// hasCapacity reports whether this node and the partition's followers have memory for another producer.
+func (s *producerState) hasCapacity() bool {
+	l := s.limit
+	if l == nil || len(s.byID) < minRetainedProducers {
+		return true
+	}
+	held := int64(len(s.byID)) * producerEntryBytes
+	return l.account.Admits(held, producerEntryBytes) && !l.shares.anyMatches(s.partition, func(f *followerShare) bool {
+		return !l.account.AdmitsOnFollower(f.leaders, f.bytes, held, producerEntryBytes)
+	})
+}
+
+// rejectProducer counts and logs the rejection of a new producer, and returns a wrapped ErrProducerLimit.
+func (s *producerState) rejectProducer() error {
+	l := s.limit
 	l.account.RecordRejections(1, "")
 	l.record(&l.rejected, s, 1, "memory budget for producer state exceeded; rejecting new producers of the largest "+
 		"partitions (reuse producers or raise the memory limit)")
 	return fmt.Errorf(
 		"%w: the partition has %d producers; retry later, reuse producers, or raise the broker's memory limit",
-		ErrProducerLimit, n)
+		ErrProducerLimit, len(s.byID))
 }
 
 // sweepIdle starts the idle time of the entries that were written since the last sweep. If the store
@@ -182,7 +204,9 @@ func (s *producerState) admitProducer(b protocol.Batch) error {
 func (s *producerState) sweepIdle() {
 	l := s.limit
 	now := max(l.clock.Now().Sub(l.start), 1) // Zero means that the entry was written since.
-	isUnderPressure := len(s.byID) > minRetainedProducers && l.account.Used() > l.account.Limit()/2
+	isHalfFull := func(f *followerShare) bool { return f.bytes > l.account.FollowerLimit(f.leaders)/2 }
+	isUnderPressure := len(s.byID) > minRetainedProducers &&
+		(l.account.Used() > l.account.Limit()/2 || l.shares.anyMatches(s.partition, isHalfFull))
 	expired := s.removeEntries(func(p *producerEntry) bool {
 		if p.idleSince == 0 {
 			p.idleSince = now
@@ -254,7 +278,8 @@ func (s *producerState) admitReplicated(batches []byte) error {
 		if b := protocol.Batch(batches[:h.size]); h.magic == 2 && b.HasProducerID() && s.byID[b.ProducerID()] == nil {
 			l.account.RecordRejections(1, "")
 			l.record(&l.paused, s, 1, "no memory for more producer state; pausing replication of the largest "+
-				"partitions until producers expire (give all brokers the same, higher memory limit)")
+				"partitions until producers expire (raise this broker's memory limit, to at least that of the "+
+				"partitions' leaders, or move replicas to other brokers)")
 			return fmt.Errorf("%w: the replica has %d producers; raise this broker's memory limit",
 				ErrProducerLimit, len(s.byID))
 		}

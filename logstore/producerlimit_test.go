@@ -285,3 +285,103 @@ func TestProducerLimitFitsOrdinaryWorkloadInMeasuredMemory(t *testing.T) {
 	require.Less(t, heap()-before, accounted/20)
 	runtime.KeepAlive(states)
 }
+
+func TestProducerLimitAppliesToCoordinatorOnlyOnRequest(t *testing.T) {
+	s := newLimitedStore(t)
+	next := s.flood(0)
+	l := s.partition(0)
+	check := AppendOptions{Origin: OriginCoordinator, NeedsAdmission: true}
+	require.ErrorIs(t, l.CheckProducers(check, txnBatch(t, next, 0)), ErrProducerLimit)
+	require.NoError(t, l.CheckProducers(check, txnBatch(t, 0, 1)), "a known producer")
+
+	_, err := l.AppendWithOptions(check, protocol.AppendMarker(nil, next, 0, protocol.Marker{}, 1000), 0, -1)
+	require.NoError(t, err, "a marker")
+	require.ErrorIs(t, l.CheckProducers(check, txnBatch(t, next, 0)), ErrProducerLimit, "after an abort")
+
+	_, err = l.Append(txnBatch(t, next, 0), 0, OriginCoordinator, -1)
+	require.NoError(t, err, "an append whose check has passed earlier")
+	require.NoError(t, l.CheckProducers(check, txnBatch(t, next, 1)))
+}
+
+func TestProducerLimitKeepsFollowerOfManyLeadersReplicating(t *testing.T) {
+	const leaders, partitionsPerLeader = 8, 2
+	follower := newLimitedStore(t)
+	for i := range int32(leaders) {
+		leader := newLimitedStore(t)
+		first := i * partitionsPerLeader
+		leader.SetFollowers([]Follower{{
+			Leaders:    leaders,
+			Partitions: []TopicPartition{{"t", first}, {"t", first + 1}},
+		}})
+		for p := first; p < first+partitionsPerLeader; p++ {
+			for id := range leader.flood(p) {
+				require.NoError(t, follower.replicate(p, id, true, 0))
+			}
+		}
+	}
+	require.False(t, follower.producerLimit.account.IsOverdrawn())
+}
+
+func TestFollowerSharesKeepCapacityOfEvenlyLoadedCluster(t *testing.T) {
+	const otherBrokers = 10
+	fill := func(s *limitedStore) (admitted int) {
+		for id := range int64(testMaxProducers / otherBrokers) {
+			for p := range int32(otherBrokers) {
+				if _, err := s.produce(p, id, 0); err == nil {
+					admitted++
+				}
+			}
+		}
+		return admitted
+	}
+	var followers []Follower
+	for p := range int32(otherBrokers) { // Each partition has two followers.
+		partitions := []TopicPartition{{"t", p}, {"t", (p + 1) % otherBrokers}}
+		followers = append(followers, Follower{Leaders: otherBrokers, Partitions: partitions})
+	}
+	s := newLimitedStore(t)
+	s.SetFollowers(followers)
+	// The rule for the largest holder leaves a fifth of a share free that has only two partitions.
+	require.GreaterOrEqual(t, fill(s), testMaxProducers*4/5-otherBrokers)
+}
+
+func TestFullFollowerShareExpiresIdleProducers(t *testing.T) {
+	s := newLimitedStore(t)
+	followers := []Follower{{Leaders: 10, Partitions: []TopicPartition{{"t", 0}}}}
+	s.SetFollowers(followers)
+	next := s.flood(0)
+	require.Less(t, next, int64(testMaxProducers/2), "the node itself must not be under pressure")
+	s.SetFollowers(followers)
+	_, err := s.produce(0, next, 0)
+	require.ErrorIs(t, err, ErrProducerLimit, "a metadata update must keep the usage")
+	require.Greater(t, s.flood(1), 2*next, "a partition with other followers")
+	require.NoError(t, s.Delete(TopicPartition{"t", 1}))
+	s.advance(defaultProducerRetryWindow + time.Minute)
+	_, err = s.produce(0, next, 0)
+	require.NoError(t, err)
+}
+
+func TestLogMoveKeepsAccountedProducerMemory(t *testing.T) {
+	account := newProducerAccount(testProducerBudget)
+	s, err := testStore(t, vfs.NewMem(), Options{Dirs: []string{"/a", "/b"}, ProducerMemory: account})
+	require.NoError(t, err)
+	defer func() { require.NoError(t, s.Close(-1)) }()
+	l, err := s.Create(movedTP, UUID{1}, limitedConfig())
+	require.NoError(t, err)
+	const producers = 2 * minRetainedProducers
+	for id := range int64(producers) {
+		_, err = l.Append(producerBatch(t, id, 0, 0, false), 0, OriginClient, -1)
+		require.NoError(t, err)
+	}
+	target := "/a"
+	if l.Dir() == target {
+		target = "/b"
+	}
+	next, err := s.CreateFuture(l, target)
+	require.NoError(t, err)
+	catchUpFuture(t, l, next)
+	require.EqualValues(t, 2*producers*producerEntryBytes, account.Used())
+	require.NoError(t, s.ReplaceCurrentWithFuture(movedTP))
+	require.EqualValues(t, producers*producerEntryBytes, account.Used())
+	require.EqualValues(t, 1, s.producerLimit.largeLogs.Load())
+}

@@ -42,6 +42,7 @@ func (b batchMetadata) firstSequence() int32 {
 type producerEntry struct {
 	ProducerID       int64
 	Epoch            int16 // Producer epoch, or -1 if unknown.
+	isMarkerOnly     bool  // A marker created the entry, without admission, and no batch has followed.
 	CoordinatorEpoch int32 // Coordinator epoch of the last marker, or -1.
 	// LastTimestamp is the timestamp of the producer's last batch or marker, in Unix ms.
 	LastTimestamp  int64
@@ -77,6 +78,7 @@ func (p *producerEntry) addBatch(b batchMetadata) {
 		copy(p.batches[:], p.batches[1:])
 		p.count--
 	}
+	p.isMarkerOnly = false
 	p.batches[p.count] = b
 	p.count++
 }
@@ -138,6 +140,9 @@ type AppendOptions struct {
 	InSync bool
 	// CanRetry lets a replication append fail with ErrProducerLimit, because the caller repeats it.
 	CanRetry bool
+	// NeedsAdmission lets a coordinator's batch, other than a marker, fail with ErrProducerLimit. A coordinator
+	// sets it only for CheckProducers, because it cannot undo a state change if the append fails.
+	NeedsAdmission bool
 }
 
 // TxnVerification records that the transaction coordinator confirmed the partition as part of the
@@ -183,6 +188,10 @@ func (s *producerState) validateBatch(b protocol.Batch, r AppendOptions) error {
 	}
 	if b.ProducerEpoch() < currentEpoch {
 		return staleProducerEpochError(b, currentEpoch)
+	}
+	// A rejected producer aborts its transaction, and that marker must not admit its next attempt.
+	if r.NeedsAdmission && (p == nil || p.isMarkerOnly) && !s.hasCapacity() {
+		return s.rejectProducer()
 	}
 	if r.Origin == OriginClient {
 		if p == nil {
@@ -321,6 +330,7 @@ func (s *producerState) getOrCreateEntry(id int64) *producerEntry {
 			LastTimestamp:    protocol.NoTimestamp,
 			TxnFirstOffset:   -1,
 			lastMarkerSeq:    -1,
+			isMarkerOnly:     true,
 		}
 		s.byID[id] = p
 		s.setAccounted(len(s.byID))

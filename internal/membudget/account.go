@@ -98,11 +98,24 @@ func (a *Account) Admits(held, bytes int64) bool {
 	return held+bytes <= holderFactor*(a.Limit()-a.Used()-bytes)
 }
 
+// FollowerLimit returns the bytes of this node's state that it may replicate to a follower that has the
+// given number of leaders and the same budget. The leaders together cannot overdraw the follower.
+func (a *Account) FollowerLimit(leaders int) int64 {
+	return a.overdrawnBytes() / int64(max(leaders, 1))
+}
+
+// AdmitsOnFollower is like Admits for the FollowerLimit, of which used bytes are taken.
+func (a *Account) AdmitsOnFollower(leaders int, used, held, bytes int64) bool {
+	return held+bytes <= holderFactor*(a.FollowerLimit(leaders)-used-bytes)
+}
+
 // IsOverdrawn reports whether state that could not be rejected exceeds what one kind of state can have,
 // including its failover factor.
-func (a *Account) IsOverdrawn() bool {
+func (a *Account) IsOverdrawn() bool { return a.Used() >= a.overdrawnBytes() }
+
+func (a *Account) overdrawnBytes() int64 {
 	const otherKinds = int64(useCount - Groups - 1)
-	return a.Used() >= a.pool.percent(statePercent)*(minStateDivisor-otherKinds)/minStateDivisor
+	return a.pool.percent(statePercent) * (minStateDivisor - otherKinds) / minStateDivisor
 }
 
 // IsExhausted reports whether the account is overdrawn, and further growth would evict connections.

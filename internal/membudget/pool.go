@@ -68,6 +68,7 @@ func NewPool(b Budget, log *slog.Logger) *Pool {
 		a.SetFailoverFactor(1)
 	}
 	// A follower cannot reject the producers of its leaders, so leaders leave it as much as they admit.
+	// That suffices for a follower of two leaders. Account.FollowerLimit covers followers of more.
 	p.accounts[Producers].SetFailoverFactor(2)
 	return p
 }

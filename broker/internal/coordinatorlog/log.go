@@ -63,11 +63,17 @@ func (l *coordinatorLog) Append(batch []byte) (int64, error) {
 	return result.FirstOffset, err
 }
 
+// CheckProducer also applies the memory limit for producers, which Append does not: a failed append
+// would unload the coordinator. The client of a rejected producer gets COORDINATOR_LOAD_IN_PROGRESS.
 func (l *coordinatorLog) CheckProducer(batch []byte, r coordinator.ProducerRules) error {
-	return l.p.Log().CheckProducers(logstore.AppendOptions{
-		Origin: logstore.OriginCoordinator, MarkerVersion: r.MarkerVersion,
+	err := l.p.Log().CheckProducers(logstore.AppendOptions{
+		Origin: logstore.OriginCoordinator, MarkerVersion: r.MarkerVersion, NeedsAdmission: true,
 		Verification: logstore.TxnVerification{Needed: true, Since: r.VerifiedSince},
 	}, batch)
+	if errors.Is(err, logstore.ErrProducerLimit) {
+		return fmt.Errorf("%w: %w", coordinator.ErrBusy, err)
+	}
+	return err
 }
 
 func (l *coordinatorLog) Read(offset int64, maxBytes int32) ([]byte, error) {

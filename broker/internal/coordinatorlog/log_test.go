@@ -2,12 +2,16 @@ package coordinatorlog
 
 import (
 	"log/slog"
+	"math"
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kerr"
 
 	"minikafka/config"
+	"minikafka/coordinator"
 	"minikafka/internal/clock"
+	"minikafka/internal/membudget"
 	"minikafka/internal/vfs"
 	"minikafka/logstore"
 	"minikafka/metadata"
@@ -39,14 +43,25 @@ func TestCoordinatorLogStartsAfterLostFirstSegment(t *testing.T) {
 
 	store, err = logstore.Open(t.Context(), options)
 	require.NoError(t, err)
-	defer func() { require.NoError(t, store.Close(1)) }()
+	t.Cleanup(func() { require.NoError(t, store.Close(1)) })
+	l := Open(leadPartition(t, store), "t", 0, 1)
+	require.NoError(t, l.CheckWritable())
+	require.EqualValues(t, 1, l.LogStartOffset())
+	records, err := l.Read(l.LogStartOffset(), 1000)
+	require.NoError(t, err)
+	require.NotEmpty(t, records)
+}
+
+// leadPartition returns a manager that leads the only partition of topic t in leader epoch 1.
+func leadPartition(t *testing.T, store *logstore.Store) *replication.Manager {
+	t.Helper()
 	values, err := config.FromProperties(config.DevDefaults("/d"))
 	require.NoError(t, err)
 	partitions := replication.NewManager(replication.Options{
 		Store: store, NodeID: 1, Clock: clock.Real(), Logger: slog.New(slog.DiscardHandler),
 		Config: func() *config.Values { return values },
 	})
-	defer partitions.Close()
+	t.Cleanup(partitions.Close)
 	image, delta, err := metadata.Apply(metadata.Empty("c"), []metadata.Record{
 		&metadata.TopicRecord{Name: "t", TopicID: metadata.UUID{1}},
 		&metadata.PartitionRecord{
@@ -56,11 +71,50 @@ func TestCoordinatorLogStartsAfterLostFirstSegment(t *testing.T) {
 	}, metadata.Position{Offset: 2, Epoch: 1})
 	require.NoError(t, err)
 	partitions.Apply(image, delta)
+	return partitions
+}
 
-	l := Open(partitions, "t", 0, 1)
-	require.NoError(t, l.CheckWritable())
-	require.EqualValues(t, 1, l.LogStartOffset())
-	records, err := l.Read(l.LogStartOffset(), 1000)
+func TestTxnOffsetCommitOfNewProducerIsRejectedAtProducerLimit(t *testing.T) {
+	account := membudget.NewPool(1<<20, nil).Account(membudget.Producers)
+	store, err := logstore.Open(t.Context(), logstore.Options{
+		FS: vfs.NewMem(), Dirs: []string{"/d"}, NodeID: 1, ProducerMemory: account,
+	})
 	require.NoError(t, err)
-	require.NotEmpty(t, records)
+	t.Cleanup(func() { require.NoError(t, store.Close(1)) })
+	l := Open(leadPartition(t, store), "t", 0, 1)
+	require.NoError(t, l.CheckWritable())
+	newBatch := func(o protocol.BuilderOptions) []byte {
+		var b protocol.Builder
+		b.Reset(o)
+		b.Append(1000, []byte("key"), []byte("value"), nil)
+		batch, err := b.AppendTo(nil)
+		require.NoError(t, err)
+		return batch
+	}
+	commit := func(producerID int64) []byte {
+		return newBatch(protocol.BuilderOptions{
+			ProducerID: producerID, BaseSequence: protocol.NoSequence, Transactional: true,
+		})
+	}
+	rules := coordinator.ProducerRules{VerifiedSince: math.MaxInt64}
+	write := func(batch []byte) error {
+		if err := l.CheckProducer(batch, rules); err != nil {
+			return err
+		}
+		_, err := l.Append(batch)
+		return err
+	}
+	const admitted = 40
+	for id := range int64(admitted) {
+		require.NoError(t, write(commit(id)))
+	}
+
+	account.Add(account.Limit())
+	_, e := coordinator.Wait[any](t.Context(), coordinator.CompletedCall(nil, write(commit(admitted))))
+	require.Equal(t, kerr.CoordinatorLoadInProgress, e)
+	require.NoError(t, write(newBatch(protocol.NoProducer())), "a commit without a transaction")
+	require.NoError(t, write(commit(0)), "a known producer")
+	require.NoError(t, write(protocol.AppendMarker(nil, admitted, 0, protocol.Marker{}, 1000)), "an abort")
+	_, err = l.Append(commit(admitted + 1))
+	require.NoError(t, err, "a failed append would unload the coordinator")
 }

@@ -9,6 +9,7 @@ import (
 	"minikafka/health"
 	"minikafka/internal/membudget"
 	"minikafka/internal/topics"
+	"minikafka/logstore"
 	"minikafka/metadata"
 )
 
@@ -20,6 +21,8 @@ const sustainedDelays = 5
 type Monitor struct {
 	Pool   *membudget.Pool // Nil if the node has no memory limit.
 	NodeID int32
+	// SetFollowers is logstore.Store.SetFollowers. Only Apply needs it.
+	SetFollowers func([]logstore.Follower)
 
 	// Only Apply uses these fields.
 	previous   *metadata.Image // Nil before the first call.
@@ -27,7 +30,7 @@ type Monitor struct {
 }
 
 // Apply is a metadata.Subscriber that charges the metadata, and leaves the coordinators headroom
-// for the state that they can inherit.
+// for the state that they can inherit, and followers for the producers that they replicate.
 func (m *Monitor) Apply(image *metadata.Image, delta *metadata.Delta) {
 	if m.Pool == nil {
 		return
@@ -41,6 +44,36 @@ func (m *Monitor) Apply(image *metadata.Image, delta *metadata.Delta) {
 	m.Pool.Account(membudget.Groups).SetFailoverFactor(m.failoverFactor(image.TopicByName(topics.ConsumerOffsets)))
 	m.Pool.Account(membudget.Transactions).SetFailoverFactor(
 		m.failoverFactor(image.TopicByName(topics.TransactionState)))
+	m.SetFollowers(m.followers(image))
+}
+
+// followers returns the brokers that replicate partitions from this node, in no particular order.
+func (m *Monitor) followers(image *metadata.Image) (followers []logstore.Follower) {
+	type link struct{ leader, follower int32 }
+	links := map[link]bool{}
+	partitions := map[int32][]logstore.TopicPartition{} // By follower.
+	for t := range image.Topics() {
+		for i := range t.Partitions {
+			p := &t.Partitions[i]
+			for _, id := range p.Replicas {
+				if id == p.Leader || p.Leader < 0 {
+					continue
+				}
+				links[link{p.Leader, id}] = true
+				if p.Leader == m.NodeID {
+					partitions[id] = append(partitions[id], logstore.TopicPartition{Topic: t.Name, Partition: int32(i)})
+				}
+			}
+		}
+	}
+	leaders := map[int32]int{} // By follower.
+	for l := range links {
+		leaders[l.follower]++
+	}
+	for id, list := range partitions {
+		followers = append(followers, logstore.Follower{Leaders: leaders[id], Partitions: list})
+	}
+	return followers
 }
 
 // metadataGrowth returns the bytes by which delta changes the configs, ACLs, quotas, users and tokens. It

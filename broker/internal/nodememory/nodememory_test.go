@@ -7,6 +7,7 @@ import (
 
 	"minikafka/health"
 	"minikafka/internal/membudget"
+	"minikafka/logstore"
 	"minikafka/metadata"
 )
 
@@ -50,4 +51,27 @@ func TestHealthReportsOnlySustainedBackpressure(t *testing.T) {
 		m.CheckHealth(&n)
 	}
 	require.Equal(t, []health.ExhaustedMemory{{Use: "requests"}}, n.MemoryLimits)
+}
+
+func TestApplyCountsLeadersOfEachFollower(t *testing.T) {
+	records := []metadata.Record{&metadata.TopicRecord{Name: "t", TopicID: metadata.UUID{1}}}
+	for i, replicas := range [][]int32{{1, 5, 6}, {1, 5, 2}, {2, 5, 6}, {3, 5, 6}, {4, 5, 1}} {
+		records = append(records, &metadata.PartitionRecord{
+			TopicID: metadata.UUID{1}, PartitionID: int32(i), Replicas: replicas, ISR: replicas, Leader: replicas[0],
+			Directories: make([]metadata.UUID, len(replicas)),
+		})
+	}
+	image, delta, err := metadata.Apply(metadata.Empty("c"), records, metadata.Position{Offset: 10, Epoch: 1})
+	require.NoError(t, err)
+	var followers []logstore.Follower
+	m := Monitor{Pool: membudget.NewPool(1<<30, nil), NodeID: 1}
+	m.SetFollowers = func(list []logstore.Follower) { followers = list }
+	m.Apply(image, delta)
+	first := logstore.TopicPartition{Topic: "t", Partition: 0}
+	second := logstore.TopicPartition{Topic: "t", Partition: 1}
+	require.ElementsMatch(t, []logstore.Follower{
+		{Leaders: 4, Partitions: []logstore.TopicPartition{first, second}}, // Broker 5.
+		{Leaders: 3, Partitions: []logstore.TopicPartition{first}},         // Broker 6.
+		{Leaders: 1, Partitions: []logstore.TopicPartition{second}},        // Broker 2.
+	}, followers)
 }
