@@ -8,7 +8,7 @@
 // reported healthy after a partition has rejected writes for 60 seconds, nor unhealthy because of a
 // reassignment.
 //
-// The same hosts run each runtime fault once (NAME=matrix-processes), and heavy load without faults
+// The same hosts run each runtime fault once (NAME=matrix-hosts), and heavy load without faults
 // (NAME=no-false-alarm).
 //
 // Run it as root with `make chaos NAME=hosts`, which creates temporary network and mount

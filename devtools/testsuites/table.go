@@ -189,7 +189,7 @@ func chaosSuites() []suite {
 		full:  runtime + `-parallel 12 -full-matrix -runtime.report "$PWD/bin/runtime-matrix.md"`,
 		short: runtime + `-parallel 6`,
 	}, {
-		name: "matrix-processes", doc: "Each runtime fault on a broker, the controller and all of three hosts",
+		name: "matrix-hosts", doc: "Each runtime fault on a broker, the controller and all of three hosts",
 		needs:   "root",
 		full:    hosts + `-run TestRuntimeFaultsOnProcesses -cells "${CELLS:-}"`,
 		notInCI: variantOfSuite,
