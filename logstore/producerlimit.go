@@ -135,7 +135,7 @@ func (s *producerState) setAccounted(n int) {
 }
 
 // admitProducer returns ErrProducerLimit unless the log has capacity for the producer of the client
-// batch b, for which it has no entry.
+// batch b, for which it has no entry or only a marker.
 //
 // A producer without an entry may start at any sequence number. If capacity became free between two
 // pipelined batches, the second would be appended and the retry of the first would be out of order.

@@ -297,6 +297,8 @@ func TestProducerLimitAppliesToCoordinatorOnlyOnRequest(t *testing.T) {
 	_, err := l.AppendWithOptions(check, protocol.AppendMarker(nil, next, 0, protocol.Marker{}, 1000), 0, -1)
 	require.NoError(t, err, "a marker")
 	require.ErrorIs(t, l.CheckProducers(check, txnBatch(t, next, 0)), ErrProducerLimit, "after an abort")
+	_, err = l.Append(producerBatch(t, next, 0, 0, false), 0, OriginClient, -1)
+	require.ErrorIs(t, err, ErrProducerLimit, "a client's batch after an abort")
 
 	_, err = l.Append(txnBatch(t, next, 0), 0, OriginCoordinator, -1)
 	require.NoError(t, err, "an append whose check has passed earlier")

@@ -197,6 +197,11 @@ func (s *producerState) validateBatch(b protocol.Batch, r AppendOptions) error {
 		if p == nil {
 			return s.validateFirstBatch(b, r)
 		}
+		if p.isMarkerOnly {
+			if err := s.admitProducer(b); err != nil {
+				return err
+			}
+		}
 		if err := checkSequence(b, p, r); err != nil {
 			return err
 		}
