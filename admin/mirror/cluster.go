@@ -29,7 +29,14 @@ const (
 )
 
 // cluster sends the requests of this package to the local or the source cluster.
-type cluster struct{ client *kgo.Client }
+type cluster struct {
+	client *kgo.Client
+	// timeout replaces brokerTimeout if it is not 0.
+	timeout time.Duration
+}
+
+// shortTimeout returns the timeout of the requests without which an operation can continue.
+func (c *cluster) shortTimeout() time.Duration { return cmp.Or(c.timeout, brokerTimeout) }
 
 func (c *cluster) close() { c.client.Close() }
 
@@ -314,7 +321,7 @@ func (c *cluster) forEachBroker(
 		return nil, err
 	}
 	ids := slices.Collect(maps.Keys(s.brokers))
-	succeeded, errs := kclient.EachBroker(ctx, c.client, ids, brokerTimeout,
+	succeeded, errs := kclient.EachBroker(ctx, c.client, ids, c.shortTimeout(),
 		func(ctx context.Context, id int32, broker kmsg.Requestor) (struct{}, error) {
 			return struct{}{}, visit(ctx, id, broker)
 		})

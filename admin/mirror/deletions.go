@@ -124,7 +124,8 @@ func (c *cluster) release(ctx context.Context, offsets kadm.Offsets) error {
 	if len(offsets) == 0 {
 		return nil
 	}
-	results, err := kclient.Call(ctx, brokerTimeout, func(ctx context.Context) (kadm.DeleteRecordsResponses, error) {
+	timeout := c.shortTimeout()
+	results, err := kclient.Call(ctx, timeout, func(ctx context.Context) (kadm.DeleteRecordsResponses, error) {
 		return kadm.NewClient(c.client).DeleteRecords(ctx, offsets)
 	})
 	if err = cmp.Or(err, results.Error()); err != nil {

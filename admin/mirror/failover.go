@@ -79,6 +79,11 @@ func (a *Admin) Failover(ctx context.Context, name string, names []string, dryRu
 		result.CheckpointTime = state.status.CheckpointTime
 		result.IdleGroupsTime = state.status.IdleGroupsTime
 	}
+	if !result.IdleGroupsTime.IsZero() {
+		result.Warnings = append(result.Warnings,
+			"the offsets of idle groups are older than the RPO: a group that was just created, or reset to an "+
+				"earlier offset, may skip records; check its offsets before you start it")
+	}
 	if dryRun {
 		result.Topics = a.previewStop(ctx, topics, before)
 		return result, nil
@@ -150,6 +155,11 @@ func failoverWarnings(topics []*topic, reports leaderReports, state *syncState, 
 		warnings = append(warnings,
 			"the RPO does not apply to these topics, which were already stopped: "+listNames(topicNames(stopped)))
 	}
+	for _, message := range state.status.UncopiedTopics {
+		warnings = append(warnings,
+			"the RPO does not apply to a topic without a copy, and groups may have committed the input of its records: "+
+				message)
+	}
 	if len(live) > 0 {
 		warnings = append(warnings, "the source responded within the last 2s, and a failover does not stop its producers; minikafka mirror promote loses no records")
 	}
@@ -177,6 +187,7 @@ func (a *Admin) stop(ctx context.Context, name string, topics []*topic, before l
 		return nil, err
 	}
 	settled := leaderReports{}
+	var storeErr error
 	err := a.await(ctx, func() (string, error) {
 		stopping := withState(topics, mirrorspec.Stopping)
 		if len(stopping) == 0 {
@@ -189,27 +200,33 @@ func (a *Admin) stop(ctx context.Context, name string, topics []*topic, before l
 		ready := slices.DeleteFunc(stopping, func(t *topic) bool {
 			return reports.firstPending([]*topic{t}, checkSettled) != ""
 		})
-		err = a.writeStates(ctx, ready, func(t *topic) mirrorspec.Topic {
-			spec := t.spec.WithState(mirrorspec.Stopped, time.Now())
+		now := time.Now()
+		stoppedSpec := func(t *topic) mirrorspec.Topic {
+			spec := t.spec.WithState(mirrorspec.Stopped, now)
 			spec.Cuts = nil
 			for _, tp := range t.partitions() {
 				spec.Cuts = append(spec.Cuts, reports[tp].Cut)
 				settled[tp] = reports[tp]
 			}
 			return spec
-		})
+		}
+		// The tombstones come first, because a user may delete a topic as soon as it is writable.
+		if len(ready) > 0 && storeErr == nil {
+			storeErr = a.tryWriteTombstones(ctx, name, withSpecs(ready, stoppedSpec))
+		}
+		if err = ctx.Err(); err == nil {
+			err = a.writeStates(ctx, ready, stoppedSpec)
+		}
 		return reports.firstPending(withState(topics, mirrorspec.Stopping), checkSettled), err
 	})
 	if err != nil {
 		return nil, fmt.Errorf("%w\nThese topics are not writable yet: %s. Run the command again to continue",
 			err, listNames(topicNames(withState(topics, mirrorspec.Stopping))))
 	}
-	// A failover must work without the state topic. The sync task repeats the write before it could copy a
-	// topic again, unless the topic is deleted first.
-	storeCtx, cancel := context.WithTimeout(ctx, brokerTimeout)
-	defer cancel()
-	if err := a.writeTombstones(storeCtx, name, topics); err != nil {
-		a.progressf("failed to record the stopped topics; the sync task will retry: %v", err)
+	// This repeats a write that has failed in this run or an earlier one, as the sync task does.
+	if err := a.tryWriteTombstones(ctx, name, topics); err != nil {
+		a.progressf("failed to record the stopped topics; if you delete one before the sync task has "+
+			"recorded it, it is copied again: %v", err)
 	}
 	return describeStops(withState(topics, mirrorspec.Stopped), before, func(t *topic, tp topicPartition) (int64, int) {
 		if r := settled[tp]; r != nil {
@@ -217,6 +234,16 @@ func (a *Admin) stop(ctx context.Context, name string, topics []*topic, before l
 		}
 		return t.spec.Cut(tp.partition), -1
 	}), nil
+}
+
+// withSpecs returns copies of the topics with the mirror states that next returns.
+func withSpecs(topics []*topic, next func(*topic) mirrorspec.Topic) []*topic {
+	copies := make([]*topic, len(topics))
+	for i, t := range topics {
+		copies[i] = new(*t)
+		copies[i].spec = next(t)
+	}
+	return copies
 }
 
 // previewStop returns the result that stop would have now.

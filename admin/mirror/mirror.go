@@ -65,12 +65,12 @@ func NewAdmin(client *kgo.Client) (*Admin, error) {
 	if err != nil {
 		return nil, err
 	}
-	return newAdmin(&cluster{own}), nil
+	return newAdmin(&cluster{client: own}), nil
 }
 
 // NewSharedAdmin returns an Admin that uses the connections of client and must not be closed. It
 // cannot add partitions to a mirror topic, so it is not suitable for Promote.
-func NewSharedAdmin(client *kgo.Client) *Admin { return newAdmin(&cluster{client}) }
+func NewSharedAdmin(client *kgo.Client) *Admin { return newAdmin(&cluster{client: client}) }
 
 func newAdmin(local *cluster) *Admin {
 	return &Admin{QuietPeriod: 10 * time.Second, local: local, store: state.NewStore(local.client)}

@@ -57,7 +57,8 @@ func (m *model) mayBlock() bool {
 }
 
 // interruptedContext calls interrupt before a given request to any cluster. It counts the calls of Deadline,
-// of which the timeout of each request makes one.
+// of which the timeout of each request makes one. The number of polls depends on the machine's load, so the
+// invariants must hold wherever the interruption lands; -model.shift moves it.
 type interruptedContext struct {
 	context.Context
 	remaining atomic.Int64
@@ -84,7 +85,9 @@ func (m *model) execute(c command) error {
 			closeAdmin()
 		}
 	}}
-	ctx.remaining.Store(int64(c.flags.interruption()))
+	if n := c.flags.interruption(); n > 0 {
+		ctx.remaining.Store(int64(max(1, n+*modelShift)))
+	}
 	mayBlock := m.mayBlock()
 	a.Progress = func(message string) {
 		if mayBlock && strings.HasPrefix(message, "waiting for") {

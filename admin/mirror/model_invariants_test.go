@@ -15,9 +15,12 @@ import (
 // The invariants of the model:
 //
 //  1. An acknowledged record is on a site or in the saved records, and stays on a site whose topic follows
-//     no source. Only a user, retention or the loss of its last replica's data excuses it. A switch-over
-//     brings every record that is older than the reported recovery point to the new primary.
-//  2. No group's offset passes a record that it has not read, and no aborted record is visible.
+//     no source. Only a user, retention or the loss of its last replica's data excuses it. A site that
+//     follows a source gives a record up only if that source has it or it is saved; a third site does not
+//     count. A switch-over brings every record that is older than the reported recovery point to the new
+//     primary, or names its topic. No record is stored twice.
+//  2. No group's offset passes a record that it has not read, and no aborted record is visible. Checkpoints
+//     and promotions copy the offsets of every group.
 //  3. Copied ACLs do not allow what the source denied when it was last verified, and a source without the
 //     copied topics removes none.
 //  4. A topic that was deleted on its primary does not reappear there unless a command names it.
@@ -236,11 +239,58 @@ func (m *model) checkTopic(s *modelSite, v *topicView) {
 	for value := range v.committed {
 		m.require(!m.records[value].isAborted, "the aborted record %s is visible in %s", value, s.name)
 	}
-	if s.checked == nil || !v.isOwn() || !s.checked.topics[v.name].isOwn() {
+	m.require(len(v.duplicates) == 0, "%s has stored %v twice", s.name, v.duplicates)
+	if s.checked == nil || s.checked.topics[v.name] == nil {
 		return
 	}
-	for value := range s.checked.topics[v.name].committed {
-		m.require(v.has(value) || m.records[value].purgedOn[s], "%s has vanished from %s", value, s.name)
+	old := s.checked.topics[v.name]
+	for value := range old.committed {
+		switch r := m.records[value]; {
+		case v.has(value) || r.purgedOn[s]:
+		case v.isOwn():
+			m.require(!old.isOwn(), "%s has vanished from %s", value, s.name)
+		case s.source() != nil:
+			m.require(r.isSaved || r.isExcused || len(r.purgedOn) > 0 || s.source().view.topics[v.name].has(value),
+				"%s has removed %s, which is neither in its source nor saved", s.name, value)
+		}
+	}
+}
+
+// checkOffsetsCopied checks that a site has the offsets of every group of its source, if that is writable.
+func (m *model) checkOffsetsCopied(s *modelSite, source *siteView, claim string) {
+	tp := topicPartition{"orders", 0}
+	original := source.topics[tp.topic]
+	if !original.isOwn() || !s.view.topics[tp.topic].isCopyOf(original.topic) {
+		return
+	}
+	for group, partitions := range source.offsets {
+		if want, ok := partitions[tp]; ok {
+			got, exists := s.view.offsets[group][tp]
+			m.require(exists && got.offset >= min(want.offset, original.end) && got.isShare == want.isShare,
+				"%s, but group %s has %+v in %s and %+v in the source", claim, group, got, s.name, want)
+		}
+	}
+}
+
+// checkVerified checks that a verification names every missing or active copy that differs from its source.
+func (m *model) checkVerified(c command, before map[*modelSite]*siteView, result *VerifyResult) {
+	s := c.site
+	source := before[s.source()]
+	for name, original := range source.topics {
+		v := s.view.topics[name]
+		isSelected := slices.Contains(c.topics, name) || len(c.topics) == 0 && s.view.def.Exclude != name
+		if !isSelected || v != nil && !v.isActive() || slices.ContainsFunc(result.Differences, func(d Difference) bool {
+			return strings.Contains(d.Message, name)
+		}) {
+			continue
+		}
+		m.require(v != nil && v.retentionMs == original.retentionMs, "%v missed that %s differs", c, name)
+		for value := range original.committed {
+			m.require(v.has(value) || len(m.records[value].purgedOn) > 0, "%v missed that the copy lacks %s", c, value)
+		}
+		if name == "orders" {
+			m.checkOffsetsCopied(s, source, fmt.Sprint(c, " found no difference"))
+		}
 	}
 }
 
@@ -378,6 +428,9 @@ func (m *model) checkCommand(c command, before map[*modelSite]*siteView, result 
 		}
 	}
 	m.noteRetention()
+	if verified, _ := result.(*VerifyResult); verified != nil {
+		m.checkVerified(c, before, verified)
+	}
 	switch rejoined, _ := result.(*RejoinResult); {
 	case c.has("dry"):
 	case switched != nil && switched.RPOSeconds != nil:
@@ -418,13 +471,16 @@ func (m *model) checkRecoveryPoint(c command, before map[*modelSite]*siteView, r
 			id = original.id
 		case isListed && v != nil:
 			id = v.spec.SourceTopicID
+		case original != nil && len(c.topics) == 0 && before[s].def.Exclude != name && !v.isOwn():
+			id = original.id
 		default:
 			continue
 		}
 		for value, since := range source.storedSince[id] {
 			r := m.records[value]
 			m.require(v.has(value) || !since.Before(result.CheckpointTime) || r.isExcused || r.isSaved ||
-				r.purgedOn[s] && before[s].topics[name].isOwn() || r.purgedOn[source], "%s, but lacks %s", claim, value)
+				r.purgedOn[s] && (before[s].topics[name].isOwn() || v == nil && !isPromote) || r.purgedOn[source],
+				"%s, but lacks %s", claim, value)
 		}
 		if old := before[s].topics[name]; old != nil && old.isActive() && original != nil {
 			covered = append(covered, name)
@@ -433,6 +489,9 @@ func (m *model) checkRecoveryPoint(c command, before map[*modelSite]*siteView, r
 	}
 	if isPromote {
 		m.noteVerified(s, before[source])
+	}
+	if isPromote && slices.Contains(covered, "orders") {
+		m.checkOffsetsCopied(s, before[source], claim)
 	}
 	if !slices.Contains(covered, "orders") || !slices.Contains(covered, "output") {
 		return

@@ -55,7 +55,16 @@ type topicView struct {
 	start, stable, end int64
 	committed          map[string]int64 // Offsets by value, including those beyond an open transaction.
 	open               []string         // The values in open transactions.
+	duplicates         []string         // The values that are committed at more than one offset.
 	retentionMs        string
+}
+
+func (v *topicView) addCommitted(record *kgo.Record) {
+	value := string(record.Value)
+	if offset, ok := v.committed[value]; ok && offset != record.Offset {
+		v.duplicates = append(v.duplicates, value)
+	}
+	v.committed[value] = record.Offset
 }
 
 // isOwn reports whether the topic exists and follows no source. v may be nil.
@@ -98,7 +107,8 @@ func (s *modelSite) newClient(opts ...kgo.Opt) *kgo.Client {
 }
 
 func (s *modelSite) newAdmin() *Admin {
-	return newAdmin(&cluster{s.newClient(kgo.ClientID(mirrorspec.ClientIDPrefix))})
+	// With the default timeout, an overloaded machine would look like a broker or a state topic that is down.
+	return newAdmin(&cluster{client: s.newClient(kgo.ClientID(mirrorspec.ClientIDPrefix)), timeout: *modelTimeout / 3})
 }
 
 func (s *modelSite) connect() { s.Admin = s.newAdmin() }
@@ -283,7 +293,7 @@ func (s *modelSite) readRecords(ctx context.Context, v *topicView) error {
 		opts := kgo.ProcessFetchPartitionOpts{Offset: v.stable, IsolationLevel: kgo.ReadCommitted()}
 		fetched, next := kgo.ProcessFetchPartition(opts, resp, kgo.DefaultDecompressor(), nil)
 		for _, record := range fetched.Records {
-			v.committed[string(record.Value)] = record.Offset
+			v.addCommitted(record)
 		}
 		if next <= v.stable {
 			break
@@ -304,7 +314,7 @@ func (s *modelSite) readRecords(ctx context.Context, v *topicView) error {
 			return err
 		}
 		for _, record := range records {
-			v.committed[string(record.Value)] = record.Offset
+			v.addCommitted(record)
 		}
 		return err
 	})

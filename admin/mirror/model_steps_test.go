@@ -37,6 +37,8 @@ type model struct {
 	trace     []string
 	// isObserved is true if the views are newer than the last action, so that the next check can use them.
 	isObserved bool
+	// isIdle makes the sync tasks treat every group and topic as an idle one of a large mirror.
+	isIdle bool
 	ledger
 }
 
@@ -128,7 +130,7 @@ func newModel(t *testing.T) *model {
 	return &model{t: t, primary: map[string]*modelSite{}, saveDir: t.TempDir(), ledger: newLedger()}
 }
 
-// run returns the first violation, or nil. The first step is "start SITES [replicated]".
+// run returns the first violation, or nil. The first step is "start SITES [replicated] [idle]".
 func (m *model) run(steps []string) (err error) {
 	defer func() {
 		if r := recover(); r != nil {
@@ -154,6 +156,7 @@ func (m *model) run(steps []string) (err error) {
 func (m *model) start(s step, needsBlank bool) {
 	m.stepCount++
 	count, _ := strconv.Atoi(s[1])
+	m.isIdle = s.has("idle")
 	nodes := 1
 	if s.has("replicated") {
 		nodes = 2
@@ -481,6 +484,9 @@ func (m *model) startSyncer(site *modelSite) *syncer {
 		return err
 	})
 	site.syncer.timers = syncTimers{50 * time.Millisecond, 30 * time.Millisecond, 15 * time.Millisecond}
+	if m.isIdle {
+		site.syncer.limits = pollLimits{offsetEntries: 1}
+	}
 	return site.syncer
 }
 
@@ -502,10 +508,17 @@ func (m *model) sync(site *modelSite) {
 		m.awaitFetches(site, source)
 	}
 	if m.await("a round of "+site.name, s.runRound); canPoll {
-		if c, _ := s.pollSource(ctx, time.Now()); c != nil {
+		now := time.Now()
+		if c, _ := s.pollSource(ctx, now); c != nil {
 			s.tracker.add(c)
 		}
 		m.await("a round of "+site.name, s.runRound)
+		status := &s.state.status
+		if v := site.view.topics["orders"]; v != nil && s.state.covers(v.topic) &&
+			status.CheckpointTime.Equal(now) && status.IdleGroupsTime.IsZero() {
+			site.observe()
+			m.checkOffsetsCopied(site, source.view, "a checkpoint has completed")
+		}
 	}
 	m.tracef("  %s: %+v", site.name, s.state.status)
 }

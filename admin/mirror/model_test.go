@@ -29,6 +29,7 @@ var (
 	modelSteps = flag.String("model.steps", "", "steps of TestModelSavedSequences/flag, separated by semicolons")
 	// The default suffices on an overloaded machine.
 	modelTimeout = flag.Duration("model.timeout", 90*time.Second, "time in which a step must complete")
+	modelShift   = flag.Int("model.shift", 0, "number of requests by which to move every interruption")
 	modelShrink  = flag.Bool("model.shrink", true, "shrink the sequences that fail")
 )
 
@@ -191,6 +192,9 @@ func generateSequence(seed uint64) []string {
 	const minSteps = 25
 	g := &generator{rng: rand.New(rand.NewPCG(seed, 0))}
 	g.steps = []string{"start " + g.pick("2|2|2|3|3|2 replicated")}
+	if seed%4 == 2 { // This draws no random number, so that the saved seeds keep their steps.
+		g.steps[0] += " idle"
+	}
 	for len(g.steps) < minSteps {
 		g.addWork(2)
 		g.addIncident()
@@ -278,6 +282,8 @@ func TestModelSavedSequences(t *testing.T) {
 		"purge after retention on a follower": "start 2 replicated; retention events short; sync; purge events",
 		"deletion before a failover": "start 2; remove events; sync; stop; node standby; failover standby; " +
 			"return standby; failback standby; sync",
+		"output deleted after a drill": "start 2; failover standby drill output; remove standby output; sync; " +
+			"process; sync; failover standby",
 		"second standby": "start 3; failover standby; produce orders; sync; failback third; failover third",
 		"blank source": "start 2; pause standby; produce orders; stop; return blank; resume standby; sync; " +
 			"failover standby",

@@ -40,6 +40,12 @@ const (
 	maxMetadataAge = 3 * topicSyncInterval
 )
 
+// pollLimits holds activePeriod, offsetEntriesBudget and listedEndsBudget, so that tests can lower them.
+type pollLimits struct {
+	activePeriod              time.Duration
+	offsetEntries, listedEnds int
+}
+
 // sourcePoller holds what earlier checkpoints have read. The zero value is ready to use.
 type sourcePoller struct {
 	copies map[copyID]int64 // The SinceMs of the copies.
@@ -141,7 +147,7 @@ func (p *groupPoller) poll(ctx context.Context, l *link, now time.Time) (hasChan
 	if err := p.list(ctx, l, now); err != nil {
 		return false, err
 	}
-	due := p.due(now)
+	due := p.due(l.limits, now)
 	offsets, denied, err := l.source.fetchOffsets(ctx, due)
 	if err != nil {
 		return false, err
@@ -213,20 +219,22 @@ func (p *groupPoller) update(listed groupList, now time.Time) {
 
 // due returns the new and the active groups, and as many of the least recently read others as the budget
 // allows.
-func (p *groupPoller) due(now time.Time) groupList {
+func (p *groupPoller) due(limits pollLimits, now time.Time) groupList {
 	due := groupList{}
 	var idle []string
 	total := 0
 	for name, g := range p.groups {
-		if g.readAt.IsZero() || now.Sub(g.changedAt) < activePeriod {
+		if g.readAt.IsZero() || now.Sub(g.changedAt) < limits.activePeriod {
 			due[name] = g.listedGroup
 		} else {
 			idle = append(idle, name)
 			total += entriesPerGroup + len(g.offsets)
 		}
 	}
-	slices.SortFunc(idle, func(a, b string) int { return p.groups[a].readAt.Compare(p.groups[b].readAt) })
-	budget := max(offsetEntriesBudget, total/maxReadPeriods)
+	slices.SortFunc(idle, func(a, b string) int {
+		return cmp.Or(p.groups[a].readAt.Compare(p.groups[b].readAt), cmp.Compare(a, b))
+	})
+	budget := max(limits.offsetEntries, total/maxReadPeriods)
 	for _, name := range idle {
 		if budget <= 0 {
 			break
@@ -286,7 +294,7 @@ type watermarkPoller struct {
 func (p *watermarkPoller) poll(
 	ctx context.Context, l *link, copies []*topic, recent *snapshot, describeAll bool, now time.Time,
 ) error {
-	next := p.confirmUnchanged(ctx, l.source, p.idleTopics(copies, recent, now))
+	next := p.confirmUnchanged(ctx, l.source, p.idleTopics(l.limits, copies, recent, now))
 	described := slices.DeleteFunc(slices.Clone(copies), func(t *topic) bool {
 		return !describeAll && next[t.spec.SourceTopic] != nil
 	})
@@ -325,7 +333,9 @@ func (p *watermarkPoller) poll(
 }
 
 // idleTopics returns the source topics to watch through fetch sessions.
-func (p *watermarkPoller) idleTopics(copies []*topic, recent *snapshot, now time.Time) (idle []*polledTopic) {
+func (p *watermarkPoller) idleTopics(
+	limits pollLimits, copies []*topic, recent *snapshot, now time.Time,
+) (idle []*polledTopic) {
 	if recent == nil || now.Sub(recent.time) > maxMetadataAge {
 		return nil
 	}
@@ -333,12 +343,12 @@ func (p *watermarkPoller) idleTopics(copies []*topic, recent *snapshot, now time
 	for _, c := range copies {
 		t := p.topics[c.spec.SourceTopic]
 		if t != nil && c.isCopyOf(t.topic) && t.hasLeadersOf(recent.topics[t.name]) &&
-			now.Sub(t.changedAt) >= activePeriod {
+			now.Sub(t.changedAt) >= limits.activePeriod {
 			idle = append(idle, t)
 			partitions += len(t.ends)
 		}
 	}
-	if partitions <= listedEndsBudget {
+	if partitions <= limits.listedEnds {
 		return nil
 	}
 	return idle

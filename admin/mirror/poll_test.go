@@ -136,6 +136,7 @@ func TestDeletionWaitsUntilIdleGroupsAreReadAgain(t *testing.T) {
 	result, err := west.Failover(west.ctx, testMirror, nil, true)
 	require.NoError(t, err)
 	require.True(t, readAt.Equal(result.IdleGroupsTime))
+	require.Contains(t, fmt.Sprint(result.Warnings), "the offsets of idle groups are older than the RPO")
 }
 
 func TestGroupOfOldKafkaHasNoKnownMembersOrConfigs(t *testing.T) {

@@ -431,7 +431,7 @@ func (p *promotion) checkComplete(ctx context.Context, local *snapshot, isSynced
 			"source topic %s has no copy yet; see minikafka mirror describe %s",
 			plan.missing[0].source.name, p.name))
 	}
-	unfollowed, err := p.compareUnfollowed(ctx, plan.unfollowed)
+	unfollowed, err := p.compareUnfollowed(ctx, slices.Concat(plan.unfollowed, plan.withheld))
 	return errors.Join(append(plan.problems, err, p.accept(unfollowed))...)
 }
 

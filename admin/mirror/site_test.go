@@ -88,7 +88,7 @@ func (s *site) newSyncer(sourceOptions ...kgo.Opt) *syncer {
 	source, err := kgo.NewClient(append(sourceOptions, kgo.SeedBrokers(def.BootstrapServers...))...)
 	require.NoError(s.t, err)
 	s.t.Cleanup(source.Close)
-	sync, err := s.newLink(testMirror, &def, &cluster{source}).newSyncer(s.ctx, task.NewEnv(s.client, nil))
+	sync, err := s.newLink(testMirror, &def, &cluster{client: source}).newSyncer(s.ctx, task.NewEnv(s.client, nil))
 	require.NoError(s.t, err)
 	return sync
 }

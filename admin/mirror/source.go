@@ -56,7 +56,7 @@ func newSource(servers []string, secret *mirrorspec.Secret) (*cluster, error) {
 	if err != nil {
 		return nil, admin.Errorf(admin.ErrInvalidArgument, "invalid source address: %v", err)
 	}
-	return &cluster{client}, nil
+	return &cluster{client: client}, nil
 }
 
 // connectSource connects to the source of def and returns its cluster ID. It fails if def has

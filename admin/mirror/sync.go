@@ -146,27 +146,32 @@ func (l *link) syncTopics(ctx context.Context) []error {
 	if err != nil {
 		return []error{err}
 	}
+	var errs []error
+	// The tombstones come first, because they must also be written while the source is down.
+	if err := l.writeTombstones(ctx, l.name, local.mirrorTopics(l.name)); err != nil {
+		errs = append(errs, err)
+	}
 	plan, planErr := l.planTopics(ctx, local)
 	if planErr != nil {
 		plan = new(topicPlan)
 	}
-	var errs []error
 	// ACLs are read after the topics and written before them, so that a new topic is never readable
 	// without its Denies.
 	if l.def.ACLs {
+		missing := plan.missingNames()
 		if err := l.protectMissing(ctx, plan); err != nil {
 			errs = append(errs, err)
+			remaining := plan.missingNames()
+			plan.unprotected = slices.DeleteFunc(missing, func(name string) bool {
+				return slices.Contains(remaining, name)
+			})
 		}
 	}
 	if planErr != nil {
 		return []error{planErr}
 	}
 	l.lastPlan = plan
-	errs = slices.Concat(errs, plan.problems, l.applyTopics(ctx, plan))
-	if err := l.writeTombstones(ctx, l.name, local.mirrorTopics(l.name)); err != nil {
-		errs = append(errs, err)
-	}
-	return errs
+	return slices.Concat(errs, plan.problems, l.applyTopics(ctx, plan))
 }
 
 func (s *syncer) followTopics(ctx context.Context) {
@@ -180,7 +185,11 @@ func (s *syncer) followTopics(ctx context.Context) {
 // runTopicRound calls syncTopics and copies group configs. It reports whether it found no error and no
 // frozen source topic.
 func (s *syncer) runTopicRound(ctx context.Context) bool {
+	previous := s.lastPlan
 	errs := s.syncTopics(ctx)
+	if s.lastPlan != previous {
+		errs = append(errs, s.checkWithheld(ctx, s.lastPlan)...)
+	}
 	s.mu.Lock()
 	groups := s.groups
 	s.mu.Unlock()
@@ -305,7 +314,10 @@ func (s *syncer) runRound(ctx context.Context) error {
 		blockedBy = "the mirror to be resumed"
 	}
 	s.state.status.BlockedBy = blockedBy
-	s.state.status.SkippedTopics = plan.skipped[:min(len(plan.skipped), maxReportedErrors)]
+	if plan.source != nil { // A task that starts while the source is down keeps the stored lists for a failover.
+		s.state.status.SkippedTopics = plan.skipped[:min(len(plan.skipped), maxReportedErrors)]
+		s.state.status.UncopiedTopics = plan.uncopied()
+	}
 	s.state.status.Errors = errorMessages(append(errs, s.copyError, s.state.checkValid(),
 		s.releaseDeletions(ctx, topics, reports), s.recordDivergence(ctx, topics, reports, time.Now())))
 	sum := s.summarize(topics, reports)
@@ -520,6 +532,7 @@ func (s *syncer) writeStatus(ctx context.Context, topics []*topic, sum summary) 
 	if !isDue && !last.Time.IsZero() &&
 		status.CheckpointTime.Equal(last.CheckpointTime) &&
 		slices.Equal(status.Errors, last.Errors) &&
+		slices.Equal(status.UncopiedTopics, last.UncopiedTopics) &&
 		slices.Equal(status.DeletedTopics, last.DeletedTopics) &&
 		(status.BlockedBy == last.BlockedBy || now.Sub(last.Time) < checkpointInterval) {
 		return nil

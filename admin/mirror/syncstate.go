@@ -47,6 +47,8 @@ type syncStatus struct {
 	ForcedDeletionTime time.Time `json:"forcedDeletionTime,omitzero"`
 	// SkippedTopics explains the first selected topics that are left out on purpose.
 	SkippedTopics []string `json:"skippedTopics,omitempty"`
+	// UncopiedTopics explains the first selected topics that are left out for any reason.
+	UncopiedTopics []string `json:"uncopiedTopics,omitempty"`
 	// ActiveGroups lists the first groups whose offsets are not copied because they have local members.
 	ActiveGroups []string `json:"activeGroups,omitempty"`
 	Errors       []string `json:"errors,omitempty"`
@@ -132,7 +134,7 @@ func (a *Admin) readSyncState(ctx context.Context, mirror string) (*syncState, e
 // peekSyncState is like readSyncState with a short timeout, for the operations that must work while
 // the state topic is offline.
 func (a *Admin) peekSyncState(ctx context.Context, mirror string) (*syncState, error) {
-	ctx, cancel := context.WithTimeout(ctx, brokerTimeout)
+	ctx, cancel := context.WithTimeout(ctx, a.local.shortTimeout())
 	defer cancel()
 	s, err := a.readSyncState(ctx, mirror)
 	if err != nil {

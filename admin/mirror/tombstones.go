@@ -39,7 +39,7 @@ func (a *Admin) readTombstones(ctx context.Context, mirror string) (map[string]m
 }
 
 // writeTombstones stores the states of the stopped topics, and removes those of the topics that follow a
-// source again.
+// source again. topics may be older than a tombstone, which then stays.
 func (a *Admin) writeTombstones(ctx context.Context, mirror string, topics []*topic) error {
 	stored, err := a.readTombstones(ctx, mirror)
 	if err != nil {
@@ -51,7 +51,7 @@ func (a *Admin) writeTombstones(ctx context.Context, mirror string, topics []*to
 			switch old, exists := stored[t.name]; {
 			case t.hasState(mirrorspec.Stopped) && !old.Equal(t.spec):
 				changes[tombstoneKeyPrefix(mirror)+t.name] = t.spec
-			case t.isActive() && exists:
+			case t.isActive() && exists && t.spec.SinceMs > old.SinceMs:
 				changes[tombstoneKeyPrefix(mirror)+t.name] = nil
 			}
 		}
@@ -62,7 +62,35 @@ func (a *Admin) writeTombstones(ctx context.Context, mirror string, topics []*to
 	return nil
 }
 
-// withholdDeleted moves the missing topics that were deleted in this cluster to plan.unfollowed.
+// tryWriteTombstones is like writeTombstones with a short timeout, because a failover must work without the
+// state topic.
+func (a *Admin) tryWriteTombstones(ctx context.Context, mirror string, topics []*topic) error {
+	ctx, cancel := context.WithTimeout(ctx, a.local.shortTimeout())
+	defer cancel()
+	return a.writeTombstones(ctx, mirror, topics)
+}
+
+// checkWithheld returns an error for each topic that was deleted in this cluster, but whose source is
+// writable and has records beyond the cuts. Checkpoints continue without such a topic, although it may hold
+// a group's output.
+func (l *link) checkWithheld(ctx context.Context, plan *topicPlan) []error {
+	written := slices.DeleteFunc(slices.Clone(plan.withheld), func(t unfollowedTopic) bool {
+		return t.source.spec.State.ReadOnly()
+	})
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	found, err := l.compareUnfollowed(ctx, written)
+	if err != nil {
+		return []error{fmt.Errorf("failed to read the source topics that were deleted in this cluster: %w", err)}
+	}
+	var errs []error
+	for _, d := range found {
+		errs = append(errs, fmt.Errorf("%s; otherwise exclude it, or delete it in the source", d.Message))
+	}
+	return errs
+}
+
+// withholdDeleted moves the missing topics that were deleted in this cluster to plan.withheld.
 func (l *link) withholdDeleted(ctx context.Context, plan *topicPlan, localID string) error {
 	if len(plan.missing) == 0 {
 		return nil
@@ -85,7 +113,7 @@ func (l *link) withholdDeleted(ctx context.Context, plan *topicPlan, localID str
 			return false
 		}
 		reason := "it was deleted in this cluster; to copy it again, run " + resyncCommand(l.name, p.local.name)
-		plan.unfollowed = append(plan.unfollowed, unfollowedTopic{s, cuts, reason})
+		plan.withheld = append(plan.withheld, unfollowedTopic{s, cuts, reason})
 		plan.skipped = append(plan.skipped, fmt.Sprintf("source topic %s is skipped: %s", s.name, reason))
 		return true
 	})

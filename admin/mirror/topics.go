@@ -35,11 +35,16 @@ type link struct {
 	tolerateProblems bool
 	lastPlan         *topicPlan // The latest plan of syncTopics, or nil.
 	rotations        configRotations
+	limits           pollLimits
 	requested        []string // The topics to copy even if they were deleted in this cluster.
 }
 
 func (a *Admin) newLink(name string, def *mirrorspec.Mirror, source *cluster) *link {
-	return &link{Admin: a, name: name, def: def, selector: newSelector(def), source: source}
+	if source != nil {
+		source = &cluster{client: source.client, timeout: a.local.timeout}
+	}
+	limits := pollLimits{activePeriod, offsetEntriesBudget, listedEndsBudget}
+	return &link{Admin: a, name: name, def: def, selector: newSelector(def), source: source, limits: limits}
 }
 
 // readSource returns the source's metadata, as readMetadata does.
@@ -67,6 +72,32 @@ type topicPlan struct {
 	// unfollowed holds the selected source topics that have a history with this cluster, but whose new
 	// records neither a copy nor the comparison of a stopped copy covers.
 	unfollowed []unfollowedTopic
+	// withheld is like unfollowed, for the topics that were deleted in this cluster. skipped names them too.
+	withheld []unfollowedTopic
+	// unprotected names the missing topics that are not created, because their ACLs could not be copied.
+	unprotected []string
+}
+
+// uncopied explains the selected source topics whose new records do not reach this cluster.
+func (p *topicPlan) uncopied() []string {
+	messages := slices.Concat(errorMessages(p.problems), p.skipped)
+	for _, t := range p.unfollowed {
+		messages = append(messages, fmt.Sprintf("source topic %s is not followed: %s", t.source.name, t.reason))
+	}
+	if len(p.unprotected) > 0 {
+		messages = append(messages, "these source topics wait for their ACLs to be copied: "+listNames(p.unprotected))
+	}
+	if more := len(messages) - maxReportedErrors; more > 0 {
+		return append(messages[:maxReportedErrors], fmt.Sprintf("%d more source topics are left out", more))
+	}
+	return messages
+}
+
+func (p *topicPlan) missingNames() (names []string) {
+	for _, pair := range p.missing {
+		names = append(names, pair.source.name)
+	}
+	return names
 }
 
 // unfollowedTopic is an entry of topicPlan.unfollowed.

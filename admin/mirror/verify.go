@@ -133,7 +133,7 @@ func (l *link) compareSelection(
 	for _, message := range plan.skipped {
 		found = append(found, Difference{Notice, message})
 	}
-	unfollowed, err := l.compareUnfollowed(ctx, plan.unfollowed)
+	unfollowed, err := l.compareUnfollowed(ctx, slices.Concat(plan.unfollowed, plan.withheld))
 	return append(found, unfollowed...), err
 }
 
