@@ -160,6 +160,10 @@ func failoverWarnings(topics []*topic, reports leaderReports, state *syncState, 
 			"the RPO does not apply to a topic without a copy, and groups may have committed the input of its records: "+
 				message)
 	}
+	if chained := state.status.ChainedTopics; chained != "" {
+		warnings = append(warnings,
+			"the sources of these topics are copies themselves, so add the source's own RPO to this one: "+chained)
+	}
 	if len(live) > 0 {
 		warnings = append(warnings, "the source responded within the last 2s, and a failover does not stop its producers; minikafka mirror promote loses no records")
 	}

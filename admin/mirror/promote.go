@@ -363,6 +363,10 @@ func (p *promotion) checkFreezable(ctx context.Context, copies []*topic) error {
 	if err != nil {
 		return err
 	}
+	if frozen := withState(sources, mirrorspec.Frozen); len(frozen) > 0 {
+		p.warn("these source topics were already frozen; unless an interrupted promotion did that, another standby " +
+			"has taken over and may have newer records: " + listNames(topicNames(frozen)))
+	}
 	changes := map[string]map[string]*string{}
 	for _, s := range sources {
 		changes[s.name] = stateChanges(s.spec, s.spec.WithState(mirrorspec.Frozen, time.Now()))

@@ -317,6 +317,7 @@ func (s *syncer) runRound(ctx context.Context) error {
 	if plan.source != nil { // A task that starts while the source is down keeps the stored lists for a failover.
 		s.state.status.SkippedTopics = plan.skipped[:min(len(plan.skipped), maxReportedErrors)]
 		s.state.status.UncopiedTopics = plan.uncopied()
+		s.state.status.ChainedTopics = listNames(plan.chained())
 	}
 	s.state.status.Errors = errorMessages(append(errs, s.copyError, s.state.checkValid(),
 		s.releaseDeletions(ctx, topics, reports), s.recordDivergence(ctx, topics, reports, time.Now())))

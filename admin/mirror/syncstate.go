@@ -49,6 +49,8 @@ type syncStatus struct {
 	SkippedTopics []string `json:"skippedTopics,omitempty"`
 	// UncopiedTopics explains the first selected topics that are left out for any reason.
 	UncopiedTopics []string `json:"uncopiedTopics,omitempty"`
+	// ChainedTopics names the first copies whose source topic is itself a copy.
+	ChainedTopics string `json:"chainedTopics,omitempty"`
 	// ActiveGroups lists the first groups whose offsets are not copied because they have local members.
 	ActiveGroups []string `json:"activeGroups,omitempty"`
 	Errors       []string `json:"errors,omitempty"`
