@@ -157,8 +157,8 @@ func failoverWarnings(topics []*topic, reports leaderReports, state *syncState, 
 	}
 	for _, message := range state.status.UncopiedTopics {
 		warnings = append(warnings,
-			"the RPO does not apply to a topic without a copy, and groups may have committed the input of its records: "+
-				message)
+			"the RPO does not apply to a topic without a copy, and groups may have committed the input of "+
+				"its records: "+message)
 	}
 	if chained := state.status.ChainedTopics; chained != "" {
 		warnings = append(warnings,
