@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"minikafka/internal/membudget"
+	"minikafka/internal/topics"
 )
 
 // MemoryMeter charges a state machine's size to the node's memory budget. Growth is reserved
@@ -26,12 +27,34 @@ type MemoryMeter struct {
 	freed       int // Bytes removed from the state since it was last compacted.
 
 	seed    maphash.Seed
-	holders map[uint64]membudget.Holder // By the hash of a resource's name.
+	holders map[uint64]attribution // By the hash of a resource's name.
 	// held collects the results of Attribute during a measurement, and live the holders that remain
 	// during a compaction. They are nil otherwise.
 	held map[membudget.Holder]int64
-	live map[uint64]membudget.Holder
+	live map[uint64]attribution
+	// guaranteed collects the sizes that count toward the guarantees during a measurement.
+	guaranteed membudget.GuaranteedBytes
 }
+
+// attribution records how a resource is charged.
+type attribution struct {
+	holder membudget.Holder
+	// isWithinLimit is true if the resource was created, rather than loaded, and has never used a guarantee.
+	// The members of all other resources count toward membudget.Members. That bounds what the guarantee
+	// admits, also across restarts, and a flood of new groups cannot use it up.
+	isWithinLimit bool
+}
+
+// Growth classifies a reservation, which determines the memory that it may use.
+type Growth int
+
+// The classes of reservations. Those for the locks of background tasks may also use membudget.Tasks.
+const (
+	Creation     Growth = iota // Creates a resource. Loaded state counts against the client.
+	IdleGrowth                 // Grows a resource that has no members. Loaded state counts against its holder.
+	ActiveGrowth               // Grows a resource that is in use.
+	MemberGrowth               // Grows what AttributeMembers measures. It may use membudget.Members.
+)
 
 // bytesMeasuredPerSecond slows down the measurement of large states.
 const bytesMeasuredPerSecond = 4 << 20
@@ -40,41 +63,81 @@ const bytesMeasuredPerSecond = 4 << 20
 // is measured without delay. Otherwise a burst of underestimated requests could take the memory of all clients.
 const maxUnmeasuredBytes = 128 << 10
 
-// Reserve reports whether a client may grow the named resource by the given number of bytes.
+// Reserve is ReserveAs for ActiveGrowth.
 func (m *MemoryMeter) Reserve(c membudget.Client, resource string, bytes int) bool {
+	return m.ReserveAs(ActiveGrowth, c, resource, bytes)
+}
+
+// ReserveAs reports whether a client may grow the named resource by the given number of bytes.
+func (m *MemoryMeter) ReserveAs(growth Growth, c membudget.Client, resource string, bytes int) bool {
 	if m.Part == nil || bytes <= 0 {
 		return true
 	}
 	if len(m.holders) == 0 {
 		m.seed = maphash.MakeSeed()
-		m.holders = map[uint64]membudget.Holder{}
+		m.holders = map[uint64]attribution{}
 	}
 	key := maphash.String(m.seed, resource)
-	holder, known := m.holders[key]
+	a, known := m.holders[key]
 	if !known {
-		holder = m.Part.HolderOf(c)
+		a = attribution{holder: m.Part.HolderOf(c), isWithinLimit: growth == Creation}
 	}
-	if !m.Part.ReserveFor(holder, c, int64(bytes)) {
-		return false
+	if !m.Part.ReserveFor(a.holder, c, int64(bytes), growth == Creation || growth == IdleGrowth) {
+		if !m.reserveGuaranteed(growth, a.holder, resource, int64(bytes)) {
+			m.Part.RecordRejection()
+			return false
+		}
+		a.isWithinLimit = false
 	}
-	m.holders[key] = holder
+	m.holders[key] = a
 	m.changed = true
 	m.reserved += bytes
 	return true
 }
 
-// Attribute returns bytes. The measure function of Update must pass the size of each resource through it.
+func (m *MemoryMeter) reserveGuaranteed(growth Growth, h membudget.Holder, resource string, bytes int64) bool {
+	if topics.IsTaskLockGroup(resource) {
+		return m.Part.ReserveGuaranteed(membudget.Tasks, h, bytes)
+	}
+	return growth == MemberGrowth && m.Part.ReserveGuaranteed(membudget.Members, h, bytes)
+}
+
+// Attribute returns bytes. The measure function of Update must pass the size of each resource through it,
+// or through AttributeMembers.
 func (m *MemoryMeter) Attribute(resource string, bytes int) int {
-	if m.held == nil || len(m.holders) == 0 {
-		return bytes
-	}
-	key := maphash.String(m.seed, resource)
-	if holder, known := m.holders[key]; known && m.live != nil {
-		m.live[key] = holder
-	} else if known {
-		m.held[holder] += int64(bytes)
-	}
+	m.attribute(resource, int64(bytes), false)
 	return bytes
+}
+
+// AttributeMembers is Attribute for the memory that is reserved as MemberGrowth.
+func (m *MemoryMeter) AttributeMembers(resource string, bytes int) int {
+	m.attribute(resource, int64(bytes), true)
+	return bytes
+}
+
+func (m *MemoryMeter) attribute(resource string, bytes int64, isMembers bool) {
+	if m.held == nil {
+		return
+	}
+	var key uint64
+	if len(m.holders) > 0 {
+		key = maphash.String(m.seed, resource)
+	}
+	a, known := m.holders[key]
+	if m.live != nil {
+		if known {
+			m.live[key] = a
+		}
+		return
+	}
+	if known {
+		m.held[a.holder] += bytes
+	}
+	if topics.IsTaskLockGroup(resource) {
+		m.guaranteed[membudget.Tasks] += bytes
+	} else if isMembers && !a.isWithinLimit {
+		m.guaranteed[membudget.Members] += bytes
+	}
 }
 
 // MarkChanged records that the state's size may have changed.
@@ -105,17 +168,19 @@ func (m *MemoryMeter) Update(now time.Time, measure func() int, compact func()) 
 
 func (m *MemoryMeter) measureNow(measure func() int, compact func()) {
 	m.held = map[membudget.Holder]int64{}
+	m.guaranteed = membudget.GuaranteedBytes{}
 	size := measure()
 	m.freed += max(0, m.measured+m.reserved-size)
 	if m.freed > size/4 {
 		compact()
 		m.freed = 0
-		m.live = map[uint64]membudget.Holder{}
+		m.live = map[uint64]attribution{}
 		measure()
 		m.holders = m.live
 		m.live = nil
 	}
 	m.Part.Set(size, m.held)
+	m.Part.SetGuaranteed(m.guaranteed)
 	m.held = nil
 	m.hasMeasured = true
 	m.due = time.Time{}

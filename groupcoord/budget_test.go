@@ -26,7 +26,10 @@ func newGroupAccount() *membudget.Account {
 }
 
 // exhaustBudget makes the account reject all growth, however much a test frees.
-func exhaustBudget(a *membudget.Account) { a.Add(2 * a.Limit()) }
+func exhaustBudget(a *membudget.Account) {
+	a.Add(2 * a.Limit())
+	a.NewPart().SetGuaranteed(membudget.GuaranteedBytes{membudget.Members: 1 << 40})
+}
 
 // newBudgetHarness returns a stable group whose members -1 and -2 have an assignment of the given size.
 func newBudgetHarness(t *testing.T, assignmentBytes int) *budgetHarness {

@@ -17,13 +17,18 @@ const (
 	partitionBytes   = 48 // One partition of a consumer's target and current assignment.
 )
 
-// reserve reports whether the node's memory budget lets c grow a group by the given number of
-// bytes. It adds the size of the group itself if that is new.
+// reserve reports whether the node's memory budget lets c grow a group's members by the given number of bytes.
 func (m *Machine) reserve(c Client, group string, bytes int) bool {
+	return m.reserveAs(coordinator.MemberGrowth, c, group, bytes)
+}
+
+// reserveAs is reserve for any class of growth. It adds the size of the group itself if that is new.
+func (m *Machine) reserveAs(growth coordinator.Growth, c Client, group string, bytes int) bool {
 	if m.groups[group] == nil {
+		growth = coordinator.Creation
 		bytes += groupBytes + listedBytes(group)
 	}
-	return m.meter.Reserve(membudget.Client{Host: c.Host, ID: c.ID}, group, bytes)
+	return m.meter.ReserveAs(growth, membudget.Client{Host: c.Host, ID: c.ID}, group, bytes)
 }
 
 // reserveJoin reserves the memory by which a JoinGroup request can grow its group.
@@ -72,7 +77,11 @@ func (m *Machine) reserveCommit(c *Commit) bool {
 			bytes += max(0, optionalLen(p.Metadata)-len(old.metadata))
 		}
 	}
-	return m.reserve(c.Client, c.Group, bytes)
+	growth := coordinator.ActiveGrowth
+	if g := m.groups[c.Group]; g != nil && g.isEmpty() {
+		growth = coordinator.IdleGrowth
+	}
+	return m.reserveAs(growth, c.Client, c.Group, bytes)
 }
 
 // rebalanceReservation is the memory that a classic group keeps for its members' protocol metadata and
@@ -142,17 +151,17 @@ func (m *Machine) reserveAssignment(g *classicGroup, previous [][]byte) bool {
 
 // measure estimates the memory of all groups, offsets and timers, in bytes.
 func (m *Machine) measure() int {
-	n := m.timers.Bytes(func(k timerKey) int { return m.meter.Attribute(k.group, len(k.group)+len(k.member)) })
+	n := m.timers.Bytes(func(k timerKey) int { return m.meter.AttributeMembers(k.group, len(k.group)+len(k.member)) })
 	n += m.offsetsBytes(m.offsets.byGroup, 1)
 	for _, pending := range m.offsets.pending {
 		n += m.offsetsBytes(pending, 2) // Including the entries in openTxns.
 	}
 	for id, g := range m.groups {
-		bytes := groupBytes + listedBytes(id) + g.memoryBytes()
+		bytes := g.memoryBytes()
 		if classic, ok := g.(*classicGroup); ok {
 			bytes += classic.unusedReservationBytes()
 		}
-		n += m.meter.Attribute(id, bytes)
+		n += m.meter.Attribute(id, groupBytes+listedBytes(id)) + m.meter.AttributeMembers(id, bytes)
 	}
 	return n
 }

@@ -151,7 +151,7 @@ func (m *Machine) markInitializing(g *shareGroup, c Client, partitions Assignmen
 	for _, list := range partitions {
 		bytes += len(list) * (requestBytes + len(g.id))
 	}
-	if !m.reserve(c, g.id, bytes) {
+	if !m.reserveAs(coordinator.ActiveGrowth, c, g.id, bytes) {
 		return groupBudgetError()
 	}
 	if !m.saveSharePartitions(g, g.partitions.withInitializing(partitions, m.topics)) {

@@ -45,7 +45,7 @@ func (m *Machine) initProducerID(from coordinator.Token, r InitProducerIDRequest
 	retry := func() { m.initProducerID(from, r, deadline) }
 	onTimeout := func() { m.reply(from, errorResult(kerr.ConcurrentTransactions)) }
 	switch {
-	case t == nil && !m.meter.Reserve(r.Client, r.TransactionalID, idBytes(r.TransactionalID)):
+	case t == nil && !m.meter.ReserveAs(coordinator.Creation, r.Client, r.TransactionalID, idBytes(r.TransactionalID)):
 		m.reply(from, errorResult(kerr.CoordinatorLoadInProgress))
 	case t == nil:
 		id, ok := m.settings.NextProducerID()

@@ -1,6 +1,7 @@
 package txncoord
 
 import (
+	"log/slog"
 	"math/rand/v2"
 	"testing"
 	"time"
@@ -9,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"minikafka/coordinator"
+	"minikafka/internal/membudget"
 )
 
 // machineHarness drives a Machine and keeps its log so that it can be reloaded.
@@ -399,5 +401,16 @@ func BenchmarkPartitionsAddedOneByOne(b *testing.B) {
 			}
 			m.log = m.log[:0]
 		}
+	}
+}
+
+func TestTaskLockGetsTransactionalIDAboveMemoryLimit(t *testing.T) {
+	b := newMachineHarness(t)
+	account := membudget.NewPool(1<<30, slog.New(slog.DiscardHandler)).Account(membudget.Transactions)
+	account.Add(2 * account.Limit())
+	b.m.meter.Part = account.NewPart()
+	for id, admitted := range map[string]bool{"minikafka.lock.user": false, "minikafka.lock.minikafka.apply": true} {
+		b.initProducerID(InitProducerIDRequest{TransactionalID: id, TimeoutMs: 1000})
+		require.Equal(t, admitted, b.m.byID[id] != nil, id)
 	}
 }

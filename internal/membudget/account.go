@@ -25,6 +25,23 @@ type Usage struct {
 	Holder string
 }
 
+// LoadedState is the Usage.Holder for the state that a node has loaded after a restart or a failover. The
+// log does not record which clients created it.
+const LoadedState = "loaded state of unknown clients"
+
+// Guarantee is a class of state that can grow to a fixed size even if its account is above the limit.
+type Guarantee int
+
+// The guarantees. Their memory is in the reserve, beside the pool and the buffers.
+const (
+	Members Guarantee = iota // Members of existing groups.
+	Tasks                    // Groups and transactional IDs of the brokers' background tasks.
+	guaranteeCount
+)
+
+// GuaranteedBytes holds a size for each Guarantee.
+type GuaranteedBytes [guaranteeCount]int64
+
 // ReportPeriod is the time for which a rejection counts as recent.
 const ReportPeriod = time.Minute
 
@@ -36,6 +53,9 @@ const (
 	// the memory to the others. Switches divide buffers by this rule (Choudhury and Hahne, 1998).
 	holderFactor = 2
 	hostFactor   = 16
+	// smallHolderDivisor gives the fraction of the free memory up to which a holder may create state although
+	// the loaded state, if it were that holder's, would forbid it.
+	smallHolderDivisor = 64
 )
 
 // Account holds the memory of one use of a Pool. It is safe for concurrent use.
@@ -52,6 +72,8 @@ type Account struct {
 	rejections       Usage                // Only the fields about rejections.
 	byClient, byHost [ownerBuckets]int64  // The sums of Part.held over all parts.
 	occupants        [ownerBuckets]uint64 // The hash of a client in each bucket; see Part.HolderOf.
+	attributed       int64                // The sum of byClient.
+	guaranteed       GuaranteedBytes      // The sums of Part.guaranteed over all parts.
 	largest          Client
 	largestBucket    uint16
 }
@@ -159,8 +181,9 @@ type Holder struct{ client, host uint16 }
 type Part struct {
 	account *Account
 	// These fields are guarded by account.mu. held omits the bytes whose holder is unknown.
-	bytes int64
-	held  map[Holder]int64
+	bytes      int64
+	held       map[Holder]int64
+	guaranteed GuaranteedBytes // The bytes that count toward each guarantee.
 }
 
 // NewPart returns an empty part, or nil if a is nil.
@@ -194,29 +217,77 @@ func (p *Part) HolderOf(c Client) Holder {
 
 // Reserve reports whether c may grow its own state by the given number of bytes, and if so adds them.
 func (p *Part) Reserve(c Client, bytes int) bool {
-	return p == nil || bytes <= 0 || p.ReserveFor(p.HolderOf(c), c, int64(bytes))
+	if p == nil || bytes <= 0 || p.ReserveFor(p.HolderOf(c), c, int64(bytes), false) {
+		return true
+	}
+	p.RecordRejection()
+	return false
 }
 
-// ReserveFor reports whether c may grow the state of h by n bytes, and if so adds them. p must not be nil.
-func (p *Part) ReserveFor(h Holder, c Client, n int64) bool {
+// ReserveFor reports whether c may grow the state of h by n bytes, and if so adds them. It does not record
+// a rejection. p must not be nil.
+//
+// If isNew is true, the loaded state counts as h's own unless h is a small holder. Otherwise each restart
+// would let a flood take two thirds of the remaining memory.
+func (p *Part) ReserveFor(h Holder, c Client, n int64, isNew bool) bool {
 	a := p.account
 	a.mu.Lock()
+	defer a.mu.Unlock()
+	held := a.byClient[h.client]
+	if isNew && held+n > (a.Limit()-a.Used())/smallHolderDivisor {
+		held += a.unattributed()
+	}
 	// The rule for hosts ignores connections, whose flood must not exclude the host that holds most state.
-	ok := a.Admits(a.byClient[h.client], n) && a.byHost[h.host]+n <= hostFactor*(a.pool.stateLimit(a.use)-a.Used()-n)
+	ok := a.Admits(held, n) && a.byHost[h.host]+n <= hostFactor*(a.pool.stateLimit(a.use)-a.Used()-n)
 	if ok {
-		p.attribute(h, n)
-		p.bytes += n
-		a.Add(n)
+		p.add(h, n)
 	}
 	if a.byClient[h.client] >= a.byClient[a.largestBucket] {
 		a.largest = c
 		a.largestBucket = h.client
 	}
-	a.mu.Unlock()
-	if !ok {
-		p.RecordRejection()
-	}
 	return ok
+}
+
+// ReserveGuaranteed reports whether g has room for n more bytes, and if so adds them to the state of h,
+// regardless of the account's limit. p must not be nil.
+func (p *Part) ReserveGuaranteed(g Guarantee, h Holder, n int64) bool {
+	a := p.account
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.guaranteed[g]+n > a.pool.guaranteeLimit(g) {
+		return false
+	}
+	a.guaranteed[g] += n
+	p.guaranteed[g] += n
+	p.add(h, n)
+	return true
+}
+
+// SetGuaranteed replaces the part's reservations of guarantees with their measured sizes. These must include
+// loaded state, so that restarts do not renew the guarantees. p must not be nil.
+func (p *Part) SetGuaranteed(measured GuaranteedBytes) {
+	p.account.mu.Lock()
+	defer p.account.mu.Unlock()
+	p.setGuaranteed(measured)
+}
+
+// setGuaranteed is SetGuaranteed for a caller that holds account.mu.
+func (p *Part) setGuaranteed(measured GuaranteedBytes) {
+	for g, n := range measured {
+		p.account.guaranteed[g] += n - p.guaranteed[g]
+	}
+	p.guaranteed = measured
+}
+
+// unattributed returns the bytes whose holder is unknown. The caller must hold mu.
+func (a *Account) unattributed() int64 { return max(0, a.Used()-a.attributed) }
+
+// add adds n bytes to the part and to a holder. The caller must hold account.mu.
+func (p *Part) add(h Holder, n int64) {
+	p.attribute(h, n)
+	p.bytes += n
+	p.account.Add(n)
 }
 
 // RecordRejection counts and logs a request that was rejected for lack of memory. It is a no-op on nil.
@@ -227,8 +298,12 @@ func (p *Part) RecordRejection() {
 	a := p.account
 	a.mu.Lock()
 	largest := a.largest
+	isMostlyLoaded := a.unattributed() > a.byClient[a.largestBucket]
 	a.mu.Unlock()
-	holder := fmt.Sprintf("client %.64q at %s", largest.ID, largest.Host)
+	holder := LoadedState
+	if !isMostlyLoaded {
+		holder = fmt.Sprintf("client %.64q at %s", largest.ID, largest.Host)
+	}
 	if total := a.RecordRejections(1, holder); total&(total-1) == 0 { // Log at powers of two.
 		a.log.Warn(
 			"memory budget exceeded; rejecting requests that add state (delete unused state or raise the memory limit)",
@@ -241,6 +316,7 @@ func (p *Part) RecordRejection() {
 func (p *Part) attribute(h Holder, n int64) {
 	p.account.byClient[h.client] += n
 	p.account.byHost[h.host] += n
+	p.account.attributed += n
 	if p.held[h] += n; p.held[h] == 0 {
 		delete(p.held, h)
 	}
@@ -266,4 +342,7 @@ func (p *Part) Set(bytes int, held map[Holder]int64) {
 	}
 	p.account.Add(int64(bytes) - p.bytes)
 	p.bytes = int64(bytes)
+	if bytes == 0 { // An unloaded shard releases everything with this call.
+		p.setGuaranteed(GuaranteedBytes{})
+	}
 }

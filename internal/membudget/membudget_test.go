@@ -122,3 +122,14 @@ func TestFloodRejectsNoClientWithTheSameHash(t *testing.T) {
 	}
 	require.False(t, part.Reserve(Client{"a", "flood"}, 10_000))
 }
+
+func TestUnloadedPartReleasesItsGuarantees(t *testing.T) {
+	p := newTestPool()
+	unloaded := p.Account(Groups).NewPart()
+	other := p.Account(Groups).NewPart()
+	require.True(t, unloaded.ReserveGuaranteed(Members, Holder{}, p.guaranteeLimit(Members)))
+	require.False(t, other.ReserveGuaranteed(Members, Holder{}, 1))
+	require.True(t, other.ReserveGuaranteed(Tasks, Holder{}, 1))
+	unloaded.Set(0, nil)
+	require.True(t, other.ReserveGuaranteed(Members, Holder{}, 1))
+}

@@ -114,6 +114,12 @@ func (p *Pool) Scale(bytes int) int {
 
 func (p *Pool) percent(n int64) int64 { return int64(p.budget) * n / 100 }
 
+// guaranteeLimit returns the size of a guarantee in bytes.
+func (p *Pool) guaranteeLimit(g Guarantee) int64 {
+	perMille := [guaranteeCount]int64{Members: 20, Tasks: 3}
+	return int64(p.budget) * perMille[g] / 1000
+}
+
 // freeOfState returns the bytes of the pool that state does not hold.
 func (p *Pool) freeOfState() int64 {
 	n := p.percent(poolPercent)
