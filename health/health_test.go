@@ -161,7 +161,8 @@ func TestEvaluateReportsCausesFirst(t *testing.T) {
 			Degraded, "broker 3 has no memory for more producer state and rejects", []Code{ProducerLimit},
 		},
 		"memory limit": {
-			withISR(1, 2, 3), func(s *Snapshot) { s.Nodes[2].MemoryLimits = []ExhaustedMemory{{"groups", "client a"}} },
+			withISR(1, 2, 3),
+			func(s *Snapshot) { s.Nodes[2].MemoryLimits = []ExhaustedMemory{{Use: "groups", Holder: "client a"}} },
 			Degraded, "groups and rejects or delays clients; the largest holder is client a", []Code{MemoryLimit},
 		},
 		"missing internal topic": {
@@ -294,5 +295,20 @@ func TestFaultsOfHalfWorkingNodeDegradeHealth(t *testing.T) {
 		require.Len(t, r.Problems, 1)
 		require.Equal(t, code, r.Problems[0].Code)
 		require.NotContains(t, r.Summary, "%!")
+	}
+}
+
+func TestRemedyOfLimitsDependsOnCause(t *testing.T) {
+	const collision = "Topic '__consumer_offsets' collides with existing topic: __consumer.offsets"
+	for want, n := range map[string]Node{
+		"Stop or correct":                 {MemoryLimits: []ExhaustedMemory{{Use: "groups"}}},
+		"Delete unused groups":            {MemoryLimits: []ExhaustedMemory{{Use: "groups", Loaded: true}}},
+		"Start more brokers":              {UncreatedTopics: []TopicFailure{{Error: "no brokers"}}},
+		"topic delete __consumer.offsets": {UncreatedTopics: []TopicFailure{{Error: collision}}},
+	} {
+		var r Report
+		r.checkLimits(&n)
+		require.Len(t, r.Problems, 1)
+		require.Contains(t, r.Problems[0].Remedy, want)
 	}
 }

@@ -229,7 +229,7 @@ func Evaluate(s *Snapshot) *Report {
 
 func (r *Report) add(p Problem) {
 	for _, c := range codeTable() {
-		if c.code == p.Code {
+		if c.code == p.Code && p.Remedy == "" {
 			p.Remedy = c.remedy
 		}
 	}
@@ -379,11 +379,22 @@ func (r *Report) checkLimits(n *Node) {
 		if m.Holder != "" {
 			message += "; the largest holder is " + m.Holder
 		}
-		r.add(Problem{Code: MemoryLimit, Severity: Degraded, Node: &n.ID, Message: message})
+		p := Problem{Code: MemoryLimit, Severity: Degraded, Node: &n.ID, Message: message}
+		if m.Loaded {
+			p.Remedy = "Delete unused groups (minikafka group list, minikafka group delete), lower " +
+				"offsets.retention.minutes or transactional.id.expiration.ms, or raise the memory limit."
+		}
+		r.add(p)
 	}
 	for _, t := range n.UncreatedTopics {
 		message := fmt.Sprintf("broker %d cannot create the internal topic %s: %s", n.ID, t.Topic, t.Error)
-		r.add(Problem{Code: InternalTopicMissing, Severity: Degraded, Node: &n.ID, Message: message})
+		p := Problem{Code: InternalTopicMissing, Severity: Degraded, Node: &n.ID, Message: message}
+		// The text is that of Kafka's controller. The error code also has other causes.
+		if _, other, collides := strings.Cut(t.Error, "collides with existing topic: "); collides {
+			p.Remedy = "Topic names cannot differ only in '.' and '_'. Copy any records that you need, then run " +
+				"minikafka topic delete " + other + "."
+		}
+		r.add(p)
 	}
 }
 

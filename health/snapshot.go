@@ -141,6 +141,8 @@ type Node struct {
 type ExhaustedMemory struct {
 	Use    string `json:"use"`
 	Holder string `json:"holder,omitempty"` // The largest holder, or empty if it is unknown.
+	// Loaded is true if Holder is not a client, but the state that the node loaded after a restart or failover.
+	Loaded bool `json:"loaded,omitempty"`
 }
 
 // StrayLogs summarizes the logs in a log directory that the node has set aside and does not serve.

@@ -125,7 +125,9 @@ func (m *Monitor) CheckHealth(n *health.Node) {
 		}
 		// The store reports producers itself, with the partition.
 		if u.Use != membudget.Producers && time.Since(u.LastRejected) < membudget.ReportPeriod {
-			n.MemoryLimits = append(n.MemoryLimits, health.ExhaustedMemory{Use: u.Use.String(), Holder: u.Holder})
+			n.MemoryLimits = append(n.MemoryLimits, health.ExhaustedMemory{
+				Use: u.Use.String(), Holder: u.Holder, Loaded: u.Holder == membudget.LoadedState,
+			})
 		}
 	}
 }

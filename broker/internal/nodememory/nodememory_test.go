@@ -75,3 +75,12 @@ func TestApplyCountsLeadersOfEachFollower(t *testing.T) {
 		{Leaders: 1, Partitions: []logstore.TopicPartition{second}},        // Broker 2.
 	}, followers)
 }
+
+func TestHealthMarksLoadedState(t *testing.T) {
+	m := Monitor{Pool: membudget.NewPool(1<<30, nil)}
+	m.Pool.Account(membudget.Groups).RecordRejections(1, membudget.LoadedState)
+	var n health.Node
+	m.CheckHealth(&n)
+	want := health.ExhaustedMemory{Use: "groups", Holder: membudget.LoadedState, Loaded: true}
+	require.Equal(t, []health.ExhaustedMemory{want}, n.MemoryLimits)
+}
