@@ -99,7 +99,7 @@ func (c *Cluster) ChangeBrokerConfigs(ctx context.Context, change ConfigChange, 
 }
 
 // ChangeTopicConfigs changes a topic's configs. It returns ErrInvalidArgument for a misspelled name,
-// and ErrNeedsForce if the change can delete the records of an internal topic.
+// and ErrNeedsForce if the change can delete or reject the records of an internal topic.
 func (c *Cluster) ChangeTopicConfigs(ctx context.Context, topic string, change ConfigChange) error {
 	// Brokers check the names that are set.
 	removal := ConfigChange{Unset: change.Unset, AllowUnknown: change.AllowUnknown}

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -49,6 +50,36 @@ func ConfigDataLoss(name, topicKey string, value *string, current ...string) str
 			return fmt.Sprintf("setting %s to %s can delete records", name, *value)
 		default:
 			return fmt.Sprintf("changing %s from %s to %s can delete records", name, old, *value)
+		}
+	}
+	return ""
+}
+
+// configRejectsRecords explains how setting the config name to value can make a topic reject the records of
+// coordinators and background tasks, or returns "". topicKey is as for ConfigDataLoss.
+func configRejectsRecords(name, topicKey string, value *string) string {
+	var minimum int64
+	switch topicKey {
+	case "max.message.bytes", "max.decompressed.message.bytes":
+		minimum = 1_000_000 // About the default. One record holds all members of a classic group.
+	case "message.timestamp.before.max.ms", "message.timestamp.after.max.ms":
+		minimum = time.Hour.Milliseconds() // The lower of the defaults. It covers retries and clock skew.
+	}
+	if minimum == 0 || value == nil {
+		return ""
+	}
+	if n, err := strconv.ParseInt(strings.TrimSpace(*value), 10, 64); err != nil || n < 0 || n >= minimum {
+		return "" // Brokers reject invalid values.
+	}
+	return fmt.Sprintf("setting %s to %s can reject records", name, *value)
+}
+
+// DefaultRejectsRecords explains how a change of broker configs can make the internal topics, which inherit
+// them, reject records, or returns "".
+func DefaultRejectsRecords(change ConfigChange) string {
+	for _, name := range change.Names() {
+		if reason := configRejectsRecords(name, topicKeyForDefault(name), change.Set[name]); reason != "" {
+			return reason
 		}
 	}
 	return ""
@@ -202,10 +233,15 @@ func (c *Cluster) GuardReplicationFactor(ctx context.Context, topic string, fact
 	return nil
 }
 
-// guardConfigs returns ErrNeedsForce if a topic is internal and change can delete its records.
+// guardConfigs returns ErrNeedsForce if a topic is internal and change can delete or reject its records.
 func (c *Cluster) guardConfigs(ctx context.Context, topic string, change ConfigChange) error {
 	if !c.guards(topic) {
 		return nil
+	}
+	for _, name := range change.Names() {
+		if reason := configRejectsRecords(name, name, change.Set[name]); reason != "" {
+			return needsForceError(describeInternalTopic(topic) + "; " + reason)
+		}
 	}
 	if reason := c.TopicConfigDataLoss(ctx, topic, change); reason != "" {
 		return needsForceError(describeInternalTopic(topic) + "; " + reason)
@@ -215,11 +251,16 @@ func (c *Cluster) guardConfigs(ctx context.Context, topic string, change ConfigC
 
 // guardCreation returns ErrNeedsForce if one of the topics is internal. The cluster would use such a topic
 // with the given partition count and configs, although the defaults delete its records after a week.
+// It does the same for a name that collides with an internal topic.
 func (c *Cluster) guardCreation(names ...string) error {
 	for _, topic := range names {
 		if c.guards(topic) {
 			return needsForceError(describeInternalTopic(topic) +
 				"; it is created on first use, with the partitions and configs that keep its records")
+		}
+		if internal := strings.ReplaceAll(topic, ".", "_"); c.guards(internal) {
+			return needsForceError(fmt.Sprintf("%s; it cannot coexist with %s, which differs only in '.' and '_'",
+				describeInternalTopic(internal), topic))
 		}
 	}
 	return nil

@@ -146,6 +146,9 @@ func (s *session) alterBrokerConfigs(change admin.ConfigChange, brokers []int32)
 	if dataLoss != "" {
 		_, _ = fmt.Fprintf(s.stderr, "warning: %s of the topics that do not override it.\n", dataLoss)
 	}
+	if reason := admin.DefaultRejectsRecords(change); reason != "" {
+		_, _ = fmt.Fprintf(s.stderr, "warning: %s of the internal topics, and so stop groups and locks.\n", reason)
+	}
 	names := change.Names()
 	return s.printResult(names, func() { s.printf("Changed %s.\n", strings.Join(names, ", ")) })
 }
