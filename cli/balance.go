@@ -188,15 +188,24 @@ type balanceResult struct {
 	Notes           []string `json:"notes,omitempty"`
 }
 
-// showPlan prints a plan and, unless path is empty, writes its moves to that file.
+// showPlan prints a plan and, unless path is empty, writes its moves to that file. It writes no
+// file if every move is blocked, because running an empty plan would appear to succeed.
 func (s *session) showPlan(result planResult, path string) error {
-	if path != "" {
+	isBlocked := len(result.Moves) == 0 && len(result.Blocked) > 0
+	if path != "" && !isBlocked {
 		if err := writeReassignmentFile(path, result.Moves); err != nil {
 			return &exitError{exitFailure, err}
 		}
 	}
 	return s.printResult(result, func() {
-		if s.printPlan(result, true); path != "" {
+		s.printPlan(result, true)
+		switch {
+		case path == "":
+		case isBlocked:
+			s.printf("Did not write %s, because every move is blocked.\n", path)
+		case len(result.Moves) == 0:
+			s.printf("Wrote %s, which has no moves.\n", path)
+		default:
 			s.printf("Wrote %s. Run it with: kafka-reassign-partitions --execute --reassignment-json-file %[1]s\n",
 				path)
 		}

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"bufio"
 	"os"
 	"path/filepath"
 	"strings"
@@ -107,4 +108,32 @@ func TestDrainedBrokerWithStrayLogsIsNotSafeToStop(t *testing.T) {
 	broker.StrayLogs = []balance.StrayLog{{Bytes: 1}}
 	require.NotContains(t, broker.describe(), "safe to stop")
 	require.Contains(t, broker.describe(), "minikafka broker stray list 4")
+}
+
+func TestRedundancyRemedyForStoppedNodeIsToStartIt(t *testing.T) {
+	const layout = "Add replicas."
+	remedy := func(replicas, isr, voters []int32) string {
+		partitions := kadm.PartitionDetails{0: {Replicas: replicas, ISR: isr}}
+		topics := kadm.TopicDetails{"t": {Topic: "t", Partitions: partitions}}
+		minISR := map[string]int{"t": 2}
+		onceRestored := failureEffects([]int32{2}, withFullISR(topics), minISR, []int32{1, 2, 3})
+		return redundancyRemedy(layout, failureEffects([]int32{2}, topics, minISR, voters), onceRestored)
+	}
+	degraded := []int32{unavailableVoter, 2, 3}
+	require.Regexp(t, `^Start the nodes[^.]*\.$`, remedy([]int32{1, 2, 3}, []int32{2, 3}, degraded))
+	require.Regexp(t, `^Start the nodes.*`+layout, remedy([]int32{2}, []int32{2}, degraded))
+	require.Equal(t, layout, remedy([]int32{2}, []int32{2}, []int32{1, 2, 3}))
+}
+
+func TestBlockedPlanIsNotWritten(t *testing.T) {
+	var out strings.Builder
+	s := &session{output: "table", out: bufio.NewWriter(&out)}
+	path := filepath.Join(t.TempDir(), "plan.json")
+	require.NoError(t, s.showPlan(planResult{Plan: planner.Plan{Blocked: []planner.Blocked{{Topic: "t"}}}}, path))
+	require.NoFileExists(t, path)
+	require.NoError(t, s.showPlan(planResult{}, path))
+	require.FileExists(t, path)
+	require.NoError(t, s.out.Flush())
+	require.Contains(t, out.String(), "every move is blocked")
+	require.NotContains(t, out.String(), "Run it with")
 }

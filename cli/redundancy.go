@@ -34,6 +34,7 @@ func (s *session) checkRedundancy(brokers []admin.Broker, report *health.Report)
 		return []checkResult{{true, "the cluster does not survive the loss of its only node",
 			"If it must, grow it to three nodes: docs/operations/growing.md."}}
 	}
+	allVoters := slices.Clone(voters)
 	for i := range report.Problems {
 		if p := &report.Problems[i]; p.Code == health.ControllerDown || p.Code == health.ControllerNotVoting {
 			if j := slices.Index(voters, *p.Node); j >= 0 {
@@ -41,12 +42,14 @@ func (s *session) checkRedundancy(brokers []admin.Broker, report *health.Report)
 			}
 		}
 	}
+	restored := withFullISR(topics)
 	check := func(kind string, domains []failureDomain, remedy string) {
 		before := len(results)
 		for _, d := range domains {
 			if effects := failureEffects(d.nodes, topics, minISR, voters); len(effects) > 0 {
 				message := fmt.Sprintf("if %s fails, %s", d.name, strings.Join(effects, "; "))
-				results = append(results, checkResult{true, message, remedy})
+				advice := redundancyRemedy(remedy, effects, failureEffects(d.nodes, restored, minISR, allVoters))
+				results = append(results, checkResult{true, message, advice})
 			}
 		}
 		if len(results) == before {
@@ -60,6 +63,33 @@ func (s *session) checkRedundancy(brokers []admin.Broker, report *health.Report)
 			"minikafka cluster balance spreads the replicas.")
 	}
 	return append(results, checkMinISR(topics, minISR)...)
+}
+
+// withFullISR returns a copy of topics in which all replicas are in sync.
+func withFullISR(topics kadm.TopicDetails) kadm.TopicDetails {
+	restored := kadm.TopicDetails{}
+	for name, t := range topics {
+		t.Partitions = maps.Clone(t.Partitions)
+		for id, p := range t.Partitions {
+			p.ISR = p.Replicas
+			t.Partitions[id] = p
+		}
+		restored[name] = t
+	}
+	return restored
+}
+
+// redundancyRemedy returns the advice for the effects of a failure. onceRestored holds its effects if all
+// voters and replicas were available, and layoutRemedy is the advice for those.
+func redundancyRemedy(layoutRemedy string, effects, onceRestored []string) string {
+	const restore = "Start the nodes that are down, and wait for their replicas to catch up."
+	switch {
+	case len(onceRestored) == 0:
+		return restore
+	case slices.Equal(effects, onceRestored):
+		return layoutRemedy
+	}
+	return restore + " " + layoutRemedy
 }
 
 // failureDomains returns the brokers and voters, and the racks of the brokers, in order.
