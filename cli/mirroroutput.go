@@ -58,6 +58,8 @@ func mirrorSummary(d *mirror.Description) [][]string {
 	rpo := "none"
 	if d.RPOSeconds != nil {
 		rpo = fmt.Sprintf("%s (checkpoint of %s)", formatRPO(d.RPOSeconds), d.CheckpointTime.UTC().Format(time.RFC3339))
+	} else if len(d.ChainedTopics) > 0 {
+		rpo = "unknown"
 	} else if !d.CheckpointTime.IsZero() {
 		rpo = "invalid"
 	} else if len(d.InitialCopyTopics) > 0 {

@@ -366,7 +366,7 @@ func (a *Admin) Delete(ctx context.Context, name string, dryRun bool) (*ChangeRe
 	}
 	err = a.writeStates(ctx, topics, func(t *topic) mirrorspec.Topic {
 		if t.hasState(mirrorspec.Frozen) {
-			return mirrorspec.Topic{}.WithState(mirrorspec.Frozen, time.Now())
+			return mirrorspec.Topic{}.WithFreeze(t.spec.FrozenFor, time.Now())
 		}
 		return mirrorspec.Topic{}
 	})

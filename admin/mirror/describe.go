@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -44,6 +45,8 @@ type Description struct {
 	CheckpointTime time.Time `json:"checkpointTime,omitzero"`
 	// IdleGroupsTime is set if the offsets of idle groups are older than CheckpointTime.
 	IdleGroupsTime time.Time `json:"idleGroupsTime,omitzero"`
+	// ChainedTopics lists the first topics whose source is itself a copy. RPOSeconds is nil if there are any.
+	ChainedTopics []string `json:"-"` // Errors names them too.
 	// BlockedBy is the condition that the next checkpoint waits for.
 	BlockedBy string `json:"blockedBy,omitempty"`
 	// ActiveGroups lists groups whose offsets are not copied because they have local members.
@@ -188,6 +191,9 @@ func newDescription(
 			d.Errors = append(d.Errors, err.Error())
 		}
 	}
+	d.ChainedTopics = status.ChainedTopics
+	// The sync task cannot store the cause if the state topic is on the same full disk.
+	d.BlockedBy = cmp.Or(reports.firstUnwritable(active), d.BlockedBy)
 	selector := newSelector(def)
 	if !def.Paused {
 		d.SkippedTopics = status.SkippedTopics
@@ -223,8 +229,30 @@ func newDescription(
 	if len(active) == 0 {
 		d.Lag = -1
 		d.BlockedBy = ""
+		d.ChainedTopics = nil
 	}
 	return d
+}
+
+// firstUnwritable describes the first partition of the topics whose leader cannot append, or returns "".
+func (rs leaderReports) firstUnwritable(topics []*topic) string {
+	for _, t := range topics {
+		for _, tp := range t.partitions() {
+			if r := rs.current(t, tp.partition); r != nil && strings.HasPrefix(r.Error, mirrorspec.WriteErrorPrefix) {
+				return fmt.Sprintf("partition %s to be written (%s)", tp, r.Error)
+			}
+		}
+	}
+	return ""
+}
+
+// knownLag returns lag, or -1 if it is 0 while the leader retries an error: the source may have received
+// records since the last fetch. A positive lag remains useful as a lower bound.
+func (r *leaderReport) knownLag(lag int64) int64 {
+	if lag == 0 && r.Error != "" && r.Failure == "" {
+		return -1
+	}
+	return lag
 }
 
 // cause returns the condition that the next checkpoint waits for. It is empty only if the checkpoint is
@@ -237,7 +265,7 @@ func (s *syncStatus) cause(isPaused bool, now time.Time) string {
 		return "the mirror to be resumed"
 	}
 	return "the sync task, which last reported at " + s.Time.UTC().Format(time.RFC3339) +
-		"; its broker, or a broker that it needs, may be down"
+		"; its broker, or a broker that it needs, may be down or have a full disk"
 }
 
 // addLag returns the sum of two lags, which is unknown if either is.
@@ -267,7 +295,7 @@ func describeTopic(t *topic, reports leaderReports, state *syncState) TopicDescr
 			CutOffset:           t.spec.Cut(tp.partition),
 		}
 		if r := reports.current(t, tp.partition); r != nil {
-			p.LogEndOffset, p.SourceHighWatermark, p.Lag = r.LogEndOffset, r.SourceHighWatermark, r.Lag()
+			p.LogEndOffset, p.SourceHighWatermark, p.Lag = r.LogEndOffset, r.SourceHighWatermark, r.knownLag(r.Lag())
 			p.ErrorCode = r.Failure
 			p.Error = r.Error
 			p.Unverified = r.Unverified
@@ -320,6 +348,8 @@ func remedy(failure mirrorspec.Failure, mirror, topic string) string {
 // most limit old.
 func (d *Description) CheckRPO(limit time.Duration) error {
 	switch {
+	case len(d.ChainedTopics) > 0:
+		return fmt.Errorf("mirror %s: %w", d.Name, chainError(d.ChainedTopics))
 	case len(d.InitialCopyTopics) > 0:
 		return fmt.Errorf("mirror %s has no recovery point for the topics in their initial copy: %s",
 			d.Name, listNames(d.InitialCopyTopics))

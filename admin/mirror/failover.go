@@ -160,10 +160,6 @@ func failoverWarnings(topics []*topic, reports leaderReports, state *syncState, 
 			"the RPO does not apply to a topic without a copy, and groups may have committed the input of "+
 				"its records: "+message)
 	}
-	if chained := state.status.ChainedTopics; chained != "" {
-		warnings = append(warnings,
-			"the sources of these topics are copies themselves, so add the source's own RPO to this one: "+chained)
-	}
 	if len(live) > 0 {
 		warnings = append(warnings, "the source responded within the last 2s, and a failover does not stop its producers; minikafka mirror promote loses no records")
 	}
@@ -298,7 +294,7 @@ func describeStops(
 			p := StoppedPartition{Partition: tp.partition, Lag: -1}
 			p.CutOffset, p.AbortedTransactions = outcome(t, tp)
 			if r := before[tp]; r != nil && r.SourceHighWatermark >= 0 && p.CutOffset >= 0 {
-				p.Lag = max(0, r.SourceHighWatermark-max(p.CutOffset, r.CopiedOffset))
+				p.Lag = r.knownLag(max(0, r.SourceHighWatermark-max(p.CutOffset, r.CopiedOffset)))
 			}
 			stopped.Partitions = append(stopped.Partitions, p)
 		}

@@ -197,6 +197,12 @@ func (m *model) adviceOf(c command, refusal string) (advice command, ok bool) {
 	if strings.Contains(refusal, "promote there first") {
 		advice.site = advice.from
 	}
+	if strings.Contains(refusal, match[0]+" --save DIR on the source") {
+		advice.site = advice.site.source()
+	}
+	if frozen := frozenPattern.FindStringSubmatch(refusal); frozen != nil {
+		return m.adviceOnFreeze(c, frozen[1], frozen[2]), true
+	}
 	if match[2] != "" {
 		advice.topics = []string{match[2]}
 	}
@@ -204,6 +210,20 @@ func (m *model) adviceOf(c command, refusal string) (advice command, ok bool) {
 		advice.from = m.siteAt(match[3])
 	}
 	return advice, true
+}
+
+// frozenPattern matches the refusal of a promotion whose source is frozen for another cluster.
+var frozenPattern = regexp.MustCompile(`source topic (\w+) is frozen for a switch-over to cluster (\S+),`)
+
+// adviceOnFreeze returns the recommendation that applies, which depends on whether that cluster has taken over.
+func (m *model) adviceOnFreeze(c command, name, clusterID string) command {
+	for _, s := range m.sites {
+		v := s.view.topics[name]
+		if s.view.clusterID == clusterID && v != nil && v.hasState(mirrorspec.Stopped) {
+			return command{verb: "failback", site: c.site, from: s}
+		}
+	}
+	return command{verb: "unfreeze", site: c.site.source(), from: c.from, topics: []string{name}}
 }
 
 // checkAdvice checks that the recommendations in a refusal make progress: following them and repeating the

@@ -40,6 +40,8 @@ type PromoteOptions struct {
 type promotion struct {
 	*link
 	opts PromoteOptions
+	// localID is the ID of the cluster that takes over.
+	localID string
 	// remote manages the source. It is nil if the source cannot freeze topics.
 	remote   *Admin
 	frozen   []*topic // The source topics, as freeze left them.
@@ -76,7 +78,8 @@ type promotion struct {
 //
 //  1. Promote never makes both clusters writable. East is frozen before west stops, and rollBack
 //     unfreezes east only for topics that west still mirrors. Failover and a source that cannot be
-//     frozen give this up, which is why a failback must expect diverged records.
+//     frozen give this up, which is why a failback must expect diverged records. The frozen state names
+//     west (mirrorspec.Topic.FrozenFor), so that another standby neither promotes nor unfreezes east.
 //  2. An RPO of 0 means that west has every record of east, except expired ones (see logstart.go).
 //     Draining proves that only for the end of a log that is being copied. The comparison of
 //     verify.go, before the freeze and again after the drain, covers the start of the log, the topics
@@ -115,7 +118,7 @@ func (a *Admin) Promote(ctx context.Context, name string, opts PromoteOptions) (
 	if err == nil {
 		defer source.close()
 	}
-	p := &promotion{link: a.newLink(name, def, source), opts: opts, warnings: []string{}}
+	p := &promotion{link: a.newLink(name, def, source), opts: opts, localID: local.clusterID, warnings: []string{}}
 	if isStopped && !opts.Reverse {
 		return p.completeStopped(ctx, topics, err)
 	}
@@ -340,7 +343,7 @@ func (p *promotion) checkReverse(ctx context.Context, local *snapshot, stopped [
 		return explainSourceError(p.def, err)
 	}
 	servers := strings.Join(p.def.BootstrapServers, ",")
-	if err := p.remote.checkReversible(ctx, p.name, p.def, local.clusterID, remote); err != nil {
+	if err := p.remote.checkReversible(ctx, p.name, p.def, local.clusterID, stopped); err != nil {
 		return fmt.Errorf("--reverse runs a failback on %s, which would fail there: %w", servers, err)
 	}
 	for _, t := range stopped {
@@ -363,13 +366,16 @@ func (p *promotion) checkFreezable(ctx context.Context, copies []*topic) error {
 	if err != nil {
 		return err
 	}
-	if frozen := withState(sources, mirrorspec.Frozen); len(frozen) > 0 {
+	frozen := slices.DeleteFunc(withState(sources, mirrorspec.Frozen), func(s *topic) bool {
+		return s.spec.FrozenFor != "" // Otherwise an earlier version has frozen the topic.
+	})
+	if len(frozen) > 0 {
 		p.warn("these source topics were already frozen; unless an interrupted promotion did that, another standby " +
 			"has taken over and may have newer records: " + listNames(topicNames(frozen)))
 	}
 	changes := map[string]map[string]*string{}
 	for _, s := range sources {
-		changes[s.name] = stateChanges(s.spec, s.spec.WithState(mirrorspec.Frozen, time.Now()))
+		changes[s.name] = stateChanges(s.spec, s.spec.WithFreeze(p.localID, time.Now()))
 	}
 	errs, err := p.source.alterConfigs(ctx, kmsg.ConfigResourceTypeTopic, changes, true)
 	if err = cmp.Or(err, firstError(errs)); err != nil {
@@ -399,7 +405,7 @@ func (p *promotion) sourceTopics(ctx context.Context, copies []*topic) (sources 
 		}
 		sources = append(sources, s)
 	}
-	return sources, nil
+	return sources, p.accept(p.compareFreezes(sources, p.localID))
 }
 
 // refresh copies new topics, partitions, configs and ACLs, and returns the selected topics.
@@ -550,7 +556,10 @@ func (p *promotion) freeze(ctx context.Context, copies []*topic) error {
 		return err
 	}
 	p.progressf("freezing the source topics %s", listNames(topicNames(sources)))
-	if err := p.remote.changeState(ctx, sources, mirrorspec.Frozen); err != nil {
+	err = p.remote.writeStates(ctx, sources, func(s *topic) mirrorspec.Topic {
+		return s.spec.WithFreeze(p.localID, time.Now())
+	})
+	if err != nil {
 		return fmt.Errorf("failed to freeze the source: %w", err)
 	}
 	if sources, err = p.sourceTopics(ctx, copies); err != nil { // Only now are the partition counts final.
@@ -646,13 +655,19 @@ func (p *promotion) rollBack(ctx context.Context, cause error) error {
 	if err == nil {
 		remote, err = p.snapshot(ctx, p.source, sourceNames(withState(topics, mirrorspec.Mirroring, mirrorspec.Paused)))
 	}
+	var own []*topic
 	if err == nil {
-		err = p.remote.unfreeze(ctx, remote.sortedTopics())
+		own = slices.DeleteFunc(remote.sortedTopics(), func(s *topic) bool { return s.isFrozenForOther(p.localID) })
+		err = p.remote.unfreeze(ctx, own)
 	}
 	if err != nil {
 		return fmt.Errorf(
 			"%w\nThe source topics may still be frozen (%s). Run the command again, or run minikafka mirror unfreeze on the source",
 			cause, err.Error())
+	}
+	if len(own) < len(remote.topics) {
+		return fmt.Errorf("%w\nNo topic was promoted; source topics that are frozen for another cluster stay frozen",
+			cause)
 	}
 	return fmt.Errorf("%w\nNo topic was promoted, and the source topics are writable", cause)
 }

@@ -125,9 +125,10 @@ func (a *Admin) Failback(
 	def.BootstrapServers = servers
 	def.SourceClusterID = id
 	def.Paused = false
-	if err := a.checkReversible(ctx, name, forward, id, local); err != nil {
+	if err := a.checkReversible(ctx, name, forward, id, stopped); err != nil {
 		return nil, err
 	}
+	previous, _ := a.Definition(ctx, name) // Only a warning depends on it.
 	pairs, err := pairStoppedTopics(name, stopped, local, len(opts.Topics) > 0)
 	if err != nil {
 		return nil, err
@@ -146,6 +147,11 @@ func (a *Admin) Failback(
 	if err == nil && adoptErr != nil {
 		result.Warnings = append(result.Warnings,
 			"ACLs that are deleted in the new source will remain in this cluster: "+adoptErr.Error())
+	}
+	if err == nil && previous.SourceClusterID != "" && previous.SourceClusterID != id {
+		result.Warnings = append(result.Warnings, fmt.Sprintf(
+			"this replaces the mirror of cluster %s; unless that cluster has failed back, it can rejoin only by "+
+				"deleting its topics and creating a mirror", previous.SourceClusterID))
 	}
 	if err == nil && len(opts.Topics) == 0 {
 		result.Warnings = append(result.Warnings, l.skippedTopicWarnings(local, remote)...)
@@ -274,12 +280,16 @@ func (l *link) skippedTopicWarnings(local, remote *snapshot) (warnings []string)
 }
 
 // checkReversible returns an error unless the local cluster may follow the cluster sourceID, whose
-// mirror is forward.
+// mirror is forward and has the topics remote.
 func (a *Admin) checkReversible(
-	ctx context.Context, name string, forward *mirrorspec.Mirror, sourceID string, local *snapshot,
+	ctx context.Context, name string, forward *mirrorspec.Mirror, sourceID string, remote []*topic,
 ) error {
 	if forward.Prefix != "" {
 		return errPrefixedFailback
+	}
+	local, err := a.snapshot(ctx, a.local, nil)
+	if err != nil {
+		return err
 	}
 	if forward.SourceClusterID != local.clusterID {
 		return admin.Errorf(admin.ErrRejected, "mirror %s copied cluster %s, but --bootstrap-server is cluster %s; to fill a new cluster, use minikafka mirror create",
@@ -292,9 +302,11 @@ func (a *Admin) checkReversible(
 	if errors.Is(err, admin.ErrNotFound) {
 		return nil
 	}
-	if err == nil && (existing.SourceClusterID != sourceID || existing.Prefix != "") {
+	isSuperseded := existing.Paused && areSuperseded(local.mirrorTopics(name), remote)
+	if err == nil && (existing.SourceClusterID != sourceID && !isSuperseded || existing.Prefix != "") {
 		return admin.Errorf(admin.ErrRejected,
-			"this cluster has an unrelated mirror named %s, whose source is cluster %s",
+			"this cluster has another mirror named %s, whose source is cluster %s; "+
+				"if you no longer need it, delete it with minikafka mirror delete %[1]s",
 			name, existing.SourceClusterID)
 	}
 	return err
@@ -368,10 +380,12 @@ func (a *Admin) Resync(ctx context.Context, name string, opts RejoinOptions) (*R
 		}
 	}
 	opts.Force = true
-	return l.resync(ctx, topics, opts)
+	return l.resync(ctx, local, topics, opts)
 }
 
-func (l *link) resync(ctx context.Context, topics []*topic, opts RejoinOptions) (*RejoinResult, error) {
+func (l *link) resync(
+	ctx context.Context, local *snapshot, topics []*topic, opts RejoinOptions,
+) (*RejoinResult, error) {
 	remote, err := l.snapshot(ctx, l.source, sourceNames(topics))
 	if err != nil {
 		return nil, explainSourceError(l.def, err)
@@ -396,6 +410,8 @@ func (l *link) resync(ctx context.Context, topics []*topic, opts RejoinOptions) 
 			return nil, admin.Errorf(admin.ErrRejected,
 				"source topic %s is now a copy of this cluster's topic; to switch back, "+
 					"run minikafka mirror promote %s --topic %[1]s --reverse on the source", s.name, l.name)
+		case t.tookOverFrom(s) && s.hasState(mirrorspec.Frozen) && !s.isFrozenForOther(local.clusterID):
+			return nil, l.frozenSourceError(local, t)
 		case t.hasState(mirrorspec.Stopping):
 			return nil, admin.Errorf(admin.ErrRejected,
 				"topic %s is stopping; complete minikafka mirror failover first",
@@ -551,7 +567,7 @@ func (l *link) holdStill(ctx context.Context, topics []*topic) error {
 		if t.isActive() {
 			return t.spec.WithState(mirrorspec.Paused, time.Now())
 		}
-		return t.spec.WithState(mirrorspec.Frozen, time.Now())
+		return t.spec.WithFreeze(l.def.SourceClusterID, time.Now())
 	})
 	if err != nil {
 		return err

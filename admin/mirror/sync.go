@@ -87,6 +87,7 @@ type summary struct {
 	failedPartitions int
 	initialCopies    int
 	firstFailure     string
+	chainedTopics    []string
 	blockedBy        string
 	blockedFor       time.Duration // The time for which blockedBy has not been empty.
 	errors           []string
@@ -296,6 +297,7 @@ func (s *syncer) runRound(ctx context.Context) error {
 	frozen := slices.DeleteFunc(plan.frozenSources(), func(name string) bool {
 		return local.topics[name] == nil || !local.topics[name].isActive()
 	})
+	s.state.noteChainedTopics(&plan, topics)
 	if c != nil {
 		s.copyError = s.commitCheckpoint(ctx, c, included, len(frozen) > 0)
 	} else if len(topics) == 0 {
@@ -305,6 +307,8 @@ func (s *syncer) runRound(ctx context.Context) error {
 	case len(frozen) > 0:
 		blockedBy = fmt.Sprintf("the sources of %s to be unfrozen; if another cluster has taken over, run minikafka mirror failback %s --from that cluster",
 			listNames(frozen), s.name)
+	case len(s.state.status.ChainedTopics) > 0:
+		blockedBy = "the source to be promoted; if another cluster has taken over from it, run " + followCommand(s.name)
 	case c != nil && len(s.state.status.DeletedTopics) == len(included):
 		blockedBy = "a source topic, because the source has deleted or lost all of them"
 	case c == nil:
@@ -317,7 +321,6 @@ func (s *syncer) runRound(ctx context.Context) error {
 	if plan.source != nil { // A task that starts while the source is down keeps the stored lists for a failover.
 		s.state.status.SkippedTopics = plan.skipped[:min(len(plan.skipped), maxReportedErrors)]
 		s.state.status.UncopiedTopics = plan.uncopied()
-		s.state.status.ChainedTopics = listNames(plan.chained())
 	}
 	s.state.status.Errors = errorMessages(append(errs, s.copyError, s.state.checkValid(),
 		s.releaseDeletions(ctx, topics, reports), s.recordDivergence(ctx, topics, reports, time.Now())))
@@ -441,7 +444,8 @@ func (s *syncer) uncoverOthers(ctx context.Context, keep []*topic) error {
 
 // commitCheckpoint copies the group offsets of a checkpoint that the included topics have reached. The
 // checkpoint of a frozen source is no recovery point, because its producers may have moved elsewhere.
-// Nor is that of a source without any of the topics, which may have lost records that were not copied.
+// Nor is that of a source without any of the topics, which may have lost records that were not copied,
+// or that of a source that is itself a copy.
 func (s *syncer) commitCheckpoint(ctx context.Context, c *checkpoint, included []*topic, isFrozen bool) error {
 	recommit := time.Now().After(s.recommitAt)
 	active, err := s.copier.copy(ctx, c, included, recommit)
@@ -455,7 +459,8 @@ func (s *syncer) commitCheckpoint(ctx context.Context, c *checkpoint, included [
 	status.DeletedTopics = slices.DeleteFunc(topicNames(included), func(name string) bool {
 		return c.watermarks[name] != nil
 	})
-	if s.completedAt = c.groupsTime; !isFrozen && len(status.DeletedTopics) < len(included) {
+	isPrimary := !isFrozen && len(status.ChainedTopics) == 0
+	if s.completedAt = c.groupsTime; isPrimary && len(status.DeletedTopics) < len(included) {
 		status.CheckpointTime = c.time
 		if status.IdleGroupsTime = (time.Time{}); c.groupsTime.Before(c.time) {
 			status.IdleGroupsTime = c.groupsTime
@@ -483,6 +488,7 @@ func (s *syncer) commitCheckpoint(ctx context.Context, c *checkpoint, included [
 
 func (s *syncer) summarize(topics []*topic, reports leaderReports) summary {
 	sum := summary{lagByTopic: map[string]int64{}, errors: s.state.status.Errors, blockedBy: s.state.status.BlockedBy}
+	sum.chainedTopics = s.state.status.ChainedTopics
 	if slices.ContainsFunc(topics, s.state.covers) {
 		sum.checkpointTime = s.state.status.CheckpointTime
 	}
@@ -581,6 +587,9 @@ func (s *syncer) publish(ctx context.Context) {
 func (sum *summary) problem(limit time.Duration, now time.Time, withErrors bool) error {
 	var reasons []string
 	switch {
+	case len(sum.chainedTopics) > 0:
+		reasons = append(reasons, chainError(sum.chainedTopics).Error())
+		withErrors = withErrors && !slices.Equal(sum.errors, reasons)
 	case sum.checkpointTime.IsZero() && sum.blockedFor > limit:
 		reasons = append(reasons, "no checkpoint has completed", "waiting for "+sum.blockedBy)
 	case !sum.checkpointTime.IsZero() && now.Sub(sum.checkpointTime) > limit:

@@ -43,14 +43,14 @@ type syncStatus struct {
 	// DeletedTopics lists the copies whose source topic was missing in the last completed checkpoint.
 	DeletedTopics []string `json:"deletedTopics,omitempty"`
 	BlockedBy     string   `json:"blockedBy,omitempty"`
+	// ChainedTopics lists the first copies whose source topic is itself a copy.
+	ChainedTopics []string `json:"chainedTopics,omitempty"`
 	// ForcedDeletionTime is the last time at which a copy deleted records that were not released.
 	ForcedDeletionTime time.Time `json:"forcedDeletionTime,omitzero"`
 	// SkippedTopics explains the first selected topics that are left out on purpose.
 	SkippedTopics []string `json:"skippedTopics,omitempty"`
 	// UncopiedTopics explains the first selected topics that are left out for any reason.
 	UncopiedTopics []string `json:"uncopiedTopics,omitempty"`
-	// ChainedTopics names the first copies whose source topic is itself a copy.
-	ChainedTopics string `json:"chainedTopics,omitempty"`
 	// ActiveGroups lists the first groups whose offsets are not copied because they have local members.
 	ActiveGroups []string `json:"activeGroups,omitempty"`
 	Errors       []string `json:"errors,omitempty"`
@@ -89,8 +89,12 @@ func (s *syncState) noteForcedDeletions(topics []*topic, reports leaderReports) 
 	}
 }
 
-// checkValid returns an error if records that the last checkpoint may need have been deleted.
+// checkValid returns an error if records that the last checkpoint may need have been deleted, or if
+// the source is not the primary.
 func (s *syncState) checkValid() error {
+	if len(s.status.ChainedTopics) > 0 {
+		return chainError(s.status.ChainedTopics)
+	}
 	if s.status.CheckpointTime.IsZero() || s.status.ForcedDeletionTime.Before(s.status.CheckpointTime) {
 		return nil
 	}

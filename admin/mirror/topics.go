@@ -303,16 +303,6 @@ func (p *topicPlan) frozenSources() (names []string) {
 	return names
 }
 
-// chained returns the local names of the copies whose source topic is itself a copy.
-func (p *topicPlan) chained() (names []string) {
-	for _, pair := range p.existing {
-		if pair.source.spec.State.IsCopy() {
-			names = append(names, pair.local.name)
-		}
-	}
-	return names
-}
-
 // lineageOfCopy returns the lineage of a copy of the source topic s.
 func (l *link) lineageOfCopy(s *topic) mirrorspec.Lineage {
 	return mirrorspec.Lineage{SourceClusterID: l.def.SourceClusterID, Generation: s.spec.Generation}

@@ -96,7 +96,11 @@ func (a *Admin) Verify(ctx context.Context, name string, opts VerifyOptions) (*V
 	if err != nil {
 		return nil, err
 	}
-	return &VerifyResult{name, len(topics), append(selection, contents...)}, nil
+	roles, err := l.compareSourceRoles(ctx, topics, local.clusterID)
+	if err != nil {
+		return nil, err
+	}
+	return &VerifyResult{name, len(topics), append(append(selection, roles...), contents...)}, nil
 }
 
 // compareSelection reports the copies without a source topic and, if isWhole is set, the source topics

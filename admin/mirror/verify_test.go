@@ -136,27 +136,6 @@ func TestSecondStandbyFollowsNewPrimary(t *testing.T) {
 	require.Equal(t, "[]", north.verify(VerifyOptions{Checksums: true}))
 }
 
-func TestSecondStandbyWarnsAboutChainedAndFrozenSource(t *testing.T) {
-	east, west := startPair(t, "a")
-	north := startSite(t)
-	north.local.timeout = time.Minute
-	north.create(east, mirrorspec.Mirror{})
-	north.awaitEnd(1)
-	_, err := west.Promote(west.ctx, testMirror, PromoteOptions{})
-	require.NoError(t, err)
-	result, err := north.Promote(north.ctx, testMirror, PromoteOptions{DryRun: true})
-	require.NoError(t, err)
-	require.Contains(t, fmt.Sprint(result.Warnings), "already frozen")
-
-	east.failBack(west)
-	s := north.newSyncer()
-	north.eventually(func(c *assert.CollectT) { require.True(c, s.runTopicRound(north.ctx)) })
-	require.NoError(t, s.runRound(north.ctx))
-	result, err = north.Failover(north.ctx, testMirror, nil, true)
-	require.NoError(t, err)
-	require.Contains(t, fmt.Sprint(result.Warnings), "are copies themselves")
-}
-
 func TestPrefixedMirrorNamesSkippedTopics(t *testing.T) {
 	t.Parallel()
 	east, west := startSite(t), startSite(t)

@@ -8,6 +8,9 @@ import (
 // StatusKey is the computed broker config whose value is the broker's Status.
 const StatusKey = "minikafka.status.mirrors"
 
+// WriteErrorPrefix starts the PartitionStatus.Error of a leader that cannot append the fetched records.
+const WriteErrorPrefix = "failed to write the copy: "
+
 // Status is a broker's report on the partitions that it leads in read-only topics.
 type Status struct {
 	Mirrors []MirrorStatus `json:"mirrors,omitempty"` // Sorted by name.

@@ -125,6 +125,9 @@ type Topic struct {
 	// offset at which a partition has failed as Diverged, or 0. A new leader whose log ends there
 	// keeps the failure even if the source has deleted the batch that showed the difference.
 	DivergedEnds []int64 `json:"divergedEnds,omitempty"`
+	// FrozenFor is the ID of the cluster that takes over from a topic in Frozen. It is empty in the
+	// other states, and in the states that earlier versions wrote.
+	FrozenFor string `json:"frozenFor,omitempty"`
 }
 
 // WithState returns t after a change to state at time now. It returns t itself if the state is the
@@ -144,7 +147,18 @@ func (t Topic) WithState(state State, now time.Time) Topic {
 	if t.State == Stopping && state == Stopped {
 		t.Generation++
 	}
+	t.FrozenFor = ""
 	t.State, t.SinceMs = state, max(now.UnixMilli(), t.SinceMs+1)
+	return t
+}
+
+// WithFreeze returns t after it is frozen for a switch-over to the cluster clusterID. It returns t
+// itself if it is already frozen.
+func (t Topic) WithFreeze(clusterID string, now time.Time) Topic {
+	if t.State != Frozen {
+		t = t.WithState(Frozen, now)
+		t.FrozenFor = clusterID
+	}
 	return t
 }
 
@@ -172,7 +186,7 @@ func (t Topic) Equal(other Topic) bool {
 // hasStateOf reports whether t and other differ at most in Lineage and DivergedEnds.
 func (t Topic) hasStateOf(other Topic) bool {
 	return t.State == other.State && t.SinceMs == other.SinceMs && t.hasSourceOf(other) &&
-		t.CopyStartMs == other.CopyStartMs && slices.Equal(t.Cuts, other.Cuts)
+		t.FrozenFor == other.FrozenFor && t.CopyStartMs == other.CopyStartMs && slices.Equal(t.Cuts, other.Cuts)
 }
 
 func (t Topic) hasSourceOf(other Topic) bool {

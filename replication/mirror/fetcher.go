@@ -358,6 +358,7 @@ func (f *fetcher) handlePartitionResponse(
 	f.source.counters.SkippedOffsets += skipped
 	f.source.counters.Bytes += int64(size)
 	if err != nil {
+		p.onApplyFailed(entry.HighWatermark)
 		m.failLocally(p.partition, err)
 		return
 	}
@@ -400,7 +401,7 @@ func (m *Manager) failLocally(p *partition, err error) {
 	if errors.Is(err, errLegacyFormat) {
 		p.halt(mirrorspec.UnsupportedFormat, err.Error())
 	} else {
-		p.onError(m.now(), "failed to write the copy: "+err.Error())
+		p.onError(m.now(), mirrorspec.WriteErrorPrefix+err.Error())
 	}
 	m.logProblem(p)
 }

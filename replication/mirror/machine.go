@@ -208,6 +208,10 @@ func (m *copyMachine) onApplied(now time.Time, log logRange, highWatermark int64
 	m.lastFetch = now
 }
 
+// onApplyFailed records the high watermark of a response that could not be appended, so that the lag
+// includes its records.
+func (m *copyMachine) onApplyFailed(highWatermark int64) { m.sourceHighWatermark = highWatermark }
+
 // onRestartDeferred records that a response in phaseRestart was dropped, because the local records
 // may not be deleted yet.
 func (m *copyMachine) onRestartDeferred(highWatermark int64) {

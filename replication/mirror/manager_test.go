@@ -434,3 +434,16 @@ func TestLagFollowsSourceWhileRestartIsHeld(t *testing.T) {
 	h.run(time.Second)
 	h.requireCopied(0)
 }
+
+func TestLagIncludesRecordsThatCannotBeAppended(t *testing.T) {
+	h := newHarness(t, 1)
+	source := h.source[0]
+	h.produce(source, 1, 0)
+	h.run(settleTime)
+	h.produce(source, 3, 0)
+	source.batches[1][protocol.BatchHeaderSize+3] ^= 3
+	h.run(settleTime)
+	status := h.partitionStatus(0)
+	require.NotEmpty(t, status.Error)
+	require.EqualValues(t, 3, status.Lag())
+}

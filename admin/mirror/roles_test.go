@@ -1,0 +1,148 @@
+package mirror
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"minikafka/admin"
+	"minikafka/internal/mirrorspec"
+)
+
+// startStandbys returns a source with one record and two destinations that have copied it.
+func startStandbys(t *testing.T) (east, west, north *site) {
+	t.Helper()
+	east, west = startPair(t, "a")
+	north = startSite(t)
+	north.local.timeout = time.Minute
+	north.create(east, mirrorspec.Mirror{})
+	north.awaitEnd(1)
+	return east, west, north
+}
+
+func (s *site) promote(opts PromoteOptions) *SwitchResult {
+	s.t.Helper()
+	result, err := s.Promote(s.ctx, testMirror, opts)
+	require.NoError(s.t, err)
+	return result
+}
+
+func (s *site) follow(primary *site) {
+	s.t.Helper()
+	_, err := s.Failback(s.ctx, testMirror, []string{primary.Addr}, RejoinOptions{})
+	require.NoError(s.t, err)
+}
+
+func (s *site) requireUnsafe(text string) {
+	s.t.Helper()
+	result, err := s.Verify(s.ctx, testMirror, VerifyOptions{})
+	require.NoError(s.t, err)
+	unsafe := unsafeMessages(result.Differences)
+	require.Len(s.t, unsafe, 1)
+	require.Contains(s.t, unsafe[0], text)
+}
+
+func TestSecondStandbyIsPromotedOnlyAfterFollowingNewPrimary(t *testing.T) {
+	east, west, north := startStandbys(t)
+	west.promote(PromoteOptions{})
+	west.produce(west.client, "b")
+
+	north.requireUnsafe("is frozen for a switch-over to cluster")
+	_, err := north.Promote(north.ctx, testMirror, PromoteOptions{Reverse: true})
+	require.ErrorIs(t, err, admin.ErrRejected)
+	require.ErrorContains(t, err, "minikafka mirror failback dr --from")
+	north.requireReadOnly()
+	forced := north.promote(PromoteOptions{Force: true, DryRun: true})
+	require.Contains(t, forced.Warnings[0], "is frozen for a switch-over to cluster")
+
+	// A promotion that fails after its checks must not undo the other cluster's freeze.
+	def, local, _, err := north.load(north.ctx, testMirror, nil)
+	require.NoError(t, err)
+	p := &promotion{link: north.newLink(testMirror, def, east.local), remote: east.Admin, localID: local.clusterID}
+	require.ErrorContains(t, p.rollBack(north.ctx, ErrWaitExpired), "frozen for another cluster")
+	east.requireReadOnly()
+
+	north.follow(west)
+	result := north.promote(PromoteOptions{Reverse: true})
+	require.Contains(t, result.Reverse.Warnings[0], "this replaces the mirror of cluster")
+	north.produce(north.client, "c")
+	west.requireValues("a", "b", "c")
+}
+
+func TestMirrorOfCopyHasNoRecoveryPoint(t *testing.T) {
+	_, west, north := startStandbys(t)
+	sync := north.newSyncer()
+	north.awaitCovered(sync)
+	west.promote(PromoteOptions{Reverse: true})
+	sync.runTopicRound(north.ctx)
+	north.runCheckpoint(sync)
+	require.ErrorContains(t, sync.summary.problem(time.Hour, time.Now(), false), "the RPO is unknown")
+	north.requireUnsafe("is itself a copy")
+
+	// A new task keeps the finding until it has read the source.
+	require.NoError(t, north.newSyncer().runRound(north.ctx))
+	d, err := north.Describe(north.ctx, testMirror)
+	require.NoError(t, err)
+	require.Nil(t, d.RPOSeconds)
+	require.ErrorContains(t, d.CheckRPO(time.Hour), "are themselves copies")
+	require.Contains(t, d.BlockedBy, "minikafka mirror failback dr --from")
+	result, err := north.Failover(north.ctx, testMirror, nil, true)
+	require.NoError(t, err)
+	require.Nil(t, result.RPOSeconds)
+	require.Contains(t, result.Warnings, chainError([]string{"orders"}).Error())
+
+	north.follow(west)
+	sync = north.newSyncer()
+	sync.runTopicRound(north.ctx)
+	north.awaitCovered(sync)
+	require.NoError(t, sync.state.checkValid())
+	require.NotNil(t, sync.state.rpo(sync.topics, time.Now()))
+}
+
+func TestResyncRejectsPrimaryWhoseSourceIsFrozen(t *testing.T) {
+	east, west := startPair(t, "a")
+	west.promote(PromoteOptions{})
+	west.produce(west.client, "b")
+	_, err := west.Resync(west.ctx, testMirror, RejoinOptions{Discard: true})
+	require.ErrorIs(t, err, admin.ErrRejected)
+	require.ErrorContains(t, err, "failback dr --topic orders --from "+west.Addr+" --save DIR on the source")
+	west.produce(west.client, "c")
+
+	_, err = east.Unfreeze(east.ctx, []string{"orders"}, false)
+	require.NoError(t, err)
+	result, err := west.Resync(west.ctx, testMirror, RejoinOptions{Discard: true})
+	require.NoError(t, err)
+	require.EqualValues(t, 2, result.DivergedRecords)
+}
+
+func TestFailbackReplacesOnlySupersededMirror(t *testing.T) {
+	topics := func(state mirrorspec.State, generation int64) []*topic {
+		spec := mirrorspec.Topic{State: state, SourceTopic: "orders"}
+		spec.Generation = generation
+		return []*topic{{name: "orders", spec: spec}}
+	}
+	remote := topics(mirrorspec.Stopped, 2)
+	require.True(t, areSuperseded(topics(mirrorspec.Frozen, 1), remote))
+	require.False(t, areSuperseded(topics(mirrorspec.Stopped, 2), remote))
+	require.False(t, areSuperseded(topics(mirrorspec.Paused, 1), remote))
+	require.False(t, areSuperseded(nil, remote))
+}
+
+func TestUnwritableCopyIsNamedAndHasNoZeroLag(t *testing.T) {
+	orders := &topic{name: "orders", leaders: []int32{1}, spec: mirrorspec.Topic{State: mirrorspec.Mirroring}}
+	topics := []*topic{orders}
+	reports := leaderReports{{"orders", 0}: {state: mirrorspec.Mirroring, PartitionStatus: mirrorspec.PartitionStatus{
+		SourceHighWatermark: 100, CopiedOffset: 100, Error: mirrorspec.WriteErrorPrefix + "the disk is full",
+	}}}
+	last := time.Now().Add(-time.Minute)
+	state := &syncState{
+		status:  syncStatus{Time: last, CheckpointTime: last},
+		covered: map[string]copyID{"orders": orders.copyID()},
+	}
+	d := newDescription(testMirror, new(mirrorspec.Mirror), topics, reports, state)
+	require.Equal(t, "partition orders-0 to be written (failed to write the copy: the disk is full)", d.BlockedBy)
+	require.EqualValues(t, -1, d.Lag)
+	stops := describeStops(topics, reports, func(*topic, topicPartition) (int64, int) { return 100, 0 })
+	require.EqualValues(t, -1, stops[0].Partitions[0].Lag)
+}
