@@ -58,6 +58,10 @@ func (l *Log) load(was checkpointState) error {
 func (l *logLoader) load() error {
 	l.applyManifest()
 	if len(l.loaded) == 0 {
+		if err := l.checkEmptiedDir(); err != nil {
+			return err
+		}
+		l.hadNoSegments = true
 		s, err := l.createSegment(l.checkpoint.logStart)
 		if err != nil {
 			return err

@@ -80,6 +80,8 @@ type Log struct {
 	// dirDurable is set once partition.metadata and the partition's directory entry are synced.
 	// Guarded by flushMu.
 	dirDurable bool
+
+	hadNoSegments bool // Immutable once the log is open.
 }
 
 // logLocation is a log's log directory and path. A move replaces it, while files that are already
@@ -166,6 +168,9 @@ func (l *Log) Dir() string { return l.logDir().path }
 
 // HadCleanShutdown reports whether the log's directory was shut down cleanly before this process.
 func (l *Log) HadCleanShutdown() bool { return l.logDir().hadCleanShutdown }
+
+// HadNoSegments reports whether this process has created the log, or found its directory without segments.
+func (l *Log) HadNoSegments() bool { return l.hadNoSegments }
 
 // SetConfig applies an updated topic configuration.
 func (l *Log) SetConfig(c Config) {

@@ -68,17 +68,36 @@ func (l *logLoader) checkLogEnd(end int64) error {
 		return nil
 	}
 	if l.lostNoWrites() {
-		err := &CorruptError{
+		err := l.handleLostEnd(&CorruptError{
 			File: active.filePath(logSuffix), Position: active.size.Load(), Offset: end, Cause: errPartialBatch,
 			Reason: reason,
-		}
-		if l.config.Load().HasCompletePeer {
+		})
+		if err != nil {
 			return err
 		}
-		l.logger.Error("the end of the log is lost, and no other replica is known to have it", "error", err)
-		l.scheduler.store.integrity.corruptions.Add(1)
 	}
 	return l.removeManifest() // New records will reuse the offsets that it describes.
+}
+
+// checkEmptiedDir is checkLogEnd for a directory that has lost all segments and the manifest. It runs
+// before a segment is created, so that the next load has the same evidence.
+func (l *logLoader) checkEmptiedDir() error {
+	if l.expected != nil || l.scheduler == nil || !l.lostNoWrites() ||
+		l.checkpoint.highWatermark <= l.checkpoint.logStart {
+		return nil
+	}
+	return l.handleLostEnd(fmt.Errorf("%w: %s has no segment, but the log was committed up to offset %d",
+		errUnrepairable, l.path().get(), l.checkpoint.highWatermark))
+}
+
+// handleLostEnd returns loss if another replica can supply the records, and otherwise only reports it.
+func (l *logLoader) handleLostEnd(loss error) error {
+	if l.config.Load().HasCompletePeer {
+		return loss
+	}
+	l.logger.Error("the end of the log is lost, and no other replica is known to have it", "error", loss)
+	l.scheduler.store.integrity.corruptions.Add(1)
+	return nil
 }
 
 // restoreLogStart keeps the log start offset below lost first segments. Followers would otherwise

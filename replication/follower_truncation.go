@@ -86,13 +86,28 @@ func (p *Partition) truncateLocked(offset int64, fully bool) error {
 	case max(offset, p.log.LogStartOffset()) < p.highWatermark.Load(), p.yieldedWithWrites.Load():
 		// This may be the last copy of these records.
 		truncateLog = p.log.TruncateAndSetAside
+	case p.removesLoadedEpoch(offset):
+		p.logger.Warn("leader lacks an entire leader epoch whose records may be committed; setting them aside",
+			"topic", p.tp.Topic, "partition", p.tp.Partition, "to", offset, "logEndOffset", p.log.LogEndOffset(),
+			"setAsideIn", p.log.Dir())
+		truncateLog = p.log.TruncateAndSetAside
 	}
 	if err := truncateLog(offset); err != nil {
 		return fmt.Errorf("truncating follower log %v to offset %d: %w", p.tp, offset, err)
 	}
 	p.yieldedWithWrites.Store(false)
+	p.loadedEnd = min(p.loadedEnd, p.log.LogEndOffset())
 	p.publishMu.Lock()
 	p.highWatermark.Store(p.log.HighWatermark())
 	p.publishMu.Unlock()
 	return nil
+}
+
+// removesLoadedEpoch reports whether truncating to offset removes all records of the last leader epoch
+// that predates this process. The high watermark cannot show that they were never committed. An ordinary
+// failover removes only the end of an epoch, unless it interrupts the epoch's first write. The caller
+// holds diskMu.
+func (p *Partition) removesLoadedEpoch(offset int64) bool {
+	_, epochStart := p.log.EpochStartAt(p.loadedEnd - 1)
+	return max(offset, p.log.LogStartOffset()) < p.loadedEnd && offset <= epochStart
 }

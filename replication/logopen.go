@@ -187,7 +187,10 @@ func (m *Manager) openLog(p *Partition, u *pendingOpen) error {
 		m.o.Store.UnloadIfReliesOnPeer(p.tp)
 	}
 	log := m.o.Store.LogWithConfig(p.tp, c)
-	if log != nil && metadata.UUID(log.TopicID()) != p.topicID {
+	// A log that has lost its topic ID together with its records must not be replaced by an empty one,
+	// which could then lead. It is recovered from the peer like any corrupt log.
+	lostWithID := log != nil && log.ReliesOnPeer() && log.TopicID() == logstore.UUID{}
+	if log != nil && metadata.UUID(log.TopicID()) != p.topicID && !lostWithID {
 		if err := m.resolveTopicIDMismatch(p, log, state); err != nil {
 			return err
 		}
@@ -209,6 +212,7 @@ func (m *Manager) openLog(p *Partition, u *pendingOpen) error {
 	}
 	if log = m.o.Store.LogWithConfig(p.tp, c); log != nil {
 		p.log = log
+		p.loadedEnd = log.LogEndOffset()
 		p.highWatermark.Store(log.HighWatermark())
 		return nil
 	}

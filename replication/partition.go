@@ -48,6 +48,9 @@ type Partition struct {
 	// yieldedWithWrites is set from a late yield of the tail check until the next truncation. The records
 	// that this replica acknowledged in the meantime are above the high watermark, but are set aside.
 	yieldedWithWrites atomic.Bool
+	// loadedEnd is the offset after the records that predate this process. Any of them may be committed,
+	// because the checkpointed high watermark lags. It is guarded by diskMu.
+	loadedEnd int64
 
 	resignRequested atomic.Bool        // See Manager.Resign.
 	resignation     resignationHistory // Owned by Manager.ReconcileResignations.

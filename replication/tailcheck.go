@@ -23,6 +23,9 @@ import (
 // wait for it without a limit. A peer that returns later is still compared, as long as it is in the ELR.
 // If it then takes over, the records written since the wait ended (only acks=0 and acks=1 are possible
 // below the minimum ISR) are set aside.
+//
+// The wait has no limit if the log is empty and there is a sign that it was not: its segments were missing
+// at startup, or any follower has records. A partition that is seconds old has no other evidence.
 
 var errAwaitingPeer = fmt.Errorf(
 	"%w: no eligible replica has confirmed the end of the log since the unclean shutdown", ErrNotLeader)
@@ -34,6 +37,8 @@ type tailCheck struct {
 	waited  time.Duration
 	expired bool // The wait has ended without a fetch from a peer.
 	yielded bool // A peer has a longer log, and this leader epoch is about to end.
+	// followerHasRecords is true once a follower has fetched from an offset above 0.
+	followerHasRecords bool
 	// yield asks the controller to elect another replica. It must not block.
 	yield func()
 }
@@ -73,6 +78,7 @@ func (p *Partition) checkTail(f FollowerFetch) error {
 	case c == nil:
 	case c.yielded:
 	case !slices.Contains(c.peers, f.Replica):
+		c.followerHasRecords = c.followerHasRecords || f.Offset > 0
 		if len(c.peers) == 0 {
 			p.tailCheck = nil
 		}
@@ -118,7 +124,17 @@ func (p *Partition) expireTailCheck() {
 	if !p.role.Load().awaitsPeer || c.yielded {
 		return
 	}
-	if c.waited += progressCheckInterval; c.waited >= p.isr.maxLag {
+	wasOverdue := c.waited >= p.isr.maxLag
+	c.waited += progressCheckInterval
+	switch {
+	case c.waited < p.isr.maxLag:
+	case p.log.LogEndOffset() == 0 && (p.log.HadNoSegments() || c.followerHasRecords):
+		if !wasOverdue {
+			p.logger.Error("log is empty after an unclean shutdown and may be lost; waiting for an eligible replica",
+				"topic", p.tp.Topic, "partition", p.tp.Partition, "replicas", c.peers,
+				"remedy", "start one of these brokers, or restart this broker to continue without their records")
+		}
+	default:
 		p.logger.Warn(
 			"no eligible replica has confirmed the end of the log after an unclean shutdown; leading without it",
 			"topic", p.tp.Topic, "partition", p.tp.Partition, "replicas", c.peers)

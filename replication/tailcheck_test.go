@@ -114,3 +114,68 @@ func TestLastReplicaLoadsShortLogOnceNoPeerIsComplete(t *testing.T) {
 	n.apply(&metadata.PartitionChangeRecord{TopicID: metadata.UUID{1}, EligibleLeaderReplicas: []int32{}})
 	require.EqualValues(t, 2, mustAppend(t, n.Partition("t", 0), 1).FirstOffset)
 }
+
+func emptyPartitionDir(t *testing.T, disk *vfs.Mem) {
+	t.Helper()
+	require.NoError(t, disk.RemoveAll("/d/t-0"))
+	require.NoError(t, disk.Mkdir("/d/t-0", 0o755))
+}
+
+func TestReplicaWithEmptiedDirectoryDoesNotLead(t *testing.T) {
+	for _, flushed := range []bool{false, true} {
+		n := startKilledNode(t, func(disk *vfs.Mem) {
+			emptyPartitionDir(t, disk)
+			if !flushed {
+				require.NoError(t, disk.Remove("/d/recovery-point-offset-checkpoint"))
+			}
+		}, 2)
+		require.ErrorIs(t, n.produce(), logstore.ErrStorage)
+		require.Equal(t, []metadata.UUID{metadata.LostDirectory}, n.assigned)
+
+		n.apply(&metadata.PartitionChangeRecord{TopicID: metadata.UUID{1}, EligibleLeaderReplicas: []int32{}})
+		require.NoError(t, n.produce(), "no replica is better off")
+	}
+}
+
+func TestKilledLeaderWithLostYoungLogWaitsWithoutLimit(t *testing.T) {
+	for name, c := range map[string]struct {
+		damage         func(*vfs.Mem)
+		followerOffset int64
+	}{
+		"removed directory": {damage: func(disk *vfs.Mem) { require.NoError(t, disk.RemoveAll("/d/t-0")) }},
+		"emptied directory": {damage: func(disk *vfs.Mem) { emptyPartitionDir(t, disk) }},
+		"emptied segment": {followerOffset: 2, damage: func(disk *vfs.Mem) {
+			emptyPartitionDir(t, disk)
+			f, err := disk.OpenFile("/d/t-0/00000000000000000000.log", os.O_RDWR|os.O_CREATE, 0o644)
+			require.NoError(t, err)
+			require.NoError(t, f.Close())
+		}},
+	} {
+		n := startKilledNode(t, func(disk *vfs.Mem) {
+			c.damage(disk)
+			require.NoError(t, disk.Remove("/d/recovery-point-offset-checkpoint"))
+			require.NoError(t, disk.Remove("/d/replication-offset-checkpoint"))
+		}, 2)
+		require.ErrorIs(t, n.fetch(3, c.followerOffset), errAwaitingPeer, name)
+		for range 100 {
+			n.checkFollowers()
+		}
+		require.ErrorIs(t, n.produce(), errAwaitingPeer, name)
+		require.ErrorIs(t, n.fetch(2, 4), errAwaitingPeer, name)
+		require.Equal(t, []metadata.UUID{metadata.LostDirectory}, n.assigned, name)
+	}
+}
+
+func TestRestartedFollowerSetsAsideEpochThatLeaderLacks(t *testing.T) {
+	for offset, files := range map[int64]int{0: 1, 2: 0} { // Offset 2 is an ordinary failover.
+		n := startKilledNode(t, func(disk *vfs.Mem) {
+			require.NoError(t, disk.Remove("/d/replication-offset-checkpoint"))
+		}, 2)
+		n.apply(electionRecord(2, 2))
+		p := n.Partition("t", 0)
+		require.Zero(t, p.highWatermark.Load())
+		require.NoError(t, p.truncateAsFollower(p.currentFetchPosition(2), offset, false))
+		require.Equal(t, offset, p.Log().LogEndOffset())
+		require.Len(t, n.store.SetAsideFiles(), files, "truncation to %d", offset)
+	}
+}
