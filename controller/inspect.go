@@ -7,6 +7,7 @@ import (
 	"maps"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"minikafka/config"
 	"minikafka/logstore"
@@ -41,6 +42,9 @@ type Inspection struct {
 // or feature level, corruption other than a torn tail, or a voter set that this node cannot join.
 func Inspect(o Options) (*Inspection, error) {
 	f, err := inspect(o, filepath.Join(o.Dir, metadataLogName))
+	if err == nil {
+		err = f.checkLogEnd(o)
+	}
 	if err == nil {
 		err = f.checkMembership(o.NodeID, len(config.QuorumServers(o.Config)) > 0)
 	}
@@ -98,7 +102,13 @@ func inspect(o Options, dir string) (*Inspection, error) {
 			protocol.ErrCorrupt, start, id.EndOffset)
 	}
 	f.endOffset, f.torn = end, torn
-	if f.state, err = readQuorumState(o.FS, dir); err != nil {
+	f.state, err = readQuorumState(o.FS, dir)
+	if errors.Is(err, protocol.ErrCorrupt) && len(o.peerAddresses(f.image.Voters)) == 0 {
+		// A sole voter cannot have voted for another node. Its next election rewrites the file.
+		o.Logger.Warn("ignoring the corrupt quorum-state file of a sole voter; taking the epoch from the log",
+			"error", err)
+		f.state = initialQuorumState()
+	} else if err != nil {
 		return nil, err
 	}
 	// Use the log's kraft.version, because the quorum-state file may predate an upgrade.
@@ -115,6 +125,45 @@ func inspect(o Options, dir string) (*Inspection, error) {
 		f.visitRecords(records)
 	}
 	return f, f.checkFeatures()
+}
+
+// checkLogEnd returns protocol.ErrCorrupt if the log has lost synced records that the latest snapshot does
+// not cover. A clean shutdown syncs the log and then writes a producer snapshot at its end offset, and a
+// truncation deletes that file first, so no torn write can explain a log that ends below it.
+func (f *Inspection) checkLogEnd(o Options) error {
+	dir := filepath.Join(o.Dir, metadataLogName)
+	entries, err := o.FS.ReadDir(dir)
+	if f.staleLog || errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return fmt.Errorf("listing %s: %w", dir, err)
+	}
+	unsynced, err := readUnsyncedOffset(o.FS, dir)
+	if err != nil {
+		return err
+	}
+	end := max(f.endOffset, f.snapshot.id.EndOffset)
+	syncedEnd := end
+	var evidence []string
+	for _, e := range entries {
+		offset, suffix, ok := logstore.SegmentFile(e.Name())
+		if !ok || suffix != ".snapshot" || offset <= end || offset > unsynced {
+			continue
+		}
+		// A segment roll also writes a producer snapshot, and Apache Kafka does so before it syncs.
+		if _, err := o.FS.Stat(segmentPath(dir, offset)); err != nil {
+			syncedEnd = offset
+			evidence = append(evidence, filepath.Join(dir, e.Name()))
+		}
+	}
+	if len(evidence) == 0 {
+		return nil
+	}
+	return fmt.Errorf("%w: the metadata log ends at offset %d, but was synced up to offset %d; nothing was changed. "+
+		"Restore %s from a backup. To continue without the lost metadata, which turns the logs of the topics "+
+		"that it created into stray logs, run: rm %s",
+		protocol.ErrCorrupt, end, syncedEnd, dir, strings.Join(evidence, " "))
 }
 
 // errStaleLog means that a former leader with uncommitted batches received a later leader's

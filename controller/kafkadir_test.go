@@ -4,6 +4,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -199,6 +200,39 @@ func TestOpenTruncatesTornTail(t *testing.T) {
 		require.False(t, c.Image().Broker(1).Fenced)
 		require.NoError(t, c.Close())
 	}
+}
+
+func TestOpenRejectsLogThatShrankAfterCleanShutdown(t *testing.T) {
+	for _, percent := range []int{0, 50, 99} {
+		fsys := newDataDir(t)
+		require.NoError(t, openController(t, testOptions(t, fsys)).Close())
+		path := filepath.Join(logDir, "00000000000000000000.log")
+		log, err := fsys.ReadFile(path)
+		require.NoError(t, err)
+		writeFile(t, fsys, path, log[:len(log)*percent/100])
+		requireOpenFails(t, fsys, "but was synced up to offset")
+
+		_, err = Inspect(testOptions(t, fsys))
+		require.ErrorIs(t, err, protocol.ErrCorrupt, "peers must be able to replace the log")
+		_, remedy, _ := strings.Cut(err.Error(), "run: rm ")
+		require.NoError(t, fsys.Remove(remedy))
+		require.NoError(t, openController(t, testOptions(t, fsys)).Close())
+	}
+}
+
+func TestInterruptedTruncationIsNotReportedAsLoss(t *testing.T) {
+	fsys := newDataDir(t)
+	o := testOptions(t, fsys)
+	require.NoError(t, openController(t, o).Close())
+	inspection, err := Inspect(o)
+	require.NoError(t, err)
+	o.FS = vfs.Faulty(fsys, vfs.FailNth(vfs.OpRemove, ".snapshot", 1, true, syscall.EIO))
+	log, err := openMetadataLog(t.Context(), o, logDir)
+	require.NoError(t, err)
+	require.Error(t, log.TruncateTo(inspection.entries[len(inspection.entries)-1].baseOffset))
+	require.NoError(t, log.Close())
+	_, err = Inspect(testOptions(t, fsys))
+	require.NoError(t, err)
 }
 
 // appendBatch appends a raw batch to the segment file without validation.

@@ -62,12 +62,14 @@ type jsonQuorumStateV1 struct {
 	DataVersion      int    `json:"data_version"`
 }
 
+func initialQuorumState() quorumState { return quorumState{leaderID: -1, votedID: -1} }
+
 // readQuorumState reads the quorum-state file, or returns the initial state if it does not exist.
 func readQuorumState(fsys vfs.FS, dir string) (s quorumState, err error) {
 	path := filepath.Join(dir, quorumStateFileName)
 	data, err := fsys.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
-		return quorumState{leaderID: -1, votedID: -1}, nil
+		return initialQuorumState(), nil
 	}
 	if err != nil {
 		return s, fmt.Errorf("reading %s: %w", path, err)

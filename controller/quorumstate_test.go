@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"minikafka/config"
 	"minikafka/internal/vfs"
 	"minikafka/metadata"
 	"minikafka/protocol"
@@ -33,4 +34,20 @@ func TestBitFlipNeverChangesQuorumState(t *testing.T) {
 			}
 		}
 	}
+}
+
+func TestSoleVoterRebuildsCorruptQuorumState(t *testing.T) {
+	fsys := newDataDir(t)
+	require.NoError(t, openController(t, testOptions(t, fsys)).Close())
+	writeFile(t, fsys, filepath.Join(logDir, quorumStateFileName), nil)
+
+	withPeer := testOptions(t, fsys)
+	withPeer.Config = config.New(map[string]string{"controller.quorum.voters": "1@a:9093,2@b:9093"})
+	_, err := Inspect(withPeer)
+	require.ErrorIs(t, err, protocol.ErrCorrupt, "the node may have voted for its peer")
+
+	require.NoError(t, openController(t, testOptions(t, fsys)).Close())
+	state, err := readQuorumState(fsys, logDir)
+	require.NoError(t, err)
+	require.EqualValues(t, 2, state.leaderEpoch)
 }

@@ -21,7 +21,7 @@ func (l *Log) truncateToLocked(offset int64) error {
 		return l.truncateEpochs(end)
 	}
 	l.logger.Info("truncating log", "to", offset, "logEndOffset", l.leo.Load())
-	if err := l.removeManifest(); err != nil {
+	if err := l.removeLogEndEvidence(offset); err != nil {
 		return err
 	}
 	segments := l.segments()
@@ -83,6 +83,25 @@ func (l *Log) truncateToLocked(offset int64) error {
 	return nil
 }
 
+// removeLogEndEvidence durably deletes the files that would make an interrupted truncation to offset look
+// like a loss. The metadata log has no manifest, and the controller checks its producer snapshots instead.
+func (l *Log) removeLogEndEvidence(offset int64) error {
+	if l.scheduler != nil {
+		return l.removeManifest()
+	}
+	snapshots, err := l.listSnapshots()
+	if n := len(snapshots); err == nil && n > 0 && snapshots[n-1] > offset {
+		l.lastSnapshot = -1
+		if err = l.deleteSnapshots(snapshots, func(at int64) bool { return at <= offset }); err == nil {
+			err = l.fs.SyncDir(l.path().get())
+		}
+	}
+	if err != nil {
+		return l.handleIOError("deleting the producer snapshots of", err)
+	}
+	return nil
+}
+
 // handleTruncateError handles an error partway through a truncation. The indexes have already been
 // rebuilt, so a format error means that the batches are corrupt, and only this log is taken
 // offline.
@@ -118,7 +137,7 @@ func (l *Log) TruncateFullyAndStartAt(offset int64) error {
 	if err := l.checkOnline(); err != nil {
 		return err
 	}
-	if err := l.removeManifest(); err != nil {
+	if err := l.removeLogEndEvidence(offset); err != nil {
 		return err
 	}
 	defer l.beginTruncation()()
