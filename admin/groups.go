@@ -15,6 +15,7 @@ import (
 
 	"minikafka/internal/humanize"
 	"minikafka/internal/kclient"
+	"minikafka/internal/topics"
 	"minikafka/lock"
 )
 
@@ -128,13 +129,16 @@ type GroupDetail struct {
 }
 
 // Group describes the named group. It returns ErrNotFound if the group does not exist, and
-// ErrUnavailable if it may be on a broker that does not respond.
+// ErrUnavailable if it may be on a broker that does not respond or in an unavailable partition.
 func (c *Cluster) Group(ctx context.Context, name string) (*GroupDetail, error) {
 	all, warning, err := c.GroupSummaries(ctx)
 	if err != nil {
 		return nil, err
 	}
 	i := slices.IndexFunc(all, func(g Group) bool { return g.Name == name })
+	if i < 0 && warning == "" {
+		warning = c.unavailableGroupsWarning(ctx)
+	}
 	if i < 0 && warning != "" {
 		return nil, Errorf(ErrUnavailable, "cannot find group %q: %s", name, warning)
 	}
@@ -157,6 +161,44 @@ func (c *Cluster) Group(ctx context.Context, name string) (*GroupDetail, error) 
 	}
 	v.setOffsets(committed)
 	return v, c.fillLag(ctx, v)
+}
+
+// unavailableGroupsWarning names a partition of the offsets topic that has no leader or whose log is
+// offline, because ListGroups omits its groups without an error. It returns "" if none is known.
+func (c *Cluster) unavailableGroupsWarning(ctx context.Context) string {
+	t, err := c.FindTopic(ctx, topics.ConsumerOffsets)
+	if err != nil {
+		return "" // The topic does not exist, or the principal may not describe it.
+	}
+	warning := func(partition int32) string {
+		return fmt.Sprintf("%s-%d, which stores groups, is unavailable; run minikafka cluster health",
+			t.Topic, partition)
+	}
+	byLeader := map[int32][]kmsg.ListOffsetsRequestTopicPartition{}
+	for _, p := range t.Partitions.Sorted() {
+		if p.Leader < 0 {
+			return warning(p.Partition)
+		}
+		partition := kmsg.NewListOffsetsRequestTopicPartition()
+		partition.Partition = p.Partition
+		partition.Timestamp = earliestTimestamp
+		byLeader[p.Leader] = append(byLeader[p.Leader], partition)
+	}
+	for _, leader := range slices.Sorted(maps.Keys(byLeader)) {
+		req := kmsg.NewPtrListOffsetsRequest()
+		req.Topics = []kmsg.ListOffsetsRequestTopic{{Topic: t.Topic, Partitions: byLeader[leader]}}
+		// A sharded request would retry the storage error.
+		resp, err := req.RequestWith(ctx, c.raw.Broker(int(leader)))
+		if err != nil || len(resp.Topics) == 0 {
+			continue
+		}
+		for _, p := range resp.Topics[0].Partitions {
+			if p.ErrorCode == kerr.KafkaStorageError.Code {
+				return warning(p.Partition)
+			}
+		}
+	}
+	return ""
 }
 
 // DeleteInactiveGroup deletes a group and its committed offsets. It returns ErrRejected if the

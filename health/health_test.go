@@ -312,3 +312,11 @@ func TestRemedyOfLimitsDependsOnCause(t *testing.T) {
 		require.Contains(t, r.Problems[0].Remedy, want)
 	}
 }
+
+func TestCorruptLastCopyDoesNotPromiseRebuild(t *testing.T) {
+	s := threeNodes(withISR(1, 2, 3))
+	s.Nodes[0].Corrupt.Add("t", 0)
+	require.Contains(t, Evaluate(s).Problems[0].Remedy, "is rebuilt when")
+	s.Nodes[0].CorruptLastCopies = 1
+	require.Contains(t, Evaluate(s).Problems[0].Remedy, "restore it from a backup")
+}

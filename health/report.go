@@ -461,6 +461,8 @@ func (r *Report) checkNode(s *Snapshot, n *Node) {
 	corrupt := Problem{Code: CorruptReplica, Severity: Degraded, Node: &n.ID}
 	if n.CorruptLastCopies > 0 {
 		corrupt.Severity = Unhealthy
+		corrupt.Remedy = "Check the disk. A last complete copy is not rebuilt automatically: restore it from a backup, " +
+			"or find \"corrupt\" in the broker's log and see docs/operations/data-integrity.md."
 	}
 	r.addPartitions(corrupt, n.Corrupt, "broker %[2]d has a corrupt replica of %[1]s", n.ID)
 	unavailable := Problem{Code: LogUnavailable, Severity: Degraded, Node: &n.ID}
