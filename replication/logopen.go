@@ -144,7 +144,9 @@ func (m *Manager) openPartition(p *Partition) {
 	} else if p.log != nil && p.log.Corruption() != nil {
 		m.resignIfCorrupt(p)
 	}
-	if u.refetch {
+	// The last replica may have reported its log lost before it loaded it again without a peer. No further
+	// metadata update need follow, and it cannot be elected until it reports its directory.
+	if u.refetch || state.ReplicaDirectory(m.o.NodeID) == metadata.LostDirectory && !p.isLogUnusable() {
 		m.reportInBackground(func() { m.reportDirAssignments([]*Partition{p}) })
 	}
 }
