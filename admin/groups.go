@@ -188,7 +188,7 @@ func (c *Cluster) unavailableGroupsWarning(ctx context.Context) string {
 		req := kmsg.NewPtrListOffsetsRequest()
 		req.Topics = []kmsg.ListOffsetsRequestTopic{{Topic: t.Topic, Partitions: byLeader[leader]}}
 		// A sharded request would retry the storage error.
-		resp, err := req.RequestWith(ctx, c.raw.Broker(int(leader)))
+		resp, err := kclient.Send(ctx, kclient.Broker(c.raw, leader), req)
 		if err != nil || len(resp.Topics) == 0 {
 			continue
 		}
