@@ -92,8 +92,10 @@ func TestExecutorReclaimsOnlyRedundantStrayLogs(t *testing.T) {
 	c.awaitStrays(strays)
 	c.awaitRounds(w)
 	c.awaitStrays(strays)
-	c.setConfig(kmsg.ConfigResourceTypeTopic, "trimmed", "retention.ms", "1")
 	w.stop() // It would reuse its result for batchCheckInterval.
+	c.setConfig(kmsg.ConfigResourceTypeTopic, "trimmed", "retention.ms", "1")
+	strays["trimmed"] = ""
+	c.awaitStrays(strays) // The leader has applied the config.
 	c.watch(c.newBalancer(), WatchOptions{Mode: ModeRepair, Settings: testSettings()})
 	delete(strays, "trimmed")
 	logs := c.awaitStrays(strays)

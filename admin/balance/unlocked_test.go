@@ -76,7 +76,6 @@ func TestUnlockedExecutorsDrainWhatTheyCanAndNameTheRest(t *testing.T) {
 	var waits []func() error
 	for range 2 {
 		b := c.newBalancer()
-		b.timeouts.propagation = 500 * time.Millisecond
 		// The rate would stall the moves if an unlocked executor set a throttle.
 		wait, _ := c.start(func(ctx context.Context) error { return b.Decommission(ctx, stalledSettings(), nil, 4) })
 		waits = append(waits, wait)
@@ -96,7 +95,6 @@ func TestUnlockedExecutorsDrainWhatTheyCanAndNameTheRest(t *testing.T) {
 
 	// The console makes a request with one Balancer and awaits it with another.
 	b := c.newBalancer()
-	b.timeouts.propagation = 500 * time.Millisecond
 	require.NoError(t, b.AwaitFactorChanges(t.Context(), nil, c.requestFactor("t", 3, 0)...))
 	c.eventually(func(t *assert.CollectT) { require.Len(t, c.replicas(t, "t")[3], 3) })
 	require.ErrorContains(t, b.Pause(t.Context()), "cannot record the request: "+state.Topic+"-0 has no leader")
@@ -109,18 +107,13 @@ func TestUnlockedExecutorDoesNotLosePreviousCordon(t *testing.T) {
 	c.place(state.Topic, 1)
 	c.place(topics.Locks, 4)
 	c.place(topics.ConsumerOffsets, 1, 2)
-	newBalancer := func() *Balancer {
-		b := c.newBalancer()
-		b.timeouts.propagation = 500 * time.Millisecond
-		return b
-	}
 	c.StopNode(4)
 	c.awaitOutage(topics.Locks + "-0 has no leader")
-	require.NoError(t, newBalancer().Decommission(t.Context(), testSettings(), nil, 3))
+	require.NoError(t, c.newBalancer().Decommission(t.Context(), testSettings(), nil, 3))
 	c.awaitConfigs("3 cordoned.log.dirs=*")
-	require.NoError(t, newBalancer().Recommission(t.Context(), 3))
+	require.NoError(t, c.newBalancer().Recommission(t.Context(), 3))
 	c.awaitConfigs()
-	j, err := newBalancer().readJournal(t.Context())
+	j, err := c.newBalancer().readJournal(t.Context())
 	require.NoError(t, err)
 	require.Empty(t, j.cordons)
 }
@@ -180,7 +173,14 @@ func TestRevertOfCrossedSubmissionsRestoresReplicas(t *testing.T) {
 		require.Empty(t, rejected)
 	}
 	var r *round
-	c.eventually(func(t *assert.CollectT) { r = c.observedRound(t) })
+	c.eventually(func(t *assert.CollectT) {
+		r = c.observedRound(t)
+		for i := range int32(2) { // The observed broker may not have applied the second submission.
+			p := r.observation.partitions[partitionKey{"t", i}]
+			require.NotNil(t, p)
+			require.Contains(t, p.Adding, int32(4))
+		}
+	})
 	require.NoError(t, r.revertMoves(t.Context(), []*moveRecord{
 		{Topic: "t", From: []int32{1}, To: []int32{4}},
 		{Topic: "t", Partition: 1, From: []int32{2}, To: []int32{4}},

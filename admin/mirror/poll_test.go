@@ -24,6 +24,7 @@ func (c *byteCounter) OnBrokerE2E(_ kgo.BrokerMetadata, _ int16, e kgo.BrokerE2E
 func TestIdleTopicsAndGroupsArePolledLessOftenWithoutMissingChanges(t *testing.T) {
 	const partitions, groups = listedEndsBudget + 1, 200
 	east, west := startPair(t, "a", "b")
+	west.local.timeout = time.Minute
 	east.CreateTopic("idle", partitions)
 	require.NoError(t, west.syncOnce())
 	for i := range groups {
@@ -117,6 +118,7 @@ func TestRotationSelectsEveryNameInTurn(t *testing.T) {
 
 func TestDeletionWaitsUntilIdleGroupsAreReadAgain(t *testing.T) {
 	east, west := startPair(t, "a", "b")
+	west.local.timeout = time.Minute
 	s := west.newSyncer()
 	west.awaitCovered(s)
 	east.deleteRecords(0, 1)

@@ -487,7 +487,12 @@ func TestStalledDirectoryDoesNotBlockOtherDirectory(t *testing.T) {
 	node := nodes.Node(1)
 	resume := nodes.DelayDisk(1, testcluster.DiskDelay{Path: filepath.Join(node.Dir, "data2")})
 	defer resume()
-	c.awaitHealth("the directory is stalled", func(r *health.Report) bool { return r.Status != health.Healthy })
+	c.awaitHealth("the directory is stalled", func(r *health.Report) bool {
+		// Before its replicas resign, the directory is reported without a time.
+		return slices.ContainsFunc(r.Problems, func(p health.Problem) bool {
+			return p.Code == health.DiskStalled && !p.Since.IsZero()
+		})
+	})
 
 	_, err := adminClient.CreateTopic(t.Context(), 2, 1, map[string]*string{"retention.ms": new("1")}, "new")
 	require.NoError(t, err)
