@@ -232,6 +232,9 @@ func (c *cluster) checkDivergentLogTruncation(n *node) {
 		require.NoError(c.t, n.Run())
 	}
 	c.awaitInSync()
+	// Records written with acks=1 are not visible until the follower has fetched them.
+	require.Eventually(c.t, func() bool { return len(c.readPartition(topic, 0)) >= 3 }, waitTimeout,
+		10*time.Millisecond, "the new leader's records were not replicated")
 	require.Equal(c.t, []string{"replicated", "new leader 1", "new leader 2"}, c.readPartition(topic, 0))
 }
 
