@@ -87,9 +87,25 @@ func newTestConfig(t *testing.T) Config {
 	return c
 }
 
+// maxCopyAttempts limits the runs in which the processors copy nothing. With a kill every two seconds,
+// their group occasionally rebalances for an entire run.
+const maxCopyAttempts = 3
+
 // The test runs the full workload with request faults and broker kills and requires a history
-// without anomalies.
+// without anomalies. An anomaly in any run fails the test.
 func TestTransactionGuaranteesUnderFaults(t *testing.T) {
+	for attempt := range maxCopyAttempts {
+		copied := 0
+		passed := t.Run(fmt.Sprint("run ", attempt+1), func(t *testing.T) { copied = checkUnderFaults(t) })
+		if !passed || copied > 0 || *duration < 30*time.Second { // The group may not stabilize in a shorter run.
+			return
+		}
+	}
+	t.Fatalf("the processors copied no records in %d runs", maxCopyAttempts)
+}
+
+// checkUnderFaults checks the history of one run and returns the number of records that the processors copied.
+func checkUnderFaults(t *testing.T) int {
 	c := newTestConfig(t)
 	c.RequestFaults, c.KillEvery = true, *killEvery
 	t.Logf("%v, seed %d", c.Duration, c.Seed)
@@ -102,9 +118,7 @@ func TestTransactionGuaranteesUnderFaults(t *testing.T) {
 	}
 	require.Greater(t, report.Committed, int(c.Duration.Seconds()),
 		"test is vacuous: too few transactions were committed")
-	if c.Duration >= 30*time.Second { // Under faults, the group may not stabilize in a shorter run.
-		require.Positive(t, report.Copied, "the processors copied no records")
-	}
+	return report.Copied
 }
 
 // maxDetectionAttempts limits the runs per simulated bug. The rarest anomaly was missed in one run
