@@ -48,6 +48,8 @@ func handleBalancePlan(ctx context.Context, c *clusterClient, r *http.Request) (
 		result.Rejection = blocked.Summary
 	} else if err != nil {
 		return nil, err
+	} else if id >= 0 && len(balance.DrainObstacles(result.Plan, []int32{int32(id)})) > 0 {
+		result.Rejection = "only some of its replicas can move"
 	}
 	result.MoveCount = len(result.Moves)
 	result.BlockedCount = len(result.Blocked)
