@@ -77,7 +77,7 @@ func (n *node) checkChangesApply() {
 		n.t.Fatalf("the read-only broker.rack changed to %s", rack)
 	}
 
-	n.checkFailure(n.old, "connections between nodes would fail", func() {
+	n.checkFailure(n.old, "not trusted by its own truststore", func() {
 		n.store.put("broker", n.with("key", n.next.key, "chain", n.next.chain))
 	})
 	n.update("ca", n.old.ca+n.next.ca)
