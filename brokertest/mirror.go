@@ -89,7 +89,7 @@ func (m *Mirror) checkCheckpointAfter(ctx context.Context, t time.Time) error {
 func (m *Mirror) Failover() {
 	m.t.Helper()
 	m.run("failing over", func(ctx context.Context) error {
-		_, err := m.admin.Failover(ctx, m.name, nil, false)
+		_, err := m.admin.Failover(ctx, m.name, mirror.FailoverOptions{})
 		return err
 	})
 }

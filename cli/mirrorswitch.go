@@ -91,11 +91,14 @@ func failoverCommand() *cobra.Command {
 		"minikafka mirror failover dr --dry-run\nminikafka mirror failover dr")
 	cmd.Long = "Stops copying, aborts the open transactions, makes the copies writable and prints the offset at\n" +
 		"which each partition was cut. Records that were not copied remain only in the source, where\n" +
-		"minikafka mirror failback can save them. The source is neither contacted nor fenced."
+		"minikafka mirror failback can save them. The source is neither contacted nor fenced.\n\n" +
+		"A group that has read further in the copies is moved back to its last known offsets in the source."
 	topics := addTopicsFlag(cmd)
 	dryRun := addSwitchFlags(cmd)
+	force := cmd.Flags().Bool("force", false, "continue if a group cannot be moved back; it may then skip records")
 	return withMirrorAdmin(cmd, func(s *session, a *mirror.Admin, args []string) error {
-		result, err := a.Failover(s.ctx, args[0], *topics, *dryRun)
+		opts := mirror.FailoverOptions{Topics: *topics, Force: *force, DryRun: *dryRun}
+		result, err := a.Failover(s.ctx, args[0], opts)
 		if err != nil {
 			return err
 		}

@@ -314,14 +314,14 @@ func (a *Admin) Definition(ctx context.Context, name string) (mirrorspec.Mirror,
 
 // forEachBroker calls visit concurrently for each broker and returns the errors by broker ID.
 func (c *cluster) forEachBroker(
-	ctx context.Context, visit func(context.Context, int32, kmsg.Requestor) error,
+	ctx context.Context, timeout time.Duration, visit func(context.Context, int32, kmsg.Requestor) error,
 ) (map[int32]error, error) {
 	s, err := c.readMetadata(ctx, []string{}, false)
 	if err != nil {
 		return nil, err
 	}
 	ids := slices.Collect(maps.Keys(s.brokers))
-	succeeded, errs := kclient.EachBroker(ctx, c.client, ids, c.shortTimeout(),
+	succeeded, errs := kclient.EachBroker(ctx, c.client, ids, timeout,
 		func(ctx context.Context, id int32, broker kmsg.Requestor) (struct{}, error) {
 			return struct{}{}, visit(ctx, id, broker)
 		})
@@ -334,7 +334,7 @@ func (c *cluster) forEachBroker(
 // awaitVisible waits until isVisible holds on each broker, so that the next request or command sees
 // a change on any broker. It skips brokers that fail or stay behind for brokerTimeout.
 func (c *cluster) awaitVisible(ctx context.Context, isVisible func(context.Context, kmsg.Requestor) (bool, error)) {
-	_, _ = c.forEachBroker(ctx, func(ctx context.Context, _ int32, broker kmsg.Requestor) error {
+	_, _ = c.forEachBroker(ctx, c.shortTimeout(), func(ctx context.Context, _ int32, broker kmsg.Requestor) error {
 		for {
 			if visible, err := isVisible(ctx, broker); visible || err != nil || !kclient.Sleep(ctx, minPollInterval) {
 				return err

@@ -49,10 +49,23 @@ type StoppedPartition struct {
 	Lag int64 `json:"lag"`
 }
 
-// Failover makes the named topics of a mirror writable, or all of them if names is empty, without
-// contacting the source. It aborts the open transactions. Each topic becomes writable as soon as all
-// of its partitions are ready. Without names, it also pauses the sync task.
-func (a *Admin) Failover(ctx context.Context, name string, names []string, dryRun bool) (*SwitchResult, error) {
+// FailoverOptions configures Failover.
+type FailoverOptions struct {
+	Topics []string // If empty, all topics of the mirror are failed over and its sync task is paused.
+	// Force continues with a warning if a group cannot be moved back to the source's offsets.
+	Force  bool
+	DryRun bool
+
+	isRewound bool // Promote has moved the groups back to newer offsets than the stored ones.
+}
+
+// Failover makes mirror topics writable without contacting the source. It moves the groups that have read
+// further in the copies back to the offsets of the last checkpoint, and aborts the open transactions. Each
+// topic becomes writable as soon as all of its partitions are ready.
+//
+// It returns admin.ErrRejected if such a group has members, and also had members in the source.
+func (a *Admin) Failover(ctx context.Context, name string, opts FailoverOptions) (*SwitchResult, error) {
+	names := opts.Topics
 	def, local, topics, err := a.load(ctx, name, names)
 	if err != nil {
 		return nil, err
@@ -71,7 +84,8 @@ func (a *Admin) Failover(ctx context.Context, name string, names []string, dryRu
 	}
 	state, stateErr := a.peekSyncState(ctx, name)
 	state.noteForcedDeletions(topics, before)
-	result := &SwitchResult{Name: name, DryRun: dryRun, Warnings: failoverWarnings(topics, before, state, stateErr)}
+	result := &SwitchResult{Name: name, DryRun: opts.DryRun}
+	result.Warnings = failoverWarnings(topics, before, state, stateErr)
 	result.RPOSeconds = state.rpo(
 		withState(topics, mirrorspec.Mirroring, mirrorspec.Paused, mirrorspec.Stopping), time.Now(),
 	)
@@ -84,7 +98,18 @@ func (a *Admin) Failover(ctx context.Context, name string, names []string, dryRu
 			"the offsets of idle groups are older than the RPO: a group that was just created, or reset to an "+
 				"earlier offset, may skip records; check its offsets before you start it")
 	}
-	if dryRun {
+	if !opts.isRewound {
+		copies := slices.DeleteFunc(slices.Clone(topics), func(t *topic) bool { return !t.spec.State.IsCopy() })
+		warnings, err := rewind{
+			Admin: a, def: def, topics: copies, reports: before, offsets: state.sourceOffsets, storedBy: name,
+			force: opts.Force, dryRun: opts.DryRun,
+		}.run(ctx)
+		if err != nil {
+			return nil, err
+		}
+		result.Warnings = append(result.Warnings, warnings...)
+	}
+	if opts.DryRun {
 		result.Topics = a.previewStop(ctx, topics, before)
 		return result, nil
 	}

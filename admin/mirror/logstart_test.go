@@ -34,7 +34,7 @@ func (s *site) setRetention(ms string) {
 
 func (s *site) failOver(topics ...string) {
 	s.t.Helper()
-	_, err := s.Failover(s.ctx, testMirror, topics, false)
+	_, err := s.Failover(s.ctx, testMirror, FailoverOptions{Topics: topics})
 	require.NoError(s.t, err)
 }
 

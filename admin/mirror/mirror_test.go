@@ -47,7 +47,7 @@ func startSite(t *testing.T, properties ...string) *site {
 
 func newSite(t *testing.T, b *testcluster.Broker) *site {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	t.Cleanup(cancel)
 	s := &site{t: t, ctx: ctx, Broker: b}
 	s.client = s.newClient()
@@ -55,6 +55,8 @@ func newSite(t *testing.T, b *testcluster.Broker) *site {
 	var err error
 	s.Admin, err = NewAdmin(s.client)
 	require.NoError(t, err)
+	// With the default timeout, an overloaded machine would look like a broker or a state topic that is down.
+	s.local.timeout = time.Minute
 	t.Cleanup(s.Close)
 	return s
 }
@@ -340,13 +342,13 @@ func TestFailbackSavesEveryCommittedRecordThatFailoverLost(t *testing.T) {
 	require.ErrorContains(t, err, "topic orders is paused in the cluster at --from")
 	for _, dryRun := range []bool{true, false} {
 		west.requireReadOnly()
-		result, err := west.Failover(west.ctx, testMirror, nil, dryRun)
+		result, err := west.Failover(west.ctx, testMirror, FailoverOptions{DryRun: dryRun})
 		require.NoError(t, err)
 		require.Equal(t, []StoppedPartition{{CutOffset: 2, AbortedTransactions: 1, Lag: -1}},
 			result.Topics[0].Partitions)
 	}
 	west.produce(west.newClient(), "west")
-	rerun, err := west.Failover(west.ctx, testMirror, nil, false)
+	rerun, err := west.Failover(west.ctx, testMirror, FailoverOptions{})
 	require.NoError(t, err)
 	require.EqualValues(t, 2, rerun.Topics[0].Partitions[0].CutOffset)
 
@@ -455,7 +457,7 @@ func TestFailedPromoteUnfreezesSource(t *testing.T) {
 
 func TestResyncFindsLastCommonBatch(t *testing.T) {
 	east, west := startPair(t, "a", "b", "c")
-	_, err := west.Failover(west.ctx, testMirror, nil, false)
+	_, err := west.Failover(west.ctx, testMirror, FailoverOptions{})
 	require.NoError(t, err)
 	west.produce(west.newClient(), "drill 1", "drill 2", "drill 3")
 	east.produce(east.client, "d", "e")

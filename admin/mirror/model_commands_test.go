@@ -38,12 +38,43 @@ func (m *model) runCommand(site *modelSite, s step) {
 	if c.from == site {
 		c.from = m.sites[slices.IndexFunc(m.sites, func(s *modelSite) bool { return s != site })]
 	}
-	if err := m.execute(c); isRefusal(err) && s.has("advice") {
-		m.checkAdvice(c, err, nil)
+	if err := m.execute(c); isRejection(err) && s.has("remedy") {
+		m.checkRemedy(c, err, nil)
 	}
 }
 
-func isRefusal(err error) bool {
+// rejoin makes a site that has diverged records of a topic follow the primary. The records must then be on
+// the primary or saved, unless the command is rejected, as it is for unrelated topics and clusters.
+func (m *model) rejoin(site *modelSite, name string) {
+	primary := m.primary[name]
+	commands := []command{{verb: "failback", site: site, from: primary}}
+	switch {
+	case !primary.view.topics[name].isOwn() && site.view.topics[name].isOwn():
+		return // The primary has lost the topic, so the clients can only move to this site.
+	case !primary.view.topics[name].isOwn():
+		commands = []command{{verb: "failover", site: site, topics: []string{name}}}
+	case site.source() == primary:
+		commands = append(commands, command{verb: "resync", site: site, topics: []string{name}})
+	default:
+		commands = append(commands, command{verb: "failback", site: site, from: primary, topics: []string{name}})
+	}
+	var err error
+	for _, c := range commands {
+		if len(m.divergedOn(site, name)) == 0 {
+			return
+		}
+		err = m.execute(c)
+		m.check()
+	}
+	diverged := m.divergedOn(site, name)
+	if len(diverged) > 0 {
+		m.t.Logf("%v remain only on %s: %v", diverged, site.name, err)
+	}
+	m.require(len(diverged) == 0 || err != nil || !primary.view.topics[name].isOwn(),
+		"%s has rejoined %s, but %v are neither there nor saved", site.name, primary.name, diverged)
+}
+
+func isRejection(err error) bool {
 	return errors.Is(err, admin.ErrRejected) || errors.Is(err, admin.ErrNotFound)
 }
 
@@ -73,7 +104,7 @@ func (c *interruptedContext) Deadline() (time.Time, bool) {
 }
 
 // execute runs a command and checks its result. Unless it is interrupted or waits for a site or a
-// transaction, a command must complete or refuse.
+// transaction, a command must complete or be rejected.
 func (m *model) execute(c command) error {
 	a := c.site.newAdmin()
 	closeAdmin := sync.OnceFunc(a.Close)
@@ -101,8 +132,8 @@ func (m *model) execute(c command) error {
 	isInterrupted := errors.Is(base.Err(), context.Canceled)
 	stopTasks()
 	m.tracef("  %v: %+v, error: %v", c, result, err)
-	m.require(err == nil || isRefusal(err) || mayBlock || isInterrupted,
-		"%v neither completed nor refused: %v", c, err)
+	m.require(err == nil || isRejection(err) || mayBlock || isInterrupted,
+		"%v neither completed nor was rejected: %v", c, err)
 	m.observe()
 	m.checkCommand(c, before, result, err)
 	return err
@@ -131,7 +162,7 @@ func (m *model) call(ctx context.Context, a *Admin, c command) (any, error) {
 	case "promote":
 		return a.Promote(ctx, testMirror, PromoteOptions{Topics: c.topics, Reverse: c.has("reverse"), DryRun: dryRun})
 	case "failover":
-		return a.Failover(ctx, testMirror, c.topics, dryRun)
+		return a.Failover(ctx, testMirror, FailoverOptions{Topics: c.topics, DryRun: dryRun})
 	case "failback":
 		return a.Failback(ctx, testMirror, c.from.addrs[:1], rejoin)
 	case "resync":
@@ -174,49 +205,49 @@ func (m *model) startLiveTasks(isEnabled bool) (stop func()) {
 	}
 }
 
-// advicePattern matches a recommendation in an error. Its groups are the verb, the topic and the address.
-var advicePattern = regexp.MustCompile(
+// remedyPattern matches a recommendation in an error. Its groups are the verb, the topic and the address.
+var remedyPattern = regexp.MustCompile(
 	`minikafka mirror (resync|failover|failback|promote|resume|unfreeze|create)(?: dr)?(?: --topic (\w+))?` +
 		`(?: --from ([\d.:]+))?`)
 
-// adviceOf returns the first command that the refusal of c recommends.
-func (m *model) adviceOf(c command, refusal string) (advice command, ok bool) {
-	match := advicePattern.FindStringSubmatch(refusal)
+// parseRemedy returns the first command that the rejection of c recommends.
+func (m *model) parseRemedy(c command, rejection string) (next command, ok bool) {
+	match := remedyPattern.FindStringSubmatch(rejection)
 	if match == nil {
-		return advice, false
+		return next, false
 	}
-	advice = command{verb: match[1], site: c.site, from: c.from}
-	if c.verb == "promote" && strings.Contains(refusal, "failback on "+c.site.view.def.BootstrapServers[0]) {
-		advice.site = c.site.source()
-		advice.from = c.site
+	next = command{verb: match[1], site: c.site, from: c.from}
+	if c.verb == "promote" && strings.Contains(rejection, "failback on "+c.site.view.def.BootstrapServers[0]) {
+		next.site = c.site.source()
+		next.from = c.site
 	}
-	if strings.Contains(refusal, match[0]+" --reverse on the source") {
-		advice.site = advice.site.source()
-		advice.flags = step{"reverse"}
+	if strings.Contains(rejection, match[0]+" --reverse on the source") {
+		next.site = next.site.source()
+		next.flags = step{"reverse"}
 	}
-	if strings.Contains(refusal, "promote there first") {
-		advice.site = advice.from
+	if strings.Contains(rejection, "promote there first") {
+		next.site = next.from
 	}
-	if strings.Contains(refusal, match[0]+" --save DIR on the source") {
-		advice.site = advice.site.source()
+	if strings.Contains(rejection, match[0]+" --save DIR on the source") {
+		next.site = next.site.source()
 	}
-	if frozen := frozenPattern.FindStringSubmatch(refusal); frozen != nil {
-		return m.adviceOnFreeze(c, frozen[1], frozen[2]), true
+	if frozen := frozenPattern.FindStringSubmatch(rejection); frozen != nil {
+		return m.remedyForFreeze(c, frozen[1], frozen[2]), true
 	}
 	if match[2] != "" {
-		advice.topics = []string{match[2]}
+		next.topics = []string{match[2]}
 	}
 	if match[3] != "" {
-		advice.from = m.siteAt(match[3])
+		next.from = m.siteAt(match[3])
 	}
-	return advice, true
+	return next, true
 }
 
-// frozenPattern matches the refusal of a promotion whose source is frozen for another cluster.
+// frozenPattern matches the rejection of a promotion whose source is frozen for another cluster.
 var frozenPattern = regexp.MustCompile(`source topic (\w+) is frozen for a switch-over to cluster (\S+),`)
 
-// adviceOnFreeze returns the recommendation that applies, which depends on whether that cluster has taken over.
-func (m *model) adviceOnFreeze(c command, name, clusterID string) command {
+// remedyForFreeze returns the recommendation that applies, which depends on whether that cluster has taken over.
+func (m *model) remedyForFreeze(c command, name, clusterID string) command {
 	for _, s := range m.sites {
 		v := s.view.topics[name]
 		if s.view.clusterID == clusterID && v != nil && v.hasState(mirrorspec.Stopped) {
@@ -226,13 +257,13 @@ func (m *model) adviceOnFreeze(c command, name, clusterID string) command {
 	return command{verb: "unfreeze", site: c.site.source(), from: c.from, topics: []string{name}}
 }
 
-// checkAdvice checks that the recommendations in a refusal make progress: following them and repeating the
-// command never leads to an earlier refusal. seen holds the refusals on the way.
-func (m *model) checkAdvice(c command, refusal error, seen []string) {
-	const maxRefusals = 8
-	key := fmt.Sprint(c, ": ", refusal)
-	advice, ok := m.adviceOf(c, refusal.Error())
-	if !ok || m.mayBlock() || len(seen) == maxRefusals {
+// checkRemedy checks that the recommendations in a rejection make progress: following them and repeating the
+// command never leads to an earlier rejection. seen holds the rejections on the way.
+func (m *model) checkRemedy(c command, rejection error, seen []string) {
+	const maxRejections = 8
+	key := fmt.Sprint(c, ": ", rejection)
+	next, ok := m.parseRemedy(c, rejection.Error())
+	if !ok || m.mayBlock() || len(seen) == maxRejections {
 		return
 	}
 	m.require(!slices.Contains(seen, key), "the recommended commands make no progress:\n%s", strings.Join(seen, "\n"))
@@ -240,18 +271,18 @@ func (m *model) checkAdvice(c command, refusal error, seen []string) {
 	if m.check(); m.mayBlock() {
 		return
 	}
-	if err := m.execute(advice); err != nil {
-		_, leadsOn := m.adviceOf(advice, err.Error())
-		m.require(leadsOn || manualFixPattern.MatchString(err.Error()),
-			"%s\nrecommends %v, which fails without naming a fix: %v", key, advice, err)
-		m.checkAdvice(advice, err, seen)
+	if err := m.execute(next); err != nil {
+		_, hasRemedy := m.parseRemedy(next, err.Error())
+		m.require(hasRemedy || manualFixPattern.MatchString(err.Error()),
+			"%s\nrecommends %v, which fails without naming a fix: %v", key, next, err)
+		m.checkRemedy(next, err, seen)
 		return
 	}
-	if m.check(); advice.verb == "create" { // It replaces the refused command.
+	if m.check(); next.verb == "create" { // It replaces the rejected command.
 		return
 	}
-	if err := m.execute(c); isRefusal(err) {
-		m.checkAdvice(c, err, seen)
+	if err := m.execute(c); isRejection(err) {
+		m.checkRemedy(c, err, seen)
 	}
 }
 

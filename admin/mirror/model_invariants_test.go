@@ -14,17 +14,19 @@ import (
 
 // The invariants of the model:
 //
-//  1. An acknowledged record is on a site or in the saved records, and stays on a site whose topic follows
-//     no source. Only a user, retention or the loss of its last replica's data excuses it. A site that
-//     follows a source gives a record up only if that source has it or it is saved; a third site does not
-//     count. A switch-over brings every record that is older than the reported recovery point to the new
-//     primary, or names its topic. No record is stored twice.
+//  1. An acknowledged record is on the primary or in the saved records. Only a user, retention or the loss
+//     of its last replica's data excuses it. A diverged record (see modelRecord) may be on another site
+//     instead, but only until that site rejoins the primary, which each sequence ends with.
+//     A record stays on a site whose topic follows no source. A site that follows a source removes a record
+//     only if that source has it or it is saved. A switch-over brings every record that is older than the
+//     reported recovery point to the new primary, or names its topic. No record is stored twice.
 //  2. No group's offset passes a record that it has not read, and no aborted record is visible. Checkpoints
-//     and promotions copy the offsets of every group.
+//     and promotions copy the offsets of every group. A switch-over discards the progress that a group of
+//     the source has made in the copy.
 //  3. Copied ACLs do not allow what the source denied when it was last verified, and a source without the
 //     copied topics removes none.
 //  4. A topic that was deleted on its primary does not reappear there unless a command names it.
-//  5. A command that reports no loss is right, and a refusal's recommendation makes progress (checkAdvice).
+//  5. A command that reports no loss is right, and a rejection's recommendation makes progress (checkRemedy).
 
 // modelRecord is the history of a record.
 type modelRecord struct {
@@ -34,6 +36,9 @@ type modelRecord struct {
 	isExcused                 bool // The record may vanish from every site.
 	readBy                    map[string]bool
 	purgedOn                  map[*modelSite]bool
+	// isDiverged is true if the primary may lack the record: it was written to another site, the primary has
+	// lost its data, or the recovery point of a switch-over did not cover it.
+	isDiverged bool
 }
 
 // ledger holds the history of all sites.
@@ -63,6 +68,10 @@ type siteHistory struct {
 	deletedAt      map[string]time.Time // The topics that must not reappear.
 	ownACLs        []admin.ACL          // The ACLs that a mirror need not remove.
 	deniedTopics   map[string]bool      // The topics that the source has denied since it was last verified.
+	// sourceOffsets holds, for the groups of the last checkpoint, their highest offset in the source's "orders"
+	// since then. checkpointed is the copy of "orders" at that checkpoint.
+	sourceOffsets map[string]int64
+	checkpointed  *topic
 }
 
 func newSiteHistory() siteHistory {
@@ -107,6 +116,60 @@ func (m *model) exists(value string) bool {
 	return r.isSaved || slices.ContainsFunc(m.sites, func(s *modelSite) bool {
 		return s.view.topics[r.topic].has(value)
 	})
+}
+
+// isOnPrimary reports whether the primary of a record's topic has the record.
+func (m *model) isOnPrimary(value string) bool {
+	name := m.records[value].topic
+	return m.primary[name].view.topics[name].has(value)
+}
+
+// needsRejoin reports whether a record must yet reach the primary or the saved records.
+func (m *model) needsRejoin(value string) bool {
+	r := m.records[value]
+	return r.isAcknowledged && !r.isExcused && !r.isSaved && !m.isOnPrimary(value)
+}
+
+// divergedOn returns the sorted records of a site's topic that need a rejoin.
+func (m *model) divergedOn(s *modelSite, name string) []string {
+	if s.view.topics[name] == nil {
+		return nil
+	}
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(s.view.topics[name].committed)), func(value string) bool {
+		return !m.needsRejoin(value)
+	})
+}
+
+func (m *model) checkRecords() {
+	for _, value := range slices.Sorted(maps.Keys(m.records)) {
+		r := m.records[value]
+		primary := m.primary[r.topic]
+		if m.needsRejoin(value) {
+			m.require(m.exists(value), "the acknowledged record %s is lost", value)
+			m.require(r.isDiverged, "the acknowledged record %s is neither on the primary %s nor saved",
+				value, primary.name)
+		} else if m.isOnPrimary(value) && primary.view.topics[r.topic].isOwn() {
+			r.isDiverged = false
+		}
+	}
+}
+
+// noteSwitch marks the records that a site may lack when it becomes the primary of a topic. before is the
+// site's view before the command, and result may be nil.
+func (m *model) noteSwitch(s *modelSite, name string, before *siteView, result *SwitchResult) {
+	primary := m.primary[name]
+	old := before.topics[name]
+	var storedSince map[string]time.Time
+	if result != nil && result.RPOSeconds != nil && old != nil && primary == s.source() &&
+		!isNamed(result.Warnings, "RPO does not apply", name) {
+		storedSince = primary.storedSince[old.spec.SourceTopicID]
+	}
+	for value, r := range m.records {
+		since, isKnown := storedSince[value]
+		if r.topic == name && primary != s && (!isKnown || !since.Before(result.CheckpointTime)) {
+			r.isDiverged = true
+		}
+	}
 }
 
 // notePurged records that a user or retention may delete a record on a site. Unless that is the primary,
@@ -171,7 +234,11 @@ func (m *model) noteDataLoss(site *modelSite, before *siteView) {
 			}
 		}
 	}
+	for _, r := range m.records {
+		r.isDiverged = r.isDiverged || m.primary[r.topic] == site
+	}
 	site.checked = nil
+	site.sourceOffsets = nil
 	site.ownACLs = site.view.acls
 	clear(site.deniedTopics)
 	for _, s := range m.sites {
@@ -184,6 +251,7 @@ func (m *model) noteCommand(c command) {
 	switch c.verb {
 	case "create", "delete":
 		c.site.ownACLs = c.site.view.acls
+		c.site.sourceOffsets = nil
 		clear(c.site.deletedAt)
 	case "resync":
 		for _, name := range c.topics {
@@ -207,10 +275,6 @@ func (m *model) check() {
 	}
 	m.isObserved = false
 	m.noteRetention()
-	for _, value := range slices.Sorted(maps.Keys(m.records)) {
-		r := m.records[value]
-		m.require(!r.isAcknowledged || r.isExcused || m.exists(value), "the acknowledged record %s is lost", value)
-	}
 	for _, s := range m.sites {
 		for name, v := range s.view.topics {
 			m.checkTopic(s, v)
@@ -226,6 +290,7 @@ func (m *model) check() {
 			m.moveClients(name, s.source())
 		}
 	}
+	m.checkRecords()
 }
 
 func (m *model) moveClients(name string, to *modelSite) {
@@ -307,6 +372,47 @@ func (m *model) checkGroups(s *modelSite) {
 			m.require(offset >= committed || r.readBy[group] || len(r.purgedOn) > 0,
 				"group %s has skipped %s in %s", group, value, s.name)
 		}
+	}
+}
+
+// noteCheckpoint records that a site has completed a checkpoint of all groups of its source.
+func (s *modelSite) noteCheckpoint() {
+	s.checkpointed = s.view.topics["orders"].topic
+	s.sourceOffsets = map[string]int64{}
+	for group := range s.source().view.offsets {
+		s.sourceOffsets[group] = 0
+	}
+	s.updateSourceOffsets()
+}
+
+func (s *modelSite) updateSourceOffsets() {
+	for group, highest := range s.sourceOffsets {
+		source := s.source()
+		if source == nil || !source.view.topics["orders"].isSourceOf(s.checkpointed) {
+			s.sourceOffsets = nil
+			return
+		}
+		if o, ok := source.view.offsets[group][topicPartition{"orders", 0}]; ok {
+			s.sourceOffsets[group] = max(highest, o.offset)
+		} else {
+			delete(s.sourceOffsets, group)
+		}
+	}
+}
+
+// checkGroupsMovedBack checks that no group resumes beyond its position in the source after a command has
+// made the copy old of "orders" writable.
+func (m *model) checkGroupsMovedBack(c command, old *topicView) {
+	s := c.site
+	if s.sourceOffsets == nil || old.id != s.checkpointed.id || old.spec.Generation != s.checkpointed.spec.Generation ||
+		old.spec.SourceTopicID != s.checkpointed.spec.SourceTopicID {
+		return
+	}
+	for group, highest := range s.sourceOffsets {
+		got := s.view.offsets[group][topicPartition{"orders", 0}].offset
+		m.require(got <= max(highest, s.view.topics["orders"].start),
+			"after %v, group %s skips the offsets from %d to %d, which it has read only in the copy",
+			c, group, highest, got-1)
 	}
 }
 
@@ -402,6 +508,7 @@ func (m *model) updateHistory(s *modelSite) {
 		s.storedSince[v.id] = update(s.storedSince[v.id], slices.Collect(maps.Keys(v.committed)))
 	}
 	s.accountedSince = update(s.accountedSince, m.accountedInputs(s.view))
+	s.updateSourceOffsets()
 	s.checked = s.view
 }
 
@@ -416,7 +523,11 @@ func (m *model) checkCommand(c command, before map[*modelSite]*siteView, result 
 		if !isStopped || old.isOwn() {
 			continue
 		}
+		if v.isOwn() && old != nil && name == "orders" {
+			m.checkGroupsMovedBack(c, old)
+		}
 		if v.isOwn() && !c.has("drill") {
+			m.noteSwitch(s, name, before[s], switched)
 			m.moveClients(name, s)
 		}
 		// Another site may copy the topic back, unless the failover had to know of the deletion.

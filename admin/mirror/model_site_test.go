@@ -70,6 +70,9 @@ func (v *topicView) addCommitted(record *kgo.Record) {
 // isOwn reports whether the topic exists and follows no source. v may be nil.
 func (v *topicView) isOwn() bool { return v != nil && !v.spec.State.IsCopy() }
 
+// isSourceOf reports whether t is a copy of the topic. v may be nil.
+func (v *topicView) isSourceOf(t *topic) bool { return v != nil && t.isCopyOf(v.topic) }
+
 // has reports whether value is committed. v may be nil.
 func (v *topicView) has(value string) bool {
 	if v == nil {

@@ -143,7 +143,7 @@ func (m *model) run(steps []string) (err error) {
 	m.start(strings.Fields(steps[0]), slices.ContainsFunc(steps, func(s string) bool {
 		return strings.Contains(s, "blank")
 	}))
-	for _, line := range slices.Concat(steps[1:], []string{"recover", "sync", "sync"}) {
+	for _, line := range slices.Concat(steps[1:], []string{"recover", "sync", "sync", "rejoin"}) {
 		m.stepCount++
 		m.tracef("%s", line)
 		m.runStep(strings.Fields(line))
@@ -199,6 +199,12 @@ func (m *model) runStep(s step) {
 		for _, site := range m.sites {
 			m.bringBack(site, nil)
 			m.endTransaction(site, kgo.TryCommit)
+		}
+	case verb == "rejoin":
+		for _, name := range modelTopics {
+			for _, site := range m.sites {
+				m.rejoin(site, name)
+			}
 		}
 	case verb == "end":
 		for _, site := range m.sites {
@@ -351,6 +357,7 @@ func (m *model) write(site *modelSite, name, input string) bool {
 	if err == nil {
 		m.records[value].isAcknowledged = true
 		m.records[value].isExcused = v.retentionMs == shortRetentionMs
+		m.records[value].isDiverged = site != m.primary[name]
 	}
 	return err == nil
 }
@@ -462,6 +469,7 @@ func (m *model) endTransaction(site *modelSite, commit kgo.TransactionEndTry) {
 	for _, value := range txn.values {
 		m.records[value].isAborted = !bool(commit)
 		m.records[value].isAcknowledged = bool(commit) && err == nil
+		m.records[value].isDiverged = site != m.primary[m.records[value].topic]
 	}
 	m.await("the markers of "+site.name, func(context.Context) error {
 		if site.observe(); err == nil && site.hasOwnOpenTransaction() {
@@ -518,6 +526,7 @@ func (m *model) sync(site *modelSite) {
 			status.CheckpointTime.Equal(now) && status.IdleGroupsTime.IsZero() {
 			site.observe()
 			m.checkOffsetsCopied(site, source.view, "a checkpoint has completed")
+			site.noteCheckpoint()
 		}
 	}
 	m.tracef("  %s: %+v", site.name, s.state.status)

@@ -69,7 +69,7 @@ func (g *generator) addCommand(command string) {
 			return
 		}
 	}
-	g.add(command, g.pick("advice|advice|"), g.pick("live||"))
+	g.add(command, g.pick("remedy|remedy|"), g.pick("live||"))
 	if g.chance(8) {
 		g.add(command)
 	}
@@ -134,7 +134,7 @@ func (g *generator) addOutage() {
 	g.add("sync")
 	g.addWork(2)
 	g.add("stop")
-	if g.chance(25) { // The site returns before anybody fails over.
+	if g.chance(25) { // The site returns before a failover.
 		g.add("return", disk)
 		g.add("sync")
 		g.addWork(2)
@@ -199,7 +199,27 @@ func generateSequence(seed uint64) []string {
 		g.addWork(2)
 		g.addIncident()
 	}
+	if seed%5 == 1 { // This draws no random number either.
+		return withDrillCommits(g.steps, seed%3 == 0)
+	}
 	return g.steps
+}
+
+// withDrillCommits gives a group a backlog in the primary, and makes it read the copy before each failover
+// and promotion.
+func withDrillCommits(steps []string, isShare bool) []string {
+	commit := "commit"
+	if isShare {
+		commit = "commit share"
+	}
+	result := []string{steps[0], commit, "produce orders", "sync"}
+	for _, line := range steps[1:] {
+		if strings.HasPrefix(line, "failover") || strings.HasPrefix(line, "promote") {
+			result = append(result, commit+" standby")
+		}
+		result = append(result, line)
+	}
+	return result
 }
 
 // shrink returns a subsequence that still fails, and no longer does without any one step but the first.
@@ -275,8 +295,8 @@ func TestModelSavedSequences(t *testing.T) {
 	t.Parallel()
 	sequences := map[string]string{
 		"promote after a partial failback": "start 2; failover standby; produce output; failback standby orders; " +
-			"promote standby reverse advice",
-		"resync of a deleted source": "start 2; remove events; sync; resync standby events advice",
+			"promote standby reverse remedy",
+		"resync of a deleted source": "start 2; remove events; sync; resync standby events remedy",
 		"retention during a resync": "start 2; retention events short; sync; failover standby drill events; " +
 			"produce standby events; resync standby events",
 		"purge after retention on a follower": "start 2 replicated; retention events short; sync; purge events",
@@ -284,6 +304,8 @@ func TestModelSavedSequences(t *testing.T) {
 			"return standby; failback standby; sync",
 		"output deleted after a drill": "start 2; failover standby drill output; remove standby output; sync; " +
 			"process; sync; failover standby",
+		"group that has read the copy": "start 2; commit; commit share; produce orders; sync; commit standby; " +
+			"commit share standby; sync; stop; node standby; failover standby",
 		"second standby": "start 3; failover standby; produce orders; sync; failback third; failover third",
 		"blank source": "start 2; pause standby; produce orders; stop; return blank; resume standby; sync; " +
 			"failover standby",

@@ -24,7 +24,6 @@ func (c *byteCounter) OnBrokerE2E(_ kgo.BrokerMetadata, _ int16, e kgo.BrokerE2E
 func TestIdleTopicsAndGroupsArePolledLessOftenWithoutMissingChanges(t *testing.T) {
 	const partitions, groups = listedEndsBudget + 1, 200
 	east, west := startPair(t, "a", "b")
-	west.local.timeout = time.Minute
 	east.CreateTopic("idle", partitions)
 	require.NoError(t, west.syncOnce())
 	for i := range groups {
@@ -118,7 +117,6 @@ func TestRotationSelectsEveryNameInTurn(t *testing.T) {
 
 func TestDeletionWaitsUntilIdleGroupsAreReadAgain(t *testing.T) {
 	east, west := startPair(t, "a", "b")
-	west.local.timeout = time.Minute
 	s := west.newSyncer()
 	west.awaitCovered(s)
 	east.deleteRecords(0, 1)
@@ -135,7 +133,7 @@ func TestDeletionWaitsUntilIdleGroupsAreReadAgain(t *testing.T) {
 	east.produce(east.client, "c")
 	west.awaitEnd(3)
 	require.Equal(t, []string{"a", "b", "c"}, west.values("orders"))
-	result, err := west.Failover(west.ctx, testMirror, nil, true)
+	result, err := west.Failover(west.ctx, testMirror, FailoverOptions{DryRun: true})
 	require.NoError(t, err)
 	require.True(t, readAt.Equal(result.IdleGroupsTime))
 	require.Contains(t, fmt.Sprint(result.Warnings), "the offsets of idle groups are older than the RPO")

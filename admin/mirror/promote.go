@@ -91,7 +91,8 @@ type promotion struct {
 //  4. No group skips a record. A checkpoint reads the group offsets before the high watermarks, and
 //     the offsets are committed only once the copies have reached those, so an offset never covers
 //     input whose output is missing. A truncation reuses offsets, so clampOffsets lowers the group
-//     offsets before the topic follows its source again.
+//     offsets before the topic follows its source again. A group that has read the copy is moved back
+//     before the topic stops (see sourceoffsets.go).
 //  5. A record that only one cluster has is not removed unless it is saved or the operator discards
 //     it. Truncating is written only after the files are synced, so that state is the evidence by
 //     which a rerun skips the comparison. It could not repeat it, because the records may be gone.
@@ -130,8 +131,9 @@ func (a *Admin) Promote(ctx context.Context, name string, opts PromoteOptions) (
 	}
 	p.isTakenOver = def.Paused && len(withState(topics, mirrorspec.Mirroring)) == 0
 	reports, err := p.check(ctx, local, topics)
-	if err == nil && !isStopped { // Otherwise only the reversal remains, which compares the logs itself.
-		err = p.checkLogs(ctx, topics)
+	if err == nil {
+		// If all topics are stopped, only the reversal remains, which compares the logs itself.
+		err = p.prepare(ctx, topics, !isStopped)
 	}
 	if err != nil {
 		return nil, err
@@ -184,10 +186,12 @@ func (a *Admin) Promote(ctx context.Context, name string, opts PromoteOptions) (
 func (p *promotion) completeStopped(ctx context.Context, topics []*topic, connectErr error) (*SwitchResult, error) {
 	if connectErr != nil {
 		p.warn("the topics were already stopped, and may lack records of the source: " + connectErr.Error())
-	} else if err := p.checkLogs(ctx, topics); err != nil {
+	} else if err := p.prepare(ctx, topics, true); err != nil {
 		return nil, err
 	}
-	result, err := p.Failover(ctx, p.name, p.opts.Topics, p.opts.DryRun)
+	result, err := p.Failover(ctx, p.name, FailoverOptions{
+		Topics: p.opts.Topics, Force: p.opts.Force, DryRun: p.opts.DryRun, isRewound: connectErr == nil,
+	})
 	if result != nil {
 		result.Warnings = append(result.Warnings, p.warnings...)
 	}
@@ -232,10 +236,16 @@ func (p *promotion) leaveOutDeleted(ctx context.Context, topics []*topic) ([]*to
 	return remaining, err
 }
 
-// checkLogs returns ErrRejected if a source topic has records that draining will not copy.
-func (p *promotion) checkLogs(ctx context.Context, topics []*topic) error {
-	differences, err := p.compareLogs(ctx, topics, false)
-	return cmp.Or(err, p.accept(differences))
+// prepare moves the groups of the topics in Stopping back. If checkLogs is set, it first returns ErrRejected
+// if a source topic has records that draining will not copy.
+func (p *promotion) prepare(ctx context.Context, topics []*topic, checkLogs bool) error {
+	if checkLogs {
+		differences, err := p.compareLogs(ctx, topics, false)
+		if err = cmp.Or(err, p.accept(differences)); err != nil {
+			return err
+		}
+	}
+	return p.rewindStopping(ctx, topics)
 }
 
 // accept returns ErrRejected for unsafe differences unless they are forced. It adds the differences that

@@ -15,7 +15,6 @@ func startStandbys(t *testing.T) (east, west, north *site) {
 	t.Helper()
 	east, west = startPair(t, "a")
 	north = startSite(t)
-	north.local.timeout = time.Minute
 	north.create(east, mirrorspec.Mirror{})
 	north.awaitEnd(1)
 	return east, west, north
@@ -87,7 +86,7 @@ func TestMirrorOfCopyHasNoRecoveryPoint(t *testing.T) {
 	require.Nil(t, d.RPOSeconds)
 	require.ErrorContains(t, d.CheckRPO(time.Hour), "are themselves copies")
 	require.Contains(t, d.BlockedBy, "minikafka mirror failback dr --from")
-	result, err := north.Failover(north.ctx, testMirror, nil, true)
+	result, err := north.Failover(north.ctx, testMirror, FailoverOptions{DryRun: true})
 	require.NoError(t, err)
 	require.Nil(t, result.RPOSeconds)
 	require.Contains(t, result.Warnings, chainError([]string{"orders"}).Error())

@@ -35,9 +35,22 @@ type leaderReports map[topicPartition]*leaderReport
 
 // readReports merges the status of all brokers. It fails only if no broker responds.
 func (c *cluster) readReports(ctx context.Context) (leaderReports, error) {
+	reports, err := c.readReportsOnce(ctx, c.shortTimeout())
+	if errors.Is(err, errBrokersTimedOut) && ctx.Err() == nil {
+		// There is no other result to delay, and a brief stall must not fail a switch-over.
+		return c.readReportsOnce(ctx, requestTimeout)
+	}
+	return reports, err
+}
+
+// errBrokersTimedOut reports that the timeout of a request to all brokers expired without a response.
+var errBrokersTimedOut = errors.New("no broker has responded")
+
+func (c *cluster) readReportsOnce(ctx context.Context, timeout time.Duration) (leaderReports, error) {
+	start := time.Now()
 	var mu sync.Mutex
 	reports := leaderReports{}
-	errs, err := c.forEachBroker(ctx, func(ctx context.Context, id int32, broker kmsg.Requestor) error {
+	errs, err := c.forEachBroker(ctx, timeout, func(ctx context.Context, id int32, broker kmsg.Requestor) error {
 		values, err := describeBroker(ctx, broker, strconv.Itoa(int(id)), mirrorspec.StatusKey)
 		if err != nil {
 			return err
@@ -58,6 +71,9 @@ func (c *cluster) readReports(ctx context.Context) (leaderReports, error) {
 		}
 		err = cmp.Or(err, errs[id])
 		responded = responded || errs[id] == nil
+	}
+	if !responded && len(errs) > 0 && time.Since(start) >= timeout {
+		return nil, fmt.Errorf("%w: %w", errBrokersTimedOut, err)
 	}
 	if !responded {
 		return nil, cmp.Or(err, errors.New("no broker is running"))

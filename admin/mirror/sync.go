@@ -447,6 +447,9 @@ func (s *syncer) uncoverOthers(ctx context.Context, keep []*topic) error {
 // Nor is that of a source without any of the topics, which may have lost records that were not copied,
 // or that of a source that is itself a copy.
 func (s *syncer) commitCheckpoint(ctx context.Context, c *checkpoint, included []*topic, isFrozen bool) error {
+	if err := s.storeSourceOffsets(ctx, c, included); err != nil {
+		return err
+	}
 	recommit := time.Now().After(s.recommitAt)
 	active, err := s.copier.copy(ctx, c, included, recommit)
 	if err != nil && !errors.Is(err, errShareOffsets) {

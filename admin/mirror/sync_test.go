@@ -84,7 +84,6 @@ func TestGroupConfigsAreComparedAndCopied(t *testing.T) {
 
 func TestTopicDeletedAfterFailoverIsCopiedAgainOnlyByResync(t *testing.T) {
 	east, west := startPair(t, "a")
-	west.local.timeout = time.Minute
 	west.failOver("orders")
 	west.deleteTopic("orders")
 	require.NoError(t, west.syncOnce())

@@ -25,6 +25,7 @@ const (
 	statusKey        = "status"
 	coveredKeyPrefix = "covered/"
 	historyKeyPrefix = "history/"
+	offsetsKeyPrefix = "offsets/"
 )
 
 func stateKeyPrefix(mirror string) string { return "mirror/" + mirror + "/" }
@@ -78,6 +79,8 @@ type syncState struct {
 	// initial copy.
 	covered map[string]copyID
 	history []Sample // Oldest first.
+	// sourceOffsets holds the source's group offsets by their full key; see sourceoffsets.go.
+	sourceOffsets map[string]*sourceOffsets
 }
 
 func (s *syncState) covers(t *topic) bool { return s.covered[t.name] == t.copyID() }
@@ -112,7 +115,7 @@ func (s *syncState) rpo(topics []*topic, now time.Time) *float64 {
 
 // readSyncState returns the stored state of a mirror. The result is usable even with an error.
 func (a *Admin) readSyncState(ctx context.Context, mirror string) (*syncState, error) {
-	s := &syncState{covered: map[string]copyID{}, history: []Sample{}}
+	s := &syncState{covered: map[string]copyID{}, history: []Sample{}, sourceOffsets: map[string]*sourceOffsets{}}
 	entries, err := a.store.List(ctx, stateKeyPrefix(mirror))
 	for fullKey, value := range entries {
 		var invalid error
@@ -123,6 +126,9 @@ func (a *Admin) readSyncState(ctx context.Context, mirror string) (*syncState, e
 			var id copyID
 			invalid = json.Unmarshal(value, &id)
 			s.covered[strings.TrimPrefix(key, coveredKeyPrefix)] = id
+		case strings.HasPrefix(key, offsetsKeyPrefix):
+			s.sourceOffsets[fullKey] = new(sourceOffsets)
+			invalid = json.Unmarshal(value, s.sourceOffsets[fullKey])
 		case strings.HasPrefix(key, historyKeyPrefix):
 			var sample Sample
 			if invalid = json.Unmarshal(value, &sample); time.Since(sample.Time) < historySlots*sampleInterval {

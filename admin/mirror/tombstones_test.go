@@ -14,7 +14,6 @@ import (
 
 func TestWithheldTopicWithNewRecordsDegradesHealthAndWarnsInFailover(t *testing.T) {
 	east, west := startPair(t, "a")
-	west.local.timeout = time.Minute
 	west.failOver("orders")
 	west.deleteTopic("orders")
 	s := west.newSyncer()
@@ -26,7 +25,7 @@ func TestWithheldTopicWithNewRecordsDegradesHealthAndWarnsInFailover(t *testing.
 		require.ErrorContains(c, s.summary.problem(time.Hour, time.Now(), true), resyncCommand(testMirror, "orders"))
 	})
 	require.NoError(t, west.newSyncer().runRound(west.ctx), "a task that has not reached the source")
-	result, err := west.Failover(west.ctx, testMirror, nil, true)
+	result, err := west.Failover(west.ctx, testMirror, FailoverOptions{DryRun: true})
 	require.NoError(t, err)
 	require.Regexp(t, "the RPO does not apply.*source topic orders is skipped", fmt.Sprint(result.Warnings))
 }
@@ -44,7 +43,6 @@ func (c hookedContext) Deadline() (time.Time, bool) {
 
 func TestTombstonePrecedesWritableStateAndOutlivesOlderSnapshot(t *testing.T) {
 	_, west := startPair(t, "a")
-	west.local.timeout = time.Minute
 	_, _, older, err := west.load(west.ctx, testMirror, nil)
 	require.NoError(t, err)
 	ctx, cancel := context.WithCancel(west.ctx)
@@ -55,7 +53,7 @@ func TestTombstonePrecedesWritableStateAndOutlivesOlderSnapshot(t *testing.T) {
 			topics[0].hasState(mirrorspec.Stopped) {
 			cancel()
 		}
-	}}, testMirror, []string{"orders"}, false)
+	}}, testMirror, FailoverOptions{Topics: []string{"orders"}})
 	require.Error(t, ctx.Err())
 	require.NoError(t, west.writeTombstones(west.ctx, testMirror, older))
 	west.deleteTopic("orders")

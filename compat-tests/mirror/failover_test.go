@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -143,12 +144,13 @@ func TestPipelineSkipsNoInputAfterFailover(t *testing.T) {
 	destination.mirror("pause", mirrorName, "--topic", "output")
 	process(source, 15)
 	eventually(t, func(context.Context) error {
-		if d := destination.describe(); d.RPOSeconds == nil || *d.RPOSeconds < 5 {
-			return fmt.Errorf("the RPO does not grow while a topic is paused: %+v", d)
+		// A stalled sync task also lets the RPO grow, before it has named the cause.
+		d := destination.describe()
+		if d.RPOSeconds == nil || *d.RPOSeconds < 5 || !strings.Contains(d.BlockedBy, "output") {
+			return fmt.Errorf("the paused topic does not block the checkpoint: %+v", d)
 		}
 		return nil
 	})
-	require.Contains(t, destination.describe().BlockedBy, "output")
 	source.kill()
 	destination.mirror("failover", mirrorName)
 	process(destination, 20)

@@ -43,9 +43,7 @@ func (s *site) upgrade() {
 
 // The states that the older version has written have no lineage, and its logs have unflagged producer IDs.
 func TestUpgradeKeepsMirrorsWorking(t *testing.T) {
-	if *upgradeFrom == "" {
-		t.Skip("needs -upgrade-from; the suite mirror-upgrade sets it")
-	}
+	require.NotEmpty(t, *upgradeFrom, "the test needs -upgrade-from; run the suite mirror-upgrade")
 	east, west := startOldSite(t), startOldSite(t)
 	want := map[string][]string{}
 	write := func(s *site, topics ...string) {

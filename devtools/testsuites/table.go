@@ -234,12 +234,12 @@ func featureSuites() []suite {
 	)
 	return []suite{{
 		name: "mirror", doc: "Mirroring under faults, switchovers and the loss of a site", needs: "kafka langs root",
-		full: mirror + `-skip Performance`,
-		short: mirror + `-kills 4 -skip 'Performance|TestWAN|TestKafkaBrokerCannotJoin|TestRPOGrows|` +
+		full: mirror + `-skip 'Performance|TestUpgrade'`,
+		short: mirror + `-kills 4 -skip 'Performance|TestUpgrade|TestWAN|TestKafkaBrokerCannotJoin|TestRPOGrows|` +
 			`TestSourceTruncation|TestPromoteAndReverse|TestActiveActive'`,
 	}, {
 		name: "mirror-from-kafka", doc: "mirror with Apache Kafka as the source", needs: "kafka langs root",
-		full:    mirror + `-skip Performance -kafka`,
+		full:    mirror + `-skip 'Performance|TestUpgrade' -kafka`,
 		notInCI: variantOfSuite,
 	}, {
 		name: "mirror-model", doc: "Generated sequences of mirror commands and faults on two and three clusters",

@@ -1,0 +1,327 @@
+package mirror
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"minikafka/admin"
+	"minikafka/internal/kclient"
+	"minikafka/internal/mirrorspec"
+)
+
+// A consumer that reads a copy, as in a drill, overwrites its group's copied offsets. The group would skip
+// those records after a failover, when the source can no longer provide its offsets. The sync task therefore
+// keeps them in the state store, and a failover moves each group back to them.
+//
+// Invariants:
+//   - An offset is stored before it is committed, and a failover reads the committed offsets first. A
+//     committed offset above the stored one is therefore not a copy, or the source has since lowered it.
+//   - A stored offset only lowers a committed one, so an outdated entry can repeat records but skips none.
+
+// maxOffsetsBatchBytes keeps a batch of entries far below the default of max.message.bytes.
+const maxOffsetsBatchBytes = 256 << 10
+
+// offsetsOrigin identifies the log to which stored offsets belong. It outlasts a drill and its resync, but
+// not a switch-over.
+type offsetsOrigin struct {
+	SourceTopicID mirrorspec.TopicID `json:"sourceTopicId"`
+	Generation    int64              `json:"generation"`
+}
+
+func (t *topic) offsetsOrigin() offsetsOrigin {
+	return offsetsOrigin{t.spec.SourceTopicID, t.spec.Generation}
+}
+
+// sourceOffsets is the position of a source group in one topic.
+type sourceOffsets struct {
+	Group      string        `json:"group"`
+	Topic      string        `json:"topic"` // The local name.
+	Origin     offsetsOrigin `json:"origin"`
+	Offsets    []int64       `json:"offsets"` // By partition; -1 if the group has none.
+	IsShare    bool          `json:"isShare,omitempty"`
+	HasMembers bool          `json:"hasMembers,omitempty"`
+}
+
+func (o *sourceOffsets) equal(other *sourceOffsets) bool {
+	return other != nil && o.Origin == other.Origin && o.IsShare == other.IsShare &&
+		o.HasMembers == other.HasMembers && slices.Equal(o.Offsets, other.Offsets)
+}
+
+// sourceOffsets returns the entries of the topics, by their keys in the state store.
+func (c *checkpoint) sourceOffsets(mirror string, topics []*topic) map[string]*sourceOffsets {
+	byName := topicsByName(topics)
+	entries := map[string]*sourceOffsets{}
+	for group, partitions := range c.offsets {
+		for tp, o := range partitions {
+			t := byName[tp.topic]
+			if t == nil {
+				continue
+			}
+			key := stateKeyPrefix(mirror) + offsetsKeyPrefix + tp.topic + "/" + group
+			e := entries[key]
+			if e == nil {
+				e = &sourceOffsets{
+					Group:      group,
+					Topic:      tp.topic,
+					Origin:     t.offsetsOrigin(),
+					IsShare:    o.isShare,
+					HasMembers: c.groups[group].hasMembers,
+				}
+				entries[key] = e
+			}
+			for len(e.Offsets) <= int(tp.partition) {
+				e.Offsets = append(e.Offsets, -1)
+			}
+			e.Offsets[tp.partition] = o.offset
+		}
+	}
+	return entries
+}
+
+func topicsByName(topics []*topic) map[string]*topic {
+	byName := make(map[string]*topic, len(topics))
+	for _, t := range topics {
+		byName[t.name] = t
+	}
+	return byName
+}
+
+// storeSourceOffsets stores the changed offsets of the included topics, and removes those that the source
+// has deleted. A source without any of the topics may have lost its data, and removes none.
+func (s *syncer) storeSourceOffsets(ctx context.Context, c *checkpoint, included []*topic) error {
+	stored := s.state.sourceOffsets
+	changes := c.sourceOffsets(s.name, included)
+	isIncluded := topicsByName(included)
+	for key, old := range stored {
+		_, isListed := c.groups[old.Group]
+		switch next := changes[key]; {
+		case old.equal(next):
+			delete(changes, key)
+		case next != nil || len(c.watermarks) == 0:
+		case !isListed || isIncluded[old.Topic] != nil && c.watermarks[old.Topic] != nil:
+			changes[key] = nil
+		}
+	}
+	for len(changes) > 0 {
+		batch := map[string]any{}
+		size := 0
+		for key, e := range changes {
+			const bytesPerEntry, bytesPerOffset = 256, 20
+			size += bytesPerEntry + 2*len(key)
+			if batch[key] = nil; e != nil {
+				batch[key] = e
+				size += bytesPerOffset * len(e.Offsets)
+			}
+			// A failed write may still take effect, so the next checkpoint must not skip the entry.
+			known := cmp.Or(e, stored[key])
+			stored[key] = &sourceOffsets{Group: known.Group, Topic: known.Topic}
+			if size > maxOffsetsBatchBytes {
+				break
+			}
+		}
+		if err := s.store.Write(ctx, batch); err != nil {
+			return fmt.Errorf("failed to store the source's group offsets: %w", err)
+		}
+		for key := range batch {
+			if stored[key] = changes[key]; changes[key] == nil {
+				delete(stored, key)
+			}
+			delete(changes, key)
+		}
+	}
+	return nil
+}
+
+// rewindPlan describes the groups whose local offsets are not those of the source.
+type rewindPlan struct {
+	changes groupOffsets // For the groups that are ahead and have no local members.
+	// moved and contended list the groups that are ahead and have local members. A contended group also had
+	// members in the source, so its local consumers may be a test.
+	moved, contended []string
+	unknown          []string // The groups with a local offset for which the source has no known offset.
+}
+
+// planRewind compares the local offsets in the topics with the source's. reports provides the log start
+// offsets.
+func planRewind(
+	topics map[string]*topic, reports leaderReports, groups groupList, local groupOffsets,
+	source map[string]*sourceOffsets,
+) *rewindPlan {
+	limits := groupOffsets{}
+	hadMembers := map[string]bool{}
+	for _, e := range source {
+		if t := topics[e.Topic]; t == nil || t.offsetsOrigin() != e.Origin {
+			continue
+		}
+		hadMembers[e.Group] = hadMembers[e.Group] || e.HasMembers
+		for p, offset := range e.Offsets {
+			tp := topicPartition{e.Topic, int32(p)}
+			if offset >= 0 {
+				// Below the log start offset, auto.offset.reset could skip to the end.
+				start := cmp.Or(reports[tp], new(leaderReport)).LogStartOffset
+				limits.set(e.Group, tp, committedOffset{offset: max(offset, start)})
+			}
+		}
+	}
+	plan := &rewindPlan{changes: groupOffsets{}}
+	for _, group := range slices.Sorted(maps.Keys(local)) {
+		ahead, isUnknown := offsetsAhead(topics, local[group], limits[group])
+		if isUnknown {
+			plan.unknown = append(plan.unknown, group)
+		}
+		switch {
+		case len(ahead) == 0:
+		case !groups[group].hasMembers:
+			plan.changes[group] = ahead
+		case hadMembers[group]:
+			plan.contended = append(plan.contended, group)
+		default:
+			plan.moved = append(plan.moved, group)
+		}
+	}
+	return plan
+}
+
+// offsetsAhead returns the limits that a group's local offsets in the topics exceed, and reports whether one
+// of those offsets has no limit.
+func offsetsAhead(
+	topics map[string]*topic, local, limits map[topicPartition]committedOffset,
+) (ahead map[topicPartition]committedOffset, isUnknown bool) {
+	ahead = map[topicPartition]committedOffset{}
+	for tp, o := range local {
+		switch limit, isKnown := limits[tp]; {
+		case topics[tp.topic] == nil:
+		case !isKnown:
+			isUnknown = true
+		case o.offset > limit.offset:
+			o.metadata = "" // It describes the local position.
+			ahead[tp] = o.limitedTo(limit.offset)
+		}
+	}
+	return ahead, isUnknown
+}
+
+func (p *rewindPlan) warnings(dryRun bool) (warnings []string) {
+	add := func(groups []string, message string) {
+		if len(groups) > 0 {
+			warnings = append(warnings, message+": "+listNames(groups))
+		}
+	}
+	outcome := "were moved back"
+	if dryRun {
+		outcome = "would be moved back"
+	}
+	add(slices.Sorted(maps.Keys(p.changes)),
+		"these groups had read further in this cluster than in the source, and "+outcome)
+	add(slices.Concat(p.contended, p.moved),
+		"these groups have read further in this cluster than in the source, and keep their offsets because they "+
+			"have members here")
+	add(p.unknown,
+		"these groups keep offsets for which the source has no known offset; if they also ran in the source, check "+
+			"their offsets before you start them")
+	return warnings
+}
+
+// rewind moves groups back to the source's offsets before their topics become writable.
+type rewind struct {
+	*Admin
+	def     *mirrorspec.Mirror
+	topics  []*topic
+	reports leaderReports
+	offsets map[string]*sourceOffsets
+	// storedBy, if not empty, names the mirror whose sync task may store newer offsets meanwhile.
+	storedBy      string
+	force, dryRun bool
+}
+
+// run returns warnings that name the affected groups. Unless force is set, it fails if a group is contended
+// or its coordinator stays unavailable.
+func (r rewind) run(ctx context.Context) (warnings []string, err error) {
+	if len(r.topics) == 0 || r.def.Groups == NoGroups {
+		return nil, nil
+	}
+	policy := retryPolicy()
+	policy.MaxElapsed = max(requestTimeout, r.local.shortTimeout())
+	rewound := groupOffsets{}
+	var plan *rewindPlan
+	err = kclient.Retry(ctx, policy, func(ctx context.Context) (err error) {
+		if plan, err = r.plan(ctx); err != nil || r.dryRun || len(plan.contended) > 0 && !r.force {
+			return err
+		}
+		maps.Copy(rewound, plan.changes)
+		active, failed := r.local.commitOffsets(ctx, plan.changes)
+		for _, group := range active { // The next attempt lists its members.
+			delete(rewound, group)
+			failed[group] = errors.New("group " + group + " has new members")
+		}
+		plan.changes = rewound
+		return firstError(failed)
+	})
+	switch {
+	case err != nil && (!r.force || ctx.Err() != nil):
+		return nil, fmt.Errorf("failed to move the groups back to the source's offsets: %w\n"+
+			"Run the command again; with --force it continues, and groups may skip records", err)
+	case err != nil:
+		return []string{"groups that have read the copies may skip records; check their offsets: " + err.Error()}, nil
+	case len(plan.contended) > 0 && !r.force:
+		return nil, admin.Errorf(admin.ErrRejected,
+			"these groups had members in the source, but have members in this cluster that have read further: %s\n"+
+				"Stop those consumers and run the command again, which moves the groups back; "+
+				"--force keeps their offsets", listNames(plan.contended))
+	}
+	return plan.warnings(r.dryRun), nil
+}
+
+func (r rewind) plan(ctx context.Context) (*rewindPlan, error) {
+	groups, err := r.local.listGroups(ctx, newSelector(r.def).selectsGroup)
+	if err != nil {
+		return nil, err
+	}
+	topics := topicsByName(r.topics)
+	for _, e := range r.offsets { // A listing omits the groups that have no coordinator.
+		if _, isListed := groups[e.Group]; !isListed && !e.IsShare && topics[e.Topic] != nil {
+			groups[e.Group] = listedGroup{}
+		}
+	}
+	local, denied, err := r.local.fetchOffsets(ctx, groups)
+	if err != nil {
+		return nil, err
+	}
+	if r.storedBy != "" && len(local) > 0 {
+		// On error, the earlier offsets apply. If there are none, the warnings name every group.
+		if state, err := r.peekSyncState(ctx, r.storedBy); err == nil {
+			r.offsets = state.sourceOffsets
+		}
+	}
+	plan := planRewind(topics, r.reports, groups, local, r.offsets)
+	plan.unknown = append(plan.unknown, denied...)
+	return plan, nil
+}
+
+// rewindStopping moves the groups of the topics that an interrupted command has left in Stopping back to
+// the source's offsets. Draining copies no offsets for those topics.
+func (p *promotion) rewindStopping(ctx context.Context, topics []*topic) error {
+	stopping := withState(topics, mirrorspec.Stopping)
+	if len(stopping) == 0 {
+		return nil
+	}
+	r := rewind{Admin: p.Admin, def: p.def, topics: stopping, force: p.opts.Force, dryRun: p.opts.DryRun}
+	err := p.retry(ctx, func() error {
+		c, err := p.takeCheckpoint(ctx, stopping)
+		if err == nil {
+			r.offsets = c.sourceOffsets(p.name, stopping)
+			r.reports, err = p.local.readReports(ctx)
+		}
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	warnings, err := r.run(ctx)
+	p.warnings = append(p.warnings, warnings...)
+	return err
+}

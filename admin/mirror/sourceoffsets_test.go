@@ -1,0 +1,143 @@
+package mirror
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"minikafka/admin"
+	"minikafka/internal/mirrorspec"
+	"minikafka/internal/testcluster"
+)
+
+// join adds a member that commits nothing to the group billing.
+func (s *site) join() *kgo.Client {
+	client := s.newClient(kgo.ConsumerGroup("billing"), kgo.ConsumeTopics("orders"), kgo.DisableAutoCommit(),
+		kgo.SessionTimeout(5*time.Minute), kgo.FetchMaxWait(100*time.Millisecond))
+	s.awaitMembers(true)
+	return client
+}
+
+func (s *site) awaitMembers(want bool) {
+	s.eventually(func(c *assert.CollectT) {
+		groups, err := s.local.listGroups(s.ctx, new(selector).selectsGroup)
+		require.NoError(c, err)
+		require.Equal(c, want, groups["billing"].hasMembers)
+	})
+}
+
+func (s *site) failoverWarnings(opts FailoverOptions) string {
+	s.t.Helper()
+	result, err := s.Failover(s.ctx, testMirror, opts)
+	require.NoError(s.t, err)
+	return fmt.Sprint(result.Warnings)
+}
+
+func TestFailoverMovesGroupsBackOnce(t *testing.T) {
+	east, west := startPair(t, "a", "b", "c")
+	east.commit(1)
+	east.commitAs("workers", 2, true)
+	west.awaitCovered(west.newSyncer())
+	west.commit(3)
+	west.commitAs("workers", 3, true)
+	west.commitAs("local", 3, false)
+	require.Contains(t, west.failoverWarnings(FailoverOptions{DryRun: true}), "would be moved back: billing, workers")
+	require.EqualValues(t, 3, west.groupOffset("billing", false))
+	require.Regexp(t, "were moved back: billing, workers .*no known offset.*: local",
+		west.failoverWarnings(FailoverOptions{}))
+	require.EqualValues(t, 1, west.groupOffset("billing", false))
+	require.EqualValues(t, 2, west.groupOffset("workers", true))
+	require.EqualValues(t, 3, west.groupOffset("local", false))
+
+	west.commit(2)
+	west.failOver()
+	require.EqualValues(t, 2, west.groupOffset("billing", false), "a rerun keeps the progress on a writable topic")
+}
+
+func TestFailoverRejectsGroupWithMembersInBothClusters(t *testing.T) {
+	east, west := startPair(t, "a", "b", "c")
+	east.commit(1)
+	west.awaitCovered(west.newSyncer())
+	west.commit(3)
+	local := west.join()
+	require.Contains(t, west.failoverWarnings(FailoverOptions{DryRun: true}), "have members here: billing")
+
+	east.join()
+	west.runCheckpoint(west.newSyncer())
+	_, err := west.Failover(west.ctx, testMirror, FailoverOptions{})
+	require.ErrorIs(t, err, admin.ErrRejected)
+	require.ErrorContains(t, err, "have read further: billing")
+	west.requireReadOnly()
+	require.Contains(t, west.failoverWarnings(FailoverOptions{Force: true, DryRun: true}), "have members here: billing")
+	local.Close()
+	west.awaitMembers(false)
+	west.failOver()
+	require.EqualValues(t, 1, west.groupOffset("billing", false))
+}
+
+func TestFailoverWithUnreadableOffsetsNeedsForce(t *testing.T) {
+	east, west := startPair(t, "a")
+	east.commit(1)
+	west.awaitCovered(west.newSyncer())
+	west.InjectFault(testcluster.Fault{API: "ListGroups", Error: "CLUSTER_AUTHORIZATION_FAILED"})
+	_, err := west.Failover(west.ctx, testMirror, FailoverOptions{})
+	require.ErrorContains(t, err, "--force")
+	west.requireReadOnly()
+	require.Contains(t, west.failoverWarnings(FailoverOptions{Force: true}), "may skip records")
+	west.produce(west.client, "b")
+}
+
+func TestPromoteMovesGroupOfStoppingTopicBackToSource(t *testing.T) {
+	for _, reverse := range []bool{false, true} {
+		t.Run(fmt.Sprint("reverse=", reverse), func(t *testing.T) {
+			east, west := startPair(t, "a", "b", "c")
+			east.commit(1)
+			west.awaitCovered(west.newSyncer())
+			east.commit(2)
+			_, _, topics, err := west.load(west.ctx, testMirror, nil)
+			require.NoError(t, err)
+			require.NoError(t, west.changeState(west.ctx, topics, mirrorspec.Stopping))
+			require.NoError(t, west.awaitReports(west.ctx, topics, checkSettled))
+			west.commit(3)
+			west.promote(PromoteOptions{Reverse: reverse})
+			require.EqualValues(t, 2, west.groupOffset("billing", false))
+		})
+	}
+}
+
+func TestStoredOffsetsOfDeletedGroupAreRemoved(t *testing.T) {
+	east, west := startPair(t, "a")
+	east.commit(1)
+	west.awaitCovered(west.newSyncer())
+	s := west.newSyncer()
+	require.Len(t, s.state.sourceOffsets, 1)
+	_, err := kadm.NewClient(east.client).DeleteGroup(east.ctx, "billing")
+	require.NoError(t, err)
+	west.runCheckpoint(s)
+	require.Empty(t, west.newSyncer().state.sourceOffsets)
+}
+
+func TestRewindStopsAtLogStartAndIgnoresEarlierGeneration(t *testing.T) {
+	orders := &topic{name: "orders"}
+	tp := topicPartition{"orders", 0}
+	reports := leaderReports{tp: {PartitionStatus: mirrorspec.PartitionStatus{LogStartOffset: 5}}}
+	local := groupOffsets{"billing": {tp: {offset: 9}}}
+	source := map[string]*sourceOffsets{"key": {Group: "billing", Topic: "orders", Offsets: []int64{1}}}
+	plan := func() *rewindPlan { return planRewind(topicsByName([]*topic{orders}), reports, nil, local, source) }
+	require.Equal(t, groupOffsets{"billing": {tp: {offset: 5, leaderEpoch: -1}}}, plan().changes)
+	orders.spec.Generation = 2
+	require.Equal(t, &rewindPlan{changes: groupOffsets{}, unknown: []string{"billing"}}, plan())
+}
+
+func TestReportsAreReadAgainIfNoBrokerRespondsInShortTimeout(t *testing.T) {
+	_, west := startPair(t, "a")
+	west.local.timeout = time.Nanosecond
+	reports, err := west.local.readReports(west.ctx)
+	require.NoError(t, err)
+	require.Contains(t, reports, topicPartition{"orders", 0})
+}
