@@ -205,10 +205,10 @@ func (m *model) startLiveTasks(isEnabled bool) (stop func()) {
 	}
 }
 
-// remedyPattern matches a recommendation in an error. Its groups are the verb, the topic and the address.
+// remedyPattern matches a recommendation in an error. Its groups are the verb, the topic and the first address.
 var remedyPattern = regexp.MustCompile(
 	`minikafka mirror (resync|failover|failback|promote|resume|unfreeze|create)(?: dr)?(?: --topic (\w+))?` +
-		`(?: --from ([\d.:]+))?`)
+		`(?: --from ([\d.:]+)[\d.:,]*)?`)
 
 // parseRemedy returns the first command that the rejection of c recommends.
 func (m *model) parseRemedy(c command, rejection string) (next command, ok bool) {
