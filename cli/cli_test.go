@@ -53,13 +53,15 @@ func newRootCommand() *cobra.Command {
 	return root
 }
 
+var slowResponseNotice = regexp.MustCompile(`(?m)^waiting for a response from \S+\n`)
+
 // run executes a command and returns its stdout and stderr, followed by the error and exit code if
-// it failed.
+// it failed. It omits the notice about a slow response, which any command prints on a busy host.
 func (t testCLI) run(input string, args ...string) string {
 	t.Helper()
 	var out, stderr bytes.Buffer
 	err := t.execute(t.Context(), input, &out, &stderr, args...)
-	text := out.String() + stderr.String()
+	text := out.String() + slowResponseNotice.ReplaceAllString(stderr.String(), "")
 	if err != nil {
 		text += fmt.Sprintf("%v\nstatus %d\n", err, ExitCode(err))
 	}

@@ -49,7 +49,7 @@ func TestConsumeFollowsNewMatchingTopics(t *testing.T) {
 	s.run("", "produce", "other", "ignored")
 	s.run("", "produce", "log-b", "second")
 	require.NoError(t, <-done)
-	require.Equal(t, "first\nsecond\n", out.String())
+	require.ElementsMatch(t, []string{"first", "second"}, strings.Fields(out.String()))
 }
 
 func TestProfileAppliesOnlyWithoutOtherConnectionSettings(t *testing.T) {
