@@ -86,6 +86,7 @@ func TestEachPrometheusAlertRuleFires(t *testing.T) {
 	createTopicWithMinISR(t, c, "alone", "1", 3)
 	p.awaitNoAlerts(4)
 	createTopicWithMinISR(t, c, "hanging", "1", 1)
+	awaitLeaderOnNode(t, nodes.Node(1).Addr, "hanging", 1)
 	openTransaction(t, nodes.Node(1).Addr, "hanging")
 
 	stop := make(chan struct{})
@@ -146,9 +147,29 @@ func TestEachPrometheusAlertRuleFires(t *testing.T) {
 	p.awaitFiring("KafkaBrokerDown", "KafkaHealthUnknown", "KafkaControllerDown", "KafkaQuorumAtRisk")
 	p.awaitFiring("KafkaUnderReplicatedPartitions", "KafkaUnderMinISRPartitions", "KafkaOfflinePartitions")
 	createTopicWithMinISR(t, c, "followed", "1", 2, 1) // Without a quorum, node 2 remains its leader.
+	awaitLeaderOnNode(t, nodes.Node(1).Addr, "followed", 2)
 	nodes.KillNode(2)
 	p.awaitFiring("KafkaNoActiveController", "KafkaReplicationFailing")
 	require.Equal(t, p.rules, p.fired, "every alert rule must be triggered by this test")
+}
+
+// alertTimeout only detects hangs. Some conditions must last for half a minute before they are reported.
+const alertTimeout = 2 * time.Minute
+
+// awaitLeaderOnNode waits until the metadata of the node at addr has the leader of a topic's partition 0.
+func awaitLeaderOnNode(t *testing.T, addr, topic string, leader int32) {
+	t.Helper()
+	client := protocol.Client{Address: addr}
+	defer client.Close()
+	req := &kmsg.MetadataRequest{Version: 4, Topics: []kmsg.MetadataRequestTopic{{Topic: &topic}}}
+	require.Eventually(t, func() bool {
+		resp, err := client.Do(t.Context(), req)
+		if err != nil {
+			return false
+		}
+		partitions := resp.(*kmsg.MetadataResponse).Topics[0].Partitions
+		return len(partitions) > 0 && partitions[0].Leader == leader
+	}, alertTimeout, 10*time.Millisecond, "broker %d must lead %s", leader, topic)
 }
 
 // openTransaction writes a transactional record that no coordinator knows of.
@@ -270,8 +291,9 @@ func startPrometheus(t *testing.T, jobs map[string][]*broker.Broker) *prometheus
 	slices.Sort(names)
 	// Fire immediately.
 	rules = regexp.MustCompile(`(?m)^ +for: .*\n`).ReplaceAll(rules, nil)
-	// Shorten the range windows.
-	rules = regexp.MustCompile(`\[(6h|15m)\]`).ReplaceAll(rules, []byte("[4s]"))
+	// Shorten the windows of trends. The other windows determine for how long an event is reported.
+	rules = regexp.MustCompile(`((?:predict_linear|deriv|min_over_time)\(\w+)\[\w+\]`).
+		ReplaceAll(rules, []byte("${1}[4s]"))
 	file := filepath.Join(t.TempDir(), "alerts.yml")
 	require.NoError(t, os.WriteFile(file, rules, 0o600))
 	settings := "rule_files: [" + file + "]\nscrape_configs:\n"
@@ -321,7 +343,8 @@ func (p *prometheus) getJSON(path string, into any) bool {
 	return json.NewDecoder(resp.Body).Decode(into) == nil
 }
 
-func (p *prometheus) firingAlerts() (names []string, ok bool) {
+// firingAlerts returns the labels of each firing alert.
+func (p *prometheus) firingAlerts() (alerts []map[string]string, ok bool) {
 	var response struct {
 		Data struct {
 			Alerts []struct{ Labels map[string]string }
@@ -329,15 +352,15 @@ func (p *prometheus) firingAlerts() (names []string, ok bool) {
 	}
 	ok = p.getJSON("/api/v1/alerts", &response)
 	for _, a := range response.Data.Alerts {
-		names = append(names, a.Labels["alertname"])
+		alerts = append(alerts, a.Labels)
 	}
-	return names, ok
+	return alerts, ok
 }
 
 // awaitNoAlerts waits until the given number of nodes is being scraped and no alert is firing.
 func (p *prometheus) awaitNoAlerts(nodes int) {
 	p.t.Helper()
-	var names []string
+	var alerts []map[string]string
 	require.Eventually(p.t, func() bool {
 		var up struct {
 			Data struct{ Result []struct{ Value []any } }
@@ -347,18 +370,24 @@ func (p *prometheus) awaitNoAlerts(nodes int) {
 			return false
 		}
 		var ok bool
-		names, ok = p.firingAlerts()
-		return ok && len(names) == 0
-	}, 30*time.Second, 100*time.Millisecond, "alerts firing on a healthy cluster: %v", &names)
+		alerts, ok = p.firingAlerts()
+		// Other processes may be filling the host's disk. The job "disks" has a file system of its own.
+		alerts = slices.DeleteFunc(alerts, func(labels map[string]string) bool {
+			return labels["alertname"] == "KafkaDiskFillingUp" && labels["job"] == "cluster"
+		})
+		return ok && len(alerts) == 0
+	}, alertTimeout, 100*time.Millisecond, "alerts firing on a healthy cluster: %v", &alerts)
 }
 
 func (p *prometheus) awaitFiring(wanted ...string) {
 	p.t.Helper()
 	for _, name := range wanted {
 		require.Eventually(p.t, func() bool {
-			names, _ := p.firingAlerts()
-			return slices.Contains(names, name)
-		}, 30*time.Second, 100*time.Millisecond, name)
+			alerts, _ := p.firingAlerts()
+			return slices.ContainsFunc(alerts, func(labels map[string]string) bool {
+				return labels["alertname"] == name
+			})
+		}, alertTimeout, 100*time.Millisecond, name)
 	}
 	p.fired = slices.Sorted(slices.Values(append(p.fired, wanted...)))
 }

@@ -51,7 +51,7 @@ func TestBrokerWithoutControllerIsLiveButNotReady(t *testing.T) {
 func createTopicWithMinISR(t *testing.T, c *kgo.Client, name, minISR string, replicas ...int32) {
 	t.Helper()
 	req := kmsg.NewPtrCreateTopicsRequest()
-	req.TimeoutMillis = 10_000
+	req.TimeoutMillis = 60_000
 	topic := kmsg.NewCreateTopicsRequestTopic()
 	topic.Topic, topic.NumPartitions, topic.ReplicationFactor = name, -1, -1
 	topic.ReplicaAssignment = []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Replicas: replicas}}
