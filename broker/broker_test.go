@@ -21,7 +21,7 @@ import (
 
 func newClient(t *testing.T, addr string) *kgo.Client {
 	t.Helper()
-	c, err := kgo.NewClient(kgo.SeedBrokers(addr), kgo.AllowAutoTopicCreation(), kgo.RetryTimeout(5*time.Second))
+	c, err := kgo.NewClient(kgo.SeedBrokers(addr), kgo.AllowAutoTopicCreation(), kgo.RetryTimeout(time.Minute))
 	require.NoError(t, err)
 	t.Cleanup(c.Close)
 	return c

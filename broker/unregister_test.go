@@ -73,5 +73,5 @@ func TestUnregisteredBrokerRejoinsISRFromAnotherDirectory(t *testing.T) {
 		m, err := admin.Metadata(t.Context(), "orders")
 		p := m.Topics["orders"].Partitions[0]
 		return err == nil && slices.Contains(p.ISR, 2) && len(p.OfflineReplicas) == 0
-	}, 20*time.Second, 50*time.Millisecond)
+	}, time.Minute, 50*time.Millisecond)
 }

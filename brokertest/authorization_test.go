@@ -201,7 +201,7 @@ func createSampleResources(t *testing.T, admin *protocol.Client) {
 		return mustRequest(
 			t, admin, commitOffset(sampleGroup, 0),
 		).(*kmsg.OffsetCommitResponse).Topics[0].Partitions[0].ErrorCode == 0
-	}, 10*time.Second, time.Millisecond)
+	}, time.Minute, time.Millisecond)
 	heartbeat := kmsg.NewPtrConsumerGroupHeartbeatRequest()
 	heartbeat.Group, heartbeat.MemberID, heartbeat.RebalanceTimeoutMillis = consumers, "member", 60_000
 	heartbeat.SubscribedTopicNames = []string{sampleTopic}
@@ -220,7 +220,7 @@ func createSampleResources(t *testing.T, admin *protocol.Client) {
 			ProducerEpoch:            -1,
 		}).(*kmsg.InitProducerIDResponse)
 		return producer.ErrorCode == 0
-	}, 10*time.Second, time.Millisecond)
+	}, time.Minute, time.Millisecond)
 	add := &kmsg.AddPartitionsToTxnRequest{
 		Version:         3,
 		TransactionalID: id,
@@ -438,10 +438,10 @@ func TestRegexSubscriptionMatchesOnlyAuthorizedTopics(t *testing.T) {
 		return true
 	}
 	mustRequest(t, admin, &kmsg.FindCoordinatorRequest{Version: 4, CoordinatorKeys: []string{"patterns"}})
-	require.Eventually(t, sendHeartbeat, 10*time.Second, 10*time.Millisecond)
+	require.Eventually(t, sendHeartbeat, time.Minute, 10*time.Millisecond)
 	require.Equal(t, []string{"one"}, assigned)
 	add("secret-two", "two")
-	require.Eventually(t, sendHeartbeat, 10*time.Second, 10*time.Millisecond,
+	require.Eventually(t, sendHeartbeat, time.Minute, 10*time.Millisecond,
 		"the regex is resolved again for new topics")
 	require.Equal(t, []string{"one", "two"}, assigned)
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -255,8 +256,16 @@ func TestReplicationFactorChangeIsThrottledAndOutlastsRequest(t *testing.T) {
 		Value: new("50000000"),
 	}})
 	require.NoError(t, err)
-	require.Eventually(t, func() bool {
-		return balance.New(s.client).ConfiguredSettings(t.Context()).Rate > 1
+	// The next request may read the rate from either broker.
+	require.EventuallyWithT(t, func(c *assert.CollectT) {
+		brokers, err := adm.DescribeBrokerConfigs(t.Context(), 1, 2)
+		require.NoError(c, err)
+		require.Len(c, brokers, 2)
+		for _, b := range brokers {
+			require.True(c, slices.ContainsFunc(b.Configs, func(config kadm.Config) bool {
+				return config.Key == "minikafka.balance.rate" && config.MaybeValue() == "50000000"
+			}), "broker %s", b.Name)
+		}
 	}, time.Minute, 100*time.Millisecond)
 	change()
 	awaitStatus(func(s *balance.Status) bool { return !s.Throttled && len(s.FactorChanges) == 0 })
