@@ -2,6 +2,7 @@ package logstore
 
 import (
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 
@@ -42,6 +43,38 @@ func TestBrokerEpochSurvivesKillButNotPowerFailure(t *testing.T) {
 	s.SetBrokerEpoch(11)
 	s.refreshRunningMarkers()
 	require.EqualValues(t, -1, epochAfter(vfs.KeepAll, same), "an invalidated marker must not be rewritten")
+}
+
+// The process is killed before each file operation of a marker update in turn.
+func TestKillDuringRunningMarkerUpdateKeepsBrokerEpoch(t *testing.T) {
+	mem := vfs.NewMem()
+	var clones []*vfs.Mem
+	var updating atomic.Bool
+	s, err := testStore(t, vfs.Faulty(mem, func(_ vfs.Op, path string, _ int) error {
+		if updating.Load() && strings.HasSuffix(path, runningMarkerFile) {
+			clones = append(clones, mem.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepAll}))
+		}
+		return nil
+	}), Options{})
+	require.NoError(t, err)
+	s.scheduler.stop()
+	s.SetBrokerEpoch(7)
+	s.createRunningMarkers()
+	s.refreshRunningMarkers()
+
+	s.SetBrokerEpoch(1234)
+	updating.Store(true)
+	s.refreshRunningMarkers()
+	updating.Store(false)
+	require.NoError(t, s.Close(-1))
+
+	require.NotEmpty(t, clones)
+	for i, clone := range clones {
+		next, err := testStore(t, clone, Options{})
+		require.NoError(t, err)
+		require.Contains(t, []int64{7, 1234}, next.PreviousBrokerEpoch(), "killed before operation %d", i)
+		require.NoError(t, next.Close(-1))
+	}
 }
 
 // A broker that registers while its disk is full must keep serving.

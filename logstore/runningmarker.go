@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -75,15 +76,29 @@ func (s *Store) writeRunningMarker(d *logDir) {
 		return
 	}
 	path := filepath.Join(d.path, runningMarkerFile)
-	err := writeInPlace(s.opts.FS, path, nil, false)
-	if bootMountID := s.opts.FS.BootMountID(path); err == nil && bootMountID != "" {
-		err = writeInPlace(s.opts.FS, path, fmt.Appendf(nil, "%s\n%d", bootMountID, s.brokerEpoch.Load()), false)
-	}
-	if err != nil {
+	if err := writeMarkerFile(s.opts.FS, path, s.brokerEpoch.Load()); err != nil {
 		d.markerDisabled = true
 		d.logger.Warn("failed to write running marker; an unclean shutdown will require full log recovery",
 			"dir", d.path, "error", errors.Join(err, s.opts.FS.Remove(path)))
 	}
+}
+
+// writeMarkerFile creates or updates a running marker. A kill at any point leaves an existing marker
+// valid: the file is not truncated first, and the epoch has a fixed width, so one write replaces it.
+func writeMarkerFile(fsys vfs.FS, path string, brokerEpoch int64) error {
+	// The ID includes the file's inode, so the file must exist first.
+	f, err := fsys.OpenFile(path, os.O_WRONLY|os.O_CREATE, 0o644)
+	if err != nil {
+		return err
+	}
+	if err := f.Close(); err != nil {
+		return err
+	}
+	var content []byte
+	if bootMountID := fsys.BootMountID(path); bootMountID != "" {
+		content = fmt.Appendf(nil, "%s\n%019d", bootMountID, brokerEpoch)
+	}
+	return overwriteFile(fsys, path, content, false)
 }
 
 // createRunningMarkers writes the marker in each directory that was shut down cleanly or is fully

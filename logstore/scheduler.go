@@ -27,6 +27,8 @@ type scheduler struct {
 	quit   chan struct{}
 	done   chan struct{}
 
+	closeQuit sync.Once
+
 	mu               sync.Mutex
 	pendingFlushes   []*Log
 	pendingDeletions []delayedDeletion
@@ -264,9 +266,10 @@ func (b *scheduler) runDueDeletions() (next time.Time) {
 	return next
 }
 
-// stop stops the scheduler's goroutines. Pending deletions are completed at the next startup.
+// stop stops the scheduler's goroutines. It is idempotent. Pending deletions are completed at the next
+// startup.
 func (b *scheduler) stop() {
-	close(b.quit)
+	b.closeQuit.Do(func() { close(b.quit) })
 	if b.started {
 		<-b.done
 	}

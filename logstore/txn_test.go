@@ -391,14 +391,16 @@ func TestReadCommittedDuringSegmentDeletion(t *testing.T) {
 		"truncation": func(l *Log) error { return l.TruncateFullyAndStartAt(l.LogEndOffset()) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			var l *Log
+			hook := &openHookFS{vfs.NewMem(), func(string) {}}
+			s, l := newIndexedLog(t, hook, 3)
+			s.scheduler.stop() // The scheduler opens index files too.
 			removed := false
-			s, l := newIndexedLog(t, &openHookFS{vfs.NewMem(), func(name string) {
-				if l != nil && !removed && strings.HasSuffix(name, segmentFileName(0, indexSuffix)) {
+			hook.beforeOpen = func(name string) {
+				if !removed && strings.HasSuffix(name, segmentFileName(0, indexSuffix)) {
 					removed = true
 					require.NoError(t, removeSegment(l))
 				}
-			}}, 3)
+			}
 			l.SetHighWatermark(l.LogEndOffset())
 			r, err := l.ReadCommitted(0, l.LastStableOffset(), 1000, true)
 			require.True(t, removed)
