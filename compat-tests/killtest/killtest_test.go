@@ -14,7 +14,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -82,7 +81,6 @@ type crashTest struct {
 	writers          int32
 	rng              *rand.Rand
 	crash            func() error // crashes the broker
-	powerOff         atomic.Bool  // set during power loss, when acknowledgments must be ignored
 	lossy            bool         // a partition may lose a suffix of acknowledged records
 	lost             int
 	maxStart         time.Duration
@@ -178,7 +176,7 @@ func (r *crashTest) produce(ctx context.Context, partition, writer int32, burst 
 		value = binary.BigEndian.AppendUint64(value, uint64(seq))
 		value = append(value, make([]byte, 100)...)
 		cl.Produce(ctx, &kgo.Record{Partition: partition, Value: value}, func(rec *kgo.Record, err error) {
-			if err == nil && !r.powerOff.Load() {
+			if err == nil {
 				r.histories[partition].ack(w, rec.Offset)
 			}
 		})

@@ -4,6 +4,7 @@ package killtest
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -13,6 +14,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -77,26 +79,24 @@ func newPowerLossTest(t *testing.T, properties ...string) *powerLossTest {
 	t.Cleanup(func() { _ = broker.Kill() })
 	p := &powerLossTest{disk: d, topics: map[string]kadm.TopicID{}, firstRecordAcked: map[string]bool{}}
 	p.crashTest = &crashTest{t: t, broker: broker, rng: rand.New(rand.NewPCG(s, 1))}
-	p.crash = func() error {
-		// An fdatasync concurrent with the shutdown ioctl can succeed without persisting its data.
-		// In 40 trials without a broker, 9 of the 22 syncs that returned after the ioctl began were
-		// lost, and no earlier sync was. A real host sends no acknowledgments after power loss, so
-		// ignore them.
-		p.powerOff.Store(true)
-		if err := d.CutPower(); err != nil {
-			return err
-		}
-		return broker.Kill()
-	}
+	p.crash = func() error { return cutPower(broker, d) }
 	for i := range p.histories {
 		p.histories[i] = &sendHistory{sent: map[int32][]*sentRecord{}}
 	}
 	return p
 }
 
+// cutPower simulates power loss on the host of a broker and its disk.
+//
+// The broker must stop executing first. An fdatasync concurrent with the shutdown ioctl can succeed
+// without persisting its data (9 of 22 did in trials without a broker), and a running broker would
+// acknowledge that write. The ioctl does not wait for the exit, so it can still interrupt a sync.
+func cutPower(broker *brokerproc.Broker, d *loopdisk.Disk) error {
+	return errors.Join(broker.Signal(syscall.SIGKILL), d.CutPower(), broker.Kill())
+}
+
 func (p *powerLossTest) runCycles(n int) {
 	for cycle := range n {
-		p.powerOff.Store(false)
 		p.restartAndVerify(cycle)
 		ctx, cancel := context.WithCancel(p.t.Context())
 		var creating sync.WaitGroup
@@ -242,7 +242,7 @@ func (p *powerLossTest) createTopics(ctx context.Context, cycle int) {
 func (p *powerLossTest) produceFirstRecord(ctx context.Context, cl *kgo.Client, name string) {
 	defer context.AfterFunc(ctx, cl.Close)()
 	err := cl.ProduceSync(ctx, &kgo.Record{Topic: name, Value: []byte(name)}).FirstErr()
-	if err == nil && !p.powerOff.Load() {
+	if err == nil {
 		p.mu.Lock()
 		p.firstRecordAcked[name] = true
 		p.mu.Unlock()
@@ -267,11 +267,8 @@ func TestTransactionsAreAtomicUnderPowerLoss(t *testing.T) {
 	rng := rand.New(rand.NewPCG(s, 99))
 	for range *cycles {
 		time.Sleep(200*time.Millisecond + time.Duration(rng.IntN(600))*time.Millisecond)
-		history.setPowerOff(true)
-		require.NoError(t, d.CutPower())
-		require.NoError(t, broker.Kill())
+		require.NoError(t, cutPower(broker, d))
 		d.Remount()
-		history.setPowerOff(false)
 		require.NoError(t, broker.Run())
 	}
 	time.Sleep(200 * time.Millisecond)

@@ -43,23 +43,13 @@ type txn struct {
 
 // txnHistory records transactions, keyed by producer and transaction number.
 type txnHistory struct {
-	mu       sync.Mutex
-	txns     map[[2]uint32]*txn
-	powerOff bool // set during power loss, when acknowledgments must be ignored
-}
-
-func (l *txnHistory) setPowerOff(powerOff bool) {
-	l.mu.Lock()
-	l.powerOff = powerOff
-	l.mu.Unlock()
+	mu   sync.Mutex
+	txns map[[2]uint32]*txn
 }
 
 func (l *txnHistory) recordOutcome(producer, number uint32, records int, f txnOutcome) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.powerOff && f == committed {
-		return
-	}
 	l.txns[[2]uint32{producer, number}] = &txn{f, records}
 }
 
