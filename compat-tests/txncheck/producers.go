@@ -98,7 +98,8 @@ func (p *txnProducer) runTransaction(ctx context.Context, cl *producerClient) bo
 	return p.commit(ctx, cl, t)
 }
 
-// produceRecords sends one to three rounds of records to up to four random partitions.
+// produceRecords sends one to three rounds of records to up to four random partitions, or, with
+// Config.Steady, to all partitions in turn.
 func (p *txnProducer) produceRecords(ctx context.Context, cl *producerClient, t *history.Txn) error {
 	targets := make([]history.Partition, 2+p.rng.IntN(3))
 	for i, n := range p.rng.Perm(len(p.partitions))[:len(targets)] {
@@ -110,7 +111,12 @@ func (p *txnProducer) produceRecords(ctx context.Context, cl *producerClient, t 
 		}
 		records := make([]*kgo.Record, 1+p.rng.IntN(4))
 		for i := range records {
-			records[i] = addWrite(t, cl.nextValue(), targets[p.rng.IntN(len(targets))], 0)
+			target := targets[p.rng.IntN(len(targets))]
+			if p.Steady {
+				// At this low rate, random targets would leave some partitions empty in a short run.
+				target = p.partitions[p.steadyWrites.Add(1)%int64(len(p.partitions))]
+			}
+			records[i] = addWrite(t, cl.nextValue(), target, 0)
 		}
 		if err := recordAcks(t, cl.ProduceSync(ctx, records...)); err != nil {
 			return err

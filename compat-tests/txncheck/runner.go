@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -130,6 +131,8 @@ type runner struct {
 	recorder   *recorder
 	partitions []history.Partition // partitions lists the targets of the transactional producers.
 	consumed   consumedOffsets
+
+	steadyWrites atomic.Int64 // number of transactional records sent with Config.Steady
 
 	mu     sync.Mutex
 	result Result
