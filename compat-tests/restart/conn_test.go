@@ -20,7 +20,7 @@ type rawConn struct {
 func dial(t *testing.T, addr string) rawConn {
 	nc, err := net.Dial("tcp", addr)
 	require.NoError(t, err)
-	require.NoError(t, nc.SetDeadline(time.Now().Add(20*time.Second)))
+	require.NoError(t, nc.SetDeadline(time.Now().Add(hangTimeout)))
 	return rawConn{nc, t}
 }
 

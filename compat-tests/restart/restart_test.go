@@ -4,6 +4,7 @@
 package restart
 
 import (
+	"cmp"
 	"context"
 	"flag"
 	"fmt"
@@ -27,26 +28,19 @@ var (
 	dir             = flag.String("dir", "", "persistent broker directory; data from a previous run is reused")
 	recordSize      = flag.Int("size", 100, "record size in bytes")
 	repeats         = flag.Int("repeats", 3, "restarts per shutdown type; the median is checked to tolerate host load")
-	checkWallClock  = flag.Bool("by-clock", false,
-		"apply the limits to wall-clock time as well as CPU time; requires an idle host")
-	// These defaults tolerate a host that runs all tests concurrently. `make bench NAME=restart`
-	// sets stricter limits for the full-size run.
-	maxCleanRestart = flag.Duration("clean-bound", time.Second,
-		"maximum time from exec to the first Fetch responses after a clean shutdown")
-	maxUncleanRestart = flag.Duration("kill-bound", 3*time.Second,
-		"maximum time from exec to the first Fetch responses after SIGKILL")
+	// Time limits need an idle host and a full-size run. `make bench NAME=restart` sets them.
+	maxCleanRestart = flag.Duration("clean-bound", 0,
+		"maximum time from exec to the first Fetch responses after a clean shutdown; 0 means no limit")
+	maxUncleanRestart = flag.Duration("kill-bound", 0,
+		"maximum time from exec to the first Fetch responses after SIGKILL; 0 means no limit")
 )
 
 // After each restart, sampled partitions of both topics must serve their first record right after
 // the first Metadata response, and the total record count must be unchanged.
 func TestRestartTimeWithManyPartitions(t *testing.T) {
-	if *dir == "" {
-		*dir = t.TempDir()
-	}
-	_, err := os.Stat(filepath.Join(*dir, "data"))
-	b, err2 := brokerproc.New(*dir)
-	require.NoError(t, err2)
-	t.Cleanup(func() { _ = b.Kill() })
+	brokerDir := cmp.Or(*dir, t.TempDir())
+	_, err := os.Stat(filepath.Join(brokerDir, "data"))
+	b := newBroker(t, brokerDir)
 	require.NoError(t, b.Run())
 	if err != nil {
 		populateTopics(t, b)
@@ -67,12 +61,11 @@ func TestRestartTimeWithManyPartitions(t *testing.T) {
 					appendToAllPartitions(t, b)
 				}
 			}
-			slices.Sort(wallTimes)
-			slices.Sort(used)
-			require.Less(t, used[len(used)/2], kind.bound, "median CPU time")
-			require.Less(t, wallTimes[0], 3*kind.bound, "wall-clock time of the fastest restart")
-			if *checkWallClock {
-				require.Less(t, wallTimes[len(wallTimes)/2], kind.bound)
+			if kind.bound > 0 {
+				slices.Sort(wallTimes)
+				slices.Sort(used)
+				require.Less(t, used[len(used)/2], kind.bound, "median CPU time")
+				require.Less(t, wallTimes[len(wallTimes)/2], kind.bound, "median wall-clock time")
 			}
 			logResourceUsage(t, b, "after restart, shutdown type "+kind.name)
 		})
@@ -81,19 +74,12 @@ func TestRestartTimeWithManyPartitions(t *testing.T) {
 
 // The broker serves 1,000 partitions under ulimit -n 256.
 func TestPartitionCountCanExceedOpenFileLimit(t *testing.T) {
-	b, err := brokerproc.New(t.TempDir())
-	require.NoError(t, err)
-	t.Cleanup(func() { _ = b.Kill() })
+	b := newBroker(t, t.TempDir())
 	b.Wrapper = []string{"sh", "-c", `ulimit -n 256 && exec "$@"`, "sh"}
 	require.NoError(t, b.Run())
 	cl, err := kgo.NewClient(kgo.SeedBrokers(b.Addr))
 	require.NoError(t, err)
 	defer cl.Close()
-	t.Cleanup(func() {
-		if t.Failed() {
-			t.Log(b.Log())
-		}
-	})
 	createTopic(t, cl, "many", 1000)
 	produce(t, b, map[string]int{"many": 1000}, 20_000)
 	logResourceUsage(t, b, "1,000 partitions, 256 descriptors")
@@ -106,6 +92,24 @@ func TestPartitionCountCanExceedOpenFileLimit(t *testing.T) {
 		require.Equal(t, int64(20_000), sumEndOffsets(t, b, "many"))
 		require.Equal(t, 20_000, consume(t, b, "many", 20_000))
 	}
+}
+
+// hangTimeout only detects hangs. A clean shutdown syncs thousands of files, on a disk that other
+// tests share.
+const hangTimeout = 3 * time.Minute
+
+// newBroker configures a broker whose output is logged if the test fails.
+func newBroker(t *testing.T, dir string) *brokerproc.Broker {
+	b, err := brokerproc.New(dir)
+	require.NoError(t, err)
+	b.Timeout = hangTimeout
+	t.Cleanup(func() {
+		_ = b.Kill()
+		if t.Failed() {
+			t.Log(b.Log())
+		}
+	})
+	return b
 }
 
 // measureRestart stops and restarts the broker. It returns the wall-clock and CPU time from exec
@@ -212,7 +216,7 @@ func sumEndOffsets(t *testing.T, b *brokerproc.Broker, topic string) int64 {
 }
 
 func consume(t *testing.T, b *brokerproc.Broker, topic string, want int) int {
-	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), hangTimeout)
 	defer cancel()
 	cl, err := kgo.NewClient(
 		kgo.SeedBrokers(b.Addr), kgo.ConsumeTopics(topic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
