@@ -202,8 +202,9 @@ func (b *Broker) Configure(lines ...string) error {
 // PropertiesPath returns the path of server.properties.
 func (b *Broker) PropertiesPath() string { return filepath.Join(b.Dir, "server.properties") }
 
-// Test brokers listen on ports below the kernel's ephemeral port range.
-const firstPort, portCount = 24300, 200
+// Test brokers listen on ports below the kernel's ephemeral port range, and above those of the other
+// test harnesses. Concurrent test processes share the range, and each may reserve hundreds of ports.
+const firstPort, portCount = 25_000, 7_000
 
 // portReservations holds the UDP sockets that reserve ports until this process exits.
 var portReservations struct {
