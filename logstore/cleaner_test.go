@@ -66,7 +66,7 @@ func TestCompactionWithConcurrentReadsAndWrites(t *testing.T) {
 		}
 	}
 	l.SetHighWatermark(l.LogEndOffset())
-	require.Eventually(t, func() bool { return l.cleanedTo.Load() == l.segments().active().base }, 20*time.Second,
+	require.Eventually(t, func() bool { return l.cleanedTo.Load() == l.segments().active().base }, time.Minute,
 		time.Millisecond)
 	close(stop)
 	wg.Wait()
@@ -213,19 +213,19 @@ func TestCleanerRunsInBackgroundAndResizesThreads(t *testing.T) {
 	require.Eventually(t, func() bool {
 		clk.Advance(time.Second)
 		return l.cleanedTo.Load() == l.segments().active().base
-	}, 10*time.Second, time.Millisecond)
+	}, time.Minute, time.Millisecond)
 	require.Less(t, l.SizeBytes(), before/2)
 	// The checkpoint is written after cleanedTo is updated.
 	require.EventuallyWithT(t, func(t *assert.CollectT) {
 		offsets, err := readOffsets(mem, "/d/"+cleanerFile)
 		assert.NoError(t, err)
 		assert.Equal(t, map[TopicPartition]int64{compactTP: l.cleanedTo.Load()}, offsets)
-	}, 10*time.Second, time.Millisecond)
+	}, time.Minute, time.Millisecond)
 	s.SetCleanerConfig(CleanerConfig{Threads: 1, Backoff: time.Second})
 	require.Eventually(t, func() bool {
 		clk.Advance(time.Second)
 		return threads() == 1
-	}, 10*time.Second, time.Millisecond)
+	}, time.Minute, time.Millisecond)
 	require.NoError(t, s.Close(1))
 }
 

@@ -14,10 +14,11 @@ import (
 )
 
 // newIndexedLog creates a multi-segment log with all index types. Transaction i of producer 7 is
-// aborted at offset 2i+1.
+// aborted at offset 2i+1. The scheduler does not run in the background, because writing the manifest
+// would load the indexes while a test changes them.
 func newIndexedLog(t *testing.T, fs vfs.FS, segments int) (*Store, *Log) {
 	t.Helper()
-	s, err := testStore(t, fs, Options{})
+	s, err := testStore(t, fs, Options{ManualScheduling: true})
 	require.NoError(t, err)
 	l, err := s.Create(crashTP, UUID{1}, Config{SegmentBytes: 1000, IndexIntervalBytes: 100})
 	require.NoError(t, err)
@@ -30,6 +31,7 @@ func newIndexedLog(t *testing.T, fs vfs.FS, segments int) (*Store, *Log) {
 		}
 	}
 	require.NoError(t, l.Flush())
+	s.RunDueTasks()
 	return s, l
 }
 

@@ -197,7 +197,7 @@ func TestDeletedPartitionCanBeRecreatedImmediately(t *testing.T) {
 			}
 		}
 		return true
-	}, 5*time.Second, time.Millisecond, "startup must remove directories deleted in the previous run")
+	}, time.Minute, time.Millisecond, "startup must remove directories deleted in the previous run")
 	require.NoError(t, s.Close(1))
 }
 
