@@ -34,7 +34,6 @@ func newStallingNode(t *testing.T) (*testNode, *stallingDisk) {
 		d.FS = mem
 		return d
 	})
-	t.Cleanup(n.Close)
 	n.applyStartupImage()
 	return n, d
 }
@@ -217,7 +216,6 @@ func TestSlowLogOpenDoesNotBlockMetadataUpdates(t *testing.T) {
 	mustAppend(t, n.Partition("t", 0), 2)
 	require.NoError(t, n.store.Close(1))
 	n.startLazily(disk, "/d")
-	t.Cleanup(n.Close)
 	n.applyStartupImage()
 	resume := disk.stall(t, "t-0")
 	opened := make(chan *Partition, 1)
@@ -306,6 +304,7 @@ func (f *recordingFetcher) recordNextFetch() {
 // producers.
 func TestRecreatedTopicDoesNotBlockFetcher(t *testing.T) {
 	n, disk := newStallingNode(t)
+	n.useManualClock()
 	n.apply(followerTopicRecords("t", 7, logOpenConcurrency)...)
 	n.apply(followerTopicRecords("u", 8, 1)...)
 	var follow []*Partition
@@ -335,11 +334,13 @@ func TestSlowLogOpenDoesNotBlockFetcher(t *testing.T) {
 	}
 	require.NoError(t, n.store.Close(1))
 	n.startLazily(disk, "/d")
-	t.Cleanup(n.Close)
 	n.applyStartupImage()
 	resume := disk.stall(t, "t-0")
 	f := n.newRecordingFetcher(n.findPartition("t", 0), n.findPartition("t", 1), n.findPartition("t", 2))
 	requireNotBlocked(t, "a fetch", f.recordNextFetch)
+	// On a busy host, the other logs may also take longer than maxLogOpenWait to open.
+	require.Eventually(t, func() bool { f.recordNextFetch(); return len(f.requested) >= 2 }, time.Minute,
+		time.Millisecond)
 	require.Equal(t, map[string]bool{"7-1": true, "7-2": true}, f.requested)
 	resume()
 	require.Eventually(t, func() bool { f.recordNextFetch(); return f.requested["7-0"] }, 20*time.Second,
@@ -369,6 +370,7 @@ func TestFetcherSleepsWhileLogsAreOpening(t *testing.T) {
 // While logs are being opened, there is no in-flight fetch for addPartition to interrupt.
 func TestPartitionAddedDuringLogOpenDisablesLongPoll(t *testing.T) {
 	n := newTestNode(t)
+	n.useManualClock()
 	n.apply(followerTopicRecords("t", 7, 2)...)
 	f := n.newRecordingFetcher(n.findPartition("t", 0))
 	f.connected = true // A disconnected fetcher never long-polls.

@@ -8,15 +8,18 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"minikafka/internal/clock"
 	"minikafka/metadata"
 )
 
-// newStartedNode returns a node that has applied an empty startup image.
-func newStartedNode(t *testing.T) *testNode {
+// newStartedNode returns a node that has applied an empty startup image. It creates no log in the
+// background until the returned clock is advanced.
+func newStartedNode(t *testing.T) (*testNode, *clock.Manual) {
 	t.Helper()
 	n := newTestNode(t)
+	clk := n.useManualClock()
 	n.applyStartupImage()
-	return n
+	return n, clk
 }
 
 // dirsWithPrefix returns the entries of the log directory whose names start with prefix.
@@ -34,7 +37,7 @@ func (n *testNode) dirsWithPrefix(prefix string) []string {
 }
 
 func TestNewLogsAreCreatedOnFirstUseOrInBackground(t *testing.T) {
-	n := newStartedNode(t)
+	n, clk := newStartedNode(t)
 	defer n.Close()
 	n.apply(topicRecords("t", 7, 50, 1)...)
 	p, isNew := n.Lookup("t", 3)
@@ -44,13 +47,16 @@ func TestNewLogsAreCreatedOnFirstUseOrInBackground(t *testing.T) {
 	_, isNew = n.Lookup("t", 3)
 	require.False(t, isNew)
 	require.Less(t, len(n.dirsWithPrefix("t-")), 50, "topic creation must not wait for all logs")
-	require.Eventually(t, func() bool { return len(n.dirsWithPrefix("t-")) == 50 }, 5*time.Second, 10*time.Millisecond)
+	require.Eventually(t, func() bool {
+		clk.Advance(logCreationDelay)
+		return len(n.dirsWithPrefix("t-")) == 50
+	}, time.Minute, time.Millisecond)
 	n.background.Wait()
 	require.Len(t, n.store.Logs(), 50)
 }
 
 func TestOpenAndWaitCreatesAllLogs(t *testing.T) {
-	n := newStartedNode(t)
+	n, _ := newStartedNode(t)
 	n.apply(topicRecords("t", 7, 20, 1)...)
 	n.OpenAndWait(context.Background(), nil)
 	require.Len(t, n.store.Logs(), 20)
@@ -58,7 +64,7 @@ func TestOpenAndWaitCreatesAllLogs(t *testing.T) {
 }
 
 func TestCloseStopsBackgroundLogCreation(t *testing.T) {
-	n := newStartedNode(t)
+	n, _ := newStartedNode(t)
 	n.apply(topicRecords("t", 7, 20, 1)...)
 	n.Close()
 	n.apply(topicRecords("u", 8, 20, 1)...)
@@ -68,7 +74,7 @@ func TestCloseStopsBackgroundLogCreation(t *testing.T) {
 }
 
 func TestConfigChangeAppliesToUnopenedPartition(t *testing.T) {
-	n := newStartedNode(t)
+	n, _ := newStartedNode(t)
 	defer n.Close()
 	n.apply(topicRecords("t", 7, 2, 1)...)
 	limit := "100"
@@ -83,7 +89,7 @@ func TestConfigChangeAppliesToUnopenedPartition(t *testing.T) {
 }
 
 func TestDeletingUnopenedTopicLeavesNoDirectories(t *testing.T) {
-	n := newStartedNode(t)
+	n, _ := newStartedNode(t)
 	defer n.Close()
 	n.apply(topicRecords("t", 7, 3, 1)...)
 	p, _ := n.Lookup("t", 0)

@@ -31,6 +31,7 @@ func (n *testNode) startLazily(fs vfs.FS, dirs ...string) {
 		Store: store, NodeID: 1, Clock: clock.Real(), Logger: slog.New(slog.DiscardHandler),
 		Config: n.values.Load,
 	})
+	n.t.Cleanup(n.Close)
 }
 
 // applyStartupImage applies the full metadata image, as a starting broker does.

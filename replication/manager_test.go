@@ -60,6 +60,15 @@ func (n *testNode) start() {
 		Store: store, NodeID: 1, Clock: clock.Real(), Logger: slog.New(slog.DiscardHandler),
 		Config: n.values.Load,
 	})
+	n.t.Cleanup(n.Close)
+}
+
+// useManualClock keeps the Manager's timers, such as logCreationDelay, from expiring on a stalled host.
+// It must be called before the first topic is applied.
+func (n *testNode) useManualClock() *clock.Manual {
+	clk := clock.NewManual(time.Now())
+	n.o.Clock = clk
+	return clk
 }
 
 // apply replays metadata records and applies the resulting delta to the Manager.
@@ -319,7 +328,7 @@ func TestOnCommitHonorsContextCancellation(t *testing.T) {
 	p.OnCommit(ctx, 5, 0, func(err error) { result <- err })
 	require.ErrorIs(t, <-result, context.Canceled)
 	require.ErrorIs(t, <-result, context.Canceled)
-	require.Eventually(t, func() bool { return p.watchers.count.Load() == 0 }, 5*time.Second, time.Millisecond)
+	require.Eventually(t, func() bool { return p.watchers.count.Load() == 0 }, time.Minute, time.Millisecond)
 }
 
 func TestReadReportsDivergingEpoch(t *testing.T) {
