@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -42,6 +43,9 @@ func freeze(t *testing.T, address string) kgo.Opt {
 	})
 }
 
+// frozenTimeout is how long franz-go alone waits for a frozen broker in these tests.
+const frozenTimeout = 2 * time.Minute
+
 func brokerIDs(t *testing.T, client *kgo.Client) (ids []int32) {
 	t.Helper()
 	resp, err := Send(t.Context(), client, kmsg.NewPtrMetadataRequest())
@@ -54,7 +58,7 @@ func brokerIDs(t *testing.T, client *kgo.Client) (ids []int32) {
 
 func TestSendAbandonsFrozenBroker(t *testing.T) {
 	t.Parallel()
-	client := newClient(t, "frozen:9092", freeze(t, "frozen:9092"))
+	client := newClient(t, "frozen:9092", freeze(t, "frozen:9092"), kgo.RequestTimeoutOverhead(frozenTimeout))
 	req := kmsg.NewPtrDescribeClusterRequest()
 	start := time.Now()
 	_, err := Send(t.Context(), WithTimeout(client, 100*time.Millisecond), req)
@@ -66,20 +70,29 @@ func TestSendAbandonsFrozenBroker(t *testing.T) {
 	time.AfterFunc(100*time.Millisecond, cancel)
 	_, err = Send(ctx, WithTimeout(client, NoTimeout), req)
 	require.ErrorIs(t, err, context.Canceled)
-	require.Less(t, time.Since(start), 5*time.Second, "franz-go alone waits for 10 s")
+	require.Less(t, time.Since(start), frozenTimeout)
 }
 
 func TestEachBrokerReportsFrozenBrokerAndKeepsOtherResults(t *testing.T) {
 	t.Parallel()
 	c := testcluster.WithoutTasks().StartCluster(t, 3)
-	client := newClient(t, c.Node(1).Addr, freeze(t, c.Node(2).Addr))
+	client := newClient(t, c.Node(1).Addr, freeze(t, c.Node(2).Addr), kgo.RequestTimeoutOverhead(frozenTimeout))
+	ids := brokerIDs(t, client)
+	var started sync.WaitGroup
+	started.Add(len(ids))
 	start := time.Now()
-	results, errs := EachBroker(t.Context(), client, []int32{1, 2, 3}, 2*time.Second,
+	results, errs := EachBroker(t.Context(), client, ids, time.Second,
 		func(ctx context.Context, id int32, broker kmsg.Requestor) (string, error) {
+			started.Done()
+			started.Wait() // The calls must run concurrently.
+			if id != 2 {
+				ctx = t.Context() // On a stalled host, a healthy broker can miss the timeout too.
+			}
+			broker = WithTimeout(broker, NoTimeout)
 			configs, err := DescribeResource(ctx, broker, ConfigQuery{Resource: BrokerResource(id)})
 			return configs.Values()["node.id"], err
 		})
-	require.Less(t, time.Since(start), 8*time.Second)
+	require.Less(t, time.Since(start), frozenTimeout)
 	require.Equal(t, map[int32]string{1: "1", 3: "3"}, results)
 	require.Len(t, errs, 1)
 	require.ErrorContains(t, errs[2], "DescribeConfigs request to broker 2 failed: no response")
@@ -88,9 +101,10 @@ func TestEachBrokerReportsFrozenBrokerAndKeepsOtherResults(t *testing.T) {
 func TestRequestsSurviveBrokerRestart(t *testing.T) {
 	t.Parallel()
 	c := testcluster.WithoutTasks().StartCluster(t, 1)
-	client := newClient(t, c.Node(1).Addr)
+	// The requests must outlast a restart on a stalled host.
+	client := newClient(t, c.Node(1).Addr, kgo.RetryTimeout(time.Minute))
 	describe := func(ctx context.Context, to kmsg.Requestor) error {
-		_, err := Send(ctx, to, kmsg.NewPtrDescribeClusterRequest())
+		_, err := Send(ctx, WithTimeout(to, time.Minute), kmsg.NewPtrDescribeClusterRequest())
 		return err
 	}
 	require.NoError(t, describe(t.Context(), Broker(client, 1)))
