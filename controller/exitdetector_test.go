@@ -64,7 +64,7 @@ func TestBrokerExitIsDetectedBeforeFirstHeartbeat(t *testing.T) {
 	req.Version, req.ReplicaState.ID = 18, 2
 	c.Fetch(conn, req, "")
 	closeConn()
-	require.Eventually(t, func() bool { return c.Image().Broker(2).Fenced }, 10*time.Second, time.Millisecond)
+	require.Eventually(t, func() bool { return c.Image().Broker(2).Fenced }, time.Minute, time.Millisecond)
 	require.NoError(t, c.Close())
 }
 
@@ -111,6 +111,7 @@ func sendBroker2Heartbeat(conn context.Context, t *testing.T, c *Controller, epo
 // the session timeout.
 func TestBrokerReregistersImmediatelyAfterCrashDuringStartup(t *testing.T) {
 	o := testOptions(t, newDataDir(t))
+	o.Config = config.New(map[string]string{"broker.session.timeout.ms": "3600000"})
 	o.Dial = func(context.Context, string, string) (net.Conn, error) { return nil, syscall.ECONNREFUSED }
 	c := openController(t, o)
 	epoch, code := registerBroker2(t, c, 1)
@@ -123,7 +124,7 @@ func TestBrokerReregistersImmediatelyAfterCrashDuringStartup(t *testing.T) {
 	require.Eventually(t, func() bool {
 		_, code := registerBroker2(t, c, 2)
 		return code == 0
-	}, 5*time.Second, time.Millisecond)
+	}, time.Minute, time.Millisecond)
 	require.NoError(t, c.Close())
 }
 

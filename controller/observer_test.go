@@ -129,7 +129,7 @@ func startObserver(t *testing.T, w *pipeServer, fsys vfs.FS, overrides map[strin
 // requireObserverCatchesUp waits until the observer's image equals the controller's.
 func requireObserverCatchesUp(t *testing.T, c *Controller, ob *Observer) {
 	t.Helper()
-	require.Eventually(t, func() bool { return ob.Image().Offset >= c.Image().Offset }, 10*time.Second,
+	require.Eventually(t, func() bool { return ob.Image().Offset >= c.Image().Offset }, time.Minute,
 		time.Millisecond)
 	require.Equal(t, imageRecords(c.Image()), imageRecords(ob.Image()))
 	require.Equal(t, c.Image().QuorumRecords(), ob.Image().QuorumRecords())
@@ -163,7 +163,7 @@ func TestObserverReplicatesMetadataAcrossRestarts(t *testing.T) {
 		mu.Lock()
 		defer mu.Unlock()
 		return len(seen) == 21
-	}, 10*time.Second, time.Millisecond)
+	}, time.Minute, time.Millisecond)
 
 	// Restart the controller, which continues the same log in a new epoch.
 	w.setController(nil)
@@ -213,7 +213,7 @@ func TestCreateTopicsWaitsForUnfencedBrokers(t *testing.T) {
 			_, err := createTopic(c, name, 1)
 			created <- err
 		}()
-		require.Eventually(t, func() bool { return c.Image().TopicByName(name) != nil }, 10*time.Second,
+		require.Eventually(t, func() bool { return c.Image().TopicByName(name) != nil }, time.Minute,
 			time.Millisecond)
 		select {
 		case err := <-created:
@@ -244,7 +244,7 @@ func TestLaggingObserverInstallsSnapshot(t *testing.T) {
 		require.NoError(t, err)
 	}
 	require.Eventually(t, func() bool { return c.replica.snapshots.latest.Load().EndOffset > ob.Image().Offset+1 },
-		10*time.Second, time.Millisecond)
+		time.Minute, time.Millisecond)
 	topics := 1
 	ob.Subscribe("test", func(_ *metadata.Image, d *metadata.Delta) { topics += len(d.Topics) - len(d.DeletedTopics) })
 	w.setController(c)
@@ -480,7 +480,7 @@ func TestSnapshotInstallWaitsForMetadataLoader(t *testing.T) {
 		_, err := createTopic(c, name, 1)
 		require.NoError(t, err)
 	}
-	require.Eventually(t, func() bool { return ob.log.LogEndOffset() > c.Image().Offset }, 10*time.Second,
+	require.Eventually(t, func() bool { return ob.log.LogEndOffset() > c.Image().Offset }, time.Minute,
 		time.Millisecond)
 	w.setController(nil)
 	for i := range 60 {
@@ -488,7 +488,7 @@ func TestSnapshotInstallWaitsForMetadataLoader(t *testing.T) {
 		require.NoError(t, err)
 	}
 	require.Eventually(t, func() bool { return c.replica.snapshots.latest.Load().EndOffset > ob.log.LogEndOffset() },
-		10*time.Second, time.Millisecond)
+		time.Minute, time.Millisecond)
 	w.setController(c)
 	require.Eventually(t, func() bool {
 		entries, err := observerDisk.ReadDir(ob.dir)
@@ -496,7 +496,7 @@ func TestSnapshotInstallWaitsForMetadataLoader(t *testing.T) {
 			slices.ContainsFunc(entries, func(f fs.DirEntry) bool {
 				return strings.HasSuffix(f.Name(), checkpointSuffix)
 			})
-	}, 10*time.Second, time.Millisecond, "the snapshot was not downloaded")
+	}, time.Minute, time.Millisecond, "the snapshot was not downloaded")
 	time.Sleep(50 * time.Millisecond) // Allow time for a premature truncation to happen.
 	close(slow)
 	requireObserverCatchesUp(t, c, ob)

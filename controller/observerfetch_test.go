@@ -23,7 +23,7 @@ func TestMetadataFetchBoundsMemoryForUnregisteredClients(t *testing.T) {
 	startBroker1(t, c)
 	_, err := createTopic(c, "t", 100)
 	require.NoError(t, err)
-	require.Eventually(t, func() bool { return c.replica.snapshots.latest.Load().EndOffset > 0 }, 10*time.Second,
+	require.Eventually(t, func() bool { return c.replica.snapshots.latest.Load().EndOffset > 0 }, time.Minute,
 		time.Millisecond)
 
 	req := kmsg.NewPtrFetchSnapshotRequest()

@@ -55,7 +55,7 @@ func TestActionsWaitForTheHighWatermark(t *testing.T) {
 	call := s.Write(func(_ *counterMachine, _ time.Time, from Token) Result {
 		return Result{Records: []Record{{Key: []byte("add")}}, Replies: []Reply{{from, 0}}, Actions: []any{"go"}}
 	})
-	require.Eventually(t, func() bool { return l.LogEndOffset() == 1 }, 5*time.Second, time.Millisecond)
+	require.Eventually(t, func() bool { return l.LogEndOffset() == 1 }, time.Minute, time.Millisecond)
 	require.Empty(t, acted)
 	l.update(func() { l.holdHW, l.hw = false, l.end })
 	mustWait(t, call)

@@ -64,29 +64,32 @@ func TestOversizedRegexIsRejected(t *testing.T) {
 
 // Regression test: 100 small concurrent requests used 1 GB of memory.
 func TestExpensiveRegexesAreMatchedSequentially(t *testing.T) {
-	var cache regexCache
-	topics := newFakeTopics(1, map[string]int32{"t1": 1})
-	pattern := func(n int) string { return strings.Repeat("(.?){999}", 10) + strings.Repeat("x", n) }
-	release := holdRegexPermit(t, "a")
-	all := make(chan error)
-	for i := range 10 {
-		go func() {
-			match, err := cache.resolve(t.Context(), "a", pattern(i%2), topics)
-			all <- errors.Join(err, match.Err)
-		}()
-	}
-	select {
-	case err := <-all:
-		t.Fatal("two expensive regexes were matched concurrently", err)
-	case <-time.After(50 * time.Millisecond):
-	}
-	cheap, err := cache.resolve(t.Context(), "a", "t.*", topics)
-	require.NoError(t, err)
-	require.Equal(t, []string{"t1"}, cheap.Topics, "a cheap regex must not wait for a permit")
-	release()
-	for range 10 {
-		require.NoError(t, <-all)
-	}
+	// With synthetic time, a stalled host cannot make a match exceed maxRegexMatchTime.
+	synctest.Test(t, func(t *testing.T) {
+		var cache regexCache
+		topics := newFakeTopics(1, map[string]int32{"t1": 1})
+		pattern := func(n int) string { return strings.Repeat("(.?){999}", 10) + strings.Repeat("x", n) }
+		release := holdRegexPermit(t, "a")
+		all := make(chan error)
+		for i := range 10 {
+			go func() {
+				match, err := cache.resolve(t.Context(), "a", pattern(i%2), topics)
+				all <- errors.Join(err, match.Err)
+			}()
+		}
+		select {
+		case err := <-all:
+			t.Fatal("two expensive regexes were matched concurrently", err)
+		case <-time.After(50 * time.Millisecond):
+		}
+		cheap, err := cache.resolve(t.Context(), "a", "t.*", topics)
+		require.NoError(t, err)
+		require.Equal(t, []string{"t1"}, cheap.Topics, "a cheap regex must not wait for a permit")
+		release()
+		for range 10 {
+			require.NoError(t, <-all)
+		}
+	})
 }
 
 // holdRegexPermit holds the permit for expensive regexes until release is called.

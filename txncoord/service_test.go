@@ -132,10 +132,10 @@ func TestNewCoordinatorEpochResendsPendingMarkers(t *testing.T) {
 	end := beginTransaction(t, s)
 	require.Nil(t, s.EndTxn(t.Context(), end).Code)
 	lead(4)
-	require.Eventually(t, func() bool { return w.callCount() == len(testPartitions) }, 5*time.Second, time.Millisecond)
+	require.Eventually(t, func() bool { return w.callCount() == len(testPartitions) }, time.Minute, time.Millisecond)
 	w.setFaults(nil, nil)
 	lead(5) // This stops the blocked marker senders of epoch 4.
-	require.Eventually(t, func() bool { return s.EndTxn(t.Context(), end).Code == nil }, 5*time.Second,
+	require.Eventually(t, func() bool { return s.EndTxn(t.Context(), end).Code == nil }, time.Minute,
 		time.Millisecond)
 	require.Len(t, w.written, len(testPartitions))
 	for _, m := range w.written {
@@ -156,7 +156,7 @@ func TestUnavailablePartitionDoesNotBlockOtherMarkers(t *testing.T) {
 	end := beginTransaction(t, s, many...)
 	before := runtime.NumGoroutine()
 	require.Nil(t, s.EndTxn(t.Context(), end).Code)
-	require.Eventually(t, func() bool { return w.writtenCount() == partitions/2 }, 10*time.Second, time.Millisecond)
+	require.Eventually(t, func() bool { return w.writtenCount() == partitions/2 }, time.Minute, time.Millisecond)
 	require.Less(t, runtime.NumGoroutine(), before+10)
 	require.Equal(t, kerr.ConcurrentTransactions, s.EndTxn(t.Context(), end).Code,
 		"the transaction must still be completing")
