@@ -34,7 +34,7 @@ func TestDiagnoseReplicasCapsMinISRAtReplicationFactor(t *testing.T) {
 
 func TestHealthFromStandardAPIsMatchesNodeSnapshots(t *testing.T) {
 	t.Parallel()
-	nodes := testcluster.WithoutTasks().StartWithSingleController(t, 2)
+	nodes := testcluster.WithoutTasksOrFsync().StartWithSingleController(t, 2)
 	c := newHealthClient(t, "127.0.0.1:1", nodes.Node(1).Addr)
 	_, err := c.CreateTopic(t.Context(), 1, 2, map[string]*string{"min.insync.replicas": new("2")}, "t")
 	require.NoError(t, err)
@@ -93,7 +93,7 @@ func awaitHealth(t *testing.T, c *Cluster, status health.Status, cause health.Co
 
 func TestReassignmentKeepsClusterHealthyAndBrokersReady(t *testing.T) {
 	t.Parallel()
-	nodes := testcluster.WithoutTasks().StartWithSingleController(t, 3)
+	nodes := testcluster.WithoutTasksOrFsync().StartWithSingleController(t, 3)
 	c := newHealthClient(t, nodes.Addrs()...)
 	createTopicOn(t, c, "1", 2)
 	// The new replica cannot catch up. Unlike a network partition, this never becomes a health problem.
@@ -113,7 +113,7 @@ func TestReassignmentKeepsClusterHealthyAndBrokersReady(t *testing.T) {
 func TestHealthNamesDeadBrokerAndLostQuorum(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
-	nodes := testcluster.WithoutTasks().StartStaticQuorum(t, 3)
+	nodes := testcluster.WithoutTasksOrFsync().StartStaticQuorum(t, 3)
 	c := newHealthClient(t, nodes.Node(1).Addr)
 	createTopicOn(t, c, "2", 1, 2, 3)
 	require.Equal(t, []int32{1, 2, 3}, awaitHealth(t, c, health.Healthy, "").Voters)
@@ -134,7 +134,7 @@ func TestHealthNamesDeadBrokerAndLostQuorum(t *testing.T) {
 func TestControllerOutageLeavesWritableBrokersReady(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
-	nodes := testcluster.WithoutTasks().StartWithSingleController(
+	nodes := testcluster.WithoutTasksOrFsync().StartWithSingleController(
 		t, 3, "broker.session.timeout.ms=3000", "broker.heartbeat.interval.ms=300",
 	)
 	c := newHealthClient(t, nodes.Node(2).Addr)
@@ -152,7 +152,7 @@ func TestControllerOutageLeavesWritableBrokersReady(t *testing.T) {
 func TestBrokerOnlyNodeNamesMissingVoters(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
-	nodes := testcluster.WithoutTasks().StartStaticQuorum(t, 3)
+	nodes := testcluster.WithoutTasksOrFsync().StartStaticQuorum(t, 3)
 	c := newHealthClient(t, nodes.StartNode(4).Addr)
 	leader := awaitHealth(t, c, health.Healthy, "").Controller
 	var missing []any
@@ -174,7 +174,7 @@ func TestBrokerOnlyNodeNamesMissingVoters(t *testing.T) {
 func TestHealthNamesFullDisk(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
-	nodes := testcluster.WithoutTasks().StartWithSingleController(t, 2)
+	nodes := testcluster.WithoutTasksOrFsync().StartWithSingleController(t, 2)
 	c := newHealthClient(t, nodes.Node(1).Addr)
 	createTopicOn(t, c, "1", 2)
 	free := nodes.FillDisk(2)
@@ -188,7 +188,7 @@ func TestHealthNamesFullDisk(t *testing.T) {
 func TestHealthNamesHungDiskBeforeItsReplicasResign(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
-	nodes := testcluster.WithoutTasks().StartWithSingleController(t, 1, "log.dir.failure.timeout.ms=3600000")
+	nodes := testcluster.WithoutTasksOrFsync().StartWithSingleController(t, 1, "log.dir.failure.timeout.ms=3600000")
 	c := newHealthClient(t, nodes.Addrs()...)
 	createTopicOn(t, c, "1", 1)
 	defer nodes.StallDisk(1)()
@@ -198,7 +198,7 @@ func TestHealthNamesHungDiskBeforeItsReplicasResign(t *testing.T) {
 func TestHealthNamesStalledDiskOfFencedActiveController(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
-	nodes := testcluster.WithoutTasks().StartStaticQuorum(t, 3, "log.dir.failure.timeout.ms=5000")
+	nodes := testcluster.WithoutTasksOrFsync().StartStaticQuorum(t, 3, "log.dir.failure.timeout.ms=5000")
 	c := newHealthClient(t, nodes.Addrs()...)
 	stalled := awaitHealth(t, c, health.Healthy, "").Controller
 	resume := nodes.StallDisk(int(stalled))
@@ -219,7 +219,8 @@ func TestHealthNamesStalledDiskOfFencedActiveController(t *testing.T) {
 
 func TestHealthNamesBrokersThatAdvertiseSameAddress(t *testing.T) {
 	t.Parallel()
-	nodes := testcluster.WithoutTasks().StartWithSingleController(t, 2, "advertised.listeners=PLAINTEXT://127.0.0.1:1")
+	nodes := testcluster.WithoutTasksOrFsync().StartWithSingleController(t, 2,
+		"advertised.listeners=PLAINTEXT://127.0.0.1:1")
 	r := awaitHealth(
 		t,
 		newHealthClient(t, nodes.Node(1).BoundAddress("PLAINTEXT").String()),

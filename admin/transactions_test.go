@@ -16,7 +16,7 @@ import (
 func TestTransactionOfOfflineCoordinatorIsNotAbortedAsHanging(t *testing.T) {
 	testtier.NoRace(t)
 	t.Parallel()
-	nodes := testcluster.WithoutTasks().StartWithSingleController(t, 2)
+	nodes := testcluster.WithoutTasksOrFsync().StartWithSingleController(t, 2)
 	c := newHealthClient(t, nodes.Node(1).Addr)
 	createTopicOn(t, c, "1", 1)
 	req := kmsg.NewPtrCreateTopicsRequest()

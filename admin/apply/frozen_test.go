@@ -31,19 +31,22 @@ func frozenDialer(t *testing.T, address string, onDial func()) kgo.Opt {
 
 func TestDiffReturnsAtDeadlineWhenBootstrapServerIsFrozen(t *testing.T) {
 	t.Parallel()
-	client := newClient(t, "frozen:9092", frozenDialer(t, "frozen:9092", func() {}))
+	// A Diff that ignores its deadline returns only when the client's own timeout expires.
+	const clientTimeout = 2 * time.Minute
+	client := newClient(t, "frozen:9092", frozenDialer(t, "frozen:9092", func() {}),
+		kgo.RequestTimeoutOverhead(clientTimeout))
 	ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
 	defer cancel()
 	start := time.Now()
 	_, _, err := NewReconciler(client, Options{}).Diff(ctx, mustLoad(t, "version: 1\ntopics: {a: {}}"))
 	require.ErrorIs(t, err, context.DeadlineExceeded)
-	require.Less(t, time.Since(start), 5*time.Second)
+	require.Less(t, time.Since(start), clientTimeout/2)
 }
 
 func TestApplyReadsFromAnotherBrokerWhenFirstIsFrozen(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
-	c := testcluster.WithoutTasks().StartWithDedicatedController(t, 3)
+	c := testcluster.WithoutTasksOrFsync().StartWithDedicatedController(t, 3)
 	var dialed atomic.Bool
 	client := newClient(t, c.Node(2).Addr, frozenDialer(t, c.Node(1).Addr, func() { dialed.Store(true) }))
 	spec := mustLoad(t, "version: 1\ntopics: {a: {replicationFactor: 2}}")
@@ -55,7 +58,7 @@ func TestApplyReadsFromAnotherBrokerWhenFirstIsFrozen(t *testing.T) {
 		done <- err
 	}()
 	// The controller fences a frozen broker while the first read waits for it.
-	require.Eventually(t, dialed.Load, 10*time.Second, 10*time.Millisecond)
+	require.Eventually(t, dialed.Load, time.Minute, 10*time.Millisecond)
 	c.StopNode(1)
 	require.NoError(t, <-done)
 	require.Len(t, result.Applied, 1)

@@ -33,7 +33,9 @@ var withAuthorizer = []string{
 }
 
 func newClient(t *testing.T, address string, opts ...kgo.Opt) *kgo.Client {
-	client, err := kgo.NewClient(append(opts, kgo.SeedBrokers(address), kgo.MetadataMinAge(10*time.Millisecond))...)
+	// The default number of retries gives a broker less than a second to learn of a new topic.
+	client, err := kgo.NewClient(append(opts,
+		kgo.SeedBrokers(address), kgo.MetadataMinAge(10*time.Millisecond), kgo.UnknownTopicRetries(-1))...)
 	require.NoError(t, err)
 	t.Cleanup(client.Close)
 	return client
@@ -85,7 +87,7 @@ func TestRerunCompletesInterruptedRound(t *testing.T) {
 	testtier.Slow(t)
 	testtier.NoRace(t)
 	t.Parallel()
-	cluster := testcluster.WithoutTasks().StartWithSingleController(
+	cluster := testcluster.WithoutTasksOrFsync().StartWithSingleController(
 		t, 2, append(withAuthorizer, "offsets.topic.replication.factor=1", "offsets.topic.num.partitions=1")...,
 	)
 	client := newClient(t, cluster.Node(1).Addr)
@@ -117,14 +119,19 @@ groups: {s.g: {consumer.session.timeout.ms: 50s}}`
 		require.NoError(t, r.execute(t.Context(), spec, p, state, new(Result)), "step %d", last)
 
 		require.NoError(t, NewReconciler(client, opts).Complete(t.Context(), spec, func(*Result) {}), "step %d", last)
-		p, state, err = r.readPlan(t.Context(), spec)
+		p, _, err = r.readPlan(t.Context(), spec)
 		require.NoError(t, err)
 		require.Empty(t, p.changes, "step %d", last)
-		for res, settings := range state.settings {
-			for key := range settings {
-				require.NotContains(t, key, "throttled", "%s after step %d", res, last)
+		// Each broker reports its own rates, and may not have applied their removal yet.
+		require.EventuallyWithT(t, func(c *assert.CollectT) {
+			state, err := readSnapshot(t.Context(), client, spec, opts.Prune)
+			require.NoError(c, err)
+			for res, settings := range state.settings {
+				for key := range settings {
+					require.NotContains(c, key, "throttled", "%s after step %d", res, last)
+				}
 			}
-		}
+		}, time.Minute, 50*time.Millisecond)
 	}
 	require.Len(t, slices.Compact(covered), int(stepDeleteUsers-stepSetTopicConfigs)+1, "the file must need every step")
 }
@@ -134,7 +141,7 @@ groups: {s.g: {consumer.session.timeout.ms: 50s}}`
 func startFactorCluster(t *testing.T) *kgo.Client {
 	testtier.Slow(t)
 	t.Parallel()
-	cluster := testcluster.WithoutTasks().StartWithSingleController(t, 2, "replica.fetch.max.bytes=2000",
+	cluster := testcluster.WithoutTasksOrFsync().StartWithSingleController(t, 2, "replica.fetch.max.bytes=2000",
 		"offsets.topic.replication.factor=2", "offsets.topic.num.partitions=1", "group.initial.rebalance.delay.ms=0")
 	client := newClient(t, cluster.Node(1).Addr)
 	_, err := kadm.NewClient(client).CreateTopic(t.Context(), 1, 1, nil, "t")
@@ -188,7 +195,7 @@ func TestWatchChangesFactorWithAndWithoutContinuousBalancer(t *testing.T) {
 			client := startFactorCluster(t)
 			var wg sync.WaitGroup
 			defer wg.Wait()
-			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 			defer cancel()
 			if continuous {
 				wg.Go(func() {
@@ -427,7 +434,7 @@ func TestApplyWorksWithBrokersDownAndUnwritableLock(t *testing.T) {
 	testtier.Slow(t)
 	testtier.NoRace(t)
 	t.Parallel()
-	cluster := testcluster.WithoutTasks().StartWithSingleController(t, 3, "offsets.topic.num.partitions=1")
+	cluster := testcluster.WithoutTasksOrFsync().StartWithSingleController(t, 3, "offsets.topic.num.partitions=1")
 	reconciler := NewReconciler(newClient(t, cluster.Node(1).Addr), Options{})
 	applyTopics := func(topics string) *Result {
 		result, err := reconciler.Apply(t.Context(), mustLoad(t, "version: 1\ntopics: {"+topics+"}"))

@@ -114,6 +114,7 @@ func (s *scenario) newClient(opts ...kgo.Opt) *kgo.Client {
 		kgo.MetadataMinAge(50 * time.Millisecond), kgo.ProducerLinger(0),
 		kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.UnknownTopicRetries(-1),
 		kgo.RetryBackoffFn(func(int) time.Duration { return 100 * time.Millisecond }),
+		kgo.RequestRetries(300), // The default of 20 would give a coordinator only 2 s to move.
 	}, opts...)...)
 	require.NoError(s.t, err)
 	s.t.Cleanup(client.Close)

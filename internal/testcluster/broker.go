@@ -18,9 +18,11 @@ import (
 	"minikafka/config"
 )
 
+// These limits only detect hangs. A controlled shutdown can need an election and several commits, and
+// each of their fsyncs can take seconds on a busy machine.
 const (
 	startTimeout = 3 * time.Minute
-	stopTimeout  = 10 * time.Second
+	stopTimeout  = time.Minute
 )
 
 // Starter starts brokers and clusters.
@@ -37,6 +39,13 @@ func WithoutTasks() Starter {
 	return Starter{NewTasks: func(context.Context, *config.Values) (broker.TaskHook, error) {
 		return func(broker.TaskConfig) []broker.Task { return nil }, nil
 	}}
+}
+
+// WithoutTasksOrFsync is like WithoutTasks, and also sets SkipFsync.
+func WithoutTasksOrFsync() Starter {
+	s := WithoutTasks()
+	s.SkipFsync = true
+	return s
 }
 
 // Broker implements brokertest.Broker.

@@ -46,6 +46,8 @@ const (
 	maxOutage = time.Minute
 	// settleTime exceeds the time that any automatic action takes with the configs of matrixCluster.
 	settleTime = 20 * time.Second
+	// longSessions keeps an overloaded machine from fencing brokers, which would move their leaderships.
+	longSessions = "broker.session.timeout.ms=600000"
 )
 
 // target selects the nodes that have a fault.
@@ -65,6 +67,8 @@ type partitionStates = []kmsg.MetadataResponseTopicPartition
 // runtimeFault is a row of the matrix.
 type runtimeFault struct {
 	name string
+	// properties holds the "key=value" configs that the row needs.
+	properties []string
 	// inject returns nil if the fault lasts until the node restarts.
 	inject func(c *testcluster.Cluster, id int) (remove func())
 	// handled reports whether the cluster has reacted as it must to the fault on one node. If it is nil,
@@ -182,6 +186,7 @@ func networkFaults() []runtimeFault {
 	lostContact := []health.Code{health.BrokerDown, health.ControllerDown, health.PeerUnreachable, health.NoQuorum}
 	return []runtimeFault{{
 		name:             "blocked-broker-port",
+		properties:       []string{longSessions}, // The fault does not affect heartbeats.
 		inject:           (*testcluster.Cluster).BlockBrokerPort,
 		handled:          leadsNothing,
 		codes:            []health.Code{health.PeerUnreachable},
@@ -278,13 +283,13 @@ func runMatrixCell(t *testing.T, fault *runtimeFault, role target) (result strin
 	var baseline service
 	if role == onAll && *fullMatrix {
 		t.Run("without-self-repair", func(t *testing.T) {
-			c := startMatrixCluster(t, "minikafka.self.repair.enable=false")
+			c := startMatrixCluster(t, append(slices.Clone(fault.properties), "minikafka.self.repair.enable=false")...)
 			defer c.injectFault(fault, role)()
 			time.Sleep(settleTime)
 			baseline = c.observeService()
 		})
 	}
-	c := startMatrixCluster(t)
+	c := startMatrixCluster(t, fault.properties...)
 	removeFault := c.injectFault(fault, role)
 	defer removeFault()
 	if role == onAll {
@@ -328,7 +333,7 @@ func (c *matrixCluster) injectFault(fault *runtimeFault, role target) (remove fu
 	c.awaitPartitions("all replicas are in sync", isFullyReplicated)
 	// Brokers report the directories of new replicas after a delay. A metadata write that happens to be
 	// in flight would decide the outcome of a fault on all nodes.
-	time.Sleep(5 * time.Second)
+	c.awaitIdleMetadata(5 * time.Second)
 
 	c.faulty = map[target][]int32{
 		onLeader: replicas[:1], onFollower: replicas[1:2], onController: replicas[:1], onAll: replicas,
@@ -448,8 +453,7 @@ func (c *matrixCluster) observeService() (s service) {
 func TestBrokersAreFencedForBlockedMetadataOnlyIfOthersAreNot(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
-	// No session expires on an overloaded machine, so only the stall can fence a broker.
-	c := newMatrixCluster(t, testcluster.Starter.StartWithDedicatedController, "broker.session.timeout.ms=600000")
+	c := newMatrixCluster(t, testcluster.Starter.StartWithDedicatedController, longSessions)
 	c.createTopic([]int32{1, 2, 3})
 	c.startWriting()
 	c.awaitWrites()
@@ -476,7 +480,7 @@ func TestBrokersAreFencedForBlockedMetadataOnlyIfOthersAreNot(t *testing.T) {
 func TestStalledDirectoryDoesNotBlockOtherDirectory(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
-	nodes := testcluster.WithoutTasks().StartCluster(t, 1, "log.dirs={dir}/data1,{dir}/data2",
+	nodes := testcluster.WithoutTasksOrFsync().StartCluster(t, 1, "log.dirs={dir}/data1,{dir}/data2",
 		"metadata.log.dir={dir}/metadata", "log.dir.failure.timeout.ms=8000", "log.retention.check.interval.ms=200")
 	c := &matrixCluster{Cluster: nodes, t: t, seeds: nodes.Addrs(), observer: 1}
 	c.client = c.newClient()
@@ -585,8 +589,7 @@ func newMatrixCluster(
 	t *testing.T, start func(testcluster.Starter, testing.TB, int, ...string) *testcluster.Cluster,
 	properties ...string,
 ) *matrixCluster {
-	starter := testcluster.WithoutTasks()
-	starter.SkipFsync = true
+	starter := testcluster.WithoutTasksOrFsync()
 	properties = append(properties, "log.dirs={dir}/data1,{dir}/data2", "metadata.log.dir={dir}/metadata",
 		"min.insync.replicas=2", "log.dir.failure.timeout.ms=8000")
 	c := &matrixCluster{t: t, observer: 1, Cluster: start(starter, t, 3, properties...)}
@@ -720,6 +723,23 @@ func (c *matrixCluster) awaitPartitions(description string, wanted func(partitio
 		require.Len(t, partitions, matrixPartitions)
 		require.True(t, wanted(partitions), "%+v", partitions)
 	}, faultTimeout, pollInterval, description)
+}
+
+// awaitIdleMetadata waits until no metadata has been committed for d. It counts polls instead of measuring
+// time, so that a pause of this process does not count.
+func (c *matrixCluster) awaitIdleMetadata(d time.Duration) {
+	c.t.Helper()
+	var highWatermark int64
+	var idle time.Duration
+	require.Eventually(c.t, func() bool {
+		quorum := health.NewQuorum(c.request(c.observer, health.NewDescribeQuorumRequest()))
+		idle += pollInterval
+		if !quorum.HasLeader() || quorum.HighWatermark != highWatermark {
+			idle = 0
+		}
+		highWatermark = quorum.HighWatermark
+		return idle >= d
+	}, faultTimeout, pollInterval, "the metadata log is idle")
 }
 
 // awaitHealth waits until the report of `minikafka cluster health` satisfies wanted.

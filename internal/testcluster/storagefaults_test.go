@@ -33,10 +33,8 @@ func startStorageTest(t *testing.T, properties ...string) *storageTest {
 	t.Helper()
 	testtier.Slow(t)
 	t.Parallel()
-	starter := testcluster.WithoutTasks()
-	starter.SkipFsync = true
-	c := starter.StartWithDedicatedController(t, 3,
-		append(properties, "log.retention.check.interval.ms=100", "log.dir.failure.timeout.ms=10000")...)
+	c := testcluster.WithoutTasksOrFsync().StartWithDedicatedController(t, 3,
+		append(properties, longSessions, "log.retention.check.interval.ms=100", "log.dir.failure.timeout.ms=10000")...)
 	client, err := kgo.NewClient(kgo.SeedBrokers(c.Addrs()...), kgo.MetadataMinAge(50*time.Millisecond),
 		kgo.UnknownTopicRetries(-1), kgo.ProducerBatchCompression(kgo.NoCompression()))
 	require.NoError(t, err)

@@ -51,8 +51,7 @@ type storageCluster struct {
 
 func startStorageCluster(t *testing.T, voters bool, properties []string) storagematrix.Cluster {
 	t.Helper()
-	starter := testcluster.WithoutTasks()
-	starter.SkipFsync = true // A kill loses no write, so an fsync would only cost time.
+	starter := testcluster.WithoutTasksOrFsync() // A kill loses no write, so an fsync would only cost time.
 	c := &storageCluster{t: t, first: map[int]*testcluster.Broker{}, running: map[int]bool{}}
 	if voters {
 		c.nodes = starter.StartStaticQuorum(t, 3, properties...)
