@@ -159,8 +159,11 @@ func (s *Store) leastLoadedDir() (*logDir, error) {
 		if d.cordoned.Load() {
 			count[d] += math.MaxInt32
 		}
-		if d.state() != DirOK || d.delaysWrites() || d.health.slow.active.Load() {
+		switch {
+		case d.state() != DirOK:
 			count[d] += math.MaxInt32 / 2
+		case d.delaysWrites() || d.health.slow.active.Load(): // One late write can cause this on a healthy disk.
+			count[d] += math.MaxInt32 / 4
 		}
 		if e := d.checkOnline(); e != nil {
 			err = e

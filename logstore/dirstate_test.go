@@ -2,12 +2,14 @@ package logstore
 
 import (
 	"io/fs"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"minikafka/internal/clock"
@@ -251,5 +253,24 @@ func TestDirIsSlowOnlyWhileWritesArePersistentlySlow(t *testing.T) {
 	require.True(t, isSlowAfter(vfs.OpWrite, 1))
 	require.True(t, isSlowAfter("", 9))
 	require.False(t, isSlowAfter("", 1))
+	require.NoError(t, s.Close(1))
+}
+
+func TestDirWithOverdueWriteIsPreferredToStalledDir(t *testing.T) {
+	s, err := openTwoDirStore(t, vfs.NewMem())
+	require.NoError(t, err)
+	overdue := s.dirs[0]
+	overdue.health.durable.observe(true, time.Second, time.Minute)
+	overdue.health.buffered.observe(true, time.Second, time.Minute)
+	stalled := s.dirs[1]
+	stalled.health.durable.observe(true, time.Minute, time.Minute)
+
+	for partition := range int32(2) {
+		l, err := s.Create(TopicPartition{"t", partition}, UUID{1}, Config{})
+		require.NoError(t, err)
+		assert.Equal(t, overdue.path, l.Dir(), "directory of a new log")
+	}
+	closedFirst, _ := s.splitDirsByStall()
+	assert.True(t, slices.Equal([]*logDir{overdue}, closedFirst), "only the overdue directory is closed first")
 	require.NoError(t, s.Close(1))
 }

@@ -143,10 +143,15 @@ func (s *Store) StopUnlessStalled(stops ...func()) func() {
 	}
 }
 
-// splitDirsByStall divides the log directories by logDir.mayBlock.
+// splitDirsByStall divides the log directories by logDir.mayBlock. If that holds for all of them and some
+// are in DirStalled, the others count as responsive, because one late fsync is common on a healthy disk.
 func (s *Store) splitDirsByStall() (responsive, stalled []*logDir) {
-	for _, d := range s.dirs[:len(s.opts.Dirs)] {
-		if d.mayBlock() {
+	dirs := s.dirs[:len(s.opts.Dirs)]
+	isStalled := func(d *logDir) bool { return d.state() == DirStalled }
+	isPrompt := func(d *logDir) bool { return !d.mayBlock() }
+	toleratesOverdue := slices.ContainsFunc(dirs, isStalled) && !slices.ContainsFunc(dirs, isPrompt)
+	for _, d := range dirs {
+		if isStalled(d) || d.mayBlock() && !toleratesOverdue {
 			stalled = append(stalled, d)
 		} else {
 			responsive = append(responsive, d)
