@@ -51,8 +51,11 @@ const (
 	// A holder, such as a client ID or a log, may grow to holderFactor times the free memory, and a host
 	// to hostFactor times. The largest holders are thus rejected first, and a flood leaves a third of
 	// the memory to the others. Switches divide buffers by this rule (Choudhury and Hahne, 1998).
+	//
+	// Floods of every kind of state leave about a sixteenth of the largest one free. hostFactor is well above
+	// 16, so that the other clients of the flooding host can still use that memory.
 	holderFactor = 2
-	hostFactor   = 16
+	hostFactor   = 24
 	// smallHolderDivisor gives the fraction of the free memory up to which a holder may create state although
 	// the loaded state, if it were that holder's, would forbid it.
 	smallHolderDivisor = 64

@@ -30,7 +30,7 @@ func TestAccountRejectsLargestHoldersFirst(t *testing.T) {
 	}
 	require.InDelta(t, 2.0/3, fill(func(int) Client { return Client{"a", "flood"} }), 0.01)
 	require.Equal(t, `client "flood" at a`, a.Usage().Holder)
-	require.InDelta(t, 16.0/17, fill(func(i int) Client { return Client{"a", strconv.Itoa(i)} }), 0.01)
+	require.InDelta(t, 24.0/25, fill(func(i int) Client { return Client{"a", strconv.Itoa(i)} }), 0.01)
 	require.InDelta(t, 0.999, fill(func(i int) Client { return Client{strconv.Itoa(i), ""} }), 0.002)
 	require.True(t, part.Reserve(Client{"a", "flood"}, 0), "requests that add no state must succeed")
 	part.Set(0, nil)
@@ -49,6 +49,17 @@ func TestFloodsOfAllUsesLeaveMemoryForSmallHolders(t *testing.T) {
 	require.EqualValues(t, testBudget*minConnectionPercent/100, p.Account(Handshakes).Limit())
 	for u := Groups; u < useCount; u++ {
 		require.True(t, p.Account(u).Admits(1<<20, 10_000), u.String())
+	}
+}
+
+func TestFloodsOfAllUsesLeaveMemoryForOtherClientsOfTheHost(t *testing.T) {
+	p := newTestPool()
+	for u := Groups; u < useCount; u++ {
+		flood(p.Account(u), Client{"a", "flood"})
+	}
+	p.Account(Metadata).Add(testBudget / 200) // The last admitted request can exceed the limit.
+	for u := Groups; u < useCount; u++ {
+		require.True(t, p.Account(u).NewPart().Reserve(Client{"a", "other"}, 10_000), u.String())
 	}
 }
 
