@@ -165,7 +165,7 @@ func (w *offsetWatcher) listOpenTransactions(ctx context.Context) (open []string
 
 // groupOffsets returns the committed offsets of the processor group.
 func (w *offsetWatcher) groupOffsets(ctx context.Context) (map[history.Partition]int64, error) {
-	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 	got, err := w.admin.FetchOffsets(ctx, processorGroup)
 	if err != nil {

@@ -114,6 +114,7 @@ func (c *processor) processBatch(ctx context.Context, session *kgo.GroupTransact
 	committed, err := session.End(ctx, kgo.TryCommit)
 	if committed && err == nil {
 		t.Outcome, t.CommitAckedAt = history.Committed, c.recorder.now()
+		c.processorCommits.Add(1)
 		c.notifyCommit(c.id)
 	}
 	return c.succeeded(c.id, err)

@@ -131,6 +131,7 @@ func (p *txnProducer) commit(ctx context.Context, cl *producerClient, t *history
 		return false
 	}
 	t.Outcome, t.CommitAckedAt = history.Committed, p.recorder.now()
+	p.producerCommits.Add(1)
 	p.notifyCommit(p.id)
 	return true
 }

@@ -53,6 +53,9 @@ type Config struct {
 	Proxy    *faultproxy.Proxy // optional fault proxy between the clients and the broker
 	Seed     uint64
 	Duration time.Duration
+	// HasEnoughProgress, if set, extends the run until it returns true, by at most maxExtension. Request
+	// faults continue during the extension, but kills and InjectFaults do not.
+	HasEnoughProgress func(Progress) bool
 	// Producers, Processors and IdempotentProducers are the numbers of transactional,
 	// consume-transform-produce and non-transactional clients.
 	Producers, Processors, IdempotentProducers int
@@ -98,6 +101,14 @@ type Config struct {
 	Log func(format string, args ...any)
 }
 
+// maxExtension limits the wait for Config.HasEnoughProgress.
+const maxExtension = 2 * time.Minute
+
+// Progress counts the acknowledged commits of a run so far.
+type Progress struct {
+	ProducerCommits, ProcessorCommits int
+}
+
 // Result holds the history and fault counts of a run.
 type Result struct {
 	History      *history.History
@@ -133,6 +144,8 @@ type runner struct {
 	consumed   consumedOffsets
 
 	steadyWrites atomic.Int64 // number of transactional records sent with Config.Steady
+
+	producerCommits, processorCommits atomic.Int64
 
 	mu     sync.Mutex
 	result Result
@@ -220,15 +233,24 @@ func (w *runner) run(ctx context.Context, plan *faultproxy.Plan) error {
 	if !w.Steady { // Config.Steady disables random-offset reads, because each creates a client.
 		observers.Go(func() { spotReads = w.readAtRandomOffsets(readCtx, w.newRand(2)) })
 	}
-	workCtx, stopWorking := context.WithTimeout(ctx, w.Duration)
+	maxDuration := w.Duration
+	if w.HasEnoughProgress != nil {
+		maxDuration += maxExtension
+	}
+	workCtx, stopWorking := context.WithTimeout(ctx, maxDuration)
 	defer stopWorking()
+	faultCtx, stopFaults := context.WithTimeout(workCtx, w.Duration)
+	defer stopFaults()
 	var workers sync.WaitGroup
 	w.startClients(workCtx, &workers)
 	injectFaults := w.restartBrokerRepeatedly
 	if w.InjectFaults != nil {
 		injectFaults = w.InjectFaults
 	}
-	err := injectFaults(workCtx)
+	err := injectFaults(faultCtx)
+	if err == nil && w.HasEnoughProgress != nil {
+		w.awaitProgress(workCtx)
+	}
 	stopWorking()
 	workers.Wait()
 	w.result.Restarts = int(w.recorder.writers.Load()) - w.Producers - w.Processors - w.IdempotentProducers
@@ -258,6 +280,19 @@ func (w *runner) run(ctx context.Context, plan *faultproxy.Plan) error {
 		return err // An open transaction prevents reading the logs to their end.
 	}
 	return w.collectFinalState(ctx, finalWatcher, watch)
+}
+
+// awaitProgress waits until Config.HasEnoughProgress returns true or ctx is done.
+func (w *runner) awaitProgress(ctx context.Context) {
+	for {
+		progress := Progress{
+			ProducerCommits:  int(w.producerCommits.Load()),
+			ProcessorCommits: int(w.processorCommits.Load()),
+		}
+		if w.HasEnoughProgress(progress) || !sleep(ctx, pollInterval) {
+			return
+		}
+	}
 }
 
 func (w *runner) collectFinalState(ctx context.Context, finalWatcher, watch *offsetWatcher) error {

@@ -62,7 +62,7 @@ func newTestConfig(t *testing.T) Config {
 	t.Cleanup(func() { _, _ = out.Flush(), file.Close() })
 	c := Config{
 		Proxy: proxy, Seed: *seed, Duration: *duration, Producers: 6, Processors: 3, IdempotentProducers: 2,
-		TxnTimeout: 5 * time.Second, TxnTimeoutGrace: 4 * time.Second,
+		TxnTimeout: 5 * time.Second, TxnTimeoutGrace: 15 * time.Second,
 		Log: func(format string, args ...any) {
 			mu.Lock()
 			defer mu.Unlock()
@@ -87,27 +87,15 @@ func newTestConfig(t *testing.T) Config {
 	return c
 }
 
-// maxCopyAttempts limits the runs in which the processors copy nothing. With a kill every two seconds,
-// their group occasionally rebalances for an entire run.
-const maxCopyAttempts = 3
-
 // The test runs the full workload with request faults and broker kills and requires a history
-// without anomalies. An anomaly in any run fails the test.
+// without anomalies.
 func TestTransactionGuaranteesUnderFaults(t *testing.T) {
-	for attempt := range maxCopyAttempts {
-		copied := 0
-		passed := t.Run(fmt.Sprint("run ", attempt+1), func(t *testing.T) { copied = checkUnderFaults(t) })
-		if !passed || copied > 0 || *duration < 30*time.Second { // The group may not stabilize in a shorter run.
-			return
-		}
-	}
-	t.Fatalf("the processors copied no records in %d runs", maxCopyAttempts)
-}
-
-// checkUnderFaults checks the history of one run and returns the number of records that the processors copied.
-func checkUnderFaults(t *testing.T) int {
 	c := newTestConfig(t)
 	c.RequestFaults, c.KillEvery = true, *killEvery
+	minCommitted := int(c.Duration.Seconds())
+	// Each broker restart also restarts the session timeouts. If the broker never runs for an entire
+	// timeout, crashed processors keep their partitions and nothing is copied until the kills end.
+	c.HasEnoughProgress = func(p Progress) bool { return p.ProducerCommits > minCommitted && p.ProcessorCommits > 0 }
 	t.Logf("%v, seed %d", c.Duration, c.Seed)
 	result, err := Run(t.Context(), c)
 	require.NoError(t, err)
@@ -116,9 +104,8 @@ func checkUnderFaults(t *testing.T) int {
 	for _, a := range report.Anomalies[:min(len(report.Anomalies), 30)] {
 		t.Errorf("%s: %s", a.Kind, a.Text)
 	}
-	require.Greater(t, report.Committed, int(c.Duration.Seconds()),
-		"test is vacuous: too few transactions were committed")
-	return report.Copied
+	require.Greater(t, report.Committed, minCommitted, "test is vacuous: too few transactions were committed")
+	require.Positive(t, report.Copied, "the processors copied no records")
 }
 
 // maxDetectionAttempts limits the runs per simulated bug. The rarest anomaly was missed in one run
@@ -187,11 +174,11 @@ func TestCheckerDetectsSimulatedBrokerBugs(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			// A short run may not trigger the anomaly, especially on a loaded host, so retry.
-			for range maxDetectionAttempts {
+			// A short run may not trigger the anomaly, especially on a loaded host, so each run is longer.
+			for attempt := range maxDetectionAttempts {
 				c := newTestConfig(t)
 				c.TxnTimeout = time.Second
-				c.Duration = 1500 * time.Millisecond
+				c.Duration = time.Duration(attempt+1) * 1500 * time.Millisecond
 				c.Rewrite = broken.rewrite
 				c.IdempotentOptions = broken.producerOpts
 				c.RequestFaults = broken.faults

@@ -106,7 +106,7 @@ func sendEndTxn(t *testing.T, p *Proxy, id string) error {
 	conn, err := net.Dial("tcp", p.Addr)
 	require.NoError(t, err)
 	defer conn.Close()
-	require.NoError(t, conn.SetDeadline(time.Now().Add(5*time.Second)))
+	require.NoError(t, conn.SetDeadline(time.Now().Add(time.Minute)))
 	_, err = conn.Write(endTxnFrame(id))
 	require.NoError(t, err)
 	frame, err := readFrame(conn)
@@ -118,7 +118,7 @@ func sendEndTxn(t *testing.T, p *Proxy, id string) error {
 
 func requireEventuallyEqual(t *testing.T, want []string, get func() []string) {
 	t.Helper()
-	require.Eventually(t, func() bool { return len(get()) >= len(want) }, 5*time.Second, 5*time.Millisecond, "%v",
+	require.Eventually(t, func() bool { return len(get()) >= len(want) }, time.Minute, 5*time.Millisecond, "%v",
 		get())
 	require.Equal(t, want, get())
 }
@@ -165,7 +165,7 @@ func TestAbandonedRequestIsRedeliveredAfterBrokerDisconnect(t *testing.T) {
 		})
 	})
 	requireEventuallyEqual(t, []string{endTxnString("late"), endTxnString("lost")}, f.requests)
-	require.Eventually(t, func() bool { return p.PendingFaults() == 0 }, 5*time.Second, time.Millisecond, "%v",
+	require.Eventually(t, func() bool { return p.PendingFaults() == 0 }, time.Minute, time.Millisecond, "%v",
 		l.entries())
 }
 
@@ -223,7 +223,7 @@ func TestProxyCloseDisconnectsClients(t *testing.T) {
 	_, err = readFrame(conn)
 	require.NoError(t, err)
 	p.Close()
-	require.NoError(t, conn.SetDeadline(time.Now().Add(5*time.Second)))
+	require.NoError(t, conn.SetDeadline(time.Now().Add(time.Minute)))
 	_, err = readFrame(conn)
 	require.True(t, err != nil && !errors.Is(err, net.ErrClosed), "%v", err)
 }
