@@ -25,6 +25,7 @@ type healthSample struct {
 	startedAt time.Time
 	status    string   // healthy, degraded, unhealthy or unknown
 	codes     []string // The codes of the problems.
+	voters    int      // The size of the controller quorum.
 	output    string
 }
 

@@ -34,6 +34,8 @@ type node struct {
 	ip          string
 	disk        *loopdisk.Disk
 	netnsHolder *exec.Cmd // idle process that keeps the network namespace alive
+	// skewedAt is the time of the last clock skew fault. The skew ends with the node's process.
+	skewedAt time.Time
 }
 
 // cluster is a set of nodes on one network bridge. It implements txncheck.Broker.
@@ -42,6 +44,7 @@ type cluster struct {
 	nodes []*node // nodes adds a network and a disk to each element of Cluster.Nodes.
 	// replicas is the replication factor. min.insync.replicas is one less.
 	replicas int
+	voters   int // The number of controllers.
 	client   *kgo.Client
 	admin    *kadm.Client
 	// spare is a host without a broker or a disk.
@@ -73,6 +76,7 @@ func newCluster(t *testing.T, o clusterOptions, properties ...string) *cluster {
 	}
 	c := &cluster{
 		replicas:        replicas,
+		voters:          o.controllers,
 		log:             t.Logf,
 		recoveryTimeout: 90 * time.Second,
 		binary:          binary,
@@ -246,6 +250,7 @@ func (c *cluster) checkHealth(ctx context.Context) healthSample {
 	var report struct {
 		Status   string
 		Problems []struct{ Code string }
+		Voters   []int32
 	}
 	report.Status = statusUnknown
 	_ = json.Unmarshal(out, &report)
@@ -253,6 +258,7 @@ func (c *cluster) checkHealth(ctx context.Context) healthSample {
 		sample.codes = append(sample.codes, p.Code)
 	}
 	sample.status = report.Status
+	sample.voters = len(report.Voters)
 	sample.output = string(out)
 	return sample
 }

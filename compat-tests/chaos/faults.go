@@ -187,6 +187,7 @@ var faults = []fault{
 	}},
 	// The clock skew lasts until the node restarts.
 	{name: clockSkewFault, inject: func(n *faultInjector, x *node) error {
+		x.skewedAt = time.Now()
 		resp, err := http.Post("http://"+x.ip+":8080/clock", "application/json",
 			strings.NewReader(fmt.Sprintf(`{"advanceMs":%d}`, n.rng.IntN(3_600_000))))
 		if err != nil {
@@ -337,7 +338,7 @@ func (n *faultInjector) run(ctx context.Context) error {
 		x := n.nodes[n.rng.IntN(len(n.nodes))]
 		awaitRecovery := n.awaitFullISR
 		if f.needsHealthyCluster {
-			awaitRecovery = n.awaitHealthyCluster
+			awaitRecovery = n.restoreHealth
 		}
 		exclusive := f.losesUnsynced || f.needsHealthyCluster
 		if exclusive {

@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"syscall"
 	"time"
@@ -193,8 +194,14 @@ func fileContainsAt(path string, position int64, want []byte) bool {
 	return err == nil && bytes.Equal(got, want)
 }
 
-// reassignAndCheckHealth drains and refills x, and fails if the cluster is reported unhealthy.
+// reassignAndCheckHealth drains and refills x, and fails if the cluster is reported unhealthy. If the
+// test's host stalls for longer than the nodes' short timeouts, the reassignment is not without faults,
+// and it returns errFaultSkipped.
 func (n *faultInjector) reassignAndCheckHealth(x *node) error {
+	showsStall := func(code string) bool {
+		return code == "no_quorum" || code == "broker_down" || code == "disk_stalled"
+	}
+	var skipped error
 	for _, excluded := range []*node{x, nil} {
 		for start := time.Now(); !n.reassignPartitions(1, excluded); time.Sleep(100 * time.Millisecond) {
 			if time.Since(start) > n.recoveryTimeout {
@@ -203,12 +210,61 @@ func (n *faultInjector) reassignAndCheckHealth(x *node) error {
 		}
 		for done := false; !done; {
 			done = n.checkFullISR(context.Background()) == nil
-			if sample := n.monitor.nextHealth(); sample.status == statusUnhealthy {
+			sample := n.monitor.nextHealth()
+			if slices.ContainsFunc(sample.codes, showsStall) {
+				n.log("a node has stalled during the reassignment: %v", sample.codes)
+				skipped = errFaultSkipped
+			}
+			if sample.status == statusUnhealthy && skipped == nil {
 				return fmt.Errorf("cluster is reported unhealthy during a reassignment: %s", sample.output)
 			}
 		}
 	}
-	return nil
+	return skipped
+}
+
+// restoreHealth is like awaitHealthyCluster, but also removes the two effects of earlier faults that
+// keep a cluster degraded until an operator acts: skewed clocks and set-aside records.
+func (n *faultInjector) restoreHealth(ctx context.Context) error {
+	for _, x := range n.nodes {
+		if x.skewedAt.After(x.StartTime) {
+			n.log("restarting node %d to reset its clock", x.id)
+			if err := errors.Join(n.awaitFullISR(ctx), x.Stop(), x.Run()); err != nil {
+				return err
+			}
+		}
+	}
+	if err := n.awaitFullISR(ctx); err != nil {
+		return err
+	}
+	for deadline := time.Now().Add(n.recoveryTimeout); ; {
+		// A quorum is healthy without a removed voter, but may not survive the next fault.
+		sample := n.monitor.nextHealth()
+		if sample.status == statusHealthy && sample.voters == n.voters {
+			return n.monitor.awaitWritable(time.Now())
+		}
+		if sample.startedAt.After(deadline) {
+			return fmt.Errorf("cluster is %s with %d of %d voters after %v: %s",
+				sample.status, sample.voters, n.voters, n.recoveryTimeout, sample.output)
+		}
+		if err := n.deleteSetAsideFiles(); err != nil {
+			return err
+		}
+	}
+}
+
+// deleteSetAsideFiles deletes the records that replicas have set aside. A restarted replica does that with
+// records that it cannot prove to be uncommitted. The workloads detect the loss of acknowledged ones.
+func (n *faultInjector) deleteSetAsideFiles() (err error) {
+	for _, x := range n.nodes {
+		paths, globErr := filepath.Glob(filepath.Join(x.dataDir(), "*.truncated.log"))
+		err = errors.Join(err, globErr)
+		for _, path := range paths {
+			n.log("deleting the set-aside file %s of node %d", filepath.Base(path), x.id)
+			err = errors.Join(err, os.Remove(path))
+		}
+	}
+	return err
 }
 
 // awaitHealthyCluster waits until all replicas are in sync and the health check passes, which

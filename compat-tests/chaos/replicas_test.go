@@ -4,9 +4,11 @@ package chaos
 
 import (
 	"cmp"
+	"context"
 	"crypto/sha256"
 	"encoding/binary"
 	"encoding/hex"
+	"errors"
 	"fmt"
 	"math"
 	"os"
@@ -25,9 +27,15 @@ const metadataLog = "__cluster_metadata-0"
 // directory name. Each node cleans these logs independently.
 func (n *faultInjector) highWatermarks(t *testing.T) map[string]int64 {
 	t.Helper()
-	quorum := n.describeQuorum()
-	require.NotNil(t, quorum)
-	committed := map[string]int64{metadataLog: quorum.HighWatermark}
+	committed := map[string]int64{}
+	n.Await("the active controller", func(context.Context) error {
+		quorum := n.describeQuorum()
+		if quorum == nil {
+			return errors.New("DescribeQuorum failed")
+		}
+		committed[metadataLog] = quorum.HighWatermark
+		return nil
+	})
 	topics := []string{"__consumer_offsets", "__transaction_state", compactedTopic}
 	if !*apacheKafka { // The balancer's topics.
 		topics = append(topics, "__minikafka_state", "__minikafka_locks")
