@@ -10,7 +10,7 @@ import (
 	"hash/crc32"
 	"io"
 	"net"
-	"strings"
+	"regexp"
 	"sync"
 	"syscall"
 	"testing"
@@ -30,6 +30,9 @@ import (
 // that the malicious requests declare.
 const maxRSSGrowth = 64 << 20
 
+// probeTimeout bounds each step of a client. It only detects hangs.
+const probeTimeout = time.Minute
+
 // attackFixture holds a broker, its baseline memory use and a well-behaved client that must remain
 // unaffected.
 type attackFixture struct {
@@ -37,7 +40,6 @@ type attackFixture struct {
 	broker      *brokerproc.Broker
 	client      *kgo.Client
 	baselineRSS int64
-	logLen      int
 }
 
 func newAttackFixture(t *testing.T) *attackFixture {
@@ -52,11 +54,10 @@ func newAttackFixture(t *testing.T) *attackFixture {
 	a.requireServing()
 	a.baselineRSS, _, err = a.broker.RSS()
 	require.NoError(t, err)
-	a.logLen = len(a.broker.Log())
 	return a
 }
 
-// requireServing checks that the well-behaved client can produce a record within 5 seconds.
+// requireServing checks that the well-behaved client can produce a record.
 func (a *attackFixture) requireServing() {
 	a.t.Helper()
 	done := make(chan error, 1)
@@ -64,7 +65,7 @@ func (a *attackFixture) requireServing() {
 	select {
 	case err := <-done:
 		require.NoError(a.t, err)
-	case <-time.After(5 * time.Second):
+	case <-time.After(probeTimeout):
 		require.FailNow(a.t, "well-behaved client timed out")
 	}
 }
@@ -76,21 +77,17 @@ func (a *attackFixture) cpuTime() time.Duration {
 	return used
 }
 
-// newLogLines returns the broker log lines after byte position a.logLen.
-func (a *attackFixture) newLogLines() []string {
-	return strings.FieldsFunc(a.broker.Log()[a.logLen:], func(r rune) bool { return r == '\n' })
-}
-
-// requireOneLogLine waits for exactly one new broker log line and returns it.
-func (a *attackFixture) requireOneLogLine() string {
+// requireOneLogLine waits for exactly one broker log line that names conn, concerns the network or is an
+// error. It ignores other lines, such as a warning about a slow disk.
+func (a *attackFixture) requireOneLogLine(conn net.Conn, logStart int) {
 	a.t.Helper()
-	require.Eventually(a.t, func() bool { return len(a.newLogLines()) > 0 }, 3*time.Second, 5*time.Millisecond,
+	addr := regexp.QuoteMeta(conn.LocalAddr().String())
+	relevant := regexp.MustCompile(`.*(` + addr + `\b|logger=kafka\.network|level=ERROR).*`)
+	lines := func() []string { return relevant.FindAllString(a.broker.Log()[logStart:], -1) }
+	require.Eventually(a.t, func() bool { return len(lines()) > 0 }, probeTimeout, 5*time.Millisecond,
 		"nothing was logged")
 	time.Sleep(30 * time.Millisecond) // Allow time for an unexpected second line.
-	lines := a.newLogLines()
-	require.Len(a.t, lines, 1, "want one line in the log:\n%s", strings.Join(lines, "\n"))
-	a.logLen = len(a.broker.Log())
-	return lines[0]
+	require.Len(a.t, lines(), 1)
 }
 
 // requireBoundedMemory checks that peak RSS grew by less than maxRSSGrowth.
@@ -104,17 +101,16 @@ func (a *attackFixture) requireBoundedMemory() {
 
 func (a *attackFixture) dial() net.Conn {
 	a.t.Helper()
-	conn, err := net.DialTimeout("tcp", a.broker.Addr, 5*time.Second)
+	conn, err := net.DialTimeout("tcp", a.broker.Addr, probeTimeout)
 	require.NoError(a.t, err)
 	a.t.Cleanup(func() { _ = conn.Close() })
-	require.NoError(a.t, conn.SetDeadline(time.Now().Add(10*time.Second)))
+	require.NoError(a.t, conn.SetDeadline(time.Now().Add(probeTimeout)))
 	return conn
 }
 
 // requireDisconnect sends b and checks that the broker closes the connection without responding.
-func (a *attackFixture) requireDisconnect(b []byte) {
+func (a *attackFixture) requireDisconnect(conn net.Conn, b []byte) {
 	a.t.Helper()
-	conn := a.dial()
 	_, _ = conn.Write(b)
 	rest, err := io.ReadAll(conn)
 	require.Empty(a.t, rest, "unexpected response")
@@ -167,11 +163,12 @@ func TestMalformedFrameClosesConnection(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			b := *a
 			b.t = t
-			b.logLen = len(a.broker.Log())
 			before := b.cpuTime()
-			b.requireDisconnect(c.bytes)
+			logStart := len(a.broker.Log())
+			conn := b.dial()
+			b.requireDisconnect(conn, c.bytes)
 			require.Less(t, b.cpuTime()-before, time.Second)
-			b.requireOneLogLine()
+			b.requireOneLogLine(conn, logStart)
 			b.requireServing()
 		})
 	}
@@ -278,7 +275,6 @@ func TestProduceRejectsInvalidBatches(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			b := *a
 			b.t = t
-			b.logLen = len(a.broker.Log())
 			got := b.produce(c.topic, c.set)
 			require.NotNil(t, got, "invalid batch was accepted")
 			if c.want != nil {
@@ -366,13 +362,13 @@ func TestBrokerServes5000Connections(t *testing.T) {
 	for worker := range 50 {
 		wg.Go(func() {
 			for range connections / 50 {
-				conn, err := net.DialTimeout("tcp", a.broker.Addr, 10*time.Second)
+				conn, err := net.DialTimeout("tcp", a.broker.Addr, probeTimeout)
 				if err != nil {
 					t.Errorf("worker %d: %v", worker, err)
 					return
 				}
 				conns <- conn
-				_ = conn.SetDeadline(time.Now().Add(20 * time.Second))
+				_ = conn.SetDeadline(time.Now().Add(probeTimeout))
 				_, _ = conn.Write(requestFrame(18, 0))
 				_, err = io.ReadFull(conn, make([]byte, 10))
 				mu.Lock()

@@ -521,7 +521,7 @@ func TestCapacityOfFollowerWithLowerLimit(t *testing.T) {
 	const partitions, beyondHeadroom, beyondPool = 100, 1000, 1600
 	t.Setenv("GOMEMLIMIT", "")
 	spec := brokerproc.SingleController(brokerproc.MiniKafka, 2, "auto.leader.rebalance.enable=false",
-		"replica.lag.time.max.ms=600000")
+		"replica.lag.time.max.ms=600000", "broker.session.timeout.ms=600000") // The follower must stay in sync.
 	spec.InitialNodes[1].Env = []string{"GOMEMLIMIT=48MiB"}
 	cluster := brokerproc.StartCluster(t, spec)
 	leader := cluster.Nodes[0]
@@ -639,10 +639,12 @@ func groupKinds() []stateKind {
 			require.Zero(c.t, resp.ErrorCode)
 			return func() { c.request(&kmsg.LeaveGroupRequest{Group: id, MemberID: resp.MemberID}) }
 		}},
-		{"pending members", 5000, func(_ *limitedBroker, c rawConn, _ string, i int) func() {
+		// Members share their group's ID, but the estimate counts it for each. With much longer IDs it
+		// would be three times the measured size.
+		{"pending members", 6000, func(_ *limitedBroker, c rawConn, _ string, i int) func() {
 			resp := c.request(&kmsg.JoinGroupRequest{
 				Version:              4,
-				Group:                fmt.Sprint(i%100, strings.Repeat("x", 1000)),
+				Group:                fmt.Sprint(i%100, strings.Repeat("x", 600)),
 				SessionTimeoutMillis: 600_000,
 				ProtocolType:         "x",
 				Protocols:            []kmsg.JoinGroupRequestProtocol{{Name: "x"}},

@@ -26,11 +26,7 @@ import (
 	"minikafka/compat-tests/brokerproc"
 )
 
-const (
-	containerLimit = 256 << 20
-	// probeTimeout bounds each step of the well-behaved client.
-	probeTimeout = time.Minute
-)
+const containerLimit = 256 << 20
 
 var floodTimeout = flag.Duration("flood-time", 10*time.Second, "maximum duration of each flood")
 
