@@ -28,17 +28,25 @@ var targetActiveController = flag.Bool("active", false,
 	"in the quorum test, always fail the active controller instead of a random node")
 
 // activeController returns the index of the node that leads the metadata quorum.
-func activeController(t *testing.T, client *kgo.Client) int {
+func activeController(t *testing.T, client *kgo.Client) (index int) {
 	t.Helper()
 	req, partition := kmsg.NewPtrDescribeQuorumRequest(), kmsg.NewDescribeQuorumRequestTopicPartition()
 	req.Topics = []kmsg.DescribeQuorumRequestTopic{{
 		Topic:      "__cluster_metadata",
 		Partitions: []kmsg.DescribeQuorumRequestTopicPartition{partition},
 	}}
-	resp, err := req.RequestWith(t.Context(), client)
-	require.NoError(t, err)
-	require.Zero(t, resp.Topics[0].Partitions[0].ErrorCode)
-	return int(resp.Topics[0].Partitions[0].LeaderID) - 1
+	brokerproc.Await(t, waitTimeout, "an active controller", func(ctx context.Context) error {
+		resp, err := req.RequestWith(ctx, client)
+		if err != nil {
+			return err
+		}
+		if err := kerr.ErrorForCode(resp.ErrorCode); err != nil {
+			return err
+		}
+		index = int(resp.Topics[0].Partitions[0].LeaderID) - 1
+		return kerr.ErrorForCode(resp.Topics[0].Partitions[0].ErrorCode)
+	})
+	return index
 }
 
 // adminWorkload changes metadata sequentially and tracks the acknowledged state.
@@ -176,7 +184,7 @@ func (d *adminWorkload) verify(t *testing.T, nodes []*brokerproc.Broker) {
 		require.Eventually(t, func() bool {
 			return describeCounterConfig(t.Context(), client.SeedBrokers()[0]) == strconv.Itoa(1_000_000_000+d.counter)
 		},
-			10*time.Second, 10*time.Millisecond, "node %d did not catch up", i+1)
+			waitTimeout, 10*time.Millisecond, "node %d did not catch up", i+1)
 	}
 	for i, node := range nodes {
 		admin := kadm.NewClient(newClient(t, []string{node.Addr}))

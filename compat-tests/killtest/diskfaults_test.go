@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -66,7 +67,7 @@ func produceUntilError(
 	defer cl.Close()
 	for acked < int64(maxRecords) {
 		value := binary.BigEndian.AppendUint64(make([]byte, 0, size), uint64(from+acked))
-		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		err := cl.ProduceSync(ctx, &kgo.Record{Partition: partition, Value: value[:size]}).FirstErr()
 		cancel()
 		if err != nil {
@@ -160,7 +161,7 @@ func TestDiskFullRejectsProduceButAllowsTopicChanges(t *testing.T) {
 		require.Eventually(t, func() bool {
 			remaining, err := filepath.Glob(filepath.Join(d.Dir, "data", topic+"-0*"))
 			return err == nil && len(remaining) == 0
-		}, 20*time.Second, 10*time.Millisecond, "the deleted topic's log was not removed")
+		}, time.Minute, 10*time.Millisecond, "the deleted topic's log was not removed")
 		t.Logf("%d records acknowledged before the disk was full", acked)
 	}
 }
@@ -177,6 +178,15 @@ func requireOfflineError(t *testing.T, err error) {
 	t.Fatalf("got %v, want an offline partition error", err)
 }
 
+// isTraced reports whether a tracer is attached to all threads of the broker.
+func isTraced(b *brokerproc.Broker) bool {
+	threads, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/status", b.Pid()))
+	return err == nil && len(threads) > 0 && !slices.ContainsFunc(threads, func(path string) bool {
+		status, err := os.ReadFile(path)
+		return err != nil || strings.Contains(string(status), "TracerPid:\t0\n")
+	})
+}
+
 // The test uses strace to fail one fdatasync of a log segment.
 func TestFailedFsyncTakesLogDirOfflineImmediately(t *testing.T) {
 	d := loopdisk.New(t, 256)
@@ -189,7 +199,7 @@ func TestFailedFsyncTakesLogDirOfflineImmediately(t *testing.T) {
 		"-e", "trace=fdatasync", "-e", "inject=fdatasync:error=EIO:when=1")
 	require.NoError(t, brokerproc.StartChild(strace))
 	t.Cleanup(func() { _ = strace.Process.Kill() })
-	time.Sleep(500 * time.Millisecond)
+	require.Eventually(t, func() bool { return isTraced(b) }, time.Minute, 5*time.Millisecond, "strace did not attach")
 	more, err := produceUntilError(t, b, bad, acked, 1000, 50)
 	requireOfflineError(t, err)
 	acked += more

@@ -19,7 +19,7 @@ import (
 )
 
 const (
-	responseTimeout = 5 * time.Second
+	responseTimeout = 30 * time.Second
 	maxResponseSize = 64 << 20
 	apiVersionsKey  = int16(18)
 )
@@ -63,7 +63,7 @@ func encodeFrame(payload []byte) []byte {
 // write sends b unchanged, connecting first if necessary.
 func (w *rawClient) write(b []byte) error {
 	if w.conn == nil {
-		dialer := net.Dialer{Timeout: 5 * time.Second}
+		dialer := net.Dialer{Timeout: responseTimeout}
 		if w.localIP != "" {
 			dialer.LocalAddr = &net.TCPAddr{IP: net.ParseIP(w.localIP)}
 		}

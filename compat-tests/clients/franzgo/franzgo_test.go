@@ -62,7 +62,7 @@ func awaitTopicOnKafka(t *testing.T, adm *kadm.Client, topic string) {
 	require.Eventually(t, func() bool {
 		ends, err := adm.ListEndOffsets(testContext(t), topic)
 		return err == nil && ends.Error() == nil && len(ends[topic]) > 0
-	}, 10*time.Second, 20*time.Millisecond)
+	}, testTimeout, 20*time.Millisecond)
 }
 
 func toRecord(topic string, partition int32, r sample.Record) *kgo.Record {
@@ -243,21 +243,21 @@ func TestTopicAdminAPIs(t *testing.T) {
 				require.NoError(t, altered[0].Err)
 			}
 			require.Eventually(t, func() bool { return describeTopicConfig(t, adm, topic, "retention.ms") == "70000" },
-				5*time.Second, 10*time.Millisecond)
+				testTimeout, 10*time.Millisecond)
 			grown, err := adm.UpdatePartitions(ctx, 5, topic)
 			require.NoError(t, err)
 			require.NoError(t, grown.Error())
 			require.Eventually(t, func() bool {
 				details, err := adm.ListTopics(ctx, topic)
 				return err == nil && len(details[topic].Partitions) == 5
-			}, 5*time.Second, 10*time.Millisecond)
+			}, testTimeout, 10*time.Millisecond)
 			deleted, err := adm.DeleteTopics(ctx, topic)
 			require.NoError(t, err)
 			require.NoError(t, deleted.Error())
 			require.Eventually(t, func() bool {
 				details, err := adm.ListTopics(ctx, topic)
 				return err == nil && details[topic].Err != nil
-			}, 5*time.Second, 10*time.Millisecond)
+			}, testTimeout, 10*time.Millisecond)
 		})
 	}
 }

@@ -33,7 +33,7 @@ func joinWithFranzGo(options ...kgo.Opt) func(t *testing.T, addr, topic, group, 
 				fetches := cl.PollRecords(ctx, 40)
 				records := fetches.Records()
 				if len(records) > 0 && ctx.Err() == nil {
-					commitCtx, cancelCommit := context.WithTimeout(context.Background(), 5*time.Second)
+					commitCtx, cancelCommit := context.WithTimeout(context.Background(), testTimeout)
 					if err := cl.CommitRecords(commitCtx, records...); err == nil {
 						for _, r := range records {
 							l.markProcessed(name, r.Partition, r.Offset)

@@ -22,7 +22,7 @@ func TestCommittedOffsetsSurviveBrokerKills(t *testing.T) {
 	topic, cl := createTopic(t, b.Addr)
 	adm := kadm.NewClient(cl)
 	const groups = 4
-	var acknowledged, attempted [groups]atomic.Int64
+	var acknowledged, attempted, ackCount [groups]atomic.Int64
 	ctx, cancel := context.WithCancel(t.Context())
 	var writers sync.WaitGroup
 	for g := range groups {
@@ -38,12 +38,18 @@ func TestCommittedOffsetsSurviveBrokerKills(t *testing.T) {
 				done()
 				if err == nil && resp.Error() == nil {
 					acknowledged[g].Store(offset)
+					ackCount[g].Add(1)
 				}
 			}
 		})
 	}
 	for range 6 {
 		time.Sleep(400 * time.Millisecond)
+		for g := range groups {
+			want := ackCount[g].Load() + 4
+			require.Eventually(t, func() bool { return ackCount[g].Load() >= want }, testTimeout, time.Millisecond,
+				"group %d does not commit", g)
+		}
 		require.NoError(t, b.Kill())
 		var before [groups]int64
 		for g := range groups {
@@ -69,7 +75,7 @@ func requireCommittedAtLeast(
 	t *testing.T, adm *kadm.Client, topic, group string, minOffset int64, attempted *atomic.Int64,
 ) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	offsets, err := adm.FetchOffsets(ctx, group)
 	for err != nil && ctx.Err() == nil { // The connection may be stale after the restart.

@@ -63,7 +63,7 @@ func createTopic(t *testing.T, cl sarama.Client, partitions int32, configs map[s
 			}
 		}
 		return true
-	}, 10*time.Second, 10*time.Millisecond)
+	}, testTimeout, 10*time.Millisecond)
 	return topic
 }
 
@@ -245,7 +245,7 @@ func TestTopicAdminAPIs(t *testing.T) {
 			require.NoError(t, admin.AlterConfig(
 				sarama.TopicResource, topic, map[string]*string{"retention.ms": &retention}, false,
 			))
-			require.Eventually(t, func() bool { return value("retention.ms") == "70000" }, 5*time.Second,
+			require.Eventually(t, func() bool { return value("retention.ms") == "70000" }, testTimeout,
 				10*time.Millisecond)
 			if v.IsAtLeast(sarama.V2_3_0_0) {
 				flush := "77"
@@ -253,14 +253,14 @@ func TestTopicAdminAPIs(t *testing.T) {
 					admin.IncrementalAlterConfig(sarama.TopicResource, topic,
 						map[string]sarama.IncrementalAlterConfigsEntry{
 							"flush.ms": {Operation: sarama.IncrementalAlterConfigsOperationSet, Value: &flush}}, false))
-				require.Eventually(t, func() bool { return value("flush.ms") == "77" }, 5*time.Second,
+				require.Eventually(t, func() bool { return value("flush.ms") == "77" }, testTimeout,
 					10*time.Millisecond)
 			}
 			require.NoError(t, admin.CreatePartitions(topic, 4, nil, false))
 			require.Eventually(t, func() bool {
 				described, err := admin.DescribeTopics([]string{topic})
 				return err == nil && len(described[0].Partitions) == 4
-			}, 5*time.Second, 10*time.Millisecond)
+			}, testTimeout, 10*time.Millisecond)
 			dirs, err := admin.DescribeLogDirs([]int32{1})
 			require.NoError(t, err)
 			require.NotEmpty(t, dirs[1])
@@ -269,7 +269,7 @@ func TestTopicAdminAPIs(t *testing.T) {
 			require.Eventually(t, func() bool {
 				described, err := admin.DescribeTopics([]string{topic})
 				return err == nil && described[0].Err == sarama.ErrUnknownTopicOrPartition
-			}, 5*time.Second, 10*time.Millisecond)
+			}, testTimeout, 10*time.Millisecond)
 		})
 	}
 }

@@ -48,7 +48,7 @@ func createTopic(t *testing.T, addr string, partitions int, configs ...kafka.Con
 			}
 		}
 		return true
-	}, 10*time.Second, 10*time.Millisecond)
+	}, testTimeout, 10*time.Millisecond)
 	return topic
 }
 
@@ -206,7 +206,7 @@ func TestTopicAdminAPIs(t *testing.T) {
 	for _, err := range altered.Errors {
 		require.NoError(t, err)
 	}
-	require.Eventually(t, func() bool { return value("retention.ms") == "70000" }, 5*time.Second, 10*time.Millisecond)
+	require.Eventually(t, func() bool { return value("retention.ms") == "70000" }, testTimeout, 10*time.Millisecond)
 	changed, err := cl.IncrementalAlterConfigs(ctx,
 		&kafka.IncrementalAlterConfigsRequest{Resources: []kafka.IncrementalAlterConfigsRequestResource{{
 			ResourceType: kafka.ResourceTypeTopic, ResourceName: topic,
@@ -217,7 +217,7 @@ func TestTopicAdminAPIs(t *testing.T) {
 			}}}}})
 	require.NoError(t, err)
 	require.NoError(t, changed.Resources[0].Error)
-	require.Eventually(t, func() bool { return value("flush.ms") == "77" }, 5*time.Second, 10*time.Millisecond)
+	require.Eventually(t, func() bool { return value("flush.ms") == "77" }, testTimeout, 10*time.Millisecond)
 	grown, err := cl.CreatePartitions(ctx, &kafka.CreatePartitionsRequest{Topics: []kafka.TopicPartitionsConfig{{
 		Name:  topic,
 		Count: 3,
@@ -227,7 +227,7 @@ func TestTopicAdminAPIs(t *testing.T) {
 	require.Eventually(t, func() bool {
 		meta, err := cl.Metadata(ctx, &kafka.MetadataRequest{Topics: []string{topic}})
 		return err == nil && len(meta.Topics[0].Partitions) == 3
-	}, 15*time.Second, 10*time.Millisecond) // kafka-go caches metadata for 6 s.
+	}, testTimeout, 10*time.Millisecond) // kafka-go caches metadata for 6 s.
 	deleted, err := cl.DeleteTopics(ctx, &kafka.DeleteTopicsRequest{Topics: []string{topic}})
 	require.NoError(t, err)
 	require.NoError(t, deleted.Errors[topic])
