@@ -301,6 +301,23 @@ func TestSASLSessionExpiryAndReauthentication(t *testing.T) {
 	s.requireClosed("session expired")
 }
 
+func TestSASLSessionStartsWhenExchangeCompletes(t *testing.T) {
+	t.Parallel()
+	b := brokertest.Start(t, saslProperties("connections.max.reauth.ms=3600000")...)
+	s := dialRawClient(t, b.Addr)
+	s.send(saslHandshakeRequest(1, "PLAIN"))
+	require.Equal(t, []byte{0, 0}, s.readFrame()[4:6])
+	b.Clock().Advance(61 * time.Minute)
+	s.send(saslAuthenticateRequest("\x00alice\x00alice-secret"))
+	resp := kmsg.NewPtrSASLAuthenticateResponse()
+	resp.Version = 1
+	require.NoError(t, resp.ReadFrom(s.readFrame()[4:]))
+	require.Zero(t, resp.ErrorCode)
+	require.InDelta(t, 3_600_000, resp.SessionLifetimeMillis, 60_000)
+	s.send(kmsg.NewPtrMetadataRequest())
+	require.NotEmpty(t, s.readFrame())
+}
+
 // Each password guess is delayed and needs a new connection.
 func TestFailedAuthenticationIsDelayed(t *testing.T) {
 	t.Parallel()

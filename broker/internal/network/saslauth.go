@@ -252,7 +252,9 @@ func (c *conn) evaluateSASLToken(message []byte) (challenge []byte, err error) {
 	if auth.expires = identity.Expires; !identity.TokenAuthenticated && !identity.Expires.IsZero() {
 		auth.expires = auth.expires.Add(clock.Offset(c.group.clock))
 	}
-	deadline := auth.startedAt.Add(lifetime)
+	// As in Apache Kafka, the session starts when the exchange completes. Otherwise a slow exchange
+	// would yield a session that has already expired.
+	deadline := c.group.clock.Now().Add(lifetime)
 	if lifetime > 0 && (auth.expires.IsZero() || deadline.Before(auth.expires)) {
 		auth.expires = deadline
 	}
