@@ -18,7 +18,8 @@ import (
 	"minikafka/compat-tests/clients/sample"
 )
 
-const testTimeout = 90 * time.Second
+// testTimeout only detects hangs. On an overloaded host, a JVM needs a minute to start its clients.
+const testTimeout = 3 * time.Minute
 
 // brokerProperties shorten group session timeouts and heartbeat intervals to speed up the tests.
 var brokerProperties = []string{

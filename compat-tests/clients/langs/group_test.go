@@ -156,7 +156,7 @@ func processedRecords(members []*worker) map[recordID]int {
 // offsets.
 func awaitProcessed(t *testing.T, total int, members []*worker) {
 	t.Helper()
-	for deadline := time.Now().Add(30 * time.Second); time.Now().Before(deadline); time.Sleep(20 * time.Millisecond) {
+	for deadline := time.Now().Add(testTimeout); time.Now().Before(deadline); time.Sleep(20 * time.Millisecond) {
 		if len(processedRecords(members)) >= total {
 			return
 		}

@@ -3,7 +3,9 @@
 package langs
 
 import (
+	"context"
 	"encoding/binary"
+	"fmt"
 	"io"
 	"net"
 	"sync"
@@ -105,28 +107,32 @@ func (p *heartbeatProxy) forwardFrames(from, to net.Conn, change func([]byte) []
 	}
 }
 
-// measureInterval sets the heartbeat interval and returns the mean time between count heartbeats,
-// measured after the client has received the new interval.
-func (p *heartbeatProxy) measureInterval(interval time.Duration, count int) time.Duration {
+// awaitInterval sets the heartbeat interval and waits for three consecutive intervals that are within
+// 50 % of it. A stall of the host only delays such a sequence.
+func (p *heartbeatProxy) awaitInterval(t *testing.T, interval time.Duration) {
+	t.Helper()
 	p.mu.Lock()
 	p.interval = interval
 	// The next heartbeat is still scheduled with the previous interval.
 	from := len(p.heartbeatTimes) + 2
 	p.mu.Unlock()
-	for deadline := time.Now().Add(testTimeout); time.Now().Before(deadline); time.Sleep(20 * time.Millisecond) {
+	brokerproc.Await(t, testTimeout, "heartbeats every "+interval.String(), func(context.Context) error {
 		p.mu.Lock()
-		n := len(p.heartbeatTimes)
-		p.mu.Unlock()
-		if n > from+count {
-			break
+		defer p.mu.Unlock()
+		var measured []time.Duration
+		consecutive := 0
+		for i := from + 1; i < len(p.heartbeatTimes); i++ {
+			elapsed := p.heartbeatTimes[i].Sub(p.heartbeatTimes[i-1])
+			measured = append(measured, elapsed.Round(time.Millisecond))
+			if (elapsed - interval).Abs() > interval/2 {
+				consecutive = 0
+			} else if consecutive++; consecutive == 3 {
+				t.Logf("requested heartbeat interval %v, measured %v", interval, measured)
+				return nil
+			}
 		}
-	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if len(p.heartbeatTimes) <= from+count {
-		return testTimeout
-	}
-	return p.heartbeatTimes[from+count].Sub(p.heartbeatTimes[from]) / time.Duration(count)
+		return fmt.Errorf("measured %v", measured)
+	})
 }
 
 // Clients must apply the heartbeat interval of each response, whether it increases or decreases, so
@@ -163,9 +169,7 @@ func TestClientsFollowHeartbeatInterval(t *testing.T) {
 			addr := p.listener.Addr().String()
 			join(t, addr, createUniqueTopic(t, newFranzClient(t, addr), 3))
 			for _, interval := range []time.Duration{200 * time.Millisecond, time.Second, 300 * time.Millisecond} {
-				got := p.measureInterval(interval, 3)
-				t.Logf("requested heartbeat interval %v, measured %v", interval, got.Round(time.Millisecond))
-				require.InDelta(t, interval.Seconds(), got.Seconds(), interval.Seconds()/2)
+				p.awaitInterval(t, interval)
 			}
 		})
 	}

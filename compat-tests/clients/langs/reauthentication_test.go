@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strconv"
 	"strings"
 	"testing"
@@ -70,48 +71,38 @@ func franzAuthOpts(t *testing.T, b *brokerproc.SecuredBroker, method brokerproc.
 // application must produce and consume every record once, in order and without errors. All
 // mechanisms are tested with and without TLS.
 //
-// The test is not parallel: eighty clients that authenticate every three seconds would compete with
-// the other scenarios for CPU.
+// The test is not parallel, and tests one library at a time. Eighty clients that authenticate every
+// three seconds saturate two CPUs, and a JVM that starts among them makes no progress for minutes.
 func TestReauthenticationUnderLoad(t *testing.T) {
 	b := brokerproc.StartSecured(t, "connections.max.reauth.ms=3000", "group.initial.rebalance.delay.ms=1000")
 	cl := newFranzClient(t, b.Addr)
-	clients := []clientProgram{{name: "franz-go"}, java, confluent, kafkaPython, kafkajs}
-	clientSets := make([]*clientSet, len(clients))
-	for i, c := range clients {
-		w := &clientSet{
-			name:          c.name,
-			topic:         "renewal-" + c.name,
-			nonIdempotent: c.name == confluent.name || c.name == kafkajs.name,
-		}
-		createTopic(t, cl, w.topic, clientSetPartitions)
-		w.consumers = []*worker{startAuthenticatedWorker(t, b, c, w.topic, "read")}
-		clientSets[i] = w
-	}
-	for i, w := range clientSets {
-		w.awaitMembers(t, kadm.NewClient(cl), len(b.AuthMethods()))
-		w.producer = startAuthenticatedWorker(t, b, clients[i], w.topic, "write")
-	}
-	before := make([]map[string]bool, len(clientSets))
-	for i, w := range clientSets {
-		w.awaitProgress(t, "before session expiry")
-		before[i] = w.openSockets(t)
-	}
-	time.Sleep(7 * time.Second)
-	for i, w := range clientSets {
-		w.awaitProgress(t, "after two session lifetimes")
-		now, reused := w.openSockets(t), 0
-		for socket := range before[i] {
-			if now[socket] {
-				reused++
+	for _, c := range []clientProgram{{name: "franz-go"}, java, confluent, kafkaPython, kafkajs} {
+		t.Run(c.name, func(t *testing.T) {
+			w := &clientSet{
+				name:          c.name,
+				topic:         "renewal-" + c.name,
+				nonIdempotent: c.name == confluent.name || c.name == kafkajs.name,
 			}
-		}
-		t.Logf("%s: %d of %d sockets survived two session lifetimes; %d connections closed on session expiry",
-			w.name, reused,
-			len(before[i]), strings.Count(b.Log(), "credential expiry)\" clientId=\""+w.name+" "))
-	}
-	for _, w := range clientSets {
-		w.drain(t, []string{b.Addr})
-		w.verifyAndStopConsumers(t)
+			createTopic(t, cl, w.topic, clientSetPartitions)
+			w.consumers = []*worker{startAuthenticatedWorker(t, b, c, w.topic, "read")}
+			w.awaitMembers(t, kadm.NewClient(cl), len(b.AuthMethods()))
+			w.producer = startAuthenticatedWorker(t, b, c, w.topic, "write")
+			w.awaitProgress(t, "before session expiry")
+			before := w.openSockets(t)
+			time.Sleep(7 * time.Second)
+			w.awaitProgress(t, "after two session lifetimes")
+			now, reused := w.openSockets(t), 0
+			for socket := range before {
+				if now[socket] {
+					reused++
+				}
+			}
+			expired := regexp.MustCompile(`SASL session expired.* clientId="`+w.name+" ").FindAllString(b.Log(), -1)
+			t.Logf("%d of %d sockets survived two session lifetimes; %d connections closed on session expiry",
+				reused, len(before), len(expired))
+			w.drain(t, []string{b.Addr})
+			w.verifyAndStopConsumers(t)
+		})
 	}
 }
 

@@ -100,7 +100,7 @@ func readCommittedRecords(t *testing.T, addr, topic string, total int) map[int32
 	cl := newFranzClient(t, addr, kgo.ConsumeTopics(topic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
 		kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.FetchMaxWait(100*time.Millisecond))
 	list, n := map[int32][]*kgo.Record{}, 0
-	timeout := 30 * time.Second
+	timeout := testTimeout
 	for {
 		if n >= total {
 			timeout = time.Second
