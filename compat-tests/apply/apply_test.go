@@ -2,6 +2,7 @@ package apply
 
 import (
 	"bufio"
+	"context"
 	"crypto/rand"
 	"crypto/tls"
 	"flag"
@@ -16,7 +17,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/compat-tests/brokerproc"
 )
@@ -114,6 +117,7 @@ func testApplyConverges(t *testing.T, address string) {
 
 	c.run(5, state, "diff -f -")
 	require.Contains(t, c.run(0, state, "apply -f -"), "Applied 13 changes.")
+	awaitMetadataPropagation(t, client, "applied")
 	require.Regexp(t, `^No changes\.\n`, c.run(0, state, "apply -f - --prune"))
 	exported := c.run(0, "", "export")
 	require.Contains(t, exported, "shop.billing")
@@ -165,7 +169,28 @@ func testApplyConverges(t *testing.T, address string) {
 		"acls: []\nquotas: []\nusers: {}\nbrokers: {}\ngroups: {}"
 	c.run(1, pruned, "apply -f - --prune")
 	c.run(0, pruned, "apply -f - --prune --allow-data-loss")
+	awaitMetadataPropagation(t, client, "pruned")
 	require.NotRegexp(t, "alice|shop.other|shop.billing|backoff|cleanup.policy", c.run(0, "", "export"))
+}
+
+// awaitMetadataPropagation creates a topic and waits until both brokers list it. They have then
+// applied all earlier metadata records. apply itself waits only for the brokers that it reads from.
+func awaitMetadataPropagation(t *testing.T, client *kgo.Client, topic string) {
+	t.Helper()
+	_, err := kadm.NewClient(client).CreateTopic(t.Context(), 1, 1, nil, topic)
+	require.NoError(t, err)
+	for _, id := range []int{1, 2} {
+		brokerproc.Await(t, time.Minute, "topic "+topic, func(ctx context.Context) error {
+			req := kmsg.NewPtrMetadataRequest()
+			req.Topics = []kmsg.MetadataRequestTopic{{Topic: &topic}}
+			req.AllowAutoTopicCreation = false
+			resp, err := req.RequestWith(ctx, client.Broker(id))
+			if err != nil {
+				return err
+			}
+			return kerr.ErrorForCode(resp.Topics[0].ErrorCode)
+		})
+	}
 }
 
 // describeThrottles returns one line for each throttle config of shop.orders and of the brokers.

@@ -29,7 +29,7 @@ func TestDumpLogSegmentsAcceptsSegmentsAfterKill(t *testing.T) {
 	const kills = 2
 	for incarnation := range kills + 1 {
 		require.NoError(t, b.Run())
-		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 		if incarnation == 0 {
 			createTopic(ctx, t, b.Addr, "plain", nil)
 			createTopic(ctx, t, b.Addr, "txn", nil)
@@ -43,16 +43,14 @@ func TestDumpLogSegmentsAcceptsSegmentsAfterKill(t *testing.T) {
 			_, _ = produceKeyedRecords(ctx, t, b.Addr, "plain")
 		}
 		// A new group avoids waiting for the previous run's members to expire.
-		stop := startLoad(ctx, t, b.Addr, fmt.Sprint("once-", incarnation))
+		load := startLoad(ctx, t, b.Addr, fmt.Sprint("once-", incarnation))
 		time.Sleep(2 * time.Second)
+		load.awaitAcknowledged(map[string]int{"txn": 21, "offsets": 1, "compacted": 201})
 		if incarnation < kills {
 			require.NoError(t, b.Kill())
 		}
-		written := stop()
+		written := load.stop()
 		cancel()
-		require.Greater(t, written["txn"], 20, "%v", written)
-		require.NotZero(t, written["offsets"], "%v", written)
-		require.Greater(t, written["compacted"], 200, "%v", written)
 		if incarnation == kills {
 			require.NoError(t, b.Stop())
 		}
@@ -83,9 +81,8 @@ type loadGenerator struct {
 	written map[string]int // Acknowledged records per topic.
 }
 
-// startLoad produces in the background. The returned function stops the producers and returns the
-// acknowledged record counts.
-func startLoad(ctx context.Context, t *testing.T, addr, group string) (stop func() map[string]int) {
+// startLoad produces in the background.
+func startLoad(ctx context.Context, t *testing.T, addr, group string) *loadGenerator {
 	t.Helper()
 	ctx, cancel := context.WithCancel(ctx)
 	l := &loadGenerator{t: t, addr: addr, ctx: ctx, cancel: cancel, written: map[string]int{}}
@@ -108,7 +105,7 @@ func startLoad(ctx context.Context, t *testing.T, addr, group string) (stop func
 	require.NoError(t, err)
 	l.clients = append(l.clients, session.Client())
 	l.writers.Go(func() { l.writeOffsets(session) })
-	return l.stop
+	return l
 }
 
 func (l *loadGenerator) newClient(opts ...kgo.Opt) *kgo.Client {
@@ -117,8 +114,23 @@ func (l *loadGenerator) newClient(opts ...kgo.Opt) *kgo.Client {
 	return cl
 }
 
-// stop closes the clients, because canceling the context does not abort the in-flight batches of an
-// idempotent producer.
+// awaitAcknowledged waits until the acknowledged record counts reach minCounts.
+func (l *loadGenerator) awaitAcknowledged(minCounts map[string]int) {
+	l.t.Helper()
+	brokerproc.Await(l.t, waitTimeout, "acknowledgments", func(context.Context) error {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		for topic, count := range minCounts {
+			if l.written[topic] < count {
+				return fmt.Errorf("acknowledged %v, want at least %v", l.written, minCounts)
+			}
+		}
+		return nil
+	})
+}
+
+// stop returns the acknowledged record counts. It closes the clients, because canceling the context
+// does not abort the in-flight batches of an idempotent producer.
 func (l *loadGenerator) stop() map[string]int {
 	l.cancel()
 	var closing sync.WaitGroup

@@ -11,6 +11,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -23,6 +24,9 @@ import (
 
 	"minikafka/compat-tests/brokerproc"
 )
+
+// waitTimeout is long enough for a loaded host.
+const waitTimeout = 2 * time.Minute
 
 // knownDifferences lists the lines that DumpLogSegments prints and dump-log does not.
 var knownDifferences = []struct {
@@ -229,7 +233,7 @@ func triggerRetention(ctx context.Context, t *testing.T, addr string) {
 		starts, err := adm.ListStartOffsets(ctx, "short")
 		o, _ := starts.Lookup("short", 0)
 		return err == nil && o.Offset > 0
-	}, 30*time.Second, 100*time.Millisecond, "retention did not delete a segment")
+	}, waitTimeout, 100*time.Millisecond, "retention did not delete a segment")
 }
 
 // consumeAsGroup commits offsets in two consumer groups and then deletes one of the groups.
@@ -252,7 +256,7 @@ func consumeAsGroup(ctx context.Context, t *testing.T, addr, topic string) {
 }
 
 func runWorkload(t *testing.T, addr, dataDir string) {
-	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	defer cancel()
 	createTopic(ctx, t, addr, "plain", map[string]string{"message.timestamp.type": "LogAppendTime"})
 	_, _ = produceKeyedRecords(ctx, t, addr, "plain")
@@ -272,7 +276,7 @@ func runWorkload(t *testing.T, addr, dataDir string) {
 	require.Eventually(t, func() bool {
 		found, count = readAll(ctx, t, addr, "compacted")
 		return count < written/4
-	}, 40*time.Second, 200*time.Millisecond, "compaction did not run")
+	}, waitTimeout, 200*time.Millisecond, "compaction did not run")
 	require.Equal(t, want, found)
 	t.Logf("%d records produced, %d remain after compaction, %d keys", written, count, len(want))
 	// Compact again after the delete horizon, which removes tombstones and transaction markers.
@@ -281,7 +285,7 @@ func runWorkload(t *testing.T, addr, dataDir string) {
 	require.Eventually(t, func() bool {
 		found, count = readAll(ctx, t, addr, "compacted")
 		return count < written/4
-	}, 40*time.Second, 200*time.Millisecond)
+	}, waitTimeout, 200*time.Millisecond)
 	require.Equal(t, want, found)
 	checkpoint, err := os.ReadFile(filepath.Join(dataDir, "cleaner-offset-checkpoint"))
 	require.NoError(t, err)
@@ -401,6 +405,12 @@ func compareAll(t *testing.T, dataDir string, w logOrigin) {
 		indexes = append(indexes, glob(t, p, "*.index", "*.timeindex")...)
 		rest = append(rest, glob(t, p, "*.snapshot", "*.txnindex")...)
 	}
+	if w == originKilledMiniKafka { // The kill may come between creating and writing a producer snapshot.
+		rest = slices.DeleteFunc(rest, func(path string) bool {
+			info, err := os.Stat(path)
+			return err == nil && info.Size() == 0 && filepath.Ext(path) == ".snapshot"
+		})
+	}
 	c.compare(t, logs)
 	c.compare(t, logs, "--deep-iteration")
 	c.compare(t, logs, "--deep-iteration", "--max-bytes", "100000")
@@ -438,7 +448,7 @@ func TestLogCompactionTesterFindsNoMismatch(t *testing.T) {
 	b := brokerproc.Start(t, cleanerProperties...)
 	out, errOut, code := runCommand(t, "../apache-kafka", "tool", "org.apache.kafka.tools.LogCompactionTester",
 		"--bootstrap-server", b.Addr,
-		"--messages", "300000", "--topics", "1", "--duplicates", "5", "--percent-deletes", "10", "--sleep", "3")
+		"--messages", "300000", "--topics", "1", "--duplicates", "5", "--percent-deletes", "10", "--sleep", "15")
 	require.Zero(t, code, out+errOut)
 	require.Regexp(t, `Validated \d+ values, 0 mismatches`, out)
 	reduction := regexp.MustCompile(`\(([\d.]+)% reduction\)`).FindStringSubmatch(out)

@@ -53,6 +53,8 @@ func newHost(t *testing.T) *host {
 	h.dataDir = filepath.Join(h.workDir, "minikafka-data")
 	// The short delays save time; they select no other code path.
 	h.override("group.initial.rebalance.delay.ms=0", "log.segment.delete.delay.ms=100", "log.cleaner.backoff.ms=100")
+	// Other tests can delay an fsync on the shared disk, and a stalled directory is logged as an error.
+	h.override("log.dir.failure.timeout.ms=600000")
 	h.broker = &brokerproc.Broker{ID: 1, Addr: bootstrap, Dir: t.TempDir(), Timeout: 2 * time.Minute}
 	h.broker.BeforeStart = func(cmd *exec.Cmd) {
 		cmd.Args = slices.Concat(cmd.Args[:len(h.broker.Wrapper)+1], h.flags)
@@ -122,7 +124,9 @@ func (h *host) minikafka(input string, args ...string) string {
 
 func (h *host) kcat(input string, args ...string) string {
 	h.t.Helper()
-	return h.run(input, append([]string{"kcat", "-b", bootstrap, "-q", "-X", "fetch.wait.max.ms=10"}, args...)...)
+	// By default, kcat waits only five seconds for metadata.
+	command := []string{"kcat", "-b", bootstrap, "-q", "-m", "60", "-X", "fetch.wait.max.ms=10"}
+	return h.run(input, append(command, args...)...)
 }
 
 func (h *host) start() {

@@ -79,7 +79,7 @@ func newRecord(r *kgo.Record) record {
 func (n *node) newClient(opts ...kgo.Opt) *kgo.Client {
 	n.t.Helper()
 	cl, err := kgo.NewClient(append([]kgo.Opt{
-		kgo.SeedBrokers(n.Addr), kgo.MetadataMinAge(50 * time.Millisecond), kgo.RetryTimeout(20 * time.Second),
+		kgo.SeedBrokers(n.Addr), kgo.MetadataMinAge(50 * time.Millisecond), kgo.RetryTimeout(waitTimeout),
 	}, opts...)...)
 	require.NoError(n.t, err)
 	n.t.Cleanup(cl.Close)

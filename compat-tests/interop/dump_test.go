@@ -91,12 +91,12 @@ func (n *node) runMixedWorkload(l *ackedRecords, round int) {
 		starts, err := adm.ListStartOffsets(ctx, "short")
 		o, _ := starts.Lookup("short", 0)
 		return err == nil && o.Offset > 0
-	}, 20*time.Second, 100*time.Millisecond, "retention deleted no segment")
+	}, waitTimeout, 100*time.Millisecond, "retention deleted no segment")
 	require.Eventually(n.t, func() bool {
 		return slices.ContainsFunc(n.checkpointOffsets("cleaner-offset-checkpoint", "compacted"), func(o int64) bool {
 			return o > 0
 		})
-	}, 20*time.Second, 100*time.Millisecond, "no partition was compacted")
+	}, waitTimeout, 100*time.Millisecond, "no partition was compacted")
 }
 
 // dumpErrorPattern matches the lines in which DumpLogSegments reports an invalid file.

@@ -74,6 +74,7 @@ func TestServesDataDirOfKilledApacheKafka(t *testing.T) {
 		// InitProducerId aborts the previous producer's transaction.
 		n.runTransaction("txn", id, &commit).Close()
 	}
+	n.awaitMarkers("txn")
 	ended := n.captureClusterView()
 	require.Equal(t, ended.topics["txn"].partitions[0].highWatermark, ended.topics["txn"].partitions[0].lastStable)
 	require.Greater(t, len(ended.topics["txn"].partitions[0].committed),
@@ -114,7 +115,7 @@ func (n *node) runKafkaWorkload() []*kgo.Client {
 			}
 		}
 		return false
-	}, 40*time.Second, 200*time.Millisecond, "Kafka's cleaner compacted no partition")
+	}, waitTimeout, 200*time.Millisecond, "Kafka's cleaner compacted no partition")
 	// Prevent further compaction.
 	n.alterTopicConfig("compacted", "min.cleanable.dirty.ratio", "1.0")
 	return nil
@@ -178,7 +179,7 @@ func (n *node) createPendingDeletions() {
 	require.Eventually(n.t, func() bool {
 		return len(n.globLogDirs("plain-1/*.log.deleted")) > 0 &&
 			len(n.checkpointOffsets("log-start-offset-checkpoint", "plain")) > 0
-	}, 20*time.Second, 100*time.Millisecond,
+	}, waitTimeout, 100*time.Millisecond,
 		"segments were not marked deleted, or the log start offset was not checkpointed")
 }
 

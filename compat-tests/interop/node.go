@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -30,6 +31,9 @@ const (
 )
 
 const toolJars = "tools-4.3.1"
+
+// waitTimeout is long because four servers may share two CPUs.
+const waitTimeout = 90 * time.Second
 
 // kafkaVersion selects the jars in KAFKA_CACHE/broker-<version>. Override it to check the
 // statements about other versions in docs/reference/compatibility.md manually.

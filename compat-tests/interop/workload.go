@@ -23,8 +23,7 @@ var codecs = []kgo.CompressionCodec{
 }
 
 func (n *node) timeoutContext() (context.Context, context.CancelFunc) {
-	// The timeout is long because four servers may share two CPUs.
-	return context.WithTimeout(n.t.Context(), 90*time.Second)
+	return context.WithTimeout(n.t.Context(), waitTimeout)
 }
 
 // createTopic creates a topic. configs holds alternating keys and values.
@@ -47,7 +46,7 @@ func (n *node) createTopic(name string, partitions int32, configs ...string) {
 // a change, and transaction coordinators respond before the markers are written.
 func (n *node) waitFor(description string, cond func() bool) {
 	n.t.Helper()
-	for deadline := time.Now().Add(20 * time.Second); !cond(); time.Sleep(50 * time.Millisecond) {
+	for deadline := time.Now().Add(waitTimeout); !cond(); time.Sleep(50 * time.Millisecond) {
 		require.True(n.t, time.Now().Before(deadline), "%s: timed out waiting for %s", n.Implementation, description)
 	}
 }
@@ -254,7 +253,7 @@ func (n *node) beginOpenTransaction(topic, id string, commit bool) *openTransact
 			return true
 		}
 		return false
-	}, 30*time.Second, 100*time.Millisecond)
+	}, waitTimeout, 100*time.Millisecond)
 	return o
 }
 

@@ -11,7 +11,7 @@ run=$RANDOM$RANDOM
 
 # run_kcat OPTION...: runs kcat with a 60 s timeout. Failures are recorded in a file because command
 # substitutions and pipes hide the exit status.
-run_kcat() { timeout 60 kcat -b "$broker" "$@" || echo "kcat $*: status $?" >>"$work/failures"; }
+run_kcat() { timeout 60 kcat -b "$broker" -m 30 "$@" || echo "kcat $*: status $?" >>"$work/failures"; }
 
 # check NAME WANT GOT: passes if GOT equals WANT and no kcat call failed since the last check.
 check() {
@@ -47,6 +47,14 @@ topic() {
   echo "$name"
 }
 
+# await_end TOPIC OFFSET: waits for the end offset, which may advance after kcat has exited.
+await_end() {
+  for _ in $(seq 300); do
+    [ "$(run_kcat -Q -t "$1:0:-1")" = "$1 [0] offset $2" ] && return
+    sleep 0.1
+  done
+}
+
 consume() { # TOPIC [kcat option …]
   local t=$1
   shift
@@ -69,6 +77,7 @@ check "-Q with an old timestamp" "$t [0] offset 0" "$(run_kcat -Q -t "$t:0:1000"
 
 t=$(topic transactions)
 seq 1 5 | run_kcat -P -t "$t" -p 0 -X transactional.id="$t" 2>/dev/null
+await_end "$t" 6 # Five records and the commit marker.
 check "a transaction, read committed" "$(seq 1 5)" "$(consume "$t" -o beginning -X isolation.level=read_committed)"
 
 t=$(topic times)
@@ -99,7 +108,7 @@ done
 for acks in 0 1 all; do
   t=$(topic "acks-$acks")
   seq 1 1000 | run_kcat -P -t "$t" -p 0 -X acks=$acks
-  [ $acks = 0 ] && sleep 0.5
+  [ $acks = 0 ] && await_end "$t" 1000
   check "acks $acks" "$(seq 1 1000 | sha256sum)" "$(consume "$t" -o beginning | sha256sum)"
 done
 t=$(topic idempotent)
