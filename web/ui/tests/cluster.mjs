@@ -81,6 +81,26 @@ export async function startCluster({
         })
         .end(input)
     })
+  // awaitMetadata waits until every running node has applied the metadata that any node has applied.
+  // A command reads from an arbitrary broker, which could otherwise miss the previous change.
+  const awaitMetadata = async () => {
+    const appliedOffsets = () =>
+      Promise.all(
+        ids
+          .filter(id => !hasExited(brokers.get(id)))
+          .map(async id => {
+            const metrics = await (await fetch(`${cluster.url(id)}/metrics`)).text()
+            return Number(/^\w+_last_applied_record_offset (\d+)$/m.exec(metrics)[1])
+          }),
+      )
+    const target = Math.max(...(await eventually(appliedOffsets)))
+    await eventually(async () => assert.ok(Math.min(...(await appliedOffsets())) >= target))
+  }
+  const runCommand = async (...args) => {
+    const output = await run(...args)
+    if (nodes > 1) await awaitMetadata()
+    return output
+  }
   const toolPath = name => {
     if (!existsSync(join(dir, name))) symlinkSync(binary, join(dir, name))
     return join(dir, name)
@@ -89,12 +109,13 @@ export async function startCluster({
     dir,
     bootstrap,
     kafka,
+    awaitMetadata,
     url: (id = 1) => `http://${http(id)}`,
     // cli and tool run a minikafka command or an Apache Kafka tool and return its output.
-    cli: (...args) => run(binary, withBootstrap(args, bootstrap)),
+    cli: (...args) => runCommand(binary, withBootstrap(args, bootstrap)),
     json: async (...args) => JSON.parse(await cluster.cli(...args, '-o', 'json')),
     tool: (name, args, input) =>
-      run(toolPath(name), ['--bootstrap-server', bootstrap, ...args], input),
+      runCommand(toolPath(name), ['--bootstrap-server', bootstrap, ...args], input),
     // spawnCli and spawnTool start a process that runs until it is killed or the cluster stops.
     spawnCli: (...args) => background(binary, withBootstrap(args, bootstrap)),
     spawnTool: (name, args) =>

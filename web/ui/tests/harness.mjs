@@ -146,14 +146,22 @@ export async function withHarness({ screenshotDir, cluster: options }, run) {
     executablePath: process.env.CHROMIUM ?? '/usr/bin/chromium',
     args: ['--no-sandbox'],
   })
+  // withPropagation makes an action wait until its change has reached all nodes of the shared cluster.
+  const withPropagation =
+    action =>
+    async (...args) => {
+      const result = await action(...args)
+      await t.cluster.awaitMetadata()
+      return result
+    }
   const t = {
     eventually,
     press,
     fill,
     openDialog,
-    submit,
+    submit: withPropagation(submit),
     closeDialog,
-    act,
+    act: withPropagation(act),
     rejected,
     column,
     denied: (page, ...action) => rejected(page, /AUTHORIZATION_FAILED/, ...action),

@@ -41,7 +41,13 @@ export default async function (t) {
   }
   await Promise.all([leaveOpen('ledger'), leaveOpen('journal')])
   await abort('ledger', 'Abort the transaction of ledger-writer')
-  assert.match(await t.tool('kafka-transactions', ['list']), /ledger-writer.*(CompleteAbort|Empty)/)
+  // The coordinator completes the transaction after it has written the markers.
+  await t.eventually(async () =>
+    assert.match(
+      await t.tool('kafka-transactions', ['list']),
+      /ledger-writer.*(CompleteAbort|Empty)/,
+    ),
+  )
 
   // Without the coordinators' state, the other transaction hangs.
   await t.tool('kafka-topics', ['--delete', '--topic', '__transaction_state'])
