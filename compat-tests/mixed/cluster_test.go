@@ -41,8 +41,10 @@ func twoBrokerProperties() []string {
 	return []string{
 		"offsets.topic.num.partitions=2", "offsets.topic.replication.factor=2",
 		"transaction.state.log.num.partitions=2", "share.coordinator.state.topic.num.partitions=2",
-		// Apache Kafka's controller rejects a restarted broker until its previous session expires.
-		"broker.session.timeout.ms=6000", "broker.heartbeat.interval.ms=500",
+		// Apache Kafka's controller rejects a restarted broker until its previous session expires. On
+		// a loaded host, a restarted controller handles heartbeats 6 s after it has started the sessions.
+		"broker.session.timeout.ms=15000", "broker.heartbeat.interval.ms=500",
+		"auto.leader.rebalance.enable=false", // The tests elect leaders themselves.
 	}
 }
 
@@ -50,6 +52,8 @@ func twoBrokerProperties() []string {
 func newCluster(t *testing.T, spec brokerproc.ClusterSpec) *cluster {
 	// A Mini Kafka node may have to wait for several JVMs to start.
 	spec.NodeTimeout = 3 * waitTimeout
+	spec.Properties = append(spec.Properties,
+		fmt.Sprint("initial.broker.registration.timeout.ms=", spec.NodeTimeout.Milliseconds()))
 	spec.ClientOptions = append(spec.ClientOptions,
 		kgo.MetadataMinAge(100*time.Millisecond), kgo.RecordPartitioner(kgo.ManualPartitioner()),
 		// A broker may be killed just after accepting the connection.

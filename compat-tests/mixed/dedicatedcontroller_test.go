@@ -38,7 +38,7 @@ func TestMixedBrokersWithDedicatedController(t *testing.T) {
 					"without a controller",
 					"without " + string(c.nodes[0].Implementation),
 					"without " + string(c.nodes[1].Implementation),
-				}, c.readPartition("t", 0))
+				}, c.awaitValue("t", "without "+string(c.nodes[1].Implementation)))
 				c.requireSameLogs()
 			})
 	}

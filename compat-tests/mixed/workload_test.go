@@ -168,6 +168,19 @@ func (c *cluster) fetchGroupOffsets(group string) (offsets kadm.OffsetResponses)
 	return offsets
 }
 
+// awaitValue waits until value is visible in partition 0 and returns the partition's values. A record
+// written with acks=1 is not visible until the follower has fetched it.
+func (c *cluster) awaitValue(topic, value string) (values []string) {
+	c.t.Helper()
+	c.Await(fmt.Sprintf("record %q in %s", value, topic), func(context.Context) error {
+		if values = c.readPartition(topic, 0); !slices.Contains(values, value) {
+			return fmt.Errorf("the partition has %q", values)
+		}
+		return nil
+	})
+	return values
+}
+
 // readPartition returns all record values of a partition up to its high watermark.
 func (c *cluster) readPartition(topic string, partition int32) (values []string) {
 	c.t.Helper()
