@@ -14,9 +14,11 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -30,8 +32,9 @@ var (
 )
 
 const (
-	partitions = 3
-	topic      = "kill"
+	partitions  = 3
+	topic       = "kill"
+	hangTimeout = time.Minute
 )
 
 // sentRecord tracks a produced record. Its value is a 4-byte writer ID, an 8-byte sequence number
@@ -79,6 +82,7 @@ type crashTest struct {
 	broker           *brokerproc.Broker
 	histories        [partitions]*sendHistory
 	writers          int32
+	acks             atomic.Int64 // number of acknowledged records in all cycles
 	rng              *rand.Rand
 	crash            func() error // crashes the broker
 	lossy            bool         // a partition may lose a suffix of acknowledged records
@@ -129,11 +133,13 @@ func (r *crashTest) createTopic() {
 	require.NoError(r.t, err)
 }
 
-// produceAndKill runs two producers per partition for 100 to 500 ms, then crashes the broker.
+// produceAndKill runs two producers per partition, and crashes the broker 100 to 500 ms after the
+// first acknowledgments.
 func (r *crashTest) produceAndKill() {
 	ctx, cancel := context.WithCancel(r.t.Context())
 	var wg sync.WaitGroup
 	r.cycleFirstWriter = r.writers
+	acks := r.acks.Load()
 	burst := int64(5) // records per millisecond
 	if r.rng.IntN(10) == 0 {
 		burst = 300
@@ -145,6 +151,8 @@ func (r *crashTest) produceAndKill() {
 			wg.Go(func() { r.produce(ctx, p, writer, burst, idempotent) })
 		}
 	}
+	assert.Eventually(r.t, func() bool { return r.acks.Load() > acks+1 }, hangTimeout, time.Millisecond,
+		"no records were acknowledged")
 	time.Sleep(100*time.Millisecond + time.Duration(r.rng.IntN(400))*time.Millisecond)
 	require.True(r.t, r.broker.Running(), "broker exited unexpectedly")
 	require.NoError(r.t, r.crash())
@@ -178,6 +186,7 @@ func (r *crashTest) produce(ctx context.Context, partition, writer int32, burst 
 		cl.Produce(ctx, &kgo.Record{Partition: partition, Value: value}, func(rec *kgo.Record, err error) {
 			if err == nil {
 				r.histories[partition].ack(w, rec.Offset)
+				r.acks.Add(1)
 			}
 		})
 		if seq%burst == burst-1 {

@@ -265,7 +265,8 @@ func TestTransactionsAreAtomicUnderPowerLoss(t *testing.T) {
 	createTxnTopic(t, broker.Addr)
 	history, stop := startTxnProducers(t, broker.Addr, s)
 	rng := rand.New(rand.NewPCG(s, 99))
-	for range *cycles {
+	for i := range *cycles {
+		history.awaitCommits(t, i+1)
 		time.Sleep(200*time.Millisecond + time.Duration(rng.IntN(600))*time.Millisecond)
 		require.NoError(t, cutPower(broker, d))
 		d.Remount()

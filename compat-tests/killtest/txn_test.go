@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -24,7 +25,7 @@ const (
 	txnTopic             = "txnkill"
 	txnProducers         = 6
 	txnTimeout           = 5 * time.Second
-	txnCompletionTimeout = 2 * txnTimeout
+	txnCompletionTimeout = txnTimeout + 25*time.Second // Below the default transaction timeout.
 )
 
 // txnOutcome is the result of a transaction as observed by its producer.
@@ -45,12 +46,21 @@ type txn struct {
 type txnHistory struct {
 	mu   sync.Mutex
 	txns map[[2]uint32]*txn
+
+	commits atomic.Int64
 }
 
 func (l *txnHistory) recordOutcome(producer, number uint32, records int, f txnOutcome) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.txns[[2]uint32{producer, number}] = &txn{f, records}
+}
+
+// awaitCommits waits until more than n transactions have committed.
+func (l *txnHistory) awaitCommits(t *testing.T, n int) {
+	t.Helper()
+	require.Eventually(t, func() bool { return l.commits.Load() > int64(n) }, hangTimeout, 10*time.Millisecond,
+		"too few transactions were committed")
 }
 
 // Six producers, some using transaction version 1, run while the broker is killed repeatedly. A
@@ -69,7 +79,8 @@ func TestTransactionsAreAtomicUnderKill(t *testing.T) {
 	createTxnTopic(t, broker.Addr)
 	history, stop := startTxnProducers(t, broker.Addr, s)
 	rng := rand.New(rand.NewPCG(s, 99))
-	for range *txnKills {
+	for i := range *txnKills {
+		history.awaitCommits(t, i+1)
 		time.Sleep(200*time.Millisecond + time.Duration(rng.IntN(600))*time.Millisecond)
 		require.True(t, broker.Running(), "broker exited unexpectedly")
 		require.NoError(t, broker.Kill())
@@ -162,6 +173,7 @@ func runTransaction(
 		return false
 	}
 	history.recordOutcome(producer, number, records, committed)
+	history.commits.Add(1)
 	return true
 }
 
@@ -229,7 +241,12 @@ func readCommitted(t *testing.T, addr string) map[[2]uint32]map[uint32]int {
 	ends, err := kadm.NewClient(cl).ListEndOffsets(ctx, txnTopic)
 	require.NoError(t, err)
 	remaining := map[int32]int64{}
-	ends.Each(func(o kadm.ListedOffset) { remaining[o.Partition] = o.Offset })
+	require.NoError(t, ends.Error())
+	ends.Each(func(o kadm.ListedOffset) {
+		if o.Offset > 0 {
+			remaining[o.Partition] = o.Offset
+		}
+	})
 	found := map[[2]uint32]map[uint32]int{}
 	for len(remaining) > 0 {
 		fetches := cl.PollFetches(ctx)
