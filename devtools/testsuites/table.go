@@ -151,8 +151,9 @@ func chaosSuites() []suite {
 	)
 	return []suite{{
 		name: "hosts", doc: "Power, network, disk and process faults on three hosts", needs: "root",
-		full:  `MUTANT=${MUTANT:-} use_mutant && ` + hosts + `-run 'HostFaults|Detect' -duration "${MINUTES:-10}m"`,
-		short: hosts + `-run 'HostFaults|Detect' -duration 2m`,
+		full: `MUTANT=${MUTANT:-} use_mutant && ` + hosts + `-run 'HostFaults|Detect' -duration "${MINUTES:-10}m"`,
+		// The seed selects the faults. With a fixed one, CI applies the same faults to every change.
+		short: hosts + `-run 'HostFaults|Detect' -duration 2m -seed 1`,
 	}, {
 		name: "faults", doc: "Kill, pause or restart one of three brokers under load",
 		full:    `compat_test ./cluster -run TestNoAcknowledgedRecord -faults "${FAULTS:-200}"` + seed,
