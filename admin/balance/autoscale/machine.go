@@ -306,6 +306,7 @@ func (m *machine) stepDrain(o *observation) decision {
 	if registered {
 		remaining--
 	}
+	fenced := slices.IndexFunc(o.Brokers, func(other planner.Broker) bool { return other.Fenced && other.ID != id })
 	var reason string
 	switch {
 	case !registered && !o.hasReplicas(id):
@@ -320,6 +321,10 @@ func (m *machine) stepDrain(o *observation) decision {
 		reason = "another broker is dead"
 	case o.hasReplicas(id) || !slices.Contains(o.drained, id):
 		return decision{status: fmt.Sprintf("draining broker %d", id)}
+	case fenced >= 0:
+		// remaining counts the fenced broker. If that does not return, its replicas may need this one.
+		return decision{status: fmt.Sprintf(
+			"not stopping broker %d while broker %d is fenced or unreachable", id, o.Brokers[fenced].ID)}
 	}
 	if reason != "" {
 		return m.cancel(o, reason)

@@ -205,6 +205,27 @@ func TestDrainIsCanceled(t *testing.T) {
 	}
 }
 
+// The fenced broker is not dead yet, and the drained broker may be the only one that can replace it.
+func TestDrainedBrokerIsNotStoppedWhileAnotherIsFenced(t *testing.T) {
+	for _, returns := range []bool{true, false} {
+		s := grownSimulation(t)
+		for s.machine.op.Phase != phaseDrain || s.hasReplicas(5) {
+			s.run(1)
+		}
+		s.update(4, func(b *planner.Broker) { b.Fenced = true })
+		s.run(10)
+		require.Empty(t, s.calls)
+		require.Equal(t, "not stopping broker 5 while broker 4 is fenced or unreachable", s.last.status)
+		s.update(4, func(b *planner.Broker) { b.Fenced, b.Dead = !returns, !returns })
+		s.run(1)
+		if returns {
+			require.Equal(t, []string{"down 5"}, s.calls)
+		} else {
+			require.Equal(t, "keeping broker 5: another broker is dead", s.last.status)
+		}
+	}
+}
+
 func TestUnsafeRemovalDoesNotStart(t *testing.T) {
 	for obstacle, disturb := range map[string]func(*simulation){
 		"broker 2 is fenced": func(s *simulation) {
