@@ -22,7 +22,6 @@ func TestBalanceGivesNewBrokerItsShare(t *testing.T) {
 	c := startCluster(t, 3)
 	c.createTopic("t", 10, slices.Repeat([][]int32{{1, 2, 3}}, 16)...)
 	c.StartNode(4)
-	c.eventually(func(t *assert.CollectT) { require.Len(t, c.snapshot(t).Brokers, 4) })
 	b, settings := c.newBalancer(), testSettings()
 	settings.MinBytes = 1
 	var last *Status
@@ -32,6 +31,7 @@ func TestBalanceGivesNewBrokerItsShare(t *testing.T) {
 			DefaultMoves)
 	}))
 	require.False(t, last.Throttled)
+	c.awaitPropagation()
 	c.awaitConfigs()
 	replicas, leaders := map[int32]int{}, map[int32]int{}
 	for _, list := range c.replicas(t, "t") {
@@ -68,9 +68,10 @@ func TestDecommissionSurvivesCrashAfterEveryStep(t *testing.T) {
 	settings := testSettings()
 	settings.Moves = 1
 	require.NoError(t, c.newBalancer().StartDrain(t.Context(), settings, 4, 5))
+	c.awaitPropagation() // The request has created the state topic.
 
 	errCrash, crashes := errors.New("crash"), 0
-	for deadline, drained := time.Now().Add(2*time.Minute), false; !drained; crashes++ {
+	for deadline, drained := time.Now().Add(2*waitTimeout), false; !drained; crashes++ {
 		b, steps := c.newBalancer(), 1+crashes%7
 		b.timeouts.propagation = 200 * time.Millisecond
 		b.afterStep = func() error {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strconv"
 	"sync"
 	"testing"
 	"time"
@@ -18,16 +19,25 @@ import (
 
 	"minikafka/admin/balance/planner"
 	"minikafka/admin/task"
+	"minikafka/config"
 	"minikafka/internal/testcluster"
 	"minikafka/internal/testtier"
 )
 
-// testCluster is an in-process cluster whose node 1 is the only controller.
+// waitTimeout only detects hangs, so it allows for an overloaded host.
+const waitTimeout = 3 * time.Minute
+
+// testCluster is an in-process cluster whose node 1 is the only controller. Its methods that change the
+// cluster return once every running broker has applied the change, because a Balancer reads the metadata
+// of a random broker.
 type testCluster struct {
 	*testcluster.Cluster
 	t      *testing.T
 	client *kgo.Client
 	admin  *kadm.Client
+
+	running []int // The IDs of the running nodes.
+	markers int   // The number of calls of awaitPropagation.
 }
 
 // testSettings ignores the usage of the disk that all tests share.
@@ -40,7 +50,9 @@ func startCluster(t *testing.T, n int, properties ...string) *testCluster {
 	testtier.Slow(t)
 	testtier.NoRace(t)
 	t.Parallel()
-	c := &testCluster{t: t, Cluster: testcluster.WithoutTasks().StartWithSingleController(t, n, append([]string{
+	starter := testcluster.WithoutTasks()
+	starter.SkipFsync = true // The state topic flushes each record, and a stalled disk postpones moves.
+	c := &testCluster{t: t, Cluster: starter.StartWithSingleController(t, n, append([]string{
 		"offsets.topic.num.partitions=1", "offsets.topic.replication.factor=2", "group.initial.rebalance.delay.ms=0",
 		"replica.fetch.max.bytes=2000",
 	}, properties...)...)}
@@ -50,7 +62,46 @@ func startCluster(t *testing.T, n int, properties ...string) *testCluster {
 	require.NoError(t, err)
 	t.Cleanup(c.client.Close)
 	c.admin = kadm.NewClient(c.client)
+	for id := 1; id <= n; id++ {
+		c.running = append(c.running, id)
+	}
 	return c
+}
+
+func (c *testCluster) StartNode(id int) { c.StartNodes(id) }
+
+func (c *testCluster) StartNodes(ids ...int) {
+	c.t.Helper()
+	c.Cluster.StartNodes(ids...)
+	c.running = append(c.running, ids...)
+	c.awaitPropagation()
+}
+
+func (c *testCluster) StopNode(id int) {
+	c.t.Helper()
+	c.Cluster.StopNode(id)
+	c.running = subtract(c.running, []int{id})
+	c.awaitPropagation()
+}
+
+// awaitPropagation waits until every running broker has applied all committed metadata. It changes a
+// config that no test depends on, and waits for that change.
+func (c *testCluster) awaitPropagation() {
+	c.t.Helper()
+	const kind = kmsg.ConfigResourceTypeBroker
+	c.markers++
+	name := config.LogCleanerBackoffMs.Name()
+	marker := new(strconv.Itoa(15000 + c.markers))
+	ops := configOps{}
+	ops.set(defaultBroker, name, marker)
+	require.NoError(c.t, alterConfigs(c.t.Context(), c.client.Broker(1), kind, ops))
+	c.eventually(func(t *assert.CollectT) {
+		for _, id := range c.running {
+			values, err := describeConfigs(c.t.Context(), c.client.Broker(id), kind, []string{defaultBroker}, name)
+			require.NoError(t, err)
+			require.Equal(t, marker, values[defaultBroker][name], "broker %d", id)
+		}
+	})
 }
 
 func (c *testCluster) newBalancer() *Balancer {
@@ -79,13 +130,13 @@ func (c *testCluster) createTopic(name string, kilobytes int, replicas ...[]int3
 	resp, err := req.RequestWith(c.t.Context(), c.client)
 	require.NoError(c.t, err)
 	require.Zero(c.t, resp.Topics[0].ErrorCode)
+	c.awaitPropagation()
 	require.NoError(c.t, c.client.ProduceSync(c.t.Context(), records...).FirstErr())
-	c.eventually(func(t *assert.CollectT) { require.Len(t, c.replicas(t, name), len(replicas)) })
 }
 
 func (c *testCluster) eventually(check func(*assert.CollectT)) {
 	c.t.Helper()
-	require.EventuallyWithT(c.t, check, time.Minute, 50*time.Millisecond)
+	require.EventuallyWithT(c.t, check, waitTimeout, 50*time.Millisecond)
 }
 
 func (c *testCluster) snapshot(t require.TestingT) planner.Snapshot {
@@ -109,6 +160,7 @@ func (c *testCluster) replicas(t require.TestingT, topic string) (lists [][]int3
 func (c *testCluster) awaitReplicas(topic string, want ...[]int32) {
 	c.t.Helper()
 	c.eventually(func(t *assert.CollectT) { require.Equal(t, want, c.replicas(t, topic)) })
+	c.awaitPropagation()
 }
 
 func (c *testCluster) awaitEmpty(ids ...int32) {
@@ -171,6 +223,7 @@ func (c *testCluster) setConfig(kind kmsg.ConfigResourceType, resource, name, va
 	ops := configOps{}
 	ops.set(resource, name, &value)
 	require.NoError(c.t, alterConfigs(c.t.Context(), c.client, kind, ops))
+	c.awaitPropagation()
 }
 
 // start runs fn in the background. wait returns its error, and cancel ends its context.
@@ -235,6 +288,7 @@ func (c *testCluster) createSystemTopics() {
 	b := c.newBalancer()
 	require.NoError(c.t, b.Cancel(c.t.Context()))
 	require.NoError(c.t, b.Resume(c.t.Context()))
+	c.awaitPropagation()
 }
 
 func isMoving(topic string) func(*Status) bool {

@@ -125,7 +125,7 @@ func TestFactorChangeWhileBrokerIsDown(t *testing.T) {
 	c.StopNode(3)
 	c.eventually(func(t *assert.CollectT) { require.True(t, c.snapshot(t).Brokers[2].Fenced) })
 	b := c.newBalancer()
-	b.timeouts.stall = 5 * time.Second
+	b.timeouts.stall = 30 * time.Second
 	_, _, err := b.RequestReplicationFactor(t.Context(), "t", 3, 0)
 	require.NoError(t, err, "the replica on the stopped broker counts")
 	_, _, err = b.RequestReplicationFactor(t.Context(), "u", 3, 0)

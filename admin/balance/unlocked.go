@@ -20,7 +20,7 @@ import (
 // first restores the coordination partitions, and then returns to the lock. Only if they cannot be
 // restored does it serve drains, replication factor changes and repair.
 //
-// Any number of unlocked executors can run beside each other and beside the holder of the lock. They
+// Any number of unlocked executors can run concurrently, also with the holder of the lock. They
 // cannot harm each other or the data, because each keeps these invariants:
 //
 //  1. It neither sets nor removes a throttle, so it leaves nothing that only it could undo. Its moves

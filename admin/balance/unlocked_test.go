@@ -28,6 +28,7 @@ func (c *testCluster) place(topic string, replicas ...int32) {
 		require.Equal(t, replicas, p.Replicas)
 		require.ElementsMatch(t, replicas, p.ISR)
 	})
+	c.awaitPropagation()
 }
 
 func (c *testCluster) partition(t require.TestingT, topic string) planner.Partition {
@@ -90,6 +91,7 @@ func TestUnlockedExecutorsDrainWhatTheyCanAndNameTheRest(t *testing.T) {
 			require.NotContains(t, replicas, int32(4))
 		}
 	})
+	c.awaitPropagation()
 	c.awaitConfigs()
 	require.Len(t, c.snapshot(t).Brokers, 4, "a broker with replicas stays registered")
 

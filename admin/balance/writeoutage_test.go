@@ -3,7 +3,6 @@ package balance
 import (
 	"context"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -19,7 +18,7 @@ func TestMoveOfSingleReplicaKeepsPartitionWritable(t *testing.T) {
 	c.createTopic("t", 200, []int32{1})
 	c.awaitInBackground(c.requestFactor("t", 2, 1))
 	c.awaitReplicas("t", []int32{1, 2})
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	require.NoError(t, c.client.ProduceSync(ctx, &kgo.Record{Topic: "t"}).FirstErr())
 	cluster := admin.NewCluster(c.client)
