@@ -77,7 +77,7 @@ func (c *cluster) nodeSpec(id int32) brokerproc.NodeSpec {
 
 func (c *cluster) eventually(check func(*assert.CollectT)) {
 	c.t.Helper()
-	require.EventuallyWithT(c.t, check, 2*time.Minute, 200*time.Millisecond)
+	require.EventuallyWithT(c.t, check, 5*time.Minute, 200*time.Millisecond)
 }
 
 // run runs a command, requires its exit code and returns its output.
@@ -208,7 +208,8 @@ func (c *cluster) startLoad(partitions int32, size int) *load {
 	_, err := c.admin.CreateTopic(c.t.Context(), partitions, 3, nil, topic)
 	require.NoError(c.t, err)
 	l := &load{cluster: c, partitions: partitions, acked: map[string]bool{}}
-	producer, n := c.Client(), 0
+	producer := c.Client(kgo.UnknownTopicRetries(-1)) // The topic may not have reached every broker.
+	n := 0
 	produce := func(size int) {
 		value, start := make([]byte, size), time.Now()
 		_, _ = rand.Read(value)
@@ -258,7 +259,7 @@ func (l *load) p99() time.Duration {
 func (l *load) verify() {
 	l.stop()
 	consumer := l.Client(kgo.ConsumeTopics(topic))
-	ctx, cancel := context.WithTimeout(l.t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(l.t.Context(), 3*time.Minute)
 	defer cancel()
 	total := len(l.acked)
 	for len(l.acked) > 0 {

@@ -163,7 +163,12 @@ func TestCommandsNeedTheDocumentedACLs(t *testing.T) {
 		c.awaitACLCount(acls)
 	}
 	require.Contains(t, c.run(0, decommission...), "safe to stop")
-	require.Zero(t, c.counts(t, "")[4])
+	// The controller shows at once that the moves are complete. A broker's metadata may lag.
+	running, err := kmsg.NewPtrListPartitionReassignmentsRequest().RequestWith(t.Context(), c.Client())
+	require.NoError(t, err)
+	require.Zero(t, running.ErrorCode)
+	require.Empty(t, running.Topics)
+	c.eventually(func(t *assert.CollectT) { require.Zero(t, c.counts(t, "")[4]) })
 	c.awaitThrottles()
 	l.verify()
 }
@@ -195,8 +200,9 @@ func TestBrokersBalanceRepairAndRemoveLeftoverThrottles(t *testing.T) {
 	c.eventually(func(t *assert.CollectT) { require.GreaterOrEqual(t, c.counts(t, topic)[4], 8) })
 	c.Add(c.nodeSpec(5))
 	c.eventually(func(t *assert.CollectT) { require.GreaterOrEqual(t, c.counts(t, topic)[5], 6) })
-	require.Contains(t, c.awaitStatus(func(s status) bool { return !s.Throttled && s.PendingMoves == 0 }).Executor,
-		"broker ")
+	c.awaitStatus(func(s status) bool {
+		return !s.Throttled && s.PendingMoves == 0 && strings.Contains(s.Executor, "broker ")
+	})
 
 	require.NoError(t, c.Node(4).Kill())
 	c.eventually(func(t *assert.CollectT) { require.Zero(t, c.counts(t, "")[4]) })

@@ -89,6 +89,7 @@ func startCluster(t *testing.T, n int32, customize func(*brokerproc.NodeSpec)) *
 	spec.ClientOptions = []kgo.Opt{
 		kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerBatchCompression(kgo.NoCompression()),
 		kgo.ProducerBatchMaxBytes(3 * recordBytes), kgo.ProducerLinger(0), kgo.MetadataMinAge(250 * time.Millisecond),
+		kgo.UnknownTopicRetries(-1), // A new topic may not have reached every broker.
 	}
 	for id := int32(1); id <= n; id++ {
 		node := c.newNodeSpec(id)

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -52,7 +53,7 @@ func TestGrowingGuide(t *testing.T) {
 	c.Await("a commit", func(ctx context.Context) error { return c.admin.CommitAllOffsets(ctx, "g", offsets) })
 	c.mustRun("cluster", "balance", "cancel")
 	c.mustRun("cluster", "balance", "resume")
-	require.Contains(t, c.mustDiagnose(), "does not survive the loss of its only node")
+	c.awaitDiagnosis("does not survive the loss of its only node")
 	require.NoError(t, nodes[0].Stop())
 
 	commands := guideCommands(t)
@@ -71,14 +72,12 @@ func TestGrowingGuide(t *testing.T) {
 	}
 	require.NoError(t, brokerproc.ForEachConcurrently(nodes, (*brokerproc.Broker).Run))
 	c.AwaitUnfenced(nodes...)
-	require.Contains(t, c.mustDiagnose(), "if node 1 fails")
+	c.awaitDiagnosis("if node 1 fails")
 	for _, args := range commands[1:] {
 		switch args[0] {
 		case "server":
 		case "doctor":
-			out := c.mustDiagnose()
-			require.Contains(t, out, "the cluster survives the loss of any one node")
-			require.NotContains(t, out, "min.insync.replicas")
+			c.awaitDiagnosis("the cluster survives the loss of any one node", "min.insync.replicas")
 		default:
 			c.mustRun(args...)
 		}
@@ -100,13 +99,16 @@ func TestGrowingGuide(t *testing.T) {
 	})
 }
 
-// mustDiagnose returns the output of doctor. Its exit status also depends on the host.
-func (c *cluster) mustDiagnose() (out string) {
-	c.Await("a healthy cluster", func(context.Context) error {
-		if out, _ = c.RunCLI("doctor"); !strings.Contains(out, "cluster is healthy") {
+// awaitDiagnosis waits until doctor reports a healthy cluster, and prints want but none of unwanted. New
+// voters join, and configs reach the brokers, asynchronously. The exit status also depends on the host.
+func (c *cluster) awaitDiagnosis(want string, unwanted ...string) {
+	c.t.Helper()
+	c.Await(fmt.Sprintf("a healthy cluster with %q and without %q", want, unwanted), func(context.Context) error {
+		out, _ := c.RunCLI("doctor")
+		prints := func(text string) bool { return strings.Contains(out, text) }
+		if !prints("cluster is healthy") || !prints(want) || slices.ContainsFunc(unwanted, prints) {
 			return fmt.Errorf("doctor prints:\n%s", out)
 		}
 		return nil
 	})
-	return out
 }

@@ -253,7 +253,7 @@ func (c *cluster) autoscale() string {
 	return ""
 }
 
-// runRemedy does what the output of a failed operation advises.
+// runRemedy applies the remedy that the output of a failed operation names.
 func (c *cluster) runRemedy(failure string) {
 	switch lower := strings.ToLower(failure); {
 	case strings.Contains(failure, "is fenced") && strings.Contains(failure, "minikafka broker decommission"):

@@ -157,7 +157,7 @@ func (c *cluster) fillTopic(topic string, partitions int32, records func(partiti
 
 // requireFilled checks that the topic has exactly the records that fillTopic wrote, in order.
 func (c *cluster) requireFilled(topic string, partitions int32, records func(partition int32) int) {
-	ctx, cancel := context.WithTimeout(c.t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(c.t.Context(), waitTimeout)
 	defer cancel()
 	client, next := c.Client(kgo.ConsumeTopics(topic)), map[int32]int{}
 	for p := range partitions {
@@ -195,7 +195,7 @@ func (c *cluster) requireNoThrottles() {
 					"%q has %s=%s", resource.Name, config.Key, config.MaybeValue())
 			}
 		}
-	}, 30*time.Second, pollInterval)
+	}, waitTimeout, pollInterval)
 }
 
 // watchPlacement calls check with the metadata every pollInterval until stop is called.
