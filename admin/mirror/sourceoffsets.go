@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"time"
 
 	"minikafka/admin"
 	"minikafka/internal/kclient"
@@ -18,12 +19,18 @@ import (
 // keeps them in the state store, and a failover moves each group back to them.
 //
 // Invariants:
-//   - An offset is stored before it is committed, and a failover reads the committed offsets first. A
-//     committed offset above the stored one is therefore not a copy, or the source has since lowered it.
+//   - The sync task stores an offset before it commits it, and a failover reads the committed offsets first.
+//     A committed offset above the stored one is therefore not a copy, unless the source has since lowered
+//     it or an interrupted promotion has committed it.
 //   - A stored offset only lowers a committed one, so an outdated entry can repeat records but skips none.
 
-// maxOffsetsBatchBytes keeps a batch of entries far below the default of max.message.bytes.
-const maxOffsetsBatchBytes = 256 << 10
+const (
+	// maxOffsetsBatchBytes keeps a batch of entries far below the default of max.message.bytes.
+	maxOffsetsBatchBytes = 256 << 10
+	// rewindTimeout bounds the wait for the group coordinators. It outlasts a request to a broker that has
+	// failed, the election that follows, and the loading of the groups.
+	rewindTimeout = time.Minute
+)
 
 // offsetsOrigin identifies the log to which stored offsets belong. It outlasts a drill and its resync, but
 // not a switch-over.
@@ -91,8 +98,9 @@ func topicsByName(topics []*topic) map[string]*topic {
 }
 
 // storeSourceOffsets stores the changed offsets of the included topics, and removes those that the source
-// has deleted. A source without any of the topics may have lost its data, and removes none.
-func (s *syncer) storeSourceOffsets(ctx context.Context, c *checkpoint, included []*topic) error {
+// has deleted or whose topic is not in local. A source without any of the topics may have lost its data,
+// and removes none.
+func (s *syncer) storeSourceOffsets(ctx context.Context, c *checkpoint, local *snapshot, included []*topic) error {
 	stored := s.state.sourceOffsets
 	changes := c.sourceOffsets(s.name, included)
 	isIncluded := topicsByName(included)
@@ -102,7 +110,7 @@ func (s *syncer) storeSourceOffsets(ctx context.Context, c *checkpoint, included
 		case old.equal(next):
 			delete(changes, key)
 		case next != nil || len(c.watermarks) == 0:
-		case !isListed || isIncluded[old.Topic] != nil && c.watermarks[old.Topic] != nil:
+		case !isListed, local.topics[old.Topic] == nil, isIncluded[old.Topic] != nil && c.watermarks[old.Topic] != nil:
 			changes[key] = nil
 		}
 	}
@@ -245,10 +253,18 @@ func (r rewind) run(ctx context.Context) (warnings []string, err error) {
 		return nil, nil
 	}
 	policy := retryPolicy()
-	policy.MaxElapsed = max(requestTimeout, r.local.shortTimeout())
+	if policy.MaxElapsed = rewindTimeout; r.force {
+		policy.MaxElapsed = requestTimeout
+	}
+	reportedAt := time.Now()
 	rewound := groupOffsets{}
 	var plan *rewindPlan
 	err = kclient.Retry(ctx, policy, func(ctx context.Context) (err error) {
+		if time.Since(reportedAt) >= progressInterval {
+			r.progressf("waiting for the group coordinators; with --force, the command continues after %v",
+				requestTimeout)
+			reportedAt = time.Now()
+		}
 		if plan, err = r.plan(ctx); err != nil || r.dryRun || len(plan.contended) > 0 && !r.force {
 			return err
 		}
@@ -266,7 +282,8 @@ func (r rewind) run(ctx context.Context) (warnings []string, err error) {
 		return nil, fmt.Errorf("failed to move the groups back to the source's offsets: %w\n"+
 			"Run the command again; with --force it continues, and groups may skip records", err)
 	case err != nil:
-		return []string{"groups that have read the copies may skip records; check their offsets: " + err.Error()}, nil
+		warning := fmt.Sprintf("groups that have read the copies may skip records; check their offsets: %v", err)
+		return []string{warning}, nil
 	case len(plan.contended) > 0 && !r.force:
 		return nil, admin.Errorf(admin.ErrRejected,
 			"these groups had members in the source, but have members in this cluster that have read further: %s\n"+
@@ -277,13 +294,15 @@ func (r rewind) run(ctx context.Context) (warnings []string, err error) {
 }
 
 func (r rewind) plan(ctx context.Context) (*rewindPlan, error) {
-	groups, err := r.local.listGroups(ctx, newSelector(r.def).selectsGroup)
+	isSelected := newSelector(r.def).selectsGroup
+	groups, err := r.local.listGroups(ctx, isSelected)
 	if err != nil {
 		return nil, err
 	}
 	topics := topicsByName(r.topics)
 	for _, e := range r.offsets { // A listing omits the groups that have no coordinator.
-		if _, isListed := groups[e.Group]; !isListed && !e.IsShare && topics[e.Topic] != nil {
+		_, isListed := groups[e.Group]
+		if !isListed && !e.IsShare && topics[e.Topic] != nil && isSelected(e.Group) {
 			groups[e.Group] = listedGroup{}
 		}
 	}

@@ -2,6 +2,7 @@ package mirror
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -140,4 +141,51 @@ func TestReportsAreReadAgainIfNoBrokerRespondsInShortTimeout(t *testing.T) {
 	reports, err := west.local.readReports(west.ctx)
 	require.NoError(t, err)
 	require.Contains(t, reports, topicPartition{"orders", 0})
+}
+
+func TestStoredOffsetsOfDeletedCopyAreRemoved(t *testing.T) {
+	east, west := startPair(t, "a")
+	east.CreateTopic("output", 1)
+	require.NoError(t, west.syncOnce())
+	east.commit(1)
+	west.awaitCovered(west.newSyncer())
+	s := west.newSyncer()
+	require.Len(t, s.state.sourceOffsets, 1)
+
+	west.failOver("orders")
+	west.runCheckpoint(s)
+	require.Len(t, west.newSyncer().state.sourceOffsets, 1, "a resync can make the topic a copy again")
+	west.deleteTopic("orders")
+	west.eventually(func(c *assert.CollectT) {
+		west.runCheckpoint(s)
+		require.Empty(c, s.state.sourceOffsets)
+	})
+	require.Empty(t, west.newSyncer().state.sourceOffsets)
+}
+
+func TestFailoverKeepsOffsetsOfGroupThatIsNoLongerSelected(t *testing.T) {
+	east, west := startPair(t, "a", "b", "c")
+	east.commit(1)
+	west.awaitCovered(west.newSyncer())
+	_, err := west.Alter(west.ctx, testMirror, func(def *mirrorspec.Mirror) { def.Groups = "other" }, nil, false)
+	require.NoError(t, err)
+	west.commit(3)
+	west.failOver()
+	require.EqualValues(t, 3, west.groupOffset("billing", false))
+}
+
+func TestFailoverWaitsForCoordinatorBeyondRequestTimeout(t *testing.T) {
+	east, west := startPair(t, "a", "b", "c")
+	east.commit(1)
+	west.awaitCovered(west.newSyncer())
+	west.commit(3)
+	remove := west.InjectFault(testcluster.Fault{API: "ListGroups", Error: "COORDINATOR_LOAD_IN_PROGRESS"})
+	start := time.Now()
+	west.Progress = func(message string) {
+		if strings.Contains(message, "--force") && time.Since(start) > requestTimeout+time.Second {
+			remove()
+		}
+	}
+	west.failOver()
+	require.EqualValues(t, 1, west.groupOffset("billing", false))
 }

@@ -299,7 +299,7 @@ func (s *syncer) runRound(ctx context.Context) error {
 	})
 	s.state.noteChainedTopics(&plan, topics)
 	if c != nil {
-		s.copyError = s.commitCheckpoint(ctx, c, included, len(frozen) > 0)
+		s.copyError = s.commitCheckpoint(ctx, c, local, included, len(frozen) > 0)
 	} else if len(topics) == 0 {
 		s.copyError = nil
 	}
@@ -446,8 +446,10 @@ func (s *syncer) uncoverOthers(ctx context.Context, keep []*topic) error {
 // checkpoint of a frozen source is no recovery point, because its producers may have moved elsewhere.
 // Nor is that of a source without any of the topics, which may have lost records that were not copied,
 // or that of a source that is itself a copy.
-func (s *syncer) commitCheckpoint(ctx context.Context, c *checkpoint, included []*topic, isFrozen bool) error {
-	if err := s.storeSourceOffsets(ctx, c, included); err != nil {
+func (s *syncer) commitCheckpoint(
+	ctx context.Context, c *checkpoint, local *snapshot, included []*topic, isFrozen bool,
+) error {
+	if err := s.storeSourceOffsets(ctx, c, local, included); err != nil {
 		return err
 	}
 	recommit := time.Now().After(s.recommitAt)
