@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Black-box test of the container image. Checks that the host and other containers can reach the
-# broker without advertised.listeners, that data persists in the volume, that SIGTERM stops it
-# cleanly even with a shell as PID 1, and that the image runs as any user on a read-only root file
+# broker without advertised.listeners, that data persists in the volume, that shutdown is fast and
+# clean even with a shell as PID 1, and that the image runs as any user on a read-only root file
 # system.
 set -euo pipefail
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
@@ -22,13 +22,13 @@ die() { podman logs "$name" 2>&1 || true; echo "image: $*" >&2; exit 1; }
 run() {
   podman run -d --name "$name" -p "127.0.0.1:$port:$port" -m 256m -v "$name:${volume:-/var/lib/kafka/data}" \
     -e "KAFKA_LISTENERS=PLAINTEXT://:$port" "$@" >/dev/null 2>&1 || die "container failed to start"
-  podman exec "$name" minikafka health --wait 2m || die "broker did not become ready"
+  podman exec "$name" minikafka health --wait 10s || die "broker did not become ready"
 }
 
 stop() {
-  podman stop -t 60 "$name" >/dev/null 2>&1
-  # Status 137 means that podman had to send SIGKILL.
-  [ "$(podman inspect --format '{{.State.ExitCode}}' "$name")" != 137 ] || die "SIGTERM did not stop the container"
+  local start_time=$EPOCHREALTIME
+  podman stop -t 10 "$name" >/dev/null 2>&1
+  [ $((${EPOCHREALTIME/./} - ${start_time/./})) -lt 5000000 ] || die "stopping took more than 5 s"
   # Capture the entire log: grep -q would exit at the first match and fail the pipeline with
   # SIGPIPE.
   local log line

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"flag"
 	"fmt"
 	"math/rand/v2"
 	"net"
@@ -20,14 +19,12 @@ import (
 	"minikafka/internal/testtier"
 )
 
-// Startup budgets. Run the test with -v to print the measurements.
+// Startup budgets. The time budget is measured in CPU time so that it also holds on a loaded host.
+// Run the test with -v to print the measurements.
 const (
 	maxStartupCPUTime = 50 * time.Millisecond // median CPU time from exec to process exit
 	maxIdleRSSKiB     = 32 << 10
 )
-
-// Even CPU time depends on the host's load, so only `make bench NAME=startup` enforces the time budgets.
-var timed = flag.Bool("timed", false, "enforce the startup time budgets")
 
 // testBinary returns $MINIKAFKA_TEST_BINARY if set, and otherwise builds the binary and returns its
 // path.
@@ -68,7 +65,7 @@ func freePort(t *testing.T) string {
 func awaitMetadataResponse(t *testing.T, addr string) {
 	t.Helper()
 	frame := kmsg.NewRequestFormatter().AppendRequest(nil, kmsg.NewPtrMetadataRequest(), 1)
-	for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); {
+	for deadline := time.Now().Add(10 * time.Second); time.Now().Before(deadline); {
 		nc, err := net.Dial("tcp", addr)
 		if err != nil {
 			time.Sleep(200 * time.Microsecond)
@@ -82,7 +79,7 @@ func awaitMetadataResponse(t *testing.T, addr string) {
 		require.NoError(t, err)
 		return
 	}
-	t.Fatal("no Metadata response within a minute")
+	t.Fatal("no Metadata response within 10 s")
 }
 
 // installExecutable writes a program in small pieces, as cp and package managers do.
@@ -141,10 +138,8 @@ func TestStartsFastWithLowMemoryAndShutsDownCleanly(t *testing.T) {
 	slices.Sort(sizes)
 	t.Logf("exec to first Metadata: median %v, worst %v; CPU time: %v; idle: %.1f MiB",
 		latencies[3], latencies[6], cpuTimes[3], float64(sizes[3])/1024)
-	if *timed {
-		require.Less(t, cpuTimes[3], maxStartupCPUTime)
-		require.Less(t, latencies[0], time.Second,
-			"the fastest startup was too slow; startup is blocking on a timer or I/O")
-	}
+	require.Less(t, cpuTimes[3], maxStartupCPUTime)
+	require.Less(t, latencies[0], time.Second,
+		"the fastest startup was too slow; startup is blocking on a timer or I/O")
 	require.Less(t, sizes[3], maxIdleRSSKiB)
 }

@@ -8,7 +8,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strconv"
 	"syscall"
 	"time"
@@ -194,14 +193,8 @@ func fileContainsAt(path string, position int64, want []byte) bool {
 	return err == nil && bytes.Equal(got, want)
 }
 
-// reassignAndCheckHealth drains and refills x, and fails if the cluster is reported unhealthy. If the
-// test's host stalls for longer than the nodes' short timeouts, the reassignment is not without faults,
-// and it returns errFaultSkipped.
+// reassignAndCheckHealth drains and refills x, and fails if the cluster is reported unhealthy.
 func (n *faultInjector) reassignAndCheckHealth(x *node) error {
-	showsStall := func(code string) bool {
-		return code == "no_quorum" || code == "broker_down" || code == "disk_stalled"
-	}
-	var skipped error
 	for _, excluded := range []*node{x, nil} {
 		for start := time.Now(); !n.reassignPartitions(1, excluded); time.Sleep(100 * time.Millisecond) {
 			if time.Since(start) > n.recoveryTimeout {
@@ -210,17 +203,12 @@ func (n *faultInjector) reassignAndCheckHealth(x *node) error {
 		}
 		for done := false; !done; {
 			done = n.checkFullISR(context.Background()) == nil
-			sample := n.monitor.nextHealth()
-			if slices.ContainsFunc(sample.codes, showsStall) {
-				n.log("a node has stalled during the reassignment: %v", sample.codes)
-				skipped = errFaultSkipped
-			}
-			if sample.status == statusUnhealthy && skipped == nil {
+			if sample := n.monitor.nextHealth(); sample.status == statusUnhealthy {
 				return fmt.Errorf("cluster is reported unhealthy during a reassignment: %s", sample.output)
 			}
 		}
 	}
-	return skipped
+	return nil
 }
 
 // restoreHealth is like awaitHealthyCluster, but also removes the two effects of earlier faults that

@@ -19,10 +19,10 @@ import (
 
 var (
 	brokerCount           = flag.Int("brokers", 3, "number of new brokers to measure sequentially")
-	maxFirstRecordLatency = flag.Duration("bound", 0,
-		"maximum time for the first consumer group to receive a record; 0 disables the check")
+	maxFirstRecordLatency = flag.Duration("bound", 5*time.Second,
+		"maximum time for the first consumer group to receive a record")
 	partitions       = flag.Int("partitions", 100, "partition count of each created topic")
-	maxCreateLatency = flag.Duration("create-bound", 0, "maximum time to create a topic; 0 disables the check")
+	maxCreateLatency = flag.Duration("create-bound", 20*time.Second, "maximum time to create a topic")
 )
 
 // Each sample starts a new broker, produces one record and times a consumer group reading it.
@@ -34,7 +34,7 @@ func TestFirstConsumerGroupLatency(t *testing.T) {
 	slices.Sort(elapsed)
 	t.Logf("time to first record over %d new brokers: p50 %s, max %s",
 		len(elapsed), elapsed[len(elapsed)/2], elapsed[len(elapsed)-1])
-	if maxLatency := elapsed[len(elapsed)-1]; *maxFirstRecordLatency > 0 && maxLatency > *maxFirstRecordLatency {
+	if maxLatency := elapsed[len(elapsed)-1]; maxLatency > *maxFirstRecordLatency {
 		t.Errorf("maximum latency %s exceeds the limit of %s; samples: %v", maxLatency, *maxFirstRecordLatency, elapsed)
 	}
 }
@@ -46,7 +46,7 @@ func measureFirstRecordLatency(t *testing.T) time.Duration {
 			t.Error(err)
 		}
 	}()
-	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
+	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()
 	producer, err := kgo.NewClient(kgo.SeedBrokers(b.Addr))
 	if err != nil {
@@ -77,7 +77,7 @@ func measureFirstRecordLatency(t *testing.T) time.Duration {
 // Three topics are created sequentially, and each creation must finish within -create-bound.
 func TestCreateTopicLatencyWithManyPartitions(t *testing.T) {
 	b := brokerproc.Start(t)
-	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
+	ctx, cancel := context.WithTimeout(context.Background(), 60*time.Second)
 	defer cancel()
 	client, err := kgo.NewClient(kgo.SeedBrokers(b.Addr))
 	if err != nil {
@@ -93,7 +93,7 @@ func TestCreateTopicLatencyWithManyPartitions(t *testing.T) {
 		}
 		elapsed := time.Since(start)
 		t.Logf("created %d partitions in %s", *partitions, elapsed)
-		if *maxCreateLatency > 0 && elapsed > *maxCreateLatency {
+		if elapsed > *maxCreateLatency {
 			t.Errorf("topic creation took longer than %s", *maxCreateLatency)
 		}
 	}

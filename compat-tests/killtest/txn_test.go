@@ -25,7 +25,7 @@ const (
 	txnTopic             = "txnkill"
 	txnProducers         = 6
 	txnTimeout           = 5 * time.Second
-	txnCompletionTimeout = txnTimeout + 25*time.Second // Below the default transaction timeout.
+	txnCompletionTimeout = 2 * txnTimeout
 )
 
 // txnOutcome is the result of a transaction as observed by its producer.

@@ -28,11 +28,14 @@ var (
 	dir             = flag.String("dir", "", "persistent broker directory; data from a previous run is reused")
 	recordSize      = flag.Int("size", 100, "record size in bytes")
 	repeats         = flag.Int("repeats", 3, "restarts per shutdown type; the median is checked to tolerate host load")
-	// Time limits need an idle host and a full-size run. `make bench NAME=restart` sets them.
-	maxCleanRestart = flag.Duration("clean-bound", 0,
-		"maximum time from exec to the first Fetch responses after a clean shutdown; 0 means no limit")
-	maxUncleanRestart = flag.Duration("kill-bound", 0,
-		"maximum time from exec to the first Fetch responses after SIGKILL; 0 means no limit")
+	checkWallClock  = flag.Bool("by-clock", false,
+		"apply the limits to wall-clock time as well as CPU time; requires an idle host")
+	// These defaults tolerate a host that runs all tests concurrently. `make bench NAME=restart`
+	// sets stricter limits for the full-size run.
+	maxCleanRestart = flag.Duration("clean-bound", time.Second,
+		"maximum time from exec to the first Fetch responses after a clean shutdown")
+	maxUncleanRestart = flag.Duration("kill-bound", 3*time.Second,
+		"maximum time from exec to the first Fetch responses after SIGKILL")
 )
 
 // After each restart, sampled partitions of both topics must serve their first record right after
@@ -61,11 +64,12 @@ func TestRestartTimeWithManyPartitions(t *testing.T) {
 					appendToAllPartitions(t, b)
 				}
 			}
-			if kind.bound > 0 {
-				slices.Sort(wallTimes)
-				slices.Sort(used)
-				require.Less(t, used[len(used)/2], kind.bound, "median CPU time")
-				require.Less(t, wallTimes[len(wallTimes)/2], kind.bound, "median wall-clock time")
+			slices.Sort(wallTimes)
+			slices.Sort(used)
+			require.Less(t, used[len(used)/2], kind.bound, "median CPU time")
+			require.Less(t, wallTimes[0], 3*kind.bound, "wall-clock time of the fastest restart")
+			if *checkWallClock {
+				require.Less(t, wallTimes[len(wallTimes)/2], kind.bound)
 			}
 			logResourceUsage(t, b, "after restart, shutdown type "+kind.name)
 		})

@@ -62,7 +62,7 @@ func newTestConfig(t *testing.T) Config {
 	t.Cleanup(func() { _, _ = out.Flush(), file.Close() })
 	c := Config{
 		Proxy: proxy, Seed: *seed, Duration: *duration, Producers: 6, Processors: 3, IdempotentProducers: 2,
-		TxnTimeout: 5 * time.Second, TxnTimeoutGrace: 15 * time.Second,
+		TxnTimeout: 5 * time.Second, TxnTimeoutGrace: 4 * time.Second,
 		Log: func(format string, args ...any) {
 			mu.Lock()
 			defer mu.Unlock()
