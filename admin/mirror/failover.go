@@ -100,10 +100,14 @@ func (a *Admin) Failover(ctx context.Context, name string, opts FailoverOptions)
 	}
 	if !opts.isRewound {
 		copies := slices.DeleteFunc(slices.Clone(topics), func(t *topic) bool { return !t.spec.State.IsCopy() })
-		warnings, err := rewind{
-			Admin: a, def: def, topics: copies, reports: before, offsets: state.sourceOffsets, storedBy: name,
+		r := rewind{
+			Admin: a, def: def, topics: copies, reports: before, storedBy: name,
 			force: opts.Force, dryRun: opts.DryRun,
-		}.run(ctx)
+		}
+		if stateErr == nil {
+			r.offsets = state.sourceOffsets
+		}
+		warnings, err := r.run(ctx)
 		if err != nil {
 			return nil, err
 		}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"minikafka/admin"
+	"minikafka/admin/state"
 	"minikafka/internal/kclient"
 	"minikafka/internal/mirrorspec"
 )
@@ -240,14 +241,14 @@ type rewind struct {
 	def     *mirrorspec.Mirror
 	topics  []*topic
 	reports leaderReports
-	offsets map[string]*sourceOffsets
+	offsets map[string]*sourceOffsets // Nil if the state store was unreadable.
 	// storedBy, if not empty, names the mirror whose sync task may store newer offsets meanwhile.
 	storedBy      string
 	force, dryRun bool
 }
 
-// run returns warnings that name the affected groups. Unless force is set, it fails if a group is contended
-// or its coordinator stays unavailable.
+// run returns warnings that name the affected groups. Unless force is set, it fails if a group is contended,
+// or if its coordinator or the state store stays unavailable.
 func (r rewind) run(ctx context.Context) (warnings []string, err error) {
 	if len(r.topics) == 0 || r.def.Groups == NoGroups {
 		return nil, nil
@@ -261,8 +262,8 @@ func (r rewind) run(ctx context.Context) (warnings []string, err error) {
 	var plan *rewindPlan
 	err = kclient.Retry(ctx, policy, func(ctx context.Context) (err error) {
 		if time.Since(reportedAt) >= progressInterval {
-			r.progressf("waiting for the group coordinators; with --force, the command continues after %v",
-				requestTimeout)
+			r.progressf("waiting for the group coordinators and %s; with --force, the command continues after %v",
+				state.Topic, requestTimeout)
 			reportedAt = time.Now()
 		}
 		if plan, err = r.plan(ctx); err != nil || r.dryRun || len(plan.contended) > 0 && !r.force {
@@ -311,14 +312,29 @@ func (r rewind) plan(ctx context.Context) (*rewindPlan, error) {
 		return nil, err
 	}
 	if r.storedBy != "" && len(local) > 0 {
-		// On error, the earlier offsets apply. If there are none, the warnings name every group.
-		if state, err := r.peekSyncState(ctx, r.storedBy); err == nil {
-			r.offsets = state.sourceOffsets
+		// On error, the earlier offsets apply. Without them, a group that has read the copy would go unnoticed.
+		switch stored, err := r.peekSyncState(ctx, r.storedBy); {
+		case err == nil:
+			r.offsets = stored.sourceOffsets
+		case r.offsets == nil && local.includesAny(topics):
+			return nil, err
 		}
 	}
 	plan := planRewind(topics, r.reports, groups, local, r.offsets)
 	plan.unknown = append(plan.unknown, denied...)
 	return plan, nil
+}
+
+// includesAny reports whether a group has an offset in one of the topics.
+func (g groupOffsets) includesAny(topics map[string]*topic) bool {
+	for _, partitions := range g {
+		for tp := range partitions {
+			if topics[tp.topic] != nil {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // rewindStopping moves the groups of the topics that an interrupted command has left in Stopping back to

@@ -12,8 +12,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/admin"
+	"minikafka/admin/state"
 	"minikafka/internal/mirrorspec"
 	"minikafka/internal/testcluster"
+	"minikafka/internal/testtier"
 )
 
 // join adds a member that commits nothing to the group billing.
@@ -91,6 +93,45 @@ func TestFailoverWithUnreadableOffsetsNeedsForce(t *testing.T) {
 	west.requireReadOnly()
 	require.Contains(t, west.failoverWarnings(FailoverOptions{Force: true}), "may skip records")
 	west.produce(west.client, "b")
+}
+
+func TestFailoverWithUnreadableStateStoreNeedsForceOnlyIfGroupsHaveOffsets(t *testing.T) {
+	fault := testcluster.Fault{API: "Fetch", Topic: state.Topic, Error: "TOPIC_AUTHORIZATION_FAILED"}
+	east, west := startPair(t, "a", "b")
+	west.awaitCovered(west.newSyncer())
+	remove := west.InjectFault(fault)
+	west.store = state.NewStore(west.client)
+	require.Contains(t, west.failoverWarnings(FailoverOptions{DryRun: true}), "the RPO is unknown")
+
+	remove()
+	east.commit(1)
+	west.runCheckpoint(west.newSyncer())
+	west.commit(2)
+	west.InjectFault(fault)
+	west.store = state.NewStore(west.client)
+	_, err := west.Failover(west.ctx, testMirror, FailoverOptions{})
+	require.ErrorContains(t, err, state.Topic)
+	require.ErrorContains(t, err, "--force")
+	west.requireReadOnly()
+	require.Contains(t, west.failoverWarnings(FailoverOptions{Force: true}), "may skip records")
+	west.produce(west.client, "c")
+}
+
+func TestFailoverWaitsForOfflineStateStore(t *testing.T) {
+	testtier.Slow(t)
+	east, west := startPair(t, "a", "b")
+	east.commit(1)
+	west.awaitCovered(west.newSyncer())
+	west.commit(2)
+	west.local.timeout = brokerTimeout
+	remove := west.InjectFault(testcluster.Fault{API: "ListOffsets", Topic: state.Topic, Error: "LEADER_NOT_AVAILABLE"})
+	west.Progress = func(message string) {
+		if strings.Contains(message, state.Topic) {
+			remove()
+		}
+	}
+	west.failOver()
+	require.EqualValues(t, 1, west.groupOffset("billing", false))
 }
 
 func TestPromoteMovesGroupOfStoppingTopicBackToSource(t *testing.T) {

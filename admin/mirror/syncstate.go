@@ -115,8 +115,14 @@ func (s *syncState) rpo(topics []*topic, now time.Time) *float64 {
 
 // readSyncState returns the stored state of a mirror. The result is usable even with an error.
 func (a *Admin) readSyncState(ctx context.Context, mirror string) (*syncState, error) {
-	s := &syncState{covered: map[string]copyID{}, history: []Sample{}, sourceOffsets: map[string]*sourceOffsets{}}
 	entries, err := a.store.List(ctx, stateKeyPrefix(mirror))
+	s, invalid := parseSyncState(mirror, entries)
+	return s, cmp.Or(err, invalid)
+}
+
+// parseSyncState returns the state in a mirror's entries, and an error for the first invalid one.
+func parseSyncState(mirror string, entries map[string]json.RawMessage) (s *syncState, err error) {
+	s = &syncState{covered: map[string]copyID{}, history: []Sample{}, sourceOffsets: map[string]*sourceOffsets{}}
 	for fullKey, value := range entries {
 		var invalid error
 		switch key := strings.TrimPrefix(fullKey, stateKeyPrefix(mirror)); {
@@ -143,13 +149,12 @@ func (a *Admin) readSyncState(ctx context.Context, mirror string) (*syncState, e
 	return s, err
 }
 
-// peekSyncState is like readSyncState with a short timeout, for the operations that must work while
+// peekSyncState is like readSyncState with a short idle timeout, for the operations that must work while
 // the state topic is offline.
 func (a *Admin) peekSyncState(ctx context.Context, mirror string) (*syncState, error) {
-	ctx, cancel := context.WithTimeout(ctx, a.local.shortTimeout())
-	defer cancel()
-	s, err := a.readSyncState(ctx, mirror)
-	if err != nil {
+	entries, err := a.store.ListWithIdleTimeout(ctx, stateKeyPrefix(mirror), a.local.shortTimeout())
+	s, invalid := parseSyncState(mirror, entries)
+	if err = cmp.Or(err, invalid); err != nil {
 		err = fmt.Errorf("the RPO is unknown: %w", err)
 	}
 	return s, err

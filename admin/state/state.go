@@ -33,7 +33,7 @@ const Topic = topics.State
 
 const (
 	formatVersion = 1
-	// operationTimeout bounds a read or write, including its retries.
+	// operationTimeout bounds a write, including its retries, and the time in which a read makes no progress.
 	operationTimeout = 30 * time.Second
 	requestTimeout   = 5 * time.Second
 	// maxCacheAge is far below delete.retention.ms, after which a reader would miss tombstones.
@@ -43,7 +43,10 @@ const (
 	deletionDelay = 3 * time.Second
 )
 
-var errPartitionCount = errors.New("the topic must have exactly one partition")
+var (
+	errPartitionCount = errors.New("the topic must have exactly one partition")
+	errNoProgress     = fmt.Errorf("no records arrived in time: %w", context.DeadlineExceeded)
+)
 
 type envelope struct {
 	Version int             `json:"version"`
@@ -77,7 +80,7 @@ func NewStore(client *kgo.Client) *Store {
 
 // Get decodes the value of key into value and reports whether the key exists.
 func (s *Store) Get(ctx context.Context, key string, value any) (bool, error) {
-	entries, err := s.read(ctx, func(k string) bool { return k == key })
+	entries, err := s.read(ctx, operationTimeout, func(k string) bool { return k == key })
 	if err != nil || len(entries) == 0 {
 		return false, err
 	}
@@ -90,7 +93,15 @@ func (s *Store) Get(ctx context.Context, key string, value any) (bool, error) {
 // List returns the JSON values of the keys that start with prefix, by their full key. A cluster
 // without Topic has no entries.
 func (s *Store) List(ctx context.Context, prefix string) (map[string]json.RawMessage, error) {
-	return s.read(ctx, func(key string) bool { return strings.HasPrefix(key, prefix) })
+	return s.ListWithIdleTimeout(ctx, prefix, operationTimeout)
+}
+
+// ListWithIdleTimeout is like List, but fails once it has received no records for idleTimeout. It therefore
+// detects an offline topic quickly, and still reads a large one over a slow link.
+func (s *Store) ListWithIdleTimeout(
+	ctx context.Context, prefix string, idleTimeout time.Duration,
+) (map[string]json.RawMessage, error) {
+	return s.read(ctx, idleTimeout, func(key string) bool { return strings.HasPrefix(key, prefix) })
 }
 
 // Put sets key to the JSON encoding of value.
@@ -125,6 +136,8 @@ func (s *Store) Write(ctx context.Context, changes map[string]any) error {
 	if len(records) == 0 {
 		return nil
 	}
+	ctx, cancel := context.WithTimeout(ctx, operationTimeout)
+	defer cancel()
 	return retry(ctx, "write to", "Create and Write", func(ctx context.Context) error {
 		topic, err := s.describeTopic(ctx)
 		if errors.Is(err, kerr.UnknownTopicOrPartition) {
@@ -141,20 +154,26 @@ func (s *Store) Write(ctx context.Context, changes map[string]any) error {
 	})
 }
 
-func (s *Store) read(ctx context.Context, matches func(key string) bool) (map[string]json.RawMessage, error) {
+func (s *Store) read(
+	ctx context.Context, idleTimeout time.Duration, matches func(key string) bool,
+) (map[string]json.RawMessage, error) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	idle := time.AfterFunc(idleTimeout, func() { cancel(errNoProgress) })
+	defer idle.Stop()
 	var c *cache
 	select {
 	case c = <-s.cache:
 		defer func() { s.cache <- c }()
 	case <-ctx.Done():
-		return nil, ctx.Err()
+		return nil, context.Cause(ctx)
 	}
 	var unknownSince time.Time
 	err := retry(ctx, "read", "Read", func(ctx context.Context) error {
 		topic, err := s.describeTopic(ctx)
 		if err == nil {
 			unknownSince = time.Time{}
-			return s.catchUp(ctx, topic, c)
+			return s.catchUp(ctx, topic, c, func() { idle.Reset(idleTimeout) })
 		}
 		if !errors.Is(err, kerr.UnknownTopicOrPartition) {
 			return err
@@ -190,8 +209,8 @@ func (s *Store) read(ctx context.Context, matches func(key string) bool) (map[st
 	return values, nil
 }
 
-// catchUp reads the topic into c up to its high watermark.
-func (s *Store) catchUp(ctx context.Context, topic kadm.TopicDetail, c *cache) error {
+// catchUp reads the topic into c up to its high watermark. It calls onProgress after each fetch.
+func (s *Store) catchUp(ctx context.Context, topic kadm.TopicDetail, c *cache, onProgress func()) error {
 	// Unlike Fetch, ListOffsets fails while a new leader's high watermark may be behind (KIP-207).
 	end, err := s.listOffset(ctx, topic, -1)
 	if err != nil {
@@ -208,6 +227,7 @@ func (s *Store) catchUp(ctx context.Context, topic kadm.TopicDetail, c *cache) e
 		if err := s.fetch(ctx, topic, c); err != nil {
 			return err
 		}
+		onProgress()
 	}
 	return nil
 }
@@ -290,17 +310,17 @@ func (s *Store) listOffset(ctx context.Context, topic kadm.TopicDetail, timestam
 	return result.Offset, kclient.ResponseError(result.ErrorCode, nil)
 }
 
-// retry calls attempt until it succeeds, fails permanently or operationTimeout expires. action and
-// acl describe the operation in the error.
+// retry calls attempt until it succeeds, fails permanently or ctx is done. action and acl
+// describe the operation in the error.
 func retry(ctx context.Context, action, acl string, attempt func(context.Context) error) error {
-	ctx, cancel := context.WithTimeout(ctx, operationTimeout)
-	defer cancel()
 	err := kclient.Retry(ctx, kclient.Policy{Permanent: []error{errPartitionCount}}, attempt)
 	switch {
 	case err == nil:
 		return nil
 	case errors.Is(err, kerr.TopicAuthorizationFailed):
 		return fmt.Errorf("the principal needs the %s ACL on topic %s: %w", acl, Topic, err)
+	case errors.Is(err, context.Canceled) && ctx.Err() != nil:
+		err = context.Cause(ctx)
 	}
 	return fmt.Errorf("failed to %s topic %s: %w", action, Topic, err)
 }

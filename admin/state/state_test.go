@@ -3,6 +3,8 @@ package state_test
 import (
 	"context"
 	"encoding/json"
+	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -11,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"minikafka/admin"
 	"minikafka/admin/state"
 	"minikafka/brokertest"
 	"minikafka/internal/testtier"
@@ -63,6 +66,24 @@ func TestStoreReadsWritesOfOtherClients(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, map[string]json.RawMessage{"a/3": []byte("3")}, entries,
 		"the cache of a deleted topic is discarded")
+}
+
+func TestIdleTimeoutAppliesToEachFetch(t *testing.T) {
+	testtier.Slow(t)
+	t.Parallel()
+	const fetches, fetchDelay, idleTimeout = 14, time.Second, 12 * time.Second
+	ctx, broker := t.Context(), brokertest.Start(t)
+	writer := state.NewStore(newClient(t, broker.Addr))
+	for i := range fetches {
+		require.NoError(t, writer.Put(ctx, fmt.Sprint(i), strings.Repeat("x", admin.FetchMaxBytes*2/3)))
+	}
+	broker.InjectFault(brokertest.Fault{API: "Fetch", DelayMs: int(fetchDelay.Milliseconds())})
+	entries, err := state.NewStore(newClient(t, broker.Addr)).ListWithIdleTimeout(ctx, "", idleTimeout)
+	require.NoError(t, err)
+	require.Len(t, entries, fetches)
+
+	_, err = state.NewStore(newClient(t, broker.Addr)).ListWithIdleTimeout(ctx, "", fetchDelay/10)
+	require.ErrorIs(t, err, context.DeadlineExceeded)
 }
 
 func TestStoreSurvivesLeaderFailure(t *testing.T) {

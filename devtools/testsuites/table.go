@@ -245,7 +245,7 @@ func featureSuites() []suite {
 	}, {
 		name: "mirror-model", doc: "Generated sequences of mirror commands and faults on two and three clusters",
 		full:  model + `-model.seeds "${SEQUENCES:-1000}" -model.first "${SEED:-1}" -model.live`,
-		short: model + `-model.seeds 40 -model.shrink=false`,
+		short: model + `-model.seeds 200 -model.shrink=false`,
 	}, {
 		name: "mirror-upgrade", doc: "Mirrors of the first version with mirroring work after an upgrade",
 		needs:   "root",
