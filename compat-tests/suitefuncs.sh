@@ -41,6 +41,8 @@ need_kafka() {
     compat-tests/apache-kafka fetch && TOOLS_VERSION=4.4.0 compat-tests/apache-kafka fetch
 }
 
+need_kafkatests() { compat-tests/kafkatests/setup; }
+
 need_root() {
   [ "$(id -u)" = 0 ] || { echo "network namespaces, mounts and containers need root" >&2; return 1; }
   need command -v ip -- iproute2 && need command -v nft -- nftables && need command -v strace -- strace &&
@@ -63,12 +65,15 @@ need_linter() {
 # compat_test ARGUMENT...: runs go test in the compat-tests module. The runner limits its duration.
 compat_test() { go test -C compat-tests -count=1 -v -timeout 0 "$@" "${args[@]}"; }
 
+# tree_id: prints a hash of the commit and the uncommitted changes, which names a journal.
+tree_id() { { git rev-parse HEAD && git diff HEAD; } | git hash-object --stdin; }
+
 # with_matrix_journal NAME COMMAND...: runs a storage fault matrix, and skips the cells that have passed
 # on the same tree. It writes the results to bin/NAME.md. EVERY=n runs one cell in n.
 with_matrix_journal() {
   local name=$1 tree
   shift
-  tree=$({ git rev-parse HEAD && git diff HEAD; } | git hash-object --stdin) && mkdir -p bin &&
+  tree=$(tree_id) && mkdir -p bin &&
     "$@" -matrix.every "${EVERY:-1}" -matrix.journal "$PWD/bin/$name-$tree.txt" -matrix.report "$PWD/bin/$name.md"
 }
 

@@ -313,11 +313,17 @@ func kafkaSuites() []suite {
 		mixed       = `compat_test -tags kafka ./mixed `
 		interop     = `compat_test -tags kafka ./interop `
 		tools       = `compat_test -tags kafka ./tools `
+		kafkaTests  = `compat_test -tags kafkatests ./kafkatests -run TestApacheKafkaSuite `
 		streamsApp  = `compat_test -tags langs ./clients/langs -run TestStreamsProtocol`
 		authorizing = `authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer ` +
 			`super.users=User:ANONYMOUS`
 	)
 	return []suite{{
+		name: "kafka-tests", doc: "Apache Kafka's own integration tests", needs: "kafkatests root",
+		full: kafkaTests + `-journal "$PWD/bin/kafka-tests/$(tree_id)" -resume -tests "${TESTS:-}"`,
+		short: `rm -rf bin/kafka-tests/short && ` + kafkaTests +
+			`-journal "$PWD/bin/kafka-tests/short" -short -workers 3`,
+	}, {
 		name: "migration", doc: "Migration from and to Apache Kafka under load", needs: "kafka",
 		full:  mixed + `-run Migration`,
 		short: mixed + `-run TestClusterMigrationFromApacheKafka`,

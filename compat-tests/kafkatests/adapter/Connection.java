@@ -1,0 +1,63 @@
+package kafkatests;
+
+import java.io.Closeable;
+import java.io.DataInputStream;
+import java.io.IOException;
+import java.net.Socket;
+import java.nio.ByteBuffer;
+import java.nio.charset.StandardCharsets;
+import java.util.Base64;
+import org.apache.kafka.common.message.SaslAuthenticateRequestData;
+import org.apache.kafka.common.message.SaslHandshakeRequestData;
+import org.apache.kafka.common.requests.AbstractRequest;
+import org.apache.kafka.common.requests.AbstractResponse;
+import org.apache.kafka.common.requests.RequestHeader;
+import org.apache.kafka.common.requests.SaslAuthenticateRequest;
+import org.apache.kafka.common.requests.SaslAuthenticateResponse;
+import org.apache.kafka.common.requests.SaslHandshakeRequest;
+
+/** A blocking connection to a node. Unlike Kafka's clients it starts no thread, which tests would report as leaked. */
+final class Connection implements Closeable {
+    final Socket socket;
+
+    Connection(int port) throws IOException {
+        socket = new Socket("127.0.0.1", port);
+        socket.setTcpNoDelay(true);
+    }
+
+    /** Authenticates with an unsecured OAUTHBEARER token, which can name any user. */
+    Connection authenticate(String user) throws IOException {
+        long now = System.currentTimeMillis() / 1000;
+        String claims = "{\"sub\":\"%s\",\"iat\":%d,\"exp\":%d}".formatted(user, now - 60, now + 86_400);
+        String token = base64("{\"alg\":\"none\"}") + "." + base64(claims) + ".";
+        byte[] message = ("n,,\1auth=Bearer " + token + "\1\1").getBytes(StandardCharsets.UTF_8);
+
+        send(new SaslHandshakeRequest.Builder(new SaslHandshakeRequestData().setMechanism("OAUTHBEARER")).build());
+        SaslAuthenticateResponse response =
+            send(new SaslAuthenticateRequest.Builder(new SaslAuthenticateRequestData().setAuthBytes(message)).build());
+        response.error().maybeThrow();
+        return this;
+    }
+
+    private static String base64(String text) {
+        return Base64.getUrlEncoder().withoutPadding().encodeToString(text.getBytes(StandardCharsets.UTF_8));
+    }
+
+    @SuppressWarnings("unchecked")
+    <T extends AbstractResponse> T send(AbstractRequest request) throws IOException {
+        RequestHeader header = new RequestHeader(request.apiKey(), request.version(), "adapter", 0);
+        ByteBuffer body = request.serializeWithHeader(header);
+        ByteBuffer frame = ByteBuffer.allocate(Integer.BYTES + body.remaining()).putInt(body.remaining()).put(body);
+        socket.getOutputStream().write(frame.array());
+
+        DataInputStream in = new DataInputStream(socket.getInputStream());
+        byte[] response = new byte[in.readInt()];
+        in.readFully(response);
+        return (T) AbstractResponse.parseResponse(ByteBuffer.wrap(response), header);
+    }
+
+    @Override
+    public void close() throws IOException {
+        socket.close();
+    }
+}

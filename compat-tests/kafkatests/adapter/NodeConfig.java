@@ -1,0 +1,214 @@
+package kafkatests;
+
+import java.net.InetSocketAddress;
+import java.nio.channels.ServerSocketChannel;
+import java.util.ArrayList;
+import java.util.Collection;
+import java.util.HashMap;
+import java.util.List;
+import java.util.Locale;
+import java.util.Map;
+import java.util.Properties;
+import java.util.stream.Collectors;
+import kafka.server.KafkaConfig;
+import kafka.server.SharedServer;
+import org.apache.kafka.common.Endpoint;
+import org.apache.kafka.common.config.types.Password;
+import org.apache.kafka.common.security.auth.SecurityProtocol;
+import org.apache.kafka.server.ProcessRole;
+import scala.jdk.javaapi.CollectionConverters;
+
+/** Translates a test's KafkaConfig into a server.properties file. This file lists every change to it. */
+final class NodeConfig {
+    static final String SUPER_USER = "adapter";
+    private static final String PRINCIPAL_BUILDER = "principal.builder.class";
+
+    /** A PLAINTEXT listener whose port belongs to a PrincipalRelay. The node listens on nodePort. */
+    record Relay(String listener, int port, int nodePort, String builderClass) { }
+
+    final Properties properties = new Properties();
+    /** The port that clients use, by listener name. */
+    final Map<String, Integer> ports = new HashMap<>();
+    final List<Relay> relays = new ArrayList<>();
+    final int httpPort = Harness.nextPort();
+    /** The controller's port for SUPER_USER, if it has an authorizer. */
+    final int superUserPort = Harness.nextPort();
+
+    private final KafkaConfig config;
+    private final List<Endpoint> listeners;
+
+    NodeConfig(SharedServer server) throws Exception {
+        config = server.brokerConfig();
+        listeners = CollectionConverters.asJava(config.listeners());
+        config.originals().forEach((name, value) -> {
+            if (value != null && !name.startsWith("unstable.")) {
+                properties.put(name, format(value));
+            }
+        });
+        properties.put("minikafka.http.listeners", "127.0.0.1:" + httpPort);
+        if (!properties.containsKey("log.dir")) {
+            properties.putIfAbsent("log.dirs", config.metadataLogDir()); // The default is shared by all tests.
+        }
+        assignPorts(server);
+        setVoters(server);
+        replaceNoOpPlugins();
+        replacePrincipalBuilders();
+        if (hasAuthorizer(config) && config.processRoles().contains(ProcessRole.ControllerRole)) {
+            addSuperUserListener();
+        }
+    }
+
+    static boolean hasAuthorizer(KafkaConfig config) {
+        Object name = config.originals().get("authorizer.class.name");
+        return name != null && !format(name).isEmpty();
+    }
+
+    private static String format(Object value) {
+        if (value instanceof Password password) {
+            return password.value();
+        }
+        if (value instanceof Collection<?> list) {
+            return list.stream().map(NodeConfig::format).collect(Collectors.joining(","));
+        }
+        return value instanceof Class<?> type ? type.getName() : value.toString();
+    }
+
+    private void append(String name, String separator, String value) {
+        properties.merge(name, value, (old, added) -> old.equals("") ? added : old + separator + added);
+    }
+
+    /** Takes over the ports that the harness has reserved, and replaces port 0. */
+    private void assignPorts(SharedServer server) throws Exception {
+        for (Endpoint listener : listeners) {
+            InetSocketAddress address = new InetSocketAddress("localhost", listener.port());
+            try (ServerSocketChannel socket = server.socketFactory().openServerSocket(listener.listener(), address, 1, -1)) {
+                ports.put(listener.listener(), socket.socket().getLocalPort());
+            }
+        }
+        ports.forEach((listener, port) -> {
+            replacePort("listeners", listener, 0, port);
+            replacePort("advertised.listeners", listener, 0, port);
+        });
+    }
+
+    private void replacePort(String name, String listener, int oldPort, int newPort) {
+        String pattern = "(?i)((^|,) *" + listener + "://[^,]*):" + oldPort + "\\b";
+        properties.computeIfPresent(name, (key, value) -> value.toString().replaceAll(pattern, "$1:" + newPort));
+    }
+
+    /** QuorumTestHarness configures the controller with port 0, and passes its address to brokers in memory. */
+    private void setVoters(SharedServer server) throws Exception {
+        String voters = properties.getProperty("controller.quorum.voters", "");
+        boolean isMissing = voters.isEmpty() && !properties.containsKey("controller.quorum.bootstrap.servers");
+        if (!isMissing && !voters.endsWith(":0")) {
+            return;
+        }
+        if (config.processRoles().contains(ProcessRole.ControllerRole)) {
+            voters = config.nodeId() + "@localhost:" + ports.get(config.controllerListenerNames().get(0));
+        } else {
+            voters = server.controllerQuorumVotersFuture().get().entrySet().stream()
+                .map(voter -> voter.getKey() + "@localhost:" + voter.getValue().getPort())
+                .collect(Collectors.joining(","));
+        }
+        properties.put("controller.quorum.voters", voters);
+    }
+
+    /** Replaces the plugins that tests configure only to simplify their setup. */
+    private void replaceNoOpPlugins() {
+        // The node always persists share state, so its topic must fit a cluster of one broker.
+        if (properties.getProperty("group.share.persister.class.name", "").endsWith(".NoOpStatePersister")) {
+            properties.remove("group.share.persister.class.name");
+            for (String name : List.of("replication.factor", "min.isr", "num.partitions")) {
+                properties.put("share.coordinator.state.topic." + name, "1");
+            }
+        }
+    }
+
+    /** Puts a PrincipalRelay in front of each PLAINTEXT broker listener that has a principal builder. */
+    private void replacePrincipalBuilders() {
+        if (properties.stringPropertyNames().stream().noneMatch(name -> name.endsWith(PRINCIPAL_BUILDER))
+            || listeners.stream().anyMatch(listener -> listener.securityProtocol() != SecurityProtocol.PLAINTEXT)) {
+            return; // The node rejects a builder that is still configured.
+        }
+        String defaultBuilder = (String) properties.remove(PRINCIPAL_BUILDER);
+        if (config.processRoles().contains(ProcessRole.BrokerRole)) {
+            properties.putIfAbsent("advertised.listeners", properties.get("listeners"));
+        }
+        for (Endpoint endpoint : listeners) {
+            String name = endpoint.listener();
+            String builder = (String) properties.remove(prefix(name) + PRINCIPAL_BUILDER);
+            builder = builder == null ? defaultBuilder : builder;
+            if (builder != null && !config.controllerListenerNames().contains(name)) {
+                Relay relay = new Relay(name, ports.get(name), Harness.nextPort(), builder);
+                relays.add(relay);
+                replacePort("listeners", name, relay.port, relay.nodePort);
+                acceptUnsecuredTokens(name);
+            }
+        }
+        properties.keySet().removeIf(name -> name.toString().endsWith(PRINCIPAL_BUILDER));
+
+        // Nodes connect to each other without a relay, so they are anonymous.
+        append("super.users", ";", "User:ANONYMOUS");
+        if (!relays.isEmpty()) {
+            String listener = "NODES://localhost:" + Harness.nextPort();
+            append("listeners", ",", listener);
+            append("advertised.listeners", ",", listener);
+            setSecurityProtocol("NODES", SecurityProtocol.PLAINTEXT);
+            properties.put("inter.broker.listener.name", "NODES");
+            properties.remove("security.inter.broker.protocol");
+        }
+    }
+
+    /** Adds the listener for the stand-in of Authorizer.createAcls, which in Kafka needs no permission. */
+    private void addSuperUserListener() {
+        append("listeners", ",", "ADAPTER://localhost:" + superUserPort);
+        append("controller.listener.names", ",", "ADAPTER");
+        append("super.users", ";", "User:" + SUPER_USER);
+        acceptUnsecuredTokens("ADAPTER");
+    }
+
+    private void acceptUnsecuredTokens(String listener) {
+        setSecurityProtocol(listener, SecurityProtocol.SASL_PLAINTEXT);
+        properties.put(prefix(listener) + "sasl.enabled.mechanisms", "OAUTHBEARER");
+        properties.put(prefix(listener) + "oauthbearer.sasl.jaas.config",
+            "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required"
+                + " unsecuredLoginStringClaim_sub=\"" + SUPER_USER + "\";");
+    }
+
+    private void setSecurityProtocol(String listener, SecurityProtocol protocol) {
+        String defaults = config.effectiveListenerSecurityProtocolMap().entrySet().stream()
+            .map(entry -> entry.getKey().value() + ":" + entry.getValue())
+            .collect(Collectors.joining(","));
+        List<String> entries =
+            new ArrayList<>(List.of(properties.getProperty("listener.security.protocol.map", defaults).split(" *, *")));
+        entries.removeIf(entry -> entry.startsWith(listener + ":"));
+        entries.add(listener + ":" + protocol);
+        properties.put("listener.security.protocol.map", String.join(",", entries));
+    }
+
+    private static String prefix(String listener) {
+        return "listener.name." + listener.toLowerCase(Locale.ROOT) + ".";
+    }
+
+    /** Returns the properties with which a combined node runs while a test has stopped only its broker. */
+    Properties controllerOnly() {
+        Properties copy = (Properties) properties.clone();
+        List<String> names = List.of(properties.getProperty("controller.listener.names").split(","));
+        copy.put("process.roles", "controller");
+        copy.put("listeners", List.of(properties.getProperty("listeners").split(" *, *")).stream()
+            .filter(listener -> names.contains(listener.split(":")[0]))
+            .collect(Collectors.joining(",")));
+        copy.remove("advertised.listeners");
+        return copy;
+    }
+
+    /** Returns the port of a PLAINTEXT broker listener. */
+    int plaintextBrokerPort() {
+        return listeners.stream()
+            .filter(listener -> listener.securityProtocol() == SecurityProtocol.PLAINTEXT)
+            .filter(listener -> !config.controllerListenerNames().contains(listener.listener()))
+            .map(listener -> ports.get(listener.listener()))
+            .findFirst()
+            .orElseThrow(() -> new Unsupported("requests to a broker without a PLAINTEXT listener"));
+    }
+}

@@ -1,0 +1,149 @@
+package kafkatests;
+
+import java.time.Duration;
+import java.util.Collection;
+import java.util.HashMap;
+import java.util.Map;
+import java.util.concurrent.CompletableFuture;
+import kafka.network.SocketServer;
+import kafka.raft.KafkaRaftManager;
+import kafka.server.BrokerServer;
+import kafka.server.ControllerServer;
+import kafka.server.KafkaApis;
+import kafka.server.SharedServer;
+import org.apache.kafka.common.Uuid;
+import org.apache.kafka.common.network.ListenerName;
+import org.apache.kafka.common.protocol.Errors;
+import org.apache.kafka.common.requests.ApiError;
+import org.apache.kafka.controller.Controller;
+import org.apache.kafka.controller.ResultOrError;
+import org.apache.kafka.coordinator.group.GroupCoordinator;
+import org.apache.kafka.image.TopicImage;
+import org.apache.kafka.image.loader.MetadataLoader;
+import org.apache.kafka.metadata.BrokerState;
+import org.apache.kafka.raft.LogOffsetMetadata;
+import org.apache.kafka.raft.RaftLog;
+import org.apache.kafka.server.ProcessRole;
+
+/**
+ * The stand-ins for BrokerServer, ControllerServer and SharedServer, which all of Kafka's harnesses use.
+ *
+ * <p>Invariant: a stand-in reports only state that it has read from the node, through its metadata log, its
+ * data directories, its metrics or a request. It never computes what the node should have done.
+ */
+public final class Servers {
+    public static StandIn broker(BrokerServer server) {
+        Node node = Node.of(server.sharedServer());
+        Replicas replicas = new Replicas(node);
+        return common(BrokerServer.class, node)
+            .getter("startup", () -> {
+                node.start(ProcessRole.BrokerRole);
+                return null;
+            })
+            .method("shutdown", args -> {
+                // A timeout of zero skips the controlled shutdown.
+                node.stop(ProcessRole.BrokerRole, args.length == 1 && ((Duration) args[0]).isZero());
+                return null;
+            })
+            .getter("isShutdown", () -> !node.runs(ProcessRole.BrokerRole))
+            .getter("brokerState", () -> brokerState(node))
+            .method("boundPort", args -> node.port((ListenerName) args[0]))
+            .getter("replicaManager", replicas::replicaManager)
+            .getter("logManager", replicas::logManager)
+            .getter("groupCoordinator", () -> groupCoordinator(node))
+            .getter("dataPlaneRequestProcessor", () -> kafkaApis(node));
+    }
+
+    public static StandIn controller(ControllerServer server) {
+        Node node = Node.of(server.sharedServer());
+        return common(ControllerServer.class, node)
+            .getter("startup", () -> {
+                node.start(ProcessRole.ControllerRole);
+                ListenerName listener = new ListenerName(server.config().controllerListenerNames().get(0));
+                return server.socketServerFirstBoundPortFuture().complete(node.port(listener));
+            })
+            .getter("shutdown", () -> {
+                node.stop(ProcessRole.ControllerRole, false);
+                return null;
+            })
+            .getter("controller", () -> quorumController(node));
+    }
+
+    public static StandIn shared(SharedServer server) {
+        Node node = Node.of(server);
+        return new StandIn(SharedServer.class)
+            .getter("stopForBroker", () -> null)
+            .getter("stopForController", () -> null)
+            .getter("raftManager", () -> raftManager(node))
+            // Kafka's harness does not wait for a stopped broker, which it recognizes by the missing loader.
+            .getter("loader", () -> !node.isRunning() ? null
+                : new StandIn(MetadataLoader.class).getter("lastAppliedOffset", () -> node.image().offset()));
+    }
+
+    private static StandIn common(Class<?> type, Node node) {
+        return new StandIn(type)
+            .getter("awaitShutdown", () -> null) // shutdown is synchronous.
+            .getter("metadataCache", node::metadataCache)
+            .getter("raftManager", () -> raftManager(node))
+            .getter("authorizerPlugin", () -> Credentials.authorizerPlugin(node))
+            .getter("credentialProvider", () -> Credentials.credentialProvider(node))
+            .getter("tokenCache", () -> Credentials.tokenCache(node))
+            .getter("socketServer", () -> new StandIn(SocketServer.class)
+                .method("boundPort", args -> node.port((ListenerName) args[0])));
+    }
+
+    private static BrokerState brokerState(Node node) throws Exception {
+        return node.runs(ProcessRole.BrokerRole) ? node.brokerState() : BrokerState.NOT_RUNNING;
+    }
+
+    private static StandIn raftManager(Node node) {
+        StandIn log = new StandIn(RaftLog.class)
+            .getter("endOffset", () -> new LogOffsetMetadata(node.metadataEndOffset()));
+        return new StandIn(KafkaRaftManager.class).getter("raftLog", () -> log);
+    }
+
+    private static StandIn kafkaApis(Node node) {
+        return new StandIn(KafkaApis.class)
+            .getter("brokerId", node::id)
+            .getter("clusterId", node::clusterId)
+            .getter("metadataCache", node::metadataCache)
+            .getter("authorizerPlugin", () -> Credentials.authorizerPlugin(node))
+            .getter("isConsumerGroupProtocolEnabled", () ->
+                node.image().features().finalizedVersions().getOrDefault("group.version", (short) 0) > 0);
+    }
+
+    private static StandIn groupCoordinator(Node node) {
+        // Tests use these configs to create __consumer_offsets in advance.
+        return new StandIn(GroupCoordinator.class).getter("groupMetadataTopicConfigs", () -> Map.of(
+            "cleanup.policy", "compact",
+            "compression.type", "producer",
+            "segment.bytes", String.valueOf(node.config().groupCoordinatorConfig().offsetsTopicSegmentBytes())));
+    }
+
+    private static StandIn quorumController(Node node) {
+        return new StandIn(Controller.class)
+            .getter("isActive", node::isActiveController)
+            .method("waitForReadyBrokers", args -> {
+                node.await(args[0] + " unfenced brokers", () -> unfencedBrokers(node) >= (int) args[0]);
+                return CompletableFuture.completedFuture(null);
+            })
+            .getter("findAllTopicIds", () ->
+                CompletableFuture.completedFuture(new HashMap<>(node.image().topics().topicNameToIdView())))
+            .method("findTopicIds", args -> CompletableFuture.completedFuture(topicIds(node, (Collection<?>) args[1])));
+    }
+
+    private static long unfencedBrokers(Node node) throws Exception {
+        return node.image().cluster().brokers().values().stream().filter(broker -> !broker.fenced()).count();
+    }
+
+    private static Map<Object, ResultOrError<Uuid>> topicIds(Node node, Collection<?> names) throws Exception {
+        Map<Object, ResultOrError<Uuid>> ids = new HashMap<>();
+        for (Object name : names) {
+            TopicImage topic = node.image().topics().getTopic((String) name);
+            ids.put(name, topic == null
+                ? ResultOrError.of(new ApiError(Errors.UNKNOWN_TOPIC_OR_PARTITION))
+                : ResultOrError.of(topic.id()));
+        }
+        return ids;
+    }
+}
