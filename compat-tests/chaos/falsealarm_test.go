@@ -15,6 +15,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -45,6 +46,16 @@ func repairMessages() []string {
 		"deleting segments after an offset gap",
 		"match the batches",
 		"the log manifest",
+		"setting them aside",
+		"truncated committed records",
+		"giving up leadership",
+		"waiting for an eligible replica",
+		"leading without it",
+		"accepting an offset gap because",
+		"local metadata log is corrupt",
+		"wiped or restored from an old copy",
+		"system clock is not trusted",
+		"unclean shutdown detected",
 	}
 }
 
@@ -53,20 +64,26 @@ func repairMessages() []string {
 func faultCodes() []string {
 	return []string{
 		"disk_failed", "disk_full", "disk_slow", "corrupt_replica", "log_unavailable", "peer_unreachable",
-		"hanging_transaction", "log_output_blocked",
+		"hanging_transaction", "log_output_blocked", "records_set_aside", "clock_untrusted",
 	}
 }
 
 const (
 	retainedTopic = "retained"
 	keyedTopic    = "keyed"
+	// minFreeBytes is the free space below which the load pauses. Retention lags by many seconds on a
+	// saturated disk, so its configs alone do not keep the disk from filling up.
+	minFreeBytes = 1 << 30
 )
 
 func TestHeavyLoadCausesNoRepair(t *testing.T) {
-	c := newCluster(t, clusterOptions{nodes: 4, controllers: 3, replicas: 3, diskMegabytes: 8192},
+	c := newCluster(t, clusterOptions{nodes: 4, controllers: 3, replicas: 3, diskMegabytes: 2048},
 		"offsets.topic.num.partitions=5", "transaction.state.log.num.partitions=5",
 		"log.retention.check.interval.ms=2000", "log.initial.task.delay.ms=1000", "log.segment.delete.delay.ms=1000",
 		"log.cleaner.backoff.ms=1000", "minikafka.log.scrub.interval.ms=15000")
+	for _, x := range c.nodes {
+		x.disk.EnableDiscard()
+	}
 	binary, err := os.ReadFile(c.binary)
 	require.NoError(t, err)
 	for _, text := range slices.Concat(repairMessages(), faultCodes()) {
@@ -83,16 +100,19 @@ func TestHeavyLoadCausesNoRepair(t *testing.T) {
 		defer tasks.Wait()
 		ctx, stop := context.WithTimeout(ctx, *duration)
 		defer stop()
-		for _, topic := range []string{retainedTopic, keyedTopic} {
+		// Large records saturate the disks, and small ones the CPUs.
+		for topic, valueSize := range map[string]int{retainedTopic: 8 << 10, keyedTopic: 256} {
 			client := c.Client(kgo.DefaultProduceTopic(topic), kgo.ProducerBatchCompression(kgo.NoCompression()),
 				kgo.MaxBufferedBytes(32<<20))
-			tasks.Go(func() { load.run(ctx, client) })
+			tasks.Go(func() { load.run(ctx, client, valueSize) })
 		}
+		tasks.Go(func() { load.watchFreeSpace(ctx, t, c.nodes) })
 		tasks.Go(func() { n.rejectFaultCodes(ctx, t) })
-		restarts, err = n.runMaintenance(ctx, &load)
+		restarts, err = n.runMaintenance(ctx, t, &load)
 		return err
 	})
-	t.Logf("%d MiB written, %d restarts", load.written.Load()>>20, restarts)
+	t.Logf("%d MiB written, %d restarts; the load waited %v for disk space",
+		load.written.Load()>>20, restarts, load.spaceWait)
 	require.Positive(t, restarts)
 	starts, err := c.admin.ListStartOffsets(t.Context(), retainedTopic)
 	require.NoError(t, err)
@@ -112,7 +132,7 @@ func TestHeavyLoadCausesNoRepair(t *testing.T) {
 func (c *cluster) createLoadTopics(ctx context.Context) (err error) {
 	for topic, configs := range map[string]map[string]*string{
 		retainedTopic: {"retention.bytes": new("16777216")},
-		keyedTopic:    {"cleanup.policy": new("compact,delete"), "retention.bytes": new("268435456")},
+		keyedTopic:    {"cleanup.policy": new("compact,delete"), "retention.bytes": new("67108864")},
 	} {
 		configs["segment.bytes"] = new("4194304")
 		configs["min.insync.replicas"] = new(strconv.Itoa(c.replicas - 1))
@@ -125,15 +145,33 @@ func (c *cluster) createLoadTopics(ctx context.Context) (err error) {
 type saturatingLoad struct {
 	written atomic.Int64 // Acknowledged bytes.
 	paused  atomic.Bool
+	// lacksSpace also pauses the load. spaceWait is the total time for which it was set.
+	lacksSpace atomic.Bool
+	spaceWait  time.Duration
+}
+
+// watchFreeSpace pauses the load while a node has less than minFreeBytes, until ctx is done.
+func (l *saturatingLoad) watchFreeSpace(ctx context.Context, t *testing.T, nodes []*node) {
+	const interval = 250 * time.Millisecond
+	for ; ctx.Err() == nil; time.Sleep(interval) {
+		l.lacksSpace.Store(slices.ContainsFunc(nodes, func(x *node) bool {
+			var stat syscall.Statfs_t
+			assert.NoError(t, syscall.Statfs(x.disk.Dir, &stat))
+			return stat.Bavail*uint64(stat.Bsize) < minFreeBytes
+		}))
+		if l.lacksSpace.Load() {
+			l.spaceWait += interval
+		}
+	}
 }
 
 // run produces as fast as the cluster acknowledges, and closes client when ctx is done.
-func (l *saturatingLoad) run(ctx context.Context, client *kgo.Client) {
+func (l *saturatingLoad) run(ctx context.Context, client *kgo.Client, valueSize int) {
 	defer client.Close()
-	value := make([]byte, 8<<10)
+	value := make([]byte, valueSize)
 	_, _ = cryptorand.Read(value) // It never fails.
 	for i := int64(0); ctx.Err() == nil; i++ {
-		for l.paused.Load() {
+		for ctx.Err() == nil && (l.paused.Load() || l.lacksSpace.Load()) {
 			time.Sleep(100 * time.Millisecond)
 		}
 		record := &kgo.Record{Key: strconv.AppendInt(nil, i%2000, 10), Value: value}
@@ -157,8 +195,11 @@ func (n *faultInjector) rejectFaultCodes(ctx context.Context, t *testing.T) {
 }
 
 // runMaintenance alternates between a reassignment and the restart of the next node until ctx is done.
-// Each step starts with all replicas in sync.
-func (n *faultInjector) runMaintenance(ctx context.Context, load *saturatingLoad) (restarts int, err error) {
+// Each step starts with all replicas in sync. The test fails if the active controller changes for another
+// reason than its own restart.
+func (n *faultInjector) runMaintenance(
+	ctx context.Context, t *testing.T, load *saturatingLoad,
+) (restarts int, err error) {
 	const stepTime = 15 * time.Second
 	// A replica outside the ISR does not slow the producers down, so it may never catch up with them.
 	awaitFullISR := func() error {
@@ -167,6 +208,7 @@ func (n *faultInjector) runMaintenance(ctx context.Context, load *saturatingLoad
 		defer load.paused.Store(false)
 		return n.awaitFullISR(context.WithoutCancel(ctx))
 	}
+	active := n.activeController()
 	for ; ctx.Err() == nil; restarts++ {
 		time.Sleep(2 * stepTime) // Long enough for a follower or a disk to be judged slow.
 		if !n.reassignPartitions(3, nil) {
@@ -175,10 +217,29 @@ func (n *faultInjector) runMaintenance(ctx context.Context, load *saturatingLoad
 		if err := awaitFullISR(); err != nil {
 			return restarts, err
 		}
+		assert.Equal(t, active, n.activeController(), "active controller before restart %d", restarts+1)
+		active = n.activeController()
 		x := n.nodes[restarts%len(n.nodes)]
 		if err := errors.Join(x.Stop(), x.Run(), awaitFullISR()); err != nil {
 			return restarts, fmt.Errorf("restarting node %d: %w", x.id, err)
 		}
+		if active.id == x.id {
+			active = n.activeController()
+		}
+		t.Logf("%s: restarted node %d; %d MiB written",
+			time.Now().UTC().Format(time.TimeOnly), x.id, load.written.Load()>>20)
 	}
 	return restarts, nil
+}
+
+type leaderAndEpoch struct{ id, epoch int }
+
+// activeController returns the leader of the quorum, or the zero value if there is none for maxOutage.
+func (n *faultInjector) activeController() leaderAndEpoch {
+	for start := time.Now(); time.Since(start) < maxOutage; time.Sleep(100 * time.Millisecond) {
+		if quorum := n.describeQuorum(); quorum != nil && quorum.LeaderID > 0 {
+			return leaderAndEpoch{id: int(quorum.LeaderID), epoch: int(quorum.LeaderEpoch)}
+		}
+	}
+	return leaderAndEpoch{}
 }

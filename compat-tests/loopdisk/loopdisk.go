@@ -46,6 +46,9 @@ func (d *Disk) runCommand(name string, args ...string) {
 
 func (d *Disk) mount() { d.runCommand("mount", "-o", "loop", d.image, d.Dir) }
 
+// EnableDiscard makes deleted files release their space in the image, until the next Remount.
+func (d *Disk) EnableDiscard() { d.runCommand("mount", "-o", "remount,discard", d.Dir) }
+
 // CutPower simulates power loss. No further writes reach the image, including the open journal
 // transaction. Call Remount to use the disk again.
 func (d *Disk) CutPower() error {
