@@ -17,7 +17,7 @@ import (
 func (m *Manager) runProgressChecks() {
 	timer := clock.WithoutOffset(m.o.Clock).NewTimer(progressCheckInterval)
 	defer timer.Stop()
-	for ; ; timer.Reset(progressCheckInterval) {
+	for checks := 1; ; checks++ {
 		select {
 		case <-timer.C():
 		case <-m.closing.Done():
@@ -26,6 +26,10 @@ func (m *Manager) runProgressChecks() {
 		for _, b := range m.checkProgress() {
 			m.probeBroker(b)
 		}
+		if checks%checksPerSuccessorProbe == 0 {
+			m.probeSuccessor()
+		}
+		timer.Reset(progressCheckInterval)
 	}
 }
 

@@ -142,3 +142,15 @@ func TestSlowLeaderAppendsCountAsSlowCommits(t *testing.T) {
 		require.Equal(t, want, p.hasSlowCommits(), "%d checks per write", checksPerWrite)
 	}
 }
+
+func TestEachActiveBrokerIsProbedByItsPredecessor(t *testing.T) {
+	for self, want := range map[int32]int32{1: 4, 4: 7, 7: 1} {
+		id, ok := successorOf(self, []int32{7, 1, 4})
+		require.True(t, ok)
+		require.Equal(t, want, id)
+	}
+	_, ok := successorOf(1, []int32{1})
+	require.False(t, ok, "the only broker")
+	_, ok = successorOf(1, []int32{2, 3})
+	require.False(t, ok, "an inactive broker")
+}

@@ -124,6 +124,37 @@ func (c *peerContact) finishProbe(err error) {
 	c.probing.Store(false)
 }
 
+// checksPerSuccessorProbe is the number of checks between two calls of probeSuccessor.
+const checksPerSuccessorProbe = 30
+
+// probeSuccessor probes the active broker that follows this one in a ring ordered by ID. Otherwise no
+// broker would connect to one that leads no partition, and its fault would show only after a failover.
+func (m *Manager) probeSuccessor() {
+	m.applyMu.Lock()
+	image := m.lastImage
+	m.applyMu.Unlock()
+	var ids []int32
+	for b := range image.Brokers() {
+		if b.Active() && m.fetchers.leaderAddress(b) != "" {
+			ids = append(ids, b.ID)
+		}
+	}
+	if id, ok := successorOf(m.o.NodeID, ids); ok {
+		m.probeBroker(image.Broker(id))
+	}
+}
+
+// successorOf sorts ids and returns the one after self, or the first if self is the last. ok is false
+// unless ids holds self and another ID.
+func successorOf(self int32, ids []int32) (id int32, ok bool) {
+	slices.Sort(ids)
+	i := slices.Index(ids, self)
+	if i < 0 || len(ids) < 2 {
+		return 0, false
+	}
+	return ids[(i+1)%len(ids)], true
+}
+
 // probeBroker sends a probe in the background, unless one is in flight.
 func (m *Manager) probeBroker(b *metadata.Broker) {
 	c := m.fetchers.contactWith(b.ID)
