@@ -295,6 +295,7 @@ func (b *Broker) startBrokerRole(ctx context.Context) error {
 		Store:       b.store,
 		NodeID:      b.nodeID,
 		Clock:       b.opts.Clock,
+		ClockSkew:   b.clockCheck.Skew,
 		Logger:      b.logger(loggers.ReplicaManager),
 		Config:      b.currentConfig.Load,
 		AssignDirs:  b.dirAssignments.OnDirsAssigned,
@@ -430,9 +431,14 @@ func (b *Broker) controllerOptions(dir string) controller.Options {
 	if b.reloader != nil {
 		reloaded = b.currentConfig.Load
 	}
+	var isClockTrusted func() bool
+	if b.clockCheck != nil && config.IsBroker(b.opts.Config) { // Only brokers compare their clocks.
+		isClockTrusted = b.clockCheck.IsTrusted
+	}
 	return controller.Options{
 		FS:             vfs.Private(b.opts.FS),
 		Clock:          b.opts.Clock,
+		IsClockTrusted: isClockTrusted,
 		Logger:         b.logger(loggers.Controller),
 		Dir:            dir,
 		Config:         b.opts.Config,

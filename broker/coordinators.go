@@ -35,6 +35,7 @@ func (b *Broker) newGroupCoordinator() *groupcoord.Service {
 		ShareState:  b.sharePersister,
 
 		IsClockTrusted: b.clockCheck.IsTrusted,
+		Timestamp:      b.clockCheck.Timestamp,
 	})
 }
 
@@ -63,6 +64,7 @@ func (b *Broker) newTxnCoordinator(
 		},
 		ProducerIDs: ids, Markers: markers, Budget: b.memory.Account(membudget.Transactions),
 		IsClockTrusted: b.clockCheck.IsTrusted,
+		Timestamp:      b.clockCheck.Timestamp,
 	})
 }
 

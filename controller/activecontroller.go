@@ -59,6 +59,12 @@ type activeController struct {
 	proposalPermit <-chan struct{}
 }
 
+func (a *activeController) removeExpiredTokens() {
+	if a.o.IsClockTrusted == nil || a.o.IsClockTrusted() {
+		a.processInternalEvent(fsm.RemoveExpiredTokens)
+	}
+}
+
 // infiniteDuration effectively disables a timer.
 const infiniteDuration = time.Duration(math.MaxInt64)
 
@@ -107,7 +113,7 @@ func (a *activeController) run(quit <-chan struct{}) {
 			a.processInternalEvent(fsm.BalanceLeaders)
 		case <-a.tokenExpiryTimer.C():
 			a.tokenExpiryTimer.Reset(a.tokenExpiryInterval())
-			a.processInternalEvent(fsm.RemoveExpiredTokens)
+			a.removeExpiredTokens()
 		case <-quit:
 			a.drainQueue()
 			if a.pending.events == 0 || !a.flush() {

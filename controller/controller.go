@@ -43,6 +43,8 @@ type Options struct {
 	// ReloadedConfig, if not nil, returns the node's configuration with the latest values from config
 	// providers. Requests use its static configs in place of those of Config.
 	ReloadedConfig func() *config.Values
+	// IsClockTrusted reports whether expired delegation tokens may be deleted. If it is nil, they may.
+	IsClockTrusted func() bool
 	// Standalone makes a new node start its own quorum even if controller.quorum.bootstrap.servers
 	// lists other nodes.
 	Standalone bool

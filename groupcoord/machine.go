@@ -1,6 +1,7 @@
 package groupcoord
 
 import (
+	"math"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -26,6 +27,8 @@ type Settings struct {
 	Topics func() Topics
 	// IsClockTrusted reports whether offsets may be deleted because of their age. If it is nil, they may.
 	IsClockTrusted func() bool
+	// Timestamp returns the time in Unix ms to store for a clock reading. If it is nil, they are the same.
+	Timestamp func(now time.Time) int64
 	// MaxBatchBytes returns the maximum total size of the records in one batch.
 	MaxBatchBytes func() int
 	// NewMemberID generates the random part of a member ID.
@@ -104,7 +107,24 @@ func (m *Machine) reply(to coordinator.Token, resp any) {
 
 func (m *Machine) appendRecord(r coordinator.Record) { m.out.Records = append(m.out.Records, r) }
 
-func (m *Machine) nowMs() int64 { return m.now.UnixMilli() }
+// nowMs returns the timestamp of the current step.
+func (m *Machine) nowMs() int64 {
+	if m.settings.Timestamp == nil {
+		return m.now.UnixMilli()
+	}
+	return m.settings.Timestamp(m.now)
+}
+
+// timeSince returns the time since a stored timestamp. If the timestamp is in the future, a clock has
+// jumped or an earlier coordinator's was ahead. The result is then the maximum, so that no interval
+// delays an action until the clock has caught up.
+func (m *Machine) timeSince(timestampMs int64) time.Duration {
+	elapsedMs := m.nowMs() - timestampMs
+	if elapsedMs < 0 {
+		return math.MaxInt64
+	}
+	return time.Duration(elapsedMs) * time.Millisecond
+}
 
 // OnLoaded starts the session and offset expiry timers once the log has been replayed.
 func (m *Machine) OnLoaded(now time.Time) coordinator.Result {

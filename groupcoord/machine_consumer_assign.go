@@ -6,7 +6,6 @@ import (
 	"hash/maphash"
 	"maps"
 	"slices"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
@@ -174,7 +173,7 @@ func (m *Machine) assignmentIsDue(g *consumerGroup) bool {
 		return false
 	}
 	interval := m.settings.Consumer.Config(g.id).AssignmentInterval
-	return g.assignedAt == 0 || len(g.target) == 0 || !m.now.Before(time.UnixMilli(g.assignedAt).Add(interval))
+	return g.assignedAt == 0 || len(g.target) == 0 || m.timeSince(g.assignedAt) >= interval
 }
 
 // buildAssignSpec returns the assignor's input for the group.

@@ -83,7 +83,7 @@ func (m *Machine) updateMemberRegex(g *consumerGroup, old, next *consumerMember,
 // maybeRefreshRegexes emits a RefreshRegexAction if the group's resolved regexes may be out of
 // date.
 func (m *Machine) maybeRefreshRegexes(g *consumerGroup, c Client) {
-	age := m.now.Sub(time.UnixMilli(g.regexRefreshedAt))
+	age := m.timeSince(g.regexRefreshedAt)
 	if len(g.byRegex) == 0 ||
 		age < minRegexRefreshInterval ||
 		g.regexVersion == m.topics.Version() && age < m.settings.Consumer.RegexRefresh {

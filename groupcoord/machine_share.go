@@ -265,7 +265,7 @@ func (m *Machine) shareAssignmentDelay(g *shareGroup, c *config.ShareGroupConfig
 	case g.assignNow:
 		return 0
 	}
-	return max(0, time.UnixMilli(g.assignedAt).Add(c.AssignmentInterval).Sub(m.now))
+	return max(0, c.AssignmentInterval-m.timeSince(g.assignedAt))
 }
 
 func (m *Machine) updateShareTarget(g *shareGroup) {

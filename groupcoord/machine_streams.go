@@ -227,11 +227,11 @@ func (m *Machine) updateStreamsGroup(hb *streamsHeartbeat, membersChanged bool) 
 // streamsAssignmentDelay returns the name of the setting that delays an outdated target assignment,
 // or "".
 func (m *Machine) streamsAssignmentDelay(g *streamsGroup, c *config.StreamsGroupConfig) string {
-	switch sinceLast := m.now.Sub(time.UnixMilli(g.assignedAt)); {
+	switch {
 	case g.assignmentEpoch >= g.metadata.Epoch:
 	case !g.initialDelay.At().IsZero():
 		return "initial rebalance delay"
-	case len(g.target) > 0 && sinceLast >= 0 && sinceLast < c.AssignmentInterval:
+	case len(g.target) > 0 && m.timeSince(g.assignedAt) < c.AssignmentInterval:
 		return "assignment interval"
 	}
 	return ""

@@ -36,6 +36,8 @@ type ServiceOptions struct {
 	OpenLog func(partition, leaderEpoch int32) coordinator.Log
 	// IsClockTrusted reports whether offsets may be deleted because of their age. If it is nil, they may.
 	IsClockTrusted func() bool
+	// Timestamp returns the time in Unix ms to store for a clock reading. If it is nil, they are the same.
+	Timestamp func(now time.Time) int64
 	// NewMemberID generates the random part of a member ID.
 	NewMemberID func() string
 	// Budget limits the memory of groups and offsets. If nil, there is no limit.
@@ -89,6 +91,7 @@ func NewService(o ServiceOptions) *Service {
 		ExpiryInterval:         config.Get(o.Config, config.OffsetsRetentionCheckIntervalMs),
 		NewMemberID:            o.NewMemberID,
 		IsClockTrusted:         o.IsClockTrusted,
+		Timestamp:              o.Timestamp,
 	}}
 	empty := metadata.Empty("")
 	s.topics.Store(&imageTopics{empty, empty.Offset})

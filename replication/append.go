@@ -59,7 +59,15 @@ func (p *Partition) validateBatch(r AppendRequest) validatedBatch {
 	o.ProduceVersion = r.ProduceVersion
 	o.Internal = r.Internal
 	o.Decompression = r.Decompression
-	o.NowMs = p.clock.Now().UnixMilli()
+	now := p.clock.Now()
+	var skewMs int64
+	if p.clockSkew != nil {
+		skewMs = p.clockSkew(now).Milliseconds()
+	}
+	// If this broker's clock disagrees with the others', either may be right. A timestamp is valid if it is
+	// between the two, and the append time is the later one, so that no replica deletes the records early.
+	o.NowMs = now.UnixMilli() - min(skewMs, 0)
+	o.BeforeMaxMs += min(max(skewMs, -skewMs), math.MaxInt64-o.BeforeMaxMs)
 	// Widen the tolerance for old timestamps by the amount that a test has advanced the broker's
 	// clock, because client clocks do not advance with it.
 	o.BeforeMaxMs += min(clock.Offset(p.clock).Milliseconds(), math.MaxInt64-o.BeforeMaxMs)

@@ -43,6 +43,7 @@ func (m *Manager) applyReplicaUpdate(w *replicaUpdate, c leadershipChangeOptions
 			topicID:        w.topic.id,
 			config:         &w.topic.config,
 			clock:          m.o.Clock,
+			clockSkew:      m.o.ClockSkew,
 			logger:         m.o.Logger,
 			alterPartition: m.alterPartition,
 			throttles:      m.throttles,

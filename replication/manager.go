@@ -26,6 +26,9 @@ type Options struct {
 	Clock  clock.Clock
 	Logger *slog.Logger
 	Config func() *config.Values
+	// ClockSkew returns the amount by which Clock, whose reading is now, is known to be ahead of the other
+	// brokers' clocks. It may be nil.
+	ClockSkew func(now time.Time) time.Duration
 	// AssignDirs reports to the controller the log directories of created, moved or lost replicas.
 	AssignDirs func(context.Context, []DirAssignment)
 

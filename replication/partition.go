@@ -24,6 +24,7 @@ type Partition struct {
 	config         *atomic.Pointer[topicConfig] // Shared by the topic's partitions.
 	log            *logstore.Log                // Nil if the log could not be opened.
 	clock          clock.Clock
+	clockSkew      func(time.Time) time.Duration // See Options.ClockSkew.
 	logger         *slog.Logger
 	alterPartition *alterPartitionManager // Sends ISR changes to the controller.
 	throttles      *throttles             // Broker-wide replication throttles.

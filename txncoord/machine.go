@@ -36,6 +36,8 @@ type Settings struct {
 	Expiration, ExpiryInterval time.Duration
 	// IsClockTrusted reports whether transactional IDs may be deleted because of their age. If it is nil, they may.
 	IsClockTrusted func() bool
+	// Timestamp returns the time in Unix ms to store for a clock reading. If it is nil, they are the same.
+	Timestamp func(now time.Time) int64
 	// TransactionVersion returns the finalized transaction.version feature level.
 	TransactionVersion func() int16
 	// NextProducerID returns an unused producer ID, or false while a block is being allocated.
@@ -64,6 +66,9 @@ type transaction struct {
 	version            int16 // The client's transaction version.
 
 	waiting []markerWaiter
+	// deadline is the time at which an ongoing transaction times out. Unlike startedMs, it has a monotonic
+	// reading, so a jump of the system clock does not move it.
+	deadline time.Time
 	// timer fires at the transaction timeout or the earliest deadline of a waiting request.
 	timer coordinator.Deadline
 }
@@ -148,9 +153,17 @@ func (m *Machine) reply(to coordinator.Token, resp any) {
 	m.out.Replies = append(m.out.Replies, coordinator.Reply{Token: to, Response: resp})
 }
 
+// nowMs returns the timestamp of the current step.
+func (m *Machine) nowMs() int64 {
+	if m.settings.Timestamp == nil {
+		return m.now.UnixMilli()
+	}
+	return m.settings.Timestamp(m.now)
+}
+
 // persist stores next in memory and emits the matching log record.
 func (m *Machine) persist(next transaction) *transaction {
-	next.updatedMs = m.now.UnixMilli()
+	next.updatedMs = m.nowMs()
 	t := m.byID[next.id]
 	if t == nil {
 		t = &transaction{id: next.id}
@@ -285,8 +298,8 @@ func (m *Machine) OnLoaded(now time.Time) coordinator.Result {
 			if t := m.byID[id]; t.state == Ongoing {
 				// Cap the start time at now, because the previous coordinator's clock may have been
 				// ahead.
-				t.startedMs = min(t.startedMs, now.UnixMilli())
-				m.armTimer(t, t.deadline())
+				t.startedMs = min(t.startedMs, m.nowMs())
+				m.startTimeout(t)
 			} else {
 				m.sendMarkers(t)
 			}
@@ -306,8 +319,10 @@ func (m *Machine) sortedIDs(match func(*transaction) bool) []string {
 	return ids
 }
 
-func (t *transaction) deadline() time.Time {
-	return time.UnixMilli(t.startedMs + int64(t.timeoutMs))
+// startTimeout sets the deadline of an ongoing transaction and arms its timer.
+func (m *Machine) startTimeout(t *transaction) {
+	t.deadline = m.now.Add(time.Duration(t.startedMs+int64(t.timeoutMs)-m.nowMs()) * time.Millisecond)
+	m.armTimer(t, t.deadline)
 }
 
 // NextDeadline returns when Tick must be called next.
@@ -346,7 +361,7 @@ func (m *Machine) Tick(now time.Time) coordinator.Result {
 }
 
 func (m *Machine) onTimer(t *transaction) {
-	if t.state == Ongoing && !t.deadline().After(m.now) {
+	if t.state == Ongoing && !t.deadline.After(m.now) {
 		m.abortTimedOut(t)
 	}
 	remaining := t.waiting[:0]
@@ -362,8 +377,8 @@ func (m *Machine) onTimer(t *transaction) {
 	for _, w := range remaining {
 		m.armTimer(t, w.deadline)
 	}
-	if t.state == Ongoing && t.deadline().After(m.now) {
-		m.armTimer(t, t.deadline())
+	if t.state == Ongoing && t.deadline.After(m.now) {
+		m.armTimer(t, t.deadline)
 	}
 }
 

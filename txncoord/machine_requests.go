@@ -171,7 +171,7 @@ func (m *Machine) addPartitions(from coordinator.Token, r AddPartitionsRequest, 
 		return
 	}
 	if t.state != Ongoing {
-		next.startedMs = m.now.UnixMilli()
+		next.startedMs = m.nowMs()
 	}
 	next.state = next.state.transitionTo(Ongoing)
 	next.version = r.Version
@@ -189,7 +189,7 @@ func (m *Machine) addPartitions(from coordinator.Token, r AddPartitionsRequest, 
 	isNew := t.state != Ongoing
 	t = m.persist(next)
 	if isNew {
-		m.armTimer(t, t.deadline())
+		m.startTimeout(t)
 	}
 	m.reply(from, AddPartitionsResult{})
 }
@@ -261,7 +261,7 @@ func (m *Machine) applyEndTxn(from coordinator.Token, r EndTxnRequest, t *transa
 		return
 	}
 	if t.state != Ongoing { // Version 2 allows aborting an empty transaction.
-		next.startedMs = m.now.UnixMilli()
+		next.startedMs = m.nowMs()
 		next.partitions = nil
 	}
 	t = m.prepareCommitOrAbort(next, r.Commit)

@@ -68,6 +68,7 @@ func (b *machineHarness) crash() {
 		want, have := *t, *got
 		want.waiting, want.lastEpoch, have.lastEpoch = nil, 0, 0
 		want.timer = coordinator.Deadline{}
+		want.deadline = time.Time{}
 		if len(want.partitions) == 0 {
 			want.partitions, have.partitions = nil, nil
 		}
@@ -244,6 +245,22 @@ func TestExhaustedEpochRotatesProducerID(t *testing.T) {
 		Epoch:           exhaustedEpoch,
 		TransactionV2:   true,
 	}))
+}
+
+func TestClockJumpDoesNotMoveTransactionTimeout(t *testing.T) {
+	for _, jump := range []time.Duration{-24 * time.Hour, 24 * time.Hour} {
+		b := newMachineHarness(t)
+		b.initProducerID(newProducerRequest)
+		start := b.now
+		b.m.settings.Timestamp = func(now time.Time) int64 { return now.Add(jump).UnixMilli() }
+		b.addPartitions(AddPartitionsRequest{TransactionalID: "t", Version: 2, Partitions: testPartitions})
+		require.Equal(t, start.Add(jump).UnixMilli(), b.m.byID["t"].startedMs)
+		require.Equal(t, start.Add(jump).UnixMilli(), b.m.byID["t"].updatedMs)
+		b.m.settings.Timestamp = nil
+		b.advanceToNextDeadline()
+		require.Equal(t, start.Add(time.Minute), b.now)
+		require.Equal(t, PrepareAbort, b.m.byID["t"].state)
+	}
 }
 
 func TestIdleTransactionalIDExpires(t *testing.T) {

@@ -31,6 +31,8 @@ type ServiceOptions struct {
 	Config *config.Values // Startup config; no transaction config is dynamic.
 	// IsClockTrusted reports whether transactional IDs may be deleted because of their age. If it is nil, they may.
 	IsClockTrusted func() bool
+	// Timestamp returns the time in Unix ms to store for a clock reading. If it is nil, they are the same.
+	Timestamp func(now time.Time) int64
 	// TransactionVersion returns the finalized transaction.version feature level.
 	TransactionVersion func() int16
 	// OpenLog returns the log of a locally led partition of Topic, or nil if it is unusable.
@@ -72,6 +74,7 @@ func NewService(o ServiceOptions) *Service {
 		Expiration:         config.Get(o.Config, config.TransactionalIDExpirationMs),
 		ExpiryInterval:     config.Get(o.Config, config.TransactionRemoveExpiredIntervalMs),
 		IsClockTrusted:     o.IsClockTrusted,
+		Timestamp:          o.Timestamp,
 		TransactionVersion: o.TransactionVersion,
 		NextProducerID:     o.ProducerIDs.TryNext,
 	}}

@@ -1,5 +1,6 @@
-// Package clockcheck decides whether a broker may delete data because of its age. It compares the
-// system clock with the monotonic clock and with the clocks of other brokers (ADR 0031).
+// Package clockcheck decides whether a broker may delete data because of its age, and corrects its
+// timestamps. It compares the system clock with the monotonic clock and with the clocks of other brokers
+// (ADR 0031).
 package clockcheck
 
 import (
@@ -101,6 +102,29 @@ func (m *Monitor) IsTrusted() bool {
 		s = m.check(false)
 	}
 	return s != nil && s.isTrusted() || !m.opts.Enabled()
+}
+
+// Skew returns the amount by which the local clock is ahead of the other brokers', or 0 if it is within
+// the tolerance or unknown. now is a recent reading of Options.Clock. Like IsTrusted, Skew waits only after a
+// jump. Otherwise it reads no clock and takes no lock.
+func (m *Monitor) Skew(now time.Time) time.Duration {
+	s := m.state.Load()
+	if s == nil {
+		return 0
+	}
+	if origin := now.Round(0).Add(-now.Sub(m.created)); origin.Sub(s.origin).Abs() > tolerance {
+		s = m.check(false)
+	}
+	if s.offset.Abs() <= tolerance || !m.opts.Enabled() {
+		return 0
+	}
+	return s.offset
+}
+
+// Timestamp returns the time in Unix ms to store with data that expires. It is the later of now and the
+// other brokers' time: whichever of them is wrong, the data does not expire early.
+func (m *Monitor) Timestamp(now time.Time) int64 {
+	return now.UnixMilli() - min(m.Skew(now), 0).Milliseconds()
 }
 
 // CheckHealth reports a clock that has jumped or disagrees with the other brokers.

@@ -67,7 +67,7 @@ func (sec *listenerSecurity) warnIfCertExpiring(now time.Time) {
 	c := earliestExpiringCert(sec.stores.Load().server)
 	last := sec.lastExpiryWarning.Load()
 	if c.NotAfter.Sub(now) < certExpiryWarningPeriod &&
-		now.Sub(time.Unix(0, last)) > 24*time.Hour &&
+		now.Sub(time.Unix(0, last)).Abs() > 24*time.Hour &&
 		sec.lastExpiryWarning.CompareAndSwap(last, now.UnixNano()) {
 		state := "expires soon"
 		if now.After(c.NotAfter) {
@@ -90,7 +90,8 @@ func (sec *listenerSecurity) currentTLSConfig() *tls.Config { return sec.current
 func (sec *listenerSecurity) currentStores() *tlsStores {
 	now := time.Now()
 	last := sec.lastFileCheck.Load()
-	if now.UnixNano()-last > int64(certCheckInterval) && sec.lastFileCheck.CompareAndSwap(last, now.UnixNano()) {
+	// The elapsed time is negative if the clock moved backward.
+	if now.Sub(time.Unix(0, last)).Abs() > certCheckInterval && sec.lastFileCheck.CompareAndSwap(last, now.UnixNano()) {
 		sec.reloadCertificates(false)
 		if !sec.outboundOnly {
 			sec.warnIfCertExpiring(now)

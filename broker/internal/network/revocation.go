@@ -34,8 +34,8 @@ type sessionCredential struct {
 	interNode bool
 	// validAt is the offset of the latest metadata image in which a SCRAM credential was valid.
 	validAt atomic.Int64
-	// graceUntil is the end of the credentialChangeGrace period in Unix nanoseconds, or 0.
-	graceUntil atomic.Int64
+	// graceUntil is the end of the credentialChangeGrace period, or nil.
+	graceUntil atomic.Pointer[time.Time]
 	// timer closes the connection when its token expires or its grace period ends.
 	timer clock.Timer
 }
@@ -116,7 +116,10 @@ func (s *Server) hasOtherNodes(image *metadata.Image) bool {
 }
 
 func (cred *sessionCredential) remainingGrace() time.Duration {
-	return time.Unix(0, cred.graceUntil.Load()).Sub(cred.server.opts.Clock.Now())
+	if until := cred.graceUntil.Load(); until != nil {
+		return until.Sub(cred.server.opts.Clock.Now())
+	}
+	return 0
 }
 
 // checkCredential returns an error if the connection must not handle a request because its
@@ -146,7 +149,7 @@ func (c *conn) startGraceIfOwnUser(req *kmsg.AlterUserSCRAMCredentialsRequest) {
 		own = own || u.Name == cred.identity.Name
 	}
 	if own {
-		cred.graceUntil.Store(c.group.clock.Now().Add(credentialChangeGrace).UnixNano())
+		cred.graceUntil.Store(new(c.group.clock.Now().Add(credentialChangeGrace)))
 	}
 }
 
