@@ -4,6 +4,7 @@ package chaos
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -17,11 +18,15 @@ import (
 	"slices"
 	"strconv"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/compat-tests/txncheck"
 	"minikafka/compat-tests/txncheck/history"
@@ -30,12 +35,17 @@ import (
 // This file runs the faults of the runtime matrix (internal/testcluster) against processes, with the
 // default timeouts. Each node leads one canary partition and follows the others.
 
-var cellFilter = flag.String("cells", "", "run only the runtime faults whose fault/target name matches this pattern")
+var (
+	cellFilter    = flag.String("cells", "", "run only the runtime faults whose fault/target name matches this pattern")
+	runtimeReport = flag.String("runtime.report", "", "write the results of the runtime faults to this Markdown file")
+)
 
 const (
 	// runtimeFaultDuration exceeds log.dir.failure.timeout.ms, so that the failover happens during the fault.
 	runtimeFaultDuration = 40 * time.Second
 	maxConnections       = 300
+	// clockJump exceeds the default retention of records and committed offsets.
+	clockJump = 30 * 24 * time.Hour
 )
 
 // runtimeFault is a fault that lasts until remove is called.
@@ -60,6 +70,9 @@ func runtimeFaults() []runtimeFault {
 		return func(m *runtimeMatrix, x *node) (func() error, error) {
 			return x.clearDropRules, x.dropInboundOnPort(port, m.otherNodes(x)...)
 		}
+	}
+	jump := func(d time.Duration) func(*runtimeMatrix, *node) (func() error, error) {
+		return func(_ *runtimeMatrix, x *node) (func() error, error) { return x.jumpClock(d) }
 	}
 	lostContact := []string{"broker_down", "controller_down", "no_quorum"}
 	return []runtimeFault{
@@ -90,8 +103,13 @@ func runtimeFaults() []runtimeFault {
 			codes:       []string{"log_output_blocked"},
 			servesOnAll: true,
 		},
+		{name: "frozen", inject: (*runtimeMatrix).freeze, codes: lostContact},
+		{name: "clock-forward", inject: jump(clockJump), codes: []string{"clock_untrusted"}, servesOnAll: true},
+		{name: "clock-backward", inject: jump(-clockJump), codes: []string{"clock_untrusted"}},
 	}
 }
+
+func runtimeTargets() []string { return []string{"broker", "controller", "all"} }
 
 // failedDisk names the only fault after which a node may need a restart.
 const failedDisk = "failed-disk"
@@ -101,6 +119,8 @@ type runtimeMatrix struct {
 	*faultInjector
 	outputs map[*node]*logPipe
 	topics  int // The number of topics that blockLogOutput has created.
+	// results holds the text of each cell in the report, by name.
+	results map[string]string
 }
 
 func TestRuntimeFaultsOnProcesses(t *testing.T) {
@@ -108,31 +128,52 @@ func TestRuntimeFaultsOnProcesses(t *testing.T) {
 	require.NoError(t, err)
 	c := newCluster(t, clusterOptions{nodes: 3, controllers: 3, replicas: 3, diskMegabytes: 512},
 		"offsets.topic.num.partitions=3", "transaction.state.log.num.partitions=3", "log.roll.ms=30000",
-		fmt.Sprint("max.connections=", maxConnections))
+		"log.retention.check.interval.ms=5000", fmt.Sprint("max.connections=", maxConnections))
 	m := &runtimeMatrix{
 		faultInjector: &faultInjector{cluster: c, monitor: new(availabilityMonitor)},
 		outputs:       map[*node]*logPipe{},
+		results:       map[string]string{},
 	}
+	defer m.writeReport(t)
 	for _, x := range c.nodes {
 		m.outputs[x] = newLogPipe(t, x)
 	}
 	cells := 0
 	m.runUnderCheckedLoad(t, func(context.Context) error {
 		for _, f := range runtimeFaults() {
-			for _, target := range []string{"broker", "controller", "all"} {
+			for _, target := range runtimeTargets() {
 				name := f.name + "/" + target
 				if !selected.MatchString(name) {
 					continue
 				}
 				cells++
-				if err := m.runCell(t, f, target); err != nil {
+				m.results[name] = "**failed**"
+				result, err := m.runCell(t, f, target)
+				if err != nil {
 					return fmt.Errorf("%s: %w", name, err)
 				}
+				m.results[name] = result
 			}
 		}
 		return nil
 	})
 	require.Positive(t, cells, "-cells matches nothing")
+}
+
+// writeReport writes the table of docs/operations/fault-model.md.
+func (m *runtimeMatrix) writeReport(t *testing.T) {
+	if *runtimeReport == "" {
+		return
+	}
+	table := []byte("| Fault | Broker | Active controller | All nodes |\n|---|---|---|---|\n")
+	for _, f := range runtimeFaults() {
+		table = fmt.Appendf(table, "| %s |", f.name)
+		for _, target := range runtimeTargets() {
+			table = fmt.Appendf(table, " %s |", cmp.Or(m.results[f.name+"/"+target], "not run"))
+		}
+		table = append(table, '\n')
+	}
+	assert.NoError(t, os.WriteFile(*runtimeReport, table, 0o600))
 }
 
 // runUnderCheckedLoad starts the cluster and calls run while the availability monitor and the steady
@@ -174,44 +215,34 @@ func (n *faultInjector) runUnderCheckedLoad(t *testing.T, run func(context.Conte
 	require.Positive(t, report.NonTransactional)
 }
 
-// runCell injects one fault into a healthy cluster and removes it. A violated invariant fails the test.
-// An error means that the cluster is unfit for the next cell.
-func (m *runtimeMatrix) runCell(t *testing.T, f runtimeFault, target string) error {
-	quorum := m.describeQuorum()
-	if quorum == nil || quorum.LeaderID < 1 {
-		return errors.New("no controller is active")
+// runCell injects one fault into a healthy cluster, removes it and returns the cell's text in the report.
+// A violated invariant fails the test. An error means that the cluster is unfit for the next cell.
+func (m *runtimeMatrix) runCell(t *testing.T, f runtimeFault, target string) (result string, err error) {
+	if err := m.restoreCanaryLeaders(); err != nil {
+		return "", err
+	}
+	controller := m.activeController().id
+	if controller == 0 {
+		return "", errors.New("no controller is active")
 	}
 	faulty := map[string][]*node{
-		"broker":     {m.nodes[int(quorum.LeaderID)%len(m.nodes)]},
-		"controller": {m.nodes[quorum.LeaderID-1]},
+		"broker":     {m.nodes[controller%len(m.nodes)]},
+		"controller": {m.nodes[controller-1]},
 		"all":        m.nodes,
 	}[target]
+	name := f.name + "/" + target
+	t.Logf("%s: %s starts on node %d", time.Now().UTC().Format(time.TimeOnly), name, faulty[0].id)
 	var removers []func() error
 	for _, x := range faulty {
 		remove, err := f.inject(m, x)
 		if err != nil {
-			return err
+			return "", err
 		}
 		removers = append(removers, remove)
 	}
-	name := f.name + "/" + target
-	var outage time.Duration
-	for start := time.Now(); time.Since(start) < runtimeFaultDuration; time.Sleep(100 * time.Millisecond) {
-		outage = max(outage, m.monitor.currentOutage())
-	}
-	if target != "all" || f.servesOnAll {
-		start := time.Now()
-		before := m.monitor.currentOutage()
-		assert.NoError(t, m.monitor.awaitWritable(start), name)
-		outage = max(outage, before+time.Since(start))
-	}
-	codes := m.awaitHealthCode(f.codes, target != "all")
-	if target != "all" {
-		assert.NotEmpty(t, codes, "%s: health reports none of %v: %s", name, f.codes, m.monitor.nextHealth().output)
-	}
-	t.Logf("%s: longest outage %.0f s, health %v", name, outage.Seconds(), codes)
+	result = m.observeFault(t, name, f, faulty)
+	t.Logf("%s: %s", name, result)
 
-	var err error
 	for _, remove := range removers {
 		err = errors.Join(err, remove())
 	}
@@ -222,13 +253,112 @@ func (m *runtimeMatrix) runCell(t *testing.T, f runtimeFault, target string) err
 		err = errors.Join(err, errors.New("a node has exited"))
 	}
 	if err != nil {
-		return err
+		return "", err
 	}
 	// An outage of all nodes may exceed maxOutage.
 	for partition := range int32(canaryPartitions) {
 		m.monitor.recordWrite(partition, time.Now())
 	}
-	return m.awaitHealthyCluster(context.Background())
+	return result, m.awaitHealthyCluster(context.Background())
+}
+
+// observeFault checks availability and health during a fault that has just started. It returns the
+// cell's text in the report.
+func (m *runtimeMatrix) observeFault(t *testing.T, name string, f runtimeFault, faulty []*node) string {
+	isSingle := len(faulty) == 1
+	ctx, cancel := context.WithTimeout(t.Context(), runtimeFaultDuration)
+	defer cancel()
+	var failover time.Duration
+	var observer sync.WaitGroup
+	if isSingle {
+		observer.Go(func() { failover = m.timeFailover(ctx, faulty[0]) })
+	}
+	var outage time.Duration
+	for ; ctx.Err() == nil; time.Sleep(100 * time.Millisecond) {
+		outage = max(outage, m.monitor.currentOutage())
+	}
+	observer.Wait()
+	passed := true
+	if isSingle || f.servesOnAll {
+		start := time.Now()
+		before := m.monitor.currentOutage()
+		passed = assert.NoError(t, m.monitor.awaitWritable(start), name)
+		outage = max(outage, before+time.Since(start))
+	}
+	codes := m.awaitHealthCode(f.codes, isSingle)
+	if isSingle && len(codes) == 0 {
+		passed = false
+		t.Errorf("%s: health reports none of %v: %s", name, f.codes, m.monitor.nextHealth().output)
+	}
+	result := fmt.Sprintf("%.0f s", outage.Seconds())
+	switch {
+	case !passed:
+		return "**failed**"
+	case failover > 0:
+		result += fmt.Sprintf(" (%.1f s)", failover.Seconds())
+	case !isSingle && !f.servesOnAll && outage > runtimeFaultDuration/2:
+		result = "no writes"
+	}
+	if len(codes) > 0 {
+		result += ", `" + codes[0] + "`"
+	}
+	return result
+}
+
+// restoreCanaryLeaders makes each node lead a canary partition again. After an earlier cell, a node may
+// lead none, and a fault on it would test only a follower.
+func (m *runtimeMatrix) restoreCanaryLeaders() error {
+	ctx, cancel := context.WithTimeout(context.Background(), m.recoveryTimeout)
+	defer cancel()
+	var canary kadm.TopicsSet
+	for partition := range int32(canaryPartitions) {
+		canary.Add(canaryTopic, partition)
+	}
+	for ; ctx.Err() == nil; time.Sleep(250 * time.Millisecond) {
+		_, _ = m.admin.ElectLeaders(ctx, kadm.ElectPreferredReplica, canary) // The leaders show the outcome.
+		isLagging := func(x *node) bool {
+			leaders := x.canaryLeaders(ctx)
+			return slices.ContainsFunc(m.nodes, func(y *node) bool { return !slices.Contains(leaders, int32(y.id)) })
+		}
+		if !slices.ContainsFunc(m.nodes, isLagging) {
+			return m.monitor.awaitWritable(time.Now())
+		}
+	}
+	return errors.New("the canary partitions have not returned to their preferred leaders")
+}
+
+// timeFailover returns the time until the metadata of another node shows that x's canary partition has a
+// new leader, or 0 if ctx is done first.
+func (m *runtimeMatrix) timeFailover(ctx context.Context, x *node) time.Duration {
+	for start := time.Now(); ctx.Err() == nil; time.Sleep(100 * time.Millisecond) {
+		leaders := m.otherNodes(x)[0].canaryLeaders(ctx)
+		if len(leaders) == canaryPartitions && !slices.Contains(leaders, int32(x.id)) {
+			return time.Since(start)
+		}
+	}
+	return 0
+}
+
+// canaryLeaders returns the leader of each canary partition that has one in the node's metadata, or nil
+// if the node does not respond.
+func (x *node) canaryLeaders(ctx context.Context) (leaders []int32) {
+	client, err := kgo.NewClient(kgo.SeedBrokers(x.Addr))
+	if err != nil {
+		return nil
+	}
+	defer client.Close()
+	req := kmsg.NewPtrMetadataRequest()
+	req.Topics = []kmsg.MetadataRequestTopic{{Topic: new(canaryTopic)}}
+	resp, err := req.RequestWith(ctx, client.SeedBrokers()[0])
+	if err != nil {
+		return nil
+	}
+	for _, p := range resp.Topics[0].Partitions {
+		if p.Leader >= 0 {
+			leaders = append(leaders, p.Leader)
+		}
+	}
+	return leaders
 }
 
 // awaitHealthCode returns the wanted codes that health reports. If wait is true, it waits for one for at
@@ -256,6 +386,10 @@ func (*runtimeMatrix) stallDisk(x *node) (func() error, error) {
 		resume()
 		return nil
 	}, nil
+}
+
+func (*runtimeMatrix) freeze(x *node) (func() error, error) {
+	return func() error { return syscall.Kill(x.Pid(), syscall.SIGCONT) }, syscall.Kill(x.Pid(), syscall.SIGSTOP)
 }
 
 func (*runtimeMatrix) fillDisk(x *node) (func() error, error) { return x.disk.Fill() }

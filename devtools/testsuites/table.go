@@ -191,8 +191,9 @@ func chaosSuites() []suite {
 		short: runtime + `-parallel 6`,
 	}, {
 		name: "matrix-hosts", doc: "Each runtime fault on a broker, the controller and all of three hosts",
-		needs:   "root",
-		full:    hosts + `-run TestRuntimeFaultsOnProcesses -cells "${CELLS:-}"`,
+		needs: "root",
+		full: hosts + `-run TestRuntimeFaultsOnProcesses -cells "${CELLS:-}" ` +
+			`-runtime.report "$PWD/bin/hosts-matrix.md"`,
 		notInCI: variantOfSuite,
 	}, {
 		name: "no-false-alarm", doc: "Saturating load, reassignments and rolling restarts cause no repair",

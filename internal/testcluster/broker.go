@@ -32,6 +32,8 @@ type Starter struct {
 	// SkipFsync makes the fsyncs of cluster nodes return immediately, so that a busy disk of the test
 	// machine adds no fault of its own.
 	SkipFsync bool
+	// SkewableClocks makes Cluster.SkewClock affect running nodes from its first call on.
+	SkewableClocks bool
 }
 
 // WithoutTasks returns a Starter whose brokers accept the configs of background tasks, but run none.

@@ -3,6 +3,7 @@ package testcluster
 import (
 	"sync/atomic"
 	"time"
+	"unsafe"
 
 	"minikafka/internal/clock"
 )
@@ -18,13 +19,24 @@ func (c *Clock) Now() time.Time { return c.offsetClock.Now() }
 // Advance implements brokertest.Clock.Advance.
 func (c *Clock) Advance(d time.Duration) { c.offsetClock.Advance(d) }
 
-// skewedClock is the system clock of a host whose time is wrong. Its timers are not affected.
+// skewedClock is the system clock of a host whose time is wrong. Its timers and its monotonic readings
+// are not affected.
 type skewedClock struct {
 	clock.Clock
 	skew atomic.Int64
 }
 
-func (c *skewedClock) Now() time.Time { return time.Now().Add(time.Duration(c.skew.Load())) }
+func (c *skewedClock) Now() time.Time {
+	return ShiftWallClock(time.Now(), time.Duration(c.skew.Load()))
+}
+
+// ShiftWallClock returns now, a result of time.Now, with d added to its wall clock reading only.
+func ShiftWallClock(now time.Time, d time.Duration) time.Time {
+	// Package time can only shift both readings. The monotonic one is the second word of a Time.
+	shifted := now.Add(d)
+	(*[2]int64)(unsafe.Pointer(&shifted))[1] -= int64(d) //nolint:gosec // A test checks the layout.
+	return shifted
+}
 
 // SkewClock sets the amount by which a node's system clock is ahead. The first call takes effect at the
 // node's next start, from which on the node ignores Clock.Advance. Later calls make its clock jump.

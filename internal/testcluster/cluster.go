@@ -225,6 +225,9 @@ func (c *Cluster) TryStartNodes(ids ...int) []error {
 	var wg sync.WaitGroup
 	for _, id := range ids {
 		c.assignPorts(id)
+		if c.starter.SkewableClocks && c.skewedClocks[id] == nil {
+			c.SkewClock(id, 0)
+		}
 	}
 	for i, id := range ids {
 		wg.Go(func() { started[i], errs[i] = c.startProcess(id) })

@@ -87,7 +87,7 @@ type runtimeFault struct {
 }
 
 func runtimeFaults() []runtimeFault {
-	return slices.Concat(diskFaults(), resourceFaults(), networkFaults())
+	return slices.Concat(diskFaults(), resourceFaults(), networkFaults(), clockFaults())
 }
 
 func diskFaults() []runtimeFault {
@@ -190,7 +190,6 @@ func networkFaults() []runtimeFault {
 		inject:           (*testcluster.Cluster).BlockBrokerPort,
 		handled:          leadsNothing,
 		codes:            []health.Code{health.PeerUnreachable},
-		unreported:       []target{onFollower}, // No node connects to a broker that leads nothing.
 		keepsLeaderOnAll: true,
 		short:            []target{onLeader, onAll},
 	}, {
@@ -223,6 +222,31 @@ func networkFaults() []runtimeFault {
 		},
 		handled: leftISRs(matrixPartitions),
 		codes:   lostContact,
+	}}
+}
+
+func clockFaults() []runtimeFault {
+	const month = 30 * 24 * time.Hour // It exceeds the default retention.
+	jump := func(d time.Duration) func(*testcluster.Cluster, int) func() {
+		return func(c *testcluster.Cluster, id int) func() {
+			c.SkewClock(id, d)
+			return func() { c.SkewClock(id, 0) }
+		}
+	}
+	properties := []string{"log.retention.check.interval.ms=1000", "log.initial.task.delay.ms=0"}
+	return []runtimeFault{{
+		name:             "clock-forward",
+		properties:       properties,
+		inject:           jump(month),
+		codes:            []health.Code{health.ClockUntrusted},
+		servesOnAll:      true,
+		keepsLeaderOnAll: true,
+	}, {
+		name:             "clock-backward",
+		properties:       properties,
+		inject:           jump(-month),
+		codes:            []health.Code{health.ClockUntrusted},
+		keepsLeaderOnAll: true,
 	}}
 }
 
@@ -433,7 +457,8 @@ func (c *matrixCluster) observeService() (s service) {
 		probes.Go(func() {
 			count := &c.acknowledged[partition]
 			for before := count.Load(); ctx.Err() == nil; time.Sleep(pollInterval) {
-				if count.Load() > before {
+				// The first acknowledgement may be for a record that was replicated before the fault.
+				if count.Load() > before+1 {
 					writable.Add(1)
 					return
 				}
@@ -590,6 +615,7 @@ func newMatrixCluster(
 	properties ...string,
 ) *matrixCluster {
 	starter := testcluster.WithoutTasksOrFsync()
+	starter.SkewableClocks = true
 	properties = append(properties, "log.dirs={dir}/data1,{dir}/data2", "metadata.log.dir={dir}/metadata",
 		"min.insync.replicas=2", "log.dir.failure.timeout.ms=8000")
 	c := &matrixCluster{t: t, observer: 1, Cluster: start(starter, t, 3, properties...)}

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -33,7 +34,9 @@ func startStorageTest(t *testing.T, properties ...string) *storageTest {
 	t.Helper()
 	testtier.Slow(t)
 	t.Parallel()
-	c := testcluster.WithoutTasksOrFsync().StartWithDedicatedController(t, 3,
+	starter := testcluster.WithoutTasksOrFsync()
+	starter.SkewableClocks = true
+	c := starter.StartWithDedicatedController(t, 3,
 		append(properties, longSessions, "log.retention.check.interval.ms=100", "log.dir.failure.timeout.ms=10000")...)
 	client, err := kgo.NewClient(kgo.SeedBrokers(c.Addrs()...), kgo.MetadataMinAge(50*time.Millisecond),
 		kgo.UnknownTopicRetries(-1), kgo.ProducerBatchCompression(kgo.NoCompression()))
@@ -129,7 +132,6 @@ func TestLeaderWithWrongClockSuspendsOnlyTimeBasedRetention(t *testing.T) {
 			require.FileExists(t, s.firstSegment(id, "week"))
 		}
 	}
-	restart(0)
 	s.createTopic("week")
 	s.awaitPartition("week", 1, 3)
 	s.SkewClock(1, skew)
@@ -143,6 +145,43 @@ func TestLeaderWithWrongClockSuspendsOnlyTimeBasedRetention(t *testing.T) {
 	s.createTopic("expired", "retention.ms=1")
 	s.awaitPartition("expired", 1, 3) // The leader follows no other replica's log start offset.
 	s.awaitFirstSegmentDeleted(1, "expired")
+}
+
+func TestShiftWallClockKeepsMonotonicReading(t *testing.T) {
+	now := time.Now()
+	shifted := testcluster.ShiftWallClock(now, -time.Hour)
+	require.Zero(t, shifted.Sub(now))
+	require.Equal(t, -time.Hour, shifted.Round(0).Sub(now))
+}
+
+func TestLeaderWithWrongClockAcceptsRecordsAndDoesNotBackdateThem(t *testing.T) {
+	const skew = 30 * 24 * time.Hour
+	s := startStorageTest(t)
+	s.createTopic("created", "message.timestamp.before.max.ms=3600000")
+	s.createTopic("appended", "message.timestamp.type=LogAppendTime")
+	for _, skew := range []time.Duration{-skew, skew} {
+		s.SkewClock(1, skew)
+		s.await(func(ctx context.Context, c *assert.CollectT) {
+			// A comparison with the other brokers can time out on an overloaded machine.
+			require.NoError(c, s.client.ProduceSync(ctx, &kgo.Record{Topic: "created"}).FirstErr())
+		})
+		outOfRange := &kgo.Record{Topic: "created", Timestamp: time.Now().Add(2 * skew)}
+		require.ErrorIs(t, s.client.ProduceSync(t.Context(), outOfRange).FirstErr(), kerr.InvalidTimestamp)
+		s.produce("appended")
+	}
+	s.awaitPartition("appended", 1, 3)
+	consumer, err := kgo.NewClient(kgo.SeedBrokers(s.Addrs()...), kgo.ConsumeTopics("appended"))
+	require.NoError(t, err)
+	defer consumer.Close()
+	ctx, cancel := context.WithTimeout(t.Context(), faultTimeout)
+	defer cancel()
+	for count := 0; count < 4; {
+		for _, r := range consumer.PollFetches(ctx).Records() {
+			require.Less(t, time.Since(r.Timestamp), skew/2, "age of offset %d", r.Offset)
+			count++
+		}
+		require.NoError(t, ctx.Err())
+	}
 }
 
 func TestFollowerSetsAsideCommittedRecordsThatLeaderLacks(t *testing.T) {
