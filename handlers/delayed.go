@@ -126,7 +126,7 @@ func (d *delayedOperation) checkCompletion() kmsg.Response {
 	return nil
 }
 
-// delayedProduce is an acks=all Produce request that waits for replication.
+// delayedProduce is a Produce request that waits for replication or, with acks=1, for a flush.
 type delayedProduce struct {
 	delayedOperation
 	call produceCall
@@ -156,8 +156,27 @@ func (d *delayedProduce) Start(run func(tryComplete func() kmsg.Response)) {
 	d.startWaiting()
 }
 
+// closingFlushWait is how long a closing connection waits for the flushes of one request.
+const closingFlushWait = 100 * time.Millisecond
+
+// ForceComplete implements DelayedResponse. It first lets running flushes finish. Otherwise a broker that
+// shuts down would fail requests whose records it keeps, and their retries could be duplicates.
+func (d *delayedProduce) ForceComplete() {
+	var flushing []*replication.Partition
+	for _, p := range d.call.pending {
+		if !p.partition.MayBeFlushed(p.lastOffset, p.leaderEpoch) {
+			flushing = append(flushing, p.partition)
+		}
+	}
+	replication.AwaitFlushes(context.Background(), flushing, closingFlushWait)
+	d.delayedOperation.ForceComplete()
+}
+
 func (d *delayedProduce) mayComplete() bool {
 	p := &d.call.pending[d.committed.Load()]
+	if d.call.acks == 1 {
+		return p.partition.MayBeFlushed(p.lastOffset, p.leaderEpoch)
+	}
 	return p.partition.MayBeCommitted(p.lastOffset, p.leaderEpoch)
 }
 
@@ -165,7 +184,7 @@ func (d *delayedProduce) tryRespond(expired bool) kmsg.Response {
 	c := &d.call
 	for i := int(d.committed.Load()); i < len(c.pending); i++ {
 		p := &c.pending[i]
-		done, err := p.partition.CheckCommitted(p.lastOffset, p.leaderEpoch)
+		done, err := c.checkPending(p)
 		switch {
 		case !done && !expired:
 			d.committed.Store(int32(i))

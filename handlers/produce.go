@@ -26,7 +26,12 @@ import (
 // adminClientID is the client ID that may produce to internal topics, as in Kafka.
 const adminClientID = "__admin_client"
 
-// pendingCommit is a partition of an acks=-1 request that is appended but not committed.
+// minFlushTimeout is the minimum time for which an acks=1 request waits for a flush. Apache Kafka ignores
+// the timeout of such a request, so clients may send any value.
+const minFlushTimeout = 30 * time.Second
+
+// pendingCommit is a partition whose records are appended, but not yet committed (acks=-1) or flushed
+// (acks=1).
 type pendingCommit struct {
 	partition   *replication.Partition
 	resp        *kmsg.ProduceResponseTopicPartition
@@ -106,7 +111,11 @@ func (h *Handlers) handleProduce(ctx context.Context, r *Request, req *kmsg.Prod
 	case req.Acks == 0:
 		return Result{Throttle: wait}
 	case len(c.pending) > 0:
-		return Result{Delayed: c.newDelayedProduce(time.Duration(req.TimeoutMillis) * time.Millisecond), Throttle: wait}
+		timeout := time.Duration(req.TimeoutMillis) * time.Millisecond
+		if req.Acks == 1 {
+			timeout = max(timeout, minFlushTimeout)
+		}
+		return Result{Delayed: c.newDelayedProduce(timeout), Throttle: wait}
 	}
 	return Result{Response: c.resp, Throttle: wait}
 }
@@ -222,14 +231,23 @@ func (c *produceCall) appendToPartition(
 	entry.BaseOffset = result.FirstOffset
 	entry.LogAppendTime = result.LogAppendTime
 	entry.LogStartOffset = result.LogStartOffset
-	if c.acks != -1 {
+	if c.acks == 0 || c.acks == 1 && !result.NeedsFlush {
 		return nil
 	}
-	done, err := partition.CheckCommitted(result.LastOffset, result.LeaderEpoch)
+	pending := pendingCommit{partition, entry, result.LastOffset, result.LeaderEpoch}
+	done, err := c.checkPending(&pending)
 	if !done {
-		c.pending = append(c.pending, pendingCommit{partition, entry, result.LastOffset, result.LeaderEpoch})
+		c.pending = append(c.pending, pending)
 	}
 	return err
+}
+
+// checkPending reports whether the wait for a partition is over, and its result if so.
+func (c *produceCall) checkPending(p *pendingCommit) (done bool, err error) {
+	if c.acks == 1 {
+		return p.partition.CheckFlushed(p.lastOffset, p.leaderEpoch)
+	}
+	return p.partition.CheckCommitted(p.lastOffset, p.leaderEpoch)
 }
 
 // framingErrorMessage returns Kafka's message for a corrupt batch frame, or nil for other errors.

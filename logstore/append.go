@@ -33,8 +33,9 @@ import (
 //     the batches, so they follow the write, and recovery rebuilds what a crash leaves out. They
 //     precede step 6, so that a reader that sees a record also sees its epoch and its transaction.
 //  6. Publish the log end offset and then the segment size (publish).
-//  7. Release appendMu, and flush if flush.messages is reached. Appends continue during the
-//     fdatasync and share the next one (groupcommit.go).
+//
+// An append does not flush. If flush.messages is reached (NeedsFlush), the caller requests a flush and
+// delays its acknowledgment. Appends continue during the fdatasync and share the next one (flushqueue.go).
 //
 // A flush syncs the segments, the directory and the leader epoch checkpoint, and only then advances
 // the recovery point. The recovery point reaches its checkpoint file later still. A stale checkpoint
@@ -77,8 +78,8 @@ type preparedAppend struct {
 }
 
 // Append writes batches that have passed protocol.Validate. It modifies batches in place to assign
-// offsets and the leader epoch. logAppendTime is -1 for CreateTime topics. If flush.messages is
-// reached, Append returns after the records are flushed.
+// offsets and the leader epoch. logAppendTime is -1 for CreateTime topics. It does not flush; see
+// NeedsFlush.
 func (l *Log) Append(batches []byte, leaderEpoch int32, origin Origin, logAppendTime int64) (AppendInfo, error) {
 	return l.AppendWithOptions(AppendOptions{Origin: origin}, batches, leaderEpoch, logAppendTime)
 }
@@ -87,27 +88,24 @@ func (l *Log) Append(batches []byte, leaderEpoch int32, origin Origin, logAppend
 func (l *Log) AppendWithOptions(
 	opts AppendOptions, batches []byte, leaderEpoch int32, logAppendTime int64,
 ) (AppendInfo, error) {
-	info, flush, err := l.append(batches, leaderEpoch, opts)
+	info, err := l.append(batches, leaderEpoch, opts)
 	if errors.Is(err, errLogStartInsideBatch) {
 		if err = l.resetToBatchBase(batches); err == nil {
-			info, flush, err = l.append(batches, leaderEpoch, opts)
+			info, err = l.append(batches, leaderEpoch, opts)
 		}
 	}
 	if !info.Duplicate {
 		info.LogAppendTime = logAppendTime
 	}
 	info.LogStartOffset = l.logStart.Load()
-	if err == nil && flush {
-		err = l.Flush()
-	}
 	return info, err
 }
 
-func (l *Log) append(batches []byte, leaderEpoch int32, opts AppendOptions) (info AppendInfo, flush bool, err error) {
+func (l *Log) append(batches []byte, leaderEpoch int32, opts AppendOptions) (info AppendInfo, err error) {
 	l.appendMu.Lock()
 	defer l.appendMu.Unlock()
 	if err := l.checkOnline(); err != nil {
-		return info, false, err
+		return info, err
 	}
 	if opts.Origin == OriginReplication {
 		if batches, err = l.prepareReplicated(batches, leaderEpoch); err == nil && opts.Contiguous {
@@ -118,43 +116,41 @@ func (l *Log) append(batches []byte, leaderEpoch int32, opts AppendOptions) (inf
 	}
 	if err != nil || len(batches) == 0 {
 		info.FirstOffset, info.LastOffset = l.leo.Load(), l.leo.Load()-1
-		return info, false, err
+		return info, err
 	}
 	p := &l.prepared
 	config := l.config.Load()
 	if opts.Origin <= OriginCoordinator && len(batches) > int(config.SegmentBytes) {
-		return info, false, fmt.Errorf("%w: batch size is %d bytes", ErrRecordListTooBig, len(batches))
+		return info, fmt.Errorf("%w: batch size is %d bytes", ErrRecordListTooBig, len(batches))
 	}
 	dup, duplicate, err := l.checkProducers(p.bytes, opts)
 	if !duplicate && opts.Origin == OriginClient && l.DirFull() && l.skipsSequence(p.bytes, err) {
-		return info, false, fmt.Errorf("%w: %s", ErrDiskFull, l.logDir().path)
+		return info, fmt.Errorf("%w: %s", ErrDiskFull, l.logDir().path)
 	}
 	if err != nil {
-		return info, false, err
+		return info, err
 	}
 	if duplicate {
-		// The original append may still be waiting for its flush. The retry must not be acknowledged
-		// any earlier.
 		info = AppendInfo{
 			FirstOffset:   dup.FirstOffset(),
 			LastOffset:    dup.LastOffset,
 			LogAppendTime: dup.Timestamp,
 			Duplicate:     true,
 		}
-		return info, dup.LastOffset >= l.recoveryPoint.Load() && config.FlushMessages == 1, nil
+		return info, nil
 	}
 	// Coordinator and metadata records may use the disk reserve, so that groups, transactions and
 	// elections continue while producers are rejected.
 	if err := l.checkSpace(p, config, opts.Origin == OriginClient || opts.Origin == OriginReplication); err != nil {
-		return info, false, err
+		return info, err
 	}
 	if err := l.write(p, config); err != nil {
-		return info, false, err
+		return info, err
 	}
 	info.FirstOffset = p.firstOffset
 	info.LastOffset = p.nextOffset - 1
 	p.bytes = nil // The buffer belongs to the caller.
-	return info, p.nextOffset-l.recoveryPoint.Load() >= config.FlushMessages, nil
+	return info, nil
 }
 
 // assignOffsets sets the base offset and leader epoch of each batch. The CRC covers neither field.

@@ -71,7 +71,7 @@ func BenchmarkAppend1MB(b *testing.B)     { benchAppend(b, benchBatch(b, 1000, 1
 func BenchmarkAppend16KB(b *testing.B)    { benchAppend(b, benchBatch(b, 16, 1000, -1)) }
 func BenchmarkAppend1record(b *testing.B) { benchAppend(b, benchBatch(b, 1, 100, -1)) }
 
-// BenchmarkAppendFlushed measures appends with flush.messages=1, with and without preallocation.
+// BenchmarkAppendFlushed measures appends that are each flushed, with and without preallocation.
 func BenchmarkAppendFlushed(b *testing.B) {
 	for _, preallocate := range []bool{false, true} {
 		b.Run(fmt.Sprintf("preallocate=%t", preallocate), func(b *testing.B) {
@@ -81,15 +81,14 @@ func BenchmarkAppendFlushed(b *testing.B) {
 				IndexIntervalBytes: 4096,
 				RetentionBytes:     -1,
 				RetentionMs:        -1,
-				FlushMessages:      1,
 				Preallocate:        preallocate,
 			})
 			require.NoError(b, err)
 			batch := benchBatch(b, 4, 1000, -1)
 			for b.Loop() {
-				if _, err := l.Append(batch, 0, OriginClient, -1); err != nil {
-					b.Fatal(err)
-				}
+				_, err := l.Append(batch, 0, OriginClient, -1)
+				require.NoError(b, err)
+				require.NoError(b, l.Flush())
 			}
 		})
 	}
@@ -201,25 +200,6 @@ func BenchmarkStartAfterKill(b *testing.B) {
 		s.unlockDirs()
 		require.NoError(b, o.FS.RemoveAll(o.Dirs[0]))
 	}
-}
-
-// BenchmarkDurableAppend measures group commit with flush.messages=1 and 32 producers per CPU on
-// one partition.
-func BenchmarkDurableAppend(b *testing.B) {
-	_, l := benchLog(b)
-	c := *l.config.Load()
-	c.FlushMessages = 1
-	l.SetConfig(c)
-	b.SetParallelism(32)
-	b.RunParallel(func(p *testing.PB) {
-		batch := benchBatch(b, 1, 100, -1)
-		for p.Next() {
-			if _, err := l.Append(batch, 0, OriginClient, -1); err != nil {
-				b.Error(err)
-				return
-			}
-		}
-	})
 }
 
 // BenchmarkCleanShutdown closes a store with 2,000 unflushed logs.

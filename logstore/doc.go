@@ -5,8 +5,8 @@
 // A [Store] manages the log directories and the [Log] of each partition. [OpenLog] opens a
 // standalone log, which is used for the metadata log. An append assigns offsets, validates producer
 // state, rolls the segment if needed, writes, indexes and publishes (append.go). A read returns a
-// file range from an immutable segment list (read.go). Concurrent flushes share one fsync
-// (groupcommit.go).
+// file range from an immutable segment list (read.go). Flushes run in the background,
+// concurrently for different logs (flushqueue.go).
 //
 // # Loading and recovery
 //

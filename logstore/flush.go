@@ -5,14 +5,13 @@ import (
 	"path/filepath"
 )
 
-// Flush makes all records up to the log end offset durable. Concurrent calls share one fdatasync. A
-// failed sync takes the log directory offline and is never retried, because the kernel may have
-// dropped the dirty pages.
+// Flush makes all records up to the log end offset durable. A failed sync takes the log
+// directory offline and is never retried, because the kernel may have dropped the dirty pages.
 func (l *Log) Flush() error {
 	if target := l.leo.Load(); l.recoveryPoint.Load() >= target {
 		return l.checkOnline()
 	}
-	return l.committer.flush(l.flushAll)
+	return l.flushAll()
 }
 
 // flushAll syncs the log up to the current log end offset.

@@ -38,29 +38,6 @@ func (f syncHookFile) Sync() error {
 	return f.File.Sync()
 }
 
-// A retry can arrive while the original write is still waiting for its sync, or after its
-// connection was lost.
-func TestDuplicateAppendWaitsForFlush(t *testing.T) {
-	mem := vfs.NewMem()
-	s, err := testStore(t, mem, Options{})
-	require.NoError(t, err)
-	l, err := s.Create(crashTP, UUID{1}, Config{})
-	require.NoError(t, err)
-	_, err = l.Append(idempotentBatch(t, 7, 0), 0, OriginClient, -1)
-	require.NoError(t, err)
-	l.SetConfig(Config{FlushMessages: 1})
-	info, err := l.Append(idempotentBatch(t, 7, 0), 0, OriginClient, -1)
-	require.NoError(t, err)
-	require.True(t, info.Duplicate)
-
-	s, err = testStore(t, mem.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepNone}), Options{})
-	require.NoError(t, err)
-	l = s.Log(crashTP)
-	require.NotNil(t, l, "the acknowledged log was lost")
-	require.Greater(t, l.LogEndOffset(), info.LastOffset)
-	require.NoError(t, s.Close(1))
-}
-
 // A segment rolled during a flush has unsynced indexes, which recovery trusts below the recovery
 // point. After a power failure, consumers would see aborted records.
 func TestRecoveryPointStaysBelowSegmentRolledDuringFlush(t *testing.T) {

@@ -72,8 +72,8 @@ type Log struct {
 	// lastSnapshot is the offset of the newest producer snapshot, or -1 if unknown.
 	lastSnapshot int64
 
-	committer groupCommitter
-	flushMu   sync.Mutex // flushMu is held across fdatasync. Acquire it before appendMu.
+	flushRequest flushRequest
+	flushMu      sync.Mutex // flushMu is held across fdatasync. Acquire it before appendMu.
 	// recoverySnapshot is the offset of the last producer snapshot written for fast recovery.
 	// Guarded by flushMu.
 	recoverySnapshot int64

@@ -20,6 +20,8 @@ type logDir struct {
 	onFailure func(dir string, cause error)
 	failed    atomic.Pointer[offlineError]
 
+	flushes flushQueue
+
 	health dirHealth
 	space  diskSpace
 	scan   dirScan // Directory contents at startup.

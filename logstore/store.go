@@ -61,6 +61,8 @@ type Options struct {
 	RequireAllDirs bool
 	// ManualScheduling disables the scheduler goroutine. The caller must call RunDueTasks.
 	ManualScheduling bool
+	// ManualFlushes keeps Log.RequestFlush from starting goroutines. The caller must call RunNextFlush.
+	ManualFlushes bool
 	// OnDirFailure is called once for each directory that went offline.
 	OnDirFailure func(dir string, cause error)
 	// Metadata verifies and formats the metadata log. It is nil if the node stores none.

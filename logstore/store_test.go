@@ -117,14 +117,18 @@ func TestFailedWriteTakesDirOfflineAndIsNotVisible(t *testing.T) {
 		failed := make(chan string, 1)
 		s, err := testStore(t, fs, Options{OnDirFailure: func(dir string, _ error) { failed <- dir }})
 		require.NoError(t, err)
-		l, err := s.Create(crashTP, UUID{1}, Config{FlushMessages: 1})
+		l, err := s.Create(crashTP, UUID{1}, Config{})
 		require.NoError(t, err)
 		_, err = l.Append(testBatch(t, 2, 1, "a"), 0, OriginClient, -1)
 		require.NoError(t, err)
+		require.NoError(t, l.Flush())
 		mu.Lock()
 		errInjected = vfs.ErrTorn
 		mu.Unlock()
-		_, err = l.Append(testBatch(t, 2, 1, "b"), 0, OriginClient, -1)
+		if _, err = l.Append(testBatch(t, 2, 1, "b"), 0, OriginClient, -1); op == vfs.OpSync {
+			require.NoError(t, err)
+			err = l.Flush()
+		}
 		require.ErrorIs(t, err, ErrStorage)
 		require.Equal(t, "/d", <-failed)
 		mu.Lock()

@@ -31,7 +31,8 @@ func (s *Store) verifyAndFormatDirs(ctx context.Context) error {
 	}
 	for _, path := range paths {
 		d := &logDir{
-			fs: s.opts.FS, path: path, logger: s.opts.Logger, onFailure: s.opts.OnDirFailure, prevBrokerEpoch: -1,
+			flushes: flushQueue{manual: s.opts.ManualFlushes},
+			fs:      s.opts.FS, path: path, logger: s.opts.Logger, onFailure: s.opts.OnDirFailure, prevBrokerEpoch: -1,
 			checkpoints: map[string]map[TopicPartition]int64{}, deletedOrStray: map[TopicPartition]bool{},
 		}
 		s.dirs = append(s.dirs, d)

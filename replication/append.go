@@ -10,7 +10,7 @@ import (
 )
 
 // Append validates a batch and appends it to the leader's log. If flush.messages is reached, it
-// returns only after the records are flushed. It fails with ErrNotLeader, ErrNotEnoughReplicas,
+// requests a flush but does not wait for it. It fails with ErrNotLeader, ErrNotEnoughReplicas,
 // ErrReadOnly, *protocol.RecordErrors, or another protocol or logstore error.
 func (p *Partition) Append(r AppendRequest) (AppendResult, error) {
 	p.AddStat(ProduceRequests, 1)
@@ -88,7 +88,8 @@ func (p *Partition) appendAsLeader(r AppendRequest, v validatedBatch) (result Ap
 	role := p.role.Load()
 	if role.mirror != nil {
 		if handled, err := role.interceptReadOnlyAppend(&r); handled {
-			return AppendResult{logstore.AppendInfo{FirstOffset: -1, LastOffset: -1}, role.leaderEpoch}, err
+			noOffsets := logstore.AppendInfo{FirstOffset: -1, LastOffset: -1}
+			return AppendResult{AppendInfo: noOffsets, LeaderEpoch: role.leaderEpoch}, err
 		}
 	}
 	if result, err = p.appendToLog(role, r, v); err != nil {
@@ -96,8 +97,7 @@ func (p *Partition) appendAsLeader(r AppendRequest, v validatedBatch) (result Ap
 	}
 	p.AddStat(MessagesIn, result.LastOffset-result.FirstOffset+1)
 	p.AddStat(BytesIn, int64(len(v.batch)))
-	// Do not use the log end offset: a concurrent append may not be flushed yet.
-	p.onLeaderAppend(result.LastOffset+1, result.LeaderEpoch, r.Actions)
+	result.NeedsFlush = p.onLeaderAppend(result.LastOffset+1, result.LeaderEpoch, r.Actions)
 	if current := p.role.Load(); !current.isLeader {
 		// Leadership was lost. The new leader lacks these records, so they will be truncated.
 		return result, current.checkLeader(-1)
@@ -138,9 +138,21 @@ func (p *Partition) appendToLog(role *replicaRole, r AppendRequest, v validatedB
 	return result, err
 }
 
-// onLeaderAppend reports a new log end offset to the ISR tracker and wakes follower fetches. If the
-// leader epoch has changed, the next epoch accounts for the records when it starts.
-func (p *Partition) onLeaderAppend(logEnd int64, leaderEpoch int32, actions *ActionQueue) {
+// onLeaderAppend handles an append, or a duplicate of one, that ends at logEnd. It reports whether the
+// records need a flush, in which case they count for the high watermark only afterwards.
+func (p *Partition) onLeaderAppend(logEnd int64, leaderEpoch int32, actions *ActionQueue) (needsFlush bool) {
+	if !p.log.NeedsFlush(logEnd) {
+		p.advanceLogEnd(logEnd, leaderEpoch, actions)
+		return false
+	}
+	p.requestFlush()
+	p.watchers.wake(actions) // Followers replicate the records during the flush.
+	return true
+}
+
+// advanceLogEnd reports an offset that needs no flush to the ISR tracker and wakes follower fetches. If
+// the leader epoch has changed, the next epoch accounts for the records when it starts.
+func (p *Partition) advanceLogEnd(logEnd int64, leaderEpoch int32, actions *ActionQueue) {
 	if p.commitIfSoleReplica(logEnd, leaderEpoch, actions) {
 		return
 	}

@@ -1,80 +1,15 @@
 package replication
 
 import (
-	"io/fs"
-	"strings"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"minikafka/internal/clock"
-	"minikafka/internal/vfs"
 	"minikafka/metadata"
 	"minikafka/protocol"
 )
-
-// blockingSyncFS signals the start of each segment fsync and blocks it until released.
-type blockingSyncFS struct {
-	vfs.FS
-	started, release chan struct{}
-}
-
-type blockingSyncFile struct {
-	vfs.File
-	fs *blockingSyncFS
-}
-
-func (h *blockingSyncFS) OpenFile(name string, flag int, perm fs.FileMode) (vfs.File, error) {
-	f, err := h.FS.OpenFile(name, flag, perm)
-	if err != nil || !strings.HasSuffix(name, ".log") {
-		return f, err
-	}
-	return blockingSyncFile{f, h}, nil
-}
-
-func (f blockingSyncFile) Sync() error {
-	f.fs.started <- struct{}{}
-	<-f.fs.release
-	return f.File.Sync()
-}
-
-// With flush.messages=1, the first append completes while the second is still in fsync.
-func TestHighWatermarkExcludesUnflushedConcurrentAppend(t *testing.T) {
-	held := &blockingSyncFS{started: make(chan struct{}, 16), release: make(chan struct{})}
-	n := newTestNodeWithFS(t, func(mem *vfs.Mem) vfs.FS {
-		held.FS = mem
-		return held
-	})
-	t.Cleanup(func() { close(held.release) })
-	each := "1"
-	n.apply(append(topicRecords("t", 7, 1, 1),
-		&metadata.ConfigRecord{
-			ResourceType: metadata.ResourceTopic,
-			ResourceName: "t",
-			Name:         "flush.messages",
-			Value:        &each,
-		})...)
-	p := n.Partition("t", 0)
-	appended := make(chan error, 2)
-	appendOne := func() {
-		_, err := p.Append(AppendRequest{Batch: testBatch(t, 1), Acks: -1, ProduceVersion: 9})
-		appended <- err
-	}
-	go appendOne()
-	<-held.started
-	go appendOne()
-	require.Eventually(t, func() bool { return p.Log().LogEndOffset() == 2 }, time.Minute, time.Millisecond)
-	held.release <- struct{}{}
-	require.NoError(t, <-appended)
-	<-held.started // The second append's fsync has started.
-	_, highWatermark, _, _ := p.Offsets()
-	require.EqualValues(t, 1, highWatermark)
-	held.release <- struct{}{}
-	require.NoError(t, <-appended)
-	_, highWatermark, _, _ = p.Offsets()
-	require.EqualValues(t, 2, highWatermark)
-}
 
 // The broker recovers from a panic by closing the connection, so no lock may stay held.
 func TestAppendReleasesLockOnPanic(t *testing.T) {

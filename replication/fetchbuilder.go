@@ -13,8 +13,8 @@ type fetchBuilder struct {
 	topics, forgotten map[metadata.UUID]int
 }
 
-func (b *fetchBuilder) addPartition(p *fetcherPartition) {
-	p.position = p.p.currentFetchPosition(p.leaderEpoch)
+func (b *fetchBuilder) addPartition(p *fetcherPartition, position fetchPosition) {
+	p.position = position
 	p.logStart = p.p.log.LogStartOffset()
 	p.started = true
 	p.maxBytes = b.f.sizer.partitionLimit(&b.f.o.config, p.caughtUp, p.p.hasThrottledReplicas())

@@ -29,6 +29,7 @@ type fetcher struct {
 	client    protocol.Client
 	connector fetchConnector
 	contact   *peerContact // Shared by the leader's fetchers.
+	flushes   bool         // See fetcherID.
 
 	mu         sync.Mutex
 	partitions map[partitionKey]*fetcherPartition
@@ -56,6 +57,9 @@ type fetcher struct {
 	// The leader has responded since the last error. While false, fetches have no max wait, so a
 	// reconnect is detected quickly.
 	connected bool
+
+	// flushing holds the partitions whose records from the last response are being flushed.
+	flushing []*Partition
 
 	nextLogStartPoll time.Time // See pollLogStarts.
 }
@@ -109,12 +113,21 @@ const maxPartitionsPerRequest = 10_000
 // throttledFetchBackoff is the delay before a throttled partition is checked again.
 const throttledFetchBackoff = 100 * time.Millisecond
 
+const (
+	// maxFlushWait limits how long a fetcher waits for the flushes of one response. Slower partitions
+	// then leave the fetch session, so that they do not delay the others.
+	maxFlushWait = 50 * time.Millisecond
+	// flushPollInterval is the delay before such a partition is checked again.
+	flushPollInterval = 10 * time.Millisecond
+)
+
 func newFetcher(o *fetcherOptions, id fetcherID, address string) *fetcher {
 	f := &fetcher{
 		o:           o,
 		leader:      id.leader,
 		address:     address,
 		contact:     new(peerContact),
+		flushes:     id.flushes,
 		wake:        make(chan struct{}, 1),
 		partitions:  map[partitionKey]*fetcherPartition{},
 		inSession:   map[partitionKey]*fetcherPartition{},
@@ -125,6 +138,9 @@ func newFetcher(o *fetcherOptions, id fetcherID, address string) *fetcher {
 		failureLog:  failureLog{lastLine: map[FetchFailureReason]time.Time{}},
 	}
 	f.connector.clientID = fmt.Sprintf("broker-%d-fetcher-%d", o.nodeID, id.index)
+	if id.flushes {
+		f.connector.clientID += "-flush"
+	}
 	f.client = protocol.Client{
 		ID:      f.connector.clientID,
 		Address: address,
@@ -224,6 +240,7 @@ func (f *fetcher) run(ctx context.Context) {
 		case !wasConnected && f.connected:
 			reconnected()
 		}
+		AwaitFlushes(ctx, f.flushing, maxFlushWait)
 		if !next.IsZero() {
 			f.sleepUntil(ctx, next)
 		}
@@ -249,6 +266,7 @@ func (f *fetcher) close() {
 func (f *fetcher) handleResponse(
 	resp kmsg.Response, err error, interrupted bool,
 ) (outOfRange []*fetcherPartition, next time.Time) {
+	f.flushing = slices.Delete(f.flushing, 0, len(f.flushing))
 	f.interrupted = err != nil && interrupted
 	if !f.interrupted {
 		f.connected = err == nil
@@ -338,15 +356,14 @@ func (f *fetcher) buildRequest(interrupt context.CancelFunc) (req *kmsg.FetchReq
 		if !p.p.NeedsLogOpen() {
 			delete(f.opening, p)
 		}
-		switch {
-		case p.removed || p.p.NeedsLogOpen() || p.p.isLogUnusable():
+		if p.removed || p.p.NeedsLogOpen() || p.p.isLogUnusable() {
 			// A replica with an unusable log must not fetch, or it could join the ISR.
 			b.forgetPartition(p)
-		case f.maybeDelayFetch(p, now):
+		} else if position, ok := f.nextFetchPosition(p, now); ok {
+			b.addPartition(p, position)
+		} else {
 			b.forgetPartition(p)
 			p.queued, f.delayed = true, append(f.delayed, p)
-		default:
-			b.addPartition(p)
 		}
 	}
 	for _, p := range f.delayed {
@@ -367,6 +384,21 @@ func (f *fetcher) buildRequest(interrupt context.CancelFunc) (req *kmsg.FetchReq
 	f.interrupt, f.sentAt = interrupt, now
 	f.contact.waiting.Store(true)
 	return b.req, next
+}
+
+// nextFetchPosition returns the position to send for p. ok is false if p must wait until p.retryAt.
+func (f *fetcher) nextFetchPosition(p *fetcherPartition, now time.Time) (position fetchPosition, ok bool) {
+	if f.maybeDelayFetch(p, now) {
+		return position, false
+	}
+	position = p.p.currentFetchPosition(p.leaderEpoch)
+	// The leader takes the fetch offset as an acknowledgment of all records below it.
+	if p.p.log.NeedsFlush(position.logEndOffset) {
+		p.p.requestFlush()
+		p.retryAt = now.Add(flushPollInterval)
+		return position, false
+	}
+	return position, true
 }
 
 // maybeDelayFetch reports whether fetching p must wait until p.retryAt because of a backoff, the
@@ -495,6 +527,7 @@ func (f *fetcher) applyPartitionResponse(p *fetcherPartition, partResp *kmsg.Fet
 				return
 			}
 			p.caughtUp = p.p.Lag() == 0
+			f.maybeStartFlush(p.p)
 		}
 	case actionTruncate:
 		if err = f.truncate(p, offset, false); err == nil {
@@ -512,6 +545,18 @@ func (f *fetcher) applyPartitionResponse(p *fetcherPartition, partResp *kmsg.Fet
 	case actionTruncateFully, actionListOffsets:
 	}
 	f.requeuePartition(p, err)
+}
+
+// maybeStartFlush requests a flush if an append has reached flush.messages. It runs concurrently with
+// the appends and flushes of the response's other partitions.
+func (f *fetcher) maybeStartFlush(p *Partition) {
+	if !p.needsFlush() {
+		return
+	}
+	p.requestFlush()
+	if f.flushes { // Otherwise the config has just changed, and p is about to move to another fetcher.
+		f.flushing = append(f.flushing, p)
+	}
 }
 
 // requeuePartition queues p for the next fetch request. If an operation on the local log failed

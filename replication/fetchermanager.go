@@ -39,10 +39,21 @@ type fetcherManager struct {
 }
 
 // fetcherID identifies one of the fetchers for a leader.
-type fetcherID struct{ leader, index int32 }
+type fetcherID struct {
+	leader, index int32
+	// flushes is true for the fetchers of topics that set flush.messages. They wait for flushes between
+	// fetches, which must not delay the other topics.
+	flushes bool
+}
 
 func (id fetcherID) compare(other fetcherID) int {
-	return cmp.Or(cmp.Compare(id.leader, other.leader), cmp.Compare(id.index, other.index))
+	switch {
+	case id.flushes == other.flushes:
+		return cmp.Or(cmp.Compare(id.leader, other.leader), cmp.Compare(id.index, other.index))
+	case id.flushes:
+		return 1
+	}
+	return -1
 }
 
 // fetchAssignment is the fetcher and leader epoch of a follower partition.
@@ -88,7 +99,7 @@ func (s *fetcherManager) addPartition(p *Partition, leader *metadata.Broker, lea
 }
 
 func (s *fetcherManager) addLocked(p *Partition, leader *metadata.Broker, leaderEpoch int32) {
-	id := fetcherID{leader.ID, s.indexFor(p)}
+	id := s.fetcherFor(p, leader.ID)
 	if old, ok := s.assignments[p]; ok && old.fetcherID != id {
 		s.removeLocked(p, old.fetcherID)
 	}
@@ -100,6 +111,10 @@ func (s *fetcherManager) addLocked(p *Partition, leader *metadata.Broker, leader
 		}
 	}
 	f.addPartition(p, leaderEpoch)
+}
+
+func (s *fetcherManager) fetcherFor(p *Partition, leader int32) fetcherID {
+	return fetcherID{leader: leader, index: s.indexFor(p), flushes: p.flushesByCount()}
 }
 
 // indexFor returns the index of p's fetcher. Once the fetchers are split, each log directory has its
@@ -205,10 +220,17 @@ func (s *fetcherManager) resize(perLeader uint32, image *metadata.Image) {
 	s.redistributeLocked(image)
 }
 
+// redistribute moves each partition to the fetcher that it now belongs to.
+func (s *fetcherManager) redistribute(image *metadata.Image) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.redistributeLocked(image)
+}
+
 // redistributeLocked moves each partition to the fetcher that it now belongs to. The caller holds mu.
 func (s *fetcherManager) redistributeLocked(image *metadata.Image) {
 	for p, a := range maps.Clone(s.assignments) {
-		if leader := image.Broker(a.leader); leader != nil && s.indexFor(p) != a.index {
+		if leader := image.Broker(a.leader); leader != nil && s.fetcherFor(p, a.leader) != a.fetcherID {
 			s.addLocked(p, leader, a.leaderEpoch)
 		}
 	}

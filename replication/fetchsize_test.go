@@ -71,7 +71,7 @@ func TestFetcherHonorsReplicaFetchConfigs(t *testing.T) {
 		"replica.fetch.max.bytes": "16777216", "replica.fetch.response.max.bytes": "20000000", "replica.fetch.min.bytes": "7",
 		"replica.fetch.wait.max.ms": "50", "replica.fetch.backoff.ms": "20", "replica.socket.timeout.ms": "4000",
 	}))
-	f := newFetcher(o, fetcherID{2, 3}, "")
+	f := newFetcher(o, fetcherID{leader: 2, index: 3}, "")
 	f.connected, f.sizer.growth = true, 31<<20
 	f.addPartition(n.Partition("t", 0), 0)
 	req := requireNextFetch(t, f, 0)

@@ -100,6 +100,9 @@ func (p *Partition) truncateLocked(offset int64, fully bool) error {
 	p.publishMu.Lock()
 	p.highWatermark.Store(p.log.HighWatermark())
 	p.publishMu.Unlock()
+	if p.needsFlush() { // A truncation can lower the recovery point below the new log end offset.
+		p.requestFlush()
+	}
 	return nil
 }
 

@@ -116,7 +116,11 @@ type isrTracker struct {
 	// exempt is metadata.Partition.ExemptReplicas, or 0 while the ELR of the committed ISR is unknown.
 	exempt int
 
+	// logEnd excludes the leader's records that await a flush, so followers can be ahead of it.
 	logEnd, highWatermark int64
+
+	// flushLatency is the latency of the leader's last flush, or 0 if the topic does not flush.
+	flushLatency time.Duration
 
 	sample      progressSample
 	commitDelay delayCounter
@@ -170,9 +174,11 @@ func newISRTracker(opts isrTrackerOptions) *isrTracker {
 
 // startEpoch starts the leader epoch at logEnd, with the last known high watermark. Follower
 // offsets are capped at logEnd, because a truncation for the previous leader may have just removed
-// records that the followers reported.
-func (s *isrTracker) startEpoch(logEnd, highWatermark int64, now time.Time) {
-	s.epochStart, s.logEnd, s.highWatermark = logEnd, logEnd, min(highWatermark, logEnd)
+// records that the followers reported. The records from flushed onward await a flush and onAppend.
+func (s *isrTracker) startEpoch(logEnd, flushed, highWatermark int64, now time.Time) {
+	s.epochStart = logEnd
+	s.highWatermark = min(highWatermark, logEnd)
+	s.logEnd = max(flushed, s.highWatermark)
 	for i := range s.followers {
 		f := &s.followers[i]
 		f.logEndOffset = min(f.logEndOffset, logEnd)

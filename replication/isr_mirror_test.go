@@ -16,7 +16,7 @@ func TestTruncationSettlesOnlyAfterFollowersHaveTruncated(t *testing.T) {
 	// The follower fetches in the new epoch before the leader truncates to 50.
 	s.onFetch(followerFetch{replica: 2, offset: 100, eligible: true, now: now})
 	s.forgetProgressAbove(50)
-	s.startEpoch(50, 50, now)
+	s.startEpoch(50, 50, 50, now)
 	require.False(t, s.isSettled(50))
 
 	s.onFetch(followerFetch{replica: 2, offset: 50, eligible: true, now: now})

@@ -47,11 +47,11 @@ func (d *delayCounter) observe(delayed, hadWork bool, limit int) {
 type progressSample struct {
 	logEnd  int64
 	hadWork bool // The log had grown since the check before.
-	writing bool // An append was in progress.
+	writing bool // An append or its flush was in progress.
 }
 
-// checkProgress runs one check. writing is true if the leader is appending to its log. It returns the
-// followers that were delayed at the check.
+// checkProgress runs one check. writing is true if the leader is appending to its log or flushing
+// it. It returns the followers that were delayed at the check.
 func (s *isrTracker) checkProgress(now time.Time, writing bool) (delayed []int32) {
 	sample := s.sample
 	s.sample = progressSample{logEnd: s.logEnd, hadWork: s.logEnd > sample.logEnd, writing: writing}
@@ -64,9 +64,10 @@ func (s *isrTracker) checkProgress(now time.Time, writing bool) (delayed []int32
 	limit := s.slowFollowerChecks()
 	for i := range s.followers {
 		f := &s.followers[i]
-		// A follower under heavy load is behind too, but it keeps fetching.
+		// A follower under heavy load is behind too, but it keeps fetching. It does not fetch during a
+		// flush, which is no fault unless it takes much longer than the leader's.
 		isDelayed := f.logEndOffset >= 0 && f.logEndOffset < sample.logEnd &&
-			now.Sub(f.lastFetch) >= progressCheckInterval
+			now.Sub(f.lastFetch) >= progressCheckInterval+2*s.flushLatency
 		if f.slow || slices.Contains(s.committed, f.id) {
 			f.delay.observe(isDelayed, sample.hadWork, limit)
 		} else {

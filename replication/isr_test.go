@@ -66,10 +66,10 @@ func runISRCommand(t *testing.T, sp **isrTracker, d *datadriven.TestData) string
 		})
 		*sp = s
 		if !d.HasArg("deferred") {
-			s.startEpoch(s.logEnd, int64(number("hw", 0)), now)
+			s.startEpoch(s.logEnd, s.logEnd, int64(number("hw", 0)), now)
 		}
 	case "start-epoch":
-		s.startEpoch(int64(number("end", 0)), int64(number("hw", 0)), now)
+		s.startEpoch(int64(number("end", 0)), int64(number("end", 0)), int64(number("hw", 0)), now)
 	case "append":
 		s.onAppend(int64(number("end", 0)), now)
 	case "fetch":
@@ -132,7 +132,7 @@ func TestISRInvariantsModelCheck(t *testing.T) {
 			}),
 			controller: []int32{1, 2},
 		}
-		w.isr.startEpoch(0, 0, testTime(0))
+		w.isr.startEpoch(0, 0, 0, testTime(0))
 		seen := map[string]bool{}
 		exploreISRStates(t, w, 9, seen)
 		require.Greater(t, len(seen), 1000)
@@ -155,7 +155,7 @@ func TestISRInvariantsDuringReassignmentModelCheck(t *testing.T) {
 			adding:           []int32{2, 3},
 			controllerMinISR: controllerMinISR,
 		}
-		w.isr.startEpoch(0, 0, testTime(0))
+		w.isr.startEpoch(0, 0, 0, testTime(0))
 		seen := map[string]bool{}
 		exploreISRStates(t, w, 8, seen)
 		require.Greater(t, len(seen), 1000)
@@ -167,7 +167,7 @@ func TestISRExemptsAddingReplicasOnlyWithoutELR(t *testing.T) {
 	s := newISRTracker(isrTrackerOptions{
 		self: 1, replicas: []int32{1, 2, 3}, isr: []int32{1}, minInsync: 2, exempt: 2, now: now, eligible: anyReplica,
 	})
-	s.startEpoch(0, 0, now)
+	s.startEpoch(0, 0, 0, now)
 	require.True(t, s.onAppend(1, now))
 	s.commitISR([]int32{1, 2}, 1, now)
 	s.commitISR([]int32{1}, 2, now)

@@ -412,12 +412,19 @@ func (m *Manager) hostedTopics() map[string]*hostedTopic {
 }
 
 func (m *Manager) reconfigureTopics(image *metadata.Image, affected map[string]*hostedTopic, values *config.Values) {
+	flushChanged := false
 	for name, t := range affected {
-		t.config.Store(topicConfigInImage(image, name, values))
+		c := topicConfigInImage(image, name, values)
+		if old := t.config.Swap(c); old.log.FlushMessages != c.log.FlushMessages {
+			flushChanged = true
+		}
 		for _, p := range *t.partitions.Load() {
 			if p != nil {
 				p.reconfigure()
 			}
 		}
+	}
+	if flushChanged {
+		m.fetchers.redistribute(image)
 	}
 }

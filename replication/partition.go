@@ -70,6 +70,9 @@ type Partition struct {
 
 	copyRelease atomic.Pointer[copyRelease] // See ReleaseCopied.
 
+	flushErr     atomic.Pointer[error] // The error of a failed flush, after which the log is offline.
+	flushLatency atomic.Int64          // Latency of the last requested flush in nanoseconds.
+
 	lag   atomic.Int64 // Follower lag in records; see Lag.
 	stats partitionStats
 }
@@ -118,6 +121,14 @@ func (r *replicaRole) checkLeader(currentLeaderEpoch int32) error {
 // appended in that epoch cannot have been truncated.
 func (r *replicaRole) hasLedSince(leaderEpoch int32) bool {
 	return r.offlineErr == nil && r.isLeader && r.leaderSinceEpoch <= leaderEpoch && leaderEpoch <= r.leaderEpoch
+}
+
+// checkLedSince returns the error for a record appended in leaderEpoch unless hasLedSince holds.
+func (r *replicaRole) checkLedSince(leaderEpoch int32) error {
+	if err := r.checkLeader(-1); err != nil || r.hasLedSince(leaderEpoch) {
+		return err
+	}
+	return ErrNotLeader
 }
 
 // needsEpochStart reports whether this leader's epoch has yet to be recorded in the log.
@@ -205,4 +216,6 @@ type AppendRequest struct {
 type AppendResult struct {
 	logstore.AppendInfo
 	LeaderEpoch int32
+	// NeedsFlush is true if even an acks=1 response must wait, until CheckFlushed reports done.
+	NeedsFlush bool
 }

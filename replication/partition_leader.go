@@ -110,8 +110,12 @@ func (p *Partition) startLeaderEpochLocked() error {
 	if current.isTruncating() {
 		p.isr.forgetProgressAbove(logEnd)
 	}
-	p.isr.startEpoch(logEnd, max(p.log.HighWatermark(), p.log.LogStartOffset()), p.now())
+	flushed := p.log.AcknowledgeableEnd()
+	p.isr.startEpoch(logEnd, flushed, max(p.log.HighWatermark(), p.log.LogStartOffset()), p.now())
 	p.role.Store(&current)
+	if flushed < logEnd {
+		p.requestFlush()
+	}
 	p.publishHighWatermark(p.isr.highWatermark, nil)
 	p.watchers.wake(nil)
 	return nil
@@ -129,7 +133,13 @@ func (p *Partition) reconfigure() {
 // applyConfigLocked applies the topic config to the open log and the ISR. The caller holds mu.
 func (p *Partition) applyConfigLocked() {
 	s := p.config.Load()
+	flushMessages := p.log.Config().FlushMessages
 	p.log.SetConfig(s.log)
+	// A lower flush.messages also applies to the existing records. After a higher one, the flush that is
+	// already running releases the waiters.
+	if p.role.Load() != nil && s.log.FlushMessages < flushMessages && p.needsFlush() {
+		p.requestFlush()
+	}
 	if p.isr != nil && p.isr.setMinISR(s.minInsync, p.now()) {
 		p.publishHighWatermark(p.isr.highWatermark, nil)
 	}

@@ -197,5 +197,5 @@ func (p *Partition) IsSettledAt(logEnd int64, leaderEpoch int32) bool {
 	defer p.mu.RUnlock()
 	role := p.role.Load()
 	return role.checkLeader(leaderEpoch) == nil && role.epochStarted && p.log.LogEndOffset() == logEnd &&
-		p.isr.isSettled(logEnd)
+		!p.log.NeedsFlush(logEnd) && p.isr.isSettled(logEnd)
 }

@@ -70,7 +70,11 @@ func (m *Manager) checkFollowers() {
 	removed := map[int32]int{}
 	m.forEachReplicatedLeader(func(p *Partition) {
 		p.expireTailCheck()
-		for _, id := range p.isr.checkProgress(p.now(), !p.logIsIdle()) {
+		p.isr.flushLatency = 0
+		if p.flushesByCount() {
+			p.isr.flushLatency = time.Duration(p.flushLatency.Load())
+		}
+		for _, id := range p.isr.checkProgress(p.now(), !p.logIsIdle() || p.needsFlush()) {
 			delayed[id] = true
 		}
 		if !enabled {

@@ -20,7 +20,7 @@ func newPacedPartition(minISR int32) *pacedPartition {
 		self: 1, replicas: members, isr: members, minInsync: minISR, maxLag: 30 * time.Second,
 		eligible: anyReplica, now: p.now,
 	})
-	p.startEpoch(0, 0, p.now)
+	p.startEpoch(0, 0, 0, p.now)
 	return p
 }
 

@@ -227,7 +227,7 @@ func (w *commitWaiter) complete(err error) {
 
 // MayBeCommitted is a lock-free check of whether CheckCommitted could report done.
 func (p *Partition) MayBeCommitted(lastOffset int64, leaderEpoch int32) bool {
-	return p.highWatermark.Load() > lastOffset || !p.role.Load().hasLedSince(leaderEpoch)
+	return p.highWatermark.Load() > lastOffset || !p.role.Load().hasLedSince(leaderEpoch) || p.flushErr.Load() != nil
 }
 
 // CheckCommitted reports whether the wait for lastOffset, appended in leaderEpoch, is done. When
@@ -237,14 +237,11 @@ func (p *Partition) CheckCommitted(lastOffset int64, leaderEpoch int32) (done bo
 	// leader epoch with different records.
 	highWatermark := p.highWatermark.Load()
 	r := p.role.Load()
-	if err := r.checkLeader(-1); err != nil {
+	if err := r.checkLedSince(leaderEpoch); err != nil {
 		return true, err
 	}
-	if !r.hasLedSince(leaderEpoch) {
-		return true, ErrNotLeader
-	}
 	if highWatermark <= lastOffset {
-		return false, nil
+		return p.checkFlushFailed()
 	}
 	if !r.soleReplica && p.underMinISR() {
 		return true, ErrNotEnoughReplicasAfterAppend

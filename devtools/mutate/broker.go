@@ -47,10 +47,10 @@ var brokerMutants = []mutant{ //nolint:gochecknoglobals // immutable table
 	},
 	{
 		breaks: "a duplicate batch is acknowledged only after the original is flushed",
-		pkg:    "logstore",
-		old:    "return info, dup.LastOffset >= l.recoveryPoint.Load() && config.FlushMessages == 1, nil",
-		new:    "return info, false, nil",
-		test:   "TestDuplicateAppendWaitsForFlush",
+		pkg:    "replication",
+		old:    "result.NeedsFlush = p.onLeaderAppend(",
+		new:    "result.NeedsFlush = !result.Duplicate && p.onLeaderAppend(",
+		test:   "TestDuplicateAppendWaitsForFlushOfOriginal",
 	},
 	{
 		breaks: "the recovery point does not pass a segment rolled during a flush",
@@ -133,9 +133,16 @@ var brokerMutants = []mutant{ //nolint:gochecknoglobals // immutable table
 	{
 		breaks: "the high watermark excludes unflushed records of a concurrent append",
 		pkg:    "replication",
-		old:    "p.onLeaderAppend(result.LastOffset+1,",
-		new:    "p.onLeaderAppend(p.log.LogEndOffset(),",
-		test:   "TestHighWatermarkExcludesUnflushedConcurrentAppend",
+		old:    "p.advanceLogEnd(p.log.AcknowledgeableEnd(),",
+		new:    "p.advanceLogEnd(p.log.LogEndOffset(),",
+		test:   "TestAppendsDuringFlushShareTheNextFlush",
+	},
+	{
+		breaks: "a new leader epoch does not commit unflushed records",
+		pkg:    "replication",
+		old:    "flushed := p.log.AcknowledgeableEnd()",
+		new:    "flushed := logEnd",
+		test:   "TestNewLeaderEpochDoesNotCommitUnflushedRecords",
 	},
 	{
 		breaks: "the high watermark does not advance below min.insync.replicas",

@@ -28,8 +28,12 @@ func (c *Cluster) DelayDisk(id int, d DiskDelay) (remove func()) {
 	return sync.OnceFunc(func() { close(active.removed) })
 }
 
+// DelayedOperations returns the number of operations that the node's latest DiskDelay is holding.
+func (c *Cluster) DelayedOperations(id int) int { return int(c.nodes[id].delay.Load().waiting.Load()) }
+
 type activeDelay struct {
 	DiskDelay
+	waiting atomic.Int32
 	removed chan struct{}
 }
 
@@ -37,6 +41,8 @@ func (d *activeDelay) wait(name string, isSync bool) {
 	if d == nil || d.SyncOnly && !isSync || !strings.Contains(name, d.Path) {
 		return
 	}
+	d.waiting.Add(1)
+	defer d.waiting.Add(-1)
 	var elapsed <-chan time.Time
 	if d.Delay > 0 {
 		elapsed = time.After(d.Delay)

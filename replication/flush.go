@@ -1,0 +1,127 @@
+package replication
+
+import (
+	"context"
+	"math"
+	"time"
+
+	"minikafka/internal/clock"
+)
+
+// This file applies flush.messages to replication (ADR 0037). Appends do not flush. They request a
+// background flush, and whatever would acknowledge their records waits for it:
+//
+//   - The leader gives the ISR tracker only offsets that need no flush, so the high watermark never
+//     passes its own unflushed records. Followers read up to the log end offset, so their flushes
+//     overlap with the leader's.
+//   - An acks=1 request waits for the leader's flush (CheckFlushed), also if its batch is a duplicate.
+//   - A follower's fetch offset is its acknowledgment, so a partition is left out of the fetch session
+//     while that offset needs a flush (nextFetchPosition). The test is on the log's state and not on the
+//     preceding event, so it also covers restarts, truncations, config changes and directory moves.
+//
+// With flush.messages=1, every record below the high watermark is therefore durable on the entire ISR.
+
+// flushListener implements logstore.FlushListener for a Partition.
+type flushListener Partition
+
+// OnFlush completes the operations that waited for the flush.
+func (l *flushListener) OnFlush(latency time.Duration, err error) {
+	p := (*Partition)(l)
+	p.flushLatency.Store(int64(latency))
+	if err != nil {
+		p.failFlushWaiters(err)
+		return
+	}
+	var actions ActionQueue
+	p.publishFlushed(&actions)
+	actions.TryCompleteAll()
+}
+
+func (p *Partition) failFlushWaiters(err error) {
+	p.flushErr.Store(&err)
+	p.watchers.wake(nil)
+}
+
+// requestFlush starts a background flush of the log. It does not block.
+func (p *Partition) requestFlush() { p.log.RequestFlush((*flushListener)(p)) }
+
+// needsFlush reports whether the log has records that must not be acknowledged yet.
+func (p *Partition) needsFlush() bool { return p.log.NeedsFlush(p.log.LogEndOffset()) }
+
+// flushesByCount reports whether the topic sets flush.messages.
+func (p *Partition) flushesByCount() bool { return p.config.Load().log.FlushMessages != math.MaxInt64 }
+
+// publishFlushed reports the flushed records to the ISR tracker, if this replica leads, and wakes the
+// waiters.
+func (p *Partition) publishFlushed(actions *ActionQueue) {
+	// Load the role before the offset. A log is not truncated within a started leader epoch, and
+	// advanceLogEnd ignores the offset if that epoch has ended.
+	if role := p.role.Load(); role.isLeader && role.epochStarted {
+		p.advanceLogEnd(p.log.AcknowledgeableEnd(), role.leaderEpoch, actions)
+	}
+	p.watchers.wake(actions) // The high watermark need not have changed for an acks=1 request to complete.
+}
+
+// MayBeFlushed is a lock-free check of whether CheckFlushed could report done.
+func (p *Partition) MayBeFlushed(lastOffset int64, leaderEpoch int32) bool {
+	return !p.log.NeedsFlush(lastOffset+1) || p.flushErr.Load() != nil || !p.role.Load().hasLedSince(leaderEpoch)
+}
+
+// CheckFlushed is like CheckCommitted, but waits only until the leader has satisfied flush.messages.
+func (p *Partition) CheckFlushed(lastOffset int64, leaderEpoch int32) (done bool, err error) {
+	// Test the offset before checking leadership. Afterwards it could belong to another leader's records.
+	needsFlush := p.log.NeedsFlush(lastOffset + 1)
+	if err := p.role.Load().checkLedSince(leaderEpoch); err != nil {
+		return true, err
+	}
+	if needsFlush {
+		return p.checkFlushFailed()
+	}
+	return true, nil
+}
+
+// checkFlushFailed ends a wait with the error of a failed flush, if there was one.
+func (p *Partition) checkFlushFailed() (done bool, err error) {
+	if failure := p.flushErr.Load(); failure != nil {
+		return true, *failure
+	}
+	return false, nil
+}
+
+// AwaitFlushes blocks until the records that the partitions have now satisfy flush.messages, their
+// flushes fail, timeout elapses or ctx is done. The flushes must have been requested.
+func AwaitFlushes(ctx context.Context, partitions []*Partition, timeout time.Duration) {
+	if len(partitions) == 0 {
+		return
+	}
+	ends := make([]int64, len(partitions))
+	for i, p := range partitions {
+		ends[i] = p.log.LogEndOffset()
+	}
+	timer := clock.WithoutOffset(partitions[0].clock).NewTimer(timeout)
+	defer timer.Stop()
+	wake := make(chan struct{}, 1)
+	for i, p := range partitions {
+		if !p.awaitFlush(ctx, ends[i], wake, timer) {
+			return
+		}
+	}
+}
+
+// awaitFlush waits for the records below end. It returns false if timer fires or ctx is done first.
+func (p *Partition) awaitFlush(ctx context.Context, end int64, wake chan struct{}, timer clock.Timer) bool {
+	defer p.Watch(wake)()
+	for p.log.NeedsFlush(end) && p.flushErr.Load() == nil {
+		select {
+		case <-wake:
+		case <-timer.C():
+			return false
+		case <-ctx.Done():
+			return false
+		}
+	}
+	if p.role.Load().isLeader {
+		p.publishFlushed(nil) // OnFlush may not have raised the high watermark yet.
+	}
+	return true
+}
