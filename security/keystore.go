@@ -14,7 +14,6 @@ import (
 	"unicode/utf16"
 
 	"github.com/pavlo-v-chernykh/keystore-go/v4"
-	"github.com/youmark/pkcs8"
 	"software.sslmate.com/src/go-pkcs12"
 
 	"minikafka/config"
@@ -167,7 +166,7 @@ func pemKeyPair(text []byte, keyPassword string) ([]tls.Certificate, error) {
 		case "PRIVATE KEY":
 			key, err = x509.ParsePKCS8PrivateKey(block.Bytes)
 		case "ENCRYPTED PRIVATE KEY":
-			key, err = pkcs8.ParsePKCS8PrivateKey(block.Bytes, []byte(keyPassword))
+			key, err = parseEncryptedKey(block.Bytes, keyPassword)
 		case "RSA PRIVATE KEY", "EC PRIVATE KEY":
 			err = fmt.Errorf("%s is not supported; convert the key to PKCS#8 with openssl pkcs8 -topk8", block.Type)
 		default:
