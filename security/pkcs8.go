@@ -1,7 +1,6 @@
 package security
 
 import (
-	"bytes"
 	"crypto/cipher"
 	"crypto/des"  //nolint:gosec // Existing keys are encrypted with it.
 	"crypto/sha1" //nolint:gosec // The PKCS#12 key derivation requires it.
@@ -10,6 +9,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 	"unicode/utf16"
 
 	"github.com/youmark/pkcs8"
@@ -70,11 +70,12 @@ func derivePKCS12Key(password string, salt []byte, iterations int, purpose byte,
 	for _, unit := range utf16.Encode([]rune(password + "\x00")) {
 		encodedPassword = binary.BigEndian.AppendUint16(encodedPassword, unit)
 	}
-	input := append(repeatToBlocks(salt), repeatToBlocks(encodedPassword)...)
+	diversifier := repeatToBlocks([]byte{purpose})
+	input := slices.Concat(repeatToBlocks(salt), repeatToBlocks(encodedPassword))
 
 	var key []byte
 	for len(key) < size {
-		digest := sha1.Sum(append(bytes.Repeat([]byte{purpose}, sha1.BlockSize), input...)) //nolint:gosec // See the import.
+		digest := sha1.Sum(slices.Concat(diversifier, input)) //nolint:gosec // See the import.
 		for range iterations - 1 {
 			digest = sha1.Sum(digest[:]) //nolint:gosec // See the import.
 		}

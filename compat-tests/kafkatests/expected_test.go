@@ -125,10 +125,10 @@ func TestReportCountsOnlyRealPasses(t *testing.T) {
 	counts := report(exampleCatalog(), []result{
 		{Class: "A", Method: "plain", Status: passed},
 		{Class: "A", Method: "parameterized", Status: noCluster},
-		{Class: "A", Method: "internal", Status: failed},
-		{Class: "B", Method: "other", Status: skipped},
+		{Class: "A", Method: "internal", Status: failed, Message: "no stand-in"},
 		{Class: "B", Method: "racy", Status: passed},
 	}, exampleExpectations(t))
+	assert.Contains(t, counts, "1 methods in 1 classes have not been run")
 	assert.Contains(t, counts, "| `passed` | 1 |")
 	assert.Contains(t, counts, "| `race` | 1 |")
 	assert.Contains(t, counts, "Of the 2 tests")

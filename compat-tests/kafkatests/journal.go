@@ -47,7 +47,9 @@ type journal string
 // dir returns the directory of a class. adapter/Runner.java writes the nodes' logs there.
 func (j journal) dir(class testClass) string { return filepath.Join(string(j), class.javaName) }
 
-func (j journal) resultsPath(class testClass) string { return filepath.Join(j.dir(class), "results.json") }
+func (j journal) resultsPath(class testClass) string {
+	return filepath.Join(j.dir(class), "results.json")
+}
 
 // load returns the stored results of a class.
 func (j journal) load(class testClass) ([]result, error) {
@@ -59,7 +61,21 @@ func (j journal) load(class testClass) ([]result, error) {
 		return nil, err
 	}
 	var results []result
-	return results, json.Unmarshal(text, &results)
+	err = json.Unmarshal(text, &results)
+	return results, err
+}
+
+// results returns the stored results of the classes' methods.
+func (j journal) results(classes []testClass) ([]result, error) {
+	var all []result
+	for _, class := range classes {
+		stored, err := j.load(class)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, slices.DeleteFunc(stored, func(r result) bool { return !class.includes(r) })...)
+	}
+	return all, nil
 }
 
 // store replaces the results of the class's methods.
@@ -68,7 +84,7 @@ func (j journal) store(class testClass, results []result) error {
 	if err != nil {
 		return err
 	}
-	old = slices.DeleteFunc(old, func(r result) bool { return class.includes(r) })
+	old = slices.DeleteFunc(old, class.includes)
 	text, err := json.MarshalIndent(append(old, results...), "", " ")
 	if err != nil {
 		return err

@@ -11,25 +11,32 @@ const (
 	reportEnd   = "<!-- End of generated counts. -->\n"
 )
 
-// report returns the number of test invocations in each category, as Markdown. The results must match
-// the expectations. A listed race counts as a race even if it has passed, so the report is reproducible.
+// report returns the number of test invocations in each category, as Markdown. A listed race counts as
+// a race even if it has passed, so the report is reproducible.
 func report(classes []testClass, results []result, expected expectations) string {
 	counts := map[string]int{}
+	hasRun := map[string]bool{}
 	for _, r := range results {
-		if entry := expected.find(r); entry != nil {
+		hasRun[r.Class+"."+r.Method] = true
+		if entry := expected.find(r); entry != nil && expected.check(r) == nil {
 			counts[entry.category]++
 		} else {
 			counts[string(r.Status)]++
 		}
 	}
-	methods := 0
-	for _, class := range classes {
-		methods += len(class.methods)
-	}
+	notRun := filterMethods(classes, func(class testClass, method string) bool {
+		return !hasRun[class.name+"."+method]
+	})
 
 	var text strings.Builder
-	fmt.Fprintf(&text, "The suite has %d classes with %d methods, which their parameters expand to %d tests.\n\n",
-		len(classes), methods, len(results))
+	fmt.Fprintf(&text, "The suite has %d classes with %d methods. ", len(classes), countMethods(classes))
+	if len(notRun) == 0 {
+		fmt.Fprintf(&text, "Their parameters expand them to %d tests.\n\n", len(results))
+	} else {
+		fmt.Fprintf(&text, "**%d methods in %d classes have not been run.**\n"+
+			"The counts cover only the others, which their parameters expand to %d tests.\n\n",
+			countMethods(notRun), len(notRun), len(results))
+	}
 	text.WriteString("| Category | Tests | Meaning |\n|---|--:|---|\n")
 	row := func(name, description string) {
 		fmt.Fprintf(&text, "| `%s` | %d | %s |\n", name, counts[name], description)
@@ -50,6 +57,14 @@ func report(classes []testClass, results []result, expected expectations) string
 	fmt.Fprintf(&text, "\nOf the %d tests that start a broker and need neither its JVM internals nor a Java plugin, "+
 		"%.1f %% pass.\n", withoutJVM, 100*float64(counts[string(passed)])/float64(max(withoutJVM, 1)))
 	return text.String()
+}
+
+func countMethods(classes []testClass) int {
+	count := 0
+	for _, class := range classes {
+		count += len(class.methods)
+	}
+	return count
 }
 
 // replaceReport returns a document with its generated part replaced.

@@ -27,7 +27,7 @@ var (
 	resume      = flag.Bool("resume", false, "skip the methods that have the expected results in the journal")
 	workerCount = flag.Int("workers", 4, "number of concurrent JVMs; the tests mostly wait")
 	hangTimeout = flag.Duration("hang-timeout", 10*time.Minute, "maximum duration of one test")
-	update      = flag.Bool("update", false, "regenerate the counts in "+documentPath)
+	update      = flag.Bool("update", false, "write the counts of all results in the journal to "+documentPath)
 )
 
 const documentPath = "../../docs/reference/compatibility.md"
@@ -58,12 +58,8 @@ func TestApacheKafkaSuite(t *testing.T) {
 	t.Logf("running %d of %d classes; results and logs are in %s", len(pending), len(selected), template.journal)
 	runClasses(t, template, pending, expected)
 
-	var results []result
-	for _, class := range selected {
-		stored, err := template.journal.load(class)
-		require.NoError(t, err)
-		results = append(results, slices.DeleteFunc(stored, func(r result) bool { return !class.includes(r) })...)
-	}
+	results, err := template.journal.results(selected)
+	require.NoError(t, err)
 	for _, r := range results {
 		if err := expected.check(r); err != nil {
 			t.Error(err)
@@ -72,10 +68,13 @@ func TestApacheKafkaSuite(t *testing.T) {
 	for _, entry := range expected.stale(catalog, selected, results) {
 		t.Errorf("line %d of the expected failures matches no test: %s %s", entry.line, entry.test, entry.variant)
 	}
-	counts := report(selected, results, expected)
-	t.Log("\n" + counts)
-	if *tests == "" && !testing.Short() && !*onKafka && !t.Failed() {
-		checkDocument(t, counts)
+	t.Log("\n" + report(selected, results, expected))
+
+	isCompleteRun := *tests == "" && !testing.Short()
+	if !*onKafka && (*update || isCompleteRun && !t.Failed()) {
+		results, err = template.journal.results(catalog)
+		require.NoError(t, err)
+		checkDocument(t, report(catalog, results, expected))
 	}
 }
 

@@ -84,7 +84,8 @@ final class Credentials {
     }
 
     private static ScramCredential scramCredential(Node node, String mechanism, String user) throws IOException {
-        var users = node.image().scram().mechanisms().getOrDefault(ScramMechanism.fromMechanismName(mechanism), Map.of());
+        var mechanisms = node.image().scram().mechanisms();
+        var users = mechanisms.getOrDefault(ScramMechanism.fromMechanismName(mechanism), Map.of());
         return users.containsKey(user) ? users.get(user).toCredential() : null;
     }
 

@@ -15,6 +15,7 @@ import org.apache.kafka.common.test.KafkaClusterTestKit;
 import org.apache.kafka.metadata.bootstrap.BootstrapMetadata;
 import org.apache.kafka.metadata.storage.Formatter;
 import org.apache.kafka.server.common.ApiMessageAndVersion;
+import org.apache.kafka.server.common.Feature;
 import org.apache.kafka.server.common.KRaftVersion;
 import org.apache.kafka.server.common.MetadataVersion;
 
@@ -53,7 +54,7 @@ public final class Harness {
             }
         }
         // The bootstrap records omit the features at level 0, for which the formatter would use its default.
-        for (var feature : org.apache.kafka.server.common.Feature.PRODUCTION_FEATURES) {
+        for (Feature feature : Feature.PRODUCTION_FEATURES) {
             String name = feature.featureName();
             if (!name.equals(KRaftVersion.FEATURE_NAME) && bootstrap.featureLevel(name) == 0) {
                 formatter.setFeatureLevel(name, (short) 0);
@@ -78,7 +79,8 @@ public final class Harness {
         }
         KeyFactory factory = KeyFactory.getInstance("RSA");
         var key = (RSAPrivateCrtKey) factory.generatePrivate(new PKCS8EncodedKeySpec(Files.readAllBytes(file)));
-        return new KeyPair(factory.generatePublic(new RSAPublicKeySpec(key.getModulus(), key.getPublicExponent())), key);
+        var publicKey = factory.generatePublic(new RSAPublicKeySpec(key.getModulus(), key.getPublicExponent()));
+        return new KeyPair(publicKey, key);
     }
 
     static synchronized void releaseKeyPairs() {

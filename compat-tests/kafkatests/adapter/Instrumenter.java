@@ -68,7 +68,8 @@ public final class Instrumenter {
             }
             String call = "standIn.call(\"" + method.getName() + "\", $args, $type)";
             boolean isVoid = method.getReturnType() == CtClass.voidType;
-            method.insertBefore("if (standIn != null) " + (isVoid ? "{" + call + "; return;}" : "return ($r) " + call + ";"));
+            String statement = isVoid ? "{" + call + "; return;}" : "return ($r) " + call + ";";
+            method.insertBefore("if (standIn != null) " + statement);
         }
     }
 

@@ -82,7 +82,8 @@ final class MetadataLog {
         List<RecordBatch> batches = new ArrayList<>();
         try (Stream<Path> files = Files.list(directory)) {
             for (Path segment : files.filter(file -> file.toString().endsWith(".log")).sorted().toList()) {
-                for (RecordBatch batch : MemoryRecords.readableRecords(ByteBuffer.wrap(Files.readAllBytes(segment))).batches()) {
+                MemoryRecords records = MemoryRecords.readableRecords(ByteBuffer.wrap(Files.readAllBytes(segment)));
+                for (RecordBatch batch : records.batches()) {
                     if (batch.lastOffset() > image.offset()) {
                         batches.add(batch);
                     }

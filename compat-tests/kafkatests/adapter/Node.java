@@ -34,6 +34,7 @@ import org.apache.kafka.metadata.BrokerState;
 import org.apache.kafka.metadata.KRaftMetadataCache;
 import org.apache.kafka.server.ProcessRole;
 import org.apache.kafka.server.common.KRaftVersion;
+import scala.jdk.javaapi.CollectionConverters;
 
 /** The Mini Kafka process that replaces a SharedServer with its BrokerServer and ControllerServer. */
 final class Node {
@@ -122,7 +123,7 @@ final class Node {
                 terminate(false); // A combined node may be running as a controller.
                 nodeConfig = nodeConfig == null ? new NodeConfig(server) : nodeConfig;
                 launch(nodeConfig.properties);
-                runningRoles.addAll(scala.jdk.javaapi.CollectionConverters.asJava(config().processRoles()));
+                runningRoles.addAll(CollectionConverters.asJava(config().processRoles()));
             }
         }
         if (role == ProcessRole.BrokerRole) {
@@ -160,7 +161,8 @@ final class Node {
             properties.store(out, null);
         }
         logFile = Runner.nodeLogFile(id());
-        Files.writeString(logFile, "=== " + Runner.currentTest() + "\n", StandardOpenOption.CREATE, StandardOpenOption.APPEND);
+        String heading = "=== " + Runner.currentTest() + "\n";
+        Files.writeString(logFile, heading, StandardOpenOption.CREATE, StandardOpenOption.APPEND);
 
         ProcessBuilder command = new ProcessBuilder(BINARY, "server", "--config", file.toString())
             .redirectOutput(ProcessBuilder.Redirect.appendTo(logFile.toFile()))

@@ -1,7 +1,6 @@
 package kafkatests;
 
 import java.net.InetSocketAddress;
-import java.nio.channels.ServerSocketChannel;
 import java.util.ArrayList;
 import java.util.Collection;
 import java.util.HashMap;
@@ -22,6 +21,26 @@ import scala.jdk.javaapi.CollectionConverters;
 final class NodeConfig {
     static final String SUPER_USER = "adapter";
     private static final String PRINCIPAL_BUILDER = "principal.builder.class";
+    private static final String INTER_BROKER_MECHANISM = "sasl.mechanism.inter.broker.protocol";
+    private static final String STANDARD_AUTHORIZER = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+    private static final String SERVER_RULES = "RULE:^O=A server,CN=.*$/server/,RULE:^O=A .*,CN=super-user$/server/,";
+
+    /** Configs with the effect of a test's plugin class. The node still evaluates the rules and the ACLs. */
+    private static final Map<String, Map<String, String>> PLUGIN_EQUIVALENTS = Map.of(
+        "kafka.api.SslEndToEndAuthorizationTest$TestPrincipalBuilder",
+        Map.of("ssl.principal.mapping.rules", SERVER_RULES + "DEFAULT"),
+        "kafka.api.SslAdminIntegrationTest$TestPrincipalBuilder",
+        Map.of("ssl.principal.mapping.rules", SERVER_RULES + "RULE:^O=A .*,CN=client$/client/,RULE:^.*$/ANONYMOUS/"),
+        // The subclass only lets some tests observe or block it.
+        "kafka.api.SslAdminIntegrationTest$TestableStandardAuthorizer",
+        Map.of("authorizer.class.name", STANDARD_AUTHORIZER),
+        // The tests' principals are ANONYMOUS, which may do everything, and one that has no ACLs.
+        "kafka.server.AlterCredentialsTest$TestStandardAuthorizer",
+        Map.of("authorizer.class.name", STANDARD_AUTHORIZER, "super.users", "User:ANONYMOUS"),
+        // The node always persists share state, so its topic must fit a cluster of one broker.
+        "org.apache.kafka.server.share.persister.NoOpStatePersister",
+        Map.of("share.coordinator.state.topic.replication.factor", "1", "share.coordinator.state.topic.min.isr", "1",
+            "share.coordinator.state.topic.num.partitions", "1"));
 
     /** A PLAINTEXT listener whose port belongs to a PrincipalRelay. The node listens on nodePort. */
     record Relay(String listener, int port, int nodePort, String builderClass) { }
@@ -51,8 +70,13 @@ final class NodeConfig {
         }
         assignPorts(server);
         setVoters(server);
-        replaceNoOpPlugins();
+        replacePlugins();
         replacePrincipalBuilders();
+        // Mini Kafka supports OAUTHBEARER only for clients, which are the subject of the tests that use it.
+        if (properties.getProperty(INTER_BROKER_MECHANISM, "").equals("OAUTHBEARER")) {
+            properties.putIfAbsent("advertised.listeners", properties.get("listeners"));
+            connectNodesAnonymously();
+        }
         if (hasAuthorizer(config) && config.processRoles().contains(ProcessRole.ControllerRole)) {
             addSuperUserListener();
         }
@@ -81,7 +105,7 @@ final class NodeConfig {
     private void assignPorts(SharedServer server) throws Exception {
         for (Endpoint listener : listeners) {
             InetSocketAddress address = new InetSocketAddress("localhost", listener.port());
-            try (ServerSocketChannel socket = server.socketFactory().openServerSocket(listener.listener(), address, 1, -1)) {
+            try (var socket = server.socketFactory().openServerSocket(listener.listener(), address, 1, -1)) {
                 ports.put(listener.listener(), socket.socket().getLocalPort());
             }
         }
@@ -113,13 +137,12 @@ final class NodeConfig {
         properties.put("controller.quorum.voters", voters);
     }
 
-    /** Replaces the plugins that tests configure only to simplify their setup. */
-    private void replaceNoOpPlugins() {
-        // The node always persists share state, so its topic must fit a cluster of one broker.
-        if (properties.getProperty("group.share.persister.class.name", "").endsWith(".NoOpStatePersister")) {
-            properties.remove("group.share.persister.class.name");
-            for (String name : List.of("replication.factor", "min.isr", "num.partitions")) {
-                properties.put("share.coordinator.state.topic." + name, "1");
+    private void replacePlugins() {
+        for (String name : properties.stringPropertyNames()) {
+            Map<String, String> equivalent = PLUGIN_EQUIVALENTS.get(properties.getProperty(name));
+            if (equivalent != null) {
+                properties.remove(name);
+                properties.putAll(equivalent);
             }
         }
     }
@@ -146,17 +169,22 @@ final class NodeConfig {
             }
         }
         properties.keySet().removeIf(name -> name.toString().endsWith(PRINCIPAL_BUILDER));
+        connectNodesAnonymously(); // They cannot use a relay.
+    }
 
-        // Nodes connect to each other without a relay, so they are anonymous.
+    /** Gives the traffic between brokers its own PLAINTEXT listener. */
+    private void connectNodesAnonymously() {
         append("super.users", ";", "User:ANONYMOUS");
-        if (!relays.isEmpty()) {
-            String listener = "NODES://localhost:" + Harness.nextPort();
-            append("listeners", ",", listener);
-            append("advertised.listeners", ",", listener);
-            setSecurityProtocol("NODES", SecurityProtocol.PLAINTEXT);
-            properties.put("inter.broker.listener.name", "NODES");
-            properties.remove("security.inter.broker.protocol");
+        if (!config.processRoles().contains(ProcessRole.BrokerRole)) {
+            return;
         }
+        String listener = "NODES://localhost:" + Harness.nextPort();
+        append("listeners", ",", listener);
+        append("advertised.listeners", ",", listener);
+        setSecurityProtocol("NODES", SecurityProtocol.PLAINTEXT);
+        properties.put("inter.broker.listener.name", "NODES");
+        properties.remove("security.inter.broker.protocol");
+        properties.remove(INTER_BROKER_MECHANISM);
     }
 
     /** Adds the listener for the stand-in of Authorizer.createAcls, which in Kafka needs no permission. */

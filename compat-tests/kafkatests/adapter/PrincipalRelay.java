@@ -49,7 +49,8 @@ final class PrincipalRelay implements Closeable {
 
     private void relay(Socket client) {
         try (client; Connection node = new Connection(nodePort)) {
-            KafkaPrincipal principal = builder.build(new PlaintextAuthenticationContext(client.getInetAddress(), listener));
+            var context = new PlaintextAuthenticationContext(client.getInetAddress(), listener);
+            KafkaPrincipal principal = builder.build(context);
             if (!principal.getPrincipalType().equals(KafkaPrincipal.USER_TYPE)) {
                 throw new Unsupported("principals of type " + principal.getPrincipalType());
             }

@@ -77,7 +77,8 @@ public final class Runner implements TestExecutionListener {
 
     private static void run(Launcher launcher, String className, List<String> methods) throws Exception {
         PostDiscoveryFilter selected = test -> FilterResult.includedIf(
-            !(test.getSource().orElse(null) instanceof MethodSource source) || methods.contains(source.getMethodName()));
+            !(test.getSource().orElse(null) instanceof MethodSource source)
+                || methods.contains(source.getMethodName()));
         current = new Runner(className, methods);
         launcher.execute(LauncherDiscoveryRequestBuilder.request()
             .selectors(DiscoverySelectors.selectClass(className))

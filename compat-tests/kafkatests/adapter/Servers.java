@@ -1,9 +1,13 @@
 package kafkatests;
 
+import java.lang.reflect.RecordComponent;
 import java.time.Duration;
+import java.util.ArrayList;
 import java.util.Collection;
 import java.util.HashMap;
+import java.util.List;
 import java.util.Map;
+import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import kafka.network.SocketServer;
 import kafka.raft.KafkaRaftManager;
@@ -12,8 +16,10 @@ import kafka.server.ControllerServer;
 import kafka.server.KafkaApis;
 import kafka.server.SharedServer;
 import org.apache.kafka.common.Uuid;
+import org.apache.kafka.common.metrics.Quota;
 import org.apache.kafka.common.network.ListenerName;
 import org.apache.kafka.common.protocol.Errors;
+import org.apache.kafka.common.quota.ClientQuotaEntity;
 import org.apache.kafka.common.requests.ApiError;
 import org.apache.kafka.controller.Controller;
 import org.apache.kafka.controller.ResultOrError;
@@ -88,6 +94,7 @@ public final class Servers {
             .getter("authorizerPlugin", () -> Credentials.authorizerPlugin(node))
             .getter("credentialProvider", () -> Credentials.credentialProvider(node))
             .getter("tokenCache", () -> Credentials.tokenCache(node))
+            .getter("quotaManagers", () -> quotaManagers(node))
             .getter("socketServer", () -> new StandIn(SocketServer.class)
                 .method("boundPort", args -> node.port((ListenerName) args[0])));
     }
@@ -110,6 +117,26 @@ public final class Servers {
             .getter("authorizerPlugin", () -> Credentials.authorizerPlugin(node))
             .getter("isConsumerGroupProtocolEnabled", () ->
                 node.image().features().finalizedVersions().getOrDefault("group.version", (short) 0) > 0);
+    }
+
+    /** Lets tests wait until the node has applied a user's controller mutation quota. */
+    private static Object quotaManagers(Node node) throws ReflectiveOperationException {
+        Class<?> type = BrokerServer.class.getMethod("quotaManagers").getReturnType(); // Its package has changed.
+        List<Object> managers = new ArrayList<>();
+        for (RecordComponent component : type.getRecordComponents()) {
+            StandIn manager = new StandIn(component.getType());
+            if (component.getName().equals("controllerMutation")) {
+                manager.method("quota", args -> Quota.upperBound(mutationRate(node, (String) args[0])));
+            }
+            managers.add(component.getType() == Optional.class ? Optional.empty() : manager.instance());
+        }
+        return type.getDeclaredConstructors()[0].newInstance(managers.toArray());
+    }
+
+    /** Returns NaN for a user without a quota, because the metadata does not show which default applies. */
+    private static double mutationRate(Node node, String user) throws Exception {
+        var quotas = node.image().clientQuotas().entities().get(new ClientQuotaEntity(Map.of("user", user)));
+        return quotas == null ? Double.NaN : quotas.quotas().getOrDefault("controller_mutation_rate", Double.NaN);
     }
 
     private static StandIn groupCoordinator(Node node) {

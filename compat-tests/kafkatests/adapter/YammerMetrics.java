@@ -19,7 +19,7 @@ public final class YammerMetrics {
             "kafka_server_sharegroupmetrics_recordacknowledgements_total", "ackType", "Renew"));
 
     /** Methods that only remove metrics between tests. */
-    private static final String CLEANUP_METHODS = ".*(clearYammerMetrics|cleanMetricsRegistry|[tT]ear[dD]own).*";
+    private static final String CLEANUP_METHODS = ".*(clear.*Metrics|cleanMetricsRegistry|[tT]ear[dD]own).*";
 
     /**
      * Returns the registry that the caller of KafkaYammerMetrics.defaultRegistry sees. A test gets the nodes'
