@@ -34,7 +34,8 @@ func (*Machine) alterUserScramCredentials(
 			return
 		}
 		hasResult[name] = true
-		if occurrences[name] > 1 {
+		// As in Kafka's ScramControlManager, an error in the user's first entry takes precedence.
+		if apiErr == nil && occurrences[name] > 1 {
 			apiErr = protocol.NewAPIError(
 				kerr.DuplicateResource, "A user credential cannot be altered twice in the same request",
 			)
