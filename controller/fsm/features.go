@@ -133,9 +133,9 @@ func unsupportedFeatureReason(
 }
 
 // downgradeChangesRecordFormat reports whether any metadata.version in (to, from] changed the
-// metadata record format. Levels 23, 30, 32 and 33 did; all earlier levels are assumed to.
+// metadata record format. Of the levels above the supported minimum, 23, 30, 32 and 33 did.
 func downgradeChangesRecordFormat(to, from int16) bool {
-	return to < 23 || to < 30 && from >= 30 || to < 33 && from >= 32
+	return slices.ContainsFunc([]int16{23, 30, 32, 33}, func(level int16) bool { return to < level && level <= from })
 }
 
 // ensureClusterMinISR returns the records that set a cluster-level min.insync.replicas and remove
