@@ -35,6 +35,7 @@ public final class Instrumenter {
         instrumenter.redirect("kafka.server.BrokerServer", "broker");
         instrumenter.redirect("kafka.server.ControllerServer", "controller");
         instrumenter.redirect("kafka.server.SharedServer", "shared");
+        instrumenter.allowStandIn("org.apache.kafka.raft.KafkaRaftClient");
         instrumenter.useReleasedVersions();
         instrumenter.hookTestKit();
         instrumenter.allocatePortsSequentially();
@@ -71,6 +72,12 @@ public final class Instrumenter {
             String statement = isVoid ? "{" + call + "; return;}" : "return ($r) " + call + ";";
             method.insertBefore("if (standIn != null) " + statement);
         }
+    }
+
+    /** Removes the modifier final from a class, because a stand-in is a subclass. */
+    private void allowStandIn(String className) throws NotFoundException {
+        CtClass type = modify(className);
+        type.setModifiers(Modifier.clear(type.getModifiers(), Modifier.FINAL));
     }
 
     /** Replaces the harnesses' default of unreleased metadata and API versions with the released ones. */

@@ -246,6 +246,10 @@ final class Node {
     }
 
     BrokerState brokerState() throws IOException {
+        if (!runs(ProcessRole.BrokerRole)) {
+            // Kafka's broker remains in SHUTTING_DOWN after it has stopped.
+            return nodeConfig == null ? BrokerState.NOT_RUNNING : BrokerState.SHUTTING_DOWN;
+        }
         try {
             Matcher state = BROKER_STATE.matcher(get("/readyz?verbose"));
             return state.find() ? BrokerState.valueOf(state.group(1)) : BrokerState.STARTING;

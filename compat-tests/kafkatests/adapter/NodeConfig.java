@@ -37,6 +37,9 @@ final class NodeConfig {
         // The tests' principals are ANONYMOUS, which may do everything, and one that has no ACLs.
         "kafka.server.AlterCredentialsTest$TestStandardAuthorizer",
         Map.of("authorizer.class.name", STANDARD_AUTHORIZER, "super.users", "User:ANONYMOUS"),
+        // Kafka offers client telemetry only if a reporter plugin receives it.
+        "org.apache.kafka.clients.admin.ClientTelemetryTest$TelemetryExporter",
+        Map.of("minikafka.client.telemetry.enable", "true"),
         // The node always persists share state, so its topic must fit a cluster of one broker.
         "org.apache.kafka.server.share.persister.NoOpStatePersister",
         Map.of("share.coordinator.state.topic.replication.factor", "1", "share.coordinator.state.topic.min.isr", "1",

@@ -8,6 +8,7 @@ import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
+import java.util.OptionalInt;
 import java.util.concurrent.CompletableFuture;
 import kafka.network.SocketServer;
 import kafka.raft.KafkaRaftManager;
@@ -26,7 +27,8 @@ import org.apache.kafka.controller.ResultOrError;
 import org.apache.kafka.coordinator.group.GroupCoordinator;
 import org.apache.kafka.image.TopicImage;
 import org.apache.kafka.image.loader.MetadataLoader;
-import org.apache.kafka.metadata.BrokerState;
+import org.apache.kafka.raft.KafkaRaftClient;
+import org.apache.kafka.raft.LeaderAndEpoch;
 import org.apache.kafka.raft.LogOffsetMetadata;
 import org.apache.kafka.raft.RaftLog;
 import org.apache.kafka.server.ProcessRole;
@@ -52,7 +54,7 @@ public final class Servers {
                 return null;
             })
             .getter("isShutdown", () -> !node.runs(ProcessRole.BrokerRole))
-            .getter("brokerState", () -> brokerState(node))
+            .getter("brokerState", node::brokerState)
             .method("boundPort", args -> node.port((ListenerName) args[0]))
             .getter("replicaManager", replicas::replicaManager)
             .getter("logManager", replicas::logManager)
@@ -99,14 +101,18 @@ public final class Servers {
                 .method("boundPort", args -> node.port((ListenerName) args[0])));
     }
 
-    private static BrokerState brokerState(Node node) throws Exception {
-        return node.runs(ProcessRole.BrokerRole) ? node.brokerState() : BrokerState.NOT_RUNNING;
-    }
-
     private static StandIn raftManager(Node node) {
         StandIn log = new StandIn(RaftLog.class)
             .getter("endOffset", () -> new LogOffsetMetadata(node.metadataEndOffset()));
-        return new StandIn(KafkaRaftManager.class).getter("raftLog", () -> log);
+        StandIn client = new StandIn(KafkaRaftClient.class).getter("leaderAndEpoch", () -> leaderAndEpoch(node));
+        return new StandIn(KafkaRaftManager.class).getter("raftLog", () -> log).getter("client", () -> client);
+    }
+
+    private static LeaderAndEpoch leaderAndEpoch(Node node) throws Exception {
+        Metrics metrics = node.metrics();
+        int leader = (int) metrics.sum("kafka_server_raft_metrics_current_leader");
+        int epoch = (int) metrics.sum("kafka_server_raft_metrics_current_epoch");
+        return new LeaderAndEpoch(leader < 0 ? OptionalInt.empty() : OptionalInt.of(leader), epoch);
     }
 
     private static StandIn kafkaApis(Node node) {
