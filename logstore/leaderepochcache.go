@@ -228,6 +228,18 @@ func (c *epochCache) truncateFromEnd(end int64) error {
 	return c.update(func(e epochEntries) epochEntries { return e.truncateFromEnd(end) })
 }
 
+// truncateFromEndInMemory is like truncateFromEnd if the checkpoint file has no entry from end on.
+// Otherwise it changes nothing and returns false.
+func (c *epochCache) truncateFromEndInMemory(end int64) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if len(c.saved.truncateFromEnd(end)) < len(c.saved) {
+		return false
+	}
+	c.value.Store(new(c.entries().truncateFromEnd(end)))
+	return true
+}
+
 // truncateFromStart updates only the in-memory cache, because loading the log repeats the
 // truncation.
 func (c *epochCache) truncateFromStart(start int64) {

@@ -98,6 +98,29 @@ func TestFirstAppendDoesNotSync(t *testing.T) {
 	require.NoError(t, s.Close(1))
 }
 
+func TestTruncatingEpochWithoutRecordsDoesNotSync(t *testing.T) {
+	syncs := 0
+	s, err := Open(context.Background(), Options{
+		FS: vfs.Faulty(vfs.NewMem(), func(op vfs.Op, _ string, _ int) error {
+			if op == vfs.OpSync || op == vfs.OpSyncDir {
+				syncs++
+			}
+			return nil
+		}), Dirs: []string{"/d"}, NodeID: 1,
+	})
+	require.NoError(t, err)
+	l, err := s.Create(TopicPartition{"t", 0}, UUID{1}, Config{})
+	require.NoError(t, err)
+	_, err = l.Append(testBatch(t, 2, 1000, "value"), 0, OriginClient, -1)
+	require.NoError(t, err)
+	require.NoError(t, l.AssignEpoch(1, l.LogEndOffset()))
+	syncs = 0
+	require.NoError(t, l.TruncateTo(l.LogEndOffset()))
+	require.Zero(t, l.LatestEpoch())
+	require.Zero(t, syncs)
+	require.NoError(t, s.Close(1))
+}
+
 // Recovery of thousands of new partitions must not wait for an fsync of each epoch checkpoint.
 func TestRecoveryDoesNotSyncFirstEpochCheckpoint(t *testing.T) {
 	mem := vfs.NewMem()

@@ -5,11 +5,24 @@ import "slices"
 // TruncateTo removes all records at or above offset. The new log end offset may be lower than
 // offset. Truncating into the compacted range empties the log.
 func (l *Log) TruncateTo(offset int64) error {
+	if l.dropUnsavedEpochs(offset) {
+		return nil
+	}
 	l.flushMu.Lock()
 	defer l.flushMu.Unlock()
 	l.appendMu.Lock()
 	defer l.appendMu.Unlock()
 	return l.truncateToLocked(offset)
+}
+
+// dropUnsavedEpochs reports whether a truncation to offset removes only a leader epoch that has no records
+// and is not on disk, and if so performs it. A former leader of an idle partition then needs no fsync to
+// become a follower, and does not wait for a flush that may be stalled.
+func (l *Log) dropUnsavedEpochs(offset int64) bool {
+	l.appendMu.Lock()
+	defer l.appendMu.Unlock()
+	end := l.leo.Load()
+	return offset >= end && l.checkOnline() == nil && l.epochs.truncateFromEndInMemory(end)
 }
 
 // truncateToLocked implements TruncateTo. The caller must hold flushMu and appendMu.

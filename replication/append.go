@@ -18,7 +18,7 @@ func (p *Partition) Append(r AppendRequest) (AppendResult, error) {
 	if err := role.checkLeader(r.requiredLeaderEpoch()); err != nil {
 		return AppendResult{LeaderEpoch: role.leaderEpoch}, err
 	}
-	if p.log.WritesBlocked() {
+	if p.log.WritesBlocked() || p.isDraining() {
 		return AppendResult{LeaderEpoch: role.leaderEpoch}, errDirStalled
 	}
 	v := p.validateBatch(r)

@@ -55,6 +55,8 @@ type Partition struct {
 
 	resignRequested atomic.Bool        // See Manager.Resign.
 	resignation     resignationHistory // Owned by Manager.ReconcileResignations.
+	// drainStart is the time at which the leader began to drain, or nil. See drainBeforeYield.
+	drainStart atomic.Pointer[time.Time]
 	// repairBlocked is true if the log is corrupt and no ISR member is fit to repair it. The replica
 	// then fetches from its log end offset again.
 	repairBlocked atomic.Bool

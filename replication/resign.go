@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"time"
 
 	"minikafka/logstore"
 	"minikafka/metadata"
@@ -180,6 +181,38 @@ func (in *resignInput) decideDegraded() resignAction {
 	return actionIf(state.HasResigned(self) && !state.CanSpare(self, directory, in.minISR), resignReturn)
 }
 
+// A leader with stalled fsyncs rejects appends until its followers have all of its records, and only then
+// yields. Otherwise it, and any follower that is ahead of the new leader, would have to truncate. That needs
+// an fsync, so if the stall has a common cause they could not replicate again until it ends.
+const (
+	// maxDrainWait limits the wait for the followers.
+	maxDrainWait = 3 * time.Second
+	// drainTimeout limits the rejection of appends, because the controller may be stalled too.
+	drainTimeout = 5 * time.Second
+)
+
+// drainBeforeYield starts or ends the drain of a leader, and reports whether action must wait for a later
+// check. A replica drains once for as long as it keeps wanting to yield.
+func (p *Partition) drainBeforeYield(action resignAction, state *metadata.Partition, self int32) bool {
+	yields := action == resignDegrade && state.Leader == self && state.HealthyPeers(self) > 0
+	if !yields || p.NeedsLogOpen() || p.log == nil || p.log.DirState() != logstore.DirStalled {
+		p.drainStart.Store(nil)
+		return false
+	}
+	start := p.drainStart.Load()
+	if start == nil {
+		p.drainStart.Store(new(p.now()))
+		return true // Appends are still in flight.
+	}
+	return p.log.HighWatermark() < p.log.LogEndOffset() && p.now().Sub(*start) < maxDrainWait
+}
+
+// isDraining reports whether appends must be rejected because the leader is about to yield.
+func (p *Partition) isDraining() bool {
+	start := p.drainStart.Load()
+	return start != nil && p.now().Sub(*start) < drainTimeout
+}
+
 func actionIf(condition bool, action resignAction) resignAction {
 	if condition {
 		return action
@@ -258,6 +291,9 @@ func (m *Manager) reconcileReplica(
 	history.recalled = condition != conditionHealthy && (history.recalled || history.returning)
 	if condition != conditionHealthy || action != resignNone {
 		m.resignationsDirty.Store(true)
+	}
+	if p.drainBeforeYield(action, state, m.o.NodeID) {
+		return metadata.UUID{}, false
 	}
 	switch action {
 	case resignLeave:

@@ -502,6 +502,34 @@ func TestBrokersAreFencedForBlockedMetadataOnlyIfOthersAreNot(t *testing.T) {
 	c.awaitWrites()
 }
 
+// Each leader yields to a replica whose fsyncs stall next. A former leader that had to truncate its log
+// would block in fsync, and the last leader would be left without followers.
+func TestRuntimeFaultSuccessiveFsyncStallsKeepPartitionsWritable(t *testing.T) {
+	testtier.Slow(t)
+	t.Parallel()
+	c := startMatrixCluster(t, longSessions)
+	c.createTopic([]int32{1, 2, 3}, "segment.ms=2000") // The flush of a rolled segment blocks.
+	c.createNamedTopic("idle", []int32{1, 2, 3})       // Its leader epochs have no records.
+	if *fullMatrix {
+		c.createNamedTopic("busy", []int32{1, 2, 3}) // Its leader is always ahead of the followers.
+		c.startWritingWithLeaderAcks("busy")
+	}
+	c.startWriting()
+	c.awaitWrites()
+	c.awaitPartitions("all replicas are in sync", isFullyReplicated)
+	for id := 1; id <= 3; id++ {
+		defer c.DelayDisk(id, testcluster.DiskDelay{Path: filepath.Join(c.Node(id).Dir, "data"), SyncOnly: true})()
+		c.awaitPartitions("leadership moves", func(partitions partitionStates) bool {
+			return id == 3 || int(partitions[0].Leader) > id && int(partitions[1].Leader) > id
+		})
+		c.awaitWrites()
+	}
+	c.awaitPartitions("redundancy returns", isFullyReplicated)
+	c.awaitWrites()
+	c.stopWriting()
+	c.requireAcknowledgedRecords()
+}
+
 func TestStalledDirectoryDoesNotBlockOtherDirectory(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
@@ -661,12 +689,16 @@ func (c *matrixCluster) activeController() (id int32) {
 
 // createTopic creates matrixTopic with the given "key=value" configs.
 func (c *matrixCluster) createTopic(replicas []int32, configs ...string) {
+	c.createNamedTopic(matrixTopic, replicas, configs...)
+}
+
+func (c *matrixCluster) createNamedTopic(name string, replicas []int32, configs ...string) {
 	topic := kmsg.NewCreateTopicsRequestTopic()
 	for _, config := range configs {
-		name, value, _ := strings.Cut(config, "=")
-		topic.Configs = append(topic.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: name, Value: &value})
+		key, value, _ := strings.Cut(config, "=")
+		topic.Configs = append(topic.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: key, Value: &value})
 	}
-	topic.Topic = matrixTopic
+	topic.Topic = name
 	topic.NumPartitions = -1
 	topic.ReplicationFactor = -1
 	for i := range int32(matrixPartitions) {
@@ -711,6 +743,19 @@ func (c *matrixCluster) startWriting() {
 		writers.Wait()
 	})
 	c.t.Cleanup(c.stopWriting)
+}
+
+// startWritingWithLeaderAcks writes to each partition of a topic with acks=1 until the test ends.
+func (c *matrixCluster) startWritingWithLeaderAcks(topic string) {
+	client := c.newClient(kgo.RequiredAcks(kgo.LeaderAck()), kgo.DisableIdempotentWrite())
+	var writer sync.WaitGroup
+	c.t.Cleanup(writer.Wait)
+	writer.Go(func() {
+		for i := int32(0); c.t.Context().Err() == nil; i++ {
+			client.Produce(c.t.Context(), &kgo.Record{Topic: topic, Partition: i % matrixPartitions}, nil)
+			time.Sleep(time.Millisecond)
+		}
+	})
 }
 
 func (c *matrixCluster) recordWriteDuration(d time.Duration) {
