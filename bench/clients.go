@@ -20,6 +20,7 @@ import (
 // acks=all.
 func franzProduce(size, count int, opts ...kgo.Opt) runFunc {
 	return func(c *target, e *environment) (metricValues, resourceUsage, error) {
+		count := scaled(e, count)
 		topic := e.newTopicName()
 		if err := c.createTopic(topic, 1); err != nil {
 			return nil, resourceUsage{}, err
@@ -38,11 +39,14 @@ func franzProduce(size, count int, opts ...kgo.Opt) runFunc {
 	}
 }
 
-func withClient(c *target, f func(*kgo.Client) error, opts ...kgo.Opt) error {
-	opts = append([]kgo.Opt{
+func newClient(c *target, opts ...kgo.Opt) (*kgo.Client, error) {
+	return kgo.NewClient(append([]kgo.Opt{
 		kgo.SeedBrokers(c.addr), kgo.DialTLSConfig(clientTLSConfig), kgo.ProducerBatchCompression(kgo.NoCompression()),
-	}, opts...)
-	cl, err := kgo.NewClient(opts...)
+	}, opts...)...)
+}
+
+func withClient(c *target, f func(*kgo.Client) error, opts ...kgo.Opt) error {
+	cl, err := newClient(c, opts...)
 	if err != nil {
 		return err
 	}
@@ -75,6 +79,7 @@ func produceAll(cl *kgo.Client, size, count int) error {
 // franzConsume consumes count records of size bytes from the earliest offset with franz-go.
 func franzConsume(size, count int) runFunc {
 	return func(c *target, e *environment) (metricValues, resourceUsage, error) {
+		count := scaled(e, count)
 		topic := e.newTopicName()
 		if _, _, err := fillTopic(c, topic, size, int64(count)*int64(size+12)); err != nil {
 			return nil, resourceUsage{}, err
@@ -109,14 +114,14 @@ func consumeRecords(cl *kgo.Client, count int) error {
 // endToEndLatency produces rate records per second without lingering and measures the latency until
 // the consumer receives each. Latency starts at the scheduled send time, which avoids coordinated
 // omission.
-func endToEndLatency(rate int, duration time.Duration) runFunc {
+func endToEndLatency(rate int) runFunc {
 	return func(c *target, e *environment) (metricValues, resourceUsage, error) {
 		topic := e.newTopicName()
 		if err := c.createTopic(topic, 1); err != nil {
 			return nil, resourceUsage{}, err
 		}
 		const warm = time.Second
-		count := int(float64(rate) * (duration + warm).Seconds())
+		count := int(float64(rate) * (e.duration + warm).Seconds())
 		latenciesMs := make([]float64, 0, count)
 		var u resourceUsage
 		err := withClient(c, func(consumer *kgo.Client) error {
@@ -165,11 +170,7 @@ func sendAtRate(cl *kgo.Client, startTime time.Time, rate, count, first int, ack
 	_ = unix.Prctl(unix.PR_SET_TIMERSLACK, 1, 0, 0, 0)
 	for i := first; i < count; i++ {
 		due := startTime.Add(time.Duration(i) * time.Second / time.Duration(rate))
-		// A signal can interrupt the sleep.
-		for wait := time.Until(due); wait > 0; wait = time.Until(due) {
-			ts := unix.NsecToTimespec(int64(wait))
-			_ = unix.Nanosleep(&ts, nil)
-		}
+		sleepUntil(due)
 		value := make([]byte, 1024)
 		binary.BigEndian.PutUint64(value, uint64(due.Sub(startTime)))
 		cl.Produce(context.Background(), &kgo.Record{Value: value}, acked)
@@ -197,6 +198,7 @@ func collectLatencies(cl *kgo.Client, startTime time.Time, count int, latenciesM
 // javaProducerPerfTest runs kafka-producer-perf-test, the most widely quoted Kafka benchmark.
 func javaProducerPerfTest(size, count int) runFunc {
 	return func(c *target, e *environment) (metricValues, resourceUsage, error) {
+		count := scaled(e, count)
 		topic := e.newTopicName()
 		if err := c.createTopic(topic, 1); err != nil {
 			return nil, resourceUsage{}, err
@@ -218,6 +220,7 @@ func javaProducerPerfTest(size, count int) runFunc {
 // javaConsumerPerfTest runs kafka-consumer-perf-test.
 func javaConsumerPerfTest(size, count int) runFunc {
 	return func(c *target, e *environment) (metricValues, resourceUsage, error) {
+		count := scaled(e, count)
 		topic := e.newTopicName()
 		if _, _, err := fillTopic(c, topic, size, int64(count)*int64(size+12)); err != nil {
 			return nil, resourceUsage{}, err

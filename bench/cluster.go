@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -59,7 +60,7 @@ func clusterWorkloads() []workload {
 		{
 			name:  "three replicas: acknowledged at 1,000 records/s",
 			bytes: 50_000_000,
-			run:   produceLatency(1000, 5*time.Second),
+			run:   produceLatency(1000),
 			goals: []performanceGoal{{p50, 0.5, 0, 0}},
 		},
 		{
@@ -92,7 +93,8 @@ func clusterWarmup() []runFunc {
 	return []runFunc{
 		rawProduce(1000, 1024, gb/20, 5), rawProduce(16, 1000, gb/100, 5), franzProduce(1024, 50_000),
 		singleRecordProduce(64, 3_200, nil),
-		singleRecordProduce(1, 500, nil), produceLatency(1000, time.Second),
+		singleRecordProduce(1, 500, nil), produceLatency(1000),
+		applicationTraffic(100, 2000, noCompression, false).run, applicationTraffic(100, 2000, "zstd", false).run,
 	}
 }
 
@@ -127,7 +129,7 @@ func (c *target) clusterProperties(port int) string {
 		return text
 	}
 	return text + fmt.Sprintf("process.roles=broker\ncontroller.quorum.bootstrap.servers=127.0.0.1:%d\n"+
-		"listeners=PLAINTEXT://127.0.0.1:%[2]d\nadvertised.listeners=PLAINTEXT://127.0.0.1:%[2]d\n", ports[c.name]+1,
+		"listeners=PLAINTEXT://127.0.0.1:%[2]d\nadvertised.listeners=PLAINTEXT://127.0.0.1:%[2]d\n", c.basePort+1,
 		port)
 }
 
@@ -182,8 +184,9 @@ func (c *target) awaitNodes(count int) error {
 	return fmt.Errorf("timed out waiting for %s to list %d brokers", c.addr, count)
 }
 
-// replicaAssignment assigns every partition to all nodes, with c as the preferred leader.
-func (c *target) replicaAssignment(partitions int32) []kmsg.CreateTopicsRequestTopicReplicaAssignment {
+// replicaAssignment assigns every partition to all nodes. The preferred leader is c, or each node in turn
+// if balanced is set.
+func (c *target) replicaAssignment(partitions int32, balanced bool) []kmsg.CreateTopicsRequestTopicReplicaAssignment {
 	replicas := []int32{int32(c.node)}
 	for _, p := range c.peers {
 		replicas = append(replicas, int32(p.node))
@@ -192,6 +195,10 @@ func (c *target) replicaAssignment(partitions int32) []kmsg.CreateTopicsRequestT
 	for i := range list {
 		list[i].Partition = int32(i)
 		list[i].Replicas = replicas
+		if balanced {
+			first := i % len(replicas)
+			list[i].Replicas = slices.Concat(replicas[first:], replicas[:first])
+		}
 	}
 	return list
 }
@@ -225,7 +232,7 @@ func measureIdleCluster(c *target, e *environment) (metricValues, resourceUsage,
 		}
 		time.Sleep(3 * time.Second)
 		const window = 10
-		u, err := measureUsage(c, func() error { time.Sleep(window * time.Second); return nil })
+		u, err := measureUsage(c, func() error { return sleep(window * time.Second) })
 		if err != nil {
 			return nil, err
 		}
@@ -241,14 +248,14 @@ func measureIdleCluster(c *target, e *environment) (metricValues, resourceUsage,
 
 // produceLatency produces rate records per second without lingering and measures the latency from
 // each record's scheduled send time to its acknowledgment.
-func produceLatency(rate int, duration time.Duration) runFunc {
+func produceLatency(rate int) runFunc {
 	return func(c *target, e *environment) (metricValues, resourceUsage, error) {
 		topic := e.newTopicName()
 		if err := c.createTopic(topic, 1); err != nil {
 			return nil, resourceUsage{}, err
 		}
 		warmupCount := rate
-		count := rate + int(float64(rate)*duration.Seconds())
+		count := rate + int(float64(rate)*e.duration.Seconds())
 		latenciesMs := make([]float64, 0, count)
 		var u resourceUsage
 		err := withClient(c, func(cl *kgo.Client) error {

@@ -38,7 +38,7 @@ func (c *target) replicationProperties(port int) string {
 
 // startDelayProxy serves the node's advertised replication port until the process exits.
 func (c *target) startDelayProxy() error {
-	port := ports[c.name] + portsPerNode*(c.node-1)
+	port := c.basePort + portsPerNode*(c.node-1)
 	ln, err := net.Listen("tcp", "127.0.0.1:"+strconv.Itoa(port+proxyPortOffset))
 	if err != nil {
 		return fmt.Errorf("starting the delay proxy: %w", err)

@@ -76,10 +76,10 @@ func measureStartup(c *target, e *environment) (metricValues, resourceUsage, err
 }
 
 func measureIdleMemory(c *target, e *environment) (metricValues, resourceUsage, error) {
-	return withFreshBroker(c, e, func(time.Duration) (metricValues, error) {
+	return withFreshBroker(c, e, func(ready time.Duration) (metricValues, error) {
 		time.Sleep(2 * time.Second)
 		m, err := c.residentMiB()
-		return metricValues{memoryRSS: m}, err
+		return metricValues{memoryRSS: m, startupMs: float64(ready) / 1e6}, err
 	})
 }
 
@@ -115,7 +115,7 @@ func measureIdleConnections(count int) runFunc {
 				return nil, err
 			}
 			const window = 10
-			u, err := measureUsage(c, func() error { time.Sleep(window * time.Second); return nil })
+			u, err := measureUsage(c, func() error { return sleep(window * time.Second) })
 			return metricValues{
 				memoryPerConn: (after - before) * 1024 / float64(count),
 				idleCPU:       u.brokerCPU / window * 1e3,

@@ -4,18 +4,22 @@
 // reports.
 //
 //	bench [-runs 5] [-workloads REGEXP] [-full] [-targets minikafka,kafka] [-out results/NAME]
+//	bench -page                measure and rewrite the tables of docs/performance.md
 //	bench report FILE.json     regenerate the table and charts from stored results
 //
-// The internal subcommands "bound", "loop" and "kfake" run the two baseline servers and kfake.
+// The internal subcommands "bound", "loop" and "kfake" run the two baseline servers and kfake, and
+// "read" runs the backlog reader.
 package main
 
 import (
 	"crypto/tls"
+	"errors"
 	"flag"
 	"fmt"
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"time"
 )
@@ -36,6 +40,8 @@ func run(args []string) error {
 			return serveRequestBaseline(args[1:])
 		case "kfake":
 			return serveKfake(args[1:])
+		case "read":
+			return readBacklog(args[1:])
 		case "report":
 			return regenerateReport(args[1:])
 		}
@@ -49,7 +55,9 @@ func run(args []string) error {
 		if err := downloadKafkaJars(o); err != nil {
 			return err
 		}
-		buildRdkafka(o)
+		if !o.page {
+			buildRdkafka(o)
+		}
 		return enterNamespace()
 	}
 	if err := prepareNamespace(); err != nil {
@@ -57,6 +65,9 @@ func run(args []string) error {
 	}
 	if o.tls {
 		clientTLSConfig = &tls.Config{MinVersion: tls.VersionTLS12}
+	}
+	if o.page {
+		return runPage(o)
 	}
 	return runBenchmarks(o)
 }
@@ -78,6 +89,13 @@ type options struct {
 	quietWait time.Duration
 	roundTrip time.Duration // delay added to replication connections
 	profile   string        // pprof output directory; empty disables profiling
+
+	page, smoke  bool
+	binaries     map[string]string // Paths of further Mini Kafka executables, by target name.
+	scale        float64           // Factor for the bytes and requests of a run.
+	duration     time.Duration     // Measured period of the workloads with a fixed rate.
+	backlogBytes int64
+	fsyncDelay   time.Duration
 }
 
 func parseFlags(args []string) (options, error) {
@@ -91,7 +109,14 @@ func parseFlags(args []string) (options, error) {
 		"with -cluster, round-trip time that a proxy adds to replication connections")
 	f.BoolVar(&o.tls, "tls", false, "run the TLS workloads")
 	targets := f.String("targets", "minikafka,kafka",
-		"comma-separated brokers to measure: minikafka, kafka, kfake (-full adds kfake by default)")
+		"comma-separated brokers to measure: minikafka, kafka, kfake (-full adds kfake by default),\n"+
+			"or NAME=PATH for another Mini Kafka executable")
+	f.BoolVar(&o.page, "page", false, "measure and rewrite the tables of docs/performance.md; resumes a previous run")
+	f.BoolVar(&o.smoke, "smoke", false, "like -page with tiny runs, on any host, and without changing the page")
+	f.Float64Var(&o.scale, "scale", 1, "factor for the bytes and requests of a run")
+	f.DurationVar(&o.duration, "duration", 10*time.Second, "measured period of the latency and application workloads")
+	f.Int64Var(&o.backlogBytes, "backlog-bytes", 3*gb, "size of the backlog that is read beside live traffic")
+	f.DurationVar(&o.fsyncDelay, "fsync-delay", 0, "time added to each fsync, fdatasync and syncfs call of the brokers")
 	f.StringVar(&o.root, "root", "..", "repository root")
 	f.StringVar(&o.binary, "binary", "", "path of the minikafka executable (default ROOT/bin/minikafka)")
 	f.StringVar(&o.cache, "cache", "",
@@ -110,14 +135,27 @@ func parseFlags(args []string) (options, error) {
 	if o.workloads, err = regexp.Compile(*workloads); err != nil {
 		return o, err
 	}
-	o.targets = strings.Split(*targets, ",")
+	if err := o.parseTargets(*targets); err != nil {
+		return o, err
+	}
 	targetsSet := false
 	f.Visit(func(set *flag.Flag) { targetsSet = targetsSet || set.Name == "targets" })
 	if o.full && !targetsSet {
 		o.targets = append(o.targets, "kfake")
 	}
 	if o.profile != "" {
-		o.targets = []string{"minikafka"}
+		o.targets = []string{minikafkaTarget}
+	}
+	if o.smoke {
+		o.page = true
+		o.runs = 1
+		o.scale = 0.01
+		o.duration = 300 * time.Millisecond
+		o.backlogBytes = 50_000_000
+		o.warmup = 0
+		o.quietWait = 0
+	} else if o.page && (o.targets[0] != minikafkaTarget || !slices.Contains(o.targets, kafkaTarget)) {
+		return o, errors.New("-page needs -targets minikafka,kafka, optionally followed by NAME=PATH")
 	}
 	if o.root, err = filepath.Abs(o.root); err != nil {
 		return o, err
@@ -132,6 +170,11 @@ func parseFlags(args []string) (options, error) {
 	fallback(&o.binary, filepath.Join(o.root, "bin", "minikafka"))
 	fallback(&o.cache, os.Getenv("KAFKA_CACHE"), filepath.Join(o.root, "compat-tests", ".cache"))
 	fallback(&o.dir, filepath.Join(o.root, "bench", ".data"))
+	if o.smoke {
+		fallback(&o.out, filepath.Join(o.dir, "smoke"))
+	} else if o.page {
+		fallback(&o.out, filepath.Join(o.root, "bench", "results", "performance"))
+	}
 	fallback(&o.out, filepath.Join(o.root, "bench", "results", time.Now().Format("2006-01-02")+"-"+gitRevision(o.root)))
 	for _, p := range []*string{&o.binary, &o.cache, &o.dir, &o.out, &o.profile} {
 		if *p == "" {
@@ -143,3 +186,26 @@ func parseFlags(args []string) (options, error) {
 	}
 	return o, nil
 }
+
+// parseTargets sets targets and binaries from the value of -targets.
+func (o *options) parseTargets(list string) error {
+	o.binaries = map[string]string{}
+	for entry := range strings.SplitSeq(list, ",") {
+		name, path, hasPath := strings.Cut(entry, "=")
+		if _, builtIn := ports[name]; hasPath && builtIn || slices.Contains(o.targets, name) {
+			return fmt.Errorf("target name %q is taken; choose another", name)
+		}
+		o.targets = append(o.targets, name)
+		if !hasPath {
+			continue
+		}
+		if _, err := os.Stat(path); err != nil {
+			return fmt.Errorf("target %s: %w", name, err)
+		}
+		o.binaries[name] = path
+	}
+	return nil
+}
+
+// scaled returns n times -scale, but at least 1.
+func scaled[T int | int64](e *environment, n T) T { return max(1, T(float64(n)*e.scale)) }

@@ -15,28 +15,55 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// forkThread runs functions on an OS thread that never exits, because Linux sends Pdeathsig when
+// childThread starts processes from an OS thread that never exits, because Linux sends Pdeathsig when
 // the forking thread exits.
-var forkThread = sync.OnceValue(func() chan<- func() {
-	work := make(chan func())
+type childThread chan func()
+
+func newChildThread() childThread {
+	t := make(childThread)
 	go func() {
 		runtime.LockOSThread()
-		for f := range work {
+		for f := range t {
 			f()
 		}
 	}()
-	return work
-})
+	return t
+}
 
-// startChild starts a process that the kernel kills when this process exits for any reason.
-func startChild(cmd *exec.Cmd) error {
+// run calls f on the thread.
+func (t childThread) run(f func() error) error {
+	done := make(chan error)
+	t <- func() { done <- f() }
+	return <-done
+}
+
+// start starts a process that the kernel kills when this process exits for any reason.
+func (t childThread) start(cmd *exec.Cmd) error {
 	if cmd.SysProcAttr == nil {
 		cmd.SysProcAttr = &syscall.SysProcAttr{}
 	}
 	cmd.SysProcAttr.Pdeathsig = syscall.SIGKILL
-	done := make(chan error)
-	forkThread() <- func() { done <- cmd.Start() }
-	return <-done
+	return t.run(cmd.Start)
+}
+
+var defaultChildThread = sync.OnceValue(newChildThread)
+
+// startChild is childThread.start for a process without -fsync-delay.
+func startChild(cmd *exec.Cmd) error { return defaultChildThread().start(cmd) }
+
+// sleep is time.Sleep for use with measureUsage.
+func sleep(d time.Duration) error {
+	time.Sleep(d)
+	return nil
+}
+
+// sleepUntil blocks the calling thread until due. It is more precise than a Go timer.
+func sleepUntil(due time.Time) {
+	// A signal can interrupt the sleep.
+	for wait := time.Until(due); wait > 0; wait = time.Until(due) {
+		ts := unix.NsecToTimespec(int64(wait))
+		_ = unix.Nanosleep(&ts, nil)
+	}
 }
 
 // cpuSeconds reads a process's CPU-time clock, which has nanosecond resolution and includes exited
@@ -108,16 +135,20 @@ func readProcMiB(pid int, file, field string) (float64, error) {
 // The report flags runs whose background CPU load exceeded noiseThreshold.
 func awaitIdleHost(timeout time.Duration) {
 	for deadline := time.Now().Add(timeout); time.Now().Before(deadline); {
-		const window = 200 * time.Millisecond
-		busy := hostCPUSeconds()
-		selfCPU := harnessCPUSeconds()
-		startTime := time.Now()
-		time.Sleep(window)
-		used := hostCPUSeconds() - busy - (harnessCPUSeconds() - selfCPU)
-		if used < 0.1*time.Since(startTime).Seconds()*float64(runtime.NumCPU()) {
+		if measureHostLoad(200*time.Millisecond) < maxIdleLoad {
 			return
 		}
 	}
+}
+
+// measureHostLoad returns the fraction of the host's CPU that other processes use during window.
+func measureHostLoad(window time.Duration) float64 {
+	busy := hostCPUSeconds()
+	selfCPU := harnessCPUSeconds()
+	startTime := time.Now()
+	time.Sleep(window)
+	used := hostCPUSeconds() - busy - (harnessCPUSeconds() - selfCPU)
+	return max(0, used/time.Since(startTime).Seconds()/float64(runtime.NumCPU()))
 }
 
 // resourceUsage holds the time and CPU consumed during a measurement.

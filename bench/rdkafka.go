@@ -55,6 +55,7 @@ func (e *environment) runRdkafka(c *target, mode, topic string, count, size int)
 // rdkafkaProduce produces with librdkafka, using idempotence and acks=all.
 func rdkafkaProduce(size, count int) runFunc {
 	return func(c *target, e *environment) (metricValues, resourceUsage, error) {
+		count := scaled(e, count)
 		topic := e.newTopicName()
 		if err := c.createTopic(topic, 1); err != nil {
 			return nil, resourceUsage{}, err
@@ -71,6 +72,7 @@ func rdkafkaProduce(size, count int) runFunc {
 
 func rdkafkaConsume(size, count int) runFunc {
 	return func(c *target, e *environment) (metricValues, resourceUsage, error) {
+		count := scaled(e, count)
 		topic := e.newTopicName()
 		if _, _, err := fillTopic(c, topic, size, int64(count)*int64(size+12)); err != nil {
 			return nil, resourceUsage{}, err

@@ -18,13 +18,17 @@ import (
 
 // report holds the results of one invocation. Its JSON keys must match the files in results/.
 type report struct {
-	Date    string            `json:"date"`
-	Commit  string            `json:"commit"`
-	Machine string            `json:"machine"`
-	Java    string            `json:"java,omitempty"`
-	Targets []string          `json:"contenders"`
-	Seconds int               `json:"seconds"`
-	Results []*workloadResult `json:"rows"`
+	Date    string   `json:"date"`
+	Commit  string   `json:"commit"`
+	Machine string   `json:"machine"`
+	Java    string   `json:"java,omitempty"`
+	Targets []string `json:"contenders"`
+	// Settings holds the flags that determine the size of a run.
+	Settings string `json:"settings,omitempty"`
+	// IdleLoad is the fraction of the host's CPU that was in use at the start of a -page run.
+	IdleLoad float64           `json:"idleLoad,omitempty"`
+	Seconds  int               `json:"seconds"`
+	Results  []*workloadResult `json:"rows"`
 }
 
 // workloadResult holds all runs of one workload.
@@ -47,16 +51,20 @@ type runResult struct {
 // marked as noisy.
 const noiseThreshold = 0.2
 
-func newReport(e *environment) *report {
+func newReport(o options) *report {
 	var u unix.Utsname
 	_ = unix.Uname(&u)
+	var s unix.Sysinfo_t
+	_ = unix.Sysinfo(&s)
 	r := &report{
-		Date: time.Now().UTC().Format(time.RFC3339), Commit: gitRevision(e.root), Targets: e.targets,
-		Machine: fmt.Sprintf("%s %s, %d CPUs, %s, %s", unix.ByteSliceToString(u.Sysname[:]),
+		Date: time.Now().UTC().Format(time.RFC3339), Commit: gitRevision(o.root), Targets: o.targets,
+		Settings: fmt.Sprintf("-runs %d -scale %g -duration %s -warmup %s -backlog-bytes %d",
+			o.runs, o.scale, o.duration, o.warmup, o.backlogBytes),
+		Machine: fmt.Sprintf("%s %s, %d CPUs, %d GiB, %s, %s", unix.ByteSliceToString(u.Sysname[:]),
 			unix.ByteSliceToString(u.Release[:]),
-			runtime.NumCPU(), congestionControl, runtime.Version()),
+			runtime.NumCPU(), (int64(s.Totalram)*int64(s.Unit)+1<<29)>>30, congestionControl, runtime.Version()),
 	}
-	if slices.Contains(e.targets, "kafka") {
+	if slices.Contains(o.targets, kafkaTarget) {
 		if out, err := exec.Command("java", "-version").CombinedOutput(); err == nil {
 			r.Java = strings.SplitN(string(out), "\n", 2)[0] + ", Apache Kafka 4.4.0, -Xms1g -Xmx1g, G1"
 		}
@@ -64,18 +72,34 @@ func newReport(e *environment) *report {
 	return r
 }
 
-func (r *report) addWorkload(c *workload) *workloadResult {
-	w := &workloadResult{Workload: c.name, Goals: c.goals}
+// result returns the result with the given name, or nil.
+func (r *report) result(name string) *workloadResult {
+	for _, w := range r.Results {
+		if w.Workload == name {
+			return w
+		}
+	}
+	return nil
+}
+
+// setResult adds w, or replaces the result with its name.
+func (r *report) setResult(w *workloadResult) {
+	if old := r.result(w.Workload); old != nil {
+		*old = *w
+		return
+	}
 	r.Results = append(r.Results, w)
-	return w
 }
 
 func (w *workloadResult) addRun(targetName string, v metricValues, u resourceUsage) {
 	w.Runs = append(w.Runs, runResult{targetName, v, u.backgroundLoad})
 }
 
-// samples returns a target's values for a metric in run order.
+// samples returns a target's values for a metric in run order. w may be nil.
 func (w *workloadResult) samples(targetName, metric string) []float64 {
+	if w == nil {
+		return nil
+	}
 	var list []float64
 	for _, r := range w.Runs {
 		if v, ok := r.Values[metric]; ok && r.Target == targetName {
@@ -112,7 +136,7 @@ func orderedMetrics(v metricValues) []string {
 	order := []string{
 		cpuPerGB, connectionRate, cpuPerRequest, throughput, recordRate, requestRate, p50, p99, p999, cpuPerRecord,
 		startupMs, memoryPSS, memoryRSS, memoryPerConn, idleCPU, topicCreationSeconds, firstProduceSeconds,
-		cleanRestartMs, uncleanRestartMs, clientCPU,
+		cleanRestartMs, uncleanRestartMs, brokerCores, hostUsage, clientCPU,
 	}
 	var list []string
 	for _, m := range order {
@@ -148,17 +172,6 @@ func formatMedianAndRange(list []float64) string {
 		formatNumber(slices.Max(list)))
 }
 
-// workloadErrors returns the joined errors of all failed workloads.
-func (r *report) workloadErrors() error {
-	var all error
-	for _, w := range r.Results {
-		if w.Error != "" {
-			all = errors.Join(all, errors.New(w.Error))
-		}
-	}
-	return all
-}
-
 // printAndSave prints the result table and writes the report files.
 func (r *report) printAndSave(path string) error {
 	if len(r.Results) == 0 {
@@ -190,22 +203,29 @@ func regenerateReport(args []string) error {
 	if len(args) != 1 {
 		return errors.New("usage: bench report FILE.json")
 	}
-	text, err := os.ReadFile(args[0])
+	r, err := readReport(args[0])
 	if err != nil {
 		return err
 	}
+	return r.printAndSave(strings.TrimSuffix(args[0], ".json"))
+}
+
+// readReport reads stored JSON results.
+func readReport(path string) (*report, error) {
+	text, err := os.ReadFile(path)
+	if err != nil {
+		return nil, err
+	}
 	r := &report{}
 	if err := json.Unmarshal(text, r); err != nil {
-		return err
+		return nil, fmt.Errorf("%s: %w", path, err)
 	}
 	for _, c := range allWorkloads() {
-		for _, w := range r.Results {
-			if w.Workload == c.name {
-				w.Goals = c.goals
-			}
+		if w := r.result(c.name); w != nil {
+			w.Goals = c.goals
 		}
 	}
-	return r.printAndSave(strings.TrimSuffix(args[0], ".json"))
+	return r, nil
 }
 
 // markdown returns the result table, with one line per workload and metric.
@@ -256,6 +276,9 @@ func (w *workloadResult) writeTableRows(b io.Writer, names []string, versus stri
 }
 
 func (w *workloadResult) noisyRunsMarker() string {
+	if w == nil {
+		return ""
+	}
 	n := 0
 	for _, r := range w.Runs {
 		if r.BackgroundLoad > noiseThreshold {
@@ -303,10 +326,7 @@ func (w *workloadResult) checkGoal(name, metric string) (limits, verdict string)
 		if len(parts) == 0 {
 			return "", ""
 		}
-		if met {
-			return strings.Join(parts, ", "), "met"
-		}
-		return strings.Join(parts, ", "), "**missed**"
+		return strings.Join(parts, ", "), formatVerdict(met)
 	}
 	return "", ""
 }

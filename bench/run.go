@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"runtime"
 	"slices"
 	"strings"
@@ -21,7 +20,9 @@ type environment struct {
 	topics    int
 	baselines []*target
 	total     int // number of selected workloads
+	done      int // number of workloads started
 	startTime time.Time
+	lastSaved time.Time // time up to which the report's duration is counted
 }
 
 // newTopicName returns an unused topic name.
@@ -30,8 +31,24 @@ func (e *environment) newTopicName() string {
 	return fmt.Sprintf("bench%d", e.topics)
 }
 
+// runBenchmarks runs the workloads that the flags select.
 func runBenchmarks(o options) error {
-	e := &environment{options: o, numCPU: float64(runtime.NumCPU())}
+	hasRdkafka := (&environment{options: o}).hasRdkafka()
+	selected := slices.DeleteFunc(allWorkloads(), func(w workload) bool {
+		return w.cluster != o.cluster || w.tls != o.tls || !o.workloads.MatchString(w.name) || w.fullOnly && !o.full ||
+			w.rdkafka && !hasRdkafka
+	})
+	if len(selected) == 0 {
+		return fmt.Errorf("no workload matches %q; some need -full, -cluster or -tls", o.workloads)
+	}
+	r := newReport(o)
+	return errors.Join(runWorkloads(o, r, selected), r.printAndSave(o.out))
+}
+
+// runWorkloads runs workloads that need the same kind of brokers, and adds their results to r. It keeps
+// the brokers' directories if there is an error.
+func runWorkloads(o options, r *report, workloads []workload) error {
+	e := &environment{options: o, numCPU: float64(runtime.NumCPU()), total: len(workloads)}
 	if err := os.MkdirAll(o.dir, 0o755); err != nil {
 		return err
 	}
@@ -48,7 +65,7 @@ func runBenchmarks(o options) error {
 		list = append(list, c)
 	}
 	for _, name := range []string{streamBaseline, requestBaseline} {
-		if o.cluster || o.tls {
+		if o.cluster || o.tls || o.page {
 			break
 		}
 		c, err := newTarget(name, o)
@@ -57,35 +74,21 @@ func runBenchmarks(o options) error {
 		}
 		e.baselines = append(e.baselines, c)
 	}
-	r := newReport(e)
-	startTime := time.Now()
-	err := e.runAll(r, list)
-	r.Seconds = int(time.Since(startTime).Seconds())
+	err := e.runAll(r, list, workloads)
 	for _, c := range slices.Concat(list, e.baselines) {
 		err = errors.Join(err, c.stop())
-		if err == nil && c.dir != "" {
-			err = c.removeData()
-		}
 	}
-	return errors.Join(err, r.printAndSave(o.out))
+	return err
 }
 
 // runAll first runs the workloads that share long-running brokers, then the workloads that start a
 // new broker for each run.
-func (e *environment) runAll(r *report, list []*target) error {
-	var shared, fresh []workload
-	for _, c := range allWorkloads() {
-		switch {
-		case c.cluster != e.cluster || c.tls != e.tls || !e.workloads.MatchString(c.name) || c.fullOnly && !e.full ||
-			c.rdkafka && !e.hasRdkafka():
-		case c.fresh:
-			fresh = append(fresh, c)
-		default:
-			shared = append(shared, c)
-		}
-	}
-	e.total = len(shared) + len(fresh)
+func (e *environment) runAll(r *report, list []*target, workloads []workload) error {
+	shared := slices.DeleteFunc(slices.Clone(workloads), func(w workload) bool { return w.fresh })
+	fresh := slices.DeleteFunc(slices.Clone(workloads), func(w workload) bool { return !w.fresh })
 	e.startTime = time.Now()
+	e.lastSaved = e.startTime
+	var failed error
 	if len(shared) > 0 {
 		for _, c := range slices.Concat(list, e.baselines) {
 			if _, err := c.start(e.dir); err != nil {
@@ -96,21 +99,26 @@ func (e *environment) runAll(r *report, list []*target) error {
 			}
 		}
 		if e.profile != "" {
-			return e.profileAll(shared, list[0])
+			failed = e.profileAll(shared, list[0])
+			return errors.Join(failed, list[0].discard())
 		}
 		for i := range shared {
-			e.runWorkload(r, &shared[i], list)
+			failed = errors.Join(failed, e.runWorkload(r, &shared[i], list))
 		}
 		for _, c := range slices.Concat(list, e.baselines) {
-			if err := errors.Join(c.stop(), c.removeData()); err != nil {
-				return err
+			release := c.discard
+			if failed != nil {
+				release = c.stop
+			}
+			if err := release(); err != nil {
+				return errors.Join(failed, err)
 			}
 		}
 	}
 	for i := range fresh {
-		e.runWorkload(r, &fresh[i], list)
+		failed = errors.Join(failed, e.runWorkload(r, &fresh[i], list))
 	}
-	return r.workloadErrors()
+	return failed
 }
 
 // warmUp applies a mixed load so that the JVM compiles Apache Kafka's hot paths. Other brokers get
@@ -120,7 +128,7 @@ func (e *environment) warmUp(c *target) error {
 		return nil
 	}
 	duration := e.warmup
-	if c.name != "kafka" {
+	if c.name != kafkaTarget {
 		duration /= 10
 	}
 	fmt.Fprintf(os.Stderr, "warming up %s for %s\n", c.name, duration)
@@ -137,28 +145,41 @@ func (e *environment) warmUp(c *target) error {
 	if e.tls {
 		load = tlsWarmup()
 	}
-	for deadline := time.Now().Add(duration); time.Now().Before(deadline); {
-		for _, f := range load {
-			if _, _, err := f(c, e); err != nil {
-				return err
-			}
+	measured, scale := e.duration, e.scale
+	defer func() { e.duration, e.scale = measured, scale }()
+	e.duration = time.Second
+	e.scale = 1
+	for i, deadline := 0, time.Now().Add(duration); time.Now().Before(deadline); i++ {
+		if _, _, err := load[i%len(load)](c, e); err != nil {
+			return err
 		}
 	}
-	return nil
+	return c.deleteReusedTopic()
 }
 
-// runWorkload runs one workload and saves the results so far. A failure is recorded and does not
-// stop later workloads.
-func (e *environment) runWorkload(r *report, c *workload, list []*target) {
-	result := r.addWorkload(c)
-	e.printProgress(len(r.Results), c.name)
-	if err := e.runInterleaved(result, c, list); err != nil {
+// runWorkload runs one workload, replaces its result in r and saves r. A failure is also recorded in the
+// result.
+func (e *environment) runWorkload(r *report, c *workload, list []*target) error {
+	result := &workloadResult{Workload: resultName(c.name, e.fsyncDelay), Goals: c.goals}
+	e.done++
+	e.printProgress(e.done, result.Workload)
+	err := e.runInterleaved(result, c, list)
+	if err != nil {
 		result.Error = err.Error()
 		fmt.Fprintln(os.Stderr, "bench:", err)
 	}
-	if err := r.writeFiles(e.out); err != nil {
-		fmt.Fprintln(os.Stderr, "bench:", err)
+	r.setResult(result)
+	r.Seconds += int(time.Since(e.lastSaved).Round(time.Second).Seconds())
+	e.lastSaved = time.Now()
+	return errors.Join(err, r.writeFiles(e.out))
+}
+
+// resultName returns the name under which the results of a workload are stored.
+func resultName(workload string, fsyncDelay time.Duration) string {
+	if fsyncDelay == 0 {
+		return workload
 	}
+	return fmt.Sprintf("%s, fsync +%s", workload, fsyncDelay)
 }
 
 // printProgress prints the next workload and the remaining time, estimated from the average so far.
@@ -177,32 +198,37 @@ func (e *environment) runInterleaved(result *workloadResult, c *workload, list [
 	if c.maxRuns > 0 && c.fullOnly == e.full {
 		n = min(n, c.maxRuns)
 	}
+	targets := slices.DeleteFunc(slices.Concat(list, e.baselines), func(b *target) bool {
+		return b.isBaseline() && b.name != c.baseline || b.name == "kfake" && !c.kfake ||
+			b.name == kafkaTarget && c.withoutKafka
+	})
+	var failed error
 	for pair := range n {
-		targets := list
-		for _, b := range e.baselines {
-			if b.name == c.baseline {
-				targets = append(slices.Clone(list), b)
-			}
-		}
-		for _, b := range targets {
-			if b.name == "kfake" && !c.kfake {
-				continue
-			}
-			awaitIdleHost(e.quietWait)
-			// Prefault memory last, immediately before the run uses it.
-			release, err := prefaultMemory(e.dir, c.bytes)
+		// A target that fails leaves the list, and the others continue.
+		targets = slices.DeleteFunc(targets, func(b *target) bool {
+			v, u, err := e.runOnce(c, b)
 			if err != nil {
-				return err
-			}
-			v, u, err := c.run(b, e)
-			if err = errors.Join(err, release()); err != nil {
-				return fmt.Errorf("workload %q failed on %s in run %d: %w", c.name, b.name, pair+1, err)
+				failed = errors.Join(failed,
+					fmt.Errorf("workload %q failed on %s in run %d: %w", c.name, b.name, pair+1, err))
+				return true
 			}
 			result.addRun(b.label(), v, u)
 			fmt.Fprintf(os.Stderr, "%-46s %d %-10s %s\n", c.name, pair+1, b.name, formatRun(v, u))
-		}
+			return false
+		})
 	}
-	return nil
+	return failed
+}
+
+func (e *environment) runOnce(c *workload, b *target) (metricValues, resourceUsage, error) {
+	awaitIdleHost(e.quietWait)
+	// Prefault memory last, immediately before the run uses it.
+	release, err := prefaultMemory(e.dir, scaled(e, c.bytes))
+	if err != nil {
+		return nil, resourceUsage{}, err
+	}
+	v, u, err := c.run(b, e)
+	return v, u, errors.Join(err, release())
 }
 
 // formatRun formats the measurements of one run for the terminal.
@@ -229,13 +255,4 @@ func produceToAllPartitions(c *target, topics []string, partitions int) error {
 		}
 		return cl.ProduceSync(ctx, records...).FirstErr()
 	}, kgo.RecordPartitioner(kgo.ManualPartitioner()))
-}
-
-// gitRevision returns the git description of the tree at root.
-func gitRevision(root string) string {
-	out, err := exec.Command("git", "-C", root, "describe", "--always", "--dirty").Output()
-	if err != nil {
-		return "unknown"
-	}
-	return strings.TrimSpace(string(out))
 }

@@ -90,10 +90,11 @@ func scalingWorkloads() []workload {
 
 func producerCompressionOption(name string) kgo.Opt {
 	codecs := map[string]kgo.CompressionCodec{
-		"gzip":   kgo.GzipCompression(),
-		"snappy": kgo.SnappyCompression(),
-		"lz4":    kgo.Lz4Compression(),
-		"zstd":   kgo.ZstdCompression(),
+		noCompression: kgo.NoCompression(),
+		"gzip":        kgo.GzipCompression(),
+		"snappy":      kgo.SnappyCompression(),
+		"lz4":         kgo.Lz4Compression(),
+		"zstd":        kgo.ZstdCompression(),
 	}
 	return kgo.ProducerBatchCompression(codecs[name])
 }
@@ -109,6 +110,10 @@ const (
 func measurePartitionScaling(count int) runFunc {
 	return func(c *target, e *environment) (metricValues, resourceUsage, error) {
 		return withFreshBroker(c, e, func(time.Duration) (metricValues, error) {
+			count := count
+			if e.smoke {
+				count = scaled(e, count)
+			}
 			v, startTime := metricValues{}, time.Now()
 			topics, err := createTopics(c, e, count)
 			if err != nil {
@@ -167,7 +172,7 @@ func measureRestarts(c *target, ready func() error) (metricValues, error) {
 			return nil, err
 		}
 		startTime := time.Now()
-		if _, err := c.launch(ports[c.name]); err != nil {
+		if _, err := c.launch(c.basePort); err != nil {
 			return nil, err
 		}
 		if err := ready(); err != nil {

@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -20,7 +21,9 @@ import (
 
 // target is a broker under test: its name, start command and running process.
 type target struct {
-	name string
+	name     string
+	basePort int         // Client port of the first node.
+	thread   childThread // Starts the broker's processes.
 	// prepare formats a new data directory. It is nil if the broker needs no formatting.
 	prepare func(dir, properties string) error
 	command func(dir, properties string, port int) *exec.Cmd
@@ -36,6 +39,8 @@ type target struct {
 	cmd  *exec.Cmd
 	done chan struct{} // closed when the process exits
 	log  *os.File
+
+	reused struct{ key, topic string } // The topic of reuseTopic.
 }
 
 // propertiesTemplate is the server.properties shared by all targets. The short segment delete delay
@@ -62,18 +67,32 @@ log.retention.check.interval.ms=300000
 // in the private network namespace.
 var ports = map[string]int{"minikafka": 9092, "kafka": 9192, "kfake": 9292, streamBaseline: 9392, requestBaseline: 9492}
 
+// firstBinaryPort is the start of the ports of the targets that are given as NAME=PATH.
+const firstBinaryPort = 2092
+
 func newTarget(name string, o options) (*target, error) {
-	c := &target{name: name}
-	switch name {
-	case "minikafka":
+	c := &target{name: name, basePort: ports[name], thread: defaultChildThread()}
+	if o.fsyncDelay > 0 {
+		var err error
+		if c.thread, err = newSlowSyncThread(o.fsyncDelay); err != nil {
+			return nil, err
+		}
+	}
+	kind, executable := name, o.binary
+	if path, ok := o.binaries[name]; ok {
+		kind, executable = minikafkaTarget, path
+		c.basePort = firstBinaryPort + 100*slices.Index(o.targets, name)
+	}
+	switch kind {
+	case minikafkaTarget:
 		c.command = func(_, file string, _ int) *exec.Cmd {
 			args := []string{"server", "--config", file}
 			if o.profile != "" {
 				args = append(args, "--http", c.pprofAddress())
 			}
-			return exec.Command(o.binary, args...)
+			return exec.Command(executable, args...)
 		}
-	case "kafka":
+	case kafkaTarget:
 		c.prepare = func(dir, file string) error {
 			format := []string{"format", "-t", "AAAAAAAAQACEAAAAAAAAAA", "-c", file}
 			if c.node <= 1 {
@@ -95,7 +114,7 @@ func newTarget(name string, o options) (*target, error) {
 			return exec.Command(self, name, strconv.Itoa(port), filepath.Join(dir, "data"))
 		}
 	default:
-		return nil, fmt.Errorf("unknown target %q; use minikafka, kafka or kfake", name)
+		return nil, fmt.Errorf("unknown target %q; use minikafka, kafka, kfake or NAME=PATH", name)
 	}
 	return c, nil
 }
@@ -116,7 +135,7 @@ func kafkaJavaCommand(o options, class string, args ...string) *exec.Cmd {
 // downloadKafkaJars downloads Apache Kafka's jars. It must run before entering the network
 // namespace.
 func downloadKafkaJars(o options) error {
-	if !strings.Contains(strings.Join(o.targets, ","), "kafka") {
+	if !slices.Contains(o.targets, kafkaTarget) {
 		return nil
 	}
 	cmd := exec.Command(filepath.Join(o.root, "compat-tests", "apache-kafka"), "fetch")
@@ -128,13 +147,14 @@ func downloadKafkaJars(o options) error {
 // createDataDir creates an empty data directory and server.properties under parent.
 func (c *target) createDataDir(parent string) (port int, err error) {
 	c.dir = filepath.Join(parent, c.name+strings.Repeat("+", c.node))
+	c.reused.key = ""
 	if err := os.RemoveAll(c.dir); err != nil {
 		return 0, err
 	}
 	if err := os.MkdirAll(filepath.Join(c.dir, "data"), 0o755); err != nil {
 		return 0, err
 	}
-	port = ports[c.name] + portsPerNode*max(0, c.node-1)
+	port = c.basePort + portsPerNode*max(0, c.node-1)
 	c.addr = net.JoinHostPort("127.0.0.1", strconv.Itoa(port))
 	text := fmt.Sprintf(propertiesTemplate, port, port+1, filepath.Join(c.dir, "data")) + c.clusterProperties(port) +
 		c.replicationProperties(port)
@@ -181,7 +201,7 @@ func (c *target) launch(port int) (time.Duration, error) {
 	c.cmd = c.command(c.dir, c.propertiesPath(), port)
 	c.cmd.Stdout, c.cmd.Stderr = c.log, c.log
 	startTime := time.Now()
-	if err := startChild(c.cmd); err != nil {
+	if err := c.thread.start(c.cmd); err != nil {
 		return 0, err
 	}
 	done := make(chan struct{})
@@ -236,6 +256,18 @@ func (c *target) kill() error {
 	return c.log.Close()
 }
 
+// discard kills all running nodes and deletes their data. It is much faster than a clean shutdown.
+func (c *target) discard() error {
+	err := c.eachPeer((*target).discard)
+	if c.cmd != nil {
+		err = errors.Join(err, c.kill())
+	}
+	if c.dir == "" {
+		return err
+	}
+	return errors.Join(err, os.RemoveAll(c.dir))
+}
+
 // removeData deletes the data directories of a stopped target.
 func (c *target) removeData() error {
 	return errors.Join(c.eachPeer((*target).removeData), os.RemoveAll(c.dir))
@@ -253,8 +285,43 @@ func (c *target) sendRequest(req kmsg.Request) (kmsg.Response, error) {
 	return cl.Request(ctx, req)
 }
 
-// createTopic creates a topic and waits until it is ready.
+// createTopic creates a topic that c leads and waits until it is ready.
 func (c *target) createTopic(name string, partitions int32, configs ...string) error {
+	return c.createAssignedTopic(name, partitions, false, configs)
+}
+
+// createBalancedTopic is like createTopic, but all nodes lead partitions.
+func (c *target) createBalancedTopic(name string, partitions int32, configs ...string) error {
+	return c.createAssignedTopic(name, partitions, true, configs)
+}
+
+// reuseTopic returns the topic of the previous call if that had the same key. Otherwise it deletes that
+// topic and calls create for a new one. Apache Kafka needs longer to create a large topic than for a run.
+func (c *target) reuseTopic(e *environment, key string, create func(name string) error) (string, error) {
+	if c.reused.key == key {
+		return c.reused.topic, nil
+	}
+	if err := c.deleteReusedTopic(); err != nil {
+		return "", err
+	}
+	topic := e.newTopicName()
+	if err := create(topic); err != nil {
+		return "", err
+	}
+	c.reused.key = key
+	c.reused.topic = topic
+	return topic, nil
+}
+
+func (c *target) deleteReusedTopic() error {
+	if c.reused.key == "" {
+		return nil
+	}
+	c.reused.key = ""
+	return c.deleteTopic(c.reused.topic)
+}
+
+func (c *target) createAssignedTopic(name string, partitions int32, balanced bool, configs []string) error {
 	req := kmsg.NewPtrCreateTopicsRequest()
 	req.TimeoutMillis = 120_000
 	t := kmsg.NewCreateTopicsRequestTopic()
@@ -262,7 +329,7 @@ func (c *target) createTopic(name string, partitions int32, configs ...string) e
 	t.NumPartitions = partitions
 	t.ReplicationFactor = 1
 	if len(c.peers) > 0 {
-		t.NumPartitions, t.ReplicationFactor, t.ReplicaAssignment = -1, -1, c.replicaAssignment(partitions)
+		t.NumPartitions, t.ReplicationFactor, t.ReplicaAssignment = -1, -1, c.replicaAssignment(partitions, balanced)
 		configs = append([]string{"min.insync.replicas=2"}, configs...)
 	}
 	t.Configs = []kmsg.CreateTopicsRequestTopicConfig{} // a null array makes Kafka's tools fail
@@ -292,7 +359,7 @@ func (c *target) awaitTopic(name string) error {
 	request := fetchFrame(name, 0, 1)
 	binary.BigEndian.PutUint32(request[14+len("bench")+4:], 0) // set MaxWaitMs to 0
 	errorCodePos := 4 + 4 + 2 + 4 + 4 + 2 + len(name) + 4 + 4
-	for range 3000 {
+	for range 12_000 {
 		err := sendRequests(c.addr, 1, 1, 1, request, func(resp []byte) error {
 			if len(resp) < errorCodePos+2 || resp[errorCodePos] != 0 || resp[errorCodePos+1] != 0 {
 				return errors.New("partition is not available yet")
@@ -304,11 +371,11 @@ func (c *target) awaitTopic(name string) error {
 		}
 		time.Sleep(10 * time.Millisecond)
 	}
-	return fmt.Errorf("topic %s is still unavailable 30 s after creation", name)
+	return fmt.Errorf("topic %s is still unavailable 2 minutes after creation", name)
 }
 
-// deleteTopic removes a topic and waits until its files are gone.
-func (c *target) deleteTopic(name string) error {
+// requestTopicDeletion removes a topic. Its files are deleted later.
+func (c *target) requestTopicDeletion(name string) error {
 	req := kmsg.NewPtrDeleteTopicsRequest()
 	req.TimeoutMillis = 120_000
 	t := kmsg.NewDeleteTopicsRequestTopic()
@@ -317,6 +384,14 @@ func (c *target) deleteTopic(name string) error {
 	req.TopicNames = []string{name}
 	if _, err := c.sendRequest(req); err != nil {
 		return fmt.Errorf("deleting topic %s: %w", name, err)
+	}
+	return nil
+}
+
+// deleteTopic removes a topic and waits until its files are gone.
+func (c *target) deleteTopic(name string) error {
+	if err := c.requestTopicDeletion(name); err != nil {
+		return err
 	}
 	// Poll with a glob pattern, because brokers rename partition directories before deleting them.
 	for range 1500 {

@@ -74,7 +74,7 @@ const rsaPortOffset = 2
 // portOffset.
 func measureTLSHandshakes(portOffset, count int) runFunc {
 	return func(c *target, _ *environment) (metricValues, resourceUsage, error) {
-		addr := net.JoinHostPort("127.0.0.1", strconv.Itoa(ports[c.name]+portOffset))
+		addr := net.JoinHostPort("127.0.0.1", strconv.Itoa(c.basePort+portOffset))
 		request := metadataFrame("none")
 		const concurrency = 8
 		var wg sync.WaitGroup

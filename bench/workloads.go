@@ -3,7 +3,6 @@ package main
 import (
 	"fmt"
 	"slices"
-	"time"
 )
 
 // metricValues maps metric names to the values measured in one run.
@@ -25,6 +24,8 @@ const (
 	memoryPSS     = "MiB in all" // sum of PSS; counts shared pages once
 	memoryPerConn = "KiB/connection"
 	clientCPU     = "client CPU-s/GB"
+	brokerCores   = "broker cores" // broker CPU seconds per second
+	hostUsage     = "host CPU %"   // share of all CPUs that the brokers and clients use
 )
 
 // higherIsBetter is the set of rate metrics. For all other metrics, lower is better.
@@ -55,7 +56,9 @@ type workload struct {
 	kfake    bool // kfake is true if franz-go's fake broker supports the workload.
 	// rdkafka is true if the workload needs the librdkafka client built from rdkafka/client.c.
 	rdkafka bool
-	goals   []performanceGoal
+	// withoutKafka is true if Apache Kafka does not run the workload.
+	withoutKafka bool
+	goals        []performanceGoal
 }
 
 // performanceGoal holds the limits for one metric: a ratio to Apache Kafka, an absolute value and a
@@ -83,12 +86,13 @@ const (
 const secondaryRuns = 3
 
 func allWorkloads() []workload {
-	return slices.Concat(singleNodeWorkloads(), scalingWorkloads(), clusterWorkloads(), tlsWorkloads())
+	return slices.Concat(singleNodeWorkloads(), scalingWorkloads(), clusterWorkloads(), applicationWorkloads(),
+		tlsWorkloads())
 }
 
 // singleNodeWorkloads returns the single-node workloads in execution order.
 func singleNodeWorkloads() []workload {
-	return append(append(throughputWorkloads(), requestWorkloads()...), footprintWorkloads()...)
+	return slices.Concat(throughputWorkloads(), requestWorkloads(), coldReadWorkloads(), footprintWorkloads())
 }
 
 func throughputWorkloads() []workload {
@@ -197,15 +201,15 @@ func requestWorkloads() []workload {
 			run:   singleRecordProduce(64, 25_600, durable),
 			goals: []performanceGoal{{requestRate, 15, 45, 0}},
 		},
-		{name: "end to end at 1,000 records/s", bytes: 50_000_000, run: endToEndLatency(1000, 10*time.Second),
+		{name: "end to end at 1,000 records/s", bytes: 50_000_000, run: endToEndLatency(1000),
 			goals: []performanceGoal{{p50, 0.7, 0.35, 0}, {p99, 1.0 / 3, 0.8, 0}, {p999, 0.5, 4, 0}}},
-		{name: "end to end at 100 records/s", fullOnly: true, maxRuns: 3, run: endToEndLatency(100, 10*time.Second)},
+		{name: "end to end at 100 records/s", fullOnly: true, maxRuns: 3, run: endToEndLatency(100)},
 		{
 			name:     "end to end at 10,000 records/s",
 			fullOnly: true,
 			maxRuns:  3,
 			bytes:    200_000_000,
-			run:      endToEndLatency(10_000, 10*time.Second),
+			run:      endToEndLatency(10_000),
 		},
 	}
 }
@@ -248,12 +252,13 @@ func footprintWorkloads() []workload {
 // requests in flight.
 func rawProduce(count, size int, total int64, window int) runFunc {
 	return func(c *target, e *environment) (metricValues, resourceUsage, error) {
+		total := scaled(e, total)
 		topic := e.newTopicName()
 		if err := c.setUpTopic(topic, 1); err != nil {
 			return nil, resourceUsage{}, err
 		}
 		batch := recordBatch(count, size)
-		n := int(total / int64(len(batch)))
+		n := max(1, int(total/int64(len(batch))))
 		request := produceFrame(topic, batch)
 		u, err := measureUsage(c, func() error {
 			return sendRequests(c.addr, 1, n, window, request, func(a []byte) error { return produceError(a, topic) })
@@ -284,8 +289,7 @@ func fillTopic(c *target, topic string, size int, total int64) (batchBytes, reco
 	if err := c.setUpTopic(topic, 1); err != nil {
 		return 0, 0, err
 	}
-	records = max(1, 64*kib/(size+10))
-	batch := recordBatch(records, size)
+	batch, records := fillBatch(size)
 	n := int(total/int64(len(batch))) + 1
 	err = sendRequests(c.addr, 1, n, 5, produceFrame(topic, batch), func(a []byte) error {
 		return produceError(a, topic)
@@ -293,11 +297,19 @@ func fillTopic(c *target, topic string, size int, total int64) (batchBytes, reco
 	return len(batch), records, err
 }
 
+// fillBatch returns the batch that fillTopic produces, and its record count.
+func fillBatch(recordSize int) (batch []byte, records int) {
+	records = max(1, 64*kib/(recordSize+10))
+	return recordBatch(records, recordSize), records
+}
+
 // rawFetch repeatedly fetches a 1 GB partition until it has read total bytes.
 func rawFetch(maxBytes int32, total int64) runFunc {
 	return func(c *target, e *environment) (metricValues, resourceUsage, error) {
+		total := scaled(e, total)
+		size := max(scaled(e, int64(gb)), 4*int64(maxBytes))
 		topic := e.newTopicName()
-		batchBytes, records, err := fillTopic(c, topic, 1024, gb)
+		batchBytes, records, err := fillTopic(c, topic, 1024, size)
 		if err != nil {
 			return nil, resourceUsage{}, err
 		}
@@ -305,7 +317,7 @@ func rawFetch(maxBytes int32, total int64) runFunc {
 		var read int64
 		u, err := measureUsage(c, func() error {
 			for read < total {
-				requests, bytes, err := fetchAll(c.addr, topic, batchBytes, records, maxBytes, gb-2*int64(maxBytes))
+				requests, bytes, err := fetchAll(c.addr, topic, batchBytes, records, maxBytes, size-2*int64(maxBytes))
 				if err != nil {
 					return err
 				}
@@ -326,6 +338,7 @@ func rawFetch(maxBytes int32, total int64) runFunc {
 // connection.
 func singleRecordProduce(connections, count int, configs []string) runFunc {
 	return func(c *target, e *environment) (metricValues, resourceUsage, error) {
+		count := max(connections, scaled(e, count))
 		topic := e.newTopicName()
 		if err := c.setUpTopic(topic, 1, configs...); err != nil {
 			return nil, resourceUsage{}, err
@@ -346,6 +359,7 @@ func singleRecordProduce(connections, count int, configs []string) runFunc {
 
 func measureMetadataRequests(connections, count int) runFunc {
 	return func(c *target, e *environment) (metricValues, resourceUsage, error) {
+		count := max(connections, scaled(e, count))
 		topic := e.newTopicName()
 		if err := c.setUpTopic(topic, 1); err != nil {
 			return nil, resourceUsage{}, err

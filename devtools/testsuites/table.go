@@ -329,6 +329,11 @@ func kafkaSuites() []suite {
 		full:  mixed + `-run Migration`,
 		short: mixed + `-run TestClusterMigrationFromApacheKafka`,
 	}, {
+		name: "bench-smoke", doc: "Every row of the performance page runs, with tiny sizes", needs: "kafka root",
+		load:  cpuBound,
+		full:  `bench/run smoke`,
+		short: `bench/run smoke -targets minikafka -workloads '^raw fetch|raw reader|: 1 partition|zstd'`,
+	}, {
 		name: "mixed", doc: "Clusters with nodes of both brokers", needs: "kafka",
 		full:  mixed + `-skip 'Migration|TestShareGroup|TestStreamsGroup'`,
 		short: sameAsFull,

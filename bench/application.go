@@ -1,0 +1,299 @@
+package main
+
+import (
+	"context"
+	"encoding/binary"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"runtime"
+	"slices"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"golang.org/x/sys/unix"
+)
+
+// traffic describes the load of an application: idempotent franz-go producers that send keyed JSON
+// records of about 500 bytes with acks=all, and one consumer of all partitions.
+type traffic struct {
+	partitions int
+	rate       int // Records per second over all producers, or unthrottled.
+	codec      string
+	durable    bool // durable sets flush.messages=1.
+	producers  int
+	linger     time.Duration
+}
+
+const (
+	unthrottled   = 0
+	noCompression = "none"
+	// drainTimeout limits the wait for the last records, which an overloaded broker delivers late.
+	drainTimeout = 2 * time.Minute
+)
+
+// applicationTraffic returns the traffic of four producers with a linger of 5 ms.
+func applicationTraffic(partitions, rate int, codec string, durable bool) traffic {
+	return traffic{
+		partitions: partitions,
+		rate:       rate,
+		codec:      codec,
+		durable:    durable,
+		producers:  4,
+		linger:     5 * time.Millisecond,
+	}
+}
+
+// applicationWorkloads returns all combinations of partition count, durability, rate and codec.
+// Workloads that can share a topic are adjacent. All require the -full flag.
+func applicationWorkloads() []workload {
+	var list []workload
+	for _, partitions := range []int{1, 100, 1000} {
+		for _, durable := range []bool{false, true} {
+			for _, rate := range []int{200, 2000, 20_000, unthrottled} {
+				for _, codec := range []string{noCompression, "lz4", "zstd"} {
+					list = append(list, applicationTraffic(partitions, rate, codec, durable).workload())
+				}
+			}
+		}
+	}
+	return list
+}
+
+func (t traffic) workload() workload {
+	w := workload{name: t.name(), cluster: true, fullOnly: true, bytes: 50_000_000, run: t.run}
+	if t.rate == unthrottled {
+		w.bytes = 2 * gb
+	}
+	return w
+}
+
+// name returns the workload name, such as "application: 100 partitions, 2000 records/s, lz4, durable".
+func (t traffic) name() string {
+	name := fmt.Sprintf("application: %d partitions", t.partitions)
+	if t.partitions == 1 {
+		name = "application: 1 partition"
+	}
+	if t.rate == unthrottled {
+		name += ", unthrottled"
+	} else {
+		name += fmt.Sprintf(", %d records/s", t.rate)
+	}
+	if t.codec != noCompression {
+		name += ", " + t.codec
+	}
+	if t.durable {
+		name += ", durable"
+	}
+	return name
+}
+
+func (t traffic) run(c *target, e *environment) (metricValues, resourceUsage, error) {
+	var configs []string
+	if t.durable {
+		configs = []string{"flush.messages=1"}
+	}
+	topic, err := c.reuseTopic(e, fmt.Sprint(t.partitions, configs), func(name string) error {
+		return c.createBalancedTopic(name, int32(t.partitions), configs...)
+	})
+	if err != nil {
+		return nil, resourceUsage{}, err
+	}
+	v, u, err := t.measure(c, e, topic, func() error { return sleep(e.duration) })
+	if t.rate == unthrottled {
+		// Writeback of this run's records would disturb the next run.
+		err = errors.Join(err, c.deleteReusedTopic())
+	}
+	return v, u, err
+}
+
+// delivery holds the scheduled send time and the receive time of a record, since the start of a run.
+type delivery struct{ due, received time.Duration }
+
+// trafficRun is the state of one run of a traffic.
+type trafficRun struct {
+	traffic
+	start          time.Time
+	values         [][]byte
+	sent, received atomic.Int64
+	deliveries     []delivery // Owned by consume until it returns.
+	fail           context.CancelCauseFunc
+}
+
+// measure applies the traffic to topic. After a warm-up, it measures for as long as during runs.
+func (t traffic) measure(
+	c *target, e *environment, topic string, during func() error,
+) (metricValues, resourceUsage, error) {
+	ctx, fail := context.WithCancelCause(context.Background())
+	defer fail(nil)
+	producers := make([]*kgo.Client, t.producers)
+	for i := range producers {
+		cl, err := newClient(c, kgo.DefaultProduceTopic(topic), kgo.ProducerLinger(t.linger),
+			producerCompressionOption(t.codec))
+		if err != nil {
+			return nil, resourceUsage{}, err
+		}
+		defer cl.Close()
+		producers[i] = cl
+	}
+	ends, err := primePartitions(c, topic, t.partitions)
+	if err != nil {
+		return nil, resourceUsage{}, err
+	}
+	consumer, err := newClient(c, kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: ends}))
+	if err != nil {
+		return nil, resourceUsage{}, err
+	}
+	defer consumer.Close()
+
+	r := &trafficRun{traffic: t, start: time.Now(), values: jsonValues(), fail: fail}
+	var consuming, producing sync.WaitGroup
+	consuming.Go(func() { r.consume(ctx, consumer) })
+	var stop atomic.Bool
+	if t.rate == unthrottled {
+		for _, cl := range producers {
+			producing.Go(func() { r.produceUnthrottled(ctx, cl, &stop) })
+		}
+	} else {
+		producing.Go(func() { r.produceAtRate(ctx, producers, &stop) })
+	}
+	time.Sleep(min(time.Second, e.duration/3))
+	from := time.Since(r.start)
+	u, err := measureUsage(c, during)
+	to := time.Since(r.start)
+	stop.Store(true)
+	timeout := time.AfterFunc(drainTimeout, func() {
+		fail(fmt.Errorf("received only %d of %d records", r.received.Load(), r.sent.Load()))
+	})
+	defer timeout.Stop()
+	producing.Wait()
+	for ctx.Err() == nil && r.received.Load() < r.sent.Load() {
+		time.Sleep(5 * time.Millisecond)
+	}
+	err = errors.Join(err, context.Cause(ctx))
+	fail(nil)
+	consuming.Wait()
+	if err != nil {
+		return nil, u, err
+	}
+	return r.summarize(from, to, u), u, nil
+}
+
+// primePartitions appends a record to each partition, so that all replicas are open before the run,
+// and returns the log end offsets.
+func primePartitions(c *target, topic string, partitions int) (map[int32]kgo.Offset, error) {
+	records := make([]*kgo.Record, partitions)
+	for i := range records {
+		records[i] = &kgo.Record{Topic: topic, Partition: int32(i), Value: []byte("x")}
+	}
+	err := withClient(c, func(cl *kgo.Client) error {
+		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
+		defer cancel()
+		return cl.ProduceSync(ctx, records...).FirstErr()
+	}, kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.MetadataMinAge(100*time.Millisecond))
+	ends := map[int32]kgo.Offset{}
+	for _, r := range records {
+		ends[r.Partition] = kgo.NewOffset().At(r.Offset + 1)
+	}
+	return ends, err
+}
+
+// A value starts with duePrefix and the scheduled send time as 16 hexadecimal digits.
+const duePrefix, dueDigits = `{"due":"`, 16
+
+// jsonValues returns order events of about 500 bytes, which compress like real ones.
+func jsonValues() [][]byte {
+	rng := rand.New(rand.NewPCG(1, 2))
+	values := make([][]byte, 1024)
+	for i := range values {
+		b := fmt.Appendf(nil, `%s%0*d","order":"%016x","customer":%d,"status":"confirmed","currency":"EUR","items":[`,
+			duePrefix, dueDigits, 0, rng.Uint64(), rng.IntN(1e7))
+		for range 5 {
+			b = fmt.Appendf(b, `{"sku":"SKU-%08d","quantity":%d,"price":%.2f,"warehouse":"central-%02d"},`,
+				rng.IntN(1e8), 1+rng.IntN(9), rng.Float64()*1000, rng.IntN(20))
+		}
+		values[i] = append(b[:len(b)-1], "]}"...)
+	}
+	return values
+}
+
+func (r *trafficRun) produce(ctx context.Context, cl *kgo.Client, due time.Duration) {
+	n := r.sent.Add(1)
+	value := slices.Clone(r.values[n%int64(len(r.values))])
+	var raw [dueDigits / 2]byte
+	binary.BigEndian.PutUint64(raw[:], uint64(due))
+	hex.Encode(value[len(duePrefix):], raw[:])
+	cl.Produce(ctx, &kgo.Record{Key: strconv.AppendInt(nil, n, 10), Value: value}, func(_ *kgo.Record, err error) {
+		if err != nil {
+			r.fail(fmt.Errorf("producing: %w", err))
+		}
+	})
+}
+
+func (r *trafficRun) produceUnthrottled(ctx context.Context, cl *kgo.Client, stop *atomic.Bool) {
+	for !stop.Load() && ctx.Err() == nil {
+		r.produce(ctx, cl, time.Since(r.start))
+	}
+}
+
+// produceAtRate uses the producers in turn. See sendAtRate for why it does not use a timer.
+func (r *trafficRun) produceAtRate(ctx context.Context, producers []*kgo.Client, stop *atomic.Bool) {
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	_ = unix.Prctl(unix.PR_SET_TIMERSLACK, 1, 0, 0, 0)
+	for i := 0; !stop.Load() && ctx.Err() == nil; i++ {
+		due := time.Duration(i) * time.Second / time.Duration(r.rate)
+		sleepUntil(r.start.Add(due))
+		r.produce(ctx, producers[i%len(producers)], due)
+	}
+}
+
+func (r *trafficRun) consume(ctx context.Context, cl *kgo.Client) {
+	for ctx.Err() == nil {
+		fetches := cl.PollFetches(ctx)
+		if err := fetches.Err(); err != nil {
+			r.fail(fmt.Errorf("consuming: %w", err))
+			return
+		}
+		now := time.Since(r.start)
+		fetches.EachRecord(func(record *kgo.Record) {
+			var raw [dueDigits / 2]byte
+			if len(record.Value) < len(duePrefix)+dueDigits {
+				r.fail(fmt.Errorf("unexpected record %q at offset %d", record.Value, record.Offset))
+			} else if _, err := hex.Decode(raw[:], record.Value[len(duePrefix):][:dueDigits]); err != nil {
+				r.fail(fmt.Errorf("invalid record at offset %d: %w", record.Offset, err))
+			}
+			r.deliveries = append(r.deliveries, delivery{time.Duration(binary.BigEndian.Uint64(raw[:])), now})
+		})
+		r.received.Add(int64(fetches.NumRecords()))
+	}
+}
+
+// summarize returns the metrics of the measured period [from, to).
+func (r *trafficRun) summarize(from, to time.Duration, u resourceUsage) metricValues {
+	var latenciesMs []float64
+	received := 0
+	for _, d := range r.deliveries {
+		if d.due >= from && d.due < to {
+			latenciesMs = append(latenciesMs, float64(d.received-d.due)/1e6)
+		}
+		if d.received >= from && d.received < to {
+			received++
+		}
+	}
+	v := metricValues{}
+	switch {
+	case r.rate == unthrottled:
+		v[recordRate] = float64(received) / u.seconds / 1e3
+		v[cpuPerRecord] = u.brokerCPU / float64(max(received, 1)) * 1e6
+	case len(latenciesMs) > 0:
+		v = latencyValues(latenciesMs, u)
+	}
+	v[brokerCores] = u.brokerCPU / u.seconds
+	v[hostUsage] = 100 * (u.brokerCPU + u.clientCPU) / u.seconds / float64(runtime.NumCPU())
+	return v
+}
