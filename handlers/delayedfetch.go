@@ -41,10 +41,11 @@ func (d *delayedFetch) Start(run func(tryComplete func() kmsg.Response)) {
 			d.watches.Add(c.targets[i].partition, &d.delayedOperation)
 		}
 	}
+	c.chargedPartitions = c.limitedPartitionCount()
 	if s := c.context.session; s != nil && !s.setDelayedFetch(d) {
 		d.expired.Store(true)
 	}
-	d.timeout = c.h.largeFetches.acquire(c.limitedPartitionCount(), d.timeout)
+	d.timeout = c.h.largeFetches.acquire(c.chargedPartitions, d.timeout)
 	d.startWaiting()
 }
 
@@ -69,7 +70,7 @@ func (c *fetchCall) mayComplete() bool {
 
 func (c *fetchCall) tryRespond(expired bool) kmsg.Response {
 	if c.readAllPartitions() || expired {
-		c.h.largeFetches.release(c.limitedPartitionCount())
+		c.h.largeFetches.release(c.chargedPartitions)
 		return c.buildResponse()
 	}
 	c.releaseRecords()

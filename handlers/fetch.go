@@ -70,8 +70,11 @@ type fetchCall struct {
 	leadership leadershipCheck
 	// idle holds the session's caught-up partitions, which the fetch does not read. It is nil if
 	// the session does not track them.
-	idle    *idlePartitions
-	targets []fetchTarget
+	idle            *idlePartitions
+	skipsPartitions bool // skipsPartitions is true if idle was not empty when the request arrived.
+	// chargedPartitions is the count that a delayed fetch has acquired from largeFetchLimiter.
+	chargedPartitions int
+	targets           []fetchTarget
 	// inlineTarget is the backing array of targets in a single-partition fetch, saving an
 	// allocation.
 	inlineTarget [1]fetchTarget
@@ -142,10 +145,13 @@ func (h *Handlers) handleFetch(_ context.Context, r *Request, req *kmsg.FetchReq
 		// Complete delayed produces first, because the follower's response may be large.
 		r.Actions.TryCompleteAll()
 	}
-	if done || req.MaxWaitMillis <= 0 || len(c.targets) == 0 && c.idle == nil {
+	if done || req.MaxWaitMillis <= 0 || len(c.targets) == 0 && !c.skipsPartitions {
 		return Result{Response: c.buildResponse()}
 	}
 	c.releaseRecords()
+	for i := range c.targets {
+		c.targets[i].read.Tailing = true
+	}
 	return Result{Delayed: c.newDelayedFetch(time.Duration(req.MaxWaitMillis) * time.Millisecond)}
 }
 
@@ -309,6 +315,7 @@ func (c *fetchCall) newTarget(k fetchKey, name string, p fetchParams, cached *ca
 		// OffsetForLeaderEpoch skip it only for -1.
 		CurrentLeaderEpoch: max(p.currentLeaderEpoch, -1), LastFetchedEpoch: p.lastFetchedEpoch,
 		KnownLogStart: math.MaxInt64, KnownHighWatermark: math.MaxInt64, AnyReplica: c.anyReplica,
+		Tailing: cached != nil,
 	}
 	if cached != nil && cached.logStart >= 0 {
 		t.read.KnownLogStart = cached.logStart

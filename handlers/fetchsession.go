@@ -189,12 +189,13 @@ func nextFetchEpoch(epoch int32) int32 {
 // same kind (consumer or follower). Any session that is unused for longer may be evicted.
 const fetchEvictionAge = 120 * time.Second
 
-// maxCachedPartitions limits the total partitions in consumer sessions, at about 200 bytes each.
+// maxCachedPartitions limits the total partitions in consumer sessions, at about 400 bytes each.
 // Further consumers fall back to full fetches. Follower sessions are few and not counted.
 const maxCachedPartitions = 100_000
 
-// cachedPartitionBytes estimates the memory of a partition in a session, including a topic name.
-const cachedPartitionBytes = 300
+// cachedPartitionBytes estimates the memory of a partition in a session, including a topic name and a
+// partitionWatch.
+const cachedPartitionBytes = 500
 
 // shrinkInterval is the period at which the cache adapts to the node's free memory.
 const shrinkInterval = time.Second

@@ -15,42 +15,47 @@ import (
 // A follower's session holds every partition that it replicates from this broker, and an acks=all
 // produce waits for two of its fetches. Reading all partitions on each fetch would make produce
 // latency proportional to the partition count. So a caught-up partition leaves the session's active
-// list and becomes idle until it changes, a request lists it, or a sweep runs.
+// list and becomes idle until it changes, a request lists it, or a sweep runs. Consumer sessions
+// work the same way, so that the cost of any fetch is proportional to the partitions that changed.
 //
 // A sweep reactivates all partitions, periodically and after metadata changes, so that each records
 // the follower as alive. It also propagates changes that trigger no wake-up, such as retention
 // advancing the log start offset.
 
 const (
-	// A follower's fetch session rereads all its partitions (a sweep) at an interval of
+	// A fetch session rereads all its partitions (a sweep) at an interval of
 	// baseSweepInterval plus sweepIntervalPerPartition for each partition.
 	baseSweepInterval, sweepIntervalPerPartition = 400 * time.Millisecond, 100 * time.Microsecond
 	// minSweepsPerLagTime is how often idle partitions must be reread within
 	// replica.lag.time.max.ms to keep the follower's last caught-up time current.
 	minSweepsPerLagTime = 8
 	// idleWatchTimeout is how long a fetch session keeps its partition watchers after it last read
-	// all partitions. It releases the watchers of a follower that has stopped fetching.
+	// all partitions. It releases the watchers of a client that has stopped fetching.
 	idleWatchTimeout = time.Minute
 )
 
-// idlePartitions holds the partitions of a fetch session on which the follower is caught up, so
+// idlePartitions holds the partitions of a fetch session on which the client is caught up, so
 // that fetches can skip them. The session's lock guards the non-atomic fields.
 type idlePartitions struct {
 	ring      cachedPartition
 	lastSweep time.Time
-	inputs    sweepInputs // inputs holds the metadata image and follower ID as of lastSweep.
+	inputs    sweepInputs // inputs holds the values as of lastSweep.
 	expiry    clock.Timer // expiry unregisters the partition watchers after idleWatchTimeout.
+	// topics holds the topics of a consumer's partitions that have been watched since lastSweep.
+	topics map[string]struct{}
 
 	// changed is a lock-free stack of the watches whose partitions have changed.
 	changed atomic.Pointer[partitionWatch]
 	waiting atomic.Pointer[delayedFetch] // The delayed fetch to wake on a change.
 }
 
-// sweepInputs holds the metadata image and follower ID with which a fetch session last read all its
-// partitions. If either changes, the idle partitions are read again.
+// sweepInputs holds the metadata image and request parameters with which a fetch session last read all
+// its partitions. If any changes, the idle partitions are read again.
 type sweepInputs struct {
-	image   *metadata.Image
-	replica int32
+	image      *metadata.Image
+	replica    int32
+	isolation  replication.Isolation
+	anyReplica bool
 }
 
 // partitionWatch notifies a fetch session of changes to one of its partitions. It stays registered
@@ -61,6 +66,8 @@ type partitionWatch struct {
 	partition *replication.Partition
 	watches   *replication.WatchSet
 	idle      bool
+	// read holds the parameters of the client's latest read of the partition. It is never nil.
+	read atomic.Pointer[replication.ReadRequest]
 
 	// onStack is true while the watch is in idlePartitions.changed. Only the goroutine that set it
 	// may push the watch.
@@ -68,15 +75,23 @@ type partitionWatch struct {
 	next    *partitionWatch
 }
 
+// RecordChange implements replication.ChangeRecorder. A change that gives the client nothing to read, such
+// as a new high watermark for a follower, is reported with the next response and wakes no fetch.
+func (w *partitionWatch) RecordChange() replication.DelayedOperation {
+	if !w.onStack.Swap(true) {
+		for w.next = w.owner.changed.Load(); !w.owner.changed.CompareAndSwap(w.next, w); {
+			w.next = w.owner.changed.Load()
+		}
+	}
+	if d := w.owner.waiting.Load(); d != nil && w.partition.ReadyToRead(w.read.Load()) {
+		return d
+	}
+	return nil
+}
+
 // Wake implements replication.Waiter.
 func (w *partitionWatch) Wake() {
-	if w.onStack.Swap(true) {
-		return
-	}
-	for w.next = w.owner.changed.Load(); !w.owner.changed.CompareAndSwap(w.next, w); {
-		w.next = w.owner.changed.Load()
-	}
-	if d := w.owner.waiting.Load(); d != nil {
+	if d := w.RecordChange(); d != nil {
 		d.Wake()
 	}
 }
@@ -91,6 +106,7 @@ func (c *fetchCall) collectSessionTargets(s *fetchSession) {
 		for p := s.ring.next; p != &s.ring; p = p.next {
 			capacity++
 		}
+		c.skipsPartitions = capacity < len(s.partitions)
 	}
 	c.targets = sliceWithInlineStorage(capacity, &c.inlineTarget)
 	for p := s.ring.next; p != &s.ring; p = p.next {
@@ -99,6 +115,9 @@ func (c *fetchCall) collectSessionTargets(s *fetchSession) {
 		}
 		if index := c.addTarget(p.key, p.name, p.fetchParams, p); index >= 0 && c.idle != nil {
 			c.idle.watchTarget(&c.targets[index])
+			if c.replica < 0 {
+				c.idle.topics[p.name] = struct{}{}
+			}
 		}
 	}
 }
@@ -106,18 +125,14 @@ func (c *fetchCall) collectSessionTargets(s *fetchSession) {
 // activateIdlePartitions returns idle partitions to the session's read list: those that changed, or
 // all of them if the periodic reread is due. The caller holds s.mu.
 func (c *fetchCall) activateIdlePartitions(s *fetchSession) {
-	// Skip idle partitions only in large sessions with a minBytes of at most 1. A small fetch is
-	// faster when the appending goroutine completes it, and a fetch with a larger minBytes would
-	// reread its non-idle partitions on every append.
-	trackIdle := (len(s.partitions) > maxInlineFetchPartitions || c.h.AlwaysTrackIdle) && c.minBytes <= 1
-	if !trackIdle || !s.privileged || !c.isRegisteredFollower() || s.epoch != c.context.epoch {
+	if !c.canTrackIdle(s) || s.epoch != c.context.epoch {
 		s.stopWatching()
 		return
 	}
 	q := s.idle
 	now := clock.WithoutOffset(c.h.Clock).Now()
 	if q == nil {
-		q = &idlePartitions{}
+		q = &idlePartitions{topics: map[string]struct{}{}}
 		q.ring.next, q.ring.prev = &q.ring, &q.ring
 		q.expiry = clock.WithoutOffset(c.h.Clock).AfterFunc(idleWatchTimeout, func() { s.expireWatch(q) })
 		s.idle = q
@@ -128,11 +143,38 @@ func (c *fetchCall) activateIdlePartitions(s *fetchSession) {
 	interval := min(
 		baseSweepInterval+time.Duration(len(s.partitions))*sweepIntervalPerPartition, lagTime/minSweepsPerLagTime,
 	)
-	if inputs := (sweepInputs{c.image, c.replica}); inputs != q.inputs || now.Sub(q.lastSweep) >= interval {
+	inputs := sweepInputs{c.image, c.replica, c.isolation, c.anyReplica}
+	if inputs != q.inputs || now.Sub(q.lastSweep) >= interval || !c.mayReadTopics(q.topics) {
 		q.inputs, q.lastSweep = inputs, now
+		clear(q.topics)
 		c.h.fetchSessions.extendWatch(s, q.expiry)
 		s.activateAllPartitions()
 	}
+}
+
+// canTrackIdle reports whether the fetch may skip the session's caught-up partitions.
+func (c *fetchCall) canTrackIdle(s *fetchSession) bool {
+	switch {
+	case len(s.partitions) <= maxInlineFetchPartitions && !c.h.AlwaysTrackIdle:
+		return false // Reading a few partitions is cheaper than tracking them.
+	case c.minBytes > 1:
+		return false // The fetch would reread its non-idle partitions on every append.
+	case c.replica >= 0:
+		return s.privileged && c.isRegisteredFollower()
+	}
+	// A consumer's preferred replica can change without a change to the partition.
+	return !s.privileged && (c.rack == "" || !c.hasSelector)
+}
+
+// mayReadTopics reports whether the request is authorized for all topics. Every request is checked, because
+// an idle partition that changes is read without a check, and any connection can name the session.
+func (c *fetchCall) mayReadTopics(topics map[string]struct{}) bool {
+	for name := range topics {
+		if !c.request.Authorize(opRead, resourceTopic, name) {
+			return false
+		}
+	}
+	return true
 }
 
 // extendWatch keeps the session's partition watchers for another idleWatchTimeout, or expires them
@@ -186,11 +228,15 @@ func (s *fetchSession) activateChanged(onActivate func(*cachedPartition)) (chang
 // watchTarget subscribes to changes of t's partition. Read t afterward so that no change is missed.
 func (q *idlePartitions) watchTarget(t *fetchTarget) {
 	if w := t.cached.watch; w != nil && w.partition == t.partition {
+		if *w.read.Load() != t.read {
+			w.read.Store(new(t.read))
+		}
 		return
 	}
 	t.cached.unwatch()
 	if t.partition != nil {
 		w := &partitionWatch{owner: q, cached: t.cached, partition: t.partition, watches: replication.NewWatchSet(1)}
+		w.read.Store(new(t.read))
 		t.cached.watch = w
 		w.watches.Add(t.partition, w)
 	}
@@ -203,7 +249,7 @@ func (c *cachedPartition) unwatch() {
 	}
 }
 
-// maybeMarkIdle marks t idle if it has no error and the follower has all its records and offsets.
+// maybeMarkIdle marks t idle if it has no error and the client has all its records and offsets.
 // The caller holds the session's lock.
 func (q *idlePartitions) maybeMarkIdle(t *fetchTarget) (idle bool) {
 	c, r := t.cached, &t.result
@@ -218,7 +264,7 @@ func (q *idlePartitions) maybeMarkIdle(t *fetchTarget) (idle bool) {
 	return true
 }
 
-// removeIdleTargets removes the partitions on which the follower is caught up from a fetch that is
+// removeIdleTargets removes the partitions on which the client is caught up from a fetch that is
 // about to wait, so that completion checks do not reread them.
 func (c *fetchCall) removeIdleTargets() {
 	s := c.context.session
@@ -228,6 +274,9 @@ func (c *fetchCall) removeIdleTargets() {
 		return
 	}
 	var remaining []fetchTarget
+	if cap(c.targets) <= maxInlineFetchPartitions { // A larger array must not stay allocated during the wait.
+		remaining = c.targets[:0]
+	}
 	for i := range c.targets {
 		if !c.idle.maybeMarkIdle(&c.targets[i]) {
 			remaining = append(remaining, c.targets[i])
@@ -289,6 +338,7 @@ func (c *fetchCall) addChangedTargets() (changed, watched bool) {
 		t.partition = p.watch.partition
 		t.progressReported = true
 		t.wasIdle = true
+		c.idle.watchTarget(&t)
 		c.targets = append(c.targets, t)
 	})
 	return changed, true

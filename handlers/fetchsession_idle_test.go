@@ -11,10 +11,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/config"
 	"minikafka/internal/clock"
 	"minikafka/metadata"
 	"minikafka/protocol"
 	"minikafka/replication"
+	"minikafka/security"
 )
 
 const followedPartitions = 200
@@ -238,4 +240,74 @@ func TestAppendsToIdlePartitionsDoNotStarveOversizedBatch(t *testing.T) {
 		f.applyResponse(f.handleFetch(t.Context(), &Request{}, req).Response)
 	}
 	require.Equal(t, []int64{1, 1}, f.logEnds[:2])
+}
+
+// Completing the fetch after the whole request saves the follower a round trip.
+func TestProduceToSeveralIdlePartitionsCompletesOneFetch(t *testing.T) {
+	f := newSessionFollower(t)
+	_, respCh := f.startDelayedFetch(f.buildRequest(500))
+	var actions replication.ActionQueue
+	for partition := range int32(3) {
+		req := produceRequest(9, 1, "many", partition, newTestBatch(t, false))
+		f.handleProduce(t.Context(), &Request{Actions: &actions}, req)
+	}
+	require.Empty(t, respCh)
+	actions.TryCompleteAll()
+	require.Len(t, respCh, 1)
+	require.Len(t, f.applyResponse(<-respCh), 3)
+}
+
+// sessionConsumer is a consumer of all partitions of a sessionFollower's topic, in its own session.
+type sessionConsumer struct{ *sessionFollower }
+
+func newSessionConsumer(t *testing.T, f *sessionFollower) sessionConsumer {
+	t.Helper()
+	c := sessionConsumer{&sessionFollower{testBroker: f.testBroker}}
+	for i := range int32(followedPartitions) {
+		c.dirty = append(c.dirty, i)
+	}
+	for _, want := range []int{followedPartitions, 0} {
+		require.Len(t, c.applyResponse(c.handleFetch(t.Context(), &Request{}, c.buildRequest(0)).Response), want)
+	}
+	return c
+}
+
+func (c sessionConsumer) buildRequest(wait int32) *kmsg.FetchRequest {
+	req := c.sessionFollower.buildRequest(wait)
+	req.ReplicaState.Default()
+	return req
+}
+
+func TestConsumerFetchReadsOnlyPartitionsWithCommittedRecords(t *testing.T) {
+	f := newSessionFollower(t)
+	c := newSessionConsumer(t, f)
+	before := f.leaderReadCount()
+	_, respCh := c.startDelayedFetch(c.buildRequest(500))
+	f.appendOnLeader(7)
+	require.Equal(t, before, f.leaderReadCount(), "an uncommitted record must not wake the consumer")
+	f.fetchOnce()
+	f.fetchOnce()
+	entries := c.applyResponse(<-respCh)
+	require.Len(t, entries, 1)
+	require.NotEmpty(t, entries[0].RecordBatches)
+	require.LessOrEqual(t, f.leaderReadCount()-before, int64(3))
+	require.Zero(t, f.largeFetches.partitions.Load())
+}
+
+func TestUnauthorizedClientCannotWaitOnTheIdlePartitionsOfAnotherSession(t *testing.T) {
+	f := newSessionFollower(t)
+	c := newSessionConsumer(t, f)
+	authorizer, err := security.NewAuthorizer(config.New(map[string]string{
+		"authorizer.class.name": security.StandardAuthorizer,
+	}))
+	require.NoError(t, err)
+	f.Authorizer = authorizer
+	f.Audit = security.NewAuditLogger(f.Logger, time.Now)
+	r := &Request{Principal: "User:other"}
+	r.auth = f.newAuthContext(API{}, r)
+	result := c.handleFetch(t.Context(), r, c.buildRequest(500))
+	require.Nil(t, result.Delayed)
+	entries := c.applyResponse(result.Response)
+	require.Len(t, entries, followedPartitions)
+	require.Equal(t, kerr.TopicAuthorizationFailed.Code, entries[0].ErrorCode)
 }

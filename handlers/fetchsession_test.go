@@ -329,7 +329,7 @@ func TestFollowerGetsPrivilegedSessionAfterRegistration(t *testing.T) {
 }
 
 func TestFetchSessionsShrinkUnderMemoryPressure(t *testing.T) {
-	const budget, sessions = 10 << 20, 20
+	const budget, sessions = 35_000 * cachedPartitionBytes, 20
 	pool := membudget.NewPool(budget, nil)
 	manual := clock.NewManual(time.Unix(0, 0))
 	cache := fetchSessionCache{memory: pool.Account(membudget.FetchSessions), clock: manual}

@@ -122,7 +122,7 @@ type Handlers struct {
 	// RunAsync runs completion checks of delayed operations without blocking the caller. If nil,
 	// each runs on a new goroutine.
 	RunAsync func(func())
-	// AlwaysTrackIdle makes even small follower fetch sessions skip their caught-up partitions, so
+	// AlwaysTrackIdle makes even small fetch sessions skip their caught-up partitions, so
 	// that simulations cover that optimization.
 	AlwaysTrackIdle bool
 	// ProducerIDs allocates producer IDs for InitProducerId.

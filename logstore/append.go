@@ -311,6 +311,9 @@ func (l *Log) write(p *preparedAppend, config *Config) error {
 	if err := l.updateProducers(s, p.bytes); err != nil {
 		return l.handleIOError("indexing transactions of", err)
 	}
+	if l.hasTailReader.Load() {
+		l.files.tail.add(s, p.bytes)
+	}
 	l.publish(s, p.nextOffset, int64(len(p.bytes)))
 	return nil
 }

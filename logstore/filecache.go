@@ -21,6 +21,7 @@ var errSegmentRemoved = errors.New("segment was removed")
 type fileCache struct {
 	fs    vfs.FS
 	limit int
+	tail  tailCache // The newest batches of these files.
 
 	mu   sync.Mutex
 	open int

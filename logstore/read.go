@@ -21,6 +21,8 @@ type Slice struct {
 	position int64
 	size     int
 	data     []byte
+	// tailOf is the slice's segment if the tail cache had its first batch, and nil otherwise.
+	tailOf *segment
 }
 
 var (
@@ -48,8 +50,7 @@ func (s *Slice) AppendTo(dst []byte) ([]byte, error) {
 	}
 	n := len(dst)
 	dst = slices.Grow(dst, s.size)[:n+s.size]
-	if err := readFull(s.f, dst[n:], s.position); err != nil {
-		s.ReadFailed(err)
+	if err := s.ReadChunk(dst[n:], 0); err != nil {
 		return dst[:n], err
 	}
 	return dst, nil
@@ -59,6 +60,9 @@ func (s *Slice) AppendTo(dst []byte) ([]byte, error) {
 func (s *Slice) ReadChunk(b []byte, pos int) error {
 	if s.f == nil {
 		copy(b, s.data[pos:pos+len(b)])
+		return nil
+	}
+	if s.tailOf != nil && s.file.cache.tail.read(s.tailOf, b, s.position+int64(pos)) {
 		return nil
 	}
 	err := readFull(s.f, b, s.position+int64(pos))
@@ -104,12 +108,31 @@ type ReadResult struct {
 // ErrOffsetOutOfRange if offset is outside the log, and ErrCorruptRecords if it is in a range that
 // is known to be corrupt.
 func (l *Log) Read(offset, upTo int64, maxBytes int32, minOne bool) (ReadResult, error) {
-	w := readParams{offset: offset, upTo: upTo, maxBytes: int64(maxBytes), minOne: minOne}
+	return l.readOrVerify(readParams{offset: offset, upTo: upTo, maxBytes: int64(maxBytes), minOne: minOne})
+}
+
+// ReadTail is like Read for a reader that follows the end of the log. It may return recently appended
+// batches from the tail cache, without accessing the file.
+func (l *Log) ReadTail(offset, upTo int64, maxBytes int32, minOne bool) (ReadResult, error) {
+	return l.readOrVerify(l.tailReadParams(offset, upTo, maxBytes, minOne))
+}
+
+// tailReadParams returns the parameters of a tail read, and makes later appends fill the tail cache.
+func (l *Log) tailReadParams(offset, upTo int64, maxBytes int32, minOne bool) readParams {
+	if !l.hasTailReader.Load() {
+		l.hasTailReader.Store(true)
+	}
+	return readParams{offset: offset, upTo: upTo, maxBytes: int64(maxBytes), minOne: minOne, useTailCache: true}
+}
+
+// readOrVerify reads, and repeats the read with verification if it meets corrupt or unverified bytes.
+func (l *Log) readOrVerify(w readParams) (ReadResult, error) {
 	r, err := l.read(w)
+	w.useTailCache = false // Verification concerns the file.
 	if err != nil && l.scheduler != nil && errors.Is(err, protocol.ErrCorrupt) {
 		return l.readVerified(w) // Locate the corruption, so that it can be repaired.
 	}
-	if l.needsFirstVerification(offset, r) {
+	if l.needsFirstVerification(w.offset, r) {
 		r.Records.Release()
 		return l.readVerified(w)
 	}
@@ -142,6 +165,7 @@ type readParams struct {
 	offset, upTo, maxBytes int64
 	minOne                 bool
 	forReplica             bool // Batches with a corrupt leader epoch are unreadable too.
+	useTailCache           bool
 }
 
 func (l *Log) tryRead(w readParams) (ReadResult, error) {
@@ -181,7 +205,7 @@ func (l *Log) readSegment(s *segment, w readParams, belowLimit bool) (r ReadResu
 			s.log.release()
 		}
 	}()
-	first, found, err := s.findBatch(f, w.offset, size)
+	first, found, cached, err := s.findBatchToRead(f, w.offset, size, w.useTailCache)
 	if !found {
 		first.position = -1
 	}
@@ -199,7 +223,7 @@ func (l *Log) readSegment(s *segment, w readParams, belowLimit bool) (r ReadResu
 	if next != nil && next.Offset <= w.upTo {
 		limit = min(size, next.Position)
 	} else if !belowLimit {
-		if limit, err = s.positionAt(f, w.upTo, size); err != nil {
+		if limit, err = s.positionAt(f, w.upTo, size, cached); err != nil {
 			return r, false, l.handleRacingReadError(truncationSeq, err)
 		}
 	}
@@ -212,6 +236,10 @@ func (l *Log) readSegment(s *segment, w readParams, belowLimit bool) (r ReadResu
 	}
 	r.FirstOffset = first.baseOffset
 	records := &Slice{log: l, file: &s.log, f: f, position: first.position, size: int(n)}
+	if cached {
+		records.tailOf = s
+	}
+	s.coldExtents.noteRead(f, records.position, records.endPosition(), size)
 	if l.files.overLimit() {
 		if records.data, err = records.AppendTo(nil); err != nil {
 			return r, false, l.handleRacingReadError(truncationSeq, err)
@@ -285,10 +313,24 @@ func (s *segment) findBatch(f vfs.File, offset, size int64) (h batchHeader, foun
 	}
 }
 
+// findBatchToRead is like findBatch, but first searches the tail cache if useTailCache is set. If cached
+// is true, h has only the batch's offsets, position and size.
+func (s *segment) findBatchToRead(
+	f vfs.File, offset, size int64, useTailCache bool,
+) (h batchHeader, found, cached bool, err error) {
+	if useTailCache {
+		if h, found = s.log.cache.tail.findBatch(s, offset, size); found {
+			return h, true, true, nil
+		}
+	}
+	h, found, err = s.findBatch(f, offset, size)
+	return h, found, false, err
+}
+
 // positionAt returns the position of the first batch with base offset >= offset, or size if there
 // is none.
-func (s *segment) positionAt(f vfs.File, offset, size int64) (int64, error) {
-	h, found, err := s.findBatch(f, offset, size)
+func (s *segment) positionAt(f vfs.File, offset, size int64, useTailCache bool) (int64, error) {
+	h, found, _, err := s.findBatchToRead(f, offset, size, useTailCache)
 	switch {
 	case err != nil:
 		return 0, err

@@ -16,12 +16,21 @@ type AbortedTxn struct{ ProducerID, FirstOffset int64 }
 
 // ReadCommitted is like Read but also returns the aborted transactions that overlap the records.
 func (l *Log) ReadCommitted(offset, upTo int64, maxBytes int32, minOne bool) (ReadResult, error) {
+	return l.readCommitted(readParams{offset: offset, upTo: upTo, maxBytes: int64(maxBytes), minOne: minOne})
+}
+
+// ReadCommittedTail is to ReadCommitted what ReadTail is to Read.
+func (l *Log) ReadCommittedTail(offset, upTo int64, maxBytes int32, minOne bool) (ReadResult, error) {
+	return l.readCommitted(l.tailReadParams(offset, upTo, maxBytes, minOne))
+}
+
+func (l *Log) readCommitted(w readParams) (ReadResult, error) {
 	for {
-		r, err := l.Read(offset, upTo, maxBytes, minOne)
+		r, err := l.readOrVerify(w)
 		if err != nil || r.Records == nil {
 			return r, err
 		}
-		if r.Aborted, err = l.abortedTxnsForRead(offset, r); err == nil {
+		if r.Aborted, err = l.abortedTxnsForRead(w.offset, r); err == nil {
 			return r, nil
 		}
 		r.Records.Release()

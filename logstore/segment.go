@@ -83,6 +83,9 @@ type segment struct {
 	offsetsVerified atomic.Bool
 	// setAsidePath, if not empty, is where renameDeleted moves the .log file. Guarded by Log.flushMu.
 	setAsidePath string
+
+	newestTail  tailID // The segment's newest batch in the tail cache. Guarded by tailCache.mu.
+	coldExtents coldExtents
 }
 
 const timestampUnknown = -2
@@ -266,6 +269,7 @@ func (s *segment) truncate(offset int64, indexBytes int32) (end int64, err error
 		return 0, err
 	}
 	if found {
+		s.log.cache.tail.forget(s)
 		s.preallocated, s.reserved = false, 0
 		s.size.Store(h.position)
 		s.synced.Store(min(s.synced.Load(), h.position))

@@ -82,6 +82,7 @@ func (v *segmentVerifier) verify(from, maxBytes int64) (r verifyResult, err erro
 		r, err = v.scan(position, next, from, maxBytes, true)
 	}
 	r.badIndex = badIndex
+	v.segment.coldExtents.noteRead(v.f, position, max(position, r.last.endPosition()), v.size)
 	return r, err
 }
 

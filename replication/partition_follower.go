@@ -1,6 +1,9 @@
 package replication
 
-import "fmt"
+import (
+	"fmt"
+	"runtime"
+)
 
 // This file holds the Partition methods used by the replica fetcher. Each write carries the
 // position of the fetch it results from, so a response from a previous leader has no effect. If the
@@ -51,9 +54,16 @@ func (p *Partition) checkFollowing(leaderEpoch int32) error {
 	return nil
 }
 
+// minCatchUpBytes is the size from which a fetch of committed records counts as catching up.
+const minCatchUpBytes = 256 << 10
+
 // appendAsFollower appends fetched batches and adopts the leader's high watermark and log start
 // offset.
 func (p *Partition) appendAsFollower(requested fetchPosition, batches []byte, highWatermark, logStart int64) error {
+	if len(batches) >= minCatchUpBytes && highWatermark > requested.logEndOffset {
+		// Let another thread poll the network during the long write (ADR 0038).
+		runtime.Gosched()
+	}
 	p.diskMu.Lock()
 	defer p.diskMu.Unlock()
 	if err := p.checkFollowing(requested.leaderEpoch); err != nil {

@@ -31,6 +31,8 @@ type ReadRequest struct {
 	OffsetsOnly                       bool // Return offsets but no records.
 	// AnyReplica lets a follower serve the read, up to its own high watermark (KIP-392).
 	AnyReplica bool
+	// Tailing is true if the reader continues from an earlier read, and so may be at the end of the log.
+	Tailing bool
 }
 
 // checkRead validates the leader epoch and this replica's role for a read.
@@ -112,13 +114,7 @@ func (p *Partition) Read(r ReadRequest) (ReadResult, error) {
 	if r.OffsetsOnly {
 		end = min(end, r.Offset)
 	}
-	readLog := p.log.Read
-	if r.Isolation == ReadCommitted {
-		readLog = p.log.ReadCommitted
-	} else if r.Isolation == ReadLogEnd && p.mustVerifyRead(r.Offset) {
-		readLog = p.log.ReadForReplica
-	}
-	read, err := readLog(r.Offset, end, r.MaxBytes, r.MinOneBatch)
+	read, err := p.readLog(&r, end)
 	if err != nil {
 		if errors.Is(err, logstore.ErrCorruptRecords) && r.Isolation != ReadLogEnd && r.Offset < p.ConsumerLogStart() {
 			err = logstore.ErrOffsetOutOfRange
@@ -131,6 +127,22 @@ func (p *Partition) Read(r ReadRequest) (ReadResult, error) {
 	result.Records = read.Records
 	result.Aborted = append(result.Aborted, read.Aborted...)
 	return result, nil
+}
+
+// readLog reads the records of r below end.
+func (p *Partition) readLog(r *ReadRequest, end int64) (logstore.ReadResult, error) {
+	read := p.log.Read
+	switch {
+	case r.Isolation == ReadLogEnd && p.mustVerifyRead(r.Offset):
+		read = p.log.ReadForReplica
+	case r.Isolation == ReadCommitted && r.Tailing:
+		read = p.log.ReadCommittedTail
+	case r.Isolation == ReadCommitted:
+		read = p.log.ReadCommitted
+	case r.Tailing:
+		read = p.log.ReadTail
+	}
+	return read(r.Offset, end, r.MaxBytes, r.MinOneBatch)
 }
 
 // PreferredReplica returns the follower from which a consumer should read offset (KIP-392), among

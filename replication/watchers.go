@@ -40,6 +40,14 @@ type DelayedOperation interface {
 	TryComplete()
 }
 
+// ChangeRecorder is a Waiter that outlives the delayed operations that it serves, as in a fetch session.
+type ChangeRecorder interface {
+	Waiter
+	// RecordChange is called in place of Wake, under the same rules. It returns the operation that the
+	// change may complete, or nil.
+	RecordChange() DelayedOperation
+}
+
 // ActionQueue collects the delayed operations unblocked by an append or a follower fetch. The
 // connection's goroutine completes them after releasing its locks, which saves a context switch per
 // response. It corresponds to Kafka's ActionQueue.
@@ -136,8 +144,12 @@ func (w *watchers) wake(actions *ActionQueue) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, r := range w.list {
-		if !actions.tryEnqueue(r.waiter) {
-			r.waiter.Wake()
+		waiter := r.waiter
+		if recorder, ok := waiter.(ChangeRecorder); ok {
+			waiter = recorder.RecordChange()
+		}
+		if waiter != nil && !actions.tryEnqueue(waiter) {
+			waiter.Wake()
 		}
 	}
 }

@@ -215,6 +215,7 @@ func optionalCalls() []optionalCall {
 			name: "lseek(SEEK_DATA)", call: call{unix.SYS_LSEEK, 2, unix.SEEK_DATA}, errnos: errnos(noSys),
 			trigger: crashWithSparseTail,
 		},
+		{name: "mincore", call: call{Number: unix.SYS_MINCORE}, errnos: errnos(noSys), trigger: readLargeSegment},
 		{name: "statfs", call: call{Number: unix.SYS_STATFS}, errnos: errnos(noSys)},
 		{name: "statx", call: call{Number: unix.SYS_STATX}, errnos: errnos(denied)},
 		{name: "utimensat", call: call{Number: unix.SYS_UTIMENSAT}, errnos: errnos(denied), trigger: compactTopic},
@@ -278,6 +279,13 @@ func writeManyPartitions(h *host) {
 		fmt.Fprintf(&records, "%d:value\n", i)
 	}
 	h.kcat(records.String(), "-t", "wide", "-P", "-K", ":")
+}
+
+// readLargeSegment consumes a segment that is large enough for the broker to probe the page cache.
+func readLargeSegment(h *host) {
+	const records = 100
+	h.produceLarge("backlog", records)
+	h.kcat("", "-t", "backlog", "-p", "0", "-C", "-e", "-f", "%o")
 }
 
 // startSecondBroker requires that the lock excludes brokers with and without OFD locks.

@@ -346,7 +346,7 @@ var brokerMutants = []mutant{ //nolint:gochecknoglobals // immutable table
 	{
 		breaks: "memory held by large delayed fetches is bounded",
 		pkg:    "handlers",
-		old:    "c.h.largeFetches.release(c.limitedPartitionCount())",
+		old:    "c.h.largeFetches.release(c.chargedPartitions)",
 		new:    "c.h.largeFetches.release(0)",
 		test:   "TestLargeFetchWaitIsShortenedOverPartitionLimit",
 	},

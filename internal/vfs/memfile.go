@@ -30,6 +30,10 @@ func (f *memFile) Name() string { return f.name }
 
 func (f *memFile) Fd() (uintptr, bool) { return 0, false }
 
+func (f *memFile) IsCached(int64) bool { return true }
+
+func (f *memFile) DropCache(int64, int64) {}
+
 func (f *memFile) Size() (int64, error) {
 	f.fs.mu.RLock()
 	defer f.fs.mu.RUnlock()

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"sync"
 	"sync/atomic"
+	"unsafe"
 
 	"golang.org/x/sys/unix"
 )
@@ -142,6 +143,37 @@ func (f osFile) NextData(off int64) (int64, error) {
 		return off, nil
 	}
 	return 0, &fs.PathError{Op: "seek", Path: f.Name(), Err: err}
+}
+
+const keptPagesFallback = "reads of old records stay in the page cache"
+
+// IsCached calls mincore on a temporary mapping of one page. Unlike a read, that starts no I/O.
+func (f osFile) IsCached(off int64) bool {
+	size := os.Getpagesize()
+	page, err := unix.Mmap(int(f.File.Fd()), off-off%int64(size), size, unix.PROT_NONE, unix.MAP_SHARED)
+	if err != nil {
+		f.fs.fallbacks.Check("mmap", err, keptPagesFallback)
+		return true
+	}
+	defer func() { _ = unix.Munmap(page) }() // It fails only for an invalid mapping.
+	var resident byte
+	//nolint:gosec // The system call needs pointers.
+	_, _, errno := unix.Syscall(
+		unix.SYS_MINCORE, uintptr(unsafe.Pointer(unsafe.SliceData(page))), uintptr(size),
+		uintptr(unsafe.Pointer(&resident)),
+	)
+	if errno != 0 {
+		f.fs.fallbacks.Check("mincore", errno, keptPagesFallback)
+		return true
+	}
+	return resident&1 != 0
+}
+
+// DropCache calls posix_fadvise(POSIX_FADV_DONTNEED), which never discards modified pages.
+func (f osFile) DropCache(off, size int64) {
+	if err := unix.Fadvise(int(f.File.Fd()), off, size, unix.FADV_DONTNEED); err != nil {
+		f.fs.fallbacks.Check("fadvise", err, keptPagesFallback)
+	}
 }
 
 func diskSpaceBytes(name string) (total, usable int64, err error) {

@@ -14,6 +14,12 @@ func (osFile) Reserve(int64, int64) int64 { return 0 }
 // NextData returns off because hole detection is not implemented on this platform.
 func (osFile) NextData(off int64) (int64, error) { return off, nil }
 
+// IsCached returns true because the page cache is not inspected on this platform.
+func (osFile) IsCached(int64) bool { return true }
+
+// DropCache is a no-op on this platform.
+func (osFile) DropCache(int64, int64) {}
+
 // SyncFS syncs each file and directory under the lock's directory.
 func (l osLock) SyncFS() error { return l.syncEachFile() }
 

@@ -30,6 +30,10 @@ type File interface {
 	// NextData returns the first position at or after off that is not in a sparse hole, or the file
 	// length if there is none. It returns off if the file system cannot detect holes.
 	NextData(off int64) (int64, error)
+	// IsCached reports whether the byte at off is in the page cache. It returns true if that is unknown.
+	IsCached(off int64) bool
+	// DropCache advises the kernel to remove the clean pages of a range from the page cache.
+	DropCache(off, size int64)
 	// Fd returns the file descriptor for sendfile, or false for an in-memory file.
 	Fd() (uintptr, bool)
 }

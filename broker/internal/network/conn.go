@@ -373,6 +373,7 @@ func (c *conn) decodeAndServe(api handlers.API, h protocol.Header, body []byte, 
 		if max(req.ReplicaID, req.ReplicaState.ID) >= 0 {
 			c.responses.timing.api = followerFetchPseudoAPIKey
 		}
+		c.responses.writer.diskWaits.yieldIfCold() // The handler reads indexes and batch headers.
 	case *kmsg.AlterUserSCRAMCredentialsRequest:
 		c.startGraceIfOwnUser(req)
 	}
