@@ -42,6 +42,7 @@ func franzProduce(size, count int, opts ...kgo.Opt) runFunc {
 func newClient(c *target, opts ...kgo.Opt) (*kgo.Client, error) {
 	return kgo.NewClient(append([]kgo.Opt{
 		kgo.SeedBrokers(c.addr), kgo.DialTLSConfig(clientTLSConfig), kgo.ProducerBatchCompression(kgo.NoCompression()),
+		kgo.UnknownTopicRetries(-1), // Some nodes learn of a new topic late.
 	}, opts...)...)
 }
 

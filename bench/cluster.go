@@ -91,10 +91,10 @@ func clusterWorkloads() []workload {
 // clusterWarmup returns shortened cluster workloads to run before measuring.
 func clusterWarmup() []runFunc {
 	return []runFunc{
+		applicationTraffic(100, 2000, noCompression, false).run, applicationTraffic(100, 2000, "zstd", false).run,
 		rawProduce(1000, 1024, gb/20, 5), rawProduce(16, 1000, gb/100, 5), franzProduce(1024, 50_000),
 		singleRecordProduce(64, 3_200, nil),
 		singleRecordProduce(1, 500, nil), produceLatency(1000),
-		applicationTraffic(100, 2000, noCompression, false).run, applicationTraffic(100, 2000, "zstd", false).run,
 	}
 }
 

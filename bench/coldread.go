@@ -135,7 +135,9 @@ func readBacklog(args []string) error {
 	if len(args) != 4 {
 		return errors.New("usage: bench read raw|franz-go ADDRESS TOPIC BYTES")
 	}
-	reader, addr, topic := args[0], args[1], args[2]
+	reader := args[0]
+	addr := args[1]
+	topic := args[2]
 	bytes, err := strconv.ParseInt(args[3], 10, 64)
 	if err != nil {
 		return err

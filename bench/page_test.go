@@ -48,7 +48,8 @@ func TestKafkaAheadTableListsHigherRatesAndLowerCosts(t *testing.T) {
 		}}
 	}
 	r := &report{Results: []*workloadResult{
-		result("raw fetch, 4 MB", metricValues{cpuPerGB: 1, throughput: 100}, metricValues{cpuPerGB: 2, throughput: 200}),
+		result("raw fetch, 4 MB", metricValues{cpuPerGB: 1, throughput: 100},
+			metricValues{cpuPerGB: 2, throughput: 200}),
 		result(liveAlone, metricValues{p50: 1, p99: 4}, metricValues{p50: 2, p99: 3}),
 	}}
 	_, got, _ := strings.Cut(r.kafkaAheadTable(), "--:|\n")

@@ -60,7 +60,8 @@ func updateDocuments(root string, r *report, dryRun bool) error {
 
 // replaceBlock replaces the text between the markers of a block.
 func replaceBlock(text, name, content string) (string, error) {
-	begin, end := "<!-- bench:"+name+" -->\n", "<!-- /bench:"+name+" -->\n"
+	begin := "<!-- bench:" + name + " -->\n"
+	end := "<!-- /bench:" + name + " -->\n"
 	before, rest, hasBegin := strings.Cut(text, begin)
 	_, after, hasEnd := strings.Cut(rest, end)
 	if !hasBegin || !hasEnd {

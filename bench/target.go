@@ -158,6 +158,10 @@ func (c *target) createDataDir(parent string) (port int, err error) {
 	c.addr = net.JoinHostPort("127.0.0.1", strconv.Itoa(port))
 	text := fmt.Sprintf(propertiesTemplate, port, port+1, filepath.Join(c.dir, "data")) + c.clusterProperties(port) +
 		c.replicationProperties(port)
+	if c.name == kafkaTarget {
+		// By default, Apache Kafka deletes no files in its first 30 s, which would stall the warm-up.
+		text += "log.initial.task.delay.ms=1000\n"
+	}
 	if clientTLSConfig != nil {
 		tlsProperties, err := c.configureTLS(port)
 		if err != nil {
