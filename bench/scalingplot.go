@@ -30,7 +30,8 @@ func (r *report) scalingSeries() []*series {
 	var list []*series
 	for _, w := range r.Results {
 		name, rest, found := strings.Cut(w.Workload, ": ")
-		if !found || len(w.Runs) == 0 {
+		// The application workloads vary several parameters at once.
+		if !found || len(w.Runs) == 0 || name == "application" {
 			continue
 		}
 		i := slices.IndexFunc(list, func(f *series) bool { return f.name == name })
