@@ -298,6 +298,15 @@ func TestFaultsOfHalfWorkingNodeDegradeHealth(t *testing.T) {
 	}
 }
 
+func TestLeaderThatAwaitsPeerIsReportedAsOffline(t *testing.T) {
+	s := threeNodes(withISR(1, 2, 3))
+	s.Nodes[2].AwaitingPeer.Add("t", 0)
+	r := Evaluate(s)
+	require.Equal(t, Unhealthy, r.Status)
+	require.Equal(t, PartitionsOffline, r.Problems[0].Code)
+	require.NotContains(t, r.Summary, "%!")
+}
+
 func TestRemedyOfLimitsDependsOnCause(t *testing.T) {
 	const collision = "Topic '__consumer_offsets' collides with existing topic: __consumer.offsets"
 	for want, n := range map[string]Node{

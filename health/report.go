@@ -490,6 +490,8 @@ func (r *Report) checkProgress(s *Snapshot, n *Node) {
 			r.add(Problem{Code: PeerUnreachable, Severity: Degraded, Node: &n.ID, Message: message})
 		}
 	}
+	r.addPartitions(Problem{Code: PartitionsOffline, Severity: Unhealthy, Node: &n.ID}, n.AwaitingPeer,
+		"broker %[2]d waits for an eligible replica to confirm the logs of %[1]s after an unclean shutdown", n.ID)
 	r.addPartitions(Problem{Code: SlowCommits, Severity: Degraded, Node: &n.ID}, n.SlowCommits,
 		"broker %[2]d takes more than a second to commit writes to %[1]s", n.ID)
 	r.addPartitions(Problem{Code: HangingTransaction, Severity: Degraded, Node: &n.ID}, n.HangingTransactions,

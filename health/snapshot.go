@@ -122,6 +122,9 @@ type Node struct {
 	SlowDirs []string `json:"slowDirs,omitempty"`
 	// UnreachableBrokers lists the unfenced brokers that do not respond to this one.
 	UnreachableBrokers []int32 `json:"unreachableBrokers,omitempty"`
+	// AwaitingPeer holds the partitions that the node leads after an unclean shutdown, but does not serve
+	// until an eligible replica has confirmed the end of the log.
+	AwaitingPeer PartitionSet `json:"awaitingPeer,omitzero"`
 	// SlowCommits holds the partitions that the node leads and whose records persistently take more
 	// than a second to commit.
 	SlowCommits PartitionSet `json:"slowCommits,omitzero"`

@@ -70,7 +70,6 @@ func (l *Log) initEmpty() error {
 	if err != nil {
 		return err
 	}
-	l.hadNoSegments = true
 	l.segmentList.Store(&segmentList{s})
 	l.epochs = newEpochCache(l.fs, filepath.Join(l.path().get(), epochsFile))
 	l.lastFlush.Store(l.clock.Now().UnixMilli())

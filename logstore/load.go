@@ -61,7 +61,6 @@ func (l *logLoader) load() error {
 		if err := l.checkEmptiedDir(); err != nil {
 			return err
 		}
-		l.hadNoSegments = true
 		s, err := l.createSegment(l.checkpoint.logStart)
 		if err != nil {
 			return err

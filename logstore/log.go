@@ -84,7 +84,7 @@ type Log struct {
 	// Guarded by flushMu.
 	dirDurable bool
 
-	hadNoSegments bool // Immutable once the log is open.
+	endUnconfirmed atomic.Bool
 }
 
 // logLocation is a log's log directory and path. A move replaces it, while files that are already
@@ -169,11 +169,12 @@ func (l *Log) DirID() UUID { return l.logDir().id }
 // Dir returns the path of the log directory (one of log.dirs) that contains the log.
 func (l *Log) Dir() string { return l.logDir().path }
 
-// HadCleanShutdown reports whether the log's directory was shut down cleanly before this process.
-func (l *Log) HadCleanShutdown() bool { return l.logDir().hadCleanShutdown }
+// EndUnconfirmed reports whether the log may have lost its last records without a trace: its directory
+// was shut down uncleanly, and ConfirmEnd has not been called since. A clean shutdown preserves the result.
+func (l *Log) EndUnconfirmed() bool { return l.endUnconfirmed.Load() }
 
-// HadNoSegments reports whether this process has created the log, or found its directory without segments.
-func (l *Log) HadNoSegments() bool { return l.hadNoSegments }
+// ConfirmEnd records that the log lacks no committed records that another replica could supply.
+func (l *Log) ConfirmEnd() { l.endUnconfirmed.Store(false) }
 
 // SetConfig applies an updated topic configuration.
 func (l *Log) SetConfig(c Config) {

@@ -27,6 +27,8 @@ type logDir struct {
 	scan   dirScan // Directory contents at startup.
 	// hadCleanShutdown is set if the clean shutdown marker was present at startup.
 	hadCleanShutdown bool
+	// unconfirmedLogs is cleanShutdownMarker.UnconfirmedLogs at startup. It is immutable afterwards.
+	unconfirmedLogs []string
 	// Broker epoch of the previous run, or -1 if records may have been lost.
 	prevBrokerEpoch int64
 	// writesIntact is set if the .running file showed at startup that no writes were lost.

@@ -221,33 +221,40 @@ func writePartitionMetadata(fsys vfs.FS, dir string, topicID UUID) error {
 	)
 }
 
-// readCleanShutdown reports whether the clean shutdown marker exists, regardless of its content.
-// brokerEpoch is -1 if it cannot be parsed.
-func readCleanShutdown(fsys vfs.FS, dir string) (present bool, brokerEpoch int64, err error) {
-	data, err := fsys.ReadFile(filepath.Join(dir, cleanShutdownFile))
-	if errors.Is(err, fs.ErrNotExist) || vfs.IsUnreadable(err) {
-		return false, -1, nil
-	}
-	if err != nil {
-		return false, -1, err
-	}
-	return true, parseCleanShutdownEpoch(data), nil
+// cleanShutdownMarker is the content of cleanShutdownFile. The field names are part of the format.
+type cleanShutdownMarker struct {
+	Version     int64 `json:"version"`
+	BrokerEpoch int64 `json:"brokerEpoch"` // -1 if unknown.
+	// UnconfirmedLogs holds the sorted directory names of the logs for which Log.EndUnconfirmed was true.
+	// Apache Kafka does not know this field.
+	UnconfirmedLogs []string `json:"unconfirmedLogs,omitempty"`
 }
 
-func parseCleanShutdownEpoch(data []byte) int64 {
-	var marker struct{ Version, BrokerEpoch *int64 }
-	if json.Unmarshal(data, &marker) != nil || marker.BrokerEpoch == nil || marker.Version == nil ||
-		*marker.Version != 0 {
-		return -1
+// readCleanShutdown reports whether dir has a clean shutdown marker. The broker epoch is -1 if the marker
+// is missing or malformed.
+func readCleanShutdown(fsys vfs.FS, dir string) (present bool, marker cleanShutdownMarker, err error) {
+	unknown := cleanShutdownMarker{Version: -1, BrokerEpoch: -1}
+	data, err := fsys.ReadFile(filepath.Join(dir, cleanShutdownFile))
+	if errors.Is(err, fs.ErrNotExist) || vfs.IsUnreadable(err) {
+		return false, unknown, nil
 	}
-	return *marker.BrokerEpoch
+	if err != nil {
+		return false, unknown, err
+	}
+	marker = unknown
+	if isValid := json.Unmarshal(data, &marker) == nil && marker.Version == 0; !isValid {
+		marker = unknown
+	}
+	return true, marker, nil
 }
 
 // writeCleanShutdown writes the clean shutdown marker in dir.
-func writeCleanShutdown(fsys vfs.FS, dir string, brokerEpoch int64) error {
-	return WriteAtomic(
-		fsys, filepath.Join(dir, cleanShutdownFile), fmt.Appendf(nil, `{"version":0,"brokerEpoch":%d}`, brokerEpoch),
-	)
+func writeCleanShutdown(fsys vfs.FS, dir string, brokerEpoch int64, unconfirmedLogs ...string) error {
+	data, err := json.Marshal(cleanShutdownMarker{BrokerEpoch: brokerEpoch, UnconfirmedLogs: unconfirmedLogs})
+	if err != nil {
+		return err
+	}
+	return WriteAtomic(fsys, filepath.Join(dir, cleanShutdownFile), data)
 }
 
 // removeCleanShutdown durably removes the clean shutdown marker. Startup calls it before modifying

@@ -118,6 +118,7 @@ func (b *scheduler) periodicTasks(now time.Time) []periodicTask {
 		{interval: flushCheckInterval, fn: b.store.prepareFastRecovery},
 		{interval: flushCheckInterval, fn: b.store.forgetDeletedCorruption},
 		{interval: flushCheckInterval, fn: b.store.forgetDeletedSetAsideFiles},
+		{interval: flushCheckInterval, fn: b.store.deleteDivergedFiles},
 		{interval: flushCheckInterval, fn: b.store.deleteOldSegmentsOnFullDisks},
 		{interval: flushCheckInterval, fn: b.store.saveManifests},
 		{interval: producerSweepInterval, fn: b.store.sweepIdleProducers},

@@ -7,18 +7,33 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
+
+	"minikafka/internal/vfs"
 )
 
 // Committed records that a follower must truncate may be the last copy, so they are set aside as
 // segment files in the log directory itself, where Apache Kafka ignores them. Only an operator deletes
 // these files. Entire segments are renamed, so a truncation needs space for at most one segment.
+//
+// A restarted replica cannot tell whether the records above its checkpointed high watermark were
+// committed. After an ordinary crash the leader lacks them because they were not. After an unclean
+// election, or if the only eligible replica lost records, they may have been. Such diverged records are
+// kept in the same way, but are not reported as a fault, and are deleted automatically.
 
 // setAsideSuffix ends the name of a file with set-aside records. The name starts with the base offset,
 // as dump-log requires.
 const setAsideSuffix = ".truncated" + logSuffix
+
+// divergedSuffix ends the name of a file with diverged records. It follows the time of the truncation, in
+// Unix seconds.
+const divergedSuffix = ".diverged" + logSuffix
+
+// divergedRetention is how long diverged records are kept. It equals the default retention of a topic.
+const divergedRetention = 7 * 24 * time.Hour
 
 // setAsideFiles lists the files with set-aside records.
 type setAsideFiles struct {
@@ -32,18 +47,30 @@ func (f *setAsideFiles) update(change func(paths []string) []string) {
 	f.paths = slices.Compact(slices.Sorted(slices.Values(change(slices.Clone(f.paths)))))
 }
 
-// SetAsideFiles returns the sorted paths of the files that hold truncated committed records. It
-// performs no I/O, so it lists a deleted file for up to 5 s. The caller must not modify the result.
-func (s *Store) SetAsideFiles() []string {
-	s.setAside.mu.Lock()
-	defer s.setAside.mu.Unlock()
-	return s.setAside.paths
+func (f *setAsideFiles) list() []string {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.paths
 }
 
-// noteSetAsideFile registers path if it is a file with set-aside records.
+func (f *setAsideFiles) remove(path string) {
+	f.update(func(paths []string) []string {
+		return slices.DeleteFunc(paths, func(other string) bool { return other == path })
+	})
+}
+
+// SetAsideFiles returns the sorted paths of the files that hold truncated committed records. It
+// performs no I/O, so it lists a deleted file for up to 5 s. The caller must not modify the result.
+func (s *Store) SetAsideFiles() []string { return s.setAside.list() }
+
+// noteSetAsideFile registers path if it is a file with set-aside or diverged records.
 func (s *Store) noteSetAsideFile(path string) {
-	if strings.HasSuffix(path, setAsideSuffix) {
-		s.setAside.update(func(paths []string) []string { return append(paths, path) })
+	add := func(paths []string) []string { return append(paths, path) }
+	switch {
+	case strings.HasSuffix(path, setAsideSuffix):
+		s.setAside.update(add)
+	case strings.HasSuffix(path, divergedSuffix):
+		s.diverged.update(add)
 	}
 }
 
@@ -56,10 +83,28 @@ func (s *Store) forgetDeletedSetAsideFiles(time.Time) {
 		}
 		s.scheduler.runInDir(dir, path, func() {
 			if _, err := s.opts.FS.Stat(path); errors.Is(err, fs.ErrNotExist) {
-				s.setAside.update(func(paths []string) []string {
-					return slices.DeleteFunc(paths, func(other string) bool { return other == path })
-				})
+				s.setAside.remove(path)
 			}
+		})
+	}
+}
+
+// deleteDivergedFiles is a periodic task that deletes the diverged records that have expired or occupy a
+// full disk.
+func (s *Store) deleteDivergedFiles(time.Time) {
+	for _, path := range s.diverged.list() {
+		dir := s.dirContaining(path)
+		stamp := strings.TrimPrefix(filepath.Ext(strings.TrimSuffix(path, divergedSuffix)), ".")
+		seconds, err := strconv.ParseInt(stamp, 10, 64)
+		isExpired := s.opts.Clock.Now().Sub(time.Unix(seconds, 0)) >= divergedRetention && s.opts.IsClockTrusted()
+		if err != nil || dir.state() >= DirStalled || !isExpired && !dir.health.full.Load() {
+			continue
+		}
+		s.scheduler.runInDir(dir, path, func() {
+			if err := s.retry.FS.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
+				dir.logger.Warn("failed to delete diverged records", "file", path, "error", err)
+			}
+			s.diverged.remove(path)
 		})
 	}
 }
@@ -67,6 +112,27 @@ func (s *Store) forgetDeletedSetAsideFiles(time.Time) {
 // TruncateAndSetAside is like TruncateTo, but keeps the records at and above offset in files that
 // Store.SetAsideFiles lists. It returns ErrDiskFull, and truncates nothing, if there is no space for them.
 func (l *Log) TruncateAndSetAside(offset int64) error {
+	return l.truncateAndKeep(offset, setAsideSuffix)
+}
+
+// TruncateAndKeepDiverged is like TruncateTo, but keeps the records at and above offset for seven days, as
+// long as the disk has space for them.
+func (l *Log) TruncateAndKeepDiverged(offset int64) error {
+	suffix := fmt.Sprintf(".%d%s", l.clock.Now().Unix(), divergedSuffix)
+	switch err := l.truncateAndKeep(offset, suffix); {
+	case errors.Is(err, ErrDiskFull):
+		l.logger.Warn("no disk space to keep diverged records that are not known to be committed", "offset", offset)
+		return l.TruncateTo(offset)
+	case err != nil:
+		return err
+	}
+	l.logger.Info("keeping diverged records that are not known to be committed", "offset", offset,
+		"files", filepath.Join(l.Dir(), "*"+suffix), "retention", divergedRetention)
+	return nil
+}
+
+// truncateAndKeep truncates the log, and moves the records to files whose names end in suffix.
+func (l *Log) truncateAndKeep(offset int64, suffix string) error {
 	l.flushMu.Lock()
 	defer l.flushMu.Unlock()
 	l.appendMu.Lock()
@@ -75,12 +141,12 @@ func (l *Log) TruncateAndSetAside(offset int64) error {
 		return l.truncateToLocked(offset)
 	}
 	segments := l.segments().startingAt(offset)
-	if err := l.copyTail(segments[0], offset); err != nil {
+	if err := l.copyTail(segments[0], offset, suffix); err != nil {
 		return err
 	}
 	for _, s := range segments[1:] {
 		if s.size.Load() > 0 {
-			s.setAsidePath = l.setAsidePath(s.base)
+			s.setAsidePath = l.setAsidePath(s.base, suffix)
 		}
 	}
 	err := l.truncateToLocked(offset)
@@ -95,15 +161,15 @@ func (l *Log) TruncateAndSetAside(offset int64) error {
 
 // setAsidePath returns the file for the records from base onward. The topic ID and the leader epoch of
 // the last record identify these records, so a repeated attempt overwrites its own file and no other.
-func (l *Log) setAsidePath(base int64) string {
+func (l *Log) setAsidePath(base int64, suffix string) string {
 	const maxTopicLength = 160 // Keeps the name within maxFileNameLength.
 	tp := TopicPartition{l.tp.Topic[:min(len(l.tp.Topic), maxTopicLength)], l.tp.Partition}
-	name := fmt.Sprintf("%020d.%s.%s.%d%s", base, tp, formatUUID(l.topicID), l.EpochAt(l.leo.Load()-1), setAsideSuffix)
+	name := fmt.Sprintf("%020d.%s.%s.%d%s", base, tp, formatUUID(l.topicID), l.EpochAt(l.leo.Load()-1), suffix)
 	return filepath.Join(l.logDir().path, name)
 }
 
 // copyTail durably sets aside the batches of s from the one that contains offset onward.
-func (l *Log) copyTail(s *segment, offset int64) error {
+func (l *Log) copyTail(s *segment, offset int64, suffix string) error {
 	f, err := s.log.acquire(false)
 	if err != nil {
 		return l.handleReadError(err)
@@ -117,22 +183,26 @@ func (l *Log) copyTail(s *segment, offset int64) error {
 	if !found {
 		return nil
 	}
+	return l.copyAside(f, first.position, size, l.setAsidePath(first.baseOffset, suffix))
+}
+
+// copyAside durably copies the bytes [start, size) of f to a new file at path.
+func (l *Log) copyAside(f vfs.File, start, size int64, path string) error {
 	// The copy must fail on a full disk, because waiting for space would block the fetcher. It may use half
 	// of the reserve, so that a short tail does not prevent a replica on a full disk from following.
 	dir := l.logDir()
-	if free, err := dir.availableBytes(); err == nil && size-first.position > free+dir.space.reserve.Load()/2 {
+	if free, err := dir.availableBytes(); err == nil && size-start > free+dir.space.reserve.Load()/2 {
 		return fmt.Errorf("%w: setting aside committed records of %s needs %d bytes",
-			ErrDiskFull, l.tp, size-first.position)
+			ErrDiskFull, l.tp, size-start)
 	}
 	fsys := l.scheduler.store.retry.FS
-	path := l.setAsidePath(first.baseOffset)
 	out, err := fsys.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o644)
 	if err == nil {
-		buf := make([]byte, min(ioChunkSize, size-first.position))
-		for position := first.position; position < size && err == nil; position += int64(len(buf)) {
+		buf := make([]byte, min(ioChunkSize, size-start))
+		for position := start; position < size && err == nil; position += int64(len(buf)) {
 			buf = buf[:min(int64(len(buf)), size-position)]
 			if err = readFull(f, buf, position); err == nil {
-				_, err = out.WriteAt(buf, position-first.position)
+				_, err = out.WriteAt(buf, position-start)
 			}
 		}
 		err = errors.Join(err, out.Sync(), out.Close(), fsys.SyncDir(l.logDir().path))

@@ -1,6 +1,7 @@
 package logstore
 
 import (
+	"io/fs"
 	"strings"
 	"syscall"
 	"testing"
@@ -61,4 +62,36 @@ func TestTruncateAndSetAsideDoesNotUseUpDiskReserve(t *testing.T) {
 	require.ErrorIs(t, w.l.TruncateAndSetAside(1), ErrDiskFull)
 	require.Len(t, readAll(t, w.l), 2)
 	require.Empty(t, w.s.SetAsideFiles())
+}
+
+func TestDivergedRecordsExpireAcrossRestart(t *testing.T) {
+	s := newLimitedStore(t)
+	_, err := s.produce(0, 1, 0)
+	require.NoError(t, err)
+	require.NoError(t, s.partition(0).TruncateAndKeepDiverged(0))
+	s.reopen()
+	require.Empty(t, s.SetAsideFiles())
+	files := s.diverged.list()
+	require.Len(t, files, 1)
+
+	s.clock.Advance(divergedRetention - time.Second)
+	s.deleteDivergedFiles(time.Time{})
+	_, err = s.fs.Stat(files[0])
+	require.NoError(t, err)
+	s.clock.Advance(time.Second)
+	s.deleteDivergedFiles(time.Time{})
+	_, err = s.fs.Stat(files[0])
+	require.ErrorIs(t, err, fs.ErrNotExist)
+}
+
+func TestDivergedRecordsDoNotOccupyFullDisk(t *testing.T) {
+	w := newDirtyLog(t, nil, "a", "b", "c")
+	require.NoError(t, w.l.TruncateAndKeepDiverged(2))
+	require.NoError(t, w.s.Close(1))
+	w.openStore(withoutSpace{w.fs})
+	require.NoError(t, w.l.TruncateAndKeepDiverged(1))
+	require.Len(t, readAll(t, w.l), 1)
+	w.l.logDir().markFull()
+	w.s.deleteDivergedFiles(time.Time{})
+	require.Empty(t, w.s.diverged.list())
 }

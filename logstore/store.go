@@ -144,6 +144,7 @@ type Store struct {
 	scrubber  scrubber
 	integrity integrityCounters
 	setAside  setAsideFiles
+	diverged  setAsideFiles
 	hooks     atomic.Pointer[ReplicaHooks]
 	// retentionStarted is set by the first retention check.
 	retentionStarted atomic.Bool

@@ -3,6 +3,7 @@ package logstore
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 )
 
@@ -48,11 +49,29 @@ func (s *Store) closeDirs(dirs []*logDir, brokerEpoch int64) error {
 		}
 		// Logs that were never loaded are clean only if the previous shutdown was clean.
 		if err == nil && !hasOfflineLogs[d] && (d.hadCleanShutdown || !s.hasUnloadedLogs(d)) {
-			err = writeCleanShutdown(s.opts.FS, d.path, brokerEpoch)
+			err = writeCleanShutdown(s.opts.FS, d.path, brokerEpoch, s.unconfirmedLogs(d)...)
 		}
 		errs = errors.Join(errs, err)
 	}
 	return errs
+}
+
+// unconfirmedLogs returns the value of cleanShutdownMarker.UnconfirmedLogs for d.
+func (s *Store) unconfirmedLogs(d *logDir) (names []string) {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	for tp, l := range s.logs {
+		if l.logDir() == d && l.EndUnconfirmed() {
+			names = append(names, tp.dirName())
+		}
+	}
+	for tp, u := range s.unloaded {
+		if u.logDir == d && d.wasEndUnconfirmed(tp) {
+			names = append(names, tp.dirName())
+		}
+	}
+	slices.Sort(names)
+	return names
 }
 
 // dirsWithOfflineLogs returns the directories that contain an offline log, such as a corrupt one.

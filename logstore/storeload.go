@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io/fs"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -19,7 +20,7 @@ type dirCheckpoints struct {
 // discoverLogs registers the logs in a directory with their checkpointed state. An I/O error takes
 // the directory offline. A returned error must abort startup.
 func (s *Store) discoverLogs(d *logDir) error {
-	clean, epoch, err := readCleanShutdown(s.opts.FS, d.path)
+	clean, marker, err := readCleanShutdown(s.opts.FS, d.path)
 	if err == nil {
 		err = removeCleanShutdown(s.opts.FS, d.path)
 	}
@@ -28,7 +29,8 @@ func (s *Store) discoverLogs(d *logDir) error {
 		return nil
 	}
 	d.hadCleanShutdown = clean
-	d.prevBrokerEpoch = epoch
+	d.prevBrokerEpoch = marker.BrokerEpoch
+	d.unconfirmedLogs = marker.UnconfirmedLogs
 	intact, markerEpoch, err := s.readRunningMarker(d)
 	if err != nil {
 		d.markOffline(err)
@@ -85,7 +87,7 @@ func (s *Store) discoverLogs(d *logDir) error {
 func (s *Store) restoreCleanShutdownMarkers() (err error) {
 	for _, d := range s.dirs {
 		if d.hadCleanShutdown && d.checkOnline() == nil {
-			err = errors.Join(err, writeCleanShutdown(s.opts.FS, d.path, d.prevBrokerEpoch))
+			err = errors.Join(err, writeCleanShutdown(s.opts.FS, d.path, d.prevBrokerEpoch, d.unconfirmedLogs...))
 		}
 	}
 	return err
@@ -177,7 +179,17 @@ func (s *Store) newLog(tp TopicPartition, path string, d *logDir, c Config) *Log
 	l.scheduler = s.scheduler
 	l.producers.limit = s.producerLimit
 	l.producers.partition = tp
+	l.endUnconfirmed.Store(d.wasEndUnconfirmed(tp))
 	return l
+}
+
+// wasEndUnconfirmed returns Log.EndUnconfirmed as of startup.
+func (d *logDir) wasEndUnconfirmed(tp TopicPartition) bool {
+	if !d.hadCleanShutdown || len(d.unconfirmedLogs) == 0 {
+		return !d.hadCleanShutdown
+	}
+	_, listed := slices.BinarySearch(d.unconfirmedLogs, tp.dirName())
+	return listed
 }
 
 // Delete renames the log's directory immediately, so that the partition can be recreated, and

@@ -11,13 +11,14 @@ type ReplicaReport struct {
 	// Suspected lists the brokers that have not responded to this broker for a few seconds, and
 	// Unreachable those among them that have not for long enough to be replaced as leaders.
 	Suspected, Unreachable []int32
-	// Logs describes the local replicas of partitions for which NeedsUncleanRecovery is true.
+	// Logs describes the local replicas of partitions for which NeedsUncleanRecovery is true, and the
+	// leaders that cannot serve until an ELR member has confirmed the end of their log.
 	Logs []LogPosition
 	// MetadataBlocked is true if the broker's metadata log has not accepted writes for a few seconds.
 	MetadataBlocked bool
 }
 
-// LogPosition is the end of a replica's log while its partition has no leader (KIP-966).
+// LogPosition is the end of a replica's log while no leader serves its partition (KIP-966).
 type LogPosition struct {
 	Topic     UUID
 	Partition int32

@@ -83,19 +83,15 @@ func (p *Partition) truncateLocked(offset int64, fully bool) error {
 	case fully:
 		truncateLog = p.log.TruncateFullyAndStartAt
 	case p.role.Load().mirror != nil: // A mirror truncates on purpose, to match its source.
-	case max(offset, p.log.LogStartOffset()) < p.highWatermark.Load(), p.yieldedWithWrites.Load():
+	case max(offset, p.log.LogStartOffset()) < p.highWatermark.Load():
 		// This may be the last copy of these records.
 		truncateLog = p.log.TruncateAndSetAside
-	case p.removesLoadedEpoch(offset):
-		p.logger.Warn("leader lacks an entire leader epoch whose records may be committed; setting them aside",
-			"topic", p.tp.Topic, "partition", p.tp.Partition, "to", offset, "logEndOffset", p.log.LogEndOffset(),
-			"setAsideIn", p.log.Dir())
-		truncateLog = p.log.TruncateAndSetAside
+	case max(offset, p.log.LogStartOffset()) < p.loadedEnd:
+		truncateLog = p.log.TruncateAndKeepDiverged
 	}
 	if err := truncateLog(offset); err != nil {
 		return fmt.Errorf("truncating follower log %v to offset %d: %w", p.tp, offset, err)
 	}
-	p.yieldedWithWrites.Store(false)
 	p.loadedEnd = min(p.loadedEnd, p.log.LogEndOffset())
 	p.publishMu.Lock()
 	p.highWatermark.Store(p.log.HighWatermark())
@@ -104,13 +100,4 @@ func (p *Partition) truncateLocked(offset int64, fully bool) error {
 		p.requestFlush()
 	}
 	return nil
-}
-
-// removesLoadedEpoch reports whether truncating to offset removes all records of the last leader epoch
-// that predates this process. The high watermark cannot show that they were never committed. An ordinary
-// failover removes only the end of an epoch, unless it interrupts the epoch's first write. The caller
-// holds diskMu.
-func (p *Partition) removesLoadedEpoch(offset int64) bool {
-	_, epochStart := p.log.EpochStartAt(p.loadedEnd - 1)
-	return max(offset, p.log.LogStartOffset()) < p.loadedEnd && offset <= epochStart
 }

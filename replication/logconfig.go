@@ -18,7 +18,8 @@ type topicConfig struct {
 	validate  protocol.ValidateOptions
 	minInsync int32
 	// deletable is true if DeleteRecords is allowed: cleanup.policy is not only "compact".
-	deletable bool
+	deletable             bool
+	allowsUncleanElection bool
 
 	throttledLeaders, throttledFollowers throttledReplicas
 }
@@ -53,6 +54,8 @@ func newTopicConfig(topic string, v *config.Values) *topicConfig {
 		},
 		minInsync: config.Get(v, config.MinInsyncReplicas),
 		deletable: c.CleanupDelete || !c.CleanupCompact,
+
+		allowsUncleanElection: config.Get(v, config.UncleanLeaderElectionEnable),
 
 		throttledLeaders:   newThrottledReplicas(config.Get(v, config.LeaderReplicationThrottledReplicas)),
 		throttledFollowers: newThrottledReplicas(config.Get(v, config.FollowerReplicationThrottledReplicas)),

@@ -46,9 +46,6 @@ type Partition struct {
 	isr    *isrTracker // Nil unless this broker is the leader.
 	// tailCheck is nil unless the log may have lost records without a trace.
 	tailCheck *tailCheck
-	// yieldedWithWrites is set from a late yield of the tail check until the next truncation. The records
-	// that this replica acknowledged in the meantime are above the high watermark, but are set aside.
-	yieldedWithWrites atomic.Bool
 	// loadedEnd is the offset after the records that predate this process. Any of them may be committed,
 	// because the checkpointed high watermark lags. It is guarded by diskMu.
 	loadedEnd int64

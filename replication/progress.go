@@ -69,7 +69,7 @@ func (m *Manager) checkFollowers() {
 	delayed := map[int32]bool{}
 	removed := map[int32]int{}
 	m.forEachReplicatedLeader(func(p *Partition) {
-		p.expireTailCheck()
+		p.checkTailWait(enabled)
 		p.isr.flushLatency = 0
 		if p.flushesByCount() {
 			p.isr.flushLatency = time.Duration(p.flushLatency.Load())
@@ -98,7 +98,8 @@ func (m *Manager) checkFollowers() {
 // maxReportedLogs limits the size of a heartbeat to about 500 KB.
 const maxReportedLogs = 4000
 
-// logPositions returns the ends of the open local logs whose partitions need unclean recovery.
+// logPositions returns the ends of the open local logs whose partitions need unclean recovery,
+// or whose leader is this broker and waits for a peer.
 //
 // All brokers use the same order, in which partitions that wait for an inactive broker come last. The
 // first partition that can be recovered is thus in the report of each replica, despite the limit.
@@ -108,7 +109,7 @@ func (m *Manager) logPositions(image *metadata.Image) []metadata.LogPosition {
 	for t := range image.Topics() {
 		for i := range t.Partitions {
 			state := &t.Partitions[i]
-			if !state.NeedsUncleanRecovery() {
+			if !state.NeedsUncleanRecovery() && !m.awaitsPeer(t, int32(i)) {
 				continue
 			}
 			switch position, ok := m.logPosition(t, int32(i)); {
@@ -126,6 +127,15 @@ func (m *Manager) logPositions(image *metadata.Image) []metadata.LogPosition {
 	slices.SortFunc(ready, compare)
 	slices.SortFunc(blocked, compare)
 	return slices.Concat(ready, blocked)[:min(len(ready)+len(blocked), maxReportedLogs)]
+}
+
+// awaitsPeer reports whether this broker leads a partition and waits for a peer; see tailcheck.go.
+func (m *Manager) awaitsPeer(t *metadata.Topic, partition int32) bool {
+	if state := &t.Partitions[partition]; state.Leader != m.o.NodeID || len(state.ELR) == 0 {
+		return false
+	}
+	p := m.findPartition(t.Name, partition)
+	return p != nil && !p.NeedsLogOpen() && p.role.Load().awaitsPeer
 }
 
 // logPosition returns the end of a local log. ok is false if there is no replica, or its log is not

@@ -3,8 +3,8 @@ package replication
 import (
 	"fmt"
 	"slices"
-	"time"
 
+	"minikafka/logstore"
 	"minikafka/metadata"
 )
 
@@ -19,33 +19,38 @@ import (
 //   - Otherwise it gives up leadership, and the controller elects the peer. That is a clean election
 //     even if the additional records were never committed, so no proof of a loss is needed.
 //
-// The wait ends after replica.lag.time.max.ms, because the peer may never return. Apache Kafka would
-// wait for it without a limit. A peer that returns later is still compared, as long as it is in the ELR.
-// If it then takes over, the records written since the wait ended (only acks=0 and acks=1 are possible
-// below the minimum ISR) are set aside.
+// The wait has no limit, because nothing else can show that the log is complete: a replica outside the ELR
+// may be as short. It is no outage that Apache Kafka would not have, whose controller removes a killed
+// broker from the ELR and then waits for the same peer. Leading sooner is an unclean election. It happens
+// only if the topic allows that, if an operator requests it, or if self-repair is turned off.
 //
-// The wait has no limit if the log is empty and there is a sign that it was not: its segments were missing
-// at startup, or any follower has records. A partition that is seconds old has no other evidence.
+// A clean shutdown proves nothing about an earlier kill, so the check continues after it
+// (logstore.Log.EndUnconfirmed).
 
 var errAwaitingPeer = fmt.Errorf(
 	"%w: no eligible replica has confirmed the end of the log since the unclean shutdown", ErrNotLeader)
+
+// tailCheckWarnAfter is the number of progress checks after which a wait is logged. A shorter one is an
+// ordinary part of restarting several brokers.
+const tailCheckWarnAfter = 10
 
 // tailCheck is the state of a replica whose log no peer has confirmed since an unclean shutdown. It is
 // guarded by Partition.mu.
 type tailCheck struct {
 	peers   []int32 // The other members of the ISR and ELR.
-	waited  time.Duration
-	expired bool // The wait has ended without a fetch from a peer.
-	yielded bool // A peer has a longer log, and this leader epoch is about to end.
-	// followerHasRecords is true once a follower has fetched from an offset above 0.
-	followerHasRecords bool
+	checks  int     // The number of progress checks during which this replica has waited.
+	yielded bool    // A peer has a longer log, and this leader epoch is about to end.
 	// yield asks the controller to elect another replica. It must not block.
 	yield func()
 }
 
 // newTailCheck returns the check for a log that was just opened, or nil if it needs none.
 func (m *Manager) newTailCheck(p *Partition, u *pendingOpen) *tailCheck {
-	if !u.expectLog || p.log == nil || p.log.HadCleanShutdown() || !m.selfRepairEnabled() {
+	if p.log == nil || !p.log.EndUnconfirmed() {
+		return nil
+	}
+	if !u.expectLog || !m.selfRepairEnabled() {
+		p.log.ConfirmEnd()
 		return nil
 	}
 	// Unlike a resignation, this assignment also takes effect if the successor is only in the ELR.
@@ -60,14 +65,16 @@ func (p *Partition) updateTailCheck(old, next *replicaRole, state *metadata.Part
 	if c == nil {
 		return false
 	}
-	if !next.isLeader && next.inISR && old != nil && !old.inISR { // It has caught up with a leader.
+	hasCaughtUp := !next.isLeader && next.inISR && old != nil && !old.inISR
+	if hasCaughtUp || next.soleReplica {
 		p.tailCheck = nil
+		p.log.ConfirmEnd()
 		return false
 	}
 	c.yielded = c.yielded && old.leaderEpoch == next.leaderEpoch
 	c.peers = slices.DeleteFunc(slices.Concat(state.ISR, state.ELR), func(id int32) bool { return id == self })
 	// A restarted replica is elected as the only ISR member. Any other has since been admitted by it.
-	return next.isLeader && (c.yielded || len(state.ISR) == 1 && len(c.peers) > 0 && !c.expired)
+	return next.isLeader && (c.yielded || len(state.ISR) == 1 && len(c.peers) > 0)
 }
 
 // checkTail compares the leader's log with the fetch of a follower. It returns errAwaitingPeer if the
@@ -77,24 +84,18 @@ func (p *Partition) checkTail(f FollowerFetch) error {
 	switch {
 	case c == nil:
 	case c.yielded:
+	case len(c.peers) == 0:
+		p.endTailCheck()
 	case !slices.Contains(c.peers, f.Replica):
-		c.followerHasRecords = c.followerHasRecords || f.Offset > 0
-		if len(c.peers) == 0 {
-			p.tailCheck = nil
-		}
 	case p.lacksRecordsOf(f), p.hasUncommittedGap(f):
 		p.logger.Warn("giving up leadership to an eligible replica whose log has another end after an unclean shutdown",
 			"topic", p.tp.Topic, "partition", p.tp.Partition, "logEndOffset", p.log.LogEndOffset(),
 			"replica", f.Replica, "replicaLogEndOffset", f.Offset)
 		c.yielded = true
-		if p.log.LogEndOffset() > p.isr.epochStart {
-			p.yieldedWithWrites.Store(true)
-		}
 		p.setAwaitsPeer(true)
 		c.yield()
 	default:
-		p.tailCheck = nil
-		p.setAwaitsPeer(false)
+		p.endTailCheck()
 	}
 	if p.role.Load().awaitsPeer {
 		return errAwaitingPeer
@@ -118,29 +119,43 @@ func (p *Partition) hasUncommittedGap(f FollowerFetch) bool {
 	return start <= f.Offset && f.Offset < end && p.role.Load().mirror == nil
 }
 
-// expireTailCheck counts one progress check of a leader toward the limit of its wait. The caller holds mu.
-func (p *Partition) expireTailCheck() {
+// checkTailWait runs with each progress check of a leader. It ends the wait for a peer if the configs allow
+// that, and otherwise reports it once. The caller holds mu.
+func (p *Partition) checkTailWait(selfRepairEnabled bool) {
 	c := p.tailCheck
 	if !p.role.Load().awaitsPeer || c.yielded {
 		return
 	}
-	wasOverdue := c.waited >= p.isr.maxLag
-	c.waited += progressCheckInterval
+	c.checks++
 	switch {
-	case c.waited < p.isr.maxLag:
-	case p.log.LogEndOffset() == 0 && (p.log.HadNoSegments() || c.followerHasRecords):
-		if !wasOverdue {
-			p.logger.Error("log is empty after an unclean shutdown and may be lost; waiting for an eligible replica",
-				"topic", p.tp.Topic, "partition", p.tp.Partition, "replicas", c.peers,
-				"remedy", "start one of these brokers, or restart this broker to continue without their records")
-		}
-	default:
+	case !selfRepairEnabled || p.config.Load().allowsUncleanElection:
 		p.logger.Warn(
 			"no eligible replica has confirmed the end of the log after an unclean shutdown; leading without it",
 			"topic", p.tp.Topic, "partition", p.tp.Partition, "replicas", c.peers)
-		c.expired = true
-		p.setAwaitsPeer(false)
+		p.endTailCheck()
+	case c.checks == tailCheckWarnAfter:
+		p.logger.Warn("partition is offline until an eligible replica confirms the end of the log after an unclean "+
+			"shutdown; start one of these brokers, or run an unclean leader election if their data is lost",
+			"topic", p.tp.Topic, "partition", p.tp.Partition, "replicas", c.peers)
 	}
+}
+
+// endTailCheck lets a leader rely on the end of its log. The caller holds mu.
+func (p *Partition) endTailCheck() {
+	p.tailCheck = nil
+	p.log.ConfirmEnd()
+	p.setAwaitsPeer(false)
+}
+
+// AwaitingPeer returns the partitions that this broker leads but cannot serve until an eligible replica has
+// confirmed the end of their logs.
+func (m *Manager) AwaitingPeer() (list []logstore.TopicPartition) {
+	m.forEachReplicatedLeader(func(p *Partition) {
+		if p.role.Load().awaitsPeer {
+			list = append(list, p.tp)
+		}
+	})
+	return list
 }
 
 func (p *Partition) setAwaitsPeer(awaits bool) {

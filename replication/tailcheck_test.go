@@ -3,6 +3,8 @@ package replication
 import (
 	"context"
 	"os"
+	"slices"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -38,20 +40,31 @@ func startKilledNode(t *testing.T, damage func(*vfs.Mem), elr ...int32) *killedN
 	require.NoError(t, n.store.Close(1))
 	damage(killed)
 
-	n.startLazily(killed, "/d")
+	n.restart(killed)
+	n.elect(1, elr...)
+	return n
+}
+
+func (n *killedNode) restart(disk *vfs.Mem) {
+	n.fs = disk
+	n.startLazily(disk, "/d")
 	n.simulated = true
 	n.fetchers.simulated = true
 	n.o.AssignDirs = func(_ context.Context, list []DirAssignment) {
 		n.assigned = append(n.assigned, list[0].Directory)
 	}
-	election := electionRecord(1, 1)
+}
+
+// elect makes leader the only ISR member in a new leader epoch.
+func (n *killedNode) elect(leader int32, elr ...int32) {
+	election := electionRecord(leader, leader)
 	election.EligibleLeaderReplicas = elr
 	n.apply(election)
-	return n
 }
 
 func (n *killedNode) fetch(replica int32, offset int64) error {
-	return n.Partition("t", 0).UpdateFollowerState(FollowerFetch{Replica: replica, Offset: offset}, 1)
+	p := n.Partition("t", 0)
+	return p.UpdateFollowerState(FollowerFetch{Replica: replica, Offset: offset}, p.role.Load().leaderEpoch)
 }
 
 func (n *killedNode) produce() error {
@@ -74,28 +87,73 @@ func TestKilledLeaderWaitsForEligiblePeer(t *testing.T) {
 	require.Empty(t, n.assigned)
 }
 
-func TestKilledLeaderYieldsToLongerLogEvenAfterItsWait(t *testing.T) {
-	n := startKilledNode(t, func(*vfs.Mem) {}, 2)
-	n.Partition("t", 0)
-	for range 30 {
+// loseLastBatch removes the second batch, and the checkpoints that would reveal the loss.
+func loseLastBatch(t *testing.T, disk *vfs.Mem) {
+	t.Helper()
+	require.NoError(t, disk.Remove("/d/recovery-point-offset-checkpoint"))
+	require.NoError(t, disk.Remove("/d/replication-offset-checkpoint"))
+	resizeSegment(t, disk, len(testBatch(t, 2)))
+}
+
+func resizeSegment(t *testing.T, disk *vfs.Mem, size int) {
+	t.Helper()
+	f, err := disk.OpenFile("/d/t-0/00000000000000000000.log", os.O_RDWR, 0)
+	require.NoError(t, err)
+	require.NoError(t, f.Truncate(int64(size)))
+	require.NoError(t, f.Close())
+}
+
+func TestKilledLeaderWaitsWithoutLimitAndYieldsToLongerLog(t *testing.T) {
+	n := startKilledNode(t, func(disk *vfs.Mem) { loseLastBatch(t, disk) }, 2)
+	for range 100 {
+		require.ErrorIs(t, n.fetch(3, 2), errAwaitingPeer, "a replica outside the ELR may be as short")
 		require.ErrorIs(t, n.produce(), errAwaitingPeer)
 		n.checkFollowers()
 	}
-	require.NoError(t, n.produce(), "the peer may never return")
-	require.NoError(t, n.fetch(3, 2))
+	require.Len(t, n.AwaitingPeer(), 1)
+	require.Len(t, n.logPositions(n.lastImage), 1, "the controller must allow an unclean election")
 
-	require.ErrorIs(t, n.fetch(2, 5), errAwaitingPeer)
+	require.ErrorIs(t, n.fetch(2, 4), errAwaitingPeer)
 	require.ErrorIs(t, n.produce(), errAwaitingPeer)
 	election := electionRecord(2, 2)
 	election.Directories = []metadata.UUID{metadata.LostDirectory, {}, {}}
 	n.apply(election)
 	log := n.Partition("t", 0).Log()
 	require.Equal(t, []metadata.UUID{metadata.LostDirectory, metadata.UUID(log.DirID())}, n.assigned)
-	require.EqualValues(t, 5, log.LogEndOffset(), "the log must not be replaced")
+	require.EqualValues(t, 2, log.LogEndOffset(), "the log must not be replaced")
+}
 
-	p := n.Partition("t", 0)
-	require.NoError(t, p.truncateAsFollower(p.currentFetchPosition(2), 4, false))
-	require.Len(t, n.store.SetAsideFiles(), 1, "the record that was acknowledged after the wait is kept")
+func TestKilledLeaderWaitsAcrossCleanRestartsUntilConfirmed(t *testing.T) {
+	n := startKilledNode(t, func(*vfs.Mem) {}, 2)
+	restart := func() {
+		require.NoError(t, n.store.Close(1))
+		n.restart(n.fs)
+		n.elect(1, 2)
+	}
+	require.ErrorIs(t, n.produce(), errAwaitingPeer)
+	restart()
+	restart() // The previous run has not loaded the log.
+	require.ErrorIs(t, n.produce(), errAwaitingPeer)
+	require.NoError(t, n.fetch(2, 4))
+	restart()
+	require.NoError(t, n.produce())
+}
+
+func TestUncleanElectionEndsWaitOfKilledLeader(t *testing.T) {
+	for name, record := range map[string]metadata.Record{
+		"by an operator": &metadata.PartitionChangeRecord{TopicID: metadata.UUID{1}, EligibleLeaderReplicas: []int32{}},
+		"by the topic config": &metadata.ConfigRecord{
+			ResourceType: metadata.ResourceTopic, ResourceName: "t",
+			Name: "unclean.leader.election.enable", Value: ptr("true"),
+		},
+	} {
+		n := startKilledNode(t, func(*vfs.Mem) {}, 2)
+		require.ErrorIs(t, n.produce(), errAwaitingPeer, name)
+		n.apply(record)
+		n.checkFollowers()
+		require.NoError(t, n.produce(), name)
+		require.Empty(t, n.AwaitingPeer(), name)
+	}
 }
 
 func TestKilledLeaderWithoutEligiblePeerDoesNotWait(t *testing.T) {
@@ -105,10 +163,7 @@ func TestKilledLeaderWithoutEligiblePeerDoesNotWait(t *testing.T) {
 func TestLastReplicaLoadsShortLogOnceNoPeerIsComplete(t *testing.T) {
 	n := startKilledNode(t, func(disk *vfs.Mem) {
 		require.NoError(t, disk.Remove("/d/recovery-point-offset-checkpoint")) // The records were not flushed.
-		f, err := disk.OpenFile("/d/t-0/00000000000000000000.log", os.O_RDWR, 0)
-		require.NoError(t, err)
-		require.NoError(t, f.Truncate(int64(len(testBatch(t, 2)))))
-		require.NoError(t, f.Close())
+		resizeSegment(t, disk, len(testBatch(t, 2)))
 	}, 2)
 	require.ErrorIs(t, n.Partition("t", 0).Log().CheckOnline(), logstore.ErrStorage)
 	n.apply(&metadata.PartitionChangeRecord{TopicID: metadata.UUID{1}, EligibleLeaderReplicas: []int32{}})
@@ -166,16 +221,24 @@ func TestKilledLeaderWithLostYoungLogWaitsWithoutLimit(t *testing.T) {
 	}
 }
 
-func TestRestartedFollowerSetsAsideEpochThatLeaderLacks(t *testing.T) {
-	for offset, files := range map[int64]int{0: 1, 2: 0} { // Offset 2 is an ordinary failover.
+func TestRestartedFollowerKeepsDivergedRecordsWithoutReportingThem(t *testing.T) {
+	for offset, batches := range map[int64]int{0: 2, 2: 1} {
 		n := startKilledNode(t, func(disk *vfs.Mem) {
 			require.NoError(t, disk.Remove("/d/replication-offset-checkpoint"))
 		}, 2)
-		n.apply(electionRecord(2, 2))
+		n.elect(2)
 		p := n.Partition("t", 0)
 		require.Zero(t, p.highWatermark.Load())
 		require.NoError(t, p.truncateAsFollower(p.currentFetchPosition(2), offset, false))
 		require.Equal(t, offset, p.Log().LogEndOffset())
-		require.Len(t, n.store.SetAsideFiles(), files, "truncation to %d", offset)
+		require.Empty(t, n.store.SetAsideFiles(), "an ordinary crash must not need an operator")
+
+		entries, err := n.fs.ReadDir("/d")
+		require.NoError(t, err)
+		i := slices.IndexFunc(entries, func(e os.DirEntry) bool { return strings.HasSuffix(e.Name(), ".diverged.log") })
+		require.GreaterOrEqual(t, i, 0, "the records may have been committed")
+		kept, err := n.fs.ReadFile("/d/" + entries[i].Name())
+		require.NoError(t, err)
+		require.Len(t, kept, batches*len(testBatch(t, 2)))
 	}
 }

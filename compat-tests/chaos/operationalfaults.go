@@ -211,8 +211,8 @@ func (n *faultInjector) reassignAndCheckHealth(x *node) error {
 	return nil
 }
 
-// restoreHealth is like awaitHealthyCluster, but also removes the two effects of earlier faults that
-// keep a cluster degraded until an operator acts: skewed clocks and set-aside records.
+// restoreHealth is like awaitHealthyCluster, but also resets skewed clocks, which keep a cluster
+// degraded until an operator acts.
 func (n *faultInjector) restoreHealth(ctx context.Context) error {
 	for _, x := range n.nodes {
 		if x.skewedAt.After(x.StartTime) {
@@ -235,24 +235,7 @@ func (n *faultInjector) restoreHealth(ctx context.Context) error {
 			return fmt.Errorf("cluster is %s with %d of %d voters after %v: %s",
 				sample.status, sample.voters, n.voters, n.recoveryTimeout, sample.output)
 		}
-		if err := n.deleteSetAsideFiles(); err != nil {
-			return err
-		}
 	}
-}
-
-// deleteSetAsideFiles deletes the records that replicas have set aside. A restarted replica does that with
-// records that it cannot prove to be uncommitted. The workloads detect the loss of acknowledged ones.
-func (n *faultInjector) deleteSetAsideFiles() (err error) {
-	for _, x := range n.nodes {
-		paths, globErr := filepath.Glob(filepath.Join(x.dataDir(), "*.truncated.log"))
-		err = errors.Join(err, globErr)
-		for _, path := range paths {
-			n.log("deleting the set-aside file %s of node %d", filepath.Base(path), x.id)
-			err = errors.Join(err, os.Remove(path))
-		}
-	}
-	return err
 }
 
 // awaitHealthyCluster waits until all replicas are in sync and the health check passes, which

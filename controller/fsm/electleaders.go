@@ -69,7 +69,8 @@ func electLeader(
 		return nil, protocol.NewAPIError(kerr.UnknownTopicOrPartition, "No such partition as %s-%d", name, partition)
 	}
 	p := &t.Partitions[partition]
-	if unclean && p.Leader != metadata.NoLeader || !unclean && p.Leader == p.Replicas[0] {
+	awaitsPeer := unclean && newEvidence(v).leaderAwaitsPeer(t, partition)
+	if unclean && p.Leader != metadata.NoLeader && !awaitsPeer || !unclean && p.Leader == p.Replicas[0] {
 		return nil, protocol.NewAPIError(kerr.ElectionNotNeeded, "Leader election not needed for topic partition.")
 	}
 	c := newPartitionChange(v, t, partition, func(id int32) bool { return v.Image.IsReplicaAvailable(p, id) })
@@ -81,6 +82,7 @@ func electLeader(
 			kerr.EligibleLeadersNotAvailable, "Eligible topic partition leaders are not available.",
 		)
 	}
+	c.uncleanLeader = awaitsPeer // The leader stays. Clearing the ELR ends its wait.
 	if change := c.buildRecord(); change != nil {
 		return change, nil
 	}

@@ -96,6 +96,14 @@ func (e *evidence) report(id int32) brokerReport {
 	return brokerReport{}
 }
 
+// leaderAwaitsPeer reports whether a partition's leader was killed, and does not serve until an ELR member
+// has confirmed the end of its log. To an operator, such a partition has no leader.
+func (e *evidence) leaderAwaitsPeer(t *metadata.Topic, partition int32) bool {
+	p := &t.Partitions[partition]
+	position, reported := e.report(p.Leader).logs[partitionID{t.ID, partition}]
+	return reported && position.LeaderEpoch == p.LeaderEpoch && len(p.ISR) == 1 && len(p.ELR) > 0
+}
+
 // maxELRAge is how long after its removal from the ISR a replica may replace a leader that is still running.
 const maxELRAge = time.Minute
 

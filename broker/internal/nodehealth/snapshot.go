@@ -300,6 +300,9 @@ func (m *Monitor) addDirFaults(n *health.Node, image *metadata.Image) {
 // addProgress adds the faults that delay or block clients although the replicas are in sync.
 func (m *Monitor) addProgress(n *health.Node) {
 	n.UnreachableBrokers = m.node.Partitions.UnreachableBrokers()
+	for _, tp := range m.node.Partitions.AwaitingPeer() {
+		n.AwaitingPeer.Add(tp.Topic, tp.Partition)
+	}
 	for _, tp := range m.node.Partitions.SlowCommits() {
 		n.SlowCommits.Add(tp.Topic, tp.Partition)
 	}
