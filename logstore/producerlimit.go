@@ -148,8 +148,7 @@ func (s *producerState) admitProducer(b protocol.Batch) error {
 	}
 	fits := s.hasCapacity()
 	// A retry has the timestamp of its original, so this rejects every retry of an evicted batch.
-	e := s.eviction
-	if !e.at.IsZero() && b.MaxTimestamp() <= e.maxTimestamp && l.clock.Now().Sub(e.at) < l.retryWindow {
+	if s.hasRecentEviction() && b.MaxTimestamp() <= s.eviction.maxTimestamp {
 		fits = false
 	}
 	if fits && b.BaseSequence() == 0 {
@@ -223,6 +222,11 @@ func (s *producerState) sweepIdle() {
 type eviction struct {
 	at           time.Time // Time of the latest eviction, or zero.
 	maxTimestamp int64     // The largest timestamp of any evicted batch, in Unix ms.
+}
+
+// hasRecentEviction reports whether an evicted producer may still retry a batch.
+func (s *producerState) hasRecentEviction() bool {
+	return s.limit != nil && !s.eviction.at.IsZero() && s.limit.clock.Now().Sub(s.eviction.at) < s.limit.retryWindow
 }
 
 // shedEntries runs before a log gets a new entry, and acts only beyond the followers' headroom. It evicts

@@ -235,6 +235,11 @@ func TestProducerLimitNeverAppendsRetryOfEntryEvictedDuringCatchUp(t *testing.T)
 	require.Positive(t, s.ProducerMemory().Evicted)
 	_, err := s.produce(0, 0, 0)
 	require.ErrorIs(t, err, ErrProducerLimit)
+	for range 2 {
+		s.reopen()
+		_, err = s.produce(0, 0, 0)
+		require.ErrorIs(t, err, ErrProducerLimit, "after a restart")
+	}
 	_, err = s.write(0, protocol.BuilderOptions{ProducerID: producers}, AppendOptions{}, 0)
 	require.NoError(t, err, "a batch with a newer timestamp is no retry")
 	s.advance(defaultProducerRetryWindow)

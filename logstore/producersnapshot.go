@@ -8,6 +8,7 @@ import (
 	"hash/crc32"
 	"maps"
 	"slices"
+	"time"
 
 	"minikafka/internal/vfs"
 )
@@ -27,11 +28,16 @@ import (
 //
 //	per entry: count i8 (0 to 4), then count batches, oldest first
 //	batch:     0 lastSequence i32 · 4 lastOffset i64 · 12 offsetDelta i32 · 16 timestamp i64
+//
+// For one retry window after an eviction (see shedEntries), a snapshot also has an entry for
+// evictionProducerID, so that the retries of the evicted producers are still rejected after a restart. Its
+// timestamp is eviction.at, and its lastOffset is eviction.maxTimestamp.
 const (
 	snapshotHeaderSize = 10
 	snapshotEntrySize  = 46
 	snapshotBatchSize  = 24
 	snapshotVersion    = 1
+	evictionProducerID = -1 // No batch is looked up under this ID, not even by Apache Kafka.
 )
 
 // errCorruptSnapshot means that a producer snapshot is invalid. Callers delete it and use the
@@ -42,13 +48,21 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli) //nolint:gochecknoglobals // 
 
 // encodeSnapshot encodes the producer state, sorted by producer ID.
 func (s *producerState) encodeSnapshot() []byte {
-	b := make([]byte, snapshotHeaderSize, snapshotHeaderSize+len(s.byID)*snapshotEntrySize)
+	entries := slices.AppendSeq(make([]*producerEntry, 0, len(s.byID)+1), maps.Values(s.byID))
+	if s.hasRecentEviction() {
+		p := &producerEntry{
+			ProducerID: evictionProducerID, Epoch: -1, CoordinatorEpoch: -1, TxnFirstOffset: -1,
+			LastTimestamp: s.eviction.at.UnixMilli(),
+		}
+		p.addBatch(batchMetadata{LastOffset: s.eviction.maxTimestamp, Timestamp: p.LastTimestamp})
+		entries = append(entries, p)
+	}
+	slices.SortFunc(entries, func(a, b *producerEntry) int { return cmp.Compare(a.ProducerID, b.ProducerID) })
+	b := make([]byte, snapshotHeaderSize, snapshotHeaderSize+len(entries)*snapshotEntrySize)
 	binary.BigEndian.PutUint16(b, snapshotVersion)
-	binary.BigEndian.PutUint32(b[6:], uint32(len(s.byID)))
-	ids := slices.Sorted(maps.Keys(s.byID))
+	binary.BigEndian.PutUint32(b[6:], uint32(len(entries)))
 	older := false
-	for _, id := range ids {
-		p := s.byID[id]
+	for _, p := range entries {
 		last := p.lastBatch()
 		b = binary.BigEndian.AppendUint64(b, uint64(p.ProducerID))
 		b = binary.BigEndian.AppendUint16(b, uint16(p.Epoch))
@@ -61,8 +75,8 @@ func (s *producerState) encodeSnapshot() []byte {
 		older = older || p.count > 1
 	}
 	if older {
-		for _, id := range ids {
-			b = s.byID[id].appendOlderBatches(b)
+		for _, p := range entries {
+			b = p.appendOlderBatches(b)
 		}
 	}
 	binary.BigEndian.PutUint32(b[2:], crc32.Checksum(b[6:], castagnoli))
@@ -178,6 +192,13 @@ func (s *producerState) restore(data []byte, nowMs int64) error {
 	s.reset()
 	for i := range entries {
 		p := &entries[i]
+		if p.ProducerID == evictionProducerID {
+			if at := time.UnixMilli(p.LastTimestamp); at.After(s.eviction.at) {
+				s.eviction.at = at
+			}
+			s.eviction.maxTimestamp = max(s.eviction.maxTimestamp, p.lastBatch().LastOffset)
+			continue
+		}
 		if s.isExpired(p, nowMs) {
 			continue
 		}
