@@ -110,7 +110,8 @@ type fetcherPartition struct {
 // very large requests. The remaining partitions follow immediately in further requests.
 const maxPartitionsPerRequest = 10_000
 
-// throttledFetchBackoff is the delay before a throttled partition is checked again.
+// throttledFetchBackoff is the maximum delay before a throttled partition is checked again, because the
+// limit may be raised.
 const throttledFetchBackoff = 100 * time.Millisecond
 
 const (
@@ -404,12 +405,12 @@ func (f *fetcher) nextFetchPosition(p *fetcherPartition, now time.Time) (positio
 // maybeDelayFetch reports whether fetching p must wait until p.retryAt because of a backoff, the
 // replication throttle or a locked log. It sets p.retryAt in the last two cases.
 func (f *fetcher) maybeDelayFetch(p *fetcherPartition, now time.Time) bool {
-	switch {
+	switch throttledUntil := p.p.followerThrottledUntil(f.o.nodeID); {
 	case !p.readyToFetch(now):
 	case p.p.mustResign(): // Fetching would put the replica back in the ISR.
 		p.retryAt = now.Add(maxFetchBackoff)
-	case p.p.followerThrottledUntil(f.o.nodeID).After(now):
-		p.retryAt = now.Add(throttledFetchBackoff)
+	case throttledUntil.After(now):
+		p.retryAt = minTime(throttledUntil, now.Add(throttledFetchBackoff))
 	case !p.started && !p.p.logIsIdle():
 		// Delay the first fetch while the log is locked. A truncation requested by the previous
 		// leader could still remove records that the new leader would count as replicated.

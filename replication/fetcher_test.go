@@ -2,13 +2,8 @@ package replication
 
 import (
 	"context"
-	"encoding/binary"
-	"errors"
-	"io"
 	"log/slog"
-	"net"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -112,53 +107,21 @@ func TestFetcherBacksOffWhenNewSessionIsRejected(t *testing.T) {
 // Replication must progress even if partitions are added faster than the leader responds.
 func TestFetcherProgressesDespiteRepeatedInterrupts(t *testing.T) {
 	f, p := newTestFetcher(t)
-	ctx, stop := context.WithCancel(t.Context())
-	var wg sync.WaitGroup
-	defer wg.Wait()
-	defer stop()
-	requests, epoch := make(chan *kmsg.FetchRequest, 100), atomic.Int32{}
-	serve := func(conn net.Conn) {
-		defer func() { _ = conn.Close() }()
-		for {
-			size := make([]byte, 4)
-			if _, err := io.ReadFull(conn, size); err != nil {
-				return
-			}
-			frame := make([]byte, binary.BigEndian.Uint32(size))
-			if _, err := io.ReadFull(conn, frame); err != nil {
-				return
-			}
-			header, body, err := protocol.ParseHeader(frame)
-			req := kmsg.NewPtrFetchRequest()
-			req.Version = header.Version
-			if err = errors.Join(err, req.ReadFrom(body)); err != nil {
-				t.Error(err)
-				return
-			}
-			tries := epoch.Add(1)
-			if req.SessionEpoch > 0 || tries == 20 {
-				requests <- req
-				return
-			}
-			f.addPartition(p, tries)
-			time.Sleep(5 * time.Millisecond) // Let the interrupt arrive before the response.
-			resp := fetchResponseFor(req, 0)
-			resp.Version = req.Version
-			out := resp.AppendTo(protocol.AppendResponseHeader(make([]byte, 4), header))
-			binary.BigEndian.PutUint32(out, uint32(len(out)-4))
-			if _, err := conn.Write(out); err != nil {
-				return
-			}
-		}
-	}
-	f.client.Dial = func(context.Context, string, string) (net.Conn, error) {
-		ours, theirs := net.Pipe()
-		wg.Go(func() { serve(theirs) })
-		return ours, nil
-	}
 	f.addPartition(p, 0)
-	wg.Go(func() { f.run(ctx) })
-	require.Positive(t, (<-requests).SessionEpoch, "no fetch completed")
+	var completed []bool
+	for epoch := range int32(4) {
+		interrupted := false
+		req, _ := f.buildRequest(func() { interrupted = true })
+		require.NotNil(t, req)
+		f.addPartition(p, epoch+1) // The leader epoch changes during every fetch.
+		if completed = append(completed, !interrupted); interrupted {
+			f.handleResponse(nil, context.Canceled, true)
+			continue
+		}
+		require.Zero(t, req.MaxWaitMillis, "a fetch that cannot be interrupted must not wait")
+		f.handleResponse(fetchResponseFor(req, 0), nil, false)
+	}
+	require.Equal(t, []bool{false, true, false, true}, completed)
 }
 
 func TestFetcherBacksOffAfterAppendErrors(t *testing.T) {

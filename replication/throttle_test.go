@@ -61,3 +61,25 @@ func TestThrottledReplicaLookupDoesNotAllocate(t *testing.T) {
 	p := n.Partition("t", 100)
 	require.Zero(t, testing.AllocsPerRun(10, func() { p.ShouldThrottleFollower(2) }))
 }
+
+func TestThrottledFollowerFetchesAsSoonAsRateAllows(t *testing.T) {
+	n := newTestNode(t)
+	n.apply(append(topicLedByBroker2(1), &metadata.ConfigRecord{
+		ResourceType: metadata.ResourceTopic,
+		ResourceName: "t",
+		Name:         "follower.replication.throttled.replicas",
+		Value:        ptr("*"),
+	})...)
+	f, p := n.fetcherFrom(2), n.Partition("t", 0)
+	now := clock.NewManual(time.Unix(1_800_000_000, 0))
+	p.throttles.follower.clock = now
+	p.throttles.follower.limit = func() int64 { return 1000 }
+	p.lag.Store(1)
+	for bytes, want := range map[int]time.Duration{10: 10 * time.Millisecond, 1000: throttledFetchBackoff} {
+		now.Advance(maxThrottleDebt)
+		p.recordFetchedBytes(1, bytes)
+		entry := &fetcherPartition{p: p}
+		require.True(t, f.maybeDelayFetch(entry, now.Now()))
+		require.Equal(t, want, entry.retryAt.Sub(now.Now()))
+	}
+}
