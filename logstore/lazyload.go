@@ -134,6 +134,7 @@ func (s *Store) loadLog(d *logDir, tp TopicPartition, name string, c checkpointS
 			l.logger.Error("failed to load corrupt log; the partition stays offline", "error", err)
 			break
 		}
+		l.loadFailure = &loadFailure{err: corrupt, state: c}
 		l.logger.Error("the log is corrupt and stays offline; nothing was changed",
 			"file", corrupt.File, "position", corrupt.Position,
 			"error", corrupt, "remedy", corrupt.Remedy())

@@ -54,6 +54,8 @@ type Log struct {
 	// retryLoad is the state with which to load the log again if it failed to load while
 	// Config.HasCompletePeer was set. It is nil otherwise, and immutable.
 	retryLoad *checkpointState
+	// loadFailure is nil unless the log failed to load with a *CorruptError. It is immutable.
+	loadFailure *loadFailure
 
 	// truncationSeq is a sequence lock: it is incremented before and after each truncation, so it
 	// is odd during one. A read error that overlaps a truncation does not indicate corruption, and

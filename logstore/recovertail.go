@@ -30,7 +30,7 @@ func (e *CorruptError) Error() string {
 func (e *CorruptError) Unwrap() error { return e.Cause }
 
 // Remedy returns manual repair steps for an operator who has no other replica. They discard
-// records, so the broker never applies them automatically.
+// records, so the broker applies them only if all replicas share the fault (Store.TruncateCorruptLog).
 func (e *CorruptError) Remedy() string {
 	return fmt.Sprintf(
 		"to discard all records from offset %d onward: stop the broker, delete the files of later segments in %s, "+

@@ -2,6 +2,7 @@ package logstore
 
 import (
 	"io/fs"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -94,4 +95,32 @@ func TestDivergedRecordsDoNotOccupyFullDisk(t *testing.T) {
 	w.l.logDir().markFull()
 	w.s.deleteDivergedFiles(time.Time{})
 	require.Empty(t, w.s.diverged.list())
+}
+
+func TestTruncateCorruptLogKeepsEveryRemovedByte(t *testing.T) {
+	w := newIntegrityLog(t, Config{})
+	tp, first := w.l.TopicPartition(), w.l.segments()[0]
+	require.Greater(t, len(w.l.segments()), 1)
+	require.NoError(t, w.s.Close(1))
+	damaged := slices.Clone(w.all)
+	damaged[2*w.batchSize-1] ^= 1
+	require.NoError(t, writeInPlace(w.fs, first.filePath(logSuffix), damaged[:first.size.Load()], true))
+	require.NoError(t, w.fs.Remove(first.filePath(indexSuffix)))
+	w.open()
+	end, ok := w.l.ValidEnd()
+	require.True(t, ok)
+	require.EqualValues(t, 2, end)
+
+	require.NoError(t, w.s.TruncateCorruptLog(tp))
+	w.fs = w.fs.CrashClone(vfs.CrashOptions{})
+	w.open()
+	require.NoError(t, w.l.CheckOnline())
+	require.Equal(t, end, w.l.LogEndOffset())
+	var setAside []byte
+	for _, path := range w.s.SetAsideFiles() {
+		data, err := w.fs.ReadFile(path)
+		require.NoError(t, err)
+		setAside = append(setAside, data...)
+	}
+	require.Equal(t, damaged[w.batchSize:], setAside)
 }

@@ -28,6 +28,8 @@ func (p *Partition) DeleteRecords(offset int64) (logStart int64, err error) {
 		if err := p.log.IncrementLogStartOffset(offset); err != nil {
 			return -1, err
 		}
+		p.logger.Info("advanced the log start offset for a DeleteRecords request",
+			"topic", p.tp.Topic, "partition", p.tp.Partition, "logStartOffset", offset)
 		p.watchers.wake(nil)
 	}
 	return offset, nil

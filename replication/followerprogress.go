@@ -21,7 +21,11 @@ type FollowerFetch struct {
 func (p *Partition) UpdateFollowerState(f FollowerFetch, currentLeaderEpoch int32) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if err := p.role.Load().checkLeader(currentLeaderEpoch); err != nil {
+	role := p.role.Load()
+	if err := role.checkLeader(currentLeaderEpoch); err != nil {
+		if currentLeaderEpoch == role.leaderEpoch {
+			p.lostEnd.recordFetch(f)
+		}
 		return err
 	}
 	if err := p.checkTail(f); err != nil {

@@ -61,8 +61,7 @@ func (p *Partition) adoptLogStart(leaderEpoch int32, logStart int64) error {
 	if err := p.checkFollowing(leaderEpoch); err != nil {
 		return err
 	}
-	if end := p.log.LogEndOffset(); logStart >= end {
-		p.publishHighWatermark(end, nil) // All local records are deleted, whether they diverge or not.
-	}
+	// The local records below logStart are deleted, whether they diverge or not.
+	p.publishHighWatermark(min(logStart, p.log.LogEndOffset()), nil)
 	return p.followLogStart(logStart)
 }

@@ -18,6 +18,8 @@ type pendingOpen struct {
 	expectLog     bool
 	// The log was lost or corrupt and is replicated again from the leader.
 	refetch bool
+	// isLossShared is true if the log must be truncated first; see lostend.go.
+	isLossShared bool
 	// state is the latest partition metadata, applied with roleOpts once the log is open. Both are
 	// guarded by Partition.mu.
 	state    *metadata.Partition
@@ -51,6 +53,7 @@ func (m *Manager) applyReplicaUpdate(w *replicaUpdate, c leadershipChangeOptions
 		p.pendingOpen.Store(&pendingOpen{
 			oldLogDeleted: m.deletions.doneChan(w.tp),
 			expectLog:     w.expectLog,
+			isLossShared:  w.isLossShared,
 			state:         w.state,
 			roleOpts:      c,
 		})
@@ -60,7 +63,7 @@ func (m *Manager) applyReplicaUpdate(w *replicaUpdate, c leadershipChangeOptions
 	if p.applyState(w.state, c); !p.NeedsLogOpen() && p.role.Load().needsEpochStart() {
 		m.runInBackground(func() { m.startLeaderEpoch(p) })
 	}
-	if w.state.ReplicaDirectory(m.o.NodeID) == metadata.LostDirectory && !p.NeedsLogOpen() && !p.isLogUnusable() {
+	if p.mustRevertLostDirectory(w.state, m.o.NodeID) {
 		// The replica has given up leadership, or its log was replaced before the report took effect.
 		m.reportInBackground(func() { m.reportDirAssignments([]*Partition{p}) })
 	}
@@ -130,11 +133,15 @@ func (m *Manager) openPartition(p *Partition) {
 	if u == nil {
 		return
 	}
+	if u.isLossShared && !p.isOffline() {
+		m.truncateSharedLoss(p)
+	}
 	err := m.openLog(p, u)
 	if err != nil {
 		m.o.Logger.Error("failed to open log", "topic", p.tp.Topic, "partition", p.tp.Partition, "error", err)
 	}
 	p.rebuilding.Store(u.refetch)
+	p.lostEnd = m.newLostEndCheck(p)
 	state := p.finishOpen(u, m.newTailCheck(p, u), err)
 	if err := p.startLeaderEpochLocked(); err != nil {
 		m.handleEpochStartError(p, err)
@@ -147,7 +154,7 @@ func (m *Manager) openPartition(p *Partition) {
 	}
 	// The last replica may have reported its log lost before it loaded it again without a peer. No further
 	// metadata update need follow, and it cannot be elected until it reports its directory.
-	if u.refetch || state.ReplicaDirectory(m.o.NodeID) == metadata.LostDirectory && !p.isLogUnusable() {
+	if u.refetch || p.mustRevertLostDirectory(state, m.o.NodeID) {
 		m.reportInBackground(func() { m.reportDirAssignments([]*Partition{p}) })
 	}
 }

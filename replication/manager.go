@@ -255,11 +255,14 @@ type replicaUpdate struct {
 	// expectLog is true if the log should already exist: the replica was assigned at startup or its
 	// log was lost.
 	expectLog bool
-	tp        logstore.TopicPartition
-	state     *metadata.Partition
-	topic     *hostedTopic
-	slot      **Partition
-	mirror    *mirrorspec.Topic // The topic's mirror state, or nil if it is writable.
+	// isLossShared is true if the log must be truncated before it is opened; see lostend.go.
+	isLossShared bool
+
+	tp     logstore.TopicPartition
+	state  *metadata.Partition
+	topic  *hostedTopic
+	slot   **Partition
+	mirror *mirrorspec.Topic // The topic's mirror state, or nil if it is writable.
 }
 
 func (m *Manager) applyTopics(image *metadata.Image, delta *metadata.Delta, values *config.Values, first bool) {
@@ -356,6 +359,7 @@ func (m *Manager) planReplicaUpdate(
 	state := &t.Partitions[id]
 	existing := *slot
 	lost := false
+	isLossShared := existing.mustTruncateSharedLoss(state, m.o.NodeID)
 	if !m.hasReplica(t, id) {
 		if existing != nil {
 			// The partition was reassigned to other brokers.
@@ -367,7 +371,7 @@ func (m *Manager) planReplicaUpdate(
 	if existing != nil && existing.pendingOpen.Load() == nil {
 		// If all replicas have the same damage, each relies on the others, and the last must do without.
 		lost = m.isOutOfSyncFollower(state) && existing.isLogLost() && m.canRefetchLog(state) ||
-			existing.reliesOnPeer() && !hasCompletePeer(state, m.o.NodeID)
+			existing.reliesOnPeer() && !hasCompletePeer(state, m.o.NodeID) || isLossShared
 		if lost {
 			m.fetchers.removePartition(existing)
 			// In-flight requests may still reference the old Partition.
@@ -380,7 +384,7 @@ func (m *Manager) planReplicaUpdate(
 	}
 	return append(updates, replicaUpdate{
 		partition: existing, expectLog: lost, tp: logstore.TopicPartition{Topic: t.Name, Partition: id},
-		state: state, topic: hosted, slot: slot,
+		state: state, topic: hosted, slot: slot, isLossShared: isLossShared,
 	})
 }
 

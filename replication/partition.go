@@ -46,6 +46,8 @@ type Partition struct {
 	isr    *isrTracker // Nil unless this broker is the leader.
 	// tailCheck is nil unless the log may have lost records without a trace.
 	tailCheck *tailCheck
+	// lostEnd is nil unless the log failed to load without a peer. It is immutable once the log is open.
+	lostEnd *lostEndCheck
 	// loadedEnd is the offset after the records that predate this process. Any of them may be committed,
 	// because the checkpointed high watermark lags. It is guarded by diskMu.
 	loadedEnd int64

@@ -45,6 +45,7 @@ func (p *Partition) applyStateLocked(state *metadata.Partition, c leadershipChan
 		}
 	}
 	next.awaitsPeer = p.updateTailCheck(old, next, state, c.nodeID)
+	p.lostEnd.reset(state, c.nodeID)
 	switch {
 	case next.offlineErr != nil:
 	case !next.isLeader:

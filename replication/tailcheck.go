@@ -53,9 +53,13 @@ func (m *Manager) newTailCheck(p *Partition, u *pendingOpen) *tailCheck {
 		p.log.ConfirmEnd()
 		return nil
 	}
-	// Unlike a resignation, this assignment also takes effect if the successor is only in the ELR.
-	// applyReplicaUpdate reverts it.
-	return &tailCheck{yield: func() { m.reportInBackground(func() { m.assignToLostDirectory(p) }) }}
+	return &tailCheck{yield: m.yieldFunc(p)}
+}
+
+// yieldFunc returns a non-blocking function that gives up p's leadership. Unlike a resignation, it also takes
+// effect if the successor is only in the ELR, or if there is none. applyReplicaUpdate reverts the assignment.
+func (m *Manager) yieldFunc(p *Partition) func() {
+	return func() { m.reportInBackground(func() { m.assignToLostDirectory(p) }) }
 }
 
 // updateTailCheck applies a change from role old, which may be nil, to role next. It reports whether the

@@ -50,6 +50,7 @@ func (n *killedNode) restart(disk *vfs.Mem) {
 	n.startLazily(disk, "/d")
 	n.simulated = true
 	n.fetchers.simulated = true
+	n.o.BrokerEpoch = func() int64 { return 1 }
 	n.o.AssignDirs = func(_ context.Context, list []DirAssignment) {
 		n.assigned = append(n.assigned, list[0].Directory)
 	}
@@ -241,4 +242,51 @@ func TestRestartedFollowerKeepsDivergedRecordsWithoutReportingThem(t *testing.T)
 		require.NoError(t, err)
 		require.Len(t, kept, batches*len(testBatch(t, 2)))
 	}
+}
+
+// loseLeadership applies the assignment of the last eligible replica to metadata.LostDirectory.
+func (n *killedNode) loseLeadership() {
+	n.apply(&metadata.PartitionChangeRecord{
+		TopicID: metadata.UUID{1}, Leader: ptr(metadata.NoLeader), ISR: []int32{},
+		EligibleLeaderReplicas: []int32{1}, Directories: []metadata.UUID{metadata.LostDirectory, {}, {}},
+	})
+}
+
+func TestLastReplicaContinuesWithoutFlushedRecordsOnlyIfNoReplicaHasThem(t *testing.T) {
+	for _, partialBytes := range []int{0, 20} {
+		n := startKilledNode(t, func(disk *vfs.Mem) { resizeSegment(t, disk, len(testBatch(t, 2))+partialBytes) })
+		for _, f := range []FollowerFetch{{Replica: 2}, {Replica: 3, Offset: 4}, {Replica: 3, Offset: 2}} {
+			require.ErrorIs(t, n.produce(), logstore.ErrStorage)
+			require.Empty(t, n.assigned)
+			require.ErrorIs(t, n.fetch(f.Replica, f.Offset), logstore.ErrStorage)
+		}
+		require.Equal(t, []metadata.UUID{metadata.LostDirectory}, n.assigned)
+		n.loseLeadership()
+		directory := metadata.UUID(n.Partition("t", 0).Log().DirID())
+		require.Equal(t, []metadata.UUID{metadata.LostDirectory, directory}, n.assigned)
+		election := electionRecord(1, 1)
+		election.Directories = []metadata.UUID{directory, {}, {}}
+		n.apply(election)
+		require.EqualValues(t, 2, mustAppend(t, n.Partition("t", 0), 1).FirstOffset)
+		require.Len(t, n.store.SetAsideFiles(), min(partialBytes, 1))
+		require.NoError(t, n.fetch(3, 2))
+	}
+}
+
+func TestLastReplicaWithLostEndBecomesElectableAgain(t *testing.T) {
+	n := startKilledNode(t, func(disk *vfs.Mem) { resizeSegment(t, disk, len(testBatch(t, 2))) }, 2)
+	require.ErrorIs(t, n.produce(), logstore.ErrStorage)
+	n.loseLeadership()
+	directory := metadata.UUID(n.Partition("t", 0).Log().DirID())
+	require.Equal(t, []metadata.UUID{metadata.LostDirectory, directory}, n.assigned)
+}
+
+func TestFollowerThatDoesNotFetchDeletesRecordsAboveItsHighWatermark(t *testing.T) {
+	n := startKilledNode(t, func(disk *vfs.Mem) {
+		require.NoError(t, disk.Remove("/d/replication-offset-checkpoint"))
+	}, 2)
+	n.elect(2)
+	p := n.Partition("t", 0)
+	require.NoError(t, p.adoptLogStart(2, 3))
+	require.EqualValues(t, 3, p.Log().LogStartOffset())
 }

@@ -1,0 +1,93 @@
+package replication
+
+import (
+	"slices"
+	"sync/atomic"
+
+	"minikafka/metadata"
+)
+
+// The last eligible replica may fail to load its log because flushed records are missing or corrupt. It
+// then leads without serving, and compares the valid part of its log with the fetch offsets of all other
+// replicas, any of which may have committed records (ADR 0031):
+//
+//   - If none has more, all replicas share the fault. The leader sets aside the rest of its log and
+//     continues, as Apache Kafka would. It gives up leadership meanwhile, because coordinators load a
+//     partition only once in each leader epoch.
+//   - While a replica has more or does not fetch, nothing is truncated anywhere, and health reports the
+//     corrupt log. The files are unchanged, so a restart repeats the comparison.
+
+// lostEndCheck is the state of that comparison.
+type lostEndCheck struct {
+	validEnd int64
+	// pending holds the replicas that may have more. It is guarded by Partition.mu.
+	pending []int32
+	// isShared is set once pending is empty.
+	isShared atomic.Bool
+	// yield asks the controller to end the leader epoch. It must not block.
+	yield func()
+}
+
+// newLostEndCheck returns the check for a log that was just opened, or nil if it needs none.
+func (m *Manager) newLostEndCheck(p *Partition) *lostEndCheck {
+	if p.log == nil || p.log.ReliesOnPeer() || !m.selfRepairEnabled() {
+		return nil
+	}
+	if end, ok := p.log.ValidEnd(); ok {
+		return &lostEndCheck{validEnd: end, yield: m.yieldFunc(p)}
+	}
+	return nil
+}
+
+// reset restarts the comparison after a change of the partition's state. c may be nil.
+func (c *lostEndCheck) reset(state *metadata.Partition, self int32) {
+	if c == nil {
+		return
+	}
+	c.isShared.Store(false)
+	c.pending = nil
+	if state.Leader == self {
+		c.pending = slices.DeleteFunc(slices.Clone(state.Replicas), func(id int32) bool { return id == self })
+	}
+}
+
+// recordFetch records a fetch in the current leader epoch. c may be nil.
+func (c *lostEndCheck) recordFetch(f FollowerFetch) {
+	if c == nil || f.Offset > c.validEnd {
+		return
+	}
+	i := slices.Index(c.pending, f.Replica)
+	if i < 0 {
+		return
+	}
+	if c.pending = slices.Delete(c.pending, i, i+1); len(c.pending) == 0 {
+		c.isShared.Store(true)
+		c.yield()
+	}
+}
+
+// mustTruncateSharedLoss reports whether p, which may be nil, has found that no other replica has more
+// records, and has given up leadership in state.
+func (p *Partition) mustTruncateSharedLoss(state *metadata.Partition, self int32) bool {
+	return p != nil && !p.NeedsLogOpen() && p.lostEnd != nil && p.lostEnd.isShared.Load() &&
+		state.Leader == metadata.NoLeader && !hasCompletePeer(state, self)
+}
+
+// mustRevertLostDirectory reports whether an open replica that is assigned to LostDirectory must report its
+// real directory. The last eligible replica does so even with a lost end, because the other replicas fetch
+// only from a leader.
+func (p *Partition) mustRevertLostDirectory(state *metadata.Partition, self int32) bool {
+	if state.ReplicaDirectory(self) != metadata.LostDirectory || p.NeedsLogOpen() {
+		return false
+	}
+	return !p.isLogUnusable() || p.lostEnd != nil && len(state.Replicas) > 1 && awaitsElection(state, self)
+}
+
+// truncateSharedLoss truncates p's log before it is opened. After an error the log fails to load again, and
+// the comparison is repeated.
+func (m *Manager) truncateSharedLoss(p *Partition) {
+	if err := m.o.Store.TruncateCorruptLog(p.tp); err != nil {
+		m.o.Logger.Error("failed to truncate a log whose end is lost on all replicas; the partition stays offline",
+			"topic", p.tp.Topic, "partition", p.tp.Partition, "error", err)
+	}
+}
