@@ -13,6 +13,7 @@ import (
 	"os"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -123,48 +124,64 @@ func (c cell) String() string {
 
 func (c cell) hash() uint32 { return crc32.ChecksumIEEE([]byte(c.String())) }
 
-// Run runs the selected cells as parallel subtests.
+// Run runs the selected cells as subtests, as many at a time as the flag -test.parallel allows.
 func Run(t *testing.T, o *Options) {
 	t.Helper()
 	cells := discoverCells(t, o)
 	j := openJournal(t, o.Journal)
 	t.Cleanup(func() { writeReport(t, o.Report, len(cells), j.results) })
-	for _, c := range selectCells(t, o, cells) {
-		if j.hasPassed(c) {
-			continue
-		}
-		t.Run(strings.ReplaceAll(c.String(), "/", ","), func(t *testing.T) {
-			t.Parallel()
-			s := newScenario(t, o, c)
-			defer func() { j.record(t, c, s.outcome) }()
-			s.run()
-			if want := o.Default[c.String()]; want != "" {
-				require.EqualValues(t, want, s.outcome)
-			} else if s.outcome == outcomeLost || s.outcome == outcomeReported {
-				s.compareWithoutSelfRepair()
-			}
-			require.Contains(t, passingOutcomes(), s.outcome)
+	// With t.Parallel, the parent would keep each finished subtest and its cluster in memory.
+	parallel, err := strconv.Atoi(flag.Lookup("test.parallel").Value.String())
+	require.NoError(t, err)
+	permits := make(chan struct{}, parallel)
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	for _, c := range slices.DeleteFunc(selectCells(t, o, cells), j.hasPassed) {
+		permits <- struct{}{}
+		wg.Go(func() {
+			defer func() { <-permits }()
+			t.Run(strings.ReplaceAll(c.String(), "/", ","), func(t *testing.T) { runCell(t, o, c, j) })
 		})
 	}
 }
 
-func newScenario(t *testing.T, o *Options, c cell) *scenario {
+func runCell(t *testing.T, o *Options, c cell, j *journal) {
 	t.Helper()
-	return &scenario{t: t, opts: o, cell: c, outcome: outcomeSetupFailed, stale: map[int]map[string][]byte{}}
+	s := newScenario(t, o, c)
+	defer func() { j.record(t, c, s.outcome) }()
+	s.run()
+	if want := o.Default[c.String()]; want != "" && o.Cells == "" {
+		require.EqualValues(t, want, s.outcome)
+	} else if s.outcome == outcomeLost || s.outcome == outcomeReported {
+		s.compareWithoutSelfRepair()
+	}
+	require.Contains(t, passingOutcomes(), s.outcome)
 }
 
-// discoverCells lists the files of a stopped voter and a killed broker, and returns the full product.
+func newScenario(t *testing.T, o *Options, c cell) *scenario {
+	t.Helper()
+	return &scenario{
+		t: t, opts: o, cell: c, outcome: outcomeSetupFailed,
+		stale:     map[int]map[string][]byte{},
+		committed: map[string]map[int64]string{},
+		required:  map[string]map[int64]bool{},
+		producers: map[string]producer{},
+	}
+}
+
+// discoverCells lists the files of a voter and of a broker after each kind of stop, and returns the full product.
 func discoverCells(t *testing.T, o *Options) (cells []cell) {
 	t.Helper()
-	var groups [2]map[fileGroup][]string // After a clean stop and after a crash.
-	for i, c := range []cell{{group: "metadata/"}, {group: "observer/", crash: true}} {
-		c.role = roleFollower
-		s := newScenario(t, o, c)
-		s.populate()
-		s.stopNodes()
-		groups[i] = listFiles(t, s.cluster.Dir(victim), c.group.isMetadata())
-		s.kill(2)
-		s.kill(3)
+	groups := [2]map[fileGroup][]string{{}, {}} // After a clean stop and after a crash.
+	for i, crash := range []bool{false, true} {
+		for _, scope := range []fileGroup{"metadata/", "observer/"} {
+			s := newScenario(t, o, cell{group: scope, role: roleFollower, crash: crash})
+			s.populate()
+			s.stopNodes()
+			maps.Copy(groups[i], listFiles(t, s.cluster.Dir(victim), scope.isMetadata()))
+			s.kill(2)
+			s.kill(3)
+		}
 	}
 	all := maps.Clone(groups[0])
 	maps.Copy(all, groups[1])

@@ -43,8 +43,11 @@ type scenario struct {
 	committed map[string]map[int64]string
 	required  map[string]map[int64]bool
 	sequence  int
-
-	hasCommittedOffset bool
+	// groups and producers hold the acknowledged contents of the internal topics.
+	groups    []string
+	producers map[string]producer
+	// missing counts the records, offsets and transactional IDs that clients did not get after a shared fault.
+	missing int
 }
 
 const (
@@ -56,6 +59,7 @@ const (
 	trimmedTopic    = "zz-trimmed"
 	trimmedLogStart = 10
 	consumerGroup   = "group"
+	transactionalID = "txn"
 	committedOffset = 7
 )
 
@@ -126,6 +130,7 @@ func (s *scenario) startCluster() {
 		"min.insync.replicas=2", "offsets.topic.num.partitions=1", "transaction.state.log.num.partitions=1",
 		"transaction.state.log.min.isr=2", "log.cleaner.backoff.ms=100", "log.cleaner.dedupe.buffer.size=2000000",
 		"metadata.log.max.record.bytes.between.snapshots=2048", "log.dir.failure.timeout.ms=20000",
+		"log.roll.ms=1", "log.cleaner.min.cleanable.ratio=1", // See populateInternalTopics and compact.
 	}
 	if s.withoutSelfRepair {
 		properties = append(properties, "minikafka.self.repair.enable=false")
@@ -140,17 +145,14 @@ func (s *scenario) startCluster() {
 	})
 }
 
-func (s *scenario) createTopics(client *kgo.Client) {
-	s.committed = map[string]map[int64]string{}
-	s.required = map[string]map[int64]bool{}
+func (s *scenario) createTopics(client *kgo.Client, names ...string) {
 	req := kmsg.NewPtrCreateTopicsRequest()
-	for _, name := range userTopics() {
+	for _, name := range names {
 		s.committed[name] = map[int64]string{}
 		s.required[name] = map[int64]bool{}
 		configs := map[string]string{"segment.ms": "600000", "segment.bytes": "1048576", "retention.ms": "-1"}
 		if name == compactedTopic {
 			configs["cleanup.policy"] = "compact"
-			configs["min.cleanable.dirty.ratio"] = "1" // See compact.
 		}
 		topic := kmsg.CreateTopicsRequestTopic{
 			Topic: name, NumPartitions: -1, ReplicationFactor: -1,
@@ -172,11 +174,14 @@ func (s *scenario) createTopics(client *kgo.Client) {
 func (s *scenario) populate() {
 	s.startCluster()
 	client := s.newClient()
-	txnClient := s.newClient(kgo.TransactionalID("txn"))
+	txnClient := s.newClient(kgo.TransactionalID(transactionalID))
 	defer client.Close()
 	defer txnClient.Close()
 	admin := kadm.NewClient(client)
-	s.createTopics(client)
+	s.createTopics(client, plainTopic)
+	s.populateInternalTopics(client)
+	// A broker that has these topics also has the final configs of the internal topics.
+	s.createTopics(client, compactedTopic, txnTopic, trimmedTopic)
 	for segment := range 4 {
 		// The timestamps exceed segment.ms, so each round rolls a segment.
 		timestamp := time.Now().Add(time.Duration(segment) * 15 * time.Minute)
@@ -194,13 +199,8 @@ func (s *scenario) populate() {
 	}
 	s.saveStaleFiles()
 	s.write(client, time.Now(), plainTopic, compactedTopic, trimmedTopic)
+	s.commitOffset(admin, consumerGroup)
 	var offsets kadm.Offsets
-	offsets.AddOffset(plainTopic, 0, committedOffset, -1)
-	s.eventually("committing an offset", func(ctx context.Context) error {
-		return admin.CommitAllOffsets(ctx, consumerGroup, offsets)
-	})
-	s.hasCommittedOffset = true
-	offsets = nil
 	offsets.AddOffset(trimmedTopic, 0, trimmedLogStart, -1)
 	deleted, err := admin.DeleteRecords(s.context(), offsets)
 	require.NoError(s.t, errors.Join(err, deleted.Error()))
@@ -210,16 +210,19 @@ func (s *scenario) populate() {
 	s.awaitCheckpoints()
 }
 
-// compact runs one compaction pass. A pass after each roll would be the largest cost of a cell.
-func (s *scenario) compact(admin *kadm.Client) {
-	ratio := []kadm.AlterConfig{{Name: "min.cleanable.dirty.ratio", Value: new("0.01")}}
-	s.eventually("enabling compaction", func(ctx context.Context) error {
-		resp, err := admin.AlterTopicConfigs(ctx, ratio, compactedTopic)
+func (s *scenario) setTopicConfig(admin *kadm.Client, topic, name, value string) {
+	s.eventually("setting "+name, func(ctx context.Context) error {
+		resp, err := admin.AlterTopicConfigs(ctx, []kadm.AlterConfig{{Name: name, Value: &value}}, topic)
 		if err != nil {
 			return err
 		}
 		return resp[0].Err
 	})
+}
+
+// compact runs one compaction pass. A pass after each roll would be the largest cost of a cell.
+func (s *scenario) compact(admin *kadm.Client) {
+	s.setTopicConfig(admin, compactedTopic, "min.cleanable.dirty.ratio", "0.01")
 	s.eventually("compaction", func(context.Context) (err error) {
 		for _, id := range s.damagedNodes() {
 			err = errors.Join(err, s.checkCheckpoint(id, "cleaner-offset-checkpoint", compactedTopic, 18))
@@ -327,10 +330,11 @@ func (s *scenario) awaitCheckpoints() {
 
 func (s *scenario) checkCheckpoints(id int) (err error) {
 	const file = "replication-offset-checkpoint"
-	if s.hasCommittedOffset {
+	if slices.Contains(s.groups, consumerGroup) {
 		_, noManifest := os.Stat(filepath.Join(s.cluster.Dir(id), topics.ConsumerOffsets+"-0", manifestName))
 		_, noReserve := os.Stat(filepath.Join(s.cluster.Dir(id), reserveKind+"-15"))
-		err = errors.Join(noManifest, noReserve, s.checkCheckpoint(id, file, topics.ConsumerOffsets, 1))
+		noCheckpoint := s.checkCheckpoint(id, file, topics.ConsumerOffsets, int64(len(s.groups)))
+		err = errors.Join(noManifest, noReserve, noCheckpoint)
 	}
 	for _, topic := range userTopics() {
 		end := slices.Max(slices.Collect(maps.Keys(s.committed[topic]))) + 1
@@ -342,12 +346,18 @@ func (s *scenario) checkCheckpoints(id int) (err error) {
 	return err
 }
 
+// checkCheckpoint fails unless a checkpoint file has at least the given offset for a topic.
 func (s *scenario) checkCheckpoint(id int, file, topic string, offset int64) error {
 	data, err := fs.ReadFile(os.DirFS(s.cluster.Dir(id)), file)
-	if err == nil && !strings.Contains(string(data), fmt.Sprintf("\n%s 0 %d\n", topic, offset)) {
-		err = fmt.Errorf("%s lacks offset %d of %s: %q", file, offset, topic, data)
+	if err != nil {
+		return err
 	}
-	return err
+	_, entry, _ := strings.Cut(string(data), "\n"+topic+" 0 ")
+	var checkpointed int64
+	if _, err := fmt.Sscan(entry, &checkpointed); err != nil || checkpointed < offset {
+		return fmt.Errorf("%s lacks offset %d of %s: %q", file, offset, topic, data)
+	}
+	return nil
 }
 
 func (s *scenario) newRecord(topic string, timestamp time.Time) *kgo.Record {
@@ -398,6 +408,7 @@ func (s *scenario) writeTransaction(client *kgo.Client, timestamp time.Time, com
 	require.NoError(s.t, client.BeginTransaction())
 	require.NoError(s.t, client.ProduceSync(s.t.Context(), r).FirstErr())
 	require.NoError(s.t, client.EndTransaction(s.context(), commit))
+	s.producers[transactionalID] = producer{r.ProducerID, r.ProducerEpoch}
 	if commit {
 		s.recordCommitted(r)
 	}
@@ -482,13 +493,15 @@ func (s *scenario) restart() {
 	}
 }
 
-func (s *scenario) newConsumer() *kgo.Client {
+func (s *scenario) newConsumer(opts ...kgo.Opt) *kgo.Client {
 	partitions := map[string]map[int32]kgo.Offset{}
 	for _, topic := range userTopics() {
 		partitions[topic] = map[int32]kgo.Offset{0: kgo.NewOffset().AtStart()}
 	}
-	return s.newClient(kgo.ConsumePartitions(partitions), kgo.FetchIsolationLevel(kgo.ReadCommitted()),
-		kgo.FetchMaxWait(200*time.Millisecond))
+	return s.newClient(append([]kgo.Opt{
+		kgo.ConsumePartitions(partitions), kgo.FetchIsolationLevel(kgo.ReadCommitted()),
+		kgo.FetchMaxWait(200 * time.Millisecond),
+	}, opts...)...)
 }
 
 // checkRecords writes to each topic and reads it from the start, and checks the internal topics.
@@ -497,26 +510,16 @@ func (s *scenario) checkRecords() {
 	// The consumer starts first, so that it reads from the damaged node before any repair.
 	client := s.newConsumer()
 	defer client.Close()
-	txnClient := s.newClient(kgo.TransactionalID("txn"))
+	txnClient := s.newClient(kgo.TransactionalID(transactionalID))
 	defer txnClient.Close()
 	s.write(client, time.Now(), plainTopic, compactedTopic, trimmedTopic)
+	s.checkInternalTopics(kadm.NewClient(client))
 	s.eventually("loading the transaction coordinator", func(ctx context.Context) error {
 		_, _, err := txnClient.ProducerID(ctx)
 		return err
 	})
 	s.writeTransaction(txnClient, time.Now(), kgo.TryCommit)
 	s.consumeAll(client)
-	s.eventually("fetching the committed offset", func(ctx context.Context) error {
-		offsets, err := kadm.NewClient(client).FetchOffsets(ctx, consumerGroup)
-		if err = errors.Join(err, offsets.Error()); err != nil {
-			return err
-		}
-		if offset, _ := offsets.Lookup(plainTopic, 0); offset.At != committedOffset {
-			s.outcome = outcomeWrong
-			s.t.Fatalf("the committed offset is %d, want %d", offset.At, committedOffset)
-		}
-		return nil
-	})
 }
 
 // consumeAll fails if the consumer skips a required record or receives one that was not committed.
