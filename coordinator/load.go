@@ -26,6 +26,7 @@ func (s *Shard[M]) load() error {
 		}
 		b, err := s.o.Log.Read(offset, s.o.LoadBufferBytes)
 		if err != nil {
+			s.readBackoff = min(max(2*s.readBackoff, retryBackoff), maxReadBackoff)
 			return fmt.Errorf("reading coordinator log at offset %d: %w", offset, err)
 		}
 		next, bad, err := s.replayBatches(b, offset, end)
@@ -42,6 +43,7 @@ func (s *Shard[M]) load() error {
 		offset, skipped = next, skipped+bad
 	}
 	s.endOffset = end
+	s.readBackoff = 0
 	now := s.o.Clock.Now()
 	if end > start {
 		s.o.Logger.Info("coordinator shard loaded",

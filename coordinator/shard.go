@@ -25,6 +25,9 @@ const (
 	maxBatchBytes = 256 << 10
 	// retryBackoff is the delay before the event loop retries a failed load or a postponed tick.
 	retryBackoff = 200 * time.Millisecond
+	// maxReadBackoff limits the delay between loads of a log that stays unreadable. Each attempt replays
+	// all records up to the corrupt one.
+	maxReadBackoff = 5 * time.Second
 	// expiryGracePeriod suspends timers after requests were rejected or stalled, so that members
 	// can retry their heartbeats before their sessions expire.
 	expiryGracePeriod = 5 * time.Second
@@ -80,6 +83,8 @@ type Shard[M Machine] struct {
 	// graceStart is when expiryGracePeriod last began: the log was found unwritable or the event
 	// loop stalled.
 	graceStart time.Time
+	// readBackoff doubles with each consecutive load that fails to read the log. It is zero otherwise.
+	readBackoff time.Duration
 	// producer is the transactional producer of the pending batch, or nil if the batch is not
 	// transactional.
 	producer *Producer
@@ -242,8 +247,7 @@ func (s *Shard[M]) run(loaded bool) {
 			s.rejectAll(ErrNotCoordinator)
 			return
 		}
-		s.handleFailure(err)
-		if !s.sleep(retryBackoff) {
+		if !s.sleep(s.handleFailure(err)) {
 			s.rejectAll(ErrNotCoordinator)
 			return
 		}
@@ -251,10 +255,12 @@ func (s *Shard[M]) run(loaded bool) {
 	}
 }
 
-// handleFailure logs err and fails the pending calls before the shard reloads.
-func (s *Shard[M]) handleFailure(err error) {
+// handleFailure logs err and fails the pending calls before the shard reloads. It returns the
+// delay until then.
+func (s *Shard[M]) handleFailure(err error) time.Duration {
 	s.o.Logger.Error("coordinator shard failed; reloading from the log", "error", err)
 	s.rejectAll(err)
+	return max(s.readBackoff, retryBackoff)
 }
 
 func (s *Shard[M]) loadAndServe(loaded bool) (err error) {

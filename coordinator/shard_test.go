@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -274,6 +275,38 @@ func TestShardReloadsAfterFailedAppend(t *testing.T) {
 		l.update(func() { l.appendErr = nil })
 		time.Sleep(time.Second)
 		require.Equal(t, 3, mustWait(t, s.Read(readTotal)), "the failed write must be rolled back")
+	})
+}
+
+// unreadableLog fails reads while failing is set, and counts these failures.
+type unreadableLog struct {
+	*MemLog
+	failing  atomic.Bool
+	failures atomic.Int32
+}
+
+func (l *unreadableLog) Read(offset int64, maxBytes int32) ([]byte, error) {
+	if l.failing.Load() {
+		l.failures.Add(1)
+		return nil, errors.New("corrupt records")
+	}
+	return l.MemLog.Read(offset, maxBytes)
+}
+
+func TestShardBacksOffWhileLogIsUnreadable(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := &unreadableLog{MemLog: &MemLog{}}
+		mustWait(t, startShard(t, l.MemLog).Write(addStep(3)))
+		l.failing.Store(true)
+		o := testOptions(l.MemLog)
+		o.Log = l
+		s := Start(o)
+		defer s.Stop()
+		time.Sleep(time.Minute)
+		require.Less(t, l.failures.Load(), int32(20))
+		l.failing.Store(false)
+		time.Sleep(maxReadBackoff)
+		require.Equal(t, 3, mustWait(t, s.Read(readTotal)))
 	})
 }
 

@@ -66,8 +66,9 @@ func (l *simLoop[M]) Step() bool {
 		err = l.runRound()
 	}
 	if err != nil {
-		s.handleFailure(err)
-		l.loaded, l.failed, l.next = false, true, s.o.Clock.Now().Add(retryBackoff)
+		l.loaded = false
+		l.failed = true
+		l.next = s.o.Clock.Now().Add(s.handleFailure(err))
 	}
 	return true
 }
