@@ -18,16 +18,18 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"minikafka/compat-tests/brokerproc"
 )
 
 // Apache Kafka compacts, runs groups and transactions, deletes records and a topic, finds a stray
 // directory, and is killed with two open transactions. minikafka must serve the same data at both
 // isolation levels, also after a kill. Kafka then ends the transactions, and minikafka must serve
-// the result.
+// the result. minikafka must not take anything that Kafka left, after a kill or a clean stop, for damage.
 func TestServesDataDirOfKilledApacheKafka(t *testing.T) {
 	t.Parallel()
 	n := newNode(t, dynamicQuorum, 2, "log.cleaner.backoff.ms=300", "log.segment.delete.delay.ms=600000",
-		"log.retention.check.interval.ms=1000",
+		"log.retention.check.interval.ms=1000", brokerproc.FrequentScrubs,
 		"log.initial.task.delay.ms=500", "log.flush.start.offset.checkpoint.interval.ms=300")
 	n.formatStorage()
 	n.start(apacheKafka)
@@ -53,6 +55,7 @@ func TestServesDataDirOfKilledApacheKafka(t *testing.T) {
 	n.start(miniKafka)
 	after := n.captureClusterView()
 	requireStatePreserved(t, before, after)
+	n.AwaitScrubbedAndHealthy(t)
 	var l ackedRecords
 	n.produce(&l, "txn", 2, 2000)
 	n.produce(&l, "plain", 2, 2000)
@@ -83,8 +86,14 @@ func TestServesDataDirOfKilledApacheKafka(t *testing.T) {
 
 	n.start(miniKafka)
 	requireStatePreserved(t, ended, n.captureClusterView())
+	n.AwaitScrubbedAndHealthy(t)
 	n.stop()
 	require.NotEmpty(t, n.globLogDirs("ghost-0.*-stray"), "stray directories must not be deleted")
+
+	// Real damage shows that the check in stop can fail.
+	require.NoError(t, os.Remove(n.globLogDirs("plain-0/00000000000000000000.log")[0]))
+	n.start(miniKafka)
+	n.waitFor("a report of the deleted segment", func() bool { return len(n.StorageRepairs()) > 0 })
 }
 
 // runKafkaWorkload fills topics and waits until the log cleaner has compacted a partition.
@@ -108,6 +117,9 @@ func (n *node) runKafkaWorkload() []*kgo.Client {
 	}
 	n.commitOffsets("g", "plain", 7)
 	n.joinGroup("members", "plain")
+	n.createTopic("retained", 1, "segment.bytes", "1048576", "retention.bytes", "1000000")
+	n.produce(&ackedRecords{}, "retained", 1, 2_500_000)
+	n.waitFor("retention", func() bool { return len(n.globLogDirs("retained-0/*.log.deleted")) > 0 })
 	require.Eventually(n.t, func() bool {
 		for _, offset := range n.checkpointOffsets("cleaner-offset-checkpoint", "compacted") {
 			if offset > 0 {

@@ -100,7 +100,8 @@ func (n *node) tryStart(impl brokerproc.Implementation) error {
 	return n.Run()
 }
 
-// stop sends SIGTERM and waits for the server to exit. minikafka must exit with status 0.
+// stop sends SIGTERM and waits for the server to exit. minikafka must exit with status 0, and must not
+// have repaired anything.
 func (n *node) stop() {
 	n.t.Helper()
 	require.NoError(n.t, n.Stop())
@@ -108,6 +109,7 @@ func (n *node) stop() {
 	require.NoError(n.t, err)
 	if n.Implementation == miniKafka {
 		require.Zero(n.t, status, "minikafka exited with a nonzero status after SIGTERM")
+		require.Empty(n.t, n.StorageRepairs(), "minikafka took intact files for damaged ones")
 	}
 }
 
