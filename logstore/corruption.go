@@ -157,10 +157,15 @@ func (l *Log) recordCorruption(truncationSeq int64, found ...Corruption) {
 	}
 	l.updateCorruption(func(ranges []Corruption) []Corruption {
 		for _, c := range found {
-			if c.EndOffset <= l.logStart.Load() || slices.ContainsFunc(ranges, c.isCoveredBy) {
+			c.truncationSeq = truncationSeq
+			deleted := c.EndOffset <= l.logStart.Load()
+			if deleted && c.noteDeleted() {
+				l.logger.Warn("skipping corrupt records below the log start offset",
+					"file", c.File, "position", c.Position, "error", c.Cause)
+			}
+			if deleted || slices.ContainsFunc(ranges, c.isCoveredBy) {
 				continue
 			}
-			c.truncationSeq = truncationSeq
 			ranges = append(ranges, c)
 			l.scheduler.store.integrity.corruptions.Add(1)
 			l.logger.Error("found corrupt records; see docs/operations/data-integrity.md",
@@ -260,9 +265,11 @@ func (l *Log) forgetDeletedCorruption() {
 	}
 	l.updateCorruption(func(ranges []Corruption) []Corruption {
 		return slices.DeleteFunc(ranges, func(c Corruption) bool {
-			deleted := c.EndOffset <= l.logStart.Load() ||
-				c.Offset >= l.leo.Load() ||
-				!slices.Contains(l.segments(), c.segment)
+			belowStart := c.EndOffset <= l.logStart.Load()
+			if belowStart {
+				c.noteDeleted()
+			}
+			deleted := belowStart || c.Offset >= l.leo.Load() || !slices.Contains(l.segments(), c.segment)
 			if deleted {
 				l.logger.Info("corrupt records were deleted", "offset", c.Offset, "endOffset", c.EndOffset)
 			}

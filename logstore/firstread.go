@@ -22,8 +22,21 @@ func (l *Log) needsFirstVerification(offset int64, r ReadResult) bool {
 	if r.Records.position >= s.loadedSize {
 		return false
 	}
+	if c := s.deletedCorruption.Load(); c != nil && r.Records.position < c.endPosition {
+		return true // Another reader has verified the segment since r was read.
+	}
 	v := s.verified.Load()
 	return v == nil || offset < v.fromOffset || min(r.Records.endPosition(), s.loadedSize) > v.toPosition
+}
+
+// isEmptyReadSuspect reports whether a read that returned no records should have returned loaded ones. A
+// corrupt base offset can hide a batch, and the reader would wait for it until the scrubber finds it.
+func (l *Log) isEmptyReadSuspect(w readParams) bool {
+	if !w.minOne || w.offset >= min(w.upTo, l.leo.Load()) || l.scheduler == nil {
+		return false
+	}
+	segments := l.segments()
+	return segments[segments.floor(w.offset)].loadedSize > 0
 }
 
 // noteVerified records that r, which was read at offset, has been verified. A segment keeps one

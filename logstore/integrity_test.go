@@ -169,6 +169,49 @@ func TestLastCopyServesRecordsAroundCorruption(t *testing.T) {
 	require.Error(t, err)
 }
 
+// requireBatchAt requires that a read at offset, the start of a batch, returns that batch.
+func (w *integrityLog) requireBatchAt(offset int64, where string) {
+	r, err := w.l.Read(offset, 24, int32(w.batchSize), true)
+	require.NoError(w.t, err, where)
+	require.NotNil(w.t, r.Records, where)
+	defer r.Records.Release()
+	got, err := r.Records.AppendTo(nil)
+	require.NoError(w.t, err, where)
+	require.Equal(w.t, w.all[int(offset)/2*w.batchSize:][:w.batchSize], got, where)
+}
+
+// Batch 4 starts its segment, and batch 6 has an index entry. The bytes are in the base offset, the length,
+// the leader epoch, the magic and the records.
+func TestCorruptionBelowLogStartDoesNotBlockReads(t *testing.T) {
+	for _, batch := range []int{4, 5, 6} {
+		for _, position := range []int{0, 6, 7, 11, 15, 16, 70} {
+			for _, mask := range []byte{1, 4, 0x80} {
+				where := fmt.Sprintf("batch %d, byte %d, mask %#x", batch, position, mask)
+				w := newIntegrityLog(t, Config{})
+				w.flip(batch, position, mask)
+				w.scrub()
+				start := w.l.Corruption().EndOffset
+				require.NoError(t, w.l.IncrementLogStartOffset(start))
+				w.s.forgetDeletedCorruption(time.Time{})
+				w.requireBatchAt(start, where)
+
+				w.restart()
+				w.requireBatchAt(start, where+", after a restart")
+				w.scrub()
+				require.Nil(t, w.l.Corruption(), where)
+			}
+		}
+	}
+}
+
+func TestFirstReadReportsBatchHiddenByRaisedOffset(t *testing.T) {
+	w := newIntegrityLog(t, Config{})
+	w.flip(5, 6, 1)
+	w.restart()
+	_, err := w.l.Read(10, 24, 1<<20, true)
+	require.ErrorIs(t, err, ErrCorruptRecords)
+}
+
 func TestRepairRejectsDifferentBatches(t *testing.T) {
 	for name, c := range map[string]struct {
 		config Config

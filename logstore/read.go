@@ -136,6 +136,9 @@ func (l *Log) readOrVerify(w readParams) (ReadResult, error) {
 		r.Records.Release()
 		return l.readVerified(w)
 	}
+	if err == nil && r.Records == nil && l.isEmptyReadSuspect(w) {
+		return l.readVerified(w)
+	}
 	return r, err
 }
 
@@ -288,6 +291,10 @@ func (s *segment) findBatch(f vfs.File, offset, size int64) (h batchHeader, foun
 	}
 	// An in-memory entry may refer to a batch that is not published yet.
 	check := pos != 0 && (fromFile || pos < size)
+	if c := s.deletedCorruptionToSkip(f, offset, pos, size); c != nil {
+		pos = c.endPosition
+		check = false
+	}
 	scan := scanHeaders(f, pos, size)
 	defer func() { scan.release() }()
 	for {

@@ -75,6 +75,8 @@ type segment struct {
 	// these bytes that reads have verified. See firstread.go.
 	loadedSize int64
 	verified   atomic.Pointer[verifiedRange]
+	// deletedCorruption is the last corrupt range below the log start offset. See deletedcorruption.go.
+	deletedCorruption atomic.Pointer[Corruption]
 	// manifestTimestamp is the largest timestamp according to the manifest that was loaded, or 0.
 	manifestTimestamp int64
 	// offsetsChecksum covers the base offsets of an inactive segment, or is 0. offsetsVerified is set

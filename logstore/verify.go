@@ -69,7 +69,10 @@ func (v *segmentVerifier) verify(from, maxBytes int64) (r verifyResult, err erro
 		return r, err
 	}
 	next, badIndex := v.segment.base, false
-	if position != 0 {
+	if c := v.segment.deletedCorruptionToSkip(v.f, from, position, v.size); c != nil {
+		position = c.endPosition
+		next = c.EndOffset
+	} else if position != 0 {
 		h, err := v.readHeader(position)
 		if badIndex = err != nil || h.lastOffset != entry; badIndex {
 			position = 0
@@ -315,6 +318,9 @@ func (l *Log) ReadForReplica(offset, upTo int64, maxBytes int32, minOne bool) (R
 func (l *Log) readVerified(w readParams) (ReadResult, error) {
 	for {
 		known := l.corruption.ranges.Load()
+		segments := l.segments()
+		first := segments[segments.floor(w.offset)]
+		skipped := first.deletedCorruption.Load()
 		r, readErr := l.read(w)
 		// An empty result may be due to corrupt offsets, unless the size limit explains it.
 		empty := readErr == nil && r.Records == nil
@@ -323,7 +329,7 @@ func (l *Log) readVerified(w readParams) (ReadResult, error) {
 			return r, readErr
 		}
 		err := l.verifyRead(w.offset, r)
-		if err == nil && l.corruption.ranges.Load() == known {
+		if err == nil && l.corruption.ranges.Load() == known && first.deletedCorruption.Load() == skipped {
 			noteVerified(w.offset, r)
 			return r, readErr
 		}
