@@ -57,7 +57,8 @@ func (s *scenario) observeSharedFault() outcome {
 		}
 	}
 	err := errors.Join(errs...)
-	s.t.Logf("self-repair=%t: %d items are missing, including %v; error: %v", !s.withoutSelfRepair, s.missing, lost, err)
+	s.t.Logf("self-repair=%t: %d items are missing, including %v; error: %v",
+		!s.withoutSelfRepair, s.missing, lost, err)
 	switch {
 	case errors.Is(err, errWrongData):
 		return outcomeWrong
