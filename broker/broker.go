@@ -381,7 +381,7 @@ func (b *Broker) startBrokerRole(ctx context.Context) error {
 		ProducerIDs:       ids,
 		ShareCoordinator:  b.shareCoordinator,
 		ShareState:        b.sharePersister,
-		LatestOffsets:     b.offsetLister,
+		ShareOffsets:      b.offsetLister,
 	}
 	h.SetMemory(b.memory)
 	b.cluster.Subscribe("deletions", h.OnMetadataUpdate)

@@ -173,6 +173,8 @@ var (
 	ProducerIDExpirationMs = durationKey("producer.id.expiration.ms", 86400000,
 		"Idle time after which a partition expires a producer ID and its sequence numbers.", withIntType, clusterWide,
 		atLeast(1))
+	ProducerIDExpirationCheckIntervalMs = durationKey("producer.id.expiration.check.interval.ms", 600000,
+		"Interval between checks for expired producer IDs.", withIntType, hiddenUnlessSet, atLeast(1))
 	ProducerRetryWindowMs = durationKey("minikafka.producer.retry.window.ms", 900000,
 		"Idle time before which memory pressure does not expire a producer ID. Keep it above the clients' delivery.timeout.ms.",
 		atLeast(1000), hiddenUnlessSet)

@@ -29,6 +29,9 @@ var (
 		"Minimum assignment interval for consumer groups.", withIntType, atLeast(0))
 	_ = durationKey("group.consumer.max.assignment.interval.ms", 15000,
 		"Maximum assignment interval for consumer groups.", withIntType, atLeast(0))
+	GroupConsumerRegexRefreshIntervalMs = durationKey("group.consumer.regex.refresh.interval.ms", 600000,
+		"Interval at which subscription regexes are resolved again, so that ACL changes take effect.", withIntType,
+		hiddenUnlessSet, atLeast(10000))
 	GroupConsumerMaxSize = intKey("group.consumer.max.size", 2147483647,
 		"Maximum number of members in a consumer group.", atLeast(1))
 	GroupConsumerAssignors = listKey("group.consumer.assignors", "uniform,range",
@@ -124,7 +127,10 @@ func (v *Values) validateGroups() error {
 			}
 		}
 	}
-	checks = append(checks, requireAtMost(streamsStandbyReplicas.Name(), streamsMaxStandbyReplicas.Name()))
+	checks = append(checks,
+		requireAtMost(streamsStandbyReplicas.Name(), streamsMaxStandbyReplicas.Name()),
+		requireAtLeast(streamsTaskOffsetIntervalMs.Name(), streamsMinTaskOffsetIntervalMs.Name()),
+	)
 	return firstError(append(checks, func() error {
 		if !slices.Contains(Get(v, GroupCoordinatorRebalanceProtocols), "classic") {
 			return &Error{Text: "Disabling the 'classic' protocol is not supported."}
@@ -164,8 +170,12 @@ func (v *Values) clampedGroupOverride(r *Definition, overrides map[string]string
 	if n, ok = parsed.(int64); err != nil || !ok {
 		return 0, false
 	}
-	if low, high := groupConfigBounds(name); low != nil && high != nil {
-		n = min(max(n, v.int64Value(low.Name)), v.int64Value(high.Name))
+	low, high := groupConfigBounds(name)
+	if low != nil {
+		n = max(n, v.int64Value(low.Name))
+	}
+	if high != nil {
+		n = min(n, v.int64Value(high.Name))
 	}
 	return n, true
 }

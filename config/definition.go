@@ -101,6 +101,8 @@ type Definition struct {
 	synonyms []*Definition
 	// hiddenUnlessSet is true if the config appears in DescribeConfigs only when it is set.
 	hiddenUnlessSet bool
+	// hasGroupConfig is true if definitionIndex must derive a group config from this broker config.
+	hasGroupConfig bool
 	// isPathList is true if the elements are paths, which EscapePath may have escaped.
 	isPathList bool
 	// fallbacks are consulted in order if this config is unset, such as log.retention.minutes for
@@ -224,6 +226,13 @@ func builtInClasses(reason string, classes ...string) definitionOption {
 // hiddenUnlessSet omits a config from DescribeConfigs unless it is set.
 func hiddenUnlessSet(r *Definition) { r.hiddenUnlessSet = true }
 
+// internalGroupConfig declares that the broker config group.NAME has a group config NAME with the same
+// type, default and validator. Both are hidden unless set, so Kafka's config listings do not have them.
+func internalGroupConfig(r *Definition) {
+	r.hiddenUnlessSet = true
+	r.hasGroupConfig = true
+}
+
 // topicOnly marks a topic config that has no broker-level default.
 func topicOnly(r *Definition) { r.Scope = TopicScope }
 
@@ -283,6 +292,12 @@ var definitionIndex = sync.OnceValue(func() *[4]map[string]*Definition {
 		byName[r.Scope][r.Name] = r
 		if r.topic != nil {
 			byName[TopicScope][r.topic.Name] = r.topic
+		}
+		if r.hasGroupConfig {
+			g := groupConfig(strings.TrimPrefix(r.Name, "group."), r.Type, r.defaultValue, r.Validator)
+			g.slot = -1
+			g.hiddenUnlessSet = true
+			byName[GroupScope][g.Name] = &g
 		}
 	}
 	for name, doc := range clientMetricsConfigDocs {

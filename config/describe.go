@@ -88,9 +88,13 @@ func (v *Values) DescribeTopic(overrides map[string]string) []Entry {
 			continue
 		}
 		text = r.Canonical(text)
-		i, _ := slices.BinarySearchFunc(entries[:known], name, func(e Entry, name string) int {
+		i, found := slices.BinarySearchFunc(entries[:known], name, func(e Entry, name string) int {
 			return strings.Compare(e.Name, name)
 		})
+		if !found { // The config is hidden unless it is set.
+			i = len(entries)
+			entries = append(entries, r.newEntry())
+		}
 		e := &entries[i]
 		e.Value = &text
 		e.Source = TopicSource
@@ -190,8 +194,14 @@ func (v *Values) DescribeClientMetrics(overrides map[string]string) []Entry {
 }
 
 func (v *Values) describeScope(s Scope, source Source, overrides map[string]string) []Entry {
-	entries := make([]Entry, 0, len(Definitions(s)))
-	for _, r := range Definitions(s) {
+	definitions := Definitions(s)
+	for name := range overrides {
+		if r := Lookup(s, name); r != nil && r.hiddenUnlessSet {
+			definitions = append(definitions, r)
+		}
+	}
+	entries := make([]Entry, 0, len(definitions))
+	for _, r := range definitions {
 		e := r.newEntry()
 		text, _ := r.Default()
 		switch {
@@ -199,14 +209,12 @@ func (v *Values) describeScope(s Scope, source Source, overrides map[string]stri
 			e.Synonyms = v.synonyms(r.synonyms[0].Name)
 			text, _ = v.rawOrDefault(r.synonyms[0])
 		case s == GroupScope:
-			e.Synonyms = []Synonym{{r.Name, &text, DefaultSource}}
+			defaultText := text
+			e.Synonyms = []Synonym{{r.Name, &defaultText, DefaultSource}}
 		}
 		if given, ok := overrides[r.Name]; ok {
 			text = given
 			e.Synonyms = append([]Synonym{{r.Name, &text, source}}, e.Synonyms...)
-			if len(r.synonyms) == 0 {
-				e.Synonyms = e.Synonyms[:1]
-			}
 		}
 		text = r.Canonical(text)
 		e.Value = &text

@@ -202,8 +202,29 @@ func (v *Values) ValidateGroup(overrides map[string]string) error {
 			}
 		}
 	}
+	if err := v.checkSessionExceedsHeartbeat(overrides); err != nil {
+		return err
+	}
 	if topics.HasReservedPrefix(groupOverride(overrides, deadLetterTopicName, "")) {
 		return &Error{Text: deadLetterTopicName + ": DLQ topic name must not start with '__'"}
+	}
+	return nil
+}
+
+// checkSessionExceedsHeartbeat rejects overrides with which members would expire between heartbeats.
+func (v *Values) checkSessionExceedsHeartbeat(overrides map[string]string) error {
+	effective := func(name string) int64 {
+		if n, ok := v.clampedGroupOverride(Lookup(BrokerScope, "group."+name), overrides); ok {
+			return n
+		}
+		return v.int64Value("group." + name)
+	}
+	for _, family := range []string{"consumer", "share", "streams"} {
+		session := family + ".session.timeout.ms"
+		heartbeat := family + ".heartbeat.interval.ms"
+		if effective(session) <= effective(heartbeat) {
+			return &Error{Text: session + " must be greater than " + heartbeat}
+		}
 	}
 	return nil
 }
@@ -213,6 +234,8 @@ func (v *Values) ValidateGroup(overrides map[string]string) error {
 func (v *Values) checkGroupBounds(name string, n int64) error {
 	low, high := groupConfigBounds(name)
 	switch {
+	case high == nil && low != nil && n < v.int64Value(low.Name):
+		return &Error{Text: fmt.Sprintf("%s must be greater than or equal to %d", name, v.int64Value(low.Name))}
 	case high == nil:
 		return nil
 	case low == nil && n > v.int64Value(high.Name):

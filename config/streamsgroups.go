@@ -41,6 +41,22 @@ var (
 		withValidator(ListOf{}))
 )
 
+// Configs for streams groups that are internal in Apache Kafka 4.4.
+var (
+	streamsTaskOffsetIntervalMs = durationKey("group.streams.task.offset.interval.ms", 60000,
+		"Interval at which members of a streams group are asked to report their changelog offsets.", withIntType,
+		internalGroupConfig, atLeast(1))
+	streamsMinTaskOffsetIntervalMs = durationKey("group.streams.min.task.offset.interval.ms", 15000,
+		"Minimum task offset interval for streams groups.", withIntType, hiddenUnlessSet, atLeast(1))
+	streamsAcceptableRecoveryLag = longKey("group.streams.acceptable.recovery.lag", 10000,
+		"Number of offsets up to which members of a streams group consider a warm-up task caught up.",
+		internalGroupConfig, atLeast(0))
+	_ = intKey("group.streams.num.warmup.replicas", 2, "Maximum number of warm-up tasks in a streams group.",
+		internalGroupConfig, unimplemented, atLeast(0))
+	_ = intKey("group.streams.max.warmup.replicas", 20, "Upper bound for a group's streams.num.warmup.replicas.",
+		hiddenUnlessSet, unimplemented, atLeast(0))
+)
+
 // StreamsGroupConfig holds the effective configs of one streams group.
 type StreamsGroupConfig struct {
 	SessionTimeout, HeartbeatInterval, AssignmentInterval, InitialRebalanceDelay time.Duration
@@ -48,6 +64,9 @@ type StreamsGroupConfig struct {
 	HeartbeatIntervalSet     bool
 	MaxSize, StandbyReplicas int
 	RackTags                 []string
+	// TaskOffsetInterval and AcceptableRecoveryLag, a number of offsets, are sent to the members.
+	TaskOffsetInterval    time.Duration
+	AcceptableRecoveryLag int64
 }
 
 // StreamsGroup returns the effective configs of a streams group with the given overrides, which may
@@ -55,13 +74,18 @@ type StreamsGroupConfig struct {
 func (v *Values) StreamsGroup(overrides map[string]string) StreamsGroupConfig {
 	c := StreamsGroupConfig{
 		MaxSize:         int(Get(v, streamsMaxSize)),
-		StandbyReplicas: int(min(v.groupInt(streamsStandbyReplicas, overrides), Get(v, streamsMaxStandbyReplicas))),
+		StandbyReplicas: int(v.groupInt(streamsStandbyReplicas, overrides)),
 		RackTags:        groupOverride(overrides, "streams.rack.aware.assignment.tags", Get(v, streamsRackTags)),
 	}
 	c.SessionTimeout, _ = v.GroupDuration(streamsSessionTimeoutMs, overrides)
 	c.HeartbeatInterval, c.HeartbeatIntervalSet = v.GroupDuration(streamsHeartbeatIntervalMs, overrides)
 	c.AssignmentInterval, _ = v.GroupDuration(streamsAssignmentIntervalMs, overrides)
 	c.InitialRebalanceDelay, _ = v.GroupDuration(streamsInitialRebalanceDelayMs, overrides)
+	c.TaskOffsetInterval, _ = v.GroupDuration(streamsTaskOffsetIntervalMs, overrides)
+	c.AcceptableRecoveryLag = Get(v, streamsAcceptableRecoveryLag)
+	if lag, ok := v.clampedGroupOverride(streamsAcceptableRecoveryLag.def, overrides); ok {
+		c.AcceptableRecoveryLag = lag
+	}
 	return c
 }
 

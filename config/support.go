@@ -274,10 +274,19 @@ func (v *Values) CheckSupported() error {
 	return rejectionError(v.classifyAll(BrokerScope, v.static))
 }
 
-// CheckChangeSupported returns an *UnsupportedError if next gives a config a rejected value. Values
-// that are unchanged from current pass, so that one stored by Apache Kafka blocks no other update.
+// CheckChangeSupported returns an *UnsupportedError if next gives a config a rejected value, or an *Error
+// if Apache Kafka has its own message for that value. Values that are unchanged from current pass, so
+// that one stored by Apache Kafka blocks no other update.
 func (v *Values) CheckChangeSupported(scope Scope, current, next map[string]string) error {
-	return rejectionError(v.classifyAll(scope, changedConfigs(current, next)))
+	findings := v.classifyAll(scope, changedConfigs(current, next))
+	for _, f := range findings {
+		if f.Support == Rejected && scope == GroupScope && f.Name == "streams.assignor.name" {
+			return &Error{Text: fmt.Sprintf(
+				"%s '%s' is not a registered task assignor. Registered assignors are: [sticky]; %s.",
+				f.Name, next[f.Name], f.Reason)}
+		}
+	}
+	return rejectionError(findings)
 }
 
 // changedConfigs returns the entries of next that are new or differ from current.

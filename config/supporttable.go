@@ -108,6 +108,8 @@ var supportRules = []supportRule{
 		"it applies only to OAUTHBEARER between nodes, which is rejected"),
 	irrelevant("remote.* log.local.retention.* log.remote.* follower.fetch.last.tiered.offset.enable", noTieredStorage),
 	irrelevant("remote.* local.retention.*", noTieredStorage).in(TopicScope),
+	irrelevant("group.streams.num.warmup.replicas group.streams.max.warmup.replicas", noWarmupTasks),
+	irrelevant("streams.num.warmup.replicas", noWarmupTasks).in(GroupScope),
 	irrelevant("share.coordinator.state.topic.compression.codec",
 		"share state records are written uncompressed, which affects only their size"),
 }
@@ -115,6 +117,7 @@ var supportRules = []supportRule{
 // Reasons that several rules share.
 const (
 	noTieredStorage = "it applies only to tiered storage, which cannot be enabled"
+	noWarmupTasks   = "the sticky assignor assigns no warm-up tasks, as in Kafka 4.4"
 )
 
 // Sets of config names, in the syntax of supportRule.names.
@@ -142,9 +145,9 @@ const (
 		"log.flush.interval.* minikafka.log.scrub.* compression.* fetch.max.bytes max.incremental.fetch.session.cache.slots " +
 		"replica.* num.replica.fetchers leader.replication.throttled.rate follower.replication.throttled.rate " +
 		"offsets.* offset.metadata.max.bytes group.initial.rebalance.delay.ms group.min.* group.max.* group.coordinator.* " +
-		"group.consumer.assignors group.consumer.migration.policy group.consumer.max.size " +
+		"group.consumer.assignors group.consumer.migration.policy group.consumer.max.size group.consumer.regex.* " +
 		"group.share.max.size group.share.max.share.sessions share.coordinator.* errors.deadletterqueue.* " +
-		"transaction.* transactional.id.expiration.ms producer.id.expiration.ms add.partitions.to.txn.*"
+		"transaction.* transactional.id.expiration.ms producer.id.expiration.* add.partitions.to.txn.*"
 	// securityConfigs must not be misspelled; see Values.misspellsSecurityConfig.
 	securityConfigs = "ssl.* sasl.* authorizer.class.name super.users allow.everyone.if.no.acl.found principal.builder.class " +
 		"security.inter.broker.protocol listener.security.protocol.map connections.max.reauth.ms delegation.token.* minikafka.http.*"

@@ -113,6 +113,10 @@ var (
 	FollowerReplicationThrottledReplicas = listKey("follower.replication.throttled.replicas", "",
 		"Replicas that follower.replication.throttled.rate applies to.", topicOnly,
 		withValidator(throttledReplicasValidator{}))
+	// InternalSegmentBytes is 0 if unset.
+	InternalSegmentBytes = bytesKey("internal.segment.bytes", 0,
+		"Replaces segment.bytes and may be below its minimum. Intended for tests.", topicOnly, withNullDefault,
+		hiddenUnlessSet, atLeast(1))
 )
 
 // Topic configs that are validated, stored and described but not implemented.

@@ -20,7 +20,6 @@ var knownKafkaDifferences = map[string]string{
 	"cordoned.log.dirs=/x":                      "not validated when the configuration is loaded",
 	"early.start.listeners=FOO":                 "not validated when the configuration is loaded",
 	"min.cleanable.dirty.ratio=0x1p3":           "hexadecimal doubles are not supported",
-	"internal.segment.bytes=5":                  "internal config used only by Kafka's tests",
 }
 
 // TestValidationMatchesKafka replays inputs recorded on Kafka 4.4.0 and compares the error

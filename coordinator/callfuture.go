@@ -104,6 +104,27 @@ func (c *Call) WaitBriefly() (resp any, err error, ready bool) {
 	}
 }
 
+// WaitList concatenates the responses of one call per shard, each a []T. It omits the shards that have moved
+// to another broker, which lists them. Any other failure fails the whole list with a retriable error,
+// because a client cannot tell an incomplete list from a complete one.
+func WaitList[T any](ctx context.Context, calls []*Call) ([]T, *kerr.Error) {
+	list := []T{}
+	for _, c := range calls {
+		entries, e := Wait[[]T](ctx, c)
+		if e == kerr.NotCoordinator {
+			if _, err, _ := c.Poll(); errors.Is(err, ErrNotCoordinator) {
+				continue
+			}
+			e = kerr.CoordinatorNotAvailable
+		}
+		if e != nil {
+			return []T{}, e
+		}
+		list = append(list, entries...)
+	}
+	return list, nil
+}
+
 // Wait blocks until c completes and returns its response as a T, or the Kafka error for its
 // failure.
 func Wait[T any](ctx context.Context, c *Call) (T, *kerr.Error) {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kerr"
 )
 
 func TestWaitBrieflyTimesOutOnSlowCall(t *testing.T) {
@@ -29,4 +30,25 @@ func TestWaitBrieflyTimesOutOnSlowCall(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, "slow", resp)
 	})
+}
+
+func TestWaitListOmitsOnlyShardsThatMoved(t *testing.T) {
+	list := func(err error) ([]string, *kerr.Error) {
+		return WaitList[string](t.Context(), []*Call{
+			CompletedCall([]string{"a"}, nil), CompletedCall(nil, err), CompletedCall([]string{"b"}, nil),
+		})
+	}
+	entries, e := list(ErrNotCoordinator)
+	require.Nil(t, e)
+	require.Equal(t, []string{"a", "b"}, entries)
+	for err, want := range map[error]*kerr.Error{
+		ErrUnconfirmed: kerr.CoordinatorNotAvailable,
+		ErrFailed:      kerr.CoordinatorNotAvailable,
+		ErrTimedOut:    kerr.CoordinatorNotAvailable,
+		ErrLoading:     kerr.CoordinatorLoadInProgress,
+	} {
+		entries, e := list(err)
+		require.Equal(t, want, e, err)
+		require.Empty(t, entries)
+	}
 }

@@ -3,7 +3,6 @@ package groupcoord
 import (
 	"slices"
 	"strings"
-	"time"
 
 	"minikafka/config"
 )
@@ -16,10 +15,6 @@ var assignorsByName = map[string]Assignor{
 	RangeAssignor{}.Name():   RangeAssignor{},
 }
 
-// regexRefreshInterval is the default of Kafka's internal config
-// group.consumer.regex.refresh.interval.ms.
-const regexRefreshInterval = 10 * time.Minute
-
 // NewConsumerSettings reads the consumer group configuration. values returns the broker's current
 // config. overrides returns a group's dynamic configs, or nil if it has none.
 func NewConsumerSettings(
@@ -29,7 +24,7 @@ func NewConsumerSettings(
 	s := ConsumerSettings{
 		MaxSize:      int(config.Get(initial, config.GroupConsumerMaxSize)),
 		Migration:    migrationPolicies[strings.ToLower(config.Get(initial, config.GroupConsumerMigrationPolicy))],
-		RegexRefresh: regexRefreshInterval,
+		RegexRefresh: config.Get(initial, config.GroupConsumerRegexRefreshIntervalMs),
 		Config: func(group string) (c ConsumerConfig) {
 			v, groupConfigs := values(), overrides(group)
 			c.SessionTimeout, _ = v.GroupDuration(config.GroupConsumerSessionTimeoutMs, groupConfigs)

@@ -15,13 +15,18 @@ import (
 
 // joinConsumerGroup handles a JoinGroup sent to a non-empty consumer group.
 func (m *Machine) joinConsumerGroup(g *consumerGroup, j joinContext) {
-	hb, e := m.joinToHeartbeat(g, &j)
-	if e != nil {
+	if e := m.checkClassicJoinAllowed(g, &j); e != nil {
 		m.reply(j.from, JoinError("", e))
 		return
 	}
+	// As in Kafka, the subscription is parsed only once the member has an ID.
 	if j.req.MemberID == "" && j.req.InstanceID == nil && j.req.Version >= memberIDRequiredVersion {
-		m.reply(j.from, JoinError(hb.member, kerr.MemberIDRequired))
+		m.reply(j.from, JoinError(m.settings.NewMemberID(), kerr.MemberIDRequired))
+		return
+	}
+	hb, e := m.joinToHeartbeat(g, &j)
+	if e != nil {
+		m.reply(j.from, JoinError("", e))
 		return
 	}
 	downgrades := m.replacesLastConsumerProtocolMember(g, hb)
@@ -52,18 +57,23 @@ func (m *Machine) joinConsumerGroup(g *consumerGroup, j joinContext) {
 	m.reply(j.from, resp)
 }
 
-// joinToHeartbeat validates a JoinGroup and converts it to a heartbeatRequest. It does not change
-// the group.
-func (m *Machine) joinToHeartbeat(g *consumerGroup, j *joinContext) (*heartbeatRequest, *kerr.Error) {
+// checkClassicJoinAllowed returns an error if the group cannot accept a classic member with j's protocols.
+func (m *Machine) checkClassicJoinAllowed(g *consumerGroup, j *joinContext) *kerr.Error {
 	if m.settings.Consumer.Migration == MigrationDisabled {
-		return nil, kerr.InconsistentGroupProtocol
+		return kerr.InconsistentGroupProtocol
 	}
 	if apiErr := m.checkGroupMaxSize(g, j.req.MemberID, j.req.InstanceID); apiErr != nil {
-		return nil, apiErr.Code
+		return apiErr.Code
 	}
 	if !g.supportsClassicProtocols(j.req.ProtocolType, j.protocols) {
-		return nil, kerr.InconsistentGroupProtocol
+		return kerr.InconsistentGroupProtocol
 	}
+	return nil
+}
+
+// joinToHeartbeat validates a JoinGroup's member and subscription, and converts it to a heartbeatRequest.
+// It does not change the group.
+func (m *Machine) joinToHeartbeat(g *consumerGroup, j *joinContext) (*heartbeatRequest, *kerr.Error) {
 	empty := ""
 	hb := &heartbeatRequest{
 		group:       g.id,

@@ -15,12 +15,6 @@ import (
 	"minikafka/groupcoord/streams"
 )
 
-// Values of Apache Kafka's internal configs that every heartbeat response carries.
-const (
-	taskOffsetIntervalMs  = 60_000
-	acceptableRecoveryLag = 10_000
-)
-
 // StreamsHeartbeatResult is the reply to a streams group heartbeat.
 type StreamsHeartbeatResult struct {
 	Response *kmsg.StreamsGroupHeartbeatResponse
@@ -139,8 +133,8 @@ func (m *Machine) handleStreamsHeartbeat(hb *streamsHeartbeat, resp *kmsg.Stream
 
 	resp.MemberID, resp.MemberEpoch, resp.Status = member.id, next.Epoch, hb.statuses(delayed)
 	resp.HeartbeatIntervalMillis = int32(m.streamsHeartbeatInterval(g, &hb.config).Milliseconds())
-	resp.TaskOffsetIntervalMillis = taskOffsetIntervalMs
-	resp.AcceptableRecoveryLag = acceptableRecoveryLag
+	resp.TaskOffsetIntervalMillis = int32(hb.config.TaskOffsetInterval.Milliseconds())
+	resp.AcceptableRecoveryLag = hb.config.AcceptableRecoveryLag
 	changed := hb.MemberEpoch == joinGroupEpoch || !next.Assigned.Equal(previous.Assigned)
 	// Unlike Kafka, repeat the tasks if the member reports others, since a response may have been lost.
 	if changed || hb.owned != nil && !hb.owned.Equal(next.Assigned) {

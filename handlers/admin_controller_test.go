@@ -346,3 +346,14 @@ func TestAdminRequestsSucceedInEveryVersion(t *testing.T) {
 		}
 	}
 }
+
+func TestControllerCanOnlyUncordonDirectories(t *testing.T) {
+	const name = "cordoned.log.dirs"
+	current := map[string]string{name: "/a, /b"}
+	for value, allowed := range map[string]bool{"": true, "/b": true, "/b ,/a": true, "/a,/c": false, "*": false} {
+		err := checkCordonsNoNewDir(current, map[string]string{name: value})
+		require.Equal(t, allowed, err == nil, "%q: %v", value, err)
+	}
+	require.NoError(t, checkCordonsNoNewDir(nil, nil))
+	require.Error(t, checkCordonsNoNewDir(nil, current))
+}

@@ -280,6 +280,10 @@ func (h *Handlers) validateBrokerAlteration(caller *Request, a configAlteration)
 		// The forwarding broker has validated the change against its own configs and files.
 		err = h.Config().ValidateBrokerEntries(set, a.name == "")
 	case otherNode:
+		if err := checkCordonsNoNewDir(h.Image().Configs(a.resource()), set); err != nil {
+			return err
+		}
+		delete(set, config.CordonedLogDirs.Name()) // It names directories of the other node.
 		err = h.validateOtherNodeConfigs(a.name, set)
 	default:
 		err = h.validateOwnConfigs(props, set, touched, a.name == "")
@@ -310,9 +314,7 @@ func (h *Handlers) validateOwnConfigs(props, set map[string]string, touched []st
 // so that an operator can repair a broker that does not respond.
 func (h *Handlers) validateOtherNodeConfigs(node string, set map[string]string) error {
 	for _, name := range slices.Sorted(maps.Keys(set)) {
-		if config.IsListenerSetting(name) ||
-			name == config.CordonedLogDirs.Name() ||
-			name == config.MaxConnectionsPerIPOverrides.Name() {
+		if config.IsListenerSetting(name) || name == config.MaxConnectionsPerIPOverrides.Name() {
 			return fmt.Errorf(
 				"only broker %s can validate %s; send the request to a broker listener (--bootstrap-server)",
 				node, name)
@@ -323,6 +325,29 @@ func (h *Handlers) validateOtherNodeConfigs(node string, set map[string]string) 
 	}
 	// As for a cluster-wide default, this node's roles do not matter.
 	return h.Config().CheckTakesEffect(set, true)
+}
+
+// checkCordonsNoNewDir returns an error if set adds a directory to the current cordoned.log.dirs. A
+// controller cannot validate a broker's paths, but may uncordon those of a stopped broker (KIP-1066).
+func checkCordonsNoNewDir(current, set map[string]string) error {
+	paths := func(configs map[string]string) []string {
+		list := strings.Split(configs[config.CordonedLogDirs.Name()], ",")
+		for i := range list {
+			list[i] = strings.TrimSpace(list[i])
+		}
+		return list
+	}
+	cordoned := paths(current)
+	proposed := paths(set)
+	isEmpty := len(proposed) == 1 && proposed[0] == ""
+	if isEmpty || !slices.ContainsFunc(proposed, func(dir string) bool { return !slices.Contains(cordoned, dir) }) {
+		return nil
+	}
+	return &apiError{
+		Code: kerr.InvalidConfig,
+		Text: "When updating cordoned.log.dirs via controllers,  the new value must be a subset of the current " +
+			"configuration value.",
+	}
 }
 
 // applyBrokerChange applies one operation to a broker's dynamic configs.

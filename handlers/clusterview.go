@@ -124,8 +124,11 @@ func (v clusterView) topicMetadata(t *metadata.Topic, version int16) kmsg.Metada
 		r.LeaderEpoch = p.LeaderEpoch
 		r.Leader, r.ErrorCode = v.partitionLeader(p, version >= 6)
 		r.Replicas, r.ISR, r.OfflineReplicas = p.Replicas, p.ISR, v.offlineReplicas(p)
-		if version == 0 && r.ErrorCode == 0 && slices.ContainsFunc(p.Replicas, v.isUnreachable) {
-			r.ErrorCode = kerr.ReplicaNotAvailable.Code
+		if version == 0 && slices.ContainsFunc(p.Replicas, v.isUnreachable) {
+			// Clients of v0 expect every listed replica to be among the response's brokers.
+			r.Replicas = slices.DeleteFunc(slices.Clone(p.Replicas), v.isUnreachable)
+			r.ISR = slices.DeleteFunc(slices.Clone(p.ISR), v.isUnreachable)
+			r.ErrorCode = cmp.Or(r.ErrorCode, kerr.ReplicaNotAvailable.Code)
 		}
 		m.Partitions[i] = r
 	}

@@ -2,6 +2,7 @@ package handlers
 
 import (
 	"context"
+	"path/filepath"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -23,7 +24,7 @@ func (h *Handlers) handleDescribeLogDirs(ctx context.Context, _ *Request, req *k
 	usage := h.diskUsageByDir(req)
 	for _, d := range h.Store.Dirs() {
 		dir := kmsg.NewDescribeLogDirsResponseDir()
-		dir.Dir = d.Path
+		dir.Dir = reportedDirPath(d)
 		dir.TotalBytes = d.TotalBytes
 		dir.UsableBytes = d.UsableBytes
 		dir.IsCordoned = cordoned[d.ID]
@@ -120,4 +121,17 @@ func (h *Handlers) cordonedDirs() map[logstore.UUID]bool {
 		}
 	}
 	return cordoned
+}
+
+// reportedDirPath returns the path by which clients know a log directory. As in Kafka, it is absolute
+// even if log.dirs has a relative path.
+func reportedDirPath(d logstore.DirInfo) string {
+	if filepath.IsAbs(d.Path) {
+		return d.Path
+	}
+	path, err := filepath.Abs(d.Path)
+	if err != nil { // The working directory has been removed.
+		return d.Path
+	}
+	return path
 }

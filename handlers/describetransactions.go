@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/coordinator"
 	"minikafka/groupcoord"
 	"minikafka/txncoord"
 )
@@ -53,7 +54,7 @@ func (h *Handlers) handleDescribeTransactions(
 }
 
 // handleListTransactions serves ListTransactions v0-v2 for the transactions that this broker
-// coordinates. A loading shard fails the whole request.
+// coordinates. A shard that is loading or may have been replaced fails the whole request.
 func (h *Handlers) handleListTransactions(_ context.Context, r *Request, req *kmsg.ListTransactionsRequest) Result {
 	resp := kmsg.NewPtrListTransactionsResponse()
 	resp.UnknownStateFilters = []string{}
@@ -78,18 +79,12 @@ func (h *Handlers) handleListTransactions(_ context.Context, r *Request, req *km
 	}
 	calls := h.Transactions.List(filter)
 	return Result{Async: func(ctx context.Context) kmsg.Response {
-		for _, c := range calls {
-			entries, e := txncoord.Wait[[]kmsg.ListTransactionsResponseTransactionState](ctx, c)
-			switch {
-			case e == kerr.NotCoordinator: // The shard has moved to another broker.
-			case e != nil:
-				resp.ErrorCode = e.Code
-				resp.TransactionStates = []kmsg.ListTransactionsResponseTransactionState{}
-				return resp
-			default:
-				resp.TransactionStates = append(resp.TransactionStates, entries...)
-			}
+		entries, e := coordinator.WaitList[kmsg.ListTransactionsResponseTransactionState](ctx, calls)
+		if e != nil {
+			resp.ErrorCode = e.Code
+			return resp
 		}
+		resp.TransactionStates = entries
 		if r.auth != nil {
 			resp.TransactionStates = slices.DeleteFunc(resp.TransactionStates,
 				func(t kmsg.ListTransactionsResponseTransactionState) bool {
@@ -150,7 +145,8 @@ func filterTransactionsByRegex(
 // unknownTopicMessage is Kafka's message for an unknown topic. An unknown partition has no message.
 const unknownTopicMessage = "This server does not host this topic-partition."
 
-// handleDescribeProducers serves DescribeProducers v0 from the partition leader's producer state.
+// handleDescribeProducers serves DescribeProducers v0 from the producer state of the local replica.
+// Followers respond too, because a transaction can hang on one replica only (KIP-664).
 func (h *Handlers) handleDescribeProducers(_ context.Context, r *Request, req *kmsg.DescribeProducersRequest) Result {
 	resp := kmsg.NewPtrDescribeProducersResponse()
 	resp.Topics = []kmsg.DescribeProducersResponseTopic{}
@@ -188,7 +184,7 @@ func (h *Handlers) describePartitionProducers(topic string, entry *kmsg.Describe
 	if p == nil {
 		return kerr.NotLeaderForPartition
 	}
-	if err := p.CheckEpoch(-1); err != nil {
+	if err := p.CheckOnline(); err != nil {
 		return err
 	}
 	if err := h.Partitions.CheckConfirmed(p); err != nil {

@@ -97,7 +97,7 @@ type Handlers struct {
 	// ShareCoordinator is this broker's share coordinator, and ShareState reaches any broker's.
 	ShareCoordinator *sharecoord.Service
 	ShareState       sharecoord.Client
-	LatestOffsets    LatestOffsetLister
+	ShareOffsets     ShareOffsetLister
 	// ShareFetch owns the share sessions and share partitions.
 	ShareFetch *sharefetch.Manager
 	// TxnPartitionAdder sends AddPartitionsToTxn requests to the local or a remote transaction

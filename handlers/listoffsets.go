@@ -17,6 +17,13 @@ import (
 // decompression work per request is limited. Once the limit is reached, further lookups that need
 // it fail with a retriable error.
 
+// Special values of a request's ReplicaID.
+const (
+	consumerReplicaID = -1
+	// debuggingReplicaID reads any replica up to its log end offset, as kafka-replica-verification does.
+	debuggingReplicaID = -2
+)
+
 // sentinelTimestampMinVersion maps each sentinel timestamp to the first version that supports it.
 var sentinelTimestampMinVersion = map[int64]int16{ //nolint:gochecknoglobals // immutable lookup table
 	replication.TimestampLatest:           0,
@@ -98,7 +105,7 @@ func (h *Handlers) listOffset(
 	}
 	isolation := replication.ReadUncommitted
 	switch {
-	case req.ReplicaID >= 0:
+	case req.ReplicaID != consumerReplicaID:
 		isolation = replication.ReadLogEnd
 	case req.IsolationLevel == 1:
 		isolation = replication.ReadCommitted
@@ -107,6 +114,7 @@ func (h *Handlers) listOffset(
 		Timestamp:          requested.Timestamp,
 		Isolation:          isolation,
 		CurrentLeaderEpoch: requested.CurrentLeaderEpoch,
+		AnyReplica:         req.ReplicaID == debuggingReplicaID,
 		Decompression:      decompression,
 	})
 	if err != nil {

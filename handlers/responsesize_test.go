@@ -162,14 +162,14 @@ func TestDescribeTransactionsRejectsEntriesAboveReservation(t *testing.T) {
 	require.Greater(t, reserved, 2*idBytes)
 }
 
-// emptyShareState is a sharecoord.Client and LatestOffsetLister whose results are all zero.
+// emptyShareState is a sharecoord.Client and ShareOffsetLister whose results are all zero.
 type emptyShareState struct{}
 
 func (emptyShareState) Do(_ context.Context, requests []sharecoord.Request) []sharecoord.Response {
 	return make([]sharecoord.Response, len(requests))
 }
 
-func (emptyShareState) LatestOffsets(_ context.Context, keys []sharecoord.Key) ([]int64, []*kerr.Error) {
+func (emptyShareState) ListShareOffsets(_ context.Context, keys []sharecoord.Key, _ int64) ([]int64, []*kerr.Error) {
 	return make([]int64, len(keys)), make([]*kerr.Error, len(keys))
 }
 
@@ -177,7 +177,7 @@ func TestDescribeShareGroupOffsetsRejectsGroupsAboveReservation(t *testing.T) {
 	n := newTestBroker(t)
 	n.apply(&metadata.FeatureLevelRecord{Name: "share.version", FeatureLevel: 1})
 	n.ShareState = emptyShareState{}
-	n.LatestOffsets = emptyShareState{}
+	n.ShareOffsets = emptyShareState{}
 	req := &kmsg.DescribeShareGroupOffsetsRequest{}
 	for _, id := range []string{"a", "b", "c"} {
 		req.Groups = append(req.Groups, kmsg.DescribeShareGroupOffsetsRequestGroup{

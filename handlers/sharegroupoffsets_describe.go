@@ -1,6 +1,7 @@
 package handlers
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -9,13 +10,15 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/groupcoord"
+	"minikafka/replication"
 	"minikafka/sharecoord"
 )
 
-// LatestOffsetLister looks up the high watermarks of partitions at their local or remote leaders.
-type LatestOffsetLister interface {
-	// LatestOffsets returns the offset or the error of each key's topic partition, in order.
-	LatestOffsets(ctx context.Context, keys []sharecoord.Key) ([]int64, []*kerr.Error)
+// ShareOffsetLister looks up the offsets of partitions at their local or remote leaders.
+type ShareOffsetLister interface {
+	// ListShareOffsets returns the offset for a ListOffsets timestamp, or the error, of each key's topic
+	// partition, in order.
+	ListShareOffsets(ctx context.Context, keys []sharecoord.Key, timestamp int64) ([]int64, []*kerr.Error)
 }
 
 type (
@@ -161,14 +164,16 @@ func (h *Handlers) runShareOffsetsQuery(ctx context.Context, query *shareOffsets
 			indexes = append(indexes, i)
 		}
 	}
-	offsets, errs := h.LatestOffsets.LatestOffsets(ctx, keys)
+	// The log start offsets are read first, so that none exceeds its high watermark.
+	logStarts, startErrs := h.ShareOffsets.ListShareOffsets(ctx, keys, replication.TimestampEarliest)
+	highWatermarks, errs := h.ShareOffsets.ListShareOffsets(ctx, keys, replication.TimestampLatest)
 	for j, i := range indexes {
-		if errs[j] != nil {
-			setShareOffsetsError(query.entries[i], defaultAPIError(errs[j]))
+		if e := cmp.Or(errs[j], startErrs[j]); e != nil {
+			setShareOffsetsError(query.entries[i], defaultAPIError(e))
 			continue
 		}
-		query.entries[i].Lag = offsets[j] - summaries[i].State.StartOffset - int64(
-			summaries[i].State.DeliveryCompleteCount,
-		)
+		// The start offset moves past deleted records only when a member fetches. Kafka counts them until then.
+		state := &summaries[i].State
+		query.entries[i].Lag = highWatermarks[j] - max(state.StartOffset+int64(state.DeliveryCompleteCount), logStarts[j])
 	}
 }

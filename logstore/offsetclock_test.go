@@ -42,6 +42,7 @@ func TestAdvancingClockDoesNotAgeLaterRecords(t *testing.T) {
 		produce(0)
 		clk.Advance(8 * day)
 		s.deleteOldSegments()
+		s.removeExpiredProducers(clk.Now())
 		require.EqualValues(t, 1, l.LogStartOffset(), "the record is older than retention.ms")
 		require.Empty(t, l.producers.activeProducers(), "the producer must have expired")
 
@@ -51,6 +52,7 @@ func TestAdvancingClockDoesNotAgeLaterRecords(t *testing.T) {
 		l.appendMu.Unlock()
 		clk.Advance(time.Hour)
 		s.deleteOldSegments()
+		s.removeExpiredProducers(clk.Now())
 		require.EqualValues(t, 1, l.LogStartOffset(), "the new record is only an hour old")
 		require.Len(t, l.producers.activeProducers(), 1)
 		c, err := l.cleanableRange(clk.Now())

@@ -122,6 +122,7 @@ func (b *scheduler) periodicTasks(now time.Time) []periodicTask {
 		{interval: flushCheckInterval, fn: b.store.deleteOldSegmentsOnFullDisks},
 		{interval: flushCheckInterval, fn: b.store.saveManifests},
 		{interval: producerSweepInterval, fn: b.store.sweepIdleProducers},
+		{interval: o.ProducerExpirationCheckInterval, fn: b.store.removeExpiredProducers},
 		{interval: o.HighWatermarkInterval, fn: checkpoint(highWatermarkFile)},
 		{interval: o.RecoveryPointInterval, fn: checkpoint(recoveryPointFile)},
 		{interval: o.LogStartInterval, fn: checkpoint(logStartFile)},

@@ -43,6 +43,9 @@ type Options struct {
 	InitialTaskDelay time.Duration
 	// Checkpoint intervals. Zero means Kafka's default, and RunOnce writes the checkpoint once.
 	HighWatermarkInterval, RecoveryPointInterval, LogStartInterval time.Duration
+	// ProducerExpirationCheckInterval is the interval at which expired producers are removed. Zero means
+	// Kafka's default of 10 minutes.
+	ProducerExpirationCheckInterval time.Duration
 	// ProducerMemory is charged for the producer state of all logs. If nil, there is no limit.
 	ProducerMemory *membudget.Account
 	// ProducerRetryWindow is the idle time before which ProducerMemory does not expire a producer.
@@ -110,6 +113,7 @@ func (o Options) withDefaults() Options {
 		o.RetentionCheckInterval = 5 * time.Minute
 	}
 	o.InitialTaskDelay = cmp.Or(o.InitialTaskDelay, defaultInitialTaskDelay)
+	o.ProducerExpirationCheckInterval = cmp.Or(o.ProducerExpirationCheckInterval, 10*time.Minute)
 	o.HighWatermarkInterval = cmp.Or(o.HighWatermarkInterval, 5*time.Second)
 	o.RecoveryPointInterval = cmp.Or(o.RecoveryPointInterval, time.Minute)
 	o.LogStartInterval = cmp.Or(o.LogStartInterval, time.Minute)

@@ -145,11 +145,9 @@ func (s *Store) flushByTime(now time.Time) {
 	})
 }
 
-// deleteOldSegments applies retention to every log and removes expired producers.
+// deleteOldSegments applies retention to every log.
 func (s *Store) deleteOldSegments() {
 	s.retentionStarted.Store(true)
-	now := s.opts.Clock.Now().UnixMilli()
-	isClockTrusted := s.opts.IsClockTrusted()
 	s.forEachLog("retention", func(l *Log) {
 		if l.checkOnline() != nil {
 			return
@@ -157,10 +155,21 @@ func (s *Store) deleteOldSegments() {
 		if err := l.DeleteOldSegments(); err != nil && l.checkOnline() == nil {
 			l.logger.Error("failed to delete old segments", "error", err)
 		}
+	})
+}
+
+// removeExpiredProducers removes the producers that have been idle for producer.id.expiration.ms from
+// every log. It removes none while the clock is suspect.
+func (s *Store) removeExpiredProducers(now time.Time) {
+	isClockTrusted := s.opts.IsClockTrusted()
+	s.forEachLog("producer expiration", func(l *Log) {
+		if l.checkOnline() != nil {
+			return
+		}
 		l.appendMu.Lock()
 		l.producers.expiration = l.config.Load().ProducerIDExpiration
 		if isClockTrusted {
-			l.producers.removeExpired(now)
+			l.producers.removeExpired(now.UnixMilli())
 		}
 		l.appendMu.Unlock()
 	})

@@ -20,6 +20,8 @@ type ListOffsetsRequest struct {
 	Timestamp          int64
 	Isolation          Isolation
 	CurrentLeaderEpoch int32 // -1 skips the leader epoch check.
+	// AnyReplica lets a follower respond with the offsets of its own log.
+	AnyReplica bool
 	// Decompression is the request's decompression budget. Exceeding it yields
 	// logstore.ErrLookupLimit.
 	Decompression *protocol.DecompressionBudget
@@ -30,7 +32,8 @@ type ListOffsetsRequest struct {
 func (p *Partition) ListOffset(r ListOffsetsRequest) (logstore.TimestampedOffset, error) {
 	none := logstore.TimestampedOffset{Offset: -1, Timestamp: -1, LeaderEpoch: -1}
 	role := p.role.Load()
-	if err := role.checkLeader(r.CurrentLeaderEpoch); err != nil {
+	read := ReadRequest{CurrentLeaderEpoch: r.CurrentLeaderEpoch, AnyReplica: r.AnyReplica}
+	if err := role.checkRead(&read); err != nil {
 		return none, err
 	}
 	if err := p.startLeaderEpoch(); err != nil {

@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"cmp"
 	"slices"
 
 	"minikafka/config"
@@ -79,8 +80,9 @@ func compressionLevel(v *config.Values) int32 {
 // LogConfig converts a topic's effective configuration to a log configuration.
 func LogConfig(v *config.Values) logstore.Config {
 	policy := config.Get(v, config.CleanupPolicy)
+	segmentBytes := cmp.Or(config.Get(v, config.InternalSegmentBytes), config.Get(v, config.SegmentBytes))
 	return logstore.Config{
-		SegmentBytes:                config.Get(v, config.SegmentBytes),
+		SegmentBytes:                segmentBytes,
 		SegmentIndexBytes:           config.Get(v, config.SegmentIndexBytes),
 		IndexIntervalBytes:          config.Get(v, config.IndexIntervalBytes),
 		SegmentMs:                   config.Get(v, config.SegmentMs),

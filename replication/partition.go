@@ -143,6 +143,9 @@ func (p *Partition) CheckEpoch(currentLeaderEpoch int32) error {
 	return p.role.Load().checkLeader(currentLeaderEpoch)
 }
 
+// CheckOnline returns the error that keeps this replica, leader or follower, offline, or nil.
+func (p *Partition) CheckOnline() error { return p.role.Load().offlineErr }
+
 // Leader returns the current leader ID and leader epoch, and whether this broker is the leader.
 func (p *Partition) Leader() (id, epoch int32, isLeader bool) {
 	r := p.role.Load()

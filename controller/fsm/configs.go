@@ -288,7 +288,7 @@ func validateConfigResource(r metadata.Resource) *apiError {
 	return nil
 }
 
-// checkResourceExists checks that a topic or broker resource exists. Groups and client metrics
+// checkResourceExists checks that a topic or node resource exists. Groups and client metrics
 // subscriptions need not exist.
 func checkResourceExists(v View, r metadata.Resource) *apiError {
 	switch r.Type {
@@ -298,11 +298,19 @@ func checkResourceExists(v View, r metadata.Resource) *apiError {
 		}
 	case metadata.ResourceBroker:
 		id, err := strconv.ParseInt(r.Name, 10, 32)
-		if err == nil && v.Image.Broker(int32(id)) == nil {
-			return protocol.NewAPIError(kerr.BrokerIDNotRegistered, "No broker with id %d found.", id)
+		if err == nil && !isKnownNode(v, int32(id)) {
+			return protocol.NewAPIError(kerr.BrokerIDNotRegistered, "No node with id %d found.", id)
 		}
 	}
 	return nil
+}
+
+// isKnownNode reports whether id is a registered broker or a voter (KIP-919). With kraft.version 0 the
+// image has no voters, and the active controller is the only one.
+func isKnownNode(v View, id int32) bool {
+	return v.Image.Broker(id) != nil ||
+		metadata.VoterSet(v.Image.Voters).ByNodeID(id) != nil ||
+		id == config.Get(v.Config, config.NodeID)
 }
 
 // validateMinISRChange enforces the ELR restrictions: min.insync.replicas cannot be set per broker,

@@ -221,6 +221,11 @@ func (m *Machine) unregisterController(
 	v View, req *kmsg.UnregisterControllerRequest,
 ) ([]metadata.Record, *kmsg.UnregisterControllerResponse) {
 	resp := req.ResponseKind().(*kmsg.UnregisterControllerResponse)
+	if req.ControllerID == m.nodeID {
+		r := protocol.NewAPIError(kerr.InvalidRequest, "Controller cannot unregister itself while it is active.")
+		resp.ErrorCode, resp.ErrorMessage = r.Code.Code, r.Message()
+		return nil, resp
+	}
 	for r := range v.Image.Records() {
 		if c, ok := r.(*metadata.RegisterControllerRecord); ok && c.ControllerID == req.ControllerID {
 			return []metadata.Record{&metadata.UnregisterControllerRecord{ControllerID: req.ControllerID}}, resp

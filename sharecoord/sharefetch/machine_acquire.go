@@ -215,7 +215,6 @@ func (a *acquisition) maxInBatch() int64 {
 
 // acquireNew extends the in-flight range by the batches beyond its end.
 func (m *machine) acquireNew(a *acquisition, batches []logBatch) {
-	a.joinable = false
 	unit := -1 // Index of the run that further batches may join.
 	for _, b := range batches {
 		if b.last < m.end {
@@ -235,8 +234,11 @@ func (m *machine) acquireNew(a *acquisition, batches []logBatch) {
 		unlocked := r
 		r.last = min(r.last, r.first+a.maxInBatch()-1)
 		a.remaining -= r.size()
+		// As in Kafka, each unit of redelivery is a range of its own.
+		joinsUnit := unit >= 0 && (a.RecordLimit || m.runs[unit].size() < a.BatchSize)
+		a.joinable = joinsUnit
 		m.lock(a, &r)
-		if unit >= 0 && (a.RecordLimit || m.runs[unit].size() < a.BatchSize) {
+		if joinsUnit {
 			joined := &m.runs[unit]
 			joined.last, joined.batchSize, m.end = r.last, joined.batchSize+r.batchSize, r.last+1
 		} else {

@@ -262,3 +262,11 @@ func TestMachineHoldsStartOffsetUntilDeadLettersAreWritten(t *testing.T) {
 	require.Equal(t, []sharecoord.StateBatch{stateBatch(0, 0, archived, 1)}, f.write(true).Batches)
 	require.EqualValues(t, 3, f.start)
 }
+
+func TestMachineSplitsNewRangesAtBatchSize(t *testing.T) {
+	f := newFixture(t, defaultLimits, 1, 1, 1, 5, 1, 1)
+	require.Equal(t, "0-1x1 2-7x1 8-9x1", f.fetch(alice, AcquireParams{MaxRecords: 10, BatchSize: 2}))
+
+	f = newFixture(t, defaultLimits, 1, 1, 1)
+	require.Equal(t, "0-2x1", f.fetch(alice, AcquireParams{MaxRecords: 10, BatchSize: 1, RecordLimit: true}))
+}

@@ -54,9 +54,11 @@ func (o *offsetLookup) complete(offset int64, err *kerr.Error) {
 	close(o.done)
 }
 
-// LatestOffsets returns the high watermark or the error of each key's topic partition, in order. It
-// does not retry.
-func (l *OffsetLister) LatestOffsets(ctx context.Context, keys []sharecoord.Key) ([]int64, []*kerr.Error) {
+// ListShareOffsets returns the offset for a ListOffsets timestamp, or the error, of each key's topic
+// partition, in order. It does not retry.
+func (l *OffsetLister) ListShareOffsets(
+	ctx context.Context, keys []sharecoord.Key, timestamp int64,
+) ([]int64, []*kerr.Error) {
 	image := l.opts.Image()
 	partitions := make([]txncoord.TopicPartition, len(keys))
 	for i, key := range keys {
@@ -64,7 +66,7 @@ func (l *OffsetLister) LatestOffsets(ctx context.Context, keys []sharecoord.Key)
 			partitions[i] = txncoord.TopicPartition{Topic: t.Name, Partition: key.Partition}
 		}
 	}
-	lookups := l.startLookups(image, partitions, replication.TimestampLatest)
+	lookups := l.startLookups(image, partitions, timestamp)
 	offsets := make([]int64, len(keys))
 	errs := make([]*kerr.Error, len(keys))
 	for i, tp := range partitions {
