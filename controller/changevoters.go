@@ -171,6 +171,10 @@ func (c *Controller) validateUpdateVoter(req *kmsg.UpdateRaftVoterRequest) *kmsg
 	resp.ErrorCode = code.Code
 	resp.CurrentLeader.LeaderID = leader.id
 	resp.CurrentLeader.LeaderEpoch = leader.epoch
+	if v := c.fetchServer.voters().byNodeID(leader.id); v != nil && len(v.Endpoints) > 0 {
+		resp.CurrentLeader.Host = v.Endpoints[0].Host
+		resp.CurrentLeader.Port = int32(v.Endpoints[0].Port)
+	}
 	return resp
 }
 

@@ -218,6 +218,9 @@ func (h *Handlers) handleDescribeControllers(_ context.Context, r *Request, req 
 	if req.EndpointType != 2 {
 		text := "The request was sent to an endpoint of type CONTROLLER, but we wanted an endpoint of type BROKER"
 		resp.ErrorCode = kerr.MismatchedEndpointType.Code
+		if req.Version == 0 { // That error code was added in v1.
+			resp.ErrorCode = kerr.InvalidRequest.Code
+		}
 		resp.ErrorMessage = &text
 		return Result{Response: resp}
 	}
@@ -293,12 +296,12 @@ func (h *Handlers) handleEnvelope(ctx context.Context, r *Request, req *kmsg.Env
 		resp.ResponseData = data
 		return Result{Response: resp}
 	}
-	if len(req.ClientHostAddress) != net.IPv4len && len(req.ClientHostAddress) != net.IPv6len {
-		return reject(kerr.InvalidRequest)
-	}
 	principal, byToken, ok := controller.ParsePrincipal(req.RequestPrincipal)
 	if !ok {
 		return reject(kerr.PrincipalDeserializationFailure)
+	}
+	if len(req.ClientHostAddress) != net.IPv4len && len(req.ClientHostAddress) != net.IPv6len {
+		return reject(kerr.InvalidRequest)
 	}
 	header, body, err := protocol.ParseHeader(req.RequestData)
 	if err != nil {

@@ -150,7 +150,7 @@ func (v clusterView) describePartitionRange(
 		p := &t.Partitions[i]
 		m := kmsg.NewDescribeTopicPartitionsResponseTopicPartition()
 		m.Partition, m.LeaderEpoch = i, p.LeaderEpoch
-		m.LeaderID, m.ErrorCode = v.partitionLeader(p, true)
+		m.LeaderID, _ = v.partitionLeader(p, true) // Unlike Metadata, this API has no error for a missing leader.
 		m.Replicas, m.ISR, m.OfflineReplicas = p.Replicas, p.ISR, v.offlineReplicas(p)
 		m.EligibleLeaderReplicas = emptyIfNil(p.ELR)
 		m.LastKnownELR = emptyIfNil(p.LastKnownELR)

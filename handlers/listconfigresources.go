@@ -57,9 +57,7 @@ func configResourceNames(image *metadata.Image, kind kmsg.ConfigResourceType) (n
 		}
 	case kmsg.ConfigResourceTypeBroker, kmsg.ConfigResourceTypeBrokerLogger:
 		for b := range image.Brokers() {
-			if !b.Fenced {
-				names = append(names, strconv.Itoa(int(b.ID)))
-			}
+			names = append(names, strconv.Itoa(int(b.ID)))
 		}
 	default:
 		for r := range image.ConfigResources() {

@@ -211,6 +211,9 @@ func (c *produceCall) appendToPartition(
 			entry.ErrorMessage = kmsg.StringPtr(partitionNotInTxnMessage)
 		}
 		if verified.err != nil {
+			if e, ok := errors.AsType[*unverifiedTxnError](verified.err); ok {
+				entry.ErrorMessage = new(e.Error())
+			}
 			return verified.err
 		}
 		r.Verification = verified.verification

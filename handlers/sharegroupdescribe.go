@@ -32,6 +32,8 @@ func (h *Handlers) handleShareGroupDescribe(_ context.Context, r *Request, req *
 		)
 		for i := range resp.Groups {
 			switch g := &resp.Groups[i]; {
+			case g.ErrorCode == kerr.NotCoordinator.Code:
+				g.ErrorMessage = &kerr.NotCoordinator.Description
 			case g.ErrorCode != 0:
 			case r.auth != nil && !r.canDescribeSharedTopics(g):
 				*g = groupcoord.ShareDescribeError(g.GroupID, kerr.TopicAuthorizationFailed)

@@ -122,6 +122,21 @@ func (h *Handlers) verifyTxnPartitions(
 	return results
 }
 
+// unverifiedTxnError is NOT_ENOUGH_REPLICAS for a retriable failure of the transaction coordinator. Every
+// producer retries that code, without refreshing its metadata.
+type unverifiedTxnError struct{ cause error }
+
+// Error returns Kafka's message.
+func (e *unverifiedTxnError) Error() string {
+	name := e.cause.Error()
+	if code := (*kerr.Error)(nil); errors.As(e.cause, &code) {
+		name = code.Message
+	}
+	return "Unable to verify the partition has been added to the transaction. Underlying error: " + name
+}
+
+func (*unverifiedTxnError) Unwrap() error { return kerr.NotEnoughReplicas }
+
 // toProduceError maps a transaction coordinator error to an error that the producer understands.
 func (txn txnVerification) toProduceError(err error) error {
 	switch {
@@ -134,7 +149,7 @@ func (txn txnVerification) toProduceError(err error) error {
 	case errors.Is(err, kerr.ConcurrentTransactions), errors.Is(err, kerr.CoordinatorLoadInProgress),
 		errors.Is(err, kerr.CoordinatorNotAvailable), errors.Is(err, kerr.NotCoordinator),
 		errors.Is(err, kerr.NetworkException):
-		return kerr.NotEnoughReplicas
+		return &unverifiedTxnError{err}
 	}
 	return err
 }

@@ -3,6 +3,7 @@ package handlers
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"time"
 
@@ -10,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/logstore"
+	"minikafka/metadata"
 	"minikafka/txncoord"
 )
 
@@ -60,7 +62,10 @@ func (h *Handlers) handleWriteTxnMarkers(_ context.Context, r *Request, req *kms
 func (h *Handlers) writeTxnMarker(
 	ctx context.Context, m *kmsg.WriteTxnMarkersRequestMarker, tp txncoord.TopicPartition, done func(code int16),
 ) {
-	if t, err := findTopic(h.Image(), tp.Topic); checkPartitionExists(t, err, tp.Partition) != nil {
+	image := h.Image()
+	t, err := findTopic(image, tp.Topic)
+	// Kafka also reports a partition as unknown if this broker has no online replica. The sender retries.
+	if checkPartitionExists(t, err, tp.Partition) != nil || !h.hasOnlineReplica(image, &t.Partitions[tp.Partition]) {
 		done(kerr.UnknownTopicOrPartition.Code)
 		return
 	}
@@ -77,4 +82,10 @@ func (h *Handlers) writeTxnMarker(
 			done(h.errorCodeFor(err, kmsg.WriteTxnMarkers, 0))
 		}
 	})
+}
+
+// hasOnlineReplica reports whether this broker has a replica of p in an online log directory.
+func (h *Handlers) hasOnlineReplica(image *metadata.Image, p *metadata.Partition) bool {
+	self := image.Broker(h.NodeID)
+	return slices.Contains(p.Replicas, h.NodeID) && (self == nil || p.IsReplicaDirOnline(self))
 }

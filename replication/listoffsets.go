@@ -36,6 +36,11 @@ func (p *Partition) ListOffset(r ListOffsetsRequest) (logstore.TimestampedOffset
 	if err := role.checkRead(&read); err != nil {
 		return none, err
 	}
+	if r.AnyReplica { // A replica whose log has failed becomes a follower, with its last offsets in memory.
+		if err := p.CheckOnline(); err != nil {
+			return none, err
+		}
+	}
 	if err := p.startLeaderEpoch(); err != nil {
 		return none, err
 	}

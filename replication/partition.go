@@ -144,7 +144,12 @@ func (p *Partition) CheckEpoch(currentLeaderEpoch int32) error {
 }
 
 // CheckOnline returns the error that keeps this replica, leader or follower, offline, or nil.
-func (p *Partition) CheckOnline() error { return p.role.Load().offlineErr }
+func (p *Partition) CheckOnline() error {
+	if err := p.role.Load().offlineErr; err != nil {
+		return err
+	}
+	return p.log.CheckOnline()
+}
 
 // Leader returns the current leader ID and leader epoch, and whether this broker is the leader.
 func (p *Partition) Leader() (id, epoch int32, isLeader bool) {

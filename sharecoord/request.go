@@ -21,6 +21,24 @@ const (
 	ReadSummary
 )
 
+// operationActions holds each operation's description in Kafka's error messages.
+//
+//nolint:gochecknoglobals // read-only lookup table
+var operationActions = [...]string{
+	Initialize:  "initialize share group state",
+	Read:        "read share group state",
+	Write:       "write share group state",
+	Delete:      "delete share group state",
+	ReadSummary: "read share group state summary",
+}
+
+// failedResponse returns the Response to a request that its shard did not run.
+func failedResponse(r Request, code *kerr.Error) Response {
+	resp := ErrorResponse(code)
+	resp.Err.Text = "Unable to " + operationActions[r.Operation] + ": " + resp.Err.Text
+	return resp
+}
+
 // Request is an operation on one share partition.
 type Request struct {
 	Operation Operation

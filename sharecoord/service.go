@@ -175,6 +175,6 @@ func (s *Service) fanOut(requests []Request) *coordinator.FanOutCalls[Request, R
 				return m.Handle(now, t, part...)
 			})
 		},
-		Failed: func(_ Request, e *kerr.Error) Response { return ErrorResponse(e) },
+		Failed: failedResponse,
 	})
 }
