@@ -120,7 +120,11 @@ verify_recordings() {
     compat_test ./wirediff -run TestRecordingsAreCurrent -verify $kafka -variant "$1"
 }
 
-recordings() { verify_recordings '' transaction.abort.timed.out.transaction.cleanup.interval.ms=100; }
+recordings() {
+  verify_recordings '' transaction.abort.timed.out.transaction.cleanup.interval.ms=100 &&
+    compat-tests/apache-kafka stop "$work/kafka" &&
+    compat_test ./wirediff -run TestRolesMatchKafka -kafka-cluster verify
+}
 
 # Each variant needs a restart of Apache Kafka, so only one of the group variants is verified here.
 variants() {

@@ -64,6 +64,8 @@ var volatileQuorumFields = map[string][]string{
 type normalizer struct {
 	topicNames map[[16]byte]string // Topic names by topic ID.
 	port       int32               // port is the broker's port, which is masked in responses.
+	// nodesByPort maps the ports of a cluster to their node IDs. It is nil for a single broker.
+	nodesByPort map[int32]int32
 	// prefix starts the names of this scenario's topics and groups. Those of other scenarios are
 	// omitted from responses.
 	prefix string
@@ -214,6 +216,10 @@ func (t *normalizer) normalizeInt(name string, n int64) any {
 			text = e.Message + " " + text
 		}
 		return text
+	case name == "Port" && t.nodesByPort[int32(n)] != 0:
+		return fmt.Sprintf("<port of %d>", t.nodesByPort[int32(n)])
+	case name == "ControllerID" && t.nodesByPort != nil && n > 0 && n != int64(controllerID):
+		return "<a broker>" // Kafka chooses a live broker at random.
 	case name == "Port" && int32(n) == t.port:
 		return "<port>"
 	case (name == "TotalBytes" || name == "UsableBytes") && n >= 0:
@@ -368,7 +374,7 @@ func (t *normalizer) sortKey(list string, e reflect.Value) (string, bool) {
 			key += f.String() + "\x00"
 		case "MemberID":
 			key += t.normalizeString("MemberID", f.String()) + "\x00"
-		case "Partition", "NodeID", "ResourceType", "ErrorCode", "ResourcePatternType", "Operation":
+		case "Partition", "NodeID", "ReplicaID", "ResourceType", "ErrorCode", "ResourcePatternType", "Operation":
 			key += fmt.Sprintf("%010d\x00", f.Int()+1)
 		case "TopicID":
 			key += t.topicNames[f.Interface().([16]byte)] + "\x00"
@@ -402,6 +408,9 @@ func flattenJSON(path string, v any, leaves map[string]string) {
 			// their positions because they are ordered and may share a name.
 			if m, ok := e.(map[string]any); ok && m["Name"] != nil && !strings.HasSuffix(path, "ConfigSynonyms") {
 				elemPath = fmt.Sprintf("%s[%s]", path, m["Name"])
+			}
+			if m, ok := e.(map[string]any); ok && m["ApiKey"] != nil {
+				elemPath = fmt.Sprintf("%s[%s]", path, m["ApiKey"])
 			}
 			flattenJSON(elemPath, e, leaves)
 		}

@@ -48,7 +48,7 @@ type setupFailure struct{ err error }
 const clientID = "wirediff"
 
 // runScenario runs sc against the broker at addr and returns the recorded exchanges.
-func runScenario(sc scenario, addr string) (out []Exchange, err error) {
+func runScenario(sc scenario, addr string) ([]Exchange, error) {
 	_, portText, err := net.SplitHostPort(addr)
 	if err != nil {
 		return nil, err
@@ -57,30 +57,43 @@ func runScenario(sc scenario, addr string) (out []Exchange, err error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &script{name: sc.name, client: rawClient{addr: addr}}
+	s := newScript(sc.name, addr, int32(port))
+	defer s.client.close()
+	if err := s.run(sc.run); err != nil {
+		return s.exchanges, fmt.Errorf("scenario %s: %w", sc.name, err)
+	}
+	return s.exchanges, nil
+}
+
+// newScript returns a script that sends to addr and masks port in responses.
+func newScript(name, addr string, port int32) *script {
+	s := &script{name: name, client: rawClient{addr: addr}}
 	s.normalizer = normalizer{
 		topicNames: map[[16]byte]string{},
 		members:    map[string]int{},
-		port:       int32(port),
-		prefix:     sc.name + ".",
+		port:       port,
+		prefix:     name + ".",
 		apiKeys:    map[int16]bool{},
 	}
 	for _, api := range supportedAPIs {
 		s.normalizer.apiKeys[api.key] = true
 	}
-	defer s.client.close()
+	return s
+}
+
+// run calls steps and returns the error of the setup step that aborted it, if any.
+func (s *script) run(steps func(*script)) (err error) {
 	defer func() {
 		if r := recover(); r != nil {
 			f, ok := r.(setupFailure)
 			if !ok {
 				panic(r)
 			}
-			out = s.exchanges
-			err = fmt.Errorf("scenario %s: %w", sc.name, f.err)
+			err = f.err
 		}
 	}()
-	sc.run(s)
-	return s.exchanges, nil
+	steps(s)
+	return nil
 }
 
 // scopedName prefixes a topic, group or transactional ID with the scenario name.
@@ -297,10 +310,10 @@ func (s *script) awaitProducerIDs() {
 }
 
 func (s *script) await(label string, done func() bool) {
-	deadline := time.Now().Add(20 * time.Second)
+	deadline := time.Now().Add(time.Minute)
 	for !done() {
 		if time.Now().After(deadline) {
-			panic(setupFailure{errors.New("timed out after 20 s waiting for " + label)})
+			panic(setupFailure{errors.New("timed out after 60 s waiting for " + label)})
 		}
 		time.Sleep(5 * time.Millisecond)
 	}

@@ -68,7 +68,7 @@ func TestResponsesMatchKafka(t *testing.T) {
 		}
 	})
 	for _, r := range rules {
-		if !r.used && flag.Lookup("test.run").Value.String() == "" {
+		if !r.used && !strings.HasPrefix(r.step, rolePrefix) && flag.Lookup("test.run").Value.String() == "" {
 			t.Errorf("%s:%d: unused rule: %s | %s", allowRulesFile, r.line, r.step, r.path)
 		}
 	}
