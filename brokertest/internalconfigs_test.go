@@ -37,7 +37,10 @@ func TestProducerIDsExpireAtTheirOwnCheckInterval(t *testing.T) {
 		require.Len(c, described.SortedProducers(), want)
 	}
 	requireProducers(t, 1)
-	_, err := admin.AlterBrokerConfigs(t.Context(), []kadm.AlterConfig{{Name: "producer.id.expiration.ms", Value: new("1")}})
+	_, err := admin.AlterBrokerConfigs(t.Context(), []kadm.AlterConfig{{
+		Name:  "producer.id.expiration.ms",
+		Value: new("1"),
+	}})
 	require.NoError(t, err)
 	require.EventuallyWithT(t, func(c *assert.CollectT) { requireProducers(c, 0) }, time.Minute, 10*time.Millisecond)
 }
@@ -56,7 +59,8 @@ func TestInternalSegmentBytesReplacesSegmentBytes(t *testing.T) {
 
 func TestShareGroupLagExcludesDeletedRecords(t *testing.T) {
 	t.Parallel()
-	client, admin := startWithQueue(t, "offsets.topic.num.partitions=1", "share.coordinator.state.topic.num.partitions=1",
+	client, admin := startWithQueue(t, "offsets.topic.num.partitions=1",
+		"share.coordinator.state.topic.num.partitions=1",
 		"offsets.topic.replication.factor=1", "share.coordinator.state.topic.replication.factor=1",
 		"share.coordinator.state.topic.min.isr=1")
 	for range 10 {

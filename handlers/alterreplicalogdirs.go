@@ -70,7 +70,9 @@ const maxMovablePartitionNameLen = 255 - len(".00000000000000000000000000000000-
 func (h *Handlers) alterLogDir(
 	tp logstore.TopicPartition, path string, dirs []logstore.DirInfo, cordoned map[logstore.UUID]bool, version int16,
 ) int16 {
-	index := slices.IndexFunc(dirs, func(d logstore.DirInfo) bool { return d.Path == path || reportedDirPath(d) == path })
+	index := slices.IndexFunc(dirs, func(d logstore.DirInfo) bool {
+		return d.Path == path || reportedDirPath(d) == path
+	})
 	switch {
 	case len(tp.Topic)+1+len(strconv.Itoa(int(tp.Partition))) > maxMovablePartitionNameLen:
 		return kerr.InvalidTopicException.Code

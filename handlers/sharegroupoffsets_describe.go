@@ -174,6 +174,8 @@ func (h *Handlers) runShareOffsetsQuery(ctx context.Context, query *shareOffsets
 		}
 		// The start offset moves past deleted records only when a member fetches. Kafka counts them until then.
 		state := &summaries[i].State
-		query.entries[i].Lag = highWatermarks[j] - max(state.StartOffset+int64(state.DeliveryCompleteCount), logStarts[j])
+		query.entries[i].Lag = highWatermarks[j] - max(
+			state.StartOffset+int64(state.DeliveryCompleteCount), logStarts[j],
+		)
 	}
 }

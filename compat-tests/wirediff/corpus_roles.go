@@ -106,7 +106,10 @@ func (s *script) partitionRequests(topic, dir string) []roleRequest {
 	requests = append(requests, unnamed(
 		metadata(topic), offsetForLeaderEpoch(topic, -1, 0), deleteRecords(topic, 0), growTopic,
 		electLeaders(0, topic, 0), reassign(topic, nil), alterLogDirs(moveToDir(dir, topic, 0)),
-		&kmsg.DescribeLogDirsRequest{Topics: []kmsg.DescribeLogDirsRequestTopic{{Topic: topic, Partitions: []int32{0}}}},
+		&kmsg.DescribeLogDirsRequest{Topics: []kmsg.DescribeLogDirsRequestTopic{{
+			Topic:      topic,
+			Partitions: []int32{0},
+		}}},
 		&kmsg.DescribeProducersRequest{
 			Topics: []kmsg.DescribeProducersRequestTopic{{Topic: topic, Partitions: []int32{0}}},
 		},
@@ -168,8 +171,8 @@ func (s *script) shareRequests(topic string) []roleRequest {
 	return append(
 		unnamed(
 			shareHeartbeat(roleGroup, roleMember, 0, topic), describeShareGroups(roleGroup),
-			&kmsg.DescribeShareGroupOffsetsRequest{Groups: []kmsg.DescribeShareGroupOffsetsRequestGroup{{GroupID: roleGroup}}},
-			alterShareOffsets(roleGroup, topic, 0, 0), deleteShareOffsets(roleGroup, topic),
+			describeShareOffsets(roleGroup, topic, 0), alterShareOffsets(roleGroup, topic, 0, 0),
+			deleteShareOffsets(roleGroup, topic),
 			key.initialize(1, 0), key.read(0), key.write(1, 0, 0, 0), key.summary(), key.delete(),
 		),
 		roleRequest{"", kmsg.ShareFetch, func(v int16) kmsg.Request { return member(v, 0).request(10) }},
@@ -258,7 +261,10 @@ func nodeRequests(topic string, node int32) []roleRequest {
 		atEveryVersion("uncordoning broker 1", alter(leaderID, "cordoned.log.dirs", "")),
 		atEveryVersion("of an unknown node", alter(unknownNodeID, "max.connections", "5000")),
 		atEveryVersion("of controllers", &kmsg.DescribeClusterRequest{EndpointType: 2}),
-		atEveryVersion("with fenced brokers", &kmsg.DescribeClusterRequest{EndpointType: 1, IncludeFencedBrokers: true}),
+		atEveryVersion("with fenced brokers", &kmsg.DescribeClusterRequest{
+			EndpointType:         1,
+			IncludeFencedBrokers: true,
+		}),
 		atEveryVersion("of the active controller", &kmsg.UnregisterControllerRequest{ControllerID: controllerID}),
 	)
 }

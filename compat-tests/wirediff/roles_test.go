@@ -47,7 +47,12 @@ type roleCluster struct {
 // and on a dedicated controller, and in a cluster with a failed log directory or a dead broker.
 func TestRolesMatchKafka(t *testing.T) {
 	implementation := brokerproc.ApacheKafka
-	var rules []*allowRule
+	// Without a share coordinator, Kafka retries for about responseTimeout, so it may or may not respond.
+	rules := []*allowRule{{
+		step: rolePrefix + "dead-broker/*: DescribeShareGroupOffsets v*",
+		path: "outcome",
+		used: true,
+	}}
 	if *kafkaCluster == "" {
 		implementation = brokerproc.MiniKafka
 		all, err := readAllowRules(allowRulesFile)
@@ -92,7 +97,8 @@ func requireEveryAPI(t *testing.T, name string, advertised []kmsg.ApiVersionsRes
 		apis = append(apis, apiRange{a.ApiKey, a.MinVersion, a.MaxVersion})
 	}
 	for _, a := range apis {
-		require.True(t, slices.ContainsFunc(sent, func(x Exchange) bool { return x.Key == a.key && x.Version == a.max }),
+		require.True(t,
+			slices.ContainsFunc(sent, func(x Exchange) bool { return x.Key == a.key && x.Version == a.max }),
 			"%s does not send %s v%d; add it to corpus_roles.go and record again", name, kmsg.NameForKey(a.key), a.max)
 	}
 }
@@ -100,11 +106,7 @@ func requireEveryAPI(t *testing.T, name string, advertised []kmsg.ApiVersionsRes
 func (c *roleCluster) scenarios() []scenario {
 	return []scenario{
 		{rolePrefix + "follower", func(*script) { c.sendEveryAPI(followerID, replicatedTopic) }},
-		{rolePrefix + "no-replica", func(*script) {
-			c.sendEveryAPI(noReplicaID, replicatedTopic)
-			// Not sent in every scenario: without a share coordinator, Kafka retries for about responseTimeout.
-			c.send("share offsets of one partition", 1, describeShareOffsets(roleGroup, replicatedTopic, 0))
-		}},
+		{rolePrefix + "no-replica", func(*script) { c.sendEveryAPI(noReplicaID, replicatedTopic) }},
 		{rolePrefix + "controller", func(*script) { c.sendEveryAPI(controllerID, replicatedTopic) }},
 		{rolePrefix + "failed-dir", func(*script) {
 			c.failDirectory()
@@ -140,7 +142,8 @@ func startRoleCluster(t *testing.T, implementation brokerproc.Implementation) *r
 	if implementation == brokerproc.MiniKafka {
 		// Mini Kafka fences a killed broker without waiting for its session to expire.
 		spec.Properties = append(spec.Properties,
-			"broker.session.timeout.ms=600000", "log.dir.failure.timeout.ms=600000", "minikafka.self.repair.enable=false")
+			"broker.session.timeout.ms=600000", "log.dir.failure.timeout.ms=600000",
+			"minikafka.self.repair.enable=false")
 	} else {
 		spec.Properties = append(spec.Properties, "broker.session.timeout.ms=20000")
 	}
@@ -261,7 +264,9 @@ func (c *roleCluster) awaitLeadersAndISRs(failed ...int32) {
 		}
 		c.connect(node.ID)
 		for topic, replicas := range c.replicas {
-			online := slices.DeleteFunc(slices.Clone(replicas), func(id int32) bool { return slices.Contains(failed, id) })
+			online := slices.DeleteFunc(slices.Clone(replicas), func(id int32) bool {
+				return slices.Contains(failed, id)
+			})
 			leader := int32(-1)
 			if len(online) > 0 {
 				leader = online[0]
