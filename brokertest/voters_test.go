@@ -21,6 +21,8 @@ import (
 	"minikafka/broker"
 	"minikafka/brokertest"
 	"minikafka/config"
+	"minikafka/metadata"
+	"minikafka/protocol"
 )
 
 // directoryID returns the directory.id of a node's metadata log directory.
@@ -255,16 +257,39 @@ func TestUnregisterControllerRemovesKafkaRegistration(t *testing.T) {
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "meta.properties"),
 		[]byte("version=1\ncluster.id=AAAAAAAAQACEAAAAAAAAAA\nnode.id=1\ndirectory.id=vhM0yFdtRl2T34Oie8FhQw\n"),
 		0o600))
+	appendMetadataRecord(t, filepath.Join(dir, "__cluster_metadata-0", "00000000000000000000.log"),
+		&metadata.RegisterControllerRecord{ControllerID: 2})
 	client, err := kgo.NewClient(kgo.SeedBrokers(brokertest.StartIn(t, dir).Addr))
 	require.NoError(t, err)
 	defer client.Close()
-	req := kmsg.NewPtrUnregisterControllerRequest()
-	req.ControllerID = 1
-	for _, want := range []int16{0, kerr.ControllerIDNotRegistered.Code} {
-		resp, err := req.RequestWith(t.Context(), client)
+	unregister := func(id int32) int16 {
+		resp, err := (&kmsg.UnregisterControllerRequest{ControllerID: id}).RequestWith(t.Context(), client)
 		require.NoError(t, err)
-		require.Equal(t, want, resp.ErrorCode)
+		return resp.ErrorCode
 	}
+	require.Equal(t, kerr.InvalidRequest.Code, unregister(1), "the active controller must stay registered")
+	require.Zero(t, unregister(2))
+	require.Equal(t, kerr.ControllerIDNotRegistered.Code, unregister(2))
+}
+
+// appendMetadataRecord appends a record to a metadata log segment, in the epoch of its last batch.
+func appendMetadataRecord(t *testing.T, segment string, record metadata.Record) {
+	data, err := os.ReadFile(segment)
+	require.NoError(t, err)
+	var last protocol.Batch
+	for rest := data; len(rest) > 0; {
+		last, rest, err = protocol.NextBatch(rest)
+		require.NoError(t, err)
+	}
+	options := protocol.NoProducer()
+	options.BaseOffset = last.NextOffset()
+	options.LeaderEpoch = last.LeaderEpoch()
+	var b protocol.Builder
+	b.Reset(options)
+	b.Append(last.MaxTimestamp(), nil, metadata.AppendRecord(nil, record, 0), nil)
+	data, err = b.AppendTo(data)
+	require.NoError(t, err)
+	require.NoError(t, os.WriteFile(segment, data, 0o600))
 }
 
 // One of four voters is down. Either of two live voters may be removed, but not both.
