@@ -30,6 +30,7 @@ func TestStorageFaultMatrix(t *testing.T) {
 		"partition/.log/last/emptied/all/crash":                   "all copies lost",
 		"partition/.log/last/emptied/leader/crash":                "correct",
 		"partition/.log/last/read-error/leader/clean":             "correct",
+		"partition/.log/last/shortened/all/clean":                 "all copies lost",
 		"partition/.log/last/shortened/leader/crash":              "correct",
 		"partition/.log/middle/flip-start/leader/clean":           "correct",
 		"partition/.txnindex/last/deleted/leader/clean":           "correct",
