@@ -20,7 +20,7 @@ var generatedFiles embed.FS
 func generateCommand() *cobra.Command {
 	var nodes int
 	var hosts hostFlags
-	var tls, sasl bool
+	var tls, sasl, durable bool
 	var autoscale string
 	cmd := &cobra.Command{
 		Use:   "generate compose|systemd|properties|k8s|prometheus|alerts|grafana",
@@ -41,15 +41,13 @@ or a monitoring file (Prometheus configuration, alert rules, Grafana dashboard).
 			if autoscale != "" && (args[0] != "k8s" || nodes == 1) {
 				return errors.New("--autoscale applies only to k8s with --nodes 3 or 5")
 			}
-			if text, err := hosts.render(args[0], nodes); err != nil || text != "" {
-				_, writeErr := fmt.Fprint(cmd.OutOrStdout(), text)
-				return errors.Join(err, writeErr)
+			output, err := hosts.render(args[0], nodes)
+			if err == nil && output == "" {
+				output, err = readGeneratedFile(args[0], nodes, tls, sasl)
 			}
-			text, err := generatedFiles.ReadFile("generate/" + args[0])
-			if errors.Is(err, fs.ErrNotExist) {
-				text, err = generatedFiles.ReadFile("generate/" + deploymentFileName(args[0], nodes, tls, sasl))
+			if err == nil && durable {
+				output, err = addDurableMode(args[0], output)
 			}
-			output := string(text)
 			if err == nil && autoscale != "" {
 				output, err = addAutoscaler(output, autoscale, nodes, tls || sasl)
 			}
@@ -65,9 +63,20 @@ or a monitoring file (Prometheus configuration, alert rules, Grafana dashboard).
 	cmd.Flags().BoolVar(&tls, "tls", false, "compose, k8s and prometheus: encrypt all connections with TLS")
 	cmd.Flags().BoolVar(&sasl, "sasl", false,
 		"compose and k8s: authenticate clients and nodes with SCRAM, and enforce ACLs; prometheus: scrape such a cluster")
+	cmd.Flags().BoolVar(&durable, "durable", false,
+		"deployment files: acknowledge writes only after fsync, so that they survive a power failure of all nodes")
 	cmd.Flags().StringVar(&autoscale, "autoscale", "",
 		"k8s only: add an autoscaler that keeps the number of brokers within MIN:MAX")
 	return cmd
+}
+
+// readGeneratedFile returns the embedded file of a kind, in its variant for the options if it has any.
+func readGeneratedFile(kind string, nodes int, tls, sasl bool) (string, error) {
+	text, err := generatedFiles.ReadFile("generate/" + kind)
+	if errors.Is(err, fs.ErrNotExist) {
+		text, err = generatedFiles.ReadFile("generate/" + deploymentFileName(kind, nodes, tls, sasl))
+	}
+	return string(text), err
 }
 
 // checkSecurityFlags returns an error that says what to do instead if --tls and --sasl do not apply

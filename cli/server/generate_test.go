@@ -109,3 +109,24 @@ func TestGeneratedAlertsMatchDocs(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, string(source), runGenerate(t, "alerts"), "go generate ./cli/server")
 }
+
+func TestGenerateDurableConfiguresEveryNode(t *testing.T) {
+	setting := regexp.MustCompile(`(?m)^ *(- \{name: )?KAFKA_LOG_FLUSH_INTERVAL_MESSAGES(, value)?: "1"\}?\n`)
+	for _, nodes := range []string{"1", "3", "5"} {
+		for _, options := range []string{"compose", "compose --tls --sasl", "k8s", "k8s --tls", "k8s --sasl"} {
+			args := append(strings.Fields(options), "--nodes", nodes)
+			durable := runGenerate(t, append(args, "--durable")...)
+			require.Len(t, setting.FindAllString(durable, -1), 1, args)
+			require.Equal(t, runGenerate(t, args...), setting.ReplaceAllString(durable, ""), args)
+		}
+		values, _, err := config.Load(config.Sources{
+			Defaults: config.DevDefaults("/d"),
+			File:     []byte(runGenerate(t, "properties", "--durable", "--nodes", nodes)),
+		})
+		require.NoError(t, err)
+		require.EqualValues(t, 1, config.Get(values, config.FlushMessages))
+		require.Contains(t, runGenerate(t, "systemd", "--durable", "--nodes", nodes), "generate properties --durable")
+	}
+	_, err := addDurableMode("alerts", "")
+	require.ErrorContains(t, err, "--durable does not apply to alerts")
+}

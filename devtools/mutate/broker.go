@@ -311,8 +311,8 @@ var brokerMutants = []mutant{ //nolint:gochecknoglobals // immutable table
 	{
 		breaks: "an acks=all response waits until the records are committed",
 		pkg:    "handlers",
-		old:    "if c.acks != -1 {",
-		new:    "if c.acks != -2 {",
+		old:    "if c.acks == 0 || c.acks == 1 && !result.NeedsFlush {",
+		new:    "if !result.NeedsFlush {",
 		test:   "TestProduceTimesOutWhenFollowersDoNotFetch",
 	},
 	{

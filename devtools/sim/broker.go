@@ -56,6 +56,7 @@ type brokerState struct {
 	listening         bool
 	heartbeatInFlight bool // a registration or heartbeat is in flight
 	shuttingDown      bool // controlled shutdown was requested
+	flushScheduled    bool // scheduleFlush has a pending event
 	asyncTasks        []func()
 	pendingProduces   []*produceRequest
 	nextWakeup        time.Duration
@@ -84,6 +85,7 @@ func (b *brokerNode) start() {
 		Cleaner:          logstore.CleanerConfig{Disabled: true},
 		Lazy:             true,
 		ManualScheduling: true,
+		ManualFlushes:    true,
 		OpenFiles:        1000,
 	})
 	if err != nil {
@@ -312,6 +314,7 @@ func (b *brokerNode) runPendingWork() {
 		b.scanMirroredLogs()
 		b.completeProduces()
 		next = b.pollCoordinators(next)
+		b.scheduleFlush()
 	}
 	if next.IsZero() {
 		return

@@ -81,15 +81,17 @@ func (s *scenario) killBroker() {
 }
 
 // powerOffBroker discards a broker's unflushed writes. With min.insync.replicas=2, only one broker
-// at a time may lose data.
+// at a time may lose data. In a durable scenario, no broker loses committed data.
 func (s *scenario) powerOffBroker() {
 	b := s.randomRunningBroker()
-	if b == nil || s.otherBrokerRecovering(b) || !s.hasRedundantISR(b) {
+	if b == nil || !s.durable && (s.otherBrokerRecovering(b) || !s.hasRedundantISR(b)) {
 		return
 	}
 	s.tracef("broker %d lost power", b.id)
-	s.recovering = b
-	s.crashBroker(b, []vfs.Unsynced{vfs.KeepNone, vfs.KeepRandom}[s.random.IntN(2)])
+	if !s.durable {
+		s.recovering = b
+	}
+	s.crashBroker(b, s.randomPowerLoss())
 }
 
 func (s *scenario) crashBroker(b *brokerNode, unsynced vfs.Unsynced) {

@@ -79,6 +79,7 @@ func (b *brokerNode) completeProduces() {
 		default:
 			b.scenario.checker.checkAcknowledgedProduce(b, produce)
 			produce.reply(produceResult{})
+			b.scenario.maybeCutAllPower()
 		}
 	}
 	clear(b.pendingProduces[len(pending):])

@@ -82,6 +82,11 @@ type scenario struct {
 	// of controller.quorum.voters.
 	dynamicQuorum bool
 
+	durable bool // See MinDurableSeed.
+	// outageArmedUntil is the virtual time until which maybeCutAllPower may cause one outage.
+	outageArmedUntil time.Duration
+	outages          int
+
 	site *site // site is nil unless the cluster is part of a two-site scenario.
 
 	// recovering is the broker that lost data in a power failure and has not rejoined all ISRs, or
@@ -102,6 +107,8 @@ type Result struct {
 	ControllerElections int
 	// SwitchOvers and Resyncs count the completed operations of a two-site scenario.
 	SwitchOvers, Resyncs int
+	// Outages counts the power failures of all nodes in a durable scenario.
+	Outages int
 	// Digest is a hash of all event times, used to verify determinism.
 	Digest uint64
 	// Trace holds the most recent trace lines, oldest first.
@@ -139,6 +146,9 @@ func Run(seed uint64, faultPhase time.Duration) (Result, error) {
 	s.after(2*time.Second, s.startCoordinatorClients)
 	s.after(5*time.Second, func() { s.injectFaults(faultPhase) })
 	s.after(healthCheckInterval, func() { s.checkHealthPeriodically(false) })
+	if s.durable {
+		s.scheduleOutages(faultPhase)
+	}
 	s.runUntil(faultPhase)
 	s.healFaults()
 	s.awaitRecovery()
@@ -152,6 +162,7 @@ func Run(seed uint64, faultPhase time.Duration) (Result, error) {
 		CoordinatorResponses: s.checker.coordinatorResponses,
 		ShardLoads:           s.checker.shardLoads,
 		ControllerElections:  len(s.checker.activeControllers),
+		Outages:              s.outages,
 		Digest:               s.digest,
 		Trace:                s.recentTrace(),
 	}, s.violation
@@ -185,6 +196,7 @@ func newScenarioOn(w *scheduler, seed uint64) *scenario {
 		brokers:         map[int32]*brokerNode{},
 		activeProducers: map[partitionID]*producer{},
 		deletedAt:       map[string]time.Duration{},
+		durable:         MinDurableSeed <= seed && seed < MinTwoSiteSeed,
 	}
 	s.checker = &checker{
 		scheduler:         w,
@@ -217,7 +229,7 @@ func newScenarioOn(w *scheduler, seed uint64) *scenario {
 	}
 	maxLagMs := []int{1000, 5000, 30_000}[w.random.IntN(3)]
 	for id := int32(1); id <= brokerCount; id++ {
-		s.brokers[id] = &brokerNode{host: newHost(w, id), scenario: s, config: nodeConfig(id, maxLagMs)}
+		s.brokers[id] = &brokerNode{host: newHost(w, id), scenario: s, config: s.brokerConfig(id, maxLagMs)}
 		s.nodes[id] = s.brokers[id]
 	}
 	s.client = &process{scheduler: w, host: newHost(w, clientNodeID), afterEvent: func() {}}
@@ -249,13 +261,26 @@ func newHost(w *scheduler, id int32) *host {
 
 // nodeConfig returns a node's configuration. maxLagMs sets replica.lag.time.max.ms.
 func nodeConfig(id int32, maxLagMs int) *config.Values {
+	return config.New(nodeProperties(id, maxLagMs))
+}
+
+// brokerConfig is like nodeConfig, but applies the scenario's durability.
+func (s *scenario) brokerConfig(id int32, maxLagMs int) *config.Values {
+	p := nodeProperties(id, maxLagMs)
+	if s.durable {
+		p["log.flush.interval.messages"] = "1"
+	}
+	return config.New(p)
+}
+
+func nodeProperties(id int32, maxLagMs int) map[string]string {
 	p := config.DevDefaults("/data")
 	p["node.id"] = fmt.Sprint(id)
 	p["min.insync.replicas"] = "2"
 	p["replica.lag.time.max.ms"] = fmt.Sprint(maxLagMs)
 	// A small buffer makes the group coordinator load its log in several reads.
 	p["offsets.load.buffer.size"] = "4096"
-	return config.New(p)
+	return p
 }
 
 // createTopics creates the missing topics, retrying until all exist.

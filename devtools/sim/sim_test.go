@@ -30,6 +30,14 @@ func TestInvariantsHoldUnderRandomFaults(t *testing.T) {
 	}
 }
 
+func TestDurableClusterKeepsCommittedRecordsInOutages(t *testing.T) {
+	testtier.NoRace(t) // The simulation runs on one goroutine.
+	r, err := Run(MinDurableSeed+1, testFaultPhase)
+	require.NoError(t, err, strings.Join(r.Trace, "\n"))
+	require.Greater(t, r.Outages, 2)
+	require.Greater(t, r.Acknowledged, 100)
+}
+
 func TestRunIsDeterministicForSeed(t *testing.T) {
 	testtier.Slow(t)
 	testtier.NoRace(t) // The simulation runs on one goroutine.

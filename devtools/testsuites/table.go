@@ -115,8 +115,8 @@ func tierSuites() []suite {
 		notInCI: validatesTests,
 	}, {
 		name: "sim", doc: "Deterministic simulation of one cluster and of two sites", load: background,
-		full:  `make sim SEED=1 HOURS=20 && make sim SEED=1000000 HOURS=5`,
-		short: `make sim SEED=1 HOURS=1 && make sim SEED=1000000 HOURS=0.5`,
+		full:  `make sim SEED=1 HOURS=20 && make sim SEED=500000 HOURS=10 && make sim SEED=1000000 HOURS=5`,
+		short: `make sim SEED=1 HOURS=1 && make sim SEED=500000 && make sim SEED=1000000 HOURS=0.5`,
 	}, {
 		name: "sim-mutants", doc: "The simulation detects every mutant", load: cpuBound,
 		full:    `make sim SEED=1 HOURS=0 MUTANT=all`,
@@ -135,6 +135,7 @@ func tierSuites() []suite {
 const (
 	storageMatrix   = `go test -count=1 -timeout 0 ./internal/testcluster -run TestStorageFaultMatrix`
 	processesMatrix = `compat_test -tags storagefaults ./storagefaults -run TestStorageFaultMatrixOfProcesses`
+	durableRuntime  = `go test -count=1 -timeout 0 ./internal/testcluster -run TestRuntimeFaultMatrix -runtime.durable `
 )
 
 func chaosSuites() []suite {
@@ -189,6 +190,16 @@ func chaosSuites() []suite {
 		name: "matrix-runtime", doc: "Runtime faults on a leader, a follower, the controller and all nodes",
 		full:  runtime + `-parallel 12 -full-matrix -runtime.report "$PWD/bin/runtime-matrix.md"`,
 		short: runtime + `-parallel 6`,
+	}, {
+		name: "matrix-durable", doc: "The crash cells and the disk faults of both matrices in durable mode",
+		full: storageMatrix + ` -parallel 12 -matrix.durable -matrix.cover -matrix.cells '/crash$' && ` +
+			durableRuntime + `-parallel 12 -full-matrix`,
+		short: storageMatrix + ` -matrix.durable -matrix.cells '^partition/.log/last/(flip-end|shortened)/leader/crash$' && ` +
+			durableRuntime,
+	}, {
+		name: "outages", doc: "Power failures of all nodes lose writes by default, and none in durable mode", needs: "root",
+		full:  hosts + `-run TestDefaultClusterLoses && ` + hosts + `-run TestDurableCluster -outages "${CYCLES:-100}"` + seed,
+		short: hosts + `-run TestDefaultClusterLoses && ` + hosts + `-run TestDurableCluster -outages 3`,
 	}, {
 		name: "matrix-hosts", doc: "Each runtime fault on a broker, the controller and all of three hosts",
 		needs: "root",

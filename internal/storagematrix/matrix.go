@@ -50,7 +50,7 @@ type Options struct {
 
 	// See RegisterFlags for the remaining fields.
 	Cells, Journal, Report string
-	Cover                  bool
+	Cover, Durable         bool
 	Every                  uint
 	Timeout                time.Duration
 }
@@ -60,6 +60,7 @@ func RegisterFlags() *Options {
 	o := new(Options)
 	flag.StringVar(&o.Cells, "matrix.cells", "", "run the storage matrix cells that match this regular expression")
 	flag.BoolVar(&o.Cover, "matrix.cover", false, "run one cell for each kind of file with each damage")
+	flag.BoolVar(&o.Durable, "matrix.durable", false, "set log.flush.interval.messages=1")
 	flag.UintVar(&o.Every, "matrix.every", 1, "run only one in this many of the selected cells")
 	flag.StringVar(&o.Journal, "matrix.journal", "", "append results to this file, and skip its passed cells")
 	flag.StringVar(&o.Report, "matrix.report", "", "write the results of the storage matrix to this Markdown file")

@@ -132,6 +132,9 @@ func (s *scenario) startCluster() {
 		"metadata.log.max.record.bytes.between.snapshots=2048", "log.dir.failure.timeout.ms=20000",
 		"log.roll.ms=1", "log.cleaner.min.cleanable.ratio=1", // See populateInternalTopics and compact.
 	}
+	if s.opts.Durable {
+		properties = append(properties, "log.flush.interval.messages=1")
+	}
 	if s.withoutSelfRepair {
 		properties = append(properties, "minikafka.self.repair.enable=false")
 	}

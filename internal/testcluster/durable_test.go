@@ -130,6 +130,25 @@ func TestBlockedSyncsDelayOnlyTheirOwnTopic(t *testing.T) {
 	require.NoError(t, <-acksAll)
 }
 
+// Each fsync outlasts the progress check of ADR 0032, and the run outlasts the time to remove a follower.
+func TestEquallySlowSyncsCauseNoSelfRepair(t *testing.T) {
+	s := startStorageTest(t, "replica.lag.time.max.ms=60000")
+	s.createPartitions("durable", 1, "1")
+	for id := 1; id <= 3; id++ {
+		delay := testcluster.DiskDelay{Path: "/durable-", SyncOnly: true, Delay: 1500 * time.Millisecond}
+		defer s.DelayDisk(id, delay)()
+	}
+	for range 24 {
+		require.NoError(t, <-s.startProduce("durable", 1, -1))
+		req := kmsg.NewPtrMetadataRequest()
+		req.Topics = []kmsg.MetadataRequestTopic{{Topic: new("durable")}}
+		resp, err := req.RequestWith(t.Context(), s.client.Broker(1))
+		require.NoError(t, err)
+		require.Len(t, resp.Topics[0].Partitions[0].ISR, 3)
+		require.Zero(t, resp.Topics[0].Partitions[0].LeaderEpoch)
+	}
+}
+
 func TestDurableModeAppliesToCoordinatorTopics(t *testing.T) {
 	s := startStorageTest(t, durableMode, longLag, "offsets.topic.num.partitions=1",
 		"transaction.state.log.num.partitions=1", "share.coordinator.state.topic.num.partitions=1")

@@ -31,6 +31,7 @@ import (
 
 var (
 	fullMatrix    = flag.Bool("full-matrix", false, "run every cell of the runtime fault matrix, with time limits")
+	durableMatrix = flag.Bool("runtime.durable", false, "run the disk faults of the runtime matrix in durable mode")
 	runtimeReport = flag.String("runtime.report", "", "write the results of the runtime matrix to this Markdown file")
 )
 
@@ -87,7 +88,27 @@ type runtimeFault struct {
 }
 
 func runtimeFaults() []runtimeFault {
+	if *durableMatrix {
+		return durableDiskFaults()
+	}
 	return slices.Concat(diskFaults(), resourceFaults(), networkFaults(), clockFaults())
+}
+
+// durableDiskFaults returns the disk faults for a cluster that acknowledges only flushed records.
+func durableDiskFaults() []runtimeFault {
+	faults := diskFaults()
+	for i := range faults {
+		f := &faults[i]
+		f.properties = append(f.properties, durableMode)
+		f.short = nil
+		if strings.HasSuffix(f.name, "-fsync") {
+			f.servesOnAll = false // No write can be acknowledged without an fsync.
+		}
+		if f.name == "stalled-data-fsync" {
+			f.short = []target{onLeader, onFollower}
+		}
+	}
+	return faults
 }
 
 func diskFaults() []runtimeFault {

@@ -155,6 +155,18 @@ func (s *scrape) collectDirStates() {
 	}
 }
 
+// flushCollector returns a collector of one value of each log directory's flush statistics.
+func flushCollector(value func(logstore.FlushStats) float64) func(*scrape) {
+	return func(s *scrape) {
+		if s.Store == nil {
+			return
+		}
+		for _, stats := range s.Store.FlushStats() {
+			s.writeFloat("{"+formatLabel("dir", stats.Dir)+"} ", value(stats))
+		}
+	}
+}
+
 func (s *scrape) collectFetchFailures() {
 	if s.Partitions == nil {
 		return

@@ -166,6 +166,19 @@ func brokerMetrics() []metric {
 			(*scrape).collectDirStates,
 		},
 		{
+			"minikafka_log_flushes_total", counter, "dir", "Flushes that flush.messages has caused in a log directory.",
+			flushCollector(func(f logstore.FlushStats) float64 { return float64(f.Completed) }),
+		},
+		{
+			"minikafka_log_flush_seconds_total", counter, "dir",
+			"Sum of the latencies of these flushes, including their wait for a thread.",
+			flushCollector(func(f logstore.FlushStats) float64 { return f.Latency.Seconds() }),
+		},
+		{
+			"minikafka_log_flushes_pending", gauge, "dir", "Logs whose acknowledgments wait for a flush.",
+			flushCollector(func(f logstore.FlushStats) float64 { return float64(f.Pending) }),
+		},
+		{
 			"minikafka_replica_integrity_problems", gauge, "state",
 			"Local replicas that are corrupt, rebuilding or uncleanable.", (*scrape).collectIntegrityProblems,
 		},

@@ -23,7 +23,7 @@ type summary struct {
 	virtual                                time.Duration
 	scenarios, steps, faults, acknowledged int
 	elections, responses, shardLoads       int
-	switchOvers, resyncs                   int
+	switchOvers, resyncs, outages          int
 }
 
 func (s *summary) add(r sim.Result) {
@@ -39,6 +39,7 @@ func (s *summary) add(r sim.Result) {
 	s.shardLoads += r.ShardLoads
 	s.switchOvers += r.SwitchOvers
 	s.resyncs += r.Resyncs
+	s.outages += r.Outages
 }
 
 // progressInterval is the number of scenarios between progress lines.
@@ -97,6 +98,9 @@ func run() error {
 		sum.shardLoads, sum.steps, time.Since(start).Round(time.Second))
 	if *seed >= sim.MinTwoSiteSeed {
 		_, _ = fmt.Fprintf(os.Stdout, "two sites: %d switch-overs, %d resyncs\n", sum.switchOvers, sum.resyncs)
+	}
+	if sum.outages > 0 {
+		_, _ = fmt.Fprintf(os.Stdout, "durable mode: %d power failures of all nodes\n", sum.outages)
 	}
 	if *mutantPattern == "" {
 		return nil

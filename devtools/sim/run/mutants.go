@@ -357,6 +357,22 @@ var mutants = []mutant{ //nolint:gochecknoglobals // immutable table
 		new:    "&& (epochs[p] == l.epoch || mutantEnabled && epochs[p] != NotLeaderEpoch) {",
 	},
 	{
+		name:    "follower-reports-unflushed",
+		defect:  "a follower's fetch offset includes unflushed records",
+		pkg:     "replication",
+		old:     "if p.p.log.NeedsFlush(position.logEndOffset) {",
+		new:     "if !mutantEnabled && p.p.log.NeedsFlush(position.logEndOffset) {",
+		durable: true,
+	},
+	{
+		name:    "leader-commits-unflushed",
+		defect:  "the high watermark passes records that the leader has not flushed",
+		pkg:     "replication",
+		old:     "\tp.watchers.wake(actions) // Followers replicate",
+		new:     "\tif mutantEnabled {\n\t\tp.advanceLogEnd(logEnd, leaderEpoch, actions)\n\t}\n\tp.watchers.wake(actions) // Followers replicate",
+		durable: true,
+	},
+	{
 		name:     "mirror-unmapped-producer-id",
 		defect:   "a copy keeps the source's producer IDs",
 		pkg:      "replication/mirror",

@@ -39,6 +39,7 @@ type mutant struct {
 	old, new   string // source text, which must be unique in pkg, and its replacement
 	multiVoter bool   // detectable only with multiple controllers (odd seeds)
 	twoSites   bool   // detectable only in scenarios with mirroring
+	durable    bool   // detectable only in scenarios with log.flush.interval.messages=1
 	likelySeed int    // seed that last detected it, tried first; a stale value only costs time
 	wantPanic  string // substring of the expected panic message or stack trace, if any
 }
@@ -130,6 +131,9 @@ func (m *mutant) seeds() (seeds []int) {
 		seed := n + 1
 		if m.multiVoter {
 			seed = 2*n + 1
+		}
+		if m.durable {
+			seed += sim.MinDurableSeed
 		}
 		if m.twoSites {
 			seed += sim.MinTwoSiteSeed

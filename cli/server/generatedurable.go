@@ -1,0 +1,26 @@
+package server
+
+import (
+	"fmt"
+	"regexp"
+	"strings"
+)
+
+// addDurableMode sets log.flush.interval.messages=1 on every node of a generated deployment file.
+func addDurableMode(kind, text string) (string, error) {
+	const variable = "KAFKA_LOG_FLUSH_INTERVAL_MESSAGES"
+	switch kind {
+	case "properties":
+		return text + "\n# Durable mode: acknowledge writes only after fsync. See docs/operations/deploy.md.\n" +
+			"log.flush.interval.messages=1\n", nil
+	case "systemd": // The unit has no configs, but says how to generate them.
+		return strings.Replace(text, "generate properties", "generate properties --durable", 1), nil
+	case "compose", "k8s":
+		// Every node's environment sets its listeners, directly or through a YAML anchor.
+		text = regexp.MustCompile(`(?m)^( *)KAFKA_LISTENERS: .*\n`).
+			ReplaceAllString(text, "${0}${1}"+variable+": \"1\"\n")
+		return regexp.MustCompile(`(?m)^( *)- \{name: KAFKA_LISTENERS, .*\n`).
+			ReplaceAllString(text, "${0}${1}- {name: "+variable+", value: \"1\"}\n"), nil
+	}
+	return "", fmt.Errorf("--durable does not apply to %s: use it with compose, k8s, properties or systemd", kind)
+}
