@@ -147,6 +147,9 @@ function TopicOverview({ of: t }: { of: TopicDetail }) {
         <Tile name="Cleanup policy">
           {t.configs.find(c => c.name === 'cleanup.policy')?.value || '–'}
         </Tile>
+        <Tile name="Durability">
+          {durability(t.configs.find(c => c.name === 'flush.messages')?.value)}
+        </Tile>
       </div>
       <History of={{ topic: t.name }} />
       <h2>Partitions</h2>
@@ -270,4 +273,10 @@ export function TopicPage({ topic, tab = '' }: { topic: string; tab?: string }) 
         ))}
     </>
   )
+}
+
+/** Describes where the replicas hold a record when it is acknowledged, given flush.messages. */
+function durability(flushMessages?: string | null) {
+  if (!flushMessages) return '–'
+  return flushMessages === '1' ? 'On disk' : 'Page cache'
 }
