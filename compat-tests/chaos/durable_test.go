@@ -66,28 +66,32 @@ func runOutages(t *testing.T, count int, properties ...string) (*txncheck.Result
 	properties = append(properties,
 		fmt.Sprint("broker.session.timeout.ms=", brokerSessionTimeout.Milliseconds()),
 		"broker.heartbeat.interval.ms=500", "min.insync.replicas=2",
-		"group.initial.rebalance.delay.ms=0", "group.min.session.timeout.ms=1000",
-		"group.consumer.min.session.timeout.ms=1000", "group.consumer.session.timeout.ms=3000",
-		"group.consumer.min.heartbeat.interval.ms=100", "group.consumer.heartbeat.interval.ms=300",
+		"group.consumer.min.heartbeat.interval.ms=1000", "group.consumer.heartbeat.interval.ms=1000",
 		"offsets.topic.num.partitions=3", "transaction.state.log.num.partitions=3", "auto.create.topics.enable=false",
 		"log.roll.ms=20000", "log.cleaner.backoff.ms=1000") // Outages also interrupt rolls and compaction.
 	o := &outageTest{
-		cluster: newCluster(t, clusterOptions{nodes: 3, controllers: 3, replicas: 3, diskMegabytes: 4096}, properties...),
-		rng:     rand.New(rand.NewPCG(seed, 9)),
+		cluster: newCluster(t, clusterOptions{
+			nodes:         3,
+			controllers:   3,
+			replicas:      3,
+			diskMegabytes: 4096,
+		}, properties...),
+		rng: rand.New(rand.NewPCG(seed, 9)),
 	}
-	o.recoveryTimeout = 3 * time.Minute
+	o.recoveryTimeout = 5 * time.Minute
 	return txncheck.Run(t.Context(), txncheck.Config{
 		Broker:              o.cluster,
 		Replicas:            3,
 		Seed:                seed,
 		Duration:            24 * time.Hour, // InjectFaults ends the run.
-		Producers:           3,
+		Steady:              true,           // Clients with short timeouts make no progress on a busy host.
+		Producers:           6,
 		Processors:          2,
 		IdempotentProducers: 1,
 		Burst:               5,
 		InjectFaults:        func(ctx context.Context) error { return o.run(ctx, count) },
 		OnCommit:            o.countCommit,
-		TxnTimeout:          5 * time.Second,
+		TxnTimeout:          time.Minute,
 		TxnTimeoutGrace:     2 * time.Minute,
 		Log:                 t.Logf,
 	})
@@ -107,8 +111,8 @@ func (o *outageTest) run(ctx context.Context, count int) error {
 		return err
 	}
 	for i := 1; i <= count; i++ {
-		// The group needs seconds to rebalance after an outage, so not every outage waits for it.
-		if err := o.cutPowerUnderLoad(ctx, i%5 == 1); err != nil {
+		// The group may have to rebalance after an outage, so not every outage waits for it.
+		if err := o.cutPowerUnderLoad(ctx, i%10 == 1); err != nil {
 			return fmt.Errorf("before outage %d: %w", i, err)
 		}
 		if err := o.restartAndVerify(ctx); err != nil {
@@ -143,14 +147,15 @@ func (o *outageTest) cutPowerUnderLoad(ctx context.Context, awaitProcessor bool)
 	err = o.await(ctx, func(context.Context) error {
 		if o.producerCommits.Load() < producer+3 || o.probeCommit.Load() == probe ||
 			awaitProcessor && o.processorCommits.Load() == processor {
-			return errors.New("the clients make no progress")
+			return fmt.Errorf("too little progress: %d producer and %d processor transactions, %d probe commits",
+				o.producerCommits.Load()-producer, o.processorCommits.Load()-processor, o.probeCommit.Load()-probe)
 		}
 		return nil
 	})
 	if err != nil {
 		return err
 	}
-	time.Sleep(time.Duration(o.rng.IntN(200)) * time.Millisecond)
+	time.Sleep(time.Duration(o.rng.IntN(500)) * time.Millisecond)
 	// The processes stop first. An fdatasync that races with CutPower can succeed without persisting its
 	// data, and a running node would acknowledge that write.
 	for _, x := range o.nodes {

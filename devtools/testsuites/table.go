@@ -194,11 +194,15 @@ func chaosSuites() []suite {
 		name: "matrix-durable", doc: "The crash cells and the disk faults of both matrices in durable mode",
 		full: storageMatrix + ` -parallel 12 -matrix.durable -matrix.cover -matrix.cells '/crash$' && ` +
 			durableRuntime + `-parallel 12 -full-matrix`,
-		short: storageMatrix + ` -matrix.durable -matrix.cells '^partition/.log/last/(flip-end|shortened)/leader/crash$' && ` +
+		short: storageMatrix +
+			` -matrix.durable -matrix.cells '^partition/.log/last/(flip-end|shortened)/leader/crash$' && ` +
 			durableRuntime,
 	}, {
-		name: "outages", doc: "Power failures of all nodes lose writes by default, and none in durable mode", needs: "root",
-		full:  hosts + `-run TestDefaultClusterLoses && ` + hosts + `-run TestDurableCluster -outages "${CYCLES:-100}"` + seed,
+		name:  "outages",
+		doc:   "Power failures of all nodes lose writes by default, and none in durable mode",
+		needs: "root",
+		full: hosts + `-run TestDefaultClusterLoses && ` + hosts +
+			`-run TestDurableCluster -outages "${CYCLES:-100}"` + seed,
 		short: hosts + `-run TestDefaultClusterLoses && ` + hosts + `-run TestDurableCluster -outages 3`,
 	}, {
 		name: "matrix-hosts", doc: "Each runtime fault on a broker, the controller and all of three hosts",
