@@ -338,7 +338,7 @@ func kafkaSuites() []suite {
 		name: "kafka-tests", doc: "Apache Kafka's own integration tests", needs: "kafkatests root",
 		full: kafkaTests + `-journal "$PWD/bin/kafka-tests/$(tree_id)" -resume -tests "${TESTS:-}"`,
 		short: `rm -rf bin/kafka-tests/short && ` + kafkaTests +
-			`-journal "$PWD/bin/kafka-tests/short" -short -workers 3`,
+			`-journal "$PWD/bin/kafka-tests/short" -short -workers 2`,
 	}, {
 		name: "migration", doc: "Migration from and to Apache Kafka under load", needs: "kafka",
 		full:  mixed + `-run Migration`,

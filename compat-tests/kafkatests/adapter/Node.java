@@ -54,7 +54,7 @@ final class Node {
     private volatile NodeConfig nodeConfig;
     private volatile Process process;
     private volatile boolean clusterClosing;
-    private Path logFile;
+    private volatile Path logFile;
 
     private Node(SharedServer server) {
         this.server = server;
@@ -207,7 +207,7 @@ final class Node {
         long deadline = System.nanoTime() + TimeUnit.SECONDS.toNanos(START_TIMEOUT_SECONDS);
         while (System.nanoTime() < deadline) {
             if (!isRunning()) {
-                throw new KafkaException("node " + id() + " exited: " + lastError());
+                throw new KafkaException("node " + id() + " exited: " + lastError() + controllerErrors());
             }
             try {
                 if (condition.call()) {
@@ -219,6 +219,18 @@ final class Node {
             Thread.sleep(POLL_INTERVAL_MS);
         }
         throw new TimeoutException("node " + id() + " timed out waiting for " + description);
+    }
+
+    /** Returns why the cluster's other controllers have exited, which may be why this node could not start. */
+    private String controllerErrors() throws IOException {
+        StringBuilder errors = new StringBuilder();
+        for (Node node : NODES.values()) {
+            if (node != this && node.clusterId().equals(clusterId())
+                && node.runningRoles.contains(ProcessRole.ControllerRole) && !node.isRunning()) {
+                errors.append("; node ").append(node.id()).append(" exited: ").append(node.lastError());
+            }
+        }
+        return errors.toString();
     }
 
     /** Returns the lines that follow the last structured log line, or else that line. */

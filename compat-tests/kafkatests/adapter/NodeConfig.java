@@ -23,6 +23,7 @@ final class NodeConfig {
     private static final String PRINCIPAL_BUILDER = "principal.builder.class";
     private static final String INTER_BROKER_MECHANISM = "sasl.mechanism.inter.broker.protocol";
     private static final String STANDARD_AUTHORIZER = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+    private static final String NO_OP_PERSISTER = "org.apache.kafka.server.share.persister.NoOpStatePersister";
     private static final String SERVER_RULES = "RULE:^O=A server,CN=.*$/server/,RULE:^O=A .*,CN=super-user$/server/,";
 
     /** Configs with the effect of a test's plugin class. The node still evaluates the rules and the ACLs. */
@@ -41,7 +42,7 @@ final class NodeConfig {
         "org.apache.kafka.clients.admin.ClientTelemetryTest$TelemetryExporter",
         Map.of("minikafka.client.telemetry.enable", "true"),
         // The node always persists share state, so its topic must fit a cluster of one broker.
-        "org.apache.kafka.server.share.persister.NoOpStatePersister",
+        NO_OP_PERSISTER,
         Map.of("share.coordinator.state.topic.replication.factor", "1", "share.coordinator.state.topic.min.isr", "1",
             "share.coordinator.state.topic.num.partitions", "1"));
 
@@ -141,6 +142,7 @@ final class NodeConfig {
     }
 
     private void replacePlugins() {
+        properties.replace("group.share.persister.class.name", "", NO_OP_PERSISTER); // Kafka treats both alike.
         for (String name : properties.stringPropertyNames()) {
             Map<String, String> equivalent = PLUGIN_EQUIVALENTS.get(properties.getProperty(name));
             if (equivalent != null) {

@@ -49,13 +49,10 @@ final class Replicas {
     }
 
     private List<File> liveLogDirs() throws Exception {
-        List<File> dirs = node.config().logDirs().stream().map(File::new).toList();
-        if (!node.runs(ProcessRole.BrokerRole)) {
-            return dirs;
-        }
-        Metrics metrics = node.metrics();
-        return dirs.stream()
-            .filter(dir -> metrics.sum("minikafka_log_dir_state", "dir", dir.getPath(), "state", "failed") == 0)
+        Metrics metrics = node.runs(ProcessRole.BrokerRole) ? node.metrics() : new Metrics("");
+        return node.config().logDirs().stream()
+            .filter(dir -> metrics.sum("minikafka_log_dir_state", "dir", dir, "state", "failed") == 0)
+            .map(dir -> new File(dir).getAbsoluteFile())
             .toList();
     }
 
@@ -81,7 +78,7 @@ final class Replicas {
 
     private Optional<File> directory(TopicPartition id, boolean future) {
         return node.config().logDirs().stream()
-            .flatMap(dir -> Arrays.stream(list(new File(dir))))
+            .flatMap(dir -> Arrays.stream(list(new File(dir).getAbsoluteFile())))
             .filter(dir -> future
                 ? dir.getName().startsWith(id + ".") && dir.getName().endsWith("-future")
                 : dir.getName().equals(id.toString()))
