@@ -100,10 +100,11 @@ func (e *environment) runAll(r *report, list []*target, workloads []workload) er
 		}
 		if e.profile != "" {
 			failed = e.profileAll(shared, list[0])
-			return errors.Join(failed, list[0].discard())
-		}
-		for i := range shared {
-			failed = errors.Join(failed, e.runWorkload(r, &shared[i], list))
+			fresh = nil
+		} else {
+			for i := range shared {
+				failed = errors.Join(failed, e.runWorkload(r, &shared[i], list))
+			}
 		}
 		for _, c := range slices.Concat(list, e.baselines) {
 			release := c.discard

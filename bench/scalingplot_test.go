@@ -26,12 +26,14 @@ func TestScalingExponentFitsPowerLaw(t *testing.T) {
 func TestEveryScalingWorkloadIsPlotted(t *testing.T) {
 	r := &report{Targets: []string{"minikafka", "kafka"}}
 	for i, c := range scalingWorkloads() {
-		w := r.addWorkload(&c)
+		w := &workloadResult{Workload: c.name}
+		r.setResult(w)
 		for _, name := range r.Targets {
 			w.addRun(name, metricValues{cpuPerRequest: float64(i + 1), clientCPU: 1}, resourceUsage{})
 		}
 	}
-	w := r.addWorkload(&workload{name: "exec to first Metadata"})
+	w := &workloadResult{Workload: "exec to first Metadata"}
+	r.setResult(w)
 	w.addRun("minikafka", metricValues{startupMs: 1}, resourceUsage{})
 	points := 0
 	for _, f := range r.scalingSeries() {
