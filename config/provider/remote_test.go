@@ -305,3 +305,23 @@ func TestRemoteProviderSuggestsSchemeIfServerClosesConnection(t *testing.T) {
 	_, err = mustRemote(t, EtcdClass, "url=https://"+l.Addr().String()).Document(t.Context(), "/a")
 	require.ErrorContains(t, err, "check that it serves https on this port")
 }
+
+func TestEtcdProviderBlamesCredentialsOnlyIfEtcdRejectsThem(t *testing.T) {
+	respond := func(status int) string {
+		return serve(t, func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(status) })
+	}
+	for address, isRejection := range map[string]bool{
+		"http://127.0.0.1:1":                   false,
+		respond(http.StatusServiceUnavailable): false,
+		respond(http.StatusNotFound):           false,
+		respond(http.StatusOK):                 false, // The body is malformed.
+		respond(http.StatusBadRequest):         true,
+		respond(http.StatusUnauthorized):       true,
+		respond(http.StatusPreconditionFailed): true,
+	} {
+		p := mustRemote(t, EtcdClass, "url="+address, "username=u", "password.file="+writeFile(t, "s3cret"))
+		_, err := p.Document(t.Context(), "/kafka")
+		require.Error(t, err)
+		require.Equal(t, isRejection, strings.Contains(err.Error(), "authentication failed"), err.Error())
+	}
+}

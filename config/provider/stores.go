@@ -78,12 +78,17 @@ func (e *etcdStore) fetch(ctx context.Context, s server, path string) ([]byte, e
 	var resp struct {
 		Token string `json:"token"`
 	}
-	if err := callEtcd(ctx, s, "v3/auth/authenticate", "", map[string]string{
+	err = callEtcd(ctx, s, "v3/auth/authenticate", "", map[string]string{
 		"name":     s.params[usernameParam],
 		"password": password,
-	}, &resp); err != nil {
+	}, &resp)
+	// etcd responds with 400 to wrong credentials, and with 400 or 412 if authentication is disabled.
+	if errors.Is(err, errDenied) || errors.Is(err, statusError(http.StatusBadRequest)) ||
+		errors.Is(err, statusError(http.StatusPreconditionFailed)) {
 		return nil, fmt.Errorf("authentication failed (check %s and %s, and that etcd has authentication enabled): %w",
 			usernameParam, passwordFileParam, err)
+	} else if err != nil {
+		return nil, err
 	}
 	e.token.Store(&resp.Token)
 	return e.readKey(ctx, s, path, resp.Token)
