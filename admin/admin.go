@@ -10,14 +10,15 @@ import (
 )
 
 // Cluster runs administrative operations with the permissions of one Kafka client. It is safe for
-// concurrent use.
+// concurrent use. A caller that shows results must also show Gaps.
 type Cluster struct {
 	*kadm.Client
 	raw   *kgo.Client
 	force bool // See WithForce.
+	gaps  *gapSet
 }
 
 // NewCluster returns a Cluster that sends its requests through client. The caller closes client.
 func NewCluster(client *kgo.Client) *Cluster {
-	return &Cluster{Client: kadm.NewClient(client), raw: client}
+	return &Cluster{Client: kadm.NewClient(client), raw: client, gaps: &gapSet{gaps: map[Gap]bool{}}}
 }

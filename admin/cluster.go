@@ -44,7 +44,7 @@ type Broker struct {
 // LogDir describes the disk usage of one log directory.
 type LogDir struct {
 	Path   string `json:"path"`
-	Bytes  int64  `json:"bytes"`  // Total size of all logs in the directory.
+	Bytes  int64  `json:"bytes"`  // Total size of all logs in the directory, or -1 if unknown.
 	Total  int64  `json:"total"`  // Volume size in bytes, or -1 if unknown.
 	Usable int64  `json:"usable"` // Free bytes on the volume, or -1 if unknown.
 	Error  string `json:"error,omitempty"`
@@ -149,6 +149,9 @@ func (b *Broker) setLogDirs(resp *kmsg.DescribeLogDirsResponse, err error) {
 				v.Bytes += d.Topics[j].Partitions[k].Size
 			}
 		}
+		if v.Error != "" {
+			v.Bytes = -1
+		}
 		b.LogDirs = append(b.LogDirs, v)
 	}
 	slices.SortFunc(b.LogDirs, func(a, b LogDir) int { return strings.Compare(a.Path, b.Path) })
@@ -169,7 +172,7 @@ type BrokerDetail struct {
 }
 
 // Broker describes the broker with the given ID; LeaderCount and ReplicaCount are -1. It returns
-// ErrNotFound if the broker is not in the cluster metadata.
+// the error of MissingBrokerError if the broker is not in the cluster metadata.
 func (c *Cluster) Broker(ctx context.Context, id int32) (*BrokerDetail, error) {
 	m, err := c.BrokerMetadata(ctx)
 	if err != nil {
@@ -177,7 +180,7 @@ func (c *Cluster) Broker(ctx context.Context, id int32) (*BrokerDetail, error) {
 	}
 	i := slices.IndexFunc(m.Brokers, func(b kadm.BrokerDetail) bool { return b.NodeID == id })
 	if i < 0 {
-		return nil, Errorf(ErrNotFound, "broker %d does not exist or is offline", id)
+		return nil, c.MissingBrokerError(ctx, id)
 	}
 	configs, err := c.brokerConfigs(ctx, id)
 	if err != nil {
@@ -186,4 +189,20 @@ func (c *Cluster) Broker(ctx context.Context, id int32) (*BrokerDetail, error) {
 	v := &BrokerDetail{newBroker(m.Brokers[i]), configs}
 	v.setLogDirs(kclient.Send(ctx, kclient.RetryingBroker(c.raw, id), kmsg.NewPtrDescribeLogDirsRequest()))
 	return v, nil
+}
+
+// MissingBrokerError returns the error for a broker that the cluster metadata does not list:
+// ErrUnavailable if it is registered, and otherwise ErrNotFound.
+func (c *Cluster) MissingBrokerError(ctx context.Context, id int32) error {
+	req := kmsg.NewPtrDescribeClusterRequest()
+	req.IncludeFencedBrokers = true
+	resp, err := kclient.Send(ctx, c.raw, req)
+	switch {
+	case err != nil:
+		return err
+	case slices.ContainsFunc(resp.Brokers, func(b kmsg.DescribeClusterResponseBroker) bool { return b.NodeID == id }):
+		return Errorf(ErrUnavailable, "broker %d is down; run minikafka cluster health", id)
+	}
+	// Brokers before Apache Kafka 4.0 do not list fenced brokers (KIP-1073).
+	return Errorf(ErrNotFound, "broker %d does not exist or is offline", id)
 }

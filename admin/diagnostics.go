@@ -10,6 +10,7 @@ import (
 
 	"minikafka/health"
 	"minikafka/internal/humanize"
+	"minikafka/internal/topics"
 )
 
 // Finding is a diagnosed condition that blocks clients, with its cause and a suggested fix.
@@ -46,9 +47,11 @@ func (c *Cluster) diagnosePartitions(
 	}
 	minISR, _ := c.MinISRByTopic(ctx, topics.Names()) // The other findings need no configs.
 	var findings []Finding
+	offlineLogs := kadm.TopicsSet{}
 	for _, l := range <-unavailable {
 		if include(l.Topic, l.Partition) {
 			findings = append(findings, l.Finding())
+			offlineLogs.Add(l.Topic, l.Partition)
 		}
 	}
 	exempt := sync.OnceValue(func() map[partitionKey][]int32 { return c.exemptReplicas(ctx) })
@@ -70,8 +73,34 @@ func (c *Cluster) diagnosePartitions(
 			}
 		}
 	}
+	findings = append(findings, c.diagnoseMissingOffsets(topics, stats, func(topic string, partition int32) bool {
+		return include(topic, partition) && !offlineLogs.Lookup(topic, partition)
+	})...)
 	blocked, err := c.diagnoseOpenTransactions(ctx, open, stats)
 	return append(findings, blocked...), err
+}
+
+// diagnoseMissingOffsets records a Gap for each included partition whose offsets are unknown, and returns
+// a finding for those that have a leader.
+func (c *Cluster) diagnoseMissingOffsets(
+	topics kadm.TopicDetails, stats statsByPartition, include func(topic string, partition int32) bool,
+) (findings []Finding) {
+	for _, t := range topics.Sorted() {
+		for _, p := range t.Partitions.Sorted() {
+			if !include(t.Topic, p.Partition) || stats[t.Topic][p.Partition].highWatermark >= 0 {
+				continue
+			}
+			if c.RecordGaps(PartitionGap(readOffsetsAction, p)); p.Leader >= 0 {
+				findings = append(findings, Finding{
+					fmt.Sprintf("%s-%d returns no offsets: produce and fetch requests may fail", t.Topic, p.Partition),
+					fmt.Sprintf("Its leader, broker %d, is unreachable or has lost contact with the controller.",
+						p.Leader),
+					"Run minikafka cluster health, which shows the cause and the next step.",
+				})
+			}
+		}
+	}
+	return findings
 }
 
 // exemptReplicas returns the adding replicas that do not count toward min.insync.replicas. It returns
@@ -129,6 +158,7 @@ func (c *Cluster) diagnoseOpenTransactions(
 	if ignorePartialFailure(err) != nil {
 		return nil, err
 	}
+	c.recordFailure("describe the producers of", "the blocked partitions", err)
 	blockers := map[partitionKey]kadm.DescribedProducer{}
 	var ids []int64
 	for _, p := range described.SortedProducers() {
@@ -144,26 +174,36 @@ func (c *Cluster) diagnoseOpenTransactions(
 	if ignorePartialFailure(err) != nil {
 		return nil, err
 	}
+	c.recordFailure("list", "the transactions", err)
+	gaps := c.coordinatorGaps(ctx, listTransactionsAction, topics.TransactionState)
+	for _, g := range gaps {
+		g.OmitsEntries = false // Each blocked partition has a finding regardless.
+		c.RecordGaps(g)
+	}
+	allListed := err == nil && len(gaps) == 0
 	transactions := kadm.DescribedTransactions{}
 	if names := listed.TransactionalIDs(); len(names) > 0 {
 		if transactions, err = c.DescribeTransactions(ctx, names...); ignorePartialFailure(err) != nil {
 			return nil, err
 		}
+		allListed = allListed && err == nil
 	}
 	var findings []Finding
 	for _, t := range blocked.Sorted() {
 		for _, p := range t.Partitions {
 			if producer, ok := blockers[partitionKey{t.Topic, p}]; ok {
 				findings = append(findings,
-					describeBlockingTransaction(producer, transactions, stats[t.Topic][p].highWatermark))
+					describeBlockingTransaction(producer, transactions, stats[t.Topic][p].highWatermark, allListed))
 			}
 		}
 	}
 	return findings, nil
 }
 
+// describeBlockingTransaction returns the finding for the open transaction of p. allListed is false if
+// transactions may lack some coordinators.
 func describeBlockingTransaction(
-	p kadm.DescribedProducer, transactions kadm.DescribedTransactions, highWatermark int64,
+	p kadm.DescribedProducer, transactions kadm.DescribedTransactions, highWatermark int64, allListed bool,
 ) Finding {
 	f := Finding{
 		Problem: fmt.Sprintf("%s-%d: consumers with isolation.level=read_committed are blocked at offset %d, %d behind the high watermark",
@@ -193,6 +233,12 @@ func describeBlockingTransaction(
 				t.Coordinator, p.Leader)
 			return f
 		}
+	}
+	if !allListed {
+		f.Cause = fmt.Sprintf("Producer %d has an open transaction, and a transaction coordinator is unavailable.",
+			p.ProducerID)
+		f.Remedy = "Do not abort the transaction, which may yet commit. Run minikafka cluster health."
+		return f
 	}
 	f.Cause = fmt.Sprintf(
 		"Producer %d has an open transaction that no coordinator lists. It is hanging, or you are not authorized to describe its transactional.id.",

@@ -13,7 +13,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"minikafka/internal/humanize"
 	"minikafka/internal/kclient"
 	"minikafka/internal/topics"
 	"minikafka/lock"
@@ -28,56 +27,62 @@ type Group struct {
 	Coordinator int32  `json:"coordinator"`
 	MemberCount int    `json:"memberCount"` // Number of members, or -1 if unknown.
 	// Lag is the total lag, in offsets, of all partitions that have a committed offset or are
-	// assigned to a member, or -1 if unknown. See GroupOffset.Lag.
+	// assigned to a member. It is -1 if there are none or one is unavailable. See GroupOffset.Lag.
 	Lag int64 `json:"lag"`
 }
 
-// Groups returns all groups with their lag, sorted by name. See GroupSummaries for warning.
-func (c *Cluster) Groups(ctx context.Context) (_ []Group, warning string, _ error) {
-	all, warning, err := c.GroupSummaries(ctx)
+// Groups returns all groups with their lag, sorted by name. See GroupSummaries for gaps.
+func (c *Cluster) Groups(ctx context.Context) ([]Group, error) {
+	all, err := c.GroupSummaries(ctx)
 	if err != nil {
-		return nil, "", err
+		return nil, err
 	}
-	return all, warning, c.FillGroupLag(ctx, all)
+	return all, c.FillGroupLag(ctx, all)
 }
 
+const listGroupsAction = "list the groups in"
+
 // GroupSummaries returns all groups sorted by name, with MemberCount and Lag set to -1. It fails
-// only if ListGroups fails on every broker. If it fails on some, warning says that their groups are
-// missing.
-func (c *Cluster) GroupSummaries(ctx context.Context) (all []Group, warning string, err error) {
-	var failed []int32
-	var lastErr error
-	anySucceeded := false
-	for _, shard := range c.raw.RequestSharded(ctx, kmsg.NewPtrListGroupsRequest()) {
+// only if ListGroups fails on every broker, and records a Gap for each unavailable coordinator.
+func (c *Cluster) GroupSummaries(ctx context.Context) ([]Group, error) {
+	defer c.recordCoordinatorGaps(ctx, listGroupsAction, topics.ConsumerOffsets)()
+	all, gaps, err := c.listGroups(ctx)
+	c.RecordGaps(gaps...)
+	return all, err
+}
+
+// listGroups returns the groups that the brokers list, and a gap for each broker that fails.
+func (c *Cluster) listGroups(ctx context.Context) (all []Group, gaps Gaps, err error) {
+	all = []Group{}
+	shards := c.raw.RequestSharded(ctx, kmsg.NewPtrListGroupsRequest())
+	for _, shard := range shards {
+		resp, _ := shard.Resp.(*kmsg.ListGroupsResponse)
+		if shard.Err == nil {
+			shard.Err = kclient.ResponseError(resp.ErrorCode, nil)
+		}
 		if shard.Err != nil {
-			failed = append(failed, shard.Meta.NodeID)
-			lastErr = shard.Err
+			broker := fmt.Sprint("broker ", shard.Meta.NodeID)
+			gaps = append(gaps, Gap{"list the groups on", broker, ErrorMessage(shard.Err), true})
+			err = shard.Err
 			continue
 		}
-		resp := shard.Resp.(*kmsg.ListGroupsResponse)
-		if err := kclient.ResponseError(resp.ErrorCode, nil); err != nil {
-			failed = append(failed, shard.Meta.NodeID)
-			lastErr = err
-			continue
-		}
-		anySucceeded = true
 		for _, g := range resp.Groups {
 			all = append(all, Group{g.Group, g.GroupType, g.ProtocolType, g.GroupState, shard.Meta.NodeID, -1, -1})
 		}
 	}
-	if !anySucceeded {
-		return nil, "", lastErr
-	}
-	if slices.Sort(failed); len(failed) > 0 {
-		warning = fmt.Sprintf("failed to list the groups on broker %s: %s",
-			humanize.IDs(failed, ", "), ErrorMessage(lastErr))
+	if len(gaps) == len(shards) {
+		return nil, nil, fmt.Errorf("failed to list the groups: %w", cmp.Or(err, error(kerr.BrokerNotAvailable)))
 	}
 	slices.SortFunc(all, func(a, b Group) int { return strings.Compare(a.Name, b.Name) })
-	return all, warning, nil
+	return all, gaps, nil
 }
 
-// Locks returns the holder and waiters of every distributed lock, sorted by name.
-func (c *Cluster) Locks(ctx context.Context) ([]lock.Status, error) { return lock.List(ctx, c.raw) }
+// Locks returns the holder and waiters of every distributed lock, sorted by name. It records a Gap for
+// each coordinator that is offline.
+func (c *Cluster) Locks(ctx context.Context) ([]lock.Status, error) {
+	defer c.recordCoordinatorGaps(ctx, "list the locks in", topics.ConsumerOffsets)()
+	return lock.List(ctx, c.raw)
+}
 
 // Member describes a consumer group member and its assignment.
 type Member struct {
@@ -126,21 +131,23 @@ type GroupDetail struct {
 	Offsets  []GroupOffset `json:"offsets"`
 
 	topology *streamsTopology // nil unless a streams group was described
+	// describeErr is the reason why some of the members or committed offsets are missing.
+	describeErr error
 }
 
 // Group describes the named group. It returns ErrNotFound if the group does not exist, and
 // ErrUnavailable if it may be on a broker that does not respond or in an unavailable partition.
 func (c *Cluster) Group(ctx context.Context, name string) (*GroupDetail, error) {
-	all, warning, err := c.GroupSummaries(ctx)
+	all, gaps, err := c.listGroups(ctx)
 	if err != nil {
 		return nil, err
 	}
 	i := slices.IndexFunc(all, func(g Group) bool { return g.Name == name })
-	if i < 0 && warning == "" {
-		warning = c.unavailableGroupsWarning(ctx)
+	if i < 0 && len(gaps) == 0 {
+		gaps = c.coordinatorGaps(ctx, listGroupsAction, topics.ConsumerOffsets)
 	}
-	if i < 0 && warning != "" {
-		return nil, Errorf(ErrUnavailable, "cannot find group %q: %s", name, warning)
+	if i < 0 && len(gaps) > 0 {
+		return nil, Errorf(ErrUnavailable, "cannot find group %q: %s", name, strings.Join(gaps.Messages(), "; "))
 	}
 	if i < 0 {
 		return nil, Errorf(ErrNotFound, "group %q does not exist", name)
@@ -161,44 +168,6 @@ func (c *Cluster) Group(ctx context.Context, name string) (*GroupDetail, error) 
 	}
 	v.setOffsets(committed)
 	return v, c.fillLag(ctx, v)
-}
-
-// unavailableGroupsWarning names a partition of the offsets topic that has no leader or whose log is
-// offline, because ListGroups omits its groups without an error. It returns "" if none is known.
-func (c *Cluster) unavailableGroupsWarning(ctx context.Context) string {
-	t, err := c.FindTopic(ctx, topics.ConsumerOffsets)
-	if err != nil {
-		return "" // The topic does not exist, or the principal may not describe it.
-	}
-	warning := func(partition int32) string {
-		return fmt.Sprintf("%s-%d, which stores groups, is unavailable; run minikafka cluster health",
-			t.Topic, partition)
-	}
-	byLeader := map[int32][]kmsg.ListOffsetsRequestTopicPartition{}
-	for _, p := range t.Partitions.Sorted() {
-		if p.Leader < 0 {
-			return warning(p.Partition)
-		}
-		partition := kmsg.NewListOffsetsRequestTopicPartition()
-		partition.Partition = p.Partition
-		partition.Timestamp = earliestTimestamp
-		byLeader[p.Leader] = append(byLeader[p.Leader], partition)
-	}
-	for _, leader := range slices.Sorted(maps.Keys(byLeader)) {
-		req := kmsg.NewPtrListOffsetsRequest()
-		req.Topics = []kmsg.ListOffsetsRequestTopic{{Topic: t.Topic, Partitions: byLeader[leader]}}
-		// A sharded request would retry the storage error.
-		resp, err := kclient.Send(ctx, kclient.Broker(c.raw, leader), req)
-		if err != nil || len(resp.Topics) == 0 {
-			continue
-		}
-		for _, p := range resp.Topics[0].Partitions {
-			if p.ErrorCode == kerr.KafkaStorageError.Code {
-				return warning(p.Partition)
-			}
-		}
-	}
-	return ""
 }
 
 // DeleteInactiveGroup deletes a group and its committed offsets. It returns ErrRejected if the

@@ -35,6 +35,6 @@ func TestGroupInCorruptPartitionIsNotReportedAsMissing(t *testing.T) {
 	require.EventuallyWithT(t, func(collect *assert.CollectT) {
 		_, err := c.Group(t.Context(), "g")
 		assert.ErrorIs(collect, err, ErrUnavailable)
-		assert.ErrorContains(collect, err, "__consumer_offsets-0, which stores groups, is unavailable")
+		assert.ErrorContains(collect, err, "failed to list the groups in __consumer_offsets-0")
 	}, time.Minute, 20*time.Millisecond)
 }

@@ -33,7 +33,7 @@ type History struct {
 	Times      []float64 `json:"times"` // Unix seconds.
 	// Series holds one value per time, which is nil if unknown. docs/guides/console.md lists the names.
 	Series map[string][]*float32 `json:"series"`
-	// Warnings names the brokers whose data is missing.
+	// Warnings describes the data that is missing.
 	Warnings []string `json:"warnings"`
 }
 
@@ -47,11 +47,19 @@ type Events struct {
 // History returns the samples that the brokers retain. It requires DESCRIBE on the cluster. Apache
 // Kafka brokers have no history, which results in a warning.
 func (c *Cluster) History(ctx context.Context, q HistoryQuery) (*History, error) {
-	results, warnings, err := c.queryHistory(ctx, q.Broker, history.Query{Topic: q.Topic, Group: q.Group})
+	results, warnings, unresponsive, err := c.queryHistory(ctx, q.Broker, history.Query{Topic: q.Topic, Group: q.Group})
 	if err != nil {
 		return nil, err
 	}
 	merged := history.Merge(results)
+	if n := len(merged.Times); n > 0 && slices.Contains(merged.UnknownLag, merged.Times[n-1]) {
+		warnings = append(warnings,
+			"The consumer lag is unknown: a partition or coordinator is unavailable, or there are too many groups.")
+	}
+	// A broker that is not fenced may still coordinate groups, whose lag the sum would omit.
+	if unresponsive && q.Group == "" {
+		clear(merged.Series[history.Lag.String()])
+	}
 	h := &History{IntervalMs: merged.IntervalMs, Times: []float64{}, Series: merged.Series, Warnings: warnings}
 	for _, ms := range merged.Times {
 		h.Times = append(h.Times, float64(ms)/1000)
@@ -62,7 +70,7 @@ func (c *Cluster) History(ctx context.Context, q HistoryQuery) (*History, error)
 // Events returns the events from the broker that has recorded them longest. It requires DESCRIBE on
 // the cluster.
 func (c *Cluster) Events(ctx context.Context) (*Events, error) {
-	results, warnings, err := c.queryHistory(ctx, nil, history.Query{Events: true})
+	results, warnings, _, err := c.queryHistory(ctx, nil, history.Query{Events: true})
 	if err != nil {
 		return nil, err
 	}
@@ -75,21 +83,21 @@ func (c *Cluster) Events(ctx context.Context) (*Events, error) {
 }
 
 // queryHistory sends q to one broker, or to all if only is nil. It returns a warning for each broker
-// without a result.
+// without a result, and whether the request failed for an unfenced broker.
 func (c *Cluster) queryHistory(
 	ctx context.Context, only *int32, q history.Query,
-) (results []*history.Result, warnings []string, err error) {
+) (results []*history.Result, warnings []string, unresponsive bool, err error) {
 	req := kmsg.NewPtrDescribeClusterRequest()
 	req.IncludeFencedBrokers = true
 	resp, err := kclient.Send(ctx, c.raw, req)
 	if err != nil {
-		return nil, nil, err
+		return nil, nil, false, err
 	}
 	brokers := slices.DeleteFunc(resp.Brokers, func(b kmsg.DescribeClusterResponseBroker) bool {
 		return only != nil && b.NodeID != *only
 	})
 	if only != nil && len(brokers) == 0 {
-		return nil, nil, Errorf(ErrNotFound, "broker %d is not registered", *only)
+		return nil, nil, false, Errorf(ErrNotFound, "broker %d is not registered", *only)
 	}
 	var unfenced []int32
 	for _, b := range brokers {
@@ -106,7 +114,8 @@ func (c *Cluster) queryHistory(
 		var reason string
 		switch {
 		case IsAuthorizationError(errs[b.NodeID]):
-			return nil, nil, fmt.Errorf("the history requires DESCRIBE on the cluster: %w", errs[b.NodeID])
+			return nil, nil, false,
+				fmt.Errorf("the history requires DESCRIBE on the cluster: %w", errs[b.NodeID])
 		case errs[b.NodeID] != nil:
 			reason = ErrorMessage(errs[b.NodeID])
 		case b.IsFenced:
@@ -126,7 +135,7 @@ func (c *Cluster) queryHistory(
 		}
 		warnings = append(warnings, fmt.Sprintf("The history of broker %d is missing: %s.", b.NodeID, reason))
 	}
-	return results, warnings, nil
+	return results, warnings, len(errs) > 0, nil
 }
 
 // startsLate reports whether another broker has much older samples than r, as after a restart. all

@@ -20,6 +20,9 @@ type Record struct {
 	Key, Value []byte // A nil slice represents a null key or value.
 	// Headers yields the name and value of each record header. It must not be nil.
 	Headers iter.Seq2[[]byte, []byte]
+	// Transaction is "aborted", "open" or "unknown" for a transactional record that is not known to be
+	// committed, and otherwise empty.
+	Transaction string
 }
 
 // jsonChunkBytes is the number of bytes of a field that are JSON-encoded at a time.
@@ -58,6 +61,10 @@ func (r *Record) WriteJSON(w *bufio.Writer) error {
 	}
 	if prefix == `,` {
 		l.writeRaw(`]`)
+	}
+	if r.Transaction != "" {
+		l.writeRaw(`,"transaction":`)
+		l.writeQuoted([]byte(r.Transaction))
 	}
 	if l.base64 {
 		l.writeRaw(`,"base64":true`)

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 
 	"minikafka/internal/topics"
 )
@@ -21,20 +22,22 @@ func (c *Cluster) FillGroupLag(ctx context.Context, groups []Group) error {
 }
 
 // TopicConsumers returns the groups that have a committed offset or an assigned partition in a
-// topic, sorted by name. MemberCount and Lag cover only that topic. See GroupSummaries for warning.
-func (c *Cluster) TopicConsumers(ctx context.Context, topic string) (_ []Group, warning string, _ error) {
+// topic, sorted by name. MemberCount and Lag cover only that topic. See GroupSummaries for gaps.
+func (c *Cluster) TopicConsumers(ctx context.Context, topic string) ([]Group, error) {
 	if _, err := c.FindTopic(ctx, topic); err != nil {
-		return nil, "", err
+		return nil, err
 	}
-	all, warning, err := c.GroupSummaries(ctx)
+	all, err := c.GroupSummaries(ctx)
 	if err != nil {
-		return nil, "", err
+		return nil, err
 	}
 	var details []*GroupDetail
 	for _, d := range c.describeGroups(ctx, all) {
 		d.Offsets = slices.DeleteFunc(d.Offsets, func(o GroupOffset) bool { return o.Topic != topic })
 		if len(d.Offsets) > 0 {
 			details = append(details, d)
+		} else if isOutage(d.describeErr) {
+			c.RecordGaps(Gap{describeGroupAction, d.Name, ErrorMessage(d.describeErr), true})
 		}
 	}
 	err = c.fillLag(ctx, details...)
@@ -49,7 +52,7 @@ func (c *Cluster) TopicConsumers(ctx context.Context, topic string) (_ []Group, 
 		d.MemberCount = min(d.MemberCount, members)
 		consumers = append(consumers, d.Group)
 	}
-	return consumers, warning, err
+	return consumers, err
 }
 
 // describeGroups returns the members and committed offsets of groups, in the same order. A group
@@ -66,20 +69,28 @@ func (c *Cluster) describeGroups(ctx context.Context, groups []Group) []*GroupDe
 			names = append(names, g.Name)
 		}
 	}
-	if IsAuthorizationError(c.fillShareGroups(ctx, shared...)) {
-		for _, d := range shared {
-			if d.MemberCount < 0 { // See the same case below.
-				_ = c.fillShareGroups(ctx, d)
-			}
+	shareErr := c.fillShareGroups(ctx, shared...)
+	for _, d := range shared {
+		if d.MemberCount < 0 {
+			d.describeErr = shareErr
+		}
+		if IsAuthorizationError(d.describeErr) { // See the same case below.
+			d.describeErr = c.fillShareGroups(ctx, d)
 		}
 	}
 	committed := c.FetchManyOffsets(ctx, names...)
-	readable = slices.DeleteFunc(readable, func(d *GroupDetail) bool { return committed[d.Name].Err != nil })
+	readable = slices.DeleteFunc(readable, func(d *GroupDetail) bool {
+		d.describeErr = committed[d.Name].Err
+		return d.describeErr != nil
+	})
 	err := c.fillMembers(ctx, readable)
 	for _, d := range readable {
+		if d.MemberCount < 0 {
+			d.describeErr = err
+		}
 		// kadm drops the rest of a response at the first authorization error.
-		if d.MemberCount < 0 && IsAuthorizationError(err) {
-			_ = c.fillMembers(ctx, []*GroupDetail{d})
+		if IsAuthorizationError(d.describeErr) {
+			d.describeErr = c.fillMembers(ctx, []*GroupDetail{d})
 		}
 		d.setOffsets(committed[d.Name].Fetched)
 	}
@@ -112,16 +123,27 @@ func (v *GroupDetail) setOffsets(committed kadm.OffsetResponses) {
 			}
 			if commit, ok := committed.Lookup(t.Topic, p); ok && commit.Err == nil {
 				o.Committed = commit.At
+			} else if isOutage(commit.Err) {
+				v.describeErr = commit.Err
 			}
 			v.Offsets = append(v.Offsets, o)
 		}
 	}
 }
 
-// fillLag sets the log offsets and lag of the groups' Offsets, and each group's total lag.
+const describeGroupAction = "describe group"
+
+// isOutage reports whether err is a failure other than a denial or the absence of a resource.
+func isOutage(err error) bool {
+	return err != nil && !IsAuthorizationError(err) && !IsNotFound(err) && !hasErrorCode(err, kerr.UnknownTopicID)
+}
+
+// fillLag sets the log offsets and lag of the groups' Offsets, and each group's total lag. It records
+// a Gap for each group and partition that is unavailable.
 func (c *Cluster) fillLag(ctx context.Context, groups ...*GroupDetail) error {
 	set := kadm.TopicsSet{}
 	for _, g := range groups {
+		c.recordFailure(describeGroupAction, g.Name, g.describeErr)
 		for _, o := range g.Offsets {
 			set.Add(o.Topic, o.Partition)
 		}
@@ -135,27 +157,47 @@ func (c *Cluster) fillLag(ctx context.Context, groups ...*GroupDetail) error {
 	}
 	stats := c.fetchPartitionOffsets(ctx, m.Topics)
 	for _, g := range groups {
+		isComplete := !isOutage(g.describeErr)
 		for i := range g.Offsets {
 			o := &g.Offsets[i]
 			e := stats[o.Topic][o.Partition]
 			if e == nil { // The topic was deleted.
 				continue
 			}
-			o.LogStartOffset = e.logStartOffset
-			o.HighWatermark = e.highWatermark
-			o.LastStableOffset = e.lastStableOffset
-			position := o.Committed
-			if position < 0 && o.Member != "" {
-				position = o.LogStartOffset
-			}
-			if position >= 0 && o.HighWatermark >= 0 && !topics.IsLockToken(g.Name, o.Topic) &&
-				g.Type != ShareGroupType {
-				o.Lag = max(o.HighWatermark-position, 0)
+			if !g.setPartitionLag(o, e) {
+				isComplete = false
+				c.RecordGaps(PartitionGap(readOffsetsAction, m.Topics[o.Topic].Partitions[o.Partition]))
 			}
 			if o.Lag >= 0 {
 				g.Lag = max(g.Lag, 0) + o.Lag
 			}
 		}
+		if !isComplete {
+			g.Lag = -1
+		}
 	}
 	return ctx.Err()
+}
+
+// setPartitionLag sets the log offsets and lag of o. It returns false if the lag is unknown because
+// the partition is unavailable.
+func (v *GroupDetail) setPartitionLag(o *GroupOffset, e *partitionStats) bool {
+	o.LogStartOffset = e.logStartOffset
+	o.HighWatermark = e.highWatermark
+	o.LastStableOffset = e.lastStableOffset
+	position := o.Committed
+	switch {
+	case topics.IsLockToken(v.Name, o.Topic):
+		return true
+	case v.Type == ShareGroupType: // The coordinator has computed the lag.
+		return o.Lag >= 0 || o.HighWatermark >= 0
+	case position < 0 && o.Member == "":
+		return true
+	case position < 0:
+		position = o.LogStartOffset
+	}
+	if position >= 0 && o.HighWatermark >= 0 {
+		o.Lag = max(o.HighWatermark-position, 0)
+	}
+	return o.Lag >= 0
 }

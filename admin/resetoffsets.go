@@ -1,11 +1,14 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+
+	"minikafka/internal/topics"
 )
 
 // OffsetReset is a request to reset a group's committed offsets.
@@ -18,6 +21,8 @@ type OffsetReset struct {
 	// a committed offset are skipped.
 	ShiftBy int64
 	DryRun  bool // Compute the new offsets without committing them.
+	// Create allows a group that does not exist, which then starts at the new offsets. It requires Topics.
+	Create bool
 }
 
 // OffsetChange holds a partition's committed offset or log start offset before and after a change.
@@ -25,7 +30,7 @@ type OffsetChange struct {
 	Topic     string `json:"topic"`
 	Partition int32  `json:"partition"`
 	From      int64  `json:"from"` // From is -1 if there was no committed offset.
-	To        int64  `json:"to"`
+	To        int64  `json:"to"`   // To is -1 if the committed offset is deleted.
 }
 
 // ResetGroupOffsets commits new offsets in one request and returns the changes. It returns
@@ -35,13 +40,9 @@ func (c *Cluster) ResetGroupOffsets(ctx context.Context, group string, reset Off
 	if reset.To != "" && reset.ShiftBy != 0 {
 		return nil, Errorf(ErrInvalidArgument, "an offset reset takes either a position or a shift, not both")
 	}
-	g, err := c.Group(ctx, group)
+	g, err := c.findGroupToReset(ctx, group, reset)
 	if err != nil {
 		return nil, err
-	}
-	if len(g.Members) > 0 {
-		return nil, Errorf(ErrRejected, "group %s has %d active member(s); stop them before resetting offsets",
-			g.Name, len(g.Members))
 	}
 	committed := map[string]map[int32]int64{}
 	for _, o := range g.Offsets {
@@ -74,6 +75,77 @@ func (c *Cluster) ResetGroupOffsets(ctx context.Context, group string, reset Off
 		return changes, c.alterShareOffsets(ctx, g.Name, offsets)
 	}
 	return changes, MutationError(c.CommitAllOffsets(ctx, g.Name, offsets), "")
+}
+
+// findGroupToReset returns the inactive group that reset applies to, which may be a new one.
+func (c *Cluster) findGroupToReset(ctx context.Context, name string, reset OffsetReset) (*GroupDetail, error) {
+	if reset.Create && (len(reset.Topics) == 0 || reset.ShiftBy != 0) {
+		return nil, Errorf(ErrInvalidArgument, "a new group needs topics and a position")
+	}
+	g, err := c.Group(ctx, name)
+	switch {
+	case reset.Create && IsNotFound(err):
+		return &GroupDetail{Group: Group{Name: name}}, nil
+	case err != nil:
+		return nil, err
+	case len(g.Members) > 0:
+		return nil, Errorf(ErrRejected, "group %s has %d active member(s); stop them before resetting offsets",
+			g.Name, len(g.Members))
+	}
+	return g, nil
+}
+
+// DeleteGroupOffsets deletes a group's committed offsets for a topic, or for some of its partitions, and
+// returns them with To set to -1. With dryRun, it only returns them. It returns ErrNotFound if there are
+// none, and ErrRejected if the group consumes the topic (KIP-496). The offsets of a share group can be
+// deleted only for a whole topic, and only while it has no members.
+func (c *Cluster) DeleteGroupOffsets(
+	ctx context.Context, group, topic string, partitions []int32, dryRun bool,
+) ([]OffsetChange, error) {
+	g, err := c.Group(ctx, group)
+	if err != nil {
+		return nil, err
+	}
+	changes, err := g.planOffsetDeletion(topic, partitions)
+	if err != nil || dryRun {
+		return changes, err
+	}
+	if g.Type == ShareGroupType {
+		return changes, MutationError(c.deleteShareOffsets(ctx, group, topic), "")
+	}
+	set := kadm.TopicsSet{}
+	for _, change := range changes {
+		set.Add(topic, change.Partition)
+	}
+	results, err := c.DeleteOffsets(ctx, group, set)
+	return changes, MutationError(cmp.Or(err, results.Error()), "")
+}
+
+func (v *GroupDetail) planOffsetDeletion(topic string, partitions []int32) (changes []OffsetChange, _ error) {
+	switch {
+	case v.Type == ShareGroupType && len(partitions) > 0:
+		return nil, Errorf(ErrInvalidArgument, "the offsets of a share group can be deleted only for a whole topic")
+	case topics.IsLockToken(v.Name, topic):
+		return nil, Errorf(ErrRejected, "this offset is a lock's fencing token; deleting it can make tokens repeat")
+	}
+	for _, o := range v.Offsets {
+		if o.Member != "" && (o.Topic == topic || v.Type == ShareGroupType) {
+			return nil, Errorf(ErrRejected, "group %s is consuming topic %s; stop its consumers first", v.Name, o.Topic)
+		}
+		hasOffset := o.Committed >= 0 || v.Type == ShareGroupType
+		if o.Topic == topic && hasOffset && (len(partitions) == 0 || slices.Contains(partitions, o.Partition)) {
+			changes = append(changes, OffsetChange{topic, o.Partition, o.Committed, -1})
+		}
+	}
+	for _, p := range partitions {
+		if !slices.ContainsFunc(changes, func(change OffsetChange) bool { return change.Partition == p }) {
+			return nil, Errorf(ErrNotFound, "group %s has no committed offset for %s-%d", v.Name, topic, p)
+		}
+	}
+	if len(changes) == 0 {
+		return nil, Errorf(ErrNotFound, "group %s has no committed offsets for topic %s", v.Name, topic)
+	}
+	return changes, nil
 }
 
 // planOffsetReset computes the new offsets of one topic. It never returns a partial plan.

@@ -21,15 +21,13 @@ type ShareDelivery struct {
 	// Partitions is sorted by topic and partition. It has only the share partitions that their
 	// leaders have loaded, which requires a connected member. Apache Kafka reports none.
 	Partitions []sharestats.Partition `json:"partitions"`
-	// FailedBrokers lists the brokers that did not respond.
-	FailedBrokers []int32 `json:"failedBrokers"`
 	// Configs holds the group's share.* and errors.deadletterqueue.* configs, including defaults. It
 	// is empty unless the principal has DescribeConfigs on the group.
 	Configs map[string]string `json:"configs"`
 }
 
 // ShareDelivery queries all brokers for a share group's delivery statistics. It needs Describe on
-// the group, and omits the topics that the principal may not describe.
+// the group, and omits the topics that the principal may not describe. Each broker that fails is a Gap.
 func (c *Cluster) ShareDelivery(ctx context.Context, group string) (*ShareDelivery, error) {
 	m, err := c.BrokerMetadata(ctx)
 	if err != nil {
@@ -37,7 +35,7 @@ func (c *Cluster) ShareDelivery(ctx context.Context, group string) (*ShareDelive
 	}
 	ctx, cancel := context.WithTimeout(ctx, nodeTimeout)
 	defer cancel()
-	d := &ShareDelivery{Partitions: []sharestats.Partition{}, FailedBrokers: []int32{}}
+	d := &ShareDelivery{Partitions: []sharestats.Partition{}}
 	var wg sync.WaitGroup
 	wg.Go(func() { d.Configs = c.shareGroupConfigs(ctx, group) })
 	ids := m.Brokers.NodeIDs()
@@ -47,9 +45,8 @@ func (c *Cluster) ShareDelivery(ctx context.Context, group string) (*ShareDelive
 		})
 	wg.Wait()
 	for _, id := range ids {
-		if d.Partitions = append(d.Partitions, partitions[id]...); errs[id] != nil {
-			d.FailedBrokers = append(d.FailedBrokers, id)
-		}
+		d.Partitions = append(d.Partitions, partitions[id]...)
+		c.recordFailure("read the delivery counts of", fmt.Sprint("broker ", id), errs[id])
 	}
 	if len(errs) > 0 && len(partitions) == 0 {
 		return nil, errs[ids[0]]
@@ -97,7 +94,8 @@ func requestShareStats(
 
 // shareGroupConfigs returns no configs if DescribeConfigs fails.
 func (c *Cluster) shareGroupConfigs(ctx context.Context, group string) map[string]string {
-	described, _ := kclient.DescribeResource(ctx, c.raw, kclient.ConfigQuery{Resource: kclient.GroupResource(group)})
+	described, err := kclient.DescribeResource(ctx, c.raw, kclient.ConfigQuery{Resource: kclient.GroupResource(group)})
+	c.recordFailure("read the configs of group", group, err)
 	configs := map[string]string{}
 	for i := range described.Entries {
 		e := &described.Entries[i]

@@ -9,6 +9,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/internal/kclient"
 )
 
 // ShareGroupType is the Type of a share group (KIP-932).
@@ -60,6 +63,8 @@ func (v *GroupDetail) setShareOffsets(offsets kadm.ShareOffsets) {
 		// The lag is negative if it is unknown, or if the start offset is beyond the log.
 		if s, ok := offsets[o.Topic][o.Partition]; ok && s.Err == nil && s.Lag >= 0 {
 			o.Lag = s.Lag
+		} else if isOutage(s.Err) {
+			v.describeErr = s.Err
 		}
 	}
 }
@@ -77,4 +82,20 @@ func (c *Cluster) alterShareOffsets(ctx context.Context, group string, offsets k
 			topic, partition, cause)
 	})
 	return MutationError(err, "")
+}
+
+// deleteShareOffsets deletes the start offsets and the delivery state of a share group for a topic.
+func (c *Cluster) deleteShareOffsets(ctx context.Context, group, topic string) error {
+	req := kmsg.NewPtrDeleteShareGroupOffsetsRequest()
+	req.GroupID = group
+	req.Topics = []kmsg.DeleteShareGroupOffsetsRequestTopic{{Topic: topic}}
+	resp, err := kclient.Send(ctx, c.raw, req)
+	if err != nil {
+		return err
+	}
+	err = kclient.ResponseError(resp.ErrorCode, resp.ErrorMessage)
+	for _, t := range resp.Topics {
+		err = cmp.Or(err, kclient.ResponseError(t.ErrorCode, t.ErrorMessage))
+	}
+	return err
 }

@@ -28,6 +28,9 @@ type Topic struct {
 	// the cause for one of them.
 	Unavailable       int    `json:"unavailable,omitempty"`
 	UnavailableReason string `json:"unavailableReason,omitempty"`
+	// Unresponsive is the number of other partitions whose leader returned no offsets. Their state is
+	// unknown: without a controller quorum, a broker that has stopped remains a leader.
+	Unresponsive int `json:"unresponsive,omitempty"`
 	// ApproxRecordCount is the number of readable offsets, which is an upper bound on the record
 	// count, or -1 if unknown.
 	ApproxRecordCount int64 `json:"approxRecordCount"`
@@ -100,6 +103,8 @@ type partitionStats struct {
 	lastStableOffset              int64
 	bytes                         int64 // Size of the partition's largest replica.
 }
+
+const readOffsetsAction = "read the offsets of"
 
 type statsByPartition map[string]map[int32]*partitionStats
 
@@ -190,6 +195,9 @@ func (c *Cluster) Topic(ctx context.Context, name string) (*TopicDetail, error) 
 	}
 	for _, p := range t.Partitions.Sorted() {
 		e := stats[t.Topic][p.Partition]
+		if e.highWatermark < 0 {
+			c.RecordGaps(PartitionGap(readOffsetsAction, p))
+		}
 		isr := append([]int32{}, p.ISR...) // An empty ISR must not be encoded as null.
 		v.Partitions = append(v.Partitions, Partition{
 			p.Partition, p.Leader, p.LeaderEpoch, p.Replicas, isr, e.logStartOffset, e.highWatermark,

@@ -23,12 +23,14 @@ func (c *Cluster) FillTopicSizes(ctx context.Context, topics []*Topic) error {
 	return ctx.Err()
 }
 
-// FillTopicBytes sets Bytes to the total size of the leader replicas whose brokers respond.
+// FillTopicBytes sets Bytes to the total size of the leader replicas, or to -1 if one is unavailable.
 func (c *Cluster) FillTopicBytes(ctx context.Context, topics []*Topic) {
 	for _, t := range topics {
 		t.Bytes = -1
 	}
 	var mu sync.Mutex
+	var isDenied bool
+	counts := make(map[*Topic]int, len(topics))
 	forEachLeader(topics, func(leader int32, led []ledPartitions, byName map[string]*Topic) {
 		req := kmsg.NewPtrDescribeLogDirsRequest()
 		req.Topics = make([]kmsg.DescribeLogDirsRequestTopic, len(led))
@@ -42,20 +44,32 @@ func (c *Cluster) FillTopicBytes(ctx context.Context, topics []*Topic) {
 		}
 		mu.Lock()
 		defer mu.Unlock()
+		isDenied = isDenied || resp.ErrorCode == kerr.ClusterAuthorizationFailed.Code
 		for _, dir := range resp.Dirs {
 			for _, t := range dir.Topics {
 				for _, p := range t.Partitions {
 					if v := byName[t.Topic]; v != nil && !p.IsFuture {
 						v.Bytes = max(v.Bytes, 0) + p.Size
+						counts[v]++
 					}
 				}
 			}
 		}
 	})
+	for _, t := range topics {
+		if counts[t] < t.Partitions && !isDenied {
+			t.Bytes = -1
+			c.RecordGaps(topicSizeGap(t))
+		}
+	}
 }
 
-// FillRecordCounts sets ApproxRecordCount from the partitions that have a leader. It is -1 if one
-// of the leaders does not respond. It also sets Unavailable and UnavailableReason.
+func topicSizeGap(t *Topic) Gap {
+	return Gap{Action: "read the size of", Subject: t.Name, Cause: "not all partitions are available"}
+}
+
+// FillRecordCounts sets ApproxRecordCount, which is -1 if a partition is unavailable. It also sets
+// Unavailable, UnavailableReason and Unresponsive.
 func (c *Cluster) FillRecordCounts(ctx context.Context, topics []*Topic) {
 	for _, t := range topics {
 		t.Unavailable = 0
@@ -87,9 +101,11 @@ func (c *Cluster) FillRecordCounts(ctx context.Context, topics []*Topic) {
 			}
 		})
 	})
-	for t, n := range responses {
-		if n < t.Partitions-t.Offline {
+	for _, t := range topics {
+		t.Unresponsive = t.Partitions - t.Offline - t.Unavailable - responses[t]
+		if responses[t] < t.Partitions {
 			t.ApproxRecordCount = -1
+			c.RecordGaps(topicSizeGap(t))
 		}
 	}
 }

@@ -30,9 +30,13 @@ type Transaction struct {
 	Partitions map[string][]int32 `json:"partitions"`
 }
 
+const listTransactionsAction = "list the transactions in"
+
 // Transactions returns the transactional IDs that the principal may describe, sorted by ID. With
-// states, it returns only those in one of the states. It fails if any broker does not respond.
+// states, it returns only those in one of the states. It fails if any broker does not respond, and
+// records a Gap for each coordinator that is offline.
 func (c *Cluster) Transactions(ctx context.Context, states ...string) ([]Transaction, error) {
+	defer c.recordCoordinatorGaps(ctx, listTransactionsAction, topics.TransactionState)()
 	return c.listTransactions(ctx, nil, states)
 }
 
@@ -123,7 +127,7 @@ type HangingTransaction struct {
 }
 
 // HangingTransactions returns the hanging transactions of the given topics, or of all topics, whose
-// last write is older than minAge. Partitions without a leader are skipped. A transaction whose ID
+// last write is older than minAge. Each partition without a leader is a Gap. A transaction whose ID
 // the principal may not describe looks untracked, so minAge should be DefaultHangingAge.
 func (c *Cluster) HangingTransactions(
 	ctx context.Context, minAge time.Duration, topics ...string,
@@ -151,12 +155,15 @@ func (c *Cluster) transactionCandidates(ctx context.Context, topics []string) (k
 		m.Topics.EachPartition(func(p kadm.PartitionDetail) {
 			if p.Leader >= 0 {
 				set.Add(p.Topic, p.Partition)
+			} else {
+				c.recordUnsearchedPartition(p.Topic, p.Partition)
 			}
 		})
 		return set, cmp.Or(err, m.Topics.Error())
 	}
 	// With 10,000 topics, querying the leaders directly is several times faster than kadm.
 	all, err := c.TopicSummaries(ctx, "", true)
+	c.recordOfflinePartitions(all)
 	var mu sync.Mutex
 	forEachLeader(all, func(leader int32, led []ledPartitions, _ map[string]*Topic) {
 		req := kmsg.NewPtrDescribeProducersRequest()
@@ -183,6 +190,22 @@ func (c *Cluster) transactionCandidates(ctx context.Context, topics []string) (k
 		}
 	})
 	return set, err
+}
+
+func (c *Cluster) recordOfflinePartitions(all []*Topic) {
+	for _, t := range all {
+		for i := range t.partitions {
+			if t.partitions[i].Leader < 0 {
+				c.recordUnsearchedPartition(t.Name, t.partitions[i].Partition)
+			}
+		}
+	}
+}
+
+func (c *Cluster) recordUnsearchedPartition(topic string, partition int32) {
+	g := PartitionGap("search", kadm.PartitionDetail{Topic: topic, Partition: partition, Leader: -1})
+	g.OmitsEntries = true
+	c.RecordGaps(g)
 }
 
 func hasOpenTransaction(p kmsg.DescribeProducersResponseTopicPartitionActiveProducer) bool {
@@ -216,8 +239,10 @@ func (c *Cluster) untrackedTransactions(ctx context.Context, open []HangingTrans
 	for _, t := range open {
 		producerIDs = append(producerIDs, t.ProducerID)
 	}
-	if err := c.checkCoordinatorsOnline(ctx); err != nil {
-		return nil, err
+	// No broker lists the transactions of an offline coordinator, although its successor may commit them.
+	if gaps := c.coordinatorGaps(ctx, listTransactionsAction, topics.TransactionState); len(gaps) > 0 {
+		return nil, Errorf(ErrUnavailable, "cannot determine which transactions hang: %s; restart its brokers first",
+			gaps.Messages()[0])
 	}
 	tracked, err := c.listTransactions(ctx, producerIDs, nil)
 	if err != nil {
@@ -233,24 +258,6 @@ func (c *Cluster) untrackedTransactions(ctx context.Context, open []HangingTrans
 	// A transaction may have completed before its coordinator was queried.
 	stillOpen, err := c.openTransactions(ctx, set)
 	return slices.DeleteFunc(open, func(h HangingTransaction) bool { return !slices.Contains(stillOpen, h) }), err
-}
-
-// checkCoordinatorsOnline returns ErrUnavailable if a partition of the transaction log has no
-// leader. No broker lists the transactions of such a partition, although its next leader may commit
-// them. The check passes if the topic does not exist or the principal may not describe it.
-func (c *Cluster) checkCoordinatorsOnline(ctx context.Context) error {
-	t, err := c.FindTopic(ctx, topics.TransactionState)
-	if IsNotFound(err) || IsAuthorizationError(err) {
-		return nil
-	}
-	for _, p := range t.Partitions.Sorted() {
-		if p.Leader < 0 {
-			return Errorf(ErrUnavailable,
-				"cannot determine which transactions hang: %s-%d has no leader; restart its brokers first",
-				t.Topic, p.Partition)
-		}
-	}
-	return err
 }
 
 // AbortHangingTransaction writes an abort marker for the transaction that starts at startOffset. It

@@ -89,6 +89,7 @@ func (b *Broker) metricSources() metrics.Sources {
 			s.Tasks = append(s.Tasks, metrics.MirrorCounters(b.mirrors.Status())...)
 		}
 		s.Groups = b.groups
+		s.ListOffsets = b.offsetLister.ListOffsets
 		s.ShareState = b.shareCoordinator
 		s.ShareFetch = b.shareFetch
 	}

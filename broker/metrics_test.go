@@ -17,7 +17,9 @@ import (
 	"github.com/prometheus/common/model"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/broker"
 	"minikafka/broker/internal/metrics"
@@ -273,4 +275,51 @@ func TestRaftMetricsAreConsistentAcrossControllers(t *testing.T) {
 	require.EqualValues(t, 1, leaders)
 	require.Equal(t, first[raft+"current_leader"]-2, votes, "both followers must report a vote of -1")
 	require.Zero(t, errors)
+}
+
+func TestLagSumCoversAllPartitionsOrIsAbsent(t *testing.T) {
+	t.Parallel()
+	cluster := brokertest.StartWithSingleController(t, 2, "offsets.topic.num.partitions=1")
+	client, err := kgo.NewClient(kgo.SeedBrokers(cluster.Node(1).Addr), kgo.RecordPartitioner(kgo.ManualPartitioner()),
+		kgo.MetadataMinAge(10*time.Millisecond), kgo.UnknownTopicRetries(-1))
+	require.NoError(t, err)
+	t.Cleanup(client.Close)
+	type assignment = []kmsg.CreateTopicsRequestTopicReplicaAssignment
+	create := kmsg.NewPtrCreateTopicsRequest()
+	for name, replicas := range map[string]assignment{
+		"__consumer_offsets": {{Replicas: []int32{1}}},
+		"t":                  {{Replicas: []int32{1}}, {Partition: 1, Replicas: []int32{2}}},
+	} {
+		create.Topics = append(create.Topics, kmsg.CreateTopicsRequestTopic{
+			Topic: name, NumPartitions: -1, ReplicationFactor: -1, ReplicaAssignment: replicas,
+		})
+	}
+	_, err = create.RequestWith(t.Context(), client)
+	require.NoError(t, err)
+	var offsets kadm.Offsets
+	for p := range int32(2) {
+		require.NoError(t, client.ProduceSync(t.Context(), &kgo.Record{Topic: "t", Partition: p}).FirstErr())
+		offsets.AddOffset("t", p, 0, -1)
+	}
+	require.NoError(t, kadm.NewClient(client).CommitAllOffsets(t.Context(), "g", offsets))
+	awaitLag := func(want map[string]float64) {
+		t.Helper()
+		for deadline := time.Now().Add(time.Minute); ; time.Sleep(20 * time.Millisecond) {
+			m := scrapeMetrics(t, cluster.Node(1).Broker)
+			maps.DeleteFunc(m, func(name string, _ float64) bool {
+				return !strings.HasPrefix(name, "kafka_consumergroup_lag")
+			})
+			if maps.Equal(want, m) || time.Now().After(deadline) {
+				require.Equal(t, want, m)
+				return
+			}
+		}
+	}
+	awaitLag(map[string]float64{
+		"kafka_consumergroup_lag{consumergroup=g,partition=0,topic=t}": 1,
+		"kafka_consumergroup_lag{consumergroup=g,partition=1,topic=t}": 1,
+		"kafka_consumergroup_lag_sum{consumergroup=g,topic=t}":         2,
+	})
+	cluster.KillNode(2)
+	awaitLag(map[string]float64{"kafka_consumergroup_lag{consumergroup=g,partition=0,topic=t}": 1})
 }

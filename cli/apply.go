@@ -52,14 +52,15 @@ func exportCommand() *cobra.Command {
 		}
 		ctx, cancel := context.WithTimeout(s.ctx, exportTimeout)
 		defer cancel()
-		text, err := apply.Export(ctx, s.client, kinds, prefix)
+		text, gaps, err := apply.Export(ctx, s.client, kinds, prefix)
 		if err != nil && len(kinds) > 1 {
 			return fmt.Errorf("%w\nUse --kinds to export only some kinds of resources", err)
 		} else if err != nil {
 			return err
 		}
+		s.RecordGaps(gaps...)
 		_, err = s.out.Write(text)
-		return err
+		return s.reportGaps(err)
 	})
 }
 

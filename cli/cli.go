@@ -102,7 +102,7 @@ func withOutputFlag(cmd *cobra.Command, run func(*session, []string) error) *cob
 			return err
 		}
 		s.output = *output
-		return run(s, args)
+		return s.reportGaps(run(s, args))
 	})
 }
 

@@ -337,11 +337,14 @@ func TestConsumeIsolationLevel(t *testing.T) {
 	require.NoError(t, producer.BeginTransaction())
 	require.NoError(t,
 		producer.ProduceSync(t.Context(), &kgo.Record{Topic: "orders", Value: []byte("open")}).FirstErr())
+	const blocked = "warning: an open transaction blocks orders-0 at offset 1; to read past it, " +
+		"use --isolation-level read_uncommitted\n"
 	for flag, want := range map[string]string{
-		"--from-beginning":                   "plain\nopen\n",
+		"--from-beginning":                   "plain\n" + blocked,
 		"--isolation-level=read_uncommitted": "plain\nopen\n",
-		"--isolation-level=read_committed":   "plain\n",
-		"--committed":                        "plain\n",
+		"--isolation-level=read_committed":   "plain\n" + blocked,
+		"--committed":                        "plain\n" + blocked,
+		"-Xisolation.level=read_uncommitted": "plain\nopen\n",
 	} {
 		require.Equal(t, want, s.run("", "consume", "orders", "--bootstrap-server", s.broker, "-f", `%s\n`, flag), flag)
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -32,28 +33,37 @@ func clusterInfoCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return s.printResult(o, func() {
-			s.printf("Cluster %s has %s, %s and %s.\n\n",
-				o.ID, pluralize(len(o.Brokers), "broker"), pluralize(o.Topics, "topic"),
-				pluralize(o.Partitions, "partition"))
-			rows := [][]string{{"BROKER", "ADDRESS", "LEADERS", "REPLICAS", "SIZE", "FREE", "DIRECTORY"}}
-			for _, b := range o.Brokers {
-				for _, d := range b.LogDirs {
-					rows = append(rows, []string{
-						fmt.Sprint(b.ID), b.Address, fmt.Sprint(b.LeaderCount), fmt.Sprint(b.ReplicaCount),
-						humanize.Bytes(d.Bytes), humanize.Bytes(d.Usable), d.Path,
-					})
-				}
-				if len(b.LogDirs) == 0 {
-					rows = append(rows, []string{
-						fmt.Sprint(b.ID), b.Address, fmt.Sprint(b.LeaderCount), fmt.Sprint(b.ReplicaCount), "?", "?",
-						b.Error,
-					})
-				}
-			}
-			s.printTable(rows...)
-		})
+		return s.printResult(o, func() { s.printOverview(o) })
 	})
+}
+
+func (s *session) printOverview(o *admin.Overview) {
+	brokerCount := len(o.Brokers)
+	rows := [][]string{{"BROKER", "ADDRESS", "LEADERS", "REPLICAS", "SIZE", "FREE", "DIRECTORY"}}
+	for _, b := range o.Brokers {
+		row := []string{fmt.Sprint(b.ID), b.Address, fmt.Sprint(b.LeaderCount), fmt.Sprint(b.ReplicaCount)}
+		for _, d := range b.LogDirs {
+			if d.Error != "" {
+				d.Path += ": " + d.Error
+			}
+			rows = append(rows, append(slices.Clone(row), humanize.Bytes(d.Bytes), humanize.Bytes(d.Usable), d.Path))
+		}
+		if len(b.LogDirs) == 0 {
+			rows = append(rows, append(row, "?", "?", b.Error))
+		}
+	}
+	for _, id := range o.Health.DownBrokers {
+		if !slices.ContainsFunc(o.Brokers, func(b admin.Broker) bool { return b.ID == id }) {
+			rows = append(rows, []string{fmt.Sprint(id), "?", "?", "?", "?", "?", "the broker is down"})
+			brokerCount++
+		}
+	}
+	s.printf("Cluster %s has %s, %s and %s.\n\n",
+		o.ID, pluralize(brokerCount, "broker"), pluralize(o.Topics, "topic"), pluralize(o.Partitions, "partition"))
+	s.printTable(rows...)
+	if o.Health.Status != health.Healthy {
+		s.printf("\nThe cluster is %s: %s.\n", describeStatus(o.Health.Status), o.Health.Summary)
+	}
 }
 
 func clusterQuorumCommand() *cobra.Command {
@@ -92,53 +102,81 @@ type checkResult struct {
 }
 
 func doctorCommand() *cobra.Command {
-	return adminCommand(&cobra.Command{
+	cmd := &cobra.Command{
 		Use:   "doctor",
 		Short: "Diagnose cluster health, connectivity, disk space, clock skew and open file limits",
 		Args:  requireArgs("", 0, 0),
 		Long: `Check that every broker is reachable at its advertised address, report the problems that
 "cluster health" finds, and look for low disk space, clock skew, and a low open file limit on this host.
-Show whether the cluster survives the loss of any one node or rack, and what would stop.`,
-		Example: "minikafka doctor",
-	}, func(s *session, _ []string) error {
-		o, err := s.Overview(s.ctx)
+Show whether the cluster survives the loss of any one node or rack, and what would stop.
+
+--bundle also writes an archive for a bug report, with the checks, health, quorum, partitions, groups,
+transactions, configs, events and recent metrics. It has no records, credentials or logs, and omits the
+values of free-form configs. It does name hosts, directories, topics, groups and transactional IDs.`,
+		Example: "minikafka doctor\nminikafka doctor --bundle report.tar.gz",
+	}
+	bundle := cmd.Flags().String("bundle", "", "also write a .tar.gz archive for a bug report to this new file")
+	return withOutputFlag(cmd, func(s *session, _ []string) error {
+		var results []checkResult
+		err := s.withTimeout(requestTimeout, func() (err error) {
+			results, err = s.runChecks()
+			return err
+		})
+		if *bundle != "" {
+			if err := s.writeBundle(*bundle, cmd.Root().Version, results, err); err != nil {
+				return exitErrorf(exitFailure, "failed to write the bundle: %w", err)
+			}
+			_, _ = fmt.Fprintf(s.stderr, "wrote %s; review it before you share it\n", *bundle)
+		}
 		if err != nil {
 			return err
 		}
-		results := checkHealth(&o.Health)
-		for _, b := range o.Brokers {
-			results = append(results, s.checkAdvertisedAddress(b))
-			for _, d := range b.LogDirs {
-				results = append(results, checkLogDir(b, d))
-			}
-		}
-		if o.Health.Controller >= 0 {
-			results = append(results, s.checkClockSkew())
-		}
-		results = append(append(results, s.checkRedundancy(o.Brokers, &o.Health)...), checkOpenFileLimit())
-		failures := 0
-		for _, c := range results {
-			if !c.OK {
-				failures++
-			}
-		}
-		err = s.printResult(results, func() {
-			for _, c := range results {
-				switch {
-				case !c.OK:
-					s.printf("FAIL %s\n     %s\n", c.Message, c.Remedy)
-				case c.Remedy != "":
-					s.printf("WARN %s\n     %s\n", c.Message, c.Remedy)
-				default:
-					s.printf("OK   %s\n", c.Message)
-				}
-			}
-		})
-		if err == nil && failures > 0 {
-			return exitErrorf(exitFailure, "%s found", pluralize(failures, "problem"))
-		}
-		return err
+		return s.printChecks(results)
 	})
+}
+
+func (s *session) runChecks() ([]checkResult, error) {
+	o, err := s.Overview(s.ctx)
+	if err != nil {
+		return nil, err
+	}
+	results := checkHealth(&o.Health)
+	for _, b := range o.Brokers {
+		results = append(results, s.checkAdvertisedAddress(b))
+		for _, d := range b.LogDirs {
+			results = append(results, checkLogDir(b, d))
+		}
+	}
+	if o.Health.Controller >= 0 {
+		results = append(results, s.checkClockSkew())
+	}
+	return append(append(results, s.checkRedundancy(o.Brokers, &o.Health)...), checkOpenFileLimit()), nil
+}
+
+// printChecks prints the results and returns an error if a check failed.
+func (s *session) printChecks(results []checkResult) error {
+	failures := 0
+	for _, c := range results {
+		if !c.OK {
+			failures++
+		}
+	}
+	err := s.printResult(results, func() {
+		for _, c := range results {
+			switch {
+			case !c.OK:
+				s.printf("FAIL %s\n     %s\n", c.Message, c.Remedy)
+			case c.Remedy != "":
+				s.printf("WARN %s\n     %s\n", c.Message, c.Remedy)
+			default:
+				s.printf("OK   %s\n", c.Message)
+			}
+		}
+	})
+	if err == nil && failures > 0 {
+		return exitErrorf(exitFailure, "%s found", pluralize(failures, "problem"))
+	}
+	return err
 }
 
 func (s *session) checkAdvertisedAddress(b admin.Broker) checkResult {

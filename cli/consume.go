@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"bufio"
 	"cmp"
 	"context"
 	"errors"
@@ -58,6 +59,10 @@ By default, consume reads one partition after another from the earliest offset t
 watermark, then exits. With --follow it keeps waiting for new records. With --group it starts at
 the group's committed offsets and commits the records it prints.
 
+Unlike Kafka's console consumer, it omits the records of aborted transactions and stops at the first
+open one. With --isolation-level read_uncommitted, it prints them too, and JSON lines mark all
+transactional records with "transaction":"unknown".
+
 With --share-group it joins a share group, whose members divide the records among themselves, and
 acknowledges each record after printing it. A new share group starts at the latest offset, unless
 --offset or --from-beginning sets its share.auto.offset.reset.`,
@@ -87,7 +92,7 @@ minikafka consume orders --share-group workers --from-beginning -n 1`,
 		"treat each TOPIC as a regular expression for the whole name; with --follow, new topics match too")
 	f.BoolVar(&c.fromBeginning, "from-beginning", false, "same as --offset earliest, which is the default")
 	f.StringVar(&c.isolationLevel, "isolation-level", "",
-		"read_committed or read_uncommitted (default: the isolation.level property, else read_uncommitted)")
+		"read_committed or read_uncommitted (default: the isolation.level property, else read_committed)")
 	f.BoolVar(&c.readCommitted, "committed", false, "alias for --isolation-level read_committed")
 	c.share.register(f)
 	return withCompletion(withSession(cmd, &c.commonFlags, func(s *session, args []string) (err error) {
@@ -153,6 +158,10 @@ func (c *consumeCmd) parseOutput(outputSet bool) (err error) {
 	case c.output == "value":
 		c.format = `%s\n`
 	}
+	if c.format == "" {
+		c.print = func(out *bufio.Writer, r *kgo.Record) error { return printJSON(out, r, c.readCommitted) }
+		return nil
+	}
 	c.print, err = newRecordPrinter(c.format)
 	return err
 }
@@ -162,7 +171,7 @@ func (c *consumeCmd) resolveIsolationLevel() error {
 	if !slices.Contains([]string{"", "read_committed", "read_uncommitted"}, c.isolationLevel) {
 		return usageError("invalid --isolation-level %s: must be read_committed or read_uncommitted", c.isolationLevel)
 	}
-	c.readCommitted = c.readCommitted || cmp.Or(c.isolationLevel, c.props["isolation.level"]) == "read_committed"
+	c.readCommitted = c.readCommitted || cmp.Or(c.isolationLevel, c.props["isolation.level"]) != "read_uncommitted"
 	return nil
 }
 
@@ -375,6 +384,11 @@ func (c *consumeCmd) consumePartition(topic string, p int32, end int64) error {
 		}
 		// The remaining offsets are blocked by an open transaction or were removed by compaction.
 		if next == offsets[p] {
+			if c.readCommitted && resp.LastStableOffset <= next && next < resp.HighWatermark && !c.follow {
+				_, _ = fmt.Fprintf(c.stderr,
+					"warning: an open transaction blocks %s-%d at offset %d; to read past it, "+
+						"use --isolation-level read_uncommitted\n", topic, p, next)
+			}
 			return nil
 		}
 		read.Records = slices.DeleteFunc(read.Records, func(r *kgo.Record) bool { return r.Offset >= end })

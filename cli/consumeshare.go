@@ -144,10 +144,12 @@ func (c *consumeCmd) flushShareAcks(client *kgo.Client, ackErrs <-chan error) er
 func (c *consumeCmd) prepareShareGroup() error {
 	const key = "share.auto.offset.reset"
 	// The client would retry forever to join a group of another type.
-	groups, _, err := c.GroupSummaries(c.ctx)
+	groups, err := c.GroupSummaries(c.ctx)
 	if err != nil {
 		return err
 	}
+	isolationLevel, _ := c.groupConfig("share.isolation.level") // If it is unknown, records are marked.
+	c.readCommitted = isolationLevel == "read_committed"
 	i := slices.IndexFunc(groups, func(g admin.Group) bool { return g.Name == c.share.group })
 	switch {
 	case i >= 0 && groups[i].Type != "share":

@@ -20,7 +20,7 @@ import (
 const (
 	exitFailure     = 1
 	exitUsage       = 2 // The command line is invalid.
-	exitUnavailable = 3 // A required broker is unreachable.
+	exitUnavailable = 3 // A required broker, partition or coordinator is unavailable.
 	exitNotFound    = 4 // The topic, group or other resource does not exist.
 	exitMismatch    = 5 // A check found a difference.
 )
@@ -124,6 +124,8 @@ func (s *session) annotateError(err error) error {
 	case errors.Is(err, context.DeadlineExceeded):
 		return exitErrorf(exitUnavailable, "request to %s timed out after %v: %s",
 			s.servers, requestTimeout, s.timeoutCause())
+	case errors.Is(err, admin.ErrUnavailable), errors.As(err, &code): // The Kafka error is retriable.
+		return &exitError{exitUnavailable, err}
 	}
 	return err
 }

@@ -14,7 +14,7 @@ import (
 
 func groupCommand() *cobra.Command {
 	return parentCommand("group", "List, describe, reset and delete consumer groups and share groups",
-		groupListCommand(), groupShowCommand(), groupResetCommand(), groupDeleteCommand())
+		groupListCommand(), groupShowCommand(), groupResetCommand(), groupDeleteOffsetsCommand(), groupDeleteCommand())
 }
 
 func groupListCommand() *cobra.Command {
@@ -24,18 +24,15 @@ func groupListCommand() *cobra.Command {
 		Args:    requireArgs("filter", 0, 1),
 		Example: "minikafka group list",
 	}, func(s *session, args []string) error {
-		groups, warning, err := s.Groups(s.ctx)
+		groups, err := s.Groups(s.ctx)
 		if err != nil {
 			return err
-		}
-		if warning != "" {
-			_, _ = fmt.Fprintf(s.stderr, "Warning: %s\n", warning)
 		}
 		groups = slices.DeleteFunc(groups, func(g admin.Group) bool {
 			return !strings.Contains(g.Name, strings.Join(args, ""))
 		})
 		return s.printResult(groups, func() {
-			if len(groups) == 0 {
+			if len(groups) == 0 && s.isComplete() {
 				s.printHint(
 					"No groups found. A group is created by its first consumer: minikafka consume TOPIC --group NAME")
 			}
@@ -78,7 +75,7 @@ func groupShowCommand() *cobra.Command {
 				s.printf("\n")
 				s.printTable(taskRows(g)...)
 			}
-			if len(findings) == 0 {
+			if len(findings) == 0 && s.isComplete() {
 				s.printf("\nNo problems detected.\n")
 			}
 			s.printFindings(findings)
@@ -135,49 +132,104 @@ func countAssignedMembers(members []admin.Member, topic string, partition int32)
 }
 
 func groupResetCommand() *cobra.Command {
-	var topics []string
-	var to string
-	var dryRun bool
+	var reset admin.OffsetReset
 	cmd := &cobra.Command{
-		Use:     "reset GROUP --to POSITION",
-		Short:   "Reset the offsets of an inactive consumer group or share group",
-		Args:    requireArgs("group", 1, 1),
-		Example: "minikafka group reset billing --to earliest --dry-run\nminikafka group reset billing --to @2h --topic orders",
+		Use:   "reset GROUP (--to POSITION | --shift-by N)",
+		Short: "Reset the offsets of an inactive consumer group or share group",
+		Args:  requireArgs("group", 1, 1),
+		Example: `minikafka group reset billing --to earliest --dry-run
+minikafka group reset billing --to @2h --topic orders
+minikafka group reset billing --to 42 --topic orders --partition 0
+minikafka group reset billing --shift-by -10
+minikafka group reset reports --create --to latest --topic orders`,
 	}
 	f := cmd.Flags()
-	f.StringVar(&to, "to", "",
+	to := f.String("to", "",
 		"target position: earliest, latest, an offset, -10 (last ten of each partition), @2h (two hours ago) or @2026-01-31T12:00:00Z")
-	f.StringSliceVar(&topics, "topic", nil, "topics to reset (default: all topics with committed offsets)")
-	f.BoolVar(&dryRun, "dry-run", false, "print the new offsets without committing them")
-	return withCompletion(adminCommand(cmd, func(s *session, args []string) error {
-		target, err := parsePosition(to)
-		if err != nil {
-			return usageError("invalid --to %w", err)
+	f.Int64Var(&reset.ShiftBy, "shift-by", 0, "move the committed offsets forward, or back if negative, within the log")
+	f.StringSliceVar(&reset.Topics, "topic", nil, "topics to reset (default: all topics with committed offsets)")
+	f.Int32SliceVarP(&reset.Partitions, "partition", "p", nil, "reset only these partitions of --topic, such as 0,3")
+	f.BoolVar(&reset.Create, "create", false, "create the consumer group if it does not exist; requires --topic")
+	f.BoolVar(&reset.DryRun, "dry-run", false, "print the new offsets without committing them")
+	return withCompletion(adminCommand(cmd, func(s *session, args []string) (err error) {
+		switch isShift := f.Changed("shift-by"); {
+		case isShift && (f.Changed("to") || reset.Create):
+			return usageError("--shift-by cannot be combined with --to or --create")
+		case isShift && reset.ShiftBy == 0:
+			return usageError("invalid --shift-by 0: must be positive or negative")
+		case len(reset.Topics) == 0 && (reset.Create || len(reset.Partitions) > 0):
+			return usageError("--partition and --create require --topic")
+		case !isShift:
+			if reset.To, err = parsePosition(*to); err != nil {
+				return usageError("invalid --to %w", err)
+			}
 		}
-		offsetChanges, err := s.resetOffsets(args[0], admin.OffsetReset{Topics: topics, To: target, DryRun: dryRun})
+		changes, err := s.resetOffsets(args[0], reset)
 		if err != nil {
 			return err
 		}
-		return s.printResult(offsetChanges, func() {
-			rows := [][]string{{"TOPIC", "PARTITION", "OLD-OFFSET", "NEW-OFFSET"}}
-			for _, m := range offsetChanges {
-				from := "none"
-				if m.From >= 0 {
-					from = formatCount(m.From)
-				}
-				rows = append(rows, []string{m.Topic, fmt.Sprint(m.Partition), from, formatCount(m.To)})
-			}
-			s.printTable(rows...)
-			if dryRun {
-				s.printf("Dry run: no offsets were changed.\n")
-			}
-		})
+		if len(changes) == 0 {
+			return exitErrorf(exitNotFound, "group %s has no committed offsets to reset; use --topic with --to",
+				args[0])
+		}
+		return s.printOffsetChanges(changes, "OFFSET", reset.DryRun)
+	}), (*session).groupNames)
+}
+
+// printOffsetChanges prints the result of a command that moves or deletes offsets. column names the kind
+// of offset.
+func (s *session) printOffsetChanges(changes []admin.OffsetChange, column string, dryRun bool) error {
+	format := func(offset int64) string {
+		if offset < 0 {
+			return "none"
+		}
+		return formatCount(offset)
+	}
+	return s.printResult(changes, func() {
+		rows := [][]string{{"TOPIC", "PARTITION", "OLD-" + column, "NEW-" + column}}
+		for _, c := range changes {
+			rows = append(rows, []string{c.Topic, fmt.Sprint(c.Partition), format(c.From), format(c.To)})
+		}
+		s.printTable(rows...)
+		if dryRun {
+			s.printf("Dry run: no offsets were changed.\n")
+		}
+	})
+}
+
+func groupDeleteOffsetsCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "delete-offsets GROUP --topic TOPIC",
+		Short: "Delete a group's offsets for a topic that it no longer consumes",
+		Args:  requireArgs("group", 1, 1),
+		Example: `minikafka group delete-offsets billing --topic orders --dry-run
+minikafka group delete-offsets billing --topic orders --partition 0`,
+	}
+	f := cmd.Flags()
+	topic := f.String("topic", "", "topic whose offsets to delete")
+	partitions := f.Int32SliceP("partition", "p", nil, "delete only the offsets of these partitions, such as 0,3")
+	dryRun := f.Bool("dry-run", false, "print the offsets without deleting them")
+	return withCompletion(adminCommand(cmd, func(s *session, args []string) error {
+		if *topic == "" {
+			return usageError("%s: --topic is required; to delete all offsets, use minikafka group delete",
+				cmd.CommandPath())
+		}
+		changes, err := s.DeleteGroupOffsets(s.ctx, args[0], *topic, *partitions, *dryRun)
+		if err != nil {
+			return err
+		}
+		return s.printOffsetChanges(changes, "OFFSET", *dryRun)
 	}), (*session).groupNames)
 }
 
 // resetOffsets resets a group's offsets, with suggestions for misspelled names.
 func (s *session) resetOffsets(group string, reset admin.OffsetReset) ([]admin.OffsetChange, error) {
-	if _, err := s.Group(s.ctx, group); err != nil {
+	switch _, err := s.Group(s.ctx, group); {
+	case err == nil, reset.Create && admin.IsNotFound(err):
+	case admin.IsNotFound(err) && len(reset.Topics) > 0:
+		return nil, fmt.Errorf("%w\nTo set the offsets of a new group, add --create",
+			s.suggestIfNotFound(err, "group", group, s.groupNames))
+	default:
 		return nil, s.suggestIfNotFound(err, "group", group, s.groupNames)
 	}
 	for _, topic := range reset.Topics {

@@ -27,12 +27,12 @@ func lockListCommand() *cobra.Command {
 		Args:    requireArgs("", 0, 0),
 		Example: "minikafka lock list",
 	}, func(s *session, _ []string) error {
-		locks, err := lock.List(s.ctx, s.client)
+		locks, err := s.Locks(s.ctx)
 		if err != nil {
 			return err
 		}
 		return s.printResult(locks, func() {
-			if len(locks) == 0 {
+			if len(locks) == 0 && s.isComplete() {
 				s.printHint("No locks found. A lock is created on first use: minikafka lock run NAME -- COMMAND")
 			}
 			rows := [][]string{{"LOCK", "HOLDER", "TOKEN", "WAITERS", "VALUE"}}

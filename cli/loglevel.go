@@ -102,8 +102,8 @@ func withBrokerSelection(
 		running := m.Brokers.NodeIDs()
 		for _, id := range *selected {
 			if !slices.Contains(running, id) {
-				return exitErrorf(exitNotFound, "broker %d does not exist or is offline; running brokers: %s",
-					id, humanize.IDs(running, ","))
+				return fmt.Errorf("%w; running brokers: %s",
+					s.MissingBrokerError(s.ctx, id), humanize.IDs(running, ","))
 			}
 		}
 		if len(*selected) > 0 {

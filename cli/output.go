@@ -11,6 +11,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"minikafka/admin"
 	"minikafka/internal/logguard"
 )
 
@@ -20,19 +21,41 @@ func (s *session) printResult(result any, table func()) error {
 		table()
 		return nil
 	}
-	var text bytes.Buffer
-	encoder := json.NewEncoder(&text)
-	encoder.SetEscapeHTML(false)
-	encoder.SetIndent("", "  ")
-	if err := encoder.Encode(result); err != nil {
+	var gaps admin.Gaps
+	if s.Cluster != nil { // Commands such as "profile list" do not connect.
+		gaps = s.Gaps()
+	}
+	compact, err := gaps.EncodeJSON(result)
+	if err != nil {
 		return err
 	}
 	if s.output == "yaml" {
-		return convertJSONToYAML(s.out, &text)
+		return convertJSONToYAML(s.out, bytes.NewReader(compact))
 	}
-	_, err := text.WriteTo(s.out)
+	var text bytes.Buffer
+	if err := json.Indent(&text, compact, "", "  "); err != nil {
+		return err
+	}
+	_, err = text.WriteTo(s.out)
 	return err
 }
+
+// reportGaps prints a warning for each gap in the result of a command that returned err. It returns err,
+// or exit status 3 if a list may lack entries, because a script could not tell from the output.
+func (s *session) reportGaps(err error) error {
+	gaps := s.Gaps()
+	_ = s.out.Flush() // Write errors are reported by the final flush.
+	for _, message := range gaps.Messages() {
+		_, _ = fmt.Fprintf(s.stderr, "warning: %s\n", logguard.Escape(message, ""))
+	}
+	if err == nil && gaps.OmitEntries() {
+		return exitErrorf(exitUnavailable, "the result is incomplete; run minikafka cluster health")
+	}
+	return err
+}
+
+// isComplete reports whether the command's result has no gaps so far.
+func (s *session) isComplete() bool { return len(s.Gaps()) == 0 }
 
 // convertJSONToYAML writes one JSON value as a YAML document. Results are converted from JSON so that
 // both formats have the same field names, field order and omitted fields.

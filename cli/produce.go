@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -40,6 +41,11 @@ type produceCmd struct {
 	headers                     []string
 	partition                   int32
 	json, tombstone             bool
+	keepPartitions              bool
+	allowUncommitted            bool
+
+	partitioner    kgo.Partitioner
+	partitionCount int32 // Of the topic.
 }
 
 func produceCommand() *cobra.Command {
@@ -49,13 +55,19 @@ func produceCommand() *cobra.Command {
 		Short: "Produce records to a topic, one per input line",
 		Long: `Produce records to a topic: one per VALUE argument, or else one per line of standard input.
 
-A missing topic is created, unless the broker sets auto.create.topics.enable=false.`,
+A missing topic is created, unless the broker sets auto.create.topics.enable=false.
+
+Clients hash keys differently. To reach the partition that holds a key's records, as a tombstone must,
+choose the --partitioner of the client that wrote them: murmur2 for Java and franz-go, crc32 for
+librdkafka (kcat and Confluent's Python, Go and .NET clients), or fnv1a for sarama.`,
 		Args: requireArgs("topic", 1, -1),
 		Example: `echo hello | minikafka produce orders
 minikafka produce orders hello
 echo 42:tea | minikafka produce orders -K :
 minikafka produce orders --key 42 --tombstone
-minikafka consume orders | minikafka produce copy --json`,
+minikafka produce orders --key 42 --tombstone --partitioner crc32
+minikafka consume orders | minikafka produce copy --json
+minikafka consume orders | minikafka produce copy --json --keep-partitions`,
 	}
 	f := cmd.Flags()
 	f.StringVarP(&p.key, "key", "k", "", "key for every record")
@@ -67,6 +79,12 @@ minikafka consume orders | minikafka produce copy --json`,
 		"parse each line as the JSON that consume prints, keeping its key, value, headers and timestamp")
 	f.BoolVarP(&p.tombstone, "tombstone", "Z", false,
 		"produce a null value for --key, or with --key-separator for each empty value")
+	partitioner := f.String("partitioner", "murmur2",
+		"hash that maps keys to partitions: murmur2 (java), crc32 (librdkafka) or fnv1a (sarama)")
+	f.BoolVar(&p.keepPartitions, "keep-partitions", false,
+		"with --json, produce each record to the partition in its line; the topic must exist")
+	f.BoolVar(&p.allowUncommitted, "allow-uncommitted", false,
+		"with --json, also produce records whose transaction is aborted, open or unknown")
 	withGuards := addForceFlag(cmd, "produce to it", forceInternalUsage)
 	return withCompletion(withSession(cmd, &p.commonFlags, withGuards(func(s *session, args []string) error {
 		if p.json && (p.separator != "" || cmd.Flags().Changed("key") || len(p.headers) > 0) {
@@ -81,11 +99,27 @@ minikafka consume orders | minikafka produce copy --json`,
 			}
 			args = append(args, "")
 		}
-		if err := s.GuardRecords(args[0]); err != nil {
+		if err := cmp.Or(p.selectPartitioner(f, *partitioner), s.GuardRecords(args[0])); err != nil {
 			return err
 		}
 		return p.run(s, args[0], args[1:])
 	})), (*session).topicNames)
+}
+
+// selectPartitioner sets p.partitioner from the flags that choose a record's partition.
+func (p *produceCmd) selectPartitioner(f *pflag.FlagSet, name string) (err error) {
+	isManual := p.partition >= 0 || p.keepPartitions
+	switch {
+	case (p.keepPartitions || p.allowUncommitted) && !p.json:
+		return usageError("--keep-partitions and --allow-uncommitted require --json")
+	case isManual && f.Changed("partitioner"), p.partition >= 0 && p.keepPartitions:
+		return usageError("specify only one of --partition, --partitioner and --keep-partitions")
+	case isManual:
+		p.partitioner = kgo.ManualPartitioner()
+	default:
+		p.partitioner, err = newPartitioner(name)
+	}
+	return err
 }
 
 func (p *produceCmd) run(s *session, topic string, values []string) error {
@@ -194,6 +228,10 @@ func (p *produceCmd) topicOpts(s *session, topic string) (opts []kgo.Opt, missin
 		return nil, false, errNoPartition(t, p.partition)
 	}
 	missing = admin.IsNotFound(err)
+	if p.keepPartitions && err != nil { // An auto-created topic may have too few partitions.
+		return nil, false, fmt.Errorf("--keep-partitions needs a topic with the partitions of the source: %w", err)
+	}
+	p.partitionCount = int32(len(t.Partitions))
 	if p.json {
 		// franz-go measures the delivery timeout from a record's timestamp, which --json preserves.
 		opts = append(opts, kgo.RecordDeliveryTimeout(0))
@@ -283,8 +321,8 @@ func (p *produceCmd) newProducer(s *session, extraOpts ...kgo.Opt) (*kgo.Client,
 	if err != nil {
 		return nil, usageError("%w", err)
 	}
-	if p.partition >= 0 {
-		opts = append(opts, kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	if p.partitioner != nil {
+		opts = append(opts, kgo.RecordPartitioner(p.partitioner))
 	}
 	return s.newClient(append(append(opts, kgo.MaxBufferedBytes(maxBufferedBytes)), extraOpts...)...)
 }
@@ -293,7 +331,7 @@ func (p *produceCmd) parseRecord(line []byte) (*kgo.Record, error) {
 	r := &kgo.Record{Value: line}
 	if p.json {
 		var err error
-		if r, err = parseJSONRecord(line); err != nil {
+		if r, err = parseJSONRecord(line, p.allowUncommitted); err != nil {
 			return nil, err
 		}
 	}
@@ -316,6 +354,19 @@ func (p *produceCmd) parseRecord(line []byte) (*kgo.Record, error) {
 		}
 		r.Headers = append(r.Headers, kgo.RecordHeader{Key: name, Value: []byte(value)})
 	}
-	r.Partition = max(p.partition, 0)
-	return r, nil
+	return r, p.setPartition(r)
+}
+
+// setPartition validates the partition that r has from its JSON line, or replaces it with --partition.
+func (p *produceCmd) setPartition(r *kgo.Record) error {
+	switch {
+	case !p.keepPartitions:
+		r.Partition = max(p.partition, 0)
+	case r.Partition < 0:
+		return errors.New(`--keep-partitions needs a "partition" field that is not negative`)
+	case r.Partition >= p.partitionCount:
+		return fmt.Errorf("it belongs to partition %d, but the topic has %s; add more with minikafka topic alter -p",
+			r.Partition, pluralize(p.partitionCount, "partition"))
+	}
+	return nil
 }

@@ -18,9 +18,9 @@ import (
 
 // jsonRecord is an input line of "produce --json", as written by consume or a console export.
 type jsonRecord struct {
-	// The original position of a record is accepted and not kept.
+	// Of the original position, only --keep-partitions keeps the partition.
 	Topic     string `json:"topic"`
-	Partition int32  `json:"partition"`
+	Partition int32  `json:"partition"` // Partition is -1 if the line has none.
 	Offset    int64  `json:"offset"`
 
 	Timestamp time.Time    `json:"timestamp"`
@@ -29,6 +29,8 @@ type jsonRecord struct {
 	Headers   []jsonHeader `json:"headers"`
 	// Base64 is set if the key, the value and the header values are base64-encoded.
 	Base64 bool `json:"base64"`
+	// Transaction is set if the record is not known to be committed; see admin.Record.
+	Transaction string `json:"transaction"`
 	// Error is set on the last line of a failed export.
 	Error string `json:"error"`
 }
@@ -39,15 +41,19 @@ type jsonHeader struct {
 }
 
 // parseJSONRecord parses an input line of "produce --json". It rejects unknown fields and a missing
-// value, which would otherwise produce a tombstone.
-func parseJSONRecord(line []byte) (*kgo.Record, error) {
-	m := jsonRecord{Value: new(missingValue)}
+// value, which would otherwise produce a tombstone. Unless allowUncommitted is true, it also rejects a
+// record that is not known to be committed, because its copy would be.
+func parseJSONRecord(line []byte, allowUncommitted bool) (*kgo.Record, error) {
+	m := jsonRecord{Partition: -1, Value: new(missingValue)}
 	d := json.NewDecoder(bytes.NewReader(line))
 	d.DisallowUnknownFields()
 	err := d.Decode(&m)
 	switch {
 	case err == nil && m.Error != "":
 		return nil, fmt.Errorf("input is an incomplete export: %s", m.Error)
+	case err == nil && m.Transaction != "" && !allowUncommitted:
+		return nil, fmt.Errorf("its transaction is %s, but its copy would be committed\n"+
+			"Read the source with --isolation-level read_committed, or add --allow-uncommitted", m.Transaction)
 	case err == nil && len(bytes.TrimSpace(line[d.InputOffset():])) > 0:
 		err = errors.New("unexpected text after the record")
 	case err == nil && m.Value != nil && *m.Value == missingValue:
@@ -78,7 +84,7 @@ func (m *jsonRecord) toKafkaRecord() (*kgo.Record, error) {
 		}
 		return append([]byte{}, b...)
 	}
-	r := &kgo.Record{Key: decode(m.Key), Value: decode(m.Value), Timestamp: m.Timestamp}
+	r := &kgo.Record{Key: decode(m.Key), Value: decode(m.Value), Timestamp: m.Timestamp, Partition: m.Partition}
 	for _, h := range m.Headers {
 		r.Headers = append(r.Headers, kgo.RecordHeader{Key: h.Name, Value: decode(h.Value)})
 	}
@@ -88,7 +94,8 @@ func (m *jsonRecord) toKafkaRecord() (*kgo.Record, error) {
 // recordPrinter writes one formatted record.
 type recordPrinter func(*bufio.Writer, *kgo.Record) error
 
-func printJSON(out *bufio.Writer, r *kgo.Record) error {
+// printJSON writes a record as a line of JSON. readCommitted is the isolation level that it was read with.
+func printJSON(out *bufio.Writer, r *kgo.Record, readCommitted bool) error {
 	record := admin.Record{
 		Topic:     r.Topic,
 		Partition: r.Partition,
@@ -104,15 +111,14 @@ func printJSON(out *bufio.Writer, r *kgo.Record) error {
 			}
 		},
 	}
+	if r.Attrs.IsTransactional() && !readCommitted {
+		record.Transaction = "unknown"
+	}
 	return record.WriteJSON(out)
 }
 
-// newRecordPrinter parses a kcat-style format such as "%t-%p %o: %s". An empty format selects JSON
-// lines.
+// newRecordPrinter parses a kcat-style format such as "%t-%p %o: %s".
 func newRecordPrinter(format string) (recordPrinter, error) {
-	if format == "" {
-		return printJSON, nil
-	}
 	quoted := strings.NewReplacer(`"`, `\"`, "\n", `\n`).Replace(format)
 	text, err := strconv.Unquote(`"` + quoted + `"`)
 	if err != nil {

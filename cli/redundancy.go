@@ -10,6 +10,7 @@ import (
 
 	"minikafka/admin"
 	"minikafka/health"
+	"minikafka/internal/topics"
 )
 
 // failureDomain is a set of nodes that can fail together.
@@ -65,6 +66,12 @@ func (s *session) checkRedundancy(brokers []admin.Broker, report *health.Report)
 	return append(results, checkMinISR(topics, minISR)...)
 }
 
+func sortUserTopicsFirst(all kadm.TopicDetails) []kadm.TopicDetail {
+	return slices.SortedFunc(maps.Values(all), func(a, b kadm.TopicDetail) int {
+		return topics.CompareUserFirst(a.Topic, b.Topic)
+	})
+}
+
 // withFullISR returns a copy of topics in which all replicas are in sync.
 func withFullISR(topics kadm.TopicDetails) kadm.TopicDetails {
 	restored := kadm.TopicDetails{}
@@ -115,7 +122,7 @@ func failureDomains(brokers []admin.Broker, voters []int32) (nodes, racks []fail
 // checkMinISR warns of the topics with three or more replicas that acknowledge a record on one of them.
 func checkMinISR(topics kadm.TopicDetails, minISR map[string]int) []checkResult {
 	var names []string
-	for _, t := range topics.Sorted() {
+	for _, t := range sortUserTopicsFirst(topics) {
 		if minISR[t.Topic] == 1 && len(t.Partitions[0].Replicas) >= 3 {
 			names = append(names, t.Topic)
 		}
@@ -190,7 +197,7 @@ func failureEffects(
 		effects = append(effects, "the controller quorum loses its majority")
 	}
 	var offline, readOnly affectedPartitions
-	for _, t := range topics.Sorted() {
+	for _, t := range sortUserTopicsFirst(topics) {
 		for _, p := range t.Partitions.Sorted() {
 			switch n := survivors(p.ISR); {
 			case n == len(p.ISR):

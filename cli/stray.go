@@ -2,7 +2,6 @@ package cli
 
 import (
 	"fmt"
-	"maps"
 	"slices"
 
 	"github.com/spf13/cobra"
@@ -28,7 +27,7 @@ and its leader has all of the log's records. See docs/operations/balancing.md#st
 		Example: "minikafka broker stray list",
 	}
 	return adminCommand(cmd, func(s *session, args []string) error {
-		logs, err := s.listStrayLogs(args)
+		logs, err := s.listStrayLogs(args, true)
 		if err != nil {
 			return err
 		}
@@ -37,7 +36,8 @@ and its leader has all of the log's records. See docs/operations/balancing.md#st
 }
 
 // listStrayLogs returns the stray logs of the brokers in args, or of all brokers if there are none.
-func (s *session) listStrayLogs(args []string) (_ []balance.StrayLog, err error) {
+// isResult is true if the list is the command's result, which a broker that is down makes incomplete.
+func (s *session) listStrayLogs(args []string, isResult bool) (_ []balance.StrayLog, err error) {
 	var ids []int32
 	if len(args) > 0 {
 		if ids, err = parseBrokerIDs(args); err != nil {
@@ -49,17 +49,21 @@ func (s *session) listStrayLogs(args []string) (_ []balance.StrayLog, err error)
 		return nil, err
 	}
 	s.unreachable.Store(nil)
-	const silent = "broker %d is down, or does not report its stray logs"
 	for _, id := range ids {
 		if reports, registered := reporting[id]; !registered {
 			return nil, admin.Errorf(admin.ErrNotFound, "broker %d is not registered", id)
 		} else if !reports {
-			return nil, exitErrorf(exitUnavailable, silent, id)
+			return nil, exitErrorf(exitUnavailable, "broker %d is down, or does not report its stray logs", id)
 		}
 	}
-	for _, id := range slices.Sorted(maps.Keys(reporting)) {
-		if !reporting[id] && len(ids) == 0 {
-			_, _ = fmt.Fprintf(s.stderr, "warning: "+silent+"\n", id)
+	for id, reports := range reporting {
+		if !reports && len(ids) == 0 {
+			s.RecordGaps(admin.Gap{
+				Action:       "list the stray logs of",
+				Subject:      fmt.Sprint("broker ", id),
+				Cause:        "the broker is down or does not report them",
+				OmitsEntries: isResult,
+			})
 		}
 	}
 	return slices.DeleteFunc(append([]balance.StrayLog{}, logs...), func(l balance.StrayLog) bool {
@@ -68,7 +72,7 @@ func (s *session) listStrayLogs(args []string) (_ []balance.StrayLog, err error)
 }
 
 func (s *session) printStrayLogs(logs []balance.StrayLog) {
-	if len(logs) == 0 {
+	if len(logs) == 0 && s.isComplete() {
 		s.printf("No stray logs.\n")
 		return
 	}
@@ -119,7 +123,7 @@ acknowledged records, and are deleted only with --allow-data-loss and the IDs of
 }
 
 func (c *strayDeleteCmd) run(s *session, args []string) error {
-	logs, err := s.listStrayLogs(args)
+	logs, err := s.listStrayLogs(args, false)
 	if err != nil {
 		return err
 	}

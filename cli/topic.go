@@ -18,9 +18,9 @@ import (
 )
 
 func topicCommand() *cobra.Command {
-	return parentCommand("topic", "List, create, describe, alter, purge and delete topics",
-		topicListCommand(), topicCreateCommand(), topicShowCommand(), topicAlterCommand(), topicPurgeCommand(),
-		topicDeleteCommand())
+	return parentCommand("topic", "List, create, describe, alter, trim, purge and delete topics",
+		topicListCommand(), topicCreateCommand(), topicShowCommand(), topicAlterCommand(), topicTrimCommand(),
+		topicPurgeCommand(), topicDeleteCommand())
 }
 
 func topicListCommand() *cobra.Command {
@@ -52,15 +52,17 @@ func topicListCommand() *cobra.Command {
 }
 
 func formatTopicHealth(t *admin.Topic) string {
-	switch {
-	case t.Offline > 0:
-		return pluralize(t.Offline, "partition") + " offline"
-	case t.Unavailable > 0:
-		return pluralize(t.Unavailable, "partition") + " unavailable: " + t.UnavailableReason
-	case t.UnderReplicated > 0:
-		return pluralize(t.UnderReplicated, "partition") + " under-replicated"
+	var problems []string
+	add := func(partitions int, state string) {
+		if partitions > 0 {
+			problems = append(problems, pluralize(partitions, "partition")+" "+state)
+		}
 	}
-	return "ok"
+	add(t.Offline, "offline")
+	add(t.UnderReplicated, "under-replicated")
+	add(t.Unresponsive, "not responding")
+	add(t.Unavailable, "unavailable: "+t.UnavailableReason)
+	return cmp.Or(strings.Join(problems, ", "), "ok")
 }
 
 // createdTopic is the output of "topic create" for one topic.
@@ -450,4 +452,63 @@ func topicPurgeCommand() *cobra.Command {
 			return nil
 		})
 	})), (*session).topicNames)
+}
+
+func topicTrimCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "trim TOPIC --before POSITION",
+		Short: "Delete the records of a topic that precede an offset or a time",
+		Args:  requireArgs("topic", 1, 1),
+		Example: `minikafka topic trim orders --before @7d --dry-run
+minikafka topic trim orders --before 1 --partition 0`,
+	}
+	f := cmd.Flags()
+	before := f.String("before", "",
+		"first position to keep: an offset, -10 (last ten of each partition), @7d (seven days ago), @2026-01-31T12:00:00Z or latest")
+	partitions := f.Int32SliceP("partition", "p", nil, "trim only these partitions, such as 0,3")
+	dryRun := f.Bool("dry-run", false, "print the new log start offsets without deleting records")
+	withGuards := addForceFlag(cmd, "trim it", forceInternalUsage)
+	return withCompletion(adminCommand(cmd, withGuards(func(s *session, args []string) error {
+		plan, err := s.planTrim(args[0], *partitions, *before)
+		if err != nil {
+			return err
+		}
+		if !*dryRun {
+			if err := s.ApplyRecordDeletion(s.ctx, plan); err != nil {
+				return fmt.Errorf("failed to trim topic %s: %w", args[0], err)
+			}
+		}
+		return s.printOffsetChanges(plan, "LOG-START-OFFSET", *dryRun)
+	})), (*session).topicNames)
+}
+
+// planTrim returns the log start offsets for topic trim. It rejects an offset that is probably meant for
+// another partition, because that would delete more records than intended.
+func (s *session) planTrim(topic string, partitions []int32, before string) ([]admin.OffsetChange, error) {
+	position, err := parsePosition(before)
+	if err != nil {
+		return nil, usageError("invalid --before %w", err)
+	}
+	if _, err := s.lookupTopic(topic); err != nil {
+		return nil, err
+	}
+	if err := s.GuardRecords(topic); err != nil {
+		return nil, err
+	}
+	plan, err := s.PlanRecordDeletion(s.ctx, topic, partitions, position)
+	offset, parseErr := strconv.ParseInt(position, 10, 64)
+	if err != nil || parseErr != nil || offset < 0 {
+		return plan, err
+	}
+	if len(partitions) == 0 && len(plan) > 1 {
+		return nil, usageError("--before %d needs --partition, because topic %s has %s",
+			offset, topic, pluralize(len(plan), "partition"))
+	}
+	for _, change := range plan {
+		if change.To < offset {
+			return nil, fmt.Errorf("offset %d is beyond the high watermark %d of %s-%d; to delete all its records, "+
+				"use --before latest", offset, change.To, topic, change.Partition)
+		}
+	}
+	return plan, nil
 }

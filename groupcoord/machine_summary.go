@@ -18,6 +18,9 @@ type Summary struct {
 	// Groups lists all groups. It is nil if there are more groups and offsets than the maxEntries
 	// argument allows.
 	Groups []GroupSummary
+	// Partitions lists the partitions of the offsets topic that Service.Summary covers, in ascending order.
+	// It omits those that are loading or cannot be read.
+	Partitions []int32
 	// remaining is the number of groups and offsets that can still be listed. It is negative once
 	// maxEntries is exceeded.
 	remaining int

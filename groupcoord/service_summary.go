@@ -38,6 +38,7 @@ func (s *Service) Summary(ctx context.Context, maxEntries int) *Summary {
 		for name, n := range part.Types {
 			all.Types[name] += n
 		}
+		all.Partitions = append(all.Partitions, p)
 		all.remaining = part.remaining
 		all.Groups = append(all.Groups, part.Groups...)
 	}

@@ -329,3 +329,13 @@ func TestCorruptLastCopyDoesNotPromiseRebuild(t *testing.T) {
 	s.Nodes[0].CorruptLastCopies = 1
 	require.Contains(t, Evaluate(s).Problems[0].Remedy, "restore it from a backup")
 }
+
+func TestPartitionSetNamesUserTopicsFirst(t *testing.T) {
+	var set PartitionSet
+	for i := range int32(50) {
+		set.Add("__consumer_offsets", i)
+	}
+	set.Add("orders", 0)
+	set.Add("Billing", 0)
+	require.Equal(t, []string{"Billing-0", "orders-0", "__consumer_offsets-0"}, set.Examples[:3])
+}

@@ -12,6 +12,7 @@ import (
 
 	"minikafka/internal/humanize"
 	"minikafka/internal/minisr"
+	"minikafka/internal/topics"
 )
 
 // LocalSnapshot is the value of privatetag.HealthSnapshot that requests a Snapshot without waiting
@@ -206,19 +207,20 @@ func (p *Partition) UnderReplicated() bool {
 
 // PartitionSet counts partitions and names some of them.
 type PartitionSet struct {
-	Count    int      `json:"count"`
-	Examples []string `json:"examples,omitempty"` // Up to ten names such as "orders-0", sorted.
+	Count int `json:"count"`
+	// Examples holds up to ten names such as "orders-0", sorted with users' topics before internal ones.
+	Examples []string `json:"examples,omitempty"`
 }
 
 // Add adds a partition that is not yet in the set.
 func (s *PartitionSet) Add(topic string, index int32) {
 	s.Count++
 	// Keep the smallest names, so that the examples do not depend on the iteration order.
-	if len(s.Examples) == maxExamples && topic >= s.Examples[maxExamples-1] {
+	if len(s.Examples) == maxExamples && topics.CompareUserFirst(topic, s.Examples[maxExamples-1]) >= 0 {
 		return
 	}
 	name := fmt.Sprintf("%s-%d", topic, index)
-	i, _ := slices.BinarySearch(s.Examples, name)
+	i, _ := slices.BinarySearchFunc(s.Examples, name, topics.CompareUserFirst)
 	s.Examples = slices.Insert(s.Examples, i, name)
 	s.Examples = s.Examples[:min(len(s.Examples), maxExamples)]
 }

@@ -2,10 +2,11 @@ package web
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -108,19 +109,25 @@ func (c *Console) apiHandler(handle handlerFunc) http.Handler {
 			writeError(w, err)
 			return
 		}
-		writeJSON(w, http.StatusOK, result)
+		writeResult(w, http.StatusOK, result, client.Gaps())
 	})
 }
 
-func writeJSON(w http.ResponseWriter, status int, body any) {
+func writeJSON(w http.ResponseWriter, status int, body any) { writeResult(w, status, body, nil) }
+
+// writeResult writes body with the description of its gaps.
+func writeResult(w http.ResponseWriter, status int, body any, gaps admin.Gaps) {
+	// Browsers do not parse this response as HTML, so it needs no escaping.
+	text, err := gaps.EncodeJSON(body)
+	if err != nil {
+		writeError(w, httpErrorf(http.StatusInternalServerError, "failed to encode the response: %v", err))
+		return
+	}
 	h := w.Header()
 	h.Set("Content-Type", "application/json")
 	h.Set("Cache-Control", "no-store")
 	w.WriteHeader(status)
-	encoder := json.NewEncoder(w)
-	// Browsers do not parse this response as HTML, and unescaped JSON is easier to read.
-	encoder.SetEscapeHTML(false)
-	_ = encoder.Encode(body) // A write error means that the client disconnected.
+	_, _ = w.Write(text) // A write error means that the client disconnected.
 }
 
 func writeError(w http.ResponseWriter, err error) {
@@ -151,4 +158,10 @@ func httpStatus(err error) int {
 		return http.StatusGatewayTimeout
 	}
 	return http.StatusBadGateway
+}
+
+// ReadRoutes returns the sorted URL patterns of the API endpoints that read from the cluster.
+func ReadRoutes() []string {
+	patterns := slices.Collect(maps.Keys(new(Console).queryRoutes()))
+	return slices.Sorted(slices.Values(slices.AppendSeq(patterns, maps.Keys(streamRoutes()))))
 }

@@ -56,7 +56,7 @@ func apiTypes() map[string]any {
 		"HangingTransaction": admin.HangingTransaction{},
 		"Health":             health.Report{},
 		"HistoryResponse":    admin.History{},
-		"List<T>":            partialListResponse[typeParameter]{},
+		"List<T>":            listResponse[typeParameter]{},
 		"Lock":               lock.Status{},
 		"LockMember":         elementOf(lock.Status{}.Waiters),
 		"Message":            recordView{},

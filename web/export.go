@@ -87,7 +87,7 @@ func startExport(
 	if !x.includeUncommitted {
 		x.limitToLastStableOffsets(ctx)
 	}
-	for p := range x.offsets {
+	for _, p := range x.selectedPartitions() {
 		_, ok := ranges[p]
 		if _, hasEnd := x.endOffsets[p]; !ok || !hasEnd {
 			return nil, httpErrorf(http.StatusServiceUnavailable,
@@ -229,6 +229,9 @@ func (x *exporter) writeRecord(m *recordView) bool {
 		r := admin.Record{
 			Topic: x.topic.Topic, Partition: m.Partition, Offset: m.Offset, Timestamp: m.Timestamp,
 			Key: m.source.Key, Value: m.source.Value, Headers: m.source.AllHeaders(),
+		}
+		if m.Transaction == "aborted" || m.Transaction == "open" {
+			r.Transaction = m.Transaction
 		}
 		x.err = r.WriteJSON(x.out)
 	default:

@@ -59,7 +59,10 @@ func TestHistoryMergesBrokersAndNamesMissingOnes(t *testing.T) {
 
 	cluster.StopNode(2)
 	s.awaitHistory("", func(h *admin.History, _ map[string]float32) bool {
-		return slices.Equal(h.Warnings, []string{"The history of broker 2 is missing: it is fenced."})
+		return slices.Equal(h.Warnings, []string{
+			"The history of broker 2 is missing: it is fenced.",
+			"The consumer lag is unknown: a partition or coordinator is unavailable, or there are too many groups.",
+		})
 	})
 	require.Eventually(t, func() bool {
 		var events admin.Events

@@ -15,12 +15,6 @@ type listResponse[T any] struct {
 	Items []T `json:"items"`
 }
 
-// partialListResponse is a page of a list for which some brokers may not have responded.
-type partialListResponse[T any] struct {
-	listResponse[T]
-	Warning string `json:"warning,omitempty"` // Warning describes the missing data.
-}
-
 // pageParams holds the offset and limit query parameters of a list request.
 type pageParams struct{ offset, limit int }
 

@@ -64,23 +64,15 @@ func handleListTopics(ctx context.Context, c *clusterClient, r *http.Request) (a
 	if err != nil {
 		return nil, err
 	}
-	err = c.FillTopicSizes(ctx, list.Items)
-	resp := partialListResponse[*admin.Topic]{listResponse: list}
-	if slices.ContainsFunc(list.Items, func(t *admin.Topic) bool {
-		return t.ApproxRecordCount < 0 && t.Offline < t.Partitions
-	}) {
-		resp.Warning = "some partition leaders did not respond, so sizes and states may be inaccurate"
-	}
-	return resp, err
+	return list, c.FillTopicSizes(ctx, list.Items)
 }
 
 func handleListTopicConsumers(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {
-	all, warning, err := c.TopicConsumers(ctx, r.PathValue("topic"))
+	all, err := c.TopicConsumers(ctx, r.PathValue("topic"))
 	if err != nil {
 		return nil, err
 	}
-	list, err := filterAndPaginate(r, all, groupName, groupSortKeys()...)
-	return partialListResponse[admin.Group]{list, warning}, err
+	return filterAndPaginate(r, all, groupName, groupSortKeys()...)
 }
 
 func handleDescribeQuorum(ctx context.Context, c *clusterClient, _ *http.Request) (any, error) {
@@ -109,7 +101,7 @@ func groupSortKeys() []sortKey[admin.Group] {
 // and order.
 func handleListGroups(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {
 	q := r.URL.Query()
-	all, warning, err := c.GroupSummaries(ctx)
+	all, err := c.GroupSummaries(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -126,7 +118,7 @@ func handleListGroups(ctx context.Context, c *clusterClient, r *http.Request) (a
 	if err == nil && !describeAll {
 		err = c.FillGroupLag(ctx, list.Items)
 	}
-	return partialListResponse[admin.Group]{list, warning}, err
+	return list, err
 }
 
 func handleDescribeGroup(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {

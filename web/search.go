@@ -144,6 +144,9 @@ func (s *topicSearch) compareKeys(a, b int64) int {
 func (s *topicSearch) run(ctx context.Context, e *sseWriter) error {
 	ctx, cancel := context.WithTimeout(ctx, searchTimeout)
 	defer cancel()
+	if err := e.sendGaps(s.Gaps()); err != nil {
+		return err
+	}
 	s.lastProgress = time.Now()
 	for {
 		next := s.furthestBehind()

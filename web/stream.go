@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"time"
 
 	"minikafka/admin"
@@ -50,6 +51,7 @@ type streamRoute struct {
 type sseWriter struct {
 	w          http.ResponseWriter
 	controller *http.ResponseController
+	gaps       []string // The messages of the last "incomplete" event.
 }
 
 // serveSSE adapts run to a server-sent event response. An error from run is sent as a "problem"
@@ -59,7 +61,7 @@ func serveSSE(run func(context.Context, *sseWriter) error) func(context.Context,
 		w.Header().Set("Content-Type", "text/event-stream")
 		w.Header().Set("Cache-Control", "no-store")
 		w.Header().Set("X-Accel-Buffering", "no") // Keep nginx from buffering events.
-		e := &sseWriter{w, http.NewResponseController(w)}
+		e := &sseWriter{w: w, controller: http.NewResponseController(w)}
 		err := run(ctx, e)
 		if ctx.Err() != nil {
 			err = context.Cause(ctx) // context.Canceled if the client has disconnected.
@@ -82,6 +84,16 @@ func (e *sseWriter) send(name string, data any) error {
 		return err
 	}
 	return e.controller.Flush()
+}
+
+// sendGaps sends an "incomplete" event, which replaces the previous one, if the gaps have changed.
+func (e *sseWriter) sendGaps(gaps admin.Gaps) error {
+	messages := gaps.Messages()
+	if slices.Equal(messages, e.gaps) {
+		return nil
+	}
+	e.gaps = messages
+	return e.send("incomplete", messages)
 }
 
 func (c *Console) streamHandler(s streamRoute) http.Handler {
@@ -193,6 +205,9 @@ func (r *liveTail) streamNewRecords(ctx context.Context, e *sseWriter) error {
 		default:
 			failures++
 		}
+		if err := e.sendGaps(r.Gaps()); err != nil {
+			return err
+		}
 		if err := e.sendTailUpdate(skipCount, records); err != nil {
 			return err
 		}
@@ -229,6 +244,8 @@ func (r *liveTail) pollNewRecords(ctx context.Context) (skipCount int64, records
 	if err != nil {
 		return 0, nil, err
 	}
+	r.ClearGaps()
+	r.recordSkippedPartitions(ranges)
 	if r.filter == nil || r.behind {
 		skipCount = r.skipToLastPage(ranges)
 	}

@@ -59,6 +59,9 @@ type topicReader struct {
 	// offsets holds each partition's next offset to read, or its exclusive upper bound when reading
 	// backward.
 	offsets map[int32]int64
+	// unresolved lists the selected partitions that are missing from offsets, because their starting
+	// offset is unknown.
+	unresolved []int32
 	// scanLock is held while a batch is scanned, which limits all searches to one CPU. It is nil
 	// for other requests.
 	scanLock sync.Locker
@@ -103,8 +106,24 @@ func newTopicReader(
 			"cannot read %s: the leaders of the selected partitions are unavailable",
 			t.Topic)
 	}
+	reader.recordSkippedPartitions(ranges)
 	reader.capPageSize(ctx, ranges)
 	return reader, ranges, nil
+}
+
+// recordSkippedPartitions records a gap for each selected partition that has no entry in ranges.
+func (r *topicReader) recordSkippedPartitions(ranges map[int32]admin.OffsetRange) {
+	for _, p := range r.selectedPartitions() {
+		if _, ok := ranges[p]; !ok {
+			gap := admin.PartitionGap("read the records of", r.topic.Partitions[p])
+			gap.OmitsEntries = true
+			r.RecordGaps(gap)
+		}
+	}
+}
+
+func (r *topicReader) selectedPartitions() []int32 {
+	return slices.AppendSeq(slices.Clone(r.unresolved), maps.Keys(r.offsets))
 }
 
 // defaultToOldest makes a request without a from parameter read forward from the oldest record.
@@ -144,7 +163,13 @@ func (r *topicReader) initCursor(ctx context.Context, q url.Values) error {
 	}
 	from := cmp.Or(q.Get("from"), "newest")
 	r.reverse = from == "newest"
-	return r.SeekOffsets(ctx, r.topic, r.offsets, from)
+	err := r.SeekOffsets(ctx, r.topic, r.offsets, from)
+	for p := range partitions {
+		if _, ok := r.offsets[p]; !ok { // The timestamp lookup failed.
+			r.unresolved = append(r.unresolved, p)
+		}
+	}
+	return err
 }
 
 // formatCursor encodes the direction and the partition offsets, for example "older-0:17,1:4".

@@ -17,8 +17,9 @@ import (
 
 // Export returns a state file with the cluster's resources of the given kinds. prefix limits
 // topics, groups and ACLs to the resource names that start with it. The file has no passwords,
-// internal topics, throttles, or listener and security configs.
-func Export(ctx context.Context, client *kgo.Client, kinds []Kind, prefix string) ([]byte, error) {
+// internal topics, throttles, or listener and security configs. It also returns the file's gaps, which
+// comments at its top repeat.
+func Export(ctx context.Context, client *kgo.Client, kinds []Kind, prefix string) ([]byte, admin.Gaps, error) {
 	selected := func(r resource) bool { return strings.HasPrefix(r.name, prefix) }
 	s, err := readCluster(ctx, client, func(r *snapshotReader) error {
 		for _, kind := range kinds {
@@ -29,9 +30,39 @@ func Export(ctx context.Context, client *kgo.Client, kinds []Kind, prefix string
 		return nil
 	})
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	return s.encode(kinds, prefix)
+	text, err := s.encode(kinds, prefix)
+	return text, s.exportGaps(kinds), err
+}
+
+// exportGaps returns a gap for each setting with a hidden value, and for each broker that is down. Only
+// a broker itself describes its dynamic configs.
+func (s *snapshot) exportGaps(kinds []Kind) (gaps admin.Gaps) {
+	for r, settings := range s.settings {
+		for key, value := range settings {
+			if value == hiddenValue && unmanagedReason(r.kind, key) == "" {
+				gaps = append(gaps,
+					admin.Gap{
+						Action:  "export " + key + " of",
+						Subject: r.String(),
+						Cause:   "the broker hides its value",
+					})
+			}
+		}
+	}
+	if !slices.Contains(kinds, Brokers) {
+		return gaps
+	}
+	for _, id := range s.fencedBrokers {
+		gaps = append(gaps, admin.Gap{
+			Action:       "export the configs of",
+			Subject:      brokerResource(id).String(),
+			Cause:        "the broker is down",
+			OmitsEntries: true,
+		})
+	}
+	return gaps
 }
 
 func (s *snapshot) encode(kinds []Kind, prefix string) ([]byte, error) {
@@ -43,6 +74,9 @@ func (s *snapshot) encode(kinds []Kind, prefix string) ([]byte, error) {
 		}
 	}
 	var out bytes.Buffer
+	for _, message := range s.exportGaps(kinds).Messages() {
+		out.WriteString("# Incomplete: " + strconv.Quote(message) + "\n") // A group's name can contain a newline.
+	}
 	encoder := yaml.NewEncoder(&out)
 	encoder.SetIndent(2)
 	err := errors.Join(encoder.Encode(root), encoder.Close())
@@ -108,7 +142,7 @@ func (s *snapshot) exportSettings(r resource) *yaml.Node {
 		}
 	}
 	for _, key := range slices.Sorted(maps.Keys(s.settings[r])) {
-		if unmanagedReason(r.kind, key) == "" {
+		if unmanagedReason(r.kind, key) == "" && s.settings[r][key] != hiddenValue {
 			addEntry(n, key, plainNode(s.settings[r][key]))
 		}
 	}

@@ -294,6 +294,9 @@ func (p *planner) addUnsetOps(c *Change) {
 				continue
 			}
 		}
+		if current[key] == hiddenValue { // An export cannot list it.
+			continue
+		}
 		// The controller sets the cluster's min.insync.replicas and rejects its removal (KIP-966).
 		if unmanagedReason(c.Kind, key) != "" || c.Kind == Brokers && key == config.MinInsyncReplicas.Name() {
 			continue

@@ -14,6 +14,7 @@ import (
 	"github.com/cockroachdb/datadriven"
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/admin"
 	"minikafka/admin/balance"
@@ -286,4 +287,24 @@ func FuzzLoad(f *testing.F) {
 			_, _ = buildPlan(spec, snapshotOf(newSpec()), &Options{Prune: true})
 		}
 	})
+}
+
+func TestHiddenConfigIsNeitherExportedNorPruned(t *testing.T) {
+	state := snapshotOf(newSpec())
+	state.addConfigs(resource{kind: Brokers, name: defaultBroker}, []kmsg.DescribeConfigsResponseResourceConfig{
+		{Name: "minikafka.balance.mode", IsSensitive: true, Source: kmsg.ConfigSourceDynamicDefaultBrokerConfig},
+		{Name: "log.cleaner.threads", Value: new("2"), Source: kmsg.ConfigSourceDynamicDefaultBrokerConfig},
+	})
+	text, err := state.encode([]Kind{Brokers}, "")
+	require.NoError(t, err)
+	require.Equal(t,
+		`# Incomplete: "failed to export minikafka.balance.mode of broker default: the broker hides its value"
+version: 1
+brokers:
+  default:
+    log.cleaner.threads: 2
+`, string(text))
+	p, err := buildPlan(mustLoad(t, string(text)+"scope: {brokers: [default]}\n"), state, &Options{Prune: true})
+	require.NoError(t, err)
+	require.Empty(t, p.changes)
 }

@@ -51,12 +51,12 @@ func (s *snapshot) needsPlacement(spec *Spec) bool {
 // counts the fenced brokers.
 func (p *planner) checkBrokerCount(r resource) bool {
 	want := p.spec.resources[r].replicationFactor
-	count := len(p.state.brokers) + p.state.fencedBrokers
+	count := len(p.state.brokers) + len(p.state.fencedBrokers)
 	if want.value <= count {
 		return true
 	}
 	kind := "running"
-	if p.state.fencedBrokers > 0 {
+	if len(p.state.fencedBrokers) > 0 {
 		kind = "registered"
 	}
 	p.addf(want.pos, "%s: replicationFactor %d exceeds the number of %s brokers (%d)", r, want.value, kind, count)

@@ -30,6 +30,10 @@ const maxBatchEntries = 500
 // maxReadAttempts applies to reading a snapshot when a request times out.
 const maxReadAttempts = 3
 
+// hiddenValue stands for a setting whose value the broker does not return. Apache Kafka hides the values
+// of all configs that it does not know. Such a setting is neither exported nor pruned.
+const hiddenValue = "(hidden)"
+
 // snapshot is the part of a cluster's state that a plan or an export needs.
 type snapshot struct {
 	clusterID string
@@ -43,8 +47,8 @@ type snapshot struct {
 	users     map[string][]int8  // SCRAM mechanisms by user name.
 	// placement holds racks, disks and replica sizes. It is read only to change a replication factor.
 	placement placement.Snapshot
-	// fencedBrokers counts the registered brokers that are not running.
-	fencedBrokers int
+	// fencedBrokers lists the registered brokers that are not running.
+	fencedBrokers []int32
 	// factorChanges holds the balancer's pending requests by topic. balancerObstacle, if not empty,
 	// explains why it accepts none. Both are read only if needsFactorChanges is true.
 	factorChanges    map[string]balance.FactorRequest
@@ -126,7 +130,7 @@ func newSnapshotReader(ctx context.Context, client *kgo.Client) (*snapshotReader
 	r.mayAlterCluster = resp.ClusterAuthorizedOperations&(1<<kmsg.ACLOperationAlter) != 0
 	for _, b := range resp.Brokers {
 		if b.IsFenced {
-			r.fencedBrokers++
+			r.fencedBrokers = append(r.fencedBrokers, b.NodeID)
 		} else {
 			r.brokers = append(r.brokers, kadm.BrokerDetail{NodeID: b.NodeID, Rack: b.Rack})
 		}
@@ -410,6 +414,9 @@ func (s *snapshot) addConfigs(r resource, configs []kmsg.DescribeConfigsResponse
 				value = def.Canonical(value)
 			}
 			s.settings[r][c.Name] = value
+			if c.Value == nil {
+				s.settings[r][c.Name] = hiddenValue
+			}
 		}
 		if c.Value != nil && (r.kind == Brokers || config.DataLossCheck(c.Name) != nil) {
 			s.effective[r][c.Name] = value

@@ -399,10 +399,11 @@ func (s *serverFlags) readConfig(
 		sources.Overrides = slices.Concat([]string{config.ApplySource.Name() + "=" + source}, s.overrides)
 	}
 	if s.listen != "" {
-		if _, _, err := net.SplitHostPort(s.listen); err != nil {
+		address, err := normalizeListenAddress(s.listen)
+		if err != nil {
 			return nil, config.Warnings{}, fmt.Errorf("--listen: %w", err)
 		}
-		sources.Overrides = append(slices.Clone(sources.Overrides), "listeners=PLAINTEXT://"+s.listen)
+		sources.Overrides = append(slices.Clone(sources.Overrides), "listeners=PLAINTEXT://"+address)
 	}
 	if s.http != "" {
 		sources.Overrides = append(slices.Clone(sources.Overrides),
@@ -437,6 +438,16 @@ func (s *serverFlags) readConfig(
 	}
 	warnings.Findings = slices.Concat(warnings.Findings, skipped, jaasConfigFindings(values))
 	return values, warnings, nil
+}
+
+// normalizeListenAddress omits a host that means all interfaces, such as 0.0.0.0. As in Apache Kafka, a
+// listener with that host would also be advertised with it, which is invalid.
+func normalizeListenAddress(address string) (string, error) {
+	host, port, err := net.SplitHostPort(address)
+	if net.ParseIP(host).IsUnspecified() {
+		return ":" + port, nil
+	}
+	return address, err
 }
 
 func listenerAddresses(b *broker.Broker) []string {

@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"minikafka/config"
 )
 
 func TestInvalidConfigFailsWithKafkaErrorMessage(t *testing.T) {
@@ -146,4 +148,15 @@ func TestDevRejectsEmptyDataDir(t *testing.T) {
 	cmd := RootCommand("dev")
 	cmd.SetArgs([]string{"dev", "--data-dir", ""})
 	require.ErrorContains(t, cmd.Execute(), `invalid --data-dir ""`)
+}
+
+func TestListenOnUnspecifiedAddressEqualsListenWithoutHost(t *testing.T) {
+	for _, address := range []string{":9092", "0.0.0.0:9092", "[::]:9092"} {
+		values, _, err := (&serverFlags{dataDir: t.TempDir(), listen: address}).readConfig(nil)
+		require.NoError(t, err, address)
+		listeners, err := config.Listeners(values)
+		require.NoError(t, err, address)
+		require.Empty(t, listeners[0].Host, address)
+		require.True(t, listeners[0].AutoAdvertise, address)
+	}
 }

@@ -93,6 +93,7 @@ var exampleContexts = []exampleContext{
 		pattern: `^minikafka profile (delete|show|use)`,
 		script:  "minikafka profile create local -b $MINIKAFKA_BROKERS; minikafka profile create prod -b other:1",
 	},
+	{pattern: `--keep-partitions`, script: "minikafka topic create copy"},
 	{pattern: `^minikafka quota unset`, script: "minikafka quota set producer_byte_rate=1MB --user alice"},
 	{pattern: `^minikafka topic create`, script: "minikafka topic delete orders"},
 	{pattern: `^minikafka transaction (abort|show) `, prepare: beginTransaction},

@@ -35,6 +35,9 @@ type Result struct {
 	Times []int64 `json:"times,omitempty"`
 	// Series holds one value per time, which is nil if unknown.
 	Series map[string][]*float32 `json:"series,omitempty"`
+	// UnknownLag lists the times at which the broker failed to measure the lag. At other times, a nil lag
+	// means that the broker had no data about the topic or group.
+	UnknownLag []int64 `json:"unknownLag,omitempty"`
 	// Since is the time from which the broker recorded events.
 	Since  time.Time `json:"since,omitzero"`
 	Events []Event   `json:"events,omitempty"` // Newest first.
@@ -84,6 +87,9 @@ type Sample struct {
 	Broker [Members]float32
 	Topics map[string]TopicValues
 	Groups map[string]GroupValues
+	// OmitsGroups is true if some groups could not be sampled. They may consume any topic, so the lag of
+	// the broker and of every topic is then unknown.
+	OmitsGroups bool
 }
 
 // entry identifies a topic or group by the hash of its name, so that its size is fixed.
@@ -97,6 +103,8 @@ type storedSample struct {
 	broker [Members]float32
 	topics []entry[TopicValues] // Sorted by hash, as is groups.
 	groups []entry[GroupValues]
+
+	omitsGroups bool
 }
 
 // Store retains the last MaxSamples samples in less than 9 MiB. It is safe for concurrent use.
@@ -117,7 +125,7 @@ func NewStore(interval time.Duration) *Store {
 // and lag, and then the largest. Of more than MaxEntries groups, it keeps those with the most lag.
 func (s *Store) Add(sample *Sample) {
 	stored := storedSample{
-		timeMs: sample.Time.UnixMilli(), broker: sample.Broker,
+		timeMs: sample.Time.UnixMilli(), broker: sample.Broker, omitsGroups: sample.OmitsGroups,
 		topics: topEntries(s.seed, sample.Topics, func(a, b TopicValues) int {
 			return cmp.Or(cmp.Compare(a[BytesIn]+a[BytesOut]+a[Errors], b[BytesIn]+b[BytesOut]+b[Errors]),
 				cmp.Compare(a[Lag], b[Lag]), cmp.Compare(a[DiskBytes], b[DiskBytes]))
@@ -182,8 +190,10 @@ func (s *Store) Series(q Query) *Result {
 	r := &Result{IntervalMs: s.interval.Milliseconds(), Series: map[string][]*float32{}}
 	add := func(f Field, value float32, known bool) {
 		var p *float32
-		if known && !math.IsNaN(float64(value)) {
+		if isNaN := math.IsNaN(float64(value)); known && !isNaN {
 			p = &value
+		} else if isNaN && f == Lag {
+			r.UnknownLag = append(r.UnknownLag, r.Times[len(r.Times)-1])
 		}
 		r.Series[f.String()] = append(r.Series[f.String()], p)
 	}
@@ -195,6 +205,9 @@ func (s *Store) Series(q Query) *Result {
 		switch {
 		case q.Topic != "":
 			values, ok := findEntry(sample.topics, topicHash)
+			if sample.omitsGroups {
+				values[Lag] = Unknown()
+			}
 			for f, value := range values {
 				add(Field(f), value, ok)
 			}
@@ -203,7 +216,11 @@ func (s *Store) Series(q Query) *Result {
 			add(Lag, values.Lag, ok)
 			add(Members, values.Members, ok)
 		default:
-			for f, value := range sample.broker {
+			values := sample.broker
+			if sample.omitsGroups {
+				values[Lag] = Unknown()
+			}
+			for f, value := range values {
 				add(Field(f), value, true)
 			}
 		}

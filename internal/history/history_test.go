@@ -113,3 +113,23 @@ func TestTimelineCoalescesWithoutReordering(t *testing.T) {
 	require.Len(t, events, MaxEvents)
 	require.Equal(t, "broker fenced", events[MaxEvents-1].Message)
 }
+
+func TestMergedLagIsUnknownIfAnyBrokerFailedToMeasureIt(t *testing.T) {
+	a, b := NewStore(time.Second), NewStore(time.Second)
+	for i, sample := range []Sample{
+		{},
+		{Broker: [Members]float32{Lag: Unknown()}, Topics: map[string]TopicValues{"t": {Lag: Unknown()}}},
+		{OmitsGroups: true},
+	} {
+		sample.Time = time.Unix(int64(i), 0)
+		a.Add(&sample)
+		b.Add(&Sample{
+			Time:   sample.Time,
+			Broker: [Members]float32{Lag: 5},
+			Topics: map[string]TopicValues{"t": {Lag: 5}},
+		})
+	}
+	for _, q := range []Query{{}, {Topic: "t"}} {
+		require.Equal(t, []float32{5, -1, -1}, values(Merge([]*Result{a.Series(q), b.Series(q)}).Series["lag"]))
+	}
+}

@@ -1,8 +1,11 @@
 package history
 
+import "slices"
+
 // Merge combines the series of several brokers into at most MaxSamples evenly spaced samples. It
 // uses the longest interval of any broker. Latencies are the maximum of the known values, and other
-// series are their sum. Results whose history is disabled or malformed are skipped.
+// series are their sum. The lag is unknown if any broker failed to measure it. Results whose history is
+// disabled or malformed are skipped.
 func Merge(results []*Result) *Result {
 	merged := &Result{Series: map[string][]*float32{}}
 	var valid []*Result
@@ -39,7 +42,21 @@ func Merge(results []*Result) *Result {
 			}
 		}
 	}
+	for _, r := range valid {
+		merged.clearLag(r.UnknownLag)
+	}
 	return merged
+}
+
+// clearLag makes the lag of a merged result unknown at the given times.
+func (r *Result) clearLag(times []int64) {
+	lag := r.Series[Lag.String()]
+	for _, t := range times {
+		if i, ok := slices.BinarySearch(r.Times, t-t%r.IntervalMs); ok && i < len(lag) {
+			lag[i] = nil
+			r.UnknownLag = append(r.UnknownLag, r.Times[i])
+		}
+	}
 }
 
 // slotRange returns the first and last slot to merge, where a slot is a time divided by intervalMs.

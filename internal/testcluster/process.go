@@ -117,7 +117,8 @@ type unsyncedLock struct{ vfs.Lock }
 
 func (unsyncedLock) SyncFS() error { return nil }
 
-// fillableFS reports no free space while full is set.
+// fillableFS reports no free space while full is set. Otherwise it reports a disk with at least 1 GiB
+// free as at most half full, so that checks of the usage ratio do not depend on the host.
 type fillableFS struct {
 	vfs.FS
 	full *atomic.Bool
@@ -126,6 +127,8 @@ type fillableFS struct {
 func (f fillableFS) Space(name string) (total, usable int64, err error) {
 	if total, usable, err = f.FS.Space(name); f.full.Load() {
 		usable = 0
+	} else if usable >= 1<<30 {
+		total = min(total, 2*usable)
 	}
 	return total, usable, err
 }

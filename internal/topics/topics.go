@@ -169,3 +169,15 @@ func HasProjectPrefix(name string) bool {
 	}
 	return true
 }
+
+// CompareUserFirst orders topic names, or partition names such as "orders-0", alphabetically, with those
+// that start with [ReservedPrefix] last. Messages that name only a few topics use this order.
+func CompareUserFirst(a, b string) int {
+	switch isReserved := HasReservedPrefix(a); {
+	case isReserved == HasReservedPrefix(b):
+		return strings.Compare(a, b)
+	case isReserved:
+		return 1
+	}
+	return -1
+}

@@ -18,6 +18,7 @@ import (
 	"minikafka/metadata"
 	"minikafka/protocol"
 	"minikafka/replication"
+	"minikafka/txncoord"
 )
 
 // A collector is a function that writes the series of one entry in the metric table.
@@ -301,15 +302,16 @@ func (s *scrape) committedOffset(p groupcoord.Position) (n int64, ok bool) {
 	return p.Offset, p.Offset >= 0
 }
 
-// consumerLag returns the distance from p to the high watermark. ok is false if this broker has no
-// open replica of the partition.
+// consumerLag returns the distance from p to the high watermark. ok is false if that is unknown.
 func (s *scrape) consumerLag(p groupcoord.Position) (n int64, ok bool) {
-	hosted, _ := s.Partitions.Lookup(p.Topic, p.Partition)
-	if hosted == nil || hosted.NeedsLogOpen() || hosted.Log() == nil {
-		return 0, false
+	if hosted := s.inSyncReplica(p.Topic, p.Partition); hosted != nil {
+		logStartOffset, highWatermark, _, _ := hosted.Offsets()
+		return p.Lag(logStartOffset, highWatermark), true
 	}
-	logStartOffset, highWatermark, _, _ := hosted.Offsets()
-	return p.Lag(logStartOffset, highWatermark), true
+	tp := txncoord.TopicPartition{Topic: p.Topic, Partition: p.Partition}
+	logStartOffset, hasStart := s.leaderStarts[tp]
+	highWatermark, hasEnd := s.leaderEnds[tp]
+	return p.Lag(logStartOffset, highWatermark), hasEnd && (hasStart || p.Offset >= 0)
 }
 
 // groupPartitionCollector returns a collector with one series per group and partition.
@@ -324,25 +326,31 @@ func groupPartitionCollector(value func(*scrape, groupcoord.Position) (int64, bo
 	}
 }
 
-// groupTopicSumCollector returns a collector that sums value per group and topic.
-func groupTopicSumCollector(value func(*scrape, groupcoord.Position) (int64, bool)) func(*scrape) {
+// groupTopicSumCollector returns a collector that sums value per group and topic. It omits a sum that has
+// no terms, or if requireAll is true, one that lacks a term.
+func groupTopicSumCollector(value func(*scrape, groupcoord.Position) (int64, bool), requireAll bool) func(*scrape) {
 	return func(s *scrape) {
-		current, sum := "", int64(0)
+		var current string
+		var sum int64
+		var hasTerm, lacksTerm bool
 		flush := func() {
-			if current != "" {
+			if hasTerm && (!requireAll || !lacksTerm) {
 				s.writeInt(current, sum)
 			}
 		}
 		s.forEachPosition(func(group string, p groupcoord.Position) {
-			n, ok := value(s, p)
-			if !ok {
-				return
-			}
 			if labels := "{" + group + "," + formatLabel("topic", p.Topic) + "} "; labels != current {
 				flush()
-				current, sum = labels, 0
+				current = labels
+				sum = 0
+				hasTerm, lacksTerm = false, false
 			}
-			sum += n
+			if n, ok := value(s, p); ok {
+				sum += n
+				hasTerm = true
+			} else {
+				lacksTerm = true
+			}
 		})
 		flush()
 	}

@@ -47,6 +47,7 @@ type Sources struct {
 	Groups        *groupcoord.Service
 	ShareState    *sharecoord.Service
 	ShareFetch    *sharefetch.Manager
+	ListOffsets   ListOffsetsFunc // Set if Groups is.
 	// UnappliedConfigs counts the stored dynamic configs and listeners that are not in effect.
 	UnappliedConfigs int64
 	DroppedLogLines  int64

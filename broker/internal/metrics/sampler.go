@@ -128,14 +128,7 @@ func sampleRequests(sample *history.Sample, now, last *counterSample, seconds fl
 // sampleLag adds the lag of the groups that this broker coordinates.
 func (s *Sampler) sampleLag(ctx context.Context, sample *history.Sample, src *Sources) {
 	summary := src.Groups.Summary(ctx, maxSampledPositions)
-	if summary.LimitExceeded() || ctx.Err() != nil {
-		sample.Broker[history.Lag] = history.Unknown()
-		for name, v := range sample.Topics {
-			v[history.Lag] = history.Unknown()
-			sample.Topics[name] = v
-		}
-		return
-	}
+	sample.OmitsGroups = summary.LimitExceeded() || ctx.Err() != nil || lacksCoordinator(summary, src)
 	var all, uncommitted []txncoord.TopicPartition
 	forEachPosition(summary, src.Image,
 		func(_ *groupcoord.GroupSummary, tp txncoord.TopicPartition, p groupcoord.Position) {
@@ -164,6 +157,19 @@ func (s *Sampler) sampleLag(ctx context.Context, sample *history.Sample, src *So
 			sample.Groups[g.Group] = group
 			sample.Topics[p.Topic] = topic
 		})
+}
+
+// lacksCoordinator reports whether a partition of the offsets topic has no leader, or is led by this
+// broker but missing from summary. No broker samples the groups of such a partition.
+func lacksCoordinator(summary *groupcoord.Summary, src *Sources) bool {
+	t := src.Image.TopicByName(topics.ConsumerOffsets)
+	for i := 0; t != nil && i < len(t.Partitions); i++ {
+		_, isCovered := slices.BinarySearch(summary.Partitions, int32(i))
+		if leader := t.Partitions[i].Leader; leader < 0 || leader == src.NodeID && !isCovered {
+			return true
+		}
+	}
+	return false
 }
 
 // forEachPosition calls f for each position of a group in an existing partition, except fencing

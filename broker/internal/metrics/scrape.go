@@ -18,6 +18,7 @@ import (
 	"minikafka/replication"
 	"minikafka/sharecoord"
 	"minikafka/sharecoord/sharefetch"
+	"minikafka/txncoord"
 )
 
 const (
@@ -30,6 +31,8 @@ const (
 	scrapeTimeout        = 10 * time.Second
 	// groupSummaryTimeout limits the wait for group coordinators, which may be blocked on disk I/O.
 	groupSummaryTimeout = time.Second
+	// leaderOffsetsTimeout limits the wait for the leaders of the partitions that groups consume.
+	leaderOffsetsTimeout = time.Second
 	// healthTimeout limits the wait for the active controller; after it the previous probe is used.
 	healthTimeout = 200 * time.Millisecond
 	// maxLabelBytes is the length of the longest group ID that gets its own series.
@@ -55,6 +58,9 @@ type scrape struct {
 	health   *health.Report
 	// shareState holds the share partitions that this broker coordinates.
 	shareState sharecoord.Summary
+	// leaderStarts and leaderEnds hold the log start offsets and high watermarks of the consumed partitions
+	// that have no in-sync replica on this broker.
+	leaderStarts, leaderEnds map[txncoord.TopicPartition]int64
 
 	clientSeries        []telemetry.Series
 	droppedClientPoints int64
@@ -143,6 +149,7 @@ func (e *exporter) newScrape(ctx context.Context, out io.Writer, cpu float64) *s
 		s.replicas[i] = r
 	}
 	e.gatherGroups(ctx, s)
+	s.gatherLeaderOffsets(ctx)
 	s.share = s.ShareFetch.Stats()
 	return s
 }
@@ -165,6 +172,44 @@ func (e *exporter) gatherGroups(ctx context.Context, s *scrape) {
 	s.groups.Groups = slices.DeleteFunc(s.groups.Groups, func(g groupcoord.GroupSummary) bool {
 		return len(g.Group) > maxLabelBytes || !utf8.ValidString(g.Group)
 	})
+}
+
+// gatherLeaderOffsets sets leaderStarts and leaderEnds. It omits the partitions whose lookup fails.
+func (s *scrape) gatherLeaderOffsets(ctx context.Context) {
+	var remote, uncommitted []txncoord.TopicPartition
+	forEachPosition(s.groups, s.Image,
+		func(_ *groupcoord.GroupSummary, tp txncoord.TopicPartition, p groupcoord.Position) {
+			if s.inSyncReplica(tp.Topic, tp.Partition) != nil {
+				return
+			}
+			if remote = append(remote, tp); p.Offset < 0 {
+				uncommitted = append(uncommitted, tp)
+			}
+		})
+	if len(remote) == 0 {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, leaderOffsetsTimeout)
+	defer cancel()
+	s.leaderEnds = s.ListOffsets(ctx, remote, replication.TimestampLatest)
+	s.leaderStarts = s.ListOffsets(ctx, uncommitted, replication.TimestampEarliest)
+}
+
+// inSyncReplica returns this broker's replica of a partition that has a leader, or nil if it is not open
+// and in the ISR. The high watermark of any other replica can be far behind.
+func (s *scrape) inSyncReplica(topic string, partition int32) *replication.Partition {
+	t := s.Image.TopicByName(topic)
+	if t == nil || partition < 0 || int(partition) >= len(t.Partitions) {
+		return nil
+	}
+	if state := &t.Partitions[partition]; state.Leader < 0 || !slices.Contains(state.ISR, s.NodeID) {
+		return nil
+	}
+	hosted, _ := s.Partitions.Lookup(topic, partition)
+	if hosted == nil || hosted.NeedsLogOpen() || hosted.Log() == nil {
+		return nil
+	}
+	return hosted
 }
 
 // writeMetrics writes every metric family in the table.

@@ -76,8 +76,8 @@ func sharePositionCollector(value func(s *scrape, topic string, p sharecoord.Pos
 
 // shareLag returns the lag of a share partition. It does not count deleted records.
 func (s *scrape) shareLag(topic string, p sharecoord.Position) (int64, bool) {
-	hosted, _ := s.Partitions.Lookup(topic, p.Partition)
-	if hosted == nil || hosted.NeedsLogOpen() || hosted.Log() == nil {
+	hosted := s.inSyncReplica(topic, p.Partition)
+	if hosted == nil {
 		return 0, false
 	}
 	logStartOffset, highWatermark, _, _ := hosted.Offsets()

@@ -377,7 +377,8 @@ func clusterMetrics() []metric {
 		},
 		{
 			"kafka_consumergroup_current_offset_sum", gauge, "consumergroup,topic",
-			"Sum of a group's committed offsets for a topic.", groupTopicSumCollector((*scrape).committedOffset),
+			"Sum of a group's committed offsets for a topic.",
+			groupTopicSumCollector((*scrape).committedOffset, false),
 		},
 		{
 			"kafka_consumergroup_current_offset", gauge, "consumergroup,topic,partition",
@@ -385,13 +386,13 @@ func clusterMetrics() []metric {
 		},
 		{
 			"kafka_consumergroup_lag", gauge, "consumergroup,topic,partition",
-			"High watermark minus committed offset, or minus the log start offset for an assigned partition without one. Absent if the coordinator hosts no replica of the partition.",
+			"High watermark minus committed offset, or minus the log start offset for an assigned partition without one. Absent while the partition is unavailable.",
 			groupPartitionCollector((*scrape).consumerLag),
 		},
 		{
 			"kafka_consumergroup_lag_sum", gauge, "consumergroup,topic",
-			"Sum of kafka_consumergroup_lag over a topic's partitions.",
-			groupTopicSumCollector((*scrape).consumerLag),
+			"Sum of kafka_consumergroup_lag over a topic's partitions. Absent while one of them is unavailable.",
+			groupTopicSumCollector((*scrape).consumerLag, true),
 		},
 		{
 			"minikafka_lock_contenders", gauge, "lock",

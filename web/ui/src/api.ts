@@ -1,4 +1,4 @@
-import { useCallback, useLayoutEffect, useState } from 'preact/hooks'
+import { useCallback, useEffect, useLayoutEffect, useState } from 'preact/hooks'
 import type { Message, Progress, SkippedOffsets } from './api_gen'
 
 // The response types are generated from the Go structs; see apitypes_test.go in package web.
@@ -43,7 +43,43 @@ async function request<T>(url: string, init: RequestInit): Promise<T> {
   return body
 }
 
-type StreamEvents = { records: Message[]; progress: Progress; skipped: SkippedOffsets }
+type StreamEvents = {
+  records: Message[]
+  progress: Progress
+  skipped: SkippedOffsets
+  incomplete: string[]
+}
+
+// Gaps is the field that any response has if it lacks data; see admin.Gap.
+export type Gaps = { incomplete?: string[] }
+
+// visibleGaps holds the gaps of the responses that are on the page, by the component that shows them.
+const visibleGaps = new Map<object, string[]>()
+
+// useReportGaps adds messages to the page's notice about missing data while the caller is mounted.
+export function useReportGaps(messages?: string[]) {
+  useEffect(() => {
+    if (!messages?.length) return
+    const key = {}
+    visibleGaps.set(key, messages)
+    dispatchEvent(new Event('gaps'))
+    return () => {
+      visibleGaps.delete(key)
+      dispatchEvent(new Event('gaps'))
+    }
+  }, [messages])
+}
+
+// usePageGaps returns the distinct messages that useReportGaps has been given.
+export function usePageGaps(): string[] {
+  const [messages, set] = useState<string[]>([])
+  useLayoutEffect(() => {
+    const update = () => set([...new Set([...visibleGaps.values()].flat())].sort())
+    addEventListener('gaps', update)
+    return () => removeEventListener('gaps', update)
+  }, [])
+  return messages
+}
 
 // stream dispatches server-sent events until the response ends. It uses fetch because EventSource
 // does not expose error responses.
@@ -88,8 +124,10 @@ const retrySeconds = 5
 export function useApi<T>(
   url: string,
   seconds = 5,
-): { data?: T; error?: string; status?: number; refresh: () => void } {
-  const [state, set] = useState<{ url: string; data?: T; error?: string; status?: number }>({ url })
+): { data?: T & Gaps; error?: string; status?: number; refresh: () => void } {
+  type State = { url: string; data?: T & Gaps; error?: string; status?: number }
+  const [state, set] = useState<State>({ url })
+  useReportGaps(state.url === url ? state.data?.incomplete : undefined)
   const [refreshCount, setRefreshCount] = useState(0)
   const refresh = useCallback(() => setRefreshCount(n => n + 1), [])
   useLayoutEffect(() => {
@@ -100,7 +138,7 @@ export function useApi<T>(
     const poll = async () => {
       delay = seconds
       try {
-        const data = await get<T>(url, controller.signal)
+        const data = await get<T & Gaps>(url, controller.signal)
         set({ url, data })
       } catch (e) {
         if (controller.signal.aborted) return

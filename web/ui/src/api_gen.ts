@@ -309,10 +309,9 @@ export type HistoryResponse = {
 }
 
 export type List<T> = {
-  // web.partialListResponse
+  // web.listResponse
   total: number
   items: T[]
-  warning?: string
 }
 
 export type Load = {
@@ -577,7 +576,6 @@ export type Session = {
 export type ShareDelivery = {
   // admin.ShareDelivery
   partitions: SharePartition[]
-  failedBrokers: number[]
   configs: Record<string, string>
 }
 
@@ -623,6 +621,7 @@ export type Topic = {
   underReplicated: number
   unavailable?: number
   unavailableReason?: string
+  unresponsive?: number
   approxRecordCount: number
   bytes: number
 }

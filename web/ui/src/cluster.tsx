@@ -16,6 +16,7 @@ import {
   formatDuration,
   PageHeader,
   Pending,
+  sumKnown,
   Tabs,
   Tile,
 } from './components'
@@ -84,15 +85,23 @@ const Problems = ({ of: { health } }: { of: Cluster }) =>
     </ul>
   ) : null
 
+const isUnreachable = (b: Broker) => !!b.error && !b.error.includes('AUTHORIZATION')
+
 function ClusterTiles({ of: c }: { of: Cluster }) {
   const h = c.health,
     unwritable = h.offline + h.underMinIsr
   const internal = (n: number) => n > 0 && `and ${formatCount(n)} internal`
+  // Without a quorum, nothing fences a broker that has stopped or updates its partitions.
+  const unreachable = c.brokers.filter(
+      b => isUnreachable(b) && h.liveBrokers.includes(b.id),
+    ).length,
+    missing = h.downBrokers.length + unreachable
+  const partitionCount = (n: number) => formatCount(unreachable > 0 ? -1 : n)
   return (
     <div class="tiles">
-      <Tile name="Brokers" bad={h.downBrokers.length > 0}>
-        {formatCount(h.liveBrokers.length)}
-        {h.downBrokers.length > 0 && ` of ${h.liveBrokers.length + h.downBrokers.length}`}
+      <Tile name="Brokers" bad={missing > 0} note={unreachable > 0 && `${unreachable} unreachable`}>
+        {formatCount(h.liveBrokers.length - unreachable)}
+        {missing > 0 && ` of ${h.liveBrokers.length + h.downBrokers.length}`}
       </Tile>
       <Tile name="Active controller" bad={h.problems.some(p => p.code === 'no_quorum')}>
         {h.controller < 0 ? 'none' : h.controller}
@@ -108,21 +117,20 @@ function ClusterTiles({ of: c }: { of: Cluster }) {
         bad={unwritable > 0}
         note={h.offline > 0 && `${formatCount(h.offline)} offline`}
       >
-        {formatCount(unwritable)}
+        {partitionCount(unwritable)}
       </Tile>
       <Tile
         name="Under-replicated"
         bad={h.underReplicated > 0}
         note={h.reassigning > 0 && `${formatCount(h.reassigning)} being reassigned`}
       >
-        {formatCount(h.underReplicated)}
+        {partitionCount(h.underReplicated)}
       </Tile>
     </div>
   )
 }
 
-const logSize = (b: Broker) =>
-  b.logDirs.length ? b.logDirs.reduce((sum, d) => sum + d.bytes, 0) : -1
+const logSize = (b: Broker) => (b.logDirs.length ? sumKnown(b.logDirs.map(d => d.bytes)) : -1)
 
 const DiskUsage = ({ of: d }: { of: LogDir }) => (
   <div title={d.path} class="nowrap">
@@ -174,7 +182,7 @@ function BrokerTable({ of: c }: { of: Cluster }) {
               <a href={link('brokers', String(b.id))}>Broker {b.id}</a>{' '}
               {isDown(b) ? (
                 <Badge kind="bad">down</Badge>
-              ) : b.error && !b.error.includes('AUTHORIZATION') ? (
+              ) : isUnreachable(b) ? (
                 <Badge kind="warn">unreachable</Badge>
               ) : (
                 b.id === c.controller && <Badge kind="plain">controller</Badge>

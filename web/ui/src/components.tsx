@@ -1,10 +1,15 @@
 import { createContext, type ComponentChildren } from 'preact'
-import { api, useApi, type Findings, type Session } from './api'
+import { api, useApi, usePageGaps, type Findings, type Session } from './api'
+import { link } from './router'
 
 const numberFormat = new Intl.NumberFormat('en')
 
 // formatCount adds thousands separators. Negative values mean unknown and render as a dash.
 export const formatCount = (n: number) => (n < 0 ? '–' : numberFormat.format(n))
+
+// sumKnown returns the sum of values, or -1 if any of them is unknown.
+export const sumKnown = (values: number[]) =>
+  values.some(n => n < 0) ? -1 : values.reduce((sum, n) => sum + n, 0)
 
 export const pluralize = (n: number, noun: string) =>
   `${formatCount(n)} ${noun}${n === 1 ? '' : 's'}`
@@ -48,6 +53,22 @@ export const ErrorMessage = ({ of }: { of?: string }) =>
       {of}
     </p>
   ) : null
+
+// IncompleteNotice lists the data that the current page lacks.
+export function IncompleteNotice() {
+  const messages = usePageGaps()
+  return messages.length ? (
+    <div class="notice incomplete" role="status">
+      <b>This page is incomplete.</b> A dash marks an unknown value. See the{' '}
+      <a href={link()}>cluster's health</a>.
+      <ul>
+        {messages.map(m => (
+          <li key={m}>{m}</li>
+        ))}
+      </ul>
+    </div>
+  ) : null
+}
 
 // Pending renders a request's error, or a placeholder until its first response arrives.
 export const Pending = ({ of }: { of: { data?: unknown; error?: string } }) =>
@@ -132,7 +153,10 @@ export const Tabs = ({ of, current }: { of: [string, string][]; current: string 
 
 // Diagnostics renders the findings for a topic or group, if there are any.
 export function Diagnostics({ kind, name }: { kind: 'topics' | 'groups'; name: string }) {
-  const { data } = useApi<Findings>(api(kind, name, 'diagnostics'))
+  const { data, error, status } = useApi<Findings>(api(kind, name, 'diagnostics'))
+  // The page itself reports a missing resource or permission.
+  if (error && status && status >= 500)
+    return <p class="notice">Failed to run the diagnostics: {error}</p>
   return data?.findings.length ? (
     <ul class="findings" aria-label="Diagnostics">
       {data.findings.map(f => (

@@ -10,7 +10,16 @@ import {
   type Topic,
   type TopicPartitions,
 } from './api'
-import { Badge, Diagnostics, formatCount, PageHeader, Pending, pluralize, Tile } from './components'
+import {
+  Badge,
+  Diagnostics,
+  formatCount,
+  PageHeader,
+  Pending,
+  pluralize,
+  sumKnown,
+  Tile,
+} from './components'
 import { Action, Input, Select, text } from './forms'
 import { History } from './history'
 import { lockGroupPrefix } from './locks'
@@ -259,7 +268,7 @@ function ConsumerGroup({ of: g }: { of: GroupDetail }) {
   const clients = new Map(g.members.map(m => [m.id, m.clientId])),
     memberLag = new Map<string, number>()
   for (const o of g.offsets)
-    if (o.lag >= 0) memberLag.set(o.member, (memberLag.get(o.member) ?? 0) + o.lag)
+    memberLag.set(o.member, sumKnown([memberLag.get(o.member) ?? 0, o.lag]))
   const uncommitted = g.offsets.filter(o => o.committed < 0 && o.lag > 0).length
   return (
     <>

@@ -3,7 +3,7 @@ import { useEffect, useErrorBoundary, useRef, useState } from 'preact/hooks'
 import 'uplot/dist/uPlot.min.css'
 import './style.css'
 import { api, mutate, errorMessage, useApi, type Session } from './api'
-import { Badge, ErrorMessage, SessionContext } from './components'
+import { Badge, ErrorMessage, IncompleteNotice, SessionContext } from './components'
 import { Input, Notifications } from './forms'
 import { pages, type Page } from './pages'
 import { currentPath } from './router'
@@ -159,6 +159,7 @@ function App() {
         </div>
       </header>
       <main ref={main} tabIndex={-1}>
+        <IncompleteNotice />
         <div key={resource}>
           {showLogin ? (
             <LoginForm onLogin={refresh} />

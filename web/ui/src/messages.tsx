@@ -5,7 +5,9 @@ import {
   get,
   mutate,
   stream,
+  useReportGaps,
   type Content,
+  type Gaps,
   type Message,
   type Messages as Page,
   type Progress,
@@ -272,12 +274,14 @@ type Results = {
   busy: boolean
   skipped: number
   progress?: Progress
+  incomplete?: string[]
   error?: string
 }
 
 // useRecords reads records from an endpoint with the given query. load(cursor) appends the next page.
 function useRecords(topic: string, endpoint: 'messages' | 'search' | 'tail', query: string) {
   const [results, set] = useState<Results>({ rows: [], next: '', busy: true, skipped: 0 })
+  useReportGaps(results.incomplete)
   const active = useRef<AbortController | undefined>(undefined)
   const load = useCallback(
     async (cursor?: string) => {
@@ -295,19 +299,21 @@ function useRecords(topic: string, endpoint: 'messages' | 'search' | 'tail', que
         if (endpoint === 'search') {
           await stream(url, signal, {
             records: append,
+            incomplete: incomplete => update(() => ({ incomplete })),
             progress: progress => update(() => ({ progress, next: progress.next })),
           })
         } else if (endpoint === 'tail') {
           await stream(`${url}&limit=200`, signal, {
             records: found =>
               update(r => ({ rows: [...[...found].reverse(), ...r.rows].slice(0, maxRows) })),
+            incomplete: incomplete => update(() => ({ incomplete })),
             skipped: s => update(r => ({ skipped: r.skipped + s.offsets })),
           })
           throw new Error('The broker closed the live tail.')
         } else {
-          const page = await get<Page>(url, signal)
+          const page = await get<Page & Gaps>(url, signal)
           append(page.records)
-          update(() => ({ next: page.next }))
+          update(() => ({ next: page.next, incomplete: page.incomplete }))
         }
       } catch (e) {
         update(() => ({ error: errorMessage(e) }))
@@ -433,9 +439,6 @@ export function Messages({ of: t }: { of: TopicDetail }) {
     queryString({ ...filters, partition, from: start }),
   )
   const view = { topic: t.name, format: format as Format, search: filters.q }
-  const offline = t.partitions
-    .filter(p => p.leader < 0 && (!partition || partition === String(p.partition)))
-    .map(p => p.partition)
   return (
     <>
       <div class="panel">
@@ -504,9 +507,6 @@ export function Messages({ of: t }: { of: TopicDetail }) {
         <FilterForm filters={filters} onChange={setQuery} />
       </div>
       <ErrorMessage of={r.error} />
-      {offline.length > 0 && (
-        <p class="notice">Records of offline partitions are not shown: {offline.join(', ')}.</p>
-      )}
       {r.progress && (
         <p role="status" class="muted">
           {!r.progress.done && (
@@ -554,7 +554,12 @@ export function Messages({ of: t }: { of: TopicDetail }) {
           </table>
         </div>
       ) : (
-        !r.busy && !r.error && <Empty>No records found.</Empty>
+        !r.busy &&
+        !r.error && (
+          <Empty>
+            No records found{r.incomplete?.length ? ' in the available partitions' : ''}.
+          </Empty>
+        )
       )}
       <div class="pager">
         {r.rows.length > 0 && <span>{formatCount(r.rows.length)} shown</span>}

@@ -22,9 +22,12 @@ export function ShareGroup({ of: g }: { of: GroupDetail }) {
     loaded = new Map(partitions.map(p => [partitionKey(p), p]))
   const configs = Object.entries(delivery?.configs ?? {}),
     deadLetterTopic = delivery?.configs['errors.deadletterqueue.topic.name']
-  // Counts are -1, which is shown as unknown, while no leader has loaded the share partition.
+  // Counts are -1, which is shown as unknown, while no leader has loaded the share partition or
+  // a broker does not respond.
   const total = (counter: Counter) =>
-    partitions.length ? partitions.reduce((sum, p) => sum + p[counter], 0) : -1
+    partitions.length && !delivery?.incomplete
+      ? partitions.reduce((sum, p) => sum + p[counter], 0)
+      : -1
   const note = (counter: Counter, text: string) =>
     total(counter) > 0 && `${formatCount(total(counter))} ${text}`
   const column = (title: string, counter: Counter): Column<GroupOffset> => ({
@@ -36,11 +39,6 @@ export function ShareGroup({ of: g }: { of: GroupDetail }) {
     <>
       <Diagnostics kind="groups" name={g.name} />
       {response.error && <Pending of={response} />}
-      {!!delivery?.failedBrokers.length && (
-        <p class="notice">
-          The counts are incomplete. No response from broker {delivery.failedBrokers.join(', ')}.
-        </p>
-      )}
       <div class="tiles">
         <Tile name="Total lag" note={pluralize(g.offsets.length, 'partition')}>
           {formatCount(g.lag)}

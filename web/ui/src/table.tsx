@@ -1,8 +1,8 @@
 import type { ComponentChildren } from 'preact'
 import { useEffect, useRef, useState } from 'preact/hooks'
-import { useApi, type List, type AclList } from './api'
+import { useApi, type List, type AclList, type Gaps } from './api'
 import { Empty, formatCount, Pending } from './components'
-import { link, queryString, useQuery } from './router'
+import { queryString, useQuery } from './router'
 
 export type Column<T> = {
   title: string
@@ -137,7 +137,7 @@ export function DataTable<T>({
 }
 
 // PagedList is the response of any list endpoint. Only the list of ACLs can be disabled.
-type PagedList<T> = List<T> & Pick<AclList, 'disabledReason'>
+type PagedList<T> = List<T> & Gaps & Pick<AclList, 'disabledReason'>
 
 // PagedTable renders a list endpoint that filters, sorts and paginates on the server, and keeps
 // that state in the URL. The first column is the default order. params are further query
@@ -183,11 +183,6 @@ export function PagedTable<T>({
         {children}
       </div>
       <Pending of={{ data: list, error: response.error }} />
-      {list?.warning && (
-        <p class="notice">
-          Incomplete list: {list.warning}. See the <a href={link()}>cluster's health</a>.
-        </p>
-      )}
       {list &&
         (list.total ? (
           <Table
@@ -200,7 +195,7 @@ export function PagedTable<T>({
             }
           />
         ) : (
-          !list.warning && (
+          !list.incomplete && (
             <Empty>
               {list.disabledReason ?? (query.filter ? `No results for “${query.filter}”.` : empty)}
             </Empty>

@@ -6,7 +6,7 @@ import {
   formatCount,
   PageHeader,
   Pending,
-  pluralize,
+  sumKnown,
   Tabs,
   Tile,
 } from './components'
@@ -81,6 +81,12 @@ export function Topics() {
             render: t =>
               t.offline ? (
                 <Badge kind="bad">{t.offline} offline</Badge>
+              ) : t.unavailable ? (
+                <span title={t.unavailableReason}>
+                  <Badge kind="bad">{t.unavailable} unavailable</Badge>
+                </span>
+              ) : t.unresponsive ? (
+                <Badge kind="warn">{t.unresponsive} not responding</Badge>
               ) : t.underReplicated ? (
                 <Badge kind="warn">{t.underReplicated} under-replicated</Badge>
               ) : (
@@ -103,14 +109,12 @@ const recordCount = (p: Partition) =>
   p.highWatermark < 0 || p.logStartOffset < 0 ? -1 : p.highWatermark - p.logStartOffset
 const outOfSync = (p: Partition) => p.replicas.filter(r => !p.isr.includes(r))
 
-// sumKnown adds the values that are not -1. It returns -1 if none is known.
-const sumKnown = (values: number[]) =>
-  values.reduce((sum, n) => (n < 0 ? sum : Math.max(sum, 0) + n), -1)
-
 const PartitionState = ({ of: p }: { of: Partition }) => (
   <>
     {p.leader < 0 ? (
       <Badge kind="bad">offline</Badge>
+    ) : p.highWatermark < 0 ? (
+      <Badge kind="warn">not responding</Badge>
     ) : outOfSync(p).length ? (
       <Badge kind="warn">broker {outOfSync(p).join(', ')} out of sync</Badge>
     ) : (
@@ -210,18 +214,6 @@ function TopicOverview({ of: t }: { of: TopicDetail }) {
   )
 }
 
-// UnavailableOffsets explains missing data: a leader that has lost contact with the controller, or
-// has stopped while there is no controller to replace it, remains in the metadata.
-function UnavailableOffsets({ of: t }: { of: TopicDetail }) {
-  const count = t.partitions.filter(p => p.leader >= 0 && p.highWatermark < 0).length
-  return count > 0 ? (
-    <p class="notice">
-      Failed to get the offsets of {pluralize(count, 'partition')}, whose records cannot be shown.
-      See the <a href={link()}>cluster's health</a>.
-    </p>
-  ) : null
-}
-
 export function TopicPage({ topic, tab = '' }: { topic: string; tab?: string }) {
   const response = useApi<TopicDetail>(api('topics', topic)),
     t = response.data
@@ -254,7 +246,6 @@ export function TopicPage({ topic, tab = '' }: { topic: string; tab?: string }) 
         ]}
       />
       <Pending of={response} />
-      {t && <UnavailableOffsets of={t} />}
       {t &&
         (tab === 'messages' ? (
           <Messages of={t} />

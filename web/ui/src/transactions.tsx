@@ -38,7 +38,11 @@ function HangingTransactions() {
           label="Hanging transactions"
           rows={response.data.items}
           rowKey={t => `${t.topic}:${t.partition}:${t.startOffset}`}
-          empty="No hanging transactions."
+          empty={
+            response.data.incomplete
+              ? 'None found in the available partitions.'
+              : 'No hanging transactions.'
+          }
           columns={[
             {
               title: 'Topic',

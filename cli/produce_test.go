@@ -1,0 +1,56 @@
+package cli
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kgo"
+)
+
+func TestCopyDoesNotCommitAbortedRecords(t *testing.T) {
+	s := startBrokerAndCLI(t)
+	s.run("", "topic", "create", "orders", "copy", "forced")
+	producer := beginTransaction(s, "payments", "orders")
+	require.NoError(t, producer.EndTransaction(t.Context(), kgo.TryAbort))
+	require.NoError(t, producer.BeginTransaction())
+	require.NoError(t, producer.ProduceSync(t.Context(), kgo.StringRecord("committed")).FirstErr())
+	require.NoError(t, producer.EndTransaction(t.Context(), kgo.TryCommit))
+
+	// --follow waits for the commit marker, and reads through another code path.
+	require.Equal(t, "committed\n", s.startConsumer("consume", "orders", "-n", "1").awaitOutput())
+	require.Empty(t, s.run(s.run("", "consume", "orders"), "produce", "copy", "--json"))
+	require.Equal(t, "committed\n", s.run("", "consume", "copy", "-o", "value"))
+
+	for _, flags := range []string{
+		"--isolation-level read_uncommitted",
+		"--isolation-level read_uncommitted --follow",
+		"--share-group workers --from-beginning",
+	} {
+		lines := s.run("", strings.Fields("consume orders -n 1 "+flags)...)
+		require.Regexp(t, `(?s)record 1: its transaction is unknown.*status 1`,
+			s.run(lines, "produce", "copy", "--json"))
+		require.Empty(t, s.run(lines, "produce", "forced", "--json", "--allow-uncommitted"))
+	}
+	require.Equal(t, "committed\n", s.run("", "consume", "copy", "-o", "value"))
+	require.Equal(t, "open\nopen\nopen\n", s.run("", "consume", "forced", "-o", "value"))
+}
+
+func TestPartitionersMatchOtherClients(t *testing.T) {
+	s := startBrokerAndCLI(t)
+	// librdkafka 2 chose these of 7 partitions for the keys a to h. Its murmur2 and fnv1a partitioners are
+	// compatible with the Java client's and sarama's defaults.
+	for partitioner, want := range map[string]string{
+		"murmur2": "a5 b6 c0 d1 e4 f4 g5 h0",
+		"crc32":   "a4 b4 c0 d2 e0 f5 g0 h5",
+		"fnv1a":   "a6 b5 c3 d0 e5 f4 g2 h3",
+	} {
+		s.run("", "topic", "create", partitioner, "-p", "7")
+		require.Empty(t,
+			s.run("a:\nb:\nc:\nd:\ne:\nf:\ng:\nh:\n", "produce", partitioner, "-K", ":", "-Z", "--partitioner",
+				partitioner))
+		got := strings.Fields(s.run("", "consume", partitioner, "-f", `%k%p\n`))
+		require.Equal(t, strings.Fields(want), slices.Sorted(slices.Values(got)), partitioner)
+	}
+}
