@@ -60,14 +60,14 @@ const minCatchUpBytes = 256 << 10
 // appendAsFollower appends fetched batches and adopts the leader's high watermark and log start
 // offset.
 func (p *Partition) appendAsFollower(requested fetchPosition, batches []byte, highWatermark, logStart int64) error {
-	if len(batches) >= minCatchUpBytes && highWatermark > requested.logEndOffset {
-		// Let another thread poll the network during the long write (ADR 0038).
-		runtime.Gosched()
-	}
 	p.diskMu.Lock()
 	defer p.diskMu.Unlock()
 	if err := p.checkFollowing(requested.leaderEpoch); err != nil {
 		return err
+	}
+	if len(batches) >= minCatchUpBytes && highWatermark > requested.logEndOffset {
+		// Let another thread poll the network during the long write (ADR 0038).
+		runtime.Gosched()
 	}
 	if len(batches) > 0 && requested == p.currentFetchPosition(requested.leaderEpoch) {
 		if err := p.appendFetched(requested.leaderEpoch, batches, highWatermark, logStart); err != nil {
