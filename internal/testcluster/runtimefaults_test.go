@@ -101,9 +101,8 @@ func durableDiskFaults() []runtimeFault {
 		f := &faults[i]
 		f.properties = append(f.properties, durableMode)
 		f.short = nil
-		if strings.HasSuffix(f.name, "-fsync") {
-			f.servesOnAll = false // No write can be acknowledged without an fsync.
-		}
+		// Every write waits for the faulty disks, so the service without self-repair is the reference.
+		f.servesOnAll = false
 		if f.name == "stalled-data-fsync" {
 			f.short = []target{onLeader, onFollower}
 		}
