@@ -44,6 +44,8 @@ final class Node {
     private static final long START_TIMEOUT_SECONDS = 90;
     private static final long STOP_TIMEOUT_SECONDS = 90;
     private static final long POLL_INTERVAL_MS = 50;
+    private static final String APPLIED_OFFSET_METRIC =
+        "kafka_server_broker_metadata_metrics_last_applied_record_offset";
     private static final Pattern BROKER_STATE = Pattern.compile("\"state\":\"(\\w+)\"");
     private static final Map<SharedServer, Node> NODES = new ConcurrentHashMap<>();
 
@@ -284,7 +286,7 @@ final class Node {
         // Reading the log is cheaper than a scrape, and usually shows that there is nothing new.
         if (isRunning() && metadataLog.endOffset() > metadataLog.image().offset() + 1) {
             try {
-                metadataLog.replayTo(metrics().sum("kafka_server_broker_metadata_metrics_last_applied_record_offset"));
+                metadataLog.replayTo(metrics().value(APPLIED_OFFSET_METRIC));
             } catch (SocketException e) {
                 // The node is starting or stopping.
             }

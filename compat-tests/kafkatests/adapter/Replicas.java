@@ -111,7 +111,7 @@ final class Replicas {
     }
 
     private long metric(String name, TopicPartition id) throws Exception {
-        return node.metrics().sum(name, "topic", id.topic(), "partition", String.valueOf(id.partition()));
+        return node.metrics().value(name, "topic", id.topic(), "partition", String.valueOf(id.partition()));
     }
 
     /** Returns the replica's own high watermark, which a follower reports only in a Fetch response. */

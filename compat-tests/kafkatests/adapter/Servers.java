@@ -58,6 +58,7 @@ public final class Servers {
             .method("boundPort", args -> node.port((ListenerName) args[0]))
             .getter("replicaManager", replicas::replicaManager)
             .getter("logManager", replicas::logManager)
+            .getter("lifecycleManager", () -> lifecycleManager(node))
             .getter("groupCoordinator", () -> groupCoordinator(node))
             .getter("dataPlaneRequestProcessor", () -> kafkaApis(node));
     }
@@ -108,11 +109,21 @@ public final class Servers {
         return new StandIn(KafkaRaftManager.class).getter("raftLog", () -> log).getter("client", () -> client);
     }
 
+    /** Lets tests find the active controller. Only controllers export these metrics, so a broker asks one. */
     private static LeaderAndEpoch leaderAndEpoch(Node node) throws Exception {
-        Metrics metrics = node.metrics();
-        int leader = (int) metrics.sum("kafka_server_raft_metrics_current_leader");
-        int epoch = (int) metrics.sum("kafka_server_raft_metrics_current_epoch");
+        Node controller = node.runs(ProcessRole.ControllerRole) ? node : Node.running().stream()
+            .filter(other -> other.runs(ProcessRole.ControllerRole) && other.clusterId().equals(node.clusterId()))
+            .findFirst()
+            .orElse(node);
+        Metrics metrics = controller.metrics();
+        int leader = (int) metrics.value("kafka_server_raft_metrics_current_leader");
+        int epoch = (int) metrics.value("kafka_server_raft_metrics_current_epoch");
         return new LeaderAndEpoch(leader < 0 ? OptionalInt.empty() : OptionalInt.of(leader), epoch);
+    }
+
+    private static StandIn lifecycleManager(Node node) throws NoSuchMethodException {
+        return new StandIn(BrokerServer.class.getMethod("lifecycleManager").getReturnType())
+            .getter("brokerEpoch", () -> node.image().cluster().brokerEpoch(node.id()));
     }
 
     private static StandIn kafkaApis(Node node) {
