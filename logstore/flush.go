@@ -2,6 +2,7 @@ package logstore
 
 import (
 	"errors"
+	"math"
 	"path/filepath"
 )
 
@@ -60,6 +61,7 @@ func (l *Log) flushSegments(segments segmentList, end int64) error {
 			if errors.Is(err, errSegmentRemoved) {
 				continue
 			}
+			l.dropUnflushedPages(s)
 			return l.handleIOError("flushing", err)
 		}
 	}
@@ -83,6 +85,19 @@ func (l *Log) flushSegments(segments segmentList, end int64) error {
 	l.lastFlush.Store(l.clock.Now().UnixMilli())
 	l.manifest.current.Store(false)
 	return nil
+}
+
+// dropUnflushedPages evicts a segment from the page cache after a failed sync. Linux marks the pages that
+// it could not write as clean, so a restarted process would read them and take its own sync for a success.
+// Only flush.messages=1 guarantees that these pages hold no acknowledged record, so other logs keep them.
+func (l *Log) dropUnflushedPages(s *segment) {
+	if l.config.Load().FlushMessages != 1 {
+		return
+	}
+	if f, err := s.log.acquire(false); err == nil {
+		f.DropCache(0, math.MaxInt64)
+		s.log.release()
+	}
 }
 
 // makeDirDurable syncs partition.metadata and the partition's directory entry before the first

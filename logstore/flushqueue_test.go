@@ -1,8 +1,10 @@
 package logstore
 
 import (
+	"io/fs"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -86,4 +88,40 @@ func TestRequestedFlushIsRepeatedAfterConcurrentRoll(t *testing.T) {
 	require.Equal(t, l.LogEndOffset(), l.AcknowledgeableEnd())
 	require.False(t, s.RunNextFlush())
 	require.NoError(t, s.Close(1))
+}
+
+// dropCountingFS counts the calls of DropCache.
+type dropCountingFS struct {
+	vfs.FS
+	drops int
+}
+
+type dropCountingFile struct {
+	vfs.File
+	fs *dropCountingFS
+}
+
+func (d *dropCountingFS) OpenFile(name string, flag int, perm fs.FileMode) (vfs.File, error) {
+	f, err := d.FS.OpenFile(name, flag, perm)
+	if err != nil {
+		return nil, err
+	}
+	return dropCountingFile{f, d}, nil
+}
+
+func (f dropCountingFile) DropCache(int64, int64) { f.fs.drops++ }
+
+func TestFailedSyncEvictsOnlyDurableLogsFromPageCache(t *testing.T) {
+	for flushMessages, wantDrops := range map[int64]int{1: 1, 100: 0} {
+		disk := &dropCountingFS{FS: vfs.Faulty(vfs.NewMem(), vfs.FailNth(vfs.OpSync, logSuffix, 1, true, syscall.EIO))}
+		s, err := testStore(t, disk, Options{ManualScheduling: true})
+		require.NoError(t, err)
+		l, err := s.Create(crashTP, UUID{1}, Config{FlushMessages: flushMessages})
+		require.NoError(t, err)
+		_, err = l.Append(testBatch(t, 2, 1, "a"), 0, OriginClient, -1)
+		require.NoError(t, err)
+		require.ErrorIs(t, l.Flush(), ErrStorage)
+		require.Equal(t, wantDrops, disk.drops)
+		_ = s.Close(1) // The directory is offline.
+	}
 }
