@@ -110,8 +110,8 @@ func TestTruncationIOErrorTakesDirOffline(t *testing.T) {
 		return nil
 	}), 2)
 	s.scheduler.stop()
-	// Truncation removes an epoch that has no records.
-	require.NoError(t, l.AssignEpoch(5, l.LogEndOffset()))
+	// Truncation removes an epoch that has no records, but is in the checkpoint file.
+	require.NoError(t, l.epochs.assign(5, l.LogEndOffset()))
 	failingPath = epochsFile
 	require.ErrorIs(t, l.TruncateTo(l.LogEndOffset()), ErrStorage)
 	require.ErrorIs(t, l.logDir().checkOnline(), ErrStorage)
