@@ -279,7 +279,8 @@ func TestRaftMetricsAreConsistentAcrossControllers(t *testing.T) {
 
 func TestLagSumCoversAllPartitionsOrIsAbsent(t *testing.T) {
 	t.Parallel()
-	cluster := brokertest.StartWithSingleController(t, 2, "offsets.topic.num.partitions=1")
+	cluster := brokertest.StartWithSingleController(t, 2,
+		"offsets.topic.num.partitions=1", "minikafka.http.listeners=127.0.0.1:0")
 	client, err := kgo.NewClient(kgo.SeedBrokers(cluster.Node(1).Addr), kgo.RecordPartitioner(kgo.ManualPartitioner()),
 		kgo.MetadataMinAge(10*time.Millisecond), kgo.UnknownTopicRetries(-1))
 	require.NoError(t, err)
