@@ -365,6 +365,9 @@ func TestFailbackSavesEveryCommittedRecordThatFailoverLost(t *testing.T) {
 	files := result.Topics[0].Partitions[0].Files
 	require.Equal(t, []string{"aborted by the failover", "tail"}, savedValues(t, files[0]))
 	require.Equal(t, []string{"open"}, savedValues(t, files[1]))
+	uncommitted, err := os.ReadFile(files[1])
+	require.NoError(t, err)
+	require.Contains(t, string(uncommitted), `"transaction":"open"`)
 	east.requireValues("copied", "west")
 	east.awaitCommitted(2)
 	east.requireReadOnly()

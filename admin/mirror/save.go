@@ -52,9 +52,12 @@ type recordFile struct {
 	path string // Empty if the records are only counted.
 	// Only the records in [from, to) are added. A log start offset can be inside a batch.
 	from, to int64
-	count    int64
-	file     *os.File
-	writer   *bufio.Writer
+	// transaction is the admin.Record.Transaction of the records, which keeps produce from committing them.
+	transaction string
+
+	count  int64
+	file   *os.File
+	writer *bufio.Writer
 }
 
 func (f *recordFile) add(b *batch, topic string, partition int32) error {
@@ -79,12 +82,13 @@ func (f *recordFile) add(b *batch, topic string, partition int32) error {
 	}
 	for _, r := range records {
 		line := admin.Record{
-			Topic:     topic,
-			Partition: partition,
-			Offset:    r.Offset,
-			Timestamp: r.Timestamp,
-			Key:       r.Key,
-			Value:     r.Value,
+			Topic:       topic,
+			Partition:   partition,
+			Offset:      r.Offset,
+			Timestamp:   r.Timestamp,
+			Key:         r.Key,
+			Value:       r.Value,
+			Transaction: f.transaction,
 			Headers: func(yield func([]byte, []byte) bool) {
 				for _, h := range r.Headers {
 					if !yield([]byte(h.Key), h.Value) {
@@ -215,7 +219,7 @@ func (c *comparison) saveLocalOnly(ctx context.Context, dir string, p *RejoinedP
 		return b.endOffset() > p.CutOffset || isAborted && b.isTransactional() && b.FirstOffset >= first
 	}
 	diverged := recordFile{from: c.local.start, to: math.MaxInt64}
-	uncommitted := recordFile{from: c.local.start, to: math.MaxInt64}
+	uncommitted := recordFile{from: c.local.start, to: math.MaxInt64, transaction: "open"}
 	deleted := recordFile{from: c.local.start, to: min(c.source.start, p.CutOffset)}
 	defer diverged.discard()
 	defer uncommitted.discard()
