@@ -196,7 +196,8 @@ func registeredBroker(image *metadata.Image, id int32, epoch int64) (*metadata.B
 }
 
 // unregisterBroker removes a decommissioned broker. Replica assignments keep its ID, so a
-// replacement broker with that ID inherits them.
+// replacement broker with that ID inherits them. As in Kafka's handleBrokerUnregistered, it also
+// leaves every ELR, so that no partition waits for it.
 func (m *Machine) unregisterBroker(
 	v View, req *kmsg.UnregisterBrokerRequest,
 ) ([]metadata.Record, *kmsg.UnregisterBrokerResponse) {
@@ -209,7 +210,7 @@ func (m *Machine) unregisterBroker(
 	}
 	resp.ErrorMessage = new(string) // Kafka sends an empty message, not null
 	v.Heartbeats.removeSession(b.ID)
-	return append(removeFromISRs(v, b.ID, false), &metadata.UnregisterBrokerRecord{
+	return append(removeFromISRs(v, b.ID, elrEnabled(v.Image)), &metadata.UnregisterBrokerRecord{
 		BrokerID:    b.ID,
 		BrokerEpoch: b.Epoch,
 	}), resp
