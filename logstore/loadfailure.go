@@ -75,7 +75,10 @@ func (l *Log) truncateAtLoadFailure() error {
 	defer func() { _ = f.Close() }() // The file is synced before.
 	info, err := l.fs.Stat(corrupt.File)
 	if err == nil && info.Size() > corrupt.Position {
-		err = l.copyAside(f, corrupt.Position, info.Size(), l.setAsidePath(base, setAsideSuffix))
+		var aside string
+		if aside, err = l.setAsidePath(base, setAsideSuffix, corrupt.File, corrupt.Position); err == nil {
+			err = l.copyAside(f, corrupt.Position, info.Size(), aside)
+		}
 	}
 	if err != nil {
 		return err
@@ -105,7 +108,10 @@ func (l *Log) setAsideSegmentsAfter(base int64) error {
 		switch offset, suffix, ok := parseSegmentFileName(e.Name()); {
 		case !ok || offset <= base:
 		case suffix == logSuffix:
-			aside := l.setAsidePath(offset, setAsideSuffix)
+			var aside string
+			if aside, err = l.setAsidePath(offset, setAsideSuffix, path, 0); err != nil {
+				return err
+			}
 			if err = errors.Join(syncFile(l.fs, path), l.fs.Rename(path, aside)); err == nil {
 				l.scheduler.store.noteSetAsideFile(aside)
 			}

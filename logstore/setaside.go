@@ -1,6 +1,7 @@
 package logstore
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -144,12 +145,15 @@ func (l *Log) truncateAndKeep(offset int64, suffix string) error {
 	if err := l.copyTail(segments[0], offset, suffix); err != nil {
 		return err
 	}
+	var err error
 	for _, s := range segments[1:] {
-		if s.size.Load() > 0 {
-			s.setAsidePath = l.setAsidePath(s.base, suffix)
+		if s.size.Load() > 0 && err == nil {
+			s.setAsidePath, err = l.setAsidePath(s.base, suffix, s.filePath(logSuffix), 0)
 		}
 	}
-	err := l.truncateToLocked(offset)
+	if err == nil {
+		err = l.truncateToLocked(offset)
+	}
 	for _, s := range segments[1:] {
 		if s.log.isRemoved() {
 			l.scheduler.store.noteSetAsideFile(s.setAsidePath)
@@ -159,13 +163,51 @@ func (l *Log) truncateAndKeep(offset int64, suffix string) error {
 	return err
 }
 
-// setAsidePath returns the file for the records from base onward. The topic ID and the leader epoch of
-// the last record identify these records, so a repeated attempt overwrites its own file and no other.
-func (l *Log) setAsidePath(base int64, suffix string) string {
+// setAsidePath returns the file for the records from base onward, which begin at position start of the file
+// source. It returns an existing file only if that holds a prefix of these bytes, so a repeated attempt
+// overwrites its own file and no other.
+func (l *Log) setAsidePath(base int64, suffix, source string, start int64) (string, error) {
 	const maxTopicLength = 160 // Keeps the name within maxFileNameLength.
 	tp := TopicPartition{l.tp.Topic[:min(len(l.tp.Topic), maxTopicLength)], l.tp.Partition}
-	name := fmt.Sprintf("%020d.%s.%s.%d%s", base, tp, formatUUID(l.topicID), l.EpochAt(l.leo.Load()-1), suffix)
-	return filepath.Join(l.logDir().path, name)
+	name := fmt.Sprintf("%020d.%s.%s.%d", base, tp, formatUUID(l.topicID), l.EpochAt(l.leo.Load()-1))
+	stem := filepath.Join(l.logDir().path, name)
+	path := stem + suffix
+	for n := 2; ; n++ {
+		switch info, err := l.fs.Stat(path); {
+		case errors.Is(err, fs.ErrNotExist):
+			return path, nil
+		case err != nil:
+			return "", l.handleIOError("setting aside committed records of", err)
+		case isCopyOf(l.fs, path, info.Size(), source, start):
+			return path, nil
+		}
+		path = fmt.Sprintf("%s_%d%s", stem, n, suffix)
+	}
+}
+
+// isCopyOf reports whether the first size bytes at path equal those of source from position start. It
+// returns false after an error.
+func isCopyOf(fsys vfs.FS, path string, size int64, source string, start int64) bool {
+	copied, err := fsys.OpenFile(path, os.O_RDONLY, 0)
+	if err != nil {
+		return false
+	}
+	defer func() { _ = copied.Close() }() // The file is only read.
+	original, err := fsys.OpenFile(source, os.O_RDONLY, 0)
+	if err != nil {
+		return false
+	}
+	defer func() { _ = original.Close() }() // The file is only read.
+	got := make([]byte, min(ioChunkSize, size))
+	want := make([]byte, len(got))
+	for position := int64(0); position < size; position += int64(len(got)) {
+		n := min(int64(len(got)), size-position)
+		err := errors.Join(readFull(copied, got[:n], position), readFull(original, want[:n], start+position))
+		if err != nil || !bytes.Equal(got[:n], want[:n]) {
+			return false
+		}
+	}
+	return true
 }
 
 // copyTail durably sets aside the batches of s from the one that contains offset onward.
@@ -183,7 +225,11 @@ func (l *Log) copyTail(s *segment, offset int64, suffix string) error {
 	if !found {
 		return nil
 	}
-	return l.copyAside(f, first.position, size, l.setAsidePath(first.baseOffset, suffix))
+	path, err := l.setAsidePath(first.baseOffset, suffix, s.filePath(logSuffix), first.position)
+	if err != nil {
+		return err
+	}
+	return l.copyAside(f, first.position, size, path)
 }
 
 // copyAside durably copies the bytes [start, size) of f to a new file at path.

@@ -124,3 +124,30 @@ func TestTruncateCorruptLogKeepsEveryRemovedByte(t *testing.T) {
 	}
 	require.Equal(t, damaged[w.batchSize:], setAside)
 }
+
+func TestSecondRepairOfSegmentKeepsSetAsideRecordsOfFirst(t *testing.T) {
+	w := newIntegrityLog(t, Config{})
+	tp := w.l.TopicPartition()
+	first := w.l.segments()[0]
+	size := int(first.size.Load())
+	var want [][]byte
+	for _, position := range []int{w.batchSize, 0} {
+		require.NoError(t, w.s.Close(1))
+		damaged := slices.Clone(w.all[:size])
+		damaged[position+w.batchSize-1] ^= 1
+		require.NoError(t, writeInPlace(w.fs, first.filePath(logSuffix), damaged, true))
+		require.NoError(t, w.fs.Remove(first.filePath(indexSuffix)))
+		w.open()
+		require.NoError(t, w.s.TruncateCorruptLog(tp))
+		require.NoError(t, w.s.Log(tp).CheckOnline())
+		want = append(want, damaged[position:])
+		size = position
+	}
+	var kept [][]byte
+	for _, path := range w.s.SetAsideFiles() {
+		data, err := w.fs.ReadFile(path)
+		require.NoError(t, err)
+		kept = append(kept, data)
+	}
+	require.Equal(t, want, kept[:2])
+}
