@@ -41,9 +41,10 @@ type fetchTarget struct {
 	// request has reported the progress, which may expand the ISR.
 	wasIdle          bool
 	followerLogStart int64 // The log start offset sent by a follower.
+	followerRetained int32 // See replication.FollowerFetch.Retained.
 
-	result    replication.ReadResult
 	preferred int32 // Preferred read replica, or -1.
+	result    replication.ReadResult
 	err       error
 }
 
@@ -307,6 +308,7 @@ func (c *fetchCall) newTarget(k fetchKey, name string, p fetchParams, cached *ca
 		cached:           cached,
 		maxBytes:         p.maxBytes,
 		followerLogStart: p.followerLogStart,
+		followerRetained: p.followerRetained,
 		preferred:        -1,
 	}
 	t.read = replication.ReadRequest{
@@ -450,6 +452,7 @@ func (c *fetchCall) reportFollowerProgress(t *fetchTarget) error {
 		Offset:      t.read.Offset,
 		LastEpoch:   t.read.LastFetchedEpoch,
 		LogStart:    t.followerLogStart,
+		Retained:    t.followerRetained,
 		Eligible:    eligible,
 		Actions:     c.request.Actions,
 	}, t.read.CurrentLeaderEpoch)

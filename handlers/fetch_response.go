@@ -232,7 +232,8 @@ func (c *fetchCall) createSession(resp *kmsg.FetchResponse) int32 {
 			t := &c.targets[next]
 			next++
 			p := s.setPartition(t.key, fetchParams{
-				t.read.Offset, t.maxBytes, t.read.CurrentLeaderEpoch, t.read.LastFetchedEpoch, t.followerLogStart,
+				t.read.Offset, t.maxBytes, t.read.CurrentLeaderEpoch, t.read.LastFetchedEpoch,
+				t.followerRetained, t.followerLogStart,
 			})
 			p.name = t.name
 			p.highWatermark = entry.HighWatermark

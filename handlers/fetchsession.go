@@ -14,6 +14,7 @@ import (
 	"minikafka/internal/clock"
 	"minikafka/internal/membudget"
 	"minikafka/metadata"
+	"minikafka/replication"
 )
 
 // In a fetch session (KIP-227) the broker caches a client's partitions, so requests and responses
@@ -36,6 +37,8 @@ type fetchParams struct {
 	offset                               int64
 	maxBytes                             int32
 	currentLeaderEpoch, lastFetchedEpoch int32
+	// followerRetained is replication.FollowerFetch.Retained.
+	followerRetained int32
 	// followerLogStart is the log start offset sent by a follower.
 	followerLogStart int64
 }
@@ -168,7 +171,8 @@ func forEachFetchPartition(req *kmsg.FetchRequest, f func(fetchKey, fetchParams)
 			p := &t.Partitions[j]
 			f(fetchKey{t.Topic, t.TopicID, p.Partition},
 				fetchParams{
-					p.FetchOffset, p.PartitionMaxBytes, p.CurrentLeaderEpoch, p.LastFetchedEpoch, p.LogStartOffset,
+					p.FetchOffset, p.PartitionMaxBytes, p.CurrentLeaderEpoch, p.LastFetchedEpoch,
+					replication.ParseRetainedRecords(p), p.LogStartOffset,
 				})
 		}
 	}

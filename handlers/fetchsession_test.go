@@ -1,6 +1,7 @@
 package handlers
 
 import (
+	"math"
 	"math/rand/v2"
 	"strings"
 	"testing"
@@ -12,6 +13,7 @@ import (
 
 	"minikafka/internal/clock"
 	"minikafka/internal/membudget"
+	"minikafka/internal/privatetag"
 
 	"minikafka/config"
 	"minikafka/metadata"
@@ -360,4 +362,16 @@ func TestFetchSessionsShrinkUnderMemoryPressure(t *testing.T) {
 	manual.Advance(time.Hour)
 	require.Eventually(t, func() bool { return cache.memory.Used() == 0 }, time.Minute, time.Millisecond,
 		"abandoned sessions must be evicted")
+}
+
+func TestFetchParamsKeepRetainedRecordsOfFollower(t *testing.T) {
+	for tag, want := range map[string]int32{
+		"\x00\x00\x03\x84": 900, "\xff\xff\xff\xff": math.MaxInt32, "": math.MaxInt32,
+	} {
+		req := fetchRequest(0, 0)
+		req.Topics[0].Partitions[0].UnknownTags.Set(privatetag.RetainedRecords, []byte(tag))
+		var got []int32
+		forEachFetchPartition(req, func(_ fetchKey, p fetchParams) { got = append(got, p.followerRetained) })
+		require.Equal(t, []int32{want}, got)
+	}
 }

@@ -59,6 +59,7 @@ func (h *Handlers) handleListOffsets(_ context.Context, r *Request, req *kmsg.Li
 			case n > 1:
 				err, count[tp] = ErrDuplicatePartition, 0
 			case err == nil:
+				h.confirmLogEnd(r, req.ReplicaID, from.Topic, requested)
 				err = h.listOffset(req, from.Topic, requested, decompression, &entry)
 			}
 			entry.ErrorCode = h.errorCodeFor(err, kmsg.ListOffsets, req.Version)
@@ -69,6 +70,22 @@ func (h *Handlers) handleListOffsets(_ context.Context, r *Request, req *kmsg.Li
 		}
 	}
 	return Result{Response: resp}
+}
+
+// confirmLogEnd passes the log end of a registered follower that cannot fetch, if any, to the partition.
+func (h *Handlers) confirmLogEnd(
+	r *Request, replica int32, topic string, requested *kmsg.ListOffsetsRequestTopicPartition,
+) {
+	if replica < 0 {
+		return
+	}
+	f, ok := replication.ParseReplicaLogEnd(replica, requested)
+	if b := h.Image().Broker(replica); !ok || b == nil || b.Epoch != f.BrokerEpoch {
+		return
+	}
+	if p := h.Partitions.Partition(topic, requested.Partition); p != nil && r.authorizeCluster(opClusterAction) {
+		p.ConfirmLogEnd(f, requested.CurrentLeaderEpoch)
+	}
 }
 
 func countPartitions(req *kmsg.ListOffsetsRequest) map[logstore.TopicPartition]int {

@@ -179,7 +179,9 @@ type Store struct {
 	// Logs not loaded yet. A partition is never in both logs and unloaded.
 	unloaded map[TopicPartition]*unloadedLog
 	strays   map[TopicPartition][]strayLog
-	missing  map[TopicPartition]*logDir // Last known directory of each missing log.
+	// strayPaths holds the stray logs for StrayEnd, including those that RestoreStray no longer considers.
+	strayPaths map[TopicPartition][]string
+	missing    map[TopicPartition]*logDir // Last known directory of each missing log.
 }
 
 // Open locks the directories, formats empty ones, and loads and recovers every log, unless
@@ -204,6 +206,7 @@ func Open(ctx context.Context, o Options) (*Store, error) {
 		creating:        map[TopicPartition]*logDir{},
 		preferredDirs:   map[TopicPartition]*logDir{},
 		strays:          map[TopicPartition][]strayLog{},
+		strayPaths:      map[TopicPartition][]string{},
 		missing:         map[TopicPartition]*logDir{},
 	}
 	retry.store, s.scheduler = s, newScheduler(s)

@@ -63,6 +63,7 @@ func (s *Store) discoverLogs(d *logDir) error {
 		case suffix == strayDirSuffix:
 			d.deletedOrStray[tp] = true
 			s.strays[tp] = append(s.strays[tp], strayLog{d, path, true, checkpointState{cleanedTo: -1}})
+			s.strayPaths[tp] = append(s.strayPaths[tp], path)
 		case suffix == "":
 			found := &unloadedLog{logDir: d, checkpointState: checkpoints.forPartition(tp, d)}
 			if other := s.unloaded[tp]; other != nil {
@@ -209,7 +210,13 @@ func (s *Store) Delete(tp TopicPartition) error {
 
 // MarkStray adds the -stray suffix to a log that does not match the cluster metadata.
 func (s *Store) MarkStray(tp TopicPartition) error {
-	_, err := s.removeAndRename(tp, strayDirSuffix)
+	s.mu.RLock()
+	l := s.logs[tp]
+	s.mu.RUnlock()
+	removed, err := s.removeAndRename(tp, strayDirSuffix)
+	if err == nil && removed.logDir != nil {
+		s.recordStray(tp, l, removed.path)
+	}
 	return err
 }
 

@@ -25,6 +25,7 @@ func (b *fetchBuilder) addPartition(p *fetcherPartition, position fetchPosition)
 	q.LastFetchedEpoch = p.position.lastEpoch
 	q.LogStartOffset = p.logStart
 	q.PartitionMaxBytes = p.maxBytes
+	setRetainedRecords(&q, p.p.retainedEnd(position))
 	i, ok := b.topics[p.key.topic]
 	if !ok {
 		i = len(b.req.Topics)

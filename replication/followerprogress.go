@@ -9,6 +9,9 @@ type FollowerFetch struct {
 	Offset      int64 // The follower's log end offset.
 	LastEpoch   int32 // Leader epoch of the follower's last record, or -1.
 	LogStart    int64
+	// Retained is the number of offsets from Offset onward that the follower may have in a stray or
+	// corrupt log; see ParseRetainedRecords.
+	Retained int32
 	// Eligible is true if the broker is registered with BrokerEpoch and its replica is available;
 	// see Partition.IsReplicaAvailable.
 	Eligible bool
@@ -24,7 +27,7 @@ func (p *Partition) UpdateFollowerState(f FollowerFetch, currentLeaderEpoch int3
 	role := p.role.Load()
 	if err := role.checkLeader(currentLeaderEpoch); err != nil {
 		if currentLeaderEpoch == role.leaderEpoch {
-			p.lostEnd.recordFetch(f)
+			p.checkLostEnd(f)
 		}
 		return err
 	}

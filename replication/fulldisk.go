@@ -9,6 +9,9 @@ import (
 
 // A follower on a full disk does not fetch, so no fetch response carries the leader's log start offset
 // to it. It polls that offset instead, so that DeleteRecords and the leader's retention free its disk.
+//
+// The poll also reports where the follower's log ends, because a killed leader waits for that (tailcheck.go).
+// Unlike a fetch, it cannot make the follower join the ISR, whichever broker leads.
 
 // logStartPollInterval is the time between two polls.
 const logStartPollInterval = 2 * time.Second
@@ -21,7 +24,7 @@ func (f *fetcher) pollLogStarts(ctx context.Context) {
 		return
 	}
 	l := f.newOutOfRangePartitions(partitions)
-	resp, err := f.client.Do(ctx, l.buildRequest(earliestTimestamp))
+	resp, err := f.client.Do(ctx, l.buildPollRequest())
 	if err != nil {
 		f.o.logger.Debug("failed to list the log start offsets of the leader", "leader", f.leader, "error", err)
 		return
@@ -35,6 +38,22 @@ func (f *fetcher) pollLogStarts(ctx context.Context) {
 			f.o.logger.Debug("failed to advance the log start offset", "partition", p.p.tp.String(), "error", err)
 		}
 	}
+}
+
+// buildPollRequest returns the request for the log start offsets, with the ends of the local logs.
+func (l *outOfRangePartitions) buildPollRequest() *kmsg.ListOffsetsRequest {
+	req := l.buildRequest(earliestTimestamp)
+	for i, p := range l.partitions {
+		if p.p.isLogUnusable() {
+			continue
+		}
+		setReplicaLogEnd(&req.Topics[i].Partitions[0], FollowerFetch{
+			BrokerEpoch: l.f.o.brokerEpoch(),
+			Offset:      p.p.log.LogEndOffset(),
+			LastEpoch:   p.p.log.LatestEpoch(),
+		})
+	}
+	return req
 }
 
 func (f *fetcher) partitionsToPoll() (partitions []*fetcherPartition) {

@@ -141,6 +141,7 @@ func (m *Manager) openPartition(p *Partition) {
 		m.o.Logger.Error("failed to open log", "topic", p.tp.Topic, "partition", p.tp.Partition, "error", err)
 	}
 	p.rebuilding.Store(u.refetch)
+	p.strayEnd.Store(m.o.Store.StrayEnd(p.tp, logstore.UUID(p.topicID)))
 	p.lostEnd = m.newLostEndCheck(p)
 	state := p.finishOpen(u, m.newTailCheck(p, u), err)
 	if err := p.startLeaderEpochLocked(); err != nil {

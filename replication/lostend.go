@@ -16,12 +16,18 @@ import (
 //     partition only once in each leader epoch.
 //   - While a replica has more or does not fetch, nothing is truncated anywhere, and health reports the
 //     corrupt log. The files are unchanged, so a restart repeats the comparison.
+//
+// The fetch offset alone understates what a follower has: one whose own log failed to load has marked it
+// stray and fetches from 0, and one that repairs its log fetches from the first corrupt record. So each
+// fetch also reports the records that the follower retains beyond its offset.
 
 // lostEndCheck is the state of that comparison.
 type lostEndCheck struct {
 	validEnd int64
 	// pending holds the replicas that may have more. It is guarded by Partition.mu.
 	pending []int32
+	// longer holds the replicas that were logged as having more. It is guarded by Partition.mu.
+	longer []int32
 	// isShared is set once pending is empty.
 	isShared atomic.Bool
 	// yield asks the controller to end the leader epoch. It must not block.
@@ -51,13 +57,31 @@ func (c *lostEndCheck) reset(state *metadata.Partition, self int32) {
 	}
 }
 
-// recordFetch records a fetch in the current leader epoch. c may be nil.
-func (c *lostEndCheck) recordFetch(f FollowerFetch) {
-	if c == nil || f.Offset > c.validEnd {
+// retainedEnd returns the offset up to which a follower that fetches at position may have records.
+func (p *Partition) retainedEnd(position fetchPosition) int64 {
+	if position.repair {
+		return max(p.strayEnd.Load(), p.log.LogEndOffset())
+	}
+	return p.strayEnd.Load()
+}
+
+// checkLostEnd records a fetch in the current leader epoch. The caller holds mu.
+func (p *Partition) checkLostEnd(f FollowerFetch) {
+	c := p.lostEnd
+	if c == nil {
 		return
 	}
 	i := slices.Index(c.pending, f.Replica)
 	if i < 0 {
+		return
+	}
+	if f.Retained == unknownRetained || f.Offset > c.validEnd-int64(f.Retained) {
+		if !slices.Contains(c.longer, f.Replica) {
+			c.longer = append(c.longer, f.Replica)
+			p.logger.Error("another replica may have records that this corrupt log lacks; the partition stays "+
+				"offline until this log is replaced with that replica's log or stray log",
+				"topic", p.tp.Topic, "partition", p.tp.Partition, "validEnd", c.validEnd, "replica", f.Replica)
+		}
 		return
 	}
 	if c.pending = slices.Delete(c.pending, i, i+1); len(c.pending) == 0 {

@@ -48,6 +48,8 @@ type Partition struct {
 	tailCheck *tailCheck
 	// lostEnd is nil unless the log failed to load without a peer. It is immutable once the log is open.
 	lostEnd *lostEndCheck
+	// strayEnd is logstore.Store.StrayEnd until the replica is in the ISR, and then 0. See lostend.go.
+	strayEnd atomic.Int64
 	// loadedEnd is the offset after the records that predate this process. Any of them may be committed,
 	// because the checkpointed high watermark lags. It is guarded by diskMu.
 	loadedEnd int64

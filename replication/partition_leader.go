@@ -33,6 +33,9 @@ func (p *Partition) applyStateLocked(state *metadata.Partition, c leadershipChan
 		hasHealthyPeer: state.HealthyPeers(c.nodeID) > 0,
 		resigned:       state.HasResigned(c.nodeID),
 	}
+	if next.inISR {
+		p.strayEnd.Store(0)
+	}
 	if next.inISR && p.rebuilding.Swap(false) {
 		p.logger.Info("rebuilt replica rejoined the ISR", "topic", p.tp.Topic, "partition", p.tp.Partition)
 	}

@@ -107,6 +107,16 @@ func (p *Partition) checkTail(f FollowerFetch) error {
 	return nil
 }
 
+// ConfirmLogEnd compares the log of a leader that waits for a peer with that of a follower that cannot fetch.
+// It records no progress. The caller must have authorized the follower and checked its broker epoch.
+func (p *Partition) ConfirmLogEnd(f FollowerFetch, currentLeaderEpoch int32) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if role := p.role.Load(); role.awaitsPeer && role.isLeader && role.leaderEpoch == currentLeaderEpoch {
+		_ = p.checkTail(f) // The request fails anyway if the wait continues.
+	}
+}
+
 // lacksRecordsOf reports whether a follower's log continues beyond the records that this leader had
 // when it was elected. A longer log that ends in an older epoch has only records that a later leader
 // has replaced.
@@ -139,7 +149,8 @@ func (p *Partition) checkTailWait(selfRepairEnabled bool) {
 		p.endTailCheck()
 	case c.checks == tailCheckWarnAfter:
 		p.logger.Warn("partition is offline until an eligible replica confirms the end of the log after an unclean "+
-			"shutdown; start one of these brokers, or run an unclean leader election if their data is lost",
+			"shutdown; start one of these brokers or repair its disk, or run an unclean leader election if their "+
+			"data is lost",
 			"topic", p.tp.Topic, "partition", p.tp.Partition, "replicas", c.peers)
 	}
 }

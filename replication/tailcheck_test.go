@@ -3,11 +3,13 @@ package replication
 import (
 	"context"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/internal/vfs"
 	"minikafka/logstore"
@@ -289,4 +291,83 @@ func TestFollowerThatDoesNotFetchDeletesRecordsAboveItsHighWatermark(t *testing.
 	p := n.Partition("t", 0)
 	require.NoError(t, p.adoptLogStart(2, 3))
 	require.EqualValues(t, 3, p.Log().LogStartOffset())
+}
+
+// follower returns a fetcher and its entry for a node that follows replica 2.
+func (n *killedNode) follower() (*fetcher, *fetcherPartition) {
+	p := n.Partition("t", 0)
+	f := newFetcher(&fetcherOptions{brokerEpoch: n.o.BrokerEpoch}, fetcherID{leader: 2}, "")
+	return f, &fetcherPartition{p: p, partitionFetchState: partitionFetchState{leaderEpoch: p.role.Load().leaderEpoch}}
+}
+
+// nextFetch returns the node's next fetch, as the leader would see it from replica 2.
+func (n *killedNode) nextFetch() FollowerFetch {
+	f, p := n.follower()
+	b := fetchBuilder{f: f, req: kmsg.NewPtrFetchRequest(), topics: map[metadata.UUID]int{}}
+	b.addPartition(p, p.p.currentFetchPosition(p.leaderEpoch))
+	q := &b.req.Topics[0].Partitions[0]
+	return FollowerFetch{Replica: 2, Offset: q.FetchOffset, Retained: ParseRetainedRecords(q)}
+}
+
+// truncatesAfter reports whether a last replica that is valid up to validEnd truncates its log after f.
+func truncatesAfter(t *testing.T, validEnd int, f FollowerFetch) bool {
+	t.Helper()
+	n := startKilledNode(t, func(disk *vfs.Mem) { resizeSegment(t, disk, validEnd/2*len(testBatch(t, 2))+20) })
+	require.ErrorIs(t, n.fetch(3, 0), logstore.ErrStorage)
+	p := n.Partition("t", 0)
+	require.ErrorIs(t, p.UpdateFollowerState(f, p.role.Load().leaderEpoch), logstore.ErrStorage)
+	return len(n.assigned) > 0
+}
+
+func TestLastReplicaDoesNotTruncateRecordsThatFollowerHasInStrayLog(t *testing.T) {
+	n := startKilledNode(t, func(disk *vfs.Mem) { resizeSegment(t, disk, len(testBatch(t, 2))+20) }, 2)
+	n.elect(2)
+	restart := func() {
+		require.NoError(t, n.store.Close(1))
+		n.restart(n.fs)
+		n.elect(2)
+	}
+	for range 2 {
+		f := n.nextFetch()
+		require.Zero(t, f.Offset, "the follower has replaced its log")
+		require.False(t, truncatesAfter(t, 0, f))
+		require.True(t, truncatesAfter(t, 2, f))
+		restart()
+	}
+
+	entries, err := n.fs.ReadDir("/d")
+	require.NoError(t, err)
+	i := slices.IndexFunc(entries, func(e os.DirEntry) bool { return strings.HasSuffix(e.Name(), "-stray") })
+	stray := filepath.Join("/d", entries[i].Name())
+	require.NoError(t, n.fs.Remove(filepath.Join(stray, "00000000000000000000.valid-end.deleted")))
+	restart()
+	require.False(t, truncatesAfter(t, 2, n.nextFetch()), "the end of the stray log is unknown")
+
+	require.NoError(t, n.fs.RemoveAll(stray))
+	restart()
+	require.True(t, truncatesAfter(t, 0, n.nextFetch()))
+}
+
+func TestPollOfFollowerOnFullDiskConfirmsKilledLeader(t *testing.T) {
+	peer := startKilledNode(t, func(*vfs.Mem) {}, 2)
+	peer.elect(2, 1)
+	fetcher, entry := peer.follower()
+	req := fetcher.newOutOfRangePartitions([]*fetcherPartition{entry}).buildPollRequest()
+	f, ok := ParseReplicaLogEnd(2, &req.Topics[0].Partitions[0])
+	require.True(t, ok)
+	require.Equal(t, FollowerFetch{Replica: 2, BrokerEpoch: 1, Offset: 4}, f)
+
+	n := startKilledNode(t, func(*vfs.Mem) {}, 2)
+	p := n.Partition("t", 0)
+	epoch := p.role.Load().leaderEpoch
+	p.ConfirmLogEnd(f, epoch-1)
+	require.ErrorIs(t, n.produce(), errAwaitingPeer)
+	p.ConfirmLogEnd(f, epoch)
+	require.NoError(t, n.produce())
+	require.Empty(t, n.alterPartition.pending, "the follower must not join the ISR")
+
+	short := startKilledNode(t, func(disk *vfs.Mem) { loseLastBatch(t, disk) }, 2)
+	short.Partition("t", 0).ConfirmLogEnd(f, epoch)
+	require.ErrorIs(t, short.produce(), errAwaitingPeer)
+	require.Equal(t, []metadata.UUID{metadata.LostDirectory}, short.assigned)
 }

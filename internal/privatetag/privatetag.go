@@ -35,6 +35,15 @@ const (
 	// replaces metadata.DegradedDirectory with the real directory when the replica recovers.
 	KnowsDegraded = 10_222
 
+	// RetainedRecords is a field of a partition in a follower's Fetch request. It is the number of offsets
+	// from the fetch offset onward that the follower may have in a stray or corrupt log, as a big-endian
+	// int32. The largest value means that the number is unknown or larger.
+	RetainedRecords = 10_223
+
+	// ReplicaLogEnd is a field of a partition in the ListOffsets request of a follower that cannot fetch. It
+	// is the broker epoch (int64), log end offset (int64) and last leader epoch (int32), all big-endian.
+	ReplicaLogEnd = 10_224
+
 	// WallClock is a field of ApiVersions. In the request it is empty. In the response it is the node's
 	// time in Unix ms, as a big-endian int64.
 	WallClock = 10_230

@@ -1,0 +1,74 @@
+package replication
+
+import (
+	"encoding/binary"
+	"math"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/internal/privatetag"
+)
+
+// This file encodes the private tags with which a follower describes its log to the leader.
+
+// unknownRetained is the value of FollowerFetch.Retained if the number is unknown or too large.
+const unknownRetained = math.MaxInt32
+
+// replicaLogEndSize is the size of privatetag.ReplicaLogEnd in bytes.
+const replicaLogEndSize = 20
+
+// setRetainedRecords adds privatetag.RetainedRecords to q if the follower may have records up to end.
+func setRetainedRecords(q *kmsg.FetchRequestTopicPartition, end int64) {
+	if n := min(end-q.FetchOffset, unknownRetained); n > 0 {
+		q.UnknownTags.Set(privatetag.RetainedRecords, binary.BigEndian.AppendUint32(nil, uint32(n)))
+	}
+}
+
+// ParseRetainedRecords returns FollowerFetch.Retained for a partition of a Fetch request. A malformed tag
+// means that the number is unknown.
+func ParseRetainedRecords(q *kmsg.FetchRequestTopicPartition) int32 {
+	if q.UnknownTags.Len() == 0 {
+		return 0
+	}
+	switch value, found := findTag(&q.UnknownTags, privatetag.RetainedRecords); {
+	case !found:
+		return 0
+	case len(value) != 4:
+		return unknownRetained
+	default:
+		return int32(min(binary.BigEndian.Uint32(value), unknownRetained))
+	}
+}
+
+// setReplicaLogEnd adds privatetag.ReplicaLogEnd to q.
+func setReplicaLogEnd(q *kmsg.ListOffsetsRequestTopicPartition, f FollowerFetch) {
+	value := binary.BigEndian.AppendUint64(nil, uint64(f.BrokerEpoch))
+	value = binary.BigEndian.AppendUint64(value, uint64(f.Offset))
+	value = binary.BigEndian.AppendUint32(value, uint32(f.LastEpoch))
+	q.UnknownTags.Set(privatetag.ReplicaLogEnd, value)
+}
+
+// ParseReplicaLogEnd returns the argument of Partition.ConfirmLogEnd for a partition of replica's ListOffsets
+// request. ok is false if the partition has no valid privatetag.ReplicaLogEnd.
+func ParseReplicaLogEnd(replica int32, q *kmsg.ListOffsetsRequestTopicPartition) (f FollowerFetch, ok bool) {
+	value, _ := findTag(&q.UnknownTags, privatetag.ReplicaLogEnd)
+	if len(value) != replicaLogEndSize {
+		return f, false
+	}
+	return FollowerFetch{
+		Replica:     replica,
+		BrokerEpoch: int64(binary.BigEndian.Uint64(value)),
+		Offset:      int64(binary.BigEndian.Uint64(value[8:])),
+		LastEpoch:   int32(binary.BigEndian.Uint32(value[16:])),
+	}, true
+}
+
+func findTag(tags *kmsg.Tags, key uint32) (value []byte, found bool) {
+	tags.Each(func(k uint32, v []byte) {
+		if k == key {
+			value = v
+			found = true
+		}
+	})
+	return value, found
+}
