@@ -133,3 +133,15 @@ func TestMergedLagIsUnknownIfAnyBrokerFailedToMeasureIt(t *testing.T) {
 		require.Equal(t, []float32{5, -1, -1}, values(Merge([]*Result{a.Series(q), b.Series(q)}).Series["lag"]))
 	}
 }
+
+func TestMergedLagIsUnknownIfAnyBrokerMissedTheSample(t *testing.T) {
+	broker := func(lag float32, seconds ...int64) *Result {
+		s := NewStore(time.Second)
+		for _, second := range seconds {
+			s.Add(&Sample{Time: time.Unix(second, 0), Broker: [Members]float32{Lag: lag}})
+		}
+		return s.Series(Query{})
+	}
+	merged := Merge([]*Result{broker(99, 2, 4), broker(1, 1, 2, 3, 4, 5, 6)})
+	require.Equal(t, []float32{1, 100, -1, 100, -1, -1}, values(merged.Series["lag"]))
+}

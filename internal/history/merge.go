@@ -4,8 +4,8 @@ import "slices"
 
 // Merge combines the series of several brokers into at most MaxSamples evenly spaced samples. It
 // uses the longest interval of any broker. Latencies are the maximum of the known values, and other
-// series are their sum. The lag is unknown if any broker failed to measure it. Results whose history is
-// disabled or malformed are skipped.
+// series are their sum. The lag is unknown if any broker failed to measure it or missed the sample.
+// Results whose history is disabled or malformed are skipped.
 func Merge(results []*Result) *Result {
 	merged := &Result{Series: map[string][]*float32{}}
 	var valid []*Result
@@ -44,8 +44,20 @@ func Merge(results []*Result) *Result {
 	}
 	for _, r := range valid {
 		merged.clearLag(r.UnknownLag)
+		merged.clearLag(merged.timesMissedBy(r))
 	}
 	return merged
+}
+
+// timesMissedBy returns the times of a merged result, after a broker's first sample, for which it has none.
+func (r *Result) timesMissedBy(broker *Result) (missed []int64) {
+	for _, t := range r.Times {
+		i, _ := slices.BinarySearch(broker.Times, t)
+		if i > 0 && (i == len(broker.Times) || broker.Times[i] >= t+r.IntervalMs) {
+			missed = append(missed, t)
+		}
+	}
+	return missed
 }
 
 // clearLag makes the lag of a merged result unknown at the given times.
