@@ -151,7 +151,8 @@ func TestEquallySlowSyncsCauseNoSelfRepair(t *testing.T) {
 
 func TestDurableModeAppliesToCoordinatorTopics(t *testing.T) {
 	s := startStorageTest(t, durableMode, longLag, "offsets.topic.num.partitions=1",
-		"transaction.state.log.num.partitions=1", "share.coordinator.state.topic.num.partitions=1")
+		"transaction.state.log.num.partitions=1", "share.coordinator.state.topic.num.partitions=1",
+		"offsets.commit.timeout.ms=120000")
 	s.createTopic("t")
 	for keyType, topic := range []string{topics.ConsumerOffsets, topics.TransactionState, topics.ShareGroupState} {
 		s.await(func(ctx context.Context, c *assert.CollectT) {

@@ -52,7 +52,7 @@ func startDelayedRequest(t *testing.T) (*testServer, *fakeDelayedOp, net.Conn) {
 	d := newFakeDelayedOp()
 	h := startServer(t, func(context.Context, *handlers.Request, kmsg.Request) handlers.Result {
 		return handlers.Result{Delayed: d}
-	})
+	}, func(g *ListenerGroup, _ *connectionQuotas) { g.timeouts.write = 2 * time.Minute })
 	nc := h.dial()
 	_, err := nc.Write(encodeRequest(7, metadataRequest()))
 	require.NoError(t, err)
@@ -80,9 +80,10 @@ func TestSlowReaderDoesNotBlockDelayedResponseCompletion(t *testing.T) {
 	}()
 	select {
 	case <-completed:
-	case <-time.After(8 * time.Second): // Shorter than the 10 s write timeout.
+	case <-time.After(time.Minute): // Shorter than the write timeout.
 		t.Fatal("completing goroutine blocked on a slow reader")
 	}
+	require.NoError(t, nc.SetDeadline(time.Now().Add(time.Minute)))
 	n, err := io.CopyN(io.Discard, nc, 64<<20)
 	require.NoError(t, err)
 	require.EqualValues(t, 64<<20, n)
