@@ -78,22 +78,16 @@ func Observe(ctx context.Context, o Options, servers []string) (*Observer, error
 // newObserver opens the local metadata log without starting to fetch.
 func newObserver(ctx context.Context, o Options, servers []string) (*Observer, error) {
 	dir := filepath.Join(o.Dir, metadataLogName)
-	inspection, err := inspectOrQuarantine(o, dir)
-	if err != nil {
-		return nil, fmt.Errorf("reading the local metadata log: %w", err)
-	}
-	inspection.image.ClusterID = o.ClusterID
-	if err := errors.Join(o.FS.MkdirAll(dir, 0o755), removePartialFiles(o.FS, dir)); err != nil {
-		return nil, fmt.Errorf("opening the local metadata log: %w", err)
-	}
-	log, err := openMetadataLog(ctx, o, dir)
-	if err != nil {
-		return nil, fmt.Errorf("opening the local metadata log: %w", err)
-	}
-	if inspection.endOffset < inspection.snapshot.id.EndOffset {
-		if err := log.TruncateFullyAndStartAt(inspection.snapshot.id.EndOffset); err != nil {
-			return nil, errors.Join(err, log.Close())
+	log, inspection, err := openObserverLog(ctx, o, dir)
+	if isDamaged(err) {
+		// The controllers have all the data. Appends are not synced, so a power failure can corrupt
+		// the log at any position.
+		if err = quarantineLog(o, err); err == nil {
+			log, inspection, err = openObserverLog(ctx, o, dir)
 		}
+	}
+	if err != nil {
+		return nil, err
 	}
 	ob := &Observer{
 		o:       o,
@@ -134,18 +128,26 @@ func newObserver(ctx context.Context, o Options, servers []string) (*Observer, e
 	return ob, nil
 }
 
-// inspectOrQuarantine inspects the observer's log and, if it is corrupt, renames it and starts
-// empty, since the controllers have all the data. Appends are not synced, so a power failure can
-// corrupt the log at any position.
-func inspectOrQuarantine(o Options, dir string) (*Inspection, error) {
+// openObserverLog inspects and opens an observer's log.
+func openObserverLog(ctx context.Context, o Options, dir string) (*logstore.Log, *Inspection, error) {
 	inspection, err := inspect(o, dir)
-	if !isDamaged(err) {
-		return inspection, err
+	if err != nil {
+		return nil, nil, fmt.Errorf("reading the local metadata log: %w", err)
 	}
-	if err := quarantineLog(o, dir, err); err != nil {
-		return nil, err
+	inspection.image.ClusterID = o.ClusterID
+	if err := errors.Join(o.FS.MkdirAll(dir, 0o755), removePartialFiles(o.FS, dir)); err != nil {
+		return nil, nil, fmt.Errorf("opening the local metadata log: %w", err)
 	}
-	return inspect(o, dir)
+	log, err := openMetadataLog(ctx, o, dir)
+	if err != nil {
+		return nil, nil, fmt.Errorf("opening the local metadata log: %w", err)
+	}
+	if inspection.endOffset < inspection.snapshot.id.EndOffset {
+		if err := log.TruncateFullyAndStartAt(inspection.snapshot.id.EndOffset); err != nil {
+			return nil, nil, errors.Join(err, log.Close())
+		}
+	}
+	return log, inspection, nil
 }
 
 // Image returns the latest committed metadata image.

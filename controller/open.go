@@ -26,9 +26,10 @@ var metadataTopicID = metadata.UUID{15: 1} //nolint:gochecknoglobals // never mo
 
 // Open replays the snapshot and log, joins the quorum, and returns when the image includes all
 // committed records. A single voter elects itself immediately; otherwise Open waits for a leader.
-// If the directory fails validation, Open returns an error without modifying it.
+// If the directory fails validation, Open returns an error without modifying it. Damage that only
+// opening the log reveals is handled as in InspectOrReplace.
 func Open(ctx context.Context, o Options) (*Controller, error) {
-	c, inspection, err := prepareController(ctx, o)
+	c, inspection, err := prepareOrReplace(ctx, o)
 	if err != nil {
 		return nil, err
 	}
@@ -81,18 +82,15 @@ func prepareController(ctx context.Context, o Options) (c *Controller, inspectio
 	if err := inspection.Format(o); err != nil {
 		return nil, nil, fmt.Errorf("formatting the metadata log: %w", err)
 	}
-	if err := inspection.ensureRaftIndex(ctx, o, dir); err != nil {
+	log, err := inspection.openLog(ctx, o, dir)
+	if isDamaged(err) && !inspection.isSoleVoter(o) {
+		err = replaceableLogError{err}
+	}
+	if err != nil {
 		return nil, nil, fmt.Errorf("opening the metadata log: %w", err)
 	}
 	bootstrap, err := inspection.bootstrapRecords(o)
 	if err != nil {
-		return nil, nil, fmt.Errorf("opening the metadata log: %w", err)
-	}
-	log, err := openMetadataLog(ctx, o, dir)
-	if err != nil {
-		return nil, nil, fmt.Errorf("opening the metadata log: %w", err)
-	}
-	if err := alignLogWithSnapshot(o, log, inspection); err != nil {
 		return nil, nil, errors.Join(fmt.Errorf("opening the metadata log: %w", err), log.Close())
 	}
 	configured, err := configuredVoters(o.Config)
@@ -116,6 +114,21 @@ func prepareController(ctx context.Context, o Options) (c *Controller, inspectio
 	}
 	c.bootstrap = fsm.BootstrapTransaction(bootstrap, config.Get(o.Config, config.MinInsyncReplicas))
 	return c, inspection, nil
+}
+
+// openLog opens a controller's inspected log and aligns it with the snapshot.
+func (f *Inspection) openLog(ctx context.Context, o Options, dir string) (*logstore.Log, error) {
+	if err := f.ensureRaftIndex(ctx, o, dir); err != nil {
+		return nil, err
+	}
+	log, err := openMetadataLog(ctx, o, dir)
+	if err != nil {
+		return nil, err
+	}
+	if err := alignLogWithSnapshot(o, log, f); err != nil {
+		return nil, errors.Join(err, log.Close())
+	}
+	return log, nil
 }
 
 // checkStaticVoters returns an error if controller.quorum.voters conflicts with the directory. A

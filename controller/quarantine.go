@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"minikafka/internal/vfs"
+	"minikafka/logstore"
 	"minikafka/protocol"
 )
 
@@ -38,26 +39,54 @@ func InspectOrReplace(ctx context.Context, o Options, clusterID string) (*Inspec
 	}
 	switch {
 	case isDamaged(err):
-		o.Logger.Error("local metadata log is corrupt; waiting for another controller that can replace it",
-			"error", err)
-		if !awaitReplacement(ctx, probe, replacementWait) {
-			return nil, errors.Join(
-				err, errors.New("no active controller responded to replace it: start the other voters"),
-			)
-		}
+		err = quarantineIfReplaceable(ctx, probe, err)
 	case err == nil && f.lacksRaftIndex(o) && awaitReplacement(ctx, probe, 0):
-		err = errors.New("the raft index of the latest snapshot is missing")
+		err = quarantineLog(o, errors.New("the raft index of the latest snapshot is missing"))
 	default:
 		return f, err
 	}
-	if err := quarantineLog(o, filepath.Join(o.Dir, metadataLogName), err); err != nil {
+	if err != nil {
 		return nil, err
 	}
 	return Inspect(o)
 }
 
+// replaceableLogError reports damage that a controller found while it opened its log, unless it is the
+// only voter.
+type replaceableLogError struct{ error }
+
+func (e replaceableLogError) Unwrap() error { return e.error }
+
+// prepareOrReplace is like prepareController, but treats damage as InspectOrReplace does. Opening the
+// log reads files that the inspection skips, such as the segments that the snapshot covers.
+func prepareOrReplace(ctx context.Context, o Options) (*Controller, *Inspection, error) {
+	c, inspection, err := prepareController(ctx, o)
+	if _, ok := errors.AsType[replaceableLogError](err); !ok || len(o.peerAddresses(nil)) == 0 {
+		return c, inspection, err
+	}
+	if err := quarantineIfReplaceable(ctx, o, err); err != nil {
+		return nil, nil, err
+	}
+	o.Inspected = nil
+	return prepareController(ctx, o)
+}
+
+// quarantineIfReplaceable quarantines a damaged log once another controller can replace it. If none can
+// within replacementWait, it returns damage and changes nothing.
+func quarantineIfReplaceable(ctx context.Context, o Options, damage error) error {
+	o.Logger.Error("local metadata log is corrupt; waiting for another controller that can replace it",
+		"error", damage)
+	if !awaitReplacement(ctx, o, replacementWait) {
+		return errors.Join(damage, errors.New("no active controller responded to replace it: start the other voters"))
+	}
+	return quarantineLog(o, damage)
+}
+
 // isDamaged reports whether err means that a file of the metadata log is corrupt or unreadable.
-func isDamaged(err error) bool { return errors.Is(err, protocol.ErrCorrupt) || vfs.IsUnreadable(err) }
+func isDamaged(err error) bool {
+	_, failedRecovery := errors.AsType[*logstore.CorruptError](err)
+	return failedRecovery || errors.Is(err, protocol.ErrCorrupt) || vfs.IsUnreadable(err)
+}
 
 // checkHasSegment returns protocol.ErrCorrupt if the log that continues the snapshot is missing. It may
 // have held entries that this node has acknowledged.
@@ -104,7 +133,8 @@ func canReplaceLog(other peerHandshake) bool {
 }
 
 // quarantineLog renames the metadata partition's directory, which is never deleted automatically.
-func quarantineLog(o Options, dir string, cause error) error {
+func quarantineLog(o Options, cause error) error {
+	dir := filepath.Join(o.Dir, metadataLogName)
 	quarantineDir := dir + "." + strconv.FormatInt(o.Clock.Now().UnixMilli(), 10) + ".damaged"
 	o.Logger.Warn("local metadata log is corrupt; quarantining it and fetching it again",
 		"quarantineDir", quarantineDir, "error", cause)

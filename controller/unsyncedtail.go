@@ -35,11 +35,11 @@ func readUnsyncedOffset(fsys vfs.FS, dir string) (offset int64, err error) {
 	if errors.Is(err, fs.ErrNotExist) {
 		return math.MaxInt64, nil
 	}
-	if err == nil {
-		offset, err = strconv.ParseInt(string(data), 10, 64)
-	}
 	if err != nil {
 		return 0, fmt.Errorf("reading %s: %w", path, err)
+	}
+	if offset, err = strconv.ParseInt(string(data), 10, 64); err != nil {
+		return 0, fmt.Errorf("reading %s: %w: %w", path, protocol.ErrCorrupt, err)
 	}
 	return offset, nil
 }
