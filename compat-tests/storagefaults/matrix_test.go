@@ -28,8 +28,9 @@ func TestStorageFaultMatrixOfProcesses(t *testing.T) {
 
 // cluster implements storagematrix.Cluster.
 type cluster struct {
-	t     *testing.T
-	nodes *brokerproc.Cluster
+	t          *testing.T
+	nodes      *brokerproc.Cluster
+	unreadable *unreadableFS // Nil until FailReads needs it.
 }
 
 func startCluster(t *testing.T, voters bool, properties []string) storagematrix.Cluster {
@@ -43,7 +44,7 @@ func startCluster(t *testing.T, voters bool, properties []string) storagematrix.
 		spec.InitialNodes = append(spec.InitialNodes,
 			brokerproc.NodeSpec{Implementation: brokerproc.MiniKafka, Roles: brokerproc.ControllerOnly})
 	}
-	return &cluster{t, brokerproc.StartCluster(t, spec)}
+	return &cluster{t: t, nodes: brokerproc.StartCluster(t, spec)}
 }
 
 func (c *cluster) node(id int) *brokerproc.Broker { return c.nodes.Node(int32(id)) }
@@ -58,13 +59,18 @@ func (c *cluster) Start(ids ...int) error {
 	return brokerproc.ForEachConcurrently(ids, func(id int) error { return c.node(id).Run() })
 }
 
-// FailReads replaces the file with a link to the process's memory, whose first page is not mapped.
-// Writes to it fail too, as on a failed disk, so it is unfit for files that are overwritten in place.
+// FailReads replaces the file with a link to the process's memory, whose first page is not mapped. Writes
+// to that fail too, as on a failed disk, so a file that is overwritten in place moves to an unreadableFS.
 func (c *cluster) FailReads(_ int, path string) bool {
-	if slices.Contains([]string{".lock", ".probe", "high-watermark"}, filepath.Base(path)) {
-		return false
+	target := "/proc/self/mem"
+	if slices.Contains([]string{".index", ".timeindex", ".lock", ".probe"}, filepath.Ext(path)) ||
+		filepath.Base(path) == "high-watermark" {
+		if c.unreadable == nil {
+			c.unreadable = mountUnreadableFS(c.t)
+		}
+		target = c.unreadable.addCopy(c.t, path)
 	}
 	require.NoError(c.t, os.Remove(path))
-	require.NoError(c.t, os.Symlink("/proc/self/mem", path))
+	require.NoError(c.t, os.Symlink(target, path))
 	return true
 }

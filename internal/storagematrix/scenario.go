@@ -453,6 +453,37 @@ func (s *scenario) stopNodes() {
 		stop(2)
 	}
 	stop(victim)
+	if s.needsMetadataShutdownFiles() {
+		s.awaitMetadataShutdownFiles()
+	}
+}
+
+// needsMetadataShutdownFiles reports whether the scenario lists or damages the files that a clean stop
+// writes to the metadata log, and whether the damaged nodes can restart without the stopped ones.
+func (s *scenario) needsMetadataShutdownFiles() bool {
+	scope, file, _ := strings.Cut(s.group.kind(), "/")
+	hasQuorum := scope == "observer" || scope == "metadata" && s.role == roleFollower
+	return !s.crash && hasQuorum && slices.Contains([]string{"", ".snapshot", "leader-epoch-checkpoint"}, file)
+}
+
+// awaitMetadataShutdownFiles restarts each node to be damaged until its metadata log has a producer
+// snapshot and a leader epoch checkpoint. A clean stop writes them only if records follow the latest
+// metadata snapshot, and the records of the shutdown itself can trigger one.
+func (s *scenario) awaitMetadataShutdownFiles() {
+	for _, id := range s.damagedNodes() {
+		dir := os.DirFS(filepath.Join(s.cluster.Dir(id), topics.ClusterMetadataDir))
+		for ctx := s.context(); ; {
+			snapshots, _ := fs.Glob(dir, "*.snapshot") // The pattern is valid.
+			if _, err := fs.Stat(dir, "leader-epoch-checkpoint"); err == nil && len(snapshots) > 0 {
+				break
+			}
+			files, _ := fs.Glob(dir, "*")
+			require.NoError(s.t, ctx.Err(), "the metadata log of node %d has only %v", id, files)
+			s.t.Logf("restarting node %d, whose metadata log has only %v", id, files)
+			s.start(id)
+			s.stop(id)
+		}
+	}
 }
 
 // damageFiles applies the cell's damage and reports whether it had any effect.
