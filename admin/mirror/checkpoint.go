@@ -33,7 +33,13 @@ type committedOffset struct {
 	leaderEpoch int32
 	metadata    string
 	isShare     bool // offset is the start offset of a share group (KIP-932).
+	// acknowledged is the number of records that a share group is known to have acknowledged from offset on.
+	// Only countAcknowledged sets it.
+	acknowledged int64
 }
+
+// position returns an offset that the group is known to have read up to.
+func (o committedOffset) position() int64 { return o.offset + o.acknowledged }
 
 // limitedTo returns o with an offset of at most end, and without a leader epoch.
 func (o committedOffset) limitedTo(end int64) committedOffset {
@@ -117,13 +123,14 @@ func (c *cluster) fetchOffsets(ctx context.Context, groups groupList) (groupOffs
 	if err != nil {
 		return nil, nil, err
 	}
-	deniedShare, err := c.addShareOffsets(ctx, groups.names(true), offsets)
+	deniedShare, err := c.describeShareOffsets(ctx, groups.names(true),
+		func(group string, tp topicPartition, o committedOffset, _ int64) { offsets.set(group, tp, o) })
 	return offsets, append(denied, deniedShare...), err
 }
 
-// addShareOffsets adds the start offsets of share groups to offsets.
-func (c *cluster) addShareOffsets(
-	ctx context.Context, groups []string, offsets groupOffsets,
+// describeShareOffsets calls visit for each start offset of the share groups.
+func (c *cluster) describeShareOffsets(
+	ctx context.Context, groups []string, visit shareOffsetVisitor,
 ) (denied []string, err error) {
 	for chunk := range slices.Chunk(groups, maxResourcesPerRequest) {
 		req := kmsg.NewPtrDescribeShareGroupOffsetsRequest()
@@ -136,7 +143,7 @@ func (c *cluster) addShareOffsets(
 		}
 		for i := range resp.Groups {
 			g := &resp.Groups[i]
-			switch err := offsets.addShareGroup(g); {
+			switch err := visit.visitGroup(g); {
 			case admin.IsAuthorizationError(err):
 				denied = append(denied, g.GroupID)
 			case err != nil && !isGroupTypeRejected(err):
@@ -145,21 +152,6 @@ func (c *cluster) addShareOffsets(
 		}
 	}
 	return denied, nil
-}
-
-func (g groupOffsets) addShareGroup(group *kmsg.DescribeShareGroupOffsetsResponseGroup) error {
-	for _, t := range group.Topics {
-		for _, p := range t.Partitions {
-			if err := kclient.ResponseError(p.ErrorCode, p.ErrorMessage); err != nil {
-				return err
-			}
-			if p.StartOffset >= 0 {
-				g.set(group.GroupID, topicPartition{t.Topic, p.Partition},
-					committedOffset{offset: p.StartOffset, leaderEpoch: -1, isShare: true})
-			}
-		}
-	}
-	return kclient.ResponseError(group.ErrorCode, group.ErrorMessage)
 }
 
 // isGroupTypeRejected reports whether a group has another type, or the cluster has share groups disabled.

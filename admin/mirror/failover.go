@@ -98,7 +98,9 @@ func (a *Admin) Failover(ctx context.Context, name string, opts FailoverOptions)
 			"the offsets of idle groups are older than the RPO: a group that was just created, or reset to an "+
 				"earlier offset, may skip records; check its offsets before you start it")
 	}
+	var stopped []*topic
 	if !opts.isRewound {
+		stopped = withState(topics, mirrorspec.Stopped)
 		copies := slices.DeleteFunc(slices.Clone(topics), func(t *topic) bool { return !t.spec.State.IsCopy() })
 		r := rewind{
 			Admin: a, def: def, topics: copies, reports: before, storedBy: name,
@@ -113,7 +115,13 @@ func (a *Admin) Failover(ctx context.Context, name string, opts FailoverOptions)
 		}
 		result.Warnings = append(result.Warnings, warnings...)
 	}
+	// This runs last, so that it cannot delay a topic that is not writable yet.
+	checkStopped := func() {
+		result.Warnings = append(result.Warnings,
+			a.stoppedTopicWarnings(ctx, def, stopped, before, state.sourceOffsets)...)
+	}
 	if opts.DryRun {
+		checkStopped()
 		result.Topics = a.previewStop(ctx, topics, before)
 		return result, nil
 	}
@@ -128,7 +136,9 @@ func (a *Admin) Failover(ctx context.Context, name string, opts FailoverOptions)
 			return nil, err
 		}
 	}
-	result.Topics, err = a.stop(ctx, name, topics, before)
+	if result.Topics, err = a.stop(ctx, name, topics, before); err == nil {
+		checkStopped()
+	}
 	return result, err
 }
 

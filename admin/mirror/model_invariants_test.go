@@ -1,6 +1,7 @@
 package mirror
 
 import (
+	"context"
 	"fmt"
 	"maps"
 	"path/filepath"
@@ -410,6 +411,13 @@ func (m *model) checkGroupsMovedBack(c command, old *topicView) {
 	}
 	for group, highest := range s.sourceOffsets {
 		got := s.view.offsets[group][topicPartition{"orders", 0}].offset
+		if group == "workers" && s.hasAcknowledged {
+			m.await("the lag of "+group, func(ctx context.Context) error {
+				_, lag, err := readShareOffset(ctx, s.local.client, group)
+				got = s.view.topics["orders"].end - lag
+				return err
+			})
+		}
 		m.require(got <= max(highest, s.view.topics["orders"].start),
 			"after %v, group %s skips the offsets from %d to %d, which it has read only in the copy",
 			c, group, highest, got-1)

@@ -33,6 +33,8 @@ type modelSite struct {
 	running int
 	backups map[string]string // Directories, by the flag of the step "return".
 	barrier int
+	// hasAcknowledged is true once a share consumer has run here.
+	hasAcknowledged bool
 
 	syncer *syncer // Nil if the task must start again.
 	txn    *modelTransaction

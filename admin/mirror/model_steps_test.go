@@ -226,6 +226,8 @@ func (m *model) runSiteStep(site *modelSite, s step) {
 		m.process(site, s.has("trim"))
 	case "commit":
 		m.commit(site, map[bool]string{false: "audit", true: "workers"}[s.has("share")])
+	case "acknowledge": // Only saved sequences have this step.
+		m.acknowledge(site)
 	case "begin":
 		m.beginTransaction(site)
 	case "purge":
@@ -394,6 +396,28 @@ func (m *model) commit(site *modelSite, group string) {
 		offsets := kadm.Offsets{"orders": {0: {Topic: "orders", At: v.stable, LeaderEpoch: v.leaderEpochs[0]}}}
 		return site.local.commitGroup(ctx, group, offsets, group == "workers")
 	})
+}
+
+// acknowledge makes a share consumer of the group "workers" accept the next records of "orders".
+func (m *model) acknowledge(site *modelSite) {
+	client := site.newClient(shareConsumerOptions("workers")...)
+	defer client.Close()
+	m.await("a share consumer", func(ctx context.Context) error {
+		values, err := acceptRecords(ctx, client, 1)
+		for _, value := range values {
+			m.records[value].readBy["workers"] = true
+		}
+		return err
+	})
+	client.Close()
+	m.await("the share consumer to leave", func(ctx context.Context) error {
+		groups, err := site.local.listGroups(ctx, new(selector).selectsGroup)
+		if groups["workers"].hasMembers {
+			return errPending
+		}
+		return err
+	})
+	site.hasAcknowledged = true
 }
 
 func (m *model) purge(site *modelSite, name string, end int64) {

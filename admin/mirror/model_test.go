@@ -306,6 +306,8 @@ func TestModelSavedSequences(t *testing.T) {
 			"process; sync; failover standby",
 		"group that has read the copy": "start 2; commit; commit share; produce orders; sync; commit standby; " +
 			"commit share standby; sync; stop; node standby; failover standby",
+		"share consumer that has read the copy": "start 2; commit share; produce orders; sync; acknowledge standby; " +
+			"stop; failover standby",
 		"second standby": "start 3; failover standby; produce orders; sync; failback third; failover third",
 		"blank source": "start 2; pause standby; produce orders; stop; return blank; resume standby; sync; " +
 			"failover standby",

@@ -92,7 +92,7 @@ type promotion struct {
 //     the offsets are committed only once the copies have reached those, so an offset never covers
 //     input whose output is missing. A truncation reuses offsets, so clampOffsets lowers the group
 //     offsets before the topic follows its source again. A group that has read the copy is moved back
-//     before the topic stops (see sourceoffsets.go).
+//     before the topic stops (see sourceoffsets.go). Both steps reset share groups (see sharegroups.go).
 //  5. A record that only one cluster has is not removed unless it is saved or the operator discards
 //     it. Truncating is written only after the files are synced, so that state is the evidence by
 //     which a rerun skips the comparison. It could not repeat it, because the records may be gone.
@@ -627,7 +627,7 @@ func (p *promotion) copyFinalOffsets(ctx context.Context, copies []*topic, final
 		p.warnings = append(p.warnings, err.Error())
 	}
 	return p.retry(ctx, func() error {
-		local, _, err := p.local.fetchOffsets(ctx, final.offsets.groups())
+		local, err := p.resetShareGroups(ctx, copies, final)
 		if err != nil {
 			return err
 		}
@@ -650,6 +650,32 @@ func (p *promotion) copyFinalOffsets(ctx context.Context, copies []*topic, final
 		}
 		return err
 	})
+}
+
+// resetShareGroups resets the selected share groups in the copies. It returns the offsets that they and the
+// groups of final had before. If a group is still ahead afterwards, the comparison of the clusters reports it.
+func (p *promotion) resetShareGroups(ctx context.Context, copies []*topic, final *checkpoint) (groupOffsets, error) {
+	if p.def.Groups == NoGroups {
+		return groupOffsets{}, nil
+	}
+	groups, err := p.local.listGroups(ctx, p.selector.selectsGroup)
+	if err != nil {
+		return nil, err
+	}
+	maps.DeleteFunc(groups, func(_ string, g listedGroup) bool { return !g.isShare })
+	maps.Copy(groups, final.offsets.groups())
+	topics := topicsByName(copies)
+	local, _, err := p.local.fetchOffsets(ctx, groups)
+	if err == nil {
+		err = p.local.countAcknowledged(ctx, local, topics)
+	}
+	if err != nil {
+		return nil, err
+	}
+	for _, message := range p.local.resetShareGroups(ctx, local.shareOffsetsIn(topics), false) {
+		p.warn(message)
+	}
+	return local, nil
 }
 
 // rollBack unfreezes the sources of the topics that are still mirrored, and returns cause.

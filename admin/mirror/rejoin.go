@@ -503,7 +503,9 @@ func (l *link) reconcile(ctx context.Context, topics []*topic, force bool, resul
 		return explainSourceError(l.def, err)
 	})
 	if err == nil {
-		err = l.settleTruncation(ctx, topics, source)
+		var warnings []string
+		warnings, err = l.settleTruncation(ctx, topics, source)
+		result.Warnings = append(result.Warnings, warnings...)
 	}
 	for attempt := 1; err == nil; attempt++ {
 		repairErrs := []error{l.copyRetention(ctx, topics), l.copyAllGroupConfigs(ctx)}
@@ -670,62 +672,84 @@ func (a *Admin) finishTruncation(ctx context.Context, topics []*topic) error {
 	if len(topics) == 0 {
 		return nil
 	}
-	if err := a.settleTruncation(ctx, topics, nil); err != nil {
+	if _, err := a.settleTruncation(ctx, topics, nil); err != nil {
 		return err
 	}
 	return a.changeState(ctx, topics, mirrorspec.Mirroring)
 }
 
-// settleTruncation waits until the topics are truncated and their group offsets are clamped.
-func (a *Admin) settleTruncation(ctx context.Context, topics []*topic, source groupOffsets) error {
+// settleTruncation waits until the topics are truncated and their group offsets are clamped. It returns warnings
+// that name the share groups whose acknowledgments it has discarded.
+func (a *Admin) settleTruncation(ctx context.Context, topics []*topic, source groupOffsets) ([]string, error) {
 	if err := a.awaitReports(ctx, topics, checkSettled); err != nil {
-		return err
+		return nil, err
 	}
-	return a.await(ctx, func() (string, error) { return a.clampOffsets(ctx, topics, source) })
+	var reset []string
+	err := a.await(ctx, func() (string, error) {
+		groups, pending, err := a.clampOffsets(ctx, topics, source)
+		reset = append(reset, groups...)
+		return pending, err
+	})
+	slices.Sort(reset)
+	return shareResetWarnings(slices.Compact(reset), false), err
 }
 
 // clampOffsets lowers the committed offsets that are beyond a cut, where a consumer would skip the
 // source's records, or beyond the group's offset in source, which may be nil. It also removes the leader
-// epochs, so that the offsets keep following the source's downwards. It returns a condition while a group
-// with an offset beyond a cut has members.
-func (a *Admin) clampOffsets(ctx context.Context, topics []*topic, source groupOffsets) (pending string, err error) {
+// epochs, so that the offsets keep following the source's downwards, and resets the share groups. It returns
+// the share groups that have lost known acknowledgments, and a condition while a group with a position beyond a
+// cut has members.
+func (a *Admin) clampOffsets(
+	ctx context.Context, topics []*topic, source groupOffsets,
+) (reset []string, pending string, err error) {
 	groups, err := a.local.listGroups(ctx, new(selector).selectsGroup)
 	if err != nil {
-		return "", err
+		return nil, "", err
 	}
+	byName := topicsByName(topics)
 	offsets, denied, err := a.local.fetchOffsets(ctx, groups)
+	if err == nil {
+		err = a.local.countAcknowledged(ctx, offsets, byName)
+	}
 	if err != nil {
-		return "", err
+		return nil, "", err
 	}
 	if len(denied) > 0 {
-		return "", admin.Errorf(admin.ErrRejected,
+		return nil, "", admin.Errorf(admin.ErrRejected,
 			"the principal needs the Read ACL on these groups to reset their offsets: %s",
 			listNames(denied))
 	}
-	specs := map[string]mirrorspec.Topic{}
-	for _, t := range topics {
-		specs[t.name] = t.spec
+	changes, beyondCut := planClamp(byName, offsets, source)
+	active, failed := a.local.commitOffsets(ctx, changes)
+	reset = changes.acknowledgingGroups(active, failed)
+	// Acknowledgments can be out of order, so some may be beyond a cut although the position is not.
+	maps.DeleteFunc(failed, func(group string, _ error) bool {
+		return !beyondCut[group] && !hasAcknowledgments(changes[group])
+	})
+	if active = slices.DeleteFunc(active, func(group string) bool { return !beyondCut[group] }); len(active) > 0 {
+		return reset, "the consumers of these groups to stop, so that their offsets can be moved back to the cut: " +
+			listNames(active), nil
 	}
-	changes := groupOffsets{}
-	beyondCut := map[string]bool{}
-	for group, partitions := range offsets {
+	return reset, "", firstError(failed)
+}
+
+// planClamp returns the offsets that clampOffsets commits, and the groups with a position beyond a cut.
+func planClamp(topics map[string]*topic, local, source groupOffsets) (changes groupOffsets, beyondCut map[string]bool) {
+	changes = groupOffsets{}
+	beyondCut = map[string]bool{}
+	for group, partitions := range local {
 		for tp, o := range partitions {
-			cut := specs[tp.topic].Cut(tp.partition)
+			spec := cmp.Or(topics[tp.topic], new(topic)).spec
+			cut := spec.Cut(tp.partition)
 			limit := cut
-			if remote, ok := source[group][topicPartition{specs[tp.topic].SourceTopic, tp.partition}]; ok {
+			if remote, ok := source[group][topicPartition{spec.SourceTopic, tp.partition}]; ok {
 				limit = min(cut, remote.offset)
 			}
-			if cut != mirrorspec.NoCut && (o.offset > limit || o.leaderEpoch >= 0) {
-				beyondCut[group] = beyondCut[group] || o.offset > cut
+			if cut != mirrorspec.NoCut && (o.offset > limit || o.leaderEpoch >= 0 || o.isShare) {
+				beyondCut[group] = beyondCut[group] || o.position() > cut
 				changes.set(group, tp, o.limitedTo(limit))
 			}
 		}
 	}
-	active, failed := a.local.commitOffsets(ctx, changes)
-	maps.DeleteFunc(failed, func(group string, _ error) bool { return !beyondCut[group] })
-	if active = slices.DeleteFunc(active, func(group string) bool { return !beyondCut[group] }); len(active) > 0 {
-		return "the consumers of these groups to stop, so that their offsets can be moved back to the cut: " +
-			listNames(active), nil
-	}
-	return "", firstError(failed)
+	return changes, beyondCut
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"minikafka/admin"
@@ -31,6 +32,8 @@ const (
 	// rewindTimeout bounds the wait for the group coordinators. It outlasts a request to a broker that has
 	// failed, the election that follows, and the loading of the groups.
 	rewindTimeout = time.Minute
+	// maxResetCommands limits the commands in one warning.
+	maxResetCommands = 100
 )
 
 // offsetsOrigin identifies the log to which stored offsets belong. It outlasts a drill and its resync, but
@@ -148,20 +151,20 @@ func (s *syncer) storeSourceOffsets(ctx context.Context, c *checkpoint, local *s
 // rewindPlan describes the groups whose local offsets are not those of the source.
 type rewindPlan struct {
 	changes groupOffsets // For the groups that are ahead and have no local members.
+	resets  groupOffsets // The start offsets of the other share groups without members; see sharegroups.go.
 	// moved and contended list the groups that are ahead and have local members. A contended group also had
 	// members in the source, so its local consumers may be a test.
 	moved, contended []string
 	unknown          []string // The groups with a local offset for which the source has no known offset.
 }
 
-// planRewind compares the local offsets in the topics with the source's. reports provides the log start
-// offsets.
-func planRewind(
-	topics map[string]*topic, reports leaderReports, groups groupList, local groupOffsets,
-	source map[string]*sourceOffsets,
-) *rewindPlan {
-	limits := groupOffsets{}
-	hadMembers := map[string]bool{}
+// sourceLimits returns the source's offsets in the topics, and the groups that had members in the source.
+// reports provides the log start offsets.
+func sourceLimits(
+	topics map[string]*topic, reports leaderReports, source map[string]*sourceOffsets,
+) (limits groupOffsets, hadMembers map[string]bool) {
+	limits = groupOffsets{}
+	hadMembers = map[string]bool{}
 	for _, e := range source {
 		if t := topics[e.Topic]; t == nil || t.offsetsOrigin() != e.Origin {
 			continue
@@ -172,20 +175,35 @@ func planRewind(
 			if offset >= 0 {
 				// Below the log start offset, auto.offset.reset could skip to the end.
 				start := cmp.Or(reports[tp], new(leaderReport)).LogStartOffset
-				limits.set(e.Group, tp, committedOffset{offset: max(offset, start)})
+				limits.set(e.Group, tp, committedOffset{offset: max(offset, start), isShare: e.IsShare})
 			}
 		}
 	}
-	plan := &rewindPlan{changes: groupOffsets{}}
+	return limits, hadMembers
+}
+
+// planRewind compares the local offsets in the topics with the source's.
+func planRewind(
+	topics map[string]*topic, reports leaderReports, groups groupList, local groupOffsets,
+	source map[string]*sourceOffsets,
+) *rewindPlan {
+	limits, hadMembers := sourceLimits(topics, reports, source)
+	plan := &rewindPlan{changes: groupOffsets{}, resets: local.shareOffsetsIn(topics)}
 	for _, group := range slices.Sorted(maps.Keys(local)) {
 		ahead, isUnknown := offsetsAhead(topics, local[group], limits[group])
 		if isUnknown {
 			plan.unknown = append(plan.unknown, group)
 		}
+		if groups[group].hasMembers {
+			delete(plan.resets, group)
+		}
 		switch {
 		case len(ahead) == 0:
 		case !groups[group].hasMembers:
-			plan.changes[group] = ahead
+			plan.changes[group] = map[topicPartition]committedOffset{}
+			maps.Copy(plan.changes[group], plan.resets[group])
+			maps.Copy(plan.changes[group], ahead)
+			delete(plan.resets, group)
 		case hadMembers[group]:
 			plan.contended = append(plan.contended, group)
 		default:
@@ -195,8 +213,8 @@ func planRewind(
 	return plan
 }
 
-// offsetsAhead returns the limits that a group's local offsets in the topics exceed, and reports whether one
-// of those offsets has no limit.
+// offsetsAhead returns a group's local offsets in the topics whose position exceeds a limit, lowered to that
+// limit. It reports whether one of the offsets in the topics has no limit.
 func offsetsAhead(
 	topics map[string]*topic, local, limits map[topicPartition]committedOffset,
 ) (ahead map[topicPartition]committedOffset, isUnknown bool) {
@@ -206,7 +224,7 @@ func offsetsAhead(
 		case topics[tp.topic] == nil:
 		case !isKnown:
 			isUnknown = true
-		case o.offset > limit.offset:
+		case o.position() > limit.offset:
 			o.metadata = "" // It describes the local position.
 			ahead[tp] = o.limitedTo(limit.offset)
 		}
@@ -283,7 +301,9 @@ func (r rewind) run(ctx context.Context) (warnings []string, err error) {
 		return nil, fmt.Errorf("failed to move the groups back to the source's offsets: %w\n"+
 			"Run the command again; with --force it continues, and groups may skip records", err)
 	case err != nil:
-		warning := fmt.Sprintf("groups that have read the copies may skip records; check their offsets: %v", err)
+		warning := fmt.Sprintf("groups that have read the copies may skip records: %v\n"+
+			"Correct the cause and run minikafka mirror failover again before you start them; "+
+			"it prints those groups and the commands that move them back", err)
 		return []string{warning}, nil
 	case len(plan.contended) > 0 && !r.force:
 		return nil, admin.Errorf(admin.ErrRejected,
@@ -291,7 +311,7 @@ func (r rewind) run(ctx context.Context) (warnings []string, err error) {
 				"Stop those consumers and run the command again, which moves the groups back; "+
 				"--force keeps their offsets", listNames(plan.contended))
 	}
-	return plan.warnings(r.dryRun), nil
+	return append(plan.warnings(r.dryRun), r.local.resetShareGroups(ctx, plan.resets, r.dryRun)...), nil
 }
 
 func (r rewind) plan(ctx context.Context) (*rewindPlan, error) {
@@ -308,6 +328,9 @@ func (r rewind) plan(ctx context.Context) (*rewindPlan, error) {
 		}
 	}
 	local, denied, err := r.local.fetchOffsets(ctx, groups)
+	if err == nil {
+		err = r.local.countAcknowledged(ctx, local, topics)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -335,6 +358,66 @@ func (g groupOffsets) includesAny(topics map[string]*topic) bool {
 		}
 	}
 	return false
+}
+
+// stoppedTopicWarnings names the groups that are ahead of their stored offsets in topics that an earlier command
+// has made writable. Their progress may be real, so it changes no offset. It does not retry.
+func (a *Admin) stoppedTopicWarnings(
+	ctx context.Context, def *mirrorspec.Mirror, stopped []*topic, reports leaderReports,
+	stored map[string]*sourceOffsets,
+) []string {
+	topics := topicsByName(withSpecs(stopped, func(t *topic) mirrorspec.Topic {
+		spec := t.spec
+		spec.Generation-- // The offsets were stored while the topic was a copy.
+		return spec
+	}))
+	limits, _ := sourceLimits(topics, reports, stored)
+	isSelected := newSelector(def).selectsGroup
+	maps.DeleteFunc(limits, func(group string, _ map[topicPartition]committedOffset) bool { return !isSelected(group) })
+	if len(limits) == 0 || def.Groups == NoGroups {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, a.local.shortTimeout())
+	defer cancel()
+	local, _, err := a.local.fetchOffsets(ctx, limits.groups())
+	if err == nil {
+		err = a.local.countAcknowledged(ctx, local, topics)
+	}
+	if err != nil {
+		return []string{"failed to compare the groups of the already stopped topics with the source's offsets; " +
+			"run the command again to do so: " + err.Error()}
+	}
+	var groups, commands []string
+	for _, group := range slices.Sorted(maps.Keys(local)) {
+		ahead, _ := offsetsAhead(topics, local[group], limits[group])
+		if len(ahead) > 0 {
+			groups = append(groups, group)
+		}
+		for tp := range ahead {
+			commands = append(commands, fmt.Sprintf("  minikafka group reset %s --topic %s --partition %d --to %d",
+				shellQuote(group), tp.topic, tp.partition, limits[group][tp].offset))
+		}
+	}
+	if len(groups) == 0 {
+		return nil
+	}
+	slices.Sort(commands)
+	if omitted := len(commands) - maxResetCommands; omitted > 0 {
+		commands = append(commands[:maxResetCommands], fmt.Sprintf("  and %d more, which a rerun then prints", omitted))
+	}
+	return []string{"these groups have read further than in the source in topics that were already stopped, " +
+		"and keep their offsets: " + listNames(groups) + "\n" +
+		"If that was a drill or a test, they skip records; to restore the source's last stored offsets, run:\n" +
+		strings.Join(commands, "\n")}
+}
+
+// shellQuote returns s as one word of a POSIX shell.
+func shellQuote(s string) string {
+	const safe = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-"
+	if s != "" && strings.Trim(s, safe) == "" {
+		return s
+	}
+	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
 }
 
 // rewindStopping moves the groups of the topics that an interrupted command has left in Stopping back to

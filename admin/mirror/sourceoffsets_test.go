@@ -173,7 +173,7 @@ func TestRewindStopsAtLogStartAndIgnoresEarlierGeneration(t *testing.T) {
 	plan := func() *rewindPlan { return planRewind(topicsByName([]*topic{orders}), reports, nil, local, source) }
 	require.Equal(t, groupOffsets{"billing": {tp: {offset: 5, leaderEpoch: -1}}}, plan().changes)
 	orders.spec.Generation = 2
-	require.Equal(t, &rewindPlan{changes: groupOffsets{}, unknown: []string{"billing"}}, plan())
+	require.Equal(t, &rewindPlan{changes: groupOffsets{}, resets: groupOffsets{}, unknown: []string{"billing"}}, plan())
 }
 
 func TestReportsAreReadAgainIfNoBrokerRespondsInShortTimeout(t *testing.T) {
@@ -229,4 +229,40 @@ func TestFailoverWaitsForCoordinatorBeyondRequestTimeout(t *testing.T) {
 	}
 	west.failOver()
 	require.EqualValues(t, 1, west.groupOffset("billing", false))
+}
+
+func TestFailoverRerunPrintsResetCommandsForStoppedTopics(t *testing.T) {
+	east, west := startPair(t, "a", "b", "c")
+	east.commit(1)
+	east.commitAs("night shift", 2, false)
+	east.commitAs("idle", 2, false)
+	west.awaitCovered(west.newSyncer())
+	west.commit(3)
+	west.commitAs("night shift", 3, false)
+	remove := west.InjectFault(testcluster.Fault{API: "ListGroups", Error: "CLUSTER_AUTHORIZATION_FAILED"})
+	assert.Contains(t, west.failoverWarnings(FailoverOptions{Force: true}), "run minikafka mirror failover again")
+	remove()
+	warnings := west.failoverWarnings(FailoverOptions{})
+	require.Contains(t, warnings, "keep their offsets: billing, night shift\n")
+	require.Contains(t, warnings, "minikafka group reset billing --topic orders --partition 0 --to 1")
+	require.Contains(t, warnings, "minikafka group reset 'night shift' --topic orders --partition 0 --to 2")
+	require.EqualValues(t, 3, west.groupOffset("billing", false))
+
+	west.InjectFault(testcluster.Fault{API: "OffsetFetch", Error: "UNKNOWN_SERVER_ERROR"})
+	require.Contains(t, west.failoverWarnings(FailoverOptions{}), "failed to compare the groups")
+}
+
+func TestVerifyReportsOffsetThatSourceGroupHasOnlyInCopy(t *testing.T) {
+	east, west := startPair(t, "a")
+	east.CreateTopic("output", 1)
+	east.eventually(func(c *assert.CollectT) {
+		require.NoError(c, east.adm.CommitAllOffsets(east.ctx, "billing", kadm.Offsets{"output": {0: {
+			Topic: "output",
+		}}}))
+	})
+	west.commit(1)
+	west.commitAs("local", 1, false)
+	differences := west.verify(VerifyOptions{})
+	require.Contains(t, differences, "notice group billing has offsets for which the source has none")
+	require.NotContains(t, differences, "group local")
 }

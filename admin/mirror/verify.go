@@ -394,12 +394,12 @@ func (l *link) readGroups(ctx context.Context, c *cluster) (groupList, groupOffs
 	return groups, offsets, err
 }
 
-// groupsAhead returns the groups with an offset in a that is above the one in b, and one such partition.
+// groupsAhead returns the groups with a position in a that is above the offset in b, and one such partition.
 func groupsAhead(a, b groupOffsets) map[string]topicPartition {
 	ahead := map[string]topicPartition{}
 	for group, partitions := range b {
 		for tp, o := range partitions {
-			if other, ok := a[group][tp]; ok && other.offset > o.offset {
+			if other, ok := a[group][tp]; ok && other.position() > o.offset {
 				ahead[group] = tp
 			}
 		}
@@ -409,20 +409,23 @@ func groupsAhead(a, b groupOffsets) map[string]topicPartition {
 
 // compareGroups compares the offsets and configs that the groups have in the source with the local ones.
 func (l *link) compareGroups(ctx context.Context, pairs []rejoinPair) (found []Difference, err error) {
+	copies := map[string]*topic{} // By the name of the source topic.
+	for _, p := range pairs {
+		if p.local.isActive() || !p.source.hasState(mirrorspec.Frozen) {
+			copies[p.source.name] = p.local
+		}
+	}
 	// The local offsets are read first, so that a copied offset cannot appear to be ahead.
 	localGroups, local, err := l.readGroups(ctx, l.local)
+	if err == nil {
+		err = l.local.countAcknowledged(ctx, local, topicsByName(slices.Collect(maps.Values(copies))))
+	}
 	if err != nil {
 		return nil, err
 	}
 	sourceGroups, remote, err := l.readGroups(ctx, l.source)
 	if err != nil {
 		return nil, explainSourceError(l.def, err)
-	}
-	copies := map[string]*topic{} // By the name of the source topic.
-	for _, p := range pairs {
-		if p.local.isActive() || !p.source.hasState(mirrorspec.Frozen) {
-			copies[p.source.name] = p.local
-		}
 	}
 	for _, group := range slices.Sorted(maps.Keys(remote)) {
 		ahead, behind := compareOffsets(local[group], remote[group], copies)
@@ -443,11 +446,36 @@ func (l *link) compareGroups(ctx context.Context, pairs []rejoinPair) (found []D
 			found = append(found, differencef(Lag, "group %s is behind its source in topic %s", group, behind.name)...)
 		}
 	}
+	found = append(found, compareLocalOnlyOffsets(sourceGroups, local, remote, copies)...)
 	if !slices.ContainsFunc(pairs, func(p rejoinPair) bool { return p.local.spec.State.IsCopy() }) {
 		return found, nil
 	}
 	configs, err := l.compareGroupConfigs(ctx, sourceGroups)
 	return append(found, configs...), err
+}
+
+// compareLocalOnlyOffsets reports the source's groups that have an offset in a partition of an active copy, but
+// none in its source. copies holds the topics by the name of their source.
+func compareLocalOnlyOffsets(
+	sourceGroups groupList, local, source groupOffsets, copies map[string]*topic,
+) (found []Difference) {
+	byName := topicsByName(slices.Collect(maps.Values(copies)))
+	for _, group := range slices.Sorted(maps.Keys(sourceGroups)) {
+		names := map[string]bool{}
+		for tp := range local[group] {
+			if t := byName[tp.topic]; t != nil && t.isActive() {
+				if _, ok := source[group][topicPartition{t.spec.SourceTopic, tp.partition}]; !ok {
+					names[t.name] = true
+				}
+			}
+		}
+		if len(names) > 0 {
+			found = append(found, differencef(Notice,
+				"group %s has offsets for which the source has none, and keeps them in a switch-over, in: %s",
+				group, listNames(slices.Sorted(maps.Keys(names))))...)
+		}
+	}
+	return found
 }
 
 // compareOffsets returns a copy in which a group is ahead of its source and one in which it is behind,
@@ -459,7 +487,7 @@ func compareOffsets(local, source map[topicPartition]committedOffset, copies map
 			continue
 		}
 		switch got, ok := local[topicPartition{t.name, tp.partition}]; {
-		case ok && got.offset > want.offset && (ahead == nil || t.isActive()):
+		case ok && got.position() > want.offset && (ahead == nil || t.isActive()):
 			ahead = t
 		case (!ok || got.offset < want.offset) && (behind == nil || t.isActive()):
 			behind = t
