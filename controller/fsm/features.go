@@ -133,9 +133,11 @@ func unsupportedFeatureReason(
 }
 
 // downgradeChangesRecordFormat reports whether any metadata.version in (to, from] changed the
-// metadata record format. Of the levels above the supported minimum, 23, 30, 32 and 33 did.
+// metadata record format. Changes below MinWriteLevel need no entry: no controller starts at those
+// levels, so from is never one of them, and the entry for MinWriteLevel rejects every downgrade to them.
 func downgradeChangesRecordFormat(to, from int16) bool {
-	return slices.ContainsFunc([]int16{23, 30, 32, 33}, func(level int16) bool { return to < level && level <= from })
+	changes := []int16{metadata.MinWriteLevel, 23, 30, 32, 33}
+	return slices.ContainsFunc(changes, func(level int16) bool { return to < level && level <= from })
 }
 
 // ensureClusterMinISR returns the records that set a cluster-level min.insync.replicas and remove
