@@ -139,15 +139,19 @@ func (c *Cluster) seekToTimestamp(
 	if err != nil {
 		return Errorf(ErrInvalidArgument, "invalid position %q: must be newest, oldest, an offset, -N for the last N offsets, or a timestamp such as 2026-01-31T12:00:00Z", position)
 	}
+	// The high watermarks are read first. A later one could include records that the lookup has not
+	// seen, which the caller would then skip or delete although they are newer than the timestamp.
+	highWatermarks := c.listTopicOffsets(ctx, topic, latestTimestamp, false)
 	listed := c.listTopicOffsets(ctx, topic, max(timestamp.UnixMilli(), 0), false)
 	for p := range offsets {
-		switch offset, ok := listed[p]; {
-		case !ok:
-			delete(offsets, p)
-		case offset < 0: // All records are older than the timestamp.
-			offsets[p] = math.MaxInt64
-		default:
+		offset, ok := listed[p]
+		if offset < 0 { // All records are older than the timestamp.
+			offset, ok = highWatermarks[p]
+		}
+		if ok {
 			offsets[p] = offset
+		} else {
+			delete(offsets, p)
 		}
 	}
 	return nil

@@ -457,7 +457,7 @@ func topicPurgeCommand() *cobra.Command {
 func topicTrimCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "trim TOPIC --before POSITION",
-		Short: "Delete the records of a topic that precede an offset or a time",
+		Short: "Delete the records of a topic that precede an offset or a past time",
 		Args:  requireArgs("topic", 1, 1),
 		Example: `minikafka topic trim orders --before @7d --dry-run
 minikafka topic trim orders --before 1 --partition 0`,
@@ -483,11 +483,14 @@ minikafka topic trim orders --before 1 --partition 0`,
 }
 
 // planTrim returns the log start offsets for topic trim. It rejects an offset that is probably meant for
-// another partition, because that would delete more records than intended.
+// another partition and a time in the future, because they would delete more records than intended.
 func (s *session) planTrim(topic string, partitions []int32, before string) ([]admin.OffsetChange, error) {
 	position, err := parsePosition(before)
 	if err != nil {
 		return nil, usageError("invalid --before %w", err)
+	}
+	if timestamp, err := time.Parse(time.RFC3339, position); err == nil && timestamp.After(time.Now()) {
+		return nil, usageError("--before %s is in the future; to delete all records, use --before latest", before)
 	}
 	if _, err := s.lookupTopic(topic); err != nil {
 		return nil, err
