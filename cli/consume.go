@@ -46,6 +46,8 @@ type consumeCmd struct {
 	topics   kadm.TopicDetails
 	print    recordPrinter
 	offsets  map[string]map[int32]int64 // Next offset to read in each selected partition.
+	// isIncomplete is true if an open transaction has withheld records that may be committed.
+	isIncomplete bool
 }
 
 func consumeCommand() *cobra.Command {
@@ -60,8 +62,9 @@ watermark, then exits. With --follow it keeps waiting for new records. With --gr
 the group's committed offsets and commits the records it prints.
 
 Unlike Kafka's console consumer, it omits the records of aborted transactions and stops at the first
-open one. With --isolation-level read_uncommitted, it prints them too, and JSON lines mark all
-transactional records with "transaction":"unknown".
+open one. If that withholds any record outside the open transactions, it reads the other partitions
+and exits with status 3, unless --follow or --group is set. With --isolation-level read_uncommitted,
+it prints all records, and JSON lines mark the transactional ones with "transaction":"unknown".
 
 With --share-group it joins a share group, whose members divide the records among themselves, and
 acknowledges each record after printing it. A new share group starts at the latest offset, unless
@@ -236,6 +239,9 @@ func (c *consumeCmd) run() error {
 	switch {
 	case c.group != "":
 		return cmp.Or(c.commitOffsets(), err)
+	case err == nil && c.isIncomplete && c.remaining != 0:
+		return exitErrorf(exitUnavailable,
+			"the output is incomplete: records follow an open transaction; see minikafka transaction list --open")
 	case err != nil || !c.follow || c.remaining == 0:
 		return err
 	}
@@ -385,9 +391,7 @@ func (c *consumeCmd) consumePartition(topic string, p int32, end int64) error {
 		// The remaining offsets are blocked by an open transaction or were removed by compaction.
 		if next == offsets[p] {
 			if c.readCommitted && resp.LastStableOffset <= next && next < resp.HighWatermark && !c.follow {
-				_, _ = fmt.Fprintf(c.stderr,
-					"warning: an open transaction blocks %s-%d at offset %d; to read past it, "+
-						"use --isolation-level read_uncommitted\n", topic, p, next)
+				c.reportOpenTransaction(topic, p, end)
 			}
 			return nil
 		}
@@ -398,6 +402,48 @@ func (c *consumeCmd) consumePartition(topic string, p int32, end int64) error {
 		offsets[p] = min(next, end)
 	}
 	return nil
+}
+
+// reportOpenTransaction warns that partition p cannot be read up to offset end, and sets isIncomplete.
+// A group resumes at the blocked offset, so its output is never incomplete.
+func (c *consumeCmd) reportOpenTransaction(topic string, p int32, end int64) {
+	start := c.offsets[topic][p]
+	_, _ = fmt.Fprintf(c.stderr,
+		"warning: an open transaction blocks %s-%d at offset %d; to read past it, "+
+			"use --isolation-level read_uncommitted\n", topic, p, start)
+	if c.group == "" && !c.isIncomplete {
+		c.isIncomplete = !c.hasOnlyOpenRecords(topic, p, start, end)
+	}
+}
+
+// hasOnlyOpenRecords reports whether every record of partition p in [start, end) belongs to an open
+// transaction. It returns false if a request fails.
+func (c *consumeCmd) hasOnlyOpenRecords(topic string, p int32, start, end int64) bool {
+	ctx, cancel := context.WithTimeout(c.ctx, requestTimeout)
+	defer cancel()
+	described, err := c.DescribeProducers(ctx, kadm.TopicsSet{topic: {p: {}}})
+	if err != nil {
+		return false
+	}
+	producers := described[topic].Partitions[p].ActiveProducers
+	mayBeCommitted := func(r *kgo.Record) bool {
+		producer, ok := producers[r.ProducerID]
+		isOpen := ok && 0 <= producer.CurrentTxnStartOffset && producer.CurrentTxnStartOffset <= r.Offset
+		return r.Offset < end && !isOpen
+	}
+	opts := kgo.ProcessFetchPartitionOpts{Topic: topic, Partition: p, Offset: start}
+	for opts.Offset < end {
+		resp, err := c.Fetch(c.ctx, c.topics[topic], p, opts.Offset, false)
+		if err != nil {
+			return false
+		}
+		read, next := kgo.ProcessFetchPartition(opts, resp, kgo.DefaultDecompressor(), nil)
+		if read.Err != nil || next == opts.Offset || slices.ContainsFunc(read.Records, mayBeCommitted) {
+			return false
+		}
+		opts.Offset = next
+	}
+	return true
 }
 
 // awaitLeader polls the topic metadata until partition p has a leader.

@@ -40,3 +40,29 @@ func TestConsumeFailsIfEndOffsetIsUnavailable(t *testing.T) {
 	_, err = c.initOffsets()
 	require.ErrorContains(t, err, "partition 0 of orders has no leader")
 }
+
+func TestConsumeFailsIfOpenTransactionWithholdsOtherRecords(t *testing.T) {
+	s := startBrokerAndCLI(t)
+	s.run("", "topic", "create", "orders", "-p", "1")
+	s.run("", "produce", "refunds", "refund")
+	consume := func(flags ...string) string {
+		return s.run("", append([]string{"consume", "orders", "refunds", "-o", "value"}, flags...)...)
+	}
+	const printed = "refund\nwarning: an open transaction blocks orders-0 at offset 0; to read past it, " +
+		"use --isolation-level read_uncommitted\n"
+	const incomplete = printed + "the output is incomplete: records follow an open transaction; " +
+		"see minikafka transaction list --open\nstatus 3\n"
+	beginTransaction(s, "first", "orders")
+	second := beginTransaction(s, "second", "orders")
+	require.Equal(t, printed, consume(), "no record is committed")
+
+	require.NoError(t, second.EndTransaction(t.Context(), kgo.TryCommit))
+	require.NoError(t, second.BeginTransaction())
+	// This write succeeds only after the marker of the previous transaction.
+	require.NoError(t, second.ProduceSync(t.Context(), kgo.StringRecord("open")).FirstErr())
+	require.Equal(t, incomplete, consume())
+	require.Equal(t, printed, consume("--until", "1"))
+	require.Equal(t, printed, consume("-n", "1"))
+	require.Equal(t, printed, consume("--group", "billing"))
+	require.Equal(t, "refund\n", consume("--follow", "-n", "1"))
+}

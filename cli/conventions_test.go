@@ -134,7 +134,8 @@ func TestHangingTransactionIsFoundAndAborted(t *testing.T) {
 		return strings.Contains(s.run("", "transaction", "find-hanging", "--min-age", "0s"), "orders  0")
 	}, time.Minute, 20*time.Millisecond)
 	require.NotContains(t, s.run("", "transaction", "find-hanging"), "orders")
-	require.Regexp(t, `^warning: an open transaction blocks orders-0 at offset 0;.*\n$`,
+	require.Regexp(t,
+		`^warning: an open transaction blocks orders-0 at offset 0;.*\nthe output is incomplete.*\nstatus 3\n$`,
 		s.run("", "consume", "orders", "--committed"))
 	require.Contains(t, s.run("", "transaction", "abort-hanging", "orders", "-p", "0", "--start-offset", "1"),
 		"status 4")
