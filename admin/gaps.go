@@ -125,8 +125,15 @@ func (c *Cluster) recordFailure(action, subject string, err error) {
 	}
 }
 
-// coordinatorGaps returns a gap for each partition of a coordinator's topic that has no leader or whose
-// log is offline. ListGroups and ListTransactions omit the entries of such a partition without an error.
+// GroupCoordinatorGaps returns a gap for each partition of __consumer_offsets whose groups ListGroups omits
+// without an error. It returns none if the principal may not describe that topic.
+func (c *Cluster) GroupCoordinatorGaps(ctx context.Context) Gaps {
+	return c.coordinatorGaps(ctx, listGroupsAction, topics.ConsumerOffsets)
+}
+
+// coordinatorGaps returns a gap for each partition of a coordinator's topic that has no leader, whose log is
+// offline, or whose leader does not serve it, as while it waits for an eligible replica after an unclean
+// shutdown. ListGroups and ListTransactions can omit the entries of such a partition without an error.
 // It returns none if the topic does not exist or the principal may not describe it.
 func (c *Cluster) coordinatorGaps(ctx context.Context, action, topic string) (gaps Gaps) {
 	t, err := c.FindTopic(ctx, topic)
@@ -136,11 +143,14 @@ func (c *Cluster) coordinatorGaps(ctx context.Context, action, topic string) (ga
 		return Gaps{{action, topic, ErrorMessage(err), true}}
 	}
 	causes := map[int32]string{}
-	for _, l := range c.UnavailableLogs(ctx, kadm.TopicDetails{topic: t}) {
+	logs, notLed := c.probeLeaders(ctx, kadm.TopicDetails{topic: t})
+	for _, l := range logs {
 		causes[l.Partition] = l.Reason
 	}
 	for _, p := range t.Partitions {
-		if p.Leader < 0 || causes[p.Partition] != "" {
+		// In epoch 0, the leader of a new topic may not have received the metadata yet. It has no entries.
+		isRejected := p.LeaderEpoch > 0 && slices.Contains(notLed, partitionKey{topic, p.Partition})
+		if p.Leader < 0 || isRejected || causes[p.Partition] != "" {
 			g := PartitionGap(action, p)
 			g.Cause = cmp.Or(causes[p.Partition], g.Cause)
 			g.OmitsEntries = true

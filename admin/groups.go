@@ -144,7 +144,7 @@ func (c *Cluster) Group(ctx context.Context, name string) (*GroupDetail, error) 
 	}
 	i := slices.IndexFunc(all, func(g Group) bool { return g.Name == name })
 	if i < 0 && len(gaps) == 0 {
-		gaps = c.coordinatorGaps(ctx, listGroupsAction, topics.ConsumerOffsets)
+		gaps = c.GroupCoordinatorGaps(ctx)
 	}
 	if i < 0 && len(gaps) > 0 {
 		return nil, Errorf(ErrUnavailable, "cannot find group %q: %s", name, strings.Join(gaps.Messages(), "; "))

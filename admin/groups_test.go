@@ -9,8 +9,10 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/internal/testcluster"
+	"minikafka/internal/testtier"
 	"minikafka/internal/topics"
 )
 
@@ -37,4 +39,55 @@ func TestGroupInCorruptPartitionIsNotReportedAsMissing(t *testing.T) {
 		assert.ErrorIs(collect, err, ErrUnavailable)
 		assert.ErrorContains(collect, err, "failed to list the groups in __consumer_offsets-0")
 	}, time.Minute, 20*time.Millisecond)
+}
+
+func TestCoordinatorAwaitingPeerHidesOnlyItsOwnGroups(t *testing.T) {
+	testtier.NoRace(t)
+	t.Parallel()
+	nodes := testcluster.WithoutTasksOrFsync().StartWithSingleController(t, 3, "offsets.topic.num.partitions=2")
+	c := newHealthClient(t, nodes.Node(1).Addr)
+	createTopicOn(t, c, "1", 1)
+	req := kmsg.NewPtrCreateTopicsRequest()
+	req.Topics = []kmsg.CreateTopicsRequestTopic{{
+		Topic: topics.ConsumerOffsets, NumPartitions: -1, ReplicationFactor: -1,
+		ReplicaAssignment: []kmsg.CreateTopicsRequestTopicReplicaAssignment{
+			{Partition: 0, Replicas: []int32{2, 3}}, {Partition: 1, Replicas: []int32{2, 1}},
+		},
+		Configs: []kmsg.CreateTopicsRequestTopicConfig{{Name: "min.insync.replicas", Value: new("2")}},
+	}}
+	resp, err := req.RequestWith(t.Context(), c.raw)
+	require.NoError(t, err)
+	require.Zero(t, resp.Topics[0].ErrorCode)
+	const hidden, healthy = "b", "a" // They hash to the partitions 0 and 1.
+	var offsets kadm.Offsets
+	offsets.AddOffset("t", 0, 0, -1)
+	require.EventuallyWithT(t, func(collect *assert.CollectT) {
+		assert.NoError(collect, c.CommitAllOffsets(t.Context(), hidden, offsets))
+		assert.NoError(collect, c.CommitAllOffsets(t.Context(), healthy, offsets))
+	}, time.Minute, 20*time.Millisecond)
+
+	nodes.StopNode(3)
+	nodes.KillNode(2)
+	nodes.StartNode(2)
+	c = newHealthClient(t, nodes.Node(1).Addr)
+	require.EventuallyWithT(t, func(collect *assert.CollectT) {
+		_, err := c.RunElection(t.Context(), topics.ConsumerOffsets, false) // Returns partition 1 to broker 2.
+		assert.NoError(collect, err)
+		c.ClearGaps()
+		groups, err := c.GroupSummaries(t.Context())
+		assert.NoError(collect, err)
+		if assert.Len(collect, groups, 1) {
+			assert.Equal(collect, healthy, groups[0].Name)
+			assert.EqualValues(collect, 2, groups[0].Coordinator)
+		}
+		assert.True(collect, c.Gaps().OmitEntries())
+		assert.Equal(collect, []string{
+			"failed to list the groups in __consumer_offsets-0: " +
+				"the leader, broker 2, is unreachable or cannot serve requests",
+		}, c.Gaps().Messages())
+	}, time.Minute, 20*time.Millisecond)
+	_, err = c.Group(t.Context(), healthy)
+	require.NoError(t, err)
+	_, err = c.Group(t.Context(), hidden)
+	require.ErrorIs(t, err, ErrUnavailable)
 }

@@ -80,9 +80,8 @@ func (c *Cluster) FillRecordCounts(ctx context.Context, topics []*Topic) {
 	responses := make(map[*Topic]int, len(topics))
 	forEachLeader(topics, func(leader int32, led []ledPartitions, byName map[string]*Topic) {
 		starts := make(map[partitionKey]int64, len(led))
-		unavailable := c.listLeaderOffsets(ctx, leader, led, earliestTimestamp, func(p partitionKey, offset int64) {
-			starts[p] = offset
-		})
+		recordStart := func(p partitionKey, offset int64) { starts[p] = offset }
+		unavailable, _ := c.listLeaderOffsets(ctx, leader, led, earliestTimestamp, recordStart)
 		mu.Lock()
 		for _, l := range unavailable {
 			if v := byName[l.Topic]; v != nil {
@@ -142,10 +141,10 @@ func forEachLeader(topics []*Topic, f func(leader int32, led []ledPartitions, by
 }
 
 // listLeaderOffsets calls visit with the offset of each partition whose lookup succeeds. It returns
-// the partitions whose lookup fails with a storage error.
+// the partitions whose lookup fails with a storage error, and those that fail with NOT_LEADER_OR_FOLLOWER.
 func (c *Cluster) listLeaderOffsets(
 	ctx context.Context, leader int32, led []ledPartitions, timestamp int64, visit func(partitionKey, int64),
-) (unavailable []UnavailableLog) {
+) (unavailable []UnavailableLog, notLed []partitionKey) {
 	req := kmsg.NewPtrListOffsetsRequest()
 	req.Topics = make([]kmsg.ListOffsetsRequestTopic, len(led))
 	for i, t := range led {
@@ -159,7 +158,7 @@ func (c *Cluster) listLeaderOffsets(
 	}
 	resp, err := kclient.Send(ctx, c.node(leader), req)
 	if err != nil {
-		return nil
+		return nil, nil
 	}
 	for _, t := range resp.Topics {
 		for _, p := range t.Partitions {
@@ -168,10 +167,12 @@ func (c *Cluster) listLeaderOffsets(
 				visit(partitionKey{t.Topic, p.Partition}, p.Offset)
 			case kerr.KafkaStorageError.Code:
 				unavailable = append(unavailable, newUnavailableLog(t.Topic, leader, &p))
+			case kerr.NotLeaderForPartition.Code:
+				notLed = append(notLed, partitionKey{t.Topic, p.Partition})
 			}
 		}
 	}
-	return unavailable
+	return unavailable, notLed
 }
 
 // node returns the requestor for a broker whose response is one part of a larger result.

@@ -50,7 +50,15 @@ func (l *UnavailableLog) Finding() Finding {
 
 // UnavailableLogs returns the partitions of topics whose leaders report a storage error, sorted by
 // topic and partition. It omits the leaders that do not respond, and needs only Describe on the topics.
-func (c *Cluster) UnavailableLogs(ctx context.Context, topics kadm.TopicDetails) (logs []UnavailableLog) {
+func (c *Cluster) UnavailableLogs(ctx context.Context, topics kadm.TopicDetails) []UnavailableLog {
+	logs, _ := c.probeLeaders(ctx, topics)
+	return logs
+}
+
+// probeLeaders returns UnavailableLogs, and the partitions whose leaders respond with NOT_LEADER_OR_FOLLOWER.
+func (c *Cluster) probeLeaders(
+	ctx context.Context, topics kadm.TopicDetails,
+) (logs []UnavailableLog, notLed []partitionKey) {
 	var summaries []*Topic
 	for name := range topics {
 		t := &Topic{Name: name}
@@ -64,13 +72,14 @@ func (c *Cluster) UnavailableLogs(ctx context.Context, topics kadm.TopicDetails)
 	}
 	var mu sync.Mutex
 	forEachLeader(summaries, func(leader int32, led []ledPartitions, _ map[string]*Topic) {
-		found := c.listLeaderOffsets(ctx, leader, led, earliestTimestamp, func(partitionKey, int64) {})
+		found, rejected := c.listLeaderOffsets(ctx, leader, led, earliestTimestamp, func(partitionKey, int64) {})
 		mu.Lock()
 		defer mu.Unlock()
 		logs = append(logs, found...)
+		notLed = append(notLed, rejected...)
 	})
 	slices.SortFunc(logs, func(a, b UnavailableLog) int {
 		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
 	})
-	return logs
+	return logs, notLed
 }

@@ -3,6 +3,8 @@ package coordinator
 import (
 	"context"
 	"errors"
+	"fmt"
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -18,6 +20,10 @@ var (
 	ErrBusy           = errors.New("coordinator has no capacity for the request")
 	ErrFailed         = errors.New("coordinator failed and is reloading")
 )
+
+// ErrAwaitingPeer is the ErrUnconfirmed of a partition that is offline until another replica confirms the end
+// of its log. In Apache Kafka, such a partition has no leader.
+var ErrAwaitingPeer = fmt.Errorf("%w, or its log may be incomplete", ErrUnconfirmed)
 
 // IsRetriable reports whether err is a coordinator runtime error, after which the same request may
 // succeed on this or the next coordinator.
@@ -105,14 +111,17 @@ func (c *Call) WaitBriefly() (resp any, err error, ready bool) {
 }
 
 // WaitList concatenates the responses of one call per shard, each a []T. It omits the shards that have moved
-// to another broker, which lists them. Any other failure fails the whole list with a retriable error,
-// because a client cannot tell an incomplete list from a complete one.
-func WaitList[T any](ctx context.Context, calls []*Call) ([]T, *kerr.Error) {
+// to another broker, which lists them, and those that fail with one of the omitted errors, which must map to
+// NOT_COORDINATOR. Any other failure fails the whole list with a retriable error, because a client cannot tell an
+// incomplete list from a complete one.
+func WaitList[T any](ctx context.Context, calls []*Call, omitted ...error) ([]T, *kerr.Error) {
 	list := []T{}
 	for _, c := range calls {
 		entries, e := Wait[[]T](ctx, c)
 		if e == kerr.NotCoordinator {
-			if _, err, _ := c.Poll(); errors.Is(err, ErrNotCoordinator) {
+			_, err, _ := c.Poll()
+			matches := func(target error) bool { return errors.Is(err, target) }
+			if matches(ErrNotCoordinator) || slices.ContainsFunc(omitted, matches) {
 				continue
 			}
 			e = kerr.CoordinatorNotAvailable

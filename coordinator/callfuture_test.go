@@ -52,3 +52,14 @@ func TestWaitListOmitsOnlyShardsThatMoved(t *testing.T) {
 		require.Empty(t, entries)
 	}
 }
+
+func TestWaitListOmitsShardAwaitingPeerOnlyOnRequest(t *testing.T) {
+	calls := []*Call{CompletedCall(nil, ErrAwaitingPeer), CompletedCall([]string{"a"}, nil)}
+	entries, e := WaitList[string](t.Context(), calls, ErrAwaitingPeer)
+	require.Nil(t, e)
+	require.Equal(t, []string{"a"}, entries)
+	_, e = WaitList[string](t.Context(), calls)
+	require.Equal(t, kerr.CoordinatorNotAvailable, e)
+	_, e = WaitList[string](t.Context(), append(calls, CompletedCall(nil, ErrUnconfirmed)), ErrAwaitingPeer)
+	require.Equal(t, kerr.CoordinatorNotAvailable, e)
+}

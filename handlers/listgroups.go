@@ -11,13 +11,14 @@ import (
 )
 
 // handleListGroups serves ListGroups v0-v5 for the groups that this broker coordinates. A shard that is
-// loading or may have been replaced fails the whole request.
+// loading or may have been replaced fails the whole request. A shard that waits for a peer is omitted,
+// like the leaderless partition that it would be in Apache Kafka.
 func (h *Handlers) handleListGroups(_ context.Context, r *Request, req *kmsg.ListGroupsRequest) Result {
 	all := r.authorizeUnaudited(opDescribe, resourceCluster, clusterResourceName)
 	calls := h.Groups.List(req.StatesFilter, req.TypesFilter)
 	return Result{Async: func(ctx context.Context) kmsg.Response {
 		resp := kmsg.NewPtrListGroupsResponse()
-		groups, e := coordinator.WaitList[kmsg.ListGroupsResponseGroup](ctx, calls)
+		groups, e := coordinator.WaitList[kmsg.ListGroupsResponseGroup](ctx, calls, coordinator.ErrAwaitingPeer)
 		resp.Groups = slices.DeleteFunc(groups, func(g kmsg.ListGroupsResponseGroup) bool {
 			return !all && !r.authorizeUnaudited(opDescribe, resourceGroup, g.Group)
 		})

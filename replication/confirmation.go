@@ -1,6 +1,9 @@
 package replication
 
-import "fmt"
+import (
+	"errors"
+	"fmt"
+)
 
 // errUnconfirmed means that another broker may have become the leader without this one knowing.
 var errUnconfirmed = fmt.Errorf(
@@ -25,3 +28,7 @@ func (m *Manager) CheckConfirmed(p *Partition) error {
 	}
 	return errUnconfirmed
 }
+
+// IsAwaitingPeer reports whether err means that the leader waits, without a time limit, for a peer to
+// confirm the end of its log. In Apache Kafka, such a partition has no leader.
+func IsAwaitingPeer(err error) bool { return errors.Is(err, errAwaitingPeer) }

@@ -698,10 +698,13 @@ func (a *Admin) settleTruncation(ctx context.Context, topics []*topic, source gr
 // source's records, or beyond the group's offset in source, which may be nil. It also removes the leader
 // epochs, so that the offsets keep following the source's downwards, and resets the share groups. It returns
 // the share groups that have lost known acknowledgments, and a condition while a group with a position beyond a
-// cut has members.
+// cut has members or the listing would omit groups.
 func (a *Admin) clampOffsets(
 	ctx context.Context, topics []*topic, source groupOffsets,
 ) (reset []string, pending string, err error) {
+	if gaps := admin.NewCluster(a.local.client).GroupCoordinatorGaps(ctx); len(gaps) > 0 {
+		return nil, "the group coordinators (" + gaps.Messages()[0] + ")", nil
+	}
 	groups, err := a.local.listGroups(ctx, new(selector).selectsGroup)
 	if err != nil {
 		return nil, "", err

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"minikafka/admin"
@@ -101,6 +102,21 @@ func topicsByName(topics []*topic) map[string]*topic {
 	return byName
 }
 
+// listsAllGroups reports whether a selected group that c lacks has been deleted. ListGroups also omits the
+// groups of an unavailable coordinator partition, so a listing counts only if it follows the last outage.
+func (s *syncer) listsAllGroups(ctx context.Context, c *checkpoint) bool {
+	if c.groupsTime.Before(s.coordinatorGapAt) {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, s.source.shortTimeout())
+	defer cancel()
+	if len(admin.NewCluster(s.source.client).GroupCoordinatorGaps(ctx)) > 0 || ctx.Err() != nil {
+		s.coordinatorGapAt = time.Now()
+		return false
+	}
+	return true
+}
+
 // storeSourceOffsets stores the changed offsets of the included topics, and removes those that the source
 // has deleted or whose topic is not in local. A source without any of the topics may have lost its data,
 // and removes none.
@@ -108,12 +124,14 @@ func (s *syncer) storeSourceOffsets(ctx context.Context, c *checkpoint, local *s
 	stored := s.state.sourceOffsets
 	changes := c.sourceOffsets(s.name, included)
 	isIncluded := topicsByName(included)
+	listsAllGroups := sync.OnceValue(func() bool { return s.listsAllGroups(ctx, c) })
 	for key, old := range stored {
 		_, isListed := c.groups[old.Group]
 		switch next := changes[key]; {
 		case old.equal(next):
 			delete(changes, key)
 		case next != nil || len(c.watermarks) == 0:
+		case !isListed && local.topics[old.Topic] != nil && !listsAllGroups():
 		case !isListed, local.topics[old.Topic] == nil, isIncluded[old.Topic] != nil && c.watermarks[old.Topic] != nil:
 			changes[key] = nil
 		}

@@ -157,6 +157,7 @@ func TestStoredOffsetsOfDeletedGroupAreRemoved(t *testing.T) {
 	east.commit(1)
 	west.awaitCovered(west.newSyncer())
 	s := west.newSyncer()
+	s.source.timeout = time.Minute // A slow check of the coordinators would postpone the removal.
 	require.Len(t, s.state.sourceOffsets, 1)
 	_, err := kadm.NewClient(east.client).DeleteGroup(east.ctx, "billing")
 	require.NoError(t, err)
@@ -265,4 +266,32 @@ func TestVerifyReportsOffsetThatSourceGroupHasOnlyInCopy(t *testing.T) {
 	differences := west.verify(VerifyOptions{})
 	require.Contains(t, differences, "notice group billing has offsets for which the source has none")
 	require.NotContains(t, differences, "group local")
+}
+
+// The test deletes the group, because a listing omits it in the same way as one without a coordinator.
+func TestUnlistedGroupIsKeptWhileCoordinatorIsUnavailable(t *testing.T) {
+	east, west := startPair(t, "a", "b", "c")
+	east.commit(1)
+	sync := west.newSyncer()
+	west.awaitCovered(sync)
+	require.Len(t, sync.state.sourceOffsets, 1)
+	remove := east.InjectFault(testcluster.Fault{
+		API: "ListOffsets", Topic: "__consumer_offsets", Error: "KAFKA_STORAGE_ERROR",
+	})
+	_, err := kadm.NewClient(east.client).DeleteGroup(east.ctx, "billing")
+	require.NoError(t, err)
+	west.eventually(func(c *assert.CollectT) {
+		west.runCheckpoint(sync)
+		assert.False(c, sync.coordinatorGapAt.IsZero())
+	})
+	require.Len(t, sync.state.sourceOffsets, 1)
+	_, pending, err := east.clampOffsets(east.ctx, nil, nil)
+	require.NoError(t, err)
+	require.Contains(t, pending, "failed to list the groups in __consumer_offsets-0")
+
+	remove()
+	west.eventually(func(c *assert.CollectT) {
+		west.runCheckpoint(sync)
+		assert.Empty(c, sync.state.sourceOffsets)
+	})
 }

@@ -68,6 +68,8 @@ type syncer struct {
 	lastWritten syncStatus
 	// divergenceDue is the time at which to store the changed divergences, or zero if there are none.
 	divergenceDue time.Time
+	// coordinatorGapAt is the last time at which a group coordinator of the source was found unavailable.
+	coordinatorGapAt time.Time
 
 	mu          sync.Mutex
 	topics      []*topic // The active topics.

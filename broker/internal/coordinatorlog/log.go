@@ -36,7 +36,9 @@ func Open(partitions *replication.Manager, topic string, partition, leaderEpoch 
 // returns an error unless it is writable.
 func (l *coordinatorLog) CheckWritable() error {
 	l.partitions.Open(l.p)
-	if err := l.partitions.CheckConfirmed(l.p); err != nil {
+	if err := l.partitions.CheckConfirmed(l.p); replication.IsAwaitingPeer(err) {
+		return fmt.Errorf("%w: %w", coordinator.ErrAwaitingPeer, err)
+	} else if err != nil {
 		return fmt.Errorf("%w: %w", coordinator.ErrUnconfirmed, err)
 	}
 	switch err := l.p.CheckWritable(l.leaderEpoch); {
