@@ -91,7 +91,7 @@ func (p *Partition) checkTail(f FollowerFetch) error {
 	case len(c.peers) == 0:
 		p.endTailCheck()
 	case !slices.Contains(c.peers, f.Replica):
-	case p.lacksRecordsOf(f), p.hasUncommittedGap(f):
+	case p.lacksRecordsOf(f), p.mayLackRetainedRecordsOf(f), p.hasUncommittedGap(f):
 		p.logger.Warn("giving up leadership to an eligible replica whose log has another end after an unclean shutdown",
 			"topic", p.tp.Topic, "partition", p.tp.Partition, "logEndOffset", p.log.LogEndOffset(),
 			"replica", f.Replica, "replicaLogEndOffset", f.Offset)
@@ -124,6 +124,14 @@ func (p *Partition) lacksRecordsOf(f FollowerFetch) bool {
 	end := min(p.isr.epochStart, p.log.LogEndOffset())
 	return f.Offset > end && f.LastEpoch >= p.log.EpochAt(end-1) && f.LastEpoch < p.isr.leaderEpoch &&
 		!p.isFollowerLogPrefix(f)
+}
+
+// mayLackRetainedRecordsOf is like lacksRecordsOf for a follower that fetches from its first corrupt record.
+// The fetch does not tell in which epoch that log ends. Yielding is safe in either case, because an eligible
+// replica has all committed records.
+func (p *Partition) mayLackRetainedRecordsOf(f FollowerFetch) bool {
+	end := min(p.isr.epochStart, p.log.LogEndOffset())
+	return f.Retained > 0 && f.Retained != unknownRetained && f.Offset > end-int64(f.Retained)
 }
 
 // hasUncommittedGap reports whether the last batch follows an offset gap although a complete peer lacks

@@ -90,6 +90,22 @@ func TestKilledLeaderWaitsForEligiblePeer(t *testing.T) {
 	require.Empty(t, n.assigned)
 }
 
+func TestKilledLeaderYieldsToLongerLogThatIsBeingRepaired(t *testing.T) {
+	for retained, yields := range map[int32]bool{2: false, 4: true} {
+		n := startKilledNode(t, func(disk *vfs.Mem) { loseLastBatch(t, disk) }, 2)
+		p := n.Partition("t", 0)
+		fetch := FollowerFetch{Replica: 2, LastEpoch: -1, Retained: retained}
+		err := p.UpdateFollowerState(fetch, p.role.Load().leaderEpoch)
+		if yields {
+			require.ErrorIs(t, err, errAwaitingPeer)
+			require.Equal(t, []metadata.UUID{metadata.LostDirectory}, n.assigned)
+		} else {
+			require.NoError(t, err)
+			require.Empty(t, n.assigned)
+		}
+	}
+}
+
 // loseLastBatch removes the second batch, and the checkpoints that would reveal the loss.
 func loseLastBatch(t *testing.T, disk *vfs.Mem) {
 	t.Helper()
