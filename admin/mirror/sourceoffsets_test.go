@@ -288,6 +288,8 @@ func TestUnlistedGroupIsKeptWhileCoordinatorIsUnavailable(t *testing.T) {
 	_, pending, err := east.clampOffsets(east.ctx, nil, nil)
 	require.NoError(t, err)
 	require.Contains(t, pending, "failed to list the groups in __consumer_offsets-0")
+	_, _, err = sync.readGroups(west.ctx, sync.source)
+	require.ErrorContains(t, err, "__consumer_offsets-0", "promote and verify must not omit the group")
 
 	remove()
 	west.eventually(func(c *assert.CollectT) {

@@ -382,6 +382,7 @@ func (l *link) compareRetention(ctx context.Context, pairs []rejoinPair) (found 
 }
 
 // readGroups returns the groups of a cluster that the mirror selects, and the offsets that are readable.
+// It fails while a coordinator is unavailable, because the listing would omit its groups.
 func (l *link) readGroups(ctx context.Context, c *cluster) (groupList, groupOffsets, error) {
 	if l.def.Groups == NoGroups {
 		return nil, nil, nil
@@ -389,6 +390,9 @@ func (l *link) readGroups(ctx context.Context, c *cluster) (groupList, groupOffs
 	groups, err := c.listGroups(ctx, l.selector.selectsGroup)
 	if err != nil {
 		return nil, nil, err
+	}
+	if gaps := admin.NewCluster(c.client).GroupCoordinatorGaps(ctx); len(gaps) > 0 {
+		return nil, nil, errors.New(gaps.Messages()[0])
 	}
 	offsets, _, err := c.fetchOffsets(ctx, groups)
 	return groups, offsets, err
