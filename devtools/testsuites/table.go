@@ -170,6 +170,7 @@ func chaosSuites() []suite {
 		short: storageMatrix + ` -parallel 6`,
 	}, {
 		name: "matrix-processes", doc: "Each kind of file with each damage, against node processes",
+		needs: "root",
 		full:  `with_matrix_journal storage-matrix-processes ` + processesMatrix + ` -parallel 12 -matrix.cover`,
 		short: processesMatrix,
 	}, {
