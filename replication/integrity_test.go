@@ -139,6 +139,26 @@ func TestCorruptFollowerKeepsReplicatingWhileNoPeerIsHealthy(t *testing.T) {
 	}
 }
 
+func TestRepairFetchDoesNotStartBelowLogStartOffset(t *testing.T) {
+	n := newTestNode(t)
+	n.apply(replicatedTopic(2, 2)...)
+	p := n.Partition("t", 0)
+	var b protocol.Builder
+	b.Reset(protocol.NoProducer())
+	b.Append(1000, nil, []byte("deleted"), nil)
+	b.Append(1000, nil, []byte("retained"), nil)
+	batch, err := b.AppendTo(nil)
+	require.NoError(t, err)
+	protocol.Batch(batch).SetLeaderEpoch(0)
+	require.NoError(t, p.appendAsFollower(p.currentFetchPosition(0), batch, 2, 0))
+	n.flipBit(65)
+	_, err = p.log.ReadVerified(0, 2, 1<<20, true)
+	require.ErrorIs(t, err, logstore.ErrCorruptRecords)
+	require.NoError(t, p.log.IncrementLogStartOffset(1))
+	require.Zero(t, p.log.Corruption().Offset)
+	require.Equal(t, fetchPosition{lastEpoch: -1, logEndOffset: 1, repair: true}, p.currentFetchPosition(0))
+}
+
 func TestTombstonesExpireOnlyWithCompleteISR(t *testing.T) {
 	for _, leader := range []int32{1, 2} {
 		n := newTestNode(t)
