@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -98,6 +99,21 @@ func TestReadRebuildsCorruptTxnIndex(t *testing.T) {
 	require.NoError(t, s.Close(2))
 	_, err = loadTxnIndex(mem, second.filePath(txnIndexSuffix), second.base)
 	require.NoError(t, err, "the index file must be repaired")
+}
+
+func TestLoadRebuildsUnreadableTxnIndex(t *testing.T) {
+	mem := vfs.NewMem()
+	s, l := newIndexedLog(t, mem, 3)
+	require.NoError(t, s.Close(1))
+	unreadable := vfs.FailNth(vfs.OpRead, segmentFileName(l.segments()[1].base, txnIndexSuffix), 1, false, syscall.EIO)
+	s, err := testStore(t, vfs.Faulty(mem, unreadable), Options{DefaultConfig: *l.config.Load()})
+	require.NoError(t, err)
+	l = s.Log(crashTP)
+	require.NotNil(t, l, "the log directory must stay online")
+	list, err := l.abortedTxns(0, fixedUpperBound(l.LogEndOffset()))
+	require.NoError(t, err)
+	require.Len(t, list, int(l.LogEndOffset())/2)
+	require.NoError(t, s.Close(2))
 }
 
 func TestTruncationIOErrorTakesDirOffline(t *testing.T) {

@@ -78,6 +78,9 @@ func loadTxnIndex(fsys vfs.FS, path string, base int64) (*txnIndex, error) {
 	if errors.Is(err, fs.ErrNotExist) {
 		return x, nil
 	}
+	if vfs.IsUnreadable(err) { // If the disk has failed, so does the rebuild.
+		return nil, fmt.Errorf("%w: %w", errCorruptIndex, err)
+	}
 	if err != nil {
 		return nil, err
 	}
