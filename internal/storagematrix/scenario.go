@@ -131,6 +131,9 @@ func (s *scenario) startCluster() {
 		"transaction.state.log.min.isr=2", "log.cleaner.backoff.ms=100", "log.cleaner.dedupe.buffer.size=2000000",
 		"metadata.log.max.record.bytes.between.snapshots=2048", "log.dir.failure.timeout.ms=20000",
 		"log.roll.ms=1", "log.cleaner.min.cleanable.ratio=1", // See populateInternalTopics and compact.
+		// A retention check would delete the first segment of trimmedTopic in some runs only, and the same cell
+		// would then damage different records. RunPeriodicTasks can advance the clock by minutes.
+		"log.initial.task.delay.ms=86400000",
 	}
 	if s.opts.Durable {
 		properties = append(properties, "log.flush.interval.messages=1")

@@ -20,6 +20,12 @@ import (
 // If all nodes have the same damage, no copy may be left. Such a cell requires only that no wrong record
 // is delivered, that a lasting outage is reported, and that self-repair makes nothing worse.
 
+// The values of the records that end the first and the second read of a topic.
+const (
+	firstMarker  = "first marker"
+	secondMarker = "second marker"
+)
+
 // slowRetries returns the options of a client whose requests may fail for the entire timeout.
 func slowRetries() []kgo.Opt {
 	return []kgo.Opt{
@@ -44,19 +50,28 @@ func (s *scenario) observeSharedFault() outcome {
 	// The checks run concurrently, because each can take the entire timeout.
 	checks := []coordinatorCheck{s.findLostOffsets, s.findLostProducers}
 	lost := make([][]string, len(checks))
-	errs := make([]error, len(checks)+1)
+	errs := make([]error, len(checks))
 	var wg sync.WaitGroup
 	for i, check := range checks {
 		wg.Go(func() { lost[i], errs[i] = check.retry(ctx, kadm.NewClient(client)) })
 	}
-	s.missing, errs[len(checks)] = s.countUnreadRecords(ctx)
+	unread := map[string]int{}
+	available, err := s.readTopics(ctx, userTopics(), firstMarker, unread)
 	wg.Wait()
+	if ctx.Err() != nil && len(available) > 0 {
+		// A topic may have worked only until the nodes met the damage and exited, which depends on timing.
+		_, laterErr := s.readTopics(s.context(), available, secondMarker, unread)
+		err = errors.Join(err, laterErr)
+	}
+	for _, count := range unread {
+		s.missing += count
+	}
 	for i, total := range []int{len(s.groups), len(s.producers)} {
 		if s.missing += len(lost[i]); errs[i] != nil {
 			s.missing += total
 		}
 	}
-	err := errors.Join(errs...)
+	err = errors.Join(err, errors.Join(errs...))
 	s.t.Logf("self-repair=%t: %d items are missing, including %v; error: %v",
 		!s.withoutSelfRepair, s.missing, lost, err)
 	switch {
@@ -72,45 +87,44 @@ func (s *scenario) observeSharedFault() outcome {
 	return outcomeCorrect
 }
 
-// countUnreadRecords writes to each user topic, reads it from the start, and returns the number of required
-// records that it did not receive or whose topic is unavailable. It fails in that case, or with errWrongData.
-func (s *scenario) countUnreadRecords(ctx context.Context) (count int, err error) {
+// readTopics writes a marker record to each topic and reads the topic from the start. It raises unread to
+// the number of required records that it did not receive, which is all of them for an unavailable topic.
+// It returns the other topics, and fails if one is unavailable, or with errWrongData.
+func (s *scenario) readTopics(
+	ctx context.Context, names []string, marker string, unread map[string]int,
+) (available []string, err error) {
 	client := s.newConsumer(slowRetries()...)
 	defer client.Close()
 	defer context.AfterFunc(ctx, client.Close)() // A context does not interrupt an idempotent produce request.
 	// The consumer has read a topic once it receives the record that is written here.
-	markers := map[string]bool{}
-	for _, topic := range userTopics() {
-		markers[topic] = true
-		client.Produce(ctx, &kgo.Record{Topic: topic, Key: []byte("marker"), Value: []byte("marker")}, nil)
+	pending := map[string]map[int64]bool{}
+	for _, topic := range names {
+		pending[topic] = maps.Clone(s.required[topic])
+		client.Produce(ctx, &kgo.Record{Topic: topic, Key: []byte("marker"), Value: []byte(marker)}, nil)
 	}
-	unread := map[string]map[int64]bool{}
-	for topic, offsets := range s.required {
-		unread[topic] = maps.Clone(offsets)
-	}
-	for len(markers) > 0 && ctx.Err() == nil {
+	for len(pending) > 0 && ctx.Err() == nil {
 		for _, r := range client.PollFetches(ctx).Records() {
-			switch value := string(r.Value); value {
-			case "marker":
-				delete(markers, r.Topic)
-			case s.committed[r.Topic][r.Offset]:
-				delete(unread[r.Topic], r.Offset)
+			switch offsets, isPending := pending[r.Topic]; {
+			case isPending && string(r.Value) == marker:
+				unread[r.Topic] = max(unread[r.Topic], len(offsets))
+				available = append(available, r.Topic)
+				delete(pending, r.Topic)
+			case string(r.Value) == firstMarker, string(r.Value) == secondMarker:
+			case string(r.Value) == s.committed[r.Topic][r.Offset]:
+				delete(offsets, r.Offset)
 			default:
-				return 0, fmt.Errorf("%w: %s has key %s at offset %d", errWrongData, r.Topic, r.Key, r.Offset)
+				return nil, fmt.Errorf("%w: %s has key %s at offset %d", errWrongData, r.Topic, r.Key, r.Offset)
 			}
 		}
 	}
-	for topic, offsets := range unread {
-		// How much the consumer receives before a partition goes offline depends on timing.
-		if markers[topic] {
-			offsets = s.required[topic]
-		}
-		count += len(offsets)
+	// How much the consumer receives before a partition goes offline depends on timing.
+	for topic := range pending {
+		unread[topic] = len(s.required[topic])
 	}
-	if len(markers) > 0 {
-		err = fmt.Errorf("the topics %v are unavailable", slices.Sorted(maps.Keys(markers)))
+	if len(pending) > 0 {
+		err = fmt.Errorf("the topics %v are unavailable", slices.Sorted(maps.Keys(pending)))
 	}
-	return count, err
+	return available, err
 }
 
 // isReportedHealthy reports whether every node responds and reports no problem.
