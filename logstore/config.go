@@ -40,6 +40,9 @@ type Config struct {
 	// HasCompletePeer is not a topic config. It tells recovery that another replica has all
 	// committed records, so a corrupt last batch takes the log offline instead of being truncated.
 	HasCompletePeer bool
+	// IsReplicated is not a topic config either. It tells recovery that the partition has other replicas,
+	// whose logs are compared with this one if it fails to load.
+	IsReplicated bool
 }
 
 // withDefaults applies Kafka's defaults to unset fields for which zero is not a valid value.

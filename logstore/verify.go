@@ -435,7 +435,8 @@ func (l *logLoader) verifyLogEnd() error {
 	wasRaised := checkpointed == r.gapStart+end-r.last.baseOffset
 	isSuspect := r.last.position > 0 && !l.checkpoint.compacted && !config.CleanupCompact
 	switch {
-	case config.HasCompletePeer && (wasRaised || isSuspect && l.lostNoWrites()):
+	case config.HasCompletePeer && (wasRaised || isSuspect && l.lostNoWrites()),
+		config.IsReplicated && wasRaised && l.lostNoWrites():
 		// As the leader, this replica would serve the batch at its wrong offset and replicate it.
 		return &CorruptError{
 			File: s.filePath(logSuffix), Position: r.last.position, Offset: r.gapStart, Cause: errInvalidBatch,

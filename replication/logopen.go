@@ -194,6 +194,7 @@ func (m *Manager) openLog(p *Partition, u *pendingOpen) error {
 	p.mu.RLock()
 	state, c := u.state, p.config.Load().log
 	p.mu.RUnlock()
+	c.IsReplicated = len(state.Replicas) > 1
 	if c.HasCompletePeer = hasCompletePeer(state, m.o.NodeID); !c.HasCompletePeer {
 		m.o.Store.UnloadIfReliesOnPeer(p.tp)
 	}
