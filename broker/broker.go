@@ -62,6 +62,7 @@ type Broker struct {
 	clockCheck       *clockcheck.Monitor
 	clusterID        clusterid.Resolver
 	metadataLog      metadataLogFormatter
+	lostTopicLogs    map[logstore.TopicPartition]bool // See replication.Options.LostTopicLogs.
 	cluster          metadataQuorum
 	standalone       bool                 // standalone is true if this node is the only controller.
 	authorizer       *security.Authorizer // authorizer is nil if authorization is disabled.
@@ -309,6 +310,7 @@ func (b *Broker) startBrokerRole(ctx context.Context) error {
 				l.SetReport(r)
 			}
 		},
+		LostTopicLogs: b.lostTopicLogs,
 	})
 	b.stops.components.Push(b.store.StopUnlessStalled(b.partitions.Close))
 	b.health.SetPartitions(b.partitions)

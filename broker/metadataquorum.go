@@ -11,6 +11,7 @@ import (
 	"minikafka/handlers"
 	"minikafka/internal/loggers"
 	"minikafka/internal/vfs"
+	"minikafka/logstore"
 	"minikafka/metadata"
 	"minikafka/security"
 )
@@ -48,6 +49,12 @@ func (b *Broker) joinQuorum(ctx context.Context) error {
 		b.setCredentialSource(observer.Image)
 		b.loadACLs(observer)
 		return nil
+	}
+	b.lostTopicLogs = map[logstore.TopicPartition]bool{}
+	for _, tp := range b.store.Partitions() {
+		if dirID, _ := b.store.PartitionDirID(tp); inspected.HasLostTopic(tp.Topic, dirID) {
+			b.lostTopicLogs[tp] = true
+		}
 	}
 	credential := b.interControllerCredential()
 	startupImage, err := inspected.Credentials(credential)

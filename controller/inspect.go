@@ -35,6 +35,7 @@ type Inspection struct {
 	LogDirectories []metadata.UUID
 	nodeID         int32
 	credentials    []metadata.Record // SCRAM credential and delegation token records
+	topicNames     map[string]bool   // topics that the snapshot or the log creates, even if deleted later
 }
 
 // Inspect reads the latest snapshot, all later batches and the quorum-state file under o.Dir
@@ -55,7 +56,7 @@ func Inspect(o Options) (*Inspection, error) {
 }
 
 func inspect(o Options, dir string) (*Inspection, error) {
-	f := &Inspection{features: map[string]int16{}, nodeID: o.NodeID}
+	f := &Inspection{features: map[string]int16{}, topicNames: map[string]bool{}, nodeID: o.NodeID}
 	ids, err := listSnapshots(o.FS, dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
@@ -220,12 +221,23 @@ func (f *Inspection) Credentials(local *metadata.UserScramCredentialRecord) (*me
 	return image, nil
 }
 
+// HasLostTopic reports whether a voter's metadata has lost the creation of a topic that has a log in
+// the directory dirID. A broker creates a log only after the topic's record is in the local metadata, and
+// that record remains until the broker has applied the deletion. There is no evidence if the metadata
+// directory is new, or if dirID had failed and so missed the deletion.
+func (f *Inspection) HasLostTopic(name string, dirID metadata.UUID) bool {
+	wasOnline := len(f.LogDirectories) == 0 || slices.Contains(f.LogDirectories, dirID)
+	return !f.empty && wasOnline && !f.topicNames[name]
+}
+
 func (f *Inspection) visitRecords(records []metadata.Record) {
 	for _, r := range records {
 		switch r := r.(type) {
 		case *metadata.UserScramCredentialRecord, *metadata.RemoveUserScramCredentialRecord,
 			*metadata.DelegationTokenRecord, *metadata.RemoveDelegationTokenRecord:
 			f.credentials = append(f.credentials, r)
+		case *metadata.TopicRecord:
+			f.topicNames[r.Name] = true
 		case *metadata.FeatureLevelRecord:
 			f.features[r.Name] = r.FeatureLevel
 		case *metadata.RegisterBrokerRecord:

@@ -250,6 +250,15 @@ func (r *Report) add(p Problem) {
 const strayVolumeDivisor = 10
 
 func (r *Report) checkStrayLogs(n *Node) {
+	if n.LostTopicLogs > 0 {
+		r.add(Problem{
+			Code: StrayLogsFound, Severity: Degraded, Node: &n.ID,
+			Message: fmt.Sprintf("broker %d has %s of topics that are missing from the metadata without a deletion",
+				n.ID, pluralize(n.LostTopicLogs, "stray log")),
+			Remedy: "The controllers may have lost metadata: check recent topics, configs and ACLs. " +
+				"Copy the records that you need from the logs in minikafka broker stray list, then delete the logs.",
+		})
+	}
 	for _, d := range n.StrayLogs {
 		p := Problem{Code: StrayLogsFound, Severity: Healthy, Node: &n.ID}
 		p.Message = fmt.Sprintf("broker %d has %s of %s in %s",

@@ -136,6 +136,8 @@ type Node struct {
 	LogOutputBlockedSince time.Time `json:"logOutputBlockedSince,omitzero"`
 	// StrayLogs has an entry for each log directory that holds stray logs.
 	StrayLogs []StrayLogs `json:"strayLogs,omitempty"`
+	// LostTopicLogs counts the stray logs whose topics are missing from the metadata without a deletion.
+	LostTopicLogs int `json:"lostTopicLogs,omitempty"`
 	// FailingTasks holds the node's background tasks whose latest attempt failed.
 	FailingTasks []TaskFailure `json:"failingTasks,omitempty"`
 }

@@ -19,6 +19,8 @@ const (
 	// reassignedDirSuffix marks a stray log as reassigned. Its digits replace the last of the name's 32
 	// random digits, so the mark is atomic with the rename, and Apache Kafka accepts the name.
 	reassignedDirSuffix = "0000a5519ed00000" + strayDirSuffix
+	// topicLostDirSuffix marks, in the same way, a stray log whose topic the cluster metadata has lost.
+	topicLostDirSuffix = "0000000010570000" + strayDirSuffix
 )
 
 // metadataLogDir is the directory of the KRaft metadata log. It is opened with OpenLog and is not

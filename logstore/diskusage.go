@@ -62,6 +62,7 @@ type inactiveLog struct {
 type StrayTotal struct {
 	Path        string
 	Logs        int
+	TopicLost   int // The number of these logs that MarkTopicLost renamed.
 	Bytes       int64
 	VolumeBytes int64 // The capacity of the file system, or 0 if it is unknown.
 
@@ -74,6 +75,10 @@ func (s *Store) MarkReassigned(tp TopicPartition) error {
 	_, err := s.removeAndRename(tp, reassignedDirSuffix)
 	return err
 }
+
+// MarkTopicLost is like MarkStray for a log whose topic is missing from the cluster metadata although it
+// was not deleted. It records that in the directory's name; see StrayTotal.TopicLost.
+func (s *Store) MarkTopicLost(tp TopicPartition) error { return s.markStray(tp, topicLostDirSuffix) }
 
 // DiskUsage describes the log directory with the given path. It returns an error if the directory is
 // unknown, offline, stalled or unreadable.
@@ -166,6 +171,9 @@ func (s *Store) listInactiveLogs(d *logDir, scanTime time.Duration) (diskusage.D
 		}
 		usage.Strays = append(usage.Strays, l.StrayLog)
 		total.Logs++
+		if strings.HasSuffix(l.Name, topicLostDirSuffix) {
+			total.TopicLost++
+		}
 		total.Bytes += l.Bytes
 	}
 	now := s.opts.Clock.Now()

@@ -209,11 +209,13 @@ func (s *Store) Delete(tp TopicPartition) error {
 }
 
 // MarkStray adds the -stray suffix to a log that does not match the cluster metadata.
-func (s *Store) MarkStray(tp TopicPartition) error {
+func (s *Store) MarkStray(tp TopicPartition) error { return s.markStray(tp, strayDirSuffix) }
+
+func (s *Store) markStray(tp TopicPartition, suffix string) error {
 	s.mu.RLock()
 	l := s.logs[tp]
 	s.mu.RUnlock()
-	removed, err := s.removeAndRename(tp, strayDirSuffix)
+	removed, err := s.removeAndRename(tp, suffix)
 	if err == nil && removed.logDir != nil {
 		s.recordStray(tp, l, removed.path)
 	}

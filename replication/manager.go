@@ -31,6 +31,9 @@ type Options struct {
 	ClockSkew func(now time.Time) time.Duration
 	// AssignDirs reports to the controller the log directories of created, moved or lost replicas.
 	AssignDirs func(context.Context, []DirAssignment)
+	// LostTopicLogs holds the logs whose topics had disappeared from this node's metadata log at startup. If
+	// the quorum lacks such a topic too, its log is reported as a loss and not as a missed deletion.
+	LostTopicLogs map[logstore.TopicPartition]bool
 
 	// Controller receives AlterPartition requests.
 	Controller Controller
@@ -208,6 +211,10 @@ func sortedByName(topics map[metadata.UUID]*metadata.Topic) []*metadata.Topic {
 func (m *Manager) markStrayLogs(image *metadata.Image) {
 	for _, tp := range m.o.Store.Partitions() {
 		switch t := image.TopicByName(tp.Topic); {
+		case t == nil && m.o.LostTopicLogs[tp]:
+			m.o.Logger.Error("found a log whose topic was never deleted but is missing from the cluster metadata; "+
+				"the controllers may have lost metadata", "topic", tp.Topic, "partition", tp.Partition)
+			m.markLogStray(tp, m.o.Store.MarkTopicLost)
 		case t == nil || int(tp.Partition) >= len(t.Partitions):
 			m.markLogStray(tp, m.o.Store.MarkStray)
 		case !m.hasReplica(t, tp.Partition):

@@ -2,6 +2,7 @@ package testcluster_test
 
 import (
 	"context"
+	"errors"
 	"os"
 	"path/filepath"
 	"slices"
@@ -20,6 +21,7 @@ import (
 	"minikafka/internal/storagematrix"
 	"minikafka/internal/testcluster"
 	"minikafka/internal/testtier"
+	"minikafka/internal/topics"
 )
 
 // storageTest is a cluster of three brokers and a dedicated controller, with a client.
@@ -241,4 +243,55 @@ func TestDedicatedControllerRestoresMetaProperties(t *testing.T) {
 	require.NoError(t, os.WriteFile(path, make([]byte, 10), 0o600))
 	s.StartNode(testcluster.ControllerID)
 	s.createTopic("t")
+}
+
+func TestHealthReportsTopicThatMetadataLogHasLost(t *testing.T) {
+	testtier.Slow(t)
+	t.Parallel()
+	c := testcluster.WithoutTasksOrFsync().StartStaticQuorum(t, 3, longSessions)
+	client, err := kgo.NewClient(kgo.SeedBrokers(c.Addrs()...), kgo.MetadataMinAge(50*time.Millisecond),
+		kgo.UnknownTopicRetries(-1))
+	require.NoError(t, err)
+	t.Cleanup(client.Close)
+	s := &storageTest{c, t, client, kadm.NewClient(client)}
+	s.createTopic("deleted")
+	s.await(func(_ context.Context, c *assert.CollectT) { require.FileExists(c, s.firstSegment(3, "deleted")) })
+
+	// A deletion that a node has missed is no loss.
+	s.StopNode(3)
+	s.await(func(ctx context.Context, c *assert.CollectT) {
+		if _, err := s.admin.DeleteTopic(ctx, "deleted"); !errors.Is(err, kerr.UnknownTopicOrPartition) {
+			require.NoError(c, err)
+		}
+	})
+	s.StartNode(3)
+	s.await(func(ctx context.Context, c *assert.CollectT) {
+		report, err := storagematrix.Health(ctx, s.Node(3).Addr)
+		require.NoError(c, err)
+		require.Empty(c, report.Problems)
+		require.Len(c, report.Notices, 1)
+		require.Equal(c, health.StrayLogsFound, report.Notices[0].Code)
+	})
+
+	// All logs are truncated at the same position, which precedes the creation of the topic.
+	before, err := os.Stat(s.firstSegment(3, topics.ClusterMetadata))
+	require.NoError(t, err)
+	s.createTopic("lost")
+	var segments []string
+	for id := 1; id <= 3; id++ {
+		s.await(func(_ context.Context, c *assert.CollectT) { require.FileExists(c, s.firstSegment(id, "lost")) })
+		segments = append(segments, s.firstSegment(id, topics.ClusterMetadata))
+	}
+	for id := 1; id <= 3; id++ {
+		s.KillNode(id)
+	}
+	for _, segment := range segments {
+		require.NoError(t, os.Truncate(segment, before.Size()))
+	}
+	s.StartNodes(1, 2, 3)
+	s.awaitProblem(1, health.StrayLogsFound, true)
+
+	s.StopNode(1)
+	s.StartNode(1)
+	s.awaitProblem(1, health.StrayLogsFound, true)
 }
