@@ -102,7 +102,7 @@ func (s *Store) deleteDivergedFiles(time.Time) {
 			continue
 		}
 		s.scheduler.runInDir(dir, path, func() {
-			if err := s.retry.FS.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			if err := s.retry.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 				dir.logger.Warn("failed to delete diverged records", "file", path, "error", err)
 			}
 			s.diverged.remove(path)

@@ -127,7 +127,8 @@ func writeResult(w http.ResponseWriter, status int, body any, gaps admin.Gaps) {
 	h.Set("Content-Type", "application/json")
 	h.Set("Cache-Control", "no-store")
 	w.WriteHeader(status)
-	_, _ = w.Write(text) // A write error means that the client disconnected.
+	// A write error means that the client disconnected.
+	_, _ = w.Write(text) //nolint:gosec // The content type is JSON, which browsers do not render as HTML.
 }
 
 func writeError(w http.ResponseWriter, err error) {

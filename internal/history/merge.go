@@ -42,11 +42,16 @@ func Merge(results []*Result) *Result {
 			}
 		}
 	}
-	for _, r := range valid {
-		merged.clearLag(r.UnknownLag)
-		merged.clearLag(merged.timesMissedBy(r))
-	}
+	merged.clearIncompleteLag(valid)
 	return merged
+}
+
+// clearIncompleteLag makes the lag of a merged result unknown wherever the share of a broker is.
+func (r *Result) clearIncompleteLag(brokers []*Result) {
+	for _, broker := range brokers {
+		r.clearLag(broker.UnknownLag)
+		r.clearLag(r.timesMissedBy(broker))
+	}
 }
 
 // timesMissedBy returns the times of a merged result, after a broker's first sample, for which it has none.
