@@ -235,13 +235,20 @@ func (l *logLoader) verifyFrom(from segmentTail, i int) (end int64, truncated bo
 	config := l.config.Load()
 	r := batchReader{f: f, position: from.position, end: fileSize}
 	end, epoch := from.offset, from.epoch
+	// The valid prefix if the next batch overlaps the previous one. A batch that follows an offset gap is
+	// not part of it, because its raised base offset explains both the gap and the overlap.
+	validPosition := from.position
+	validEnd := from.offset
 	for {
 		h, b, err := r.next()
 		if err == nil && (h.baseOffset < end || h.lastOffset-s.base > math.MaxInt32) {
 			// The checksum matches, so this is not a torn write. The checksum does not cover
 			// offsets.
+			if h.baseOffset >= end {
+				validPosition, validEnd = h.position, end
+			}
 			return 0, false, &CorruptError{
-				File: f.Name(), Position: h.position, Offset: end, Cause: errInvalidBatch,
+				File: f.Name(), Position: validPosition, Offset: validEnd, Cause: errInvalidBatch,
 				Reason: fmt.Sprintf("a batch with a valid checksum has unexpected offsets %d to %d",
 					h.baseOffset, h.lastOffset),
 			}
@@ -264,6 +271,12 @@ func (l *logLoader) verifyFrom(from segmentTail, i int) (end int64, truncated bo
 		}
 		if err := l.recoverBatch(s, &h, b); err != nil {
 			return 0, false, err
+		}
+		if h.magic == 2 && h.baseOffset > end {
+			validPosition, validEnd = h.position, end
+		} else {
+			validPosition = h.endPosition()
+			validEnd = h.lastOffset + 1
 		}
 		end, epoch = h.lastOffset+1, h.epoch
 	}

@@ -28,6 +28,7 @@ func TestStorageFaultMatrix(t *testing.T) {
 		"metadata/quorum-state/emptied/follower/crash":            "correct",
 		"partition/.log/first/deleted/follower/clean":             "correct",
 		"partition/.log/last/emptied/all/crash":                   "all copies lost",
+		"partition/.log/last/flip-start/all/crash":                "all copies lost",
 		"partition/.log/last/flip-end/all/crash":                  "all copies lost",
 		"partition/.log/last/emptied/leader/crash":                "correct",
 		"partition/.log/last/read-error/leader/clean":             "correct",
