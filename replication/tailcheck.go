@@ -40,6 +40,8 @@ type tailCheck struct {
 	peers   []int32 // The other members of the ISR and ELR.
 	checks  int     // The number of progress checks during which this replica has waited.
 	yielded bool    // A peer has a longer log, and this leader epoch is about to end.
+	// longer holds the replicas outside peers that were logged as having a longer log.
+	longer []int32
 	// yield asks the controller to elect another replica. It must not block.
 	yield func()
 }
@@ -91,6 +93,13 @@ func (p *Partition) checkTail(f FollowerFetch) error {
 	case len(c.peers) == 0:
 		p.endTailCheck()
 	case !slices.Contains(c.peers, f.Replica):
+		if p.lacksRecordsOf(f) && !slices.Contains(c.longer, f.Replica) {
+			c.longer = append(c.longer, f.Replica)
+			p.logger.Warn("a replica that is not eligible has a longer log after an unclean shutdown; stop this "+
+				"broker before an unclean leader election, or that replica truncates its records",
+				"topic", p.tp.Topic, "partition", p.tp.Partition, "logEndOffset", p.log.LogEndOffset(),
+				"replica", f.Replica, "replicaLogEndOffset", f.Offset)
+		}
 	case p.lacksRecordsOf(f), p.mayLackRetainedRecordsOf(f), p.hasUncommittedGap(f):
 		p.logger.Warn("giving up leadership to an eligible replica whose log has another end after an unclean shutdown",
 			"topic", p.tp.Topic, "partition", p.tp.Partition, "logEndOffset", p.log.LogEndOffset(),

@@ -2,6 +2,7 @@ package replication
 
 import (
 	"context"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"slices"
@@ -104,6 +105,17 @@ func TestKilledLeaderYieldsToLongerLogThatIsBeingRepaired(t *testing.T) {
 			require.Empty(t, n.assigned)
 		}
 	}
+}
+
+func TestKilledLeaderReportsLongerLogOfIneligibleReplicaOnce(t *testing.T) {
+	n := startKilledNode(t, func(disk *vfs.Mem) { loseLastBatch(t, disk) }, 2)
+	var log strings.Builder
+	n.Partition("t", 0).logger = slog.New(slog.NewTextHandler(&log, nil))
+	for _, offset := range []int64{2, 4, 4} {
+		require.ErrorIs(t, n.fetch(3, offset), errAwaitingPeer)
+	}
+	require.Equal(t, 1, strings.Count(log.String(), "has a longer log"))
+	require.Contains(t, log.String(), "logEndOffset=2 replica=3 replicaLogEndOffset=4")
 }
 
 // loseLastBatch removes the second batch, and the checkpoints that would reveal the loss.
