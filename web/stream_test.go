@@ -21,7 +21,8 @@ import (
 )
 
 // openEventStream opens a server-sent event stream. next returns the next event, or empty strings
-// at the end of the stream.
+// at the end of the stream. It skips "incomplete" events, which a poll causes if it races with the
+// creation or deletion of a topic or the end of a session.
 func (s *testConsole) openEventStream(path string, cookies ...string) (next func() (name, data string)) {
 	s.Helper()
 	ctx, cancel := context.WithTimeout(s.Context(), 2*time.Minute)
@@ -40,7 +41,9 @@ func (s *testConsole) openEventStream(path string, cookies ...string) (next func
 			case "event":
 				name = text
 			case "data":
-				return name, text
+				if name != "incomplete" {
+					return name, text
+				}
 			}
 		}
 		return "", ""
