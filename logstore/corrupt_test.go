@@ -269,3 +269,15 @@ func TestPeriodicTasksTolerateCorruptLog(t *testing.T) {
 		s.scheduler.tasks[i].fn(s.opts.Clock.Now())
 	}
 }
+
+func TestValidPrefixEndsBeforeBatchWhoseRaisedOffsetCausesOverlap(t *testing.T) {
+	mem, data, ends := crashWithFourBatches(t, 4)
+	data[ends[0]+6] ^= 1 // Raises the base offset of the second batch by 256.
+	writeTestFile(t, mem, firstSegmentPath, data)
+	s, err := testStore(t, mem, Options{})
+	require.NoError(t, err)
+	var corrupt *CorruptError
+	require.ErrorAs(t, s.Log(crashTP).checkOnline(), &corrupt)
+	require.NoError(t, s.Close(1))
+	require.EqualValues(t, ends[0], corrupt.Position)
+}
