@@ -227,6 +227,33 @@ func (l *logLoader) recoverSegment(i int) (end int64, truncated bool, err error)
 	return end, truncated, errors.Join(s.txnIndex.rewrite(), s.writeIndexes(false))
 }
 
+// validPrefix is the part of a segment that stays valid if the next batch overlaps the previous one.
+type validPrefix struct {
+	position int64
+	offset   int64
+}
+
+// validPrefixAfter returns the prefix after h, which was expected at offset. A batch that follows an offset
+// gap is not part of it, because its raised base offset would explain both the gap and the overlap.
+func validPrefixAfter(h *batchHeader, offset int64) validPrefix {
+	if h.magic == 2 && h.baseOffset > offset {
+		return validPrefix{h.position, offset}
+	}
+	return validPrefix{h.endPosition(), h.lastOffset + 1}
+}
+
+// unexpectedOffsetsError returns the error for h, which was expected at offset.
+func (v validPrefix) unexpectedOffsetsError(file string, h *batchHeader, offset int64) error {
+	if h.baseOffset >= offset { // There is no overlap, so the previous batch is valid.
+		v = validPrefix{h.position, offset}
+	}
+	return &CorruptError{
+		File: file, Position: v.position, Offset: v.offset, Cause: errInvalidBatch,
+		Reason: fmt.Sprintf("a batch with a valid checksum has unexpected offsets %d to %d",
+			h.baseOffset, h.lastOffset),
+	}
+}
+
 // verifyFrom verifies and indexes segment i after a known-good prefix, and truncates a torn tail.
 func (l *logLoader) verifyFrom(from segmentTail, i int) (end int64, truncated bool, err error) {
 	s := l.loaded[i]
@@ -235,23 +262,13 @@ func (l *logLoader) verifyFrom(from segmentTail, i int) (end int64, truncated bo
 	config := l.config.Load()
 	r := batchReader{f: f, position: from.position, end: fileSize}
 	end, epoch := from.offset, from.epoch
-	// The valid prefix if the next batch overlaps the previous one. A batch that follows an offset gap is
-	// not part of it, because its raised base offset explains both the gap and the overlap.
-	validPosition := from.position
-	validEnd := from.offset
+	valid := validPrefix{from.position, from.offset}
 	for {
 		h, b, err := r.next()
 		if err == nil && (h.baseOffset < end || h.lastOffset-s.base > math.MaxInt32) {
 			// The checksum matches, so this is not a torn write. The checksum does not cover
 			// offsets.
-			if h.baseOffset >= end {
-				validPosition, validEnd = h.position, end
-			}
-			return 0, false, &CorruptError{
-				File: f.Name(), Position: validPosition, Offset: validEnd, Cause: errInvalidBatch,
-				Reason: fmt.Sprintf("a batch with a valid checksum has unexpected offsets %d to %d",
-					h.baseOffset, h.lastOffset),
-			}
+			return 0, false, valid.unexpectedOffsetsError(f.Name(), &h, end)
 		}
 		if errors.Is(err, io.EOF) {
 			break
@@ -272,12 +289,7 @@ func (l *logLoader) verifyFrom(from segmentTail, i int) (end int64, truncated bo
 		if err := l.recoverBatch(s, &h, b); err != nil {
 			return 0, false, err
 		}
-		if h.magic == 2 && h.baseOffset > end {
-			validPosition, validEnd = h.position, end
-		} else {
-			validPosition = h.endPosition()
-			validEnd = h.lastOffset + 1
-		}
+		valid = validPrefixAfter(&h, end)
 		end, epoch = h.lastOffset+1, h.epoch
 	}
 	l.producerStateOffset = end
