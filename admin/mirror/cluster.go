@@ -9,6 +9,8 @@ import (
 	"net"
 	"slices"
 	"strconv"
+	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -418,6 +420,10 @@ func (a *Admin) writeStates(ctx context.Context, topics []*topic, next func(*top
 			return err
 		}
 		for _, t := range topics {
+			if spec, ok := a.local.awaitEarlierChange(ctx, t, specs[t.name].State, errs[t.name]); ok {
+				specs[t.name] = spec
+				delete(errs, t.name)
+			}
 			if errs[t.name] != nil {
 				err = cmp.Or(err, fmt.Errorf("failed to change topic %s from %s to %s: %w",
 					t.name, t.spec.State, specs[t.name].State, errs[t.name]))
@@ -430,6 +436,29 @@ func (a *Admin) writeStates(ctx context.Context, topics []*topic, next func(*top
 	})
 	a.local.awaitStates(ctx, written)
 	return err
+}
+
+// awaitEarlierChange returns the mirror state of t if rejection says that t has reached state since it was
+// read. The request of a killed command can take effect after the rerun has started.
+func (c *cluster) awaitEarlierChange(
+	ctx context.Context, t *topic, state mirrorspec.State, rejection error,
+) (mirrorspec.Topic, bool) {
+	if rejection == nil || t.hasState(state) || !strings.Contains(rejection.Error(), mirrorspec.AlreadyInState) {
+		return mirrorspec.Topic{}, false
+	}
+	var current atomic.Pointer[mirrorspec.Topic]
+	c.awaitVisible(ctx, func(ctx context.Context, broker kmsg.Requestor) (bool, error) {
+		configs, err := describeTopics(ctx, broker, []*topic{t}, stateKeys)
+		spec, _ := mirrorspec.ParseTopic(configs[t.name].values)
+		if spec.State == state {
+			current.Store(&spec)
+		}
+		return spec.State == state, err
+	})
+	if spec := current.Load(); spec != nil {
+		return *spec, true
+	}
+	return mirrorspec.Topic{}, false
 }
 
 // changeState moves the topics to state.

@@ -163,3 +163,16 @@ func TestRecreatedTopicIsReportedBeforeReversal(t *testing.T) {
 	_, err = west.Promote(west.ctx, testMirror, PromoteOptions{Reverse: true, DryRun: true})
 	require.ErrorContains(t, err, "topic orders was recreated in cluster "+east.Addr)
 }
+
+func TestStateChangeAdoptsRequestOfKilledCommand(t *testing.T) {
+	_, west := startPair(t, "a")
+	_, _, killed, err := west.load(west.ctx, testMirror, nil)
+	require.NoError(t, err)
+	_, _, rerun, err := west.load(west.ctx, testMirror, nil)
+	require.NoError(t, err)
+	require.NoError(t, west.changeState(west.ctx, killed, mirrorspec.Stopping))
+	require.NoError(t, west.writeStates(west.ctx, rerun, func(t *topic) mirrorspec.Topic {
+		return t.spec.WithState(mirrorspec.Stopping, time.Now().Add(time.Minute))
+	}))
+	require.True(t, rerun[0].spec.Equal(killed[0].spec))
+}

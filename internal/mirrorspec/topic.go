@@ -278,9 +278,12 @@ func ValidateChange(old, next Topic) error {
 	case next.State == Truncating:
 		return nil
 	case old.State == next.State && old.State.IsCopy():
-		return fmt.Errorf("the topic is already in the mirror state %s", old.State)
+		return fmt.Errorf("%s %s", AlreadyInState, old.State)
 	case old.State.IsCopy() && !old.hasSourceOf(next):
 		return fmt.Errorf("the source of a mirror topic can change only with the state %s", Truncating)
 	}
 	return nil
 }
+
+// AlreadyInState is part of the message with which the controller rejects a change to the state that a copy has.
+const AlreadyInState = "the topic is already in the mirror state"
