@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"minikafka/internal/clock"
+	"minikafka/metadata"
 )
 
 // This file applies flush.messages to replication (ADR 0037). Appends do not flush. They request a
@@ -47,6 +48,15 @@ func (p *Partition) requestFlush() { p.log.RequestFlush((*flushListener)(p)) }
 
 // needsFlush reports whether the log has records that must not be acknowledged yet.
 func (p *Partition) needsFlush() bool { return p.log.NeedsFlush(p.log.LogEndOffset()) }
+
+// flushIfSoleReplica flushes the recovered records of a log that was just opened. Otherwise ListOffsets would
+// fail until the first background flush, which it never does on a sole replica in Apache Kafka.
+func (p *Partition) flushIfSoleReplica(state *metadata.Partition) error {
+	if len(state.Replicas) > 1 || p.log.IsCorrupt() || !p.needsFlush() {
+		return nil
+	}
+	return p.log.Flush()
+}
 
 // flushesByCount reports whether the topic sets flush.messages.
 func (p *Partition) flushesByCount() bool { return p.config.Load().log.FlushMessages != math.MaxInt64 }

@@ -226,11 +226,7 @@ func (m *Manager) openLog(p *Partition, u *pendingOpen) error {
 		p.log = log
 		p.loadedEnd = log.LogEndOffset()
 		p.highWatermark.Store(log.HighWatermark())
-		if !c.IsReplicated && !log.IsCorrupt() && p.needsFlush() {
-			// ListOffsets would fail until the first background flush. In Kafka it never does on a sole replica.
-			return log.Flush()
-		}
-		return nil
+		return p.flushIfSoleReplica(state)
 	}
 	if u.expectLog && !u.refetch {
 		if err := m.checkLogNotLost(p, state); err != nil {
