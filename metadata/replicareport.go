@@ -12,7 +12,7 @@ type ReplicaReport struct {
 	// Unreachable those among them that have not for long enough to be replaced as leaders.
 	Suspected, Unreachable []int32
 	// Logs describes the local replicas of partitions for which NeedsUncleanRecovery is true, and the
-	// leaders that cannot serve until an ELR member has confirmed the end of their log.
+	// leaders that do not serve because their log may be incomplete.
 	Logs []LogPosition
 	// MetadataBlocked is true if the broker's metadata log has not accepted writes for a few seconds.
 	MetadataBlocked bool
@@ -53,7 +53,8 @@ func (p *LogPosition) Extends(other *LogPosition) bool {
 }
 
 // NeedsUncleanRecovery reports whether no replica of a replicated partition is certain to have all
-// committed records, because each member of the ISR and ELR has shut down uncleanly.
+// committed records, because each member of the ISR and ELR has shut down uncleanly or could not confirm
+// the end of its log.
 func (p *Partition) NeedsUncleanRecovery() bool {
 	return len(p.ISR) == 0 && len(p.ELR) == 0 && len(p.LastKnownELR) == 1 && len(p.Replicas) > 1
 }

@@ -82,8 +82,11 @@ func electLeader(
 			kerr.EligibleLeadersNotAvailable, "Eligible topic partition leaders are not available.",
 		)
 	}
-	c.uncleanLeader = awaitsPeer // The leader stays. Clearing the ELR ends its wait.
-	if change := c.buildRecord(); change != nil {
+	buildRecord := c.buildRecord
+	if awaitsPeer {
+		buildRecord = c.startComparison
+	}
+	if change := buildRecord(); change != nil {
 		return change, nil
 	}
 	return nil, errUnavailable

@@ -27,6 +27,7 @@ func (m *Machine) brokerHeartbeat(
 	resp.IsCaughtUp = caughtUp
 	resp.IsFenced = b.Fenced
 	mayElect := session.recordReport(req)
+	mayElect = v.Heartbeats.hasComparisons(v.Image) || mayElect
 	wantFence := v.Heartbeats.mustFence(v, b, req.WantFence)
 	switch {
 	case b.Fenced && req.WantShutdown, wantFence && req.WantShutdown:
@@ -154,11 +155,13 @@ func leadsAnyPartition(image *metadata.Image, id int32) bool {
 // removeFromISRs returns the records that remove a broker from every ISR and elect new leaders for
 // its partitions. After an unclean shutdown the broker is also removed from every ELR.
 func removeFromISRs(v View, id int32, unclean bool) (records []metadata.Record) {
+	e := newEvidence(v)
 	for t := range sortedTopics(v.Image) {
 		for i := range t.Partitions {
 			p := &t.Partitions[i]
 			affected := p.Leader == id || slices.Contains(p.ISR, id) || unclean && slices.Contains(p.ELR, id)
-			if !affected {
+			// A comparison may be waiting for this broker, and no further heartbeat need arrive.
+			if _, isCompared := e.comparison(t, int32(i)); !affected && !isCompared {
 				continue
 			}
 			c := newPartitionChange(v, t, int32(i), func(other int32) bool {

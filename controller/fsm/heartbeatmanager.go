@@ -18,6 +18,7 @@ type HeartbeatManager struct {
 	localBroker int32
 	timeout     time.Duration // broker.session.timeout.ms
 	brokers     map[int32]*brokerSession
+	comparisons map[partitionID]logComparison
 	// FetchOffset, if not nil, returns the end offset of a broker's copy of the metadata log. It
 	// may be more recent than the offset in the broker's last heartbeat.
 	FetchOffset func(id int32) int64
@@ -59,7 +60,10 @@ type brokerSession struct {
 func NewHeartbeatManager(
 	image *metadata.Image, localBroker int32, timeout time.Duration, now time.Time,
 ) *HeartbeatManager {
-	h := &HeartbeatManager{localBroker: localBroker, timeout: timeout, brokers: map[int32]*brokerSession{}}
+	h := &HeartbeatManager{
+		localBroker: localBroker, timeout: timeout,
+		brokers: map[int32]*brokerSession{}, comparisons: map[partitionID]logComparison{},
+	}
 	for b := range image.Brokers() {
 		if !b.Fenced && b.ID != localBroker {
 			h.startSession(b.ID, b.Epoch, b.Epoch, now)

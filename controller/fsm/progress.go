@@ -74,15 +74,17 @@ func (s *brokerSession) recordReport(req *kmsg.BrokerHeartbeatRequest) (mayElect
 
 // evidence gives elections access to the brokers' reports. A nil *evidence disables their use.
 type evidence struct {
-	image    *metadata.Image
-	sessions map[int32]*brokerSession
+	image       *metadata.Image
+	sessions    map[int32]*brokerSession
+	comparisons map[partitionID]logComparison
+	now         time.Time
 }
 
 func newEvidence(v View) *evidence {
 	if v.Heartbeats == nil || !config.Get(v.Config, config.SelfRepairEnable) {
 		return nil
 	}
-	return &evidence{v.Image, v.Heartbeats.brokers}
+	return &evidence{v.Image, v.Heartbeats.brokers, v.Heartbeats.comparisons, v.Now}
 }
 
 // report returns the report of a broker's current incarnation, or the zero value if there is none.
@@ -94,14 +96,6 @@ func (e *evidence) report(id int32) brokerReport {
 		return s.report
 	}
 	return brokerReport{}
-}
-
-// leaderAwaitsPeer reports whether a partition's leader was killed, and does not serve until an ELR member
-// has confirmed the end of its log. To an operator, such a partition has no leader.
-func (e *evidence) leaderAwaitsPeer(t *metadata.Topic, partition int32) bool {
-	p := &t.Partitions[partition]
-	position, reported := e.report(p.Leader).logs[partitionID{t.ID, partition}]
-	return reported && position.LeaderEpoch == p.LeaderEpoch && len(p.ISR) == 1 && len(p.ELR) > 0
 }
 
 // maxELRAge is how long after its removal from the ISR a replica may replace a leader that is still running.
@@ -133,29 +127,40 @@ func (e *evidence) leftISRRecently(id, leader int32, now time.Time) bool {
 	return ok && now.Sub(left) <= maxELRAge
 }
 
-// electFromReports returns the records that replace unreachable leaders and end unclean recoveries.
+// electFromReports returns the records that replace unreachable leaders, start comparisons of logs and end
+// unclean recoveries.
 func electFromReports(v View) (records []metadata.Record) {
 	e := newEvidence(v)
 	for t := range sortedTopics(v.Image) {
 		for i := range t.Partitions {
-			p := &t.Partitions[i]
-			reportsLeader := func(id int32) bool { return slices.Contains(e.report(id).unreachable, p.Leader) }
-			if !p.NeedsUncleanRecovery() && !slices.ContainsFunc(p.Replicas, reportsLeader) {
-				continue
-			}
-			c := newPartitionChange(v, t, int32(i), func(id int32) bool { return v.Image.IsReplicaAvailable(p, id) })
-			isSuccessor := func(id int32) bool { return c.isReachable(id) && e.leftISRRecently(id, p.Leader, v.Now) }
-			if len(p.ISR) == 1 && c.isUnreachable(p.Leader) && slices.ContainsFunc(p.ELR, isSuccessor) {
-				// The leader has already removed its followers. The ELR has all committed records, but
-				// lacks what the leader has acknowledged with acks=1 since then.
-				c.removeFromISR(p.Leader)
-			}
-			if r := c.buildRecord(); r != nil && r.Leader != nil {
-				records = append(records, r)
-			}
+			records = appendPartitionChange(records, e.electFromReports(v, t, int32(i)))
 		}
 	}
 	return records
+}
+
+// electFromReports returns the record for one partition, or nil.
+func (e *evidence) electFromReports(v View, t *metadata.Topic, partition int32) *metadata.PartitionChangeRecord {
+	p := &t.Partitions[partition]
+	mustCompare := e.mustCompareLogs(v, t, partition)
+	reportsLeader := func(id int32) bool { return slices.Contains(e.report(id).unreachable, p.Leader) }
+	if !mustCompare && !p.NeedsUncleanRecovery() && !slices.ContainsFunc(p.Replicas, reportsLeader) {
+		return nil
+	}
+	c := newPartitionChange(v, t, partition, func(id int32) bool { return v.Image.IsReplicaAvailable(p, id) })
+	if mustCompare {
+		return c.startComparison()
+	}
+	isSuccessor := func(id int32) bool { return c.isReachable(id) && e.leftISRRecently(id, p.Leader, v.Now) }
+	if len(p.ISR) == 1 && c.isUnreachable(p.Leader) && slices.ContainsFunc(p.ELR, isSuccessor) {
+		// The leader has already removed its followers. The ELR has all committed records, but
+		// lacks what the leader has acknowledged with acks=1 since then.
+		c.removeFromISR(p.Leader)
+	}
+	if r := c.buildRecord(); r != nil && r.Leader != nil {
+		return r
+	}
+	return nil
 }
 
 // witnesses returns the available ISR and ELR members other than id.
@@ -222,7 +227,8 @@ func (c *partitionChange) chooseLeaderFromEvidence(old *metadata.Partition) int3
 // It waits for every replica that may have a log. One that left the ISR early is no exception: it may
 // have flushed records that the others lost. It does not wait in an unclean election, or if the last
 // known leader flushed every record. If a broker cannot report, or the last known leader has no log,
-// chooseLeader decides as Apache Kafka does.
+// chooseLeader decides as Apache Kafka does. comparison.go describes a recovery that waits only for the
+// running replicas.
 func (c *partitionChange) recoverLeader(old *metadata.Partition) int32 {
 	lastLeader := c.target.LastKnownELR[0]
 	logs, complete, ok := c.reportedLogs(old.LeaderEpoch)
@@ -230,7 +236,12 @@ func (c *partitionChange) recoverLeader(old *metadata.Partition) int32 {
 		return c.chooseLeader(old)
 	}
 	remains, isKnown := logs[lastLeader]
-	mayWait := c.election != electUnclean && !remains.Flushed
+	comparison, isComparison := c.evidence.comparison(c.topic, c.partition)
+	if isComparison && c.evidence.now.Before(comparison.deadline) &&
+		slices.ContainsFunc(c.target.Replicas, c.delaysComparison) {
+		return metadata.NoLeader
+	}
+	mayWait := c.election != electUnclean && !remains.Flushed && (!isComparison || !isKnown)
 	if !mayWait && !isKnown && c.isAvailable(lastLeader) {
 		return c.chooseLeader(old) // No log is known to extend the last known leader's.
 	}

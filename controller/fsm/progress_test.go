@@ -357,20 +357,3 @@ func TestLastReplicaOfOlderBrokerIsNotMarkedDegraded(t *testing.T) {
 		require.Equal(t, wantChange, change != nil)
 	}
 }
-
-func TestUncleanElectionClearsELROnlyIfLeaderAwaitsPeer(t *testing.T) {
-	s := newProgressScenario(t, "1/2/3")
-	s.run("isr t-0 by=1 members=(1,3)", "isr t-0 by=1 members=(1)")
-	elect := func() {
-		records, _ := s.machine.electLeaders(s.view(), &kmsg.ElectLeadersRequest{ElectionType: uncleanElection})
-		s.apply(t, records)
-	}
-	elect()
-	require.Equal(t, []int32{3}, s.partition().ELR, "the leader serves")
-	s.reportLog(1, 0, 10)
-	require.Equal(t, []int32{3}, s.partition().ELR, "only an operator ends the wait")
-	elect()
-	require.Empty(t, s.partition().ELR)
-	require.EqualValues(t, 1, s.partition().Leader)
-	require.Equal(t, LeaderRecovering, s.partition().LeaderRecoveryState)
-}

@@ -1,0 +1,95 @@
+package fsm
+
+import (
+	"slices"
+	"time"
+
+	"minikafka/metadata"
+)
+
+// A leader that was killed does not serve until an ELR member has confirmed the end of its log
+// (replication/tailcheck.go), and reports its log while it waits. If the wait must end without that
+// confirmation, no replica is provably complete. The controller then compares the logs of all running
+// replicas before any of them truncates (ADR 0031):
+//
+//  1. It empties the ISR and ELR and makes the leader the last known leader. The partition now needs unclean
+//     recovery, so every replica reports its log, and no log can shrink.
+//  2. recoverLeader elects the longest log that extends the leader's. Unlike after a power loss, it waits
+//     only for the running brokers, and at most for comparisonTimeout.
+//
+// The shorter wait is not replicated. After a controller failover it becomes an ordinary unclean recovery.
+
+// comparisonTimeout limits the wait for a running broker that does not report its log.
+const comparisonTimeout = 10 * time.Second
+
+// logComparison is an unclean recovery that startComparison began.
+type logComparison struct {
+	leaderEpoch int32 // The epoch in which the partition has no leader.
+	deadline    time.Time
+}
+
+// leaderAwaitsPeer reports whether a partition's leader does not serve, because its log may be incomplete.
+// To an operator, such a partition has no leader.
+func (e *evidence) leaderAwaitsPeer(t *metadata.Topic, partition int32) bool {
+	p := &t.Partitions[partition]
+	position, reported := e.report(p.Leader).logs[partitionID{t.ID, partition}]
+	return reported && position.LeaderEpoch == p.LeaderEpoch && len(p.ISR) == 1
+}
+
+// mustCompareLogs reports whether a leader waits although no replica can confirm its log, or although its
+// topic prefers availability.
+func (e *evidence) mustCompareLogs(v View, t *metadata.Topic, partition int32) bool {
+	return e.leaderAwaitsPeer(t, partition) &&
+		(len(t.Partitions[partition].ELR) == 0 || uncleanElectionEnabled(v, t.Name))
+}
+
+// startComparison returns the record that ends the wait of a leader for which leaderAwaitsPeer is true.
+func (c *partitionChange) startComparison() *metadata.PartitionChangeRecord {
+	p := &c.topic.Partitions[c.partition]
+	isRunningPeer := func(id int32) bool { return id != p.Leader && c.isRunning(id) }
+	if !c.elrEnabled || !slices.ContainsFunc(p.Replicas, isRunningPeer) {
+		c.uncleanLeader = true // The leader stays, and serves once it is LeaderRecovering.
+		return c.buildRecord()
+	}
+	c.evidence.comparisons[partitionID{c.topic.ID, c.partition}] = logComparison{
+		leaderEpoch: p.LeaderEpoch + 1,
+		deadline:    c.evidence.now.Add(comparisonTimeout),
+	}
+	return &metadata.PartitionChangeRecord{
+		TopicID: c.topic.ID, PartitionID: c.partition, Leader: new(metadata.NoLeader),
+		ISR: []int32{}, EligibleLeaderReplicas: []int32{}, LastKnownELR: []int32{p.Leader},
+	}
+}
+
+// comparison returns the comparison of a partition's logs in its current leader epoch.
+func (e *evidence) comparison(t *metadata.Topic, partition int32) (comparison logComparison, found bool) {
+	if e == nil {
+		return comparison, false
+	}
+	comparison, found = e.comparisons[partitionID{t.ID, partition}]
+	return comparison, found && comparison.leaderEpoch == t.Partitions[partition].LeaderEpoch
+}
+
+// isRunning reports whether a replica's broker is active after this change, whatever the state of its directory.
+func (c *partitionChange) isRunning(id int32) bool {
+	image := c.evidence.image
+	return c.isAvailable(id) || isBrokerActive(image, id) && !image.IsReplicaAvailable(&c.target, id)
+}
+
+// delaysComparison reports whether a running replica has yet to report its log, or to revert the directory
+// assignment with which it resigned or reported that log as lost.
+func (c *partitionChange) delaysComparison(id int32) bool {
+	position, reported := c.evidence.report(id).logs[partitionID{c.topic.ID, c.partition}]
+	reported = reported && position.LeaderEpoch == c.target.LeaderEpoch
+	return c.isRunning(id) && (!reported || position.EndOffset >= 0 && !c.isAvailable(id))
+}
+
+// hasComparisons forgets the comparisons that have ended, and reports whether any remain.
+func (h *HeartbeatManager) hasComparisons(image *metadata.Image) bool {
+	for id, comparison := range h.comparisons {
+		if t := image.TopicByID(id.topic); t == nil || t.Partitions[id.index].LeaderEpoch > comparison.leaderEpoch {
+			delete(h.comparisons, id)
+		}
+	}
+	return len(h.comparisons) > 0
+}

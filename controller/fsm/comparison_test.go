@@ -1,0 +1,104 @@
+package fsm
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/config"
+	"minikafka/metadata"
+)
+
+// newWaitScenario returns a partition whose leader 1 has 10 records and waits for broker 2, which is down.
+// Broker 3 runs, but is not eligible.
+func newWaitScenario(t *testing.T) progressScenario {
+	s := newProgressScenario(t, "1/2/3")
+	s.run("isr t-0 by=1 members=(1,2)", "disconnect 2")
+	s.reportLog(1, 0, 10)
+	require.EqualValues(t, 1, s.partition().Leader)
+	require.Equal(t, []int32{2}, s.partition().ELR)
+	return s
+}
+
+func (s progressScenario) electUncleanly() {
+	records, _ := s.machine.electLeaders(s.view(), &kmsg.ElectLeadersRequest{ElectionType: uncleanElection})
+	s.apply(s.t, records)
+}
+
+func (s progressScenario) assignReplica(id int32, directory metadata.UUID) {
+	change, _ := assignDirectory(s.view(), s.image.Broker(id), directory, s.image.TopicByName("t").ID, 0, true)
+	s.apply(s.t, appendPartitionChange(nil, change))
+}
+
+func TestComparisonElectsLongestRunningLog(t *testing.T) {
+	endings := map[string]func(progressScenario){
+		"election": progressScenario.electUncleanly,
+		"config": func(s progressScenario) {
+			s.static = map[string]string{config.UncleanLeaderElectionEnable.Name(): "true"}
+		},
+		"unregistration": func(s progressScenario) { s.run("unregister 2") },
+		"power loss":     func(s progressScenario) { s.run("register 2") },
+	}
+	for name, c := range map[string]struct {
+		replica3 func(progressScenario)
+		want     int32
+	}{
+		"longer":        {func(s progressScenario) { s.reportLog(3, 0, 20) }, 3},
+		"equal":         {func(s progressScenario) { s.reportLog(3, 0, 10) }, 1},
+		"shorter":       {func(s progressScenario) { s.reportLog(3, 0, 5) }, 1},
+		"unusable":      {func(s progressScenario) { s.reportLog(3, -1, -1) }, 1},
+		"diverged":      {func(s progressScenario) { s.reportLog(3, 1, 20) }, 1},
+		"stops":         {func(s progressScenario) { s.run("disconnect 3") }, 1},
+		"cannot report": {func(s progressScenario) { s.run("heartbeat 3") }, 1},
+		"never reports": {func(s progressScenario) {
+			s.now = s.now.Add(comparisonTimeout)
+			s.report(3, metadata.ReplicaReport{})
+		}, 1},
+		"was reported lost": {func(s progressScenario) {
+			s.assignReplica(3, metadata.LostDirectory)
+			s.reportLog(3, 0, 20)
+			s.assignReplica(3, metadata.UnassignedDirectory)
+		}, 3},
+	} {
+		for ending, endWait := range endings {
+			t.Run(ending+"/"+name, func(t *testing.T) {
+				s := newWaitScenario(t)
+				endWait(s)
+				s.reportLog(1, 0, 10)
+				s.reportLog(1, 0, 10) // In the epoch without a leader.
+				require.True(t, s.partition().NeedsUncleanRecovery())
+				c.replica3(s)
+				require.Equal(t, c.want, s.partition().Leader)
+				require.Equal(t, LeaderRecovering, s.partition().LeaderRecoveryState)
+				require.False(t, s.heartbeats.hasComparisons(s.image))
+			})
+		}
+	}
+}
+
+func TestComparisonWaitsForLeaderThatStopsBeforeItReports(t *testing.T) {
+	s := newWaitScenario(t)
+	s.run("unregister 2")
+	s.reportLog(1, 0, 10)
+	s.run("disconnect 1")
+	s.now = s.now.Add(comparisonTimeout)
+	s.reportLog(3, 0, 5)
+	require.Equal(t, metadata.NoLeader, s.partition().Leader)
+}
+
+func TestUncleanElectionKeepsWaitingLeaderIfNoOtherReplicaRuns(t *testing.T) {
+	s := newWaitScenario(t)
+	s.run("disconnect 3")
+	s.electUncleanly()
+	require.Empty(t, s.partition().ELR)
+	require.EqualValues(t, 1, s.partition().Leader)
+	require.Equal(t, LeaderRecovering, s.partition().LeaderRecoveryState)
+}
+
+func TestUncleanElectionIgnoresLeaderThatServes(t *testing.T) {
+	s := newWaitScenario(t)
+	s.report(1, metadata.ReplicaReport{})
+	s.electUncleanly()
+	require.Equal(t, []int32{2}, s.partition().ELR)
+}
