@@ -43,6 +43,8 @@ type Config struct {
 	// IsReplicated is not a topic config either. It tells recovery that the partition has other replicas,
 	// whose logs are compared with this one if it fails to load.
 	IsReplicated bool
+	// IsCopy tells recovery that the log is a mirror, which copies the offset gaps of its source.
+	IsCopy bool
 }
 
 // withDefaults applies Kafka's defaults to unset fields for which zero is not a valid value.

@@ -100,6 +100,8 @@ type ReplicaHooks struct {
 	IsSoleReplica func(*Log) bool
 	// HasCompletePeer reports whether another replica has all committed records. It may be nil.
 	HasCompletePeer func(*Log) bool
+	// HostsReplicatedLog reports whether any partition on this broker has other replicas. It may be nil.
+	HostsReplicatedLog func() bool
 }
 
 // SetReplicaHooks installs the hooks. Without them, every log counts as fully replicated.
@@ -115,6 +117,14 @@ func (l *Log) replicaHooks() *ReplicaHooks {
 func (l *Log) hasCompletePeer() bool {
 	h := l.replicaHooks()
 	return h != nil && h.HasCompletePeer != nil && h.HasCompletePeer(l)
+}
+
+// confinesReadErrors reports whether an unreadable file takes only its log offline. A failed directory can stop
+// the broker, whose other logs may be the only ones that can confirm a killed leader. Without replication,
+// the directory fails as in Apache Kafka.
+func (l *Log) confinesReadErrors() bool {
+	h := l.replicaHooks()
+	return h != nil && h.HostsReplicatedLog != nil && h.HostsReplicatedLog()
 }
 
 func (l *Log) notifyCorruptionChange() {
@@ -243,6 +253,10 @@ func (l *Log) restoreCorruption(data []byte) error {
 			continue
 		}
 		c := newStaleState(segments[i], offset, end, errCorruptBeforeRestart)
+		if kind == suspectedGap { // The gap may precede a batch of the segment; see verifyLogEnd.
+			c.Position = min(position, c.Position)
+			c.endPosition = c.Position
+		}
 		if c.kind = kind; !c.isRepairable() {
 			l.recordCorruption(0, c)
 		} else if _, err := l.verifySegment(segments, i, offset, ioChunkSize); err != nil {

@@ -113,7 +113,13 @@ func (s *Store) loadLog(d *logDir, tp TopicPartition, name string, c checkpointS
 	if err == nil {
 		err = l.load(c)
 	}
-	if config.HasCompletePeer && vfs.IsUnreadable(err) {
+	if raised, ok := errors.AsType[*raisedOffsetError](err); ok {
+		l.closeFiles()
+		if err = l.restoreBaseOffset(raised); err == nil {
+			return s.loadLog(d, tp, name, c, config) // The log now ends at its checkpoint.
+		}
+	}
+	if (config.HasCompletePeer || l.confinesReadErrors()) && vfs.IsUnreadable(err) {
 		err = fmt.Errorf("%w: %w", errUnrepairable, err)
 	}
 	var corrupt *CorruptError

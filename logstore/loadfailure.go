@@ -27,8 +27,8 @@ func (l *Log) ValidEnd() (offset int64, ok bool) {
 	return l.loadFailure.err.Offset, true
 }
 
-// TruncateCorruptLog truncates a log at Log.ValidEnd, and makes its next use load it again. The removed
-// bytes are kept in files that SetAsideFiles lists. It does nothing if the log has no such offset, and
+// TruncateCorruptLog truncates a log at Log.ValidEnd, and makes its next use load it again. SetAsideFiles
+// lists a loss report and the files with the removed bytes. It does nothing if the log has no such offset, and
 // returns ErrDiskFull if there is no space for the files.
 func (s *Store) TruncateCorruptLog(tp TopicPartition) error {
 	s.mu.RLock()
@@ -44,6 +44,7 @@ func (s *Store) TruncateCorruptLog(tp TopicPartition) error {
 	l.logger.Error("records are lost on all replicas; continuing without them",
 		"logEndOffset", failure.err.Offset, "error", failure.err)
 	s.integrity.corruptions.Add(1)
+	l.writeLossReport(failure.err.Offset, failure.err)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.logs[tp] == l {
@@ -76,7 +77,7 @@ func (l *Log) truncateAtLoadFailure() error {
 	info, err := l.fs.Stat(corrupt.File)
 	if err == nil && info.Size() > corrupt.Position {
 		var aside string
-		if aside, err = l.setAsidePath(base, setAsideSuffix, corrupt.File, corrupt.Position); err == nil {
+		if aside, err = l.corruptSetAsidePath(base, corrupt.File, corrupt.Position); err == nil {
 			err = l.copyAside(f, corrupt.Position, info.Size(), aside)
 		}
 	}
@@ -95,6 +96,25 @@ func (l *Log) truncateAtLoadFailure() error {
 	return l.lowerCheckpoints(base, corrupt.Offset, l.logStart.Load())
 }
 
+// corruptSetAsidePath is setAsidePath for a part of a corrupt segment. The suffix shows whether that part has
+// a valid batch, which an operator could produce again.
+func (l *Log) corruptSetAsidePath(base int64, source string, start int64) (string, error) {
+	info, err := l.fs.Stat(source)
+	if err != nil {
+		return "", err
+	}
+	f, err := l.fs.OpenFile(source, os.O_RDONLY, 0)
+	if err != nil {
+		return "", err
+	}
+	defer func() { _ = f.Close() }() // The file is only read.
+	suffix := setAsideSuffix
+	if found, err := validBatchAfter(f, start-1, info.Size(), base, -1); err == nil && !found {
+		suffix = ".invalid" + lossSuffix
+	}
+	return l.setAsidePath(base, suffix, source, start)
+}
+
 // setAsideSegmentsAfter durably sets aside the segments of an unloaded log whose base offsets exceed base,
 // and deletes their other files.
 func (l *Log) setAsideSegmentsAfter(base int64) error {
@@ -109,7 +129,7 @@ func (l *Log) setAsideSegmentsAfter(base int64) error {
 		case !ok || offset <= base:
 		case suffix == logSuffix:
 			var aside string
-			if aside, err = l.setAsidePath(offset, setAsideSuffix, path, 0); err != nil {
+			if aside, err = l.corruptSetAsidePath(offset, path, 0); err != nil {
 				return err
 			}
 			if err = errors.Join(syncFile(l.fs, path), l.fs.Rename(path, aside)); err == nil {

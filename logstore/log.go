@@ -87,6 +87,7 @@ type Log struct {
 	dirDurable bool
 
 	endUnconfirmed atomic.Bool
+	lostEnd        atomic.Pointer[lostEnd] // See HasLostEnd.
 }
 
 // logLocation is a log's log directory and path. A move replaces it, while files that are already
@@ -130,7 +131,7 @@ func (l *Log) CheckOnline() error { return l.checkOnline() }
 
 // handleIOError takes the log directory offline, or only this log if its own data caused the error,
 // and returns an ErrStorage. An unusable name and a missing file in a concurrently deleted log do
-// not count as failures. An unreadable file counts as corrupt if a peer can replace the log. If the
+// not count as failures. An unreadable file counts as corrupt if confinesReadErrors. If the
 // entire disk has failed, the next write or probe takes the directory offline.
 func (l *Log) handleIOError(op string, cause error) error {
 	err := fmt.Errorf("%s %s: %w", op, l.tp, cause)
@@ -142,7 +143,7 @@ func (l *Log) handleIOError(op string, cause error) error {
 		return fmt.Errorf("%w: %w", ErrStorage, cause)
 	case isContentError(cause):
 		l.markCorrupt(err)
-	case vfs.IsUnreadable(cause) && l.hasCompletePeer():
+	case vfs.IsUnreadable(cause) && l.confinesReadErrors():
 		l.MarkCorrupt(err)
 	default:
 		l.logDir().markOffline(err)

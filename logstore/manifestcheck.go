@@ -52,7 +52,10 @@ func (l *logLoader) lostNoWrites() bool {
 // although no write was lost. The broker then keeps its place in the ISR or ELR, so as the leader it
 // would make the other replicas truncate these records.
 func (l *logLoader) checkLogEnd(end int64) error {
-	if l.expected == nil || l.scheduler == nil {
+	if l.scheduler == nil {
+		return nil
+	}
+	if l.notePowerLoss(end); l.expected == nil {
 		return nil
 	}
 	active := l.loaded.active()
@@ -68,7 +71,7 @@ func (l *logLoader) checkLogEnd(end int64) error {
 		return nil
 	}
 	if l.lostNoWrites() {
-		err := l.handleLostEnd(&CorruptError{
+		err := l.handleLostEnd(end, &CorruptError{
 			File: active.filePath(logSuffix), Position: active.size.Load(), Offset: end, Cause: errPartialBatch,
 			Reason: reason,
 		})
@@ -86,17 +89,33 @@ func (l *logLoader) checkEmptiedDir() error {
 		l.checkpoint.highWatermark <= l.checkpoint.logStart {
 		return nil
 	}
-	return l.handleLostEnd(fmt.Errorf("%w: %s has no segment, but the log was committed up to offset %d",
-		errUnrepairable, l.path().get(), l.checkpoint.highWatermark))
+	return l.handleLostEnd(l.checkpoint.logStart,
+		fmt.Errorf("%w: %s has no segment, but the log was committed up to offset %d",
+			errUnrepairable, l.path().get(), l.checkpoint.highWatermark))
 }
 
-// handleLostEnd returns loss if another replica can supply the records, and otherwise only reports it.
-func (l *logLoader) handleLostEnd(loss error) error {
+// notePowerLoss records that the only replica has lost committed records because they were not flushed. It
+// needs no manifest, which the same failure may have removed.
+func (l *logLoader) notePowerLoss(end int64) {
+	committed := l.checkpoint.highWatermark
+	if l.lostNoWrites() || l.config.Load().IsReplicated || max(end, l.checkpoint.logStart) >= committed {
+		return
+	}
+	l.logger.Error("committed records were not flushed before the host stopped, and are lost",
+		"logEndOffset", end, "highWatermark", committed)
+	l.lostEnd.Store(&lostEnd{offset: end, endOffset: committed, cause: fmt.Errorf(
+		"the log was committed up to offset %d, but was not flushed before a power failure or a crash of the host",
+		committed)})
+}
+
+// handleLostEnd returns loss if another replica can supply the records, and otherwise only records it.
+func (l *logLoader) handleLostEnd(end int64, loss error) error {
 	if l.config.Load().HasCompletePeer {
 		return loss
 	}
 	l.logger.Error("the end of the log is lost, and no other replica is known to have it", "error", loss)
 	l.scheduler.store.integrity.corruptions.Add(1)
+	l.lostEnd.Store(&lostEnd{offset: end, endOffset: max(l.checkpoint.highWatermark, end+1), cause: loss})
 	return nil
 }
 

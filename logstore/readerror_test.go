@@ -137,12 +137,12 @@ func TestIndexSearchToleratesConcurrentTruncation(t *testing.T) {
 	require.NoError(t, s.Close(1))
 }
 
-func TestReadErrorTakesOnlyTheLogOfflineIfPeerCanReplaceIt(t *testing.T) {
+func TestReadErrorTakesOnlyTheLogOfflineOnBrokerWithReplicatedLogs(t *testing.T) {
 	w := newDirtyLog(t, nil, "a")
 	reopenWithFaults(t, w, vfs.FailNth(vfs.OpRead, logSuffix, 1, true, syscall.EIO))
 	w.s.SetReplicaHooks(ReplicaHooks{
 		OnCorruptionChange: func(*Log) {},
-		HasCompletePeer:    func(*Log) bool { return true },
+		HostsReplicatedLog: func() bool { return true },
 	})
 	_, err := w.l.Read(0, 1, 1000, true)
 	require.ErrorIs(t, err, ErrStorage)

@@ -233,5 +233,6 @@ func (l *Log) repairTxnIndex(offset int64) {
 func (s *Store) forgetDeletedCorruption(time.Time) {
 	s.forEachLog("deleted corruption", func(l *Log) {
 		l.forgetDeletedCorruption()
+		l.resolveLostEnd()
 	})
 }

@@ -288,7 +288,7 @@ func (s *segment) loadLargestTimestamp() (int64, error) {
 		ts, _ := times.lastEntry()
 		return ts, nil
 	}
-	if err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, errCorruptIndex) {
+	if err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, errCorruptIndex) && !vfs.IsUnreadable(err) {
 		return 0, err
 	}
 	f, err := s.log.acquire(false)

@@ -60,15 +60,16 @@ func (f *setAsideFiles) remove(path string) {
 	})
 }
 
-// SetAsideFiles returns the sorted paths of the files that hold truncated committed records. It
-// performs no I/O, so it lists a deleted file for up to 5 s. The caller must not modify the result.
+// SetAsideFiles returns the sorted paths of the files that hold truncated committed records, and of those
+// for which IsLossFile is true. It performs no I/O, so it lists a deleted file for up to 5 s. The caller must
+// not modify the result.
 func (s *Store) SetAsideFiles() []string { return s.setAside.list() }
 
 // noteSetAsideFile registers path if it is a file with set-aside or diverged records.
 func (s *Store) noteSetAsideFile(path string) {
 	add := func(paths []string) []string { return append(paths, path) }
 	switch {
-	case strings.HasSuffix(path, setAsideSuffix):
+	case strings.HasSuffix(path, setAsideSuffix), IsLossFile(path):
 		s.setAside.update(add)
 	case strings.HasSuffix(path, divergedSuffix):
 		s.diverged.update(add)
@@ -167,10 +168,7 @@ func (l *Log) truncateAndKeep(offset int64, suffix string) error {
 // source. It returns an existing file only if that holds a prefix of these bytes, so a repeated attempt
 // overwrites its own file and no other.
 func (l *Log) setAsidePath(base int64, suffix, source string, start int64) (string, error) {
-	const maxTopicLength = 160 // Keeps the name within maxFileNameLength.
-	tp := TopicPartition{l.tp.Topic[:min(len(l.tp.Topic), maxTopicLength)], l.tp.Partition}
-	name := fmt.Sprintf("%020d.%s.%s.%d", base, tp, formatUUID(l.topicID), l.EpochAt(l.leo.Load()-1))
-	stem := filepath.Join(l.logDir().path, name)
+	stem := fmt.Sprintf("%s.%d", l.setAsideStem(base), l.EpochAt(l.leo.Load()-1))
 	path := stem + suffix
 	for n := 2; ; n++ {
 		switch info, err := l.fs.Stat(path); {

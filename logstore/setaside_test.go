@@ -149,5 +149,5 @@ func TestSecondRepairOfSegmentKeepsSetAsideRecordsOfFirst(t *testing.T) {
 		require.NoError(t, err)
 		kept = append(kept, data)
 	}
-	require.Equal(t, want, kept[:2])
+	require.Subset(t, kept, want)
 }

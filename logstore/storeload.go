@@ -130,14 +130,15 @@ func (s *Store) readCheckpoints(d *logDir) (dirCheckpoints, error) {
 }
 
 // loadTopicID reads partition.metadata and leaves the topic ID zero if the file is missing or torn.
-// A power failure before the first flush can cause either.
+// A power failure before the first flush can cause either. An unreadable file must not fail only this log,
+// because a failed log without a topic ID is replaced.
 func (l *Log) loadTopicID() error {
 	id, err := readPartitionMetadata(l.fs, l.path().get())
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		l.topicIDMissing = true
 		return nil
-	case errors.Is(err, errMalformedFile):
+	case errors.Is(err, errMalformedFile), vfs.IsUnreadable(err) && l.confinesReadErrors():
 		l.logger.Warn("failed to parse topic ID in partition.metadata", "error", err)
 		l.topicIDMissing = true
 		return nil

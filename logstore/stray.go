@@ -14,9 +14,8 @@ import (
 type strayLog struct {
 	logDir *logDir
 	path   string
-	// fromPreviousRun is set if the log was already stray at startup. Checkpoint entries for its
-	// partition then belong to another log.
-	fromPreviousRun bool
+	// wasReplaced is set if the checkpoint entries for its partition belong to another log.
+	wasReplaced bool
 	checkpointState
 }
 
@@ -149,7 +148,7 @@ func (s *Store) restoreStray(tp TopicPartition, topicID UUID, strays []strayLog)
 			return err
 		}
 	}
-	if best.fromPreviousRun {
+	if best.wasReplaced {
 		if err := s.clearStaleCheckpoints(best.logDir, tp); err != nil {
 			return err
 		}

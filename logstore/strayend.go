@@ -13,7 +13,8 @@ import (
 // suffix makes the next load discard the file if the log is restored.
 const validEndFile = "00000000000000000000.valid-end" + deletedSuffix
 
-// recordStray registers the log that was just renamed to path. l is nil if it was not loaded.
+// recordStray registers the log that was just renamed to path. l is nil if it was not loaded. A log that
+// failed to load becomes a candidate for RestoreStray, because its valid part may be the longest copy.
 func (s *Store) recordStray(tp TopicPartition, l *Log, path string) {
 	s.mu.Lock()
 	s.strayPaths[tp] = append(s.strayPaths[tp], path)
@@ -25,6 +26,9 @@ func (s *Store) recordStray(tp TopicPartition, l *Log, path string) {
 	if !ok {
 		return
 	}
+	s.mu.Lock()
+	s.strays[tp] = append(s.strays[tp], strayLog{l.logDir(), path, true, checkpointState{cleanedTo: -1}})
+	s.mu.Unlock()
 	// The write must fail on a full disk instead of waiting. Without the file, StrayEnd errs on the safe side.
 	err := WriteAtomic(s.retry.FS, filepath.Join(path, validEndFile), []byte(strconv.FormatInt(end, 10)+"\n"))
 	if err != nil {

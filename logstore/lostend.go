@@ -1,0 +1,90 @@
+package logstore
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"path/filepath"
+	"strings"
+)
+
+// A log that continues without committed records leaves a loss report in its log directory: a text file that
+// SetAsideFiles lists until an operator deletes it. Without the file, the next checkpoint would erase the only
+// evidence of the loss.
+
+// lossSuffix ends the name of a loss report, and of a set-aside file that has no valid batch.
+const lossSuffix = ".lost"
+
+// IsLossFile reports whether a path from Store.SetAsideFiles documents a loss and has no records.
+func IsLossFile(path string) bool { return strings.HasSuffix(path, lossSuffix) }
+
+// lostEnd describes the records that a log has lost at its end. It is immutable.
+type lostEnd struct {
+	// The log has lost at least the offsets [offset, endOffset).
+	offset, endOffset int64
+	cause             error
+	// report is the path of the loss report, or "" before ReportLostEnd. The lost records are from leader
+	// epochs below leaderEpoch.
+	report      string
+	leaderEpoch int32
+}
+
+// HasLostEnd reports whether the log was loaded although its own files prove that it has lost its last
+// records. The result becomes false some seconds after the high watermark has passed their offsets.
+func (l *Log) HasLostEnd() bool { return l.lostEnd.Load() != nil }
+
+// InheritLoss makes HasLostEnd true for a new log that replaces failed, which could not be loaded.
+func (l *Log) InheritLoss(failed *Log) {
+	end := max(failed.highWatermark.Load(), failed.recoveryPoint.Load(), 1)
+	l.lostEnd.Store(&lostEnd{endOffset: end, cause: failed.checkOnline()})
+}
+
+// ReportLostEnd writes a loss report if HasLostEnd is true. The report is deleted if the log regains the records
+// from another replica. leaderEpoch is the partition's current epoch, which must have no records yet.
+func (l *Log) ReportLostEnd(leaderEpoch int32) {
+	if loss := l.lostEnd.Load(); loss != nil && loss.report == "" {
+		reported := *loss
+		reported.report = l.writeLossReport(loss.offset, loss.cause)
+		reported.leaderEpoch = leaderEpoch
+		l.lostEnd.Store(&reported)
+	}
+}
+
+// writeLossReport records that the offsets from offset onward are lost, and returns the path of the report.
+// It only logs an error, because the partition must also open on a full disk.
+func (l *Log) writeLossReport(offset int64, cause error) (path string) {
+	path = l.setAsideStem(offset) + lossSuffix
+	text := fmt.Appendf(nil, "Partition %s has lost its records from offset %d onward, and reuses these offsets.\n"+
+		"Cause: %v\nDelete this file to acknowledge the loss.\n", l.tp, offset, cause)
+	store := l.scheduler.store
+	if err := overwriteFile(store.retry.FS, path, text, false); err != nil {
+		l.logger.Error("failed to write a loss report; health may not show the loss", "file", path, "error", err)
+	}
+	store.noteSetAsideFile(path)
+	return path
+}
+
+// setAsideStem returns the common start of the paths of the files about the records from base onward.
+func (l *Log) setAsideStem(base int64) string {
+	const maxTopicLength = 160 // Keeps the name within maxFileNameLength.
+	tp := TopicPartition{l.tp.Topic[:min(len(l.tp.Topic), maxTopicLength)], l.tp.Partition}
+	return filepath.Join(l.Dir(), fmt.Sprintf("%020d.%s.%s", base, tp, formatUUID(l.topicID)))
+}
+
+// resolveLostEnd deletes the loss report once the lost offsets are committed again, unless a later leader has
+// reused them.
+func (l *Log) resolveLostEnd() {
+	loss := l.lostEnd.Load()
+	if loss == nil || l.highWatermark.Load() < loss.endOffset || !l.lostEnd.CompareAndSwap(loss, nil) {
+		return
+	}
+	if epoch := l.EpochAt(loss.endOffset - 1); loss.report == "" || epoch < 0 || epoch >= loss.leaderEpoch {
+		return
+	}
+	l.logger.Info("recovered the lost end of the log from another replica", "offset", loss.offset)
+	if err := l.fs.Remove(loss.report); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		l.logger.Warn("failed to delete a loss report", "file", loss.report, "error", err)
+		return
+	}
+	l.scheduler.store.setAside.remove(loss.report)
+}
