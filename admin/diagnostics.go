@@ -58,7 +58,8 @@ func (c *Cluster) diagnosePartitions(
 	open := kadm.TopicsSet{}
 	for _, t := range topics.Sorted() {
 		for _, p := range t.Partitions.Sorted() {
-			if !include(t.Topic, p.Partition) {
+			// The size of the ISR is a consequence if the leader does not serve.
+			if !include(t.Topic, p.Partition) || offlineLogs.Lookup(t.Topic, p.Partition) {
 				continue
 			}
 			state := health.Partition{Replicas: p.Replicas, MinISR: minISR[t.Topic]}

@@ -169,6 +169,9 @@ func (c *Cluster) listLeaderOffsets(
 				unavailable = append(unavailable, newUnavailableLog(t.Topic, leader, &p))
 			case kerr.NotLeaderForPartition.Code:
 				notLed = append(notLed, partitionKey{t.Topic, p.Partition})
+				if l := newUnavailableLog(t.Topic, leader, &p); l.waitRemedy != "" {
+					unavailable = append(unavailable, l)
+				}
 			}
 		}
 	}

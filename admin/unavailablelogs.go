@@ -3,6 +3,7 @@ package admin
 import (
 	"cmp"
 	"context"
+	"encoding/binary"
 	"fmt"
 	"slices"
 	"sync"
@@ -10,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/health"
 	"minikafka/internal/privatetag"
 )
 
@@ -22,6 +24,8 @@ type UnavailableLog struct {
 	// UnusableName is true if the leader's file system cannot store the topic's name, so that retrying
 	// does not help.
 	UnusableName bool
+	// waitRemedy is not empty if the leader does not serve because its log may be incomplete.
+	waitRemedy string
 }
 
 func newUnavailableLog(topic string, leader int32, p *kmsg.ListOffsetsResponseTopicPartition) UnavailableLog {
@@ -30,6 +34,11 @@ func newUnavailableLog(topic string, leader int32, p *kmsg.ListOffsetsResponseTo
 		if tag == privatetag.UnusableName {
 			l.Reason = string(value)
 			l.UnusableName = true
+		}
+		if tag == privatetag.AwaitedReplicas {
+			awaited := make([]int32, len(value)/4)
+			_, _ = binary.Decode(value, binary.BigEndian, awaited) // value is long enough.
+			l.Reason, l.waitRemedy = health.ExplainWait(awaited)
 		}
 	})
 	return l
@@ -45,11 +54,16 @@ func (l *UnavailableLog) Finding() Finding {
 	if l.UnusableName {
 		f.Remedy = "Delete the topic and choose another name."
 	}
+	if l.waitRemedy != "" {
+		f.Cause = fmt.Sprintf("Its leader, broker %d, does not serve it: %s.", l.Leader, l.Reason)
+		f.Remedy = l.waitRemedy
+	}
 	return f
 }
 
-// UnavailableLogs returns the partitions of topics whose leaders report a storage error, sorted by
-// topic and partition. It omits the leaders that do not respond, and needs only Describe on the topics.
+// UnavailableLogs returns the partitions of topics whose leaders report a storage error or wait for an
+// eligible replica, sorted by topic and partition. It omits the leaders that do not respond, and needs only
+// Describe on the topics.
 func (c *Cluster) UnavailableLogs(ctx context.Context, topics kadm.TopicDetails) []UnavailableLog {
 	logs, _ := c.probeLeaders(ctx, topics)
 	return logs

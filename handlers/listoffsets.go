@@ -63,13 +63,22 @@ func (h *Handlers) handleListOffsets(_ context.Context, r *Request, req *kmsg.Li
 				err = h.listOffset(req, from.Topic, requested, decompression, &entry)
 			}
 			entry.ErrorCode = h.errorCodeFor(err, kmsg.ListOffsets, req.Version)
-			if errors.Is(err, logstore.ErrUnusableName) { // The response has no ErrorMessage field.
-				entry.UnknownTags.Set(privatetag.UnusableName, []byte(err.Error()))
-			}
+			h.explainListOffsetError(&entry, from.Topic, err)
 			to.Partitions = append(to.Partitions, entry)
 		}
 	}
 	return Result{Response: resp}
+}
+
+// explainListOffsetError adds the cause of err to entry in a private tag. The response has no ErrorMessage field.
+func (h *Handlers) explainListOffsetError(entry *kmsg.ListOffsetsResponseTopicPartition, topic string, err error) {
+	switch {
+	case errors.Is(err, logstore.ErrUnusableName):
+		entry.UnknownTags.Set(privatetag.UnusableName, []byte(err.Error()))
+	case replication.IsAwaitingPeer(err):
+		p, _ := h.Partitions.Lookup(topic, entry.Partition)
+		replication.SetAwaitedPeers(entry, p)
+	}
 }
 
 // confirmLogEnd passes the log end of a registered follower that cannot fetch, if any, to the partition.

@@ -301,10 +301,22 @@ func TestFaultsOfHalfWorkingNodeDegradeHealth(t *testing.T) {
 func TestLeaderThatAwaitsPeerIsReportedAsOffline(t *testing.T) {
 	s := threeNodes(withISR(1, 2, 3))
 	s.Nodes[2].AwaitingPeer.Add("t", 0)
+	s.Nodes[2].AwaitedBrokers = []int32{2}
 	r := Evaluate(s)
+	require.Contains(t, r.Summary, "eligible replica on broker 2")
+	require.Contains(t, r.Problems[0].Remedy, "Start broker 2")
 	require.Equal(t, Unhealthy, r.Status)
 	require.Equal(t, PartitionsOffline, r.Problems[0].Code)
 	require.NotContains(t, r.Summary, "%!")
+}
+
+func TestLossFileIsReportedWithoutAdviceToReadIt(t *testing.T) {
+	s := threeNodes(withISR(1, 2, 3))
+	s.Nodes[0].LossFiles = 1
+	r := Evaluate(s)
+	require.Equal(t, Degraded, r.Status)
+	require.Contains(t, r.Summary, "has lost committed records")
+	require.NotContains(t, r.Problems[0].Remedy, "dump-log")
 }
 
 func TestRemedyOfLimitsDependsOnCause(t *testing.T) {

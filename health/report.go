@@ -371,6 +371,16 @@ func (r *Report) checkDataLoss(n *Node) {
 			n.ID, pluralize(n.SetAsideFiles, "file"), n.SetAsideFile)
 		r.add(Problem{Code: RecordsSetAside, Severity: Degraded, Node: &n.ID, Message: message})
 	}
+	if n.LossFiles > 0 {
+		r.add(Problem{
+			Code: RecordsSetAside, Severity: Degraded, Node: &n.ID,
+			Message: fmt.Sprintf("broker %d has lost committed records at the end of a log; see %s, such as %s",
+				n.ID, pluralize(n.LossFiles, "file"), n.LossFile),
+			Remedy: "The *.lost files name the partitions, offsets and causes, but hold no records. Resend the " +
+				"records from their source if needed, and delete the files to acknowledge the loss. " +
+				"log.flush.interval.messages=1 prevents losses in power failures.",
+		})
+	}
 	if n.ClockFault != "" {
 		message := fmt.Sprintf("clock of broker %d %s", n.ID, n.ClockFault)
 		r.add(Problem{Code: ClockUntrusted, Severity: Degraded, Node: &n.ID, Message: message})
@@ -499,8 +509,11 @@ func (r *Report) checkProgress(s *Snapshot, n *Node) {
 			r.add(Problem{Code: PeerUnreachable, Severity: Degraded, Node: &n.ID, Message: message})
 		}
 	}
-	r.addPartitions(Problem{Code: PartitionsOffline, Severity: Unhealthy, Node: &n.ID}, n.AwaitingPeer,
-		"broker %[2]d waits for an eligible replica to confirm the logs of %[1]s after an unclean shutdown", n.ID)
+	if n.AwaitingPeer.Count > 0 {
+		cause, remedy := ExplainWait(n.AwaitedBrokers)
+		r.addPartitions(Problem{Code: PartitionsOffline, Severity: Unhealthy, Node: &n.ID, Remedy: remedy},
+			n.AwaitingPeer, "broker %[2]d does not serve %[1]s: %[3]s", n.ID, cause)
+	}
 	r.addPartitions(Problem{Code: SlowCommits, Severity: Degraded, Node: &n.ID}, n.SlowCommits,
 		"broker %[2]d takes more than a second to commit writes to %[1]s", n.ID)
 	r.addPartitions(Problem{Code: HangingTransaction, Severity: Degraded, Node: &n.ID}, n.HangingTransactions,
@@ -509,6 +522,20 @@ func (r *Report) checkProgress(s *Snapshot, n *Node) {
 		r.add(Problem{Code: LogOutputBlocked, Severity: Degraded, Node: &n.ID, Since: n.LogOutputBlockedSince,
 			Message: fmt.Sprintf("log output of node %d has been blocked", n.ID)})
 	}
+}
+
+// ExplainWait returns why a leader whose log may be incomplete does not serve, as a clause, and the remedy.
+// awaited holds the eligible replicas that can confirm the log.
+func ExplainWait(awaited []int32) (cause, remedy string) {
+	if len(awaited) == 0 {
+		return "it may have lost records, and waits for the controller to compare the replicas' logs",
+			"Wait a few seconds. The running replica with the longest log is elected."
+	}
+	brokers := "broker " + humanize.IDs(awaited, " or ")
+	return "it shut down uncleanly, and waits for the eligible replica on " + brokers + " to confirm its log",
+		"Start " + brokers + ", or repair its disk. Only if that data is lost, start the other replicas and run " +
+			"kafka-leader-election --election-type unclean, which elects the longest running log and can discard " +
+			"acknowledged records."
 }
 
 // formatTime formats t in the time zone of now, with the date only if it differs from now's.

@@ -94,6 +94,10 @@ type Node struct {
 	// SetAsideFile is the path of one of them.
 	SetAsideFiles int    `json:"setAsideFiles,omitempty"`
 	SetAsideFile  string `json:"setAsideFile,omitempty"`
+	// LossFiles counts the files that report the loss of committed records at the end of a log, and LossFile
+	// is the path of one of them.
+	LossFiles int    `json:"lossFiles,omitempty"`
+	LossFile  string `json:"lossFile,omitempty"`
 	// ClockFault completes the sentence "The clock ..." if the clock has jumped or disagrees with the
 	// other brokers, and is empty otherwise.
 	ClockFault string `json:"clockFault,omitempty"`
@@ -124,8 +128,9 @@ type Node struct {
 	// UnreachableBrokers lists the unfenced brokers that do not respond to this one.
 	UnreachableBrokers []int32 `json:"unreachableBrokers,omitempty"`
 	// AwaitingPeer holds the partitions that the node leads after an unclean shutdown, but does not serve
-	// until an eligible replica has confirmed the end of the log.
-	AwaitingPeer PartitionSet `json:"awaitingPeer,omitzero"`
+	// until an eligible replica has confirmed the end of the log. AwaitedBrokers lists those replicas.
+	AwaitingPeer   PartitionSet `json:"awaitingPeer,omitzero"`
+	AwaitedBrokers []int32      `json:"awaitedBrokers,omitempty"`
 	// SlowCommits holds the partitions that the node leads and whose records persistently take more
 	// than a second to commit.
 	SlowCommits PartitionSet `json:"slowCommits,omitzero"`

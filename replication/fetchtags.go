@@ -63,6 +63,17 @@ func ParseReplicaLogEnd(replica int32, q *kmsg.ListOffsetsRequestTopicPartition)
 	}, true
 }
 
+// SetAwaitedPeers adds privatetag.AwaitedReplicas to entry if p waits for a peer. p may be nil.
+func SetAwaitedPeers(entry *kmsg.ListOffsetsResponseTopicPartition, p *Partition) {
+	if p == nil {
+		return
+	}
+	if peers, waits := p.AwaitedPeers(); waits {
+		value, _ := binary.Append(nil, binary.BigEndian, peers) // It fails only for types of variable size.
+		entry.UnknownTags.Set(privatetag.AwaitedReplicas, value)
+	}
+}
+
 func findTag(tags *kmsg.Tags, key uint32) (value []byte, found bool) {
 	tags.Each(func(k uint32, v []byte) {
 		if k == key {

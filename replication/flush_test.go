@@ -176,6 +176,25 @@ func TestNewLeaderEpochDoesNotCommitUnflushedRecords(t *testing.T) {
 	awaitHighWatermark(t, p, 2)
 }
 
+func TestSoleReplicaFlushesRecoveredRecordsBeforeItLeads(t *testing.T) {
+	n := newTestNode(t)
+	n.apply(topicRecords("t", 7, 1, 1)...)
+	mustAppend(t, n.Partition("t", 0), 2)
+	disk := &gatedSyncFS{FS: n.fs.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepAll}), results: make(chan error)}
+	n.apply(flushMessages("t", "1"))
+	n.Close()
+	require.NoError(t, n.store.Close(1))
+	n.startLazily(disk, "/d")
+	t.Cleanup(sync.OnceFunc(func() { close(disk.results) }))
+	n.applyStartupImage()
+	p, _ := n.Lookup("t", 0)
+	go n.Open(p)
+	disk.awaitStarted(t, 1)
+	require.True(t, p.NeedsLogOpen(), "ListOffsets would fail until the flush completes")
+	disk.results <- nil
+	awaitHighWatermark(t, p, 2)
+}
+
 func TestLeaderFlushOverlapsWithReplication(t *testing.T) {
 	n, disk := newGatedNode(t)
 	records := topicRecords("t", 7, 1, 1)

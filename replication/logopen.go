@@ -18,6 +18,8 @@ type pendingOpen struct {
 	expectLog     bool
 	// The log was lost or corrupt and is replicated again from the leader.
 	refetch bool
+	// lostLog is the last eligible log, if it has lost its topic ID and its records and is replaced.
+	lostLog *logstore.Log
 	// isLossShared is true if the log must be truncated first; see lostend.go.
 	isLossShared bool
 	// state is the latest partition metadata, applied with roleOpts once the log is open. Both are
@@ -37,6 +39,9 @@ func (p *Partition) IsInitialized() bool {
 func (m *Manager) applyReplicaUpdate(w *replicaUpdate, c leadershipChangeOptions) {
 	if isFaultMarker(w.state.ReplicaDirectory(m.o.NodeID)) {
 		m.resignationsDirty.Store(true)
+	}
+	if len(w.state.Replicas) > 1 {
+		m.hostsReplicatedLog.Store(true)
 	}
 	p := w.partition
 	if p == nil {
@@ -148,7 +153,8 @@ func (m *Manager) openPartition(p *Partition) {
 		m.handleEpochStartError(p, err)
 	}
 	// If the last complete peer was lost during the load, the report causes the update that repeats it.
-	if (err != nil || p.log != nil && p.log.IsCorrupt()) && m.canRecoverFromPeers(state) || p.reliesOnPeer() {
+	if (err != nil || p.log != nil && p.log.IsCorrupt()) && m.canRecoverFromPeers(state) || p.reliesOnPeer() ||
+		p.mustRestoreStray(state) {
 		m.scheduleLostLogReport(p)
 	} else if p.log != nil && p.log.Corruption() != nil {
 		m.resignIfCorrupt(p)
@@ -193,6 +199,7 @@ func (m *Manager) openLog(p *Partition, u *pendingOpen) error {
 	}
 	p.mu.RLock()
 	state, c := u.state, p.config.Load().log
+	c.IsCopy = u.roleOpts.mirror != nil && u.roleOpts.mirror.State.IsCopy()
 	p.mu.RUnlock()
 	c.IsReplicated = len(state.Replicas) > 1
 	if c.HasCompletePeer = hasCompletePeer(state, m.o.NodeID); !c.HasCompletePeer {
@@ -203,6 +210,9 @@ func (m *Manager) openLog(p *Partition, u *pendingOpen) error {
 	// which could then lead. It is recovered from the peer like any corrupt log.
 	lostWithID := log != nil && log.ReliesOnPeer() && log.TopicID() == logstore.UUID{}
 	if log != nil && metadata.UUID(log.TopicID()) != p.topicID && !lostWithID {
+		if !c.HasCompletePeer && log.IsCorrupt() && log.TopicID() == (logstore.UUID{}) {
+			u.lostLog = log
+		}
 		if err := m.resolveTopicIDMismatch(p, log, state); err != nil {
 			return err
 		}
@@ -217,8 +227,8 @@ func (m *Manager) openLog(p *Partition, u *pendingOpen) error {
 	}
 	// An out-of-sync follower must not restore a stray log: in a compacted topic it could resurrect
 	// keys whose tombstones have been removed.
-	if !m.isOutOfSyncFollower(state) {
-		if err := m.o.Store.RestoreStray(p.tp, logstore.UUID(p.topicID)); err != nil {
+	if p.skippedStray = m.isOutOfSyncFollower(state); !p.skippedStray {
+		if err := m.restoreStray(p, c); err != nil {
 			return err
 		}
 	}
@@ -226,8 +236,14 @@ func (m *Manager) openLog(p *Partition, u *pendingOpen) error {
 		p.log = log
 		p.loadedEnd = log.LogEndOffset()
 		p.highWatermark.Store(log.HighWatermark())
+		p.reportLostEnd(state, c)
 		return p.flushIfSoleReplica(state)
 	}
+	return m.createLog(p, u, state, c)
+}
+
+// createLog creates the log of a new replica, or of one that may fetch its lost log again.
+func (m *Manager) createLog(p *Partition, u *pendingOpen, state *metadata.Partition, c logstore.Config) error {
 	if u.expectLog && !u.refetch {
 		if err := m.checkLogNotLost(p, state); err != nil {
 			if !m.canRefetchLog(state) {
@@ -241,6 +257,10 @@ func (m *Manager) openLog(p *Partition, u *pendingOpen) error {
 	}
 	log, err := m.o.Store.Create(p.tp, p.topicID, c)
 	p.log = log
+	if u.lostLog != nil && err == nil {
+		log.InheritLoss(u.lostLog)
+		p.reportLostEnd(state, c)
+	}
 	if copied := m.initialLogFor(p.tp); copied != nil && err == nil {
 		err = log.RestoreCopy(copied)
 		p.highWatermark.Store(log.HighWatermark())

@@ -1,9 +1,11 @@
 package replication
 
 import (
+	"math"
 	"slices"
 	"sync/atomic"
 
+	"minikafka/logstore"
 	"minikafka/metadata"
 )
 
@@ -113,5 +115,38 @@ func (m *Manager) truncateSharedLoss(p *Partition) {
 	if err := m.o.Store.TruncateCorruptLog(p.tp); err != nil {
 		m.o.Logger.Error("failed to truncate a log whose end is lost on all replicas; the partition stays offline",
 			"topic", p.tp.Topic, "partition", p.tp.Partition, "error", err)
+	}
+}
+
+// mustRestoreStray reports whether an open replica has replaced a log that failed to load, has fetched nothing
+// since, and must now take part in a comparison of the logs. The valid part of its stray log may be the longest.
+func (p *Partition) mustRestoreStray(state *metadata.Partition) bool {
+	if !state.NeedsUncleanRecovery() || !p.skippedStray || p.log == nil || p.log.LogEndOffset() > 0 {
+		return false
+	}
+	end := p.strayEnd.Load()
+	return end > 0 && end < math.MaxInt64
+}
+
+// restoreStray replaces a missing or empty log with its stray log, if there is one. That log loads without the
+// checkpoints that revealed its damage, so the records beyond its valid end are set aside.
+func (m *Manager) restoreStray(p *Partition, c logstore.Config) error {
+	store := m.o.Store
+	replaced := store.LogWithConfig(p.tp, c)
+	validEnd := store.StrayEnd(p.tp, logstore.UUID(p.topicID))
+	if err := store.RestoreStray(p.tp, logstore.UUID(p.topicID)); err != nil {
+		return err
+	}
+	log := store.LogWithConfig(p.tp, c)
+	if log == nil || log == replaced || validEnd == 0 || log.LogEndOffset() <= validEnd || log.IsCorrupt() {
+		return nil
+	}
+	return log.TruncateAndSetAside(validEnd)
+}
+
+// reportLostEnd reports the records that a log that was just opened has lost, unless a mirror copies them again.
+func (p *Partition) reportLostEnd(state *metadata.Partition, c logstore.Config) {
+	if !c.IsCopy {
+		p.log.ReportLostEnd(state.LeaderEpoch)
 	}
 }

@@ -76,6 +76,9 @@ type Manager struct {
 	resignationsDirty atomic.Bool
 	postponedShrinks  int // Consecutive ISR checks skipped; only maybeShrinkISRs accesses it.
 
+	// hostsReplicatedLog is set once a local replica's partition has had other replicas.
+	hostsReplicatedLog atomic.Bool
+
 	unreachable atomic.Pointer[[]int32] // See UnreachableBrokers.
 
 	// initialLogs holds the copies that new logs are restored from; see SetInitialLogs.
@@ -118,6 +121,7 @@ func NewManager(o Options) *Manager {
 		IsFullyReplicated:  m.isFullyReplicated,
 		IsSoleReplica:      m.isSoleReplica,
 		HasCompletePeer:    m.isReplaceable,
+		HostsReplicatedLog: m.hostsReplicatedLog.Load,
 	})
 	return m
 }
@@ -378,7 +382,8 @@ func (m *Manager) planReplicaUpdate(
 	if existing != nil && existing.pendingOpen.Load() == nil {
 		// If all replicas have the same damage, each relies on the others, and the last must do without.
 		lost = m.isOutOfSyncFollower(state) && existing.isLogLost() && m.canRefetchLog(state) ||
-			existing.reliesOnPeer() && !hasCompletePeer(state, m.o.NodeID) || isLossShared
+			existing.reliesOnPeer() && !hasCompletePeer(state, m.o.NodeID) || isLossShared ||
+			existing.mustRestoreStray(state)
 		if lost {
 			m.fetchers.removePartition(existing)
 			// In-flight requests may still reference the old Partition.

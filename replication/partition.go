@@ -50,6 +50,9 @@ type Partition struct {
 	lostEnd *lostEndCheck
 	// strayEnd is logstore.Store.StrayEnd until the replica is in the ISR, and then 0. See lostend.go.
 	strayEnd atomic.Int64
+	// skippedStray is true if the log was opened by an out-of-sync follower, which restores no stray log. It is
+	// immutable once the log is open.
+	skippedStray bool
 	// loadedEnd is the offset after the records that predate this process. Any of them may be committed,
 	// because the checkpointed high watermark lags. It is guarded by diskMu.
 	loadedEnd int64

@@ -131,15 +131,19 @@ func (m *Manager) logPositions(image *metadata.Image) []metadata.LogPosition {
 
 // awaitsPeer reports whether this broker leads a partition and waits for a peer; see tailcheck.go.
 func (m *Manager) awaitsPeer(t *metadata.Topic, partition int32) bool {
-	if state := &t.Partitions[partition]; state.Leader != m.o.NodeID || len(state.ELR) == 0 {
+	if state := &t.Partitions[partition]; state.Leader != m.o.NodeID || len(state.ISR) == len(state.Replicas) {
 		return false
 	}
 	p := m.findPartition(t.Name, partition)
-	return p != nil && !p.NeedsLogOpen() && p.role.Load().awaitsPeer
+	if p == nil {
+		return false
+	}
+	_, waits := p.AwaitedPeers()
+	return waits
 }
 
 // logPosition returns the end of a local log. ok is false if there is no replica, or its log is not
-// open yet or is being written.
+// open yet, is being written or is about to be replaced with its stray log.
 func (m *Manager) logPosition(t *metadata.Topic, partition int32) (position metadata.LogPosition, ok bool) {
 	p := m.findPartition(t.Name, partition)
 	if p == nil || p.topicID != t.ID || m.o.BrokerEpoch() < 0 {
@@ -148,7 +152,7 @@ func (m *Manager) logPosition(t *metadata.Topic, partition int32) (position meta
 	if m.simulated {
 		m.openPartition(p) // Otherwise OpenAll does.
 	}
-	if p.NeedsLogOpen() || !p.logIsIdle() {
+	if p.NeedsLogOpen() || !p.logIsIdle() || p.mustRestoreStray(&t.Partitions[partition]) {
 		return position, false
 	}
 	position = metadata.LogPosition{

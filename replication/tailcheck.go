@@ -21,8 +21,12 @@ import (
 //
 // The wait has no limit, because nothing else can show that the log is complete: a replica outside the ELR
 // may be as short. It is no outage that Apache Kafka would not have, whose controller removes a killed
-// broker from the ELR and then waits for the same peer. Leading sooner is an unclean election. It happens
-// only if the topic allows that, if an operator requests it, or if self-repair is turned off.
+// broker from the ELR and then waits for the same peer.
+//
+// No replica is provably complete if the last peer leaves the ELR during the wait, if the topic or an operator
+// asks for an unclean election, or if the last eligible log has provably lost its end. The leader then still
+// serves nothing, and the controller compares the logs of all running replicas (controller/fsm/comparison.go).
+// The leader continues by itself only if the controller does not react, or if self-repair is turned off.
 //
 // A clean shutdown proves nothing about an earlier kill, so the check continues after it
 // (logstore.Log.EndUnconfirmed).
@@ -34,12 +38,23 @@ var errAwaitingPeer = fmt.Errorf(
 // ordinary part of restarting several brokers.
 const tailCheckWarnAfter = 10
 
+// maxComparisonChecks is the number of progress checks for which a leader waits for the controller to start a
+// comparison. Apache Kafka's controller never does.
+const maxComparisonChecks = 10
+
+// leaderRecovering is the metadata.Partition.LeaderRecoveryState after an unclean election (KIP-704).
+const leaderRecovering = 1
+
 // tailCheck is the state of a replica whose log no peer has confirmed since an unclean shutdown. It is
 // guarded by Partition.mu.
 type tailCheck struct {
 	peers   []int32 // The other members of the ISR and ELR.
 	checks  int     // The number of progress checks during which this replica has waited.
 	yielded bool    // A peer has a longer log, and this leader epoch is about to end.
+	// needsComparison is true if the replica must not serve even without peers, until it is elected uncleanly.
+	needsComparison bool
+	// comparisonChecks is the number of progress checks in this leader epoch for which a comparison was due.
+	comparisonChecks int
 	// longer holds the replicas outside peers that were logged as having a longer log.
 	longer []int32
 	// yield asks the controller to elect another replica. It must not block.
@@ -48,14 +63,14 @@ type tailCheck struct {
 
 // newTailCheck returns the check for a log that was just opened, or nil if it needs none.
 func (m *Manager) newTailCheck(p *Partition, u *pendingOpen) *tailCheck {
-	if p.log == nil || !p.log.EndUnconfirmed() {
+	if p.log == nil || !p.log.EndUnconfirmed() && !p.log.HasLostEnd() {
 		return nil
 	}
 	if !u.expectLog || !m.selfRepairEnabled() {
 		p.log.ConfirmEnd()
 		return nil
 	}
-	return &tailCheck{yield: m.yieldFunc(p)}
+	return &tailCheck{yield: m.yieldFunc(p), needsComparison: p.log.HasLostEnd()}
 }
 
 // yieldFunc returns a non-blocking function that gives up p's leadership. Unlike a resignation, it also takes
@@ -77,10 +92,24 @@ func (p *Partition) updateTailCheck(old, next *replicaRole, state *metadata.Part
 		p.log.ConfirmEnd()
 		return false
 	}
-	c.yielded = c.yielded && old.leaderEpoch == next.leaderEpoch
+	if old != nil && old.leaderEpoch != next.leaderEpoch {
+		c.yielded = false
+		c.comparisonChecks = 0
+	}
+	return c.applyState(state, self)
+}
+
+// applyState reports whether replica self must wait in state.
+func (c *tailCheck) applyState(state *metadata.Partition, self int32) (waits bool) {
 	c.peers = slices.DeleteFunc(slices.Concat(state.ISR, state.ELR), func(id int32) bool { return id == self })
+	if state.Leader != self {
+		return false
+	}
 	// A restarted replica is elected as the only ISR member. Any other has since been admitted by it.
-	return next.isLeader && (c.yielded || len(state.ISR) == 1 && len(c.peers) > 0)
+	isAlone := len(state.ISR) == 1
+	wasElectedUncleanly := state.LeaderRecoveryState == leaderRecovering
+	c.needsComparison = isAlone && (len(c.peers) > 0 || c.needsComparison && !wasElectedUncleanly)
+	return c.yielded || c.needsComparison
 }
 
 // checkTail compares the leader's log with the fetch of a follower. It returns errAwaitingPeer if the
@@ -90,13 +119,12 @@ func (p *Partition) checkTail(f FollowerFetch) error {
 	switch {
 	case c == nil:
 	case c.yielded:
-	case len(c.peers) == 0:
+	case len(c.peers) == 0 && !c.needsComparison:
 		p.endTailCheck()
 	case !slices.Contains(c.peers, f.Replica):
 		if p.lacksRecordsOf(f) && !slices.Contains(c.longer, f.Replica) {
 			c.longer = append(c.longer, f.Replica)
-			p.logger.Warn("a replica that is not eligible has a longer log after an unclean shutdown; stop this "+
-				"broker before an unclean leader election, or that replica truncates its records",
+			p.logger.Warn("a replica that is not eligible has a longer log after an unclean shutdown",
 				"topic", p.tp.Topic, "partition", p.tp.Partition, "logEndOffset", p.log.LogEndOffset(),
 				"replica", f.Replica, "replicaLogEndOffset", f.Offset)
 		}
@@ -150,21 +178,24 @@ func (p *Partition) hasUncommittedGap(f FollowerFetch) bool {
 	return start <= f.Offset && f.Offset < end && p.role.Load().mirror == nil
 }
 
-// checkTailWait runs with each progress check of a leader. It ends the wait for a peer if the configs allow
-// that, and otherwise reports it once. The caller holds mu.
+// checkTailWait runs with each progress check of a leader. It ends the wait if the controller has not started
+// a comparison that is due, and otherwise reports it once. The caller holds mu.
 func (p *Partition) checkTailWait(selfRepairEnabled bool) {
 	c := p.tailCheck
 	if !p.role.Load().awaitsPeer || c.yielded {
 		return
 	}
 	c.checks++
+	if len(c.peers) == 0 || p.config.Load().allowsUncleanElection {
+		c.comparisonChecks++
+	}
 	switch {
-	case !selfRepairEnabled || p.config.Load().allowsUncleanElection:
+	case !selfRepairEnabled || c.comparisonChecks > maxComparisonChecks:
 		p.logger.Warn(
 			"no eligible replica has confirmed the end of the log after an unclean shutdown; leading without it",
 			"topic", p.tp.Topic, "partition", p.tp.Partition, "replicas", c.peers)
 		p.endTailCheck()
-	case c.checks == tailCheckWarnAfter:
+	case c.checks == tailCheckWarnAfter && c.comparisonChecks == 0:
 		p.logger.Warn("partition is offline until an eligible replica confirms the end of the log after an unclean "+
 			"shutdown; start one of these brokers or repair its disk, or run an unclean leader election if their "+
 			"data is lost",
@@ -179,15 +210,31 @@ func (p *Partition) endTailCheck() {
 	p.setAwaitsPeer(false)
 }
 
-// AwaitingPeer returns the partitions that this broker leads but cannot serve until an eligible replica has
-// confirmed the end of their logs.
-func (m *Manager) AwaitingPeer() (list []logstore.TopicPartition) {
+// AwaitingPeer returns the partitions that this broker leads but cannot serve because their logs may be
+// incomplete, and the sorted IDs of the eligible replicas for which they wait.
+func (m *Manager) AwaitingPeer() (list []logstore.TopicPartition, peers []int32) {
 	m.forEachReplicatedLeader(func(p *Partition) {
 		if p.role.Load().awaitsPeer {
 			list = append(list, p.tp)
+			peers = append(peers, p.tailCheck.peers...)
 		}
 	})
-	return list
+	slices.Sort(peers)
+	return list, slices.Compact(peers)
+}
+
+// AwaitedPeers returns the eligible replicas for which this leader waits. waits is false if it serves or is
+// about to yield. A leader that waits without peers waits for the controller to compare the logs.
+func (p *Partition) AwaitedPeers() (peers []int32, waits bool) {
+	if p.NeedsLogOpen() || !p.role.Load().awaitsPeer {
+		return nil, false
+	}
+	p.mu.RLock()
+	defer p.mu.RUnlock()
+	if c := p.tailCheck; c != nil && !c.yielded {
+		return slices.Clone(c.peers), true
+	}
+	return nil, false
 }
 
 func (p *Partition) setAwaitsPeer(awaits bool) {

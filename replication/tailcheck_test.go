@@ -2,11 +2,13 @@ package replication
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -141,7 +143,9 @@ func TestKilledLeaderWaitsWithoutLimitAndYieldsToLongerLog(t *testing.T) {
 		require.ErrorIs(t, n.produce(), errAwaitingPeer)
 		n.checkFollowers()
 	}
-	require.Len(t, n.AwaitingPeer(), 1)
+	waiting, peers := n.AwaitingPeer()
+	require.Len(t, waiting, 1)
+	require.Equal(t, []int32{2}, peers)
 	require.Len(t, n.logPositions(n.lastImage), 1, "the controller must allow an unclean election")
 
 	require.ErrorIs(t, n.fetch(2, 4), errAwaitingPeer)
@@ -170,21 +174,74 @@ func TestKilledLeaderWaitsAcrossCleanRestartsUntilConfirmed(t *testing.T) {
 	require.NoError(t, n.produce())
 }
 
-func TestUncleanElectionEndsWaitOfKilledLeader(t *testing.T) {
+// electUncleanly applies the result of a comparison that replica 1 has won.
+func (n *killedNode) electUncleanly() {
+	election := electionRecord(1, 1)
+	election.EligibleLeaderReplicas = []int32{}
+	election.LeaderRecoveryState = ptr[int8](leaderRecovering)
+	n.apply(election)
+}
+
+func TestKilledLeaderWaitsForComparisonIfNoPeerConfirmsItsLog(t *testing.T) {
 	for name, record := range map[string]metadata.Record{
-		"by an operator": &metadata.PartitionChangeRecord{TopicID: metadata.UUID{1}, EligibleLeaderReplicas: []int32{}},
-		"by the topic config": &metadata.ConfigRecord{
+		"empty ELR": &metadata.PartitionChangeRecord{TopicID: metadata.UUID{1}, EligibleLeaderReplicas: []int32{}},
+		"topic config": &metadata.ConfigRecord{
 			ResourceType: metadata.ResourceTopic, ResourceName: "t",
 			Name: "unclean.leader.election.enable", Value: ptr("true"),
 		},
 	} {
-		n := startKilledNode(t, func(*vfs.Mem) {}, 2)
-		require.ErrorIs(t, n.produce(), errAwaitingPeer, name)
-		n.apply(record)
-		n.checkFollowers()
-		require.NoError(t, n.produce(), name)
-		require.Empty(t, n.AwaitingPeer(), name)
+		for _, controllerReacts := range []bool{true, false} {
+			n := startKilledNode(t, func(*vfs.Mem) {}, 2)
+			require.ErrorIs(t, n.produce(), errAwaitingPeer, name)
+			n.apply(record)
+			for range maxComparisonChecks {
+				n.checkFollowers()
+				require.ErrorIs(t, n.fetch(3, 6), errAwaitingPeer, name)
+				require.Len(t, n.logPositions(n.lastImage), 1, name)
+			}
+			if controllerReacts {
+				n.electUncleanly()
+			} else {
+				n.checkFollowers()
+			}
+			require.NoError(t, n.produce(), name)
+			require.Empty(t, n.logPositions(n.lastImage), name)
+		}
 	}
+}
+
+func TestFollowerRestoresValidPartOfStrayLogForComparison(t *testing.T) {
+	n := startKilledNode(t, func(disk *vfs.Mem) {
+		f, err := disk.OpenFile("/d/t-0/00000000000000000000.log", os.O_RDWR, 0)
+		require.NoError(t, err)
+		_, err = f.WriteAt([]byte{1}, int64(len(testBatch(t, 2)))+6) // Raises the last base offset by 256.
+		require.NoError(t, errors.Join(err, f.Close()))
+	}, 2)
+	n.elect(2)
+	require.Zero(t, n.Partition("t", 0).Log().LogEndOffset())
+	n.apply(&metadata.PartitionChangeRecord{
+		TopicID: metadata.UUID{1}, Leader: ptr(metadata.NoLeader), ISR: []int32{},
+		EligibleLeaderReplicas: []int32{}, LastKnownELR: []int32{2},
+	})
+	require.EqualValues(t, 2, n.logPositions(n.lastImage)[0].EndOffset)
+}
+
+func TestUnreadableLogOfLastEligibleReplicaLeavesItsDirectoryOnline(t *testing.T) {
+	n := startKilledNode(t, func(*vfs.Mem) {})
+	require.NoError(t, n.store.Close(1))
+	n.startLazily(vfs.Faulty(n.fs, vfs.FailNth(vfs.OpRead, ".log", 1, true, syscall.EIO)), "/d")
+	n.applyStartupImage()
+	require.ErrorIs(t, n.produce(), logstore.ErrStorage)
+	require.False(t, n.anyDirOffline())
+	require.True(t, n.IntegrityProblems()[0].LastCopy)
+}
+
+func TestLastEligibleReplicaKeepsLogWithUnreadableTopicID(t *testing.T) {
+	n := startKilledNode(t, func(*vfs.Mem) {})
+	require.NoError(t, n.store.Close(1))
+	n.startLazily(vfs.Faulty(n.fs, vfs.FailNth(vfs.OpRead, "partition.metadata", 1, true, syscall.EIO)), "/d")
+	n.applyStartupImage()
+	require.EqualValues(t, 4, mustAppend(t, n.Partition("t", 0), 1).FirstOffset)
 }
 
 func TestKilledLeaderWithoutEligiblePeerDoesNotWait(t *testing.T) {
@@ -198,7 +255,10 @@ func TestLastReplicaLoadsShortLogOnceNoPeerIsComplete(t *testing.T) {
 	}, 2)
 	require.ErrorIs(t, n.Partition("t", 0).Log().CheckOnline(), logstore.ErrStorage)
 	n.apply(&metadata.PartitionChangeRecord{TopicID: metadata.UUID{1}, EligibleLeaderReplicas: []int32{}})
+	require.ErrorIs(t, n.produce(), errAwaitingPeer, "another replica may have lost less")
+	n.electUncleanly()
 	require.EqualValues(t, 2, mustAppend(t, n.Partition("t", 0), 1).FirstOffset)
+	require.Len(t, n.store.SetAsideFiles(), 1)
 }
 
 func emptyPartitionDir(t *testing.T, disk *vfs.Mem) {
@@ -219,6 +279,8 @@ func TestReplicaWithEmptiedDirectoryDoesNotLead(t *testing.T) {
 		require.Equal(t, []metadata.UUID{metadata.LostDirectory}, n.assigned)
 
 		n.apply(&metadata.PartitionChangeRecord{TopicID: metadata.UUID{1}, EligibleLeaderReplicas: []int32{}})
+		require.ErrorIs(t, n.produce(), errAwaitingPeer)
+		n.electUncleanly()
 		require.NoError(t, n.produce(), "no replica is better off")
 	}
 }
@@ -298,7 +360,10 @@ func TestLastReplicaContinuesWithoutFlushedRecordsOnlyIfNoReplicaHasThem(t *test
 		election.Directories = []metadata.UUID{directory, {}, {}}
 		n.apply(election)
 		require.EqualValues(t, 2, mustAppend(t, n.Partition("t", 0), 1).FirstOffset)
-		require.Len(t, n.store.SetAsideFiles(), min(partialBytes, 1))
+		require.Len(t, n.store.SetAsideFiles(), 1+min(partialBytes, 1))
+		for _, path := range n.store.SetAsideFiles() {
+			require.True(t, logstore.IsLossFile(path), "%s has no records", path)
+		}
 		require.NoError(t, n.fetch(3, 2))
 	}
 }

@@ -44,6 +44,10 @@ const (
 	// is the broker epoch (int64), log end offset (int64) and last leader epoch (int32), all big-endian.
 	ReplicaLogEnd = 10_224
 
+	// AwaitedReplicas is a field of a partition in a ListOffsets response with NOT_LEADER_OR_FOLLOWER. It shows
+	// that the leader's log may be incomplete, and lists the replicas that can confirm it as big-endian int32s.
+	AwaitedReplicas = 10_225
+
 	// WallClock is a field of ApiVersions. In the request it is empty. In the response it is the node's
 	// time in Unix ms, as a big-endian int64.
 	WallClock = 10_230

@@ -187,7 +187,8 @@ func brokerMetrics() []metric {
 			brokerMetricCollector(func(s *scrape) int64 { return s.Store.IntegrityStats().Corruptions }),
 		},
 		{
-			"minikafka_log_set_aside_files", gauge, "", "Files with committed records that a follower had to truncate.",
+			"minikafka_log_set_aside_files", gauge, "",
+			"Files that hold truncated committed records or report lost ones.",
 			brokerMetricCollector(func(s *scrape) int64 { return int64(len(s.Store.SetAsideFiles())) }),
 		},
 		{

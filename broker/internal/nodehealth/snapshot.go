@@ -229,10 +229,7 @@ func (m *Monitor) localHealth(image *metadata.Image) health.Node {
 	if producers := m.node.Store.ProducerMemory(); producers != nil {
 		n.ProducerLimit = producers.Problem
 	}
-	if files := m.node.Store.SetAsideFiles(); len(files) > 0 {
-		n.SetAsideFiles = len(files)
-		n.SetAsideFile = files[0]
-	}
+	m.addSetAsideFiles(&n)
 	m.addDirFaults(&n, image)
 	if m.node.Partitions == nil { // A dedicated controller has no replicas.
 		return n
@@ -269,6 +266,19 @@ func (m *Monitor) localHealth(image *metadata.Image) health.Node {
 	return n
 }
 
+// addSetAsideFiles adds the files that hold truncated records or report lost ones.
+func (m *Monitor) addSetAsideFiles(n *health.Node) {
+	for _, path := range m.node.Store.SetAsideFiles() {
+		if logstore.IsLossFile(path) {
+			n.LossFiles++
+			n.LossFile = path
+		} else {
+			n.SetAsideFiles++
+			n.SetAsideFile = cmp.Or(n.SetAsideFile, path)
+		}
+	}
+}
+
 // addDirFaults adds the log directories that are slow, stalled, full or failed.
 func (m *Monitor) addDirFaults(n *health.Node, image *metadata.Image) {
 	dirs := m.node.Store.DirStatuses()
@@ -300,7 +310,9 @@ func (m *Monitor) addDirFaults(n *health.Node, image *metadata.Image) {
 // addProgress adds the faults that delay or block clients although the replicas are in sync.
 func (m *Monitor) addProgress(n *health.Node) {
 	n.UnreachableBrokers = m.node.Partitions.UnreachableBrokers()
-	for _, tp := range m.node.Partitions.AwaitingPeer() {
+	waiting, awaited := m.node.Partitions.AwaitingPeer()
+	n.AwaitedBrokers = awaited
+	for _, tp := range waiting {
 		n.AwaitingPeer.Add(tp.Topic, tp.Partition)
 	}
 	for _, tp := range m.node.Partitions.SlowCommits() {
