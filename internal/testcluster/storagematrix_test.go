@@ -34,9 +34,11 @@ func TestStorageFaultMatrix(t *testing.T) {
 		"partition/.log/last/shortened/all/clean":                 "all copies lost",
 		"partition/.log/last/shortened/leader/crash":              "correct",
 		"partition/.log/middle/flip-start/leader/clean":           "correct",
+		"partition/.timeindex/first/read-error/all/crash":         "correct",
 		"partition/.txnindex/last/deleted/leader/clean":           "correct",
 		"partition/leader-epoch-checkpoint/flip-end/leader/clean": "correct",
 		"partition/partition.metadata/flip-middle/leader/clean":   "correct",
+		"partition/partition.metadata/read-error/all/crash":       "correct",
 		"root/log-start-offset-checkpoint/flip-end/leader/clean":  "correct",
 		"root/meta.properties/zeroed/follower/clean":              "correct",
 	}
