@@ -83,7 +83,7 @@ func TestCoordinatorAwaitingPeerHidesOnlyItsOwnGroups(t *testing.T) {
 		assert.True(collect, c.Gaps().OmitEntries())
 		assert.Equal(collect, []string{
 			"failed to list the groups in __consumer_offsets-0: " +
-				"the leader, broker 2, is unreachable or cannot serve requests",
+				"its leader shut down uncleanly, and waits for the eligible replica on broker 3 to confirm its log",
 		}, c.Gaps().Messages())
 	}, time.Minute, 20*time.Millisecond)
 	_, err = c.Group(t.Context(), healthy)

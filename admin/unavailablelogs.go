@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -38,7 +39,9 @@ func newUnavailableLog(topic string, leader int32, p *kmsg.ListOffsetsResponseTo
 		if tag == privatetag.AwaitedReplicas {
 			awaited := make([]int32, len(value)/4)
 			_, _ = binary.Decode(value, binary.BigEndian, awaited) // value is long enough.
-			l.Reason, l.waitRemedy = health.ExplainWait(awaited)
+			cause, remedy := health.ExplainWait(awaited)
+			l.Reason = "its leader " + strings.TrimPrefix(cause, "it ")
+			l.waitRemedy = remedy
 		}
 	})
 	return l
@@ -55,7 +58,7 @@ func (l *UnavailableLog) Finding() Finding {
 		f.Remedy = "Delete the topic and choose another name."
 	}
 	if l.waitRemedy != "" {
-		f.Cause = fmt.Sprintf("Its leader, broker %d, does not serve it: %s.", l.Leader, l.Reason)
+		f.Cause = fmt.Sprintf("The partition is offline on broker %d: %s.", l.Leader, l.Reason)
 		f.Remedy = l.waitRemedy
 	}
 	return f

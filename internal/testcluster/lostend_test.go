@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/admin"
@@ -72,12 +73,16 @@ func (s *lostEndTest) keepRecords(id, count int, isProvable bool) {
 
 // awaitWait waits until health and the diagnosis of the topic report that broker 1 waits for broker 2.
 func (s *lostEndTest) awaitWait() {
+	// As in the CLI, the retries of the requests that the leader rejects must not use up the context.
+	client, err := kgo.NewClient(kgo.SeedBrokers(s.Addrs()...), kgo.RetryTimeout(time.Second))
+	require.NoError(s.t, err)
+	defer client.Close()
 	s.await(func(ctx context.Context, c *assert.CollectT) {
 		report, err := storagematrix.Health(ctx, s.Node(1).Addr)
 		require.NoError(c, err)
 		isWait := func(p health.Problem) bool { return p.Code == health.PartitionsOffline && p.Node != nil }
 		require.True(c, slices.ContainsFunc(report.Problems, isWait), "%+v", report.Problems)
-		findings, err := admin.NewCluster(s.client).DiagnoseTopic(ctx, "t")
+		findings, err := admin.NewCluster(client).DiagnoseTopic(ctx, "t")
 		require.NoError(c, err)
 		require.Len(c, findings, 1)
 		require.Contains(c, findings[0].Cause, "waits for the eligible replica on broker 2")
