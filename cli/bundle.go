@@ -8,6 +8,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"regexp"
 	"runtime"
@@ -81,12 +82,20 @@ func (s *session) writeBundle(path, version string, checks []checkResult, checkE
 	if err := errors.Join(archive.Close(), compressor.Close()); err != nil {
 		return err
 	}
+	return writeNewFile(path, &data)
+}
+
+// writeNewFile creates a file that must not exist. It removes the file on error, so that a retry can succeed.
+func writeNewFile(path string, content io.Reader) error {
 	file, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return err
 	}
-	_, err = data.WriteTo(file)
-	return errors.Join(err, file.Close())
+	_, err = io.Copy(file, content)
+	if err = errors.Join(err, file.Close()); err != nil {
+		return errors.Join(err, os.Remove(path))
+	}
+	return nil
 }
 
 func (s *session) readBundleSection(section bundleSection) (entry bundleEntry) {

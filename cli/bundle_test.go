@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/iotest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -98,4 +99,12 @@ func TestDoctorFailsBelowTenPercentFreeSpace(t *testing.T) {
 		require.Equal(t, wantOK, result.OK)
 		require.Equal(t, !wantOK, strings.Contains(result.Remedy, "Add disk space"))
 	}
+}
+
+func TestFailedBundleWriteLeavesNoFile(t *testing.T) {
+	name := filepath.Join(t.TempDir(), "report.tar.gz")
+	require.ErrorIs(t, writeNewFile(name, iotest.ErrReader(io.ErrShortWrite)), io.ErrShortWrite)
+	require.NoError(t, writeNewFile(name, strings.NewReader("retry")))
+	require.ErrorIs(t, writeNewFile(name, strings.NewReader("other")), os.ErrExist)
+	require.FileExists(t, name)
 }
