@@ -31,7 +31,7 @@ const jsonChunkBytes = 32 << 10
 // WriteJSON writes the record as one line of JSON: the output format of `minikafka consume` and
 // console exports, and the input format of `minikafka produce --json`. Its extra memory use does
 // not depend on the record size. If the key, the value or any header value is not valid UTF-8, all
-// of them are base64-encoded.
+// of them are base64-encoded. A header name that is not valid UTF-8 is written as "nameBase64".
 func (r *Record) WriteJSON(w *bufio.Writer) error {
 	l := jsonLineWriter{Writer: w, base64: !utf8.Valid(r.Key) || !utf8.Valid(r.Value)}
 	for _, value := range r.Headers {
@@ -52,8 +52,13 @@ func (r *Record) WriteJSON(w *bufio.Writer) error {
 	l.writeNullableBytes(r.Value)
 	prefix := `,"headers":[`
 	for name, value := range r.Headers {
-		l.writeRaw(prefix, `{"name":`)
-		l.writeQuoted(name)
+		if utf8.Valid(name) {
+			l.writeRaw(prefix, `{"name":`)
+			l.writeQuoted(name)
+		} else {
+			l.writeRaw(prefix, `{"nameBase64":`)
+			l.writeBase64(name)
+		}
 		l.writeRaw(`,"value":`)
 		l.writeNullableBytes(value)
 		l.writeRaw(`}`)
@@ -92,14 +97,18 @@ func (l *jsonLineWriter) writeNullableBytes(b []byte) {
 	case b == nil:
 		l.writeRaw(`null`)
 	case l.base64:
-		l.writeRaw(`"`)
-		e := base64.NewEncoder(base64.StdEncoding, l)
-		_, _ = e.Write(b)
-		_ = e.Close()
-		l.writeRaw(`"`)
+		l.writeBase64(b)
 	default:
 		l.writeQuoted(b)
 	}
+}
+
+func (l *jsonLineWriter) writeBase64(b []byte) {
+	l.writeRaw(`"`)
+	e := base64.NewEncoder(base64.StdEncoding, l)
+	_, _ = e.Write(b)
+	_ = e.Close()
+	l.writeRaw(`"`)
 }
 
 // writeQuoted writes b as a JSON string. It encodes in chunks, split at rune boundaries, because

@@ -54,3 +54,18 @@ func TestPartitionersMatchOtherClients(t *testing.T) {
 		require.Equal(t, strings.Fields(want), slices.Sorted(slices.Values(got)), partitioner)
 	}
 }
+
+func TestCopyKeepsHeaderNamesThatAreNotUTF8(t *testing.T) {
+	s := startBrokerAndCLI(t)
+	s.run("", "topic", "create", "orders", "copy")
+	require.Empty(t, s.run("", "produce", "orders", "v", "-H", "a\xff=1", "-H", "b=2"))
+	require.Empty(t, s.run(s.run("", "consume", "orders"), "produce", "copy", "--json"))
+	require.Equal(t, "a\xff=1,b=2", s.run("", "consume", "copy", "-f", "%h"))
+
+	for line, want := range map[string]string{
+		"{\"value\":\"\xff\"}": "not valid UTF-8",
+		`{"value":"","headers":[{"name":"a","nameBase64":"/w=="}]}`: "both name and nameBase64",
+	} {
+		require.Contains(t, s.run(line, "produce", "copy", "--json"), want)
+	}
+}

@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
@@ -36,8 +37,10 @@ type jsonRecord struct {
 }
 
 type jsonHeader struct {
-	Name  string  `json:"name"`
-	Value *string `json:"value"`
+	Name string `json:"name"`
+	// NameBase64 replaces Name if the name is not valid UTF-8.
+	NameBase64 []byte  `json:"nameBase64"`
+	Value      *string `json:"value"`
 }
 
 // parseJSONRecord parses an input line of "produce --json". It rejects unknown fields and a missing
@@ -49,6 +52,8 @@ func parseJSONRecord(line []byte, allowUncommitted bool) (*kgo.Record, error) {
 	d.DisallowUnknownFields()
 	err := d.Decode(&m)
 	switch {
+	case err == nil && !utf8.Valid(line): // The decoder has replaced the invalid bytes.
+		err = errors.New(`the line is not valid UTF-8; encode binary data in base64 and add "base64":true`)
 	case err == nil && m.Error != "":
 		return nil, fmt.Errorf("input is an incomplete export: %s", m.Error)
 	case err == nil && m.Transaction != "" && !allowUncommitted:
@@ -86,7 +91,10 @@ func (m *jsonRecord) toKafkaRecord() (*kgo.Record, error) {
 	}
 	r := &kgo.Record{Key: decode(m.Key), Value: decode(m.Value), Timestamp: m.Timestamp, Partition: m.Partition}
 	for _, h := range m.Headers {
-		r.Headers = append(r.Headers, kgo.RecordHeader{Key: h.Name, Value: decode(h.Value)})
+		if h.Name != "" && h.NameBase64 != nil {
+			return nil, fmt.Errorf("header %q has both name and nameBase64", h.Name)
+		}
+		r.Headers = append(r.Headers, kgo.RecordHeader{Key: h.Name + string(h.NameBase64), Value: decode(h.Value)})
 	}
 	return r, decodeErr
 }
