@@ -240,7 +240,7 @@ func (r *liveTail) pollNewRecords(ctx context.Context) (skipCount int64, records
 		return 0, nil, err
 	}
 	r.topic = t
-	ranges, err := r.ClampOffsets(ctx, t, r.offsets)
+	ranges, err := r.clampCursor(ctx)
 	if err != nil {
 		return 0, nil, err
 	}

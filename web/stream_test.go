@@ -17,12 +17,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"minikafka/brokertest"
 	"minikafka/internal/testtier"
 )
 
 // openEventStream opens a server-sent event stream. next returns the next event, or empty strings
-// at the end of the stream. It skips "incomplete" events, which a poll causes if it races with the
-// creation or deletion of a topic or the end of a session.
+// at the end of the stream.
 func (s *testConsole) openEventStream(path string, cookies ...string) (next func() (name, data string)) {
 	s.Helper()
 	ctx, cancel := context.WithTimeout(s.Context(), 2*time.Minute)
@@ -41,9 +41,7 @@ func (s *testConsole) openEventStream(path string, cookies ...string) (next func
 			case "event":
 				name = text
 			case "data":
-				if name != "incomplete" {
-					return name, text
-				}
+				return name, text
 			}
 		}
 		return "", ""
@@ -129,8 +127,11 @@ func TestLiveTailReportsSkippedOffsets(t *testing.T) {
 func TestLiveTailFailsWhenTopicIsDeleted(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel() // The tail retries for several seconds before it fails.
-	s := startConsole(t)
+	b := brokertest.Start(t)
+	s := startConsoleForBroker(t, b.Addr)
 	s.createTopic("t", 1)
+	// The deletion then falls between the Metadata and ListOffsets requests of the first poll.
+	b.InjectFault(brokertest.Fault{API: "ListOffsets", DelayMs: 500})
 	event := s.openEventStream("/api/v1/topics/t/tail")
 	_, data := event()
 	require.Equal(t, "[]", data, "the stream must start with an empty records event")

@@ -97,7 +97,7 @@ func newTopicReader(
 	if err := reader.initCursor(ctx, q); err != nil {
 		return nil, nil, err
 	}
-	ranges, err := c.ClampOffsets(ctx, t, reader.offsets)
+	ranges, err := reader.clampCursor(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -109,6 +109,16 @@ func newTopicReader(
 	reader.recordSkippedPartitions(ranges)
 	reader.capPageSize(ctx, ranges)
 	return reader, ranges, nil
+}
+
+// clampCursor clamps the offsets to the readable ranges of the available partitions, and returns those ranges.
+// It returns an error if the other partitions are missing because the topic was deleted or the client closed.
+func (r *topicReader) clampCursor(ctx context.Context) (map[int32]admin.OffsetRange, error) {
+	ranges, err := r.ClampOffsets(ctx, r.topic, r.offsets)
+	if err == nil && len(ranges) < len(r.selectedPartitions()) {
+		_, err = r.FindTopic(ctx, r.topic.Topic)
+	}
+	return ranges, err
 }
 
 // recordSkippedPartitions records a gap for each selected partition that has no entry in ranges.
