@@ -12,12 +12,15 @@ import (
 	"sync"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/internal/kclient"
+	"minikafka/internal/privatetag"
 	"minikafka/internal/topics"
 )
 
-// Gap describes data that a result lacks because part of the cluster is unavailable. Data that the
-// principal may not read is not a gap.
+// Gap describes data that a result lacks because part of the cluster is unavailable or has not
+// determined it yet. Data that the principal may not read is not a gap.
 //
 // An operation that returns a partial result instead of an error follows two rules. It sets each
 // value that it cannot determine to -1, including any total that depends on such a value. And it
@@ -126,7 +129,7 @@ func (c *Cluster) recordFailure(action, subject string, err error) {
 }
 
 // GroupCoordinatorGaps returns a gap for each partition of __consumer_offsets whose groups ListGroups omits
-// without an error. It returns none if the principal may not describe that topic.
+// without an error.
 func (c *Cluster) GroupCoordinatorGaps(ctx context.Context) Gaps {
 	return c.coordinatorGaps(ctx, listGroupsAction, topics.ConsumerOffsets)
 }
@@ -134,12 +137,15 @@ func (c *Cluster) GroupCoordinatorGaps(ctx context.Context) Gaps {
 // coordinatorGaps returns a gap for each partition of a coordinator's topic that has no leader, whose log is
 // offline, or whose leader does not serve it, as while it waits for an eligible replica after an unclean
 // shutdown. ListGroups and ListTransactions can omit the entries of such a partition without an error.
-// It returns none if the topic does not exist or the principal may not describe it.
+// It returns none if the topic does not exist.
 func (c *Cluster) coordinatorGaps(ctx context.Context, action, topic string) (gaps Gaps) {
 	t, err := c.FindTopic(ctx, topic)
-	if IsNotFound(err) || IsAuthorizationError(err) {
+	switch {
+	case IsNotFound(err):
 		return nil
-	} else if err != nil {
+	case IsAuthorizationError(err):
+		return c.reportedCoordinatorGaps(ctx, action, topic)
+	case err != nil:
 		return Gaps{{action, topic, ErrorMessage(err), true}}
 	}
 	causes := map[int32]string{}
@@ -156,6 +162,40 @@ func (c *Cluster) coordinatorGaps(ctx context.Context, action, topic string) (ga
 			g.OmitsEntries = true
 			gaps = append(gaps, g)
 		}
+	}
+	return gaps
+}
+
+// reportedCoordinatorGaps returns the coordinatorGaps that the brokers report to any principal. Apache Kafka
+// reports none. A broker that does not respond is skipped, because the listing fails on it too.
+func (c *Cluster) reportedCoordinatorGaps(ctx context.Context, action, topic string) (gaps Gaps) {
+	m, err := c.BrokerMetadata(ctx)
+	if err != nil {
+		return Gaps{{action, topic, ErrorMessage(err), true}}
+	}
+	req := kmsg.NewPtrDescribeClusterRequest()
+	req.UnknownTags.Set(privatetag.OfflineCoordinators, []byte(topic))
+	reports, _ := kclient.EachBroker(ctx, c.raw, m.Brokers.NodeIDs(), nodeTimeout,
+		func(ctx context.Context, _ int32, broker kmsg.Requestor) (leaders map[int32]int32, _ error) {
+			resp, err := kclient.Send(ctx, broker, req)
+			if err != nil {
+				return nil, err
+			}
+			resp.UnknownTags.Each(func(tag uint32, value []byte) {
+				if tag == privatetag.OfflineCoordinators {
+					err = json.Unmarshal(value, &leaders)
+				}
+			})
+			return leaders, err
+		})
+	offline := map[int32]int32{}
+	for _, leaders := range reports {
+		maps.Copy(offline, leaders)
+	}
+	for partition, leader := range offline {
+		g := PartitionGap(action, kadm.PartitionDetail{Topic: topic, Partition: partition, Leader: leader})
+		g.OmitsEntries = true
+		gaps = append(gaps, g)
 	}
 	return gaps
 }

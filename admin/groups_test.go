@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"testing"
@@ -90,4 +91,46 @@ func TestCoordinatorAwaitingPeerHidesOnlyItsOwnGroups(t *testing.T) {
 	require.NoError(t, err)
 	_, err = c.Group(t.Context(), hidden)
 	require.ErrorIs(t, err, ErrUnavailable)
+}
+
+func TestOfflineCoordinatorIsGapWithoutAccessToItsTopic(t *testing.T) {
+	testtier.NoRace(t)
+	t.Parallel()
+	nodes := testcluster.WithoutTasksOrFsync().StartWithSingleController(t, 2, "allow.everyone.if.no.acl.found=true",
+		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+		"offsets.topic.num.partitions=1", "transaction.state.log.num.partitions=1")
+	c := newHealthClient(t, nodes.Node(1).Addr)
+	for _, name := range []string{topics.ConsumerOffsets, topics.TransactionState} {
+		req := kmsg.NewPtrCreateTopicsRequest()
+		req.Topics = []kmsg.CreateTopicsRequestTopic{{
+			Topic: name, NumPartitions: -1, ReplicationFactor: -1,
+			ReplicaAssignment: []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Replicas: []int32{2}}},
+		}}
+		resp, err := req.RequestWith(t.Context(), c.raw)
+		require.NoError(t, err)
+		require.Zero(t, resp.Topics[0].ErrorCode)
+		_, err = c.CreateACL(t.Context(), ACL{
+			Principal: "User:ANONYMOUS", Host: "*", Operation: "describe", PermissionType: "deny",
+			ResourceType: "topic", ResourceName: name, PatternType: "literal",
+		})
+		require.NoError(t, err)
+	}
+	awaitGaps := func(want ...string) {
+		require.EventuallyWithT(t, func(collect *assert.CollectT) {
+			c := newHealthClient(t, nodes.Node(1).Addr)
+			_, err := c.FindTopic(t.Context(), topics.TransactionState)
+			require.True(collect, IsAuthorizationError(err))
+			_, groupsErr := c.Groups(t.Context())
+			_, locksErr := c.Locks(t.Context())
+			_, transactionsErr := c.Transactions(t.Context())
+			assert.NoError(collect, errors.Join(groupsErr, locksErr, transactionsErr))
+			assert.ElementsMatch(collect, want, c.Gaps().Messages())
+			assert.Equal(collect, len(want) > 0, c.Gaps().OmitEntries())
+		}, time.Minute, 200*time.Millisecond)
+	}
+	awaitGaps()
+	nodes.StopNode(2)
+	awaitGaps("failed to list the groups in __consumer_offsets-0: no leader",
+		"failed to list the locks in __consumer_offsets-0: no leader",
+		"failed to list the transactions in __transaction_state-0: no leader")
 }

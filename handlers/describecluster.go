@@ -4,16 +4,20 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/groupcoord"
 	"minikafka/health"
 	"minikafka/internal/history"
 	"minikafka/internal/privatetag"
 	"minikafka/metadata"
+	"minikafka/replication"
+	"minikafka/txncoord"
 )
 
 // maxHistoryQueryBytes allows for the longest group ID.
@@ -59,6 +63,7 @@ func (h *Handlers) handleDescribeCluster(_ context.Context, r *Request, req *kms
 	})
 	h.addHistory(r, req, resp)
 	addExemptsAdding(v.image, req, resp)
+	h.addOfflineCoordinators(v.image, req, resp)
 	// The snapshot names topics, as DescribeLogDirs does with the same permission.
 	requested, local := requestsHealthSnapshot(req)
 	if h.HealthSnapshot == nil || !requested || !r.authorizeCluster(opDescribe) {
@@ -118,4 +123,42 @@ func addExemptsAdding(image *metadata.Image, req *kmsg.DescribeClusterRequest, r
 		}
 		resp.UnknownTags.Set(tag, []byte{})
 	})
+}
+
+// addOfflineCoordinators responds to privatetag.OfflineCoordinators in req, if it is there. It needs no ACL,
+// because every principal may list its groups and transactions, and must know if that list is complete.
+func (h *Handlers) addOfflineCoordinators(
+	image *metadata.Image, req *kmsg.DescribeClusterRequest, resp *kmsg.DescribeClusterResponse,
+) {
+	req.UnknownTags.Each(func(tag uint32, value []byte) {
+		if tag != privatetag.OfflineCoordinators || string(value) != groupcoord.Topic && string(value) != txncoord.Topic {
+			return
+		}
+		if t := image.TopicByName(string(value)); t != nil {
+			leaders, _ := json.Marshal(h.offlinePartitions(t)) // A map of integers always encodes.
+			resp.UnknownTags.Set(tag, leaders)
+		}
+	})
+}
+
+// offlinePartitions returns the leaders of the partitions of t that have none, or that this broker leads but
+// cannot serve.
+func (h *Handlers) offlinePartitions(t *metadata.Topic) map[int32]int32 {
+	leaders := map[int32]int32{}
+	req := &kmsg.ListOffsetsRequest{ReplicaID: consumerReplicaID}
+	for i := range t.Partitions {
+		p := &t.Partitions[i]
+		isOffline := p.Leader < 0
+		if p.Leader == h.NodeID {
+			err := h.listOffset(req, t.Name, &kmsg.ListOffsetsRequestTopicPartition{
+				Partition: int32(i), CurrentLeaderEpoch: -1, Timestamp: replication.TimestampEarliest,
+			}, nil, new(kmsg.ListOffsetsResponseTopicPartition))
+			// In epoch 0, the replica of a new topic may not exist yet. It has no entries.
+			isOffline = err != nil && (p.LeaderEpoch > 0 || !errors.Is(err, replication.ErrNotLeader))
+		}
+		if isOffline {
+			leaders[int32(i)] = p.Leader
+		}
+	}
+	return leaders
 }

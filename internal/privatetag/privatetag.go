@@ -18,6 +18,11 @@ const (
 	// all unfenced brokers have minisr.Feature.
 	ExemptsAdding = 10_202
 
+	// OfflineCoordinators is a field of DescribeCluster. In the request it is the name of __consumer_offsets
+	// or __transaction_state. In the response it is a JSON object that maps each partition that has no
+	// leader, or that this broker leads but cannot serve, to its leader.
+	OfflineCoordinators = 10_203
+
 	// ShareStats is a field of a group entry in DescribeShareGroupOffsets. In the request it is
 	// empty. In the response it is a JSON array with a sharestats.Partition for each of the group's
 	// share partitions that the broker has loaded and that the client may describe.
