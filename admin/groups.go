@@ -27,7 +27,7 @@ type Group struct {
 	Coordinator int32  `json:"coordinator"`
 	MemberCount int    `json:"memberCount"` // Number of members, or -1 if unknown.
 	// Lag is the total lag, in offsets, of all partitions that have a committed offset or are
-	// assigned to a member. It is -1 if there are none or one is unavailable. See GroupOffset.Lag.
+	// assigned to a member. It is -1 if there are none or one is unknown. See GroupOffset.Lag.
 	Lag int64 `json:"lag"`
 }
 
@@ -121,7 +121,12 @@ type GroupOffset struct {
 	// upper bound if the consumer started at the end of the log.
 	Lag    int64  `json:"lag"`
 	Member string `json:"member"` // ID of an assigned member, or empty if unassigned.
+
+	isUnavailable bool
 }
+
+// IsUnavailable reports whether Committed is -1 because the coordinator failed to return the offset.
+func (o *GroupOffset) IsUnavailable() bool { return o.isUnavailable }
 
 // GroupDetail describes a group with its members and committed offsets.
 type GroupDetail struct {

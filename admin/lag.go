@@ -69,13 +69,16 @@ func (c *Cluster) describeGroups(ctx context.Context, groups []Group) []*GroupDe
 			names = append(names, g.Name)
 		}
 	}
-	shareErr := c.fillShareGroups(ctx, shared...)
+	// A broker waits for an unresponsive share coordinator for longer than the other groups can.
+	shareCtx, cancel := context.WithTimeout(ctx, nodeTimeout)
+	defer cancel()
+	shareErr := c.fillShareGroups(shareCtx, shared...)
 	for _, d := range shared {
 		if d.MemberCount < 0 {
 			d.describeErr = shareErr
 		}
 		if IsAuthorizationError(d.describeErr) { // See the same case below.
-			d.describeErr = c.fillShareGroups(ctx, d)
+			d.describeErr = c.fillShareGroups(shareCtx, d)
 		}
 	}
 	committed := c.FetchManyOffsets(ctx, names...)
@@ -125,6 +128,7 @@ func (v *GroupDetail) setOffsets(committed kadm.OffsetResponses) {
 				o.Committed = commit.At
 			} else if isOutage(commit.Err) {
 				v.describeErr = commit.Err
+				o.isUnavailable = true
 			}
 			v.Offsets = append(v.Offsets, o)
 		}
@@ -139,7 +143,7 @@ func isOutage(err error) bool {
 }
 
 // fillLag sets the log offsets and lag of the groups' Offsets, and each group's total lag. It records
-// a Gap for each group and partition that is unavailable.
+// a Gap for each group and partition whose lag is unknown.
 func (c *Cluster) fillLag(ctx context.Context, groups ...*GroupDetail) error {
 	set := kadm.TopicsSet{}
 	for _, g := range groups {
@@ -166,7 +170,7 @@ func (c *Cluster) fillLag(ctx context.Context, groups ...*GroupDetail) error {
 			}
 			if !g.setPartitionLag(o, e) {
 				isComplete = false
-				c.RecordGaps(PartitionGap(readOffsetsAction, m.Topics[o.Topic].Partitions[o.Partition]))
+				c.recordUnknownLag(g, o, m.Topics[o.Topic].Partitions[o.Partition])
 			}
 			if o.Lag >= 0 {
 				g.Lag = max(g.Lag, 0) + o.Lag
@@ -179,8 +183,21 @@ func (c *Cluster) fillLag(ctx context.Context, groups ...*GroupDetail) error {
 	return ctx.Err()
 }
 
-// setPartitionLag sets the log offsets and lag of o. It returns false if the lag is unknown because
-// the partition is unavailable.
+// recordUnknownLag records the reason why o, which is the offset of g in p, has no lag.
+func (c *Cluster) recordUnknownLag(g *GroupDetail, o *GroupOffset, p kadm.PartitionDetail) {
+	const action = "compute the lag of group"
+	switch {
+	case g.Type != ShareGroupType || o.HighWatermark < 0:
+		c.RecordGaps(PartitionGap(readOffsetsAction, p))
+	case isOutage(g.describeErr): // The group already has a gap.
+	case o.Committed < 0:
+		c.RecordGaps(Gap{action, g.Name, "a partition has no start offset until a member fetches from it", false})
+	default:
+		c.RecordGaps(Gap{action, g.Name, "the share coordinator has not counted the finished records yet", false})
+	}
+}
+
+// setPartitionLag sets the log offsets and lag of o. It returns false if the lag is unknown.
 func (v *GroupDetail) setPartitionLag(o *GroupOffset, e *partitionStats) bool {
 	o.LogStartOffset = e.logStartOffset
 	o.HighWatermark = e.highWatermark
@@ -190,7 +207,10 @@ func (v *GroupDetail) setPartitionLag(o *GroupOffset, e *partitionStats) bool {
 	case topics.IsLockToken(v.Name, o.Topic):
 		return true
 	case v.Type == ShareGroupType: // The coordinator has computed the lag.
-		return o.Lag >= 0 || o.HighWatermark >= 0
+		if o.Lag < 0 && o.HighWatermark >= 0 && max(position, o.LogStartOffset) >= o.HighWatermark {
+			o.Lag = 0 // No record is left to deliver.
+		}
+		return o.Lag >= 0
 	case position < 0 && o.Member == "":
 		return true
 	case position < 0:

@@ -109,11 +109,19 @@ func (c *Cluster) shareGroupConfigs(ctx context.Context, group string) map[strin
 // diagnoseShareGroup returns findings about a share group's consumers and delivery.
 func (c *Cluster) diagnoseShareGroup(ctx context.Context, g *GroupDetail) ([]Finding, error) {
 	if len(g.Members) == 0 {
-		if g.Lag <= 0 {
+		known := int64(0)
+		for _, o := range g.Offsets {
+			known += max(o.Lag, 0)
+		}
+		if known == 0 {
 			return nil, nil
 		}
+		lag := fmt.Sprint(known)
+		if g.Lag < 0 {
+			lag = "at least " + lag
+		}
 		return []Finding{{
-			fmt.Sprintf("No active consumers: lag is %d", g.Lag),
+			"No active consumers: lag is " + lag,
 			fmt.Sprintf(
 				"The share group has no members. Its consumers have stopped, cannot reach broker %d, or missed heartbeats for longer than share.session.timeout.ms.",
 				g.Coordinator),

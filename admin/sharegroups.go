@@ -55,7 +55,11 @@ func (c *Cluster) fillShareGroups(ctx context.Context, groups ...*GroupDetail) e
 func (v *GroupDetail) setShareOffsets(offsets kadm.ShareOffsets) {
 	starts := kadm.OffsetResponses{}
 	for _, o := range offsets.Sorted() {
-		starts.Add(kadm.OffsetResponse{Offset: kadm.Offset{Topic: o.Topic, Partition: o.Partition, At: o.StartOffset}})
+		start := kadm.OffsetResponse{Offset: kadm.Offset{Topic: o.Topic, Partition: o.Partition, At: o.StartOffset}}
+		if o.StartOffset < 0 { // Otherwise only the lookup of the lag has failed.
+			start.Err = o.Err
+		}
+		starts.Add(start)
 	}
 	v.setOffsets(starts)
 	for i := range v.Offsets {

@@ -99,7 +99,7 @@ func offsetRows(g *admin.GroupDetail) [][]string {
 			consumer = fmt.Sprint(countAssignedMembers(g.Members, o.Topic, o.Partition))
 		}
 		committed := "none"
-		if o.Committed >= 0 {
+		if o.Committed >= 0 || o.IsUnavailable() {
 			committed = formatCount(o.Committed)
 		}
 		rows = append(rows, []string{

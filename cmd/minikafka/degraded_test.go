@@ -40,9 +40,10 @@ import (
 type dependency int
 
 const (
-	allBrokers dependency = 1 << iota
-	partition             // The leader of orders-1.
-	coordinators
+	allBrokers   dependency = 1 << iota
+	partition               // The leader of orders-1.
+	coordinators            // Of groups and transactions.
+	shareCoordinator
 	quorum
 )
 
@@ -50,21 +51,25 @@ const (
 type outage struct {
 	name    string
 	removes dependency
-	// The replicas of orders-1, and of the topics of the coordinators.
-	partitionReplicas, coordinatorReplicas []int32
-	kill, stop                             []int
+	// The replicas of orders-1, of the topics of the coordinators, and of __share_group_state.
+	partitionReplicas, coordinatorReplicas, shareReplicas []int32
+	kill, stop                                            []int
 }
 
 func outages() []outage {
 	ledBy1, ledBy3, only3 := []int32{1, 2, 3}, []int32{3, 1, 2}, []int32{3}
 	return []outage{
-		{"broker down", allBrokers, ledBy3, ledBy3, []int{3}, nil},
-		{"partition offline", allBrokers | partition, only3, ledBy1, []int{3}, nil},
-		{"coordinator offline", allBrokers | coordinators, ledBy3, only3, []int{3}, nil},
+		{"broker down", allBrokers, ledBy3, ledBy3, ledBy3, []int{3}, nil},
+		{"partition offline", allBrokers | partition, only3, ledBy1, ledBy1, []int{3}, nil},
+		{"coordinator offline", allBrokers | coordinators | shareCoordinator, ledBy3, only3, only3, []int{3}, nil},
+		{"share coordinator offline", allBrokers | shareCoordinator, ledBy1, ledBy1, only3, []int{3}, nil},
 		// No controller is left to fence the killed brokers, so they remain leaders.
-		{"no quorum after crashes", allBrokers | quorum | partition | coordinators, ledBy3, ledBy1, []int{2, 3}, nil},
+		{
+			"no quorum after crashes", allBrokers | quorum | partition | coordinators | shareCoordinator,
+			ledBy3, ledBy1, ledBy1, []int{2, 3}, nil,
+		},
 		// The survivor leads every partition, but has too few in-sync replicas.
-		{"no quorum after shutdowns", allBrokers | quorum, ledBy3, ledBy3, nil, []int{2, 3}},
+		{"no quorum after shutdowns", allBrokers | quorum, ledBy3, ledBy3, ledBy3, nil, []int{2, 3}},
 	}
 }
 
@@ -76,6 +81,8 @@ type probe struct {
 	text, json string
 	// needs lists the components without which the result cannot be complete.
 	needs dependency
+	// markedWithout lists the components without which the result must be marked, but still have the fact.
+	markedWithout dependency
 	// never matches a claim that is false in every outage.
 	never string
 }
@@ -127,16 +134,22 @@ func probes() []probe {
 		{command: "doctor", text: `(cluster is healthy)`, json: `(cluster is healthy)`, needs: allBrokers},
 		{command: "export", text: `log.cleaner.backoff.ms: (\d+)`, needs: allBrokers},
 		{command: "export --kinds topics,acls,quotas,users", text: `(?s)orders:.*?partitions: (\d+)`},
-		{command: "group list", path: "groups", text: `billing +\w+ +(\S+)`, json: billingLag, needs: groupData},
+		{
+			command: "group list", path: "groups", text: `billing +\w+ +(\S+)`, json: billingLag, needs: groupData,
+			markedWithout: shareCoordinator,
+		},
 		{
 			command: "group list work",
 			path:    "groups?sort=lag",
 			text:    `workers +\w+ +(\S+)`,
 			json:    workersLag,
-			needs:   groupData,
+			needs:   groupData | shareCoordinator,
 		},
 		{command: "group show billing", path: "groups/billing", text: `lag (\S+),`, json: billingLag, needs: groupData},
-		{command: "group show workers", path: "groups/workers", text: `lag (\S+),`, json: workersLag, needs: groupData},
+		{
+			command: "group show workers", path: "groups/workers", text: `lag (\S+),`, json: workersLag,
+			needs: groupData | shareCoordinator, never: `orders +\d +none`,
+		},
 		{command: "lock check nightly $TOKEN", needs: coordinators},
 		{command: "lock describe nightly", text: `token (\d+)`, json: `"token":(\d+)`, needs: coordinators},
 		{command: "lock list", path: "locks", text: `(nightly)`, json: `(nightly)`, needs: coordinators},
@@ -173,7 +186,7 @@ func probes() []probe {
 		{path: "history?topic=orders", json: latestLag, needs: allBrokers},
 		{path: "topic-configs", json: `(retention.ms)`},
 		{path: "topics/orders/configs", json: `(retention.ms)`},
-		{path: "topics/orders/consumers", json: billingLag, needs: groupData},
+		{path: "topics/orders/consumers", json: billingLag, needs: groupData, markedWithout: shareCoordinator},
 		{path: "topics/orders/diagnostics", needs: partition},
 		{path: "topics/orders/export", json: lastRecord, needs: partition},
 		{path: "topics/orders/messages?limit=200", json: lastRecord, needs: partition},
@@ -451,7 +464,9 @@ func (o *outage) verifyReads(t *testing.T, stateFile string) {
 			return true
 		}
 		// With a quorum, a read that needs none of the missing components must succeed.
-		return (reads[i].needs|quorum)&o.removes != 0 || !r.failed && !r.isMarked()
+		match := reads[i].fact.FindStringSubmatch(r.output)
+		return (reads[i].needs|quorum)&o.removes != 0 || !r.failed && match != nil && match[1] == healthy[i] &&
+			r.isMarked() == (reads[i].markedWithout&o.removes != 0)
 	})
 }
 
@@ -468,7 +483,7 @@ func (o *outage) populate(t *testing.T, addr string) *kgo.Client {
 		"payments":              {{1, 2, 3}},
 		topics.ConsumerOffsets:  {o.coordinatorReplicas},
 		topics.TransactionState: {o.coordinatorReplicas},
-		topics.ShareGroupState:  {o.coordinatorReplicas},
+		topics.ShareGroupState:  {o.shareReplicas},
 	} {
 		topic := kmsg.CreateTopicsRequestTopic{Topic: name, NumPartitions: -1, ReplicationFactor: -1}
 		for p, replicas := range assignment {

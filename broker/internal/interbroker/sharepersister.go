@@ -207,7 +207,7 @@ func (c *shareStateCall) complete(resp sharecoord.Response) {
 	if c.deadline.IsZero() {
 		c.deadline = now.Add(shareStateTimeout)
 	}
-	if c.isCanceled() || !now.Before(c.deadline) {
+	if c.isCanceled() || !now.Before(c.deadline) || c.isSummaryOfOfflinePartition() {
 		c.done(sharecoord.Response{
 			Err: protocol.NewAPIError(
 				kerr.CoordinatorNotAvailable, "The share coordinator is not available: %s", resp.Err.Text,
@@ -217,6 +217,13 @@ func (c *shareStateCall) complete(resp sharecoord.Response) {
 	}
 	c.backoff = min(max(2*c.backoff, minShareStateBackoff), maxShareStateBackoff)
 	c.persister.clock.AfterFunc(c.backoff, c.attempt)
+}
+
+// isSummaryOfOfflinePartition reports whether the call reads a summary from a partition without a leader. Such
+// an outage can last, and DescribeShareGroupOffsets must still return the other partitions and groups in time.
+func (c *shareStateCall) isSummaryOfOfflinePartition() bool {
+	t := c.persister.opts.Image().TopicByName(sharecoord.Topic)
+	return c.Operation == sharecoord.ReadSummary && t != nil && t.Partitions[c.Key.PartitionIn(t)].Leader < 0
 }
 
 func (c *shareStateCall) isRetriable(code *kerr.Error) bool {
