@@ -163,8 +163,12 @@ func (c *Cluster) diagnoseOpenTransactions(
 	blockers := map[partitionKey]kadm.DescribedProducer{}
 	var ids []int64
 	for _, p := range described.SortedProducers() {
-		if p.CurrentTxnStartOffset >= 0 && p.CurrentTxnStartOffset == stats[p.Topic][p.Partition].lastStableOffset {
-			blockers[partitionKey{p.Topic, p.Partition}] = p
+		// DeleteRecords can raise the last stable offset above the start of the oldest open transaction.
+		key := partitionKey{p.Topic, p.Partition}
+		oldest, found := blockers[key]
+		if start := p.CurrentTxnStartOffset; start >= 0 && start <= stats[p.Topic][p.Partition].lastStableOffset &&
+			(!found || start < oldest.CurrentTxnStartOffset) {
+			blockers[key] = p
 			ids = append(ids, p.ProducerID)
 		}
 	}
@@ -194,7 +198,7 @@ func (c *Cluster) diagnoseOpenTransactions(
 		for _, p := range t.Partitions {
 			if producer, ok := blockers[partitionKey{t.Topic, p}]; ok {
 				findings = append(findings,
-					describeBlockingTransaction(producer, transactions, stats[t.Topic][p].highWatermark, allListed))
+					describeBlockingTransaction(producer, transactions, stats[t.Topic][p], allListed))
 			}
 		}
 	}
@@ -204,11 +208,11 @@ func (c *Cluster) diagnoseOpenTransactions(
 // describeBlockingTransaction returns the finding for the open transaction of p. allListed is false if
 // transactions may lack some coordinators.
 func describeBlockingTransaction(
-	p kadm.DescribedProducer, transactions kadm.DescribedTransactions, highWatermark int64, allListed bool,
+	p kadm.DescribedProducer, transactions kadm.DescribedTransactions, offsets *partitionStats, allListed bool,
 ) Finding {
 	f := Finding{
 		Problem: fmt.Sprintf("%s-%d: consumers with isolation.level=read_committed are blocked at offset %d, %d behind the high watermark",
-			p.Topic, p.Partition, p.CurrentTxnStartOffset, highWatermark-p.CurrentTxnStartOffset),
+			p.Topic, p.Partition, offsets.lastStableOffset, offsets.highWatermark-offsets.lastStableOffset),
 	}
 	abort := fmt.Sprintf("kafka-transactions abort --topic %s --partition %d --start-offset %d",
 		p.Topic, p.Partition, p.CurrentTxnStartOffset)

@@ -34,8 +34,8 @@ type OffsetChange struct {
 }
 
 // ResetGroupOffsets commits new offsets in one request and returns the changes. It returns
-// ErrRejected if the group has members, ErrNotFound if the group, a topic or a partition does not
-// exist, and ErrUnavailable if a partition's target offset cannot be resolved.
+// ErrRejected if the group has members or the offset is a lock's fencing token, ErrNotFound if the group,
+// a topic or a partition does not exist, and ErrUnavailable if a partition's target offset cannot be resolved.
 func (c *Cluster) ResetGroupOffsets(ctx context.Context, group string, reset OffsetReset) ([]OffsetChange, error) {
 	if reset.To != "" && reset.ShiftBy != 0 {
 		return nil, Errorf(ErrInvalidArgument, "an offset reset takes either a position or a shift, not both")
@@ -59,6 +59,9 @@ func (c *Cluster) ResetGroupOffsets(ctx context.Context, group string, reset Off
 	changes := []OffsetChange{}
 	offsets := kadm.Offsets{}
 	for _, topic := range reset.Topics {
+		if err := g.checkResettable(topic, reset); err != nil {
+			return nil, err
+		}
 		planned, err := c.planOffsetReset(ctx, topic, committed[topic], reset)
 		if err != nil {
 			return nil, err
@@ -75,6 +78,21 @@ func (c *Cluster) ResetGroupOffsets(ctx context.Context, group string, reset Off
 		return changes, c.alterShareOffsets(ctx, g.Name, offsets)
 	}
 	return changes, MutationError(c.CommitAllOffsets(ctx, g.Name, offsets), "")
+}
+
+// checkResettable returns an error if reset must not change the group's offsets for a topic.
+func (v *GroupDetail) checkResettable(topic string, reset OffsetReset) error {
+	if topics.IsLockToken(v.Name, topic) {
+		return Errorf(ErrRejected, "this offset is a lock's fencing token; only acquiring the lock may change it")
+	}
+	for _, o := range v.Offsets {
+		isSelected := o.Topic == topic && (len(reset.Partitions) == 0 || slices.Contains(reset.Partitions, o.Partition))
+		if isSelected && reset.ShiftBy != 0 && o.IsUnavailable() {
+			return Errorf(ErrUnavailable, "the group's offset in %s-%d is unavailable; no offsets were changed",
+				topic, o.Partition)
+		}
+	}
+	return nil
 }
 
 // findGroupToReset returns the inactive group that reset applies to, which may be a new one.

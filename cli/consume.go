@@ -24,6 +24,7 @@ import (
 	"minikafka/admin"
 	"minikafka/internal/humanize"
 	"minikafka/internal/kclient"
+	"minikafka/lock"
 )
 
 // topicDiscoveryInterval is how often --follow looks for new topics and partitions.
@@ -129,6 +130,9 @@ func (c *consumeCmd) parseSelection() (err error) {
 		return usageError("--from-beginning conflicts with --offset")
 	case c.follow && c.until != "newest":
 		return usageError("--until cannot be combined with --follow")
+	case strings.HasPrefix(cmp.Or(c.group, c.share.group), lock.GroupPrefix):
+		return usageError("group %s belongs to a lock and stores its fencing token; choose another name",
+			cmp.Or(c.group, c.share.group))
 	case len(c.partitions) > 0 && c.group != "":
 		return usageError("--partition %s cannot be combined with --group", humanize.IDs(c.partitions, ","))
 	case len(c.partitions) > 0 && c.regex:
@@ -391,7 +395,7 @@ func (c *consumeCmd) consumePartition(topic string, p int32, end int64) error {
 		// The remaining offsets are blocked by an open transaction or were removed by compaction.
 		if next == offsets[p] {
 			if c.readCommitted && resp.LastStableOffset <= next && next < resp.HighWatermark && !c.follow {
-				c.reportOpenTransaction(topic, p, end)
+				c.reportOpenTransaction(topic, p, resp.LastStableOffset, end)
 			}
 			return nil
 		}
@@ -406,11 +410,11 @@ func (c *consumeCmd) consumePartition(topic string, p int32, end int64) error {
 
 // reportOpenTransaction warns that partition p cannot be read up to offset end, and sets isIncomplete.
 // A group resumes at the blocked offset, so its output is never incomplete.
-func (c *consumeCmd) reportOpenTransaction(topic string, p int32, end int64) {
+func (c *consumeCmd) reportOpenTransaction(topic string, p int32, lastStableOffset, end int64) {
 	start := c.offsets[topic][p]
 	_, _ = fmt.Fprintf(c.stderr,
 		"warning: an open transaction blocks %s-%d at offset %d; to read past it, "+
-			"use --isolation-level read_uncommitted\n", topic, p, start)
+			"use --isolation-level read_uncommitted\n", topic, p, lastStableOffset)
 	if c.group == "" && !c.isIncomplete {
 		c.isIncomplete = !c.hasOnlyOpenRecords(topic, p, start, end)
 	}

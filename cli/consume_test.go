@@ -2,10 +2,12 @@ package cli
 
 import (
 	"io"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -65,4 +67,32 @@ func TestConsumeFailsIfOpenTransactionWithholdsOtherRecords(t *testing.T) {
 	require.Equal(t, printed, consume("-n", "1"))
 	require.Equal(t, printed, consume("--group", "billing"))
 	require.Equal(t, "refund\n", consume("--follow", "-n", "1"))
+}
+
+func TestBlockedOffsetIsLastStableOffset(t *testing.T) {
+	s := startBrokerAndCLI(t)
+	s.run("", "topic", "create", "orders", "-p", "1")
+	producer := beginTransaction(s, "payments", "orders")
+	require.NoError(t, producer.ProduceSync(t.Context(), kgo.StringRecord("b"), kgo.StringRecord("c")).FirstErr())
+	assert.Contains(t, s.run("", "consume", "orders", "--offset", "-1"), "blocks orders-0 at offset 0;")
+
+	require.NotContains(t, s.run("", "topic", "trim", "orders", "--before", "1"), "status")
+	assert.Regexp(t, `(?s)blocked at offset 1, 2 behind.*"payments"`, s.run("", "topic", "show", "orders"))
+}
+
+func TestFencingTokenCannotBeChangedAsOffset(t *testing.T) {
+	s := startBrokerAndCLI(t)
+	for range 2 {
+		require.Empty(t, s.run("", "lock", "run", "job", "--ttl", "5m", "--", "true"))
+	}
+	for _, line := range []string{
+		"group reset minikafka.lock.job --to 0",
+		"group reset minikafka.lock.job --shift-by -1",
+		"group reset minikafka.lock.new --create --to latest --topic __minikafka_locks",
+		"group delete-offsets minikafka.lock.job --topic __minikafka_locks",
+		"consume __minikafka_locks --group minikafka.lock.job",
+	} {
+		assert.Regexp(t, `(?s)fencing token.*status`, s.run("", strings.Fields(line)...), line)
+	}
+	require.Contains(t, s.run("", "lock", "describe", "job", "-o", "json"), `"token": 1,`)
 }
