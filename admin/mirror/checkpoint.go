@@ -385,6 +385,8 @@ type offsetCopier struct {
 	copied groupOffsets
 	// sinceMs identifies, by topic, the mirror state in which the offsets were copied.
 	sinceMs map[string]int64
+	// rechecks selects the groups that forgetLostOffsets reads.
+	rechecks rotation
 }
 
 // forgetChangedTopics discards the copied offsets of the topics whose state has changed. A local
@@ -403,6 +405,36 @@ func (oc *offsetCopier) forgetChangedTopics(included []*topic) {
 		})
 	}
 	oc.sinceMs = current
+}
+
+// maxRecheckedGroups is the number of groups that one call of forgetLostOffsets reads, unless the rotation
+// needs more.
+const maxRecheckedGroups = 1000
+
+// forgetLostOffsets discards the copied offsets that have since been deleted, lowered or expired in this
+// cluster, so that copy commits them again although the source's are unchanged. It keeps those that it cannot
+// read: a later call checks them, and an idle group must not block the checkpoints.
+func (oc *offsetCopier) forgetLostOffsets(ctx context.Context) {
+	oc.rechecks.budget = maxRecheckedGroups
+	groups := oc.copied.groups()
+	isDue := oc.rechecks.next(slices.Collect(maps.Keys(groups)))
+	for _, isShare := range []bool{false, true} { // They depend on different coordinators.
+		due := maps.Clone(groups)
+		maps.DeleteFunc(due, func(name string, g listedGroup) bool {
+			return !isDue[name] || g.isShare != isShare || len(oc.copied[name]) == 0
+		})
+		ctx, cancel := context.WithTimeout(ctx, oc.local.shortTimeout())
+		local, _, err := oc.local.fetchOffsets(ctx, due)
+		if cancel(); err != nil {
+			continue
+		}
+		for group := range due {
+			maps.DeleteFunc(oc.copied[group], func(tp topicPartition, o committedOffset) bool {
+				current, exists := local[group][tp]
+				return !exists || current.offset < o.offset
+			})
+		}
+	}
 }
 
 // copy commits the offsets of the included topics. Unless recommit is set, it skips the groups whose

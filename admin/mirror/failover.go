@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -60,8 +61,9 @@ type FailoverOptions struct {
 }
 
 // Failover makes mirror topics writable without contacting the source. It moves the groups that have read
-// further in the copies back to the offsets of the last checkpoint, and aborts the open transactions. Each
-// topic becomes writable as soon as all of its partitions are ready.
+// further in the copies back to the offsets of the last checkpoint, restores that checkpoint's offsets where a
+// group has none, and aborts the open transactions. Each topic becomes writable as soon as all of its
+// partitions are ready.
 //
 // It returns admin.ErrRejected if such a group has members, and also had members in the source.
 func (a *Admin) Failover(ctx context.Context, name string, opts FailoverOptions) (*SwitchResult, error) {
@@ -136,7 +138,7 @@ func (a *Admin) Failover(ctx context.Context, name string, opts FailoverOptions)
 			return nil, err
 		}
 	}
-	if result.Topics, err = a.stop(ctx, name, topics, before); err == nil {
+	if err = a.stop(ctx, result, topics, before); err == nil {
 		checkStopped()
 	}
 	return result, err
@@ -214,12 +216,24 @@ func failoverWarnings(topics []*topic, reports leaderReports, state *syncState, 
 	return warnings
 }
 
-// stop moves the topics through Stopping to Stopped. before holds the source's high watermarks.
-func (a *Admin) stop(ctx context.Context, name string, topics []*topic, before leaderReports) ([]StoppedTopic, error) {
+// stop makes the topics writable, and adds them and any warnings to result. before holds the source's high
+// watermarks.
+func (a *Admin) stop(ctx context.Context, result *SwitchResult, topics []*topic, before leaderReports) error {
 	// Truncating has no other successor than Mirroring, and completing it needs no source.
-	if err := a.finishTruncation(ctx, withState(topics, mirrorspec.Truncating)); err != nil {
-		return nil, err
+	warnings, err := a.finishTruncation(ctx, withState(topics, mirrorspec.Truncating))
+	if result.Warnings = append(result.Warnings, warnings...); err == nil {
+		result.Topics, err = a.stopCopying(ctx, result.Name, topics, before)
 	}
+	if err != nil && len(warnings) > 0 { // A rerun cannot name the groups again.
+		return fmt.Errorf("%w\nBefore the failure: %s", err, strings.Join(warnings, "; "))
+	}
+	return err
+}
+
+// stopCopying moves the topics through Stopping to Stopped.
+func (a *Admin) stopCopying(
+	ctx context.Context, name string, topics []*topic, before leaderReports,
+) ([]StoppedTopic, error) {
 	if err := a.changeState(
 		ctx, withState(topics, mirrorspec.Mirroring, mirrorspec.Paused), mirrorspec.Stopping,
 	); err != nil {

@@ -106,7 +106,8 @@ func TestPromoteRejectsCopyThatLacksPrefixUntilResync(t *testing.T) {
 	_, _, topics, err := west.load(west.ctx, testMirror, nil)
 	require.NoError(t, err)
 	require.NoError(t, west.changeState(west.ctx, topics, mirrorspec.Truncating))
-	require.NoError(t, west.finishTruncation(west.ctx, topics))
+	_, err = west.finishTruncation(west.ctx, topics)
+	require.NoError(t, err)
 	for _, opts := range []PromoteOptions{{DryRun: true}, {}, {Reverse: true}} {
 		_, err = west.Promote(west.ctx, testMirror, opts)
 		require.ErrorIs(t, err, admin.ErrRejected)

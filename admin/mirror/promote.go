@@ -160,10 +160,11 @@ func (a *Admin) Promote(ctx context.Context, name string, opts PromoteOptions) (
 		reports = leaderReports{} // The lags are reported as unknown.
 	}
 	// From here on a topic may be writable, so an error must leave the source frozen.
-	if result.Topics, err = a.stop(ctx, name, topics, reports); err != nil {
+	result.Warnings = p.warnings
+	if err = a.stop(ctx, result, topics, reports); err != nil {
 		return nil, err
 	}
-	if result.Warnings = p.warnings; final != nil && !p.isForced {
+	if final != nil && !p.isForced {
 		result.RPOSeconds = new(0.0)
 		result.CheckpointTime = final.time
 	}

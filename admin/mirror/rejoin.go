@@ -668,14 +668,15 @@ func (l *link) startTruncation(ctx context.Context, pairs []rejoinPair, result *
 }
 
 // finishTruncation waits until the topics in Truncating are truncated, and moves them to Mirroring.
-func (a *Admin) finishTruncation(ctx context.Context, topics []*topic) error {
+// It returns the warnings of settleTruncation, also with an error.
+func (a *Admin) finishTruncation(ctx context.Context, topics []*topic) (warnings []string, err error) {
 	if len(topics) == 0 {
-		return nil
+		return nil, nil
 	}
-	if _, err := a.settleTruncation(ctx, topics, nil); err != nil {
-		return err
+	if warnings, err = a.settleTruncation(ctx, topics, nil); err != nil {
+		return warnings, err
 	}
-	return a.changeState(ctx, topics, mirrorspec.Mirroring)
+	return warnings, a.changeState(ctx, topics, mirrorspec.Mirroring)
 }
 
 // settleTruncation waits until the topics are truncated and their group offsets are clamped. It returns warnings

@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/internal/kclient"
+	"minikafka/internal/mirrorspec"
 )
 
 // The start offset of a share group does not describe its position: the group also keeps the acknowledgments
@@ -50,7 +51,9 @@ func hasAcknowledgments(partitions map[topicPartition]committedOffset) bool {
 //	high watermark - max(start offset + acknowledged, log start offset).
 //
 // The high watermarks are read before the lags and the log start offsets after them, so that appends and
-// deletions can only lower a count. The lag is negative if acknowledged records were truncated.
+// deletions can only lower a count. The lag is negative if acknowledged records were truncated. A lag
+// of -1 also means that it is unknown, as in a state that Apache Kafka 4.1 wrote, so it counts only in a topic
+// that is being truncated.
 func (c *cluster) countAcknowledged(ctx context.Context, offsets groupOffsets, topics map[string]*topic) error {
 	shared := offsets.shareOffsetsIn(topics)
 	if len(shared) == 0 {
@@ -74,7 +77,9 @@ func (c *cluster) countAcknowledged(ctx context.Context, offsets groupOffsets, t
 	_, err = c.describeShareOffsets(ctx, slices.Sorted(maps.Keys(shared)),
 		func(group string, tp topicPartition, o committedOffset, lag int64) {
 			if end, ok := ends[tp]; ok {
-				o.acknowledged = max(0, end-lag-o.offset)
+				if lag != -1 || topics[tp.topic].hasState(mirrorspec.Truncating) {
+					o.acknowledged = max(0, end-lag-o.offset)
+				}
 				current.set(group, tp, o)
 			}
 		})

@@ -15,6 +15,7 @@ import (
 
 	"minikafka/admin"
 	"minikafka/internal/kclient"
+	"minikafka/internal/mirrorspec"
 	"minikafka/internal/testcluster"
 )
 
@@ -167,4 +168,46 @@ func TestFailbackDiscardsAcknowledgmentsOfTruncatedRecords(t *testing.T) {
 	east.failBack(west)
 	east.awaitEnd(4)
 	east.consumeShare("local", "c", "d")
+}
+
+func TestUnknownShareLagIsNotCountedAsAcknowledgments(t *testing.T) {
+	_, west := startSharePair(t)
+	_, _, topics, err := west.load(west.ctx, testMirror, nil)
+	require.NoError(t, err)
+	// A state that Apache Kafka 4.1 has written has no delivery complete count. Only a write that raises the
+	// start offset can remove it.
+	west.commitAs("workers", 0, true)
+	req := kmsg.NewPtrWriteShareGroupStateRequest()
+	req.GroupID = "workers"
+	req.Topics = []kmsg.WriteShareGroupStateRequestTopic{{
+		TopicID: topics[0].id,
+		Partitions: []kmsg.WriteShareGroupStateRequestTopicPartition{{
+			StateEpoch: 1000, LeaderEpoch: 1000, StartOffset: 1, DeliveryCompleteCount: -1,
+		}},
+	}}
+	resp, err := req.RequestWith(west.ctx, west.client.SeedBrokers()[0])
+	require.NoError(t, err)
+	require.Zero(t, resp.Topics[0].Partitions[0].ErrorCode)
+	_, lag, err := readShareOffset(west.ctx, west.client, "workers")
+	require.NoError(t, err)
+	require.EqualValues(t, -1, lag)
+	require.NotContains(t, west.failoverWarnings(FailoverOptions{DryRun: true}), "workers")
+}
+
+func TestFailoverNamesShareGroupsThatInterruptedTruncationResets(t *testing.T) {
+	_, west := startPair(t, "a", "b")
+	_, err := west.Alter(west.ctx, testMirror, func(def *mirrorspec.Mirror) { def.Groups = "other" }, nil, false)
+	require.NoError(t, err)
+	west.failOver("orders")
+	west.produce(west.client, "drill")
+	west.commitAs("local", 2, true)
+	west.consumeShare("local", "drill")
+	_, _, topics, err := west.load(west.ctx, testMirror, nil)
+	require.NoError(t, err)
+	require.NoError(t, west.writeStates(west.ctx, topics, func(t *topic) mirrorspec.Topic {
+		spec := t.spec.WithState(mirrorspec.Truncating, time.Now())
+		spec.Cuts = []int64{2}
+		return spec
+	}))
+	require.Contains(t, west.failoverWarnings(FailoverOptions{}), "were reset: local")
 }

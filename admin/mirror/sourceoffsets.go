@@ -26,6 +26,8 @@ import (
 //     A committed offset above the stored one is therefore not a copy, unless the source has since lowered
 //     it or an interrupted promotion has committed it.
 //   - A stored offset only lowers a committed one, so an outdated entry can repeat records but skips none.
+//   - A stored offset also replaces a missing one, with which a consumer could skip to the end of the log.
+//   - An entry is removed only on evidence that the source has deleted its offsets.
 
 const (
 	// maxOffsetsBatchBytes keeps a batch of entries far below the default of max.message.bytes.
@@ -102,8 +104,37 @@ func topicsByName(topics []*topic) map[string]*topic {
 	return byName
 }
 
-// listsAllGroups reports whether a selected group that c lacks has been deleted. ListGroups also omits the
-// groups of an unavailable coordinator partition, so a listing counts only if it follows the last outage.
+// deletedGroups returns the groups with stored offsets that c lacks because the source has deleted them or the
+// mirror no longer selects them. The coordinator of a group must confirm its deletion, because Apache Kafka
+// does not show an outage to a principal that may not describe __consumer_offsets.
+func (s *syncer) deletedGroups(ctx context.Context, c *checkpoint) map[string]bool {
+	deleted := map[string]bool{}
+	unlisted := groupList{}
+	for _, e := range s.state.sourceOffsets {
+		switch _, isListed := c.groups[e.Group]; {
+		case isListed:
+		case s.def.Groups == NoGroups || !s.selector.selectsGroup(e.Group):
+			deleted[e.Group] = true
+		default:
+			unlisted[e.Group] = listedGroup{isShare: e.IsShare || unlisted[e.Group].isShare}
+		}
+	}
+	if len(unlisted) == 0 || time.Now().Before(s.confirmAt) || !s.listsAllGroups(ctx, c) {
+		return deleted
+	}
+	ctx, cancel := context.WithTimeout(ctx, s.source.shortTimeout())
+	defer cancel()
+	offsets, denied, err := s.source.fetchOffsets(ctx, unlisted)
+	for group := range unlisted {
+		if deleted[group] = err == nil && offsets[group] == nil && !slices.Contains(denied, group); !deleted[group] {
+			s.confirmAt = time.Now().Add(s.timers.topicSync) // A request that times out delays the checkpoint.
+		}
+	}
+	return deleted
+}
+
+// listsAllGroups reports whether no outage is known that hides groups from c. ListGroups omits the groups of
+// an unavailable coordinator partition, so a listing counts only if it follows the last outage.
 func (s *syncer) listsAllGroups(ctx context.Context, c *checkpoint) bool {
 	if c.groupsTime.Before(s.coordinatorGapAt) {
 		return false
@@ -124,14 +155,14 @@ func (s *syncer) storeSourceOffsets(ctx context.Context, c *checkpoint, local *s
 	stored := s.state.sourceOffsets
 	changes := c.sourceOffsets(s.name, included)
 	isIncluded := topicsByName(included)
-	listsAllGroups := sync.OnceValue(func() bool { return s.listsAllGroups(ctx, c) })
+	deletedGroups := sync.OnceValue(func() map[string]bool { return s.deletedGroups(ctx, c) })
 	for key, old := range stored {
 		_, isListed := c.groups[old.Group]
 		switch next := changes[key]; {
 		case old.equal(next):
 			delete(changes, key)
 		case next != nil || len(c.watermarks) == 0:
-		case !isListed && local.topics[old.Topic] != nil && !listsAllGroups():
+		case !isListed && local.topics[old.Topic] != nil && !deletedGroups()[old.Group]:
 		case !isListed, local.topics[old.Topic] == nil, isIncluded[old.Topic] != nil && c.watermarks[old.Topic] != nil:
 			changes[key] = nil
 		}
@@ -148,7 +179,7 @@ func (s *syncer) storeSourceOffsets(ctx context.Context, c *checkpoint, local *s
 			}
 			// A failed write may still take effect, so the next checkpoint must not skip the entry.
 			known := cmp.Or(e, stored[key])
-			stored[key] = &sourceOffsets{Group: known.Group, Topic: known.Topic}
+			stored[key] = &sourceOffsets{Group: known.Group, Topic: known.Topic, IsShare: known.IsShare}
 			if size > maxOffsetsBatchBytes {
 				break
 			}
@@ -174,6 +205,9 @@ type rewindPlan struct {
 	// members in the source, so its local consumers may be a test.
 	moved, contended []string
 	unknown          []string // The groups with a local offset for which the source has no known offset.
+	// missing holds the source's offsets for the partitions in which a group has none. It is nil if empty.
+	missing groupOffsets
+	behind  []string // The groups without members that have a lower offset than the source.
 }
 
 // sourceLimits returns the source's offsets in the topics, and the groups that had members in the source.
@@ -231,6 +265,60 @@ func planRewind(
 	return plan
 }
 
+// planRestore sets missing and behind. It skips the groups that are not in selected.
+func (p *rewindPlan) planRestore(reports leaderReports, selected groupList, local, limits groupOffsets) {
+	missing := groupOffsets{}
+	for _, group := range slices.Sorted(maps.Keys(selected)) {
+		isBehind := false
+		for tp, limit := range limits[group] {
+			logStart := int64(0)
+			if r := reports[tp]; r != nil && r.HighWatermark >= 0 { // A truncation may have shortened the copy.
+				limit = limit.limitedTo(r.HighWatermark)
+				logStart = r.LogStartOffset
+			}
+			o, exists := local[group][tp]
+			if !exists {
+				missing.set(group, tp, limit)
+			}
+			isBehind = isBehind || exists && max(o.offset, logStart) < limit.offset
+		}
+		if isBehind && !selected[group].hasMembers {
+			p.behind = append(p.behind, group)
+		}
+	}
+	if len(missing) > 0 {
+		p.missing = missing
+	}
+}
+
+// restoreOffsets commits the missing offsets, and returns warnings that name the groups. A failure does not
+// stop a failover, because a cluster may be unable to store the offsets of share groups at all.
+func (c *cluster) restoreOffsets(ctx context.Context, missing groupOffsets, dryRun bool) (warnings []string) {
+	outcome := "would be restored"
+	var active []string
+	var failed map[string]error
+	if !dryRun {
+		outcome = "were restored"
+		active, failed = c.commitOffsets(ctx, missing)
+	}
+	restored := slices.DeleteFunc(slices.Sorted(maps.Keys(missing)), func(group string) bool {
+		return failed[group] != nil || slices.Contains(active, group)
+	})
+	if len(restored) > 0 {
+		warnings = append(warnings,
+			"these groups lacked offsets of the source in this cluster, which "+outcome+": "+listNames(restored))
+	}
+	const lacking = "these groups lack offsets of the source, and start at their auto.offset.reset in those partitions"
+	if len(active) > 0 {
+		warnings = append(warnings, lacking+", because they have members or another type here: "+listNames(active))
+	}
+	if len(failed) > 0 {
+		warnings = append(warnings, fmt.Sprintf("%s unless you run minikafka group reset: %s: %v",
+			lacking, listNames(slices.Sorted(maps.Keys(failed))), firstError(failed)))
+	}
+	return warnings
+}
+
 // offsetsAhead returns a group's local offsets in the topics whose position exceeds a limit, lowered to that
 // limit. It reports whether one of the offsets in the topics has no limit.
 func offsetsAhead(
@@ -265,6 +353,7 @@ func (p *rewindPlan) warnings(dryRun bool) (warnings []string) {
 	add(slices.Concat(p.contended, p.moved),
 		"these groups have read further in this cluster than in the source, and keep their offsets because they "+
 			"have members here")
+	add(p.behind, "these groups have lower offsets in this cluster than in the source, and repeat records")
 	add(p.unknown,
 		"these groups keep offsets for which the source has no known offset; if they also ran in the source, check "+
 			"their offsets before you start them")
@@ -329,7 +418,11 @@ func (r rewind) run(ctx context.Context) (warnings []string, err error) {
 				"Stop those consumers and run the command again, which moves the groups back; "+
 				"--force keeps their offsets", listNames(plan.contended))
 	}
-	return append(plan.warnings(r.dryRun), r.local.resetShareGroups(ctx, plan.resets, r.dryRun)...), nil
+	return slices.Concat(
+		plan.warnings(r.dryRun),
+		r.local.resetShareGroups(ctx, plan.resets, r.dryRun),
+		r.local.restoreOffsets(ctx, plan.missing, r.dryRun),
+	), nil
 }
 
 func (r rewind) plan(ctx context.Context) (*rewindPlan, error) {
@@ -363,6 +456,14 @@ func (r rewind) plan(ctx context.Context) (*rewindPlan, error) {
 	}
 	plan := planRewind(topics, r.reports, groups, local, r.offsets)
 	plan.unknown = append(plan.unknown, denied...)
+	limits, _ := sourceLimits(topics, r.reports, r.offsets)
+	selected := groupList{}
+	for group := range limits {
+		if isSelected(group) && !slices.Contains(denied, group) {
+			selected[group] = groups[group]
+		}
+	}
+	plan.planRestore(r.reports, selected, local, limits)
 	return plan, nil
 }
 

@@ -297,3 +297,77 @@ func TestUnlistedGroupIsKeptWhileCoordinatorIsUnavailable(t *testing.T) {
 		assert.Empty(c, sync.state.sourceOffsets)
 	})
 }
+
+// The broker gives no evidence of the outage here, like Apache Kafka to a principal that may not describe
+// __consumer_offsets.
+func TestUnlistedGroupIsKeptUntilItsCoordinatorConfirmsDeletion(t *testing.T) {
+	east, west := startPair(t, "a")
+	east.commit(1)
+	sync := west.newSyncer(kgo.RetryTimeout(100 * time.Millisecond))
+	sync.source.timeout = time.Minute
+	sync.timers.topicSync = 0
+	west.awaitCovered(sync)
+	_, err := kadm.NewClient(east.client).DeleteGroup(east.ctx, "billing")
+	require.NoError(t, err)
+	remove := east.InjectFault(testcluster.Fault{API: "OffsetFetch", Error: "COORDINATOR_NOT_AVAILABLE"})
+	west.runCheckpoint(sync)
+	require.Len(t, sync.state.sourceOffsets, 1)
+	remove()
+	west.eventually(func(c *assert.CollectT) {
+		west.runCheckpoint(sync)
+		assert.Empty(c, sync.state.sourceOffsets)
+	})
+}
+
+// localOffsetChanges returns ways to change the copied offsets of the groups billing and workers.
+func localOffsetChanges() map[string]func(*site) {
+	return map[string]func(*site){
+		"delete offsets": func(s *site) {
+			for _, group := range []string{"billing", "workers"} {
+				_, err := admin.NewCluster(s.client).DeleteGroupOffsets(s.ctx, group, "orders", nil, false)
+				require.NoError(s.t, err)
+			}
+		},
+		"delete groups": func(s *site) {
+			for _, group := range []string{"billing", "workers"} {
+				require.NoError(s.t, admin.NewCluster(s.client).DeleteInactiveGroup(s.ctx, group))
+			}
+		},
+		"reset": func(s *site) {
+			s.commit(1)
+			s.commitAs("workers", 1, true)
+		},
+	}
+}
+
+func TestChangedOffsetsOfIdleGroupsAreRestored(t *testing.T) {
+	for name, change := range localOffsetChanges() {
+		t.Run(name, func(t *testing.T) {
+			east, west := startPair(t, "a", "b", "c")
+			east.commit(2)
+			east.commitAs("workers", 2, true)
+			sync := west.newSyncer()
+			sync.timers.topicSync = 0
+			west.awaitCovered(sync)
+			offsets := func() []int64 {
+				return []int64{west.groupOffset("billing", false), west.groupOffset("workers", true)}
+			}
+			change(west)
+			west.runCheckpoint(sync)
+			assert.Equal(t, []int64{2, 2}, offsets(), "after a checkpoint")
+
+			west.commit(2)
+			west.commitAs("workers", 2, true)
+			change(west)
+			if name == "reset" {
+				require.Contains(t, west.failoverWarnings(FailoverOptions{}), "repeat records: billing, workers")
+				require.Equal(t, []int64{1, 1}, offsets())
+				return
+			}
+			require.Contains(t, west.failoverWarnings(FailoverOptions{DryRun: true}), "would be restored: billing")
+			require.Equal(t, []int64{0, 0}, offsets())
+			require.Contains(t, west.failoverWarnings(FailoverOptions{}), "were restored: billing, workers")
+			require.Equal(t, []int64{2, 2}, offsets())
+		})
+	}
+}

@@ -61,6 +61,7 @@ type syncer struct {
 	tracker     checkpointTracker
 	copier      offsetCopier
 	recommitAt  time.Time
+	recheckAt   time.Time // When to look for copied offsets that this cluster has lost.
 	copyError   error
 	deletions   heldDeletions
 	completedAt time.Time // The groupsTime of the last checkpoint that this run has completed.
@@ -70,6 +71,8 @@ type syncer struct {
 	divergenceDue time.Time
 	// coordinatorGapAt is the last time at which a group coordinator of the source was found unavailable.
 	coordinatorGapAt time.Time
+	// confirmAt is the earliest time at which to ask for unlisted groups again after a failure.
+	confirmAt time.Time
 
 	mu          sync.Mutex
 	topics      []*topic // The active topics.
@@ -453,6 +456,10 @@ func (s *syncer) commitCheckpoint(
 ) error {
 	if err := s.storeSourceOffsets(ctx, c, local, included); err != nil {
 		return err
+	}
+	if !time.Now().Before(s.recheckAt) {
+		s.copier.forgetLostOffsets(ctx)
+		s.recheckAt = time.Now().Add(s.timers.topicSync)
 	}
 	recommit := time.Now().After(s.recommitAt)
 	active, err := s.copier.copy(ctx, c, included, recommit)
