@@ -131,7 +131,8 @@ func (h *Handlers) addOfflineCoordinators(
 	image *metadata.Image, req *kmsg.DescribeClusterRequest, resp *kmsg.DescribeClusterResponse,
 ) {
 	req.UnknownTags.Each(func(tag uint32, value []byte) {
-		if tag != privatetag.OfflineCoordinators || string(value) != groupcoord.Topic && string(value) != txncoord.Topic {
+		if tag != privatetag.OfflineCoordinators ||
+			string(value) != groupcoord.Topic && string(value) != txncoord.Topic {
 			return
 		}
 		if t := image.TopicByName(string(value)); t != nil {

@@ -172,7 +172,7 @@ func probes() []probe {
 		},
 		{
 			command: "transaction find-hanging --min-age 0s", path: "transactions/hanging?minAgeMs=0",
-			needs: groupData, never: `payments`,
+			needs: groupData | shareCoordinator, never: `payments`,
 		},
 		{command: "transaction list", path: "transactions", text: `(Ongoing)`, json: `(Ongoing)`, needs: coordinators},
 		{command: "transaction show payments-1", text: `(Ongoing)`, json: `(Ongoing)`, needs: coordinators},
