@@ -23,9 +23,9 @@ var (
 // Sync calls fdatasync, which persists data and length but avoids a journal commit for timestamps.
 func (f osFile) Sync() error {
 	if f.fs.noFdatasync.Load() {
-		return f.File.Sync()
+		return callSync(f.File, "sync", unix.SYS_FSYNC)
 	}
-	return f.retryOnEINTR("fdatasync", unix.Fdatasync)
+	return callSync(f.File, "fdatasync", unix.SYS_FDATASYNC)
 }
 
 // syncSupport holds the results of probeSync.
@@ -39,7 +39,7 @@ type syncSupport struct {
 
 // probeSync syncs the lock file and its directory, and selects fallbacks for unsupported calls.
 func (l osLock) probeSync() error {
-	err := osFile(l).retryOnEINTR("fdatasync", unix.Fdatasync)
+	err := callSync(l.File, "fdatasync", unix.SYS_FDATASYNC)
 	if IsUnsupported(err) {
 		if err := l.Sync(); err != nil {
 			return err
@@ -70,31 +70,30 @@ func deviceOf(name string) uint64 {
 }
 
 func (o osFS) SyncDir(name string) error {
-	if !o.anyNoDirSync.Load() {
-		return syncDir(name)
-	}
-	if _, unsupported := o.noDirSync.Load(deviceOf(name)); !unsupported {
-		return syncDir(name)
+	call, trap := "sync", uintptr(unix.SYS_FSYNC)
+	if o.anyNoDirSync.Load() {
+		if _, unsupported := o.noDirSync.Load(deviceOf(name)); unsupported {
+			call, trap = "syncfs", unix.SYS_SYNCFS
+		}
 	}
 	d, err := os.Open(name)
 	if err != nil {
 		return err
 	}
-	return errors.Join(osFile{d, o}.retryOnEINTR("syncfs", unix.Syncfs), d.Close())
+	return errors.Join(callSync(d, call, trap), d.Close())
 }
 
-// retryOnEINTR repeats a system call until it is not interrupted by a signal.
-func (f osFile) retryOnEINTR(name string, call func(fd int) error) error {
-	for {
-		err := call(int(f.File.Fd()))
-		if errors.Is(err, unix.EINTR) {
-			continue
-		}
-		if err != nil {
-			return &fs.PathError{Op: name, Path: f.Name(), Err: err}
-		}
-		return nil
+// callSync makes the sync call with the number trap on f, and repeats it if a signal interrupts it. name
+// identifies the call in errors.
+func callSync(f *os.File, name string, trap uintptr) error {
+	errno := unix.EINTR
+	for errno == unix.EINTR {
+		errno = blockingSyscall(trap, f.Fd())
 	}
+	if errno != 0 {
+		return &fs.PathError{Op: name, Path: f.Name(), Err: errno}
+	}
+	return nil
 }
 
 // minPreallocateBytes is the smallest size that justifies an fallocate call.
@@ -197,7 +196,7 @@ func (l osLock) SyncFS() error {
 	return err
 }
 
-func (l osLock) syncfs() error { return osFile(l).retryOnEINTR("syncfs", unix.Syncfs) }
+func (l osLock) syncfs() error { return callSync(l.File, "syncfs", unix.SYS_SYNCFS) }
 
 // lockFile acquires an open file description (OFD) lock. Unlike flock, it conflicts with the fcntl
 // lock of Java's FileChannel.lock, which excludes Apache Kafka. Unlike a classic fcntl lock, it
