@@ -87,11 +87,49 @@ func (l *Log) flushSegments(segments segmentList, end int64) error {
 	return nil
 }
 
+// isDurable reports whether flush.messages is 1, so that nothing is acknowledged before it is durable.
+func (l *Log) isDurable() bool { return l.config.Load().FlushMessages == 1 }
+
+// flushLogStart makes the log start offset durable if StartNeedsFlush. On a full disk it waits for space, but
+// without locks, because only the deletion of segments may free any.
+func (l *Log) flushLogStart() error {
+	if !l.StartNeedsFlush() {
+		return nil
+	}
+	err := l.scheduler.store.retry.do(l.path().get(), isExhaustion, l.saveLogStart)
+	if isExhaustion(err) && l.checkOnline() == nil {
+		return nil // The store is starting or closing, or the log is being deleted. flushedStart is unchanged.
+	}
+	return err
+}
+
+// saveLogStart writes the log start offset to both files that loading reads it from. The manifest takes
+// precedence, but a power failure can lose or tear it.
+func (l *Log) saveLogStart() error {
+	l.flushMu.Lock()
+	defer l.flushMu.Unlock()
+	if err := l.checkOnline(); err != nil {
+		return err
+	}
+	start, d := l.logStart.Load(), l.logDir()
+	if err := l.saveManifest(); err != nil {
+		return err
+	}
+	// One checkpoint covers all logs of the directory, so another log's flush may have written it.
+	if d.checkpointedOffset(logStartFile, l.tp) < start {
+		if err := l.scheduler.store.writeCheckpoint(d, logStartFile, true); err != nil {
+			return err
+		}
+	}
+	l.flushedStart.Store(start)
+	return nil
+}
+
 // dropUnflushedPages evicts a segment from the page cache after a failed sync. Linux marks the pages that
 // it could not write as clean, so a restarted process would read them and take its own sync for a success.
 // Only flush.messages=1 guarantees that these pages hold no acknowledged record, so other logs keep them.
 func (l *Log) dropUnflushedPages(s *segment) {
-	if l.config.Load().FlushMessages != 1 {
+	if !l.isDurable() {
 		return
 	}
 	if f, err := s.log.acquire(false); err == nil {

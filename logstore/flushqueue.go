@@ -68,8 +68,21 @@ func (l *Log) AcknowledgeableEnd() int64 {
 	return l.recoveryPoint.Load()
 }
 
-// RequestFlush flushes the log in the background and reports the result to listener, which must be the
-// same in all calls. It does not block, and may be called with any lock held.
+// AcknowledgeableStart returns the offset below which records may be acknowledged as deleted. With
+// flush.messages=1, it trails the log start offset until a requested flush has made that durable.
+func (l *Log) AcknowledgeableStart() int64 {
+	start := l.logStart.Load()
+	if l.isDurable() && l.scheduler != nil {
+		return min(start, l.flushedStart.Load())
+	}
+	return start
+}
+
+// StartNeedsFlush reports whether AcknowledgeableStart is below the log start offset. It does not block.
+func (l *Log) StartNeedsFlush() bool { return l.AcknowledgeableStart() < l.logStart.Load() }
+
+// RequestFlush flushes the records and the log start offset in the background, and reports the result to
+// listener, which must be the same in all calls. It does not block, and may be called with any lock held.
 func (l *Log) RequestFlush(listener FlushListener) {
 	r := &l.flushRequest
 	r.mu.Lock()
@@ -112,6 +125,9 @@ func (q *flushQueue) run(f queuedFlush) {
 	r.mu.Unlock()
 
 	err := l.Flush()
+	if err == nil {
+		err = l.flushLogStart()
+	}
 	latency := clock.WithoutOffset(l.clock).Now().Sub(f.queuedAt)
 	q.completed.Add(1)
 	q.latencyNanos.Add(int64(latency))

@@ -1,6 +1,7 @@
 package logstore
 
 import (
+	"errors"
 	"io/fs"
 	"sync"
 	"sync/atomic"
@@ -124,4 +125,97 @@ func TestFailedSyncEvictsOnlyDurableLogsFromPageCache(t *testing.T) {
 		require.Equal(t, wantDrops, disk.drops)
 		_ = s.Close(1) // The directory is offline.
 	}
+}
+
+// newFlushedLog returns a log with flush.messages=1 that has a manifest and the committed offsets 0 to 3, in
+// segments of two records.
+func newFlushedLog(t *testing.T, disk vfs.FS) (*Store, *Log) {
+	s, err := testStore(t, disk, Options{ManualScheduling: true, ManualFlushes: true})
+	require.NoError(t, err)
+	t.Cleanup(func() { _ = s.Close(1) })
+	l, err := s.Create(crashTP, UUID{1}, Config{FlushMessages: 1})
+	require.NoError(t, err)
+	for i := range 4 {
+		if i == 2 {
+			l.appendMu.Lock()
+			require.NoError(t, l.roll(2))
+			l.appendMu.Unlock()
+		}
+		_, err = l.Append(testBatch(t, 2, 1, "a"), 0, OriginClient, -1)
+		require.NoError(t, err)
+	}
+	require.NoError(t, l.Flush())
+	l.SetHighWatermark(4)
+	l.refreshManifest()
+	require.NoError(t, syncFile(disk, l.manifestPath()))
+	require.NoError(t, disk.SyncDir(l.path().get()))
+	return s, l
+}
+
+func flushNow(t *testing.T, s *Store, l *Log) {
+	t.Helper()
+	result := make(flushResults, 1)
+	l.RequestFlush(result)
+	require.True(t, s.RunNextFlush())
+	require.NoError(t, <-result)
+}
+
+// logStartAfterCrash returns the log start offset that a crashed copy of disk is loaded with.
+func logStartAfterCrash(t *testing.T, disk *vfs.Mem, o vfs.CrashOptions) int64 {
+	s, err := testStore(t, disk.CrashClone(o), Options{ManualScheduling: true})
+	require.NoError(t, err)
+	defer func() { require.NoError(t, s.Close(1)) }()
+	return s.Log(crashTP).LogStartOffset()
+}
+
+func TestAcknowledgeableStartSurvivesPowerFailure(t *testing.T) {
+	for name, advance := range map[string]func(*Log) error{
+		"inside a segment": func(l *Log) error { return l.IncrementLogStartOffset(1) },
+		"with a deleted segment": func(l *Log) error {
+			return errors.Join(l.IncrementLogStartOffset(3), l.DeleteOldSegments())
+		},
+		"by retention": func(l *Log) error {
+			c := *l.config.Load()
+			c.CleanupDelete, c.RetentionMs, c.RetentionBytes = true, -1, l.SizeBytes()/2
+			l.config.Store(&c)
+			return l.DeleteOldSegments()
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			disk := vfs.NewMem()
+			s, l := newFlushedLog(t, disk)
+			require.NoError(t, advance(l))
+			require.Zero(t, l.AcknowledgeableStart())
+			require.True(t, l.StartNeedsFlush())
+			flushNow(t, s, l)
+			require.False(t, l.StartNeedsFlush())
+			require.Equal(t, l.AcknowledgeableStart(), logStartAfterCrash(t, disk, vfs.CrashOptions{}))
+		})
+	}
+}
+
+func TestLogStartFlushWaitsForSpaceWithoutBlockingRetention(t *testing.T) {
+	var full atomic.Bool
+	var failures atomic.Int32
+	s, l := newFlushedLog(t, vfs.Faulty(vfs.NewMem(), func(op vfs.Op, _ string, _ int) error {
+		if op == vfs.OpWrite && full.Load() {
+			failures.Add(1)
+			return syscall.ENOSPC
+		}
+		return nil
+	}))
+	s.SetRetries(true)
+	full.Store(true)
+	require.NoError(t, l.IncrementLogStartOffset(3))
+	result := make(flushResults, 1)
+	l.RequestFlush(result)
+	go s.RunNextFlush()
+	require.Eventually(t, func() bool { return failures.Load() > 2 }, time.Minute, time.Millisecond)
+	s.checkpointPeriodically(logStartFile)
+	require.NoError(t, l.DeleteOldSegments())
+	require.Len(t, l.segments(), 1)
+	require.Zero(t, l.AcknowledgeableStart())
+	full.Store(false)
+	require.NoError(t, <-result)
+	require.EqualValues(t, 3, l.AcknowledgeableStart())
 }

@@ -382,6 +382,7 @@ func (l *Log) adoptFutureLog(next *Log) {
 	l.location.Store(next.location.Load())
 	l.epochs.adoptFile(filepath.Join(l.path().get(), epochsFile), next.epochs)
 	l.logStart.Store(max(l.logStart.Load(), next.logStart.Load()))
+	l.flushedStart.Store(0)
 	l.recoveryPoint.Store(next.recoveryPoint.Load())
 	l.dirDirty.Store(next.dirDirty.Load())
 	l.cleanedTo.Store(next.cleanedTo.Load())

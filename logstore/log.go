@@ -39,6 +39,8 @@ type Log struct {
 	unstable      atomic.Pointer[unstableTxns]
 	offline       atomic.Pointer[offlineError]
 	recoveryPoint atomic.Int64 // recoveryPoint is the offset below which all records are flushed.
+	// flushedStart is a lower bound of the log start offset after a power failure. It changes under flushMu.
+	flushedStart atomic.Int64
 	// cleanedTo is the first uncompacted offset, or -1 if the log is not known to be compacted.
 	cleanedTo atomic.Int64
 	lastFlush atomic.Int64 // Time of the last flush in Unix ms.

@@ -172,14 +172,9 @@ func (l *Log) writeManifest(m *manifest) error {
 	// With a manifest, a log that ends below its checkpointed high watermark has lost records. A
 	// truncation leaves the checkpoint above the log end offset, so it must be lowered first.
 	store, d := l.scheduler.store, l.logDir()
-	if !l.manifest.exists {
-		d.checkpointMu.Lock()
-		checkpointed := d.checkpoints[highWatermarkFile][l.tp]
-		d.checkpointMu.Unlock()
-		if checkpointed > l.leo.Load() {
-			if err := store.writeCheckpoint(d, highWatermarkFile, true); err != nil {
-				return err
-			}
+	if !l.manifest.exists && d.checkpointedOffset(highWatermarkFile, l.tp) > l.leo.Load() {
+		if err := store.writeCheckpoint(d, highWatermarkFile, true); err != nil {
+			return err
 		}
 	}
 	l.manifest.exists = true

@@ -16,6 +16,7 @@ var errNotAsInManifest = errors.New("a segment listed in " + manifestFile + " is
 // applyManifest runs before recovery. It corrects the checkpointed log start offset and selects the
 // transaction indexes to rebuild.
 func (l *logLoader) applyManifest() {
+	l.flushedStart.Store(l.checkpoint.logStart)
 	data := l.onDisk.manifest
 	if data == nil {
 		return
@@ -31,6 +32,7 @@ func (l *logLoader) applyManifest() {
 	if l.checkpoint.logStart > m.LogStart {
 		l.logger.Warn("ignoring a checkpointed log start offset that the log manifest does not confirm",
 			"file", logStartFile, "checkpointed", l.checkpoint.logStart, "logStartOffset", m.LogStart)
+		l.flushedStart.Store(m.LogStart)
 	}
 	l.checkpoint.logStart = m.LogStart
 	for _, entry := range m.Segments {

@@ -79,6 +79,13 @@ func (s *Store) writeCheckpoint(d *logDir, name string, optional bool) error {
 	return nil
 }
 
+// checkpointedOffset returns the offset of tp in the named checkpoint file, or 0. It waits for a write in progress.
+func (d *logDir) checkpointedOffset(name string, tp TopicPartition) int64 {
+	d.checkpointMu.Lock()
+	defer d.checkpointMu.Unlock()
+	return d.checkpoints[name][tp]
+}
+
 // addCheckpointEntry adds the log's offset for the named checkpoint to offsets. A corrupt log keeps
 // the values it was loaded with.
 func (l *Log) addCheckpointEntry(name string, offsets map[TopicPartition]int64) {
@@ -93,7 +100,9 @@ func (l *Log) addCheckpointEntry(name string, offsets map[TopicPartition]int64) 
 		}
 	case logStartFile:
 		first := int64(0)
-		if segments := l.segments(); len(segments) > 0 {
+		// A durable log does not rely on its first segment, because the deletion of the earlier ones may
+		// not be durable yet.
+		if segments := l.segments(); len(segments) > 0 && !l.isDurable() {
 			first = segments[0].base
 		}
 		if start := l.logStart.Load(); start > first {

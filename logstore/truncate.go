@@ -189,6 +189,7 @@ func (l *Log) resetTo(base, logStart int64) error {
 // before a truncation. With stale values, recovery would report lost records, compaction would skip
 // dirty keys, and new records would appear deleted. The caller must hold flushMu and appendMu.
 func (l *Log) lowerCheckpoints(recovery, cleaned, logStart int64) error {
+	l.flushedStart.Store(min(l.flushedStart.Load(), logStart))
 	if l.logStart.Load() > logStart {
 		l.logStart.Store(logStart)
 		if l.scheduler != nil {

@@ -32,15 +32,22 @@ func (p *Partition) DeleteRecords(offset int64) (logStart int64, err error) {
 			"topic", p.tp.Topic, "partition", p.tp.Partition, "logStartOffset", offset)
 		p.watchers.wake(nil)
 	}
+	if p.log.StartNeedsFlush() {
+		p.requestFlush()
+	}
 	return offset, nil
 }
 
-// LowWatermark returns the lowest log start offset among the partition's live replicas.
+// LowWatermark returns the lowest log start offset among the partition's live replicas. With
+// flush.messages=1, only durable offsets count.
 func (p *Partition) LowWatermark() (int64, error) {
 	p.mu.RLock()
 	defer p.mu.RUnlock()
 	if err := p.role.Load().checkLeader(-1); err != nil {
 		return -1, err
 	}
-	return p.isr.lowWatermark(p.log.LogStartOffset()), nil
+	if failed, err := p.checkFlushFailed(); failed {
+		return -1, err
+	}
+	return p.isr.lowWatermark(p.log.AcknowledgeableStart()), nil
 }

@@ -15,7 +15,7 @@ type fetchBuilder struct {
 
 func (b *fetchBuilder) addPartition(p *fetcherPartition, position fetchPosition) {
 	p.position = position
-	p.logStart = p.p.log.LogStartOffset()
+	p.logStart = p.p.log.AcknowledgeableStart()
 	p.started = true
 	p.maxBytes = b.f.sizer.partitionLimit(&b.f.o.config, p.caughtUp, p.p.hasThrottledReplicas())
 	q := kmsg.NewFetchRequestTopicPartition()

@@ -393,8 +393,9 @@ func (f *fetcher) nextFetchPosition(p *fetcherPartition, now time.Time) (positio
 		return position, false
 	}
 	position = p.p.currentFetchPosition(p.leaderEpoch)
-	// The leader takes the fetch offset as an acknowledgment of all records below it.
-	if p.p.log.NeedsFlush(position.logEndOffset) {
+	// The leader takes the fetch offset as an acknowledgment of all records below it, and the log start
+	// offset as one of their deletion.
+	if p.p.log.NeedsFlush(position.logEndOffset) || p.p.log.StartNeedsFlush() {
 		p.p.requestFlush()
 		p.retryAt = now.Add(flushPollInterval)
 		return position, false

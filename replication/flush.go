@@ -19,6 +19,8 @@ import (
 //   - A follower's fetch offset is its acknowledgment, so a partition is left out of the fetch session
 //     while that offset needs a flush (nextFetchPosition). The test is on the log's state and not on the
 //     preceding event, so it also covers restarts, truncations, config changes and directory moves.
+//   - With flush.messages=1, the low watermark that DeleteRecords waits for counts only durable log start
+//     offsets. A follower leaves the fetch session for these too.
 //
 // With flush.messages=1, every record below the high watermark is therefore durable on the entire ISR.
 

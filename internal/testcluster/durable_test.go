@@ -130,6 +130,29 @@ func TestBlockedSyncsDelayOnlyTheirOwnTopic(t *testing.T) {
 	require.NoError(t, <-acksAll)
 }
 
+func TestDurableDeleteRecordsWaitsForTheSyncsOfEachReplica(t *testing.T) {
+	s := startStorageTest(t, longLag)
+	s.createPartitions("durable", 1, "1")
+	deleteAll := func(timeout time.Duration) error {
+		req := kmsg.NewPtrDeleteRecordsRequest()
+		req.TimeoutMillis = int32(timeout.Milliseconds())
+		req.Topics = []kmsg.DeleteRecordsRequestTopic{
+			{Topic: "durable", Partitions: []kmsg.DeleteRecordsRequestTopicPartition{{Offset: -1}}},
+		}
+		resp, err := req.RequestWith(t.Context(), s.client.Broker(1))
+		require.NoError(t, err)
+		return kerr.ErrorForCode(resp.Topics[0].Partitions[0].ErrorCode)
+	}
+	for id := 1; id <= 3; id++ {
+		require.NoError(t, <-s.startProduce("durable", 1, -1))
+		resume := s.DelayDisk(id, testcluster.DiskDelay{Path: "log-start-offset-checkpoint", SyncOnly: true})
+		t.Cleanup(resume)
+		require.ErrorIs(t, deleteAll(2*time.Second), kerr.RequestTimedOut, "node %d has not synced", id)
+		resume()
+		require.NoError(t, deleteAll(faultTimeout))
+	}
+}
+
 // Each fsync outlasts the progress check of ADR 0032, and the run outlasts the time to remove a follower.
 func TestEquallySlowSyncsCauseNoSelfRepair(t *testing.T) {
 	s := startStorageTest(t, "replica.lag.time.max.ms=60000")

@@ -360,8 +360,8 @@ var mutants = []mutant{ //nolint:gochecknoglobals // immutable table
 		name:    "follower-reports-unflushed",
 		defect:  "a follower's fetch offset includes unflushed records",
 		pkg:     "replication",
-		old:     "if p.p.log.NeedsFlush(position.logEndOffset) {",
-		new:     "if !mutantEnabled && p.p.log.NeedsFlush(position.logEndOffset) {",
+		old:     "if p.p.log.NeedsFlush(position.logEndOffset) ||",
+		new:     "if !mutantEnabled && p.p.log.NeedsFlush(position.logEndOffset) ||",
 		durable: true,
 	},
 	{
