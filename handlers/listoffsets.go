@@ -93,6 +93,7 @@ func (h *Handlers) confirmLogEnd(
 		return
 	}
 	if p := h.Partitions.Partition(topic, requested.Partition); p != nil && r.authorizeCluster(opClusterAction) {
+		p.RecordFollowerPoll(replica, requested.CurrentLeaderEpoch)
 		p.ConfirmLogEnd(f, requested.CurrentLeaderEpoch)
 	}
 }

@@ -12,12 +12,15 @@ import (
 //
 // The poll also reports where the follower's log ends, because a killed leader waits for that (tailcheck.go).
 // Unlike a fetch, it cannot make the follower join the ISR, whichever broker leads.
+//
+// A follower that waits for a flush does not fetch either. It polls only to confirm the leader, whose
+// consumers would otherwise depend on the controller for as long as the flush takes (confirmation.go).
 
 // logStartPollInterval is the time between two polls.
 const logStartPollInterval = 2 * time.Second
 
-// pollLogStarts advances the log start offsets of the partitions on full disks, if a poll is due. The
-// next poll repeats a failed one.
+// pollLogStarts sends a poll if one is due, and advances the log start offsets of the partitions on full
+// disks. The next poll repeats a failed one.
 func (f *fetcher) pollLogStarts(ctx context.Context) {
 	partitions := f.partitionsToPoll()
 	if len(partitions) == 0 {
@@ -31,7 +34,7 @@ func (f *fetcher) pollLogStarts(ctx context.Context) {
 	}
 	l.recordOffsets(earliestTimestamp, resp.(*kmsg.ListOffsetsResponse))
 	for _, p := range partitions {
-		if l.offsets[p].code != 0 {
+		if l.offsets[p].code != 0 || !p.p.log.DirFull() {
 			continue
 		}
 		if err := p.p.adoptLogStart(p.leaderEpoch, l.offsets[p].start); err != nil {
@@ -65,7 +68,8 @@ func (f *fetcher) partitionsToPoll() (partitions []*fetcherPartition) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, p := range f.delayed {
-		if !p.removed && p.p.log.DirFull() && len(partitions) < maxPartitionsPerRequest {
+		cannotFetch := p.p.log.DirFull() || p.p.needsFlush() || p.p.log.StartNeedsFlush()
+		if !p.removed && cannotFetch && len(partitions) < maxPartitionsPerRequest {
 			partitions = append(partitions, p)
 		}
 	}

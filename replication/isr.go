@@ -75,9 +75,11 @@ type followerState struct {
 	eligible bool
 
 	lastFetch          time.Time
-	fetchingSince      time.Time // First fetch after the last gap longer than confirmationWindow.
 	lastFetchLeaderEnd int64     // The leader's log end offset at lastFetch.
 	lastCaughtUp       time.Time // Last time the follower was fully caught up.
+
+	lastContact    time.Time // Last fetch or poll in this leader epoch.
+	inContactSince time.Time // First contact after the last gap longer than confirmationWindow.
 
 	delay delayCounter
 	slow  bool // The follower was removed from the ISR as slow and has not recovered.
@@ -257,9 +259,7 @@ func (s *isrTracker) onFetch(r followerFetch) (proposal []int32, known bool) {
 	case r.offset >= f.lastFetchLeaderEnd && !f.lastFetch.IsZero():
 		f.lastCaughtUp = maxTime(f.lastCaughtUp, f.lastFetch)
 	}
-	if r.now.Sub(f.lastFetch) > confirmationWindow {
-		f.fetchingSince = r.now
-	}
+	f.recordContact(r.now)
 	f.logEndOffset = r.offset
 	f.logStart = r.logStart
 	f.slow = f.slow && f.brokerEpoch == r.brokerEpoch

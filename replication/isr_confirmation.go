@@ -6,20 +6,28 @@ import (
 )
 
 const (
-	// confirmationWindow is how long a follower's fetch confirms the leader. It exceeds the
+	// confirmationWindow is how long a follower's fetch or poll confirms the leader. It exceeds the
 	// interval at which idle partitions are fetched, and is below the default session timeout.
 	confirmationWindow = 6 * time.Second
-	// confirmationDelay is how long a follower must have been fetching before it confirms the
+	// confirmationDelay is how long a follower must have been in contact before it confirms the
 	// leader. A leader that resumes from a pause first reads fetches that were sent long ago.
 	confirmationDelay = time.Second
 )
 
-// confirmedByFollowers reports whether every other member of the ISR has recently fetched in this
-// leader epoch, so that none of them has been elected. It is false without such members, because a
+// recordContact records a request with which the follower has acknowledged this leader epoch.
+func (f *followerState) recordContact(now time.Time) {
+	if now.Sub(f.lastContact) > confirmationWindow {
+		f.inContactSince = now
+	}
+	f.lastContact = now
+}
+
+// confirmedByFollowers reports whether every other member of the ISR has recently fetched or polled in
+// this leader epoch, so that none of them has been elected. It is false without such members, because a
 // replica outside the ISR may have been elected.
 func (s *isrTracker) confirmedByFollowers(now time.Time) bool {
 	return len(s.committed) > 1 && !s.underMinISR() && !slices.ContainsFunc(s.followers, func(f followerState) bool {
 		return s.inMaximalISR(f.id) &&
-			(now.Sub(f.lastFetch) > confirmationWindow || f.lastFetch.Sub(f.fetchingSince) < confirmationDelay)
+			(now.Sub(f.lastContact) > confirmationWindow || f.lastContact.Sub(f.inContactSince) < confirmationDelay)
 	})
 }
