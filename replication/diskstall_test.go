@@ -162,6 +162,29 @@ func TestStalledAppendDoesNotBlockMetadataUpdates(t *testing.T) {
 	require.ErrorIs(t, <-stalled, ErrNotLeader, "the append must fail because leadership was lost")
 }
 
+// If all replicas stall, the last one in the ISR can be elected while an append blocks its new leader epoch.
+func TestNewLeaderWithStalledAppendServesCommittedRecords(t *testing.T) {
+	n, disk := newStallingNode(t)
+	n.apply(topicRecords("t", 7, 1, 1)...)
+	p := n.Partition("t", 0)
+	mustAppend(t, p, 1)
+	resume := disk.stall(t, "t-0")
+	stalled := produceInBackground(t, p, 1)
+	<-disk.blocked
+	n.apply(leaderChangeRecord(0, 1))
+	requireNotBlocked(t, "consuming from the start", func() {
+		start, err := p.ListOffset(ListOffsetsRequest{Timestamp: TimestampEarliest, CurrentLeaderEpoch: 1})
+		require.NoError(t, err)
+		require.Equal(t, logstore.TimestampedOffset{Timestamp: -1}, start)
+		read, err := p.Read(ReadRequest{MaxBytes: 1 << 20, CurrentLeaderEpoch: 1, LastFetchedEpoch: -1})
+		require.NoError(t, err)
+		require.NotNil(t, read.Records)
+		read.Records.Release()
+	})
+	resume()
+	require.NoError(t, <-stalled)
+}
+
 // An in-flight append belongs to the old leader epoch and is still committed.
 func TestLeaderEpochStartsAfterInflightAppends(t *testing.T) {
 	n := newTestNode(t)

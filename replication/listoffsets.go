@@ -41,8 +41,10 @@ func (p *Partition) ListOffset(r ListOffsetsRequest) (logstore.TimestampedOffset
 			return none, err
 		}
 	}
-	if err := p.startLeaderEpoch(); err != nil {
-		return none, err
+	if p.dependsOnEpochStart(role, r.Timestamp) {
+		if err := p.startLeaderEpoch(); err != nil {
+			return none, err
+		}
 	}
 	end := p.readLimit(r.Isolation)
 	behind := r.Isolation != ReadLogEnd && p.highWatermarkBelowEpochStart()
@@ -73,6 +75,13 @@ func (p *Partition) ListOffset(r ListOffsetsRequest) (logstore.TimestampedOffset
 	}
 	found, err := p.log.OffsetForTimestamp(r.Timestamp, limit, r.Decompression)
 	return p.filterVisibleOffset(found, end, behind, err)
+}
+
+// dependsOnEpochStart reports whether a lookup must wait for the start of the leader epoch, which a stalled
+// append can block. The first record and its epoch do not depend on it, unless a mirror is about to truncate.
+func (p *Partition) dependsOnEpochStart(role *replicaRole, timestamp int64) bool {
+	isEarliest := timestamp == TimestampEarliest || timestamp == TimestampEarliestLocal
+	return !isEarliest || role.mirror != nil || p.ConsumerLogStart() >= p.log.LogEndOffset()
 }
 
 // filterVisibleOffset returns found if it is below end, the read limit of the client's isolation
