@@ -61,13 +61,36 @@ func applicationWorkloads() []workload {
 			}
 		}
 	}
-	return list
+	beside := workload{name: besideDurable, cluster: true, fullOnly: true, bytes: 50_000_000, run: runBesideDurable}
+	return append(list, beside)
+}
+
+const besideDurable = "application: topic that does not sync, beside 100 durable partitions"
+
+// runBesideDurable measures 200 records per second without lingering, while a durable topic has traffic.
+func runBesideDurable(c *target, e *environment) (v metricValues, u resourceUsage, err error) {
+	durable := applicationTraffic(100, 2000, noCompression, true)
+	durableTopic, err := durable.prepareTopic(c, e)
+	if err != nil {
+		return nil, u, err
+	}
+	live := traffic{partitions: 1, rate: 200, codec: noCompression, producers: 1}
+	topic := e.newTopicName()
+	if err := c.createTopic(topic, 1); err != nil {
+		return nil, u, err
+	}
+	_, _, err = durable.measure(c, e, durableTopic, func() (err error) {
+		v, u, err = live.measure(c, e, topic, func() error { return sleep(e.duration) })
+		return err
+	})
+	delete(v, cpuPerRecord) // Most of the CPU time belongs to the other topic.
+	return v, u, errors.Join(err, c.requestTopicDeletion(topic))
 }
 
 func (t traffic) workload() workload {
 	w := workload{name: t.name(), cluster: true, fullOnly: true, bytes: 50_000_000, run: t.run}
 	if t.rate == unthrottled {
-		w.bytes = 2 * gb
+		w.bytesPerSecond = 600_000_000 // The sum over three replicas.
 	}
 	return w
 }
@@ -92,14 +115,19 @@ func (t traffic) name() string {
 	return name
 }
 
-func (t traffic) run(c *target, e *environment) (metricValues, resourceUsage, error) {
+// prepareTopic returns a topic with the partitions and durability of t.
+func (t traffic) prepareTopic(c *target, e *environment) (string, error) {
 	var configs []string
 	if t.durable {
 		configs = []string{"flush.messages=1"}
 	}
-	topic, err := c.reuseTopic(e, fmt.Sprint(t.partitions, configs), func(name string) error {
+	return c.reuseTopic(e, fmt.Sprint(t.partitions, configs), func(name string) error {
 		return c.createBalancedTopic(name, int32(t.partitions), configs...)
 	})
+}
+
+func (t traffic) run(c *target, e *environment) (metricValues, resourceUsage, error) {
+	topic, err := t.prepareTopic(c, e)
 	if err != nil {
 		return nil, resourceUsage{}, err
 	}
@@ -121,8 +149,12 @@ type trafficRun struct {
 	values         [][]byte
 	sent, received atomic.Int64
 	deliveries     []delivery // Owned by consume until it returns.
+	sends          []delivery // The time of each Produce call. Owned by produceAtRate until it returns.
 	fail           context.CancelCauseFunc
 }
+
+// trafficWarmup returns the time for which traffic runs before a measured period of the given duration.
+func trafficWarmup(duration time.Duration) time.Duration { return min(time.Second, duration/3) }
 
 // measure applies the traffic to topic. After a warm-up, it measures for as long as during runs.
 func (t traffic) measure(
@@ -161,7 +193,7 @@ func (t traffic) measure(
 	} else {
 		producing.Go(func() { r.produceAtRate(ctx, producers, &stop) })
 	}
-	time.Sleep(min(time.Second, e.duration/3))
+	time.Sleep(trafficWarmup(e.duration))
 	from := time.Since(r.start)
 	u, err := measureUsage(c, during)
 	to := time.Since(r.start)
@@ -248,6 +280,7 @@ func (r *trafficRun) produceAtRate(ctx context.Context, producers []*kgo.Client,
 	for i := 0; !stop.Load() && ctx.Err() == nil; i++ {
 		due := time.Duration(i) * time.Second / time.Duration(r.rate)
 		sleepUntil(r.start.Add(due))
+		r.sends = append(r.sends, delivery{due, time.Since(r.start)})
 		r.produce(ctx, producers[i%len(producers)], due)
 	}
 }
@@ -275,12 +308,9 @@ func (r *trafficRun) consume(ctx context.Context, cl *kgo.Client) {
 
 // summarize returns the metrics of the measured period [from, to).
 func (r *trafficRun) summarize(from, to time.Duration, u resourceUsage) metricValues {
-	var latenciesMs []float64
+	latenciesMs := delaysMs(r.deliveries, from, to)
 	received := 0
 	for _, d := range r.deliveries {
-		if d.due >= from && d.due < to {
-			latenciesMs = append(latenciesMs, float64(d.received-d.due)/1e6)
-		}
 		if d.received >= from && d.received < to {
 			received++
 		}
@@ -292,8 +322,19 @@ func (r *trafficRun) summarize(from, to time.Duration, u resourceUsage) metricVa
 		v[cpuPerRecord] = u.brokerCPU / float64(max(received, 1)) * 1e6
 	case len(latenciesMs) > 0:
 		v = latencyValues(latenciesMs, u)
+		v[senderP99] = latencyValues(delaysMs(r.sends, from, to), u)[p99]
 	}
 	v[brokerCores] = u.brokerCPU / u.seconds
 	v[hostUsage] = 100 * (u.brokerCPU + u.clientCPU) / u.seconds / float64(runtime.NumCPU())
 	return v
+}
+
+// delaysMs returns the delays of the deliveries that were due in [from, to).
+func delaysMs(deliveries []delivery, from, to time.Duration) (delays []float64) {
+	for _, d := range deliveries {
+		if d.due >= from && d.due < to {
+			delays = append(delays, float64(d.received-d.due)/1e6)
+		}
+	}
+	return delays
 }

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"os/exec"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
 // isBaseline reports whether c is a baseline server rather than a broker.
@@ -49,6 +51,8 @@ func combinedOutput(cmd *exec.Cmd) ([]byte, error) {
 func withFreshBroker(
 	c *target, e *environment, f func(ready time.Duration) (metricValues, error),
 ) (metricValues, resourceUsage, error) {
+	// A start syncs about 20 times, and would wait for the writeback that the previous run has left.
+	unix.Sync()
 	instance := *c
 	instance.cmd = nil
 	busy := hostCPUSeconds()

@@ -63,9 +63,9 @@ func pageSections() []pageSection {
 			row("one-record produce, 1 connection", cpuPerRequest),
 			row("one-record produce, 64 connections", cpuPerRequest),
 		}}, {"backlog", []pageRow{
-			row(liveAlone, p50, p99),
-			row(liveWithColdRaw, p50, p99, throughput),
-			row(liveWithColdFranz, p50, p99, throughput),
+			row(liveAlone, p50, p99, senderP99),
+			row(liveWithColdRaw, p50, p99, senderP99, throughput),
+			row(liveWithColdFranz, p50, p99, senderP99, throughput),
 		}}, {"footprint", []pageRow{
 			row("resident when idle", startupMs, memoryRSS),
 			{"partitions: 10000", []string{topicCreationSeconds, cleanRestartMs, uncleanRestartMs, memoryRSS}, true},
@@ -92,6 +92,7 @@ func pageSections() []pageSection {
 		tables: []pageTable{{"slow-fsync", []pageRow{
 			applicationRow(1, 2000, noCompression, true),
 			applicationRow(100, 2000, noCompression, true),
+			row(besideDurable, p50, p99),
 		}}},
 	}}
 }

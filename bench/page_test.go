@@ -58,3 +58,39 @@ func TestKafkaAheadTableListsHigherRatesAndLowerCosts(t *testing.T) {
 		t.Errorf("got\n%swant\n%s", got, want)
 	}
 }
+
+func TestEachComparisonUsesRowsOfThePage(t *testing.T) {
+	r := &report{}
+	for _, s := range pageSections() {
+		for _, table := range s.tables {
+			for _, row := range table.rows {
+				w := &workloadResult{Workload: resultName(row.workload, s.fsyncDelay)}
+				values := metricValues{}
+				for _, metric := range row.metrics {
+					values[metric] = 1
+				}
+				for _, target := range []string{minikafkaTarget, kafkaTarget, beforeTarget} {
+					w.Runs = append(w.Runs, runResult{Target: target, Values: values})
+				}
+				r.Results = append(r.Results, w)
+			}
+		}
+	}
+	for _, c := range comparisons() {
+		if !strings.Contains(r.comparisonTable(), "| "+c.label+" | 1.00 |") {
+			t.Errorf("the goals lack the row %q", c.label)
+		}
+	}
+}
+
+func TestAbsoluteGoalsHaveAVerdictOnlyForMemory(t *testing.T) {
+	for metric, want := range map[string]string{cpuPerRequest: "", memoryRSS: formatVerdict(false)} {
+		w := &workloadResult{
+			Goals: []performanceGoal{{metric: metric, absolute: 25}},
+			Runs:  []runResult{{Target: minikafkaTarget, Values: metricValues{metric: 40}}},
+		}
+		if limits, got := w.checkGoal(minikafkaTarget, metric); got != want || !strings.Contains(limits, "25") {
+			t.Errorf("%s: got limits %q and verdict %q, want verdict %q", metric, limits, got, want)
+		}
+	}
+}

@@ -12,6 +12,9 @@ import (
 // The names of the two targets that every page run has. Any other target is an older binary.
 const minikafkaTarget, kafkaTarget = "minikafka", "kafka"
 
+// beforeTarget is the name that bench/run gives to the executable in $BEFORE.
+const beforeTarget = "before"
+
 // generatedBlocks returns the text of each generated block, by document and block name.
 func (r *report) generatedBlocks() map[string]map[string]string {
 	page := map[string]string{
@@ -185,6 +188,9 @@ func (r *report) kafkaAheadTable() string {
 
 func (r *report) writeKafkaAheadRows(b *strings.Builder, workload string, metrics []string) {
 	for _, metric := range metrics {
+		if metric == senderP99 { // It describes the host.
+			continue
+		}
 		ours, haveOurs := r.median(workload, minikafkaTarget, metric)
 		theirs, haveTheirs := r.median(workload, kafkaTarget, metric)
 		if haveOurs && haveTheirs && ours != theirs && higherIsBetter[metric] == (theirs > ours) {
@@ -243,8 +249,16 @@ func comparisons() []comparison {
 		"Unthrottled: durable throughput to Apache Kafka's without fsync", recordRate,
 		name(100, unthrottled, true), name(100, unthrottled, false), kafkaTarget, 1,
 	}, {
+		"100 partitions, 2000 records/s: CPU to `before`", brokerCores,
+		name(100, 2000, false), name(100, 2000, false), beforeTarget, 0.5,
+	}, {
 		"p99 of 1000 partitions to 100 partitions", p99,
 		name(1000, 2000, false), name(100, 2000, false), minikafkaTarget, 2,
+	}, {
+		"Live p99 during a raw cold read to `before`", p99, liveWithColdRaw, liveWithColdRaw, beforeTarget, 1.0 / 3,
+	}, {
+		"Live p99 during a franz-go cold read to `before`", p99,
+		liveWithColdFranz, liveWithColdFranz, beforeTarget, 1.0 / 3,
 	}}
 }
 
@@ -255,14 +269,9 @@ func (r *report) comparisonTable() string {
 	for _, c := range comparisons() {
 		ours, haveOurs := r.median(c.workload, minikafkaTarget, c.metric)
 		other, _ := r.median(c.otherWorkload, c.otherTarget, c.metric)
-		if !haveOurs || other == 0 {
-			continue
+		if haveOurs && other != 0 {
+			b.WriteString(goalRow(c.label, c.metric, ours/other, c.limit))
 		}
-		sign, met := "≤", ours/other <= c.limit
-		if higherIsBetter[c.metric] {
-			sign, met = "≥", ours/other >= c.limit
-		}
-		fmt.Fprintf(&b, "| %s | %.2f | %s %g | %s |\n", c.label, ours/other, sign, c.limit, formatVerdict(met))
 	}
 	for _, w := range r.Results {
 		for _, g := range w.Goals {
@@ -270,16 +279,20 @@ func (r *report) comparisonTable() string {
 			if g.ratio == 0 || ratio == 0 {
 				continue
 			}
-			sign, met := "≤", ratio <= g.ratio
-			if higherIsBetter[g.metric] {
-				sign, met = "≥", ratio >= g.ratio
-			}
-			fmt.Fprintf(&b, "| %s: %s to Apache Kafka's | %.2f | %s %.2g | %s |\n",
-				strings.TrimSuffix(w.Workload, ", 1 GB a run"), metricLabel(g.metric), ratio, sign, g.ratio,
-				formatVerdict(met))
+			label := strings.TrimSuffix(w.Workload, ", 1 GB a run") + ": " + metricLabel(g.metric)
+			b.WriteString(goalRow(label+" to Apache Kafka's", g.metric, ratio, g.ratio))
 		}
 	}
 	return b.String()
+}
+
+func goalRow(label, metric string, ratio, limit float64) string {
+	sign := "≤"
+	if higherIsBetter[metric] {
+		sign = "≥"
+	}
+	verdict := formatVerdict(meetsLimit(metric, ratio, limit))
+	return fmt.Sprintf("| %s | %.2f | %s %.2g | %s |\n", label, ratio, sign, limit, verdict)
 }
 
 func formatVerdict(met bool) string {

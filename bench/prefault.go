@@ -25,9 +25,9 @@ func prefaultMemory(dir string, bytes int64) (release func() error, err error) {
 	if err != nil {
 		return nil, err
 	}
-	chunk := make([]byte, 256*kib)
-	for written := int64(0); written < bytes && err == nil; written += int64(len(chunk)) {
-		_, err = f.Write(chunk)
+	// Reading a hole allocates clean pages. Dirty ones would start writeback during a large run.
+	if err = f.Truncate(bytes); err == nil {
+		err = loadIntoPageCache(f)
 	}
 	done := make(chan struct{})
 	var wg sync.WaitGroup

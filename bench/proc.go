@@ -57,6 +57,10 @@ func sleep(d time.Duration) error {
 	return nil
 }
 
+// reserveProcessor raises GOMAXPROCS for a goroutine that spends its time in short blocking system calls.
+// The runtime leaves such a goroutine its P, so on a small host it would starve the clients.
+func reserveProcessor() { runtime.GOMAXPROCS(runtime.GOMAXPROCS(0) + 1) }
+
 // sleepUntil blocks the calling thread until due. It is more precise than a Go timer.
 func sleepUntil(due time.Time) {
 	// A signal can interrupt the sleep.

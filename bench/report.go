@@ -136,7 +136,7 @@ func orderedMetrics(v metricValues) []string {
 	order := []string{
 		cpuPerGB, connectionRate, cpuPerRequest, throughput, recordRate, requestRate, p50, p99, p999, cpuPerRecord,
 		startupMs, memoryPSS, memoryRSS, memoryPerConn, idleCPU, topicCreationSeconds, firstProduceSeconds,
-		cleanRestartMs, uncleanRestartMs, brokerCores, hostUsage, clientCPU,
+		cleanRestartMs, uncleanRestartMs, brokerCores, hostUsage, clientCPU, senderP99,
 	}
 	var list []string
 	for _, m := range order {
@@ -301,11 +301,8 @@ func (w *workloadResult) checkGoal(name, metric string) (limits, verdict string)
 		kafka := w.samples("kafka", metric)
 		sign, met := "≤ ", true
 		checkLimit := func(x, limit float64) {
-			if higherIsBetter[metric] {
-				met = met && x >= limit
-			} else {
-				met = met && x <= limit
-			}
+			met = met && meetsLimit(metric, x, limit)
+			verdict = formatVerdict(met)
 		}
 		if higherIsBetter[metric] {
 			sign = "≥ "
@@ -315,18 +312,25 @@ func (w *workloadResult) checkGoal(name, metric string) (limits, verdict string)
 			parts = append(parts, "ratio "+sign+formatNumber(g.ratio))
 			checkLimit(medianRatio(ours, kafka), g.ratio)
 		}
-		if g.absolute != 0 {
+		if g.absolute != 0 && slices.Contains([]string{memoryRSS, memoryPSS, memoryPerConn}, metric) {
 			parts = append(parts, sign+formatNumber(g.absolute))
 			checkLimit(median(ours), g.absolute)
+		} else if g.absolute != 0 {
+			parts = append(parts, fmt.Sprintf("(%s%s on another host)", sign, formatNumber(g.absolute)))
 		}
 		if limit := w.samples("bound", metric); g.baselineRatio != 0 && len(limit) > 0 {
 			parts = append(parts, fmt.Sprintf("%s%s × bound", sign, formatNumber(g.baselineRatio)))
 			checkLimit(medianRatio(ours, limit), g.baselineRatio)
 		}
-		if len(parts) == 0 {
-			return "", ""
-		}
-		return strings.Join(parts, ", "), formatVerdict(met)
+		return strings.Join(parts, ", "), verdict
 	}
 	return "", ""
+}
+
+// meetsLimit reports whether x is at most limit for a cost, or at least limit for a rate.
+func meetsLimit(metric string, x, limit float64) bool {
+	if higherIsBetter[metric] {
+		return x >= limit
+	}
+	return x <= limit
 }

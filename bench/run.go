@@ -217,6 +217,7 @@ func (e *environment) runInterleaved(result *workloadResult, c *workload, list [
 			fmt.Fprintf(os.Stderr, "%-46s %d %-10s %s\n", c.name, pair+1, b.name, formatRun(v, u))
 			return false
 		})
+		slices.Reverse(targets) // No target may always be the first after another workload.
 	}
 	return failed
 }
@@ -224,13 +225,22 @@ func (e *environment) runInterleaved(result *workloadResult, c *workload, list [
 func (e *environment) runOnce(c *workload, b *target) (metricValues, resourceUsage, error) {
 	awaitIdleHost(e.quietWait)
 	// Prefault memory last, immediately before the run uses it.
-	release, err := prefaultMemory(e.dir, scaled(e, c.bytes))
+	release, err := prefaultMemory(e.dir, e.bytesWritten(c))
 	if err != nil {
 		return nil, resourceUsage{}, err
 	}
 	v, u, err := c.run(b, e)
 	return v, u, errors.Join(err, release())
 }
+
+// bytesWritten returns an upper estimate of the page cache that a run of w fills.
+func (e *environment) bytesWritten(w *workload) int64 {
+	seconds := (e.duration + trafficWarmup(e.duration)).Seconds()
+	return scaled(e, w.bytes) + min(int64(float64(w.bytesPerSecond)*seconds), maxTimedBytes)
+}
+
+// maxTimedBytes limits the memory that is prefaulted for a long run.
+const maxTimedBytes = 4 * gb
 
 // formatRun formats the measurements of one run for the terminal.
 func formatRun(v metricValues, u resourceUsage) string {

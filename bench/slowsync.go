@@ -35,18 +35,23 @@ type suspendedCall struct {
 	due time.Time
 }
 
-// newSlowSyncThread returns a thread whose child processes wait for delay in each fsync, fdatasync and
-// syncfs call.
-func newSlowSyncThread(delay time.Duration) (childThread, error) {
+// slowSyncThreads caches the results of slowSyncThread by delay. Only the main goroutine uses it.
+var slowSyncThreads = map[time.Duration]childThread{}
+
+// slowSyncThread returns a thread whose child processes wait for delay in each fsync, fdatasync and
+// syncfs call. All brokers share it.
+func slowSyncThread(delay time.Duration) (childThread, error) {
+	if thread, ok := slowSyncThreads[delay]; ok {
+		return thread, nil
+	}
 	thread := newChildThread()
 	var listener uintptr
 	if err := thread.run(func() (err error) { listener, err = installSyncFilter(); return err }); err != nil {
 		return nil, fmt.Errorf("installing the seccomp filter for -fsync-delay, which needs Linux 5.19: %w", err)
 	}
-	// The delay is constant, so calls become due in the order of their arrival.
-	calls := make(chan suspendedCall, 1<<16)
-	go receiveSyncCalls(listener, delay, calls)
-	go resumeSyncCalls(listener, calls)
+	reserveProcessor()
+	go delaySyncCalls(listener, delay)
+	slowSyncThreads[delay] = thread
 	return thread, nil
 }
 
@@ -77,33 +82,47 @@ func installSyncFilter() (listener uintptr, err error) {
 	return listener, nil
 }
 
-func receiveSyncCalls(listener uintptr, delay time.Duration, calls chan<- suspendedCall) {
+// delaySyncCalls resumes each suspended call after delay. It never returns.
+func delaySyncCalls(listener uintptr, delay time.Duration) {
+	runtime.LockOSThread()
+	_ = unix.Prctl(unix.PR_SET_TIMERSLACK, 1, 0, 0, 0)
+	var calls []suspendedCall // The delay is constant, so calls become due in the order of their arrival.
 	for {
-		var req seccompRequest
-		_, _, errno := unix.Syscall(
-			unix.SYS_IOCTL, listener, unix.SECCOMP_IOCTL_NOTIF_RECV, uintptr(unsafe.Pointer(&req)),
-		)
-		switch {
-		case errno == 0:
-			calls <- suspendedCall{req.id, time.Now().Add(delay)}
-		case !errors.Is(errno, unix.EINTR) && !errors.Is(errno, unix.ENOENT): // ENOENT: the caller was interrupted.
-			fmt.Fprintln(os.Stderr, "bench: failed to receive a sync call:", errno)
-			os.Exit(1) // The brokers would hang.
+		for len(calls) > 0 && time.Until(calls[0].due) <= 0 {
+			resumeSyncCall(listener, calls[0].id)
+			calls = calls[1:]
+		}
+		var timeout *unix.Timespec
+		if len(calls) > 0 {
+			timeout = new(unix.NsecToTimespec(max(0, int64(time.Until(calls[0].due)))))
+		}
+		ready := []unix.PollFd{{Fd: int32(listener), Events: unix.POLLIN}}
+		if n, _ := unix.Ppoll(ready, timeout, nil); n <= 0 { // The timeout has elapsed, or a signal has arrived.
+			continue
+		}
+		if id, ok := receiveSyncCall(listener); ok {
+			calls = append(calls, suspendedCall{id, time.Now().Add(delay)})
 		}
 	}
 }
 
-func resumeSyncCalls(listener uintptr, calls <-chan suspendedCall) {
-	runtime.LockOSThread()
-	_ = unix.Prctl(unix.PR_SET_TIMERSLACK, 1, 0, 0, 0)
-	for call := range calls {
-		sleepUntil(call.due)
-		resp := seccompResponse{id: call.id, flags: unix.SECCOMP_USER_NOTIF_FLAG_CONTINUE}
-		// Any other error means that the caller was killed.
-		for errno := unix.EINTR; errors.Is(errno, unix.EINTR); {
-			_, _, errno = unix.Syscall(
-				unix.SYS_IOCTL, listener, unix.SECCOMP_IOCTL_NOTIF_SEND, uintptr(unsafe.Pointer(&resp)),
-			)
-		}
+// receiveSyncCall returns the ID of the next suspended call. ok is false if that call was interrupted.
+func receiveSyncCall(listener uintptr) (id uint64, ok bool) {
+	var req seccompRequest
+	_, _, errno := unix.Syscall(unix.SYS_IOCTL, listener, unix.SECCOMP_IOCTL_NOTIF_RECV, uintptr(unsafe.Pointer(&req)))
+	if errno != 0 && !errors.Is(errno, unix.EINTR) && !errors.Is(errno, unix.ENOENT) {
+		fmt.Fprintln(os.Stderr, "bench: failed to receive a sync call:", errno)
+		os.Exit(1) // The brokers would hang.
+	}
+	return req.id, errno == 0
+}
+
+func resumeSyncCall(listener uintptr, id uint64) {
+	resp := seccompResponse{id: id, flags: unix.SECCOMP_USER_NOTIF_FLAG_CONTINUE}
+	// Any other error means that the caller was killed.
+	for errno := unix.EINTR; errors.Is(errno, unix.EINTR); {
+		_, _, errno = unix.Syscall(
+			unix.SYS_IOCTL, listener, unix.SECCOMP_IOCTL_NOTIF_SEND, uintptr(unsafe.Pointer(&resp)),
+		)
 	}
 }

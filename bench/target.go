@@ -74,7 +74,7 @@ func newTarget(name string, o options) (*target, error) {
 	c := &target{name: name, basePort: ports[name], thread: defaultChildThread()}
 	if o.fsyncDelay > 0 {
 		var err error
-		if c.thread, err = newSlowSyncThread(o.fsyncDelay); err != nil {
+		if c.thread, err = slowSyncThread(o.fsyncDelay); err != nil {
 			return nil, err
 		}
 	}

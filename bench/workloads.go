@@ -26,6 +26,9 @@ const (
 	clientCPU     = "client CPU-s/GB"
 	brokerCores   = "broker cores" // broker CPU seconds per second
 	hostUsage     = "host CPU %"   // share of all CPUs that the brokers and clients use
+	// senderP99 is the part of the latency that passes before the client is called, because the host does not
+	// run the sending thread on time.
+	senderP99 = "sender delay p99 ms"
 )
 
 // higherIsBetter is the set of rate metrics. For all other metrics, lower is better.
@@ -59,10 +62,13 @@ type workload struct {
 	// withoutKafka is true if Apache Kafka does not run the workload.
 	withoutKafka bool
 	goals        []performanceGoal
+	// bytesPerSecond is added to bytes for a workload that writes at full speed for -duration.
+	bytesPerSecond int64
 }
 
 // performanceGoal holds the limits for one metric: a ratio to Apache Kafka, an absolute value and a
-// ratio to the baseline. They are maximums for costs and minimums for rates. Zero means no limit.
+// ratio to the baseline. They are maximums for costs and minimums for rates. Zero means no limit. An
+// absolute time or rate holds only for the host on which it was set, so reports show it without a verdict.
 type performanceGoal struct {
 	metric        string
 	ratio         float64
