@@ -87,7 +87,7 @@ func (o osFS) SyncDir(name string) error {
 // identifies the call in errors.
 func callSync(f *os.File, name string, trap uintptr) error {
 	errno := unix.EINTR
-	for errno == unix.EINTR {
+	for errors.Is(errno, unix.EINTR) {
 		errno = blockingSyscall(trap, f.Fd())
 	}
 	if errno != 0 {
