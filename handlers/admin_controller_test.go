@@ -357,3 +357,15 @@ func TestControllerCanOnlyUncordonDirectories(t *testing.T) {
 	require.NoError(t, checkCordonsNoNewDir(nil, nil))
 	require.Error(t, checkCordonsNoNewDir(nil, current))
 }
+
+func TestCordonRequiresMetadataVersion(t *testing.T) {
+	for level, allowed := range map[int16]bool{29: false, 30: true} {
+		image, _, err := metadata.Apply(metadata.Empty("c"), []metadata.Record{
+			&metadata.FeatureLevelRecord{Name: metadata.MetadataVersion, FeatureLevel: level},
+		}, metadata.Position{Offset: 1, Epoch: 1})
+		require.NoError(t, err)
+		err = checkCordonSupported(image, map[string]string{"cordoned.log.dirs": "*"})
+		require.Equal(t, allowed, err == nil, "level %d: %v", level, err)
+		require.NoError(t, checkCordonSupported(image, map[string]string{"log.retention.ms": "1"}))
+	}
+}

@@ -271,6 +271,9 @@ func (h *Handlers) validateBrokerAlteration(caller *Request, a configAlteration)
 	if _, ok := set[mirrorspec.StatusKey]; ok {
 		return invalidRequest("Cannot update these configs dynamically: [" + mirrorspec.StatusKey + "]")
 	}
+	if err := checkCordonSupported(h.Image(), set); err != nil {
+		return err
+	}
 	// The controller validates mirror configs.
 	props = config.WithoutMirrorConfigs(config.BrokerScope, props)
 	set = config.WithoutMirrorConfigs(config.BrokerScope, set)
@@ -325,6 +328,17 @@ func (h *Handlers) validateOtherNodeConfigs(node string, set map[string]string) 
 	}
 	// As for a cluster-wide default, this node's roles do not matter.
 	return h.Config().CheckTakesEffect(set, true)
+}
+
+// checkCordonSupported returns an error if set has cordoned.log.dirs, but the cluster cannot record a cordon.
+func checkCordonSupported(image *metadata.Image, set map[string]string) error {
+	if _, ok := set[config.CordonedLogDirs.Name()]; !ok || image.SupportsCordonedDirs() {
+		return nil
+	}
+	return &apiError{
+		Code: kerr.InvalidConfig,
+		Text: "cordoned.log.dirs requires metadata.version 4.3-IV0 or later; raise it with kafka-features.",
+	}
 }
 
 // checkCordonsNoNewDir returns an error if set adds a directory to the current cordoned.log.dirs. A

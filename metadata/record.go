@@ -107,6 +107,11 @@ const (
 // levels lack replica directories.
 const MinWriteLevel = minMetadataVersionForDirs
 
+// SupportsCordonedDirs reports whether the metadata.version can record cordoned log directories (KIP-1066).
+func (i *Image) SupportsCordonedDirs() bool {
+	return i.MetadataVersion() >= minMetadataVersionForCordonedDirs
+}
+
 // VersionFor returns the record version that Kafka writes at a metadata.version >= MinWriteLevel,
 // so that every compatible Kafka release can read it. A BrokerRegistrationChangeRecord uses the
 // lowest version that supports its fields.

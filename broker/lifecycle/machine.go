@@ -66,6 +66,7 @@ type Machine struct {
 	metadataStalled bool // The broker cannot apply metadata, so it asks to be fenced.
 	offline         []metadata.UUID
 	cordoned        [][16]byte
+	supportsCordons bool // The last image's metadata.version can record cordoned.
 	report          metadata.ReplicaReport
 	fenced          bool      // According to the last heartbeat response, or Manager.SetFenced.
 	due             time.Time // Time of the next request.
@@ -151,6 +152,10 @@ func (m *Machine) IsUnfenced() bool { return m.state == BrokerRunning && m.unfen
 // a full registration.
 func (m *Machine) ApplyImage(image *metadata.Image) {
 	m.offset = image.Offset
+	if supported := image.SupportsCordonedDirs(); supported != m.supportsCordons {
+		// The controller has ignored the cordon so far, and an in-process broker sends no periodic heartbeats.
+		m.supportsCordons, m.dirty = supported, m.dirty || len(m.cordoned) > 0
+	}
 	if m.epoch < 0 || image.Offset < m.epoch {
 		return
 	}

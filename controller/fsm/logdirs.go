@@ -110,7 +110,8 @@ func logDirChangeRecords(v View, b, updated *metadata.Broker, req *kmsg.BrokerHe
 	if changed {
 		change.LogDirs = updated.Directories
 	}
-	if req.CordonedLogDirs != nil {
+	// An older record version omits the field, so only this controller's image would have the cordon.
+	if req.CordonedLogDirs != nil && v.Image.SupportsCordonedDirs() {
 		cordoned := make([]metadata.UUID, len(req.CordonedLogDirs))
 		for i, d := range req.CordonedLogDirs {
 			cordoned[i] = d
