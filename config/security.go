@@ -71,9 +71,10 @@ var (
 var (
 	DelegationTokenSecretKey = passwordKey("delegation.token.secret.key",
 		"Secret key for delegation token HMACs, which must be the same on all nodes. Delegation tokens are disabled if it is not set.")
-	DelegationTokenMaxLifetimeMs = durationKey("delegation.token.max.lifetime.ms", 7*24*60*60*1000,
+	// The lifetimes are not durations, which end at 292 years: Long.MAX_VALUE means that tokens never expire.
+	DelegationTokenMaxLifetimeMs = longKey("delegation.token.max.lifetime.ms", 7*24*60*60*1000,
 		"Maximum lifetime of a delegation token, including renewals.", atLeast(1))
-	DelegationTokenExpiryTimeMs = durationKey("delegation.token.expiry.time.ms", 24*60*60*1000,
+	DelegationTokenExpiryTimeMs = longKey("delegation.token.expiry.time.ms", 24*60*60*1000,
 		"Time after which a delegation token expires unless it is renewed.", atLeast(1))
 	DelegationTokenExpiryCheckIntervalMs = durationKey("delegation.token.expiry.check.interval.ms", 60*60*1000,
 		"Interval at which the controller deletes expired delegation tokens.", atLeast(1))

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -65,16 +66,16 @@ func (m *Machine) createDelegationToken(
 	if resp.ErrorCode != 0 {
 		return nil, resp
 	}
-	lifetime := config.Get(v.Config, config.DelegationTokenMaxLifetimeMs).Milliseconds()
+	lifetime := config.Get(v.Config, config.DelegationTokenMaxLifetimeMs)
 	if req.MaxLifetimeMillis > 0 {
 		lifetime = min(lifetime, req.MaxLifetimeMillis)
 	}
 	token.TokenID = m.newID().String()
 	token.IssueTimestamp = v.WallTime.UnixMilli()
-	token.MaxTimestamp = token.IssueTimestamp + lifetime
+	token.MaxTimestamp = addMillis(token.IssueTimestamp, lifetime)
 	token.ExpirationTimestamp = min(
 		token.MaxTimestamp,
-		token.IssueTimestamp+config.Get(v.Config, config.DelegationTokenExpiryTimeMs).Milliseconds(),
+		addMillis(token.IssueTimestamp, config.Get(v.Config, config.DelegationTokenExpiryTimeMs)),
 	)
 	resp.IssueTimestamp = token.IssueTimestamp
 	resp.MaxTimestamp = token.MaxTimestamp
@@ -111,11 +112,11 @@ func (*Machine) renewDelegationToken(
 		resp.ErrorCode = apiErr.Code
 		return nil, resp
 	}
-	period := config.Get(v.Config, config.DelegationTokenExpiryTimeMs).Milliseconds()
+	period := config.Get(v.Config, config.DelegationTokenExpiryTimeMs)
 	if req.RenewTimeMillis > 0 {
 		period = min(period, req.RenewTimeMillis)
 	}
-	return setTokenExpiry(token, v.WallTime.UnixMilli()+period, &resp.ExpiryTimestamp), resp
+	return setTokenExpiry(token, addMillis(v.WallTime.UnixMilli(), period), &resp.ExpiryTimestamp), resp
 }
 
 // expireDelegationToken sets a token's expiry time, or deletes the token if the period is negative.
@@ -136,10 +137,12 @@ func (*Machine) expireDelegationToken(
 		resp.ErrorCode = apiErr.Code
 		return nil, resp
 	}
-	remaining := token.MaxTimestamp - v.WallTime.UnixMilli()
-	return setTokenExpiry(
-		token, v.WallTime.UnixMilli()+min(remaining, req.ExpiryPeriodMillis), &resp.ExpiryTimestamp,
-	), resp
+	return setTokenExpiry(token, addMillis(v.WallTime.UnixMilli(), req.ExpiryPeriodMillis), &resp.ExpiryTimestamp), resp
+}
+
+// addMillis returns a Unix timestamp plus a period, both non-negative, or math.MaxInt64 if the sum overflows.
+func addMillis(timestamp, period int64) int64 {
+	return timestamp + min(period, math.MaxInt64-timestamp)
 }
 
 // authorizedToken returns the token that the request refers to, if the caller is its owner or a

@@ -1,9 +1,11 @@
 package fsm
 
 import (
+	"math"
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -41,4 +43,31 @@ func TestCreateDelegationTokenEnforcesLimits(t *testing.T) {
 	require.Equal(t, kerr.PolicyViolation.Code, create("b"))
 	s.caller.Principal = "User:b"
 	require.Zero(t, create("b"), "the limit must not affect other principals")
+}
+
+func TestDelegationTokenTimestampsSaturate(t *testing.T) {
+	s := newScenario(t)
+	never := strconv.Itoa(math.MaxInt64)
+	s.static = map[string]string{
+		"delegation.token.secret.key":      "secret",
+		"delegation.token.max.lifetime.ms": never,
+		"delegation.token.expiry.time.ms":  never,
+	}
+	s.caller = Caller{Principal: "User:a"}
+	view := func() View {
+		v := s.view()
+		v.WallTime = time.UnixMilli(1_700_000_000_000)
+		return v
+	}
+	records, created := s.machine.createDelegationToken(view(), kmsg.NewPtrCreateDelegationTokenRequest())
+	require.EqualValues(t, math.MaxInt64, created.MaxTimestamp)
+	require.EqualValues(t, math.MaxInt64, created.ExpiryTimestamp)
+	s.apply(t, records)
+	s.caller.TokenID = created.TokenID
+
+	_, renewed := s.machine.renewDelegationToken(view(), &kmsg.RenewDelegationTokenRequest{RenewTimeMillis: -1})
+	require.EqualValues(t, math.MaxInt64, renewed.ExpiryTimestamp)
+	_, expired := s.machine.expireDelegationToken(
+		view(), &kmsg.ExpireDelegationTokenRequest{ExpiryPeriodMillis: math.MaxInt64})
+	require.EqualValues(t, math.MaxInt64, expired.ExpiryTimestamp)
 }
