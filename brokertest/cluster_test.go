@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -296,6 +297,25 @@ func TestUncleanElectionTruncatesFormerLeader(t *testing.T) {
 			require.Equal(t, []string{"a", "b", "c", "instead"}, consumeValues(t, nodes, "t", 4))
 		})
 	}
+}
+
+func TestUncleanElectionIntervalElectsOfflinePartition(t *testing.T) {
+	t.Parallel()
+	nodes := brokertest.StartWithSingleController(t, 3, "unclean.leader.election.interval.ms=50")
+	createAssignedTopic(t, newClient(t, nodes), "t", nil, []int32{2, 3})
+	nodes.StopNode(3)
+	nodes.StopNode(2)
+	nodes.StartNode(3)
+	awaitPartition(t, nodes, 1, "t", "the partition is offline", func(p kmsg.MetadataResponseTopicPartition) bool {
+		return p.Leader == -1
+	})
+	enable := []kadm.AlterConfig{{Name: "unclean.leader.election.enable", Value: new("true")}}
+	altered, err := kadm.NewClient(newClient(t, nodes)).AlterTopicConfigs(t.Context(), enable, "t")
+	require.NoError(t, err)
+	require.NoError(t, altered[0].Err)
+	awaitPartition(t, nodes, 1, "t", "node 3 becomes leader", func(p kmsg.MetadataResponseTopicPartition) bool {
+		return p.Leader == 3
+	})
 }
 
 func TestAutoLeaderRebalanceRestoresPreferredLeader(t *testing.T) {

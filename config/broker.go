@@ -201,6 +201,9 @@ var (
 	LeaderImbalanceCheckIntervalSeconds = durationKey("leader.imbalance.check.interval.seconds", 300,
 		"Interval at which the controller checks for partitions with no leader or a non-preferred leader.",
 		withUnit(time.Second), atLeast(1))
+	UncleanLeaderElectionIntervalMs = durationKey("unclean.leader.election.interval.ms", 300000,
+		"Interval of an additional check for offline partitions that allow an unclean election. Internal in Apache Kafka.",
+		atLeast(1), hiddenUnlessSet)
 	BrokerSessionTimeoutMs = durationKey("broker.session.timeout.ms", 9000,
 		"Time without a heartbeat after which the controller fences a broker.", withIntType)
 	ControlledShutdownEnable = boolKey("controlled.shutdown.enable", true,

@@ -137,6 +137,7 @@ const (
 		" ssl.* sasl.enabled.mechanisms sasl.server.max.receive.size"
 	// controllerOnlyConfigs have no effect on a node without the controller role.
 	controllerOnlyConfigs = "auto.leader.rebalance.enable leader.imbalance.check.interval.seconds unclean.leader.election.enable " +
+		"unclean.leader.election.interval.ms " +
 		"delegation.token.max.lifetime.ms delegation.token.expiry.time.ms delegation.token.expiry.check.interval.ms"
 	// brokerOnlyConfigs have no effect on a node without the broker role. The bounds of group
 	// configs are not listed, because a controller validates group configs against them.

@@ -50,8 +50,8 @@ type activeController struct {
 	monotonic   clock.Clock // monotonic clock for sessions and deadlines
 	stalled     func() bool // reports whether the raft goroutine is stalled
 	metrics     *quorumMetrics
-	// Timers for preferred leader election and for removing expired delegation tokens.
-	balanceTimer, tokenExpiryTimer clock.Timer
+	// Timers for preferred and unclean leader elections, and for removing expired delegation tokens.
+	balanceTimer, uncleanElectionTimer, tokenExpiryTimer clock.Timer
 
 	proposals chan<- proposal // proposals carries record batches to the raft goroutine.
 	// proposalPermit is a semaphore that allows one uncommitted batch at a time. It holds a token
@@ -87,6 +87,8 @@ func (a *activeController) run(quit <-chan struct{}) {
 	defer a.expiryTimer.Stop()
 	a.balanceTimer = a.o.Clock.NewTimer(a.leaderBalanceInterval())
 	defer a.balanceTimer.Stop()
+	a.uncleanElectionTimer = a.o.Clock.NewTimer(a.uncleanElectionInterval())
+	defer a.uncleanElectionTimer.Stop()
 	a.tokenExpiryTimer = a.o.Clock.NewTimer(a.tokenExpiryInterval())
 	defer a.tokenExpiryTimer.Stop()
 	a.processInternalEvent(fsm.ReconcilePartitions)
@@ -111,6 +113,9 @@ func (a *activeController) run(quit <-chan struct{}) {
 		case <-a.balanceTimer.C():
 			a.balanceTimer.Reset(a.leaderBalanceInterval())
 			a.processInternalEvent(fsm.BalanceLeaders)
+		case <-a.uncleanElectionTimer.C():
+			a.uncleanElectionTimer.Reset(a.uncleanElectionInterval())
+			a.processInternalEvent(fsm.ElectOfflineLeaders)
 		case <-a.tokenExpiryTimer.C():
 			a.tokenExpiryTimer.Reset(a.tokenExpiryInterval())
 			a.removeExpiredTokens()
@@ -271,6 +276,10 @@ func (a *activeController) processInternalEvent(generate func(fsm.View) []metada
 
 func (a *activeController) leaderBalanceInterval() time.Duration {
 	return config.Get(a.o.Config, config.LeaderImbalanceCheckIntervalSeconds)
+}
+
+func (a *activeController) uncleanElectionInterval() time.Duration {
+	return config.Get(a.o.Config, config.UncleanLeaderElectionIntervalMs)
 }
 
 func (a *activeController) tokenExpiryInterval() time.Duration {

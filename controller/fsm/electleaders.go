@@ -109,8 +109,14 @@ const maxElectionsPerBalance = 1000
 // auto.leader.rebalance.enable is set. It also elects unclean leaders for offline partitions whose
 // topic allows it, because that config may have been enabled after the last in-sync replica was
 // lost.
-func BalanceLeaders(v View) (records []metadata.Record) {
-	preferred := config.Get(v.Config, config.AutoLeaderRebalanceEnable)
+func BalanceLeaders(v View) []metadata.Record {
+	return electPeriodically(v, config.Get(v.Config, config.AutoLeaderRebalanceEnable))
+}
+
+// ElectOfflineLeaders is like [BalanceLeaders], but changes only partitions that have no leader.
+func ElectOfflineLeaders(v View) []metadata.Record { return electPeriodically(v, false) }
+
+func electPeriodically(v View, preferred bool) (records []metadata.Record) {
 	for t := range sortedTopics(v.Image) {
 		for i := range t.Partitions {
 			p := &t.Partitions[i]
