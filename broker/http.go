@@ -79,6 +79,7 @@ func (b *Broker) metricSources() metrics.Sources {
 	}
 	if current == nodehealth.PhaseLoadingPartitions || current == nodehealth.PhaseRunning {
 		s.Image = b.cluster.Image()
+		s.QuorumLeader = b.cluster.Leader
 		s.Store = b.store
 		s.Partitions = b.partitions
 		s.Controller, _ = b.cluster.(*controller.Controller)

@@ -23,6 +23,7 @@ type metadataQuorum interface {
 	handlers.Controller
 	Image() *metadata.Image
 	Subscribe(name string, s metadata.Subscriber)
+	Leader() (id, epoch int32)
 	IsLeaderless() bool
 	UnresponsiveVoters(ctx context.Context) []int32
 	Close() error

@@ -236,6 +236,16 @@ func TestDedicatedControllerExportsOnlyControllerMetrics(t *testing.T) {
 		"kafka_controller_kafkacontroller_activecontrollercount")
 }
 
+func TestDedicatedBrokerExportsQuorumLeader(t *testing.T) {
+	nodes := brokertest.StartWithDedicatedController(t, 1, "minikafka.http.listeners=127.0.0.1:0")
+	const raft = "kafka_server_raft_metrics_"
+	onBroker := scrapeMetrics(t, nodes.Node(1).Broker)
+	onController := scrapeMetrics(t, nodes.Node(brokertest.ControllerID).Broker)
+	require.EqualValues(t, brokertest.ControllerID, onBroker[raft+"current_leader"])
+	require.Positive(t, onBroker[raft+"current_epoch"])
+	require.Equal(t, onController[raft+"current_epoch"], onBroker[raft+"current_epoch"])
+}
+
 func TestRaftMetricsAreConsistentAcrossControllers(t *testing.T) {
 	nodes := brokertest.StartStaticQuorum(t, 3, "minikafka.http.listeners=127.0.0.1:0")
 	c := newClient(t, nodes.Addrs()[0])

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -299,6 +300,37 @@ func TestSASLSessionExpiryAndReauthentication(t *testing.T) {
 	b.Clock().Advance(61 * time.Minute)
 	s.send(kmsg.NewPtrMetadataRequest())
 	s.requireClosed("session expired")
+}
+
+func TestAuthenticationMetricsCountEachOutcome(t *testing.T) {
+	t.Parallel()
+	b := brokertest.Start(t,
+		saslProperties("connections.max.reauth.ms=3600000", "minikafka.http.listeners=127.0.0.1:0")...)
+	const alice = "\x00alice\x00alice-secret"
+	const wrongPassword = "\x00alice\x00wrong"
+	renewing, failing, expiring := dialRawClient(t, b.Addr), dialRawClient(t, b.Addr), dialRawClient(t, b.Addr)
+	require.Zero(t, renewing.authenticatePlain(alice).ErrorCode)
+	require.Zero(t, failing.authenticatePlain(alice).ErrorCode)
+	require.Zero(t, expiring.authenticatePlain(alice).ErrorCode)
+	for range 2 {
+		require.NotZero(t, dialRawClient(t, b.Addr).authenticatePlain(wrongPassword).ErrorCode)
+	}
+	b.Clock().Advance(61 * time.Minute)
+	require.Zero(t, renewing.authenticatePlain(alice).ErrorCode)
+	require.NotZero(t, failing.authenticatePlain(wrongPassword).ErrorCode)
+	expiring.send(kmsg.NewPtrMetadataRequest())
+
+	want := map[string]float64{
+		"successful_authentication_total": 3, "failed_authentication_total": 2,
+		"successful_reauthentication_total": 1, "failed_reauthentication_total": 1,
+		"expired_connections_killed_count": 1,
+	}
+	require.EventuallyWithT(t, func(c *assert.CollectT) {
+		metrics := scrapeMetrics(t, b.Broker)
+		for name, count := range want {
+			assert.Equal(c, count, metrics["kafka_server_socket_server_metrics_"+name+"{listener=SASL_PLAINTEXT}"], name)
+		}
+	}, time.Minute, 20*time.Millisecond)
 }
 
 func TestSASLSessionStartsWhenExchangeCompletes(t *testing.T) {

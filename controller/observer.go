@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -38,6 +39,9 @@ type Observer struct {
 	catchUpOffset chan int64
 	// knownCommitted is the highest offset known to be committed, in this run or an earlier one.
 	knownCommitted int64
+
+	// lastLeader is the leader that a response has last named, or nil. Any goroutine may read it.
+	lastLeader atomic.Pointer[leaderAndEpoch]
 
 	leader    leaderTracker
 	contact   leaderContact
@@ -152,6 +156,19 @@ func openObserverLog(ctx context.Context, o Options, dir string) (*logstore.Log,
 
 // Image returns the latest committed metadata image.
 func (ob *Observer) Image() *metadata.Image { return ob.loader.publisher.Image() }
+
+// Leader returns the node ID and epoch of the active controller. The ID is -1 before the first contact and
+// while [Observer.IsLeaderless] is true.
+func (ob *Observer) Leader() (id, epoch int32) {
+	l := ob.lastLeader.Load()
+	switch {
+	case l == nil:
+		return -1, 0
+	case ob.IsLeaderless():
+		return -1, l.epoch
+	}
+	return l.id, l.epoch
+}
 
 // Subscribe adds a metadata subscriber. See [Controller.Subscribe].
 func (ob *Observer) Subscribe(name string, s metadata.Subscriber) {
@@ -387,6 +404,7 @@ func (ob *Observer) updateLeader(
 	}
 	address = cmp.Or(ob.o.staticAddress(l.LeaderID), address)
 	ob.leader.set(l.LeaderID, address)
+	ob.lastLeader.Store(&leaderAndEpoch{id: l.LeaderID, epoch: l.LeaderEpoch})
 	known := l.LeaderEpoch == ob.state.leaderEpoch && l.LeaderID == ob.state.leaderID
 	if known && p.ErrorCode == 0 {
 		return false, nil

@@ -59,6 +59,15 @@ func controllerMetricCollector(value func(*scrape) int64) func(*scrape) {
 	}
 }
 
+// quorumLeaderCollector returns a collector for the active controller's ID or epoch, as any node knows it.
+func quorumLeaderCollector(value func(id, epoch int32) int32) func(*scrape) {
+	return func(s *scrape) {
+		if s.QuorumLeader != nil {
+			s.writeInt(" ", int64(value(s.QuorumLeader())))
+		}
+	}
+}
+
 // countReplicas returns a collector for the number of local replicas that match.
 func countReplicas(match func(*replica) bool) func(*scrape) {
 	return brokerMetricCollector(func(s *scrape) (n int64) {
@@ -391,9 +400,12 @@ func (s *scrape) collectAppliedOffset() {
 	}
 }
 
-func (s *scrape) collectConnectionCounts() {
-	for _, l := range s.Network.Listeners {
-		s.writeInt("{"+formatLabel("listener", l.Name)+"} ", int64(l.Connections))
+// listenerCollector returns a collector with one series for each listener.
+func listenerCollector(value func(network.ListenerStats) int64) func(*scrape) {
+	return func(s *scrape) {
+		for _, l := range s.Network.Listeners {
+			s.writeInt("{"+formatLabel("listener", l.Name)+"} ", value(l))
+		}
 	}
 }
 

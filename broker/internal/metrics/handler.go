@@ -48,6 +48,8 @@ type Sources struct {
 	ShareState    *sharecoord.Service
 	ShareFetch    *sharefetch.Manager
 	ListOffsets   ListOffsetsFunc // Set if Groups is.
+	// QuorumLeader returns the active controller, or -1, and its epoch. It is set if Image is.
+	QuorumLeader func() (id, epoch int32)
 	// UnappliedConfigs counts the stored dynamic configs and listeners that are not in effect.
 	UnappliedConfigs int64
 	DroppedLogLines  int64

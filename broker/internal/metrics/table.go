@@ -479,12 +479,13 @@ func clusterMetrics() []metric {
 		},
 		{
 			"kafka_server_raft_metrics_current_leader", gauge, "",
-			"Node ID of the active controller, or -1 if unknown.",
-			controllerMetricCollector(func(s *scrape) int64 { id, _ := s.Controller.Leader(); return int64(id) }),
+			"Node ID of the active controller, or -1 if unknown. Brokers also export it.",
+			quorumLeaderCollector(func(id, _ int32) int32 { return id }),
 		},
 		{
-			"kafka_server_raft_metrics_current_epoch", gauge, "", "Current quorum leader epoch.",
-			controllerMetricCollector(func(s *scrape) int64 { _, epoch := s.Controller.Leader(); return int64(epoch) }),
+			"kafka_server_raft_metrics_current_epoch", gauge, "",
+			"Current quorum leader epoch. Brokers also export it.",
+			quorumLeaderCollector(func(_, epoch int32) int32 { return epoch }),
 		},
 		{
 			"kafka_server_raft_metrics_current_vote", gauge, "",
@@ -550,7 +551,32 @@ func requestMetrics() []metric {
 	return []metric{
 		{
 			"kafka_server_socket_server_metrics_connection_count", gauge, "listener", "Open connections.",
-			(*scrape).collectConnectionCounts,
+			listenerCollector(func(l network.ListenerStats) int64 { return int64(l.Connections) }),
+		},
+		{
+			"kafka_server_socket_server_metrics_successful_authentication_total", counter, "listener",
+			"Connections that completed the TLS handshake and SASL exchange that their listener requires.",
+			listenerCollector(func(l network.ListenerStats) int64 { return l.Authentications }),
+		},
+		{
+			"kafka_server_socket_server_metrics_failed_authentication_total", counter, "listener",
+			"Connections closed because TLS or SASL authentication failed.",
+			listenerCollector(func(l network.ListenerStats) int64 { return l.FailedAuthentications }),
+		},
+		{
+			"kafka_server_socket_server_metrics_successful_reauthentication_total", counter, "listener",
+			"SASL re-authentications (KIP-368) that succeeded.",
+			listenerCollector(func(l network.ListenerStats) int64 { return l.Reauthentications }),
+		},
+		{
+			"kafka_server_socket_server_metrics_failed_reauthentication_total", counter, "listener",
+			"Connections closed because SASL re-authentication failed.",
+			listenerCollector(func(l network.ListenerStats) int64 { return l.FailedReauthentications }),
+		},
+		{
+			"kafka_server_socket_server_metrics_expired_connections_killed_count", gauge, "listener",
+			"Connections closed because they sent a request after their SASL session had expired.",
+			listenerCollector(func(l network.ListenerStats) int64 { return l.ExpiredSessions }),
 		},
 		{
 			"kafka_network_requestmetrics_requests_total", counter, "request,version", "Requests received.",

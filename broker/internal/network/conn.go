@@ -117,6 +117,7 @@ func (c *conn) run() {
 	err := c.catchPanic(func() {
 		if reason = c.authenticate(); reason == nil {
 			if c.security != nil {
+				c.security.counts.succeeded.Add(1)
 				c.markEstablished()
 			}
 			c.publishClientInfo()
@@ -149,6 +150,7 @@ func (c *conn) run() {
 	if errors.Is(reason, errSlowReader) || errors.Is(reason, errReservationEvicted) {
 		c.group.memory.Account(membudget.Backpressure).RecordRejections(1, "host "+c.host)
 	}
+	c.countAuthClose(reason)
 	switch {
 	case c.revoked.Load() || errors.Is(reason, errCredentialRevoked) && !errors.As(reason, new(*authError)):
 		c.group.audit.LogEvent(

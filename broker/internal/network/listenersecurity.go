@@ -26,6 +26,7 @@ type listenerSecurity struct {
 	principalRules security.MappingRules
 	// mechanisms holds the enabled SASL mechanisms. It is nil if the listener does not use SASL.
 	mechanisms *security.Mechanisms
+	counts     authCounts
 
 	// outboundOnly is true for a listener of other nodes that this node does not bind, such as the
 	// controller listener on a broker. It has stores, but no baseTLS or mechanisms.

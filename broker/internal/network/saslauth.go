@@ -258,6 +258,9 @@ func (c *conn) evaluateSASLToken(message []byte) (challenge []byte, err error) {
 	if lifetime > 0 && (auth.expires.IsZero() || deadline.Before(auth.expires)) {
 		auth.expires = deadline
 	}
+	if auth.authenticated {
+		c.security.counts.reauthSucceeded.Add(1)
+	}
 	c.principal = principal
 	auth.exchange = nil
 	auth.rawTokens = false

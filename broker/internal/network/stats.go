@@ -1,6 +1,8 @@
 package network
 
 import (
+	"errors"
+	"sync/atomic"
 	"time"
 
 	"minikafka/internal/membudget"
@@ -23,6 +25,30 @@ type ListenerStats struct {
 	Connections int
 	// CertExpiry is the earliest NotAfter of the listener's certificates. It is zero without TLS.
 	CertExpiry time.Time
+	// The counts of authentications since the listener was opened. They are 0 for PLAINTEXT.
+	Authentications, FailedAuthentications     int64
+	Reauthentications, FailedReauthentications int64
+	// ExpiredSessions counts the connections that were closed for a request in an expired SASL session.
+	ExpiredSessions int64
+}
+
+// authCounts holds the counters of [ListenerStats].
+type authCounts struct {
+	succeeded, failed, reauthSucceeded, reauthFailed, expired atomic.Int64
+}
+
+// countAuthClose counts a connection that closes because of its authentication.
+func (c *conn) countAuthClose(reason error) {
+	switch {
+	case c.security == nil:
+	case errors.Is(reason, errSessionExpired):
+		c.security.counts.expired.Add(1)
+	case !errors.As(reason, new(*authError)):
+	case c.sasl != nil && c.sasl.authenticated:
+		c.security.counts.reauthFailed.Add(1)
+	default:
+		c.security.counts.failed.Add(1)
+	}
 }
 
 // Stats returns the current counters. It is safe for concurrent use after Bind.
@@ -36,6 +62,13 @@ func (s *Server) Stats() Stats {
 		l.mu.Lock()
 		entry := ListenerStats{Name: l.name, Connections: len(l.conns)}
 		l.mu.Unlock()
+		if l.security != nil {
+			counts := &l.security.counts
+			entry.Authentications, entry.FailedAuthentications = counts.succeeded.Load(), counts.failed.Load()
+			entry.Reauthentications = counts.reauthSucceeded.Load()
+			entry.FailedReauthentications = counts.reauthFailed.Load()
+			entry.ExpiredSessions = counts.expired.Load()
+		}
 		if l.security != nil && l.security.baseTLS != nil {
 			entry.CertExpiry = earliestExpiringCert(l.security.currentTLSConfig()).NotAfter
 		}
