@@ -157,6 +157,14 @@ func (m *Manager) advanceLogDirMove(move *logDirMove) (finished bool) {
 		}
 		return true
 	}
+	// The current log was lost and has been created again in the target directory. The future log cannot take
+	// its name, and may have the only copy of its records.
+	if future.Dir() == move.p.log.Dir() {
+		err := m.o.Store.MarkFutureStray(move.p.tp)
+		m.o.Logger.Warn("canceled a move whose replica is already in the target directory; marking the future log stray",
+			"topic", move.p.tp.Topic, "partition", move.p.tp.Partition, "dir", future.Dir(), "error", err)
+		return true
+	}
 	future.CopyConfigFrom(move.p.log) // Retention configs may have changed since the move started.
 	err := m.copyChunk(move, future)
 	if errors.Is(err, errFutureLogCaughtUp) {

@@ -107,3 +107,20 @@ func TestLogDirMoveResumesAfterRestart(t *testing.T) {
 		require.NoError(t, n.store.Close(1))
 	}
 }
+
+// A lost current log is created again in any directory, including that of its future log.
+func TestFutureLogInDirectoryOfCurrentLogIsMarkedStray(t *testing.T) {
+	fs, _ := interruptedMoveFS(t, true)
+	require.NoError(t, fs.Rename("/a/t-0", "/b/t-0"))
+	n := &testNode{t: t, replay: metadata.NewReplayer(metadata.Empty("c")), values: newTestNode(t).values}
+	n.startLazily(fs, "/a", "/b")
+	_, _, err := n.replay.ApplyBatch(topicRecords("t", 7, 1, 1), metadata.Position{Offset: 10, Epoch: 1})
+	require.NoError(t, err)
+	n.applyStartupImage()
+	n.OpenAll()
+	n.background.Wait()
+
+	require.NoError(t, n.Partition("t", 0).Log().CheckOnline())
+	require.ElementsMatch(t, []string{"t-0", "t-0-stray"}, targetDirEntries(t, fs))
+	require.NoError(t, n.store.Close(1))
+}
