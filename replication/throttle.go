@@ -26,6 +26,11 @@ type throttle struct {
 // maxThrottleDebt caps the accumulated throttle time, so a raised limit takes effect soon.
 const maxThrottleDebt = 10 * time.Second
 
+// maxThrottleCredit is the longest pause for which a transfer may catch up. A leader holds a throttled fetch
+// for the whole replica.fetch.wait.max.ms (500 ms), so without credit the rate could not exceed one response
+// per wait. After a longer pause the transfer is new, and starts without credit.
+const maxThrottleCredit = time.Second
+
 func (t *throttle) recordBytes(bytes int) {
 	limit := t.limit()
 	if bytes == 0 || limit == math.MaxInt64 {
@@ -34,7 +39,7 @@ func (t *throttle) recordBytes(bytes int) {
 	now := t.clock.Now()
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.debtUntil.Before(now) {
+	if t.debtUntil.Before(now.Add(-maxThrottleCredit)) {
 		t.debtUntil = now
 	}
 	seconds := min(float64(bytes)/float64(max(limit, 1)), maxThrottleDebt.Seconds())

@@ -83,3 +83,24 @@ func TestThrottledFollowerFetchesAsSoonAsRateAllows(t *testing.T) {
 		require.Equal(t, want, entry.retryAt.Sub(now.Now()))
 	}
 }
+
+// A throttled follower learns only from its next fetch, 500 ms later, that it may receive more.
+func TestThrottleReachesRateLimitDespiteFetchWaits(t *testing.T) {
+	const limit, responseBytes, seconds = 5 << 20, 1 << 20, 100
+	now := clock.NewManual(time.Unix(1_800_000_000, 0))
+	throttle := &throttle{limit: func() int64 { return limit }, clock: now}
+	sent := 0
+	for range 2 * seconds {
+		for throttle.throttledUntil().IsZero() {
+			throttle.recordBytes(responseBytes)
+			sent += responseBytes
+		}
+		now.Advance(500 * time.Millisecond)
+	}
+	require.InEpsilon(t, limit*seconds, sent, 0.01)
+	require.LessOrEqual(t, sent, limit*seconds)
+
+	now.Advance(time.Minute)
+	throttle.recordBytes(responseBytes)
+	require.NotZero(t, throttle.throttledUntil(), "an idle period must earn no credit")
+}
