@@ -134,3 +134,14 @@ func TestReportCountsOnlyRealPasses(t *testing.T) {
 	assert.Contains(t, counts, "Of the 2 tests")
 	assert.Contains(t, counts, "50.0 % pass")
 }
+
+func TestOnlyRepeatedVariantsAreNumbered(t *testing.T) {
+	results := []result{
+		{Method: "a", Variant: "x"}, {Method: "a", Variant: "y"}, {Method: "a", Variant: "x"}, {Method: "b", Variant: "x"},
+	}
+	var variants []string
+	for _, r := range numberVariants(numberVariants(results)) {
+		variants = append(variants, r.Variant)
+	}
+	require.Equal(t, []string{"x #1", "y", "x #2", "x"}, variants)
+}

@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 )
 
@@ -62,7 +63,22 @@ func (j journal) load(class testClass) ([]result, error) {
 	}
 	var results []result
 	err = json.Unmarshal(text, &results)
-	return results, err
+	return numberVariants(results), err
+}
+
+// numberVariants appends " #1", " #2" and so on to the variants that a method has more than once, so that
+// an expected failure can name one. Kafka's display names omit the size and the configs of a cluster.
+func numberVariants(results []result) []result {
+	total, seen := map[string]int{}, map[string]int{}
+	for _, r := range results {
+		total[r.name()]++
+	}
+	for i, r := range results {
+		if seen[r.name()]++; total[r.name()] > 1 {
+			results[i].Variant += " #" + strconv.Itoa(seen[r.name()])
+		}
+	}
+	return results
 }
 
 // results returns the stored results of the classes' methods.

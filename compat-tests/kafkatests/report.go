@@ -41,7 +41,7 @@ func report(classes []testClass, results []result, expected expectations) string
 	row := func(name, description string) {
 		fmt.Fprintf(&text, "| `%s` | %d | %s |\n", name, counts[name], description)
 	}
-	row(string(passed), "Passes against Mini Kafka")
+	row(string(passed), "Passes")
 	withoutJVM := counts[string(passed)] + counts[string(failed)]
 	for _, c := range categories() {
 		row(c.name, c.description)

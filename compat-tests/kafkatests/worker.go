@@ -51,12 +51,17 @@ type jvm struct {
 func (w *worker) javaArguments(version string) ([]string, error) {
 	build := filepath.Join(w.cacheDir, "kafkatests-"+version)
 	jars, err := filepath.Glob(filepath.Join(w.cacheDir, "kafkatests-jars-"+version, "*.jar"))
+	// Mockito cannot attach its agent to the first process of a PID namespace.
+	agent := slices.IndexFunc(jars, func(jar string) bool { return strings.Contains(jar, "byte-buddy-agent") })
+	if agent < 0 {
+		return nil, errors.Join(err, fmt.Errorf("no byte-buddy-agent jar for %s in %s", version, w.cacheDir))
+	}
 	classPath := append([]string{filepath.Join(build, "adapter")}, jars...)
 	args := []string{
 		"java", "-ea", "-Xmx1g", "-Xms128m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-XX:-UsePerfData",
-		"-XX:+UnlockDiagnosticVMOptions", "-XX:-BytecodeVerificationRemote",
+		"-XX:+UnlockDiagnosticVMOptions", "-XX:-BytecodeVerificationRemote", "-javaagent:" + jars[agent],
 		"-Djava.io.tmpdir=" + w.tempDir,
-		"-Dlog4j2.configurationFile=" + filepath.Join(w.cacheDir, "..", "kafka", "log4j2.properties"),
+		"-Dlog4j2.configurationFile=" + filepath.Join(w.cacheDir, "..", "kafkatests", "log4j2.properties"),
 		"-Dkafka.log.level=" + cmp.Or(os.Getenv("KAFKA_LOG_LEVEL"), "warn"),
 		"-Djunit.jupiter.extensions.autodetection.enabled=true",
 		"-Djunit.jupiter.execution.timeout.mode=disabled",
@@ -133,7 +138,7 @@ func (w *worker) runClass(class testClass) ([]result, error) {
 			return slices.ContainsFunc(attempt, func(r result) bool { return r.Method == method })
 		})
 	}
-	return results, w.journal.store(class, results)
+	return numberVariants(results), w.journal.store(class, results)
 }
 
 // runMethods runs methods in one JVM, until they have finished or the JVM hangs or exits.

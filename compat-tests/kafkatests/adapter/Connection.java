@@ -7,10 +7,19 @@ import java.net.Socket;
 import java.nio.ByteBuffer;
 import java.nio.charset.StandardCharsets;
 import java.util.Base64;
+import java.util.Collection;
+import java.util.List;
+import java.util.Map;
+import org.apache.kafka.clients.admin.AlterConfigOp;
+import org.apache.kafka.clients.admin.ConfigEntry;
+import org.apache.kafka.common.config.ConfigResource;
 import org.apache.kafka.common.message.SaslAuthenticateRequestData;
 import org.apache.kafka.common.message.SaslHandshakeRequestData;
 import org.apache.kafka.common.requests.AbstractRequest;
 import org.apache.kafka.common.requests.AbstractResponse;
+import org.apache.kafka.common.requests.ApiError;
+import org.apache.kafka.common.requests.IncrementalAlterConfigsRequest;
+import org.apache.kafka.common.requests.IncrementalAlterConfigsResponse;
 import org.apache.kafka.common.requests.RequestHeader;
 import org.apache.kafka.common.requests.SaslAuthenticateRequest;
 import org.apache.kafka.common.requests.SaslAuthenticateResponse;
@@ -41,6 +50,18 @@ final class Connection implements Closeable {
 
     private static String base64(String text) {
         return Base64.getUrlEncoder().withoutPadding().encodeToString(text.getBytes(StandardCharsets.UTF_8));
+    }
+
+    /** Sets a dynamic config, or deletes it if the value is null. */
+    void setConfig(ConfigResource resource, String name, String value) throws IOException {
+        var type = value == null ? AlterConfigOp.OpType.DELETE : AlterConfigOp.OpType.SET;
+        Collection<AlterConfigOp> change = List.of(new AlterConfigOp(new ConfigEntry(name, value), type));
+        var request = new IncrementalAlterConfigsRequest.Builder(List.of(resource), Map.of(resource, change), false);
+        IncrementalAlterConfigsResponse response = send(request.build());
+        ApiError error = IncrementalAlterConfigsResponse.fromResponseData(response.data()).get(resource);
+        if (error.isFailure()) {
+            throw error.exception();
+        }
     }
 
     @SuppressWarnings("unchecked")

@@ -10,6 +10,8 @@ import java.security.KeyPairGenerator;
 import java.security.interfaces.RSAPrivateCrtKey;
 import java.security.spec.PKCS8EncodedKeySpec;
 import java.security.spec.RSAPublicKeySpec;
+import java.util.function.Predicate;
+import java.util.regex.Pattern;
 import org.apache.kafka.common.metadata.FeatureLevelRecord;
 import org.apache.kafka.common.test.KafkaClusterTestKit;
 import org.apache.kafka.metadata.bootstrap.BootstrapMetadata;
@@ -31,6 +33,14 @@ public final class Harness {
 
     static synchronized int nextPort() {
         return FIRST_PORT + assignedPorts++ % PORT_COUNT;
+    }
+
+    /** Reports whether the name of a calling method, or of a lambda in it, contains a match of the pattern. */
+    static boolean isCalledBy(String pattern) {
+        int depth = 8; // The adapter's own frames, and Scala's bridge methods.
+        Predicate<String> matches = Pattern.compile(pattern).asPredicate();
+        return StackWalker.getInstance().walk(frames ->
+            frames.limit(depth).map(StackWalker.StackFrame::getMethodName).anyMatch(matches));
     }
 
     /** Replaces port 0 with an unused port. */

@@ -36,6 +36,8 @@ public final class Instrumenter {
         instrumenter.redirect("kafka.server.ControllerServer", "controller");
         instrumenter.redirect("kafka.server.SharedServer", "shared");
         instrumenter.allowStandIn("org.apache.kafka.raft.KafkaRaftClient");
+        instrumenter.allowStandIn("org.apache.kafka.controller.QuorumController");
+        instrumenter.hookBrokerConfig();
         instrumenter.useReleasedVersions();
         instrumenter.hookTestKit();
         instrumenter.allocatePortsSequentially();
@@ -89,6 +91,11 @@ public final class Instrumenter {
         for (CtMethod method : modify("org.apache.kafka.common.protocol.ApiKeys").getDeclaredMethods("latestVersion")) {
             method.setBody("return messageType.highestSupportedVersion(false);");
         }
+    }
+
+    private void hookBrokerConfig() throws Exception {
+        modify("kafka.server.BrokerServer").getDeclaredMethod("config")
+            .insertAfter("$_ = kafkatests.Servers.configForCaller(this, $_);");
     }
 
     private void hookTestKit() throws Exception {

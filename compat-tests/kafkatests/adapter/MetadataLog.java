@@ -6,7 +6,9 @@ import java.nio.file.Files;
 import java.nio.file.NoSuchFileException;
 import java.nio.file.Path;
 import java.util.ArrayList;
+import java.util.Comparator;
 import java.util.List;
+import java.util.Optional;
 import java.util.stream.Stream;
 import org.apache.kafka.common.metadata.AbortTransactionRecord;
 import org.apache.kafka.common.metadata.BeginTransactionRecord;
@@ -20,6 +22,8 @@ import org.apache.kafka.image.MetadataDelta;
 import org.apache.kafka.image.MetadataImage;
 import org.apache.kafka.image.MetadataProvenance;
 import org.apache.kafka.metadata.MetadataRecordSerde;
+import org.apache.kafka.snapshot.SnapshotPath;
+import org.apache.kafka.snapshot.Snapshots;
 
 /**
  * Replays a node's copy of the metadata log with Kafka's classes.
@@ -43,6 +47,16 @@ final class MetadataLog {
     synchronized long endOffset() throws IOException {
         List<RecordBatch> batches = newBatches();
         return batches.isEmpty() ? image.offset() + 1 : batches.get(batches.size() - 1).nextOffset();
+    }
+
+    /** Returns the latest complete snapshot, other than the one that formatting writes. */
+    Optional<SnapshotPath> latestSnapshot() throws IOException {
+        try (Stream<Path> files = Files.list(directory)) {
+            return files.filter(file -> file.toString().endsWith(".checkpoint"))
+                .flatMap(file -> Snapshots.parse(file).stream())
+                .filter(snapshot -> snapshot.snapshotId().offset() > 0)
+                .max(Comparator.comparing(SnapshotPath::snapshotId));
+        }
     }
 
     /** Replays the batches up to the node's last applied offset. */

@@ -17,6 +17,7 @@ import java.nio.file.StandardOpenOption;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
+import java.util.Optional;
 import java.util.Properties;
 import java.util.Set;
 import java.util.concurrent.Callable;
@@ -34,6 +35,7 @@ import org.apache.kafka.metadata.BrokerState;
 import org.apache.kafka.metadata.KRaftMetadataCache;
 import org.apache.kafka.server.ProcessRole;
 import org.apache.kafka.server.common.KRaftVersion;
+import org.apache.kafka.snapshot.SnapshotPath;
 import scala.jdk.javaapi.CollectionConverters;
 
 /** The Mini Kafka process that replaces a SharedServer with its BrokerServer and ControllerServer. */
@@ -114,6 +116,10 @@ final class Node {
         return port;
     }
 
+    ListenerName controllerListener() {
+        return new ListenerName(config().controllerListenerNames().get(0));
+    }
+
     void markClusterClosing() {
         clusterClosing = true;
     }
@@ -132,9 +138,8 @@ final class Node {
             await("the broker to start", () -> brokerState() == BrokerState.RUNNING);
             return;
         }
-        ListenerName listener = new ListenerName(config().controllerListenerNames().get(0));
         await("the controller to listen", () -> {
-            new Socket("127.0.0.1", port(listener)).close();
+            new Socket("127.0.0.1", port(controllerListener())).close();
             return true;
         });
     }
@@ -177,7 +182,9 @@ final class Node {
         for (NodeConfig.Relay relay : nodeConfig.relays) {
             relays.add(new PrincipalRelay(relay.listener(), relay.port(), relay.nodePort(), relay.builderClass()));
         }
-        process = command.start();
+        synchronized (NodeConfig.RESERVED_PORTS) {
+            process = command.start();
+        }
         Runner.recordNodeStart();
     }
 
@@ -279,6 +286,10 @@ final class Node {
 
     long metadataEndOffset() throws IOException {
         return metadataLog.endOffset();
+    }
+
+    Optional<SnapshotPath> latestSnapshot() throws IOException {
+        return metadataLog.latestSnapshot();
     }
 
     /** Returns the metadata that the node has applied. A stopped node keeps its last image, as in Kafka. */

@@ -1,6 +1,7 @@
 package kafkatests;
 
 import java.net.InetSocketAddress;
+import java.nio.file.Path;
 import java.util.ArrayList;
 import java.util.Collection;
 import java.util.HashMap;
@@ -14,12 +15,18 @@ import kafka.server.SharedServer;
 import org.apache.kafka.common.Endpoint;
 import org.apache.kafka.common.config.types.Password;
 import org.apache.kafka.common.security.auth.SecurityProtocol;
+import org.apache.kafka.metadata.properties.PropertiesUtils;
 import org.apache.kafka.server.ProcessRole;
 import scala.jdk.javaapi.CollectionConverters;
 
 /** Translates a test's KafkaConfig into a server.properties file. This file lists every change to it. */
 final class NodeConfig {
     static final String SUPER_USER = "adapter";
+    /**
+     * Held while a reserved port is released and while a process is started. Until its exec, a child has a copy
+     * of every socket of the JVM, so another node could not bind the released port.
+     */
+    static final Object RESERVED_PORTS = new Object();
     private static final String PRINCIPAL_BUILDER = "principal.builder.class";
     private static final String INTER_BROKER_MECHANISM = "sasl.mechanism.inter.broker.protocol";
     private static final String STANDARD_AUTHORIZER = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
@@ -45,6 +52,9 @@ final class NodeConfig {
         NO_OP_PERSISTER,
         Map.of("share.coordinator.state.topic.replication.factor", "1", "share.coordinator.state.topic.min.isr", "1",
             "share.coordinator.state.topic.num.partitions", "1"));
+
+    /** These compare whole responses, which have Kafka's default interval. Ours is adaptive unless it is set. */
+    private static final List<String> FIXED_HEARTBEAT_TESTS = List.of("kafka.server.ConsumerProtocolMigrationTest");
 
     /** A PLAINTEXT listener whose port belongs to a PrincipalRelay. The node listens on nodePort. */
     record Relay(String listener, int port, int nodePort, String builderClass) { }
@@ -72,8 +82,16 @@ final class NodeConfig {
         if (!properties.containsKey("log.dir")) {
             properties.putIfAbsent("log.dirs", config.metadataLogDir()); // The default is shared by all tests.
         }
-        assignPorts(server);
+        synchronized (RESERVED_PORTS) {
+            assignPorts(server);
+        }
+        if (FIXED_HEARTBEAT_TESTS.contains(Runner.currentClass())) {
+            properties.putIfAbsent("group.consumer.heartbeat.interval.ms", "5000");
+        }
         setVoters(server);
+        if (Boolean.parseBoolean(properties.getProperty("controller.quorum.auto.join.enable"))) {
+            writeDirectoryId(server);
+        }
         replacePlugins();
         replacePrincipalBuilders();
         // Mini Kafka supports OAUTHBEARER only for clients, which are the subject of the tests that use it.
@@ -141,6 +159,13 @@ final class NodeConfig {
         properties.put("controller.quorum.voters", voters);
     }
 
+    /** Writes the directory ID with which a controller joins. KafkaClusterTestKit passes it only in memory. */
+    private void writeDirectoryId(SharedServer server) throws Exception {
+        String dir = config.metadataLogDir();
+        Properties meta = server.metaPropsEnsemble().logDirProps().get(dir).toProperties();
+        PropertiesUtils.writePropertiesFile(meta, Path.of(dir, "meta.properties").toString(), false);
+    }
+
     private void replacePlugins() {
         properties.replace("group.share.persister.class.name", "", NO_OP_PERSISTER); // Kafka treats both alike.
         for (String name : properties.stringPropertyNames()) {
@@ -203,6 +228,8 @@ final class NodeConfig {
     private void acceptUnsecuredTokens(String listener) {
         setSecurityProtocol(listener, SecurityProtocol.SASL_PLAINTEXT);
         properties.put(prefix(listener) + "sasl.enabled.mechanisms", "OAUTHBEARER");
+        // The adapter's connections do not re-authenticate.
+        properties.put(prefix(listener) + "oauthbearer.connections.max.reauth.ms", "0");
         properties.put(prefix(listener) + "oauthbearer.sasl.jaas.config",
             "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required"
                 + " unsecuredLoginStringClaim_sub=\"" + SUPER_USER + "\";");

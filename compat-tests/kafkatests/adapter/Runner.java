@@ -91,6 +91,10 @@ public final class Runner implements TestExecutionListener {
         return current.testName;
     }
 
+    static String currentClass() {
+        return current.className;
+    }
+
     static Path nodeLogFile(int nodeId) {
         return JOURNAL.resolve(current.className).resolve("node-" + nodeId + ".log");
     }

@@ -9,22 +9,29 @@ import java.util.List;
 import java.util.Map;
 import java.util.Optional;
 import java.util.OptionalInt;
+import java.util.Properties;
+import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
 import kafka.network.SocketServer;
 import kafka.raft.KafkaRaftManager;
 import kafka.server.BrokerServer;
 import kafka.server.ControllerServer;
 import kafka.server.KafkaApis;
+import kafka.server.KafkaConfig;
 import kafka.server.SharedServer;
 import org.apache.kafka.common.Uuid;
+import org.apache.kafka.common.config.ConfigResource;
+import org.apache.kafka.common.message.BrokerRegistrationRequestData;
 import org.apache.kafka.common.metrics.Quota;
 import org.apache.kafka.common.network.ListenerName;
 import org.apache.kafka.common.protocol.Errors;
 import org.apache.kafka.common.quota.ClientQuotaEntity;
 import org.apache.kafka.common.requests.ApiError;
-import org.apache.kafka.controller.Controller;
+import org.apache.kafka.common.requests.BrokerRegistrationRequest;
+import org.apache.kafka.controller.QuorumController;
 import org.apache.kafka.controller.ResultOrError;
 import org.apache.kafka.coordinator.group.GroupCoordinator;
+import org.apache.kafka.image.ConfigurationsImage;
 import org.apache.kafka.image.TopicImage;
 import org.apache.kafka.image.loader.MetadataLoader;
 import org.apache.kafka.raft.KafkaRaftClient;
@@ -32,6 +39,8 @@ import org.apache.kafka.raft.LeaderAndEpoch;
 import org.apache.kafka.raft.LogOffsetMetadata;
 import org.apache.kafka.raft.RaftLog;
 import org.apache.kafka.server.ProcessRole;
+import org.apache.kafka.snapshot.FileRawSnapshotReader;
+import org.apache.kafka.snapshot.SnapshotPath;
 
 /**
  * The stand-ins for BrokerServer, ControllerServer and SharedServer, which all of Kafka's harnesses use.
@@ -58,6 +67,8 @@ public final class Servers {
             .method("boundPort", args -> node.port((ListenerName) args[0]))
             .getter("replicaManager", replicas::replicaManager)
             .getter("logManager", replicas::logManager)
+            .getter("logDirFailureChannel", replicas::logDirFailureChannel)
+            .getter("metrics", () -> YammerMetrics.authenticationMetrics(node))
             .getter("lifecycleManager", () -> lifecycleManager(node))
             .getter("groupCoordinator", () -> groupCoordinator(node))
             .getter("dataPlaneRequestProcessor", () -> kafkaApis(node));
@@ -68,8 +79,7 @@ public final class Servers {
         return common(ControllerServer.class, node)
             .getter("startup", () -> {
                 node.start(ProcessRole.ControllerRole);
-                ListenerName listener = new ListenerName(server.config().controllerListenerNames().get(0));
-                return server.socketServerFirstBoundPortFuture().complete(node.port(listener));
+                return server.socketServerFirstBoundPortFuture().complete(node.port(node.controllerListener()));
             })
             .getter("shutdown", () -> {
                 node.stop(ProcessRole.ControllerRole, false);
@@ -89,6 +99,26 @@ public final class Servers {
                 : new StandIn(MetadataLoader.class).getter("lastAppliedOffset", () -> node.image().offset()));
     }
 
+    /**
+     * Returns the config that the caller of BrokerServer.config sees. Only a method that waits for a dynamic config
+     * sees those in the node's metadata: for any other, they would not show that the config has an effect.
+     */
+    public static KafkaConfig configForCaller(BrokerServer server, KafkaConfig original) throws Exception {
+        boolean waits = Harness.isCalledBy("waitForConfigOnServer|testCreateTopicsReturnsConfigs");
+        return waits ? withDynamicConfigs(Node.of(server.sharedServer())) : original;
+    }
+
+    static KafkaConfig withDynamicConfigs(Node node) throws Exception {
+        KafkaConfig original = node.config();
+        ConfigurationsImage configs = node.image().configs();
+        Properties merged = new Properties();
+        merged.putAll(original.originals());
+        for (String name : List.of("", String.valueOf(original.nodeId()))) {
+            merged.putAll(configs.configMapForResource(new ConfigResource(ConfigResource.Type.BROKER, name)));
+        }
+        return KafkaConfig.fromProps(merged, false);
+    }
+
     private static StandIn common(Class<?> type, Node node) {
         return new StandIn(type)
             .getter("awaitShutdown", () -> null) // shutdown is synchronous.
@@ -104,18 +134,26 @@ public final class Servers {
 
     private static StandIn raftManager(Node node) {
         StandIn log = new StandIn(RaftLog.class)
-            .getter("endOffset", () -> new LogOffsetMetadata(node.metadataEndOffset()));
-        StandIn client = new StandIn(KafkaRaftClient.class).getter("leaderAndEpoch", () -> leaderAndEpoch(node));
-        return new StandIn(KafkaRaftManager.class).getter("raftLog", () -> log).getter("client", () -> client);
+            .getter("endOffset", () -> new LogOffsetMetadata(node.metadataEndOffset()))
+            .getter("latestSnapshotId", () -> node.latestSnapshot().map(SnapshotPath::snapshotId))
+            .getter("latestSnapshot", () -> node.latestSnapshot()
+                .map(snapshot -> FileRawSnapshotReader.open(snapshot.path().getParent(), snapshot.snapshotId())));
+        // Tests stop the raft client of the active controller to cause an election.
+        Callable<Object> stopController = () -> {
+            node.stop(ProcessRole.ControllerRole, false);
+            return CompletableFuture.completedFuture(null);
+        };
+        StandIn client = new StandIn(KafkaRaftClient.class)
+            .getter("leaderAndEpoch", () -> leaderAndEpoch(node))
+            .getter("shutdown", stopController);
+        return new StandIn(KafkaRaftManager.class)
+            .getter("raftLog", () -> log)
+            .getter("client", () -> client)
+            .getter("shutdown", stopController);
     }
 
-    /** Lets tests find the active controller. Only controllers export these metrics, so a broker asks one. */
     private static LeaderAndEpoch leaderAndEpoch(Node node) throws Exception {
-        Node controller = node.runs(ProcessRole.ControllerRole) ? node : Node.running().stream()
-            .filter(other -> other.runs(ProcessRole.ControllerRole) && other.clusterId().equals(node.clusterId()))
-            .findFirst()
-            .orElse(node);
-        Metrics metrics = controller.metrics();
+        Metrics metrics = node.metrics();
         int leader = (int) metrics.value("kafka_server_raft_metrics_current_leader");
         int epoch = (int) metrics.value("kafka_server_raft_metrics_current_epoch");
         return new LeaderAndEpoch(leader < 0 ? OptionalInt.empty() : OptionalInt.of(leader), epoch);
@@ -165,7 +203,10 @@ public final class Servers {
     }
 
     private static StandIn quorumController(Node node) {
-        return new StandIn(Controller.class)
+        return new StandIn(QuorumController.class)
+            .getter("nodeId", node::id)
+            .method("registerBroker", args -> registerBroker(node, (BrokerRegistrationRequestData) args[1]))
+            .method("incrementalAlterConfigs", args -> alterConfigs(node, (Map<?, ?>) args[1]))
             .getter("isActive", node::isActiveController)
             .method("waitForReadyBrokers", args -> {
                 node.await(args[0] + " unfenced brokers", () -> unfencedBrokers(node) >= (int) args[0]);
@@ -174,6 +215,30 @@ public final class Servers {
             .getter("findAllTopicIds", () ->
                 CompletableFuture.completedFuture(new HashMap<>(node.image().topics().topicNameToIdView())))
             .method("findTopicIds", args -> CompletableFuture.completedFuture(topicIds(node, (Collection<?>) args[1])));
+    }
+
+    /** Registers a broker that a test starts later. */
+    private static CompletableFuture<?> registerBroker(Node node, BrokerRegistrationRequestData data) throws Exception {
+        try (Connection connection = new Connection(node.port(node.controllerListener()))) {
+            connection.send(new BrokerRegistrationRequest.Builder(data).build())
+                .errorCounts().keySet().forEach(Errors::maybeThrow);
+        }
+        return CompletableFuture.completedFuture(null);
+    }
+
+    /** Sends the changes to the controller's listener. Tests use the Java method only to set configs. */
+    private static CompletableFuture<?> alterConfigs(Node node, Map<?, ?> changes) throws Exception {
+        Map<Object, ApiError> results = new HashMap<>();
+        try (Connection connection = new Connection(node.port(node.controllerListener()))) {
+            for (var resource : changes.entrySet()) {
+                for (var config : ((Map<?, ?>) resource.getValue()).entrySet()) {
+                    String value = (String) ((Map.Entry<?, ?>) config.getValue()).getValue();
+                    connection.setConfig((ConfigResource) resource.getKey(), (String) config.getKey(), value);
+                }
+                results.put(resource.getKey(), ApiError.NONE);
+            }
+        }
+        return CompletableFuture.completedFuture(results);
     }
 
     private static long unfencedBrokers(Node node) throws Exception {
