@@ -86,12 +86,22 @@ func (o osFS) SyncDir(name string) error {
 // callSync makes the sync call with the number trap on f, and repeats it if a signal interrupts it. name
 // identifies the call in errors.
 func callSync(f *os.File, name string, trap uintptr) error {
-	errno := unix.EINTR
-	for errors.Is(errno, unix.EINTR) {
-		errno = blockingSyscall(trap, f.Fd())
+	conn, err := f.SyscallConn()
+	if err != nil {
+		return err
 	}
-	if errno != 0 {
-		return &fs.PathError{Op: name, Path: f.Name(), Err: errno}
+	errno := unix.EINTR
+	// Control keeps the descriptor open. After a concurrent Close, it could belong to another file.
+	err = conn.Control(func(fd uintptr) {
+		for errors.Is(errno, unix.EINTR) {
+			errno = blockingSyscall(trap, fd)
+		}
+	})
+	if err == nil && errno != 0 {
+		err = errno
+	}
+	if err != nil {
+		return &fs.PathError{Op: name, Path: f.Name(), Err: err}
 	}
 	return nil
 }
