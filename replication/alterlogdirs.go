@@ -180,6 +180,7 @@ func (m *Manager) advanceLogDirMove(move *logDirMove) (finished bool) {
 			err = m.promoteFutureLog(move, future)
 		}
 		if err == nil {
+			move.p.requestStartFlush() // The target directory has no checkpoint of the log start offset yet.
 			m.runInBackground(func() { m.reportDirAssignments([]*Partition{move.p}) })
 			return true
 		}

@@ -89,6 +89,28 @@ func TestLogDirMovePreservesConcurrentAppends(t *testing.T) {
 	}
 }
 
+func TestLogDirMoveMakesLogStartDurableInTargetDirectory(t *testing.T) {
+	n, p := newTwoDirNode(t, append(topicRecords("t", 7, 1, 1), flushMessages("t", "1"))...)
+	awaitLowWatermark := func() {
+		t.Helper()
+		require.Eventually(t, func() bool {
+			offset, err := p.LowWatermark()
+			return err == nil && offset == 2
+		}, 20*time.Second, time.Millisecond)
+	}
+	mustAppend(t, p, 3)
+	awaitHighWatermark(t, p, 3)
+	_, err := p.DeleteRecords(2)
+	require.NoError(t, err)
+	awaitLowWatermark()
+
+	move := n.startManualMove(p)
+	for !n.advanceLogDirMove(move) {
+		require.NoError(t, p.log.CheckOnline())
+	}
+	awaitLowWatermark()
+}
+
 // startManualMove starts a log directory move that the test advances itself.
 func (n *testNode) startManualMove(p *Partition) *logDirMove {
 	n.simulated = true

@@ -32,9 +32,7 @@ func (p *Partition) DeleteRecords(offset int64) (logStart int64, err error) {
 			"topic", p.tp.Topic, "partition", p.tp.Partition, "logStartOffset", offset)
 		p.watchers.wake(nil)
 	}
-	if p.log.StartNeedsFlush() {
-		p.requestFlush()
-	}
+	p.requestStartFlush()
 	return offset, nil
 }
 

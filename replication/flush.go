@@ -48,6 +48,13 @@ func (p *Partition) failFlushWaiters(err error) {
 // requestFlush starts a background flush of the log. It does not block.
 func (p *Partition) requestFlush() { p.log.RequestFlush((*flushListener)(p)) }
 
+// requestStartFlush starts a background flush if the log start offset must become durable. It does not block.
+func (p *Partition) requestStartFlush() {
+	if p.log.StartNeedsFlush() {
+		p.requestFlush()
+	}
+}
+
 // needsFlush reports whether the log has records that must not be acknowledged yet.
 func (p *Partition) needsFlush() bool { return p.log.NeedsFlush(p.log.LogEndOffset()) }
 
