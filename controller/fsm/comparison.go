@@ -17,7 +17,9 @@ import (
 //  2. recoverLeader elects the longest log that extends the leader's. Unlike after a power loss, it waits
 //     only for the running brokers, and at most for comparisonTimeout.
 //
-// The shorter wait is not replicated. After a controller failover it becomes an ordinary unclean recovery.
+// Step 1 also makes the partition LeaderRecovering, by which a new active controller recognizes the comparison.
+// The only other way into that state is an unclean shutdown of an uncleanly elected leader that has not
+// recovered yet. No other replica has been in sync with that leader, so the shorter wait suits it too.
 
 // comparisonTimeout limits the wait for a running broker that does not report its log.
 const comparisonTimeout = 10 * time.Second
@@ -26,6 +28,21 @@ const comparisonTimeout = 10 * time.Second
 type logComparison struct {
 	leaderEpoch int32 // The epoch in which the partition has no leader.
 	deadline    time.Time
+	// isResumed is true if a previous controller began it. A fenced broker may then run without a session.
+	isResumed bool
+}
+
+// resumeComparisons gives each comparison in image a full comparisonTimeout.
+func (h *HeartbeatManager) resumeComparisons(image *metadata.Image, now time.Time) {
+	for t := range image.Topics() {
+		for i := range t.Partitions {
+			if p := &t.Partitions[i]; p.NeedsUncleanRecovery() && p.LeaderRecoveryState == LeaderRecovering {
+				h.comparisons[partitionID{t.ID, int32(i)}] = logComparison{
+					leaderEpoch: p.LeaderEpoch, deadline: now.Add(comparisonTimeout), isResumed: true,
+				}
+			}
+		}
+	}
 }
 
 // leaderAwaitsPeer reports whether a partition's leader does not serve, because its log may be incomplete.
@@ -51,13 +68,14 @@ func (c *partitionChange) startComparison() *metadata.PartitionChangeRecord {
 		c.uncleanLeader = true // The leader stays, and serves once it is LeaderRecovering.
 		return c.buildRecord()
 	}
-	c.evidence.comparisons[partitionID{c.topic.ID, c.partition}] = logComparison{
+	c.evidence.heartbeats.comparisons[partitionID{c.topic.ID, c.partition}] = logComparison{
 		leaderEpoch: p.LeaderEpoch + 1,
 		deadline:    c.evidence.now.Add(comparisonTimeout),
 	}
 	return &metadata.PartitionChangeRecord{
 		TopicID: c.topic.ID, PartitionID: c.partition, Leader: new(metadata.NoLeader),
 		ISR: []int32{}, EligibleLeaderReplicas: []int32{}, LastKnownELR: []int32{p.Leader},
+		LeaderRecoveryState: new(LeaderRecovering),
 	}
 }
 
@@ -66,18 +84,27 @@ func (e *evidence) comparison(t *metadata.Topic, partition int32) (comparison lo
 	if e == nil {
 		return comparison, false
 	}
-	comparison, found = e.comparisons[partitionID{t.ID, partition}]
+	comparison, found = e.heartbeats.comparisons[partitionID{t.ID, partition}]
 	return comparison, found && comparison.leaderEpoch == t.Partitions[partition].LeaderEpoch
 }
 
-// isRunning reports whether a replica's broker is active after this change, whatever the state of its directory.
+// isRunning reports whether a replica's broker is active after this change, whatever the state of its directory,
+// or is fenced but has a session. The registration that empties the ELR precedes the unfencing of its broker.
 func (c *partitionChange) isRunning(id int32) bool {
 	image := c.evidence.image
+	if b := image.Broker(id); b != nil && b.Fenced && c.evidence.heartbeats.isAlive(b, c.evidence.now) {
+		return true
+	}
 	return c.isAvailable(id) || isBrokerActive(image, id) && !image.IsReplicaAvailable(&c.target, id)
 }
 
-// delaysComparison reports whether a running replica has yet to report its log, or to revert the directory
-// assignment with which it resigned or reported that log as lost.
+// isAlive reports whether b has an unexpired session and its process is not known to have exited.
+func (h *HeartbeatManager) isAlive(b *metadata.Broker, now time.Time) bool {
+	return h.hasValidSession(b.ID, b.Epoch, now) && !h.brokers[b.ID].exited
+}
+
+// delaysComparison reports whether a running replica has yet to report its log, to be unfenced, or to revert the
+// directory assignment with which it resigned or reported that log as lost.
 func (c *partitionChange) delaysComparison(id int32) bool {
 	position, reported := c.evidence.report(id).logs[partitionID{c.topic.ID, c.partition}]
 	reported = reported && position.LeaderEpoch == c.target.LeaderEpoch

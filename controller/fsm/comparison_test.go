@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -38,7 +39,7 @@ func TestComparisonElectsLongestRunningLog(t *testing.T) {
 			s.static = map[string]string{config.UncleanLeaderElectionEnable.Name(): "true"}
 		},
 		"unregistration": func(s progressScenario) { s.run("unregister 2") },
-		"power loss":     func(s progressScenario) { s.run("register 2") },
+		"power loss":     func(s progressScenario) { s.run("register 2", "disconnect 2") },
 	}
 	for name, c := range map[string]struct {
 		replica3 func(progressScenario)
@@ -101,4 +102,66 @@ func TestUncleanElectionIgnoresLeaderThatServes(t *testing.T) {
 	s.report(1, metadata.ReplicaReport{})
 	s.electUncleanly()
 	require.Equal(t, []int32{2}, s.partition().ELR)
+}
+
+func TestComparisonWaitsForFencedBrokerWhoseRegistrationEmptiedELR(t *testing.T) {
+	for _, isThirdRunning := range []bool{false, true} {
+		for _, isUnfenced := range []bool{false, true} {
+			s := newWaitScenario(t)
+			if !isThirdRunning {
+				s.run("disconnect 3")
+			}
+			s.run("register 2")
+			s.reportLog(1, 0, 10)
+			s.reportLog(1, 0, 10) // In the epoch without a leader.
+			if isThirdRunning {
+				s.reportLog(3, 0, 5)
+			}
+			require.Equal(t, metadata.NoLeader, s.partition().Leader)
+			if isUnfenced {
+				s.reportLog(2, 0, 20)
+				require.EqualValues(t, 2, s.partition().Leader)
+				continue
+			}
+			s.now = s.now.Add(comparisonTimeout)
+			s.heartbeats.RenewAll(s.now)
+			s.reportLog(1, 0, 10)
+			require.EqualValues(t, 1, s.partition().Leader)
+		}
+	}
+}
+
+func (s progressScenario) failOver() {
+	s.heartbeats = NewHeartbeatManager(s.image, NoBroker, 9*time.Second, s.now)
+	s.apply(s.t, ReconcilePartitions(s.view()))
+}
+
+func TestComparisonSurvivesControllerFailover(t *testing.T) {
+	for _, returns := range []bool{false, true} {
+		s := newWaitScenario(t)
+		s.electUncleanly()
+		s.failOver()
+		s.reportLog(1, 0, 10)
+		s.reportLog(3, 0, 20)
+		require.Equal(t, metadata.NoLeader, s.partition().Leader, "broker 2 may not have found the controller yet")
+		if returns {
+			s.reportLog(2, 0, 30)
+			require.EqualValues(t, 2, s.partition().Leader)
+			continue
+		}
+		s.now = s.now.Add(comparisonTimeout)
+		s.reportLog(3, 0, 20)
+		require.EqualValues(t, 3, s.partition().Leader)
+	}
+}
+
+func TestFailoverDoesNotShortenRecoveryFromPowerLoss(t *testing.T) {
+	s := newWaitScenario(t)
+	s.run("disconnect 1", "register 2", "disconnect 2", "register 1")
+	require.True(t, s.partition().NeedsUncleanRecovery())
+	s.failOver()
+	s.now = s.now.Add(comparisonTimeout)
+	s.reportLog(1, 0, 10)
+	s.reportLog(3, 0, 20)
+	require.Equal(t, metadata.NoLeader, s.partition().Leader)
 }

@@ -69,6 +69,7 @@ func NewHeartbeatManager(
 			h.startSession(b.ID, b.Epoch, b.Epoch, now)
 		}
 	}
+	h.resumeComparisons(image, now)
 	return h
 }
 

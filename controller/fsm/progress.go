@@ -74,17 +74,16 @@ func (s *brokerSession) recordReport(req *kmsg.BrokerHeartbeatRequest) (mayElect
 
 // evidence gives elections access to the brokers' reports. A nil *evidence disables their use.
 type evidence struct {
-	image       *metadata.Image
-	sessions    map[int32]*brokerSession
-	comparisons map[partitionID]logComparison
-	now         time.Time
+	image      *metadata.Image
+	heartbeats *HeartbeatManager
+	now        time.Time
 }
 
 func newEvidence(v View) *evidence {
 	if v.Heartbeats == nil || !config.Get(v.Config, config.SelfRepairEnable) {
 		return nil
 	}
-	return &evidence{v.Image, v.Heartbeats.brokers, v.Heartbeats.comparisons, v.Now}
+	return &evidence{v.Image, v.Heartbeats, v.Now}
 }
 
 // report returns the report of a broker's current incarnation, or the zero value if there is none.
@@ -92,7 +91,7 @@ func (e *evidence) report(id int32) brokerReport {
 	if e == nil {
 		return brokerReport{}
 	}
-	if s, b := e.sessions[id], e.image.Broker(id); s != nil && b != nil && s.epoch == b.Epoch {
+	if s, b := e.heartbeats.brokers[id], e.image.Broker(id); s != nil && b != nil && s.epoch == b.Epoch {
 		return s.report
 	}
 	return brokerReport{}
@@ -107,7 +106,7 @@ func (e *evidence) recordISRChange(p *metadata.Partition, isr []int32, now time.
 		return
 	}
 	for _, id := range p.ISR {
-		if s := e.sessions[id]; s != nil && !slices.Contains(isr, id) {
+		if s := e.heartbeats.brokers[id]; s != nil && !slices.Contains(isr, id) {
 			if s.leftISR == nil {
 				s.leftISR = map[int32]time.Time{}
 			}
@@ -119,7 +118,7 @@ func (e *evidence) recordISRChange(p *metadata.Partition, isr []int32, now time.
 // leftISRRecently reports whether leader has removed broker id from an ISR within maxELRAge and within
 // the broker's current session.
 func (e *evidence) leftISRRecently(id, leader int32, now time.Time) bool {
-	s := e.sessions[id]
+	s := e.heartbeats.brokers[id]
 	if s == nil {
 		return false
 	}
@@ -238,7 +237,7 @@ func (c *partitionChange) recoverLeader(old *metadata.Partition) int32 {
 	remains, isKnown := logs[lastLeader]
 	comparison, isComparison := c.evidence.comparison(c.topic, c.partition)
 	if isComparison && c.evidence.now.Before(comparison.deadline) &&
-		slices.ContainsFunc(c.target.Replicas, c.delaysComparison) {
+		(comparison.isResumed && !complete || slices.ContainsFunc(c.target.Replicas, c.delaysComparison)) {
 		return metadata.NoLeader
 	}
 	mayWait := c.election != electUnclean && !remains.Flushed && (!isComparison || !isKnown)

@@ -172,6 +172,17 @@ func TestLongestRunningLogWinsIfWaitForEligibleReplicaEnds(t *testing.T) {
 	}
 }
 
+func TestLongestLogWinsIfItsPowerLossEndsWait(t *testing.T) {
+	t.Parallel()
+	s := startLostEndTest(t)
+	s.keepRecords(1, 3, false)
+	s.StartNode(1)
+	s.awaitWait()
+	require.NoError(t, os.Remove(filepath.Join(s.dirs[2], ".running")))
+	s.StartNode(2)
+	require.EqualValues(t, writtenRecords, s.awaitEnd(2))
+}
+
 func TestLongestLogWinsIfEligibleReplicasHaveLostTheirEnds(t *testing.T) {
 	t.Parallel()
 	for _, kept := range [][3]int{{5, 2, 3}, {2, 5, 3}, {2, 3, 5}, {4, 4, 4}, {2, 3, writtenRecords}} {
