@@ -43,6 +43,9 @@ type Config struct {
 	// IsReplicated is not a topic config either. It tells recovery that the partition has other replicas,
 	// whose logs are compared with this one if it fails to load.
 	IsReplicated bool
+	// IsSoleReplica tells recovery that no other copy exists. If neither it nor IsReplicated is set, as for a
+	// future log, the replicas are unknown.
+	IsSoleReplica bool
 	// IsCopy tells recovery that the log is a mirror, which copies the offset gaps of its source.
 	IsCopy bool
 }

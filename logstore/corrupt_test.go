@@ -95,8 +95,6 @@ func TestRecoveryNeverSilentlyTruncatesCorruption(t *testing.T) {
 			case field < 8 && inLast && result == "truncated":
 				require.Greater(t, end, int64(8),
 					"byte %d: a higher base offset is valid because the CRC does not cover it", pos)
-			case field < 8 && inLast && flushed == 4 && result == "identical":
-				require.EqualValues(t, 8, end, "byte %d: the recovery point determines the base offset", pos)
 			case field < 8:
 				require.Equal(t, "offline", result, "byte %d: decreasing offsets are corruption", pos)
 			case inLast && flushed < 4:

@@ -24,11 +24,12 @@ const corruptionFile = "corruption-checkpoint"
 type corruptionKind int8
 
 const (
-	corruptBatches corruptionKind = iota // Batches have an invalid checksum, length or offset.
-	corruptEpoch                         // Batches are valid except for their leader epoch.
-	missingRecords                       // An index or the manifest lists records that no segment has.
-	suspectedGap                         // Records are missing, unless compaction removed them.
-	staleState                           // Readable, but producer state, epochs or offsets may be wrong.
+	corruptBatches    corruptionKind = iota // Batches have an invalid checksum, length or offset.
+	corruptEpoch                            // Batches are valid except for their leader epoch.
+	missingRecords                          // An index or the manifest lists records that no segment has.
+	suspectedGap                            // Records are missing, unless compaction removed them.
+	staleState                              // Readable, but producer state, epochs or offsets may be wrong.
+	unconfirmedOffset                       // A batch of the only replica follows a gap, and may have a wrong offset.
 )
 
 // Corruption describes a corrupt range of a log.
@@ -190,7 +191,7 @@ func (c *Corruption) isCoveredBy(other Corruption) bool {
 	if c.segment != other.segment || c.kind != other.kind {
 		return false
 	}
-	if c.kind == missingRecords { // Records can be missing both before and after a segment.
+	if c.kind == missingRecords || c.kind == unconfirmedOffset { // A segment can have several such ranges.
 		return other.Offset <= c.Offset && c.Offset < other.EndOffset || c.EndOffset == other.EndOffset
 	}
 	return !c.isRepairable() || other.Position <= c.Position && c.Position < other.endPosition
@@ -253,7 +254,8 @@ func (l *Log) restoreCorruption(data []byte) error {
 			continue
 		}
 		c := newStaleState(segments[i], offset, end, errCorruptBeforeRestart)
-		if kind == suspectedGap { // The gap may precede a batch of the segment; see verifyLogEnd.
+		if kind == unconfirmedOffset { // The range starts within the segment; see verifyLogEnd.
+			c.Cause = errUnconfirmedOffset
 			c.Position = min(position, c.Position)
 			c.endPosition = c.Position
 		}
@@ -335,7 +337,7 @@ func (l *Log) nextCorruption(s *segment, w *readParams, position int64) (*Corrup
 	for i := range ranges {
 		c := &ranges[i]
 		unreadable := c.kind == corruptBatches || c.kind == missingRecords || c.kind == corruptEpoch && w.forReplica ||
-			c.kind == suspectedGap && l.treatsGapsAsLoss()
+			c.kind == unconfirmedOffset || c.kind == suspectedGap && l.treatsGapsAsLoss()
 		switch {
 		case !unreadable || c.segment != s:
 		case w.offset < c.EndOffset && (w.offset >= c.Offset || position < 0 || position >= c.Position),

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io/fs"
 	"path/filepath"
+	"strings"
 	"sync"
 )
 
@@ -100,12 +101,30 @@ func (s *Store) FutureLog(tp TopicPartition) *Log {
 	}
 	f.load.Do(func() {
 		l := s.loadLog(f.logDir, tp, filepath.Base(f.path), f.checkpointState, s.opts.DefaultConfig)
+		s.truncateUnconfirmedTail(l)
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		f.log = l
 	})
 	return f.log
 }
+
+// truncateUnconfirmedTail removes Log.UnconfirmedTail from a future log, which may be nil, if the current log
+// can supply it again. Only that log shows whether the gap was copied or is damage.
+func (s *Store) truncateUnconfirmedTail(future *Log) {
+	if future == nil {
+		return
+	}
+	s.mu.RLock()
+	current := s.logs[future.tp]
+	s.mu.RUnlock()
+	if start, end := future.UnconfirmedTail(); start < end && current != nil && current.checkOnline() == nil {
+		_ = future.TruncateTo(start) // An error takes the log or its directory offline, which is logged.
+	}
+}
+
+// isFuture reports whether l is a future log.
+func (l *Log) isFuture() bool { return strings.HasSuffix(l.path().get(), futureDirSuffix) }
 
 // FutureDir returns the log directory of the partition's future log, or "" if there is none.
 func (s *Store) FutureDir(tp TopicPartition) string {

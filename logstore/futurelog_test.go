@@ -386,3 +386,33 @@ func TestRepeatedCrashDuringMoveLeavesOneCurrentLog(t *testing.T) {
 	require.Equal(t, l.Dir(), s.Log(movedTP).Dir())
 	require.NoError(t, s.Close(1))
 }
+
+func TestFutureLogCopiesLastBatchAfterGapAgain(t *testing.T) {
+	mem := vfs.NewMem()
+	s, err := openTwoDirStore(t, mem)
+	require.NoError(t, err)
+	l, err := s.Create(movedTP, UUID{1}, movedConfig())
+	require.NoError(t, err)
+	for _, offset := range []int64{0, 10} {
+		b := protocol.Batch(testBatch(t, 2, 1000, "v"))
+		b.SetBaseOffset(offset)
+		_, err := l.Append(b, 0, OriginReplication, -1)
+		require.NoError(t, err)
+	}
+	l.SetHighWatermark(12)
+	require.NoError(t, s.checkpointAll(highWatermarkFile))
+	next, err := s.CreateFuture(l, map[string]string{"/a": "/b", "/b": "/a"}[l.Dir()])
+	require.NoError(t, err)
+	catchUpFuture(t, l, next)
+	killed := mem.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepAll})
+	require.NoError(t, s.Close(1))
+
+	s, err = openTwoDirStore(t, killed)
+	require.NoError(t, err)
+	l, next = s.Log(movedTP), s.FutureLog(movedTP)
+	require.Nil(t, next.Corruption())
+	require.EqualValues(t, 2, next.LogEndOffset())
+	catchUpFuture(t, l, next)
+	require.EqualValues(t, 12, next.LogEndOffset())
+	require.NoError(t, s.Close(1))
+}

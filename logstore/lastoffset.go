@@ -1,33 +1,23 @@
 package logstore
 
 import (
-	"encoding/binary"
 	"errors"
 	"fmt"
-	"io/fs"
 	"math"
-	"os"
 )
 
 // No checksum covers a base offset, and no later batch confirms that of the last batch. An offset gap before
 // that batch is therefore either damage, or was copied from a compacted log by a follower or a mirror. A
-// checkpoint is always at the end of a batch, so one that lies within the gap or the batch proves damage.
+// checkpoint is always at the end of a batch, so one that lies within the gap or the batch indicates damage.
+// It proves none: the checkpoints are outside the partition directory, which an operator may have replaced with
+// a newer copy. The batch is therefore never rewritten.
 
-// raisedOffsetError describes a last batch whose base offset was raised from a known value.
-type raisedOffsetError struct {
-	segment     *segment
-	position    int64
-	found, want int64
-}
-
-func (e *raisedOffsetError) Error() string {
-	return fmt.Sprintf("the last batch of %s has the base offset %d instead of %d",
-		e.segment.filePath(logSuffix), e.found, e.want)
-}
+var errUnconfirmedOffset = errors.New("the batch follows an unexplained offset gap, so its base offset may be " +
+	"corrupt; to serve it at that offset, stop the broker cleanly and delete the partition's " + corruptionFile)
 
 // verifyLogEnd checks the base offset of the last batch after loading, unless a checkpoint covers the log end
-// offset. It returns a *CorruptError if the batch must be replaced from or compared with other replicas, and a
-// *raisedOffsetError if there are none and the checkpoints determine the offset.
+// offset. It returns a *CorruptError if the batch must be replaced from or compared with other replicas. If
+// there are none, it makes the batch unreadable.
 func (l *logLoader) verifyLogEnd() error {
 	s, end := l.loaded.active(), l.leo.Load()
 	checkpointed := max(l.checkpoint.highWatermark, l.checkpoint.recoveryPoint)
@@ -46,8 +36,7 @@ func (l *logLoader) verifyLogEnd() error {
 	isEndKnown := l.checkpoint.cleanShutdown && l.checkpoint.highWatermark == l.checkpoint.recoveryPoint
 	wasRaised := want == r.gapStart || want > r.gapStart && isEndKnown
 	neverCompacted := !l.checkpoint.compacted && !config.CleanupCompact
-	isSuspect := r.last.position > 0 && neverCompacted
-	isSole := !config.IsReplicated && !config.HasCompletePeer
+	isSuspect := r.last.position > 0 && neverCompacted && !l.isFuture()
 	switch {
 	case config.HasCompletePeer && (wasRaised || isSuspect && l.lostNoWrites()),
 		config.IsReplicated && wasRaised && l.lostNoWrites():
@@ -56,41 +45,18 @@ func (l *logLoader) verifyLogEnd() error {
 			File: s.filePath(logSuffix), Position: r.last.position, Offset: r.gapStart, Cause: errInvalidBatch,
 			Reason: fmt.Sprintf("the last batch has the unexpected base offset %d", r.last.baseOffset),
 		}
-	case isSole && wasRaised && (isEndKnown || !config.IsCopy): // A mirror may have truncated since its checkpoint.
-		return &raisedOffsetError{segment: s, position: r.last.position, found: r.last.baseOffset, want: want}
-	case isSole && neverCompacted && !config.IsCopy:
+	case config.IsSoleReplica && wasRaised && (isEndKnown || !config.IsCopy), // A mirror may have truncated since.
+		config.IsSoleReplica && neverCompacted && !config.IsCopy:
 		// No peer can confirm the offset, so the range includes the batch, and reads end before it.
-		gap := newOffsetGap(s, r.gapStart, end)
-		gap.Position = r.last.position
-		gap.endPosition = r.last.position
-		l.recordCorruption(0, gap)
+		c := newStaleState(s, r.gapStart, end, errUnconfirmedOffset)
+		c.kind = unconfirmedOffset
+		c.Position = r.last.position
+		c.endPosition = r.last.position
+		l.recordCorruption(0, c)
 	case isSuspect:
 		l.recordCorruption(0, newOffsetGap(s, r.gapStart, r.last.baseOffset))
 	}
 	l.unconfirmedTail = [2]int64{r.gapStart, end}
-	return nil
-}
-
-// restoreBaseOffset durably corrects the batch in a log whose files are closed. The offset index is deleted
-// first, so that the next load rebuilds everything that was derived from the wrong offset.
-func (l *Log) restoreBaseOffset(e *raisedOffsetError) error {
-	if err := l.fs.Remove(e.segment.filePath(indexSuffix)); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	if err := l.fs.SyncDir(l.path().get()); err != nil {
-		return err
-	}
-	f, err := l.fs.OpenFile(e.segment.filePath(logSuffix), os.O_RDWR, 0)
-	if err != nil {
-		return err
-	}
-	_, err = f.WriteAt(binary.BigEndian.AppendUint64(nil, uint64(e.want)), e.position)
-	if err := errors.Join(err, f.Sync(), f.Close()); err != nil {
-		return err
-	}
-	l.logger.Warn("repaired a corrupt base offset from the checkpoints; check the disk", "error", e)
-	l.scheduler.store.integrity.corruptions.Add(1)
-	l.scheduler.store.integrity.repairs.Add(1)
 	return nil
 }
 

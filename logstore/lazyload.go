@@ -113,12 +113,6 @@ func (s *Store) loadLog(d *logDir, tp TopicPartition, name string, c checkpointS
 	if err == nil {
 		err = l.load(c)
 	}
-	if raised, ok := errors.AsType[*raisedOffsetError](err); ok {
-		l.closeFiles()
-		if err = l.restoreBaseOffset(raised); err == nil {
-			return s.loadLog(d, tp, name, c, config) // The log now ends at its checkpoint.
-		}
-	}
 	if (config.HasCompletePeer || l.confinesReadErrors()) && vfs.IsUnreadable(err) {
 		err = fmt.Errorf("%w: %w", errUnrepairable, err)
 	}
@@ -155,6 +149,13 @@ func (s *Store) loadLog(d *logDir, tp TopicPartition, name string, c checkpointS
 // ReliesOnPeer reports whether the log failed to load while Config.HasCompletePeer was set. Without that
 // setting it may load, at the cost of its last records.
 func (l *Log) ReliesOnPeer() bool { return l.retryLoad != nil }
+
+// IsUnreadable reports whether the log is offline and a read error hides its records or its topic ID. The
+// error may be transient, so it is no evidence that either is lost.
+func (l *Log) IsUnreadable() bool {
+	o := l.offline.Load()
+	return o != nil && (l.topicIDUnreadable || vfs.IsUnreadable(o.cause))
+}
 
 // UnloadIfReliesOnPeer makes the next use of a log for which ReliesOnPeer is true load it again.
 func (s *Store) UnloadIfReliesOnPeer(tp TopicPartition) {

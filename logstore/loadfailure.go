@@ -44,7 +44,6 @@ func (s *Store) TruncateCorruptLog(tp TopicPartition) error {
 	l.logger.Error("records are lost on all replicas; continuing without them",
 		"logEndOffset", failure.err.Offset, "error", failure.err)
 	s.integrity.corruptions.Add(1)
-	l.writeLossReport(failure.err.Offset, failure.err)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.logs[tp] == l {
@@ -84,6 +83,7 @@ func (l *Log) truncateAtLoadFailure() error {
 	if err != nil {
 		return err
 	}
+	l.writeLossReport(corrupt.Offset, corrupt) // The next steps erase the evidence.
 	if err := l.removeManifest(); err != nil {
 		return err
 	}

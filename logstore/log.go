@@ -20,12 +20,14 @@ type Log struct {
 	tp             TopicPartition
 	topicID        UUID
 	topicIDMissing bool // topicIDMissing is set if partition.metadata was missing or torn.
-	location       atomic.Pointer[logLocation]
-	fs             vfs.FS
-	files          *fileCache
-	clock          clock.Clock
-	logger         *slog.Logger
-	config         atomic.Pointer[Config]
+	// topicIDUnreadable is set if a read error was the reason for topicIDMissing. It is immutable.
+	topicIDUnreadable bool
+	location          atomic.Pointer[logLocation]
+	fs                vfs.FS
+	files             *fileCache
+	clock             clock.Clock
+	logger            *slog.Logger
+	config            atomic.Pointer[Config]
 	// scheduler runs background tasks. It is nil for a log opened with OpenLog.
 	scheduler *scheduler
 	// flushScheduled is true while a flush of the inactive segments waits for the scheduler.

@@ -50,15 +50,19 @@ func (l *Log) ReportLostEnd(leaderEpoch int32) {
 	}
 }
 
-// writeLossReport records that the offsets from offset onward are lost, and returns the path of the report.
+// writeLossReport durably records that the offsets from offset onward are lost, and returns the report's path.
 // It only logs an error, because the partition must also open on a full disk.
 func (l *Log) writeLossReport(offset int64, cause error) (path string) {
 	path = l.setAsideStem(offset) + lossSuffix
 	text := fmt.Appendf(nil, "Partition %s has lost its records from offset %d onward, and reuses these offsets.\n"+
 		"Cause: %v\nDelete this file to acknowledge the loss.\n", l.tp, offset, cause)
 	store := l.scheduler.store
-	if err := overwriteFile(store.retry.FS, path, text, false); err != nil {
-		l.logger.Error("failed to write a loss report; health may not show the loss", "file", path, "error", err)
+	fsys := store.retry.FS
+	if err := WriteAtomic(fsys, path, text); err != nil {
+		// The name has the partition and the offset, and an empty file needs no data block.
+		_ = fsys.Rename(path+".tmp", path)
+		l.logger.Error("failed to write a loss report; health may not show the loss",
+			"file", path, "error", errors.Join(err, fsys.SyncDir(l.Dir())))
 	}
 	store.noteSetAsideFile(path)
 	return path

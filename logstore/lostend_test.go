@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"minikafka/internal/vfs"
 )
 
 // newShortenedLog returns a killed log that has lost the committed but unflushed offsets 22 and 23.
@@ -28,7 +30,7 @@ func newShortenedLog(t *testing.T, c Config, powerFailure bool) *integrityLog {
 
 func TestLostEndIsReportedUntilAcknowledged(t *testing.T) {
 	for powerFailure, cause := range map[bool]string{false: "is corrupt", true: "power failure"} {
-		w := newShortenedLog(t, Config{}, powerFailure)
+		w := newShortenedLog(t, Config{IsSoleReplica: true}, powerFailure)
 		w.l.ReportLostEnd(4)
 		_, err := w.l.Append(testBatch(t, 2, 2000, "v"), 4, OriginClient, -1)
 		require.NoError(t, err)
@@ -65,6 +67,15 @@ func TestLossReportIsDeletedIfReplicaRegainsRecords(t *testing.T) {
 
 func TestPowerFailureOfOneOfSeveralReplicasIsNoLoss(t *testing.T) {
 	require.False(t, newShortenedLog(t, Config{IsReplicated: true}, true).l.HasLostEnd())
+	require.False(t, newShortenedLog(t, Config{}, true).l.HasLostEnd(), "the replicas of a future log are unknown")
+}
+
+func TestLossReportSurvivesPowerFailure(t *testing.T) {
+	w := newShortenedLog(t, Config{IsSoleReplica: true}, false)
+	w.l.ReportLostEnd(4)
+	text, err := w.fs.CrashClone(vfs.CrashOptions{}).ReadFile(w.s.SetAsideFiles()[0])
+	require.NoError(t, err)
+	require.Contains(t, string(text), "from offset 22 onward")
 }
 
 // lastBaseOffset returns the base offset of the last batch that a read from offset 16 returns.
@@ -77,31 +88,49 @@ func (w *integrityLog) lastBaseOffset() int64 {
 	return int64(binary.BigEndian.Uint64(data[len(data)-w.batchSize:]))
 }
 
-func TestSoleReplicaRestoresRaisedLastOffsetFromCheckpoint(t *testing.T) {
+// requireWithheld checks that the last batch is unchanged, unreadable and reported until an operator accepts it.
+func (w *integrityLog) requireWithheld(baseOffset int64) {
+	w.t.Helper()
+	for _, start := range []func(){w.open, w.restart} {
+		start()
+		w.scrub()
+		require.NoError(w.t, w.l.AcceptSuspectedGaps())
+		require.NotNil(w.t, w.l.Corruption())
+		require.ErrorIs(w.t, w.l.Corruption().Cause, errUnconfirmedOffset)
+		require.EqualValues(w.t, 20, w.lastBaseOffset())
+		for _, offset := range []int64{22, baseOffset} {
+			_, err := w.l.Read(offset, math.MaxInt64, 1<<20, true)
+			require.ErrorIs(w.t, err, ErrCorruptRecords)
+		}
+	}
+	require.NoError(w.t, w.s.Close(1))
+	require.NoError(w.t, w.fs.Remove("/d/crash-0/"+corruptionFile))
+	w.open()
+	w.scrub()
+	require.Nil(w.t, w.l.Corruption())
+	require.Equal(w.t, baseOffset, w.lastBaseOffset())
+}
+
+// The same files result if the partition directory is replaced with a newer copy whose last batch follows a gap.
+func TestSoleReplicaWithholdsLastBatchThatContradictsCheckpoint(t *testing.T) {
 	for _, compact := range []bool{false, true} {
 		for _, clean := range []bool{false, true} {
-			for _, position := range []int{6, 7} { // The offset is raised by 256 or 1.
-				w := newIntegrityLog(t, Config{CleanupCompact: compact})
+			for position, raise := range map[int]int64{6: 256, 7: 1} {
+				w := newIntegrityLog(t, Config{IsSoleReplica: true, CleanupCompact: compact})
 				require.NoError(t, w.s.checkpointAll(highWatermarkFile))
 				if clean {
 					require.NoError(t, w.s.Close(1))
 				}
 				w.kill()
 				w.flip(11, position, 1)
-				for _, start := range []func(){w.open, w.restart} {
-					start()
-					w.scrub()
-					require.Nil(t, w.l.Corruption())
-					require.EqualValues(t, 24, w.l.LogEndOffset())
-					require.EqualValues(t, 22, w.lastBaseOffset())
-				}
+				w.requireWithheld(22 + raise)
 			}
 		}
 	}
 }
 
 func TestSoleReplicaWithholdsUncheckpointedLastBatchAfterGap(t *testing.T) {
-	w := newIntegrityLog(t, Config{})
+	w := newIntegrityLog(t, Config{IsSoleReplica: true})
 	w.kill()
 	w.flip(11, 6, 1)
 	for _, start := range []func(){w.open, w.restart} {
@@ -134,6 +163,7 @@ func TestSoleReplicaKeepsCopiedGapBeforeLastBatch(t *testing.T) {
 		"checkpointed":             {clean: true},
 		"checkpointed, and raised": {clean: true, raise: true},
 	} {
+		c.config.IsSoleReplica = true
 		w := newIntegrityLog(t, c.config)
 		require.NoError(t, w.l.TruncateTo(22))
 		require.NoError(t, w.s.checkpointAll(highWatermarkFile))
@@ -147,6 +177,8 @@ func TestSoleReplicaKeepsCopiedGapBeforeLastBatch(t *testing.T) {
 		}
 		if w.kill(); c.raise {
 			w.flip(11, 6, 1)
+			w.requireWithheld(256 + 30)
+			continue
 		}
 		w.open()
 		require.EqualValues(t, 30, w.lastBaseOffset(), name)

@@ -9,7 +9,6 @@ import (
 	"io/fs"
 	"path/filepath"
 	"slices"
-	"strings"
 	"sync/atomic"
 	"time"
 )
@@ -120,8 +119,7 @@ func (l *Log) removeManifest() error {
 func (l *Log) saveManifest() error {
 	// A log without a scheduler is the metadata log, which is read entirely at startup. A future log
 	// gets its manifest when it becomes the current log.
-	if l.scheduler == nil || l.checkOnline() != nil || l.leo.Load() == 0 ||
-		strings.HasSuffix(l.path().get(), futureDirSuffix) {
+	if l.scheduler == nil || l.checkOnline() != nil || l.leo.Load() == 0 || l.isFuture() {
 		return nil //nolint:nilerr // A failed log keeps its last manifest.
 	}
 	l.manifest.current.Store(true)

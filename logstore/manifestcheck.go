@@ -100,7 +100,7 @@ func (l *logLoader) checkEmptiedDir() error {
 // needs no manifest, which the same failure may have removed.
 func (l *logLoader) notePowerLoss(end int64) {
 	committed := l.checkpoint.highWatermark
-	if l.lostNoWrites() || l.config.Load().IsReplicated || max(end, l.checkpoint.logStart) >= committed {
+	if l.lostNoWrites() || !l.config.Load().IsSoleReplica || max(end, l.checkpoint.logStart) >= committed {
 		return
 	}
 	l.logger.Error("committed records were not flushed before the host stopped, and are lost",

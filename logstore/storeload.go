@@ -130,8 +130,8 @@ func (s *Store) readCheckpoints(d *logDir) (dirCheckpoints, error) {
 }
 
 // loadTopicID reads partition.metadata and leaves the topic ID zero if the file is missing or torn.
-// A power failure before the first flush can cause either. An unreadable file must not fail only this log,
-// because a failed log without a topic ID is replaced.
+// A power failure before the first flush can cause either. An unreadable file does not fail the load if
+// confinesReadErrors, because the ID can be restored.
 func (l *Log) loadTopicID() error {
 	id, err := readPartitionMetadata(l.fs, l.path().get())
 	switch {
@@ -141,6 +141,7 @@ func (l *Log) loadTopicID() error {
 	case errors.Is(err, errMalformedFile), vfs.IsUnreadable(err) && l.confinesReadErrors():
 		l.logger.Warn("failed to parse topic ID in partition.metadata", "error", err)
 		l.topicIDMissing = true
+		l.topicIDUnreadable = vfs.IsUnreadable(err)
 		return nil
 	}
 	l.topicID = id

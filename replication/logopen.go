@@ -202,14 +202,12 @@ func (m *Manager) openLog(p *Partition, u *pendingOpen) error {
 	c.IsCopy = u.roleOpts.mirror != nil && u.roleOpts.mirror.State.IsCopy()
 	p.mu.RUnlock()
 	c.IsReplicated = len(state.Replicas) > 1
+	c.IsSoleReplica = !c.IsReplicated
 	if c.HasCompletePeer = hasCompletePeer(state, m.o.NodeID); !c.HasCompletePeer {
 		m.o.Store.UnloadIfReliesOnPeer(p.tp)
 	}
 	log := m.o.Store.LogWithConfig(p.tp, c)
-	// A log that has lost its topic ID together with its records must not be replaced by an empty one,
-	// which could then lead. It is recovered from the peer like any corrupt log.
-	lostWithID := log != nil && log.ReliesOnPeer() && log.TopicID() == logstore.UUID{}
-	if log != nil && metadata.UUID(log.TopicID()) != p.topicID && !lostWithID {
+	if log != nil && metadata.UUID(log.TopicID()) != p.topicID && !mustKeepFailedLog(log, c) {
 		if !c.HasCompletePeer && log.IsCorrupt() && log.TopicID() == (logstore.UUID{}) {
 			u.lostLog = log
 		}
@@ -240,6 +238,16 @@ func (m *Manager) openLog(p *Partition, u *pendingOpen) error {
 		return p.flushIfSoleReplica(state)
 	}
 	return m.createLog(p, u, state, c)
+}
+
+// mustKeepFailedLog reports whether a log that lacks the partition's topic ID must stay offline under its name.
+// An empty replacement could lead.
+func mustKeepFailedLog(log *logstore.Log, c logstore.Config) bool {
+	if !c.HasCompletePeer && log.IsUnreadable() {
+		return true // It may be the only copy, and the next start loads it again.
+	}
+	// It has lost its topic ID together with its records, and is recovered from the peer like any corrupt log.
+	return log.ReliesOnPeer() && log.TopicID() == logstore.UUID{}
 }
 
 // createLog creates the log of a new replica, or of one that may fetch its lost log again.
