@@ -9,22 +9,26 @@ import (
 
 // A leader that was killed does not serve until an ELR member has confirmed the end of its log
 // (replication/tailcheck.go), and reports its log while it waits. If the wait must end without that
-// confirmation, no replica is provably complete. The controller then compares the logs of all running
+// confirmation, no replica is provably complete. The controller then compares the logs of the
 // replicas before any of them truncates (ADR 0031):
 //
 //  1. It empties the ISR and ELR and makes the leader the last known leader. The partition now needs unclean
 //     recovery, so every replica reports its log, and no log can shrink.
-//  2. recoverLeader elects the longest log that extends the leader's. Unlike after a power loss, it waits
-//     only for the running brokers, and at most for comparisonTimeout.
+//  2. recoverLeader elects the longest log that extends the leader's. As after a power loss, it waits for every
+//     replica that may have a log. If the topic or an operator asks for an unclean election, it waits only for
+//     the running brokers, and at most for comparisonTimeout.
 //
-// Step 1 also makes the partition LeaderRecovering, by which a new active controller recognizes the comparison.
-// The only other way into that state is an unclean shutdown of an uncleanly elected leader that has not
-// recovered yet. No other replica has been in sync with that leader, so the shorter wait suits it too.
+// An unclean election in a partition without a leader takes the same steps. The replica that Apache Kafka would
+// elect then takes the place of the leader.
+//
+// For an unclean election, step 1 also makes the partition LeaderRecovering, by which a new active controller
+// recognizes the request. The only other way into that state is an unclean shutdown of an uncleanly elected
+// leader that has not recovered yet. No other replica has been in sync with it, so the shorter wait suits it too.
 
 // comparisonTimeout limits the wait for a running broker that does not report its log.
 const comparisonTimeout = 10 * time.Second
 
-// logComparison is an unclean recovery that startComparison began.
+// logComparison is an unclean recovery that startComparison or deferUncleanElection began.
 type logComparison struct {
 	leaderEpoch int32 // The epoch in which the partition has no leader.
 	deadline    time.Time
@@ -32,7 +36,7 @@ type logComparison struct {
 	isResumed bool
 }
 
-// resumeComparisons gives each comparison in image a full comparisonTimeout.
+// resumeComparisons gives each unclean election in image that awaits a comparison a full comparisonTimeout.
 func (h *HeartbeatManager) resumeComparisons(image *metadata.Image, now time.Time) {
 	for t := range image.Topics() {
 		for i := range t.Partitions {
@@ -63,20 +67,57 @@ func (e *evidence) mustCompareLogs(v View, t *metadata.Topic, partition int32) b
 // startComparison returns the record that ends the wait of a leader for which leaderAwaitsPeer is true.
 func (c *partitionChange) startComparison() *metadata.PartitionChangeRecord {
 	p := &c.topic.Partitions[c.partition]
-	isRunningPeer := func(id int32) bool { return id != p.Leader && c.isRunning(id) }
-	if !c.elrEnabled || !slices.ContainsFunc(p.Replicas, isRunningPeer) {
+	isUnclean := c.election == electUnclean
+	if !c.elrEnabled || isUnclean && len(c.runningPeers(p.Leader)) == 0 {
 		c.uncleanLeader = true // The leader stays, and serves once it is LeaderRecovering.
 		return c.buildRecord()
 	}
-	c.evidence.heartbeats.comparisons[partitionID{c.topic.ID, c.partition}] = logComparison{
-		leaderEpoch: p.LeaderEpoch + 1,
-		deadline:    c.evidence.now.Add(comparisonTimeout),
-	}
-	return &metadata.PartitionChangeRecord{
+	c.recordComparison()
+	r := &metadata.PartitionChangeRecord{
 		TopicID: c.topic.ID, PartitionID: c.partition, Leader: new(metadata.NoLeader),
 		ISR: []int32{}, EligibleLeaderReplicas: []int32{}, LastKnownELR: []int32{p.Leader},
-		LeaderRecoveryState: new(LeaderRecovering),
+		LeaderRecoveryState: new(int8),
 	}
+	if isUnclean {
+		*r.LeaderRecoveryState = LeaderRecovering
+	}
+	return r
+}
+
+// deferUncleanElection replaces an unclean election that has ignored the logs with a comparison, if another
+// replica runs and all running replicas can report. It reports whether it did. The leader epoch must then end.
+func (c *partitionChange) deferUncleanElection(old *metadata.Partition) bool {
+	candidate := c.target.Leader
+	if c.evidence == nil || !c.elrEnabled || c.election != electUnclean || !c.uncleanLeader || c.hasComparedLogs ||
+		candidate == old.Leader || old.NeedsUncleanRecovery() && old.LastKnownELR[0] == candidate {
+		return false
+	}
+	peers := c.runningPeers(candidate)
+	cannotReport := func(id int32) bool { return c.evidence.report(id).support == reportsUnsupported }
+	if _, isRepeated := c.evidence.comparison(c.topic, c.partition); isRepeated || len(peers) == 0 ||
+		c.evidence.report(candidate).support != reportsSupported || slices.ContainsFunc(peers, cannotReport) {
+		return false
+	}
+	c.recordComparison()
+	c.target.Leader = metadata.NoLeader
+	c.target.ISR = nil
+	c.target.LastKnownELR = []int32{candidate}
+	return true
+}
+
+// recordComparison notes that the logs are compared in the partition's next leader epoch.
+func (c *partitionChange) recordComparison() {
+	c.evidence.heartbeats.comparisons[partitionID{c.topic.ID, c.partition}] = logComparison{
+		leaderEpoch: c.topic.Partitions[c.partition].LeaderEpoch + 1,
+		deadline:    c.evidence.now.Add(comparisonTimeout),
+	}
+}
+
+// runningPeers returns the running replicas other than self.
+func (c *partitionChange) runningPeers(self int32) []int32 {
+	return slices.DeleteFunc(slices.Clone(c.target.Replicas), func(id int32) bool {
+		return id == self || !c.isRunning(id)
+	})
 }
 
 // comparison returns the comparison of a partition's logs in its current leader epoch.

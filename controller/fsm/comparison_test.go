@@ -38,8 +38,12 @@ func TestComparisonElectsLongestRunningLog(t *testing.T) {
 		"config": func(s progressScenario) {
 			s.static = map[string]string{config.UncleanLeaderElectionEnable.Name(): "true"}
 		},
-		"unregistration": func(s progressScenario) { s.run("unregister 2") },
-		"power loss":     func(s progressScenario) { s.run("register 2", "disconnect 2") },
+		"election without a leader": func(s progressScenario) {
+			s.assignReplica(1, metadata.LostDirectory)
+			s.assignReplica(1, metadata.UnassignedDirectory)
+			require.Equal(s.t, metadata.NoLeader, s.partition().Leader)
+			s.electUncleanly()
+		},
 	}
 	for name, c := range map[string]struct {
 		replica3 func(progressScenario)
@@ -80,8 +84,7 @@ func TestComparisonElectsLongestRunningLog(t *testing.T) {
 
 func TestComparisonWaitsForLeaderThatStopsBeforeItReports(t *testing.T) {
 	s := newWaitScenario(t)
-	s.run("unregister 2")
-	s.reportLog(1, 0, 10)
+	s.electUncleanly()
 	s.run("disconnect 1")
 	s.now = s.now.Add(comparisonTimeout)
 	s.reportLog(3, 0, 5)
@@ -104,7 +107,32 @@ func TestUncleanElectionIgnoresLeaderThatServes(t *testing.T) {
 	require.Equal(t, []int32{2}, s.partition().ELR)
 }
 
-func TestComparisonWaitsForFencedBrokerWhoseRegistrationEmptiedELR(t *testing.T) {
+func TestAutomaticComparisonWaitsForEveryReplicaThatMayHaveLog(t *testing.T) {
+	for _, ending := range []string{"unregister 2", "register 2"} {
+		for _, isElected := range []bool{false, true} {
+			s := newWaitScenario(t)
+			s.run("disconnect 3", ending)
+			s.reportLog(1, 0, 10)
+			s.now = s.now.Add(comparisonTimeout)
+			s.reportLog(1, 0, 10) // In the epoch without a leader.
+			want := int32(1)
+			if ending == "register 2" {
+				s.reportLog(2, 0, 15)
+				want = 2
+			}
+			require.Equal(t, metadata.NoLeader, s.partition().Leader)
+			if isElected {
+				s.electUncleanly()
+			} else {
+				s.reportLog(3, 0, 20)
+				want = 3
+			}
+			require.Equal(t, want, s.partition().Leader)
+		}
+	}
+}
+
+func TestUncleanElectionWaitsForFencedBrokerThatHasRegistered(t *testing.T) {
 	for _, isThirdRunning := range []bool{false, true} {
 		for _, isUnfenced := range []bool{false, true} {
 			s := newWaitScenario(t)
@@ -112,8 +140,8 @@ func TestComparisonWaitsForFencedBrokerWhoseRegistrationEmptiedELR(t *testing.T)
 				s.run("disconnect 3")
 			}
 			s.run("register 2")
+			s.electUncleanly()
 			s.reportLog(1, 0, 10)
-			s.reportLog(1, 0, 10) // In the epoch without a leader.
 			if isThirdRunning {
 				s.reportLog(3, 0, 5)
 			}

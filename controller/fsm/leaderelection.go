@@ -48,7 +48,8 @@ const (
 //     committed records, and that replica had the most recent log. This election is unclean but does
 //     not need unclean.leader.election.enable, as in Kafka. If the brokers report the ends of their
 //     logs, recoverLeader elects the longest log instead.
-//  4. Any replica, if the topic or the operator allows an unclean election.
+//  4. Any replica, if the topic or the operator allows an unclean election. If several replicas run,
+//     deferUncleanElection has their logs compared first.
 //
 // Within 1 and 2 every candidate is safe, so other goals decide. A healthy replica precedes a degraded
 // one. Then a preferred election takes the first replica; otherwise the current leader stays, which
@@ -75,6 +76,8 @@ type partitionChange struct {
 	elrEnabled    bool // eligible.leader.replicas.version > 0
 	minISR        int
 	uncleanLeader bool // uncleanLeader is true if the elected leader may lack committed records.
+	// hasComparedLogs is true if the elected leader has the longest reported log.
+	hasComparedLogs bool
 }
 
 // newPartitionChange returns a partitionChange whose target is the partition's current state.
@@ -116,6 +119,7 @@ func (c *partitionChange) buildRecord() *metadata.PartitionChangeRecord {
 	if !c.elrEnabled && len(c.target.ISR) == 0 {
 		c.target.ISR = old.ISR // keep the last ISR member: it has all committed records
 	}
+	isDeferred := c.deferUncleanElection(old)
 	r := &metadata.PartitionChangeRecord{TopicID: c.topic.ID, PartitionID: c.partition}
 	changed := false
 	for _, f := range []struct {
@@ -137,7 +141,7 @@ func (c *partitionChange) buildRecord() *metadata.PartitionChangeRecord {
 	// A removed replica must not keep fetching in the current leader epoch, so bump the epoch even
 	// if the leader is unchanged.
 	removed := slices.ContainsFunc(old.Replicas, func(id int32) bool { return !slices.Contains(c.target.Replicas, id) })
-	if c.target.Leader != old.Leader || removed {
+	if c.target.Leader != old.Leader || removed || isDeferred {
 		r.Leader, changed = &c.target.Leader, true
 	}
 	if c.target.LeaderRecoveryState != old.LeaderRecoveryState {

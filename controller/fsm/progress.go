@@ -226,8 +226,8 @@ func (c *partitionChange) chooseLeaderFromEvidence(old *metadata.Partition) int3
 // It waits for every replica that may have a log. One that left the ISR early is no exception: it may
 // have flushed records that the others lost. It does not wait in an unclean election, or if the last
 // known leader flushed every record. If a broker cannot report, or the last known leader has no log,
-// chooseLeader decides as Apache Kafka does. comparison.go describes a recovery that waits only for the
-// running replicas.
+// chooseLeader decides as Apache Kafka does. comparison.go describes when it also waits briefly for
+// the running replicas.
 func (c *partitionChange) recoverLeader(old *metadata.Partition) int32 {
 	lastLeader := c.target.LastKnownELR[0]
 	logs, complete, ok := c.reportedLogs(old.LeaderEpoch)
@@ -240,7 +240,8 @@ func (c *partitionChange) recoverLeader(old *metadata.Partition) int32 {
 		(comparison.isResumed && !complete || slices.ContainsFunc(c.target.Replicas, c.delaysComparison)) {
 		return metadata.NoLeader
 	}
-	mayWait := c.election != electUnclean && !remains.Flushed && (!isComparison || !isKnown)
+	wasRequested := isComparison && old.LeaderRecoveryState == LeaderRecovering
+	mayWait := c.election != electUnclean && !remains.Flushed && (!wasRequested || !isKnown)
 	if !mayWait && !isKnown && c.isAvailable(lastLeader) {
 		return c.chooseLeader(old) // No log is known to extend the last known leader's.
 	}
@@ -275,6 +276,7 @@ func (c *partitionChange) recoverLeader(old *metadata.Partition) int32 {
 		return metadata.NoLeader
 	}
 	c.uncleanLeader = true
+	c.hasComparedLogs = true
 	return leader
 }
 
