@@ -55,7 +55,7 @@ func (l *Log) ReportLostEnd(leaderEpoch int32) {
 func (l *Log) writeLossReport(offset int64, cause error) (path string) {
 	path = l.setAsideStem(offset) + lossSuffix
 	text := fmt.Appendf(nil, "Partition %s has lost its records from offset %d onward, and reuses these offsets.\n"+
-		"Cause: %v\nDelete this file to acknowledge the loss.\n", l.tp, offset, cause)
+		"Found on this replica: %v\nDelete this file to acknowledge the loss.\n", l.tp, offset, cause)
 	store := l.scheduler.store
 	fsys := store.retry.FS
 	if err := WriteAtomic(fsys, path, text); err != nil {
@@ -75,20 +75,52 @@ func (l *Log) setAsideStem(base int64) string {
 	return filepath.Join(l.Dir(), fmt.Sprintf("%020d.%s.%s", base, tp, formatUUID(l.topicID)))
 }
 
-// resolveLostEnd deletes the loss report once the lost offsets are committed again, unless a later leader has
-// reused them.
+// resolveLostEnd corrects the loss report when the log has regained records from another replica, so that it
+// states what the partition has lost. It deletes the report if that is nothing.
 func (l *Log) resolveLostEnd() {
 	loss := l.lostEnd.Load()
-	if loss == nil || l.highWatermark.Load() < loss.endOffset || !l.lostEnd.CompareAndSwap(loss, nil) {
+	if loss == nil {
 		return
 	}
-	if epoch := l.EpochAt(loss.endOffset - 1); loss.report == "" || epoch < 0 || epoch >= loss.leaderEpoch {
+	committed := min(l.highWatermark.Load(), loss.endOffset)
+	next := *loss
+	if loss.report != "" {
+		next.offset = l.regainedEnd(loss, committed)
+	}
+	if next.offset > loss.offset {
+		l.logger.Info("recovered lost records from another replica", "offset", loss.offset, "endOffset", next.offset)
+		if next.offset < loss.endOffset {
+			next.report = l.writeLossReport(next.offset, loss.cause)
+		}
+		l.removeLossReport(loss.report)
+	}
+	if committed == loss.endOffset {
+		l.lostEnd.CompareAndSwap(loss, nil)
+	} else {
+		l.lostEnd.CompareAndSwap(loss, &next)
+	}
+}
+
+// regainedEnd returns the offset, at most end, up to which the log has the lost records again. Records of later
+// leader epochs only reuse their offsets.
+func (l *Log) regainedEnd(loss *lostEnd, end int64) int64 {
+	for end > loss.offset {
+		epoch, start := l.EpochStartAt(end - 1)
+		if epoch < 0 || start >= end {
+			break
+		}
+		if epoch < loss.leaderEpoch {
+			return end
+		}
+		end = start
+	}
+	return loss.offset
+}
+
+func (l *Log) removeLossReport(path string) {
+	if err := l.fs.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		l.logger.Warn("failed to delete a loss report", "file", path, "error", err)
 		return
 	}
-	l.logger.Info("recovered the lost end of the log from another replica", "offset", loss.offset)
-	if err := l.fs.Remove(loss.report); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		l.logger.Warn("failed to delete a loss report", "file", loss.report, "error", err)
-		return
-	}
-	l.scheduler.store.setAside.remove(loss.report)
+	l.scheduler.store.setAside.remove(path)
 }

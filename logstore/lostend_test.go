@@ -29,7 +29,7 @@ func newShortenedLog(t *testing.T, c Config, powerFailure bool) *integrityLog {
 }
 
 func TestLostEndIsReportedUntilAcknowledged(t *testing.T) {
-	for powerFailure, cause := range map[bool]string{false: "is corrupt", true: "power failure"} {
+	for powerFailure, cause := range map[bool]string{false: "is corrupt", true: "ends at offset 22"} {
 		w := newShortenedLog(t, Config{IsSoleReplica: true}, powerFailure)
 		w.l.ReportLostEnd(4)
 		_, err := w.l.Append(testBatch(t, 2, 2000, "v"), 4, OriginClient, -1)
@@ -63,6 +63,26 @@ func TestLossReportIsDeletedIfReplicaRegainsRecords(t *testing.T) {
 	w.l.resolveLostEnd()
 	w.restart()
 	require.Empty(t, w.s.SetAsideFiles())
+}
+
+func TestLossReportOmitsRegainedRecords(t *testing.T) {
+	for _, isReused := range []bool{false, true} {
+		w := newShortenedLog(t, Config{IsReplicated: true}, false)
+		w.l.ReportLostEnd(4)
+		_, err := w.l.Append(testBatch(t, 1, 2000, "v"), 3, OriginClient, -1)
+		require.NoError(t, err)
+		if isReused {
+			_, err = w.l.Append(testBatch(t, 2, 2000, "v"), 4, OriginClient, -1)
+			require.NoError(t, err)
+		}
+		w.l.SetHighWatermark(w.l.LogEndOffset())
+		w.l.resolveLostEnd()
+		w.restart()
+		require.Len(t, w.s.SetAsideFiles(), 1)
+		text, err := w.fs.ReadFile(w.s.SetAsideFiles()[0])
+		require.NoError(t, err)
+		require.Contains(t, string(text), "from offset 23 onward")
+	}
 }
 
 func TestPowerFailureOfOneOfSeveralReplicasIsNoLoss(t *testing.T) {

@@ -96,18 +96,16 @@ func (l *logLoader) checkEmptiedDir() error {
 			errUnrepairable, l.path().get(), l.checkpoint.highWatermark))
 }
 
-// notePowerLoss records that the only replica has lost committed records because they were not flushed. It
-// needs no manifest, which the same failure may have removed.
+// notePowerLoss records that the only replica has lost committed records while unflushed writes may have been
+// lost. It needs no manifest, which a power failure may have removed too.
 func (l *logLoader) notePowerLoss(end int64) {
 	committed := l.checkpoint.highWatermark
 	if l.lostNoWrites() || !l.config.Load().IsSoleReplica || max(end, l.checkpoint.logStart) >= committed {
 		return
 	}
-	l.logger.Error("committed records were not flushed before the host stopped, and are lost",
-		"logEndOffset", end, "highWatermark", committed)
-	l.lostEnd.Store(&lostEnd{offset: end, endOffset: committed, cause: fmt.Errorf(
-		"the log was committed up to offset %d, but was not flushed before a power failure or a crash of the host",
-		committed)})
+	cause := fmt.Errorf("the log ends at offset %d, but was committed up to offset %d", end, committed)
+	l.logger.Error("the end of the log is lost, and the partition has no other replica", "error", cause)
+	l.lostEnd.Store(&lostEnd{offset: end, endOffset: committed, cause: cause})
 }
 
 // handleLostEnd returns loss if another replica can supply the records, and otherwise only records it.

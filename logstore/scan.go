@@ -26,7 +26,7 @@ const (
 
 // Framing errors returned when scanning a segment.
 var (
-	errPartialBatch = errors.New("file ends inside a record batch")
+	errPartialBatch = errors.New("an expected record batch is incomplete or missing")
 	errInvalidBatch = errors.New("invalid record batch header")
 )
 

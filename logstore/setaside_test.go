@@ -116,13 +116,19 @@ func TestTruncateCorruptLogKeepsEveryRemovedByte(t *testing.T) {
 	w.open()
 	require.NoError(t, w.l.CheckOnline())
 	require.Equal(t, end, w.l.LogEndOffset())
+	reports := 0
 	var setAside []byte
 	for _, path := range w.s.SetAsideFiles() {
 		data, err := w.fs.ReadFile(path)
 		require.NoError(t, err)
-		setAside = append(setAside, data...)
+		if strings.HasSuffix(path, formatUUID(UUID{1})+lossSuffix) {
+			reports++
+		} else {
+			setAside = append(setAside, data...)
+		}
 	}
 	require.Equal(t, damaged[w.batchSize:], setAside)
+	require.Equal(t, 1, reports)
 }
 
 func TestSecondRepairOfSegmentKeepsSetAsideRecordsOfFirst(t *testing.T) {
