@@ -39,6 +39,8 @@ type IntegrityProblem struct {
 	// LastCopy is true if no other replica is known to have all committed records.
 	LastCopy bool
 	Detail   string
+	// LongerReplica, if not nil, is a broker that may have records beyond the valid part of this leader's log.
+	LongerReplica *int32
 }
 
 // IntegrityProblems returns the corrupt, rebuilding and uncleanable replicas, sorted by topic and
@@ -52,7 +54,9 @@ func (m *Manager) IntegrityProblems() (problems []IntegrityProblem) {
 				continue
 			}
 			if state, detail := p.integrityState(); state != "" {
-				problems = append(problems, IntegrityProblem{p.tp, state, !p.role.Load().hasPeer, detail})
+				problems = append(problems, IntegrityProblem{
+					p.tp, state, !p.role.Load().hasPeer, detail, p.lostEnd.longerReplica(),
+				})
 			}
 		}
 	}

@@ -154,7 +154,7 @@ func (m *Manager) openPartition(p *Partition) {
 	}
 	// If the last complete peer was lost during the load, the report causes the update that repeats it.
 	if (err != nil || p.log != nil && p.log.IsCorrupt()) && m.canRecoverFromPeers(state) || p.reliesOnPeer() ||
-		p.mustRestoreStray(state) {
+		p.mustRestoreStray(state, m.o.NodeID) {
 		m.scheduleLostLogReport(p)
 	} else if p.log != nil && p.log.Corruption() != nil {
 		m.resignIfCorrupt(p)

@@ -30,6 +30,8 @@ type lostEndCheck struct {
 	pending []int32
 	// longer holds the replicas that were logged as having more. It is guarded by Partition.mu.
 	longer []int32
+	// lastLonger is the last element of longer, or nil.
+	lastLonger atomic.Pointer[int32]
 	// isShared is set once pending is empty.
 	isShared atomic.Bool
 	// yield asks the controller to end the leader epoch. It must not block.
@@ -59,6 +61,14 @@ func (c *lostEndCheck) reset(state *metadata.Partition, self int32) {
 	}
 }
 
+// longerReplica returns a replica that may have more than this one, or nil. c may be nil.
+func (c *lostEndCheck) longerReplica() *int32 {
+	if c == nil {
+		return nil
+	}
+	return c.lastLonger.Load()
+}
+
 // retainedEnd returns the offset up to which a follower that fetches at position may have records.
 func (p *Partition) retainedEnd(position fetchPosition) int64 {
 	if position.repair {
@@ -80,6 +90,7 @@ func (p *Partition) checkLostEnd(f FollowerFetch) {
 	if f.Retained == unknownRetained || f.Offset > c.validEnd-int64(f.Retained) {
 		if !slices.Contains(c.longer, f.Replica) {
 			c.longer = append(c.longer, f.Replica)
+			c.lastLonger.Store(new(f.Replica))
 			p.logger.Error("another replica may have records that this corrupt log lacks; the partition stays "+
 				"offline until this log is replaced with that replica's log or stray log",
 				"topic", p.tp.Topic, "partition", p.tp.Partition, "validEnd", c.validEnd, "replica", f.Replica)
@@ -119,9 +130,12 @@ func (m *Manager) truncateSharedLoss(p *Partition) {
 }
 
 // mustRestoreStray reports whether an open replica has replaced a log that failed to load, has fetched nothing
-// since, and must now take part in a comparison of the logs. The valid part of its stray log may be the longest.
-func (p *Partition) mustRestoreStray(state *metadata.Partition) bool {
-	if !state.NeedsUncleanRecovery() || !p.skippedStray || p.log == nil || p.log.LogEndOffset() > 0 {
+// since, and must now take part in a comparison of the logs or was elected uncleanly without one. The valid part
+// of its stray log may be the longest.
+func (p *Partition) mustRestoreStray(state *metadata.Partition, self int32) bool {
+	isUncleanLeader := state.Leader == self && state.LeaderRecoveryState == leaderRecovering
+	if !state.NeedsUncleanRecovery() && !isUncleanLeader || !p.skippedStray || p.log == nil ||
+		p.log.LogEndOffset() > 0 {
 		return false
 	}
 	end := p.strayEnd.Load()

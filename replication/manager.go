@@ -383,7 +383,7 @@ func (m *Manager) planReplicaUpdate(
 		// If all replicas have the same damage, each relies on the others, and the last must do without.
 		lost = m.isOutOfSyncFollower(state) && existing.isLogLost() && m.canRefetchLog(state) ||
 			existing.reliesOnPeer() && !hasCompletePeer(state, m.o.NodeID) || isLossShared ||
-			existing.mustRestoreStray(state)
+			existing.mustRestoreStray(state, m.o.NodeID)
 		if lost {
 			m.fetchers.removePartition(existing)
 			// In-flight requests may still reference the old Partition.

@@ -152,7 +152,7 @@ func (m *Manager) logPosition(t *metadata.Topic, partition int32) (position meta
 	if m.simulated {
 		m.openPartition(p) // Otherwise OpenAll does.
 	}
-	if p.NeedsLogOpen() || !p.logIsIdle() || p.mustRestoreStray(&t.Partitions[partition]) {
+	if p.NeedsLogOpen() || !p.logIsIdle() || p.mustRestoreStray(&t.Partitions[partition], m.o.NodeID) {
 		return position, false
 	}
 	position = metadata.LogPosition{
@@ -166,7 +166,7 @@ func (m *Manager) logPosition(t *metadata.Topic, partition int32) (position meta
 		return position, true
 	}
 	position.EndOffset = p.log.LogEndOffset()
-	position.Flushed = p.log.Config().FlushMessages == 1
+	position.Flushed = p.log.Config().FlushMessages == 1 && !p.log.HasLostEnd()
 	for i, end := 0, position.EndOffset; i < len(position.Epochs) && end > p.log.LogStartOffset(); i++ {
 		epoch, start := p.log.EpochStartAt(end - 1)
 		position.Epochs[i] = metadata.EpochRange{Epoch: epoch, Start: start, End: end}

@@ -25,7 +25,7 @@ import (
 //
 // No replica is provably complete if the last peer leaves the ELR during the wait, if the topic or an operator
 // asks for an unclean election, or if the last eligible log has provably lost its end. The leader then still
-// serves nothing, and the controller compares the logs of all running replicas (controller/fsm/comparison.go).
+// serves nothing, and the controller compares the logs of the replicas (controller/fsm/comparison.go).
 // The leader continues by itself only if the controller does not react, or if self-repair is turned off.
 //
 // A clean shutdown proves nothing about an earlier kill, so the check continues after it

@@ -226,6 +226,14 @@ func TestFollowerRestoresValidPartOfStrayLogForComparison(t *testing.T) {
 	require.EqualValues(t, 2, n.logPositions(n.lastImage)[0].EndOffset)
 }
 
+func TestUncleanLeaderRestoresValidPartOfStrayLog(t *testing.T) {
+	n := startKilledNode(t, func(disk *vfs.Mem) { resizeSegment(t, disk, len(testBatch(t, 2))+20) }, 2)
+	n.elect(2)
+	require.Zero(t, n.Partition("t", 0).Log().LogEndOffset())
+	n.electUncleanly()
+	require.EqualValues(t, 2, mustAppend(t, n.Partition("t", 0), 1).FirstOffset)
+}
+
 func TestUnreadableLogOfLastEligibleReplicaLeavesItsDirectoryOnline(t *testing.T) {
 	n := startKilledNode(t, func(*vfs.Mem) {})
 	require.NoError(t, n.store.Close(1))
@@ -353,6 +361,7 @@ func TestLastReplicaContinuesWithoutFlushedRecordsOnlyIfNoReplicaHasThem(t *test
 			require.ErrorIs(t, n.fetch(f.Replica, f.Offset), logstore.ErrStorage)
 		}
 		require.Equal(t, []metadata.UUID{metadata.LostDirectory}, n.assigned)
+		require.Equal(t, ptr[int32](3), n.IntegrityProblems()[0].LongerReplica)
 		n.loseLeadership()
 		directory := metadata.UUID(n.Partition("t", 0).Log().DirID())
 		require.Equal(t, []metadata.UUID{metadata.LostDirectory, directory}, n.assigned)

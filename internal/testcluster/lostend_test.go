@@ -176,11 +176,44 @@ func TestLongestLogWinsIfItsPowerLossEndsWait(t *testing.T) {
 	t.Parallel()
 	s := startLostEndTest(t)
 	s.keepRecords(1, 3, false)
+	s.keepRecords(3, 2, false)
 	s.StartNode(1)
+	s.StartNode(3)
 	s.awaitWait()
 	require.NoError(t, os.Remove(filepath.Join(s.dirs[2], ".running")))
 	s.StartNode(2)
-	require.EqualValues(t, writtenRecords, s.awaitEnd(2))
+	require.EqualValues(t, writtenRecords, s.awaitEnd(3))
+}
+
+func TestLongestLogWinsUncleanElectionWithoutLeader(t *testing.T) {
+	t.Parallel()
+	for name, start := range map[string]func(*lostEndTest){
+		"the last leader has lost its end": func(s *lostEndTest) {
+			s.keepRecords(1, 3, true)
+			s.StartNode(3)
+			s.StartNode(1)
+			waitEndings()["election"](s)
+		},
+		"only a stray log runs": func(s *lostEndTest) {
+			s.keepRecords(1, 3, false)
+			s.StartNode(1)
+			s.StartNode(3)
+			s.await(func(_ context.Context, c *assert.CollectT) {
+				strays, _ := filepath.Glob(filepath.Join(s.dirs[3], "t-0.*-stray"))
+				require.Len(c, strays, 1)
+			})
+			s.KillNode(1)
+			waitEndings()["election"](s)
+			s.StartNode(1)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := startLostEndTest(t)
+			s.keepRecords(3, 5, true)
+			start(s)
+			require.EqualValues(t, 5, s.awaitEnd(2))
+		})
+	}
 }
 
 func TestLongestLogWinsIfEligibleReplicasHaveLostTheirEnds(t *testing.T) {
