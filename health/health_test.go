@@ -310,6 +310,14 @@ func TestLeaderThatAwaitsPeerIsReportedAsOffline(t *testing.T) {
 	require.NotContains(t, r.Summary, "%!")
 }
 
+func TestCorruptLastCopyNamesLongerReplica(t *testing.T) {
+	s := threeNodes(withISR(1, 2, 3))
+	s.Nodes[0].Corrupt.Add("t", 0)
+	s.Nodes[0].CorruptLastCopies = 1
+	s.Nodes[0].LongerReplica = "t-0 on broker 2"
+	require.Contains(t, Evaluate(s).Problems[0].Remedy, "t-0 on broker 2 may have records")
+}
+
 func TestLossFileIsReportedWithoutAdviceToReadIt(t *testing.T) {
 	s := threeNodes(withISR(1, 2, 3))
 	s.Nodes[0].LossFiles = 1

@@ -376,9 +376,8 @@ func (r *Report) checkDataLoss(n *Node) {
 			Code: RecordsSetAside, Severity: Degraded, Node: &n.ID,
 			Message: fmt.Sprintf("broker %d has lost committed records at the end of a log; see %s, such as %s",
 				n.ID, pluralize(n.LossFiles, "file"), n.LossFile),
-			Remedy: "The *.lost files name the partitions, offsets and causes, but hold no records. Resend the " +
-				"records from their source if needed, and delete the files to acknowledge the loss. " +
-				"log.flush.interval.messages=1 prevents losses in power failures.",
+			Remedy: "The *.lost files name the partitions, offsets and evidence, but hold no records. Resend the " +
+				"records from their source if needed, and delete the files to acknowledge the loss.",
 		})
 	}
 	if n.ClockFault != "" {
@@ -477,13 +476,7 @@ func (r *Report) checkNode(s *Snapshot, n *Node) {
 		}
 		r.add(p)
 	}
-	corrupt := Problem{Code: CorruptReplica, Severity: Degraded, Node: &n.ID}
-	if n.CorruptLastCopies > 0 {
-		corrupt.Severity = Unhealthy
-		corrupt.Remedy = "Check the disk. A last complete copy is not rebuilt automatically: restore it from a backup, " +
-			"or find \"corrupt\" in the broker's log and see docs/operations/data-integrity.md."
-	}
-	r.addPartitions(corrupt, n.Corrupt, "broker %[2]d has a corrupt replica of %[1]s", n.ID)
+	r.addPartitions(corruptionProblem(n), n.Corrupt, "broker %[2]d has a corrupt replica of %[1]s", n.ID)
 	unavailable := Problem{Code: LogUnavailable, Severity: Degraded, Node: &n.ID}
 	if n.UnavailableLeaders > 0 {
 		unavailable.Severity = Unhealthy
@@ -524,12 +517,29 @@ func (r *Report) checkProgress(s *Snapshot, n *Node) {
 	}
 }
 
+// corruptionProblem returns the severity and remedy for the corrupt replicas of n.
+func corruptionProblem(n *Node) Problem {
+	p := Problem{Code: CorruptReplica, Severity: Degraded, Node: &n.ID}
+	if n.CorruptLastCopies == 0 {
+		return p
+	}
+	p.Severity = Unhealthy
+	p.Remedy = "Check the disk. A last complete copy is not rebuilt automatically: restore it from a backup, " +
+		"or find \"corrupt\" in the broker's log and see docs/operations/data-integrity.md."
+	if n.LongerReplica != "" {
+		p.Remedy = "Do not truncate the log: " + n.LongerReplica + " may have records that it lacks. Replace it " +
+			"with that replica's log or stray log; see KafkaCorruptReplica in docs/operations/runbook.md. " +
+			"The broker's log names the replica for each partition."
+	}
+	return p
+}
+
 // ExplainWait returns why a leader whose log may be incomplete does not serve, as a clause, and the remedy.
 // awaited holds the eligible replicas that can confirm the log.
 func ExplainWait(awaited []int32) (cause, remedy string) {
 	if len(awaited) == 0 {
 		return "it may have lost records, and waits for the controller to compare the replicas' logs",
-			"Wait a few seconds. The running replica with the longest log is elected."
+			"Start all replicas. The one with the longest log is then elected."
 	}
 	brokers := "broker " + humanize.IDs(awaited, " or ")
 	return "it shut down uncleanly, and waits for the eligible replica on " + brokers + " to confirm its log",

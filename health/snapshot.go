@@ -90,6 +90,8 @@ type Node struct {
 	// have no intact replica to be rebuilt from.
 	Corrupt           PartitionSet `json:"corrupt,omitzero"`
 	CorruptLastCopies int          `json:"corruptLastCopies,omitempty"`
+	// LongerReplica names a replica that may have more records than a corrupt last copy, as "t-0 on broker 2".
+	LongerReplica string `json:"longerReplica,omitempty"`
 	// SetAsideFiles counts the files with committed records that the node had to truncate, and
 	// SetAsideFile is the path of one of them.
 	SetAsideFiles int    `json:"setAsideFiles,omitempty"`

@@ -261,6 +261,9 @@ func (m *Monitor) localHealth(image *metadata.Image) health.Node {
 			if p.LastCopy {
 				n.CorruptLastCopies++
 			}
+			if p.LongerReplica != nil {
+				n.LongerReplica = fmt.Sprintf("%s-%d on broker %d", p.Topic, p.Partition, *p.LongerReplica)
+			}
 		}
 	}
 	return n
