@@ -173,7 +173,6 @@ func TestLongestRunningLogWinsIfWaitForEligibleReplicaEnds(t *testing.T) {
 }
 
 func TestLongestLogWinsIfItsPowerLossEndsWait(t *testing.T) {
-	t.Parallel()
 	s := startLostEndTest(t)
 	s.keepRecords(1, 3, false)
 	s.keepRecords(3, 2, false)
