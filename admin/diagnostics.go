@@ -127,7 +127,8 @@ func diagnoseReplicas(p kadm.PartitionDetail, liveBrokers []int32, minISR int) *
 			name + " has no leader: produce and fetch requests fail",
 			fmt.Sprintf("Replicas: %s. Offline brokers: %s.",
 				humanize.IDs(p.Replicas, ", "), humanize.IDs(offline, ", ")),
-			"Restart broker " + humanize.IDs(offline, " or ") + ": a replica from the last ISR can become the leader. " +
+			"Restart broker " + humanize.IDs(offline, " or ") +
+				": a replica from the last ISR can become the leader. " +
 				"Only if that data is lost, run kafka-leader-election --election-type unclean, which can discard " +
 				"acknowledged records.",
 		}
