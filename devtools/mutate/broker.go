@@ -104,8 +104,8 @@ var brokerMutants = []mutant{ //nolint:gochecknoglobals // immutable table
 	{
 		breaks: "a follower does not resurrect deleted records from a stray log",
 		pkg:    "replication",
-		old:    "if !m.isOutOfSyncFollower(state) {",
-		new:    "if state != nil {",
+		old:    "m.isOutOfSyncFollower(state); !p.skippedStray {",
+		new:    "m.isOutOfSyncFollower(state); state != nil {",
 		test:   "TestFollowerDoesNotRestoreStrayLog",
 	},
 	{
@@ -520,8 +520,8 @@ var brokerMutants = []mutant{ //nolint:gochecknoglobals // immutable table
 	{
 		breaks: "a restored stray log keeps its records after a crash",
 		pkg:    "logstore",
-		old:    "if best.fromPreviousRun {",
-		new:    "if !best.fromPreviousRun {",
+		old:    "if best.wasReplaced {",
+		new:    "if !best.wasReplaced {",
 		test:   "TestRestoreStrayClearsStaleCheckpoints",
 	},
 	{
