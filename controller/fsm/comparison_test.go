@@ -43,6 +43,7 @@ func TestComparisonElectsLongestRunningLog(t *testing.T) {
 			s.assignReplica(1, metadata.UnassignedDirectory)
 			require.Equal(s.t, metadata.NoLeader, s.partition().Leader)
 			s.electUncleanly()
+			require.True(s.t, s.partition().NeedsUncleanRecovery())
 		},
 	}
 	for name, c := range map[string]struct {
