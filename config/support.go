@@ -22,7 +22,8 @@ const (
 	// equivalent values are accepted.
 	Rejected
 	// Ignored settings have no effect although the operator probably expects one: they are listed
-	// in minikafka.ignored.configs, have a wrong prefix, or are set on the wrong node.
+	// in minikafka.ignored.configs, have a wrong prefix, are set on the wrong node, or are internal
+	// configs that select code for Kafka's own tests.
 	Ignored
 	// Unknown names are not configs of Apache Kafka 4.4 or Mini Kafka.
 	Unknown
@@ -92,6 +93,9 @@ func Classify(scope Scope, name, value string) Finding {
 const revocationProperty = "com.sun.net.ssl.checkRevocation"
 
 func classifyUndefined(scope Scope, name, value string) Finding {
+	if rule := findRule(internalConfigRules, scope, name); rule != nil {
+		return Finding{name, rule.support, "an internal config of Apache Kafka; " + rule.reason}
+	}
 	switch {
 	case scope != BrokerScope:
 	case name == SuperUsers, name == AllowEveryoneIfNoACLFound, isProviderConfig(name):
@@ -187,12 +191,19 @@ func (v *Values) nodeProblem(name, value string) string {
 	case r.Canonical(value) == def:
 	case !IsController(v) && matchesAny(controllerOnlyConfigs, name):
 		return "only controllers read it; set it on the controllers"
-	case IsController(v) && !IsBroker(v) && matchesAny(brokerOnlyConfigs, name):
+	case IsController(v) && !IsBroker(v) && matchesAny(brokerOnlyConfigs, name) && !isTopicDefault(r):
 		return "only brokers read it; set it on the brokers"
 	case name == sslClientAuth.Name() && !v.bindsProtocol(SSL):
 		return v.clientAuthProblem()
 	}
 	return ""
+}
+
+// isTopicDefault reports whether a broker config supplies the default of a topic config.
+func isTopicDefault(r *Definition) bool {
+	return slices.ContainsFunc(declaredConfigs, func(d *Definition) bool {
+		return d.topic != nil && slices.Contains(d.topic.synonyms, r)
+	})
 }
 
 func (v *Values) bindsProtocol(p SecurityProtocol) bool {

@@ -103,6 +103,8 @@ func TestClassifyExplainsSettingsWithoutEffect(t *testing.T) {
 			Rejected,
 			"security setting listener.name.ssl.plain.sasl.jaas.config",
 		},
+		{"server.max.startup.time.ms", Irrelevant, "an internal config of Apache Kafka"},
+		{"unstable.api.versions.enable", Ignored, "an internal config of Apache Kafka"},
 		{"jmx.port", Unknown, "not a config"},
 		{"listener.name.", Unknown, "not a config"},
 		{"listener.name.SSL.ssl.client.auth", Ignored, "lowercase"},
@@ -181,7 +183,7 @@ func TestLoadWarnsThatClientAuthSkipsSASLListeners(t *testing.T) {
 func TestDedicatedControllerIgnoresBrokerOnlyConfigs(t *testing.T) {
 	controller := New(map[string]string{"process.roles": "controller"})
 	combined := New(map[string]string{"process.roles": "broker,controller"})
-	for _, name := range []string{"log.retention.hours", "offsets.topic.replication.factor", "num.replica.fetchers"} {
+	for _, name := range []string{"log.cleaner.threads", "offsets.topic.replication.factor", "num.replica.fetchers"} {
 		require.Equal(t, Finding{name, Ignored, "only brokers read it; set it on the brokers"},
 			controller.classify(BrokerScope, name, "7"))
 		require.Equal(t, Applied, combined.classify(BrokerScope, name, "7").Support)
@@ -189,7 +191,18 @@ func TestDedicatedControllerIgnoresBrokerOnlyConfigs(t *testing.T) {
 		require.NoError(t, controller.CheckTakesEffect(map[string]string{name: "7"}, true),
 			"a cluster-wide default applies to brokers")
 	}
-	require.Equal(t, Applied, controller.classify(BrokerScope, "log.retention.hours", "168").Support,
+	require.Equal(t, Applied, controller.classify(BrokerScope, "num.replica.fetchers", "1").Support,
 		"the default value is not reported")
 	require.Equal(t, Applied, controller.classify(BrokerScope, "num.partitions", "7").Support)
+}
+
+// A controller reports the defaults of topic configs in CreateTopics responses.
+func TestDedicatedControllerAppliesTopicDefaults(t *testing.T) {
+	controller := New(map[string]string{"process.roles": "controller"})
+	for _, topicConfig := range Definitions(TopicScope) {
+		for _, r := range topicConfig.Synonyms() {
+			require.Empty(t, controller.nodeProblem(r.Name, "7"), r.Name)
+		}
+	}
+	require.NoError(t, controller.CheckTakesEffect(map[string]string{"log.cleaner.delete.retention.ms": "34"}, false))
 }

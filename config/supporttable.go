@@ -114,10 +114,37 @@ var supportRules = []supportRule{
 		"share state records are written uncompressed, which affects only their size"),
 }
 
+// internalConfigRules classifies the internal configs of Apache Kafka 4.4 (ConfigDef.defineInternal) that have no
+// Definition. Kafka does not document them, and DescribeConfigs reports them only if they are set.
+var internalConfigRules = []supportRule{
+	irrelevant("server.max.startup.time.ms", "startup has no time limit"),
+	irrelevant("controller.performance.sample.period.ms controller.performance.always.log.threshold.ms",
+		"the controller does not log the duration of its events"),
+	irrelevant("internal.metadata.log.segment.bytes internal.metadata.max.batch.size.in.bytes "+
+		"internal.metadata.delete.delay.millis", "the metadata log has no overrides for tests"),
+	irrelevant("group.consumer.assignor.offload.enable group.share.assignor.offload.enable "+
+		"group.streams.assignor.offload.enable", noAssignorThreads),
+	irrelevant("consumer.assignor.offload.enable share.assignor.offload.enable streams.assignor.offload.enable",
+		noAssignorThreads).in(GroupScope),
+	irrelevant("group.share.initialize.retry.interval.ms share.coordinator.state.topic.prune.interval.ms "+
+		"share.coordinator.cold.partition.snapshot.interval.ms", "the interval is built in"),
+	irrelevant("remote.log.index.file.cache.ttl.ms remote.log.manager.task.retry.*", noTieredStorage),
+	{
+		names: "unstable.api.versions.enable unstable.feature.versions.enable", support: Ignored,
+		reason: "unreleased versions cannot be enabled",
+	},
+	{
+		names: "group.share.persister.class.name group.share.dlq.manager.class.name", support: Ignored,
+		reason: "the built-in implementation is always used",
+	},
+}
+
 // Reasons that several rules share.
 const (
 	noTieredStorage = "it applies only to tiered storage, which cannot be enabled"
 	noWarmupTasks   = "the sticky assignor assigns no warm-up tasks, as in Kafka 4.4"
+
+	noAssignorThreads = "there is no thread pool for assignors"
 )
 
 // Sets of config names, in the syntax of supportRule.names.
@@ -141,9 +168,9 @@ const (
 		"delegation.token.max.lifetime.ms delegation.token.expiry.time.ms delegation.token.expiry.check.interval.ms"
 	// brokerOnlyConfigs have no effect on a node without the broker role. The bounds of group
 	// configs are not listed, because a controller validates group configs against them.
+	// The defaults of topic configs are exempt, because it reports them in CreateTopics responses.
 	brokerOnlyConfigs = "auto.create.topics.enable broker.rack broker.heartbeat.interval.ms controlled.shutdown.enable " +
-		"log.retention.* log.roll.* log.segment.* log.cleaner.* log.cleanup.policy log.message.* log.index.* log.preallocate " +
-		"log.flush.interval.* minikafka.log.scrub.* compression.* fetch.max.bytes max.incremental.fetch.session.cache.slots " +
+		"log.retention.* log.cleaner.* minikafka.log.scrub.* fetch.max.bytes max.incremental.fetch.session.cache.slots " +
 		"replica.* num.replica.fetchers leader.replication.throttled.rate follower.replication.throttled.rate " +
 		"offsets.* offset.metadata.max.bytes group.initial.rebalance.delay.ms group.min.* group.max.* group.coordinator.* " +
 		"group.consumer.assignors group.consumer.migration.policy group.consumer.max.size group.consumer.regex.* " +
@@ -164,16 +191,23 @@ func matchesAny(names, name string) bool {
 	return false
 }
 
+// findRule returns the first rule that matches a config, or nil.
+func findRule(rules []supportRule, scope Scope, name string) *supportRule {
+	i := slices.IndexFunc(rules, func(s supportRule) bool { return s.scope == scope && matchesAny(s.names, name) })
+	if i < 0 {
+		return nil
+	}
+	return &rules[i]
+}
+
 // applySupportRule classifies an unimplemented config. One that no rule matches is rejected.
 func (r *Definition) applySupportRule() {
-	i := slices.IndexFunc(supportRules, func(s supportRule) bool {
-		return s.scope == r.Scope && matchesAny(s.names, r.Name)
-	})
-	if i < 0 {
+	rule := findRule(supportRules, r.Scope, r.Name)
+	if rule == nil {
 		r.Support = Rejected
 		return
 	}
-	r.Support = supportRules[i].support
-	r.Reason = supportRules[i].reason
-	r.accepted = supportRules[i].equivalent
+	r.Support = rule.support
+	r.Reason = rule.reason
+	r.accepted = rule.equivalent
 }
