@@ -17,6 +17,8 @@ import (
 type throttle struct {
 	limit func() int64 // Rate limit in bytes per second.
 	clock clock.Clock
+	// fetchWait returns this broker's replica.fetch.wait.max.ms. Followers are assumed to have the same value.
+	fetchWait func() time.Duration
 
 	mu sync.Mutex
 	// debtUntil is the time at which the recorded bytes would have been sent at the rate limit.
@@ -26,10 +28,13 @@ type throttle struct {
 // maxThrottleDebt caps the accumulated throttle time, so a raised limit takes effect soon.
 const maxThrottleDebt = 10 * time.Second
 
-// maxThrottleCredit is the longest pause for which a transfer may catch up. A leader holds a throttled fetch
-// for the whole replica.fetch.wait.max.ms (500 ms), so without credit the rate could not exceed one response
-// per wait. After a longer pause the transfer is new, and starts without credit.
-const maxThrottleCredit = time.Second
+// fetchRoundTripAllowance is the time between two fetches of a follower, excluding the leader's wait.
+const fetchRoundTripAllowance = 500 * time.Millisecond
+
+// maxCredit returns the longest pause for which a transfer may catch up. A leader holds a throttled fetch
+// for the whole fetch wait, so without credit the rate could not exceed one response per wait. After a longer
+// pause the transfer is new, and starts without credit.
+func (t *throttle) maxCredit() time.Duration { return max(t.fetchWait(), 0) + fetchRoundTripAllowance }
 
 func (t *throttle) recordBytes(bytes int) {
 	limit := t.limit()
@@ -39,7 +44,7 @@ func (t *throttle) recordBytes(bytes int) {
 	now := t.clock.Now()
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.debtUntil.Before(now.Add(-maxThrottleCredit)) {
+	if t.debtUntil.Before(now.Add(-t.maxCredit())) {
 		t.debtUntil = now
 	}
 	seconds := min(float64(bytes)/float64(max(limit, 1)), maxThrottleDebt.Seconds())
@@ -69,9 +74,10 @@ func newThrottles(o *Options) *throttles {
 	limit := func(key config.Key[int64]) func() int64 {
 		return func() int64 { return config.Get(o.Config(), key) }
 	}
+	wait := func() time.Duration { return config.Get(o.Config(), config.ReplicaFetchWaitMaxMs) }
 	return &throttles{
-		leader:   throttle{limit: limit(config.LeaderReplicationThrottledRate), clock: o.Clock},
-		follower: throttle{limit: limit(config.FollowerReplicationThrottledRate), clock: o.Clock},
+		leader:   throttle{limit: limit(config.LeaderReplicationThrottledRate), clock: o.Clock, fetchWait: wait},
+		follower: throttle{limit: limit(config.FollowerReplicationThrottledRate), clock: o.Clock, fetchWait: wait},
 	}
 }
 

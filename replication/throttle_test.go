@@ -15,7 +15,9 @@ import (
 
 func TestThrottleEnforcesRateLimit(t *testing.T) {
 	now, limit := clock.NewManual(time.Unix(1_800_000_000, 0)), int64(1000)
-	throttle := &throttle{limit: func() int64 { return limit }, clock: now}
+	throttle := &throttle{
+		limit: func() int64 { return limit }, clock: now, fetchWait: func() time.Duration { return 0 },
+	}
 	require.Zero(t, throttle.throttledUntil())
 	sent := 0
 	for range 10_000 { // Simulate 100 seconds.
@@ -84,23 +86,28 @@ func TestThrottledFollowerFetchesAsSoonAsRateAllows(t *testing.T) {
 	}
 }
 
-// A throttled follower learns only from its next fetch, 500 ms later, that it may receive more.
+// A throttled follower learns only from its next fetch, one fetch wait later, that it may receive more.
 func TestThrottleReachesRateLimitDespiteFetchWaits(t *testing.T) {
-	const limit, responseBytes, seconds = 5 << 20, 1 << 20, 100
-	now := clock.NewManual(time.Unix(1_800_000_000, 0))
-	throttle := &throttle{limit: func() int64 { return limit }, clock: now}
-	sent := 0
-	for range 2 * seconds {
-		for throttle.throttledUntil().IsZero() {
-			throttle.recordBytes(responseBytes)
-			sent += responseBytes
+	const limit, responseBytes, fetches = 5 << 20, 1 << 20, 200
+	for _, wait := range []time.Duration{500 * time.Millisecond, 5 * time.Second} {
+		now := clock.NewManual(time.Unix(1_800_000_000, 0))
+		throttle := &throttle{
+			limit: func() int64 { return limit }, clock: now, fetchWait: func() time.Duration { return wait },
 		}
-		now.Advance(500 * time.Millisecond)
-	}
-	require.InEpsilon(t, limit*seconds, sent, 0.01)
-	require.LessOrEqual(t, sent, limit*seconds)
+		sent := 0.0
+		for range fetches {
+			for throttle.throttledUntil().IsZero() {
+				throttle.recordBytes(responseBytes)
+				sent += responseBytes
+			}
+			now.Advance(wait)
+		}
+		allowed := limit * fetches * wait.Seconds()
+		require.InEpsilon(t, allowed, sent, 0.01, wait)
+		require.LessOrEqual(t, sent, allowed, wait)
 
-	now.Advance(time.Minute)
-	throttle.recordBytes(responseBytes)
-	require.NotZero(t, throttle.throttledUntil(), "an idle period must earn no credit")
+		now.Advance(time.Minute)
+		throttle.recordBytes(responseBytes)
+		require.NotZero(t, throttle.throttledUntil(), "an idle period must earn no credit")
+	}
 }
