@@ -160,10 +160,7 @@ func (m *Manager) advanceLogDirMove(move *logDirMove) (finished bool) {
 	// The current log was lost and has been created again in the target directory. The future log cannot take
 	// its name, and may have the only copy of its records.
 	if future.Dir() == move.p.log.Dir() {
-		err := m.o.Store.MarkFutureStray(move.p.tp)
-		m.o.Logger.Warn("canceled a move whose replica is already in the target directory; marking the future log stray",
-			"topic", move.p.tp.Topic, "partition", move.p.tp.Partition, "dir", future.Dir(), "error", err)
-		return true
+		return m.markFutureLogStray(move.p, future)
 	}
 	future.CopyConfigFrom(move.p.log) // Retention configs may have changed since the move started.
 	err := m.copyChunk(move, future)
@@ -221,6 +218,19 @@ func (m *Manager) resetFutureLog(p *Partition, future *logstore.Log) (finished b
 		_, err = m.o.Store.CreateFuture(p.log, future.Dir())
 	}
 	return err != nil
+}
+
+// markFutureLogStray cancels a move and keeps its future log as a stray log.
+func (m *Manager) markFutureLogStray(p *Partition, future *logstore.Log) (finished bool) {
+	p.diskMu.Lock()
+	defer p.diskMu.Unlock()
+	if m.o.Store.FutureLog(p.tp) != future {
+		return false // The future log was deleted concurrently and may have been replaced.
+	}
+	err := m.o.Store.MarkFutureStray(p.tp)
+	m.o.Logger.Warn("canceled a move whose replica is already in the target directory; marking the future log stray",
+		"topic", p.tp.Topic, "partition", p.tp.Partition, "dir", future.Dir(), "error", err)
+	return true
 }
 
 // errFutureLogCaughtUp signals that the future log has all records of the current log.

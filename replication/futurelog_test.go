@@ -124,3 +124,21 @@ func TestFutureLogInDirectoryOfCurrentLogIsMarkedStray(t *testing.T) {
 	require.ElementsMatch(t, []string{"t-0", "t-0-stray"}, targetDirEntries(t, fs))
 	require.NoError(t, n.store.Close(1))
 }
+
+// AlterLogDir may replace the future log after the mover has looked it up.
+func TestReplacedFutureLogIsNotMarkedStray(t *testing.T) {
+	n := &testNode{t: t, replay: metadata.NewReplayer(metadata.Empty("c")), values: newTestNode(t).values}
+	n.startLazily(vfs.NewMem(), "/a", "/b")
+	n.apply(topicRecords("t", 7, 1, 1)...)
+	p := n.Partition("t", 0)
+	mustAppend(t, p, 3)
+	old, err := n.store.CreateFuture(p.Log(), "/b")
+	require.NoError(t, err)
+	require.NoError(t, n.store.DeleteFuture(p.tp))
+	replacement, err := n.store.CreateFuture(p.Log(), "/b")
+	require.NoError(t, err)
+
+	require.False(t, n.markFutureLogStray(p, old))
+	require.Same(t, replacement, n.store.FutureLog(p.tp))
+	require.NoError(t, n.store.Close(1))
+}
