@@ -308,6 +308,64 @@ func TestRegexRefreshRetriesWhileUnderMinISR(t *testing.T) {
 	})
 }
 
+// As in Kafka, a regex has one result for the whole group, with the permissions of the member whose heartbeat
+// has caused the last refresh.
+func TestRegexRefreshUsesPermissionsOfRequestingMember(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		fx := newServiceFixture(t, nil)
+		fx.leadPartitions(0)
+		topics := newFakeTopics(1, map[string]int32{"a1": 2})
+		fx.s.settings.Topics = func() Topics { return topics }
+		fx.leadPartitions()
+		fx.leadPartitions(0)
+		synctest.Wait()
+		// newMember returns a function that sends several heartbeats and returns the number of assigned partitions.
+		newMember := func(id string, canDescribe bool) func() int {
+			client := Client{CanDescribe: func(string) bool { return canDescribe }}
+			req := kmsg.NewPtrConsumerGroupHeartbeatRequest()
+			req.Group, req.MemberID, req.RebalanceTimeoutMillis = fx.groupForPartition(0), id, 60_000
+			req.SubscribedTopicRegex = new("a.*")
+			return func() (assigned int) {
+				for range 6 {
+					time.Sleep(2 * time.Second)
+					resp, e := Wait[*kmsg.ConsumerGroupHeartbeatResponse](
+						t.Context(), fx.s.ConsumerGroupHeartbeat(t.Context(), client, req),
+					)
+					require.Nil(t, e)
+					require.Zero(t, resp.ErrorCode)
+					req.MemberEpoch, req.RebalanceTimeoutMillis, req.SubscribedTopicRegex = resp.MemberEpoch, -1, nil
+					if resp.Assignment == nil {
+						continue
+					}
+					req.Topics = []kmsg.ConsumerGroupHeartbeatRequestTopic{}
+					for _, topic := range resp.Assignment.Topics {
+						req.Topics = append(req.Topics,
+							kmsg.ConsumerGroupHeartbeatRequestTopic{TopicID: topic.TopicID, Partitions: topic.Partitions})
+					}
+				}
+				for _, topic := range req.Topics {
+					assigned += len(topic.Partitions)
+				}
+				return assigned
+			}
+		}
+		authorized, unauthorized := newMember("authorized", true), newMember("unauthorized", false)
+		require.Equal(t, 2, authorized())
+		require.Zero(t, unauthorized(), "the other member has not revoked a partition yet")
+		require.Equal(t, 1, authorized())
+		require.Equal(t, 1, unauthorized())
+
+		topics = newFakeTopics(2, map[string]int32{"a1": 2, "a2": 2})
+		require.Equal(t, 2, authorized())
+		require.Equal(t, 2, unauthorized())
+
+		topics = newFakeTopics(3, map[string]int32{"a1": 2, "a2": 2, "a3": 2})
+		require.Zero(t, unauthorized())
+		require.Zero(t, authorized())
+		fx.s.Close()
+	})
+}
+
 func TestUnderMinISRRejectsCommitsButServesFetches(t *testing.T) {
 	fx := newServiceFixture(t, nil)
 	fx.leadPartitions(0)
