@@ -18,11 +18,13 @@ type category struct {
 // raceCategory is the only category whose tests may pass.
 const raceCategory = "race"
 
+const notImplementedCategory = "not-implemented"
+
 func categories() []category {
 	return []category{
 		{name: raceCategory, description: "Passes or fails, depending on a race in the test"},
 		{name: "difference", description: "Fails on a deliberate or harmless difference"},
-		{name: "not-implemented", description: "Fails on a feature that Mini Kafka does not implement"},
+		{name: notImplementedCategory, description: "Fails on a feature that Mini Kafka does not implement"},
 		{name: "defect", description: "Fails on a defect of Mini Kafka"},
 		{name: "harness", description: "Cannot run: needs unreleased versions, or a setup that the adapter lacks"},
 		{name: "java-plugin", description: "Cannot run: loads a Java plugin into the broker", needsJVM: true},

@@ -133,6 +133,7 @@ func TestReportCountsOnlyRealPasses(t *testing.T) {
 	assert.Contains(t, counts, "| `race` | 1 |")
 	assert.Contains(t, counts, "Of the 2 tests")
 	assert.Contains(t, counts, "50.0 % pass")
+	assert.Contains(t, counts, "50.0 % of 2 pass")
 }
 
 func TestOnlyRepeatedVariantsAreNumbered(t *testing.T) {

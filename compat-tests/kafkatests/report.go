@@ -54,8 +54,12 @@ func report(classes []testClass, results []result, expected expectations) string
 	if counts[string(failed)] > 0 {
 		row(string(failed), "Fails unexpectedly")
 	}
+	passRate := func(total int) float64 { return 100 * float64(counts[string(passed)]) / float64(max(total, 1)) }
 	fmt.Fprintf(&text, "\nOf the %d tests that start a broker and need neither its JVM internals nor a Java plugin, "+
-		"%.1f %% pass.\n", withoutJVM, 100*float64(counts[string(passed)])/float64(max(withoutJVM, 1)))
+		"%.1f %% pass.\n", withoutJVM, passRate(withoutJVM))
+	implemented := withoutJVM - counts[notImplementedCategory]
+	fmt.Fprintf(&text, "Without the tests of unimplemented features, %.1f %% of %d pass.\n",
+		passRate(implemented), implemented)
 	return text.String()
 }
 
