@@ -339,8 +339,9 @@ func TestRegexRefreshUsesPermissionsOfRequestingMember(t *testing.T) {
 					}
 					req.Topics = []kmsg.ConsumerGroupHeartbeatRequestTopic{}
 					for _, topic := range resp.Assignment.Topics {
-						req.Topics = append(req.Topics,
-							kmsg.ConsumerGroupHeartbeatRequestTopic{TopicID: topic.TopicID, Partitions: topic.Partitions})
+						req.Topics = append(req.Topics, kmsg.ConsumerGroupHeartbeatRequestTopic{
+							TopicID: topic.TopicID, Partitions: topic.Partitions,
+						})
 					}
 				}
 				for _, topic := range req.Topics {
