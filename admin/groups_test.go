@@ -134,3 +134,18 @@ func TestOfflineCoordinatorIsGapWithoutAccessToItsTopic(t *testing.T) {
 		"failed to list the locks in __consumer_offsets-0: no leader",
 		"failed to list the transactions in __transaction_state-0: no leader")
 }
+
+func TestShiftIsRejectedIfSelectedOffsetIsUnavailable(t *testing.T) {
+	g := &GroupDetail{Group: Group{Name: "billing"}, Offsets: []GroupOffset{
+		{Topic: "orders", Partition: 0, Committed: 5},
+		{Topic: "orders", Partition: 1, Committed: -1, isUnavailable: true},
+	}}
+	for _, partitions := range [][]int32{nil, {1}} {
+		err := g.checkResettable("orders", OffsetReset{ShiftBy: -1, Partitions: partitions})
+		require.ErrorIs(t, err, ErrUnavailable)
+		require.ErrorContains(t, err, "orders-1")
+	}
+	require.NoError(t, g.checkResettable("orders", OffsetReset{ShiftBy: -1, Partitions: []int32{0}}))
+	require.NoError(t, g.checkResettable("payments", OffsetReset{ShiftBy: -1}))
+	require.NoError(t, g.checkResettable("orders", OffsetReset{To: "earliest"}))
+}
