@@ -36,6 +36,7 @@ type committedOffset struct {
 	// acknowledged is the number of records that a share group is known to have acknowledged from offset on.
 	// Only countAcknowledged sets it.
 	acknowledged int64
+	isLagUnknown bool // countAcknowledged could not count them.
 }
 
 // position returns an offset that the group is known to have read up to.
@@ -354,9 +355,10 @@ func (c *checkpoint) pending(topics []*topic, reports leaderReports, check func(
 // offsetChanges returns the offsets of next that must be committed over the local ones. previous
 // holds the source offsets that were copied last.
 //
-// A local offset is lowered whenever the source's has moved: the group still runs there, and would
-// skip records after a switch-over. Otherwise it may have moved to this cluster, and keeps its
-// progress. Without a previous offset, only a local offset that has no leader epoch counts as a copy.
+// A local offset is raised or lowered whenever the source's has moved: the group still runs there, and would
+// skip records after a switch-over. Otherwise it may have moved to this cluster, and keeps its progress or its
+// reset. Without a previous offset, a lower local offset counts as a copy, and a higher one only if it has no
+// leader epoch.
 func offsetChanges(previous, next, local groupOffsets, recommit bool) groupOffsets {
 	changes := groupOffsets{}
 	for group, partitions := range next {
@@ -364,7 +366,7 @@ func offsetChanges(previous, next, local groupOffsets, recommit bool) groupOffse
 			current, exists := local[group][tp]
 			last, seen := previous[group][tp]
 			switch {
-			case !exists, o.offset > current.offset:
+			case !exists, o.offset > current.offset && (!seen || o.offset != last.offset):
 			case o.offset == current.offset && (recommit || o.metadata != current.metadata):
 			case o.offset < current.offset && (seen && o.offset != last.offset || !seen && current.leaderEpoch < 0):
 			default:
@@ -385,7 +387,7 @@ type offsetCopier struct {
 	copied groupOffsets
 	// sinceMs identifies, by topic, the mirror state in which the offsets were copied.
 	sinceMs map[string]int64
-	// rechecks selects the groups that forgetLostOffsets reads.
+	// rechecks selects the groups that restoreLostOffsets reads.
 	rechecks rotation
 }
 
@@ -407,14 +409,14 @@ func (oc *offsetCopier) forgetChangedTopics(included []*topic) {
 	oc.sinceMs = current
 }
 
-// maxRecheckedGroups is the number of groups that one call of forgetLostOffsets reads, unless the rotation
+// maxRecheckedGroups is the number of groups that one call of restoreLostOffsets reads, unless the rotation
 // needs more.
 const maxRecheckedGroups = 1000
 
-// forgetLostOffsets discards the copied offsets that have since been deleted, lowered or expired in this
-// cluster, so that copy commits them again although the source's are unchanged. It keeps those that it cannot
-// read: a later call checks them, and an idle group must not block the checkpoints.
-func (oc *offsetCopier) forgetLostOffsets(ctx context.Context) {
+// restoreLostOffsets commits the offsets of c again that copy has committed, and that have since been deleted or
+// have expired in this cluster. It changes no existing offset, because a lower one may be a deliberate replay.
+// It returns warnings and no error, because an idle group must not block the checkpoints.
+func (oc *offsetCopier) restoreLostOffsets(ctx context.Context, c *checkpoint) (warnings []string) {
 	oc.rechecks.budget = maxRecheckedGroups
 	groups := oc.copied.groups()
 	isDue := oc.rechecks.next(slices.Collect(maps.Keys(groups)))
@@ -423,18 +425,47 @@ func (oc *offsetCopier) forgetLostOffsets(ctx context.Context) {
 		maps.DeleteFunc(due, func(name string, g listedGroup) bool {
 			return !isDue[name] || g.isShare != isShare || len(oc.copied[name]) == 0
 		})
+		lost := oc.findLostOffsets(ctx, c, due)
 		ctx, cancel := context.WithTimeout(ctx, oc.local.shortTimeout())
-		local, _, err := oc.local.fetchOffsets(ctx, due)
-		if cancel(); err != nil {
-			continue
-		}
-		for group := range due {
-			maps.DeleteFunc(oc.copied[group], func(tp topicPartition, o committedOffset) bool {
-				current, exists := local[group][tp]
-				return !exists || current.offset < o.offset
-			})
-		}
+		warnings = append(warnings, oc.local.restoreOffsets(ctx, lost, false)...)
+		cancel()
 	}
+	return warnings
+}
+
+// findLostOffsets returns the copied offsets of the groups that c still has and this cluster lacks. It skips the
+// groups that it cannot read; a later call checks them.
+func (oc *offsetCopier) findLostOffsets(ctx context.Context, c *checkpoint, groups groupList) groupOffsets {
+	var mu sync.Mutex
+	lost := groupOffsets{}
+	check := func(groups groupList) (isRead bool) {
+		ctx, cancel := context.WithTimeout(ctx, oc.local.shortTimeout())
+		defer cancel()
+		local, denied, err := oc.local.fetchOffsets(ctx, groups)
+		if err != nil {
+			return false
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		for group := range groups {
+			for tp, o := range oc.copied[group] {
+				_, exists := local[group][tp]
+				if source, ok := c.offsets[group][tp]; !exists && ok && source == o && !slices.Contains(denied, group) {
+					lost.set(group, tp, o)
+				}
+			}
+		}
+		return true
+	}
+	if !check(groups) && len(groups) > 1 {
+		// One unavailable coordinator fails a whole request. The reads are concurrent, so that they share one timeout.
+		var reads sync.WaitGroup
+		for name, g := range groups {
+			reads.Go(func() { check(groupList{name: g}) })
+		}
+		reads.Wait()
+	}
+	return lost
 }
 
 // copy commits the offsets of the included topics. Unless recommit is set, it skips the groups whose

@@ -45,6 +45,16 @@ func hasAcknowledgments(partitions map[topicPartition]committedOffset) bool {
 	return false
 }
 
+// hasUnknownLag reports whether a group may have acknowledgments that countAcknowledged could not count.
+func hasUnknownLag(partitions map[topicPartition]committedOffset) bool {
+	for _, o := range partitions {
+		if o.isLagUnknown {
+			return true
+		}
+	}
+	return false
+}
+
 // countAcknowledged reads the offsets that share groups have in the topics again, and sets their acknowledged
 // field. The cluster must be Mini Kafka, whose lag is
 //
@@ -53,7 +63,7 @@ func hasAcknowledgments(partitions map[topicPartition]committedOffset) bool {
 // The high watermarks are read before the lags and the log start offsets after them, so that appends and
 // deletions can only lower a count. The lag is negative if acknowledged records were truncated. A lag
 // of -1 also means that it is unknown, as in a state that Apache Kafka 4.1 wrote, so it counts only in a topic
-// that is being truncated.
+// that is being truncated. Elsewhere it sets isLagUnknown.
 func (c *cluster) countAcknowledged(ctx context.Context, offsets groupOffsets, topics map[string]*topic) error {
 	shared := offsets.shareOffsetsIn(topics)
 	if len(shared) == 0 {
@@ -79,6 +89,8 @@ func (c *cluster) countAcknowledged(ctx context.Context, offsets groupOffsets, t
 			if end, ok := ends[tp]; ok {
 				if lag != -1 || topics[tp.topic].hasState(mirrorspec.Truncating) {
 					o.acknowledged = max(0, end-lag-o.offset)
+				} else {
+					o.isLagUnknown = o.offset < end
 				}
 				current.set(group, tp, o)
 			}

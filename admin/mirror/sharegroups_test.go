@@ -192,6 +192,16 @@ func TestUnknownShareLagIsNotCountedAsAcknowledgments(t *testing.T) {
 	require.NoError(t, err)
 	require.EqualValues(t, -1, lag)
 	require.NotContains(t, west.failoverWarnings(FailoverOptions{DryRun: true}), "workers")
+
+	// A member prevents the reset. It reads another topic, so that the lag stays unknown.
+	west.CreateTopic("other", 1)
+	west.newClient(kgo.ShareGroup("workers"), kgo.ConsumeTopics("other"), kgo.FetchMaxWait(50*time.Millisecond))
+	west.eventually(func(c *assert.CollectT) {
+		groups, err := west.local.listGroups(west.ctx, new(selector).selectsGroup)
+		require.NoError(c, err)
+		require.True(c, groups["workers"].hasMembers)
+	})
+	require.Regexp(t, "an unknown lag[^:]*: workers", west.failoverWarnings(FailoverOptions{}))
 }
 
 func TestFailoverNamesShareGroupsThatInterruptedTruncationResets(t *testing.T) {

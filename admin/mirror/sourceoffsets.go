@@ -25,8 +25,11 @@ import (
 //   - The sync task stores an offset before it commits it, and a failover reads the committed offsets first.
 //     A committed offset above the stored one is therefore not a copy, unless the source has since lowered
 //     it or an interrupted promotion has committed it.
-//   - A stored offset only lowers a committed one, so an outdated entry can repeat records but skips none.
-//   - A stored offset also replaces a missing one, with which a consumer could skip to the end of the log.
+//   - A stored offset never raises a committed one, so an outdated entry can only make that group repeat records.
+//   - A stored offset also replaces a missing one, with which a consumer could skip to the end of the log. An
+//     outdated entry then revives a group that both clusters have since deleted, and a new group of that name
+//     would start there. Only the source can tell the two cases apart, so a failover names the restored groups.
+//   - A restored offset is at most the stored one, whose output was copied, and the copy's high watermark.
 //   - An entry is removed only on evidence that the source has deleted its offsets.
 
 const (
@@ -205,9 +208,12 @@ type rewindPlan struct {
 	// members in the source, so its local consumers may be a test.
 	moved, contended []string
 	unknown          []string // The groups with a local offset for which the source has no known offset.
+	unknownLag       []string // The share groups with members whose acknowledgments cannot be counted.
 	// missing holds the source's offsets for the partitions in which a group has none. It is nil if empty.
 	missing groupOffsets
 	behind  []string // The groups without members that have a lower offset than the source.
+	// unrestorable lists the groups that lack an offset for which no safe value is known.
+	unrestorable []string
 }
 
 // sourceLimits returns the source's offsets in the topics, and the groups that had members in the source.
@@ -250,6 +256,8 @@ func planRewind(
 			delete(plan.resets, group)
 		}
 		switch {
+		case len(ahead) == 0 && groups[group].hasMembers && hasUnknownLag(local[group]):
+			plan.unknownLag = append(plan.unknownLag, group)
 		case len(ahead) == 0:
 		case !groups[group].hasMembers:
 			plan.changes[group] = map[topicPartition]committedOffset{}
@@ -265,31 +273,44 @@ func planRewind(
 	return plan
 }
 
-// planRestore sets missing and behind. It skips the groups that are not in selected.
-func (p *rewindPlan) planRestore(reports leaderReports, selected groupList, local, limits groupOffsets) {
+// planRestore sets missing, behind and unrestorable. It skips the groups that are not in selected. stored holds
+// the offsets of the last checkpoint that the copies have reached.
+func (p *rewindPlan) planRestore(reports leaderReports, selected groupList, local, limits, stored groupOffsets) {
 	missing := groupOffsets{}
 	for _, group := range slices.Sorted(maps.Keys(selected)) {
-		isBehind := false
+		isBehind, isUnrestorable := false, false
 		for tp, limit := range limits[group] {
 			logStart := int64(0)
-			if r := reports[tp]; r != nil && r.HighWatermark >= 0 { // A truncation may have shortened the copy.
+			r := reports[tp]
+			hasEnd := r != nil && r.HighWatermark >= 0
+			if hasEnd { // A truncation may have shortened the copy.
 				limit = limit.limitedTo(r.HighWatermark)
 				logStart = r.LogStartOffset
 			}
 			o, exists := local[group][tp]
-			if !exists {
-				missing.set(group, tp, limit)
+			switch safe, isStored := stored[group][tp]; {
+			case exists:
+				isBehind = isBehind || max(o.offset, logStart) < limit.offset
+			case hasEnd && isStored:
+				missing.set(group, tp, limit.limitedTo(safe.offset))
+			default:
+				isUnrestorable = true
 			}
-			isBehind = isBehind || exists && max(o.offset, logStart) < limit.offset
 		}
 		if isBehind && !selected[group].hasMembers {
 			p.behind = append(p.behind, group)
+		}
+		if isUnrestorable {
+			p.unrestorable = append(p.unrestorable, group)
 		}
 	}
 	if len(missing) > 0 {
 		p.missing = missing
 	}
 }
+
+const lackingOffsets = "these groups lack offsets of the source, and start at their auto.offset.reset in those " +
+	"partitions"
 
 // restoreOffsets commits the missing offsets, and returns warnings that name the groups. A failure does not
 // stop a failover, because a cluster may be unable to store the offsets of share groups at all.
@@ -308,13 +329,13 @@ func (c *cluster) restoreOffsets(ctx context.Context, missing groupOffsets, dryR
 		warnings = append(warnings,
 			"these groups lacked offsets of the source in this cluster, which "+outcome+": "+listNames(restored))
 	}
-	const lacking = "these groups lack offsets of the source, and start at their auto.offset.reset in those partitions"
 	if len(active) > 0 {
-		warnings = append(warnings, lacking+", because they have members or another type here: "+listNames(active))
+		warnings = append(warnings,
+			lackingOffsets+", because they have members or another type here: "+listNames(active))
 	}
 	if len(failed) > 0 {
 		warnings = append(warnings, fmt.Sprintf("%s unless you run minikafka group reset: %s: %v",
-			lacking, listNames(slices.Sorted(maps.Keys(failed))), firstError(failed)))
+			lackingOffsets, listNames(slices.Sorted(maps.Keys(failed))), firstError(failed)))
 	}
 	return warnings
 }
@@ -354,6 +375,11 @@ func (p *rewindPlan) warnings(dryRun bool) (warnings []string) {
 		"these groups have read further in this cluster than in the source, and keep their offsets because they "+
 			"have members here")
 	add(p.behind, "these groups have lower offsets in this cluster than in the source, and repeat records")
+	add(p.unrestorable, lackingOffsets+" unless you run minikafka group reset, because no stored checkpoint has "+
+		"them or a partition's leader has not reported its end offset")
+	add(p.unknownLag,
+		"these share groups have members here and an unknown lag, and skip the records that they have acknowledged "+
+			"in this cluster, if any; if that was a drill or a test, stop them and run minikafka group reset")
 	add(p.unknown,
 		"these groups keep offsets for which the source has no known offset; if they also ran in the source, check "+
 			"their offsets before you start them")
@@ -367,6 +393,8 @@ type rewind struct {
 	topics  []*topic
 	reports leaderReports
 	offsets map[string]*sourceOffsets // Nil if the state store was unreadable.
+	// stored, if not nil, limits the restored offsets, because offsets is newer than the copies.
+	stored map[string]*sourceOffsets
 	// storedBy, if not empty, names the mirror whose sync task may store newer offsets meanwhile.
 	storedBy      string
 	force, dryRun bool
@@ -434,8 +462,8 @@ func (r rewind) plan(ctx context.Context) (*rewindPlan, error) {
 	topics := topicsByName(r.topics)
 	for _, e := range r.offsets { // A listing omits the groups that have no coordinator.
 		_, isListed := groups[e.Group]
-		if !isListed && !e.IsShare && topics[e.Topic] != nil && isSelected(e.Group) {
-			groups[e.Group] = listedGroup{}
+		if !isListed && topics[e.Topic] != nil && isSelected(e.Group) {
+			groups[e.Group] = listedGroup{isShare: e.IsShare}
 		}
 	}
 	local, denied, err := r.local.fetchOffsets(ctx, groups)
@@ -457,13 +485,14 @@ func (r rewind) plan(ctx context.Context) (*rewindPlan, error) {
 	plan := planRewind(topics, r.reports, groups, local, r.offsets)
 	plan.unknown = append(plan.unknown, denied...)
 	limits, _ := sourceLimits(topics, r.reports, r.offsets)
-	selected := groupList{}
-	for group := range limits {
-		if isSelected(group) && !slices.Contains(denied, group) {
-			selected[group] = groups[group]
-		}
+	stored := limits
+	if r.stored != nil {
+		stored, _ = sourceLimits(topics, r.reports, r.stored)
 	}
-	plan.planRestore(r.reports, selected, local, limits)
+	for _, group := range denied { // Only a group that was read is known to lack an offset.
+		delete(groups, group)
+	}
+	plan.planRestore(r.reports, groups, local, limits, stored)
 	return plan, nil
 }
 
@@ -540,7 +569,8 @@ func shellQuote(s string) string {
 }
 
 // rewindStopping moves the groups of the topics that an interrupted command has left in Stopping back to
-// the source's offsets. Draining copies no offsets for those topics.
+// the source's offsets. Draining copies no offsets for those topics. The source's current offsets may cover
+// input whose output is beyond a cut, so a missing offset is restored only up to the stored one.
 func (p *promotion) rewindStopping(ctx context.Context, topics []*topic) error {
 	stopping := withState(topics, mirrorspec.Stopping)
 	if len(stopping) == 0 {
@@ -557,6 +587,10 @@ func (p *promotion) rewindStopping(ctx context.Context, topics []*topic) error {
 	})
 	if err != nil {
 		return err
+	}
+	r.stored = map[string]*sourceOffsets{} // If the store is unreadable, run names the groups that lack offsets.
+	if stored, err := p.peekSyncState(ctx, p.name); err == nil {
+		r.stored = stored.sourceOffsets
 	}
 	warnings, err := r.run(ctx)
 	p.warnings = append(p.warnings, warnings...)

@@ -340,7 +340,7 @@ func localOffsetChanges() map[string]func(*site) {
 	}
 }
 
-func TestChangedOffsetsOfIdleGroupsAreRestored(t *testing.T) {
+func TestOnlyMissingOffsetsOfIdleGroupsAreRestored(t *testing.T) {
 	for name, change := range localOffsetChanges() {
 		t.Run(name, func(t *testing.T) {
 			east, west := startPair(t, "a", "b", "c")
@@ -354,20 +354,100 @@ func TestChangedOffsetsOfIdleGroupsAreRestored(t *testing.T) {
 			}
 			change(west)
 			west.runCheckpoint(sync)
-			assert.Equal(t, []int64{2, 2}, offsets(), "after a checkpoint")
-
-			west.commit(2)
-			west.commitAs("workers", 2, true)
-			change(west)
 			if name == "reset" {
+				require.Equal(t, []int64{1, 1}, offsets(), "after a checkpoint")
+				sync.recommitAt = time.Time{}
+				west.runCheckpoint(sync)
+				require.Equal(t, []int64{1, 1}, offsets(), "after a recommit")
 				require.Contains(t, west.failoverWarnings(FailoverOptions{}), "repeat records: billing, workers")
 				require.Equal(t, []int64{1, 1}, offsets())
 				return
 			}
+			require.Equal(t, []int64{2, 2}, offsets(), "after a checkpoint")
+			change(west)
 			require.Contains(t, west.failoverWarnings(FailoverOptions{DryRun: true}), "would be restored: billing")
 			require.Equal(t, []int64{0, 0}, offsets())
 			require.Contains(t, west.failoverWarnings(FailoverOptions{}), "were restored: billing, workers")
 			require.Equal(t, []int64{2, 2}, offsets())
 		})
 	}
+}
+
+func (s *site) deleteGroup(group string) {
+	s.t.Helper()
+	require.NoError(s.t, admin.NewCluster(s.client).DeleteInactiveGroup(s.ctx, group))
+}
+
+func TestUnreadableIdleGroupDoesNotAffectOtherGroups(t *testing.T) {
+	for _, code := range []string{"GROUP_AUTHORIZATION_FAILED", "UNKNOWN_SERVER_ERROR"} {
+		t.Run(code, func(t *testing.T) {
+			east, west := startPair(t, "a", "b", "c")
+			for _, group := range []string{"billing", "lost", "unreadable"} {
+				east.commitAs(group, 2, false)
+			}
+			sync := west.newSyncer()
+			sync.timers.topicSync = 0
+			west.awaitCovered(sync)
+			west.commitAs("unreadable", 1, false)
+			west.deleteGroup("lost")
+			east.commit(3)
+			sync.copier.local = &cluster{client: west.client, timeout: time.Minute}
+			remove := west.InjectFault(testcluster.Fault{API: "OffsetFetch", Group: "unreadable", Error: code})
+			position, err := sync.takeCheckpoint(west.ctx, sync.topics)
+			require.NoError(t, err)
+			_, local, topics, err := west.load(west.ctx, testMirror, nil)
+			require.NoError(t, err)
+			require.NoError(t, sync.commitCheckpoint(west.ctx, position, local, topics, false))
+			require.EqualValues(t, 3, west.groupOffset("billing", false))
+			remove()
+			require.EqualValues(t, 1, west.groupOffset("unreadable", false))
+			if code != "GROUP_AUTHORIZATION_FAILED" { // The fault denies every group of a request.
+				require.EqualValues(t, 2, west.groupOffset("lost", false))
+			}
+		})
+	}
+}
+
+func TestPromoteRestoresOnlyStoredOffsetsOfStoppingTopic(t *testing.T) {
+	east, west := startPair(t, "a", "b", "c")
+	east.commit(1)
+	east.commitAs("deleted", 1, false)
+	west.awaitCovered(west.newSyncer())
+	_, _, topics, err := west.load(west.ctx, testMirror, nil)
+	require.NoError(t, err)
+	require.NoError(t, west.changeState(west.ctx, topics, mirrorspec.Stopping))
+	require.NoError(t, west.awaitReports(west.ctx, topics, checkSettled))
+	east.commit(3)
+	east.commitAs("new", 3, false)
+	east.deleteGroup("deleted")
+	west.deleteGroup("deleted")
+	west.deleteGroup("billing")
+	warnings := fmt.Sprint(west.promote(PromoteOptions{}).Warnings)
+	require.EqualValues(t, 1, west.groupOffset("billing", false))
+	require.Zero(t, west.groupOffset("new", false))
+	require.Zero(t, west.groupOffset("deleted", false))
+	require.Regexp(t, "auto.offset.reset[^:]*: new", warnings)
+}
+
+func TestOffsetIsNotRestoredWithoutLeaderReport(t *testing.T) {
+	_, west := startPair(t, "a")
+	def, _, topics, err := west.load(west.ctx, testMirror, nil)
+	require.NoError(t, err)
+	warnings, err := rewind{Admin: west.Admin, def: def, topics: topics, offsets: map[string]*sourceOffsets{
+		"key": {Group: "billing", Topic: "orders", Origin: topics[0].offsetsOrigin(), Offsets: []int64{5}},
+	}}.run(west.ctx)
+	require.NoError(t, err)
+	require.Zero(t, west.groupOffset("billing", false))
+	require.Contains(t, fmt.Sprint(warnings), "has not reported its end offset: billing")
+}
+
+func TestFailoverReadsUnlistedShareGroup(t *testing.T) {
+	_, west := startSharePair(t)
+	west.deleteGroup("workers") // A listing omits it in the same way as a group without a coordinator.
+	remove := west.InjectFault(testcluster.Fault{API: "DescribeShareGroupOffsets", Error: "UNKNOWN_SERVER_ERROR"})
+	_, err := west.Failover(west.ctx, testMirror, FailoverOptions{})
+	require.ErrorContains(t, err, "failed to fetch the offsets of share group")
+	remove()
+	require.Zero(t, west.groupOffset("workers", true))
+	require.Contains(t, west.failoverWarnings(FailoverOptions{}), "were restored: workers")
 }

@@ -457,14 +457,16 @@ func (s *syncer) commitCheckpoint(
 	if err := s.storeSourceOffsets(ctx, c, local, included); err != nil {
 		return err
 	}
-	if !time.Now().Before(s.recheckAt) {
-		s.copier.forgetLostOffsets(ctx)
-		s.recheckAt = time.Now().Add(s.timers.topicSync)
-	}
 	recommit := time.Now().After(s.recommitAt)
 	active, err := s.copier.copy(ctx, c, included, recommit)
 	if err != nil && !errors.Is(err, errShareOffsets) {
 		return err
+	}
+	if !time.Now().Before(s.recheckAt) {
+		for _, warning := range s.copier.restoreLostOffsets(ctx, c) {
+			s.progressf("%s", warning)
+		}
+		s.recheckAt = time.Now().Add(s.timers.topicSync)
 	}
 	if recommit {
 		s.recommitAt = time.Now().Add(recommitInterval)
