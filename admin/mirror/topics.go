@@ -345,9 +345,14 @@ func (l *link) applyTopics(ctx context.Context, plan *topicPlan) (errs []error) 
 }
 
 // isCopiedConfig reports whether a topic config follows the source. The others depend on the size,
-// the broker IDs or the storage of a cluster.
-func isCopiedConfig(key string) bool {
-	return key != "min.insync.replicas" &&
+// the broker IDs or the storage of a cluster. Of the flush configs, only flush.messages=1 is copied:
+// any other override could be, or later become, less durable than this cluster's default.
+func isCopiedConfig(key, value string) bool {
+	if key == flushMessagesKey {
+		return value == "1"
+	}
+	return key != flushMsKey &&
+		key != "min.insync.replicas" &&
 		key != "unclean.leader.election.enable" &&
 		!strings.HasSuffix(key, ".throttled.replicas") &&
 		!strings.HasPrefix(key, "remote.") &&
@@ -361,7 +366,7 @@ func configChanges(source, local resourceConfigs) map[string]*string {
 	changes := map[string]*string{}
 	for key, value := range source.values {
 		current, known := local.values[key]
-		if known && isCopiedConfig(key) &&
+		if known && isCopiedConfig(key, value) &&
 			(current != value || source.overrides[key] != nil && local.overrides[key] == nil) {
 			changes[key] = &value
 		}
@@ -542,13 +547,18 @@ func (l *link) copyConfigs(ctx context.Context, pairs []topicPair) (errs []error
 	if err != nil {
 		return []error{err}
 	}
-	changes := map[string]map[string]*string{}
+	changes, err := l.resetWeakFlushConfigs(ctx, current)
+	if err != nil {
+		errs = append(errs, err)
+	}
 	for _, p := range pairs {
 		c := configChanges(p.configs, current[p.local.name])
 		for _, err := range dropInvalidConfigs(c) {
 			errs = append(errs, fmt.Errorf("failed to copy a config of topic %s: %w", p.source.name, err))
 		}
-		if len(c) > 0 {
+		if changes[p.local.name] != nil {
+			maps.Copy(changes[p.local.name], c)
+		} else if len(c) > 0 {
 			changes[p.local.name] = c
 		}
 	}
