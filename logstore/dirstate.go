@@ -92,20 +92,31 @@ type dirHealth struct {
 // stallDetector turns periodic samples of an outstanding operation into a stall with hysteresis.
 type stallDetector struct {
 	stalled atomic.Bool
-	overdue atomic.Int64 // Nanoseconds for which an operation has been seen outstanding.
+	overdue atomic.Int64  // Nanoseconds for which an operation has been seen outstanding.
+	sampled time.Duration // The last result of sample. Only CheckDirs accesses it.
 }
 
 // observe records one sample and returns how long the operation has been outstanding.
 func (s *stallDetector) observe(outstanding bool, interval, timeout time.Duration) time.Duration {
-	if !outstanding {
-		// The write that caused the stall does not end it. A later one must be prompt.
-		if time.Duration(s.overdue.Swap(0)) <= timeout/2 {
-			s.stalled.Store(false)
-		}
-		return 0
+	return s.update(s.sample(outstanding, interval), timeout)
+}
+
+// sample returns for how long consecutive samples have found an operation outstanding.
+func (s *stallDetector) sample(outstanding bool, interval time.Duration) time.Duration {
+	if s.sampled += interval; !outstanding {
+		s.sampled = 0
 	}
-	overdue := time.Duration(s.overdue.Add(int64(interval)))
-	if overdue >= timeout {
+	return s.sampled
+}
+
+// update records and returns the age of the oldest outstanding operation, which is zero if there is none.
+func (s *stallDetector) update(overdue, timeout time.Duration) time.Duration {
+	previous := time.Duration(s.overdue.Swap(int64(overdue)))
+	switch {
+	case overdue == 0 && previous <= timeout/2:
+		// The write that caused the stall does not end it. A later one must be prompt.
+		s.stalled.Store(false)
+	case overdue >= timeout:
 		s.stalled.Store(true)
 	}
 	return overdue
@@ -185,9 +196,9 @@ func (s *Store) DirStatuses() []DirStatus {
 }
 
 // CheckDirs updates the directory states and starts the next probes. It must be called every
-// interval, from one goroutine, and not after Close. A directory is stalled once a write has been
-// outstanding for timeout. Intervals are counted rather than measured, so that a paused process is
-// not mistaken for a stalled disk. With Options.ManualScheduling the probes run synchronously;
+// interval, from one goroutine, and not after Close. A directory is stalled once a write or a requested
+// flush has been outstanding for timeout. Intervals are counted rather than measured, so that a paused
+// process is not mistaken for a stalled disk. With Options.ManualScheduling the probes run synchronously;
 // otherwise CheckDirs performs no I/O.
 func (s *Store) CheckDirs(interval, timeout time.Duration) {
 	for _, d := range s.dirs {
@@ -196,7 +207,13 @@ func (s *Store) CheckDirs(interval, timeout time.Duration) {
 		syncing := h.syncing.Load()
 		probing := h.probing.Load()
 		h.buffered.observe(retrying || probing && !syncing || h.probingBuffered.Load(), interval, timeout)
-		overdue := h.durable.observe(retrying || probing, interval, timeout)
+		overdue := h.durable.sample(retrying || probing, interval)
+		// The fsync of one file can hang while the probe succeeds. A flush may write far more than the
+		// probe, so a short delay is no sign of a fault.
+		if age := d.flushes.checkRunning(interval); age >= min(OverdueWarning, timeout) {
+			overdue = max(overdue, age)
+		}
+		h.durable.update(overdue, timeout)
 		if overdue >= OverdueWarning && (overdue-OverdueWarning)%overdueLogInterval < interval {
 			d.logger.Warn("a write to the log directory has not completed; check the disk",
 				"dir", d.path, "duration", overdue)

@@ -1,6 +1,7 @@
 package logstore
 
 import (
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -41,14 +42,16 @@ type flushRequest struct {
 type queuedFlush struct {
 	log      *Log
 	queuedAt time.Time
+	started  time.Duration // The value of flushQueue.checked when the flush left the queue.
 }
 
 // flushQueue limits the concurrent flushes of one directory.
 type flushQueue struct {
 	mu      sync.Mutex
 	waiting []queuedFlush
-	running int
-	manual  bool // Only Store.RunNextFlush starts flushes.
+	running []time.Duration // queuedFlush.started of each running flush, in ascending order.
+	checked time.Duration   // The sum of the intervals passed to checkRunning.
+	manual  bool            // Only Store.RunNextFlush starts flushes.
 
 	completed, latencyNanos atomic.Int64
 }
@@ -96,7 +99,7 @@ func (l *Log) RequestFlush(listener FlushListener) {
 }
 
 func (q *flushQueue) add(l *Log) {
-	f := queuedFlush{l, clock.WithoutOffset(l.clock).Now()}
+	f := queuedFlush{log: l, queuedAt: clock.WithoutOffset(l.clock).Now()}
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.waiting = append(q.waiting, f)
@@ -104,7 +107,7 @@ func (q *flushQueue) add(l *Log) {
 }
 
 func (q *flushQueue) startNextLocked() {
-	if !q.manual && len(q.waiting) > 0 && q.running < MaxConcurrentFlushes {
+	if !q.manual && len(q.waiting) > 0 && len(q.running) < MaxConcurrentFlushes {
 		go q.run(q.dequeueLocked())
 	}
 }
@@ -113,8 +116,21 @@ func (q *flushQueue) dequeueLocked() queuedFlush {
 	f := q.waiting[0]
 	q.waiting[0] = queuedFlush{}
 	q.waiting = q.waiting[1:]
-	q.running++
+	f.started = q.checked
+	q.running = append(q.running, f.started)
 	return f
+}
+
+// checkRunning must be called every interval. It returns for how many whole intervals, as a duration, the
+// oldest flush has been running. Time in the queue does not count, because it only shows load.
+func (q *flushQueue) checkRunning(interval time.Duration) (age time.Duration) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if len(q.running) > 0 {
+		age = q.checked - q.running[0]
+	}
+	q.checked += interval
+	return age
 }
 
 // run performs one flush. It calls the listener last, because that may send responses to slow clients.
@@ -133,7 +149,8 @@ func (q *flushQueue) run(f queuedFlush) {
 	q.latencyNanos.Add(int64(latency))
 
 	q.mu.Lock()
-	q.running--
+	i := slices.Index(q.running, f.started)
+	q.running = slices.Delete(q.running, i, i+1)
 	q.startNextLocked()
 	q.mu.Unlock()
 
@@ -182,7 +199,7 @@ func (s *Store) FlushStats() []FlushStats {
 			Dir:       d.path,
 			Completed: q.completed.Load(),
 			Latency:   time.Duration(q.latencyNanos.Load()),
-			Pending:   len(q.waiting) + q.running,
+			Pending:   len(q.waiting) + len(q.running),
 		}
 		q.mu.Unlock()
 	}

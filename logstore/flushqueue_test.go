@@ -219,3 +219,71 @@ func TestLogStartFlushWaitsForSpaceWithoutBlockingRetention(t *testing.T) {
 	require.NoError(t, <-result)
 	require.EqualValues(t, 3, l.AcknowledgeableStart())
 }
+
+// startGatedFlushes requests the flushes of count logs. Each sync blocks until it receives from gate.
+// The disk probe is not affected.
+func startGatedFlushes(t *testing.T, count int32) (s *Store, gate chan struct{}, results flushResults) {
+	gate, results = make(chan struct{}), make(flushResults, count)
+	disk := &syncHookFS{FS: vfs.NewMem()}
+	s, err := Open(t.Context(), Options{FS: disk, Dirs: []string{"/a"}, NodeID: 1, ManualScheduling: true})
+	require.NoError(t, err)
+	var logs []*Log
+	for i := range count {
+		l, err := s.Create(TopicPartition{"t", i}, UUID{1}, Config{FlushMessages: 1})
+		require.NoError(t, err)
+		for range 2 { // Only the first flush also syncs the directory and the leader epochs.
+			require.NoError(t, l.Flush())
+			_, err = l.Append(testBatch(t, 2, 1, "a"), 0, OriginClient, -1)
+			require.NoError(t, err)
+		}
+		logs = append(logs, l)
+	}
+	var blocked atomic.Int32
+	disk.beforeSync = func() { blocked.Add(1); <-gate }
+	t.Cleanup(func() {
+		close(gate)
+		require.NoError(t, s.Close(1))
+	})
+	for _, l := range logs {
+		l.RequestFlush(results)
+	}
+	require.Eventually(t, func() bool { return blocked.Load() == min(count, MaxConcurrentFlushes) },
+		time.Minute, time.Millisecond)
+	return s, gate, results
+}
+
+func TestStalledFlushStallsDirectoryAlthoughProbeSucceeds(t *testing.T) {
+	s, gate, results := startGatedFlushes(t, 1)
+	check := func(count int) DirStatus {
+		for range count {
+			s.CheckDirs(time.Second, 30*time.Second)
+		}
+		return s.DirStatuses()[0]
+	}
+	require.False(t, check(5).Slow)
+	require.Equal(t, OverdueWarning, check(1).Overdue)
+	require.Equal(t, DirOK, check(24).State)
+	status := check(1)
+	require.Equal(t, DirStalled, status.State)
+	require.False(t, status.WritesBlocked)
+
+	gate <- struct{}{}
+	require.NoError(t, <-results)
+	require.Equal(t, DirOK, check(2).State)
+}
+
+// The last logs wait for longer than the timeout, and some flush is running at every check.
+func TestQueuedFlushesDoNotStallDirectory(t *testing.T) {
+	const rounds = 4
+	s, gate, results := startGatedFlushes(t, rounds*MaxConcurrentFlushes)
+	for range rounds {
+		for range 4 {
+			s.CheckDirs(time.Second, 10*time.Second)
+			require.Equal(t, DirOK, s.DirStatuses()[0].State)
+		}
+		for range MaxConcurrentFlushes { // A channel serves its receivers in order.
+			gate <- struct{}{}
+			require.NoError(t, <-results)
+		}
+	}
+}
