@@ -305,3 +305,21 @@ func TestFollowerThatFlushesLikeItsLeaderIsNotSlow(t *testing.T) {
 		require.Len(t, p.committed, wantISR, "the leader flushes in %v", leaderLatency)
 	}
 }
+
+func TestSoleReplicaReportsSlowFlushesAsSlowCommits(t *testing.T) {
+	for checksPerFlush, wantSlow := range map[int]bool{1: false, 2: true} {
+		n, disk := newGatedNode(t)
+		n.apply(append(topicRecords("t", 7, 1, 1), flushMessages("t", "1"))...)
+		p := n.Partition("t", 0)
+		for i := range int32(2 * slowCommitChecks) {
+			mustAppend(t, p, 1)
+			disk.awaitStarted(t, i+1)
+			for range checksPerFlush {
+				n.checkFollowers()
+			}
+			disk.results <- nil
+			awaitHighWatermark(t, p, int64(i+1))
+		}
+		require.Equal(t, wantSlow, len(n.SlowCommits()) == 1, "%d checks per flush", checksPerFlush)
+	}
+}

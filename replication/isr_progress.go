@@ -81,6 +81,15 @@ func (s *isrTracker) checkProgress(now time.Time, writing bool) (delayed []int32
 	return delayed
 }
 
+// checkSoleProgress is checkProgress for a sole replica, whose appends bypass the tracker. flushing is true
+// if records wait for a flush.
+func (s *isrTracker) checkSoleProgress(highWatermark int64, flushing bool) {
+	sample := s.sample
+	s.sample = progressSample{logEnd: highWatermark, hadWork: highWatermark > sample.logEnd, writing: flushing}
+	delayed := flushing && sample.writing && highWatermark == sample.logEnd
+	s.commitDelay.observe(delayed, sample.hadWork, slowCommitChecks/2)
+}
+
 // slowFollowerChecks returns the number of delayed checks after which a follower is removed from the
 // ISR. It may return after as many consecutive checks without a delay.
 func (s *isrTracker) slowFollowerChecks() int {

@@ -70,6 +70,11 @@ func (m *Manager) applyBrokers(image *metadata.Image, delta *metadata.Delta) {
 // forEachReplicatedLeader calls f, with p.mu held, for each open leader partition that has
 // followers.
 func (m *Manager) forEachReplicatedLeader(f func(p *Partition)) {
+	m.forEachLeader(func(p *Partition) bool { return !p.role.Load().soleReplica }, f)
+}
+
+// forEachLeader calls f, with p.mu held, for each open leader partition that selects accepts without the lock.
+func (m *Manager) forEachLeader(selects func(p *Partition) bool, f func(p *Partition)) {
 	m.mu.RLock()
 	lists := make([][]*Partition, 0, len(m.topics))
 	for _, t := range m.topics {
@@ -81,7 +86,7 @@ func (m *Manager) forEachReplicatedLeader(f func(p *Partition)) {
 			if p == nil || p.pendingOpen.Load() != nil {
 				continue
 			}
-			if r := p.role.Load(); r.isLeader && !r.soleReplica {
+			if p.role.Load().isLeader && selects(p) {
 				p.withLeaderLock(f)
 			}
 		}

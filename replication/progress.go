@@ -63,12 +63,20 @@ func (m *Manager) checkProgress() (probe []*metadata.Broker) {
 
 func (m *Manager) selfRepairEnabled() bool { return config.Get(m.o.Config(), config.SelfRepairEnable) }
 
-// checkFollowers removes persistently slow followers from the ISRs of the local leaders.
+// commitsMayWait reports whether a leader's commits depend on followers or on flushes.
+func (p *Partition) commitsMayWait() bool { return !p.role.Load().soleReplica || p.flushesByCount() }
+
+// checkFollowers detects slow commits of the local leaders, and removes persistently slow followers from
+// their ISRs.
 func (m *Manager) checkFollowers() {
 	enabled := m.selfRepairEnabled()
 	delayed := map[int32]bool{}
 	removed := map[int32]int{}
-	m.forEachReplicatedLeader(func(p *Partition) {
+	m.forEachLeader((*Partition).commitsMayWait, func(p *Partition) {
+		if p.role.Load().soleReplica {
+			p.isr.checkSoleProgress(p.highWatermark.Load(), p.needsFlush())
+			return
+		}
 		p.checkTailWait(enabled)
 		p.isr.flushLatency = 0
 		if p.flushesByCount() {
@@ -220,7 +228,7 @@ func (m *Manager) UnreachableBrokers() []int32 {
 // SlowCommits returns the partitions that this broker leads and whose records persistently take more
 // than a second to commit.
 func (m *Manager) SlowCommits() (list []logstore.TopicPartition) {
-	m.forEachReplicatedLeader(func(p *Partition) {
+	m.forEachLeader((*Partition).commitsMayWait, func(p *Partition) {
 		if p.isr.hasSlowCommits() {
 			list = append(list, p.tp)
 		}
