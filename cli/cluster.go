@@ -108,7 +108,8 @@ func doctorCommand() *cobra.Command {
 		Args:  requireArgs("", 0, 0),
 		Long: `Check that every broker is reachable at its advertised address, report the problems that
 "cluster health" finds, and look for low disk space, clock skew, and a low open file limit on this host.
-Show whether the cluster survives the loss of any one node or rack, and what would stop.
+Show whether the cluster survives the loss of any one node or rack, and what would stop. Show whether
+durable mode is on, and warn if the brokers disagree on it or topics turn it off.
 
 --bundle also writes an archive for a bug report, with the checks, health, quorum, partitions, groups,
 transactions, configs, events and recent metrics. It has no records, credentials or logs, and omits the
@@ -141,8 +142,12 @@ func (s *session) runChecks() ([]checkResult, error) {
 		return nil, err
 	}
 	results := checkHealth(&o.Health)
+	var reachable []int32
 	for _, b := range o.Brokers {
-		results = append(results, s.checkAdvertisedAddress(b))
+		address := s.checkAdvertisedAddress(b)
+		if results = append(results, address); address.OK {
+			reachable = append(reachable, b.ID)
+		}
 		for _, d := range b.LogDirs {
 			results = append(results, checkLogDir(b, d))
 		}
@@ -150,7 +155,11 @@ func (s *session) runChecks() ([]checkResult, error) {
 	if o.Health.Controller >= 0 {
 		results = append(results, s.checkClockSkew())
 	}
-	return append(append(results, s.checkRedundancy(o.Brokers, &o.Health)...), checkOpenFileLimit()), nil
+	results = append(results, s.checkRedundancy(o.Brokers, &o.Health)...)
+	if len(reachable) > 0 {
+		results = append(results, s.checkDurability(reachable))
+	}
+	return append(results, checkOpenFileLimit()), nil
 }
 
 // printChecks prints the results and returns an error if a check failed.

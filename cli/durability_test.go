@@ -1,0 +1,42 @@
+package cli
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"minikafka/brokertest"
+	"minikafka/internal/kclient"
+)
+
+func TestDoctorReportsDurability(t *testing.T) {
+	addr := brokertest.StartWithSingleController(t, 2).Node(1).Addr
+	s := newTestCLI(t, addr)
+	client, err := kgo.NewClient(kgo.SeedBrokers(addr))
+	require.NoError(t, err)
+	defer client.Close()
+	await := func(want string) {
+		t.Helper()
+		require.EventuallyWithT(t, func(c *assert.CollectT) {
+			require.Contains(c, s.run("", "doctor"), want)
+		}, time.Minute, 100*time.Millisecond)
+	}
+	makeDurable := func(r kclient.Resource) {
+		errs, err := kclient.AlterConfigs(t.Context(), client, false, kclient.ConfigChange{
+			Resource: r, Ops: []kclient.ConfigOp{kclient.SetConfig("log.flush.interval.messages", new("1"))},
+		})
+		require.NoError(t, err)
+		require.NoError(t, errs[0])
+	}
+	require.Contains(t, s.run("", "doctor"), "OK   durable mode is off")
+	makeDurable(kclient.BrokerResource(2))
+	await("WARN brokers disagree on log.flush.interval.messages: 1 on broker 2; 9223372036854775807 on broker 1\n")
+	makeDurable(kclient.DefaultBrokerResource())
+	await("OK   durable mode is on")
+	s.run("", "topic", "create", "orders", "-c", "flush.messages=1")
+	s.run("", "topic", "create", "logs", "-c", "flush.messages=100")
+	await("WARN durable mode is on, but flush.messages turns it off for 1 topic: logs\n")
+}
