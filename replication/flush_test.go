@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io/fs"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -309,6 +310,7 @@ func TestFollowerThatFlushesLikeItsLeaderIsNotSlow(t *testing.T) {
 func TestSoleReplicaReportsSlowFlushesAsSlowCommits(t *testing.T) {
 	for checksPerFlush, wantSlow := range map[int]bool{1: false, 2: true} {
 		n, disk := newGatedNode(t)
+		n.startProgress.Do(func() {}) // The test runs the checks itself.
 		n.apply(append(topicRecords("t", 7, 1, 1), flushMessages("t", "1"))...)
 		p := n.Partition("t", 0)
 		for i := range int32(2 * slowCommitChecks) {
@@ -321,5 +323,23 @@ func TestSoleReplicaReportsSlowFlushesAsSlowCommits(t *testing.T) {
 			awaitHighWatermark(t, p, int64(i+1))
 		}
 		require.Equal(t, wantSlow, len(n.SlowCommits()) == 1, "%d checks per flush", checksPerFlush)
+	}
+}
+
+func TestFlushingSoleReplicaStartsProgressChecks(t *testing.T) {
+	create, configure := topicRecords("t", 7, 1, 1), []metadata.Record{flushMessages("t", "1")}
+	for name, deltas := range map[string][][]metadata.Record{
+		"at creation": {slices.Concat(create, configure)},
+		"later":       {create, configure},
+	} {
+		t.Run(name, func(t *testing.T) {
+			n := newTestNode(t)
+			var checked atomic.Bool
+			n.o.OnReport = func(metadata.ReplicaReport) { checked.Store(true) }
+			for _, records := range deltas {
+				n.apply(records...)
+			}
+			require.Eventually(t, checked.Load, time.Minute, time.Millisecond)
+		})
 	}
 }

@@ -90,6 +90,7 @@ type Manager struct {
 	alterPartition *alterPartitionManager
 	throttles      *throttles
 	startISRTasks  sync.Once // Starts the ISR goroutines for the first replicated partition.
+	startProgress  sync.Once // Starts the progress checks for the first partition that replicates or flushes.
 }
 
 // hostedTopic is a topic with at least one replica on this broker.
@@ -441,6 +442,7 @@ func (m *Manager) reconfigureTopics(image *metadata.Image, affected map[string]*
 		}
 	}
 	if flushChanged {
+		m.startProgressChecks()
 		m.fetchers.redistribute(image)
 	}
 }

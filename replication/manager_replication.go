@@ -38,8 +38,10 @@ func (m *Manager) updateFetchers(image *metadata.Image, updates []replicaUpdate)
 			m.startISRTasks.Do(func() {
 				m.runInBackground(func() { m.alterPartition.run(m.closing) })
 				m.runInBackground(m.runISRShrinkLoop)
-				m.runInBackground(m.runProgressChecks)
 			})
+		}
+		if len(w.state.Replicas) > 1 || p.flushesByCount() {
+			m.startProgressChecks()
 		}
 		if leader == nil || leader.ID == m.o.NodeID {
 			m.fetchers.removePartition(p)

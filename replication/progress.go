@@ -14,6 +14,11 @@ import (
 
 // This file runs the periodic checks of ADR 0032. They perform no disk I/O.
 
+// startProgressChecks starts the checks, unless they are running.
+func (m *Manager) startProgressChecks() {
+	m.startProgress.Do(func() { m.runInBackground(m.runProgressChecks) })
+}
+
 func (m *Manager) runProgressChecks() {
 	timer := clock.WithoutOffset(m.o.Clock).NewTimer(progressCheckInterval)
 	defer timer.Stop()
