@@ -96,9 +96,9 @@ type stallDetector struct {
 	sampled time.Duration // The last result of sample. Only CheckDirs accesses it.
 }
 
-// observe records one sample and returns how long the operation has been outstanding.
-func (s *stallDetector) observe(outstanding bool, interval, timeout time.Duration) time.Duration {
-	return s.update(s.sample(outstanding, interval), timeout)
+// observe records one sample.
+func (s *stallDetector) observe(outstanding bool, interval, timeout time.Duration) {
+	s.update(s.sample(outstanding, interval), timeout)
 }
 
 // sample returns for how long consecutive samples have found an operation outstanding.
@@ -109,8 +109,8 @@ func (s *stallDetector) sample(outstanding bool, interval time.Duration) time.Du
 	return s.sampled
 }
 
-// update records and returns the age of the oldest outstanding operation, which is zero if there is none.
-func (s *stallDetector) update(overdue, timeout time.Duration) time.Duration {
+// update records the age of the oldest outstanding operation, which is zero if there is none.
+func (s *stallDetector) update(overdue, timeout time.Duration) {
 	previous := time.Duration(s.overdue.Swap(int64(overdue)))
 	switch {
 	case overdue == 0 && previous <= timeout/2:
@@ -119,7 +119,6 @@ func (s *stallDetector) update(overdue, timeout time.Duration) time.Duration {
 	case overdue >= timeout:
 		s.stalled.Store(true)
 	}
-	return overdue
 }
 
 // slowDetector turns the durations of the probes' buffered writes into a condition with hysteresis.
