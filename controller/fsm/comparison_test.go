@@ -194,3 +194,63 @@ func TestFailoverDoesNotShortenRecoveryFromPowerLoss(t *testing.T) {
 	s.reportLog(3, 0, 20)
 	require.Equal(t, metadata.NoLeader, s.partition().Leader)
 }
+
+func TestUncleanElectionSkipsLastKnownLeaderWithoutUsableLog(t *testing.T) {
+	enable := func(s progressScenario) {
+		s.static = map[string]string{config.UncleanLeaderElectionEnable.Name(): "true"}
+	}
+	for name, c := range map[string]struct {
+		start func(progressScenario)
+		want  int32
+	}{
+		"no unclean election": {func(progressScenario) {}, 1}, // It compares the fetch offsets as the leader.
+		"config":              {enable, 3},
+		"election":            {nil, 3},
+	} {
+		for _, order := range [][]int32{{1, 2, 3}, {2, 1, 3}, {2, 3, 1}} {
+			s := newWaitScenario(t)
+			s.run("register 2")
+			if c.start == nil {
+				s.electUncleanly()
+			} else {
+				s.reportLog(1, 0, 10)
+				c.start(s)
+			}
+			require.True(t, s.partition().NeedsUncleanRecovery())
+			for _, id := range append(order, order...) { // A deferred election starts a new leader epoch.
+				if s.partition().Leader == metadata.NoLeader {
+					s.reportLog(id, 0, map[int32]int64{1: -1, 2: 10, 3: 20}[id])
+				}
+			}
+			require.Equal(t, c.want, s.partition().Leader, "%s, order %v", name, order)
+		}
+	}
+}
+
+func TestLastReplicaThatYieldsStaysEligibleUntilUncleanElection(t *testing.T) {
+	for ending, want := range map[string]int32{"restart": 1, "kill": 1, "election": 3} {
+		s := newProgressScenario(t, "1/2/3")
+		s.run("isr t-0 by=1 members=(1,2)", "isr t-0 by=1 members=(1)", "disconnect 2", "register 2")
+		s.report(2, metadata.ReplicaReport{})
+		s.assignReplica(1, metadata.LostDirectory)
+		require.Equal(t, metadata.NoLeader, s.partition().Leader)
+		require.Equal(t, []int32{1}, s.partition().ELR)
+		end := int64(30)
+		switch ending {
+		case "election":
+			s.electUncleanly()
+			end = -1
+		case "kill":
+			s.run("disconnect 1", "register 1")
+			fallthrough
+		default:
+			s.assignReplica(1, metadata.UnassignedDirectory)
+		}
+		for i, end := range []int64{end, 10, 20} {
+			if s.partition().Leader == metadata.NoLeader {
+				s.reportLog(int32(i+1), 0, end)
+			}
+		}
+		require.Equal(t, want, s.partition().Leader, ending)
+	}
+}

@@ -225,22 +225,24 @@ func (c *partitionChange) chooseLeaderFromEvidence(old *metadata.Partition) int3
 //
 // It waits for every replica that may have a log. One that left the ISR early is no exception: it may
 // have flushed records that the others lost. It does not wait in an unclean election, or if the last
-// known leader flushed every record. If a broker cannot report, or the last known leader has no log,
-// chooseLeader decides as Apache Kafka does. comparison.go describes when it also waits briefly for
-// the running replicas.
+// known leader flushed every record. comparison.go describes when it also waits briefly for the running
+// replicas. If a broker cannot report, chooseLeader decides as Apache Kafka does. It also does if the last
+// known leader has no usable log, except in an unclean election, in which that log counts as empty.
 func (c *partitionChange) recoverLeader(old *metadata.Partition) int32 {
 	lastLeader := c.target.LastKnownELR[0]
 	logs, complete, ok := c.reportedLogs(old.LeaderEpoch)
-	if !ok {
+	comparison, isComparison := c.evidence.comparison(c.topic, c.partition)
+	wasRequested := isComparison && old.LeaderRecoveryState == LeaderRecovering
+	isLost := c.lacksLog(lastLeader)
+	if !ok || isLost && c.election != electUnclean && !wasRequested {
 		return c.chooseLeader(old)
 	}
 	remains, isKnown := logs[lastLeader]
-	comparison, isComparison := c.evidence.comparison(c.topic, c.partition)
+	isKnown = isKnown || isLost
 	if isComparison && c.evidence.now.Before(comparison.deadline) &&
 		(comparison.isResumed && !complete || slices.ContainsFunc(c.target.Replicas, c.delaysComparison)) {
 		return metadata.NoLeader
 	}
-	wasRequested := isComparison && old.LeaderRecoveryState == LeaderRecovering
 	mayWait := c.election != electUnclean && !remains.Flushed && (!wasRequested || !isKnown)
 	if !mayWait && !isKnown && c.isAvailable(lastLeader) {
 		return c.chooseLeader(old) // No log is known to extend the last known leader's.
@@ -253,36 +255,55 @@ func (c *partitionChange) recoverLeader(old *metadata.Partition) int32 {
 		return !reported || !log.Extends(&remains) || !mayWait && !c.isAvailable(id)
 	})
 	if len(candidates) == 0 {
+		return c.chooseLeaderWithLog(old, len(logs) > 0)
+	}
+	leader := c.longestLog(candidates, logs)
+	if !c.isAvailable(leader) {
+		return metadata.NoLeader
+	}
+	c.uncleanLeader = true
+	// Without the last known leader's log, deferUncleanElection must wait for the other running replicas.
+	c.hasComparedLogs = !isLost || !slices.ContainsFunc(c.target.Replicas, c.delaysComparison)
+	return leader
+}
+
+// chooseLeaderWithLog is chooseLeader, but passes over the replicas that lack a usable log. One of those leads
+// only if no other replica can and none has reported a usable log (replication/lostend.go).
+func (c *partitionChange) chooseLeaderWithLog(old *metadata.Partition, isLogReported bool) int32 {
+	restricted := *c
+	restricted.isAvailable = func(id int32) bool { return c.isAvailable(id) && !c.lacksLog(id) }
+	leader := restricted.chooseLeader(old)
+	if leader == metadata.NoLeader && !isLogReported {
 		return c.chooseLeader(old)
 	}
-	// Among equal logs, an available replica comes first, and then the last known leader.
+	c.uncleanLeader = restricted.uncleanLeader
+	return leader
+}
+
+// longestLog returns the candidate with the highest last epoch and then end offset. Among equal logs, an
+// available replica comes first, and then the last known leader.
+func (c *partitionChange) longestLog(candidates []int32, logs map[int32]metadata.LogPosition) int32 {
 	preference := func(id int32) int {
 		switch {
 		case !c.isAvailable(id):
 			return 0
-		case id != lastLeader:
+		case id != c.target.LastKnownELR[0]:
 			return 1
 		}
 		return 2
 	}
-	leader := slices.MaxFunc(candidates, func(a, b int32) int {
+	return slices.MaxFunc(candidates, func(a, b int32) int {
 		return cmp.Or(
 			cmp.Compare(logs[a].LastEpoch, logs[b].LastEpoch),
 			cmp.Compare(logs[a].EndOffset, logs[b].EndOffset),
 			cmp.Compare(preference(a), preference(b)),
 		)
 	})
-	if !c.isAvailable(leader) {
-		return metadata.NoLeader
-	}
-	c.uncleanLeader = true
-	c.hasComparedLogs = true
-	return leader
 }
 
 // reportedLogs returns the usable logs that the replicas have reported in leaderEpoch. complete is false
 // if a replica that may have a log has not reported. ok is false if a broker sends no reports or the last
-// known leader has no log.
+// known leader is no replica.
 func (c *partitionChange) reportedLogs(leaderEpoch int32) (logs map[int32]metadata.LogPosition, complete, ok bool) {
 	lastLeader := c.target.LastKnownELR[0]
 	logs = map[int32]metadata.LogPosition{}
@@ -291,11 +312,10 @@ func (c *partitionChange) reportedLogs(leaderEpoch int32) (logs map[int32]metada
 		report := c.evidence.report(id)
 		position, reported := report.logs[partitionID{c.topic.ID, c.partition}]
 		reported = reported && position.LeaderEpoch == leaderEpoch
-		hasLog := c.mayHaveLog(id) && (!reported || position.EndOffset >= 0)
 		switch {
-		case report.support == reportsUnsupported, id == lastLeader && !hasLog:
+		case report.support == reportsUnsupported:
 			return nil, false, false
-		case !hasLog:
+		case c.lacksLog(id):
 		case reported:
 			logs[id] = position
 		default:
@@ -303,6 +323,12 @@ func (c *partitionChange) reportedLogs(leaderEpoch int32) (logs map[int32]metada
 		}
 	}
 	return logs, complete, slices.Contains(c.target.Replicas, lastLeader)
+}
+
+// lacksLog reports whether a replica cannot have a log, or has reported an unusable one in this leader epoch.
+func (c *partitionChange) lacksLog(id int32) bool {
+	position, reported := c.evidence.report(id).logs[partitionID{c.topic.ID, c.partition}]
+	return !c.mayHaveLog(id) || reported && position.LeaderEpoch == c.target.LeaderEpoch && position.EndOffset < 0
 }
 
 // mayHaveLog is false if a replica's broker was unregistered, or its directory has failed or is lost.
