@@ -36,6 +36,25 @@ func (s *Store) recordStray(tp TopicPartition, l *Log, path string) {
 	}
 }
 
+// RetireStrays makes RestoreStray and StrayEnd ignore the partition's stray logs, and deletes their valid ends,
+// which are then unknown after a restart. It keeps their records, and logs its errors.
+func (s *Store) RetireStrays(tp TopicPartition) {
+	s.mu.Lock()
+	paths := s.strayPaths[tp]
+	delete(s.strayPaths, tp)
+	delete(s.strays, tp)
+	s.mu.Unlock()
+	for _, path := range paths {
+		err := s.retry.FS.Remove(filepath.Join(path, validEndFile))
+		if err == nil {
+			err = s.retry.FS.SyncDir(path)
+		}
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			s.opts.Logger.Warn("failed to delete the valid end of a stray log", "stray", path, "error", err)
+		}
+	}
+}
+
 // StrayEnd returns the largest offset up to which a stray log of the partition may be valid, also after a
 // restart. It returns 0 if no stray log has records of the topic, and math.MaxInt64 if the offset is unknown.
 func (s *Store) StrayEnd(tp TopicPartition, topicID UUID) (end int64) {

@@ -98,6 +98,23 @@ func (m *Manager) onCorruptionChange(log *logstore.Log) {
 		m.resignIfCorrupt(p)
 	case p.role.Load().hasPeer:
 		m.scheduleLostLogReport(p)
+	default:
+		m.yieldIfUnreadable(p)
+	}
+}
+
+// yieldIfUnreadable gives up the leadership of a last eligible replica that cannot read its log, because a leader
+// prevents an unclean election. The replica keeps its files and stays eligible, so it leads again after a restart
+// with a readable disk. A leader with a lost end stays, to compare the fetch offsets (lostend.go).
+func (m *Manager) yieldIfUnreadable(p *Partition) {
+	if p.NeedsLogOpen() || p.log == nil || p.lostEnd != nil || !p.log.IsUnreadable() {
+		return
+	}
+	// isLeader is false if the leader epoch has failed to start.
+	if r := p.role.Load(); r.leader == m.o.NodeID && !r.hasPeer && !r.soleReplica {
+		m.o.Logger.Error("the last eligible log is unreadable; giving up leadership until a restart",
+			"topic", p.tp.Topic, "partition", p.tp.Partition)
+		m.yieldFunc(p)()
 	}
 }
 

@@ -72,6 +72,8 @@ func (m *Manager) applyReplicaUpdate(w *replicaUpdate, c leadershipChangeOptions
 		// The replica has given up leadership, or its log was replaced before the report took effect.
 		m.reportInBackground(func() { m.reportDirAssignments([]*Partition{p}) })
 	}
+	m.yieldIfUnreadable(p)
+	m.retireStraysIfInSync(p, w.state)
 }
 
 func (p *Partition) applyState(state *metadata.Partition, c leadershipChangeOptions) {
@@ -147,6 +149,7 @@ func (m *Manager) openPartition(p *Partition) {
 	}
 	p.rebuilding.Store(u.refetch)
 	p.strayEnd.Store(m.o.Store.StrayEnd(p.tp, logstore.UUID(p.topicID)))
+	p.hasStray.Store(p.strayEnd.Load() > 0)
 	p.lostEnd = m.newLostEndCheck(p)
 	state := p.finishOpen(u, m.newTailCheck(p, u), err)
 	if err := p.startLeaderEpochLocked(); err != nil {
@@ -159,6 +162,8 @@ func (m *Manager) openPartition(p *Partition) {
 	} else if p.log != nil && p.log.Corruption() != nil {
 		m.resignIfCorrupt(p)
 	}
+	m.yieldIfUnreadable(p)
+	m.retireStraysIfInSync(p, state)
 	// The last replica may have reported its log lost before it loaded it again without a peer. No further
 	// metadata update need follow, and it cannot be elected until it reports its directory.
 	if u.refetch || p.mustRevertLostDirectory(state, m.o.NodeID) {
@@ -243,11 +248,14 @@ func (m *Manager) openLog(p *Partition, u *pendingOpen) error {
 // mustKeepFailedLog reports whether a log that lacks the partition's topic ID must stay offline under its name.
 // An empty replacement could lead.
 func mustKeepFailedLog(log *logstore.Log, c logstore.Config) bool {
+	if log.TopicID() != (logstore.UUID{}) {
+		return false // It belongs to another topic.
+	}
 	if !c.HasCompletePeer && log.IsUnreadable() {
 		return true // It may be the only copy, and the next start loads it again.
 	}
 	// It has lost its topic ID together with its records, and is recovered from the peer like any corrupt log.
-	return log.ReliesOnPeer() && log.TopicID() == logstore.UUID{}
+	return log.ReliesOnPeer()
 }
 
 // createLog creates the log of a new replica, or of one that may fetch its lost log again.

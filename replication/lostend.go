@@ -142,6 +142,15 @@ func (p *Partition) mustRestoreStray(state *metadata.Partition, self int32) bool
 	return end > 0 && end < math.MaxInt64
 }
 
+// retireStraysIfInSync retires p's stray logs once its log is in sync with another replica. They then have no
+// committed record that the log lacks, except deleted ones, which a restoration would resurrect.
+func (m *Manager) retireStraysIfInSync(p *Partition, state *metadata.Partition) {
+	isInSync := len(state.ISR) > 1 && slices.Contains(state.ISR, m.o.NodeID)
+	if isInSync && !p.NeedsLogOpen() && p.hasStray.Load() && !p.isLogUnusable() && p.hasStray.Swap(false) {
+		m.reportInBackground(func() { m.o.Store.RetireStrays(p.tp) })
+	}
+}
+
 // restoreStray replaces a missing or empty log with its stray log, if there is one. That log loads without the
 // checkpoints that revealed its damage, so the records beyond its valid end are set aside.
 func (m *Manager) restoreStray(p *Partition, c logstore.Config) error {

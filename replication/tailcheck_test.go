@@ -52,6 +52,10 @@ func startKilledNode(t *testing.T, damage func(*vfs.Mem), elr ...int32) *killedN
 
 func (n *killedNode) restart(disk *vfs.Mem) {
 	n.fs = disk
+	n.restartOn(disk)
+}
+
+func (n *killedNode) restartOn(disk vfs.FS) {
 	n.startLazily(disk, "/d")
 	n.simulated = true
 	n.fetchers.simulated = true
@@ -242,6 +246,89 @@ func TestUnreadableLogOfLastEligibleReplicaLeavesItsDirectoryOnline(t *testing.T
 	require.ErrorIs(t, n.produce(), logstore.ErrStorage)
 	require.False(t, n.anyDirOffline())
 	require.True(t, n.IntegrityProblems()[0].LastCopy)
+}
+
+// restartWithReadErrors restarts the node. Its segments are unreadable while *fails is true.
+func (n *killedNode) restartWithReadErrors(fails *bool) {
+	require.NoError(n.t, n.store.Close(1))
+	n.restartOn(vfs.Faulty(n.fs, func(op vfs.Op, name string, _ int) error {
+		if *fails && op == vfs.OpRead && strings.HasSuffix(name, ".log") {
+			return syscall.EIO
+		}
+		return nil
+	}))
+}
+
+func TestLastEligibleReplicaYieldsAndKeepsUnreadableLog(t *testing.T) {
+	for _, failsAtStart := range []bool{true, false} {
+		n := startKilledNode(t, func(*vfs.Mem) {})
+		fails := failsAtStart
+		n.restartWithReadErrors(&fails)
+		n.elect(1)
+		log := n.Partition("t", 0).Log()
+		fails = true
+		if !failsAtStart {
+			_, err := log.ReadVerified(0, 4, 1<<20, true)
+			require.ErrorIs(t, err, logstore.ErrStorage)
+		}
+		require.Equal(t, []metadata.UUID{metadata.LostDirectory}, n.assigned)
+		n.loseLeadership()
+		require.Len(t, n.assigned, 1, "it must not become electable")
+		n.elect(1)
+		require.Equal(t, []metadata.UUID{metadata.LostDirectory, metadata.LostDirectory}, n.assigned)
+		n.loseLeadership()
+		require.Empty(t, strayDirs(t, n.fs))
+
+		fails = false
+		n.restartWithReadErrors(&fails)
+		n.loseLeadership()
+		log = n.Partition("t", 0).Log()
+		require.Equal(t, metadata.UUID(log.DirID()), n.assigned[len(n.assigned)-1])
+		require.EqualValues(t, 4, log.LogEndOffset())
+	}
+}
+
+func TestUnreadableLogOfDeletedTopicDoesNotBlockRecreatedTopic(t *testing.T) {
+	n := startKilledNode(t, func(*vfs.Mem) {})
+	fails := true
+	n.restartWithReadErrors(&fails)
+	_, _, err := n.replay.ApplyBatch([]metadata.Record{
+		&metadata.RemoveTopicRecord{TopicID: metadata.UUID{1}},
+		&metadata.TopicRecord{Name: "t", TopicID: metadata.UUID{2}},
+		&metadata.PartitionRecord{
+			TopicID: metadata.UUID{2}, Replicas: []int32{1, 2}, ISR: []int32{1}, Leader: 1,
+			Directories: make([]metadata.UUID, 2),
+		},
+	}, metadata.Position{Offset: n.offset + 3, Epoch: 1})
+	require.NoError(t, err)
+	n.applyStartupImage()
+	require.NoError(t, n.Partition("t", 0).Log().CheckOnline())
+	require.Len(t, strayDirs(t, n.fs), 1)
+}
+
+func TestStrayLogIsNotRestoredAfterItsReplacementWasInSync(t *testing.T) {
+	for _, restarts := range []bool{false, true} {
+		n := startKilledNode(t, func(disk *vfs.Mem) { resizeSegment(t, disk, len(testBatch(t, 2))+20) }, 2)
+		n.elect(2)
+		require.Zero(t, n.Partition("t", 0).Log().LogEndOffset())
+		n.apply(&metadata.PartitionChangeRecord{TopicID: metadata.UUID{1}, ISR: []int32{2, 1}})
+		if restarts {
+			require.NoError(t, n.store.Close(1))
+			n.restart(n.fs)
+			n.elect(2)
+		} else {
+			for _, replicas := range [][]int32{{2, 3}, {1, 2, 3}} {
+				n.apply(&metadata.PartitionChangeRecord{
+					TopicID: metadata.UUID{1}, ISR: []int32{2}, Replicas: replicas,
+					Directories: make([]metadata.UUID, len(replicas)),
+				})
+			}
+		}
+		require.Zero(t, n.Partition("t", 0).Log().LogEndOffset())
+		n.electUncleanly()
+		require.Zero(t, n.Partition("t", 0).Log().LogEndOffset())
+		require.Len(t, strayDirs(t, n.fs), 1)
+	}
 }
 
 func TestLastEligibleReplicaKeepsLogWithUnreadableTopicID(t *testing.T) {
