@@ -4,12 +4,15 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"reflect"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"minikafka/internal/vfs"
@@ -148,4 +151,27 @@ func TestReadErrorTakesOnlyTheLogOfflineOnBrokerWithReplicatedLogs(t *testing.T)
 	require.ErrorIs(t, err, ErrStorage)
 	require.True(t, w.l.IsCorrupt())
 	require.Equal(t, DirOK, w.l.DirState())
+}
+
+// A log that fails to load has no segments, but stays in the store, where any caller can find it.
+func TestNoMethodPanicsOnLogThatFailedToLoad(t *testing.T) {
+	mem, data, ends := crashWithFourBatches(t, 4)
+	data[ends[1]+70] ^= 1
+	writeTestFile(t, mem, firstSegmentPath, data)
+	s, err := testStore(t, mem, Options{})
+	require.NoError(t, err)
+	l := s.Log(crashTP)
+	require.Error(t, l.CheckOnline())
+	needsPointer := []string{"CopyConfigFrom", "InheritLoss", "RequestFlush", "RestoreCopy"}
+	for method, fn := range reflect.ValueOf(l).Methods() {
+		if slices.Contains(needsPointer, method.Name) || method.Name == "Close" {
+			continue
+		}
+		var args []reflect.Value
+		for in := range fn.Type().Ins() {
+			args = append(args, reflect.Zero(in))
+		}
+		assert.NotPanics(t, func() { fn.Call(args) }, method.Name)
+	}
+	require.NoError(t, s.Close(1))
 }

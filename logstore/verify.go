@@ -316,6 +316,9 @@ func (l *Log) ReadForReplica(offset, upTo int64, maxBytes int32, minOne bool) (R
 }
 
 func (l *Log) readVerified(w readParams) (ReadResult, error) {
+	if err := l.checkOnline(); err != nil {
+		return ReadResult{}, err // A log that failed to load has no segments.
+	}
 	for {
 		known := l.corruption.ranges.Load()
 		segments := l.segments()
