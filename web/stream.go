@@ -198,6 +198,8 @@ func (r *liveTail) streamNewRecords(ctx context.Context, e *sseWriter) error {
 	for failures := 0; ; {
 		skipCount, records, err := r.pollNewRecords(ctx)
 		switch {
+		case ctx.Err() != nil:
+			return nil // The gaps of a canceled poll would blame its brokers.
 		case err == nil:
 			failures = 0
 		case failures == maxReadRetries:
