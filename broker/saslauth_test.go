@@ -328,7 +328,8 @@ func TestAuthenticationMetricsCountEachOutcome(t *testing.T) {
 	require.EventuallyWithT(t, func(c *assert.CollectT) {
 		metrics := scrapeMetrics(t, b.Broker)
 		for name, count := range want {
-			assert.Equal(c, count, metrics["kafka_server_socket_server_metrics_"+name+"{listener=SASL_PLAINTEXT}"], name)
+			series := "kafka_server_socket_server_metrics_" + name + "{listener=SASL_PLAINTEXT}"
+			assert.Equal(c, count, metrics[series], name)
 		}
 	}, time.Minute, 20*time.Millisecond)
 }

@@ -45,7 +45,7 @@ func (s *Store) RetireStrays(tp TopicPartition) {
 	delete(s.strays, tp)
 	s.mu.Unlock()
 	for _, path := range paths {
-		err := s.retry.FS.Remove(filepath.Join(path, validEndFile))
+		err := s.retry.Remove(filepath.Join(path, validEndFile))
 		if err == nil {
 			err = s.retry.FS.SyncDir(path)
 		}

@@ -16,7 +16,7 @@ func TestSyncLetsOtherGoroutinesRun(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	f, err := OS().OpenFile(os.DevNull, os.O_RDWR, 0)
 	require.NoError(t, err)
-	defer f.Close()
+	defer func() { require.NoError(t, f.Close()) }()
 	var ran, stop atomic.Bool
 	var other sync.WaitGroup
 	defer other.Wait()
