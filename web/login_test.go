@@ -220,7 +220,7 @@ func (s *testConsole) awaitProblem(next func() (name, data string)) string {
 	for name == "records" {
 		name, data = next()
 	}
-	require.Equal(s, "problem", name)
+	require.Equal(s, "problem", name, data)
 	name, _ = next()
 	require.Empty(s, name)
 	return data

@@ -198,8 +198,6 @@ func (r *liveTail) streamNewRecords(ctx context.Context, e *sseWriter) error {
 	for failures := 0; ; {
 		skipCount, records, err := r.pollNewRecords(ctx)
 		switch {
-		case ctx.Err() != nil:
-			return nil // The gaps of a canceled poll would blame its brokers.
 		case err == nil:
 			failures = 0
 		case failures == maxReadRetries:
@@ -207,8 +205,11 @@ func (r *liveTail) streamNewRecords(ctx context.Context, e *sseWriter) error {
 		default:
 			failures++
 		}
-		if err := e.sendGaps(r.Gaps()); err != nil {
-			return err
+		// The gaps of an interrupted poll would blame the brokers. A logout closes the client before ctx is done.
+		if ctx.Err() == nil && r.raw.Context().Err() == nil {
+			if err := e.sendGaps(r.Gaps()); err != nil {
+				return err
+			}
 		}
 		if err := e.sendTailUpdate(skipCount, records); err != nil {
 			return err
