@@ -138,7 +138,8 @@ func TestReportCountsOnlyRealPasses(t *testing.T) {
 
 func TestOnlyRepeatedVariantsAreNumbered(t *testing.T) {
 	results := []result{
-		{Method: "a", Variant: "x"}, {Method: "a", Variant: "y"}, {Method: "a", Variant: "x"}, {Method: "b", Variant: "x"},
+		{Method: "a", Variant: "x"}, {Method: "a", Variant: "y"},
+		{Method: "a", Variant: "x"}, {Method: "b", Variant: "x"},
 	}
 	var variants []string
 	for _, r := range numberVariants(numberVariants(results)) {
