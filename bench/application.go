@@ -61,14 +61,14 @@ func applicationWorkloads() []workload {
 			}
 		}
 	}
-	beside := workload{name: besideDurable, cluster: true, fullOnly: true, bytes: 50_000_000, run: runBesideDurable}
-	return append(list, beside)
+	mixed := workload{name: mixedDurability, cluster: true, fullOnly: true, bytes: 50_000_000, run: runMixedDurability}
+	return append(list, mixed)
 }
 
-const besideDurable = "application: topic that does not sync, beside 100 durable partitions"
+const mixedDurability = "application: topic that does not sync, with 100 durable partitions"
 
-// runBesideDurable measures 200 records per second without lingering, while a durable topic has traffic.
-func runBesideDurable(c *target, e *environment) (v metricValues, u resourceUsage, err error) {
+// runMixedDurability measures 200 records per second without lingering, while a durable topic has traffic.
+func runMixedDurability(c *target, e *environment) (v metricValues, u resourceUsage, err error) {
 	durable := applicationTraffic(100, 2000, noCompression, true)
 	durableTopic, err := durable.prepareTopic(c, e)
 	if err != nil {

@@ -92,7 +92,7 @@ func pageSections() []pageSection {
 		tables: []pageTable{{"slow-fsync", []pageRow{
 			applicationRow(1, 2000, noCompression, true),
 			applicationRow(100, 2000, noCompression, true),
-			row(besideDurable, p50, p99),
+			row(mixedDurability, p50, p99),
 		}}},
 	}}
 }
