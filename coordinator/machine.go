@@ -19,6 +19,8 @@
 package coordinator
 
 import (
+	"fmt"
+	"log/slog"
 	"time"
 
 	"minikafka/internal/clock"
@@ -39,9 +41,25 @@ type Reply struct {
 // LogEvent is a log message with slog attributes, emitted by the shard on behalf of the state
 // machine.
 type LogEvent struct {
+	// Message is a constant. Each shard rate-limits its events by message.
 	Message string
+	// Args are slog key-value pairs. The first value, such as a group ID, identifies a suppressed event.
 	Args    []any
 	Warning bool // Log at level WARN instead of INFO.
+}
+
+func (e LogEvent) level() slog.Level {
+	if e.Warning {
+		return slog.LevelWarn
+	}
+	return slog.LevelInfo
+}
+
+func (e LogEvent) subject() string {
+	if len(e.Args) < 2 {
+		return ""
+	}
+	return fmt.Sprint(e.Args[1])
 }
 
 // Result is the output of a state machine step. Its records are appended atomically in one batch,

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"minikafka/internal/clock"
+	"minikafka/internal/loggers"
 	"minikafka/protocol"
 )
 
@@ -64,6 +65,8 @@ type Shard[M Machine] struct {
 	wake chan struct{} // Wakes the event loop; capacity 1.
 	stop chan struct{}
 	done chan struct{}
+	// events limits the state machine's log events, because clients can cause several with each request.
+	events *loggers.Limiter
 
 	mu          sync.Mutex
 	queue       []queuedRequest[M]
@@ -132,7 +135,7 @@ type deferredReply struct {
 // with ErrLoading until the log is replayed.
 func Start[M Machine](o Options[M]) *Shard[M] {
 	s := &Shard[M]{
-		o: o, stateErr: ErrLoading,
+		o: o, stateErr: ErrLoading, events: loggers.NewLimiter(o.Logger, o.Clock),
 		wake: make(chan struct{}, 1), stop: make(chan struct{}), done: make(chan struct{}),
 	}
 	loaded := false
@@ -153,6 +156,7 @@ func (s *Shard[M]) Stop() {
 	if s.o.SimDriver == nil {
 		<-s.done
 	}
+	s.events.Flush()
 }
 
 func (s *Shard[M]) stopped() bool {
@@ -375,11 +379,7 @@ func (s *Shard[M]) applyResult(o Result, now time.Time) error {
 		s.actions = append(s.actions, pendingAction{s.endOffset, a})
 	}
 	for _, e := range o.Events {
-		if e.Warning {
-			s.o.Logger.Warn(e.Message, e.Args...)
-		} else {
-			s.o.Logger.Info(e.Message, e.Args...)
-		}
+		s.events.Log(e.level(), e.Message, e.subject(), e.Args...)
 	}
 	return nil
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -102,6 +103,28 @@ func TestShardRestoresStateFromLog(t *testing.T) {
 		got, err := reloaded.Read(readTotal).Wait(t.Context())
 		return err == nil && got == sum
 	}, time.Second, time.Millisecond)
+}
+
+func TestShardRateLimitsLogEvents(t *testing.T) {
+	var output strings.Builder
+	o := testOptions(&MemLog{})
+	o.Clock = clock.NewManual(time.Unix(1000, 0))
+	o.Logger = slog.New(slog.NewTextHandler(&output, nil))
+	s := Start(o)
+	emit := func(e LogEvent) {
+		mustWait(t, s.Write(func(_ *counterMachine, _ time.Time, from Token) Result {
+			return Result{Replies: []Reply{{from, 0}}, Events: []LogEvent{e}}
+		}))
+	}
+	for i := range 1000 {
+		emit(LogEvent{Message: "frequent", Args: []any{"group", fmt.Sprint("g", i)}})
+	}
+	emit(LogEvent{Message: "rare", Warning: true})
+	s.Stop()
+
+	require.Equal(t, 50, strings.Count(output.String(), "msg=frequent group="))
+	require.Contains(t, output.String(), "msg=frequent suppressed=950 examples=g50,g51,")
+	require.Contains(t, output.String(), "level=WARN msg=rare")
 }
 
 func TestQueuedWritesShareOneAppend(t *testing.T) {
