@@ -32,6 +32,14 @@ var (
 	HTTPConsoleReadOnly = boolKey(extensionPrefix+"http.console.read.only", false,
 		"Whether the console and its API reject all changes, including those of logged-in users.",
 		hiddenUnlessSet)
+	HTTPConsoleRegistryURL = stringKey(extensionPrefix+"http.console.schema.registry.url", "",
+		"Comma-separated URLs of an external schema registry that the console uses instead of the built-in one (docs/guides/schema-registry.md).",
+		hiddenUnlessSet)
+	HTTPConsoleRegistryUserInfo = passwordKey(extensionPrefix+"http.console.schema.registry.basic.auth.user.info",
+		"USER:PASSWORD with which the console authenticates to the external schema registry.", hiddenUnlessSet)
+	HTTPConsoleRegistryConfig = stringKey(extensionPrefix+"http.console.schema.registry.client.config", "",
+		"Path of a client properties file with the bearer token or the TLS settings for the external schema registry.",
+		hiddenUnlessSet)
 	HTTPMetricsToken = passwordKey(extensionPrefix+"http.metrics.token",
 		"Token that /metrics requires, as a bearer token or as the password of basic authentication.", hiddenUnlessSet)
 	HTTPMetricsAnonymousEnable = boolKey(extensionPrefix+"http.metrics.anonymous.enable", false,
