@@ -63,6 +63,7 @@ const (
 	PartitionsOffline    Code = "partitions_offline"
 	UnderMinISR          Code = "under_min_isr"
 	UnderReplicated      Code = "under_replicated"
+	RestoreIncomplete    Code = "restore_incomplete"
 )
 
 // MirrorTaskPrefix precedes the name of a mirror in the name of its sync task.
@@ -133,6 +134,10 @@ func codeTable() []codeInfo {
 		{PartitionsOffline, "Start the brokers that host these partitions; minikafka topic show TOPIC lists them."},
 		{UnderMinISR, "Bring the out-of-sync replicas back; minikafka topic show TOPIC lists them."},
 		{UnderReplicated, "Wait for the replicas to catch up; minikafka topic show TOPIC lists them."},
+		{
+			RestoreIncomplete,
+			"Wait for the restore. If it was interrupted, minikafka topic show TOPIC tells how to resume or abandon it.",
+		},
 		{StrayLogsFound, "Run minikafka broker stray list, which shows the copies that can be deleted."},
 	}
 }
@@ -208,6 +213,7 @@ func Evaluate(s *Snapshot) *Report {
 		"%s below min.insync.replicas, rejecting acks=all",
 	)
 	r.addPartitions(Problem{Code: UnderReplicated, Severity: Degraded}, p.UnderReplicated, "%s under-replicated")
+	r.addPartitions(Problem{Code: RestoreIncomplete, Severity: Degraded}, p.Restoring, "%s being restored and read-only")
 
 	for i := range r.Problems {
 		if p := &r.Problems[i]; (p.Code == BrokerDown || p.Code == ControllerDown) &&

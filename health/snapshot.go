@@ -198,6 +198,8 @@ type Partition struct {
 	MinISR        int     // min.insync.replicas as configured.
 	// Exempt is the number of adding replicas that the leader exempts from MinISR; see minisr.Effective.
 	Exempt int
+	// Restoring is true if the restore of the topic is not complete.
+	Restoring bool
 }
 
 // EffectiveMinISR returns the ISR size that acks=all requires. As in Apache Kafka, it is capped by
@@ -242,6 +244,8 @@ type Partitions struct {
 	UnderMinISR     PartitionSet `json:"underMinIsr"`
 	UnderReplicated PartitionSet `json:"underReplicated"`
 	Reassigning     int          `json:"reassigning"`
+	// Restoring holds the partitions of topics whose restore is running or was interrupted.
+	Restoring PartitionSet `json:"restoring,omitzero"`
 	// Dependents holds, by broker ID, the partitions that become unwritable if that broker stops.
 	Dependents map[int32]*Dependents `json:"dependents,omitempty"`
 }
@@ -265,6 +269,9 @@ func (s *Partitions) Add(p *Partition) {
 	s.Total++
 	if len(p.Adding) > 0 {
 		s.Reassigning++
+	}
+	if p.Restoring {
+		s.Restoring.Add(p.Topic, p.Index)
 	}
 	minISR := p.EffectiveMinISR()
 	switch {

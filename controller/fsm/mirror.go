@@ -3,6 +3,7 @@ package fsm
 import (
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
@@ -18,8 +19,25 @@ import (
 // IsTopicReadOnly reports whether a topic's mirror state rejects writes. A state that this version
 // cannot parse counts as read-only.
 func IsTopicReadOnly(image *metadata.Image, topic string) bool {
-	t, err := mirrorspec.ParseTopic(image.Configs(metadata.Resource{Type: metadata.ResourceTopic, Name: topic}))
+	t, err := topicMirrorState(image, topic)
 	return err != nil || t.State.ReadOnly()
+}
+
+func topicMirrorState(image *metadata.Image, topic string) (mirrorspec.Topic, error) {
+	return mirrorspec.ParseTopic(image.Configs(metadata.Resource{Type: metadata.ResourceTopic, Name: topic}))
+}
+
+// TopicRestore returns the restore of a topic in the state Restoring, or nil for any other topic.
+func TopicRestore(image *metadata.Image, topic string) *mirrorspec.Restore {
+	// Requests call this for each topic, so other states are not parsed.
+	value := image.Configs(metadata.Resource{Type: metadata.ResourceTopic, Name: topic})[mirrorspec.TopicKey]
+	if !strings.Contains(value, string(mirrorspec.Restoring)) {
+		return nil
+	}
+	if t, _ := topicMirrorState(image, topic); t.State == mirrorspec.Restoring {
+		return t.Restore
+	}
+	return nil
 }
 
 // mirrorConfigs returns the mirror configs among the configs of a resource.
@@ -100,7 +118,7 @@ func validateMirrors(image *metadata.Image, current, next map[string]string, tou
 		case !defined:
 			apiErr = checkMirrorUnused(image, name)
 		case !existed:
-			apiErr = checkBrokersSupportMirroring(image)
+			apiErr = checkBrokersSupportMirroring(image, mirrorspec.MirrorFeatureVersion)
 		case next[mirrorspec.SecretKey(name)] != "" && !slices.Contains(touched, mirrorspec.SecretKey(name)):
 			apiErr = checkSameAddress(name, current[change.Name], *change.Value)
 		}
@@ -138,10 +156,7 @@ func validateMirrorValue(name string, isSecret bool, value string) (err error) {
 // checkMirrorUnused returns POLICY_VIOLATION if a topic of the mirror is not stopped.
 func checkMirrorUnused(image *metadata.Image, name string) *apiError {
 	for topic := range sortedTopics(image) {
-		t, err := mirrorspec.ParseTopic(image.Configs(metadata.Resource{
-			Type: metadata.ResourceTopic,
-			Name: topic.Name,
-		}))
+		t, err := topicMirrorState(image, topic.Name)
 		if err == nil && t.Mirror == name && t.State.IsCopy() {
 			return protocol.NewAPIError(kerr.PolicyViolation,
 				"Mirror %s cannot be deleted while its topic %s is %s; promote, fail over or delete the topic first.",
@@ -221,24 +236,32 @@ func checkMirrorPrerequisites(image *metadata.Image, from, to mirrorspec.Topic) 
 		}
 	}
 	if to.State.ReadOnly() && !from.State.ReadOnly() {
-		return checkBrokersSupportMirroring(image)
+		return checkBrokersSupportMirroring(image, requiredFeatureVersion(to.State))
 	}
 	return nil
 }
 
-func supportsMirroring(b *metadata.Broker) bool {
+// requiredFeatureVersion returns the version of mirrorspec.Feature that enforces a read-only state.
+func requiredFeatureVersion(state mirrorspec.State) int16 {
+	if state == mirrorspec.Restoring {
+		return mirrorspec.RestoreFeatureVersion
+	}
+	return mirrorspec.MirrorFeatureVersion
+}
+
+func supportsMirroring(b *metadata.Broker, version int16) bool {
 	return slices.ContainsFunc(b.Features, func(f metadata.FeatureRange) bool {
-		return f.Name == mirrorspec.Feature && f.Max >= mirrorspec.FeatureVersion
+		return f.Name == mirrorspec.Feature && f.Max >= version
 	})
 }
 
 // checkBrokersSupportMirroring returns POLICY_VIOLATION if a registered broker would ignore mirror
 // states and accept writes, as Apache Kafka does. A fenced broker counts, because it can be unfenced
 // without registering again.
-func checkBrokersSupportMirroring(image *metadata.Image) *apiError {
+func checkBrokersSupportMirroring(image *metadata.Image, version int16) *apiError {
 	var unsupported []int32
 	for b := range image.Brokers() {
-		if !supportsMirroring(b) {
+		if !supportsMirroring(b, version) {
 			unsupported = append(unsupported, b.ID)
 		}
 	}
@@ -246,6 +269,11 @@ func checkBrokersSupportMirroring(image *metadata.Image) *apiError {
 		return nil
 	}
 	slices.Sort(unsupported)
+	if version == mirrorspec.RestoreFeatureVersion {
+		return protocol.NewAPIError(kerr.PolicyViolation,
+			"Brokers %v do not support restores (version %d of the feature %s); "+
+				"upgrade them to this version of Mini Kafka or unregister them.", unsupported, version, mirrorspec.Feature)
+	}
 	return protocol.NewAPIError(kerr.PolicyViolation,
 		"Brokers %v do not support the feature %s and would accept writes to read-only topics; "+
 			"upgrade them to Mini Kafka or unregister them.", unsupported, mirrorspec.Feature)
@@ -254,11 +282,12 @@ func checkBrokersSupportMirroring(image *metadata.Image) *apiError {
 // validateBrokerSupportsMirroring rejects the registration of a broker that would accept writes to
 // a read-only topic.
 func validateBrokerSupportsMirroring(image *metadata.Image, b *metadata.Broker) *apiError {
-	if supportsMirroring(b) {
+	if supportsMirroring(b, mirrorspec.FeatureVersion) {
 		return nil
 	}
 	for t := range sortedTopics(image) {
-		if IsTopicReadOnly(image, t.Name) {
+		spec, err := topicMirrorState(image, t.Name)
+		if (err != nil || spec.State.ReadOnly()) && !supportsMirroring(b, requiredFeatureVersion(spec.State)) {
 			return protocol.NewAPIError(kerr.UnsupportedVersion,
 				"Unable to register because the broker does not support the feature %s, "+
 					"which the read-only topic %s requires.", mirrorspec.Feature, t.Name)

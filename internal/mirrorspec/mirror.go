@@ -23,7 +23,9 @@ const (
 	// is never finalized.
 	Feature = "minikafka.mirror"
 	// FeatureVersion is the highest supported version of Feature.
-	FeatureVersion = 1
+	FeatureVersion = RestoreFeatureVersion
+	// MirrorFeatureVersion is the version of Feature that mirrors require.
+	MirrorFeatureVersion = 1
 	// ClientIDPrefix starts the client ID of a client that acts for a mirror. Only such a client can
 	// add partitions to a read-only topic, and release the records that a copy holds back.
 	ClientIDPrefix = "minikafka-mirror"

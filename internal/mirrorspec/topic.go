@@ -23,12 +23,15 @@ const (
 	Paused State = "paused"
 	// Stopping ends copying and makes the leaders abort open transactions.
 	Stopping State = "stopping"
-	// Stopped is the state of a writable topic after a failover.
+	// Stopped is the state of a writable topic after a failover or a restore.
 	Stopped State = "stopped"
 	// Frozen rejects new records but lets open transactions complete.
 	Frozen State = "frozen"
 	// Truncating makes the leaders truncate their logs to Topic.Cuts.
 	Truncating State = "truncating"
+	// Restoring makes the leaders accept only the batches of a restore; see Restore. Such a topic belongs
+	// to no mirror.
+	Restoring State = "restoring"
 )
 
 // transitions lists the states that may follow each state.
@@ -42,6 +45,7 @@ var transitions = map[State][]State{
 	Stopped:    {None, Frozen, Truncating},
 	Frozen:     {None, Stopped, Truncating},
 	Truncating: {Mirroring},
+	Restoring:  {Stopped},
 }
 
 // CanTransitionTo reports whether next is s or may follow s.
@@ -52,8 +56,8 @@ func (s State) CanTransitionTo(next State) bool {
 // ReadOnly reports whether Produce and DeleteRecords requests are rejected.
 func (s State) ReadOnly() bool { return s != None && s != Stopped }
 
-// IsCopy reports whether the topic's logs belong to a mirror: local retention is off, and the
-// markers of the local transaction coordinator are not appended.
+// IsCopy reports whether the topic's logs belong to a mirror or a restore: local retention is off, and
+// the markers of the local transaction coordinator are not appended.
 func (s State) IsCopy() bool { return s.ReadOnly() && s != Frozen }
 
 // String returns the name of the state, or "writable" for None.
@@ -108,7 +112,7 @@ type Topic struct {
 	// SinceMs is the time of the change to State, in Unix ms. It identifies the change in
 	// TopicStatus and is the timestamp of the abort markers written in Stopping.
 	SinceMs int64 `json:"sinceMs"`
-	// Mirror and SourceTopic are required if State.IsCopy.
+	// Mirror and SourceTopic are required if State.IsCopy, except in Restoring.
 	Mirror      string `json:"mirror,omitempty"`
 	SourceTopic string `json:"sourceTopic,omitempty"`
 	// SourceTopicID is zero if the source cluster has no topic IDs.
@@ -128,6 +132,8 @@ type Topic struct {
 	// FrozenFor is the ID of the cluster that takes over from a topic in Frozen. It is empty in the
 	// other states, and in the states that earlier versions wrote.
 	FrozenFor string `json:"frozenFor,omitempty"`
+	// Restore is set in Restoring and in the Stopped state that follows it. It must not be modified.
+	Restore *Restore `json:"restore,omitempty"`
 }
 
 // WithState returns t after a change to state at time now. It returns t itself if the state is the
@@ -141,11 +147,16 @@ func (t Topic) WithState(state State, now time.Time) Topic {
 	case Mirroring:
 		t.Cuts = nil
 	case Paused:
-	case Stopping, Stopped, Frozen, Truncating:
+	case Stopping, Stopped, Frozen, Truncating, Restoring:
 		t.DivergedEnds = nil
 	}
 	if t.State == Stopping && state == Stopped {
 		t.Generation++
+	}
+	if r := t.Restore; t.State == Restoring && state == Stopped {
+		t.Restore = &Restore{ID: r.ID, StartedMs: r.StartedMs}
+	} else if r != nil {
+		t.Restore = nil
 	}
 	t.FrozenFor = ""
 	t.State, t.SinceMs = state, max(now.UnixMilli(), t.SinceMs+1)
@@ -186,7 +197,8 @@ func (t Topic) Equal(other Topic) bool {
 // hasStateOf reports whether t and other differ at most in Lineage and DivergedEnds.
 func (t Topic) hasStateOf(other Topic) bool {
 	return t.State == other.State && t.SinceMs == other.SinceMs && t.hasSourceOf(other) &&
-		t.FrozenFor == other.FrozenFor && t.CopyStartMs == other.CopyStartMs && slices.Equal(t.Cuts, other.Cuts)
+		t.FrozenFor == other.FrozenFor && t.CopyStartMs == other.CopyStartMs && slices.Equal(t.Cuts, other.Cuts) &&
+		t.Restore.equal(other.Restore)
 }
 
 func (t Topic) hasSourceOf(other Topic) bool {
@@ -210,8 +222,9 @@ func (t Topic) Encode() map[string]string {
 // TopicKeys returns every key that Encode can return for a topic with the given partition count.
 // DescribeConfigs returns these keys only if they are requested by name.
 func TopicKeys(partitions int) []string {
-	const maxFixedBytes, maxCutBytes = 1024, 20
-	keys := make([]string, 1+(maxFixedBytes+partitions*maxCutBytes)/MaxValueBytes)
+	// JSON escapes a character in at most 6 bytes. A Restore has two offsets for each partition.
+	const maxFixedBytes, maxPartitionBytes = 1024 + 2*6*MaxRestoreTextBytes, 2 * 20
+	keys := make([]string, 1+(maxFixedBytes+partitions*maxPartitionBytes)/MaxValueBytes)
 	for i := range keys {
 		keys[i] = topicKey(i)
 	}
@@ -246,6 +259,8 @@ func (t Topic) validate() error {
 		return errors.New("sinceMs must be positive")
 	case slices.ContainsFunc(t.Cuts, func(cut int64) bool { return cut < NoCut }):
 		return fmt.Errorf("cuts must be offsets or %d", NoCut)
+	case t.State == Restoring || t.Restore != nil:
+		return t.validateRestore()
 	case !t.State.IsCopy():
 		return nil
 	case t.SourceTopic == "":
@@ -256,7 +271,7 @@ func (t Topic) validate() error {
 
 // ValidateCreate returns an error unless a topic may be created with the config t.
 func ValidateCreate(t Topic) error {
-	if t.State != None && t.State != Mirroring && t.State != Paused {
+	if t.State != None && t.State != Mirroring && t.State != Paused && t.State != Restoring {
 		return fmt.Errorf("a topic cannot be created in the mirror state %s", t.State)
 	}
 	return nil
@@ -273,6 +288,10 @@ func ValidateChange(old, next Topic) error {
 	case next.State != None && next.SinceMs < old.SinceMs:
 		// A delayed request to truncate could otherwise discard records written after a failover.
 		return errors.New("the mirror state has changed since this change was requested")
+	case next.Restore != nil:
+		return validateRestoreChange(old, next)
+	case old.State == Restoring:
+		return errors.New("the topic is being restored")
 	case next.State == Truncating && next.SinceMs == old.SinceMs:
 		return errors.New("a new truncation needs a new sinceMs")
 	case next.State == Truncating:

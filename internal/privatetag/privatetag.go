@@ -65,6 +65,14 @@ const (
 	// of stray logs. In the response it is the first error as text, or empty if all were deleted.
 	DeleteStrayLogs = 10_241
 
+	// RestoreAppend is a field of Produce. In the request it is an encoded mirrorspec.RestoreAppend. The
+	// response has it, empty, if the broker has handled the request as part of a restore.
+	RestoreAppend = 10_280
+
+	// RestoreOffsets is an empty field of the OffsetCommit request. It marks the offsets of topics whose
+	// restore awaits them, which the coordinator accepts even if the group has members.
+	RestoreOffsets = 10_281
+
 	// AppliedOffset is a field of the controller's Envelope, CreateTopics and BrokerHeartbeat
 	// responses. It is the metadata offset that includes the change, as a big-endian int64.
 	AppliedOffset = 0x6d6b
