@@ -112,7 +112,7 @@ var table = []Topic{
 	},
 	{
 		Name:             State,
-		Contents:         "the state of the balancer and of mirrors",
+		Contents:         "the state of the balancer, mirrors and scheduled backups",
 		Producers:        AnyClient,
 		ExemptPartitions: 1,
 	},
