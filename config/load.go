@@ -80,6 +80,8 @@ var supersededDefaults = map[string][]string{
 	"listeners": {"advertised.listeners"},
 	"broker.id": {"node.id"},
 	"log.dir":   {"log.dirs"},
+	// Package brokertest retains no deleted topics by default.
+	"log.segment.delete.delay.ms": {"minikafka.deleted.topic.retention.ms"},
 	// A configured quorum may have multiple brokers, so internal topics use Kafka's replication
 	// factor of 3.
 	"controller.quorum.voters":            singleNodeDefaults,

@@ -70,6 +70,9 @@ type Options struct {
 	// Serve is called once when the controller can accept requests. In a multi-voter quorum this
 	// precedes the first election, which needs the listeners.
 	Serve func(*Controller)
+	// OnDeletion, if not nil, is called for each deleted topic before any subscriber. Unlike a subscriber, it
+	// also sees the deletions that the node replays at startup.
+	OnDeletion func(metadata.Deletion)
 	// Fatal is called once on an unrecoverable error, such as a failed fsync. The process must then
 	// exit.
 	Fatal func(error)

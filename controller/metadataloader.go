@@ -57,6 +57,18 @@ func newMetadataLoader(log metadataLog, image *metadata.Image, from int64) *meta
 	}
 }
 
+// reportDeletions implements Options.OnDeletion. It must be called before the loader runs.
+func (a *metadataLoader) reportDeletions(onDeletion func(metadata.Deletion)) {
+	if onDeletion == nil {
+		return
+	}
+	a.publisher.Subscribe("deletions", func(_ *metadata.Image, delta *metadata.Delta) {
+		for _, d := range delta.Deletions {
+			onDeletion(d)
+		}
+	})
+}
+
 // run applies committed batches until finished is closed. It returns an error if the log cannot be
 // read or decoded.
 func (a *metadataLoader) run() error {

@@ -17,7 +17,8 @@ func Diff(from, to *Image) *Delta {
 	}
 	for t := range from.Topics() {
 		if _, ok := to.byID.get(t.ID); !ok {
-			d.DeletedTopics[t.ID] = t
+			configs := from.Configs(Resource{ResourceTopic, t.Name})
+			d.addDeletion(t, Deletion{Topic: t, Configs: configs, Timestamp: to.Timestamp})
 		}
 	}
 	for r, c := range to.configs.all() {

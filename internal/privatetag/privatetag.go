@@ -73,6 +73,14 @@ const (
 	// restore awaits them, which the coordinator accepts even if the group has members.
 	RestoreOffsets = 10_281
 
+	// DeletedTopics is a field of DescribeLogDirs, AlterReplicaLogDirs and DeleteTopics, whose ACLs decide which
+	// operations they accept. It is a deletedtopic.Request in the request and a deletedtopic.Response in the
+	// response, both as JSON.
+	DeletedTopics = 10_290
+
+	// DeletedRecords is a field of the AlterReplicaLogDirs response to a deletedtopic.Read. It holds record batches.
+	DeletedRecords = 10_291
+
 	// AppliedOffset is a field of the controller's Envelope, CreateTopics and BrokerHeartbeat
 	// responses. It is the metadata offset that includes the change, as a big-endian int64.
 	AppliedOffset = 0x6d6b
