@@ -61,7 +61,7 @@ const HTTPSListener = "HTTPS"
 func (v *Values) httpsPrefixProblem(base string) string {
 	usesTLS := func(address string) bool { return strings.HasPrefix(strings.ToLower(address), "https://") }
 	switch {
-	case !slices.ContainsFunc(Get(v, HTTPListeners), usesTLS):
+	case !slices.ContainsFunc(slices.Concat(Get(v, HTTPListeners), Get(v, SchemaRegistryListeners)), usesTLS):
 		return HTTPListeners.Name() + " has no https:// address"
 	case !strings.HasPrefix(base, "ssl.") || base == SSLPrincipalMappingRules.Name():
 		return "the HTTP server reads only TLS configs"

@@ -17,20 +17,26 @@ func IsMirrorConfig(scope Scope, name string) bool {
 	return scope == BrokerScope && isBrokerKey || scope == TopicScope && mirrorspec.IsTopicKey(name)
 }
 
-// WithoutMirrorConfigs returns a copy of configs without the mirror configs.
+// isStateConfig reports whether a config stores the state of a feature instead of a setting.
+func isStateConfig(scope Scope, name string) bool {
+	return IsMirrorConfig(scope, name) || scope == BrokerScope && name == SchemaRegistryIDsKey
+}
+
+// WithoutMirrorConfigs returns a copy of configs without the mirror configs and SchemaRegistryIDsKey.
 func WithoutMirrorConfigs(scope Scope, configs map[string]string) map[string]string {
 	configs = maps.Clone(configs)
-	maps.DeleteFunc(configs, func(name, _ string) bool { return IsMirrorConfig(scope, name) })
+	maps.DeleteFunc(configs, func(name, _ string) bool { return isStateConfig(scope, name) })
 	return configs
 }
 
 // DescribeMirrorConfigs returns the requested mirror configs among the stored configs of a topic or
 // of the cluster-wide default, sorted by name. The name "minikafka.mirror" requests all of them.
-// Secrets have no value.
+// Secrets have no value. SchemaRegistryIDsKey can be requested by its name.
 func DescribeMirrorConfigs(scope Scope, stored map[string]string, requested []string) (entries []Entry) {
 	for name, value := range stored {
-		if !IsMirrorConfig(scope, name) ||
-			!slices.Contains(requested, name) && !slices.Contains(requested, mirrorspec.TopicKey) {
+		isRequested := isStateConfig(scope, name) && slices.Contains(requested, name) ||
+			IsMirrorConfig(scope, name) && slices.Contains(requested, mirrorspec.TopicKey)
+		if !isRequested {
 			continue
 		}
 		e := Entry{Name: name, Value: &value, Type: String, Source: TopicSource}

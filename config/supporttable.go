@@ -176,7 +176,8 @@ const (
 		"offsets.* offset.metadata.max.bytes group.initial.rebalance.delay.ms group.min.* group.max.* group.coordinator.* " +
 		"group.consumer.assignors group.consumer.migration.policy group.consumer.max.size group.consumer.regex.* " +
 		"group.share.max.size group.share.max.share.sessions share.coordinator.* errors.deadletterqueue.* " +
-		"transaction.* transactional.id.expiration.ms producer.id.expiration.* add.partitions.to.txn.*"
+		"transaction.* transactional.id.expiration.ms producer.id.expiration.* add.partitions.to.txn.* " +
+		"minikafka.schema.registry.*"
 	// securityConfigs must not be misspelled; see Values.misspellsSecurityConfig.
 	securityConfigs = "ssl.* sasl.* authorizer.class.name super.users allow.everyone.if.no.acl.found principal.builder.class " +
 		"security.inter.broker.protocol listener.security.protocol.map connections.max.reauth.ms delegation.token.* minikafka.http.*"

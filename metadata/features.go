@@ -22,6 +22,7 @@ const latestMetadataVersion = 33
 func BrokerFeatures() []FeatureRange {
 	return append(SupportedFeatures(),
 		FeatureRange{Name: mirrorspec.Feature, Max: mirrorspec.FeatureVersion},
+		FeatureRange{Name: SchemaRegistryFeature, Max: 1},
 		FeatureRange{Name: minisr.Feature, Max: 1})
 }
 

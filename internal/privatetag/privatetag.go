@@ -65,6 +65,14 @@ const (
 	// of stray logs. In the response it is the first error as text, or empty if all were deleted.
 	DeleteStrayLogs = 10_241
 
+	// SchemaRegistryCall is a field of DescribeCluster. It is an encoded registryspec.Request in the request,
+	// and a registryspec.Response in the response if the schema registry is enabled.
+	SchemaRegistryCall = 10_260
+
+	// SchemaRegistryURL is a field of DescribeCluster. In the request it is empty. If the schema registry is
+	// enabled, the response has the base URL of the broker's REST API, or an empty value if it has none.
+	SchemaRegistryURL = 10_261
+
 	// RestoreAppend is a field of Produce. In the request it is an encoded mirrorspec.RestoreAppend. The
 	// response has it, empty, if the broker has handled the request as part of a restore.
 	RestoreAppend = 10_280

@@ -29,6 +29,7 @@ const (
 	ClusterMetadata  = "__cluster_metadata"
 	Locks            = "__minikafka_locks"
 	State            = "__minikafka_state"
+	Schemas          = "_schemas"
 )
 
 // ClusterMetadataDir is the name of the directory that holds the metadata log.
@@ -69,6 +70,10 @@ type Topic struct {
 	// Mirrored is true if a mirror may copy the topic. It must be false if the records refer to the
 	// cluster that holds them, for example to its brokers, producer IDs or topic IDs.
 	Mirrored bool
+	// Optional is true if the topic is internal only while its feature is enabled, because other systems
+	// use the same name. The predicates treat it as a user topic. Brokers report it as internal in
+	// Metadata responses while the feature is enabled.
+	Optional bool
 }
 
 // coordinatorPartitions is about five times the default partition count of a coordinator's topic. It
@@ -103,6 +108,14 @@ var table = []Topic{
 		Name:     ClusterMetadata,
 		Contents: "the metadata of the cluster",
 	},
+	{
+		Name:             Schemas,
+		Contents:         "the schemas of the schema registry",
+		Producers:        AnyClient, // The registry decides, because another registry may still own the topic.
+		ExemptPartitions: 1,
+		Mirrored:         true,
+		Optional:         true,
+	},
 	// Clients create and write the remaining topics through the Kafka protocol, also on Apache Kafka.
 	{
 		Name:             Locks,
@@ -131,9 +144,12 @@ func Lookup(name string) Topic {
 	return Topic{}
 }
 
-// IsInternal reports whether a topic is in the table. The CLI and the console hide such a topic by
-// default and protect it from deletion.
-func IsInternal(name string) bool { return Lookup(name).Name != "" }
+// IsInternal reports whether a topic is in the table and not optional. The CLI and the console hide such
+// a topic by default and protect it from deletion.
+func IsInternal(name string) bool {
+	t := Lookup(name)
+	return t.Name != "" && !t.Optional
+}
 
 // HasReservedPrefix reports whether a topic name, or a prefix of topic names, starts with
 // [ReservedPrefix]. Use [IsReserved] for a complete name, unless a rule of Kafka requires this test.

@@ -26,6 +26,7 @@ func TestPredicatesClassifyNames(t *testing.T) {
 		"__cluster_metadata":  {internal: true, reserved: true},
 		"__minikafka_locks":   {internal: true, reserved: true},
 		"__minikafka_state":   {internal: true, reserved: true},
+		"_schemas":            {mirrored: true, mirrorState: true},
 		"_local":              {internal: true, reserved: true},
 		"_copied":             {internal: true, reserved: true, mirrored: true, mirrorState: true},
 	} {

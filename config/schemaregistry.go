@@ -1,0 +1,15 @@
+package config
+
+// Configs of the built-in schema registry (ADR 0039).
+var (
+	SchemaRegistryListeners = listKey(extensionPrefix+"schema.registry.listeners", "",
+		"Addresses (host:port or https://host:port) of the schema registry's REST API. The cluster has a registry while "+
+			"any registered broker has an address. It uses the TLS configs, allowed hosts and trusted proxies of "+
+			"minikafka.http.listeners. If not set, `minikafka dev` uses localhost:8081 if the port is free.",
+		hiddenUnlessSet)
+)
+
+// SchemaRegistryIDsKey is the cluster-default broker config in which the schema registry records the
+// IDs that it has issued. Like the mirror configs, it is state and not a setting: Values never holds
+// it, and DescribeConfigs returns it only if it is requested by name.
+const SchemaRegistryIDsKey = extensionPrefix + "schema.registry.issued.ids"
