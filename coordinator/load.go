@@ -19,28 +19,10 @@ func (s *Shard[M]) load() error {
 	s.builder.Reset(protocol.NoProducer())
 	start := s.o.Log.LogStartOffset()
 	end := s.o.Log.LogEndOffset()
-	startTime, skipped := s.o.Clock.Now(), 0
-	for offset := start; offset < end; {
-		if s.stopped() {
-			return ErrNotCoordinator
-		}
-		b, err := s.o.Log.Read(offset, s.o.LoadBufferBytes)
-		if err != nil {
-			s.readBackoff = min(max(2*s.readBackoff, retryBackoff), maxReadBackoff)
-			return fmt.Errorf("reading coordinator log at offset %d: %w", offset, err)
-		}
-		next, bad, err := s.replayBatches(b, offset, end)
-		if err != nil {
-			return fmt.Errorf("replaying coordinator log at offset %d: %w", offset, err)
-		}
-		if len(b) == 0 { // Compaction removed the remaining records.
-			next = end
-		}
-		if next == offset {
-			return fmt.Errorf("coordinator log has no complete batch at offset %d, below the log end offset %d",
-				offset, end)
-		}
-		offset, skipped = next, skipped+bad
+	startTime := s.o.Clock.Now()
+	skipped, err := s.replayRange(start, end)
+	if err != nil {
+		return err
 	}
 	s.endOffset = end
 	s.readBackoff = 0
@@ -62,6 +44,47 @@ func (s *Shard[M]) load() error {
 	}
 	s.setStateError(nil)
 	return nil
+}
+
+// catchUp replays the records that another writer has appended since the last round. The shard has no
+// pending batch between rounds.
+func (s *Shard[M]) catchUp() error {
+	end := s.o.Log.LogEndOffset()
+	if end < s.endOffset {
+		return fmt.Errorf("%w: the log was truncated from offset %d to %d", ErrFailed, s.endOffset, end)
+	}
+	if _, err := s.replayRange(max(s.endOffset, s.o.Log.LogStartOffset()), end); err != nil {
+		return err
+	}
+	s.endOffset = end
+	return nil
+}
+
+// replayRange applies the records in [start, end) and returns the number that the state machine rejected.
+func (s *Shard[M]) replayRange(start, end int64) (skipped int, err error) {
+	for offset := start; offset < end; {
+		if s.stopped() {
+			return 0, ErrNotCoordinator
+		}
+		b, err := s.o.Log.Read(offset, s.o.LoadBufferBytes)
+		if err != nil {
+			s.readBackoff = min(max(2*s.readBackoff, retryBackoff), maxReadBackoff)
+			return 0, fmt.Errorf("reading coordinator log at offset %d: %w", offset, err)
+		}
+		next, bad, err := s.replayBatches(b, offset, end)
+		if err != nil {
+			return 0, fmt.Errorf("replaying coordinator log at offset %d: %w", offset, err)
+		}
+		if len(b) == 0 { // Compaction removed the remaining records.
+			next = end
+		}
+		if next == offset {
+			return 0, fmt.Errorf("coordinator log has no complete batch at offset %d, below the log end offset %d",
+				offset, end)
+		}
+		offset, skipped = next, skipped+bad
+	}
+	return skipped, nil
 }
 
 // replayBatches applies the complete batches of b in [offset, end) and returns the next offset.

@@ -51,6 +51,9 @@ type Options[M Machine] struct {
 	// RunAction executes a committed action. It runs on the event loop and must not block. It may
 	// be nil if the state machine emits no actions.
 	RunAction func(action any)
+	// Follow makes the shard replay the records that another writer, such as a mirror, appends to the log.
+	// It does so before each round. Without it, the shard must be the only writer.
+	Follow bool
 	// SimDriver, if not nil, runs the event loop instead of a goroutine.
 	SimDriver SimDriver
 }
@@ -324,6 +327,12 @@ func (s *Shard[M]) runRound(ops []queuedRequest[M]) (retry bool, err error) {
 	if len(ops) > 0 || tick {
 		if writableErr = s.o.Log.CheckWritable(); writableErr != nil {
 			s.graceStart = now
+		}
+	}
+	if s.o.Follow && len(ops) > 0 && !errors.Is(writableErr, ErrNotCoordinator) {
+		s.remaining = ops
+		if err := s.catchUp(); err != nil {
+			return false, err
 		}
 	}
 	postponed := writableErr != nil || now.Sub(s.graceStart) < expiryGracePeriod
