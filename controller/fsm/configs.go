@@ -76,6 +76,7 @@ func (m *Machine) alterConfigs(v View, req *kmsg.AlterConfigsRequest) ([]metadat
 		result := kmsg.NewAlterConfigsResponseResource()
 		result.ResourceType = r.ResourceType
 		result.ResourceName = r.ResourceName
+		retainIssuedSchemaIDs(v.Image, resource, next)
 		apiErr := retainMirrorConfigs(v.Image, resource, next)
 		if apiErr == nil {
 			var newRecords []metadata.Record
@@ -167,6 +168,9 @@ func alterResourceConfigs(
 	}
 	// As in Kafka, an invalid config value is reported before a nonexistent resource.
 	if r := checkResourceExists(v, resource); r != nil {
+		return nil, r
+	}
+	if r := validateRegistryConfigs(v, resource, next); r != nil {
 		return nil, r
 	}
 	if r := v.reserveConfigs(resource, next); r != nil {

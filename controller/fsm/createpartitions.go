@@ -40,6 +40,9 @@ func (m *Machine) addPartitions(
 	if topic == nil {
 		return nil, &apiError{Code: kerr.UnknownTopicOrPartition}
 	}
+	if isRegistryTopic(v.Image, topic) {
+		return nil, registryTopicError(v.Image, "given more partitions")
+	}
 	current := len(topic.Partitions)
 	switch {
 	case int(t.Count) == current:

@@ -25,6 +25,9 @@ func (m *Machine) deleteTopics(v View, req *kmsg.DeleteTopicsRequest) ([]metadat
 			)
 		}
 		if apiErr == nil {
+			apiErr = CheckSchemasDeletion(v.Image, topic)
+		}
+		if apiErr == nil {
 			apiErr = v.chargeMutationQuota(len(topic.Partitions))
 		}
 		if apiErr != nil {

@@ -1,0 +1,94 @@
+package fsm
+
+import (
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"minikafka/config"
+	"minikafka/internal/humanize"
+	"minikafka/internal/mirrorspec"
+	"minikafka/internal/topics"
+	"minikafka/metadata"
+	"minikafka/protocol"
+)
+
+// This file protects the topic of the schema registry while the registry is enabled, and validates the
+// record of the IDs that it has issued (ADR 0039).
+
+// isRegistryTopic reports whether the enabled registry keeps its state in t. It cannot use a topic with
+// several partitions.
+func isRegistryTopic(image *metadata.Image, t *metadata.Topic) bool {
+	return t != nil && t.Name == topics.Schemas && len(t.Partitions) == 1 && image.HasSchemaRegistry()
+}
+
+func registryTopicError(image *metadata.Image, change string) *apiError {
+	return protocol.NewAPIError(kerr.PolicyViolation,
+		"Topic %s holds the schemas of the schema registry and cannot be %s. To disable the registry, "+
+			"restart broker %s with an empty %s.",
+		topics.Schemas, change, humanize.IDSeries(image.SchemaRegistryBrokers()), config.SchemaRegistryListeners.Name())
+}
+
+// CheckSchemasDeletion returns POLICY_VIOLATION if t holds the schemas of the enabled schema registry. The
+// copy of a mirror or a restore may be deleted, because its source has the schemas.
+func CheckSchemasDeletion(image *metadata.Image, t *metadata.Topic) *protocol.APIError {
+	if !isRegistryTopic(image, t) {
+		return nil
+	}
+	spec, err := mirrorspec.ParseTopic(image.Configs(metadata.Resource{Type: metadata.ResourceTopic, Name: t.Name}))
+	if err == nil && spec.State.IsCopy() {
+		return nil
+	}
+	return registryTopicError(image, "deleted")
+}
+
+// IsCompactOnly reports whether a topic with the given config overrides has cleanup.policy=compact.
+func IsCompactOnly(defaults *config.Values, overrides map[string]string) bool {
+	return slices.Equal(config.Get(defaults.Topic(overrides), config.CleanupPolicy), []string{"compact"})
+}
+
+// retainIssuedSchemaIDs adds the stored config.SchemaRegistryIDsKey to next, the configs of a legacy
+// AlterConfigs request, whose sender cannot see it.
+func retainIssuedSchemaIDs(image *metadata.Image, r metadata.Resource, next map[string]string) {
+	if value, ok := image.Configs(r)[config.SchemaRegistryIDsKey]; ok && isClusterDefault(r) {
+		next[config.SchemaRegistryIDsKey] = value
+	}
+}
+
+// validateRegistryConfigs validates the complete new configs of an existing resource.
+func validateRegistryConfigs(v View, r metadata.Resource, next map[string]string) *apiError {
+	const key = config.SchemaRegistryIDsKey
+	current := v.Image.Configs(r)
+	switch value, isSet := next[key]; {
+	case r.Type == metadata.ResourceTopic:
+		if isRegistryTopic(v.Image, v.Image.TopicByName(r.Name)) &&
+			IsCompactOnly(v.Config, current) && !IsCompactOnly(v.Config, next) {
+			return registryTopicError(v.Image, "given another cleanup.policy than compact")
+		}
+	case r.Type != metadata.ResourceBroker, !isSet, value == current[key]:
+	case !isClusterDefault(r):
+		return protocol.NewAPIError(kerr.InvalidConfig, "%s can be set only as a cluster-wide default.", key)
+	default:
+		return validateIssuedSchemaIDs(v.Image, current[key], value)
+	}
+	return nil
+}
+
+// validateIssuedSchemaIDs accepts a change only from the current leader of the registry's topic. A new leader
+// therefore loads a value that covers every ID that its predecessors have returned.
+func validateIssuedSchemaIDs(image *metadata.Image, current, next string) *apiError {
+	from, _ := metadata.ParseIssuedSchemaIDs(current) // An invalid value may be replaced.
+	to, err := metadata.ParseIssuedSchemaIDs(next)
+	t := image.TopicByName(topics.Schemas)
+	isSameLeader := from.TopicID == to.TopicID && from.LeaderEpoch == to.LeaderEpoch
+	switch {
+	case err != nil:
+		return protocol.NewAPIError(kerr.InvalidConfig, "Invalid value for %s: %s", config.SchemaRegistryIDsKey, err)
+	case t == nil || t.ID.String() != to.TopicID || t.Partitions[0].LeaderEpoch != to.LeaderEpoch:
+		return protocol.NewAPIError(kerr.FencedLeaderEpoch,
+			"Only the current leader of %s can change %s.", topics.Schemas, config.SchemaRegistryIDsKey)
+	case to.HighestID < from.HighestID, isSameLeader && to.Offset < from.Offset:
+		return protocol.NewAPIError(kerr.InvalidConfig, "%s cannot decrease.", config.SchemaRegistryIDsKey)
+	}
+	return nil
+}
