@@ -57,6 +57,8 @@ const (
 	LogOutputBlocked     Code = "log_output_blocked"
 	TaskFailing          Code = "task_failing"
 	MirrorDegraded       Code = "mirror_degraded"
+	RegistryUnavailable  Code = "schema_registry_unavailable"
+	RegistryDegraded     Code = "schema_registry_degraded"
 	StrayLogsFound       Code = "stray_logs"
 	StaleData            Code = "stale_data"
 	QuorumAtRisk         Code = "quorum_at_risk"
@@ -138,6 +140,8 @@ func codeTable() []codeInfo {
 			RestoreIncomplete,
 			"Wait for the restore. If it was interrupted, minikafka topic show TOPIC tells how to resume or abandon it.",
 		},
+		{RegistryUnavailable, "Start the brokers that host the topic _schemas; minikafka topic show _schemas lists them."},
+		{RegistryDegraded, "Find \"schema registry\" in the log of the leader of the topic _schemas."},
 		{StrayLogsFound, "Run minikafka broker stray list, which shows the copies that can be deleted."},
 	}
 }
@@ -202,6 +206,7 @@ func Evaluate(s *Snapshot) *Report {
 		r.checkDataLoss(&s.Nodes[i])
 		r.checkProgress(s, &s.Nodes[i])
 		r.checkStrayLogs(&s.Nodes[i])
+		r.checkSchemaRegistry(&s.Nodes[i])
 	}
 	for _, gap := range s.Gaps {
 		r.add(Problem{Code: StaleData, Severity: Unknown, Message: gap})
@@ -250,6 +255,20 @@ func (r *Report) add(p Problem) {
 		return
 	}
 	r.Problems = append(r.Problems, p)
+}
+
+// checkSchemaRegistry reports each fault once, although several nodes may observe it.
+func (r *Report) checkSchemaRegistry(n *Node) {
+	for _, f := range n.SchemaRegistry {
+		p := Problem{Code: RegistryDegraded, Severity: Degraded, Message: "schema registry " + f.Message}
+		p.Remedy = f.Remedy
+		if f.Unavailable {
+			p.Code, p.Severity = RegistryUnavailable, Unhealthy
+		}
+		if !slices.ContainsFunc(r.Problems, func(other Problem) bool { return other.Message == p.Message }) {
+			r.add(p)
+		}
+	}
 }
 
 // strayVolumeDivisor is the reciprocal of the share of a volume from which stray logs degrade the cluster.

@@ -147,6 +147,17 @@ type Node struct {
 	LostTopicLogs int `json:"lostTopicLogs,omitempty"`
 	// FailingTasks holds the node's background tasks whose latest attempt failed.
 	FailingTasks []TaskFailure `json:"failingTasks,omitempty"`
+	// SchemaRegistry holds the faults of the schema registry that the node observes.
+	SchemaRegistry []RegistryFault `json:"schemaRegistry,omitempty"`
+}
+
+// RegistryFault is a fault of the schema registry.
+type RegistryFault struct {
+	// Unavailable is true if the registry serves only cached schemas.
+	Unavailable bool `json:"unavailable,omitempty"`
+	// Message completes the sentence "The schema registry ...".
+	Message string `json:"message"`
+	Remedy  string `json:"remedy,omitempty"` // Empty if the remedy of the problem's code applies.
 }
 
 // ExhaustedMemory is a use of the memory budget, such as "groups", at whose limit a node rejects or

@@ -139,7 +139,7 @@ func (a *Account) AdmitsOnFollower(leaders int, used, held, bytes int64) bool {
 func (a *Account) IsOverdrawn() bool { return a.Used() >= a.overdrawnBytes() }
 
 func (a *Account) overdrawnBytes() int64 {
-	const otherKinds = int64(useCount - Groups - 1)
+	const otherKinds = int64(Schemas - Groups - 1)
 	return a.pool.percent(statePercent) * (minStateDivisor - otherKinds) / minStateDivisor
 }
 

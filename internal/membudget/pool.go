@@ -19,6 +19,9 @@ const (
 	Producers                // Producer state of all partitions.
 	Partitions               // Metadata and logs of topics.
 	Metadata                 // Configs, ACLs, quotas, SCRAM users and delegation tokens.
+	// Schemas holds the state, caches and requests of the schema registry. It is the only kind of state
+	// for which the others leave no minimum, so that a disabled registry costs nothing.
+	Schemas
 	useCount
 )
 
@@ -26,7 +29,7 @@ const (
 func (u Use) String() string {
 	return [useCount]string{
 		"requests", "fetch_sessions", "handshakes", "connections", "groups", "transactions", "producers",
-		"partitions", "metadata",
+		"partitions", "metadata", "schemas",
 	}[u]
 }
 
@@ -138,7 +141,11 @@ func (p *Pool) stateLimit(use Use) int64 {
 	limit := p.percent(statePercent)
 	minimum := limit / minStateDivisor
 	for u := Groups; u < useCount; u++ {
-		if other := &p.accounts[u]; u != use {
+		switch other := &p.accounts[u]; u { //nolint:exhaustive // all other kinds have a minimum
+		case use:
+		case Schemas:
+			limit -= other.Used()
+		default:
 			limit -= max(other.Used()*other.failoverPercent.Load()/100, minimum)
 		}
 	}
