@@ -1,0 +1,251 @@
+// Package jsontree holds JSON values with their member order and exact numbers.
+package jsontree
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"unicode/utf8"
+
+	"minikafka/schemaregistry/format/internal/base"
+)
+
+// Kind is the type of a JSON value.
+type Kind uint8
+
+// The kinds of values.
+const (
+	Null Kind = iota
+	Bool
+	Number
+	String
+	Array
+	Object
+)
+
+// Value is a JSON value.
+type Value struct {
+	Kind Kind
+	// Text is the content of a string, or the literal of another scalar.
+	Text string
+	// Key is the value's name in the enclosing object.
+	Key string
+	// Items holds the elements of an array or the members of an object.
+	Items []*Value
+	index map[string]*Value // members of a large object
+}
+
+// Parse parses text and deducts the number of values from *budget.
+// Of duplicate members, the last value wins, as in Jackson.
+func Parse(text string, budget *int) (*Value, error) {
+	if err := Validate([]byte(text)); err != nil {
+		return nil, err
+	}
+	decoder := json.NewDecoder(strings.NewReader(text))
+	decoder.UseNumber()
+	return parseValue(decoder, budget)
+}
+
+// ParseRecord parses the input of Encode.
+func ParseRecord(text []byte) (*Value, error) {
+	budget := base.MaxRecordValues
+	return Parse(string(text), &budget)
+}
+
+// Validate checks that text is one JSON value of at most base.MaxDepth levels. It does not recurse.
+func Validate(text []byte) error {
+	depth, inString := 0, false
+	for i := 0; i < len(text); i++ {
+		switch c := text[i]; {
+		case c == '"':
+			inString = !inString
+		case c == '\\':
+			i++
+		case inString:
+		case c == ']' || c == '}':
+			depth--
+		case c == '[' || c == '{':
+			if depth++; depth > base.MaxDepth {
+				return base.TooDeep(base.MaxDepth)
+			}
+		}
+	}
+	if json.Valid(text) {
+		return nil
+	}
+	err := json.Unmarshal(text, new(json.RawMessage))
+	if syntax, ok := errors.AsType[*json.SyntaxError](err); ok {
+		before := text[:min(int(syntax.Offset), len(text))]
+		line, column := 1+bytes.Count(before, []byte("\n")), len(before)-bytes.LastIndexByte(before, '\n')-1
+		return fmt.Errorf("malformed JSON at line %d, column %d: %w", line, column, err)
+	}
+	return fmt.Errorf("malformed JSON: %w", err)
+}
+
+func parseValue(decoder *json.Decoder, budget *int) (*Value, error) {
+	if *budget--; *budget < 0 {
+		return nil, base.TooLargef("it has too many JSON values")
+	}
+	token, err := decoder.Token()
+	if err != nil {
+		return nil, err
+	}
+	switch token := token.(type) {
+	case bool:
+		return &Value{Kind: Bool, Text: strconv.FormatBool(token)}, nil
+	case json.Number:
+		return &Value{Kind: Number, Text: string(token)}, nil
+	case string:
+		return &Value{Kind: String, Text: token}, nil
+	case json.Delim:
+		if token == '[' {
+			return parseItems(decoder, budget, &Value{Kind: Array})
+		}
+		return parseItems(decoder, budget, &Value{Kind: Object})
+	}
+	return &Value{Kind: Null, Text: "null"}, nil
+}
+
+func parseItems(decoder *json.Decoder, budget *int, v *Value) (*Value, error) {
+	for decoder.More() {
+		var key json.Token
+		var err error
+		if v.Kind == Object {
+			if key, err = decoder.Token(); err != nil {
+				return nil, err
+			}
+		}
+		item, err := parseValue(decoder, budget)
+		if err != nil {
+			return nil, err
+		}
+		if name, ok := key.(string); ok {
+			v.setMember(name, item)
+		} else {
+			v.Items = append(v.Items, item)
+		}
+	}
+	_, err := decoder.Token()
+	return v, err
+}
+
+func (v *Value) setMember(key string, item *Value) {
+	item.Key = key
+	if existing := v.Get(key); existing != nil {
+		*existing = *item
+		return
+	}
+	v.Items = append(v.Items, item)
+	if v.index != nil {
+		v.index[key] = item
+	} else if len(v.Items) > 16 {
+		v.index = map[string]*Value{}
+		for _, member := range v.Items {
+			v.index[member.Key] = member
+		}
+	}
+}
+
+// Is reports whether v is not nil and has the given kind.
+func (v *Value) Is(kind Kind) bool { return v != nil && v.Kind == kind }
+
+// Get returns a member, or nil if v is nil, is not an object or has no such member.
+func (v *Value) Get(key string) *Value {
+	if !v.Is(Object) {
+		return nil
+	}
+	if v.index != nil {
+		return v.index[key]
+	}
+	for _, member := range v.Items {
+		if member.Key == key {
+			return member
+		}
+	}
+	return nil
+}
+
+// GetString returns a member's content, and whether the member is a string.
+func (v *Value) GetString(key string) (string, bool) {
+	if member := v.Get(key); member.Is(String) {
+		return member.Text, true
+	}
+	return "", false
+}
+
+// String describes v briefly, for messages.
+func (v *Value) String() string {
+	switch v.Kind {
+	case Object:
+		return "an object"
+	case Array:
+		return "an array"
+	case String:
+		return base.Quote(v.Text)
+	default:
+		return base.Abbreviate(v.Text, 60)
+	}
+}
+
+// Style selects how Append prints.
+type Style struct {
+	// Sorted orders members by name.
+	Sorted bool
+	// Number rewrites the literal of a number. Nil keeps it.
+	Number func(literal string) string
+}
+
+// Append appends v as compact JSON.
+func (v *Value) Append(dst []byte, style Style) []byte {
+	switch {
+	case v.Kind == String:
+		return AppendString(dst, v.Text)
+	case v.Kind == Number && style.Number != nil:
+		return append(dst, style.Number(v.Text)...)
+	case v.Kind < Array:
+		return append(dst, v.Text...)
+	}
+	items, brackets := v.Items, "[]"
+	if v.Kind == Object {
+		brackets = "{}"
+		if style.Sorted {
+			items = SortMembers(items)
+		}
+	}
+	dst = append(dst, brackets[0])
+	for i, item := range items {
+		if i > 0 {
+			dst = append(dst, ',')
+		}
+		if v.Kind == Object {
+			dst = append(AppendString(dst, item.Key), ':')
+		}
+		dst = item.Append(dst, style)
+	}
+	return append(dst, brackets[1])
+}
+
+// SortMembers returns a copy of members, ordered by name.
+func SortMembers(members []*Value) []*Value {
+	return slices.SortedFunc(slices.Values(members), func(a, b *Value) int { return strings.Compare(a.Key, b.Key) })
+}
+
+// AppendString appends s as a JSON string. Like Jackson, it escapes only what JSON requires.
+// Invalid UTF-8 becomes U+FFFD.
+func AppendString(dst []byte, s string) []byte {
+	dst = append(dst, '"')
+	for _, r := range s {
+		if r >= ' ' && r != '"' && r != '\\' {
+			dst = utf8.AppendRune(dst, r)
+		} else if i := strings.IndexRune("\"\\\b\f\n\r\t", r); i >= 0 {
+			dst = append(dst, '\\', `"\bfnrt`[i])
+		} else {
+			dst = fmt.Appendf(dst, `\u%04X`, r)
+		}
+	}
+	return append(dst, '"')
+}

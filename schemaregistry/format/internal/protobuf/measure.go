@@ -1,0 +1,148 @@
+package protobuf
+
+import (
+	"unicode/utf8"
+
+	"google.golang.org/protobuf/encoding/protowire"
+	"google.golang.org/protobuf/reflect/protoreflect"
+	"google.golang.org/protobuf/types/dynamicpb"
+
+	"minikafka/schemaregistry/format/internal/base"
+)
+
+// measurer skips over a message before the library decodes it, to bound its depth and decoded size.
+// Two bytes can stand for a message whose JSON lists thousands of zero values, and the library's
+// recursion limit starts again in each google.protobuf.Any.
+type measurer struct {
+	budget     base.DecodeBudget
+	types      *dynamicpb.Types // resolves extensions and Any; may be nil
+	memoryOnly bool             // the message is not converted to JSON
+	nameLength map[protoreflect.EnumDescriptor]int
+}
+
+// Estimates of the memory that the library allocates, in bytes.
+const (
+	valueMemory   = 48
+	messageMemory = 400
+)
+
+func (m *measurer) skipMessage(data []byte, message protoreflect.MessageDescriptor, path *base.Path, depth int) error {
+	if depth > maxNesting {
+		return base.TooDeep(maxNesting)
+	}
+	if err := m.chargeMessage(message); err != nil {
+		return err
+	}
+	var typeURL, packed []byte
+	for len(data) > 0 {
+		number, wireType, tagLength := protowire.ConsumeTag(data)
+		if tagLength < 0 {
+			return path.Errorf("the record is truncated or has a malformed field number")
+		}
+		field, fieldPath := m.findField(message, number), path
+		if field != nil {
+			fieldPath = path.Field(string(field.Name()))
+		}
+		content, length := consumeValue(number, wireType, data[tagLength:])
+		if length < 0 {
+			return fieldPath.Errorf("the value of field number %d is truncated or malformed", number)
+		}
+		data = data[tagLength+length:]
+		if err := m.skipValue(content, field, fieldPath, depth); err != nil {
+			return err
+		}
+		if number == 1 && wireType == protowire.BytesType {
+			typeURL = content
+		} else if number == 2 && wireType == protowire.BytesType {
+			packed = content
+		}
+	}
+	if message.FullName() == "google.protobuf.Any" && !m.memoryOnly {
+		if typ, err := m.types.FindMessageByURL(string(typeURL)); err == nil {
+			return m.skipMessage(packed, typ.Descriptor(), path, depth+1)
+		}
+	}
+	return nil
+}
+
+// consumeValue returns the content of a length-delimited value or a group, and the value's length.
+// protowire limits the nesting of groups.
+func consumeValue(number protowire.Number, wireType protowire.Type, data []byte) ([]byte, int) {
+	switch wireType {
+	case protowire.BytesType:
+		return protowire.ConsumeBytes(data)
+	case protowire.StartGroupType:
+		return protowire.ConsumeGroup(number, data)
+	default:
+		return nil, protowire.ConsumeFieldValue(number, wireType, data)
+	}
+}
+
+func (m *measurer) findField(message protoreflect.MessageDescriptor, number protowire.Number) protoreflect.FieldDescriptor {
+	field := message.Fields().ByNumber(number)
+	if field == nil && m.types != nil && message.ExtensionRanges().Has(number) {
+		if extension, err := m.types.FindExtensionByNumber(message.FullName(), number); err == nil {
+			return extension.TypeDescriptor()
+		}
+	}
+	return field
+}
+
+// chargeMessage charges for the fields that are printed even if they are absent. The library also
+// visits the other fields, so each of those counts as memory.
+func (m *measurer) chargeMessage(message protoreflect.MessageDescriptor) error {
+	fields, output := message.Fields(), 0
+	// Map entries and well-known types are printed without field names.
+	if !m.memoryOnly && !message.IsMapEntry() && message.ParentFile().Package() != "google.protobuf" &&
+		message.FullName() != decimalName {
+		for i := range fields.Len() {
+			if field := fields.Get(i); !field.HasPresence() {
+				output += len(field.Name()) + 5
+			}
+		}
+	}
+	return m.budget.Charge(output, messageMemory+4*fields.Len())
+}
+
+func (m *measurer) skipValue(content []byte, field protoreflect.FieldDescriptor, path *base.Path, depth int) error {
+	memory := len(content)
+	switch {
+	case field == nil:
+	case field.Message() != nil && content != nil:
+		if err := m.budget.Charge(0, len(field.TextName())); err != nil {
+			return err
+		}
+		return m.skipMessage(content, field.Message(), path, depth+1)
+	case field.Kind() == protoreflect.StringKind && !m.memoryOnly && !utf8.Valid(content):
+		return path.Errorf("the string is not valid UTF-8")
+	case encodingGroup(field.Kind()) != protoreflect.BytesKind:
+		memory = m.measureNumbers(content, field)
+	}
+	if field != nil {
+		memory += valueMemory + len(field.TextName())
+	}
+	return m.budget.Charge(0, memory)
+}
+
+// measureNumbers estimates the memory of one number or a packed list. An enum is printed by name.
+func (m *measurer) measureNumbers(content []byte, field protoreflect.FieldDescriptor) int {
+	switch group := encodingGroup(field.Kind()); {
+	case field.Enum() != nil:
+		return max(len(content), 1) * (valueMemory + m.longestName(field.Enum()))
+	case group == protoreflect.Int64Kind || group == protoreflect.Sint64Kind:
+		return len(content) * valueMemory
+	}
+	return len(content) / 4 * valueMemory
+}
+
+func (m *measurer) longestName(enum protoreflect.EnumDescriptor) int {
+	if m.nameLength == nil {
+		m.nameLength = map[protoreflect.EnumDescriptor]int{}
+	}
+	if m.nameLength[enum] == 0 {
+		for i := range enum.Values().Len() {
+			m.nameLength[enum] = max(m.nameLength[enum], len(enum.Values().Get(i).Name()))
+		}
+	}
+	return m.nameLength[enum]
+}

@@ -1,0 +1,127 @@
+package format
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+
+	"minikafka/schemaregistry/format/internal/base"
+)
+
+// MaxSchemaBytes is the maximum length of the text that Parse accepts, without references.
+const MaxSchemaBytes = 1 << 20
+
+const (
+	// maxTotalBytes limits a new schema together with its direct and indirect references.
+	maxTotalBytes = 4 << 20
+	// maxStoredBytes is the same limit for ParseStored.
+	maxStoredBytes = 16 << 20
+	// maxFiles limits the number of distinct references, and maxEdges the number of uses.
+	maxFiles = 1000
+	maxEdges = 20_000
+)
+
+// Source is the text of a schema with its references.
+type Source struct {
+	// Type defaults to Avro.
+	Type Type
+	// Text is JSON, or for Protobuf a .proto file or a FileDescriptorProto in base64.
+	Text       string
+	References []Reference
+}
+
+// Reference is a schema that another schema uses. Sources that are reachable in several ways should
+// be one pointer, so that they count once toward the limits.
+type Reference struct {
+	// Name is an Avro type name, a Protobuf import path or the URI of a JSON Schema $ref.
+	Name   string
+	Source *Source
+}
+
+func typeOf(src *Source) Type { return cmp.Or(src.Type, Avro) }
+
+// flatten returns the distinct sources that src depends on in dependency order, and src last.
+func flatten(src *Source, strict bool) ([]base.File, error) {
+	if src == nil {
+		return nil, errors.New("the schema is missing")
+	}
+	f := flattener{typ: typeOf(src), index: map[*Source]int{}, maxBytes: maxStoredBytes}
+	if strict {
+		if len(src.Text) > MaxSchemaBytes {
+			return nil, base.TooLargef("it has %d bytes, and the limit is %d", len(src.Text), MaxSchemaBytes)
+		}
+		f.maxBytes = maxTotalBytes
+	}
+	_, err := f.visit(Reference{Source: src})
+	return f.files, err
+}
+
+type flattener struct {
+	typ      Type
+	files    []base.File
+	index    map[*Source]int // position in files, or -1 during the visit
+	edges    int
+	bytes    int
+	maxBytes int
+}
+
+func (f *flattener) visit(ref Reference) (int, error) {
+	src := ref.Source
+	index, seen := f.index[src]
+	switch {
+	case src == nil:
+		return 0, fmt.Errorf("reference %s has no schema", base.Quote(ref.Name))
+	case len(ref.Name) > base.MaxNameBytes:
+		return 0, base.NameTooLong(ref.Name)
+	case index < 0:
+		return 0, fmt.Errorf("reference %s depends on itself", base.Quote(ref.Name))
+	case seen:
+		return index, nil
+	case typeOf(src) != f.typ:
+		return 0, fmt.Errorf("reference %s is %s, but the schema is %s", base.Quote(ref.Name), typeOf(src), f.typ)
+	}
+	f.index[src] = -1
+	f.edges += len(src.References)
+	f.bytes += len(src.Text)
+	if len(f.index) > maxFiles+1 || f.edges > maxEdges {
+		return 0, base.TooLargef("it depends on more than %d schemas or %d references", maxFiles, maxEdges)
+	}
+	if f.bytes > f.maxBytes {
+		return 0, base.TooLargef("it has more than %d bytes with its references", f.maxBytes)
+	}
+	file := base.File{Name: ref.Name, Text: src.Text}
+	for _, child := range src.References {
+		i, err := f.visit(child)
+		if err != nil {
+			return 0, err
+		}
+		file.Imports = append(file.Imports, base.Import{Name: child.Name, File: i})
+	}
+	f.index[src] = len(f.files)
+	f.files = append(f.files, file)
+	return len(f.files) - 1, nil
+}
+
+// ParseCost returns an upper estimate of the bytes of memory that Parse or ParseStored needs at once.
+func ParseCost(src *Source) int64 {
+	files, err := flatten(src, false)
+	if err != nil {
+		return 1 << 20 // parsing fails at the same point
+	}
+	return 3 * estimateMemory(typeOf(src), files)
+}
+
+// estimateMemory returns an upper estimate of the memory that a parsed schema retains. The memory is
+// proportional to the number of tokens, which the parsers limit, and to the length of the text.
+func estimateMemory(typ Type, files []base.File) int64 {
+	var bytes, tokens int64
+	for _, file := range files {
+		bytes += int64(len(file.Text))
+		tokens += int64(base.EstimateTokens(file.Text))
+	}
+	fixed := int64(4 << 10)
+	if typ == Protobuf {
+		fixed = 16 << 10
+	}
+	return fixed + int64(len(files))<<10 + 8*bytes + 200*min(tokens, 2*base.MaxTokens)
+}
