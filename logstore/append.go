@@ -278,7 +278,11 @@ func (l *Log) resetToBatchBase(batches []byte) error {
 		return err
 	}
 	defer l.beginTruncation()()
-	return l.resetTo(h.baseOffset, l.leo.Load())
+	if err := l.resetTo(h.baseOffset, l.leo.Load()); err != nil || l.scheduler == nil {
+		return err
+	}
+	// The segment's name no longer implies the log start offset, so a crash would expose deleted records.
+	return l.scheduler.store.checkpoint(l.logDir(), logStartFile)
 }
 
 // write appends the prepared batches to the active segment and publishes them. After a write error
