@@ -26,7 +26,10 @@ type Commit struct {
 	// Transactional offsets stay pending until the transaction marker. They are accepted in any
 	// group state, and the member is validated only if the request identifies one.
 	Transactional bool
-	Client        Client // The sender, to which new offsets are charged in the memory budget.
+	// IsRestore offsets belong to topics whose offsets no member has been able to fetch yet, so they are
+	// accepted from a non-member in any group state.
+	IsRestore bool
+	Client    Client // The sender, to which new offsets are charged in the memory budget.
 }
 
 // commitMemberEpochVersion is the first OffsetCommit version that consumer protocol members may
@@ -80,6 +83,8 @@ func (m *Machine) OffsetCommit(now time.Time, from coordinator.Token, c *Commit)
 
 func (m *Machine) validateOffsetCommit(c *Commit) *kerr.Error {
 	switch g := m.groups[c.Group]; {
+	case g != nil && c.IsRestore && g.storesOffsets():
+		return nil
 	case g != nil:
 		return g.validateOffsetCommit(m, c)
 	case c.Generation < 0:

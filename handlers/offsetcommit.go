@@ -28,6 +28,9 @@ func (h *Handlers) handleOffsetCommit(_ context.Context, r *Request, req *kmsg.O
 	commit := groupcoord.NewCommit(req)
 	commit.Topics = known
 	commit.Client = groupcoord.Client{ID: r.ClientID, Host: r.ClientHost}
+	if e := h.markRestoredCommit(r, req, commit); e != nil {
+		return Result{Response: mergeCommitResponses(rejected, commit.ErrorResponse(e))}
+	}
 	return groupCallResult(h.Groups.OffsetCommit(commit), commit.ErrorResponse).
 		mapResponse(func(resp kmsg.Response) kmsg.Response { return mergeCommitResponses(rejected, resp) })
 }

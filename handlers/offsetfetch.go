@@ -22,6 +22,9 @@ type groupOffsetFetch struct {
 	req      *kmsg.OffsetFetchRequestGroup
 	rejected []kmsg.OffsetFetchResponseGroupTopic // Unauthorized topics and unknown topic IDs.
 	denied   bool                                 // The client may not describe the group.
+	// awaitsRestore is true if the offsets of a requested topic are not restored yet. A consumer would apply
+	// auto.offset.reset and skip records.
+	awaitsRestore bool
 }
 
 // handleOffsetFetch serves OffsetFetch v1-v10. v8 adds multiple groups and v10 topic IDs. An
@@ -133,6 +136,7 @@ func (h *Handlers) buildCoordinatorFetch(
 		switch {
 		case known != nil:
 			t.Topic, t.TopicID = known.Name, known.ID
+			f.awaitsRestore = f.awaitsRestore || awaitsRestoredOffsets(image, known.Name)
 		case e != kerr.UnknownTopicOrPartition:
 			f.rejected = append(f.rejected, offsetFetchTopicError(requested, e.Code))
 			continue
@@ -160,6 +164,9 @@ func (f *groupOffsetFetch) finishResponse(
 	if f.denied {
 		g.Group = f.req.Group
 		g.ErrorCode = kerr.GroupAuthorizationFailed.Code
+	}
+	if f.awaitsRestore {
+		g.Topics, g.ErrorCode = nil, kerr.CoordinatorLoadInProgress.Code
 	}
 	if g.ErrorCode != 0 {
 		if version < offsetFetchGroupErrorVersion {

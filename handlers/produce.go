@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/internal/privatetag"
 	"minikafka/internal/topics"
 	"minikafka/logstore"
 	"minikafka/metadata"
@@ -63,6 +64,11 @@ type produceCall struct {
 }
 
 func (h *Handlers) handleProduce(ctx context.Context, r *Request, req *kmsg.ProduceRequest) Result {
+	if req.UnknownTags.Len() > 0 {
+		if tag, ok := findRestoreTag(&req.UnknownTags, privatetag.RestoreAppend); ok {
+			return h.handleRestoreAppend(r, req, tag)
+		}
+	}
 	c := produceCall{
 		h:             h,
 		request:       r,

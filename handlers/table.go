@@ -217,7 +217,7 @@ func (h *Handlers) authorizeAndServe(ctx context.Context, a API, r *Request, bod
 var Table = []API{
 	withAdvertisedMin(0, newAPI(
 		kmsg.Produce, 3, 13, maxPartitions, (*Handlers).handleProduce, requireACLs(resourceTopic, opWrite),
-		requireACLs(resourceTransactionalID, opWrite),
+		requireACLs(resourceTransactionalID, opWrite), requireACLs(resourceCluster, opAlterConfigs),
 	)),
 	newAPI(
 		kmsg.Fetch, 4, 18, maxFetchPartitions, (*Handlers).handleFetch, requireACLs(resourceTopic, opRead),
@@ -232,7 +232,7 @@ var Table = []API{
 	),
 	withAdvertisedMin(2, newAPI(
 		kmsg.OffsetCommit, 1, 10, maxOffsets, (*Handlers).handleOffsetCommit, requireACLs(resourceGroup, opRead),
-		requireACLs(resourceTopic, opRead),
+		requireACLs(resourceTopic, opRead), requireACLs(resourceCluster, opAlterConfigs),
 	)),
 	withMemoryPool(PoolCoordinator, newAPI(
 		kmsg.OffsetFetch, 1, 10, maxPartitions, (*Handlers).handleOffsetFetch, requireACLs(resourceGroup, opDescribe),

@@ -30,6 +30,13 @@ type ListOffsetsRequest struct {
 // ListOffset returns the offset for a real or sentinel timestamp. Offset is -1 if no record
 // matches.
 func (p *Partition) ListOffset(r ListOffsetsRequest) (logstore.TimestampedOffset, error) {
+	if start, end, ok := p.role.Load().restoredBounds(p.tp.Partition); ok && r.Isolation != ReadLogEnd {
+		return p.listRestoredOffset(r, start, end)
+	}
+	return p.listOffset(r)
+}
+
+func (p *Partition) listOffset(r ListOffsetsRequest) (logstore.TimestampedOffset, error) {
 	none := logstore.TimestampedOffset{Offset: -1, Timestamp: -1, LeaderEpoch: -1}
 	role := p.role.Load()
 	read := ReadRequest{CurrentLeaderEpoch: r.CurrentLeaderEpoch, AnyReplica: r.AnyReplica}

@@ -2,9 +2,11 @@ package replication
 
 import (
 	"cmp"
+	"math"
 	"slices"
 
 	"minikafka/config"
+	"minikafka/internal/mirrorspec"
 	"minikafka/logstore"
 	"minikafka/metadata"
 	"minikafka/protocol"
@@ -34,6 +36,11 @@ func topicConfigInImage(image *metadata.Image, topic string, defaults *config.Va
 	if mirror, _ := MirrorState(image, topic); mirror != nil && mirror.State.IsCopy() {
 		// A copy follows the source's log start offset, and keeps its records if the source is lost.
 		c.log.RetentionMs, c.log.RetentionBytes = -1, -1
+		if mirror.State == mirrorspec.Restoring {
+			// The delete horizons of restored tombstones and markers may have passed. The cleaner would remove
+			// them before a consumer that follows the restore has read them.
+			c.log.MinCompactionLagMs = math.MaxInt64
+		}
 	}
 	return c
 }

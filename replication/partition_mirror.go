@@ -38,6 +38,9 @@ func (r *replicaRole) isTruncating() bool {
 
 // readOnlyError returns ErrReadOnly with the reason and the fix. r.mirror must not be nil.
 func (r *replicaRole) readOnlyError() error {
+	if r.mirror.State == mirrorspec.Restoring {
+		return fmt.Errorf("%w: it is being restored; wait for the restore, or see `minikafka topic show`", ErrReadOnly)
+	}
 	if !r.isCopy() {
 		return fmt.Errorf(
 			"%w: it is frozen for a switch-over; write to the other cluster, or run `minikafka mirror unfreeze`",
@@ -97,37 +100,41 @@ func (p *Partition) writeCopy(leaderEpoch int32, write func() error) error {
 // AppendCopied appends complete source batches, keeping their offsets. They must carry leaderEpoch
 // and local producer IDs. It returns the errors of CheckEpoch or a logstore error.
 func (p *Partition) AppendCopied(batches []byte, leaderEpoch int32) error {
-	return p.writeCopy(leaderEpoch, func() error {
-		opts := logstore.AppendOptions{Origin: logstore.OriginReplication, CanRetry: true}
-		info, err := p.log.AppendWithOptions(opts, batches, leaderEpoch, -1)
-		if err != nil {
-			return err
-		}
-		p.AddStat(MessagesIn, info.LastOffset-info.FirstOffset+1)
-		p.AddStat(BytesIn, int64(len(batches)))
-		p.onLeaderAppend(info.LastOffset+1, leaderEpoch, nil)
-		return nil
-	})
+	return p.writeCopy(leaderEpoch, func() error { return p.appendCopiedLocked(batches, leaderEpoch) })
+}
+
+func (p *Partition) appendCopiedLocked(batches []byte, leaderEpoch int32) error {
+	opts := logstore.AppendOptions{Origin: logstore.OriginReplication, CanRetry: true}
+	info, err := p.log.AppendWithOptions(opts, batches, leaderEpoch, -1)
+	if err != nil {
+		return err
+	}
+	p.AddStat(MessagesIn, info.LastOffset-info.FirstOffset+1)
+	p.AddStat(BytesIn, int64(len(batches)))
+	p.onLeaderAppend(info.LastOffset+1, leaderEpoch, nil)
+	return nil
 }
 
 // RestartCopy empties the log and restarts it at offset, which must be above the log end offset. The
 // followers do the same when their fetches are out of range.
 func (p *Partition) RestartCopy(offset int64, leaderEpoch int32) error {
-	return p.writeCopy(leaderEpoch, func() error {
-		if err := p.truncateLocked(offset, true); err != nil {
-			return err
+	return p.writeCopy(leaderEpoch, func() error { return p.restartLocked(offset, leaderEpoch) })
+}
+
+func (p *Partition) restartLocked(offset int64, leaderEpoch int32) error {
+	if err := p.truncateLocked(offset, true); err != nil {
+		return err
+	}
+	if err := p.log.AssignEpoch(leaderEpoch, offset); err != nil {
+		return err
+	}
+	p.withLeaderLock(func(p *Partition) {
+		if p.isr.leaderEpoch == leaderEpoch {
+			p.isr.restartAt(offset)
 		}
-		if err := p.log.AssignEpoch(leaderEpoch, offset); err != nil {
-			return err
-		}
-		p.withLeaderLock(func(p *Partition) {
-			if p.isr.leaderEpoch == leaderEpoch {
-				p.isr.restartAt(offset)
-			}
-		})
-		p.watchers.wake(nil)
-		return nil
 	})
+	p.watchers.wake(nil)
+	return nil
 }
 
 // AdvanceCopyStart raises the log start offset to the source's, or to the high watermark if that is
@@ -173,21 +180,23 @@ func (p *Partition) ReleasedOffset(leaderEpoch int32) int64 {
 // The markers keep the producer's epochs, so they are also valid when a failback copies them to the
 // source.
 func (p *Partition) AbortCopiedTransactions(timestampMs int64, leaderEpoch int32) error {
-	return p.writeCopy(leaderEpoch, func() error {
-		for _, producer := range p.log.ActiveProducers() {
-			if producer.CurrentTxnStartOffset < 0 {
-				continue
-			}
-			abort := protocol.Marker{CoordinatorEpoch: max(producer.CoordinatorEpoch, 0)}
-			marker := protocol.AppendMarker(nil, producer.ProducerID, producer.Epoch, abort, timestampMs)
-			info, err := p.log.Append(marker, leaderEpoch, logstore.OriginCoordinator, -1)
-			if err != nil {
-				return err
-			}
-			p.onLeaderAppend(info.LastOffset+1, leaderEpoch, nil)
+	return p.writeCopy(leaderEpoch, func() error { return p.abortTransactionsLocked(timestampMs, leaderEpoch) })
+}
+
+func (p *Partition) abortTransactionsLocked(timestampMs int64, leaderEpoch int32) error {
+	for _, producer := range p.log.ActiveProducers() {
+		if producer.CurrentTxnStartOffset < 0 {
+			continue
 		}
-		return nil
-	})
+		abort := protocol.Marker{CoordinatorEpoch: max(producer.CoordinatorEpoch, 0)}
+		marker := protocol.AppendMarker(nil, producer.ProducerID, producer.Epoch, abort, timestampMs)
+		info, err := p.log.Append(marker, leaderEpoch, logstore.OriginCoordinator, -1)
+		if err != nil {
+			return err
+		}
+		p.onLeaderAppend(info.LastOffset+1, leaderEpoch, nil)
+	}
+	return nil
 }
 
 // IsSettledAt reports whether this replica leads in leaderEpoch, its log ends at logEnd, at least

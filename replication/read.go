@@ -116,6 +116,9 @@ func (p *Partition) Read(r ReadRequest) (ReadResult, error) {
 	}
 	read, err := p.readLog(&r, end)
 	if err != nil {
+		if p.awaitsRestoredOffset(&r, err) {
+			return result, nil
+		}
 		if errors.Is(err, logstore.ErrCorruptRecords) && r.Isolation != ReadLogEnd && r.Offset < p.ConsumerLogStart() {
 			err = logstore.ErrOffsetOutOfRange
 		}

@@ -89,6 +89,9 @@ func (m *Machine) createTopic(
 	if r != nil {
 		return nil, r
 	}
+	if r := validateRestoredPartitions(t.Topic, configs, len(assignments)); r != nil {
+		return nil, r
+	}
 	if r := v.reservePartitions(t.Topic, 0, assignments); r != nil {
 		return nil, r
 	}

@@ -208,6 +208,15 @@ func validateNewMirrorState(image *metadata.Image, topic string, configs map[str
 	return checkMirrorPrerequisites(image, mirrorspec.Topic{}, t)
 }
 
+// validateRestoredPartitions checks that a new topic's restore, if any, has offsets for exactly its partitions.
+func validateRestoredPartitions(topic string, configs map[string]string, partitions int) *apiError {
+	if t, _ := mirrorspec.ParseTopic(configs); t.Restore != nil && len(t.Restore.Ends) != partitions {
+		return protocol.NewAPIError(kerr.InvalidConfig, "The restore of topic %s has offsets for %d of %d partitions.",
+			topic, len(t.Restore.Ends), partitions)
+	}
+	return nil
+}
+
 // parseMirrorState parses the requested mirror configs of a topic. configs has no other keys.
 func parseMirrorState(topic string, configs map[string]string) (mirrorspec.Topic, *apiError) {
 	t, err := mirrorspec.ParseTopic(configs)

@@ -60,11 +60,12 @@ func (r *Restore) Remedy(topic string) string {
 }
 
 func (r *Restore) equal(other *Restore) bool {
-	return r == other || r.SameAttempt(other) && r.hasBoundsOf(other) && r.Command == other.Command &&
+	return r == other || r.SameAttempt(other) && r.HasBoundsOf(other) && r.Command == other.Command &&
 		r.AwaitsOffsets == other.AwaitsOffsets
 }
 
-func (r *Restore) hasBoundsOf(other *Restore) bool {
+// HasBoundsOf reports whether r and other have the same Starts and Ends.
+func (r *Restore) HasBoundsOf(other *Restore) bool {
 	return slices.Equal(r.Starts, other.Starts) && slices.Equal(r.Ends, other.Ends)
 }
 
@@ -105,7 +106,7 @@ func validateRestoreChange(old, next Topic) error {
 		return errors.New("the topic belongs to another restore")
 	case next.State == Stopped && old.Restore.AwaitsOffsets:
 		return errors.New("the offsets of the topic's groups are not restored yet")
-	case next.State == Restoring && (next.Restore.AwaitsOffsets || !old.Restore.hasBoundsOf(next.Restore)):
+	case next.State == Restoring && (next.Restore.AwaitsOffsets || !old.Restore.HasBoundsOf(next.Restore)):
 		return fmt.Errorf("%s %s", AlreadyInState, old.State)
 	}
 	return nil
@@ -115,6 +116,8 @@ func validateRestoreChange(old, next Topic) error {
 // any number of complete v2 batches with the offsets and producer IDs of the source.
 type RestoreAppend struct {
 	TopicID TopicID
+	// StartedMs is that of the Restore for which the batches are meant.
+	StartedMs int64
 	// From is the log end offset that the batches continue. If the log ends elsewhere, nothing is appended.
 	// In either case the response's BaseOffset is the committed log end offset.
 	From int64
@@ -123,11 +126,12 @@ type RestoreAppend struct {
 	Final bool
 }
 
-const restoreAppendBytes = 16 + 8 + 1
+const restoreAppendBytes = 16 + 8 + 8 + 1
 
-// Encode returns the topic ID, From as a big-endian int64, and Final as one byte.
+// Encode returns the topic ID, StartedMs and From as big-endian int64s, and Final as one byte.
 func (a RestoreAppend) Encode() []byte {
-	data := binary.BigEndian.AppendUint64(a.TopicID[:], uint64(a.From))
+	data := binary.BigEndian.AppendUint64(a.TopicID[:], uint64(a.StartedMs))
+	data = binary.BigEndian.AppendUint64(data, uint64(a.From))
 	if a.Final {
 		return append(data, 1)
 	}
@@ -140,8 +144,9 @@ func ParseRestoreAppend(data []byte) (a RestoreAppend, ok bool) {
 		return a, false
 	}
 	return RestoreAppend{
-		TopicID: TopicID(data),
-		From:    int64(binary.BigEndian.Uint64(data[len(a.TopicID):])),
-		Final:   data[restoreAppendBytes-1] == 1,
+		TopicID:   TopicID(data),
+		StartedMs: int64(binary.BigEndian.Uint64(data[len(a.TopicID):])),
+		From:      int64(binary.BigEndian.Uint64(data[len(a.TopicID)+8:])),
+		Final:     data[restoreAppendBytes-1] == 1,
 	}, true
 }

@@ -181,7 +181,7 @@ func (m *Manager) applyTopic(image *metadata.Image, t *metadata.Topic) (changed 
 	old := m.topics[t.Name]
 	delete(m.topics, t.Name)
 	spec, err := replication.MirrorState(image, t.Name)
-	if spec == nil {
+	if spec == nil || spec.State == mirrorspec.Restoring { // The client of a restore does the leader's work.
 		return old != nil
 	}
 	previous := map[*replication.Partition]*partition{}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"minikafka/config"
+	"minikafka/controller/fsm"
 	"minikafka/health"
 	"minikafka/logstore"
 	"minikafka/metadata"
@@ -153,6 +154,7 @@ func (m *Monitor) Snapshot(ctx context.Context) *health.Snapshot {
 	clusterMinISR := configuredMinISR(image, metadata.Resource{Type: metadata.ResourceBroker}, defaultMinISR)
 	for t := range image.Topics() {
 		minISR := configuredMinISR(image, metadata.Resource{Type: metadata.ResourceTopic, Name: t.Name}, clusterMinISR)
+		isRestoring := fsm.TopicRestore(image, t.Name) != nil
 		for i := range t.Partitions {
 			p := &t.Partitions[i]
 			exempt := p.ExemptReplicas()
@@ -162,15 +164,16 @@ func (m *Monitor) Snapshot(ctx context.Context) *health.Snapshot {
 				}
 			}
 			s.Partitions.Add(&health.Partition{
-				Topic:    t.Name,
-				Index:    int32(i),
-				Leader:   p.Leader,
-				Replicas: p.Replicas,
-				ISR:      p.ISR,
-				Adding:   p.Adding,
-				MinISR:   minISR,
-				Exempt:   exempt,
-				Offline:  image.ReplicasInOfflineDirs(p),
+				Topic:     t.Name,
+				Index:     int32(i),
+				Leader:    p.Leader,
+				Replicas:  p.Replicas,
+				ISR:       p.ISR,
+				Adding:    p.Adding,
+				MinISR:    minISR,
+				Exempt:    exempt,
+				Offline:   image.ReplicasInOfflineDirs(p),
+				Restoring: isRestoring,
 			})
 		}
 	}

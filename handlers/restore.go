@@ -1,0 +1,128 @@
+package handlers
+
+import (
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/controller/fsm"
+	"minikafka/groupcoord"
+	"minikafka/internal/mirrorspec"
+	"minikafka/internal/privatetag"
+	"minikafka/internal/topics"
+	"minikafka/metadata"
+	"minikafka/protocol"
+	"minikafka/replication"
+)
+
+// This file implements the private tags with which a client restores a topic (ADR 0040). Each needs the ACLs of
+// its API and also AlterConfigs on the cluster, because it bypasses checks that bind other clients.
+
+func findRestoreTag(tags *kmsg.Tags, tag uint32) (value []byte, found bool) {
+	tags.Each(func(key uint32, v []byte) {
+		if key == tag {
+			value, found = v, true
+		}
+	})
+	return value, found
+}
+
+// handleRestoreAppend serves a Produce request with privatetag.RestoreAppend. It responds as to acks=all.
+func (h *Handlers) handleRestoreAppend(r *Request, req *kmsg.ProduceRequest, tag []byte) Result {
+	if req.Acks == 0 {
+		return Result{CloseErr: ErrInvalidAcks}
+	}
+	c := produceCall{
+		h: h, request: r, resp: newProduceResponse(req), version: req.Version, acks: -1,
+		endpoints: r.endpointResolver(), image: h.Image(),
+	}
+	c.resp.UnknownTags.Set(privatetag.RestoreAppend, []byte{})
+	if err := c.appendRestored(req, tag); err != nil {
+		if errors.Is(err, protocol.ErrUndecodable) { // The message names the batch; the table's code would hide it.
+			err = protocol.NewAPIError(kerr.InvalidRecord, "%v", err)
+		}
+		for t := range c.resp.Topics {
+			for p := range c.resp.Topics[t].Partitions {
+				entry := &c.resp.Topics[t].Partitions[p]
+				c.failPartition(entry, err)
+				entry.ErrorMessage = new(err.Error())
+			}
+		}
+	}
+	wait := r.chargeProduceQuota()
+	if len(c.pending) > 0 {
+		return Result{Delayed: c.newDelayedProduce(time.Duration(req.TimeoutMillis) * time.Millisecond), Throttle: wait}
+	}
+	return Result{Response: c.resp, Throttle: wait}
+}
+
+func (c *produceCall) appendRestored(req *kmsg.ProduceRequest, tag []byte) error {
+	header, ok := mirrorspec.ParseRestoreAppend(tag)
+	switch {
+	case !c.request.authorizeCluster(opAlterConfigs):
+		return kerr.ClusterAuthorizationFailed
+	case !ok || len(req.Topics) != 1 || len(req.Topics[0].Partitions) != 1 || req.TransactionID != nil:
+		return kerr.InvalidRequest
+	}
+	requested, entry := &req.Topics[0].Partitions[0], &c.resp.Topics[0].Partitions[0]
+	topic, err := c.resolveTopic(&c.resp.Topics[0])
+	if err := checkPartitionExists(topic, err, requested.Partition); err != nil {
+		return err
+	}
+	partition := c.h.Partitions.Partition(topic.Name, requested.Partition)
+	switch {
+	case partition == nil:
+		return replication.ErrNotLeader
+	case partition.TopicID() != metadata.UUID(header.TopicID):
+		return ErrUnknownTopicID
+	}
+	var logEnd int64
+	var leaderEpoch int32
+	if topic.Name == topics.Locks && len(requested.Records) == 0 {
+		// The offsets of this topic are fencing tokens, which must not repeat after a restore.
+		logEnd, leaderEpoch, err = partition.SkipOffsets(header.From)
+	} else {
+		logEnd, leaderEpoch, err = partition.AppendRestored(replication.RestoreRequest{
+			RestoreAppend: header,
+			Batches:       requested.Records,
+			Decompression: protocol.NewDecompressionBudget(c.request.Size),
+		})
+	}
+	if err != nil {
+		return err
+	}
+	entry.BaseOffset = logEnd
+	pending := pendingCommit{partition, entry, logEnd - 1, leaderEpoch}
+	done, err := c.checkPending(&pending)
+	if !done {
+		c.pending = append(c.pending, pending)
+	}
+	return err
+}
+
+// awaitsRestoredOffsets reports whether the offsets of a topic's groups are still to be restored.
+func awaitsRestoredOffsets(image *metadata.Image, topic string) bool {
+	restore := fsm.TopicRestore(image, topic)
+	return restore != nil && restore.AwaitsOffsets
+}
+
+// markRestoredCommit sets commit.IsRestore if the request has privatetag.RestoreOffsets. It returns an error if
+// such a request is not authorized, or if it is so late that it could move a running group back.
+func (h *Handlers) markRestoredCommit(r *Request, req *kmsg.OffsetCommitRequest, commit *groupcoord.Commit) *kerr.Error {
+	if _, commit.IsRestore = findRestoreTag(&req.UnknownTags, privatetag.RestoreOffsets); !commit.IsRestore {
+		return nil
+	}
+	image := h.Image()
+	switch {
+	case !r.authorizeCluster(opAlterConfigs):
+		return kerr.ClusterAuthorizationFailed
+	case slices.ContainsFunc(commit.Topics, func(t kmsg.OffsetCommitRequestTopic) bool {
+		return !awaitsRestoredOffsets(image, t.Topic)
+	}):
+		return kerr.PolicyViolation
+	}
+	return nil
+}

@@ -1,0 +1,250 @@
+package replication
+
+import (
+	"errors"
+	"fmt"
+
+	"minikafka/internal/mirrorspec"
+	"minikafka/logstore"
+	"minikafka/protocol"
+)
+
+// This file appends the batches of a restore (ADR 0040).
+//
+// Invariants:
+//   - The log is a prefix of the source's, because a request is applied only at the log end offset that it
+//     names, under diskMu. A retry, a delayed request and a second command therefore append nothing twice.
+//   - The log has an offset gap only if its topic is compacted, and never at its end. Recovery and the
+//     scrubber report other gaps as lost records, so empty batches fill them.
+//   - No batch has a producer ID that this cluster can issue.
+
+// maxFilledOffsets limits the gaps that one request fills, because each 2^31 offsets start a segment.
+const maxFilledOffsets = 32 * protocol.MaxFillerOffsets
+
+var (
+	errNotRestoring = fmt.Errorf("%w: this restore of the topic is not in progress", ErrReadOnly)
+	// errStartNotReplicated is the retriable result for an empty log. The high watermark cannot show that the
+	// followers have moved to its start offset.
+	errStartNotReplicated = fmt.Errorf("%w: the followers have not confirmed the log start offset yet",
+		ErrNotEnoughReplicasAfterAppend)
+)
+
+// RestoreRequest holds the parameters of AppendRestored.
+type RestoreRequest struct {
+	mirrorspec.RestoreAppend
+	Batches       []byte // Modified in place.
+	Decompression *protocol.DecompressionBudget
+}
+
+// restoredBounds returns the log start and end offsets after the restore, if one is in progress.
+func (r *replicaRole) restoredBounds(partition int32) (start, end int64, ok bool) {
+	if r.mirror == nil {
+		return 0, 0, false
+	}
+	return r.mirror.Restore.Bounds(partition)
+}
+
+// AppendRestored validates the batches of a restore and appends them if they continue the log. It returns the
+// log end offset, which the caller must report only once CheckCommitted confirms it in leaderEpoch. It fails
+// with ErrReadOnly if the topic is not being restored, and otherwise like Append.
+func (p *Partition) AppendRestored(r RestoreRequest) (logEnd int64, leaderEpoch int32, err error) {
+	role := p.role.Load()
+	if err := role.checkLeader(-1); err != nil {
+		return 0, 0, err
+	}
+	start, end, ok := role.restoredBounds(p.tp.Partition)
+	if !ok || role.mirror.Restore.StartedMs != r.StartedMs {
+		return 0, 0, errNotRestoring
+	}
+	if p.log.WritesBlocked() || p.isDraining() {
+		return 0, 0, errDirStalled
+	}
+	w := restoreWriter{
+		RestoreRequest: r, p: p, spec: role.mirror, leaderEpoch: role.leaderEpoch, start: start, end: end,
+		isCompacted: p.config.Load().log.CleanupCompact,
+	}
+	if err := w.localize(); err != nil { // This holds no lock, because decompression is slow.
+		return 0, 0, err
+	}
+	err = p.writeCopy(role.leaderEpoch, func() error {
+		err := w.write()
+		logEnd = p.log.LogEndOffset()
+		return err
+	})
+	switch {
+	case errors.Is(err, ErrFencedLeaderEpoch): // Produce has no such error.
+		err = ErrNotLeader
+	case err == nil && r.Final && start > 0 && logEnd == start && !p.IsSettledAt(logEnd, role.leaderEpoch):
+		err = errStartNotReplicated
+	}
+	return logEnd, role.leaderEpoch, err
+}
+
+// restoreWriter applies one RestoreRequest in one leader epoch.
+type restoreWriter struct {
+	RestoreRequest
+	p           *Partition
+	spec        *mirrorspec.Topic
+	leaderEpoch int32
+	start, end  int64 // See restoredBounds.
+	isCompacted bool
+}
+
+// localize validates the request, and sets the leader epoch and the local producer ID of each batch.
+func (w *restoreWriter) localize() error {
+	if w.From < 0 {
+		return fmt.Errorf("%w: invalid log end offset %d", protocol.ErrInvalidRecord, w.From)
+	}
+	// The local topic ID is new, so the mask differs from every mask that the source's IDs have been through.
+	mask := mirrorspec.NewProducerIDMask(w.spec.SourceTopicID, mirrorspec.TopicID(w.p.topicID))
+	maxRecordBytes := w.p.config.Load().log.MaxDecompressedMessageBytes
+	next, filled := w.From, int64(0)
+	for rest := w.Batches; len(rest) > 0; {
+		b, after, err := protocol.NextBatch(rest)
+		if err != nil {
+			return fmt.Errorf("invalid batch after offset %d: %w", next-1, err)
+		}
+		if err := protocol.ValidateStored(b, maxRecordBytes, w.Decompression); err != nil {
+			return fmt.Errorf("invalid batch at offset %d: %w", b.BaseOffset(), err)
+		}
+		// Only the first batch of the log may contain the log start offset.
+		if b.BaseOffset() < next && next != w.start || b.LastOffset() < next || b.NextOffset() > w.end {
+			return fmt.Errorf("%w: the batch with the offsets %d to %d is outside the remaining range %d to %d",
+				protocol.ErrInvalidRecord, b.BaseOffset(), b.LastOffset(), next, w.end-1)
+		}
+		if !w.isCompacted {
+			filled += max(b.BaseOffset()-next, 0)
+		}
+		if id := mask.Map(b.ProducerID()); mirrorspec.IsIssuableProducerID(id) {
+			b.SetProducerID(id | mirrorspec.ReturnedProducerFlag)
+		} else if b.HasProducerID() {
+			b.SetProducerID(id)
+		}
+		b.SetLeaderEpoch(w.leaderEpoch)
+		next, rest = b.NextOffset(), after
+	}
+	if w.Final {
+		filled += max(w.end-next, 0)
+	}
+	if filled > maxFilledOffsets {
+		return fmt.Errorf("%w: %d offsets have no batch, but at most %d can be skipped; "+
+			"restore the topic with cleanup.policy=compact", protocol.ErrInvalidRecord, filled, int64(maxFilledOffsets))
+	}
+	return nil
+}
+
+// write applies the request. The caller holds diskMu exclusively.
+func (w *restoreWriter) write() error {
+	p := w.p
+	switch role := p.role.Load(); {
+	case !role.soleReplica && p.underMinISR():
+		return ErrNotEnoughReplicas
+	case role.awaitsPeer:
+		return errAwaitingPeer
+	}
+	if err := w.establishStart(); err != nil {
+		return err
+	}
+	if p.log.LogEndOffset() == w.From {
+		if err := w.appendBatches(); err != nil {
+			return err
+		}
+		if w.Final {
+			if err := w.fillTo(w.end); err != nil {
+				return err
+			}
+		}
+	}
+	if !w.Final || p.log.LogEndOffset() < w.end {
+		return nil
+	}
+	return p.abortTransactionsLocked(w.spec.SinceMs, w.leaderEpoch)
+}
+
+// establishStart moves the log to its start offset. Every request does so, because a new leader may not have
+// followed the previous one there.
+func (w *restoreWriter) establishStart() error {
+	if w.p.log.LogEndOffset() >= w.start {
+		return nil
+	}
+	return w.p.restartLocked(w.start, w.leaderEpoch)
+}
+
+// appendBatches appends the batches in as few writes as possible. A write ends at a gap that must be filled, and
+// before its offsets would exceed the 32-bit range of a segment.
+func (w *restoreWriter) appendBatches() error {
+	for rest := w.Batches; len(rest) > 0; {
+		first := protocol.Batch(rest)
+		if !w.isCompacted {
+			if err := w.fillTo(first.BaseOffset()); err != nil {
+				return err
+			}
+		}
+		size, next := first.Size(), first.NextOffset()
+		for size < len(rest) {
+			b := protocol.Batch(rest[size:])
+			if b.BaseOffset() > next && !w.isCompacted || b.NextOffset()-first.BaseOffset() > protocol.MaxFillerOffsets {
+				break
+			}
+			size, next = size+b.Size(), b.NextOffset()
+		}
+		if err := w.p.appendCopiedLocked(rest[:size], w.leaderEpoch); err != nil {
+			return err
+		}
+		rest = rest[size:]
+	}
+	return nil
+}
+
+// fillTo appends empty batches until the log ends at offset or later.
+func (w *restoreWriter) fillTo(offset int64) error {
+	for end := w.p.log.LogEndOffset(); end < offset; end = w.p.log.LogEndOffset() {
+		filler := protocol.AppendFiller(nil, end, min(offset-end, protocol.MaxFillerOffsets), w.leaderEpoch)
+		if err := w.p.appendCopiedLocked(filler, w.leaderEpoch); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// SkipOffsets moves the log end offset of a writable topic toward offset, by at most one empty batch. Its results
+// are those of AppendRestored.
+func (p *Partition) SkipOffsets(offset int64) (logEnd int64, leaderEpoch int32, err error) {
+	role := p.role.Load()
+	if err := role.checkLeader(-1); err != nil {
+		return 0, 0, err
+	}
+	if logEnd = p.log.LogEndOffset(); logEnd >= offset {
+		return logEnd, role.leaderEpoch, nil
+	}
+	filler := protocol.AppendFiller(nil, 0, min(offset-logEnd, protocol.MaxFillerOffsets), role.leaderEpoch)
+	result, err := p.Append(AppendRequest{Batch: filler, Acks: -1, Internal: true})
+	return result.LastOffset + 1, result.LeaderEpoch, err
+}
+
+// awaitsRestoredOffset reports whether err means only that the restore has not reached a consumer's offset yet.
+// The consumer must wait, because OFFSET_OUT_OF_RANGE would reset its position.
+func (p *Partition) awaitsRestoredOffset(r *ReadRequest, err error) bool {
+	start, end, ok := p.role.Load().restoredBounds(p.tp.Partition)
+	return ok && r.Isolation != ReadLogEnd && start <= r.Offset && r.Offset <= end &&
+		errors.Is(err, logstore.ErrOffsetOutOfRange)
+}
+
+// listRestoredOffset implements ListOffset for a consumer while the log is being restored. It returns the offsets
+// of the complete log, so that the result does not depend on the restore's progress. They have no leader
+// epoch, because a consumer would take one for evidence of a truncation after the next election.
+func (p *Partition) listRestoredOffset(r ListOffsetsRequest, start, end int64) (logstore.TimestampedOffset, error) {
+	found, err := p.listOffset(r)
+	switch {
+	case err != nil:
+	case r.Timestamp == TimestampLatest:
+		found.Offset, found.LeaderEpoch = max(found.Offset, end), -1
+	case r.Timestamp == TimestampEarliest, r.Timestamp == TimestampEarliestLocal:
+		found.Offset, found.LeaderEpoch = max(found.Offset, start), -1
+	case r.Timestamp == TimestampMax, r.Timestamp >= 0 && found.Offset < 0:
+		if p.readLimit(r.Isolation) < end {
+			return logstore.TimestampedOffset{Offset: -1, Timestamp: -1, LeaderEpoch: -1}, ErrOffsetNotAvailable
+		}
+	}
+	return found, err
+}
