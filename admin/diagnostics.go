@@ -10,6 +10,8 @@ import (
 
 	"minikafka/health"
 	"minikafka/internal/humanize"
+	"minikafka/internal/kclient"
+	"minikafka/internal/mirrorspec"
 	"minikafka/internal/topics"
 )
 
@@ -21,13 +23,36 @@ type Finding struct {
 }
 
 // DiagnoseTopic returns the conditions that block a topic's clients: offline partitions, unavailable
-// logs, ISRs below min.insync.replicas, and open transactions. It returns ErrNotFound for an unknown topic.
+// logs, ISRs below min.insync.replicas, open transactions and an incomplete restore. It returns ErrNotFound for
+// an unknown topic.
 func (c *Cluster) DiagnoseTopic(ctx context.Context, name string) ([]Finding, error) {
 	t, err := c.FindTopic(ctx, name)
 	if err != nil {
 		return nil, err
 	}
-	return c.diagnosePartitions(ctx, kadm.TopicDetails{t.Topic: t}, func(string, int32) bool { return true })
+	findings, err := c.diagnosePartitions(ctx, kadm.TopicDetails{t.Topic: t}, func(string, int32) bool { return true })
+	return append(c.diagnoseRestore(ctx, t), findings...), err
+}
+
+// diagnoseRestore returns a finding if the topic's restore is incomplete. A principal that may not describe the
+// topic's configs gets none, and sees the state in the cluster's health.
+func (c *Cluster) diagnoseRestore(ctx context.Context, t kadm.TopicDetail) []Finding {
+	configs, _ := kclient.DescribeResource(ctx, c.raw, kclient.ConfigQuery{
+		Resource: kclient.TopicResource(t.Topic), Keys: mirrorspec.TopicKeys(len(t.Partitions)),
+	})
+	spec, _ := mirrorspec.ParseTopic(configs.Values())
+	if spec.State != mirrorspec.Restoring {
+		return nil
+	}
+	cause := "Its restore started at " + time.UnixMilli(spec.Restore.StartedMs).UTC().Format(time.RFC3339) +
+		" and is not complete. Its offsets are those that it will have afterwards."
+	if spec.Restore.AwaitsOffsets {
+		cause += " Consumers cannot fetch their committed offsets until those are restored."
+	}
+	return []Finding{{
+		t.Topic + " is being restored: produce requests fail", cause,
+		"Wait for the restore; " + spec.Restore.Remedy(t.Topic) + ".",
+	}}
 }
 
 // diagnosePartitions diagnoses the partitions for which include returns true.

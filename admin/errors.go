@@ -134,5 +134,6 @@ func ProduceError(err error) error {
 		return err
 	}
 	return Errorf(err, "the topic is read-only, because it is a mirror's copy or is frozen for a switch-over; "+
-		"write to the other cluster, or make it writable with minikafka mirror promote, failover or unfreeze")
+		"write to the other cluster, or make it writable with minikafka mirror promote, failover or unfreeze. "+
+		"If it is being restored instead, minikafka topic show says so")
 }

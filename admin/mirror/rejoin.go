@@ -324,6 +324,9 @@ func pairStoppedTopics(mirror string, remote []*topic, local *snapshot, named bo
 					s.name, s.spec.State)
 			}
 		case t == nil: // The sync task creates the topic.
+		case t.hasState(mirrorspec.Restoring):
+			return nil, admin.Errorf(admin.ErrRejected,
+				"topic %s is being restored in this cluster; delete it, or select the other topics with --topic", t.name)
 		case !s.isCopyOf(t):
 			return nil, admin.Errorf(admin.ErrRejected,
 				"topic %s was recreated in this cluster after the failover; delete it, or select the other topics with --topic",

@@ -163,6 +163,8 @@ func (l *link) planTopics(ctx context.Context, local *snapshot) (*topicPlan, err
 		case isSkipped && reason != "":
 			plan.skipped = append(plan.skipped, fmt.Sprintf("source topic %s is skipped: %s", t.name, reason))
 		case isSkipped:
+		case local.topics[name] != nil && local.topics[name].hasState(mirrorspec.Restoring):
+			clashes = append(clashes, name+" (being restored)")
 		case local.topics[name] != nil && local.topics[name].spec.State.IsCopy():
 			clashes = append(clashes, fmt.Sprintf("%s (a copy in mirror %s)", name, local.topics[name].spec.Mirror))
 		case local.topics[name] != nil:
@@ -261,6 +263,8 @@ func (t *topic) allows(op kmsg.ACLOperation) bool {
 func (l *link) skips(t *topic, source, local *snapshot) (isSkipped bool, reason string) {
 	isPrefixedCopy := t.spec.Mirror != "" && t.spec.SourceTopic != t.name
 	switch {
+	case t.hasState(mirrorspec.Restoring):
+		return true, "it is being restored, and is copied once that is complete"
 	case t.isCopyOf(local.topics[t.spec.SourceTopic]) &&
 		(l.def.Prefix == "" || t.spec.State.IsCopy() || isPrefixedCopy):
 		return true, ""

@@ -68,5 +68,5 @@ func (r *Report) Err() error {
 	if len(r.Conflicts) == 0 {
 		return nil
 	}
-	return admin.Errorf(admin.ErrRejected, "nothing was restored: %s", strings.Join(r.Conflicts, "\n"))
+	return admin.Errorf(admin.ErrRejected, "cannot restore: %s", strings.Join(r.Conflicts, "\n"))
 }

@@ -120,6 +120,8 @@ type Options struct {
 	BytesPerSecond int64
 	// Timeout is the time for which a request is retried. Zero means 5 minutes.
 	Timeout time.Duration
+	// Flags holds the command-line flags for these options. It continues Contents.Command.
+	Flags string
 	// BeforeCreate, if not nil, is called by Plan.Run before it creates or resumes any topic, for example to
 	// apply ACLs. A rerun calls it again.
 	BeforeCreate func(context.Context, *Plan) error

@@ -268,6 +268,8 @@ func (f *migrationChecker) checkMirrorStates(topics []kmsg.DescribeConfigsRespon
 		switch t, err := mirrorspec.ParseTopic(configs); {
 		case err != nil:
 			f.reportBlocker("topic %s has an unknown mirror state: %v", r.ResourceName, err)
+		case t.State == mirrorspec.Restoring:
+			f.reportBlocker("topic %s is being restored; %s", r.ResourceName, t.Restore.Remedy(r.ResourceName))
 		case t.State.ReadOnly():
 			f.reportBlocker("topic %s is read-only (mirror state %s), which Apache Kafka does not enforce: "+
 				"make it writable with `minikafka mirror promote` or `failover`, or delete it", r.ResourceName, t.State)

@@ -1,0 +1,188 @@
+package restore
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/admin"
+	"minikafka/internal/kclient"
+	"minikafka/internal/privatetag"
+)
+
+// maxOffsetsPerCommit keeps a commit below the coordinator's batch size even with the largest offset metadata.
+const maxOffsetsPerCommit = 100
+
+// planGroups assigns the groups' offsets to the topics that await them, and compares the groups with the cluster's.
+func (p *Plan) planGroups(ctx context.Context) error {
+	if p.opts.SkipGroups {
+		return nil
+	}
+	awaiting := map[string]*topicRestore{}
+	for _, t := range p.topics {
+		// Once consumers can fetch the offsets they may commit newer ones, which must not be replaced.
+		if t.Action == Create || t.Action == Resume && t.spec.Restore.AwaitsOffsets {
+			awaiting[t.SourceName] = t
+		}
+	}
+	for i := range p.contents.Groups {
+		if plan := assignOffsets(&p.contents.Groups[i], awaiting); plan.Offsets > 0 {
+			p.Groups = append(p.Groups, plan)
+		}
+	}
+	if len(p.Groups) == 0 {
+		return nil
+	}
+	slices.SortFunc(p.Groups, func(a, b *GroupPlan) int { return strings.Compare(a.Name, b.Name) })
+	existing := map[string]admin.Group{}
+	err := p.cluster.retry(ctx, func(ctx context.Context) error {
+		// A group that is missing here is detected when its offsets are committed.
+		groups, err := admin.NewCluster(p.cluster.client).GroupSummaries(ctx)
+		for _, g := range groups {
+			existing[g.Name] = g
+		}
+		return err
+	})
+	for _, g := range p.Groups {
+		if found, ok := existing[g.Name]; ok {
+			p.compareGroup(g, found)
+		}
+	}
+	return err
+}
+
+// assignOffsets adds the group's offsets to the topics, clamped to their logs. An offset outside a log would make
+// the consumer apply auto.offset.reset, which can skip records.
+func assignOffsets(g *Group, topics map[string]*topicRestore) *GroupPlan {
+	plan := &GroupPlan{Name: g.Name, IsShare: g.IsShare}
+	byTopic := map[*topicRestore][]GroupOffset{}
+	for _, o := range g.Offsets {
+		t := topics[o.Topic]
+		if t == nil || o.Offset < 0 || o.Partition < 0 || int(o.Partition) >= len(t.Partitions) {
+			continue
+		}
+		partition := t.Partitions[o.Partition]
+		if clamped := min(max(o.Offset, partition.Start), partition.End); clamped != o.Offset {
+			o.Offset = clamped
+			plan.Clamped++
+		}
+		plan.Offsets++
+		byTopic[t] = append(byTopic[t], o)
+	}
+	for t, offsets := range byTopic {
+		t.offsets = append(t.offsets, Group{g.Name, g.IsShare, offsets})
+	}
+	return plan
+}
+
+func (p *Plan) compareGroup(g *GroupPlan, existing admin.Group) {
+	g.Active = existing.State != "Empty" && existing.State != "Dead"
+	switch {
+	case strings.EqualFold(existing.Type, "share") != g.IsShare:
+		p.Conflicts = append(p.Conflicts, fmt.Sprintf(
+			"group %s exists with the type %s and cannot take the restored offsets; delete it, or add --skip-groups",
+			g.Name, existing.Type))
+	case g.Active && g.IsShare:
+		p.Conflicts = append(p.Conflicts, activeShareGroupMessage(g.Name))
+	case g.Active:
+		p.Warnings = append(p.Warnings, fmt.Sprintf(
+			"group %s has members; they start at the restored offsets when they are assigned the restored partitions, "+
+				"but restart a member that still holds partitions of a deleted topic with the same name", g.Name))
+	}
+}
+
+func activeShareGroupMessage(group string) string {
+	return fmt.Sprintf("share group %s has members, so its start offsets cannot be set and it would skip records; "+
+		"stop its consumers, or add --skip-groups", group)
+}
+
+// commitGroups commits the offsets of a topic that awaits them.
+func (p *Plan) commitGroups(ctx context.Context, t *topicRestore) error {
+	for _, g := range t.offsets {
+		for offsets := range slices.Chunk(g.Offsets, maxOffsetsPerCommit) {
+			switch err := p.commitOffsets(ctx, t, Group{g.Name, g.IsShare, offsets}); {
+			case errors.Is(err, kerr.NonEmptyGroup):
+				return admin.Errorf(kerr.NonEmptyGroup, "%s", activeShareGroupMessage(g.Name))
+			case admin.IsAuthorizationError(err):
+				return admin.Errorf(err, "the offsets of group %s need the Read ACL on the group and the topic; "+
+					"grant it, or add --skip-groups", g.Name)
+			case errors.Is(err, errUnavailable), errors.Is(err, kerr.PolicyViolation):
+				return fmt.Errorf("failed to commit the offsets of group %s: %w", g.Name, err)
+			case err != nil:
+				return fmt.Errorf("failed to commit the offsets of group %s, which --skip-groups omits: %w", g.Name, err)
+			}
+		}
+	}
+	return nil
+}
+
+func (p *Plan) commitOffsets(ctx context.Context, t *topicRestore, g Group) error {
+	commit := t.target.commitOffsets
+	if g.IsShare {
+		commit = t.target.alterShareOffsets
+	}
+	attempt := func(ctx context.Context) error { return commit(ctx, g) }
+	err := p.cluster.retry(ctx, attempt)
+	if !errors.Is(err, kerr.OffsetMetadataTooLarge) {
+		return err
+	}
+	p.warnf("group %s is restored without the metadata of its offsets in topic %s, which exceeds "+
+		"offset.metadata.max.bytes", g.Name, t.Name)
+	for i := range g.Offsets {
+		g.Offsets[i].Metadata = ""
+	}
+	return p.cluster.retry(ctx, attempt)
+}
+
+// commitOffsets commits without leader epochs, which belong to the source's log.
+func (t *target) commitOffsets(ctx context.Context, g Group) error {
+	entry := kmsg.OffsetCommitRequestTopic{Topic: t.name, TopicID: t.id}
+	for _, o := range g.Offsets {
+		partition := kmsg.NewOffsetCommitRequestTopicPartition()
+		partition.Partition, partition.Offset, partition.Metadata = o.Partition, o.Offset, &o.Metadata
+		entry.Partitions = append(entry.Partitions, partition)
+	}
+	req := kmsg.NewPtrOffsetCommitRequest()
+	req.Group, req.Topics = g.Name, []kmsg.OffsetCommitRequestTopic{entry}
+	req.UnknownTags.Set(privatetag.RestoreOffsets, []byte{})
+	resp, err := kclient.Send(ctx, t.cluster.client, req)
+	if err != nil {
+		return err
+	}
+	for _, topic := range resp.Topics {
+		for _, partition := range topic.Partitions {
+			err = cmp.Or(err, kclient.ResponseError(partition.ErrorCode, nil))
+		}
+	}
+	return err
+}
+
+func (t *target) alterShareOffsets(ctx context.Context, g Group) error {
+	entry := kmsg.AlterShareGroupOffsetsRequestTopic{Topic: t.name}
+	for _, o := range g.Offsets {
+		entry.Partitions = append(entry.Partitions,
+			kmsg.AlterShareGroupOffsetsRequestTopicPartition{Partition: o.Partition, StartOffset: o.Offset})
+	}
+	req := kmsg.NewPtrAlterShareGroupOffsetsRequest()
+	req.GroupID, req.Topics = g.Name, []kmsg.AlterShareGroupOffsetsRequestTopic{entry}
+	resp, err := kclient.Send(ctx, kclient.WithTimeout(t.cluster.client, appendTimeout), req)
+	if err != nil {
+		return err
+	}
+	err = kclient.ResponseError(resp.ErrorCode, resp.ErrorMessage)
+	for _, topic := range resp.Topics {
+		for _, partition := range topic.Partitions {
+			err = cmp.Or(err, kclient.ResponseError(partition.ErrorCode, partition.ErrorMessage))
+		}
+		if err == nil && topic.TopicID != t.id { // The coordinator has resolved the name with stale metadata.
+			err = kerr.UnknownTopicID
+		}
+	}
+	return err
+}
