@@ -1,0 +1,273 @@
+package objstore
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/base64"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io"
+	"net"
+	"net/http"
+	"net/url"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/minio/minio-go/v7"
+	"github.com/minio/minio-go/v7/pkg/credentials"
+	"github.com/minio/minio-go/v7/pkg/s3utils"
+)
+
+const (
+	awsEndpoint = "https://s3.amazonaws.com"
+	// maxS3Attempts makes a request outlast about ten seconds of errors, with the client's backoff.
+	maxS3Attempts = 16
+	// maxReadAttempts applies to a response body that ends early, which the client does not retry.
+	maxReadAttempts = 3
+	// credentialsTimeout bounds a request to the instance metadata service, which is unreachable outside AWS.
+	credentialsTimeout = 5 * time.Second
+)
+
+// s3 is a Store whose objects are in a bucket.
+type s3 struct {
+	client   *minio.Client
+	bucket   string
+	prefix   string // Empty, or ends with a slash.
+	endpoint string
+	url      string
+	opts     Options
+}
+
+func openS3(u *url.URL, opts Options) (Store, error) {
+	query, err := url.ParseQuery(u.RawQuery)
+	for name, values := range query {
+		if name != "endpoint" && name != "region" || len(values) > 1 {
+			err = ErrInvalidURL
+		}
+	}
+	s := &s3{bucket: u.Host, opts: opts}
+	switch {
+	case err != nil:
+		return nil, invalidURL("its only parameters are endpoint and region; for credentials, set " +
+			opts.credentialsHint())
+	case s3utils.CheckValidBucketName(s.bucket) != nil || u.Port() != "":
+		return nil, invalidURL("it has no valid bucket name; use s3://BUCKET/PREFIX?endpoint=http://HOST:PORT")
+	case (opts.AccessKeyID == "") != (opts.SecretAccessKey == ""):
+		return nil, invalidURL("the access key ID and the secret access key must be set together")
+	}
+	if prefix := strings.Trim(u.Path, "/"); prefix != "" {
+		s.prefix = prefix + "/"
+	}
+	s.endpoint = cmp.Or(
+		query.Get("endpoint"), os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL"), awsEndpoint)
+	endpoint, err := url.Parse(strings.TrimSuffix(s.endpoint, "/"))
+	if err != nil || endpoint.Scheme != "http" && endpoint.Scheme != "https" ||
+		endpoint.String() != endpoint.Scheme+"://"+endpoint.Host {
+		return nil, invalidURL("the endpoint must have the form http://HOST:PORT or https://HOST:PORT")
+	}
+	s.url = u.String()
+	s.client, err = minio.New(endpoint.Host, &minio.Options{
+		Creds:      newCredentials(opts),
+		Secure:     endpoint.Scheme == "https",
+		Region:     cmp.Or(query.Get("region"), os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION")),
+		MaxRetries: maxS3Attempts,
+	})
+	if err != nil {
+		return nil, invalidURL(err.Error())
+	}
+	return s, nil
+}
+
+// newCredentials returns the credentials in opts, or else those of the environment, the shared credentials file,
+// a web identity, the container or the instance, in this order.
+func newCredentials(opts Options) *credentials.Credentials {
+	if opts.AccessKeyID != "" {
+		return credentials.NewStaticV4(opts.AccessKeyID, opts.SecretAccessKey, "")
+	}
+	providers := []credentials.Provider{&credentials.EnvAWS{}, &credentials.FileAWSCredentials{}}
+	if !strings.EqualFold(os.Getenv("AWS_EC2_METADATA_DISABLED"), "true") ||
+		os.Getenv("AWS_WEB_IDENTITY_TOKEN_FILE")+os.Getenv("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI")+
+			os.Getenv("AWS_CONTAINER_CREDENTIALS_FULL_URI") != "" {
+		providers = append(providers, &credentials.IAM{Client: &http.Client{Timeout: credentialsTimeout}})
+	}
+	return credentials.NewChainCredentials(providers)
+}
+
+func (s *s3) URL() string { return s.url }
+
+// run calls op with the name of key in the bucket. size is the number of bytes that op may transfer.
+func (s *s3) run(ctx context.Context, action, key string, size int64, op func(context.Context, string) error) error {
+	if !isValidKey(key) {
+		return fmt.Errorf("%w %q", ErrInvalidKey, key)
+	}
+	timeout := s.opts.timeout(size)
+	ctx, cancel := context.WithTimeoutCause(ctx, timeout, timeoutError(timeout))
+	defer cancel()
+	err := op(ctx, s.prefix+key)
+	if err != nil && ctx.Err() != nil {
+		return operationError(s, action, key, context.Cause(ctx))
+	}
+	return operationError(s, action, key, s.explainError(err))
+}
+
+// explainError returns err with its category and its fix. It drops the server's message for an authentication
+// error, because that can quote the access key ID or the signed request.
+func (s *s3) explainError(err error) error {
+	if err == nil {
+		return nil
+	}
+	resp, ok := errors.AsType[minio.ErrorResponse](err)
+	if !ok {
+		if request, ok := errors.AsType[*url.Error](err); ok {
+			return fmt.Errorf("%s is unreachable: %s; check the endpoint in the URL", s.endpoint, causeOf(request))
+		}
+		return err
+	}
+	switch resp.Code {
+	case "NoSuchKey":
+		return ErrNotExist
+	case "PreconditionFailed":
+		return ErrExist
+	case "NoSuchBucket":
+		return fmt.Errorf("bucket %s does not exist at %s; create it, or correct the URL", s.bucket, s.endpoint)
+	case "InvalidAccessKeyId", "SignatureDoesNotMatch", "ExpiredToken", "InvalidToken":
+		return fmt.Errorf("%w: the credentials are invalid (%s); check %s", ErrDenied, resp.Code,
+			s.opts.credentialsHint())
+	case "AccessDenied":
+		return fmt.Errorf("%w: the credentials are missing or lack this permission on bucket %s; check %s, "+
+			"and the bucket's name and policy", ErrDenied, s.bucket, s.opts.credentialsHint())
+	case "AuthorizationHeaderMalformed", "PermanentRedirect", "InvalidRegion":
+		return fmt.Errorf("bucket %s is in another region (%s); set ?region= in the URL", s.bucket, resp.Code)
+	case "RequestTimeTooSkewed":
+		return fmt.Errorf("%w: this host's clock differs from that of %s; correct it", ErrDenied, s.endpoint)
+	}
+	if resp.StatusCode == http.StatusInsufficientStorage || strings.Contains(resp.Code, "Quota") {
+		return fmt.Errorf("%w (%s); free space or delete old backups", ErrFull, resp.Code)
+	}
+	if resp.StatusCode == http.StatusUnauthorized || resp.StatusCode == http.StatusForbidden {
+		return fmt.Errorf("%w (%s); check %s", ErrDenied, resp.Code, s.opts.credentialsHint())
+	}
+	return fmt.Errorf("%s responded with status %d, %s: %.200q", s.endpoint, resp.StatusCode, resp.Code, resp.Message)
+}
+
+// causeOf describes a failed request without its URL and addresses.
+func causeOf(request *url.Error) string {
+	if op, ok := errors.AsType[*net.OpError](request); ok {
+		return op.Err.Error()
+	}
+	return request.Err.Error()
+}
+
+func (s *s3) Put(ctx context.Context, key string, data []byte) error {
+	return s.write(ctx, key, data, false)
+}
+
+func (s *s3) Create(ctx context.Context, key string, data []byte) error {
+	err := s.write(ctx, key, data, true)
+	if errors.Is(err, ErrExist) {
+		// A retry after a lost response conflicts with its own first attempt.
+		if existing, getErr := s.Get(ctx, key, 0, int64(len(data))+1); getErr == nil && bytes.Equal(existing, data) {
+			return nil
+		}
+	}
+	return err
+}
+
+func (s *s3) write(ctx context.Context, key string, data []byte, isConditional bool) error {
+	// The server verifies the CRC-32C, which costs far less than a signed SHA-256 of the body.
+	crc := binary.BigEndian.AppendUint32(nil, crc32.Checksum(data, crc32.MakeTable(crc32.Castagnoli)))
+	opts := minio.PutObjectOptions{
+		DisableMultipart:     true,
+		DisableContentSha256: true,
+		UserMetadata:         map[string]string{"X-Amz-Checksum-Crc32c": base64.StdEncoding.EncodeToString(crc)},
+	}
+	if isConditional {
+		opts.SetMatchETagExcept("*")
+	}
+	return s.run(ctx, "write", key, int64(len(data)), func(ctx context.Context, name string) error {
+		_, err := s.client.PutObject(ctx, s.bucket, name, bytes.NewReader(data), int64(len(data)), opts)
+		return err
+	})
+}
+
+func (s *s3) Get(ctx context.Context, key string, offset, length int64) (data []byte, err error) {
+	err = s.run(ctx, "read", key, length, func(ctx context.Context, name string) (err error) {
+		for attempt := 1; ; attempt++ {
+			var isBodyError bool
+			data, isBodyError, err = s.readRange(ctx, name, offset, length)
+			if !isBodyError || attempt == maxReadAttempts {
+				return err
+			}
+		}
+	})
+	return data, err
+}
+
+func (s *s3) readRange(ctx context.Context, name string, offset, length int64) (_ []byte, isBodyError bool, _ error) {
+	var opts minio.GetObjectOptions
+	if err := opts.SetRange(offset, offset+length-1); err != nil {
+		return nil, false, err
+	}
+	body, info, header, err := minio.Core{Client: s.client}.GetObject(ctx, s.bucket, name, opts)
+	if minio.ToErrorResponse(err).StatusCode == http.StatusRequestedRangeNotSatisfiable {
+		return nil, false, nil
+	} else if err != nil {
+		return nil, false, err
+	}
+	defer func() { _ = body.Close() }() // The body was only read.
+	if offset > 0 && header.Get("Content-Range") == "" && info.Size != 0 {
+		return nil, false, fmt.Errorf("%s does not support range requests", s.endpoint)
+	}
+	if info.Size < 0 {
+		data, err := io.ReadAll(io.LimitReader(body, length))
+		return data, err != nil, err
+	}
+	data := make([]byte, min(info.Size, length))
+	_, err = io.ReadFull(body, data)
+	return data, err != nil, err
+}
+
+func (s *s3) List(ctx context.Context, dir string) ([]Object, error) {
+	if !isValidKey(dir) {
+		return nil, fmt.Errorf("%w %q", ErrInvalidKey, dir)
+	}
+	// The deadline restarts with each entry, so that it does not limit the size of the store.
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	timeout := s.opts.timeout(0)
+	timer := time.AfterFunc(timeout, func() { cancel(timeoutError(timeout)) })
+	defer timer.Stop()
+	var objects []Object
+	var err error
+	opts := minio.ListObjectsOptions{Prefix: s.prefix + dir + "/", Recursive: true}
+	for info := range s.client.ListObjectsIter(ctx, s.bucket, opts) {
+		if err = info.Err; err != nil {
+			break
+		}
+		timer.Reset(timeout)
+		if key := strings.TrimPrefix(info.Key, s.prefix); isValidKey(key) {
+			objects = append(objects, Object{Key: key, Size: info.Size, ModTime: info.LastModified})
+		}
+	}
+	// The iterator ends without an error if the context is done, and a partial listing must not look complete.
+	if err = cmp.Or(context.Cause(ctx), s.explainError(err)); err != nil {
+		return nil, operationError(s, "list", dir, err)
+	}
+	slices.SortFunc(objects, func(a, b Object) int { return strings.Compare(a.Key, b.Key) })
+	return objects, nil
+}
+
+func (s *s3) Delete(ctx context.Context, key string) error {
+	err := s.run(ctx, "delete", key, 0, func(ctx context.Context, name string) error {
+		return s.client.RemoveObject(ctx, s.bucket, name, minio.RemoveObjectOptions{})
+	})
+	if errors.Is(err, ErrNotExist) {
+		return nil
+	}
+	return err
+}
