@@ -40,6 +40,7 @@ import (
 	"minikafka/metadata"
 	"minikafka/replication"
 	"minikafka/replication/mirror"
+	"minikafka/schemaregistry"
 	"minikafka/security"
 	"minikafka/sharecoord"
 	"minikafka/sharecoord/sharefetch"
@@ -80,6 +81,8 @@ type Broker struct {
 	shareCoordinator *sharecoord.Service
 	sharePersister   *interbroker.SharePersister
 	offsetLister     *interbroker.OffsetLister
+	registry         *schemaregistry.Service
+	registryClient   *interbroker.RegistryClient
 	memory           *membudget.Pool // Nil if the process has no memory limit.
 
 	network                    *network.Server
@@ -90,13 +93,15 @@ type Broker struct {
 	// credentials and delegation tokens.
 	credentialSource atomic.Pointer[func() *metadata.Image]
 
-	http      *httpserver.Server
-	testAPI   *testapi.API // Nil unless the test API is enabled.
-	progress  nodehealth.Progress
-	health    *nodehealth.Monitor
-	tasks     *tasks.Runner
-	history   metrics.Recorder
-	telemetry *telemetry.Manager
+	http *httpserver.Server
+	// registryHTTP is nil unless this broker serves the schema registry's REST API.
+	registryHTTP *httpserver.Server
+	testAPI      *testapi.API // Nil unless the test API is enabled.
+	progress     nodehealth.Progress
+	health       *nodehealth.Monitor
+	tasks        *tasks.Runner
+	history      metrics.Recorder
+	telemetry    *telemetry.Manager
 
 	stops stopStages
 	// finalEpoch is the broker epoch that marks the shutdown as clean, or -1 if the broker never
@@ -176,6 +181,8 @@ func New(o Options) (*Broker, error) {
 		Logger:         b.logger(loggers.Network),
 	})
 	b.currentConfig.SetNetwork(b.network)
+	b.registry = b.newSchemaRegistry()
+	b.health.AddCheck(b.registry.CheckHealth)
 	if config.Get(o.Config, config.HTTPTestAPIEnable) {
 		o.Logger.Warn("test API is enabled; any client of the HTTP port (on a secured node, any local client) can inject faults and delete all topics",
 			"config", config.HTTPTestAPIEnable.Name())
@@ -348,6 +355,8 @@ func (b *Broker) startBrokerRole(ctx context.Context) error {
 		b.offsetLister.Apply(image, delta)
 	})
 	b.startShareFetch(peers)
+	b.registryClient = interbroker.NewRegistryClient(peers)
+	b.stops.components.Push(b.store.StopUnlessStalled(b.registry.Close, b.registryClient.Close))
 	if err := b.registerAndUnfence(ctx, current); err != nil {
 		return err
 	}
@@ -357,6 +366,7 @@ func (b *Broker) startBrokerRole(ctx context.Context) error {
 	b.cluster.Subscribe("groups", b.groups.Apply)
 	b.cluster.Subscribe("transactions", b.transactions.Apply)
 	b.cluster.Subscribe("mirrors", b.mirrors.Apply)
+	b.cluster.Subscribe("schema registry", b.registry.Apply)
 	h := &handlers.Handlers{
 		NodeID:            b.nodeID,
 		ClusterID:         b.store.ClusterID(),
@@ -384,6 +394,8 @@ func (b *Broker) startBrokerRole(ctx context.Context) error {
 		ShareCoordinator:  b.shareCoordinator,
 		ShareState:        b.sharePersister,
 		ShareOffsets:      b.offsetLister,
+		SchemaRegistry:    b.registry,
+		SchemaRegistryURL: b.registryHTTP.URL,
 	}
 	h.SetMemory(b.memory)
 	b.cluster.Subscribe("deletions", h.OnMetadataUpdate)
@@ -394,6 +406,7 @@ func (b *Broker) startBrokerRole(ctx context.Context) error {
 	h.ShareFetch = b.shareFetch
 	b.cluster.Subscribe("telemetry", b.telemetry.Apply)
 	b.handlers, h.Telemetry = h, b.telemetry
+	b.registry.Start()
 	b.network.Broker.Serve(network.Dispatch{
 		Lookup: handlers.Lookup, Serve: b.opts.Faults.Wrap(h.Serve, b.nodeID, b.cluster.Image),
 		ResponseMemory: h.EstimateResponseBytes, AwaitElection: b.partitions.AwaitElection,

@@ -9,12 +9,17 @@ import (
 
 	"minikafka/broker/internal/coordinatorlog"
 	"minikafka/broker/internal/interbroker"
+	"minikafka/config"
 	"minikafka/coordinator"
 	"minikafka/groupcoord"
 	"minikafka/internal/loggers"
 	"minikafka/internal/membudget"
+	"minikafka/internal/registryspec"
+	"minikafka/internal/topics"
+	"minikafka/metadata"
 	"minikafka/protocol"
 	"minikafka/replication"
+	"minikafka/schemaregistry"
 	"minikafka/txncoord"
 )
 
@@ -65,6 +70,28 @@ func (b *Broker) newTxnCoordinator(
 		ProducerIDs: ids, Markers: markers, Budget: b.memory.Account(membudget.Transactions),
 		IsClockTrusted: b.clockCheck.IsTrusted,
 		Timestamp:      b.clockCheck.Timestamp,
+	})
+}
+
+// newSchemaRegistry returns the schema registry. It uses the other components only once they have started.
+func (b *Broker) newSchemaRegistry() *schemaregistry.Service {
+	return schemaregistry.NewService(schemaregistry.Options{
+		NodeID: b.nodeID, Clock: b.opts.Clock, Logger: b.opts.Logger, Authorizer: b.authorizer, Audit: b.audit,
+		Memory: b.memory, Config: b.currentConfig.Load,
+		Image:           func() *metadata.Image { return b.cluster.Image() },
+		ConfirmMetadata: func() bool { return b.lifecycle.Load().ConfirmMetadata() },
+		OpenLog: func(leaderEpoch int32) coordinator.Log {
+			return CoordinatorLog(b.partitions, topics.Schemas, 0, leaderEpoch)
+		},
+		CreateTopic: func(ctx context.Context) error { return b.handlers.CreateSchemasTopic(ctx) },
+		Controller: func(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
+			return b.cluster.Request(ctx, req)
+		},
+		Forward: func(ctx context.Context, id int32, req *registryspec.Request) (*registryspec.Response, error) {
+			return b.registryClient.Forward(ctx, id, req)
+		},
+		HasMembers: func(ctx context.Context, group string) (bool, error) { return b.groups.HasClassicMembers(ctx, group) },
+		IsImplicit: b.opts.SchemaRegistryDefault != "" && !b.opts.Config.IsSet(config.SchemaRegistryListeners.Name()),
 	})
 }
 

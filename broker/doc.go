@@ -21,6 +21,7 @@
 //	groupcoord             classic, consumer, share and streams groups; distributed locks are groups
 //	txncoord               transactions and producer IDs
 //	sharecoord             delivery state of share groups; sharefetch serves it on partition leaders
+//	schemaregistry         the schema registry and its REST API
 //	brokertasks            background tasks: state files (apply), balancing and mirror sync
 //	health                 the rules that turn observed state into problems
 //	internal/membudget     the memory pool for everything that clients can grow

@@ -39,8 +39,20 @@ func (b *Broker) startHTTP() (err error) {
 	}
 	b.http, err = httpserver.Listen(opts, mux)
 	b.stops.components.PushContext(func(context.Context) error { return b.http.Close() })
+	if err != nil || !config.IsBroker(b.opts.Config) {
+		return err
+	}
+	opts.DefaultAddress = b.opts.SchemaRegistryDefault
+	authenticator := b.network.NewHTTPAuthenticator("SCHEMA_REGISTRY", IsLocalRequest)
+	b.registryHTTP, err = httpserver.ListenRegistry(opts, b.registry.Handler(authenticator.Authenticate))
+	// Clients must move to another broker while this one can still complete their requests.
+	b.stops.background.PushContext(func(context.Context) error { return b.registryHTTP.Close() })
 	return err
 }
+
+// SchemaRegistryURL returns the base URL of the broker's schema registry, or "" if it has no registry listener.
+// It is valid after Start.
+func (b *Broker) SchemaRegistryURL() string { return b.registryHTTP.URL("localhost") }
 
 // HTTPAddress returns the host:port of the first HTTP listener, or "" if there is none. It is valid
 // after Start.
@@ -93,6 +105,7 @@ func (b *Broker) metricSources() metrics.Sources {
 		s.ListOffsets = b.offsetLister.ListOffsets
 		s.ShareState = b.shareCoordinator
 		s.ShareFetch = b.shareFetch
+		s.SchemaRegistry = b.registry.Stats()
 	}
 	return s
 }
@@ -114,6 +127,7 @@ func (b *Broker) newTestAPI() *testapi.API {
 				Partitions: b.partitions,
 				Groups:     b.groups,
 				Handlers:   b.handlers,
+				Registry:   b.registry,
 			}, nil
 		},
 	})

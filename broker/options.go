@@ -67,6 +67,9 @@ type Options struct {
 	// HTTPDefault is the HTTP server's host:port if minikafka.http.listeners is not set; empty
 	// means no server. If the address is in use, the broker logs a warning and runs without HTTP.
 	HTTPDefault string
+	// SchemaRegistryDefault is like HTTPDefault for minikafka.schema.registry.listeners. A registry that only
+	// this default enables does not take over the topic of another one until a client changes a schema.
+	SchemaRegistryDefault string
 	// HTTP, if not nil, returns the handler for all paths other than the built-in health, metrics,
 	// pprof and test API endpoints. It is called on the first such request, which may arrive before
 	// Start has returned; methods that are valid only after Start must not be used then. Stop

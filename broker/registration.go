@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"minikafka/broker/internal/incarnation"
 	"minikafka/broker/lifecycle"
 	"minikafka/config"
@@ -22,7 +24,13 @@ func (b *Broker) registerAndUnfence(ctx context.Context, current incarnation.Inc
 		}
 	}
 	rack := config.Get(b.opts.Config, config.BrokerRack)
-	l := lifecycle.New(current.RegistrationRequest(b.nodeID, rack, b.network.Broker.Endpoints()), lifecycle.Options{
+	req := current.RegistrationRequest(b.nodeID, rack, b.network.Broker.Endpoints())
+	if b.registryHTTP != nil {
+		req.Features = append(req.Features, kmsg.BrokerRegistrationRequestFeature{
+			Name: metadata.SchemaRegistryListenerFeature, MaxSupportedVersion: 1,
+		})
+	}
+	l := lifecycle.New(req, lifecycle.Options{
 		Controller: b.cluster, Standalone: b.standalone, Clock: b.opts.Clock, Logger: b.logger(loggers.Lifecycle),
 		HeartbeatInterval: config.Get(b.opts.Config, config.BrokerHeartbeatIntervalMs),
 		SessionTimeout:    config.Get(b.opts.Config, config.BrokerSessionTimeoutMs),

@@ -21,6 +21,10 @@ import (
 // ControllerID is the node ID of the controller started by [StartWithDedicatedController].
 const ControllerID = testcluster.ControllerID
 
+// WithSchemaRegistry is a property that serves the schema registry on a free port of each broker. Its URL is
+// [broker.Broker.SchemaRegistryURL], and changes when the broker restarts.
+const WithSchemaRegistry = "minikafka.schema.registry.listeners=127.0.0.1:0"
+
 func starter() testcluster.Starter { return testcluster.Starter{NewTasks: brokertasks.New} }
 
 // Start starts a broker with an empty data directory and returns once it accepts requests. The

@@ -1,6 +1,7 @@
 package groupcoord
 
 import (
+	"context"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -63,6 +64,14 @@ func (s *Service) Describe(groups []string, version int16) *GroupCalls[kmsg.Desc
 		return m.Describe(now, t, part, version)
 	}
 	return fanOutByGroup(s, groups, (*shard).ReadMany, describe, DescribeError)
+}
+
+// HasClassicMembers reports whether a classic group has members. It fails unless this broker is its coordinator.
+func (s *Service) HasClassicMembers(ctx context.Context, group string) (hasMembers bool, err error) {
+	s.Describe([]string{group}, 0).ForEach(ctx, func(_ int, g kmsg.DescribeGroupsResponseGroup) {
+		hasMembers, err = len(g.Members) > 0, kerr.ErrorForCode(g.ErrorCode)
+	})
+	return hasMembers, err
 }
 
 // ConsumerDescribe fans [Machine.ConsumerDescribe] out to the groups' shards.

@@ -212,6 +212,9 @@ func (h *Handlers) validateAlteration(
 	if len(nulls) > 0 {
 		return invalidRequest("Null value not supported for : " + strings.Join(nulls, ", "))
 	}
+	if a.isIssuedSchemaIDsUpdate(caller) {
+		return nil // The controller validates it.
+	}
 	if isConfigResourceType(a.kind) && (a.incremental || a.kind != kmsg.ConfigResourceTypeBrokerLogger) {
 		if denied := caller.authorizeConfigResource(opAlterConfigs, a.kind, a.name); denied != nil {
 			if a.kind == kmsg.ConfigResourceTypeBroker || a.kind == kmsg.ConfigResourceTypeBrokerLogger {

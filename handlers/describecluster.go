@@ -40,6 +40,9 @@ func (h *Handlers) handleDescribeCluster(_ context.Context, r *Request, req *kms
 		resp.ErrorMessage = &text
 		return Result{Response: resp}
 	}
+	if result, ok := h.serveRegistryCall(r, req, resp); ok {
+		return result
+	}
 	v := h.newClusterView(r)
 	if req.IncludeClusterAuthorizedOperations {
 		resp.ClusterAuthorizedOperations = r.authorizedClusterOperations()
@@ -63,6 +66,7 @@ func (h *Handlers) handleDescribeCluster(_ context.Context, r *Request, req *kms
 	})
 	h.addHistory(r, req, resp)
 	addExemptsAdding(v.image, req, resp)
+	h.addRegistryURL(req, resp)
 	h.addOfflineCoordinators(v.image, req, resp)
 	// The snapshot names topics, as DescribeLogDirs does with the same permission.
 	requested, local := requestsHealthSnapshot(req)

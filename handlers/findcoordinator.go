@@ -9,6 +9,7 @@ import (
 
 	"minikafka/config"
 	"minikafka/groupcoord"
+	"minikafka/internal/kclient"
 	"minikafka/metadata"
 	"minikafka/txncoord"
 )
@@ -186,7 +187,7 @@ func (h *Handlers) createInternalTopic(
 	resp, err := callController[*kmsg.CreateTopicsResponse](ctx, h.Controller, req)
 	if err == nil && len(resp.Topics) > 0 && resp.Topics[0].ErrorCode != kerr.TopicAlreadyExists.Code {
 		h.recordCreationFailures(resp)
-		err = kerr.ErrorForCode(resp.Topics[0].ErrorCode)
+		err = kclient.ResponseError(resp.Topics[0].ErrorCode, resp.Topics[0].ErrorMessage)
 	}
 	if err != nil {
 		h.Logger.Error("failed to create internal topic",

@@ -116,7 +116,10 @@ type Handlers struct {
 	// MirrorStatus returns the status of the read-only partitions that this broker leads. It may be
 	// nil.
 	MirrorStatus func() mirrorspec.Status
-	Telemetry    *telemetry.Manager // Nil on a controller listener.
+	// SchemaRegistry may be nil. SchemaRegistryURL returns the base URL of this broker's REST API, or "".
+	SchemaRegistry    SchemaRegistry
+	SchemaRegistryURL func(wildcardHost string) string
+	Telemetry         *telemetry.Manager // Nil on a controller listener.
 	// History returns the broker's recent samples or events. It may be nil.
 	History func(history.Query) *history.Result
 	// RunAsync runs completion checks of delayed operations without blocking the caller. If nil,

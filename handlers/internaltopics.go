@@ -27,7 +27,8 @@ type creationFailure struct {
 func (h *Handlers) recordCreationFailures(resp *kmsg.CreateTopicsResponse) {
 	for i := range resp.Topics {
 		t := &resp.Topics[i]
-		if t.ErrorCode == 0 || t.ErrorCode == kerr.TopicAlreadyExists.Code || !topics.IsInternal(t.Topic) {
+		isInternal := topics.IsInternal(t.Topic) || h.Image().IsInternalTopic(t.Topic)
+		if t.ErrorCode == 0 || t.ErrorCode == kerr.TopicAlreadyExists.Code || !isInternal {
 			continue
 		}
 		message := kerr.TypedErrorForCode(t.ErrorCode).Message

@@ -10,7 +10,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/config"
-	"minikafka/internal/topics"
 	"minikafka/metadata"
 )
 
@@ -141,7 +140,7 @@ func (h *Handlers) autoCreateTopics(
 			continue
 		}
 		seen[*t.Topic] = true
-		if topics.Lookup(*t.Topic).KafkaInternal || metadata.CheckTopicName(*t.Topic) != nil {
+		if image.IsInternalTopic(*t.Topic) || metadata.CheckTopicName(*t.Topic) != nil {
 			denied[*t.Topic] = !r.authorizeTopicOrClusterUnaudited(opCreate, *t.Topic)
 			continue
 		}

@@ -193,6 +193,10 @@ func (c *produceCall) appendToPartition(
 		return ErrInvalidAcks
 	case !c.allowInternal && topics.Lookup(name).Producers == topics.AdminClientID:
 		return ErrInternalTopic
+	case name == topics.Schemas:
+		if err := c.h.checkRegistryProduce(); err != nil {
+			return err
+		}
 	}
 	partition := c.h.Partitions.Partition(name, entry.Partition)
 	switch {
@@ -290,7 +294,7 @@ func (c *produceCall) failPartition(to *kmsg.ProduceResponseTopicPartition, err 
 	}
 	to.ErrorCode = c.h.errorCodeFor(err, kmsg.Produce, c.version)
 	if errors.Is(err, replication.ErrReadOnly) || errors.Is(err, logstore.ErrUnusableName) ||
-		errors.Is(err, logstore.ErrProducerLimit) {
+		errors.Is(err, logstore.ErrProducerLimit) || errors.Is(err, errRegistryTopic) {
 		to.ErrorMessage = kmsg.StringPtr(err.Error())
 	}
 	var records *protocol.RecordErrors

@@ -376,7 +376,7 @@ var Table = []API{
 	withClusterACL(newAPI(kmsg.UpdateFeatures, 0, 2, maxShortListElements, (*Handlers).handleUpdateFeatures), opAlter),
 	newAPI(
 		kmsg.DescribeCluster, 0, 2, maxShortListElements, (*Handlers).handleDescribeCluster,
-		requireACLs(resourceCluster, opDescribe),
+		requireACLs(resourceCluster, opDescribe, opClusterAction),
 	),
 	newAPI(
 		kmsg.DescribeProducers, 0, 0, maxPartitions, (*Handlers).handleDescribeProducers,

@@ -34,7 +34,7 @@ const (
 // devFlags holds the flags of the dev command.
 type devFlags struct {
 	serverFlags
-	nodes, port, httpPort, controlPort int
+	nodes, port, httpPort, controlPort, registryPort int
 }
 
 func devCommand() *cobra.Command {
@@ -56,6 +56,8 @@ func devCommand() *cobra.Command {
 		"port of the first broker on localhost; further brokers use consecutive ports, and controllers add 1000")
 	f.IntVar(&s.httpPort, "http-port", 8080,
 		"HTTP port (console, health, metrics) of the first broker on localhost, if free; each further broker adds 100; 0 disables HTTP")
+	f.IntVar(&s.registryPort, "schema-registry-port", 8081,
+		"schema registry port of the first broker on localhost, if free; each further broker adds 100; 0 disables it")
 	f.IntVar(&s.controlPort, "control-port", 0,
 		"HTTP port on localhost for stopping and starting nodes; 0 disables it (default: one below --http-port)")
 	f.StringArrayVar(&s.overrides, "override", nil, "set a config on every broker, as name=value")
@@ -128,6 +130,9 @@ func (s *devFlags) runCluster(ctx context.Context, out io.Writer) error {
 		}
 		if s.httpPort != 0 {
 			o.HTTPDefault = localhostAddress(s.httpPort + (id-1)*httpPortStep)
+		}
+		if s.registryPort != 0 {
+			o.SchemaRegistryDefault = localhostAddress(s.registryPort + (id-1)*httpPortStep)
 		}
 		c = append(c, &devNode{id: id, options: o})
 	}

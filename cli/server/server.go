@@ -477,9 +477,12 @@ Press Ctrl-C to stop.
 `, addr, strings.Join(dirs, ", "), consoleBannerSuffix(b), os.Args[0], bootstrapFlag)
 }
 
-func consoleBannerSuffix(b *broker.Broker) string {
-	if a := b.HTTPAddress(); a != "" {
-		return ", console on http://" + a
+func consoleBannerSuffix(b *broker.Broker) (suffix string) {
+	if url := b.SchemaRegistryURL(); url != "" {
+		suffix = ", schema registry on " + url
 	}
-	return ""
+	if a := b.HTTPAddress(); a != "" {
+		suffix += ", console on http://" + a
+	}
+	return suffix
 }

@@ -179,7 +179,11 @@ func (l *Log) logConfigs(r metadata.Resource, previous, image *metadata.Image) {
 	var changes, changed []string
 	for _, name := range slices.Compact(names) {
 		from, wasSet := old[name]
-		if to, isSet := current[name]; wasSet != isSet || from != to {
+		to, isSet := current[name]
+		if name == config.SchemaRegistryIDsKey && isSet {
+			continue // It changes with every new schema, which the registry logs.
+		}
+		if wasSet != isSet || from != to {
 			changes = append(changes,
 				name+": "+formatConfig(r, name, from, wasSet)+" -> "+formatConfig(r, name, to, isSet))
 			changed = append(changed, name)

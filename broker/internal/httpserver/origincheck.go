@@ -39,7 +39,9 @@ func rejectCrossOrigin(next http.Handler) http.Handler {
 // DNS rebinding, where a remote page points its own name at the broker to become same-origin.
 func requireAllowedHost(opts Options, next http.Handler) http.Handler {
 	names := slices.Clone(config.Get(opts.Config, config.HTTPAllowedHosts))
-	for _, address := range config.Get(opts.Config, config.HTTPListeners) {
+	for _, address := range slices.Concat(
+		config.Get(opts.Config, config.HTTPListeners), config.Get(opts.Config, config.SchemaRegistryListeners),
+	) {
 		hostPort, _ := splitScheme(address)
 		host, _, _ := net.SplitHostPort(hostPort)
 		names = append(names, host)

@@ -25,6 +25,8 @@ const (
 	// long response, even if the handler ignores it.
 	readTimeout = 5 * time.Second
 	idleTimeout = time.Minute
+	// registryWriteTimeout limits the time for which a slow reader holds a response of the schema registry.
+	registryWriteTimeout = 30 * time.Second
 	// MaxHeaderBytes is the maximum size of a request's headers.
 	MaxHeaderBytes = 16 << 10
 	// maxConnections limits the open connections. A single host may use half of them.
@@ -54,17 +56,46 @@ type Options struct {
 
 // Server is a running HTTP server. Its methods are no-ops on a nil Server.
 type Server struct {
-	addresses []string
-	server    *http.Server
-	cancel    context.CancelFunc // Cancels the base context of all requests.
+	// configured is the first address as in the config, and addresses lists the bound ones.
+	configured string
+	addresses  []string
+	server     *http.Server
+	cancel     context.CancelFunc // Cancels the base context of all requests.
 }
 
 // Listen adds the pprof routes to mux and serves it on the configured listeners, or else on
 // opts.DefaultAddress. It returns a nil Server and no error if there is no address, or if the
 // default address cannot be bound.
 func Listen(opts Options, mux *http.ServeMux) (*Server, error) {
-	addresses := config.Get(opts.Config, config.HTTPListeners)
-	explicit := opts.Config.IsSet(config.HTTPListeners.Name())
+	mountPprof(mux)
+	return listen(opts, service{
+		key: config.HTTPListeners, protect: func(p *accessPolicy) http.Handler { return p.protect(mux) },
+		bindWarning: "failed to bind default HTTP address; running without HTTP server (choose another address with --http)",
+	})
+}
+
+// ListenRegistry is like Listen for the REST API of the schema registry. api must authenticate each request,
+// whose RemoteAddr, URL.Scheme and TLS describe the original client.
+func ListenRegistry(opts Options, api http.Handler) (*Server, error) {
+	return listen(opts, service{
+		key: config.SchemaRegistryListeners, protect: func(p *accessPolicy) http.Handler { return p.resolving(api) },
+		bindWarning: "failed to bind the schema registry's default address; this node does not serve it (set " +
+			config.SchemaRegistryListeners.Name() + ")",
+		writeTimeout: registryWriteTimeout,
+	})
+}
+
+// service describes one of a node's HTTP servers.
+type service struct {
+	key          config.Key[[]string] // Lists the addresses.
+	protect      func(*accessPolicy) http.Handler
+	bindWarning  string
+	writeTimeout time.Duration // Zero allows streaming responses.
+}
+
+func listen(opts Options, svc service) (*Server, error) {
+	addresses := config.Get(opts.Config, svc.key)
+	explicit := opts.Config.IsSet(svc.key.Name())
 	if !explicit && opts.DefaultAddress != "" {
 		addresses = []string{opts.DefaultAddress}
 	}
@@ -77,22 +108,20 @@ func Listen(opts Options, mux *http.ServeMux) (*Server, error) {
 	}
 	bound, err := bindAll(opts, addresses)
 	if err != nil && !explicit {
-		opts.Logger.Warn(
-			"failed to bind default HTTP address; running without HTTP server (choose another address with --http)",
-			"address", opts.DefaultAddress, "error", err)
+		opts.Logger.Warn(svc.bindWarning, "address", opts.DefaultAddress, "error", err)
 		return nil, nil
 	}
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w", config.HTTPListeners.Name(), err)
+		return nil, fmt.Errorf("%s: %w", svc.key.Name(), err)
 	}
-	mountPprof(mux)
 	ctx, cancel := context.WithCancel(context.Background())
-	s := &Server{cancel: cancel, server: &http.Server{
-		Handler:     requireAllowedHost(opts, rejectCrossOrigin(policy.protect(mux))),
+	s := &Server{configured: addresses[0], cancel: cancel, server: &http.Server{
+		Handler:     requireAllowedHost(opts, rejectCrossOrigin(svc.protect(policy))),
 		ConnState:   endHandshakeLimit,
-		ReadTimeout: readTimeout, IdleTimeout: idleTimeout, MaxHeaderBytes: MaxHeaderBytes,
-		BaseContext: func(net.Listener) context.Context { return ctx },
-		ErrorLog:    slog.NewLogLogger(opts.Logger.Handler(), slog.LevelDebug),
+		ReadTimeout: readTimeout, WriteTimeout: svc.writeTimeout, IdleTimeout: idleTimeout,
+		MaxHeaderBytes: MaxHeaderBytes,
+		BaseContext:    func(net.Listener) context.Context { return ctx },
+		ErrorLog:       slog.NewLogLogger(opts.Logger.Handler(), slog.LevelDebug),
 	}}
 	for _, ln := range bound {
 		s.addresses = append(s.addresses, ln.Addr().String())
@@ -112,16 +141,18 @@ func Check(opts Options) error {
 	if err != nil {
 		return err
 	}
-	for _, address := range config.Get(opts.Config, config.HTTPListeners) {
-		hostPort, useTLS := splitScheme(address)
-		l, err := checkPortIsFree(hostPort, bound)
-		l.Name = address
-		bound = append(bound, l)
-		if err == nil && useTLS {
-			_, err = opts.TLS()
-		}
-		if err != nil {
-			return fmt.Errorf("%s: %s: %w", config.HTTPListeners.Name(), address, err)
+	for _, key := range []config.Key[[]string]{config.HTTPListeners, config.SchemaRegistryListeners} {
+		for _, address := range config.Get(opts.Config, key) {
+			hostPort, useTLS := splitScheme(address)
+			l, err := checkPortIsFree(hostPort, bound)
+			l.Name = address
+			bound = append(bound, l)
+			if err == nil && useTLS {
+				_, err = opts.TLS()
+			}
+			if err != nil {
+				return fmt.Errorf("%s: %s: %w", key.Name(), address, err)
+			}
 		}
 	}
 	return nil
@@ -237,6 +268,23 @@ func (s *Server) Address() string {
 		return ""
 	}
 	return s.addresses[0]
+}
+
+// URL returns the base URL of the first listener, or "" if s is nil. wildcardHost replaces a wildcard address.
+func (s *Server) URL(wildcardHost string) string {
+	if s == nil {
+		return ""
+	}
+	hostPort, useTLS := splitScheme(s.configured)
+	host, _, _ := net.SplitHostPort(hostPort)
+	if canonicalBindHost(host) == "" {
+		host = wildcardHost
+	}
+	_, port, _ := net.SplitHostPort(s.addresses[0])
+	if useTLS {
+		return "https://" + net.JoinHostPort(host, port)
+	}
+	return "http://" + net.JoinHostPort(host, port)
 }
 
 // WriteJSON sends body as an uncacheable JSON response with the given status code.

@@ -27,6 +27,7 @@ import (
 	"minikafka/logstore"
 	"minikafka/metadata"
 	"minikafka/replication"
+	"minikafka/schemaregistry"
 	"minikafka/sharecoord"
 	"minikafka/sharecoord/sharefetch"
 )
@@ -34,20 +35,21 @@ import (
 // Sources holds the components that one scrape reads. A pointer is nil if the component has not
 // started yet or the node's roles do not include it.
 type Sources struct {
-	NodeID        int32
-	Running       bool // Whether startup has completed.
-	Network       network.Stats
-	Memory        []membudget.Usage
-	QuorumTraffic *network.QuorumTraffic
-	Lifecycle     *lifecycle.Manager
-	Image         *metadata.Image
-	Controller    *controller.Controller
-	Store         *logstore.Store
-	Partitions    *replication.Manager
-	Groups        *groupcoord.Service
-	ShareState    *sharecoord.Service
-	ShareFetch    *sharefetch.Manager
-	ListOffsets   ListOffsetsFunc // Set if Groups is.
+	NodeID         int32
+	Running        bool // Whether startup has completed.
+	Network        network.Stats
+	Memory         []membudget.Usage
+	QuorumTraffic  *network.QuorumTraffic
+	Lifecycle      *lifecycle.Manager
+	Image          *metadata.Image
+	Controller     *controller.Controller
+	Store          *logstore.Store
+	Partitions     *replication.Manager
+	Groups         *groupcoord.Service
+	ShareState     *sharecoord.Service
+	ShareFetch     *sharefetch.Manager
+	SchemaRegistry *schemaregistry.Stats // Nil if the registry is disabled.
+	ListOffsets    ListOffsetsFunc       // Set if Groups is.
 	// QuorumLeader returns the active controller, or -1, and its epoch. It is set if Image is.
 	QuorumLeader func() (id, epoch int32)
 	// UnappliedConfigs counts the stored dynamic configs and listeners that are not in effect.

@@ -37,7 +37,7 @@ type metric struct {
 func metricTable() []metric {
 	return slices.Concat(
 		healthMetrics(), brokerMetrics(), clusterMetrics(), shareCoordinatorMetrics(), sharePartitionMetrics(),
-		requestMetrics(), taskMetrics(), telemetryMetrics(),
+		requestMetrics(), taskMetrics(), registryMetrics(), telemetryMetrics(),
 	)
 }
 

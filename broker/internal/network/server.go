@@ -16,6 +16,7 @@ import (
 	"minikafka/internal/clock"
 	"minikafka/internal/loopback"
 	"minikafka/internal/membudget"
+	"minikafka/internal/registryspec"
 	"minikafka/internal/vfs"
 	"minikafka/metadata"
 	"minikafka/security"
@@ -73,6 +74,13 @@ func New(opts Options) *Server {
 	s.Broker.quotas = opts.Quotas // Controller listeners have no connection rate quota.
 	s.Broker.maxConnectionRate = func() int { return int(config.Get(opts.Config(), config.MaxConnectionCreationRate)) }
 	defaultLimit := s.Controller.frameLimit
+	s.Broker.frameLimit = func(key int16) int {
+		// The request can then carry a schema. See package registryspec.
+		if kmsg.Key(key) == kmsg.DescribeCluster && opts.Image().HasSchemaRegistry() {
+			return max(defaultLimit(key), registryspec.MaxFrameBytes)
+		}
+		return defaultLimit(key)
+	}
 	s.Controller.frameLimit = func(key int16) int {
 		if kmsg.Key(key) == kmsg.Envelope {
 			return controller.PeerFrameBytes

@@ -27,6 +27,7 @@ type snapshot struct {
 	topics       []kmsg.CreateTopicsRequestTopic
 	logs         map[logstore.TopicPartition]*logstore.Copy
 	offsets      []groupcoord.CommittedOffset
+	schemas      []byte // Nil if the schema registry has no topic.
 	clockHistory clock.OffsetHistory
 	bytes        int64
 }
@@ -113,6 +114,12 @@ func (a *API) takeSnapshot(ctx context.Context, maxBytes int64) (*snapshot, erro
 	for i := range s.offsets {
 		s.bytes += int64(s.offsets[i].Size())
 	}
+	if hasRegistryTopic(image) {
+		if s.schemas, err = a.node.Registry.Export(ctx); err != nil {
+			return nil, fmt.Errorf("copying the schemas: %w", err)
+		}
+		s.bytes += int64(len(s.schemas))
+	}
 	lastStableOffsets := make([]int64, len(partitions))
 	for i, p := range partitions {
 		_, _, lastStableOffsets[i], _ = p.Offsets()
@@ -153,6 +160,9 @@ func (a *API) collectTopics(
 	defer cancel()
 	total := 0
 	for t := range image.Topics() {
+		if t.Name == topics.Schemas && hasRegistryTopic(image) {
+			continue
+		}
 		total += len(t.Partitions)
 		s.bytes += snapshotBytesPerTopic + snapshotBytesPerPartition*int64(len(t.Partitions))
 		topic := kmsg.NewCreateTopicsRequestTopic()
@@ -266,8 +276,10 @@ func (a *API) restore(ctx context.Context, s *snapshot) error {
 			return fmt.Errorf("failed to restore partition %s; see the broker log", tp)
 		}
 	}
-	_, err := a.committedOffsets(ctx)
-	return err
+	if _, err := a.committedOffsets(ctx); err != nil {
+		return err
+	}
+	return a.replaceSchemas(ctx, s.schemas)
 }
 
 // createTopics creates the given topics. On error, some of them may have been created.

@@ -3,8 +3,8 @@
 //
 //	/faults    inject errors, delays and disconnects into requests
 //	/clock     read or advance the broker's clock
-//	/reset     delete all topics and groups
-//	/snapshot  copy all topics and committed offsets to memory
+//	/reset     delete all topics, groups and schemas
+//	/snapshot  copy all topics, committed offsets and schemas to memory
 //	/restore   return to a snapshot
 package testapi
 
@@ -23,11 +23,14 @@ import (
 
 	"minikafka/broker/internal/httpserver"
 	"minikafka/config"
+	"minikafka/controller/fsm"
 	"minikafka/groupcoord"
 	"minikafka/handlers"
 	"minikafka/internal/clock"
+	"minikafka/internal/topics"
 	"minikafka/metadata"
 	"minikafka/replication"
+	"minikafka/schemaregistry"
 )
 
 // Options configures the test API.
@@ -54,6 +57,7 @@ type Node struct {
 	Partitions *replication.Manager
 	Groups     *groupcoord.Service
 	Handlers   *handlers.Handlers
+	Registry   *schemaregistry.Service
 }
 
 // API implements the test endpoints. A nil *API represents a disabled test API.
@@ -196,14 +200,38 @@ func (a *API) reset(ctx context.Context) error {
 		return err
 	}
 	a.opts.CreateInitialTopics(ctx)
+	return a.replaceSchemas(ctx, nil)
+}
+
+// hasRegistryTopic reports whether the schema registry is enabled and protects its topic. The test API then changes
+// the schemas through the registry, which never issues an ID again: clients cache them between tests.
+func hasRegistryTopic(image *metadata.Image) bool {
+	return fsm.CheckSchemasDeletion(image, image.TopicByName(topics.Schemas)) != nil
+}
+
+// replaceSchemas replaces the registry's contents by a result of schemaregistry.Service.Export, or by nothing.
+func (a *API) replaceSchemas(ctx context.Context, state []byte) error {
+	switch {
+	case !hasRegistryTopic(a.node.Cluster.Image()) && state == nil:
+		return nil
+	case a.node.Handlers == nil:
+		return conflictError("a dedicated controller cannot delete the schemas; send the request to a broker")
+	}
+	if err := a.node.Registry.Replace(ctx, state); err != nil {
+		return fmt.Errorf("replacing the schemas: %w", err)
+	}
 	return nil
 }
 
-// deleteAllTopics deletes every topic and clears the handlers' record of recently deleted topics.
+// deleteAllTopics deletes every topic but the registry's, and clears the handlers' record of recently deleted topics.
 func (a *API) deleteAllTopics(ctx context.Context) error {
 	req := kmsg.NewPtrDeleteTopicsRequest()
 	req.Version, req.TimeoutMillis = 6, int32(controllerTimeout.Milliseconds())
-	for t := range a.node.Cluster.Image().Topics() {
+	image := a.node.Cluster.Image()
+	for t := range image.Topics() {
+		if t.Name == topics.Schemas && hasRegistryTopic(image) {
+			continue
+		}
 		topic := kmsg.NewDeleteTopicsRequestTopic()
 		topic.TopicID = t.ID
 		req.Topics = append(req.Topics, topic)

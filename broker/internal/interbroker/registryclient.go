@@ -1,0 +1,140 @@
+package interbroker
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"strconv"
+	"sync"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/internal/registryspec"
+	"minikafka/protocol"
+	"minikafka/schemaregistry"
+)
+
+const (
+	// maxRegistryConnections limits the forwarded reads in flight, and separately the other requests, so that slow
+	// registrations do not delay the lookups of consumers.
+	maxRegistryConnections = 8
+	// maxIdleBufferBytes is the buffer size that an idle connection keeps.
+	maxIdleBufferBytes = 32 << 10
+)
+
+// RegistryClient forwards requests to the schema registry of another broker. Each has its own connection, because
+// a broker serves the requests of a connection in order. It is safe for concurrent use.
+type RegistryClient struct {
+	opts          Options
+	reads, others chan struct{} // Semaphores.
+
+	mu     sync.Mutex
+	idle   []*registryConn
+	closed bool
+}
+
+type registryConn struct {
+	protocol.Client
+	brokerEpoch int64
+	isConnected bool // A dial has succeeded.
+}
+
+// NewRegistryClient returns a RegistryClient without connections.
+func NewRegistryClient(opts Options) *RegistryClient {
+	return &RegistryClient{
+		opts: opts, reads: make(chan struct{}, maxRegistryConnections), others: make(chan struct{}, maxRegistryConnections),
+	}
+}
+
+// Forward implements schemaregistry.Options.Forward. It does not retry.
+func (c *RegistryClient) Forward(
+	ctx context.Context, broker int32, req *registryspec.Request,
+) (*registryspec.Response, error) {
+	slots := c.others
+	if len(req.Body) == 0 && req.Method != "DELETE" {
+		slots = c.reads
+	}
+	select {
+	case slots <- struct{}{}:
+		defer func() { <-slots }()
+	case <-ctx.Done():
+		return nil, fmt.Errorf("%w: all connections are busy", schemaregistry.ErrNotSent)
+	}
+	// The peer may have closed an idle connection, and a deletion cannot be repeated after an unknown outcome.
+	conn, err := c.acquire(broker, req.Method != "DELETE")
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", schemaregistry.ErrNotSent, err)
+	}
+	resp, err := conn.Do(ctx, registryspec.NewCall(req))
+	switch {
+	case err != nil && !conn.isConnected:
+		return nil, fmt.Errorf("%w: %w", schemaregistry.ErrNotSent, err)
+	case err != nil:
+		return nil, err
+	}
+	defer c.release(conn)
+	return registryspec.ParseResponse(resp.(*kmsg.DescribeClusterResponse))
+}
+
+// acquire returns an idle or a new connection to a broker. It closes the idle ones to other brokers that it meets.
+func (c *RegistryClient) acquire(id int32, mayReuse bool) (*registryConn, error) {
+	broker := c.opts.Image().Broker(id)
+	if broker == nil || broker.Fenced {
+		return nil, errBrokerUnavailable
+	}
+	e, ok := broker.Endpoint(c.opts.Listener)
+	if !ok {
+		return nil, fmt.Errorf("%w: no endpoint for listener %s", errBrokerUnavailable, c.opts.Listener)
+	}
+	address := net.JoinHostPort(e.Host, strconv.Itoa(int(e.Port)))
+	for mayReuse {
+		conn := c.popIdle()
+		if conn == nil {
+			break
+		}
+		if conn.Address == address && conn.brokerEpoch == broker.Epoch {
+			return conn, nil
+		}
+		conn.Close()
+	}
+	conn := &registryConn{brokerEpoch: broker.Epoch}
+	conn.ID, conn.Address = "schema-registry-forwarder-"+strconv.Itoa(int(c.opts.NodeID)), address
+	conn.Dial = func(ctx context.Context, network, address string) (net.Conn, error) {
+		nc, err := c.opts.Dial(ctx, network, address)
+		conn.isConnected = conn.isConnected || err == nil
+		return nc, err
+	}
+	return conn, nil
+}
+
+func (c *RegistryClient) popIdle() (conn *registryConn) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if last := len(c.idle) - 1; last >= 0 {
+		conn, c.idle = c.idle[last], c.idle[:last]
+	}
+	return conn
+}
+
+func (c *RegistryClient) release(conn *registryConn) {
+	conn.TrimBuffer(maxIdleBufferBytes)
+	c.mu.Lock()
+	isKept := !c.closed && len(c.idle) < 2*maxRegistryConnections
+	if isKept {
+		c.idle = append(c.idle, conn)
+	}
+	c.mu.Unlock()
+	if !isKept {
+		conn.Close()
+	}
+}
+
+// Close closes the idle connections, and the others when their requests complete.
+func (c *RegistryClient) Close() {
+	c.mu.Lock()
+	c.closed = true
+	c.mu.Unlock()
+	for conn := c.popIdle(); conn != nil; conn = c.popIdle() {
+		conn.Close()
+	}
+}

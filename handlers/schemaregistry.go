@@ -1,0 +1,140 @@
+package handlers
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/config"
+	"minikafka/internal/privatetag"
+	"minikafka/internal/registryspec"
+	"minikafka/internal/systemtopic"
+	"minikafka/internal/topics"
+	"minikafka/metadata"
+	"minikafka/replication"
+)
+
+// This file connects the Kafka protocol to the schema registry (ADR 0039).
+
+// SchemaRegistry is the broker's schemaregistry.Service.
+type SchemaRegistry interface {
+	// ServeCall executes a request that has arrived over the Kafka protocol.
+	ServeCall(ctx context.Context, req *registryspec.Request) *registryspec.Response
+	// CheckProduce returns nil if clients may produce to the registry's topic.
+	CheckProduce(ctx context.Context) *kerr.Error
+}
+
+// errRegistryTopic rejects a Produce request for the topic of the schema registry.
+var errRegistryTopic = fmt.Errorf(
+	"%w: only the built-in schema registry writes to %s; to use another registry, restart the brokers with an empty %s",
+	replication.ErrPolicyViolation, topics.Schemas, config.SchemaRegistryListeners.Name())
+
+// checkRegistryProduce returns an error unless clients may produce to the registry's topic.
+func (h *Handlers) checkRegistryProduce() error {
+	if h.SchemaRegistry == nil {
+		return nil
+	}
+	switch h.SchemaRegistry.CheckProduce(context.Background()) { // It has its own timeout.
+	case nil:
+		return nil
+	case kerr.PolicyViolation:
+		return errRegistryTopic
+	}
+	return replication.ErrNotLeader
+}
+
+// serveRegistryCall responds to privatetag.SchemaRegistryCall. ok is false if req lacks it, or if the registry is
+// disabled.
+func (h *Handlers) serveRegistryCall(
+	r *Request, req *kmsg.DescribeClusterRequest, resp *kmsg.DescribeClusterResponse,
+) (_ Result, ok bool) {
+	data, ok := registryspec.Tag(&req.UnknownTags, privatetag.SchemaRegistryCall)
+	if !ok || h.SchemaRegistry == nil || !h.Image().HasSchemaRegistry() {
+		return Result{}, false
+	}
+	call, err := registryspec.ParseRequest(data)
+	switch {
+	case err != nil:
+		resp.ErrorCode = kerr.InvalidRequest.Code
+		return Result{Response: resp}, true
+	case !call.Forwarded:
+		client := r.client()
+		call.Principal, call.Host = client.Principal, client.Host
+	case !r.authorizeCluster(opClusterAction):
+		resp.ErrorCode = kerr.ClusterAuthorizationFailed.Code
+		return Result{Response: resp}, true
+	}
+	return Result{Async: func(ctx context.Context) kmsg.Response {
+		resp.UnknownTags.Set(privatetag.SchemaRegistryCall, h.SchemaRegistry.ServeCall(ctx, call).Encode())
+		return resp
+	}}, true
+}
+
+// addRegistryURL responds to privatetag.SchemaRegistryURL in req, if it is there. resp must list the brokers.
+func (h *Handlers) addRegistryURL(req *kmsg.DescribeClusterRequest, resp *kmsg.DescribeClusterResponse) {
+	_, ok := registryspec.Tag(&req.UnknownTags, privatetag.SchemaRegistryURL)
+	if !ok || h.SchemaRegistryURL == nil || !h.Image().HasSchemaRegistry() {
+		return
+	}
+	host := "localhost"
+	for _, b := range resp.Brokers {
+		if b.NodeID == h.NodeID {
+			host = b.Host
+		}
+	}
+	resp.UnknownTags.Set(privatetag.SchemaRegistryURL, []byte(h.SchemaRegistryURL(host)))
+}
+
+// isIssuedSchemaIDsUpdate reports whether a sets only the record that the registry's leader keeps, and caller is
+// a node. Brokers then need no further ACL.
+func (a *configAlteration) isIssuedSchemaIDsUpdate(caller *Request) bool {
+	return a.incremental && a.resource() == metadata.Resource{Type: metadata.ResourceBroker} &&
+		len(a.changes) == 1 && a.changes[0].key == config.SchemaRegistryIDsKey &&
+		caller.auth != nil && caller.auth.authorizer.Authorize(
+		&caller.auth.client, opClusterAction, resourceCluster, clusterResourceName).Allowed
+}
+
+// CreateSchemasTopic creates the topic of the schema registry, replicated like __consumer_offsets. It returns nil
+// if the topic exists.
+func (h *Handlers) CreateSchemasTopic(ctx context.Context) error {
+	t := kmsg.NewCreateTopicsRequestTopic()
+	t.Topic, t.NumPartitions = topics.Schemas, 1
+	t.ReplicationFactor = config.Get(h.Config(), config.OffsetsTopicReplicationFactor)
+	configs := [][2]string{
+		{"cleanup.policy", "compact"},
+		// Records need their schema for as long as they exist, so neither an election nor a power failure may lose it.
+		{"unclean.leader.election.enable", "false"},
+		{"flush.messages", "1"},
+	}
+	if t.ReplicationFactor >= systemtopic.ReplicationFactor {
+		configs = append(configs, [2]string{"min.insync.replicas", fmt.Sprint(systemtopic.MinISR)})
+	}
+	// In a cluster that also has Apache Kafka brokers, the controller could choose those.
+	image := h.Image()
+	if capable := registryCapableBrokers(image); len(capable) < image.BrokerCount() &&
+		len(capable) >= int(t.ReplicationFactor) {
+		t.ReplicaAssignment = []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Replicas: capable[:t.ReplicationFactor]}}
+		t.NumPartitions, t.ReplicationFactor = -1, -1
+	}
+	return h.createInternalTopic(ctx, t, configs)
+}
+
+// registryCapableBrokers returns the brokers that can run the schema registry, the active ones first.
+func registryCapableBrokers(image *metadata.Image) []int32 {
+	var active, inactive []int32
+	for b := range image.Brokers() {
+		switch {
+		case !b.HasFeature(metadata.SchemaRegistryFeature):
+		case b.Active():
+			active = append(active, b.ID)
+		default:
+			inactive = append(inactive, b.ID)
+		}
+	}
+	slices.Sort(active)
+	slices.Sort(inactive)
+	return append(active, inactive...)
+}

@@ -1,0 +1,101 @@
+package schemaregistry
+
+import (
+	"bytes"
+	"encoding/json"
+	"net/http"
+	"slices"
+
+	"minikafka/internal/registryspec"
+	"minikafka/schemaregistry/format"
+)
+
+// This file caches the schemas that a broker has returned, to serve them by ID while the leader does not
+// respond. Only a permanent deletion can make an entry wrong, and only by omission: an ID never changes.
+
+// maxCachedSubjects limits the subjects that an entry remembers for authorization.
+const maxCachedSubjects = 16
+
+type cachedID struct {
+	context string
+	id      int32
+	format  string // The request's parameter "format".
+}
+
+// cachedSchema is immutable.
+type cachedSchema struct {
+	body []byte // An encoded schemaBody.
+	// subjects lists subjects that make the schema readable.
+	subjects []string
+}
+
+// requestedID returns the cache key of a request for a schema by ID.
+func (c *call) requestedID() cachedID {
+	return cachedID{contextOf(c.subjectParameter("subject")), c.id, c.query.Get("format")}
+}
+
+// updateCache records what the leader's response to c has shown.
+func (s *Service) updateCache(c *call, resp *registryspec.Response) {
+	if c.route.cached != notCached && resp.Status == http.StatusNotFound {
+		key := c.requestedID()
+		for _, key.format = range []string{key.format, "", serializedFormat} {
+			s.ids.remove(key)
+		}
+	}
+	found := resp.Cacheable
+	if found == nil {
+		return
+	}
+	key := cachedID{found.Context, found.ID, c.query.Get("format")}
+	next := cachedSchema{body: resp.Body, subjects: []string{found.Subject}}
+	if c.route.cached == notCached { // The response has further fields.
+		var body schemaBody
+		if json.Unmarshal(resp.Body, &body) != nil {
+			return
+		}
+		next.body = marshal(body)
+	}
+	if old := s.ids.get(key); bytes.Equal(old.body, next.body) {
+		if slices.Contains(old.subjects, found.Subject) {
+			return
+		}
+		next.subjects = append(next.subjects, old.subjects[:min(len(old.subjects), maxCachedSubjects-1)]...)
+	}
+	size := cap(next.body) + len(key.context) + len(key.format)
+	for _, subject := range next.subjects {
+		size += len(subject)
+	}
+	s.ids.put(key, next, int64(size))
+}
+
+// findCached returns the entry that can answer c. Its body is nil if there is none.
+func (s *Service) findCached(c *call) cachedSchema {
+	if c.route.cached == notCached {
+		return cachedSchema{}
+	}
+	key := c.requestedID()
+	entry := s.ids.get(key)
+	if entry.body != nil || key.format != serializedFormat {
+		return entry
+	}
+	// Some clients ask for this format whatever the type. Only Protobuf has it.
+	key.format = ""
+	if entry = s.ids.get(key); bytes.HasPrefix(entry.body, []byte(`{"schemaType":"`+format.Protobuf)) {
+		return cachedSchema{}
+	}
+	return entry
+}
+
+// respondFromCache returns nil if the caller cannot be shown to be authorized.
+func (c *call) respondFromCache(entry cachedSchema) *registryspec.Response {
+	if !slices.ContainsFunc(entry.subjects, c.mayRead) {
+		return nil
+	}
+	c.service.counters.cachedResponses.Add(1)
+	if c.route.cached == cachedBody {
+		return &registryspec.Response{Status: http.StatusOK, Body: entry.body}
+	}
+	var body schemaBody
+	_ = json.Unmarshal(entry.body, &body) // The leader has encoded it.
+	return &registryspec.Response{Status: http.StatusOK, Body: []byte(body.Text)}
+}

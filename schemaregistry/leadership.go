@@ -1,0 +1,360 @@
+package schemaregistry
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/config"
+	"minikafka/controller/fsm"
+	"minikafka/coordinator"
+	"minikafka/health"
+	"minikafka/internal/membudget"
+	"minikafka/internal/mirrorspec"
+	"minikafka/internal/registryspec"
+	"minikafka/internal/topics"
+	"minikafka/metadata"
+)
+
+const (
+	// foreignGroup is the group in which the instances of Confluent's registry elect their leader.
+	foreignGroup = "schema-registry"
+	// foreignGroupTimeout limits the lookup of that group, so that an unavailable coordinator delays little.
+	foreignGroupTimeout = time.Second
+
+	commitTimeout   = 5 * time.Second
+	loadBufferBytes = 1 << 20
+)
+
+// leadership runs the registry for one leader epoch. A change of the topic's mirror state starts a new epoch.
+//
+// Its shard follows the log, so it also serves a topic that a mirror or another registry writes. It writes only
+// after checkOwnership has excluded such writers.
+type leadership struct {
+	*coordinator.Shard[*Machine]
+	service *Service
+	topicID metadata.UUID
+	epoch   int32
+	mirror  mirrorspec.Topic
+	log     coordinator.Log
+	memory  *membudget.Part
+	// measured is the Machine.nextOffset of the last measurement. Only the event loop uses it.
+	measured int64
+
+	// isOwner is true once the log has a claim and no other registry was running. It is never reset.
+	isOwner atomic.Bool
+	stats   atomic.Pointer[Stats]
+	fault   atomic.Pointer[health.RegistryFault]
+	cancel  context.CancelFunc
+	monitor sync.WaitGroup
+
+	// issuing is a lock that serializes the requests that change config.SchemaRegistryIDsKey.
+	issuing chan struct{}
+	issued  atomic.Pointer[metadata.IssuedSchemaIDs] // The value that the controller has.
+}
+
+func (s *Service) startLeadership(_, epoch int32) (*leadership, bool) {
+	log := s.o.OpenLog(epoch)
+	if log == nil {
+		return nil, false
+	}
+	image := s.applied.Load()
+	l := &leadership{
+		service: s, topicID: s.topicID, epoch: epoch, mirror: mirrorState(image), log: log,
+		memory: s.o.Memory.Account(membudget.Schemas).NewPart(), issuing: make(chan struct{}, 1),
+	}
+	stored := image.Configs(metadata.Resource{Type: metadata.ResourceBroker})[config.SchemaRegistryIDsKey]
+	issued, err := metadata.ParseIssuedSchemaIDs(stored)
+	if err != nil {
+		s.o.Logger.Error("ignoring invalid record of the schema registry's IDs",
+			"config", config.SchemaRegistryIDsKey, "error", err)
+	}
+	l.issued.Store(&issued)
+	l.Shard = coordinator.Start(coordinator.Options[*Machine]{
+		Log: log, NewMachine: l.newMachine, Clock: s.o.Clock, Logger: s.o.Logger.With("topic", topics.Schemas),
+		CommitTimeout: commitTimeout, LoadBufferBytes: loadBufferBytes, Follow: true,
+	})
+	ctx, cancel := context.WithCancel(context.Background())
+	l.cancel = cancel
+	l.monitor.Go(func() { l.runMonitor(ctx) })
+	return l, true
+}
+
+func (l *leadership) newMachine() *Machine {
+	origin := logOrigin{topicID: l.topicID.String(), issued: *l.issued.Load()}
+	if l.mirror.State == mirrorspec.Stopped {
+		origin.stoppedMs = l.mirror.SinceMs
+	}
+	l.measured = -1
+	return newMachine(origin)
+}
+
+// Stop implements coordinator.Stopper.
+func (l *leadership) Stop() {
+	l.cancel()
+	l.Shard.Stop()
+	l.monitor.Wait()
+	l.memory.Set(0, nil)
+	l.service.parsed.clear()
+}
+
+// measure charges the state's memory and publishes its size. It runs on the event loop.
+func (l *leadership) measure(m *Machine) {
+	if l.measured != m.nextOffset {
+		l.measured = m.nextOffset
+		l.memory.Set(m.memBytes, nil)
+		l.stats.Store(&Stats{Subjects: len(m.subjects), Versions: m.versionCount, SkippedRecords: m.skipped})
+	}
+}
+
+// run submits step to the shard and returns its error once its records, and the state that it has read, are
+// committed. After any other error, step may still run later.
+func (l *leadership) run(
+	ctx context.Context, submit func(coordinator.Step[*Machine]) *coordinator.Call,
+	step func(*Machine) ([]coordinator.Record, error),
+) error {
+	resp, err := submit(func(m *Machine, _ time.Time, from coordinator.Token) coordinator.Result {
+		l.measure(m)
+		records, err := step(m)
+		return coordinator.Result{Records: records, Replies: []coordinator.Reply{{Token: from, Response: err}}}
+	}).Wait(ctx)
+	switch {
+	case err == nil:
+		err, _ = resp.(error)
+		return err
+	case ctx.Err() != nil, errors.Is(err, coordinator.ErrTimedOut):
+		return retriableError(codeTimeout, "Timed out waiting for the replicas of the topic %s.", topics.Schemas)
+	case errors.Is(err, coordinator.ErrNotCoordinator), errors.Is(err, coordinator.ErrUnconfirmed):
+		return retriableError(codeNoLeader, "Broker %d cannot serve the topic %s: %v",
+			l.service.o.NodeID, topics.Schemas, err)
+	case errors.Is(err, coordinator.ErrFailed): // Its text may have a stack trace.
+		err = coordinator.ErrFailed
+	}
+	return retriableError(codeStorage, "The topic %s is unavailable: %v", topics.Schemas, err)
+}
+
+// read runs f on the event loop. The caller may use what f has written only if read returns nil.
+func (l *leadership) read(ctx context.Context, f func(*Machine) error) error {
+	return l.run(ctx, l.Read, func(m *Machine) ([]coordinator.Record, error) {
+		if m.nextOffset == 0 && l.mirror.State.IsCopy() {
+			return nil, retriableError(codeStorage, "Mirror %s has not copied the schemas yet.", l.mirror.Mirror)
+		}
+		return nil, f(m)
+	})
+}
+
+// admit returns the records of a change, preceded by the claim, or an error if they do not fit in the log or in
+// memory. It runs on the event loop.
+func (l *leadership) admit(m *Machine, host string, records []coordinator.Record, growth int) ([]coordinator.Record, error) {
+	if err := m.checkReadable(); err != nil {
+		return nil, unreadableLog(err).apiError()
+	}
+	capacity := coordinator.BatchCapacity(l.log)()
+	for _, r := range records {
+		if size := coordinator.RecordSize(r); size > capacity {
+			return nil, newError(codeTooLarge,
+				"The record has %d bytes, but max.message.bytes of the topic %s allows only %d.",
+				size, topics.Schemas, capacity)
+		}
+	}
+	if !l.memory.Reserve(membudget.Client{Host: host, ID: "schema registry"}, growth) {
+		return nil, outOfMemory()
+	}
+	return append(m.claimRecords(), records...), nil
+}
+
+// readOnlyError is the reason why the registry must not write to its topic.
+type readOnlyError struct {
+	code           int
+	reason, remedy string
+}
+
+func (e *readOnlyError) Error() string { return "is read-only: " + e.reason }
+
+func (e *readOnlyError) apiError() error {
+	return newError(e.code, "The schema registry %s. %s", e, e.remedy)
+}
+
+func unreadableLog(err error) *readOnlyError {
+	return &readOnlyError{codeStorage, "it " + err.Error() + " in the topic " + topics.Schemas,
+		"Produce a corrected value or a tombstone with that key."}
+}
+
+// checkLayout returns a *readOnlyError unless the topic keeps every live record, in one order.
+func (s *Service) checkLayout() error {
+	image := s.o.Image()
+	switch t := image.TopicByName(topics.Schemas); {
+	case t != nil && len(t.Partitions) > 1:
+		return &readOnlyError{codeNotPermitted,
+			fmt.Sprintf("the topic %s has %d partitions instead of one", t.Name, len(t.Partitions)),
+			"Copy any schemas that you need, and delete the topic."}
+	case t != nil && !fsm.IsCompactOnly(s.o.Config(), topicConfigs(image)):
+		return &readOnlyError{codeNotPermitted, "the cleanup.policy of the topic " + t.Name + " can delete schemas",
+			"Set cleanup.policy=compact on the topic."}
+	}
+	return nil
+}
+
+// checkOwnership returns a *readOnlyError if the topic is unusable or may have another writer, and another error
+// if that is unknown. hasClaim reports whether a Mini Kafka registry has written to the log.
+func (l *leadership) checkOwnership(ctx context.Context) (hasClaim bool, err error) {
+	if err := l.service.checkLayout(); err != nil || l.isOwner.Load() {
+		return false, err
+	}
+	var state struct{ hasClaim, isEmpty bool }
+	err = l.read(ctx, func(m *Machine) error {
+		state.hasClaim, state.isEmpty = m.claim.TopicID != "", m.nextOffset == 0
+		if err := m.checkReadable(); err != nil {
+			return unreadableLog(err)
+		}
+		return nil
+	})
+	if err != nil {
+		return false, err
+	}
+	switch hasMembers, err := l.service.hasForeignRegistry(ctx); {
+	case hasMembers:
+		return false, &readOnlyError{codeNotPermitted, "another registry is a member of the group " + foreignGroup,
+			"Stop the other registry to let this one take over, or disable this one."}
+	case err != nil && !state.hasClaim && !state.isEmpty:
+		// Only a takeover depends on the group coordinator.
+		return false, retriableError(codeStorage,
+			"Failed to check that the group %s has no members before taking over the topic %s: %v",
+			foreignGroup, topics.Schemas, err)
+	}
+	if state.hasClaim {
+		l.isOwner.Store(true)
+	}
+	return state.hasClaim, nil
+}
+
+// checkWritable returns the API error for a change, or nil if the registry may write.
+func (l *leadership) checkWritable(ctx context.Context) error {
+	if l.mirror.State.ReadOnly() {
+		return newError(codeNotPermitted,
+			"The schema registry is read-only, because its topic %s is in the mirror state %s. "+
+				"Use the registry of the cluster in which the topic is writable.", topics.Schemas, l.mirror.State)
+	}
+	_, err := l.checkOwnership(ctx)
+	if readOnly, ok := errors.AsType[*readOnlyError](err); ok {
+		return readOnly.apiError()
+	}
+	return err
+}
+
+// hasForeignRegistry reports whether foreignGroup has members.
+func (s *Service) hasForeignRegistry(ctx context.Context) (bool, error) {
+	t := s.o.Image().TopicByName(topics.ConsumerOffsets)
+	if t == nil {
+		return false, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, foreignGroupTimeout)
+	defer cancel()
+	id := t.Partitions[coordinator.PartitionFor(foreignGroup, int32(len(t.Partitions)))].Leader
+	if id == s.o.NodeID {
+		return s.o.HasMembers(ctx, foreignGroup)
+	}
+	resp := s.forward(ctx, id, &registryspec.Request{Method: methodForeignGroup, URI: "/"})
+	if resp.Status != http.StatusOK {
+		return false, responseError(resp)
+	}
+	return string(resp.Body) == "true", nil
+}
+
+// CheckProduce returns nil if a client may produce to the registry's topic on this broker, which is the case
+// while the registry does not own it. The error is POLICY_VIOLATION or, while that is unknown,
+// NOT_LEADER_OR_FOLLOWER.
+func (s *Service) CheckProduce(ctx context.Context) *kerr.Error {
+	if image := s.o.Image(); !image.HasSchemaRegistry() || mirrorState(image).State.ReadOnly() ||
+		s.checkLayout() != nil {
+		return nil
+	}
+	l, ok := s.shards.ForPartition(0)
+	if !ok {
+		return kerr.NotLeaderForPartition
+	}
+	ctx, cancel := context.WithTimeout(ctx, readTimeout)
+	defer cancel()
+	hasClaim, err := l.checkOwnership(ctx)
+	switch _, isReadOnly := errors.AsType[*readOnlyError](err); {
+	case isReadOnly, err == nil && s.o.IsImplicit && !hasClaim && !l.isOwner.Load():
+		return nil
+	case err != nil:
+		return kerr.NotLeaderForPartition
+	}
+	return kerr.PolicyViolation
+}
+
+// isRecorded reports whether the cluster metadata covers an ID and the offset of a record that has it.
+func (l *leadership) isRecorded(id int32, offset int64) bool {
+	issued := l.issued.Load()
+	return issued.TopicID == l.topicID.String() && issued.HighestID >= id && issued.Offset >= offset
+}
+
+// recordIssuedIDs stores in the cluster metadata how far the committed log has issued IDs. It does nothing if the
+// log has no claim: the stored value may then be the only evidence of lost records. Concurrent calls share
+// their requests.
+func (l *leadership) recordIssuedIDs(ctx context.Context) error {
+	select {
+	case l.issuing <- struct{}{}:
+		defer func() { <-l.issuing }()
+	case <-ctx.Done():
+		return retriableError(codeTimeout, "Timed out waiting for the controller to record the schema's ID.")
+	}
+	next := metadata.IssuedSchemaIDs{TopicID: l.topicID.String(), LeaderEpoch: l.epoch}
+	isClaimed := false
+	err := l.read(ctx, func(m *Machine) error {
+		isClaimed, next.Offset, next.HighestID = m.isClaimed(), m.lastIDOffset, m.highestID
+		return nil
+	})
+	if err != nil || !isClaimed || l.isRecorded(next.HighestID, next.Offset) {
+		return err
+	}
+	err = l.service.setConfig(ctx, kmsg.ConfigResourceTypeBroker, "", config.SchemaRegistryIDsKey, next.Encode())
+	if err != nil {
+		return retriableError(codeStorage, "Failed to record the schema's ID with the controller: %v", err)
+	}
+	if previous := l.issued.Swap(&next); previous.TopicID != next.TopicID {
+		l.service.ensureFlushes(ctx)
+	}
+	return nil
+}
+
+// ensureFlushes makes a topic that the registry has not created as durable as one that it has.
+func (s *Service) ensureFlushes(ctx context.Context) {
+	const key = "flush.messages"
+	if _, isSet := topicConfigs(s.o.Image())[key]; isSet {
+		return
+	}
+	if err := s.setConfig(ctx, kmsg.ConfigResourceTypeTopic, topics.Schemas, key, "1"); err != nil {
+		s.o.Logger.Warn("failed to set flush.messages=1 on the schema registry's topic; a power failure can lose schemas",
+			"topic", topics.Schemas, "error", err)
+	}
+}
+
+func (s *Service) setConfig(ctx context.Context, kind kmsg.ConfigResourceType, resource, key, value string) error {
+	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
+	req.Version = 1
+	req.Resources = []kmsg.IncrementalAlterConfigsRequestResource{{
+		ResourceType: kind, ResourceName: resource,
+		Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{
+			{Name: key, Op: kmsg.IncrementalAlterConfigOpSet, Value: &value},
+		},
+	}}
+	resp, err := s.o.Controller(ctx, req)
+	if err != nil {
+		return err
+	}
+	results := resp.(*kmsg.IncrementalAlterConfigsResponse).Resources
+	if len(results) != 1 {
+		return errors.New("invalid IncrementalAlterConfigs response")
+	}
+	return kerr.ErrorForCode(results[0].ErrorCode)
+}
