@@ -270,7 +270,7 @@ func (p *planner) addSetOps(c *Change) {
 	for _, key := range slices.Sorted(maps.Keys(c.spec.settings)) {
 		want := c.spec.settings[key]
 		current, isSet := p.state.settings[c.resource][key]
-		if isSet && current == want.value {
+		if isSet && (current == want.value || p.opts.KeepExisting) {
 			continue
 		}
 		c.set[key] = want.value

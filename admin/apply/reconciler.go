@@ -55,6 +55,8 @@ type Options struct {
 	DataLossHint string
 	// AllowLockout permits changes that can revoke the access of Caller or of the brokers.
 	AllowLockout bool
+	// KeepExisting changes no config or quota that is already set on its resource.
+	KeepExisting bool
 	Caller       Caller
 	// Throttle limits the replication of new replicas, in bytes per second and broker. Zero means
 	// the cluster's minikafka.balance.rate, or the rate of a change that is in progress.

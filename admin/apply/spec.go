@@ -10,6 +10,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -130,6 +131,16 @@ func newSpec() *Spec {
 		sections: map[Kind]bool{}, resources: map[resource]*resourceSpec{},
 		acls: map[admin.ACL]position{}, users: map[string]located[config.Password]{},
 	}
+}
+
+// IsEmpty reports whether the Spec has no topics, configs, quotas, ACLs or users.
+func (s *Spec) IsEmpty() bool { return len(s.resources)+len(s.acls)+len(s.users) == 0 }
+
+// RemoveSingleBrokers removes the configs of individual brokers, and keeps the cluster-wide defaults.
+func (s *Spec) RemoveSingleBrokers() {
+	maps.DeleteFunc(s.resources, func(r resource, _ *resourceSpec) bool {
+		return r.kind == Brokers && r.name != defaultBroker
+	})
 }
 
 // document holds the parts of one YAML document that control pruning.
