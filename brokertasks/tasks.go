@@ -1,6 +1,7 @@
 // Package brokertasks implements the broker features that run as background tasks: state files
-// (minikafka.apply.source), balancing (minikafka.balance.mode) and the sync tasks of mirrors. The
-// minikafka command and package brokertest use it, and so can a program that embeds a broker:
+// (minikafka.apply.source), balancing (minikafka.balance.mode), scheduled backups (minikafka.backup.url)
+// and the sync tasks of mirrors. The minikafka command and package brokertest use it, and so can a
+// program that embeds a broker:
 //
 //	tasks, err := brokertasks.New(ctx, values)
 //	b, err := broker.New(broker.Options{Config: values, Tasks: tasks})
@@ -21,10 +22,14 @@ import (
 
 // New returns the hook for broker.Options.Tasks of the node whose static configuration is v. Call it
 // before the node starts, because it resets the status that CheckApplied reads. It returns an error
-// if minikafka.apply.source is invalid and the node has never applied a state file.
+// if the configs of scheduled backups are invalid, or if minikafka.apply.source is invalid
+// and the node has never applied a state file.
 //
 // A feature that is off has no task, and therefore no goroutine and no client.
 func New(ctx context.Context, v *config.Values) (broker.TaskHook, error) {
+	if err := CheckBackupConfig(v); err != nil {
+		return nil, err
+	}
 	static, err := applyTasks(ctx, v)
 	if err != nil {
 		return nil, err
@@ -34,7 +39,7 @@ func New(ctx context.Context, v *config.Values) (broker.TaskHook, error) {
 
 // dynamicTasks returns the tasks that depend on dynamic configs.
 func dynamicTasks(c broker.TaskConfig) []broker.Task {
-	tasks := balanceTasks(c.Values)
+	tasks := slices.Concat(balanceTasks(c.Values), backupTasks(c.Values))
 	for _, m := range c.Mirrors {
 		tasks = append(tasks, mirrorTask(m.Name, m.Definition, m.Secret))
 	}

@@ -53,6 +53,9 @@ func (s *serverFlags) checkConfig(out io.Writer, strict bool) error {
 		err = broker.CheckConfig(values)
 	}
 	if err == nil {
+		err = brokertasks.CheckBackupConfig(values)
+	}
+	if err == nil {
 		err = brokertasks.CheckApplySource(context.Background(), values)
 		if err != nil && brokertasks.HasAppliedBefore(values) {
 			return errors.Join(err,

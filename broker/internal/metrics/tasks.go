@@ -40,6 +40,16 @@ func taskMetrics() []metric {
 			"Brokers that have been fenced for longer than minikafka.balance.repair.after.ms."),
 		taskMetric("minikafka_balance_paused", gauge, "",
 			"1 if balancing is paused, which also stops the repair of dead brokers."),
+		taskMetric("minikafka_backup_last_success_timestamp_seconds", gauge, "",
+			"Start of the newest complete scheduled backup in Unix seconds, or 0 if there is none. Every broker with minikafka.backup.url exports the backup metrics."),
+		taskMetric("minikafka_backup_size_bytes", gauge, "",
+			"Size of the records in the newest complete scheduled backup."),
+		taskMetric("minikafka_backup_consecutive_failures", gauge, "",
+			"Attempts that have failed since the newest complete scheduled backup."),
+		taskMetric("minikafka_backup_overdue", gauge, "",
+			"1 if no scheduled backup has completed for two intervals."),
+		taskMetric("minikafka_backup_problems", gauge, "",
+			"Reasons for which scheduled backups degrade the cluster's health: overdue, failed, damaged, not expiring or not visible to this broker."),
 	}
 }
 

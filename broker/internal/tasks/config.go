@@ -46,6 +46,9 @@ func (c Config) RequiringTasks() (names []string) {
 	if config.Get(c.Values, config.BalanceMode) != "off" {
 		names = append(names, config.BalanceMode.Name())
 	}
+	if config.Get(c.Values, config.BackupURL) != "" {
+		names = append(names, config.BackupURL.Name())
+	}
 	for _, m := range c.Mirrors {
 		names = append(names, mirrorspec.MirrorKey(m.Name))
 	}
