@@ -35,7 +35,7 @@ func AddCommands(root *cobra.Command) {
 		configCommand(),
 		userCommand(), aclCommand(), quotaCommand(), transactionCommand(), logLevelCommand(), profileCommand(),
 		exportCommand(), diffCommand(), applyCommand(), lockCommand(), mirrorCommand(), doctorCommand(),
-		perfCommand(),
+		backupCommand(), perfCommand(),
 	} {
 		c.GroupID = "use"
 		root.AddCommand(c)

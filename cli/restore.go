@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"regexp"
-	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -43,7 +42,7 @@ func addRestoreFlags(cmd *cobra.Command) *restoreFlags {
 		"topic config as name=value that replaces the saved one, such as retention.ms=30d (repeatable)")
 	f.set.BoolVar(&f.skipGroups, "skip-groups", false, "do not restore the offsets of groups")
 	f.set.BoolVar(&f.allowDataLoss, "allow-data-loss", false, "restore even if retention will delete restored records")
-	f.set.StringVar(&f.rate, "rate", "", "maximum bytes per second, such as 50MB (default: unlimited)")
+	f.set.StringVar(&f.rate, "rate", "", rateUsage)
 	f.set.DurationVar(&f.retryTimeout, "retry-timeout", 5*time.Minute,
 		"time for which to wait for an unavailable partition or coordinator")
 	f.set.BoolVar(&f.dryRun, "dry-run", false, "show the plan and change nothing")
@@ -62,11 +61,8 @@ func (f *restoreFlags) options() (opts restore.Options, err error) {
 	if f.retryTimeout <= 0 {
 		return opts, usageError("invalid --retry-timeout %v: must be positive", f.retryTimeout)
 	}
-	if f.rate != "" {
-		opts.BytesPerSecond, err = strconv.ParseInt(admin.ExpandSizeUnit(strings.TrimSuffix(f.rate, "/s")), 10, 64)
-		if err != nil || opts.BytesPerSecond < 1 {
-			return opts, usageError("invalid --rate %s: must be a positive number of bytes per second, such as 50MB", f.rate)
-		}
+	if opts.BytesPerSecond, err = parseRate(f.rate); err != nil {
+		return opts, err
 	}
 	if f.set.Changed("until") {
 		position, _ := parsePosition("@" + strings.TrimPrefix(f.until, "@"))
