@@ -222,6 +222,13 @@ func (p *Partition) SkipOffsets(offset int64) (logEnd int64, leaderEpoch int32, 
 	return result.LastOffset + 1, result.LeaderEpoch, err
 }
 
+// ExpectedLogEnd returns the log end offset, or the higher one that a restore in progress will reach.
+func (p *Partition) ExpectedLogEnd() int64 {
+	_, restoredEnd, _ := p.role.Load().restoredBounds(p.tp.Partition)
+	_, _, _, logEnd := p.Offsets()
+	return max(logEnd, restoredEnd)
+}
+
 // awaitsRestoredOffset reports whether err means only that the restore has not reached a consumer's offset yet.
 // The consumer must wait, because OFFSET_OUT_OF_RANGE would reset its position.
 func (p *Partition) awaitsRestoredOffset(r *ReadRequest, err error) bool {

@@ -130,7 +130,7 @@ func (p *Partition) loadMachine(state sharecoord.State) (err error) {
 		return err
 	}
 	// The persisted start offset lags one write behind, so use the one that the batches imply.
-	if _, _, _, logEnd := p.replica.Offsets(); p.machine.start > logEnd {
+	if logEnd := p.replica.ExpectedLogEnd(); p.machine.start > logEnd {
 		p.logEvent(slog.LevelWarn, "share partition starts beyond the log end offset; lower offsets will not be delivered unless the group's offsets are reset",
 			"startOffset", p.machine.start, "logEndOffset", logEnd)
 	}
