@@ -244,6 +244,7 @@ func featureSuites() []suite {
 	const (
 		mirror    = `compat_test -tags mirrorsuite -exec "$in_network_namespace" ./mirror `
 		model     = `go test -count=1 -timeout 0 -parallel 8 ./admin/mirror -run TestModelGeneratedSequences `
+		disaster  = `compat_test -tags backupsuite ./backup -run 'TestDisaster|TestChecker' `
 		balancing = `compat_test -tags kafka ./balancing `
 		repair    = `compat_test -tags repair ./repair -parallel 3 `
 		scaling   = `compat_test -tags scaling ./scaling `
@@ -267,6 +268,14 @@ func featureSuites() []suite {
 		name: "mirror-upgrade", doc: "Mirrors of the first version with mirroring work after an upgrade",
 		needs:   "root",
 		full:    `build_commit bfb01c62 && ` + mirror + `-run TestUpgrade -upgrade-from "$work/minikafka-bfb01c62"`,
+		notInCI: variantOfSuite,
+	}, {
+		name: "backup", doc: "Backups under load and kills, restored into one and five nodes under further kills",
+		full:  disaster + `-kills 6`,
+		short: disaster + `-kills 1`,
+	}, {
+		name: "backup-from-kafka", doc: "backup with Apache Kafka as the source", needs: "kafka",
+		full:    disaster + `-kills 2 -kafka`,
 		notInCI: variantOfSuite,
 	}, {
 		name: "balancing", doc: "Balancing, decommissioning and repair under load",
