@@ -6,6 +6,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/handlers"
+	"minikafka/internal/mirrorspec"
+	"minikafka/internal/privatetag"
 	"minikafka/protocol"
 )
 
@@ -133,6 +135,23 @@ func topicSamples() []sample {
 	}
 	return []sample{
 		{key: kmsg.Produce, need: topic(write), request: func() kmsg.Request { return produce(false) }},
+		{
+			key: kmsg.Produce, need: cluster(kmsg.ACLOperationAlterConfigs), with: []handlers.RequiredACL{topic(write)},
+			request: func() kmsg.Request {
+				req := produce(false).(*kmsg.ProduceRequest)
+				req.UnknownTags.Set(privatetag.RestoreAppend, mirrorspec.RestoreAppend{}.Encode())
+				return req
+			},
+		},
+		{
+			key: kmsg.OffsetCommit, need: cluster(kmsg.ACLOperationAlterConfigs),
+			with: []handlers.RequiredACL{topic(read), aclOn(kmsg.ACLResourceTypeGroup)(read)},
+			request: func() kmsg.Request {
+				req := commitOffset(sampleGroup, 0)
+				req.UnknownTags.Set(privatetag.RestoreOffsets, []byte{})
+				return req
+			},
+		},
 		{key: kmsg.Fetch, need: topic(read), request: func() kmsg.Request { return fetch(-1) }},
 		{key: kmsg.Fetch, need: cluster(act), request: func() kmsg.Request { return fetch(5) }},
 		{key: kmsg.ListOffsets, need: topic(describe), request: func() kmsg.Request {

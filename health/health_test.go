@@ -87,6 +87,10 @@ func TestEvaluateReportsCausesFirst(t *testing.T) {
 			"1 partition without a leader",
 			[]Code{PartitionsOffline},
 		},
+		"restoring": {
+			Partition{Leader: 1, Replicas: ids(1, 2, 3), ISR: ids(1, 2, 3), Restoring: true}, nil,
+			Degraded, "1 partition being restored and read-only", []Code{RestoreIncomplete},
+		},
 		"under min ISR": {withISR(1), nil, Unhealthy, "below min.insync.replicas", []Code{UnderMinISR}},
 		"no leader": {
 			withISR(1, 2, 3),

@@ -22,6 +22,8 @@ const (
 	// brokerTimeout bounds a request to every broker whose result is optional.
 	brokerTimeout = 3 * time.Second
 	minBackoff    = 10 * time.Millisecond
+	// staleMetadataTimeout is the time after which stale metadata no longer explains a missing topic or state.
+	staleMetadataTimeout = 10 * time.Second
 	// maxConcurrentRequests limits the topics that are planned or created at once.
 	maxConcurrentRequests = 8
 )
@@ -37,6 +39,8 @@ type cluster struct {
 	client   *kgo.Client
 	timeout  time.Duration
 	progress *progressTracker
+	// missingTopicTimeout is staleMetadataTimeout, except in tests.
+	missingTopicTimeout time.Duration
 }
 
 // retry calls attempt until it succeeds or fails permanently, and reports the errors in between as progress.

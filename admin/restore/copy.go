@@ -27,8 +27,6 @@ const (
 	// commitTimeout is the time for which a broker waits for its followers or for the controller.
 	commitTimeout = 10 * time.Second
 	appendTimeout = 3 * commitTimeout
-	// missingTopicTimeout is the time after which a missing topic is not explained by stale metadata.
-	missingTopicTimeout = 10 * time.Second
 )
 
 var errTopicDeleted = errors.New("the topic was deleted during the restore")
@@ -59,7 +57,7 @@ func (t *target) leader(ctx context.Context, partition int32, refresh bool) (int
 	if errors.Is(err, kerr.UnknownTopicOrPartition) {
 		if t.missingSince.IsZero() {
 			t.missingSince = time.Now()
-		} else if time.Since(t.missingSince) > min(missingTopicTimeout, t.cluster.timeout/2) {
+		} else if time.Since(t.missingSince) > t.cluster.missingTopicTimeout {
 			err = errTopicDeleted
 		}
 	}

@@ -2,6 +2,7 @@ package restore
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/binary"
 	"fmt"
@@ -32,6 +33,7 @@ type testLog struct {
 	start     int64
 	next      int64
 	timestamp int64
+	key       string             // The key of all records. If it is empty, the keys are unique.
 	visible   []string           // "offset=value", in offset order.
 	pending   map[int64][]string // The records of open transactions, by producer.
 	sequences map[int64]int32
@@ -57,7 +59,7 @@ func (l *testLog) batch(producer int64, isTxn bool, codec protocol.Codec, count,
 	l.timestamp += 10
 	for range count {
 		value := fmt.Sprint("v", l.next)
-		b.Append(l.timestamp, []byte(value), []byte(value+strings.Repeat(" ", size)), nil)
+		b.Append(l.timestamp, []byte(cmp.Or(l.key, value)), []byte(value+strings.Repeat(" ", size)), nil)
 		if record := fmt.Sprintf("%d=%s", l.next, value); isTxn {
 			l.pending[producer] = append(l.pending[producer], record)
 		} else {

@@ -82,7 +82,8 @@ func NewPlan(ctx context.Context, client *kgo.Client, source Source, opts Option
 	progress := &progressTracker{notify: opts.OnProgress, bytesPerSecond: opts.BytesPerSecond}
 	p := &Plan{
 		Report:  Report{Topics: []*TopicPlan{}, Groups: []*GroupPlan{}, Conflicts: []string{}, Warnings: []string{}},
-		cluster: &cluster{client, cmp.Or(opts.Timeout, defaultTimeout), progress}, source: source, opts: opts,
+		cluster: &cluster{client, cmp.Or(opts.Timeout, defaultTimeout), progress, staleMetadataTimeout},
+		source:  source, opts: opts,
 		largeBatches: semaphore.NewWeighted(largeBatchMemory), buffers: make(chan []byte, 2*MaxOpenPartitions),
 	}
 	var err error

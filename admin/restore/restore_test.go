@@ -118,12 +118,11 @@ func TestInterruptedRestoreResumesFromEveryPosition(t *testing.T) {
 
 func TestIncompleteTopicIsReadOnlyAndReported(t *testing.T) {
 	t.Parallel()
-	s, b := startBroker(t, "log.retention.check.interval.ms=10", "log.initial.task.delay.ms=0", "log.cleaner.backoff.ms=10")
+	s, _ := startBroker(t)
 	l := mixedLog(100, 12, 300)
-	source := newTestSource().add("orders", "cleanup.policy=compact,delete retention.ms=1000 segment.ms=1", l)
+	source := newTestSource().add("orders", "retention.ms=1000", l)
 	opts := Options{AllowDataLoss: true, Flags: "--allow-data-loss"}
 	s.interrupt(source, opts, 10<<10)
-	b.Clock().Advance(time.Hour)
 
 	err := s.client.ProduceSync(s.ctx, &kgo.Record{Topic: "orders", Key: []byte("k")}).FirstErr()
 	require.ErrorIs(t, err, kerr.PolicyViolation)
@@ -151,11 +150,38 @@ func TestIncompleteTopicIsReadOnlyAndReported(t *testing.T) {
 	longer := newTestSource().add("orders", "", mixedLog(100, 13, 300))
 	require.ErrorContains(t, s.plan(longer, opts).Err(), "when the source had other offsets")
 
-	// Retention has deleted nothing, and the operator can still raise it.
+	// The operator can still raise the retention.
 	require.ErrorContains(t, s.plan(source, Options{}).Err(), "--config retention.ms=-1")
 	s.restore(source, Options{Configs: map[string]string{"retention.ms": "-1"}})
 	s.requireRestored("orders", l)
 	s.eventually(func(c *assert.CollectT) { require.NotContains(c, s.problems(), "restore_incomplete") })
+}
+
+func TestRetentionAndCompactionWaitForTheRestore(t *testing.T) {
+	t.Parallel()
+	s, _ := startBroker(t, "log.retention.check.interval.ms=10", "log.initial.task.delay.ms=0", "log.cleaner.backoff.ms=10")
+	l := newTestLog(0)
+	l.key = "same"
+	for range 50 {
+		l.plain(1, 500)
+	}
+	firstOffset := func(topic string) int64 {
+		consumer := s.newClient(kgo.ConsumeTopics(topic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
+		defer consumer.Close()
+		return offsetOf(s.poll(consumer, func(*kgo.Record) bool { return true })[0])
+	}
+	for i, configs := range []string{"retention.bytes=1000 segment.ms=1", "cleanup.policy=compact segment.ms=1"} {
+		held, canary, opts := fmt.Sprint("held", i), fmt.Sprint("canary", i), Options{AllowDataLoss: true}
+		source := newTestSource().add(held, configs, l)
+		s.interrupt(source, opts, 20<<10)
+		for step, source := range []*testSource{newTestSource().add(canary, configs, l), source} {
+			require.Zero(t, firstOffset(held))
+			require.NoError(t, smallChunks(s.plan(source, opts)).Run(s.ctx))
+			for firstOffset([]string{canary, held}[step]) == 0 {
+				time.Sleep(10 * time.Millisecond)
+			}
+		}
+	}
 }
 
 func TestConsumersThatStartDuringRestoreSkipNothing(t *testing.T) {
@@ -164,7 +190,8 @@ func TestConsumersThatStartDuringRestoreSkipNothing(t *testing.T) {
 	b.CreateTopic("other", 1)
 	l := mixedLog(100, 30, 300)
 	middle := offsetOf(l.want(l.next)[100])
-	source := newTestSource().add("orders", "", l).commit("running", "orders", middle).commit("late", "orders", middle)
+	source := newTestSource().add("orders", "", l).commit("running", "orders", middle).commit("late", "orders", middle).
+		commit("share", "orders", middle)
 	newConsumer := func(reset kgo.Offset, opts ...kgo.Opt) *kgo.Client {
 		return s.newClient(append(opts, kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.ConsumeResetOffset(reset),
 			kgo.MetadataMaxAge(50*time.Millisecond))...)
@@ -195,6 +222,7 @@ func TestConsumersThatStartDuringRestoreSkipNothing(t *testing.T) {
 
 	s.interrupt(source, Options{}, 10<<10)
 	late := newConsumer(latest, kgo.ConsumerGroup("late"), kgo.ConsumeTopics("orders"))
+	shared := s.newClient(kgo.ShareGroup("share"), kgo.ConsumeTopics("orders"))
 	fromStart := newConsumer(kgo.NewOffset().AtStart(), kgo.ConsumeTopics("orders"))
 	prefix := s.poll(fromStart, func(*kgo.Record) bool { return true })
 
@@ -209,7 +237,17 @@ func TestConsumersThatStartDuringRestoreSkipNothing(t *testing.T) {
 	require.Equal(t, kerr.OffsetOutOfRange.Code, s.fetch(id, l.next+1).ErrorCode)
 	require.Equal(t, kerr.OffsetNotAvailable.Code, s.listOffset("orders", l.timestamp).ErrorCode)
 
+	s.eventually(func(c *assert.CollectT) {
+		ctx, cancel := context.WithTimeout(s.ctx, 100*time.Millisecond)
+		defer cancel()
+		require.Empty(t, shared.PollFetches(ctx).Records())
+		groups, err := s.adm.DescribeShareGroups(s.ctx, "share")
+		require.NoError(c, err)
+		require.Equal(c, "Stable", groups["share"].GroupState)
+	})
+
 	s.restore(source, Options{})
+	require.Equal(t, l.want(l.next)[100:101], s.poll(shared, func(*kgo.Record) bool { return true }))
 	want := append(l.want(l.next), s.produceNew("orders", 0))
 	require.Equal(t, want, append(prefix, s.poll(fromStart, isNew)...))
 	require.Equal(t, want[100:], s.poll(running, isNew))
@@ -358,7 +396,8 @@ func TestDeletingTheTopicEndsItsRestore(t *testing.T) {
 	s, _ := startBroker(t)
 	l := mixedLog(0, 20, 300)
 	source := newTestSource().add("orders", "", l)
-	p := smallChunks(s.plan(source, Options{Timeout: 4 * time.Second}))
+	p := smallChunks(s.plan(source, Options{}))
+	p.cluster.missingTopicTimeout = 100 * time.Millisecond
 	var once sync.Once
 	p.source = source.with(func(_ context.Context, _ string, position int) (err error) {
 		if position > 10<<10 {
@@ -506,17 +545,14 @@ func TestAppendsAreAcknowledgedLikeAcksAll(t *testing.T) {
 	source := newTestSource().add("orders", "min.insync.replicas=3", l)
 	s.interrupt(source, Options{}, 10<<10)
 	c.StopNode(3)
-	err := s.plan(source, Options{}).runWithTimeout(s.ctx, time.Second)
+	p := s.plan(source, Options{})
+	p.cluster.timeout = time.Second
+	err := p.Run(s.ctx)
 	require.ErrorIs(t, err, errUnavailable)
 	require.ErrorContains(t, err, "run the same command again")
 	c.StartNode(3)
 	s.restore(source, Options{})
 	s.requireRestored("orders", l)
-}
-
-func (p *Plan) runWithTimeout(ctx context.Context, timeout time.Duration) error {
-	p.cluster.timeout = timeout
-	return p.Run(ctx)
 }
 
 // BenchmarkRestore restores 256 MB of uncompressed 16 kB batches into an in-process broker.

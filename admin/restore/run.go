@@ -201,7 +201,7 @@ func (p *Plan) changeState(ctx context.Context, t *topicRestore, next mirrorspec
 // hasReached reports whether the restore of t is in the state wanted or a later one. It is called after a
 // rejection, and so waits for brokers whose metadata is behind.
 func (p *Plan) hasReached(ctx context.Context, t *topicRestore, wanted mirrorspec.Topic) bool {
-	ctx, cancel := context.WithTimeout(ctx, missingTopicTimeout)
+	ctx, cancel := context.WithTimeout(ctx, staleMetadataTimeout)
 	defer cancel()
 	return p.cluster.retry(ctx, func(ctx context.Context) error {
 		spec, err := p.cluster.readState(ctx, t.Name, len(t.Partitions))
