@@ -23,6 +23,18 @@ type Record struct {
 	// Transaction is "aborted", "open" or "unknown" for a transactional record that is not known to be
 	// committed, and otherwise empty.
 	Transaction string
+	// DecodedKey and DecodedValue are zero unless a schema.Decoder has set them.
+	DecodedKey, DecodedValue Decoded
+}
+
+// Decoded is the result of decoding a key or value. It is zero for data that needs no decoding.
+type Decoded struct {
+	JSON   []byte // Valid JSON without line breaks, or nil if the data was not decoded.
+	Format string // AVRO, PROTOBUF, JSON, INT32, INT64 or UUID. It is set if JSON is.
+	// SchemaID or SchemaGUID names the schema that the data refers to, if any.
+	SchemaID   int
+	SchemaGUID string
+	Err        error // The reason why data that refers to a schema was not decoded.
 }
 
 // jsonChunkBytes is the number of bytes of a field that are JSON-encoded at a time.
@@ -32,8 +44,12 @@ const jsonChunkBytes = 32 << 10
 // console exports, and the input format of `minikafka produce --json`. Its extra memory use does
 // not depend on the record size. If the key, the value or any header value is not valid UTF-8, all
 // of them are base64-encoded. A header name that is not valid UTF-8 is written as "nameBase64".
+//
+// A decoded value is written as JSON, with "valueFormat" and "valueSchemaId" or "valueSchemaGuid". A value
+// that failed to decode keeps its bytes and has "valueError". The same applies to keys.
 func (r *Record) WriteJSON(w *bufio.Writer) error {
-	l := jsonLineWriter{Writer: w, base64: !utf8.Valid(r.Key) || !utf8.Valid(r.Value)}
+	l := jsonLineWriter{Writer: w}
+	l.base64 = r.DecodedKey.JSON == nil && !utf8.Valid(r.Key) || r.DecodedValue.JSON == nil && !utf8.Valid(r.Value)
 	for _, value := range r.Headers {
 		l.base64 = l.base64 || !utf8.Valid(value)
 	}
@@ -46,10 +62,9 @@ func (r *Record) WriteJSON(w *bufio.Writer) error {
 	l.writeRaw(`{"topic":`)
 	l.writeQuoted([]byte(r.Topic))
 	l.writeRaw(`,"partition":`, strconv.Itoa(int(r.Partition)), `,"offset":`, strconv.FormatInt(r.Offset, 10),
-		`,"timestamp":"`, timestamp.Format(time.RFC3339Nano), `","key":`)
-	l.writeNullableBytes(r.Key)
-	l.writeRaw(`,"value":`)
-	l.writeNullableBytes(r.Value)
+		`,"timestamp":"`, timestamp.Format(time.RFC3339Nano), `"`)
+	l.writeField("key", r.Key, &r.DecodedKey)
+	l.writeField("value", r.Value, &r.DecodedValue)
 	prefix := `,"headers":[`
 	for name, value := range r.Headers {
 		if utf8.Valid(name) {
@@ -89,6 +104,26 @@ type jsonLineWriter struct {
 func (l *jsonLineWriter) writeRaw(tokens ...string) {
 	for _, token := range tokens {
 		_, _ = l.WriteString(token)
+	}
+}
+
+func (l *jsonLineWriter) writeField(name string, raw []byte, d *Decoded) {
+	l.writeRaw(`,"`, name, `":`)
+	if d.JSON == nil {
+		l.writeNullableBytes(raw)
+	} else {
+		_, _ = l.Write(d.JSON)
+		l.writeRaw(`,"`, name, `Format":"`, d.Format, `"`)
+	}
+	if d.SchemaID != 0 {
+		l.writeRaw(`,"`, name, `SchemaId":`, strconv.Itoa(d.SchemaID))
+	}
+	if d.SchemaGUID != "" {
+		l.writeRaw(`,"`, name, `SchemaGuid":"`, d.SchemaGUID, `"`)
+	}
+	if d.Err != nil {
+		l.writeRaw(`,"`, name, `Error":`)
+		l.writeQuoted([]byte(d.Err.Error()))
 	}
 }
 

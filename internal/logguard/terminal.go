@@ -21,6 +21,12 @@ func Terminal(f *os.File) io.Writer {
 	return &escapingWriter{next: f}
 }
 
+// IsTerminal reports whether Terminal has returned w for a terminal.
+func IsTerminal(w io.Writer) bool {
+	_, ok := w.(*escapingWriter)
+	return ok
+}
+
 type escapingWriter struct {
 	mu      sync.Mutex
 	next    io.Writer

@@ -98,3 +98,19 @@ func (p Properties) Identity() (principal string, scramPassword config.Password)
 	login, _ := p.jaasLogin() // An invalid entry has no username.
 	return login.Identity(p["sasl.mechanism"])
 }
+
+// TLSDialer returns a function that connects with the ssl.* properties, or an error if they are invalid.
+func (p Properties) TLSDialer() (func(ctx context.Context, network, address string) (net.Conn, error), error) {
+	_, err := p.tlsConfig("")
+	return p.dialTLS, err
+}
+
+// PasswordLogin returns the SASL user and password. ok is false if the client does not log in with them.
+func (p Properties) PasswordLogin() (user, password string, ok bool) {
+	if !strings.HasPrefix(strings.ToUpper(strings.TrimSpace(p["security.protocol"])), "SASL_") {
+		return "", "", false
+	}
+	login, _ := p.jaasLogin() // An invalid entry has no username.
+	user = login.Options["username"]
+	return user, login.Options["password"], user != "" && login.Options["tokenauth"] != "true"
+}
