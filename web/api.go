@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"minikafka/admin"
+	"minikafka/admin/schema"
 )
 
 // handlerFunc handles an API request and returns the value to encode as the JSON response.
@@ -39,6 +40,9 @@ func (c *Console) queryRoutes() map[string]handlerFunc {
 		"GET /api/v1/groups/{group}":             handleDescribeGroup,
 		"GET /api/v1/history":                    handleHistory,
 		"GET /api/v1/events":                     handleEvents,
+		"GET /api/v1/schemas":                    handleListSchemas,
+		"GET /api/v1/schemas/{subject}":          handleDescribeSubject,
+		"GET /api/v1/schema-config":              handleDefaultCompatibility,
 		"GET /api/v1/mirrors":                    handleListMirrors,
 		"GET /api/v1/mirrors/{mirror}":           handleDescribeMirror,
 		"GET /api/v1/balance":                    handleBalanceStatus,
@@ -147,9 +151,9 @@ func httpStatus(err error) int {
 		return httpErr.status
 	case errors.Is(err, admin.ErrInvalidArgument):
 		return http.StatusBadRequest
-	case admin.IsAuthorizationError(err):
+	case admin.IsAuthorizationError(err), errors.Is(err, schema.ErrDenied):
 		return http.StatusForbidden
-	case admin.IsNotFound(err):
+	case admin.IsNotFound(err), errors.Is(err, schema.ErrNoRegistry):
 		return http.StatusNotFound
 	case errors.Is(err, admin.ErrRejected):
 		return http.StatusConflict

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"minikafka/admin"
+	"minikafka/admin/schema"
 	"minikafka/internal/kclient"
 	"minikafka/protocol"
 )
@@ -47,7 +48,7 @@ type exporter struct {
 }
 
 // startExport validates an export request and returns the function that streams it. The query
-// parameters are from, to, partition, limit, format, uncommitted and those of a recordFilter.
+// parameters are from, to, partition, limit, format, uncommitted, decode and those of a recordFilter.
 func startExport(
 	ctx context.Context, c *clusterClient, r *http.Request,
 ) (func(context.Context, http.ResponseWriter), error) {
@@ -95,6 +96,7 @@ func startExport(
 				x.topic.Topic, p)
 		}
 	}
+	x.showDecoded = q.Get("decode") == "true" // An export is raw by default, so that it can be produced again.
 	x.setFilter(conditions)
 	return x.run, nil
 }
@@ -103,11 +105,16 @@ func startExport(
 // periodically, so that sparse matches are not delayed.
 func (x *exporter) setFilter(conditions *recordFilter) {
 	// Setting a filter also excludes control records.
-	x.filter = func(timestamp int64, e *protocol.Record) bool {
+	x.filter = func(ctx context.Context, timestamp int64, _ *protocol.Record) bool {
 		if time.Since(x.response.lastWrite) > exportFlushInterval {
 			x.flush()
 		}
-		return conditions.matches(timestamp, e)
+		matches, unknown := x.match(ctx, conditions, timestamp)
+		if schema.IsLookupFailure(unknown) {
+			x.err = fmt.Errorf("failed to filter the records of %s: %w", x.topic.Topic, unknown)
+			return true // writeRecord stops the export.
+		}
+		return matches
 	}
 }
 
@@ -219,25 +226,38 @@ func (x *exporter) writePartitions(ctx context.Context) error {
 
 // writeRecord writes one record and reports whether the export should continue.
 func (x *exporter) writeRecord(m *recordView) bool {
+	key, value := &x.scanned.DecodedKey, &x.scanned.DecodedValue
+	if !x.showDecoded {
+		*key, *value = admin.Decoded{}, admin.Decoded{}
+	}
+	field, decoded := x.scanned.Value, value
+	if x.format == "keys" {
+		field, decoded = x.scanned.Key, key
+	}
 	switch {
+	case x.err != nil:
+		return false
 	case m.Error != "":
 		x.err = fmt.Errorf("failed to read %s-%d at offset %d: %s", x.topic.Topic, m.Partition, m.Offset, m.Error)
 		return false
 	case !x.includeUncommitted && (m.Transaction == "aborted" || m.Transaction == "open"):
 		return true
+	case x.format != "json" && decoded.Err != nil: // Only a JSON line can hold the reason.
+		x.err = fmt.Errorf("failed to decode %s-%d at offset %d: %w", x.topic.Topic, m.Partition, m.Offset, decoded.Err)
+		return false
 	case x.format == "json":
 		r := admin.Record{
 			Topic: x.topic.Topic, Partition: m.Partition, Offset: m.Offset, Timestamp: m.Timestamp,
 			Key: m.source.Key, Value: m.source.Value, Headers: m.source.AllHeaders(),
+			DecodedKey: *key, DecodedValue: *value,
 		}
 		if m.Transaction == "aborted" || m.Transaction == "open" {
 			r.Transaction = m.Transaction
 		}
 		x.err = r.WriteJSON(x.out)
 	default:
-		field := m.source.Value
-		if x.format == "keys" {
-			field = m.source.Key
+		if decoded.JSON != nil {
+			field = decoded.JSON
 		}
 		if x.wroteRecord {
 			// Newlines only separate records, so a single-record export is byte-exact.

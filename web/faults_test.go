@@ -280,11 +280,12 @@ func TestExportFlushesPeriodically(t *testing.T) {
 	require.NoError(t, err)
 	x.setFilter(conditions)
 	_, _ = x.out.WriteString("found before")
-	require.False(t, x.filter(0, &protocol.Record{}))
+	x.scanned.reset("t", &protocol.Record{})
+	require.False(t, x.filter(t.Context(), 0, &protocol.Record{}))
 	require.Equal(t, "found before", w.Body.String())
 	require.True(t, w.Flushed)
 	_, _ = x.out.WriteString(", and now")
-	require.False(t, x.filter(1, &protocol.Record{}))
+	require.False(t, x.filter(t.Context(), 1, &protocol.Record{}))
 	require.Equal(t, "found before", w.Body.String(), "output must stay buffered until the next flush interval")
 }
 

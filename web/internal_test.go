@@ -168,7 +168,7 @@ func TestAPIResponsesMatchDocumentedExamples(t *testing.T) {
 	// Without the sync task, the unreachable source of the mirror below adds no error to the responses.
 	b := testcluster.WithoutTasks().Start(t,
 		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS",
-		"minikafka.history.interval.ms=100", "minikafka.balance.max.disk.percent=100")
+		"minikafka.history.interval.ms=100", "minikafka.balance.max.disk.percent=100", brokertest.WithSchemaRegistry)
 	client, err := kgo.NewClient(
 		kgo.SeedBrokers(b.Addr), kgo.ConsumerGroup("billing"), kgo.ConsumeTopics("orders"), kgo.ClientID("billing-1"),
 	)
@@ -212,7 +212,7 @@ func TestAPIResponsesMatchDocumentedExamples(t *testing.T) {
 		Options{Broker: func() string { return b.Addr }, AuthorizeWrite: func(*http.Request) error { return nil },
 			Connections: func() []Connection { return []Connection{{ClientID: "billing-1"}} }})
 	t.Cleanup(console.Close)
-	for _, change := range regexp.MustCompile("(?m)^\\| `POST /api/v1/(users|acls|quotas)` \\| `([^`]*)`").
+	for _, change := range regexp.MustCompile("(?m)^\\| `POST /api/v1/(users|acls|quotas|schemas/\\S+)` \\| `([^`]*)`").
 		FindAllStringSubmatch(string(doc), -1) {
 		r := httptest.NewRequestWithContext(
 			t.Context(), http.MethodPost, "/api/v1/"+change[1], strings.NewReader(change[2]),

@@ -1,6 +1,7 @@
 package web
 
 import (
+	"cmp"
 	"context"
 	"math/rand/v2"
 	"net/http"
@@ -11,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/admin"
+	"minikafka/admin/schema"
 )
 
 type produceRequest struct {
@@ -18,6 +20,29 @@ type produceRequest struct {
 	Key       *string           `json:"key"`       // Key is nil for a record without a key.
 	Value     *string           `json:"value"`     // Value is nil for a tombstone.
 	Headers   map[string]string `json:"headers"`
+	// KeySchema and ValueSchema, if not nil, encode the key and the value, which must then be JSON.
+	KeySchema   *schemaChoice `json:"keySchema"`
+	ValueSchema *schemaChoice `json:"valueSchema"`
+}
+
+// schemaChoice selects the schema with which a key or value is encoded.
+type schemaChoice struct {
+	Subject string `json:"subject"`
+	Version int    `json:"version"` // Zero selects the latest version.
+	Message string `json:"message"` // A Protobuf message. The default is the schema's first.
+}
+
+// encodeField returns text, encoded with the chosen schema if there is one. A nil text remains nil.
+func (c *clusterClient) encodeField(ctx context.Context, text *string, choice *schemaChoice) ([]byte, error) {
+	if text == nil || choice == nil {
+		return nullableBytes(text), nil
+	}
+	name := schema.SubjectVersion{Subject: choice.Subject, Version: cmp.Or(choice.Version, schema.Latest)}
+	encoder, err := c.registry.NewEncoder(ctx, name, choice.Message)
+	if err != nil {
+		return nil, err
+	}
+	return encoder.Encode([]byte(*text))
 }
 
 type produceResponse struct {
@@ -35,7 +60,13 @@ func handleProduce(ctx context.Context, c *clusterClient, r *http.Request) (any,
 	if err := decodeJSONBody(r, &m); err != nil {
 		return nil, err
 	}
-	record := kgo.Record{Topic: t.Topic, Key: nullableBytes(m.Key), Value: nullableBytes(m.Value)}
+	record := kgo.Record{Topic: t.Topic}
+	if record.Key, err = c.encodeField(ctx, m.Key, m.KeySchema); err != nil {
+		return nil, err
+	}
+	if record.Value, err = c.encodeField(ctx, m.Value, m.ValueSchema); err != nil {
+		return nil, err
+	}
 	for name, value := range m.Headers {
 		record.Headers = append(record.Headers, kgo.RecordHeader{Key: name, Value: []byte(value)})
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/admin"
 	"minikafka/protocol"
 )
 
@@ -51,6 +52,28 @@ type bytesPreview struct {
 	Size   int     `json:"size"` // Size in bytes before truncation.
 	Text   *string `json:"text,omitempty"`
 	Base64 []byte  `json:"base64,omitempty"`
+	// Decoded is set for a key or value that refers to a schema, and for an integer or UUID key.
+	Decoded *decodedPreview `json:"decoded,omitempty"`
+}
+
+// decodedPreview is the possibly truncated JSON of a key or value, or the reason why it has none.
+type decodedPreview struct {
+	Format     string        `json:"format,omitempty"` // See admin.Decoded.
+	SchemaID   int           `json:"schemaId,omitempty"`
+	SchemaGUID string        `json:"schemaGuid,omitempty"`
+	JSON       *bytesPreview `json:"json,omitempty"`
+	Error      string        `json:"error,omitempty"`
+}
+
+// setDecoded adds at most limit bytes of a decoded key or value. c may be nil.
+func (c *bytesPreview) setDecoded(d *admin.Decoded, limit int) {
+	if c == nil || d.JSON == nil && d.Err == nil {
+		return
+	}
+	c.Decoded = &decodedPreview{d.Format, d.SchemaID, d.SchemaGUID, newBytesPreview(d.JSON, limit), ""}
+	if d.Err != nil {
+		c.Decoded.Error = d.Err.Error()
+	}
 }
 
 // newBytesPreview copies at most limit bytes of b. It returns nil if b is nil.

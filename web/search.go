@@ -215,12 +215,12 @@ func (s *topicSearch) releaseCandidates(next *partitionScan) {
 func (s *topicSearch) scanWindow(ctx context.Context, p *partitionScan) (err error) {
 	// edge is the timestamp of the window's last record in the direction of the search.
 	edge, scannedBytes := p.frontier, 0
-	s.filter = func(timestamp int64, r *protocol.Record) bool {
+	s.filter = func(ctx context.Context, timestamp int64, r *protocol.Record) bool {
 		if !s.reverse || scannedBytes == 0 {
 			edge = timestamp
 		}
 		scannedBytes += minRecordBytes + len(r.Key) + len(r.Value)
-		return s.conditions.matches(timestamp, r)
+		return s.matchOrReport(ctx, s.conditions, timestamp)
 	}
 	var matches []*recordView
 	var reached int64
@@ -262,6 +262,9 @@ func (s *topicSearch) scanWindow(ctx context.Context, p *partitionScan) (err err
 // sendProgress sends the pending matches, followed by a progress event.
 func (s *topicSearch) sendProgress(e *sseWriter) error {
 	s.lastProgress = time.Now()
+	if err := e.sendGaps(s.Gaps()); err != nil {
+		return err
+	}
 	if len(s.pending) > 0 {
 		if err := e.send("records", s.pending); err != nil {
 			return err

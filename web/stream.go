@@ -12,6 +12,7 @@ import (
 	"minikafka/admin"
 	"minikafka/internal/kclient"
 	"minikafka/internal/limit"
+	"minikafka/protocol"
 )
 
 const (
@@ -184,7 +185,9 @@ func startTail(
 	}
 	reader.reverse = false // Read forward from the high watermark.
 	if !conditions.isEmpty() {
-		reader.filter = conditions.matches
+		reader.filter = func(ctx context.Context, timestamp int64, _ *protocol.Record) bool {
+			return reader.matchOrReport(ctx, conditions, timestamp)
+		}
 		reader.scanLock = c.searchMu
 	}
 	return serveSSE((&liveTail{topicReader: reader}).streamNewRecords), nil
@@ -248,6 +251,7 @@ func (r *liveTail) pollNewRecords(ctx context.Context) (skipCount int64, records
 		return 0, nil, err
 	}
 	r.ClearGaps()
+	r.RecordGaps(r.scanned.gaps...) // The records that were not searched are not read again.
 	r.recordSkippedPartitions(ranges)
 	if r.filter == nil || r.behind {
 		skipCount = r.skipToLastPage(ranges)

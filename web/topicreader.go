@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"minikafka/admin"
+	"minikafka/admin/schema"
 	"minikafka/protocol"
 )
 
@@ -55,7 +56,7 @@ type topicReader struct {
 	reverse      bool
 	// filter reports whether to include a record with the given timestamp. If nil, all records are
 	// included.
-	filter func(int64, *protocol.Record) bool
+	filter func(context.Context, int64, *protocol.Record) bool
 	// offsets holds each partition's next offset to read, or its exclusive upper bound when reading
 	// backward.
 	offsets map[int32]int64
@@ -65,10 +66,15 @@ type topicReader struct {
 	// scanLock is held while a batch is scanned, which limits all searches to one CPU. It is nil
 	// for other requests.
 	scanLock sync.Locker
+	// decoder is nil if the request has decode=false. Its cache serves only this request, so it has the
+	// caller's permissions. showDecoded adds its results to the records that the reader returns.
+	decoder     *schema.Decoder
+	showDecoded bool
+	scanned     scannedRecord
 }
 
 // handleListMessages returns one page of records. The query parameters are partition, from, limit,
-// bytes and cursor.
+// bytes, cursor, decode and schemaContext.
 func handleListMessages(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {
 	reader, ranges, err := newTopicReader(ctx, c, r)
 	if err != nil {
@@ -94,7 +100,7 @@ func newTopicReader(
 		return nil, nil, err
 	}
 	reader := &topicReader{clusterClient: c, topic: t, limit: int(limit), previewBytes: int(previewBytes)}
-	if err := reader.initCursor(ctx, q); err != nil {
+	if err := cmp.Or(reader.initDecoder(q), reader.initCursor(ctx, q)); err != nil {
 		return nil, nil, err
 	}
 	ranges, err := reader.clampCursor(ctx)
@@ -389,7 +395,7 @@ func (r *topicReader) readRange(
 		start := s.from
 		aborted := abortedTxns(resp.AbortedTransactions)
 		err = eachBatch(resp.RecordBatches, func(batch protocol.Batch) bool {
-			r.withScanLock(func() { r.visitBatch(batch, aborted.txnState(batch, readCommitted), s) })
+			r.withScanLock(func() { r.visitBatch(ctx, batch, aborted.txnState(batch, readCommitted), s) })
 			// Check for cancellation after each batch: even a small one can be expensive to
 			// decompress.
 			return s.more && s.from < to && ctx.Err() == nil
@@ -431,7 +437,7 @@ func (r *topicReader) skipDeletedRecords(ctx context.Context, s *partitionRange)
 }
 
 // visitBatch visits the records of batch that are in the range and pass the filter.
-func (r *topicReader) visitBatch(batch protocol.Batch, transaction string, s *partitionRange) {
+func (r *topicReader) visitBatch(ctx context.Context, batch protocol.Batch, transaction string, s *partitionRange) {
 	start, last := s.from, batch.LastOffset()
 	if last < start {
 		return
@@ -442,15 +448,22 @@ func (r *topicReader) visitBatch(batch protocol.Batch, transaction string, s *pa
 			return offset < s.to
 		}
 		s.from = offset + 1
-		if r.filter != nil && (batch.IsControl() || !r.filter(recordTimestamp(batch, rec), rec)) {
+		r.scanned.reset(r.topic.Topic, rec)
+		if r.filter != nil && (batch.IsControl() || !r.filter(ctx, recordTimestamp(batch, rec), rec)) {
 			return true
 		}
 		m := newRecordView(s.partition, batch, rec, r.previewBytes)
+		if r.showDecoded && !batch.IsControl() {
+			r.decodeScanned(ctx)
+			m.Key.setDecoded(&r.scanned.DecodedKey, r.previewBytes)
+			m.Value.setDecoded(&r.scanned.DecodedValue, r.previewBytes)
+		}
 		m.Transaction = transaction
 		s.more = s.visit(m)
 		m.source = nil // Drop the reference so that the page does not retain entire batches.
 		return s.more
 	})
+	r.scanned.reset("", new(protocol.Record)) // Do not retain the batch.
 	if err != nil {
 		s.more = s.visit(unreadableBatchView(s.partition, batch, err))
 	}

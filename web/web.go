@@ -20,6 +20,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/admin"
+	"minikafka/admin/schema"
 	"minikafka/internal/limit"
 )
 
@@ -65,6 +66,11 @@ type Options struct {
 	// ReadOnly, if not nil, is the error with which the changes of all callers are rejected, whether
 	// or not they are logged in.
 	ReadOnly error
+	// Registry, if not nil, is an external schema registry to use instead of the cluster's own. All
+	// callers share its credentials.
+	Registry *schema.Client
+	// HasAuthorizer makes the console apply each caller's ACLs to Registry, as the built-in registry does.
+	HasAuthorizer bool
 }
 
 // Console is the http.Handler that serves the UI and /api/v1. Mount it at "/".
@@ -137,6 +143,8 @@ func (c *Console) Close() {
 type clusterClient struct {
 	*admin.Cluster
 	raw *kgo.Client
+	// registry is the schema registry, with the caller's permissions.
+	registry *schema.Client
 	// readOnlyErr explains why the caller cannot make changes. It is nil if the caller has write
 	// access.
 	readOnlyErr error
@@ -206,7 +214,17 @@ func (c *Console) acquireClient(v *caller) (_ *clusterClient, release func(), er
 	if err != nil {
 		return nil, nil, &httpError{http.StatusServiceUnavailable, err.Error()}
 	}
-	return &clusterClient{admin.NewCluster(client), client, v.readOnlyErr, &c.searchMu, c.background}, release, nil
+	cluster := &clusterClient{
+		Cluster: admin.NewCluster(client), raw: client, readOnlyErr: v.readOnlyErr,
+		searchMu: &c.searchMu, background: c.background, registry: schema.BuiltIn(client),
+	}
+	if c.opts.Registry != nil {
+		cluster.registry = c.opts.Registry
+		if c.opts.HasAuthorizer {
+			cluster.registry = cluster.registry.WithACLsOf(client)
+		}
+	}
+	return cluster, release, nil
 }
 
 // clientHost returns the client's IP address.

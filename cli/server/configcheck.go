@@ -56,6 +56,9 @@ func (s *serverFlags) checkConfig(out io.Writer, strict bool) error {
 		err = brokertasks.CheckBackupConfig(values)
 	}
 	if err == nil {
+		_, err = consoleRegistry(values)
+	}
+	if err == nil {
 		err = brokertasks.CheckApplySource(context.Background(), values)
 		if err != nil && brokertasks.HasAppliedBefore(values) {
 			return errors.Join(err,

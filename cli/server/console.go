@@ -14,16 +14,18 @@ import (
 	"strconv"
 	"strings"
 
+	"minikafka/admin/schema"
 	"minikafka/broker"
 	"minikafka/config"
+	"minikafka/internal/kclient/properties"
 	"minikafka/internal/logguard"
 	"minikafka/security"
 	"minikafka/web"
 )
 
 // consoleHandler returns a constructor for the web console's HTTP handler. The console connects to
-// this node's listeners as an ordinary Kafka client.
-func consoleHandler(v *config.Values, log *slog.Logger) func(*broker.Broker) http.Handler {
+// this node's listeners as an ordinary Kafka client. registry comes from consoleRegistry.
+func consoleHandler(v *config.Values, log *slog.Logger, registry *schema.Client) func(*broker.Broker) http.Handler {
 	return func(b *broker.Broker) http.Handler {
 		l, err := consoleListener(v)
 		login := consoleLogin(v, b, log)
@@ -32,8 +34,10 @@ func consoleHandler(v *config.Values, log *slog.Logger) func(*broker.Broker) htt
 			readOnly = fmt.Errorf("the console is read-only, because %s is true", config.HTTPConsoleReadOnly.Name())
 		}
 		return web.New(web.Options{
-			Logger:   log,
-			ReadOnly: readOnly,
+			Logger:        log,
+			ReadOnly:      readOnly,
+			Registry:      registry,
+			HasAuthorizer: config.Get(v, config.AuthorizerClassName) != "",
 			AuthorizeRead: func(r *http.Request) error {
 				return cmp.Or(err, authorizeAnonymous(v, b.IsSecured(), b.BoundAddress(l.Name), r))
 			},
@@ -53,6 +57,36 @@ func consoleHandler(v *config.Values, log *slog.Logger) func(*broker.Broker) htt
 			Login:       login,
 		})
 	}
+}
+
+// consoleRegistry returns the console's external schema registry, or nil if it uses the built-in one.
+func consoleRegistry(v *config.Values) (*schema.Client, error) {
+	url, file := config.Get(v, config.HTTPConsoleRegistryURL), config.Get(v, config.HTTPConsoleRegistryConfig)
+	userInfo := string(config.Get(v, config.HTTPConsoleRegistryUserInfo))
+	switch name := config.HTTPConsoleRegistryURL.Name(); {
+	case url == "" && file+userInfo != "":
+		return nil, fmt.Errorf("%s and %s require %s",
+			config.HTTPConsoleRegistryUserInfo.Name(), config.HTTPConsoleRegistryConfig.Name(), name)
+	case url == "":
+		return nil, nil //nolint:nilnil // nil selects the built-in registry
+	case strings.Contains(url, "@"): // DescribeConfigs would show the password.
+		return nil, fmt.Errorf("%s must not contain credentials; set %s",
+			name, config.HTTPConsoleRegistryUserInfo.Name())
+	}
+	props, err := properties.Read(file)
+	if err == nil {
+		err = props.ResolveReferences()
+	}
+	if err != nil {
+		return nil, fmt.Errorf("invalid %s: %w", config.HTTPConsoleRegistryConfig.Name(), err)
+	}
+	props[schema.URLProperty] = url
+	props[schema.UserInfoProperty] = cmp.Or(userInfo, props[schema.UserInfoProperty])
+	registry, err := schema.New(props)
+	if err != nil {
+		return nil, fmt.Errorf("invalid settings for %s: %w", config.HTTPConsoleRegistryURL.Name(), err)
+	}
+	return registry, nil
 }
 
 // consoleDialer returns a dial function for listener l on this broker or on other brokers. It

@@ -118,8 +118,13 @@ func (s *devFlags) runCluster(ctx context.Context, out io.Writer) error {
 		if err != nil {
 			return err
 		}
+		registry, err := consoleRegistry(values)
+		if err != nil {
+			return err
+		}
 		o := broker.Options{
-			Config: values, Logger: nodeLog.With("node", id), LogLevel: level, HTTP: consoleHandler(values, log),
+			Config: values, Logger: nodeLog.With("node", id), LogLevel: level,
+			HTTP:            consoleHandler(values, log, registry),
 			LogOutputStatus: s.output.stderr.Status, Fatal: s.output.exit,
 		}
 		if o.Tasks, err = brokertasks.New(ctx, values); err != nil {

@@ -130,6 +130,10 @@ func (s *serverFlags) run(ctx context.Context, out io.Writer, dev bool) error {
 	if s.config == "" && s.defaultHTTP == "" {
 		s.defaultHTTP = defaultHTTPAddr
 	}
+	registry, err := consoleRegistry(values)
+	if err != nil {
+		return err
+	}
 	options := broker.Options{
 		Config:             values,
 		ClusterID:          s.clusterID(values),
@@ -143,7 +147,7 @@ func (s *serverFlags) run(ctx context.Context, out io.Writer, dev bool) error {
 		LogOutputStatus:    s.output.stderr.Status,
 		Announce:           s.output.stdout,
 		HTTPDefault:        s.defaultHTTP,
-		HTTP:               consoleHandler(values, log),
+		HTTP:               consoleHandler(values, log, registry),
 		Tasks:              tasks,
 		// The error is already logged. Exit now: a later flush or response could falsely report
 		// success.

@@ -4,6 +4,8 @@
 // docs. docs writes the images of docs/console. The environment variable PAGES selects pages by
 // regular expression. Needs bin/minikafka (make build) and chromium.
 import assert from 'node:assert/strict'
+import { writeFileSync } from 'node:fs'
+import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { narrow, wide, withHarness } from './tests/harness.mjs'
 
@@ -35,6 +37,7 @@ const detailPages = t => ({
       await t.fill(dialog, { 'Config 1': 'retention.ms', 'Value 1': '30d' })
     },
   ],
+  schema: ['schemas/shipments-value?compare=1'],
   group: ['groups/analytics'],
   'reset-offsets': [
     'groups/billing',
@@ -85,6 +88,19 @@ async function seed({ cli, tool, cluster }, seconds) {
         .join(''),
     )
   await produceOrders(0, 300)
+  const fields = [
+    { name: 'order', type: 'long' },
+    { name: 'carrier', type: 'string' },
+    { name: 'trackingCode', type: ['null', 'string'], default: null },
+  ]
+  for (const count of [2, 3]) {
+    const file = join(cluster.dir, 'shipment.avsc')
+    writeFileSync(
+      file,
+      JSON.stringify({ type: 'record', name: 'Shipment', fields: fields.slice(0, count) }),
+    )
+    await cli('schema', 'register', 'shipments-value', file)
+  }
   await Promise.all([
     tool('kafka-consumer-groups', [
       '--reset-offsets',

@@ -185,6 +185,27 @@ export type Content = {
   size: number
   text?: string
   base64?: string
+  decoded?: DecodedContent
+}
+
+export type DecodedContent = {
+  // web.decodedPreview
+  format?: string
+  schemaId?: number
+  schemaGuid?: string
+  json?: Content
+  error?: string
+}
+
+export type DefaultCompatibility = {
+  // web.compatibilityBody
+  compatibility: string | null
+}
+
+export type DiffLine = {
+  // schema.DiffLine
+  change: string
+  text: string
 }
 
 export type DocumentedConfig = {
@@ -552,6 +573,12 @@ export type Quota = {
   limits: Record<string, number | null>
 }
 
+export type RegisteredSchema = {
+  // web.registeredSchemaResponse
+  version: number
+  id: number
+}
+
 export type ReplicaChanges = {
   // web.replicaChangesResponse
   partitions: Move[]
@@ -563,6 +590,38 @@ export type Sample = {
   time: string
   rpoSeconds: number | null
   lag: number
+}
+
+export type SchemaList = {
+  // web.schemasResponse
+  total: number
+  items: SchemaSummary[]
+  disabledReason?: string
+}
+
+export type SchemaReference = {
+  // schema.Reference
+  name: string
+  subject: string
+  version: number
+}
+
+export type SchemaSummary = {
+  // schema.Summary
+  subject: string
+  type: string
+  version: number
+  id: number
+  deleted: boolean
+}
+
+export type SchemaVerdict = {
+  // schema.Verdict
+  compatible: boolean
+  compatibility: string
+  reasons: string[]
+  existingVersion: number
+  first: boolean
 }
 
 export type Session = {
@@ -611,6 +670,21 @@ export type StreamsMember = {
   standbyTasks: string[]
 }
 
+export type SubjectDetail = {
+  // web.subjectResponse
+  subject: string
+  versions: VersionState[]
+  compatibility: string
+  inherited: boolean
+  version: number
+  deleted: boolean
+  id: number
+  type: string
+  text: string
+  references: SchemaReference[]
+  diff?: DiffLine[]
+}
+
 export type Topic = {
   // admin.Topic
   name: string
@@ -657,4 +731,10 @@ export type User = {
   // admin.User
   name: string
   mechanisms: string[]
+}
+
+export type VersionState = {
+  // schema.VersionState
+  version: number
+  deleted: boolean
 }

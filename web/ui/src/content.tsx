@@ -12,6 +12,10 @@ export const contentBytes = (c: Content) =>
     ? new TextEncoder().encode(c.text)
     : Uint8Array.from(atob(c.base64 ?? ''), b => b.charCodeAt(0))
 
+// shownContent returns the decoded JSON of a key or value if the format shows it, and otherwise its bytes.
+export const shownContent = (c: Content, format: Format) =>
+  (format === 'auto' && c.decoded?.json) || c
+
 const hexLine = (b: Uint8Array) => [...b].map(x => x.toString(16).padStart(2, '0')).join(' ')
 
 function hexDump(b: Uint8Array): string {
@@ -178,7 +182,7 @@ function JsonTree({
 // ContentView renders a whole key or value. Truncated or invalid JSON is shown as text.
 export function ContentView({
   name,
-  of: c,
+  of: content,
   format,
   search,
 }: {
@@ -187,6 +191,7 @@ export function ContentView({
   format: Format
   search: string
 }) {
+  const c = shownContent(content, format)
   const hex = format === 'hex' || (c.text === undefined && format !== 'text')
   const text = useMemo(
     () => (hex ? hexDump(contentBytes(c)) : (c.text ?? new TextDecoder().decode(contentBytes(c)))),
@@ -218,7 +223,7 @@ const previewLength = 200,
 
 // Preview renders one line of a key or value. It starts near the first match if that is far in.
 export function Preview({
-  of: c,
+  of: content,
   format,
   search,
 }: {
@@ -226,6 +231,7 @@ export function Preview({
   format: Format
   search: string
 }) {
+  const c = content && shownContent(content, format)
   if (!c?.size) return <i class="muted">{c ? 'empty' : 'null'}</i>
   if (format === 'hex' || c.text === undefined)
     return <>{hexLine(contentBytes(c).subarray(0, 40))}</>

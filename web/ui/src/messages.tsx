@@ -15,15 +15,17 @@ import {
   type Produced,
 } from './api'
 import { Badge, bytes, Empty, ErrorMessage, formatCount, formatTime } from './components'
-import { contentBytes, ContentView, Highlight, Preview, type Format } from './content'
+import { contentBytes, ContentView, Highlight, Preview, shownContent, type Format } from './content'
 import { Action, CancelButton, Checkbox, Dialog, Input, Select, text, TextArea } from './forms'
 import { queryString, useQuery } from './router'
+import { DecodingNote, readSchemaChoice, SchemaChoice, useSubjects } from './schemas'
 import { internalReason } from './topicactions'
 
 const partitionOptions = (t: TopicDetail) => t.partitions.map(p => String(p.partition))
 
 function ProduceFields({ of: t }: { of: TopicDetail }) {
   const [tombstone, setTombstone] = useState(false)
+  const subjects = useSubjects(t.name)
   return (
     <>
       <div class="row">
@@ -35,11 +37,19 @@ function ProduceFields({ of: t }: { of: TopicDetail }) {
         />
       </div>
       <TextArea label="Value" name="value" rows={6} disabled={tombstone} />
+      {subjects.error && <p class="notice">Failed to list the schemas: {subjects.error}</p>}
+      {subjects.names.length > 0 && (
+        <div class="row">
+          <SchemaChoice field="key" topic={t.name} subjects={subjects.names} />
+          <SchemaChoice field="value" topic={t.name} subjects={subjects.names} />
+        </div>
+      )}
       <Checkbox
         label="Tombstone (null value)"
         name="tombstone"
         onChange={e => setTombstone(e.currentTarget.checked)}
       />
+      {subjects.loading && <input type="hidden" name="loadingSchemas" />}
       <TextArea label="Headers" name="headers" rows={2} hint="One name: value per line." />
     </>
   )
@@ -62,11 +72,16 @@ export const Produce = ({ of: t }: { of: TopicDetail }) => (
     title={`Produce to ${t.name}`}
     disabledReason={internalReason(t)}
     onSubmit={async form => {
+      const [keySchema, valueSchema] = await Promise.all(
+        ['key', 'value'].map(field => readSchemaChoice(form, t.name, field)),
+      )
       const created = await mutate<Produced>('POST', api('topics', t.name, 'messages'), {
         partition: text(form, 'partition') ? Number(form.get('partition')) : null,
         key: form.get('key') || null,
         value: form.has('tombstone') ? null : form.get('value'),
         headers: parseHeaders(text(form, 'headers')),
+        keySchema,
+        valueSchema,
       })
       return `Produced to partition ${created.partition} at offset ${created.offset}.`
     }}
@@ -81,6 +96,7 @@ const exportUrl = (topic: string, params: { [name: string]: string }) =>
 function Export({ topic, params }: { topic: string; params: { [name: string]: string } }) {
   const [open, setOpen] = useState(false)
   const [format, setFormat] = useState('json')
+  const [decode, setDecode] = useState(false)
   return (
     <>
       <button type="button" aria-haspopup="dialog" onClick={() => setOpen(true)}>
@@ -103,9 +119,17 @@ function Export({ topic, params }: { topic: string; params: { [name: string]: st
                 ['keys', 'Raw keys'],
               ]}
             />
+            <Checkbox
+              label="Decode with schemas (the file cannot be produced again)"
+              onChange={e => setDecode(e.currentTarget.checked)}
+              checked={decode}
+            />
             <div class="buttons">
               <CancelButton label="Close" />
-              <a class="button primary" href={exportUrl(topic, { ...params, format })}>
+              <a
+                class="button primary"
+                href={exportUrl(topic, { ...params, format, decode: decode ? 'true' : '' })}
+              >
                 Download
               </a>
             </div>
@@ -116,18 +140,24 @@ function Export({ topic, params }: { topic: string; params: { [name: string]: st
   )
 }
 
-type View = { topic: string; format: Format; search: string }
+type View = { topic: string; format: Format; search: string; schemaContext: string }
 
-function RecordDetail({ of: shown, view: { topic, format, search } }: { of: Message; view: View }) {
+function RecordDetail({ of: shown, view }: { of: Message; view: View }) {
+  const { topic, format, search, schemaContext } = view
   const [m, set] = useState(shown)
   const [error, setError] = useState<string>()
-  const truncated = m === shown && [m.key, m.value].some(c => c && c.size > contentBytes(c).length)
+  const truncated =
+    m === shown &&
+    [m.key, m.value]
+      .map(c => c && shownContent(c, format))
+      .some(c => c && c.size > contentBytes(c).length)
   const loadFullRecord = async () => {
     const query = queryString({
       partition: String(m.partition),
       from: String(m.offset),
       limit: '1',
       bytes: String(1 << 20),
+      schemaContext,
     })
     try {
       const found = (await get<Page>(`${api('topics', topic, 'messages')}?${query}`)).records[0]
@@ -156,11 +186,13 @@ function RecordDetail({ of: shown, view: { topic, format, search } }: { of: Mess
             >
               Download
             </a>
+            {c.decoded && <DecodingNote of={c.decoded} schemaContext={schemaContext} />}
           </>
         ) : (
           'null'
         )}
       </div>
+      {c?.decoded?.error && <p class="notice">Not decoded: {c.decoded.error}</p>}
       {c && c.size > 0 && <ContentView name={name} of={c} format={format} search={search} />}
     </>
   )
@@ -243,6 +275,11 @@ function RecordRow({ m, view }: { m: Message; view: View }) {
             <>
               <Badge kind={transactionBadges[m.transaction] ?? 'plain'}>{m.transaction}</Badge>{' '}
             </>
+          )}
+          {m.value?.decoded?.error && (
+            <span title={m.value.decoded.error}>
+              <Badge kind="warn">not decoded</Badge>{' '}
+            </span>
           )}
           {m.error ??
             (m.control ? (
@@ -428,17 +465,18 @@ export function Messages({ of: t }: { of: TopicDetail }) {
     offset: '',
     partition: canMerge ? '' : '0',
     format: 'auto',
+    schemaContext: '',
     ...noFilters,
   })
-  const { from, offset, partition, format, ...filters } = query
+  const { from, offset, partition, format, schemaContext, ...filters } = query
   const live = from === 'live',
     start = from === 'offset' ? offset || '0' : live ? '' : from
   const r = useRecords(
     t.name,
     live ? 'tail' : queryString(filters) ? 'search' : 'messages',
-    queryString({ ...filters, partition, from: start }),
+    queryString({ ...filters, partition, schemaContext, from: start }),
   )
-  const view = { topic: t.name, format: format as Format, search: filters.q }
+  const view = { topic: t.name, format: format as Format, search: filters.q, schemaContext }
   return (
     <>
       <div class="panel">
@@ -498,6 +536,7 @@ export function Messages({ of: t }: { of: TopicDetail }) {
               params={{
                 ...filters,
                 partition,
+                schemaContext,
                 from: from === 'offset' ? start : filters.since,
                 to: filters.until,
               }}
@@ -557,7 +596,7 @@ export function Messages({ of: t }: { of: TopicDetail }) {
         !r.busy &&
         !r.error && (
           <Empty>
-            No records found{r.incomplete?.length ? ' in the available partitions' : ''}.
+            No records found{r.incomplete?.length ? ' among those that could be read' : ''}.
           </Empty>
         )
       )}

@@ -6,6 +6,7 @@ import { GroupPage, Groups } from './groups'
 import { Events } from './history'
 import { Locks } from './locks'
 import { MirrorPage, Mirrors } from './mirrors'
+import { Schemas, SubjectPage } from './schemas'
 import { TopicPage, Topics } from './topics'
 import { Transactions } from './transactions'
 
@@ -61,6 +62,13 @@ export const pages: Page[] = [
     section: 'Data',
     icon: 'M2 3.5h12M2 8h12M2 12.5h8',
     render: (name, tab) => (name ? <TopicPage topic={name} tab={tab} /> : <Topics />),
+  },
+  {
+    path: 'schemas',
+    title: 'Schemas',
+    section: 'Data',
+    icon: 'M6 2H5a1.5 1.5 0 00-1.5 1.5v3L2 8l1.5 1.5v3A1.5 1.5 0 005 14h1M10 2h1a1.5 1.5 0 011.5 1.5v3L14 8l-1.5 1.5v3A1.5 1.5 0 0111 14h-1',
+    render: name => (name ? <SubjectPage subject={name} /> : <Schemas />),
   },
   {
     path: 'groups',

@@ -54,6 +54,7 @@ export default async function (t) {
     'topics',
     'topics/catalog/configs',
     'groups/browsers',
+    'schemas',
     'users',
     'acls',
     'quotas',

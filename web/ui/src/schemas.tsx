@@ -1,0 +1,443 @@
+import { useState } from 'preact/hooks'
+import {
+  api,
+  get,
+  mutate,
+  useApi,
+  type DecodedContent,
+  type DefaultCompatibility,
+  type RegisteredSchema,
+  type SchemaList,
+  type SchemaSummary,
+  type SchemaVerdict,
+  type SubjectDetail,
+} from './api'
+import { Badge, PageHeader, Pending, Tile } from './components'
+import { Action, Checkbox, Input, Select, text, TextArea } from './forms'
+import { link, queryString, useQuery } from './router'
+import { DataTable, PagedTable } from './table'
+
+const formatNames: { [format: string]: string } = {
+  AVRO: 'Avro',
+  PROTOBUF: 'Protobuf',
+  JSON: 'JSON Schema',
+  INT32: '32-bit integer',
+  INT64: '64-bit integer',
+}
+const formatName = (format: string) => formatNames[format] ?? format
+
+const backward = 'consumers with a new schema can read the records of',
+  forward = 'records with a new schema can be read by the consumers of',
+  full = 'a new schema can read, and be read by,'
+
+// levels explains what each compatibility level guarantees.
+const levels: { [level: string]: string } = {
+  BACKWARD: `${backward} the previous version`,
+  BACKWARD_TRANSITIVE: `${backward} all earlier versions`,
+  FORWARD: `${forward} the previous version`,
+  FORWARD_TRANSITIVE: `${forward} all earlier versions`,
+  FULL: `${full} the previous version`,
+  FULL_TRANSITIVE: `${full} all earlier versions`,
+  NONE: 'any valid schema is accepted',
+}
+
+const subjectLink = (subject: string, params: { [name: string]: string } = {}) =>
+  [link('schemas', subject), queryString(params)].filter(Boolean).join('?')
+
+function Verdict({ of: v }: { of: SchemaVerdict }) {
+  if (v.existingVersion)
+    return <p role="status">This schema is already version {v.existingVersion}.</p>
+  if (v.first) return <p role="status">The schema is valid and will be the first version.</p>
+  if (v.compatible)
+    return (
+      <p role="status">
+        <Badge kind="good">Compatible</Badge> The schema meets the level {v.compatibility}.
+      </p>
+    )
+  return (
+    <div class="failure" role="status">
+      <b>The schema is incompatible.</b> The level {v.compatibility} requires that{' '}
+      {levels[v.compatibility]}.
+      <ul class="reasons">
+        {v.reasons.map(reason => (
+          <li>{reason}</li>
+        ))}
+      </ul>
+    </div>
+  )
+}
+
+// Register adds a version to the subject of base, or to one that the user names. Its preview is the
+// compatibility check.
+function Register({ base, disabledReason }: { base?: SubjectDetail; disabledReason?: string }) {
+  const subject = (form: FormData) => base?.subject ?? text(form, 'subject')
+  const request = <T,>(form: FormData, dryRun: boolean) =>
+    mutate<T>('POST', api('schemas', subject(form), 'versions'), {
+      type: form.get('type'),
+      schema: form.get('schema'),
+      references: text(form, 'references')
+        .split(/\s*\n\s*/)
+        .filter(Boolean),
+      dryRun,
+    })
+  const type = (
+    <Select
+      label="Format"
+      name="type"
+      options={[...new Set([base?.type ?? 'AVRO', 'AVRO', 'PROTOBUF', 'JSON'])].map(
+        t => [t, formatName(t)] as [string, string],
+      )}
+    />
+  )
+  return (
+    <Action
+      primary
+      wide
+      label={base ? 'New version' : 'Register schema'}
+      title={base && `New version of ${base.subject}`}
+      submitLabel="Register"
+      disabledReason={disabledReason}
+      preview={async form => <Verdict of={await request<SchemaVerdict>(form, true)} />}
+      onSubmit={async form => {
+        const { version, id } = await request<RegisteredSchema>(form, false)
+        location.hash = subjectLink(subject(form))
+        return `Registered ${subject(form)} version ${version} with ID ${id}.`
+      }}
+    >
+      <div class="row">
+        {!base && (
+          <Input
+            label="Subject"
+            name="subject"
+            required
+            hint="Serializers use TOPIC-value and TOPIC-key."
+          />
+        )}
+        {type}
+      </div>
+      <TextArea label="Schema" name="schema" rows={12} required defaultValue={base?.text} />
+      <TextArea
+        label="References"
+        name="references"
+        rows={2}
+        hint="One NAME=SUBJECT or NAME=SUBJECT@VERSION per line."
+        defaultValue={base?.references.map(r => `${r.name}=${r.subject}@${r.version}`).join('\n')}
+      />
+    </Action>
+  )
+}
+
+function LevelField({ current, canInherit }: { current: string; canInherit: boolean }) {
+  const [level, setLevel] = useState(current)
+  return (
+    <Select
+      label="Level"
+      name="level"
+      value={level}
+      onInput={e => setLevel(e.currentTarget.value)}
+      options={[
+        ...(canInherit ? [['', 'Inherit the default'] as [string, string]] : []),
+        ...Object.keys(levels),
+      ]}
+      hint={levels[level] && `With this level, ${levels[level]}.`}
+    />
+  )
+}
+
+// DefaultLevelField loads the level when its dialog opens, because reading it needs an ACL on the cluster.
+function DefaultLevelField() {
+  const response = useApi<DefaultCompatibility>(api('schema-config'), 60)
+  const level = response.data?.compatibility
+  return level ? <LevelField current={level} canInherit={false} /> : <Pending of={response} />
+}
+
+const SetCompatibility = ({
+  of,
+  disabledReason,
+}: {
+  of?: SubjectDetail
+  disabledReason?: string
+}) => (
+  <Action
+    label={of ? 'Set compatibility' : 'Default compatibility'}
+    submitLabel="Save"
+    disabledReason={disabledReason}
+    onSubmit={async form => {
+      const level = text(form, 'level')
+      await mutate('PUT', of ? api('schemas', of.subject, 'config') : api('schema-config'), {
+        compatibility: level || null,
+      })
+      return `The compatibility level is now ${level || 'inherited'}.`
+    }}
+  >
+    {of ? (
+      <LevelField current={of.inherited ? '' : of.compatibility} canInherit />
+    ) : (
+      <DefaultLevelField />
+    )}
+  </Action>
+)
+
+export function Schemas() {
+  const [query, setQuery] = useQuery({ deleted: '', id: '', schemaContext: '' })
+  const disabledReason = useApi<SchemaList>(`${api('schemas')}?details=false&limit=1`, 60).data
+    ?.disabledReason
+  return (
+    <>
+      <PageHeader title="Schemas">
+        <SetCompatibility disabledReason={disabledReason} />
+        <Register disabledReason={disabledReason} />
+      </PageHeader>
+      <PagedTable<SchemaSummary>
+        label="Subjects"
+        url={api('schemas')}
+        params={query}
+        rowKey={s => s.subject}
+        empty="No schemas. Register one here, or let a serializer register it."
+        columns={[
+          {
+            title: 'Subject',
+            sort: 'subject',
+            class: 'wrap',
+            render: s => (
+              <>
+                <a href={subjectLink(s.subject)}>{s.subject}</a>{' '}
+                {s.deleted && <Badge kind="plain">Deleted</Badge>}
+              </>
+            ),
+          },
+          { title: 'Format', render: s => formatName(s.type) },
+          { title: 'Latest version', numeric: true, render: s => s.version },
+          { title: 'Latest ID', numeric: true, optional: true, render: s => s.id },
+        ]}
+      >
+        {query.id ? (
+          <button type="button" onClick={() => setQuery({ id: '' })}>
+            Only with schema {query.id} ×
+          </button>
+        ) : (
+          <Checkbox
+            label="Show deleted"
+            checked={!!query.deleted}
+            onChange={e => setQuery({ deleted: e.currentTarget.checked ? 'true' : '' })}
+          />
+        )}
+      </PagedTable>
+    </>
+  )
+}
+
+function Delete({ of: s, version }: { of: SubjectDetail; version?: number }) {
+  const isDeleted = version ? s.deleted : s.versions.every(v => v.deleted)
+  const name = version ? `version ${version} of ${s.subject}` : s.subject
+  return (
+    <Action
+      danger
+      label={version ? 'Delete version' : 'Delete subject'}
+      title={`Delete ${name}`}
+      confirmText={s.subject}
+      disabledReason={isDeleted ? 'It is already deleted.' : undefined}
+      onSubmit={async () => {
+        await mutate('DELETE', api('schemas', s.subject) + (version ? `?version=${version}` : ''))
+        if (!version) location.hash = link('schemas')
+        return `Deleted ${name}.`
+      }}
+    >
+      <p>
+        The deletion is soft: existing records can still be decoded. Producers that look up a
+        deleted schema fail, unless they register it again.
+      </p>
+    </Action>
+  )
+}
+
+const SchemaText = ({ of: s }: { of: SubjectDetail }) => (
+  <div
+    class={s.diff ? 'content schema diff' : 'content schema'}
+    role="group"
+    aria-label={s.diff ? 'Changes' : 'Schema text'}
+    tabIndex={0}
+  >
+    {s.diff?.map(line => {
+      const Line = line.change === '+' ? 'ins' : line.change === '-' ? 'del' : 'span'
+      return <Line>{`${line.change} ${line.text}`}</Line>
+    }) ?? s.text}
+  </div>
+)
+
+const References = ({ of: s }: { of: SubjectDetail }) => (
+  <>
+    <h2>References</h2>
+    <DataTable
+      label="References"
+      rows={s.references}
+      rowKey={r => r.name}
+      columns={[
+        { title: 'Name', class: 'wrap', value: r => r.name },
+        {
+          title: 'Subject',
+          class: 'wrap',
+          render: r => (
+            <a href={subjectLink(r.subject, { version: String(r.version) })}>{r.subject}</a>
+          ),
+        },
+        { title: 'Version', numeric: true, value: r => r.version },
+      ]}
+    />
+  </>
+)
+
+export function SubjectPage({ subject }: { subject: string }) {
+  const [query, setQuery] = useQuery({ version: '', compare: '' })
+  const response = useApi<SubjectDetail>(`${api('schemas', subject)}?${queryString(query)}`)
+  // Keep the page, and the focus in its controls, while another version loads.
+  const [last, setLast] = useState<SubjectDetail>()
+  if (response.data && response.data !== last) setLast(response.data)
+  const s = response.data ?? (response.error ? undefined : last)
+  const options = (s?.versions ?? [])
+    .map(
+      v => [String(v.version), `${v.version}${v.deleted ? ' (deleted)' : ''}`] as [string, string],
+    )
+    .reverse()
+  return (
+    <>
+      <PageHeader
+        title={subject}
+        parent={['Schemas', link('schemas')]}
+        badge={s?.versions.every(v => v.deleted) && <Badge kind="plain">Deleted</Badge>}
+      >
+        {s && (
+          <>
+            <SetCompatibility of={s} />
+            <Delete of={s} />
+            <Register base={s} />
+          </>
+        )}
+      </PageHeader>
+      <Pending of={{ data: s, error: response.error }} />
+      {s && (
+        <>
+          <div class="tiles">
+            <Tile name="Format">{formatName(s.type)}</Tile>
+            <Tile name="Version" note={s.deleted ? 'Deleted' : undefined}>
+              {s.version}
+            </Tile>
+            <Tile name="Schema ID">{s.id}</Tile>
+            <Tile name="Compatibility" note={s.inherited ? 'Inherited' : undefined}>
+              <span class="level">{s.compatibility.replace('_', ' ')}</span>
+            </Tile>
+          </div>
+          <div class="panel">
+            <div class="controls">
+              <Select
+                label="Show version"
+                value={query.version}
+                onInput={e => setQuery({ version: e.currentTarget.value })}
+                options={[['', 'Latest'], ...options]}
+              />
+              <Select
+                label="Compare with"
+                value={query.compare}
+                onInput={e => setQuery({ compare: e.currentTarget.value })}
+                options={[['', 'None'], ...options]}
+              />
+              <div class="actions">
+                <Delete of={s} version={s.version} />
+              </div>
+            </div>
+            <SchemaText of={s} />
+          </div>
+          {s.references.length > 0 && <References of={s} />}
+        </>
+      )}
+    </>
+  )
+}
+
+// The remaining declarations belong to the record browser.
+
+// DecodingNote names the format and the schema of a key or value.
+export const DecodingNote = ({
+  of: d,
+  schemaContext,
+}: {
+  of: DecodedContent
+  schemaContext: string
+}) => (
+  <>
+    {d.format && ` · ${formatName(d.format)}`}
+    {d.schemaGuid && ` · schema ${d.schemaGuid}`}
+    {d.schemaId && (
+      <a href={`${link('schemas')}?${queryString({ id: String(d.schemaId), schemaContext })}`}>
+        Schema {d.schemaId}
+      </a>
+    )}
+  </>
+)
+
+const subjectsUrl = (filter: string) =>
+  `${api('schemas')}?${queryString({ details: 'false', limit: '500', filter })}`
+
+// useSubjects returns the subjects that the produce dialog offers, starting with those named after topic.
+export function useSubjects(topic: string) {
+  const responses = [
+    useApi<SchemaList>(subjectsUrl(topic), 60),
+    useApi<SchemaList>(subjectsUrl(''), 60),
+  ]
+  const loading = responses.some(r => !r.data && !r.error)
+  const names = loading ? [] : responses.flatMap(r => r.data?.items.map(s => s.subject) ?? [])
+  return { names: [...new Set(names)], loading, error: responses[0]!.error }
+}
+
+// SchemaChoice selects the schema of the field "key" or "value". The topic's own subject is the default.
+export function SchemaChoice({
+  field,
+  topic,
+  subjects,
+}: {
+  field: string
+  topic: string
+  subjects: string[]
+}) {
+  const [subject, setSubject] = useState(subjects.find(s => s === `${topic}-${field}`) ?? '')
+  const label = field === 'key' ? 'Key' : 'Value'
+  return (
+    <div class="field">
+      <Select
+        label={`${label} schema`}
+        name={`${field}Schema`}
+        value={subject}
+        onInput={e => setSubject(e.currentTarget.value)}
+        options={[['', 'None'], ...subjects]}
+        hint={subject && `Enter the ${field} as JSON.`}
+      />
+      {subject && <MessageField field={field} label={label} subject={subject} />}
+    </div>
+  )
+}
+
+function MessageField({
+  field,
+  label,
+  subject,
+}: {
+  field: string
+  label: string
+  subject: string
+}) {
+  const { data } = useApi<SubjectDetail>(api('schemas', subject), 60)
+  return data?.type === 'PROTOBUF' ? (
+    <Input label={`${label} message`} name={`${field}Message`} placeholder="The schema's first" />
+  ) : null
+}
+
+// readSchemaChoice returns the selection of a SchemaChoice. If the form was submitted before the subjects
+// had loaded, it returns the default, so that a topic with a schema does not receive plain text.
+export async function readSchemaChoice(form: FormData, topic: string, field: string) {
+  const subject = form.has('loadingSchemas')
+    ? (await get<SchemaList>(subjectsUrl(`${topic}-${field}`))).items.find(
+        s => s.subject === `${topic}-${field}`,
+      )?.subject
+    : form.get(`${field}Schema`)
+  return subject ? { subject, message: text(form, `${field}Message`) } : undefined
+}
