@@ -30,29 +30,33 @@ func exportCommand() *cobra.Command {
 	var prefix string
 	cmd := &cobra.Command{
 		Use:     "export",
-		Short:   "Print the cluster's topics, configs, ACLs, quotas and users as a state file, without passwords",
+		Short:   "Print the cluster's topics, configs, ACLs, quotas, users and schemas as a state file, without passwords",
 		Args:    requireArgs("", 0, 0),
 		Example: "minikafka export > cluster.yaml\nminikafka export --kinds topics --prefix shop. | minikafka apply -f - -b other:9092",
 	}
 	cmd.Flags().StringSliceVar(&names, "kinds", nil,
-		"kinds to export: topics, acls, quotas, users, brokers, groups; default all, or topics, acls and groups with --prefix")
+		"kinds to export: topics, acls, quotas, users, brokers, groups, schemas; default all, or topics, acls, groups and schemas with --prefix")
 	cmd.Flags().StringVar(&prefix, "prefix", "",
-		"export only the topics, groups and ACLs whose resource name starts with this prefix")
-	return withSession(cmd, new(commonFlags), func(s *session, _ []string) error {
+		"export only the topics, groups, ACLs and subjects whose name starts with this prefix")
+	return withSession(addRegistryFlag(cmd), new(commonFlags), func(s *session, _ []string) error {
 		var kinds []apply.Kind
 		for _, name := range names {
 			if kinds = append(kinds, apply.Kind(name)); !slices.Contains(apply.Kinds(), apply.Kind(name)) {
-				return usageError("invalid --kinds %s: must be topics, acls, quotas, users, brokers or groups", name)
+				return usageError("invalid --kinds %s: must be topics, acls, quotas, users, brokers, groups or schemas", name)
 			}
 		}
 		if kinds == nil && prefix != "" {
-			kinds = []apply.Kind{apply.Topics, apply.ACLs, apply.Groups}
+			kinds = []apply.Kind{apply.Topics, apply.ACLs, apply.Groups, apply.Schemas}
 		} else if kinds == nil {
 			kinds = apply.Kinds()
 		}
+		registry, err := s.registry()
+		if err != nil {
+			return err
+		}
 		ctx, cancel := context.WithTimeout(s.ctx, exportTimeout)
 		defer cancel()
-		text, gaps, err := apply.Export(ctx, s.client, kinds, prefix)
+		text, gaps, err := apply.Export(ctx, s.client, registry, kinds, prefix)
 		if err != nil && len(kinds) > 1 {
 			return fmt.Errorf("%w\nUse --kinds to export only some kinds of resources", err)
 		} else if err != nil {
@@ -77,11 +81,16 @@ func (f *stateFlags) register(flags *pflag.FlagSet) {
 		"also delete the resources and configs that are in the file's scope but not in the file")
 }
 
-// sources returns the sources that --file and args name. Arguments allow -f *.yaml.
+// sources returns the sources that --file and args name. Arguments allow -f *.yaml. It also selects the registry.
 func (f *stateFlags) sources(s *session, args []string) (*apply.Sources, error) {
 	if len(f.files) == 0 {
 		return nil, usageError("missing state file: specify -f FILE")
 	}
+	registry, err := s.registry()
+	if err != nil {
+		return nil, err
+	}
+	f.opts.Registry = registry
 	providers, err := config.NewProviders(s.props)
 	return &apply.Sources{Names: slices.Concat(f.files, args), Providers: providers, Stdin: s.in}, err
 }
@@ -92,7 +101,7 @@ func diffCommand() *cobra.Command {
 		Use: "diff -f SOURCE…", Short: "Show how the cluster differs from a state file; exit with status 5 if it does",
 		Example: "minikafka diff -f cluster.yaml\nminikafka diff -f state/ --prune -o json",
 	}
-	f.register(cmd.Flags())
+	f.register(addRegistryFlag(cmd).Flags())
 	return withOutputFlag(cmd, func(s *session, args []string) error {
 		sources, err := f.sources(s, args)
 		if err != nil {
@@ -156,7 +165,7 @@ func applyCommand() *cobra.Command {
 		Example: "minikafka apply -f cluster.yaml\nminikafka apply -f state/ --prune --allow-data-loss\n" +
 			"minikafka apply -f consul:kafka/cluster.yaml --watch --command-config admin.properties",
 	}
-	flags := cmd.Flags()
+	flags := addRegistryFlag(cmd).Flags()
 	f.register(flags)
 	flags.BoolVar(&f.opts.AllowDataLoss, "allow-data-loss", false,
 		"allow changes that can delete records, such as deleting a topic or lowering its retention")

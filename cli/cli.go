@@ -32,7 +32,7 @@ func AddCommands(root *cobra.Command) {
 	}
 	for _, c := range []*cobra.Command{
 		topicCommand(), produceCommand(), consumeCommand(), groupCommand(), clusterCommand(), brokerCommand(),
-		configCommand(),
+		configCommand(), schemaCommand(),
 		userCommand(), aclCommand(), quotaCommand(), transactionCommand(), logLevelCommand(), profileCommand(),
 		exportCommand(), diffCommand(), applyCommand(), lockCommand(), mirrorCommand(), doctorCommand(),
 		backupCommand(), perfCommand(),
@@ -62,6 +62,7 @@ const (
 // commonFlags holds the connection flags shared by the client commands.
 type commonFlags struct {
 	brokers, config, profile string
+	registry                 string   // Value of --schema-registry.
 	properties               []string // Values of -X.
 }
 

@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 
+	"minikafka/admin/schema"
 	"minikafka/internal/kclient/properties"
 )
 
@@ -46,6 +47,21 @@ var clientProperties = map[string][]string{
 	"max.request.size":                      nil,
 	"isolation.level":                       {"read_committed", "read_uncommitted"},
 	"session.timeout.ms":                    nil,
+	schema.URLProperty:                      nil,
+	schema.UserInfoProperty:                 nil,
+	schema.TokenProperty:                    nil,
+	schema.CredentialsSourceProperty:        {"URL", "USER_INFO", schema.InheritSASL},
+}
+
+// lookupProperty returns the entry of clientProperties for name. The registry's TLS settings and credentials
+// also have names with schema.PropertyPrefix.
+func lookupProperty(name string) (valid []string, known bool) {
+	base := strings.TrimPrefix(name, schema.PropertyPrefix)
+	if strings.HasPrefix(base, "ssl.") || schema.IsProperty(base) {
+		name = base
+	}
+	valid, known = clientProperties[name]
+	return valid, known
 }
 
 // setProperty applies a -X flag. It also accepts the librdkafka names that kcat users know.
@@ -58,7 +74,7 @@ func setProperty(props properties.Properties, pair string) error {
 		name = "ssl.truststore.location"
 		props["ssl.truststore.type"] = "PEM"
 	}
-	valid, known := clientProperties[name]
+	valid, known := lookupProperty(name)
 	if !known {
 		all := slices.Sorted(maps.Keys(clientProperties))
 		if similar := suggestNames(name, all); len(similar) > 0 {
@@ -114,8 +130,12 @@ func (o *commonFlags) clientConfig() (properties.Properties, error) {
 	if err != nil {
 		return nil, usageError("failed to read --command-config: %v", err)
 	}
-	maps.Copy(props, fromFile)
-	maps.Copy(props, overrides)
+	if o.registry != "" {
+		overrides[schema.URLProperty] = o.registry
+	}
+	for _, layer := range []properties.Properties{fromFile, o.registryEnvironment(), overrides} {
+		mergeProperties(props, layer)
+	}
 	props["bootstrap.servers"] = withDefaultPort(cmp.Or(brokers, props["bootstrap.servers"], defaultBroker))
 	return props, nil
 }

@@ -24,6 +24,7 @@ import (
 	"minikafka/admin"
 	"minikafka/internal/humanize"
 	"minikafka/internal/kclient"
+	"minikafka/internal/logguard"
 	"minikafka/lock"
 )
 
@@ -40,6 +41,7 @@ type consumeCmd struct {
 	fromBeginning, regex       bool
 	isolationLevel, output     string
 	share                      shareFlags
+	decoding                   recordDecoding
 
 	*session
 	names    []string         // The arguments: topic names, or patterns with --regex.
@@ -69,13 +71,19 @@ it prints all records, and JSON lines mark the transactional ones with "transact
 
 With --share-group it joins a share group, whose members divide the records among themselves, and
 acknowledges each record after printing it. A new share group starts at the latest offset, unless
---offset or --from-beginning sets its share.auto.offset.reset.`,
+--offset or --from-beginning sets its share.auto.offset.reset.
+
+On a terminal, records with a schema ID are decoded with the schema registry. Redirected output keeps the
+original bytes, so that it can be produced again, unless --decode is set. --search, --key and --field match
+the decoded record in both cases, unless --decode=false is set. A group also commits or acknowledges the
+records that a filter omits.`,
 		Args: requireArgs("topic", 1, -1),
 		Example: `minikafka consume orders --follow
 minikafka consume orders -f '%k: %s\n'
 minikafka consume orders --offset -10
 minikafka consume orders -p 0 --offset 100 --until 200
 minikafka consume --regex 'order.*' --offset @1h --until @15m -n 100
+minikafka consume orders --decode --field 'total>100'
 minikafka consume orders --group billing
 minikafka consume orders --share-group workers --from-beginning -n 1`,
 	}
@@ -99,17 +107,19 @@ minikafka consume orders --share-group workers --from-beginning -n 1`,
 		"read_committed or read_uncommitted (default: the isolation.level property, else read_committed)")
 	f.BoolVar(&c.readCommitted, "committed", false, "alias for --isolation-level read_committed")
 	c.share.register(f)
+	c.decoding.register(addRegistryFlag(cmd).Flags())
 	return withCompletion(withSession(cmd, &c.commonFlags, func(s *session, args []string) (err error) {
 		c.session, c.names = s, args
 		if err := cmp.Or(
 			c.parseSelection(), c.parseOutput(f.Changed("output")), c.resolveIsolationLevel(), c.share.parse(f, c.from),
+			c.decoding.parse(s, f, logguard.IsTerminal(cmd.OutOrStdout())),
 		); err != nil {
 			return err
 		}
 		if err = c.run(); errors.Is(err, kerr.TopicAuthorizationFailed) {
 			return fmt.Errorf("failed to consume topic %s: %w", strings.Join(args, ", "), err)
 		}
-		return err
+		return cmp.Or(err, c.out.Flush(), c.decodingResult())
 	}), (*session).topicNames)
 }
 
@@ -166,7 +176,7 @@ func (c *consumeCmd) parseOutput(outputSet bool) (err error) {
 		c.format = `%s\n`
 	}
 	if c.format == "" {
-		c.print = func(out *bufio.Writer, r *kgo.Record) error { return printJSON(out, r, c.readCommitted) }
+		c.print = func(out *bufio.Writer, r *admin.Record) error { return r.WriteJSON(out) }
 		return nil
 	}
 	c.print, err = newRecordPrinter(c.format)
@@ -464,16 +474,22 @@ func (c *consumeCmd) awaitLeader(topic string, p int32) error {
 	}
 }
 
-// printRecords prints records until --count is reached and reports whether it printed all of them.
+// printRecords prints the records that pass the filter until --count is reached, and reports whether it
+// handled all of them.
 func (c *consumeCmd) printRecords(records []*kgo.Record) (all bool, err error) {
 	for _, r := range records {
 		if c.remaining == 0 {
 			return false, c.out.Flush()
 		}
-		if err := c.print(c.out, r); err != nil {
-			return false, err
+		selected, err := c.selectRecord(r)
+		if selected != nil {
+			err = c.print(c.out, selected)
+			c.remaining--
 		}
-		c.remaining--
+		if err != nil {
+			// The caller commits the preceding records, so they must have been written.
+			return false, cmp.Or(c.out.Flush(), err)
+		}
 		if offsets := c.offsets[r.Topic]; offsets != nil {
 			offsets[r.Partition] = r.Offset + 1
 		}

@@ -43,6 +43,7 @@ type produceCmd struct {
 	json, tombstone             bool
 	keepPartitions              bool
 	allowUncommitted            bool
+	encoding                    recordEncoding
 
 	partitioner    kgo.Partitioner
 	partitionCount int32 // Of the topic.
@@ -57,6 +58,8 @@ func produceCommand() *cobra.Command {
 
 A missing topic is created, unless the broker sets auto.create.topics.enable=false.
 
+With --schema, each value is JSON, which is validated and encoded with a schema from the schema registry.
+
 Clients hash keys differently. To reach the partition that holds a key's records, as a tombstone must,
 choose the --partitioner of the client that wrote them: murmur2 for Java and franz-go, crc32 for
 librdkafka (kcat and Confluent's Python, Go and .NET clients), or fnv1a for sarama.`,
@@ -64,6 +67,7 @@ librdkafka (kcat and Confluent's Python, Go and .NET clients), or fnv1a for sara
 		Example: `echo hello | minikafka produce orders
 minikafka produce orders hello
 echo 42:tea | minikafka produce orders -K :
+minikafka produce orders '{"id":1,"item":"tea"}' --schema orders-value
 minikafka produce orders --key 42 --tombstone
 minikafka produce orders --key 42 --tombstone --partitioner crc32
 minikafka consume orders | minikafka produce copy --json
@@ -85,6 +89,7 @@ minikafka consume orders | minikafka produce copy --json --keep-partitions`,
 		"with --json, produce each record to the partition in its line; the topic must exist")
 	f.BoolVar(&p.allowUncommitted, "allow-uncommitted", false,
 		"with --json, also produce records whose transaction is aborted, open or unknown")
+	p.encoding.register(addRegistryFlag(cmd).Flags())
 	withGuards := addForceFlag(cmd, "produce to it", forceInternalUsage)
 	return withCompletion(withSession(cmd, &p.commonFlags, withGuards(func(s *session, args []string) error {
 		if p.json && (p.separator != "" || cmd.Flags().Changed("key") || len(p.headers) > 0) {
@@ -100,6 +105,9 @@ minikafka consume orders | minikafka produce copy --json --keep-partitions`,
 			args = append(args, "")
 		}
 		if err := cmp.Or(p.selectPartitioner(f, *partitioner), s.GuardRecords(args[0])); err != nil {
+			return err
+		}
+		if err := p.encoding.load(s, f); err != nil {
 			return err
 		}
 		return p.run(s, args[0], args[1:])
@@ -354,7 +362,7 @@ func (p *produceCmd) parseRecord(line []byte) (*kgo.Record, error) {
 		}
 		r.Headers = append(r.Headers, kgo.RecordHeader{Key: name, Value: []byte(value)})
 	}
-	return r, p.setPartition(r)
+	return r, cmp.Or(p.encoding.encode(r), p.setPartition(r))
 }
 
 // setPartition validates the partition that r has from its JSON line, or replaces it with --partition.

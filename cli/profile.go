@@ -16,6 +16,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"minikafka/admin/schema"
 	"minikafka/internal/kclient/properties"
 )
 
@@ -145,13 +146,13 @@ func localCommand(cmd *cobra.Command, run func(*session, []string) error) *cobra
 func profileCreateCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "create PROFILE",
-		Short: "Save --bootstrap-server, --command-config and -X as a profile",
+		Short: "Save --bootstrap-server, --command-config, --schema-registry and -X as a profile",
 		Args:  requireArgs("profile", 1, 1),
 		Example: "minikafka profile create local -b localhost:9092\n" +
 			"minikafka profile create prod -b kafka.example.com:9093 -X security.protocol=SSL",
 	}
 	o := new(commonFlags)
-	o.register(cmd.Flags())
+	o.register(addRegistryFlag(cmd).Flags())
 	replace := cmd.Flags().Bool("replace", false, "overwrite an existing profile")
 	return localCommand(cmd, func(s *session, args []string) error {
 		path, err := profileFile(args[0])
@@ -165,7 +166,7 @@ func profileCreateCommand() *cobra.Command {
 			return usageError("profile create %s: specify --bootstrap-server, --command-config or a --profile to copy",
 				args[0])
 		}
-		props, err := o.clientConfig()
+		props, err := o.withRegistryFlag(cmd).clientConfig()
 		if err != nil {
 			return err
 		}
@@ -227,10 +228,12 @@ func profileShowCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		secret := regexp.MustCompile(`password|jaas|\.key$`)
-		for name := range props {
-			if _, known := clientProperties[name]; !known || secret.MatchString(name) {
+		secret := regexp.MustCompile(`password|jaas|\.key$|user\.info$|token$`)
+		for name, value := range props {
+			if _, known := lookupProperty(name); !known || secret.MatchString(name) {
 				props[name] = "[hidden]"
+			} else if name == schema.URLProperty {
+				props[name] = schema.RedactURLs(value)
 			}
 		}
 		return s.printResult(props, func() { s.printf("%s", formatProperties(props)) })

@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"regexp"
 	"strconv"
 	"strings"
 	"time"
@@ -64,11 +65,19 @@ func parseJSONRecord(line []byte, allowUncommitted bool) (*kgo.Record, error) {
 	case err == nil && m.Value != nil && *m.Value == missingValue:
 		err = errors.New(`missing field "value"`)
 	}
+	if err != nil && decodedRecordPattern().Match(line) {
+		return nil, errors.New("the record was decoded and lacks its original bytes; consume it with --decode=false")
+	}
 	if err != nil {
 		return nil, fmt.Errorf("invalid JSON record %.60q: %w\n"+
 			`--json expects lines such as {"key":"k","value":"text"}. To produce each line as a value, omit --json`, line, err)
 	}
 	return m.toKafkaRecord()
+}
+
+// decodedRecordPattern matches the fields that admin.Record.WriteJSON adds to a decoded record.
+func decodedRecordPattern() *regexp.Regexp {
+	return regexp.MustCompile(`,"(key|value)(Format|SchemaId|SchemaGuid|Error)":`)
 }
 
 // missingValue marks a value that the input did not set. Decoded JSON is never invalid UTF-8.
@@ -100,11 +109,11 @@ func (m *jsonRecord) toKafkaRecord() (*kgo.Record, error) {
 }
 
 // recordPrinter writes one formatted record.
-type recordPrinter func(*bufio.Writer, *kgo.Record) error
+type recordPrinter func(*bufio.Writer, *admin.Record) error
 
-// printJSON writes a record as a line of JSON. readCommitted is the isolation level that it was read with.
-func printJSON(out *bufio.Writer, r *kgo.Record, readCommitted bool) error {
-	record := admin.Record{
+// newAdminRecord converts a fetched record. readCommitted is the isolation level that it was read with.
+func newAdminRecord(r *kgo.Record, readCommitted bool) *admin.Record {
+	record := &admin.Record{
 		Topic:     r.Topic,
 		Partition: r.Partition,
 		Offset:    r.Offset,
@@ -122,7 +131,7 @@ func printJSON(out *bufio.Writer, r *kgo.Record, readCommitted bool) error {
 	if r.Attrs.IsTransactional() && !readCommitted {
 		record.Transaction = "unknown"
 	}
-	return record.WriteJSON(out)
+	return record
 }
 
 // newRecordPrinter parses a kcat-style format such as "%t-%p %o: %s".
@@ -132,22 +141,22 @@ func newRecordPrinter(format string) (recordPrinter, error) {
 	if err != nil {
 		return nil, usageError(`invalid --format %s: bad escape sequence; use \n, \t, \\ or \x00`, format)
 	}
-	fields := map[byte]func(*kgo.Record) string{
-		't': func(r *kgo.Record) string { return r.Topic },
-		'p': func(r *kgo.Record) string { return strconv.Itoa(int(r.Partition)) },
-		'o': func(r *kgo.Record) string { return strconv.FormatInt(r.Offset, 10) },
-		'T': func(r *kgo.Record) string { return strconv.FormatInt(r.Timestamp.UnixMilli(), 10) },
-		'k': func(r *kgo.Record) string { return string(r.Key) },
-		's': func(r *kgo.Record) string { return string(r.Value) },
-		'K': func(r *kgo.Record) string { return formatLength(r.Key) },
-		'S': func(r *kgo.Record) string { return formatLength(r.Value) },
+	fields := map[byte]func(*admin.Record) string{
+		't': func(r *admin.Record) string { return r.Topic },
+		'p': func(r *admin.Record) string { return strconv.Itoa(int(r.Partition)) },
+		'o': func(r *admin.Record) string { return strconv.FormatInt(r.Offset, 10) },
+		'T': func(r *admin.Record) string { return strconv.FormatInt(r.Timestamp.UnixMilli(), 10) },
+		'k': func(r *admin.Record) string { return formatField(r.Key, &r.DecodedKey) },
+		's': func(r *admin.Record) string { return formatField(r.Value, &r.DecodedValue) },
+		'K': func(r *admin.Record) string { return formatLength(r.Key) },
+		'S': func(r *admin.Record) string { return formatLength(r.Value) },
 		'h': formatHeaders,
-		'%': func(*kgo.Record) string { return "%" },
+		'%': func(*admin.Record) string { return "%" },
 	}
-	var parts []func(*kgo.Record) string
+	var parts []func(*admin.Record) string
 	for {
 		before, after, found := strings.Cut(text, "%")
-		parts = append(parts, func(*kgo.Record) string { return before })
+		parts = append(parts, func(*admin.Record) string { return before })
 		if !found {
 			break
 		}
@@ -158,7 +167,7 @@ func newRecordPrinter(format string) (recordPrinter, error) {
 		parts = append(parts, fields[after[0]])
 		text = after[1:]
 	}
-	return func(out *bufio.Writer, r *kgo.Record) error {
+	return func(out *bufio.Writer, r *admin.Record) error {
 		for _, part := range parts {
 			if _, err := out.WriteString(part(r)); err != nil {
 				return err
@@ -166,6 +175,14 @@ func newRecordPrinter(format string) (recordPrinter, error) {
 		}
 		return nil
 	}, nil
+}
+
+// formatField returns the JSON of a key or value that was decoded, and otherwise its bytes.
+func formatField(raw []byte, decoded *admin.Decoded) string {
+	if decoded.JSON != nil {
+		return string(decoded.JSON)
+	}
+	return string(raw)
 }
 
 // formatLength returns the length of a key or value, or "-1" if it is null, as kcat does.
@@ -176,10 +193,10 @@ func formatLength(field []byte) string {
 	return strconv.Itoa(len(field))
 }
 
-func formatHeaders(r *kgo.Record) string {
+func formatHeaders(r *admin.Record) string {
 	var all []string
-	for _, h := range r.Headers {
-		all = append(all, h.Key+"="+string(h.Value))
+	for name, value := range r.Headers {
+		all = append(all, string(name)+"="+string(value))
 	}
 	return strings.Join(all, ",")
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/admin"
+	"minikafka/admin/schema"
 	"minikafka/internal/kclient/properties"
 )
 
@@ -68,7 +69,7 @@ func (a *unreachableBroker) String() string {
 // openSession creates a session and pings the bootstrap servers, so that connection errors surface
 // immediately.
 func (o *commonFlags) openSession(cmd *cobra.Command) (*session, error) {
-	props, err := o.clientConfig()
+	props, err := o.withRegistryFlag(cmd).clientConfig()
 	if err != nil {
 		return nil, err
 	}
@@ -91,6 +92,9 @@ func (o *commonFlags) openSession(cmd *cobra.Command) (*session, error) {
 		return nil, usageError("invalid client properties: %v", err)
 	}
 	s.Cluster = admin.NewCluster(s.client)
+	if cmd.Annotations[onlyRegistryAnnotation] != "" && props[schema.URLProperty] != "" {
+		return s, nil
+	}
 	err = s.withTimeout(bootstrapTimeout, func() error {
 		// Ping tries the servers sequentially, so a paused one would use up the timeout.
 		if err := s.PreferResponsiveSeed(s.ctx, s.seeds()); err != nil {

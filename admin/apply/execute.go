@@ -21,6 +21,7 @@ import (
 
 	"minikafka/admin"
 	"minikafka/admin/balance"
+	"minikafka/admin/schema"
 	"minikafka/internal/kclient"
 )
 
@@ -36,6 +37,8 @@ const (
 // executor sends changes to the cluster.
 type executor struct {
 	client       *kgo.Client
+	registry     *schema.Client
+	schemas      *schemaState // Receives the numbers of the versions that are registered.
 	clusterID    string
 	validateOnly bool
 	balancer     *balance.Balancer
@@ -73,7 +76,8 @@ func nextBatch(changes []*Change) []*Change {
 		if c.spec != nil && (c.step == stepCreateTopics || c.step == stepAddPartitions) {
 			records += c.spec.partitions.value
 		}
-		if i > 0 && (c.step != changes[0].step || i == maxBatchEntries || records > maxBatchPartitions) {
+		isFull := i == maxBatchEntries || records > maxBatchPartitions || c.Kind == Schemas
+		if i > 0 && (c.step != changes[0].step || isFull) {
 			return changes[:i]
 		}
 	}
@@ -119,6 +123,8 @@ func indexByName(batch []*Change) map[string]*Change {
 // send sends changes of one step. It records per-resource errors and returns request errors.
 func (e *executor) send(ctx context.Context, batch []*Change) error {
 	switch s := batch[0].step; {
+	case batch[0].Kind == Schemas:
+		return e.changeSchema(ctx, batch[0])
 	case s == stepCreateTopics:
 		return e.createTopics(ctx, batch)
 	case s == stepAddPartitions:

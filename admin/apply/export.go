@@ -2,6 +2,7 @@ package apply
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -13,13 +14,16 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"minikafka/admin"
+	"minikafka/admin/schema"
 )
 
 // Export returns a state file with the cluster's resources of the given kinds. prefix limits
-// topics, groups and ACLs to the resource names that start with it. The file has no passwords,
+// topics, groups, ACLs and subjects to the names that start with it. The file has no passwords,
 // internal topics, throttles, or listener and security configs. It also returns the file's gaps, which
-// comments at its top repeat.
-func Export(ctx context.Context, client *kgo.Client, kinds []Kind, prefix string) ([]byte, admin.Gaps, error) {
+// comments at its top repeat. A nil registry means the cluster's built-in one.
+func Export(
+	ctx context.Context, client *kgo.Client, registry *schema.Client, kinds []Kind, prefix string,
+) ([]byte, admin.Gaps, error) {
 	selected := func(r resource) bool { return strings.HasPrefix(r.name, prefix) }
 	s, err := readCluster(ctx, client, func(r *snapshotReader) error {
 		for _, kind := range kinds {
@@ -31,6 +35,19 @@ func Export(ctx context.Context, client *kgo.Client, kinds []Kind, prefix string
 	})
 	if err != nil {
 		return nil, nil, err
+	}
+	if slices.Contains(kinds, Schemas) {
+		s.schemas = new(schemaState)
+		err := s.schemas.readExport(ctx, cmp.Or(registry, schema.BuiltIn(client)), prefix)
+		switch {
+		case len(kinds) > 1 && errors.Is(err, schema.ErrNoRegistry):
+		case len(kinds) > 1 && errors.Is(err, admin.ErrUnavailable):
+			s.schemas = &schemaState{gap: &admin.Gap{
+				Action: "export", Subject: "the schemas", Cause: err.Error(), OmitsEntries: true,
+			}}
+		case err != nil:
+			return nil, nil, wrapError("export the schemas", err)
+		}
 	}
 	text, err := s.encode(kinds, prefix)
 	return text, s.exportGaps(kinds), err
@@ -50,6 +67,9 @@ func (s *snapshot) exportGaps(kinds []Kind) (gaps admin.Gaps) {
 					})
 			}
 		}
+	}
+	if s.schemas != nil && s.schemas.gap != nil {
+		gaps = append(gaps, *s.schemas.gap)
 	}
 	if !slices.Contains(kinds, Brokers) {
 		return gaps
@@ -109,6 +129,8 @@ func (s *snapshot) exportSection(kind Kind, prefix string) *yaml.Node {
 	switch kind {
 	case ACLs:
 		return s.exportACLs(prefix)
+	case Schemas:
+		return s.schemas.export()
 	case Users:
 		for _, name := range slices.Sorted(maps.Keys(s.users)) {
 			addEntry(section, name, &yaml.Node{Kind: yaml.MappingNode})

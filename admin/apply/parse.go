@@ -35,6 +35,8 @@ type parser struct {
 	visited int
 	// resolve substitutes the config provider references in a password of a source.
 	resolve func(source, text string) (string, error)
+	// readSchema returns the schema file that a source names. It is nil if sources cannot name files.
+	readSchema func(source, file string) ([]byte, error)
 	// topicNames maps each topic name, with dots replaced by underscores, to the original name.
 	topicNames map[string]string
 }
@@ -235,6 +237,8 @@ func (p *parser) parseSection(d *document, key, n *yaml.Node) {
 		p.forEachEntry(n, "topics", p.parseTopic)
 	case Users:
 		p.forEachEntry(n, "users", p.parseUser)
+	case Schemas:
+		p.forEachEntry(n, "schemas", p.parseSubject)
 	case ACLs:
 		for _, entry := range p.children(n, yaml.SequenceNode, "acls") {
 			p.parseACL(entry)
@@ -252,7 +256,7 @@ func (p *parser) parseSection(d *document, key, n *yaml.Node) {
 		})
 	default:
 		p.errorf(key,
-			"unknown field %q; expected version, cluster, scope, topics, acls, quotas, users, brokers or groups",
+			"unknown field %q; expected version, cluster, scope, topics, acls, quotas, users, brokers, groups or schemas",
 			key.Value)
 	}
 	// A section without a value may be the end of a truncated file, so it must not enable pruning.

@@ -28,7 +28,10 @@ const (
 type step int
 
 const (
-	stepSetTopicConfigs step = iota // Precedes the broker defaults that the new values override.
+	// The registry cannot validate permissions, so its steps come first: a denial then changes nothing else.
+	stepSchemaLevels step = iota // Precedes the versions that the new levels admit.
+	stepRegisterSchemas
+	stepSetTopicConfigs // Precedes the broker defaults that the new values override.
 	stepBrokerConfigs
 	stepUnsetTopicConfigs // Follows the broker defaults that the topics then inherit.
 	stepCreateTopics
@@ -38,6 +41,7 @@ const (
 	stepReassign
 	stepSetPasswords
 	stepCreateACLs
+	stepDeleteSubjects
 	stepDeleteTopics
 	stepDeleteACLs // Follows every step that could need the deleted permissions, except the next.
 	stepDeleteUsers
@@ -66,6 +70,7 @@ type Change struct {
 	password config.Password
 	// mechanisms lists the SCRAM mechanisms of a user that is deleted.
 	mechanisms []int8
+	schema     schemaChange
 }
 
 // String returns the change as one line, such as "update topic orders (partitions: 3 -> 6)".
@@ -134,6 +139,7 @@ func buildPlan(spec *Spec, state *snapshot, opts *Options) (*plan, error) {
 	}
 	p.planACLs()
 	p.planUsers()
+	p.planSchemas()
 	slices.SortStableFunc(p.changes, func(a, b *Change) int { return cmp.Compare(a.step, b.step) })
 	return &p.plan, p.err()
 }
@@ -143,7 +149,7 @@ func (p *planner) checkPrunable() {
 	switch {
 	case s.isEmpty():
 		p.addf(s.pos, "pruning requires a scope, such as scope: {prefixes: [shop.]}")
-	case len(p.spec.resources)+len(p.spec.acls)+len(p.spec.users) == 0:
+	case len(p.spec.resources)+len(p.spec.acls)+len(p.spec.users)+len(p.spec.subjects) == 0:
 		p.addf(s.pos, "the sources define no resources, so pruning would delete everything in scope; delete the last resources by hand")
 	default:
 		for _, d := range p.spec.documents {

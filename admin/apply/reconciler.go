@@ -14,6 +14,7 @@ import (
 
 	"minikafka/admin"
 	"minikafka/admin/balance"
+	"minikafka/admin/schema"
 	"minikafka/admin/task"
 	"minikafka/config"
 	"minikafka/internal/kclient"
@@ -70,6 +71,8 @@ type Options struct {
 	LockTimeout time.Duration
 	// LockClientID, if not empty, replaces the client ID under which the lock's holder is shown.
 	LockClientID string
+	// Registry holds the subjects of the schemas section. Nil means the cluster's built-in registry.
+	Registry *schema.Client
 }
 
 // Result describes one round.
@@ -99,6 +102,7 @@ type Reconciler struct {
 
 // NewReconciler returns a Reconciler that uses client. The caller closes client.
 func NewReconciler(client *kgo.Client, opts Options) *Reconciler {
+	opts.Registry = cmp.Or(opts.Registry, schema.BuiltIn(client))
 	return &Reconciler{client: client, opts: opts, balancer: balance.New(client), written: map[string]config.Password{}}
 }
 
@@ -109,6 +113,11 @@ func (r *Reconciler) readPlan(ctx context.Context, spec *Spec) (*plan, *snapshot
 	}
 	if state.needsFactorChanges(spec) {
 		state.readFactorChanges(ctx, r.balancer)
+	}
+	if spec.sections[Schemas] {
+		if state.schemas, err = readSchemas(ctx, r.opts.Registry, spec, r.opts.Prune); err != nil {
+			return nil, nil, err
+		}
 	}
 	p, err := buildPlan(spec, state, &r.opts)
 	if err != nil {
@@ -289,7 +298,10 @@ func (r *Reconciler) execute(ctx context.Context, spec *Spec, p *plan, state *sn
 	})
 	changes := slices.Concat(p.executable(), p.rewrites)
 	slices.SortStableFunc(changes, func(a, b *Change) int { return cmp.Compare(a.step, b.step) })
-	e := &executor{client: r.client, clusterID: state.clusterID, balancer: r.balancer, throttle: r.opts.Throttle}
+	e := &executor{
+		client: r.client, clusterID: state.clusterID, balancer: r.balancer, throttle: r.opts.Throttle,
+		registry: r.opts.Registry, schemas: state.schemas,
+	}
 	done, err := e.run(ctx, changes)
 	result.requests = slices.Concat(p.awaited, e.requested)
 	result.Reassigning = len(result.requests) > 0

@@ -43,7 +43,7 @@ func newClient(t *testing.T, address string, opts ...kgo.Opt) *kgo.Client {
 
 func export(t *testing.T, client *kgo.Client) string {
 	t.Helper()
-	text, _, err := Export(t.Context(), client, Kinds(), "")
+	text, _, err := Export(t.Context(), client, nil, Kinds(), "")
 	require.NoError(t, err)
 	return string(text)
 }

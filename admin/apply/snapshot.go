@@ -45,6 +45,7 @@ type snapshot struct {
 	effective map[resource]map[string]string
 	acls      map[admin.ACL]bool // Nil if the cluster has no authorizer.
 	users     map[string][]int8  // SCRAM mechanisms by user name.
+	schemas   *schemaState       // Nil without a schemas section.
 	// placement holds racks, disks and replica sizes. It is read only to change a replication factor.
 	placement placement.Snapshot
 	// fencedBrokers lists the registered brokers that are not running.
@@ -242,6 +243,8 @@ func (r *snapshotReader) readKind(ctx context.Context, kind Kind, selected func(
 	switch kind {
 	case ACLs:
 		return wrapError("describe ACLs", r.readACLs(ctx))
+	case Schemas:
+		return nil // They are not read from the brokers.
 	case Quotas:
 		return wrapError("describe quotas", r.readQuotas(ctx))
 	case Users:
@@ -290,7 +293,7 @@ func (r *snapshotReader) readTopics(ctx context.Context) error {
 		if t.Topic != nil && *t.Topic == topics.State && len(t.Partitions) > 0 {
 			r.hasStateTopic = t.Partitions[0].Leader >= 0
 		}
-		if t.Topic == nil || topics.IsReserved(*t.Topic) || len(t.Partitions) == 0 {
+		if t.Topic == nil || topics.IsReserved(*t.Topic) || t.IsInternal || len(t.Partitions) == 0 {
 			continue
 		}
 		state := &topicState{id: t.TopicID, partitions: kadm.PartitionDetails{}}

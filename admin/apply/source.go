@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -16,6 +17,9 @@ import (
 
 // maxSourceBytes is the size limit of a file or of standard input.
 const maxSourceBytes = 16 << 20
+
+// stdinName is the name of standard input in positions.
+const stdinName = "<stdin>"
 
 // Sources locates the documents of a Spec.
 type Sources struct {
@@ -43,6 +47,13 @@ func (s *Sources) Load(ctx context.Context) (*Spec, error) {
 		}
 		return value, err
 	})
+	p.readSchema = func(source, file string) ([]byte, error) {
+		data, err := s.readSchema(ctx, source, file)
+		if errors.Is(err, config.ErrRemoteProvider) {
+			remoteErr = err
+		}
+		return data, err
+	}
 	for _, source := range s.Names {
 		names, err := s.expandDirectory(source)
 		if err != nil {
@@ -51,7 +62,7 @@ func (s *Sources) Load(ctx context.Context) (*Spec, error) {
 		for _, name := range names {
 			data, err := s.read(ctx, name)
 			if name == "-" {
-				name = "<stdin>"
+				name = stdinName
 			}
 			switch {
 			case errors.Is(err, config.ErrRemoteProvider):
@@ -66,6 +77,7 @@ func (s *Sources) Load(ctx context.Context) (*Spec, error) {
 	if remoteErr != nil {
 		return nil, remoteErr
 	}
+	p.linkSchemas()
 	if err := p.err(); err != nil {
 		return nil, err
 	}
@@ -112,6 +124,39 @@ func (s *Sources) read(ctx context.Context, name string) ([]byte, error) {
 	}
 	defer func() { _ = file.Close() }()
 	return readLimited(file)
+}
+
+// readSchema reads a schema file relative to the document source.
+//
+// Only a local file can name local files. Whoever writes any other document could otherwise copy a file of
+// this host, such as credentials in JSON, into the registry. Standard input may come from a download.
+func (s *Sources) readSchema(ctx context.Context, source, file string) ([]byte, error) {
+	if s.Providers.IsSource(source) {
+		extensions := []string{".avsc", ".proto", ".json", ".jsonschema"}
+		if !filepath.IsLocal(file) || strings.ContainsAny(file, `\?#%:`) ||
+			!slices.Contains(extensions, path.Ext(file)) {
+			return nil, fmt.Errorf("a provider's document can name only a file below it that ends in one of %s",
+				strings.Join(extensions, ", "))
+		}
+		alias, document, _ := strings.Cut(source, ":")
+		return s.Providers.Document(ctx, alias+":"+path.Join(path.Dir(document), file))
+	}
+	// A pipe, as in -f <(curl URL) or -f /dev/stdin, is like standard input.
+	if info, err := os.Stat(source); source == stdinName || err != nil || !info.Mode().IsRegular() {
+		return nil, errors.New("standard input and pipes cannot name files; put the text in the field schema")
+	}
+	if !filepath.IsAbs(file) {
+		file = filepath.Join(filepath.Dir(source), file)
+	}
+	if info, err := os.Stat(file); err == nil && !info.Mode().IsRegular() {
+		return nil, errors.New("it is not a regular file")
+	}
+	f, err := os.Open(file)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = f.Close() }()
+	return readLimited(f)
 }
 
 func readLimited(r io.Reader) ([]byte, error) {

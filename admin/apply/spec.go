@@ -1,5 +1,6 @@
 // Package apply reconciles a cluster with a declarative description of its topics, configs, ACLs,
-// quotas and users (docs/reference/state-file.md, ADR 0023). It uses only Kafka's admin APIs.
+// quotas, users and schemas (docs/reference/state-file.md, ADR 0023). It uses only Kafka's admin APIs and
+// the schema registry's REST API.
 //
 // A round has four stages. [Sources.Load] parses the sources into a [Spec]. readSnapshot reads the cluster.
 // buildPlan, a pure function, compares the two. The executor sends the resulting changes, first
@@ -30,10 +31,11 @@ const (
 	Users   Kind = "users"
 	Brokers Kind = "brokers"
 	Groups  Kind = "groups"
+	Schemas Kind = "schemas"
 )
 
 // Kinds returns every Kind, in the order of an exported file.
-func Kinds() []Kind { return []Kind{Topics, ACLs, Quotas, Users, Brokers, Groups} }
+func Kinds() []Kind { return []Kind{Topics, ACLs, Quotas, Users, Brokers, Groups, Schemas} }
 
 // singular returns the noun for one resource of the kind.
 func (k Kind) singular() string { return strings.TrimSuffix(string(k), "s") }
@@ -124,17 +126,20 @@ type Spec struct {
 	acls      map[admin.ACL]position
 	// users maps a user name to its password, which is empty if it is not managed.
 	users map[string]located[config.Password]
+	// subjects holds the entries of the schemas section. The key schema.Global has only a level.
+	subjects map[string]*subjectSpec
 }
 
 func newSpec() *Spec {
 	return &Spec{
 		sections: map[Kind]bool{}, resources: map[resource]*resourceSpec{},
 		acls: map[admin.ACL]position{}, users: map[string]located[config.Password]{},
+		subjects: map[string]*subjectSpec{},
 	}
 }
 
 // IsEmpty reports whether the Spec has no topics, configs, quotas, ACLs or users.
-func (s *Spec) IsEmpty() bool { return len(s.resources)+len(s.acls)+len(s.users) == 0 }
+func (s *Spec) IsEmpty() bool { return len(s.resources)+len(s.acls)+len(s.users)+len(s.subjects) == 0 }
 
 // RemoveSingleBrokers removes the configs of individual brokers, and keeps the cluster-wide defaults.
 func (s *Spec) RemoveSingleBrokers() {

@@ -448,7 +448,7 @@ func (s *snapshot) exportState(ctx context.Context) error {
 }
 
 func (s *snapshot) exportKind(ctx context.Context, k stateKind) error {
-	text, gaps, err := apply.Export(ctx, s.cluster.client, []apply.Kind{k.kind}, "")
+	text, gaps, err := apply.Export(ctx, s.cluster.client, nil, []apply.Kind{k.kind}, "")
 	if err != nil {
 		return err
 	}

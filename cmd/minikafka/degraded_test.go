@@ -27,6 +27,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/admin"
+	"minikafka/admin/schema"
 	"minikafka/brokertest"
 	"minikafka/cli"
 	"minikafka/health"
@@ -42,7 +43,7 @@ type dependency int
 const (
 	allBrokers   dependency = 1 << iota
 	partition               // The leader of orders-1.
-	coordinators            // Of groups and transactions.
+	coordinators            // Of groups, transactions and schemas.
 	shareCoordinator
 	quorum
 )
@@ -157,6 +158,15 @@ func probes() []probe {
 		{command: "log-level list --broker 3", text: `(root)`, json: `(root)`, needs: allBrokers},
 		{command: "mirror describe dr", path: "mirrors/dr", text: `\b(dr)\b`, json: `"name":"(dr)"`},
 		{command: "mirror list", path: "mirrors", text: `\b(dr)\b`, json: `"name":"(dr)"`},
+		{command: "schema config orders-value", text: `is (\w+)`, json: `"compatibility":"(\w+)"`, needs: coordinators},
+		{command: "schema config", path: "schema-config", text: `is (\w+)`, json: `(BACKWARD)`, needs: coordinators},
+		{command: "schema diff orders-value", text: `\+"(long)"`, json: `"to":(\d+)`, needs: coordinators},
+		{command: "schema list", path: "schemas", text: `(orders-value)`, json: `(orders-value)`, needs: coordinators},
+		{command: "schema mode", text: `is (\w+)`, json: `"mode":"(\w+)"`, needs: coordinators},
+		{
+			command: "schema show orders-value", path: "schemas/orders-value", text: `Version (\d+)`,
+			json: `"id":(\d+)`, needs: coordinators,
+		},
 		{command: "quota list", path: "quotas", text: `(alice)`, json: `(alice)`},
 		{
 			command: "topic list", path: "topics", text: `orders +2 +3 +(\S+)`,
@@ -204,6 +214,7 @@ const nonReadCommands = `^(acl (allow|delete|deny)|apply|` +
 	`cluster (autoscale|balance (cancel|pause|resume))|config (set|unset)|group (delete|delete-offsets|reset)|` +
 	`lock (break|run)|log-level (set|unset)|migrate .*|perf .*|produce|profile create|quota (set|unset)|` +
 	`mirror (alter|create|delete|failback|failover|pause|promote|resume|resync|unfreeze|verify)|` +
+	`schema (check|delete|import|register)|` +
 	`topic (alter|create|delete|purge|trim)|transaction abort(-hanging)?|user (create|delete))$`
 
 func TestEveryReadCommandAndRouteHasProbe(t *testing.T) {
@@ -422,7 +433,7 @@ func TestReadsDuringOutageAreCorrectMarkedOrFail(t *testing.T) {
 func (o *outage) verifyReads(t *testing.T, stateFile string) {
 	cluster := brokertest.StartCluster(t, 3, "minikafka.history.interval.ms=500", "auto.leader.rebalance.enable=false",
 		"offsets.topic.num.partitions=1", "transaction.state.log.num.partitions=1",
-		"share.coordinator.state.topic.num.partitions=1", "super.users=User:ANONYMOUS",
+		"share.coordinator.state.topic.num.partitions=1", "super.users=User:ANONYMOUS", brokertest.WithSchemaRegistry,
 		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer")
 	addr := cluster.Node(1).Addr
 	client := o.populate(t, addr)
@@ -484,8 +495,12 @@ func (o *outage) populate(t *testing.T, addr string) *kgo.Client {
 		topics.ConsumerOffsets:  {o.coordinatorReplicas},
 		topics.TransactionState: {o.coordinatorReplicas},
 		topics.ShareGroupState:  {o.shareReplicas},
+		topics.Schemas:          {o.coordinatorReplicas},
 	} {
 		topic := kmsg.CreateTopicsRequestTopic{Topic: name, NumPartitions: -1, ReplicationFactor: -1}
+		if name == topics.Schemas {
+			topic.Configs = []kmsg.CreateTopicsRequestTopicConfig{{Name: "cleanup.policy", Value: new("compact")}}
+		}
 		for p, replicas := range assignment {
 			topic.ReplicaAssignment = append(topic.ReplicaAssignment,
 				kmsg.CreateTopicsRequestTopicReplicaAssignment{Partition: int32(p), Replicas: replicas})
@@ -526,6 +541,10 @@ func (o *outage) populate(t *testing.T, addr string) *kgo.Client {
 		} {
 			r := runCommand(ctx, append(strings.Fields(line), "-b", addr)...)
 			assert.False(collect, r.failed, r.stderr)
+		}
+		for _, text := range []string{`"int"`, `"long"`} {
+			_, err = schema.BuiltIn(client).Register(ctx, "orders-value", &schema.Definition{Text: text}, false)
+			assert.NoError(collect, err)
 		}
 		_, err = c.SetPassword(ctx, "alice", "secret")
 		assert.NoError(collect, err)

@@ -95,6 +95,14 @@ var exampleContexts = []exampleContext{
 	},
 	{pattern: `--keep-partitions`, script: "minikafka topic create copy"},
 	{pattern: `^minikafka quota unset`, script: "minikafka quota set producer_byte_rate=1MB --user alice"},
+	{pattern: `^minikafka schema (import|check)`, properties: []string{brokertest.WithSchemaRegistry}},
+	{
+		pattern:    `^minikafka schema|--schema |--decode`,
+		properties: []string{brokertest.WithSchemaRegistry},
+		script: `minikafka schema register customer customer.proto
+minikafka schema register orders-value order.avsc
+sed s/int/long/ order.avsc | minikafka schema register orders-value -`,
+	},
 	{pattern: `^minikafka topic create`, script: "minikafka topic delete orders"},
 	{pattern: `^minikafka transaction (abort|show) `, prepare: beginTransaction},
 	{
@@ -108,6 +116,7 @@ var exampleContexts = []exampleContext{
 // exampleValues replaces the values in examples that depend on the reader's environment, and those
 // that would make the test slow.
 var exampleValues = strings.NewReplacer(
+	"http://old-registry:8081", "$REGISTRY", "https://old-registry", "$REGISTRY",
 	"other:9092", "$OTHER", "/etc/minikafka/", "./", "--token 41", "--token $MINIKAFKA_LOCK_TOKEN", "--start-offset 42",
 	"--start-offset 1",
 	"east:9092", "$EAST", "east:9093", "$EAST", "west:9092", "$WEST", "--max-disk 95", "--max-disk 100",
@@ -121,6 +130,9 @@ var exampleFiles = map[string]string{
 	"east.properties": "security.protocol=PLAINTEXT\n", "new-password.properties": "security.protocol=PLAINTEXT\n",
 	"server.properties": "process.roles=broker,controller\nnode.id=1\nlisteners=PLAINTEXT://127.0.0.1:9092,CONTROLLER://127.0.0.1:9093\n" +
 		"controller.listener.names=CONTROLLER\ncontroller.quorum.voters=1@127.0.0.1:9093\n",
+	"order.avsc":     `{"type":"record","name":"O","fields":[{"name":"id","type":"int"},{"name":"item","type":"string"}]}`,
+	"order.proto":    `syntax = "proto3"; import "customer.proto"; message Order { Customer customer = 1; }`,
+	"customer.proto": `syntax = "proto3"; message Customer {}`, "old.properties": "basic.auth.credentials.source=URL\n",
 	"job": "#!/bin/sh\n", "scheduler": "#!/bin/sh\n", "bin/ssh": "#!/bin/sh\n", "bin/make": "#!/bin/sh\n",
 }
 
@@ -184,6 +196,9 @@ func startExampleCluster(t *testing.T, script string, c exampleContext) (env []s
 	cluster.Seed("orders", "tea")
 	if c.prepare != nil {
 		c.prepare(t, cluster.Addrs()[0])
+	}
+	if strings.Contains(script, "$REGISTRY") {
+		env = append(env, "REGISTRY="+brokertest.Start(t, brokertest.WithSchemaRegistry).SchemaRegistryURL())
 	}
 	if strings.Contains(script, "$OTHER") {
 		other := brokertest.Start(t)
