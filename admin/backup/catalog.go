@@ -79,6 +79,8 @@ func (e *Entry) stateFromObjects() State {
 
 func (e *Entry) isRestorable() bool { return e.State == Complete || e.State == Expired }
 
+func (e *Entry) hasSummary() bool { return !e.Start.IsZero() }
+
 // isListed reports whether more is left of the backup than the marker that fences it.
 func (e *Entry) isListed() bool { return !e.has(abortedMarker) || len(e.objects) > 1 }
 
@@ -235,21 +237,23 @@ func (r *Repository) resolveLatest(c catalog) (*Entry, error) {
 		Latest, r.URL(), len(heads), lines.String())
 }
 
-// newestOfEachCluster returns the newest entry of each series, and of each lineage that has no series. A manual
-// backup counts as one of the series of its lineage.
+// newestOfEachCluster returns the newest entry of each series, and of each incarnation that has no series. A manual
+// backup counts as one of a series of its incarnation.
 func newestOfEachCluster(c catalog) (heads catalog) {
-	seriesOf := map[ID]string{} // By lineage: the series of the newest entry that has one.
+	type incarnation struct {
+		clusterID string
+		number    int
+	}
+	hasSeries := map[incarnation]bool{}
 	seen := map[string]bool{}
-	for _, e := range slices.Backward(c) {
-		series, hasLineage := seriesOf[e.Lineage]
-		isNew := !hasLineage || e.Series != "" && series != "" && !seen[e.Series]
-		if e.Lineage != "" && isNew { // A damaged summary has no lineage.
+	for _, e := range slices.Backward(c.filter((*Entry).hasSummary)) {
+		key := incarnation{e.ClusterID, e.Incarnation}
+		hadSeries, isKnown := hasSeries[key]
+		if !isKnown || hadSeries && e.Series != "" && !seen[e.Series] {
 			heads = append(heads, e)
 		}
 		seen[e.Series] = true
-		if series == "" {
-			seriesOf[e.Lineage] = e.Series
-		}
+		hasSeries[key] = hadSeries || e.Series != ""
 	}
 	return heads
 }

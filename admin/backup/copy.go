@@ -22,9 +22,9 @@ import (
 // topic's configs, which can change at any time. A gap is an offset without a record; only compaction leaves one.
 //
 // Invariants:
-//   - One history. Before the copy reuses extents, and after each failed request, the log must still have the last
-//     reused batch and the last copied one, byte for byte. That includes their leader epochs, so the batches before
-//     them are the same too.
+//   - One history. Before the copy reuses extents, and after each failed request or new connection, the log must
+//     still have the last reused batch and the last copied one, byte for byte. That includes their leader epochs,
+//     so the batches before them are the same too.
 //   - A copy that reuses extents has no gap in its new batches. A gap could be a removed tombstone or abort marker
 //     whose records the old extents still have.
 //   - No key is lost. A response with a gap moves the end of the copy to that response's high watermark, because
@@ -154,6 +154,7 @@ func (c *partitionCopy) selectReusable(ctx context.Context, candidates []extent)
 		return err
 	}
 	c.reusable, c.reusedAnchor = reusable, a
+	c.reader.interrupted = false // The check is newer than any interruption.
 	return nil
 }
 
@@ -189,9 +190,10 @@ func (c *partitionCopy) copyResponse(ctx context.Context, isDone func() bool) er
 	if err != nil {
 		return err
 	}
-	if c.reader.interrupted {
+	wasInterrupted := c.reader.interrupted
+	c.reader.interrupted = false
+	if wasInterrupted && (c.reusedAnchor != anchor{} || c.copiedAnchor != anchor{}) {
 		// The response is dropped, because another election could separate it from the checks.
-		c.reader.interrupted = false
 		if err := c.checkAnchor(ctx, c.reusedAnchor); err != nil {
 			return err
 		}

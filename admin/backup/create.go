@@ -85,6 +85,7 @@ type job struct {
 	// ctx is canceled by the first failure of a worker or an upload.
 	ctx     context.Context //nolint:containedctx // uploads outlive the worker that starts them
 	cancel  context.CancelCauseFunc
+	clients []*fetchClient // One for each worker.
 	buffers chan []byte
 	uploads sync.WaitGroup
 
@@ -206,7 +207,7 @@ func (j *job) prepare(ctx context.Context) error {
 		return err
 	}
 	j.markerDeadline = time.Now().Add(cmp.Or(j.opts.markerWait, defaultMarkerWait))
-	j.Lineage = findLineage(c, &j.Summary, len(j.cluster.view.Load().topics) > len(j.InternalTopicIDs))
+	j.Incarnation = findIncarnation(c, &j.Summary, len(j.cluster.view.Load().topics) > len(j.InternalTopicIDs))
 	for _, t := range j.Topics {
 		j.totalPartitions.Add(int32(len(t.Partitions)))
 	}
@@ -239,28 +240,37 @@ func (j *job) checkGaps() error {
 		"--allow-incomplete to back up the rest", strings.Join(j.gaps.Messages(), "\n  "))
 }
 
-// findLineage returns the lineage that own continues, or its ID. A cluster with the same ID starts a new lineage
-// if it has lost all its internal topics, or, if it had none, all its other topics.
-func findLineage(c catalog, own *Summary, hasUserTopics bool) ID {
-	seen := map[ID]bool{}
+// findIncarnation returns the incarnation that own continues, or the next one. A cluster counts as erased if it has
+// lost all its internal topics, or, if it had none, all its other topics.
+func findIncarnation(c catalog, own *Summary, hasUserTopics bool) (next int) {
+	seen := map[int]bool{}
 	for _, e := range slices.Backward(c) {
-		if e.State == Incomplete || e.ClusterID != own.ClusterID || e.Lineage == "" || seen[e.Lineage] {
+		if e.State == Incomplete || !e.hasSummary() || e.ClusterID != own.ClusterID || seen[e.Incarnation] {
 			continue
 		}
-		seen[e.Lineage] = true
+		seen[e.Incarnation] = true
 		isKept := func(id mirrorspec.TopicID) bool { return slices.Contains(own.InternalTopicIDs, id) }
 		if slices.ContainsFunc(e.InternalTopicIDs, isKept) ||
 			len(e.InternalTopicIDs) == 0 && (hasUserTopics || e.TopicCount == 0) {
-			return e.Lineage
+			return e.Incarnation
 		}
+		next = max(next, e.Incarnation+1)
 	}
-	return own.ID
+	return next
 }
 
 // copyRecords copies the topics in three phases, which share no pack. Compacted topics are copied again by each
 // backup, so their packs must not hold other records. The schemas are last, and are read up to their end at that
 // time, so that they include the schema of every copied record.
 func (j *job) copyRecords() error {
+	for range j.opts.workers {
+		client, err := newFetchClient(j.cluster.client)
+		if err != nil {
+			return err
+		}
+		defer client.Close() //nolint:gocritic // all phases use the clients
+		j.clients = append(j.clients, client)
+	}
 	var phases [3][]*topic
 	for _, t := range j.Topics {
 		switch {
@@ -293,12 +303,12 @@ func (j *job) copyTopics(list []*topic) {
 	}
 	tasks := make(chan task)
 	var workers sync.WaitGroup
-	for range j.opts.workers {
+	for _, client := range j.clients {
 		workers.Go(func() {
 			writer := &packWriter{job: j}
 			defer writer.flush()
 			for t := range tasks {
-				j.handleTopicError(t.topic, j.copyPartition(writer, t.topic, t.partition))
+				j.handleTopicError(t.topic, j.copyPartition(client, writer, t.topic, t.partition))
 				j.donePartitions.Add(1)
 			}
 		})
@@ -312,14 +322,15 @@ func (j *job) copyTopics(list []*topic) {
 	workers.Wait()
 }
 
-func (j *job) copyPartition(writer *packWriter, t *topic, p int) error {
+func (j *job) copyPartition(client *fetchClient, writer *packWriter, t *topic, p int) error {
 	j.mu.Lock()
 	isDropped := j.dropped[t]
 	j.mu.Unlock()
 	if isDropped {
 		return nil
 	}
-	c := partitionCopy{job: j, reader: newPartitionReader(j.cluster, t, int32(p)), writer: writer, stored: &t.Partitions[p]}
+	reader := newPartitionReader(j.cluster, client, t, int32(p))
+	c := partitionCopy{job: j, reader: reader, writer: writer, stored: &t.Partitions[p]}
 	return c.run(j.ctx, cmp.Or(j.reuse.candidates[partitionKey{t.Name, t.ID, p}], new(candidate)).extents)
 }
 

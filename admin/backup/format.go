@@ -39,9 +39,9 @@ const (
 type Summary struct {
 	ID        ID     `json:"id"`
 	ClusterID string `json:"clusterId"`
-	// Lineage is equal for the backups of one cluster. It changes if the cluster is erased but keeps its ID.
-	Lineage ID `json:"lineage"`
-	// InternalTopicIDs is the evidence for Lineage.
+	// Incarnation counts how often the store has seen the cluster erased while it kept its ID.
+	Incarnation int `json:"incarnation"`
+	// InternalTopicIDs is the evidence for Incarnation.
 	InternalTopicIDs []mirrorspec.TopicID `json:"internalTopicIds,omitempty"`
 	Origin
 	Selection

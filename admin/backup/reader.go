@@ -6,9 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"net"
+	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/admin"
@@ -19,20 +23,40 @@ import (
 // fetchWait is the time for which a broker holds a fetch at the end of a log.
 const fetchWait = 200 * time.Millisecond
 
+// fetchClient is a client that one worker uses for its fetches. It counts its connections, because the client
+// reconnects without an error, and a broker that has restarted from an older disk can repeat a leader epoch.
+type fetchClient struct {
+	*kgo.Client
+	connections atomic.Int64
+}
+
+func newFetchClient(like *kgo.Client) (c *fetchClient, err error) {
+	c = new(fetchClient)
+	c.Client, err = kgo.NewClient(append(slices.Clone(like.Opts()), kgo.WithHooks(c))...)
+	return c, err
+}
+
+// OnBrokerConnect implements kgo.HookBrokerConnect.
+func (c *fetchClient) OnBrokerConnect(kgo.BrokerMetadata, time.Duration, net.Conn, error) {
+	c.connections.Add(1)
+}
+
 // partitionReader fetches one partition as a read_uncommitted consumer.
 type partitionReader struct {
 	cluster   *cluster
+	client    *fetchClient
 	topic     *topic
 	partition int32
 	// leader changes only after a failed request. Every request names its epoch, so all responses between two
 	// failures come from one leader epoch, in which a log is never truncated.
 	leader leader
-	// interrupted is set by a failed request. The log may then have lost batches that were read before.
+	// interrupted is set by a failed request or a new connection. The log may then have lost batches that were
+	// read before.
 	interrupted bool
 }
 
-func newPartitionReader(c *cluster, t *topic, partition int32) *partitionReader {
-	r := &partitionReader{cluster: c, topic: t, partition: partition, leader: leader{-1, -1}}
+func newPartitionReader(c *cluster, client *fetchClient, t *topic, partition int32) *partitionReader {
+	r := &partitionReader{cluster: c, client: client, topic: t, partition: partition, leader: leader{-1, -1}}
 	_ = r.findLeader(c.view.Load()) // Without a leader, the first fetch reads the metadata again.
 	return r
 }
@@ -60,6 +84,7 @@ type fetched struct {
 // errTopicDeleted, or kerr.OffsetOutOfRange.
 func (r *partitionReader) fetch(ctx context.Context, offset int64, maxBytes int32) (result fetched, err error) {
 	var failedAt time.Time
+	connections := r.client.connections.Load()
 	err = r.cluster.retry(ctx, func(ctx context.Context) (err error) {
 		if !failedAt.IsZero() {
 			m, err := r.cluster.metadataSince(ctx, failedAt)
@@ -77,6 +102,7 @@ func (r *partitionReader) fetch(ctx context.Context, offset int64, maxBytes int3
 		}
 		return nil
 	})
+	r.interrupted = r.interrupted || r.client.connections.Load() != connections
 	return result, err
 }
 
@@ -97,7 +123,7 @@ func (r *partitionReader) fetchOnce(ctx context.Context, offset int64, maxBytes 
 		{Topic: r.topic.Name, TopicID: r.topic.ID, Partitions: []kmsg.FetchRequestTopicPartition{entry}},
 	}
 	// A quota can delay the request for long. The client closes a connection that does not respond.
-	broker := kclient.WithTimeout(kclient.Broker(r.cluster.client, r.leader.id), kclient.NoTimeout)
+	broker := kclient.WithTimeout(kclient.Broker(r.client.Client, r.leader.id), kclient.NoTimeout)
 	for {
 		resp, err := kclient.Send(ctx, broker, req)
 		if err == nil {

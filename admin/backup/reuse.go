@@ -98,7 +98,7 @@ func (j *job) planReuse(ctx context.Context, c catalog) error {
 			j.reuse.add(base, x, current)
 		}
 	}
-	j.reuse.dropWastefulExtents(current)
+	j.reuse.dropWastefulExtents(current, min(smallExtentBytes, int64(j.packBytes/2)))
 	owners := map[ID]bool{}
 	for name := range j.reuse.packs {
 		owners[name.owner()] = true
@@ -133,11 +133,11 @@ func (r *reusePlan) add(base *Entry, x *index, current map[string]*topic) {
 }
 
 // dropWastefulExtents drops the extents that are cheaper to copy again than to keep.
-func (r *reusePlan) dropWastefulExtents(current map[string]*topic) {
+func (r *reusePlan) dropWastefulExtents(current map[string]*topic, smallBytes int64) {
 	needed := map[packName]int64{}
 	for key, c := range r.candidates {
 		small := len(c.extents)
-		for small > 0 && c.extents[small-1].Size < smallExtentBytes {
+		for small > 0 && c.extents[small-1].Size < smallBytes {
 			small--
 		}
 		hasGrown := current[key.topic].Partitions[key.partition].End > lastOffset(c.extents)
