@@ -95,7 +95,26 @@ func newCredentials(opts Options) *credentials.Credentials {
 			os.Getenv("AWS_CONTAINER_CREDENTIALS_FULL_URI") != "" {
 		providers = append(providers, &credentials.IAM{Client: &http.Client{Timeout: credentialsTimeout}})
 	}
-	return credentials.NewChainCredentials(providers)
+	return credentials.New(&credentialChain{Chain: credentials.Chain{Providers: providers}})
+}
+
+// credentialChain remembers for a while that it has found no credentials. Otherwise each request to a server that
+// needs none would first wait for the instance metadata service.
+type credentialChain struct {
+	credentials.Chain
+	anonymousUntil time.Time
+}
+
+func (c *credentialChain) RetrieveWithCredContext(cc *credentials.CredContext) (credentials.Value, error) {
+	value, err := c.Chain.RetrieveWithCredContext(cc)
+	if value.AccessKeyID == "" {
+		c.anonymousUntil = time.Now().Add(time.Minute)
+	}
+	return value, err
+}
+
+func (c *credentialChain) IsExpired() bool {
+	return time.Now().After(c.anonymousUntil) && c.Chain.IsExpired()
 }
 
 func (s *s3) URL() string { return s.url }
