@@ -22,7 +22,7 @@ import (
 
 const (
 	defaultTimeout = 2 * time.Minute
-	defaultWorkers = 4
+	defaultWorkers = 3
 	// spareBuffers is the number of packs that can be in flight while every worker fills one.
 	spareBuffers  = 2
 	maxFetchBytes = 2 << 20
@@ -236,8 +236,12 @@ func (j *job) checkGaps() error {
 	if len(j.gaps) == 0 || j.opts.AllowIncomplete {
 		return nil
 	}
-	return admin.Errorf(admin.ErrRejected, "the backup would be incomplete:\n  %s\nGrant the ACLs, or add "+
-		"--allow-incomplete to back up the rest", strings.Join(j.gaps.Messages(), "\n  "))
+	fix := "Grant the ACLs, or add --allow-incomplete to back up the rest"
+	if j.opts.onStart != nil {
+		fix = "Grant the ACLs to the principal of the brokers"
+	}
+	return admin.Errorf(admin.ErrRejected, "the backup would be incomplete:\n  %s\n%s",
+		strings.Join(j.gaps.Messages(), "\n  "), fix)
 }
 
 // findIncarnation returns the incarnation that own continues, or the next one. A cluster counts as erased if it has

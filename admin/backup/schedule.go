@@ -17,8 +17,9 @@ import (
 )
 
 const (
-	// scheduledWorkers bounds the buffers of a backup inside a broker to four packs.
-	scheduledWorkers = 2
+	// These bound the buffers of a backup inside a broker to 16 MiB.
+	scheduledWorkers   = 2
+	scheduledPackBytes = 4 << 20
 	// checkPeriod is the time in which scheduled backups read each reused pack once.
 	checkPeriod = 7 * 24 * time.Hour
 	// Limits of the lists in a Status, which is one record.
@@ -239,7 +240,7 @@ func (e *executor) saveStatus(ctx context.Context) error {
 func (e *executor) runRound(ctx context.Context) error {
 	details, err := e.Repository.Create(ctx, e.env.Client, CreateOptions{
 		Selection: Selection{Exclude: e.Exclude}, BytesPerSecond: e.BytesPerSecond, onStart: e.startBackup,
-		workers:       scheduledWorkers,
+		workers: scheduledWorkers, packBytes: scheduledPackBytes,
 		checkFraction: min(max(float64(e.Interval)/float64(checkPeriod), defaultCheckFraction), 1),
 	})
 	if ctx.Err() != nil {
