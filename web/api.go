@@ -47,6 +47,7 @@ func (c *Console) queryRoutes() map[string]handlerFunc {
 		"GET /api/v1/mirrors/{mirror}":           handleDescribeMirror,
 		"GET /api/v1/balance":                    handleBalanceStatus,
 		"GET /api/v1/balance/plan":               handleBalancePlan,
+		"GET /api/v1/backups":                    handleBackups,
 		"GET /api/v1/locks":                      handleListLocks,
 		"GET /api/v1/connections":                c.handleListConnections,
 		"GET /api/v1/users":                      handleListUsers,

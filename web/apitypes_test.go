@@ -38,6 +38,7 @@ func apiTypes() map[string]any {
 	return map[string]any{
 		"Acl":                  admin.ACL{},
 		"AclList":              aclsResponse{},
+		"BackupStatus":         backupsResponse{},
 		"BalanceBlocked":       balance.Blocked{},
 		"BalanceMove":          elementOf(balance.Status{}.Moves),
 		"BalancePlan":          balancePlanResponse{},

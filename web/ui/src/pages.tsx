@@ -4,6 +4,7 @@ import { Balancing } from './balance'
 import { BrokerPage, Brokers, Overview } from './cluster'
 import { GroupPage, Groups } from './groups'
 import { Events } from './history'
+import { Backups } from './backups'
 import { Locks } from './locks'
 import { MirrorPage, Mirrors } from './mirrors'
 import { Schemas, SubjectPage } from './schemas'
@@ -90,6 +91,13 @@ export const pages: Page[] = [
     section: 'Data',
     icon: 'M5.5 5.5h8.5v8.5h-8.5zM2 10.5v-8.5h8.5',
     render: name => (name ? <MirrorPage name={name} /> : <Mirrors />),
+  },
+  {
+    path: 'backups',
+    title: 'Backups',
+    section: 'Data',
+    icon: 'M1.5 2.5h13v3h-13zM2.5 5.5v8h11v-8M6 8.5h4',
+    render: () => <Backups />,
   },
   {
     path: 'locks',
