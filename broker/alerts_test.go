@@ -104,8 +104,10 @@ func TestEachPrometheusAlertRuleFires(t *testing.T) {
 	task.SetMetrics([]health.Metric{
 		{Name: "minikafka_balance_blocked_partitions", Value: 1},
 		{Name: "minikafka_balance_paused", Value: 1},
+		{Name: "minikafka_backup_overdue", Value: 1},
+		{Name: "minikafka_backup_problems", Value: 1},
 	})
-	p.awaitFiring("KafkaBalancerBlocked", "KafkaBalancerPaused")
+	p.awaitFiring("KafkaBalancerBlocked", "KafkaBalancerPaused", "KafkaBackupOverdue", "KafkaBackupFailing")
 
 	a.validity = 13 * 24 * time.Hour
 	a.brokerTLSProperties()

@@ -142,6 +142,20 @@ groups:
         annotations:
           summary: "A background task on {{ $labels.instance }}, such as applying the state file, is failing."
           description: minikafka cluster health and the broker's log show the error.
+      - alert: KafkaBackupOverdue
+        expr: max by (job) (minikafka_backup_overdue) > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: No scheduled backup has completed for two intervals.
+          description: minikafka cluster health shows the time of the newest backup and the last error.
+      - alert: KafkaBackupFailing
+        expr: max by (job) (minikafka_backup_problems) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: Scheduled backups fail, do not expire, or have found a damaged backup.
+          description: minikafka cluster health shows the problem and its fix.
       - alert: KafkaMirrorRPOExceeded
         expr: max by (job, mirror) (minikafka_mirror_rpo_seconds > minikafka_mirror_max_rpo_seconds)
         for: 1m

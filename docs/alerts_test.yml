@@ -26,6 +26,8 @@ tests:
       - {series: 'minikafka_health_problems{instance="a",code="hanging_transaction"}', values: '0x420'}
       - {series: 'minikafka_health_problems{instance="a",code="log_output_blocked"}', values: '0x420'}
       - {series: 'minikafka_health_problems{instance="a",code="task_failing"}', values: '0x420'}
+      - {series: 'minikafka_backup_overdue{instance="a"}', values: '0x420'}
+      - {series: 'minikafka_backup_problems{instance="a"}', values: '0x420'}
       - {series: 'minikafka_health_problems{instance="a",code="mirror_degraded"}', values: '0x420'}
       - {series: 'minikafka_mirror_rpo_seconds{instance="a",mirror="dr"}', values: '1x420'}
       - {series: 'minikafka_mirror_max_rpo_seconds{instance="a",mirror="dr"}', values: '60x420'}
@@ -66,6 +68,8 @@ tests:
       - {series: 'minikafka_health_problems{instance="a",code="hanging_transaction"}', values: '1x420'}
       - {series: 'minikafka_health_problems{instance="a",code="log_output_blocked"}', values: '1x420'}
       - {series: 'minikafka_health_problems{instance="a",code="task_failing"}', values: '1x420'}
+      - {series: 'minikafka_backup_overdue{instance="a"}', values: '1x420'}
+      - {series: 'minikafka_backup_problems{instance="a"}', values: '1x420'}
       - {series: 'minikafka_health_problems{instance="a",code="mirror_degraded"}', values: '1x420'}
       - {series: 'minikafka_mirror_rpo_seconds{instance="a",mirror="dr"}', values: '90x420'}
       - {series: 'minikafka_mirror_max_rpo_seconds{instance="a",mirror="dr"}', values: '60x420'}
@@ -85,6 +89,8 @@ tests:
         eval_time: 7h
         exp_samples:
           - {labels: '{alertname="KafkaBackgroundTaskFailing"}', value: 1}
+          - {labels: '{alertname="KafkaBackupFailing"}', value: 1}
+          - {labels: '{alertname="KafkaBackupOverdue"}', value: 1}
           - {labels: '{alertname="KafkaBalancerBlocked"}', value: 1}
           - {labels: '{alertname="KafkaBalancerPaused"}', value: 1}
           - {labels: '{alertname="KafkaBrokerDown"}', value: 1}
