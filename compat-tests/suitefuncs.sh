@@ -55,6 +55,11 @@ need_kubernetes() {
     micromamba create -y -q -p "$cache/kubernetes" -c conda-forge etcd kubernetes-server kubernetes-client
 }
 
+need_s3() {
+  [ -x "$cache/s3/bin/weed" ] && [ -x "$cache/s3/bin/rclone" ] ||
+    micromamba create -y -q -p "$cache/s3" -c conda-forge seaweedfs rclone
+}
+
 # The linter may run at idle priority, where downloads time out, so they happen here.
 need_linter() {
   GOBIN=$PWD/bin go install "$(sed -n 's/^LINTER *:= //p' Makefile)" || return
@@ -85,6 +90,9 @@ check_generated() {
 
 # with_kubernetes COMMAND...: runs a command with etcd and the Kubernetes control plane in PATH.
 with_kubernetes() { PATH=$PATH:$cache/kubernetes/bin "$@"; }
+
+# with_s3 COMMAND...: runs a command with SeaweedFS and rclone in PATH.
+with_s3() { PATH=$PATH:$cache/s3/bin "$@"; }
 
 # These are -exec programs for go test. A private network namespace keeps fixed ports and bridges
 # apart from concurrent suites. A private mount namespace keeps a test's mounts from being copied into
