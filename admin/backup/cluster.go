@@ -128,7 +128,7 @@ func (c *cluster) readMetadata(ctx context.Context) (*metadata, error) {
 			return m.merge(resp), nil
 		})
 	if len(conflicts) == 0 {
-		return nil, cmp.Or(append(slices.Collect(maps.Values(errs)), error(kerr.BrokerNotAvailable))...)
+		return nil, anyError(errs)
 	}
 	if err := cmp.Or(slices.Collect(maps.Values(conflicts))...); err != nil {
 		return nil, err
@@ -139,6 +139,11 @@ func (c *cluster) readMetadata(ctx context.Context) (*metadata, error) {
 	}
 	c.view.Store(m)
 	return m, nil
+}
+
+// anyError returns the error of one of the brokers, none of which has responded.
+func anyError(errs map[int32]error) error {
+	return cmp.Or(append(slices.Collect(maps.Values(errs)), kerr.BrokerNotAvailable)...)
 }
 
 // merge adds the topics of one broker. It returns a retriable error if they conflict with those of another.

@@ -79,6 +79,7 @@ func (f *fixture) restoreLatest(store objstore.Store, name string) error {
 
 func TestEachDamagedObjectIsNamedAndFailsRestore(t *testing.T) {
 	t.Parallel()
+	testtier.Slow(t)
 	f, _, d := startTwoBackups(t)
 	keys := f.store.keys(d.ID.key(""))
 	for name := range f.open(d.ID).index.Packs {
@@ -200,6 +201,7 @@ func requireConsistent(t *testing.T, store *memStore) {
 
 func TestFailureAtEachWriteOfBackupKeepsEarlierOnes(t *testing.T) {
 	t.Parallel()
+	testtier.Slow(t)
 	f, first, second := startTwoBackups(t)
 	f.produce("orders", 9)
 	var created *Details
@@ -221,6 +223,7 @@ func TestFailureAtEachWriteOfBackupKeepsEarlierOnes(t *testing.T) {
 
 func TestFailureAtEachWriteOfDeletionKeepsOtherBackups(t *testing.T) {
 	t.Parallel()
+	testtier.Slow(t)
 	f, first, second := startTwoBackups(t)
 	for deleted, kept := range map[ID]ID{first.ID: second.ID, second.ID: first.ID} {
 		f.forEachFailingWrite(func(store objstore.Store) error {

@@ -119,9 +119,8 @@ type monitor struct {
 }
 
 func (m *monitor) run(ctx context.Context) {
-	started := time.Now()
-	readAt := started
-	status := &Status{Since: started}
+	readAt, hasRead := time.Now(), false
+	status := &Status{Since: readAt} // If the status never appears, no broker is making backups.
 	interval := min(max(m.Interval/4, minMonitorInterval), maxMonitorInterval)
 	for delay := time.Duration(0); kclient.Sleep(ctx, delay); {
 		current, exists, err := m.readStatus(ctx)
@@ -131,17 +130,17 @@ func (m *monitor) run(ctx context.Context) {
 			delay = min(interval, time.Second)
 		}
 		if err == nil {
-			readAt = time.Now()
+			readAt, hasRead = time.Now(), true
 		}
 		status.IntervalMs = m.Interval.Milliseconds()
 		problems := status.Problems(time.Now())
-		if time.Since(readAt) > statusReportDelay {
+		if err != nil && time.Since(readAt) > statusReportDelay {
 			problems = append(problems, err.Error())
 		}
 		if err := m.checkStore(ctx, status); err != nil {
 			problems = append(problems, err.Error())
 		}
-		if ctx.Err() == nil && (readAt != started || len(problems) > 0) {
+		if ctx.Err() == nil && (hasRead || len(problems) > 0) {
 			m.reporter.update(func() { m.reporter.problems, m.reporter.metrics = problems, statusMetrics(status, problems) })
 		}
 	}
@@ -196,6 +195,8 @@ type executor struct {
 	env    *task.Env
 	state  *state.Store
 	status *Status
+	// lostSeries is true if the store had no backup of the series when the last backup started, although it should.
+	lostSeries bool
 }
 
 func (e *executor) run(ctx context.Context, holder string) (err error) {
@@ -261,6 +262,10 @@ func (e *executor) runRound(ctx context.Context) error {
 	previous := s.Warnings
 	s.Warnings = slices.Clone(details.Warnings[:min(len(details.Warnings), maxStatusWarnings)])
 	s.StoreProblems = nil
+	if e.lostSeries {
+		s.StoreProblems = append(s.StoreProblems, fmt.Sprintf("the earlier backups are no longer in %s; unless they "+
+			"were deleted or the URL has changed, check that the directory is mounted", e.Repository.URL()))
+	}
 	if details.foundDamage != nil {
 		s.StoreProblems = append(s.StoreProblems, details.foundDamage.Error())
 	}
@@ -320,6 +325,9 @@ func (e *executor) startBackup(ctx context.Context, c catalog, id ID) (Origin, e
 		s.Addresses, s.Recent = nil, nil
 		s.Since = time.Now()
 	}
+	e.lostSeries = s.last() != nil && !slices.ContainsFunc(c, func(b *Entry) bool {
+		return b.Series == origin.Series && b.isRestorable()
+	})
 	known := slices.DeleteFunc(s.Addresses, func(a string) bool { return slices.Contains(m.addresses, a) })
 	s.Addresses = slices.Concat(m.addresses, known)
 	s.Addresses = s.Addresses[:min(len(s.Addresses), maxKnownAddresses)]

@@ -195,6 +195,29 @@ func TestStandbyReportsDirectoryThatIsNotShared(t *testing.T) {
 	eventually(t, func(c *assert.CollectT) { require.ErrorContains(c, standby(), "a directory must be shared") })
 }
 
+func TestScheduleReportsStoreThatLostItsBackups(t *testing.T) {
+	t.Parallel()
+	client := connect(t, testcluster.WithoutTasksOrFsync().Start(t, scheduleConfigs("")...).Addr)
+	mount := filepath.Join(t.TempDir(), "mount")
+	unmounted := t.TempDir()
+	require.NoError(t, os.Symlink(t.TempDir(), mount))
+	// The second backup finds an empty directory, and the third waits, so that the report lasts.
+	var listings, completed atomic.Int32
+	report := runSchedule(t, client, objstore.Faulty(openDir(t, mount),
+		func(ctx context.Context, call *objstore.Call, run func() error) error {
+			switch {
+			case call.Op == objstore.OpCreate && strings.HasSuffix(call.Key, "/summary"):
+				completed.Add(1)
+			case call.Op == objstore.OpCreate && strings.HasSuffix(call.Key, "/running") && completed.Load() == 2:
+				<-ctx.Done()
+			case call.Op == objstore.OpList && call.Key == "backups" && completed.Load() == 1 && listings.Add(1) == 2:
+				assert.NoError(t, errors.Join(os.Remove(mount), os.Symlink(unmounted, mount)))
+			}
+			return run()
+		}))
+	eventually(t, func(c *assert.CollectT) { require.ErrorContains(c, report(), "the earlier backups are no longer in") })
+}
+
 func TestFailingStoreAffectsNeitherProducersNorEarlierBackups(t *testing.T) {
 	t.Parallel()
 	testtier.Slow(t)

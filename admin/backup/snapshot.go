@@ -163,9 +163,7 @@ func (s *snapshot) supports(api kmsg.Key, version int16) bool {
 // DescribeLogDirs lists all topics to a principal that may describe the cluster. ListGroups needs the same ACL to
 // list all groups.
 func (s *snapshot) findHiddenTopics(ctx context.Context) error {
-	dirs, err := kclient.Call(ctx, kclient.DefaultTimeout, func(ctx context.Context) (kadm.DescribedAllLogDirs, error) {
-		return kadm.NewClient(s.cluster.client).DescribeAllLogDirs(ctx, nil)
-	})
+	stored, err := s.listStoredTopics(ctx)
 	switch {
 	case admin.IsAuthorizationError(err) && s.isWholeCluster():
 		s.addGap("list", "all topics and groups", "Describe on the cluster")
@@ -176,20 +174,15 @@ func (s *snapshot) findHiddenTopics(ctx context.Context) error {
 	case err != nil || !s.isWholeCluster():
 		return err
 	}
-	unlisted := map[string]bool{}
 	visible := s.cluster.view.Load().topics
-	dirs.Each(func(dir kadm.DescribedLogDir) {
-		dir.Topics.Each(func(p kadm.DescribedLogDirPartition) {
-			if visible[p.Topic] == nil && s.omissionReason(p.Topic) == "" {
-				unlisted[p.Topic] = true
-			}
-		})
+	unlisted := slices.DeleteFunc(stored, func(name string) bool {
+		return visible[name] != nil || s.omissionReason(name) != ""
 	})
 	if len(unlisted) == 0 {
 		return nil
 	}
 	req := kmsg.NewPtrMetadataRequest() // It tells hidden topics from those that were just created or deleted.
-	for name := range unlisted {
+	for _, name := range unlisted {
 		req.Topics = append(req.Topics, kmsg.MetadataRequestTopic{Topic: &name})
 	}
 	resp, err := kclient.Send(ctx, s.cluster.client, req)
@@ -202,6 +195,35 @@ func (s *snapshot) findHiddenTopics(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// listStoredTopics returns the names of the topics in the log directories. It skips a broker that does not respond,
+// as with a stalled disk, because its partitions are on other brokers too or are offline.
+func (s *snapshot) listStoredTopics(ctx context.Context) ([]string, error) {
+	_, ids, err := readBrokers(ctx, s.cluster.client)
+	if err != nil {
+		return nil, err
+	}
+	byBroker, errs := kclient.EachBroker(ctx, s.cluster.client, ids, brokerTimeout,
+		func(ctx context.Context, _ int32, broker kmsg.Requestor) (names []string, _ error) {
+			resp, err := kclient.Send(ctx, broker, kmsg.NewPtrDescribeLogDirsRequest())
+			if err != nil {
+				return nil, err
+			}
+			for _, dir := range resp.Dirs {
+				for _, t := range dir.Topics {
+					names = append(names, t.Topic)
+				}
+			}
+			if resp.Version < 3 && len(resp.Dirs) == 0 { // These versions have no error code.
+				return nil, kerr.ClusterAuthorizationFailed
+			}
+			return names, kclient.ResponseError(resp.ErrorCode, nil)
+		})
+	if len(byBroker) == 0 {
+		return nil, anyError(errs)
+	}
+	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(slices.Collect(maps.Values(byBroker))...)))), nil
 }
 
 func (s *snapshot) addTopicGap(name string) {
