@@ -19,6 +19,20 @@ export type AclList = {
   disabledReason?: string
 }
 
+export type BackupStatus = {
+  // web.backupsResponse
+  scheduled: boolean
+  url: string
+  intervalMs: number
+  retentionMs: number
+  executor: string
+  ageMs: number
+  failures: number
+  problems: string[]
+  warnings: string[]
+  recent: RecentBackup[]
+}
+
 export type BalanceBlocked = {
   // balance.Blocked
   topic: string
@@ -571,6 +585,16 @@ export type Quota = {
   // admin.Quota
   entity: Record<string, string | null>
   limits: Record<string, number | null>
+}
+
+export type RecentBackup = {
+  // backup.RecentBackup
+  id: string
+  start: string
+  durationMs: number
+  topicCount: number
+  bytes: number
+  copiedBytes: number
 }
 
 export type RegisteredSchema = {
