@@ -149,7 +149,7 @@ func (s *Store) listInactiveLogs(d *logDir, scanTime time.Duration) (diskusage.D
 	if err != nil {
 		return diskusage.Dir{}, err
 	}
-	usage := diskusage.Dir{Volume: vfs.VolumeID(s.opts.FS, d.path)}
+	usage := diskusage.Dir{Volume: vfs.VolumeID(s.opts.FS, d.path), RetainedBytes: d.retained.bytes.Load()}
 	total := &StrayTotal{Path: d.path}
 	if capacity, _, err := s.opts.FS.Space(d.path); err == nil {
 		total.VolumeBytes = capacity
@@ -183,10 +183,12 @@ func (s *Store) listInactiveLogs(d *logDir, scanTime time.Duration) (diskusage.D
 	return usage, nil
 }
 
-// describeInactiveLog returns nil unless e is a deleted or stray log. The caller holds d.inactive.mu.
+// describeInactiveLog returns nil unless e is a stray log, or a deleted log that is not retained. The caller
+// holds d.inactive.mu.
 func (s *Store) describeInactiveLog(d *logDir, e fs.DirEntry) *inactiveLog {
 	name := e.Name()
-	if !e.IsDir() || !strings.HasSuffix(name, strayDirSuffix) && !strings.HasSuffix(name, deleteDirSuffix) {
+	if !e.IsDir() || isRetainedDirName(name) ||
+		!strings.HasSuffix(name, strayDirSuffix) && !strings.HasSuffix(name, deleteDirSuffix) {
 		return nil
 	}
 	tp, _, parseErr := parseDirName(name)

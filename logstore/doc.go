@@ -19,10 +19,13 @@
 // with the first flush of its records, and a clean shutdown skips unmodified logs, so idle logs
 // cost no fsync at startup or shutdown.
 //
+// The logs of deleted topics are kept for a period, so that they can be restored (retained.go).
+//
 // # Lock order
 //
 //	Log.flushMu (held across fdatasync) → Log.appendMu → segment.indexMu, fileCache.mu
 //	Store.createMu → Store.checkpointMu → Store.mu
+//	any of these → retainedLogs.evictMu → retainedLogs.loadMu → retainedLogs.mu
 //
 // Readers take only indexMu and fileCache.mu, for in-memory work. A reader that races with a
 // truncation waits for it to finish.

@@ -13,7 +13,9 @@ import (
 // restart.
 type logDir struct {
 	fs        vfs.FS // fs is nil for a log opened with OpenLog, which skips disk space checks.
+	store     *Store // store is nil for such a log too.
 	path      string
+	volume    string // The vfs.VolumeID of path if the store has several directories. It is immutable.
 	id        UUID
 	lock      vfs.Lock
 	logger    *slog.Logger
@@ -43,6 +45,7 @@ type logDir struct {
 	renamed          unsyncedRenames
 	busyRenameLogged sync.Once
 	inactive         inactiveLogs
+	retained         retainedLogs
 
 	deletedOrStray map[TopicPartition]bool // Partitions with a deleted or stray log at startup.
 	// checkpoints caches the contents of each checkpoint file by file name.

@@ -108,7 +108,9 @@ type readFaultFS struct {
 	failReads atomic.Bool
 }
 
-func readFaultSwitch(l *Log) *atomic.Bool { return &l.fs.(*retryFS).FS.(*readFaultFS).failReads }
+func readFaultSwitch(l *Log) *atomic.Bool {
+	return &l.fs.(*retryFS).FS.(*evictingFS).FS.(*readFaultFS).failReads
+}
 
 // A truncation or index rebuild can shrink an index file during a search.
 func TestIndexSearchToleratesConcurrentTruncation(t *testing.T) {

@@ -181,7 +181,8 @@ func (b *scheduler) runDueTasks() (next time.Time) {
 		b.store.saveIdentityCopies()
 	}
 	b.flushRolledSegments()
-	next = b.runDueDeletions()
+	next = b.store.runDueRetainedMaintenance(b.clock.Now())
+	next = earlierDeadline(next, b.runDueDeletions())
 	if b.store.logStartDirty.Swap(false) {
 		b.store.saveManifests(b.clock.Now())
 		b.store.checkpointPeriodically(logStartFile)

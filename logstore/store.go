@@ -120,7 +120,8 @@ func (o Options) withDefaults() Options {
 	return o
 }
 
-// DirInfo describes a log directory. The byte counts are -1 if unavailable.
+// DirInfo describes a log directory. The byte counts are -1 if unavailable. UsableBytes includes the
+// directory's retained logs, which are evicted on demand.
 type DirInfo struct {
 	Path                    string
 	ID                      UUID
@@ -162,6 +163,9 @@ type Store struct {
 	// syncFSThreshold is the number of unflushed logs above which shutdown syncs the entire file
 	// system. Tests override it.
 	syncFSThreshold int
+	// maxRetainedLogs and countInodes decide the eviction of retained logs. Tests override them.
+	maxRetainedLogs int64
+	countInodes     func(vfs.FS, string) (total, free int64)
 	closeOnce       sync.Once
 	closeErr        error
 
@@ -192,13 +196,16 @@ func Open(ctx context.Context, o Options) (*Store, error) {
 	if len(o.Dirs) == 0 {
 		return nil, errors.New("no log directory is configured")
 	}
-	retry := &retryFS{FS: o.FS}
+	evicting := &evictingFS{FS: o.FS}
+	retry := &retryFS{FS: evicting}
 	o.FS = retry
 	s := &Store{
 		retry:           retry,
 		opts:            o,
 		files:           newFileCache(o.FS, o.OpenFiles),
 		syncFSThreshold: syncFSThreshold,
+		maxRetainedLogs: maxRetainedLogs,
+		countInodes:     vfs.Inodes,
 		producerLimit:   newProducerLimit(&o),
 		logs:            map[TopicPartition]*Log{},
 		unloaded:        map[TopicPartition]*unloadedLog{},
@@ -209,7 +216,7 @@ func Open(ctx context.Context, o Options) (*Store, error) {
 		strayPaths:      map[TopicPartition][]string{},
 		missing:         map[TopicPartition]*logDir{},
 	}
-	retry.store, s.scheduler = s, newScheduler(s)
+	evicting.store, retry.store, s.scheduler = s, s, newScheduler(s)
 	if err := s.open(ctx); err != nil {
 		s.unlockDirs()
 		return nil, err
@@ -227,6 +234,11 @@ func Open(ctx context.Context, o Options) (*Store, error) {
 func (s *Store) open(ctx context.Context) error {
 	if err := s.verifyAndFormatDirs(ctx); err != nil {
 		return err
+	}
+	for _, d := range s.dirs {
+		if d.store = s; len(s.dirs) > 1 && d.checkOnline() == nil {
+			d.volume = vfs.VolumeID(s.opts.FS, d.path)
+		}
 	}
 	for i, d := range s.dirs {
 		if d.checkOnline() != nil || i >= len(s.opts.Dirs) {
@@ -285,7 +297,7 @@ func (s *Store) Dirs() []DirInfo {
 		if info.State < DirStalled { // The call could block on a stalled disk.
 			if total, usable, err := s.opts.FS.Space(d.path); err == nil {
 				info.TotalBytes = total
-				info.UsableBytes = usable
+				info.UsableBytes = min(usable+d.retained.bytes.Load(), total)
 			}
 		}
 		infos = append(infos, info)

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"math"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -57,6 +58,8 @@ func (s *Store) discoverLogs(d *logDir) error {
 		switch {
 		case err != nil:
 			s.opts.Logger.Warn("ignoring directory with an invalid partition name", "dir", path)
+		case suffix == deleteDirSuffix && isRetainedDirName(e.Name()):
+			s.discoverRetained(d, tp, e.Name())
 		case suffix == deleteDirSuffix:
 			d.deletedOrStray[tp] = true
 			s.scheduler.scheduleDeletion(d, 0, path, s.dirDeletionTask(d, tp, path))
@@ -197,17 +200,32 @@ func (d *logDir) wasEndUnconfirmed(tp TopicPartition) bool {
 
 // Delete renames the log's directory immediately, so that the partition can be recreated, and
 // deletes the files in the background.
-func (s *Store) Delete(tp TopicPartition) error {
-	defer s.retry.abandoned.Delete(tp.dirName())
-	s.ClearMissing(tp)
-	futureErr := s.DeleteFuture(tp) // Delete the log even if the future log's directory is offline.
-	removed, err := s.removeAndRename(tp, deleteDirSuffix)
-	if err == nil && removed.logDir != nil {
-		delay := s.scheduler.logDeletionDelay(removed.delay)
+func (s *Store) Delete(tp TopicPartition) error { return s.deleteWithin(tp, math.MaxInt64) }
+
+// DeleteNow is like Delete, but does not wait for file.delete.delay.ms.
+func (s *Store) DeleteNow(tp TopicPartition) error { return s.deleteWithin(tp, 0) }
+
+func (s *Store) deleteWithin(tp TopicPartition, maxDelay time.Duration) error {
+	removed, err := s.removeLog(tp, deleteDirSuffix)
+	if removed.logDir != nil {
+		delay := s.scheduler.logDeletionDelay(min(removed.delay, maxDelay))
 		task := s.dirDeletionTask(removed.logDir, tp, removed.path)
 		s.scheduler.scheduleDeletion(removed.logDir, delay, removed.path, task)
 	}
-	return errors.Join(err, futureErr)
+	return err
+}
+
+// removeLog deletes a partition's future log, and adds suffix to the name of its current log. The result has a
+// logDir if that log was renamed, even if there is an error.
+func (s *Store) removeLog(tp TopicPartition, suffix string) (removedLog, error) {
+	defer s.retry.abandoned.Delete(tp.dirName())
+	s.ClearMissing(tp)
+	futureErr := s.DeleteFuture(tp) // Delete the log even if the future log's directory is offline.
+	removed, err := s.removeAndRename(tp, suffix)
+	if err != nil {
+		removed = removedLog{}
+	}
+	return removed, errors.Join(err, futureErr)
 }
 
 // MarkStray adds the -stray suffix to a log that does not match the cluster metadata.
