@@ -33,9 +33,15 @@ type Settings struct {
 	MaxBatchBytes func() int
 	// NewMemberID generates the random part of a member ID.
 	NewMemberID func() string
+	// DeletedTopicRetention returns the period for which the offsets of a topic are saved if this coordinator
+	// has missed its deletion. If it is nil, they are not saved.
+	DeletedTopicRetention func(topic string) time.Duration
+	// MaxSavedBytes returns the broker's limit for saved offsets. If it is nil, there is none.
+	MaxSavedBytes func() int
 
-	memory *shardMemory
-	budget *membudget.Part
+	savedMemory *shardMemory
+	memory      *shardMemory
+	budget      *membudget.Part
 }
 
 // newMemberJoinTimeout limits how long a new member may wait for its first join phase to complete.
@@ -54,6 +60,7 @@ type Machine struct {
 	settings Settings
 	groups   map[string]group
 	offsets  offsetStore
+	saved    savedOffsets
 	timers   coordinator.Deadlines[timerKey]
 	loaded   bool
 
@@ -141,7 +148,7 @@ func (m *Machine) OnLoaded(now time.Time) coordinator.Result {
 
 // NextDeadline returns the time at which Tick must next be called.
 func (m *Machine) NextDeadline() time.Time {
-	if len(m.scan.groups) > 0 || len(m.deletedTopics) > 0 {
+	if len(m.scan.groups) > 0 || len(m.deletedTopics) > 0 || m.saved.needsCheck {
 		return m.now
 	}
 	next := m.timers.Next()
@@ -156,6 +163,7 @@ func (m *Machine) Tick(now time.Time) coordinator.Result {
 	return m.runEvent(now, func() {
 		m.timers.Fire(now, m.lookupTimer)
 		m.continueExpiryScan()
+		m.removeSavedOffsets()
 	})
 }
 
@@ -173,6 +181,9 @@ func (m *Machine) lookupTimer(e timerKey) (*coordinator.Deadline, func()) {
 // them.
 func (m *Machine) Replay(recordOffset, producerID int64, r coordinator.Record) error {
 	m.logEndOffset = recordOffset + 1
+	if isSavedOffsetKey(r.Key) {
+		return m.replaySavedOffset(r)
+	}
 	p, err := parseKey(r.Key)
 	if err != nil {
 		return err

@@ -152,7 +152,7 @@ func (m *Machine) reserveAssignment(g *classicGroup, previous [][]byte) bool {
 // measure estimates the memory of all groups, offsets and timers, in bytes.
 func (m *Machine) measure() int {
 	n := m.timers.Bytes(func(k timerKey) int { return m.meter.AttributeMembers(k.group, len(k.group)+len(k.member)) })
-	n += m.offsetsBytes(m.offsets.byGroup, 1)
+	n += m.offsetsBytes(m.offsets.byGroup, 1) + m.saved.bytes
 	for _, pending := range m.offsets.pending {
 		n += m.offsetsBytes(pending, 2) // Including the entries in openTxns.
 	}
@@ -172,6 +172,7 @@ func (m *Machine) compact() {
 	for _, g := range m.groups {
 		g.compact()
 	}
+	coordinator.CompactMap(&m.saved.topics)
 	coordinator.CompactMap(&m.offsets.pending)
 	coordinator.CompactMap(&m.offsets.openTxns)
 	coordinator.CompactMap(&m.offsets.byGroup)

@@ -428,7 +428,8 @@ func (s *machineHarness) runOffsetOrAdminCommand(d *datadriven.TestData, a scrip
 		}}
 		return s.m.OffsetDelete(s.now, s.token, req)
 	case "delete-topic":
-		return s.m.TopicsDeleted(s.now, s.token, map[string]UUID{a.stringArg("topic", "t"): {byte(a.intArg("id", 9))}})
+		deleted := map[string]UUID{a.stringArg("topic", "t"): {byte(a.intArg("id", 9))}}
+		return s.m.TopicsDeleted(s.now, s.token, deleted, nil)
 	case "list":
 		split := func(name string) []string {
 			if v := a.stringArg(name, ""); v != "" {

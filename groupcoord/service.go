@@ -57,15 +57,18 @@ type Service struct {
 	topics   atomic.Pointer[imageTopics] // topics of the latest metadata image
 	regexes  regexCache
 	memory   memberMemory
+	// savedMemory counts the saved offsets of all shards.
+	savedMemory memberMemory
 	// refreshMu serializes background regex refreshes, limiting them to one CPU.
 	refreshMu sync.Mutex
 }
 
 type shard struct {
 	*coordinator.Shard[*Machine]
-	memory  *shardMemory
-	budget  *membudget.Part
-	actions *actionScope
+	memory      *shardMemory
+	savedMemory *shardMemory
+	budget      *membudget.Part
+	actions     *actionScope
 }
 
 // Stop stops the shard and releases its members' memory reservation.
@@ -73,6 +76,7 @@ func (sh *shard) Stop() {
 	sh.Shard.Stop()
 	sh.actions.reset()
 	sh.memory.setUsed(0)
+	sh.savedMemory.setUsed(0)
 	sh.budget.Set(0, nil)
 }
 
@@ -98,6 +102,8 @@ func NewService(o ServiceOptions) *Service {
 	s.settings.Consumer = NewConsumerSettings(s.config, s.groupConfigOverrides)
 	s.settings.ShareConfig = s.shareConfig
 	s.settings.StreamsConfig = s.streamsConfig
+	s.settings.DeletedTopicRetention = func(topic string) time.Duration { return s.deletedTopicRetention(topic, nil) }
+	s.settings.MaxSavedBytes = s.maxSavedBytes
 	s.settings.Topics = func() Topics { return s.topics.Load() }
 	s.shards = coordinator.NewShards(coordinator.ShardsOptions[*shard]{
 		Partitions: config.Get(o.Config, config.OffsetsTopicNumPartitions),
@@ -113,12 +119,14 @@ func NewService(o ServiceOptions) *Service {
 func (s *Service) Apply(image *metadata.Image, delta *metadata.Delta) {
 	s.topics.Store(s.topics.Load().withImage(image, delta))
 	deleted := map[string]UUID{}
+	retention := map[UUID]time.Duration{}
 	for _, t := range delta.DeletedTopics {
 		if t.Name == Topic {
 			s.shards.UpdateLeadership(nil)
 			continue
 		}
 		deleted[t.Name] = t.ID
+		retention[t.ID] = s.deletedTopicRetention(t.Name, delta.Deletions[t.ID].Configs)
 	}
 	for _, t := range delta.Topics {
 		if t.Name == Topic {
@@ -129,7 +137,7 @@ func (s *Service) Apply(image *metadata.Image, delta *metadata.Delta) {
 		for _, sh := range s.shards.All() {
 			// The shard writes the tombstones later, once its log is writable.
 			sh.Notify(func(m *Machine, now time.Time, t coordinator.Token) coordinator.Result {
-				return m.TopicsDeleted(now, t, deleted)
+				return m.TopicsDeleted(now, t, deleted, retention)
 			})
 		}
 	}
@@ -144,15 +152,18 @@ func (s *Service) startShard(partition, leaderEpoch int32) (*shard, bool) {
 	settings.MaxBatchBytes = coordinator.BatchCapacity(log)
 	reservation := &shardMemory{total: &s.memory}
 	settings.memory, settings.budget = reservation, s.opts.Budget.NewPart()
+	settings.savedMemory = &shardMemory{total: &s.savedMemory}
 	actions := &actionScope{}
 	return &shard{
-		memory:  reservation,
-		budget:  settings.budget,
-		actions: actions,
+		savedMemory: settings.savedMemory,
+		memory:      reservation,
+		budget:      settings.budget,
+		actions:     actions,
 		Shard: coordinator.Start(coordinator.Options[*Machine]{
 			Log: log, Clock: s.opts.Clock, SimDriver: s.opts.SimDriver,
 			NewMachine: func() *Machine {
 				reservation.setUsed(0)
+				settings.savedMemory.setUsed(0)
 				actions.reset()
 				return NewMachine(settings)
 			},

@@ -41,34 +41,20 @@ func (m *Machine) OnLoaded(now time.Time) coordinator.Result {
 	return coordinator.Result{}
 }
 
-// TopicsDeleted replies with nil and makes the next Tick delete the state of deleted topics.
-func (m *Machine) TopicsDeleted(now time.Time, from coordinator.Token) coordinator.Result {
-	if len(m.partitions) > 0 {
-		m.topicsDeletedAt = now
-	}
-	return coordinator.Result{Replies: []coordinator.Reply{{Token: from}}}
-}
-
 // NextDeadline implements coordinator.Machine.
 func (m *Machine) NextDeadline() time.Time {
-	if !m.topicsDeletedAt.IsZero() {
+	next := m.meter.Deadline(m.pruning.next)
+	if !m.topicsDeletedAt.IsZero() && m.topicsDeletedAt.Before(next) {
 		return m.topicsDeletedAt
 	}
-	return m.meter.Deadline(m.pruning.next)
+	return next
 }
 
 // Tick deletes the state of deleted topics and prunes the log.
 func (m *Machine) Tick(now time.Time) (out coordinator.Result) {
 	switch {
-	case !m.topicsDeletedAt.IsZero():
-		m.topicsDeletedAt = time.Time{}
-		image := m.settings.Image()
-		for _, key := range m.sortedKeys() {
-			if image.TopicByID(key.TopicID) == nil && m.fitsInBatch(key, 0) {
-				out.Records = append(out.Records, coordinator.Record{Key: encodeKey(keySnapshot, key)})
-				m.meter.MarkChanged()
-			}
-		}
+	case !m.topicsDeletedAt.IsZero() && !now.Before(m.topicsDeletedAt):
+		out = m.removeDeletedTopics(now)
 	case !now.Before(m.pruning.next):
 		out = m.prune(now)
 	}

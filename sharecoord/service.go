@@ -28,6 +28,9 @@ type ServiceOptions struct {
 	DeleteRecords func(partition int32, offset int64) error
 	// Budget limits the memory of the state. If nil, there is no limit.
 	Budget *membudget.Account
+	// DeletedTopicRetention returns the period for which the state of a deleted topic with the given configs is
+	// kept. If it is nil, the period is 0.
+	DeletedTopicRetention func(topic string, configs map[string]string) time.Duration
 }
 
 // Service is the share coordinator. It routes each request to its share partition's shard and is
@@ -52,6 +55,9 @@ func (sh *shard) Stop() {
 
 // NewService returns a Service without shards. Apply starts them.
 func NewService(o ServiceOptions) *Service {
+	if o.DeletedTopicRetention == nil {
+		o.DeletedTopicRetention = func(string, map[string]string) time.Duration { return 0 }
+	}
 	s := &Service{opts: o}
 	s.shards = coordinator.NewShards(coordinator.ShardsOptions[*shard]{
 		Partitions: o.Config.Partitions,
@@ -75,10 +81,17 @@ func (s *Service) Apply(image *metadata.Image, delta *metadata.Delta) {
 			s.shards.UpdateLeadership(t.LeaderEpochs(s.opts.NodeID))
 		}
 	}
-	if len(delta.DeletedTopics) > 0 {
-		for _, sh := range s.shards.All() {
-			sh.Notify((*Machine).TopicsDeleted)
-		}
+	if len(delta.DeletedTopics) == 0 {
+		return
+	}
+	retention := map[metadata.UUID]time.Duration{}
+	for id, t := range delta.DeletedTopics {
+		retention[id] = s.opts.DeletedTopicRetention(t.Name, delta.Deletions[id].Configs)
+	}
+	for _, sh := range s.shards.All() {
+		sh.Notify(func(m *Machine, now time.Time, t coordinator.Token) coordinator.Result {
+			return m.TopicsDeleted(now, t, retention)
+		})
 	}
 }
 
@@ -90,6 +103,7 @@ func (s *Service) startShard(partition, leaderEpoch int32) (*shard, bool) {
 	settings := Settings{
 		UpdatesPerSnapshot: s.opts.Config.UpdatesPerSnapshot, Image: s.image.Load,
 		MaxBatchBytes: coordinator.BatchCapacity(log), Budget: s.opts.Budget.NewPart(),
+		DeletedTopicRetention: func() time.Duration { return s.opts.DeletedTopicRetention("", nil) },
 	}
 	logger := s.opts.Logger.With("topic", Topic, "partition", partition)
 	prune := func(offset int64) {
