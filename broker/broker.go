@@ -64,6 +64,7 @@ type Broker struct {
 	clusterID        clusterid.Resolver
 	metadataLog      metadataLogFormatter
 	lostTopicLogs    map[logstore.TopicPartition]bool // See replication.Options.LostTopicLogs.
+	missedDeletions  *replication.MissedDeletions
 	cluster          metadataQuorum
 	standalone       bool                 // standalone is true if this node is the only controller.
 	authorizer       *security.Authorizer // authorizer is nil if authorization is disabled.
@@ -317,7 +318,8 @@ func (b *Broker) startBrokerRole(ctx context.Context) error {
 				l.SetReport(r)
 			}
 		},
-		LostTopicLogs: b.lostTopicLogs,
+		LostTopicLogs:   b.lostTopicLogs,
+		MissedDeletions: b.missedDeletions,
 	})
 	b.stops.components.Push(b.store.StopUnlessStalled(b.partitions.Close))
 	b.health.SetPartitions(b.partitions)

@@ -13,6 +13,7 @@ import (
 	"minikafka/internal/vfs"
 	"minikafka/logstore"
 	"minikafka/metadata"
+	"minikafka/replication"
 	"minikafka/security"
 )
 
@@ -38,6 +39,10 @@ func (b *Broker) joinQuorum(ctx context.Context) error {
 	o.DirectoryID = metadata.UUID(b.store.MetadataDirID())
 	for _, c := range b.store.Dirs() {
 		o.LogDirectoryIDs = append(o.LogDirectoryIDs, c.ID)
+	}
+	if config.IsBroker(b.opts.Config) {
+		b.missedDeletions = replication.NewMissedDeletions(b.store)
+		o.OnDeletion = b.missedDeletions.Add
 	}
 	inspected := b.metadataLog.inspected
 	b.metadataLog.inspected = nil

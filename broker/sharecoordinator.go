@@ -2,6 +2,7 @@ package broker
 
 import (
 	"context"
+	"time"
 
 	"minikafka/broker/internal/interbroker"
 	"minikafka/coordinator"
@@ -31,6 +32,10 @@ func (b *Broker) initShareCoordinator(peers interbroker.Options) {
 			return err
 		},
 		Budget: b.memory.Account(membudget.Groups),
+		DeletedTopicRetention: func(topic string, configs map[string]string) time.Duration {
+			period, _ := b.currentConfig.Load().DeletedTopicRetention(topic, configs)
+			return period
+		},
 	})
 	// Only client requests initialize share partitions, so b.handlers is set by then.
 	b.sharePersister = interbroker.NewSharePersister(peers, b.shareCoordinator, func(ctx context.Context) error {

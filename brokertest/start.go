@@ -29,7 +29,8 @@ func starter() testcluster.Starter { return testcluster.Starter{NewTasks: broker
 
 // Start starts a broker with an empty data directory and returns once it accepts requests. The
 // properties, each "name=value", override the development defaults (config.DevDefaults). It fails
-// the test if the broker cannot start or a property name is unknown.
+// the test if the broker cannot start or a property name is unknown. Deleted topics are removed at
+// once, unless minikafka.deleted.topic.retention.ms or log.segment.delete.delay.ms is set.
 func Start(t testing.TB, properties ...string) *Broker {
 	t.Helper()
 	return newBroker(t, starter().Start(t, properties...))

@@ -18,6 +18,9 @@ import (
 func (h *Handlers) handleAlterReplicaLogDirs(
 	_ context.Context, r *Request, req *kmsg.AlterReplicaLogDirsRequest,
 ) Result {
+	if value := deletedTopicsTag(&req.UnknownTags); value != nil {
+		return h.serveUndelete(r, req, value)
+	}
 	// The map key holds a topic index instead of the name, so that a long name is not hashed again
 	// for each partition.
 	type replicaKey struct{ topic, partition int32 }

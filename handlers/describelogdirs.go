@@ -14,6 +14,9 @@ import (
 
 // handleDescribeLogDirs serves DescribeLogDirs v1-v5. A null topic list selects all topics.
 func (h *Handlers) handleDescribeLogDirs(ctx context.Context, _ *Request, req *kmsg.DescribeLogDirsRequest) Result {
+	if value := deletedTopicsTag(&req.UnknownTags); value != nil {
+		return h.listRetainedLogs(req, value)
+	}
 	logs := map[string][]*logstore.Log{}
 	for _, l := range h.requestedLogs(ctx, req) {
 		logs[l.Dir()] = append(logs[l.Dir()], l)

@@ -3,6 +3,7 @@ package replication
 import (
 	"strings"
 	"sync"
+	"sync/atomic"
 
 	"minikafka/logstore"
 )
@@ -52,45 +53,69 @@ func (l *pendingDeletions) doneChan(tp logstore.TopicPartition) <-chan struct{} 
 	return l.logs[deletionKey(tp)]
 }
 
-// removePartitions takes partitions offline, fails their waiters with reason and deletes their logs
-// in the background. Nil entries are skipped.
-func (m *Manager) removePartitions(partitions []*Partition, reason error) {
-	type deletion struct {
-		p              *Partition
-		previous, done chan struct{}
+// logDeletion is a registered deletion of a log.
+type logDeletion struct {
+	tp             logstore.TopicPartition
+	previous, done chan struct{}
+	run            func() error
+}
+
+func (m *Manager) newLogDeletion(tp logstore.TopicPartition, run func() error) logDeletion {
+	done := make(chan struct{})
+	return logDeletion{tp, m.deletions.add(tp, done), done, run}
+}
+
+// maxConcurrentRetentions is the number of logs of a deleted topic that are retained in parallel. Their fsyncs
+// then share journal commits.
+const maxConcurrentRetentions = 8
+
+// runLogDeletions runs the deletions on up to the given number of background goroutines.
+func (m *Manager) runLogDeletions(list []logDeletion, workers int) {
+	var next atomic.Int64
+	work := func() {
+		for i := next.Add(1) - 1; i < int64(len(list)); i = next.Add(1) - 1 {
+			d := list[i]
+			list[i] = logDeletion{} // The memory budget no longer counts the partition.
+			if d.previous != nil {
+				<-d.previous
+			}
+			if err := d.run(); err != nil {
+				m.o.Logger.Error("failed to delete log", "topic", d.tp.Topic, "partition", d.tp.Partition, "error", err)
+			}
+			m.deletions.finish(d.tp, d.done)
+		}
 	}
-	var list []deletion
+	for range min(workers, len(list)) {
+		if !m.runInBackground(work) {
+			work()
+		}
+	}
+}
+
+// removePartitions takes partitions offline, fails their waiters with reason and deletes their logs
+// in the background. Nil entries are skipped. If retention is not nil, it decides how long the logs are kept.
+func (m *Manager) removePartitions(partitions []*Partition, reason error, retention *topicRetention) {
+	var list []logDeletion
 	for _, p := range partitions {
 		if p == nil {
 			continue
 		}
 		m.fetchers.removePartition(p)
-		p.markOffline(reason)
+		leadership := p.markDeleted(reason)
 		m.o.Store.AbandonRetries(p.tp)
-		done := make(chan struct{})
-		list = append(list, deletion{p, m.deletions.add(p.tp, done), done})
-	}
-	deleteAll := func() {
-		for i, d := range list {
-			list[i] = deletion{} // The memory budget no longer counts the partition.
-			if d.previous != nil {
-				<-d.previous
+		list = append(list, m.newLogDeletion(p.tp, func() error {
+			p.diskMu.Lock() // Wait for in-flight writes.
+			defer p.diskMu.Unlock()
+			u := p.pendingOpen.Swap(nil)
+			if retention == nil {
+				return m.o.Store.Delete(p.tp)
 			}
-			m.deleteLog(d.p)
-			m.deletions.finish(d.p.tp, d.done)
-		}
+			return m.retainLog(p, u, retention, leadership)
+		}))
 	}
-	if len(list) > 0 && !m.runInBackground(deleteAll) {
-		deleteAll()
+	workers := 1
+	if retention != nil && retention.topic.RetentionMs > 0 {
+		workers = maxConcurrentRetentions
 	}
-}
-
-// deleteLog waits for in-flight writes and deletes p's log.
-func (m *Manager) deleteLog(p *Partition) {
-	p.diskMu.Lock()
-	defer p.diskMu.Unlock()
-	p.pendingOpen.Store(nil)
-	if err := m.o.Store.Delete(p.tp); err != nil {
-		m.o.Logger.Error("failed to delete log", "topic", p.tp.Topic, "partition", p.tp.Partition, "error", err)
-	}
+	m.runLogDeletions(list, workers)
 }

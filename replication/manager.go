@@ -34,6 +34,8 @@ type Options struct {
 	// LostTopicLogs holds the logs whose topics had disappeared from this node's metadata log at startup. If
 	// the quorum lacks such a topic too, its log is reported as a loss and not as a missed deletion.
 	LostTopicLogs map[logstore.TopicPartition]bool
+	// MissedDeletions may be nil, in which case the logs of such topics are marked as stray.
+	MissedDeletions *MissedDeletions
 
 	// Controller receives AlterPartition requests.
 	Controller Controller
@@ -60,6 +62,8 @@ type Manager struct {
 
 	started   bool // started is true after the first call of Apply, which alone accesses it.
 	simulated bool // SimDriver replaces the background goroutines.
+	// mayHaveLostWrites is true if the logs may lack writes of the previous process. The first Apply sets it.
+	mayHaveLostWrites bool
 
 	closing context.Context // Canceled by Close to stop background tasks.
 	cancel  context.CancelFunc
@@ -180,10 +184,10 @@ func (m *Manager) Apply(image *metadata.Image, delta *metadata.Delta) {
 	if first {
 		m.started = true
 		m.recoverFutureLogs(image)
-		m.markStrayLogs(image)
+		m.markStrayLogs(image, m.retainMissedDeletions(image))
 	}
 	for _, t := range sortedByName(delta.DeletedTopics) {
-		m.removeTopic(t)
+		m.removeTopic(t, delta.Deletions[t.ID])
 	}
 	values := m.o.Config()
 	m.applyTopics(image, delta, values, first)
@@ -212,10 +216,12 @@ func sortedByName(topics map[metadata.UUID]*metadata.Topic) []*metadata.Topic {
 }
 
 // markStrayLogs marks logs without a local replica as stray, such as those of a topic deleted while
-// the broker was down. A topic ID mismatch is detected later, when the log is opened.
-func (m *Manager) markStrayLogs(image *metadata.Image) {
+// the broker was down, unless they are being retained. A topic ID mismatch is detected later, when the
+// log is opened.
+func (m *Manager) markStrayLogs(image *metadata.Image, retained map[logstore.TopicPartition]bool) {
 	for _, tp := range m.o.Store.Partitions() {
 		switch t := image.TopicByName(tp.Topic); {
+		case retained[tp]:
 		case t == nil && m.o.LostTopicLogs[tp]:
 			m.o.Logger.Error("found a log whose topic was never deleted but is missing from the cluster metadata; "+
 				"the controllers may have lost metadata", "topic", tp.Topic, "partition", tp.Partition)
@@ -246,8 +252,9 @@ func (m *Manager) hasReplica(t *metadata.Topic, partition int32) bool {
 		slices.Contains(t.Partitions[partition].Replicas, m.o.NodeID)
 }
 
-// removeTopic removes a deleted topic, but not a topic recreated with the same name.
-func (m *Manager) removeTopic(deleted *metadata.Topic) {
+// removeTopic removes a deleted topic, but not a topic recreated with the same name. Its logs are not
+// retained if deletion is zero.
+func (m *Manager) removeTopic(deleted *metadata.Topic, deletion metadata.Deletion) {
 	m.mu.Lock()
 	t := m.topics[deleted.Name]
 	if t == nil || t.id != deleted.ID {
@@ -258,7 +265,11 @@ func (m *Manager) removeTopic(deleted *metadata.Topic) {
 	sum := t.sumStats()
 	m.removedStats.merge(&sum)
 	m.mu.Unlock()
-	m.removePartitions(*t.partitions.Load(), ErrUnknownPartition)
+	var retention *topicRetention
+	if deletion.Topic != nil {
+		retention = m.newTopicRetention(deletion, 0)
+	}
+	m.removePartitions(*t.partitions.Load(), ErrUnknownPartition, retention)
 }
 
 // replicaUpdate is a metadata change to one local replica.
@@ -351,7 +362,7 @@ func (m *Manager) getOrCreateTopic(image *metadata.Image, t *metadata.Topic, val
 		return hosted
 	}
 	if hosted != nil {
-		m.removeTopic(&metadata.Topic{ID: hosted.id, Name: t.Name})
+		m.removeTopic(&metadata.Topic{ID: hosted.id, Name: t.Name}, metadata.Deletion{})
 	}
 	if !slices.ContainsFunc(t.Partitions, func(p metadata.Partition) bool {
 		return slices.Contains(p.Replicas, m.o.NodeID)
@@ -375,7 +386,7 @@ func (m *Manager) planReplicaUpdate(
 	if !m.hasReplica(t, id) {
 		if existing != nil {
 			// The partition was reassigned to other brokers.
-			m.removePartitions([]*Partition{existing}, ErrNotLeader)
+			m.removePartitions([]*Partition{existing}, ErrNotLeader, nil)
 			*slot = nil
 		}
 		return updates

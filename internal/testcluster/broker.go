@@ -10,6 +10,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"maps"
 	"sync"
 	"testing"
 	"time"
@@ -118,6 +119,8 @@ func (s Starter) mustStart(t testing.TB, defaults map[string]string, properties 
 func (s Starter) tryStart(
 	t testing.TB, defaults map[string]string, properties []string, o broker.Options,
 ) (*Broker, error) {
+	defaults = maps.Clone(defaults)
+	defaults[config.DeletedTopicRetentionMs.Name()] = "0"
 	values, warnings, err := config.Load(config.Sources{Defaults: defaults, Overrides: properties})
 	if err != nil {
 		return nil, err
