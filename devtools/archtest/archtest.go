@@ -250,7 +250,7 @@ func restrictedLibraries() map[string][]string {
 		"github.com/twmb/franz-go/pkg/kgo": {
 			"admin", "admin/apply", "admin/balance", "admin/balance/autoscale", "admin/mirror", "admin/state",
 			"admin/task", "internal/kclient", "internal/kclient/properties", "lock", "web", "cli", "cli/kafkatools",
-			"brokertest", "internal/testcluster", "internal/storagematrix",
+			"brokertest", "internal/testcluster", "internal/storagematrix", "admin/undelete",
 		},
 		"github.com/twmb/franz-go/pkg/kadm": {
 			"admin", "admin/apply", "admin/balance", "admin/mirror", "admin/state", "admin/task", "lock", "web", "cli",

@@ -1,0 +1,236 @@
+// Package undelete lists, restores and removes the deleted topics that the brokers retain (ADR 0042). It is a Kafka
+// client of a Mini Kafka cluster. Prepare returns a restore.Source, so package restore does the copying.
+package undelete
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"minikafka/admin"
+	"minikafka/internal/deletedtopic"
+	"minikafka/internal/humanize"
+)
+
+const (
+	// maxProblems and maxNamedPartitions limit the description of a topic that has many incomplete partitions.
+	maxProblems, maxNamedPartitions = 10, 10
+
+	listAction = "list the deleted topics of"
+)
+
+// DeletedTopic describes one deletion of a topic whose logs the brokers still have.
+type DeletedTopic struct {
+	Name              string    `json:"name"`
+	ID                string    `json:"id"`
+	Partitions        int32     `json:"partitions"`
+	ReplicationFactor int16     `json:"replicationFactor"`
+	DeletedAt         time.Time `json:"deletedAt"`
+	// ExpiresAt is the time at which the first partition loses its last replica, unless disk space runs short.
+	ExpiresAt time.Time `json:"expiresAt"`
+	// ApproxRecordCount is the number of restorable offsets, and Bytes the size of one replica.
+	ApproxRecordCount int64 `json:"approxRecordCount"`
+	Bytes             int64 `json:"bytes"`
+	// Complete is true if the brokers that responded have all committed records. Only Prepare reads them, and so
+	// finds corruption that has occurred since the deletion.
+	Complete bool `json:"complete"`
+	// Problems gives the reasons why Complete is false.
+	Problems []string `json:"problems"`
+	// Command is the command line that restores the topic.
+	Command string `json:"command"`
+
+	definition deletedtopic.Topic
+	replicas   []replica
+	plans      []partitionPlan // Indexed by partition.
+}
+
+// List returns the deleted topics with the given name, or all if it is empty, sorted by name and time. The gaps name
+// the brokers that may have further logs. It needs Describe on the cluster.
+func List(ctx context.Context, client *kgo.Client, name string) ([]*DeletedTopic, admin.Gaps, error) {
+	inv, err := collect(ctx, client, deletedtopic.Request{Operation: deletedtopic.List, Name: name})
+	if err != nil {
+		return nil, nil, err
+	}
+	return inv.deletedTopics(), inv.gaps(listAction), nil
+}
+
+// Remove deletes the retained logs of the deleted topics with the given name, and returns those topics. An id that
+// is not empty selects one of them, and makes Remove wait for brokers that have not seen its deletion. The gaps name
+// the brokers that may still have logs. It needs Delete on the topic.
+func Remove(
+	ctx context.Context, client *kgo.Client, name, id string, dryRun bool,
+) ([]*DeletedTopic, admin.Gaps, error) {
+	req := deletedtopic.Request{Operation: deletedtopic.Remove, Name: name, DryRun: dryRun}
+	var err error
+	if req.ID, err = parseID(id); err != nil {
+		return nil, nil, err
+	}
+	inv, err := collect(ctx, client, req)
+	if err != nil {
+		return nil, nil, err
+	}
+	return inv.deletedTopics(), inv.gaps("remove the logs of deleted topic " + name + " from"), nil
+}
+
+// FormatID returns a topic ID as in DeletedTopic.ID.
+func FormatID(id [16]byte) string { return deletedtopic.ID(id).String() }
+
+// parseID returns the zero ID for an empty text.
+func parseID(text string) (id deletedtopic.ID, err error) {
+	if text != "" && (id.UnmarshalText([]byte(text)) != nil || id == deletedtopic.ID{}) {
+		err = admin.Errorf(admin.ErrInvalidArgument, "invalid topic ID %q; see minikafka topic list --deleted", text)
+	}
+	return id, err
+}
+
+func (inv *inventory) deletedTopics() []*DeletedTopic {
+	list := []*DeletedTopic{}
+	deletions := map[string]int{}
+	unavailable := inv.incompleteBrokers()
+	for _, replicas := range inv.byTopic() {
+		t := newDeletedTopic(replicas, unavailable, time.Now())
+		list = append(list, t)
+		deletions[t.Name]++
+	}
+	for _, t := range list {
+		t.Command = t.command(deletions[t.Name] > 1)
+	}
+	slices.SortFunc(list, func(a, b *DeletedTopic) int {
+		return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.definition.DeletedAtMs, b.definition.DeletedAtMs),
+			cmp.Compare(a.ID, b.ID))
+	})
+	return list
+}
+
+func (t *DeletedTopic) command(withID bool) string {
+	if withID {
+		return "minikafka topic undelete " + t.Name + " --id=" + t.ID
+	}
+	return "minikafka topic undelete " + t.Name
+}
+
+// newDeletedTopic plans the restore of a topic from its replicas, of which there is at least one.
+func newDeletedTopic(replicas []replica, unavailable []int32, now time.Time) *DeletedTopic {
+	d := replicas[0].Topic
+	deletedAtMs := d.DeletedAtMs
+	byPartition := map[int32][]replica{}
+	for _, r := range replicas {
+		if !d.IsFinal && (r.Topic.IsFinal || r.Topic.Partitions > d.Partitions) {
+			d = r.Topic
+		}
+		deletedAtMs = min(deletedAtMs, r.Topic.DeletedAtMs)
+		byPartition[r.Replica.Partition] = append(byPartition[r.Replica.Partition], r)
+	}
+	d.DeletedAtMs = deletedAtMs
+	t := &DeletedTopic{
+		Name: d.Name, ID: d.ID.String(), Partitions: d.Partitions, ReplicationFactor: d.ReplicationFactor,
+		DeletedAt: time.UnixMilli(deletedAtMs).UTC().Truncate(time.Second), definition: d, replicas: replicas,
+	}
+	remainingMs := int64(math.MaxInt64)
+	for partition := range d.Partitions {
+		p := planPartition(byPartition[partition], unavailable)
+		t.plans = append(t.plans, p)
+		if len(p.sources) > 0 {
+			remainingMs = min(remainingMs, p.remainingMs())
+		}
+	}
+	const maxRemaining = 100 * 365 * 24 * time.Hour // Later times have no JSON encoding.
+	remaining := time.Duration(min(max(remainingMs, 0), maxRemaining.Milliseconds())) * time.Millisecond
+	t.ExpiresAt = now.Add(remaining).UTC().Truncate(time.Second)
+	t.summarize()
+	return t
+}
+
+// remainingMs returns the time until the last source expires that has the end of the plan.
+func (p *partitionPlan) remainingMs() (ms int64) {
+	for _, s := range p.sources {
+		if s.end >= p.end || len(p.sources) == 1 {
+			ms = max(ms, s.remainingMs)
+		}
+	}
+	return ms
+}
+
+// summarize derives the exported totals and Problems from the plans.
+func (t *DeletedTopic) summarize() {
+	t.ApproxRecordCount, t.Bytes = 0, 0
+	for _, p := range t.plans {
+		t.ApproxRecordCount += p.end - p.start
+		t.Bytes += p.bytes
+	}
+	t.Problems = t.describePartitions(func(p *partitionPlan) string { return p.problem })
+	if t.definition.WasRestoring {
+		t.Problems = append(t.Problems, "the topic was deleted before a restore had completed it")
+	}
+	t.Complete = len(t.Problems) == 0
+}
+
+// describePartitions returns one line for each distinct result of describe that is not empty.
+func (t *DeletedTopic) describePartitions(describe func(*partitionPlan) string) []string {
+	texts := []string{}
+	partitions := map[string][]int{}
+	for i := range t.plans {
+		text := describe(&t.plans[i])
+		if text != "" && partitions[text] == nil {
+			texts = append(texts, text)
+		}
+		partitions[text] = append(partitions[text], i)
+	}
+	for i, text := range texts {
+		if i == maxProblems {
+			return append(texts[:i], "and further partitions")
+		}
+		texts[i] = namePartitions(partitions[text]) + ": " + text
+	}
+	return texts
+}
+
+func namePartitions(partitions []int) string {
+	if len(partitions) == 1 {
+		return fmt.Sprint("partition ", partitions[0])
+	}
+	text := "partitions " + humanize.IDs(partitions[:min(len(partitions), maxNamedPartitions)], ", ")
+	if more := len(partitions) - maxNamedPartitions; more > 0 {
+		text += fmt.Sprintf(" and %d more", more)
+	}
+	return text
+}
+
+// choose returns the deletion of the named topic with the given ID, or its only deletion if id is empty.
+func choose(inv *inventory, name, id string) (*DeletedTopic, error) {
+	all := inv.deletedTopics()
+	found := slices.DeleteFunc(slices.Clone(all), func(t *DeletedTopic) bool { return id != "" && t.ID != id })
+	if len(found) > 1 && slices.ContainsFunc(found, func(t *DeletedTopic) bool { return !t.definition.WasRestoring }) {
+		// Abandoning an undelete must not make its repetition ambiguous.
+		found = slices.DeleteFunc(found, func(t *DeletedTopic) bool { return t.definition.WasRestoring })
+	}
+	if len(found) == 1 {
+		return found[0], nil
+	}
+	var choices strings.Builder
+	for _, t := range all {
+		fmt.Fprintf(&choices, "\n  %s  # deleted at %s, %d offsets, %s", t.command(true),
+			t.DeletedAt.Format(time.RFC3339), t.ApproxRecordCount, humanize.Bytes(t.Bytes))
+	}
+	gaps := inv.gaps(listAction).Messages()
+	switch {
+	case len(found) > 1:
+		return nil, admin.Errorf(admin.ErrInvalidArgument, "topic %s was deleted %d times; choose one:%s",
+			name, len(all), choices.String())
+	case len(gaps) > 0:
+		return nil, admin.Errorf(admin.ErrUnavailable, "found no such deleted topic %s, but %s%s",
+			name, strings.Join(gaps, "; "), choices.String())
+	case len(all) > 0:
+		return nil, admin.Errorf(admin.ErrNotFound, "no deleted topic %s has the ID %s; choose one of:%s",
+			name, id, choices.String())
+	}
+	return nil, admin.Errorf(admin.ErrNotFound, "no broker has a deleted topic %q: it was not deleted, its retention "+
+		"has ended, or its files were removed on request or to free disk space; see minikafka topic list --deleted "+
+		"and minikafka backup list", name)
+}
