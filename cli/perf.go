@@ -21,6 +21,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/admin"
+	"minikafka/admin/undelete"
 	"minikafka/cli/kafkatools"
 	"minikafka/internal/humanize"
 )
@@ -160,9 +161,12 @@ func (l *perfRun) limitCountToFreeSpace() error {
 func (l *perfRun) deleteTempTopic() error {
 	l.ctx = context.WithoutCancel(l.ctx)
 	return l.withTimeout(requestTimeout, func() error {
-		if _, err := l.DeleteTopic(l.ctx, l.topic); err != nil {
+		deleted, err := l.DeleteTopic(l.ctx, l.topic)
+		if err != nil {
 			return fmt.Errorf("failed to delete topic %s (run minikafka topic delete %[1]s): %w", l.topic, err)
 		}
+		// Its files expire anyway, and Apache Kafka retains none.
+		_, _, _ = undelete.Remove(l.ctx, l.client, l.topic, undelete.FormatID(deleted.ID), false)
 		return nil
 	})
 }

@@ -18,19 +18,23 @@ import (
 )
 
 func topicCommand() *cobra.Command {
-	return parentCommand("topic", "List, create, describe, alter, trim, purge and delete topics",
+	return parentCommand("topic", "List, create, describe, alter, trim, purge, delete and undelete topics",
 		topicListCommand(), topicCreateCommand(), topicShowCommand(), topicAlterCommand(), topicTrimCommand(),
-		topicPurgeCommand(), topicDeleteCommand())
+		topicPurgeCommand(), topicDeleteCommand(), topicUndeleteCommand())
 }
 
 func topicListCommand() *cobra.Command {
-	var internal bool
+	var internal, deleted bool
 	cmd := &cobra.Command{
 		Use: "list [FILTER]", Short: "List topics with their size and health", Args: requireArgs("filter", 0, 1),
-		Example: "minikafka topic list\nminikafka topic list order -o json",
+		Example: "minikafka topic list\nminikafka topic list order -o json\nminikafka topic list --deleted",
 	}
 	cmd.Flags().BoolVar(&internal, "internal", false, "include internal topics")
+	cmd.Flags().BoolVar(&deleted, "deleted", false, "list the deleted topics that topic undelete can restore")
 	return adminCommand(cmd, func(s *session, args []string) error {
+		if deleted {
+			return s.listDeletedTopics(strings.Join(args, ""))
+		}
 		topics, err := s.Topics(s.ctx, strings.Join(args, ""), internal)
 		if err != nil {
 			return err
@@ -353,34 +357,6 @@ func (s *session) previewReplicationFactor(b *balance.Balancer, topic string, re
 		s.printf("\nWould change %s and copy %s.\n",
 			pluralize(len(plan.Moves), "partition"), humanize.Bytes(plan.Bytes))
 	})
-}
-
-func topicDeleteCommand() *cobra.Command {
-	var ifExists bool
-	cmd := &cobra.Command{
-		Use:     "delete TOPIC…",
-		Short:   "Delete topics with all their records",
-		Args:    requireArgs("topic", 1, -1),
-		Example: "minikafka topic delete orders",
-	}
-	cmd.Flags().BoolVar(&ifExists, "if-exists", false, "succeed if the topic does not exist")
-	withGuards := addForceFlag(cmd, "delete it", forceInternalUsage)
-	return withCompletion(adminCommand(cmd, withGuards(func(s *session, args []string) error {
-		results, err := s.DeleteTopics(s.ctx, args...)
-		if err != nil {
-			return err
-		}
-		return s.applyToEach("Deleted topic %s.\n", args, func(name string) error {
-			t := results[name]
-			if err := s.suggestIfNotFound(t.Err, "topic", name, s.topicNames); err == nil ||
-				ExitCode(err) != exitNotFound {
-				return rejection(err, t.ErrMessage)
-			} else if !ifExists {
-				return err
-			}
-			return errSkipped
-		})
-	})), (*session).topicNames)
 }
 
 const forceInternalUsage = "allow internal topics, such as __consumer_offsets"

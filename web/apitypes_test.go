@@ -19,6 +19,7 @@ import (
 	"minikafka/admin/balance"
 	"minikafka/admin/mirror"
 	"minikafka/admin/schema"
+	"minikafka/admin/undelete"
 	"minikafka/health"
 	"minikafka/lock"
 )
@@ -50,6 +51,7 @@ func apiTypes() map[string]any {
 		"Configs":              configsResponse{},
 		"Connection":           Connection{},
 		"Content":              bytesPreview{},
+		"DeletedTopic":         undelete.DeletedTopic{},
 		"Election":             admin.Election{},
 		"EventsResponse":       admin.Events{},
 		"Findings":             diagnosticsResponse{},

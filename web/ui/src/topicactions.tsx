@@ -245,8 +245,9 @@ export const DeleteTopic = ({ of: t }: Props) => (
     }}
   >
     <p>
-      The topic, its records and the offsets that groups have committed for it are deleted
-      permanently.
+      The topic, its records and the offsets that groups have committed for it are deleted. Until
+      the brokers remove its files, by default after an hour, it appears under “Show deleted topics”
+      and can be restored with <code>minikafka topic undelete</code>.
     </p>
   </Action>
 )

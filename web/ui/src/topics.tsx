@@ -11,6 +11,7 @@ import {
   Tile,
 } from './components'
 import { ConfigTable } from './configs'
+import { DeletedTopics } from './deletedtopics'
 import { Checkbox } from './forms'
 import { groupColumns } from './groups'
 import { History } from './history'
@@ -28,16 +29,36 @@ import {
 } from './topicactions'
 
 export function Topics() {
-  const [query, setQuery] = useQuery({ internal: '' })
+  // The two tables have different sort keys, so switching between them resets the order.
+  const position = { sort: '', order: '', offset: '' }
+  const [query, setQuery] = useQuery({ internal: '', deleted: '', ...position })
+  const header = (
+    <PageHeader title="Topics">
+      <CreateTopic />
+    </PageHeader>
+  )
+  const showDeleted = (
+    <Checkbox
+      label="Show deleted topics"
+      checked={!!query.deleted}
+      onChange={e => setQuery({ deleted: e.currentTarget.checked ? 'true' : '', ...position })}
+    />
+  )
+  if (query.deleted) {
+    return (
+      <>
+        {header}
+        <DeletedTopics>{showDeleted}</DeletedTopics>
+      </>
+    )
+  }
   return (
     <>
-      <PageHeader title="Topics">
-        <CreateTopic />
-      </PageHeader>
+      {header}
       <PagedTable<Topic>
         label="Topics"
         url={api('topics')}
-        params={query}
+        params={{ internal: query.internal }}
         rowKey={t => t.name}
         empty="No topics yet."
         columns={[
@@ -100,6 +121,7 @@ export function Topics() {
           checked={!!query.internal}
           onChange={e => setQuery({ internal: e.currentTarget.checked ? 'true' : '' })}
         />
+        {showDeleted}
       </PagedTable>
     </>
   )

@@ -105,4 +105,8 @@ export default async function (t) {
   await t.act(page, 'Delete topic')
   await page.getByRole('heading', { name: 'Topics' }).waitFor()
   await t.eventually(async () => assert.doesNotMatch(await listTopics(), /^invoices$/m))
+
+  await page.getByLabel('Show deleted topics').check()
+  await page.getByText('minikafka topic undelete invoices').waitFor()
+  await t.check(page, 'topics-deleted')
 }

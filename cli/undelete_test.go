@@ -1,0 +1,64 @@
+package cli
+
+import (
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"minikafka/brokertest"
+)
+
+const retainDeletedTopics = "minikafka.deleted.topic.retention.ms=3600000"
+
+func TestDeleteAndUndeleteCommands(t *testing.T) {
+	b := brokertest.Start(t, retainDeletedTopics)
+	s := newTestCLI(t, b.Addr)
+	for _, step := range [][2]string{
+		{"topic undelete orders", `no broker has a deleted topic "orders".*\nstatus 4`},
+		{"topic create orders other", "Created"},
+		{"produce orders tea", ""},
+		{"topic delete orders", `^Deleted topic orders.\n.* restore it with: minikafka topic undelete orders\n$`},
+		{"topic list --deleted", `\norders +\S{22} +1 +1 .* complete\n$`},
+		{"topic list --deleted oth", `STATE\n$`},
+		{"topic list --deleted -o json", `"complete": true`},
+		{"topic undelete orders --id x", `invalid topic ID "x".*\nstatus 2`},
+		{"topic undelete orders --as other", `never overwrites.*\nstatus 1`},
+		{"topic undelete orders --dry-run", `would restore 1 topic`},
+		{"topic show orders", `status 4`},
+		{"topic undelete orders", `Restored 1 topic`},
+		{"consume orders", `"offset":0,.*"value":"tea"`},
+		{"topic delete orders other", `topic list --deleted\n$`},
+		{"topic undelete orders", `(?s)deleted 2 times.*--id=.*--id=.*status 2`},
+		{"topic delete orders --dry-run", `apply only to --deleted\nstatus 2`},
+		{"topic delete orders --immediate", `use --deleted\nstatus 4`},
+		{"topic create orders", "Created"},
+		{"topic delete orders --deleted --dry-run", `^(Would remove .*\n){2}$`},
+		{"topic delete orders other --deleted", `^(Removed .*\n){3}$`},
+		{"topic delete orders --deleted", `status 4`},
+		{"topic delete orders --deleted --if-exists", `^$`},
+		{"topic delete orders --immediate", `^Deleted topic orders.\n$`},
+	} {
+		require.Regexp(t, step[1], s.run("", strings.Fields(step[0])...), step[0])
+	}
+	remaining, err := filepath.Glob(filepath.Join(b.Dir, "*-delete"))
+	require.NoError(t, err)
+	require.Empty(t, remaining)
+}
+
+func TestDeletedTopicCommandsReportBrokerThatIsDown(t *testing.T) {
+	c := brokertest.StartWithSingleController(t, 2, retainDeletedTopics)
+	s := newTestCLI(t, c.Node(1).Addr)
+	require.Contains(t, s.run("", "topic", "create", "a", "b", "-p", "2"), "Created")
+	c.StopNode(2)
+	for _, step := range [][2]string{
+		{"topic delete a", `^Deleted topic a.\n[^\n]*\n$`},
+		{"topic list --deleted", `(?s)incomplete: partition \d: no replica .*broker 2.*status 3`},
+		{"topic undelete a", `(?s)start or repair broker 2.*--allow-incomplete\nstatus 1`},
+		{"topic undelete a --allow-incomplete", `(?s)^.*Restored 1 topic.*warning: partition \d: no replica[^\n]*\n$`},
+		{"topic delete b --immediate", `(?s)some of its files may remain.*broker 2.*--deleted --id=.*status 3`},
+	} {
+		require.Regexp(t, step[1], s.run("", strings.Fields(step[0])...), step[0])
+	}
+}
