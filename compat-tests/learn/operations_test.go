@@ -19,6 +19,8 @@ func TestDisasterRecoveryDrillCommandOutput(t *testing.T) {
 	runOperationsPages(t, "KAFKA_GROUP_INITIAL_REBALANCE_DELAY_MS=0", "disaster-recovery.md")
 }
 
+func TestUndeleteGuideCommandOutput(t *testing.T) { runOperationsPages(t, "", "undelete.md") }
+
 // runOperationsPages runs the commands of the given pages in one shell. env is an optional
 // NAME=value environment variable.
 func runOperationsPages(t *testing.T, env string, pages ...string) {
