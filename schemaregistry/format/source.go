@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"strings"
 
 	"minikafka/schemaregistry/format/internal/base"
 )
@@ -111,17 +112,22 @@ func ParseCost(src *Source) int64 {
 	return 3 * estimateMemory(typeOf(src), files)
 }
 
-// estimateMemory returns an upper estimate of the memory that a parsed schema retains. The memory is
-// proportional to the number of tokens, which the parsers limit, and to the length of the text.
+// estimateMemory returns an upper estimate of the memory that a parsed schema retains. It is
+// proportional to the number of values or declarations, which the parsers limit, and to the length.
+// TestEstimatesCoverMemoryOfLargeSchemas checks the factors.
 func estimateMemory(typ Type, files []base.File) int64 {
-	var bytes, tokens int64
+	var bytes, structure int64
 	for _, file := range files {
+		count := func(text string) int64 { return int64(strings.Count(file.Text, text)) }
 		bytes += int64(len(file.Text))
-		tokens += int64(base.EstimateTokens(file.Text))
+		structure += 4<<10 + 300*(count("{")+count("[")+count(",")+count(":"))
+		switch {
+		case typ != Protobuf:
+		case count(";")+count("{") == 0: // a descriptor
+			structure += 128<<10 + 160*int64(len(file.Text))
+		default:
+			structure += 8<<10 + 1000*(count("{")+count(";")+count("(")) + 3500*count("<") + 32<<10*min(count("import"), 20)
+		}
 	}
-	fixed := int64(4 << 10)
-	if typ == Protobuf {
-		fixed = 16 << 10
-	}
-	return fixed + int64(len(files))<<10 + 8*bytes + 200*min(tokens, 2*base.MaxTokens)
+	return 8*bytes + min(structure, 500*base.MaxTokens)
 }

@@ -93,23 +93,6 @@ func (f File) WrapError(err error) error {
 // Printed holds the printed forms of a schema. Identity is hashed to form its key.
 type Printed struct{ Text, Normalized, Identity string }
 
-// EstimateTokens returns about the number of tokens in JSON, a .proto file or base64, or more.
-func EstimateTokens(text string) int {
-	n := 0
-	for i := range len(text) {
-		switch text[i] {
-		case '{', '[', ',', ':', '=', '.', '(', '<':
-			n++
-		case ';':
-			n += 3
-		}
-	}
-	if n == 0 {
-		return len(text) / 2 // base64
-	}
-	return n
-}
-
 // Abbreviate returns s, or about limit bytes from its start and end if it is longer.
 func Abbreviate(s string, limit int) string {
 	if len(s) <= limit {

@@ -14,7 +14,7 @@ import (
 func CanRead(reader, writer *Schema) []base.Incompatibility {
 	c := checker{anything: &node{keywords: &keywords{empty: true}}}
 	c.Checker = base.NewChecker(c.compare)
-	return c.Result(c.Check(reader.root, writer.root, nil))
+	return c.Result(c.check(reader.root, writer.root, nil))
 }
 
 type checker struct {
@@ -28,7 +28,7 @@ func (c *checker) check(r, w *node, path *base.Path) base.Problems {
 	if r == nil {
 		return nil
 	}
-	return c.Check(r, cmp.Or(w, c.anything), path)
+	return c.Check(r.target(), cmp.Or(w.target(), c.anything), path)
 }
 
 func (c *checker) accepts(r, w *node, path *base.Path) bool { return len(c.check(r, w, path)) == 0 }
@@ -57,7 +57,6 @@ func (n *node) allowsNothing() bool {
 func (n *node) isUnion() bool { return n.operator == anyOf || n.operator == oneOf }
 
 func (c *checker) compare(r, w *node, path *base.Path) base.Problems {
-	r, w = r.target(), w.target()
 	if r.allowsAnything() || w.allowsNothing() {
 		return nil
 	}
@@ -287,26 +286,6 @@ func (c *checker) compareConditions(r, w *node, path *base.Path) base.Problems {
 		problems.Add(c.check(r.otherwise, w.otherwise, path))
 	}
 	return problems
-}
-
-// compareUnevaluated allows unevaluatedProperties and unevaluatedItems only to be loosened.
-func (c *checker) compareUnevaluated(r, w *node, path *base.Path) base.Problems {
-	var problems base.Problems
-	if !c.accepts(r.unevaluatedProperties, c.otherProperties(w), path) && w.mayBe(jsontree.Object) && !w.isUnion() {
-		problems = c.stricter("UNEVALUATED_PROPERTIES", "unevaluatedProperties", w.unevaluatedProperties != nil, path)
-	}
-	if !c.accepts(r.unevaluatedItems, w.unevaluatedItems, path) && w.mayBe(jsontree.Array) && !w.isUnion() {
-		problems.Add(c.stricter("UNEVALUATED_ITEMS", "unevaluatedItems", w.unevaluatedItems != nil, path))
-	}
-	return problems
-}
-
-// otherProperties returns the schema of the properties that n does not declare, or nil for any value.
-func (*checker) otherProperties(n *node) *node {
-	if n.operator == leaf && n.additionalProperties != nil {
-		return n.additionalProperties
-	}
-	return n.unevaluatedProperties
 }
 
 func (c *checker) compareArrays(r, w *node, path *base.Path) base.Problems {

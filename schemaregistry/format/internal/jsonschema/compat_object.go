@@ -28,15 +28,25 @@ func (c *checker) compareObjects(r, w *node, path *base.Path) base.Problems {
 	return problems
 }
 
+// otherProperties returns the schema of the properties that n does not declare, or nil for any value.
+func (*checker) otherProperties(n *node) *node {
+	if n.operator == leaf && n.additionalProperties != nil {
+		return n.additionalProperties
+	}
+	return n.unevaluatedProperties
+}
+
+func (c *checker) matches(p *pattern, name string) bool {
+	matched, err := c.match(p, name, c.Spend)
+	if err != nil {
+		c.Abort()
+	}
+	return matched
+}
+
 // schemasOf returns the schemas of the leaf n that apply to a property. There is at least one.
 func (c *checker) schemasOf(n *node, name string) []*node {
-	schemas := n.memberSchemas(name, func(p *pattern, name string) bool {
-		matched, err := c.match(p, name, c.Spend)
-		if err != nil {
-			c.Abort()
-		}
-		return matched
-	})
+	schemas := n.memberSchemas(name, c.matches)
 	if schemas == nil {
 		return []*node{n.unevaluatedProperties}
 	}
@@ -66,16 +76,22 @@ func (c *checker) compareProperty(name string, r, w *node, path *base.Path) base
 			return c.Problemf("PROPERTY_ADDED_NOT_COVERED_BY_PARTIALLY_OPEN_CONTENT_MODEL", path, "the writer's "+
 				`"additionalProperties" or "patternProperties" allows values here that the reader rejects; `+
 				"give the reader's property a schema that accepts them")
-		case schema.allowsNothing():
-			return c.Problemf("PROPERTY_REMOVED_FROM_CLOSED_CONTENT_MODEL", path, "the writer can write this property, "+
-				"but the reader does not declare it and forbids undeclared ones; keep the property in the reader, "+
-				`or remove "additionalProperties": false from the reader`)
 		}
-		return c.Problemf("PROPERTY_REMOVED_NOT_COVERED_BY_PARTIALLY_OPEN_CONTENT_MODEL", path, "the reader does not "+
-			`declare this property, and its "additionalProperties" or "patternProperties" rejects the writer's `+
-			"values; keep the property in the reader")
+		return c.propertyRemoved(schema, path)
 	}
 	return nil
+}
+
+// propertyRemoved reports a property of the writer that the reader's schema for undeclared ones rejects.
+func (c *checker) propertyRemoved(schema *node, path *base.Path) base.Problems {
+	if schema.allowsNothing() {
+		return c.Problemf("PROPERTY_REMOVED_FROM_CLOSED_CONTENT_MODEL", path, "the writer can write this property, "+
+			"but the reader does not declare it and forbids undeclared ones; keep the property in the reader, "+
+			`or remove "additionalProperties": false from the reader`)
+	}
+	return c.Problemf("PROPERTY_REMOVED_NOT_COVERED_BY_PARTIALLY_OPEN_CONTENT_MODEL", path, "the reader does not "+
+		`declare this property, and its "additionalProperties" or "patternProperties" rejects the writer's `+
+		"values; keep the property in the reader")
 }
 
 // compareUndeclared compares the schemas of the properties that neither side declares. Patterns are

@@ -78,10 +78,27 @@ func (s *Schema) readIndexes(payload []byte) (protoreflect.MessageDescriptor, []
 		if index < 0 || index >= int64(messages.Len()) {
 			return nil, nil, fmt.Errorf("the schema has no message with the index %d", index)
 		}
-		message = messages.Get(int(index))
+		if message = messages.Get(int(index)); message.IsMapEntry() {
+			if message = explicitMessage(messages, int(index)); message == nil {
+				return nil, nil, fmt.Errorf("the message index %d selects the entry of a map", index)
+			}
+		}
 		messages = message.Messages()
 	}
 	return message, payload, nil
+}
+
+// explicitMessage returns the message at an index that does not count map entries, or nil.
+// Confluent's JavaScript serializer counts in this way, unlike those for Python and Go.
+func explicitMessage(messages protoreflect.MessageDescriptors, index int) protoreflect.MessageDescriptor {
+	for i := range messages.Len() {
+		if !messages.Get(i).IsMapEntry() {
+			if index--; index < 0 {
+				return messages.Get(i)
+			}
+		}
+	}
+	return nil
 }
 
 func appendIndexes(dst []byte, message protoreflect.MessageDescriptor) []byte {
