@@ -133,6 +133,7 @@ func TestAvroValues(t *testing.T) {
 		{`{"type":"fixed","name":"F","size":3,"logicalType":"decimal","precision":4,"scale":3}`, `"-0.001"`, "ffffff", `-0.001`},
 		{`{"type":"bytes","logicalType":"decimal","precision":1,"scale":2}`, `"a"`, "0261", ""},
 		{`{"type":"bytes","logicalType":"decimal","precision":2000000000,"scale":2000000000}`, `"a"`, "0261", ""},
+		{logical("bytes", "big-decimal"), `-1.50`, "0804ff6a04", ""},
 		{avroTimestamp, `-1`, "01", `"1969-12-31T23:59:59.999Z"`},
 		{avroTimestamp, `"1970-01-01T01:00:00.001+01:00"`, "02", `"1970-01-01T00:00:00.001Z"`},
 		{avroTimestamp, `9223372036854775807`, "feffffffffffffffff01", ""},

@@ -113,8 +113,10 @@ func TestParseRejectsHostileSchemas(t *testing.T) {
 			}
 			return fmt.Sprintf(`import public "a%d"; import public "b%[1]d";`, level+1)
 		})},
-		"descriptor depth": {Type: Protobuf, Text: serialize(t, &descriptorpb.FileDescriptorProto{MessageType: []*descriptorpb.DescriptorProto{deepDescriptor}})},
-		"descriptor width": {Type: Protobuf, Text: strings.Repeat("IgAiACIA", 130_000)},
+		"proto warnings":         {Type: Protobuf, Text: sequence(2000, "message M%[1]d{optional M0 a_b=1;optional M0 aB=2;}", "") + strings.Repeat(" ", 900_000)},
+		"proto extension ranges": {Type: Protobuf, Text: "message M{extensions " + sequence(3000, "%[2]d", ",") + ";} extend M{" + sequence(3000, "optional M f%[1]d=%[2]d;", "") + "}"},
+		"descriptor depth":       {Type: Protobuf, Text: serialize(t, &descriptorpb.FileDescriptorProto{MessageType: []*descriptorpb.DescriptorProto{deepDescriptor}})},
+		"descriptor width":       {Type: Protobuf, Text: strings.Repeat("IgAiACIA", 130_000)},
 	} {
 		var err error
 		bytes := allocated(func() { _, err = Parse(src) })
@@ -221,6 +223,7 @@ func TestCanReadGivesUpOnHostilePairs(t *testing.T) {
 
 func TestDecodeRejectsExpandingRecords(t *testing.T) {
 	testtier.NoRace(t)
+	const anyHolder = `import "google/protobuf/any.proto"; message M { optional google.protobuf.Any a = 1; }`
 	const nulls = `{"type":"array","items":"null"}`
 	wrap := func(number protowire.Number, data []byte) []byte {
 		return protowire.AppendBytes(protowire.AppendTag(nil, number, protowire.BytesType), data)
@@ -246,7 +249,7 @@ func TestDecodeRejectsExpandingRecords(t *testing.T) {
 		"long symbols":     {Avro, `{"type":"array","items":{"type":"enum","name":"E","symbols":["` + long + `"]}}`, append(binary.AppendVarint(nil, 500_000), make([]byte, 500_001)...)},
 		"deep json":        {JSON, `{}`, []byte(nested(1_000_000, "[", "", "]"))},
 		"deep message":     {Protobuf, `message M { optional M m = 1; }`, append([]byte{0}, deepMessage...)},
-		"deep any":         {Protobuf, `import "google/protobuf/any.proto"; message M { optional google.protobuf.Any a = 1; }`, append([]byte{0}, wrap(1, deepAny)...)},
+		"deep any":         {Protobuf, anyHolder, append([]byte{0}, wrap(1, deepAny)...)},
 		"zero values":      {Protobuf, `syntax = "proto3"; message M { repeated M m = 1;` + sequence(1000, "int32 f%[1]d = 1%[1]d;", "") + `}`, append([]byte{0}, bytes.Repeat([]byte{10, 0}, 500_000)...)},
 		"long enum values": {Protobuf, `syntax = "proto3"; enum E { ` + long + ` = 0; } message M { repeated E e = 1; }`, append([]byte{0}, wrap(1, make([]byte, 500_000))...)},
 	} {
@@ -255,6 +258,13 @@ func TestDecodeRejectsExpandingRecords(t *testing.T) {
 		assert.Less(t, allocated(func() { _, err = s.Decode(c.payload, decodeLimit) }), int64(36<<20), name)
 		assert.ErrorIs(t, err, ErrTooLarge, name)
 	}
+	// Each level hides its value from the size check under an unknown type, and then replaces the type.
+	var merged []byte
+	for range 1000 {
+		merged = append(wrap(1, append(wrap(1, []byte("/Unknown")), wrap(2, merged)...)), wrap(1, wrap(1, []byte("/M")))...)
+	}
+	_, err := mustParse(t, Protobuf, anyHolder).Decode(append([]byte{0}, merged...), decodeLimit)
+	assert.ErrorContains(t, err, "must not repeat a singular message field")
 	groups := append([]byte{0}, bytes.Repeat([]byte{11}, 1_000_000)...)
 	allocated(func() {
 		_, err := mustParse(t, Protobuf, `message M {}`).Decode(groups, decodeLimit)

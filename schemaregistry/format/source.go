@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"minikafka/schemaregistry/format/internal/base"
@@ -109,7 +110,13 @@ func ParseCost(src *Source) int64 {
 	if err != nil {
 		return 1 << 20 // parsing fails at the same point
 	}
-	return 3 * estimateMemory(typeOf(src), files)
+	cost := 3 * estimateMemory(typeOf(src), files)
+	if typeOf(src) == Protobuf {
+		// The syntax tree of a file also has nodes for comments and punctuation.
+		largest := slices.MaxFunc(files, func(a, b base.File) int { return len(a.Text) - len(b.Text) })
+		cost += min(50*int64(len(largest.Text)), 250*base.MaxTokens)
+	}
+	return cost
 }
 
 // estimateMemory returns an upper estimate of the memory that a parsed schema retains. It is

@@ -141,6 +141,7 @@ func (c *checker) compareFields(r, w *node, path *base.Path) base.Problems {
 }
 
 // matchingFields returns the fields of the record w that have the name or an alias of f.
+// Java throws an exception if an alias repeats the name; here that alias has no effect.
 func matchingFields(f *field, w *node) []*field {
 	var matches []*field
 	if i, ok := w.members[f.name]; ok {

@@ -148,13 +148,13 @@ func (r *renderer) renderUnion(n *node, value any) {
 		return
 	}
 	kind := kindOfJSON(r.out[start])
-	ambiguous := slices.ContainsFunc(n.branches, func(b *node) bool { return b != branch && b.prefers(kind) })
+	ambiguous := r.tagged && (n.preferring[kind] > 1 || !branch.prefers(kind))
 	if members, ok := value.(map[string]any); ok && len(members) == 1 {
 		for key := range members {
 			ambiguous = ambiguous || n.branchByTag(key) != nil
 		}
 	}
-	if ambiguous || r.tagged && !branch.prefers(kind) {
+	if ambiguous {
 		wrapper := append(jsontree.AppendString([]byte{'{'}, branch.tag()), ':')
 		r.out = append(slices.Insert(r.out, start, wrapper...), '}')
 	}
@@ -187,10 +187,21 @@ func (n *node) prefers(kind jsontree.Kind) bool {
 		return kind == jsontree.Array
 	case n.kind == "record" || n.kind == "map" || n.logical.name == "duration":
 		return kind == jsontree.Object
-	case kindsMatch("double", n.kind) || n.logical.name == "decimal":
+	case kindsMatch("double", n.kind) || n.logical.isDecimal():
 		return kind == jsontree.Number
 	}
 	return kind == jsontree.String
+}
+
+// countBranchKinds fills in preferring. All branches must have been defined.
+func (n *node) countBranchKinds() {
+	for _, branch := range n.branches {
+		for kind := range n.preferring {
+			if branch.prefers(jsontree.Kind(kind)) {
+				n.preferring[kind]++
+			}
+		}
+	}
 }
 
 func (n *node) branchByTag(tag string) *node {
@@ -227,7 +238,7 @@ func (r *renderer) renderFloat(value float64, bits int) {
 
 func (r *renderer) renderBytes(n *node, data []byte) {
 	switch n.logical.name {
-	case "decimal":
+	case "decimal", bigDecimal:
 		if number, ok := n.logical.formatDecimal(data); ok {
 			r.out = append(r.out, number...)
 			return

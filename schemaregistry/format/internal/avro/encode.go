@@ -141,7 +141,7 @@ func convertFloat(n *node, v *jsontree.Value, path *base.Path) (any, error) {
 
 func (c *converter) convertBytes(n *node, v *jsontree.Value, path *base.Path) (any, error) {
 	switch {
-	case n.logical.name == "decimal" && v.Kind == jsontree.Number:
+	case n.logical.isDecimal() && v.Kind == jsontree.Number:
 		return c.convertDecimal(n, v, path)
 	case n.logical.name == "duration" && v.Kind == jsontree.Object:
 		return parseDuration(v, path)
@@ -161,7 +161,7 @@ func (c *converter) convertBytes(n *node, v *jsontree.Value, path *base.Path) (a
 	sizeMatches := n.kind == "bytes" || len(data) == n.size
 	// In the standard encoding, the string "12.5" holds the four bytes of the number 825372213.
 	// A person means 12.5, so a guess would corrupt one of the two.
-	if n.logical.name == "decimal" && !c.inDefault && strings.Trim(v.Text, "-.0123456789") == "" && json.Valid(data) {
+	if n.logical.isDecimal() && !c.inDefault && strings.Trim(v.Text, "-.0123456789") == "" && json.Valid(data) {
 		if _, valid := n.logical.formatDecimal(data); valid && sizeMatches {
 			return nil, path.Errorf("%s could be a number or the bytes of a decimal; write the number without quotes", v)
 		}
@@ -174,13 +174,16 @@ func (c *converter) convertBytes(n *node, v *jsontree.Value, path *base.Path) (a
 }
 
 func (c *converter) convertDecimal(n *node, v *jsontree.Value, path *base.Path) (any, error) {
+	if err := c.charge(8 * min(n.size+n.logical.precision/16, base.MaxRecordBytes+1)); err != nil {
+		return nil, err
+	}
+	if n.logical.name == bigDecimal {
+		return parseBigDecimal(v, path)
+	}
 	unscaled := jsontree.ParseDecimal(v.Text).Unscaled(n.logical.scale, n.logical.precision)
 	if unscaled == nil {
 		return nil, path.Errorf("%s does not fit a decimal with %d digits, %d of them after the decimal point",
 			v, n.logical.precision, n.logical.scale)
-	}
-	if err := c.charge(8 * min(n.size+n.logical.precision, base.MaxRecordBytes+1)); err != nil {
-		return nil, err
 	}
 	return jsontree.ToTwosComplement(unscaled, n.size), nil
 }

@@ -22,6 +22,7 @@ type logicalType struct {
 }
 
 const (
+	bigDecimal           = "big-decimal"
 	timeLayout           = "15:04:05.999999999"
 	localTimestampLayout = "2006-01-02T" + timeLayout
 	day                  = 24 * time.Hour
@@ -34,6 +35,10 @@ func parseLogicalType(n *node) logicalType {
 	switch name {
 	case "decimal":
 		return parseDecimalType(n)
+	case bigDecimal:
+		if n.kind == "bytes" {
+			return logicalType{name: name, precision: jsontree.MaxDigits}
+		}
 	case "uuid", "duration":
 		if n.kind == "fixed" && (name == "uuid" && n.size == 16 || name == "duration" && n.size == 12) {
 			return logicalType{name: name}
@@ -108,8 +113,13 @@ func (l logicalType) parseTime(v *jsontree.Value, path *base.Path) (int64, error
 	return t.Unix()*int64(time.Second/l.unit) + int64(t.Nanosecond())/int64(l.unit), nil
 }
 
+func (l logicalType) isDecimal() bool { return l.precision > 0 }
+
 // formatDecimal returns a JSON number, or false if data is no decimal of this precision.
 func (l logicalType) formatDecimal(data []byte) (string, bool) {
+	if l.name == bigDecimal {
+		data, l.scale = splitBigDecimal(data)
+	}
 	if len(data) == 0 || len(data) > jsontree.MaxDigits {
 		return "", false
 	}
@@ -118,6 +128,30 @@ func (l logicalType) formatDecimal(data []byte) (string, bool) {
 		return "", false
 	}
 	return jsontree.FormatScaled(unscaled, l.scale), true
+}
+
+// splitBigDecimal reads the content of a big-decimal: the unscaled value as bytes, and the scale as
+// an int. It returns nil if data is malformed or the scale is negative or huge.
+func splitBigDecimal(data []byte) (unscaled []byte, scale int) {
+	length, n := binary.Varint(data)
+	if n <= 0 || length < 0 || length > int64(len(data)-n) {
+		return nil, 0
+	}
+	unscaled, data = data[n:n+int(length)], data[n+int(length):]
+	places, n := binary.Varint(data)
+	if n <= 0 || n != len(data) || places < 0 || places > jsontree.MaxDigits {
+		return nil, 0
+	}
+	return unscaled, int(places)
+}
+
+func parseBigDecimal(v *jsontree.Value, path *base.Path) ([]byte, error) {
+	unscaled, scale := jsontree.ParseScaled(v.Text, jsontree.MaxDigits)
+	if unscaled == nil {
+		return nil, path.Errorf("the decimal %s has more than %d digits", v, jsontree.MaxDigits)
+	}
+	data := jsontree.ToTwosComplement(unscaled, 0)
+	return binary.AppendVarint(append(binary.AppendVarint(nil, int64(len(data))), data...), int64(scale)), nil
 }
 
 func formatUUID(b []byte) string {

@@ -8,6 +8,7 @@ package avro
 import (
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -44,7 +45,9 @@ type node struct {
 	size     int
 	// members maps the names of fields, symbols or branches to their indexes.
 	members map[string]int
-	logical logicalType
+	// preferring counts the branches of a union by their usual kind of JSON value.
+	preferring [jsontree.Object + 1]int32
+	logical    logicalType
 }
 
 type field struct {
@@ -102,20 +105,22 @@ type parser struct {
 	schema    *Schema
 	strict    bool
 	named     map[string]*node
-	forward   []*node // types that were used before their definition
+	declared  []*node        // types that the current file has used first or defined
+	open      map[*node]bool // types whose definition is being parsed
+	unions    []*node
 	nameBytes int
 }
 
 // Parse parses the last file. The named types of all other files are in scope.
 func Parse(files []base.File, strict bool) (*Schema, error) {
 	s := &Schema{imported: map[*node]bool{}}
-	p := parser{schema: s, strict: strict, named: map[string]*node{}}
+	p := parser{schema: s, strict: strict, named: map[string]*node{}, open: map[*node]bool{}}
 	budget := base.MaxTokens
 	for _, file := range files {
-		for _, n := range p.forward {
+		for _, n := range p.declared {
 			s.imported[n] = true
 		}
-		p.forward = nil
+		p.declared = nil
 		value, err := jsontree.Parse(stripComments(file.Text), &budget)
 		if err == nil {
 			s.root, err = p.parseFile(value)
@@ -123,6 +128,9 @@ func Parse(files []base.File, strict bool) (*Schema, error) {
 		if err != nil {
 			return nil, file.WrapError(err)
 		}
+	}
+	for _, union := range p.unions {
+		union.countBranchKinds()
 	}
 	// Most parsed schemas are only compared, so the codec is not retained until a record needs it.
 	s.codec = sync.OnceValues(func() (*avro.Schema, error) { return s.compile(func(string) error { return nil }) })
@@ -149,7 +157,7 @@ func (p *parser) parseFile(value *jsontree.Value) (*node, error) {
 	if err != nil {
 		return nil, err
 	}
-	for _, n := range p.forward {
+	for _, n := range p.declared {
 		if n.kind == "" {
 			return nil, fmt.Errorf("unknown type %s; check its spelling and namespace, or add a reference to "+
 				"the schema that defines it", base.Quote(n.name))
@@ -215,7 +223,7 @@ func (p *parser) declare(name string) (*node, error) {
 	}
 	n := &node{name: name}
 	p.named[name] = n
-	p.forward = append(p.forward, n)
+	p.declared = append(p.declared, n)
 	return n, p.chargeName(name)
 }
 
@@ -231,6 +239,7 @@ func (p *parser) chargeName(name string) error {
 
 func (p *parser) parseUnion(v *jsontree.Value, namespace string) (*node, error) {
 	n := &node{kind: "union", members: map[string]int{}}
+	p.unions = append(p.unions, n)
 	for i, item := range v.Items {
 		branch, err := p.parseType(item, namespace)
 		if err != nil {
@@ -267,23 +276,32 @@ func (p *parser) parseNamed(v *jsontree.Value, kind, namespace string) (*node, e
 	if err != nil {
 		return nil, err
 	}
-	previous := *n
-	if previous.kind != "" && !p.schema.imported[n] {
-		return nil, fmt.Errorf("type %s is defined twice; after the first definition, use only its name", base.Quote(name))
-	}
-	*n = node{kind: kind, name: name, json: v, members: map[string]int{}}
-	if p.schema.imported[n] {
-		// Two references may both contain a type, and so may a schema and its reference.
+	return n, p.define(n, node{kind: kind, name: name, json: v, members: map[string]int{}})
+}
+
+// define parses the definition of n. Java accepts a repeated definition if it is equal to the first.
+func (p *parser) define(n *node, definition node) error {
+	previous, target := *n, n
+	switch {
+	case p.open[n]:
+		return fmt.Errorf("type %s is defined twice; within its own definition, use only its name", base.Quote(n.name))
+	case p.schema.imported[n]: // the definition in this file is the one to print
 		delete(p.schema.imported, n)
-		p.forward = append(p.forward, n)
+		p.declared = append(p.declared, n)
+	case n.kind != "":
+		target = new(node)
 	}
-	if err := p.parseDefinition(n); err != nil {
-		return nil, err
+	*target = definition
+	p.open[n] = true
+	defer delete(p.open, n)
+	if err := p.parseDefinition(target); err != nil {
+		return err
 	}
-	if previous.kind != "" && !sameStructure(&previous, n) {
-		return nil, fmt.Errorf("type %s has a different definition in a reference", base.Quote(name))
+	if previous.kind != "" && !sameStructure(&previous, target) {
+		return fmt.Errorf("type %s has a different definition earlier or in a reference; rename one of them",
+			base.Quote(n.name))
 	}
-	return n, nil
+	return nil
 }
 
 // sameStructure reports whether two definitions have the same encoding, given equal named parts.
@@ -297,8 +315,13 @@ func sameType(a, b *node) bool { return a == b || a.name == "" && b.name == "" &
 
 func (p *parser) parseDefinition(n *node) (err error) {
 	namespace, _ := splitName(n.name)
-	if n.aliases, err = p.parseAliases(n.json, namespace); err != nil {
+	if n.aliases, err = p.parseAliases(n.json, func(name string) string { return qualify(name, namespace) }); err != nil {
 		return err
+	}
+	for _, alias := range n.aliases {
+		if _, short := splitName(alias); p.strict && avro.JavaNaming(short) != nil {
+			return fmt.Errorf("the alias %s of %s is not a valid name", base.Quote(alias), n)
+		}
 	}
 	switch n.kind {
 	case "record":
@@ -324,7 +347,7 @@ func integerMember(v *jsontree.Value, key string) (int, bool) {
 	return int(n), err == nil
 }
 
-func (p *parser) parseAliases(v *jsontree.Value, namespace string) ([]string, error) {
+func (p *parser) parseAliases(v *jsontree.Value, fullName func(string) string) ([]string, error) {
 	list := v.Get("aliases")
 	if list == nil {
 		return nil, nil
@@ -336,7 +359,7 @@ func (p *parser) parseAliases(v *jsontree.Value, namespace string) ([]string, er
 	var aliases []string
 	seen := map[string]bool{}
 	for _, name := range names {
-		if name = qualify(name, namespace); !seen[name] {
+		if name = fullName(name); !seen[name] {
 			if err := p.chargeName(name); err != nil {
 				return nil, err
 			}
@@ -409,11 +432,19 @@ func (p *parser) parseField(v *jsontree.Value, name, namespace string) (_ *field
 		!slices.Contains([]string{"ascending", "descending", "ignore"}, strings.ToLower(order.Text)) {
 		return nil, fmt.Errorf(`"order" must be ascending, descending or ignore, not %s`, order)
 	}
-	if f.aliases, err = p.parseAliases(v, ""); err != nil {
+	if f.aliases, err = p.parseAliases(v, func(name string) string { return name }); err != nil {
 		return nil, err
 	}
-	f.typ, err = p.parseType(v.Get("type"), namespace)
-	return f, err
+	if f.typ, err = p.parseType(v.Get("type"), namespace); err != nil {
+		return nil, err
+	}
+	// Java converts a quoted default of a floating-point field.
+	if text, ok := v.GetString("default"); ok && (f.typ.kind == "float" || f.typ.kind == "double") {
+		if number, err := strconv.ParseFloat(text, 64); err == nil && !math.IsNaN(number) && !math.IsInf(number, 0) {
+			f.defaultValue.Kind, f.defaultValue.Text = jsontree.Number, strconv.FormatFloat(number, 'e', -1, 64)
+		}
+	}
+	return f, nil
 }
 
 // stripComments blanks out /* */ and // comments, which Java accepts in schemas.

@@ -76,14 +76,15 @@ func (p *printer) printType(n *node, namespace string) {
 		p.printString("type", n.kind)
 		p.printKey(elementKey(n.kind))
 		p.printType(n.element, namespace)
-		p.printProperties(n.json, "type", elementKey(n.kind))
+		p.printProperties(n.json, isTypeAttribute)
 		p.close('}')
-	case n.json == nil || len(n.json.Items) == 1 || p.structureOnly:
+	case n.json == nil || p.structureOnly ||
+		!slices.ContainsFunc(n.json.Items, func(member *jsontree.Value) bool { return !isTypeAttribute(member.Key) }):
 		p.out = jsontree.AppendString(p.out, n.kind)
 	default:
 		p.open('{')
 		p.printString("type", n.kind)
-		p.printProperties(n.json, "type")
+		p.printProperties(n.json, isTypeAttribute)
 		p.close('}')
 	}
 }
@@ -111,7 +112,6 @@ func (p *printer) printNamed(n *node, enclosing string) {
 		p.printString("namespace", namespace)
 	}
 	p.printText(n.json, "doc")
-	reserved := []string{"type", "name", "namespace", "doc", "aliases", "fields", "symbols", "size", "items", "values"}
 	switch n.kind {
 	case "record":
 		p.printKey("fields")
@@ -124,12 +124,11 @@ func (p *printer) printNamed(n *node, enclosing string) {
 	case "enum":
 		p.printStrings("symbols", n.symbols)
 		p.printText(n.json, "default")
-		reserved = append(reserved, "default")
 	default:
 		p.printKey("size")
 		p.out = strconv.AppendInt(p.out, int64(n.size), 10)
 	}
-	p.printProperties(n.json, reserved...)
+	p.printProperties(n.json, func(key string) bool { return isTypeAttribute(key) || key == "default" && n.kind == "enum" })
 	var aliases []string
 	for _, alias := range n.aliases {
 		if space, _ := splitName(alias); space == "" && namespace != "" {
@@ -154,7 +153,7 @@ func (p *printer) printField(f *field, namespace string) {
 		p.printString("order", strings.ToLower(order))
 	}
 	p.printAliases(f.aliases)
-	p.printProperties(f.json, "name", "type", "doc", "default", "order", "aliases")
+	p.printProperties(f.json, isFieldAttribute)
 	p.close('}')
 }
 
@@ -167,14 +166,24 @@ func (p *printer) printAliases(aliases []string) {
 	}
 }
 
+func isTypeAttribute(key string) bool {
+	return slices.Contains([]string{
+		"type", "name", "namespace", "doc", "aliases", "fields", "symbols", "size", "items", "values",
+	}, key)
+}
+
+func isFieldAttribute(key string) bool {
+	return slices.Contains([]string{"name", "type", "doc", "default", "order", "aliases"}, key)
+}
+
 // printProperties prints the members of v that the specification does not reserve.
-func (p *printer) printProperties(v *jsontree.Value, reserved ...string) {
+func (p *printer) printProperties(v *jsontree.Value, isReserved func(key string) bool) {
 	members := v.Items
 	if p.sorted {
 		members = jsontree.SortMembers(members)
 	}
 	for _, member := range members {
-		if !p.structureOnly && !slices.Contains(reserved, member.Key) {
+		if !p.structureOnly && !isReserved(member.Key) {
 			p.printValue(member)
 		}
 	}

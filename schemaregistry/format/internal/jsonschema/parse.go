@@ -18,7 +18,7 @@ type compiler struct {
 	anything   *node
 	documents  []*document
 	resourceOf map[*jsontree.Value]*resource // subschemas with $id
-	identified map[string]*resource          // by $id, in all documents
+	identified map[string]*resource          // by $id or reference name, in all documents
 	nodes      map[*jsontree.Value]*node
 	queue      []*jsontree.Value
 	patterns   map[string]*pattern

@@ -33,10 +33,10 @@ type pattern struct {
 	size int
 }
 
-// patternCost estimates the cost of parsing. A Unicode class expands to a table of ranges, and
-// case folding visits each code point of a range.
+// patternCost estimates the cost of parsing. A character class takes quadratic time, a Unicode class
+// expands to a table of ranges, and case folding visits each code point of a range.
 func patternCost(source string) int {
-	cost := 16*len(source) + 4096*(strings.Count(source, `\p`)+strings.Count(source, `\P`))
+	cost := len(source)*(16+len(source)/64) + 4096*(strings.Count(source, `\p`)+strings.Count(source, `\P`))
 	if foldsCase(source) {
 		cost += 64 << 10 * strings.Count(source, "-")
 	}

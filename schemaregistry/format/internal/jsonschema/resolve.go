@@ -90,7 +90,7 @@ func (c *compiler) addDocument(file base.File, root *jsontree.Value) error {
 	}
 	metaschema, _ := root.GetString("$schema")
 	d.root = d.addResource(uri, root, cmp.Or(draftOf(metaschema), draft7))
-	c.documents = append(c.documents, d)
+	c.documents, c.identified[uri.String()] = append(c.documents, d), d.root
 	if err := c.index(root, d.root); err != nil {
 		return err
 	}

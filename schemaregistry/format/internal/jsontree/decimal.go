@@ -99,6 +99,18 @@ func (d Decimal) String() string {
 	return text
 }
 
+// ParseScaled is the inverse of FormatScaled: it keeps the trailing zeros of the fraction.
+// unscaled is nil if the number needs more than maxDigits digits or decimal places.
+func ParseScaled(literal string, maxDigits int) (unscaled *big.Int, scale int) {
+	number := ParseDecimal(literal)
+	_, fraction, _ := strings.Cut(literal, ".")
+	if strings.ContainsAny(literal, "eE") {
+		fraction = ""
+	}
+	scale = int(min(max(int64(len(fraction)), -number.Exponent), int64(maxDigits)))
+	return number.Unscaled(scale, maxDigits), scale
+}
+
 // FormatScaled returns unscaled × 10^-scale with exactly scale decimal places. scale is not negative.
 func FormatScaled(unscaled *big.Int, scale int) string {
 	digits, negative := strings.CutPrefix(unscaled.String(), "-")

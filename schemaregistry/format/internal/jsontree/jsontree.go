@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 	"unicode/utf8"
 
@@ -45,9 +44,7 @@ func Parse(text string, budget *int) (*Value, error) {
 	if err := Validate([]byte(text)); err != nil {
 		return nil, err
 	}
-	decoder := json.NewDecoder(strings.NewReader(text))
-	decoder.UseNumber()
-	return parseValue(decoder, budget)
+	return (&scanner{rest: text, budget: budget}).scanValue()
 }
 
 // ParseRecord parses the input of Encode.
@@ -86,51 +83,81 @@ func Validate(text []byte) error {
 	return fmt.Errorf("malformed JSON: %w", err)
 }
 
-func parseValue(decoder *json.Decoder, budget *int) (*Value, error) {
-	if *budget--; *budget < 0 {
-		return nil, base.TooLargef("it has too many JSON values")
-	}
-	token, err := decoder.Token()
-	if err != nil {
-		return nil, err
-	}
-	switch token := token.(type) {
-	case bool:
-		return &Value{Kind: Bool, Text: strconv.FormatBool(token)}, nil
-	case json.Number:
-		return &Value{Kind: Number, Text: string(token)}, nil
-	case string:
-		return &Value{Kind: String, Text: token}, nil
-	case json.Delim:
-		if token == '[' {
-			return parseItems(decoder, budget, &Value{Kind: Array})
-		}
-		return parseItems(decoder, budget, &Value{Kind: Object})
-	}
-	return &Value{Kind: Null, Text: "null"}, nil
+// scanner splits valid JSON into values. json.Decoder.Token would allocate for each of them
+// several times, and every decoded Protobuf record passes through here.
+type scanner struct {
+	rest   string
+	budget *int
 }
 
-func parseItems(decoder *json.Decoder, budget *int, v *Value) (*Value, error) {
-	for decoder.More() {
-		var key json.Token
-		var err error
-		if v.Kind == Object {
-			if key, err = decoder.Token(); err != nil {
-				return nil, err
-			}
+// peek skips whitespace and separators, and returns the first byte of the next token.
+func (s *scanner) peek() byte {
+	for s.rest[0] <= ' ' || s.rest[0] == ',' || s.rest[0] == ':' {
+		s.rest = s.rest[1:]
+	}
+	return s.rest[0]
+}
+
+func (s *scanner) scanValue() (*Value, error) {
+	if *s.budget--; *s.budget < 0 {
+		return nil, base.TooLargef("it has too many JSON values")
+	}
+	v := &Value{Kind: Number}
+	switch s.peek() {
+	case '[':
+		return s.scanItems(&Value{Kind: Array})
+	case '{':
+		return s.scanItems(&Value{Kind: Object})
+	case '"':
+		return &Value{Kind: String, Text: s.scanString()}, nil
+	case 't', 'f':
+		v.Kind = Bool
+	case 'n':
+		v.Kind = Null
+	}
+	length := strings.IndexFunc(s.rest, func(r rune) bool { return r <= ' ' || r == ',' || r == ']' || r == '}' })
+	if length < 0 {
+		length = len(s.rest)
+	}
+	v.Text, s.rest = s.rest[:length], s.rest[length:]
+	return v, nil
+}
+
+func (s *scanner) scanString() string {
+	end, escaped := 1, false
+	for ; s.rest[end] != '"'; end++ {
+		if s.rest[end] == '\\' {
+			end, escaped = end+1, true
 		}
-		item, err := parseValue(decoder, budget)
+	}
+	literal := s.rest[:end+1]
+	s.rest = s.rest[end+1:]
+	if !escaped && utf8.ValidString(literal) {
+		return literal[1:end]
+	}
+	var text string
+	_ = json.Unmarshal([]byte(literal), &text) // the literal is valid
+	return text
+}
+
+func (s *scanner) scanItems(v *Value) (*Value, error) {
+	for s.rest = s.rest[1:]; s.peek() != ']' && s.peek() != '}'; {
+		var key string
+		if v.Kind == Object {
+			key = s.scanString()
+		}
+		item, err := s.scanValue()
 		if err != nil {
 			return nil, err
 		}
-		if name, ok := key.(string); ok {
-			v.setMember(name, item)
+		if v.Kind == Object {
+			v.setMember(key, item)
 		} else {
 			v.Items = append(v.Items, item)
 		}
 	}
-	_, err := decoder.Token()
-	return v, err
+	s.rest = s.rest[1:]
+	return v, nil
 }
 
 func (v *Value) setMember(key string, item *Value) {

@@ -102,13 +102,7 @@ func standardizeValue(v *jsontree.Value, field protoreflect.FieldDescriptor, pat
 	if !isDecimal(field) || v.Kind != jsontree.Number {
 		return nil
 	}
-	number := jsontree.ParseDecimal(v.Text)
-	_, fraction, _ := strings.Cut(v.Text, ".")
-	if strings.ContainsAny(v.Text, "eE") {
-		fraction = ""
-	}
-	scale := int(min(max(int64(len(fraction)), -number.Exponent), maxDecimalDigits))
-	unscaled := number.Unscaled(scale, maxDecimalDigits)
+	unscaled, scale := jsontree.ParseScaled(v.Text, maxDecimalDigits)
 	if unscaled == nil {
 		return path.Errorf("the decimal %s has more than %d digits", v, maxDecimalDigits)
 	}

@@ -1,6 +1,8 @@
 package protobuf
 
 import (
+	"errors"
+	"fmt"
 	"strings"
 
 	"github.com/bufbuild/protocompile/walk"
@@ -23,10 +25,17 @@ const (
 
 // limits accounts for a schema and its imports before the libraries see them.
 type limits struct {
-	tokens    int
-	nameBytes int
-	linkWork  int64
+	tokens       int
+	nameBytes    int
+	linkWork     int64
+	declarations int
+	// maxExtensionRanges is the most ranges of any message. Each extension is compared with all.
+	maxExtensionRanges int
+	// descriptors is charged twice for each serialized descriptor.
+	descriptors base.DecodeBudget
 }
+
+func newLimits() limits { return limits{descriptors: base.NewDecodeBudget(4 << 20)} }
 
 // checkText bounds the tokens of a .proto file, and the recursion that they cause: brackets nest,
 // and so do the parts of an option name.
@@ -91,8 +100,16 @@ func isWordByte(b byte) bool {
 
 // checkSerialized bounds the depth and the memory of a serialized descriptor.
 func (l *limits) checkSerialized(data []byte, message protoreflect.MessageDescriptor, types *dynamicpb.Types) error {
-	m := measurer{budget: base.NewDecodeBudget(2 << 20), types: types, memoryOnly: true}
-	return m.skipMessage(data, message, nil, 0)
+	m := measurer{budget: &l.descriptors, types: types, memoryOnly: true}
+	l.linkWork += 5 * int64(l.declarations) // the caller indexes all files to resolve options
+	err := m.skipMessage(data, message, nil, 0)
+	if errors.Is(err, base.ErrTooLarge) {
+		return base.TooLargef("the descriptor has too many declarations, or nests them too deeply")
+	}
+	if err != nil {
+		return fmt.Errorf("%w: %w", errNotProtobuf, err)
+	}
+	return nil
 }
 
 // checkDescriptor bounds the work of linking and validating an unlinked file. The linker resolves a
@@ -100,22 +117,25 @@ func (l *limits) checkSerialized(data []byte, message protoreflect.MessageDescri
 // of a declaration's members.
 func (l *limits) checkDescriptor(file *descriptorpb.FileDescriptorProto, visibleFiles int) error {
 	lookupWork := 0 // in the deepest scope
-	lookups := 0
+	lookups, extensions := 0, 0
 	err := walk.DescriptorProtos(file, func(name protoreflect.FullName, element proto.Message) error {
 		if len(name) > base.MaxNameBytes {
 			return base.NameTooLong(string(name))
 		}
 		l.nameBytes += len(name)
+		l.declarations++
 		lookupWork = max(lookupWork, (2+strings.Count(string(name), "."))*(visibleFiles*(4+visibleFiles/16)+len(name)/16))
 		members := 0
 		switch element := element.(type) {
 		case *descriptorpb.DescriptorProto:
 			members = len(element.Field) + len(element.OneofDecl) + len(element.NestedType) +
 				len(element.ReservedRange) + len(element.ReservedName) + len(element.ExtensionRange)
+			l.maxExtensionRanges = max(l.maxExtensionRanges, len(element.ExtensionRange))
 		case *descriptorpb.EnumDescriptorProto:
 			members = (len(element.Value) + len(element.ReservedRange) + len(element.ReservedName)) / 4
 		case *descriptorpb.FieldDescriptorProto:
-			lookups += min(len(element.GetTypeName()), 1) + min(len(element.GetExtendee()), 1)
+			lookups += min(len(element.GetTypeName()), 1)
+			extensions += min(len(element.GetExtendee()), 1)
 		case *descriptorpb.MethodDescriptorProto:
 			lookups += 2
 		}
@@ -136,7 +156,7 @@ func (l *limits) checkDescriptor(file *descriptorpb.FileDescriptorProto, visible
 		}
 		l.linkWork += int64(list.Len()) * int64(list.Len())
 	})
-	l.linkWork += int64(lookups) * int64(lookupWork)
+	l.linkWork += int64(lookups+extensions)*int64(lookupWork) + 20*int64(extensions)*int64(l.maxExtensionRanges)
 	if l.linkWork > maxLinkWork || l.nameBytes > 8<<20 || optionBytes > 8<<20 {
 		return base.TooLargef("it has too many declarations or imports; split large messages and files")
 	}

@@ -1,6 +1,7 @@
 package protobuf
 
 import (
+	"errors"
 	"unicode/utf8"
 
 	"google.golang.org/protobuf/encoding/protowire"
@@ -14,10 +15,11 @@ import (
 // Two bytes can stand for a message whose JSON lists thousands of zero values, and the library's
 // recursion limit starts again in each google.protobuf.Any.
 type measurer struct {
-	budget     base.DecodeBudget
-	types      *dynamicpb.Types // resolves extensions and Any; may be nil
-	memoryOnly bool             // the message is not converted to JSON
-	nameLength map[protoreflect.EnumDescriptor]int
+	budget           *base.DecodeBudget
+	types            *dynamicpb.Types // resolves extensions and Any; may be nil
+	memoryOnly       bool             // the message is not converted to JSON
+	sawAny, sawMerge bool
+	nameLength       map[protoreflect.EnumDescriptor]int
 }
 
 // Estimates of the memory that the library allocates, in bytes.
@@ -25,6 +27,17 @@ const (
 	valueMemory   = 48
 	messageMemory = 400
 )
+
+// measure checks a whole record.
+func (m *measurer) measure(data []byte, message protoreflect.MessageDescriptor) error {
+	err := m.skipMessage(data, message, nil, 0)
+	// Repeated occurrences of a singular message are merged. That can combine the type of one Any with
+	// the value of another, which has then not been measured. Serializers do not write such records.
+	if err == nil && m.sawAny && m.sawMerge {
+		return errors.New("a record that contains google.protobuf.Any must not repeat a singular message field")
+	}
+	return err
+}
 
 func (m *measurer) skipMessage(data []byte, message protoreflect.MessageDescriptor, path *base.Path, depth int) error {
 	if depth > maxNesting {
@@ -34,6 +47,7 @@ func (m *measurer) skipMessage(data []byte, message protoreflect.MessageDescript
 		return err
 	}
 	var typeURL, packed []byte
+	singular := map[protowire.Number]bool{}
 	for len(data) > 0 {
 		number, wireType, tagLength := protowire.ConsumeTag(data)
 		if tagLength < 0 {
@@ -42,6 +56,7 @@ func (m *measurer) skipMessage(data []byte, message protoreflect.MessageDescript
 		field, fieldPath := m.findField(message, number), path
 		if field != nil {
 			fieldPath = path.Field(string(field.Name()))
+			m.noteOccurrence(field, singular)
 		}
 		content, length := consumeValue(number, wireType, data[tagLength:])
 		if length < 0 {
@@ -58,9 +73,22 @@ func (m *measurer) skipMessage(data []byte, message protoreflect.MessageDescript
 		}
 	}
 	if message.FullName() == "google.protobuf.Any" && !m.memoryOnly {
-		if typ, err := m.types.FindMessageByURL(string(typeURL)); err == nil {
-			return m.skipMessage(packed, typ.Descriptor(), path, depth+1)
-		}
+		return m.skipAny(string(typeURL), packed, path, depth)
+	}
+	return nil
+}
+
+func (m *measurer) noteOccurrence(field protoreflect.FieldDescriptor, singular map[protowire.Number]bool) {
+	if field.Message() != nil && field.Cardinality() != protoreflect.Repeated {
+		m.sawMerge = m.sawMerge || singular[field.Number()]
+		singular[field.Number()] = true
+	}
+}
+
+func (m *measurer) skipAny(typeURL string, value []byte, path *base.Path, depth int) error {
+	m.sawAny = true
+	if typ, _ := m.types.FindMessageByURL(typeURL); typ != nil {
+		return m.skipMessage(value, typ.Descriptor(), path, depth+1)
 	}
 	return nil
 }
@@ -105,7 +133,7 @@ func (m *measurer) chargeMessage(message protoreflect.MessageDescriptor) error {
 }
 
 func (m *measurer) skipValue(content []byte, field protoreflect.FieldDescriptor, path *base.Path, depth int) error {
-	memory := len(content)
+	output, memory := 0, len(content)
 	switch {
 	case field == nil:
 	case field.Message() != nil && content != nil:
@@ -115,13 +143,15 @@ func (m *measurer) skipValue(content []byte, field protoreflect.FieldDescriptor,
 		return m.skipMessage(content, field.Message(), path, depth+1)
 	case field.Kind() == protoreflect.StringKind && !m.memoryOnly && !utf8.Valid(content):
 		return path.Errorf("the string is not valid UTF-8")
+	case field.Kind() == protoreflect.StringKind && !m.memoryOnly:
+		output = len(content) / 2 // a field mask loses its underscores
 	case encodingGroup(field.Kind()) != protoreflect.BytesKind:
 		memory = m.measureNumbers(content, field)
 	}
 	if field != nil {
 		memory += valueMemory + len(field.TextName())
 	}
-	return m.budget.Charge(0, memory)
+	return m.budget.Charge(output, memory)
 }
 
 // measureNumbers estimates the memory of one number or a packed list. An enum is printed by name.

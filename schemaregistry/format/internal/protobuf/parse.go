@@ -30,6 +30,11 @@ import (
 // rootPath is the file name of a schema, as in Confluent's registry.
 const rootPath = "default"
 
+var (
+	errNotProtobuf     = errors.New("it is neither a .proto file nor a descriptor in base64")
+	errTooManyWarnings = base.TooLargef("it has too many names that differ only in case or underscores")
+)
+
 // Schema is a parsed Protobuf schema.
 type Schema struct {
 	file       protoreflect.FileDescriptor
@@ -67,7 +72,10 @@ type compiler struct {
 
 // Parse parses the last file. The other files can be imported by the names of their references.
 func Parse(files []base.File, strict bool) (*Schema, error) {
-	c := &compiler{strict: strict, texts: map[string]string{}, units: map[string]*unit{}, optionNames: map[string]bool{}}
+	c := &compiler{
+		strict: strict, limits: newLimits(),
+		texts: map[string]string{}, units: map[string]*unit{}, optionNames: map[string]bool{},
+	}
 	// Import paths are global. Later files are closer to the root, so their references win.
 	for _, file := range files {
 		for _, ref := range file.Imports {
@@ -186,7 +194,7 @@ func (c *compiler) compile(path, text string) (_ *Schema, _ *unit, err error) {
 		return nil, nil, err
 	}
 	s.annotations = c.annotate(s.descriptor)
-	linked, err := c.link(parsed, imports)
+	linked, err := c.link(parsed, imports, len(text))
 	if err != nil {
 		return nil, nil, withoutPath(err)
 	}
@@ -222,7 +230,7 @@ func (c *compiler) parseText(path, text string) (parser.Result, error) {
 	}
 	handler := reporter.NewHandler(reporter.NewReporter(func(err reporter.ErrorWithPos) error {
 		// Confluent's registry prints the maps of a descriptor as messages with this option.
-		if strings.Contains(err.Error(), "map_entry option should not be set explicitly") {
+		if strings.Contains(err.Unwrap().Error(), "map_entry option should not be set explicitly") {
 			return nil
 		}
 		return err
@@ -234,8 +242,21 @@ func (c *compiler) parseText(path, text string) (parser.Result, error) {
 	return parsed, nil
 }
 
-func (c *compiler) link(parsed parser.Result, imports linker.Files) (linker.Result, error) {
-	handler := reporter.NewHandler(nil)
+func (c *compiler) link(parsed parser.Result, imports linker.Files, textBytes int) (_ linker.Result, err error) {
+	// A warning's position costs a scan of its line, which can be the whole text. The library offers
+	// no way to stop at a warning but a panic.
+	handler := reporter.NewHandler(reporter.NewReporter(nil, func(reporter.ErrorWithPos) {
+		if c.limits.linkWork += int64(textBytes / 4); c.limits.linkWork > 2*maxLinkWork {
+			panic(errTooManyWarnings)
+		}
+	}))
+	defer func() {
+		if p := recover(); p == errTooManyWarnings { //nolint:errorlint // p is not wrapped
+			err = errTooManyWarnings
+		} else if p != nil {
+			panic(p)
+		}
+	}()
 	linked, err := linker.Link(parsed, imports, &c.symbols, handler)
 	if err != nil {
 		return nil, err
@@ -310,11 +331,11 @@ func eachOptions(element protoreflect.Message, visit func(options protoreflect.M
 func (c *compiler) printDescriptor(path string, data []byte) (string, error) {
 	file := &descriptorpb.FileDescriptorProto{}
 	if err := c.limits.checkSerialized(data, file.ProtoReflect().Descriptor(), nil); err != nil {
-		return "", fmt.Errorf("it is neither a .proto file nor a descriptor in base64: %w", err)
+		return "", err
 	}
 	// Without a resolver, the extensions that are linked into the program would be applied.
 	if err := (proto.UnmarshalOptions{Resolver: &protoregistry.Types{}}).Unmarshal(data, file); err != nil {
-		return "", fmt.Errorf("it is neither a .proto file nor a descriptor in base64: %w", libraryError(err))
+		return "", fmt.Errorf("%w: %w", errNotProtobuf, libraryError(err))
 	}
 	file.Name, file.SourceCodeInfo = &path, nil
 	_, _, visible, err := c.importAll(file)

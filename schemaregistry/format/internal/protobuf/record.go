@@ -24,8 +24,8 @@ func (s *Schema) Decode(payload []byte, maxBytes int) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	m := measurer{budget: base.NewDecodeBudget(maxBytes), types: s.types}
-	if err := m.skipMessage(data, descriptor, nil, 0); err != nil {
+	m := measurer{budget: new(base.NewDecodeBudget(maxBytes)), types: s.types}
+	if err := m.measure(data, descriptor); err != nil {
 		return nil, err
 	}
 	message := dynamicpb.NewMessage(descriptor)
@@ -38,7 +38,7 @@ func (s *Schema) Decode(payload []byte, maxBytes int) ([]byte, error) {
 		return nil, libraryError(err)
 	}
 	// The library's whitespace varies on purpose, so its output is always printed again.
-	budget := maxBytes
+	budget := maxBytes/2 + 1000 // each value has at least one character and a separator
 	value, err := jsontree.Parse(string(text), &budget)
 	if err != nil {
 		return nil, err
