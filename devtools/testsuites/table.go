@@ -439,6 +439,11 @@ func clientSuites() []suite {
 		full:  langs + `-skip TestStreamsProtocol`,
 		short: sameAsFull,
 	}, {
+		name: "schema-clients", doc: "Confluent's serializers, franz-go and reference implementations of the schema formats",
+		needs: "schemas",
+		full:  `compat_test -tags schemas ./clients/schemas -avro.pairs 100000`,
+		short: `compat_test -tags schemas ./clients/schemas`,
+	}, {
 		name: "langs-cluster", doc: "langs on three brokers with a coordinator crash", needs: "langs",
 		full:    `MINIKAFKA_TEST_NODES=3 ` + langs + `-skip 'TestAdmin|TestStreamsProtocol'`,
 		notInCI: variantOfSuite,

@@ -1,0 +1,98 @@
+//go:build schemas
+
+package schemas
+
+import (
+	"bufio"
+	"cmp"
+	"encoding/json"
+	"errors"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"minikafka/compat-tests/brokerproc"
+	"minikafka/schemaregistry/format"
+)
+
+// callTimeout only detects hangs.
+const callTimeout = 3 * time.Minute
+
+// installed returns the path of a file that the setup script has installed.
+func installed(name string) string {
+	cache := cmp.Or(os.Getenv("SCHEMAS_CACHE"), filepath.Join(brokerproc.CompatTestsDir(), ".cache/schemas"))
+	return filepath.Join(cache, name)
+}
+
+// worker is a process that responds to each line of JSON with one line of JSON.
+type worker struct {
+	cmd *exec.Cmd
+	in  io.Writer
+	out *bufio.Reader
+}
+
+func startWorker(t *testing.T, program string, args ...string) *worker {
+	t.Helper()
+	cmd := exec.Command(program, args...)
+	cmd.Env = append(os.Environ(), "NODE_PATH="+installed("node/node_modules"))
+	cmd.Stderr = os.Stderr
+	in, err := cmd.StdinPipe()
+	require.NoError(t, err)
+	out, err := cmd.StdoutPipe()
+	require.NoError(t, err)
+	require.NoError(t, brokerproc.StartChild(cmd), "run ./setup first")
+	t.Cleanup(func() {
+		_ = cmd.Process.Kill()
+		_ = cmd.Wait()
+	})
+	return &worker{cmd, in, bufio.NewReader(out)}
+}
+
+func (w *worker) call(t *testing.T, request, response any) {
+	t.Helper()
+	watchdog := time.AfterFunc(callTimeout, func() { _ = w.cmd.Process.Kill() })
+	defer watchdog.Stop()
+	require.NoError(t, json.NewEncoder(w.in).Encode(request))
+	line, err := w.out.ReadBytes('\n')
+	require.NoError(t, err, "%s exited or timed out", w.cmd)
+	require.NoError(t, json.Unmarshal(line, response), "%s", line)
+}
+
+// serdeRequest asks a worker to deserialize Data or, if that is empty, to serialize Value.
+// The worker uses a new registry client for each request, so nothing is cached.
+type serdeRequest struct {
+	URL   string      `json:"url"`
+	Topic string      `json:"topic"`
+	Type  format.Type `json:"type"`
+	// Mode is "default" to register the schema, "lookup" to disable auto-registration, and "latest"
+	// to use the subject's latest version.
+	Mode string `json:"mode"`
+	// Schema and References are ignored by libraries that derive the schema from the value.
+	Schema     string      `json:"schema"`
+	References []reference `json:"references,omitempty"`
+	// Descriptors is protoc's FileDescriptorSet, which stands in for generated code.
+	Descriptors []byte          `json:"descriptors,omitempty"`
+	Message     string          `json:"message,omitempty"`
+	Value       json.RawMessage `json:"value,omitempty"`
+	Data        []byte          `json:"data,omitempty"`
+}
+
+// serdeResponse has Data, Value or Error.
+type serdeResponse struct {
+	Data  []byte
+	Value json.RawMessage
+	Error string
+}
+
+func (w *worker) serde(t *testing.T, request serdeRequest) (response serdeResponse, err error) {
+	t.Helper()
+	if w.call(t, request, &response); response.Error != "" {
+		return response, errors.New(response.Error)
+	}
+	return response, nil
+}
