@@ -125,7 +125,7 @@ func openShell(t *testing.T) *shell {
 	brokers, controllers := strconv.Itoa(first/10), strconv.Itoa(first/10+100)
 	s := &shell{
 		toTestPorts: strings.NewReplacer("localhost:1009", "localhost:"+controllers, "localhost:909",
-			"localhost:"+brokers),
+			"localhost:"+brokers, "localhost:8081", "localhost:"+brokers+"3"),
 		toGuidePorts: strings.NewReplacer(controllers, "1009", brokers, "909"),
 	}
 	binary, err := brokerproc.Binary()
