@@ -41,7 +41,8 @@ func roundTrip(t testing.TB, s *Schema, input string) string {
 func TestFormatsAgreeOnDecodedRecord(t *testing.T) {
 	const record = `{"id":9007199254740993,"note":"<é>","at":"2030-01-31T09:30:00Z","tags":{"a":1}}`
 	for typ, text := range map[Type]string{
-		Avro: `{"type":"record","name":"R","fields":[{"name":"id","type":"long"},{"name":"note","type":["null","string"]},
+		Avro: `{"type":"record","name":"R","fields":[{"name":"id","type":"long"},
+			{"name":"note","type":["null","string"]},
 			{"name":"at","type":{"type":"long","logicalType":"timestamp-millis"}},
 			{"name":"tags","type":{"type":"map","values":["int","string"]}}]}`,
 		Protobuf: `syntax = "proto3"; import "google/protobuf/timestamp.proto"; import "confluent/meta.proto";
@@ -126,9 +127,10 @@ func TestCanReadRejectsChangedSchemaType(t *testing.T) {
 
 func TestCanReadComparesReferencesOfEqualTexts(t *testing.T) {
 	for typ, texts := range map[Type][3]string{
-		Avro:     {`"A"`, `{"type":"fixed","name":"A","size":1}`, `{"type":"fixed","name":"A","size":2}`},
-		Protobuf: {`import "A"; message M { optional A a = 1; }`, `message A { optional int32 x = 1; }`, `message A { optional float x = 1; }`},
-		JSON:     {`{"$ref":"A"}`, `{"type":"string"}`, `{"type":"null"}`},
+		Avro: {`"A"`, `{"type":"fixed","name":"A","size":1}`, `{"type":"fixed","name":"A","size":2}`},
+		Protobuf: {`import "A"; message M { optional A a = 1; }`, `message A { optional int32 x = 1; }`,
+			`message A { optional float x = 1; }`},
+		JSON: {`{"$ref":"A"}`, `{"type":"string"}`, `{"type":"null"}`},
 	} {
 		reader := mustParse(t, typ, texts[0], reference(typ, "A", texts[1]))
 		writer := mustParse(t, typ, texts[0], reference(typ, "A", texts[2]))

@@ -71,8 +71,10 @@ func fuzzFormat(t *testing.T, typ Type, text string, data []byte, seed *Schema) 
 
 func FuzzAvro(f *testing.F) {
 	f.Add(avroExample, []byte(`{"s":"","e":"A","next":{"other.E":"A"},"d":"x"}`))
-	f.Add(avroField(`["null",`+avroDecimal+`,`+avroTimestamp+`,{"type":"map","values":"R"}]`), []byte{6, 2, 2, 'k', 2, 2, 1, 0})
-	f.Add(`{"type":"array","items":["float","string",{"type":"fixed","name":"F","size":2}]}`, []byte(`[1.5,"a",{"F":"ab"}]`))
+	f.Add(avroField(`["null",`+avroDecimal+`,`+avroTimestamp+`,{"type":"map","values":"R"}]`),
+		[]byte{6, 2, 2, 'k', 2, 2, 1, 0})
+	f.Add(`{"type":"array","items":["float","string",{"type":"fixed","name":"F","size":2}]}`,
+		[]byte(`[1.5,"a",{"F":"ab"}]`))
 	seed := mustParse(f, Avro, avroExample)
 	f.Fuzz(func(t *testing.T, text string, data []byte) { fuzzFormat(t, Avro, text, data, seed) })
 }

@@ -23,7 +23,8 @@ func TestJSONPrintedForms(t *testing.T) {
 	s := mustParse(t, JSON, `{ "type": "object", "properties": {"b": {"maximum": 1e999999999}, "a": {"const": 1.50}},
 		"title": "\u003cé\u003e" }`)
 	require.Equal(t, `{"type":"object","properties":{"b":{"maximum":1e999999999},"a":{"const":1.5}},"title":"<é>"}`, s.Text())
-	require.Equal(t, `{"properties":{"a":{"const":1.5},"b":{"maximum":1e999999999}},"title":"<é>","type":"object"}`, s.Normalized())
+	require.Equal(t, `{"properties":{"a":{"const":1.5},"b":{"maximum":1e999999999}},"title":"<é>","type":"object"}`,
+		s.Normalized())
 }
 
 func TestJSONInvalidSchemas(t *testing.T) {
@@ -45,7 +46,10 @@ func TestJSONInvalidSchemas(t *testing.T) {
 }
 
 func TestJSONReferencesAreNeverRetrieved(t *testing.T) {
-	server := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { t.Error("schema requested") }))
+	server := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter,
+		*http.Request) {
+		t.Error("schema requested")
+	}))
 	defer server.Close()
 	file := filepath.Join(t.TempDir(), "schema.json")
 	require.NoError(t, os.WriteFile(file, []byte(`{}`), 0o600))
@@ -63,7 +67,8 @@ func TestJSONReferenceNames(t *testing.T) {
 		{"https://other.com/a/order.json", "id.json", "id.json"},
 		{"https://other.com/a/order.json", "../id.json", "https://other.com/id.json"},
 	} {
-		s := mustParse(t, JSON, fmt.Sprintf(`{"$id":%q,"items":{"$ref":%q}}`, c[0], c[1]), reference(JSON, c[2], target))
+		s := mustParse(t, JSON, fmt.Sprintf(`{"$id":%q,"items":{"$ref":%q}}`, c[0], c[1]),
+			reference(JSON, c[2], target))
 		_, err := s.Encode([]byte(`[1,"2"]`), "")
 		assert.ErrorContains(t, err, `field "[1]": expected integer, but got "2"`, c)
 	}
@@ -79,19 +84,22 @@ func TestJSONValidation(t *testing.T) {
 		{draft4 + `,"minimum":1,"exclusiveMinimum":true`, `2`, `1`, `"exclusiveMinimum" is 1`},
 		{`"maxLength":1`, `"😀"`, `"ab"`, `the length is 2`},
 		{`"pattern":"^(?=.*\\d)(?!a)\\w+$"`, `"b1"`, `"a1"`, `does not match the pattern`},
-		{`"items":[{"type":"null"}],"additionalItems":false`, `[null]`, `[null,1]`, `field "[1]": the schema does not allow it`},
+		{`"items":[{"type":"null"}],"additionalItems":false`, `[null]`, `[null,1]`,
+			`field "[1]": the schema does not allow it`},
 		{draft2020 + `,"prefixItems":[true],"items":false`, `[1]`, `[1,2]`, `field "[1]"`},
 		{`"prefixItems":[false],"maxItems":1`, `[1]`, `[1,2]`, `"maxItems"`}, // draft 7 is the default
 		{`"uniqueItems":true`, `[1,"1"]`, `[1,1.0]`, `duplicate`},
 		{`"contains":{"const":1}`, `[0,1]`, `[0]`, `"contains"`},
-		{`"properties":{"next":{"$ref":"#"}},"required":["a"]`, `{"a":1}`, `{"a":1,"next":{}}`, `field "next.a": the field is required`},
+		{`"properties":{"next":{"$ref":"#"}},"required":["a"]`, `{"a":1}`, `{"a":1,"next":{}}`,
+			`field "next.a": the field is required`},
 		{`"patternProperties":{"^x":true},"additionalProperties":false`, `{"x1":1}`, `{"y":1}`, `field "y"`},
 		{`"dependencies":{"a":["b"]}`, `{"b":1}`, `{"a":1}`, `field "b"`},
 		{`"propertyNames":{"maxLength":1}`, `{"a":1}`, `{"ab":1}`, `field "ab"`},
 		{`"oneOf":[{"minimum":1},{"maximum":2}]`, `3`, `2`, `matches 2 alternatives`},
 		{`"not":{"type":"null"}`, `1`, `null`, `"not"`},
 		{`"if":{"minimum":0},"then":{"const":1},"else":{"const":-1}`, `-1`, `2`, `expected one of [1]`},
-		{draft2020 + `,"allOf":[{"properties":{"a":true}}],"unevaluatedProperties":false`, `{"a":1}`, `{"b":1}`, `field "b"`},
+		{draft2020 + `,"allOf":[{"properties":{"a":true}}],"unevaluatedProperties":false`, `{"a":1}`, `{"b":1}`,
+			`field "b"`},
 	} {
 		s := mustParse(t, JSON, "{"+c.keywords+"}")
 		assert.Equal(t, c.valid, roundTrip(t, s, " "+c.valid+"\n"))
@@ -116,7 +124,8 @@ func TestJSONCompatibilityRules(t *testing.T) {
 		propertyA    = `"properties":{"a":{"type":"string"}}`
 		numberA      = `"properties":{"a":{"type":"number"}}`
 		stringOrNull = `[{"type":"string"},{"type":"null"}]`
-		tree         = `"definitions":{"n":{"properties":{"next":{"$ref":"#/definitions/n"},"v":{"type":"%s"}}}},"$ref":"#/definitions/n"`
+		tree         = `"$defs":{"n":{"properties":{"next":{"$ref":"#/$defs/n"},"v":{"type":"%s"}}}},
+			"$ref":"#/$defs/n"`
 	)
 	cases := []compatCase{
 		{``, str, nil}, {num, `"type":"integer"`, nil}, {`"title":"new",` + str, str, nil},
@@ -160,8 +169,10 @@ func TestJSONCompatibilityRules(t *testing.T) {
 			rules("PROPERTY_REMOVED_FROM_CLOSED_CONTENT_MODEL a"),
 		},
 		{
-			draft2020 + `,"unevaluatedProperties":false,"allOf":[{` + propertyA + `},{"properties":{"b":{"type":"null"}}}]`,
-			draft2020 + `,"unevaluatedProperties":false,"allOf":[{` + propertyA + `},{"properties":{"b":{"type":"null"}}}],"title":""`,
+			draft2020 + `,"unevaluatedProperties":false,"allOf":[{` + propertyA +
+				`},{"properties":{"b":{"type":"null"}}}]`,
+			draft2020 + `,"unevaluatedProperties":false,"allOf":[{` + propertyA +
+				`},{"properties":{"b":{"type":"null"}}}],"title":""`,
 			nil,
 		},
 		{
@@ -177,13 +188,15 @@ func TestJSONCompatibilityRules(t *testing.T) {
 			`"items":[],"additionalItems":false`, `"items":[true],"additionalItems":false`,
 			rules("ITEM_REMOVED_FROM_CLOSED_CONTENT_MODEL [0]"),
 		},
-		{`"uniqueItems":true`, ``, rules("UNIQUE_ITEMS_ADDED")}, {`"contains":{` + str + `}`, ``, rules("CONTAINS_ADDED")},
+		{`"uniqueItems":true`, ``, rules("UNIQUE_ITEMS_ADDED")},
+		{`"contains":{` + str + `}`, ``, rules("CONTAINS_ADDED")},
 
 		{`"type":["string","null"]`, str, nil}, {`"oneOf":` + stringOrNull, `"type":["null","string"]`, nil},
 		{`"anyOf":` + stringOrNull, `"oneOf":` + stringOrNull, nil},
 		{str, `"oneOf":` + stringOrNull, rules("TYPE_CHANGED")},
 		{`"oneOf":` + stringOrNull, num, rules("SUM_TYPE_NARROWED")},
-		{`"oneOf":[{"minimum":1},{"maximum":2}]`, `"anyOf":[{"minimum":1},{"maximum":2}]`, rules("COMBINED_TYPE_CHANGED")},
+		{`"oneOf":[{"minimum":1},{"maximum":2}]`, `"anyOf":[{"minimum":1},{"maximum":2}]`,
+			rules("COMBINED_TYPE_CHANGED")},
 		{`"type":["null","object"],` + numberA, `"type":["object","null"],` + propertyA, rules("TYPE_CHANGED a")},
 		{`"allOf":[{"minimum":1}]`, `"allOf":[{"maximum":2},{"minimum":1}]`, nil},
 		{`"allOf":[{"minimum":1},{"maximum":2}]`, `"allOf":[{"minimum":1}]`, rules("MAXIMUM_ADDED")},

@@ -68,7 +68,8 @@ func diamonds(typ Type, n int, text func(level int) string) []Reference {
 	for level := n; level > 0; level-- {
 		body := text(level)
 		next = []Reference{
-			reference(typ, fmt.Sprint("a", level), body, next...), reference(typ, fmt.Sprint("b", level), body, next...),
+			reference(typ, fmt.Sprint("a", level), body, next...),
+			reference(typ, fmt.Sprint("b", level), body, next...),
 		}
 	}
 	return next
@@ -78,7 +79,8 @@ func TestParseRejectsHostileSchemas(t *testing.T) {
 	testtier.NoRace(t)
 	deepDescriptor := &descriptorpb.DescriptorProto{Name: new("M")}
 	for range 5000 {
-		deepDescriptor = &descriptorpb.DescriptorProto{Name: new("M"), NestedType: []*descriptorpb.DescriptorProto{deepDescriptor}}
+		deepDescriptor = &descriptorpb.DescriptorProto{Name: new("M"),
+			NestedType: []*descriptorpb.DescriptorProto{deepDescriptor}}
 	}
 	chain := &Source{Text: `"int"`}
 	for range 100_000 {
@@ -90,33 +92,45 @@ func TestParseRejectsHostileSchemas(t *testing.T) {
 		"reference chain": chain,
 		"avro depth":      {Text: nested(500_000, "[", "", "]")},
 		"avro values":     {Text: `{"type":"int","x":[` + strings.Repeat("0,", 400_000) + `0]}`},
-		"avro forward chain": {Text: "[" + sequence(5000, `{"type":"record","name":"R%[1]d","fields":[{"name":"f","type":"R%[2]d"}]}`, ",") +
+		"avro forward chain": {Text: "[" +
+			sequence(5000, `{"type":"record","name":"R%[1]d","fields":[{"name":"f","type":"R%[2]d"}]}`, ",") +
 			`,{"type":"fixed","name":"R5000","size":1}]`},
-		"avro long namespace":       {Text: `{"type":"fixed","size":1,"name":"` + long + `.F","aliases":[` + sequence(50_000, `"a%[1]d"`, ",") + `]}`},
-		"json depth":                {Type: JSON, Text: nested(100_000, `{"not":`, "{}", "}")},
-		"json long number":          {Type: JSON, Text: `{"multipleOf":` + strings.Repeat("7", 1_000_000) + `}`},
-		"json growing id":           {Type: JSON, Text: nested(500, `{"$id":"`+long+`/","not":`, "{}", "}")},
-		"json long pattern":         {Type: JSON, Text: `{"pattern":"` + nested(300_000, "(", "", ")") + `"}`},
-		"json unicode classes":      {Type: JSON, Text: `{"anyOf":[` + sequence(100, `{"pattern":"%[1]d`+strings.Repeat(`\\pL`, 2000)+`"}`, ",") + `]}`},
-		"json case folding":         {Type: JSON, Text: `{"pattern":"(?i)` + strings.Repeat(`[B-\\x{1e942}]`, 1000) + `"}`},
-		"proto depth":               {Type: Protobuf, Text: nested(50_000, "message M{", "", "}")},
-		"proto literal depth":       {Type: Protobuf, Text: "option (a)={" + nested(200_000, "a<", "", ">") + "};"},
-		"proto depth after strings": {Type: Protobuf, Text: `option (a)="\"" '"' /*"*/ // "` + "\n;" + nested(50_000, "message M{", "", "}")},
-		"proto option name":         {Type: Protobuf, Text: "option (a)" + strings.Repeat(" . a", 200_000) + "=1;"},
-		"proto tokens":              {Type: Protobuf, Text: strings.Repeat(";", 1_000_000)},
-		"proto long names":          {Type: Protobuf, Text: nested(20, "message "+long+"{", sequence(2000, "optional int32 f%[1]d=%[2]d;", ""), "}")},
-		"proto wide message":        {Type: Protobuf, Text: "message M{" + sequence(18_000, "optional int32 f%[1]d=%[2]d;", "") + "}"},
-		"proto range options":       {Type: Protobuf, Text: "message M{extensions " + sequence(5000, "%[2]d", ",") + `[(a)={a:"` + strings.Repeat(long, 500) + `"}];}`},
-		"proto public diamonds": {Type: Protobuf, Text: `import "a1"; message M { optional Missing m = 1; }`, References: diamonds(Protobuf, 60, func(level int) string {
-			if level == 60 {
-				return "// empty"
-			}
-			return fmt.Sprintf(`import public "a%d"; import public "b%[1]d";`, level+1)
-		})},
-		"proto warnings":         {Type: Protobuf, Text: sequence(2000, "message M%[1]d{optional M0 a_b=1;optional M0 aB=2;}", "") + strings.Repeat(" ", 900_000)},
-		"proto extension ranges": {Type: Protobuf, Text: "message M{extensions " + sequence(3000, "%[2]d", ",") + ";} extend M{" + sequence(3000, "optional M f%[1]d=%[2]d;", "") + "}"},
-		"descriptor depth":       {Type: Protobuf, Text: serialize(t, &descriptorpb.FileDescriptorProto{MessageType: []*descriptorpb.DescriptorProto{deepDescriptor}})},
-		"descriptor width":       {Type: Protobuf, Text: strings.Repeat("IgAiACIA", 130_000)},
+		"avro long namespace": {Text: `{"type":"fixed","size":1,"name":"` + long + `.F","aliases":[` +
+			sequence(50_000, `"a%[1]d"`, ",") + `]}`},
+		"json depth":        {Type: JSON, Text: nested(100_000, `{"not":`, "{}", "}")},
+		"json long number":  {Type: JSON, Text: `{"multipleOf":` + strings.Repeat("7", 1_000_000) + `}`},
+		"json growing id":   {Type: JSON, Text: nested(500, `{"$id":"`+long+`/","not":`, "{}", "}")},
+		"json long pattern": {Type: JSON, Text: `{"pattern":"` + nested(300_000, "(", "", ")") + `"}`},
+		"json unicode classes": {Type: JSON,
+			Text: `{"anyOf":[` + sequence(100, `{"pattern":"%[1]d`+strings.Repeat(`\\pL`, 2000)+`"}`, ",") + `]}`},
+		"json case folding": {Type: JSON,
+			Text: `{"pattern":"(?i)` + strings.Repeat(`[B-\\x{1e942}]`, 1000) + `"}`},
+		"proto depth":         {Type: Protobuf, Text: nested(50_000, "message M{", "", "}")},
+		"proto literal depth": {Type: Protobuf, Text: "option (a)={" + nested(200_000, "a<", "", ">") + "};"},
+		"proto depth after strings": {Type: Protobuf,
+			Text: `option (a)="\"" '"' /*"*/ // "` + "\n;" + nested(50_000, "message M{", "", "}")},
+		"proto option name": {Type: Protobuf, Text: "option (a)" + strings.Repeat(" . a", 200_000) + "=1;"},
+		"proto tokens":      {Type: Protobuf, Text: strings.Repeat(";", 1_000_000)},
+		"proto long names": {Type: Protobuf,
+			Text: nested(20, "message "+long+"{", sequence(2000, "optional int32 f%[1]d=%[2]d;", ""), "}")},
+		"proto wide message": {Type: Protobuf,
+			Text: "message M{" + sequence(18_000, "optional int32 f%[1]d=%[2]d;", "") + "}"},
+		"proto range options": {Type: Protobuf, Text: "message M{extensions " + sequence(5000, "%[2]d", ",") +
+			`[(a)={a:"` + strings.Repeat(long, 500) + `"}];}`},
+		"proto public diamonds": {Type: Protobuf, Text: `import "a1"; message M { optional Missing m = 1; }`,
+			References: diamonds(Protobuf, 60, func(level int) string {
+				if level == 60 {
+					return "// empty"
+				}
+				return fmt.Sprintf(`import public "a%d"; import public "b%[1]d";`, level+1)
+			})},
+		"proto warnings": {Type: Protobuf, Text: sequence(2000,
+			"message M%[1]d{optional M0 a_b=1;optional M0 aB=2;}", "") + strings.Repeat(" ", 900_000)},
+		"proto extension ranges": {Type: Protobuf, Text: "message M{extensions " + sequence(3000, "%[2]d", ",") +
+			";} extend M{" + sequence(3000, "optional M f%[1]d=%[2]d;", "") + "}"},
+		"descriptor depth": {Type: Protobuf, Text: serialize(t,
+			&descriptorpb.FileDescriptorProto{MessageType: []*descriptorpb.DescriptorProto{deepDescriptor}})},
+		"descriptor width": {Type: Protobuf, Text: strings.Repeat("IgAiACIA", 130_000)},
 	} {
 		var err error
 		bytes := allocated(func() { _, err = Parse(src) })
@@ -131,12 +145,13 @@ func TestEstimatesCoverMemoryOfLargeSchemas(t *testing.T) {
 	testtier.Slow(t)
 	testtier.NoRace(t)
 	for name, src := range map[string]*Source{
-		"small avro":     {Text: avroExample},
-		"small proto":    {Type: Protobuf, Text: protoExamples[0]},
-		"small json":     {Type: JSON, Text: `{"type":"string"}`},
-		"avro fields":    {Text: avroRecord(sequence(3000, `{"name":"f%[1]d","type":["null","int"]}`, ","))},
-		"avro symbols":   {Text: `{"type":"enum","name":"E","symbols":[` + sequence(10_000, `"S%[1]d"`, ",") + `]}`},
-		"json types":     {Type: JSON, Text: `{"anyOf":[` + sequence(3000, `{"type":["null","string"],"maxLength":%[1]d}`, ",") + `]}`},
+		"small avro":   {Text: avroExample},
+		"small proto":  {Type: Protobuf, Text: protoExamples[0]},
+		"small json":   {Type: JSON, Text: `{"type":"string"}`},
+		"avro fields":  {Text: avroRecord(sequence(3000, `{"name":"f%[1]d","type":["null","int"]}`, ","))},
+		"avro symbols": {Text: `{"type":"enum","name":"E","symbols":[` + sequence(10_000, `"S%[1]d"`, ",") + `]}`},
+		"json types": {Type: JSON, Text: `{"anyOf":[` +
+			sequence(3000, `{"type":["null","string"],"maxLength":%[1]d}`, ",") + `]}`},
 		"json booleans":  {Type: JSON, Text: `{"anyOf":[` + strings.Repeat("{},", 10_000) + `{}]}`},
 		"proto fields":   {Type: Protobuf, Text: "message M{" + sequence(3000, "optional M f%[1]d=%[2]d;", "") + "}"},
 		"proto maps":     {Type: Protobuf, Text: "message M{" + sequence(1000, "map<int32,M>f%[1]d=%[2]d;", "") + "}"},
@@ -155,7 +170,8 @@ func TestEstimatesCoverMemoryOfLargeSchemas(t *testing.T) {
 		runtime.GC()
 		runtime.ReadMemStats(&after)
 		retained := int64(after.HeapAlloc) - int64(before.HeapAlloc)
-		t.Logf("%s: %d bytes; peak %d of %d, retained %d of %d", name, len(src.Text), bytes, ParseCost(src), retained, s.MemoryBytes())
+		t.Logf("%s: %d bytes; peak %d of %d, retained %d of %d", name, len(src.Text), bytes, ParseCost(src), retained,
+			s.MemoryBytes())
 		assert.LessOrEqual(t, bytes, ParseCost(src), name)
 		assert.LessOrEqual(t, retained, s.MemoryBytes(), name)
 	}
@@ -175,13 +191,16 @@ func avroDiamond(levels int, leaf, attributes string) string {
 // jsonDiamond returns a schema in which 2^levels paths lead to the leaf schema.
 func jsonDiamond(levels int, combinator, leaf string) string {
 	level := `"d%[1]d":{"` + combinator + `":[{"$ref":"#/definitions/d%[2]d"},{"$ref":"#/definitions/d%[2]d"}]}`
-	return fmt.Sprintf(`{"$ref":"#/definitions/d0","definitions":{%s,"d%d":%s}}`, sequence(levels, level, ","), levels, leaf)
+	return fmt.Sprintf(`{"$ref":"#/definitions/d0","definitions":{%s,"d%d":%s}}`, sequence(levels, level, ","),
+		levels, leaf)
 }
 
 func TestCanReadHandlesSharedTypesInPolynomialTime(t *testing.T) {
-	checkCompat(t, Avro, func(leaf string) string { return avroDiamond(100, leaf, "") }, []compatCase{{`"long"`, `"int"`, nil}})
+	checkCompat(t, Avro, func(leaf string) string { return avroDiamond(100, leaf, "") },
+		[]compatCase{{`"long"`, `"int"`, nil}})
 	for _, combinator := range []string{"allOf", "anyOf", "oneOf"} {
-		wide, narrow := mustParse(t, JSON, jsonDiamond(30, combinator, `{"type":"number"}`)), mustParse(t, JSON, jsonDiamond(30, combinator, `{"type":"integer"}`))
+		wide, narrow := mustParse(t, JSON, jsonDiamond(30, combinator, `{"type":"number"}`)),
+			mustParse(t, JSON, jsonDiamond(30, combinator, `{"type":"integer"}`))
 		require.Empty(t, CanRead(wide, narrow))
 		found := CanRead(narrow, wide)
 		require.NotEmpty(t, found)
@@ -193,7 +212,8 @@ func TestCanReadHandlesSharedTypesInPolynomialTime(t *testing.T) {
 		}
 		return fmt.Sprintf(`{"properties":{"a":{"$ref":"a%d"},"b":{"$ref":"b%[1]d"}}}`, level+1)
 	})
-	require.Empty(t, CanRead(mustParse(t, JSON, `{"$ref":"a1"}`, refs...), mustParse(t, JSON, `{"$ref":"b1"}`, refs...)))
+	require.Empty(t, CanRead(mustParse(t, JSON, `{"$ref":"a1"}`, refs...),
+		mustParse(t, JSON, `{"$ref":"b1"}`, refs...)))
 }
 
 func TestCanReadGivesUpOnHostilePairs(t *testing.T) {
@@ -206,7 +226,8 @@ func TestCanReadGivesUpOnHostilePairs(t *testing.T) {
 		typ            Type
 		reader, writer string
 	}{
-		"oneOf product":  {JSON, `{"oneOf":[` + sequence(5000, `{"const":%[1]d}`, ",") + `]}`, `{"oneOf":[` + sequence(5000, `{"const":-%[2]d}`, ",") + `]}`},
+		"oneOf product": {JSON, `{"oneOf":[` + sequence(5000, `{"const":%[1]d}`, ",") + `]}`,
+			`{"oneOf":[` + sequence(5000, `{"const":-%[2]d}`, ",") + `]}`},
 		"coprime cycles": {JSON, cycle(1009), cycle(1013)},
 		"avro unions": {
 			Avro, "[" + sequence(3000, `{"type":"fixed","name":"a%[1]d.F","size":1}`, ",") + "]",
@@ -239,19 +260,23 @@ func TestDecodeRejectsExpandingRecords(t *testing.T) {
 		schema  string
 		payload []byte
 	}{
-		"2^60 nulls":       {Avro, nulls, binary.AppendVarint(nil, 1<<60)},
-		"2^63 nulls":       {Avro, nulls, append(binary.AppendVarint(nil, -1<<63), 0)},
-		"arrays of nulls":  {Avro, `{"type":"array","items":` + nulls + `}`, append(binary.AppendVarint(nil, 100_000), bytes.Repeat([]byte{0x80, 0x40, 0}, 100_000)...)},
-		"empty records":    {Avro, `{"type":"array","items":` + avroRecord("") + `}`, binary.AppendVarint(nil, 1<<60)},
-		"diamond":          {Avro, avroDiamond(60, `"null"`, ""), nil},
-		"endless record":   {Avro, avroField(`"R"`), nil},
-		"deep list":        {Avro, avroField(`["null","R"]`), bytes.Repeat([]byte{2}, 1_000_000)},
-		"long symbols":     {Avro, `{"type":"array","items":{"type":"enum","name":"E","symbols":["` + long + `"]}}`, append(binary.AppendVarint(nil, 500_000), make([]byte, 500_001)...)},
-		"deep json":        {JSON, `{}`, []byte(nested(1_000_000, "[", "", "]"))},
-		"deep message":     {Protobuf, `message M { optional M m = 1; }`, append([]byte{0}, deepMessage...)},
-		"deep any":         {Protobuf, anyHolder, append([]byte{0}, wrap(1, deepAny)...)},
-		"zero values":      {Protobuf, `syntax = "proto3"; message M { repeated M m = 1;` + sequence(1000, "int32 f%[1]d = 1%[1]d;", "") + `}`, append([]byte{0}, bytes.Repeat([]byte{10, 0}, 500_000)...)},
-		"long enum values": {Protobuf, `syntax = "proto3"; enum E { ` + long + ` = 0; } message M { repeated E e = 1; }`, append([]byte{0}, wrap(1, make([]byte, 500_000))...)},
+		"2^60 nulls": {Avro, nulls, binary.AppendVarint(nil, 1<<60)},
+		"2^63 nulls": {Avro, nulls, append(binary.AppendVarint(nil, -1<<63), 0)},
+		"arrays of nulls": {Avro, `{"type":"array","items":` + nulls + `}`,
+			append(binary.AppendVarint(nil, 100_000), bytes.Repeat([]byte{0x80, 0x40, 0}, 100_000)...)},
+		"empty records":  {Avro, `{"type":"array","items":` + avroRecord("") + `}`, binary.AppendVarint(nil, 1<<60)},
+		"diamond":        {Avro, avroDiamond(60, `"null"`, ""), nil},
+		"endless record": {Avro, avroField(`"R"`), nil},
+		"deep list":      {Avro, avroField(`["null","R"]`), bytes.Repeat([]byte{2}, 1_000_000)},
+		"long symbols": {Avro, `{"type":"array","items":{"type":"enum","name":"E","symbols":["` + long + `"]}}`,
+			append(binary.AppendVarint(nil, 500_000), make([]byte, 500_001)...)},
+		"deep json":    {JSON, `{}`, []byte(nested(1_000_000, "[", "", "]"))},
+		"deep message": {Protobuf, `message M { optional M m = 1; }`, append([]byte{0}, deepMessage...)},
+		"deep any":     {Protobuf, anyHolder, append([]byte{0}, wrap(1, deepAny)...)},
+		"zero values": {Protobuf, `syntax = "proto3"; message M { repeated M m = 1;` + sequence(1000,
+			"int32 f%[1]d = 1%[1]d;", "") + `}`, append([]byte{0}, bytes.Repeat([]byte{10, 0}, 500_000)...)},
+		"long enum values": {Protobuf, `syntax = "proto3"; enum E { ` + long +
+			` = 0; } message M { repeated E e = 1; }`, append([]byte{0}, wrap(1, make([]byte, 500_000))...)},
 	} {
 		s := mustParse(t, c.typ, c.schema)
 		var err error
@@ -261,7 +286,8 @@ func TestDecodeRejectsExpandingRecords(t *testing.T) {
 	// Each level hides its value from the size check under an unknown type, and then replaces the type.
 	var merged []byte
 	for range 1000 {
-		merged = append(wrap(1, append(wrap(1, []byte("/Unknown")), wrap(2, merged)...)), wrap(1, wrap(1, []byte("/M")))...)
+		merged = append(wrap(1, append(wrap(1, []byte("/Unknown")), wrap(2, merged)...)),
+			wrap(1, wrap(1, []byte("/M")))...)
 	}
 	_, err := mustParse(t, Protobuf, anyHolder).Decode(append([]byte{0}, merged...), decodeLimit)
 	assert.ErrorContains(t, err, "must not repeat a singular message field")
@@ -308,14 +334,15 @@ func TestEncodeRejectsExplodingWork(t *testing.T) {
 		"nested unions":     {Avro, twins, nested(60, `{"f":`, "1", "}")},
 		"nested defaults":   {Avro, avroDiamond(60, `{"type":"map","values":"int"}`, `,"default":{}`), `{}`},
 		"recursive default": {Avro, avroField(`"R","default":{}`), `{}`},
-		"huge fixed":        {Avro, `{"type":"fixed","name":"F","size":2000000000,"logicalType":"decimal","precision":1}`, `1`},
-		"oneOf diamond":     {JSON, jsonDiamond(60, "oneOf", `{}`), `1`},
-		"negated cycle":     {JSON, `{"not":{"$ref":"#"}}`, `1`},
-		"backtracking":      {JSON, `{"pattern":"^(?=a)(a+)+$"}`, `"` + strings.Repeat("a", 100) + `!"`},
-		"empty iterations":  {JSON, `{"pattern":"(?=a)(){2000000000}"}`, `"a"`},
-		"large program":     {JSON, `{"pattern":"` + strings.Repeat(`a{1000}`, 2000) + `"}`, `"a"`},
-		"deep message":      {Protobuf, `message M { optional M m = 1; }`, nested(500, `{"m":`, "{}", "}")},
-		"deep input":        {JSON, `{}`, nested(1_000_000, "[", "", "]")},
+		"huge fixed": {Avro,
+			`{"type":"fixed","name":"F","size":2000000000,"logicalType":"decimal","precision":1}`, `1`},
+		"oneOf diamond":    {JSON, jsonDiamond(60, "oneOf", `{}`), `1`},
+		"negated cycle":    {JSON, `{"not":{"$ref":"#"}}`, `1`},
+		"backtracking":     {JSON, `{"pattern":"^(?=a)(a+)+$"}`, `"` + strings.Repeat("a", 100) + `!"`},
+		"empty iterations": {JSON, `{"pattern":"(?=a)(){2000000000}"}`, `"a"`},
+		"large program":    {JSON, `{"pattern":"` + strings.Repeat(`a{1000}`, 2000) + `"}`, `"a"`},
+		"deep message":     {Protobuf, `message M { optional M m = 1; }`, nested(500, `{"m":`, "{}", "}")},
+		"deep input":       {JSON, `{}`, nested(1_000_000, "[", "", "]")},
 	} {
 		s := mustParse(t, c.typ, c.schema)
 		var err error

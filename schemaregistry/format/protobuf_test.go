@@ -26,7 +26,7 @@ import public "confluent/meta.proto";
 
 option java_multiple_files = true;
 option java_package = "com.\"shop\"\n";
-option (confluent.file_meta) = { doc: "é", params: [{ key: "a", value: "1" }, { key: "b", value: "2" }], tags: ["x", "y"] };
+option (confluent.file_meta) = { doc: "é", params: [{ key: "a", value: "1" }, { key: "b", value: "2" }] };
 
 message Empty {}
 message Order {
@@ -39,7 +39,7 @@ message Order {
   message First {}
   map<string, Order.First> by_name = 9;
   optional int64 id = 1 [json_name = "ID", jstype = JS_STRING];
-  repeated google.type.Money prices = 2 [(confluent.field_meta) = { tags: ["PII"] }];
+  repeated google.type.Money prices = 2 [(confluent.field_meta) = { tags: ["PII", "x"] }];
 
   oneof payment {
     string card = 4;
@@ -194,21 +194,24 @@ func TestProtobufKeepsUndeclaredOptions(t *testing.T) {
 }
 
 func TestProtobufBuiltInImportsCompile(t *testing.T) {
-	require.NoError(t, fs.WalkDir(os.DirFS("internal/protobuf/include"), ".", func(path string, _ fs.DirEntry, err error) error {
-		if strings.HasSuffix(path, ".proto") {
-			mustParse(t, Protobuf, `import "`+path+`";`)
-		}
-		return err
-	}))
+	require.NoError(t, fs.WalkDir(os.DirFS("internal/protobuf/include"), ".",
+		func(path string, _ fs.DirEntry, err error) error {
+			if strings.HasSuffix(path, ".proto") {
+				mustParse(t, Protobuf, `import "`+path+`";`)
+			}
+			return err
+		}))
 }
 
 func TestProtobufReferencesInBothForms(t *testing.T) {
 	_, id := descriptorOf(t, mustParse(t, Protobuf, `syntax = "proto3"; package a; message Id { int32 n = 1; }`))
-	user := reference(Protobuf, "user.proto", `syntax = "proto3"; import public "id.proto";`, reference(Protobuf, "id.proto", id))
+	user := reference(Protobuf, "user.proto", `syntax = "proto3"; import public "id.proto";`,
+		reference(Protobuf, "id.proto", id))
 	s := mustParse(t, Protobuf, `syntax = "proto3"; import "user.proto"; message M { a.Id id = 1; }`, user)
 	require.Equal(t, `{"id":{"n":1}}`, roundTrip(t, s, `{"id":{"n":1}}`))
 
-	_, err := Parse(&Source{Type: Protobuf, Text: `import "a";`, References: []Reference{reference(Protobuf, "a", `import "a";`)}})
+	_, err := Parse(&Source{Type: Protobuf, Text: `import "a";`,
+		References: []Reference{reference(Protobuf, "a", `import "a";`)}})
 	require.ErrorContains(t, err, `"a" imports itself`)
 }
 
@@ -276,11 +279,13 @@ func TestProtobufCompatibilityRules(t *testing.T) {
 		{`oneof renamed { int32 a = 1; int32 b = 2; }`, `oneof o { int32 a = 1; int32 b = 2; }`, nil},
 		{`oneof o { int32 a = 1; }`, `oneof o { int32 a = 1; int32 b = 2; }`, rules("ONEOF_FIELD_REMOVED M.b")},
 		{`oneof o { int32 a = 1; int32 b = 2; }`, a + b, rules("MULTIPLE_FIELDS_MOVED_TO_ONEOF M.o")},
-		{`oneof o { int32 a = 1; int32 b = 2; }`, `oneof o { int32 a = 1; }` + b, rules("FIELD_MOVED_TO_EXISTING_ONEOF M.b")},
+		{`oneof o { int32 a = 1; int32 b = 2; }`, `oneof o { int32 a = 1; }` + b,
+			rules("FIELD_MOVED_TO_EXISTING_ONEOF M.b")},
 	})
-	checkCompat(t, Protobuf, func(body string) string { return `syntax = "proto3"; message M {` + body + `}` }, []compatCase{
-		{`int32 a = 1;`, a + b, nil}, {a, `int32 a = 1;`, nil},
-	})
+	checkCompat(t, Protobuf, func(body string) string { return `syntax = "proto3"; message M {` + body + `}` },
+		[]compatCase{
+			{`int32 a = 1;`, a + b, nil}, {a, `int32 a = 1;`, nil},
+		})
 }
 
 const protoRecords = `syntax = "proto3"; package p;
@@ -307,8 +312,10 @@ func TestProtobufValues(t *testing.T) {
 		{"B", `{"counts":{"a":-1},"items":[{}]}`, "02020a050a016110011200", `{"counts":{"a":-1},"items":[{"s":""}]}`},
 		{"B", `{"price":-1.50,"boxed":1}`, "020222060a02ff6a18022a020801", empty + `"price":-1.50,"boxed":1}`},
 		{"B", `{"raw":"AQI="}`, "020232020102", empty + `"raw":"AQI="}`},
-		{"B", `{"any":{"@type":"t/p.B.C","s":"x"}}`, "02021a0e0a07742f702e422e4312030a0178", empty + `"any":{"@type":"t/p.B.C","s":"x"}}`},
-		{"B", `{"any":{"@type":"t/Z","value":"/w=="}}`, "02021a080a03742f5a1201ff", empty + `"any":{"@type":"t/Z","value":"/w=="}}`},
+		{"B", `{"any":{"@type":"t/p.B.C","s":"x"}}`, "02021a0e0a07742f702e422e4312030a0178",
+			empty + `"any":{"@type":"t/p.B.C","s":"x"}}`},
+		{"B", `{"any":{"@type":"t/Z","value":"/w=="}}`, "02021a080a03742f5a1201ff",
+			empty + `"any":{"@type":"t/Z","value":"/w=="}}`},
 	} {
 		payload, err := s.Encode([]byte(c.input), c.message)
 		require.NoError(t, err, c.input)

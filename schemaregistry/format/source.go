@@ -133,7 +133,8 @@ func estimateMemory(typ Type, files []base.File) int64 {
 		case count(";")+count("{") == 0: // a descriptor
 			structure += 128<<10 + 160*int64(len(file.Text))
 		default:
-			structure += 8<<10 + 1000*(count("{")+count(";")+count("(")) + 3500*count("<") + 32<<10*min(count("import"), 20)
+			structure += 8<<10 + 1000*(count("{")+count(";")+count("(")) + 3500*count("<") +
+				32<<10*min(count("import"), 20)
 		}
 	}
 	return 8*bytes + min(structure, 500*base.MaxTokens)

@@ -23,7 +23,7 @@ var avroPairs = flag.Int("avro.pairs", 3000, "number of generated pairs of Avro 
 type javaVerdict struct {
 	Reader, ReaderError string
 	Writer, WriterError string
-	Compatible          bool
+	Compatible          *bool // nil if Java throws an exception for ambiguous aliases
 	Binary              []byte
 	JSON                string
 }
@@ -111,7 +111,8 @@ func (g *avroGenerator) generate(id uint64, depth int, inUnion bool) string {
 		header += `,"fields":[` + strings.Join(fields, ",") + "]"
 	default:
 		return pick(`"null"`, `"boolean"`, `"int"`, `"long"`, `"float"`, `"double"`, `"bytes"`, `"string"`,
-			`{"type":"string"}`, `{"type":"int","logicalType":"date"}`, `{"logicalType":"timestamp-micros","type":"long"}`)
+			`{"type":"string"}`, `{"type":"int","logicalType":"date"}`,
+			`{"logicalType":"timestamp-micros","type":"long"}`)
 	}
 	if full := `"` + namespace + "." + name + `"`; !slices.Contains(g.names, full) {
 		g.names = append(g.names, full)
@@ -138,7 +139,12 @@ func TestGeneratedAvroPairsMatchJava(t *testing.T) {
 			continue
 		}
 		found := format.CanRead(reader, writer)
-		require.Equal(t, verdict.Compatible, len(found) == 0, "reader %s\nwriter %s\n%v", readerText, writerText, found)
+		if verdict.Compatible == nil {
+			outcomes["no verdict"]++
+		} else {
+			require.Equal(t, *verdict.Compatible, len(found) == 0,
+				"reader %s\nwriter %s\n%v", readerText, writerText, found)
+		}
 		if len(found) > 0 {
 			outcomes[found[0].Rule]++
 		} else if reader.Key() != writer.Key() {
@@ -149,6 +155,7 @@ func TestGeneratedAvroPairsMatchJava(t *testing.T) {
 		}
 	}
 	t.Log(outcomes)
+	assert.Less(t, outcomes["no verdict"], *avroPairs/5)
 	for _, outcome := range []string{
 		"invalid", "compatible", "TYPE_MISMATCH", "NAME_MISMATCH", "FIXED_SIZE_MISMATCH", "MISSING_ENUM_SYMBOLS",
 		"MISSING_UNION_BRANCH", "READER_FIELD_MISSING_DEFAULT_VALUE", "AMBIGUOUS_FIELD_ALIAS",
@@ -184,21 +191,29 @@ func TestUnusualAvroSchemasMatchJava(t *testing.T) {
 	}
 	for _, text := range []string{
 		`[]`, `"int" 1`, "/* c */ [\"int\" // d\n]", `{"type":{"type":"int"}}`, `{"type":["int"]}`, `{"type":"union"}`,
-		`{"type":"int","doc":"d","name":"n","size":1,"type":"long"}`, `{"type":"array","items":"int","default":[],"doc":"d","name":"n"}`,
+		`{"type":"int","doc":"d","name":"n","size":1,"type":"long"}`,
+		`{"type":"array","items":"int","default":[],"doc":"d","name":"n"}`,
 		`{"type":"error","name":"E","fields":[],"size":1,"default":1}`, `{"type":"record","name":"é","fields":[]}`,
 		`{"type":"record","name":"a-b.R","fields":[]}`, `{"type":"record","name":"R","namespace":"a..b","fields":[]}`,
-		`{"type":"record","name":"R","namespace":"1a","fields":[]}`, `{"type":"record","name":"R","namespace":null,"doc":1,"fields":[]}`,
+		`{"type":"record","name":"R","namespace":"1a","fields":[]}`,
+		`{"type":"record","name":"R","namespace":null,"doc":1,"fields":[]}`,
 		`{"type":"record","name":".R","namespace":"a","fields":[]}`, `{"type":"record","name":"a.int","fields":[]}`,
 		`{"type":"record","name":"record","fields":[]}`, `{"type":"record","name":"map","fields":[]}`,
-		`{"type":"record","name":"R","aliases":["a-b",".c","R"],"namespace":"n","fields":[]}`, `{"type":"record","name":"R","aliases":"a","fields":[]}`,
-		`{"type":"enum","name":"E","symbols":[]}`, `{"type":"enum","name":"E","symbols":["a b"]}`, `{"type":"enum","name":"E","symbols":["A"],"default":null}`,
-		`{"type":"fixed","name":"F","size":0}`, `{"type":"fixed","name":"F","size":"1"}`, `{"type":"fixed","name":"F","size":1.0}`,
+		`{"type":"record","name":"R","aliases":["a-b",".c","R"],"namespace":"n","fields":[]}`,
+		`{"type":"record","name":"R","aliases":"a","fields":[]}`,
+		`{"type":"enum","name":"E","symbols":[]}`, `{"type":"enum","name":"E","symbols":["a b"]}`,
+		`{"type":"enum","name":"E","symbols":["A"],"default":null}`,
+		`{"type":"fixed","name":"F","size":0}`, `{"type":"fixed","name":"F","size":"1"}`,
+		`{"type":"fixed","name":"F","size":1.0}`,
 		`{"type":"fixed","name":"F","size":2147483639}`, `{"type":"fixed","name":"F","size":2147483640}`,
 		`{"type":"bytes","logicalType":"decimal","precision":1,"scale":5}`, `{"type":"string","logicalType":1}`,
 		`{"type":"string","avro.java.string":"String","x":[1e-7,12345678.9,-0.0,100000000000000000000,"\u001f\u2028"]}`,
-		`["int",{"type":"int","logicalType":"date"}]`, `[{"type":"array","items":"int"},{"type":"array","items":"long"}]`,
-		field(`"type":"int","default":"x"`), field(`"type":"double","default":"NaN"`), field(`"type":"float","default":"1.50"`),
-		field(`"type":"int","order":"IGNORE","aliases":["a.b","a.b",".c"],"logicalType":"date"`), field(`"type":"array","items":"int"`),
+		`["int",{"type":"int","logicalType":"date"}]`,
+		`[{"type":"array","items":"int"},{"type":"array","items":"long"}]`,
+		field(`"type":"int","default":"x"`), field(`"type":"double","default":"NaN"`),
+		field(`"type":"float","default":"1.50"`),
+		field(`"type":"int","order":"IGNORE","aliases":["a.b","a.b",".c"],"logicalType":"date"`),
+		field(`"type":"array","items":"int"`),
 		field(`"type":{"type":"R"}`), field(`"type":{"type":"n.R","x":1}`), field(`"type":null`),
 		field(`"type":"Later"},{"name":"g","type":{"type":"fixed","name":"Later","size":1}`),
 		field(`"type":{"type":"fixed","name":"F","namespace":"","size":1}},{"name":"g","type":"F"`),

@@ -80,7 +80,8 @@ func TestJSONSchemaTestSuite(t *testing.T) {
 			require.NoError(t, json.Unmarshal(text, &groups))
 			for _, group := range groups {
 				if !unsupportedGroups[group.Description] {
-					src := &format.Source{Type: format.JSON, Text: withDraft(group.Schema, metaschema), References: remotes}
+					src := &format.Source{Type: format.JSON, Text: withDraft(group.Schema, metaschema),
+						References: remotes}
 					checkGroup(t, draft+"/"+filepath.Base(file)+": "+group.Description, src, group)
 					cases += len(group.Tests)
 				}

@@ -54,7 +54,8 @@ func fixtures(t *testing.T, r *registry) map[string]serdeRequest {
 		"protobuf": {
 			Type: format.Protobuf, Schema: readTestdata(t, "order.proto"),
 			Descriptors: compileProto(t, "order.proto"), Message: nestedMessage,
-			Value: []byte(strings.TrimSuffix(order, "}") + `,"item_counts":{"tea":2},"created_at":"2030-01-31T09:30:00Z",` +
+			Value: []byte(strings.TrimSuffix(order, "}") +
+				`,"item_counts":{"tea":2},"created_at":"2030-01-31T09:30:00Z",` +
 				`"due":{"year":2030,"month":2,"day":1},"state":"PAID"}`),
 		},
 		"protobuf-reference": {
@@ -182,11 +183,13 @@ func (r *registry) produceAndConsume(t *testing.T, topic string, value []byte) [
 func TestPythonReadsEncodedLogicalTypes(t *testing.T) {
 	r, python := startRegistry(t), startPython(t)
 	for i, c := range []struct{ typ, value, python string }{
-		{`"type":"bytes","logicalType":"decimal","precision":30,"scale":2`, `-12345678901234567890.50`, `"-12345678901234567890.50"`},
+		{`"type":"bytes","logicalType":"decimal","precision":30,"scale":2`, `-12345678901234567890.50`,
+			`"-12345678901234567890.50"`},
 		{`"type":"fixed","name":"F","size":8,"logicalType":"decimal","precision":9,"scale":3`, `-1.28`, `"-1.280"`},
 		{`"type":"int","logicalType":"date"`, `"1969-07-20"`, ""},
 		{`"type":"long","logicalType":"time-micros"`, `"23:59:59.000001"`, ""},
-		{`"type":"long","logicalType":"timestamp-millis"`, `"1969-07-20T22:17:40.5+02:00"`, `"1969-07-20 20:17:40.500000+00:00"`},
+		{`"type":"long","logicalType":"timestamp-millis"`, `"1969-07-20T22:17:40.5+02:00"`,
+			`"1969-07-20 20:17:40.500000+00:00"`},
 		{`"type":"long","logicalType":"local-timestamp-micros"`, `"2030-01-31T09:30:00"`, `"2030-01-31 09:30:00"`},
 		{`"type":"bytes"`, `"a\u00ff"`, `"b'a\\xff'"`}, // at the top level, bytes have no length
 	} {

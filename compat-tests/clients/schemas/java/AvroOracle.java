@@ -45,7 +45,8 @@ public class AvroOracle {
         }
     }
 
-    static boolean compatible(Schema reader, Schema writer) {
+    /** Returns null if a field's aliases are ambiguous, even in a union branch that is not selected. */
+    static Boolean compatible(Schema reader, Schema writer) {
         try {
             return SchemaCompatibility.checkReaderWriterCompatibility(reader, writer).getType()
                 == SchemaCompatibility.SchemaCompatibilityType.COMPATIBLE;
@@ -53,7 +54,7 @@ public class AvroOracle {
             if (!e.getMessage().contains("matches multiple fields")) {
                 throw e;
             }
-            return false;
+            return null;
         }
     }
 

@@ -37,7 +37,8 @@ func (s *Schema) decodeValue(payload []byte, maxBytes int) (any, error) {
 		return nil, err
 	}
 	if len(m.data) > 0 {
-		return nil, fmt.Errorf("%d bytes remain after the value; it may have been written with another schema", len(m.data))
+		return nil, fmt.Errorf("%d bytes remain after the value; it may have been written with another schema",
+			len(m.data))
 	}
 	codec, err := s.codec()
 	if err != nil {

@@ -306,8 +306,9 @@ func (p *parser) define(n *node, definition node) error {
 
 // sameStructure reports whether two definitions have the same encoding, given equal named parts.
 func sameStructure(a, b *node) bool {
+	sameField := func(x, y *field) bool { return x.name == y.name && sameType(x.typ, y.typ) }
 	return a.kind == b.kind && a.size == b.size && slices.Equal(a.symbols, b.symbols) &&
-		slices.EqualFunc(a.fields, b.fields, func(x, y *field) bool { return x.name == y.name && sameType(x.typ, y.typ) }) &&
+		slices.EqualFunc(a.fields, b.fields, sameField) &&
 		slices.EqualFunc(a.branches, b.branches, sameType) && (a.element == nil || sameType(a.element, b.element))
 }
 
@@ -315,7 +316,8 @@ func sameType(a, b *node) bool { return a == b || a.name == "" && b.name == "" &
 
 func (p *parser) parseDefinition(n *node) (err error) {
 	namespace, _ := splitName(n.name)
-	if n.aliases, err = p.parseAliases(n.json, func(name string) string { return qualify(name, namespace) }); err != nil {
+	fullName := func(name string) string { return qualify(name, namespace) }
+	if n.aliases, err = p.parseAliases(n.json, fullName); err != nil {
 		return err
 	}
 	for _, alias := range n.aliases {

@@ -128,7 +128,9 @@ func (p *printer) printNamed(n *node, enclosing string) {
 		p.printKey("size")
 		p.out = strconv.AppendInt(p.out, int64(n.size), 10)
 	}
-	p.printProperties(n.json, func(key string) bool { return isTypeAttribute(key) || key == "default" && n.kind == "enum" })
+	p.printProperties(n.json, func(key string) bool {
+		return isTypeAttribute(key) || key == "default" && n.kind == "enum"
+	})
 	var aliases []string
 	for _, alias := range n.aliases {
 		if space, _ := splitName(alias); space == "" && namespace != "" {

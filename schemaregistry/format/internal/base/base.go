@@ -20,8 +20,9 @@ const (
 	MaxNameBytes = 1024
 	// MaxPrintedBytes limits the output of the printers.
 	MaxPrintedBytes = 32 << 20
-	// MaxRecordBytes and MaxRecordValues limit the input and output of Encode.
-	MaxRecordBytes  = 16 << 20
+	// MaxRecordBytes limits the input and output of Encode.
+	MaxRecordBytes = 16 << 20
+	// MaxRecordValues limits the JSON values in the input of Encode.
 	MaxRecordValues = 500_000
 )
 

@@ -68,10 +68,10 @@ func (c *checker) compareProperty(name string, r, w *node, path *base.Path) base
 		case inReader && inWriter:
 			return c.check(schema, written[0], path)
 		case inReader && written[0].allowsAnything():
-			return c.Problemf("PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL", path, "the writer does not declare this property "+
-				"but allows undeclared ones, so its records may hold any value here, which the reader would reject; "+
-				`a property can be added only if the writer has "additionalProperties": false, so set that from the `+
-				"first version on, or use the compatibility level FORWARD")
+			return c.Problemf("PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL", path, "the writer does not declare this "+
+				"property but allows undeclared ones, so its records may hold any value here, which the reader "+
+				`would reject; a property can be added only if the writer has "additionalProperties": false, so `+
+				"set that from the first version on, or use the compatibility level FORWARD")
 		case inReader:
 			return c.Problemf("PROPERTY_ADDED_NOT_COVERED_BY_PARTIALLY_OPEN_CONTENT_MODEL", path, "the writer's "+
 				`"additionalProperties" or "patternProperties" allows values here that the reader rejects; `+
@@ -178,8 +178,8 @@ func (c *checker) compareDependencies(r, w *node, path *base.Path) base.Problems
 		}
 		required := c.nameSet(written[d.name])
 		if i := slices.IndexFunc(d.required, func(name string) bool { return !required[name] }); i >= 0 {
-			problems.Add(c.Problemf("DEPENDENCY_ARRAY_EXTENDED", path.Field(d.name), "with this property the reader also "+
-				"requires %q, but the writer does not; remove the dependency from the reader", d.required[i]))
+			problems.Add(c.Problemf("DEPENDENCY_ARRAY_EXTENDED", path.Field(d.name), "with this property the reader "+
+				"also requires %q, but the writer does not; remove the dependency from the reader", d.required[i]))
 		}
 	}
 	for _, name := range r.dependentSchemas.names {

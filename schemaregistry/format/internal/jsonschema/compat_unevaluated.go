@@ -19,7 +19,8 @@ func (c *checker) compareUnevaluated(r, w *node, path *base.Path) base.Problems 
 	if r.unevaluatedProperties != nil && w.mayBe(jsontree.Object) &&
 		!slices.ContainsFunc(read, func(n *node) bool { return n.additionalProperties != nil }) {
 		if !c.accepts(r.unevaluatedProperties, c.otherProperties(w), path) {
-			problems = c.stricter("UNEVALUATED_PROPERTIES", "unevaluatedProperties", w.unevaluatedProperties != nil, path)
+			problems = c.stricter("UNEVALUATED_PROPERTIES", "unevaluatedProperties", w.unevaluatedProperties != nil,
+				path)
 		}
 		for _, leaf := range written {
 			problems.Add(c.checkUndeclaredInReader(r.unevaluatedProperties, read, leaf, path))

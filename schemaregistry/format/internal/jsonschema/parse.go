@@ -339,10 +339,10 @@ func (b *builder) parseNumber(name string, since int, isCount bool) *bound {
 }
 
 func (b *builder) parseBounds(k *keywords) {
-	var bounds [len(boundKeywords)]*bound
+	bounds := make([]*bound, len(boundKeywords))
 	for i, keyword := range boundKeywords {
 		// In draft 4 this is a flag on the inclusive bound, which precedes it in the table.
-		if flag := b.json.Get(keyword.name); keyword.exclusive && flag.Is(jsontree.Bool) {
+		if flag := b.json.Get(keyword.name); i > 0 && keyword.exclusive && flag.Is(jsontree.Bool) {
 			if flag.Text == "true" {
 				bounds[i-1], bounds[i] = nil, bounds[i-1]
 			}
@@ -350,10 +350,11 @@ func (b *builder) parseBounds(k *keywords) {
 		}
 		bounds[i] = b.parseNumber(keyword.name, draft4, keyword.kind != jsontree.Number)
 	}
-	if bounds != [len(boundKeywords)]*bound{} {
-		k.bounds = slices.Clone(bounds[:])
+	if slices.ContainsFunc(bounds, func(limit *bound) bool { return limit != nil }) {
+		k.bounds = bounds
 	}
-	if k.multipleOf = b.parseNumber("multipleOf", draft4, false); k.multipleOf != nil && k.multipleOf.value.Sign() <= 0 {
+	k.multipleOf = b.parseNumber("multipleOf", draft4, false)
+	if k.multipleOf != nil && k.multipleOf.value.Sign() <= 0 {
 		b.invalid(b.json.Get("multipleOf"), "greater than 0")
 		k.multipleOf = nil
 	}

@@ -200,7 +200,8 @@ func (v *validator) validateLeaf(n *node, value *jsontree.Value, path *base.Path
 		err = v.validateArray(n.keywords, value, path, seen)
 	case value.Kind == jsontree.String && n.pattern != nil && !v.matches(n.pattern, value.Text):
 		err = path.Errorf("%s does not match the pattern %q", value, n.pattern.source)
-	case value.Kind == jsontree.Number && n.multipleOf != nil && v.spend(multipleSteps(n.multipleOf, len(value.Text))) &&
+	case value.Kind == jsontree.Number && n.multipleOf != nil &&
+		v.spend(multipleSteps(n.multipleOf, len(value.Text))) &&
 		!jsontree.ParseDecimal(value.Text).IsMultipleOf(n.multipleOf.value):
 		err = path.Errorf("%s is not a multiple of %s", value, n.multipleOf.text)
 	}
@@ -246,7 +247,8 @@ func (v *validator) validateBounds(k *keywords, value *jsontree.Value, path *bas
 			measure, subject = strconv.Itoa(len(value.Items)+utf8.RuneCountInString(value.Text)), "the length"
 		}
 		if v.spend(len(value.Text) / 16); !keyword.allows(limit.value, jsontree.ParseDecimal(measure)) {
-			return path.Errorf("%s is %s, but %q is %s", subject, base.Abbreviate(measure, 60), keyword.name, limit.text)
+			return path.Errorf("%s is %s, but %q is %s", subject, base.Abbreviate(measure, 60), keyword.name,
+				limit.text)
 		}
 	}
 	return nil

@@ -207,15 +207,15 @@ func (v *Value) GetString(key string) (string, bool) {
 // String describes v briefly, for messages.
 func (v *Value) String() string {
 	switch v.Kind {
+	case Null, Bool, Number:
+		return base.Abbreviate(v.Text, 60)
 	case Object:
 		return "an object"
 	case Array:
 		return "an array"
 	case String:
-		return base.Quote(v.Text)
-	default:
-		return base.Abbreviate(v.Text, 60)
 	}
+	return base.Quote(v.Text)
 }
 
 // Style selects how Append prints.

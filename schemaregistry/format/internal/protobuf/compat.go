@@ -6,6 +6,11 @@ import (
 	"minikafka/schemaregistry/format/internal/base"
 )
 
+type (
+	messageDescriptor = protoreflect.MessageDescriptor
+	fieldDescriptor   = protoreflect.FieldDescriptor
+)
+
 // CanRead applies the rules that Confluent documents for Protobuf. Messages are matched by name and
 // fields by number. Enums may change freely, since a reader preserves unknown values.
 func CanRead(reader, writer *Schema) []base.Incompatibility {
@@ -29,14 +34,14 @@ func CanRead(reader, writer *Schema) []base.Incompatibility {
 }
 
 type checker struct {
-	*base.Checker[protoreflect.MessageDescriptor]
+	*base.Checker[messageDescriptor]
 }
 
-func messagePath(message protoreflect.MessageDescriptor) *base.Path {
+func messagePath(message messageDescriptor) *base.Path {
 	return (*base.Path)(nil).Field(string(message.FullName()))
 }
 
-func (c *checker) compare(r, w protoreflect.MessageDescriptor, _ *base.Path) base.Problems {
+func (c *checker) compare(r, w messageDescriptor, _ *base.Path) base.Problems {
 	if !c.Spend(r.Fields().Len() + w.Fields().Len()) {
 		return nil
 	}
@@ -62,19 +67,19 @@ func (c *checker) compare(r, w protoreflect.MessageDescriptor, _ *base.Path) bas
 	return problems
 }
 
-func isRequired(field protoreflect.FieldDescriptor) bool {
+func isRequired(field fieldDescriptor) bool {
 	return field.Cardinality() == protoreflect.Required
 }
 
 // realOneof returns the oneof of a field, or nil. The oneof of a proto3 optional field does not count.
-func realOneof(field protoreflect.FieldDescriptor) protoreflect.OneofDescriptor {
+func realOneof(field fieldDescriptor) protoreflect.OneofDescriptor {
 	if field == nil || field.ContainingOneof() == nil || field.ContainingOneof().IsSynthetic() {
 		return nil
 	}
 	return field.ContainingOneof()
 }
 
-func (c *checker) checkRemoval(r protoreflect.MessageDescriptor, wf protoreflect.FieldDescriptor, path *base.Path) base.Problems {
+func (c *checker) checkRemoval(r messageDescriptor, wf fieldDescriptor, path *base.Path) base.Problems {
 	rf := r.Fields().ByNumber(wf.Number())
 	if rf == nil && isRequired(wf) {
 		return c.Problemf("REQUIRED_FIELD_REMOVED", path.Field(string(wf.Name())), "the writer requires field "+
@@ -91,20 +96,20 @@ func (c *checker) checkRemoval(r protoreflect.MessageDescriptor, wf protoreflect
 }
 
 // checkOneof checks that the writer sets at most one field of the reader's oneof.
-func (c *checker) checkOneof(oneof protoreflect.OneofDescriptor, w protoreflect.MessageDescriptor, path *base.Path) base.Problems {
+func (c *checker) checkOneof(oneof protoreflect.OneofDescriptor, w messageDescriptor, path *base.Path) base.Problems {
 	if oneof.IsSynthetic() {
 		return nil
 	}
 	existing := w.Oneofs().ByName(oneof.Name())
-	var first protoreflect.FieldDescriptor
+	var first fieldDescriptor
 	for i := range oneof.Fields().Len() {
 		rf := oneof.Fields().Get(i)
 		switch wf := w.Fields().ByNumber(rf.Number()); {
 		case wf == nil:
 		case existing != nil && realOneof(wf) != existing:
-			return c.Problemf("FIELD_MOVED_TO_EXISTING_ONEOF", path.Field(string(rf.Name())), "the writer can set this "+
-				"field together with a field of the oneof %s, and the reader would keep only one of them; leave "+
-				"the field where it was, and add a field with a new number to the oneof", oneof.Name())
+			return c.Problemf("FIELD_MOVED_TO_EXISTING_ONEOF", path.Field(string(rf.Name())), "the writer can set "+
+				"this field together with a field of the oneof %s, and the reader would keep only one of them; "+
+				"leave the field where it was, and add a field with a new number to the oneof", oneof.Name())
 		case first == nil:
 			first = wf
 		case realOneof(wf) == nil || realOneof(wf) != realOneof(first):
@@ -116,8 +121,8 @@ func (c *checker) checkOneof(oneof protoreflect.OneofDescriptor, w protoreflect.
 	return nil
 }
 
-func (c *checker) compareField(r, w protoreflect.FieldDescriptor, path *base.Path) base.Problems {
-	rule := ""
+func (c *checker) compareField(r, w fieldDescriptor, path *base.Path) base.Problems {
+	var rule string
 	switch {
 	case r.IsMap() && w.IsMap():
 		problems := c.compareField(r.MapKey(), w.MapKey(), path)
@@ -144,7 +149,7 @@ func (c *checker) compareField(r, w protoreflect.FieldDescriptor, path *base.Pat
 
 // encodingGroup returns one kind for all scalar kinds that can read each other.
 func encodingGroup(kind protoreflect.Kind) protoreflect.Kind {
-	switch kind {
+	switch kind { //nolint:exhaustive // the other kinds stand for themselves
 	case protoreflect.Int32Kind, protoreflect.Uint32Kind, protoreflect.Uint64Kind, protoreflect.BoolKind,
 		protoreflect.EnumKind:
 		return protoreflect.Int64Kind
@@ -161,7 +166,7 @@ func encodingGroup(kind protoreflect.Kind) protoreflect.Kind {
 	}
 }
 
-func describeType(field protoreflect.FieldDescriptor) string {
+func describeType(field fieldDescriptor) string {
 	switch {
 	case field.IsMap():
 		return "map<" + describeType(field.MapKey()) + ", " + describeType(field.MapValue()) + ">"

@@ -88,7 +88,8 @@ func simplifyValue(v *jsontree.Value, field protoreflect.FieldDescriptor, _ *bas
 	data, _ := base64.StdEncoding.DecodeString(encoded)
 	scale, _ := strconv.Atoi(v.Get("scale").Text)
 	if len(data) > 0 && len(data) <= maxDecimalDigits/3 && scale >= 0 && scale <= maxDecimalDigits {
-		*v = jsontree.Value{Kind: jsontree.Number, Key: v.Key, Text: jsontree.FormatScaled(jsontree.FromTwosComplement(data), scale)}
+		text := jsontree.FormatScaled(jsontree.FromTwosComplement(data), scale)
+		*v = jsontree.Value{Kind: jsontree.Number, Key: v.Key, Text: text}
 	}
 	return nil
 }
@@ -106,8 +107,9 @@ func standardizeValue(v *jsontree.Value, field protoreflect.FieldDescriptor, pat
 	if unscaled == nil {
 		return path.Errorf("the decimal %s has more than %d digits", v, maxDecimalDigits)
 	}
+	encoded := base64.StdEncoding.EncodeToString(jsontree.ToTwosComplement(unscaled, 0))
 	*v = jsontree.Value{Kind: jsontree.Object, Key: v.Key, Items: []*jsontree.Value{
-		{Kind: jsontree.String, Key: "value", Text: base64.StdEncoding.EncodeToString(jsontree.ToTwosComplement(unscaled, 0))},
+		{Kind: jsontree.String, Key: "value", Text: encoded},
 		{Kind: jsontree.Number, Key: "scale", Text: strconv.Itoa(scale)},
 	}}
 	return nil

@@ -124,7 +124,8 @@ func (l *limits) checkDescriptor(file *descriptorpb.FileDescriptorProto, visible
 		}
 		l.nameBytes += len(name)
 		l.declarations++
-		lookupWork = max(lookupWork, (2+strings.Count(string(name), "."))*(visibleFiles*(4+visibleFiles/16)+len(name)/16))
+		scopes := 2 + strings.Count(string(name), ".")
+		lookupWork = max(lookupWork, scopes*(visibleFiles*(4+visibleFiles/16)+len(name)/16))
 		members := 0
 		switch element := element.(type) {
 		case *descriptorpb.DescriptorProto:

@@ -29,7 +29,7 @@ const (
 )
 
 // measure checks a whole record.
-func (m *measurer) measure(data []byte, message protoreflect.MessageDescriptor) error {
+func (m *measurer) measure(data []byte, message messageDescriptor) error {
 	err := m.skipMessage(data, message, nil, 0)
 	// Repeated occurrences of a singular message are merged. That can combine the type of one Any with
 	// the value of another, which has then not been measured. Serializers do not write such records.
@@ -39,7 +39,7 @@ func (m *measurer) measure(data []byte, message protoreflect.MessageDescriptor) 
 	return err
 }
 
-func (m *measurer) skipMessage(data []byte, message protoreflect.MessageDescriptor, path *base.Path, depth int) error {
+func (m *measurer) skipMessage(data []byte, message messageDescriptor, path *base.Path, depth int) error {
 	if depth > maxNesting {
 		return base.TooDeep(maxNesting)
 	}
@@ -78,7 +78,7 @@ func (m *measurer) skipMessage(data []byte, message protoreflect.MessageDescript
 	return nil
 }
 
-func (m *measurer) noteOccurrence(field protoreflect.FieldDescriptor, singular map[protowire.Number]bool) {
+func (m *measurer) noteOccurrence(field fieldDescriptor, singular map[protowire.Number]bool) {
 	if field.Message() != nil && field.Cardinality() != protoreflect.Repeated {
 		m.sawMerge = m.sawMerge || singular[field.Number()]
 		singular[field.Number()] = true
@@ -96,7 +96,7 @@ func (m *measurer) skipAny(typeURL string, value []byte, path *base.Path, depth 
 // consumeValue returns the content of a length-delimited value or a group, and the value's length.
 // protowire limits the nesting of groups.
 func consumeValue(number protowire.Number, wireType protowire.Type, data []byte) ([]byte, int) {
-	switch wireType {
+	switch wireType { //nolint:exhaustive // the other types have no content
 	case protowire.BytesType:
 		return protowire.ConsumeBytes(data)
 	case protowire.StartGroupType:
@@ -106,7 +106,7 @@ func consumeValue(number protowire.Number, wireType protowire.Type, data []byte)
 	}
 }
 
-func (m *measurer) findField(message protoreflect.MessageDescriptor, number protowire.Number) protoreflect.FieldDescriptor {
+func (m *measurer) findField(message messageDescriptor, number protowire.Number) fieldDescriptor {
 	field := message.Fields().ByNumber(number)
 	if field == nil && m.types != nil && message.ExtensionRanges().Has(number) {
 		if extension, err := m.types.FindExtensionByNumber(message.FullName(), number); err == nil {
@@ -118,7 +118,7 @@ func (m *measurer) findField(message protoreflect.MessageDescriptor, number prot
 
 // chargeMessage charges for the fields that are printed even if they are absent. The library also
 // visits the other fields, so each of those counts as memory.
-func (m *measurer) chargeMessage(message protoreflect.MessageDescriptor) error {
+func (m *measurer) chargeMessage(message messageDescriptor) error {
 	fields, output := message.Fields(), 0
 	// Map entries and well-known types are printed without field names.
 	if !m.memoryOnly && !message.IsMapEntry() && message.ParentFile().Package() != "google.protobuf" &&
@@ -132,7 +132,7 @@ func (m *measurer) chargeMessage(message protoreflect.MessageDescriptor) error {
 	return m.budget.Charge(output, messageMemory+4*fields.Len())
 }
 
-func (m *measurer) skipValue(content []byte, field protoreflect.FieldDescriptor, path *base.Path, depth int) error {
+func (m *measurer) skipValue(content []byte, field fieldDescriptor, path *base.Path, depth int) error {
 	output, memory := 0, len(content)
 	switch {
 	case field == nil:
@@ -155,7 +155,7 @@ func (m *measurer) skipValue(content []byte, field protoreflect.FieldDescriptor,
 }
 
 // measureNumbers estimates the memory of one number or a packed list. An enum is printed by name.
-func (m *measurer) measureNumbers(content []byte, field protoreflect.FieldDescriptor) int {
+func (m *measurer) measureNumbers(content []byte, field fieldDescriptor) int {
 	switch group := encodingGroup(field.Kind()); {
 	case field.Enum() != nil:
 		return max(len(content), 1) * (valueMemory + m.longestName(field.Enum()))

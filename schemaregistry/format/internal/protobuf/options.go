@@ -48,7 +48,8 @@ func (p *printer) formatFieldOptions(field *fieldProto) []string {
 		options = append(options, "default = "+value)
 	}
 	// Some compilers fill in the default JSON name, and others do not.
-	if name := field.GetJsonName(); field.JsonName != nil && field.Extendee == nil && name != jsonName(field.GetName()) {
+	name := field.GetJsonName()
+	if field.JsonName != nil && field.Extendee == nil && name != jsonName(field.GetName()) {
 		options = append(options, "json_name = "+quote(name, false))
 	}
 	return append(options, p.formatOptions(field.GetOptions())...)

@@ -273,7 +273,10 @@ func (c *compiler) link(parsed parser.Result, imports linker.Files, textBytes in
 // annotate records the type names before the linker qualifies them, and detaches the custom options
 // that the linker would reject as unknown.
 func (c *compiler) annotate(file *descriptorpb.FileDescriptorProto) annotations {
-	a := annotations{written: map[**string]string{}, unresolved: map[proto.Message][]*descriptorpb.UninterpretedOption{}}
+	a := annotations{
+		written:    map[**string]string{},
+		unresolved: map[proto.Message][]*descriptorpb.UninterpretedOption{},
+	}
 	_ = walk.DescriptorProtos(file, func(_ protoreflect.FullName, element proto.Message) error {
 		var names []**string
 		switch element := element.(type) {
@@ -351,7 +354,9 @@ func (c *compiler) printDescriptor(path string, data []byte) (string, error) {
 	}
 	// Custom options are unknown fields until the extensions that declare them are known.
 	var registry protoregistry.Files
-	c.files.RangeFiles(func(imported protoreflect.FileDescriptor) bool { return registry.RegisterFile(imported) == nil })
+	c.files.RangeFiles(func(imported protoreflect.FileDescriptor) bool {
+		return registry.RegisterFile(imported) == nil
+	})
 	if err := registry.RegisterFile(validated); err != nil {
 		return "", libraryError(err)
 	}

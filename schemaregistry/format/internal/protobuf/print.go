@@ -49,7 +49,8 @@ type scope struct {
 }
 
 func newScope(name string, messages []*messageProto, fieldLists ...[]*fieldProto) *scope {
-	s := &scope{name: name, messages: messages, implicit: map[*fieldProto]*messageProto{}, skip: map[*messageProto]bool{}}
+	s := &scope{name: name, messages: messages}
+	s.implicit, s.skip = map[*fieldProto]*messageProto{}, map[*messageProto]bool{}
 	byName := map[string]*messageProto{}
 	for _, message := range messages {
 		byName[message.GetName()] = message
@@ -185,7 +186,8 @@ func (p *printer) printMessage(parent *scope, message *messageProto) {
 }
 
 func (p *printer) printMessageBody(parent *scope, message *messageProto) {
-	s := newScope(parent.name+"."+message.GetName(), message.GetNestedType(), message.GetField(), message.GetExtension())
+	name := parent.name + "." + message.GetName()
+	s := newScope(name, message.GetNestedType(), message.GetField(), message.GetExtension())
 	var reserved [][2]int32
 	for _, r := range message.GetReservedRange() {
 		reserved = append(reserved, [2]int32{r.GetStart(), r.GetEnd() - 1})
