@@ -98,10 +98,11 @@ func ParseType(name, file, text string) (Type, error) {
 	}
 	text = strings.TrimSpace(text)
 	var object map[string]json.RawMessage
+	isObject := json.Unmarshal([]byte(text), &object) == nil
 	switch {
 	case strings.IndexAny(text, `{["`) != 0 && path.Ext(file) != ".json":
 		return Protobuf, nil
-	case json.Unmarshal([]byte(text), &object) != nil: // Only Avro has schemas that are strings or arrays.
+	case !isObject: // Only Avro has schemas that are strings or arrays.
 		return Avro, nil
 	case object["$schema"] != nil, object["properties"] != nil, string(object["type"]) == `"object"`:
 		return JSON, nil
