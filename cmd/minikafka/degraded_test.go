@@ -43,7 +43,7 @@ type dependency int
 const (
 	allBrokers   dependency = 1 << iota
 	partition               // The leader of orders-1.
-	coordinators            // Of groups, transactions and schemas.
+	coordinators            // Of groups and transactions.
 	shareCoordinator
 	quorum
 )
@@ -158,14 +158,14 @@ func probes() []probe {
 		{command: "log-level list --broker 3", text: `(root)`, json: `(root)`, needs: allBrokers},
 		{command: "mirror describe dr", path: "mirrors/dr", text: `\b(dr)\b`, json: `"name":"(dr)"`},
 		{command: "mirror list", path: "mirrors", text: `\b(dr)\b`, json: `"name":"(dr)"`},
-		{command: "schema config orders-value", text: `is (\w+)`, json: `"compatibility":"(\w+)"`, needs: coordinators},
-		{command: "schema config", path: "schema-config", text: `is (\w+)`, json: `(BACKWARD)`, needs: coordinators},
-		{command: "schema diff orders-value", text: `\+"(long)"`, json: `"to":(\d+)`, needs: coordinators},
-		{command: "schema list", path: "schemas", text: `(orders-value)`, json: `(orders-value)`, needs: coordinators},
-		{command: "schema mode", text: `is (\w+)`, json: `"mode":"(\w+)"`, needs: coordinators},
+		{command: "schema config orders-value", text: `is (\w+)`, json: `"compatibility":"(\w+)"`},
+		{command: "schema config", path: "schema-config", text: `is (\w+)`, json: `(BACKWARD)`},
+		{command: "schema diff orders-value", text: `\+"(long)"`, json: `"to":(\d+)`},
+		{command: "schema list", path: "schemas", text: `(orders-value)`, json: `(orders-value)`},
+		{command: "schema mode", text: `is (\w+)`, json: `"mode":"(\w+)"`},
 		{
 			command: "schema show orders-value", path: "schemas/orders-value", text: `Version (\d+)`,
-			json: `"id":(\d+)`, needs: coordinators,
+			json: `"id":(\d+)`,
 		},
 		{command: "quota list", path: "quotas", text: `(alice)`, json: `(alice)`},
 		{
@@ -496,7 +496,7 @@ func (o *outage) populate(t *testing.T, addr string) *kgo.Client {
 		topics.ConsumerOffsets:  {o.coordinatorReplicas},
 		topics.TransactionState: {o.coordinatorReplicas},
 		topics.ShareGroupState:  {o.shareReplicas},
-		topics.Schemas:          {o.coordinatorReplicas},
+		topics.Schemas:          {{3, 1, 2}}, // With fewer replicas, the cluster would not be healthy.
 	} {
 		topic := kmsg.CreateTopicsRequestTopic{Topic: name, NumPartitions: -1, ReplicationFactor: -1}
 		if name == topics.Schemas {
