@@ -4,37 +4,37 @@ import { narrow, wide, xss } from './harness.mjs'
 
 export default async function (t) {
   const { page, viewer } = t
-  const invoice = (...fields) =>
+  const receipt = (...fields) =>
     JSON.stringify({
       type: 'record',
-      name: 'Invoice',
+      name: 'Receipt',
       doc: xss,
       fields: [{ name: 'number', type: 'long' }, { name: 'customer', type: 'string' }, ...fields],
     })
-  await t.cli('topic', 'create', 'invoices')
+  await t.cli('topic', 'create', 'receipts')
 
   for (const p of [page, viewer]) await t.open(p, 'schemas')
-  const first = { Subject: 'invoices-value', Schema: invoice() }
+  const first = { Subject: 'receipts-value', Schema: receipt() }
   await t.rejected(viewer, /denied access/, 'Register schema', first, 'Register')
   await t.rejected(page, /nope/, 'Register schema', { ...first, Schema: '"nope"' }, 'Register')
   assert.match(
     await t.act(page, 'Register schema', first, 'Register'),
-    /^Registered invoices-value version 1 with ID \d+\.$/,
+    /^Registered receipts-value version 1 with ID \d+\.$/,
   )
-  await page.getByRole('group', { name: 'Schema text' }).getByText('"Invoice"').waitFor()
+  await page.getByRole('group', { name: 'Schema text' }).getByText('"Receipt"').waitFor()
 
   // The dialog selects the topic's subject by itself.
-  await t.open(page, 'topics/invoices/messages')
+  await t.open(page, 'topics/receipts/messages')
   await t.rejected(page, /customer/, 'Produce', { Value: '{"number":1}' })
   await t.act(page, 'Produce', { Value: '{"number":1,"customer":"Ada"}' })
   await t.cli(
     'produce',
-    'invoices',
+    'receipts',
     '{"number":2,"customer":"Grace"}',
     '--schema',
-    'invoices-value',
+    'receipts-value',
   )
-  assert.match(await t.cli('consume', 'invoices', '-n', '1'), /"base64":true|\\u0000/)
+  assert.match(await t.cli('consume', 'receipts', '-n', '1'), /"base64":true|\\u0000/)
   await t.press(page, 'Filters')
   await t.fill(page, { 'JSON field': 'customer=Ada' })
   await page.keyboard.press('Enter')
@@ -59,10 +59,10 @@ export default async function (t) {
     { number: 1, customer: 'Ada' },
   )
   await t.press(page, /^Schema \d+$/, 'link')
-  await t.press(page, 'invoices-value', 'link')
+  await t.press(page, 'receipts-value', 'link')
 
   const dialog = await t.openDialog(page, 'New version', {
-    Schema: invoice({ name: 'currency', type: 'string' }),
+    Schema: receipt({ name: 'currency', type: 'string' }),
   })
   await t.press(dialog, 'Preview')
   const verdict = await dialog.getByRole('status').innerText()
@@ -70,7 +70,7 @@ export default async function (t) {
   assert.match(verdict, /currency.*default/s, 'the reason names the field and the rule')
   await t.check(page, 'schemas-incompatible')
   assert.match(await t.submit(page, 'Register'), /currency/)
-  await t.fill(dialog, { Schema: invoice({ name: 'currency', type: 'string', default: 'EUR' }) })
+  await t.fill(dialog, { Schema: receipt({ name: 'currency', type: 'string', default: 'EUR' }) })
   assert.equal(await t.submit(page, 'Register'), '')
   await t.fill(page, { 'Compare with': '' })
   await t.eventually(() => t.fill(page, { 'Compare with': '1' }))
@@ -80,29 +80,29 @@ export default async function (t) {
   await t.check(page, 'schemas-diff-narrow')
   await page.setViewportSize(wide)
 
-  await t.open(viewer, 'schemas/invoices-value')
+  await t.open(viewer, 'schemas/receipts-value')
   await t.rejected(viewer, /denied access/, 'Set compatibility', { Level: 'NONE' }, 'Save')
   await t.rejected(viewer, /denied access/, 'Delete subject')
   await t.act(page, 'Set compatibility', { Level: 'FULL' }, 'Save')
-  assert.equal((await t.json('schema', 'config', 'invoices-value')).compatibility, 'FULL')
+  assert.equal((await t.json('schema', 'config', 'receipts-value')).compatibility, 'FULL')
   await t.act(page, 'Delete version')
-  assert.deepEqual((await t.json('schema', 'show', 'invoices-value')).versions, [
+  assert.deepEqual((await t.json('schema', 'show', 'receipts-value')).versions, [
     { version: 1, deleted: false },
     { version: 2, deleted: true },
   ])
   await t.act(page, 'Delete subject')
   await page.getByText('No schemas.').waitFor()
   await t.fill(page, { 'Show deleted': true })
-  await page.getByRole('link', { name: 'invoices-value' }).waitFor()
+  await page.getByRole('link', { name: 'receipts-value' }).waitFor()
   await t.check(page, 'schemas')
 
   // A soft deletion keeps the records readable. After a permanent one, a search says what it missed.
-  await t.open(viewer, 'topics/invoices/messages?field=number=2')
+  await t.open(viewer, 'topics/receipts/messages?field=number=2')
   await viewer.getByRole('cell', { name: '{"number":2,"customer":"Grace"}' }).waitFor()
-  await t.cli('schema', 'delete', 'invoices-value', '--permanent', '--allow-data-loss')
-  await t.open(page, 'topics/invoices/messages?field=number=2')
+  await t.cli('schema', 'delete', 'receipts-value', '--permanent', '--allow-data-loss')
+  await t.open(page, 'topics/receipts/messages?field=number=2')
   await page
-    .getByText(/failed to search some records of invoices: the registry has no schema/)
+    .getByText(/failed to search some records of receipts: the registry has no schema/)
     .waitFor()
   await t.press(page, 'Clear')
   await page.getByText('not decoded').first().waitFor()
