@@ -344,7 +344,7 @@ func (b *builder) parseBounds(k *keywords) {
 		// In draft 4 this is a flag on the inclusive bound, which precedes it in the table.
 		if flag := b.json.Get(keyword.name); i > 0 && keyword.exclusive && flag.Is(jsontree.Bool) {
 			if flag.Text == "true" {
-				bounds[i-1], bounds[i] = nil, bounds[i-1]
+				bounds[i-1], bounds[i] = nil, bounds[i-1] //nolint:gosec // i > 0
 			}
 			continue
 		}
