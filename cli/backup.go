@@ -37,8 +37,9 @@ func backupCommand() *cobra.Command {
 		backupCreateCommand(), backupListCommand(), backupShowCommand(), backupVerifyCommand(), backupDeleteCommand(),
 		backupRestoreCommand())
 	cmd.Long = cmd.Short + ". --url is a directory, or s3://BUCKET/PREFIX with the optional parameters " +
-		"?endpoint=http://HOST:PORT&region=REGION. Credentials come from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, " +
-		"the shared credentials file (AWS_PROFILE), a web identity, or the role of the container or instance. " +
+		"?endpoint=http://HOST:PORT&region=REGION. Credentials come from AWS_ACCESS_KEY_ID and " +
+		"AWS_SECRET_ACCESS_KEY, the shared credentials file (AWS_PROFILE), a web identity, or the role of the " +
+		"container or instance. " +
 		"A backup is named by its ID, the number at the start of its ID, or latest."
 	return cmd
 }
@@ -74,7 +75,9 @@ func storeCommand(cmd *cobra.Command, run func(*session, *backup.Repository, []s
 		if err = cmp.Or(checkOutputFormat(*output), err); err != nil {
 			return err
 		}
-		s := &session{ctx: cmd.Context(), output: *output, out: bufio.NewWriter(cmd.OutOrStdout()), stderr: cmd.ErrOrStderr()}
+		s := &session{
+			ctx: cmd.Context(), output: *output, out: bufio.NewWriter(cmd.OutOrStdout()), stderr: cmd.ErrOrStderr(),
+		}
 		return annotateBackupError(cmp.Or(run(s, repository, args), s.out.Flush()))
 	}
 	return cmd
@@ -130,7 +133,8 @@ func backupCreateCommand() *cobra.Command {
 	var opts backup.CreateOptions
 	var rate string
 	cmd := &cobra.Command{
-		Use: "create --url URL", Short: "Back up the records, configs, ACLs, quotas and group offsets of a running cluster",
+		Use:   "create --url URL",
+		Short: "Back up the records, configs, ACLs, quotas and group offsets of a running cluster",
 		Long: "Back up the records, configs, ACLs, quotas and group offsets of a running cluster. The command copies " +
 			"only the records that the store does not have yet, so it also resumes an interrupted backup.",
 		Args: requireArgs("", 0, 0),
@@ -195,11 +199,14 @@ func backupShowCommand() *cobra.Command {
 	var opts backup.OpenOptions
 	var stateFile bool
 	cmd := &cobra.Command{
-		Use: "show [ID|latest] --url URL", Aliases: []string{"describe"}, Short: "Show what a backup contains and omits",
-		Args:    requireArgs("backup", 0, 1),
-		Example: "minikafka backup show latest --url /mnt/backups\nminikafka backup show 42 --state-file | minikafka diff -f -",
+		Use: "show [ID|latest] --url URL", Aliases: []string{"describe"},
+		Short: "Show what a backup contains and omits",
+		Args:  requireArgs("backup", 0, 1),
+		Example: "minikafka backup show latest --url /mnt/backups\n" +
+			"minikafka backup show 42 --state-file | minikafka diff -f -",
 	}
-	cmd.Flags().BoolVar(&stateFile, "state-file", false, "print the ACLs, quotas, broker and group configs as a state file")
+	cmd.Flags().BoolVar(&stateFile, "state-file", false,
+		"print the ACLs, quotas, broker and group configs as a state file")
 	cmd.Flags().BoolVar(&opts.IgnoreSummary, "ignore-summary", false, ignoreSummaryUsage)
 	return storeCommand(cmd, func(s *session, repository *backup.Repository, args []string) error {
 		b, err := repository.Open(s.ctx, backupName(args), opts)
@@ -281,9 +288,10 @@ func backupRestoreCommand() *cobra.Command {
 	var own backupRestoreFlags
 	cmd := &cobra.Command{
 		Use: "restore ID|latest --url URL", Short: "Restore a cluster or single topics from a backup, at their offsets",
-		Long: "Restore a cluster or single topics from a backup, at their offsets. The command never overwrites a topic " +
-			"and never writes to the backup. Without --topic, it first adds the ACLs, quotas, group configs and " +
-			"cluster-wide broker configs that the cluster lacks. Run it again to resume an interrupted restore.",
+		Long: "Restore a cluster or single topics from a backup, at their offsets. The command never overwrites " +
+			"a topic and never writes to the backup. Without --topic, it first adds the ACLs, quotas, group " +
+			"configs and cluster-wide broker configs that the cluster lacks. " +
+			"Run it again to resume an interrupted restore.",
 		Args: requireArgs("backup", 1, 1),
 		Example: "minikafka backup restore latest --url /mnt/backups --dry-run\n" +
 			"minikafka backup restore 42 --url /mnt/backups --topic orders --as orders-restored --until 2h",

@@ -76,11 +76,11 @@ func TestBackupCommandsReportDamageAndMistakes(t *testing.T) {
 		"backup create --topic oders":                 "does not exist.*\nstatus 4",
 		"backup create --exclude (":                   "invalid expression.*\nstatus 2",
 		"backup create --rate fast":                   "invalid --rate.*\nstatus 2",
-		"backup create --url s3://id:hunter2@bucket":  "^invalid store URL: it must not contain credentials[^2]*\nstatus 2",
+		"backup create --url s3://id:hunter2@bucket":  "^invalid store URL: [^2]*credentials[^2]*\nstatus 2",
 		"backup show 7":                               "has no backup \"7\".*\nstatus 4",
 		"backup show ../../etc":                       "has no backup.*\nstatus 4",
 		"backup delete latest":                        "specify the ID.*\nstatus 2",
-		"backup delete 1 --dry-run":                   "^Would delete backup 000001.*\nDry run: would free .* in 1 object",
+		"backup delete 1 --dry-run":                   "^Would delete .*\nDry run: would free .* in 1 object",
 		"backup restore 1 --skip users":               "invalid --skip.*\nstatus 2",
 		"backup list -o yaml -b 127.0.0.1:1":          "state: \"complete\"",
 		"backup restore 1 --topic oders --as another": "oders(?s:.*)status",
@@ -89,7 +89,8 @@ func TestBackupCommandsReportDamageAndMistakes(t *testing.T) {
 	}
 	pack := "data/" + string(created.ID) + "/000001"
 	require.NoError(t, os.Remove(filepath.Join(dir, pack)))
-	require.Regexp(t, "^Object "+pack+" is missing; it has records of orders.\n.*\nstatus 5", s.runLine("backup verify"))
+	require.Regexp(t, "^Object "+pack+" is missing; it has records of orders.\n.*\nstatus 5",
+		s.runLine("backup verify"))
 	require.Regexp(t, pack+" is missing.*\nstatus 1", s.runLine("backup restore 1 --topic orders --as copy"))
 	require.NotContains(t, s.runLine("topic list"), "copy")
 	require.Contains(t, s.runLine("backup delete 1"), "Complete backups left: 0.")

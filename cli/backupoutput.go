@@ -87,7 +87,8 @@ func (s *session) printBackups(repository *backup.Repository, entries []*backup.
 		if !e.Start.IsZero() {
 			row[2], row[6], row[7] = formatBackupTime(e.Start), e.ClusterID, formatBackupKind(&e.Summary)
 			if e.State != backup.Incomplete {
-				row[3], row[4], row[5] = fmt.Sprint(e.TopicCount), humanize.Bytes(e.Bytes), humanize.Bytes(e.CopiedBytes)
+				row[3] = fmt.Sprint(e.TopicCount)
+				row[4], row[5] = humanize.Bytes(e.Bytes), humanize.Bytes(e.CopiedBytes)
 			}
 		}
 		rows = append(rows, row)
@@ -131,7 +132,11 @@ func (s *session) printBackup(d *backup.Details) {
 	if len(d.Groups) > 0 {
 		rows = [][]string{{"GROUP", "TYPE", "OFFSETS"}}
 		for _, g := range d.Groups {
-			rows = append(rows, []string{g.Name, map[bool]string{false: "consumer", true: "share"}[g.IsShare], fmt.Sprint(g.Offsets)})
+			kind := "consumer"
+			if g.IsShare {
+				kind = "share"
+			}
+			rows = append(rows, []string{g.Name, kind, fmt.Sprint(g.Offsets)})
 		}
 		s.printf("\n")
 		s.printTable(rows...)
@@ -148,7 +153,8 @@ func (s *session) printVerification(v *backup.Verification) {
 		s.printf(".\n")
 	}
 	if len(v.Damaged) == 0 {
-		s.printf("Backup %s is intact: verified %s (%s).\n", v.ID, pluralize(v.Objects, "object"), humanize.Bytes(v.Bytes))
+		s.printf("Backup %s is intact: verified %s (%s).\n",
+			v.ID, pluralize(v.Objects, "object"), humanize.Bytes(v.Bytes))
 	}
 }
 
@@ -160,8 +166,8 @@ func (s *session) printDeletion(d *backup.Deletion, dryRun bool) {
 	for _, id := range d.Backups {
 		s.printf("%s backup %s.\n", deleted, id)
 	}
-	s.printf("%s %s in %s. Complete backups left: %d.\n", freed, humanize.Bytes(d.Bytes), pluralize(d.Objects, "object"),
-		d.Remaining)
+	s.printf("%s %s in %s. Complete backups left: %d.\n",
+		freed, humanize.Bytes(d.Bytes), pluralize(d.Objects, "object"), d.Remaining)
 }
 
 // printRestoredBackup names the backup of a restore, and what the operator must recreate.

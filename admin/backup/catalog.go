@@ -205,7 +205,9 @@ func (r *Repository) resolve(c catalog, name string) (*Entry, error) {
 		return r.resolveLatest(c)
 	}
 	sequence, err := strconv.ParseInt(name, 10, 64)
-	matches := c.filter(func(e *Entry) bool { return string(e.ID) == name || err == nil && e.ID.sequence() == sequence })
+	matches := c.filter(func(e *Entry) bool {
+		return string(e.ID) == name || err == nil && e.ID.sequence() == sequence
+	})
 	switch len(matches) {
 	case 0:
 		return nil, admin.Errorf(admin.ErrNotFound, "%s has no backup %q; see minikafka backup list", r.URL(), name)

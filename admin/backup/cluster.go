@@ -176,7 +176,8 @@ func (t *topicMetadata) mergePartitions(partitions []kmsg.MetadataResponseTopicP
 		if p.Partition < 0 || int(p.Partition) >= len(t.leaders) {
 			continue
 		}
-		if known := t.leaders[p.Partition]; p.LeaderEpoch > known.epoch || p.LeaderEpoch == known.epoch && known.id < 0 {
+		known := t.leaders[p.Partition]
+		if p.LeaderEpoch > known.epoch || p.LeaderEpoch == known.epoch && known.id < 0 {
 			t.leaders[p.Partition] = leader{p.Leader, p.LeaderEpoch}
 		}
 		// A reassignment adds replicas temporarily.

@@ -142,7 +142,9 @@ func (c *partitionCopy) attempt(ctx context.Context, candidates []extent) error 
 
 // selectReusable sets c.reusable to the candidates that the log still has.
 func (c *partitionCopy) selectReusable(ctx context.Context, candidates []extent) error {
-	reusable := slices.DeleteFunc(slices.Clone(candidates), func(e extent) bool { return e.To <= c.start || e.To > c.end })
+	reusable := slices.DeleteFunc(slices.Clone(candidates), func(e extent) bool {
+		return e.To <= c.start || e.To > c.end
+	})
 	if len(reusable) == 0 {
 		return nil
 	}

@@ -263,7 +263,8 @@ func TestOpenTransactionDoesNotDelayBackup(t *testing.T) {
 		return err == nil && len(listed) == 0
 	}, testTimeout, pollInterval)
 	third := f.backUp()
-	require.Contains(t, strings.Join(third.Warnings, "\n"), "orders-0 has an open transaction that no coordinator lists")
+	require.Contains(t, strings.Join(third.Warnings, "\n"),
+		"orders-0 has an open transaction that no coordinator lists")
 	require.NotContains(t, f.restoreAndRead(third, "orders"), "hanging")
 }
 
@@ -302,8 +303,9 @@ func TestUnavailablePartitionFailsBackup(t *testing.T) {
 	require.NoError(t, f.admin.CommitAllOffsets(t.Context(), "billing", offsets))
 	client := f.newClient(kgo.RequestRetries(0))
 	for api, code := range map[string]string{
-		"Fetch": "KAFKA_STORAGE_ERROR", "ListOffsets": "OFFSET_NOT_AVAILABLE", "OffsetFetch": "COORDINATOR_NOT_AVAILABLE",
-		"ListGroups": "COORDINATOR_LOAD_IN_PROGRESS", "ListTransactions": "COORDINATOR_LOAD_IN_PROGRESS",
+		"Fetch": "KAFKA_STORAGE_ERROR", "ListOffsets": "OFFSET_NOT_AVAILABLE",
+		"OffsetFetch": "COORDINATOR_NOT_AVAILABLE",
+		"ListGroups":  "COORDINATOR_LOAD_IN_PROGRESS", "ListTransactions": "COORDINATOR_LOAD_IN_PROGRESS",
 		"DescribeConfigs": "UNKNOWN_SERVER_ERROR", "DescribeAcls": "UNKNOWN_SERVER_ERROR",
 	} {
 		remove := f.InjectFault(testcluster.Fault{API: api, Error: code})

@@ -75,8 +75,8 @@ func (r *Repository) Delete(ctx context.Context, names []string, opts DeleteOpti
 			return nil, err
 		}
 		if e.mayBeRunning(time.Now()) && !opts.Force {
-			return nil, admin.Errorf(admin.ErrRejected, "backup %s may still be running; to delete it anyway, add --force",
-				e.ID)
+			return nil, admin.Errorf(admin.ErrRejected,
+				"backup %s may still be running; to delete it anyway, add --force", e.ID)
 		}
 		targets = append(targets, e)
 	}

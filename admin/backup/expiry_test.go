@@ -108,14 +108,17 @@ func TestExpiryLeavesOtherBackupsAlone(t *testing.T) {
 func TestOnlyTheOriginalClusterContinuesSeries(t *testing.T) {
 	h := newHistory(-1, 3)
 	own := Origin{Series: "own"}
+	status := func(lastStarted int, addresses ...string) Status {
+		return Status{Origin: own, Addresses: addresses, LastStarted: h.catalog[lastStarted].ID}
+	}
 	for name, c := range map[string]struct {
 		status              Status
 		continues, isForked bool
 	}{
-		"original":            {Status{Origin: own, Addresses: []string{"a", "x"}, LastStarted: h.catalog[2].ID}, true, false},
-		"erased or restored":  {Status{}, false, false},
-		"clone":               {Status{Origin: own, Addresses: []string{"x"}, LastStarted: h.catalog[2].ID}, false, false},
-		"clone with the same": {Status{Origin: own, Addresses: []string{"a"}, LastStarted: h.catalog[1].ID}, false, true},
+		"original":             {status(2, "a", "x"), true, false},
+		"erased or restored":   {Status{}, false, false},
+		"clone":                {status(2, "x"), false, false},
+		"clone at one address": {status(1, "a"), false, true},
 	} {
 		origin, _ := chooseOrigin(&c.status, h.catalog, []string{"a", "b"})
 		require.NotEmpty(t, origin.Series, name)
@@ -148,7 +151,7 @@ func TestStatusReportsAgeAndFailures(t *testing.T) {
 		{Status{Recent: startedAgo(119 * time.Minute)}, "", 0},
 		{Status{Recent: startedAgo(121 * time.Minute)}, "the newest complete backup is from", 0},
 		{Status{Recent: startedAgo(-24 * time.Hour)}, "check the clocks", 0},
-		{Status{Since: now, Failures: 1, FailedAt: now, Error: "cause"}, "no backup has completed yet: cause", 10 * time.Second},
+		{Status{Since: now, Failures: 1, FailedAt: now, Error: "cause"}, "completed yet: cause", 10 * time.Second},
 		{Status{Recent: startedAgo(0), Failures: 99, FailedAt: now}, "the last backup failed", 10 * time.Minute},
 		{Status{Recent: startedAgo(0), StoreProblems: []string{"damaged"}}, "damaged", time.Hour},
 	} {

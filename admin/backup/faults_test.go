@@ -196,7 +196,9 @@ func requireConsistent(t *testing.T, store *memStore) {
 	}
 	_, err = r.Delete(t.Context(), names, DeleteOptions{Force: true})
 	require.NoError(t, err)
-	require.Empty(t, slices.DeleteFunc(store.keys(""), func(key string) bool { return strings.HasSuffix(key, abortedMarker) }))
+	require.Empty(t, slices.DeleteFunc(store.keys(""), func(key string) bool {
+		return strings.HasSuffix(key, abortedMarker)
+	}))
 }
 
 func TestFailureAtEachWriteOfBackupKeepsEarlierOnes(t *testing.T) {

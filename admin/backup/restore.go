@@ -36,16 +36,18 @@ func (b *Backup) Describe(context.Context) (*restore.Contents, error) {
 		}
 		for i := range t.Partitions {
 			p := &t.Partitions[i]
-			described.Partitions = append(described.Partitions,
-				restore.Partition{Start: p.Start, End: p.End, Bytes: p.batchBytes(), FirstTimestampMs: p.firstTimestampMs()})
+			described.Partitions = append(described.Partitions, restore.Partition{
+				Start: p.Start, End: p.End, Bytes: p.batchBytes(), FirstTimestampMs: p.firstTimestampMs(),
+			})
 		}
 		contents.Topics = append(contents.Topics, described)
 	}
 	for _, g := range x.Groups {
 		described := restore.Group{Name: g.Name, IsShare: g.IsShare}
 		for _, o := range g.Offsets {
-			described.Offsets = append(described.Offsets,
-				restore.GroupOffset{Topic: o.Topic, Partition: o.Partition, Offset: o.Offset, Metadata: string(o.Metadata)})
+			described.Offsets = append(described.Offsets, restore.GroupOffset{
+				Topic: o.Topic, Partition: o.Partition, Offset: o.Offset, Metadata: string(o.Metadata),
+			})
 		}
 		contents.Groups = append(contents.Groups, described)
 	}
@@ -137,8 +139,8 @@ func (b *Backup) explainDamage(ctx context.Context, err error) error {
 	case !errors.Is(err, ErrDamaged):
 		return err
 	case b.repository.wasDeleted(ctx, b.index.ID):
-		return admin.Errorf(admin.ErrNotFound, "backup %s was deleted during the restore; delete the incomplete topics, "+
-			"and restore another backup", b.index.ID)
+		return admin.Errorf(admin.ErrNotFound, "backup %s was deleted during the restore; "+
+			"delete the incomplete topics, and restore another backup", b.index.ID)
 	}
 	return fmt.Errorf("backup %s is damaged: %w; minikafka backup verify lists the affected topics", b.index.ID, err)
 }

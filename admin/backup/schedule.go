@@ -141,7 +141,10 @@ func (m *monitor) run(ctx context.Context) {
 			problems = append(problems, err.Error())
 		}
 		if ctx.Err() == nil && (hasRead || len(problems) > 0) {
-			m.reporter.update(func() { m.reporter.problems, m.reporter.metrics = problems, statusMetrics(status, problems) })
+			m.reporter.update(func() {
+				m.reporter.problems = problems
+				m.reporter.metrics = statusMetrics(status, problems)
+			})
 		}
 	}
 }
@@ -304,8 +307,9 @@ func (e *executor) maintainStore(ctx context.Context, newest *Summary) error {
 			"backup %s is damaged: %s; repair it, or run minikafka backup delete", damaged.ID, damaged.Problem))
 	}
 	if len(newestOfEachCluster(c.filter((*Entry).isRestorable))) > 1 {
-		e.status.Warnings = append(e.status.Warnings, "the store also has backups of another cluster, or of an earlier "+
-			"incarnation of this one; they do not expire, and a restore must name an ID instead of latest")
+		e.status.Warnings = append(e.status.Warnings,
+			"the store also has backups of another cluster, or of an earlier incarnation of this one; "+
+				"they do not expire, and a restore must name an ID instead of latest")
 	}
 	return e.Repository.expire(ctx, c, newest, e.Interval, e.Retention)
 }

@@ -110,7 +110,8 @@ func TestScheduleExpiresOnlyItsOwnBackups(t *testing.T) {
 	good, err := r.List(t.Context())
 	require.NoError(t, err)
 	good = slices.DeleteFunc(good, func(e *backup.Entry) bool { return e.State != backup.Complete })
-	require.True(t, slices.ContainsFunc(good, func(e *backup.Entry) bool { return e.Series == "" }), "the manual backup")
+	require.True(t, slices.ContainsFunc(good, func(e *backup.Entry) bool { return e.Series == "" }),
+		"the manual backup")
 
 	// A clone and an empty replacement start with the same configuration.
 	for _, dataDir := range []string{dataDir, t.TempDir()} {
@@ -215,13 +216,16 @@ func TestScheduleReportsStoreThatLostItsBackups(t *testing.T) {
 			}
 			return run()
 		}))
-	eventually(t, func(c *assert.CollectT) { require.ErrorContains(c, report(), "the earlier backups are no longer in") })
+	eventually(t, func(c *assert.CollectT) {
+		require.ErrorContains(c, report(), "the earlier backups are no longer in")
+	})
 }
 
 func TestFailingStoreAffectsNeitherProducersNorEarlierBackups(t *testing.T) {
 	t.Parallel()
 	testtier.Slow(t)
-	for name, fault := range map[string]error{"hung": nil, "full": objstore.ErrFull, "down": errors.New("connection refused")} {
+	faults := map[string]error{"hung": nil, "full": objstore.ErrFull, "down": errors.New("connection refused")}
+	for name, fault := range faults {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			b := testcluster.WithoutTasksOrFsync().Start(t, scheduleConfigs("")...)
@@ -280,7 +284,8 @@ func TestInvalidScheduleFailsStartup(t *testing.T) {
 		"minikafka.backup.s3.access.key.id=hunter2":   "must be set together",
 	} {
 		properties := map[string]string{
-			"node.id": "1", "process.roles": "broker,controller", "log.dirs": "/logs", "minikafka.backup.url": "s3://bucket",
+			"node.id": "1", "process.roles": "broker,controller", "log.dirs": "/logs",
+			"minikafka.backup.url": "s3://bucket",
 		}
 		name, value, _ := strings.Cut(property, "=")
 		properties[name] = value

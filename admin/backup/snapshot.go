@@ -393,7 +393,8 @@ func (t *topic) setConfigs(configs kclient.Configs) {
 	t.Configs, t.Defaults = map[string]string{}, map[string]string{}
 	for i := range configs.Entries {
 		switch c := &configs.Entries[i]; {
-		case c.Value == nil || c.IsSensitive || mirrorspec.IsTopicKey(c.Name) || strings.Contains(c.Name, ".throttled."):
+		case c.Value == nil || c.IsSensitive:
+		case mirrorspec.IsTopicKey(c.Name) || strings.Contains(c.Name, ".throttled."):
 		case c.Source == configs.OwnSource():
 			t.Configs[c.Name] = *c.Value
 		case config.DataLossCheck(c.Name) != nil:
@@ -417,7 +418,8 @@ func (s *snapshot) readLockOffset(ctx context.Context) error {
 	if err != nil || m.topics[topics.Locks] == nil || !s.isWholeCluster() {
 		return err
 	}
-	ends, err := s.cluster.listOffsets(ctx, map[string]*topicMetadata{topics.Locks: m.topics[topics.Locks]}, latestOffset)
+	locks := map[string]*topicMetadata{topics.Locks: m.topics[topics.Locks]}
+	ends, err := s.cluster.listOffsets(ctx, locks, latestOffset)
 	if err == nil {
 		s.LockOffset = ends[topics.Locks][0]
 	}
@@ -439,7 +441,7 @@ func stateKinds() []stateKind {
 		{apply.ACLs, "ACLs", "Describe on the cluster", kmsg.DescribeACLs, 0},
 		{apply.Quotas, "quotas", "DescribeConfigs on the cluster", kmsg.DescribeClientQuotas, 0},
 		{apply.Brokers, "broker configs", "DescribeConfigs on the cluster", kmsg.DescribeConfigs, 0},
-		{apply.Groups, "group configs", "DescribeConfigs on the cluster and on all groups", kmsg.ListConfigResources, 1},
+		{apply.Groups, "group configs", "DescribeConfigs on the cluster and all groups", kmsg.ListConfigResources, 1},
 	}
 }
 
@@ -477,7 +479,8 @@ func (s *snapshot) exportKind(ctx context.Context, k stateKind) error {
 	s.State[k.kind] = string(text)
 	s.Warnings = append(s.Warnings, gaps.Messages()...)
 	if _, err := parseState(ctx, string(text)); err != nil {
-		s.Warnings = append(s.Warnings, fmt.Sprintf("the %s are stored, but a restore cannot apply them: %v", k.noun, err))
+		s.Warnings = append(s.Warnings,
+			fmt.Sprintf("the %s are stored, but a restore cannot apply them: %v", k.noun, err))
 	}
 	return nil
 }

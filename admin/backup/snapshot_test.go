@@ -65,7 +65,8 @@ func TestEachMissingACLFailsBackupOrIsListed(t *testing.T) {
 	}
 	// These are the ACLs that docs/operations/backup.md lists.
 	for _, acl := range []admin.ACL{
-		newACL("allow", "describe", "cluster", "kafka-cluster"), newACL("allow", "describe-configs", "cluster", "kafka-cluster"),
+		newACL("allow", "describe", "cluster", "kafka-cluster"),
+		newACL("allow", "describe-configs", "cluster", "kafka-cluster"),
 		newACL("allow", "read", "topic", "*"), newACL("allow", "describe-configs", "topic", "*"),
 		newACL("allow", "describe", "group", "*"), newACL("allow", "describe-configs", "group", "*"),
 		newACL("allow", "describe", "transactional-id", "*"),
@@ -116,9 +117,12 @@ func TestBackupContainsNoSecret(t *testing.T) {
 			kclient.SetConfig(mirrorspec.SecretKey("m"), new(secret.Encode())),
 			kclient.SetConfig("log.cleaner.backoff.ms", new("4321")),
 		},
-		kclient.BrokerResource(1): {kclient.SetConfig("listener.name.plaintext.ssl.key.password", new("SECRET-dynamic"))},
+		kclient.BrokerResource(1): {
+			kclient.SetConfig("listener.name.plaintext.ssl.key.password", new("SECRET-dynamic")),
+		},
 	} {
-		require.NoError(t, kclient.AlterResource(t.Context(), f.client, kclient.ConfigChange{Resource: resource, Ops: ops}))
+		change := kclient.ConfigChange{Resource: resource, Ops: ops}
+		require.NoError(t, kclient.AlterResource(t.Context(), f.client, change))
 	}
 	secrets := []string{"SECRET", base64.StdEncoding.EncodeToString([]byte("SECRET"))}
 	token, err := kclient.Send(t.Context(), alice, kmsg.NewPtrCreateDelegationTokenRequest())
@@ -181,7 +185,8 @@ func TestBackupHasOffsetsAndConfigsButNoTransientState(t *testing.T) {
 		{Name: "workers", IsShare: true, Offsets: []restore.GroupOffset{{Topic: "orders", Offset: 1}}},
 	}, contents.Groups)
 	require.Len(t, f.restoreAndRead(d, "orders"), 3, "the restored topic is writable")
-	f.requireMatchesLog(f.create(f.store, CreateOptions{Selection: Selection{Only: []string{"__other_system"}}}), "__other_system")
+	named := f.create(f.store, CreateOptions{Selection: Selection{Only: []string{"__other_system"}}})
+	f.requireMatchesLog(named, "__other_system")
 }
 
 func TestBackupOmitsIncompleteRestore(t *testing.T) {

@@ -93,7 +93,8 @@ func (s *Status) overdueError(now time.Time) error {
 	}
 	switch age := now.Sub(last.Start); {
 	case age < -maxClockSkew:
-		return fmt.Errorf("the age of backup %s is unknown, because it is dated in the future; check the clocks", last.ID)
+		return fmt.Errorf("the age of backup %s is unknown, because it is dated in the future; check the clocks",
+			last.ID)
 	case age > limit+2*time.Duration(last.DurationMs)*time.Millisecond:
 		// The message has no age, because each change of it would be logged.
 		return fmt.Errorf("the newest complete backup is from %s, although the interval is %v",

@@ -18,9 +18,9 @@ import (
 )
 
 var (
-	megabytes   = flag.Int("megabytes", 1000, "size of the topic in TestPerformance")
-	partitions  = flag.Int("partitions", 8, "partition count of the topic in TestPerformance")
-	assertRates = flag.Bool("assert-rates", true, "fail TestPerformance if a rate misses its target")
+	megabytes    = flag.Int("megabytes", 1000, "size of the topic in TestPerformance")
+	partitions   = flag.Int("partitions", 8, "partition count of the topic in TestPerformance")
+	compareRates = flag.Bool("rclone", false, "compare the rates in TestPerformance with those of rclone")
 )
 
 // The targets of backup and restore.
@@ -75,26 +75,30 @@ func rclone(t *testing.T, args ...string) *exec.Cmd {
 	return cmd
 }
 
-// TestPerformance compares a backup with rclone's upload of the topic's segments, and a restore with its download.
+// TestPerformance checks the memory of the commands. It compares a backup with rclone's upload of the topic's
+// segments, and a restore with its download.
 func TestPerformance(t *testing.T) {
-	source, store := startSite(t), newURL()
+	source, target, store := startSite(t), startSite(t), newURL()
 	source.createTopic("orders", int32(*partitions))
 	source.produce("orders", int32(*partitions), *megabytes*1_000_000)
-	remote := ":s3:" + bucket + "/rclone-" + fmt.Sprint(time.Now().UnixNano())
 
+	create := measure(t, "backup create", source.command(writer(), "backup", "create", "--url", store))
+	restore := measure(t, "backup restore", target.command(reader(), "backup", "restore", "latest", "--url", store))
+	verify := measure(t, "backup verify", source.command(reader(), "backup", "verify", "latest", "--url", store))
+	assert.LessOrEqual(t, max(create.peakRSS, restore.peakRSS, verify.peakRSS), int64(maxRSS))
+	if !*compareRates {
+		return
+	}
+
+	remote := fmt.Sprintf(":s3:%s/rclone-%d", bucket, time.Now().UnixNano())
 	upload := measure(t, "rclone upload",
 		rclone(t, "copy", filepath.Join(source.broker.Dir, "data"), remote, "--include=orders-*/*.log"))
-	create := measure(t, "backup create", source.command(writer(), "backup", "create", "--url", store))
 	download := measure(t, "rclone download", rclone(t, "copy", remote, t.TempDir()))
-	restore := measure(t, "backup restore", startSite(t).command(reader(), "backup", "restore", "latest", "--url", store))
-	verify := measure(t, "backup verify", source.command(reader(), "backup", "verify", "latest", "--url", store))
-
 	for name, share := range map[string]float64{
 		"backup":  upload.elapsed.Seconds() / create.elapsed.Seconds(),
 		"restore": download.elapsed.Seconds() / restore.elapsed.Seconds(),
 	} {
 		t.Logf("%s runs at %.0f %% of the rate of rclone", name, 100*share)
-		assert.True(t, share >= minShareOfRclone || !*assertRates, "the rate of the %s misses its target", name)
+		assert.GreaterOrEqual(t, share, minShareOfRclone, name)
 	}
-	require.LessOrEqual(t, max(create.peakRSS, restore.peakRSS, verify.peakRSS), int64(maxRSS))
 }

@@ -101,7 +101,9 @@ func (s *site) runUntilWrite(n int32, store string, args ...string) (hasComplete
 	var cmd *exec.Cmd
 	started := make(chan struct{})
 	forward := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: serverAddr})
-	forward.ErrorHandler = func(w http.ResponseWriter, _ *http.Request, _ error) { w.WriteHeader(http.StatusBadGateway) }
+	forward.ErrorHandler = func(w http.ResponseWriter, _ *http.Request, _ error) {
+		w.WriteHeader(http.StatusBadGateway)
+	}
 	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method != http.MethodGet && r.Method != http.MethodHead && writes.Add(1) >= n {
 			<-started

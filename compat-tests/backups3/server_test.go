@@ -85,7 +85,8 @@ func startServer() (stop func(), err error) {
 
 // createBucket waits until the server can store an object.
 func createBucket() error {
-	client, err := minio.New(serverAddr, &minio.Options{Creds: credentials.NewStaticV4(writer().id, writer().secret, "")})
+	creds := credentials.NewStaticV4(writer().id, writer().secret, "")
+	client, err := minio.New(serverAddr, &minio.Options{Creds: creds})
 	if err != nil {
 		return err
 	}
@@ -120,7 +121,8 @@ type site struct {
 }
 
 func startSite(t *testing.T, properties ...string) *site {
-	b := brokerproc.Start(t, append(properties, "group.initial.rebalance.delay.ms=0", "offsets.topic.num.partitions=1")...)
+	properties = append(properties, "group.initial.rebalance.delay.ms=0", "offsets.topic.num.partitions=1")
+	b := brokerproc.Start(t, properties...)
 	s := &site{Cluster: brokerproc.ClusterOf(t, b), t: t, broker: b}
 	s.client = s.Client(kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.UnknownTopicRetries(-1),
 		kgo.ProducerBatchCompression(kgo.NoCompression()))

@@ -245,7 +245,7 @@ func featureSuites() []suite {
 		mirror    = `compat_test -tags mirrorsuite -exec "$in_network_namespace" ./mirror `
 		model     = `go test -count=1 -timeout 0 -parallel 8 ./admin/mirror -run TestModelGeneratedSequences `
 		disaster  = `compat_test -tags backupsuite ./backup -run 'TestDisaster|TestChecker' `
-		s3        = `with_s3 compat_test -tags backupsuite -exec "$in_network_namespace" ./backups3 -assert-rates=false `
+		s3        = `with_s3 compat_test -tags backupsuite -exec "$in_network_namespace" ./backups3 `
 		balancing = `compat_test -tags kafka ./balancing `
 		repair    = `compat_test -tags repair ./repair -parallel 3 `
 		scaling   = `compat_test -tags scaling ./scaling `
@@ -279,7 +279,7 @@ func featureSuites() []suite {
 		full:    disaster + `-kills 2 -kafka`,
 		notInCI: variantOfSuite,
 	}, {
-		name: "backup-s3", doc: "Backups in SeaweedFS: kills before each write, wrong credentials, and the memory limit",
+		name: "backup-s3", doc: "Backups in SeaweedFS: kills before each write, wrong credentials, memory",
 		needs: "s3 root",
 		full:  s3 + `-megabytes 1000`,
 		short: s3 + `-megabytes 150`,
