@@ -176,6 +176,7 @@ func TestCompactionDuringBackupLosesNoKey(t *testing.T) {
 	f.produce("table", 40)
 	f.send(f.client, keyed("table", "k", "old"))
 	d := f.backUpDuring(func() {
+		f.produce("table", 1) // The copy would end with this batch.
 		f.send(f.client, keyed("table", "k", "new"))
 		f.compactUntil("table", hasOffset(40))
 	})
