@@ -247,14 +247,16 @@ func restrictedLibraries() map[string][]string {
 		"github.com/spf13/cobra/doc": {},
 		"go.yaml.in/yaml/v3":         {"admin/apply", "cli"},
 		"github.com/HdrHistogram/":   {"cli/kafkatools"},
+		"github.com/minio/":          {"internal/objstore"},
 		"github.com/twmb/franz-go/pkg/kgo": {
+			"admin/backup", "admin/restore",
 			"admin", "admin/apply", "admin/balance", "admin/balance/autoscale", "admin/mirror", "admin/state",
 			"admin/task", "internal/kclient", "internal/kclient/properties", "lock", "web", "cli", "cli/kafkatools",
 			"brokertest", "internal/testcluster", "internal/storagematrix", "admin/undelete",
 		},
 		"github.com/twmb/franz-go/pkg/kadm": {
 			"admin", "admin/apply", "admin/balance", "admin/mirror", "admin/state", "admin/task", "lock", "web", "cli",
-			"cli/kafkatools", "brokertest", "internal/testcluster", "internal/storagematrix",
+			"cli/kafkatools", "brokertest", "internal/testcluster", "internal/storagematrix", "admin/backup",
 		},
 		"github.com/twmb/franz-go/pkg/kfake": {},
 		// Prevents the linker from removing unused methods, which adds 4 MB.
