@@ -101,16 +101,16 @@ func (m *Manager) removePartitions(partitions []*Partition, reason error, retent
 			continue
 		}
 		m.fetchers.removePartition(p)
-		leadership := p.markDeleted(reason)
+		role := p.markDeleted(reason)
 		m.o.Store.AbandonRetries(p.tp)
 		list = append(list, m.newLogDeletion(p.tp, func() error {
 			p.diskMu.Lock() // Wait for in-flight writes.
 			defer p.diskMu.Unlock()
-			u := p.pendingOpen.Swap(nil)
+			p.pendingOpen.Store(nil)
 			if retention == nil {
 				return m.o.Store.Delete(p.tp)
 			}
-			return m.retainLog(p, u, retention, leadership)
+			return m.retainLog(p, role, retention)
 		}))
 	}
 	workers := 1

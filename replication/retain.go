@@ -98,27 +98,34 @@ func (r *topicRetention) newRecord(partition int32) deletedtopic.Log {
 	return record
 }
 
-// markDeleted is markOffline. It returns the leader epoch and its start offset if the replica was serving as
-// the leader, and otherwise nil.
-func (p *Partition) markDeleted(reason error) (leadership *deletedtopic.Epoch) {
+// finalRole describes a replica at the moment at which it was taken offline for deletion.
+type finalRole struct {
+	leadership *deletedtopic.Epoch // Nil unless it was serving as the leader.
+	// isNew is true if its log had not been created yet, and isUnopened if the log had not been loaded yet.
+	isNew, isUnopened bool
+}
+
+// markDeleted is markOffline, and returns the state that this ends. A log that is opened later stays nil.
+func (p *Partition) markDeleted(reason error) (role finalRole) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if r := p.role.Load(); p.isr != nil && r.epochStarted && !r.awaitsPeer {
-		leadership = &deletedtopic.Epoch{Epoch: r.leaderEpoch, Start: p.isr.epochStart}
+	if u := p.pendingOpen.Load(); u != nil {
+		role.isNew, role.isUnopened = !u.expectLog, u.expectLog
+	} else if r := p.role.Load(); p.isr != nil && r.epochStarted && !r.awaitsPeer {
+		role.leadership = &deletedtopic.Epoch{Epoch: r.leaderEpoch, Start: p.isr.epochStart}
 	}
 	p.markOfflineLocked(reason)
-	return leadership
+	return role
 }
 
 // retainLog retains the log of an offline partition. The caller holds p.diskMu, so the high watermark is final.
-// u is nil if the log had been opened.
-func (m *Manager) retainLog(p *Partition, u *pendingOpen, r *topicRetention, leadership *deletedtopic.Epoch) error {
+func (m *Manager) retainLog(p *Partition, role finalRole, r *topicRetention) error {
 	store := m.o.Store
 	if r.topic.RetentionMs == 0 {
 		return store.DeleteNow(p.tp)
 	}
 	log := store.LogWithConfig(p.tp, r.log)
-	if log == nil && u != nil && !u.expectLog && store.HasSpace() {
+	if log == nil && role.isNew && store.HasSpace() {
 		// The replica is new and has no records. Its record proves that, if the partition is in sync.
 		if created, err := store.Create(p.tp, p.topicID, r.log); err == nil {
 			log = created
@@ -129,11 +136,11 @@ func (m *Manager) retainLog(p *Partition, u *pendingOpen, r *topicRetention, lea
 		return store.Delete(p.tp)
 	}
 	record := r.newRecord(p.tp.Partition)
-	record.Replica.Leadership = leadership
+	record.Replica.Leadership = role.leadership
 	if p.rebuilding.Load() {
 		record.Replica.Fault = "it was replacing its log"
 	}
-	return m.retainLoadedLog(log, record, r, log != p.log && (u == nil || u.expectLog))
+	return m.retainLoadedLog(log, record, r, role.isUnopened || !role.isNew && log != p.log)
 }
 
 // retainLoadedLog completes record and retains the log. predatesStart is true if the log is from an earlier
