@@ -79,7 +79,8 @@ func TestOffsetOfDeletedTopicSurvivesEveryOrderOfEvents(t *testing.T) {
 			steps[n%4](s)
 			require.Equal(t, "g=7 m", s.savedFor(UUID{1}, s.now), "sequence %d, step %d", sequence, i)
 		}
-		for log := s.log; len(log) > 0 && !slices.Contains([]int{sequence % 4, sequence / 4 % 4, sequence / 16 % 4, sequence / 64}, 3); {
+		wasCompacted := slices.Contains([]int{sequence % 4, sequence / 4 % 4, sequence / 16 % 4, sequence / 64}, 3)
+		for log := s.log; len(log) > 0 && !wasCompacted; {
 			s.log, log = log, log[:len(log)-1]
 			s.restart()
 			require.Equal(t, "g=7 m", s.savedFor(UUID{1}, s.now), "sequence %d, %d records", sequence, len(s.log))

@@ -197,7 +197,8 @@ func TestRetainedLogWithDamagedRecordIsKeptAndReported(t *testing.T) {
 	s.clock = clock.NewManual(time.Now()) // The period counts from the directory's modification time.
 	s.restart()
 	s.retain(s.fill("a", 1))
-	require.NoError(t, overwriteFile(s.fs, filepath.Join("/d", s.retainedDirs()[0], deletionRecordFile), []byte("{}\n"), false))
+	path := filepath.Join("/d", s.retainedDirs()[0], deletionRecordFile)
+	require.NoError(t, overwriteFile(s.fs, path, []byte("{}\n"), false))
 	s.restart()
 	s.advance(0)
 	resp := s.ListRetained(&deletedtopic.Request{Name: "a"})
@@ -347,7 +348,8 @@ func TestRetainedReadNeverReturnsDamagedOrSkipsBatches(t *testing.T) {
 			if next == from {
 				last = first
 			}
-			require.Equal(t, string(intact[first*size:last*size]), string(withoutEpochs(data)), "%s, from %d", description, from)
+			require.Equal(t, string(intact[first*size:last*size]), string(withoutEpochs(data)),
+				"%s, from %d", description, from)
 			require.Equal(t, next == end, damage == "", "%s, from %d", description, from)
 			require.False(t, from == 0 && isDetectable && next == end, description)
 		}

@@ -35,7 +35,9 @@ var (
 )
 
 // send sends req in the API whose ACL it needs, and returns the response and any record batches.
-func send(ctx context.Context, broker kmsg.Requestor, req deletedtopic.Request) (*deletedtopic.Response, []byte, error) {
+func send(
+	ctx context.Context, broker kmsg.Requestor, req deletedtopic.Request,
+) (*deletedtopic.Response, []byte, error) {
 	tags, err := sendTag(ctx, broker, req)
 	if err != nil {
 		return nil, nil, err

@@ -246,5 +246,6 @@ func (s *partitionState) remedy(unavailable []int32) string {
 	if len(unavailable) == 0 {
 		return "starting a broker would not help"
 	}
-	return fmt.Sprintf("start or repair broker %s, which may have a complete replica", humanize.IDs(unavailable, " or "))
+	return fmt.Sprintf("start or repair broker %s, which may have a complete replica",
+		humanize.IDs(unavailable, " or "))
 }

@@ -70,7 +70,9 @@ func (c *coordinatorOffsets) groups(t *DeletedTopic) (groups []restore.Group) {
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(byName)) {
-		slices.SortFunc(byName[name], func(a, b restore.GroupOffset) int { return cmp.Compare(a.Partition, b.Partition) })
+		slices.SortFunc(byName[name], func(a, b restore.GroupOffset) int {
+			return cmp.Compare(a.Partition, b.Partition)
+		})
 		groups = append(groups, restore.Group{Name: name, IsShare: c.isShare, Offsets: byName[name]})
 	}
 	return groups
@@ -87,7 +89,9 @@ func (s *Source) fetchGroups(ctx context.Context, listed *DeletedTopic, wasHeld 
 	_, hasOwnPeriod := d.Configs["file.delete.delay.ms"]
 	consumers := &coordinatorOffsets{topic: topics.ConsumerOffsets, shards: map[int32]deletedtopic.ShardOffsets{}}
 	shares := &coordinatorOffsets{topic: topics.ShareGroupState, isShare: true, shards: maps.Clone(consumers.shards)}
-	req := deletedtopic.Request{Operation: deletedtopic.FetchOffsets, Name: d.Name, ID: d.ID, DeletedAtMs: d.DeletedAtMs}
+	req := deletedtopic.Request{
+		Operation: deletedtopic.FetchOffsets, Name: d.Name, ID: d.ID, DeletedAtMs: d.DeletedAtMs,
+	}
 	hasResponses := false
 	for deadline := time.Now().Add(min(coordinatorTimeout, s.timeout)); ; {
 		for _, resp := range broadcast(ctx, s.client, req) {
@@ -98,7 +102,8 @@ func (s *Source) fetchGroups(ctx context.Context, listed *DeletedTopic, wasHeld 
 			consumers.add(resp.Groups, mayHaveExpired)
 			shares.add(resp.ShareGroups, mayHaveExpired)
 		}
-		isDone := hasResponses && len(consumers.shards) >= consumers.partitions && len(shares.shards) >= shares.partitions
+		isDone := hasResponses && len(consumers.shards) >= consumers.partitions &&
+			len(shares.shards) >= shares.partitions
 		if isDone || time.Now().After(deadline) {
 			break
 		}
@@ -110,5 +115,6 @@ func (s *Source) fetchGroups(ctx context.Context, listed *DeletedTopic, wasHeld 
 		return []string{"the offsets of the groups are unknown, because no broker responded"}, nil
 	}
 	s.groups = slices.Concat(consumers.groups(s.topic), shares.groups(s.topic))
-	return slices.DeleteFunc([]string{consumers.problem(), shares.problem()}, func(p string) bool { return p == "" }), nil
+	problems = []string{consumers.problem(), shares.problem()}
+	return slices.DeleteFunc(problems, func(p string) bool { return p == "" }), nil
 }

@@ -66,7 +66,8 @@ func (s *Source) checkSpace(ctx context.Context, dryRun bool) error {
 	return admin.Errorf(errNoSpace, "the copy of topic %s may need %s in %s on broker %d, which has %s besides the "+
 		"deleted topic; a full disk would evict the deleted topic before it is restored.\nNothing was restored. Free or "+
 		"add disk space, add a broker, lower --replication-factor, or accept the risk with --skip-space-check.%s",
-		s.topic.Name, humanize.Bytes(needed), v.first.path, v.first.broker, humanize.Bytes(max(v.availableBytes, 0)), held)
+		s.topic.Name, humanize.Bytes(needed), v.first.path, v.first.broker,
+		humanize.Bytes(max(v.availableBytes, 0)), held)
 }
 
 // describeDirs returns the directories of the brokers that respond, if their sizes are known.

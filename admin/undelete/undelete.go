@@ -245,6 +245,7 @@ func (s *Source) Describe(context.Context) (*restore.Contents, error) {
 		command += " --allow-incomplete"
 	}
 	return &restore.Contents{
-		ID: "deleted topic " + t.ID, Command: command, Time: t.DeletedAt, Topics: []restore.Topic{topic}, Groups: s.groups,
+		ID: "deleted topic " + t.ID, Command: command, Time: t.DeletedAt,
+		Topics: []restore.Topic{topic}, Groups: s.groups,
 	}, nil
 }

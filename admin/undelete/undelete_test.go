@@ -361,7 +361,8 @@ func TestUndeleteOmitsUncommittedRecords(t *testing.T) {
 	s.produce("t", 0, "uncommitted", kgo.RequiredAcks(kgo.LeaderAck()), kgo.DisableIdempotentWrite())
 	s.delete("t")
 	source, _ := s.mustUndelete(Options{Name: "t"})
-	require.Equal(t, []string{"partition 0: offsets 1 to 1 are omitted, because they were never committed"}, source.Warnings)
+	require.Equal(t, []string{"partition 0: offsets 1 to 1 are omitted, because they were never committed"},
+		source.Warnings)
 	require.Equal(t, "0=a", s.read("t", 0))
 }
 
@@ -398,7 +399,8 @@ func TestUndeleteReadsAroundCorruption(t *testing.T) {
 		path := glob(t, cluster.Node(broker).Dir, "t-0.*-delete/*.log")[0]
 		data, err := os.ReadFile(path)
 		require.NoError(t, err)
-		require.NoError(t, os.WriteFile(path, []byte(strings.Replace(string(data), value, strings.ToUpper(value), 1)), 0o600))
+		corrupted := strings.Replace(string(data), value, strings.ToUpper(value), 1)
+		require.NoError(t, os.WriteFile(path, []byte(corrupted), 0o600))
 	}
 	corrupt(1, "second")
 	corrupt(2, "third")
@@ -646,7 +648,8 @@ func TestUndeleteOfTopicThatWasBeingMoved(t *testing.T) {
 	require.NoError(t, err)
 	dir := cluster.Node(1).Dir
 	other := map[string]string{"a": "b", "b": "a"}[filepath.Base(filepath.Dir(glob(t, dir, "*/t-0")[0]))]
-	_, err = s.admin.AlterBrokerReplicaLogDirs(s.ctx, 1, kadm.AlterReplicaLogDirsReq{filepath.Join(dir, other): {"t": {0: {}}}})
+	move := kadm.AlterReplicaLogDirsReq{filepath.Join(dir, other): {"t": {0: {}}}}
+	_, err = s.admin.AlterBrokerReplicaLogDirs(s.ctx, 1, move)
 	require.NoError(t, err)
 	s.delete("t")
 	cluster.StartNode(2)
@@ -663,7 +666,8 @@ func TestRetentionThatWouldHaveAppliedAnywayNeedsNoFlag(t *testing.T) {
 	s.create("t", map[string]string{"retention.bytes": "1"}, []int32{1})
 	s.produce("t", 0, "a b")
 	s.delete("t")
-	_, _, err := s.undelete(Options{Name: "t", Restore: restore.Options{Configs: map[string]string{"retention.bytes": "2"}}})
+	changed := restore.Options{Configs: map[string]string{"retention.bytes": "2"}}
+	_, _, err := s.undelete(Options{Name: "t", Restore: changed})
 	require.ErrorContains(t, err, "--allow-data-loss")
 	s.mustUndelete(Options{Name: "t"})
 }
