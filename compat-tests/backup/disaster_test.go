@@ -171,11 +171,14 @@ func backUpAndErase(t *testing.T, url string) (*ledger, guarantee, int64) {
 	s, l := startSite(t, impl, 3), newLedger()
 	s.createTopic(transactionalTopic, nil)
 	s.createTopic(idempotentTopic, nil)
-	s.createTopic(compactedTopic, map[string]*string{
+	compaction := map[string]*string{
 		"cleanup.policy": new("compact"), "segment.ms": new("300"), "min.cleanable.dirty.ratio": new("0.01"),
-	})
+	}
+	s.createTopic(compactedTopic, compaction)
+	compaction["delete.retention.ms"] = new("1")
+	s.createTopic(markerTopic, compaction)
 	stop := s.startLoad(l)
-	s.awaitCommits(l, 1500)
+	s.awaitCommits(l, 600)
 	starts := s.deleteOldRecords(l)
 	s.awaitCompaction()
 
@@ -187,7 +190,7 @@ func backUpAndErase(t *testing.T, url string) (*ledger, guarantee, int64) {
 		time.Sleep(rand.N(500 * time.Millisecond)) // Any moment is valid.
 		s.restartNode()
 		require.NoError(t, backup.wait())
-		s.awaitCommits(l, 200)
+		s.awaitCommits(l, 100)
 	}
 	require.Len(t, g.positions, partitions)
 	if *kafkaSource {
@@ -223,12 +226,15 @@ func (s *site) createTopic(topic string, configs map[string]*string) {
 func (s *site) awaitCommits(l *ledger, n int) {
 	s.t.Helper()
 	want := len(l.guarantee(nil).committed) + n
-	s.Await("the load to progress", func(context.Context) error {
-		if got := len(l.guarantee(nil).committed); got < want {
-			return fmt.Errorf("%d of %d records are committed", got, want)
-		}
-		return nil
-	})
+	for got := want - n; got < want; { // Only a stall is a failure, whatever the speed of the machine.
+		s.Await("the load to progress", func(context.Context) error {
+			before := got
+			if got = len(l.guarantee(nil).committed); got == before {
+				return fmt.Errorf("%d of %d records are committed", got, want)
+			}
+			return nil
+		})
+	}
 }
 
 // deleteOldRecords moves the log start offsets of two partitions, one of them into a transaction's batch, once the

@@ -120,7 +120,7 @@ func (l *ledger) checkVisible(g guarantee, v view) (errs []error) {
 	return errs
 }
 
-// checkComplete checks that each guaranteed record is visible, unless it was deleted or, in the compacted topic,
+// checkComplete checks that each guaranteed record is visible, unless it was deleted or, in a compacted topic,
 // a later record with its key is visible.
 func checkComplete(g guarantee, v view) (errs []error) {
 	type key struct {
@@ -132,7 +132,7 @@ func checkComplete(g guarantee, v view) (errs []error) {
 		isVisible[r.id], latest[key{r.topicPartition, r.key}] = true, r.offset
 	}
 	for _, r := range g.committed {
-		isReplaced := r.topic == compactedTopic && latest[key{r.topicPartition, r.key}] > r.offset
+		isReplaced := isCompacted(r.topic) && latest[key{r.topicPartition, r.key}] > r.offset
 		if !isVisible[r.id] && !isReplaced && r.offset >= g.starts[r.topicPartition] {
 			errs = append(errs, fmt.Errorf("committed record is missing: %+v", r))
 		}

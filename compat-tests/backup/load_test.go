@@ -16,15 +16,21 @@ import (
 const (
 	transactionalTopic = "orders"
 	compactedTopic     = "table"
-	idempotentTopic    = "events"
-	partitions         = 3
-	group              = "billing"
+	// markerTopic is also compacted, and loses its markers while it is being backed up. It has no tombstones.
+	markerTopic     = "volatile"
+	idempotentTopic = "events"
+	partitions      = 3
+	group           = "billing"
 
 	loadInterval = 20 * time.Millisecond
-	paddingBytes = 2000
+	paddingBytes = 16_000
 )
 
-func allTopics() []string { return []string{transactionalTopic, compactedTopic, idempotentTopic} }
+func allTopics() []string {
+	return []string{transactionalTopic, compactedTopic, markerTopic, idempotentTopic}
+}
+
+func isCompacted(topic string) bool { return topic == compactedTopic || topic == markerTopic }
 
 // newRecord returns a record with random padding. The ID is in a header, so that tombstones have one.
 func newRecord(topic string, partition int32, id string) *kgo.Record {
@@ -33,10 +39,10 @@ func newRecord(topic string, partition int32, id string) *kgo.Record {
 		Headers: []kgo.RecordHeader{{Key: "id", Value: []byte(id)}},
 	}
 	_, _ = rand.Read(r.Value) // It never fails.
-	if topic == compactedTopic {
+	if isCompacted(topic) {
 		// Some keys are replaced at once, and others only after the backup has read them.
 		r.Key = fmt.Append(nil, "key", mathrand.IntN(1+mathrand.IntN(100)))
-		if mathrand.IntN(10) == 0 {
+		if topic == compactedTopic && mathrand.IntN(10) == 0 {
 			r.Value = nil
 		}
 	}
@@ -100,14 +106,14 @@ func (s *site) startLoad(l *ledger) (stop func()) {
 	return stop
 }
 
-// runTransaction writes two records to each partition of the transactional and the compacted topic.
+// runTransaction writes two records to each partition of the transactional and the compacted topics.
 func runTransaction(ctx context.Context, client *kgo.Client, l *ledger, id string, commit bool) error {
 	if err := client.BeginTransaction(); err != nil {
 		return err
 	}
 	var records []*kgo.Record
 	for i := range int32(2 * partitions) {
-		for _, topic := range []string{transactionalTopic, compactedTopic} {
+		for _, topic := range []string{transactionalTopic, compactedTopic, markerTopic} {
 			records = append(records, newRecord(topic, i%partitions, fmt.Sprint(id, ".", topic, i)))
 		}
 	}
