@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"regexp"
+	"runtime/debug"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -25,7 +26,7 @@ const restoreProgressInterval = 2 * time.Second
 type restoreFlags struct {
 	set                               *pflag.FlagSet
 	as, until, rate                   string
-	configs                           []string
+	configs, skippedGroups            []string
 	replicationFactor                 int16
 	retryTimeout                      time.Duration
 	dryRun, skipGroups, allowDataLoss bool
@@ -41,6 +42,7 @@ func addRestoreFlags(cmd *cobra.Command) *restoreFlags {
 	f.set.StringArrayVarP(&f.configs, "config", "c", nil,
 		"topic config as name=value that replaces the saved one, such as retention.ms=30d (repeatable)")
 	f.set.BoolVar(&f.skipGroups, "skip-groups", false, "do not restore the offsets of groups")
+	f.set.StringArrayVar(&f.skippedGroups, "skip-group", nil, "do not restore the offsets of this group (repeatable)")
 	f.set.BoolVar(&f.allowDataLoss, "allow-data-loss", false, "restore even if retention will delete restored records")
 	f.set.StringVar(&f.rate, "rate", "", rateUsage)
 	f.set.DurationVar(&f.retryTimeout, "retry-timeout", 5*time.Minute,
@@ -53,7 +55,7 @@ func addRestoreFlags(cmd *cobra.Command) *restoreFlags {
 func (f *restoreFlags) options() (opts restore.Options, err error) {
 	opts = restore.Options{
 		As: f.as, ReplicationFactor: f.replicationFactor, SkipGroups: f.skipGroups, AllowDataLoss: f.allowDataLoss,
-		Timeout: f.retryTimeout, Configs: map[string]string{},
+		SkippedGroups: f.skippedGroups, Timeout: f.retryTimeout, Configs: map[string]string{},
 	}
 	if f.replicationFactor < 0 || f.replicationFactor == 0 && f.set.Changed("replication-factor") {
 		return opts, usageError("invalid --replication-factor %d: must be positive", f.replicationFactor)
@@ -87,7 +89,7 @@ func (f *restoreFlags) resumeFlags(until time.Time) string {
 	}
 	isPlain := regexp.MustCompile(`^[\w.,=:/@+-]*$`).MatchString
 	for _, name := range []string{
-		"topic", "as", "skip-existing", "replication-factor", "config", "skip-groups", "allow-data-loss",
+		"topic", "as", "skip-existing", "replication-factor", "config", "skip-groups", "skip-group", "allow-data-loss",
 	} {
 		flag := f.set.Lookup(name)
 		if flag == nil || !flag.Changed {
@@ -119,6 +121,7 @@ type restoreResult struct {
 
 // runRestore plans a restore, and runs it unless dryRun is set. It prints the plan, the progress and the result.
 func (s *session) runRestore(source restore.Source, opts restore.Options, dryRun bool) error {
+	defer debug.SetGCPercent(debug.SetGCPercent(transferGCPercent))
 	s.reportOutages.Store(true)
 	var stopProgress func()
 	opts.OnProgress, stopProgress = s.startRestoreProgress()

@@ -126,3 +126,13 @@ func (h *Handlers) markRestoredCommit(r *Request, req *kmsg.OffsetCommitRequest,
 	}
 	return nil
 }
+
+// isLateShareRestore reports whether req has privatetag.RestoreOffsets although a topic no longer awaits its
+// offsets. The tag only restricts this request, so it needs no ACL.
+func (h *Handlers) isLateShareRestore(req *kmsg.AlterShareGroupOffsetsRequest) bool {
+	_, isRestore := findRestoreTag(&req.UnknownTags, privatetag.RestoreOffsets)
+	return isRestore && slices.ContainsFunc(req.Topics, func(t kmsg.AlterShareGroupOffsetsRequestTopic) bool {
+		image := h.Image()
+		return image.TopicByName(t.Topic) != nil && !awaitsRestoredOffsets(image, t.Topic)
+	})
+}

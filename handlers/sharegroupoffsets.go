@@ -42,6 +42,9 @@ func (h *Handlers) handleAlterShareGroupOffsets(
 	if apiErr := h.checkShareOffsetsChange(r, opRead, req.GroupID); apiErr != nil {
 		return Result{Response: reject(apiErr)}
 	}
+	if h.isLateShareRestore(req) {
+		return Result{Response: reject(defaultAPIError(kerr.PolicyViolation))}
+	}
 	resp, offsets := h.resolveStartOffsets(r, req)
 	call := h.Groups.AlterShareOffsets(groupcoord.Client{ID: r.ClientID, Host: r.ClientHost}, req.GroupID, offsets)
 	return Result{Async: func(ctx context.Context) kmsg.Response {

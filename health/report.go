@@ -138,7 +138,8 @@ func codeTable() []codeInfo {
 		{UnderReplicated, "Wait for the replicas to catch up; minikafka topic show TOPIC lists them."},
 		{
 			RestoreIncomplete,
-			"Wait for the restore. If it was interrupted, minikafka topic show TOPIC tells how to resume or abandon it.",
+			"Wait for the restore. If it was interrupted, it can also stall the topic's consumers; " +
+				"minikafka topic show TOPIC tells how to resume or abandon it.",
 		},
 		{RegistryUnavailable, "Start the brokers that host the topic _schemas; minikafka topic show _schemas lists them."},
 		{RegistryDegraded, "Find \"schema registry\" in the log of the leader of the topic _schemas."},

@@ -29,7 +29,8 @@ func AppendFiller(dst []byte, baseOffset, count int64, leaderEpoch int32) []byte
 
 // ValidateStored checks the checksum, header and records of a v2 batch from an untrusted copy of a log. Unlike
 // Validate, it applies no topic config, because the log accepted the batch under the configs of its time.
-// maxRecordBytes can only raise the limit MaxDecompressedBytes. budget may be nil. The errors are those of Validate.
+// maxRecordBytes can only raise the limit MaxDecompressedBytes. budget, if not nil, is charged but rejects
+// nothing. The errors are those of Validate.
 func ValidateStored(b Batch, maxRecordBytes int32, budget *DecompressionBudget) error {
 	if !b.CheckCRC() {
 		return fmt.Errorf("%w: checksum mismatch", ErrCorrupt)
@@ -74,9 +75,6 @@ func checkStoredRecords(b Batch, maxRecordBytes int32, budget *DecompressionBudg
 	defer it.Close()
 	if it.stream != nil {
 		it.stream.maxItems = MaxDecompressedBytes/itemCostBytes + int64(len(b))
-		if budget != nil {
-			budget.limitStream(it.stream)
-		}
 	}
 	var r Record
 	for previous := int32(-1); it.Next(&r); previous = r.OffsetDelta {

@@ -46,7 +46,8 @@ func (r *replicaRole) restoredBounds(partition int32) (start, end int64, ok bool
 
 // AppendRestored validates the batches of a restore and appends them if they continue the log. It returns the
 // log end offset, which the caller must report only once CheckCommitted confirms it in leaderEpoch. It fails
-// with ErrReadOnly if the topic is not being restored, and otherwise like Append.
+// with ErrReadOnly if the topic is not being restored, and otherwise like Append. A final request without
+// batches also flushes the log.
 func (p *Partition) AppendRestored(r RestoreRequest) (logEnd int64, leaderEpoch int32, err error) {
 	role := p.role.Load()
 	if err := role.checkLeader(-1); err != nil {
@@ -74,8 +75,14 @@ func (p *Partition) AppendRestored(r RestoreRequest) (logEnd int64, leaderEpoch 
 	switch {
 	case errors.Is(err, ErrFencedLeaderEpoch): // Produce has no such error.
 		err = ErrNotLeader
-	case err == nil && r.Final && start > 0 && logEnd == start && !p.IsSettledAt(logEnd, role.leaderEpoch):
+	case err != nil || !w.Final || logEnd < end:
+	case len(w.Batches) > 0:
+		p.requestFlush() // The request that confirms the end then rarely waits.
+	case start > 0 && logEnd == start && !p.IsSettledAt(logEnd, role.leaderEpoch):
 		err = errStartNotReplicated
+	default:
+		// The change that completes the restore is durable, so the records must be too.
+		err = p.log.Flush()
 	}
 	return logEnd, role.leaderEpoch, err
 }
@@ -100,6 +107,10 @@ func (w *restoreWriter) localize() error {
 	maxRecordBytes := w.p.config.Load().log.MaxDecompressedMessageBytes
 	next, filled := w.From, int64(0)
 	for rest := w.Batches; len(rest) > 0; {
+		if w.Decompression.Exhausted() { // The client sends the other batches again, with a new budget.
+			w.Batches, w.Final = w.Batches[:len(w.Batches)-len(rest)], false
+			break
+		}
 		b, after, err := protocol.NextBatch(rest)
 		if err != nil {
 			return fmt.Errorf("invalid batch after offset %d: %w", next-1, err)

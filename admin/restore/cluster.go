@@ -154,11 +154,16 @@ func (c *cluster) alterConfigs(ctx context.Context, name string, values map[stri
 	return kclient.AlterResource(ctx, c.client, change)
 }
 
-// createTopic creates or validates a topic with the given configs and state, and returns its effective configs.
-// They are nil if the principal may not describe them.
+// createdTopic is the result of createTopic.
+type createdTopic struct {
+	id        mirrorspec.TopicID
+	effective map[string]string // All configs, or nil if the principal may not describe them.
+}
+
+// createTopic creates or validates a topic with the given configs and state.
 func (c *cluster) createTopic(
 	ctx context.Context, t *TopicPlan, configs map[string]string, spec mirrorspec.Topic, validateOnly bool,
-) (effective map[string]string, err error) {
+) (created createdTopic, err error) {
 	entry := kmsg.CreateTopicsRequestTopic{
 		Topic: t.Name, NumPartitions: int32(len(t.Partitions)), ReplicationFactor: t.ReplicationFactor,
 	}
@@ -178,17 +183,18 @@ func (c *cluster) createTopic(
 		if len(resp.Topics) != 1 {
 			return fmt.Errorf("%w to CreateTopics", errInvalidResponse)
 		}
+		created = createdTopic{id: resp.Topics[0].TopicID}
 		for _, config := range resp.Topics[0].Configs {
-			if effective == nil {
-				effective = map[string]string{}
+			if created.effective == nil {
+				created.effective = map[string]string{}
 			}
 			if config.Value != nil {
-				effective[config.Name] = *config.Value
+				created.effective[config.Name] = *config.Value
 			}
 		}
 		return kclient.ResponseError(resp.Topics[0].ErrorCode, resp.Topics[0].ErrorMessage)
 	})
-	return effective, err
+	return created, err
 }
 
 // usableBytes returns the free space of the brokers' log directories. ok is false unless every broker reports it.

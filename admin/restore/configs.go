@@ -37,7 +37,7 @@ func inheritedConfigs() []string {
 
 // isRestoredConfig reports whether a config is meaningful outside the cluster that held it.
 func isRestoredConfig(key string) bool {
-	return !mirrorspec.IsTopicKey(key) && !strings.HasSuffix(key, ".replication.throttled.replicas")
+	return !mirrorspec.IsTopicKey(key) && !strings.HasSuffix(key, ".throttled.replicas")
 }
 
 // defineNewTopic adapts the replication factor and the configs of t until the controller accepts them. It returns
@@ -68,20 +68,25 @@ func (p *Plan) defineNewTopic(ctx context.Context, t *topicRestore) error {
 }
 
 // validate asks the controller whether t can be created with configs, and sets t.effective if so. It lowers the
-// source's replication factor to the number of brokers if that is necessary.
+// source's replication factor as far as necessary. Only the controller knows the brokers that are down.
 func (p *Plan) validate(ctx context.Context, t *topicRestore, configs map[string]string) error {
-	effective, err := p.cluster.createTopic(ctx, t.TopicPlan, configs, p.newState(t), true)
-	if n := len(p.brokers); errors.Is(err, kerr.InvalidReplicationFactor) && p.opts.ReplicationFactor == 0 &&
-		n < int(t.ReplicationFactor) {
-		t.warnf("gets the replication factor %d instead of %d, because the cluster has no more brokers",
-			n, t.ReplicationFactor)
-		t.ReplicationFactor = int16(n)
-		return p.validate(ctx, t, configs)
+	const maxFencedBrokers = 16
+	for wanted := t.ReplicationFactor; ; {
+		created, err := p.cluster.createTopic(ctx, t.TopicPlan, configs, p.newState(t), true)
+		if errors.Is(err, kerr.InvalidReplicationFactor) && p.opts.ReplicationFactor == 0 &&
+			int(t.ReplicationFactor) > len(p.brokers) {
+			t.ReplicationFactor = int16(min(int(t.ReplicationFactor)-1, len(p.brokers)+maxFencedBrokers))
+			continue
+		}
+		if t.ReplicationFactor < wanted {
+			t.warnf("gets the replication factor %d instead of %d, because the cluster has no more brokers",
+				t.ReplicationFactor, wanted)
+		}
+		if err == nil {
+			t.effective = created.effective
+		}
+		return err
 	}
-	if err == nil {
-		t.effective = effective
-	}
-	return err
 }
 
 // dropRejectedConfigs removes the source's configs that the cluster rejects. The operator's configs are kept.

@@ -5,8 +5,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -21,18 +23,20 @@ const maxOffsetsPerCommit = 100
 
 // planGroups assigns the groups' offsets to the topics that await them, and compares the groups with the cluster's.
 func (p *Plan) planGroups(ctx context.Context) error {
-	if p.opts.SkipGroups {
-		return nil
-	}
 	awaiting := map[string]*topicRestore{}
 	for _, t := range p.topics {
 		// Once consumers can fetch the offsets they may commit newer ones, which must not be replaced.
 		if t.Action == Create || t.Action == Resume && t.spec.Restore.AwaitsOffsets {
 			awaiting[t.SourceName] = t
+		} else if (t.Action == Resume || t.Action == Complete) && t.spec.Restore.OmitsOffsets && !p.opts.SkipGroups {
+			t.warnf("lacks the offsets of the groups that an earlier run skipped; set them with minikafka group reset, " +
+				"or delete the topic and restore it again")
 		}
 	}
 	for i := range p.contents.Groups {
-		if plan := assignOffsets(&p.contents.Groups[i], awaiting); plan.Offsets > 0 {
+		if g := &p.contents.Groups[i]; p.opts.SkipGroups || slices.Contains(p.opts.SkippedGroups, g.Name) {
+			omitOffsets(g, awaiting)
+		} else if plan := assignOffsets(g, awaiting); plan.Offsets > 0 {
 			p.Groups = append(p.Groups, plan)
 		}
 	}
@@ -40,6 +44,72 @@ func (p *Plan) planGroups(ctx context.Context) error {
 		return nil
 	}
 	slices.SortFunc(p.Groups, func(a, b *GroupPlan) int { return strings.Compare(a.Name, b.Name) })
+	p.warnAboutOffsets()
+	if err := p.checkGroupACLs(ctx); err != nil {
+		return err
+	}
+	return p.compareGroups(ctx)
+}
+
+func omitOffsets(g *Group, topics map[string]*topicRestore) {
+	for _, o := range g.Offsets {
+		if t := topics[o.Topic]; t != nil {
+			t.omitsOffsets = true
+		}
+	}
+}
+
+// warnAboutOffsets reports the cases in which a group at its restored offsets still misses something.
+func (p *Plan) warnAboutOffsets() {
+	if !p.opts.Until.IsZero() {
+		var names []string
+		for _, g := range p.Groups {
+			names = append(names, g.Name)
+		}
+		p.Warnings = append(p.Warnings, fmt.Sprintf("these groups get their latest offsets, not those at the time of "+
+			"--until, and do not process again what they processed after it; move them back with minikafka group reset "+
+			"if their output is also restored up to that time: %s", strings.Join(names, ", ")))
+	}
+	for _, t := range p.topics {
+		isBehind := func(g Group) bool {
+			return slices.ContainsFunc(g.Offsets, func(o GroupOffset) bool { return o.Offset < t.Partitions[o.Partition].End })
+		}
+		// The time for which tombstones are kept has been running since the data was captured.
+		limit, ok := t.limit("delete.retention.ms")
+		if ok && strings.Contains(t.effective[cleanupPolicy], "compact") && slices.ContainsFunc(t.offsets, isBehind) &&
+			!p.contents.Time.IsZero() && time.Since(p.contents.Time).Milliseconds() > limit/10 {
+			t.warnf("may lose tombstones to compaction before its groups have read them; restore it with " +
+				"--config min.compaction.lag.ms=3650d, and reset that config once they have caught up")
+		}
+	}
+}
+
+// checkGroupACLs reports the groups that the principal may not commit for. A broker checks that ACL before
+// anything else, so a commit for no valid partition shows it without a change.
+func (p *Plan) checkGroupACLs(ctx context.Context) error {
+	for _, g := range p.Groups {
+		err := p.cluster.retry(ctx, func(ctx context.Context) error {
+			req := kmsg.NewPtrOffsetCommitRequest()
+			req.Group = g.Name
+			req.Topics = []kmsg.OffsetCommitRequestTopic{{
+				Topic: p.topics[0].Name, Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Partition: -1}},
+			}}
+			broker := p.brokers[rand.IntN(len(p.brokers))] //nolint:gosec // A retry only needs another broker.
+			resp, err := kclient.Send(ctx, kclient.Broker(p.cluster.client, broker), req)
+			if err == nil && errors.Is(commitError(resp), kerr.GroupAuthorizationFailed) {
+				p.Conflicts = append(p.Conflicts, fmt.Sprintf(
+					"group %s needs the Read ACL; grant it, or add --skip-group %[1]s", g.Name))
+			}
+			return err
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (p *Plan) compareGroups(ctx context.Context) error {
 	existing := map[string]admin.Group{}
 	err := p.cluster.retry(ctx, func(ctx context.Context) error {
 		// A group that is missing here is detected when its offsets are committed.
@@ -86,7 +156,7 @@ func (p *Plan) compareGroup(g *GroupPlan, existing admin.Group) {
 	switch {
 	case strings.EqualFold(existing.Type, "share") != g.IsShare:
 		p.Conflicts = append(p.Conflicts, fmt.Sprintf(
-			"group %s exists with the type %s and cannot take the restored offsets; delete it, or add --skip-groups",
+			"group %s exists with the type %s and cannot take the restored offsets; delete it, or add --skip-group %[1]s",
 			g.Name, existing.Type))
 	case g.Active && g.IsShare:
 		p.Conflicts = append(p.Conflicts, activeShareGroupMessage(g.Name))
@@ -99,27 +169,34 @@ func (p *Plan) compareGroup(g *GroupPlan, existing admin.Group) {
 
 func activeShareGroupMessage(group string) string {
 	return fmt.Sprintf("share group %s has members, so its start offsets cannot be set and it would skip records; "+
-		"stop its consumers, or add --skip-groups", group)
+		"stop its consumers, or add --skip-group %[1]s", group)
 }
 
-// commitGroups commits the offsets of a topic that awaits them.
+// commitGroups commits the offsets of a topic that awaits them. It reports every group that is rejected.
 func (p *Plan) commitGroups(ctx context.Context, t *topicRestore) error {
+	var errs []error
 	for _, g := range t.offsets {
+		var err error
 		for offsets := range slices.Chunk(g.Offsets, maxOffsetsPerCommit) {
-			switch err := p.commitOffsets(ctx, t, Group{g.Name, g.IsShare, offsets}); {
-			case errors.Is(err, kerr.NonEmptyGroup):
-				return admin.Errorf(kerr.NonEmptyGroup, "%s", activeShareGroupMessage(g.Name))
-			case admin.IsAuthorizationError(err):
-				return admin.Errorf(err, "the offsets of group %s need the Read ACL on the group and the topic; "+
-					"grant it, or add --skip-groups", g.Name)
-			case errors.Is(err, errUnavailable), errors.Is(err, kerr.PolicyViolation):
-				return fmt.Errorf("failed to commit the offsets of group %s: %w", g.Name, err)
-			case err != nil:
-				return fmt.Errorf("failed to commit the offsets of group %s, which --skip-groups omits: %w", g.Name, err)
+			if err = p.commitOffsets(ctx, t, Group{g.Name, g.IsShare, offsets}); err != nil {
+				break
 			}
 		}
+		switch {
+		case err == nil:
+		case errors.Is(err, kerr.NonEmptyGroup):
+			errs = append(errs, admin.Errorf(kerr.NonEmptyGroup, "%s", activeShareGroupMessage(g.Name)))
+		case admin.IsAuthorizationError(err):
+			errs = append(errs, admin.Errorf(err, "the offsets of group %s need the Read ACL on the group and the topic; "+
+				"grant it, or add --skip-group %[1]s", g.Name))
+		case errors.Is(err, errUnavailable), errors.Is(err, kerr.PolicyViolation), ctx.Err() != nil:
+			return fmt.Errorf("failed to commit the offsets of group %s: %w", g.Name, err)
+		default:
+			errs = append(errs, fmt.Errorf("failed to commit the offsets of group %s, which --skip-group %[1]s omits: %w",
+				g.Name, err))
+		}
 	}
-	return nil
+	return errors.Join(errs...)
 }
 
 func (p *Plan) commitOffsets(ctx context.Context, t *topicRestore, g Group) error {
@@ -155,6 +232,10 @@ func (t *target) commitOffsets(ctx context.Context, g Group) error {
 	if err != nil {
 		return err
 	}
+	return commitError(resp)
+}
+
+func commitError(resp *kmsg.OffsetCommitResponse) (err error) {
 	for _, topic := range resp.Topics {
 		for _, partition := range topic.Partitions {
 			err = cmp.Or(err, kclient.ResponseError(partition.ErrorCode, nil))
@@ -171,6 +252,7 @@ func (t *target) alterShareOffsets(ctx context.Context, g Group) error {
 	}
 	req := kmsg.NewPtrAlterShareGroupOffsetsRequest()
 	req.GroupID, req.Topics = g.Name, []kmsg.AlterShareGroupOffsetsRequestTopic{entry}
+	req.UnknownTags.Set(privatetag.RestoreOffsets, []byte{})
 	resp, err := kclient.Send(ctx, kclient.WithTimeout(t.cluster.client, appendTimeout), req)
 	if err != nil {
 		return err

@@ -272,6 +272,9 @@ func (s *site) plan(source Source, opts Options) *Plan {
 	s.t.Helper()
 	p, err := NewPlan(s.ctx, s.client, source, opts)
 	require.NoError(s.t, err)
+	if p.FencingToken > 0 && source.(*testSource).LockOffset == 0 {
+		p.FencingToken = 0 // Most tests need no lock topic, whose appends are flushed.
+	}
 	return p
 }
 

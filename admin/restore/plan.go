@@ -42,7 +42,7 @@ type Plan struct {
 	chunkBytes   int
 	buffers      chan []byte // Unused buffers of chunkBytes.
 
-	mu sync.Mutex // Guards Warnings during Run.
+	mu sync.Mutex // Guards Warnings while partitions are read or groups committed.
 }
 
 // topicRestore is the state of one topic's restore.
@@ -54,6 +54,7 @@ type topicRestore struct {
 	effective map[string]string
 	// offsets holds the groups' clamped offsets, if they are still to be restored.
 	offsets             []Group
+	omitsOffsets        bool // See mirrorspec.Restore.
 	conflicts, warnings []string
 
 	spec   mirrorspec.Topic // The last known state, or the zero state if the topic does not exist.
@@ -187,7 +188,7 @@ func (p *Plan) newTopicRestore(source *Topic) (*topicRestore, error) {
 // newState returns the state in which t is created.
 func (p *Plan) newState(t *topicRestore) mirrorspec.Topic {
 	now := time.Now().UnixMilli()
-	r := &mirrorspec.Restore{ID: t.id, StartedMs: now, AwaitsOffsets: len(t.offsets) > 0}
+	r := &mirrorspec.Restore{ID: t.id, StartedMs: now, AwaitsOffsets: len(t.offsets) > 0, OmitsOffsets: t.omitsOffsets}
 	if command := strings.TrimSpace(p.contents.Command + " " + p.opts.Flags); p.contents.Command != "" &&
 		mirrorspec.IsRestoreText(command) {
 		r.Command = command
@@ -316,12 +317,15 @@ func (p *PartitionPlan) truncate(end int64) {
 	}
 }
 
-// applyUntil ends the partitions of new topics before their first batches after Options.Until.
+// applyUntil ends the partitions before their first batches after Options.Until. Those of an incomplete
+// restore have their ends already.
 func (p *Plan) applyUntil(ctx context.Context) error {
 	if p.opts.Until.IsZero() {
 		return nil
 	}
-	created := slices.DeleteFunc(slices.Clone(p.topics), func(t *topicRestore) bool { return t.Action != Create })
+	created := slices.DeleteFunc(slices.Clone(p.topics), func(t *topicRestore) bool {
+		return t.Action != Create && t.Action != Complete
+	})
 	p.startPhase(Scanning, created)
 	workers, ctx := errgroup.WithContext(ctx)
 	workers.SetLimit(MaxOpenPartitions)
@@ -340,7 +344,19 @@ func (p *Plan) applyUntil(ctx context.Context) error {
 			})
 		}
 	}
-	return workers.Wait()
+	if err := workers.Wait(); err != nil {
+		return err
+	}
+	for _, t := range created {
+		var omitted int64
+		for i, partition := range t.Partitions {
+			omitted += t.source.Partitions[i].End - partition.End
+		}
+		if omitted > 0 {
+			t.warnf("is restored without the %d offsets that follow the first batches after --until", omitted)
+		}
+	}
+	return nil
 }
 
 func (p *Plan) findEnd(ctx context.Context, t *topicRestore, partition int32) error {
@@ -355,6 +371,10 @@ func (p *Plan) findEnd(ctx context.Context, t *topicRestore, partition int32) er
 	}
 	return p.scanBatches(ctx, t, partition, end, func(b protocol.Batch) bool {
 		if b.MaxTimestamp() > p.opts.Until.UnixMilli() {
+			if captured := p.contents.Time; !captured.IsZero() && b.MaxTimestamp() > captured.Add(time.Hour).UnixMilli() {
+				p.warnf("partition %s-%d ends at offset %d because of a batch with a timestamp in the future, although "+
+					"later batches may precede --until", t.Name, partition, b.BaseOffset())
+			}
 			plan.truncate(max(plan.Start, min(end, b.BaseOffset())))
 			return false
 		}
@@ -382,9 +402,15 @@ func (p *Plan) checkCompleteTopics(ctx context.Context) error {
 		if t.Action != Complete {
 			return nil
 		}
-		const message = "was restored from the same data before, but some of the records have been deleted since; " +
+		const message = "was restored from the same data before, but some of the records have been deleted or lost since; " +
 			"restore it under another name with --as, or delete it first"
-		hasLost, err := p.hasLostRecords(ctx, t)
+		const latest, earliest = -1, -2
+		hasLost := false
+		err := cmp.Or(
+			p.listOffsets(ctx, t, earliest, func(want PartitionPlan, start int64) {
+				hasLost = hasLost || min(start, want.End) > want.Start
+			}),
+			p.listOffsets(ctx, t, latest, func(want PartitionPlan, end int64) { hasLost = hasLost || end < want.End }))
 		if hasLost && (hasWork || p.opts.SkipExisting) {
 			t.warnf(message)
 		} else if hasLost {
@@ -394,15 +420,17 @@ func (p *Plan) checkCompleteTopics(ctx context.Context) error {
 	})
 }
 
-func (p *Plan) hasLostRecords(ctx context.Context, t *topicRestore) (hasLost bool, err error) {
-	const earliest = -2
+// listOffsets calls visit with the offset for timestamp of each partition of t.
+func (p *Plan) listOffsets(
+	ctx context.Context, t *topicRestore, timestamp int64, visit func(PartitionPlan, int64),
+) error {
 	entry := kmsg.ListOffsetsRequestTopic{Topic: t.Name}
 	for i := range t.Partitions {
 		partition := kmsg.NewListOffsetsRequestTopicPartition()
-		partition.Partition, partition.Timestamp = int32(i), earliest
+		partition.Partition, partition.Timestamp = int32(i), timestamp
 		entry.Partitions = append(entry.Partitions, partition)
 	}
-	err = p.cluster.retry(ctx, func(ctx context.Context) error {
+	return p.cluster.retry(ctx, func(ctx context.Context) error {
 		req := kmsg.NewPtrListOffsetsRequest()
 		req.Topics = []kmsg.ListOffsetsRequestTopic{entry}
 		resp, err := kclient.Send(ctx, p.cluster.client, req)
@@ -412,14 +440,13 @@ func (p *Plan) hasLostRecords(ctx context.Context, t *topicRestore) (hasLost boo
 		for _, topic := range resp.Topics {
 			for _, found := range topic.Partitions {
 				err = cmp.Or(err, kclient.ResponseError(found.ErrorCode, nil))
-				if i := int(found.Partition); i >= 0 && i < len(t.Partitions) {
-					hasLost = hasLost || min(found.Offset, t.Partitions[i].End) > t.Partitions[i].Start
+				if i := int(found.Partition); found.ErrorCode == 0 && i >= 0 && i < len(t.Partitions) {
+					visit(t.Partitions[i], found.Offset)
 				}
 			}
 		}
 		return err
 	})
-	return hasLost, err
 }
 
 // summarize completes the Report.
@@ -442,7 +469,7 @@ func (p *Plan) summarize(ctx context.Context) {
 			"the replicas need %s, but the brokers have %s free; add disk space, select fewer topics or lower "+
 				"--replication-factor", humanize.Bytes(newBytes), humanize.Bytes(free)))
 	}
-	if len(p.opts.Topics) == 0 && p.contents.LockOffset > 0 {
+	if len(p.opts.Topics) == 0 {
 		p.FencingToken = minFencingToken(p.contents, time.Now())
 	}
 }

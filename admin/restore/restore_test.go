@@ -80,6 +80,23 @@ func TestSoleReplicaReportsNoGapAsLossAfterCrash(t *testing.T) {
 	s.eventually(func(c *assert.CollectT) { require.Empty(c, s.problems()) })
 }
 
+func TestRestoreCompletesOnlyAfterAFlush(t *testing.T) {
+	t.Parallel()
+	c := testcluster.WithoutTasks().StartCluster(t, 1)
+	s := newSite(t, c.Addrs()...)
+	l := newTestLog(0).plain(3, 1)
+	p, topic := s.create(newTestSource().add("orders", "", l))
+	_, err := s.append(topic, 0, l.data)
+	require.NoError(t, err)
+	resume := c.DelayDisk(1, testcluster.DiskDelay{Path: "orders-0", SyncOnly: true})
+	done := make(chan error, 1)
+	go func() { done <- p.completeTopic(s.ctx, topic) }()
+	s.eventually(func(ct *assert.CollectT) { require.Positive(ct, c.DelayedOperations(1)) })
+	require.Equal(t, mirrorspec.Restoring, s.state("orders").State)
+	resume()
+	require.NoError(t, <-done)
+}
+
 func TestNewProducersDoNotCollideWithRestoredOnes(t *testing.T) {
 	t.Parallel()
 	s, _ := startBroker(t)
@@ -314,6 +331,8 @@ func TestUntilEndsBeforeTheFirstLaterBatch(t *testing.T) {
 	opts := Options{Until: until}
 	p := s.plan(source, opts)
 	require.Equal(t, []int64{end, 41}, []int64{p.Topics[0].Partitions[0].End, p.Topics[0].Partitions[1].End})
+	require.Contains(t, strings.Join(p.Warnings, "\n"), "without the 11 offsets")
+	require.Contains(t, strings.Join(p.Warnings, "\n"), "up to that time: billing")
 	s.interrupt(source, opts, 9<<10)
 	s.restore(source, opts)
 	s.requirePartition("orders", 0, want, end)
@@ -378,6 +397,7 @@ func TestCompletedRestoreIsNotRepeated(t *testing.T) {
 	source := newTestSource().add("orders", "", l).add("raced", "", l)
 	p := s.plan(source, Options{})
 	b.CreateTopic("raced", 1)
+	p.cluster.missingTopicTimeout = 0
 	require.ErrorIs(t, p.Run(s.ctx), errForeignTopic)
 	require.Equal(t, "0=new", s.produceNew("raced", 0))
 
@@ -388,7 +408,13 @@ func TestCompletedRestoreIsNotRepeated(t *testing.T) {
 	offsets.AddOffset("orders", 0, -1, -1)
 	_, err := s.adm.DeleteRecords(s.ctx, offsets)
 	require.NoError(t, err)
-	require.ErrorContains(t, s.plan(source, opts).Err(), "records have been deleted since")
+	require.ErrorContains(t, s.plan(source, opts).Err(), "records have been deleted or lost since")
+
+	// A log that ends too early is not complete either.
+	opts.As = "shorter"
+	s.restore(source, opts)
+	source.Topics[0].Partitions[0].End++
+	require.ErrorContains(t, s.plan(source, opts).Err(), "records have been deleted or lost since")
 }
 
 func TestDeletingTheTopicEndsItsRestore(t *testing.T) {
@@ -450,12 +476,59 @@ func TestFencingTokensContinueAboveTheSource(t *testing.T) {
 		return held.Token()
 	}
 	p := s.restore(source, Options{})
-	require.Greater(t, p.FencingToken, source.LockOffset+1<<30+time.Hour.Milliseconds()-1)
+	require.Greater(t, p.FencingToken, source.LockOffset+time.Hour.Milliseconds())
 	first := acquire()
 	require.Equal(t, p.FencingToken, first)
-	source.LockOffset = 1
 	s.restore(source, Options{})
-	require.Equal(t, first+1, acquire())
+	require.Greater(t, acquire(), first)
+
+	// An hour after the restore of an old backup, a newer one or one without locks yields higher tokens.
+	now := time.Date(2027, time.March, 3, 0, 0, 0, 0, time.UTC)
+	issued := minFencingToken(&Contents{LockOffset: 100, Time: now.Add(-48 * time.Hour)}, now) + 1e6
+	for _, offset := range []int64{0, 200} {
+		newer := &Contents{LockOffset: offset, Time: now.Add(-24 * time.Hour)}
+		require.Greater(t, minFencingToken(newer, now.Add(time.Hour)), issued)
+	}
+}
+
+func TestOneRejectedGroupCanBeSkippedAlone(t *testing.T) {
+	t.Parallel()
+	s, b := startBroker(t)
+	l := newTestLog(0).plain(10, 1)
+	source := newTestSource().add("orders", "cleanup.policy=compact", l).
+		commit("bad", "orders", 3).commit("billing", "orders", 5).commit("share", "orders", 5)
+	source.Time = time.Now().Add(-48 * time.Hour)
+	opts := Options{Topics: []string{"orders"}}
+	first := s.plan(source, opts)
+	require.Contains(t, strings.Join(first.Warnings, "\n"), "may lose tombstones")
+	b.InjectFault(testcluster.Fault{API: "OffsetCommit", Group: "bad", Error: "GROUP_AUTHORIZATION_FAILED"})
+	err := first.Run(s.ctx)
+	require.ErrorContains(t, err, "add --skip-group bad")
+	require.ErrorContains(t, err, "stall, also in their other topics")
+	require.ErrorContains(t, s.plan(source, opts).Err(), "group bad needs the Read ACL")
+
+	s.restore(source, Options{Topics: opts.Topics, SkippedGroups: []string{"bad"}})
+	require.Equal(t, []int64{5}, s.committed("billing", "orders"))
+	require.Contains(t, strings.Join(s.plan(source, opts).Warnings, "\n"), "that an earlier run skipped")
+	late := first.topics[0]
+	require.ErrorIs(t, late.target.alterShareOffsets(s.ctx, late.offsets[2]), kerr.PolicyViolation)
+}
+
+func TestHighlyCompressedBatchesAreRestoredInParts(t *testing.T) {
+	t.Parallel()
+	testtier.Slow(t)
+	testtier.NoRace(t)
+	s, _ := startBroker(t)
+	batch := protocol.Batch(newTestLog(0).batch(-1, false, protocol.CodecZstd, 1, 8<<20).data)
+	l := newTestLog(0)
+	for ; l.next < 48; l.next++ { // One request decompresses to more than its budget.
+		batch.SetBaseOffset(l.next)
+		l.data = append(l.data, batch...)
+	}
+	_, topic := s.create(newTestSource().add("orders", "", l))
+	logEnd, err := topic.target.send(s.ctx, 0, &chunk{batches: slices.Clone(l.data), isFinal: true})
+	require.NoError(t, err)
+	require.True(t, logEnd > 0 && logEnd < l.next, "the log ends at %d", logEnd)
 }
 
 func TestRateLimitDelaysReading(t *testing.T) {
@@ -550,6 +623,9 @@ func TestAppendsAreAcknowledgedLikeAcksAll(t *testing.T) {
 	err := p.Run(s.ctx)
 	require.ErrorIs(t, err, errUnavailable)
 	require.ErrorContains(t, err, "run the same command again")
+	wider := newTestSource().add("wider", "", l)
+	wider.Topics[0].ReplicationFactor = 5
+	require.EqualValues(t, 3, s.plan(wider, Options{}).Topics[0].ReplicationFactor, "a broker that is down counts")
 	c.StartNode(3)
 	s.restore(source, Options{})
 	s.requireRestored("orders", l)

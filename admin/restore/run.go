@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -101,6 +102,7 @@ func (r *run) result(ctx context.Context, pending []*topicRestore, restored int)
 		return nil
 	}
 	errs := []error{ctx.Err()}
+	var stalled []string
 	for _, t := range pending {
 		err := r.errs[t]
 		if errors.Is(err, kerr.TopicAuthorizationFailed) && t.target != nil && !t.spec.Restore.AwaitsOffsets {
@@ -109,6 +111,13 @@ func (r *run) result(ctx context.Context, pending []*topicRestore, restored int)
 		if err != nil {
 			errs = append(errs, fmt.Errorf("failed to restore topic %s: %w", t.Name, err))
 		}
+		if t.spec.Restore != nil && t.spec.Restore.AwaitsOffsets {
+			stalled = append(stalled, t.Name)
+		}
+	}
+	if stalled != nil {
+		errs = append(errs, fmt.Errorf("consumers that are assigned one of these topics stall, also in their other "+
+			"topics, until the restore is resumed or the topic is deleted: %s", strings.Join(stalled, ", ")))
 	}
 	return fmt.Errorf("%w\n%d of %d topics are restored; incomplete topics stay read-only until you run the same "+
 		"command again or delete them", errors.Join(errs...), restored, len(pending))
@@ -131,13 +140,16 @@ func (r *run) prepareTopics(ctx context.Context, pending []*topicRestore) {
 
 // createTopic creates t unless a restore of the same data has done so, and sets its state and its target.
 func (p *Plan) createTopic(ctx context.Context, t *topicRestore) error {
-	wanted, planned, isCreated := p.newState(t), t.spec.Restore, false
+	wanted, planned := p.newState(t), t.spec.Restore
+	var created createdTopic // Zero unless this call has created the topic.
 	if t.Action == Create {
-		_, err := p.cluster.createTopic(ctx, t.TopicPlan, t.Configs, wanted, false)
-		if isCreated = err == nil; err != nil && !errors.Is(err, kerr.TopicAlreadyExists) {
+		var err error
+		created, err = p.cluster.createTopic(ctx, t.TopicPlan, t.Configs, wanted, false)
+		if err != nil && !errors.Is(err, kerr.TopicAlreadyExists) {
 			return err
 		}
 	}
+	isCreated, start := created.id != mirrorspec.TopicID{}, time.Now()
 	err := p.cluster.retry(ctx, func(ctx context.Context) error {
 		m, err := p.cluster.readMetadata(ctx, t.Name)
 		if err != nil {
@@ -146,19 +158,31 @@ func (p *Plan) createTopic(ctx context.Context, t *topicRestore) error {
 		if t.spec, err = p.cluster.readState(ctx, t.Name, len(m.leaders)); err != nil {
 			return err
 		}
-		switch r := t.spec.Restore; {
-		case isCreated && !r.SameAttempt(wanted.Restore): // The broker still has a deleted topic of this name.
-			return kerr.UnknownTopicOrPartition
-		case r == nil || r.ID != t.id, planned != nil && !r.SameAttempt(planned),
-			t.spec.State == mirrorspec.Restoring && !r.HasBoundsOf(wanted.Restore):
+		r := t.spec.Restore
+		isForeign := r == nil || r.ID != t.id || planned != nil && !r.SameAttempt(planned) ||
+			t.spec.State == mirrorspec.Restoring && !r.HasBoundsOf(wanted.Restore)
+		switch {
+		case isCreated && (m.id != created.id || !r.SameAttempt(wanted.Restore)),
+			isForeign && time.Since(start) < p.cluster.missingTopicTimeout:
+			return kerr.UnknownTopicOrPartition // A broker may still have a deleted topic of this name.
+		case isForeign:
+			t.spec = mirrorspec.Topic{}
 			return errForeignTopic
 		}
 		t.target = &target{cluster: p.cluster, name: t.Name, id: m.id, startedMs: t.spec.Restore.StartedMs}
 		t.target.leaders = m.leaders
 		return nil
 	})
-	if err != nil || t.Action != Resume || len(p.opts.Configs) == 0 {
+	if err != nil || t.Action != Resume {
 		return err
+	}
+	return p.applyConfigs(ctx, t)
+}
+
+// applyConfigs sets Options.Configs on a topic that an earlier run has created.
+func (p *Plan) applyConfigs(ctx context.Context, t *topicRestore) error {
+	if len(p.opts.Configs) == 0 {
+		return nil
 	}
 	values := map[string]*string{}
 	for key, value := range p.opts.Configs {
@@ -174,7 +198,7 @@ func (p *Plan) restoreOffsets(ctx context.Context, t *topicRestore) error {
 	}
 	next := t.spec
 	next.Restore = new(*t.spec.Restore)
-	next.Restore.AwaitsOffsets = false
+	next.Restore.AwaitsOffsets, next.Restore.OmitsOffsets = false, t.omitsOffsets
 	// A coordinator rejects the offsets once another command has restored them.
 	if err := p.commitGroups(ctx, t); err != nil && !(errors.Is(err, kerr.PolicyViolation) && p.hasReached(ctx, t, next)) {
 		return err
@@ -274,15 +298,17 @@ func (p *Plan) completeTopic(ctx context.Context, t *topicRestore) error {
 	return p.changeState(ctx, t, t.spec.WithState(mirrorspec.Stopped, time.Now()))
 }
 
-// minFencingToken returns a token above all that were issued after contents was captured, by its cluster or by
-// an earlier restore of it, unless locks were acquired more than 1,000 times per second on average.
+// minFencingToken returns a token above all that the source's cluster, or a cluster restored from any of its
+// backups, has issued. That holds unless locks were acquired more than 1,000 times per second on average: every
+// restore then starts at or above a count of milliseconds that no cluster has caught up with.
 func minFencingToken(contents *Contents, now time.Time) int64 {
-	const margin = 1 << 30
-	token := contents.LockOffset + margin
+	const margin = 1 << 20
+	epoch := time.Date(2026, time.January, 1, 0, 0, 0, 0, time.UTC)
+	token := contents.LockOffset
 	if !contents.Time.IsZero() {
 		token += max(now.Sub(contents.Time).Milliseconds(), 0)
 	}
-	return token
+	return max(token, now.Sub(epoch).Milliseconds()) + margin
 }
 
 // advanceFencingTokens raises the log end offset of the lock topic, whose offsets are the tokens.
@@ -302,6 +328,12 @@ func (p *Plan) advanceFencingTokens(ctx context.Context) error {
 	})
 	for logEnd := int64(0); err == nil && logEnd < p.FencingToken; {
 		logEnd, err = locks.send(ctx, 0, &chunk{from: p.FencingToken})
+	}
+	if admin.IsAuthorizationError(err) && p.contents.LockOffset == 0 { // Most such clusters never use locks.
+		p.FencingToken = 0
+		p.warnf("fencing tokens are not advanced, because the principal lacks the Create or Write ACL on topic %s; "+
+			"this matters only if locks were first used after %s was taken", topics.Locks, p.contents.ID)
+		return nil
 	}
 	if admin.IsAuthorizationError(err) {
 		return admin.Errorf(err, "the principal needs the Create and Write ACLs on it; or select topics with --topic")

@@ -52,7 +52,7 @@ type Contents struct {
 	Topics []Topic
 	Groups []Group
 	// LockOffset is the log end offset of topics.Locks, or 0 if it did not exist. A restore of all topics
-	// advances the cluster's fencing tokens far beyond it.
+	// advances the cluster's fencing tokens far beyond it in either case.
 	LockOffset int64
 }
 
@@ -114,6 +114,8 @@ type Options struct {
 	SkipExisting bool
 	// SkipGroups restores no group offsets.
 	SkipGroups bool
+	// SkippedGroups lists the groups whose offsets are not restored.
+	SkippedGroups []string
 	// AllowDataLoss permits a restore although retention will delete some of the restored records.
 	AllowDataLoss bool
 	// BytesPerSecond limits the rate at which the source is read. Zero means unlimited.

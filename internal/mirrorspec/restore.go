@@ -34,6 +34,8 @@ type Restore struct {
 	// AwaitsOffsets is true until the offsets of the groups are restored. Coordinators meanwhile delay
 	// OffsetFetch requests for the topic, so that no consumer falls back to auto.offset.reset.
 	AwaitsOffsets bool `json:"awaitsOffsets,omitempty"`
+	// OmitsOffsets is true if the operator has excluded offsets that the source has for the topic.
+	OmitsOffsets bool `json:"omitsOffsets,omitempty"`
 }
 
 // Bounds returns the entries of Starts and Ends for a partition. ok is false if there are none.
@@ -61,7 +63,7 @@ func (r *Restore) Remedy(topic string) string {
 
 func (r *Restore) equal(other *Restore) bool {
 	return r == other || r.SameAttempt(other) && r.HasBoundsOf(other) && r.Command == other.Command &&
-		r.AwaitsOffsets == other.AwaitsOffsets
+		r.AwaitsOffsets == other.AwaitsOffsets && r.OmitsOffsets == other.OmitsOffsets
 }
 
 // HasBoundsOf reports whether r and other have the same Starts and Ends.

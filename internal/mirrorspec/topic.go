@@ -154,7 +154,7 @@ func (t Topic) WithState(state State, now time.Time) Topic {
 		t.Generation++
 	}
 	if r := t.Restore; t.State == Restoring && state == Stopped {
-		t.Restore = &Restore{ID: r.ID, StartedMs: r.StartedMs}
+		t.Restore = &Restore{ID: r.ID, StartedMs: r.StartedMs, OmitsOffsets: r.OmitsOffsets}
 	} else if r != nil {
 		t.Restore = nil
 	}

@@ -77,8 +77,8 @@ const (
 	// response has it, empty, if the broker has handled the request as part of a restore.
 	RestoreAppend = 10_280
 
-	// RestoreOffsets is an empty field of the OffsetCommit request. It marks the offsets of topics whose
-	// restore awaits them, which the coordinator accepts even if the group has members.
+	// RestoreOffsets is an empty field of the OffsetCommit and AlterShareGroupOffsets requests. Their offsets
+	// are accepted only while the topics' restore awaits them, and by OffsetCommit even if the group has members.
 	RestoreOffsets = 10_281
 
 	// DeletedTopics is a field of DescribeLogDirs, AlterReplicaLogDirs and DeleteTopics, whose ACLs decide which
