@@ -40,7 +40,8 @@ import (
 func TestEachPrometheusAlertRuleFires(t *testing.T) {
 	const web = "minikafka.http.listeners=127.0.0.1:0"
 	nodes := testcluster.WithoutTasks().StartStaticQuorum(t, 3, web, "minikafka.log.scrub.interval.ms=1000",
-		"transaction.partition.verification.enable=false", "transaction.max.timeout.ms=1000")
+		"transaction.partition.verification.enable=false", "transaction.max.timeout.ms=1000",
+		"minikafka.schema.registry.listeners=127.0.0.1:0")
 	var broken atomic.Bool
 	var outputBlocked atomic.Int64
 	a := newTestCA(t)
@@ -145,9 +146,13 @@ func TestEachPrometheusAlertRuleFires(t *testing.T) {
 	p.awaitFiring("KafkaDiskUnwritable")
 	free()
 
+	createTopicWithMinISR(t, c, "_schemas", "1", 3) // It has one replica and is not compacted.
+	p.awaitFiring("KafkaSchemaRegistryDegraded")
+
 	nodes.KillNode(3)
 	p.awaitFiring("KafkaBrokerDown", "KafkaHealthUnknown", "KafkaControllerDown", "KafkaQuorumAtRisk")
 	p.awaitFiring("KafkaUnderReplicatedPartitions", "KafkaUnderMinISRPartitions", "KafkaOfflinePartitions")
+	p.awaitFiring("KafkaSchemaRegistryUnavailable")
 	createTopicWithMinISR(t, c, "followed", "1", 2, 1) // Without a quorum, node 2 remains its leader.
 	awaitLeaderOnNode(t, nodes.Node(1).Addr, "followed", 2)
 	nodes.KillNode(2)

@@ -100,6 +100,20 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot create an internal topic that clients need."
           description: minikafka cluster health shows the topic and the error.
+      - alert: KafkaSchemaRegistryUnavailable
+        expr: minikafka_health_problems{code="schema_registry_unavailable"} > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: The schema registry on {{ $labels.instance }} serves only cached schemas.
+          description: Producers and consumers that need another schema fail. minikafka cluster health shows the cause.
+      - alert: KafkaSchemaRegistryDegraded
+        expr: minikafka_health_problems{code="schema_registry_degraded"} > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: The schema registry on {{ $labels.instance }} is unexpectedly read-only or has too few replicas.
+          description: minikafka cluster health shows the cause and the remedy.
       - alert: KafkaReplicationFailing
         expr: minikafka_health_problems{code="replication_failing"} > 0
         for: 2m

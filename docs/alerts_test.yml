@@ -20,6 +20,8 @@ tests:
       - {series: 'minikafka_health_problems{instance="a",code="log_unavailable"}', values: '0x420'}
       - {series: 'minikafka_health_problems{instance="a",code="memory_limit"}', values: '0x420'}
       - {series: 'minikafka_health_problems{instance="a",code="internal_topic_missing"}', values: '0x420'}
+      - {series: 'minikafka_health_problems{instance="a",code="schema_registry_unavailable"}', values: '0x420'}
+      - {series: 'minikafka_health_problems{instance="a",code="schema_registry_degraded"}', values: '0x420'}
       - {series: 'minikafka_health_problems{instance="a",code="peer_unreachable"}', values: '0x420'}
       - {series: 'minikafka_health_problems{instance="a",code="slow_commits"}', values: '0x420'}
       - {series: 'minikafka_health_problems{instance="a",code="disk_slow"}', values: '0x420'}
@@ -62,6 +64,8 @@ tests:
       - {series: 'minikafka_health_problems{instance="a",code="log_unavailable"}', values: '1x420'}
       - {series: 'minikafka_health_problems{instance="a",code="memory_limit"}', values: '1x420'}
       - {series: 'minikafka_health_problems{instance="a",code="internal_topic_missing"}', values: '1x420'}
+      - {series: 'minikafka_health_problems{instance="a",code="schema_registry_unavailable"}', values: '1x420'}
+      - {series: 'minikafka_health_problems{instance="a",code="schema_registry_degraded"}', values: '1x420'}
       - {series: 'minikafka_health_problems{instance="a",code="peer_unreachable"}', values: '1x420'}
       - {series: 'minikafka_health_problems{instance="a",code="slow_commits"}', values: '1x420'}
       - {series: 'minikafka_health_problems{instance="a",code="disk_slow"}', values: '1x420'}
@@ -118,6 +122,8 @@ tests:
           - {labels: '{alertname="KafkaPeerUnreachable"}', value: 1}
           - {labels: '{alertname="KafkaQuorumAtRisk"}', value: 1}
           - {labels: '{alertname="KafkaReplicationFailing"}', value: 1}
+          - {labels: '{alertname="KafkaSchemaRegistryDegraded"}', value: 1}
+          - {labels: '{alertname="KafkaSchemaRegistryUnavailable"}', value: 1}
           - {labels: '{alertname="KafkaSlowWrites"}', value: 2}
           - {labels: '{alertname="KafkaUnderMinISRPartitions"}', value: 1}
           - {labels: '{alertname="KafkaUnderReplicatedPartitions"}', value: 1}

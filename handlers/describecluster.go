@@ -67,6 +67,7 @@ func (h *Handlers) handleDescribeCluster(_ context.Context, r *Request, req *kms
 	h.addHistory(r, req, resp)
 	addExemptsAdding(v.image, req, resp)
 	h.addRegistryURL(req, resp)
+	addRegistryExcluded(v.image, req, resp)
 	h.addOfflineCoordinators(v.image, req, resp)
 	// The snapshot names topics, as DescribeLogDirs does with the same permission.
 	requested, local := requestsHealthSnapshot(req)

@@ -2,6 +2,7 @@ package handlers
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"slices"
 
@@ -86,6 +87,21 @@ func (h *Handlers) addRegistryURL(req *kmsg.DescribeClusterRequest, resp *kmsg.D
 		}
 	}
 	resp.UnknownTags.Set(privatetag.SchemaRegistryURL, []byte(h.SchemaRegistryURL(host)))
+}
+
+// addRegistryExcluded responds to privatetag.SchemaRegistryExcluded in req, if it is there.
+func addRegistryExcluded(image *metadata.Image, req *kmsg.DescribeClusterRequest, resp *kmsg.DescribeClusterResponse) {
+	if _, ok := registryspec.Tag(&req.UnknownTags, privatetag.SchemaRegistryExcluded); !ok {
+		return
+	}
+	excluded := []int32{}
+	for b := range image.Brokers() {
+		if !b.HasFeature(metadata.SchemaRegistryFeature) {
+			excluded = append(excluded, b.ID)
+		}
+	}
+	value, _ := json.Marshal(excluded) // Integers always encode.
+	resp.UnknownTags.Set(privatetag.SchemaRegistryExcluded, value)
 }
 
 // isIssuedSchemaIDsUpdate reports whether a sets only the record that the registry's leader keeps, and caller is

@@ -50,6 +50,9 @@ type IssuedSchemaIDs struct {
 	Offset int64 `json:"offset"`
 	// HighestID is the highest ID of any context.
 	HighestID int32 `json:"highestId"`
+	// Total is the sum of the highest IDs of all contexts and of the floor above which new IDs start. It reveals
+	// records that are missing from the start or the middle of the log.
+	Total int64 `json:"total"`
 }
 
 // Encode returns the value of config.SchemaRegistryIDsKey.

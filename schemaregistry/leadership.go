@@ -150,6 +150,23 @@ func (l *leadership) read(ctx context.Context, f func(*Machine) error) error {
 	})
 }
 
+// confirmAbsence replaces a 404 or an empty list by an error unless this broker was still the leader when it was
+// computed. The lease does not show that, because a reassignment can replace a leader without fencing it. Other
+// stale responses are harmless, but a client acts on the absence of a schema.
+func (l *leadership) confirmAbsence(resp *registryspec.Response) *registryspec.Response {
+	if resp.Status != http.StatusNotFound && string(resp.Body) != "[]" {
+		return resp
+	}
+	o := &l.service.o
+	if o.ConfirmMetadata() {
+		if t := o.Image().TopicByID(l.topicID); t != nil && t.Partitions[0].LeaderEpoch == l.epoch {
+			return resp
+		}
+	}
+	return errorResponse(retriableError(codeNoLeader,
+		"The controller has not confirmed that broker %d still leads the topic %s.", o.NodeID, topics.Schemas))
+}
+
 // admit returns the records of a change, preceded by the claim, or an error if they do not fit in the log or in
 // memory. It runs on the event loop.
 func (l *leadership) admit(m *Machine, host string, records []coordinator.Record, growth int) ([]coordinator.Record, error) {
@@ -308,10 +325,11 @@ func (l *leadership) recordIssuedIDs(ctx context.Context) error {
 	case <-ctx.Done():
 		return retriableError(codeTimeout, "Timed out waiting for the controller to record the schema's ID.")
 	}
-	next := metadata.IssuedSchemaIDs{TopicID: l.topicID.String(), LeaderEpoch: l.epoch}
+	var next metadata.IssuedSchemaIDs
 	isClaimed := false
 	err := l.read(ctx, func(m *Machine) error {
-		isClaimed, next.Offset, next.HighestID = m.isClaimed(), m.lastIDOffset, m.highestID
+		isClaimed, next = m.isClaimed(), m.issuedIDs()
+		next.LeaderEpoch = l.epoch
 		return nil
 	})
 	if err != nil || !isClaimed || l.isRecorded(next.HighestID, next.Offset) {

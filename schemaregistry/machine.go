@@ -38,6 +38,8 @@ type Machine struct {
 	claim claim
 	// highestID is the highest ID of any context, including the IDs that were deleted or skipped.
 	highestID int32
+	// highestIDSum is the sum of idSpace.highest over all contexts.
+	highestIDSum int64
 	// lastIDOffset is the offset of the last record that accounts for an ID, or -1.
 	lastIDOffset int64
 	// isRepaired is true once claimRecords has found nothing to repair. It saves repeating the search.

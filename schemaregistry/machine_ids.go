@@ -18,7 +18,7 @@ import (
 //
 //   - Compaction removes permanently deleted schemas. A keyNoop record therefore saves the highest ID of
 //     their context first.
-//   - The log can lose its end, or be deleted or replaced. The registry therefore records each new ID in the
+//   - The log can lose records, or be deleted or replaced. The registry therefore records each new ID in the
 //     cluster metadata before it returns it. If the log falls short of that record, the floor rises to the
 //     highest recorded ID.
 //   - A copy in another cluster may lack IDs of which this cluster knows nothing. The floor then rises by a
@@ -84,15 +84,24 @@ func (m *Machine) applyNoop(offset int64, subject string, value []byte) error {
 
 func (m *Machine) raiseHighestID(context string, id int32) {
 	space := m.idSpace(context)
+	m.highestIDSum += int64(max(0, id-space.highest))
 	space.highest = max(space.highest, id)
 	m.highestID = max(m.highestID, id)
 }
 
+// issuedIDs returns the record of the IDs for which the log accounts.
+func (m *Machine) issuedIDs() metadata.IssuedSchemaIDs {
+	return metadata.IssuedSchemaIDs{
+		TopicID: m.origin.topicID, Offset: m.lastIDOffset, HighestID: m.highestID,
+		Total: m.highestIDSum + int64(m.claim.Floor),
+	}
+}
+
 // hasLostIDs reports whether this cluster may have issued IDs that the log lacks.
 func (m *Machine) hasLostIDs() bool {
-	issued := m.origin.issued
-	return issued.TopicID != "" &&
-		(issued.TopicID != m.origin.topicID || m.lastIDOffset < issued.Offset || m.highestID < issued.HighestID)
+	recorded, stored := m.origin.issued, m.issuedIDs()
+	return recorded.TopicID != "" && (stored.TopicID != recorded.TopicID || stored.Offset < recorded.Offset ||
+		stored.HighestID < recorded.HighestID || stored.Total < recorded.Total)
 }
 
 // isUnclaimedCopy reports whether the log is a copy to which the registry has not written yet. A claim of

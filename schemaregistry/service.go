@@ -272,7 +272,7 @@ func (s *Service) attempt(ctx context.Context, c *call, timeout time.Duration) *
 		return errorResponse(err)
 	case leader == s.o.NodeID && isLoaded && l.topicID == image.TopicByName(topics.Schemas).ID:
 		c.leadership = l
-		return c.execute(ctx)
+		return l.confirmAbsence(c.execute(ctx))
 	}
 	if err := checkComplete(mirrorState(image)); err != nil {
 		return errorResponse(err)

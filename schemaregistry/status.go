@@ -107,7 +107,7 @@ func (s *Service) checkReplicas(image *metadata.Image, t *metadata.Topic) *healt
 	return &health.RegistryFault{
 		Message: fmt.Sprintf("has too few replicas: the topic %s has %d, but %s is %d",
 			t.Name, have, config.OffsetsTopicReplicationFactor.Name(), want),
-		Remedy: "Run minikafka balance, which adds the missing replicas of internal topics.",
+		Remedy: "Run minikafka cluster balance, which adds the missing replicas of internal topics.",
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"minikafka/admin/balance/planner"
 	"minikafka/config"
 	"minikafka/internal/kclient"
+	"minikafka/internal/registryspec"
 	"minikafka/internal/systemtopic"
 	"minikafka/internal/topics"
 )
@@ -26,6 +27,7 @@ type redundancy struct{ factor, minISR int }
 func redundancyConfigs() map[string][2]string {
 	return map[string][2]string{
 		topics.ConsumerOffsets: {config.OffsetsTopicReplicationFactor.Name()},
+		topics.Schemas:         {config.OffsetsTopicReplicationFactor.Name()},
 		topics.TransactionState: {
 			config.TransactionStateLogReplicationFactor.Name(), config.TransactionStateLogMinISR.Name(),
 		},
@@ -53,17 +55,20 @@ func describeRedundancy(ctx context.Context, id int32, broker kmsg.Requestor) (m
 		var r redundancy
 		r.factor, _ = strconv.Atoi(values[names[0]])
 		r.minISR, _ = strconv.Atoi(values[names[1]])
+		if topic == topics.Schemas && r.factor >= system.factor {
+			r.minISR = system.minISR
+		}
 		wanted[topic] = r
 	}
 	return wanted, nil
 }
 
-// addInternalTopics sets Internal and MinReplicas of the partitions. If the brokers' configs differ, as
+// addInternalTopics sets Excluded and MinReplicas of the partitions. If the brokers' configs differ, as
 // they do during a rolling change, the lowest value applies.
 func (c *collector) addInternalTopics(ctx context.Context, o *observation) (err error) {
 	lowest := map[string]int{} // The lowest replica count of each internal topic.
 	for _, p := range o.partitions {
-		if p.Internal = topics.IsInternal(p.Topic); p.Internal {
+		if p.Internal {
 			if n, ok := lowest[p.Topic]; !ok || len(p.Replicas) < n {
 				lowest[p.Topic] = len(p.Replicas)
 			}
@@ -71,6 +76,11 @@ func (c *collector) addInternalTopics(ctx context.Context, o *observation) (err 
 	}
 	if len(lowest) == 0 {
 		return nil
+	}
+	if p := o.partitions[partitionKey{topics.Schemas, 0}]; p != nil && p.Internal {
+		if p.Excluded, err = registryspec.ExcludedBrokers(ctx, toBroker(c.client, o.source)); err != nil {
+			return err
+		}
 	}
 	if o.redundancy, err = describeRedundancy(ctx, o.source, toBroker(c.client, o.source)); err != nil {
 		return err
@@ -90,7 +100,9 @@ func (c *collector) addInternalTopics(ctx context.Context, o *observation) (err 
 		}
 	}
 	for _, p := range o.partitions {
-		p.MinReplicas = o.redundancy[p.Topic].factor
+		if p.Internal { // The topic of a disabled schema registry is not.
+			p.MinReplicas = o.redundancy[p.Topic].factor
+		}
 	}
 	return nil
 }

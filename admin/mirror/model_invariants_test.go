@@ -11,6 +11,7 @@ import (
 
 	"minikafka/admin"
 	"minikafka/internal/mirrorspec"
+	"minikafka/internal/topics"
 )
 
 // The invariants of the model:
@@ -28,6 +29,7 @@ import (
 //     copied topics removes none.
 //  4. A topic that was deleted on its primary does not reappear there unless a command names it.
 //  5. A command that reports no loss is right, and a rejection's recommendation makes progress (checkRemedy).
+//  6. A schema ID has one schema on all sites and at all times (model_schemas_test.go).
 
 // modelRecord is the history of a record.
 type modelRecord struct {
@@ -101,6 +103,9 @@ func (m *model) observe() {
 	files, err := filepath.Glob(filepath.Join(m.saveDir, "*.jsonl"))
 	m.must(err)
 	for _, file := range files {
+		if strings.Contains(filepath.Base(file), topics.Schemas) {
+			continue
+		}
 		for _, value := range savedValues(m.t, file) {
 			r := m.records[value]
 			r.isSaved = true
@@ -283,6 +288,7 @@ func (m *model) check() {
 		}
 		m.checkGroups(s)
 		m.checkACLs(s)
+		m.checkSchemas(s)
 		m.updateHistory(s)
 	}
 	// The clients of a topic that now follows a source move there.

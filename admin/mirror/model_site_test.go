@@ -88,7 +88,11 @@ func (m *model) startSite(name string, nodes int) *modelSite {
 	starter := testcluster.WithoutTasks()
 	starter.SkipFsync = true
 	s := &modelSite{m: m, name: name, running: nodes, backups: map[string]string{}, siteHistory: newSiteHistory()}
-	s.cluster = starter.StartCluster(m.t, nodes, "offsets.topic.num.partitions=1",
+	registry := "minikafka.schema.registry.listeners="
+	if m.hasSchemas {
+		registry += "127.0.0.1:0"
+	}
+	s.cluster = starter.StartCluster(m.t, nodes, registry, "offsets.topic.num.partitions=1",
 		"transaction.state.log.num.partitions=1", "share.coordinator.state.topic.num.partitions=1",
 		"auto.create.topics.enable=false", "log.initial.task.delay.ms=0", "log.retention.check.interval.ms=200",
 		"super.users=User:ANONYMOUS", "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer")

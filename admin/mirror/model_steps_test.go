@@ -39,6 +39,9 @@ type model struct {
 	isObserved bool
 	// isIdle makes the sync tasks treat every group and topic as an idle one of a large mirror.
 	isIdle bool
+	// hasSchemas enables the schema registries; see model_schemas_test.go.
+	hasSchemas bool
+	schemas    []*modelSchema
 	ledger
 }
 
@@ -130,7 +133,7 @@ func newModel(t *testing.T) *model {
 	return &model{t: t, primary: map[string]*modelSite{}, saveDir: t.TempDir(), ledger: newLedger()}
 }
 
-// run returns the first violation, or nil. The first step is "start SITES [replicated] [idle]".
+// run returns the first violation, or nil. The first step is "start SITES [replicated] [idle] [schemas]".
 func (m *model) run(steps []string) (err error) {
 	defer func() {
 		if r := recover(); r != nil {
@@ -156,7 +159,7 @@ func (m *model) run(steps []string) (err error) {
 func (m *model) start(s step, needsBlank bool) {
 	m.stepCount++
 	count, _ := strconv.Atoi(s[1])
-	m.isIdle = s.has("idle")
+	m.isIdle, m.hasSchemas = s.has("idle"), s.has("schemas")
 	nodes := 1
 	if s.has("replicated") {
 		nodes = 2
@@ -177,6 +180,7 @@ func (m *model) start(s step, needsBlank bool) {
 		m.createTopic(east, name)
 		m.write(east, name, "")
 	}
+	m.registerSchema(east)
 	m.toggleACL(east, readACL("allow", "*"))
 	m.toggleACL(east, readACL("deny", "events"))
 	for _, site := range m.sites[1:] {
@@ -222,6 +226,8 @@ func (m *model) runSiteStep(site *modelSite, s step) {
 	switch name := s.topic(); s[0] {
 	case "produce":
 		m.write(site, name, "")
+	case "register":
+		m.registerSchema(site)
 	case "process":
 		m.process(site, s.has("trim"))
 	case "commit":
@@ -286,6 +292,7 @@ func (m *model) bringBack(site *modelSite, flags []string) {
 	site.start()
 	if site.observe(); i >= 0 {
 		m.noteDataLoss(site, before)
+		m.noteSchemaLoss(site)
 	}
 	// The application restarts, which aborts its open transaction.
 	if site.hasOwnOpenTransaction() {

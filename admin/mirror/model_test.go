@@ -202,6 +202,9 @@ func generateSequence(seed uint64) []string {
 	if seed%5 == 1 { // This draws no random number either.
 		return withDrillCommits(g.steps, seed%3 == 0)
 	}
+	if seed%4 == 3 && seed != 355 { // Interruptions count requests, so a saved seed must not get another topic.
+		return withSchemas(g.steps)
+	}
 	return g.steps
 }
 
@@ -308,6 +311,11 @@ func TestModelSavedSequences(t *testing.T) {
 			"commit share standby; sync; stop; node standby; failover standby",
 		"share consumer that has read the copy": "start 2; commit share; produce orders; sync; acknowledge standby; " +
 			"stop; failover standby",
+		"schemas through a failover and a failback": "start 2 schemas; register; sync; register; stop; " +
+			"failover standby; register; return standby; register standby; failback standby; sync; " +
+			"promote standby reverse; register; register standby; sync",
+		"schemas on two successors": "start 3 schemas; register; sync; register; stop; failover third; " +
+			"register third; failover standby; register",
 		"second standby": "start 3; failover standby; produce orders; sync; failback third; failover third",
 		"blank source": "start 2; pause standby; produce orders; stop; return blank; resume standby; sync; " +
 			"failover standby",

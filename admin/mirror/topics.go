@@ -19,6 +19,8 @@ import (
 	"minikafka/config"
 	"minikafka/internal/kclient"
 	"minikafka/internal/mirrorspec"
+	"minikafka/internal/registryspec"
+	"minikafka/internal/topics"
 )
 
 // maxPartitionsPerRequest keeps CreateTopics below the controller's limit of 10,000 records.
@@ -245,6 +247,12 @@ func (p *topicPlan) addProblems(denied, clashes []string) {
 		p.problems = append(p.problems, admin.Errorf(admin.ErrRejected,
 			"the source principal needs the Read and DescribeConfigs ACLs on these source topics: %s; grant them or use --exclude",
 			listNames(denied)))
+	}
+	if i := slices.Index(clashes, topics.Schemas); i >= 0 {
+		clashes = slices.Delete(clashes, i, i+1)
+		p.problems = append(p.problems, admin.Errorf(admin.ErrRejected,
+			"the destination has its own topic %s, so the source's schemas cannot be mirrored: %s; or use --exclude %[1]s",
+			topics.Schemas, registryspec.ConflictAdvice))
 	}
 	if len(clashes) > 0 {
 		p.problems = append(p.problems, admin.Errorf(admin.ErrRejected,

@@ -56,7 +56,7 @@ func devCommand() *cobra.Command {
 		"port of the first broker on localhost; further brokers use consecutive ports, and controllers add 1000")
 	f.IntVar(&s.httpPort, "http-port", 8080,
 		"HTTP port (console, health, metrics) of the first broker on localhost, if free; each further broker adds 100; 0 disables HTTP")
-	f.IntVar(&s.registryPort, "schema-registry-port", 8081,
+	f.IntVar(&s.registryPort, "schema-registry-port", defaultRegistryPort,
 		"schema registry port of the first broker on localhost, if free; each further broker adds 100; 0 disables it")
 	f.IntVar(&s.controlPort, "control-port", 0,
 		"HTTP port on localhost for stopping and starting nodes; 0 disables it (default: one below --http-port)")

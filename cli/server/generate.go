@@ -20,7 +20,7 @@ var generatedFiles embed.FS
 func generateCommand() *cobra.Command {
 	var nodes int
 	var hosts hostFlags
-	var tls, sasl, durable bool
+	var tls, sasl, durable, registry bool
 	var autoscale string
 	cmd := &cobra.Command{
 		Use:   "generate compose|systemd|properties|k8s|prometheus|alerts|grafana",
@@ -48,6 +48,9 @@ or a monitoring file (Prometheus configuration, alert rules, Grafana dashboard).
 			if err == nil && durable {
 				output, err = addDurableMode(args[0], output)
 			}
+			if err == nil && registry {
+				output, err = addSchemaRegistry(args[0], output, tls, sasl)
+			}
 			if err == nil && autoscale != "" {
 				output, err = addAutoscaler(output, autoscale, nodes, tls || sasl)
 			}
@@ -65,6 +68,8 @@ or a monitoring file (Prometheus configuration, alert rules, Grafana dashboard).
 		"compose and k8s: authenticate clients and nodes with SCRAM, and enforce ACLs; prometheus: scrape such a cluster")
 	cmd.Flags().BoolVar(&durable, "durable", false,
 		"deployment files: acknowledge writes only after fsync, so that they survive a power failure of all nodes")
+	cmd.Flags().BoolVar(&registry, "schema-registry", false,
+		"deployment files: serve the schema registry on port 8081, and publish it")
 	cmd.Flags().StringVar(&autoscale, "autoscale", "",
 		"k8s only: add an autoscaler that keeps the number of brokers within MIN:MAX")
 	return cmd

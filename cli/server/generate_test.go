@@ -130,3 +130,25 @@ func TestGenerateDurableConfiguresEveryNode(t *testing.T) {
 	_, err := addDurableMode("alerts", "")
 	require.ErrorContains(t, err, "--durable does not apply to alerts")
 }
+
+func TestGenerateSchemaRegistryConfiguresAndPublishesEveryNode(t *testing.T) {
+	for nodes, lastPort := range map[string]string{"1": "8081", "3": "8281", "5": "8481"} {
+		for options, address := range map[string]string{"": `":8081"`, "--tls --sasl": `"https://:8081"`} {
+			args := append(strings.Fields(options), "--nodes", nodes, "--schema-registry")
+			compose := runGenerate(t, append(args, "compose")...)
+			require.Contains(t, compose, "KAFKA_MINIKAFKA_SCHEMA_REGISTRY_LISTENERS: "+address)
+			require.Contains(t, compose, `      - "127.0.0.1:`+lastPort+`:8081"`+"\n    environment:")
+			k8s := runGenerate(t, append(args, "k8s")...)
+			require.Contains(t, k8s, "KAFKA_MINIKAFKA_SCHEMA_REGISTRY_LISTENERS, value: "+address)
+			require.Equal(t, 1, strings.Count(k8s, "port: 8081"))
+		}
+		values, _, err := config.Load(config.Sources{
+			Defaults: config.DevDefaults("/d"),
+			File:     []byte(runGenerate(t, "properties", "--schema-registry", "--nodes", nodes)),
+		})
+		require.NoError(t, err)
+		require.Equal(t, []string{":8081"}, config.Get(values, config.SchemaRegistryListeners))
+	}
+	_, err := addSchemaRegistry("compose", "", false, true)
+	require.ErrorContains(t, err, "needs --tls")
+}

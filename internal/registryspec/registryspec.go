@@ -188,3 +188,18 @@ func URL(ctx context.Context, broker kmsg.Requestor) (string, error) {
 	}
 	return "", ErrDisabled
 }
+
+// ExcludedBrokers returns the brokers that cannot run the registry, such as those of Apache Kafka, and so must not
+// host its topic.
+func ExcludedBrokers(ctx context.Context, broker kmsg.Requestor) (ids []int32, err error) {
+	req := kmsg.NewPtrDescribeClusterRequest()
+	req.UnknownTags.Set(privatetag.SchemaRegistryExcluded, []byte{})
+	resp, err := kclient.Send(ctx, broker, req)
+	if err != nil {
+		return nil, err
+	}
+	if value, ok := Tag(&resp.UnknownTags, privatetag.SchemaRegistryExcluded); ok {
+		err = json.Unmarshal(value, &ids)
+	}
+	return ids, err
+}

@@ -18,7 +18,7 @@ import (
 )
 
 // Clients cannot read the internal topics as the coordinators do, so the matrix checks them through the
-// coordinators. Each segment has the only record of one group or transactional ID.
+// coordinators. Each segment has the only record of one group, transactional ID or schema.
 
 // producer is the state of a transactional ID.
 type producer struct {
@@ -47,10 +47,16 @@ func (s *scenario) populateInternalTopics(client *kgo.Client) {
 			s.producers[name] = producer{resp.ProducerID, resp.ProducerEpoch}
 			return kerr.ErrorForCode(resp.ErrorCode)
 		})
+		s.eventually("registering a schema", func(ctx context.Context) error {
+			id, err := registerSchema(ctx, client, name)
+			s.schemas[name] = id
+			return err
+		})
 		s.awaitFullISR()
 	}
 	s.setTopicConfig(admin, topics.ConsumerOffsets, "segment.ms", "86400000")
 	s.setTopicConfig(admin, topics.TransactionState, "segment.ms", "86400000")
+	s.setTopicConfig(admin, topics.Schemas, "segment.ms", "86400000")
 }
 
 // commitOffset commits committedOffset for a new group.
@@ -63,7 +69,7 @@ func (s *scenario) commitOffset(admin *kadm.Client, group string) {
 	s.groups = append(s.groups, group)
 }
 
-// coordinatorCheck returns the groups or transactional IDs whose acknowledged state a coordinator lacks.
+// coordinatorCheck returns the groups, transactional IDs or schemas whose acknowledged state a coordinator lacks.
 // It fails if the coordinator is unavailable, or with errWrongData.
 type coordinatorCheck func(context.Context, *kadm.Client) (lost []string, err error)
 
@@ -105,6 +111,11 @@ func (s *scenario) findLostProducers(ctx context.Context, admin *kadm.Client) (l
 	return lost, nil
 }
 
+func (s *scenario) coordinatorChecks(client *kgo.Client) []coordinatorCheck {
+	findLostSchemas := func(ctx context.Context, _ *kadm.Client) ([]string, error) { return s.findLostSchemas(ctx, client) }
+	return []coordinatorCheck{s.findLostOffsets, s.findLostProducers, findLostSchemas}
+}
+
 // retry runs the check until the coordinator is available or ctx is done.
 func (check coordinatorCheck) retry(ctx context.Context, admin *kadm.Client) (lost []string, err error) {
 	for ; ; time.Sleep(500 * time.Millisecond) {
@@ -115,8 +126,9 @@ func (check coordinatorCheck) retry(ctx context.Context, admin *kadm.Client) (lo
 }
 
 // checkInternalTopics fails if a coordinator is unavailable or has lost acknowledged state.
-func (s *scenario) checkInternalTopics(admin *kadm.Client) {
-	for _, check := range []coordinatorCheck{s.findLostOffsets, s.findLostProducers} {
+func (s *scenario) checkInternalTopics(client *kgo.Client) {
+	admin := kadm.NewClient(client)
+	for _, check := range s.coordinatorChecks(client) {
 		lost, err := check.retry(s.context(), admin)
 		if len(lost) > 0 || errors.Is(err, errWrongData) {
 			s.outcome = outcomeWrong

@@ -167,6 +167,7 @@ func newScenario(t *testing.T, o *Options, c cell) *scenario {
 		committed: map[string]map[int64]string{},
 		required:  map[string]map[int64]bool{},
 		producers: map[string]producer{},
+		schemas:   map[string]int32{},
 	}
 }
 

@@ -43,10 +43,11 @@ type scenario struct {
 	committed map[string]map[int64]string
 	required  map[string]map[int64]bool
 	sequence  int
-	// groups and producers hold the acknowledged contents of the internal topics.
+	// groups, producers and schemas hold the acknowledged contents of the internal topics.
 	groups    []string
 	producers map[string]producer
-	// missing counts the records, offsets and transactional IDs that clients did not get after a shared fault.
+	schemas   map[string]int32 // IDs by subject.
+	// missing counts the records, offsets, transactional IDs and schemas that clients did not get after a shared fault.
 	missing int
 }
 
@@ -134,6 +135,7 @@ func (s *scenario) startCluster() {
 		// A retention check would delete the first segment of trimmedTopic in some runs only, and the same cell
 		// would then damage different records. RunPeriodicTasks can advance the clock by minutes.
 		"log.initial.task.delay.ms=86400000",
+		"minikafka.schema.registry.listeners=127.0.0.1:0",
 	}
 	if s.opts.Durable {
 		properties = append(properties, "log.flush.interval.messages=1")
@@ -550,7 +552,7 @@ func (s *scenario) checkRecords() {
 	txnClient := s.newClient(kgo.TransactionalID(transactionalID))
 	defer txnClient.Close()
 	s.write(client, time.Now(), plainTopic, compactedTopic, trimmedTopic)
-	s.checkInternalTopics(kadm.NewClient(client))
+	s.checkInternalTopics(client)
 	s.eventually("loading the transaction coordinator", func(ctx context.Context) error {
 		_, _, err := txnClient.ProducerID(ctx)
 		return err

@@ -48,7 +48,7 @@ func (s *scenario) observeSharedFault() outcome {
 	client := s.newClient(slowRetries()...)
 	defer client.Close()
 	// The checks run concurrently, because each can take the entire timeout.
-	checks := []coordinatorCheck{s.findLostOffsets, s.findLostProducers}
+	checks := s.coordinatorChecks(client)
 	lost := make([][]string, len(checks))
 	errs := make([]error, len(checks))
 	var wg sync.WaitGroup
@@ -66,7 +66,7 @@ func (s *scenario) observeSharedFault() outcome {
 	for _, count := range unread {
 		s.missing += count
 	}
-	for i, total := range []int{len(s.groups), len(s.producers)} {
+	for i, total := range []int{len(s.groups), len(s.producers), len(s.schemas)} {
 		if s.missing += len(lost[i]); errs[i] != nil {
 			s.missing += total
 		}

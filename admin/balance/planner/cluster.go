@@ -432,7 +432,7 @@ func (c *cluster) placeOn(p *partition, b *broker) (replica, bool) {
 		}
 	}
 	dir := c.chooseDir(p, b)
-	return replica{b, dir}, dir != nil || len(b.dirs) == 0
+	return replica{b, dir}, (dir != nil || len(b.dirs) == 0) && !slices.Contains(p.Excluded, b.ID)
 }
 
 // chooseDir returns b's directory with the most free space, or nil if p fits in none.

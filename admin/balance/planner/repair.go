@@ -222,7 +222,7 @@ func (c *cluster) chooseTarget(p *partition, kept []replica) (best replica, foun
 func (c *cluster) explainNoTarget(p *partition, factor int) string {
 	usable := 0
 	for _, b := range c.active {
-		if !p.isOffline(b) {
+		if !p.isOffline(b) && !slices.Contains(p.Excluded, b.ID) {
 			usable++
 		}
 	}

@@ -119,6 +119,8 @@ type Partition struct {
 	MinISR int
 	// Internal marks a partition on which the cluster itself depends. It is repaired first.
 	Internal bool
+	// Excluded lists the brokers that must not receive a replica.
+	Excluded []int32
 	// MinReplicas is the replication factor to which repair raises the partition once enough brokers
 	// accept replicas, or 0.
 	MinReplicas int

@@ -1,0 +1,143 @@
+package mirror
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+
+	"minikafka/internal/mirrorspec"
+	"minikafka/internal/registryspec"
+	"minikafka/internal/topics"
+)
+
+// In a sequence that starts with the flag "schemas", each site has a schema registry, and the step "register" adds
+// a schema to it. The commands without a topic then also act on the registry's topic.
+
+// modelSchema is an acknowledged registration.
+type modelSchema struct {
+	id   int32
+	name string
+	// site and topicID identify the log that has acknowledged it, and sinceMs that log's mirror state.
+	site    *modelSite
+	topicID mirrorspec.TopicID
+	sinceMs int64
+}
+
+// withSchemas registers a schema on every site around each command and each round of the sync tasks.
+func withSchemas(steps []string) []string {
+	result := []string{steps[0] + " schemas"}
+	for _, line := range steps[1:] {
+		result = append(result, line)
+		if slices.Contains(strings.Fields("sync promote failover failback resync return"), strings.Fields(line)[0]) {
+			result = append(result, "register", "register standby", "register third")
+		}
+	}
+	return result
+}
+
+func (s *modelSite) callRegistry(ctx context.Context, method, uri, body string) (*registryspec.Response, error) {
+	req := registryspec.NewCall(&registryspec.Request{Method: method, URI: uri, Body: []byte(body)})
+	resp, err := req.RequestWith(ctx, s.local.client)
+	if err != nil {
+		return nil, err
+	}
+	return registryspec.ParseResponse(resp)
+}
+
+// schemasTopic returns the registry's topic with its mirror state, or nil.
+func (s *modelSite) schemasTopic() (t *topic) {
+	s.m.await("the schemas of "+s.name, func(ctx context.Context) error {
+		local, err := s.snapshot(ctx, s.local, []string{topics.Schemas})
+		if err == nil {
+			t = local.topics[topics.Schemas]
+		}
+		return err
+	})
+	return t
+}
+
+// registerSchema adds a new schema to a site. That must succeed if and only if the registry's topic is writable.
+func (m *model) registerSchema(site *modelSite) {
+	if !m.hasSchemas {
+		return
+	}
+	t := site.schemasTopic()
+	if t == nil && len(m.schemas) > 0 || t != nil && t.hasState(mirrorspec.Truncating) {
+		return // A new topic would be an unrelated registry, and a truncated one does not respond.
+	}
+	schema := &modelSchema{name: fmt.Sprint("S", m.stepCount), site: site}
+	body := fmt.Sprintf(`{"schema":%q}`, `{"type":"fixed","name":"`+schema.name+`","size":1}`)
+	isReadOnly := t != nil && t.spec.State.ReadOnly()
+	var resp *registryspec.Response
+	m.await("a registration in "+site.name, func(ctx context.Context) (err error) {
+		resp, err = site.callRegistry(ctx, http.MethodPost, "/subjects/"+schema.name+"/versions", body)
+		if err == nil && resp.Status >= http.StatusInternalServerError && !isReadOnly {
+			return fmt.Errorf("%s", resp.Body)
+		}
+		return err
+	})
+	m.require((resp.Status != http.StatusOK) == isReadOnly, "a registration in %s returned %s", site.name, resp.Body)
+	if isReadOnly {
+		return
+	}
+	var registered struct{ ID int32 }
+	m.must(json.Unmarshal(resp.Body, &registered))
+	for _, other := range m.schemas {
+		m.require(other.id != registered.ID, "%s has issued the ID %d of %s again", site.name, other.id, other.name)
+	}
+	t = site.schemasTopic()
+	schema.id, schema.topicID, schema.sinceMs = registered.ID, t.id, t.spec.SinceMs
+	m.schemas = append(m.schemas, schema)
+	m.tracef("  %s: schema %s has the ID %d", site.name, schema.name, schema.id)
+}
+
+// noteSchemaLoss forgets the IDs that a site may issue again after its disks were replaced. A rollback of the
+// metadata together with the log leaves no evidence.
+func (m *model) noteSchemaLoss(site *modelSite) {
+	for _, schema := range m.schemas {
+		if schema.site == site {
+			schema.id = -1
+		}
+	}
+}
+
+// checkSchemas checks that a site gives no ID another schema, and that it keeps the schemas that it has
+// acknowledged while its topic's state is unchanged.
+func (m *model) checkSchemas(site *modelSite) {
+	if !m.hasSchemas || !site.isUp() {
+		return
+	}
+	t := site.schemasTopic()
+	if t == nil || t.hasState(mirrorspec.Truncating) {
+		return
+	}
+	var listed []struct {
+		ID      int32
+		Subject string
+	}
+	m.await("the registry of "+site.name, func(ctx context.Context) error {
+		resp, err := site.callRegistry(ctx, http.MethodGet, "/schemas", "")
+		switch {
+		case err != nil:
+			return err
+		case resp.Status == http.StatusOK:
+			return json.Unmarshal(resp.Body, &listed)
+		case t.spec.State.IsCopy() && strings.Contains(string(resp.Body), "not copied"):
+			return nil
+		}
+		return fmt.Errorf("%s", resp.Body)
+	})
+	for _, schema := range m.schemas {
+		isListed := false
+		for _, entry := range listed {
+			isListed = isListed || entry.Subject == schema.name
+			m.require(schema.id < 0 || (entry.ID == schema.id) == (entry.Subject == schema.name),
+				"%s has %s with the ID %d, but %s has the ID %d", site.name, entry.Subject, entry.ID, schema.name, schema.id)
+		}
+		isOwn := schema.id >= 0 && schema.topicID == t.id && schema.sinceMs == t.spec.SinceMs
+		m.require(isListed || !isOwn, "%s has lost its schema %s", site.name, schema.name)
+	}
+}
