@@ -13,8 +13,12 @@ import (
 	"minikafka/schemaregistry/format"
 )
 
-// scopeOverhead estimates the memory of a map entry for a context, a config, a mode or a key.
-const scopeOverhead = 256
+const (
+	// scopeOverhead estimates the memory of a map entry for a config, a mode or a key.
+	scopeOverhead = 256
+	// contextOverhead estimates the memory of an idSpace.
+	contextOverhead = 1536
+)
 
 // Machine is the state of the registry. It implements coordinator.Machine.
 type Machine struct {
@@ -272,7 +276,7 @@ func (m *Machine) applyClearSubject(scope string, value []byte) {
 
 func (m *Machine) idSpace(context string) *idSpace {
 	if m.contexts[context] == nil {
-		m.memBytes += 4*scopeOverhead + len(context)
+		m.memBytes += contextOverhead + len(context)
 		m.contexts[context] = &idSpace{
 			versions: map[int32][]*version{}, byIdentity: map[digest]int32{},
 			unindexed: map[format.Type]map[int32]struct{}{},

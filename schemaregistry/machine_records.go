@@ -142,7 +142,7 @@ func decodeConfig(data []byte) (*scopeConfig, error) {
 	maps.DeleteFunc(c.fields, func(name string, value json.RawMessage) bool {
 		return string(value) == "null" || name == "subject" || name == "offset" || name == "ts"
 	})
-	c.bytes = 2*len(data) + fieldOverhead*len(c.fields)
+	c.bytes = 2*len(data) + fieldOverhead*(1+len(c.fields))
 	return c, nil
 }
 

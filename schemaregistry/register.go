@@ -294,6 +294,9 @@ func (c *call) register(ctx context.Context, r *schemaRequest) (*version, error)
 	}
 	var added *version
 	growth := n.schema.memoryBytes() + (&version{schema: n.schema}).memoryBytes() + len(c.subject)
+	if contextOf(c.subject) != "" && len(n.basis.versions) == 0 {
+		growth += contextOverhead
+	}
 	err = c.update(ctx, growth, func(m *Machine) (records []coordinator.Record, err error) {
 		added, records, err = m.register(reg)
 		return records, err
