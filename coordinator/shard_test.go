@@ -89,6 +89,20 @@ func mustWait(t *testing.T, c *Call) int {
 	return got.(int)
 }
 
+func TestFollowingShardReplaysTheRecordsOfAnotherWriter(t *testing.T) {
+	l := &MemLog{}
+	o := testOptions(l)
+	o.Follow = true
+	follower, writer := Start(o), startShard(t, l)
+	defer follower.Stop()
+	require.Equal(t, 0, mustWait(t, follower.Read(readTotal)))
+	mustWait(t, writer.Write(addStep(2)))
+	require.Equal(t, 2, mustWait(t, follower.Read(readTotal)))
+	mustWait(t, writer.Write(addStep(3)))
+	require.Equal(t, 9, mustWait(t, follower.Write(addStep(4))))
+	require.Equal(t, 9, mustWait(t, follower.Read(readTotal)), "it must not replay its own records again")
+}
+
 func TestShardRestoresStateFromLog(t *testing.T) {
 	l := &MemLog{}
 	s := startShard(t, l)

@@ -55,6 +55,9 @@ type Options struct {
 // Manager owns this broker's partitions and keeps them consistent with the metadata image. It
 // corresponds to Kafka's ReplicaManager.
 type Manager struct {
+	// defaultConfigs holds the cluster-default broker configs of the last image. Only applyConfigs uses it.
+	defaultConfigs map[string]string
+
 	o Options
 
 	mu     sync.RWMutex // Guards topics. Never held across blocking calls.
@@ -417,6 +420,11 @@ func (m *Manager) applyConfigs(image *metadata.Image, delta *metadata.Delta, val
 	thisBroker := metadata.Resource{Type: metadata.ResourceBroker, Name: strconv.Itoa(int(m.o.NodeID))}
 	_, brokerChanged := delta.Configs[thisBroker]
 	_, defaultChanged := delta.Configs[metadata.Resource{Type: metadata.ResourceBroker}]
+	if defaultChanged {
+		previous := m.defaultConfigs
+		m.defaultConfigs = image.Configs(metadata.Resource{Type: metadata.ResourceBroker})
+		defaultChanged = !config.OnlySchemaIDsChanged(previous, m.defaultConfigs)
+	}
 	if brokerChanged || defaultChanged {
 		m.reconfigureTopics(image, m.hostedTopics(), values)
 		return

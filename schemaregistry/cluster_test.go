@@ -12,10 +12,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"minikafka/admin/backup"
 	"minikafka/admin/mirror"
+	"minikafka/admin/restore"
 	"minikafka/brokertest"
 	"minikafka/health"
 	"minikafka/internal/mirrorspec"
+	"minikafka/internal/objstore"
 	"minikafka/internal/testcluster"
 	"minikafka/internal/testtier"
 	"minikafka/internal/topics"
@@ -310,6 +313,34 @@ func TestMirrorCopyIsReadOnlyUntilFailoverAndThenSkipsIDs(t *testing.T) {
 	connect(north).register("s1", numbered(9))
 	_, err = admin.Create(t.Context(), "other", mirrorspec.Mirror{BootstrapServers: []string{north.Addr}}, nil, false)
 	require.ErrorContains(t, err, "the destination has its own topic _schemas")
+}
+
+func TestEachRestoreOfABackupSkipsDifferentIDs(t *testing.T) {
+	testtier.Slow(t)
+	t.Parallel()
+	source := starter().Start(t, enabled)
+	newClient(t, source).register("s1", numbered(1))
+	store, err := objstore.Open(t.TempDir(), objstore.Options{})
+	require.NoError(t, err)
+	repository := backup.NewRepository(store)
+	_, err = repository.Create(t.Context(), newKafkaClient(t, source.Addr), backup.CreateOptions{})
+	require.NoError(t, err)
+	issued := []int{newClient(t, source).register("s2", numbered(2))}
+	for range 2 {
+		target := starter().Start(t, enabled)
+		c := newClient(t, target)
+		c.expect("GET /subjects", "", `[]`)
+		opened, err := repository.Open(t.Context(), "latest", backup.OpenOptions{})
+		require.NoError(t, err)
+		plan, err := restore.NewPlan(t.Context(), newKafkaClient(t, target.Addr), opened, restore.Options{})
+		require.NoError(t, err)
+		require.NoError(t, plan.Run(t.Context()))
+		require.Equal(t, 1, c.register("s1", numbered(1)))
+		id := c.register("s3", numbered(3))
+		require.Greater(t, id, 1_000_000)
+		require.NotContains(t, issued, id)
+		issued = append(issued, id)
+	}
 }
 
 func TestBalancerRestoresTheReplicasOfTheTopic(t *testing.T) {

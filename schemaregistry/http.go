@@ -77,7 +77,7 @@ func (s *Service) readBody(r *http.Request) (_ []byte, release func(), err error
 		if err := s.acquireTransfer(r.Context(), bodyCopies*size); err != nil {
 			return nil, nil, err
 		}
-		release = func() { s.transfers.release(bodyCopies * size) }
+		release = func() { s.requests.release(bodyCopies * size) }
 		_, err = body.ReadFrom(io.LimitReader(r.Body, int64(registryspec.MaxBodyBytes+1-body.Len())))
 	}
 	if err != nil {
@@ -90,12 +90,12 @@ func (s *Service) readBody(r *http.Request) (_ []byte, release func(), err error
 // ServeCall is like Serve for a request that has arrived over the Kafka protocol, and accounts for its body.
 func (s *Service) ServeCall(ctx context.Context, req *registryspec.Request) *registryspec.Response {
 	if size := bodyCopies * int64(len(req.Body)); len(req.Body) > smallBodyBytes {
-		if err := s.transfers.acquireNow(size); err != nil {
+		if err := s.requests.acquireNow(size); err != nil {
 			resp := errorResponse(err)
 			resp.Retriable = hasCode(err, codeTimeout)
 			return resp
 		}
-		defer s.transfers.release(size)
+		defer s.requests.release(size)
 	}
 	return s.Serve(ctx, req)
 }
@@ -103,15 +103,15 @@ func (s *Service) ServeCall(ctx context.Context, req *registryspec.Request) *reg
 func (s *Service) acquireTransfer(ctx context.Context, bytes int64) error {
 	ctx, cancel := context.WithTimeout(ctx, retryWindow)
 	defer cancel()
-	return s.transfers.acquire(ctx, bytes)
+	return s.requests.acquire(ctx, bytes)
 }
 
 func (s *Service) writeResponse(w http.ResponseWriter, resp *registryspec.Response) {
 	if size := int64(len(resp.Body)); size > smallBodyBytes { // A slow reader holds the response.
-		if err := s.transfers.acquireNow(size); err != nil {
+		if err := s.responses.acquireNow(size); err != nil {
 			resp = errorResponse(err)
 		} else {
-			defer s.transfers.release(size)
+			defer s.responses.release(size)
 		}
 	}
 	header := w.Header()

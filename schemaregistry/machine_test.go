@@ -252,6 +252,16 @@ func TestMemoryLimitRejectsGrowthButNotReadsOrDeletions(t *testing.T) {
 	require.Zero(t, account.Used())
 }
 
+func TestStateAboveTheMemoryLimitIsStillServed(t *testing.T) {
+	log := new(coordinator.MemLog)
+	const spaced = `{"schema":"{ \"type\": \"fixed\", \"name\": \"F\", \"size\": 1 }"}`
+	require.Equal(t, http.StatusOK, send(startService(t, log, 0), http.MethodPost, "/subjects/s/versions", spaced).Status)
+	s := startService(t, log, 128<<20)
+	s.o.Memory.Account(membudget.Schemas).Add(128 << 20)
+	require.Equal(t, http.StatusOK, send(s, http.MethodPost, "/subjects/s/versions", spaced).Status)
+	require.Equal(t, http.StatusInternalServerError, send(s, http.MethodPost, "/subjects/t/versions", spaced).Status)
+}
+
 func TestMemoryGateWaitsForOtherHolders(t *testing.T) {
 	g := &memoryGate{limit: 10}
 	require.NoError(t, g.acquire(t.Context(), 20), "a single holder may exceed the limit")
@@ -304,4 +314,17 @@ func FuzzReplay(f *testing.F) {
 		require.Zero(t, l.versionCount)
 		require.Empty(t, l.referrers)
 	})
+}
+
+func TestLeaderThatCannotRunTheRegistryIsNamed(t *testing.T) {
+	id := metadata.UUID{1}
+	image, _, err := metadata.Apply(metadata.Empty("cluster"), []metadata.Record{
+		&metadata.RegisterBrokerRecord{BrokerID: 7},
+		&metadata.TopicRecord{Name: topics.Schemas, TopicID: id},
+		&metadata.PartitionRecord{TopicID: id, Replicas: []int32{7}, ISR: []int32{7}, Leader: 7},
+	}, metadata.Position{})
+	require.NoError(t, err)
+	_, err = findLeader(image)
+	require.True(t, hasCode(err, codeNoLeader))
+	require.ErrorContains(t, err, "broker 7, which cannot run the schema registry")
 }

@@ -10,7 +10,7 @@ import (
 
 // memoryLimits holds sizes in bytes. The account membudget.Schemas is charged for all of them.
 type memoryLimits struct {
-	// transfers covers large request and response bodies, and parsing the parser's working memory.
+	// transfers limits large request bodies and, separately, large responses. parsing limits working memory.
 	transfers, parsing int64
 	cache              int64 // The size of each cache.
 	list               int   // The size of one response that lists schemas.
@@ -24,7 +24,7 @@ func newMemoryLimits(budget membudget.Budget) memoryLimits {
 		return min(bytes, int64(budget)/divisor)
 	}
 	return memoryLimits{
-		transfers: capped(64<<20, 16), parsing: capped(256<<20, 4), cache: capped(32<<20, 64),
+		transfers: capped(48<<20, 16), parsing: capped(256<<20, 4), cache: capped(32<<20, 64),
 		list: int(capped(16<<20, 64)),
 	}
 }
@@ -77,7 +77,10 @@ func (g *memoryGate) tryAcquire(bytes int64) (acquired bool, released <-chan str
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	a := g.account
-	if (g.used == 0 || g.used+bytes <= g.limit) && (a == nil || a.Used()+bytes <= a.Limit()) {
+	// Loaded state can exceed the account's limit. Small requests must then still make progress.
+	const guaranteedDivisor = 8
+	isAffordable := a == nil || a.Used()+bytes <= a.Limit() || g.used+bytes <= g.limit/guaranteedDivisor
+	if isAffordable && (g.used == 0 || g.used+bytes <= g.limit) {
 		g.used += bytes
 		charge(a, bytes)
 		return true, nil

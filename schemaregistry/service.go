@@ -83,8 +83,9 @@ type Service struct {
 	applied atomic.Pointer[metadata.Image]
 	topicID metadata.UUID
 
-	limits             memoryLimits
-	transfers, parsing memoryGate
+	limits memoryLimits
+	// Requests and responses have separate gates, so that slow senders cannot block reads.
+	requests, responses, parsing memoryGate
 	// cpu limits the requests that parse or compare schemas, by client address.
 	cpu    *limit.Keyed
 	parsed cache[*schema, *format.Schema]
@@ -106,7 +107,8 @@ func NewService(o Options) *Service {
 	account := o.Memory.Account(membudget.Schemas)
 	s.parsed.account, s.parsed.limit = account, s.limits.cache
 	s.ids.account, s.ids.limit = account, s.limits.cache
-	s.transfers = memoryGate{account: account, limit: s.limits.transfers, reclaim: s.parsed.clear}
+	s.requests = memoryGate{account: account, limit: s.limits.transfers, reclaim: s.parsed.clear}
+	s.responses = memoryGate{account: account, limit: s.limits.transfers, reclaim: s.parsed.clear}
 	s.parsing = memoryGate{account: account, limit: s.limits.parsing, reclaim: s.parsed.clear}
 	return s
 }

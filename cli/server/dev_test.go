@@ -69,14 +69,15 @@ func freePort(t *testing.T) string {
 func TestDevClusterSurvivesStoppingAnyNodeOverHTTP(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
-	port := freePorts(t, 4)
+	port := freePorts(t, 5)
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
 	s := devFlags{
-		serverFlags: serverFlags{dataDir: t.TempDir(), logLevel: "error", logFormat: "text"},
-		nodes:       3,
-		port:        port,
-		controlPort: port + 3,
+		serverFlags:  serverFlags{dataDir: t.TempDir(), logLevel: "error", logFormat: "text"},
+		nodes:        3,
+		port:         port,
+		controlPort:  port + 3,
+		registryPort: port + 4,
 	}
 	banner, done := make(chan string, 1), make(chan error, 1)
 	go func() { done <- s.runCluster(ctx, &bannerWatcher{f: func(text string) { banner <- text }}) }()
@@ -86,6 +87,7 @@ func TestDevClusterSurvivesStoppingAnyNodeOverHTTP(t *testing.T) {
 	case err := <-done:
 		t.Fatal(err)
 	}
+	require.Contains(t, text, fmt.Sprint("schema registry on http://localhost:", s.registryPort))
 	addresses := strings.Fields(text[strings.Index(text, "produce greetings -b"):])[3]
 	c, err := kgo.NewClient(
 		kgo.SeedBrokers(strings.Split(addresses, ",")...),

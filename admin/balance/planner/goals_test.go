@@ -75,6 +75,19 @@ func TestFencedBrokerSuspendsBalancingUntilDead(t *testing.T) {
 	require.Equal(t, "broker 1 is dead", plan.Moves[0].Reason)
 }
 
+func TestExcludedBrokersReceiveNoReplica(t *testing.T) {
+	s := clusterInRacks([]string{"a", "a", "a"}, []int32{0})
+	s.Brokers[0].Draining = true
+	for _, excluded := range []int32{1, 2} {
+		s.Partitions[0].Excluded = []int32{excluded}
+		require.Equal(t, [][]int32{{3 - excluded}}, targets(Balance(s, Policy{Scope: ScopeEvacuate})))
+	}
+	s.Partitions[0].Excluded = []int32{1, 2}
+	plan := Balance(s, Policy{Scope: ScopeEvacuate})
+	require.Empty(t, plan.Moves)
+	require.Contains(t, plan.Blocked[0].Reason, "brokers that accept replicas (0)")
+}
+
 func TestImpossibleDrainIsExplained(t *testing.T) {
 	s := clusterInRacks([]string{"a", "a", "b"}, []int32{0, 1, 2}, []int32{0, 2})
 	s.Brokers[2].Draining = true

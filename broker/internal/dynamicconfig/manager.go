@@ -102,7 +102,10 @@ func (m *Manager) Apply(image *metadata.Image, delta *metadata.Delta) {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.clusterConfigs.Store(new(image.Configs(clusterDefault)))
+	old := m.clusterConfigs.Swap(new(image.Configs(clusterDefault)))
+	if !changed && config.OnlySchemaIDsChanged(*old, image.Configs(clusterDefault)) {
+		return
+	}
 	previous := m.currentConfig.Load()
 	v := previous.ApplyStored(image.Configs(perBroker), image.Configs(clusterDefault), m.network.CheckStored)
 	for _, f := range v.IgnoredDynamic() {

@@ -1,0 +1,34 @@
+package fsm
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"minikafka/config"
+	"minikafka/internal/topics"
+	"minikafka/metadata"
+)
+
+func TestIssuedSchemaIDsAreFencedAndMonotonic(t *testing.T) {
+	s := newMirrorScenario(t)
+	store := func(resource string, ids metadata.IssuedSchemaIDs) error {
+		return s.alter(metadata.ResourceBroker, resource, map[string]string{config.SchemaRegistryIDsKey: ids.Encode()})
+	}
+	require.ErrorIs(t, store("", metadata.IssuedSchemaIDs{}), kerr.FencedLeaderEpoch)
+	require.NoError(t, s.create(topics.Schemas, nil))
+	topic := s.image.TopicByName(topics.Schemas)
+	ids := func(epoch int32, offset int64, highest int32) metadata.IssuedSchemaIDs {
+		return metadata.IssuedSchemaIDs{TopicID: topic.ID.String(), LeaderEpoch: epoch, Offset: offset, HighestID: highest}
+	}
+	require.ErrorIs(t, store("1", ids(0, 5, 5)), kerr.InvalidConfig)
+	require.NoError(t, store("", ids(0, 5, 5)))
+	require.ErrorIs(t, store("", ids(0, 4, 5)), kerr.InvalidConfig)
+
+	s.apply(t, []metadata.Record{&metadata.PartitionChangeRecord{TopicID: topic.ID, Leader: new(int32(1))}})
+	require.ErrorIs(t, store("", ids(0, 6, 6)), kerr.FencedLeaderEpoch)
+	require.ErrorIs(t, store("", ids(1, 6, 4)), kerr.InvalidConfig)
+	require.NoError(t, store("", ids(1, 2, 6)), "a new leader may have a shorter log")
+	require.NoError(t, s.alter(metadata.ResourceBroker, "", nil, config.SchemaRegistryIDsKey))
+}
