@@ -14,6 +14,7 @@ import (
 	"minikafka/groupcoord"
 	"minikafka/internal/loggers"
 	"minikafka/internal/membudget"
+	"minikafka/internal/mirrorspec"
 	"minikafka/internal/registryspec"
 	"minikafka/internal/topics"
 	"minikafka/metadata"
@@ -91,7 +92,11 @@ func (b *Broker) newSchemaRegistry() *schemaregistry.Service {
 			return b.registryClient.Forward(ctx, id, req)
 		},
 		HasMembers: func(ctx context.Context, group string) (bool, error) { return b.groups.HasClassicMembers(ctx, group) },
-		IsImplicit: b.opts.SchemaRegistryDefault != "" && !b.opts.Config.IsSet(config.SchemaRegistryListeners.Name()),
+		HasMembersOn: func(ctx context.Context, id int32, group string) (bool, error) {
+			return b.registryClient.HasMembers(ctx, id, group)
+		},
+		MirrorStatus: func() mirrorspec.Status { return b.mirrors.Status() },
+		IsImplicit:   b.opts.SchemaRegistryDefault != "" && !b.opts.Config.IsSet(config.SchemaRegistryListeners.Name()),
 	})
 }
 

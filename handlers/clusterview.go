@@ -115,7 +115,7 @@ func (v clusterView) topicMetadata(t *metadata.Topic, version int16) kmsg.Metada
 	m := kmsg.NewMetadataResponseTopic()
 	m.Topic = &t.Name
 	m.TopicID = t.ID
-	m.IsInternal = v.image.IsInternalTopic(t.Name)
+	m.IsInternal = topics.Lookup(t.Name).KafkaInternal
 	m.Partitions = make([]kmsg.MetadataResponseTopicPartition, len(t.Partitions))
 	for i := range t.Partitions {
 		p := &t.Partitions[i]

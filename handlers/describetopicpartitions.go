@@ -143,7 +143,7 @@ func (v clusterView) describePartitionRange(
 	d := kmsg.NewDescribeTopicPartitionsResponseTopic()
 	d.Topic = &t.Name
 	d.TopicID = t.ID
-	d.IsInternal = v.image.IsInternalTopic(t.Name)
+	d.IsInternal = topics.Lookup(t.Name).KafkaInternal
 	d.AuthorizedOperations = allTopicOperations
 	d.Partitions = []kmsg.DescribeTopicPartitionsResponseTopicPartition{}
 	for i := first; i < end; i++ {

@@ -68,6 +68,7 @@ func tableErrs(f *ast.File) (names []string) {
 
 // internalErrs lists the errors that never reach a handler, with the reason.
 var internalErrs = map[string]string{
+	"security.ErrLoginThrottled":      "occurs only for HTTP clients",
 	"security.ErrInvalidResolvedJAAS": "occurs only while loading a SASL configuration",
 
 	"protocol.ErrMalformedRecord": "occurs only when a coordinator or the controller reads its log",

@@ -91,7 +91,7 @@ func (h *Handlers) addRegistryURL(req *kmsg.DescribeClusterRequest, resp *kmsg.D
 
 // addRegistryExcluded responds to privatetag.SchemaRegistryExcluded in req, if it is there.
 func addRegistryExcluded(image *metadata.Image, req *kmsg.DescribeClusterRequest, resp *kmsg.DescribeClusterResponse) {
-	if _, ok := registryspec.Tag(&req.UnknownTags, privatetag.SchemaRegistryExcluded); !ok {
+	if _, ok := registryspec.Tag(&req.UnknownTags, privatetag.SchemaRegistryExcluded); !ok || !image.HasSchemaRegistry() {
 		return
 	}
 	excluded := []int32{}

@@ -35,7 +35,8 @@ func (i *Image) SchemaRegistryBrokers() (ids []int32) {
 // HasSchemaRegistry reports whether the cluster's schema registry is enabled.
 func (i *Image) HasSchemaRegistry() bool { return len(i.SchemaRegistryBrokers()) > 0 }
 
-// IsInternalTopic returns the flag IsInternal of a topic in Metadata responses. The topic need not exist.
+// IsInternalTopic reports whether only the brokers may create a topic implicitly. Metadata responses do not mark
+// the registry's topic as internal, because MirrorMaker would then stop copying it.
 func (i *Image) IsInternalTopic(name string) bool {
 	return topics.Lookup(name).KafkaInternal || name == topics.Schemas && i.HasSchemaRegistry()
 }

@@ -62,6 +62,14 @@ func (c *call) schemaNotFound(l *leadership, m *Machine) error {
 		return newError(codeStorage, "The schema is not in the topic %s, but mirror %s may not have copied it yet.",
 			topics.Schemas, l.mirror.Mirror)
 	}
+	lostUpTo := m.requiredClaim().LostUpTo
+	if l == nil {
+		lostUpTo = c.service.recordedIDs(c.service.o.Image()).HighestID
+	}
+	if c.guid == "" && c.id > 0 && c.id <= lostUpTo {
+		return newError(codeStorage, "Schema %d may have been lost with records of the topic %s. Import it with that ID.",
+			c.id, topics.Schemas)
+	}
 	if c.guid != "" {
 		return newError(codeSchemaNotFound, "Schema %s not found", c.guid)
 	}
@@ -167,9 +175,9 @@ func (c *call) listSchemas(ctx context.Context) (any, error) {
 
 // encodeVersions returns a JSON array. It fails instead of truncating a list that is too large.
 func (c *call) encodeVersions(ctx context.Context, versions []*version) ([]byte, error) {
-	const entryOverhead, copies = 128, 3
+	const entryOverhead = 128
 	s, size := c.service, 0
-	entries := make([]versionResponse, 0, len(versions))
+	entries := []versionResponse{}
 	for _, v := range versions {
 		entry, err := c.renderVersion(ctx, v)
 		if err != nil {
@@ -182,9 +190,7 @@ func (c *call) encodeVersions(ctx context.Context, versions []*version) ([]byte,
 				len(versions), humanize.Bytes(int64(s.limits.list)))
 		}
 	}
-	var body []byte
-	err := c.compute(ctx, int64(copies*size), func() { body = marshal(entries) })
-	return body, err
+	return marshal(entries), nil
 }
 
 // listContexts lists the default context, and those in which the caller may read a subject.

@@ -158,6 +158,7 @@ func TestLevelsCheckTheRightVersionsAndDirections(t *testing.T) {
 	verbose := c.ok("POST /compatibility/subjects/BACKWARD/versions/1?verbose=true", request(candidates["requires b"]))
 	require.Contains(t, verbose, "the new schema (reader) cannot read data of version 1")
 	require.Regexp(t, `\bb\b`, verbose)
+	c.expect("POST /compatibility/subjects/new/versions/latest", numbered(1), `{"is_compatible":true}`)
 	c.expect("POST /compatibility/subjects/new/versions?verbose=true", numbered(1), `{"is_compatible":true,"messages":[]}`)
 }
 
@@ -308,6 +309,9 @@ func TestModesRestrictChanges(t *testing.T) {
 	require.Equal(t, 100, c.register("t", request(record("R1"), `"id":100`)))
 	require.Equal(t, 50, c.register("s", request(`"int"`, `"id":50`, `"version":2`)), "imports skip checks")
 	require.Equal(t, spaced, c.ok("GET /schemas/ids/100/schema", ""))
+	const guid = "01234567-89ab-cdef-0123-456789abcdef"
+	c.register("g", request(`"bytes"`, `"id":60`, `"guid":"`+guid+`"`))
+	c.ok("GET /schemas/guids/"+guid, "")
 	c.fails(42205, "POST /subjects/u/versions", request(`"long"`, `"id":100`))
 	c.fails(42205, "POST /subjects/s/versions", request(`"long"`, `"id":101`, `"version":5`))
 	c.fails(42205, "POST /subjects/u/versions", request(`"long"`))

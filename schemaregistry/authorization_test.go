@@ -202,6 +202,10 @@ func TestACLsCannotBeEvaded(t *testing.T) {
 	s.as(follower, "configure").fails(40301, "PUT /mode/t-key?force=true", `{"mode":"IMPORT"}`)
 	s.as(follower, "configure").fails(40301, "PUT /config/:.t:", `{"compatibility":"NONE"}`)
 
+	admin.ok("PUT /mode/:.i:", `{"mode":"IMPORT"}`)
+	writer.fails(40301, "POST /subjects/:.i:t-key/versions", request(`"int"`, `"id":2147483647`))
+	writer.register(":.i:t-key", request(`"int"`, `"id":5`))
+
 	// Only a node may name another principal, or send an internal request.
 	kafka := s.kafka(s.leader, "write").SeedBrokers()[0]
 	call := func(req *registryspec.Request) (*registryspec.Response, error) {

@@ -88,6 +88,16 @@ func (c *call) update(ctx context.Context, growth int, f func(*Machine) ([]coord
 // flag returns a boolean parameter. Python's client sends "True" and "False".
 func (c *call) flag(name string) bool { return strings.EqualFold(c.query.Get(name), "true") }
 
+// format returns the parameter "format", or "" if its value is unknown.
+func (c *call) format() string {
+	for _, known := range []string{serializedFormat, resolvedFormat} {
+		if strings.EqualFold(c.query.Get("format"), known) {
+			return known
+		}
+	}
+	return ""
+}
+
 // subjectParameter returns the canonical name of the subject or subject prefix in a parameter.
 func (c *call) subjectParameter(name string) string {
 	value := c.query.Get(name)

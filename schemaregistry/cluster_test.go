@@ -167,7 +167,7 @@ func TestOutageServesCachedIDsAndOtherwiseFails(t *testing.T) {
 	newClient(t, cluster.Node(leader)).register("uncached-2", numbered(2))
 	newClient(t, cluster.Node(leader)).register("read", numbered(3))
 	c := newClient(t, cluster.Node(3-leader))
-	before := c.ok("GET /schemas/ids/3", "")
+	before := c.ok("GET /schemas/ids/3?subject=read", "")
 	c.register("registered", numbered(4))
 
 	cluster.KillNode(leader)
@@ -175,7 +175,8 @@ func TestOutageServesCachedIDsAndOtherwiseFails(t *testing.T) {
 	require.Equal(t, response{http.StatusOK, record("R4")}, c.try("GET /schemas/ids/4/schema", ""))
 	var wg sync.WaitGroup
 	for _, request := range []string{
-		"GET /schemas/ids/2", "GET /schemas/ids/9", "GET /schemas/ids/3?subject=:.x:", "GET /subjects", "GET /schemas",
+		"GET /schemas/ids/2", "GET /schemas/ids/9", "GET /schemas/ids/3?subject=:.x:",
+		"GET /schemas/ids/3?subject=of-another-context", "GET /subjects", "GET /schemas",
 		"GET /subjects/read/versions/latest", "GET /config/read", "POST /subjects/read", "DELETE /subjects/none",
 	} {
 		wg.Go(func() {
@@ -261,8 +262,12 @@ func TestUncleanElectionReusesNoID(t *testing.T) {
 		assert.EqualValues(c, 3-leader, describeTopic(t, survivor.Addr).Partitions[0].Leader)
 	})
 	c = newClient(t, survivor)
-	c.fails(40403, "GET /schemas/ids/2", "")
+	eventually(t, func(c *assert.CollectT) {
+		assert.Contains(c, registryProblems(t, newKafkaClient(t, survivor.Addr))[health.RegistryDegraded], "lost schemas")
+	})
 	require.Equal(t, 3, c.register("s3", numbered(3)))
+	require.Contains(t, c.try("GET /schemas/ids/2", "").body, "may have been lost")
+	c.fails(40403, "GET /schemas/ids/4", "")
 	require.Equal(t, 3, c.register(":.x:s", numbered(3)))
 }
 

@@ -47,6 +47,8 @@ type apiError struct {
 	Message string `json:"message"`
 	// retriable is true if the service should repeat the request before it reports the error.
 	retriable bool
+	// isMemoryLimit is true if the request is too large only for the current memory limit.
+	isMemoryLimit bool
 }
 
 func (e *apiError) Error() string { return e.Message }

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"net/http"
 	"slices"
+	"strings"
 
 	"minikafka/internal/registryspec"
 	"minikafka/schemaregistry/format"
@@ -19,7 +20,10 @@ const maxCachedSubjects = 16
 type cachedID struct {
 	context string
 	id      int32
-	format  string // The request's parameter "format".
+	format  string // The result of call.format.
+	// subject is the request's subject if that names no context. The leader then chooses the context by it, so
+	// the response for one such subject says nothing about another.
+	subject string
 }
 
 // cachedSchema is immutable.
@@ -31,14 +35,18 @@ type cachedSchema struct {
 
 // requestedID returns the cache key of a request for a schema by ID.
 func (c *call) requestedID() cachedID {
-	return cachedID{contextOf(c.subjectParameter("subject")), c.id, c.query.Get("format")}
+	key := cachedID{id: c.id, format: c.format()}
+	if key.context, key.subject = splitSubject(c.subjectParameter("subject")); key.context != "" {
+		key.subject = ""
+	}
+	return key
 }
 
 // updateCache records what the leader's response to c has shown.
 func (s *Service) updateCache(c *call, resp *registryspec.Response) {
 	if c.route.cached != notCached && resp.Status == http.StatusNotFound {
 		key := c.requestedID()
-		for _, key.format = range []string{key.format, "", serializedFormat} {
+		for _, key.format = range []string{"", serializedFormat, resolvedFormat} {
 			s.ids.remove(key)
 		}
 	}
@@ -46,25 +54,36 @@ func (s *Service) updateCache(c *call, resp *registryspec.Response) {
 	if found == nil {
 		return
 	}
-	key := cachedID{found.Context, found.ID, c.query.Get("format")}
-	next := cachedSchema{body: resp.Body, subjects: []string{found.Subject}}
-	if c.route.cached == notCached { // The response has further fields.
-		var body schemaBody
-		if json.Unmarshal(resp.Body, &body) != nil {
+	key, body := cachedID{context: found.Context, id: found.ID, format: c.format()}, resp.Body
+	bySubject := c.requestedID()
+	if c.route.cached == notCached { // The response describes a version of found.Subject, with further fields.
+		var decoded schemaBody
+		if json.Unmarshal(body, &decoded) != nil {
 			return
 		}
-		next.body = marshal(body)
+		if body, bySubject = marshal(decoded), key; found.Context == "" {
+			bySubject.subject = found.Subject
+		}
 	}
-	if old := s.ids.get(key); bytes.Equal(old.body, next.body) {
-		if slices.Contains(old.subjects, found.Subject) {
+	s.storeCached(key, body, found.Subject)
+	if bySubject.subject != "" {
+		s.storeCached(bySubject, body, found.Subject)
+	}
+}
+
+func (s *Service) storeCached(key cachedID, body []byte, readableBy string) {
+	next := cachedSchema{body: body, subjects: []string{readableBy}}
+	if old := s.ids.get(key); bytes.Equal(old.body, body) {
+		if slices.Contains(old.subjects, readableBy) {
 			return
 		}
 		next.subjects = append(next.subjects, old.subjects[:min(len(old.subjects), maxCachedSubjects-1)]...)
 	}
-	size := cap(next.body) + len(key.context) + len(key.format)
+	size := cap(body) + len(key.context) + len(key.subject)
 	for _, subject := range next.subjects {
 		size += len(subject)
 	}
+	key.subject = strings.Clone(key.subject) // It would otherwise retain the request's URI.
 	s.ids.put(key, next, int64(size))
 }
 

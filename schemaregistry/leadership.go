@@ -50,14 +50,17 @@ type leadership struct {
 
 	// isOwner is true once the log has a claim and no other registry was running. It is never reset.
 	isOwner atomic.Bool
-	stats   atomic.Pointer[Stats]
-	fault   atomic.Pointer[health.RegistryFault]
-	cancel  context.CancelFunc
-	monitor sync.WaitGroup
+	// hasClaim is true if the log had a claim of this topic at the last measurement.
+	hasClaim atomic.Bool
+	stats    atomic.Pointer[Stats]
+	fault    atomic.Pointer[health.RegistryFault]
+	cancel   context.CancelFunc
+	monitor  sync.WaitGroup
 
 	// issuing is a lock that serializes the requests that change config.SchemaRegistryIDsKey.
-	issuing chan struct{}
-	issued  atomic.Pointer[metadata.IssuedSchemaIDs] // The value that the controller has.
+	issuing           chan struct{}
+	hasEnsuredFlushes bool                                     // Guarded by issuing.
+	issued            atomic.Pointer[metadata.IssuedSchemaIDs] // The value that the controller has.
 }
 
 func (s *Service) startLeadership(_, epoch int32) (*leadership, bool) {
@@ -70,13 +73,7 @@ func (s *Service) startLeadership(_, epoch int32) (*leadership, bool) {
 		service: s, topicID: s.topicID, epoch: epoch, mirror: mirrorState(image), log: log,
 		memory: s.o.Memory.Account(membudget.Schemas).NewPart(), issuing: make(chan struct{}, 1),
 	}
-	stored := image.Configs(metadata.Resource{Type: metadata.ResourceBroker})[config.SchemaRegistryIDsKey]
-	issued, err := metadata.ParseIssuedSchemaIDs(stored)
-	if err != nil {
-		s.o.Logger.Error("ignoring invalid record of the schema registry's IDs",
-			"config", config.SchemaRegistryIDsKey, "error", err)
-	}
-	l.issued.Store(&issued)
+	l.issued.Store(new(s.recordedIDs(image)))
 	l.Shard = coordinator.Start(coordinator.Options[*Machine]{
 		Log: log, NewMachine: l.newMachine, Clock: s.o.Clock, Logger: s.o.Logger.With("topic", topics.Schemas),
 		CommitTimeout: commitTimeout, LoadBufferBytes: loadBufferBytes, Follow: true,
@@ -85,6 +82,17 @@ func (s *Service) startLeadership(_, epoch int32) (*leadership, bool) {
 	l.cancel = cancel
 	l.monitor.Go(func() { l.runMonitor(ctx) })
 	return l, true
+}
+
+// recordedIDs returns the value of config.SchemaRegistryIDsKey.
+func (s *Service) recordedIDs(image *metadata.Image) metadata.IssuedSchemaIDs {
+	stored := image.Configs(metadata.Resource{Type: metadata.ResourceBroker})[config.SchemaRegistryIDsKey]
+	issued, err := metadata.ParseIssuedSchemaIDs(stored)
+	if err != nil {
+		s.o.Logger.Error("ignoring invalid record of the schema registry's IDs",
+			"config", config.SchemaRegistryIDsKey, "error", err)
+	}
+	return issued
 }
 
 func (l *leadership) newMachine() *Machine {
@@ -110,8 +118,31 @@ func (l *leadership) measure(m *Machine) {
 	if l.measured != m.nextOffset {
 		l.measured = m.nextOffset
 		l.memory.Set(m.memBytes, nil)
-		l.stats.Store(&Stats{Subjects: len(m.subjects), Versions: m.versionCount, SkippedRecords: m.skipped})
+		l.hasClaim.Store(m.claim.TopicID == m.origin.topicID)
+		l.stats.Store(&Stats{
+			Subjects: len(m.subjects), Versions: m.versionCount, SkippedRecords: m.skipped, bytes: m.memBytes,
+		})
 	}
+}
+
+// listBytes estimates the memory with which a list of the whole registry is collected and encoded.
+func (l *leadership) listBytes() int64 {
+	const bytesPerVersion, copies = 64, 3
+	stats := l.stats.Load()
+	if stats == nil { // The log is still loading.
+		return 0
+	}
+	return int64(bytesPerVersion*stats.Versions + copies*min(stats.bytes, l.service.limits.list))
+}
+
+// copyLag returns the number of offsets that the topic's mirror has yet to copy, or -1 if that is unknown.
+func (l *leadership) copyLag() int64 {
+	for _, t := range l.service.o.MirrorStatus().Topics {
+		if t.Topic == topics.Schemas && len(t.Partitions) > 0 {
+			return t.Partitions[0].Lag()
+		}
+	}
+	return -1
 }
 
 // run submits step to the shard and returns its error once its records, and the state that it has read, are
@@ -153,8 +184,16 @@ func (l *leadership) read(ctx context.Context, f func(*Machine) error) error {
 // confirmAbsence replaces a 404 or an empty list by an error unless this broker was still the leader when it was
 // computed. The lease does not show that, because a reassignment can replace a leader without fencing it. Other
 // stale responses are harmless, but a client acts on the absence of a schema.
-func (l *leadership) confirmAbsence(resp *registryspec.Response) *registryspec.Response {
-	if resp.Status != http.StatusNotFound && string(resp.Body) != "[]" {
+//
+// A copy must also have caught up with its source, because the order of the log is not that of the IDs.
+func (l *leadership) confirmAbsence(r *route, resp *registryspec.Response) *registryspec.Response {
+	isAbsence := resp.Status == http.StatusNotFound || string(resp.Body) == "[]"
+	if l.mirror.State.IsCopy() && (isAbsence || r.isList && resp.Status == http.StatusOK) {
+		if lag := l.copyLag(); lag > 0 || lag < 0 && isAbsence {
+			return errorResponse(retriableError(codeStorage, "Mirror %s has not copied all schemas yet.", l.mirror.Mirror))
+		}
+	}
+	if !isAbsence {
 		return resp
 	}
 	o := &l.service.o
@@ -219,37 +258,43 @@ func (s *Service) checkLayout() error {
 	return nil
 }
 
-// checkOwnership returns a *readOnlyError if the topic is unusable or may have another writer, and another error
-// if that is unknown. hasClaim reports whether a Mini Kafka registry has written to the log.
-func (l *leadership) checkOwnership(ctx context.Context) (hasClaim bool, err error) {
+// ownership is the result of a check that has found no other writer.
+type ownership struct {
+	// hasClaim is true if a Mini Kafka registry has written to the log.
+	hasClaim bool
+	// lookupErr is the reason why foreignGroup could not be checked, or nil.
+	lookupErr error
+	// isTakeover is true if the log has only the records of another writer.
+	isTakeover bool
+}
+
+// checkOwnership returns a *readOnlyError if the topic is unusable or has another writer, and another error if the
+// log cannot be read.
+func (l *leadership) checkOwnership(ctx context.Context) (ownership, error) {
 	if err := l.service.checkLayout(); err != nil || l.isOwner.Load() {
-		return false, err
+		return ownership{hasClaim: true}, err
 	}
-	var state struct{ hasClaim, isEmpty bool }
-	err = l.read(ctx, func(m *Machine) error {
-		state.hasClaim, state.isEmpty = m.claim.TopicID != "", m.nextOffset == 0
+	o := new(ownership)
+	err := l.read(ctx, func(m *Machine) error {
+		o.hasClaim = m.claim.TopicID != ""
+		o.isTakeover = !o.hasClaim && m.nextOffset > 0
 		if err := m.checkReadable(); err != nil {
 			return unreadableLog(err)
 		}
 		return nil
 	})
 	if err != nil {
-		return false, err
+		return ownership{}, err
 	}
-	switch hasMembers, err := l.service.hasForeignRegistry(ctx); {
-	case hasMembers:
-		return false, &readOnlyError{codeNotPermitted, "another registry is a member of the group " + foreignGroup,
+	hasMembers, err := l.service.hasForeignRegistry(ctx)
+	if hasMembers {
+		return *o, &readOnlyError{codeNotPermitted, "another registry is a member of the group " + foreignGroup,
 			"Stop the other registry to let this one take over, or disable this one."}
-	case err != nil && !state.hasClaim && !state.isEmpty:
-		// Only a takeover depends on the group coordinator.
-		return false, retriableError(codeStorage,
-			"Failed to check that the group %s has no members before taking over the topic %s: %v",
-			foreignGroup, topics.Schemas, err)
 	}
-	if state.hasClaim {
+	if o.lookupErr = err; o.hasClaim && err == nil {
 		l.isOwner.Store(true)
 	}
-	return state.hasClaim, nil
+	return *o, nil
 }
 
 // checkWritable returns the API error for a change, or nil if the registry may write.
@@ -259,9 +304,14 @@ func (l *leadership) checkWritable(ctx context.Context) error {
 			"The schema registry is read-only, because its topic %s is in the mirror state %s. "+
 				"Use the registry of the cluster in which the topic is writable.", topics.Schemas, l.mirror.State)
 	}
-	_, err := l.checkOwnership(ctx)
+	o, err := l.checkOwnership(ctx)
 	if readOnly, ok := errors.AsType[*readOnlyError](err); ok {
 		return readOnly.apiError()
+	}
+	if o.isTakeover && o.lookupErr != nil { // Only a takeover depends on the group coordinator.
+		return retriableError(codeStorage,
+			"Failed to check that the group %s has no members before taking over the topic %s: %v",
+			foreignGroup, topics.Schemas, o.lookupErr)
 	}
 	return err
 }
@@ -277,6 +327,9 @@ func (s *Service) hasForeignRegistry(ctx context.Context) (bool, error) {
 	id := t.Partitions[coordinator.PartitionFor(foreignGroup, int32(len(t.Partitions)))].Leader
 	if id == s.o.NodeID {
 		return s.o.HasMembers(ctx, foreignGroup)
+	}
+	if b := s.o.Image().Broker(id); b != nil && !b.HasFeature(metadata.SchemaRegistryFeature) {
+		return s.o.HasMembersOn(ctx, id, foreignGroup)
 	}
 	resp := s.forward(ctx, id, &registryspec.Request{Method: methodForeignGroup, URI: "/"})
 	if resp.Status != http.StatusOK {
@@ -299,11 +352,13 @@ func (s *Service) CheckProduce(ctx context.Context) *kerr.Error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
-	hasClaim, err := l.checkOwnership(ctx)
+	o, err := l.checkOwnership(ctx)
 	switch _, isReadOnly := errors.AsType[*readOnlyError](err); {
-	case isReadOnly, err == nil && s.o.IsImplicit && !hasClaim && !l.isOwner.Load():
+	case isReadOnly, err == nil && s.o.IsImplicit && !o.hasClaim:
 		return nil
-	case err != nil:
+	case o.isTakeover && o.lookupErr != nil && l.fault.Load() != nil:
+		return nil // The takeover is stuck, and must not block the other registry.
+	case err != nil || o.lookupErr != nil:
 		return kerr.NotLeaderForPartition
 	}
 	return kerr.PolicyViolation
@@ -315,9 +370,8 @@ func (l *leadership) isRecorded(id int32, offset int64) bool {
 	return issued.TopicID == l.topicID.String() && issued.HighestID >= id && issued.Offset >= offset
 }
 
-// recordIssuedIDs stores in the cluster metadata how far the committed log has issued IDs. It does nothing if the
-// log has no claim: the stored value may then be the only evidence of lost records. Concurrent calls share
-// their requests.
+// recordIssuedIDs stores in the cluster metadata how far the committed log has issued IDs. It does nothing
+// while the stored value is the only evidence of lost records. Concurrent calls share their requests.
 func (l *leadership) recordIssuedIDs(ctx context.Context) error {
 	select {
 	case l.issuing <- struct{}{}:
@@ -326,20 +380,22 @@ func (l *leadership) recordIssuedIDs(ctx context.Context) error {
 		return retriableError(codeTimeout, "Timed out waiting for the controller to record the schema's ID.")
 	}
 	var next metadata.IssuedSchemaIDs
-	isClaimed := false
+	var isClaimed, hasLostIDs bool
 	err := l.read(ctx, func(m *Machine) error {
-		isClaimed, next = m.isClaimed(), m.issuedIDs()
+		isClaimed, hasLostIDs, next = m.isClaimed(), m.hasLostIDs(), m.issuedIDs()
 		next.LeaderEpoch = l.epoch
 		return nil
 	})
-	if err != nil || !isClaimed || l.isRecorded(next.HighestID, next.Offset) {
+	if err != nil || hasLostIDs && !isClaimed || next.HighestID == 0 || l.isRecorded(next.HighestID, next.Offset) {
 		return err
 	}
 	err = l.service.setConfig(ctx, kmsg.ConfigResourceTypeBroker, "", config.SchemaRegistryIDsKey, next.Encode())
 	if err != nil {
 		return retriableError(codeStorage, "Failed to record the schema's ID with the controller: %v", err)
 	}
-	if previous := l.issued.Swap(&next); previous.TopicID != next.TopicID {
+	l.issued.Store(&next)
+	if isClaimed && !l.hasEnsuredFlushes {
+		l.hasEnsuredFlushes = true
 		l.service.ensureFlushes(ctx)
 	}
 	return nil

@@ -249,7 +249,7 @@ func (m *Machine) applyDeleteSubject(_ int64, key storedKey, value []byte) error
 	}
 	setScopeEntry(m, m.deletedSubjects, key.Subject, value != nil)
 	for _, v := range filterVersions(m.subjects[key.Subject], false) {
-		if v.number <= upTo.Version {
+		if v.number <= upTo.Version || value != nil && upTo.Version == 0 { // Redpanda omits the version.
 			deleted := *v
 			deleted.deleted = true
 			m.replaceVersion(v, &deleted)

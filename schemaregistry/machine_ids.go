@@ -53,6 +53,9 @@ type claim struct {
 	TopicID   string `json:"topicId"`
 	StoppedMs int64  `json:"stoppedMs,omitempty"`
 	Floor     int32  `json:"floor,omitempty"`
+	// LostUpTo is the highest ID whose record this cluster may have lost. An absent ID up to it is not known
+	// to be unused or deleted.
+	LostUpTo int32 `json:"lostUpTo,omitempty"`
 }
 
 type highestIDValue struct {
@@ -113,9 +116,10 @@ func (m *Machine) isUnclaimedCopy() bool {
 
 // requiredClaim returns the claim that the log must have before the next write.
 func (m *Machine) requiredClaim() claim {
-	c := claim{TopicID: m.origin.topicID, StoppedMs: m.origin.stoppedMs, Floor: m.claim.Floor}
+	c := claim{TopicID: m.origin.topicID, StoppedMs: m.origin.stoppedMs, Floor: m.claim.Floor, LostUpTo: m.claim.LostUpTo}
 	if m.hasLostIDs() {
 		c.Floor = max(c.Floor, m.origin.issued.HighestID)
+		c.LostUpTo = max(c.LostUpTo, m.origin.issued.HighestID)
 	}
 	if m.isUnclaimedCopy() {
 		seed := newDigest(c.TopicID, strconv.FormatInt(c.StoppedMs, 10))

@@ -65,9 +65,10 @@ func (m *Machine) findID(subject string, id int32) []*version {
 	if context != "" || name == "" || len(m.contexts) == 1 && len(found) > 0 || slices.ContainsFunc(found, hasName) {
 		return found
 	}
-	for _, other := range slices.Sorted(maps.Keys(m.contexts)) {
-		if versions := m.versionsWithID(other, id); slices.ContainsFunc(versions, hasName) {
-			return versions
+	chosen := "" // The first of the contexts in which the subject has the ID.
+	for other, space := range m.contexts {
+		if (chosen == "" || other < chosen) && slices.ContainsFunc(space.versions[id], hasName) {
+			chosen, found = other, space.versions[id]
 		}
 	}
 	return found

@@ -20,6 +20,7 @@ import (
 	"minikafka/coordinator"
 	"minikafka/internal/clock"
 	"minikafka/internal/membudget"
+	"minikafka/internal/mirrorspec"
 	"minikafka/internal/registryspec"
 	"minikafka/internal/topics"
 	"minikafka/metadata"
@@ -260,6 +261,34 @@ func TestStateAboveTheMemoryLimitIsStillServed(t *testing.T) {
 	s.o.Memory.Account(membudget.Schemas).Add(128 << 20)
 	require.Equal(t, http.StatusOK, send(s, http.MethodPost, "/subjects/s/versions", spaced).Status)
 	require.Equal(t, http.StatusInternalServerError, send(s, http.MethodPost, "/subjects/t/versions", spaced).Status)
+}
+
+func TestListsWaitForMemoryBeforeTheyAreCollected(t *testing.T) {
+	s := startService(t, new(coordinator.MemLog), 0)
+	send(s, http.MethodPost, "/subjects/s/versions", `{"schema":"\"int\""}`)
+	require.NoError(t, s.lists.acquireNow(s.lists.limit))
+	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
+	defer cancel()
+	resp := s.Serve(ctx, &registryspec.Request{Method: http.MethodGet, URI: "/subjects", Principal: "User:test"})
+	require.Contains(t, string(resp.Body), "busy")
+	require.Equal(t, http.StatusOK, send(s, http.MethodGet, "/schemas/ids/1", "").Status)
+}
+
+func TestCopyReportsAbsenceOnlyOnceItHasCaughtUp(t *testing.T) {
+	s := startService(t, new(coordinator.MemLog), 0)
+	current, _ := s.shards.ForPartition(0)
+	copied := &Service{o: s.o}
+	l := &leadership{service: copied, topicID: current.topicID, mirror: mirrorspec.Topic{State: mirrorspec.Mirroring}}
+	for sourceEnd, want := range map[int64][2]int{-1: {500, 200}, 5: {404, 200}, 6: {500, 500}} {
+		copied.o.MirrorStatus = func() mirrorspec.Status {
+			partitions := []mirrorspec.PartitionStatus{{SourceHighWatermark: sourceEnd, CopiedOffset: 5}}
+			return mirrorspec.Status{Topics: []mirrorspec.TopicStatus{{Topic: topics.Schemas, Partitions: partitions}}}
+		}
+		require.Equal(t, want, [2]int{
+			l.confirmAbsence(&route{}, &registryspec.Response{Status: http.StatusNotFound}).Status,
+			l.confirmAbsence(&route{isList: true}, &registryspec.Response{Status: http.StatusOK}).Status,
+		})
+	}
 }
 
 func TestMemoryGateWaitsForOtherHolders(t *testing.T) {

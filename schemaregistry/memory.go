@@ -10,7 +10,7 @@ import (
 
 // memoryLimits holds sizes in bytes. The account membudget.Schemas is charged for all of them.
 type memoryLimits struct {
-	// transfers limits large request bodies and, separately, large responses. parsing limits working memory.
+	// transfers limits each of large request bodies, large responses and lists. parsing limits working memory.
 	transfers, parsing int64
 	cache              int64 // The size of each cache.
 	list               int   // The size of one response that lists schemas.
@@ -96,8 +96,10 @@ func (g *memoryGate) tryAcquire(bytes int64) (acquired bool, released <-chan str
 
 func (g *memoryGate) reject(bytes int64) error {
 	if limit := g.account.Limit(); bytes > limit {
-		return newError(codeTooLarge, "The request needs %s of memory, but the broker's memory limit leaves only %s.",
+		e := newError(codeTooLarge, "The request needs %s of memory, but the broker's memory limit leaves only %s.",
 			humanize.Bytes(bytes), humanize.Bytes(limit))
+		e.isMemoryLimit = true
+		return e
 	}
 	g.account.RecordRejections(1, "")
 	return outOfMemory()

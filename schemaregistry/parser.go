@@ -11,6 +11,7 @@ import (
 
 const (
 	serializedFormat = "serialized"
+	resolvedFormat   = "resolved"
 	// indexTime limits the time that one registration spends on parsing the stored schemas of other subjects.
 	// Later ones continue. Meanwhile an equal schema with another text may get a new ID, which is harmless.
 	indexTime  = 500 * time.Millisecond
@@ -57,8 +58,10 @@ func (c *call) parse(
 	return parsed, nil
 }
 
+// isUnparsable reports whether err is a property of the schema, not of the memory available now.
 func isUnparsable(err error) bool {
-	return hasCode(err, codeInvalidSchema) || hasCode(err, codeTooLarge)
+	e, ok := errors.AsType[*apiError](err)
+	return ok && !e.isMemoryLimit && (e.Code == codeInvalidSchema || e.Code == codeTooLarge)
 }
 
 // resolveSource returns the input of the parser for a schema of subject.
@@ -93,6 +96,9 @@ func (c *call) parseStored(ctx context.Context, v *version) (parsed *format.Sche
 		return nil, newError(codeInvalidSchema,
 			"Stored version %d of subject '%s' cannot be parsed: %v", v.number, v.subject, err)
 	case err != nil:
+		if hasCode(err, codeTooLarge) { // The request is not at fault.
+			err = outOfMemory()
+		}
 		return nil, err
 	}
 	v.schema.parsedKey.CompareAndSwap(nil, new(newDigest(parsed.Key())))
@@ -139,7 +145,7 @@ func (c *call) indexContext(ctx context.Context, name string, s *schema) error {
 // render returns the schema of v in the request's format.
 func (c *call) render(ctx context.Context, v *version) (schemaBody, error) {
 	body := v.schema.schemaBody
-	name := c.query.Get("format")
+	name := c.format()
 	if name == "" || name == serializedFormat && body.Type != format.Protobuf {
 		return body, nil
 	}

@@ -22,6 +22,9 @@ const (
 	maxAnnotationBytes = 64 << 10
 	// maxMessages limits the incompatibilities that a response lists.
 	maxMessages = 20
+	// maxUnprivilegedID is the highest ID that can be imported without AlterConfigs on the cluster.
+	maxUnprivilegedID = 1 << 30
+	guidLength        = 36
 )
 
 // schemaRequest is the body of those requests.
@@ -48,7 +51,9 @@ func (c *call) decodeSchemaRequest() (*schemaRequest, error) {
 	if err := c.decodeBody(r); err != nil {
 		return nil, err
 	}
-	r.GUID = ""
+	if r.GUID = strings.ToLower(r.GUID); len(r.GUID) != guidLength {
+		r.GUID = ""
+	}
 	if r.ID != nil && *r.ID < 0 {
 		r.ID = nil
 	}
@@ -79,11 +84,17 @@ func (c *call) readBasis(ctx context.Context, r *schemaRequest) (*basis, error) 
 	subject, unreadable := c.subject, ""
 	err := c.read(ctx, func(m *Machine) error {
 		b = m.basisOf(subject, r.References)
+		isReadable := map[*version]bool{} // Each search can visit many referrers, so none is repeated.
 		for i, target := range b.targets {
 			name := r.References[i].target(subject).subject
-			if !c.mayRead(name) && (target == nil || m.findReadableSubject([]*version{target}, c.mayRead) == "") {
-				unreadable = name
+			if isReadable[target] || c.mayRead(name) {
+				continue
 			}
+			if target == nil || m.findReadableSubject([]*version{target}, c.mayRead) == "" {
+				unreadable = name
+				break
+			}
+			isReadable[target] = true
 		}
 		return nil
 	})
@@ -112,6 +123,9 @@ func (c *call) prepare(ctx context.Context, r *schemaRequest) (*candidate, error
 		body.References[i].Version = target.number
 	}
 	isImport := b.mode == modeImport && r.ID != nil
+	if !isImport {
+		body.GUID = ""
+	}
 	if latest := latestVersion(b.versions, false); latest != nil && !isImport {
 		// A producer that registers a new version must not drop the subject's rules.
 		if body.Metadata == nil {
@@ -280,7 +294,7 @@ func (c *call) register(ctx context.Context, r *schemaRequest) (*version, error)
 	switch {
 	case err != nil:
 		return nil, err
-	case v != nil && c.leadership.isRecorded(v.id, v.offset):
+	case v != nil && (c.leadership.isRecorded(v.id, v.offset) || !c.leadership.hasClaim.Load()):
 		return v, nil
 	case v != nil: // An earlier attempt may have failed after its commit.
 		return v, c.leadership.recordIssuedIDs(ctx)
@@ -325,6 +339,12 @@ func (c *call) checkNewVersion(ctx context.Context, n *candidate) error {
 		return err
 	}
 	if n.basis.mode == modeImport {
+		// Any writer could otherwise use up the IDs of the whole context during an import.
+		if *n.request.ID > maxUnprivilegedID {
+			if err := c.authorize(kmsg.ACLOperationAlterConfigs, globalScope); err != nil {
+				return err
+			}
+		}
 		return c.parseOwnerOfID(ctx, *n.request.ID)
 	}
 	if n.strictErr != nil && n.basis.validateNewSchemas {
@@ -468,11 +488,12 @@ func (c *call) testCompatibility(ctx context.Context) (any, error) {
 	}
 	var versions []*version
 	if c.number != 0 {
-		v, err := c.readVersion(ctx, c.number)
-		if err != nil {
+		// As in Confluent's registry, any schema is compatible with the latest version of a new subject.
+		if v, err := c.readVersion(ctx, c.number); err == nil {
+			versions = append(versions, v)
+		} else if c.number != latestNumber || !hasCode(err, codeSubjectNotFound) {
 			return nil, err
 		}
-		versions = append(versions, v)
 	}
 	r.ID = nil
 	n, err := c.prepare(ctx, r)

@@ -38,6 +38,8 @@ type route struct {
 	// handle authorizes and executes the request. It returns the body of the response, or a value to encode.
 	handle func(*call, context.Context) (any, error)
 	cached cacheUse
+	// isList is true if the response can grow with the whole registry.
+	isList bool
 	// isLocal is true if any broker can respond without the leader.
 	isLocal bool
 	// isInternal is true for requests between brokers, which have no principal.
@@ -55,13 +57,13 @@ var routes = sync.OnceValue(func() []route {
 	table := []route{
 		{method: get, path: "/schemas/ids/{id}", handle: (*call).getSchemaByID, cached: cachedBody},
 		{method: get, path: "/schemas/ids/{id}/schema", handle: (*call).getSchemaTextByID, cached: cachedText},
-		{method: get, path: "/schemas/ids/{id}/subjects", handle: (*call).listSubjectsOfID},
-		{method: get, path: "/schemas/ids/{id}/versions", handle: (*call).listVersionsOfID},
+		{method: get, path: "/schemas/ids/{id}/subjects", handle: (*call).listSubjectsOfID, isList: true},
+		{method: get, path: "/schemas/ids/{id}/versions", handle: (*call).listVersionsOfID, isList: true},
 		{method: get, path: "/schemas/guids/{guid}", handle: (*call).getSchemaByGUID},
-		{method: get, path: "/schemas", handle: (*call).listSchemas},
+		{method: get, path: "/schemas", handle: (*call).listSchemas, isList: true},
 		{method: get, path: "/schemas/types", handle: (*call).listTypes, isLocal: true},
 
-		{method: get, path: "/subjects", handle: (*call).listSubjects},
+		{method: get, path: "/subjects", handle: (*call).listSubjects, isList: true},
 		{method: post, path: "/subjects/{subject}", handle: (*call).lookUpSchema},
 		{method: del, path: "/subjects/{subject}", api: apiDelete, handle: (*call).deleteSubject},
 		{method: get, path: "/subjects/{subject}/metadata", handle: (*call).getVersionByMetadata},
@@ -87,7 +89,7 @@ var routes = sync.OnceValue(func() []route {
 		{method: put, path: "/mode/{scope}", api: apiAlter, handle: (*call).setMode},
 		{method: del, path: "/mode/{scope}", api: apiAlter, handle: (*call).deleteMode},
 
-		{method: get, path: "/contexts", handle: (*call).listContexts},
+		{method: get, path: "/contexts", handle: (*call).listContexts, isList: true},
 		{method: get, path: "/", handle: (*call).getRoot, isLocal: true},
 		{method: post, path: "/", handle: (*call).getRoot, isLocal: true},
 		{method: get, path: "/v1/metadata/id", handle: (*call).getClusterID, isLocal: true},

@@ -67,6 +67,10 @@ type Options struct {
 	Forward func(ctx context.Context, broker int32, req *registryspec.Request) (*registryspec.Response, error)
 	// HasMembers reports whether a classic group, of which this broker is the coordinator, has members.
 	HasMembers func(ctx context.Context, group string) (bool, error)
+	// HasMembersOn is like HasMembers for a coordinator that cannot run the registry.
+	HasMembersOn func(ctx context.Context, broker int32, group string) (bool, error)
+	// MirrorStatus returns the status of the copies that this broker leads.
+	MirrorStatus func() mirrorspec.Status
 	// IsImplicit is true if the registry is enabled by a default instead of by the operator. It then leaves
 	// a topic of another registry writable until a client changes something through this one.
 	IsImplicit bool
@@ -85,7 +89,7 @@ type Service struct {
 
 	limits memoryLimits
 	// Requests and responses have separate gates, so that slow senders cannot block reads.
-	requests, responses, parsing memoryGate
+	requests, responses, lists, parsing memoryGate
 	// cpu limits the requests that parse or compare schemas, by client address.
 	cpu    *limit.Keyed
 	parsed cache[*schema, *format.Schema]
@@ -109,6 +113,7 @@ func NewService(o Options) *Service {
 	s.ids.account, s.ids.limit = account, s.limits.cache
 	s.requests = memoryGate{account: account, limit: s.limits.transfers, reclaim: s.parsed.clear}
 	s.responses = memoryGate{account: account, limit: s.limits.transfers, reclaim: s.parsed.clear}
+	s.lists = memoryGate{account: account, limit: s.limits.transfers, reclaim: s.parsed.clear}
 	s.parsing = memoryGate{account: account, limit: s.limits.parsing, reclaim: s.parsed.clear}
 	return s
 }
@@ -150,6 +155,7 @@ func (s *Service) Apply(image *metadata.Image, _ *metadata.Delta) {
 	}
 	if t == nil || t.ID != s.topicID { // A new topic may have the same leader epoch.
 		s.shards.UpdateLeadership(nil)
+		s.ids.clear()
 	}
 	if t == nil {
 		s.applied.Store(nil)
@@ -274,7 +280,7 @@ func (s *Service) attempt(ctx context.Context, c *call, timeout time.Duration) *
 		return errorResponse(err)
 	case leader == s.o.NodeID && isLoaded && l.topicID == image.TopicByName(topics.Schemas).ID:
 		c.leadership = l
-		return l.confirmAbsence(c.execute(ctx))
+		return l.confirmAbsence(c.route, c.execute(ctx))
 	}
 	if err := checkComplete(mirrorState(image)); err != nil {
 		return errorResponse(err)
@@ -348,6 +354,13 @@ func (c *call) execute(ctx context.Context) (resp *registryspec.Response) {
 		}
 	}()
 	c.subject, c.cacheable, c.mayHaveWritten = c.requestedSubject, nil, false
+	if c.route.isList && c.leadership != nil {
+		bytes := c.leadership.listBytes()
+		if err := c.service.lists.acquire(ctx, bytes); err != nil {
+			return errorResponse(err)
+		}
+		defer c.service.lists.release(bytes)
+	}
 	result, err := c.route.handle(c, ctx)
 	if err != nil {
 		resp = errorResponse(err)

@@ -10,6 +10,7 @@ import (
 
 	"minikafka/config"
 	"minikafka/health"
+	"minikafka/internal/mirrorspec"
 	"minikafka/internal/topics"
 	"minikafka/metadata"
 )
@@ -32,6 +33,8 @@ type Stats struct {
 	Succeeded, Rejected, Failed int64
 	// CachedResponses counts the requests that succeeded from the cache because the leader did not respond.
 	CachedResponses int64
+
+	bytes int // The estimated memory of the state.
 }
 
 type counters struct{ succeeded, rejected, failed, cachedResponses atomic.Int64 }
@@ -115,15 +118,15 @@ func (s *Service) checkReplicas(image *metadata.Image, t *metadata.Topic) *healt
 func (l *leadership) runMonitor(ctx context.Context) {
 	ticker := time.NewTicker(monitorInterval)
 	defer ticker.Stop()
-	for lastRead := time.Now(); ; {
-		fault := l.findFault(ctx)
+	for lastCertain := time.Now(); ; {
+		fault, mayPass := l.findFault(ctx)
 		switch {
 		case ctx.Err() != nil:
 			return
-		case fault == nil || !fault.Unavailable:
-			lastRead = time.Now()
+		case !mayPass:
+			lastCertain = time.Now()
 			l.setFault(fault)
-		case time.Since(lastRead) >= faultDelay:
+		case time.Since(lastCertain) >= faultDelay:
 			l.setFault(fault)
 		}
 		select {
@@ -134,20 +137,40 @@ func (l *leadership) runMonitor(ctx context.Context) {
 	}
 }
 
-func (l *leadership) findFault(ctx context.Context) *health.RegistryFault {
+// findFault returns the leader's fault or nil. mayPass is true for a fault that is normal during an election. If
+// there is no other writer, it also records the IDs of the log, so that a takeover protects them without a change.
+func (l *leadership) findFault(ctx context.Context) (_ *health.RegistryFault, mayPass bool) {
 	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
-	if err := l.read(ctx, func(*Machine) error { return nil }); err != nil {
-		return unavailableFault(err)
+	hasLostSchemas := new(bool)
+	err := l.read(ctx, func(m *Machine) error {
+		*hasLostSchemas = !m.isClaimed() && m.issuedIDs().Total < m.origin.issued.Total
+		return nil
+	})
+	if err != nil {
+		return unavailableFault(err), true
 	}
 	if l.mirror.State.ReadOnly() { // The operator has asked for that.
-		return nil
+		return nil, false
 	}
-	_, err := l.checkOwnership(ctx)
-	if readOnly, ok := errors.AsType[*readOnlyError](err); ok {
-		return &health.RegistryFault{Message: readOnly.Error(), Remedy: readOnly.remedy}
+	o, err := l.checkOwnership(ctx)
+	switch readOnly, isReadOnly := errors.AsType[*readOnlyError](err); {
+	case isReadOnly:
+		return &health.RegistryFault{Message: readOnly.Error(), Remedy: readOnly.remedy}, false
+	case o.isTakeover && o.lookupErr != nil:
+		return &health.RegistryFault{
+			Message: "is read-only: it cannot check that the group " + foreignGroup + " has no members",
+			Remedy:  "Restore that group's coordinator. On Apache Kafka, give the brokers Describe on the group.",
+		}, true
+	case *hasLostSchemas && l.mirror.State == mirrorspec.None:
+		return &health.RegistryFault{
+			Message: "has lost schemas whose IDs it had issued",
+			Remedy:  "Import them with their IDs. The next change of the registry clears this problem.",
+		}, false
+	case err == nil && o.lookupErr == nil && (o.hasClaim || !l.service.o.IsImplicit):
+		_ = l.recordIssuedIDs(ctx) // The next round tries again, and a lost quorum is reported by itself.
 	}
-	return nil // An unavailable group coordinator is reported by itself.
+	return nil, false
 }
 
 func (l *leadership) setFault(fault *health.RegistryFault) {

@@ -21,6 +21,7 @@ import (
 	"minikafka/broker"
 	"minikafka/config"
 	"minikafka/health"
+	"minikafka/internal/kclient"
 	"minikafka/internal/registryspec"
 	"minikafka/internal/testcluster"
 	"minikafka/internal/topics"
@@ -152,7 +153,7 @@ func TestOnlyAValidChangeCreatesTheTopic(t *testing.T) {
 	require.Equal(t, kerr.UnknownTopicOrPartition.Code, describeTopic(t, n.Addr).ErrorCode)
 
 	n.register("s", numbered(1))
-	require.True(t, describeTopic(t, n.Addr).IsInternal)
+	require.False(t, describeTopic(t, n.Addr).IsInternal, "MirrorMaker skips internal topics")
 	require.Contains(t, n.readLog(), schemaKey("s", 1)+`={"subject":"s","version":1,"id":1,"schema":`+
 		quote(record("R1"))+`,"deleted":false}`)
 	admin := kadm.NewClient(n.kafka)
@@ -184,6 +185,8 @@ func TestTakeoverKeepsIDsAndTextAndDeletesEveryKeyForm(t *testing.T) {
 		schemaKey("broken", 1), schemaValue("broken", 1, 8, `{"type":"unknown"}`),
 		schemaKey("soft", 1), schemaValue("soft", 1, 9, record("Soft")),
 		`{"keytype":"DELETE_SUBJECT","subject":"soft","magic":0}`, `{"subject":"soft","version":1}`,
+		schemaKey("unversioned", 1), schemaValue("unversioned", 1, 9, record("Soft")),
+		`{"keytype":"DELETE_SUBJECT","subject":"unversioned","magic":0,"seq":9,"node":0}`, `{"subject":"unversioned"}`,
 		schemaKey("cleared", 1), schemaValue("cleared", 1, 10, record("Secret2"), `"deleted":true`),
 		`{"keytype":"CLEAR_SUBJECT","subject":"cleared","magic":0}`, `{"subject":"cleared"}`,
 		// The other registry has deleted only one of two forms.
@@ -205,7 +208,7 @@ func TestTakeoverKeepsIDsAndTextAndDeletesEveryKeyForm(t *testing.T) {
 	check()
 	n.expect("GET /subjects", "", `["broken","doomed","kept"]`)
 	require.Equal(t, 7, n.register("kept", request(record("Old"))))
-	require.Len(t, n.readLog(), 14, "the registry has written without a change")
+	require.Len(t, n.readLog(), 16, "the registry has written without a change")
 	require.Equal(t, 7, n.register("other", request(record("Old"))))
 
 	n.purge("doomed")
@@ -290,10 +293,28 @@ func TestIDsAreNotReusedAfterTheTopicIsDeleted(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, replaced[0].Err)
 	n.restart(enabled)
+	require.Equal(t, 50001, n.try("GET /schemas/ids/2", "").code())
 	require.Equal(t, 3, n.register("s", numbered(3)))
 	require.Equal(t, 3, n.register(":.new:s", numbered(3)))
 	n.restart(enabled)
 	require.Equal(t, 4, n.register("t", numbered(4)), "a restart skips no ID")
+}
+
+func TestTakeoverRecordsIDsWithoutAChange(t *testing.T) {
+	n := startNode(t)
+	n.CreateTopic(topics.Schemas, 1, "cleanup.policy=compact")
+	n.seed(schemaKey("s", 1), schemaValue("s", 1, 500, record("R1")))
+	n.restart(enabled)
+	eventually(t, func(c *assert.CollectT) {
+		configs, err := kclient.DescribeResource(t.Context(), n.kafka, kclient.ConfigQuery{
+			Resource: kclient.DefaultBrokerResource(), Keys: []string{config.SchemaRegistryIDsKey},
+		})
+		assert.NoError(c, err)
+		assert.Contains(c, configs.Values()[config.SchemaRegistryIDsKey], `"highestId":500`)
+	})
+	configs, err := kclient.DescribeResource(t.Context(), n.kafka, kclient.ConfigQuery{Resource: kclient.DefaultBrokerResource()})
+	require.NoError(t, err)
+	require.NotContains(t, configs.Values(), config.SchemaRegistryIDsKey)
 }
 
 func TestCorruptRecordIsNeverSkipped(t *testing.T) {

@@ -21,6 +21,7 @@ import (
 	placement "minikafka/admin/balance/planner"
 	"minikafka/config"
 	"minikafka/internal/kclient"
+	"minikafka/internal/registryspec"
 	"minikafka/internal/topics"
 )
 
@@ -295,6 +296,15 @@ func (r *snapshotReader) readTopics(ctx context.Context) error {
 		}
 		if t.Topic == nil || topics.IsReserved(*t.Topic) || t.IsInternal || len(t.Partitions) == 0 {
 			continue
+		}
+		if *t.Topic == topics.Schemas {
+			// The topic is an ordinary one only while the built-in registry is disabled.
+			switch _, err := registryspec.ExcludedBrokers(ctx, r.broker); {
+			case err == nil:
+				continue
+			case !errors.Is(err, registryspec.ErrDisabled):
+				return err
+			}
 		}
 		state := &topicState{id: t.TopicID, partitions: kadm.PartitionDetails{}}
 		for j := range t.Partitions {

@@ -2,6 +2,7 @@ package balance
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -66,6 +67,12 @@ func describeRedundancy(ctx context.Context, id int32, broker kmsg.Requestor) (m
 // addInternalTopics sets Excluded and MinReplicas of the partitions. If the brokers' configs differ, as
 // they do during a rolling change, the lowest value applies.
 func (c *collector) addInternalTopics(ctx context.Context, o *observation) (err error) {
+	if p := o.partitions[partitionKey{topics.Schemas, 0}]; p != nil {
+		p.Excluded, err = registryspec.ExcludedBrokers(ctx, toBroker(c.client, o.source))
+		if p.Internal = err == nil; err != nil && !errors.Is(err, registryspec.ErrDisabled) {
+			return err
+		}
+	}
 	lowest := map[string]int{} // The lowest replica count of each internal topic.
 	for _, p := range o.partitions {
 		if p.Internal {
@@ -76,11 +83,6 @@ func (c *collector) addInternalTopics(ctx context.Context, o *observation) (err 
 	}
 	if len(lowest) == 0 {
 		return nil
-	}
-	if p := o.partitions[partitionKey{topics.Schemas, 0}]; p != nil && p.Internal {
-		if p.Excluded, err = registryspec.ExcludedBrokers(ctx, toBroker(c.client, o.source)); err != nil {
-			return err
-		}
 	}
 	if o.redundancy, err = describeRedundancy(ctx, o.source, toBroker(c.client, o.source)); err != nil {
 		return err

@@ -295,7 +295,7 @@ func (c *collector) addPartitions(
 				Replicas:  m.Replicas,
 				ISR:       m.ISR,
 				Offline:   m.OfflineReplicas,
-				Internal:  t.IsInternal || topics.IsInternal(key.topic),
+				Internal:  topics.IsInternal(key.topic),
 			}
 			r, running := reassignments[key]
 			if !running {

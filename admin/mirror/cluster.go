@@ -20,7 +20,6 @@ import (
 	"minikafka/admin"
 	"minikafka/internal/kclient"
 	"minikafka/internal/mirrorspec"
-	"minikafka/internal/topics"
 )
 
 const (
@@ -177,7 +176,7 @@ func newTopic(entry *kmsg.MetadataResponseTopic) *topic {
 	t := &topic{
 		name:              deref(entry.Topic),
 		id:                entry.TopicID,
-		internal:          entry.IsInternal && !topics.Lookup(deref(entry.Topic)).Mirrored,
+		internal:          entry.IsInternal,
 		operations:        entry.AuthorizedOperations,
 		leaders:           slices.Repeat([]int32{-1}, len(entry.Partitions)),
 		leaderEpochs:      make([]int32, len(entry.Partitions)),

@@ -242,6 +242,10 @@ func (l *link) selectionWarnings(ctx context.Context, plan *topicPlan) []string 
 			"these topics are no longer selected, but are mirrored until you delete them or fail them over, and do not block checkpoints while they are unavailable: "+
 				listNames(deselected))
 	}
+	if plan.source.topics[topics.Schemas] != nil && (l.def.Prefix != "" || !l.selector.selectsTopic(topics.Schemas)) {
+		warnings = append(warnings,
+			"the source's schemas are not mirrored to the topic _schemas, so a schema registry on this cluster would give their IDs to other schemas; select _schemas and use no prefix")
+	}
 	if l.def.Groups == NoGroups {
 		return warnings
 	}

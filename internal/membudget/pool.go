@@ -19,8 +19,8 @@ const (
 	Producers                // Producer state of all partitions.
 	Partitions               // Metadata and logs of topics.
 	Metadata                 // Configs, ACLs, quotas, SCRAM users and delegation tokens.
-	// Schemas holds the state, caches and requests of the schema registry. It is the only kind of state
-	// for which the others leave no minimum, so that a disabled registry costs nothing.
+	// Schemas holds the state, caches and requests of the schema registry. Its guaranteed minimum is in
+	// addition to statePercent, so that a disabled registry takes nothing from the other kinds.
 	Schemas
 	useCount
 )
@@ -144,7 +144,7 @@ func (p *Pool) stateLimit(use Use) int64 {
 		switch other := &p.accounts[u]; u { //nolint:exhaustive // all other kinds have a minimum
 		case use:
 		case Schemas:
-			limit -= other.Used()
+			limit -= max(other.Used()-minimum, 0)
 		default:
 			limit -= max(other.Used()*other.failoverPercent.Load()/100, minimum)
 		}

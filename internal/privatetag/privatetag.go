@@ -73,8 +73,8 @@ const (
 	// enabled, the response has the base URL of the broker's REST API, or an empty value if it has none.
 	SchemaRegistryURL = 10_261
 
-	// SchemaRegistryExcluded is a field of DescribeCluster. In the request it is empty. In the response it is a
-	// JSON array with the IDs of the brokers that cannot run the schema registry.
+	// SchemaRegistryExcluded is a field of DescribeCluster. In the request it is empty. If the schema registry
+	// is enabled, the response has a JSON array with the IDs of the brokers that cannot run the schema registry.
 	SchemaRegistryExcluded = 10_262
 
 	// RestoreAppend is a field of Produce. In the request it is an encoded mirrorspec.RestoreAppend. The

@@ -190,7 +190,7 @@ func URL(ctx context.Context, broker kmsg.Requestor) (string, error) {
 }
 
 // ExcludedBrokers returns the brokers that cannot run the registry, such as those of Apache Kafka, and so must not
-// host its topic.
+// host its topic. It returns ErrDisabled if the cluster has no built-in registry.
 func ExcludedBrokers(ctx context.Context, broker kmsg.Requestor) (ids []int32, err error) {
 	req := kmsg.NewPtrDescribeClusterRequest()
 	req.UnknownTags.Set(privatetag.SchemaRegistryExcluded, []byte{})
@@ -198,8 +198,10 @@ func ExcludedBrokers(ctx context.Context, broker kmsg.Requestor) (ids []int32, e
 	if err != nil {
 		return nil, err
 	}
-	if value, ok := Tag(&resp.UnknownTags, privatetag.SchemaRegistryExcluded); ok {
-		err = json.Unmarshal(value, &ids)
+	value, ok := Tag(&resp.UnknownTags, privatetag.SchemaRegistryExcluded)
+	if !ok {
+		return nil, ErrDisabled
 	}
+	err = json.Unmarshal(value, &ids)
 	return ids, err
 }

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"net/http"
 	"slices"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
@@ -61,11 +62,12 @@ func (s *scenario) findLostSchemas(ctx context.Context, client *kgo.Client) (los
 		resp, err := callRegistry(ctx, client, &registryspec.Request{
 			Method: http.MethodGet, URI: fmt.Sprint("/schemas/ids/", id, "/schema"),
 		})
-		if err != nil {
-			return nil, err
-		}
 		var schema struct{ Doc string }
-		if resp.Status == http.StatusNotFound {
+		if err != nil && strings.Contains(err.Error(), "may have been lost") {
+			lost = append(lost, "schema "+name)
+		} else if err != nil {
+			return nil, err
+		} else if resp.Status == http.StatusNotFound { // Only a loss of the metadata too can cause that.
 			lost = append(lost, "schema "+name)
 		} else if json.Unmarshal(resp.Body, &schema) != nil || schema.Doc != name {
 			return nil, fmt.Errorf("%w: the schema ID %d of %s stands for %s", errWrongData, id, name, resp.Body)

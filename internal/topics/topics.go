@@ -71,8 +71,8 @@ type Topic struct {
 	// cluster that holds them, for example to its brokers, producer IDs or topic IDs.
 	Mirrored bool
 	// Optional is true if the topic is internal only while its feature is enabled, because other systems
-	// use the same name. The predicates treat it as a user topic. Brokers report it as internal in
-	// Metadata responses while the feature is enabled.
+	// use the same name. The predicates treat it as a user topic. The brokers protect it while
+	// the feature is enabled.
 	Optional bool
 }
 

@@ -7,8 +7,10 @@ import (
 	"strconv"
 	"sync"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/internal/limit"
 	"minikafka/internal/registryspec"
 	"minikafka/protocol"
 	"minikafka/schemaregistry"
@@ -17,7 +19,9 @@ import (
 const (
 	// maxRegistryConnections limits the forwarded reads in flight, and separately the other requests, so that slow
 	// registrations do not delay the lookups of consumers.
-	maxRegistryConnections = 8
+	maxRegistryConnections = 12
+	// maxConnectionsPerClient keeps the requests from one address from using all of them.
+	maxConnectionsPerClient = 4
 	// maxIdleBufferBytes is the buffer size that an idle connection keeps.
 	maxIdleBufferBytes = 32 << 10
 )
@@ -26,7 +30,7 @@ const (
 // a broker serves the requests of a connection in order. It is safe for concurrent use.
 type RegistryClient struct {
 	opts          Options
-	reads, others chan struct{} // Semaphores.
+	reads, others *limit.Keyed
 
 	mu     sync.Mutex
 	idle   []*registryConn
@@ -42,7 +46,9 @@ type registryConn struct {
 // NewRegistryClient returns a RegistryClient without connections.
 func NewRegistryClient(opts Options) *RegistryClient {
 	return &RegistryClient{
-		opts: opts, reads: make(chan struct{}, maxRegistryConnections), others: make(chan struct{}, maxRegistryConnections),
+		opts:   opts,
+		reads:  limit.NewKeyed(maxRegistryConnections, maxConnectionsPerClient),
+		others: limit.NewKeyed(maxRegistryConnections, maxConnectionsPerClient),
 	}
 }
 
@@ -54,12 +60,11 @@ func (c *RegistryClient) Forward(
 	if len(req.Body) == 0 && req.Method != "DELETE" {
 		slots = c.reads
 	}
-	select {
-	case slots <- struct{}{}:
-		defer func() { <-slots }()
-	case <-ctx.Done():
+	releaseSlot, err := slots.Acquire(ctx, req.Host)
+	if err != nil {
 		return nil, fmt.Errorf("%w: all connections are busy", schemaregistry.ErrNotSent)
 	}
+	defer releaseSlot()
 	// The peer may have closed an idle connection, and a deletion cannot be repeated after an unknown outcome.
 	conn, err := c.acquire(broker, req.Method != "DELETE")
 	if err != nil {
@@ -74,6 +79,25 @@ func (c *RegistryClient) Forward(
 	}
 	defer c.release(conn)
 	return registryspec.ParseResponse(resp.(*kmsg.DescribeClusterResponse))
+}
+
+// HasMembers reports whether a classic group has members. It sends DescribeGroups to the group's coordinator.
+func (c *RegistryClient) HasMembers(ctx context.Context, broker int32, group string) (bool, error) {
+	conn, err := c.acquire(broker, false)
+	if err != nil {
+		return false, err
+	}
+	defer conn.Close()
+	resp, err := conn.Do(ctx, &kmsg.DescribeGroupsRequest{Groups: []string{group}})
+	if err != nil {
+		return false, err
+	}
+	for _, g := range resp.(*kmsg.DescribeGroupsResponse).Groups {
+		if g.Group == group {
+			return len(g.Members) > 0, kerr.ErrorForCode(g.ErrorCode)
+		}
+	}
+	return false, fmt.Errorf("the response of broker %d lacks the group %s", broker, group)
 }
 
 // acquire returns an idle or a new connection to a broker. It closes the idle ones to other brokers that it meets.
