@@ -7,6 +7,9 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
 
 	"minikafka/internal/mirrorspec"
 	"minikafka/internal/registryspec"
@@ -140,4 +143,18 @@ func (m *model) checkSchemas(site *modelSite) {
 		isOwn := schema.id >= 0 && schema.topicID == t.id && schema.sinceMs == t.spec.SinceMs
 		m.require(isListed || !isOwn, "%s has lost its schema %s", site.name, schema.name)
 	}
+}
+
+func TestCreateWarnsIfSchemasAreNotMirrored(t *testing.T) {
+	t.Parallel()
+	east, west := startSite(t), startSite(t)
+	east.CreateTopic(topics.Schemas, 1)
+	warnings := func(prefix string) string {
+		def := mirrorspec.Mirror{BootstrapServers: []string{east.Addr}, Prefix: prefix}
+		result, err := west.Create(west.ctx, testMirror, def, nil, true)
+		require.NoError(t, err)
+		return strings.Join(result.Warnings, "\n")
+	}
+	require.NotContains(t, warnings(""), "schemas are not mirrored")
+	require.Contains(t, warnings("east."), "schemas are not mirrored")
 }
