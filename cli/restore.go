@@ -198,7 +198,8 @@ func (s *session) printRestoreSummary(r *restore.Report, dryRun bool) {
 	if dryRun {
 		verb = "Dry run: would restore"
 	}
-	s.printf("%s %s (%s) and the offsets of %s.\n", verb, pluralize(count[restore.Create]+count[restore.Resume], "topic"),
+	s.printf("%s %s (%s) and the offsets of %s.\n", verb,
+		pluralize(count[restore.Create]+count[restore.Resume], "topic"),
 		humanize.Bytes(r.Bytes), pluralize(len(r.Groups), "group"))
 	if n := count[restore.Complete]; n > 0 {
 		s.printf("Left %s unchanged that an earlier run has restored.\n", pluralize(n, "topic"))

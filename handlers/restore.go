@@ -111,7 +111,9 @@ func awaitsRestoredOffsets(image *metadata.Image, topic string) bool {
 
 // markRestoredCommit sets commit.IsRestore if the request has privatetag.RestoreOffsets. It returns an error if
 // such a request is not authorized, or if it is so late that it could move a running group back.
-func (h *Handlers) markRestoredCommit(r *Request, req *kmsg.OffsetCommitRequest, commit *groupcoord.Commit) *kerr.Error {
+func (h *Handlers) markRestoredCommit(
+	r *Request, req *kmsg.OffsetCommitRequest, commit *groupcoord.Commit,
+) *kerr.Error {
 	if _, commit.IsRestore = findRestoreTag(&req.UnknownTags, privatetag.RestoreOffsets); !commit.IsRestore {
 		return nil
 	}

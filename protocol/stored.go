@@ -79,7 +79,8 @@ func checkStoredRecords(b Batch, maxRecordBytes int32, budget *DecompressionBudg
 	var r Record
 	for previous := int32(-1); it.Next(&r); previous = r.OffsetDelta {
 		if r.OffsetDelta <= previous || r.OffsetDelta > b.LastOffsetDelta() {
-			return fmt.Errorf("%w: offset delta %d is out of order or outside the batch", ErrInvalidRecord, r.OffsetDelta)
+			return fmt.Errorf("%w: offset delta %d is out of order or outside the batch", ErrInvalidRecord,
+				r.OffsetDelta)
 		}
 	}
 	return it.Err()

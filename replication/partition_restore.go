@@ -194,7 +194,8 @@ func (w *restoreWriter) appendBatches() error {
 		size, next := first.Size(), first.NextOffset()
 		for size < len(rest) {
 			b := protocol.Batch(rest[size:])
-			if b.BaseOffset() > next && !w.isCompacted || b.NextOffset()-first.BaseOffset() > protocol.MaxFillerOffsets {
+			span := b.NextOffset() - first.BaseOffset()
+			if b.BaseOffset() > next && !w.isCompacted || span > protocol.MaxFillerOffsets {
 				break
 			}
 			size, next = size+b.Size(), b.NextOffset()

@@ -49,7 +49,7 @@ func (r *batchReader) peekSize() (int, error) {
 	}
 	header, err := r.in.Peek(protocol.LogOverhead)
 	switch {
-	case err == io.EOF && len(header) == 0: //nolint:errorlint // An error that wraps io.EOF is a failure.
+	case err == io.EOF && len(header) == 0: // An error that wraps io.EOF is a failure.
 		return 0, io.EOF
 	case err != nil:
 		return 0, r.readError(err)

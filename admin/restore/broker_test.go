@@ -78,7 +78,8 @@ func TestBrokerRejectsInvalidBatchesAndAppendsNone(t *testing.T) {
 		"data as control":         edited(newTestLog(104).batch(1, true, 0, 1, 1), flag(0x20)),
 		"marker without ID":       edited(marker(), func(b protocol.Batch) { b[producerIDAt] = 0xff }),
 		"marker with a range":     edited(marker(), put(lastOffsetDeltaAt, 5)),
-		"raft record":             protocol.AppendControl(nil, 104, 0, 0, protocol.ControlRecord{Type: 2, Value: []byte{0}}),
+		"raft record": protocol.AppendControl(nil, 104, 0, 0,
+			protocol.ControlRecord{Type: 2, Value: []byte{0}}),
 	} {
 		_, err := s.append(topic, 103, append(newTestLog(103).plain(1, 1).data, batch...))
 		require.Error(t, err, name)
@@ -181,7 +182,8 @@ func TestControllerAllowsOnlyTheTransitionsOfARestore(t *testing.T) {
 		with(copying, func(r *mirrorspec.Restore) { r.Command = "\x1b" }))
 	require.NoError(t, p.restoreOffsets(s.ctx, topic))
 	require.ErrorIs(t, topic.target.commitOffsets(s.ctx, topic.offsets[0]), kerr.PolicyViolation)
-	requireRejected("orders", awaiting, mirrorspec.Topic{}, mirrorspec.Topic{State: mirrorspec.Stopped, SinceMs: stopped.SinceMs},
+	requireRejected("orders", awaiting, mirrorspec.Topic{},
+		mirrorspec.Topic{State: mirrorspec.Stopped, SinceMs: stopped.SinceMs},
 		copying.WithState(mirrorspec.Frozen, now), with(stopped, func(r *mirrorspec.Restore) { r.ID = "other" }))
 	require.NoError(t, p.completeTopic(s.ctx, topic))
 	requireRejected("orders", copying, copying.WithState(mirrorspec.Stopped, now.Add(time.Hour)))
@@ -190,7 +192,8 @@ func TestControllerAllowsOnlyTheTransitionsOfARestore(t *testing.T) {
 	// A restored topic can become the source of a switch-over.
 	require.NoError(t, p.cluster.writeState(s.ctx, "orders", topic.spec, topic.spec.WithFreeze("other", time.Now())))
 
-	_, err = p.cluster.createTopic(s.ctx, &TopicPlan{Name: "two", ReplicationFactor: 1, Partitions: make([]PartitionPlan, 2)},
+	_, err = p.cluster.createTopic(s.ctx, &TopicPlan{Name: "two", ReplicationFactor: 1,
+		Partitions: make([]PartitionPlan, 2)},
 		nil, copying, true)
 	require.ErrorContains(t, err, "offsets for 1 of 2 partitions")
 }
@@ -201,8 +204,8 @@ func TestRestoreRequestsNeedClusterAndTopicACLs(t *testing.T) {
 		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:root",
 		"listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT", "sasl.enabled.mechanisms=PLAIN",
 		"sasl.mechanism.inter.broker.protocol=PLAIN",
-		`listener.name.plaintext.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required `+
-			`username="root" password="pw" user_root="pw" user_writer="pw" user_operator="pw";`)
+		`listener.name.plaintext.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule `+
+			`required username="root" password="pw" user_root="pw" user_writer="pw" user_operator="pw";`)
 	login := func(user string) *site {
 		s := newSite(t, b.Addr)
 		s.client = s.newClient(kgo.SASL(plain.Auth{User: user, Pass: "pw"}.AsMechanism()))
@@ -224,7 +227,8 @@ func TestRestoreRequestsNeedClusterAndTopicACLs(t *testing.T) {
 	require.ErrorContains(t, operator.plan(source, Options{SkipGroups: true}).Err(), "needs the Create, Write")
 
 	p, topic := root.create(source)
-	for s, want := range map[*site]error{writer: kerr.ClusterAuthorizationFailed, operator: kerr.TopicAuthorizationFailed} {
+	for s, want := range map[*site]error{writer: kerr.ClusterAuthorizationFailed,
+		operator: kerr.TopicAuthorizationFailed} {
 		p.cluster.client = s.client
 		_, err := s.append(topic, 0, l.data)
 		require.ErrorIs(t, err, want)

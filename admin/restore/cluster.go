@@ -44,10 +44,9 @@ type cluster struct {
 }
 
 // retry calls attempt until it succeeds or fails permanently, and reports the errors in between as progress.
-// It also retries the Kafka errors in retriable.
-func (c *cluster) retry(ctx context.Context, attempt func(context.Context) error, retriable ...error) error {
+func (c *cluster) retry(ctx context.Context, attempt func(context.Context) error) error {
 	policy := kclient.Policy{
-		Retriable: retriable, MinBackoff: minBackoff, MaxElapsed: c.timeout,
+		MinBackoff: minBackoff, MaxElapsed: c.timeout,
 		// Kafka defines CORRUPT_MESSAGE as retriable, but the same batches would be sent again.
 		Permanent: []error{kerr.CorruptMessage, errInvalidResponse, errTopicDeleted, errForeignTopic},
 	}

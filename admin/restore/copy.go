@@ -204,7 +204,8 @@ func (c *partitionCopy) copyFrom(ctx context.Context, offset int64) (logEnd int6
 
 // readChunks sends the chunks from offset on to out. It returns nil after the final chunk.
 func (c *partitionCopy) readChunks(ctx context.Context, offset int64, out chan<- *chunk) error {
-	r, err := openBatches(ctx, c.plan.source, c.topic.SourceName, c.partition, offset, c.topic.Partitions[c.partition].End)
+	r, err := openBatches(ctx, c.plan.source, c.topic.SourceName, c.partition, offset,
+		c.topic.Partitions[c.partition].End)
 	if err != nil {
 		return err
 	}

@@ -29,8 +29,8 @@ func (p *Plan) planGroups(ctx context.Context) error {
 		if t.Action == Create || t.Action == Resume && t.spec.Restore.AwaitsOffsets {
 			awaiting[t.SourceName] = t
 		} else if (t.Action == Resume || t.Action == Complete) && t.spec.Restore.OmitsOffsets && !p.opts.SkipGroups {
-			t.warnf("lacks the offsets of the groups that an earlier run skipped; set them with minikafka group reset, " +
-				"or delete the topic and restore it again")
+			t.warnf("lacks the offsets of the groups that an earlier run skipped; set them with minikafka group " +
+				"reset, or delete the topic and restore it again")
 		}
 	}
 	for i := range p.contents.Groups {
@@ -67,12 +67,14 @@ func (p *Plan) warnAboutOffsets() {
 			names = append(names, g.Name)
 		}
 		p.Warnings = append(p.Warnings, fmt.Sprintf("these groups get their latest offsets, not those at the time of "+
-			"--until, and do not process again what they processed after it; move them back with minikafka group reset "+
-			"if their output is also restored up to that time: %s", strings.Join(names, ", ")))
+			"--until, and do not process again what they processed after it; move them back with minikafka group "+
+			"reset if their output is also restored up to that time: %s", strings.Join(names, ", ")))
 	}
 	for _, t := range p.topics {
 		isBehind := func(g Group) bool {
-			return slices.ContainsFunc(g.Offsets, func(o GroupOffset) bool { return o.Offset < t.Partitions[o.Partition].End })
+			return slices.ContainsFunc(g.Offsets, func(o GroupOffset) bool {
+				return o.Offset < t.Partitions[o.Partition].End
+			})
 		}
 		// The time for which tombstones are kept has been running since the data was captured.
 		limit, ok := t.limit("delete.retention.ms")
@@ -156,7 +158,8 @@ func (p *Plan) compareGroup(g *GroupPlan, existing admin.Group) {
 	switch {
 	case strings.EqualFold(existing.Type, "share") != g.IsShare:
 		p.Conflicts = append(p.Conflicts, fmt.Sprintf(
-			"group %s exists with the type %s and cannot take the restored offsets; delete it, or add --skip-group %[1]s",
+			"group %s exists with the type %s and cannot take the restored offsets; delete it, "+
+				"or add --skip-group %[1]s",
 			g.Name, existing.Type))
 	case g.Active && g.IsShare:
 		p.Conflicts = append(p.Conflicts, activeShareGroupMessage(g.Name))
@@ -187,12 +190,13 @@ func (p *Plan) commitGroups(ctx context.Context, t *topicRestore) error {
 		case errors.Is(err, kerr.NonEmptyGroup):
 			errs = append(errs, admin.Errorf(kerr.NonEmptyGroup, "%s", activeShareGroupMessage(g.Name)))
 		case admin.IsAuthorizationError(err):
-			errs = append(errs, admin.Errorf(err, "the offsets of group %s need the Read ACL on the group and the topic; "+
-				"grant it, or add --skip-group %[1]s", g.Name))
+			errs = append(errs, admin.Errorf(err, "the offsets of group %s need the Read ACL on the group and the "+
+				"topic; grant it, or add --skip-group %[1]s", g.Name))
 		case errors.Is(err, errUnavailable), errors.Is(err, kerr.PolicyViolation), ctx.Err() != nil:
 			return fmt.Errorf("failed to commit the offsets of group %s: %w", g.Name, err)
 		default:
-			errs = append(errs, fmt.Errorf("failed to commit the offsets of group %s, which --skip-group %[1]s omits: %w",
+			errs = append(errs, fmt.Errorf("failed to commit the offsets of group %s, which --skip-group %[1]s "+
+				"omits: %w",
 				g.Name, err))
 		}
 	}

@@ -371,9 +371,10 @@ func (p *Plan) findEnd(ctx context.Context, t *topicRestore, partition int32) er
 	}
 	return p.scanBatches(ctx, t, partition, end, func(b protocol.Batch) bool {
 		if b.MaxTimestamp() > p.opts.Until.UnixMilli() {
-			if captured := p.contents.Time; !captured.IsZero() && b.MaxTimestamp() > captured.Add(time.Hour).UnixMilli() {
-				p.warnf("partition %s-%d ends at offset %d because of a batch with a timestamp in the future, although "+
-					"later batches may precede --until", t.Name, partition, b.BaseOffset())
+			if captured := p.contents.Time; !captured.IsZero() &&
+				b.MaxTimestamp() > captured.Add(time.Hour).UnixMilli() {
+				p.warnf("partition %s-%d ends at offset %d because of a batch with a timestamp in the future, "+
+					"although later batches may precede --until", t.Name, partition, b.BaseOffset())
 			}
 			plan.truncate(max(plan.Start, min(end, b.BaseOffset())))
 			return false
@@ -402,8 +403,8 @@ func (p *Plan) checkCompleteTopics(ctx context.Context) error {
 		if t.Action != Complete {
 			return nil
 		}
-		const message = "was restored from the same data before, but some of the records have been deleted or lost since; " +
-			"restore it under another name with --as, or delete it first"
+		const message = "was restored from the same data before, but some of the records have been deleted or lost " +
+			"since; restore it under another name with --as, or delete it first"
 		const latest, earliest = -1, -2
 		hasLost := false
 		err := cmp.Or(

@@ -72,7 +72,8 @@ func TestSoleReplicaReportsNoGapAsLossAfterCrash(t *testing.T) {
 		add("compacted", "cleanup.policy=compact", logs...), Options{})
 	require.Contains(t, p.Warnings,
 		"topic plain gets the replication factor 1 instead of 3, because the cluster has no more brokers")
-	require.Contains(t, p.Warnings, "topic plain gets min.insync.replicas=1 instead of 2, to match its replication factor")
+	require.Contains(t, p.Warnings, "topic plain gets min.insync.replicas=1 instead of 2, to match its replication "+
+		"factor")
 	c.KillNode(1)
 	c.StartNode(1)
 	s.requireRestored("plain", logs...)
@@ -176,7 +177,8 @@ func TestIncompleteTopicIsReadOnlyAndReported(t *testing.T) {
 
 func TestRetentionAndCompactionWaitForTheRestore(t *testing.T) {
 	t.Parallel()
-	s, _ := startBroker(t, "log.retention.check.interval.ms=10", "log.initial.task.delay.ms=0", "log.cleaner.backoff.ms=10")
+	s, _ := startBroker(t, "log.retention.check.interval.ms=10", "log.initial.task.delay.ms=0",
+		"log.cleaner.backoff.ms=10")
 	l := newTestLog(0)
 	l.key = "same"
 	for range 50 {
@@ -230,9 +232,10 @@ func TestConsumersThatStartDuringRestoreSkipNothing(t *testing.T) {
 	for <-assigned != "orders" {
 	}
 	fetch := kmsg.NewPtrOffsetFetchRequest()
-	fetch.Groups = []kmsg.OffsetFetchRequestGroup{{Group: "running", MemberEpoch: -1, Topics: []kmsg.OffsetFetchRequestGroupTopic{
-		{Topic: "orders", TopicID: p.topics[0].target.id, Partitions: []int32{0}},
-	}}}
+	fetch.Groups = []kmsg.OffsetFetchRequestGroup{{Group: "running", MemberEpoch: -1,
+		Topics: []kmsg.OffsetFetchRequestGroupTopic{
+			{Topic: "orders", TopicID: p.topics[0].target.id, Partitions: []int32{0}},
+		}}}
 	fetched, err := fetch.RequestWith(s.ctx, s.client.SeedBrokers()[0])
 	require.NoError(t, err)
 	require.Equal(t, kerr.CoordinatorLoadInProgress.Code, fetched.Groups[0].ErrorCode)
@@ -286,7 +289,8 @@ func (s *site) listOffset(topic string, timestamp int64) kmsg.ListOffsetsRespons
 	partition := kmsg.NewListOffsetsRequestTopicPartition()
 	partition.Timestamp = timestamp
 	req := kmsg.NewPtrListOffsetsRequest()
-	req.Topics = []kmsg.ListOffsetsRequestTopic{{Topic: topic, Partitions: []kmsg.ListOffsetsRequestTopicPartition{partition}}}
+	req.Topics = []kmsg.ListOffsetsRequestTopic{{Topic: topic,
+		Partitions: []kmsg.ListOffsetsRequestTopicPartition{partition}}}
 	resp, err := req.RequestWith(s.ctx, s.client.SeedBrokers()[0])
 	require.NoError(s.t, err)
 	return resp.Topics[0].Partitions[0]
@@ -299,7 +303,8 @@ func TestGroupOffsetsAreClampedAndRenamed(t *testing.T) {
 	source := newTestSource().add("orders", "", l, l, l).add("other", "", l).
 		commit("billing", "orders", 5, 105, 999, 7).commit("share1", "orders", 104).commit("unrelated", "other", 101)
 	p := s.restore(source, Options{Topics: []string{"orders"}, As: "copy"})
-	require.Equal(t, []*GroupPlan{{Name: "billing", Offsets: 3, Clamped: 2}, {Name: "share1", IsShare: true, Offsets: 1}},
+	require.Equal(t, []*GroupPlan{{Name: "billing", Offsets: 3, Clamped: 2},
+		{Name: "share1", IsShare: true, Offsets: 1}},
 		p.Groups)
 	require.Contains(t, strings.Join(p.Warnings, "\n"), "without the metadata")
 	require.Equal(t, []int64{100, 105, 110}, s.committed("billing", "copy"))
@@ -348,15 +353,18 @@ func TestPlanReportsEveryConflictAndChangesNothing(t *testing.T) {
 	l := newTestLog(0).plain(10, 100)
 	source := newTestSource().add("exists", "", l).add("a_b", "", l).add("old", "retention.ms=60000", l).
 		add("large", "retention.bytes=100", l).add("__foreign", "", l).add("huge", "", l).
-		add("fine", "message.format.version=2.8 segment.ms=5000 minikafka.mirror={} leader.replication.throttled.replicas=*", l)
+		add("fine", "message.format.version=2.8 segment.ms=5000 minikafka.mirror={} "+
+			"leader.replication.throttled.replicas=*", l)
 	source.Topics[5].Partitions[0].Bytes = 1 << 60
-	source.Topics[6].Defaults = map[string]string{"cleanup.policy": "compact", "retention.ms": "604800000", "flush.ms": "1"}
+	source.Topics[6].Defaults = map[string]string{"cleanup.policy": "compact", "retention.ms": "604800000",
+		"flush.ms": "1"}
 	hookCalls := 0
 	p := s.plan(source, Options{BeforeCreate: func(context.Context, *Plan) error { hookCalls++; return nil }})
 	err := p.Run(s.ctx)
 	require.ErrorIs(t, err, admin.ErrRejected)
 	for _, want := range []string{
-		"topic exists exists", "topic a_b cannot be created", "topic old has records from", "--config retention.bytes=-1",
+		"topic exists exists", "topic a_b cannot be created", "topic old has records from",
+		"--config retention.bytes=-1",
 		"add disk space",
 	} {
 		require.ErrorContains(t, err, want)
@@ -386,7 +394,8 @@ func TestPlanReportsEveryConflictAndChangesNothing(t *testing.T) {
 	require.ErrorIs(t, err, admin.ErrInvalidArgument)
 
 	p = s.restore(source, Options{Topics: []string{"exists", "fine", "__foreign"}, SkipExisting: true})
-	require.Equal(t, []Action{Create, Skip, Create}, []Action{p.Topics[0].Action, p.Topics[1].Action, p.Topics[2].Action})
+	require.Equal(t, []Action{Create, Skip, Create}, []Action{p.Topics[0].Action, p.Topics[1].Action,
+		p.Topics[2].Action})
 	require.Equal(t, "0=new", s.produceNew("exists", 0))
 }
 
@@ -470,7 +479,8 @@ func TestFencingTokensContinueAboveTheSource(t *testing.T) {
 	source := newTestSource()
 	source.LockOffset, source.Time = 5<<30, time.Now().Add(-time.Hour)
 	acquire := func() int64 {
-		held, err := lock.Acquire(s.ctx, lock.Options{Name: "job", ClientOptions: []kgo.Opt{kgo.SeedBrokers(s.addrs...)}})
+		held, err := lock.Acquire(s.ctx, lock.Options{Name: "job",
+			ClientOptions: []kgo.Opt{kgo.SeedBrokers(s.addrs...)}})
 		require.NoError(t, err)
 		require.NoError(t, held.Release())
 		return held.Token()

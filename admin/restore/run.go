@@ -200,7 +200,8 @@ func (p *Plan) restoreOffsets(ctx context.Context, t *topicRestore) error {
 	next.Restore = new(*t.spec.Restore)
 	next.Restore.AwaitsOffsets, next.Restore.OmitsOffsets = false, t.omitsOffsets
 	// A coordinator rejects the offsets once another command has restored them.
-	if err := p.commitGroups(ctx, t); err != nil && !(errors.Is(err, kerr.PolicyViolation) && p.hasReached(ctx, t, next)) {
+	err := p.commitGroups(ctx, t)
+	if err != nil && (!errors.Is(err, kerr.PolicyViolation) || !p.hasReached(ctx, t, next)) {
 		return err
 	}
 	return p.changeState(ctx, t, next)
@@ -215,7 +216,7 @@ func (p *Plan) changeState(ctx context.Context, t *topicRestore, next mirrorspec
 		}
 		return err
 	})
-	if err != nil && !(errors.Is(err, kerr.InvalidConfig) && p.hasReached(ctx, t, next)) {
+	if err != nil && (!errors.Is(err, kerr.InvalidConfig) || !p.hasReached(ctx, t, next)) {
 		return err
 	}
 	t.spec = next

@@ -129,7 +129,7 @@ func TestDisasterRestoresIntoClustersOfAnySize(t *testing.T) {
 			require.NoError(t, l.check(g, v))
 			t.Logf("%d guaranteed and %d visible records", len(g.committed), len(v.records))
 
-			// The group, which has been running since the restore was incomplete, receives everything above its offsets.
+			// The group joined during the restore, and receives everything above its offsets.
 			want := slices.DeleteFunc(slices.Clone(v.records), func(r record) bool {
 				return r.topic != transactionalTopic || r.offset < v.positions[r.topicPartition]
 			})
@@ -216,7 +216,8 @@ func isTopicSegment(path string) bool {
 
 func (s *site) createTopic(topic string, configs map[string]*string) {
 	s.Await("the creation of "+topic, func(ctx context.Context) error {
-		if _, err := s.admin.CreateTopic(ctx, partitions, -1, configs, topic); !errors.Is(err, kerr.TopicAlreadyExists) {
+		_, err := s.admin.CreateTopic(ctx, partitions, -1, configs, topic)
+		if !errors.Is(err, kerr.TopicAlreadyExists) {
 			return err
 		}
 		return nil
@@ -244,7 +245,8 @@ func (s *site) deleteOldRecords(l *ledger) map[topicPartition]int64 {
 	s.Await("the group to progress", func(context.Context) error {
 		g := l.guarantee(nil)
 		for _, r := range g.committed {
-			if r.topicPartition == (topicPartition{transactionalTopic, 0}) && r.offset+1 < g.positions[r.topicPartition] &&
+			if r.topicPartition == (topicPartition{transactionalTopic, 0}) &&
+				r.offset+1 < g.positions[r.topicPartition] &&
 				len(g.positions) == partitions {
 				starts[r.topicPartition] = r.offset + 1
 				return nil
@@ -303,7 +305,8 @@ func (s *site) restoreUnderKills(url string, bytes int64) (consumer *kgo.Client)
 	}
 	start := func(duration time.Duration) *command {
 		before := restored()
-		c := s.startCLI("backup", "restore", "latest", "--url", url, "--rate", fmt.Sprint(bytes/int64(duration.Seconds())))
+		c := s.startCLI("backup", "restore", "latest", "--url", url, "--rate",
+			fmt.Sprint(bytes/int64(duration.Seconds())))
 		s.Await("the restore to progress", func(context.Context) error {
 			if restored() >= before+bytes/100 {
 				return nil
@@ -326,13 +329,15 @@ func (s *site) restoreUnderKills(url string, bytes int64) (consumer *kgo.Client)
 		require.NoError(s.t, node.Run())
 		s.AwaitUnfenced(s.Nodes...)
 		s.Await("topic show to explain the incomplete restore", func(context.Context) error {
-			if out, _ := s.RunCLI("topic", "show", transactionalTopic); !strings.Contains(out, "minikafka backup restore") {
+			out, _ := s.RunCLI("topic", "show", transactionalTopic)
+			if !strings.Contains(out, "minikafka backup restore") {
 				return errors.New(out)
 			}
 			return nil
 		})
 		if consumer == nil {
-			consumer = s.Client(kgo.ConsumerGroup(group), kgo.ConsumeTopics(transactionalTopic), kgo.DisableAutoCommit(),
+			consumer = s.Client(kgo.ConsumerGroup(group), kgo.ConsumeTopics(transactionalTopic),
+				kgo.DisableAutoCommit(),
 				kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.ConsumeResetOffset(kgo.NewOffset().AtEnd()))
 		}
 	}

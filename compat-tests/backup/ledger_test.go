@@ -171,8 +171,10 @@ func TestCheckerFindsEachViolation(t *testing.T) {
 	g := l.guarantee(map[topicPartition]int64{orders: 1})
 	for want, violate := range map[string]func(*view){
 		"": func(*view) {},
-		"missing: {topicPartition:{topic:" + transactionalTopic: func(v *view) { v.records = slices.Delete(v.records, 1, 2) },
-		"missing: {topicPartition:{topic:" + compactedTopic:     func(v *view) { v.records[2] = replaced },
+		"missing: {topicPartition:{topic:" + transactionalTopic: func(v *view) {
+			v.records = slices.Delete(v.records, 1, 2)
+		},
+		"missing: {topicPartition:{topic:" + compactedTopic: func(v *view) { v.records[2] = replaced },
 		"has changed":               func(v *view) { v.records[1].offset++ },
 		"aborted record is visible": func(v *view) { v.records = append(v.records, record{id: "aborted"}) },
 		"duplicate record":          func(v *view) { v.records = append(v.records, valid[1]) },

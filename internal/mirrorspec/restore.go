@@ -87,8 +87,10 @@ func (t Topic) validateRestore() error {
 	case r.ID == "" || !IsRestoreText(r.ID) || !IsRestoreText(r.Command):
 		return fmt.Errorf("a restore's id and command must be at most %d printable ASCII characters",
 			MaxRestoreTextBytes)
-	case len(r.Starts) != len(r.Ends), (t.State == Restoring) != (len(r.Ends) > 0), t.State == Stopped && r.AwaitsOffsets:
-		return errors.New("a restore has a start and an end for each partition until it is complete, and none afterwards")
+	case len(r.Starts) != len(r.Ends), (t.State == Restoring) != (len(r.Ends) > 0),
+		t.State == Stopped && r.AwaitsOffsets:
+		return errors.New("a restore has a start and an end for each partition until it is complete, and none " +
+			"afterwards")
 	}
 	for p, start := range r.Starts {
 		if start < 0 || start > r.Ends[p] || r.Ends[p] > MaxRestoredOffset {
