@@ -18,6 +18,9 @@ import (
 // importProgressInterval is the minimum time between the progress lines of an import.
 const importProgressInterval = 2 * time.Second
 
+const importLockedAdvice = "The destination remains in the mode IMPORT and rejects new schemas, " +
+	"which would take IDs of the source. To abandon the import, use minikafka schema mode --set READWRITE"
+
 // schemaImportCmd holds the flags of schema import.
 type schemaImportCmd struct {
 	from, fromConfig, toContext, mode string
@@ -46,7 +49,7 @@ again to continue after an interruption, or to copy the schemas that the source 
 	f.StringVar(&c.toContext, "to-context", "",
 		"copy the source's default context into this context, which has its own IDs")
 	f.StringVar(&c.mode, "mode", "",
-		"the destination's mode afterwards (default: its previous mode, or READWRITE if that was IMPORT)")
+		"the destination's mode after a complete import (default: its previous mode, or READWRITE if that was IMPORT)")
 	f.BoolVar(&c.dryRun, "dry-run", false, "check for conflicts and count the changes, but change nothing")
 	cmd = registryCommand(cmd, func(s *session, registry *schema.Client, _ []string) error {
 		return c.run(s, registry)
@@ -85,7 +88,7 @@ func (c *schemaImportCmd) run(s *session, destination *schema.Client) error {
 	if err != nil {
 		return err
 	}
-	// Stopping on a signal restores the destination's mode.
+	// Stopping on a signal lets Run restore a read-only mode.
 	ctx, stop := signal.NotifyContext(s.ctx, os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
 	defer stop()
 	context.AfterFunc(ctx, stop) // A second signal kills the process.
@@ -107,8 +110,15 @@ func (c *schemaImportCmd) run(s *session, destination *schema.Client) error {
 			if ctx.Err() != nil {
 				err = fmt.Errorf("interrupted: %w", err)
 			}
+			if plan.IsLocked {
+				err = fmt.Errorf("%w\n%s", err, importLockedAdvice)
+			}
 			return fmt.Errorf("%w\nThe import is incomplete; run the command again to continue", err)
 		}
+	}
+	if plan.MayReuseIDs && plan.Created > 0 {
+		_, _ = fmt.Fprintln(s.stderr, "warning: the source does not report its highest ID; "+
+			"if it has permanently deleted its newest schemas, their IDs can be issued again")
 	}
 	return s.printResult(plan, func() {
 		format := "Copied %d of the source's %s, soft-deleted %d and set %s.\n"

@@ -38,3 +38,12 @@ func TestMatchDistinguishesUnknownFromMismatch(t *testing.T) {
 		require.Equal(t, c.unknown, unknown, name)
 	}
 }
+
+func TestTextMatchesBytesOfKeyWithoutSchema(t *testing.T) {
+	f, err := New(Conditions{Text: "user"})
+	require.NoError(t, err)
+	r := &admin.Record{Key: []byte("user\x00123"), Headers: func(func(_, _ []byte) bool) {}}
+	r.DecodedKey = admin.Decoded{Format: "INT64", JSON: []byte("8463219665868435000")}
+	matches, _ := f.Match(r, nil)
+	require.True(t, matches)
+}

@@ -16,7 +16,7 @@ import (
 
 const (
 	// maxRepeatedConditions limits the header conditions, and the field conditions, of a filter. Each
-	// one scans the record again, and a scan cannot be canceled within a batch.
+	// one scans the record again, and a scan cannot be canceled within a record.
 	maxRepeatedConditions = 8
 	// maxFieldDepth limits the segments of a field path, each of which parses the value again.
 	maxFieldDepth = 16
@@ -144,6 +144,10 @@ func textCondition(text string) condition {
 	}
 	return func(r *admin.Record) (bool, error) {
 		if contains(content(r.Value, &r.DecodedValue)) || contains(content(r.Key, &r.DecodedKey)) {
+			return true, nil
+		}
+		// A key without a schema is only presumed to be an integer or a UUID.
+		if key := &r.DecodedKey; key.JSON != nil && key.SchemaID == 0 && key.SchemaGUID == "" && contains(r.Key) {
 			return true, nil
 		}
 		for _, value := range r.Headers {

@@ -2,7 +2,7 @@
 // docs/guides/schema-registry.md). It uses only Confluent's REST API, so it works with the built-in
 // registry and with external ones. It also frames, encodes and decodes records.
 //
-// Errors unwrap to a category of package admin, or to ErrDenied, ErrIncompatible or ErrNoRegistry.
+// Errors unwrap to a category of package admin, or to one of this package.
 // admin.ErrNotFound always means that the registry said so: any other failure is admin.ErrUnavailable.
 package schema
 
@@ -21,6 +21,7 @@ import (
 
 	"minikafka/admin"
 	"minikafka/internal/registryspec"
+	"minikafka/schemaregistry/format"
 )
 
 const (
@@ -36,16 +37,28 @@ const (
 
 // Error categories, for use with errors.Is.
 var (
-	ErrDenied       = errors.New("access to the schema registry denied")
-	ErrIncompatible = errors.New("incompatible schema")
-	ErrNoRegistry   = registryspec.ErrDisabled
+	ErrDenied        = errors.New("access to the schema registry denied")
+	ErrIncompatible  = errors.New("incompatible schema")
+	ErrNoRegistry    = registryspec.ErrDisabled
+	ErrMisconfigured = errors.New("invalid settings for the schema registry") // See Misconfigured.
 )
 
 // Client sends requests to one registry. It caches nothing and is safe for concurrent use.
 type Client struct {
-	rest  *sr.Client
-	name  string
-	guard guard // Nil if only the registry authorizes requests.
+	rest   *sr.Client
+	name   string
+	guard  guard // Nil if only the registry authorizes requests.
+	budget *Budget
+	err    error // If not nil, the result of every request.
+}
+
+// Misconfigured returns a Client whose requests fail with ErrMisconfigured and the text of cause. It lets invalid
+// settings affect only the operations that need the registry.
+func Misconfigured(cause error) *Client {
+	return &Client{
+		name: "the schema registry",
+		err:  admin.Errorf(errors.Join(admin.ErrInvalidArgument, ErrMisconfigured), "%v", cause),
+	}
 }
 
 // newClient returns a Client for urls, which must not be empty.
@@ -94,6 +107,9 @@ func flags(names ...string) url.Values {
 
 // send decodes the JSON response to r into result, which may be nil.
 func (c *Client) send(ctx context.Context, r request, result any) error {
+	if c.err != nil {
+		return c.err
+	}
 	var path strings.Builder
 	for _, segment := range r.path {
 		// Such a segment would select another endpoint, such as the global config.
@@ -150,7 +166,14 @@ func (c *Client) categorize(err error) error {
 // IsLookupFailure reports whether err leaves it unknown if a schema exists: the registry is
 // unavailable, has denied access, or was not asked.
 func IsLookupFailure(err error) bool {
-	return errors.Is(err, admin.ErrUnavailable) || errors.Is(err, ErrDenied) || errors.Is(err, errTooManyMisses)
+	return errors.Is(err, admin.ErrUnavailable) || errors.Is(err, ErrDenied) ||
+		errors.Is(err, ErrMisconfigured) || errors.Is(err, errTooManyMisses)
+}
+
+// MayBeDecodable reports whether data that failed to decode with err may nevertheless be valid, so that the result
+// of a filter is unknown. It is false if the registry has no such schema or the data does not match it.
+func MayBeDecodable(err error) bool {
+	return IsLookupFailure(err) || errors.Is(err, ErrNoRegistry) || errors.Is(err, format.ErrTooLarge)
 }
 
 func ignoreNotFound(err error) error {

@@ -7,11 +7,15 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"math"
+	"net/http"
 	"slices"
 	"strconv"
 	"time"
 	"unicode"
 	"unicode/utf8"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/admin"
 	"minikafka/schemaregistry/format"
@@ -42,9 +46,8 @@ const (
 	// maxMisses limits the failed lookups per missTTL, for keys and for values. Binary data without a
 	// schema can look like a different ID in each record.
 	maxMisses = 200
-	// Limits of a Decoder's cache.
+	// maxCacheEntries limits a Decoder's cache. See also limits.cacheBytes.
 	maxCacheEntries = 2048
-	maxCacheBytes   = 16 << 20
 )
 
 // schemaKey identifies a schema as seen from the keys or the values of a topic. The same ID can mean another
@@ -67,8 +70,15 @@ type cacheEntry struct {
 
 // missWindow counts the failed lookups until end.
 type missWindow struct {
-	count int
-	end   time.Time
+	count    int
+	lowestID int
+	end      time.Time
+}
+
+// allows reports whether id may be looked up. Registries issue IDs from 1, while those of random bytes are large,
+// so an ID below all that failed has a second allowance.
+func (w *missWindow) allows(id int) bool {
+	return w.count < maxMisses || id < w.lowestID && w.count < 2*maxMisses
 }
 
 // Decoder converts keys and values to JSON. It finds a schema by the ID in the record, so a record that was
@@ -76,7 +86,8 @@ type missWindow struct {
 // shared between users. It is not safe for concurrent use.
 type Decoder struct {
 	Registry *Client
-	// Context names the context of the schema IDs. If it is empty, the registry chooses one by the topic.
+	// Context names the context of the schema IDs. If it is empty, the registry chooses one by the topic. A GUID
+	// has no context, so the references of its schema are in Context or in the default one.
 	Context string
 	// MaxBytes limits the JSON of one key or value.
 	MaxBytes int
@@ -104,8 +115,10 @@ func (d *Decoder) Decode(ctx context.Context, r *admin.Record) {
 	}
 	r.DecodedValue = d.decodeFramed(ctx, schemaKey{topic: r.Topic}, valuePrefix, r.Value)
 	r.DecodedKey = d.decodeFramed(ctx, schemaKey{topic: r.Topic, isKey: true}, keyPrefix, r.Key)
-	// An integer can look framed. It counts as one unless an outage hides whether its ID exists.
-	if r.DecodedKey.JSON == nil && keyPrefix == nil && !errors.Is(r.DecodedKey.Err, admin.ErrUnavailable) {
+	// An integer can look framed. It counts as one unless a failed lookup hides whether its ID exists. Too many
+	// misses are evidence of the opposite: one in 512 random UUIDs looks framed.
+	isUnknown := IsLookupFailure(r.DecodedKey.Err) && !errors.Is(r.DecodedKey.Err, errTooManyMisses)
+	if r.DecodedKey.JSON == nil && keyPrefix == nil && !isUnknown {
 		if primitive := decodePrimitive(r.Key); primitive.JSON != nil {
 			r.DecodedKey = primitive
 		}
@@ -135,7 +148,9 @@ func (d *Decoder) decodeFramed(ctx context.Context, key schemaKey, header, data 
 	if decoded.Err = entry.err; entry.err != nil {
 		return decoded
 	}
-	text, err := entry.schema.Decode(data, d.MaxBytes)
+	var text []byte
+	var err error
+	d.Registry.budget.run(func() { text, err = entry.schema.Decode(data, d.MaxBytes) })
 	if err != nil {
 		decoded.Err = fmt.Errorf("failed to decode with %s: %w", key.String(), err)
 		return decoded
@@ -180,7 +195,7 @@ func (d *Decoder) lookup(ctx context.Context, key *schemaKey) *cacheEntry {
 		misses = &d.misses[1]
 	}
 	if !start.Before(misses.end) {
-		*misses = missWindow{end: start.Add(missTTL)}
+		*misses = missWindow{lowestID: math.MaxInt32, end: start.Add(missTTL)}
 	}
 	hasSchema := cached != nil && cached.err == nil
 	switch {
@@ -188,7 +203,7 @@ func (d *Decoder) lookup(ctx context.Context, key *schemaKey) *cacheEntry {
 		return cached
 	case start.Before(d.outage.expires):
 		return &d.outage
-	case !hasSchema && misses.count >= maxMisses:
+	case !hasSchema && !misses.allows(key.id):
 		return &cacheEntry{err: errTooManyMisses}
 	}
 	entry := &cacheEntry{}
@@ -205,7 +220,7 @@ func (d *Decoder) lookup(ctx context.Context, key *schemaKey) *cacheEntry {
 		}
 		return entry
 	case entry.err != nil:
-		misses.count++
+		misses.count, misses.lowestID = misses.count+1, min(misses.lowestID, key.id)
 		entry.expires = end.Add(missTTL)
 	default:
 		entry.bytes, entry.expires = entry.schema.MemoryBytes(), end.Add(schemaTTL)
@@ -227,7 +242,7 @@ func (d *Decoder) store(key *schemaKey, entry *cacheEntry) {
 	evict(*key)
 	for other, old := range d.cache {
 		isFull := len(d.cache) >= maxCacheEntries
-		if !isFull && (entry.bytes == 0 || d.cacheBytes+entry.bytes <= maxCacheBytes) {
+		if !isFull && (entry.bytes == 0 || d.cacheBytes+entry.bytes <= d.Registry.budget.limits().cacheBytes) {
 			break
 		}
 		if isFull || old.bytes > 0 {
@@ -262,8 +277,8 @@ func (d *Decoder) read(ctx context.Context, key *schemaKey) (v *Version, resolve
 	defer cancel()
 	c, prefix := d.Registry, ContextPrefix(d.Context)
 	switch {
-	case key.guid != "": // A GUID is a hash of the schema, so a guard has nothing to protect.
-		v, err = c.receiveVersion(ctx, request{path: []string{"schemas", "guids", key.guid}})
+	case key.guid != "":
+		v, err = c.byGUID(ctx, key.guid, prefix+TopicSubject(key.topic, key.isKey))
 	case prefix != "":
 		v, err = c.ByID(ctx, key.id, prefix)
 	default:
@@ -276,6 +291,38 @@ func (d *Decoder) read(ctx context.Context, key *schemaKey) (v *Version, resolve
 	resolver = c.NewResolver()
 	_, err = resolver.Source(ctx, v.Subject, &v.Definition)
 	return v, resolver, err
+}
+
+// byGUID returns the schema with a GUID. A guard requires Describe on a subject that has the schema. If the registry
+// cannot list those subjects, only subject counts.
+func (c *Client) byGUID(ctx context.Context, guid, subject string) (*Version, error) {
+	v, err := c.receiveVersion(ctx, request{path: []string{"schemas", "guids", guid}})
+	if err != nil || c.guard == nil {
+		return v, err
+	}
+	var ids []struct {
+		Context string `json:"context"`
+		ID      int    `json:"id"`
+	}
+	err = c.send(ctx, request{path: []string{"schemas", "guids", guid, "ids"}}, &ids)
+	if errors.Is(err, errNoEndpoint) {
+		if err = c.guard.check(ctx, kmsg.ACLOperationDescribe, subject); err == nil {
+			lookup := request{http.MethodPost, []string{"subjects", subject}, flags("deleted"), &v.Definition}
+			if err = c.send(ctx, lookup, nil); err == nil {
+				return v, nil
+			}
+		}
+	}
+	for i := 0; i < len(ids) && ignoreNotFound(err) == nil; i++ {
+		var uses []SubjectVersion
+		if uses, err = c.UsesOfID(ctx, ids[i].ID, ContextPrefix(ids[i].Context)); err == nil && len(uses) > 0 {
+			return v, nil
+		}
+	}
+	if errors.Is(err, admin.ErrUnavailable) {
+		return nil, err
+	}
+	return nil, admin.Errorf(ErrDenied, "not authorized to describe a subject of schema %s", guid)
 }
 
 // findID returns the schema with an ID, preferring a context in which subject has that ID. If the schema has
@@ -311,6 +358,7 @@ type Encoder struct {
 	*Version
 	schema  *format.Schema
 	message string
+	budget  *Budget
 }
 
 // NewEncoder returns an Encoder for a version of a subject. message names a Protobuf message; the default
@@ -325,12 +373,13 @@ func (c *Client) NewEncoder(ctx context.Context, name SubjectVersion, message st
 			message, v.Name())
 	}
 	parsed, err := c.NewResolver().Parse(ctx, v)
-	return &Encoder{v, parsed, message}, err
+	return &Encoder{v, parsed, message, c.budget}, err
 }
 
 // Encode validates JSON text and returns its framed encoding. The error wraps admin.ErrInvalidArgument.
-func (e *Encoder) Encode(text []byte) ([]byte, error) {
-	payload, err := e.schema.Encode(text, e.message)
+func (e *Encoder) Encode(text []byte) (_ []byte, err error) {
+	var payload []byte
+	e.budget.run(func() { payload, err = e.schema.Encode(text, e.message) })
 	if err != nil {
 		return nil, admin.Errorf(admin.ErrInvalidArgument, "failed to encode with %s: %v", e.Name(), err)
 	}

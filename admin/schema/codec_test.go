@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"encoding/json"
 	"encoding/pem"
+	"errors"
 	"fmt"
 	"io"
 	"log"
@@ -16,9 +17,11 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/admin"
 	"minikafka/internal/kclient/properties"
+	"minikafka/schemaregistry/format"
 )
 
 // stubRegistry serves fixed bodies by path, and 40403 for other paths.
@@ -232,13 +235,18 @@ func TestDecoderBoundsLookupsAndCacheForUnknownIDs(t *testing.T) {
 	}
 	require.Equal(t, 1+2*maxMisses, stub.setStatus(0))
 	require.NoError(t, decode(t, d, nil, frame(2, "\x02")).DecodedValue.Err, "keys must not use up the values' lookups")
+	stub.setStatus(0)
+	require.Equal(t, "AVRO", decode(t, d, frame(5, "\x04ab"), nil).DecodedKey.Format, "a lower ID is still looked up")
+	require.Equal(t, "INT64", decode(t, d, frame(9000, "key"), nil).DecodedKey.Format)
+	require.Equal(t, 1, stub.setStatus(0))
 	*now = now.Add(missTTL)
-	require.Equal(t, "AVRO", decode(t, d, frame(5, "\x04ab"), nil).DecodedKey.Format)
+	decode(t, d, frame(9000, "key"), nil)
+	require.Equal(t, 2, stub.setStatus(0), "the limit applies to one window")
 
 	for id := range 2 * maxCacheEntries {
 		d.store(&schemaKey{id: id}, &cacheEntry{bytes: int64(id%2) << 20})
 		require.LessOrEqual(t, len(d.cache), maxCacheEntries)
-		require.LessOrEqual(t, d.cacheBytes, int64(maxCacheBytes))
+		require.LessOrEqual(t, d.cacheBytes, d.Registry.budget.limits().cacheBytes)
 	}
 }
 
@@ -314,4 +322,67 @@ func TestParseTypeInfersFormat(t *testing.T) {
 		require.EqualValues(t, c[2], got, c)
 		require.Equal(t, c[2] == "", err != nil, c)
 	}
+}
+
+func TestFramedKeyIsNotAnIntegerIfLookupFails(t *testing.T) {
+	d, stub, _ := newStubDecoder(t)
+	stub.setStatus(http.StatusUnauthorized)
+	require.ErrorIs(t, decode(t, d, frame(5, "\x04ab"), nil).DecodedKey.Err, ErrDenied)
+	d = &Decoder{Registry: Misconfigured(errors.New("no URL"))}
+	require.ErrorIs(t, decode(t, d, frame(5, "\x04ab"), nil).DecodedKey.Err, ErrMisconfigured)
+}
+
+func TestGuardAppliesToGUIDsAndDefaultLevel(t *testing.T) {
+	const listsIDs = "/schemas/guids/" + testGUID + "/ids"
+	for _, c := range []struct {
+		hasIDs           bool
+		subject, allowed string
+		want             error
+	}{
+		{true, "other-value", "other", nil}, {true, "other-value", "t", ErrDenied},
+		{false, "t-value", "t", nil}, {false, "t-value", "other", ErrDenied}, {false, "other-value", "t", ErrDenied},
+	} {
+		stub := &stubRegistry{bodies: map[string]any{
+			"/schemas/guids/" + testGUID: Definition{Text: `"long"`},
+			listsIDs:                     []map[string]any{{"context": ".", "id": 1}},
+			"/schemas/ids/1/versions":    []SubjectVersion{{c.subject, 1}},
+			"/subjects/" + c.subject:     Definition{Text: `"long"`},
+			"/config":                    map[string]string{"compatibilityLevel": "FULL"},
+		}}
+		client := connect(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if r.URL.Path == listsIDs && !c.hasIDs {
+				http.NotFound(w, r)
+			} else {
+				stub.ServeHTTP(w, r)
+			}
+		}))
+		client.guard = func(context.Context, []string) (map[string]int32, error) {
+			return map[string]int32{c.allowed: 1 << kmsg.ACLOperationDescribe}, nil
+		}
+		guid := "\x01\x01\x02\x03\x04\x05\x06\x07\x08\x09\x0a\x0b\x0c\x0d\x0e\x0f\x10"
+		r := decode(t, &Decoder{Registry: client, MaxBytes: 20}, nil, []byte{0x54}, valueHeader, guid)
+		require.ErrorIs(t, r.DecodedValue.Err, c.want, c)
+		_, err := client.Own(t.Context(), Compatibility(), Global)
+		require.ErrorIs(t, err, ErrDenied)
+		level, _, err := client.Effective(t.Context(), Compatibility(), c.allowed)
+		require.NoError(t, err)
+		require.Equal(t, "FULL", level)
+	}
+}
+
+func TestBudgetSerializesDecodingAndRejectsLargeSchemas(t *testing.T) {
+	d, stub, _ := newStubDecoder(t)
+	stub.bodies["/schemas/ids/6"] = Definition{Text: `{"type":"long","doc":"` + strings.Repeat(",", 50_000) + `"}`}
+	require.NoError(t, decode(t, d, nil, frame(6, "\x02")).DecodedValue.Err)
+	budget := new(Budget)
+	d = &Decoder{Registry: d.Registry.WithBudget(budget), MaxBytes: 20}
+	require.ErrorIs(t, decode(t, d, nil, frame(6, "\x02")).DecodedValue.Err, format.ErrTooLarge)
+
+	require.NoError(t, decode(t, d, nil, frame(1, "\x02")).DecodedValue.Err)
+	done := make(chan *admin.Record, 1)
+	budget.run(func() {
+		go func() { done <- decode(t, d, nil, frame(1, "\x02")) }()
+		require.Never(t, func() bool { return len(done) > 0 }, 100*time.Millisecond, 10*time.Millisecond)
+	})
+	require.NoError(t, (<-done).DecodedValue.Err)
 }

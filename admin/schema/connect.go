@@ -117,6 +117,14 @@ func RedactURLs(list string) string {
 	return strings.Join(urls, ",")
 }
 
+// IsSameURL reports whether two lists of URLs differ at most in their credentials. A list that does not parse,
+// such as an unresolved reference to a config provider, equals only itself.
+func IsSameURL(a, b string) bool {
+	x, _, errA := parseURLs(a)
+	y, _, errB := parseURLs(b)
+	return a == b || errA == nil && errB == nil && slices.Equal(x, y)
+}
+
 // parseURLs returns the URLs in a comma-separated list without their credentials, which must be the same in
 // all. An error does not quote the list, which can contain a password.
 func parseURLs(list string) (urls []string, user *url.Userinfo, err error) {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"path"
 	"slices"
 	"strings"
@@ -27,9 +28,8 @@ const (
 const (
 	// MaxTextBytes is the size limit of a schema file.
 	MaxTextBytes = format.MaxSchemaBytes
-	// maxReferences and maxResolvedBytes bound the transitive references of one schema.
-	maxReferences    = 1000
-	maxResolvedBytes = 16 << 20
+	// maxReferences bounds the transitive references of one schema.
+	maxReferences = 1000
 	// maxIndentDepth bounds the growth of a text that Pretty indents.
 	maxIndentDepth = 64
 	// maxDiffLines bounds the lines that Diff aligns, which takes quadratic time.
@@ -119,12 +119,13 @@ type Resolver struct {
 	sources map[SubjectVersion]*format.Source
 	// references and textBytes count what the current call of Source has loaded.
 	references, textBytes int
+	budget                *Budget
 }
 
 // NewResolver returns a Resolver that reads from the registry. Like the built-in registry, it lets a caller
 // read the references of any schema that the caller has.
 func (c *Client) NewResolver() *Resolver {
-	return &Resolver{read: c.readVersion, sources: map[SubjectVersion]*format.Source{}}
+	return &Resolver{read: c.readVersion, sources: map[SubjectVersion]*format.Source{}, budget: c.budget}
 }
 
 // Source returns def, a schema of subject, with its transitive references.
@@ -157,9 +158,10 @@ func (r *Resolver) load(ctx context.Context, name SubjectVersion) (*format.Sourc
 		return nil, wrapf(err, "failed to read the referenced %s", name)
 	}
 	r.references++
-	if r.textBytes += len(v.Text); r.references > maxReferences || r.textBytes > maxResolvedBytes {
-		return nil, admin.Errorf(admin.ErrRejected, "the schema has more than %d references or %d MiB of them",
-			maxReferences, maxResolvedBytes>>20)
+	maxBytes := r.budget.limits().textBytes
+	if r.textBytes += len(v.Text); r.references > maxReferences || r.textBytes > maxBytes {
+		return nil, admin.Errorf(errors.Join(admin.ErrRejected, format.ErrTooLarge),
+			"the schema has more than %d references or %d MiB of them", maxReferences, maxBytes>>20)
 	}
 	r.sources[name] = nil
 	source, err := r.resolve(ctx, name.Subject, &v.Definition)
@@ -175,7 +177,7 @@ func (r *Resolver) Parse(ctx context.Context, v *Version) (*format.Schema, error
 	if err != nil {
 		return nil, err
 	}
-	parsed, err := format.ParseStored(source)
+	parsed, err := r.budget.parse(format.ParseStored, source)
 	return parsed, wrapf(err, "failed to parse schema %d", v.ID)
 }
 
@@ -185,7 +187,7 @@ func (c *Client) ParseNew(ctx context.Context, subject string, def *Definition) 
 	if err != nil {
 		return nil, err
 	}
-	parsed, err := format.Parse(source)
+	parsed, err := c.budget.parse(format.Parse, source)
 	if err != nil {
 		return nil, admin.Errorf(admin.ErrRejected, "%v", err)
 	}

@@ -27,6 +27,8 @@ const (
 // ErrConflict means that an import cannot keep the source's IDs and versions.
 var ErrConflict = errors.New("import conflict")
 
+var errConfigsRejected = errors.New("configs rejected")
+
 // Progress receives the phase of an import, and how many of its steps are done. Calls do not overlap.
 type Progress func(phase string, done, total int)
 
@@ -35,6 +37,9 @@ type inventory struct {
 	versions map[SubjectVersion]*Version
 	configs  map[string]fields // By scope.
 	resolver *Resolver         // Reads from versions.
+	// issuedIDs holds the highest ID that each context has issued, or 0 if the registry does not report it.
+	// It is read only from a source.
+	issuedIDs map[string]int
 }
 
 // retry repeats attempt while the registry is unavailable.
@@ -108,6 +113,10 @@ func (inv *inventory) moveDefaultContext(prefix string) error {
 	}
 	configs[Global] = nil // The registry's mode is still needed.
 	inv.versions, inv.configs = versions, configs
+	if id, ok := inv.issuedIDs[""]; ok {
+		inv.issuedIDs[prefix] = id
+		delete(inv.issuedIDs, "")
+	}
 	return nil
 }
 
@@ -153,11 +162,18 @@ type Import struct {
 	Configs int `json:"configs"`
 	// Mode is the destination's global mode after Run.
 	Mode string `json:"mode,omitempty"`
+	// IsLocked is true if Run has left the destination, or a part of it, in the mode IMPORT.
+	IsLocked bool `json:"-"`
+	// MayReuseIDs is true if the source does not report its highest ID. If it has permanently deleted its newest
+	// schemas, the destination can then issue their IDs again.
+	MayReuseIDs bool `json:"mayReuseIds,omitempty"`
 
 	to                  *Client
 	source, destination *inventory
 	create              []*Version // Each version follows its references and its subject's earlier versions.
 	softDelete          []*Version // Each version precedes its references.
+	reserve             []*Version // Placeholders for permanently deleted IDs; see reserveIDs.
+	mayHaveWritten      bool
 	configScopes        []string
 	conflicts           []string
 }
@@ -167,6 +183,9 @@ type Import struct {
 // receives the source's default context.
 func PlanImport(ctx context.Context, from, to *Client, toContext string, progress Progress) (*Import, error) {
 	source, err := from.readInventory(ctx, "reading the source", progress)
+	if err == nil {
+		source.issuedIDs, err = from.readIssuedIDs(ctx, source)
+	}
 	if err == nil && ContextPrefix(toContext) != "" {
 		err = source.moveDefaultContext(ContextPrefix(toContext))
 	}
@@ -190,6 +209,7 @@ func planImport(ctx context.Context, source *inventory, to *Client, phase string
 		p.planVersion(ctx, v, byID[v.contextID()])
 	}
 	slices.Reverse(p.softDelete)
+	p.planReservations()
 	for _, scope := range slices.Sorted(maps.Keys(source.configs)) {
 		if len(p.configChanges(scope)) > 0 {
 			p.configScopes = append(p.configScopes, scope)
@@ -292,23 +312,60 @@ func (p *Import) isSameSchema(ctx context.Context, a, b *Version) bool {
 	return errX == nil && errY == nil && (x.Key() == y.Key() || x.Normalized() == y.Normalized())
 }
 
-// Run executes the plan and then verifies the destination.
+// Run executes the plan and then verifies the destination, which is in the mode IMPORT meanwhile.
 //
-// The destination is in the mode IMPORT meanwhile, so its clients cannot register schemas. Afterwards, also
-// after a failure or a cancellation, its global mode is finalMode or, if that is empty, the previous mode.
-// A previous mode of IMPORT is what a killed import leaves behind, so it is replaced by READWRITE.
-func (p *Import) Run(ctx context.Context, finalMode string, progress Progress) (err error) {
+// Once the destination is complete, its global mode becomes finalMode or, if that is empty, the previous mode.
+// A previous mode of IMPORT is what an incomplete import leaves behind, so it is replaced by READWRITE.
+//
+// Invariant: a destination that has only a part of the source's IDs accepts no registration, which would take
+// one of the others. It gets its previous mode back only if that is read-only; see IsLocked.
+func (p *Import) Run(ctx context.Context, finalMode string, progress Progress) error {
 	previous, err := p.readModes(ctx)
 	if err != nil {
 		return err
 	}
-	if previous[Global] == Importing {
-		finalMode = cmp.Or(finalMode, ReadWrite)
-	}
-	p.Mode = cmp.Or(finalMode, previous[Global])
 	entered := map[string]bool{}
-	defer func() { err = errors.Join(err, p.restoreModes(ctx, previous, entered)) }()
-	if p.Created+p.Deleted+p.Configs == 0 {
+	err = p.copyAll(ctx, previous, entered, progress)
+	modes := p.modesAfterFailure(previous)
+	if err == nil || errors.Is(err, errConfigsRejected) { // Another run would not change a rejection.
+		modes = modesAfterSuccess(previous, finalMode)
+	}
+	p.Mode = modes[Global]
+	p.IsLocked = slices.Contains(slices.Collect(maps.Values(modes)), Importing)
+	return errors.Join(err, p.setModes(ctx, previous, modes, entered))
+}
+
+func modesAfterSuccess(previous map[string]string, finalMode string) map[string]string {
+	modes := maps.Clone(previous)
+	for scope, mode := range previous {
+		if mode == Importing {
+			modes[scope] = ""
+		}
+	}
+	if previous[Global] == Importing {
+		modes[Global] = ReadWrite
+	}
+	modes[Global] = cmp.Or(finalMode, modes[Global])
+	return modes
+}
+
+func (p *Import) modesAfterFailure(previous map[string]string) map[string]string {
+	modes, highest := maps.Clone(previous), p.source.highestIDs()
+	for scope, mode := range previous {
+		prefix, _ := SplitContext(scope)
+		mode = cmp.Or(mode, previous[prefix], previous[Global])
+		if p.mayHaveWritten && highest[prefix] > 0 && mode != ReadOnly && mode != ReadOnlyOverride {
+			modes[scope] = Importing
+		}
+	}
+	return modes
+}
+
+// copyAll sets the scopes of previous to the mode IMPORT, which it records in entered, and then copies.
+func (p *Import) copyAll(
+	ctx context.Context, previous map[string]string, entered map[string]bool, progress Progress,
+) error {
+	if p.Created+p.Deleted+p.Configs+len(p.reserve) == 0 {
 		return nil
 	}
 	for _, scope := range slices.Sorted(maps.Keys(previous)) {
@@ -324,7 +381,11 @@ func (p *Import) Run(ctx context.Context, finalMode string, progress Progress) (
 	if err != nil {
 		return err
 	}
+	p.mayHaveWritten = current.Created+len(current.reserve) > 0
 	if err := current.writeVersions(ctx, progress); err != nil {
+		return err
+	}
+	if err := current.reserveIDs(ctx); err != nil {
 		return err
 	}
 	rest, err := planImport(ctx, p.source, p.to, "verifying", progress)
@@ -356,16 +417,11 @@ func (p *Import) readModes(ctx context.Context) (map[string]string, error) {
 	})
 }
 
-func (p *Import) restoreModes(ctx context.Context, previous map[string]string, entered map[string]bool) error {
+func (p *Import) setModes(ctx context.Context, previous, modes map[string]string, entered map[string]bool) error {
 	ctx = context.WithoutCancel(ctx)
-	for _, scope := range slices.Backward(slices.Sorted(maps.Keys(previous))) {
-		mode := previous[scope]
-		if scope == Global {
-			mode = p.Mode
-		} else if mode == Importing {
-			mode = ""
-		}
-		if !entered[scope] && mode == previous[scope] {
+	for _, scope := range slices.Backward(slices.Sorted(maps.Keys(modes))) {
+		mode := modes[scope]
+		if mode == previous[scope] && (!entered[scope] || mode == Importing) {
 			continue
 		}
 		err := retry(ctx, func(ctx context.Context) error { return p.to.Set(ctx, Mode(), scope, mode, true) })
@@ -415,9 +471,12 @@ func (p *Import) writeConfigs(ctx context.Context, progress Progress) error {
 		}
 		progress("copying configs", i+1, len(p.configScopes))
 	}
+	if len(rejections) == 0 {
+		return nil
+	}
 	shown := rejections[:min(len(rejections), maxReportedConflicts)]
-	return wrapf(errors.Join(shown...), "copied all schemas, but the destination rejected %d config fields",
-		len(rejections))
+	return admin.Errorf(errors.Join(admin.ErrRejected, errConfigsRejected),
+		"copied all schemas, but the destination rejected %d config fields: %v", len(rejections), errors.Join(shown...))
 }
 
 func (c *Client) importVersion(ctx context.Context, v *Version) error {

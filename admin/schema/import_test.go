@@ -213,3 +213,58 @@ func TestImportCopiesRestIfConfigFieldIsRejected(t *testing.T) {
 	require.Equal(t, []any{3, 100001, "NONE"}, []any{d.Schema.Version, d.Schema.ID, d.Compatibility})
 	requireMode(t, destination, Global, ReadWrite)
 }
+
+func TestIncompleteImportAcceptsNoRegistration(t *testing.T) {
+	t.Parallel()
+	ctx := t.Context()
+	source, _ := startRegistry(t)
+	mustRegister(t, source, "a", enum("A", "X"))
+	mustRegister(t, source, "b", enum("B", "X"))
+	for _, c := range []struct{ previous, toContext, global, context string }{
+		{ReadWrite, "", Importing, ""}, {ReadOnly, "", ReadOnly, ""}, {ReadWrite, "old", ReadWrite, Importing},
+	} {
+		destination, address := startRegistry(t)
+		require.NoError(t, destination.Set(ctx, Mode(), Global, c.previous, false))
+		target, err := url.Parse(address)
+		require.NoError(t, err)
+		proxy := &httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) { r.SetURL(target) }}
+		rejecting := connect(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if r.Method == http.MethodPost && strings.HasSuffix(r.URL.Path, "b/versions") {
+				w.WriteHeader(http.StatusUnprocessableEntity)
+			} else {
+				proxy.ServeHTTP(w, r)
+			}
+		}))
+		for _, to := range []*Client{rejecting, rejecting, destination} {
+			plan, err := PlanImport(ctx, source, to, c.toContext, ignoreProgress)
+			require.NoError(t, err)
+			if err = plan.Run(ctx, ReadWrite, ignoreProgress); to == destination {
+				require.NoError(t, err)
+				c.global, c.context = ReadWrite, ""
+			}
+			requireMode(t, destination, Global, c.global)
+			requireMode(t, destination, ":.old:", c.context)
+			require.Equal(t, c.global == Importing || c.context == Importing, plan.IsLocked)
+		}
+	}
+}
+
+func TestImportReservesPermanentlyDeletedIDs(t *testing.T) {
+	t.Parallel()
+	source := connect(t, &stubRegistry{bodies: map[string]any{
+		"/subjects": []string{"s"}, "/subjects/s/versions": []int{1},
+		"/subjects/s/versions/1": Version{Subject: "s", Version: 1, ID: 3, Definition: Definition{Text: `"int"`}},
+		"/schemas/ids/3":         map[string]any{"schema": `"int"`, "maxId": 9},
+	}})
+	destination, _ := startRegistry(t)
+	for range 2 {
+		plan, err := PlanImport(t.Context(), source, destination, "", ignoreProgress)
+		require.NoError(t, err)
+		require.False(t, plan.MayReuseIDs)
+		require.NoError(t, plan.Run(t.Context(), "", ignoreProgress))
+	}
+	subjects, err := destination.Subjects(t.Context(), true)
+	require.NoError(t, err)
+	require.Equal(t, []string{"s"}, subjects)
+	require.Equal(t, 10, mustRegister(t, destination, "new", enum("New", "X")).ID)
+}

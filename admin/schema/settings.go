@@ -88,10 +88,8 @@ func (c *Client) Own(ctx context.Context, s Setting, scope string) (string, erro
 }
 
 func (c *Client) readOwn(ctx context.Context, s Setting, scope string) (value string, hasOthers bool, err error) {
-	if scope != Global {
-		if err := c.guard.check(ctx, kmsg.ACLOperationDescribe, scope); err != nil {
-			return "", false, err
-		}
+	if err := c.guard.check(ctx, kmsg.ACLOperationDescribe, scope); err != nil {
+		return "", false, err
 	}
 	stored, err := c.readFields(ctx, s, scope)
 	_ = json.Unmarshal(stored[s.readField], &value) // A config need not have a level.
@@ -123,7 +121,9 @@ func (c *Client) Effective(ctx context.Context, s Setting, scope string) (value 
 		return "", true, err
 	}
 	if json.Unmarshal(stored[s.readField], &value) != nil || value == "" {
-		value, err = c.Own(ctx, s, Global)
+		// The value that a scope inherits needs no permission on the cluster.
+		stored, err = c.readFields(ctx, s, Global)
+		_ = json.Unmarshal(stored[s.readField], &value) // The registry need not have modes.
 	}
 	return value, true, err
 }
