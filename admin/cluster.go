@@ -85,7 +85,7 @@ func (c *Cluster) Overview(ctx context.Context) (*Overview, error) {
 	replicas := map[int32]int{}
 	for i := range m.Topics {
 		t := &m.Topics[i]
-		if isInternal(t) {
+		if c.isInternal(ctx, t) {
 			overview.InternalTopics++
 			overview.InternalPartitions += len(t.Partitions)
 		} else {

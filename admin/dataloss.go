@@ -183,7 +183,9 @@ func (c *Cluster) WithForce() *Cluster {
 	return &forced
 }
 
-func (c *Cluster) guards(topic string) bool { return !c.force && topics.IsInternal(topic) }
+func (c *Cluster) guards(ctx context.Context, topic string) bool {
+	return !c.force && c.IsInternalTopic(ctx, topic)
+}
 
 func describeInternalTopic(topic string) string {
 	return fmt.Sprintf("topic %s is internal and holds %s", topic, topics.Lookup(topic).Contents)
@@ -195,9 +197,9 @@ func needsForceError(message string) error {
 
 // GuardRecords returns ErrNeedsForce if one of the topics is internal. Callers must call it before
 // they produce to a topic that a user named. Methods that delete records call it themselves.
-func (c *Cluster) GuardRecords(names ...string) error {
+func (c *Cluster) GuardRecords(ctx context.Context, names ...string) error {
 	for _, topic := range names {
-		if c.guards(topic) {
+		if c.guards(ctx, topic) {
 			return needsForceError(describeInternalTopic(topic))
 		}
 	}
@@ -216,7 +218,7 @@ func GuardPartitionCount(topic string) error {
 
 // GuardReplicationFactor returns ErrNeedsForce if a topic is internal and would lose replicas.
 func (c *Cluster) GuardReplicationFactor(ctx context.Context, topic string, factor int) error {
-	if !c.guards(topic) {
+	if !c.guards(ctx, topic) {
 		return nil
 	}
 	t, err := c.FindTopic(ctx, topic)
@@ -235,7 +237,7 @@ func (c *Cluster) GuardReplicationFactor(ctx context.Context, topic string, fact
 
 // guardConfigs returns ErrNeedsForce if a topic is internal and change can delete or reject its records.
 func (c *Cluster) guardConfigs(ctx context.Context, topic string, change ConfigChange) error {
-	if !c.guards(topic) {
+	if !c.guards(ctx, topic) {
 		return nil
 	}
 	for _, name := range change.Names() {
@@ -252,13 +254,13 @@ func (c *Cluster) guardConfigs(ctx context.Context, topic string, change ConfigC
 // guardCreation returns ErrNeedsForce if one of the topics is internal. The cluster would use such a topic
 // with the given partition count and configs, although the defaults delete its records after a week.
 // It does the same for a name that collides with an internal topic.
-func (c *Cluster) guardCreation(names ...string) error {
+func (c *Cluster) guardCreation(ctx context.Context, names ...string) error {
 	for _, topic := range names {
-		if c.guards(topic) {
+		if c.guards(ctx, topic) {
 			return needsForceError(describeInternalTopic(topic) +
 				"; it is created on first use, with the partitions and configs that keep its records")
 		}
-		if internal := strings.ReplaceAll(topic, ".", "_"); c.guards(internal) {
+		if internal := strings.ReplaceAll(topic, ".", "_"); c.guards(ctx, internal) {
 			return needsForceError(fmt.Sprintf("%s; it cannot coexist with %s, which differs only in '.' and '_'",
 				describeInternalTopic(internal), topic))
 		}
@@ -271,7 +273,7 @@ func (c *Cluster) guardCreation(names ...string) error {
 func (c *Cluster) CreateTopics(
 	ctx context.Context, partitions int32, replicationFactor int16, configs map[string]*string, names ...string,
 ) (kadm.CreateTopicResponses, error) {
-	if err := c.guardCreation(names...); err != nil {
+	if err := c.guardCreation(ctx, names...); err != nil {
 		return nil, err
 	}
 	return c.Client.CreateTopics(ctx, partitions, replicationFactor, configs, names...)
@@ -281,7 +283,7 @@ func (c *Cluster) CreateTopics(
 func (c *Cluster) CreateTopic(
 	ctx context.Context, partitions int32, replicationFactor int16, configs map[string]*string, topic string,
 ) (kadm.CreateTopicResponse, error) {
-	if err := c.guardCreation(topic); err != nil {
+	if err := c.guardCreation(ctx, topic); err != nil {
 		return kadm.CreateTopicResponse{}, err
 	}
 	return c.Client.CreateTopic(ctx, partitions, replicationFactor, configs, topic)
@@ -290,7 +292,7 @@ func (c *Cluster) CreateTopic(
 // DeleteTopics replaces the method of kadm.Client. If a topic is internal, it deletes none and returns
 // ErrNeedsForce.
 func (c *Cluster) DeleteTopics(ctx context.Context, names ...string) (kadm.DeleteTopicResponses, error) {
-	if err := c.GuardRecords(names...); err != nil {
+	if err := c.GuardRecords(ctx, names...); err != nil {
 		return nil, err
 	}
 	return c.Client.DeleteTopics(ctx, names...)
@@ -298,7 +300,7 @@ func (c *Cluster) DeleteTopics(ctx context.Context, names ...string) (kadm.Delet
 
 // DeleteTopic replaces the method of kadm.Client. It returns ErrNeedsForce for an internal topic.
 func (c *Cluster) DeleteTopic(ctx context.Context, topic string) (kadm.DeleteTopicResponse, error) {
-	if err := c.GuardRecords(topic); err != nil {
+	if err := c.GuardRecords(ctx, topic); err != nil {
 		return kadm.DeleteTopicResponse{}, err
 	}
 	return c.Client.DeleteTopic(ctx, topic)

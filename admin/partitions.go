@@ -48,7 +48,7 @@ func (c *Cluster) PlanRecordDeletion(
 func (c *Cluster) ApplyRecordDeletion(ctx context.Context, plan []OffsetChange) error {
 	offsets := kadm.Offsets{}
 	for _, change := range plan {
-		if err := c.GuardRecords(change.Topic); err != nil {
+		if err := c.GuardRecords(ctx, change.Topic); err != nil {
 			return err
 		}
 		if change.To < 0 { // DeleteRecords would read -1 as the high watermark.

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/internal/kclient"
+	"minikafka/internal/registryspec"
 	"minikafka/internal/topics"
 )
 
@@ -69,7 +70,11 @@ func (c *Cluster) TopicSummaries(ctx context.Context, filter string, includeInte
 	}
 	topics := make([]*Topic, 0, len(m.Topics))
 	for i := range m.Topics {
-		if t := &m.Topics[i]; strings.Contains(stringOrEmpty(t.Topic), filter) && (includeInternal || !isInternal(t)) {
+		t := &m.Topics[i]
+		if !strings.Contains(stringOrEmpty(t.Topic), filter) {
+			continue
+		}
+		if t.IsInternal = c.isInternal(ctx, t); includeInternal || !t.IsInternal {
 			topics = append(topics, newTopic(t))
 		}
 	}
@@ -79,7 +84,7 @@ func (c *Cluster) TopicSummaries(ctx context.Context, filter string, includeInte
 func newTopic(t *kmsg.MetadataResponseTopic) *Topic {
 	v := &Topic{
 		Name:              stringOrEmpty(t.Topic),
-		Internal:          isInternal(t),
+		Internal:          t.IsInternal,
 		Partitions:        len(t.Partitions),
 		ApproxRecordCount: -1,
 		Bytes:             -1,
@@ -190,7 +195,7 @@ func (c *Cluster) Topic(ctx context.Context, name string) (*TopicDetail, error) 
 	v := &TopicDetail{
 		Name:       t.Topic,
 		ID:         base64.RawURLEncoding.EncodeToString(t.ID[:]),
-		Internal:   t.IsInternal || topics.IsInternal(t.Topic),
+		Internal:   t.IsInternal || c.IsInternalTopic(ctx, t.Topic),
 		Partitions: []Partition{},
 	}
 	for _, p := range t.Partitions.Sorted() {
@@ -226,7 +231,26 @@ func (c *Cluster) FindTopic(ctx context.Context, name string) (kadm.TopicDetail,
 	return t, t.Err
 }
 
-// isInternal reports whether a topic holds cluster state. Brokers do not flag all such topics.
-func isInternal(t *kmsg.MetadataResponseTopic) bool {
-	return t.IsInternal || topics.IsInternal(stringOrEmpty(t.Topic))
+// HasSchemaRegistry reports whether the cluster's built-in schema registry is enabled, and so owns topics.Schemas.
+func HasSchemaRegistry(ctx context.Context, broker kmsg.Requestor) (bool, error) {
+	_, err := registryspec.URL(ctx, broker)
+	if errors.Is(err, registryspec.ErrDisabled) {
+		return false, nil
+	}
+	return err == nil, err
+}
+
+// IsInternalTopic reports whether a topic holds cluster state. It sends a request only for topics.Schemas, which
+// also counts as internal if that request fails.
+func (c *Cluster) IsInternalTopic(ctx context.Context, name string) bool {
+	if name != topics.Schemas {
+		return topics.IsInternal(name)
+	}
+	isEnabled, err := HasSchemaRegistry(ctx, c.raw)
+	return isEnabled || err != nil
+}
+
+// isInternal is like IsInternalTopic, but also trusts the brokers, which flag only some internal topics.
+func (c *Cluster) isInternal(ctx context.Context, t *kmsg.MetadataResponseTopic) bool {
+	return t.IsInternal || c.IsInternalTopic(ctx, stringOrEmpty(t.Topic))
 }

@@ -14,7 +14,6 @@ import (
 	"github.com/spf13/pflag"
 
 	"minikafka/admin"
-	"minikafka/internal/topics"
 )
 
 // The reference page is generated in cmd/minikafka, which assembles the complete command tree.
@@ -216,7 +215,7 @@ func withCompletion(cmd *cobra.Command, names func(*session) []string) *cobra.Co
 func (s *session) topicNames() (names []string) {
 	m, _ := s.Metadata(s.ctx) // On error, no names are suggested.
 	for _, t := range m.Topics.Sorted() {
-		if !t.IsInternal && !topics.IsInternal(t.Topic) {
+		if !t.IsInternal && !s.IsInternalTopic(s.ctx, t.Topic) {
 			names = append(names, t.Topic)
 		}
 	}

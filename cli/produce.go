@@ -104,7 +104,7 @@ minikafka consume orders | minikafka produce copy --json --keep-partitions`,
 			}
 			args = append(args, "")
 		}
-		if err := cmp.Or(p.selectPartitioner(f, *partitioner), s.GuardRecords(args[0])); err != nil {
+		if err := cmp.Or(p.selectPartitioner(f, *partitioner), s.GuardRecords(s.ctx, args[0])); err != nil {
 			return err
 		}
 		if err := p.encoding.load(s, f); err != nil {

@@ -411,7 +411,7 @@ func topicPurgeCommand() *cobra.Command {
 	}
 	withGuards := addForceFlag(cmd, "purge it", forceInternalUsage)
 	return withCompletion(adminCommand(cmd, withGuards(func(s *session, args []string) error {
-		if err := s.GuardRecords(args...); err != nil {
+		if err := s.GuardRecords(s.ctx, args...); err != nil {
 			return err
 		}
 		return s.applyToEach("Purged topic %s.\n", args, func(name string) error {
@@ -471,7 +471,7 @@ func (s *session) planTrim(topic string, partitions []int32, before string) ([]a
 	if _, err := s.lookupTopic(topic); err != nil {
 		return nil, err
 	}
-	if err := s.GuardRecords(topic); err != nil {
+	if err := s.GuardRecords(s.ctx, topic); err != nil {
 		return nil, err
 	}
 	plan, err := s.PlanRecordDeletion(s.ctx, topic, partitions, position)

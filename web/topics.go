@@ -45,7 +45,7 @@ func handleCreateTopic(ctx context.Context, c *clusterClient, r *http.Request) (
 // findUserTopic returns the topic in the request's path, or an error if it is missing or internal.
 func (c *clusterClient) findUserTopic(ctx context.Context, r *http.Request) (kadm.TopicDetail, error) {
 	t, err := c.FindTopic(ctx, r.PathValue("topic"))
-	return t, cmp.Or(err, c.GuardRecords(t.Topic))
+	return t, cmp.Or(err, c.GuardRecords(ctx, t.Topic))
 }
 
 func handleDeleteTopic(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {
