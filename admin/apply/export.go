@@ -41,7 +41,7 @@ func Export(
 		err := s.schemas.readExport(ctx, cmp.Or(registry, schema.BuiltIn(client)), prefix)
 		switch {
 		case len(kinds) > 1 && errors.Is(err, schema.ErrNoRegistry):
-		case len(kinds) > 1 && errors.Is(err, admin.ErrUnavailable):
+		case len(kinds) > 1 && schema.IsLookupFailure(err):
 			s.schemas = &schemaState{gap: &admin.Gap{
 				Action: "export", Subject: "the schemas", Cause: err.Error(), OmitsEntries: true,
 			}}

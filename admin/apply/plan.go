@@ -11,6 +11,7 @@ import (
 	"minikafka/admin/balance"
 	placement "minikafka/admin/balance/planner"
 	"minikafka/config"
+	"minikafka/internal/topics"
 )
 
 // Action is the effect of a Change on its resource.
@@ -199,6 +200,8 @@ func (p *planner) planTopic(r resource) {
 		if topic.reassigning {
 			c.Deferred = reassignmentRunning
 		}
+	case r.name == topics.Schemas && p.state.hasRegistry:
+		p.addf(spec.pos, "%s is internal while the built-in schema registry is enabled; remove it from the file", r)
 	case topic == nil:
 		c := p.addChange(stepCreateTopics, Create, r)
 		if n := spec.partitions.value; n > 0 {

@@ -172,3 +172,50 @@ func TestRemoteDocumentCannotReadLocalFiles(t *testing.T) {
 		require.ErrorContains(t, load(file), "can name only a file below it", file)
 	}
 }
+
+func TestOlderSchemaNeverBecomesLatest(t *testing.T) {
+	t.Parallel()
+	c := startSchemaCluster(t)
+	c.write("1.avsc", fmt.Sprintf(colorSchema, ""))
+	c.write("2.avsc", fmt.Sprintf(colorSchema, `,"BLUE"`))
+	const state = "version: 1\nschemas: {%s: {compatibility: %s, versions: [%s]}}"
+	require.Contains(t, c.apply(Options{}, fmt.Sprintf(state, "s", "NONE", "{file: 2.avsc}")), "register 2.avsc")
+	require.Regexp(t, "^state.yaml:2: schema s: 2.avsc is registered as version 1, but the earlier entry 1.avsc is not",
+		c.apply(Options{}, fmt.Sprintf(state, "s", "NONE", "{file: 1.avsc}, {file: 2.avsc}")))
+
+	// The history of an export can predate its level. The recommended steps copy it.
+	const history = "{version: 1, file: 2.avsc}, {version: 2, file: 1.avsc}"
+	require.Contains(t, c.apply(Options{}, fmt.Sprintf(state, "t", "FULL", history)), "compatibility: NONE first")
+	require.Contains(t, c.apply(Options{}, fmt.Sprintf(state, "t", "NONE", history)), "register 1.avsc")
+	require.Equal(t, "update schema t (compatibility: NONE -> FULL)",
+		c.apply(Options{}, fmt.Sprintf(state, "t", "FULL", history)))
+}
+
+func TestSchemasTopicIsManagedOnlyWithoutRegistry(t *testing.T) {
+	t.Parallel()
+	const state = "version: 1\ntopics: {_schemas: {}}"
+	c := startSchemaCluster(t)
+	require.Contains(t, c.apply(Options{}, state), "is internal while the built-in schema registry is enabled")
+	c.apply(Options{}, "version: 1\nschemas: {s: {compatibility: NONE}}")
+	require.Contains(t, c.apply(Options{}, state), "is internal while the built-in schema registry is enabled")
+	require.NotContains(t, export(t, c.client), "_schemas")
+
+	c.client = newClient(t, testcluster.WithoutTasks().Start(t).Addr)
+	require.Equal(t, "create topic _schemas", c.apply(Options{}, state))
+	require.Contains(t, export(t, c.client), "_schemas")
+}
+
+func TestStateFileNamesOnlyFilesBelowItsDirectory(t *testing.T) {
+	c := &schemaCluster{T: t, dir: t.TempDir()}
+	require.NoError(t, os.MkdirAll(filepath.Join(c.dir, "state", "..data"), 0o700))
+	secret := c.write("secret.json", `{"type":"object"}`)
+	c.write("state/..data/a.avsc", `"int"`)
+	// Kubernetes mounts the keys of a ConfigMap as such links.
+	require.NoError(t, os.Symlink("..data/a.avsc", filepath.Join(c.dir, "state", "a.avsc")))
+	require.NoError(t, os.Symlink("../secret.json", filepath.Join(c.dir, "state", "link.json")))
+	for _, file := range []string{"a.avsc", secret, "../secret.json", "link.json"} {
+		state := c.write("state/s.yaml", fmt.Sprintf("version: 1\nschemas: {s: {file: %q}}", file))
+		_, err := (&Sources{Names: []string{state}}).Load(t.Context())
+		require.Equal(t, file == "a.avsc", err == nil, "%s: %v", file, err)
+	}
+}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -66,7 +67,8 @@ func readSchemas(ctx context.Context, registry *schema.Client, spec *Spec, prune
 		r.pruned = spec.pruneScope(Schemas)
 	}
 	err := r.read(ctx)
-	if errors.Is(err, schema.ErrNoRegistry) || errors.Is(err, schema.ErrDenied) {
+	if errors.Is(err, schema.ErrNoRegistry) || errors.Is(err, schema.ErrDenied) ||
+		errors.Is(err, schema.ErrMisconfigured) {
 		i := slices.IndexFunc(spec.documents, func(d *document) bool { return slices.Contains(d.sections, Schemas) })
 		r.addf(spec.documents[i].pos, "cannot manage schemas: %v", err)
 		return nil, r.err()
@@ -139,13 +141,32 @@ func (r *schemaReader) readEntry(ctx context.Context, v *versionSpec) error {
 		found, err := r.registry.Lookup(ctx, v.subject, def, false)
 		if found != nil {
 			r.numbers[v] = found.Version
+			return r.checkPredecessor(ctx, v)
 		}
-		if found != nil || err != nil {
+		if err != nil {
 			return err
 		}
 	}
 	r.missing = append(r.missing, v)
 	return r.checkRegistration(ctx, v, def)
+}
+
+// checkPredecessor returns an error if the entry before v, which is registered, is missing. A registry only appends
+// versions, so that older schema would become the latest.
+func (r *schemaReader) checkPredecessor(ctx context.Context, v *versionSpec) error {
+	if v.previous == nil || r.numbers[v.previous] != 0 {
+		return nil
+	}
+	if def, ok := r.definition(v.previous); ok {
+		if found, err := r.registry.Lookup(ctx, v.subject, def, false); err != nil {
+			return err
+		} else if found != nil {
+			return admin.Errorf(admin.ErrUnavailable, "another client is registering versions of %s", v.subject)
+		}
+	}
+	return fmt.Errorf("%s is registered as version %d, but the earlier entry %s is not and would become the latest "+
+		"version; remove that entry, or delete the later versions with minikafka schema delete",
+		v.origin, r.numbers[v], v.previous.origin)
 }
 
 func (r *schemaReader) readReference(ctx context.Context, parent string, ref *referenceSpec) (*format.Source, error) {
@@ -203,10 +224,15 @@ func (r *schemaReader) checkRegistration(ctx context.Context, v *versionSpec, de
 	} else {
 		reasons = incompatibilities(level, parsed, earlier)
 	}
-	if len(reasons) > 0 {
-		return errors.New("the schema is not " + level + " compatible: " + strings.Join(reasons, "; "))
+	if len(reasons) == 0 {
+		return err
 	}
-	return err
+	// An export has the subject's current level, which need not admit its history.
+	if _, exists := slices.BinarySearch(r.live, v.subject); !exists && v.label != 0 {
+		reasons = append(reasons, "to copy versions that another level admitted, use minikafka schema import, "+
+			"or apply them with compatibility: NONE first")
+	}
+	return errors.New("the schema is not " + level + " compatible: " + strings.Join(reasons, "; "))
 }
 
 // readWritableSubject returns the versions of a subject, or an error if its mode does not allow new ones.

@@ -21,7 +21,6 @@ import (
 	placement "minikafka/admin/balance/planner"
 	"minikafka/config"
 	"minikafka/internal/kclient"
-	"minikafka/internal/registryspec"
 	"minikafka/internal/topics"
 )
 
@@ -58,6 +57,9 @@ type snapshot struct {
 
 	// hasUserTopics is false only if no topic exists, including topics hidden from the caller.
 	hasUserTopics bool
+	// hasRegistry is true if the built-in schema registry owns topics.Schemas.
+	// It is read only if that topic is selected.
+	hasRegistry bool
 	// hasStateTopic is true if the balancer's state topic is visible to the caller and has a leader.
 	hasStateTopic bool
 	// mayAllowEveryone is true if a broker sets allow.everyone.if.no.acl.found. Its value is hidden.
@@ -256,7 +258,12 @@ func (r *snapshotReader) readKind(ctx context.Context, kind Kind, selected func(
 			slices.ContainsFunc(listed, func(name string) bool { return !topics.IsReserved(name) })
 		return r.readBrokerConfigs(ctx)
 	case Topics:
-		err = r.readTopics(ctx)
+		if err = r.readTopics(ctx); err == nil && selected(resource{kind: Topics, name: topics.Schemas}) {
+			r.hasRegistry, err = admin.HasSchemaRegistry(ctx, r.broker)
+		}
+		if r.hasRegistry {
+			delete(r.topics, topics.Schemas)
+		}
 		names = slices.Collect(maps.Keys(r.topics))
 	case Groups:
 		names, err = r.listConfigResources(ctx, kmsg.ConfigResourceTypeGroupConfig)
@@ -296,15 +303,6 @@ func (r *snapshotReader) readTopics(ctx context.Context) error {
 		}
 		if t.Topic == nil || topics.IsReserved(*t.Topic) || t.IsInternal || len(t.Partitions) == 0 {
 			continue
-		}
-		if *t.Topic == topics.Schemas {
-			// The topic is an ordinary one only while the built-in registry is disabled.
-			switch _, err := registryspec.ExcludedBrokers(ctx, r.broker); {
-			case err == nil:
-				continue
-			case !errors.Is(err, registryspec.ErrDisabled):
-				return err
-			}
 		}
 		state := &topicState{id: t.TopicID, partitions: kadm.PartitionDetails{}}
 		for j := range t.Partitions {

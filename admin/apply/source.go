@@ -128,8 +128,8 @@ func (s *Sources) read(ctx context.Context, name string) ([]byte, error) {
 
 // readSchema reads a schema file relative to the document source.
 //
-// Only a local file can name local files. Whoever writes any other document could otherwise copy a file of
-// this host, such as credentials in JSON, into the registry. Standard input may come from a download.
+// A document can name only files in or below its own directory. Its author could otherwise copy any file of this
+// host, such as credentials in JSON, into the registry. Standard input has no directory.
 func (s *Sources) readSchema(ctx context.Context, source, file string) ([]byte, error) {
 	if s.Providers.IsSource(source) {
 		extensions := []string{".avsc", ".proto", ".json", ".jsonschema"}
@@ -141,17 +141,23 @@ func (s *Sources) readSchema(ctx context.Context, source, file string) ([]byte, 
 		alias, document, _ := strings.Cut(source, ":")
 		return s.Providers.Document(ctx, alias+":"+path.Join(path.Dir(document), file))
 	}
-	// A pipe, as in -f <(curl URL) or -f /dev/stdin, is like standard input.
-	if info, err := os.Stat(source); source == stdinName || err != nil || !info.Mode().IsRegular() {
+	// A pipe, as in -f <(curl URL), is like standard input. So is /dev/stdin, even if a file is redirected to it.
+	info, err := os.Stat(source)
+	if source == stdinName || err != nil || !info.Mode().IsRegular() || filepath.Dir(source) == "/dev" {
 		return nil, errors.New("standard input and pipes cannot name files; put the text in the field schema")
 	}
-	if !filepath.IsAbs(file) {
-		file = filepath.Join(filepath.Dir(source), file)
+	if !filepath.IsLocal(file) {
+		return nil, errors.New("a state file can name only files in or below its directory, by a relative path")
 	}
-	if info, err := os.Stat(file); err == nil && !info.Mode().IsRegular() {
+	root, err := os.OpenRoot(filepath.Dir(source)) // It also confines symbolic links.
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = root.Close() }()
+	if info, err := root.Stat(file); err == nil && !info.Mode().IsRegular() {
 		return nil, errors.New("it is not a regular file")
 	}
-	f, err := os.Open(file)
+	f, err := root.Open(file)
 	if err != nil {
 		return nil, err
 	}
