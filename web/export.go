@@ -110,8 +110,9 @@ func (x *exporter) setFilter(conditions *recordFilter) {
 			x.flush()
 		}
 		matches, unknown := x.match(ctx, conditions, timestamp)
-		if schema.IsLookupFailure(unknown) {
-			x.err = fmt.Errorf("failed to filter the records of %s: %w", x.topic.Topic, unknown)
+		if schema.MayBeDecodable(unknown) {
+			x.err = fmt.Errorf("failed to filter the records of %s (to filter the raw bytes, add decode=false): %w",
+				x.topic.Topic, unknown)
 			return true // writeRecord stops the export.
 		}
 		return matches

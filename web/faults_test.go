@@ -309,3 +309,25 @@ func TestReadRangeReturnsOffsetNotAvailableWhenHighWatermarkLags(t *testing.T) {
 	require.ErrorIs(t, err, kerr.OffsetNotAvailable)
 	require.EqualValues(t, 1, next, "the returned offset must allow resuming")
 }
+
+func TestReadRangeStopsWithinBatchWhenCanceled(t *testing.T) {
+	b := brokertest.Start(t)
+	_, client := newConsoleWithTopic(t, Options{Broker: func() string { return b.Addr }})
+	producer, err := kgo.NewClient(kgo.SeedBrokers(b.Addr), kgo.DefaultProduceTopic("t"), kgo.ManualFlushing())
+	require.NoError(t, err)
+	defer producer.Close()
+	for range 3 {
+		producer.Produce(t.Context(), new(kgo.Record), nil)
+	}
+	require.NoError(t, producer.Flush(t.Context()))
+	topic, err := client.FindTopic(t.Context(), "t")
+	require.NoError(t, err)
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	next, err := (&topicReader{clusterClient: client, topic: topic}).readRange(ctx, 0, 0, 3, func(*recordView) bool {
+		cancel()
+		return true
+	})
+	require.ErrorIs(t, err, context.Canceled)
+	require.EqualValues(t, 1, next, "the cursor must not pass the records that were not visited")
+}

@@ -71,6 +71,8 @@ func (s *scannedRecord) reset(topic string, r *protocol.Record) {
 	s.source, s.isDecoded = r, false
 }
 
+func (s *scannedRecord) decodedBytes() int { return len(s.DecodedKey.JSON) + len(s.DecodedValue.JSON) }
+
 // initDecoder reads the query parameters decode and schemaContext.
 func (r *topicReader) initDecoder(q url.Values) error {
 	switch q.Get("decode") {
@@ -97,6 +99,11 @@ func (r *topicReader) decodeScanned(ctx context.Context) {
 	if r.decoder != nil && !r.scanned.isDecoded {
 		r.decoder.Decode(ctx, &r.scanned.Record)
 		r.scanned.isDecoded = true
+		// A few bytes can expand to maxDecodedBytes, so other searches must not wait for the whole batch.
+		if r.scanLock != nil && r.scanned.decodedBytes() > 0 {
+			r.scanLock.Unlock()
+			r.scanLock.Lock() //nolint:staticcheck // This yields the lock.
+		}
 	}
 }
 

@@ -143,3 +143,13 @@ func TestSchemasPageExplainsMissingRegistry(t *testing.T) {
 	_, body := startConsole(t).get("/api/v1/schemas")
 	require.Contains(t, body, `"disabledReason":"There is no schema registry.`)
 }
+
+func TestFilteredExportFailsIfRecordMayBeDecodable(t *testing.T) {
+	t.Parallel()
+	s := startConsole(t)
+	s.createTopic("t", 1)
+	s.produce(&kgo.Record{Topic: "t", Value: []byte(encodedOrder)}, &kgo.Record{Topic: "t", Value: []byte("total")})
+	const export = "/api/v1/topics/t/export?q=total&format=values"
+	require.Regexp(t, `^[45]\d\d .*add decode=false`, s.request(http.MethodGet, export, ""))
+	require.Equal(t, "200 total", s.request(http.MethodGet, export+"&decode=false", ""))
+}

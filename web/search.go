@@ -219,8 +219,9 @@ func (s *topicSearch) scanWindow(ctx context.Context, p *partitionScan) (err err
 		if !s.reverse || scannedBytes == 0 {
 			edge = timestamp
 		}
-		scannedBytes += minRecordBytes + len(r.Key) + len(r.Value)
-		return s.matchOrReport(ctx, s.conditions, timestamp)
+		matches := s.matchOrReport(ctx, s.conditions, timestamp)
+		scannedBytes += minRecordBytes + len(r.Key) + len(r.Value) + s.scanned.decodedBytes()
+		return matches
 	}
 	var matches []*recordView
 	var reached int64

@@ -404,6 +404,8 @@ func (r *topicReader) readRange(
 			return s.from, fmt.Errorf("failed to read %s-%d at offset %d: %w", r.topic.Topic, p, s.from, err)
 		}
 		switch {
+		case s.more && s.from < to && ctx.Err() != nil:
+			return s.from, ctx.Err()
 		case s.from > start:
 		case resp.HighWatermark < to: // A newly elected leader's high watermark can lag.
 			return s.from, kerr.OffsetNotAvailable
@@ -442,10 +444,15 @@ func (r *topicReader) visitBatch(ctx context.Context, batch protocol.Batch, tran
 	if last < start {
 		return
 	}
+	isCanceled := false
 	err := eachRecord(batch, func(rec *protocol.Record) bool {
 		offset := batch.BaseOffset() + int64(rec.OffsetDelta)
 		if offset < start || offset >= s.to {
 			return offset < s.to
+		}
+		// Decoding makes the cost of a batch independent of its size. The cursor stays before this record.
+		if isCanceled = ctx.Err() != nil; isCanceled {
+			return false
 		}
 		s.from = offset + 1
 		r.scanned.reset(r.topic.Topic, rec)
@@ -467,7 +474,7 @@ func (r *topicReader) visitBatch(ctx context.Context, batch protocol.Batch, tran
 	if err != nil {
 		s.more = s.visit(unreadableBatchView(s.partition, batch, err))
 	}
-	if s.more || err != nil {
+	if s.more && !isCanceled || err != nil {
 		s.from = last + 1
 	}
 }

@@ -81,7 +81,8 @@ type Console struct {
 	loginPermits   chan struct{} // Semaphore for login attempts in progress.
 	loginsByClient *limit.Keyed  // Limits running and queued login attempts per client address.
 
-	searchMu sync.Mutex // Limits all searches to one CPU; see topicReader.scanLock.
+	searchMu     sync.Mutex // Limits all searches to one CPU; see topicReader.scanLock.
+	schemaBudget schema.Budget
 
 	// anonymous is the Kafka client shared by all callers that are not logged in.
 	anonymous  *lazyClient
@@ -224,6 +225,7 @@ func (c *Console) acquireClient(v *caller) (_ *clusterClient, release func(), er
 			cluster.registry = cluster.registry.WithACLsOf(client)
 		}
 	}
+	cluster.registry = cluster.registry.WithBudget(&c.schemaBudget)
 	return cluster, release, nil
 }
 

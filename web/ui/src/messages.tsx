@@ -96,7 +96,8 @@ const exportUrl = (topic: string, params: { [name: string]: string }) =>
 function Export({ topic, params }: { topic: string; params: { [name: string]: string } }) {
   const [open, setOpen] = useState(false)
   const [format, setFormat] = useState('json')
-  const [decode, setDecode] = useState(false)
+  // The parameter decode. By default, only the filters apply to decoded records.
+  const [decode, setDecode] = useState('')
   return (
     <>
       <button type="button" aria-haspopup="dialog" onClick={() => setOpen(true)}>
@@ -121,15 +122,17 @@ function Export({ topic, params }: { topic: string; params: { [name: string]: st
             />
             <Checkbox
               label="Decode with schemas (the file cannot be produced again)"
-              onChange={e => setDecode(e.currentTarget.checked)}
-              checked={decode}
+              onChange={e => setDecode(e.currentTarget.checked ? 'true' : '')}
+              checked={decode === 'true'}
+            />
+            <Checkbox
+              label="Filter the raw bytes"
+              onChange={e => setDecode(e.currentTarget.checked ? 'false' : '')}
+              checked={decode === 'false'}
             />
             <div class="buttons">
               <CancelButton label="Close" />
-              <a
-                class="button primary"
-                href={exportUrl(topic, { ...params, format, decode: decode ? 'true' : '' })}
-              >
+              <a class="button primary" href={exportUrl(topic, { ...params, format, decode })}>
                 Download
               </a>
             </div>
