@@ -50,13 +50,9 @@ func exportCommand() *cobra.Command {
 		} else if kinds == nil {
 			kinds = apply.Kinds()
 		}
-		registry, err := s.registry()
-		if err != nil {
-			return err
-		}
 		ctx, cancel := context.WithTimeout(s.ctx, exportTimeout)
 		defer cancel()
-		text, gaps, err := apply.Export(ctx, s.client, registry, kinds, prefix)
+		text, gaps, err := apply.Export(ctx, s.client, s.optionalRegistry(), kinds, prefix)
 		if err != nil && len(kinds) > 1 {
 			return fmt.Errorf("%w\nUse --kinds to export only some kinds of resources", err)
 		} else if err != nil {
@@ -86,11 +82,7 @@ func (f *stateFlags) sources(s *session, args []string) (*apply.Sources, error) 
 	if len(f.files) == 0 {
 		return nil, usageError("missing state file: specify -f FILE")
 	}
-	registry, err := s.registry()
-	if err != nil {
-		return nil, err
-	}
-	f.opts.Registry = registry
+	f.opts.Registry = s.optionalRegistry()
 	providers, err := config.NewProviders(s.props)
 	return &apply.Sources{Names: slices.Concat(f.files, args), Providers: providers, Stdin: s.in}, err
 }

@@ -43,7 +43,8 @@ type recordDecoding struct {
 func (d *recordDecoding) register(f *pflag.FlagSet) {
 	f.BoolVar(&d.decode, "decode", false,
 		"print keys and values that have a schema, and integer and UUID keys, as JSON (default: only on a terminal)")
-	f.StringVar(&d.context, "schema-context", "", "the schema registry context of the records' schema IDs")
+	f.StringVar(&d.context, "schema-context", "",
+		"the schema registry context of the records' schema IDs, and of the references of schemas named by GUID")
 	f.StringVar(&d.conditions.Text, "search", "",
 		"print only records whose key, value or a header value contains this text, ignoring case")
 	f.StringVarP(&d.conditions.Key, "key", "k", "", "print only records with this key")
@@ -60,14 +61,15 @@ func (d *recordDecoding) parse(s *session, f *pflag.FlagSet, toTerminal bool) (e
 	}
 	d.isRequested = d.decode
 	d.printDecoded = d.decode || toTerminal && !f.Changed("decode")
-	// Without a use for it, invalid settings of the registry must not matter.
+	if ack, _ := f.GetString("ack"); ack == "reject" && !d.filter.IsEmpty() {
+		return usageError("--ack reject cannot be combined with a filter: it would also reject the omitted records")
+	}
 	if f.Changed("decode") && !d.decode || !d.printDecoded && d.filter.IsEmpty() {
 		return nil
 	}
-	registry, err := s.registry()
-	d.decoder = &schema.Decoder{Registry: registry, Context: d.context, MaxBytes: maxDecodedBytes}
+	d.decoder = &schema.Decoder{Registry: s.optionalRegistry(), Context: d.context, MaxBytes: maxDecodedBytes}
 	d.warned = map[string]bool{}
-	return err
+	return nil
 }
 
 // selectRecord returns r in the form in which it is printed, or nil if it does not pass the filter. It returns an
@@ -95,7 +97,7 @@ func (c *consumeCmd) selectRecord(r *kgo.Record) (*admin.Record, error) {
 		matches, unknown = d.filter.Match(record, decode)
 	}
 	switch {
-	case needsRegistry(unknown):
+	case schema.MayBeDecodable(unknown):
 		return nil, annotateRegistryError(fmt.Errorf(
 			"failed to filter %s-%d at offset %d (to filter the raw bytes, add --decode=false): %w",
 			r.Topic, r.Partition, r.Offset, unknown))

@@ -19,6 +19,7 @@ func TestConsumeShareGroupAcknowledgesPrintedRecords(t *testing.T) {
 	require.Equal(t, "c\nd\n", consume("-n", "2"))
 
 	require.Contains(t, consume("--ack", "renew"), "invalid --ack renew")
+	require.Contains(t, consume("--ack", "reject", "--key", "k"), "cannot be combined with a filter")
 	require.Contains(t, consume("--group", "other"), "--group cannot be combined with --share-group")
 	require.Contains(t, consume("--offset", "3"), "--offset must be earliest or latest")
 	require.Contains(t, s.run("", "consume", "tasks", "--ack", "reject"), "--ack requires --share-group")

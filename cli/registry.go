@@ -47,7 +47,7 @@ func (o *commonFlags) registryEnvironment() properties.Properties {
 // must not be sent to another, so a layer that changes the registry's URL drops its earlier properties.
 func mergeProperties(props, layer properties.Properties) {
 	from, to := props[schema.URLProperty], layer[schema.URLProperty]
-	if from != "" && to != "" && schema.RedactURLs(from) != schema.RedactURLs(to) {
+	if from != "" && to != "" && !schema.IsSameURL(from, to) {
 		maps.DeleteFunc(props, func(name, _ string) bool { return schema.IsProperty(name) })
 	}
 	maps.Copy(props, layer)
@@ -58,11 +58,41 @@ func (s *session) registry() (*schema.Client, error) {
 	if s.props[schema.URLProperty] == "" {
 		return schema.BuiltIn(s.client), nil
 	}
+	if s.registryErr != nil {
+		return nil, s.registryErr
+	}
 	registry, err := schema.New(s.props)
 	if err != nil {
 		return nil, usageError("%w", err)
 	}
 	return registry, nil
+}
+
+// optionalRegistry is like registry for a command that may not need it. A client properties file that was written
+// for an application can hold any registry settings, so their errors are returned only by requests.
+func (s *session) optionalRegistry() *schema.Client {
+	registry, err := s.registry()
+	if err != nil {
+		return schema.Misconfigured(err)
+	}
+	return registry
+}
+
+// resolveProperties resolves the config provider references in s.props. If only those in the registry's properties
+// fail, it sets s.registryErr instead of returning an error.
+func (s *session) resolveProperties() error {
+	err := s.props.ResolveReferences()
+	if err == nil {
+		return nil
+	}
+	s.registryErr = usageError("invalid client properties: %v", err)
+	others := maps.Clone(s.props)
+	maps.DeleteFunc(others, func(name, _ string) bool { return schema.IsProperty(name) })
+	if err := others.ResolveReferences(); err != nil {
+		return usageError("invalid client properties: %v", err)
+	}
+	maps.Copy(s.props, others)
+	return nil
 }
 
 // annotateRegistryError adds an exit code to an error of package schema.

@@ -181,4 +181,60 @@ func TestRegistryCredentialsStayWithTheirURL(t *testing.T) {
 	require.Equal(t, "secret", load("https://one")[schema.TokenProperty])
 	require.Equal(t, properties.Properties{"bootstrap.servers": "kafka:9092", schema.URLProperty: "http://one"},
 		load("http://one"))
+
+	props := properties.Properties{schema.URLProperty: "${env:PROD}", schema.TokenProperty: "secret"}
+	mergeProperties(props, properties.Properties{schema.URLProperty: "${env:PROD}"})
+	require.Contains(t, props, schema.TokenProperty)
+	mergeProperties(props, properties.Properties{schema.URLProperty: "${env:DEV}"})
+	require.NotContains(t, props, schema.TokenProperty)
+}
+
+func TestUnusableRegistrySettingsAffectOnlySchemas(t *testing.T) {
+	denying := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.WriteHeader(http.StatusUnauthorized)
+	}))
+	defer denying.Close()
+	s := startBrokerAndCLI(t)
+	s.run("", "produce", "t", "text")
+	file := filepath.Join(t.TempDir(), "client.properties")
+	run := func(stdin, command string) string {
+		return s.run(stdin, append(strings.Fields(command), "--command-config", file)...)
+	}
+	const url = "schema.registry.url="
+	for _, text := range []string{
+		url + "mock://x", url + "{{ SR_URL }}", url + denying.URL,
+		url + "https://r\nschema.registry.ssl.truststore.location=/missing",
+		url + "https://r\nbasic.auth.credentials.source=CUSTOM",
+		url + "${file:/missing:url}\nconfig.providers=file\n" +
+			"config.providers.file.class=org.apache.kafka.common.config.provider.FileConfigProvider",
+	} {
+		require.NoError(t, os.WriteFile(file, []byte(text), 0o600))
+		const state = "version: 1\ntopics: {t: {}}\n"
+		require.Equal(t, "No changes.\n", run(state, "apply -f -"), text)
+		require.Equal(t, "No differences.\n", run(state, "diff -f -"), text)
+		require.Equal(t, "text\n", run("", "consume t --decode --search text -o value"), text)
+		require.NotContains(t, run("", "export --kinds topics"), "status", text)
+		require.Regexp(t, `(?s)^# Incomplete: .*the schemas.*\n  t:.*status 3`, run("", "export"), text)
+		require.Contains(t, run(state+"schemas: {s: {compatibility: NONE}}", "diff -f -"), "cannot manage schemas", text)
+		require.Regexp(t, `status [12]`, run("", "schema list"), text)
+	}
+	require.Contains(t, s.run("", "export", "--kinds", "topics", "--schema-registry", "mock://x"), "status 2")
+}
+
+func TestSchemasTopicIsInternalOnlyWithRegistry(t *testing.T) {
+	s := startBrokerAndCLI(t, brokertest.WithSchemaRegistry)
+	require.Contains(t, s.run("", "topic", "create", "_schemas"), "is internal")
+	s.run(orderSchema, "schema", "register", "o", "-")
+	require.NotContains(t, s.run("", "topic", "list"), "_schemas")
+	require.NotContains(t, s.run("", "__complete", "consume", ""), "_schemas")
+	for _, command := range []string{
+		"topic delete _schemas", "topic purge _schemas", "produce _schemas x",
+		"topic alter _schemas --config max.message.bytes=100",
+	} {
+		require.Contains(t, s.run("", strings.Fields(command)...), "is internal and holds the schemas", command)
+	}
+
+	s = startBrokerAndCLI(t)
+	require.Contains(t, s.run("", "topic", "create", "_schemas"), "Created")
+	require.Contains(t, s.run("", "topic", "list"), "_schemas")
 }

@@ -53,6 +53,8 @@ type session struct {
 	unreachable atomic.Pointer[unreachableBroker]
 	// Set by long-running commands, which report broker outages and keep retrying.
 	reportOutages atomic.Bool
+	// registryErr is the error of resolving the properties of the schema registry, or nil.
+	registryErr error
 }
 
 // unreachableBroker records a failed connection to a broker's advertised address.
@@ -73,20 +75,25 @@ func (o *commonFlags) openSession(cmd *cobra.Command) (*session, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := props.ResolveReferences(); err != nil {
-		return nil, usageError("invalid client properties: %v", err)
+	s := &session{
+		ctx:    cmd.Context(),
+		props:  props,
+		in:     cmd.InOrStdin(),
+		out:    bufio.NewWriter(cmd.OutOrStdout()),
+		stderr: cmd.ErrOrStderr(),
+	}
+	if err := s.resolveProperties(); err != nil {
+		return nil, err
 	}
 	if err := applySASLCredentials(props); err != nil {
 		return nil, err
 	}
-	s := &session{
-		ctx:     cmd.Context(),
-		props:   props,
-		in:      cmd.InOrStdin(),
-		out:     bufio.NewWriter(cmd.OutOrStdout()),
-		stderr:  cmd.ErrOrStderr(),
-		servers: props["bootstrap.servers"],
+	if o.registry != "" { // Unlike a property, the flag is meant for this command.
+		if _, err := s.registry(); err != nil {
+			return nil, err
+		}
 	}
+	s.servers = props["bootstrap.servers"]
 	props["client.id"] = cmp.Or(props["client.id"], defaultClientID)
 	if s.client, err = s.newClient(); err != nil {
 		return nil, usageError("invalid client properties: %v", err)
