@@ -102,6 +102,9 @@ func (s *session) listDeletedTopics(filter string) error {
 			for _, problem := range t.Problems {
 				s.printf("\n%s (%s) is incomplete: %s\n", t.Name, t.ID, problem)
 			}
+			for _, note := range t.Notes {
+				s.printf("\n%s (%s): %s\n", t.Name, t.ID, note)
+			}
 		}
 		if len(deleted) > 0 {
 			_ = s.out.Flush() // Write errors are reported by the final flush.

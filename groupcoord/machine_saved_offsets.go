@@ -251,25 +251,29 @@ func (m *Machine) removeSavedOffsets() {
 	}
 }
 
-// DeletedTopicOffsets replies with the deletedtopic.ShardOffsets of the topic with the request's Name, ID and
-// DeletedAtMs.
+// DeletedTopicOffsets replies with the deletedtopic.ShardOffsets of a deleted topic.
 func (m *Machine) DeletedTopicOffsets(
-	now time.Time, from coordinator.Token, req *deletedtopic.Request,
+	now time.Time, from coordinator.Token, q deletedtopic.OffsetQuery,
 ) coordinator.Result {
 	return m.runEvent(now, func() {
 		found := map[savedKey]savedOffset{}
-		savedAtMs := req.DeletedAtMs - savedOffsetMargin.Milliseconds()
-		if t := m.saved.topics[UUID(req.ID)]; t != nil {
+		savedAtMs := q.DeletedAtMs - savedOffsetMargin.Milliseconds()
+		t := m.saved.topics[UUID(q.ID)]
+		if t != nil {
 			found, savedAtMs = maps.Clone(t.offsets), t.savedAtMs
+			delete(found, savedKey{partition: holdPartition})
 		}
 		for group, topics := range m.offsets.byGroup {
-			for partition, o := range topics[req.Name] {
-				if o.topicID == UUID(req.ID) || o.topicID == (UUID{}) && o.committedAt <= req.DeletedAtMs {
+			for partition, o := range topics[q.Name] {
+				if o.topicID == UUID(q.ID) || o.topicID == (UUID{}) && o.committedAt <= q.DeletedAtMs {
 					found[savedKey{group, partition}] = savedOffset{o.offset, o.metadata}
 				}
 			}
 		}
-		result := deletedtopic.ShardOffsets{MayBeEvicted: m.saved.evictedThroughMs >= max(savedAtMs, 1)}
+		result := deletedtopic.ShardOffsets{
+			MayBeEvicted:   m.saved.evictedThroughMs >= max(savedAtMs, 1),
+			MayHaveExpired: t == nil && !q.IsWithinPeriod,
+		}
 		for k, o := range found {
 			result.Offsets = append(result.Offsets, deletedtopic.Offset{
 				Group: []byte(k.group), Partition: k.partition, Offset: o.offset, Metadata: []byte(o.metadata),
@@ -279,18 +283,25 @@ func (m *Machine) DeletedTopicOffsets(
 	})
 }
 
-// HoldSavedOffsets keeps a deleted topic's offsets for at least deletedtopic.HoldPeriod, and replies with nil.
-func (m *Machine) HoldSavedOffsets(now time.Time, from coordinator.Token, topic UUID) coordinator.Result {
+// holdPartition is the partition of the saved offset that stands for a hold. It extends the topic's expiry, and
+// shows that a shard without other offsets has lost none.
+const holdPartition = -1
+
+// HoldSavedOffsets keeps a deleted topic's offsets for at least deletedtopic.HoldPeriod, and replies with nil. It
+// does nothing if they may have expired.
+func (m *Machine) HoldSavedOffsets(
+	now time.Time, from coordinator.Token, q deletedtopic.OffsetQuery,
+) coordinator.Result {
 	return m.runEvent(now, func() {
 		m.reply(from, nil)
-		t := m.saved.topics[topic]
 		untilMs := m.nowMs() + (deletedtopic.HoldPeriod + savedOffsetMargin).Milliseconds()
-		if t == nil || t.expiresAtMs >= untilMs {
+		savedAtMs := q.DeletedAtMs - savedOffsetMargin.Milliseconds() // An earlier eviction must remain evident.
+		if t := m.saved.topics[UUID(q.ID)]; t != nil {
+			savedAtMs = t.savedAtMs
+		} else if !q.IsWithinPeriod {
 			return
 		}
-		for k, o := range t.offsets { // One record suffices, because the latest expiry applies to the topic.
-			m.appendRecord(savedOffsetRecord(topic, k, o, t.savedAtMs, untilMs))
-			return
-		}
+		hold := savedKey{partition: holdPartition}
+		m.appendRecord(savedOffsetRecord(UUID(q.ID), hold, savedOffset{}, savedAtMs, untilMs))
 	})
 }

@@ -38,10 +38,16 @@ func (s *machineHarness) notifyDeleted(id UUID) {
 
 func (s *machineHarness) elapse(d time.Duration) { s.advanceClock(d, func(coordinator.Result) {}) }
 
+func (s *machineHarness) query(id UUID, deletedAt time.Time) deletedtopic.OffsetQuery {
+	return deletedtopic.OffsetQuery{
+		Name: "t", ID: deletedtopic.ID(id), DeletedAtMs: deletedAt.UnixMilli(),
+		IsWithinPeriod: s.now.Sub(deletedAt) < testRetention,
+	}
+}
+
 func (s *machineHarness) savedFor(id UUID, deletedAt time.Time) string {
-	req := &deletedtopic.Request{Name: "t", ID: deletedtopic.ID(id), DeletedAtMs: deletedAt.UnixMilli()}
-	result := s.m.DeletedTopicOffsets(s.now, 1, req).Replies[0].Response.(deletedtopic.ShardOffsets)
-	text := map[bool]string{true: "unknown"}[result.MayBeEvicted]
+	result := s.m.DeletedTopicOffsets(s.now, 1, s.query(id, deletedAt)).Replies[0].Response.(deletedtopic.ShardOffsets)
+	text := map[bool]string{true: "unknown"}[result.MayBeEvicted || result.MayHaveExpired]
 	for _, o := range result.Offsets {
 		text += fmt.Sprintf("%s=%d %s", o.Group, o.Offset, o.Metadata)
 	}
@@ -109,13 +115,17 @@ func TestSavedOffsetsAreInvisibleAndExpire(t *testing.T) {
 		}
 	}
 
-	s.appendRecords(s.m.HoldSavedOffsets(s.now, 1, UUID{2}))
+	for _, id := range []UUID{{2}, {3}} { // The third topic has no offsets.
+		s.appendRecords(s.m.HoldSavedOffsets(s.now, 1, s.query(id, deletedAt)))
+	}
 	s.compact()
 	s.restart()
 	s.elapse(testRetention)
 	require.Equal(t, "g=7 m", s.savedFor(UUID{1}, deletedAt))
 	s.elapse(2 * s.settings.ExpiryInterval)
-	require.Empty(t, s.savedFor(UUID{1}, deletedAt))
+	s.appendRecords(s.m.HoldSavedOffsets(s.now, 1, s.query(UUID{1}, deletedAt)))
+	require.Equal(t, "unknown", s.savedFor(UUID{1}, deletedAt), "a late hold must not vouch for expired offsets")
+	require.Empty(t, s.savedFor(UUID{3}, deletedAt))
 	isClockTrusted = false
 	s.elapse(2 * deletedtopic.HoldPeriod)
 	require.Equal(t, "g=7 m", s.savedFor(UUID{2}, deletedAt))

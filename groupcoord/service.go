@@ -102,7 +102,7 @@ func NewService(o ServiceOptions) *Service {
 	s.settings.Consumer = NewConsumerSettings(s.config, s.groupConfigOverrides)
 	s.settings.ShareConfig = s.shareConfig
 	s.settings.StreamsConfig = s.streamsConfig
-	s.settings.DeletedTopicRetention = func(topic string) time.Duration { return s.deletedTopicRetention(topic, nil) }
+	s.settings.DeletedTopicRetention = s.missedDeletionRetention
 	s.settings.MaxSavedBytes = s.maxSavedBytes
 	s.settings.Topics = func() Topics { return s.topics.Load() }
 	s.shards = coordinator.NewShards(coordinator.ShardsOptions[*shard]{

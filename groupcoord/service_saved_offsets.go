@@ -18,6 +18,10 @@ func (s *Service) deletedTopicRetention(topic string, configs map[string]string)
 	return period
 }
 
+func (s *Service) missedDeletionRetention(topic string) time.Duration {
+	return deletedtopic.PeriodOfMissedDeletion(s.deletedTopicRetention(topic, nil))
+}
+
 func (s *Service) maxSavedBytes() int {
 	if s.opts.Budget == nil {
 		return maxSavedBytes
@@ -27,23 +31,23 @@ func (s *Service) maxSavedBytes() int {
 
 // DeletedTopicOffsets returns [Machine.DeletedTopicOffsets] for each shard that responds before ctx is done.
 func (s *Service) DeletedTopicOffsets(
-	ctx context.Context, req *deletedtopic.Request,
+	ctx context.Context, query deletedtopic.OffsetQuery,
 ) map[int32]deletedtopic.ShardOffsets {
 	calls := map[int32]*Call{}
 	for p, sh := range s.shards.All() {
 		calls[p] = sh.Read(func(m *Machine, now time.Time, t coordinator.Token) coordinator.Result {
-			return m.DeletedTopicOffsets(now, t, req)
+			return m.DeletedTopicOffsets(now, t, query)
 		})
 	}
 	return coordinator.WaitEach[deletedtopic.ShardOffsets](ctx, calls)
 }
 
 // HoldSavedOffsets submits [Machine.HoldSavedOffsets] to every shard, without waiting for the results. A shard
-// that is not writable rejects it.
-func (s *Service) HoldSavedOffsets(topic UUID) {
+// that is not writable rejects it, and later reports MayHaveExpired.
+func (s *Service) HoldSavedOffsets(query deletedtopic.OffsetQuery) {
 	for _, sh := range s.shards.All() {
 		sh.Write(func(m *Machine, now time.Time, t coordinator.Token) coordinator.Result {
-			return m.HoldSavedOffsets(now, t, topic)
+			return m.HoldSavedOffsets(now, t, query)
 		})
 	}
 }

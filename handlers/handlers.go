@@ -136,6 +136,7 @@ type Handlers struct {
 	fetchSessions fetchSessionCache
 	largeFetches  largeFetchLimiter
 	deleted       recentlyDeletedTopics
+	auditedReads  auditedReads
 
 	creationFailures creationFailures
 	metadataMemory   *membudget.Account // Nil if the node has no memory limit.

@@ -4,6 +4,8 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"slices"
+	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -95,38 +97,92 @@ func (h *Handlers) describeRetainedLogs(ctx context.Context, req *deletedtopic.R
 	return resp
 }
 
-// removeRetainedLogs serves deletedtopic.Remove, with the ACLs of a topic deletion. It removes the logs with the
-// last page of the listing.
+// removeRetainedLogs serves deletedtopic.Remove. It removes the logs with the last page of the listing.
+//
+// The ACLs of a name may belong to a newer topic. Delete on the topic therefore covers only a deletion whose ID the
+// client knows and that no undelete holds. Everything else needs Delete on the cluster.
 func (h *Handlers) removeRetainedLogs(r *Request, carrier *kmsg.DeleteTopicsRequest, value []byte) Result {
 	req := parseUndeleteRequest(value)
-	isValid := req.Operation == deletedtopic.Remove && req.Name != ""
-	isAllowed := isValid && r.authorizeTopicOrCluster(opDelete, req.Name)
+	var rejection *deletedtopic.Response
+	hasID := req.ID != deletedtopic.ID{}
+	isPrivileged := r.authorizeUnaudited(opDelete, resourceCluster, clusterResourceName)
+	switch {
+	case h.Store == nil || req.Operation != deletedtopic.Remove || req.Name == "": // A controller has no logs.
+		rejection = invalidUndeleteRequest()
+	case !config.Get(h.Config(), config.DeleteTopicEnable):
+		rejection = undeleteError(kerr.TopicDeletionDisabled, "delete.topic.enable is false")
+	case !hasID && !r.authorizeCluster(opDelete):
+		rejection = undeleteError(kerr.ClusterAuthorizationFailed,
+			"without a topic ID, the principal needs the Delete ACL on the cluster")
+	case !r.authorizeTopicOrCluster(opDelete, req.Name):
+		rejection = undeleteError(kerr.TopicAuthorizationFailed, "the principal needs the Delete ACL on the topic")
+	}
 	resp := carrier.ResponseKind().(*kmsg.DeleteTopicsResponse)
 	return undeleteResult(resp, &resp.UnknownTags, func(ctx context.Context) *deletedtopic.Response {
-		switch {
-		case !isValid:
-			return invalidUndeleteRequest()
-		case !isAllowed:
-			return undeleteError(kerr.TopicAuthorizationFailed, "the principal needs the Delete ACL on the topic")
+		if rejection != nil {
+			return rejection
 		}
 		result := h.describeRetainedLogs(ctx, req)
-		if req.DryRun || result.Next != nil {
-			return result
+		if !isPrivileged && slices.ContainsFunc(result.Logs, func(l deletedtopic.Log) bool { return l.IsHeld }) {
+			return undeleteError(kerr.ClusterAuthorizationFailed,
+				"an undelete holds the topic, so the principal needs the Delete ACL on the cluster")
 		}
-		if err := h.Store.RemoveRetained(req.Name, req.ID); err != nil {
-			result.Omissions = append(result.Omissions, err.Error())
+		if !req.DryRun && result.Next == nil {
+			if err := h.Store.RemoveRetained(req.Name, req.ID); err != nil {
+				result.Omissions = append(result.Omissions, err.Error())
+			}
+		}
+		if !isPrivileged {
+			redactRetainedLogs(result)
 		}
 		return result
 	})
 }
 
+// redactRetainedLogs removes what only Describe on the cluster reveals, such as directories and assignments.
+func redactRetainedLogs(resp *deletedtopic.Response) {
+	for i, l := range resp.Logs {
+		replica := deletedtopic.Replica{Partition: l.Replica.Partition, Bytes: l.Replica.Bytes}
+		resp.Logs[i] = deletedtopic.Log{Topic: l.Topic, Replica: replica}
+	}
+	if len(resp.Omissions) > 0 {
+		resp.Omissions = []string{"it failed to access some of its logs"}
+	}
+}
+
+// auditedReads remembers on which connections the audit log has recorded a read of a deleted topic.
+type auditedReads struct {
+	mu   sync.Mutex
+	seen map[auditedRead]bool
+}
+
+type auditedRead struct {
+	principal, address string
+	id                 deletedtopic.ID
+}
+
+// add reports whether read is new. All reads are forgotten from time to time, and are then recorded again.
+func (a *auditedReads) add(read auditedRead) bool {
+	const maxEntries = 64
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.seen[read] {
+		return false
+	}
+	if a.seen == nil || len(a.seen) == maxEntries {
+		a.seen = map[auditedRead]bool{}
+	}
+	a.seen[read] = true
+	return true
+}
+
 // serveUndelete serves the operations that expose or keep a deleted topic's data.
 func (h *Handlers) serveUndelete(r *Request, carrier *kmsg.AlterReplicaLogDirsRequest, value []byte) Result {
 	req := parseUndeleteRequest(value)
-	// The audit log records the first read of each range, and every denial.
-	isContinuation := req.Operation == deletedtopic.Read && req.Read.From.Position > 0
-	isAllowed := isContinuation && r.authorizeUnaudited(opAlter, resourceCluster, clusterResourceName) ||
-		r.authorizeCluster(opAlter)
+	isAudited := req.Operation == deletedtopic.Read &&
+		r.authorizeUnaudited(opAlter, resourceCluster, clusterResourceName) &&
+		!h.auditedReads.add(auditedRead{r.Principal, r.RemoteAddress, req.ID})
+	isAllowed := isAudited || r.authorizeCluster(opAlter)
 	resp := carrier.ResponseKind().(*kmsg.AlterReplicaLogDirsResponse)
 	return undeleteResult(resp, &resp.UnknownTags, func(ctx context.Context) *deletedtopic.Response {
 		if !isAllowed {
@@ -143,8 +199,9 @@ func (h *Handlers) serveUndelete(r *Request, carrier *kmsg.AlterReplicaLogDirsRe
 		case deletedtopic.Read:
 			return h.readRetainedLog(req, &resp.UnknownTags)
 		case deletedtopic.Hold:
-			h.Groups.HoldSavedOffsets(metadata.UUID(req.ID))
-			h.ShareCoordinator.HoldDeletedTopic(metadata.UUID(req.ID))
+			query := h.newOffsetQuery(req)
+			h.Groups.HoldSavedOffsets(query)
+			h.ShareCoordinator.HoldDeletedTopic(query)
 			return h.holdRetainedLogs(req.ID, deletedtopic.HoldPeriod)
 		case deletedtopic.Release:
 			return h.holdRetainedLogs(req.ID, 0)
@@ -183,13 +240,25 @@ func (h *Handlers) fetchDeletedOffsets(ctx context.Context, req *deletedtopic.Re
 		}
 		return 0
 	}
+	query := h.newOffsetQuery(req)
 	return &deletedtopic.Response{
-		RetentionMs: config.Get(h.Config(), config.DeletedTopicRetentionMs).Milliseconds(),
 		Groups: deletedtopic.CoordinatorOffsets{
-			Partitions: partitions(groupcoord.Topic), Shards: h.Groups.DeletedTopicOffsets(ctx, req),
+			Partitions: partitions(groupcoord.Topic), Shards: h.Groups.DeletedTopicOffsets(ctx, query),
 		},
 		ShareGroups: deletedtopic.CoordinatorOffsets{
-			Partitions: partitions(sharecoord.Topic), Shards: h.ShareCoordinator.DeletedTopicOffsets(ctx, req),
+			Partitions: partitions(sharecoord.Topic), Shards: h.ShareCoordinator.DeletedTopicOffsets(ctx, query),
 		},
+	}
+}
+
+// newOffsetQuery decides whether this broker's coordinators are still bound to have the offsets of req's topic.
+func (h *Handlers) newOffsetQuery(req *deletedtopic.Request) deletedtopic.OffsetQuery {
+	periodMs := config.Get(h.Config(), config.DeletedTopicRetentionMs).Milliseconds()
+	if req.OwnRetentionMs > 0 && periodMs > 0 { // A coordinator that missed the deletion does not know that period.
+		periodMs = min(req.OwnRetentionMs, max(periodMs, deletedtopic.MissedDeletionPeriod.Milliseconds()))
+	}
+	return deletedtopic.OffsetQuery{
+		Name: req.Name, ID: req.ID, DeletedAtMs: req.DeletedAtMs,
+		IsWithinPeriod: periodMs > 0 && h.Clock.Now().UnixMilli()-req.DeletedAtMs < periodMs,
 	}
 }

@@ -278,7 +278,7 @@ func (d *logDir) reportState(now time.Time, timeout time.Duration) {
 func (s *Store) probeDir(d *logDir) {
 	defer d.health.probing.Store(false)
 	h, size := &d.health, 1
-	free, err := d.reclaimBytes(0, diskFull)
+	free, err := d.reclaimBytes(0)
 	recovering := h.full.Load() && (err != nil || free >= d.space.reserve.Load()/2)
 	switch {
 	case err == nil && free < 0:

@@ -41,7 +41,7 @@ func (d *logDir) accountWrite(n int64, client bool) error {
 	if d.fs == nil || d.space.untilCheck.Add(-n) >= 0 {
 		return nil
 	}
-	free, err := d.reclaimBytes(n, diskFull)
+	free, err := d.reclaimBytes(n)
 	if err != nil {
 		if vfs.IsUnsupported(err) {
 			d.space.untilCheck.Store(spaceCheckIntervalBytes) // Do not repeat the call for every append.
@@ -92,7 +92,7 @@ func (d *logDir) availableBytes() (int64, error) {
 		return 0, err
 	}
 	d.space.reserve.Store(min(diskReserveBytes, total/diskReserveDivisor))
-	free := usable - d.space.reserve.Load()
+	free := usable + d.unreportedBytes(usable) - d.space.reserve.Load()
 	d.space.low.Store(free < lowDiskSpaceBytes)
 	d.space.nearlyFull.Store(free+d.retained.bytes.Load() < min(nearlyFullBytes, total/nearlyFullDivisor))
 	return free, nil
@@ -117,11 +117,7 @@ func (d *logDir) checkCompactionSpace(size int64) error {
 	if d.fs == nil {
 		return nil
 	}
-	free, err := d.availableBytes()
-	if err == nil && free < size && free+d.retained.bytes.Load() >= size {
-		free, err = d.reclaimBytes(size, lowOnSpace)
-	}
-	if err == nil && free < size {
+	if free, err := d.reclaimBytesIfSufficient(size); err == nil && free < size {
 		return fmt.Errorf("%w: not enough disk space in %s for %d bytes", errCompactionAborted, d.path, size)
 	}
 	return nil

@@ -32,6 +32,8 @@ const (
 	retainedCheckInterval = 2 * time.Second
 	// unreadableRetention is the period of a retained log whose record cannot be read.
 	unreadableRetention = time.Hour
+	// maxConcurrentRetains limits the threads and files that a mass deletion uses in one directory.
+	maxConcurrentRetains = 8
 )
 
 // ErrNotRetained means that a log has expired or was evicted or removed, or that the broker never had it.
@@ -81,6 +83,10 @@ type retainedLogs struct {
 	// evictMu serializes evictions, so that concurrent writers do not each evict a log.
 	evictMu     sync.Mutex
 	lastEvicted deletedtopic.ID // Guarded by evictMu.
+	credit      evictionCredit
+
+	initPermits sync.Once
+	permits     chan struct{} // Has an element for each running Retain.
 
 	mu   sync.Mutex     // mu is never held during I/O.
 	logs []*retainedLog // Sorted by compareByAge.
@@ -149,6 +155,9 @@ func (s *Store) Retain(tp TopicPartition, record deletedtopic.Log, expiresAt tim
 		return s.Delete(tp)
 	}
 	d := l.logDir()
+	d.retained.initPermits.Do(func() { d.retained.permits = make(chan struct{}, maxConcurrentRetains) })
+	d.retained.permits <- struct{}{}
+	defer func() { <-d.retained.permits }()
 	if err := l.closeAndRecordDeletion(&record); err != nil {
 		l.logger.Warn("failed to retain the log of a deleted topic; it cannot be restored from this broker",
 			"error", err)
@@ -241,6 +250,20 @@ func (s *Store) loadRetainedLog(d *logDir, name string) *retainedLog {
 	return l
 }
 
+// reloadUnreadable replaces the entries whose records could not be read and that match, if they can be read now.
+func (s *Store) reloadUnreadable(d *logDir, match func(*retainedLog) bool) {
+	isUnreadable := func(l *retainedLog) bool { return l.key.ID == deletedtopic.ID{} && match(l) }
+	for _, old := range d.retained.updateFunc(isUnreadable) {
+		if _, err := s.readDeletionRecord(filepath.Join(d.path, old.name)); err != nil {
+			continue
+		}
+		l := s.loadRetainedLog(d, old.name)
+		if l != nil && len(d.retained.removeFunc(func(l *retainedLog) bool { return l.name == old.name })) > 0 {
+			d.retained.add(l)
+		}
+	}
+}
+
 // runDueRetainedMaintenance starts maintainRetained for each directory where it is due. It returns the next due
 // time, or zero if no directory retains a log.
 func (s *Store) runDueRetainedMaintenance(now time.Time) (next time.Time) {
@@ -271,6 +294,7 @@ func (s *Store) maintainRetained(d *logDir) {
 	s.restoreHeadroom(d)
 	s.settleRetained(d)
 	now := s.opts.Clock.Now()
+	s.reloadUnreadable(d, func(l *retainedLog) bool { return !l.deadline().After(now) })
 	isClockTrusted := s.opts.IsClockTrusted()
 	next := now.Add(retainedCheckInterval)
 	expired := d.retained.removeFunc(func(l *retainedLog) bool {
@@ -359,6 +383,7 @@ func (s *Store) ListRetained(req *deletedtopic.Request) *deletedtopic.Response {
 	resp := &deletedtopic.Response{Omissions: omissions}
 	var found []located
 	for _, d := range dirs {
+		s.reloadUnreadable(d, func(*retainedLog) bool { return true })
 		for _, l := range d.retained.updateFunc(func(l *retainedLog) bool {
 			return l.matches(req.Name, req.ID) && (req.After == nil || compareLogKeys(l.key, *req.After) > 0)
 		}) {

@@ -7,10 +7,12 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"minikafka/internal/clock"
@@ -300,8 +302,9 @@ func TestHeldLogIsEvictedOnlyForWriteThatWouldFail(t *testing.T) {
 	require.NoError(t, s.HoldRetained(retainedID("held"), time.Hour))
 	disk.free = func(int64) int64 { return 1 }
 	s.advance(flushCheckInterval)
+	require.Error(t, s.dirs[0].checkCompactionSpace(100))
 	s.requireRetained("held")
-	_, err := live.Append(testBatch(t, 1, 1000, "v"), 0, OriginClient, -1)
+	_, err := live.Append(testBatch(t, 1, 1000, strings.Repeat("v", 1000)), 0, OriginClient, -1)
 	require.ErrorIs(t, err, ErrDiskFull)
 	s.requireRetained()
 	_, _, err = s.ReadRetained(retainedID("held"), deletedtopic.ReadRange{End: 1})
@@ -310,6 +313,82 @@ func TestHeldLogIsEvictedOnlyForWriteThatWouldFail(t *testing.T) {
 	s.retain(live)
 	s.advance(0)
 	s.requireRetained() // A full directory retains nothing.
+}
+
+func TestSpaceThatIsReportedLateEvictsNoMoreAndFailsNoWrite(t *testing.T) {
+	disk := &boundedFS{FS: vfs.NewMem()}
+	s := newRetainedStore(t, disk)
+	s.retain(s.fill("old", 3))
+	s.retain(s.fill("new", 3))
+	live := s.fill("live", 0)
+	disk.free = func(int64) int64 { return -1 }
+	for range 2 {
+		_, err := live.Append(testBatch(t, 1, 1000, "v"), 0, OriginClient, -1)
+		require.NoError(t, err)
+		s.CheckDirs(time.Second, time.Minute)
+	}
+	s.requireRetained("new")
+	require.Equal(t, DirOK, s.dirs[0].state())
+	s.clock.Advance(creditPeriod) // The space has not arrived after all.
+	s.CheckDirs(time.Second, time.Minute)
+	s.requireRetained()
+}
+
+func TestShortLivedTopicsAndFutileWorkDoNotEvictLargeTopic(t *testing.T) {
+	disk := &boundedFS{FS: vfs.NewMem()}
+	s := newRetainedStore(t, disk)
+	s.maxRetainedLogs = 2
+	size := s.retain(s.fill("large", 3))
+	for _, topic := range []string{"a", "b", "c"} {
+		s.retain(s.fill(topic, 1))
+	}
+	s.advance(retainedCheckInterval)
+	s.requireRetained("large", "c")
+	disk.free = func(int64) int64 { return 0 }
+	require.Error(t, s.dirs[0].checkCompactionSpace(10*size))
+	s.requireRetained("large", "c")
+}
+
+func TestMassDeletionIsBoundedAndSurvivesLackOfFileDescriptors(t *testing.T) {
+	const topics = 5 * maxConcurrentRetains
+	var s *retainedStore
+	attempts := map[string]int{}
+	s = newRetainedStore(t, vfs.Faulty(vfs.NewMem(), func(op vfs.Op, name string, _ int) error {
+		if op != vfs.OpOpen || filepath.Base(name) != deletionRecordFile || strings.Contains(name, deleteDirSuffix) {
+			return nil
+		}
+		if attempts[name]++; attempts[name] == 1 {
+			assert.LessOrEqual(t, len(attempts)-int(s.RetainedTotals().Logs), maxConcurrentRetains)
+			return &fs.PathError{Op: "open", Path: name, Err: syscall.EMFILE}
+		}
+		return nil
+	}))
+	var logs []*Log
+	for i := range topics {
+		logs = append(logs, s.fill(fmt.Sprint("t", i), 1))
+	}
+	var deletions sync.WaitGroup
+	for _, l := range logs {
+		deletions.Go(func() { s.retain(l) })
+	}
+	deletions.Wait()
+	require.Len(t, s.ListRetained(&deletedtopic.Request{}).Logs, topics)
+}
+
+func TestRecordThatWasUnreadableAtStartupIsReadAgain(t *testing.T) {
+	isFailing := false
+	s := newRetainedStore(t, vfs.Faulty(vfs.NewMem(), func(_ vfs.Op, name string, _ int) error {
+		if isFailing && filepath.Base(name) == deletionRecordFile {
+			return &fs.PathError{Op: "open", Path: name, Err: syscall.EIO}
+		}
+		return nil
+	}))
+	s.retain(s.fill("a", 1))
+	s.restart()
+	isFailing = true
+	s.advance(0)
+	isFailing = false
+	require.Len(t, s.ListRetained(&deletedtopic.Request{ID: retainedID("a")}).Logs, 1)
 }
 
 func TestRetainedListingIsPaged(t *testing.T) {

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"minikafka/internal/deletedtopic"
+	"minikafka/internal/vfs"
 )
 
 // deletionRecordFile has one line of JSON, one with its CRC-32C, and later a trailer with the end of the last
@@ -66,12 +67,25 @@ func (l *Log) closeAndRecordDeletion(record *deletedtopic.Log) error {
 	}
 	isOld := l.dirDurable || l.clock.Now().Sub(time.UnixMilli(l.lastFlush.Load())) > minSyncedLogAge
 	sync := isOld && record.Replica.LogEnd > 0 && record.Topic.RetentionMs >= minSyncedRetention.Milliseconds()
-	fsys, dir := l.scheduler.store.retry.FS, l.path().get() // A deletion must not wait for disk space.
 	data := fmt.Appendf(line, "\n%08x\n", crc32.Checksum(line, castagnoli))
-	if err = overwriteFile(fsys, filepath.Join(dir, deletionRecordFile), data, sync); err == nil && sync {
-		err = fsys.SyncDir(dir)
+	return l.scheduler.store.writeDeletionRecord(l.path().get(), data, sync)
+}
+
+// writeDeletionRecord waits for file descriptors, but not for disk space, which the deletion may have to free.
+func (s *Store) writeDeletionRecord(dir string, data []byte, sync bool) error {
+	const minAttempts = 20 // These are made even during startup and shutdown.
+	for attempt := 1; ; attempt++ {
+		err := overwriteFile(s.retry.FS, filepath.Join(dir, deletionRecordFile), data, sync)
+		if err == nil && sync {
+			err = s.retry.FS.SyncDir(dir)
+		}
+		if !vfs.IsTooManyOpenFiles(err) || attempt >= minAttempts && !s.retry.enabled.Load() {
+			return err
+		}
+		if !s.files.closeIdle() {
+			time.Sleep(exhaustionBackoff)
+		}
 	}
-	return err
 }
 
 // describeReplica sets the fields of r that the log knows, and returns its segments. The caller holds appendMu.
@@ -90,6 +104,7 @@ func (l *Log) describeReplica(r *deletedtopic.Replica) (segments []retainedSegme
 	}
 	r.HighWatermark = min(max(r.HighWatermark, r.LogStart), r.LogEnd)
 	r.ValidEnd = r.LogEnd
+	r.IsCompacted = l.cleanedTo.Load() >= 0 || l.config.Load().CleanupCompact
 	if end, ok := l.ValidEnd(); ok {
 		r.ValidEnd = min(r.ValidEnd, max(end, r.LogStart))
 	}

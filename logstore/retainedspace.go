@@ -2,7 +2,12 @@ package logstore
 
 import (
 	"io/fs"
+	"path/filepath"
 	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
 
 	"minikafka/internal/deletedtopic"
 	"minikafka/internal/vfs"
@@ -27,8 +32,9 @@ const (
 
 // evictionCause is a reason for removing retained logs before they expire.
 type evictionCause struct {
-	text         string
-	evictsHeld   bool
+	text       string
+	evictsHeld bool
+	// sparesLatest exempts the latest deletion, so that a topic with very many partitions can be restored.
 	sparesLatest bool
 }
 
@@ -40,19 +46,73 @@ var (
 	tooManyLogs = evictionCause{text: "too many deleted logs are retained", sparesLatest: true}
 )
 
-// evictOldest removes the oldest log of d that cause allows, preferring logs that are not held. It returns the
-// log's size, and false if there is none. The caller holds d.retained.evictMu.
-func (s *Store) evictOldest(d *logDir, cause evictionCause) (bytes int64, ok bool) {
-	s.loadRetained(d)
-	r, now := &d.retained, s.opts.Clock.Now()
-	r.mu.Lock()
-	i := slices.IndexFunc(r.logs, func(l *retainedLog) bool { return !l.heldUntil.After(now) })
-	if i < 0 && cause.evictsHeld && len(r.logs) > 0 {
-		i = 0
+const (
+	// creditPeriod is the time within which a file system is assumed to report the space of removed files.
+	creditPeriod = 30 * time.Second
+	// A write that lacks space waits up to maxCreditWait for a credit of at least minAwaitedCredit bytes.
+	maxCreditWait, minAwaitedCredit = 2 * time.Second, 1 << 20
+)
+
+// evictionCredit is the space that evictions have freed and that the file system does not report yet, as on
+// btrfs, ZFS and NFS. Without it, the directory would evict all its logs and still be marked as full.
+type evictionCredit struct {
+	bytes atomic.Int64 // It changes under mu.
+
+	mu        sync.Mutex
+	usable    int64 // The last usable bytes that the file system has reported.
+	evictedAt time.Time
+}
+
+// add records an eviction, before which the file system reported the given usable bytes.
+func (c *evictionCredit) add(freed, usable int64, now time.Time) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.bytes.Add(freed)
+	c.usable, c.evictedAt = usable, now
+}
+
+// update deducts any increase of the reported usable bytes from the credit, and returns the rest.
+func (c *evictionCredit) update(usable int64, now time.Time) int64 {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	credit := max(c.bytes.Load()-max(usable-c.usable, 0), 0)
+	if now.Sub(c.evictedAt) >= creditPeriod {
+		credit = 0
 	}
-	if i < 0 || cause.sparesLatest && r.logs[i].key.ID == r.logs[len(r.logs)-1].key.ID {
+	c.usable = usable
+	c.bytes.Store(credit)
+	return credit
+}
+
+// chooseVictim returns the index of the log to evict, or -1. It prefers logs that are not held, then the topics
+// with the lowest entry in topicBytes, which may be nil, and then the oldest. The caller holds r.mu.
+func (r *retainedLogs) chooseVictim(cause evictionCause, topicBytes map[deletedtopic.ID]int64, now time.Time) int {
+	victim := -1
+	for i, l := range r.logs {
+		switch {
+		case l.heldUntil.After(now), cause.sparesLatest && l.key.ID == r.logs[len(r.logs)-1].key.ID:
+		case topicBytes[l.key.ID] == 0:
+			return i
+		case victim < 0 || topicBytes[l.key.ID] < topicBytes[r.logs[victim].key.ID]:
+			victim = i
+		}
+	}
+	if victim < 0 && cause.evictsHeld && len(r.logs) > 0 {
+		return 0
+	}
+	return victim
+}
+
+// evictOne removes the log that chooseVictim selects, and reports whether there was one. The caller holds
+// d.retained.evictMu.
+func (s *Store) evictOne(d *logDir, cause evictionCause, topicBytes map[deletedtopic.ID]int64) bool {
+	s.loadRetained(d)
+	r := &d.retained
+	r.mu.Lock()
+	i := r.chooseVictim(cause, topicBytes, s.opts.Clock.Now())
+	if i < 0 {
 		r.mu.Unlock()
-		return 0, false
+		return false
 	}
 	l := r.logs[i]
 	r.logs = slices.Delete(r.logs, i, i+1)
@@ -62,27 +122,46 @@ func (s *Store) evictOldest(d *logDir, cause evictionCause) (bytes int64, ok boo
 		d.logger.Warn("evicting the logs of a deleted topic; they can no longer be restored from this broker",
 			"topic", l.topic.Value(), "topicID", l.key.ID.String(), "dir", d.path, "reason", cause.text)
 	}
-	_ = s.removeRetainedFiles(d, l) // The error is logged.
+	_, usable, spaceErr := d.fs.Space(d.path)
+	if s.removeRetainedFiles(d, l) == nil && spaceErr == nil {
+		r.credit.add(l.bytes, usable, s.opts.Clock.Now())
+		_, _ = d.availableBytes() // Most file systems report the space at once, which cancels the credit.
+	}
 	r.bytes.Add(-l.bytes)
 	r.count.Add(-1) // A writer that sees no logs does not wait for evictMu, so this follows the removal.
 	r.evictions.Add(1)
-	return l.bytes, true
+	return true
+}
+
+// evictWhile evicts logs of d for as long as isShort is true.
+func (s *Store) evictWhile(d *logDir, cause evictionCause, topicBytes map[deletedtopic.ID]int64, isShort func() bool) {
+	for more := true; more; {
+		d.retained.evictMu.Lock()
+		more = isShort() && s.evictOne(d, cause, topicBytes)
+		d.retained.evictMu.Unlock()
+	}
 }
 
 // evictBytes evicts logs of d until at least the given number of bytes is available beyond the disk reserve.
 func (s *Store) evictBytes(d *logDir, bytes int64, cause evictionCause) {
-	d.retained.evictMu.Lock()
-	defer d.retained.evictMu.Unlock()
-	// Some file systems report freed space late, so the evicted bytes are counted too.
-	free, err := d.availableBytes()
-	for err == nil && free < bytes {
-		freed, ok := s.evictOldest(d, cause)
-		if !ok {
-			return
-		}
-		reported, _ := d.availableBytes() // It is 0 after an error.
-		free = max(free+freed, reported)
+	s.evictWhile(d, cause, nil, func() bool {
+		free, err := d.availableBytes()
+		return err == nil && free < bytes
+	})
+}
+
+// evictSmallest is like evictWhile for a shortage that does not depend on the logs' sizes. It evicts the smallest
+// topics first, so that a client that creates and deletes topics in a loop displaces its own.
+func (s *Store) evictSmallest(d *logDir, cause evictionCause, isShort func() bool) {
+	if !isShort() {
+		return
 	}
+	topicBytes := map[deletedtopic.ID]int64{}
+	d.retained.updateFunc(func(l *retainedLog) bool {
+		topicBytes[l.key.ID] += l.bytes
+		return false
+	})
+	s.evictWhile(d, cause, topicBytes, isShort)
 }
 
 // restoreHeadroom evicts logs of d until it has its headroom.
@@ -90,38 +169,67 @@ func (s *Store) restoreHeadroom(d *logDir) {
 	if total, _, err := d.fs.Space(d.path); err == nil {
 		s.evictBytes(d, min(headroomBytes, total/headroomDivisor), lowOnSpace)
 	}
-	s.evictWhile(d, diskFull, d.health.full.Load)
-	s.evictWhile(d, tooManyLogs, func() bool { return d.retained.count.Load() > s.maxRetainedLogs })
-	s.evictWhile(d, lowOnInodes, func() bool {
+	s.evictWhile(d, diskFull, nil, d.health.full.Load)
+	s.evictSmallest(d, tooManyLogs, func() bool { return d.retained.count.Load() > s.maxRetainedLogs })
+	s.evictSmallest(d, lowOnInodes, func() bool {
 		total, free := s.countInodes(s.opts.FS, d.path)
 		return free < min(headroomInodes, total/headroomDivisor)
 	})
 }
 
-func (s *Store) evictWhile(d *logDir, cause evictionCause, isShort func() bool) {
-	for ok := true; ok && isShort(); {
-		d.retained.evictMu.Lock()
-		_, ok = s.evictOldest(d, cause)
-		d.retained.evictMu.Unlock()
-	}
-}
-
 // retainsOnVolumeOf reports whether evicting the logs of d can free space for other.
 func (d *logDir) retainsOnVolumeOf(other *logDir) bool {
-	return d.retained.count.Load() > 0 && (d == other || d.volume != "" && d.volume == other.volume) &&
-		d.checkOnline() == nil
+	return d.retained.count.Load() > 0 && d.sharesVolumeWith(other) && d.checkOnline() == nil
 }
 
-// reclaimBytes is like availableBytes, but first evicts retained logs if fewer than needed bytes are available.
-func (d *logDir) reclaimBytes(needed int64, cause evictionCause) (int64, error) {
+func (d *logDir) sharesVolumeWith(other *logDir) bool {
+	return d == other || d.volume != "" && d.volume == other.volume
+}
+
+// unreportedBytes returns the eviction credits of the directories on d's volume, which reports the given usable bytes.
+func (d *logDir) unreportedBytes(usable int64) (sum int64) {
+	if d.store == nil {
+		return 0
+	}
+	for _, other := range d.store.dirs {
+		if credit := &other.retained.credit; credit.bytes.Load() > 0 && other.sharesVolumeWith(d) {
+			sum += credit.update(usable, d.store.opts.Clock.Now())
+		}
+	}
+	return sum
+}
+
+// reclaimBytes is like availableBytes, but first evicts retained logs, including held ones, if fewer than needed
+// bytes are available.
+func (d *logDir) reclaimBytes(needed int64) (int64, error) {
 	free, err := d.availableBytes()
 	if err != nil || free >= needed || d.store == nil {
 		return free, err
 	}
 	for _, other := range d.store.dirs {
 		if other.retainsOnVolumeOf(d) {
-			d.store.evictBytes(other, needed, cause)
+			d.store.evictBytes(other, needed, diskFull)
 		}
+	}
+	return d.availableBytes()
+}
+
+// reclaimBytesIfSufficient is like reclaimBytes for work that can wait. It evicts only logs of d that are not held,
+// and none unless that frees enough.
+func (d *logDir) reclaimBytesIfSufficient(needed int64) (int64, error) {
+	free, err := d.availableBytes()
+	if err != nil || free >= needed || d.retained.count.Load() == 0 {
+		return free, err
+	}
+	evictable, now := int64(0), d.store.opts.Clock.Now()
+	d.retained.updateFunc(func(l *retainedLog) bool {
+		if !l.heldUntil.After(now) {
+			evictable += l.bytes
+		}
+		return false
+	})
+	if free+evictable >= needed {
+		d.store.evictBytes(d, needed, lowOnSpace)
 	}
 	return d.availableBytes()
 }
@@ -133,10 +241,14 @@ type evictingFS struct {
 	store *Store
 }
 
-// evictFor reports whether an operation on path that returned err should be repeated, because a log was evicted.
+// evictFor reports whether an operation on path that returned err should be repeated, because space was freed.
 func (e *evictingFS) evictFor(path string, err error) bool {
 	if err == nil || !vfs.IsDiskFull(err) {
 		return false
+	}
+	cause := diskFull
+	if strings.HasSuffix(path, cleanedSuffix) || filepath.Base(path) == deletionRecordFile {
+		cause = lowOnSpace // These writes may fail, so they evict no held log.
 	}
 	target := e.store.dirContaining(path)
 	return target != nil && slices.ContainsFunc(e.store.dirs, func(d *logDir) bool {
@@ -146,12 +258,26 @@ func (e *evictingFS) evictFor(path string, err error) bool {
 		evictions := d.retained.evictions.Load()
 		d.retained.evictMu.Lock()
 		defer d.retained.evictMu.Unlock()
-		if d.retained.evictions.Load() != evictions {
+		return d.retained.evictions.Load() != evictions || d.awaitCredit() || e.store.evictOne(d, cause, nil)
+	})
+}
+
+// awaitCredit waits until the file system reports the space of the last evictions, and reports whether it did.
+func (d *logDir) awaitCredit() bool {
+	credit := &d.retained.credit
+	if credit.bytes.Load() < minAwaitedCredit {
+		return false
+	}
+	for range maxCreditWait / exhaustionBackoff {
+		time.Sleep(exhaustionBackoff)
+		if _, err := d.availableBytes(); err == nil && credit.bytes.Load() < minAwaitedCredit {
 			return true
 		}
-		_, ok := e.store.evictOldest(d, diskFull)
-		return ok
-	})
+	}
+	credit.mu.Lock()
+	defer credit.mu.Unlock()
+	credit.bytes.Store(0) // The space is not coming, for example because a snapshot holds it.
+	return true
 }
 
 func (e *evictingFS) do(path string, op func() error) error {

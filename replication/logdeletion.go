@@ -15,6 +15,8 @@ type pendingDeletions struct {
 	mu sync.Mutex
 	// logs maps each partition to a channel that is closed once its log is deleted.
 	logs map[logstore.TopicPartition]chan struct{}
+	// helpers counts the goroutines that maxDeletionHelpers limits.
+	helpers atomic.Int32
 }
 
 // deletionKey returns tp in lowercase. On a file system that ignores case, a new log also needs the
@@ -65,12 +67,12 @@ func (m *Manager) newLogDeletion(tp logstore.TopicPartition, run func() error) l
 	return logDeletion{tp, m.deletions.add(tp, done), done, run}
 }
 
-// maxConcurrentRetentions is the number of logs of a deleted topic that are retained in parallel. Their fsyncs
-// then share journal commits.
-const maxConcurrentRetentions = 8
+// maxDeletionHelpers is the number of additional goroutines that all deleted topics share to retain their logs. The
+// fsyncs of a large topic then share journal commits.
+const maxDeletionHelpers = 8
 
-// runLogDeletions runs the deletions on up to the given number of background goroutines.
-func (m *Manager) runLogDeletions(list []logDeletion, workers int) {
+// runLogDeletions runs the deletions on a background goroutine and, if isParallel is set, on the idle helpers.
+func (m *Manager) runLogDeletions(list []logDeletion, isParallel bool) {
 	var next atomic.Int64
 	work := func() {
 		for i := next.Add(1) - 1; i < int64(len(list)); i = next.Add(1) - 1 {
@@ -85,9 +87,15 @@ func (m *Manager) runLogDeletions(list []logDeletion, workers int) {
 			m.deletions.finish(d.tp, d.done)
 		}
 	}
-	for range min(workers, len(list)) {
-		if !m.runInBackground(work) {
-			work()
+	if len(list) > 0 && !m.runInBackground(work) {
+		work()
+		return
+	}
+	helpers := &m.deletions.helpers
+	for n := 1; isParallel && n < len(list); n++ {
+		if helpers.Add(1) > maxDeletionHelpers || !m.runInBackground(func() { work(); helpers.Add(-1) }) {
+			helpers.Add(-1)
+			return
 		}
 	}
 }
@@ -113,9 +121,5 @@ func (m *Manager) removePartitions(partitions []*Partition, reason error, retent
 			return m.retainLog(p, role, retention)
 		}))
 	}
-	workers := 1
-	if retention != nil && retention.topic.RetentionMs > 0 {
-		workers = maxConcurrentRetentions
-	}
-	m.runLogDeletions(list, workers)
+	m.runLogDeletions(list, retention != nil && retention.topic.RetentionMs > 0)
 }

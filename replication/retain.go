@@ -198,7 +198,7 @@ func (m *Manager) retainMissedDeletions(image *metadata.Image) map[logstore.Topi
 	if len(list) > 0 {
 		m.o.Logger.Info("retaining the logs of topics that were deleted while this broker was down", "logs", len(list))
 	}
-	m.runLogDeletions(list, maxConcurrentRetentions)
+	m.runLogDeletions(list, true)
 	return retained
 }
 

@@ -13,8 +13,8 @@ import (
 )
 
 // The state of a deleted topic is removed only once the topic can no longer be restored (ADR 0042). Requests
-// cannot reach it meanwhile, because they name an unknown topic ID. The log has no deadline, so the period starts
-// again when a shard is loaded.
+// cannot reach it meanwhile, because they name an unknown topic ID. The log has no deadline, so a shard that is
+// loaded treats each such deletion as missed.
 
 // maxDeletedPartitions limits a shard's share partitions of deleted topics, except for those of the latest topic.
 const maxDeletedPartitions = 512
@@ -25,6 +25,8 @@ type deletedTopics struct {
 	partitions int // The number of their share partitions.
 	// evictedThrough is the latest deletedAt of a topic whose state was removed before it expired.
 	evictedThrough time.Time
+	// heldUntil has the end of each hold that began before the topic's state could expire.
+	heldUntil map[metadata.UUID]time.Time
 }
 
 type deletedTopic struct{ deletedAt, expiresAt time.Time }
@@ -108,25 +110,36 @@ func (m *Machine) keysOfDeletedTopics(now time.Time) map[metadata.UUID][]Key {
 	return keys
 }
 
-// deletedTopicOffsets returns the start offsets of the topic with the request's ID and DeletedAtMs.
-func (m *Machine) deletedTopicOffsets(req *deletedtopic.Request) (result deletedtopic.ShardOffsets) {
+// deletedTopicOffsets returns the start offsets of a deleted topic.
+func (m *Machine) deletedTopicOffsets(now time.Time, q deletedtopic.OffsetQuery) (result deletedtopic.ShardOffsets) {
+	id := metadata.UUID(q.ID)
 	for key, p := range m.partitions {
-		if key.TopicID == metadata.UUID(req.ID) && p.StartOffset >= 0 {
+		if key.TopicID == id && p.StartOffset >= 0 {
 			result.Offsets = append(result.Offsets, deletedtopic.Offset{
 				Group: []byte(key.Group), Partition: key.Partition, Offset: p.StartOffset,
 			})
 		}
 	}
-	// Brokers apply a deletion at slightly different times.
-	deletedAt := time.UnixMilli(req.DeletedAtMs).Add(-time.Minute)
-	result.MayBeEvicted = len(result.Offsets) == 0 && m.deleted.evictedThrough.After(deletedAt)
+	if len(result.Offsets) == 0 {
+		// Brokers apply a deletion at slightly different times.
+		result.MayBeEvicted = m.deleted.evictedThrough.After(time.UnixMilli(q.DeletedAtMs).Add(-time.Minute))
+		result.MayHaveExpired = !q.IsWithinPeriod && !m.deleted.heldUntil[id].After(now)
+	}
 	return result
 }
 
-// holdDeletedTopic keeps a deleted topic's state for at least deletedtopic.HoldPeriod.
-func (m *Machine) holdDeletedTopic(now time.Time, id metadata.UUID) {
-	if t, ok := m.deleted.topics[id]; ok && t.expiresAt.Sub(now) < deletedtopic.HoldPeriod {
-		t.expiresAt = now.Add(deletedtopic.HoldPeriod)
-		m.deleted.topics[id] = t
+// holdDeletedTopic keeps a deleted topic's state for at least deletedtopic.HoldPeriod, unless it may have expired.
+func (m *Machine) holdDeletedTopic(now time.Time, q deletedtopic.OffsetQuery) {
+	d, id, until := &m.deleted, metadata.UUID(q.ID), now.Add(deletedtopic.HoldPeriod)
+	if t, ok := d.topics[id]; ok && t.expiresAt.Before(until) {
+		t.expiresAt = until
+		d.topics[id] = t
+	}
+	maps.DeleteFunc(d.heldUntil, func(_ metadata.UUID, t time.Time) bool { return !t.After(now) })
+	if d.heldUntil == nil {
+		d.heldUntil = map[metadata.UUID]time.Time{}
+	}
+	if _, isHeld := d.heldUntil[id]; isHeld || q.IsWithinPeriod && len(d.heldUntil) < maxDeletedPartitions {
+		d.heldUntil[id] = until
 	}
 }

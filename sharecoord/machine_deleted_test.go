@@ -17,14 +17,16 @@ func TestStateOfDeletedTopicIsKeptForItsPeriodOrHold(t *testing.T) {
 		h.image = metadata.Empty("")
 		h.m.TopicsDeleted(h.now, 1, map[metadata.UUID]time.Duration{{1}: 20 * time.Minute})
 		if period == deletedtopic.HoldPeriod {
-			h.m.holdDeletedTopic(h.now, metadata.UUID{1})
+			h.m.holdDeletedTopic(h.now, deletedtopic.OffsetQuery{ID: deletedtopic.ID{1}, IsWithinPeriod: true})
 		}
 		h.advanceClock(period - time.Second)
-		req := &deletedtopic.Request{ID: deletedtopic.ID{1}}
-		require.Equal(t, []deletedtopic.Offset{{Group: []byte("g"), Offset: 7}}, h.m.deletedTopicOffsets(req).Offsets)
+		query := deletedtopic.OffsetQuery{ID: deletedtopic.ID{1}}
+		require.Equal(t, deletedtopic.ShardOffsets{Offsets: []deletedtopic.Offset{{Group: []byte("g"), Offset: 7}}},
+			h.m.deletedTopicOffsets(h.now, query))
 		require.Equal(t, Summary{}, h.m.summarize(10), "metrics must not show the state")
 		h.advanceClock(time.Second)
 		require.Empty(t, h.m.partitions)
+		require.True(t, h.m.deletedTopicOffsets(h.now, query).MayHaveExpired)
 	}
 }
 
@@ -43,7 +45,8 @@ func TestStateOfOldestDeletedTopicsIsEvicted(t *testing.T) {
 	}
 	require.Len(t, h.m.partitions, maxDeletedPartitions)
 	offsets := func(id byte) deletedtopic.ShardOffsets {
-		return h.m.deletedTopicOffsets(&deletedtopic.Request{ID: deletedtopic.ID{id}, DeletedAtMs: start.UnixMilli()})
+		return h.m.deletedTopicOffsets(h.now,
+			deletedtopic.OffsetQuery{ID: deletedtopic.ID{id}, DeletedAtMs: start.UnixMilli(), IsWithinPeriod: true})
 	}
 	require.Equal(t, deletedtopic.ShardOffsets{MayBeEvicted: true}, offsets(2))
 	require.False(t, offsets(3).MayBeEvicted)

@@ -11,6 +11,7 @@ import (
 
 	"minikafka/config"
 	"minikafka/coordinator"
+	"minikafka/internal/deletedtopic"
 	"minikafka/internal/membudget"
 	"minikafka/metadata"
 )
@@ -103,7 +104,9 @@ func (s *Service) startShard(partition, leaderEpoch int32) (*shard, bool) {
 	settings := Settings{
 		UpdatesPerSnapshot: s.opts.Config.UpdatesPerSnapshot, Image: s.image.Load,
 		MaxBatchBytes: coordinator.BatchCapacity(log), Budget: s.opts.Budget.NewPart(),
-		DeletedTopicRetention: func() time.Duration { return s.opts.DeletedTopicRetention("", nil) },
+		DeletedTopicRetention: func() time.Duration {
+			return deletedtopic.PeriodOfMissedDeletion(s.opts.DeletedTopicRetention("", nil))
+		},
 	}
 	logger := s.opts.Logger.With("topic", Topic, "partition", partition)
 	prune := func(offset int64) {

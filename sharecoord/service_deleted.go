@@ -6,28 +6,28 @@ import (
 
 	"minikafka/coordinator"
 	"minikafka/internal/deletedtopic"
-	"minikafka/metadata"
 )
 
-// DeletedTopicOffsets returns the start offsets that each shard has for the topic with the request's ID. It omits
+// DeletedTopicOffsets returns the start offsets that each shard has for a deleted topic. It omits
 // the shards that do not respond before ctx is done.
 func (s *Service) DeletedTopicOffsets(
-	ctx context.Context, req *deletedtopic.Request,
+	ctx context.Context, query deletedtopic.OffsetQuery,
 ) map[int32]deletedtopic.ShardOffsets {
 	calls := map[int32]*coordinator.Call{}
 	for p, sh := range s.shards.All() {
-		calls[p] = sh.Read(func(m *Machine, _ time.Time, t coordinator.Token) coordinator.Result {
-			return coordinator.Result{Replies: []coordinator.Reply{{Token: t, Response: m.deletedTopicOffsets(req)}}}
+		calls[p] = sh.Read(func(m *Machine, now time.Time, t coordinator.Token) coordinator.Result {
+			offsets := m.deletedTopicOffsets(now, query)
+			return coordinator.Result{Replies: []coordinator.Reply{{Token: t, Response: offsets}}}
 		})
 	}
 	return coordinator.WaitEach[deletedtopic.ShardOffsets](ctx, calls)
 }
 
 // HoldDeletedTopic keeps a deleted topic's state for at least deletedtopic.HoldPeriod. It does not wait.
-func (s *Service) HoldDeletedTopic(id metadata.UUID) {
+func (s *Service) HoldDeletedTopic(query deletedtopic.OffsetQuery) {
 	for _, sh := range s.shards.All() {
 		sh.Read(func(m *Machine, now time.Time, t coordinator.Token) coordinator.Result {
-			m.holdDeletedTopic(now, id)
+			m.holdDeletedTopic(now, query)
 			return coordinator.Result{Replies: []coordinator.Reply{{Token: t}}}
 		})
 	}

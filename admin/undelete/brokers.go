@@ -215,7 +215,7 @@ func (inv *inventory) err() error {
 		switch err := inv.failures[id]; {
 		case admin.IsAuthorizationError(err):
 			return admin.WithoutErrorCode(err)
-		case errors.Is(err, kerr.InvalidRequest):
+		case errors.Is(err, kerr.InvalidRequest), errors.Is(err, kerr.TopicDeletionDisabled):
 			return err
 		case errors.Is(err, errUnsupported):
 			last = admin.Errorf(admin.ErrRejected, "broker %d does not retain deleted topics, which needs this "+

@@ -1,6 +1,7 @@
 package undelete
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -26,6 +27,23 @@ type partitionPlan struct {
 	// unconfirmed is the number of offsets before end that are not known to have been committed. omitted is the
 	// number of uncommitted offsets that the leader had after end.
 	unconfirmed, omitted int64
+
+	// isCompacted is true if the partition must be read from one source. Replicas compact independently, so one may
+	// have a record while another has already removed its tombstone or its abort marker.
+	isCompacted bool
+	// alternatives holds the plans with the other sources of such a partition.
+	alternatives []partitionPlan
+}
+
+// adopt changes the offsets of a complete plan, and reports whether they are valid for it.
+func (p *partitionPlan) adopt(start, end int64) bool {
+	confirmedEnd := p.end - p.unconfirmed
+	hasStart := slices.ContainsFunc(p.sources, func(s source) bool { return s.start <= start })
+	if p.problem != "" || !hasStart || end < confirmedEnd || end > p.end {
+		return false
+	}
+	p.start, p.end, p.unconfirmed, p.alternatives = start, end, end-confirmedEnd, nil
+	return true
 }
 
 // source is a retained log whose offsets from start to before end may be restored.
@@ -160,6 +178,9 @@ func (s *partitionState) planComplete(witnesses []replica) partitionPlan {
 	if s.isLeader(first) {
 		p.omitted = first.Replica.LogEnd - p.end
 	}
+	if slices.ContainsFunc(s.replicas, func(r replica) bool { return r.Replica.IsCompacted }) {
+		return p.withSoleSource(witnesses)
+	}
 	for i := range s.replicas {
 		r := &s.replicas[i]
 		end, isProved := commonEnd(&first.Replica, &r.Replica)
@@ -172,6 +193,21 @@ func (s *partitionState) planComplete(witnesses []replica) partitionPlan {
 	}
 	p.truncateToSources()
 	return p
+}
+
+// withSoleSource returns the best of the plans that read p from one witness, with the others as its alternatives.
+func (p *partitionPlan) withSoleSource(witnesses []replica) partitionPlan {
+	var plans []partitionPlan
+	for i := range witnesses {
+		plan := *p
+		plan.isCompacted, plan.bytes = true, witnesses[i].Replica.Bytes
+		plan.addSource(&witnesses[i], p.end)
+		plan.truncateToSources()
+		plans = append(plans, plan)
+	}
+	slices.SortStableFunc(plans, func(a, b partitionPlan) int { return cmp.Compare(b.end-b.start, a.end-a.start) })
+	plans[0].alternatives = plans[1:]
+	return plans[0]
 }
 
 func (p *partitionPlan) addSource(r *replica, end int64) {

@@ -3,11 +3,14 @@ package undelete
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"minikafka/internal/deletedtopic"
+	"minikafka/internal/mirrorspec"
 	"minikafka/internal/testtier"
 )
 
@@ -236,6 +239,25 @@ func TestPlanExplainsIncompleteReplicas(t *testing.T) {
 	} {
 		p := planPartition(c.replicas, c.unavailable)
 		require.Regexp(t, "^"+c.want, fmt.Sprintf("%d-%d %s", p.start, p.end, p.problem), name)
+	}
+}
+
+// The leader has committed one of the two records that its follower has.
+func TestResumedUndeleteKeepsItsEndWhetherOrNotLeaderResponds(t *testing.T) {
+	m := model{logs: [3]string{"aa", "aa", "a"}, highWatermarks: [3]int{1, 1, 1}, isr: [3]bool{true, true, true}}
+	for _, responding := range [][]int{{0, 1}, {1}} {
+		for end, isValid := range []bool{false, true, true, false} {
+			var replicas []replica
+			for _, id := range responding {
+				r := m.report(id)
+				r.Topic.Partitions = 1
+				replicas = append(replicas, r)
+			}
+			topic := newDeletedTopic(replicas, nil, time.Now())
+			topic.adoptBounds(&mirrorspec.Restore{Starts: []int64{0}, Ends: []int64{int64(end)}}, nil)
+			require.Equal(t, isValid, topic.plans[0].end == int64(end), "end %d from %v", end, responding)
+			require.Equal(t, topic.plans[0].end == 2, strings.Contains(fmt.Sprint(topic.Notes), "may not have been"))
+		}
 	}
 }
 

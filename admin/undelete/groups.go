@@ -26,14 +26,11 @@ type coordinatorOffsets struct {
 	isShare    bool
 	partitions int
 	shards     map[int32]deletedtopic.ShardOffsets
-	// mayHaveExpired is true if a coordinator keeps offsets for less time than has passed since the deletion.
-	mayHaveExpired bool
 }
 
-func (c *coordinatorOffsets) add(reported deletedtopic.CoordinatorOffsets, mayHaveExpired bool) {
+func (c *coordinatorOffsets) add(reported deletedtopic.CoordinatorOffsets) {
 	c.partitions = max(c.partitions, reported.Partitions)
 	maps.Copy(c.shards, reported.Shards)
-	c.mayHaveExpired = c.mayHaveExpired || mayHaveExpired && len(reported.Shards) > 0
 }
 
 // problem returns the reason why offsets may be missing, or "".
@@ -42,17 +39,15 @@ func (c *coordinatorOffsets) problem() string {
 	if c.isShare {
 		subject = "the offsets of some share groups"
 	}
+	shards := slices.Collect(maps.Values(c.shards))
 	switch {
 	case len(c.shards) < c.partitions:
 		return fmt.Sprintf("%s are unknown, because %d of %d partitions of %s are unavailable; start their brokers",
 			subject, c.partitions-len(c.shards), c.partitions, c.topic)
-	case c.mayHaveExpired:
+	case slices.ContainsFunc(shards, func(s deletedtopic.ShardOffsets) bool { return s.MayHaveExpired }):
 		return subject + " may have expired before the records"
-	}
-	for _, shard := range c.shards {
-		if shard.MayBeEvicted {
-			return subject + " may have been dropped, because too many topics were deleted"
-		}
+	case slices.ContainsFunc(shards, func(s deletedtopic.ShardOffsets) bool { return s.MayBeEvicted }):
+		return subject + " may have been dropped, because too many topics were deleted"
 	}
 	return ""
 }
@@ -78,29 +73,27 @@ func (c *coordinatorOffsets) groups(t *DeletedTopic) (groups []restore.Group) {
 	return groups
 }
 
-// fetchGroups sets s.groups, and returns the reasons why they may be incomplete. listed is the topic before this
-// process held it.
-func (s *Source) fetchGroups(ctx context.Context, listed *DeletedTopic, wasHeld bool) (problems []string, _ error) {
-	d := s.topic.definition
-	var ageMs int64
-	for _, r := range listed.replicas {
-		ageMs = max(ageMs, r.Topic.RetentionMs-r.RemainingMs)
+// offsetRequest returns a FetchOffsets or Hold request for t.
+func (t *DeletedTopic) offsetRequest(operation deletedtopic.Operation) deletedtopic.Request {
+	d := &t.definition
+	req := deletedtopic.Request{Operation: operation, Name: d.Name, ID: d.ID, DeletedAtMs: d.DeletedAtMs}
+	if _, isSet := d.Configs["file.delete.delay.ms"]; isSet {
+		req.OwnRetentionMs = d.RetentionMs
 	}
-	_, hasOwnPeriod := d.Configs["file.delete.delay.ms"]
+	return req
+}
+
+// fetchGroups sets s.groups, and returns the reasons why they may be incomplete.
+func (s *Source) fetchGroups(ctx context.Context) (problems []string, _ error) {
 	consumers := &coordinatorOffsets{topic: topics.ConsumerOffsets, shards: map[int32]deletedtopic.ShardOffsets{}}
 	shares := &coordinatorOffsets{topic: topics.ShareGroupState, isShare: true, shards: maps.Clone(consumers.shards)}
-	req := deletedtopic.Request{
-		Operation: deletedtopic.FetchOffsets, Name: d.Name, ID: d.ID, DeletedAtMs: d.DeletedAtMs,
-	}
+	req := s.topic.offsetRequest(deletedtopic.FetchOffsets)
 	hasResponses := false
 	for deadline := time.Now().Add(min(coordinatorTimeout, s.timeout)); ; {
 		for _, resp := range broadcast(ctx, s.client, req) {
-			if hasResponses = true; hasOwnPeriod {
-				resp.RetentionMs = d.RetentionMs
-			}
-			mayHaveExpired := !wasHeld && ageMs >= resp.RetentionMs
-			consumers.add(resp.Groups, mayHaveExpired)
-			shares.add(resp.ShareGroups, mayHaveExpired)
+			hasResponses = true
+			consumers.add(resp.Groups)
+			shares.add(resp.ShareGroups)
 		}
 		isDone := hasResponses && len(consumers.shards) >= consumers.partitions &&
 			len(shares.shards) >= shares.partitions

@@ -16,6 +16,7 @@ import (
 	"minikafka/admin"
 	"minikafka/internal/deletedtopic"
 	"minikafka/internal/humanize"
+	"minikafka/internal/mirrorspec"
 )
 
 const (
@@ -42,6 +43,9 @@ type DeletedTopic struct {
 	Complete bool `json:"complete"`
 	// Problems gives the reasons why Complete is false.
 	Problems []string `json:"problems"`
+	// Notes names the offsets that are restored although they may not have been acknowledged, because the last leader
+	// has not responded, and those that are omitted because they were never committed.
+	Notes []string `json:"notes"`
 	// Command is the command line that restores the topic.
 	Command string `json:"command"`
 
@@ -62,7 +66,7 @@ func List(ctx context.Context, client *kgo.Client, name string) ([]*DeletedTopic
 
 // Remove deletes the retained logs of the deleted topics with the given name, and returns those topics. An id that
 // is not empty selects one of them, and makes Remove wait for brokers that have not seen its deletion. The gaps name
-// the brokers that may still have logs. It needs Delete on the topic.
+// the brokers that may still have logs. It needs Delete on the cluster, or with an id on the topic.
 func Remove(
 	ctx context.Context, client *kgo.Client, name, id string, dryRun bool,
 ) ([]*DeletedTopic, admin.Gaps, error) {
@@ -169,6 +173,27 @@ func (t *DeletedTopic) summarize() {
 		t.Problems = append(t.Problems, "the topic was deleted before a restore had completed it")
 	}
 	t.Complete = len(t.Problems) == 0
+	t.Notes = t.describePartitions(describeUncommitted)
+}
+
+// adoptBounds gives the plans the offsets of an interrupted restore, which may be nil, if they still include all
+// committed records. They can differ because the last leader has stopped or returned since.
+func (t *DeletedTopic) adoptBounds(r *mirrorspec.Restore, unavailable []int32) {
+	byPartition := map[int32][]replica{}
+	for _, l := range t.replicas {
+		l.Replica.Leadership = nil // This gives the highest end that any run can have chosen.
+		byPartition[l.Replica.Partition] = append(byPartition[l.Replica.Partition], l)
+	}
+	for i := range t.plans {
+		start, end, ok := r.Bounds(int32(i))
+		if !ok || start == t.plans[i].start && end == t.plans[i].end {
+			continue
+		}
+		if p := planPartition(byPartition[int32(i)], unavailable); p.adopt(start, end) {
+			t.plans[i] = p
+		}
+	}
+	t.summarize()
 }
 
 // describePartitions returns one line for each distinct result of describe that is not empty.

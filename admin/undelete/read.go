@@ -27,6 +27,8 @@ type partitionReader struct {
 	partition  int32
 	plan       *partitionPlan
 	verifyOnly bool
+	// hasFallback is true if the caller can use another plan, so that the reader need not wait for a broker.
+	hasFallback bool
 
 	cursor deletedtopic.Cursor
 	broker int32 // The broker for which cursor.Position is valid.
@@ -38,6 +40,9 @@ type partitionReader struct {
 // for unavailable brokers if no other has the records.
 func (r *partitionReader) next(ctx context.Context) (size int64, batches []byte, err error) {
 	policy := kclient.Policy{Permanent: []error{errUnreadable}, MaxElapsed: r.timeout}
+	if r.hasFallback {
+		policy.MaxAttempts = 2 // The first request after a restart fails on the old connection.
+	}
 	err = kclient.Retry(ctx, policy, func(ctx context.Context) error {
 		var failure error
 		for _, s := range r.candidates() {
@@ -146,10 +151,33 @@ func (s *Source) verify(ctx context.Context, onProgress func(bytes, totalBytes i
 	return err
 }
 
-func (s *Source) verifyPartition(ctx context.Context, partition int32, report func(bytes int64)) error {
-	p := &s.topic.plans[partition]
-	r := s.newReader(partition, p.start)
-	for r.verifyOnly, p.bytes = true, 0; r.cursor.Offset < p.end; {
+// verifyPartition replaces a partition's plan with the one among it and its alternatives that restores the most.
+func (s *Source) verifyPartition(ctx context.Context, partition int32, report func(bytes int64)) (err error) {
+	planned := s.topic.plans[partition]
+	var best *partitionPlan
+	for i, p := range append([]partitionPlan{planned}, planned.alternatives...) {
+		r := s.newReader(partition, p.start)
+		r.plan, r.verifyOnly, r.hasFallback = &p, true, i < len(planned.alternatives) || best != nil
+		if failure := r.verifyPlan(ctx, report); failure != nil {
+			err = failure
+		} else if best == nil || p.end-p.start > best.end-best.start {
+			best = &p
+		}
+		if best != nil && best.problem == "" {
+			err = nil
+			break
+		}
+	}
+	if err == nil { // Otherwise an unavailable broker may have a better replica.
+		s.topic.plans[partition] = *best
+	}
+	return err
+}
+
+// verifyPlan shortens the reader's plan to what can be read, and sets its size.
+func (r *partitionReader) verifyPlan(ctx context.Context, report func(bytes int64)) error {
+	s, p, partition := r.Source, r.plan, r.partition
+	for p.bytes = 0; r.cursor.Offset < p.end; {
 		size, _, err := r.next(ctx)
 		if errors.Is(err, errUnreadable) {
 			cause := r.describeDamage() + s.describeUnreported(partition)

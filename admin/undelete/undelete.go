@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"slices"
 	"strings"
 	"sync"
@@ -56,6 +57,7 @@ type Source struct {
 	topic   *DeletedTopic
 	groups  []restore.Group
 	timeout time.Duration
+	resumed *mirrorspec.Restore // The state of an interrupted undelete of this topic, or nil.
 
 	stopHold func() // Nil unless the source is holding the logs.
 
@@ -87,17 +89,14 @@ func Prepare(ctx context.Context, client *kgo.Client, o Options) (*Source, error
 	s.Options.Topics = []string{o.Name}
 	// Most topics have records that retention is about to delete, as it would have without the deletion.
 	s.Options.AllowDataLoss = s.Options.AllowDataLoss || !changesRetention(s.Options.Configs)
-	if isTaken, err := s.isNameTaken(ctx); err != nil || isTaken {
+	if isTaken, err := s.inspectTarget(ctx); err != nil || isTaken {
 		// The plan reports a conflict or an earlier undelete, so nothing needs to be read.
 		s.Options.BeforeCreate = rejectPendingTopics
 		return s, err
 	}
-	wasHeld := slices.ContainsFunc(listed.replicas, func(r replica) bool { return r.IsHeld })
-	if !o.DryRun {
-		s.startHold(ctx)
-	}
-	if err := s.inspect(ctx, o, wasHeld); err != nil {
+	if err := s.inspect(ctx, o); err != nil {
 		// An earlier hold protects an interrupted undelete, and an operator needs time to add disk space.
+		wasHeld := slices.ContainsFunc(listed.replicas, func(r replica) bool { return r.IsHeld })
 		s.Close(ctx, !wasHeld && !errors.Is(err, errNoSpace))
 		return nil, err
 	}
@@ -110,8 +109,8 @@ func changesRetention(configs map[string]string) bool {
 
 func (s *Source) targetName() string { return cmp.Or(s.Options.As, s.topic.Name) }
 
-// isNameTaken reports whether a topic that is not being restored has the target's name.
-func (s *Source) isNameTaken(ctx context.Context) (bool, error) {
+// inspectTarget sets s.resumed, and reports whether a topic that is not being restored has the target's name.
+func (s *Source) inspectTarget(ctx context.Context) (isTaken bool, _ error) {
 	configs, err := kclient.DescribeResource(ctx, s.client, kclient.ConfigQuery{
 		Resource: kclient.TopicResource(s.targetName()), Keys: []string{mirrorspec.TopicKey},
 	})
@@ -122,6 +121,9 @@ func (s *Source) isNameTaken(ctx context.Context) (bool, error) {
 		return false, err
 	}
 	state, _ := mirrorspec.ParseTopic(configs.Values()) // An invalid state is not that of a restore.
+	if state.State == mirrorspec.Restoring && state.SourceTopicID == mirrorspec.TopicID(s.topic.definition.ID) {
+		s.resumed = state.Restore
+	}
 	return state.State != mirrorspec.Restoring, nil
 }
 
@@ -134,7 +136,7 @@ func rejectPendingTopics(_ context.Context, p *restore.Plan) error {
 }
 
 // inspect reads the topic's definition, offsets and records, and decides whether it may be restored.
-func (s *Source) inspect(ctx context.Context, o Options, wasHeld bool) error {
+func (s *Source) inspect(ctx context.Context, o Options) error {
 	listed := s.topic
 	inv, err := collect(ctx, s.client, deletedtopic.Request{Operation: deletedtopic.Describe, ID: listed.definition.ID})
 	if err != nil {
@@ -144,9 +146,13 @@ func (s *Source) inspect(ctx context.Context, o Options, wasHeld bool) error {
 		s.topic = listed
 		return err
 	}
+	if !o.DryRun {
+		s.startHold(ctx)
+	}
+	s.topic.adoptBounds(s.resumed, inv.incompleteBrokers())
 	var groupProblems []string
-	if !s.Options.SkipGroups {
-		if groupProblems, err = s.fetchGroups(ctx, listed, wasHeld); err != nil {
+	if !s.Options.SkipGroups && (s.resumed == nil || s.resumed.AwaitsOffsets) {
+		if groupProblems, err = s.fetchGroups(ctx); err != nil {
 			return err
 		}
 	}
@@ -159,7 +165,13 @@ func (s *Source) inspect(ctx context.Context, o Options, wasHeld bool) error {
 	if err := s.checkComplete(o, groupProblems); err != nil {
 		return err
 	}
-	s.Warnings = slices.Concat(s.topic.Problems, groupProblems, s.topic.describePartitions(describeUncommitted))
+	s.Warnings = slices.Concat(s.topic.Problems, groupProblems, s.topic.Notes)
+	for _, id := range inv.incompleteBrokers() {
+		if errors.Is(inv.failures[id], errUnsupported) {
+			s.Warnings = append(s.Warnings, fmt.Sprintf(
+				"broker %d does not retain deleted topics, so the offsets of its groups are lost", id))
+		}
+	}
 	if o.SkipSpaceCheck {
 		return nil
 	}
@@ -192,13 +204,13 @@ func describeUncommitted(p *partitionPlan) string {
 
 // startHold holds the logs and offsets, and renews the hold until Close.
 func (s *Source) startHold(ctx context.Context) {
-	id := s.topic.definition.ID
-	broadcast(ctx, s.client, deletedtopic.Request{Operation: deletedtopic.Hold, ID: id})
+	hold := s.topic.offsetRequest(deletedtopic.Hold)
+	broadcast(ctx, s.client, hold)
 	ctx, cancel := context.WithCancel(ctx)
 	var renewer sync.WaitGroup
 	renewer.Go(func() {
 		for kclient.Sleep(ctx, holdInterval) {
-			broadcast(ctx, s.client, deletedtopic.Request{Operation: deletedtopic.Hold, ID: id})
+			broadcast(ctx, s.client, hold)
 		}
 	})
 	s.stopHold = func() {
@@ -237,15 +249,23 @@ func (s *Source) Describe(context.Context) (*restore.Contents, error) {
 		Name: t.Name, ID: mirrorspec.TopicID(t.definition.ID), ReplicationFactor: t.ReplicationFactor,
 		Configs: t.definition.Configs,
 	}
+	id := "deleted topic " + t.ID
+	var soleSources []int32
 	for _, p := range t.plans {
 		topic.Partitions = append(topic.Partitions, restore.Partition{Start: p.start, End: p.end, Bytes: p.bytes})
+		if p.isCompacted && len(p.sources) > 0 {
+			soleSources = append(soleSources, p.sources[0].broker)
+		}
+	}
+	if soleSources != nil { // A restore of a compacted partition must not be resumed from another replica.
+		id += fmt.Sprintf(" from replicas %08x", crc32.ChecksumIEEE(fmt.Append(nil, soleSources)))
 	}
 	command := t.command(true)
 	if !t.Complete {
 		command += " --allow-incomplete"
 	}
 	return &restore.Contents{
-		ID: "deleted topic " + t.ID, Command: command, Time: t.DeletedAt,
+		ID: id, Command: command, Time: t.DeletedAt,
 		Topics: []restore.Topic{topic}, Groups: s.groups,
 	}, nil
 }

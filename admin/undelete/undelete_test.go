@@ -388,6 +388,16 @@ func TestUnknownGroupOffsetsNeedFlag(t *testing.T) {
 	require.Equal(t, []string{"old=2 note", "t=0 note"}, s.committed("g"))
 }
 
+// corruptValue changes a record in a broker's retained log of topic t.
+func corruptValue(t *testing.T, cluster *brokertest.Cluster, broker int, value string) {
+	t.Helper()
+	path := glob(t, cluster.Node(broker).Dir, "t-0.*-delete/*.log")[0]
+	data, err := os.ReadFile(path)
+	require.NoError(t, err)
+	corrupted := strings.Replace(string(data), value, strings.ToUpper(value), 1)
+	require.NoError(t, os.WriteFile(path, []byte(corrupted), 0o600))
+}
+
 func TestUndeleteReadsAroundCorruption(t *testing.T) {
 	t.Parallel()
 	cluster, s := startCluster(t)
@@ -395,24 +405,33 @@ func TestUndeleteReadsAroundCorruption(t *testing.T) {
 	s.produce("t", 0, "first second third")
 	s.delete("t")
 	s.awaitListed(0)
-	corrupt := func(broker int, value string) {
-		path := glob(t, cluster.Node(broker).Dir, "t-0.*-delete/*.log")[0]
-		data, err := os.ReadFile(path)
-		require.NoError(t, err)
-		corrupted := strings.Replace(string(data), value, strings.ToUpper(value), 1)
-		require.NoError(t, os.WriteFile(path, []byte(corrupted), 0o600))
-	}
-	corrupt(1, "second")
-	corrupt(2, "third")
+	corruptValue(t, cluster, 1, "second")
+	corruptValue(t, cluster, 2, "third")
 	s.mustUndelete(Options{Name: "t", Restore: restore.Options{As: "merged"}})
 	require.Equal(t, "0=first 1=second 2=third", s.read("merged", 0))
 
-	corrupt(2, "second")
+	corruptValue(t, cluster, 2, "second")
 	_, _, err := s.undelete(Options{Name: "t"})
 	require.ErrorContains(t, err, "partition 0: offsets 1 to 2 cannot be read")
 	require.Empty(t, glob(t, cluster.Node(1).Dir, "t-0"), "nothing may be created")
 	s.mustUndelete(Options{Name: "t", AllowIncomplete: true})
 	require.Equal(t, "0=first", s.read("t", 0))
+}
+
+func TestCompactedPartitionIsReadFromOneReplica(t *testing.T) {
+	t.Parallel()
+	cluster, s := startCluster(t)
+	s.create("t", map[string]string{"cleanup.policy": "compact"}, []int32{1, 2})
+	s.produce("t", 0, "first second third")
+	s.delete("t")
+	s.awaitListed(0)
+	corruptValue(t, cluster, 1, "second")
+	source, _ := s.mustUndelete(Options{Name: "t", Restore: restore.Options{As: "intact"}})
+	require.Len(t, source.topic.plans[0].sources, 1)
+	require.Equal(t, "0=first 1=second 2=third", s.read("intact", 0))
+	corruptValue(t, cluster, 2, "third")
+	_, _, err := s.undelete(Options{Name: "t"})
+	require.ErrorContains(t, err, "partition 0: offsets 2 to 2 cannot be read")
 }
 
 func TestHoldOutlastsRetentionAndInterruptedUndeleteResumes(t *testing.T) {
@@ -444,9 +463,10 @@ func TestHoldOutlastsRetentionAndInterruptedUndeleteResumes(t *testing.T) {
 	s.eventually(func(c *assert.CollectT) { require.Empty(c, glob(c, b.Dir, "expired-*")) })
 	_, _, err = s.undelete(Options{Name: "expired"})
 	require.ErrorIs(t, err, admin.ErrNotFound)
-	source, plan = s.mustUndelete(Options{Name: "held"})
-	require.Equal(t, restore.Resume, plan.Topics[0].Action)
+	source, _ = s.mustUndelete(Options{Name: "held", DryRun: true, Restore: restore.Options{As: "other"}})
 	require.Len(t, source.groups, 1)
+	_, plan = s.mustUndelete(Options{Name: "held"})
+	require.Equal(t, restore.Resume, plan.Topics[0].Action)
 	require.Equal(t, "0=a 1=b", s.read("held", 0))
 	s.eventually(func(c *assert.CollectT) { require.Empty(c, glob(c, b.Dir, "*-delete")) })
 }
@@ -562,6 +582,39 @@ func TestEachOperationNeedsItsACL(t *testing.T) {
 	_, _, err = s.undelete(Options{Name: "t"})
 	require.ErrorContains(t, err, "Alter ACL on the cluster")
 	require.Len(t, s.awaitListed(0), 1)
+}
+
+func TestOwnerOfNameRemovesOnlyKnownDeletionThatIsNotHeld(t *testing.T) {
+	t.Parallel()
+	b := brokertest.Start(t, retainHour, "allow.everyone.if.no.acl.found=true",
+		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer")
+	s := connect(t, b.Addr)
+	s.create("t", nil, []int32{1})
+	id := s.delete("t")
+	source, err := Prepare(s.ctx, s.client, Options{Name: "t"})
+	require.NoError(t, err)
+	_, err = s.admin.CreateACLs(s.ctx, kadm.NewACLs().Clusters().Allow("User:*").Operations(kadm.OpAlter).
+		ResourcePatternType(kadm.ACLPatternLiteral))
+	require.NoError(t, err)
+	for id, want := range map[string]string{"": "without a topic ID", id: "an undelete holds"} {
+		_, _, err = Remove(s.ctx, s.client, "t", id, false)
+		require.ErrorContains(t, err, want)
+	}
+	source.Close(s.ctx, true)
+	removed, _, err := Remove(s.ctx, s.client, "t", id, false)
+	require.NoError(t, err)
+	require.Empty(t, removed[0].replicas[0].Dir)
+}
+
+func TestRemovalIsRejectedByControllersAndIfDeletionIsDisabled(t *testing.T) {
+	t.Parallel()
+	cluster := brokertest.StartWithDedicatedController(t, 1, "delete.topic.enable=false")
+	s := connect(t, cluster.Addrs()...)
+	_, _, err := Remove(s.ctx, s.client, "t", "", false)
+	require.ErrorIs(t, err, kerr.TopicDeletionDisabled)
+	controller := connect(t, cluster.Node(brokertest.ControllerID).Addr).client.SeedBrokers()[0]
+	_, _, err = send(s.ctx, controller, deletedtopic.Request{Operation: deletedtopic.Remove, Name: "t"})
+	require.ErrorIs(t, err, kerr.InvalidRequest)
 }
 
 func TestListingNeedsDescribeOnCluster(t *testing.T) {

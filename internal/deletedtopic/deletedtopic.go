@@ -13,6 +13,18 @@ import (
 // HoldPeriod is the time for which one Hold request keeps a deleted topic from expiring.
 const HoldPeriod = time.Hour
 
+// MissedDeletionPeriod is the minimum time for which a coordinator keeps the offsets of a topic whose deletion it has
+// missed, and whose period it therefore does not know. It does not apply if the broker's period is 0.
+const MissedDeletionPeriod = 7 * 24 * time.Hour
+
+// PeriodOfMissedDeletion returns that time, given the broker's period.
+func PeriodOfMissedDeletion(period time.Duration) time.Duration {
+	if period <= 0 {
+		return 0
+	}
+	return max(period, MissedDeletionPeriod)
+}
+
 // ID is a topic ID. Its text form is Kafka's.
 type ID [16]byte
 
@@ -80,6 +92,8 @@ type Replica struct {
 	// Epochs holds the leader epochs of the records from HighWatermark on, in increasing order.
 	Epochs []Epoch `json:"epochs,omitempty"`
 	Bytes  int64   `json:"bytes"`
+	// IsCompacted is true if compaction may have removed records, which other replicas may still have.
+	IsCompacted bool `json:"isCompacted,omitempty"`
 
 	// Fault is the reason why the log may lack records that it once had, or empty.
 	Fault string `json:"fault,omitempty"`

@@ -40,9 +40,11 @@ type Request struct {
 	After *LogKey `json:"after,omitempty"`
 	// DryRun makes Remove only return the logs.
 	DryRun bool `json:"dryRun,omitempty"`
-	// DeletedAtMs is Topic.DeletedAtMs, for FetchOffsets.
-	DeletedAtMs int64     `json:"deletedAtMs,omitempty"`
-	Read        ReadRange `json:"read,omitzero"`
+	// DeletedAtMs is Topic.DeletedAtMs, for FetchOffsets and Hold. OwnRetentionMs is Topic.RetentionMs if a
+	// config of the topic has set it.
+	DeletedAtMs    int64     `json:"deletedAtMs,omitempty"`
+	OwnRetentionMs int64     `json:"ownRetentionMs,omitempty"`
+	Read           ReadRange `json:"read,omitzero"`
 }
 
 // LogKey identifies a retained log on a broker, and orders listings.
@@ -96,9 +98,15 @@ type Response struct {
 
 	Groups      CoordinatorOffsets `json:"groups,omitzero"`
 	ShareGroups CoordinatorOffsets `json:"shareGroups,omitzero"`
-	// RetentionMs is the period for which this broker's coordinators keep the offsets of a deleted topic that
-	// has no period of its own.
-	RetentionMs int64 `json:"retentionMs,omitempty"`
+}
+
+// OffsetQuery identifies a deleted topic to a coordinator.
+type OffsetQuery struct {
+	Name        string
+	ID          ID
+	DeletedAtMs int64
+	// IsWithinPeriod is true if none of the topic's offsets can have expired yet.
+	IsWithinPeriod bool
 }
 
 // CoordinatorOffsets holds the offsets that one kind of coordinator on a broker has for a deleted topic.
@@ -114,6 +122,8 @@ type ShardOffsets struct {
 	Offsets []Offset `json:"offsets,omitempty"`
 	// MayBeEvicted is true if the coordinator may have dropped some offsets to limit its memory.
 	MayBeEvicted bool `json:"mayBeEvicted,omitempty"`
+	// MayHaveExpired is true if the period is over, and the shard has neither offsets nor a hold for the topic.
+	MayHaveExpired bool `json:"mayHaveExpired,omitempty"`
 }
 
 // Offset is the committed offset of a group, or the start offset of a share group.

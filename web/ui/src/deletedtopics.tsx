@@ -23,14 +23,14 @@ export const DeletedTopics = ({ children }: { children: ComponentChildren }) => 
       {
         title: 'State',
         class: 'wrap',
-        render: t =>
-          t.complete ? (
-            <Badge kind="good">complete</Badge>
-          ) : (
-            <>
-              <Badge kind="warn">incomplete</Badge> {t.problems.join('. ')}
-            </>
-          ),
+        render: t => (
+          <>
+            <Badge kind={t.complete ? 'good' : 'warn'}>
+              {t.complete ? 'complete' : 'incomplete'}
+            </Badge>{' '}
+            {[...t.problems, ...t.notes].join('. ')}
+          </>
+        ),
       },
       { title: 'Restore with', class: 'wrap', render: t => <code>{t.command}</code> },
     ]}
