@@ -304,12 +304,13 @@ func TestHeldLogIsEvictedOnlyForWriteThatWouldFail(t *testing.T) {
 	s.advance(flushCheckInterval)
 	require.Error(t, s.dirs[0].checkCompactionSpace(100))
 	s.requireRetained("held")
-	_, err := live.Append(testBatch(t, 1, 1000, strings.Repeat("v", 1000)), 0, OriginClient, -1)
-	require.ErrorIs(t, err, ErrDiskFull)
+	_, err := live.Append(testBatch(t, 1, 1000, "v"), 0, OriginClient, -1)
+	require.NoError(t, err, "the eviction made room")
 	s.requireRetained()
 	_, _, err = s.ReadRetained(retainedID("held"), deletedtopic.ReadRange{End: 1})
 	require.ErrorIs(t, err, ErrNotRetained)
 
+	s.clock.Advance(creditPeriod) // The disk stays full despite the eviction.
 	s.retain(live)
 	s.advance(0)
 	s.requireRetained() // A full directory retains nothing.

@@ -228,6 +228,7 @@ export type DeletedTopic = {
   bytes: number
   complete: boolean
   problems: string[]
+  notes: string[]
   command: string
 }
 
