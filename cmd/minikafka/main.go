@@ -95,8 +95,9 @@ func commandForProgram(name string) *cobra.Command {
 func rootCommand() *cobra.Command {
 	cmd := server.RootCommand(version)
 	cmd.AddCommand(dumplog.Command(), versionCommand(), toolsCommand())
+	// Setting one of cobra's templates would link text/template, whose use of reflection makes the linker keep
+	// every exported method. That adds 6 MB to the binary.
 	cmd.Version = versionString()
-	cmd.SetVersionTemplate("minikafka {{.Version}}\n")
 	cli.AddCommands(cmd)
 	if parent, _, err := cmd.Find([]string{"config"}); err == nil {
 		parent.AddCommand(server.ConfigCheckCommand())
