@@ -199,8 +199,18 @@ func exemptFromImportPolicy(pkg string) bool {
 	return strings.HasPrefix(pkg, "devtools/") && pkg != "devtools/sim"
 }
 
+// importableByTests returns the test support packages, and the clients with which a test can combine its
+// package with another feature.
+func importableByTests() []string {
+	return []string{
+		"broker", "brokertasks", "brokertest", "internal/clock", "internal/objstore", "internal/objstore/objstoretest",
+		"internal/testcluster", "internal/testtier", "internal/vfs",
+		"admin/backup", "admin/mirror", "admin/restore", "lock",
+	}
+}
+
 // Violations returns the imports that violate the policy. Test files may also import their
-// package's transitive dependencies, the test support packages and the client in package lock.
+// package's transitive dependencies and those of importableByTests.
 func (l Layers) Violations(sources []Source) []string {
 	linkedByBrokertest := l.transitiveImports("brokertest")
 	var violations []string
@@ -221,9 +231,7 @@ func (l Layers) Violations(sources []Source) []string {
 			}
 			allowed := slices.Contains(permitted, p)
 			if s.Test {
-				allowed = allowed || reach[p] || p == "brokertest" || p == "brokertasks" ||
-					p == "internal/testcluster" || p == "lock" || p == "internal/vfs" || p == "internal/clock" ||
-					p == "internal/testtier" || p == "broker"
+				allowed = allowed || reach[p] || slices.Contains(importableByTests(), p)
 			}
 			if p == "brokertest" && linkedByBrokertest[s.Package] && !strings.HasSuffix(s.file.Name.Name, "_test") {
 				violations = append(violations, s.Path+": importing brokertest is a cycle; "+
