@@ -12,7 +12,7 @@ import (
 func CanRead(reader, writer *Schema) []base.Incompatibility {
 	var c checker
 	c.Checker = base.NewChecker(c.compare)
-	return c.Result(c.Check(reader.root, writer.root, nil))
+	return c.Run(func() base.Problems { return c.Check(reader.root, writer.root, nil) })
 }
 
 type checker struct{ *base.Checker[*node] }
@@ -65,7 +65,8 @@ func kindsMatch(reader, writer string) bool {
 func (c *checker) namesMatch(r, w *node) bool {
 	_, readerName := splitName(r.name)
 	_, writerName := splitName(w.name)
-	return readerName == writerName || c.Spend(len(r.aliases)) && slices.Contains(r.aliases, w.name)
+	c.Spend(len(r.aliases) + (len(r.name)+len(w.name))/64)
+	return readerName == writerName || slices.Contains(r.aliases, w.name)
 }
 
 // compareBranch checks that r, or one of its branches, reads the type w, which is not a union.
@@ -84,9 +85,7 @@ func (c *checker) compareBranch(r, w *node, path *base.Path) base.Problems {
 	// The problems of a branch with the right name say more than that the branch is missing.
 	var closest base.Problems
 	for _, branch := range candidates {
-		if !c.Spend(1) {
-			break
-		}
+		c.Spend(1)
 		if kindsMatch(branch.kind, w.kind) && c.namesMatch(branch, w) {
 			if closest = c.Check(branch, w, path); len(closest) == 0 {
 				return nil
@@ -102,9 +101,10 @@ func (c *checker) compareBranch(r, w *node, path *base.Path) base.Problems {
 
 func (c *checker) compareSymbols(r, w *node, path *base.Path) base.Problems {
 	fallback, ok := r.json.GetString("default")
-	if _, valid := r.members[fallback]; ok && valid || !c.Spend(len(w.symbols)) {
+	if _, valid := r.members[fallback]; ok && valid {
 		return nil
 	}
+	c.Spend(len(w.symbols))
 	var missing []string
 	for _, symbol := range w.symbols {
 		if _, ok := r.members[symbol]; !ok && len(missing) < 10 {
@@ -121,9 +121,7 @@ func (c *checker) compareSymbols(r, w *node, path *base.Path) base.Problems {
 func (c *checker) compareFields(r, w *node, path *base.Path) base.Problems {
 	var problems base.Problems
 	for _, f := range r.fields {
-		if !c.Spend(1 + len(f.aliases)) {
-			break
-		}
+		c.Spend(1 + len(f.aliases))
 		matches, fieldPath := matchingFields(f, w), path.Field(f.name)
 		switch {
 		case len(matches) == 1:

@@ -77,23 +77,25 @@ func NewChecker[N comparable](compare func(reader, writer N, path *Path) Problem
 	return &Checker[N]{compare: compare, results: map[[2]N]*pairResult{}}
 }
 
-// Spend deducts steps from the budget, and reports whether the check may continue.
-func (c *Checker[N]) Spend(steps int) bool {
-	c.steps += steps
-	return c.steps <= maxSteps
+// tooComplex is the panic with which Abort leaves all loops of all comparisons at once.
+type tooComplex struct{}
+
+// Spend deducts steps from the budget. It calls Abort if the budget is spent.
+func (c *Checker[N]) Spend(steps int) {
+	if c.steps += steps; c.steps > maxSteps {
+		c.Abort()
+	}
 }
 
-// Abort ends the check as too complex.
-func (c *Checker[N]) Abort() { c.steps = maxSteps + 1 }
+// Abort makes Run report the check as too complex. It does not return.
+func (*Checker[N]) Abort() { panic(tooComplex{}) }
 
 // Check compares a pair. A problem in a shared type carries the path at which it was first found.
 func (c *Checker[N]) Check(reader, writer N, path *Path) Problems {
 	if c.depth > maxCheckDepth {
 		c.Abort()
 	}
-	if !c.Spend(1) {
-		return nil // Result reports the failure
-	}
+	c.Spend(1)
 	pair := [2]N{reader, writer}
 	if result := c.results[pair]; result != nil {
 		result.assumed = true
@@ -122,14 +124,19 @@ func (c *Checker[N]) Problemf(rule string, path *Path, format string, args ...an
 	return Problems{{rule, path, format, args}}
 }
 
-// Result formats the outcome of the whole check.
-func (c *Checker[N]) Result(problems Problems) []Incompatibility {
-	if c.steps > maxSteps {
-		return []Incompatibility{{Rule: "TOO_COMPLEX", Message: "the schemas are too complex to compare; " +
-			"use fewer nested alternatives, or set the subject's compatibility level to NONE"}}
-	}
-	var result []Incompatibility
-	for _, p := range problems {
+// Run performs the whole check and formats its outcome. The other methods may only be called from check.
+// A panic in a library also makes the schemas incompatible.
+func (c *Checker[N]) Run(check func() Problems) (result []Incompatibility) {
+	defer func() {
+		if p := recover(); p == (tooComplex{}) {
+			result = []Incompatibility{{Rule: "TOO_COMPLEX", Message: "the schemas are too complex to compare; " +
+				"use fewer nested alternatives, or set the subject's compatibility level to NONE"}}
+		} else if p != nil {
+			result = []Incompatibility{{Rule: "INTERNAL_ERROR", Message: "failed to compare the schemas: " +
+				Abbreviate(fmt.Sprint(p), 200) + "; report this, or set the subject's compatibility level to NONE"}}
+		}
+	}()
+	for _, p := range check() {
 		next := Incompatibility{p.rule, p.path.String(), Abbreviate(fmt.Sprintf(p.format, p.args...), 1000)}
 		if !slices.Contains(result, next) {
 			result = append(result, next)

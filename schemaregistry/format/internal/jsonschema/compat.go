@@ -14,7 +14,7 @@ import (
 func CanRead(reader, writer *Schema) []base.Incompatibility {
 	c := checker{anything: &node{keywords: &keywords{empty: true}}}
 	c.Checker = base.NewChecker(c.compare)
-	return c.Result(c.check(reader.root, writer.root, nil))
+	return c.Run(func() base.Problems { return c.check(reader.root, writer.root, nil) })
 }
 
 type checker struct {
@@ -36,6 +36,9 @@ func (c *checker) accepts(r, w *node, path *base.Path) bool { return len(c.check
 // target follows references that have no other keywords. The limit ends a cycle in a stored schema.
 func (n *node) target() *node {
 	for range 100 {
+		if n != nil && n.resolved != nil {
+			return n.resolved
+		}
 		if n == nil || n.operator != allOf || len(n.parts) != 1 || n.restrictsUnevaluated() {
 			break
 		}
@@ -134,7 +137,8 @@ func (c *checker) compareReaderUnion(r, w *node, path *base.Path) base.Problems 
 	var closest base.Problems
 	candidates := 0
 	for _, branch := range r.parts {
-		if target := branch.target(); !c.Spend(1) || target.operator == leaf && !c.typesMatch(target, w) {
+		c.Spend(1)
+		if target := branch.target(); target.operator == leaf && !c.typesMatch(target, w) {
 			continue
 		}
 		if closest = c.check(branch, w, path); len(closest) == 0 {
@@ -154,10 +158,10 @@ func (c *checker) typesMatch(r, w *node) bool {
 	if r.typ == "" || r.typ == w.typ || r.typ == "number" && w.typ == "integer" {
 		return true
 	}
-	return w.enumSet != nil && c.Spend(len(w.enum)) &&
-		!slices.ContainsFunc(w.enum, func(v *jsontree.Value) bool {
-			return c.Spend(len(v.Text)/16) && hasType(v, w.typ) && !hasType(v, r.typ)
-		})
+	return w.enumSet != nil && !slices.ContainsFunc(w.enum, func(v *jsontree.Value) bool {
+		c.Spend(1 + len(v.Text)/16)
+		return hasType(v, w.typ) && !hasType(v, r.typ)
+	})
 }
 
 // mayBe reports whether the type of the leaf n allows values of a kind.
@@ -181,14 +185,17 @@ func (c *checker) compareLeaves(r, w *node, path *base.Path) base.Problems {
 	problems := c.compareEnums(r, w, path)
 	problems.Add(c.compareBounds(r, w, path))
 	problems.Add(c.compareConditions(r, w, path))
-	if r.pattern != nil && w.mayBe(jsontree.String) && c.Spend(nameSteps(r.pattern.source)) {
+	if r.pattern != nil && w.mayBe(jsontree.String) {
+		c.Spend(nameSteps(r.pattern.source))
 		if w.pattern == nil || w.pattern.source != r.pattern.source {
 			problems.Add(c.stricter("PATTERN", "pattern", w.pattern != nil, path))
 		}
 	}
 	if r.multipleOf != nil && w.mayBe(jsontree.Number) {
-		if w.multipleOf == nil || c.Spend(multipleSteps(r.multipleOf, len(w.multipleOf.value.Digits))) &&
-			!w.multipleOf.value.IsMultipleOf(r.multipleOf.value) {
+		if w.multipleOf != nil {
+			c.Spend(multipleSteps(r.multipleOf, len(w.multipleOf.value.Digits)))
+		}
+		if w.multipleOf == nil || !w.multipleOf.value.IsMultipleOf(r.multipleOf.value) {
 			problems.Add(c.stricter("MULTIPLE_OF", "multipleOf", w.multipleOf != nil, path))
 		}
 	}
@@ -220,9 +227,7 @@ func (c *checker) compareEnums(r, w *node, path *base.Path) base.Problems {
 	}
 	for _, value := range w.enum {
 		key := canonical(value)
-		if !c.Spend(2 + len(key)/4) {
-			break
-		}
+		c.Spend(2 + len(key)/4)
 		if hasType(value, w.typ) && !r.enumSet[key] {
 			return c.Problemf("ENUM_ARRAY_NARROWED", path, "the writer allows the value %s, but the reader does not; "+
 				`add it to the reader's "enum"`, value)
@@ -291,10 +296,9 @@ func (c *checker) compareConditions(r, w *node, path *base.Path) base.Problems {
 func (c *checker) compareArrays(r, w *node, path *base.Path) base.Problems {
 	var problems base.Problems
 	for i := range max(len(r.prefixItems), len(w.prefixItems)) {
+		c.Spend(1)
 		ri, wi := r.itemSchema(i), w.itemSchema(i)
 		switch found := c.check(ri, wi, path.Index(i)); {
-		case !c.Spend(1):
-			return nil
 		case len(found) == 0:
 		case i >= len(w.prefixItems) && wi.allowsAnything():
 			problems.Add(c.Problemf("ITEM_ADDED_TO_OPEN_CONTENT_MODEL", path.Index(i), "the writer allows any value "+

@@ -15,7 +15,7 @@ func (c *checker) compareObjects(r, w *node, path *base.Path) base.Problems {
 		problems.Add(c.compareProperty(name, r, w, path))
 	}
 	for _, name := range w.properties.names {
-		if c.Spend(nameSteps(name)) && r.properties.byName[name] == nil {
+		if c.Spend(nameSteps(name)); r.properties.byName[name] == nil {
 			problems.Add(c.compareProperty(name, r, w, path))
 		}
 	}
@@ -37,7 +37,10 @@ func (*checker) otherProperties(n *node) *node {
 }
 
 func (c *checker) matches(p *pattern, name string) bool {
-	matched, err := c.match(p, name, c.Spend)
+	matched, err := c.match(p, name, func(steps int) bool {
+		c.Spend(steps)
+		return true
+	})
 	if err != nil {
 		c.Abort()
 	}
@@ -54,9 +57,7 @@ func (c *checker) schemasOf(n *node, name string) []*node {
 }
 
 func (c *checker) compareProperty(name string, r, w *node, path *base.Path) base.Problems {
-	if !c.Spend(nameSteps(name)) {
-		return nil
-	}
+	c.Spend(nameSteps(name))
 	path = path.Field(name)
 	written := c.schemasOf(w, name)
 	for _, schema := range c.schemasOf(r, name) {
@@ -137,9 +138,8 @@ func (c *checker) compareUndeclared(r, w *node, path *base.Path) base.Problems {
 func (c *checker) nameSet(names []string) map[string]bool {
 	set := map[string]bool{}
 	for _, name := range names {
-		if c.Spend(nameSteps(name)) {
-			set[name] = true
-		}
+		c.Spend(nameSteps(name))
+		set[name] = true
 	}
 	return set
 }
@@ -148,9 +148,7 @@ func (c *checker) compareRequired(r, w *node, path *base.Path) base.Problems {
 	var problems base.Problems
 	required := c.nameSet(w.required)
 	for _, name := range r.required {
-		if !c.Spend(nameSteps(name)) {
-			break
-		}
+		c.Spend(nameSteps(name))
 		property := r.properties.byName[name]
 		if required[name] || property != nil && (property.hasDefault || property.target().hasDefault) {
 			continue
@@ -173,9 +171,7 @@ func (c *checker) compareDependencies(r, w *node, path *base.Path) base.Problems
 		written[d.name] = d.required
 	}
 	for _, d := range r.dependentRequired {
-		if !c.Spend(nameSteps(d.name) + len(d.required)) {
-			return nil
-		}
+		c.Spend(nameSteps(d.name) + len(d.required))
 		required := c.nameSet(written[d.name])
 		if i := slices.IndexFunc(d.required, func(name string) bool { return !required[name] }); i >= 0 {
 			problems.Add(c.Problemf("DEPENDENCY_ARRAY_EXTENDED", path.Field(d.name), "with this property the reader "+

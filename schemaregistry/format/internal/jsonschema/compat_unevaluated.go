@@ -36,7 +36,8 @@ func (c *checker) checkUndeclaredInReader(other *node, read []*node, w *node, pa
 	var problems base.Problems
 	for _, name := range w.properties.names {
 		declared := slices.ContainsFunc(read, func(n *node) bool {
-			return !c.Spend(nameSteps(name)) || n.memberSchemas(name, c.matches) != nil
+			c.Spend(nameSteps(name))
+			return n.memberSchemas(name, c.matches) != nil
 		})
 		if !declared && !c.accepts(other, w.properties.byName[name], path) {
 			problems.Add(c.propertyRemoved(other, path.Field(name)))
@@ -71,7 +72,8 @@ func (c *checker) acceptsOtherItems(r, w *node, read, written []*node, path *bas
 func (c *checker) leavesOf(root *node) []*node {
 	var leaves []*node
 	seen := map[*node]bool{nil: true}
-	for queue := []*node{root}; len(queue) > 0 && c.Spend(2); queue = queue[1:] {
+	for queue := []*node{root}; len(queue) > 0; queue = queue[1:] {
+		c.Spend(2)
 		n := queue[0]
 		if seen[n] {
 			continue

@@ -57,6 +57,9 @@ func Parse(files []base.File, strict bool) (*Schema, error) {
 		return nil, errors.New("a $ref leads back to itself without entering a property or an item, " +
 			"so validation would never end")
 	}
+	for _, v := range slices.Backward(c.queue) { // a target usually follows its references
+		c.nodes[v].resolved = c.nodes[v].target()
+	}
 	return c.schema, nil
 }
 

@@ -41,6 +41,8 @@ type node struct {
 	typ string
 	*keywords
 
+	// resolved caches the result of target, so that a chain of references costs one step of a check.
+	resolved   *node
 	hasDefault bool
 	// dynamicAnchor is set on a $dynamicRef or $recursiveRef, whose static target is the only part.
 	dynamicAnchor                           string

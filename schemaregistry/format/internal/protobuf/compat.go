@@ -16,9 +16,13 @@ type (
 func CanRead(reader, writer *Schema) []base.Incompatibility {
 	var c checker
 	c.Checker = base.NewChecker(c.compare)
+	return c.Run(func() base.Problems { return c.compareFiles(reader, writer) })
+}
+
+func (c *checker) compareFiles(reader, writer *Schema) base.Problems {
 	if r, w := reader.file.Package(), writer.file.Package(); r != w {
-		return c.Result(c.Problemf("PACKAGE_CHANGED", nil, "the writer's package is %q but the reader's is %q, "+
-			"which renames every message; keep the package, or use a new subject", w, r))
+		return c.Problemf("PACKAGE_CHANGED", nil, "the writer's package is %q but the reader's is %q, "+
+			"which renames every message; keep the package, or use a new subject", w, r)
 	}
 	var problems base.Problems
 	for _, w := range allMessages(writer.file.Messages()) {
@@ -30,7 +34,7 @@ func CanRead(reader, writer *Schema) []base.Incompatibility {
 				"reader does not define it; keep the message %s under its name, even if it is unused", w.Name()))
 		}
 	}
-	return c.Result(problems)
+	return problems
 }
 
 type checker struct {
@@ -42,9 +46,7 @@ func messagePath(message messageDescriptor) *base.Path {
 }
 
 func (c *checker) compare(r, w messageDescriptor, _ *base.Path) base.Problems {
-	if !c.Spend(r.Fields().Len() + w.Fields().Len()) {
-		return nil
-	}
+	c.Spend(r.Fields().Len() + w.Fields().Len())
 	var problems base.Problems
 	path := messagePath(r)
 	for i := range r.Fields().Len() {
