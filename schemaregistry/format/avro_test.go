@@ -233,3 +233,52 @@ func TestAvroDecodeErrorsNameField(t *testing.T) {
 		assert.ErrorContains(t, err, c[2])
 	}
 }
+
+func TestAvroUnionSelectsBranchWithLeastRounding(t *testing.T) {
+	const records = `[{"type":"record","name":"A","fields":[{"name":"f","type":["null","float"]}]},
+		{"type":"record","name":"B","fields":[{"name":"f","type":"long"}]}]`
+	for _, c := range []struct{ schema, input, want string }{
+		{`["null","float","long"]`, `123456789`, `{"long":123456789}`},
+		{`["float","long"]`, `11000000000`, `{"long":11000000000}`},
+		{`["double","long"]`, `9007199254740993`, `{"long":9007199254740993}`},
+		{`["float","double"]`, `0.123456789012`, `{"double":0.123456789012}`},
+		{`["float","double"]`, `0.12345678901200000000001`, `{"double":0.123456789012}`},
+		{`["float","double"]`, `0.1`, `{"float":0.1}`},
+		{`["float","long"]`, `{"float":123456789}`, `{"float":123456790}`},
+		{`["null","float"]`, `123456789`, `123456790`},
+		{records, `{"f":123456789}`, `{"B":{"f":123456789}}`},
+	} {
+		assert.Equal(t, c.want, roundTrip(t, mustParse(t, Avro, c.schema), c.input), c.schema)
+	}
+}
+
+func TestAvroRepeatedDefinitionMustHaveSameMeaning(t *testing.T) {
+	twice := func(a, b string) string {
+		return avroRecord(`{"name":"a","type":` + a + `},{"name":"b","type":` + b + `}`)
+	}
+	const money = `{"type":"fixed","name":"Money","size":4,"logicalType":"decimal","precision":8,"scale":`
+	const inner = `{"type":"record","name":"I","fields":[{"name":"f","type":`
+	for _, text := range []string{
+		twice(money+`2}`, money+`4}`),
+		twice(inner+`"int"}]}`, inner+`{"type":"int","logicalType":"date"}}]}`),
+		twice(inner+`"int","default":1}]}`, inner+`"int","default":2}]}`),
+	} {
+		checkInvalid(t, Avro, map[string]string{text: "different definition"})
+		_, err := ParseStored(&Source{Text: text})
+		require.NoError(t, err)
+	}
+	mustParse(t, Avro, twice(inner+`"int","x":1,"y":2}]}`, inner+`{"type":"int"},"y":2,"x":1,"doc":"d"}]}`))
+}
+
+func TestAvroPrintingKeepsShadowedNullNamespace(t *testing.T) {
+	using := func(name string) *Schema {
+		return mustParse(t, Avro, `{"type":"record","name":"a.R","fields":[
+			{"name":"p","type":{"type":"fixed","name":"X","namespace":"","size":1}},
+			{"name":"q","type":{"type":"fixed","name":"X","size":2}},{"name":"r","type":"`+name+`"}]}`)
+	}
+	outer, inner := using(".X"), using("a.X")
+	require.NotEqual(t, outer.Key(), inner.Key())
+	require.NotEmpty(t, CanRead(outer, inner))
+	const record = `{"p":"a","q":"bb","r":"c"}`
+	require.Equal(t, record, roundTrip(t, mustParse(t, Avro, outer.Text()), record))
+}

@@ -44,6 +44,8 @@ type converter struct {
 	depth  int
 	// inDefault is set within a default value, which is always in Avro's standard encoding.
 	inDefault bool
+	// loss grows with each number that is rounded, and more for a float than for a double.
+	loss int
 }
 
 func (c *converter) charge(bytes int) error {
@@ -75,14 +77,14 @@ func (c *converter) convert(n *node, v *jsontree.Value, path *base.Path) (any, e
 	case n.kind == "bytes" || n.kind == "fixed":
 		return c.convertBytes(n, v, path)
 	}
-	return convertScalar(n, v, path)
+	return c.convertScalar(n, v, path)
 }
 
 func typeMismatch(n *node, v *jsontree.Value, path *base.Path) error {
 	return path.Errorf("expected %s, but got %s", n, v)
 }
 
-func convertScalar(n *node, v *jsontree.Value, path *base.Path) (any, error) {
+func (c *converter) convertScalar(n *node, v *jsontree.Value, path *base.Path) (any, error) {
 	switch {
 	case n.kind == "null" && v.Kind == jsontree.Null:
 		return nil, nil
@@ -100,7 +102,7 @@ func convertScalar(n *node, v *jsontree.Value, path *base.Path) (any, error) {
 	case (n.kind == "int" || n.kind == "long") && v.Kind == jsontree.Number:
 		return convertInteger(n, v, path)
 	case n.kind == "float" || n.kind == "double":
-		return convertFloat(n, v, path)
+		return c.convertFloat(n, v, path)
 	}
 	return nil, typeMismatch(n, v, path)
 }
@@ -117,7 +119,7 @@ func convertInteger(n *node, v *jsontree.Value, path *base.Path) (any, error) {
 	return value.Int64(), nil
 }
 
-func convertFloat(n *node, v *jsontree.Value, path *base.Path) (any, error) {
+func (c *converter) convertFloat(n *node, v *jsontree.Value, path *base.Path) (any, error) {
 	special := v.Kind == jsontree.String && (v.Text == "NaN" || strings.TrimPrefix(v.Text, "-") == "Infinity")
 	if v.Kind != jsontree.Number && !special {
 		return nil, typeMismatch(n, v, path)
@@ -133,10 +135,22 @@ func convertFloat(n *node, v *jsontree.Value, path *base.Path) (any, error) {
 	if math.IsNaN(value) {
 		value = math.Float64frombits(0x7ff8 << 48) // Java's NaN
 	}
+	if !special && !c.inDefault && isRounded(v.Text, value, bits) {
+		c.loss += 64 / bits
+	}
 	if bits == 32 {
 		return float32(value), nil
 	}
 	return value, nil
+}
+
+// isRounded reports whether value differs from the integer literal, or prints as another fraction.
+func isRounded(literal string, value float64, bits int) bool {
+	number := jsontree.ParseDecimal(literal)
+	if number.IsInteger() && math.Abs(value) < 1e20 { // a long could hold it
+		return number != jsontree.ParseDecimal(strconv.FormatFloat(value, 'f', 0, bits))
+	}
+	return number != jsontree.ParseDecimal(strconv.FormatFloat(value, 'e', -1, bits))
 }
 
 func (c *converter) convertBytes(n *node, v *jsontree.Value, path *base.Path) (any, error) {
@@ -247,17 +261,16 @@ func (c *converter) convertField(f *field, v *jsontree.Value, path *base.Path) (
 	return value, err
 }
 
-// convertUnion selects the branch that a wrapper {"branch": value} names. Otherwise it selects the
-// first branch that accepts v, preferring branches whose usual JSON form is that of v.
-func (c *converter) convertUnion(n *node, v *jsontree.Value, path *base.Path) (any, error) {
-	if err := c.charge(mapMemory + 8*len(n.branches)); err != nil {
-		return nil, err
-	}
-	type candidate struct {
-		branch *node
-		value  *jsontree.Value
-		likely bool // its error explains why v does not match
-	}
+// candidate is a way to read a JSON value as a branch of a union.
+type candidate struct {
+	branch *node
+	value  *jsontree.Value
+	likely bool // its error explains why the value does not match
+}
+
+// candidates returns the branch that a wrapper {"branch": value} names, then the branches whose usual
+// JSON form is that of v, and then the remaining branches.
+func (c *converter) candidates(n *node, v *jsontree.Value) []candidate {
 	var candidates []candidate
 	if v.Kind == jsontree.Object && len(v.Items) == 1 && !c.inDefault {
 		if branch := n.branchByTag(v.Items[0].Key); branch != nil {
@@ -271,19 +284,37 @@ func (c *converter) convertUnion(n *node, v *jsontree.Value, path *base.Path) (a
 			}
 		}
 	}
+	return candidates
+}
+
+// convertUnion selects the branch that a wrapper names. Otherwise it selects the first of the
+// candidates that accept v with the least rounding.
+func (c *converter) convertUnion(n *node, v *jsontree.Value, path *base.Path) (any, error) {
+	if err := c.charge(mapMemory + 8*len(n.branches)); err != nil {
+		return nil, err
+	}
 	var firstErr error
-	for _, candidate := range candidates {
+	var best map[string]any
+	before, bestLoss := c.loss, math.MaxInt
+	for _, candidate := range c.candidates(n, v) {
+		c.loss = before
 		value, err := c.convert(candidate.branch, candidate.value, path)
 		switch {
 		case err == nil && candidate.branch.kind == "null":
 			return nil, nil
-		case err == nil:
+		case err == nil && (c.loss == before || candidate.value != v):
 			return map[string]any{candidate.branch.tag(): value}, nil
+		case err == nil && c.loss < bestLoss:
+			best, bestLoss = map[string]any{candidate.branch.tag(): value}, c.loss
 		case errors.Is(err, base.ErrTooLarge):
 			return nil, err
 		case firstErr == nil && candidate.likely:
 			firstErr = err
 		}
+	}
+	if best != nil {
+		c.loss = bestLoss
+		return best, nil
 	}
 	if firstErr != nil {
 		return nil, firstErr

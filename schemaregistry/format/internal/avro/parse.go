@@ -25,6 +25,7 @@ type Schema struct {
 	root *node
 	// imported holds the named types that only references define.
 	imported map[*node]bool
+	named    map[string]*node // by full name
 	// tagged is set if a union has several branches besides null. The library must then name the
 	// branch of each union value, which costs a map for each.
 	tagged bool
@@ -113,8 +114,8 @@ type parser struct {
 
 // Parse parses the last file. The named types of all other files are in scope.
 func Parse(files []base.File, strict bool) (*Schema, error) {
-	s := &Schema{imported: map[*node]bool{}}
-	p := parser{schema: s, strict: strict, named: map[string]*node{}, open: map[*node]bool{}}
+	s := &Schema{imported: map[*node]bool{}, named: map[string]*node{}}
+	p := parser{schema: s, strict: strict, named: s.named, open: map[*node]bool{}}
 	budget := base.MaxTokens
 	for _, file := range files {
 		for _, n := range p.declared {
@@ -297,22 +298,39 @@ func (p *parser) define(n *node, definition node) error {
 	if err := p.parseDefinition(target); err != nil {
 		return err
 	}
-	if previous.kind != "" && !sameStructure(&previous, target) {
+	if previous.kind != "" && !p.sameDefinition(&previous, target) {
 		return fmt.Errorf("type %s has a different definition earlier or in a reference; rename one of them",
 			base.Quote(n.name))
 	}
 	return nil
 }
 
-// sameStructure reports whether two definitions have the same encoding, given equal named parts.
-func sameStructure(a, b *node) bool {
-	sameField := func(x, y *field) bool { return x.name == y.name && sameType(x.typ, y.typ) }
+// sameDefinition reports whether two definitions have the same encoding, given equal named parts.
+// Only one of them is printed, so in a new schema their properties and defaults must also be equal.
+func (p *parser) sameDefinition(a, b *node) bool {
+	sameField := func(x, y *field) bool {
+		return x.name == y.name && p.sameType(x.typ, y.typ) && p.sameProperties(x.json, y.json,
+			func(key string) bool { return key != "default" && isFieldAttribute(key) })
+	}
 	return a.kind == b.kind && a.size == b.size && slices.Equal(a.symbols, b.symbols) &&
-		slices.EqualFunc(a.fields, b.fields, sameField) &&
-		slices.EqualFunc(a.branches, b.branches, sameType) && (a.element == nil || sameType(a.element, b.element))
+		slices.EqualFunc(a.fields, b.fields, sameField) && slices.EqualFunc(a.branches, b.branches, p.sameType) &&
+		(a.element == nil || p.sameType(a.element, b.element)) && p.sameProperties(a.json, b.json, isTypeAttribute)
 }
 
-func sameType(a, b *node) bool { return a == b || a.name == "" && b.name == "" && sameStructure(a, b) }
+func (p *parser) sameType(a, b *node) bool {
+	return a == b || a.name == "" && b.name == "" && p.sameDefinition(a, b)
+}
+
+func (p *parser) sameProperties(a, b *jsontree.Value, isReserved func(key string) bool) bool {
+	properties := func(v *jsontree.Value) string {
+		printed := printer{sorted: true, out: []byte{'{'}}
+		if v != nil {
+			printed.printProperties(v, isReserved)
+		}
+		return string(printed.out)
+	}
+	return !p.strict || properties(a) == properties(b)
+}
 
 func (p *parser) parseDefinition(n *node) (err error) {
 	namespace, _ := splitName(n.name)

@@ -36,13 +36,14 @@ type printer struct {
 	structureOnly bool           // omit all that does not affect the binary encoding
 
 	out     []byte
+	named   map[string]*node
 	defined map[*node]bool
 	depth   int // of the JSON output
 	err     error
 }
 
 func (s *Schema) print(p printer) (string, error) {
-	p.defined = map[*node]bool{}
+	p.named, p.defined = s.named, map[*node]bool{}
 	p.printType(s.root, "")
 	if p.err == nil && !p.structureOnly {
 		// Defaults and properties add to the depth, and the result must be parsable.
@@ -94,6 +95,9 @@ func (p *printer) referenceName(name, namespace string) string {
 	space, short := splitName(name)
 	if space == namespace && !isPrimitive(short) {
 		return short
+	}
+	if name == short && namespace != "" && p.named[qualify(name, namespace)] != nil {
+		return "." + name // the enclosing namespace takes precedence over the null namespace
 	}
 	return name
 }
