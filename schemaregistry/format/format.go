@@ -130,7 +130,8 @@ func (s *Schema) Format(name string) (_ string, err error) {
 //
 // Avro unions are unwrapped unless that loses the branch; decimals are exact numbers; dates, times
 // and timestamps are ISO 8601 strings; bytes are strings of the code points 0 to 255. Protobuf uses
-// the standard JSON mapping, with the field names of the schema and with zero values.
+// the standard JSON mapping, with the field names of the schema and with zero values. Fields that the
+// schema does not declare appear in base64 as the member "@unknown", which Encode rejects.
 // A JSON record is not validated, because its producer need not have validated it either.
 func (s *Schema) Decode(payload []byte, maxBytes int) (json []byte, err error) {
 	defer classifyError("record", &err)
@@ -166,6 +167,7 @@ func (s *Schema) Messages() []string {
 // MessageName returns the full name of the Protobuf message that a payload's indexes select.
 // It returns "" for other types and for invalid indexes.
 func (s *Schema) MessageName(payload []byte) string {
+	defer classifyError("record", new(error))
 	if p, ok := s.parsed.(*protobuf.Schema); ok {
 		return p.MessageName(payload)
 	}

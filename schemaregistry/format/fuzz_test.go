@@ -1,6 +1,7 @@
 package format
 
 import (
+	"bytes"
 	"encoding/base64"
 	"encoding/json"
 	"errors"
@@ -62,7 +63,8 @@ func fuzzFormat(t *testing.T, typ Type, text string, data []byte, seed *Schema) 
 	require.True(t, json.Valid(decoded), "%s", decoded)
 	again, err := s.Encode(decoded, s.MessageName(payload))
 	requireHandled(t, err)
-	if typ != JSON && !errors.Is(err, ErrTooLarge) {
+	hasUnknownFields := typ == Protobuf && bytes.Contains(decoded, []byte(`"@unknown":`))
+	if typ != JSON && !hasUnknownFields && !errors.Is(err, ErrTooLarge) {
 		require.NoError(t, err, "%s", decoded)
 		_, err = s.Decode(again, 1<<17)
 		require.NoError(t, err)

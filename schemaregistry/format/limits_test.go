@@ -87,6 +87,13 @@ func TestParseRejectsHostileSchemas(t *testing.T) {
 		chain = &Source{Text: `"int"`, References: []Reference{{Name: "a", Source: chain}}}
 	}
 	long := strings.Repeat("a", 1000)
+	optionHeader := `import "google/protobuf/descriptor.proto"; enum E{` + long + `=0;}
+		message O{optional O o=1; repeated E e=2;}
+		extend google.protobuf.FileOptions{optional O o=5000; repeated bool b` + long + `=5001;}`
+	packedOption, _ := descriptorOf(t, mustParse(t, Protobuf, optionHeader))
+	packedOption.Options = &descriptorpb.FileOptions{}
+	packedOption.Options.ProtoReflect().SetUnknown(
+		protowire.AppendBytes(protowire.AppendTag(nil, 5001, protowire.BytesType), make([]byte, 200_000)))
 	for name, src := range map[string]*Source{
 		"huge":            {Text: `"` + strings.Repeat("a", 17<<20) + `"`},
 		"reference chain": chain,
@@ -130,7 +137,20 @@ func TestParseRejectsHostileSchemas(t *testing.T) {
 			";} extend M{" + sequence(3000, "optional M f%[1]d=%[2]d;", "") + "}"},
 		"descriptor depth": {Type: Protobuf, Text: serialize(t,
 			&descriptorpb.FileDescriptorProto{MessageType: []*descriptorpb.DescriptorProto{deepDescriptor}})},
-		"descriptor width": {Type: Protobuf, Text: strings.Repeat("IgAiACIA", 130_000)},
+		"proto aliases": aliased(40, 1_000_000),
+		"proto range option count": {Type: Protobuf, Text: "message M{extensions " + sequence(60_000, "%[2]d", ",") +
+			"[" + strings.Repeat("a=1,", 30_000) + "a=1];}"},
+		"proto long type name": {Type: Protobuf, Text: "message M{optional " + long + "." + long + " f=1;}"},
+		"proto option expansion": {Type: Protobuf, Text: optionHeader + "option (o)=" +
+			nested(90, "{o:", "{e:["+strings.Repeat("0,", 5000)+"0]}", "}") + ";"},
+		"proto option enum searches": {Type: Protobuf, Text: "enum W{" + sequence(20_000, "V%[1]d=%[1]d;", "") + "}" +
+			"option (o)={e:[" + strings.Repeat("0,", 50_000) + "0]};"},
+		"proto option oneof": {Type: Protobuf, Text: wideOneof() +
+			"option (o)={m:[" + strings.Repeat("{f0:1},", 10_000) + "{}]};"},
+		"descriptor package": {Type: Protobuf,
+			Text: serialize(t, &descriptorpb.FileDescriptorProto{Package: new(strings.Repeat("a.", 300_000) + "a")})},
+		"descriptor option expansion": {Type: Protobuf, Text: serialize(t, packedOption)},
+		"descriptor width":            {Type: Protobuf, Text: strings.Repeat("IgAiACIA", 130_000)},
 	} {
 		var err error
 		bytes := allocated(func() { _, err = Parse(src) })
@@ -242,6 +262,11 @@ func TestCanReadGivesUpOnHostilePairs(t *testing.T) {
 	}
 }
 
+// wideOneof returns a schema in which the library clears 2,000 fields to set one.
+func wideOneof() string {
+	return `message M { repeated M m = 9999; oneof o {` + sequence(2000, "int32 f%[1]d = %[2]d;", "") + `} }`
+}
+
 func TestDecodeRejectsExpandingRecords(t *testing.T) {
 	testtier.NoRace(t)
 	const anyHolder = `import "google/protobuf/any.proto"; message M { optional google.protobuf.Any a = 1; }`
@@ -254,7 +279,15 @@ func TestDecodeRejectsExpandingRecords(t *testing.T) {
 		deepMessage = wrap(1, deepMessage)
 		deepAny = append(wrap(1, []byte("/google.protobuf.Any")), wrap(2, deepAny)...)
 	}
+	// Each level declares an unknown type, which a second occurrence of the field replaces.
+	var mergedAny, keysOnly []byte
+	for i := range uint64(1000) {
+		mergedAny = append(wrap(1, append(wrap(1, []byte("/Unknown")), wrap(2, mergedAny)...)),
+			wrap(1, wrap(1, []byte("/M")))...)
+		keysOnly = append(keysOnly, wrap(1, protowire.AppendVarint([]byte{8}, i))...)
+	}
 	long := strings.Repeat("a", 1000)
+	emptyItems := append([]byte{0}, bytes.Repeat([]byte{10, 0}, 200)...)
 	for name, c := range map[string]struct {
 		typ     Type
 		schema  string
@@ -273,6 +306,14 @@ func TestDecodeRejectsExpandingRecords(t *testing.T) {
 		"deep json":    {JSON, `{}`, []byte(nested(1_000_000, "[", "", "]"))},
 		"deep message": {Protobuf, `message M { optional M m = 1; }`, append([]byte{0}, deepMessage...)},
 		"deep any":     {Protobuf, anyHolder, append([]byte{0}, wrap(1, deepAny)...)},
+		"merged any":   {Protobuf, anyHolder, append([]byte{0}, mergedAny...)},
+		"absent map values": {Protobuf, `syntax = "proto3"; message M { map<int32, B> m = 1; } message B {` +
+			sequence(200, "int32 "+long+"%[1]d = %[2]d;", "") + `}`, append([]byte{0}, keysOnly...)},
+		"absent enums": {Protobuf, `syntax = "proto3"; enum E { ` + long + ` = 0; } message M { repeated B b = 1; }
+			message B {` + sequence(200, "E f%[1]d = %[2]d;", "") + `}`, emptyItems},
+		"standard package": {Protobuf, `syntax = "proto3"; package google.protobuf; message M { repeated M m = 1;` +
+			sequence(200, "int32 "+long+"%[1]d = 1%[1]d;", "") + `}`, emptyItems},
+		"wide oneof": {Protobuf, wideOneof(), append([]byte{0}, bytes.Repeat([]byte{8, 0}, 100_000)...)},
 		"zero values": {Protobuf, `syntax = "proto3"; message M { repeated M m = 1;` + sequence(1000,
 			"int32 f%[1]d = 1%[1]d;", "") + `}`, append([]byte{0}, bytes.Repeat([]byte{10, 0}, 500_000)...)},
 		"long enum values": {Protobuf, `syntax = "proto3"; enum E { ` + long +
@@ -283,14 +324,6 @@ func TestDecodeRejectsExpandingRecords(t *testing.T) {
 		assert.Less(t, allocated(func() { _, err = s.Decode(c.payload, decodeLimit) }), int64(36<<20), name)
 		assert.ErrorIs(t, err, ErrTooLarge, name)
 	}
-	// Each level hides its value from the size check under an unknown type, and then replaces the type.
-	var merged []byte
-	for range 1000 {
-		merged = append(wrap(1, append(wrap(1, []byte("/Unknown")), wrap(2, merged)...)),
-			wrap(1, wrap(1, []byte("/M")))...)
-	}
-	_, err := mustParse(t, Protobuf, anyHolder).Decode(append([]byte{0}, merged...), decodeLimit)
-	assert.ErrorContains(t, err, "must not repeat a singular message field")
 	groups := append([]byte{0}, bytes.Repeat([]byte{11}, 1_000_000)...)
 	allocated(func() {
 		_, err := mustParse(t, Protobuf, `message M {}`).Decode(groups, decodeLimit)
@@ -342,11 +375,46 @@ func TestEncodeRejectsExplodingWork(t *testing.T) {
 		"empty iterations": {JSON, `{"pattern":"(?=a)(){2000000000}"}`, `"a"`},
 		"large program":    {JSON, `{"pattern":"` + strings.Repeat(`a{1000}`, 2000) + `"}`, `"a"`},
 		"deep message":     {Protobuf, `message M { optional M m = 1; }`, nested(500, `{"m":`, "{}", "}")},
-		"deep input":       {JSON, `{}`, nested(1_000_000, "[", "", "]")},
+		"wide oneof":       {Protobuf, wideOneof(), `{"m":[` + strings.Repeat(`{"f0":0},`, 100_000) + `{}]}`},
+		"nested any": {Protobuf,
+			`import "google/protobuf/any.proto"; message M { optional google.protobuf.Any a = 1; }`,
+			`{"a":` + nested(20, `{"@type":"/M","a":`, "{}", "}") + `}`},
+		"deep input": {JSON, `{}`, nested(1_000_000, "[", "", "]")},
 	} {
 		s := mustParse(t, c.typ, c.schema)
 		var err error
 		assert.Less(t, allocated(func() { _, err = s.Encode([]byte(c.input), "") }), int64(256<<20), name)
 		assert.ErrorIs(t, err, ErrTooLarge, name)
+	}
+}
+
+func TestProtobufEstimatesCountEachImportPath(t *testing.T) {
+	s, err := Parse(aliased(3, 1<<19))
+	require.NoError(t, err)
+	require.Greater(t, s.MemoryBytes(), int64(3*8<<19))
+}
+
+// aliased returns a Protobuf schema that imports one file of the given size under n names.
+func aliased(n, size int) *Source {
+	file := &Source{Type: Protobuf, Text: `option java_package="` + strings.Repeat("a", size) + `";`}
+	src := &Source{Type: Protobuf, Text: sequence(n, `import "f%[1]d";`, "")}
+	for i := range n {
+		src.References = append(src.References, Reference{Name: fmt.Sprint("f", i), Source: file})
+	}
+	return src
+}
+
+func TestPatternsNeedLittleMemory(t *testing.T) {
+	testtier.NoRace(t)
+	for _, schema := range []string{
+		`{"anyOf":[` + sequence(10, `{"pattern":"^\\p{L}{980}%[1]d$"}`, ",") + `]}`,
+		`{"pattern":"()\\1{2000000000}"}`, `{"pattern":"a{2000000000}(?=a)"}`,
+		`{"pattern":"(?=a)(?x)(() {40000}) {40000}"}`, `{"pattern":"(?=a)(?:(){50000}a)*"}`,
+	} {
+		var err error
+		assert.Less(t, allocated(func() {
+			_, err = mustParse(t, JSON, schema).Encode([]byte(`"`+strings.Repeat("a", 1000)+`"`), "")
+		}), int64(16<<20), schema)
+		assert.Error(t, err, schema)
 	}
 }

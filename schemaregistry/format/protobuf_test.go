@@ -360,3 +360,107 @@ func TestProtobufRecordErrorsNameField(t *testing.T) {
 		assert.ErrorContains(t, err, want)
 	}
 }
+
+func TestProtobufRedefinedWellKnownTypesRejectRecords(t *testing.T) {
+	for name, body := range map[string]string{
+		"BoolValue": `optional BoolValue value = 1;`,
+		"Any":       `optional string type_url = 1 [default = "/google.protobuf.Any"]; optional bytes value = 2;`,
+		"ListValue": `optional ListValue values = 1;`,
+		"Timestamp": ``,
+	} {
+		definition := `package google.protobuf; message ` + name + `{` + body + `}`
+		for _, s := range []*Schema{
+			mustParse(t, Protobuf, definition),
+			mustParse(t, Protobuf, `import "a"; message M { map<int32, google.protobuf.`+name+`> m = 1; }`,
+				reference(Protobuf, "a", definition)),
+		} {
+			_, err := s.Decode([]byte{0}, decodeLimit)
+			require.ErrorContains(t, err, "redefines google.protobuf."+name)
+			_, err = s.Encode([]byte(`{}`), "")
+			require.ErrorContains(t, err, "redefines google.protobuf."+name)
+		}
+	}
+	copied := serialize(t, protodesc.ToFileDescriptorProto(structpb.File_google_protobuf_struct_proto))
+	require.Equal(t, `{"a":[1,null,{}]}`, roundTrip(t, mustParse(t, Protobuf, copied), `{"a":[1,null,{}]}`))
+}
+
+// Encode uses protojson, so the round trip compares the renderer with the standard mapping.
+func TestProtobufRendersStandardMapping(t *testing.T) {
+	s := mustParse(t, Protobuf, `import "google/protobuf/any.proto"; import "google/protobuf/struct.proto";
+		import "google/protobuf/duration.proto"; import "google/protobuf/field_mask.proto";
+		import "google/protobuf/empty.proto"; import "google/protobuf/wrappers.proto";
+		import "confluent/type/decimal.proto";
+		message M { optional R r = 1; optional group G = 2 { optional fixed64 n = 1; } extensions 9; }
+		extend M { optional confluent.type.Decimal price = 9; }
+		enum E { A = 1; }
+		message R { oneof o { Floats floats = 1; Maps maps = 2; google.protobuf.Any any = 3;
+			google.protobuf.Value value = 4; google.protobuf.Duration duration = 5; google.protobuf.FieldMask mask = 6;
+			google.protobuf.BytesValue bytes = 7; E e = 8; } }
+		message Floats { repeated float f = 1; repeated double d = 2; }
+		message Maps { map<sint32, bool> i = 1; map<uint64, M> u = 2; map<bool, string> b = 3; }`)
+	for _, record := range []string{
+		`{"G":{"n":1},"[price]":1.50}`,
+		`{"r":{"floats":{"f":[0.1,1e-7,"NaN"],"d":[-0,1e+21,"Infinity","-Infinity"]}}}`,
+		`{"r":{"maps":{"i":{"-1":true,"2":false,"10":true},"u":{"9":{},"10":{}},"b":{"false":"{","true":"\n"}}}}`,
+		`{"r":{"value":{"a":[null,true,"s",1.5,{}]}}}`, `{"r":{"duration":"1.500s"}}`, `{"r":{"mask":"aB,c"}}`,
+		`{"r":{"bytes":""}}`, `{"r":{"e":"A"}}`, `{"r":{"any":{}}}`,
+		`{"r":{"any":{"@type":"t/google.protobuf.Empty"}}}`,
+		`{"r":{"any":{"@type":"t/google.protobuf.Duration","value":"1s"}}}`,
+		`{"r":{"any":{"@type":"t/google.protobuf.Any","value":{"@type":"t/M","G":{"n":1},"[price]":0.1}}}}`,
+	} {
+		require.Equal(t, record, roundTrip(t, s, record))
+	}
+}
+
+func TestProtobufRejectsUnsupportedEditionUnderAnyName(t *testing.T) {
+	const name = "cmd/protoc-gen-go/testdata/x"
+	for _, edition := range []descriptorpb.Edition{0, 900, 9999} {
+		text := serialize(t, &descriptorpb.FileDescriptorProto{Syntax: new("editions"), Edition: &edition})
+		_, err := ParseStored(&Source{Type: Protobuf, Text: `import "` + name + `";`,
+			References: []Reference{reference(Protobuf, name, text)}})
+		require.ErrorContains(t, err, "is not supported; use proto2")
+	}
+}
+
+func TestProtobufStoredSchemaRejectsMalformedMapEntries(t *testing.T) {
+	for _, body := range []string{``, `string key = 1;`, `string key = 1; repeated FooEntry value = 2;`,
+		`repeated FooEntry key = 1; string value = 2;`, `string key = 1; string value = 3;`} {
+		_, err := ParseStored(&Source{Type: Protobuf, Text: `syntax = "proto3";
+			message M { message FooEntry { option map_entry = true; ` + body + `} repeated FooEntry foo = 1; }`})
+		require.ErrorIs(t, err, ErrInvalid, body)
+	}
+}
+
+func TestProtobufErrorsHaveOriginalPositionInLongLines(t *testing.T) {
+	prefix := "// first\n" + strings.Repeat("/*é*/;", 1000)
+	checkInvalid(t, Protobuf, map[string]string{
+		prefix + "message {": "line 2, column 6009", prefix + "\nmessage M { optional X x = 1; }": "line 3, column 22",
+		prefix + "/* open": "block comment never terminates",
+	})
+}
+
+func TestProtobufPrintingKeepsMessageNamedLikeMapEntry(t *testing.T) {
+	s := mustParse(t, Protobuf, `syntax = "proto3"; message TagsEntry { int32 x = 1; }
+		message M { .TagsEntry first = 1; map<string, string> tags = 2; }`)
+	require.Contains(t, s.Text(), "  .TagsEntry first = 1;\n  map<string, string> tags = 2;")
+	require.Equal(t, s.Key(), mustParse(t, Protobuf, s.Text()).Key())
+}
+
+func TestProtobufDecodeShowsAllData(t *testing.T) {
+	s := mustParse(t, Protobuf, `syntax = "proto3";
+		message M { map<string, string> t = 1; message A { int32 a = 1; } message B { string b = 1; } }`)
+	for _, c := range []struct{ payload, message, decoded string }{
+		{"0400020801", "M.A", `{"a":1}`},
+		{"0400020a0178", "M.B", `{"b":"x"}`}, // the JavaScript serializer does not count the map entry
+		{"0400021001", "M.A", `{"a":0,"@unknown":"EAE="}`},
+		{"0400040801", "M.B", `{"b":"","@unknown":"CAE="}`},
+	} {
+		payload, _ := hex.DecodeString(c.payload)
+		decoded, err := s.Decode(payload, decodeLimit)
+		require.NoError(t, err)
+		assert.Equal(t, c.decoded, string(decoded))
+		assert.Equal(t, c.message, s.MessageName(payload))
+	}
+	_, err := s.Encode([]byte(`{"@unknown":"EAE="}`), "A")
+	require.ErrorContains(t, err, `field "@unknown": unknown field`)
+}

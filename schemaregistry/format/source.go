@@ -33,7 +33,7 @@ type Source struct {
 }
 
 // Reference is a schema that another schema uses. Sources that are reachable in several ways should
-// be one pointer, so that they count once toward the limits.
+// be one pointer, so that they count once toward the limits. A Protobuf file counts once for each name.
 type Reference struct {
 	// Name is an Avro type name, a Protobuf import path or the URI of a JSON Schema $ref.
 	Name   string
@@ -47,7 +47,7 @@ func flatten(src *Source, strict bool) ([]base.File, error) {
 	if src == nil {
 		return nil, errors.New("the schema is missing")
 	}
-	f := flattener{typ: typeOf(src), index: map[*Source]int{}, maxBytes: maxStoredBytes}
+	f := flattener{typ: typeOf(src), index: map[Reference]int{}, maxBytes: maxStoredBytes}
 	if strict {
 		if len(src.Text) > MaxSchemaBytes {
 			return nil, base.TooLargef("it has %d bytes, and the limit is %d", len(src.Text), MaxSchemaBytes)
@@ -61,7 +61,7 @@ func flatten(src *Source, strict bool) ([]base.File, error) {
 type flattener struct {
 	typ      Type
 	files    []base.File
-	index    map[*Source]int // position in files, or -1 during the visit
+	index    map[Reference]int // position in files, or -1 during the visit
 	edges    int
 	bytes    int
 	maxBytes int
@@ -69,7 +69,11 @@ type flattener struct {
 
 func (f *flattener) visit(ref Reference) (int, error) {
 	src := ref.Source
-	index, seen := f.index[src]
+	key := Reference{Source: src}
+	if f.typ == Protobuf {
+		key.Name = ref.Name // a file is compiled once for each import path
+	}
+	index, seen := f.index[key]
 	switch {
 	case src == nil:
 		return 0, fmt.Errorf("reference %s has no schema", base.Quote(ref.Name))
@@ -82,7 +86,7 @@ func (f *flattener) visit(ref Reference) (int, error) {
 	case typeOf(src) != f.typ:
 		return 0, fmt.Errorf("reference %s is %s, but the schema is %s", base.Quote(ref.Name), typeOf(src), f.typ)
 	}
-	f.index[src] = -1
+	f.index[key] = -1
 	f.edges += len(src.References)
 	f.bytes += len(src.Text)
 	if len(f.index) > maxFiles+1 || f.edges > maxEdges {
@@ -99,7 +103,7 @@ func (f *flattener) visit(ref Reference) (int, error) {
 		}
 		file.Imports = append(file.Imports, base.Import{Name: child.Name, File: i})
 	}
-	f.index[src] = len(f.files)
+	f.index[key] = len(f.files)
 	f.files = append(f.files, file)
 	return len(f.files) - 1, nil
 }

@@ -31,6 +31,8 @@ type pattern struct {
 	// size is the approximate number of instructions, or 0 if package regexp does not support the
 	// pattern. Such patterns, as with lookahead, need a backtracking engine.
 	size int
+	// repetition is the result of mandatoryIterations, if size is 0.
+	repetition int
 }
 
 // patternCost estimates the cost of parsing. A character class takes quadratic time, a Unicode class
@@ -59,12 +61,12 @@ func parsePattern(source string) (*pattern, error) {
 	}
 	tree, err := syntax.Parse(source, syntax.Perl)
 	if err == nil {
-		return &pattern{source, programSize(tree)}, nil
+		return &pattern{source: source, size: programSize(tree)}, nil
 	}
 	if _, backtrackingErr := regexp2.Compile(source, regexp2.ECMAScript); backtrackingErr != nil && !isJavaSyntax(err) {
 		return nil, fmt.Errorf("the pattern %s is not a regular expression: %w", base.Quote(source), backtrackingErr)
 	}
-	return &pattern{source: source}, nil
+	return &pattern{source: source, repetition: mandatoryIterations(source)}, nil
 }
 
 // isJavaSyntax reports whether err may be about syntax that only Java supports, such as a++ or
@@ -114,7 +116,9 @@ func (m *matcher) match(p *pattern, text string, spend func(steps int) bool) (bo
 		return m.matchBacktracking(p, text)
 	}
 	if m.linear[p] == nil {
-		compiled, err := regexp.Compile(p.source)
+		// The empty group disables the one-pass compiler, which requires a leading ^. It would copy
+		// a character class for each repetition, and p.size does not account for that.
+		compiled, err := regexp.Compile("()" + p.source)
 		if err != nil {
 			return false, err
 		}
@@ -128,13 +132,11 @@ func tooSlow(p *pattern) error {
 }
 
 func (m *matcher) matchBacktracking(p *pattern, text string) (bool, error) {
-	if m.elapsed >= maxBacktracking || len(text) > maxBacktrackingInput/len(p.source) {
+	if m.elapsed >= maxBacktracking || p.repetition > maxRepetition ||
+		len(text) > maxBacktrackingInput/(len(p.source)+p.repetition) {
 		return false, tooSlow(p)
 	}
 	if m.backtracking[p] == nil {
-		if groupRepetition(p.source) > maxRepetition {
-			return false, tooSlow(p)
-		}
 		compiled, err := regexp2.Compile(p.source, regexp2.ECMAScript)
 		if err != nil {
 			return false, fmt.Errorf("the pattern %s is not supported: %w", base.Quote(p.source), err)
@@ -151,14 +153,21 @@ func (m *matcher) matchBacktracking(p *pattern, text string) (bool, error) {
 	return matched, nil
 }
 
-// groupRepetition returns the product of the minimum counts of all repeated groups. The engine
-// records each mandatory iteration, even one that consumes no text.
-func groupRepetition(source string) float64 {
-	product := 1.0
-	for _, rest := range strings.Split(source, "){")[1:] {
-		digits := rest[:len(rest)-len(strings.TrimLeft(rest, "0123456789"))]
-		count, _ := strconv.ParseFloat(digits, 64)
-		product *= max(count, 1)
+// mandatoryIterations bounds the iterations that the minimum counts of repetitions require, up to
+// maxRepetition+1. The engine records each, even one that consumes no text, as of () or \1.
+// A repeated character, class or escape cannot contain another repetition, so only the largest of
+// those counts. Anything else may be a group, and is assumed to contain all other repetitions.
+func mandatoryIterations(source string) int {
+	const atomEnds = "].0123456789abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ"
+	groups, atom := 1.0, 1.0
+	parts := strings.Split(source, "{")
+	for i, rest := range parts[1:] {
+		count, _ := strconv.ParseFloat(rest[:len(rest)-len(strings.TrimLeft(rest, "0123456789"))], 64)
+		if before := parts[i]; strings.TrimRight(before, atomEnds) != before {
+			atom = max(atom, count)
+		} else {
+			groups *= max(count, 1)
+		}
 	}
-	return product
+	return int(min(groups*atom, maxRepetition+1))
 }

@@ -19,31 +19,59 @@ import (
 
 const decimalName = "confluent.type.Decimal"
 
-// visitor may replace the content of v, a single value of the field.
-type visitor func(v *jsontree.Value, field protoreflect.FieldDescriptor, path *base.Path) error
-
-// walkJSON visits the field values in the JSON form of a message, innermost first.
-// It skips what does not match the descriptor, which the library reports.
-func walkJSON(v *jsontree.Value, message protoreflect.MessageDescriptor, path *base.Path, visit visitor) error {
-	if v.Kind != jsontree.Object || message.ParentFile().Package() == "google.protobuf" {
+// standardizeMessage converts the decimals in the JSON form of a message to the standard mapping.
+// It skips what does not match the descriptor, which the library reports. anys counts the enclosing
+// values of google.protobuf.Any.
+func (s *Schema) standardizeMessage(v *jsontree.Value, message messageDescriptor, path *base.Path, anys int) error {
+	switch {
+	case !v.Is(jsontree.Object):
+		return nil
+	case message.FullName() == anyName:
+		return s.standardizeAny(v, path, anys+1)
+	case specialMessage(message.FullName()) != nil:
 		return nil
 	}
 	for _, member := range v.Items {
-		field := message.Fields().ByTextName(member.Key)
-		if field == nil {
-			field = message.Fields().ByJSONName(member.Key)
-		}
-		if field == nil {
-			continue
-		}
-		if err := walkField(member, field, path.Field(member.Key), visit); err != nil {
-			return err
+		if field := s.fieldByKey(message, member.Key); field != nil {
+			if err := s.standardizeField(member, field, path.Field(member.Key), anys); err != nil {
+				return err
+			}
 		}
 	}
 	return nil
 }
 
-func walkField(v *jsontree.Value, field protoreflect.FieldDescriptor, path *base.Path, visit visitor) error {
+func (s *Schema) standardizeAny(v *jsontree.Value, path *base.Path, anys int) error {
+	if anys > maxAnyNesting {
+		return base.TooLargef("it nests google.protobuf.Any more than %d levels deep", maxAnyNesting)
+	}
+	typeURL, _ := v.GetString("@type")
+	typ, _ := s.types.FindMessageByURL(typeURL)
+	if typ == nil {
+		return nil
+	}
+	if typ.Descriptor().FullName() == anyName {
+		v = v.Get("value")
+	}
+	return s.standardizeMessage(v, typ.Descriptor(), path, anys)
+}
+
+// fieldByKey returns the field or extension that a JSON member names, or nil. The order of the
+// lookups is that of protojson.
+func (s *Schema) fieldByKey(message messageDescriptor, key string) fieldDescriptor {
+	if strings.HasPrefix(key, "[") && strings.HasSuffix(key, "]") {
+		if extension, err := s.types.FindExtensionByName(protoreflect.FullName(key[1 : len(key)-1])); err == nil {
+			return extension.TypeDescriptor()
+		}
+		return nil
+	}
+	if field := message.Fields().ByJSONName(key); field != nil {
+		return field
+	}
+	return message.Fields().ByTextName(key)
+}
+
+func (s *Schema) standardizeField(v *jsontree.Value, field fieldDescriptor, path *base.Path, anys int) error {
 	values := []*jsontree.Value{v}
 	if field.IsList() || field.IsMap() {
 		values, path = v.Items, path.Items()
@@ -51,56 +79,48 @@ func walkField(v *jsontree.Value, field protoreflect.FieldDescriptor, path *base
 	if field.IsMap() {
 		field = field.MapValue()
 	}
+	if field.Message() == nil {
+		return nil
+	}
 	for _, value := range values {
-		if field.Message() != nil {
-			if err := walkJSON(value, field.Message(), path, visit); err != nil {
-				return err
-			}
+		if err := s.standardizeMessage(value, field.Message(), path, anys); err != nil {
+			return err
 		}
-		if err := visit(value, field, path); err != nil {
+		if err := standardizeDecimal(value, field.Message(), path); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func isInteger(field protoreflect.FieldDescriptor) bool {
-	if message := field.Message(); message != nil {
-		return message.FullName() == "google.protobuf.Int64Value" || message.FullName() == "google.protobuf.UInt64Value"
+func isDecimal(message messageDescriptor) bool {
+	has := func(name protoreflect.Name, kind protoreflect.Kind) bool {
+		field := message.Fields().ByName(name)
+		return field != nil && field.Kind() == kind && !field.IsList()
 	}
-	kind := field.Kind().String()
-	return strings.HasSuffix(kind, "32") || strings.HasSuffix(kind, "64")
+	return message.FullName() == decimalName && message.Fields().Len() == 3 &&
+		has("value", protoreflect.BytesKind) && has("scale", protoreflect.Int32Kind)
 }
 
-func isDecimal(field protoreflect.FieldDescriptor) bool {
-	return field.Message() != nil && field.Message().FullName() == decimalName && field.Message().Fields().Len() == 3
-}
-
-// simplifyValue converts a value from the standard mapping to the form that Decode returns.
-func simplifyValue(v *jsontree.Value, field protoreflect.FieldDescriptor, _ *base.Path) error {
-	if isInteger(field) {
-		v.Kind = jsontree.Number
+// formatDecimal returns a JSON number, or false if m is to be printed as a message.
+func formatDecimal(m protoreflect.Message) (string, bool) {
+	if !isDecimal(m.Descriptor()) || len(m.GetUnknown()) > 0 {
+		return "", false
 	}
-	encoded, ok := v.GetString("value")
-	if !isDecimal(field) || !ok || !v.Get("scale").Is(jsontree.Number) {
-		return nil
+	fields := m.Descriptor().Fields()
+	data, scale := m.Get(fields.ByName("value")).Bytes(), int(m.Get(fields.ByName("scale")).Int())
+	if len(data) == 0 || len(data) > maxDecimalDigits/3 || scale < 0 || scale > maxDecimalDigits {
+		return "", false
 	}
-	data, _ := base64.StdEncoding.DecodeString(encoded)
-	scale, _ := strconv.Atoi(v.Get("scale").Text)
-	if len(data) > 0 && len(data) <= maxDecimalDigits/3 && scale >= 0 && scale <= maxDecimalDigits {
-		text := jsontree.FormatScaled(jsontree.FromTwosComplement(data), scale)
-		*v = jsontree.Value{Kind: jsontree.Number, Key: v.Key, Text: text}
-	}
-	return nil
+	return jsontree.FormatScaled(jsontree.FromTwosComplement(data), scale), true
 }
 
 // maxDecimalDigits bounds the growth of a decimal. Longer ones keep the form of a message.
 const maxDecimalDigits = 150
 
-// standardizeValue is the inverse of simplifyValue. The library accepts unquoted integers.
-// A decimal gets the precision 0, which means unlimited.
-func standardizeValue(v *jsontree.Value, field protoreflect.FieldDescriptor, path *base.Path) error {
-	if !isDecimal(field) || v.Kind != jsontree.Number {
+// standardizeDecimal is the inverse of formatDecimal. A decimal gets the precision 0, which means unlimited.
+func standardizeDecimal(v *jsontree.Value, message messageDescriptor, path *base.Path) error {
+	if !isDecimal(message) || v.Kind != jsontree.Number {
 		return nil
 	}
 	unscaled, scale := jsontree.ParseScaled(v.Text, maxDecimalDigits)

@@ -21,6 +21,10 @@ const (
 	maxVisibleFiles = 2000
 	// maxLinkWork bounds the steps of the libraries that are not linear in the size of a schema.
 	maxLinkWork = 100_000_000
+	// maxScanWork is the same bound for the input of Encode.
+	maxScanWork = 100_000_000
+	// maxAnyNesting limits the input of Encode, which protojson scans again for each enclosing Any.
+	maxAnyNesting = 10
 )
 
 // limits accounts for a schema and its imports before the libraries see them.
@@ -31,6 +35,8 @@ type limits struct {
 	declarations int
 	// maxExtensionRanges is the most ranges of any message. Each extension is compared with all.
 	maxExtensionRanges int
+	// optionWork is the highest cost of one token of an option, which may scan any message or enum.
+	optionWork int
 	// descriptors is charged twice for each serialized descriptor.
 	descriptors base.DecodeBudget
 }
@@ -100,7 +106,7 @@ func isWordByte(b byte) bool {
 
 // checkSerialized bounds the depth and the memory of a serialized descriptor.
 func (l *limits) checkSerialized(data []byte, message protoreflect.MessageDescriptor, types *dynamicpb.Types) error {
-	m := measurer{budget: &l.descriptors, types: types, memoryOnly: true}
+	m := measurer{budget: &l.descriptors, types: types, descriptor: true, scanCost: l.optionWork}
 	l.linkWork += 5 * int64(l.declarations) // the caller indexes all files to resolve options
 	err := m.skipMessage(data, message, nil, 0)
 	if errors.Is(err, base.ErrTooLarge) {
@@ -116,6 +122,9 @@ func (l *limits) checkSerialized(data []byte, message protoreflect.MessageDescri
 // name by searching each enclosing scope in each visible file, and several checks compare all pairs
 // of a declaration's members.
 func (l *limits) checkDescriptor(file *descriptorpb.FileDescriptorProto, visibleFiles int) error {
+	if err := checkNames(file.GetPackage()); err != nil {
+		return err
+	}
 	lookupWork := 0 // in the deepest scope
 	lookups, extensions := 0, 0
 	err := walk.DescriptorProtos(file, func(name protoreflect.FullName, element proto.Message) error {
@@ -126,40 +135,73 @@ func (l *limits) checkDescriptor(file *descriptorpb.FileDescriptorProto, visible
 		l.declarations++
 		scopes := 2 + strings.Count(string(name), ".")
 		lookupWork = max(lookupWork, scopes*(visibleFiles*(4+visibleFiles/16)+len(name)/16))
-		members := 0
+		members, err := 0, error(nil)
 		switch element := element.(type) {
 		case *descriptorpb.DescriptorProto:
 			members = len(element.Field) + len(element.OneofDecl) + len(element.NestedType) +
 				len(element.ReservedRange) + len(element.ReservedName) + len(element.ExtensionRange)
 			l.maxExtensionRanges = max(l.maxExtensionRanges, len(element.ExtensionRange))
+			l.optionWork = max(l.optionWork, scanWork(element))
 		case *descriptorpb.EnumDescriptorProto:
 			members = (len(element.Value) + len(element.ReservedRange) + len(element.ReservedName)) / 4
+			l.optionWork = max(l.optionWork, len(element.Value)/4)
 		case *descriptorpb.FieldDescriptorProto:
 			lookups += min(len(element.GetTypeName()), 1)
 			extensions += min(len(element.GetExtendee()), 1)
+			err = checkNames(element.GetTypeName(), element.GetExtendee())
 		case *descriptorpb.MethodDescriptorProto:
 			lookups += 2
+			err = checkNames(element.GetInputType(), element.GetOutputType())
 		}
 		l.linkWork += int64(members) * int64(members)
-		return nil
+		return err
 	})
 	if err != nil {
 		return err
 	}
-	// An extension range statement with options is expanded to a copy for each range.
-	optionBytes := 0
-	eachOptions(file.ProtoReflect(), func(options protoreflect.Message) {
-		list := options.Get(options.Descriptor().Fields().ByName("uninterpreted_option")).List()
-		for i := range list.Len() {
-			option := list.Get(i).Message().Interface().(*descriptorpb.UninterpretedOption)
-			lookups += len(option.GetName()) + strings.Count(option.GetAggregateValue(), "[")
-			optionBytes += len(option.GetAggregateValue()) + len(option.GetStringValue())
-		}
-		l.linkWork += int64(list.Len()) * int64(list.Len())
-	})
 	l.linkWork += int64(lookups+extensions)*int64(lookupWork) + 20*int64(extensions)*int64(l.maxExtensionRanges)
-	if l.linkWork > maxLinkWork || l.nameBytes > 8<<20 || optionBytes > 8<<20 {
+	if !l.chargeOptions(file, lookupWork) || l.nameBytes > 8<<20 {
 		return base.TooLargef("it has too many declarations or imports; split large messages and files")
 	}
 	return nil
+}
+
+// scanWork estimates the cost of setting one field of a message, which clears the rest of its oneof.
+func scanWork(message *descriptorpb.DescriptorProto) int {
+	work := len(message.GetField()) / 2
+	for _, field := range message.GetField() {
+		if inOneof(field) {
+			work += 2
+		}
+	}
+	return work
+}
+
+// checkNames bounds names that may be qualified. The linker processes each prefix of such a name.
+func checkNames(names ...string) error {
+	for _, name := range names {
+		if len(strings.TrimPrefix(name, ".")) > base.MaxNameBytes {
+			return base.NameTooLong(name)
+		}
+	}
+	return nil
+}
+
+// chargeOptions charges for interpreting the options of a file, and reports whether work remains.
+// The options of an extension range statement count once for each range, so the walk itself has to
+// stop at the limit.
+func (l *limits) chargeOptions(file *descriptorpb.FileDescriptorProto, lookupWork int) bool {
+	eachOptions(file.ProtoReflect(), func(options protoreflect.Message) {
+		list := options.Get(options.Descriptor().Fields().ByName("uninterpreted_option")).List()
+		l.linkWork += int64(list.Len()) * int64(list.Len())
+		for i := 0; i < list.Len() && l.linkWork <= maxLinkWork; i++ {
+			option := list.Get(i).Message().Interface().(*descriptorpb.UninterpretedOption)
+			literal := option.GetAggregateValue() // tokens separated by spaces
+			lookups := len(option.GetName()) + strings.Count(literal, "[")
+			tokens := len(option.GetName()) + strings.Count(literal, " ")
+			l.linkWork += int64(lookups)*int64(lookupWork) + int64(tokens)*int64(l.optionWork) +
+				12*int64(proto.Size(option)) // at most 8 MB
+		}
+	})
+	return l.linkWork <= maxLinkWork
 }

@@ -1,7 +1,6 @@
 package protobuf
 
 import (
-	"errors"
 	"unicode/utf8"
 
 	"google.golang.org/protobuf/encoding/protowire"
@@ -11,15 +10,14 @@ import (
 	"minikafka/schemaregistry/format/internal/base"
 )
 
-// measurer skips over a message before the library decodes it, to bound its depth and decoded size.
-// Two bytes can stand for a message whose JSON lists thousands of zero values, and the library's
-// recursion limit starts again in each google.protobuf.Any.
+// measurer skips over a message before the library decodes it, to bound its depth and memory.
+// The value of a google.protobuf.Any is bytes here; it is measured when it is decoded in turn.
 type measurer struct {
-	budget           *base.DecodeBudget
-	types            *dynamicpb.Types // resolves extensions and Any; may be nil
-	memoryOnly       bool             // the message is not converted to JSON
-	sawAny, sawMerge bool
-	nameLength       map[protoreflect.EnumDescriptor]int
+	budget     *base.DecodeBudget
+	types      *dynamicpb.Types // resolves extensions and Any; may be nil
+	descriptor bool             // the message is a descriptor, whose strings need not be UTF-8
+	scanCost   int              // charged for each value; see shapes.scanWidth
+	sawUnknown bool             // a field is undeclared or has the wrong wire type
 }
 
 // Estimates of the memory that the library allocates, in bytes.
@@ -28,26 +26,13 @@ const (
 	messageMemory = 400
 )
 
-// measure checks a whole record.
-func (m *measurer) measure(data []byte, message messageDescriptor) error {
-	err := m.skipMessage(data, message, nil, 0)
-	// Repeated occurrences of a singular message are merged. That can combine the type of one Any with
-	// the value of another, which has then not been measured. Serializers do not write such records.
-	if err == nil && m.sawAny && m.sawMerge {
-		return errors.New("a record that contains google.protobuf.Any must not repeat a singular message field")
-	}
-	return err
-}
-
 func (m *measurer) skipMessage(data []byte, message messageDescriptor, path *base.Path, depth int) error {
 	if depth > maxNesting {
 		return base.TooDeep(maxNesting)
 	}
-	if err := m.chargeMessage(message); err != nil {
+	if err := m.budget.Charge(0, messageMemory+4*message.Fields().Len()); err != nil {
 		return err
 	}
-	var typeURL, packed []byte
-	singular := map[protowire.Number]bool{}
 	for len(data) > 0 {
 		number, wireType, tagLength := protowire.ConsumeTag(data)
 		if tagLength < 0 {
@@ -56,8 +41,8 @@ func (m *measurer) skipMessage(data []byte, message messageDescriptor, path *bas
 		field, fieldPath := m.findField(message, number), path
 		if field != nil {
 			fieldPath = path.Field(string(field.Name()))
-			m.noteOccurrence(field, singular)
 		}
+		m.sawUnknown = m.sawUnknown || field == nil || !acceptsWireType(field, wireType)
 		content, length := consumeValue(number, wireType, data[tagLength:])
 		if length < 0 {
 			return fieldPath.Errorf("the value of field number %d is truncated or malformed", number)
@@ -66,31 +51,23 @@ func (m *measurer) skipMessage(data []byte, message messageDescriptor, path *bas
 		if err := m.skipValue(content, field, fieldPath, depth); err != nil {
 			return err
 		}
-		if number == 1 && wireType == protowire.BytesType {
-			typeURL = content
-		} else if number == 2 && wireType == protowire.BytesType {
-			packed = content
-		}
-	}
-	if message.FullName() == "google.protobuf.Any" && !m.memoryOnly {
-		return m.skipAny(string(typeURL), packed, path, depth)
 	}
 	return nil
 }
 
-func (m *measurer) noteOccurrence(field fieldDescriptor, singular map[protowire.Number]bool) {
-	if field.Message() != nil && field.Cardinality() != protoreflect.Repeated {
-		m.sawMerge = m.sawMerge || singular[field.Number()]
-		singular[field.Number()] = true
+func acceptsWireType(field fieldDescriptor, wireType protowire.Type) bool {
+	want := protowire.VarintType
+	switch encodingGroup(field.Kind()) { //nolint:exhaustive // the other groups are varints
+	case protoreflect.GroupKind:
+		return wireType == protowire.StartGroupType
+	case protoreflect.BytesKind, protoreflect.MessageKind:
+		want = protowire.BytesType
+	case protoreflect.Fixed32Kind, protoreflect.FloatKind:
+		want = protowire.Fixed32Type
+	case protoreflect.Fixed64Kind, protoreflect.DoubleKind:
+		want = protowire.Fixed64Type
 	}
-}
-
-func (m *measurer) skipAny(typeURL string, value []byte, path *base.Path, depth int) error {
-	m.sawAny = true
-	if typ, _ := m.types.FindMessageByURL(typeURL); typ != nil {
-		return m.skipMessage(value, typ.Descriptor(), path, depth+1)
-	}
-	return nil
+	return wireType == want || field.IsList() && wireType == protowire.BytesType
 }
 
 // consumeValue returns the content of a length-delimited value or a group, and the value's length.
@@ -116,63 +93,23 @@ func (m *measurer) findField(message messageDescriptor, number protowire.Number)
 	return field
 }
 
-// chargeMessage charges for the fields that are printed even if they are absent. The library also
-// visits the other fields, so each of those counts as memory.
-func (m *measurer) chargeMessage(message messageDescriptor) error {
-	fields, output := message.Fields(), 0
-	// Map entries and well-known types are printed without field names.
-	if !m.memoryOnly && !message.IsMapEntry() && message.ParentFile().Package() != "google.protobuf" &&
-		message.FullName() != decimalName {
-		for i := range fields.Len() {
-			if field := fields.Get(i); !field.HasPresence() {
-				output += len(field.Name()) + 5
-			}
-		}
-	}
-	return m.budget.Charge(output, messageMemory+4*fields.Len())
-}
-
 func (m *measurer) skipValue(content []byte, field fieldDescriptor, path *base.Path, depth int) error {
-	output, memory := 0, len(content)
+	memory := len(content)
 	switch {
 	case field == nil:
 	case field.Message() != nil && content != nil:
-		if err := m.budget.Charge(0, len(field.TextName())); err != nil {
+		if err := m.budget.Charge(0, m.scanCost); err != nil {
 			return err
 		}
 		return m.skipMessage(content, field.Message(), path, depth+1)
-	case field.Kind() == protoreflect.StringKind && !m.memoryOnly && !utf8.Valid(content):
+	case field.Kind() == protoreflect.StringKind && !m.descriptor && !utf8.Valid(content):
 		return path.Errorf("the string is not valid UTF-8")
-	case field.Kind() == protoreflect.StringKind && !m.memoryOnly:
-		output = len(content) / 2 // a field mask loses its underscores
+	case field.Enum() != nil: // printed by name, so fewer values than of a number fit the output
+		memory = len(content) * 2 * valueMemory
+	case acceptsWireType(field, protowire.VarintType): // a packed list has at most one value in each byte
+		memory = len(content) * valueMemory
 	case encodingGroup(field.Kind()) != protoreflect.BytesKind:
-		memory = m.measureNumbers(content, field)
+		memory = len(content) / 4 * valueMemory
 	}
-	if field != nil {
-		memory += valueMemory + len(field.TextName())
-	}
-	return m.budget.Charge(output, memory)
-}
-
-// measureNumbers estimates the memory of one number or a packed list. An enum is printed by name.
-func (m *measurer) measureNumbers(content []byte, field fieldDescriptor) int {
-	switch group := encodingGroup(field.Kind()); {
-	case field.Enum() != nil:
-		return max(len(content), 1) * (valueMemory + m.longestName(field.Enum()))
-	case group == protoreflect.Int64Kind || group == protoreflect.Sint64Kind:
-		return len(content) * valueMemory
-	}
-	return len(content) / 4 * valueMemory
-}
-
-func (m *measurer) longestName(enum protoreflect.EnumDescriptor) int {
-	if m.nameLength == nil {
-		m.nameLength = map[protoreflect.EnumDescriptor]int{}
-	}
-	if m.nameLength[enum] == 0 {
-		for i := range enum.Values().Len() {
-			m.nameLength[enum] = max(m.nameLength[enum], len(enum.Values().Get(i).Name()))
-		}
-	}
-	return m.nameLength[enum]
+	return m.budget.Charge(0, memory+valueMemory+m.scanCost)
 }

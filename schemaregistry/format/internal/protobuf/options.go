@@ -88,20 +88,26 @@ func (p *printer) formatOptions(options proto.Message) []string {
 		}
 		for _, value := range fieldValues(message, field) {
 			switch {
-			case field.IsExtension() && p.noExtensions:
+			case field.IsExtension() && p.noExtensions, p.isFull():
 			case name == "uninterpreted_option":
 				uninterpreted = append(uninterpreted, value.Message().Interface().(*descriptorpb.UninterpretedOption))
 			default:
-				result = append(result, name+" = "+formatValue(field, value))
+				result = append(result, p.charge(name+" = "+p.formatValue(field, value)))
 			}
 		}
 	}
 	for _, option := range uninterpreted {
-		if !p.noExtensions {
-			result = append(result, formatUninterpreted(option))
+		if !p.noExtensions && !p.isFull() {
+			result = append(result, p.charge(formatUninterpreted(option)))
 		}
 	}
 	return result
+}
+
+// charge counts text toward the printer's limit, and returns it.
+func (p *printer) charge(text string) string {
+	p.optionBytes += len(text)
+	return text
 }
 
 func populatedFields(message protoreflect.Message) []protoreflect.FieldDescriptor {
@@ -136,16 +142,16 @@ func fieldValues(message protoreflect.Message, field protoreflect.FieldDescripto
 }
 
 // formatValue returns a single value, or all entries of a map, in the text format.
-func formatValue(field protoreflect.FieldDescriptor, value protoreflect.Value) string {
+func (p *printer) formatValue(field protoreflect.FieldDescriptor, value protoreflect.Value) string {
 	switch v := value.Interface().(type) {
 	case protoreflect.Message:
-		return formatMessage(v)
+		return p.formatMessage(v)
 	case protoreflect.Map:
 		var entries []string
 		v.Range(func(key protoreflect.MapKey, value protoreflect.Value) bool {
-			entries = append(entries, fmt.Sprintf("{ key: %s, value: %s }",
-				formatValue(field.MapKey(), key.Value()), formatValue(field.MapValue(), value)))
-			return true
+			entries = append(entries, p.charge(fmt.Sprintf("{ key: %s, value: %s }",
+				p.formatValue(field.MapKey(), key.Value()), p.formatValue(field.MapValue(), value))))
+			return !p.isFull()
 		})
 		slices.Sort(entries)
 		return "[" + strings.Join(entries, ", ") + "]"
@@ -165,18 +171,20 @@ func formatValue(field protoreflect.FieldDescriptor, value protoreflect.Value) s
 	return value.String()
 }
 
-func formatMessage(message protoreflect.Message) string {
+func (p *printer) formatMessage(message protoreflect.Message) string {
 	var members []string
 	for _, field := range populatedFields(message) {
 		var values []string
 		for _, value := range fieldValues(message, field) {
-			values = append(values, formatValue(field, value))
+			if values = append(values, p.charge(p.formatValue(field, value))); p.isFull() {
+				return ""
+			}
 		}
 		text := strings.Join(values, ", ")
 		if field.IsList() {
 			text = "[" + text + "]"
 		}
-		members = append(members, field.TextName()+": "+text)
+		members = append(members, p.charge(field.TextName()+": "+text))
 	}
 	if len(members) == 0 {
 		return "{}"

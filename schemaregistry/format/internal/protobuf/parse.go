@@ -6,12 +6,14 @@
 package protobuf
 
 import (
+	"bytes"
 	"cmp"
 	"encoding/base64"
 	"errors"
 	"fmt"
 	"strings"
 
+	"github.com/bufbuild/protocompile/ast"
 	"github.com/bufbuild/protocompile/linker"
 	"github.com/bufbuild/protocompile/options"
 	"github.com/bufbuild/protocompile/parser"
@@ -40,6 +42,7 @@ type Schema struct {
 	file       protoreflect.FileDescriptor
 	descriptor *descriptorpb.FileDescriptorProto
 	annotations
+	shapes
 	types *dynamicpb.Types // of the file and its imports
 }
 
@@ -68,6 +71,7 @@ type compiler struct {
 	// optionNames holds the unqualified names of all extensions so far.
 	optionNames map[string]bool
 	limits      limits
+	shapes      shapes
 }
 
 // Parse parses the last file. The other files can be imported by the names of their references.
@@ -96,7 +100,7 @@ func Parse(files []base.File, strict bool) (*Schema, error) {
 		err = registry.RegisterFile(file)
 		return err == nil
 	})
-	s.types = dynamicpb.NewTypes(&registry)
+	s.types, s.shapes = dynamicpb.NewTypes(&registry), c.shapes
 	return s, err
 }
 
@@ -181,7 +185,7 @@ func (c *compiler) compile(path, text string) (_ *Schema, _ *unit, err error) {
 			return nil, nil, err
 		}
 	}
-	parsed, err := c.parseText(path, text)
+	parsed, source, err := c.parseText(path, text)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -196,15 +200,31 @@ func (c *compiler) compile(path, text string) (_ *Schema, _ *unit, err error) {
 	s.annotations = c.annotate(s.descriptor)
 	linked, err := c.link(parsed, imports, len(text))
 	if err != nil {
-		return nil, nil, withoutPath(err)
+		return nil, nil, source.locate(err)
 	}
-	if s.file, err = protodesc.NewFile(s.descriptor, &c.files); err != nil {
+	if s.file, err = c.newFile(s.descriptor); err != nil {
 		if c.strict {
-			return nil, nil, libraryError(err)
+			return nil, nil, err
 		}
 		s.file = linked
 	}
+	if err := c.shapes.inspect(s.file, err != nil); err != nil {
+		return nil, nil, err
+	}
 	return s, &unit{linked: linked, publicPaths: public}, c.files.RegisterFile(s.file)
+}
+
+// newFile validates a descriptor whose imports have been compiled.
+func (c *compiler) newFile(file *descriptorpb.FileDescriptorProto) (protoreflect.FileDescriptor, error) {
+	// protodesc skips its own check for some file names, and then calls os.Exit.
+	if file.GetSyntax() == "editions" && file.GetEdition() != descriptorpb.Edition_EDITION_2023 {
+		return nil, fmt.Errorf("the edition %s is not supported; use proto2, proto3 or edition 2023", file.GetEdition())
+	}
+	validated, err := protodesc.NewFile(file, &c.files)
+	if err != nil {
+		return nil, libraryError(err)
+	}
+	return validated, nil
 }
 
 // decodeBase64 reports whether text is base64. No .proto file is, since each statement has a ';' or '{'.
@@ -217,17 +237,31 @@ func decodeBase64(text string) ([]byte, bool) {
 	return data, err == nil
 }
 
-func (c *compiler) parseText(path, text string) (parser.Result, error) {
+func (c *compiler) parseText(path, text string) (parser.Result, *layout, error) {
 	if strings.TrimSpace(text) == "" && c.strict {
-		return nil, errors.New("the schema is empty")
+		return nil, nil, errors.New("the schema is empty")
 	}
 	if err := c.limits.checkText(text); err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	tree, err := parser.Parse(path, strings.NewReader(text), reporter.NewHandler(nil))
+	source := newLayout(text)
+	tree, err := parser.Parse(path, bytes.NewReader(source.text), reporter.NewHandler(nil))
 	if err != nil {
-		return nil, withoutPath(err)
+		return nil, nil, source.locate(err)
 	}
+	parsed, err := toDescriptor(tree, false)
+	if err == nil && c.strict {
+		// Validation is not linear either, so the limits come first. The caller charges them
+		// once the imports are known.
+		trial := c.limits
+		if err = trial.checkDescriptor(parsed.FileDescriptorProto(), 1); err == nil {
+			parsed, err = toDescriptor(tree, true)
+		}
+	}
+	return parsed, source, source.locate(err)
+}
+
+func toDescriptor(tree *ast.FileNode, validate bool) (parser.Result, error) {
 	handler := reporter.NewHandler(reporter.NewReporter(func(err reporter.ErrorWithPos) error {
 		// Confluent's registry prints the maps of a descriptor as messages with this option.
 		if strings.Contains(err.Unwrap().Error(), "map_entry option should not be set explicitly") {
@@ -235,9 +269,9 @@ func (c *compiler) parseText(path, text string) (parser.Result, error) {
 		}
 		return err
 	}, nil))
-	parsed, err := parser.ResultFromAST(tree, c.strict, handler)
+	parsed, err := parser.ResultFromAST(tree, validate, handler)
 	if err != nil && !errors.Is(err, reporter.ErrInvalidSource) {
-		return nil, withoutPath(err)
+		return nil, err
 	}
 	return parsed, nil
 }
@@ -348,9 +382,9 @@ func (c *compiler) printDescriptor(path string, data []byte) (string, error) {
 	if err := c.limits.checkDescriptor(file, visible); err != nil {
 		return "", err
 	}
-	validated, err := protodesc.NewFile(file, &c.files)
+	validated, err := c.newFile(file)
 	if err != nil {
-		return "", libraryError(err)
+		return "", err
 	}
 	// Custom options are unknown fields until the extensions that declare them are known.
 	var registry protoregistry.Files
@@ -368,15 +402,6 @@ func (c *compiler) printDescriptor(path string, data []byte) (string, error) {
 		return "", libraryError(err)
 	}
 	return printFile(file, annotations{}, style{})
-}
-
-// withoutPath rewrites the position of a compiler error, whose file name means nothing to the user.
-func withoutPath(err error) error {
-	if positioned, ok := errors.AsType[reporter.ErrorWithPos](err); ok {
-		position := positioned.GetPosition()
-		return fmt.Errorf("line %d, column %d: %w", position.Line, position.Col, positioned.Unwrap())
-	}
-	return err
 }
 
 // libraryError removes the prefix of the Protobuf runtime's errors, whose space varies on purpose.

@@ -33,6 +33,10 @@ type printer struct {
 	depth int
 	// blank requests an empty line before the next line, unless that starts or ends a block.
 	blank bool
+	// optionBytes counts the text of options, at each level of nesting. Options are formatted before
+	// they are added to out, and a value of one byte can stand for a long name. They are copied
+	// several times, so they have half the limit of out.
+	optionBytes int
 }
 
 // scope is a file or a message, with the messages that are declared directly in it.
@@ -58,7 +62,7 @@ func newScope(name string, messages []*messageProto, fieldLists ...[]*fieldProto
 	for _, field := range slices.Concat(fieldLists...) {
 		typeName := field.GetTypeName()
 		message := byName[lastName(typeName)]
-		if message == nil || s.skip[message] || !strings.HasSuffix(name+"."+message.GetName(), typeName) {
+		if message == nil || s.skip[message] || !refersTo(typeName, name+"."+message.GetName()) {
 			continue
 		}
 		isMap := message.GetOptions().GetMapEntry() && len(message.GetField()) == 2
@@ -67,6 +71,11 @@ func newScope(name string, messages []*messageProto, fieldLists ...[]*fieldProto
 		}
 	}
 	return s
+}
+
+// refersTo reports whether typeName is fullName, or a relative name that consists of its last parts.
+func refersTo(typeName, fullName string) bool {
+	return typeName == fullName || strings.HasSuffix(fullName, "."+typeName)
 }
 
 func printFile(file *descriptorpb.FileDescriptorProto, a annotations, st style) (string, error) {
@@ -88,16 +97,19 @@ func printFile(file *descriptorpb.FileDescriptorProto, a annotations, st style) 
 	for _, service := range file.GetService() {
 		p.printService(service)
 	}
-	if len(p.out) > base.MaxPrintedBytes {
+	if p.isFull() {
 		return "", base.TooLargef("its printed form exceeds %d bytes", base.MaxPrintedBytes)
 	}
 	return string(p.out), nil
 }
 
+// isFull reports whether the printer has exceeded its limit, after which it prints nothing.
+func (p *printer) isFull() bool { return max(len(p.out), 2*p.optionBytes) > base.MaxPrintedBytes }
+
 func (p *printer) isEdition() bool { return p.file.GetSyntax() == "editions" }
 
 func (p *printer) line(format string, args ...any) {
-	if len(p.out) > base.MaxPrintedBytes {
+	if p.isFull() {
 		return
 	}
 	if p.blank && !strings.HasSuffix(string(p.out[max(len(p.out)-2, 0):]), "{\n") {
@@ -110,7 +122,9 @@ func (p *printer) line(format string, args ...any) {
 
 // block prints "header {", the body and "}", or "header {}" if the body is empty.
 func (p *printer) block(header string, body func()) {
-	p.line("%s {", header)
+	if p.line("%s {", header); p.isFull() {
+		return
+	}
 	start := len(p.out)
 	p.depth++
 	body()

@@ -20,82 +20,97 @@ import (
 
 // Decode converts message indexes and a binary message to JSON.
 func (s *Schema) Decode(payload []byte, maxBytes int) ([]byte, error) {
-	descriptor, data, err := s.readIndexes(payload)
+	if s.recordErr != nil {
+		return nil, s.recordErr
+	}
+	descriptor, data, err := s.selectMessage(payload)
 	if err != nil {
 		return nil, err
 	}
-	m := measurer{budget: new(base.NewDecodeBudget(maxBytes)), types: s.types}
-	if err := m.measure(data, descriptor); err != nil {
-		return nil, err
+	r := renderer{measurer: s.newMeasurer(maxBytes), maxBytes: maxBytes}
+	if message := r.unmarshal(data, descriptor, false); message != nil {
+		r.renderMessage(message)
 	}
-	message := dynamicpb.NewMessage(descriptor)
-	if err := (proto.UnmarshalOptions{Resolver: s.types}).Unmarshal(data, message); err != nil {
-		return nil, libraryError(err)
+	if !r.proceed(0) {
+		return nil, r.err
 	}
-	options := protojson.MarshalOptions{UseProtoNames: true, EmitDefaultValues: true, Resolver: anyResolver{s.types}}
-	text, err := options.Marshal(message)
-	if err != nil {
-		return nil, libraryError(err)
-	}
-	// The library's whitespace varies on purpose, so its output is always printed again.
-	budget := maxBytes/2 + 1000 // each value has at least one character and a separator
-	value, err := jsontree.Parse(string(text), &budget)
-	if err != nil {
-		return nil, err
-	}
-	_ = walkJSON(value, descriptor, nil, simplifyValue)
-	return value.Append(nil, jsontree.Style{}), nil
+	return r.out, nil
+}
+
+func (s *Schema) newMeasurer(maxBytes int) measurer {
+	return measurer{budget: new(base.NewDecodeBudget(maxBytes)), types: s.types, scanCost: s.scanWidth / 4}
 }
 
 // MessageName returns the full name of the message that a payload's indexes select, or "".
 func (s *Schema) MessageName(payload []byte) string {
-	message, _, err := s.readIndexes(payload)
+	message, _, err := s.selectMessage(payload)
 	if err != nil {
 		return ""
 	}
 	return string(message.FullName())
 }
 
+// selectMessage returns the message that a payload's indexes select, and the data after them.
+//
+// Confluent's serializers for Python and Go count the entries of maps as nested messages, and the one
+// for JavaScript does not. The first counting is used unless only the second matches the data.
+func (s *Schema) selectMessage(payload []byte) (messageDescriptor, []byte, error) {
+	indexes, data, err := readIndexes(payload)
+	if err != nil {
+		return nil, nil, err
+	}
+	message, err := s.followIndexes(indexes, true)
+	other, _ := s.followIndexes(indexes, false)
+	if other != nil && other != message && (message == nil || !s.matches(data, message) && s.matches(data, other)) {
+		return other, data, nil
+	}
+	return message, data, err
+}
+
+// matches reports whether message declares all fields of data, or of the start of a large record.
+func (s *Schema) matches(data []byte, message messageDescriptor) bool {
+	m := s.newMeasurer(0)
+	err := m.skipMessage(data, message, nil, 0)
+	return !m.sawUnknown && (err == nil || errors.Is(err, base.ErrTooLarge))
+}
+
 // readIndexes reads Confluent's message indexes: a count and that many indexes of nested messages,
 // as zigzag varints. The count 0 stands for the first message.
-func (s *Schema) readIndexes(payload []byte) (protoreflect.MessageDescriptor, []byte, error) {
-	errMalformed := errors.New("the Protobuf message indexes after the schema ID are malformed")
+func readIndexes(payload []byte) (indexes []int64, data []byte, err error) {
+	const malformed = "the Protobuf message indexes after the schema ID are malformed"
 	count, length := binary.Varint(payload)
-	if length <= 0 || count < 0 {
-		return nil, nil, errMalformed
+	if length <= 0 || count < 0 || count > maxNesting {
+		return nil, nil, errors.New(malformed)
 	}
-	payload = payload[length:]
-	var message protoreflect.MessageDescriptor
+	data, indexes = payload[length:], make([]int64, max(count, 1))
+	for i := range count {
+		if indexes[i], length = binary.Varint(data); length <= 0 {
+			return nil, nil, errors.New(malformed)
+		}
+		data = data[length:]
+	}
+	return indexes, data, nil
+}
+
+func (s *Schema) followIndexes(indexes []int64, countMapEntries bool) (message messageDescriptor, _ error) {
 	messages := s.file.Messages()
-	for range max(count, 1) {
-		var index int64
-		if count > 0 {
-			if index, length = binary.Varint(payload); length <= 0 {
-				return nil, nil, errMalformed
-			}
-			payload = payload[length:]
-		}
-		if index < 0 || index >= int64(messages.Len()) {
-			return nil, nil, fmt.Errorf("the schema has no message with the index %d", index)
-		}
-		if message = messages.Get(int(index)); message.IsMapEntry() {
-			if message = explicitMessage(messages, int(index)); message == nil {
-				return nil, nil, fmt.Errorf("the message index %d selects the entry of a map", index)
-			}
+	for _, index := range indexes {
+		if message = messageAt(messages, index, countMapEntries); message == nil || message.IsMapEntry() {
+			return nil, fmt.Errorf("the schema has no message with the index %d", index)
 		}
 		messages = message.Messages()
 	}
-	return message, payload, nil
+	return message, nil
 }
 
-// explicitMessage returns the message at an index that does not count map entries, or nil.
-// Confluent's JavaScript serializer counts in this way, unlike those for Python and Go.
-func explicitMessage(messages protoreflect.MessageDescriptors, index int) protoreflect.MessageDescriptor {
+// messageAt returns the message at an index, or nil.
+func messageAt(messages protoreflect.MessageDescriptors, index int64, countMapEntries bool) messageDescriptor {
 	for i := range messages.Len() {
-		if !messages.Get(i).IsMapEntry() {
-			if index--; index < 0 {
-				return messages.Get(i)
+		if message := messages.Get(i); countMapEntries || !message.IsMapEntry() {
+			if index == 0 {
+				return message
 			}
+			index--
 		}
 	}
 	return nil
@@ -118,15 +133,19 @@ func appendIndexes(dst []byte, message protoreflect.MessageDescriptor) []byte {
 
 // Encode converts JSON to message indexes and a binary message.
 func (s *Schema) Encode(text []byte, name string) ([]byte, error) {
+	if s.recordErr != nil {
+		return nil, s.recordErr
+	}
 	descriptor, err := s.findMessage(name)
 	if err != nil {
 		return nil, err
 	}
-	value, err := jsontree.ParseRecord(text)
+	values := min(base.MaxRecordValues, maxScanWork/max(s.scanWidth, 1))
+	value, err := jsontree.Parse(string(text), &values)
 	if err != nil {
 		return nil, err
 	}
-	if err := walkJSON(value, descriptor, nil, standardizeValue); err != nil {
+	if err := s.standardizeMessage(value, descriptor, nil, 0); err != nil {
 		return nil, err
 	}
 	message := dynamicpb.NewMessage(descriptor)
