@@ -76,7 +76,8 @@ func nextBatch(changes []*Change) []*Change {
 		if c.spec != nil && (c.step == stepCreateTopics || c.step == stepAddPartitions) {
 			records += c.spec.partitions.value
 		}
-		isFull := i == maxBatchEntries || records > maxBatchPartitions || c.Kind == Schemas
+		isInseparable := c.step == stepCreateACLs && isClusterACL(c.acl)
+		isFull := i >= maxBatchEntries && !isInseparable || records > maxBatchPartitions || c.Kind == Schemas
 		if i > 0 && (c.step != changes[0].step || isFull) {
 			return changes[:i]
 		}

@@ -153,7 +153,10 @@ func callerPermissions(spec *Spec, changes []*Change, mayAllowEveryone bool) []p
 	return permissions
 }
 
-const lockoutRemedy = "if this is intended, run minikafka apply --allow-lockout"
+// LockoutCommand is the advice in an error about a lockout.
+const LockoutCommand = "run minikafka apply --allow-lockout"
+
+const lockoutRemedy = "if this is intended, " + LockoutCommand
 
 // brokerUserEvidence returns the reason why brokers may authenticate as the user that c deletes or
 // updates, or "" if there is none. No API reveals their user, but it needs ClusterAction, either

@@ -30,9 +30,11 @@ const (
 // in it.
 type parser struct {
 	problems
-	spec    *Spec
-	source  string
-	visited int
+	spec                *Spec
+	source              string
+	visited, maxVisited int
+	// isLiteral is true if ${...} is ordinary text.
+	isLiteral bool
 	// resolve substitutes the config provider references in a password of a source.
 	resolve func(source, text string) (string, error)
 	// readSchema returns the schema file that a source names. It is nil if sources cannot name files.
@@ -42,13 +44,13 @@ type parser struct {
 }
 
 func newParser(resolve func(source, text string) (string, error)) *parser {
-	return &parser{spec: newSpec(), resolve: resolve, topicNames: map[string]string{}}
+	return &parser{spec: newSpec(), resolve: resolve, maxVisited: maxVisitedNodes, topicNames: map[string]string{}}
 }
 
 func (p *parser) position(n *yaml.Node) position { return position{p.source, n.Line} }
 
 func (p *parser) errorf(n *yaml.Node, format string, args ...any) {
-	if p.visited <= maxVisitedNodes && len(p.list) < 1000 {
+	if p.visited <= p.maxVisited && len(p.list) < 1000 {
 		p.addf(p.position(n), format, args...)
 	}
 }
@@ -73,8 +75,8 @@ func (p *parser) parseSource(name string, data []byte) {
 			p.parseDocument(root)
 		}
 	}
-	if p.visited > maxVisitedNodes {
-		p.addf(position{source: name}, "document expands to more than %d values; use fewer aliases", maxVisitedNodes)
+	if p.visited > p.maxVisited {
+		p.addf(position{source: name}, "document expands to more than %d values; use fewer aliases", p.maxVisited)
 	}
 	if documents == 0 {
 		p.addf(position{source: name}, "source is empty; a state file starts with version: 1")
@@ -111,12 +113,12 @@ func (p *parser) children(n *yaml.Node, kind yaml.Kind, what string) []*yaml.Nod
 		return nil
 	}
 	for _, child := range n.Content {
-		if p.visited > maxVisitedNodes {
+		if p.visited > p.maxVisited {
 			break
 		}
 		p.visited += 1 + len(dereference(child).Value)/scalarBytesPerNode
 	}
-	if p.visited > maxVisitedNodes {
+	if p.visited > p.maxVisited {
 		return nil
 	}
 	return n.Content
@@ -146,7 +148,7 @@ func (p *parser) parseScalar(n *yaml.Node, what string) (string, bool) {
 	switch n = dereference(n); {
 	case n.Kind != yaml.ScalarNode || isNull(n):
 		p.errorf(n, "%s must be a string or a number", what)
-	case config.HasPlaceholder(n.Value):
+	case !p.isLiteral && config.HasPlaceholder(n.Value):
 		p.errorf(n, "%s contains ${...}; references are supported only in passwords", what)
 	default:
 		return n.Value, true

@@ -335,8 +335,20 @@ func compareACLs(a, b admin.ACL) int {
 		cmp.Compare(a.PermissionType, b.PermissionType), cmp.Compare(a.Operation, b.Operation))
 }
 
+func isClusterACL(acl admin.ACL) bool { return acl.ResourceType == "cluster" }
+
+// orderForCreation puts the ACLs of the cluster resource first if acls need several requests. nextBatch keeps them in
+// one request, because only all of them together are known not to lock the caller out of the next one.
+func orderForCreation(acls []admin.ACL) []admin.ACL {
+	if len(acls) <= maxBatchEntries {
+		return acls
+	}
+	first := slices.DeleteFunc(slices.Clone(acls), func(acl admin.ACL) bool { return !isClusterACL(acl) })
+	return append(first, slices.DeleteFunc(acls, isClusterACL)...)
+}
+
 func (p *planner) planACLs() {
-	for _, acl := range slices.SortedFunc(maps.Keys(p.spec.acls), compareACLs) {
+	for _, acl := range orderForCreation(slices.SortedFunc(maps.Keys(p.spec.acls), compareACLs)) {
 		if p.state.acls == nil {
 			p.addf(p.spec.acls[acl],
 				"the cluster has no authorizer, so it cannot store ACLs; set authorizer.class.name")

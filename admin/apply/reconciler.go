@@ -143,6 +143,14 @@ func (r *Reconciler) Diff(ctx context.Context, spec *Spec) (changes []*Change, r
 	return append([]*Change{}, p.changes...), rewritten, nil
 }
 
+// Validate returns the error with which Apply would reject spec, and changes nothing.
+func (r *Reconciler) Validate(ctx context.Context, spec *Spec) error {
+	ctx, cancel := context.WithTimeout(ctx, roundTimeout)
+	defer cancel()
+	_, _, err := r.validatedPlan(ctx, spec, nil)
+	return err
+}
+
 // Apply runs one round. It changes nothing unless the whole plan passes validation, and takes the
 // lock only if there is a difference and the lock's partitions are writable.
 // The Result is never nil: after an error it holds the changes

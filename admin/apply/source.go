@@ -84,6 +84,24 @@ func (s *Sources) Load(ctx context.Context) (*Spec, error) {
 	return p.spec, nil
 }
 
+// ParseExport returns the Spec of a file that Export has written for one kind other than Users and Schemas. Its values
+// come from a cluster, so ${...} is ordinary text, and its size is not limited. The error wraps ErrInvalid.
+func ParseExport(kind Kind, data []byte) (*Spec, error) {
+	p := newParser(func(_, text string) (string, error) { return text, nil })
+	p.isLiteral = true
+	p.maxVisited += len(data) // Only aliases can exceed this.
+	p.parseSource(string(kind), data)
+	for other := range p.spec.sections {
+		if other != kind {
+			p.addf(position{source: string(kind)}, "unexpected section %s", other)
+		}
+	}
+	if err := p.err(); err != nil {
+		return nil, err
+	}
+	return p.spec, nil
+}
+
 // expandDirectory returns the state files in source if it is a directory, and otherwise source.
 func (s *Sources) expandDirectory(source string) (names []string, err error) {
 	if info, err := os.Stat(source); err != nil || !info.IsDir() || source == "-" || s.Providers.IsSource(source) {
