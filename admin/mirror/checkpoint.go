@@ -180,17 +180,30 @@ func (c *cluster) fetchConsumerOffsets(
 			case r.Err != nil:
 				return nil, nil, fmt.Errorf("failed to fetch the offsets of group %s: %w", group, r.Err)
 			default:
-				r.Fetched.Each(func(o kadm.OffsetResponse) {
-					if o.Err == nil && o.At >= 0 {
-						offsets.set(group, topicPartition{o.Topic, o.Partition}, committedOffset{
-							offset: o.At, leaderEpoch: o.LeaderEpoch, metadata: o.Metadata,
-						})
-					}
-				})
+				if err := offsets.addFetched(group, r.Fetched); err != nil {
+					return nil, nil, err
+				}
 			}
 		}
 	}
 	return offsets, denied, nil
+}
+
+// addFetched adds the offsets of a group. It returns the error of a partition, unless its topic is deleted or hidden.
+func (g groupOffsets) addFetched(group string, fetched kadm.OffsetResponses) (err error) {
+	fetched.Each(func(o kadm.OffsetResponse) {
+		switch {
+		case errors.Is(o.Err, kerr.UnknownTopicOrPartition), errors.Is(o.Err, kerr.UnknownTopicID),
+			admin.IsAuthorizationError(o.Err):
+		case o.Err != nil:
+			err = fmt.Errorf("failed to fetch the offset of group %s in %s-%d: %w", group, o.Topic, o.Partition, o.Err)
+		case o.At >= 0:
+			g.set(group, topicPartition{o.Topic, o.Partition}, committedOffset{
+				offset: o.At, leaderEpoch: o.LeaderEpoch, metadata: o.Metadata,
+			})
+		}
+	})
+	return err
 }
 
 // commitOffsets commits without a leader epoch, because a consumer stalls on an epoch of another
