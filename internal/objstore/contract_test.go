@@ -2,6 +2,7 @@ package objstore_test
 
 import (
 	"context"
+	"os"
 	"path/filepath"
 	"testing"
 
@@ -18,4 +19,14 @@ func TestDirectoryMeetsContract(t *testing.T) {
 		require.NoError(t, err)
 		return objstore.Faulty(s, func(_ context.Context, _ *objstore.Call, run func() error) error { return run() })
 	})
+}
+
+func TestDirectoryThatDisappearsIsNotCreatedAgain(t *testing.T) {
+	root := filepath.Join(t.TempDir(), "store")
+	s, err := objstore.Open(root, objstore.Options{})
+	require.NoError(t, err)
+	require.NoError(t, s.Put(t.Context(), "a/b", nil))
+	require.NoError(t, os.RemoveAll(root))
+	require.ErrorContains(t, s.Put(t.Context(), "a/b", nil), "check that it is mounted")
+	require.NoDirExists(t, root)
 }

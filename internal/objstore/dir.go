@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 
 	"minikafka/internal/vfs"
 )
@@ -21,6 +22,8 @@ const (
 	dirMode  = 0o750
 	// maxDirOperations bounds the threads that a hung file system can block.
 	maxDirOperations = 32
+	// statsPerOperation is the number of files that a listing examines within one deadline.
+	statsPerOperation = 256
 	// maxCreateAttempts applies to creating a file in a directory that Delete removes concurrently.
 	maxCreateAttempts = 5
 )
@@ -31,6 +34,8 @@ type dir struct {
 	root  string
 	opts  Options
 	slots chan struct{}
+	// hasWritten is true after the first write. A root that is missing from then on was unmounted or deleted.
+	hasWritten atomic.Bool
 	// link creates a hard link, which is the only portable way to publish a file unless its name exists.
 	link func(from, to string) error
 }
@@ -123,6 +128,7 @@ func (d *dir) write(ctx context.Context, key string, data []byte, publish func(t
 			_ = d.fs.Remove(temporary) // A listing shows it if this fails.
 			return none, err
 		}
+		d.hasWritten.Store(true)
 		// Another writer may have created a directory without having synced its parent yet.
 		for parent := filepath.Dir(path); err == nil && len(parent) >= len(d.root); parent = filepath.Dir(parent) {
 			if err = d.fs.SyncDir(parent); parent == d.root {
@@ -155,6 +161,11 @@ func (d *dir) writeFile(path string, data []byte) error {
 
 // createDir creates a directory and its missing parents durably.
 func (d *dir) createDir(path string) error {
+	if path == d.root && d.hasWritten.Load() {
+		if _, err := d.fs.Stat(path); err != nil {
+			return fmt.Errorf("the directory has disappeared; check that it is mounted: %w", err)
+		}
+	}
 	parent := filepath.Dir(path)
 	err := d.fs.Mkdir(path, dirMode)
 	if errors.Is(err, fs.ErrNotExist) && parent != path {
@@ -196,10 +207,9 @@ func (d *dir) read(path string, offset, length int64) ([]byte, error) {
 
 func (d *dir) List(ctx context.Context, prefix string) ([]Object, error) {
 	var objects []Object
-	// Each directory is an operation of its own, so that the deadline does not limit the size of the store.
 	for pending := []string{prefix}; len(pending) > 0; pending = pending[1:] {
 		parent := pending[0]
-		entries, err := runOnPath(ctx, d, "list", parent, 0, d.readDir)
+		entries, err := d.readDir(ctx, parent)
 		if err != nil {
 			return nil, err
 		}
@@ -215,12 +225,29 @@ func (d *dir) List(ctx context.Context, prefix string) ([]Object, error) {
 	return objects, nil
 }
 
-// readDir returns the entries whose names are valid in keys. It follows symbolic links.
-func (d *dir) readDir(path string) ([]fs.FileInfo, error) {
-	entries, err := d.fs.ReadDir(path)
+// readDir returns the entries whose names are valid in keys. It follows symbolic links. It consists of many
+// operations, so that their deadline does not limit the size of the directory.
+func (d *dir) readDir(ctx context.Context, key string) (infos []fs.FileInfo, err error) {
+	entries, err := runOnPath(ctx, d, "list", key, 0, func(path string) ([]fs.DirEntry, error) {
+		entries, err := d.fs.ReadDir(path)
+		return entries, ignoreNotExist(err)
+	})
 	if err != nil {
-		return nil, ignoreNotExist(err)
+		return nil, err
 	}
+	for chunk := range slices.Chunk(entries, statsPerOperation) {
+		found, err := runOnPath(ctx, d, "list", key, 0, func(path string) ([]fs.FileInfo, error) {
+			return d.statEntries(path, chunk)
+		})
+		if err != nil {
+			return nil, err
+		}
+		infos = append(infos, found...)
+	}
+	return infos, nil
+}
+
+func (d *dir) statEntries(path string, entries []fs.DirEntry) ([]fs.FileInfo, error) {
 	var infos []fs.FileInfo
 	for _, e := range entries {
 		if !isValidKey(e.Name()) {
