@@ -35,7 +35,7 @@ const (
 func backupCommand() *cobra.Command {
 	cmd := parentCommand("backup", "Back up a running cluster to a directory or an S3 bucket, and restore it",
 		backupCreateCommand(), backupListCommand(), backupShowCommand(), backupVerifyCommand(), backupDeleteCommand(),
-		backupRestoreCommand())
+		backupRestoreCommand(), backupAdoptCommand())
 	cmd.Long = cmd.Short + ". --url is a directory, or s3://BUCKET/PREFIX with the optional parameters " +
 		"?endpoint=http://HOST:PORT&region=REGION. Credentials come from AWS_ACCESS_KEY_ID and " +
 		"AWS_SECRET_ACCESS_KEY, the shared credentials file (AWS_PROFILE), a web identity, or the role of the " +
@@ -244,6 +244,9 @@ func backupVerifyCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
+		for _, warning := range v.Warnings {
+			s.printNotice("warning: %s", warning)
+		}
 		if err := s.printResult(v, func() { s.printVerification(v) }); err != nil || len(v.Damaged) == 0 {
 			return err
 		}
@@ -276,12 +279,36 @@ func backupDeleteCommand() *cobra.Command {
 	})
 }
 
+func backupAdoptCommand() *cobra.Command {
+	var dryRun bool
+	cmd := &cobra.Command{
+		Use: "adopt", Short: "Let the schedule expire its backups from before all brokers were restarted",
+		Long: "Let the schedule expire its backups from before all brokers were restarted. A cluster that starts " +
+			"from its disks could be a clone, so it expires only the backups that it has made since. " +
+			"Run this command only against the original cluster.",
+		Args: requireArgs("", 0, 0), Example: "minikafka backup adopt --dry-run",
+	}
+	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "show what would be adopted and change nothing")
+	return withOutputFlag(cmd, func(s *session, _ []string) error {
+		status, err := backup.Adopt(s.ctx, s.client, dryRun)
+		if err != nil {
+			return annotateBackupError(err)
+		}
+		return s.printResult(struct {
+			DryRun bool   `json:"dryRun"`
+			URL    string `json:"url"`
+			Series string `json:"series"`
+			Due    int    `json:"due"`
+		}{dryRun, status.URL, status.Origin.Series, status.Unadopted}, func() { s.printAdoption(status, dryRun) })
+	})
+}
+
 // backupRestoreFlags holds the flags of backup restore that topic undelete does not have.
 type backupRestoreFlags struct {
 	topics, skip []string
 	skipExisting bool
 	open         backup.OpenOptions
-	state        apply.Options
+	state        backup.StateOptions
 }
 
 func backupRestoreCommand() *cobra.Command {
@@ -289,8 +316,8 @@ func backupRestoreCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "restore ID|latest --url URL", Short: "Restore a cluster or single topics from a backup, at their offsets",
 		Long: "Restore a cluster or single topics from a backup, at their offsets. The command never overwrites " +
-			"a topic and never writes to the backup. Without --topic, it first adds the ACLs, quotas, group " +
-			"configs and cluster-wide broker configs that the cluster lacks. " +
+			"a topic and never writes to the backup. Without --topic, it first adds the ACLs, group configs " +
+			"and cluster-wide broker configs that the cluster lacks, and the quotas last. " +
 			"Run it again to resume an interrupted restore.",
 		Args: requireArgs("backup", 1, 1),
 		Example: "minikafka backup restore latest --url /mnt/backups --dry-run\n" +
@@ -304,6 +331,8 @@ func backupRestoreCommand() *cobra.Command {
 		"do not restore these: acls, quotas, brokers (cluster-wide configs) or groups (their configs)")
 	flags.BoolVar(&own.state.AllowLockout, "allow-lockout", false,
 		"restore ACLs that can revoke the access of the caller or the brokers")
+	flags.BoolVar(&own.state.MergeACLs, "merge-acls", false,
+		"add the backup's ACLs although the cluster has topics, even those that were revoked since")
 	flags.BoolVar(&own.open.IgnoreSummary, "ignore-summary", false, ignoreSummaryUsage)
 	return transferCommand(cmd, func(s *session, repository *backup.Repository, args []string) error {
 		opts, err := shared.options()
@@ -317,6 +346,7 @@ func backupRestoreCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
+		own.open.NeedsAll = len(own.topics) == 0
 		b, err := repository.Open(s.ctx, args[0], own.open)
 		if err != nil {
 			return err
@@ -334,12 +364,36 @@ func backupRestoreCommand() *cobra.Command {
 		}
 		s.printStateRestore(state)
 		opts.Topics, opts.SkipExisting = own.topics, own.skipExisting
-		opts.BeforeCreate = func(ctx context.Context, _ *restore.Plan) error { return state.Run(ctx) }
-		if len(own.skip) > 0 {
-			opts.Flags = strings.TrimSpace(opts.Flags + " --skip=" + strings.Join(own.skip, ","))
+		opts.BeforeCreate = func(ctx context.Context, _ *restore.Plan) error { return state.RunBeforeRecords(ctx) }
+		opts.Flags = strings.TrimSpace(opts.Flags + own.resumeFlags())
+		s.warnAboutRenamedACLs(opts.As)
+		if err := s.runRestore(b, opts, shared.dryRun); err != nil || shared.dryRun {
+			return err
 		}
-		return s.runRestore(b, opts, shared.dryRun)
+		return state.RunAfterRecords(s.ctx)
 	})
+}
+
+// resumeFlags returns the flags that a command needs to resume this restore, each after a space.
+func (f *backupRestoreFlags) resumeFlags() (flags string) {
+	if len(f.skip) > 0 {
+		flags = " --skip=" + strings.Join(f.skip, ",")
+	}
+	if f.open.IgnoreSummary {
+		flags += " --ignore-summary"
+	}
+	return flags
+}
+
+// warnAboutRenamedACLs warns that a topic's ACLs do not follow it to a new name, if the cluster may have ACLs.
+func (s *session) warnAboutRenamedACLs(newName string) {
+	if newName == "" {
+		return
+	}
+	if acls, err := admin.NewCluster(s.client).ACLs(s.ctx); len(acls) > 0 || admin.IsAuthorizationError(err) {
+		s.printNotice("warning: the ACLs of the original topic, including its Deny ACLs, do not apply to the name %s; "+
+			"check minikafka acl list", newName)
+	}
 }
 
 // stateKinds returns the kinds of resources to restore besides topics and offsets.

@@ -43,7 +43,7 @@ func TestBackupRestoresClusterWithACLsQuotasAndOffsets(t *testing.T) {
 	state := s.runLine("backup show --state-file")
 	require.Equal(t, "No differences.\n", s.run(state, "diff", "-f", "-"))
 	require.Contains(t, s.runLine("backup restore latest"), "status 1", "a restore never overwrites a topic")
-	require.Contains(t, s.runLine("backup restore 1 --topic orders --as copy"), "Restored 1 topic")
+	require.Regexp(t, "Restored 1 topic(?s:.*)Deny ACLs", s.runLine("backup restore 1 --topic orders --as copy"))
 	require.Equal(t, "a\nb\nc\n", s.runLine("consume copy -o value"))
 
 	open := newTestCLI(t, brokertest.Start(t).Addr)
@@ -77,6 +77,7 @@ func TestBackupCommandsReportDamageAndMistakes(t *testing.T) {
 		"backup create --exclude (":                   "invalid expression.*\nstatus 2",
 		"backup create --rate fast":                   "invalid --rate.*\nstatus 2",
 		"backup create --url s3://id:hunter2@bucket":  "^invalid store URL: [^2]*credentials[^2]*\nstatus 2",
+		"backup adopt":                                "no scheduled backups.*\nstatus 4",
 		"backup show 7":                               "has no backup \"7\".*\nstatus 4",
 		"backup show ../../etc":                       "has no backup.*\nstatus 4",
 		"backup delete latest":                        "specify the ID.*\nstatus 2",

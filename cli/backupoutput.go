@@ -40,7 +40,7 @@ func (s *session) backupProgressPrinter(verb, noun string) func(backup.Progress)
 }
 
 func (s *session) printBackupWarnings(d *backup.Details) {
-	for _, gap := range d.Gaps {
+	for _, gap := range d.AllGaps() {
 		s.printNotice("warning: the backup is incomplete: %s", gap)
 	}
 	for _, warning := range d.Warnings {
@@ -70,10 +70,26 @@ func formatBackupKind(b *backup.Summary) string {
 	if b.Series != "" {
 		kind = "scheduled:" + b.Series
 	}
-	if len(b.Only) > 0 || b.Exclude != "" || len(b.Gaps) > 0 {
+	if len(b.Only) > 0 || b.Exclude != "" || len(b.AllGaps()) > 0 {
 		kind += ",partial"
 	}
 	return kind
+}
+
+func formatBackupState(state backup.State, b *backup.Summary) string {
+	if state == backup.Complete && len(b.AllGaps()) > 0 {
+		return "has-gaps"
+	}
+	return string(state)
+}
+
+func (s *session) printAdoption(status *backup.Status, dryRun bool) {
+	verb := "Adopted"
+	if dryRun {
+		verb = "Dry run: would adopt"
+	}
+	s.printf("%s series %s in %s. Backups that then expire with the next backup: %d.\n",
+		verb, status.Origin.Series, status.URL, status.Unadopted)
 }
 
 func (s *session) printBackups(repository *backup.Repository, entries []*backup.Entry) {
@@ -83,7 +99,7 @@ func (s *session) printBackups(repository *backup.Repository, entries []*backup.
 	}
 	rows := [][]string{{"ID", "STATE", "STARTED", "TOPICS", "SIZE", "COPIED", "CLUSTER", "KIND"}}
 	for _, e := range entries {
-		row := []string{string(e.ID), string(e.State), "?", "?", "?", "?", "?", "?"}
+		row := []string{string(e.ID), formatBackupState(e.State, &e.Summary), "?", "?", "?", "?", "?", "?"}
 		if !e.Start.IsZero() {
 			row[2], row[6], row[7] = formatBackupTime(e.Start), e.ClusterID, formatBackupKind(&e.Summary)
 			if e.State != backup.Incomplete {
@@ -108,7 +124,7 @@ func (s *session) printBackup(d *backup.Details) {
 	}
 	s.printTable(
 		[]string{"Backup:", string(d.ID)},
-		[]string{"State:", string(d.State)},
+		[]string{"State:", formatBackupState(d.State, &d.Summary)},
 		[]string{"Kind:", formatBackupKind(&d.Summary)},
 		[]string{"Cluster:", d.ClusterID},
 		[]string{"Started:", formatBackupTime(d.Start)},

@@ -10,7 +10,7 @@ import (
 
 // backupsResponse describes the scheduled backups. It comes from the cluster, so the console never opens the store.
 type backupsResponse struct {
-	// Scheduled is false if no broker has ever run a schedule. The other fields are then empty.
+	// Scheduled is false if no broker has a schedule, or none has run yet. The other fields are then empty.
 	Scheduled   bool                  `json:"scheduled"`
 	URL         string                `json:"url"`
 	IntervalMs  int64                 `json:"intervalMs"`
@@ -27,6 +27,9 @@ func handleBackups(ctx context.Context, c *clusterClient, _ *http.Request) (any,
 	status, exists, err := backup.ReadStatus(ctx, c.raw)
 	if err != nil {
 		return nil, err
+	}
+	if exists && backup.IsScheduleOff(ctx, c.raw) {
+		status, exists = new(backup.Status), false
 	}
 	resp := backupsResponse{
 		Scheduled: exists, URL: status.URL, IntervalMs: status.IntervalMs, RetentionMs: status.RetentionMs,

@@ -20,6 +20,7 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"minikafka/internal/objstore"
@@ -75,7 +76,9 @@ func (r *Repository) IsDirectory() bool { return objstore.IsDirectory(r.store) }
 // backups that start concurrently.
 type ID string
 
-var idPattern = regexp.MustCompile(`^[0-9]{6,12}-[0-9]{8}T[0-9]{6}Z-[A-Z2-7]{4}$`)
+var idPattern = sync.OnceValue(func() *regexp.Regexp {
+	return regexp.MustCompile(`^[0-9]{6,12}-[0-9]{8}T[0-9]{6}Z-[A-Z2-7]{4}$`)
+})
 
 const idTimeLayout = "20060102T150405Z"
 
@@ -83,7 +86,7 @@ func newID(sequence int64, now time.Time) ID {
 	return ID(fmt.Sprintf("%06d-%s-%s", sequence, now.UTC().Format(idTimeLayout), rand.Text()[:4]))
 }
 
-func (id ID) isValid() bool { return idPattern.MatchString(string(id)) }
+func (id ID) isValid() bool { return idPattern().MatchString(string(id)) }
 
 // sequence returns the sequence number of a valid ID, and 0 for the empty one.
 func (id ID) sequence() int64 {

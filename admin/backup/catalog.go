@@ -259,3 +259,40 @@ func newestOfEachCluster(c catalog) (heads catalog) {
 	}
 	return heads
 }
+
+// findWider returns the newest earlier backup that has resources which e omits, or nil. The exclusions of a schedule
+// do not count, because they define what the operator wants of the cluster.
+func (c catalog) findWider(e *Entry) *Entry {
+	return c.filter(func(older *Entry) bool {
+		isWider := e.Series == "" && !e.covers(older.Selection) || len(e.Gaps) > 0 && len(older.Gaps) == 0
+		return older.isRestorable() && compareIDs(older.ID, e.ID) < 0 && isWider &&
+			(older.covers(e.Selection) || len(older.Only) == 0 && len(e.Only) > 0)
+	}).newest()
+}
+
+// latestWarnings returns the reasons why e, which Latest selects, may not be the backup that the operator expects.
+func (c catalog) latestWarnings(e *Entry) (warnings []string) {
+	if !e.hasSummary() {
+		return nil
+	}
+	if wider := c.findWider(e); wider != nil {
+		warnings = append(warnings, fmt.Sprintf("backup %s is partial, and backup %s has more", e.ID, wider.ID))
+	}
+	older := c.filter(func(older *Entry) bool { return older.isRestorable() && compareIDs(older.ID, e.ID) < 0 })
+	whole := older.filter(func(older *Entry) bool { return len(older.AllGaps()) == 0 && older.covers(e.Selection) })
+	if len(e.RecordGaps) > 0 && len(whole) > 0 {
+		warnings = append(warnings, fmt.Sprintf("the newest backup without gaps is %s", whole.newest().ID))
+	}
+	elsewhere := older.filter(func(older *Entry) bool {
+		return len(older.Addresses) > 0 && !hasCommonAddress(older.Addresses, e.Addresses)
+	}).newest()
+	if elsewhere != nil {
+		warnings = append(warnings, fmt.Sprintf("backup %s is from the brokers at %s, but backup %s from those at %s; "+
+			"one cluster may be a clone", e.ID, listNames(e.Addresses), elsewhere.ID, listNames(elsewhere.Addresses)))
+	}
+	return warnings
+}
+
+func hasCommonAddress(a, b []string) bool {
+	return slices.ContainsFunc(a, func(address string) bool { return slices.Contains(b, address) })
+}

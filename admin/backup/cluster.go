@@ -36,6 +36,8 @@ type cluster struct {
 	timeout time.Duration
 	// onRetry receives the error of each failed attempt, and nil when an operation ends.
 	onRetry func(error)
+	// onFetch, if not nil, lets a test change the response to a fetch from an offset.
+	onFetch func(offset int64, resp *fetched)
 
 	view    atomic.Pointer[metadata] // The latest result of readMetadata.
 	refresh singleflight.Group

@@ -42,9 +42,11 @@ type partitionCopy struct {
 
 	// start is the log start offset, and end the offset that the copy must reach.
 	start, end int64
-	next       int64    // The first offset that is not copied yet.
-	covered    int64    // The offset at which the extents end. It is below next after a gap at the end of the log.
-	reusable   []extent // The extents of earlier backups from next on.
+	// wasOvertaken is true if records were deleted ahead of a running copy, which then had to drop its batches.
+	wasOvertaken bool
+	next         int64    // The first offset that is not copied yet.
+	covered      int64    // The offset at which the extents end. It is below next after a gap at the end of the log.
+	reusable     []extent // The extents of earlier backups from next on.
 	// reusedAnchor and copiedAnchor identify the last reusable batch and the last copied one.
 	reusedAnchor, copiedAnchor anchor
 	// open holds the next offset of the last batch of each open transaction, by producer ID.
@@ -87,9 +89,11 @@ func (c *partitionCopy) run(ctx context.Context, candidates []extent) error {
 			return err
 		}
 		previousStart := c.start
+		hasCopied := c.copiedAnchor != anchor{}
 		if err := c.updateBounds(ctx); err != nil {
 			return err
 		}
+		c.wasOvertaken = c.wasOvertaken || hasCopied && c.start > c.next
 		// Retention can overtake the copy only until the log start offset reaches the end.
 		if errors.Is(err, errLogChanged) || c.start == previousStart {
 			candidates = nil
@@ -109,7 +113,7 @@ func (c *partitionCopy) updateBounds(ctx context.Context) error {
 	}
 	log := bounds[c.reader.partition]
 	if log.End < c.end {
-		c.job.warnf("partition %s was truncated from offset %d to %d during the backup", c.reader, c.end, log.End)
+		c.job.addRecordGap("partition %s was truncated from offset %d to %d during the backup", c.reader, c.end, log.End)
 	}
 	c.start = log.Start
 	c.end = max(log.Start, min(c.end, log.End))
@@ -120,6 +124,7 @@ func (c *partitionCopy) attempt(ctx context.Context, candidates []extent) error 
 	*c = partitionCopy{
 		job: c.job, reader: c.reader, writer: c.writer, stored: c.stored,
 		start: c.start, end: c.end, next: c.start, covered: c.start, open: map[int64]int64{},
+		wasOvertaken: c.wasOvertaken,
 	}
 	c.job.setExtents(c.stored, nil)
 	if err := c.selectReusable(ctx, candidates); err != nil {
@@ -320,9 +325,12 @@ func (c *partitionCopy) awaitMarkers(ctx context.Context) error {
 			limit = min(limit, c.seenHighWatermark)
 		}
 	}
-	if len(unknown) > 0 {
+	if len(unknown) > 0 && c.job.hasHiddenTransactions {
+		c.job.addRecordGap("partition %s has an open transaction that may be committed, but a restore aborts it; "+
+			"the principal needs Describe on all transactional IDs", c.reader)
+	} else if len(unknown) > 0 {
 		c.job.warnf("partition %s has an open transaction that no coordinator lists, and a restore aborts it; "+
-			"it may be hanging, or the principal lacks Describe on its transactional ID", c.reader)
+			"it is new or hanging, or an ACL denies Describe on its transactional ID", c.reader)
 	}
 	return nil
 }
@@ -330,13 +338,17 @@ func (c *partitionCopy) awaitMarkers(ctx context.Context) error {
 // finish stores the offsets of the copy, and reports how it differs from the log at the start of the backup.
 func (c *partitionCopy) finish() {
 	if c.start > c.stored.Start {
-		c.job.warnf("offsets %d to %d of partition %s were deleted before they were copied; "+
+		report := c.job.warnf // Retention routinely deletes the oldest records before a partition has its turn.
+		if c.wasOvertaken {
+			report = c.job.addRecordGap
+		}
+		report("offsets %d to %d of partition %s were deleted before they were copied; "+
 			"raise the backup's rate or the topic's retention", c.stored.Start, c.start-1, c.reader)
 	}
 	retentionMs, err := strconv.ParseInt(c.reader.topic.config("delete.retention.ms"), 10, 64)
 	if err == nil && c.gapDelay > 0 && c.gapDelay.Milliseconds() >= retentionMs {
-		c.job.warnf("copying compacted partition %s took longer than its delete.retention.ms, "+
-			"so the backup may have keys that were deleted meanwhile", c.reader)
+		c.job.addRecordGap("copying compacted partition %s took longer than its delete.retention.ms, "+
+			"so the backup may have keys that were deleted meanwhile; raise that config or the backup's rate", c.reader)
 	}
 	c.job.mu.Lock()
 	defer c.job.mu.Unlock()

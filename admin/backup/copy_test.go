@@ -118,9 +118,12 @@ func TestChangeDuringBackupNeverCombinesTwoHistories(t *testing.T) {
 			f, rollBack := startOrders(t)
 			_, before := f.readLog("orders", 0)
 			d := f.backUpDuring(func() { change.apply(f, rollBack) })
-			if change.warning == "" {
-				require.Empty(t, d.Warnings)
-			} else {
+			switch {
+			case change.warning == "":
+				require.Empty(t, slices.Concat(d.Warnings, d.AllGaps()))
+			case change.replaces:
+				require.Contains(t, strings.Join(d.RecordGaps, "\n"), change.warning)
+			default:
 				require.Contains(t, strings.Join(d.Warnings, "\n"), change.warning)
 			}
 			switch {
@@ -232,7 +235,7 @@ func TestReuseDoesNotReviveKeyWhoseTombstoneWasCompacted(t *testing.T) {
 	require.NotContains(t, f.restoreAndRead(f.backUp(), "table"), "deleted")
 }
 
-func TestSlowCopyOfCompactedTopicWarnsAboutTombstones(t *testing.T) {
+func TestSlowCopyOfCompactedTopicHasGap(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t, 1)
 	f.CreateTopic("table", 1, "cleanup.policy=compact", "delete.retention.ms=0", "min.cleanable.dirty.ratio=1")
@@ -240,7 +243,7 @@ func TestSlowCopyOfCompactedTopicWarnsAboutTombstones(t *testing.T) {
 	f.produce("table", 40)
 	f.send(f.client, &kgo.Record{Topic: "table", Key: []byte("deleted")})
 	d := f.backUpDuring(func() { f.compactUntil("table", hasOffset(41)) })
-	require.Contains(t, strings.Join(d.Warnings, "\n"), "took longer than its delete.retention.ms")
+	require.Contains(t, strings.Join(d.RecordGaps, "\n"), "took longer than its delete.retention.ms")
 }
 
 func TestOpenTransactionDoesNotDelayBackup(t *testing.T) {
@@ -416,4 +419,32 @@ func TestSplitBatchesConvertsLegacyMessagesAndRejectsCorruption(t *testing.T) {
 		_, err = splitBatches(data)
 		require.ErrorIs(t, err, kerr.CorruptMessage)
 	}
+}
+
+func TestEmptyResponseNeverSkipsRecords(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t, 1)
+	for _, policy := range []string{"delete", "compact"} {
+		f.CreateTopic(policy, 1, "cleanup.policy="+policy)
+		f.produce(policy, 10)
+		opts := smallPacks()
+		opts.Only, opts.Full = []string{policy}, true
+		remaining := 3
+		opts.onFetch = func(offset int64, resp *fetched) {
+			if offset > 0 && offset < 9 && remaining != 0 {
+				remaining--
+				resp.batches = nil
+			}
+		}
+		f.requireMatchesLog(f.create(f.store, opts), policy)
+		remaining, opts.Timeout = -1, 100*time.Millisecond
+		_, err := f.tryCreate(f.store, opts)
+		require.ErrorContains(t, err, "no records below the high watermark")
+	}
+}
+
+func TestIndexThatCannotBeReadIsNotWritten(t *testing.T) {
+	x := &index{Topics: []*topic{{Partitions: []partition{{Extents: make([]extent, 100)}}}}}
+	_, err := encodeLimitedDocument(indexObject, x, 5000)
+	require.ErrorIs(t, err, errIndexTooLarge)
 }

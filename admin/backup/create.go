@@ -54,6 +54,8 @@ type CreateOptions struct {
 
 	// onStart is set by a schedule. It is called before the first write to the store.
 	onStart       func(context.Context, catalog, ID) (Origin, error)
+	session       string
+	onFetch       func(offset int64, resp *fetched)
 	workers       int
 	packBytes     int
 	checkFraction float64
@@ -81,6 +83,7 @@ type job struct {
 	reuse          reusePlan // It does not change while records are copied.
 	running        *index    // The document "running".
 	foundDamage    error
+	newestBase     ID // The newest complete backup that planReuse has read.
 
 	// ctx is canceled by the first failure of a worker or an upload.
 	ctx     context.Context //nolint:containedctx // uploads outlive the worker that starts them
@@ -129,7 +132,7 @@ func (r *Repository) Create(ctx context.Context, client *kgo.Client, opts Create
 		}
 	}
 	details := newDetails(j.index, Complete)
-	details.foundDamage = j.foundDamage
+	details.foundDamage, details.damagedBackup = j.foundDamage, j.newestBase
 	return details, nil
 }
 
@@ -153,11 +156,11 @@ func (r *Repository) newJob(client *kgo.Client, opts CreateOptions) (*job, error
 		j.buffers <- nil // A buffer is allocated when it is first needed.
 	}
 	j.snapshot = snapshot{
-		index:   &index{Summary: Summary{Selection: opts.Selection, Full: opts.Full}},
+		index:   &index{Summary: Summary{Selection: opts.Selection, Full: opts.Full, Session: opts.session}},
 		exclude: exclude, omittedTopics: map[string][]string{},
 		cluster: &cluster{
 			client: client, timeout: cmp.Or(opts.Timeout, defaultTimeout),
-			onRetry: func(err error) { j.retrying.Store(&err) },
+			onRetry: func(err error) { j.retrying.Store(&err) }, onFetch: opts.onFetch,
 		},
 	}
 	return j, nil
@@ -373,12 +376,21 @@ func (j *job) appendExtent(p *partition, e extent) {
 }
 
 func (j *job) warnf(format string, args ...any) {
+	j.appendMessage(&j.Warnings, fmt.Sprintf(format, args...))
+}
+
+// addRecordGap records that the copy of a partition may differ from its log at the start of the backup.
+func (j *job) addRecordGap(format string, args ...any) {
+	j.appendMessage(&j.RecordGaps, fmt.Sprintf(format, args...))
+}
+
+func (j *job) appendMessage(list *[]string, message string) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	if len(j.Warnings) < maxWarnings {
-		j.Warnings = append(j.Warnings, fmt.Sprintf(format, args...))
-	} else if len(j.Warnings) == maxWarnings {
-		j.Warnings = append(j.Warnings, "further warnings are omitted")
+	if len(*list) < maxWarnings {
+		*list = append(*list, message)
+	} else if len(*list) == maxWarnings {
+		*list = append(*list, "further messages are omitted")
 	}
 }
 

@@ -12,7 +12,8 @@ import (
 const maxExpiryGrace = 24 * time.Hour
 
 // planExpiry returns the backups to mark as expired, and the expired ones to delete, after newest has completed.
-// It selects only older backups of newest's series, and none if retention is negative.
+// It selects only older backups of newest's series, and none if retention is negative. If newest has gaps, it keeps
+// the newest backup without any.
 //
 // It does not use the current time. The age of a backup is the sum of the times between its successors, and each
 // of those counts as at most two intervals. A wrong clock or a long outage therefore expires at most what two
@@ -37,9 +38,13 @@ func planExpiry(c catalog, newest *Summary, interval, retention time.Duration) (
 		ages[i] = ages[i+1] + min(max(next.Sub(e.Start), 0), limit)
 		next = e.Start
 	}
+	var whole *Entry
+	if len(newest.AllGaps()) > 0 {
+		whole = older.filter(func(e *Entry) bool { return e.isRestorable() && len(e.AllGaps()) == 0 }).newest()
+	}
 	for i, e := range older {
 		switch expiredAt := e.expiredAt(); {
-		case ages[i] <= retention || e.ID.sequence() <= shared:
+		case ages[i] <= retention || e.ID.sequence() <= shared || e == whole:
 		case expiredAt == 0:
 			expire = append(expire, e)
 		default:
@@ -52,13 +57,12 @@ func planExpiry(c catalog, newest *Summary, interval, retention time.Duration) (
 	return expire, remove
 }
 
-// expire applies planExpiry, and also deletes the interrupted backups that newest has replaced.
-func (r *Repository) expire(ctx context.Context, c catalog, newest *Summary, interval, retention time.Duration) error {
+// expire applies a result of planExpiry, and also deletes the interrupted backups that newest has replaced.
+func (r *Repository) expire(ctx context.Context, c catalog, newest *Summary, expire, remove catalog) error {
 	own := c.find(newest.ID)
 	if own == nil || own.State != Complete {
 		return &Damage{Key: newest.ID.key(summaryObject), Reason: reasonMissing + ", so nothing has expired"}
 	}
-	expire, remove := planExpiry(c, newest, interval, retention)
 	for _, e := range expire {
 		marker := expiredMarker + strconv.FormatInt(newest.ID.sequence(), 10)
 		if err := r.store.Put(ctx, e.ID.key(marker), nil); err != nil {

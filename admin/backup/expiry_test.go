@@ -153,6 +153,8 @@ func TestStatusReportsAgeAndFailures(t *testing.T) {
 		{Status{Recent: startedAgo(-24 * time.Hour)}, "check the clocks", 0},
 		{Status{Since: now, Failures: 1, FailedAt: now, Error: "cause"}, "completed yet: cause", 10 * time.Second},
 		{Status{Recent: startedAgo(0), Failures: 99, FailedAt: now}, "the last backup failed", 10 * time.Minute},
+		{Status{Recent: startedAgo(0), Gaps: []string{"truncated"}}, "has gaps: truncated", time.Hour},
+		{Status{Recent: []RecentBackup{{Start: now.Add(-23 * time.Hour), DurationMs: 20 * 3_600_000}}}, "is from", 0},
 		{Status{Recent: startedAgo(0), StoreProblems: []string{"damaged"}}, "damaged", time.Hour},
 	} {
 		c.status.IntervalMs = time.Hour.Milliseconds()
@@ -163,5 +165,57 @@ func TestStatusReportsAgeAndFailures(t *testing.T) {
 			require.Len(t, problems, 1)
 			require.Contains(t, problems[0], c.problem)
 		}
+	}
+}
+
+func TestExpiryKeepsNewestBackupWithoutGaps(t *testing.T) {
+	h := newHistory(0, 0)
+	for i := range 5 {
+		h.now = h.now.Add(time.Hour)
+		if e := h.add(Origin{Series: "own"}); i > 1 {
+			e.RecordGaps = []string{"truncated"}
+		}
+	}
+	expire, _ := planExpiry(h.catalog, &h.newest().Summary, time.Hour, 0)
+	require.Equal(t, catalog{h.catalog[0], h.catalog[2], h.catalog[3]}, expire)
+}
+
+func TestSessionOutlastsRollingRestartButNotCloning(t *testing.T) {
+	records := map[string]memberRecord{}
+	exchange := func(members ...*sessionMember) {
+		for range 3 {
+			for _, m := range members {
+				records[m.key] = m.observe(records)
+			}
+		}
+	}
+	a, b := newSessionMember("a"), newSessionMember("b")
+	session := a.ensureSession()
+	exchange(a, b)
+	a = newSessionMember("a")
+	exchange(a, b)
+	b = newSessionMember("b")
+	exchange(a, b)
+	require.Equal(t, []string{session, session}, []string{a.ensureSession(), b.ensureSession()})
+
+	a, b = newSessionMember("a"), newSessionMember("b")
+	exchange(a, b)
+	require.NotContains(t, []string{a.ensureSession(), b.ensureSession()}, session)
+}
+
+func TestLatestNamesBetterBackups(t *testing.T) {
+	for want, change := range map[string]func(*Summary){
+		"is partial":           func(s *Summary) { s.Only = []string{"orders"} },
+		"has more":             func(s *Summary) { s.Exclude = "o.*" },
+		"partial, and":         func(s *Summary) { s.Gaps = []string{"ACLs"} },
+		"without gaps is 0000": func(s *Summary) { s.RecordGaps = []string{"truncated"} },
+		"may be a clone":       func(s *Summary) { s.Addresses = []string{"b"} },
+	} {
+		h := newHistory(-1, 1)
+		e := h.add(Origin{})
+		h.catalog[0].Addresses, e.Addresses = []string{"a"}, []string{"a", "b"}
+		require.Empty(t, h.latestWarnings(e))
+		change(&e.Summary)
+		require.Contains(t, fmt.Sprint(h.latestWarnings(e)), want)
 	}
 }

@@ -2,6 +2,7 @@ package backup
 
 import (
 	"bytes"
+	"cmp"
 	"compress/gzip"
 	"context"
 	"crypto/sha256"
@@ -11,6 +12,7 @@ import (
 	"io"
 	"regexp"
 	"slices"
+	"sync"
 	"time"
 
 	"minikafka/admin"
@@ -31,6 +33,8 @@ const (
 	extentMagic    = "MKBEXT\x00\x01"
 	// maxDocumentBytes bounds a document, both as it is stored and after decompression.
 	maxDocumentBytes = 1 << 30
+	// smallDocumentBytes is enough for almost every summary. The deadline of a read grows with its length.
+	smallDocumentBytes = 256 << 10
 	// maxPackBytes bounds a pack when it is read. Only a single batch can make it exceed defaultPackBytes.
 	maxPackBytes = 256 << 20
 )
@@ -43,7 +47,11 @@ type Summary struct {
 	Incarnation int `json:"incarnation"`
 	// InternalTopicIDs is the evidence for Incarnation.
 	InternalTopicIDs []mirrorspec.TopicID `json:"internalTopicIds,omitempty"`
+	// Addresses holds HOST:PORT of the brokers.
+	Addresses []string `json:"addresses,omitempty"`
 	Origin
+	// Session is the session of the schedule that made the backup; see session.go.
+	Session string `json:"session,omitempty"`
 	Selection
 	Full bool `json:"full,omitempty"` // The backup reused no complete backup.
 	// Start is the time before which every committed record is included.
@@ -56,7 +64,12 @@ type Summary struct {
 	CopiedBytes int64 `json:"copiedBytes"`
 	// Gaps lists what the backup should contain but could not read; see CreateOptions.AllowIncomplete.
 	Gaps []string `json:"gaps,omitempty"`
+	// RecordGaps lists the partitions whose copies may lack records, tombstones or commit markers.
+	RecordGaps []string `json:"recordGaps,omitempty"`
 }
+
+// AllGaps returns Gaps and RecordGaps. A backup has the guarantees of docs/operations/backup.md only if it has none.
+func (s *Summary) AllGaps() []string { return slices.Concat(s.Gaps, s.RecordGaps) }
 
 // Origin identifies the schedule that made a backup. It is zero for a manual backup.
 type Origin struct {
@@ -179,6 +192,26 @@ func (x *index) eachExtent(visit func(*topic, *extent)) {
 
 // encodeDocument returns the document with the given name.
 func encodeDocument(name string, x *index) ([]byte, error) {
+	return encodeLimitedDocument(name, x, maxDocumentBytes)
+}
+
+// limitedWriter fails once more than remaining bytes are written.
+type limitedWriter struct {
+	io.Writer
+	remaining int
+}
+
+var errIndexTooLarge = errors.New("the index of the backup would be too large to read; " +
+	"divide the topics among several stores with --topic or --exclude")
+
+func (w *limitedWriter) Write(p []byte) (int, error) {
+	if w.remaining -= len(p); w.remaining < 0 {
+		return 0, errIndexTooLarge
+	}
+	return w.Writer.Write(p)
+}
+
+func encodeLimitedDocument(name string, x *index, maxBytes int) ([]byte, error) {
 	for _, t := range x.Topics {
 		for p := range t.Partitions {
 			t.Partitions[p].ExtentCount = len(t.Partitions[p].Extents)
@@ -187,9 +220,9 @@ func encodeDocument(name string, x *index) ([]byte, error) {
 	var out bytes.Buffer
 	fmt.Fprintf(&out, documentHeader, formatVersion, name)
 	body := gzip.NewWriter(&out)
-	encoder := json.NewEncoder(body)
+	encoder := json.NewEncoder(&limitedWriter{body, maxBytes})
 	err := encoder.Encode(x)
-	x.eachExtent(func(_ *topic, e *extent) { err = errors.Join(err, encoder.Encode(e)) })
+	x.eachExtent(func(_ *topic, e *extent) { err = cmp.Or(err, encoder.Encode(e)) })
 	err = errors.Join(err, body.Close())
 	sum := sha256.Sum256(out.Bytes())
 	return append(out.Bytes(), sum[:]...), err
@@ -260,7 +293,7 @@ func decodeBody(body []byte, withExtents bool) (*index, error) {
 	return x, nil
 }
 
-var topicNamePattern = regexp.MustCompile(`^[a-zA-Z0-9._-]{1,249}$`)
+var topicNamePattern = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`^[a-zA-Z0-9._-]{1,249}$`) })
 
 // validate checks every name and position, because whoever can write to the store can also forge a checksum.
 // isComplete requires that the extents have no holes.
@@ -272,7 +305,7 @@ func (x *index) validate(isComplete bool) error {
 	}
 	seen := map[string]bool{}
 	for _, t := range x.Topics {
-		if !topicNamePattern.MatchString(t.Name) || t.Name == "." || t.Name == ".." || seen[t.Name] ||
+		if !topicNamePattern().MatchString(t.Name) || t.Name == "." || t.Name == ".." || seen[t.Name] ||
 			len(t.Partitions) == 0 {
 			return fmt.Errorf("topic %.80q has an invalid or duplicate name, or no partitions", t.Name)
 		}
@@ -303,7 +336,14 @@ func (p *partition) isValid(packs map[packName]pack, isComplete bool) bool {
 
 // readDocument reads a document of a backup. A missing object is a *Damage.
 func (r *Repository) readDocument(ctx context.Context, id ID, name string, withExtents bool) (*index, error) {
-	data, err := r.store.Get(ctx, id.key(name), 0, maxDocumentBytes)
+	length := int64(maxDocumentBytes)
+	if name == summaryObject || name == runningObject {
+		length = smallDocumentBytes
+	}
+	data, err := r.store.Get(ctx, id.key(name), 0, length)
+	if err == nil && length == smallDocumentBytes && len(data) == smallDocumentBytes {
+		data, err = r.store.Get(ctx, id.key(name), 0, maxDocumentBytes)
+	}
 	if errors.Is(err, objstore.ErrNotExist) {
 		return nil, &Damage{Key: id.key(name), Reason: reasonMissing}
 	} else if err != nil {

@@ -25,6 +25,8 @@ type Backup struct {
 type OpenOptions struct {
 	// IgnoreSummary opens a backup whose summary is damaged, because the index repeats it.
 	IgnoreSummary bool
+	// NeedsAll makes Latest fail if it selects a partial backup, and an older one has more.
+	NeedsAll bool
 }
 
 // Open reads the index of the backup that name selects: an ID, its sequence number, or Latest. It never writes to
@@ -33,6 +35,10 @@ func (r *Repository) Open(ctx context.Context, name string, opts OpenOptions) (*
 	c, e, err := r.findCompleted(ctx, name)
 	if err != nil {
 		return nil, err
+	}
+	if wider := c.findWider(e); name == Latest && opts.NeedsAll && wider != nil {
+		return nil, admin.Errorf(admin.ErrRejected, "the newest backup, %s, is partial, and the older backup %s has "+
+			"more; specify one of the two IDs, or --topic", e.ID, wider.ID)
 	}
 	x, err := r.readDocument(ctx, e.ID, indexObject, true)
 	switch {
@@ -47,6 +53,9 @@ func (r *Repository) Open(ctx context.Context, name string, opts OpenOptions) (*
 	b := &Backup{repository: r, index: x, state: e.State, topics: map[string]*topic{}}
 	for _, t := range x.Topics {
 		b.topics[t.Name] = t
+	}
+	if name == Latest {
+		b.notes = c.latestWarnings(e)
 	}
 	if newest := c.newest(); name == Latest && newest.State == Incomplete {
 		b.notes = append(b.notes, fmt.Sprintf("the newer backup %s is running or was interrupted", newest.ID))
@@ -95,7 +104,8 @@ type Details struct {
 	Omitted  []string `json:"omitted"`
 	Warnings []string `json:"warnings"`
 
-	foundDamage error // The damage that Create found in earlier backups.
+	foundDamage   error // The damage that Create found in earlier backups.
+	damagedBackup ID    // The newest of those backups.
 }
 
 // TopicDetails describes a topic of a backup.

@@ -80,8 +80,8 @@ type fetched struct {
 	highWatermark int64
 }
 
-// fetch returns up to maxBytes of batches from offset on, and at least one if there is any. It returns
-// errTopicDeleted, or kerr.OffsetOutOfRange.
+// fetch returns up to maxBytes of batches from offset on, and at least one if there is any below the high
+// watermark. It returns errTopicDeleted, or kerr.OffsetOutOfRange.
 func (r *partitionReader) fetch(ctx context.Context, offset int64, maxBytes int32) (result fetched, err error) {
 	var failedAt time.Time
 	connections := r.client.connections.Load()
@@ -95,15 +95,39 @@ func (r *partitionReader) fetch(ctx context.Context, offset int64, maxBytes int3
 				return err
 			}
 		}
-		if result, err = r.fetchOnce(ctx, offset, maxBytes); err != nil {
+		if result, err = r.fetchOnce(ctx, offset, maxBytes); err == nil && len(result.batches) == 0 {
+			err = r.confirmEmpty(ctx, offset, result.highWatermark)
+		}
+		if err != nil && !errors.Is(err, errEmptyResponse) {
 			failedAt = time.Now()
 			r.interrupted = true
+		}
+		if err != nil {
 			return fmt.Errorf("failed to read partition %s at offset %d: %w", r, offset, err)
 		}
 		return nil
 	})
 	r.interrupted = r.interrupted || r.client.connections.Load() != connections
 	return result, err
+}
+
+var errEmptyResponse = admin.Errorf(kerr.OffsetNotAvailable,
+	"the broker returns no records below the high watermark; check its log and its remote storage, or exclude the topic")
+
+// confirmEmpty returns errEmptyResponse unless the log has no batch from offset to highWatermark. An empty response
+// does not show that: Apache Kafka also sends one if a read from remote storage is late or throttled (KIP-405).
+// Only a compacted log can end with a gap, and such a log is never in remote storage.
+func (r *partitionReader) confirmEmpty(ctx context.Context, offset, highWatermark int64) error {
+	if offset >= highWatermark {
+		return nil
+	} else if !r.topic.isCompacted() {
+		return errEmptyResponse
+	}
+	last, err := r.fetchOnce(ctx, highWatermark-1, 1)
+	if err == nil && len(last.batches) > 0 {
+		return errEmptyResponse
+	}
+	return err
 }
 
 func (r *partitionReader) fetchOnce(ctx context.Context, offset int64, maxBytes int32) (fetched, error) {
@@ -144,7 +168,11 @@ func (r *partitionReader) fetchOnce(ctx context.Context, offset int64, maxBytes 
 			return fetched{}, err
 		}
 		batches, err := splitBatches(p.RecordBatches)
-		return fetched{batches, p.HighWatermark}, err
+		result := fetched{batches, p.HighWatermark}
+		if r.cluster.onFetch != nil {
+			r.cluster.onFetch(offset, &result)
+		}
+		return result, err
 	}
 }
 

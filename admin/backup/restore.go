@@ -14,6 +14,7 @@ import (
 	"minikafka/admin"
 	"minikafka/admin/apply"
 	"minikafka/admin/restore"
+	"minikafka/internal/topics"
 )
 
 var (
@@ -157,11 +158,6 @@ func (b *Backup) CheckObjects(ctx context.Context, names []string) error {
 	return b.explainDamage(ctx, err)
 }
 
-func parseState(ctx context.Context, text string) (*apply.Spec, error) {
-	sources := apply.Sources{Names: []string{"-"}, Stdin: strings.NewReader(text)}
-	return sources.Load(ctx)
-}
-
 // StateRestore adds the ACLs, quotas, group configs and cluster-wide broker configs of a backup to a cluster. It
 // removes nothing, and keeps each setting that the cluster already has.
 type StateRestore struct {
@@ -182,27 +178,57 @@ func StateKinds() (kinds []apply.Kind) {
 	return kinds
 }
 
-// PlanState compares the backup's resources of the given kinds with a cluster, and changes nothing.
+// StateOptions configures PlanState.
+type StateOptions struct {
+	apply.Options
+	// MergeACLs permits adding ACLs to a cluster that has topics, in which they may have been revoked on purpose.
+	MergeACLs bool
+}
+
+// PlanState compares the backup's resources of the given kinds with a cluster, and changes nothing. It returns the
+// errors that the cluster's validation of the changes returns.
 func (b *Backup) PlanState(
-	ctx context.Context, client *kgo.Client, kinds []apply.Kind, opts apply.Options,
+	ctx context.Context, client *kgo.Client, kinds []apply.Kind, opts StateOptions,
 ) (*StateRestore, error) {
-	complete := apply.NewReconciler(client, opts)
+	complete := apply.NewReconciler(client, opts.Options)
 	opts.KeepExisting = true
-	s := &StateRestore{reconciler: apply.NewReconciler(client, opts), specs: map[apply.Kind]*apply.Spec{}}
+	s := &StateRestore{reconciler: apply.NewReconciler(client, opts.Options), specs: map[apply.Kind]*apply.Spec{}}
 	for _, k := range stateKinds() {
 		text, ok := b.index.State[k.kind]
-		if !ok || !slices.Contains(kinds, k.kind) {
-			continue
+		var err error
+		switch {
+		case !slices.Contains(kinds, k.kind):
+		case ok:
+			err = s.planKind(ctx, k.kind, text, complete)
+		case k.kind == apply.ACLs && len(b.index.Only) == 0 && len(b.index.Gaps) > 0:
+			err = errors.New("the backup could not read them, so the restored topics may be unprotected")
 		}
-		if err := s.planKind(ctx, k.kind, text, complete); err != nil {
+		if err == nil && k.kind == apply.ACLs && s.specs[k.kind] != nil && !opts.MergeACLs {
+			err = checkNoTopics(ctx, client, len(s.Changes))
+		}
+		if err != nil {
 			return nil, k.restoreError(err)
 		}
 	}
 	return s, nil
 }
 
+func checkNoTopics(ctx context.Context, client *kgo.Client, missingACLs int) error {
+	m, err := (&cluster{client: client}).readMetadata(ctx)
+	if err != nil {
+		return err
+	}
+	for name := range m.topics {
+		if topics.IsMirrored(name) && name != topics.Schemas {
+			return admin.Errorf(admin.ErrRejected, "the cluster is in use and lacks %d of the backup's ACLs, which may "+
+				"have been revoked; to grant them again, add --merge-acls, at first with --dry-run", missingACLs)
+		}
+	}
+	return nil
+}
+
 func (s *StateRestore) planKind(ctx context.Context, kind apply.Kind, text string, complete *apply.Reconciler) error {
-	spec, err := parseState(ctx, text)
+	spec, err := apply.ParseExport(kind, []byte(text))
 	if err != nil {
 		return err
 	}
@@ -215,6 +241,9 @@ func (s *StateRestore) planKind(ctx context.Context, kind apply.Kind, text strin
 		return err
 	}
 	if len(changes) > 0 {
+		if err := s.reconciler.Validate(ctx, spec); err != nil {
+			return err
+		}
 		s.Changes = append(s.Changes, changes...)
 		s.specs[kind] = spec
 	}
@@ -228,10 +257,15 @@ func (s *StateRestore) planKind(ctx context.Context, kind apply.Kind, text strin
 	return err
 }
 
-// Run makes the changes, ACLs first.
-func (s *StateRestore) Run(ctx context.Context) error {
+// RunBeforeRecords makes the changes other than quotas, ACLs first.
+func (s *StateRestore) RunBeforeRecords(ctx context.Context) error { return s.run(ctx, false) }
+
+// RunAfterRecords adds the quotas, which would throttle the restore of the records.
+func (s *StateRestore) RunAfterRecords(ctx context.Context) error { return s.run(ctx, true) }
+
+func (s *StateRestore) run(ctx context.Context, quotas bool) error {
 	for _, k := range stateKinds() {
-		if spec := s.specs[k.kind]; spec != nil {
+		if spec := s.specs[k.kind]; spec != nil && (k.kind == apply.Quotas) == quotas {
 			if _, err := s.reconciler.Apply(ctx, spec); err != nil {
 				return k.restoreError(err)
 			}
@@ -241,5 +275,7 @@ func (s *StateRestore) Run(ctx context.Context) error {
 }
 
 func (k *stateKind) restoreError(err error) error {
-	return fmt.Errorf("failed to restore the %s: %w\nTo restore without them, add --skip %s", k.noun, err, k.kind)
+	message := strings.ReplaceAll(err.Error(), apply.LockoutCommand, "add --allow-lockout")
+	return admin.Errorf(err, "failed to restore the %s: %s\nTo restore without them, add --skip %s",
+		k.noun, message, k.kind)
 }

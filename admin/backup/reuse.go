@@ -87,6 +87,9 @@ func (j *job) planReuse(ctx context.Context, c catalog) error {
 	}
 	for _, base := range slices.Backward(selectBases(c, &j.Summary)) {
 		name := map[State]string{Complete: indexObject, Incomplete: progressObject}[base.State]
+		if base.State == Complete {
+			j.newestBase = base.ID
+		}
 		x, err := j.repository.readDocument(ctx, base.ID, name, true)
 		switch {
 		case isUnreadable(err) && base.State == Complete:

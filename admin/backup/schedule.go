@@ -65,11 +65,12 @@ func (s *Schedule) Run(ctx context.Context, env *task.Env, lock task.Options) er
 	}
 	store := state.NewStore(env.Client)
 	r := &reporter{env: env}
+	member := newSessionMember(lock.Value)
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	defer cancel()
-	wg.Go(func() { (&monitor{Schedule: s, state: store, reporter: r}).run(ctx) })
+	wg.Go(func() { (&monitor{Schedule: s, state: store, reporter: r, member: member}).run(ctx) })
 	lockEnv := *env
 	lockEnv.Report = func(err error) {
 		if !errors.Is(err, errAttemptFailed) {
@@ -78,7 +79,7 @@ func (s *Schedule) Run(ctx context.Context, env *task.Env, lock task.Options) er
 	}
 	lockEnv.SetMetrics = func(metrics []health.Metric) { r.update(func() { r.lockMetrics = metrics }) }
 	return task.Run(ctx, lock, &lockEnv, func(ctx context.Context, env *task.Env) error {
-		return (&executor{Schedule: s, env: env, state: store}).run(ctx, lock.Value)
+		return (&executor{Schedule: s, env: env, state: store, member: member}).run(ctx, lock.Value)
 	})
 }
 
@@ -113,6 +114,7 @@ type monitor struct {
 	*Schedule
 	state    *state.Store
 	reporter *reporter
+	member   *sessionMember
 	// visible is the backup that this broker's store had at checkedAt.
 	visible   ID
 	checkedAt time.Time
@@ -126,6 +128,7 @@ func (m *monitor) run(ctx context.Context) {
 		current, exists, err := m.readStatus(ctx)
 		if delay = interval; exists {
 			status = current
+			_ = m.member.sync(ctx, m.state) // Without a session, this broker would only expire less.
 		} else {
 			delay = min(interval, time.Second)
 		}
@@ -197,6 +200,7 @@ type executor struct {
 	*Schedule
 	env    *task.Env
 	state  *state.Store
+	member *sessionMember
 	status *Status
 	// lostSeries is true if the store had no backup of the series when the last backup started, although it should.
 	lostSeries bool
@@ -210,6 +214,10 @@ func (e *executor) run(ctx context.Context, holder string) (err error) {
 	if !exists {
 		e.status.Since = time.Now()
 	}
+	if err := e.member.sync(ctx, e.state); err != nil {
+		return fmt.Errorf("failed to join the session of the scheduled backups: %w", err)
+	}
+	e.status.Session = e.member.ensureSession()
 	e.status.URL = e.Repository.URL()
 	e.status.IntervalMs = e.Interval.Milliseconds()
 	e.status.RetentionMs = max(e.Retention.Milliseconds(), -1)
@@ -244,7 +252,7 @@ func (e *executor) saveStatus(ctx context.Context) error {
 func (e *executor) runRound(ctx context.Context) error {
 	details, err := e.Repository.Create(ctx, e.env.Client, CreateOptions{
 		Selection: Selection{Exclude: e.Exclude}, BytesPerSecond: e.BytesPerSecond, onStart: e.startBackup,
-		workers: scheduledWorkers, packBytes: scheduledPackBytes,
+		workers: scheduledWorkers, packBytes: scheduledPackBytes, session: e.status.Session,
 		checkFraction: min(max(float64(e.Interval)/float64(checkPeriod), defaultCheckFraction), 1),
 	})
 	if ctx.Err() != nil {
@@ -259,6 +267,12 @@ func (e *executor) runRound(ctx context.Context) error {
 	s.Recent = slices.Insert(s.Recent[:min(len(s.Recent), maxRecentBackups-1)], 0, RecentBackup{
 		details.ID, details.Start, details.DurationMs, details.TopicCount, details.Bytes, details.CopiedBytes,
 	})
+	s.RecentURL = e.Repository.URL()
+	gaps := details.AllGaps()
+	s.Gaps = gaps[:min(len(gaps), maxStatusWarnings)]
+	if details.foundDamage != nil {
+		s.Damage, s.DamagedBackup = details.foundDamage.Error(), details.damagedBackup
+	}
 	if err := e.saveStatus(ctx); err != nil { // Expiry can take long.
 		return err
 	}
@@ -267,10 +281,7 @@ func (e *executor) runRound(ctx context.Context) error {
 	s.StoreProblems = nil
 	if e.lostSeries {
 		s.StoreProblems = append(s.StoreProblems, fmt.Sprintf("the earlier backups are no longer in %s; unless they "+
-			"were deleted or the URL has changed, check that the directory is mounted", e.Repository.URL()))
-	}
-	if details.foundDamage != nil {
-		s.StoreProblems = append(s.StoreProblems, details.foundDamage.Error())
+			"were deleted or the URL has changed, check the store", e.Repository.URL()))
 	}
 	if err := e.maintainStore(ctx, &details.Summary); err != nil {
 		s.StoreProblems = append(s.StoreProblems, fmt.Sprintf("failed to expire old backups: %v", err))
@@ -311,7 +322,26 @@ func (e *executor) maintainStore(ctx context.Context, newest *Summary) error {
 			"the store also has backups of another cluster, or of an earlier incarnation of this one; "+
 				"they do not expire, and a restore must name an ID instead of latest")
 	}
-	return e.Repository.expire(ctx, c, newest, e.Interval, e.Retention)
+	s := e.status
+	if damaged := c.find(s.DamagedBackup); damaged != nil && damaged.isRestorable() {
+		s.StoreProblems = append(s.StoreProblems, fmt.Sprintf("%s; run minikafka backup verify on backup %s and the "+
+			"earlier ones, and delete those that are damaged", s.Damage, s.DamagedBackup))
+	} else {
+		s.Damage, s.DamagedBackup = "", ""
+	}
+	var adopter string
+	if _, err := e.state.Get(ctx, adoptionKey, &adopter); err != nil {
+		return err
+	}
+	expire, remove := planExpiry(c, newest, e.Interval, e.Retention)
+	due := len(expire) + len(remove)
+	isOwn := func(b *Entry) bool { return b.Session == s.Session || adopter == s.Session }
+	expire, remove = expire.filter(isOwn), remove.filter(isOwn)
+	if s.Unadopted = due - len(expire) - len(remove); s.Unadopted > 0 {
+		s.Warnings = append(s.Warnings, "backups from before all brokers were restarted do not expire, because a "+
+			"restarted cluster could be a clone; if it is the original, run minikafka backup adopt")
+	}
+	return e.Repository.expire(ctx, c, newest, expire, remove)
 }
 
 // startBackup records a backup in the cluster before it appears in the store.
@@ -321,6 +351,13 @@ func (e *executor) startBackup(ctx context.Context, c catalog, id ID) (Origin, e
 		return Origin{}, err
 	}
 	s := e.status
+	// The directory below a missing mount is on the broker's disk, which a full backup could fill.
+	if e.Repository.IsDirectory() && s.RecentURL == e.Repository.URL() &&
+		!slices.ContainsFunc(c, func(b *Entry) bool { return b.isRestorable() || b.State == Damaged }) {
+		return Origin{}, fmt.Errorf("the earlier backups are no longer in %s; mount the same directory on every "+
+			"broker, or, if they were deleted, run minikafka backup create --url %s once",
+			s.RecentURL, quoteForShell(s.RecentURL))
+	}
 	origin, reason := chooseOrigin(s, c, m.addresses)
 	if origin != s.Origin {
 		if reason != "" {
@@ -343,6 +380,7 @@ func (e *executor) startBackup(ctx context.Context, c catalog, id ID) (Origin, e
 //
 // A cluster that was erased or restored from a backup has no status, so it starts a series. A clone has a copy of
 // the status. It shows itself by its addresses, or else by backups of the series that its status does not know.
+// A clone that shows neither continues the series, but has another session.
 func chooseOrigin(s *Status, c catalog, addresses []string) (origin Origin, reason string) {
 	const seriesLength = 10
 	fresh := Origin{Series: rand.Text()[:seriesLength]}
@@ -350,7 +388,7 @@ func chooseOrigin(s *Status, c catalog, addresses []string) (origin Origin, reas
 	switch {
 	case s.Origin.Series == "":
 		return fresh, ""
-	case !slices.ContainsFunc(addresses, func(a string) bool { return slices.Contains(s.Addresses, a) }):
+	case !hasCommonAddress(addresses, s.Addresses):
 		return fresh, "no broker has an address of the cluster that made them, so this cluster may be a clone"
 	case slices.ContainsFunc(c, isUnknown):
 		fresh.ForkedFrom, fresh.ForkedAt = s.Origin.Series, s.LastStarted.sequence()

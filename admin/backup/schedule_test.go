@@ -2,6 +2,7 @@ package backup_test
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"os"
 	"path/filepath"
@@ -174,7 +175,7 @@ func runSchedule(t *testing.T, client *kgo.Client, store objstore.Store) (report
 	s := &backup.Schedule{Repository: backup.NewRepository(store), Interval: 200 * time.Millisecond, Retention: -1}
 	var wg sync.WaitGroup
 	t.Cleanup(wg.Wait)
-	wg.Go(func() { _ = s.Run(t.Context(), env, task.Options{Lock: "backup"}) })
+	wg.Go(func() { _ = s.Run(t.Context(), env, task.Options{Lock: "backup", Value: rand.Text()}) })
 	return func() error { return *latest.Load() }
 }
 
@@ -196,21 +197,18 @@ func TestStandbyReportsDirectoryThatIsNotShared(t *testing.T) {
 	eventually(t, func(c *assert.CollectT) { require.ErrorContains(c, standby(), "a directory must be shared") })
 }
 
-func TestScheduleReportsStoreThatLostItsBackups(t *testing.T) {
+func TestScheduleWritesNothingToUnmountedDirectory(t *testing.T) {
 	t.Parallel()
 	client := connect(t, testcluster.WithoutTasksOrFsync().Start(t, scheduleConfigs("")...).Addr)
 	mount := filepath.Join(t.TempDir(), "mount")
 	unmounted := t.TempDir()
 	require.NoError(t, os.Symlink(t.TempDir(), mount))
-	// The second backup finds an empty directory, and the third waits, so that the report lasts.
 	var listings, completed atomic.Int32
 	report := runSchedule(t, client, objstore.Faulty(openDir(t, mount),
-		func(ctx context.Context, call *objstore.Call, run func() error) error {
+		func(_ context.Context, call *objstore.Call, run func() error) error {
 			switch {
 			case call.Op == objstore.OpCreate && strings.HasSuffix(call.Key, "/summary"):
 				completed.Add(1)
-			case call.Op == objstore.OpCreate && strings.HasSuffix(call.Key, "/running") && completed.Load() == 2:
-				<-ctx.Done()
 			case call.Op == objstore.OpList && call.Key == "backups" && completed.Load() == 1 && listings.Add(1) == 2:
 				assert.NoError(t, errors.Join(os.Remove(mount), os.Symlink(unmounted, mount)))
 			}
@@ -219,6 +217,77 @@ func TestScheduleReportsStoreThatLostItsBackups(t *testing.T) {
 	eventually(t, func(c *assert.CollectT) {
 		require.ErrorContains(c, report(), "the earlier backups are no longer in")
 	})
+	entries, err := os.ReadDir(unmounted)
+	require.NoError(t, err)
+	require.Empty(t, entries)
+	_, err = backup.NewRepository(openDir(t, mount)).Create(t.Context(), client, backup.CreateOptions{})
+	require.NoError(t, err)
+	awaitBackups(t, client, 2)
+}
+
+// A restart from the same disks at the same addresses is all that a clone can observe of itself.
+func TestIdenticalCloneExpiresNothingOfOriginalUnlessAdopted(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	r := backup.NewRepository(openDir(t, dir))
+	c := startWithTasks().StartCluster(t, 1, scheduleConfigs(dir)...)
+	client := connect(t, c.Addrs()...)
+	awaitBackups(t, client, 2)
+	_, err := backup.Adopt(t.Context(), client, false) // The clone inherits this.
+	require.NoError(t, err)
+	require.False(t, backup.IsScheduleOff(t.Context(), client))
+	c.StopNode(1)
+	original, err := r.List(t.Context())
+	require.NoError(t, err)
+	original = slices.DeleteFunc(original, func(e *backup.Entry) bool { return e.State != backup.Complete })
+	c.StartNode(1)
+	eventually(t, func(c *assert.CollectT) {
+		status, _, err := backup.ReadStatus(t.Context(), client)
+		require.NoError(c, err)
+		require.Contains(c, strings.Join(status.Warnings, "\n"), "minikafka backup adopt")
+		require.Greater(c, status.Recent[0].ID, original[len(original)-1].ID)
+	})
+	awaitExpiry(t, client, r)
+	for _, e := range original {
+		b, err := r.Open(t.Context(), string(e.ID), backup.OpenOptions{})
+		require.NoError(t, err)
+		require.Equal(t, backup.Complete, b.Details().State)
+	}
+	_, err = backup.Adopt(t.Context(), client, false)
+	require.NoError(t, err)
+	eventually(t, func(c *assert.CollectT) {
+		_, err := r.Open(t.Context(), string(original[0].ID), backup.OpenOptions{})
+		require.ErrorIs(c, err, admin.ErrNotFound)
+	})
+}
+
+func TestDamageStaysReportedUntilItsBackupIsDeleted(t *testing.T) {
+	t.Parallel()
+	b := testcluster.WithoutTasksOrFsync().Start(t, scheduleConfigs("")...)
+	b.CreateTopic("orders", 1)
+	b.Seed("orders", "tea")
+	client, dir := connect(t, b.Addr), t.TempDir()
+	report := runSchedule(t, client, openDir(t, dir))
+	awaitBackups(t, client, 1)
+	require.True(t, backup.IsScheduleOff(t.Context(), client), "the broker itself has no URL")
+	packs, err := filepath.Glob(filepath.Join(dir, "data", "*", "000001"))
+	require.NoError(t, err)
+	require.NoError(t, os.Remove(packs[0]))
+	var status *backup.Status
+	eventually(t, func(c *assert.CollectT) {
+		status, _, err = backup.ReadStatus(t.Context(), client)
+		require.NoError(c, err)
+		require.NotEmpty(c, status.DamagedBackup)
+		require.Greater(c, len(status.Recent), 3)
+		require.Greater(c, status.Recent[3].ID, status.DamagedBackup)
+		require.ErrorContains(c, report(), "is missing")
+	})
+	eventually(t, func(c *assert.CollectT) {
+		_, err = backup.NewRepository(openDir(t, dir)).Delete(t.Context(), []string{string(status.DamagedBackup)},
+			backup.DeleteOptions{})
+		require.NoError(c, err)
+	})
+	eventually(t, func(c *assert.CollectT) { require.NoError(c, report()) })
 }
 
 func TestFailingStoreAffectsNeitherProducersNorEarlierBackups(t *testing.T) {

@@ -2,6 +2,7 @@ package backup
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"maps"
@@ -27,7 +28,7 @@ import (
 //
 //  1. The group offsets.
 //  2. The transactions, until each one that was committing has its markers.
-//  3. The high watermarks.
+//  3. The topics and their high watermarks.
 //
 // So a record that was committed before the backup started is below its partition's high watermark, with its
 // marker. The same holds for the output that a group had committed before its offsets. A transaction that is still
@@ -40,6 +41,8 @@ type snapshot struct {
 	versions map[kmsg.Key]int16
 	// knownProducers holds the producer IDs that step 2 has seen. The principal may not be allowed to see others.
 	knownProducers map[int64]bool
+	// hasHiddenTransactions is true if the principal may not describe every transactional ID.
+	hasHiddenTransactions bool
 	// gaps holds what the principal may not read.
 	gaps admin.Gaps
 	// omittedTopics holds names by the reason for their omission.
@@ -106,9 +109,11 @@ func (s *snapshot) read(ctx context.Context) error {
 		run    func(context.Context) error
 	}{
 		{"list the topics", s.selectTopics},
-		{"check the principal's permissions", s.findHiddenTopics},
 		{"read the group offsets", s.readGroups},
 		{"wait for the transactions that are committing", s.awaitCommits},
+		// The output of a group can be in a topic that was created meanwhile.
+		{"list the topics", s.selectTopics},
+		{"check the principal's permissions", s.findHiddenTopics},
 		{"describe the topics", s.describeTopics},
 		{"read the fencing tokens of the locks", s.readLockOffset},
 	} {
@@ -140,7 +145,9 @@ func (s *snapshot) selectTopics(ctx context.Context) error {
 	for _, api := range resp.ApiKeys {
 		s.versions[kmsg.Key(api.ApiKey)] = api.MaxVersion
 	}
-	s.ClusterID = m.clusterID
+	s.ClusterID, s.Addresses = m.clusterID, m.addresses
+	s.Topics, s.InternalTopicIDs = nil, nil
+	clear(s.omittedTopics)
 	for _, name := range slices.Sorted(maps.Keys(m.topics)) {
 		t := m.topics[name]
 		if topics.IsInternal(name) {
@@ -279,6 +286,9 @@ func (s *snapshot) awaitCommits(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if err := s.findHiddenTransactions(ctx); err != nil {
+		return err
+	}
 	awaited, err := s.listCommitting(ctx)
 	for deadline := time.Now().Add(s.cluster.timeout); err == nil && len(awaited) > 0; {
 		if time.Now().After(deadline) || !kclient.Sleep(ctx, commitPollInterval) {
@@ -298,6 +308,32 @@ func (s *snapshot) awaitCommits(ctx context.Context) error {
 		s.knownProducers[t.ProducerID] = true
 	}
 	return err
+}
+
+// findHiddenTransactions sets hasHiddenTransactions. A listing omits the IDs that the principal may not describe, but
+// a broker rejects a request that names one, and only a wildcard ACL covers a random name. The request goes to any
+// broker, because looking for a coordinator would create the transaction state topic.
+func (s *snapshot) findHiddenTransactions(ctx context.Context) error {
+	_, ids, err := readBrokers(ctx, s.cluster.client)
+	if err != nil {
+		return err
+	}
+	codes, errs := kclient.EachBroker(ctx, s.cluster.client, ids, brokerTimeout,
+		func(ctx context.Context, _ int32, broker kmsg.Requestor) (int16, error) {
+			req := kmsg.NewPtrDescribeTransactionsRequest()
+			req.TransactionalIDs = []string{rand.Text()}
+			resp, err := kclient.Send(ctx, broker, req)
+			if err != nil || len(resp.TransactionStates) == 0 {
+				return 0, err
+			}
+			return resp.TransactionStates[0].ErrorCode, nil
+		})
+	if len(codes) == 0 {
+		return anyError(errs)
+	}
+	s.hasHiddenTransactions = slices.Contains(slices.Collect(maps.Values(codes)),
+		kerr.TransactionalIDAuthorizationFailed.Code)
+	return nil
 }
 
 func (s *snapshot) listCommitting(ctx context.Context) ([]admin.Transaction, error) {
@@ -478,9 +514,8 @@ func (s *snapshot) exportKind(ctx context.Context, k stateKind) error {
 	}
 	s.State[k.kind] = string(text)
 	s.Warnings = append(s.Warnings, gaps.Messages()...)
-	if _, err := parseState(ctx, string(text)); err != nil {
-		s.Warnings = append(s.Warnings,
-			fmt.Sprintf("the %s are stored, but a restore cannot apply them: %v", k.noun, err))
+	if _, err := apply.ParseExport(k.kind, text); err != nil {
+		s.Gaps = append(s.Gaps, fmt.Sprintf("the %s are stored, but a restore cannot apply them: %v", k.noun, err))
 	}
 	return nil
 }
@@ -522,7 +557,7 @@ func (s *snapshot) finish() {
 		}
 	}
 	if len(s.gaps) > 0 {
-		s.Gaps = s.gaps.Messages()
+		s.Gaps = slices.Concat(s.Gaps, s.gaps.Messages())
 	}
 	s.TopicCount = len(s.Topics)
 	s.GroupCount = len(s.Groups)

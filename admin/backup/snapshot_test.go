@@ -6,6 +6,7 @@ import (
 	"encoding/base64"
 	"io"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -16,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 
 	"minikafka/admin"
+	"minikafka/admin/apply"
 	"minikafka/admin/restore"
 	"minikafka/internal/kclient"
 	"minikafka/internal/mirrorspec"
@@ -222,4 +224,108 @@ func TestLatestIsAmbiguousAfterClusterIsReplaced(t *testing.T) {
 		require.ErrorContains(t, err, string(good.ID))
 		require.ErrorContains(t, err, string(empty.ID))
 	}
+}
+
+func TestStateRestoreNeverOpensClusterSilently(t *testing.T) {
+	t.Parallel()
+	f, alice := startSecured(t)
+	cluster := admin.NewCluster(f.client)
+	acl := admin.ACL{
+		Principal: "User:bob", Host: "*", PermissionType: "allow", Operation: "read",
+		ResourceType: "group", ResourceName: "${spring.group}", PatternType: "literal",
+	}
+	_, err := cluster.CreateACL(t.Context(), acl)
+	require.NoError(t, err)
+	d := f.backUp()
+	require.Empty(t, d.AllGaps())
+	_, err = cluster.DeleteACL(t.Context(), acl)
+	require.NoError(t, err)
+	b := f.open(d.ID)
+	plan := func(merge bool) (*StateRestore, error) {
+		opts := StateOptions{MergeACLs: merge}
+		opts.Caller.SuperUser = true
+		return b.PlanState(t.Context(), f.client, StateKinds(), opts)
+	}
+	_, err = plan(false)
+	require.ErrorContains(t, err, "--merge-acls")
+	state, err := plan(true)
+	require.NoError(t, err)
+	require.Len(t, state.Changes, 1)
+
+	for _, operation := range []string{"describe", "describe-configs"} {
+		_, err = cluster.CreateACL(t.Context(), admin.ACL{
+			Principal: "User:alice", Host: "*", PermissionType: "allow", Operation: operation,
+			ResourceType: "cluster", ResourceName: "kafka-cluster", PatternType: "literal",
+		})
+		require.NoError(t, err)
+	}
+	_, err = b.PlanState(t.Context(), alice, []apply.Kind{apply.ACLs}, StateOptions{MergeACLs: true})
+	require.ErrorContains(t, err, "needs Alter on the cluster", "a dry run validates the changes")
+
+	b.index.State[apply.Quotas] = b.index.State[apply.ACLs]
+	_, err = plan(true)
+	require.ErrorContains(t, err, "unexpected section acls")
+	delete(b.index.State, apply.ACLs)
+	b.index.Gaps = []string{"the ACLs"}
+	_, err = plan(true)
+	require.ErrorContains(t, err, "--skip acls")
+}
+
+func TestQuotasAreRestoredAfterRecords(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t, 1)
+	b := f.open(f.backUp().ID)
+	b.index.State[apply.Quotas] = "version: 1\nquotas:\n  - {user: alice, producer_byte_rate: 1000}\n"
+	plan := func() *StateRestore {
+		state, err := b.PlanState(t.Context(), f.client, StateKinds(), StateOptions{})
+		require.NoError(t, err)
+		return state
+	}
+	require.NoError(t, plan().RunBeforeRecords(t.Context()))
+	require.Len(t, plan().Changes, 1)
+	require.NoError(t, plan().RunAfterRecords(t.Context()))
+	require.Empty(t, plan().Changes)
+}
+
+func TestHiddenTransactionIsGap(t *testing.T) {
+	t.Parallel()
+	f, alice := startSecured(t, "transaction.state.log.num.partitions=1")
+	_, err := admin.NewCluster(f.client).CreateACL(t.Context(), admin.ACL{
+		Principal: "User:alice", Host: "*", PermissionType: "allow", Operation: "all",
+		ResourceType: "topic", ResourceName: "orders", PatternType: "literal",
+	})
+	require.NoError(t, err)
+	producer, err := kgo.NewClient(append(f.client.Opts(), kgo.TransactionalID("t"),
+		kgo.TransactionTimeout(10*time.Minute))...)
+	require.NoError(t, err)
+	defer producer.Close()
+	require.NoError(t, producer.BeginTransaction())
+	f.send(producer, keyed("orders", "open", "x"))
+	opts := smallPacks()
+	opts.Only = []string{"orders"}
+	d, err := NewRepository(f.store).Create(t.Context(), alice, opts)
+	require.NoError(t, err)
+	require.Contains(t, strings.Join(d.RecordGaps, "\n"), "Describe on all transactional IDs")
+}
+
+func TestBackupHasTopicThatIsCreatedWhileOffsetsAreRead(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t, 1)
+	remove := f.InjectFault(testcluster.Fault{API: "ListGroups", Error: "COORDINATOR_LOAD_IN_PROGRESS"})
+	j, err := NewRepository(f.store).newJob(f.newClient(kgo.RequestRetries(0)), CreateOptions{})
+	require.NoError(t, err)
+	createTopic := sync.OnceFunc(func() { f.CreateTopic("output", 1); remove() })
+	j.cluster.onRetry = func(error) { createTopic() }
+	require.NoError(t, j.read(t.Context()))
+	require.Len(t, j.Topics, 1)
+}
+
+func TestLatestRejectsPartialBackupForWholeRestore(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t, 1)
+	f.CreateTopic("orders", 1)
+	whole := f.backUp()
+	f.create(f.store, CreateOptions{Selection: Selection{Only: []string{"orders"}}})
+	_, err := NewRepository(f.store).Open(t.Context(), Latest, OpenOptions{NeedsAll: true})
+	require.ErrorContains(t, err, string(whole.ID))
 }

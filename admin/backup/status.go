@@ -3,11 +3,15 @@ package backup
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/admin/state"
+	"minikafka/config"
+	"minikafka/internal/kclient"
 )
 
 // statusKey is the key of the Status in the state store.
@@ -36,8 +40,13 @@ type Status struct {
 	Failures int       `json:"failures"`
 	FailedAt time.Time `json:"failedAt,omitzero"`
 	Error    string    `json:"error,omitempty"`
-	// StoreProblems lists the damage that the last backup found, and the failure of its expiry.
+	// StoreProblems lists the damaged and lost backups, and the failure of the last expiry.
 	StoreProblems []string `json:"storeProblems,omitempty"`
+	// Damage is the last damage that a backup found. It is a problem while DamagedBackup is in the store.
+	Damage        string `json:"damage,omitempty"`
+	DamagedBackup ID     `json:"damagedBackup,omitempty"`
+	// Gaps holds the first gaps of the newest backup.
+	Gaps []string `json:"gaps,omitempty"`
 	// Warnings holds the warnings of the last backup, and notes about the store.
 	Warnings []string `json:"warnings,omitempty"`
 
@@ -45,6 +54,11 @@ type Status struct {
 	Origin      Origin   `json:"origin"`
 	Addresses   []string `json:"addresses,omitempty"`
 	LastStarted ID       `json:"lastStarted,omitempty"`
+	// RecentURL is the store that had Recent[0].
+	RecentURL string `json:"recentUrl,omitempty"`
+	// Session is the session of the executor. Unadopted counts the backups that only Adopt keeps from expiring.
+	Session   string `json:"session,omitempty"`
+	Unadopted int    `json:"unadopted,omitempty"`
 }
 
 // RecentBackup describes a complete backup of a schedule.
@@ -61,6 +75,26 @@ type RecentBackup struct {
 // the Read ACL on the state topic.
 func ReadStatus(ctx context.Context, client *kgo.Client) (status *Status, exists bool, err error) {
 	return readStatus(ctx, state.NewStore(client))
+}
+
+// IsScheduleOff reports whether every running broker confirms that it has no minikafka.backup.url. The Status of a
+// schedule outlasts the schedule.
+func IsScheduleOff(ctx context.Context, client *kgo.Client) bool {
+	_, ids, err := readBrokers(ctx, client)
+	if err != nil || len(ids) == 0 {
+		return false
+	}
+	key := config.BackupURL.Name()
+	var queries []kclient.ConfigQuery
+	for _, id := range ids {
+		queries = append(queries, kclient.ConfigQuery{Resource: kclient.BrokerResource(id), Keys: []string{key}})
+	}
+	results, err := kclient.DescribeConfigs(ctx, client, queries...)
+	return err == nil && !slices.ContainsFunc(results, func(c kclient.Configs) bool {
+		return c.Err != nil || slices.ContainsFunc(c.Entries, func(e kmsg.DescribeConfigsResponseResourceConfig) bool {
+			return e.Name == key && (e.Value == nil || *e.Value != "")
+		})
+	})
 }
 
 func readStatus(ctx context.Context, store *state.Store) (status *Status, exists bool, err error) {
@@ -81,7 +115,7 @@ func (s *Status) last() *RecentBackup {
 	return &s.Recent[0]
 }
 
-// overdueError returns an error if the next backup should have completed by now, with one interval to spare.
+// overdueError returns an error if no backup has completed for two intervals.
 func (s *Status) overdueError(now time.Time) error {
 	limit := s.interval() + max(s.interval(), minOverdueSlack)
 	last := s.last()
@@ -95,7 +129,7 @@ func (s *Status) overdueError(now time.Time) error {
 	case age < -maxClockSkew:
 		return fmt.Errorf("the age of backup %s is unknown, because it is dated in the future; check the clocks",
 			last.ID)
-	case age > limit+2*time.Duration(last.DurationMs)*time.Millisecond:
+	case age > limit+time.Duration(last.DurationMs)*time.Millisecond:
 		// The message has no age, because each change of it would be logged.
 		return fmt.Errorf("the newest complete backup is from %s, although the interval is %v",
 			formatTime(last.Start), s.interval())
@@ -115,6 +149,9 @@ func (s *Status) Problems(now time.Time) []string {
 			newest = "the newest complete one is from " + formatTime(last.Start)
 		}
 		problems = append(problems, fmt.Sprintf("the last backup failed, and %s: %s", newest, s.Error))
+	}
+	if len(s.Gaps) > 0 {
+		problems = append(problems, "the newest backup has gaps: "+s.Gaps[0])
 	}
 	return append(problems, s.StoreProblems...)
 }

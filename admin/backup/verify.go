@@ -29,16 +29,21 @@ type Verification struct {
 	Damaged []*Damage `json:"damaged"` // Sorted by key.
 	// Unmarked is not empty if later backups could not be told to check the damaged packs. It holds the reason.
 	Unmarked string `json:"unmarked,omitempty"`
+	// Warnings holds the gaps of the backup, and the reasons why Latest may not be the expected backup.
+	Warnings []string `json:"warnings,omitempty"`
 }
 
 // Verify reads every object of the backup that name selects. Damage is part of the result, and not an error.
 // Verify writes only a marker for each damaged pack, so that later backups do not reuse it.
 func (r *Repository) Verify(ctx context.Context, name string, opts VerifyOptions) (*Verification, error) {
-	_, e, err := r.findCompleted(ctx, name)
+	c, e, err := r.findCompleted(ctx, name)
 	if err != nil {
 		return nil, err
 	}
-	v := &Verification{ID: e.ID, Damaged: []*Damage{}}
+	v := &Verification{ID: e.ID, Damaged: []*Damage{}, Warnings: e.AllGaps()}
+	if name == Latest {
+		v.Warnings = append(v.Warnings, c.latestWarnings(e)...)
+	}
 	var x *index
 	for _, document := range []string{summaryObject, indexObject} {
 		v.Objects++

@@ -96,7 +96,7 @@ export function Backups() {
       {status?.scheduled && <Schedule of={status} />}
       {status && !status.scheduled && (
         <Empty>
-          No scheduled backup has run. Set <code>minikafka.backup.url</code> on the brokers, or run{' '}
+          Backups are not scheduled. Set <code>minikafka.backup.url</code> on the brokers, or run{' '}
           <code>minikafka backup create --url URL</code>
         </Empty>
       )}
