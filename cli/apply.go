@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -57,6 +58,9 @@ func exportCommand() *cobra.Command {
 			return fmt.Errorf("%w\nUse --kinds to export only some kinds of resources", err)
 		} else if err != nil {
 			return err
+		}
+		if bytes.Contains(text, []byte(apply.SchemaIDsComment)) && !logguard.IsTerminal(cmd.OutOrStdout()) {
+			_, _ = fmt.Fprint(s.stderr, apply.SchemaIDsComment) // The reader of a pipe would not see it.
 		}
 		s.RecordGaps(gaps...)
 		_, err = s.out.Write(text)

@@ -9,6 +9,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -215,7 +216,8 @@ func TestUnusableRegistrySettingsAffectOnlySchemas(t *testing.T) {
 		require.Equal(t, "text\n", run("", "consume t --decode --search text -o value"), text)
 		require.NotContains(t, run("", "export --kinds topics"), "status", text)
 		require.Regexp(t, `(?s)^# Incomplete: .*the schemas.*\n  t:.*status 3`, run("", "export"), text)
-		require.Contains(t, run(state+"schemas: {s: {compatibility: NONE}}", "diff -f -"), "cannot manage schemas", text)
+		require.Contains(t, run(state+"schemas: {s: {compatibility: NONE}}", "diff -f -"),
+			"cannot manage schemas", text)
 		require.Regexp(t, `status [12]`, run("", "schema list"), text)
 	}
 	require.Contains(t, s.run("", "export", "--kinds", "topics", "--schema-registry", "mock://x"), "status 2")
@@ -237,4 +239,60 @@ func TestSchemasTopicIsInternalOnlyWithRegistry(t *testing.T) {
 	s = startBrokerAndCLI(t)
 	require.Contains(t, s.run("", "topic", "create", "_schemas"), "Created")
 	require.Contains(t, s.run("", "topic", "list"), "_schemas")
+}
+
+func TestImportRecoversLostIDsOfDivergedRegistry(t *testing.T) {
+	source := brokertest.Start(t, brokertest.WithSchemaRegistry)
+	run := func(b, stdin, command string) string {
+		return newTestCLI(t, b).run(stdin, strings.Fields(command)...)
+	}
+	const referrer = `{"type":"record","name":"R","fields":[{"name":"order","type":"Order"}]}`
+	run(source.Addr, `"int"`, "schema register common -")
+	run(source.Addr, orderSchema, "schema register late -")
+	run(source.Addr, referrer, "schema register lost - --reference Order=late")
+	run(source.Addr, "", "schema config common --compatibility NONE")
+	require.Contains(t, run(source.Addr, "", "export --kinds schemas"), "# Schema IDs are not exported")
+	file := filepath.Join(t.TempDir(), "saved.jsonl")
+	require.NoError(t, os.WriteFile(file, []byte(run(source.Addr, "", "consume _schemas")), 0o600))
+	for _, from := range []string{"--from " + source.SchemaRegistryURL(), "--from-file " + file} {
+		// As after a failover, a producer has registered a lost schema again under a much higher ID.
+		b := brokertest.Start(t, brokertest.WithSchemaRegistry)
+		run(b.Addr, `"int"`, "schema register common -")
+		run(b.Addr, "", "schema mode late --set IMPORT")
+		body := `{"id":1000,"version":1,"schema":` + strconv.Quote(orderSchema) + `}`
+		req, err := http.NewRequestWithContext(t.Context(), http.MethodPost,
+			b.SchemaRegistryURL()+"/subjects/late/versions", strings.NewReader(body))
+		require.NoError(t, err)
+		req.Header.Set("Content-Type", "application/json")
+		resp, err := http.DefaultClient.Do(req)
+		require.NoError(t, err)
+		require.NoError(t, resp.Body.Close())
+		require.Equal(t, http.StatusOK, resp.StatusCode)
+		run(b.Addr, "", "schema mode late --set READWRITE")
+
+		require.Contains(t, run(b.Addr, "", "schema import --from "+source.SchemaRegistryURL()), "use --recover-ids")
+		require.Regexp(t, `^Copied 2 of the source's 3 versions.*\nSubject late .* late.recovered`,
+			run(b.Addr, "", "schema import --recover-ids "+from))
+		require.Regexp(t, `^Copied 0 .*\nThe registry's mode is READWRITE`,
+			run(b.Addr, "", "schema import --recover-ids "+from))
+		require.Regexp(t, `common +AVRO +1 +1\nlate +AVRO +1 +1000\nlate.recovered +AVRO +1 +2\nlost +AVRO +1 +3\n$`,
+			run(b.Addr, "", "schema list"))
+		require.Contains(t, run(b.Addr, "", "schema config common"), "inherited")
+		run(b.Addr, "", "topic create t")
+		require.Empty(t, run(b.Addr, `{"order":{"total":1}}`, "produce t --schema lost"))
+	}
+}
+
+func TestExportOfUnparsableInheritedSchemaHasNoDifferences(t *testing.T) {
+	s := startBrokerAndCLI(t, brokertest.WithSchemaRegistry)
+	const state = "version: 1\nschemas: {bad: {versions: [{version: 1, type: avro, schema: '\"nosuchtype\"'}]}}"
+	require.Regexp(t, `(?s)nosuchtype.*status 1`, s.run(state, "diff", "-f", "-"), "this registry lacks it")
+	inherited := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		_, _ = w.Write([]byte(map[string]string{
+			"/contexts": `["."]`, "/subjects": `["bad"]`, "/config/bad": `{}`,
+			"/subjects/bad": `{"subject":"bad","version":1,"id":3,"schema":"\"nosuchtype\""}`,
+		}[r.URL.Path]))
+	}))
+	defer inherited.Close()
+	require.Equal(t, "No differences.\n", s.run(state, "diff", "-f", "-", "--schema-registry", inherited.URL))
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
+	"strings"
 	"syscall"
 	"time"
 
@@ -13,6 +14,7 @@ import (
 
 	"minikafka/admin/schema"
 	"minikafka/internal/kclient/properties"
+	"minikafka/internal/logguard"
 )
 
 // importProgressInterval is the minimum time between the progress lines of an import.
@@ -23,8 +25,8 @@ const importLockedAdvice = "The destination remains in the mode IMPORT and rejec
 
 // schemaImportCmd holds the flags of schema import.
 type schemaImportCmd struct {
-	from, fromConfig, toContext, mode string
-	dryRun                            bool
+	from, fromConfig, fromFile, toContext, mode string
+	dryRun, recoverIDs                          bool
 }
 
 func schemaImportCommand() *cobra.Command {
@@ -36,7 +38,10 @@ configs and contexts.
 
 Nothing is written if the destination uses one of these IDs or versions for another schema; the command then
 exits with status 5. During the import, the destination's clients cannot register schemas. Run the command
-again to continue after an interruption, or to copy the schemas that the source has gained since.`,
+again to continue after an interruption, or to copy the schemas that the source has gained since.
+
+--recover-ids repairs a registry that has lost schemas, for example in a failover. It copies only the IDs that the
+destination lacks. If a subject's versions differ, they go to the subject SUBJECT.recovered.`,
 		Args: requireArgs("", 0, 0),
 		Example: "minikafka schema import --from http://old-registry:8081 --dry-run\n" +
 			"minikafka schema import --from https://old-registry --from-config old.properties",
@@ -50,6 +55,10 @@ again to continue after an interruption, or to copy the schemas that the source 
 		"copy the source's default context into this context, which has its own IDs")
 	f.StringVar(&c.mode, "mode", "",
 		"the destination's mode after a complete import (default: its previous mode, or READWRITE if that was IMPORT)")
+	f.BoolVar(&c.recoverIDs, "recover-ids", false,
+		"copy only the schemas whose IDs the destination lacks, even if its subjects have other versions")
+	f.StringVar(&c.fromFile, "from-file", "",
+		"with --recover-ids, records of _schemas as JSON lines, as mirror failback --save and consume write them")
 	f.BoolVar(&c.dryRun, "dry-run", false, "check for conflicts and count the changes, but change nothing")
 	cmd = registryCommand(cmd, func(s *session, registry *schema.Client, _ []string) error {
 		return c.run(s, registry)
@@ -80,13 +89,37 @@ func (c *schemaImportCmd) source() (*schema.Client, error) {
 	return source, nil
 }
 
-func (c *schemaImportCmd) run(s *session, destination *schema.Client) error {
-	source, err := c.source()
-	if err == nil && c.mode != "" {
-		c.mode, err = schema.Mode().Parse(c.mode)
+func (c *schemaImportCmd) plan(
+	ctx context.Context, to *schema.Client, progress schema.Progress,
+) (*schema.Import, error) {
+	switch {
+	case c.recoverIDs && c.toContext != "":
+		return nil, usageError("--recover-ids cannot be combined with --to-context")
+	case c.fromFile != "" && (!c.recoverIDs || c.from+c.fromConfig != ""):
+		return nil, usageError("--from-file requires --recover-ids, and replaces --from and --from-config")
+	case c.fromFile != "":
+		file, err := os.Open(c.fromFile)
+		if err != nil {
+			return nil, usageError("failed to read --from-file: %w", err)
+		}
+		defer func() { _ = file.Close() }()
+		return schema.PlanRecoveryFromRecords(ctx, file, to, progress)
 	}
-	if err != nil {
-		return err
+	source, err := c.source()
+	switch {
+	case err != nil:
+		return nil, err
+	case c.recoverIDs:
+		return schema.PlanRecovery(ctx, source, to, progress)
+	}
+	return schema.PlanImport(ctx, source, to, c.toContext, progress)
+}
+
+func (c *schemaImportCmd) run(s *session, destination *schema.Client) (err error) {
+	if c.mode != "" {
+		if c.mode, err = schema.Mode().Parse(c.mode); err != nil {
+			return err
+		}
 	}
 	// Stopping on a signal lets Run restore a read-only mode.
 	ctx, stop := signal.NotifyContext(s.ctx, os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
@@ -99,9 +132,10 @@ func (c *schemaImportCmd) run(s *session, destination *schema.Client) error {
 			_, _ = fmt.Fprintf(s.stderr, "%s: %d of %d\n", phase, done, total)
 		}
 	}
-	plan, err := schema.PlanImport(ctx, source, destination, c.toContext, progress)
-	if errors.Is(err, schema.ErrConflict) {
-		return fmt.Errorf("%w\nNothing was changed. Import into an empty registry, or into a new context with --to-context", err)
+	plan, err := c.plan(ctx, destination, progress)
+	if errors.Is(err, schema.ErrConflict) && !c.recoverIDs {
+		return fmt.Errorf("%w\nNothing was changed. Import into an empty registry, or into a new context with "+
+			"--to-context. To add only the IDs that the destination has lost, use --recover-ids", err)
 	} else if err != nil {
 		return fmt.Errorf("%w\nNothing was changed", err)
 	}
@@ -120,15 +154,21 @@ func (c *schemaImportCmd) run(s *session, destination *schema.Client) error {
 		_, _ = fmt.Fprintln(s.stderr, "warning: the source does not report its highest ID; "+
 			"if it has permanently deleted its newest schemas, their IDs can be issued again")
 	}
-	return s.printResult(plan, func() {
-		format := "Copied %d of the source's %s, soft-deleted %d and set %s.\n"
-		if c.dryRun {
-			format = "Would copy %d of the source's %s, soft-delete %d and set %s. There are no conflicts.\n"
-		}
-		s.printf(format, plan.Created, pluralize(plan.Versions, "version"), plan.Deleted,
-			pluralize(plan.Configs, "config"))
-		if plan.Mode != "" {
-			s.printf("The registry's mode is %s.\n", plan.Mode)
-		}
-	})
+	return s.printResult(plan, func() { c.printSummary(s, plan) })
+}
+
+func (c *schemaImportCmd) printSummary(s *session, plan *schema.Import) {
+	format := "Copied %d of the source's %s, soft-deleted %d and set %s.\n"
+	if c.dryRun {
+		format = "Would copy %d of the source's %s, soft-delete %d and set %s. There are no conflicts.\n"
+	}
+	s.printf(format, plan.Created, pluralize(plan.Versions, "version"), plan.Deleted,
+		pluralize(plan.Configs, "config"))
+	for _, subject := range plan.Renamed {
+		s.printf("Subject %s has other versions, so its schemas go to %s; with ACLs, consumers need Describe on that.\n",
+			logguard.Escape(strings.TrimSuffix(subject, schema.RecoveredSuffix), ""), logguard.Escape(subject, ""))
+	}
+	if plan.Mode != "" {
+		s.printf("The registry's mode is %s.\n", plan.Mode)
+	}
 }

@@ -102,7 +102,7 @@ func (r *topicReader) decodeScanned(ctx context.Context) {
 		// A few bytes can expand to maxDecodedBytes, so other searches must not wait for the whole batch.
 		if r.scanLock != nil && r.scanned.decodedBytes() > 0 {
 			r.scanLock.Unlock()
-			r.scanLock.Lock() //nolint:staticcheck // This yields the lock.
+			r.scanLock.Lock()
 		}
 	}
 }

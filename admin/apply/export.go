@@ -17,6 +17,10 @@ import (
 	"minikafka/admin/schema"
 )
 
+// SchemaIDsComment is part of each export that has schemas.
+const SchemaIDsComment = "# Schema IDs are not exported: another registry assigns other IDs to these schemas.\n" +
+	"# If it must decode this cluster's records, mirror or restore _schemas, or use minikafka schema import.\n"
+
 // Export returns a state file with the cluster's resources of the given kinds. prefix limits
 // topics, groups, ACLs and subjects to the names that start with it. The file has no passwords,
 // internal topics, throttles, or listener and security configs. It also returns the file's gaps, which
@@ -96,6 +100,9 @@ func (s *snapshot) encode(kinds []Kind, prefix string) ([]byte, error) {
 	var out bytes.Buffer
 	for _, message := range s.exportGaps(kinds).Messages() {
 		out.WriteString("# Incomplete: " + strconv.Quote(message) + "\n") // A group's name can contain a newline.
+	}
+	if s.schemas != nil && len(s.schemas.histories) > 0 {
+		out.WriteString(SchemaIDsComment)
 	}
 	encoder := yaml.NewEncoder(&out)
 	encoder.SetIndent(2)

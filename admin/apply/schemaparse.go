@@ -227,10 +227,12 @@ func (p *parser) linkSchemas() {
 			continue
 		}
 		// The entry may be an export of a schema that another registry has accepted.
-		if _, err := format.ParseStored(source); err != nil {
-			p.addf(v.pos, "%s: %v", subjectResource(v.subject), err)
-		} else {
+		// An export, whose entries are numbered, can even hold one that does not parse. It is an error only
+		// if the registry lacks it.
+		if _, err := format.ParseStored(source); err == nil {
 			sources[v] = source
+		} else if v.label == 0 {
+			p.addf(v.pos, "%s: %v", subjectResource(v.subject), err)
 		}
 	}
 }

@@ -40,6 +40,14 @@ type inventory struct {
 	// issuedIDs holds the highest ID that each context has issued, or 0 if the registry does not report it.
 	// It is read only from a source.
 	issuedIDs map[string]int
+	// isRecovery marks a source whose IDs the destination does not issue again, even if they are not all copied.
+	isRecovery bool
+}
+
+func newInventory() *inventory {
+	inv := &inventory{versions: map[SubjectVersion]*Version{}, configs: map[string]fields{}}
+	inv.resolver = &Resolver{read: inv.readVersion, sources: map[SubjectVersion]*format.Source{}}
+	return inv
 }
 
 // retry repeats attempt while the registry is unavailable.
@@ -61,8 +69,7 @@ func (c *Client) readInventory(ctx context.Context, phase string, progress Progr
 	}
 	contexts := len(scopes)
 	scopes = append(scopes, subjects...)
-	inv := &inventory{versions: map[SubjectVersion]*Version{}, configs: map[string]fields{}}
-	inv.resolver = &Resolver{read: inv.readVersion, sources: map[SubjectVersion]*format.Source{}}
+	inv := newInventory()
 	var mu sync.Mutex
 	return inv, ForEach(ctx, len(scopes), func(ctx context.Context, i int) error {
 		var history []*Version
@@ -160,6 +167,8 @@ type Import struct {
 	Created int `json:"created"`
 	Deleted int `json:"deleted"`
 	Configs int `json:"configs"`
+	// Renamed lists the subjects with RecoveredSuffix that receive versions.
+	Renamed []string `json:"renamed,omitempty"`
 	// Mode is the destination's global mode after Run.
 	Mode string `json:"mode,omitempty"`
 	// IsLocked is true if Run has left the destination, or a part of it, in the mode IMPORT.
@@ -176,6 +185,7 @@ type Import struct {
 	mayHaveWritten      bool
 	configScopes        []string
 	conflicts           []string
+	unparsable          []string
 }
 
 // PlanImport reads both registries and changes nothing. The error wraps ErrConflict if the destination
@@ -185,6 +195,9 @@ func PlanImport(ctx context.Context, from, to *Client, toContext string, progres
 	source, err := from.readInventory(ctx, "reading the source", progress)
 	if err == nil {
 		source.issuedIDs, err = from.readIssuedIDs(ctx, source)
+	}
+	if err == nil {
+		err = from.checkNothingHidden(ctx, source)
 	}
 	if err == nil && ContextPrefix(toContext) != "" {
 		err = source.moveDefaultContext(ContextPrefix(toContext))
@@ -216,14 +229,24 @@ func planImport(ctx context.Context, source *inventory, to *Client, phase string
 		}
 	}
 	p.Created, p.Deleted, p.Configs = len(p.create), len(p.softDelete), len(p.configScopes)
-	if len(p.conflicts) == 0 {
-		return p, nil
+	switch {
+	case len(p.conflicts) > 0:
+		return nil, admin.Errorf(ErrConflict, "the registries conflict:%s", formatList(p.conflicts))
+	case len(p.unparsable) > 0:
+		return nil, admin.Errorf(admin.ErrRejected, "the source has schemas that cannot be parsed:%s\n"+
+			"Delete them permanently in the source, or copy its topic _schemas, which keeps any schema",
+			formatList(p.unparsable))
 	}
-	shown := p.conflicts[:min(len(p.conflicts), maxReportedConflicts)]
-	if more := len(p.conflicts) - len(shown); more > 0 {
+	return p, nil
+}
+
+// formatList returns the first items, each on a new line.
+func formatList(items []string) string {
+	shown := items[:min(len(items), maxReportedConflicts)]
+	if more := len(items) - len(shown); more > 0 {
 		shown = append(shown, fmt.Sprintf("and %d more", more))
 	}
-	return nil, admin.Errorf(ErrConflict, "the registries conflict:\n  %s", strings.Join(shown, "\n  "))
+	return "\n  " + strings.Join(shown, "\n  ")
 }
 
 // configChanges returns the fields of the source's config of scope that the destination lacks.
@@ -286,7 +309,7 @@ func (p *Import) planVersion(ctx context.Context, v, sameID *Version) {
 		p.addConflict("%s is soft-deleted only in the destination", v.Name())
 	case existing == nil:
 		if _, err := p.source.resolver.Parse(ctx, v); err != nil {
-			p.addConflict("%s cannot be imported: %v", v.Name(), err)
+			p.unparsable = append(p.unparsable, fmt.Sprintf("%s: %v", v.Name(), err))
 		}
 		p.create = append(p.create, v)
 	}
@@ -381,7 +404,7 @@ func (p *Import) copyAll(
 	if err != nil {
 		return err
 	}
-	p.mayHaveWritten = current.Created+len(current.reserve) > 0
+	p.mayHaveWritten = !p.source.isRecovery && current.Created+len(current.reserve) > 0
 	if err := current.writeVersions(ctx, progress); err != nil {
 		return err
 	}

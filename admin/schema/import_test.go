@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"minikafka/admin"
 	"minikafka/internal/testcluster"
 )
 
@@ -254,7 +255,7 @@ func TestImportReservesPermanentlyDeletedIDs(t *testing.T) {
 	source := connect(t, &stubRegistry{bodies: map[string]any{
 		"/subjects": []string{"s"}, "/subjects/s/versions": []int{1},
 		"/subjects/s/versions/1": Version{Subject: "s", Version: 1, ID: 3, Definition: Definition{Text: `"int"`}},
-		"/schemas/ids/3":         map[string]any{"schema": `"int"`, "maxId": 9},
+		"/schemas/ids/3":         map[string]any{"schema": `"int"`, "maxId": 90_000_000},
 	}})
 	destination, _ := startRegistry(t)
 	for range 2 {
@@ -266,5 +267,35 @@ func TestImportReservesPermanentlyDeletedIDs(t *testing.T) {
 	subjects, err := destination.Subjects(t.Context(), true)
 	require.NoError(t, err)
 	require.Equal(t, []string{"s"}, subjects)
-	require.Equal(t, 10, mustRegister(t, destination, "new", enum("New", "X")).ID)
+	require.Greater(t, mustRegister(t, destination, "new", enum("New", "X")).ID, 90_000_000)
+}
+
+func TestImportRejectsSourceThatItCannotCopy(t *testing.T) {
+	t.Parallel()
+	destination, _ := startRegistry(t)
+	plan := func(text string, isDenied func(path string) bool) error {
+		stub := &stubRegistry{bodies: map[string]any{
+			"/subjects": []string{"s"}, "/subjects/s/versions": []int{1},
+			"/subjects/s/versions/1": Version{Subject: "s", Version: 1, ID: 3, Definition: Definition{Text: text}},
+		}}
+		source := connect(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if isDenied(r.URL.Path) {
+				w.WriteHeader(http.StatusForbidden)
+			} else {
+				stub.ServeHTTP(w, r)
+			}
+		}))
+		_, err := PlanImport(t.Context(), source, destination, "", ignoreProgress)
+		return err
+	}
+	for _, hidden := range []string{"/schemas/ids/1", "/schemas/ids/4"} {
+		err := plan(`"int"`, func(path string) bool { return path == hidden })
+		require.ErrorIs(t, err, ErrDenied)
+		require.ErrorContains(t, err, "can read all subjects")
+	}
+	deniesAllIDs := func(path string) bool { return strings.HasPrefix(path, "/schemas/ids/") }
+	require.NoError(t, plan(`"int"`, deniesAllIDs))
+	err := plan(`"nosuchtype"`, deniesAllIDs)
+	require.ErrorIs(t, err, admin.ErrRejected)
+	require.NotErrorIs(t, err, ErrConflict)
 }

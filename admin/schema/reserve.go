@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"strconv"
 
@@ -28,6 +29,41 @@ func (inv *inventory) highestIDs() map[string]int {
 	return highest
 }
 
+// checkNothingHidden returns ErrDenied if c has a schema that inv, which was read from it, lacks because the caller
+// may not read it. Lists silently omit such schemas, so it requests the highest IDs that are not in inv.
+func (c *Client) checkNothingHidden(ctx context.Context, inv *inventory) error {
+	const maxProbes, probesAbove = 200, 20
+	isListed := map[contextID]bool{}
+	for _, v := range inv.versions {
+		isListed[v.contextID()] = true
+	}
+	// A denial is evidence only if the registry does not also deny an ID that does not exist.
+	if _, err := c.ByID(ctx, math.MaxInt32, ""); !errors.Is(err, admin.ErrNotFound) {
+		return nil
+	}
+	highest := inv.highestIDs()
+	if highest[""] == 0 {
+		highest[""] = 1 // All of the default context may be hidden.
+	}
+	var probes []contextID
+	for prefix, id := range highest {
+		for id, n := max(id+probesAbove, inv.issuedIDs[prefix]), 0; id > 0 && n < maxProbes; id-- {
+			if !isListed[contextID{prefix, id}] {
+				probes, n = append(probes, contextID{prefix, id}), n+1
+			}
+		}
+	}
+	err := ForEach(ctx, len(probes), func(ctx context.Context, i int) error {
+		_, err := c.ByID(ctx, probes[i].id, probes[i].prefix)
+		return wrapf(ignoreNotFound(err), "the import needs credentials that can read all subjects, but schema %d is "+
+			"hidden from these", probes[i].id)
+	})
+	if errors.Is(err, ErrDenied) {
+		return err
+	}
+	return nil // A mirror's copy, for example, responds with a 5xx status for absent IDs.
+}
+
 // readIssuedIDs returns the value of inventory.issuedIDs for inv, which was read from c.
 func (c *Client) readIssuedIDs(ctx context.Context, inv *inventory) (map[string]int, error) {
 	issued := map[string]int{}
@@ -48,7 +84,7 @@ func (c *Client) readIssuedIDs(ctx context.Context, inv *inventory) (map[string]
 			if err == nil {
 				result.MaxID = id
 			}
-			return err
+			return nil // Any error, such as the 5xx status for a lost schema, means that the ID is not imported.
 		})
 		if errors.Is(err, admin.ErrUnavailable) {
 			return nil, wrapf(err, "failed to read the highest ID")
