@@ -177,9 +177,18 @@ func TestMetricsReflectClientActivity(t *testing.T) {
 func scrapeOptionalFeatures(t *testing.T) (m map[string]float64) {
 	values := configMap{t, t.TempDir()}
 	values.update("n", "3")
-	b := brokertest.Start(
-		t, values.properties("num.partitions=${dir:DIR:n}", "minikafka.http.listeners=127.0.0.1:0")...,
-	)
+	b := brokertest.Start(t, values.properties(
+		"num.partitions=${dir:DIR:n}", "minikafka.http.listeners=127.0.0.1:0", brokertest.WithSchemaRegistry,
+	)...)
+	registration, err := http.NewRequestWithContext(t.Context(), http.MethodPost,
+		b.SchemaRegistryURL()+"/subjects/s/versions", strings.NewReader(`{"schema": "\"string\""}`))
+	require.NoError(t, err)
+	registration.Header.Set("Content-Type", "application/json")
+	resp, err := http.DefaultClient.Do(registration)
+	require.NoError(t, err)
+	require.NoError(t, resp.Body.Close())
+	require.Equal(t, http.StatusOK, resp.StatusCode)
+
 	held, err := lock.Acquire(t.Context(), lock.Options{
 		Name:          "job",
 		TTL:           time.Minute,
@@ -192,6 +201,8 @@ func scrapeOptionalFeatures(t *testing.T) (m map[string]float64) {
 		require.True(t, time.Now().Before(deadline), "the lock has no series")
 	}
 	require.NoError(t, held.Release())
+	require.EqualValues(t, 1, m["minikafka_schema_registry_versions"])
+	require.EqualValues(t, 1, m[`minikafka_schema_registry_requests_total{status=2xx}`])
 	return m
 }
 

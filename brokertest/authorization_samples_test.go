@@ -8,6 +8,7 @@ import (
 	"minikafka/handlers"
 	"minikafka/internal/mirrorspec"
 	"minikafka/internal/privatetag"
+	"minikafka/internal/registryspec"
 	"minikafka/protocol"
 )
 
@@ -521,6 +522,12 @@ func clusterSamples() []sample {
 			return &kmsg.DescribeClusterRequest{Version: 1, EndpointType: 1, IncludeClusterAuthorizedOperations: true}
 		}, hidden: func(resp kmsg.Response) bool {
 			return resp.(*kmsg.DescribeClusterResponse).ClusterAuthorizedOperations == 0
+		}},
+		{key: kmsg.DescribeCluster, need: cluster(kmsg.ACLOperationClusterAction), request: func() kmsg.Request {
+			call := registryspec.Request{Method: "GET", URI: "/subjects", Principal: "User:other", Forwarded: true}
+			req := &kmsg.DescribeClusterRequest{Version: 1, EndpointType: 1}
+			req.UnknownTags.Set(privatetag.SchemaRegistryCall, call.Encode())
+			return req
 		}},
 	}
 	filter := kmsg.DeleteACLsRequestFilter{

@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/broker"
+	"minikafka/brokertest"
 	"minikafka/config"
 	"minikafka/handlers"
 	"minikafka/internal/mirrorspec"
@@ -168,7 +169,12 @@ func startWithAuthorizer(t *testing.T, properties ...string) *pipeListener {
 		Config: values,
 		Tasks:  func(broker.TaskConfig) []broker.Task { return nil },
 		Logger: slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelWarn})),
-		Listen: func(string, string) (net.Listener, error) { return m, nil },
+		Listen: func(network, address string) (net.Listener, error) {
+			if strings.HasSuffix(address, ":0") { // The schema registry.
+				return net.Listen(network, address)
+			}
+			return m, nil
+		},
 	})
 	require.NoError(t, err)
 	require.NoError(t, b.Start(t.Context()))
@@ -290,6 +296,7 @@ func startPrepared(t *testing.T) (*pipeListener, *protocol.Client) {
 		"allow.everyone.if.no.acl.found=true",
 		"offsets.topic.num.partitions=1",
 		"transaction.state.log.num.partitions=1",
+		brokertest.WithSchemaRegistry,
 	)
 	admin := m.client(administrator)
 	t.Cleanup(admin.Close)

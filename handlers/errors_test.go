@@ -71,6 +71,8 @@ var internalErrs = map[string]string{
 	"security.ErrLoginThrottled":      "occurs only for HTTP clients",
 	"security.ErrInvalidResolvedJAAS": "occurs only while loading a SASL configuration",
 
+	"logstore.ErrNotRetained": "is reported in the result of a read for an undelete",
+
 	"protocol.ErrMalformedRecord": "occurs only when a coordinator or the controller reads its log",
 
 	"protocol.ErrNoCommonVersion": "occurs only on outgoing inter-node requests",
