@@ -346,7 +346,7 @@ func backupRestoreCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		own.open.NeedsAll = len(own.topics) == 0
+		own.open.Topics, own.open.NeedsAll = own.topics, len(own.topics) == 0
 		b, err := repository.Open(s.ctx, args[0], own.open)
 		if err != nil {
 			return err

@@ -12,7 +12,8 @@ import (
 func TestClusterACLsAreCreatedFirstInOneRequest(t *testing.T) {
 	const n = maxBatchEntries + 1
 	var changes []*Change
-	for _, acl := range orderForCreation(slices.Repeat([]admin.ACL{{ResourceType: "topic"}, {ResourceType: "cluster"}}, n)) {
+	acls := slices.Repeat([]admin.ACL{{ResourceType: "topic"}, {ResourceType: "cluster"}}, n)
+	for _, acl := range orderForCreation(acls) {
 		changes = append(changes, &Change{step: stepCreateACLs, acl: acl})
 	}
 	first := nextBatch(changes)

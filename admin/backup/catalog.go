@@ -232,7 +232,8 @@ func (r *Repository) resolveLatest(c catalog) (*Entry, error) {
 	}
 	var lines strings.Builder
 	for _, e := range heads {
-		fmt.Fprintf(&lines, "\n  %s (cluster %s, %d topics, %d bytes)", e.ID, e.ClusterID, e.TopicCount, e.Bytes)
+		fmt.Fprintf(&lines, "\n  %s (cluster: %s; brokers: %s; topics: %d; bytes: %d)",
+			e.ID, e.ClusterID, listNames(e.Addresses), e.TopicCount, e.Bytes)
 	}
 	return nil, admin.Errorf(admin.ErrRejected, "%q is ambiguous, because %s has backups of %d clusters, such as an "+
 		"original and its replacement or clone; specify an ID. The newest of each are:%s",

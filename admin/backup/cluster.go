@@ -215,7 +215,8 @@ func (c *cluster) listOffsets(
 		entry := kmsg.ListOffsetsRequestTopic{Topic: name}
 		for p, l := range t.leaders {
 			if l.id < 0 {
-				return nil, admin.Errorf(kerr.LeaderNotAvailable, "partition %s-%d has no leader", name, p)
+				return nil, admin.Errorf(kerr.LeaderNotAvailable,
+					"partition %s-%d has no leader; start its brokers, or exclude the topic from the backup", name, p)
 			}
 			partition := kmsg.NewListOffsetsRequestTopicPartition()
 			partition.Partition = int32(p)

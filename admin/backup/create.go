@@ -55,6 +55,7 @@ type CreateOptions struct {
 	// onStart is set by a schedule. It is called before the first write to the store.
 	onStart       func(context.Context, catalog, ID) (Origin, error)
 	session       string
+	omitsOffline  bool
 	onFetch       func(offset int64, resp *fetched)
 	workers       int
 	packBytes     int
@@ -157,7 +158,7 @@ func (r *Repository) newJob(client *kgo.Client, opts CreateOptions) (*job, error
 	}
 	j.snapshot = snapshot{
 		index:   &index{Summary: Summary{Selection: opts.Selection, Full: opts.Full, Session: opts.session}},
-		exclude: exclude, omittedTopics: map[string][]string{},
+		exclude: exclude, omittedTopics: map[string][]string{}, omitsOffline: opts.omitsOffline,
 		cluster: &cluster{
 			client: client, timeout: cmp.Or(opts.Timeout, defaultTimeout),
 			onRetry: func(err error) { j.retrying.Store(&err) }, onFetch: opts.onFetch,

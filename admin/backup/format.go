@@ -62,7 +62,7 @@ type Summary struct {
 	// Bytes is the size of the record batches, of which this backup copied CopiedBytes and reused the rest.
 	Bytes       int64 `json:"bytes"`
 	CopiedBytes int64 `json:"copiedBytes"`
-	// Gaps lists what the backup should contain but could not read; see CreateOptions.AllowIncomplete.
+	// Gaps lists what the backup should contain but could not read, because of ACLs or offline partitions.
 	Gaps []string `json:"gaps,omitempty"`
 	// RecordGaps lists the partitions whose copies may lack records, tombstones or commit markers.
 	RecordGaps []string `json:"recordGaps,omitempty"`

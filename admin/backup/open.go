@@ -25,6 +25,8 @@ type Backup struct {
 type OpenOptions struct {
 	// IgnoreSummary opens a backup whose summary is damaged, because the index repeats it.
 	IgnoreSummary bool
+	// Topics makes Open fail unless the backup has these topics.
+	Topics []string
 	// NeedsAll makes Latest fail if it selects a partial backup, and an older one has more.
 	NeedsAll bool
 }
@@ -54,6 +56,11 @@ func (r *Repository) Open(ctx context.Context, name string, opts OpenOptions) (*
 	for _, t := range x.Topics {
 		b.topics[t.Name] = t
 	}
+	for _, topic := range opts.Topics {
+		if b.topics[topic] == nil {
+			return nil, r.missingTopicError(ctx, c, e.ID, topic)
+		}
+	}
 	if name == Latest {
 		b.notes = c.latestWarnings(e)
 	}
@@ -64,6 +71,25 @@ func (r *Repository) Open(ctx context.Context, name string, opts OpenOptions) (*
 		b.notes = append(b.notes, "the backup has expired, and the schedule will delete it soon")
 	}
 	return b, nil
+}
+
+// missingTopicError returns the error that a backup lacks a topic. It names the newest backup that has the topic.
+func (r *Repository) missingTopicError(ctx context.Context, c catalog, id ID, name string) error {
+	advice := "no other backup has it either; see minikafka backup show"
+	for _, e := range slices.Backward(c.filter(func(e *Entry) bool { return e.isRestorable() && e.ID != id })) {
+		x, err := r.readDocument(ctx, e.ID, indexObject, false)
+		if err != nil {
+			advice = fmt.Sprintf("failed to search the other backups: %v", err)
+			if !isUnreadable(err) {
+				break
+			}
+		} else if slices.ContainsFunc(x.Topics, func(t *topic) bool { return t.Name == name }) {
+			advice = fmt.Sprintf("the newest backup that has it is %s, so specify that ID. To resume a restore, use "+
+				"the command that minikafka topic show prints", e.ID)
+			break
+		}
+	}
+	return admin.Errorf(admin.ErrNotFound, "backup %s has no topic %q; %s", id, name, advice)
 }
 
 // findCompleted returns a backup that was completed, with its summary or its problem.

@@ -56,7 +56,7 @@ type reusePlan struct {
 }
 
 // selectBases returns the backups to reuse, newest first: the interrupted ones since the last complete one that
-// covers the selection, and the complete ones down to it.
+// covers the selection without gaps, and the complete ones down to it.
 func selectBases(c catalog, own *Summary) (bases catalog) {
 	c = c.filter(func(e *Entry) bool { return e.ClusterID == own.ClusterID && e.err == nil })
 	if slices.ContainsFunc(c, func(e *Entry) bool { return e.Series == own.Series && e.State == Complete }) &&
@@ -67,11 +67,12 @@ func selectBases(c catalog, own *Summary) (bases catalog) {
 	counts := map[State]int{}
 	for _, e := range slices.Backward(c) {
 		isUseful := e.State == Complete || e.State == Incomplete && e.has(progressObject)
-		if isUseful && counts[e.State] < maxBases && (!own.Full || e.Full && e.State == Incomplete) {
+		isWhole := e.State == Complete && e.covers(own.Selection) && len(e.Gaps) == 0
+		if isUseful && (counts[e.State] < maxBases || isWhole) && (!own.Full || e.Full && e.State == Incomplete) {
 			counts[e.State]++
 			bases = append(bases, e)
 		}
-		if e.State == Complete && e.covers(own.Selection) {
+		if isWhole {
 			break
 		}
 	}

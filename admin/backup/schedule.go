@@ -20,6 +20,8 @@ const (
 	// These bound the buffers of a backup inside a broker to 16 MiB.
 	scheduledWorkers   = 2
 	scheduledPackBytes = 4 << 20
+	// minRetryTimeout outlasts an election. Above it, a backup waits for the cluster for at most one interval.
+	minRetryTimeout = 30 * time.Second
 	// checkPeriod is the time in which scheduled backups read each reused pack once.
 	checkPeriod = 7 * 24 * time.Hour
 	// Limits of the lists in a Status, which is one record.
@@ -253,6 +255,9 @@ func (e *executor) runRound(ctx context.Context) error {
 	details, err := e.Repository.Create(ctx, e.env.Client, CreateOptions{
 		Selection: Selection{Exclude: e.Exclude}, BytesPerSecond: e.BytesPerSecond, onStart: e.startBackup,
 		workers: scheduledWorkers, packBytes: scheduledPackBytes, session: e.status.Session,
+		Timeout: min(max(e.Interval, minRetryTimeout), defaultTimeout),
+		// The failed attempt has waited for the offline partitions. They must not leave all other topics unprotected.
+		omitsOffline:  e.status.Failures > 0,
 		checkFraction: min(max(float64(e.Interval)/float64(checkPeriod), defaultCheckFraction), 1),
 	})
 	if ctx.Err() != nil {

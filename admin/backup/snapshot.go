@@ -43,6 +43,8 @@ type snapshot struct {
 	knownProducers map[int64]bool
 	// hasHiddenTransactions is true if the principal may not describe every transactional ID.
 	hasHiddenTransactions bool
+	// omitsOffline makes a topic with a partition without a leader a gap, and not a failure.
+	omitsOffline bool
 	// gaps holds what the principal may not read.
 	gaps admin.Gaps
 	// omittedTopics holds names by the reason for their omission.
@@ -53,6 +55,7 @@ type snapshot struct {
 const (
 	omittedDeleted   = "were deleted during the backup"
 	omittedRestoring = "were still being restored"
+	omittedOffline   = "had a partition without a leader"
 	omittedExcluded  = "were not selected"
 	omittedReserved  = "hold internal state"
 )
@@ -355,7 +358,13 @@ func (s *snapshot) describeTopics(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	existing := slices.DeleteFunc(slices.Clone(s.Topics), func(t *topic) bool { return m.lookup(t) == nil })
+	isOffline := func(t *topic) bool {
+		found := m.lookup(t)
+		return s.omitsOffline && found != nil && slices.ContainsFunc(found.leaders, func(l leader) bool { return l.id < 0 })
+	}
+	existing := slices.DeleteFunc(slices.Clone(s.Topics), func(t *topic) bool {
+		return m.lookup(t) == nil || isOffline(t)
+	})
 	denied, restoring, err := s.readConfigs(ctx, m, existing)
 	if err != nil {
 		return err
@@ -369,6 +378,8 @@ func (s *snapshot) describeTopics(ctx context.Context) error {
 		switch t.Partitions = bounds[t.Name]; {
 		case denied[t.Name]:
 			s.addTopicGap(t.Name)
+		case isOffline(t):
+			s.omitTopic(t.Name, omittedOffline)
 		case restoring[t.Name]:
 			s.omitTopic(t.Name, omittedRestoring)
 		case t.Partitions == nil:
@@ -552,8 +563,11 @@ func (s *snapshot) finish() {
 	for _, reason := range slices.Sorted(maps.Keys(s.omittedTopics)) {
 		names := listNames(s.omittedTopics[reason])
 		s.Omitted = slices.Insert(s.Omitted, 0, fmt.Sprintf("Topics that %s: %s", reason, names))
-		if reason == omittedDeleted || reason == omittedRestoring {
-			s.Warnings = append(s.Warnings, fmt.Sprintf("omitted the topics that %s: %s", reason, names))
+		switch message := fmt.Sprintf("omitted the topics that %s: %s", reason, names); reason {
+		case omittedDeleted, omittedRestoring:
+			s.Warnings = append(s.Warnings, message)
+		case omittedOffline:
+			s.Gaps = append(s.Gaps, message)
 		}
 	}
 	if len(s.gaps) > 0 {

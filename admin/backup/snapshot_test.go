@@ -223,6 +223,7 @@ func TestLatestIsAmbiguousAfterClusterIsReplaced(t *testing.T) {
 		require.ErrorContains(t, err, "is ambiguous")
 		require.ErrorContains(t, err, string(good.ID))
 		require.ErrorContains(t, err, string(empty.ID))
+		require.ErrorContains(t, err, "brokers: "+empty.Addresses[0])
 	}
 }
 
@@ -328,4 +329,48 @@ func TestLatestRejectsPartialBackupForWholeRestore(t *testing.T) {
 	f.create(f.store, CreateOptions{Selection: Selection{Only: []string{"orders"}}})
 	_, err := NewRepository(f.store).Open(t.Context(), Latest, OpenOptions{NeedsAll: true})
 	require.ErrorContains(t, err, string(whole.ID))
+}
+
+func TestMissingTopicErrorNamesBackupThatHasIt(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t, 1)
+	f.CreateTopic("orders", 1)
+	f.CreateTopic("kept", 1)
+	f.backUp()
+	last := f.backUp()
+	f.deleteTopic("orders")
+	f.backUp()
+	for topic, want := range map[string]string{"orders": string(last.ID), "other": "no other backup has it"} {
+		_, err := NewRepository(f.store).Open(t.Context(), Latest, OpenOptions{Topics: []string{topic}})
+		require.ErrorIs(t, err, admin.ErrNotFound)
+		require.ErrorContains(t, err, want)
+	}
+}
+
+func TestOfflineTopicIsGapOfScheduleAndIsReusedLater(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t, 2)
+	for name, broker := range map[string]int32{"online": 1, "offline": 2} {
+		req := kmsg.NewPtrCreateTopicsRequest()
+		req.Topics = []kmsg.CreateTopicsRequestTopic{{
+			Topic: name, NumPartitions: -1, ReplicationFactor: -1,
+			ReplicaAssignment: []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Replicas: []int32{broker}}},
+		}}
+		_, err := kclient.Send(t.Context(), f.client, req)
+		require.NoError(t, err)
+		f.produce(name, 3)
+	}
+	f.backUp()
+	f.StopNode(2)
+	opts := smallPacks()
+	opts.omitsOffline = true
+	for range maxBases + 1 {
+		d := f.create(f.store, opts)
+		require.Equal(t, []string{"omitted the topics that had a partition without a leader: offline"}, d.Gaps)
+		require.Equal(t, 1, d.TopicCount)
+	}
+	f.StartNode(2)
+	d := f.backUp()
+	require.Equal(t, 2, d.TopicCount)
+	require.Zero(t, d.CopiedBytes)
 }
