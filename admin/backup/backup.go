@@ -76,6 +76,7 @@ func (r *Repository) IsDirectory() bool { return objstore.IsDirectory(r.store) }
 // backups that start concurrently.
 type ID string
 
+//nolint:gochecknoglobals // constant, and compiled on first use
 var idPattern = sync.OnceValue(func() *regexp.Regexp {
 	return regexp.MustCompile(`^[0-9]{6,12}-[0-9]{8}T[0-9]{6}Z-[A-Z2-7]{4}$`)
 })

@@ -113,7 +113,8 @@ func (c *partitionCopy) updateBounds(ctx context.Context) error {
 	}
 	log := bounds[c.reader.partition]
 	if log.End < c.end {
-		c.job.addRecordGap("partition %s was truncated from offset %d to %d during the backup", c.reader, c.end, log.End)
+		c.job.addRecordGap("partition %s was truncated from offset %d to %d during the backup",
+			c.reader, c.end, log.End)
 	}
 	c.start = log.Start
 	c.end = max(log.Start, min(c.end, log.End))

@@ -293,6 +293,7 @@ func decodeBody(body []byte, withExtents bool) (*index, error) {
 	return x, nil
 }
 
+//nolint:gochecknoglobals // constant, and compiled on first use
 var topicNamePattern = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`^[a-zA-Z0-9._-]{1,249}$`) })
 
 // validate checks every name and position, because whoever can write to the store can also forge a checksum.

@@ -360,7 +360,8 @@ func (s *snapshot) describeTopics(ctx context.Context) error {
 	}
 	isOffline := func(t *topic) bool {
 		found := m.lookup(t)
-		return s.omitsOffline && found != nil && slices.ContainsFunc(found.leaders, func(l leader) bool { return l.id < 0 })
+		return s.omitsOffline && found != nil &&
+			slices.ContainsFunc(found.leaders, func(l leader) bool { return l.id < 0 })
 	}
 	existing := slices.DeleteFunc(slices.Clone(s.Topics), func(t *topic) bool {
 		return m.lookup(t) == nil || isOffline(t)
