@@ -9,7 +9,9 @@ import (
 )
 
 func TestPartitionErrorOfOffsetFetchIsNotDropped(t *testing.T) {
-	add := func(err error) error { return groupOffsets{}.addFetched("g", kadm.OffsetResponses{"t": {0: {Err: err}}}) }
+	add := func(err error) error {
+		return groupOffsets{}.addFetched("g", kadm.OffsetResponses{"t": {0: {Err: err}}})
+	}
 	require.ErrorIs(t, add(kerr.UnstableOffsetCommit), kerr.UnstableOffsetCommit)
 	require.NoError(t, add(kerr.UnknownTopicOrPartition))
 }
