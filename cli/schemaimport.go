@@ -38,7 +38,8 @@ configs and contexts.
 
 Nothing is written if the destination uses one of these IDs or versions for another schema; the command then
 exits with status 5. During the import, the destination's clients cannot register schemas. Run the command
-again to continue after an interruption, or to copy the schemas that the source has gained since.
+again to continue after an interruption, or to copy the schemas that the source has gained since. Unless the
+source reports its highest ID, new IDs start a million higher, because it may have permanently deleted schemas.
 
 --recover-ids repairs a registry that has lost schemas, for example in a failover. It copies only the IDs that the
 destination lacks. If a subject's versions differ, they go to the subject SUBJECT.recovered.`,
@@ -149,10 +150,6 @@ func (c *schemaImportCmd) run(s *session, destination *schema.Client) (err error
 			}
 			return fmt.Errorf("%w\nThe import is incomplete; run the command again to continue", err)
 		}
-	}
-	if plan.MayReuseIDs && plan.Created > 0 {
-		_, _ = fmt.Fprintln(s.stderr, "warning: the source does not report its highest ID; "+
-			"if it has permanently deleted its newest schemas, their IDs can be issued again")
 	}
 	return s.printResult(plan, func() { c.printSummary(s, plan) })
 }

@@ -125,6 +125,10 @@ func (c *Client) send(ctx context.Context, r request, result any) error {
 // errNoEndpoint accompanies admin.ErrUnavailable if the server does not know the path.
 var errNoEndpoint = errors.New("unknown endpoint")
 
+// errStorage accompanies admin.ErrUnavailable for the error code 50001. The built-in registry also returns that in
+// place of 404 for what it may have lost.
+var errStorage = errors.New("storage error")
+
 // categorize translates an error of package sr.
 func (c *Client) categorize(err error) error {
 	if err == nil {
@@ -160,7 +164,11 @@ func (c *Client) categorize(err error) error {
 	):
 		return admin.Errorf(admin.ErrRejected, "the schema registry rejected the request: %s", message)
 	}
-	return admin.Errorf(admin.ErrUnavailable, "%s is unavailable (status %d): %s", c, resp.StatusCode, message)
+	category := admin.ErrUnavailable
+	if resp.ErrorCode == sr.ErrStoreError.Code {
+		category = errors.Join(category, errStorage)
+	}
+	return admin.Errorf(category, "%s is unavailable (status %d): %s", c, resp.StatusCode, message)
 }
 
 // IsLookupFailure reports whether err leaves it unknown if a schema exists: the registry is

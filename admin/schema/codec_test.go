@@ -386,3 +386,23 @@ func TestBudgetSerializesDecodingAndRejectsLargeSchemas(t *testing.T) {
 	})
 	require.NoError(t, (<-done).DecodedValue.Err)
 }
+
+func TestLostSchemaIsNotAnOutage(t *testing.T) {
+	_, stub, _ := newStubDecoder(t)
+	stub.bodies["/subjects/gone/versions"] = []int{1}
+	c := connect(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/schemas/ids/7" || r.URL.RequestURI() == "/subjects/gone/versions" {
+			http.Error(w, `{"error_code":50001,"message":"It may have been lost."}`, http.StatusInternalServerError)
+		} else {
+			stub.ServeHTTP(w, r)
+		}
+	}))
+	d := &Decoder{Registry: c, MaxBytes: 20}
+	r := decode(t, d, frame(7, "key"), frame(7, "\x02"))
+	require.Equal(t, "INT64", r.DecodedKey.Format)
+	require.ErrorIs(t, r.DecodedValue.Err, admin.ErrNotFound)
+	require.NoError(t, decode(t, d, nil, frame(1, "\x02")).DecodedValue.Err)
+	versions, err := c.Versions(t.Context(), "gone")
+	require.NoError(t, err)
+	require.Equal(t, []VersionState{{1, true}}, versions)
+}

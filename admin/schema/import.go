@@ -173,19 +173,18 @@ type Import struct {
 	Mode string `json:"mode,omitempty"`
 	// IsLocked is true if Run has left the destination, or a part of it, in the mode IMPORT.
 	IsLocked bool `json:"-"`
-	// MayReuseIDs is true if the source does not report its highest ID. If it has permanently deleted its newest
-	// schemas, the destination can then issue their IDs again.
-	MayReuseIDs bool `json:"mayReuseIds,omitempty"`
 
 	to                  *Client
 	source, destination *inventory
 	create              []*Version // Each version follows its references and its subject's earlier versions.
 	softDelete          []*Version // Each version precedes its references.
 	reserve             []*Version // Placeholders for permanently deleted IDs; see reserveIDs.
-	mayHaveWritten      bool
-	configScopes        []string
-	conflicts           []string
-	unparsable          []string
+	// placeholders holds the newest placeholder of each subject, including those in reserve.
+	placeholders   map[string]VersionState
+	mayHaveWritten bool
+	configScopes   []string
+	conflicts      []string
+	unparsable     []string
 }
 
 // PlanImport reads both registries and changes nothing. The error wraps ErrConflict if the destination
@@ -388,7 +387,7 @@ func (p *Import) modesAfterFailure(previous map[string]string) map[string]string
 func (p *Import) copyAll(
 	ctx context.Context, previous map[string]string, entered map[string]bool, progress Progress,
 ) error {
-	if p.Created+p.Deleted+p.Configs+len(p.reserve) == 0 {
+	if p.Created+p.Deleted+p.Configs+len(p.placeholders) == 0 {
 		return nil
 	}
 	for _, scope := range slices.Sorted(maps.Keys(previous)) {
@@ -405,10 +404,13 @@ func (p *Import) copyAll(
 		return err
 	}
 	p.mayHaveWritten = !p.source.isRecovery && current.Created+len(current.reserve) > 0
+	if err := current.reserveIDs(ctx); err != nil {
+		return err
+	}
 	if err := current.writeVersions(ctx, progress); err != nil {
 		return err
 	}
-	if err := current.reserveIDs(ctx); err != nil {
+	if err := current.deletePlaceholders(ctx); err != nil {
 		return err
 	}
 	rest, err := planImport(ctx, p.source, p.to, "verifying", progress)

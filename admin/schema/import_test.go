@@ -131,7 +131,7 @@ func TestImportResumesAfterInterruptionAtEveryWrite(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, plan.Run(t.Context(), "", ignoreProgress))
 	requireMode(t, destination, Global, ReadWrite)
-	require.Greater(t, mustRegister(t, destination, "new", enum("New", "X")).ID, 8)
+	require.Greater(t, mustRegister(t, destination, "new", enum("New", "X")).ID, importGap)
 }
 
 func TestImportDetectsConflictsBeforeWriting(t *testing.T) {
@@ -261,7 +261,6 @@ func TestImportReservesPermanentlyDeletedIDs(t *testing.T) {
 	for range 2 {
 		plan, err := PlanImport(t.Context(), source, destination, "", ignoreProgress)
 		require.NoError(t, err)
-		require.False(t, plan.MayReuseIDs)
 		require.NoError(t, plan.Run(t.Context(), "", ignoreProgress))
 	}
 	subjects, err := destination.Subjects(t.Context(), true)

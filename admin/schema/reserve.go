@@ -16,8 +16,13 @@ import (
 // its newest schemas, records and caches still hold their IDs. The REST API cannot raise that counter, so the import
 // registers a placeholder with the source's highest ID and deletes it again.
 
-// placeholderSubject holds the placeholder of a context while it exists.
-const placeholderSubject = "minikafka-import-placeholder"
+const (
+	// placeholderSubject holds the placeholders of a context while they exist.
+	placeholderSubject = "minikafka-import-placeholder"
+	// importGap is the number of IDs that are skipped if the source does not report its highest ID. It equals
+	// the built-in registry's minimum gap after a failover.
+	importGap = 1_000_000
+)
 
 // highestIDs returns the highest ID of each context that has a version.
 func (inv *inventory) highestIDs() map[string]int {
@@ -55,13 +60,16 @@ func (c *Client) checkNothingHidden(ctx context.Context, inv *inventory) error {
 	}
 	err := ForEach(ctx, len(probes), func(ctx context.Context, i int) error {
 		_, err := c.ByID(ctx, probes[i].id, probes[i].prefix)
+		if errors.Is(err, errStorage) {
+			return nil
+		}
 		return wrapf(ignoreNotFound(err), "the import needs credentials that can read all subjects, but schema %d is "+
 			"hidden from these", probes[i].id)
 	})
 	if errors.Is(err, ErrDenied) {
 		return err
 	}
-	return nil // A mirror's copy, for example, responds with a 5xx status for absent IDs.
+	return nil // Other errors are no evidence.
 }
 
 // readIssuedIDs returns the value of inventory.issuedIDs for inv, which was read from c.
@@ -94,38 +102,51 @@ func (c *Client) readIssuedIDs(ctx context.Context, inv *inventory) (map[string]
 	return issued, nil
 }
 
+// planReservations plans the placeholders. One that an interrupted run has left counts as a reservation.
 func (p *Import) planReservations() {
 	inSource, inDestination := p.source.highestIDs(), p.destination.highestIDs()
+	p.placeholders = map[string]VersionState{}
+	for _, v := range p.destination.sorted() {
+		if _, name := SplitContext(v.Subject); name == placeholderSubject {
+			p.placeholders[v.Subject] = VersionState{v.Version, v.Deleted}
+		}
+	}
 	for _, prefix := range slices.Sorted(maps.Keys(p.source.issuedIDs)) {
 		id, subject := p.source.issuedIDs[prefix], prefix+placeholderSubject
-		p.MayReuseIDs = p.MayReuseIDs || id == 0
-		if leftover := p.destination.versions[SubjectVersion{subject, 1}]; leftover != nil {
-			p.reserve = append(p.reserve, leftover)
+		isInContext := func(v *Version) bool { return v.contextID().prefix == prefix }
+		if highest := inSource[prefix]; id == 0 && slices.ContainsFunc(p.create, isInContext) {
+			id = highest + min(importGap, (math.MaxInt32-highest)/2)
 		}
 		if id > max(inSource[prefix], inDestination[prefix]) {
-			text := fmt.Sprintf(`{"type":"fixed","name":"DeletedSchema%d","size":1}`, id)
-			placeholder := &Version{Subject: subject, Version: 1, ID: id, Definition: Definition{Text: text}}
-			p.reserve = append(p.reserve, placeholder)
+			v := &Version{Subject: subject, Version: p.placeholders[subject].Version + 1, ID: id}
+			v.Text = fmt.Sprintf(`{"type":"fixed","name":"DeletedSchema%d","size":1}`, id)
+			p.reserve, p.placeholders[subject] = append(p.reserve, v), VersionState{Version: v.Version}
 		}
 	}
 }
 
-// reserveIDs registers each placeholder that the destination lacks, and permanently deletes all of them.
+// reserveIDs registers the placeholders. It precedes the other versions, so that no interruption can lose it.
 func (p *Import) reserveIDs(ctx context.Context) error {
 	for _, v := range p.reserve {
-		var err error
-		if p.destination.versions[v.Name()] != v {
-			err = retry(ctx, func(ctx context.Context) error { return p.to.importVersion(ctx, v) })
+		if err := retry(ctx, func(ctx context.Context) error { return p.to.importVersion(ctx, v) }); err != nil {
+			return wrapf(err, "failed to reserve the IDs up to %d, which the source may have issued", v.ID)
 		}
+	}
+	return nil
+}
+
+func (p *Import) deletePlaceholders(ctx context.Context) error {
+	for subject, newest := range p.placeholders {
 		for _, permanent := range []bool{false, true} {
-			if err == nil {
-				err = retry(ctx, func(ctx context.Context) error {
-					return ignoreNotFound(p.to.Delete(ctx, v.Subject, AllVersions, permanent))
-				})
+			if newest.Deleted && !permanent {
+				continue
 			}
-		}
-		if err != nil {
-			return wrapf(err, "failed to reserve ID %d, which the source has permanently deleted", v.ID)
+			err := retry(ctx, func(ctx context.Context) error {
+				return ignoreNotFound(p.to.Delete(ctx, subject, AllVersions, permanent))
+			})
+			if err != nil {
+				return wrapf(err, "failed to delete %s", subject)
+			}
 		}
 	}
 	return nil

@@ -177,7 +177,15 @@ func (c *Client) Versions(ctx context.Context, subject string) ([]VersionState, 
 		return nil, err
 	}
 	// The live versions are read last, so that a new version is not mistaken for a deleted one.
-	if err := ignoreNotFound(c.send(ctx, request{path: path}, &live)); err != nil {
+	err := ignoreNotFound(c.send(ctx, request{path: path}, &live))
+	if errors.Is(err, errStorage) { // A registry that has lost schemas does not confirm that none is live.
+		var deleted []int
+		if c.send(ctx, request{path: path, query: flags("deleted", "deletedOnly")}, &deleted) == nil &&
+			slices.Equal(deleted, all) {
+			err = nil
+		}
+	}
+	if err != nil {
 		return nil, err
 	}
 	slices.Sort(live)
