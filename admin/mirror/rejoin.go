@@ -438,7 +438,8 @@ func (l *link) resync(
 // saved and before it truncates any. The comment above Promote explains the order of the steps.
 func (l *link) rejoin(
 	ctx context.Context, pairs []rejoinPair, opts RejoinOptions, define func() error,
-) (*RejoinResult, error) {
+) (result *RejoinResult, _ error) {
+	defer func() { result.warnOfRemovedSchemas() }()
 	var all, unsaved []*topic
 	for _, p := range pairs {
 		if len(p.local.leaders) > len(p.source.leaders) {
@@ -460,7 +461,6 @@ func (l *link) rejoin(
 		return nil, err
 	}
 	err := l.holdStill(ctx, unsaved)
-	var result *RejoinResult
 	if err == nil {
 		result, err = l.compare(ctx, pairs, opts.SaveDir, false)
 	}

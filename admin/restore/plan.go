@@ -96,6 +96,7 @@ func NewPlan(ctx context.Context, client *kgo.Client, source Source, opts Option
 	}
 	for _, step := range []func(context.Context) error{
 		p.listBrokers, p.defineTopics, p.applyUntil, p.checkRetention, p.checkCompleteTopics, p.planGroups,
+		p.checkSchemas,
 	} {
 		if err := step(ctx); err != nil {
 			return nil, err
