@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"minikafka/internal/kclient"
+	"minikafka/internal/topics"
 )
 
 // Error categories, for use with errors.Is. Operations can also return a *kerr.Error, a network
@@ -129,9 +130,13 @@ func ignorePartialFailure(err error) error {
 
 // ProduceError adds the cause and the fix to the POLICY_VIOLATION of a read-only topic, because the
 // Kafka client drops the broker's message. It returns other errors unchanged.
-func ProduceError(err error) error {
+func ProduceError(topic string, err error) error {
 	if !errors.Is(err, kerr.PolicyViolation) {
 		return err
+	}
+	if topic == topics.Schemas {
+		return Errorf(err, "the topic belongs to the built-in schema registry, or is a mirror's read-only copy; "+
+			"change schemas with minikafka schema, or add saved records with minikafka schema import --recover-ids")
 	}
 	return Errorf(err, "the topic is read-only, because it is a mirror's copy or is frozen for a switch-over; "+
 		"write to the other cluster, or make it writable with minikafka mirror promote, failover or unfreeze. "+

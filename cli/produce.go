@@ -160,7 +160,7 @@ func (p *produceCmd) run(s *session, topic string, values []string) error {
 		client.Produce(s.ctx, r, func(_ *kgo.Record, err error) {
 			if err != nil {
 				err = fmt.Errorf("failed to produce record %d (%s) to topic %s: %w",
-					number, humanize.Bytes(int64(len(line))), topic, admin.ProduceError(err))
+					number, humanize.Bytes(int64(len(line))), topic, admin.ProduceError(topic, err))
 				firstErr.CompareAndSwap(nil, &err)
 			} else if delivered.Add(1) == 1 && missing {
 				_, _ = fmt.Fprintf(s.stderr, "created topic %s with the broker's default settings\n", topic)

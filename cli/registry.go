@@ -101,7 +101,8 @@ func annotateRegistryError(err error) error {
 	case err == nil, errors.As(err, new(*exitError)):
 		return err
 	case errors.Is(err, schema.ErrNoRegistry):
-		return exitErrorf(exitUnavailable, "%w\nOr select an external registry with --%s URL", err, registryFlag)
+		return exitErrorf(exitUnavailable, "%w\nFor minikafka dev, choose a free --schema-registry-port. "+
+			"Or select an external registry with --%s URL", err, registryFlag)
 	case errors.Is(err, admin.ErrUnavailable):
 		return &exitError{exitUnavailable, err}
 	case errors.Is(err, admin.ErrNotFound):

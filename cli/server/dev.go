@@ -47,6 +47,11 @@ func devCommand() *cobra.Command {
 			if !cmd.Flags().Changed("control-port") {
 				s.controlPort = max(s.httpPort-1, 0)
 			}
+			if cmd.Flags().Changed("schema-registry-port") {
+				if err := s.checkRegistryPorts(cmd.Context()); err != nil {
+					return err
+				}
+			}
 			return s.runCluster(cmd.Context(), cmd.OutOrStdout())
 		},
 	}
@@ -57,7 +62,7 @@ func devCommand() *cobra.Command {
 	f.IntVar(&s.httpPort, "http-port", 8080,
 		"HTTP port (console, health, metrics) of the first broker on localhost, if free; each further broker adds 100; 0 disables HTTP")
 	f.IntVar(&s.registryPort, "schema-registry-port", defaultRegistryPort,
-		"schema registry port of the first broker on localhost, if free; each further broker adds 100; 0 disables it")
+		"schema registry port of the first broker on localhost (the default only if free); each further broker adds 100; 0 disables it")
 	f.IntVar(&s.controlPort, "control-port", 0,
 		"HTTP port on localhost for stopping and starting nodes; 0 disables it (default: one below --http-port)")
 	f.StringArrayVar(&s.overrides, "override", nil, "set a config on every broker, as name=value")
@@ -65,6 +70,20 @@ func devCommand() *cobra.Command {
 	f.StringVar(&s.logLevel, "log-level", "warn", "log level: debug, info, warn or error")
 	f.StringVar(&s.logFormat, "log-format", "text", "log format: text or json")
 	return cmd
+}
+
+// checkRegistryPorts returns an error if a node cannot bind its registry port. Serializers that are configured
+// with that port would otherwise reach another cluster's registry.
+func (s *devFlags) checkRegistryPorts(ctx context.Context) error {
+	for i := 0; i < s.nodes && s.registryPort != 0; i++ {
+		l, err := new(net.ListenConfig).Listen(ctx, "tcp", loopbackAddress(s.registryPort+i*httpPortStep))
+		if err != nil {
+			return fmt.Errorf("invalid --schema-registry-port %d: %w; choose another port, or 0 for no registry",
+				s.registryPort, err)
+		}
+		_ = l.Close()
+	}
+	return nil
 }
 
 // devVoterCount returns the number of controllers in a development cluster. Two voters would
