@@ -223,6 +223,11 @@ func (l *link) preflight(
 	return plan, result, nil
 }
 
+// omitsSchemas reports whether the source has a schema registry's topic that is not copied under its name.
+func (l *link) omitsSchemas(source *snapshot) bool {
+	return source.topics[topics.Schemas] != nil && (l.def.Prefix != "" || !l.selector.selectsTopic(topics.Schemas))
+}
+
 // selectionWarnings describes the selections that are valid but probably not intended. A broker
 // hides the topics and groups that the principal may not describe, so an empty list is the only
 // sign of a missing ACL.
@@ -242,9 +247,10 @@ func (l *link) selectionWarnings(ctx context.Context, plan *topicPlan) []string 
 			"these topics are no longer selected, but are mirrored until you delete them or fail them over, and do not block checkpoints while they are unavailable: "+
 				listNames(deselected))
 	}
-	if plan.source.topics[topics.Schemas] != nil && (l.def.Prefix != "" || !l.selector.selectsTopic(topics.Schemas)) {
+	if l.omitsSchemas(plan.source) {
 		warnings = append(warnings,
-			"the source's schemas are not mirrored to the topic _schemas, so a schema registry on this cluster would give their IDs to other schemas; select _schemas and use no prefix")
+			"the source's schemas are not mirrored to the topic _schemas, so a schema registry on this cluster "+
+				"cannot decode the copied records; select _schemas and use no prefix")
 	}
 	if l.def.Groups == NoGroups {
 		return warnings

@@ -201,6 +201,11 @@ func failoverWarnings(topics []*topic, reports leaderReports, state *syncState, 
 			"the RPO does not apply to a topic without a copy, and groups may have committed the input of "+
 				"its records: "+message)
 	}
+	if state.status.OmitsSchemas {
+		warnings = append(warnings,
+			"the source's schemas were not mirrored, so a schema registry on this cluster cannot decode the copied "+
+				"records, or decodes them wrongly if it already had schemas; copy them with minikafka schema import")
+	}
 	if len(live) > 0 {
 		warnings = append(warnings, "the source responded within the last 2s, and a failover does not stop its producers; minikafka mirror promote loses no records")
 	}

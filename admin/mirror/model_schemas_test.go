@@ -122,7 +122,7 @@ func (m *model) checkSchemas(site *modelSite) {
 		Subject string
 	}
 	m.await("the registry of "+site.name, func(ctx context.Context) error {
-		resp, err := site.callRegistry(ctx, http.MethodGet, "/schemas", "")
+		resp, err := site.callRegistry(ctx, http.MethodGet, "/schemas?deleted=true", "")
 		switch {
 		case err != nil:
 			return err

@@ -326,6 +326,7 @@ func (s *syncer) runRound(ctx context.Context) error {
 	if plan.source != nil { // A task that starts while the source is down keeps the stored lists for a failover.
 		s.state.status.SkippedTopics = plan.skipped[:min(len(plan.skipped), maxReportedErrors)]
 		s.state.status.UncopiedTopics = plan.uncopied()
+		s.state.status.OmitsSchemas = s.omitsSchemas(plan.source)
 	}
 	s.state.status.Errors = errorMessages(append(errs, s.copyError, s.state.checkValid(),
 		s.releaseDeletions(ctx, topics, reports), s.recordDivergence(ctx, topics, reports, time.Now())))
@@ -555,7 +556,7 @@ func (s *syncer) writeStatus(ctx context.Context, topics []*topic, sum summary) 
 	if !isDue && !last.Time.IsZero() &&
 		status.CheckpointTime.Equal(last.CheckpointTime) &&
 		slices.Equal(status.Errors, last.Errors) &&
-		slices.Equal(status.UncopiedTopics, last.UncopiedTopics) &&
+		slices.Equal(status.UncopiedTopics, last.UncopiedTopics) && status.OmitsSchemas == last.OmitsSchemas &&
 		slices.Equal(status.DeletedTopics, last.DeletedTopics) &&
 		(status.BlockedBy == last.BlockedBy || now.Sub(last.Time) < checkpointInterval) {
 		return nil
