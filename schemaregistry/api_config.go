@@ -217,3 +217,16 @@ func (c *call) deleteMode(ctx context.Context) (any, error) {
 	c.audit("Deleted schema mode", "subject", scope)
 	return previous, nil
 }
+
+// acceptLoss ends the report of lost schemas. Their IDs are still neither issued again nor reported as absent.
+func (c *call) acceptLoss(ctx context.Context) (any, error) {
+	if err := c.authorize(kmsg.ACLOperationAlterConfigs, globalScope); err != nil {
+		return nil, err
+	}
+	err := c.update(ctx, 0, func(m *Machine) ([]coordinator.Record, error) { return m.acceptLossRecords(), nil })
+	if err != nil {
+		return nil, err
+	}
+	c.audit("Accepted the loss of schemas")
+	return struct{}{}, nil
+}

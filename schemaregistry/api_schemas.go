@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"strconv"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -53,7 +54,8 @@ func (c *call) readSchema(ctx context.Context, needsAll bool, find func(*Machine
 
 // schemaNotFound returns 404 only if the schema cannot exist. A consumer gives up on a record after that status.
 func (c *call) schemaNotFound(l *leadership, m *Machine) error {
-	space := m.contexts[contextOf(c.subjectParameter("subject"))]
+	key := contextID{contextOf(c.subjectParameter("subject")), c.id}
+	space := m.contexts[key.context]
 	mayBeNew := c.guid != "" || space == nil || c.id > space.highest
 	if err := m.checkReadable(); err != nil {
 		return newError(codeStorage, "The schema is unknown, and the registry %v.", err)
@@ -62,13 +64,9 @@ func (c *call) schemaNotFound(l *leadership, m *Machine) error {
 		return newError(codeStorage, "The schema is not in the topic %s, but mirror %s may not have copied it yet.",
 			topics.Schemas, l.mirror.Mirror)
 	}
-	lostUpTo := m.requiredClaim().LostUpTo
-	if l == nil {
-		lostUpTo = c.service.recordedIDs(c.service.o.Image()).HighestID
-	}
-	if c.guid == "" && c.id > 0 && c.id <= lostUpTo {
-		return newError(codeStorage, "Schema %d may have been lost with records of the topic %s. Import it with that ID.",
-			c.id, topics.Schemas)
+	if c.guid == "" && m.mayBeMissing(key) || c.guid != "" && m.requiredClaim().Floor > 0 {
+		return newError(codeStorage, "Schema %s may have been lost, or not copied from another cluster. %s",
+			cmp.Or(c.guid, strconv.Itoa(int(c.id))), recoveryAdvice(l != nil))
 	}
 	if c.guid != "" {
 		return newError(codeSchemaNotFound, "Schema %s not found", c.guid)
@@ -114,7 +112,9 @@ func compareVersions(a, b *version) int {
 // readableVersions sorts the versions, and removes those that the caller may not read or has not selected.
 func (c *call) readableVersions(versions []*version) []*version {
 	isSelected := c.deletedFilter()
-	versions = slices.DeleteFunc(versions, func(v *version) bool { return !isSelected(v.deleted) || !c.mayRead(v.subject) })
+	versions = slices.DeleteFunc(versions, func(v *version) bool {
+		return !isSelected(v.deleted) || !c.mayRead(v.subject)
+	})
 	slices.SortFunc(versions, compareVersions)
 	return versions
 }

@@ -128,6 +128,8 @@ func TestEveryRouteNeedsItsACL(t *testing.T) {
 		"DELETE /subjects/{subject}":                                {users: "delete"},
 		"DELETE /subjects/{subject}/versions/{version}":             {users: "delete"},
 
+		"POST /minikafka/accept-loss": {users: "operator"},
+
 		"GET /config": {users: "monitor operator"}, "PUT /config": {"operator", level}, "DELETE /config": {users: "operator"},
 		"GET /mode": {users: "monitor operator"}, "PUT /mode": {"operator", mode}, "DELETE /mode": {users: "operator"},
 		"GET /config/{scope}": {users: readers + " configure"}, "PUT /config/{scope}": {"configure", level},

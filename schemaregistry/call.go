@@ -45,7 +45,7 @@ type call struct {
 // error. It must therefore only write variables that the caller uses after a success.
 func (c *call) read(ctx context.Context, f func(*Machine) error) error {
 	if c.leadership == nil {
-		return f(newMachine(logOrigin{}))
+		return f(c.service.emptyMachine())
 	}
 	return c.leadership.read(ctx, f)
 }
@@ -55,7 +55,7 @@ func (c *call) read(ctx context.Context, f func(*Machine) error) error {
 func (c *call) update(ctx context.Context, growth int, f func(*Machine) ([]coordinator.Record, error)) error {
 	l := c.leadership
 	if l == nil {
-		records, err := f(newMachine(logOrigin{}))
+		records, err := f(c.service.emptyMachine())
 		if c.needsTopic = err == nil && len(records) > 0; c.needsTopic {
 			return retriableError(codeStorage, "The registry's topic does not exist yet.")
 		}

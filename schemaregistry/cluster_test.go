@@ -268,6 +268,7 @@ func TestUncleanElectionReusesNoID(t *testing.T) {
 	require.Equal(t, 3, c.register("s3", numbered(3)))
 	require.Contains(t, c.try("GET /schemas/ids/2", "").body, "may have been lost")
 	c.fails(40403, "GET /schemas/ids/4", "")
+	require.Equal(t, 50001, c.try("GET /subjects/s2/versions/1", "").code())
 	require.Equal(t, 3, c.register(":.x:s", numbered(3)))
 }
 
@@ -308,7 +309,8 @@ func TestMirrorCopyIsReadOnlyUntilFailoverAndThenSkipsIDs(t *testing.T) {
 	id := copied.register("s4", numbered(4))
 	require.Greater(t, id, 1_000_000)
 	require.Equal(t, id+1, copied.register("s5", numbered(5)))
-	copied.fails(40403, "GET /schemas/ids/3", "")
+	require.Contains(t, copied.try("GET /schemas/ids/3", "").body, "not copied")
+	copied.fails(40403, fmt.Sprint("GET /schemas/ids/", id+2), "")
 
 	// The source cannot become the destination of an unrelated mirror.
 	admin, err := mirror.NewAdmin(newKafkaClient(t, east.Addr, kgo.ClientID("test")))
@@ -346,6 +348,47 @@ func TestEachRestoreOfABackupSkipsDifferentIDs(t *testing.T) {
 		require.NotContains(t, issued, id)
 		issued = append(issued, id)
 	}
+}
+
+func TestNewRegistrySkipsIDsAfterARestoreWithoutSchemas(t *testing.T) {
+	testtier.Slow(t)
+	t.Parallel()
+	source, target := starter().Start(t, enabled), starter().Start(t, enabled)
+	newClient(t, source).register("orders-value", numbered(1))
+	source.CreateTopic("orders", 1)
+	store, err := objstore.Open(t.TempDir(), objstore.Options{})
+	require.NoError(t, err)
+	repository := backup.NewRepository(store)
+	_, err = repository.Create(t.Context(), newKafkaClient(t, source.Addr), backup.CreateOptions{})
+	require.NoError(t, err)
+	opened, err := repository.Open(t.Context(), "latest", backup.OpenOptions{})
+	require.NoError(t, err)
+	options := restore.Options{Topics: []string{"orders"}}
+	plan, err := restore.NewPlan(t.Context(), newKafkaClient(t, target.Addr), opened, options)
+	require.NoError(t, err)
+	require.NoError(t, plan.Run(t.Context()))
+
+	c := newClient(t, target)
+	id := c.register("s2", numbered(2))
+	require.Greater(t, id, 1_000_000)
+	require.Equal(t, id+1, c.register("s3", numbered(3)))
+	require.Contains(t, c.try("GET /schemas/ids/1", "").body, "not copied")
+}
+
+func TestHealthReportsALeaderThatCannotBeReplaced(t *testing.T) {
+	testtier.Slow(t)
+	t.Parallel()
+	cluster := starter().StartWithDedicatedController(t, 2, enabled, "offsets.topic.replication.factor=2")
+	newClient(t, cluster.Node(1)).register("s", numbered(1))
+	leader := leaderOf(t, cluster, 1, 2)
+	survivor := cluster.Node(3 - leader)
+	c, kafka := newClient(t, survivor), newKafkaClient(t, survivor.Addr)
+	c.ok("GET /subjects", "")
+	require.Empty(t, registryProblems(t, kafka))
+	cluster.KillNode(testcluster.ControllerID)
+	cluster.KillNode(leader)
+	require.Contains(t, c.try("GET /subjects", "").body, "minikafka cluster health")
+	require.Contains(t, registryProblems(t, kafka)[health.RegistryUnavailable], "unreachable")
 }
 
 func TestBalancerRestoresTheReplicasOfTheTopic(t *testing.T) {

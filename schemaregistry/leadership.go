@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -44,7 +45,9 @@ type leadership struct {
 	epoch   int32
 	mirror  mirrorspec.Topic
 	log     coordinator.Log
-	memory  *membudget.Part
+	// hasCopiedTopics is logOrigin.hasCopiedTopics.
+	hasCopiedTopics bool
+	memory          *membudget.Part
 	// measured is the Machine.nextOffset of the last measurement. Only the event loop uses it.
 	measured int64
 
@@ -74,6 +77,7 @@ func (s *Service) startLeadership(_, epoch int32) (*leadership, bool) {
 		memory: s.o.Memory.Account(membudget.Schemas).NewPart(), issuing: make(chan struct{}, 1),
 	}
 	l.issued.Store(new(s.recordedIDs(image)))
+	l.hasCopiedTopics = l.issued.Load().HighestID == 0 && hasCopiedTopics(image)
 	l.Shard = coordinator.Start(coordinator.Options[*Machine]{
 		Log: log, NewMachine: l.newMachine, Clock: s.o.Clock, Logger: s.o.Logger.With("topic", topics.Schemas),
 		CommitTimeout: commitTimeout, LoadBufferBytes: loadBufferBytes, Follow: true,
@@ -82,6 +86,22 @@ func (s *Service) startLeadership(_, epoch int32) (*leadership, bool) {
 	l.cancel = cancel
 	l.monitor.Go(func() { l.runMonitor(ctx) })
 	return l, true
+}
+
+// hasCopiedTopics reports whether a mirror or a restore has created a topic.
+func hasCopiedTopics(image *metadata.Image) bool {
+	for t := range image.Topics() {
+		spec, err := mirrorspec.ParseTopic(image.Configs(metadata.Resource{Type: metadata.ResourceTopic, Name: t.Name}))
+		if err != nil || spec.State != mirrorspec.None {
+			return true
+		}
+	}
+	return false
+}
+
+// emptyMachine returns the state of a registry without a topic.
+func (s *Service) emptyMachine() *Machine {
+	return newMachine(logOrigin{issued: s.recordedIDs(s.o.Image())})
 }
 
 // recordedIDs returns the value of config.SchemaRegistryIDsKey.
@@ -96,7 +116,7 @@ func (s *Service) recordedIDs(image *metadata.Image) metadata.IssuedSchemaIDs {
 }
 
 func (l *leadership) newMachine() *Machine {
-	origin := logOrigin{topicID: l.topicID.String(), issued: *l.issued.Load()}
+	origin := logOrigin{topicID: l.topicID.String(), issued: *l.issued.Load(), hasCopiedTopics: l.hasCopiedTopics}
 	if l.mirror.State == mirrorspec.Stopped {
 		origin.stoppedMs = l.mirror.SinceMs
 	}
@@ -120,7 +140,9 @@ func (l *leadership) measure(m *Machine) {
 		l.memory.Set(m.memBytes, nil)
 		l.hasClaim.Store(m.claim.TopicID == m.origin.topicID)
 		l.stats.Store(&Stats{
-			Subjects: len(m.subjects), Versions: m.versionCount, SkippedRecords: m.skipped, bytes: m.memBytes,
+			Subjects: len(m.subjects), Versions: m.versionCount, SkippedRecords: m.skipped + len(m.unreadable),
+			bytes: m.memBytes, hasUnreadable: len(m.unreadable) > 0,
+			hasLostSchemas: !l.mirror.State.IsCopy() && m.hasLostSchemas(), // A copy may still receive them.
 		})
 	}
 }
@@ -168,7 +190,9 @@ func (l *leadership) run(
 	case errors.Is(err, coordinator.ErrFailed): // Its text may have a stack trace.
 		err = coordinator.ErrFailed
 	}
-	return retriableError(codeStorage, "The topic %s is unavailable: %v", topics.Schemas, err)
+	// ErrUnavailable also wraps other causes than the one that it names, such as a full disk.
+	cause := strings.TrimPrefix(err.Error(), coordinator.ErrUnavailable.Error()+": ")
+	return retriableError(codeStorage, "The topic %s is unavailable: %s", topics.Schemas, cause)
 }
 
 // read runs f on the event loop. The caller may use what f has written only if read returns nil.
@@ -190,7 +214,8 @@ func (l *leadership) confirmAbsence(r *route, resp *registryspec.Response) *regi
 	isAbsence := resp.Status == http.StatusNotFound || string(resp.Body) == "[]"
 	if l.mirror.State.IsCopy() && (isAbsence || r.isList && resp.Status == http.StatusOK) {
 		if lag := l.copyLag(); lag > 0 || lag < 0 && isAbsence {
-			return errorResponse(retriableError(codeStorage, "Mirror %s has not copied all schemas yet.", l.mirror.Mirror))
+			return errorResponse(retriableError(codeStorage,
+				"Mirror %s has not copied all schemas yet.", l.mirror.Mirror))
 		}
 	}
 	if !isAbsence {
@@ -208,7 +233,9 @@ func (l *leadership) confirmAbsence(r *route, resp *registryspec.Response) *regi
 
 // admit returns the records of a change, preceded by the claim, or an error if they do not fit in the log or in
 // memory. It runs on the event loop.
-func (l *leadership) admit(m *Machine, host string, records []coordinator.Record, growth int) ([]coordinator.Record, error) {
+func (l *leadership) admit(
+	m *Machine, host string, records []coordinator.Record, growth int,
+) ([]coordinator.Record, error) {
 	if err := m.checkReadable(); err != nil {
 		return nil, unreadableLog(err).apiError()
 	}
@@ -408,7 +435,8 @@ func (s *Service) ensureFlushes(ctx context.Context) {
 		return
 	}
 	if err := s.setConfig(ctx, kmsg.ConfigResourceTypeTopic, topics.Schemas, key, "1"); err != nil {
-		s.o.Logger.Warn("failed to set flush.messages=1 on the schema registry's topic; a power failure can lose schemas",
+		s.o.Logger.Warn(
+			"failed to set flush.messages=1 on the schema registry's topic; a power failure can lose schemas",
 			"topic", topics.Schemas, "error", err)
 	}
 }

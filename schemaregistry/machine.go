@@ -39,7 +39,14 @@ type Machine struct {
 	// unreadable holds the offsets of the records that may assign an ID but cannot be decoded, by raw key.
 	unreadable map[string]int64
 
+	// deletedIDs holds the textIdentity of each ID of which this registry has permanently deleted a version.
+	deletedIDs map[contextID]digest
+	// ambiguousIDs holds the IDs that another registry has given to several schemas.
+	ambiguousIDs map[contextID]bool
+
 	claim claim
+	// recoveredTotal is the claim.LostTotal for which hasLostSchemas has found all IDs. It saves counting again.
+	recoveredTotal int64
 	// highestID is the highest ID of any context, including the IDs that were deleted or skipped.
 	highestID int32
 	// highestIDSum is the sum of idSpace.highest over all contexts.
@@ -72,6 +79,7 @@ func newMachine(origin logOrigin) *Machine {
 		configs: map[string]*scopeConfig{}, modes: map[string]string{},
 		byGUID: map[string][]*version{}, referrers: map[versionKey][]*version{},
 		deletedSubjects: map[string]bool{}, keyForms: map[recordKey][]string{}, unreadable: map[string]int64{},
+		deletedIDs: map[contextID]digest{}, ambiguousIDs: map[contextID]bool{},
 	}
 }
 
@@ -92,7 +100,8 @@ func (m *Machine) Replay(offset, _ int64, r coordinator.Record) error {
 		return nil
 	}
 	// Skipping a record that assigns an ID would allow that ID to be issued again.
-	mayAssignID := key.Type == keySchema || key.Type == keyNoop || key.Type == "" && bytes.Contains(r.Value, []byte(`"id"`))
+	mayAssignID := key.Type == keySchema || key.Type == keyNoop ||
+		key.Type == "" && bytes.Contains(r.Value, []byte(`"id"`))
 	if mayAssignID && r.Value != nil {
 		m.unreadable[string(r.Key)] = offset
 		m.memBytes += scopeOverhead + len(r.Key)
@@ -312,6 +321,7 @@ func (m *Machine) replaceVersion(old, v *version) {
 	for _, r := range v.schema.References {
 		m.referrers[r.target(v.subject)] = append(m.referrers[r.target(v.subject)], v)
 	}
+	m.trackAmbiguity(v)
 	m.versionCount++
 	m.memBytes += v.memoryBytes()
 }
@@ -339,6 +349,7 @@ func (m *Machine) removeVersion(v *version) {
 	for _, r := range v.schema.References {
 		removeEntry(m.referrers, r.target(v.subject), v)
 	}
+	m.trackAmbiguity(v)
 	m.versionCount--
 	m.memBytes -= v.memoryBytes()
 }
@@ -401,12 +412,6 @@ func (m *Machine) OnLoaded(time.Time) (r coordinator.Result) {
 	if err := m.checkReadable(); err != nil {
 		r.Events = append(r.Events, coordinator.LogEvent{
 			Message: "schema registry is read-only", Args: []any{"reason", err}, Warning: true,
-		})
-	}
-	if m.hasLostIDs() && m.claim.Floor < m.origin.issued.HighestID {
-		r.Events = append(r.Events, coordinator.LogEvent{
-			Message: "schema registry topic may lack schemas that were registered earlier; their IDs are not reused",
-			Args:    []any{"highestIssuedId", m.origin.issued.HighestID, "highestStoredId", m.highestID}, Warning: true,
 		})
 	}
 	return r

@@ -17,12 +17,13 @@ import (
 // This file ensures that no ID is issued twice. A new ID is above both its context's highest ID and the floor.
 //
 //   - Compaction removes permanently deleted schemas. A keyNoop record therefore saves the highest ID of
-//     their context first.
+//     their context first. Another saves a hash of each schema, so that an import cannot give its ID to another.
 //   - The log can lose records, or be deleted or replaced. The registry therefore records each new ID in the
 //     cluster metadata before it returns it. If the log falls short of that record, the floor rises to the
 //     highest recorded ID.
 //   - A copy in another cluster may lack IDs of which this cluster knows nothing. The floor then rises by a
 //     large gap. Its size differs between copies, because one source can have several successors.
+//   - A new registry gets the same gap if its cluster has copied topics, whose records have another registry's IDs.
 //
 // The claim record stores the floor. It precedes the first record that is written after such an event, so
 // every prefix of the log that has a later ID also has the floor.
@@ -32,6 +33,10 @@ const (
 	// that of its highest ID. Other registries ignore the values of such records.
 	claimSubject    = "minikafka.claim"
 	highestIDPrefix = "minikafka.highest.id:"
+	// deletedIDPrefix precedes "ID:context" in the subject of a permanently deleted ID.
+	deletedIDPrefix = "minikafka.deleted.id:"
+	// deletedIDOverhead estimates the memory of an entry of Machine.deletedIDs.
+	deletedIDOverhead = 96
 
 	// The gap after a copy is at least minGap and less than minGap+gapSpread. Two copies that each issue
 	// n IDs overlap with a probability of about 2n/gapSpread. The IDs suffice for about 700 gaps in a row.
@@ -45,6 +50,49 @@ type logOrigin struct {
 	// stoppedMs identifies the failover or restore that made the topic writable. It is 0 if there is none.
 	stoppedMs int64
 	issued    metadata.IssuedSchemaIDs
+	// hasCopiedTopics is true if the cluster has a mirrored or restored topic. It matters only for an empty log.
+	hasCopiedTopics bool
+}
+
+// contextID is an ID with its context.
+type contextID struct {
+	context string
+	id      int32
+}
+
+func (c contextID) deletedKey() recordKey {
+	return recordKey{Type: keyNoop, Subject: deletedIDPrefix + strconv.Itoa(int(c.id)) + ":" + c.context}
+}
+
+func compareContextIDs(a, b contextID) int {
+	return cmp.Or(cmp.Compare(a.context, b.context), cmp.Compare(a.id, b.id))
+}
+
+type deletedIDValue struct {
+	Identity []byte `json:"identity"` // The schema's textIdentity.
+}
+
+// applyDeletedID applies the record whose subject has name after deletedIDPrefix.
+func (m *Machine) applyDeletedID(name string, value []byte) error {
+	number, context, _ := strings.Cut(name, ":")
+	id, err := strconv.ParseInt(number, 10, 32)
+	var decoded deletedIDValue
+	if err == nil && value != nil {
+		err = json.Unmarshal(value, &decoded)
+	}
+	if err != nil {
+		return err
+	}
+	key := contextID{context, int32(id)}
+	if _, ok := m.deletedIDs[key]; ok {
+		m.memBytes -= deletedIDOverhead + len(name)
+		delete(m.deletedIDs, key)
+	}
+	if len(decoded.Identity) == len(digest{}) {
+		m.memBytes += deletedIDOverhead + len(name)
+		m.deletedIDs[key] = digest(decoded.Identity)
+	}
+	return nil
 }
 
 // claim is the record with which the registry starts to write to a log.
@@ -53,9 +101,11 @@ type claim struct {
 	TopicID   string `json:"topicId"`
 	StoppedMs int64  `json:"stoppedMs,omitempty"`
 	Floor     int32  `json:"floor,omitempty"`
-	// LostUpTo is the highest ID whose record this cluster may have lost. An absent ID up to it is not known
-	// to be unused or deleted.
-	LostUpTo int32 `json:"lostUpTo,omitempty"`
+	// LostUpTo and LostTotal are the highest HighestID and Total of metadata.IssuedSchemaIDs that the log has ever
+	// fallen short of. IsLossAccepted is true if an operator has acknowledged the loss since.
+	LostUpTo       int32 `json:"lostUpTo,omitempty"`
+	LostTotal      int64 `json:"lostTotal,omitempty"`
+	IsLossAccepted bool  `json:"lossAccepted,omitempty"`
 }
 
 type highestIDValue struct {
@@ -63,6 +113,9 @@ type highestIDValue struct {
 }
 
 func (m *Machine) applyNoop(offset int64, subject string, value []byte) error {
+	if name, ok := strings.CutPrefix(subject, deletedIDPrefix); ok {
+		return m.applyDeletedID(name, value)
+	}
 	context, isHighestID := strings.CutPrefix(subject, highestIDPrefix)
 	if value == nil || !isHighestID && subject != claimSubject {
 		return nil
@@ -102,9 +155,68 @@ func (m *Machine) issuedIDs() metadata.IssuedSchemaIDs {
 
 // hasLostIDs reports whether this cluster may have issued IDs that the log lacks.
 func (m *Machine) hasLostIDs() bool {
+	recorded := m.origin.issued.TopicID
+	return recorded != "" && recorded != m.origin.topicID || m.lacksRecords()
+}
+
+// lacksRecords reports whether the log falls short of the cluster metadata. An undeleted topic has another ID,
+// but does not.
+func (m *Machine) lacksRecords() bool {
 	recorded, stored := m.origin.issued, m.issuedIDs()
-	return recorded.TopicID != "" && (stored.TopicID != recorded.TopicID || stored.Offset < recorded.Offset ||
-		stored.HighestID < recorded.HighestID || stored.Total < recorded.Total)
+	return recorded.TopicID != "" && (stored.HighestID < recorded.HighestID || stored.Total < recorded.Total ||
+		stored.TopicID == recorded.TopicID && stored.Offset < recorded.Offset)
+}
+
+// hasLostSchemas reports whether the log has lost schemas that were neither imported again nor acknowledged.
+//
+// LostTotal is at least the number of IDs that had been issued, and later IDs are above LostUpTo. Nothing is
+// therefore missing once the log accounts for LostTotal IDs up to LostUpTo. If the IDs had gaps, it never does.
+func (m *Machine) hasLostSchemas() bool {
+	c := m.requiredClaim()
+	if c.IsLossAccepted || c.LostTotal <= m.recoveredTotal {
+		return false
+	}
+	if int64(m.versionCount+len(m.deletedIDs)) < c.LostTotal || m.countIDs(c.LostUpTo) < c.LostTotal {
+		return true
+	}
+	m.recoveredTotal = c.LostTotal
+	return false
+}
+
+// countIDs counts the stored and the permanently deleted IDs from 1 to last, in all contexts.
+func (m *Machine) countIDs(last int32) (count int64) {
+	for _, space := range m.contexts {
+		for id := range space.versions {
+			if id > 0 && id <= last {
+				count++
+			}
+		}
+	}
+	for key := range m.deletedIDs {
+		if key.id > 0 && key.id <= last && len(m.versionsWithID(key.context, key.id)) == 0 {
+			count++
+		}
+	}
+	return count
+}
+
+// mayBeMissing reports whether an ID without versions may stand for a schema that was lost or not copied.
+func (m *Machine) mayBeMissing(key contextID) bool {
+	_, isDeleted := m.deletedIDs[key]
+	return !isDeleted && key.id > 0 && key.id <= m.requiredClaim().Floor
+}
+
+// trackAmbiguity maintains ambiguousIDs after v has been added or removed.
+func (m *Machine) trackAmbiguity(v *version) {
+	key := contextID{contextOf(v.subject), v.id}
+	users := m.versionsWithID(key.context, key.id)
+	differs := func(other *version) bool { return other.schema.textIdentity != users[0].schema.textIdentity }
+	switch {
+	case len(users) > 0 && differs(users[len(users)-1]):
+		m.ambiguousIDs[key] = true
+	case m.ambiguousIDs[key] && !slices.ContainsFunc(users, differs):
+		delete(m.ambiguousIDs, key)
+	}
 }
 
 // isUnclaimedCopy reports whether the log is a copy to which the registry has not written yet. A claim of
@@ -116,18 +228,36 @@ func (m *Machine) isUnclaimedCopy() bool {
 
 // requiredClaim returns the claim that the log must have before the next write.
 func (m *Machine) requiredClaim() claim {
-	c := claim{TopicID: m.origin.topicID, StoppedMs: m.origin.stoppedMs, Floor: m.claim.Floor, LostUpTo: m.claim.LostUpTo}
+	c, recorded := m.claim, m.origin.issued
+	c.TopicID, c.StoppedMs = m.origin.topicID, m.origin.stoppedMs
 	if m.hasLostIDs() {
-		c.Floor = max(c.Floor, m.origin.issued.HighestID)
-		c.LostUpTo = max(c.LostUpTo, m.origin.issued.HighestID)
+		c.Floor = max(c.Floor, recorded.HighestID)
 	}
-	if m.isUnclaimedCopy() {
+	if m.lacksRecords() && (recorded.HighestID > c.LostUpTo || recorded.Total > c.LostTotal) {
+		c.LostUpTo, c.LostTotal = max(c.LostUpTo, recorded.HighestID), max(c.LostTotal, recorded.Total)
+		c.IsLossAccepted = false
+	}
+	if m.isUnclaimedCopy() || m.origin.hasCopiedTopics && m.claim.TopicID == "" && m.highestID == 0 {
 		seed := newDigest(c.TopicID, strconv.FormatInt(c.StoppedMs, 10))
 		gap := minGap + int32(binary.BigEndian.Uint32(seed[:])%gapSpread)
 		base := max(c.Floor, m.highestID, m.origin.issued.HighestID)
 		c.Floor = base + min(gap, (math.MaxInt32-base)/2)
 	}
 	return c
+}
+
+func (c claim) record() coordinator.Record {
+	return recordKey{Type: keyNoop, Subject: claimSubject}.record(c)
+}
+
+// acceptLossRecords returns the records that acknowledge a loss, or nil if there is none.
+func (m *Machine) acceptLossRecords() []coordinator.Record {
+	if !m.hasLostSchemas() {
+		return nil
+	}
+	c := m.requiredClaim()
+	c.IsLossAccepted = true
+	return []coordinator.Record{c.record()}
 }
 
 // isClaimed reports whether the log has the required claim.
@@ -137,7 +267,7 @@ func (m *Machine) isClaimed() bool { return m.claim == m.requiredClaim() }
 // another registry has left: they save the deleted IDs, and delete the keys that compaction would revive.
 func (m *Machine) claimRecords() (records []coordinator.Record) {
 	if !m.isClaimed() {
-		records = append(records, recordKey{Type: keyNoop, Subject: claimSubject}.record(m.requiredClaim()))
+		records = append(records, m.requiredClaim().record())
 	} else if m.isRepaired {
 		return nil
 	}

@@ -59,6 +59,15 @@ func (m *Machine) versionsWithID(context string, id int32) []*version {
 // findID is like versionsWithID for the parameter "subject" of a request, which may be empty. A subject
 // without a context selects the context in which it has the ID, preferring the default one.
 func (m *Machine) findID(subject string, id int32) []*version {
+	found := m.findContextID(subject, id)
+	if len(found) > 0 && m.ambiguousIDs[contextID{contextOf(found[0].subject), id}] {
+		// The order of the log changes with soft deletions and compaction, but the response must not.
+		return slices.SortedFunc(slices.Values(found), compareVersions)
+	}
+	return found
+}
+
+func (m *Machine) findContextID(subject string, id int32) []*version {
 	context, name := splitSubject(subject)
 	found := m.versionsWithID(context, id)
 	hasName := func(v *version) bool { return v.subject == joinSubject(contextOf(v.subject), name) }

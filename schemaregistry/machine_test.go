@@ -143,6 +143,24 @@ func TestClaimOfAnotherTopicRevealsACopy(t *testing.T) {
 	require.NotEqual(t, a, b)
 }
 
+func TestOnlyAnIncompleteLogHasLostSchemas(t *testing.T) {
+	l := newMemoryLog(logOrigin{topicID: "deleted", stoppedMs: 1}) // Its IDs have a gap.
+	l.add(t, "s", "1")
+	l.add(t, "s", "2")
+	undeleted := logOrigin{topicID: "undeleted", stoppedMs: 2, issued: l.issuedIDs()}
+	require.False(t, l.load(undeleted, l.end).hasLostSchemas())
+	older := l.load(undeleted, l.end-1)
+	older.add(t, "s", "3")
+	require.True(t, older.hasLostSchemas())
+	older.append(older.acceptLossRecords())
+	require.False(t, older.hasLostSchemas())
+
+	older.add(t, "s", "4")
+	undeleted.issued = older.issuedIDs()
+	require.False(t, older.load(undeleted, older.end).hasLostSchemas())
+	require.True(t, older.load(undeleted, older.end-1).hasLostSchemas(), "an acknowledgment covers only one loss")
+}
+
 // sampleRecord returns a version of about 1 KB.
 func sampleRecord(i int) coordinator.Record {
 	text := fmt.Sprintf(`{"type":"record","name":"R%d","fields":[%s]}`, i,

@@ -62,6 +62,10 @@ type registration struct {
 	basis   *basis
 	// id is the requested ID, or -1. number is the requested version, or 0.
 	id, number int32
+	// printed is the textIdentity of the schema's printed form. mayReuseID lets an import replace the schema of a
+	// permanently deleted ID.
+	printed    digest
+	mayReuseID bool
 }
 
 // register returns the new version and its records, or errStaleBasis.
@@ -117,6 +121,10 @@ func (m *Machine) importID(r *registration, v *version) error {
 			return newError(codeNotPermitted, "Overwrite new schema with id %d is not permitted.", r.id)
 		}
 		v.schema = users[0].schema
+	} else if deleted, ok := m.deletedIDs[contextID{contextOf(r.subject), r.id}]; ok && !r.mayReuseID &&
+		deleted != r.schema.textIdentity && deleted != r.printed {
+		return newError(codeNotPermitted, "The id %d belonged to another schema, which was permanently deleted. "+
+			"Import into another context, or set force=true if no record uses that id.", r.id)
 	}
 	if old := m.version(v.versionKey); old != nil && old.id != r.id {
 		return newError(codeNotPermitted,
@@ -202,7 +210,16 @@ func (m *Machine) checkDeletable(doomed []*version, permanent bool) error {
 
 // purgeRecords returns the records that permanently delete versions of one subject. Each prefix of them is a
 // valid state, because they may need several batches.
-func (m *Machine) purgeRecords(doomed []*version) []coordinator.Record {
+func (m *Machine) purgeRecords(doomed []*version) (records []coordinator.Record) {
+	for _, v := range doomed {
+		key := contextID{contextOf(v.subject), v.id}.deletedKey()
+		records = append(records, key.record(deletedIDValue{v.schema.textIdentity[:]}))
+	}
+	return append(records, m.removalRecords(doomed)...)
+}
+
+// removalRecords is like purgeRecords, but does not save which schemas the IDs stood for.
+func (m *Machine) removalRecords(doomed []*version) []coordinator.Record {
 	subject := doomed[0].subject
 	records := []coordinator.Record{m.highestIDRecord(contextOf(subject))}
 	for _, v := range slices.Backward(doomed) {
@@ -263,7 +280,10 @@ func (m *Machine) exportRecords() (records []coordinator.Record) {
 // resetRecords returns records that delete all versions, configs and modes, but keep the highest IDs.
 func (m *Machine) resetRecords() (records []coordinator.Record) {
 	for _, subject := range slices.Sorted(maps.Keys(m.subjects)) {
-		records = append(records, m.purgeRecords(m.subjects[subject])...)
+		records = append(records, m.removalRecords(m.subjects[subject])...)
+	}
+	for _, id := range slices.SortedFunc(maps.Keys(m.deletedIDs), compareContextIDs) {
+		records = append(records, coordinator.Record{Key: id.deletedKey().encode()})
 	}
 	for _, scope := range slices.Sorted(maps.Keys(m.configs)) {
 		records = append(records, m.tombstones(recordKey{Type: keyConfig, Subject: scope})...)

@@ -304,7 +304,7 @@ func (c *call) register(ctx context.Context, r *schemaRequest) (*version, error)
 	}
 	reg := &registration{subject: c.subject, schema: n.schema, basis: n.basis, id: -1, number: max(r.Version, 0)}
 	if r.ID != nil {
-		reg.id = *r.ID
+		reg.id, reg.printed, reg.mayReuseID = *r.ID, n.schema.identity(n.parsed.Text()), c.flag("force")
 	}
 	var added *version
 	growth := n.schema.memoryBytes() + (&version{schema: n.schema}).memoryBytes() + len(c.subject)
@@ -339,8 +339,8 @@ func (c *call) checkNewVersion(ctx context.Context, n *candidate) error {
 		return err
 	}
 	if n.basis.mode == modeImport {
-		// Any writer could otherwise use up the IDs of the whole context during an import.
-		if *n.request.ID > maxUnprivilegedID {
+		// Any writer could otherwise use up the IDs of the whole context during an import, or reuse one.
+		if *n.request.ID > maxUnprivilegedID || c.flag("force") {
 			if err := c.authorize(kmsg.ACLOperationAlterConfigs, globalScope); err != nil {
 				return err
 			}

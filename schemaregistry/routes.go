@@ -21,6 +21,9 @@ const (
 	apiAlter    = "AlterSchemaConfig"
 )
 
+// acceptLossPath is the only public route that Confluent's API lacks.
+const acceptLossPath = "/minikafka/accept-loss"
+
 // cacheUse says how a route responds from the cache of IDs.
 type cacheUse int
 
@@ -88,6 +91,7 @@ var routes = sync.OnceValue(func() []route {
 		{method: get, path: "/mode/{scope}", handle: (*call).getMode},
 		{method: put, path: "/mode/{scope}", api: apiAlter, handle: (*call).setMode},
 		{method: del, path: "/mode/{scope}", api: apiAlter, handle: (*call).deleteMode},
+		{method: post, path: acceptLossPath, api: apiAlter, handle: (*call).acceptLoss},
 
 		{method: get, path: "/contexts", handle: (*call).listContexts, isList: true},
 		{method: get, path: "/", handle: (*call).getRoot, isLocal: true},

@@ -1,12 +1,15 @@
 package schemaregistry
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
 	"net/http"
+	"os"
 	"runtime"
 	"runtime/debug"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -41,8 +44,13 @@ const (
 	outageHoldoff = time.Second
 )
 
-// ErrNotSent marks the errors of Options.Forward after which the other broker cannot have the request.
-var ErrNotSent = errors.New("request was not sent")
+// Errors of Options.Forward.
+var (
+	// ErrNotSent marks the errors after which the other broker cannot have the request.
+	ErrNotSent = errors.New("request was not sent")
+	// ErrBusy means that the request was not sent for lack of a connection. It says nothing about the other broker.
+	ErrBusy = errors.New("all connections are busy")
+)
 
 // Options holds the dependencies of a Service. The functions are called only after Start or Apply.
 type Options struct {
@@ -82,10 +90,11 @@ type Service struct {
 	o       Options
 	started chan struct{}
 	shards  *coordinator.Shards[*leadership, *Machine]
-	// applied is the image of the last Apply. topicID is the ID of the registry's topic in it, and is used only
-	// by Apply.
-	applied atomic.Pointer[metadata.Image]
-	topicID metadata.UUID
+	// applied is the image of the last Apply. topicID is the ID of the registry's topic in it. It and
+	// hasLoggedLoss are used only by Apply.
+	applied       atomic.Pointer[metadata.Image]
+	topicID       metadata.UUID
+	hasLoggedLoss bool
 
 	limits memoryLimits
 	// Requests and responses have separate gates, so that slow senders cannot block reads.
@@ -96,6 +105,8 @@ type Service struct {
 	ids    cache[cachedID, cachedSchema]
 	// outageUntil is the end of the outageHoldoff, or nil.
 	outageUntil atomic.Pointer[time.Time]
+	// unreachable is the last request's failure to reach the leader, or nil.
+	unreachable atomic.Pointer[forwardFailure]
 	counters    counters
 }
 
@@ -150,6 +161,11 @@ func (s *Service) Close() { s.shards.Close() }
 // Call it after the replication manager has applied the same update.
 func (s *Service) Apply(image *metadata.Image, _ *metadata.Delta) {
 	t := image.TopicByName(topics.Schemas)
+	isLost := s.hasLostTopic(image)
+	if isLost && !s.hasLoggedLoss {
+		s.logFault(lossFault(false))
+	}
+	s.hasLoggedLoss = isLost
 	if t == nil && s.applied.Load() == nil {
 		return
 	}
@@ -223,6 +239,7 @@ func (s *Service) serve(ctx context.Context, req *registryspec.Request) *registr
 		}
 	}
 	resp := s.attemptUntilDone(ctx, c)
+	s.noteForwardFailure(ctx, c, resp)
 	s.updateCache(c, resp)
 	return resp
 }
@@ -280,7 +297,7 @@ func (s *Service) attempt(ctx context.Context, c *call, timeout time.Duration) *
 		return errorResponse(err)
 	case leader == s.o.NodeID && isLoaded && l.topicID == image.TopicByName(topics.Schemas).ID:
 		c.leadership = l
-		return l.confirmAbsence(c.route, c.execute(ctx))
+		return l.confirmAbsence(c.route, c.doubtAbsence(ctx, c.execute(ctx)))
 	}
 	if err := checkComplete(mirrorState(image)); err != nil {
 		return errorResponse(err)
@@ -306,12 +323,51 @@ func (s *Service) executeWithoutTopic(ctx context.Context, c *call) *registryspe
 	}
 	c.leadership, c.needsTopic = nil, false
 	if resp := c.execute(ctx); !c.needsTopic {
-		return resp
+		return c.doubtAbsence(ctx, resp)
 	}
 	if err := s.o.CreateTopic(ctx); err != nil {
 		return errorResponse(retriableError(codeStorage, "Failed to create the topic %s: %v", topics.Schemas, err))
 	}
 	return nil
+}
+
+// doubtAbsence replaces the response that a subject or a version does not exist, or an empty list, by an error
+// while the log is known to be incomplete. Two kinds of requests are exempt, because a recovery and producers
+// that register their schemas depend on them: those with "deleted", and all but GET.
+func (c *call) doubtAbsence(ctx context.Context, resp *registryspec.Response) *registryspec.Response {
+	isAbsence := c.route.isList && string(resp.Body) == "[]"
+	if resp.Status == http.StatusNotFound {
+		err := responseError(resp)
+		isAbsence = hasCode(err, codeSubjectNotFound) || hasCode(err, codeVersionNotFound)
+	}
+	if !isAbsence || c.route.method != http.MethodGet || c.flag("deleted") {
+		return resp
+	}
+	stats := &Stats{hasLostSchemas: c.service.hasLostTopic(c.service.o.Image())}
+	if c.leadership != nil {
+		stats = cmp.Or(c.leadership.stats.Load(), stats)
+	}
+	switch {
+	case !stats.hasLostSchemas && !stats.hasUnreadable, c.isSoftDeleted(ctx):
+		return resp
+	case stats.hasLostSchemas:
+		return errorResponse(newError(codeStorage, "Nothing was found, but the schema registry has lost schemas. %s",
+			lossFault(c.leadership != nil).Remedy))
+	}
+	return errorResponse(newError(codeStorage, "Nothing was found, but the schema registry cannot decode a record "+
+		"of the topic %s. Run minikafka cluster health for its offset.", topics.Schemas))
+}
+
+// isSoftDeleted reports whether a soft deletion explains that the requested subject or version was not found.
+func (c *call) isSoftDeleted(ctx context.Context) bool {
+	key, isDeleted := versionKey{c.subject, c.number}, false
+	err := c.read(ctx, func(m *Machine) error {
+		if isDeleted = m.version(key) != nil; key.number <= 0 {
+			isDeleted = len(m.subjects[key.subject]) > 0
+		}
+		return nil
+	})
+	return err == nil && isDeleted
 }
 
 // findLeader returns the broker that runs the registry.
@@ -336,11 +392,23 @@ func (s *Service) forward(ctx context.Context, broker int32, req *registryspec.R
 	forwarded := *req
 	forwarded.Forwarded = true
 	resp, err := s.o.Forward(ctx, broker, &forwarded)
-	if err != nil {
-		resp = errorResponse(retriableError(codeForwarding,
-			"Failed to forward the request to broker %d: %v", broker, err))
-		resp.MayHaveWritten = !errors.Is(err, ErrNotSent) && !errors.Is(err, registryspec.ErrDisabled)
+	switch {
+	case err == nil:
+		if s.unreachable.Load() != nil {
+			s.unreachable.Store(nil)
+		}
+		return resp
+	case errors.Is(err, ErrBusy):
+		return errorResponse(retriableError(codeTimeout, "Failed to forward the request to broker %d: %v", broker, err))
 	}
+	cause, _, _ := strings.Cut(err.Error(), "\n")
+	if ctx.Err() != nil || errors.Is(err, os.ErrDeadlineExceeded) {
+		cause = "it did not respond in time"
+	}
+	resp = errorResponse(retriableError(codeForwarding,
+		"Failed to forward the request to broker %d: %s. Retry, and run minikafka cluster health if this persists.",
+		broker, cause))
+	resp.MayHaveWritten = !errors.Is(err, ErrNotSent) && !errors.Is(err, registryspec.ErrDisabled)
 	return resp
 }
 

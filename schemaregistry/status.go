@@ -1,16 +1,19 @@
 package schemaregistry
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
+	"slices"
 	"sync/atomic"
 	"time"
 
 	"minikafka/config"
 	"minikafka/health"
-	"minikafka/internal/mirrorspec"
+	"minikafka/internal/registryspec"
 	"minikafka/internal/topics"
 	"minikafka/metadata"
 )
@@ -21,6 +24,8 @@ const (
 	// faultDelay is the time for which a leader must be unable to read before that is a fault. Loading
 	// and elections take less.
 	faultDelay = 5 * time.Second
+	// forwardFailureTTL is the time for which a failure to reach the leader is a fault without further evidence.
+	forwardFailureTTL = 30 * time.Second
 )
 
 // Stats holds the metrics of a Service.
@@ -35,6 +40,8 @@ type Stats struct {
 	CachedResponses int64
 
 	bytes int // The estimated memory of the state.
+	// Either of these means that the state is known to be incomplete.
+	hasLostSchemas, hasUnreadable bool
 }
 
 type counters struct{ succeeded, rejected, failed, cachedResponses atomic.Int64 }
@@ -73,6 +80,9 @@ func (s *Service) CheckHealth(n *health.Node) {
 	}
 	image := s.o.Image()
 	t := image.TopicByName(topics.Schemas)
+	if s.hasLostTopic(image) {
+		n.SchemaRegistry = append(n.SchemaRegistry, *lossFault(false))
+	}
 	if t == nil || !image.HasSchemaRegistry() {
 		return
 	}
@@ -93,6 +103,74 @@ func (s *Service) CheckHealth(n *health.Node) {
 			f.Remedy = "Wait for the restore or the mirror, or resume it; minikafka topic show _schemas has its state."
 			add(f)
 		}
+	default:
+		add(s.unreachable.Load().fault(t))
+	}
+}
+
+// forwardFailure is a failure to reach the leader that has outlasted a request's retries. Without a controller, no
+// election follows, so the metadata does not show it.
+type forwardFailure struct {
+	leaderEpoch int32
+	time        time.Time
+}
+
+// noteForwardFailure records if resp, the final response to c, is a forwardFailure. A change that times out after
+// it was sent may only be slow.
+func (s *Service) noteForwardFailure(ctx context.Context, c *call, resp *registryspec.Response) {
+	if resp.Status < http.StatusInternalServerError || ctx.Err() != nil ||
+		resp.MayHaveWritten && c.route.method != http.MethodGet || !hasCode(responseError(resp), codeForwarding) {
+		return
+	}
+	if t := s.o.Image().TopicByName(topics.Schemas); t != nil {
+		s.unreachable.Store(&forwardFailure{t.Partitions[0].LeaderEpoch, time.Now()})
+	}
+}
+
+// fault returns nil if f is nil or outdated.
+func (f *forwardFailure) fault(t *metadata.Topic) *health.RegistryFault {
+	if f == nil || f.leaderEpoch != t.Partitions[0].LeaderEpoch || time.Since(f.time) > forwardFailureTTL {
+		return nil
+	}
+	fault := unavailableFault(fmt.Errorf("%s is led by broker %d, which is unreachable", t.Name, t.Partitions[0].Leader))
+	fault.Remedy = "Start that broker or repair the network. An election needs a majority of the controllers."
+	return fault
+}
+
+// hasLostTopic reports whether the registry is enabled and has issued IDs, but has no topic.
+func (s *Service) hasLostTopic(image *metadata.Image) bool {
+	return image.TopicByName(topics.Schemas) == nil && s.recordedIDs(image).HighestID > 0 && image.HasSchemaRegistry()
+}
+
+// recoveryAdvice says how to get missing schemas back. Neither an undeletion nor a restore overwrites a topic.
+func recoveryAdvice(hasTopic bool) string {
+	if !hasTopic {
+		return "Before any schema is registered, run minikafka topic undelete _schemas, or restore that topic."
+	}
+	return "Run minikafka schema import --recover-ids --from URL with a registry that has the missing IDs."
+}
+
+func lossFault(hasTopic bool) *health.RegistryFault {
+	return &health.RegistryFault{
+		Message: "has lost schemas whose IDs it had issued",
+		Remedy:  recoveryAdvice(hasTopic) + " To accept the loss, send POST " + acceptLossPath + " to the registry.",
+	}
+}
+
+// findStateFault returns the fault of the stored schemas, or nil. It runs on the event loop, after measure.
+func (l *leadership) findStateFault(m *Machine) *health.RegistryFault {
+	if l.stats.Load().hasLostSchemas {
+		return lossFault(true)
+	}
+	if len(m.ambiguousIDs) == 0 {
+		return nil
+	}
+	first := slices.MinFunc(slices.Collect(maps.Keys(m.ambiguousIDs)), compareContextIDs)
+	return &health.RegistryFault{
+		Message: fmt.Sprintf("has several schemas under the ID %d of the context %q (IDs affected: %d)",
+			first.id, cmp.Or(first.context, "."), len(m.ambiguousIDs)),
+		Remedy: "Records with that ID may be decoded with the wrong schema. List its versions with " +
+			"GET /schemas/ids/ID/versions?deleted=true, and delete the wrong ones permanently.",
 	}
 }
 
@@ -142,16 +220,13 @@ func (l *leadership) runMonitor(ctx context.Context) {
 func (l *leadership) findFault(ctx context.Context) (_ *health.RegistryFault, mayPass bool) {
 	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
-	hasLostSchemas := new(bool)
-	err := l.read(ctx, func(m *Machine) error {
-		*hasLostSchemas = !m.isClaimed() && m.issuedIDs().Total < m.origin.issued.Total
-		return nil
-	})
+	var stateFault *health.RegistryFault
+	err := l.read(ctx, func(m *Machine) error { stateFault = l.findStateFault(m); return nil })
 	if err != nil {
 		return unavailableFault(err), true
 	}
 	if l.mirror.State.ReadOnly() { // The operator has asked for that.
-		return nil, false
+		return stateFault, false
 	}
 	o, err := l.checkOwnership(ctx)
 	switch readOnly, isReadOnly := errors.AsType[*readOnlyError](err); {
@@ -162,15 +237,10 @@ func (l *leadership) findFault(ctx context.Context) (_ *health.RegistryFault, ma
 			Message: "is read-only: it cannot check that the group " + foreignGroup + " has no members",
 			Remedy:  "Restore that group's coordinator. On Apache Kafka, give the brokers Describe on the group.",
 		}, true
-	case *hasLostSchemas && l.mirror.State == mirrorspec.None:
-		return &health.RegistryFault{
-			Message: "has lost schemas whose IDs it had issued",
-			Remedy:  "Import them with their IDs. The next change of the registry clears this problem.",
-		}, false
 	case err == nil && o.lookupErr == nil && (o.hasClaim || !l.service.o.IsImplicit):
 		_ = l.recordIssuedIDs(ctx) // The next round tries again, and a lost quorum is reported by itself.
 	}
-	return nil, false
+	return stateFault, false
 }
 
 func (l *leadership) setFault(fault *health.RegistryFault) {
@@ -178,6 +248,10 @@ func (l *leadership) setFault(fault *health.RegistryFault) {
 	case fault == nil && old != nil:
 		l.service.o.Logger.Info("schema registry recovered")
 	case fault != nil && (old == nil || old.Message != fault.Message):
-		l.service.o.Logger.Warn("schema registry is degraded", "fault", fault.Message, "remedy", fault.Remedy)
+		l.service.logFault(fault)
 	}
+}
+
+func (s *Service) logFault(fault *health.RegistryFault) {
+	s.o.Logger.Warn("schema registry is degraded", "fault", fault.Message, "remedy", fault.Remedy)
 }

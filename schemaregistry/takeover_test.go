@@ -24,6 +24,7 @@ import (
 	"minikafka/internal/kclient"
 	"minikafka/internal/registryspec"
 	"minikafka/internal/testcluster"
+	"minikafka/internal/testtier"
 	"minikafka/internal/topics"
 )
 
@@ -277,6 +278,7 @@ func TestUnsuitableTopicIsReadOnlyUntilRepaired(t *testing.T) {
 		require.Equal(t, 50001, r.code(), r.body)
 		require.Contains(t, r.body, "offset 1")
 	}
+	require.Equal(t, 50001, n.try("GET /subjects/s/versions/2", "").code())
 	n.seed(schemaKey("s", 2), schemaValue("s", 2, 2, record("R2")))
 	require.Equal(t, 3, n.register("t", numbered(3)))
 }
@@ -298,6 +300,88 @@ func TestIDsAreNotReusedAfterTheTopicIsDeleted(t *testing.T) {
 	require.Equal(t, 3, n.register(":.new:s", numbered(3)))
 	n.restart(enabled)
 	require.Equal(t, 4, n.register("t", numbered(4)), "a restart skips no ID")
+}
+
+// loseTopic deletes the registry's topic.
+func (n *node) loseTopic() {
+	n.restart()
+	_, err := kadm.NewClient(n.kafka).DeleteTopic(n.t.Context(), topics.Schemas)
+	require.NoError(n.t, err)
+	n.restart(enabled)
+}
+
+// awaitProblem waits until the registry is degraded with a message that contains text, or healthy if text is empty.
+func (n *node) awaitProblem(text string) {
+	eventually(n.t, func(c *assert.CollectT) {
+		problems := registryProblems(n.t, n.kafka)
+		assert.Equal(c, text == "", len(problems) == 0, problems)
+		assert.Contains(c, problems[health.RegistryDegraded], text)
+	})
+}
+
+func TestLossIsReportedUntilTheSchemasAreImportedOrItIsAccepted(t *testing.T) {
+	testtier.Slow(t)
+	n := startNode(t, enabled)
+	n.register("a", numbered(1))
+	n.register("b", numbered(2))
+	n.loseTopic()
+	n.awaitProblem("lost schemas")
+	for _, path := range []string{"/subjects", "/schemas", "/subjects/a/versions/1", "/schemas/ids/1"} {
+		r := n.try("GET "+path, "")
+		require.Equal(t, 50001, r.code(), path)
+		require.Contains(t, r.body, "topic undelete _schemas")
+	}
+	n.expect("GET /subjects?deleted=true", "", `[]`)
+	n.fails(40401, "POST /subjects/a", numbered(1))
+
+	require.Equal(t, 3, n.register("c", numbered(3)))
+	n.ok("DELETE /subjects/c", "")
+	n.fails(40401, "GET /subjects/c/versions", "")
+	n.restart(enabled)
+	n.awaitProblem("lost schemas")
+	n.ok("PUT /mode?force=true", `{"mode":"IMPORT"}`)
+	n.register("b", request(record("R2"), `"id":2`))
+	require.Equal(t, 50001, n.try("GET /subjects/a/versions", "").code())
+	n.register("a", request(record("R1"), `"id":1`))
+	n.fails(40401, "GET /subjects/none/versions", "")
+	n.awaitProblem("")
+
+	n.loseTopic()
+	n.awaitProblem("lost schemas")
+	n.ok("POST /minikafka/accept-loss", "")
+	n.restart(enabled)
+	n.expect("GET /subjects", "", `[]`)
+	n.awaitProblem("")
+	require.Equal(t, 50001, n.try("GET /schemas/ids/3", "").code())
+	require.Equal(t, 4, n.register("d", numbered(4)))
+}
+
+func TestImportGivesADeletedIDOnlyToItsSchema(t *testing.T) {
+	n := startNode(t, enabled)
+	for id := 1; id <= 2; id++ {
+		n.register(fmt.Sprint(":.x:s", id), numbered(id))
+		n.purge(fmt.Sprint(":.x:s", id))
+	}
+	n.compact("R1")
+	n.restart(enabled)
+	n.ok("PUT /mode", `{"mode":"IMPORT"}`)
+	other := request(`"int"`, `"id":1`)
+	require.Contains(t, n.fails(42205, "POST /subjects/:.x:t/versions", other), "permanently deleted")
+	n.register("t", other)
+	n.register(":.x:t", request(`{ "name": "R2", "type": "record", "fields": [] }`, `"id":2`))
+	n.ok("POST /subjects/:.x:u/versions?force=true", other)
+}
+
+func TestSeveralSchemasUnderOneIDAreReported(t *testing.T) {
+	n := startNode(t)
+	n.CreateTopic(topics.Schemas, 1, "cleanup.policy=compact")
+	n.seed(schemaKey("a", 1), schemaValue("a", 1, 1, `"string"`), schemaKey("b", 1), schemaValue("b", 1, 1, `"bytes"`))
+	n.restart(enabled)
+	n.awaitProblem("several schemas under the ID 1")
+	n.ok("DELETE /subjects/a", "")
+	require.Equal(t, `"string"`, n.ok("GET /schemas/ids/1/schema", ""))
+	n.purge("b")
+	n.awaitProblem("")
 }
 
 func TestTakeoverRecordsIDsWithoutAChange(t *testing.T) {

@@ -62,7 +62,7 @@ func (c *RegistryClient) Forward(
 	}
 	releaseSlot, err := slots.Acquire(ctx, req.Host)
 	if err != nil {
-		return nil, fmt.Errorf("%w: all connections are busy", schemaregistry.ErrNotSent)
+		return nil, schemaregistry.ErrBusy
 	}
 	defer releaseSlot()
 	// The peer may have closed an idle connection, and a deletion cannot be repeated after an unknown outcome.

@@ -17,7 +17,7 @@ func registryMetrics() []metric {
 			func(r *schemaregistry.Stats) int { return r.Subjects }),
 		leaderGauge("versions", "Versions in the schema registry, including soft-deleted ones.",
 			func(r *schemaregistry.Stats) int { return r.Versions }),
-		leaderGauge("skipped_records", "Records of an unknown type that the schema registry has ignored.",
+		leaderGauge("skipped_records", "Records that the schema registry cannot decode or whose type is unknown.",
 			func(r *schemaregistry.Stats) int { return r.SkippedRecords }),
 		{
 			prefix + "requests_total", counter, "status",
