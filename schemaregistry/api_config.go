@@ -87,8 +87,9 @@ func (r *configRequest) validate(scope string) error {
 	}
 	switch {
 	case !isValidLevel:
-		return newError(codeInvalidLevel, "Invalid compatibility level. Set the field compatibility to NONE, BACKWARD, "+
-			"FORWARD, FULL, BACKWARD_TRANSITIVE, FORWARD_TRANSITIVE or FULL_TRANSITIVE.")
+		return newError(codeInvalidLevel,
+			"Invalid compatibility level. Set the field compatibility to NONE, BACKWARD, "+
+				"FORWARD, FULL, BACKWARD_TRANSITIVE, FORWARD_TRANSITIVE or FULL_TRANSITIVE.")
 	case r.CompatibilityGroup != nil && len(*r.CompatibilityGroup) > maxSubjectBytes:
 		return newError(codeTooLarge, "The compatibility group exceeds %d bytes.", maxSubjectBytes)
 	case r.Alias == nil || *r.Alias == "":
@@ -112,7 +113,9 @@ func (c *call) updateConfig(ctx context.Context) (any, error) {
 		return nil, err
 	}
 	growth := 4*scopeOverhead + 3*len(scope) + 2*len(marshal(changes))
-	err = c.update(ctx, growth, func(m *Machine) ([]coordinator.Record, error) { return m.updateConfig(scope, changes) })
+	err = c.update(ctx, growth, func(m *Machine) ([]coordinator.Record, error) {
+		return m.updateConfig(scope, changes)
+	})
 	if err != nil {
 		return nil, err
 	}

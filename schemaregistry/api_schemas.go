@@ -84,7 +84,9 @@ func (c *call) getSchemaByID(ctx context.Context) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	c.cacheable = &registryspec.Cacheable{Context: contextOf(found.version.subject), ID: c.id, Subject: found.readableBy}
+	c.cacheable = &registryspec.Cacheable{
+		Context: contextOf(found.version.subject), ID: c.id, Subject: found.readableBy,
+	}
 	return c.render(ctx, found.version)
 }
 
@@ -224,7 +226,9 @@ func (*call) listTypes(context.Context) (any, error) {
 func (*call) getRoot(context.Context) (any, error) { return struct{}{}, nil }
 
 func (c *call) getClusterID(context.Context) (any, error) {
-	clusters := map[string]string{"kafka-cluster": c.service.o.Image().ClusterID, "schema-registry-cluster": foreignGroup}
+	clusters := map[string]string{
+		"kafka-cluster": c.service.o.Image().ClusterID, "schema-registry-cluster": foreignGroup,
+	}
 	return map[string]any{"scope": map[string]any{"path": []string{}, "clusters": clusters}}, nil
 }
 

@@ -45,7 +45,8 @@ func TestRegistrationIsIdempotentAndSharesIDs(t *testing.T) {
 	c.expect("GET /subjects?subjectPrefix=a", "", `["a-value"]`)
 	c.expect("GET /subjects/a-value/versions", "", `[1,2]`)
 	c.expect("GET /schemas/ids/2/subjects", "", `["a-value","b/c.proto"]`)
-	c.expect("GET /schemas/ids/2/versions", "", `[{"subject":"a-value","version":2},{"subject":"b/c.proto","version":1}]`)
+	c.expect("GET /schemas/ids/2/versions", "",
+		`[{"subject":"a-value","version":2},{"subject":"b/c.proto","version":1}]`)
 	guid := decodeVersion(c.ok("GET /schemas/ids/2", "")).GUID
 	latest := fmt.Sprintf(`{"subject":"a-value","version":2,"id":2,"guid":%q,"schema":%s}`, guid, quote(v2))
 	for _, version := range []string{"2", "latest", "-1"} {
@@ -144,7 +145,8 @@ func TestLevelsCheckTheRightVersionsAndDirections(t *testing.T) {
 		c.ok("PUT /config/"+level, `{"compatibility":"`+strings.ToLower(level)+`"}`)
 		for name, schema := range candidates {
 			got := c.ok("POST /compatibility/subjects/"+level+"/versions", request(schema))
-			assert.JSONEq(t, fmt.Sprintf(`{"is_compatible":%t}`, strings.Contains(accepted, name)), got, "%s: %s", level, name)
+			assert.JSONEq(t, fmt.Sprintf(`{"is_compatible":%t}`, strings.Contains(accepted, name)), got, "%s: %s",
+				level, name)
 		}
 	}
 	// FORWARD_TRANSITIVE differs from FORWARD only if an older version needs a field that the latest does not.
@@ -159,7 +161,8 @@ func TestLevelsCheckTheRightVersionsAndDirections(t *testing.T) {
 	require.Contains(t, verbose, "the new schema (reader) cannot read data of version 1")
 	require.Regexp(t, `\bb\b`, verbose)
 	c.expect("POST /compatibility/subjects/new/versions/latest", numbered(1), `{"is_compatible":true}`)
-	c.expect("POST /compatibility/subjects/new/versions?verbose=true", numbered(1), `{"is_compatible":true,"messages":[]}`)
+	c.expect("POST /compatibility/subjects/new/versions?verbose=true", numbered(1),
+		`{"is_compatible":true,"messages":[]}`)
 }
 
 func TestConfigsInheritFromContextAndRegistry(t *testing.T) {
@@ -190,7 +193,8 @@ func TestMetadataIsPartOfIdentityAndInherited(t *testing.T) {
 	require.NotEqual(t, plain, tagged)
 	require.Equal(t, tagged, c.register("s", request(v1)), "a serializer sends no metadata")
 	c.register("s", request(record("R", longField)))
-	require.JSONEq(t, `{"properties":{"major":"1"}}`, string(decodeVersion(c.ok("GET /subjects/s/versions/3", "")).Metadata))
+	require.JSONEq(t, `{"properties":{"major":"1"}}`,
+		string(decodeVersion(c.ok("GET /subjects/s/versions/3", "")).Metadata))
 
 	c.ok("PUT /config/s", `{"compatibilityGroup":"major"}`)
 	c.fails(409, "POST /subjects/s/versions", request(`"string"`, major("1")))
@@ -366,9 +370,10 @@ func TestHostileSchemasAreRejectedWithoutIO(t *testing.T) {
 		"http ref":    request(`{"$ref":"http://`+ln.Addr().String()+`/s"}`, asJSON),
 		"file ref":    request(`{"$ref":`+quote("file://"+filepath.ToSlash(file)+".json")+`}`, asJSON),
 		"file import": request(`syntax = "proto3"; import `+quote(file+".proto")+`;`, asProtobuf),
-		"deep Avro":   request(strings.Repeat(`{"type":"array","items":`, depth) + `"int"` + strings.Repeat("}", depth)),
-		"deep JSON":   request(strings.Repeat(`{"not":`, depth)+`{}`+strings.Repeat("}", depth), asJSON),
-		"deep proto":  request(strings.Repeat(`message M {`, depth)+strings.Repeat("}", depth), asProtobuf),
+		"deep Avro": request(strings.Repeat(`{"type":"array","items":`, depth) + `"int"` + strings.Repeat("}",
+			depth)),
+		"deep JSON":  request(strings.Repeat(`{"not":`, depth)+`{}`+strings.Repeat("}", depth), asJSON),
+		"deep proto": request(strings.Repeat(`message M {`, depth)+strings.Repeat("}", depth), asProtobuf),
 	} {
 		r := c.do("POST /subjects/s/versions", body)
 		require.Contains(t, []int{42201, 42209}, r.code(), "%s: %.200s", name, r.body)

@@ -130,8 +130,10 @@ func TestEveryRouteNeedsItsACL(t *testing.T) {
 
 		"POST /minikafka/accept-loss": {users: "operator"},
 
-		"GET /config": {users: "monitor operator"}, "PUT /config": {"operator", level}, "DELETE /config": {users: "operator"},
-		"GET /mode": {users: "monitor operator"}, "PUT /mode": {"operator", mode}, "DELETE /mode": {users: "operator"},
+		"GET /config": {users: "monitor operator"}, "PUT /config": {"operator", level},
+		"DELETE /config": {users: "operator"},
+		"GET /mode":      {users: "monitor operator"}, "PUT /mode": {"operator", mode},
+		"DELETE /mode":        {users: "operator"},
 		"GET /config/{scope}": {users: readers + " configure"}, "PUT /config/{scope}": {"configure", level},
 		"GET /mode/{scope}": {users: readers + " configure"}, "PUT /mode/{scope}": {"configure", mode},
 		"DELETE /config/{scope}": {users: "configure"}, "DELETE /mode/{scope}": {users: "configure"},
@@ -238,7 +240,8 @@ func TestNodesNeedNoFurtherACL(t *testing.T) {
 	cluster := starter().StartWithDedicatedController(t, 1, enabled, authorizer, "allow.everyone.if.no.acl.found=true",
 		"offsets.topic.replication.factor=1")
 	created, err := kadm.NewClient(newKafkaClient(t, cluster.Node(1).Addr)).CreateACLs(t.Context(),
-		kadm.NewACLs().Clusters().Allow("User:ANONYMOUS").AllowHosts("*").Operations(kadm.OpClusterAction, kadm.OpCreate))
+		kadm.NewACLs().Clusters().Allow("User:ANONYMOUS").AllowHosts("*").Operations(kadm.OpClusterAction,
+			kadm.OpCreate))
 	require.NoError(t, err)
 	require.NoError(t, created[0].Err)
 	c := newClient(t, cluster.Node(1))

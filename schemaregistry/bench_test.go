@@ -101,7 +101,8 @@ func BenchmarkFirstRegistration(b *testing.B) {
 	c := client{t: b, url: "http://" + ln.Addr().String(), http: http.DefaultClient}
 	for b.Loop() {
 		cmd := exec.CommandContext(b.Context(), binary, "server", "--data-dir", b.TempDir(), "--http", "none",
-			"--override", "listeners=PLAINTEXT://127.0.0.1:0", "--override", "advertised.listeners=PLAINTEXT://127.0.0.1:0",
+			"--override", "listeners=PLAINTEXT://127.0.0.1:0", "--override",
+			"advertised.listeners=PLAINTEXT://127.0.0.1:0",
 			"--override", "minikafka.schema.registry.listeners="+ln.Addr().String())
 		require.NoError(b, cmd.Start())
 		for deadline := time.Now().Add(10 * time.Second); ; time.Sleep(time.Millisecond) {

@@ -146,7 +146,8 @@ func TestOneOfSeveralIncompatibleSchemasWins(t *testing.T) {
 			c := newClient(t, cluster.Node(1+i%3))
 			wg.Go(func() {
 				field := fmt.Sprintf(`{"name":"f%d","type":"int"}`, i)
-				if r := c.do(fmt.Sprint("POST /subjects/s", round, "/versions"), request(record("R", field))); r.code() != 409 {
+				if r := c.do(fmt.Sprint("POST /subjects/s", round, "/versions"),
+					request(record("R", field))); r.code() != 409 {
 					assert.Equal(t, http.StatusOK, r.status, r.body)
 					wins.Add(1)
 				}
@@ -200,11 +201,13 @@ func TestOutageServesCachedIDsAndOtherwiseFails(t *testing.T) {
 func TestBrokerWithStaleMetadataNeverReportsAbsence(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
-	cluster := starter().StartWithDedicatedController(t, 3, append(fastFailover, "offsets.topic.replication.factor=1")...)
+	cluster := starter().StartWithDedicatedController(t, 3,
+		append(fastFailover, "offsets.topic.replication.factor=1")...)
 	stale, current := newClient(t, cluster.Node(1)), newClient(t, cluster.Node(2))
 	requireOutage := func(id int) {
 		var wg sync.WaitGroup
-		for _, request := range []string{fmt.Sprint("GET /schemas/ids/", id), "GET /subjects?subjectPrefix=s" + fmt.Sprint(id)} {
+		for _, request := range []string{fmt.Sprint("GET /schemas/ids/", id),
+			"GET /subjects?subjectPrefix=s" + fmt.Sprint(id)} {
 			wg.Go(func() {
 				r := stale.try(request, "")
 				assert.GreaterOrEqual(t, r.status, http.StatusInternalServerError, "%s: %s", request, r.body)
@@ -263,7 +266,8 @@ func TestUncleanElectionReusesNoID(t *testing.T) {
 	})
 	c = newClient(t, survivor)
 	eventually(t, func(c *assert.CollectT) {
-		assert.Contains(c, registryProblems(t, newKafkaClient(t, survivor.Addr))[health.RegistryDegraded], "lost schemas")
+		assert.Contains(c, registryProblems(t, newKafkaClient(t, survivor.Addr))[health.RegistryDegraded],
+			"lost schemas")
 	})
 	require.Equal(t, 3, c.register("s3", numbered(3)))
 	require.Contains(t, c.try("GET /schemas/ids/2", "").body, "may have been lost")
@@ -298,7 +302,8 @@ func TestMirrorCopyIsReadOnlyUntilFailoverAndThenSkipsIDs(t *testing.T) {
 	m := brokertest.StartMirror(t, "dr", []string{east.Addr}, []string{west.Addr})
 	require.Equal(t, record("R1"), copied.ok("GET /schemas/ids/1/schema", ""))
 	source.register("s2", numbered(2))
-	require.Equal(t, record("R2"), copied.ok("GET /schemas/ids/2/schema", ""), "a lagging copy must not respond with 404")
+	require.Equal(t, record("R2"), copied.ok("GET /schemas/ids/2/schema", ""),
+		"a lagging copy must not respond with 404")
 	require.Equal(t, 2, copied.register("s2", numbered(2)))
 	require.Contains(t, copied.fails(42205, "POST /subjects/s3/versions", numbered(3)), "mirror state")
 	require.Equal(t, 50001, copied.try("GET /schemas/ids/3", "").code())

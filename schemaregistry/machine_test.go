@@ -124,7 +124,8 @@ func TestRandomHistoriesNeverReuseAnID(t *testing.T) {
 }
 
 func TestGapsNeverOverflow(t *testing.T) {
-	l := newMemoryLog(logOrigin{topicID: "t", issued: metadata.IssuedSchemaIDs{TopicID: "t", HighestID: math.MaxInt32 - 9}})
+	l := newMemoryLog(logOrigin{topicID: "t",
+		issued: metadata.IssuedSchemaIDs{TopicID: "t", HighestID: math.MaxInt32 - 9}})
 	for last, copies := int32(0), int64(1); last < math.MaxInt32; copies++ {
 		id := l.add(t, "s", fmt.Sprint(copies)).id
 		require.Greater(t, id, last)
@@ -188,7 +189,8 @@ func TestMemoryEstimateCoversTheHeap(t *testing.T) {
 			return (&version{versionKey: versionKey{fmt.Sprint(i), 1}, id: int32(i), schema: s}).record()
 		},
 		"configs": func(i int) coordinator.Record {
-			return recordKey{Type: keyConfig, Subject: fmt.Sprint(i)}.record(map[string]string{"compatibilityLevel": "FULL"})
+			return recordKey{Type: keyConfig,
+				Subject: fmt.Sprint(i)}.record(map[string]string{"compatibilityLevel": "FULL"})
 		},
 	} {
 		before, m := liveBytes(), newMachine(logOrigin{})
@@ -217,7 +219,8 @@ func startService(t testing.TB, log *coordinator.MemLog, budget membudget.Budget
 		&metadata.TopicRecord{Name: topics.Schemas, TopicID: id},
 		&metadata.PartitionRecord{TopicID: id, Replicas: []int32{1}, ISR: []int32{1}, Leader: 1},
 		&metadata.ConfigRecord{
-			ResourceType: metadata.ResourceTopic, ResourceName: topics.Schemas, Name: "cleanup.policy", Value: new("compact"),
+			ResourceType: metadata.ResourceTopic, ResourceName: topics.Schemas, Name: "cleanup.policy",
+			Value: new("compact"),
 		},
 	}, metadata.Position{})
 	require.NoError(t, err)
@@ -227,7 +230,9 @@ func startService(t testing.TB, log *coordinator.MemLog, budget membudget.Budget
 		Config: func() *config.Values { return values }, Image: func() *metadata.Image { return image },
 		ConfirmMetadata: func() bool { return true }, OpenLog: func(int32) coordinator.Log { return log },
 		Controller: func(context.Context, kmsg.Request) (kmsg.Response, error) {
-			return &kmsg.IncrementalAlterConfigsResponse{Resources: []kmsg.IncrementalAlterConfigsResponseResource{{}}}, nil
+			return &kmsg.IncrementalAlterConfigsResponse{
+				Resources: []kmsg.IncrementalAlterConfigsResponseResource{{}},
+			}, nil
 		},
 	})
 	s.Apply(image, nil)
@@ -259,7 +264,8 @@ func TestMemoryLimitRejectsGrowthButNotReadsOrDeletions(t *testing.T) {
 	require.Equal(t, http.StatusOK, send(s, http.MethodGet, "/schemas/ids/1", "").Status)
 	require.True(t, hasCode(responseError(send(s, http.MethodGet, "/schemas", "")), codeTooLarge))
 	require.Equal(t, http.StatusOK, send(s, http.MethodGet, "/schemas?offset=10&limit=10", "").Status)
-	require.True(t, hasCode(responseError(send(s, http.MethodPost, "/subjects/s", strings.Repeat(" ", 2<<20))), codeTooLarge))
+	require.True(t,
+		hasCode(responseError(send(s, http.MethodPost, "/subjects/s", strings.Repeat(" ", 2<<20))), codeTooLarge))
 	for i := range count / 2 {
 		for _, query := range []string{"", "?permanent=true"} {
 			require.Equal(t, http.StatusOK, send(s, http.MethodDelete, fmt.Sprint("/subjects/s", i, query), "").Status)
@@ -274,7 +280,8 @@ func TestMemoryLimitRejectsGrowthButNotReadsOrDeletions(t *testing.T) {
 func TestStateAboveTheMemoryLimitIsStillServed(t *testing.T) {
 	log := new(coordinator.MemLog)
 	const spaced = `{"schema":"{ \"type\": \"fixed\", \"name\": \"F\", \"size\": 1 }"}`
-	require.Equal(t, http.StatusOK, send(startService(t, log, 0), http.MethodPost, "/subjects/s/versions", spaced).Status)
+	require.Equal(t, http.StatusOK,
+		send(startService(t, log, 0), http.MethodPost, "/subjects/s/versions", spaced).Status)
 	s := startService(t, log, 128<<20)
 	s.o.Memory.Account(membudget.Schemas).Add(128 << 20)
 	require.Equal(t, http.StatusOK, send(s, http.MethodPost, "/subjects/s/versions", spaced).Status)
@@ -320,19 +327,22 @@ func TestMemoryGateWaitsForOtherHolders(t *testing.T) {
 
 func FuzzRequests(f *testing.F) {
 	for _, seed := range [][3]string{
-		{"POST", "/subjects/s/versions?normalize=true", `{"schema":"\"int\"","metadata":{"a":[null]},"id":3,"version":2}`},
+		{"POST", "/subjects/s/versions?normalize=true",
+			`{"schema":"\"int\"","metadata":{"a":[null]},"id":3,"version":2}`},
 		{"POST", "/subjects/t/versions", `{"schema":"\"R\"","references":[{"name":"R","subject":"s","version":-1}]}`},
 		{"POST", "/contexts/.x/subjects/s/versions", `{"schemaType":"PROTOBUF","schema":"message M {}"}`},
 		{"POST", "/compatibility/subjects/s/versions/1?verbose=true", `{"schemaType":"JSON","schema":"{}"}`},
 		{"PUT", "/config/:.x:s", `{"alias":":.:s"}`}, {"PUT", "/mode/s?force=true", `{"mode":"IMPORT"}`},
-		{"GET", "/schemas?offset=-1&limit=99999999999&format=resolved", ""}, {"DELETE", "/subjects/s/versions/latest", ""},
+		{"GET", "/schemas?offset=-1&limit=99999999999&format=resolved", ""},
+		{"DELETE", "/subjects/s/versions/latest", ""},
 	} {
 		f.Add(seed[0], seed[1], seed[2])
 	}
 	f.Fuzz(func(t *testing.T, method, uri, body string) {
 		log := new(coordinator.MemLog)
 		s := startService(t, log, 0)
-		send(s, http.MethodPost, "/subjects/s/versions", `{"schema":"{\"type\":\"record\",\"name\":\"R\",\"fields\":[]}"}`)
+		send(s, http.MethodPost, "/subjects/s/versions",
+			`{"schema":"{\"type\":\"record\",\"name\":\"R\",\"fields\":[]}"}`)
 		for range 2 {
 			resp := send(s, method, uri, body)
 			require.Less(t, resp.Status, http.StatusInternalServerError, "%s", resp.Body)

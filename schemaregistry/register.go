@@ -375,7 +375,8 @@ func (n *candidate) checkMode(subject string) error {
 	case mode == modeImport && id == nil:
 		return newError(codeNotPermitted, "Subject %s is not in read-write mode; an import needs an id.", subject)
 	case mode == modeReadWrite && id != nil:
-		return newError(codeNotPermitted, "Subject %s is not in import mode, which a request with an id needs.", subject)
+		return newError(codeNotPermitted,
+			"Subject %s is not in import mode, which a request with an id needs.", subject)
 	}
 	return nil
 }
@@ -453,12 +454,14 @@ func (c *call) findIncompatibilities(ctx context.Context, n *candidate, versions
 		var messages []string
 		err = c.compute(ctx, old.MemoryBytes()+n.parsed.MemoryBytes(), func() {
 			if backward {
-				prefix := fmt.Sprintf("the new schema (reader) cannot read data of version %d (writer), which %s requires",
+				prefix := fmt.Sprintf(
+					"the new schema (reader) cannot read data of version %d (writer), which %s requires",
 					v.number, level)
 				messages = appendMessages(messages, prefix, format.CanRead(n.parsed, old))
 			}
 			if forward {
-				prefix := fmt.Sprintf("version %d (reader) cannot read data of the new schema (writer), which %s requires",
+				prefix := fmt.Sprintf(
+					"version %d (reader) cannot read data of the new schema (writer), which %s requires",
 					v.number, level)
 				messages = appendMessages(messages, prefix, format.CanRead(old, n.parsed))
 			}

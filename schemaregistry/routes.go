@@ -196,7 +196,8 @@ func (c *call) setPathParameter(name, value string) error {
 		}
 	case "{subject}":
 		if c.requestedSubject = qualify(c.context, value); !isSubject(c.requestedSubject) {
-			return newError(codeInvalidSubject, "The specified subject %q is not valid: it names only a context.", value)
+			return newError(codeInvalidSubject,
+				"The specified subject %q is not valid: it names only a context.", value)
 		}
 	case "{version}":
 		n, err := strconv.ParseInt(value, 10, 32)

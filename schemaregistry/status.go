@@ -132,7 +132,8 @@ func (f *forwardFailure) fault(t *metadata.Topic) *health.RegistryFault {
 	if f == nil || f.leaderEpoch != t.Partitions[0].LeaderEpoch || time.Since(f.time) > forwardFailureTTL {
 		return nil
 	}
-	fault := unavailableFault(fmt.Errorf("%s is led by broker %d, which is unreachable", t.Name, t.Partitions[0].Leader))
+	fault := unavailableFault(
+		fmt.Errorf("%s is led by broker %d, which is unreachable", t.Name, t.Partitions[0].Leader))
 	fault.Remedy = "Start that broker or repair the network. An election needs a majority of the controllers."
 	return fault
 }

@@ -91,7 +91,8 @@ func (n *node) readLog() (records []string) {
 
 // compact waits until the log has no tombstone and no record that contains gone. The registry must be enabled.
 func (n *node) compact(gone string) {
-	require.NoError(n.t, setTopicConfigs(n.t, n.kafka, "segment.ms=1", "delete.retention.ms=0", "min.cleanable.dirty.ratio=0"))
+	require.NoError(n.t,
+		setTopicConfigs(n.t, n.kafka, "segment.ms=1", "delete.retention.ms=0", "min.cleanable.dirty.ratio=0"))
 	eventually(n.t, func(c *assert.CollectT) {
 		n.ok("PUT /mode/roll", `{"mode":"READWRITE"}`)
 		for _, r := range n.readLog() {
@@ -127,7 +128,8 @@ func TestDisabledRegistryOpensNoPortAndLeavesTheTopicOrdinary(t *testing.T) {
 	require.Empty(t, b.SchemaRegistryURL())
 
 	kafka := newKafkaClient(t, b.Endpoints()[0].Address(), kgo.AllowAutoTopicCreation())
-	require.Contains(t, overKafka(t, kafka).try("POST /subjects/s/versions", numbered(1)).body, registryspec.ErrDisabled.Error())
+	require.Contains(t, overKafka(t, kafka).try("POST /subjects/s/versions", numbered(1)).body,
+		registryspec.ErrDisabled.Error())
 	admin := kadm.NewClient(kafka)
 	listed, err := admin.ListTopicsWithInternal(t.Context())
 	require.NoError(t, err)
@@ -191,7 +193,8 @@ func TestTakeoverKeepsIDsAndTextAndDeletesEveryKeyForm(t *testing.T) {
 		schemaKey("cleared", 1), schemaValue("cleared", 1, 10, record("Secret2"), `"deleted":true`),
 		`{"keytype":"CLEAR_SUBJECT","subject":"cleared","magic":0}`, `{"subject":"cleared"}`,
 		// The other registry has deleted only one of two forms.
-		`{"magic":1,"keytype":"SCHEMA","subject":":.x:half","version":1}`, schemaValue(":.x:half", 1, 5, record("Secret3")),
+		`{"magic":1,"keytype":"SCHEMA","subject":":.x:half","version":1}`,
+		schemaValue(":.x:half", 1, 5, record("Secret3")),
 		schemaKey(":.x:half", 1), "",
 		`{"keytype":"CONFIG","subject":null,"magic":0}`, `{"compatibilityLevel":"FULL","future":1}`,
 		`{"keytype":"EXPORTER","name":"e","magic":0}`, `{}`,
@@ -396,7 +399,8 @@ func TestTakeoverRecordsIDsWithoutAChange(t *testing.T) {
 		assert.NoError(c, err)
 		assert.Contains(c, configs.Values()[config.SchemaRegistryIDsKey], `"highestId":500`)
 	})
-	configs, err := kclient.DescribeResource(t.Context(), n.kafka, kclient.ConfigQuery{Resource: kclient.DefaultBrokerResource()})
+	configs, err := kclient.DescribeResource(t.Context(), n.kafka,
+		kclient.ConfigQuery{Resource: kclient.DefaultBrokerResource()})
 	require.NoError(t, err)
 	require.NotContains(t, configs.Values(), config.SchemaRegistryIDsKey)
 }
