@@ -284,7 +284,7 @@ func (d *Decoder) read(ctx context.Context, key *schemaKey) (v *Version, resolve
 	default:
 		v, err = c.findID(ctx, key.id, TopicSubject(key.topic, key.isKey))
 	}
-	if errors.Is(err, errStorage) && key.guid == "" {
+	if errors.Is(err, errStorage) {
 		// If the registry can tell that another ID is absent, it is available and lacks only this one. After a
 		// failover that holds for millions of IDs, including those that integer keys appear to have.
 		if _, probeErr := c.ByID(ctx, math.MaxInt32, prefix); errors.Is(probeErr, admin.ErrNotFound) {
