@@ -42,7 +42,7 @@ type partitionCopy struct {
 
 	// start is the log start offset, and end the offset that the copy must reach.
 	start, end int64
-	// wasOvertaken is true if records were deleted ahead of a running copy, which then had to drop its batches.
+	// wasOvertaken is true if the copy had to start again after the log had lost records that it had when it began.
 	wasOvertaken bool
 	next         int64    // The first offset that is not copied yet.
 	covered      int64    // The offset at which the extents end. It is below next after a gap at the end of the log.
@@ -93,7 +93,7 @@ func (c *partitionCopy) run(ctx context.Context, candidates []extent) error {
 		if err := c.updateBounds(ctx); err != nil {
 			return err
 		}
-		c.wasOvertaken = c.wasOvertaken || hasCopied && c.start > c.next
+		c.wasOvertaken = c.wasOvertaken || hasCopied && c.start > previousStart
 		// Retention can overtake the copy only until the log start offset reaches the end.
 		if errors.Is(err, errLogChanged) || c.start == previousStart {
 			candidates = nil

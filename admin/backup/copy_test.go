@@ -75,6 +75,10 @@ func logChanges() map[string]logChange {
 		"truncated and refilled": {
 			apply: func(f *fixture, rollBack func()) { rollBack(); f.produce("orders", 38) }, replaces: true,
 		},
+		"refilled and head purged": {
+			apply:   func(f *fixture, rollBack func()) { rollBack(); f.produce("orders", 38); f.purge("orders", 2) },
+			warning: "offsets 0 to 1 of partition orders-0 were deleted", replaces: true,
+		},
 		"recreated": {apply: func(f *fixture, _ func()) {
 			f.deleteTopic("orders")
 			f.CreateTopic("orders", 1)
