@@ -13,7 +13,7 @@ const maxExpiryGrace = 24 * time.Hour
 
 // planExpiry returns the backups to mark as expired, and the expired ones to delete, after newest has completed.
 // It selects only older backups of newest's series, and none if retention is negative. If newest has gaps, it keeps
-// the newest backup without any.
+// the backups that fill them.
 //
 // It does not use the current time. The age of a backup is the sum of the times between its successors, and each
 // of those counts as at most two intervals. A wrong clock or a long outage therefore expires at most what two
@@ -38,13 +38,10 @@ func planExpiry(c catalog, newest *Summary, interval, retention time.Duration) (
 		ages[i] = ages[i+1] + min(max(next.Sub(e.Start), 0), limit)
 		next = e.Start
 	}
-	var whole *Entry
-	if len(newest.AllGaps()) > 0 {
-		whole = older.filter(func(e *Entry) bool { return e.isRestorable() && len(e.AllGaps()) == 0 }).newest()
-	}
+	kept := selectGapFillers(older.filter((*Entry).isRestorable), newest)
 	for i, e := range older {
 		switch expiredAt := e.expiredAt(); {
-		case ages[i] <= retention || e.ID.sequence() <= shared || e == whole:
+		case ages[i] <= retention || e.ID.sequence() <= shared || slices.Contains(kept, e):
 		case expiredAt == 0:
 			expire = append(expire, e)
 		default:
@@ -55,6 +52,27 @@ func planExpiry(c catalog, newest *Summary, interval, retention time.Duration) (
 		}
 	}
 	return expire, remove
+}
+
+// selectGapFillers returns the backups in older that may be the last to have something that newest lacks: the newest
+// without any gap, and the newest with each other list of Gaps, back to one that omits nothing. The first does not
+// suffice, because it can predate an omitted topic, or not exist.
+func selectGapFillers(older catalog, newest *Summary) (kept catalog) {
+	whole := older.filter(func(e *Entry) bool { return len(e.AllGaps()) == 0 }).newest()
+	if whole != nil && len(newest.AllGaps()) > 0 {
+		kept = append(kept, whole)
+	}
+	seen := [][]string{newest.Gaps}
+	for _, e := range slices.Backward(older) {
+		if len(seen[len(seen)-1]) == 0 {
+			break
+		}
+		if !slices.ContainsFunc(seen, func(gaps []string) bool { return slices.Equal(gaps, e.Gaps) }) {
+			seen = append(seen, e.Gaps)
+			kept = append(kept, e)
+		}
+	}
+	return kept
 }
 
 // expire applies a result of planExpiry, and also deletes the interrupted backups that newest has replaced.

@@ -180,6 +180,17 @@ func TestExpiryKeepsNewestBackupWithoutGaps(t *testing.T) {
 	require.Equal(t, catalog{h.catalog[0], h.catalog[2], h.catalog[3]}, expire)
 }
 
+func TestExpiryKeepsLastBackupOfEachOmittedTopic(t *testing.T) {
+	h := newHistory(0, 0)
+	for _, gaps := range [][]string{{"c"}, nil, nil, {"a"}, {"a"}, {"a, b"}, {"a, b"}} {
+		h.now = h.now.Add(time.Hour)
+		e := h.add(Origin{Series: "own"})
+		e.Gaps, e.RecordGaps = gaps, []string{"a slow copy of a compacted topic"}
+	}
+	expire, _ := planExpiry(h.catalog, &h.newest().Summary, time.Hour, 0)
+	require.Equal(t, catalog{h.catalog[0], h.catalog[1], h.catalog[3], h.catalog[5]}, expire)
+}
+
 func TestSessionOutlastsRollingRestartButNotCloning(t *testing.T) {
 	records := map[string]memberRecord{}
 	exchange := func(members ...*sessionMember) {
