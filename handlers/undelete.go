@@ -86,7 +86,8 @@ func (h *Handlers) listRetainedLogs(carrier *kmsg.DescribeLogDirsRequest, value 
 func (h *Handlers) describeRetainedLogs(ctx context.Context, req *deletedtopic.Request) *deletedtopic.Response {
 	image, isDone := h.Partitions.AwaitDeletions(ctx)
 	resp := h.Store.ListRetained(req)
-	resp.MetadataOffset = image.Offset
+	period, _ := h.Config().DeletedTopicRetention("", nil)
+	resp.MetadataOffset, resp.IsRetaining = image.Offset, period > 0
 	resp.IsPending = !isDone || image.TopicByID(metadata.UUID(req.ID)) != nil
 	for i := range resp.Logs {
 		l := &resp.Logs[i]
@@ -122,21 +123,33 @@ func (h *Handlers) removeRetainedLogs(r *Request, carrier *kmsg.DeleteTopicsRequ
 		if rejection != nil {
 			return rejection
 		}
-		result := h.describeRetainedLogs(ctx, req)
-		if !isPrivileged && slices.ContainsFunc(result.Logs, func(l deletedtopic.Log) bool { return l.IsHeld }) {
-			return undeleteError(kerr.ClusterAuthorizationFailed,
-				"an undelete holds the topic, so the principal needs the Delete ACL on the cluster")
-		}
-		if !req.DryRun && result.Next == nil {
-			if err := h.Store.RemoveRetained(req.Name, req.ID); err != nil {
-				result.Omissions = append(result.Omissions, err.Error())
-			}
-		}
-		if !isPrivileged {
-			redactRetainedLogs(result)
-		}
-		return result
+		return h.removeRetainedPage(ctx, req, isPrivileged)
 	})
+}
+
+// removeRetainedPage serves an authorized deletedtopic.Remove. isPrivileged is true with Delete on the cluster.
+func (h *Handlers) removeRetainedPage(
+	ctx context.Context, req *deletedtopic.Request, isPrivileged bool,
+) *deletedtopic.Response {
+	result := h.describeRetainedLogs(ctx, req)
+	// The client selects the page, so only the store can tell whether any log is held.
+	var err error
+	if !isPrivileged && slices.ContainsFunc(result.Logs, func(l deletedtopic.Log) bool { return l.IsHeld }) {
+		err = logstore.ErrHeld
+	} else if !req.DryRun && result.Next == nil {
+		err = h.Store.RemoveRetained(req.Name, req.ID, !isPrivileged)
+	}
+	if errors.Is(err, logstore.ErrHeld) {
+		return undeleteError(kerr.ClusterAuthorizationFailed,
+			"an undelete holds the topic, so the principal needs the Delete ACL on the cluster")
+	}
+	if err != nil {
+		result.Omissions = append(result.Omissions, err.Error())
+	}
+	if !isPrivileged {
+		redactRetainedLogs(result)
+	}
+	return result
 }
 
 // redactRetainedLogs removes what only Describe on the cluster reveals, such as directories and assignments.

@@ -278,10 +278,10 @@ func (d *logDir) reportState(now time.Time, timeout time.Duration) {
 func (s *Store) probeDir(d *logDir) {
 	defer d.health.probing.Store(false)
 	h, size := &d.health, 1
-	free, err := d.reclaimBytes(0)
+	free, credit, err := d.reclaimBytes(0)
 	recovering := h.full.Load() && (err != nil || free >= d.space.reserve.Load()/2)
 	switch {
-	case err == nil && free < 0:
+	case err == nil && free+credit < 0:
 		h.full.Store(true)
 	case recovering:
 		size = 2 * ballastBytes // A quota does not show in the free space, so test it with a write.

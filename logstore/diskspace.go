@@ -41,7 +41,7 @@ func (d *logDir) accountWrite(n int64, client bool) error {
 	if d.fs == nil || d.space.untilCheck.Add(-n) >= 0 {
 		return nil
 	}
-	free, err := d.reclaimBytes(n)
+	free, err := d.reclaimForWrite(n, client)
 	if err != nil {
 		if vfs.IsUnsupported(err) {
 			d.space.untilCheck.Store(spaceCheckIntervalBytes) // Do not repeat the call for every append.
@@ -87,15 +87,21 @@ func (s *Store) expireSpaceEstimates(time.Time) {
 
 // availableBytes returns the free space minus the reserve. The result may be negative.
 func (d *logDir) availableBytes() (int64, error) {
+	free, _, err := d.measureSpace()
+	return free, err
+}
+
+// measureSpace is like availableBytes, and also returns the volume's evictionCredit, which free does not include.
+func (d *logDir) measureSpace() (free, credit int64, _ error) {
 	total, usable, err := d.fs.Space(d.path)
 	if err != nil {
-		return 0, err
+		return 0, 0, err
 	}
 	d.space.reserve.Store(min(diskReserveBytes, total/diskReserveDivisor))
-	free := usable + d.unreportedBytes(usable) - d.space.reserve.Load()
+	free, credit = usable-d.space.reserve.Load(), d.unreportedBytes(usable)
 	d.space.low.Store(free < lowDiskSpaceBytes)
-	d.space.nearlyFull.Store(free+d.retained.bytes.Load() < min(nearlyFullBytes, total/nearlyFullDivisor))
-	return free, nil
+	d.space.nearlyFull.Store(free+credit+d.retained.bytes.Load() < min(nearlyFullBytes, total/nearlyFullDivisor))
+	return free, credit, nil
 }
 
 // DiskNearlyFull reports whether the log's file system was nearly full at the last free space check.

@@ -39,6 +39,9 @@ const (
 // ErrNotRetained means that a log has expired or was evicted or removed, or that the broker never had it.
 var ErrNotRetained = errors.New("the broker does not retain this log")
 
+// ErrHeld means that RemoveRetained has kept logs because an undelete holds them.
+var ErrHeld = errors.New("an undelete holds the topic")
+
 // retainedLog is the index entry of a retained log. The mutable fields are guarded by retainedLogs.mu.
 type retainedLog struct {
 	name  string // The name of its directory.
@@ -147,7 +150,8 @@ func (r *retainedLogs) scheduleBy(t time.Time) {
 
 // Retain is like Delete for a loaded log of a deleted topic, but keeps its files until expiresAt. record needs
 // no log offsets except the high watermark. A log that cannot be retained is deleted at once, and that is logged.
-func (s *Store) Retain(tp TopicPartition, record deletedtopic.Log, expiresAt time.Time) error {
+// Unless maySync is set, a power failure soon afterwards may also delete it.
+func (s *Store) Retain(tp TopicPartition, record deletedtopic.Log, expiresAt time.Time, maySync bool) error {
 	s.mu.RLock()
 	l := s.logs[tp]
 	s.mu.RUnlock()
@@ -158,7 +162,7 @@ func (s *Store) Retain(tp TopicPartition, record deletedtopic.Log, expiresAt tim
 	d.retained.initPermits.Do(func() { d.retained.permits = make(chan struct{}, maxConcurrentRetains) })
 	d.retained.permits <- struct{}{}
 	defer func() { <-d.retained.permits }()
-	if err := l.closeAndRecordDeletion(&record); err != nil {
+	if err := l.closeAndRecordDeletion(&record, maySync); err != nil {
 		l.logger.Warn("failed to retain the log of a deleted topic; it cannot be restored from this broker",
 			"error", err)
 		return s.DeleteNow(tp)
@@ -186,15 +190,33 @@ func (s *Store) HasSpace() bool { return !s.anyDirFull() }
 // isRetainedDirName reports whether a directory that has deleteDirSuffix was renamed by Retain.
 func isRetainedDirName(name string) bool { return strings.HasSuffix(name, retainedDirSuffix) }
 
-// discoverRetained registers a retained log at startup without reading it, unless the high watermark checkpoint
-// has an entry that may belong either to it or to a newer log with the same name.
+// indexRetained registers the retained logs without reading them, and restores the headroom of their directories.
+// It precedes the first write of a startup, so that formatting a directory finds space even on a volume that is not
+// known to be shared.
+func (s *Store) indexRetained() {
+	for _, d := range s.dirs {
+		d.store = s
+	}
+	for _, d := range s.dirs[:len(s.opts.Dirs)] {
+		for _, e := range d.scan.entries {
+			if !e.IsDir() || !isRetainedDirName(e.Name()) {
+				continue
+			}
+			if _, _, err := parseDirName(e.Name()); err == nil {
+				d.retained.unloaded = append(d.retained.unloaded, e.Name())
+				d.retained.count.Add(1)
+			}
+		}
+		if d.retained.count.Load() > 0 && d.checkOnline() == nil {
+			s.restoreHeadroom(d)
+			d.retained.scheduleBy(s.opts.Clock.Now())
+		}
+	}
+}
+
+// discoverRetained reads the record of a retained log at startup if the high watermark checkpoint has an entry that
+// may belong either to it or to a newer log with the same name.
 func (s *Store) discoverRetained(d *logDir, tp TopicPartition, name string) {
-	d.retained.loadMu.Lock()
-	d.retained.unloaded = append(d.retained.unloaded, name)
-	d.retained.loadMu.Unlock()
-	d.retained.count.Add(1)
-	d.retained.scheduleBy(s.opts.Clock.Now())
-	s.scheduler.wake()
 	if _, isCheckpointed := d.checkpoints[highWatermarkFile][tp]; !isCheckpointed || d.deletedOrStray[tp] {
 		return
 	}
@@ -224,7 +246,7 @@ func (s *Store) loadRetained(d *logDir) {
 // loadRetainedLog returns nil, and schedules the directory's removal, if it has no record.
 func (s *Store) loadRetainedLog(d *logDir, name string) *retainedLog {
 	path, now := filepath.Join(d.path, name), s.opts.Clock.Now().Round(0)
-	tp, _, _ := parseDirName(name) // discoverLogs has parsed it.
+	tp, _, _ := parseDirName(name) // indexRetained has parsed it.
 	l := &retainedLog{name: name, key: deletedtopic.LogKey{Partition: tp.Partition}, usesWallClock: true}
 	record, err := s.readDeletionRecord(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -291,8 +313,8 @@ func (s *Store) maintainRetained(d *logDir) {
 		return
 	}
 	s.loadRetained(d)
+	s.settleRetained(d) // A log must leave the checkpoint before its directory is removed; see detectMissingLogs.
 	s.restoreHeadroom(d)
-	s.settleRetained(d)
 	now := s.opts.Clock.Now()
 	s.reloadUnreadable(d, func(l *retainedLog) bool { return !l.deadline().After(now) })
 	isClockTrusted := s.opts.IsClockTrusted()
@@ -305,6 +327,9 @@ func (s *Store) maintainRetained(d *logDir) {
 		return isClockTrusted || !l.usesWallClock
 	})
 	for _, l := range expired {
+		if s.scheduler.isStopping() {
+			return // The next startup finds the rest expired.
+		}
 		_ = s.removeRetainedFiles(d, l) // The error is logged.
 	}
 	if d.retained.count.Load() > 0 {
@@ -412,11 +437,19 @@ func (s *Store) ListRetained(req *deletedtopic.Request) *deletedtopic.Response {
 }
 
 // RemoveRetained deletes the retained logs of the topics with the given name. A non-zero id selects one of them.
-func (s *Store) RemoveRetained(name string, id deletedtopic.ID) (err error) {
+// If sparesHeld is set, it keeps the held logs, and returns ErrHeld if there are any.
+func (s *Store) RemoveRetained(name string, id deletedtopic.ID, sparesHeld bool) (err error) {
 	dirs, _ := s.retainingDirs() // ListRetained reports the others.
 	for _, d := range dirs {
 		s.settleRetained(d)
-		removed := d.retained.removeFunc(func(l *retainedLog) bool { return l.matches(name, id) })
+		now := s.opts.Clock.Now()
+		removed := d.retained.removeFunc(func(l *retainedLog) bool {
+			if sparesHeld && l.matches(name, id) && l.heldUntil.After(now) {
+				err = ErrHeld
+				return false
+			}
+			return l.matches(name, id)
+		})
 		for _, l := range removed {
 			err = cmp.Or(err, s.removeRetainedFiles(d, l))
 		}

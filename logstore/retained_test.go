@@ -111,7 +111,7 @@ func (s *retainedStore) retain(l *Log) int64 {
 			Name: l.tp.Topic, ID: l.topicID, DeletedAtMs: now.UnixMilli(), RetentionMs: time.Hour.Milliseconds(),
 		},
 		Replica: deletedtopic.Replica{HighWatermark: l.HighWatermark()},
-	}, now.Add(time.Hour)))
+	}, now.Add(time.Hour), true))
 	return size
 }
 
@@ -236,11 +236,11 @@ func TestRetainedLogsAreEvictedOldestFirstAndHeldLast(t *testing.T) {
 	// Each shortage ends once two logs are gone. It returns the operation that meets the shortage.
 	for name, shortage := range map[string]func(s *retainedStore, disk *boundedFS, inodes *inodeLimitFS, limit int64){
 		"headroom": func(s *retainedStore, disk *boundedFS, _ *inodeLimitFS, limit int64) {
-			disk.free = func(used int64) int64 { return headroomBytes + limit - used }
+			disk.free = func(used int64) int64 { return deletedtopic.HeadroomBytes(1<<40) + limit - used }
 			s.advance(retainedCheckInterval)
 		},
 		"headroom at startup": func(s *retainedStore, disk *boundedFS, _ *inodeLimitFS, limit int64) {
-			disk.free = func(used int64) int64 { return headroomBytes + limit - used }
+			disk.free = func(used int64) int64 { return deletedtopic.HeadroomBytes(1<<40) + limit - used }
 			s.restart()
 			s.advance(0)
 		},
@@ -514,4 +514,73 @@ func crashedCopies(mem *vfs.Mem) (copies []*vfs.Mem) {
 		copies = append(copies, mem.CrashClone(vfs.CrashOptions{Unsynced: kept, Seed: uint64(seed)}))
 	}
 	return copies
+}
+
+func TestStartupEvictsBeforeItFormatsADirectory(t *testing.T) {
+	bounded := &boundedFS{FS: vfs.NewMem()}
+	s := newRetainedStore(t, bounded)
+	s.retain(s.fill("old", 1))
+	size := s.retain(s.fill("new", 1))
+	require.NoError(t, s.Close(1))
+	bounded.free = func(used int64) int64 { return (2 - used/size) << 30 }
+	full := vfs.Faulty(bounded, func(_ vfs.Op, name string, _ int) error {
+		if strings.HasPrefix(name, "/added/") && bounded.used("/d") > size {
+			return &fs.PathError{Op: "open", Path: name, Err: syscall.ENOSPC}
+		}
+		return nil
+	})
+	var err error
+	s.Store, err = testStore(t, full, Options{
+		Dirs: []string{"/d", "/added"}, Clock: s.clock, ManualScheduling: true, RequireAllDirs: true,
+	})
+	require.NoError(t, err)
+	defer func() { require.NoError(t, s.Close(1)) }()
+	s.requireRetained("new")
+}
+
+func TestCreditThatNeverArrivesLeavesTheReserve(t *testing.T) {
+	disk := &boundedFS{FS: vfs.NewMem()}
+	s := newRetainedStore(t, disk)
+	s.maxCreditWait = exhaustionBackoff
+	s.retain(s.fill("a", 1))
+	s.retain(s.fill("b", 1))
+	for _, l := range s.dirs[0].retained.logs {
+		l.bytes = 1 << 30 // Concurrent writes or a snapshot take all that its eviction frees.
+	}
+	live := s.fill("live", 0)
+	disk.free = func(int64) int64 { return -diskReserveBytes/borrowDivisor - 1 }
+	s.expireSpaceEstimates(time.Time{})
+	_, err := live.Append(testBatch(t, 1, 1000, "v"), 0, OriginClient, -1)
+	require.ErrorIs(t, err, ErrDiskFull)
+	require.True(t, live.HasDiskSpace())
+	s.requireRetained()
+}
+
+func TestShutdownLeavesExpiryAndEvictionToTheNextStart(t *testing.T) {
+	disk := &boundedFS{FS: vfs.NewMem()}
+	s := newRetainedStore(t, disk)
+	s.retain(s.fill("a", 1))
+	s.scheduler.stop()
+	s.clock.Advance(2 * time.Hour)
+	disk.free = func(int64) int64 { return 1 << 20 }
+	s.maintainRetained(s.dirs[0])
+	require.Len(t, s.retainedDirs(), 1)
+	disk.free = nil
+	s.restart()
+	s.advance(0)
+	s.requireRetained()
+}
+
+func TestEvictedLogIsNotMissingAfterKill(t *testing.T) {
+	disk := &boundedFS{FS: vfs.NewMem()}
+	s := newRetainedStore(t, disk)
+	l := s.fill("a", 1)
+	require.NoError(t, s.checkpoint(s.dirs[0], highWatermarkFile))
+	s.retain(l)
+	disk.free = func(int64) int64 { return 1 << 20 }
+	s.maintainRetained(s.dirs[0])
+	s.requireRetained()
+	s.unlockDirs()
+	s.start()
+	require.Empty(t, s.MissingLogs())
 }

@@ -47,7 +47,7 @@ type retainedSegment struct {
 }
 
 // closeAndRecordDeletion closes the log, completes record.Replica and writes the deletion record.
-func (l *Log) closeAndRecordDeletion(record *deletedtopic.Log) error {
+func (l *Log) closeAndRecordDeletion(record *deletedtopic.Log, maySync bool) error {
 	l.flushMu.Lock()
 	defer l.flushMu.Unlock()
 	l.appendMu.Lock()
@@ -68,7 +68,7 @@ func (l *Log) closeAndRecordDeletion(record *deletedtopic.Log) error {
 	isOld := l.dirDurable || l.clock.Now().Sub(time.UnixMilli(l.lastFlush.Load())) > minSyncedLogAge
 	sync := isOld && record.Replica.LogEnd > 0 && record.Topic.RetentionMs >= minSyncedRetention.Milliseconds()
 	data := fmt.Appendf(line, "\n%08x\n", crc32.Checksum(line, castagnoli))
-	return l.scheduler.store.writeDeletionRecord(l.path().get(), data, sync)
+	return l.scheduler.store.writeDeletionRecord(l.path().get(), data, sync && maySync)
 }
 
 // writeDeletionRecord waits for file descriptors, but not for disk space, which the deletion may have to free.

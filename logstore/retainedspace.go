@@ -23,8 +23,8 @@ import (
 // A directory is therefore marked as full only if it has no retained log left.
 
 const (
-	// The headroom is headroomBytes and headroomInodes, but at most 1/headroomDivisor of the file system.
-	headroomBytes, headroomInodes, headroomDivisor = 1 << 30, 100_000, 20
+	// The headroom is deletedtopic.HeadroomBytes, and headroomInodes but at most 1/headroomDivisor of all inodes.
+	headroomInodes, headroomDivisor = 100_000, 20
 	// maxRetainedLogs limits a directory's retained logs, of which each needs about 250 bytes of memory and
 	// 6 inodes. The logs of the latest deletion are exempt.
 	maxRetainedLogs = 20_000
@@ -51,10 +51,15 @@ const (
 	creditPeriod = 30 * time.Second
 	// A write that lacks space waits up to maxCreditWait for a credit of at least minAwaitedCredit bytes.
 	maxCreditWait, minAwaitedCredit = 2 * time.Second, 1 << 20
+	// borrowDivisor gives the fraction of the disk reserve that appends may use against a credit. Coordinators may use
+	// half of the reserve, so they and the metadata log keep space even if the credit never arrives.
+	borrowDivisor = 4
 )
 
 // evictionCredit is the space that evictions have freed and that the file system does not report yet, as on
 // btrfs, ZFS and NFS. Without it, the directory would evict all its logs and still be marked as full.
+// It is an upper bound: concurrent writes, compression and snapshots make it too high. It therefore postpones
+// evictions, but does not count as free space.
 type evictionCredit struct {
 	bytes atomic.Int64 // It changes under mu.
 
@@ -82,6 +87,13 @@ func (c *evictionCredit) update(usable int64, now time.Time) int64 {
 	c.usable = usable
 	c.bytes.Store(credit)
 	return credit
+}
+
+// cancel drops a credit that is not coming, for example because a snapshot holds the space.
+func (c *evictionCredit) cancel() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.bytes.Store(0)
 }
 
 // chooseVictim returns the index of the log to evict, or -1. It prefers logs that are not held, then the topics
@@ -137,7 +149,8 @@ func (s *Store) evictOne(d *logDir, cause evictionCause, topicBytes map[deletedt
 func (s *Store) evictWhile(d *logDir, cause evictionCause, topicBytes map[deletedtopic.ID]int64, isShort func() bool) {
 	for more := true; more; {
 		d.retained.evictMu.Lock()
-		more = isShort() && s.evictOne(d, cause, topicBytes)
+		// Only the evictions that a write needs may delay a shutdown.
+		more = (cause == diskFull || !s.scheduler.isStopping()) && isShort() && s.evictOne(d, cause, topicBytes)
 		d.retained.evictMu.Unlock()
 	}
 }
@@ -145,8 +158,8 @@ func (s *Store) evictWhile(d *logDir, cause evictionCause, topicBytes map[delete
 // evictBytes evicts logs of d until at least the given number of bytes is available beyond the disk reserve.
 func (s *Store) evictBytes(d *logDir, bytes int64, cause evictionCause) {
 	s.evictWhile(d, cause, nil, func() bool {
-		free, err := d.availableBytes()
-		return err == nil && free < bytes
+		free, credit, err := d.measureSpace()
+		return err == nil && free+credit < bytes
 	})
 }
 
@@ -156,6 +169,7 @@ func (s *Store) evictSmallest(d *logDir, cause evictionCause, isShort func() boo
 	if !isShort() {
 		return
 	}
+	s.loadRetained(d)
 	topicBytes := map[deletedtopic.ID]int64{}
 	d.retained.updateFunc(func(l *retainedLog) bool {
 		topicBytes[l.key.ID] += l.bytes
@@ -167,9 +181,9 @@ func (s *Store) evictSmallest(d *logDir, cause evictionCause, isShort func() boo
 // restoreHeadroom evicts logs of d until it has its headroom.
 func (s *Store) restoreHeadroom(d *logDir) {
 	if total, _, err := d.fs.Space(d.path); err == nil {
-		s.evictBytes(d, min(headroomBytes, total/headroomDivisor), lowOnSpace)
+		s.evictBytes(d, deletedtopic.HeadroomBytes(total), lowOnSpace)
 	}
-	s.evictWhile(d, diskFull, nil, d.health.full.Load)
+	s.evictWhile(d, diskFull, nil, func() bool { return d.health.full.Load() && !s.scheduler.isStopping() })
 	s.evictSmallest(d, tooManyLogs, func() bool { return d.retained.count.Load() > s.maxRetainedLogs })
 	s.evictSmallest(d, lowOnInodes, func() bool {
 		total, free := s.countInodes(s.opts.FS, d.path)
@@ -199,19 +213,44 @@ func (d *logDir) unreportedBytes(usable int64) (sum int64) {
 	return sum
 }
 
-// reclaimBytes is like availableBytes, but first evicts retained logs, including held ones, if fewer than needed
-// bytes are available.
-func (d *logDir) reclaimBytes(needed int64) (int64, error) {
-	free, err := d.availableBytes()
-	if err != nil || free >= needed || d.store == nil {
-		return free, err
+// reclaimBytes is like measureSpace, but first evicts retained logs, including held ones, if fewer than needed
+// bytes are available or credited.
+func (d *logDir) reclaimBytes(needed int64) (free, credit int64, err error) {
+	if free, credit, err = d.measureSpace(); err != nil || free+credit >= needed || d.store == nil {
+		return free, credit, err
 	}
 	for _, other := range d.store.dirs {
 		if other.retainsOnVolumeOf(d) {
 			d.store.evictBytes(other, needed, diskFull)
 		}
 	}
-	return d.availableBytes()
+	return d.measureSpace()
+}
+
+// reclaimForWrite returns the bytes that appends may use after reclaimBytes. If the append needs a credit that it
+// cannot borrow against and mayWait is set, it waits for the credit, and then cancels it and evicts further logs.
+func (d *logDir) reclaimForWrite(needed int64, mayWait bool) (int64, error) {
+	var waited time.Duration
+	var evictions int64
+	for {
+		free, credit, err := d.reclaimBytes(needed)
+		usable := free + min(credit, d.space.reserve.Load()/borrowDivisor)
+		if err != nil || usable >= needed || free+credit < needed || !mayWait {
+			return usable, err
+		}
+		if n := d.store.RetainedTotals().Evictions; n != evictions { // Each eviction gets the whole time.
+			evictions, waited = n, 0
+		}
+		if waited += exhaustionBackoff; waited <= d.store.maxCreditWait {
+			time.Sleep(exhaustionBackoff)
+			continue
+		}
+		for _, other := range d.store.dirs {
+			if other.sharesVolumeWith(d) {
+				other.retained.credit.cancel()
+			}
+		}
+	}
 }
 
 // reclaimBytesIfSufficient is like reclaimBytes for work that can wait. It evicts only logs of d that are not held,
@@ -268,15 +307,13 @@ func (d *logDir) awaitCredit() bool {
 	if credit.bytes.Load() < minAwaitedCredit {
 		return false
 	}
-	for range maxCreditWait / exhaustionBackoff {
+	for range d.store.maxCreditWait / exhaustionBackoff {
 		time.Sleep(exhaustionBackoff)
 		if _, err := d.availableBytes(); err == nil && credit.bytes.Load() < minAwaitedCredit {
 			return true
 		}
 	}
-	credit.mu.Lock()
-	defer credit.mu.Unlock()
-	credit.bytes.Store(0) // The space is not coming, for example because a snapshot holds it.
+	credit.cancel()
 	return true
 }
 

@@ -269,6 +269,16 @@ func (b *scheduler) runDueDeletions() (next time.Time) {
 	return next
 }
 
+// isStopping reports whether stop has been called. A long task must then return early.
+func (b *scheduler) isStopping() bool {
+	select {
+	case <-b.quit:
+		return true
+	default:
+		return false
+	}
+}
+
 // stop stops the scheduler's goroutines. It is idempotent. Pending deletions are completed at the next
 // startup.
 func (b *scheduler) stop() {

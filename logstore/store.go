@@ -163,7 +163,8 @@ type Store struct {
 	// syncFSThreshold is the number of unflushed logs above which shutdown syncs the entire file
 	// system. Tests override it.
 	syncFSThreshold int
-	// maxRetainedLogs and countInodes decide the eviction of retained logs. Tests override them.
+	// maxCreditWait, maxRetainedLogs and countInodes decide the eviction of retained logs. Tests override them.
+	maxCreditWait   time.Duration
 	maxRetainedLogs int64
 	countInodes     func(vfs.FS, string) (total, free int64)
 	closeOnce       sync.Once
@@ -204,6 +205,7 @@ func Open(ctx context.Context, o Options) (*Store, error) {
 		opts:            o,
 		files:           newFileCache(o.FS, o.OpenFiles),
 		syncFSThreshold: syncFSThreshold,
+		maxCreditWait:   maxCreditWait,
 		maxRetainedLogs: maxRetainedLogs,
 		countInodes:     vfs.Inodes,
 		producerLimit:   newProducerLimit(&o),
@@ -236,7 +238,7 @@ func (s *Store) open(ctx context.Context) error {
 		return err
 	}
 	for _, d := range s.dirs {
-		if d.store = s; len(s.dirs) > 1 && d.checkOnline() == nil {
+		if len(s.dirs) > 1 && d.checkOnline() == nil {
 			d.volume = vfs.VolumeID(s.opts.FS, d.path)
 		}
 	}

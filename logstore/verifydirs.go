@@ -55,6 +55,7 @@ func (s *Store) verifyAndFormatDirs(ctx context.Context) error {
 			return err
 		}
 	}
+	s.indexRetained()
 	for _, d := range s.dirs {
 		if d.scan.empty {
 			if err := s.createAndLockDir(d); err != nil {

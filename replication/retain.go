@@ -155,7 +155,8 @@ func (m *Manager) retainLoadedLog(
 	if m.mayHaveLostWrites && (predatesStart || replica.IsUnconfirmed) {
 		replica.Fault = "it may have lost records in a power failure or with its disk"
 	}
-	return m.o.Store.Retain(log.TopicPartition(), record, r.expiresAt)
+	// Close waits for every queued deletion, so a shutdown must not pay for their fsyncs.
+	return m.o.Store.Retain(log.TopicPartition(), record, r.expiresAt, m.closing.Err() == nil)
 }
 
 // retainMissedDeletions retains the logs of the topics that were deleted while this broker was down, unless

@@ -25,6 +25,13 @@ func PeriodOfMissedDeletion(period time.Duration) time.Duration {
 	return max(period, MissedDeletionPeriod)
 }
 
+// HeadroomBytes returns the space that a broker keeps free, beyond its disk reserve, on a volume of the given size.
+// It evicts the logs that are not held to do so.
+func HeadroomBytes(volumeBytes int64) int64 {
+	const maxBytes, divisor = 1 << 30, 20
+	return min(maxBytes, volumeBytes/divisor)
+}
+
 // ID is a topic ID. Its text form is Kafka's.
 type ID [16]byte
 

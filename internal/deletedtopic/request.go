@@ -89,6 +89,8 @@ type Response struct {
 	MetadataOffset int64 `json:"metadataOffset,omitempty"`
 	IsPending      bool  `json:"isPending,omitempty"`
 	Logs           []Log `json:"logs,omitempty"`
+	// IsRetaining is true if the broker keeps the deleted topics that set no period of their own.
+	IsRetaining bool `json:"isRetaining,omitempty"`
 	// Next is the Request.After that returns further logs, or nil if there are none.
 	Next *LogKey `json:"next,omitempty"`
 	// Omissions gives the reasons why Logs may lack entries, such as an offline directory.
