@@ -96,8 +96,13 @@ func (b *Broker) newSchemaRegistry() *schemaregistry.Service {
 			return b.registryClient.HasMembers(ctx, id, group)
 		},
 		MirrorStatus: func() mirrorspec.Status { return b.mirrors.Status() },
-		IsImplicit:   b.opts.SchemaRegistryDefault != "" && !b.opts.Config.IsSet(config.SchemaRegistryListeners.Name()),
+		IsImplicit:   b.isRegistryImplicit(),
 	})
+}
+
+// isRegistryImplicit reports whether a default, and not the operator, enables the schema registry.
+func (b *Broker) isRegistryImplicit() bool {
+	return b.opts.SchemaRegistryDefault != "" && !b.opts.Config.IsSet(config.SchemaRegistryListeners.Name())
 }
 
 // allocateProducerIDs requests a block of producer IDs from the controller.

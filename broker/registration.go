@@ -30,6 +30,11 @@ func (b *Broker) registerAndUnfence(ctx context.Context, current incarnation.Inc
 			Name: metadata.SchemaRegistryListenerFeature, MaxSupportedVersion: 1,
 		})
 	}
+	if b.registryHTTP != nil && b.isRegistryImplicit() {
+		req.Features = append(req.Features, kmsg.BrokerRegistrationRequestFeature{
+			Name: metadata.SchemaRegistryImplicitFeature, MaxSupportedVersion: 1,
+		})
+	}
 	l := lifecycle.New(req, lifecycle.Options{
 		Controller: b.cluster, Standalone: b.standalone, Clock: b.opts.Clock, Logger: b.logger(loggers.Lifecycle),
 		HeartbeatInterval: config.Get(b.opts.Config, config.BrokerHeartbeatIntervalMs),

@@ -13,6 +13,8 @@ const (
 	SchemaRegistryFeature = "minikafka.schema.registry"
 	// SchemaRegistryListenerFeature is registered by a broker that serves the registry's REST API.
 	SchemaRegistryListenerFeature = "minikafka.schema.registry.listener"
+	// SchemaRegistryImplicitFeature is registered in addition if a default, and not the operator, has enabled it.
+	SchemaRegistryImplicitFeature = "minikafka.schema.registry.implicit"
 )
 
 // HasFeature reports whether the broker has registered the named feature.

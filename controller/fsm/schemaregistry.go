@@ -17,9 +17,17 @@ import (
 // record of the IDs that it has issued (ADR 0039).
 
 // isRegistryTopic reports whether the enabled registry keeps its state in t. It cannot use a topic with
-// several partitions.
+// several partitions. An implicit registry owns t only once it has recorded IDs for it, because t may belong to
+// another registry until then.
 func isRegistryTopic(image *metadata.Image, t *metadata.Topic) bool {
-	return t != nil && t.Name == topics.Schemas && len(t.Partitions) == 1 && image.HasSchemaRegistry()
+	if t == nil || t.Name != topics.Schemas || len(t.Partitions) != 1 {
+		return false
+	}
+	stored := image.Configs(metadata.Resource{Type: metadata.ResourceBroker})[config.SchemaRegistryIDsKey]
+	issued, _ := metadata.ParseIssuedSchemaIDs(stored) // An invalid value names no topic.
+	return slices.ContainsFunc(image.SchemaRegistryBrokers(), func(id int32) bool {
+		return issued.TopicID == t.ID.String() || !image.Broker(id).HasFeature(metadata.SchemaRegistryImplicitFeature)
+	})
 }
 
 func registryTopicError(image *metadata.Image, change string) *apiError {

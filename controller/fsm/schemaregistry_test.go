@@ -32,3 +32,24 @@ func TestIssuedSchemaIDsAreFencedAndMonotonic(t *testing.T) {
 	require.NoError(t, store("", ids(1, 2, 6)), "a new leader may have a shorter log")
 	require.NoError(t, s.alter(metadata.ResourceBroker, "", nil, config.SchemaRegistryIDsKey))
 }
+
+func TestImplicitRegistryProtectsOnlyTheTopicThatItHasWritten(t *testing.T) {
+	s := newMirrorScenario(t)
+	s.apply(t, []metadata.Record{
+		&metadata.TopicRecord{Name: topics.Schemas, TopicID: metadata.UUID{7}},
+		&metadata.PartitionRecord{TopicID: metadata.UUID{7}, Replicas: []int32{1}, ISR: []int32{1}, Leader: 1},
+	})
+	topic := s.image.TopicByName(topics.Schemas)
+	register := func(features ...metadata.BrokerFeature) {
+		features = append(features, metadata.BrokerFeature{Name: metadata.SchemaRegistryListenerFeature})
+		s.apply(t, []metadata.Record{&metadata.RegisterBrokerRecord{BrokerID: 99, Features: features}})
+	}
+	register()
+	require.NotNil(t, CheckSchemasDeletion(s.image, topic))
+	register(metadata.BrokerFeature{Name: metadata.SchemaRegistryImplicitFeature})
+	require.Nil(t, CheckSchemasDeletion(s.image, topic))
+	ids := metadata.IssuedSchemaIDs{TopicID: topic.ID.String(), HighestID: 1}
+	stored := map[string]string{config.SchemaRegistryIDsKey: ids.Encode()}
+	require.NoError(t, s.alter(metadata.ResourceBroker, "", stored))
+	require.NotNil(t, CheckSchemasDeletion(s.image, topic))
+}
