@@ -22,6 +22,9 @@ var (
 	_ restore.TimeIndex = (*Backup)(nil)
 )
 
+// Is reports whether target is restore.ErrDamagedSource.
+func (*Damage) Is(target error) bool { return target == restore.ErrDamagedSource }
+
 // Describe implements restore.Source.
 func (b *Backup) Describe(context.Context) (*restore.Contents, error) {
 	x := b.index

@@ -56,7 +56,7 @@ func (r *batchReader) peekSize() (int, error) {
 	}
 	size := int64(int32(binary.BigEndian.Uint32(header[protocol.LogOverhead-4:]))) + protocol.LogOverhead
 	if size < minEntryBytes || size > maxBatchBytes {
-		return 0, fmt.Errorf("the batch after offset %d has the unsupported size %d", r.next-1, size)
+		return 0, fmt.Errorf("the batch at offset %d has the unsupported size %d", r.next, size)
 	}
 	return int(size), nil
 }
@@ -66,7 +66,7 @@ func (r *batchReader) readError(err error) error {
 	if errors.Is(err, io.EOF) {
 		err = fmt.Errorf("%w (%s)", io.ErrUnexpectedEOF, err.Error())
 	}
-	return fmt.Errorf("failed to read the batch after offset %d: %w", r.next-1, err)
+	return fmt.Errorf("failed to read from offset %d: %w", r.next, err)
 }
 
 // appendBatch reads the entry whose size peekSize has returned. It appends the entry to dst as a v2 batch, unless
@@ -80,7 +80,7 @@ func (r *batchReader) appendBatch(dst []byte, size int) ([]byte, error) {
 	b, err := protocol.UpconvertStored(entry)
 	switch {
 	case err != nil:
-		return dst, fmt.Errorf("invalid batch after offset %d: %w", r.next-1, err)
+		return dst, fmt.Errorf("invalid batch at offset %d: %w", r.next, err)
 	case b.LastOffset() < r.next && !r.hasBatches:
 		return dst, nil
 	case b.BaseOffset() >= r.end:

@@ -152,7 +152,8 @@ func (p *Plan) checkRetention(ctx context.Context) error {
 		}
 		report := func(key, problem string) {
 			if p.opts.AllowDataLoss {
-				t.warnf("%s, so retention will delete restored records", problem)
+				t.warnf("%s, so retention will delete restored records; to keep them, restore it with --config %s=-1",
+					problem, key)
 			} else {
 				t.conflictf("%s, so retention would delete restored records; raise it with --config %s=-1 or "+
 					"another value, or add --allow-data-loss", problem, key)

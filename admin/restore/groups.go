@@ -163,11 +163,27 @@ func (p *Plan) compareGroup(g *GroupPlan, existing admin.Group) {
 			g.Name, existing.Type))
 	case g.Active && g.IsShare:
 		p.Conflicts = append(p.Conflicts, activeShareGroupMessage(g.Name))
+	case g.Active && !p.opts.AllowActiveGroups && p.mayBeAhead(g.Name):
+		p.Conflicts = append(p.Conflicts, fmt.Sprintf(
+			"group %s has members; one that has read beyond the restored records would commit its old position and "+
+				"skip new records; stop them until the topics are created, or add --allow-active-groups if all of "+
+				"them started after the topics were lost", g.Name))
 	case g.Active:
 		p.Warnings = append(p.Warnings, fmt.Sprintf(
-			"group %s has members; they start at the restored offsets when they are assigned the restored partitions, "+
-				"but restart a member that still holds partitions of a deleted topic with the same name", g.Name))
+			"group %s has members; they start at the restored offsets, unless one still has a position in a deleted "+
+				"topic with the same name; if its offsets then exceed the high watermarks, stop the members and run "+
+				"minikafka group reset", g.Name))
 	}
+}
+
+// mayBeAhead reports whether a running member of a group may have a position beyond the end of a topic that the
+// restore creates. Clients keep their positions by topic name, and commit them over the restored offsets as soon as
+// the name exists again. The members of a resumed restore were checked by its first run.
+func (p *Plan) mayBeAhead(group string) bool {
+	return slices.ContainsFunc(p.topics, func(t *topicRestore) bool {
+		return t.Action == Create && t.Name == t.SourceName && (!p.contents.IsFinal || t.omittedOffsets() > 0) &&
+			slices.ContainsFunc(t.offsets, func(g Group) bool { return g.Name == group })
+	})
 }
 
 func activeShareGroupMessage(group string) string {

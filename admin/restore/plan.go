@@ -348,16 +348,35 @@ func (p *Plan) applyUntil(ctx context.Context) error {
 	if err := workers.Wait(); err != nil {
 		return err
 	}
+	p.reportOmittedOffsets(created)
+	return nil
+}
+
+// omittedOffsets returns the number of the source's offsets that Options.Until excludes.
+func (t *topicRestore) omittedOffsets() (n int64) {
+	for i, partition := range t.Partitions {
+		n += t.source.Partitions[i].End - partition.End
+	}
+	return n
+}
+
+// reportOmittedOffsets reports the effect of Options.Until on the topics that it has just been applied to.
+func (p *Plan) reportOmittedOffsets(created []*topicRestore) {
+	isTruncated := false
 	for _, t := range created {
-		var omitted int64
-		for i, partition := range t.Partitions {
-			omitted += t.source.Partitions[i].End - partition.End
-		}
-		if omitted > 0 {
-			t.warnf("is restored without the %d offsets that follow the first batches after --until", omitted)
+		if omitted := t.omittedOffsets(); omitted > 0 {
+			isTruncated = true
+			t.warnf("ends at --until, without the %d offsets that follow", omitted)
 		}
 	}
-	return nil
+	hasRecords := slices.ContainsFunc(p.topics, func(t *topicRestore) bool {
+		return t.Action != Skip &&
+			slices.ContainsFunc(t.Partitions, func(p PartitionPlan) bool { return p.Start < p.End })
+	})
+	if isTruncated && !hasRecords {
+		p.Conflicts = append(p.Conflicts, fmt.Sprintf("--until %s precedes every record; choose a later time",
+			p.opts.Until.UTC().Format(time.RFC3339)))
+	}
 }
 
 func (p *Plan) findEnd(ctx context.Context, t *topicRestore, partition int32) error {
@@ -397,7 +416,8 @@ func (p *Plan) startPhase(phase Phase, list []*topicRestore) {
 }
 
 // checkCompleteTopics reports the topics that an earlier run has completed but that have lost restored records
-// since. If the restore has nothing else to do, its success would wrongly say that the records are back.
+// since, or that lack the requested settings. If the restore has nothing else to do, its success would wrongly say
+// that they are as requested.
 func (p *Plan) checkCompleteTopics(ctx context.Context) error {
 	hasWork := slices.ContainsFunc(p.topics, (*topicRestore).isPending)
 	return p.forEachTopic(ctx, maxConcurrentRequests, func(ctx context.Context, t *topicRestore) error {
@@ -413,13 +433,31 @@ func (p *Plan) checkCompleteTopics(ctx context.Context) error {
 				hasLost = hasLost || min(start, want.End) > want.Start
 			}),
 			p.listOffsets(ctx, t, latest, func(want PartitionPlan, end int64) { hasLost = hasLost || end < want.End }))
-		if hasLost && (hasWork || p.opts.SkipExisting) {
-			t.warnf(message)
-		} else if hasLost {
-			t.conflictf(message)
+		report := t.conflictf
+		if hasWork || p.opts.SkipExisting {
+			report = t.warnf
+		}
+		if hasLost {
+			report(message)
+		}
+		if ignored := p.unappliedOptions(t); ignored != nil {
+			report("is already restored and does not get %s; use minikafka topic alter", strings.Join(ignored, ", "))
 		}
 		return err
 	})
+}
+
+// unappliedOptions returns the settings in Options that a complete topic does not have.
+func (p *Plan) unappliedOptions(t *topicRestore) (settings []string) {
+	for _, key := range slices.Sorted(maps.Keys(p.opts.Configs)) {
+		if value := p.opts.Configs[key]; t.Configs[key] != value {
+			settings = append(settings, key+"="+value)
+		}
+	}
+	if rf := p.opts.ReplicationFactor; rf > 0 && rf != t.ReplicationFactor {
+		settings = append(settings, fmt.Sprint("the replication factor ", rf))
+	}
+	return settings
 }
 
 // listOffsets calls visit with the offset for timestamp of each partition of t.

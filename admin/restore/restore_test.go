@@ -226,7 +226,15 @@ func TestConsumersThatStartDuringRestoreSkipNothing(t *testing.T) {
 			}
 		}))
 	require.Equal(t, "other", <-assigned)
-	p := s.plan(source, Options{})
+	// It could have a position in a lost topic of that name, beyond the restored records.
+	final := source.with(nil)
+	final.IsFinal = true
+	require.ErrorContains(t, s.plan(source, Options{}).Err(), "--allow-active-groups")
+	require.ErrorContains(t, s.plan(final, Options{Until: time.UnixMilli(l.timestamp - 100)}).Err(), "group running")
+	require.NoError(t, s.plan(final, Options{}).Err())
+	require.NoError(t, s.plan(source, Options{Topics: []string{"orders"}, As: "copy"}).Err())
+	p := s.plan(source, Options{AllowActiveGroups: true})
+	require.NoError(t, p.Err())
 	require.Contains(t, strings.Join(p.Warnings, "\n"), "group running has members")
 	require.NoError(t, p.createTopic(s.ctx, p.topics[0]))
 	for <-assigned != "orders" {
@@ -333,6 +341,7 @@ func TestUntilEndsBeforeTheFirstLaterBatch(t *testing.T) {
 	newer.timestamp = time.Now().UnixMilli()
 	source := newTestSource().add("orders", "", l, newer.plain(4, 1).trim(1)).commit("billing", "orders", l.next, 43)
 
+	require.ErrorContains(t, s.plan(source, Options{Until: time.UnixMilli(1)}).Err(), "precedes every record")
 	opts := Options{Until: until}
 	p := s.plan(source, opts)
 	require.Equal(t, []int64{end, 41}, []int64{p.Topics[0].Partitions[0].End, p.Topics[0].Partitions[1].End})
@@ -413,6 +422,8 @@ func TestCompletedRestoreIsNotRepeated(t *testing.T) {
 	opts := Options{Topics: []string{"orders"}}
 	require.Equal(t, Complete, s.restore(source, opts).Topics[0].Action)
 	s.requireRestored("orders", l)
+	changed := Options{Topics: opts.Topics, Configs: map[string]string{retentionMs: "-1"}, ReplicationFactor: 1}
+	require.ErrorContains(t, s.plan(source, changed).Err(), "does not get retention.ms=-1; use minikafka topic alter")
 	var offsets kadm.Offsets
 	offsets.AddOffset("orders", 0, -1, -1)
 	_, err := s.adm.DeleteRecords(s.ctx, offsets)
@@ -663,4 +674,15 @@ func BenchmarkRestore(b *testing.B) {
 			}
 		})
 	}
+}
+
+func TestDamagedSourceAdvisesAnotherBackup(t *testing.T) {
+	t.Parallel()
+	s, _ := startBroker(t)
+	source := newTestSource().add("orders", "", newTestLog(0).plain(3, 1))
+	p := s.plan(source, Options{})
+	p.source = source.with(func(context.Context, string, int) error { return ErrDamagedSource })
+	err := p.Run(s.ctx)
+	require.ErrorContains(t, err, "failed to read from offset 0")
+	require.ErrorContains(t, err, "from another backup")
 }

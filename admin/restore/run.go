@@ -119,8 +119,12 @@ func (r *run) result(ctx context.Context, pending []*topicRestore, restored int)
 		errs = append(errs, fmt.Errorf("consumers that are assigned one of these topics stall, also in their other "+
 			"topics, until the restore is resumed or the topic is deleted: %s", strings.Join(stalled, ", ")))
 	}
-	return fmt.Errorf("%w\n%d of %d topics are restored; incomplete topics stay read-only until you run the same "+
-		"command again or delete them", errors.Join(errs...), restored, len(pending))
+	err, remedy := errors.Join(errs...), "run the same command again or delete them"
+	if errors.Is(err, ErrDamagedSource) {
+		remedy = "delete them and restore them from another backup, or repair this one and run the same command again"
+	}
+	return fmt.Errorf("%w\n%d of %d topics are restored; incomplete topics stay read-only until you %s",
+		err, restored, len(pending), remedy)
 }
 
 func (r *run) prepareTopics(ctx context.Context, pending []*topicRestore) {

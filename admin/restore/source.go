@@ -8,6 +8,7 @@ package restore
 
 import (
 	"context"
+	"errors"
 	"io"
 	"time"
 
@@ -30,6 +31,9 @@ type Source interface {
 	Open(ctx context.Context, topic string, partition int32, offset int64) (io.ReadCloser, error)
 }
 
+// ErrDamagedSource matches an error of a Source that a repetition of the restore would get again.
+var ErrDamagedSource = errors.New("the source is damaged")
+
 // TimeIndex is an optional interface of a Source. Without it, Options.Until reads each partition twice.
 type TimeIndex interface {
 	// OffsetBefore returns an offset below which no batch of the partition has a timestamp after t.
@@ -51,6 +55,8 @@ type Contents struct {
 	Time   time.Time
 	Topics []Topic
 	Groups []Group
+	// IsFinal is true if the topics had no later records, so that no consumer can be beyond Partition.End.
+	IsFinal bool
 	// LockOffset is the log end offset of topics.Locks, or 0 if it did not exist. A restore of all topics
 	// advances the cluster's fencing tokens far beyond it in either case.
 	LockOffset int64
@@ -116,6 +122,8 @@ type Options struct {
 	SkipGroups bool
 	// SkippedGroups lists the groups whose offsets are not restored.
 	SkippedGroups []string
+	// AllowActiveGroups permits a restore although members of a group may be beyond the restored records.
+	AllowActiveGroups bool
 	// AllowDataLoss permits a restore although retention will delete some of the restored records.
 	AllowDataLoss bool
 	// BytesPerSecond limits the rate at which the source is read. Zero means unlimited.
