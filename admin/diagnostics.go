@@ -34,14 +34,30 @@ func (c *Cluster) DiagnoseTopic(ctx context.Context, name string) ([]Finding, er
 	return append(c.diagnoseRestore(ctx, t), findings...), err
 }
 
-// diagnoseRestore returns a finding if the topic's restore is incomplete. A principal that may not describe the
-// topic's configs gets none, and sees the state in the cluster's health.
+// IncompleteRestores returns the states of those topics that are being restored, by name. It omits the topics whose
+// configs the principal may not describe; the cluster's health reports those too.
+func (c *Cluster) IncompleteRestores(ctx context.Context, topics []*Topic) (map[string]mirrorspec.Topic, error) {
+	queries := make([]kclient.ConfigQuery, len(topics))
+	for i, t := range topics {
+		queries[i] = kclient.ConfigQuery{
+			Resource: kclient.TopicResource(t.Name), Keys: mirrorspec.TopicKeys(t.Partitions),
+		}
+	}
+	results, err := kclient.DescribeConfigs(ctx, c.raw, queries...)
+	restores := map[string]mirrorspec.Topic{}
+	for _, configs := range results {
+		if spec, _ := mirrorspec.ParseTopic(configs.Values()); spec.State == mirrorspec.Restoring {
+			restores[configs.Name] = spec
+		}
+	}
+	return restores, err
+}
+
+// diagnoseRestore returns a finding if IncompleteRestores reports the topic.
 func (c *Cluster) diagnoseRestore(ctx context.Context, t kadm.TopicDetail) []Finding {
-	configs, _ := kclient.DescribeResource(ctx, c.raw, kclient.ConfigQuery{
-		Resource: kclient.TopicResource(t.Topic), Keys: mirrorspec.TopicKeys(len(t.Partitions)),
-	})
-	spec, _ := mirrorspec.ParseTopic(configs.Values())
-	if spec.State != mirrorspec.Restoring {
+	restores, _ := c.IncompleteRestores(ctx, []*Topic{{Name: t.Topic, Partitions: len(t.Partitions)}})
+	spec, isRestoring := restores[t.Topic]
+	if !isRestoring {
 		return nil
 	}
 	cause := "Its restore started at " + time.UnixMilli(spec.Restore.StartedMs).UTC().Format(time.RFC3339) +

@@ -59,8 +59,8 @@ func (c *Cluster) ApplyRecordDeletion(ctx context.Context, plan []OffsetChange) 
 	}
 	results, err := c.DeleteRecords(ctx, offsets)
 	if err = cmp.Or(err, results.Error()); errors.Is(err, kerr.PolicyViolation) {
-		return Errorf(err,
-			"records cannot be deleted if cleanup.policy is only compact, or from a read-only mirror topic")
+		return Errorf(err, "records cannot be deleted if cleanup.policy is only compact, or from a read-only mirror "+
+			"topic, or from a topic whose restore is incomplete; see minikafka topic show")
 	}
 	return err
 }

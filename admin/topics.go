@@ -32,6 +32,8 @@ type Topic struct {
 	// Unresponsive is the number of other partitions whose leader returned no offsets. Their state is
 	// unknown: without a controller quorum, a broker that has stopped remains a leader.
 	Unresponsive int `json:"unresponsive,omitempty"`
+	// Restoring is true if the topic's restore is incomplete. ApproxRecordCount then includes the missing offsets.
+	Restoring bool `json:"restoring,omitempty"`
 	// ApproxRecordCount is the number of readable offsets, which is an upper bound on the record
 	// count, or -1 if unknown.
 	ApproxRecordCount int64 `json:"approxRecordCount"`

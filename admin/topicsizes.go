@@ -14,10 +14,16 @@ import (
 // the brokers in that metadata. With 10,000 topics, the client's routing would take longer than
 // the requests.
 
-// FillTopicSizes sets ApproxRecordCount and Bytes, which are not part of the topic metadata.
+// FillTopicSizes sets ApproxRecordCount, Bytes and Restoring, which are not part of the topic metadata.
 func (c *Cluster) FillTopicSizes(ctx context.Context, topics []*Topic) error {
 	var wg sync.WaitGroup
 	wg.Go(func() { c.FillTopicBytes(ctx, topics) })
+	wg.Go(func() {
+		restores, _ := c.IncompleteRestores(ctx, topics) // The other requests report an unavailable broker.
+		for _, t := range topics {
+			_, t.Restoring = restores[t.Name]
+		}
+	})
 	c.FillRecordCounts(ctx, topics)
 	wg.Wait()
 	return ctx.Err()

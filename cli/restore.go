@@ -15,6 +15,7 @@ import (
 
 	"minikafka/admin"
 	"minikafka/admin/restore"
+	"minikafka/admin/undelete"
 	"minikafka/internal/humanize"
 	"minikafka/internal/logguard"
 )
@@ -30,6 +31,7 @@ type restoreFlags struct {
 	replicationFactor                 int16
 	retryTimeout                      time.Duration
 	dryRun, skipGroups, allowDataLoss bool
+	allowActiveGroups                 bool
 }
 
 func addRestoreFlags(cmd *cobra.Command) *restoreFlags {
@@ -43,6 +45,8 @@ func addRestoreFlags(cmd *cobra.Command) *restoreFlags {
 		"topic config as name=value that replaces the saved one, such as retention.ms=30d (repeatable)")
 	f.set.BoolVar(&f.skipGroups, "skip-groups", false, "do not restore the offsets of groups")
 	f.set.StringArrayVar(&f.skippedGroups, "skip-group", nil, "do not restore the offsets of this group (repeatable)")
+	f.set.BoolVar(&f.allowActiveGroups, "allow-active-groups", false,
+		"restore although a group has members, which skip records if they had read beyond the restored ones")
 	f.set.BoolVar(&f.allowDataLoss, "allow-data-loss", false, "restore even if retention will delete restored records")
 	f.set.StringVar(&f.rate, "rate", "", rateUsage)
 	f.set.DurationVar(&f.retryTimeout, "retry-timeout", 5*time.Minute,
@@ -56,6 +60,7 @@ func (f *restoreFlags) options() (opts restore.Options, err error) {
 	opts = restore.Options{
 		As: f.as, ReplicationFactor: f.replicationFactor, SkipGroups: f.skipGroups, AllowDataLoss: f.allowDataLoss,
 		SkippedGroups: f.skippedGroups, Timeout: f.retryTimeout, Configs: map[string]string{},
+		AllowActiveGroups: f.allowActiveGroups,
 	}
 	if f.replicationFactor < 0 || f.replicationFactor == 0 && f.set.Changed("replication-factor") {
 		return opts, usageError("invalid --replication-factor %d: must be positive", f.replicationFactor)
@@ -90,6 +95,7 @@ func (f *restoreFlags) resumeFlags(until time.Time) string {
 	isPlain := regexp.MustCompile(`^[\w.,=:/@+-]*$`).MatchString
 	for _, name := range []string{
 		"topic", "as", "skip-existing", "replication-factor", "config", "skip-groups", "skip-group", "allow-data-loss",
+		"allow-active-groups",
 	} {
 		flag := f.set.Lookup(name)
 		if flag == nil || !flag.Changed {
@@ -129,6 +135,9 @@ func (s *session) runRestore(source restore.Source, opts restore.Options, dryRun
 	plan, err := restore.NewPlan(s.ctx, s.client, source, opts)
 	if err != nil {
 		return err
+	}
+	if _, hasCheckedSpace := source.(*undelete.Source); !hasCheckedSpace {
+		plan.Warnings = append(plan.Warnings, undelete.EvictionWarnings(s.ctx, s.client, &plan.Report)...)
 	}
 	if s.output == "table" {
 		s.printRestorePlan(&plan.Report)
@@ -198,9 +207,12 @@ func (s *session) printRestoreSummary(r *restore.Report, dryRun bool) {
 	if dryRun {
 		verb = "Dry run: would restore"
 	}
-	s.printf("%s %s (%s) and the offsets of %s.\n", verb,
-		pluralize(count[restore.Create]+count[restore.Resume], "topic"),
-		humanize.Bytes(r.Bytes), pluralize(len(r.Groups), "group"))
+	groups := " and the offsets of " + pluralize(len(r.Groups), "group")
+	if count[restore.Resume] > 0 && len(r.Groups) == 0 {
+		groups = "; group offsets were handled by the first run"
+	}
+	s.printf("%s %s (%s)%s.\n", verb, pluralize(count[restore.Create]+count[restore.Resume], "topic"),
+		humanize.Bytes(r.Bytes), groups)
 	if n := count[restore.Complete]; n > 0 {
 		s.printf("Left %s unchanged that an earlier run has restored.\n", pluralize(n, "topic"))
 	}

@@ -62,6 +62,9 @@ func formatTopicHealth(t *admin.Topic) string {
 			problems = append(problems, pluralize(partitions, "partition")+" "+state)
 		}
 	}
+	if t.Restoring {
+		problems = append(problems, "restore incomplete")
+	}
 	add(t.Offline, "offline")
 	add(t.UnderReplicated, "under-replicated")
 	add(t.Unresponsive, "not responding")

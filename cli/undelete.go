@@ -40,7 +40,8 @@ minikafka topic undelete orders --as orders-restored --dry-run`,
 	f.BoolVar(&o.AllowIncomplete, "allow-incomplete", false,
 		"restore what is available although committed records or group offsets may be missing")
 	f.BoolVar(&o.SkipSpaceCheck, "skip-space-check", false,
-		"copy even if a disk may fill up, which would evict the deleted topic")
+		"copy even if a disk may fill up, which would evict this or other deleted topics")
+	f.Lookup("allow-data-loss").Usage = "restore even if a retention that --config sets will delete restored records"
 	return withCompletion(withOutputFlag(cmd, func(s *session, args []string) (err error) {
 		if o.Restore, err = flags.options(); err != nil {
 			return err
@@ -106,9 +107,9 @@ func (s *session) listDeletedTopics(filter string) error {
 				s.printf("\n%s (%s): %s\n", t.Name, t.ID, note)
 			}
 		}
-		if len(deleted) > 0 {
+		if originals := slices.DeleteFunc(deleted, (*undelete.DeletedTopic).IsPartialCopy); len(originals) > 0 {
 			_ = s.out.Flush() // Write errors are reported by the final flush.
-			s.printHint("\nRestore one with: %s", deleted[len(deleted)-1].Command)
+			s.printHint("\nRestore one with: %s", originals[len(originals)-1].Command)
 		}
 	})
 }
@@ -128,31 +129,43 @@ func (s *session) printDeletedTopics(deleted []*undelete.DeletedTopic) {
 	s.printTable(rows...)
 }
 
-// printUndeleteHint says until when the topics that were just deleted, given as name → ID, can be restored. It
-// prints nothing if the brokers do not retain them or the principal may not list them.
-func (s *session) printUndeleteHint(ids map[string]string) {
-	name := ""
-	for n := range ids {
-		if len(ids) == 1 {
-			name = n
-		}
-	}
-	// An unreachable broker must not fail the deletion. OnBrokerConnect ignores a canceled dial, but not a late one.
+// lookUpDeletedTopics calls lookup, whose result is optional, with a short timeout.
+func (s *session) lookUpDeletedTopics(lookup func(context.Context)) {
+	// An unreachable broker must not fail the command. OnBrokerConnect ignores a canceled dial, but not a late one.
 	defer s.unreachable.Store(s.unreachable.Load())
 	ctx, cancel := context.WithCancel(s.ctx)
 	defer cancel()
 	defer time.AfterFunc(undeleteHintTimeout, cancel).Stop()
-	deleted, _, _ := undelete.List(ctx, s.client, name)
-	deleted = slices.DeleteFunc(deleted, func(t *undelete.DeletedTopic) bool { return ids[t.Name] != t.ID })
-	if len(deleted) == 0 {
+	lookup(ctx)
+}
+
+// printUndeleteHint says whether and until when the topics that were just deleted, given as name → ID, can be
+// restored. It prints nothing if the brokers are configured to keep nothing or the principal may not list them.
+func (s *session) printUndeleteHint(ids map[string]string) {
+	if len(ids) == 0 || s.output != "table" {
 		return
 	}
-	first := slices.MinFunc(deleted, func(a, b *undelete.DeletedTopic) int { return a.ExpiresAt.Compare(b.ExpiresAt) })
-	advice := "restore it with: " + first.Command
-	if len(ids) > 1 {
-		advice = "see: minikafka topic list --deleted"
-	}
+	var kept []*undelete.DeletedTopic
+	var lost []string
+	s.lookUpDeletedTopics(func(ctx context.Context) { kept, lost = undelete.ListJustDeleted(ctx, s.client, ids) })
 	_ = s.out.Flush() // Write errors are reported by the final flush.
+	if len(lost) > 0 {
+		_, _ = fmt.Fprintf(s.stderr, "The brokers have not kept the data of %s, so it cannot be undeleted: a disk was "+
+			"full, or the topic is internal or had file.delete.delay.ms=0.\n", strings.Join(lost, ", "))
+	}
+	if len(kept) == 0 {
+		return
+	}
+	first := slices.MinFunc(kept, func(a, b *undelete.DeletedTopic) int { return a.ExpiresAt.Compare(b.ExpiresAt) })
+	advice := "restore it with: " + first.Command
+	switch {
+	case len(ids) > 1:
+		advice = "see: minikafka topic list --deleted"
+	case first.IsPartialCopy():
+		advice = "it was an incomplete restore, so repeat that restore to get all records"
+	case !first.Complete:
+		advice = "some of it is missing or unavailable; see: minikafka topic list --deleted"
+	}
 	_, _ = fmt.Fprintf(s.stderr, "The brokers keep the data until %s, unless they need the space; %s\n",
 		first.ExpiresAt.Local().Format(time.RFC3339), logguard.Escape(advice, ""))
 }
@@ -196,9 +209,7 @@ func (c *topicDeleteCmd) run(s *session, names []string) error {
 	ids := map[string]string{}
 	err := s.withTimeout(requestTimeout, func() error { return c.deleteTopics(s, names, ids) })
 	if !c.immediate {
-		if len(ids) > 0 && s.output == "table" {
-			s.printUndeleteHint(ids)
-		}
+		s.printUndeleteHint(ids)
 		return err
 	}
 	for _, name := range names {
@@ -248,6 +259,9 @@ func removeJustDeleted(s *session, name, id string) error {
 
 // removeDeleted removes the files of topics that were deleted earlier.
 func (c *topicDeleteCmd) removeDeleted(s *session, names []string) error {
+	if err := undelete.CheckRemovable(s.ctx, s.client, names, c.id); err != nil {
+		return err
+	}
 	removed, errs := []*undelete.DeletedTopic{}, []error{}
 	for _, name := range names {
 		found, gaps, err := undelete.Remove(s.ctx, s.client, name, c.id, c.dryRun)

@@ -1,12 +1,16 @@
 package cli
 
 import (
+	"context"
 	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kgo"
 
+	"minikafka/admin/restore"
+	"minikafka/admin/undelete"
 	"minikafka/brokertest"
 )
 
@@ -60,5 +64,63 @@ func TestDeletedTopicCommandsReportBrokerThatIsDown(t *testing.T) {
 		{"topic delete b --immediate", `(?s)some of its files may remain.*broker 2.*--deleted --id=.*status 3`},
 	} {
 		require.Regexp(t, step[1], s.run("", strings.Fields(step[0])...), step[0])
+	}
+}
+
+func TestCommandsAccountForIncompleteUndelete(t *testing.T) {
+	b := brokertest.Start(t, retainDeletedTopics)
+	s := newTestCLI(t, b.Addr)
+	for _, command := range []string{"topic create orders", "produce orders tea", "topic delete orders"} {
+		require.NotContains(t, s.run("", strings.Fields(command)...), "status")
+	}
+	client, err := kgo.NewClient(kgo.SeedBrokers(b.Addr))
+	require.NoError(t, err)
+	defer client.Close()
+	interrupt := func(as string) {
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		source, err := undelete.Prepare(ctx, client, undelete.Options{Name: "orders", Restore: restore.Options{
+			As: as,
+			OnProgress: func(p restore.Progress) {
+				if p.Phase == restore.Copying {
+					cancel()
+				}
+			},
+		}})
+		require.NoError(t, err)
+		defer source.Close(ctx, false)
+		plan, err := restore.NewPlan(ctx, client, source, source.Options)
+		require.NoError(t, err)
+		require.ErrorIs(t, plan.Run(ctx), context.Canceled)
+	}
+	interrupt("abandoned")
+	interrupt("resumed")
+	for _, step := range [][2]string{
+		{"topic list resumed", `restore incomplete\n$`},
+		{"topic purge resumed", `restore is incomplete`},
+		{"topic delete orders --deleted", `is the source of topic abandoned.*\nstatus 1`},
+		{"topic delete abandoned", `repeat that restore to get all records\n$`},
+		{"topic undelete orders --as resumed", `handled by the first run.\n$`},
+		{"topic list resumed", `ok\n$`},
+		{"topic delete orders --deleted", `^Removed`},
+	} {
+		require.Regexp(t, step[1], s.run("", strings.Fields(step[0])...), step[0])
+	}
+}
+
+func TestDeletionAndDecommissionSayWhatCannotBeUndeleted(t *testing.T) {
+	c := brokertest.StartWithSingleController(t, 2, retainDeletedTopics, "offsets.topic.num.partitions=1",
+		"offsets.topic.replication.factor=1")
+	s := newTestCLI(t, c.Node(1).Addr)
+	for _, step := range [][2]string{
+		{"topic create single -p 2 -r 1", "Created"},
+		{"topic create replicated -r 2", "Created"},
+		{"topic create gone -c file.delete.delay.ms=0", "Created"},
+		{"topic delete gone replicated", `have not kept the data of gone,.*\nThe brokers keep the data`},
+		{"apply -f - --prune --allow-data-loss", `restore it with: minikafka topic undelete single\n$`},
+		{"broker decommission 2 --max-disk 100", `restore those that you need first: single\n`},
+	} {
+		const stateFile = "{version: 1, scope: {prefixes: [single]}, topics: {single2: {partitions: 1}}}"
+		require.Regexp(t, step[1], s.run(stateFile, strings.Fields(step[0])...), step[0])
 	}
 }

@@ -108,6 +108,8 @@ type inventory struct {
 	failures map[int32]error
 	// omissions holds the reasons why a broker that responded may have further logs.
 	omissions map[int32][]string
+	// isRetaining is true if a broker is configured to retain deleted topics.
+	isRetaining bool
 }
 
 // registeredBrokers reports for each registered broker whether it is unfenced.
@@ -187,6 +189,7 @@ func (inv *inventory) request(
 			inv.logs[id][deletedtopic.LogKey{ID: l.Topic.ID, Partition: l.Replica.Partition}] = l
 		}
 		inv.omissions[id] = resp.Omissions
+		inv.isRetaining = inv.isRetaining || resp.IsRetaining
 	}
 	maps.Copy(inv.failures, failures)
 	return responses

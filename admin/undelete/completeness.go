@@ -280,7 +280,7 @@ func (s *partitionState) remedy(unavailable []int32) string {
 		})
 	}
 	if len(unavailable) == 0 {
-		return "starting a broker would not help"
+		return "starting a registered broker would not help, but one that was unregistered since may have a replica"
 	}
 	return fmt.Sprintf("start or repair broker %s, which may have a complete replica",
 		humanize.IDs(unavailable, " or "))

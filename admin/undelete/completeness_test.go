@@ -222,7 +222,7 @@ func TestPlanExplainsIncompleteReplicas(t *testing.T) {
 		unavailable []int32
 		want        string
 	}{
-		"none found":            {nil, nil, "0-0 no replica was found; starting a broker would not help"},
+		"none found":            {nil, nil, "0-0 no replica was found; starting a registered broker would not help"},
 		"none found, one down":  {nil, []int32{7}, "0-0 no replica was found; start or repair broker 7,"},
 		"stale, eligible down":  {[]replica{log(3)}, []int32{2, 7}, "0-8 .* not in sync; start or repair broker 2,"},
 		"stale, eligible gone":  {[]replica{log(3)}, []int32{7}, "0-8 .* would not help"},
@@ -283,7 +283,26 @@ func TestSpaceCheckAssumesLargestPartitionsOnEachVolume(t *testing.T) {
 		"half of the partitions fit": {[]logDir{dir(1, "a", 70, 100), dir(2, "b", 0, 0)}, 1, 0},
 		"shared volume":              {[]logDir{dir(1, "a", 199, 100), dir(2, "a", 199, 0)}, 2, 200},
 	} {
-		_, needed := findFullVolume(c.dirs, sources, []int64{30, 70}, c.replicationFactor)
+		var needed int64
+		if v := findFullVolume(estimateVolumes(c.dirs, sources, []int64{30, 70}, c.replicationFactor)); v != nil {
+			needed = v.neededBytes
+		}
 		require.Equal(t, c.needed, needed, name)
+	}
+
+	withHeadroom := dir(1, "a", 109, 150)
+	withHeadroom.totalBytes = 200
+	for name, c := range map[string]struct {
+		dirs []logDir
+		want bool
+	}{
+		"fits":                  {[]logDir{dir(1, "a", 100, 150)}, false},
+		"needs their space":     {[]logDir{dir(1, "a", 50, 150)}, true},
+		"needs the headroom":    {[]logDir{withHeadroom}, true},
+		"no other topic":        {[]logDir{dir(1, "a", 50, 100)}, false},
+		"volume without source": {[]logDir{dir(1, "a", 100, 100), dir(2, "b", 69, 1)}, true},
+	} {
+		volumes := estimateVolumes(c.dirs, sources, []int64{30, 70}, 1)
+		require.Equal(t, c.want, slices.ContainsFunc(volumes, (*volume).evictsOthers), name)
 	}
 }

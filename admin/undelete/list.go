@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"math"
 	"slices"
 	"strings"
@@ -62,6 +63,84 @@ func List(ctx context.Context, client *kgo.Client, name string) ([]*DeletedTopic
 		return nil, nil, err
 	}
 	return inv.deletedTopics(), inv.gaps(listAction), nil
+}
+
+// ListJustDeleted returns the retained topics among those that were just deleted, which are given as name → ID. lost
+// names those that no broker has kept although the brokers are configured to. Both lists omit what is unknown.
+func ListJustDeleted(
+	ctx context.Context, client *kgo.Client, ids map[string]string,
+) (kept []*DeletedTopic, lost []string) {
+	var all []*DeletedTopic
+	if len(ids) > 1 {
+		all, _, _ = List(ctx, client, "")
+	}
+	for _, name := range slices.Sorted(maps.Keys(ids)) {
+		if i := slices.IndexFunc(all, func(t *DeletedTopic) bool { return t.ID == ids[name] }); i >= 0 {
+			kept = append(kept, all[i])
+			continue
+		}
+		// With an ID, a broker that has not seen the deletion says so.
+		id, _ := parseID(ids[name])
+		inv, err := collect(ctx, client, deletedtopic.Request{Operation: deletedtopic.List, Name: name, ID: id})
+		if err != nil {
+			break
+		}
+		if len(inv.byTopic()) > 0 {
+			// The command needs the ID if the name has other deletions.
+			named, _, _ := List(ctx, client, name)
+			kept = append(kept, slices.DeleteFunc(named, func(t *DeletedTopic) bool { return t.ID != ids[name] })...)
+		} else if !inv.isRetaining {
+			break
+		} else if len(inv.incompleteBrokers()) == 0 {
+			lost = append(lost, name)
+		}
+	}
+	return kept, lost
+}
+
+// IsPartialCopy reports whether the topic was deleted before a restore had completed it.
+func (t *DeletedTopic) IsPartialCopy() bool { return t.definition.WasRestoring }
+
+// DependsOn reports whether less of a partition that broker has can be restored without it and the others.
+func (t *DeletedTopic) DependsOn(broker int32, others ...int32) bool {
+	remaining, isAffected := map[int32][]replica{}, map[int32]bool{}
+	for _, r := range t.replicas {
+		if partition := r.Replica.Partition; r.broker == broker {
+			isAffected[partition] = true
+		} else if !slices.Contains(others, r.broker) {
+			remaining[partition] = append(remaining[partition], r)
+		}
+	}
+	for i := range t.plans {
+		with, without := &t.plans[i], planPartition(remaining[int32(i)], nil)
+		if isAffected[int32(i)] && without.problem != "" && (with.problem == "" || without.end < with.end) {
+			return true
+		}
+	}
+	return false
+}
+
+// CheckRemovable returns admin.ErrRejected if an incomplete undelete still needs a deletion of one of the named
+// topics. An id that is not empty selects one deletion.
+func CheckRemovable(ctx context.Context, client *kgo.Client, names []string, id string) error {
+	cluster := admin.NewCluster(client)
+	existing, err := cluster.TopicSummaries(ctx, "", true)
+	if err != nil {
+		return err
+	}
+	restores, err := cluster.IncompleteRestores(ctx, existing)
+	for _, target := range slices.Sorted(maps.Keys(restores)) {
+		state := restores[target]
+		for _, name := range names {
+			// The command tells an undelete from the restore of a backup of the same topic.
+			source := DeletedTopic{Name: name, ID: cmp.Or(id, FormatID(state.SourceTopicID))}
+			if strings.HasPrefix(state.Restore.Command, source.command(true)) {
+				return admin.Errorf(admin.ErrRejected, "deleted topic %s is the source of topic %s, which is "+
+					"incomplete, so nothing was removed; %s", name, target, state.Restore.Remedy(target))
+			}
+		}
+	}
+	return err
 }
 
 // Remove deletes the retained logs of the deleted topics with the given name, and returns those topics. An id that

@@ -35,7 +35,7 @@ type Options struct {
 	ID string
 	// AllowIncomplete permits a restore although committed records or offsets may be missing.
 	AllowIncomplete bool
-	// SkipSpaceCheck permits a copy that may evict its own source.
+	// SkipSpaceCheck permits a copy that may evict its own source or other deleted topics.
 	SkipSpaceCheck bool
 	// DryRun keeps Prepare from holding the logs.
 	DryRun bool
@@ -265,7 +265,7 @@ func (s *Source) Describe(context.Context) (*restore.Contents, error) {
 		command += " --allow-incomplete"
 	}
 	return &restore.Contents{
-		ID: id, Command: command, Time: t.DeletedAt,
+		ID: id, Command: command, Time: t.DeletedAt, IsFinal: t.Complete,
 		Topics: []restore.Topic{topic}, Groups: s.groups,
 	}, nil
 }

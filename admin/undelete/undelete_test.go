@@ -600,6 +600,11 @@ func TestOwnerOfNameRemovesOnlyKnownDeletionThatIsNotHeld(t *testing.T) {
 		_, _, err = Remove(s.ctx, s.client, "t", id, false)
 		require.ErrorContains(t, err, want)
 	}
+	topicID := source.topic.definition.ID
+	_, _, err = send(s.ctx, kclient.Broker(s.client, 1), deletedtopic.Request{
+		Operation: deletedtopic.Remove, Name: "t", ID: topicID, After: &deletedtopic.LogKey{ID: topicID, Partition: 1},
+	})
+	require.ErrorContains(t, err, "an undelete holds", "an empty page must not hide the hold")
 	source.Close(s.ctx, true)
 	removed, _, err := Remove(s.ctx, s.client, "t", id, false)
 	require.NoError(t, err)

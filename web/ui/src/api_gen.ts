@@ -736,6 +736,7 @@ export type Topic = {
   unavailable?: number
   unavailableReason?: string
   unresponsive?: number
+  restoring?: boolean
   approxRecordCount: number
   bytes: number
 }

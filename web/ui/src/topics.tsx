@@ -108,6 +108,8 @@ export function Topics() {
                 </span>
               ) : t.unresponsive ? (
                 <Badge kind="warn">{t.unresponsive} not responding</Badge>
+              ) : t.restoring ? (
+                <Badge kind="warn">restore incomplete</Badge>
               ) : t.underReplicated ? (
                 <Badge kind="warn">{t.underReplicated} under-replicated</Badge>
               ) : (
