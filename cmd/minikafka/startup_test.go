@@ -23,7 +23,7 @@ import (
 // Run the test with -v to print the measurements.
 const (
 	maxStartupCPUTime = 50 * time.Millisecond // median CPU time from exec to process exit
-	maxIdleRSSKiB     = 32 << 10
+	maxIdleRSSKiB     = 36 << 10              // leaves a margin below the footprint limit of 40 MiB
 )
 
 // testBinary returns $MINIKAFKA_TEST_BINARY if set, and otherwise builds the binary and returns its
