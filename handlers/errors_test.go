@@ -71,6 +71,7 @@ var internalErrs = map[string]string{
 	"security.ErrLoginThrottled":      "occurs only for HTTP clients",
 	"security.ErrInvalidResolvedJAAS": "occurs only while loading a SASL configuration",
 
+	"logstore.ErrHeld":        "is reported in the private response to the removal of a deleted topic",
 	"logstore.ErrNotRetained": "is reported in the result of a read for an undelete",
 
 	"protocol.ErrMalformedRecord": "occurs only when a coordinator or the controller reads its log",

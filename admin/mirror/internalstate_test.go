@@ -17,7 +17,9 @@ func TestNoPatternSelectsInternalState(t *testing.T) {
 	for _, pattern := range []string{"", ".*", "__minikafka_.*|minikafka.lock.*"} {
 		s := newSelector(&mirrorspec.Mirror{Topics: pattern, Groups: pattern})
 		for _, topic := range topics.All() {
-			require.False(t, s.selectsTopic(topic.Name), topic.Name)
+			if topic.Name != topics.Schemas { // Records are unreadable without their schemas.
+				require.False(t, s.selectsTopic(topic.Name), topic.Name)
+			}
 		}
 		require.False(t, s.selectsGroup(lockGroup))
 		for _, resource := range [][3]string{

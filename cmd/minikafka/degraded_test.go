@@ -188,6 +188,7 @@ func probes() []probe {
 		{command: "transaction list", path: "transactions", text: `(Ongoing)`, json: `(Ongoing)`, needs: coordinators},
 		{command: "transaction show payments-1", text: `(Ongoing)`, json: `(Ongoing)`, needs: coordinators},
 		{command: "user list", path: "users", text: `(alice)`, json: `(alice)`},
+		{path: "backups", json: `"scheduled":(\w+)`},
 		{path: "connections", json: `"total":(\d+)`},
 		{path: "events", json: `(topic created)`},
 		{path: "groups/billing/diagnostics", json: `lag is (\d+)`, needs: groupData, never: `"findings":\[\]`},
@@ -209,8 +210,8 @@ func probes() []probe {
 }
 
 // nonReadCommands matches the commands with a bootstrap server that need no probe. They change the
-// cluster or a local file, except for those that compare two clusters or generate load.
-const nonReadCommands = `^(acl (allow|delete|deny)|apply|` +
+// cluster or a local file, except for those that compare two clusters, generate load or read only backups.
+const nonReadCommands = `^(acl (allow|delete|deny)|apply|backup (adopt|create|delete|list|restore|show|verify)|` +
 	`broker (cordon|decommission|recommission|stray delete|uncordon)|` +
 	`cluster (autoscale|balance (cancel|pause|resume))|config (set|unset)|group (delete|delete-offsets|reset)|` +
 	`lock (break|run)|log-level (set|unset)|migrate .*|perf .*|produce|profile create|quota (set|unset)|` +

@@ -47,7 +47,9 @@ func TestManPagesMatchHelpText(t *testing.T) {
 		require.Contains(t, text, c.Short)
 		require.Contains(t, text, c.Example)
 		c.LocalFlags().VisitAll(func(f *pflag.Flag) {
-			require.Contains(t, text, f.Usage, "%s --%s", c.CommandPath(), f.Name)
+			if !f.Hidden { // The help text omits it too.
+				require.Contains(t, text, f.Usage, "%s --%s", c.CommandPath(), f.Name)
+			}
 		})
 		for _, subcommand := range c.Commands() {
 			if subcommand.IsAvailableCommand() {
