@@ -203,7 +203,7 @@ func backupShowCommand() *cobra.Command {
 		Short: "Show what a backup contains and omits",
 		Args:  requireArgs("backup", 0, 1),
 		Example: "minikafka backup show latest --url /mnt/backups\n" +
-			"minikafka backup show 42 --state-file | minikafka diff -f -",
+			"minikafka backup show 42 --url /mnt/backups --state-file | minikafka diff -f -",
 	}
 	cmd.Flags().BoolVar(&stateFile, "state-file", false,
 		"print the ACLs, quotas, broker and group configs as a state file")

@@ -55,6 +55,8 @@ const (
 	failOver     = createMirror + "minikafka mirror failover dr\n"
 )
 
+const createBackups = "for i in 1 2 3; do minikafka backup create --url backups; done\n"
+
 var exampleContexts = []exampleContext{
 	{
 		pattern: `^minikafka acl`,
@@ -65,6 +67,13 @@ var exampleContexts = []exampleContext{
 		script: "minikafka acl allow alice read --topic orders",
 	},
 	{pattern: `^minikafka apply .*--watch`, until: "shop.orders"},
+	{
+		pattern: `^minikafka backup adopt`,
+		script: `minikafka --data-dir east --listen $EAST --http none --override minikafka.backup.url=$PWD/backups >log 2>&1 &
+export MINIKAFKA_BROKERS=$EAST; until minikafka backup adopt --dry-run; do sleep 0.1; done`,
+	},
+	{pattern: `^minikafka backup restore latest`, script: createBackups + "minikafka topic delete orders"},
+	{pattern: `^minikafka backup (delete|list|restore|show|verify)`, script: createBackups},
 	{pattern: `^minikafka diff`, script: "minikafka apply -f cluster.yaml"},
 	{pattern: `^minikafka broker (decommission|stray delete 4)`, nodes: 5},
 	{pattern: `^minikafka broker recommission`, nodes: 5, script: "minikafka broker decommission 3 --max-disk 100"},
@@ -125,6 +134,8 @@ var exampleValues = strings.NewReplacer(
 	"other:9092", "$OTHER", "/etc/minikafka/", "./", "--token 41", "--token $MINIKAFKA_LOCK_TOKEN", "--start-offset 42",
 	"--start-offset 1",
 	"east:9092", "$EAST", "east:9093", "$EAST", "west:9092", "$WEST", "--max-disk 95", "--max-disk 100",
+	"/mnt/backups", "backups", "'s3://backups/prod?endpoint=http://s3.internal:8333'", "backups",
+	" 41 42 --url", " 1 2 --url", " 42 --url", " 3 --url", "--until 2h", "--until 1ms",
 	"--duration 1m", "--duration 100ms", "-n 1000000", "-n 1000",
 )
 
