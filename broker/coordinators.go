@@ -91,7 +91,9 @@ func (b *Broker) newSchemaRegistry() *schemaregistry.Service {
 		Forward: func(ctx context.Context, id int32, req *registryspec.Request) (*registryspec.Response, error) {
 			return b.registryClient.Forward(ctx, id, req)
 		},
-		HasMembers: func(ctx context.Context, group string) (bool, error) { return b.groups.HasClassicMembers(ctx, group) },
+		HasMembers: func(ctx context.Context, group string) (bool, error) {
+			return b.groups.HasClassicMembers(ctx, group)
+		},
 		HasMembersOn: func(ctx context.Context, id int32, group string) (bool, error) {
 			return b.registryClient.HasMembers(ctx, id, group)
 		},

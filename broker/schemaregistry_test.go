@@ -40,7 +40,7 @@ func registryPrincipal(t *testing.T, url string, tlsConfig *tls.Config, headers 
 	req.Host, req.Close = req.Header.Get("Host"), true
 	resp, err := (&http.Client{Transport: &http.Transport{TLSClientConfig: tlsConfig}}).Do(req)
 	require.NoError(t, err)
-	defer resp.Body.Close()
+	defer func() { _ = resp.Body.Close() }()
 	var body strings.Builder
 	require.NoError(t, resp.Write(&body))
 	if _, rest, ok := strings.Cut(body.String(), `"message":"User:`); ok {
@@ -117,7 +117,8 @@ func TestSchemaRegistryEnforcesClientCertificates(t *testing.T) {
 		"sasl.enabled.mechanisms=PLAIN", "listener.name.sasl_ssl.ssl.client.auth=required",
 		"listener.name.sasl_ssl.plain.sasl.jaas.config=PlainLoginModule required "+
 			`username="bob" password="b" user_bob="b";`)...)...)
-	require.Equal(t, "bob", registryPrincipal(t, b.SchemaRegistryURL(), a.clientTLSConfig(alice), basicAuth("bob", "b")...))
+	require.Equal(t, "bob",
+		registryPrincipal(t, b.SchemaRegistryURL(), a.clientTLSConfig(alice), basicAuth("bob", "b")...))
 	require.Equal(t, "401", registryPrincipal(t, b.SchemaRegistryURL(), a.clientTLSConfig(), basicAuth("bob", "b")...))
 	require.Equal(t, "401", registryPrincipal(t, b.SchemaRegistryURL(), a.clientTLSConfig(alice)))
 }
@@ -150,7 +151,7 @@ func TestOnlyAConfiguredRegistryPortMustBeFree(t *testing.T) {
 	t.Parallel()
 	taken, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
-	defer taken.Close()
+	defer func() { _ = taken.Close() }()
 	b, err := tryStartWithOptions(t, broker.Options{FS: vfs.NewMem(), SchemaRegistryDefault: taken.Addr().String()})
 	require.NoError(t, err)
 	require.Empty(t, b.SchemaRegistryURL())
@@ -163,15 +164,18 @@ func TestDefaultRegistryLeavesTheTopicToAnotherOneUntilItIsUsed(t *testing.T) {
 	b, err := tryStartWithOptions(t, broker.Options{FS: vfs.NewMem(), SchemaRegistryDefault: "127.0.0.1:0"})
 	require.NoError(t, err)
 	c := newClient(t, b.Endpoints()[0].Address())
-	_, err = kadm.NewClient(c).CreateTopic(t.Context(), 1, 1, map[string]*string{"cleanup.policy": new("compact")}, "_schemas")
+	_, err = kadm.NewClient(c).CreateTopic(t.Context(), 1, 1,
+		map[string]*string{"cleanup.policy": new("compact")}, "_schemas")
 	require.NoError(t, err)
 	produce := func() error {
-		return c.ProduceSync(t.Context(), &kgo.Record{Topic: "_schemas", Key: []byte(`{"keytype":"NOOP","magic":0}`)}).FirstErr()
+		record := &kgo.Record{Topic: "_schemas", Key: []byte(`{"keytype":"NOOP","magic":0}`)}
+		return c.ProduceSync(t.Context(), record).FirstErr()
 	}
 	require.NoError(t, produce())
 	require.NoError(t, produce())
 	require.Eventually(t, func() bool {
-		resp, err := http.Post(b.SchemaRegistryURL()+"/subjects/s/versions", "", strings.NewReader(`{"schema":"\"int\""}`))
+		resp, err := http.Post(b.SchemaRegistryURL()+"/subjects/s/versions", "",
+			strings.NewReader(`{"schema":"\"int\""}`))
 		return err == nil && resp.Body.Close() == nil && resp.StatusCode == http.StatusOK
 	}, time.Minute, 10*time.Millisecond)
 	require.ErrorIs(t, produce(), kerr.PolicyViolation)

@@ -235,7 +235,8 @@ func TestSchemasTopicIsInternalOnlyWithRegistry(t *testing.T) {
 	} {
 		require.Contains(t, s.run("", strings.Fields(command)...), "is internal and holds the schemas", command)
 	}
-	require.Contains(t, s.run("", "produce", "_schemas", "x", "--key", "k", "--force"), "belongs to the built-in schema")
+	require.Contains(t, s.run("", "produce", "_schemas", "x", "--key", "k", "--force"),
+		"belongs to the built-in schema")
 
 	s = startBrokerAndCLI(t)
 	require.Contains(t, s.run("", "topic", "create", "_schemas"), "Created")

@@ -19,7 +19,8 @@ const SchemaRegistryIDsKey = extensionPrefix + "schema.registry.issued.ids"
 // OnlySchemaIDsChanged reports whether two versions of the cluster-default configs differ in SchemaRegistryIDsKey
 // and in nothing else. That happens for every new schema, and must not make a node reapply its settings.
 func OnlySchemaIDsChanged(previous, next map[string]string) bool {
-	if previous == nil || next[SchemaRegistryIDsKey] == "" || previous[SchemaRegistryIDsKey] == next[SchemaRegistryIDsKey] {
+	if previous == nil || next[SchemaRegistryIDsKey] == "" ||
+		previous[SchemaRegistryIDsKey] == next[SchemaRegistryIDsKey] {
 		return false
 	}
 	previous = maps.Clone(previous)

@@ -342,15 +342,7 @@ func (s *Shard[M]) runRound(ops []queuedRequest[M]) (retry bool, err error) {
 			o.call.finish(nil, writableErr)
 			continue
 		}
-		if o.producer != nil || o.marker != nil {
-			if err := s.runTransactional(o, now); err != nil {
-				return false, err
-			}
-			continue
-		}
-		s.lastToken++
-		s.waiting[s.lastToken] = o.call
-		if err := s.applyResult(o.step(s.machine, now, s.lastToken), now); err != nil {
+		if err := s.runQueuedRequest(o, now); err != nil {
 			return false, err
 		}
 	}
@@ -364,6 +356,16 @@ func (s *Shard[M]) runRound(ops []queuedRequest[M]) (retry bool, err error) {
 	}
 	s.completeDeferred(now)
 	return tick && postponed, nil
+}
+
+// runQueuedRequest runs one request of a round. An error ends the round.
+func (s *Shard[M]) runQueuedRequest(o queuedRequest[M], now time.Time) error {
+	if o.producer != nil || o.marker != nil {
+		return s.runTransactional(o, now)
+	}
+	s.lastToken++
+	s.waiting[s.lastToken] = o.call
+	return s.applyResult(o.step(s.machine, now, s.lastToken), now)
 }
 
 func deadlineReached(wake, now time.Time) bool { return !wake.IsZero() && !wake.After(now) }

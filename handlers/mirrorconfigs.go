@@ -63,7 +63,8 @@ func (h *Handlers) authorizePartitionCreation(r *Request, topic string) *apiErro
 	case !r.Authorize(opAlter, resourceTopic, topic):
 		return &apiError{Code: kerr.TopicAuthorizationFailed}
 	case fsm.TopicRestore(h.Image(), topic) != nil:
-		return protocol.NewAPIError(kerr.PolicyViolation, "Topic %s is being restored; add partitions afterwards.", topic)
+		return protocol.NewAPIError(kerr.PolicyViolation,
+			"Topic %s is being restored; add partitions afterwards.", topic)
 	case !fsm.IsTopicReadOnly(h.Image(), topic), r.isMirrorClient():
 		return nil
 	}

@@ -217,13 +217,8 @@ func (c *produceCall) appendToPartition(
 	}
 	if batch.IsTransactional() {
 		verified := c.verificationResult(txncoord.TopicPartition{Topic: name, Partition: entry.Partition}, partition)
-		if errors.Is(verified.err, errPartitionNotInTxn) {
-			entry.ErrorMessage = kmsg.StringPtr(partitionNotInTxnMessage)
-		}
 		if verified.err != nil {
-			if e, ok := errors.AsType[*unverifiedTxnError](verified.err); ok {
-				entry.ErrorMessage = new(e.Error())
-			}
+			setVerificationErrorMessage(entry, verified.err)
 			return verified.err
 		}
 		r.Verification = verified.verification
@@ -253,6 +248,17 @@ func (c *produceCall) appendToPartition(
 		c.pending = append(c.pending, pending)
 	}
 	return err
+}
+
+// setVerificationErrorMessage sets the entry's message for a failed transaction verification, if the
+// error has one.
+func setVerificationErrorMessage(entry *kmsg.ProduceResponseTopicPartition, err error) {
+	if errors.Is(err, errPartitionNotInTxn) {
+		entry.ErrorMessage = kmsg.StringPtr(partitionNotInTxnMessage)
+	}
+	if e, ok := errors.AsType[*unverifiedTxnError](err); ok {
+		entry.ErrorMessage = new(e.Error())
+	}
 }
 
 // checkPending reports whether the wait for a partition is over, and its result if so.

@@ -91,7 +91,8 @@ func (h *Handlers) addRegistryURL(req *kmsg.DescribeClusterRequest, resp *kmsg.D
 
 // addRegistryExcluded responds to privatetag.SchemaRegistryExcluded in req, if it is there.
 func addRegistryExcluded(image *metadata.Image, req *kmsg.DescribeClusterRequest, resp *kmsg.DescribeClusterResponse) {
-	if _, ok := registryspec.Tag(&req.UnknownTags, privatetag.SchemaRegistryExcluded); !ok || !image.HasSchemaRegistry() {
+	_, ok := registryspec.Tag(&req.UnknownTags, privatetag.SchemaRegistryExcluded)
+	if !ok || !image.HasSchemaRegistry() {
 		return
 	}
 	excluded := []int32{}
@@ -132,7 +133,9 @@ func (h *Handlers) CreateSchemasTopic(ctx context.Context) error {
 	image := h.Image()
 	if capable := registryCapableBrokers(image); len(capable) < image.BrokerCount() &&
 		len(capable) >= int(t.ReplicationFactor) {
-		t.ReplicaAssignment = []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Replicas: capable[:t.ReplicationFactor]}}
+		t.ReplicaAssignment = []kmsg.CreateTopicsRequestTopicReplicaAssignment{
+			{Replicas: capable[:t.ReplicationFactor]},
+		}
 		t.NumPartitions, t.ReplicationFactor = -1, -1
 	}
 	return h.createInternalTopic(ctx, t, configs)

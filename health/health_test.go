@@ -289,7 +289,9 @@ func TestSchemaRegistryFaultIsReportedOnce(t *testing.T) {
 	s := threeNodes()
 	fault := RegistryFault{Message: "is read-only", Remedy: "Stop it."}
 	s.Nodes = []Node{{ID: 1, SchemaRegistry: []RegistryFault{fault}}, {ID: 2, SchemaRegistry: []RegistryFault{fault}}}
-	want := Problem{Code: RegistryDegraded, Severity: Degraded, Message: "schema registry is read-only", Remedy: "Stop it."}
+	want := Problem{
+		Code: RegistryDegraded, Severity: Degraded, Message: "schema registry is read-only", Remedy: "Stop it.",
+	}
 	require.Equal(t, []Problem{want}, Evaluate(s).Problems)
 	s.Nodes[1].SchemaRegistry = []RegistryFault{{Unavailable: true, Message: "has no leader"}}
 	require.Equal(t, Unhealthy, Evaluate(s).Status)

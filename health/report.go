@@ -219,7 +219,8 @@ func Evaluate(s *Snapshot) *Report {
 		"%s below min.insync.replicas, rejecting acks=all",
 	)
 	r.addPartitions(Problem{Code: UnderReplicated, Severity: Degraded}, p.UnderReplicated, "%s under-replicated")
-	r.addPartitions(Problem{Code: RestoreIncomplete, Severity: Degraded}, p.Restoring, "%s being restored and read-only")
+	r.addPartitions(Problem{Code: RestoreIncomplete, Severity: Degraded}, p.Restoring,
+		"%s being restored and read-only")
 
 	for i := range r.Problems {
 		if p := &r.Problems[i]; (p.Code == BrokerDown || p.Code == ControllerDown) &&

@@ -78,7 +78,9 @@ func (m *Manager) newTopicRetention(d metadata.Deletion, age time.Duration) *top
 	}
 	r.log.RetentionMs, r.log.RetentionBytes, r.log.IsCopy = -1, -1, mirror.State.IsCopy()
 	// A throttle is not restored, and may list every partition, which each record would repeat.
-	maps.DeleteFunc(r.topic.Configs, func(name, _ string) bool { return strings.HasSuffix(name, ".throttled.replicas") })
+	maps.DeleteFunc(r.topic.Configs, func(name, _ string) bool {
+		return strings.HasSuffix(name, ".throttled.replicas")
+	})
 	for i := range r.partitions {
 		p := &r.partitions[i] // A reassignment counts with its target.
 		r.topic.ReplicationFactor = max(r.topic.ReplicationFactor, int16(len(p.Replicas)-len(p.Removing)))

@@ -354,7 +354,7 @@ func TestHostileSchemasAreRejectedWithoutIO(t *testing.T) {
 	c := start(t)
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
-	defer ln.Close()
+	defer func() { _ = ln.Close() }()
 	var connections atomic.Int32
 	go func() {
 		for conn, err := ln.Accept(); err == nil; conn, err = ln.Accept() {

@@ -46,7 +46,7 @@ func BenchmarkLookupByID(b *testing.B) {
 			b.Error(err)
 			return
 		}
-		defer conn.Close()
+		defer func() { _ = conn.Close() }()
 		for reader, n := bufio.NewReader(conn), 0; pb.Next(); n++ {
 			_, _ = fmt.Fprintf(conn, "GET /schemas/ids/%d HTTP/1.1\r\nHost: localhost\r\n\r\n", 1+n%schemas)
 			resp, err := http.ReadResponse(reader, nil)

@@ -86,7 +86,7 @@ func (c client) try(request, body string) response {
 	if err != nil {
 		return response{body: err.Error()}
 	}
-	defer resp.Body.Close()
+	defer func() { _ = resp.Body.Close() }()
 	data, err := io.ReadAll(resp.Body)
 	if err != nil {
 		return response{body: err.Error()}

@@ -121,5 +121,6 @@ func (s *Service) writeResponse(w http.ResponseWriter, resp *registryspec.Respon
 		header.Set("WWW-Authenticate", `Basic realm="schema registry"`)
 	}
 	w.WriteHeader(resp.Status)
+	//nolint:gosec // G705: the body is served with a JSON content type, so browsers do not render it as HTML.
 	_, _ = w.Write(resp.Body) // The client may be gone.
 }

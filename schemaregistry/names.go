@@ -95,7 +95,7 @@ func validateScope(scope string) error {
 	isInvalidInContext := func(r rune) bool {
 		return r > unicode.MaxASCII || !unicode.IsLetter(r) && !unicode.IsDigit(r) && !strings.ContainsRune("._-", r)
 	}
-	problem := ""
+	var problem string
 	switch {
 	case len(scope) > maxSubjectBytes:
 		return newError(codeInvalidSubject, "The subject has %d bytes; the limit is %d.", len(scope), maxSubjectBytes)

@@ -138,7 +138,8 @@ func (m *model) checkSchemas(site *modelSite) {
 		for _, entry := range listed {
 			isListed = isListed || entry.Subject == schema.name
 			m.require(schema.id < 0 || (entry.ID == schema.id) == (entry.Subject == schema.name),
-				"%s has %s with the ID %d, but %s has the ID %d", site.name, entry.Subject, entry.ID, schema.name, schema.id)
+				"%s has %s with the ID %d, but %s has the ID %d",
+				site.name, entry.Subject, entry.ID, schema.name, schema.id)
 		}
 		isOwn := schema.id >= 0 && schema.topicID == t.id && schema.sinceMs == t.spec.SinceMs
 		m.require(isListed || !isOwn, "%s has lost its schema %s", site.name, schema.name)

@@ -234,8 +234,10 @@ func TestPlanExplainsIncompleteReplicas(t *testing.T) {
 		"silently shortened":    {[]replica{log(1, short), log(2)}, nil, "0-10 $"},
 		"one corrupt":           {[]replica{log(1, corrupt), log(2)}, nil, "0-10 $"},
 		"corrupt, stale intact": {[]replica{log(1, corrupt), log(3)}, nil, "0-10 $"},
-		"all corrupt":           {[]replica{log(1, corrupt), log(2, corrupt)}, nil, "0-4 offsets 4 to 9 cannot be read"},
-		"records deleted":       {[]replica{log(1), log(2, trimmed)}, nil, "6-10 $"},
+		"all corrupt": {
+			[]replica{log(1, corrupt), log(2, corrupt)}, nil, "0-4 offsets 4 to 9 cannot be read",
+		},
+		"records deleted": {[]replica{log(1), log(2, trimmed)}, nil, "6-10 $"},
 	} {
 		p := planPartition(c.replicas, c.unavailable)
 		require.Regexp(t, "^"+c.want, fmt.Sprintf("%d-%d %s", p.start, p.end, p.problem), name)

@@ -181,7 +181,8 @@ func (r *partitionReader) verifyPlan(ctx context.Context, report func(bytes int6
 		size, _, err := r.next(ctx)
 		if errors.Is(err, errUnreadable) {
 			cause := r.describeDamage() + s.describeUnreported(partition)
-			r.cursor, r.damage = deletedtopic.Cursor{Offset: p.skipUnreadable(r.cursor.Offset, cause)}, map[int32]string{}
+			r.cursor = deletedtopic.Cursor{Offset: p.skipUnreadable(r.cursor.Offset, cause)}
+			r.damage = map[int32]string{}
 			continue
 		}
 		if err != nil {

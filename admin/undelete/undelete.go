@@ -188,7 +188,8 @@ func (s *Source) checkComplete(o Options, groupProblems []string) error {
 		flags += " or --skip-groups"
 	}
 	return admin.Errorf(admin.ErrRejected, "topic %s cannot be restored completely:\n  %s\n"+
-		"Nothing was restored. To restore what is available, add %s", s.topic.Name, strings.Join(problems, "\n  "), flags)
+		"Nothing was restored. To restore what is available, add %s",
+		s.topic.Name, strings.Join(problems, "\n  "), flags)
 }
 
 func describeUncommitted(p *partitionPlan) string {

@@ -231,9 +231,12 @@ func TestUndeleteRestoresRecordsConfigsAndOffsetsAfterRestartAndNameReuse(t *tes
 	require.NoError(t, err)
 	s.commit("billing", "orders", 3)
 	s.eventually(func(c *assert.CollectT) {
-		req := &kmsg.AlterShareGroupOffsetsRequest{GroupID: "workers", Topics: []kmsg.AlterShareGroupOffsetsRequestTopic{{
-			Topic: "orders", Partitions: []kmsg.AlterShareGroupOffsetsRequestTopicPartition{{StartOffset: 2}},
-		}}}
+		req := &kmsg.AlterShareGroupOffsetsRequest{
+			GroupID: "workers",
+			Topics: []kmsg.AlterShareGroupOffsetsRequestTopic{{
+				Topic: "orders", Partitions: []kmsg.AlterShareGroupOffsetsRequestTopicPartition{{StartOffset: 2}},
+			}},
+		}
 		resp, err := kclient.Send(s.ctx, s.client, req)
 		require.NoError(c, err)
 		require.Zero(c, resp.ErrorCode)

@@ -30,16 +30,8 @@ or a monitoring file (Prometheus configuration, alert rules, Grafana dashboard).
 		Args:      cobra.MatchAll(cobra.ExactArgs(1), cobra.OnlyValidArgs),
 		ValidArgs: []string{"compose", "systemd", "properties", "k8s", "prometheus", "alerts", "grafana"},
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if nodes != 1 && nodes != 3 && nodes != 5 {
-				return fmt.Errorf(
-					"invalid --nodes %d: must be 1, 3 or 5, because the controller quorum needs a majority",
-					nodes)
-			}
-			if err := checkSecurityFlags(args[0]); err != nil && (tls || sasl) {
+			if err := checkGenerateFlags(args[0], nodes, tls || sasl, autoscale); err != nil {
 				return err
-			}
-			if autoscale != "" && (args[0] != "k8s" || nodes == 1) {
-				return errors.New("--autoscale applies only to k8s with --nodes 3 or 5")
 			}
 			output, err := hosts.render(args[0], nodes)
 			if err == nil && output == "" {
@@ -73,6 +65,23 @@ or a monitoring file (Prometheus configuration, alert rules, Grafana dashboard).
 	cmd.Flags().StringVar(&autoscale, "autoscale", "",
 		"k8s only: add an autoscaler that keeps the number of brokers within MIN:MAX")
 	return cmd
+}
+
+// checkGenerateFlags returns an error if the node count is invalid, or if the security or autoscaling
+// flags do not apply to a kind of file.
+func checkGenerateFlags(kind string, nodes int, secured bool, autoscale string) error {
+	if nodes != 1 && nodes != 3 && nodes != 5 {
+		return fmt.Errorf(
+			"invalid --nodes %d: must be 1, 3 or 5, because the controller quorum needs a majority",
+			nodes)
+	}
+	if err := checkSecurityFlags(kind); err != nil && secured {
+		return err
+	}
+	if autoscale != "" && (kind != "k8s" || nodes == 1) {
+		return errors.New("--autoscale applies only to k8s with --nodes 3 or 5")
+	}
+	return nil
 }
 
 // readGeneratedFile returns the embedded file of a kind, in its variant for the options if it has any.

@@ -23,7 +23,8 @@ func addSchemaRegistry(kind, text string, tls, sasl bool) (string, error) {
 	}
 	switch {
 	case sasl && !tls:
-		return "", errors.New("--schema-registry with --sasl needs --tls: the registry accepts passwords only over HTTPS")
+		return "", errors.New(
+			"--schema-registry with --sasl needs --tls: the registry accepts passwords only over HTTPS")
 	case kind == "properties":
 		return text + "\n# The schema registry accepts the clients that could connect to a Kafka listener.\n" +
 			config.SchemaRegistryListeners.Name() + "=" + address + "\n", nil
@@ -33,7 +34,8 @@ func addSchemaRegistry(kind, text string, tls, sasl bool) (string, error) {
 		text = regexp.MustCompile(`(?m)^( *)KAFKA_LISTENERS: .*\n`).
 			ReplaceAllString(text, "${0}${1}"+variable+`: "`+address+"\"\n")
 		published := defaultRegistryPort - httpPortStep
-		return regexp.MustCompile(`(?m)^ *- "127\.0\.0\.1:\d+:9092"\n`).ReplaceAllStringFunc(text, func(line string) string {
+		portLine := regexp.MustCompile(`(?m)^ *- "127\.0\.0\.1:\d+:9092"\n`)
+		return portLine.ReplaceAllStringFunc(text, func(line string) string {
 			published += httpPortStep
 			indent, _, _ := strings.Cut(line, "-")
 			return fmt.Sprintf("%s%s- \"127.0.0.1:%d:%s\"\n", line, indent, published, port)
@@ -45,5 +47,7 @@ func addSchemaRegistry(kind, text string, tls, sasl bool) (string, error) {
 		return strings.Replace(text, "ports: [{port: 9092}]",
 			"ports: [{name: kafka, port: 9092}, {name: schema-registry, port: "+port+"}]", 1), nil
 	}
-	return "", fmt.Errorf("--schema-registry does not apply to %s: use it with compose, k8s, properties or systemd", kind)
+	return "", fmt.Errorf(
+		"--schema-registry does not apply to %s: use it with compose, k8s, properties or systemd",
+		kind)
 }

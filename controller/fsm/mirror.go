@@ -281,7 +281,8 @@ func checkBrokersSupportMirroring(image *metadata.Image, version int16) *apiErro
 	if version == mirrorspec.RestoreFeatureVersion {
 		return protocol.NewAPIError(kerr.PolicyViolation,
 			"Brokers %v do not support restores (version %d of the feature %s); "+
-				"upgrade them to this version of Mini Kafka or unregister them.", unsupported, version, mirrorspec.Feature)
+				"upgrade them to this version of Mini Kafka or unregister them.",
+			unsupported, version, mirrorspec.Feature)
 	}
 	return protocol.NewAPIError(kerr.PolicyViolation,
 		"Brokers %v do not support the feature %s and would accept writes to read-only topics; "+

@@ -178,7 +178,8 @@ func TestRestoreNeedsBrokersThatEnforceIt(t *testing.T) {
 		s := newMirrorScenario(t)
 		require.NoError(t, s.create("orders", restoring.Encode()))
 		require.ErrorIs(t, s.register(2, features), kerr.UnsupportedVersion)
-		require.NoError(t, s.alter(metadata.ResourceTopic, "orders", restoring.WithState(mirrorspec.Stopped, s.now).Encode()))
+		require.NoError(t, s.alter(metadata.ResourceTopic, "orders",
+			restoring.WithState(mirrorspec.Stopped, s.now).Encode()))
 		require.NoError(t, s.register(2, features))
 		require.ErrorIs(t, s.create("prices", restoring.Encode()), kerr.PolicyViolation)
 	}

@@ -20,7 +20,9 @@ func TestIssuedSchemaIDsAreFencedAndMonotonic(t *testing.T) {
 	require.NoError(t, s.create(topics.Schemas, nil))
 	topic := s.image.TopicByName(topics.Schemas)
 	ids := func(epoch int32, offset int64, highest int32) metadata.IssuedSchemaIDs {
-		return metadata.IssuedSchemaIDs{TopicID: topic.ID.String(), LeaderEpoch: epoch, Offset: offset, HighestID: highest}
+		return metadata.IssuedSchemaIDs{
+			TopicID: topic.ID.String(), LeaderEpoch: epoch, Offset: offset, HighestID: highest,
+		}
 	}
 	require.ErrorIs(t, store("1", ids(0, 5, 5)), kerr.InvalidConfig)
 	require.NoError(t, store("", ids(0, 5, 5)))

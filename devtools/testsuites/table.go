@@ -439,7 +439,8 @@ func clientSuites() []suite {
 		full:  langs + `-skip TestStreamsProtocol`,
 		short: sameAsFull,
 	}, {
-		name: "schema-clients", doc: "Confluent's serializers, franz-go and reference implementations of the schema formats",
+		name:  "schema-clients",
+		doc:   "Confluent's serializers, franz-go and reference implementations of the schema formats",
 		needs: "schemas",
 		full:  `compat_test -tags schemas ./clients/schemas -avro.pairs 100000`,
 		short: `compat_test -tags schemas ./clients/schemas`,

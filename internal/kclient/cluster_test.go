@@ -87,7 +87,8 @@ func TestEachBrokerReportsFrozenBrokerAndKeepsOtherResults(t *testing.T) {
 				ctx = t.Context() // On a stalled host, a healthy broker can miss the timeout too.
 			}
 			broker = kclient.WithTimeout(broker, kclient.NoTimeout)
-			configs, err := kclient.DescribeResource(ctx, broker, kclient.ConfigQuery{Resource: kclient.BrokerResource(id)})
+			configs, err := kclient.DescribeResource(ctx, broker,
+				kclient.ConfigQuery{Resource: kclient.BrokerResource(id)})
 			return configs.Values()["node.id"], err
 		})
 	require.Less(t, time.Since(start), frozenTimeout)

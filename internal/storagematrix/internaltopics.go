@@ -112,7 +112,9 @@ func (s *scenario) findLostProducers(ctx context.Context, admin *kadm.Client) (l
 }
 
 func (s *scenario) coordinatorChecks(client *kgo.Client) []coordinatorCheck {
-	findLostSchemas := func(ctx context.Context, _ *kadm.Client) ([]string, error) { return s.findLostSchemas(ctx, client) }
+	findLostSchemas := func(ctx context.Context, _ *kadm.Client) ([]string, error) {
+		return s.findLostSchemas(ctx, client)
+	}
 	return []coordinatorCheck{s.findLostOffsets, s.findLostProducers, findLostSchemas}
 }
 

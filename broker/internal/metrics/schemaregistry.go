@@ -6,7 +6,8 @@ import "minikafka/schemaregistry"
 func registryMetrics() []metric {
 	const prefix = "minikafka_schema_registry_"
 	leaderGauge := func(name, help string, value func(*schemaregistry.Stats) int) metric {
-		return metric{prefix + name, gauge, "", help + " Only the leader of the topic _schemas exports it.", func(s *scrape) {
+		help += " Only the leader of the topic _schemas exports it."
+		return metric{prefix + name, gauge, "", help, func(s *scrape) {
 			if r := s.SchemaRegistry; r != nil && r.IsLeader {
 				s.writeFloat(" ", float64(value(r)))
 			}

@@ -246,7 +246,9 @@ func (a *HTTPAuthenticator) logIn(
 			found.identity, found.mechanism = l.security.mechanisms.VerifyToken(token), security.OAuthBearer
 		}
 		if found.identity != nil && found.identity.Name != "*" { // That name is the ACL wildcard.
-			audit.LogLogin(&security.Client{Principal: "User:" + found.identity.Name, Host: c.host}, a.name, found.mechanism, "")
+			audit.LogLogin(
+				&security.Client{Principal: "User:" + found.identity.Name, Host: c.host},
+				a.name, found.mechanism, "")
 			a.storeLogin(loginKey{l, hash}, found)
 			return found, nil
 		}
