@@ -15,6 +15,7 @@ import (
 	"unique"
 
 	"minikafka/internal/deletedtopic"
+	"minikafka/internal/vfs"
 )
 
 // This file keeps the logs of deleted topics until they expire, so that they can be restored (ADR 0042).
@@ -220,6 +221,9 @@ func (s *Store) discoverRetained(d *logDir, tp TopicPartition, name string) {
 	if _, isCheckpointed := d.checkpoints[highWatermarkFile][tp]; !isCheckpointed || d.deletedOrStray[tp] {
 		return
 	}
+	if _, err := s.opts.FS.Stat(filepath.Join(d.path, name)); errors.Is(err, fs.ErrNotExist) {
+		return // This startup has evicted it, so it was settled; see removeRetainedFiles.
+	}
 	if _, err := s.opts.FS.Stat(filepath.Join(d.path, tp.dirName())); err != nil {
 		record, err := s.readDeletionRecord(filepath.Join(d.path, name))
 		d.deletedOrStray[tp] = err != nil || !record.isSettled
@@ -372,14 +376,37 @@ func (s *Store) updateTrailers(d *logDir, update func(*retainedLog) bool) (err e
 	return err
 }
 
-// removeRetainedFiles deletes a log that has left the index. It takes no lock and needs no space, so any
-// writer that lacks space may call it.
-func (s *Store) removeRetainedFiles(d *logDir, l *retainedLog) error {
+// removeRetainedFiles deletes a log that has left the index. It needs no space and no lock that is held during
+// I/O, so any writer that lacks space may call it. A failed removal is retried in the background.
+//
+// The directory of a log that is not settled remains, empty, until a task has updated the checkpoint. After a kill
+// it explains the log's checkpoint entry, which would otherwise mean that a log is missing. This function cannot
+// write the checkpoint, because its caller may be doing so.
+func (s *Store) removeRetainedFiles(d *logDir, l *retainedLog) (err error) {
 	path, fsys := filepath.Join(d.path, l.name), s.retry.FS
-	_ = fsys.Remove(filepath.Join(path, deletionRecordFile)) // RemoveAll reports a persistent error.
-	err := fsys.RemoveAll(path)
+	_ = fsys.Remove(filepath.Join(path, deletionRecordFile)) // A persistent error recurs below.
+	if l.isSettled {
+		err = fsys.RemoveAll(path)
+	} else {
+		err = removeDirContents(fsys, path)
+	}
 	if err != nil {
 		d.logger.Warn("failed to remove deleted log files", "files", path, "error", err)
+	}
+	if err != nil || !l.isSettled {
+		tp, _, _ := parseDirName(l.name) // Only valid names are indexed.
+		s.scheduler.scheduleDeletion(d, 0, path, s.dirDeletionTask(d, tp, path))
+	}
+	return err
+}
+
+func removeDirContents(fsys vfs.FS, dir string) error {
+	entries, err := fsys.ReadDir(dir)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	for _, e := range entries {
+		err = cmp.Or(err, fsys.RemoveAll(filepath.Join(dir, e.Name())))
 	}
 	return err
 }

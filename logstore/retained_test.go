@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -123,7 +124,10 @@ func (s *retainedStore) requireRetained(want ...string) {
 		listed = append(listed, l.Topic.Name)
 	}
 	for _, name := range s.retainedDirs() {
-		onDisk = append(onDisk, name[:strings.IndexByte(name, '-')])
+		// An evicted log can leave an empty directory until the next checkpoint.
+		if files, err := s.fs.ReadDir("/d/" + name); err != nil || len(files) > 0 {
+			onDisk = append(onDisk, name[:strings.IndexByte(name, '-')])
+		}
 	}
 	require.ElementsMatch(s.t, want, listed)
 	require.ElementsMatch(s.t, want, onDisk)
@@ -583,4 +587,52 @@ func TestEvictedLogIsNotMissingAfterKill(t *testing.T) {
 	s.unlockDirs()
 	s.start()
 	require.Empty(t, s.MissingLogs())
+}
+
+func TestLogThatAWriteEvictsIsNotMissingAfterKill(t *testing.T) {
+	disk := &boundedFS{FS: vfs.NewMem()}
+	s := newRetainedStore(t, disk)
+	l := s.fill("a", 1)
+	require.NoError(t, s.checkpoint(s.dirs[0], highWatermarkFile))
+	s.retain(l)
+	disk.free = func(used int64) int64 { return -used }
+	s.evictBytes(s.dirs[0], 0, diskFull)
+	require.Zero(t, disk.used("/d"))
+	disk.free = nil
+	s.unlockDirs()
+	s.start()
+	require.Empty(t, s.MissingLogs())
+	s.advance(0)
+	s.advance(0) // The first run finds the empty directory and schedules its removal.
+	require.Empty(t, s.retainedDirs())
+}
+
+func TestEvictionAtStartupDoesNotHideMissingLog(t *testing.T) {
+	disk := &boundedFS{FS: vfs.NewMem()}
+	s := newRetainedStore(t, disk)
+	s.retain(s.fill("a", 1))
+	s.maintainRetained(s.dirs[0])
+	s.fill("a", 1)
+	require.NoError(t, s.Close(1))
+	require.NoError(t, disk.RemoveAll("/d/a-0"))
+	disk.free = func(int64) int64 { return 1 << 20 }
+	s.start()
+	s.requireRetained()
+	require.Equal(t, []TopicPartition{{"a", 0}}, s.MissingLogs())
+}
+
+func TestFailedRemovalOfRetainedLogIsRetried(t *testing.T) {
+	var fails atomic.Bool
+	s := newRetainedStore(t, vfs.Faulty(vfs.NewMem(), func(op vfs.Op, name string, _ int) error {
+		if fails.Load() && op == vfs.OpRemove && isRetainedDirName(name) {
+			return &fs.PathError{Op: "open", Path: name, Err: syscall.EMFILE}
+		}
+		return nil
+	}))
+	s.retain(s.fill("a", 1))
+	fails.Store(true)
+	require.ErrorIs(t, s.RemoveRetained("a", deletedtopic.ID{}, false), syscall.EMFILE)
+	fails.Store(false)
+	s.advance(0)
+	require.Empty(t, s.retainedDirs())
 }

@@ -216,21 +216,31 @@ func (d *logDir) unreportedBytes(usable int64) (sum int64) {
 // reclaimBytes is like measureSpace, but first evicts retained logs, including held ones, if fewer than needed
 // bytes are available or credited.
 func (d *logDir) reclaimBytes(needed int64) (free, credit int64, err error) {
-	if free, credit, err = d.measureSpace(); err != nil || free+credit >= needed || d.store == nil {
-		return free, credit, err
-	}
-	for _, other := range d.store.dirs {
-		if other.retainsOnVolumeOf(d) {
-			d.store.evictBytes(other, needed, diskFull)
+	// A concurrent write can take the space that a pass has freed. The passes are limited because a quota can make
+	// two directories of a volume disagree about its space.
+	const maxPasses = 8
+	for pass := 0; ; pass++ {
+		free, credit, err = d.measureSpace()
+		if err != nil || free+credit >= needed || d.store == nil || pass == maxPasses {
+			return free, credit, err
+		}
+		hasRetainedLogs := false
+		for _, other := range d.store.dirs {
+			if other.retainsOnVolumeOf(d) {
+				hasRetainedLogs = true
+				d.store.evictBytes(other, needed, diskFull)
+			}
+		}
+		if !hasRetainedLogs {
+			return d.measureSpace() // Another writer may have just evicted the last log.
 		}
 	}
-	return d.measureSpace()
 }
 
 // reclaimForWrite returns the bytes that appends may use after reclaimBytes. If the append needs a credit that it
 // cannot borrow against and mayWait is set, it waits for the credit, and then cancels it and evicts further logs.
 func (d *logDir) reclaimForWrite(needed int64, mayWait bool) (int64, error) {
-	var waited time.Duration
+	var waited, total time.Duration
 	var evictions int64
 	for {
 		free, credit, err := d.reclaimBytes(needed)
@@ -238,11 +248,13 @@ func (d *logDir) reclaimForWrite(needed int64, mayWait bool) (int64, error) {
 		if err != nil || usable >= needed || free+credit < needed || !mayWait {
 			return usable, err
 		}
-		if n := d.store.RetainedTotals().Evictions; n != evictions { // Each eviction gets the whole time.
+		// Each eviction gets the whole time, but the append must not wait that long for each of many logs.
+		if n := d.store.RetainedTotals().Evictions; n != evictions && total < creditPeriod {
 			evictions, waited = n, 0
 		}
 		if waited += exhaustionBackoff; waited <= d.store.maxCreditWait {
 			time.Sleep(exhaustionBackoff)
+			total += exhaustionBackoff
 			continue
 		}
 		for _, other := range d.store.dirs {
