@@ -461,3 +461,29 @@ func TestTestAPIReplacesSchemasButNotIDs(t *testing.T) {
 	n.fails(40403, "GET /schemas/ids/4", "")
 	require.Equal(t, 5, n.register("s", numbered(1)))
 }
+
+func TestTestAPIRestoresSnapshotFromBeforeImplicitRegistryOwnedItsTopic(t *testing.T) {
+	t.Parallel()
+	properties := config.DevDefaults(t.TempDir())
+	properties["listeners"], properties["minikafka.http.listeners"] = "PLAINTEXT://127.0.0.1:0", "127.0.0.1:0"
+	properties["minikafka.http.test.api.enable"] = "true"
+	delete(properties, "advertised.listeners")
+	values, _, err := config.Load(config.Sources{Defaults: properties})
+	require.NoError(t, err)
+	b, err := broker.New(broker.Options{Config: values, SchemaRegistryDefault: "127.0.0.1:0"})
+	require.NoError(t, err)
+	require.NoError(t, b.Start(t.Context()))
+	defer func() { require.NoError(t, b.Stop(context.Background())) }()
+	c := client{t: t, url: b.SchemaRegistryURL(), http: http.DefaultClient}
+	api := client{t: t, url: "http://" + b.HTTPAddress(), http: c.http}
+
+	c.ok("PUT /config", `{"compatibility":"FULL"}`)
+	require.Equal(t, http.StatusCreated, api.try("POST /snapshot", "").status)
+	for id := 1; id <= 2; id++ {
+		require.Equal(t, id, c.register("s", numbered(id)))
+		c.ok("PUT /config", `{"compatibility":"NONE"}`)
+		require.Equal(t, response{status: http.StatusNoContent}, api.try("POST /restore", ""))
+		c.expect("GET /subjects?deleted=true", "", `[]`)
+		c.expect("GET /config", "", `{"compatibilityLevel":"FULL"}`)
+	}
+}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -114,7 +115,8 @@ func (a *API) takeSnapshot(ctx context.Context, maxBytes int64) (*snapshot, erro
 	for i := range s.offsets {
 		s.bytes += int64(s.offsets[i].Size())
 	}
-	if hasRegistryTopic(image) {
+	// The registry may take over a topic that it does not protect yet, so the snapshot then has both forms.
+	if image.HasSchemaRegistry() && image.TopicByName(topics.Schemas) != nil {
 		if s.schemas, err = a.node.Registry.Export(ctx); err != nil {
 			return nil, fmt.Errorf("copying the schemas: %w", err)
 		}
@@ -233,24 +235,35 @@ func (a *API) committedOffsets(ctx context.Context) ([]groupcoord.CommittedOffse
 	}
 }
 
-// restore deletes all topics and recreates them from s. The restored topics have new topic IDs.
-func (a *API) restore(ctx context.Context, s *snapshot) error {
-	if err := a.checkSingleBroker(a.node.Cluster.Image()); err != nil {
-		return err
-	}
+// initialLogs returns the logs of the restored partitions, including those with the committed offsets.
+func (s *snapshot) initialLogs(now time.Time) (map[logstore.TopicPartition]*logstore.Copy, error) {
 	copies := maps.Clone(s.logs)
 	for _, t := range s.topics {
 		if t.Topic != groupcoord.Topic {
 			continue
 		}
-		batches, err := groupcoord.OffsetBatches(s.offsets, t.NumPartitions, a.opts.Clock.Now())
+		batches, err := groupcoord.OffsetBatches(s.offsets, t.NumPartitions, now)
 		if err != nil {
-			return err
+			return nil, err
 		}
 		for partition, records := range batches {
 			copies[logstore.TopicPartition{Topic: t.Topic, Partition: partition}] = &logstore.Copy{Batches: records}
 		}
 	}
+	return copies, nil
+}
+
+// restore deletes all topics and recreates them from s. The restored topics have new topic IDs.
+func (a *API) restore(ctx context.Context, s *snapshot) error {
+	if err := a.checkSingleBroker(a.node.Cluster.Image()); err != nil {
+		return err
+	}
+	copies, err := s.initialLogs(a.opts.Clock.Now())
+	if err != nil {
+		return err
+	}
+	created := slices.Clone(s.topics)
+	isSchemas := func(t kmsg.CreateTopicsRequestTopic) bool { return t.Topic == topics.Schemas }
 	a.opts.Faults.clear()
 	defer a.node.Partitions.SetInitialLogs(nil)
 	for attempt := 1; ; attempt++ {
@@ -261,8 +274,14 @@ func (a *API) restore(ctx context.Context, s *snapshot) error {
 		if offsetClock, ok := a.opts.Clock.(*clock.OffsetClock); ok {
 			offsetClock.RestoreHistory(s.clockHistory)
 		}
+		if hasRegistryTopic(a.node.Cluster.Image()) { // It was not deleted.
+			created = slices.DeleteFunc(created, isSchemas)
+			maps.DeleteFunc(copies, func(tp logstore.TopicPartition, _ *logstore.Copy) bool {
+				return tp.Topic == topics.Schemas
+			})
+		}
 		a.node.Partitions.SetInitialLogs(copies)
-		err := a.createTopics(ctx, s.topics)
+		err := a.createTopics(ctx, created)
 		if err == nil {
 			break
 		}
@@ -276,7 +295,8 @@ func (a *API) restore(ctx context.Context, s *snapshot) error {
 			return fmt.Errorf("failed to restore partition %s; see the broker log", tp)
 		}
 	}
-	if _, err := a.committedOffsets(ctx); err != nil {
+	// A recreated topic already has the schemas, and replacing them would take it over from another registry.
+	if _, err := a.committedOffsets(ctx); err != nil || slices.ContainsFunc(created, isSchemas) {
 		return err
 	}
 	return a.replaceSchemas(ctx, s.schemas)
