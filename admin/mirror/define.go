@@ -356,8 +356,11 @@ func (a *Admin) switchActive(
 
 // Delete removes a mirror, none of whose topics may still follow the source. The topics, their
 // records and the copied ACLs remain. The cut offsets do not, so a failback is no longer possible.
+//
+// The topics stay stopped or frozen without a mirror, like restored topics. That state makes the schema
+// registry skip the IDs that the source may have issued, even if the registry is enabled only later.
 func (a *Admin) Delete(ctx context.Context, name string, dryRun bool) (*ChangeResult, error) {
-	_, _, topics, err := a.load(ctx, name, nil)
+	def, _, topics, err := a.load(ctx, name, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -375,10 +378,10 @@ func (a *Admin) Delete(ctx context.Context, name string, dryRun bool) (*ChangeRe
 		return nil, err
 	}
 	err = a.writeStates(ctx, topics, func(t *topic) mirrorspec.Topic {
-		if t.hasState(mirrorspec.Frozen) {
-			return mirrorspec.Topic{}.WithFreeze(t.spec.FrozenFor, time.Now())
+		return mirrorspec.Topic{
+			State: t.spec.State, SinceMs: t.spec.SinceMs, FrozenFor: t.spec.FrozenFor,
+			Lineage: mirrorspec.Lineage{SourceClusterID: def.SourceClusterID},
 		}
-		return mirrorspec.Topic{}
 	})
 	if err == nil {
 		err = a.local.writeDefinition(ctx, name, nil, nil, false)
@@ -414,7 +417,7 @@ func (a *Admin) Unfreeze(ctx context.Context, names []string, dryRun bool) (*Cha
 
 func (a *Admin) unfreeze(ctx context.Context, topics []*topic) error {
 	return a.writeStates(ctx, withState(topics, mirrorspec.Frozen), func(t *topic) mirrorspec.Topic {
-		if t.spec.Mirror == "" {
+		if t.spec.Mirror == "" && t.spec.SourceClusterID == "" { // No mirror has ever copied to the topic.
 			return mirrorspec.Topic{}
 		}
 		return t.spec.WithState(mirrorspec.Stopped, time.Now())

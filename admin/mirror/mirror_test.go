@@ -230,6 +230,41 @@ func TestCreateRejectsNameClashAndChangesNothing(t *testing.T) {
 	require.ErrorContains(t, err, "still has read-only topics: payments")
 }
 
+func TestDeleteLeavesTopicsStoppedWithoutMirror(t *testing.T) {
+	testtier.Slow(t)
+	_, west := startPair(t, "copied")
+	orders := func() []*topic {
+		local, err := west.snapshot(west.ctx, west.local, []string{"orders"})
+		require.NoError(t, err)
+		return local.sortedTopics()
+	}
+	_, err := west.Failover(west.ctx, testMirror, FailoverOptions{})
+	require.NoError(t, err)
+	stopped := orders()[0].spec
+	_, err = west.Delete(west.ctx, testMirror, false)
+	require.NoError(t, err)
+	require.Equal(t, mirrorspec.Topic{
+		State: mirrorspec.Stopped, SinceMs: stopped.SinceMs,
+		Lineage: mirrorspec.Lineage{SourceClusterID: stopped.SourceClusterID},
+	}, orders()[0].spec)
+
+	require.NoError(t, west.changeState(west.ctx, orders(), mirrorspec.Frozen))
+	_, err = west.Unfreeze(west.ctx, []string{"orders"}, false)
+	require.NoError(t, err)
+	require.Equal(t, mirrorspec.Stopped, orders()[0].spec.State)
+
+	// The topic can be the source of another mirror, and then follow its copy.
+	north := startSite(t)
+	north.create(west, mirrorspec.Mirror{})
+	north.awaitEnd(1)
+	_, err = north.Failover(north.ctx, testMirror, FailoverOptions{})
+	require.NoError(t, err)
+	north.produce(north.client, "new")
+	_, err = west.Failback(west.ctx, testMirror, []string{north.Addr}, RejoinOptions{Discard: true})
+	require.NoError(t, err)
+	west.awaitEnd(2)
+}
+
 func TestSyncCopiesTopicsPartitionsConfigsAndACLs(t *testing.T) {
 	t.Parallel()
 	secured := []string{
