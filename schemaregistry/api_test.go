@@ -319,7 +319,8 @@ func TestModesRestrictChanges(t *testing.T) {
 	c.fails(42205, "POST /subjects/u/versions", request(`"long"`, `"id":100`))
 	c.fails(42205, "POST /subjects/s/versions", request(`"long"`, `"id":101`, `"version":5`))
 	c.fails(42205, "POST /subjects/u/versions", request(`"long"`))
-	c.fails(42207, "POST /subjects/s/versions", request(spaced, `"id":101`, `"version":6`))
+	c.fails(42207, "POST /subjects/s/versions", request(spaced, `"id":101`))
+	require.Equal(t, 70, c.register("g", request(`"bytes"`, `"id":70`, `"version":2`)), "a source can have duplicates")
 
 	c.expect("DELETE /mode", "", `{"mode":"IMPORT"}`)
 	require.Equal(t, 100, c.register("v", numbered(1)), "an equal schema with another text")

@@ -209,6 +209,11 @@ func TestACLsCannotBeEvaded(t *testing.T) {
 	admin.ok("PUT /mode/:.i:", `{"mode":"IMPORT"}`)
 	writer.fails(40301, "POST /subjects/:.i:t-key/versions", request(`"int"`, `"id":2147483647`))
 	writer.register(":.i:t-key", request(`"int"`, `"id":5`))
+	guidOf := func(id int) string {
+		return `"guid":` + quote(decodeVersion(admin.ok(fmt.Sprint("GET /schemas/ids/", id), "")).GUID)
+	}
+	writer.fails(40301, "POST /subjects/:.i:t-key/versions", request(`"long"`, `"id":6`, guidOf(secret)))
+	writer.register(":.i:t-key", request(record("R1"), `"id":7`, guidOf(1)))
 
 	// Only a node may name another principal, or send an internal request.
 	kafka := s.kafka(s.leader, "write").SeedBrokers()[0]

@@ -327,6 +327,44 @@ func TestMirrorCopyIsReadOnlyUntilFailoverAndThenSkipsIDs(t *testing.T) {
 	require.ErrorContains(t, err, "the destination has its own topic _schemas")
 }
 
+func TestDeletionOfAMirrorKeepsTheGap(t *testing.T) {
+	testtier.Slow(t)
+	t.Parallel()
+	for _, selected := range []string{topics.Schemas, "orders"} {
+		t.Run(selected, func(t *testing.T) {
+			source, target := startNode(t), starter().Start(t, enabled)
+			source.CreateTopic("orders", 1)
+			source.CreateTopic(topics.Schemas, 1, "cleanup.policy=compact")
+			source.seed(schemaKey("s", 1), schemaValue("s", 1, 1, record("R1")))
+			c, admin := newClient(t, target), mirror.NewSharedAdmin(newKafkaClient(t, target.Addr))
+			def := mirrorspec.Mirror{BootstrapServers: []string{source.Addr}, Topics: selected}
+			_, err := admin.Create(t.Context(), "dr", def, nil, false)
+			require.NoError(t, err)
+			if selected == topics.Schemas {
+				c.ok("GET /schemas/ids/1", "")
+			}
+			_, err = admin.Failover(t.Context(), "dr", mirror.FailoverOptions{})
+			require.NoError(t, err)
+			_, err = admin.Delete(t.Context(), "dr", false)
+			require.NoError(t, err)
+			require.Greater(t, c.register("t", numbered(2)), 1_000_000)
+		})
+	}
+}
+
+func TestEarlyConfigChangeKeepsTheGapForLaterCopies(t *testing.T) {
+	source, target := startNode(t), starter().Start(t, enabled)
+	source.CreateTopic("orders", 1)
+	c := newClient(t, target)
+	c.ok("PUT /config", `{"compatibility":"FULL"}`)
+	_, err := mirror.NewSharedAdmin(newKafkaClient(t, target.Addr)).Create(t.Context(), "dr",
+		mirrorspec.Mirror{BootstrapServers: []string{source.Addr}}, nil, false)
+	require.NoError(t, err)
+	id := c.register("s1", numbered(1))
+	require.Greater(t, id, 1_000_000)
+	require.Equal(t, id+1, c.register("s2", numbered(2)))
+}
+
 func TestEachRestoreOfABackupSkipsDifferentIDs(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()

@@ -45,9 +45,7 @@ type leadership struct {
 	epoch   int32
 	mirror  mirrorspec.Topic
 	log     coordinator.Log
-	// hasCopiedTopics is logOrigin.hasCopiedTopics.
-	hasCopiedTopics bool
-	memory          *membudget.Part
+	memory  *membudget.Part
 	// measured is the Machine.nextOffset of the last measurement. Only the event loop uses it.
 	measured int64
 
@@ -77,7 +75,6 @@ func (s *Service) startLeadership(_, epoch int32) (*leadership, bool) {
 		memory: s.o.Memory.Account(membudget.Schemas).NewPart(), issuing: make(chan struct{}, 1),
 	}
 	l.issued.Store(new(s.recordedIDs(image)))
-	l.hasCopiedTopics = l.issued.Load().HighestID == 0 && hasCopiedTopics(image)
 	l.Shard = coordinator.Start(coordinator.Options[*Machine]{
 		Log: log, NewMachine: l.newMachine, Clock: s.o.Clock, Logger: s.o.Logger.With("topic", topics.Schemas),
 		CommitTimeout: commitTimeout, LoadBufferBytes: loadBufferBytes, Follow: true,
@@ -116,7 +113,7 @@ func (s *Service) recordedIDs(image *metadata.Image) metadata.IssuedSchemaIDs {
 }
 
 func (l *leadership) newMachine() *Machine {
-	origin := logOrigin{topicID: l.topicID.String(), issued: *l.issued.Load(), hasCopiedTopics: l.hasCopiedTopics}
+	origin := logOrigin{topicID: l.topicID.String(), issued: *l.issued.Load()}
 	if l.mirror.State == mirrorspec.Stopped {
 		origin.stoppedMs = l.mirror.SinceMs
 	}
@@ -174,6 +171,9 @@ func (l *leadership) run(
 	step func(*Machine) ([]coordinator.Record, error),
 ) error {
 	resp, err := submit(func(m *Machine, _ time.Time, from coordinator.Token) coordinator.Result {
+		if m.highestID == 0 && m.origin.issued.HighestID == 0 && !m.origin.hasCopiedTopics {
+			m.origin.hasCopiedTopics = hasCopiedTopics(l.service.o.Image())
+		}
 		l.measure(m)
 		records, err := step(m)
 		return coordinator.Result{Records: records, Replies: []coordinator.Reply{{Token: from, Response: err}}}

@@ -23,7 +23,7 @@ import (
 //     highest recorded ID.
 //   - A copy in another cluster may lack IDs of which this cluster knows nothing. The floor then rises by a
 //     large gap. Its size differs between copies, because one source can have several successors.
-//   - A new registry gets the same gap if its cluster has copied topics, whose records have another registry's IDs.
+//   - A registry without IDs gets the same gap if its cluster has copied topics, whose records have foreign IDs.
 //
 // The claim record stores the floor. It precedes the first record that is written after such an event, so
 // every prefix of the log that has a later ID also has the floor.
@@ -50,7 +50,8 @@ type logOrigin struct {
 	// stoppedMs identifies the failover or restore that made the topic writable. It is 0 if there is none.
 	stoppedMs int64
 	issued    metadata.IssuedSchemaIDs
-	// hasCopiedTopics is true if the cluster has a mirrored or restored topic. It matters only for an empty log.
+	// hasCopiedTopics is true if the cluster has a mirrored or restored topic. It matters only until the first
+	// ID or gap, and the leader keeps it current until then.
 	hasCopiedTopics bool
 }
 
@@ -237,7 +238,7 @@ func (m *Machine) requiredClaim() claim {
 		c.LostUpTo, c.LostTotal = max(c.LostUpTo, recorded.HighestID), max(c.LostTotal, recorded.Total)
 		c.IsLossAccepted = false
 	}
-	if m.isUnclaimedCopy() || m.origin.hasCopiedTopics && m.claim.TopicID == "" && m.highestID == 0 {
+	if m.isUnclaimedCopy() || m.origin.hasCopiedTopics && m.highestID == 0 {
 		seed := newDigest(c.TopicID, strconv.FormatInt(c.StoppedMs, 10))
 		gap := minGap + int32(binary.BigEndian.Uint32(seed[:])%gapSpread)
 		base := max(c.Floor, m.highestID, m.origin.issued.HighestID)

@@ -340,7 +340,8 @@ func (c *call) checkNewVersion(ctx context.Context, n *candidate) error {
 	}
 	if n.basis.mode == modeImport {
 		// Any writer could otherwise use up the IDs of the whole context during an import, or reuse one.
-		if *n.request.ID > maxUnprivilegedID || c.flag("force") {
+		// With the GUID of another schema, it could read that schema or replace it for consumers.
+		if *n.request.ID > maxUnprivilegedID || c.flag("force") || n.schema.GUID != n.schema.computeGUID() {
 			if err := c.authorize(kmsg.ACLOperationAlterConfigs, globalScope); err != nil {
 				return err
 			}
@@ -368,7 +369,10 @@ func (n *candidate) checkMode(subject string) error {
 	if mode != modeReadWrite && mode != modeImport {
 		return newError(codeNotPermitted, "Subject %s is in read-only mode (%s).", subject, mode)
 	}
-	if v := findStoredText(n.request, filterVersions(n.basis.versions, false)); id != nil && v != nil && v.id != *id {
+	// Another registry can have one text under several IDs, and an import of its versions must keep them all.
+	importsVersion := mode == modeImport && n.request.Version > 0
+	v := findStoredText(n.request, filterVersions(n.basis.versions, false))
+	if id != nil && v != nil && v.id != *id && !importsVersion {
 		return newError(codeIDMismatch, "Schema already registered with id %d instead of input id %d.", v.id, *id)
 	}
 	switch {
