@@ -258,10 +258,15 @@ func (s *Store) loadRetainedLog(d *logDir, name string) *retainedLog {
 		return nil
 	}
 	if err != nil {
+		period := unreadableRetention
+		// The record of a short period is not synced, so a power failure can corrupt it. Other errors may end.
+		if limit := s.opts.DeletedTopicRetention; limit != nil && errors.Is(err, errChecksum) {
+			period = min(period, *limit)
+		}
 		d.logger.Warn("failed to read the record of a deleted log; its files are kept but cannot be restored",
-			"dir", path, "retention", unreadableRetention, "error", err)
+			"dir", path, "retention", period, "error", err)
 		record = &deletionRecord{}
-		record.Topic = deletedtopic.Topic{Name: tp.Topic, RetentionMs: unreadableRetention.Milliseconds()}
+		record.Topic = deletedtopic.Topic{Name: tp.Topic, RetentionMs: period.Milliseconds()}
 		if info, err := s.opts.FS.Stat(path); err == nil {
 			record.Topic.DeletedAtMs = info.ModTime().UnixMilli()
 		}

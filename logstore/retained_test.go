@@ -636,3 +636,17 @@ func TestFailedRemovalOfRetainedLogIsRetried(t *testing.T) {
 	s.advance(0)
 	require.Empty(t, s.retainedDirs())
 }
+
+func TestCorruptRecordDoesNotExtendAShortPeriod(t *testing.T) {
+	s := newRetainedStore(t, vfs.NewMem())
+	s.clock = clock.NewManual(time.Now()) // The period counts from the directory's modification time.
+	s.restart()
+	s.retain(s.fill("a", 1))
+	require.NoError(t, overwriteFile(s.fs, filepath.Join("/d", s.retainedDirs()[0], deletionRecordFile), nil, false))
+	s.restart()
+	s.opts.DeletedTopicRetention = new(5 * time.Second)
+	s.advance(0)
+	require.Len(t, s.retainedDirs(), 1)
+	s.advance(10 * time.Second)
+	require.Empty(t, s.retainedDirs())
+}

@@ -34,6 +34,9 @@ type Options struct {
 	// IsClockTrusted reports whether data may be deleted because of its age. It is called after Clock
 	// was read. If it is nil, the clock is always trusted.
 	IsClockTrusted func() bool
+	// DeletedTopicRetention is the default period of retained logs. If it is not nil, it limits the period of
+	// a log whose deletion record is corrupt.
+	DeletedTopicRetention *time.Duration
 	// DefaultConfig applies to existing logs until SetConfig is called.
 	DefaultConfig          Config
 	RecoveryThreads        int
