@@ -29,7 +29,8 @@ import (
 //     copied topics removes none.
 //  4. A topic that was deleted on its primary does not reappear there unless a command names it.
 //  5. A command that reports no loss is right, and a rejection's recommendation makes progress (checkRemedy).
-//  6. A schema ID has one schema on all sites and at all times (model_schemas_test.go).
+//  6. A schema ID has one schema on all sites and at all times, unless all disks of the site that issued it
+//     are rolled back (model_schemas_test.go).
 
 // modelRecord is the history of a record.
 type modelRecord struct {

@@ -27,6 +27,9 @@ type modelSchema struct {
 	site    *modelSite
 	topicID mirrorspec.TopicID
 	sinceMs int64
+	// isBackedUp is true if the site's backup is newer than the registration. isRolledBack is true once the
+	// site's disks have been replaced with ones that are older.
+	isBackedUp, isRolledBack bool
 }
 
 // withSchemas registers a schema on every site around each command and each round of the sync tasks.
@@ -89,7 +92,8 @@ func (m *model) registerSchema(site *modelSite) {
 	var registered struct{ ID int32 }
 	m.must(json.Unmarshal(resp.Body, &registered))
 	for _, other := range m.schemas {
-		m.require(other.id != registered.ID, "%s has issued the ID %d of %s again", site.name, other.id, other.name)
+		m.require(other.id != registered.ID || other.isRolledBack && other.site == site,
+			"%s has issued the ID %d of %s again", site.name, other.id, other.name)
 	}
 	t = site.schemasTopic()
 	schema.id, schema.topicID, schema.sinceMs = registered.ID, t.id, t.spec.SinceMs
@@ -97,18 +101,27 @@ func (m *model) registerSchema(site *modelSite) {
 	m.tracef("  %s: schema %s has the ID %d", site.name, schema.name, schema.id)
 }
 
-// noteSchemaLoss forgets the IDs that a site may issue again after its disks were replaced. A rollback of the
-// metadata together with the log leaves no evidence.
-func (m *model) noteSchemaLoss(site *modelSite) {
+// noteSchemaBackup records that the site's backup is newer than its registrations.
+func (m *model) noteSchemaBackup(site *modelSite) {
 	for _, schema := range m.schemas {
 		if schema.site == site {
-			schema.id = -1
+			schema.isBackedUp = true
 		}
 	}
 }
 
-// checkSchemas checks that a site gives no ID another schema, and that it keeps the schemas that it has
-// acknowledged while its topic's state is unchanged.
+// noteSchemaLoss marks the IDs that a site, and no other, may issue again after its disks were replaced. A rollback
+// of the metadata together with the log leaves no evidence. Copies on other sites keep the earlier schemas.
+func (m *model) noteSchemaLoss(site *modelSite, isFromBackup bool) {
+	for _, schema := range m.schemas {
+		if schema.site == site && (!isFromBackup || !schema.isBackedUp) {
+			schema.isRolledBack = true
+		}
+	}
+}
+
+// checkSchemas checks that a site lists each schema with its acknowledged ID and no ID twice, and that it keeps
+// the schemas that it has acknowledged while its topic's state is unchanged.
 func (m *model) checkSchemas(site *modelSite) {
 	if !m.hasSchemas || !site.isUp() {
 		return
@@ -133,16 +146,18 @@ func (m *model) checkSchemas(site *modelSite) {
 		}
 		return fmt.Errorf("%s", resp.Body)
 	})
+	subjects := map[int32]string{}
+	for _, entry := range listed {
+		m.require(subjects[entry.ID] == "", "%s has both %s and %s with the ID %d",
+			site.name, subjects[entry.ID], entry.Subject, entry.ID)
+		subjects[entry.ID] = entry.Subject
+		m.require(slices.ContainsFunc(m.schemas, func(s *modelSchema) bool {
+			return s.name == entry.Subject && s.id == entry.ID
+		}), "%s has %s with the ID %d, which was not issued for it", site.name, entry.Subject, entry.ID)
+	}
 	for _, schema := range m.schemas {
-		isListed := false
-		for _, entry := range listed {
-			isListed = isListed || entry.Subject == schema.name
-			m.require(schema.id < 0 || (entry.ID == schema.id) == (entry.Subject == schema.name),
-				"%s has %s with the ID %d, but %s has the ID %d",
-				site.name, entry.Subject, entry.ID, schema.name, schema.id)
-		}
-		isOwn := schema.id >= 0 && schema.topicID == t.id && schema.sinceMs == t.spec.SinceMs
-		m.require(isListed || !isOwn, "%s has lost its schema %s", site.name, schema.name)
+		isOwn := !schema.isRolledBack && schema.topicID == t.id && schema.sinceMs == t.spec.SinceMs
+		m.require(subjects[schema.id] == schema.name || !isOwn, "%s has lost its schema %s", site.name, schema.name)
 	}
 }
 

@@ -256,6 +256,7 @@ func (m *model) runSiteStep(site *modelSite, s step) {
 	case "backup":
 		site.stop()
 		site.backUp("restore")
+		m.noteSchemaBackup(site)
 		m.bringBack(site, nil)
 	default:
 		m.runCommand(site, s)
@@ -292,7 +293,7 @@ func (m *model) bringBack(site *modelSite, flags []string) {
 	site.start()
 	if site.observe(); i >= 0 {
 		m.noteDataLoss(site, before)
-		m.noteSchemaLoss(site)
+		m.noteSchemaLoss(site, flags[i] == "restore")
 	}
 	// The application restarts, which aborts its open transaction.
 	if site.hasOwnOpenTransaction() {

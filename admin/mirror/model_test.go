@@ -316,6 +316,10 @@ func TestModelSavedSequences(t *testing.T) {
 			"promote standby reverse; register; register standby; sync",
 		"schemas on two successors": "start 3 schemas; register; sync; register; stop; failover third; " +
 			"register third; failover standby; register",
+		"schemas after a rollback of all disks": "start 2 schemas; backup; register; sync; stop; return restore; " +
+			"register",
+		"schemas after a failover and a rollback": "start 2 schemas; backup; register; sync; stop; " +
+			"failover standby; register; return standby restore; register standby; failback standby remedy; sync",
 		"second standby": "start 3; failover standby; produce orders; sync; failback third; failover third",
 		"blank source": "start 2; pause standby; produce orders; stop; return blank; resume standby; sync; " +
 			"failover standby",
