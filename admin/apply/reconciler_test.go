@@ -87,9 +87,10 @@ func TestRerunCompletesInterruptedRound(t *testing.T) {
 	testtier.Slow(t)
 	testtier.NoRace(t)
 	t.Parallel()
-	cluster := testcluster.WithoutTasksOrFsync().StartWithSingleController(
-		t, 2, append(withAuthorizer, "offsets.topic.replication.factor=1", "offsets.topic.num.partitions=1")...,
-	)
+	cluster := testcluster.WithoutTasksOrFsync().StartWithSingleController(t, 2, append(withAuthorizer,
+		"offsets.topic.replication.factor=1", "offsets.topic.num.partitions=1",
+		"minikafka.schema.registry.listeners=127.0.0.1:0",
+	)...)
 	client := newClient(t, cluster.Node(1).Addr)
 	opts := Options{Prune: true, AllowDataLoss: true, Caller: Caller{SuperUser: true}}
 	const header = "version: 1\nscope: {prefixes: [s.], users: [old, new], brokers: [default]}\n"
@@ -98,6 +99,7 @@ topics: {s.N.kept: {partitions: 1, replicationFactor: 1, config: {segment.ms: 1h
 acls: [{principal: "User:old", allow: read, topic: s.a}]
 quotas: [{user: old, producer_byte_rate: 1MB}]
 users: {old: {password: secret}}
+schemas: {s.N.old: {schema: '"string"'}}
 brokers: {}
 groups: {}`
 	const after = header + `
@@ -105,10 +107,11 @@ topics: {s.N.kept: {partitions: 2, replicationFactor: 2, config: {retention.ms: 
 acls: [{principal: "User:new", allow: read, topic: s.a}]
 quotas: [{user: new, producer_byte_rate: 1MB}]
 users: {new: {password: secret}}
+schemas: {s.N.new: {schema: '"int"', compatibility: FULL}}
 brokers: {default: {message.max.bytes: 2MB}}
 groups: {s.g: {consumer.session.timeout.ms: 50s}}`
 	var covered []step
-	for last := stepSetTopicConfigs; last <= stepDeleteUsers; last++ {
+	for last := stepSchemaLevels; last <= stepDeleteUsers; last++ {
 		load := func(text string) *Spec { return mustLoad(t, strings.ReplaceAll(text, "N", strconv.Itoa(int(last)))) }
 		r, spec := NewReconciler(client, opts), load(after)
 		require.NoError(t, r.Complete(t.Context(), load(before), func(*Result) {}))
@@ -133,7 +136,7 @@ groups: {s.g: {consumer.session.timeout.ms: 50s}}`
 			}
 		}, time.Minute, 50*time.Millisecond)
 	}
-	require.Len(t, slices.Compact(covered), int(stepDeleteUsers-stepSetTopicConfigs)+1, "the file must need every step")
+	require.Len(t, slices.Compact(covered), int(stepDeleteUsers-stepSchemaLevels)+1, "the file must need every step")
 }
 
 // startFactorCluster returns a client of two brokers with topic t, which has one replica and more

@@ -69,8 +69,8 @@ var exampleContexts = []exampleContext{
 	{pattern: `^minikafka apply .*--watch`, until: "shop.orders"},
 	{
 		pattern: `^minikafka backup adopt`,
-		script: `minikafka --data-dir east --listen $EAST --http none --override minikafka.backup.url=$PWD/backups >log 2>&1 &
-export MINIKAFKA_BROKERS=$EAST; until minikafka backup adopt --dry-run; do sleep 0.1; done`,
+		script: "minikafka --listen $EAST --http none --override minikafka.backup.url=$PWD/backups >log 2>&1 &\n" +
+			"export MINIKAFKA_BROKERS=$EAST; until minikafka backup adopt --dry-run; do sleep 0.1; done",
 	},
 	{pattern: `^minikafka backup restore latest`, script: createBackups + "minikafka topic delete orders"},
 	{pattern: `^minikafka backup (delete|list|restore|show|verify)`, script: createBackups},
