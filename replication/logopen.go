@@ -143,15 +143,19 @@ func (m *Manager) openPartition(p *Partition) {
 	if u.isLossShared && !p.isOffline() {
 		m.truncateSharedLoss(p)
 	}
-	err := m.openLog(p, u)
-	if err != nil {
-		m.o.Logger.Error("failed to open log", "topic", p.tp.Topic, "partition", p.tp.Partition, "error", err)
+	var state *metadata.Partition
+	var err error
+	// A leader does not skip its stray log, so a second attempt succeeds unless the leadership changes again.
+	for state == nil {
+		if err = m.openLog(p, u); err != nil {
+			m.o.Logger.Error("failed to open log", "topic", p.tp.Topic, "partition", p.tp.Partition, "error", err)
+		}
+		p.rebuilding.Store(u.refetch)
+		p.strayEnd.Store(m.o.Store.StrayEnd(p.tp, logstore.UUID(p.topicID)))
+		p.hasStray.Store(p.strayEnd.Load() > 0)
+		p.lostEnd = m.newLostEndCheck(p)
+		state = p.finishOpen(u, m.newTailCheck(p, u), err, m.o.NodeID)
 	}
-	p.rebuilding.Store(u.refetch)
-	p.strayEnd.Store(m.o.Store.StrayEnd(p.tp, logstore.UUID(p.topicID)))
-	p.hasStray.Store(p.strayEnd.Load() > 0)
-	p.lostEnd = m.newLostEndCheck(p)
-	state := p.finishOpen(u, m.newTailCheck(p, u), err)
 	if err := p.startLeaderEpochLocked(); err != nil {
 		m.handleEpochStartError(p, err)
 	}
@@ -171,10 +175,15 @@ func (m *Manager) openPartition(p *Partition) {
 	}
 }
 
-// finishOpen applies the latest role and topic config after the log was opened.
-func (p *Partition) finishOpen(u *pendingOpen, check *tailCheck, err error) *metadata.Partition {
+// finishOpen applies the latest role and topic config after the log was opened. It returns nil, and applies
+// nothing, if the replica was elected uncleanly while it replaced its log: the empty replacement must not lead, so
+// the caller must open the log again, which restores the stray log.
+func (p *Partition) finishOpen(u *pendingOpen, check *tailCheck, err error, self int32) *metadata.Partition {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	if err == nil && !p.isOffline() && u.state.Leader == self && p.mustRestoreStray(u.state, self) {
+		return nil
+	}
 	if err != nil && !p.isOffline() {
 		p.markOfflineLocked(err)
 	}
