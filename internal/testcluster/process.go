@@ -4,6 +4,7 @@ import (
 	"context"
 	"io/fs"
 	"log/slog"
+	"math/bits"
 	"net"
 	"os"
 	"path/filepath"
@@ -128,7 +129,9 @@ func (f fillableFS) Space(name string) (total, usable int64, err error) {
 	if total, usable, err = f.FS.Space(name); f.full.Load() {
 		usable = 0
 	} else if usable >= 1<<30 {
-		total = min(total, 2*usable)
+		// The next power of two does not change with every write on the host. The balancer would take nodes that
+		// report different capacities to be on different volumes.
+		total = min(total, 1<<bits.Len64(uint64(usable)))
 	}
 	return total, usable, err
 }
