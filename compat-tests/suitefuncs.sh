@@ -56,6 +56,10 @@ need_kubernetes() {
     micromamba create -y -q -p "$cache/kubernetes" -c conda-forge etcd kubernetes-server kubernetes-client
 }
 
+need_helm() {
+  [ -x "$cache/helm/bin/helm" ] || micromamba create -y -q -p "$cache/helm" -c conda-forge kubernetes-helm
+}
+
 need_s3() {
   [ -x "$cache/s3/bin/weed" ] && [ -x "$cache/s3/bin/rclone" ] ||
     micromamba create -y -q -p "$cache/s3" -c conda-forge seaweedfs rclone
@@ -91,6 +95,9 @@ check_generated() {
 
 # with_kubernetes COMMAND...: runs a command with etcd and the Kubernetes control plane in PATH.
 with_kubernetes() { PATH=$PATH:$cache/kubernetes/bin "$@"; }
+
+# with_helm COMMAND...: runs a command with helm in PATH.
+with_helm() { PATH=$PATH:$cache/helm/bin "$@"; }
 
 # with_s3 COMMAND...: runs a command with SeaweedFS and rclone in PATH.
 with_s3() { PATH=$PATH:$cache/s3/bin "$@"; }
