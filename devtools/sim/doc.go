@@ -5,6 +5,7 @@
 //
 //	scenario.go           cluster setup, fault phase and recovery phase
 //	scheduler.go          event queue, virtual time, hosts and processes
+//	random.go             replacement of crypto/rand
 //	network.go            message delay, duplication and loss
 //	controller.go         controller nodes
 //	broker.go             broker nodes

@@ -2,13 +2,10 @@ package sim
 
 import (
 	"cmp"
-	cryptorand "crypto/rand"
 	"encoding/json"
 	"fmt"
-	"io"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -115,29 +112,11 @@ type Result struct {
 	Trace []string
 }
 
-// disableRaftJitter makes raft's election timeout, which it draws from crypto/rand, deterministic.
-// controllerNode.tick adds seeded jitter instead.
-//
-//nolint:gochecknoglobals // crypto/rand.Reader is process-wide
-var disableRaftJitter = sync.OnceFunc(func() { cryptorand.Reader = zeroJitterReader{cryptorand.Reader} })
-
-// zeroJitterReader returns zero for single-byte reads, which raft uses for election jitter. Longer
-// reads, for IDs, stay random; no scenario depends on them.
-type zeroJitterReader struct{ io.Reader }
-
-func (r zeroJitterReader) Read(b []byte) (int, error) {
-	if len(b) > 1 {
-		return r.Reader.Read(b)
-	}
-	clear(b)
-	return len(b), nil
-}
-
 // Run simulates the scenario for seed: it injects faults for faultPhase of virtual time, then waits
 // for the cluster to recover and runs the availability phase. It returns the first invariant
 // violation as an error. Run permanently replaces crypto/rand.Reader in the calling process.
 func Run(seed uint64, faultPhase time.Duration) (Result, error) {
-	disableRaftJitter()
+	replaceRandomReader()
 	if seed >= MinTwoSiteSeed {
 		return runTwoSites(seed, faultPhase)
 	}
