@@ -1,6 +1,7 @@
 package logstore
 
 import (
+	"cmp"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -171,6 +172,10 @@ func (s *Store) RunNextFlush() bool {
 		q := &d.flushes
 		q.mu.Lock()
 		if len(q.waiting) > 0 {
+			// Simultaneous requests arrive in the order of a map, which would make a simulation irreproducible.
+			slices.SortStableFunc(q.waiting, func(a, b queuedFlush) int {
+				return cmp.Or(a.queuedAt.Compare(b.queuedAt), cmp.Compare(a.log.tp.String(), b.log.tp.String()))
+			})
 			f := q.dequeueLocked()
 			q.mu.Unlock()
 			q.run(f)

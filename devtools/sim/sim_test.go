@@ -36,6 +36,10 @@ func TestDurableClusterKeepsCommittedRecordsInOutages(t *testing.T) {
 	require.NoError(t, err, strings.Join(r.Trace, "\n"))
 	require.Greater(t, r.Outages, 2)
 	require.Greater(t, r.Acknowledged, 100)
+	if !testing.Short() {
+		again, _ := Run(MinDurableSeed+1, testFaultPhase)
+		require.Equal(t, r, again, "the run must be deterministic")
+	}
 }
 
 func TestRunIsDeterministicForSeed(t *testing.T) {
