@@ -295,27 +295,42 @@ func (l *Log) forgetDeletedCorruption() {
 }
 
 // AcceptSuspectedGaps treats the unexplained offset gaps of a compacted topic as valid. It is for
-// partitions with one replica, where no other copy can confirm or fill them. In any other topic such
-// gaps stay reported and are unreadable.
+// partitions with one replica, where no other copy can confirm or fill them. It first writes a loss
+// report that lists them. In any other topic such gaps stay reported and are unreadable.
 func (l *Log) AcceptSuspectedGaps() error {
 	if !l.config.Load().CleanupCompact {
 		return nil
 	}
 	isGap := func(c Corruption) bool { return c.kind == suspectedGap }
-	ranges := l.corruption.list()
-	i := slices.IndexFunc(ranges, isGap)
-	if i < 0 {
+	if !slices.ContainsFunc(l.corruption.list(), isGap) {
 		return nil
 	}
+	l.appendMu.Lock() // Concurrent calls would write the same report.
+	defer l.appendMu.Unlock()
+	gaps := slices.DeleteFunc(slices.Clone(l.corruption.list()), func(c Corruption) bool { return !isGap(c) })
+	if len(gaps) == 0 {
+		return nil
+	}
+	offsets := make([]string, len(gaps))
+	for i, gap := range gaps {
+		offsets[i] = fmt.Sprintf("%d to %d", gap.Offset, gap.EndOffset-1)
+	}
 	l.logger.Warn("accepting an offset gap because the partition has no other replica; records may have been lost",
-		"offset", ranges[i].Offset, "endOffset", ranges[i].EndOffset)
-	return l.acceptGaps(isGap)
+		"offset", gaps[0].Offset, "endOffset", gaps[0].EndOffset)
+	loss := "has lost the offsets " + strings.Join(offsets, ", ") + ", unless compaction has removed them"
+	l.writeLossFile(gaps[0].Offset, loss, errOffsetGap)
+	return l.acceptGapsLocked(isGap)
 }
 
 // acceptGaps durably marks the log as compacted and forgets the ranges that isGap selects.
 func (l *Log) acceptGaps(isGap func(Corruption) bool) error {
 	l.appendMu.Lock()
 	defer l.appendMu.Unlock()
+	return l.acceptGapsLocked(isGap)
+}
+
+// acceptGapsLocked is like acceptGaps, but the caller holds appendMu.
+func (l *Log) acceptGapsLocked(isGap func(Corruption) bool) error {
 	if err := l.allowOffsetGaps(); err != nil {
 		return err
 	}

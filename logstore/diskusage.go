@@ -71,10 +71,7 @@ type StrayTotal struct {
 
 // MarkReassigned is like MarkStray for a log whose partition exists but has no replica on this
 // broker. It records that in the directory's name; see diskusage.StrayLog.Reassigned.
-func (s *Store) MarkReassigned(tp TopicPartition) error {
-	_, err := s.removeAndRename(tp, reassignedDirSuffix)
-	return err
-}
+func (s *Store) MarkReassigned(tp TopicPartition) error { return s.markStray(tp, reassignedDirSuffix) }
 
 // MarkTopicLost is like MarkStray for a log whose topic is missing from the cluster metadata although it
 // was not deleted. It records that in the directory's name; see StrayTotal.TopicLost.

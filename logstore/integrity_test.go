@@ -364,10 +364,15 @@ func TestRecoverySuspectsHoleInCompactedLog(t *testing.T) {
 	require.NoError(t, err)
 	require.False(t, repairable)
 
+	require.Empty(t, w.s.SetAsideFiles())
 	require.NoError(t, w.l.AcceptSuspectedGaps())
 	w.restart()
 	w.scrub()
 	require.Nil(t, w.l.Corruption())
+	require.Len(t, w.s.SetAsideFiles(), 1, "an accepted gap must be reported until it is acknowledged")
+	report, err := w.fs.ReadFile(w.s.SetAsideFiles()[0])
+	require.NoError(t, err)
+	require.Contains(t, string(report), "offsets 8 to 15")
 }
 
 // A killed broker stays in the ISR, so truncating a complete batch would lose acknowledged records.

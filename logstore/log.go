@@ -92,6 +92,8 @@ type Log struct {
 
 	endUnconfirmed atomic.Bool
 	lostEnd        atomic.Pointer[lostEnd] // See HasLostEnd.
+	// checkpointedEnd is the high watermark that the log was loaded with while EndsBelowCheckpoint, and otherwise 0.
+	checkpointedEnd atomic.Int64
 }
 
 // logLocation is a log's log directory and path. A move replaces it, while files that are already

@@ -50,12 +50,42 @@ func (l *Log) ReportLostEnd(leaderEpoch int32) {
 	}
 }
 
+// EndsBelowCheckpoint reports whether the log of a replicated partition was loaded after a power failure with an
+// end below its checkpointed high watermark, and ReportPowerLoss has not been called since.
+func (l *Log) EndsBelowCheckpoint() bool { return l.checkpointedEnd.Load() > 0 }
+
+// ReportPowerLoss writes a loss report if EndsBelowCheckpoint is true and the log has not regained the records.
+// logEnd is its end offset at a time when it had all committed records of the partition. The missing records are
+// from no leader epoch after lastEpoch, so records of later epochs only reuse their offsets.
+func (l *Log) ReportPowerLoss(logEnd int64, lastEpoch int32) {
+	committed := l.checkpointedEnd.Swap(0)
+	lostFrom := logEnd
+	for _, e := range l.epochs.entries() {
+		if e.Epoch > lastEpoch {
+			lostFrom = min(lostFrom, e.StartOffset)
+		}
+	}
+	if lostFrom = max(lostFrom, l.logStart.Load()); lostFrom >= committed {
+		return
+	}
+	cause := fmt.Errorf("the log was committed up to offset %d before a power failure", committed)
+	l.logger.Error("committed records are lost on all replicas; continuing without them",
+		"offset", lostFrom, "error", cause)
+	l.writeLossReport(lostFrom, cause)
+}
+
 // writeLossReport durably records that the offsets from offset onward are lost, and returns the report's path.
-// It only logs an error, because the partition must also open on a full disk.
 func (l *Log) writeLossReport(offset int64, cause error) (path string) {
+	loss := fmt.Sprintf("has lost its records from offset %d onward, and reuses these offsets", offset)
+	return l.writeLossFile(offset, loss, cause)
+}
+
+// writeLossFile writes a loss report that starts at offset. loss completes the sentence "The partition ...". It
+// only logs an error, because the partition must also open on a full disk.
+func (l *Log) writeLossFile(offset int64, loss string, cause error) (path string) {
 	path = l.setAsideStem(offset) + lossSuffix
-	text := fmt.Appendf(nil, "Partition %s has lost its records from offset %d onward, and reuses these offsets.\n"+
-		"Found on this replica: %v\nDelete this file to acknowledge the loss.\n", l.tp, offset, cause)
+	text := fmt.Appendf(nil, "Partition %s %s.\nFound on this replica: %v\nDelete this file to acknowledge the loss.\n",
+		l.tp, loss, cause)
 	store := l.scheduler.store
 	fsys := store.retry.FS
 	if err := WriteAtomic(fsys, path, text); err != nil {

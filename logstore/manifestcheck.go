@@ -96,11 +96,15 @@ func (l *logLoader) checkEmptiedDir() error {
 			errUnrepairable, l.path().get(), l.checkpoint.highWatermark))
 }
 
-// notePowerLoss records that the only replica has lost committed records while unflushed writes may have been
+// notePowerLoss records that the log has lost committed records while unflushed writes may have been
 // lost. It needs no manifest, which a power failure may have removed too.
 func (l *logLoader) notePowerLoss(end int64) {
 	committed := l.checkpoint.highWatermark
-	if l.lostNoWrites() || !l.config.Load().IsSoleReplica || max(end, l.checkpoint.logStart) >= committed {
+	if l.lostNoWrites() || max(end, l.checkpoint.logStart) >= committed {
+		return
+	}
+	if !l.config.Load().IsSoleReplica {
+		l.checkpointedEnd.Store(committed) // Another replica may have the records.
 		return
 	}
 	cause := fmt.Errorf("the log ends at offset %d, but was committed up to offset %d", end, committed)

@@ -64,9 +64,7 @@ func (s *Store) discoverLogs(d *logDir) error {
 			d.deletedOrStray[tp] = true
 			s.scheduler.scheduleDeletion(d, 0, path, s.dirDeletionTask(d, tp, path))
 		case suffix == strayDirSuffix:
-			d.deletedOrStray[tp] = true
-			s.strays[tp] = append(s.strays[tp], strayLog{d, path, true, checkpointState{cleanedTo: -1}})
-			s.strayPaths[tp] = append(s.strayPaths[tp], path)
+			s.discoverStray(d, tp, path)
 		case suffix == "":
 			found := &unloadedLog{logDir: d, checkpointState: checkpoints.forPartition(tp, d)}
 			if other := s.unloaded[tp]; other != nil {

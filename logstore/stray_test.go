@@ -204,6 +204,30 @@ func TestRestoreStrayClearsStaleCheckpoints(t *testing.T) {
 	require.NoError(t, s.Close(1))
 }
 
+func TestRetiredStrayIsIgnoredAfterRestartUnlessItBelongsToAnotherTopic(t *testing.T) {
+	for retiredBy, isRestored := range map[UUID]bool{{1}: false, {2}: true} {
+		mem := vfs.NewMem()
+		s, err := testStore(t, mem, Options{Dirs: []string{"/d"}, ClusterID: "c"})
+		require.NoError(t, err)
+		l, err := s.Create(crashTP, UUID{1}, Config{})
+		require.NoError(t, err)
+		_, err = l.Append(testBatch(t, 5, 1, "v"), 0, OriginClient, -1)
+		require.NoError(t, err)
+		require.NoError(t, l.Flush())
+		require.NoError(t, s.MarkReassigned(crashTP))
+		require.NoError(t, mem.SyncDir("/d"))
+		s.RetireStrays(crashTP, retiredBy)
+		after := mem.CrashClone(vfs.CrashOptions{})
+		require.NoError(t, s.Close(1))
+
+		s, err = testStore(t, after, Options{Dirs: []string{"/d"}, ClusterID: "c"})
+		require.NoError(t, err)
+		require.NoError(t, s.RestoreStray(crashTP, UUID{1}))
+		require.Equal(t, isRestored, s.Log(crashTP) != nil)
+		require.NoError(t, s.Close(1))
+	}
+}
+
 // Ignoring the unreadable stray log would restart the partition at offset 0 and abandon its
 // records.
 func TestRestoreStrayFailsIfLogIsUnreadable(t *testing.T) {

@@ -13,6 +13,9 @@ import (
 // suffix makes the next load discard the file if the log is restored.
 const validEndFile = "00000000000000000000.valid-end" + deletedSuffix
 
+// supersededFile is an empty file in a stray log that RetireStrays has retired.
+const supersededFile = "00000000000000000000.superseded" + deletedSuffix
+
 // recordStray registers the log that was just renamed to path. l is nil if it was not loaded. A log that
 // failed to load becomes a candidate for RestoreStray, because its valid part may be the longest copy.
 func (s *Store) recordStray(tp TopicPartition, l *Log, path string) {
@@ -36,23 +39,42 @@ func (s *Store) recordStray(tp TopicPartition, l *Log, path string) {
 	}
 }
 
-// RetireStrays makes RestoreStray and StrayEnd ignore the partition's stray logs, and deletes their valid ends,
-// which are then unknown after a restart. It keeps their records, and logs its errors.
-func (s *Store) RetireStrays(tp TopicPartition) {
+// RetireStrays makes RestoreStray and StrayEnd ignore the partition's stray logs. For those that do not belong to
+// another topic, this also holds after a restart. It keeps their records, and logs its errors.
+func (s *Store) RetireStrays(tp TopicPartition, topicID UUID) {
 	s.mu.Lock()
 	paths := s.strayPaths[tp]
 	delete(s.strayPaths, tp)
 	delete(s.strays, tp)
 	s.mu.Unlock()
 	for _, path := range paths {
-		err := s.retry.Remove(filepath.Join(path, validEndFile))
-		if err == nil {
-			err = s.retry.FS.SyncDir(path)
-		}
-		if err != nil && !errors.Is(err, fs.ErrNotExist) {
-			s.opts.Logger.Warn("failed to delete the valid end of a stray log", "stray", path, "error", err)
+		if err := s.retireStray(path, topicID); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			s.opts.Logger.Warn("failed to mark a stray log as superseded; delete it so that it is never restored",
+				"stray", path, "error", err)
 		}
 	}
+}
+
+func (s *Store) retireStray(path string, topicID UUID) error {
+	if id, err := readPartitionMetadata(s.opts.FS, path); err == nil && id != topicID {
+		return nil // The broker may have been started with the wrong metadata log.
+	}
+	// This step also succeeds on a full disk, and keeps the log out of comparisons.
+	if err := s.retry.Remove(filepath.Join(path, validEndFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return errors.Join(WriteAtomic(s.retry.FS, filepath.Join(path, supersededFile), nil), s.retry.FS.SyncDir(path))
+}
+
+// discoverStray registers a stray log at startup, unless it is superseded. Such a log does not explain the absence
+// of the current log either, so detectMissingLogs reports that.
+func (s *Store) discoverStray(d *logDir, tp TopicPartition, path string) {
+	if _, err := s.opts.FS.Stat(filepath.Join(path, supersededFile)); err == nil {
+		return
+	}
+	d.deletedOrStray[tp] = true
+	s.strays[tp] = append(s.strays[tp], strayLog{d, path, true, checkpointState{cleanedTo: -1}})
+	s.strayPaths[tp] = append(s.strayPaths[tp], path)
 }
 
 // StrayEnd returns the largest offset up to which a stray log of the partition may be valid, also after a

@@ -154,6 +154,7 @@ func (m *Manager) openPartition(p *Partition) {
 		p.strayEnd.Store(m.o.Store.StrayEnd(p.tp, logstore.UUID(p.topicID)))
 		p.hasStray.Store(p.strayEnd.Load() > 0)
 		p.lostEnd = m.newLostEndCheck(p)
+		p.powerLoss = m.newPowerLossCheck(p)
 		state = p.finishOpen(u, m.newTailCheck(p, u), err, m.o.NodeID)
 	}
 	if err := p.startLeaderEpochLocked(); err != nil {

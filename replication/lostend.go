@@ -142,12 +142,15 @@ func (p *Partition) mustRestoreStray(state *metadata.Partition, self int32) bool
 	return end > 0 && end < math.MaxInt64
 }
 
-// retireStraysIfInSync retires p's stray logs once its log is in sync with another replica. They then have no
-// committed record that the log lacks, except deleted ones, which a restoration would resurrect.
+// retireStraysIfInSync retires p's stray logs once its log is in sync with another replica, or is the only replica
+// and has records. That log supersedes them, and a restoration would resurrect deleted records.
 func (m *Manager) retireStraysIfInSync(p *Partition, state *metadata.Partition) {
-	isInSync := len(state.ISR) > 1 && slices.Contains(state.ISR, m.o.NodeID)
-	if isInSync && !p.NeedsLogOpen() && p.hasStray.Load() && !p.isLogUnusable() && p.hasStray.Swap(false) {
-		m.reportInBackground(func() { m.o.Store.RetireStrays(p.tp) })
+	if p.NeedsLogOpen() || !p.hasStray.Load() || p.isLogUnusable() || !slices.Contains(state.ISR, m.o.NodeID) {
+		return
+	}
+	isSuperseded := len(state.ISR) > 1 || len(state.Replicas) == 1 && p.log.LogEndOffset() > 0
+	if isSuperseded && p.hasStray.Swap(false) {
+		m.reportInBackground(func() { m.o.Store.RetireStrays(p.tp, logstore.UUID(p.topicID)) })
 	}
 }
 

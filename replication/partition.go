@@ -46,6 +46,8 @@ type Partition struct {
 	isr    *isrTracker // Nil unless this broker is the leader.
 	// tailCheck is nil unless the log may have lost records without a trace.
 	tailCheck *tailCheck
+	// powerLoss is nil unless the log has lost committed records that another replica may still have.
+	powerLoss *powerLossCheck
 	// lostEnd is nil unless the log failed to load without a peer. It is immutable once the log is open.
 	lostEnd *lostEndCheck
 	// strayEnd is logstore.Store.StrayEnd until the replica is in the ISR, and then 0. See lostend.go.

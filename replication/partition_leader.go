@@ -48,6 +48,7 @@ func (p *Partition) applyStateLocked(state *metadata.Partition, c leadershipChan
 		}
 	}
 	next.awaitsPeer = p.updateTailCheck(old, next, state, c.nodeID)
+	p.updatePowerLossCheck(old, next, state)
 	p.lostEnd.reset(state, c.nodeID)
 	switch {
 	case next.offlineErr != nil:

@@ -238,6 +238,23 @@ func TestUncleanLeaderRestoresValidPartOfStrayLog(t *testing.T) {
 	require.EqualValues(t, 2, mustAppend(t, n.Partition("t", 0), 1).FirstOffset)
 }
 
+func TestReplicaElectedWhileItReplacesItsLogRestoresStrayLog(t *testing.T) {
+	n := startKilledNode(t, func(disk *vfs.Mem) { resizeSegment(t, disk, len(testBatch(t, 2))+20) }, 2)
+	require.NoError(t, n.store.Close(1))
+	wasElected := false
+	n.restartOn(vfs.Faulty(n.fs, func(_ vfs.Op, name string, _ int) error {
+		if !wasElected && strings.Contains(name, ".valid-end") { // The follower has just marked its log stray.
+			wasElected = true
+			n.electUncleanly()
+		}
+		return nil
+	}))
+	n.elect(2)
+	p := n.Partition("t", 0)
+	require.True(t, wasElected)
+	require.EqualValues(t, 2, mustAppend(t, p, 1).FirstOffset)
+}
+
 func TestUnreadableLogOfLastEligibleReplicaLeavesItsDirectoryOnline(t *testing.T) {
 	n := startKilledNode(t, func(*vfs.Mem) {})
 	require.NoError(t, n.store.Close(1))
@@ -327,6 +344,33 @@ func TestStrayLogIsNotRestoredAfterItsReplacementWasInSync(t *testing.T) {
 		require.Zero(t, n.Partition("t", 0).Log().LogEndOffset())
 		n.electUncleanly()
 		require.Zero(t, n.Partition("t", 0).Log().LogEndOffset())
+		require.Len(t, strayDirs(t, n.fs), 1)
+	}
+}
+
+// startNodeWithSupersededStray returns a stopped node whose stray log has two records, and whose current log has
+// one record and has been in the given ISR.
+func startNodeWithSupersededStray(t *testing.T, isr ...int32) *killedNode {
+	t.Helper()
+	n := startKilledNode(t, func(disk *vfs.Mem) { resizeSegment(t, disk, len(testBatch(t, 2))+20) }, 2)
+	n.elect(2)
+	p := n.Partition("t", 0)
+	require.NoError(t, p.appendAsFollower(p.currentFetchPosition(2), testBatch(t, 1), 1, 0))
+	n.apply(&metadata.PartitionChangeRecord{
+		TopicID: metadata.UUID{1}, Leader: &isr[0], ISR: isr, Replicas: isr,
+		Directories: make([]metadata.UUID, len(isr)),
+	})
+	require.NoError(t, n.store.Close(1))
+	return n
+}
+
+func TestLeaderWithoutLogDoesNotRestoreSupersededStrayAfterRestart(t *testing.T) {
+	for _, isr := range [][]int32{{2, 1}, {1}} {
+		n := startNodeWithSupersededStray(t, isr...)
+		require.NoError(t, n.fs.RemoveAll("/d/t-0"))
+		n.restart(n.fs)
+		n.elect(1)
+		require.ErrorContains(t, n.produce(), "log is missing", "it must not lead with an old or empty log")
 		require.Len(t, strayDirs(t, n.fs), 1)
 	}
 }

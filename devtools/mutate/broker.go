@@ -109,6 +109,13 @@ var brokerMutants = []mutant{ //nolint:gochecknoglobals // immutable table
 		test:   "TestFollowerDoesNotRestoreStrayLog",
 	},
 	{
+		breaks: "a replica that is elected while it replaces its log does not lead with an empty log",
+		pkg:    "replication",
+		old:    "u.state.Leader == self && p.mustRestoreStray(u.state, self)",
+		new:    "u.state.Leader == self && false",
+		test:   "TestReplicaElectedWhileItReplacesItsLogRestoresStrayLog",
+	},
+	{
 		breaks:  "a remounted stale disk does not hide newer records",
 		pkg:     "logstore",
 		old:     "if stale == nil || len(missing) <= unreadable {",

@@ -215,6 +215,32 @@ func TestLongestLogWinsUncleanElectionWithoutLeader(t *testing.T) {
 	}
 }
 
+func TestPowerLossOnAllReplicasIsReportedOnlyIfNoneHasTheRecords(t *testing.T) {
+	t.Parallel()
+	for _, kept := range [][3]int{{2, 4, 3}, {2, 3, writtenRecords}} {
+		t.Run(fmt.Sprint(kept), func(t *testing.T) {
+			s := startLostEndTest(t)
+			for i, count := range kept {
+				s.keepRecords(i+1, count, true)
+				require.NoError(t, os.Remove(filepath.Join(s.dirs[i+1], ".running")))
+				require.NoError(t, os.RemoveAll(filepath.Join(s.dirs[i+1], "recovery-point-offset-checkpoint")))
+			}
+			s.StartNodes(1, 2, 3)
+			longest := slices.Max(kept[:])
+			require.EqualValues(t, longest, s.awaitEnd(3))
+			for id := 1; id <= 3; id++ {
+				s.awaitProblem(id, health.RecordsSetAside, longest < writtenRecords)
+			}
+			s.StopAll() // This waits for the reports that are being written.
+			for id := 1; id <= 3; id++ {
+				reports, err := filepath.Glob(filepath.Join(s.dirs[id], "*.lost"))
+				require.NoError(t, err)
+				require.Len(t, reports, min(writtenRecords-longest, 1))
+			}
+		})
+	}
+}
+
 func TestLongestLogWinsIfEligibleReplicasHaveLostTheirEnds(t *testing.T) {
 	t.Parallel()
 	for _, kept := range [][3]int{{5, 2, 3}, {2, 5, 3}, {2, 3, 5}, {4, 4, 4}, {2, 3, writtenRecords}} {
