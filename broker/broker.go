@@ -258,6 +258,10 @@ func (b *Broker) start(ctx context.Context) error {
 	b.cluster.Subscribe("memory", memory.Apply)
 	b.cluster.Subscribe("revocation", b.network.CloseRevoked)
 	b.cluster.Subscribe("quotas", b.quotas.OnMetadataUpdate)
+	b.stops.background.Push(b.clockCheck.Start(clockcheck.Peers{
+		Image: b.cluster.Image, Config: b.opts.Config, Listener: b.interBrokerListener,
+		DialBroker: b.dialBroker, DialController: b.dialController,
+	}))
 	if config.IsBroker(b.opts.Config) {
 		if err := b.startBrokerRole(ctx); err != nil {
 			return err
@@ -290,9 +294,6 @@ func (b *Broker) startBrokerRole(ctx context.Context) error {
 		return err
 	}
 	current := incarnation.Start(b.store, lastRegistration, b.standalone, b.opts.Logger)
-	b.stops.background.Push(b.clockCheck.Start(clockcheck.Peers{
-		Image: b.cluster.Image, Listener: b.interBrokerListener, Dial: b.dialBroker,
-	}))
 	b.dirAssignments = logdirs.NewAssignmentsManager(logdirs.AssignmentOptions{
 		NodeID:      b.nodeID,
 		Request:     b.cluster.Request,
@@ -449,7 +450,7 @@ func (b *Broker) controllerOptions(dir string) controller.Options {
 		reloaded = b.currentConfig.Load
 	}
 	var isClockTrusted func() bool
-	if b.clockCheck != nil && config.IsBroker(b.opts.Config) { // Only brokers compare their clocks.
+	if b.clockCheck != nil {
 		isClockTrusted = b.clockCheck.IsTrusted
 	}
 	return controller.Options{

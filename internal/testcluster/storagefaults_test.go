@@ -3,6 +3,8 @@ package testcluster_test
 import (
 	"context"
 	"errors"
+	"io"
+	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
@@ -147,6 +149,27 @@ func TestLeaderWithWrongClockSuspendsOnlyTimeBasedRetention(t *testing.T) {
 	s.createTopic("expired", "retention.ms=1")
 	s.awaitPartition("expired", 1, 3) // The leader follows no other replica's log start offset.
 	s.awaitFirstSegmentDeleted(1, "expired")
+}
+
+func TestDedicatedControllerDistrustsClockThatHasJumped(t *testing.T) {
+	s := startStorageTest(t, "minikafka.http.listeners=127.0.0.1:0")
+	url := "http://" + s.Node(testcluster.ControllerID).HTTPAddress() + "/metrics"
+	for _, step := range []struct {
+		skew     time.Duration
+		problems string
+	}{{30 * 24 * time.Hour, "1"}, {0, "0"}} {
+		s.SkewClock(testcluster.ControllerID, step.skew)
+		s.await(func(ctx context.Context, c *assert.CollectT) {
+			req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
+			require.NoError(c, err)
+			resp, err := http.DefaultClient.Do(req)
+			require.NoError(c, err)
+			text, err := io.ReadAll(resp.Body)
+			require.NoError(c, errors.Join(err, resp.Body.Close()))
+			series := `minikafka_health_problems{code="clock_untrusted"} ` + step.problems + "\n"
+			require.True(c, strings.Contains(string(text), series), "missing %s", series)
+		})
+	}
 }
 
 func TestShiftWallClockKeepsMonotonicReading(t *testing.T) {

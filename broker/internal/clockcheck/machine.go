@@ -98,9 +98,9 @@ func (s state) isPastGracePeriod() bool { return s.elapsed-s.jumpedAt >= gracePe
 func (s state) fault() string {
 	switch {
 	case s.offset > tolerance:
-		return fmt.Sprintf("is %v ahead of the other brokers", s.offset.Round(time.Second))
+		return fmt.Sprintf("is %v ahead of the other nodes", s.offset.Round(time.Second))
 	case s.offset < -tolerance:
-		return fmt.Sprintf("is %v behind the other brokers", s.offset.Abs().Round(time.Second))
+		return fmt.Sprintf("is %v behind the other nodes", s.offset.Abs().Round(time.Second))
 	case s.jump() != 0:
 		return fmt.Sprintf("has jumped by %v", s.jump().Round(time.Second))
 	}

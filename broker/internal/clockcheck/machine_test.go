@@ -56,6 +56,6 @@ func TestAdvanceOfTestClockNeedsOnlyAgreement(t *testing.T) {
 	advanced := reading{advance: time.Hour}
 	require.True(t, s.hasMoved(advanced))
 	require.True(t, s.next(advanced, comparison{alone: true}).isTrusted())
-	require.Equal(t, "is 1h0m0s ahead of the other brokers",
+	require.Equal(t, "is 1h0m0s ahead of the other nodes",
 		s.next(advanced, comparison{offsets: []time.Duration{time.Hour}}).fault())
 }

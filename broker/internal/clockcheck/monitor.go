@@ -1,17 +1,13 @@
-// Package clockcheck decides whether a broker may delete data because of its age, and corrects its
+// Package clockcheck decides whether a node may delete data because of its age, and corrects its
 // timestamps. It compares the system clock with the monotonic clock and with the clocks of other brokers
-// (ADR 0031).
+// (ADR 0031). On a dedicated controller, the other voters take the place of the brokers.
 package clockcheck
 
 import (
-	"cmp"
 	"context"
 	"encoding/binary"
 	"fmt"
 	"log/slog"
-	"net"
-	"slices"
-	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -21,7 +17,6 @@ import (
 	"minikafka/health"
 	"minikafka/internal/clock"
 	"minikafka/internal/privatetag"
-	"minikafka/metadata"
 	"minikafka/protocol"
 )
 
@@ -45,15 +40,7 @@ type Options struct {
 	Enabled func() bool
 }
 
-// Peers describes how a Monitor reaches the other brokers.
-type Peers struct {
-	Image    func() *metadata.Image
-	Listener string // Name of the inter-broker listener.
-	// Dial opens an authenticated connection to that listener.
-	Dial func(ctx context.Context, network, address string) (net.Conn, error)
-}
-
-// Monitor checks the clock of one broker. It is safe for concurrent use.
+// Monitor checks the clock of one node. It is safe for concurrent use.
 type Monitor struct {
 	opts    Options
 	created time.Time
@@ -71,7 +58,8 @@ func (m *Monitor) Start(peers Peers) (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	m.compare = func() comparison { return m.askPeers(ctx, peers) }
 	r := m.read()
-	m.state.Store(new(newState(r).next(r, comparison{alone: len(m.otherBrokers(peers.Image())) == 0})))
+	_, alone := peers.addresses(m.opts.NodeID)
+	m.state.Store(new(newState(r).next(r, comparison{alone: alone})))
 	var running sync.WaitGroup
 	running.Go(func() {
 		timer := time.NewTimer(0)
@@ -164,31 +152,20 @@ func (m *Monitor) check(always bool) *state {
 	return &s
 }
 
-// otherBrokers returns the other registered brokers, sorted by ID.
-func (m *Monitor) otherBrokers(image *metadata.Image) []*metadata.Broker {
-	brokers := slices.SortedFunc(image.Brokers(), func(a, b *metadata.Broker) int { return cmp.Compare(a.ID, b.ID) })
-	return slices.DeleteFunc(brokers, func(b *metadata.Broker) bool { return b.ID == m.opts.NodeID })
-}
-
-// askPeers asks up to maxPeers active brokers for their time.
+// askPeers asks up to maxPeers peers for their time.
 func (m *Monitor) askPeers(ctx context.Context, peers Peers) (c comparison) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	brokers := m.otherBrokers(peers.Image())
-	c.alone = len(brokers) == 0
-	brokers = slices.DeleteFunc(brokers, func(b *metadata.Broker) bool { return !b.Active() })
+	var addresses []string
+	addresses, c.alone = peers.addresses(m.opts.NodeID)
 	var mu sync.Mutex
 	var requests sync.WaitGroup
-	for _, b := range brokers[:min(len(brokers), maxPeers)] {
-		endpoint, ok := b.Endpoint(peers.Listener)
-		if !ok {
-			continue
-		}
+	for _, address := range addresses[:min(len(addresses), maxPeers)] {
 		requests.Go(func() {
 			client := protocol.Client{
 				ID:      fmt.Sprintf("broker-%d-clock", m.opts.NodeID),
-				Address: net.JoinHostPort(endpoint.Host, strconv.Itoa(int(endpoint.Port))),
-				Dial:    peers.Dial,
+				Address: address,
+				Dial:    peers.dial,
 			}
 			defer client.Close()
 			offset, found, err := m.askPeer(ctx, &client)

@@ -1,0 +1,33 @@
+package clockcheck
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"minikafka/config"
+	"minikafka/metadata"
+)
+
+func TestDedicatedControllerComparesWithOtherVoters(t *testing.T) {
+	image := metadata.Empty("c")
+	peers := Peers{
+		Image: func() *metadata.Image { return image },
+		Config: config.New(map[string]string{
+			"process.roles": "controller", "controller.quorum.voters": "1@clone:1,2@clone:2",
+		}),
+	}
+	addVoter := func(id int32) {
+		endpoints := []metadata.Endpoint{{Host: "original", Port: uint16(id)}}
+		image.Voters = append(image.Voters, metadata.NewVoter(id, metadata.UUID{}, endpoints))
+	}
+	addVoter(1)
+	_, alone := peers.addresses(1)
+	require.True(t, alone)
+
+	addVoter(2)
+	addVoter(3)
+	addresses, alone := peers.addresses(1)
+	require.False(t, alone)
+	require.Equal(t, []string{"clone:2", "original:3"}, addresses)
+}
