@@ -5,8 +5,12 @@ package broker_test
 import (
 	"context"
 	"crypto/rand"
+	"encoding/binary"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"hash/crc32"
+	"io"
 	"net"
 	"net/http"
 	"net/url"
@@ -32,6 +36,7 @@ import (
 	"minikafka/health"
 	"minikafka/internal/testcluster"
 	"minikafka/internal/vfs"
+	"minikafka/logstore"
 	"minikafka/protocol"
 )
 
@@ -41,7 +46,11 @@ func TestEachPrometheusAlertRuleFires(t *testing.T) {
 	const web = "minikafka.http.listeners=127.0.0.1:0"
 	nodes := testcluster.WithoutTasks().StartStaticQuorum(t, 3, web, "minikafka.log.scrub.interval.ms=1000",
 		"transaction.partition.verification.enable=false", "transaction.max.timeout.ms=1000",
-		"minikafka.schema.registry.listeners=127.0.0.1:0")
+		"minikafka.schema.registry.listeners=127.0.0.1:0", "log.cleaner.backoff.ms=200")
+	mem := vfs.NewMem()
+	const lossReport = "/a/00000000000000000000.t-0.lost"
+	require.NoError(t, mem.Mkdir("/a", 0o755))
+	require.NoError(t, logstore.WriteAtomic(mem, lossReport, nil))
 	var broken atomic.Bool
 	var outputBlocked atomic.Int64
 	a := newTestCA(t)
@@ -61,7 +70,7 @@ func TestEachPrometheusAlertRuleFires(t *testing.T) {
 		broker.Options{
 			Tasks:           fixedTasks(tasks...),
 			LogOutputStatus: func() (int64, time.Duration) { return 0, time.Duration(outputBlocked.Load()) },
-			FS: vfs.Faulty(vfs.NewMem(), func(_ vfs.Op, path string, _ int) error {
+			FS: vfs.Faulty(mem, func(_ vfs.Op, path string, _ int) error {
 				if broken.Load() && strings.HasPrefix(path, "/b/") {
 					return syscall.EIO
 				}
@@ -85,6 +94,9 @@ func TestEachPrometheusAlertRuleFires(t *testing.T) {
 	createTopicWithMinISR(t, c, "written", "1", 1, 2, 3)
 	createTopicWithMinISR(t, c, "strict", "3", 1, 2, 3)
 	createTopicWithMinISR(t, c, "alone", "1", 3)
+	createTopicWithMinISR(t, c, "unclean", "1", 3, 2)
+	p.awaitFiring("KafkaRecordsLost")
+	require.NoError(t, mem.Remove(lossReport))
 	p.awaitNoAlerts(4)
 	createTopicWithMinISR(t, c, "hanging", "1", 1)
 	awaitLeaderOnNode(t, nodes.Node(1).Addr, "hanging", 1)
@@ -132,6 +144,8 @@ func TestEachPrometheusAlertRuleFires(t *testing.T) {
 
 	produceCorruptRecord(t, c, nodes.Node(3).Dir, "alone")
 	p.awaitFiring("KafkaCorruptReplica")
+	produceUncleanableSegment(t, c, nodes.Node(1).Dir)
+	p.awaitFiring("KafkaCompactionFailed")
 
 	outputBlocked.Store(int64(time.Minute))
 	p.awaitFiring("KafkaLogOutputBlocked")
@@ -144,15 +158,25 @@ func TestEachPrometheusAlertRuleFires(t *testing.T) {
 
 	free := nodes.FillDisk(2)
 	p.awaitFiring("KafkaDiskUnwritable")
-	free()
+	awaitPartitionOnNode(t, nodes.Node(1).Addr, "unclean", func(p kmsg.MetadataResponseTopicPartition) bool {
+		return slices.Equal(p.ISR, []int32{3})
+	})
 
 	createTopicWithMinISR(t, c, "_schemas", "1", 3) // It has one replica and is not compacted.
 	p.awaitFiring("KafkaSchemaRegistryDegraded")
 
 	nodes.KillNode(3)
+	free() // Node 2 can no longer catch up with node 3.
 	p.awaitFiring("KafkaBrokerDown", "KafkaHealthUnknown", "KafkaControllerDown", "KafkaQuorumAtRisk")
 	p.awaitFiring("KafkaUnderReplicatedPartitions", "KafkaUnderMinISRPartitions", "KafkaOfflinePartitions")
 	p.awaitFiring("KafkaSchemaRegistryUnavailable")
+	require.Eventually(t, func() bool { // Node 2 is electable once it has noticed the free space.
+		results, err := kadm.NewClient(c).ElectLeaders(t.Context(), kadm.ElectLiveReplica,
+			kadm.TopicsSet{"unclean": {0: {}}})
+		result := results["unclean"][0].Err
+		return err == nil && (result == nil || errors.Is(result, kerr.ElectionNotNeeded))
+	}, alertTimeout, 100*time.Millisecond)
+	p.awaitFiring("KafkaUncleanLeaderElection")
 	createTopicWithMinISR(t, c, "followed", "1", 2, 1) // Without a quorum, node 2 remains its leader.
 	awaitLeaderOnNode(t, nodes.Node(1).Addr, "followed", 2)
 	nodes.KillNode(2)
@@ -166,6 +190,12 @@ const alertTimeout = 2 * time.Minute
 // awaitLeaderOnNode waits until the metadata of the node at addr has the leader of a topic's partition 0.
 func awaitLeaderOnNode(t *testing.T, addr, topic string, leader int32) {
 	t.Helper()
+	awaitPartitionOnNode(t, addr, topic, func(p kmsg.MetadataResponseTopicPartition) bool { return p.Leader == leader })
+}
+
+// awaitPartitionOnNode waits until a topic's partition 0 satisfies isReady in the metadata of the node at addr.
+func awaitPartitionOnNode(t *testing.T, addr, topic string, isReady func(kmsg.MetadataResponseTopicPartition) bool) {
+	t.Helper()
 	client := protocol.Client{Address: addr}
 	defer client.Close()
 	req := &kmsg.MetadataRequest{Version: 4, Topics: []kmsg.MetadataRequestTopic{{Topic: &topic}}}
@@ -175,8 +205,8 @@ func awaitLeaderOnNode(t *testing.T, addr, topic string, leader int32) {
 			return false
 		}
 		partitions := resp.(*kmsg.MetadataResponse).Topics[0].Partitions
-		return len(partitions) > 0 && partitions[0].Leader == leader
-	}, alertTimeout, 10*time.Millisecond, "broker %d must lead %s", leader, topic)
+		return len(partitions) > 0 && isReady(partitions[0])
+	}, alertTimeout, 10*time.Millisecond, "unexpected state of %s", topic)
 }
 
 // openTransaction writes a transactional record that no coordinator knows of.
@@ -255,6 +285,38 @@ func produceCorruptRecord(t *testing.T, c *kgo.Client, dir, topic string) {
 	_, err = f.WriteAt([]byte{0xff}, 62)
 	require.NoError(t, err)
 	require.NoError(t, f.Close())
+}
+
+// produceUncleanableSegment creates a compacted topic in node 1's directory dir. Its first batch has a valid
+// checksum, but claims to be compressed with gzip.
+func produceUncleanableSegment(t *testing.T, c *kgo.Client, dir string) {
+	t.Helper()
+	const topic, checksumAt, attributesAt = "uncleanable", 17, 21
+	createTopicWithMinISR(t, c, topic, "1", 1)
+	produce := func() error {
+		return c.ProduceSync(t.Context(), &kgo.Record{Topic: topic, Key: []byte("k")}).FirstErr()
+	}
+	_, err := kadm.NewClient(c).AlterTopicConfigs(t.Context(), []kadm.AlterConfig{
+		{Name: "cleanup.policy", Value: new("compact")}, {Name: "min.cleanable.dirty.ratio", Value: new("0")},
+	}, topic)
+	require.NoError(t, err)
+	require.NoError(t, produce())
+	f, err := os.OpenFile(filepath.Join(dir, topic+"-0", "00000000000000000000.log"), os.O_RDWR, 0)
+	require.NoError(t, err)
+	batch, err := io.ReadAll(f)
+	require.NoError(t, err)
+	batch[attributesAt+1] = 1
+	checksum := crc32.Checksum(batch[attributesAt:], crc32.MakeTable(crc32.Castagnoli))
+	binary.BigEndian.PutUint32(batch[checksumAt:], checksum)
+	_, err = f.WriteAt(batch, 0)
+	require.NoError(t, errors.Join(err, f.Close()))
+	_, err = kadm.NewClient(c).AlterTopicConfigs(t.Context(),
+		[]kadm.AlterConfig{{Name: "segment.ms", Value: new("1")}}, topic)
+	require.NoError(t, err)
+	require.Eventually(t, func() bool { // The config may not have reached the leader yet.
+		segments, _ := filepath.Glob(filepath.Join(dir, topic+"-0", "*.log"))
+		return produce() == nil && len(segments) > 1
+	}, alertTimeout, 100*time.Millisecond)
 }
 
 // produceUntilStopped produces a few megabytes per second until stop is closed.

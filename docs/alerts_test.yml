@@ -17,6 +17,9 @@ tests:
       - {series: 'minikafka_health_problems{instance="a",code="disk_full"}', values: '0x420'}
       - {series: 'minikafka_health_problems{instance="a",code="disk_stalled"}', values: '0x420'}
       - {series: 'minikafka_health_problems{instance="a",code="corrupt_replica"}', values: '0x420'}
+      - {series: 'minikafka_health_problems{instance="a",code="records_set_aside"}', values: '0x420'}
+      - {series: 'minikafka_health_problems{instance="a",code="compaction_failed"}', values: '0x420'}
+      - {series: 'kafka_controller_controllerstats_uncleanleaderelections_total{instance="a"}', values: '1x420'}
       - {series: 'minikafka_health_problems{instance="a",code="log_unavailable"}', values: '0x420'}
       - {series: 'minikafka_health_problems{instance="a",code="memory_limit"}', values: '0x420'}
       - {series: 'minikafka_health_problems{instance="a",code="internal_topic_missing"}', values: '0x420'}
@@ -61,6 +64,9 @@ tests:
       - {series: 'minikafka_health_problems{instance="a",code="disk_full"}', values: '1x420'}
       - {series: 'minikafka_health_problems{instance="a",code="disk_stalled"}', values: '1x420'}
       - {series: 'minikafka_health_problems{instance="a",code="corrupt_replica"}', values: '1x420'}
+      - {series: 'minikafka_health_problems{instance="a",code="records_set_aside"}', values: '1x420'}
+      - {series: 'minikafka_health_problems{instance="a",code="compaction_failed"}', values: '1x420'}
+      - {series: 'kafka_controller_controllerstats_uncleanleaderelections_total{instance="a"}', values: '0+1x420'}
       - {series: 'minikafka_health_problems{instance="a",code="log_unavailable"}', values: '1x420'}
       - {series: 'minikafka_health_problems{instance="a",code="memory_limit"}', values: '1x420'}
       - {series: 'minikafka_health_problems{instance="a",code="internal_topic_missing"}', values: '1x420'}
@@ -99,6 +105,7 @@ tests:
           - {labels: '{alertname="KafkaBalancerPaused"}', value: 1}
           - {labels: '{alertname="KafkaBrokerDown"}', value: 1}
           - {labels: '{alertname="KafkaCertificateExpiringSoon"}', value: 1}
+          - {labels: '{alertname="KafkaCompactionFailed"}', value: 1}
           - {labels: '{alertname="KafkaConfigReloadFailing"}', value: 1}
           - {labels: '{alertname="KafkaConfigRestartRequired"}', value: 1}
           - {labels: '{alertname="KafkaConsumerGroupLagGrowing"}', value: 1}
@@ -121,10 +128,12 @@ tests:
           - {labels: '{alertname="KafkaOfflinePartitions"}', value: 1}
           - {labels: '{alertname="KafkaPeerUnreachable"}', value: 1}
           - {labels: '{alertname="KafkaQuorumAtRisk"}', value: 1}
+          - {labels: '{alertname="KafkaRecordsLost"}', value: 1}
           - {labels: '{alertname="KafkaReplicationFailing"}', value: 1}
           - {labels: '{alertname="KafkaSchemaRegistryDegraded"}', value: 1}
           - {labels: '{alertname="KafkaSchemaRegistryUnavailable"}', value: 1}
           - {labels: '{alertname="KafkaSlowWrites"}', value: 2}
+          - {labels: '{alertname="KafkaUncleanLeaderElection"}', value: 1}
           - {labels: '{alertname="KafkaUnderMinISRPartitions"}', value: 1}
           - {labels: '{alertname="KafkaUnderReplicatedPartitions"}', value: 1}
   - name: a node that is no longer scraped, and a target of another application

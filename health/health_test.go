@@ -138,7 +138,7 @@ func TestEvaluateReportsCausesFirst(t *testing.T) {
 		},
 		"wrong clock": {
 			withISR(1, 2, 3), func(s *Snapshot) { s.Nodes[0].ClockFault = "has jumped by 1h0m0s" },
-			Degraded, "clock of broker 1 has jumped by 1h0m0s", []Code{ClockUntrusted},
+			Degraded, "clock of node 1 has jumped by 1h0m0s", []Code{ClockUntrusted},
 		},
 		"failing task": {
 			withISR(1, 2, 3),
@@ -302,6 +302,7 @@ func TestFaultsOfHalfWorkingNodeDegradeHealth(t *testing.T) {
 		PeerUnreachable:    func(n *Node) { n.UnreachableBrokers = []int32{1} },
 		SlowCommits:        func(n *Node) { n.SlowCommits.Add("t", 0) },
 		HangingTransaction: func(n *Node) { n.HangingTransactions.Add("t", 0) },
+		CompactionFailed:   func(n *Node) { n.Uncleanable.Add("t", 0) },
 		LogOutputBlocked:   func(n *Node) { n.LogOutputBlockedSince = testTime() },
 	} {
 		s := threeNodes(withISR(1, 2, 3))

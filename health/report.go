@@ -42,6 +42,7 @@ const (
 	ControllerNotVoting  Code = "controller_not_voting"
 	CorruptReplica       Code = "corrupt_replica"
 	RecordsSetAside      Code = "records_set_aside"
+	CompactionFailed     Code = "compaction_failed"
 	ClockUntrusted       Code = "clock_untrusted"
 	LogUnavailable       Code = "log_unavailable"
 	LogsLoading          Code = "logs_loading"
@@ -100,6 +101,7 @@ func codeTable() []codeInfo {
 			RecordsSetAside,
 			"Read the files with minikafka dump-log, produce the records again if needed, and delete the files.",
 		},
+		{CompactionFailed, "Find \"compaction failed\" in the broker's log, correct the cause and restart the broker."},
 		{
 			ClockUntrusted,
 			"Check the host's time synchronization. Deletion resumes once the clock is steady and agrees with its peers.",
@@ -401,14 +403,14 @@ func (r *Report) checkDataLoss(n *Node) {
 	if n.LossFiles > 0 {
 		r.add(Problem{
 			Code: RecordsSetAside, Severity: Degraded, Node: &n.ID,
-			Message: fmt.Sprintf("broker %d has lost committed records at the end of a log; see %s, such as %s",
+			Message: fmt.Sprintf("broker %d has lost committed records; see %s, such as %s",
 				n.ID, pluralize(n.LossFiles, "file"), n.LossFile),
 			Remedy: "The *.lost files name the partitions, offsets and evidence, but hold no records. Resend the " +
 				"records from their source if needed, and delete the files to acknowledge the loss.",
 		})
 	}
 	if n.ClockFault != "" {
-		message := fmt.Sprintf("clock of broker %d %s", n.ID, n.ClockFault)
+		message := fmt.Sprintf("clock of node %d %s", n.ID, n.ClockFault)
 		r.add(Problem{Code: ClockUntrusted, Severity: Degraded, Node: &n.ID, Message: message})
 	}
 }
@@ -504,6 +506,8 @@ func (r *Report) checkNode(s *Snapshot, n *Node) {
 		r.add(p)
 	}
 	r.addPartitions(corruptionProblem(n), n.Corrupt, "broker %[2]d has a corrupt replica of %[1]s", n.ID)
+	r.addPartitions(Problem{Code: CompactionFailed, Severity: Degraded, Node: &n.ID}, n.Uncleanable,
+		"broker %[2]d has stopped compacting %[1]s after an error", n.ID)
 	unavailable := Problem{Code: LogUnavailable, Severity: Degraded, Node: &n.ID}
 	if n.UnavailableLeaders > 0 {
 		unavailable.Severity = Unhealthy

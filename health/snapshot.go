@@ -92,16 +92,18 @@ type Node struct {
 	CorruptLastCopies int          `json:"corruptLastCopies,omitempty"`
 	// LongerReplica names a replica that may have more records than a corrupt last copy, as "t-0 on broker 2".
 	LongerReplica string `json:"longerReplica,omitempty"`
+	// Uncleanable holds the local replicas whose compaction has failed and is not retried.
+	Uncleanable PartitionSet `json:"uncleanable,omitzero"`
 	// SetAsideFiles counts the files with committed records that the node had to truncate, and
 	// SetAsideFile is the path of one of them.
 	SetAsideFiles int    `json:"setAsideFiles,omitempty"`
 	SetAsideFile  string `json:"setAsideFile,omitempty"`
-	// LossFiles counts the files that report the loss of committed records at the end of a log, and LossFile
-	// is the path of one of them.
+	// LossFiles counts the files that report the loss of committed records, and LossFile is the path of one
+	// of them.
 	LossFiles int    `json:"lossFiles,omitempty"`
 	LossFile  string `json:"lossFile,omitempty"`
 	// ClockFault completes the sentence "The clock ..." if the clock has jumped or disagrees with the
-	// other brokers, and is empty otherwise.
+	// other nodes, and is empty otherwise.
 	ClockFault string `json:"clockFault,omitempty"`
 	// UnavailableLogs holds the local replicas whose logs cannot be loaded or created although their
 	// disks work. UnavailableLeaders counts those that the node leads, and LogError is one of the errors.

@@ -64,7 +64,7 @@ func repairMessages() []string {
 func faultCodes() []string {
 	return []string{
 		"disk_failed", "disk_full", "disk_slow", "corrupt_replica", "log_unavailable", "peer_unreachable",
-		"hanging_transaction", "log_output_blocked", "records_set_aside", "clock_untrusted",
+		"hanging_transaction", "log_output_blocked", "records_set_aside", "clock_untrusted", "compaction_failed",
 	}
 }
 

@@ -259,6 +259,9 @@ func (m *Monitor) localHealth(image *metadata.Image) health.Node {
 		}
 	}
 	for _, p := range m.node.Partitions.IntegrityProblems() {
+		if p.State == replication.ReplicaUncleanable {
+			n.Uncleanable.Add(p.Topic, p.Partition)
+		}
 		if p.State == replication.ReplicaCorrupt {
 			n.Corrupt.Add(p.Topic, p.Partition)
 			if p.LastCopy {
