@@ -18,7 +18,7 @@ TEST_TAGS = $(shell grep -rh --include='*.go' --exclude-dir=.cache '^//go:build 
 # The suites are listed in devtools/testsuites/table.go. Unlike go run, exec lets SIGTERM reach the runner.
 RUN_SUITES = $(GO) build -o bin/testsuites ./devtools/testsuites && exec bin/testsuites $(if $(SHORT),-short)
 
-.PHONY: help all build run test test-full race lint fuzz gen web sim mutate exercise course compat chaos release-check bench image dist
+.PHONY: help all build run test test-full race lint fuzz gen chart web sim mutate exercise course compat chaos release-check bench image dist
 
 help: ## List the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  %-14s %s\n", $$1, $$2 }' Makefile
@@ -64,6 +64,10 @@ fuzz: ## Run every fuzz target [FUZZTIME=20s]
 
 gen: ## Regenerate code, reference pages and golden files
 	$(GO) generate ./...
+
+# Like web/dist, the manifests are checked in, and a test detects that they are stale.
+chart: ## Render the manifests of `minikafka generate k8s` from the Helm chart; needs helm
+	$(GO) test -count=1 -run TestKubernetesManifestsMatchChart ./cli/server -helm -update
 
 # web/dist is checked in, so only changes to the console need Node.js. A test uses
 # web/built.sha256 to detect a stale build.

@@ -23,20 +23,17 @@ func runGenerate(t *testing.T, args ...string) string {
 }
 
 func TestGeneratedFilesAreValidConfiguration(t *testing.T) {
-	setting := regexp.MustCompile(`(KAFKA_[A-Z_]+)(?:, value)?: "(.*)"`)
+	setting := regexp.MustCompile(`(KAFKA_[A-Z_]+): "(.*)"`)
 	for _, c := range []struct {
 		args      []string
 		variables int
 	}{
 		{[]string{"compose"}, 4},
 		{[]string{"compose", "--nodes", "3"}, 6 + 3*2},
-		{[]string{"k8s"}, 3},
-		{[]string{"k8s", "--nodes", "3"}, 9},
 		{[]string{"systemd"}, 0},
 	} {
 		text := runGenerate(t, c.args...)
 		require.Contains(t, text, "minikafka")
-		text = strings.NewReplacer("$(INDEX)", "1", "$(POD)", "minikafka-1").Replace(text)
 		var environ []string
 		for _, m := range setting.FindAllStringSubmatch(text, -1) {
 			environ = append(environ, m[1]+"="+m[2])
@@ -87,9 +84,8 @@ func TestGeneratedFilesUseDockerfileImageName(t *testing.T) {
 	require.NoError(t, err)
 	built := regexp.MustCompile(`docker build .* -t (\S+) `).FindSubmatch(dockerfile)
 	require.NotNil(t, built)
-	for _, file := range []string{"compose", "k8s"} {
-		require.Contains(t, runGenerate(t, file), "image: "+string(built[1])+"\n")
-	}
+	require.Contains(t, runGenerate(t, "compose"), "image: "+string(built[1])+"\n")
+	require.Contains(t, runGenerate(t, "k8s"), "image: "+string(built[1])+":latest\n")
 	require.Contains(t, runGenerate(t, "k8s"), "push it to a registry")
 }
 
@@ -108,6 +104,9 @@ func TestGeneratedAlertsMatchDocs(t *testing.T) {
 	source, err := os.ReadFile("../../docs/alerts.yml")
 	require.NoError(t, err)
 	require.Equal(t, string(source), runGenerate(t, "alerts"), "go generate ./cli/server")
+	inChart, err := os.ReadFile(chartDir + "/files/alerts.yml")
+	require.NoError(t, err)
+	require.Equal(t, string(source), string(inChart), "go generate ./cli/server")
 }
 
 func TestGenerateDurableConfiguresEveryNode(t *testing.T) {
@@ -117,6 +116,7 @@ func TestGenerateDurableConfiguresEveryNode(t *testing.T) {
 			args := append(strings.Fields(options), "--nodes", nodes)
 			durable := runGenerate(t, append(args, "--durable")...)
 			require.Len(t, setting.FindAllString(durable, -1), 1, args)
+			durable = strings.Replace(durable, ",durable=true", "", 1) // A comment lists the chart's values.
 			require.Equal(t, runGenerate(t, args...), setting.ReplaceAllString(durable, ""), args)
 		}
 		values, _, err := config.Load(config.Sources{
@@ -140,7 +140,7 @@ func TestGenerateSchemaRegistryConfiguresAndPublishesEveryNode(t *testing.T) {
 			require.Contains(t, compose, `      - "127.0.0.1:`+lastPort+`:8081"`+"\n    environment:")
 			k8s := runGenerate(t, append(args, "k8s")...)
 			require.Contains(t, k8s, "KAFKA_MINIKAFKA_SCHEMA_REGISTRY_LISTENERS, value: "+address)
-			require.Equal(t, 1, strings.Count(k8s, "port: 8081"))
+			require.Equal(t, 1, strings.Count(k8s, "{name: schema-registry, port: 8081}"))
 		}
 		values, _, err := config.Load(config.Sources{
 			Defaults: config.DevDefaults("/d"),
@@ -149,6 +149,6 @@ func TestGenerateSchemaRegistryConfiguresAndPublishesEveryNode(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, []string{":8081"}, config.Get(values, config.SchemaRegistryListeners))
 	}
-	_, err := addSchemaRegistry("compose", "", false, true)
+	err := deploymentOptions{nodes: 1, sasl: true, registry: true}.check("compose")
 	require.ErrorContains(t, err, "needs --tls")
 }

@@ -15,12 +15,10 @@ func addDurableMode(kind, text string) (string, error) {
 			"log.flush.interval.messages=1\n", nil
 	case "systemd": // The unit has no configs, but says how to generate them.
 		return strings.Replace(text, "generate properties", "generate properties --durable", 1), nil
-	case "compose", "k8s":
+	case "compose":
 		// Every node's environment sets its listeners, directly or through a YAML anchor.
-		text = regexp.MustCompile(`(?m)^( *)KAFKA_LISTENERS: .*\n`).
-			ReplaceAllString(text, "${0}${1}"+variable+": \"1\"\n")
-		return regexp.MustCompile(`(?m)^( *)- \{name: KAFKA_LISTENERS, .*\n`).
-			ReplaceAllString(text, "${0}${1}- {name: "+variable+", value: \"1\"}\n"), nil
+		return regexp.MustCompile(`(?m)^( *)KAFKA_LISTENERS: .*\n`).
+			ReplaceAllString(text, "${0}${1}"+variable+": \"1\"\n"), nil
 	}
 	return "", fmt.Errorf("--durable does not apply to %s: use it with compose, k8s, properties or systemd", kind)
 }

@@ -1,7 +1,6 @@
 package server
 
 import (
-	"errors"
 	"fmt"
 	"regexp"
 	"strconv"
@@ -14,23 +13,20 @@ const defaultRegistryPort = 8081
 
 // addSchemaRegistry enables the schema registry on every node of a generated deployment file, and publishes its
 // port wherever the file publishes the broker's.
-func addSchemaRegistry(kind, text string, tls, sasl bool) (string, error) {
+func addSchemaRegistry(kind, text string, tls bool) (string, error) {
 	const variable = "KAFKA_MINIKAFKA_SCHEMA_REGISTRY_LISTENERS"
 	port := strconv.Itoa(defaultRegistryPort)
 	address := ":" + port
 	if tls {
 		address = "https://" + address
 	}
-	switch {
-	case sasl && !tls:
-		return "", errors.New(
-			"--schema-registry with --sasl needs --tls: the registry accepts passwords only over HTTPS")
-	case kind == "properties":
+	switch kind {
+	case "properties":
 		return text + "\n# The schema registry accepts the clients that could connect to a Kafka listener.\n" +
 			config.SchemaRegistryListeners.Name() + "=" + address + "\n", nil
-	case kind == "systemd": // The unit has no configs, but says how to generate them.
+	case "systemd": // The unit has no configs, but says how to generate them.
 		return strings.Replace(text, "generate properties", "generate properties --schema-registry", 1), nil
-	case kind == "compose":
+	case "compose":
 		text = regexp.MustCompile(`(?m)^( *)KAFKA_LISTENERS: .*\n`).
 			ReplaceAllString(text, "${0}${1}"+variable+`: "`+address+"\"\n")
 		published := defaultRegistryPort - httpPortStep
@@ -40,12 +36,6 @@ func addSchemaRegistry(kind, text string, tls, sasl bool) (string, error) {
 			indent, _, _ := strings.Cut(line, "-")
 			return fmt.Sprintf("%s%s- \"127.0.0.1:%d:%s\"\n", line, indent, published, port)
 		}), nil
-	case kind == "k8s":
-		text = regexp.MustCompile(`(?m)^( *)- \{name: KAFKA_LISTENERS, .*\n`).
-			ReplaceAllString(text, "${0}${1}- {name: "+variable+`, value: "`+address+"\"}\n")
-		// The first Service is the one for clients.
-		return strings.Replace(text, "ports: [{port: 9092}]",
-			"ports: [{name: kafka, port: 9092}, {name: schema-registry, port: "+port+"}]", 1), nil
 	}
 	return "", fmt.Errorf(
 		"--schema-registry does not apply to %s: use it with compose, k8s, properties or systemd",

@@ -16,7 +16,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/broker"
+	"minikafka/config"
 )
+
+// podDomain is the DNS suffix of the pods of `minikafka generate k8s` in the namespace kafka.
+const podDomain = ".minikafka-nodes.kafka.svc"
+
+// firstAutoscaledID is the node ID of the first pod of the StatefulSet minikafka-brokers.
+const firstAutoscaledID = 100
 
 // podEnvironment returns the DNS name and environment of a pod in the `minikafka generate k8s`
 // manifest.
@@ -28,28 +35,44 @@ func podEnvironment(t *testing.T, text string, index int) (name string, environm
 	}
 	_, text, found := strings.Cut(text, "\nkind: StatefulSet\nmetadata:\n  name: "+setName+"\n")
 	require.True(t, found)
-	var set struct {
-		Spec struct {
-			Template struct {
-				Spec struct {
-					Containers []struct {
-						Env []struct{ Name, Value string }
-					}
+	_, text, _ = strings.Cut(text, "\nspec:\n")
+	var spec struct {
+		Template struct {
+			Spec struct {
+				Containers []struct {
+					Env []struct{ Name, Value string }
 				}
 			}
 		}
 	}
-	require.NoError(t, yaml.Unmarshal([]byte(text), &set))
+	require.NoError(t, yaml.Unmarshal([]byte(text), &spec))
 	name = fmt.Sprint(setName, "-", index)
 	environment = map[string]string{}
-	for _, v := range set.Spec.Template.Spec.Containers[0].Env {
-		environment[v.Name] = strings.NewReplacer("$(POD)", name, "$(INDEX)", fmt.Sprint(index)).Replace(v.Value)
+	for _, v := range spec.Template.Spec.Containers[0].Env {
+		environment[v.Name] = strings.NewReplacer("$(POD)", name, "$(NAMESPACE)", "kafka").Replace(v.Value)
 	}
-	return name + ".minikafka-nodes", environment
+	environment["KAFKA_NODE_ID"] = fmt.Sprint(index)
+	return name + podDomain, environment
 }
 
-// The three-node manifest is applied over the single-node one. The new pods wait until the original
-// pod is restarted.
+func TestKubernetesManifestsAreValidConfiguration(t *testing.T) {
+	for nodes, staticVoters := range map[string]int{"1": 0, "3": 3, "5": 5} {
+		_, environment := podEnvironment(t, runGenerate(t, "k8s", "--nodes", nodes), 0)
+		var environ []string
+		for name, value := range environment {
+			environ = append(environ, name+"="+value)
+		}
+		values, warnings, err := config.Load(config.Sources{Defaults: config.DevDefaults("/d"), Environ: environ})
+		require.NoError(t, err)
+		require.Empty(t, warnings)
+		voters, err := config.QuorumVoters(values)
+		require.NoError(t, err)
+		require.Len(t, voters, staticVoters)
+	}
+}
+
+// The three-node manifest is applied over the single-node one. The new pods must start
+// first, because the StatefulSet restarts the original pod only once they are ready.
 func TestKubernetesManifestScalesFromOneToThreeNodes(t *testing.T) {
 	t.Parallel()
 	network, three := &containerNetwork{bound: map[string]string{}}, runGenerate(t, "k8s", "--nodes", "3")
@@ -71,8 +94,7 @@ func TestKubernetesManifestScalesFromOneToThreeNodes(t *testing.T) {
 		require.NoError(t, b.Stop(context.Background()))
 	}
 	client, err := kgo.NewClient(
-		kgo.SeedBrokers("minikafka-0.minikafka-nodes:9092", "minikafka-1.minikafka-nodes:9092",
-			"minikafka-2.minikafka-nodes:9092"),
+		kgo.SeedBrokers("minikafka-0"+podDomain+":9092", "minikafka-1"+podDomain+":9092"),
 		kgo.Dialer(network.dial),
 		kgo.AllowAutoTopicCreation(), kgo.MetadataMinAge(10*time.Millisecond))
 	require.NoError(t, err)
@@ -84,9 +106,9 @@ func TestKubernetesManifestScalesFromOneToThreeNodes(t *testing.T) {
 	standalone := <-start(runGenerate(t, "k8s"), 0)
 	produce("old")
 	second, third := start(three, 1), start(three, 2)
+	nodes := []*broker.Broker{nil, <-second, <-third}
 	stop(standalone)
-	first := <-start(three, 0)
-	nodes := []*broker.Broker{first, <-second, <-third}
+	nodes[0] = <-start(three, 0)
 	quorum := kmsg.NewPtrDescribeQuorumRequest()
 	quorum.Topics = []kmsg.DescribeQuorumRequestTopic{{
 		Topic:      "__cluster_metadata",
@@ -110,10 +132,11 @@ func TestKubernetesManifestWithTLSAndSASLStarts(t *testing.T) {
 		runGenerate(t, "k8s", "--nodes", "3", "--tls", "--sasl", "--autoscale", "3:4"), "/etc/kafka/secrets", dir,
 	)
 	secrets := RootCommand("dev")
-	secrets.SetArgs(append([]string{"secrets", dir},
-		strings.Fields(regexp.MustCompile(`minikafka secrets \S+ (.*)`).FindStringSubmatch(text)[1])...))
+	flags := regexp.MustCompile(`minikafka secrets \S+ (.*)`).FindStringSubmatch(text)[1]
+	flags = strings.NewReplacer("$NAMESPACE", "kafka", `"`, "").Replace(flags)
+	secrets.SetArgs(append([]string{"secrets", dir}, strings.Fields(flags)...))
 	require.NoError(t, secrets.Execute())
-	users := regexp.MustCompile(`--add-scram, "(.*)"`).FindStringSubmatch(text)[1]
+	users := regexp.MustCompile(`--add-scram=(.*)`).FindStringSubmatch(text)[1]
 	started := make(chan error, 3)
 	for i := range cap(started) {
 		name, environment := podEnvironment(t, text, i)
@@ -129,9 +152,9 @@ func TestKubernetesManifestWithTLSAndSASLStarts(t *testing.T) {
 	for range cap(started) {
 		require.NoError(t, <-started)
 	}
-	requireSecuredClusterServes(t, network, dir, "minikafka-0.minikafka-nodes:9092")
+	requireSecuredClusterServes(t, network, dir, "minikafka-0"+podDomain+":9092")
 	requirePrometheusScrapes(t, network, dir, []string{"--nodes", "3", "--tls", "--sasl"},
-		strings.NewReplacer("-1:", "-0.minikafka-nodes:", "-2:", "-1.minikafka-nodes:", "-3:", "-2.minikafka-nodes:"))
+		strings.NewReplacer("-1:", "-0"+podDomain+":", "-2:", "-1"+podDomain+":", "-3:", "-2"+podDomain+":"))
 
 	// A pod of the autoscaled StatefulSet joins as a broker.
 	name, environment := podEnvironment(t, text, firstAutoscaledID)
@@ -147,4 +170,10 @@ func TestGenerateRejectsInvalidAutoscaleLimits(t *testing.T) {
 		cmd.SetArgs(strings.Fields("generate k8s --nodes 3 --autoscale " + args))
 		require.ErrorContains(t, cmd.Execute(), "--autoscale", args)
 	}
+}
+
+func TestGenerateSetsAutoscaleLimits(t *testing.T) {
+	text := runGenerate(t, "k8s", "--nodes", "3", "--autoscale", "4:9")
+	require.Regexp(t, `- --min=4\n +- --max=9\n`, text)
+	require.Contains(t, text, "autoscaler.minBrokers=4,autoscaler.maxBrokers=9")
 }

@@ -1,0 +1,6 @@
+# One node for development, reachable at its node's IP address.
+external: {type: NodePort, firstNodePort: 30192, allowInsecure: true}
+schemaRegistry: {enabled: true}
+spread: {hosts: none, zones: none}
+metrics: {monitor: ServiceMonitor}
+podSecurityContext: {runAsUser: null, fsGroup: null}

@@ -1,0 +1,13 @@
+{{- $c := dict -}}
+{{- include "minikafka.describe" (list $ $c) -}}
+{{- if gt $c.maxNodes 1 }}
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: {{ quote $c.name }}
+  labels: {{- include "minikafka.labels" . | nindent 4 }}
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: {app: {{ quote $c.name }}}
+{{- end }}
