@@ -99,6 +99,15 @@ with_kubernetes() { PATH=$PATH:$cache/kubernetes/bin "$@"; }
 # with_helm COMMAND...: runs a command with helm in PATH.
 with_helm() { PATH=$PATH:$cache/helm/bin "$@"; }
 
+# with_test_image COMMAND...: runs a command that can use podman, with an image of the test binary
+# whose name is in MINIKAFKA_TEST_IMAGE. Concurrent suites rebuild localhost/minikafka:latest.
+with_test_image() (
+  export MINIKAFKA_TEST_IMAGE=localhost/minikafka-test:$$
+  . docker/podman.sh
+  trap 'podman rmi -f "$MINIKAFKA_TEST_IMAGE" >/dev/null; cleanup_podman' EXIT
+  BINARY=$MINIKAFKA_TEST_BINARY IMAGE=$MINIKAFKA_TEST_IMAGE docker/build.sh && "$@"
+)
+
 # with_s3 COMMAND...: runs a command with SeaweedFS and rclone in PATH.
 with_s3() { PATH=$PATH:$cache/s3/bin "$@"; }
 

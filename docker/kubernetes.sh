@@ -1,14 +1,16 @@
 #!/usr/bin/env bash
 # Usage: kubernetes.sh MINIKAFKA
-# Applies every variant of `minikafka generate k8s` to a real kube-apiserver, in a namespace that
-# enforces the restricted Pod Security profile. Admission applies to pods, so the script also
-# creates a pod from each template. No kubelet runs. Needs etcd, kube-apiserver and kubectl in PATH:
-#   micromamba create -p DIR -c conda-forge etcd kubernetes-server kubernetes-client
+# Installs the Helm chart and applies `minikafka generate k8s` on a real Kubernetes control plane, in
+# namespaces that enforce the restricted Pod Security profile. Its controllers create the pods and
+# claims, but no kubelet runs them. The script also checks that unsafe upgrades are rejected.
+# It needs helm, etcd and Kubernetes in PATH:
+#   micromamba create -p DIR -c conda-forge etcd kubernetes-server kubernetes-client kubernetes-helm
 set -euo pipefail
 minikafka=$1 port=${PORT:-24380} work=$(mktemp -d) pids=()
+chart=$(dirname "$0")/../packaging/helm/minikafka
 trap 'kill -9 "${pids[@]}" 2>/dev/null || true; wait 2>/dev/null; rm -rf "$work"' EXIT
 die() { echo "kubernetes: $*" >&2; exit 1; }
-for program in etcd kube-apiserver kubectl openssl jq; do
+for program in etcd kube-apiserver kube-controller-manager kubectl helm openssl jq; do
   command -v $program >/dev/null || die "$program is not in PATH; see the comment in $0"
 done
 
@@ -23,28 +25,130 @@ kube-apiserver --etcd-servers "http://127.0.0.1:$((port + 1))" --bind-address 12
   --authorization-mode RBAC --service-account-issuer test --service-account-key-file "$work/accounts.key" \
   --service-account-signing-key-file "$work/accounts.key" >"$work/apiserver.log" 2>&1 &
 pids+=($!)
-k() { kubectl --kubeconfig /dev/null --cache-dir "$work/cache" -s "https://127.0.0.1:$port" --insecure-skip-tls-verify --token "$token" -n restricted "$@"; }
-until k get --raw /readyz >/dev/null 2>&1; do
-  [ $SECONDS -lt 240 ] && kill -0 "${pids[1]}" || { tail "$work/apiserver.log"; die "kube-apiserver did not become ready"; }
-  sleep 2
+export KUBECONFIG=$work/config KUBECACHEDIR=$work/cache HELM_CACHE_HOME=$work/helm
+cat >"$KUBECONFIG" <<CONFIG
+current-context: test
+clusters: [{name: test, cluster: {server: "https://127.0.0.1:$port", insecure-skip-tls-verify: true}}]
+users: [{name: test, user: {token: "$token"}}]
+contexts: [{name: test, context: {cluster: test, user: test}}]
+CONFIG
+chmod 600 "$KUBECONFIG"
+
+# await WHAT COMMAND... repeats a command until it succeeds.
+await() {
+  local deadline=$((SECONDS + 240))
+  until "${@:2}" >/dev/null 2>&1; do
+    [ $SECONDS -lt $deadline ] && kill -0 "${pids[@]}" || { tail "$work"/*.log; die "timed out waiting for $1"; }
+    sleep 1
+  done
+}
+await kube-apiserver kubectl get --raw /readyz
+kube-controller-manager --kubeconfig "$KUBECONFIG" --leader-elect=false --secure-port 0 \
+  --controllers statefulset,deployment,replicaset,serviceaccount,disruption,garbagecollector >"$work/controllers.log" 2>&1 &
+pids+=($!)
+
+# These definitions stand in for those of the Prometheus Operator, and accept any content.
+for kind in PodMonitor ServiceMonitor PrometheusRule; do
+  kubectl create -f - >/dev/null <<CRD
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata: {name: ${kind,,}s.monitoring.coreos.com}
+spec:
+  group: monitoring.coreos.com
+  scope: Namespaced
+  names: {kind: $kind, plural: ${kind,,}s}
+  versions:
+    - {name: v1, served: true, storage: true, schema: {openAPIV3Schema: {type: object, x-kubernetes-preserve-unknown-fields: true}}}
+CRD
+done
+kubectl wait --for condition=established crd --all >/dev/null
+
+# use_namespace NAME creates the namespace that the following functions use.
+use_namespace() {
+  namespace=$1
+  echo "kubernetes: $namespace"
+  kubectl create -f - >/dev/null <<<"{apiVersion: v1, kind: Namespace, metadata: {name: $namespace, labels: {
+    pod-security.kubernetes.io/enforce: restricted, pod-security.kubernetes.io/warn: restricted}}}"
+  await "the service account" k get serviceaccount default
+}
+k() { kubectl -n "$namespace" "$@"; }
+apply() { k apply --validate=strict --warnings-as-errors "$@" -f - >/dev/null; }
+install() { helm upgrade --install -n "$namespace" "${release:-shop}" "$chart" "$@" >/dev/null; }
+render() { helm template -n "$namespace" "${release:-shop}" "$chart" "$@"; }
+has() { [ "$(k get "$2" -o name | wc -l)" = "$1" ]; }
+expect_pods() { await "$1 pods in $namespace" has "$1" pods; }
+
+# rejects TEXT COMMAND... checks that a command fails, and that its output contains the text.
+rejects() {
+  local output
+  output=$("${@:2}" 2>&1) && die "accepted: ${*:2}"
+  [[ $output = *"$1"* ]] || die "${*:2}: expected \"$1\" in: $output"
+}
+
+# Each manifest is applied over the previous one, which also checks that growth changes no immutable field.
+for security in "" --tls --sasl "--tls --sasl"; do
+  use_namespace "generate${security// /}"
+  for options in "--nodes 1" "--nodes 3 --durable" "--nodes 5 --autoscale 5:9"; do
+    # shellcheck disable=SC2086 # both hold several flags
+    "$minikafka" generate k8s $options $security | apply || die "rejected: generate k8s $options $security"
+  done
+  expect_pods 7
+done
+rejects "violates PodSecurity" k run unrestricted --image localhost/minikafka
+
+# The longest release name that Helm allows.
+release=$(printf 'x%.0s' {1..53})
+for values in single:1 combined:3 dedicated:6 autoscaled:7; do
+  use_namespace "${values%:*}"
+  render -f "$chart/ci/$namespace-values.yaml" | apply --dry-run=server || die "rejected: $namespace-values.yaml"
+  install -f "$chart/ci/$namespace-values.yaml"
+  expect_pods "${values#*:}"
+done
+unset release
+
+use_namespace upgrades
+install --set controllers.replicas=1
+current=controllers.replicas=3,brokers.replicas=2,sasl.enabled=true,sasl.existingSecret=s
+rejects "existing cluster uses PLAINTEXT" install --set $current
+current=${current%%,sasl.*}
+install --set $current
+expect_pods 5
+await "the disruption budget" k wait --timeout 0 --for 'jsonpath={.status.expectedPods}=5' pdb/shop-minikafka
+
+# rejects_identity_changes checks the changes that the existing volumes rule out.
+rejects_identity_changes() {
+  rejects "controllers.replicas cannot shrink" install --set $current,controllers.replicas=1
+  rejects "controllers.dedicated cannot change" install --set $current,controllers.dedicated=true
+  rejects "clusterId cannot change" install --set $current,clusterId=q1Sh-9_ISia_zwGINzRvyQ
+  rejects "existing cluster uses PLAINTEXT" install --set $current,tls.enabled=true,tls.existingSecret=s
+}
+rejects_identity_changes
+rejects "replaces the cluster with an empty one" install --set $current,fullnameOverride=other
+rejects "resize the claims" install --set $current,brokers.storage.size=20Gi
+rejects "would stop broker 101" install --set $current,brokers.replicas=1
+rejects "would stop broker 100" install --set "$current,brokers.replicas=0,brokers.decommissioned={101}"
+rejects "would reset the brokers" install --set $current,brokers.replicas=0,autoscaler.enabled=true
+k create -f - >/dev/null <<<'{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: backups},
+  spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}}'
+rejects "must be ReadWriteMany" install --set $current,backup.existingClaim=backups
+
+# Tools that apply the output of helm template have only the API server's checks.
+for change in controllers.dedicated=true clusterId=q1Sh-9_ISia_zwGINzRvyQ sasl.enabled=true,sasl.existingSecret=s; do
+  render --set "$current,$change" >"$work/changed.yaml"
+  rejects 'StatefulSet "shop-minikafka" is invalid' k apply --dry-run=server -f "$work/changed.yaml"
 done
 
-k create namespace restricted
-k label namespace restricted pod-security.kubernetes.io/{enforce,warn}=restricted
-k create serviceaccount default
-# create_pod [FILTER] submits the StatefulSet's pod, modified by a jq filter, as its controller would.
-create_pod() {
-  k get statefulset minikafka -o json | jq '.spec.template + {apiVersion: "v1", kind: "Pod"} | .metadata.name = "minikafka-0" |
-    .spec.volumes += [{name: "data", persistentVolumeClaim: {claimName: "data-minikafka-0"}}] | '"${1:-.}" | k create --dry-run=server --warnings-as-errors -f -
-}
-# Each variant is applied over the previous one, which also checks that no immutable field changes.
-for security in "" --tls --sasl "--tls --sasl"; do
-  for nodes in 1 3 5; do
-    # shellcheck disable=SC2086 # $security holds several flags
-    "$minikafka" generate k8s --nodes $nodes $security | k apply --validate=strict --warnings-as-errors -f - >/dev/null && create_pod >/dev/null ||
-      die "rejected: generate k8s --nodes $nodes $security"
-  done
-done
-output=$(create_pod 'del(.spec.securityContext.seccompProfile)' 2>&1) && die "the restricted profile is not enforced"
-[[ $output = *"violates PodSecurity"* ]] || die "unexpected error: $output"
+# The procedures of docs/operations/kubernetes.md: removing a broker, resizing, and changing the protocol.
+current=$current,brokers.replicas=1
+install --set "$current,brokers.decommissioned={101}"
+k delete statefulset shop-minikafka-brokers --cascade=orphan >/dev/null
+install --set $current,brokers.storage.size=20Gi
+helm uninstall -n "$namespace" shop >/dev/null
+expect_pods 0
+has 6 pvc || die "helm uninstall has deleted a claim"
+rejects_identity_changes
+k annotate pvc -l app=shop-minikafka --overwrite minikafka/security-protocol=SSL >/dev/null
+rejects "existing cluster uses SSL" install --set $current
+install --set $current,tls.enabled=true,tls.existingSecret=s
+expect_pods 4
 echo "kubernetes: ok"

@@ -489,6 +489,10 @@ func clientSuites() []suite {
 
 // productSuites returns the suites of the console, the image and the packages.
 func productSuites() []suite {
+	const (
+		chart        = `compat_test -tags helm ./helm `
+		chartMatches = `with_helm go test -count=1 -vet=off ./cli/server -run TestKubernetesManifestsMatchChart -helm`
+	)
 	return []suite{{
 		name: "console", doc: "The console passes its linter and works in a browser", needs: "browser",
 		full:  `in_console sh -c 'npm run check && node browser.mjs'`,
@@ -514,8 +518,15 @@ func productSuites() []suite {
 		full:  `docker/test.sh`,
 		short: sameAsFull,
 	}, {
-		name: "kubernetes", doc: "A real API server accepts the generated manifests", needs: "kubernetes",
-		full:    `with_kubernetes docker/kubernetes.sh "$MINIKAFKA_TEST_BINARY"`,
+		name:  "helm",
+		doc:   "The Helm chart is valid and matches generate k8s; its pods lose nothing in rolling updates",
+		needs: "helm promtool root",
+		full:  chartMatches + ` && with_test_image with_helm ` + chart + `-exec "$in_network_namespace" -parallel 4`,
+		short: chartMatches + ` && with_helm ` + chart + `-run TestChart`,
+	}, {
+		name: "kubernetes", doc: "A real API server accepts the chart and the generated manifests",
+		needs:   "kubernetes helm",
+		full:    `with_kubernetes with_helm docker/kubernetes.sh "$MINIKAFKA_TEST_BINARY"`,
 		notInCI: largeDownloads,
 	}, {
 		name: "testcontainers", doc: "The image with Testcontainers and Compose",
