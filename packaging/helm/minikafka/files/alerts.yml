@@ -79,6 +79,26 @@ groups:
         annotations:
           summary: "{{ $value }} replicas on {{ $labels.instance }} are corrupt and have not been rebuilt."
           description: A corrupt replica can be rebuilt only from an intact replica on another broker.
+      - alert: KafkaRecordsLost
+        expr: minikafka_health_problems{code="records_set_aside"} > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has lost or set aside committed records."
+          description: minikafka cluster health names the files that report or hold them. Delete these to acknowledge the loss.
+      - alert: KafkaUncleanLeaderElection
+        expr: sum by (job) (increase(kafka_controller_controllerstats_uncleanleaderelections_total[15m])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: A replica that may lack committed records was elected.
+          description: Find "unclean leader election" in the controller's log for the partitions.
+      - alert: KafkaCompactionFailed
+        expr: minikafka_health_problems{code="compaction_failed"} > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has stopped compacting {{ $value }} partitions."
+          description: They keep growing. minikafka cluster health names them, and the broker's log shows the error.
       - alert: KafkaLogUnavailable
         expr: minikafka_health_problems{code="log_unavailable"} > 0
         for: 5m
