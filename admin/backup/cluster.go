@@ -209,47 +209,17 @@ const (
 func (c *cluster) listOffsets(
 	ctx context.Context, topics map[string]*topicMetadata, timestamp int64,
 ) (map[string][]int64, error) {
-	req := kmsg.NewPtrListOffsetsRequest()
-	offsets := map[string][]int64{}
+	epochs := map[string][]int32{}
 	for name, t := range topics {
-		entry := kmsg.ListOffsetsRequestTopic{Topic: name}
 		for p, l := range t.leaders {
 			if l.id < 0 {
 				return nil, admin.Errorf(kerr.LeaderNotAvailable,
 					"partition %s-%d has no leader; start its brokers, or exclude the topic from the backup", name, p)
 			}
-			partition := kmsg.NewListOffsetsRequestTopicPartition()
-			partition.Partition = int32(p)
-			partition.CurrentLeaderEpoch = l.epoch // A former leader would return an outdated high watermark.
-			partition.Timestamp = timestamp
-			entry.Partitions = append(entry.Partitions, partition)
-		}
-		req.Topics = append(req.Topics, entry)
-		offsets[name] = slices.Repeat([]int64{-1}, len(t.leaders))
-	}
-	if len(topics) == 0 {
-		return offsets, nil
-	}
-	resp, err := kclient.Send(ctx, c.client, req)
-	if err != nil {
-		return nil, err
-	}
-	for _, t := range resp.Topics {
-		for _, p := range t.Partitions {
-			if err := kclient.ResponseError(p.ErrorCode, nil); err != nil {
-				return nil, fmt.Errorf("failed to list the offsets of partition %s-%d: %w", t.Topic, p.Partition, err)
-			}
-			if p.Partition >= 0 && int(p.Partition) < len(offsets[t.Topic]) {
-				offsets[t.Topic][p.Partition] = p.Offset
-			}
+			epochs[name] = append(epochs[name], l.epoch) // A former leader would return an outdated high watermark.
 		}
 	}
-	for name, list := range offsets {
-		if p := slices.Index(list, -1); p >= 0 {
-			return nil, admin.Errorf(kerr.OffsetNotAvailable, "partition %s-%d reported no offset", name, p)
-		}
-	}
-	return offsets, nil
+	return kclient.ListOffsets(ctx, c.client, epochs, timestamp)
 }
 
 // readBounds returns the log start offsets and the high watermarks of the topics in m, as partitions without
