@@ -425,6 +425,22 @@ func TestSplitBatchesConvertsLegacyMessagesAndRejectsCorruption(t *testing.T) {
 	}
 }
 
+func TestGapAtEndOfFormerlyCompactedTopicIsBackedUp(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t, 1)
+	f.CreateTopic("table", 1, "cleanup.policy=delete")
+	f.produce("table", 10)
+	opts := smallPacks()
+	opts.Timeout = 5 * time.Second
+	opts.onFetch = func(_ int64, resp *fetched) { // As if compaction had removed the last batch.
+		resp.batches = slices.DeleteFunc(resp.batches, hasOffset(9))
+	}
+	_, batches := f.readLog("table", 0)
+	data, err := readPartition(t.Context(), f.open(f.create(f.store, opts).ID), "table", 0)
+	require.NoError(t, err)
+	require.Equal(t, []byte(slices.Concat(batches[:9]...)), data)
+}
+
 func TestEmptyResponseNeverSkipsRecords(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t, 1)

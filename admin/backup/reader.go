@@ -8,6 +8,7 @@ import (
 	"hash/crc32"
 	"net"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -116,11 +117,11 @@ var errEmptyResponse = admin.Errorf(kerr.OffsetNotAvailable,
 
 // confirmEmpty returns errEmptyResponse unless the log has no batch from offset to highWatermark. An empty response
 // does not show that: Apache Kafka also sends one if a read from remote storage is late or throttled (KIP-405).
-// Only a compacted log can end with a gap, and such a log is never in remote storage.
+// Only a log that is or was compacted can end with a gap, and compaction excludes remote storage.
 func (r *partitionReader) confirmEmpty(ctx context.Context, offset, highWatermark int64) error {
 	if offset >= highWatermark {
 		return nil
-	} else if !r.topic.isCompacted() {
+	} else if strings.EqualFold(r.topic.config("remote.storage.enable"), "true") {
 		return errEmptyResponse
 	}
 	last, err := r.fetchOnce(ctx, highWatermark-1, 1)
