@@ -27,9 +27,6 @@ const (
 	// recheckInterval is the time between comparisons of a diverged log. A deposed source leader
 	// looks like a truncated source, so the failure must be able to clear.
 	recheckInterval = 2 * time.Second
-	// minTombstoneRetention replaces a lower delete.retention.ms during an uninterrupted copy, which
-	// could otherwise never span two responses.
-	minTombstoneRetention = time.Minute
 )
 
 // logRange holds the start and end offsets of the local log.
@@ -81,8 +78,6 @@ type copyMachine struct {
 
 	// completeAt is the last time at which the local log was empty or had all source records.
 	completeAt time.Time
-	// uninterrupted is true if no request has failed since completeAt.
-	uninterrupted bool
 
 	retryAt time.Time // Earliest time of the next request.
 	backoff time.Duration
@@ -139,14 +134,14 @@ func (m *copyMachine) onFetch(now time.Time, log logRange, r fetchResult) (apply
 			r.divergingEnd, log.end))
 		return false
 	case log.isEmpty() || m.phase == phaseRestart:
-		m.completeAt, m.uninterrupted = now, true
+		m.completeAt = now
 	case m.phase == phaseVerify && !m.compare(now, log, r, gapEnd):
 		return false
 	}
 	if m.mayHaveMissedTombstones(now, r) {
 		m.halt(mirrorspec.Stale,
 			fmt.Sprintf("the copy is more than delete.retention.ms (%v) behind a compacted source and may have missed "+
-				"tombstones or transaction markers", r.deleteRetention))
+				"tombstones or transaction markers; if this recurs, raise that config in the source", r.deleteRetention))
 		return false
 	}
 	m.gapEnd = max(m.gapEnd, gapEnd)
@@ -184,11 +179,7 @@ func (m *copyMachine) skipComparison(now time.Time) bool {
 // mayHaveMissedTombstones reports whether the source may have removed a tombstone or marker for a
 // record in the local log. It keeps them for delete.retention.ms after they were written.
 func (m *copyMachine) mayHaveMissedTombstones(now time.Time, r fetchResult) bool {
-	retention := r.deleteRetention
-	if m.uninterrupted {
-		retention = max(retention, minTombstoneRetention)
-	}
-	return r.compacted && r.logExpired && now.Sub(m.completeAt) > retention
+	return r.compacted && r.logExpired && now.Sub(m.completeAt) > r.deleteRetention
 }
 
 // onApplied records that a response was applied. lastEpoch is the source's leader epoch of the last
@@ -198,7 +189,7 @@ func (m *copyMachine) onApplied(now time.Time, log logRange, highWatermark int64
 		m.sourceEpoch = lastEpoch
 	}
 	if max(log.end, m.gapEnd) >= highWatermark {
-		m.completeAt, m.uninterrupted = now, true
+		m.completeAt = now
 	}
 	m.phase = phaseCopy
 	m.backoff = 0
@@ -260,7 +251,7 @@ func (m *copyMachine) onListedOffset(now time.Time, log logRange, offset int64) 
 // a source before Kafka 2.7 ignores it, and a source restored from a backup reuses epochs.
 func (m *copyMachine) onSourceLeaderChange() {
 	if m.seenHighWatermark = -1; m.phase == phaseCopy {
-		m.phase, m.uninterrupted = phaseVerify, false
+		m.phase = phaseVerify
 	}
 }
 
@@ -270,8 +261,10 @@ func (m *copyMachine) onError(now time.Time, problem string) {
 		return
 	}
 	m.backoff = min(max(2*m.backoff, minBackoff), maxBackoff)
-	m.phase, m.retryAt, m.seenHighWatermark, m.uninterrupted, m.epochRejected = phaseVerify, now.Add(m.backoff), -1,
-		false, false
+	m.phase = phaseVerify
+	m.retryAt = now.Add(m.backoff)
+	m.seenHighWatermark = -1
+	m.epochRejected = false
 	if m.failure == "" {
 		m.problem = problem
 	}

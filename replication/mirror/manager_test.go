@@ -188,6 +188,20 @@ func TestCompactedCopyIsStaleAfterDeleteRetention(t *testing.T) {
 	}
 }
 
+func TestUninterruptedCopyIsStaleAfterShortDeleteRetention(t *testing.T) {
+	start := time.Unix(1e9, 0)
+	for lag, want := range map[time.Duration]mirrorspec.Failure{time.Second: "", 6 * time.Second: mirrorspec.Stale} {
+		m, log := newCopyMachine(start), logRange{0, 5}
+		m.onApplied(start, log, 5, 0)
+		isApplied := m.onFetch(start.Add(lag), log, fetchResult{
+			highWatermark: 9, divergingEnd: -1, hasBatch: true, baseOffset: 8,
+			compacted: true, deleteRetention: 5 * time.Second, logExpired: true,
+		})
+		require.Equal(t, want, m.failure)
+		require.Equal(t, want == "", isApplied)
+	}
+}
+
 func TestIdleCompactedCopyIsNotStale(t *testing.T) {
 	h, source := newCopiedHarness(t, "cleanup.policy", "compact", "delete.retention.ms", "3600000")
 	h.clock.Advance(2 * time.Hour)
