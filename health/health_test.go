@@ -91,6 +91,10 @@ func TestEvaluateReportsCausesFirst(t *testing.T) {
 			Partition{Leader: 1, Replicas: ids(1, 2, 3), ISR: ids(1, 2, 3), Restoring: true}, nil,
 			Degraded, "1 partition being restored and read-only", []Code{RestoreIncomplete},
 		},
+		"frozen": {
+			Partition{Leader: 1, Replicas: ids(1, 2, 3), ISR: ids(1, 2, 3), Frozen: true}, nil,
+			Degraded, "1 partition frozen for a switch-over and read-only", []Code{TopicFrozen},
+		},
 		"under min ISR": {withISR(1), nil, Unhealthy, "below min.insync.replicas", []Code{UnderMinISR}},
 		"no leader": {
 			withISR(1, 2, 3),

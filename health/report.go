@@ -67,6 +67,7 @@ const (
 	UnderMinISR          Code = "under_min_isr"
 	UnderReplicated      Code = "under_replicated"
 	RestoreIncomplete    Code = "restore_incomplete"
+	TopicFrozen          Code = "topic_frozen"
 )
 
 // MirrorTaskPrefix precedes the name of a mirror in the name of its sync task.
@@ -142,6 +143,11 @@ func codeTable() []codeInfo {
 			RestoreIncomplete,
 			"Wait for the restore. If it was interrupted, it can also stall the topic's consumers; " +
 				"minikafka topic show TOPIC tells how to resume or abandon it.",
+		},
+		{
+			TopicFrozen,
+			"If another cluster has taken over, run minikafka mirror failback or delete the topic; " +
+				"otherwise run minikafka mirror unfreeze.",
 		},
 		{RegistryUnavailable, "Start the brokers that host the topic _schemas; minikafka topic show _schemas lists them."},
 		{RegistryDegraded, "Find \"schema registry\" in the log of the leader of the topic _schemas."},
@@ -223,6 +229,8 @@ func Evaluate(s *Snapshot) *Report {
 	r.addPartitions(Problem{Code: UnderReplicated, Severity: Degraded}, p.UnderReplicated, "%s under-replicated")
 	r.addPartitions(Problem{Code: RestoreIncomplete, Severity: Degraded}, p.Restoring,
 		"%s being restored and read-only")
+	r.addPartitions(Problem{Code: TopicFrozen, Severity: Degraded}, p.Frozen,
+		"%s frozen for a switch-over and read-only")
 
 	for i := range r.Problems {
 		if p := &r.Problems[i]; (p.Code == BrokerDown || p.Code == ControllerDown) &&

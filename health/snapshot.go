@@ -213,6 +213,8 @@ type Partition struct {
 	Exempt int
 	// Restoring is true if the restore of the topic is not complete.
 	Restoring bool
+	// Frozen is true if the topic rejects writes because of a mirror's switch-over.
+	Frozen bool
 }
 
 // EffectiveMinISR returns the ISR size that acks=all requires. As in Apache Kafka, it is capped by
@@ -259,6 +261,8 @@ type Partitions struct {
 	Reassigning     int          `json:"reassigning"`
 	// Restoring holds the partitions of topics whose restore is running or was interrupted.
 	Restoring PartitionSet `json:"restoring,omitzero"`
+	// Frozen holds the partitions of topics that reject writes because of a mirror's switch-over.
+	Frozen PartitionSet `json:"frozen,omitzero"`
 	// Dependents holds, by broker ID, the partitions that become unwritable if that broker stops.
 	Dependents map[int32]*Dependents `json:"dependents,omitempty"`
 }
@@ -285,6 +289,9 @@ func (s *Partitions) Add(p *Partition) {
 	}
 	if p.Restoring {
 		s.Restoring.Add(p.Topic, p.Index)
+	}
+	if p.Frozen {
+		s.Frozen.Add(p.Topic, p.Index)
 	}
 	minISR := p.EffectiveMinISR()
 	switch {

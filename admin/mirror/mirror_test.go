@@ -486,8 +486,17 @@ func TestFailedPromoteUnfreezesSource(t *testing.T) {
 		require.NoError(c, err)
 		require.Equal(c, mirrorspec.Frozen, s.topics["orders"].spec.State)
 	})
+	awaitProblem := func(want bool) {
+		east.eventually(func(c *assert.CollectT) {
+			report, err := admin.NewCluster(east.client).Health(east.ctx)
+			require.NoError(c, err)
+			require.Equal(c, want, strings.Contains(fmt.Sprint(report.Problems), "topic_frozen"))
+		})
+	}
+	awaitProblem(true)
 	cancel()
 	require.ErrorContains(t, <-done, "the source topics are writable")
+	awaitProblem(false)
 	east.produce(east.client, "b")
 	west.awaitEnd(3)
 	west.requireReadOnly()

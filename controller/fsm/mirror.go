@@ -23,6 +23,17 @@ func IsTopicReadOnly(image *metadata.Image, topic string) bool {
 	return err != nil || t.State.ReadOnly()
 }
 
+// IsTopicFrozen reports whether a topic rejects writes because of a switch-over to another cluster.
+func IsTopicFrozen(image *metadata.Image, topic string) bool {
+	// Each health check calls this for each topic, so other states are not parsed.
+	value := image.Configs(metadata.Resource{Type: metadata.ResourceTopic, Name: topic})[mirrorspec.TopicKey]
+	if !strings.Contains(value, string(mirrorspec.Frozen)) {
+		return false
+	}
+	t, _ := topicMirrorState(image, topic)
+	return t.State == mirrorspec.Frozen
+}
+
 func topicMirrorState(image *metadata.Image, topic string) (mirrorspec.Topic, error) {
 	return mirrorspec.ParseTopic(image.Configs(metadata.Resource{Type: metadata.ResourceTopic, Name: topic}))
 }

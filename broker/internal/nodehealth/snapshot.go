@@ -155,6 +155,7 @@ func (m *Monitor) Snapshot(ctx context.Context) *health.Snapshot {
 	for t := range image.Topics() {
 		minISR := configuredMinISR(image, metadata.Resource{Type: metadata.ResourceTopic, Name: t.Name}, clusterMinISR)
 		isRestoring := fsm.TopicRestore(image, t.Name) != nil
+		isFrozen := fsm.IsTopicFrozen(image, t.Name)
 		for i := range t.Partitions {
 			p := &t.Partitions[i]
 			exempt := p.ExemptReplicas()
@@ -174,6 +175,7 @@ func (m *Monitor) Snapshot(ctx context.Context) *health.Snapshot {
 				Exempt:    exempt,
 				Offline:   image.ReplicasInOfflineDirs(p),
 				Restoring: isRestoring,
+				Frozen:    isFrozen,
 			})
 		}
 	}
