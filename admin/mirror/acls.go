@@ -136,6 +136,8 @@ type aclChange struct {
 	remove bool
 }
 
+func (c aclChange) addsAllow() bool { return !c.remove && !isDeny(c.ACL) }
+
 // planACLs returns the changes that make local contain wanted and no other ACL of added.
 //
 // The order is: add Denies, add Allows, remove Allows, remove Denies. An Allow is then never present
@@ -238,7 +240,72 @@ func (l *link) planACLChanges(ctx context.Context) (plan []aclChange, copies []*
 		return nil, nil, err
 	}
 	copies = metadata.mirrorTopics(l.name)
-	return planACLs(l.selector.selectACLs(source, topicNames(copies), added), local, added), copies, nil
+	plan = planACLs(l.selector.selectACLs(source, topicNames(copies), added), local, added)
+	plan, err = l.omitReturningAllows(ctx, plan, metadata)
+	return plan, copies, err
+}
+
+// omitReturningAllows removes from plan the additions of Allows that the source has only because it copied them from
+// this cluster, as after a partial reversal. They were deleted here, and the source will follow. A Deny still
+// returns, because the source's Allows may rely on it until then.
+func (l *link) omitReturningAllows(ctx context.Context, plan []aclChange, local *snapshot) ([]aclChange, error) {
+	if !slices.ContainsFunc(plan, aclChange.addsAllow) {
+		return plan, nil
+	}
+	mirrors, err := l.findOppositeMirrors(ctx, local)
+	if err != nil || len(mirrors) == 0 {
+		return plan, explainSourceError(l.def, err)
+	}
+	var copied []admin.ACL
+	for _, name := range mirrors {
+		added, err := newAdmin(l.source).readAddedACLs(ctx, name)
+		if err != nil {
+			return nil, fmt.Errorf("failed to read the ACLs that mirror %s of the source has copied from this "+
+				"cluster: %w", name, explainSourceError(l.def, err))
+		}
+		copied = append(copied, added...)
+	}
+	// A state entry outlives its ACL. An ACL without an entry is therefore the source's own only if it still exists.
+	source, _, err := l.readACLs(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return slices.DeleteFunc(plan, func(c aclChange) bool {
+		return c.addsAllow() && (slices.Contains(copied, c.ACL) || !slices.Contains(source, c.ACL))
+	}), nil
+}
+
+// findOppositeMirrors returns the names of the source's mirrors that copy the ACLs of this cluster, or will when
+// they are resumed. It finds them by their topics, so that a mirror in one direction needs no further permission.
+func (l *link) findOppositeMirrors(ctx context.Context, local *snapshot) (names []string, err error) {
+	remote, err := l.source.readMetadata(ctx, nil, false)
+	if err != nil {
+		return nil, err
+	}
+	shared := slices.DeleteFunc(remote.sortedTopics(), func(t *topic) bool { return local.topics[t.name] == nil })
+	if remote, err = l.snapshot(ctx, l.source, topicNames(shared)); err != nil {
+		return nil, err
+	}
+	byMirror := map[string][]*topic{}
+	for _, t := range remote.topics {
+		if t.spec.Mirror != "" && t.spec.SourceClusterID == local.clusterID && t.spec.SourceTopic == t.name {
+			byMirror[t.spec.Mirror] = append(byMirror[t.spec.Mirror], t)
+		}
+	}
+	for name, copies := range byMirror {
+		def, err := newAdmin(l.source).Definition(ctx, name)
+		// A switch-over of the whole mirror also pauses its definition, but leaves no paused topic.
+		isCopying := def.ACLs && (!def.Paused || len(withState(copies, mirrorspec.Paused)) > 0)
+		if admin.IsAuthorizationError(err) {
+			isCopying = slices.ContainsFunc(copies, (*topic).isActive)
+		} else if err != nil && !errors.Is(err, admin.ErrNotFound) {
+			return nil, err
+		}
+		if isCopying {
+			names = append(names, name)
+		}
+	}
+	return names, nil
 }
 
 // copyACLs makes the local ACLs follow those of a verified source. If the error is errSourceRewound, it
@@ -372,7 +439,7 @@ func applyACLPlan(plan []aclChange, apply func(aclChange) error) error {
 	var failed error
 	var deferred []admin.ACL
 	for _, c := range plan {
-		addsAllow := !c.remove && !isDeny(c.ACL)
+		addsAllow := c.addsAllow()
 		overlaps := func(other admin.ACL) bool { return sharesResource(c.ACL, other) }
 		if addsAllow && failed != nil || slices.ContainsFunc(deferred, overlaps) {
 			deferred = append(deferred, c.ACL) // An Allow that remains also needs its Denies.

@@ -222,3 +222,24 @@ func TestReversedMirrorDoesNotAdoptDenyOfUnmirroredResource(t *testing.T) {
 		assert.True(t, some.mayAdopt(acl), "%v", acl)
 	}
 }
+
+func TestDeletedAllowDoesNotReturnThroughPartlyReversedMirror(t *testing.T) {
+	t.Parallel()
+	east, west := startSecuredSite(t), startSecuredSite(t)
+	fromEast, fromWest := readACL("allow", "orders"), readACL("allow", "payments")
+	east.setACL(fromEast, true)
+	east.CreateTopic("orders", 1)
+	east.CreateTopic("payments", 1)
+	west.create(east, mirrorspec.Mirror{ACLs: true})
+	_, err := west.Promote(west.ctx, testMirror, PromoteOptions{Topics: []string{"payments"}, Reverse: true})
+	require.NoError(t, err)
+	west.setACL(fromWest, true)
+	east.awaitSyncedACLs(fromEast, fromWest)
+
+	east.setACL(fromEast, false)
+	east.awaitSyncedACLs(fromWest)
+	west.awaitSyncedACLs(fromWest)
+	west.setACL(fromWest, false)
+	west.awaitSyncedACLs()
+	east.awaitSyncedACLs()
+}
