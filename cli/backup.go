@@ -305,10 +305,10 @@ func backupAdoptCommand() *cobra.Command {
 
 // backupRestoreFlags holds the flags of backup restore that topic undelete does not have.
 type backupRestoreFlags struct {
-	topics, skip []string
-	skipExisting bool
-	open         backup.OpenOptions
-	state        backup.StateOptions
+	topics, skip                      []string
+	skipExisting, allowSchemaMismatch bool
+	open                              backup.OpenOptions
+	state                             backup.StateOptions
 }
 
 func backupRestoreCommand() *cobra.Command {
@@ -327,6 +327,8 @@ func backupRestoreCommand() *cobra.Command {
 	flags := cmd.Flags()
 	flags.StringSliceVarP(&own.topics, "topic", "t", nil, "restore only these topics and the groups' offsets in them")
 	flags.BoolVar(&own.skipExisting, "skip-existing", false, "omit the topics that exist, instead of failing")
+	flags.BoolVar(&own.allowSchemaMismatch, "allow-schema-mismatch", false,
+		"restore without _schemas although this cluster's registry has other schemas")
 	flags.StringSliceVar(&own.skip, "skip", nil,
 		"do not restore these: acls, quotas, brokers (cluster-wide configs) or groups (their configs)")
 	flags.BoolVar(&own.state.AllowLockout, "allow-lockout", false,
@@ -364,6 +366,7 @@ func backupRestoreCommand() *cobra.Command {
 		}
 		s.printStateRestore(state)
 		opts.Topics, opts.SkipExisting = own.topics, own.skipExisting
+		opts.AllowSchemaMismatch = own.allowSchemaMismatch
 		opts.BeforeCreate = func(ctx context.Context, _ *restore.Plan) error { return state.RunBeforeRecords(ctx) }
 		opts.Flags = strings.TrimSpace(opts.Flags + own.resumeFlags())
 		s.warnAboutRenamedACLs(opts.As)

@@ -217,7 +217,10 @@ func mirrorCreateCommand() *cobra.Command {
 	}
 	o := addDefinitionFlags(cmd)
 	prefix := cmd.Flags().String("prefix", "", "prefix for the names of the copies, such as \"east.\"")
+	allowSchemaMismatch := cmd.Flags().Bool("allow-schema-mismatch", false,
+		"mirror without _schemas although this cluster's registry has other schemas")
 	return withMirrorAdmin(cmd, func(s *session, a *mirror.Admin, args []string) error {
+		a.AllowSchemaMismatch = *allowSchemaMismatch
 		if _, err := parseFromFlag(o.from); err != nil {
 			return err
 		}

@@ -95,7 +95,7 @@ func (f *restoreFlags) resumeFlags(until time.Time) string {
 	isPlain := regexp.MustCompile(`^[\w.,=:/@+-]*$`).MatchString
 	for _, name := range []string{
 		"topic", "as", "skip-existing", "replication-factor", "config", "skip-groups", "skip-group", "allow-data-loss",
-		"allow-active-groups",
+		"allow-active-groups", "allow-schema-mismatch",
 	} {
 		flag := f.set.Lookup(name)
 		if flag == nil || !flag.Changed {

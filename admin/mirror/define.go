@@ -86,8 +86,14 @@ func (a *Admin) Create(
 	def.SourceClusterID = id
 	l := a.newLink(name, &def, source)
 	plan, result, err := l.preflight(ctx, secret, dryRun)
-	if err != nil || dryRun {
-		return result, err
+	if err == nil && isNew {
+		err = l.checkSchemaMismatch(ctx, plan.source)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if dryRun {
+		return result, nil
 	}
 	if isNew {
 		if err := a.deleteSyncState(ctx, name); err != nil { // An interrupted Delete can leave entries.

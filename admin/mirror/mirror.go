@@ -51,6 +51,8 @@ type Admin struct {
 	// QuietPeriod is the time for which Promote requires unchanged end offsets of a source that
 	// cannot be frozen.
 	QuietPeriod time.Duration
+	// AllowSchemaMismatch lets Create leave out the source's schemas although this cluster has schemas of its own.
+	AllowSchemaMismatch bool
 
 	local *cluster
 	store *state.Store

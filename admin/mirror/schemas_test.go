@@ -5,6 +5,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"minikafka/internal/mirrorspec"
 	"minikafka/internal/topics"
 )
 
@@ -18,4 +19,25 @@ func TestRejoinWarnsOnlyOfDivergedSchemas(t *testing.T) {
 		r.warnOfRemovedSchemas()
 		require.Len(t, r.Warnings, c.warnings, c)
 	}
+}
+
+func TestCreateWithoutSchemasIsRejectedOnlyByUnrelatedRegistry(t *testing.T) {
+	t.Parallel()
+	east, west := startSite(t), startSite(t)
+	east.CreateTopic(topics.Schemas, 1)
+	west.CreateTopic(topics.Schemas, 1)
+	create := func(s, source *site) error {
+		def := mirrorspec.Mirror{BootstrapServers: []string{source.Addr}, Prefix: "remote."}
+		_, err := s.Create(s.ctx, "active", def, nil, true)
+		return err
+	}
+	require.ErrorContains(t, create(west, east), "--allow-schema-mismatch")
+	west.AllowSchemaMismatch = true
+	require.NoError(t, create(west, east))
+
+	west.AllowSchemaMismatch = false
+	west.deleteTopic(topics.Schemas)
+	west.create(east, mirrorspec.Mirror{Topics: topics.Schemas})
+	require.NoError(t, create(west, east))
+	require.NoError(t, create(east, west))
 }

@@ -25,9 +25,9 @@ type Source interface {
 	// before the first batch that ends at or after offset. Batches from Partition.End on are ignored.
 	//
 	// The stream must return only verified bytes, and must end with io.EOF only if it has returned every batch
-	// below Partition.End: a missing batch cannot be told from one that compaction removed. The source retries
-	// its own transient errors, because any error fails the topic. Up to MaxOpenPartitions streams are open at
-	// once, and each should hold at most 4 MiB. A stream may be closed before its end.
+	// below Partition.End: a missing batch cannot be distinguished from one that compaction removed. The source
+	// retries its own transient errors, because any error fails the topic. Up to MaxOpenPartitions streams are open
+	// at once, and each should hold at most 4 MiB. A stream may be closed before its end.
 	Open(ctx context.Context, topic string, partition int32, offset int64) (io.ReadCloser, error)
 }
 
@@ -126,6 +126,8 @@ type Options struct {
 	AllowActiveGroups bool
 	// AllowDataLoss permits a restore although retention will delete some of the restored records.
 	AllowDataLoss bool
+	// AllowSchemaMismatch permits a restore without the source's schemas although the cluster has schemas of its own.
+	AllowSchemaMismatch bool
 	// BytesPerSecond limits the rate at which the source is read. Zero means unlimited.
 	BytesPerSecond int64
 	// Timeout is the time for which a request is retried. Zero means 5 minutes.

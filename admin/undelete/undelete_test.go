@@ -686,7 +686,7 @@ func TestSoleReplicaThatMissedDeletion(t *testing.T) {
 				require.Len(t, glob(t, dir, "t-0.*-stray"), 1)
 				return
 			}
-			// Without the marker of a fast recovery, a kill cannot be told from a power failure.
+			// Without the marker of a fast recovery, a kill cannot be distinguished from a power failure.
 			isProvable := stop == "clean stop" || len(glob(t, dir, ".running")) > 0
 			cluster.StartNode(2)
 			listed := s.awaitListed(0)[0]
