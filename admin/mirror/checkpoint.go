@@ -265,43 +265,21 @@ func firstError(errs map[string]error) error {
 
 // listOffsets returns the offset for timestamp of every partition of the topics.
 func (c *cluster) listOffsets(ctx context.Context, topics []*topic, timestamp int64) (map[topicPartition]int64, error) {
-	req := kmsg.NewPtrListOffsetsRequest()
+	anyEpochs := map[string][]int32{}
 	for _, t := range topics {
-		entry := kmsg.ListOffsetsRequestTopic{Topic: t.name}
-		for p, leader := range t.leaders {
-			if leader < 0 {
-				return nil, admin.Errorf(kerr.LeaderNotAvailable, "partition %s-%d has no leader", t.name, p)
-			}
-			partition := kmsg.NewListOffsetsRequestTopicPartition()
-			partition.Partition = int32(p)
-			partition.Timestamp = timestamp
-			entry.Partitions = append(entry.Partitions, partition)
+		if p := slices.IndexFunc(t.leaders, func(leader int32) bool { return leader < 0 }); p >= 0 {
+			return nil, admin.Errorf(kerr.LeaderNotAvailable, "partition %s-%d has no leader", t.name, p)
 		}
-		req.Topics = append(req.Topics, entry)
+		anyEpochs[t.name] = slices.Repeat([]int32{-1}, len(t.leaders))
 	}
-	offsets := map[topicPartition]int64{}
-	if len(topics) == 0 {
-		return offsets, nil
-	}
-	resp, err := kclient.Send(ctx, c.client, req)
+	listed, err := kclient.ListOffsets(ctx, c.client, anyEpochs, timestamp)
 	if err != nil {
 		return nil, err
 	}
-	for _, t := range resp.Topics {
-		for _, p := range t.Partitions {
-			if err := kclient.ResponseError(p.ErrorCode, nil); err != nil {
-				return nil, fmt.Errorf("failed to list the offsets of partition %s-%d: %w", t.Topic, p.Partition, err)
-			}
-			offsets[topicPartition{t.Topic, p.Partition}] = p.Offset
-		}
-	}
-	for _, t := range topics {
-		for _, tp := range t.partitions() {
-			if offset, ok := offsets[tp]; !ok || offset < 0 {
-				return nil, admin.Errorf(kerr.OffsetNotAvailable,
-					"the ListOffsets response has no offset for partition %s",
-					tp)
-			}
+	offsets := map[topicPartition]int64{}
+	for name, list := range listed {
+		for p, offset := range list {
+			offsets[topicPartition{name, int32(p)}] = offset
 		}
 	}
 	return offsets, nil
@@ -319,6 +297,8 @@ type checkpoint struct {
 	offsets    groupOffsets
 	watermarks map[string][]int64 // Omits the topics that the source has deleted or recreated.
 	denied     []string           // Groups whose offsets the source principal may not read.
+	// listing holds all source topics after the offsets were read. It is nil if no offset has changed.
+	listing *snapshot
 }
 
 // takeCheckpoint reads all groups and high watermarks of the source for the given local topics.

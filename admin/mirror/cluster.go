@@ -103,7 +103,9 @@ func topicNames(topics []*topic) []string {
 
 // snapshot is the metadata of a cluster.
 type snapshot struct {
-	time      time.Time
+	// requestedAt and time are the times of the request and of the response.
+	requestedAt, time time.Time
+
 	clusterID string
 	brokers   map[int32]string // HOST:PORT of the unfenced brokers.
 	topics    map[string]*topic
@@ -146,15 +148,17 @@ func (c *cluster) readMetadata(ctx context.Context, names []string, withOperatio
 	for _, name := range names {
 		req.Topics = append(req.Topics, kmsg.MetadataRequestTopic{Topic: &name})
 	}
+	requestedAt := time.Now()
 	resp, err := kclient.Send(ctx, c.client, req)
 	if err != nil {
 		return nil, err
 	}
 	s := &snapshot{
-		time:      time.Now(),
-		clusterID: deref(resp.ClusterID),
-		brokers:   map[int32]string{},
-		topics:    map[string]*topic{},
+		requestedAt: requestedAt,
+		time:        time.Now(),
+		clusterID:   deref(resp.ClusterID),
+		brokers:     map[int32]string{},
+		topics:      map[string]*topic{},
 	}
 	for _, b := range resp.Brokers {
 		s.brokers[b.NodeID] = net.JoinHostPort(b.Host, strconv.Itoa(int(b.Port)))

@@ -184,8 +184,8 @@ func failoverWarnings(topics []*topic, reports leaderReports, state *syncState, 
 	warnings := append([]string{}, errorMessages([]error{stateErr, state.checkValid()})...)
 	if len(initial) > 0 {
 		warnings = append(warnings,
-			"the RPO does not apply to these topics, whose initial copy is incomplete and whose group offsets were not copied: "+
-				listNames(initial))
+			"the RPO does not apply to these topics, whose initial copy is incomplete; their group offsets were not "+
+				"copied, and groups may have committed the input of their missing records: "+listNames(initial))
 	}
 	if deleted := deletedInSource(topics, reports, state); len(deleted) > 0 {
 		warnings = append(warnings,

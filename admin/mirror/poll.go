@@ -19,8 +19,8 @@ import (
 //
 // Invariants:
 //   - Every high watermark of a checkpoint is read, or confirmed, after all of its group offsets.
-//   - If a group offset has changed, the partition counts are read after it too, because the group may
-//     have written to a new partition.
+//   - If a group offset has changed, the topics and their partition counts are listed after it too, because the
+//     group may have written to a new topic or partition.
 //   - An offset from an earlier checkpoint is reused only while the copies have the same states, no high
 //     watermark has fallen and no request has failed. Otherwise it could name other records.
 
@@ -36,6 +36,9 @@ const (
 	// The budgets grow so that all groups are listed, and read, within these numbers of checkpoints.
 	maxListPeriods = 30
 	maxReadPeriods = 60
+	// unselectedPartitionsBudget is the number of partitions of unselected topics that are listed per checkpoint. With
+	// more, the groups are read less often, but at least every topicSyncInterval.
+	unselectedPartitionsBudget = 2000
 	// maxMetadataAge is the age of the source's metadata above which no topic counts as idle.
 	maxMetadataAge = 3 * topicSyncInterval
 )
@@ -73,16 +76,24 @@ func (p *sourcePoller) takeCheckpoint(
 		}
 	}()
 	hasChanged := false
-	if l.def.Groups != NoGroups {
+	if l.def.Groups != NoGroups && !now.Before(p.groups.nextPoll) {
 		if hasChanged, err = p.groups.poll(ctx, l, now); err != nil {
 			return nil, explainSourceError(l.def, err)
 		}
 	}
 	previous := p.ends.topics
-	if err := p.ends.poll(ctx, l, topics, recent, hasChanged, now); err != nil {
+	var listing *snapshot
+	if hasChanged {
+		if listing, err = l.readSource(ctx, nil, false); err != nil {
+			return nil, err
+		}
+		p.groups.nextPoll = now.Add(l.selector.listingDelay(listing))
+	}
+	if err := p.ends.poll(ctx, l, topics, recent, listing, now); err != nil {
 		return nil, err
 	}
 	c = p.newCheckpoint(topics, now)
+	c.listing = listing
 	if p.groups.observeEnds(previous, p.ends.topics, now) {
 		return c, nil
 	}
@@ -90,6 +101,17 @@ func (p *sourcePoller) takeCheckpoint(
 		return p.takeCheckpoint(ctx, l, topics, nil, now)
 	}
 	return c, nil
+}
+
+// listingDelay returns the time after a listing of all source topics before which no other should follow.
+func (s *selector) listingDelay(listing *snapshot) time.Duration {
+	unselected := 0
+	for name, t := range listing.topics {
+		if !s.selectsTopic(name) {
+			unselected += len(t.leaders)
+		}
+	}
+	return min(time.Duration(unselected/unselectedPartitionsBudget)*checkpointInterval, topicSyncInterval)
 }
 
 func (p *sourcePoller) newCheckpoint(topics []*topic, now time.Time) *checkpoint {
@@ -140,6 +162,7 @@ type groupPoller struct {
 	listedAt time.Time // The time of the last complete listing.
 	// nextListing and nextMemberListing are the times at which to list all groups, and those with members.
 	nextListing, nextMemberListing time.Time
+	nextPoll                       time.Time // The earliest time at which to read any group.
 }
 
 // poll reads the groups that are due, and reports whether an offset has changed.
@@ -290,17 +313,21 @@ type watermarkPoller struct {
 	sessions map[int32]*fetchsession.Session
 }
 
-// poll updates the topics. It omits those that the source has deleted or recreated.
+// poll updates the topics. It omits those that the source has deleted or recreated. listing, if not nil, is the
+// source's current metadata, with which the idle topics are compared too.
 func (p *watermarkPoller) poll(
-	ctx context.Context, l *link, copies []*topic, recent *snapshot, describeAll bool, now time.Time,
-) error {
+	ctx context.Context, l *link, copies []*topic, recent, listing *snapshot, now time.Time,
+) (err error) {
 	next := p.confirmUnchanged(ctx, l.source, p.idleTopics(l.limits, copies, recent, now))
 	described := slices.DeleteFunc(slices.Clone(copies), func(t *topic) bool {
-		return !describeAll && next[t.spec.SourceTopic] != nil
+		return listing == nil && next[t.spec.SourceTopic] != nil
 	})
-	source, err := l.readSource(ctx, sourceNames(described), false)
-	if err != nil {
-		return err
+	source, names := listing, sourceNames(described)
+	// Only a request by name distinguishes a deleted topic from one that the principal may not describe.
+	if source == nil || slices.ContainsFunc(names, func(name string) bool { return listing.topics[name] == nil }) {
+		if source, err = l.readSource(ctx, names, false); err != nil {
+			return err
+		}
 	}
 	var listed []*topic
 	for _, t := range described {

@@ -107,6 +107,17 @@ func TestGroupBecomesActiveWhenItIsLikelyToCommit(t *testing.T) {
 	require.False(t, p.observeEnds(at(6), at(4), now), "the source has lost records")
 }
 
+func TestOnlyUnselectedPartitionsDelayNextListing(t *testing.T) {
+	s := newSelector(&mirrorspec.Mirror{Exclude: "other"})
+	delay := func(name string, partitions int) time.Duration {
+		return s.listingDelay(&snapshot{topics: map[string]*topic{name: {leaders: make([]int32, partitions)}}})
+	}
+	require.Zero(t, delay("orders", 100_000))
+	require.Zero(t, delay("other", unselectedPartitionsBudget-1))
+	require.Equal(t, 3*checkpointInterval, delay("other", 3*unselectedPartitionsBudget))
+	require.Equal(t, topicSyncInterval, delay("other", 100_000))
+}
+
 func TestRotationSelectsEveryNameInTurn(t *testing.T) {
 	r := &rotation{budget: 2}
 	require.Equal(t, map[string]bool{"a": true, "b": true}, r.next([]string{"a", "b", "c"}))

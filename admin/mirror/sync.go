@@ -55,6 +55,8 @@ type syncer struct {
 	env    *task.Env
 	timers syncTimers
 	poller sourcePoller // Only the goroutine of takeCheckpoints uses it.
+	// topicRoundDue makes followTopics start its next round immediately.
+	topicRoundDue chan struct{}
 
 	// Only the goroutine of completeCheckpoints uses these fields.
 	state       *syncState
@@ -128,6 +130,8 @@ func (l *link) newSyncer(ctx context.Context, env *task.Env) (s *syncer, err err
 		env:    env,
 		timers: syncTimers{topicSyncInterval, checkpointInterval, checkpointPollInterval},
 		copier: offsetCopier{local: l.local},
+
+		topicRoundDue: make(chan struct{}, 1),
 	}
 	s.state, err = l.readSyncState(ctx, l.name)
 	return s, err
@@ -181,9 +185,15 @@ func (l *link) syncTopics(ctx context.Context) []error {
 }
 
 func (s *syncer) followTopics(ctx context.Context) {
-	for delay := time.Duration(0); kclient.Sleep(ctx, delay); {
-		if delay = s.timers.topicSync; !s.runTopicRound(ctx) {
+	for ctx.Err() == nil {
+		delay := s.timers.topicSync
+		if !s.runTopicRound(ctx) {
 			delay /= 2
+		}
+		select {
+		case <-time.After(delay):
+		case <-s.topicRoundDue:
+		case <-ctx.Done():
 		}
 	}
 }
@@ -218,13 +228,50 @@ func (s *syncer) takeCheckpoints(ctx context.Context, out chan<- *checkpoint) {
 		switch c, hasTopics := s.pollSource(ctx, start); {
 		case !hasTopics:
 			next = start.Add(s.timers.poll)
-		case c != nil:
+		case c != nil && s.awaitDiscovery(ctx, c):
 			select {
 			case out <- c:
 			case <-ctx.Done():
 			}
 		}
 	}
+}
+
+// awaitDiscovery waits until a topic round has seen every selected topic to which the groups of c may have
+// written. Each of them then has a copy or is reported as left out, so that a failover can name it. It returns
+// false if ctx is done.
+func (s *syncer) awaitDiscovery(ctx context.Context, c *checkpoint) bool {
+	if !s.hasUndiscoveredTopic(c.listing) {
+		return true
+	}
+	select {
+	case s.topicRoundDue <- struct{}{}:
+	default:
+	}
+	for kclient.Sleep(ctx, s.timers.poll) {
+		if !s.hasUndiscoveredTopic(c.listing) {
+			return true
+		}
+	}
+	return false
+}
+
+// hasUndiscoveredTopic reports whether listing, which may be nil, has a selected topic that is newer than the
+// latest plan.
+func (s *syncer) hasUndiscoveredTopic(listing *snapshot) bool {
+	s.mu.Lock()
+	planned := cmp.Or(s.plan.source, new(snapshot))
+	s.mu.Unlock()
+	if listing == nil || planned.requestedAt.After(listing.time) {
+		return false
+	}
+	for name, t := range listing.topics {
+		known := planned.topics[name]
+		if !t.internal && s.selector.selectsTopic(name) && (known == nil || known.id != t.id) {
+			return true
+		}
+	}
+	return false
 }
 
 // pollSource returns a checkpoint of the active topics. It returns nil if there are none, or after storing
@@ -325,7 +372,7 @@ func (s *syncer) runRound(ctx context.Context) error {
 	s.state.status.BlockedBy = blockedBy
 	if plan.source != nil { // A task that starts while the source is down keeps the stored lists for a failover.
 		s.state.status.SkippedTopics = plan.skipped[:min(len(plan.skipped), maxReportedErrors)]
-		s.state.status.UncopiedTopics = plan.uncopied()
+		s.state.status.UncopiedTopics = plan.uncopied(local)
 		s.state.status.OmitsSchemas = s.omitsSchemas(plan.source)
 	}
 	s.state.status.Errors = errorMessages(append(errs, s.copyError, s.state.checkValid(),

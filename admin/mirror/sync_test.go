@@ -340,3 +340,31 @@ func TestHealthAndDescriptionNameCauseOfEveryMissingCheckpoint(t *testing.T) {
 	state := &syncState{status: syncStatus{Time: now, BlockedBy: "a marker"}}
 	require.Equal(t, "a marker", newDescription(testMirror, new(mirrorspec.Mirror), topics, nil, state).BlockedBy)
 }
+
+func TestOffsetsAreNotCopiedBeforeNewTopicIsDiscovered(t *testing.T) {
+	east, west := startPair(t, "input")
+	s := west.newSyncer()
+	s.timers = syncTimers{time.Hour, 50 * time.Millisecond, 20 * time.Millisecond}
+	ctx, cancel := context.WithCancel(west.ctx)
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		s.run(ctx)
+	}()
+	defer func() { <-done }()
+	defer cancel()
+	east.commit(0)
+	west.awaitCommitted(0)
+
+	east.CreateTopic("output", 1)
+	east.commit(1)
+	west.awaitCommitted(1)
+	require.True(t, west.hasTopic("output"), "the group may have written its output to the new topic")
+}
+
+func TestTopicWhoseCopyIsNotCreatedIsReportedAsUncopied(t *testing.T) {
+	output := &topic{name: "output"}
+	plan := topicPlan{missing: []topicPair{{source: output, local: output}}}
+	require.Equal(t, []string{"the copy of source topic output is not created yet"}, plan.uncopied(new(snapshot)))
+	require.Empty(t, plan.uncopied(&snapshot{topics: map[string]*topic{"output": output}}))
+}

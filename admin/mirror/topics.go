@@ -81,13 +81,19 @@ type topicPlan struct {
 }
 
 // uncopied explains the selected source topics whose new records do not reach this cluster.
-func (p *topicPlan) uncopied() []string {
+func (p *topicPlan) uncopied(local *snapshot) []string {
 	messages := slices.Concat(errorMessages(p.problems), p.skipped)
 	for _, t := range p.unfollowed {
 		messages = append(messages, fmt.Sprintf("source topic %s is not followed: %s", t.source.name, t.reason))
 	}
 	if len(p.unprotected) > 0 {
 		messages = append(messages, "these source topics wait for their ACLs to be copied: "+listNames(p.unprotected))
+	}
+	uncreated := slices.DeleteFunc(slices.Clone(p.missing), func(pair topicPair) bool {
+		return local.topics[pair.local.name] != nil
+	})
+	for _, pair := range uncreated {
+		messages = append(messages, fmt.Sprintf("the copy of source topic %s is not created yet", pair.source.name))
 	}
 	if more := len(messages) - maxReportedErrors; more > 0 {
 		return append(messages[:maxReportedErrors], fmt.Sprintf("%d more source topics are left out", more))
