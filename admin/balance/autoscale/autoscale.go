@@ -27,6 +27,8 @@ const (
 	operationKey = "autoscale/operation"
 	// observeTimeout bounds the requests that read the cluster in one round.
 	observeTimeout = time.Minute
+	// maxBackoff bounds the time between two failed calls of the Provisioner, unless Options.Interval is longer.
+	maxBackoff = 2 * time.Minute
 )
 
 // Provisioner starts and stops brokers. Its methods must be idempotent, because a call is repeated
@@ -151,6 +153,15 @@ type runner struct {
 	env     *task.Env
 	machine machine
 	status  string // The last logged status.
+	failure provisionFailure
+}
+
+// provisionFailure postpones the next call of the Provisioner for an operation.
+type provisionFailure struct {
+	err     error
+	since   time.Time // Identifies the operation.
+	backoff time.Duration
+	retryAt time.Time
 }
 
 func (r *runner) runRound(ctx context.Context) error {
@@ -189,7 +200,7 @@ func (r *runner) runRound(ctx context.Context) error {
 	return cmp.Or(r.perform(ctx, d), d.problem)
 }
 
-func (r *runner) perform(ctx context.Context, d decision) (err error) {
+func (r *runner) perform(ctx context.Context, d decision) error {
 	ctx, cancel := context.WithTimeout(ctx, r.opts.ProvisionTimeout)
 	defer cancel()
 	switch d.action {
@@ -201,13 +212,46 @@ func (r *runner) perform(ctx context.Context, d decision) (err error) {
 	case actionStopDrain:
 		return r.balancer.StopDrain(ctx, d.broker)
 	case actionScaleUp:
-		err = r.provisioner.ScaleUp(ctx, r.machine.op.Count, r.machine.op.Existing)
-		r.machine.provisioned = err == nil
+		return r.provision(time.Now, func() error {
+			return r.provisioner.ScaleUp(ctx, r.machine.op.Count, r.machine.op.Existing)
+		})
 	case actionScaleDown:
-		err = r.provisioner.ScaleDown(ctx, d.broker)
-		r.machine.provisioned = err == nil
+		if err := r.confirmOperation(ctx); err != nil {
+			return err
+		}
+		return r.provision(time.Now, func() error { return r.provisioner.ScaleDown(ctx, d.broker) })
 	}
-	return err
+	return nil
+}
+
+// provision runs a call of the Provisioner with exponential backoff. It returns the last error while it waits.
+func (r *runner) provision(now func() time.Time, call func() error) error {
+	f := &r.failure
+	if !f.since.Equal(r.machine.op.Since) {
+		*f = provisionFailure{since: r.machine.op.Since}
+	}
+	if f.err != nil && now().Before(f.retryAt) {
+		return f.err
+	}
+	f.err = call()
+	f.backoff = min(max(2*f.backoff, r.opts.Interval), maxBackoff)
+	f.retryAt = now().Add(f.backoff)
+	r.machine.provisioned = f.err == nil
+	return f.err
+}
+
+// confirmOperation returns errUnrecorded unless the stored operation is still the runner's. The lock does not fence
+// the Provisioner, and a process that was paused can decide to stop a broker before it notices that a successor has
+// canceled the removal.
+func (r *runner) confirmOperation(ctx context.Context) error {
+	var stored operation
+	if _, err := r.store.Get(ctx, operationKey, &stored); err != nil {
+		return err
+	}
+	if op := r.machine.op; stored.Phase != op.Phase || stored.Broker != op.Broker || !stored.Since.Equal(op.Since) {
+		return fmt.Errorf("%w: another autoscaler has replaced the removal of broker %d", errUnrecorded, op.Broker)
+	}
+	return nil
 }
 
 func (a *Autoscaler) observe(ctx context.Context) (o *observation, err error) {
