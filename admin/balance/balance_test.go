@@ -319,3 +319,38 @@ func TestSnapshotFailsIfTopicIsHiddenByACL(t *testing.T) {
 		require.ErrorContains(t, err, "lacks it on secret")
 	})
 }
+
+func TestStoppedBrokerIsNotUnregisteredIfTopicMayBeHidden(t *testing.T) {
+	c := startCluster(
+		t, 2, "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+		"allow.everyone.if.no.acl.found=true",
+	)
+	c.createSystemTopics()
+	c.StartNode(3)
+	c.createTopic("secret.a", 0, []int32{3})
+	c.StopNode(3)
+	b, ctx := c.newBalancer(), t.Context()
+	e := b.newExecutor(WatchOptions{Mode: ModeOff}, slog.New(slog.DiscardHandler))
+	for name, pattern := range map[string]kmsg.ACLResourcePatternType{
+		"secret.a": kmsg.ACLResourcePatternTypeLiteral, "secret.": kmsg.ACLResourcePatternTypePrefixed,
+	} {
+		acl := admin.NewACL("User:other", "*", kmsg.ACLResourceTypeTopic, name, pattern, kmsg.ACLOperationRead,
+			kmsg.ACLPermissionTypeAllow)
+		_, err := admin.NewCluster(c.client).CreateACL(ctx, acl)
+		require.NoError(t, err)
+		c.awaitPropagation()
+		require.ErrorContains(t, b.Decommission(ctx, testSettings(), nil, 3), "lacks it on "+name)
+
+		// A principal that sees the topic may have requested the drain.
+		require.NoError(t, b.store.Put(ctx, drainPrefix+"3", newRequest(testSettings())))
+		c.eventually(func(t *assert.CollectT) {
+			_, err := e.runRound(ctx)
+			require.ErrorContains(t, err, "lacks it on "+name)
+		})
+		_, err = admin.NewCluster(c.client).DeleteACL(ctx, acl)
+		require.NoError(t, err)
+		c.awaitPropagation()
+	}
+	require.NoError(t, b.checkNoTopicIsHidden(ctx, 3))
+	require.Len(t, c.snapshot(t).Brokers, 3)
+}

@@ -163,7 +163,10 @@ func (b *Balancer) StartDrain(ctx context.Context, settings Settings, ids ...int
 func (b *Balancer) requestDrain(
 	ctx context.Context, settings Settings, ids []int32, write func(context.Context, map[string]any) error,
 ) error {
-	_, plan, err := b.CheckDrain(ctx, settings, ids...)
+	snapshot, plan, err := b.CheckDrain(ctx, settings, ids...)
+	if err == nil {
+		err = b.checkStoppedBrokers(ctx, snapshot, ids)
+	}
 	if err == nil {
 		err = b.checkCanStart(ctx, throttledTopics(plan))
 	}
@@ -175,6 +178,24 @@ func (b *Balancer) requestDrain(
 		changes[drainPrefix+brokerName(id)] = newRequest(settings)
 	}
 	return write(ctx, changes)
+}
+
+// checkStoppedBrokers fails if one of the brokers is down, was not running during a drain, and may have replicas
+// that the principal cannot see.
+func (b *Balancer) checkStoppedBrokers(ctx context.Context, snapshot planner.Snapshot, ids []int32) error {
+	for _, broker := range snapshot.Brokers {
+		if !broker.Fenced || !slices.Contains(ids, broker.ID) {
+			continue
+		}
+		j, err := b.readJournal(ctx)
+		if err != nil {
+			return err
+		}
+		if j.cordons[broker.ID] == nil {
+			return b.checkNoTopicIsHidden(ctx, broker.ID)
+		}
+	}
+	return nil
 }
 
 // StopDrain withdraws the brokers' drains and does not wait. The executor reverts their running
@@ -369,6 +390,12 @@ func (r *round) unregisterDrained(ctx context.Context) error {
 		if !r.isEmpty(id) || registered && !fenced || !r.report.Clean && len(r.plan.Moves) == 0 {
 			continue
 		}
+		// A broker with a cordon record was running, so its log directories have shown any hidden topic.
+		if registered && r.journal.cordons[id] == nil {
+			if err := r.checkNoTopicIsHidden(ctx, id); err != nil {
+				return err
+			}
+		}
 		if err := r.endStep(unregister(ctx, r.source(), id)); err != nil {
 			return err
 		}
@@ -391,6 +418,9 @@ func (b *Balancer) Unregister(ctx context.Context, id int32) error {
 	}
 	if fenced, registered := o.fenced[id]; registered && !fenced || o.replicaCounts()[id] > 0 {
 		return newError(admin.ErrRejected, "cannot unregister broker %d: it is running or has replicas", id)
+	}
+	if err := b.checkNoTopicIsHidden(ctx, id); err != nil {
+		return err
 	}
 	return unregister(ctx, toBroker(b.client, o.source), id)
 }

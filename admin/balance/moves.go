@@ -237,17 +237,30 @@ func (r *round) revertReason(m *moveRecord) string {
 	return ""
 }
 
-// revertMoves cancels the moves and removes them from the journal. A move stays if none of its
-// original replicas is in sync, or if the controller rejects the cancellation.
+// checkRevert returns an error if canceling a move, which deletes its new replicas, would delete the only in-sync
+// replicas or all but one of a replicated partition.
+func (r *round) checkRevert(m *moveRecord) error {
+	isr := r.observation.partitions[m.key()].ISR
+	switch kept := subtract(isr, m.adding()); {
+	case len(m.adding()) > 0 && len(kept) == 0: // With unclean.leader.election.enable, the controller would comply.
+		return fmt.Errorf("cannot revert the move of %s: none of its original replicas is in sync; start %s",
+			m.key(), describeBrokers(m.From))
+	case len(kept) == 1 && len(isr) > 1 && len(m.From) > 1:
+		return fmt.Errorf("cannot revert the move of %s: only one of its %d in-sync replicas would remain; start %s, "+
+			"or reassign it with kafka-reassign-partitions", m.key(), len(isr), describeBrokers(subtract(m.From, kept)))
+	}
+	return nil
+}
+
+// revertMoves cancels the moves and removes them from the journal. A move stays if checkRevert fails, or if the
+// controller rejects the cancellation.
 func (r *round) revertMoves(ctx context.Context, moves []*moveRecord) error {
-	// With unclean.leader.election.enable, the controller would delete the only in-sync replicas.
 	moves = slices.DeleteFunc(moves, func(m *moveRecord) bool {
-		unclean := len(m.adding()) > 0 && len(subtract(r.observation.partitions[m.key()].ISR, m.adding())) == 0
-		if unclean {
-			r.problem = fmt.Errorf("cannot revert the move of %s: none of its original replicas is in sync; start %s",
-				m.key(), describeBrokers(m.From))
+		err := r.checkRevert(m)
+		if err != nil {
+			r.problem = err
 		}
-		return unclean
+		return err != nil
 	})
 	if len(moves) == 0 {
 		return nil

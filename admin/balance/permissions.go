@@ -2,7 +2,11 @@ package balance
 
 import (
 	"context"
+	"crypto/rand"
+	"errors"
+	"maps"
 	"math"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -10,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/admin"
 	"minikafka/admin/state"
 	"minikafka/internal/kclient"
 	"minikafka/lock"
@@ -106,4 +111,60 @@ func missingACLs(resource string, authorized int32, required ...kmsg.ACLOperatio
 		return nil
 	}
 	return []string{strings.Join(missing, ", ") + " on " + resource}
+}
+
+// maxTopicsPerProbe keeps a Metadata request for names that need not exist small.
+const maxTopicsPerProbe = 1000
+
+// findDeniedTopic returns one of the names that the principal may not describe, or "". The topics need not exist.
+func findDeniedTopic(ctx context.Context, source kmsg.Requestor, names []string) (string, error) {
+	for chunk := range slices.Chunk(names, maxTopicsPerProbe) {
+		req := kmsg.NewPtrMetadataRequest()
+		for _, name := range chunk {
+			req.Topics = append(req.Topics, kmsg.MetadataRequestTopic{Topic: &name})
+		}
+		resp, err := kclient.Send(ctx, source, req)
+		if err != nil {
+			return "", err
+		}
+		for i := range resp.Topics {
+			if t := &resp.Topics[i]; t.ErrorCode == kerr.TopicAuthorizationFailed.Code && t.Topic != nil {
+				return *t.Topic, nil
+			}
+		}
+	}
+	return "", nil
+}
+
+// checkNoTopicIsHidden returns an authorization error unless the principal may describe every possible topic. The
+// log directories of the stopped broker id cannot show a hidden topic to checkHiddenTopics.
+//
+// A topic without a literal ACL has the same ACLs as any unused name with its longest prefixed ACL. It therefore
+// suffices to try each literal name, a random name for each prefix, and a random name without a prefix.
+func (b *Balancer) checkNoTopicIsHidden(ctx context.Context, id int32) error {
+	acls, err := admin.NewCluster(b.client).ACLs(ctx)
+	if errors.Is(err, kerr.SecurityDisabled) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	suffix := "-" + rand.Text()
+	probes := map[string]string{suffix: "*"} // The resource patterns, by the name that represents them.
+	isTopicName := regexp.MustCompile(`^[a-zA-Z0-9._-]+$`).MatchString
+	for _, acl := range acls {
+		switch {
+		case acl.ResourceType != "topic" || !isTopicName(acl.ResourceName):
+		case acl.PatternType == "prefixed":
+			probes[acl.ResourceName+suffix] = acl.ResourceName + "*"
+		default:
+			probes[acl.ResourceName] = acl.ResourceName
+		}
+	}
+	denied, err := findDeniedTopic(ctx, b.client, slices.Sorted(maps.Keys(probes)))
+	if denied != "" {
+		return newError(kerr.TopicAuthorizationFailed,
+			"cannot confirm that the stopped broker %d has no replicas: the principal needs the Describe ACL on every "+
+				"topic, and lacks it on %s", id, probes[denied])
+	}
+	return err
 }

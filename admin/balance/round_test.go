@@ -116,6 +116,23 @@ func TestMoveIsNotRevertedIfOnlyNewReplicasAreInSync(t *testing.T) {
 	require.Len(t, r.journal.moves, 1)
 }
 
+func TestRevertNeverReducesReplicatedPartitionToOneInSyncReplica(t *testing.T) {
+	for _, c := range []struct {
+		from, to, isr []int32
+		isAllowed     bool
+	}{
+		{[]int32{1, 2, 3}, []int32{1, 4, 5}, []int32{1, 4}, false},
+		{[]int32{1, 2, 3}, []int32{1, 4, 5}, []int32{1}, true},
+		{[]int32{1, 2, 3}, []int32{1, 4, 5}, []int32{1, 2, 4}, true},
+		{[]int32{1}, []int32{1, 4, 5}, []int32{1, 4}, true},
+	} {
+		r, m := newTestRound()
+		m.From, m.To = c.from, c.to
+		r.observation.partitions[m.key()].ISR = c.isr
+		require.Equal(t, c.isAllowed, r.checkRevert(m) == nil, "%+v", c)
+	}
+}
+
 func TestMoveDoesNotStallWhilePartitionHasNoLeader(t *testing.T) {
 	r, m := newTestRound()
 	p, tracker := r.observation.partitions[m.key()], &moveTracker{progressAt: r.now}

@@ -344,27 +344,12 @@ func checkHiddenTopics(ctx context.Context, source kmsg.Requestor, o *observatio
 			names[key.topic] = true
 		}
 	}
-	if len(names) == 0 {
-		return nil
+	denied, err := findDeniedTopic(ctx, source, slices.Sorted(maps.Keys(names)))
+	if denied != "" {
+		return newError(kerr.TopicAuthorizationFailed,
+			"the principal needs the Describe ACL on every topic, and lacks it on %s", denied)
 	}
-	req := kmsg.NewPtrMetadataRequest()
-	for _, name := range slices.Sorted(maps.Keys(names)) {
-		req.Topics = append(req.Topics, kmsg.MetadataRequestTopic{Topic: &name})
-	}
-	resp, err := kclient.Send(ctx, source, req)
-	if err != nil {
-		return err
-	}
-	for i := range resp.Topics {
-		if t := &resp.Topics[i]; t.ErrorCode == kerr.TopicAuthorizationFailed.Code && t.Topic != nil {
-			return newError(
-				kerr.TopicAuthorizationFailed,
-				"the principal needs the Describe ACL on every topic, and lacks it on %s",
-				*t.Topic,
-			)
-		}
-	}
-	return nil
+	return err
 }
 
 // measureWriteRates sets the write rates from the growth of the leader replicas. It skips an
