@@ -158,6 +158,11 @@ func diagnoseShareDelivery(partitions []sharestats.Partition) (all []Finding) {
 		applies func(*sharestats.Partition) bool
 		Finding
 	}{
+		{hasFault(sharestats.SkipsRecords), Finding{
+			"New records are skipped",
+			"The group had finished offsets beyond the end of the log, as after an unclean leader election. The records that now have those offsets are not delivered.",
+			"Stop the consumers and run minikafka group reset. minikafka cluster health shows the first skipped offset.",
+		}},
 		{hasFault(sharestats.StateWriteFailed), Finding{
 			"Acknowledgements failed",
 			"The partition leader recently could not write to __share_group_state, so the records are delivered again.",

@@ -30,5 +30,8 @@ func (b *Broker) startShareFetch(peers interbroker.Options) {
 			message := fmt.Sprintf("share group %q: %v", f.Group, f.Err)
 			n.FailingTasks = append(n.FailingTasks, health.TaskFailure{Name: "dead-letter queue", Error: message})
 		}
+		if message := b.shareFetch.SkippedRecords(); message != "" {
+			n.FailingTasks = append(n.FailingTasks, health.TaskFailure{Name: "share group delivery", Error: message})
+		}
 	})
 }

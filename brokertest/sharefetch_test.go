@@ -14,7 +14,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/admin"
 	"minikafka/brokertest"
+	"minikafka/internal/sharestats"
 	"minikafka/internal/testtier"
 	"minikafka/protocol"
 )
@@ -276,6 +278,32 @@ func TestShareOffsetResetReachesLoadedPartition(t *testing.T) {
 	q.resetOffset(0)
 	require.Equal(t, kerr.NotLeaderForPartition.Code, second.ack(1, 2, shareAccept))
 	require.Equal(t, "0-2x1", second.fetch())
+}
+
+func TestShareGroupBeyondLogEndDegradesHealthUntilReset(t *testing.T) {
+	t.Parallel()
+	b, q := startShareQueue(t)
+	q.produce("a")
+	q.resetOffset(3) // As if the log had been truncated from offset 3 to 1.
+	problems := func() string {
+		report, err := admin.NewCluster(q.client).Health(t.Context())
+		require.NoError(t, err)
+		return fmt.Sprint(report.Problems)
+	}
+	first := q.member(b.Addr, "first")
+	q.eventually(func() bool {
+		first.send(first.fetchRequest(0))
+		return strings.Contains(problems(), "skips new records at offsets 1 to 2 of queue-0")
+	}, "the health problem")
+	q.produce("b", "c", "d")
+	require.Equal(t, "3-3x1", first.fetch())
+	delivery, err := admin.NewCluster(q.client).ShareDelivery(t.Context(), "workers")
+	require.NoError(t, err)
+	require.Equal(t, []sharestats.Fault{sharestats.SkipsRecords}, delivery.Partitions[0].Faults)
+
+	q.resetOffset(1)
+	require.Equal(t, "1-3x1", q.member(b.Addr, "second").fetch())
+	q.eventually(func() bool { return !strings.Contains(problems(), "skips") }, "the problem to clear")
 }
 
 func TestShareSessionLimit(t *testing.T) {

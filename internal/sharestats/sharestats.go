@@ -39,4 +39,7 @@ const (
 	Discarded        Fault = "discarded"
 	DeadLetterFailed Fault = "dead_letter_failed"
 	StateWriteFailed Fault = "state_write_failed"
+	// SkipsRecords means that the group had finished offsets beyond the log end when the leader loaded the share
+	// partition. It does not expire while the share partition stays loaded.
+	SkipsRecords Fault = "skips_records"
 )

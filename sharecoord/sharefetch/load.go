@@ -129,10 +129,12 @@ func (p *Partition) loadMachine(state sharecoord.State) (err error) {
 	if err != nil {
 		return err
 	}
-	// The persisted start offset lags one write behind, so use the one that the batches imply.
-	if logEnd := p.replica.ExpectedLogEnd(); p.machine.start > logEnd {
-		p.logEvent(slog.LevelWarn, "share partition starts beyond the log end offset; lower offsets will not be delivered unless the group's offsets are reset",
-			"startOffset", p.machine.start, "logEndOffset", logEnd)
+	// The state has no leader epochs of records, and a leader cannot lower the persisted start offset.
+	if logEnd, finalEnd := p.replica.ExpectedLogEnd(), p.machine.finalEnd(); finalEnd > logEnd {
+		p.skipped = &offsetRange{logEnd, finalEnd - 1}
+		p.logEvent(slog.LevelWarn, "share partition has finished offsets beyond the log end offset; "+
+			"new records at those offsets will not be delivered unless the group's offsets are reset",
+			"startOffset", p.machine.start, "lastFinishedOffset", finalEnd-1, "logEndOffset", logEnd)
 	}
 	return nil
 }

@@ -160,6 +160,16 @@ func (m *machine) appendRun(r run) {
 	m.runs, m.end = append(m.runs, r), r.last+1
 }
 
+// finalEnd returns the offset that follows the last one that will not be delivered again.
+func (m *machine) finalEnd() int64 {
+	for i := len(m.runs) - 1; i >= 0; i-- {
+		if r := &m.runs[i]; isFinal(r.state) || r.state == archiving {
+			return r.last + 1
+		}
+	}
+	return m.start
+}
+
 // offsetRange is an inclusive range of offsets.
 type offsetRange struct{ first, last int64 }
 

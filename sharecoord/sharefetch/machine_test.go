@@ -270,3 +270,14 @@ func TestMachineSplitsNewRangesAtBatchSize(t *testing.T) {
 	f = newFixture(t, defaultLimits, 1, 1, 1)
 	require.Equal(t, "0-2x1", f.fetch(alice, AcquireParams{MaxRecords: 10, BatchSize: 1, RecordLimit: true}))
 }
+
+func TestFinalEndIgnoresOffsetsThatAreDeliveredAgain(t *testing.T) {
+	for want, batches := range map[int64][]sharecoord.StateBatch{
+		3: {{FirstOffset: 3, LastOffset: 9, State: available, DeliveryCount: 1}},
+		7: {{FirstOffset: 5, LastOffset: 6, State: acknowledged}, {FirstOffset: 7, LastOffset: 9, State: available}},
+	} {
+		m, err := newMachine(defaultLimits, 3, batches)
+		require.NoError(t, err)
+		require.Equal(t, want, m.finalEnd())
+	}
+}

@@ -79,6 +79,8 @@ type Partition struct {
 	reservedRuns  int
 	events        EventCounts
 	faults        map[sharestats.Fault]time.Duration // Time of each fault's last occurrence.
+	// skipped holds the offsets that were beyond the log end although machine had finished some of them, or is nil.
+	skipped *offsetRange
 	// The waiting fetches (replication.DelayedOperation), longest first.
 	waiters list.List
 }
@@ -319,6 +321,7 @@ func (p *Partition) discardMachine() (acks []func(error)) {
 	acks = p.queuedAcks
 	p.queuedAcks = nil
 	p.machine = nil
+	p.skipped = nil
 	p.fetchOffset.Store(notFetchable)
 	return acks
 }

@@ -2,6 +2,7 @@ package sharefetch
 
 import (
 	"cmp"
+	"fmt"
 	"maps"
 	"slices"
 	"sync/atomic"
@@ -116,8 +117,32 @@ func (p *Partition) stats() (s sharestats.Partition, ok bool) {
 			s.Faults = append(s.Faults, fault)
 		}
 	}
+	if p.skipped != nil {
+		s.Faults = append(s.Faults, sharestats.SkipsRecords)
+	}
 	slices.Sort(s.Faults)
 	return s, true
+}
+
+// SkippedRecords describes one of the loaded share partitions that have the fault sharestats.SkipsRecords, or returns
+// "" if there is none. The receiver may be nil.
+func (m *Manager) SkippedRecords() (description string) {
+	if m == nil {
+		return ""
+	}
+	_, partitions := m.snapshot()
+	for _, p := range partitions {
+		p.mu.Lock()
+		skipped := p.skipped
+		p.mu.Unlock()
+		if skipped != nil { // The maximum does not depend on the order of the partitions.
+			description = max(description, fmt.Sprintf(
+				"share group %q skips new records at offsets %d to %d of %s, which it had finished before the log had "+
+					"them; stop its consumers and run minikafka group reset",
+				p.key.Group, skipped.first, skipped.last, p.replica.TopicPartition()))
+		}
+	}
+	return description
 }
 
 // recordFault notes that fault has just occurred. The caller must hold mu.
