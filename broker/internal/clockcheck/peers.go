@@ -34,7 +34,8 @@ func (p Peers) addresses(self int32) (addresses []string, alone bool) {
 		addresses = p.voterAddresses(self)
 		return addresses, len(addresses) == 0
 	}
-	brokers := slices.SortedFunc(p.Image().Brokers(), func(a, b *metadata.Broker) int { return cmp.Compare(a.ID, b.ID) })
+	byID := func(a, b *metadata.Broker) int { return cmp.Compare(a.ID, b.ID) }
+	brokers := slices.SortedFunc(p.Image().Brokers(), byID)
 	brokers = slices.DeleteFunc(brokers, func(b *metadata.Broker) bool { return b.ID == self })
 	for _, b := range brokers {
 		if endpoint, ok := b.Endpoint(p.Listener); ok && b.Active() {
