@@ -144,6 +144,9 @@ func (s *session) printChanges(changes []*apply.Change) {
 		if c.DataLoss != "" {
 			s.printf("  data loss: %s\n", c.DataLoss)
 		}
+		if c.WiderAccess != "" {
+			s.printf("  wider access: %s\n", c.WiderAccess)
+		}
 		if c.Deferred != "" {
 			s.printf("  deferred: %s\n", c.Deferred)
 		}
@@ -168,6 +171,8 @@ func applyCommand() *cobra.Command {
 		"allow changes that can delete records, such as deleting a topic or lowering its retention")
 	flags.BoolVar(&f.opts.AllowLockout, "allow-lockout", false,
 		"allow ACL and user changes that can revoke the access of the caller or the brokers")
+	flags.BoolVar(&f.opts.AllowWiderAccess, "allow-wider-access", false,
+		"allow pruning a deny ACL, or a resource's last ACL if allow.everyone.if.no.acl.found is set")
 	flags.StringVar(&principal, "principal", "",
 		"the caller's principal for the lockout check, if it authenticates with a certificate or a token")
 	flags.StringVar(&throttle, "throttle", "",

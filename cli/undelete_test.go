@@ -120,7 +120,7 @@ func TestDeletionAndDecommissionSayWhatCannotBeUndeleted(t *testing.T) {
 		{"apply -f - --prune --allow-data-loss", `restore it with: minikafka topic undelete single\n$`},
 		{"broker decommission 2 --max-disk 100", `restore those that you need first: single\n`},
 	} {
-		const stateFile = "{version: 1, scope: {prefixes: [single]}, topics: {single2: {partitions: 1}}}"
+		const stateFile = "{version: 1, scope: {prefixes: [single]}, topics: {single2: {partitions: 1}}}\n..."
 		require.Regexp(t, step[1], s.run(stateFile, strings.Fields(step[0])...), step[0])
 	}
 }

@@ -40,6 +40,7 @@ type executor struct {
 	registry     *schema.Client
 	schemas      *schemaState // Receives the numbers of the versions that are registered.
 	clusterID    string
+	saltSecret   [16]byte // Keeps clients from predicting SCRAM salts.
 	validateOnly bool
 	balancer     *balance.Balancer
 	throttle     int64 // See Options.Throttle.
@@ -360,9 +361,10 @@ func (e *executor) alterUsers(ctx context.Context, batch []*Change) error {
 				}
 				continue
 			}
-			// The salt is unique to the cluster and user but not random. Rewriting an unchanged
-			// password then stores the same credential, and the user's connections stay open.
-			salt := sha256.Sum256(fmt.Appendf(nil, "minikafka apply\x00%s\x00%d\x00%s", e.clusterID, mechanism, c.Name))
+			// The salt is the same in every round. Rewriting an unchanged password then stores the
+			// same credential, and the user's connections stay open.
+			salt := sha256.Sum256(fmt.Appendf(nil, "minikafka apply\x00%s\x00%x\x00%d\x00%s",
+				e.clusterID, e.saltSecret, mechanism, c.Name))
 			salted, err := pbkdf2.Key(newHash, string(c.password), salt[:], scramIterations, newHash().Size())
 			if err != nil {
 				return err

@@ -217,12 +217,7 @@ func checkLockout(found *problems, spec *Spec, changes []*Change, state *snapsho
 	if len(changes) == 0 {
 		return
 	}
-	after := maps.Clone(state.acls)
-	for _, c := range changes {
-		if after[c.acl] = true; c.Action == Delete {
-			delete(after, c.acl)
-		}
-	}
+	after := aclsAfter(state.acls, changes)
 	t := &aclTransition{
 		before: slices.Collect(maps.Keys(state.acls)), after: slices.Collect(maps.Keys(after)),
 		mayAllowEveryone: state.mayAllowEveryone && !caller.DenyByDefault && !caller.SuperUser,

@@ -2,6 +2,7 @@ package apply
 
 import (
 	"bytes"
+	"encoding/json"
 	"errors"
 	"io"
 	"math"
@@ -81,6 +82,21 @@ func (p *parser) parseSource(name string, data []byte) {
 	if documents == 0 {
 		p.addf(position{source: name}, "source is empty; a state file starts with version: 1")
 	}
+	// JSON ends with its closing brace. A flow mapping in YAML could be followed by further documents.
+	if !hasEndMarker(data) && !json.Valid(data) {
+		p.spec.unterminated = append(p.spec.unterminated, name)
+	}
+}
+
+// hasEndMarker reports whether the last line of data, apart from comments, is YAML's document end marker.
+func hasEndMarker(data []byte) (found bool) {
+	for line := range bytes.Lines(data) {
+		content, _, _ := bytes.Cut(line, []byte("#"))
+		if content = bytes.TrimRight(content, " \t\r\n"); len(content) > 0 {
+			found = string(content) == "..."
+		}
+	}
+	return found
 }
 
 func (p *parser) addSyntaxError(err error) {

@@ -56,6 +56,8 @@ type Change struct {
 	Details []string `json:"details,omitempty"` // Such as "partitions: 3 -> 6".
 	// DataLoss explains how the change can delete records. It is empty if it cannot.
 	DataLoss string `json:"dataLoss,omitempty"`
+	// WiderAccess explains how deleting an ACL can grant access. It is empty if it cannot.
+	WiderAccess string `json:"widerAccess,omitempty"`
 	// Deferred explains why the change cannot be made yet. It is empty if it can.
 	Deferred string `json:"deferred,omitempty"`
 
@@ -144,6 +146,7 @@ func buildPlan(spec *Spec, state *snapshot, opts *Options) (*plan, error) {
 		}
 	}
 	p.planACLs()
+	p.markWiderAccess()
 	p.planUsers()
 	p.planSchemas()
 	slices.SortStableFunc(p.changes, func(a, b *Change) int { return cmp.Compare(a.step, b.step) })
@@ -404,6 +407,17 @@ func checkPermitted(spec *Spec, p *plan, state *snapshot, opts *Options) error {
 		if c.DataLoss != "" && !opts.AllowDataLoss {
 			found.addf(c.pos, "%s: %s; this requires %s", c.resource, c.DataLoss,
 				cmp.Or(opts.DataLossHint, "--allow-data-loss"))
+		}
+		if c.WiderAccess != "" && !opts.AllowWiderAccess {
+			found.addf(c.pos, "%s: %s; this requires %s", c.resource, c.WiderAccess, widerAccessRemedy)
+		}
+	}
+	// A truncated YAML file is often valid, and pruning would delete the resources in its missing part.
+	isHarmful := func(c *Change) bool { return c.DataLoss != "" || c.WiderAccess != "" }
+	if opts.Prune && slices.ContainsFunc(p.changes, isHarmful) {
+		for _, source := range spec.unterminated {
+			found.addf(position{source: source}, "the source may be truncated, and the plan can lose data or grant "+
+				"access; if the source is complete, end it with a line of three dots (...)")
 		}
 	}
 	// These requests have no ValidateOnly that would detect the missing permission.

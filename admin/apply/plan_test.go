@@ -89,8 +89,8 @@ func snapshotOf(spec *Spec) *snapshot {
 //	cluster [reassigning=TOPIC] [allow-everyone] [no-authorizer] [read-only] [scram]: the input describes the cluster
 //	set: each input line, KIND NAME KEY VALUE, sets a config that a file cannot contain
 //	pending topic=TOPIC factor=N [paused]: the balancer has a request, at 5000 bytes/s
-//	plan [throttle=N] [prune] [data-loss] [lockout] [caller=PRINCIPAL] [password=TEXT] [broker=SUPERUSER]:
-//		the input is the state file
+//	plan [throttle=N] [prune] [data-loss] [lockout] [caller=PRINCIPAL] [password=TEXT] [broker=SUPERUSER]
+//		[wider-access]: the input is the state file
 //	export
 func TestPlanScripts(t *testing.T) {
 	datadriven.Walk(t, "testdata", func(t *testing.T, path string) {
@@ -138,6 +138,7 @@ func TestPlanScripts(t *testing.T) {
 
 func runPlanCommand(t *testing.T, d *datadriven.TestData, state *snapshot) string {
 	opts := &Options{Prune: d.HasArg("prune"), AllowDataLoss: d.HasArg("data-loss"), AllowLockout: d.HasArg("lockout")}
+	opts.AllowWiderAccess = d.HasArg("wider-access")
 	d.MaybeScanArgs(t, "throttle", &opts.Throttle)
 	var password string
 	d.MaybeScanArgs(t, "caller", &opts.Caller.Principal)
@@ -307,4 +308,29 @@ brokers:
 	p, err := buildPlan(mustLoad(t, string(text)+"scope: {brokers: [default]}\n"), state, &Options{Prune: true})
 	require.NoError(t, err)
 	require.Empty(t, p.changes)
+}
+
+func TestNoTruncationOfSourceDeletesListedTopic(t *testing.T) {
+	for _, text := range []string{
+		"version: 1\nscope: {prefixes: [s.]}\ntopics:\n  s.a: {}\n  s.b: {}\n... # End.\n\n# Comment.\n",
+		`{"version": 1, "scope": {"prefixes": ["s."]}, "topics": {"s.a": {}, "s.b": {}}}`,
+		"{version: 1, scope: {prefixes: [s.]}, topics: {s.a: {}}}\n---\nversion: 1\ntopics: {s.b: {}}\n...",
+	} {
+		state := snapshotOf(mustLoad(t, "version: 1\ntopics: {s.a: {}, s.b: {}, s.old: {}}"))
+		opts := &Options{Prune: true, AllowDataLoss: true}
+		for n := len(text); n > 0; n-- {
+			var p *plan
+			spec, err := loadText(t, text[:n])
+			if err == nil {
+				p, err = buildPlan(spec, state, opts)
+			}
+			if err == nil {
+				err = checkPermitted(spec, p, state, opts)
+			}
+			if err == nil || n == len(text) {
+				require.NoError(t, err)
+				require.Len(t, p.changes, 1, text[:n])
+			}
+		}
+	}
 }

@@ -11,8 +11,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"minikafka/admin"
 	"minikafka/admin/balance"
 	"minikafka/admin/schema"
 	"minikafka/admin/task"
@@ -56,6 +56,8 @@ type Options struct {
 	DataLossHint string
 	// AllowLockout permits changes that can revoke the access of Caller or of the brokers.
 	AllowLockout bool
+	// AllowWiderAccess permits pruning the ACLs whose deletion can grant access.
+	AllowWiderAccess bool
 	// KeepExisting changes no config or quota that is already set on its resource.
 	KeepExisting bool
 	Caller       Caller
@@ -167,7 +169,8 @@ func (r *Reconciler) Apply(ctx context.Context, spec *Spec) (*Result, error) {
 		return result, err
 	}
 	result.hasLegacyThrottles = state.hasLegacyThrottles()
-	if len(p.executable()) == 0 {
+	// Passwords need the lock's topic for their salts, and taking the lock creates it.
+	if len(p.executable()) == 0 && (len(p.rewrites) == 0 || r.lockTopicExists(ctx)) {
 		return result, r.execute(ctx, spec, p, state, result)
 	}
 	if n := len(state.brokers); n < r.opts.MinBrokers && !r.lockTopicExists(ctx) {
@@ -210,10 +213,23 @@ func (r *Reconciler) Apply(ctx context.Context, spec *Spec) (*Result, error) {
 func isTransient(err error) bool { return kclient.IsRetriable(err, kerr.TopicAlreadyExists) }
 
 func (r *Reconciler) lockTopicExists(ctx context.Context) bool {
-	ctx, cancel := context.WithTimeout(ctx, kclient.DefaultTimeout)
-	defer cancel()
-	_, err := admin.NewCluster(r.client).FindTopic(ctx, lockTopic)
+	_, err := r.lockTopicID(ctx)
 	return err == nil
+}
+
+// lockTopicID returns the ID of the lock's topic. It is random, and known only to the principals that may
+// describe the topic.
+func (r *Reconciler) lockTopicID(ctx context.Context) (id [16]byte, _ error) {
+	req := kmsg.NewPtrMetadataRequest()
+	req.Topics = []kmsg.MetadataRequestTopic{{Topic: new(lockTopic)}}
+	resp, err := kclient.Send(ctx, r.client, req)
+	if err != nil {
+		return id, err
+	}
+	if len(resp.Topics) != 1 {
+		return id, errors.New("invalid Metadata response")
+	}
+	return resp.Topics[0].TopicID, kclient.ResponseError(resp.Topics[0].ErrorCode, nil)
 }
 
 func (r *Reconciler) acquireLock(ctx context.Context) (*lock.Lock, error) {
@@ -309,6 +325,12 @@ func (r *Reconciler) execute(ctx context.Context, spec *Spec, p *plan, state *sn
 	e := &executor{
 		client: r.client, clusterID: state.clusterID, balancer: r.balancer, throttle: r.opts.Throttle,
 		registry: r.opts.Registry, schemas: state.schemas,
+	}
+	if slices.ContainsFunc(changes, func(c *Change) bool { return c.step == stepSetPasswords }) {
+		var err error
+		if e.saltSecret, err = r.lockTopicID(ctx); err != nil {
+			return wrapError("describe topic "+lockTopic, err)
+		}
 	}
 	done, err := e.run(ctx, changes)
 	result.requests = slices.Concat(p.awaited, e.requested)

@@ -101,7 +101,8 @@ quotas: [{user: old, producer_byte_rate: 1MB}]
 users: {old: {password: secret}}
 schemas: {s.N.old: {schema: '"string"'}}
 brokers: {}
-groups: {}`
+groups: {}
+...`
 	const after = header + `
 topics: {s.N.kept: {partitions: 2, replicationFactor: 2, config: {retention.ms: 1d}}, s.N.new: {}}
 acls: [{principal: "User:new", allow: read, topic: s.a}]
@@ -109,7 +110,8 @@ quotas: [{user: new, producer_byte_rate: 1MB}]
 users: {new: {password: secret}}
 schemas: {s.N.new: {schema: '"int"', compatibility: FULL}}
 brokers: {default: {message.max.bytes: 2MB}}
-groups: {s.g: {consumer.session.timeout.ms: 50s}}`
+groups: {s.g: {consumer.session.timeout.ms: 50s}}
+...`
 	var covered []step
 	for last := stepSchemaLevels; last <= stepDeleteUsers; last++ {
 		load := func(text string) *Spec { return mustLoad(t, strings.ReplaceAll(text, "N", strconv.Itoa(int(last)))) }
@@ -344,6 +346,65 @@ func TestRewritingUnchangedPasswordKeepsSessions(t *testing.T) {
 	require.False(t, revoked())
 	apply("second")
 	require.Eventually(t, revoked, 30*time.Second, 10*time.Millisecond)
+}
+
+func TestSaltCannotBeDerivedFromClusterID(t *testing.T) {
+	t.Parallel()
+	b := testcluster.WithoutTasks().Start(t)
+	client := newClient(t, b.Addr)
+	apply := func() {
+		spec := mustLoad(t, "version: 1\nusers: {alice: {password: secret}}")
+		_, err := NewReconciler(client, Options{}).Apply(t.Context(), spec)
+		require.NoError(t, err)
+	}
+	apply()
+	changed := b.WatchUser("SCRAM-SHA-512", "alice")
+	deleted, err := kadm.NewClient(client).DeleteTopic(t.Context(), lock.Topic)
+	require.NoError(t, err)
+	require.NoError(t, deleted.Err)
+	require.Eventually(t, func() bool {
+		return !NewReconciler(client, Options{}).lockTopicExists(t.Context())
+	}, time.Minute, 10*time.Millisecond)
+	apply()
+	require.Eventually(t, changed, 30*time.Second, 10*time.Millisecond, "the salt must depend on the topic's random ID")
+}
+
+func TestDataLossCheckCoversDefaultsOfEveryBroker(t *testing.T) {
+	testtier.NoRace(t)
+	t.Parallel()
+	cluster := testcluster.WithoutTasksOrFsync().StartWithSingleController(t, 2)
+	client := newClient(t, cluster.Node(1).Addr)
+	req := kmsg.NewPtrCreateTopicsRequest()
+	req.Topics = []kmsg.CreateTopicsRequestTopic{{
+		Topic: "t", NumPartitions: -1, ReplicationFactor: -1,
+		ReplicaAssignment: []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Replicas: []int32{2}}},
+	}}
+	resp, err := req.RequestWith(t.Context(), client)
+	require.NoError(t, err)
+	require.Zero(t, resp.Topics[0].ErrorCode)
+	awaitDataLoss := func(section, want string) {
+		t.Helper()
+		spec := mustLoad(t, "version: 1\n"+section)
+		require.EventuallyWithT(t, func(c *assert.CollectT) {
+			changes, _, err := NewReconciler(client, Options{}).Diff(t.Context(), spec)
+			require.NoError(c, err)
+			require.Len(c, changes, 1)
+			require.Equal(c, Update, changes[0].Action)
+			require.Equal(c, want, changes[0].DataLoss)
+		}, 30*time.Second, 20*time.Millisecond)
+	}
+	const topic, brokers = "topics: {t: {config: {retention.ms: 30d}}}", "brokers: {default: {log.retention.ms: 30d}}"
+	awaitDataLoss(topic, "")
+	awaitDataLoss(brokers, "")
+
+	unlimited := []kadm.AlterConfig{{Name: "log.retention.ms", Value: new("-1")}}
+	_, err = kadm.NewClient(client).AlterBrokerConfigs(t.Context(), unlimited, 2)
+	require.NoError(t, err)
+	awaitDataLoss(topic, "changing retention.ms from -1 to 2592000000 can delete records")
+
+	cluster.StopNode(2)
+	awaitDataLoss(topic, "setting retention.ms to 2592000000 can delete records")
+	awaitDataLoss(brokers, "setting log.retention.ms to 2592000000 can delete records")
 }
 
 func TestWatchCorrectsDriftAndNeverPrunesWithoutValidSource(t *testing.T) {

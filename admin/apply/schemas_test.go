@@ -102,7 +102,7 @@ schemas:
 	prune := Options{Prune: true, AllowDataLoss: true}
 	require.Equal(t, "create topic cars", c.apply(prune, fmt.Sprintf(scoped, "c")+"topics: {cars: {}}\n"))
 	require.Empty(t, c.apply(prune, fmt.Sprintf(scoped, "c")+"topics: {cars: {}}\nschemas:\n"))
-	const onlyKey = `schemas: {cars-key: {schema: '"string"'}}`
+	const onlyKey = `schemas: {cars-key: {schema: '"string"'}}` + "\n..."
 	require.Contains(t, c.apply(prune, fmt.Sprintf(scoped, "co")+onlyKey),
 		"cannot prune schema color: cars-value version 2 refers to it")
 	require.Contains(t, c.apply(Options{Prune: true}, fmt.Sprintf(scoped, "c")+onlyKey), "requires --allow-data-loss")

@@ -43,6 +43,8 @@ type snapshot struct {
 	settings map[resource]map[string]string
 	// effective holds the values of the configs that dataLossReason checks, wherever they are set.
 	effective map[resource]map[string]string
+	// inherited holds the values that brokers other than the first report for a topic; see readInheritedConfigs.
+	inherited map[resource][]map[string]string
 	acls      map[admin.ACL]bool // Nil if the cluster has no authorizer.
 	users     map[string][]int8  // SCRAM mechanisms by user name.
 	schemas   *schemaState       // Nil without a schemas section.
@@ -74,6 +76,7 @@ func newSnapshot() *snapshot {
 	return &snapshot{
 		topics: map[string]*topicState{}, settings: map[resource]map[string]string{},
 		effective: map[resource]map[string]string{}, users: map[string][]int8{},
+		inherited: map[resource][]map[string]string{},
 	}
 }
 
@@ -195,7 +198,8 @@ func (r *snapshotReader) readSections(ctx context.Context, spec *Spec, prune boo
 			return err
 		}
 	}
-	if !spec.sections[Brokers] && spec.sections[ACLs] {
+	err = r.readInheritedConfigs(ctx, spec)
+	if err == nil && !spec.sections[Brokers] && spec.sections[ACLs] {
 		err = r.readBrokerConfigs(ctx)
 	}
 	if err == nil && r.needsPlacement(spec) {

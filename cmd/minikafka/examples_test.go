@@ -139,7 +139,7 @@ var exampleValues = strings.NewReplacer(
 	"--duration 1m", "--duration 100ms", "-n 1000000", "-n 1000",
 )
 
-const exampleState = "version: 1\nscope:\n  prefixes: [shop.]\ntopics:\n  shop.orders:\n    partitions: 2\n"
+const exampleState = "version: 1\nscope:\n  prefixes: [shop.]\ntopics:\n  shop.orders:\n    partitions: 2\n...\n"
 
 var exampleFiles = map[string]string{
 	"cluster.yaml": exampleState, "state/shop.yaml": exampleState, "password.txt": "secret\n",

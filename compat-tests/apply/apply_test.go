@@ -149,7 +149,7 @@ func testApplyConverges(t *testing.T, address string) {
 	// diff reports the change, and a file that reverts it may not interfere with it.
 	require.Contains(t, c.run(5, replicated, "diff -f - --prune"), "in progress, throttled to 1000 bytes/s")
 	require.Equal(t, 1, strings.Count(c.run(5, c.run(0, "", "export"), "diff -f -"), "update "))
-	c.killAt("Waiting for the reassignment", state, "apply -f - --prune --allow-data-loss", func() {
+	c.killAt("Waiting for the reassignment", state+"...", "apply -f - --prune --allow-data-loss", func() {
 		time.Sleep(time.Second)
 	})
 	require.Equal(t, throttles, describeThrottles(t, adm))
@@ -166,7 +166,7 @@ func testApplyConverges(t *testing.T, address string) {
 	c.run(0, replicated, "diff -f - --prune")
 
 	const pruned = "version: 1\nscope: {prefixes: [shop.], users: [alice], brokers: [2]}\ntopics: {shop.orders: {replicationFactor: 1}}\n" +
-		"acls: []\nquotas: []\nusers: {}\nbrokers: {}\ngroups: {}"
+		"acls: []\nquotas: []\nusers: {}\nbrokers: {}\ngroups: {}\n..."
 	c.run(1, pruned, "apply -f - --prune")
 	c.run(0, pruned, "apply -f - --prune --allow-data-loss")
 	awaitMetadataPropagation(t, client, "pruned")
@@ -294,10 +294,10 @@ func TestDocumentedACLsSuffice(t *testing.T) {
 	c.run(0, c.run(0, "", "export --prefix shop."), "diff -f -")
 	c.run(0, "", "export --kinds acls,quotas,users,brokers")
 	const pruned = "version: 1\nscope: {prefixes: [shop.], users: [alice], brokers: [1]}\ntopics: {shop.orders: {partitions: 2}}\n" +
-		"acls: []\nquotas: []\nusers: {}\nbrokers: {}\ngroups: {}"
+		"acls: []\nquotas: []\nusers: {}\nbrokers: {}\ngroups: {}\n..."
 	require.Contains(t, c.run(1, pruned, "apply -f - --prune --allow-data-loss"),
 		"on topic shop.orders from User:deploy, which is the caller")
-	c.run(0, pruned+"\n---\n"+string(acls[1]), "apply -f - --prune --allow-data-loss")
+	c.run(0, pruned+"\n---\n"+string(acls[1])+"...", "apply -f - --prune --allow-data-loss")
 	c.run(0, pruned+"\n---\n"+string(acls[1]), "diff -f - --prune")
 
 	// A missing permission or a lockout is detected before anything changes.
