@@ -23,6 +23,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/kversion"
 
+	"minikafka/internal/kclient"
 	"minikafka/internal/testcluster"
 	"minikafka/internal/testtier"
 )
@@ -224,6 +225,42 @@ func TestTopicIsConfiguredAgainstLossOfTokens(t *testing.T) {
 		configs[c.Key] = c.MaybeValue()
 	}
 	require.Subset(t, configs, map[string]string{"flush.messages": "1", "unclean.leader.election.enable": "false"})
+}
+
+func TestUnsafeTopicIsCorrectedBeforeFirstToken(t *testing.T) {
+	t.Parallel()
+	f := startFixture(t, "unclean.leader.election.enable=true")
+	_, err := kadm.NewClient(f.client).CreateTopic(f.ctx, 1, 1, nil, Topic)
+	require.NoError(t, err)
+	require.Zero(t, f.acquire().Token())
+	query := kclient.ConfigQuery{Resource: kclient.TopicResource(Topic)}
+	configs, err := kclient.DescribeResource(f.ctx, f.client, query)
+	require.NoError(t, err)
+	require.Subset(t, configs.Values(),
+		map[string]string{"flush.messages": "1", "unclean.leader.election.enable": "false"})
+}
+
+func TestUnsafeTopicIssuesNoTokenIfItCannotBeCorrected(t *testing.T) {
+	t.Parallel()
+	f := startFixture(t, "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+		"allow.everyone.if.no.acl.found=true")
+	adm := kadm.NewClient(f.client)
+	_, err := adm.CreateTopic(f.ctx, 1, 1, nil, Topic)
+	require.NoError(t, err)
+	_, err = adm.CreateACLs(f.ctx, kadm.NewACLs().Allow("User:ANONYMOUS").AllowHosts().Topics(Topic).
+		ResourcePatternType(kadm.ACLPatternLiteral).Operations(kadm.OpRead, kadm.OpWrite, kadm.OpDescribeConfigs))
+	require.NoError(t, err)
+	require.Eventually(t, func() bool {
+		errs, err := kclient.AlterConfigs(f.ctx, f.client, true, kclient.ConfigChange{
+			Resource: kclient.TopicResource(Topic), Ops: []kclient.ConfigOp{kclient.SetConfig("segment.ms", nil)},
+		})
+		return err == nil && errors.Is(errs[0], kerr.TopicAuthorizationFailed)
+	}, testTimeout, 10*time.Millisecond)
+	held, err := Acquire(f.ctx, f.options)
+	if held != nil {
+		_ = held.Release()
+	}
+	require.ErrorContains(t, err, "a token could be issued twice; set flush.messages=1")
 }
 
 func TestRecreatedTopicFailsRenewal(t *testing.T) {

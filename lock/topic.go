@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -65,6 +67,38 @@ func (m *member) ensureTopic(ctx context.Context) (topicInfo, error) {
 	return describe()
 }
 
+// ensureDurable returns nil if the leader of Topic has the configs that keep it from issuing a token twice, or
+// if the principal may not describe them. Otherwise it sets them and returns a transient error, so that the next
+// attempt confirms them. Another client may have created the topic with the brokers' defaults.
+func (m *member) ensureDurable(ctx context.Context, leader kmsg.Requestor) error {
+	ctx, cancel := context.WithTimeout(ctx, m.requestTimeout)
+	defer cancel()
+	change := kclient.ConfigChange{Resource: kclient.TopicResource(Topic)}
+	described, err := kclient.DescribeResource(ctx, leader, kclient.ConfigQuery{Resource: change.Resource})
+	if errors.Is(err, kerr.TopicAuthorizationFailed) {
+		return nil
+	} else if err != nil {
+		return fmt.Errorf("failed to describe the configs of topic %s: %w", Topic, err)
+	}
+	var missing []string
+	current := described.Values()
+	for _, c := range systemtopic.DurabilityConfigs() {
+		if value, ok := current[c.Name]; ok && !strings.EqualFold(strings.TrimSpace(value), *c.Value) {
+			change.Ops = append(change.Ops, kclient.SetConfig(c.Name, c.Value))
+			missing = append(missing, c.Name+"="+*c.Value)
+		}
+	}
+	if len(missing) == 0 {
+		return nil
+	}
+	slices.Sort(missing)
+	settings := strings.Join(missing, " and ")
+	if err := kclient.AlterResource(ctx, leader, change); err != nil {
+		return fmt.Errorf("a token could be issued twice; set %s on topic %s: %w", settings, Topic, err)
+	}
+	return fmt.Errorf("waiting for %s to take effect on topic %s", settings, Topic)
+}
+
 // produceToken appends a record to Topic and returns its offset as a token. It sends the request
 // itself, so that it knows the topic's ID and no retry outlives ctx.
 func (m *member) produceToken(ctx context.Context, options Options) (grant, error) {
@@ -74,6 +108,9 @@ func (m *member) produceToken(ctx context.Context, options Options) (grant, erro
 	}
 	if topic.leader < 0 {
 		return grant{}, fmt.Errorf("topic %s: %w", Topic, kerr.LeaderNotAvailable)
+	}
+	if err := m.ensureDurable(ctx, m.client.Broker(int(topic.leader))); err != nil {
+		return grant{}, err
 	}
 	record := kmsg.Record{Key: []byte(options.Name), Value: []byte(m.id)}
 	token, err := systemtopic.Append(ctx, m.client.Broker(int(topic.leader)), Topic, topic.id, m.requestTimeout, record)

@@ -7,6 +7,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"hash/crc32"
+	"slices"
 	"strconv"
 	"time"
 
@@ -23,6 +24,16 @@ const (
 )
 
 const createTimeout = 5 * time.Second
+
+// DurabilityConfigs returns the configs without which a topic can assign an offset twice.
+func DurabilityConfigs() []kmsg.CreateTopicsRequestTopicConfig {
+	return []kmsg.CreateTopicsRequestTopicConfig{
+		// An unclean election could truncate the log.
+		{Name: "unclean.leader.election.enable", Value: new("false")},
+		// So could a power failure of all in-sync replicas, unless each record is flushed.
+		{Name: "flush.messages", Value: new("1")},
+	}
+}
 
 // Create creates a topic with one partition, as many replicas as possible up to three, and the
 // given additional configs. It returns nil if the topic already exists.
@@ -55,14 +66,10 @@ func create(
 	req := kmsg.NewPtrCreateTopicsRequest()
 	req.Topics = []kmsg.CreateTopicsRequestTopic{{
 		Topic: name, NumPartitions: 1, ReplicationFactor: replicas,
-		Configs: append([]kmsg.CreateTopicsRequestTopicConfig{
+		Configs: slices.Concat([]kmsg.CreateTopicsRequestTopicConfig{
 			{Name: "cleanup.policy", Value: new("compact")},
 			{Name: "min.insync.replicas", Value: &minISR},
-			// An unclean election could truncate the log and assign an offset twice.
-			{Name: "unclean.leader.election.enable", Value: new("false")},
-			// So could a power failure of all in-sync replicas, unless each record is flushed.
-			{Name: "flush.messages", Value: new("1")},
-		}, configs...),
+		}, DurabilityConfigs(), configs),
 	}}
 	resp, err := kclient.Send(ctx, kclient.WithTimeout(client, createTimeout), req)
 	if err != nil {
