@@ -88,7 +88,8 @@ func newTarget(name string, o options) (*target, error) {
 		c.command = func(_, file string, _ int) *exec.Cmd {
 			args := []string{"server", "--config", file}
 			if o.profile != "" {
-				args = append(args, "--http", c.pprofAddress())
+				args = append(args, "--http", c.pprofAddress(),
+					"--override", "minikafka.http.metrics.anonymous.enable=true") // Permits profiles with TLS.
 			}
 			return exec.Command(executable, args...)
 		}

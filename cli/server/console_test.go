@@ -278,9 +278,10 @@ func TestLocalConsoleOfSecuredNodeFollowsAccessConfigs(t *testing.T) {
 		var got [4]int
 		got[0] = send(http.MethodGet, "/api/v1/topics", "")
 		got[1] = send(http.MethodPost, "/api/v1/topics", `{"name":"a"}`)
-		for _, path := range []string{"/readyz", "/metrics", "/debug/pprof/goroutine"} {
+		for _, path := range []string{"/readyz", "/metrics"} {
 			require.Equal(t, http.StatusOK, send(http.MethodGet, path, ""), path)
 		}
+		require.Equal(t, http.StatusUnauthorized, send(http.MethodGet, "/debug/pprof/goroutine", ""))
 		require.Equal(t, http.StatusOK, send(http.MethodPost, "/api/v1/session", `{"user":"alice","password":"pw"}`))
 		got[2] = send(http.MethodGet, "/api/v1/topics", "")
 		got[3] = send(http.MethodPost, "/api/v1/topics", `{"name":"b"}`)

@@ -75,7 +75,7 @@ func startLimitedBroker(t *testing.T, properties ...string) *limitedBroker {
 	cgroup := newMemoryCgroup(t)
 	b := &limitedBroker{t: t, httpAddr: brokerproc.MustFreeAddr(t)}
 	b.SecuredBroker = brokerproc.StartSecured(t, append(properties, "minikafka.http.listeners="+b.httpAddr,
-		"minikafka.http.anonymous.console.enable=true",
+		"minikafka.http.anonymous.console.enable=true", "minikafka.http.metrics.anonymous.enable=true",
 		"group.initial.rebalance.delay.ms=0", "group.streams.initial.rebalance.delay.ms=0",
 		"offsets.topic.num.partitions=4", "transaction.state.log.num.partitions=4",
 		"share.coordinator.state.topic.num.partitions=4", "log.retention.ms=-1")...)

@@ -52,10 +52,9 @@ func (p *accessPolicy) protect(mux *http.ServeMux) http.Handler {
 		_, pattern := mux.Handler(r)
 		switch unrestricted := !p.secured() || IsLocalRequest(r); {
 		case pattern == "GET /metrics" && !p.mayReadMetrics(r):
-			w.Header().Set("WWW-Authenticate", `Bearer realm="metrics"`)
-			http.Error(w,
-				fmt.Sprintf("metrics require authentication: set %s and send it as a bearer token, or set %s=true",
-					config.HTTPMetricsToken.Name(), config.HTTPMetricsAnonymousEnable.Name()), http.StatusUnauthorized)
+			writeTokenRequired(w, "metrics")
+		case strings.HasPrefix(pattern, "/debug/pprof/") && IsLocalRequest(r) && !p.mayMonitor(r):
+			writeTokenRequired(w, "profiles")
 		case unrestricted, pattern == "GET /metrics", pattern == "GET /livez", pattern == "/" && p.remoteConsole:
 			mux.ServeHTTP(w, r)
 		case pattern == "GET /readyz", pattern == "GET /startupz", pattern == "GET /restartz":
@@ -83,9 +82,20 @@ func (p *accessPolicy) resolving(next http.Handler) http.Handler {
 	})
 }
 
+func writeTokenRequired(w http.ResponseWriter, resources string) {
+	w.Header().Set("WWW-Authenticate", `Bearer realm="metrics"`)
+	http.Error(w, fmt.Sprintf("%s require authentication: set %s and send it as a bearer token, or set %s=true",
+		resources, config.HTTPMetricsToken.Name(), config.HTTPMetricsAnonymousEnable.Name()), http.StatusUnauthorized)
+}
+
 func (p *accessPolicy) mayReadMetrics(r *http.Request) bool {
+	return p.mayMonitor(r) || p.metricsToken == "" && IsLocalRequest(r)
+}
+
+// mayMonitor reports whether r has the metrics token or needs none, regardless of the client's address.
+func (p *accessPolicy) mayMonitor(r *http.Request) bool {
 	if p.metricsToken == "" {
-		return !p.secured() || p.anonymousMetrics || IsLocalRequest(r)
+		return !p.secured() || p.anonymousMetrics
 	}
 	_, token, _ := r.BasicAuth()
 	if scheme, bearer, _ := strings.Cut(r.Header.Get("Authorization"), " "); strings.EqualFold(scheme, "Bearer") {
