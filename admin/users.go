@@ -7,6 +7,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
+
+	"minikafka/config"
 )
 
 // User is a user with SCRAM credentials. Users of other SASL mechanisms are not stored in the
@@ -34,9 +36,13 @@ func (c *Cluster) Users(ctx context.Context) ([]User, error) {
 }
 
 // SetPassword creates or replaces a user's SCRAM-SHA-256 and SCRAM-SHA-512 credentials. Only the
-// salted hash is sent to the broker.
+// salted hash is sent to the broker. It returns ErrInvalidArgument if the password contains "${".
 func (c *Cluster) SetPassword(ctx context.Context, name, password string) (User, error) {
 	u := User{name, []string{}}
+	if config.HasPlaceholder(password) { // The name of the variable would become a guessable password.
+		return u, Errorf(ErrInvalidArgument,
+			"the password contains an unresolved ${...} placeholder; pass the password itself")
+	}
 	// Kafka allows only one credential change per user in a request.
 	for _, mechanism := range []kadm.ScramMechanism{kadm.ScramSha256, kadm.ScramSha512} {
 		results, err := c.AlterUserSCRAMs(ctx, nil, []kadm.UpsertSCRAM{{

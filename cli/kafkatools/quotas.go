@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/config"
 	"minikafka/internal/kclient/properties"
 )
 
@@ -213,6 +214,10 @@ func alterScram(a *adminClient, user string, set properties.Properties, remove [
 		match := regexp.MustCompile(`^(?:iterations=(-?[0-9]*),)?password=(.*)$`).FindStringSubmatch(value)
 		if match == nil {
 			return fmt.Errorf("Invalid credential property %s=%s", name, value)
+		}
+		if config.HasPlaceholder(match[2]) { // The name of the variable would become a guessable password.
+			return fmt.Errorf("the password for %s contains an unresolved ${...} placeholder; pass the password itself",
+				name)
 		}
 		iterations := int64(4096)
 		if match[1] != "" && match[1] != "-1" {
