@@ -200,7 +200,8 @@ func (s brokerConfigs) authForListener(listener, protocol string) listenerAuth {
 
 // authWarnings returns a warning for each OAUTHBEARER listener without a callback handler class. In
 // that case Mini Kafka verifies token signatures if a JWKS URL is set, but Apache Kafka accepts
-// unsigned tokens. Controller and unadvertised listeners are included.
+// unsigned tokens. A listener with the unsecured validator also gets a warning. Controller and
+// unadvertised listeners are included.
 func (s brokerConfigs) authWarnings() []string {
 	return s.authWarningsForNode(fmt.Sprint("broker ", s.id))
 }
@@ -210,7 +211,11 @@ func (s brokerConfigs) authWarningsForNode(node string) (lines []string) {
 	for _, listener := range s.normalizedList("listeners") {
 		name, _, _ := strings.Cut(listener, "://")
 		auth := s.authForListener(name, protocols[name])
-		if auth.hasMechanism("OAUTHBEARER") && auth.oauthHandlerClass == "" {
+		switch class := strings.TrimSpace(auth.oauthHandlerClass); {
+		case strings.HasSuffix(class, "OAuthBearerUnsecuredValidatorCallbackHandler"):
+			lines = append(lines, fmt.Sprintf("%s accepts unsigned OAUTHBEARER tokens on the listener %s, which let "+
+				"a client impersonate any user: use OAuthBearerValidatorCallbackHandler", node, name))
+		case auth.hasMechanism("OAUTHBEARER") && class == "":
 			lines = append(lines,
 				fmt.Sprintf(
 					"%s has OAUTHBEARER without %s%s.oauthbearer.sasl.server.callback.handler.class: set it, or "+

@@ -220,6 +220,8 @@ func TestMigrateChecksOAuthBearerOnUnadvertisedListeners(t *testing.T) {
 		require.Empty(t,
 			testBrokerConfigs(1, append(changes, class+"=x.OAuthBearerValidatorCallbackHandler")...).authWarnings(),
 			name)
+		unsecured := append(changes, class+"=x.OAuthBearerUnsecuredValidatorCallbackHandler")
+		require.Len(t, testBrokerConfigs(1, unsecured...).authWarnings(), 1, name)
 	}
 }
 
