@@ -3,6 +3,7 @@ package admin
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
 	"errors"
 	"slices"
 	"sync"
@@ -127,8 +128,8 @@ type HangingTransaction struct {
 }
 
 // HangingTransactions returns the hanging transactions of the given topics, or of all topics, whose
-// last write is older than minAge. Each partition without a leader is a Gap. A transaction whose ID
-// the principal may not describe looks untracked, so minAge should be DefaultHangingAge.
+// last write is older than minAge. Each partition without a leader is a Gap. It returns ErrRejected if a
+// transaction looks hanging but may have an ID that the principal may not describe.
 func (c *Cluster) HangingTransactions(
 	ctx context.Context, minAge time.Duration, topics ...string,
 ) ([]HangingTransaction, error) {
@@ -255,15 +256,82 @@ func (c *Cluster) untrackedTransactions(ctx context.Context, open []HangingTrans
 			return t.ProducerID == h.ProducerID && slices.Contains(t.Partitions[h.Topic], h.Partition)
 		})
 	})
+	if len(open) > 0 {
+		if err := c.checkTransactionsVisible(ctx); err != nil {
+			return nil, err
+		}
+	}
 	// A transaction may have completed before its coordinator was queried.
 	stillOpen, err := c.openTransactions(ctx, set)
 	return slices.DeleteFunc(open, func(h HangingTransaction) bool { return !slices.Contains(stillOpen, h) }), err
 }
 
+// checkTransactionsVisible returns ErrRejected unless the principal may describe every transactional ID.
+// ListTransactions omits the others without an error, so their transactions look untracked. Apache Kafka also
+// shows an offline coordinator only to a principal that may describe its topic.
+func (c *Cluster) checkTransactionsVisible(ctx context.Context) error {
+	acls, err := c.ACLs(ctx)
+	if errors.Is(err, kerr.SecurityDisabled) {
+		return nil
+	}
+	if err == nil {
+		err = c.probeTransactionalIDs(ctx, acls)
+	}
+	if err == nil {
+		if _, err = c.FindTopic(ctx, topics.TransactionState); IsNotFound(err) {
+			return nil
+		}
+	}
+	if IsAuthorizationError(err) {
+		return Errorf(ErrRejected, "cannot determine which transactions hang: the principal needs "+
+			"Describe on all transactional IDs, on topic %s and on the cluster", topics.TransactionState)
+	}
+	return err
+}
+
+// probeTransactionalIDs returns an authorization error if the principal may not describe some transactional ID.
+//
+// The patterns that match an ID decide its permissions. Every ID has the same matches as one of the probes: a
+// literal name, a prefix with a random suffix, or a random name.
+func (c *Cluster) probeTransactionalIDs(ctx context.Context, acls []ACL) error {
+	const maxProbesPerRequest = 500
+	suffix := rand.Text()
+	probes := []string{suffix}
+	for _, acl := range acls {
+		switch {
+		case acl.ResourceType != "transactional-id":
+		case acl.PatternType == "prefixed":
+			probes = append(probes, acl.ResourceName+suffix)
+		default:
+			probes = append(probes, acl.ResourceName)
+		}
+	}
+	m, err := c.BrokerMetadata(ctx)
+	if err != nil || len(m.Brokers) == 0 {
+		return cmp.Or(err, error(kerr.BrokerNotAvailable))
+	}
+	slices.Sort(probes)
+	for batch := range slices.Chunk(slices.Compact(probes), maxProbesPerRequest) {
+		req := kmsg.NewPtrDescribeTransactionsRequest()
+		req.TransactionalIDs = batch
+		// Any broker authorizes the IDs before it checks whether it coordinates them.
+		resp, err := kclient.Send(ctx, c.node(m.Brokers[0].NodeID), req)
+		if err != nil {
+			return err
+		}
+		for i := range resp.TransactionStates {
+			if resp.TransactionStates[i].ErrorCode == kerr.TransactionalIDAuthorizationFailed.Code {
+				return kerr.TransactionalIDAuthorizationFailed
+			}
+		}
+	}
+	return nil
+}
+
 // AbortHangingTransaction writes an abort marker for the transaction that starts at startOffset. It
 // needs ALTER on the cluster. It returns ErrNotFound if there is no such transaction, and
-// ErrRejected if a coordinator tracks it, because a later commit would then be partial. For the
-// same reason it returns ErrUnavailable while a coordinator is offline.
+// ErrRejected if a coordinator tracks it or may do so, because a later commit would then be partial.
+// For the same reason it returns ErrUnavailable while a coordinator is offline.
 func (c *Cluster) AbortHangingTransaction(ctx context.Context, topic string, partition int32, startOffset int64) error {
 	set := kadm.TopicsSet{}
 	set.Add(topic, partition)
