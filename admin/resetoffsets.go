@@ -21,6 +21,9 @@ type OffsetReset struct {
 	// a committed offset are skipped.
 	ShiftBy int64
 	DryRun  bool // Compute the new offsets without committing them.
+	// Previewed, if not nil, holds the new offsets of a dry run by topic and partition. They replace the
+	// position, which may have moved since, as far as they are still within the log.
+	Previewed map[string]map[int32]int64
 	// Create allows a group that does not exist, which then starts at the new offsets. It requires Topics.
 	Create bool
 }
@@ -175,12 +178,21 @@ func (c *Cluster) planOffsetReset(
 		return nil, err
 	}
 	targets := map[int32]int64{}
-	if reset.ShiftBy == 0 {
+	if reset.ShiftBy != 0 {
+		maps.DeleteFunc(t.Partitions, func(p int32, _ kadm.PartitionDetail) bool { _, ok := committed[p]; return !ok })
+	}
+	if reset.ShiftBy == 0 && reset.Previewed == nil {
 		targets, err = c.ResolveOffsets(ctx, t, reset.To)
 	} else {
-		maps.DeleteFunc(t.Partitions, func(p int32, _ kadm.PartitionDetail) bool { _, ok := committed[p]; return !ok })
 		for p := range t.Partitions {
-			targets[p] = max(committed[p]+min(reset.ShiftBy, maxShift), 0)
+			target, ok := reset.Previewed[topic][p]
+			if reset.Previewed == nil {
+				target = committed[p] + min(reset.ShiftBy, maxShift)
+			} else if !ok {
+				return nil, Errorf(ErrRejected, "the preview has no offset for %s-%d; preview the reset again",
+					topic, p)
+			}
+			targets[p] = max(target, 0)
 		}
 		var ranges map[int32]OffsetRange
 		ranges, err = c.ClampOffsets(ctx, t, targets)

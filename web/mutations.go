@@ -78,6 +78,8 @@ type resetOffsetsRequest struct {
 	To         string  `json:"to"`
 	ShiftBy    int64   `json:"shiftBy"`
 	DryRun     bool    `json:"dryRun"`
+	// Previewed holds the new offsets of a dry run by topic and partition; see admin.OffsetReset.
+	Previewed map[string]map[int32]int64 `json:"previewed"`
 }
 
 type offsetChangesResponse struct {
@@ -90,7 +92,9 @@ func handleResetOffsets(ctx context.Context, c *clusterClient, r *http.Request) 
 	if err := decodeJSONBody(r, &req); err != nil {
 		return nil, err
 	}
-	reset := admin.OffsetReset{Partitions: req.Partitions, To: req.To, ShiftBy: req.ShiftBy, DryRun: req.DryRun}
+	reset := admin.OffsetReset{
+		Partitions: req.Partitions, To: req.To, ShiftBy: req.ShiftBy, DryRun: req.DryRun, Previewed: req.Previewed,
+	}
 	if req.Topic != "" {
 		reset.Topics = []string{req.Topic}
 	}

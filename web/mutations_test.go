@@ -93,6 +93,14 @@ func TestResetGroupOffsets(t *testing.T) {
 			`{"shiftBy":9223372036854775807}`,
 			`200 {"offsets":[{"topic":"t","partition":0,"from":0,"to":3}],"done":true}`,
 		},
+		{
+			`{"topic":"t","to":"newest","previewed":{"t":{"0":2}}}`,
+			`200 {"offsets":[{"topic":"t","partition":0,"from":3,"to":2}],"done":true}`,
+		},
+		{
+			`{"topic":"t","to":"newest","previewed":{}}`,
+			`409 {"error":"the preview has no offset for t-0; preview the reset again"}`,
+		},
 		{`{"to":"oldest","partitions":[1]}`, `404 {"error":"topic t has no partition 1"}`},
 		{`{"to":"oldest","shiftBy":1}`, `400 {"error":"an offset reset takes either a position or a shift, not both"}`},
 	} {

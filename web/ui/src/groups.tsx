@@ -1,4 +1,4 @@
-import { useState } from 'preact/hooks'
+import { useRef, useState } from 'preact/hooks'
 import {
   api,
   mutate,
@@ -151,20 +151,24 @@ function ResetFields({ topics }: { topics: string[] }) {
 }
 
 function ResetOffsets({ of: g }: { of: GroupDetail }) {
+  // The confirmation commits the offsets that the preview showed, although the position may have moved.
+  const previewed = useRef<Record<string, Record<number, number>>>({})
   const request = async (form: FormData, dryRun: boolean) => {
     const to = readPosition(form),
       shiftBy = Number(form.get('shift'))
     if (!to && !shiftBy) throw new Error('Enter a number of offsets other than 0.')
     const topic = text(form, 'otherTopic') || text(form, 'topic')
-    return (
-      await mutate<OffsetChanges>('POST', api('groups', g.name, 'reset'), {
-        topic,
-        partitions: readPartitions(form),
-        to,
-        shiftBy,
-        dryRun,
-      })
-    ).offsets
+    const { offsets } = await mutate<OffsetChanges>('POST', api('groups', g.name, 'reset'), {
+      topic,
+      partitions: readPartitions(form),
+      to,
+      shiftBy,
+      dryRun,
+      previewed: dryRun ? undefined : previewed.current,
+    })
+    previewed.current = Object.create(null) // A topic can be named __proto__.
+    for (const o of offsets) (previewed.current[o.topic] ??= {})[o.partition] = o.to
+    return offsets
   }
   return (
     <Action
