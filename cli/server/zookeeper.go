@@ -89,6 +89,35 @@ func (g *zooKeeperGuard) awaitLock(ctx context.Context, timeout time.Duration) e
 	}
 }
 
+// checkAtStartup returns an error if the broker with the given ID must not start. probe is zooKeeperHosts.probe.
+func (g *zooKeeperGuard) checkAtStartup(
+	ctx context.Context, id int32, probe func(context.Context) zooKeeperState, log *slog.Logger,
+) error {
+	var timeout time.Duration
+	if probe(ctx) != zooKeeperAbsent {
+		log.Info("checking that no other broker uses this ZooKeeper; remove zookeeper.connect to skip the check")
+		timeout = zooKeeperConnectTimeout
+	}
+	isDecided := func(err error) bool { return err == nil || errors.Is(err, errZooKeeperConflict) }
+	err := g.awaitLock(ctx, timeout)
+	if isDecided(err) {
+		return err
+	}
+	if timeout > 0 && probe(ctx) == zooKeeperListening {
+		// The server may have just started. If it still grants no lock, it never will.
+		if err = g.awaitLock(ctx, timeout); isDecided(err) {
+			return err
+		}
+		return fmt.Errorf("other brokers cannot be detected, because ZooKeeper may require TLS or authentication (%w)",
+			err)
+	}
+	if id > 1 {
+		return fmt.Errorf("broker.id=%d suggests several brokers, and ZooKeeper is unavailable to confirm otherwise", id)
+	}
+	log.Warn("ZooKeeper is unreachable; starting as a single-node cluster, which no other broker can join")
+	return nil
+}
+
 // watch retains the lock across ZooKeeper outages until ctx is done. It returns a conflict, or nil.
 func (g *zooKeeperGuard) watch(ctx context.Context) error {
 	for {
@@ -128,21 +157,7 @@ func guardZooKeeper(
 	id := config.Get(v, config.NodeID)
 	hostname, _ := os.Hostname()
 	g := &zooKeeperGuard{client, strings.TrimSuffix("/"+chroot, "/"), fmt.Sprintf("broker %d on %s", id, hostname)}
-	var timeout time.Duration
-	if hosts.mayBeRunning(ctx) {
-		log.Info("checking that no other broker uses this ZooKeeper; remove zookeeper.connect to skip the check",
-			"zookeeper", connect)
-		timeout = zooKeeperConnectTimeout
-	}
-	if err = g.awaitLock(ctx, timeout); err != nil && !errors.Is(err, errZooKeeperConflict) {
-		if id <= 1 {
-			err = nil
-		} else {
-			err = fmt.Errorf("broker.id=%d suggests several brokers, and ZooKeeper is unavailable to confirm otherwise",
-				id)
-		}
-	}
-	if err != nil {
+	if err := g.checkAtStartup(ctx, id, hosts.probe, log.With("zookeeper", connect)); err != nil {
 		client.Close()
 		return nil, zooKeeperClusterError(v, err)
 	}
@@ -172,24 +187,32 @@ func (h *zooKeeperHosts) Next() (server string, retryStart bool) {
 	return h.servers[i], i == 0 && h.attempts > 1
 }
 
-// mayBeRunning reports whether ZooKeeper is worth waiting for: a server accepts connections or is
-// another host that resolves. Testcontainers names a ZooKeeper on localhost that never starts.
-func (h *zooKeeperHosts) mayBeRunning(ctx context.Context) bool {
+// zooKeeperState is what a TCP connection attempt shows about ZooKeeper.
+type zooKeeperState int
+
+const (
+	zooKeeperAbsent    zooKeeperState = iota // Testcontainers names a ZooKeeper on localhost that never starts.
+	zooKeeperResolved                        // A server is another host that resolves, so it may be starting.
+	zooKeeperListening                       // A server accepts connections.
+)
+
+// probe returns the highest state of the servers.
+func (h *zooKeeperHosts) probe(ctx context.Context) (state zooKeeperState) {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
 	for _, server := range h.servers {
 		nc, err := new(net.Dialer).DialContext(ctx, "tcp", server)
 		if err == nil {
 			_ = nc.Close()
-			return true
+			return zooKeeperListening
 		}
 		if op := new(net.OpError); errors.As(err, &op) {
 			if address, ok := op.Addr.(*net.TCPAddr); ok && address != nil && !address.IP.IsLoopback() {
-				return true
+				state = zooKeeperResolved
 			}
 		}
 	}
-	return false
+	return state
 }
 
 // zooKeeperClusterError returns an error that lists the KRaft equivalent of v.

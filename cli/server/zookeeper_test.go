@@ -1,6 +1,7 @@
 package server
 
 import (
+	"context"
 	"log/slog"
 	"strings"
 	"testing"
@@ -56,6 +57,25 @@ func TestZooKeeperGuardAdmitsOneBroker(t *testing.T) {
 
 		replaced := zooKeeperGuard{client: &fakeZooKeeper{session: 1, owners: owners}}
 		require.ErrorIs(t, replaced.watch(t.Context()), errZooKeeperConflict)
+	})
+}
+
+// sessionlessZooKeeper never grants a session, like a server that is down or requires TLS.
+type sessionlessZooKeeper struct{ zooKeeperClient }
+
+func (sessionlessZooKeeper) State() zk.State { return zk.StateConnecting }
+
+func TestZooKeeperThatListensButGrantsNoLockStopsStart(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var log strings.Builder
+		check := func(state zooKeeperState) error {
+			g := &zooKeeperGuard{client: sessionlessZooKeeper{}}
+			probe := func(context.Context) zooKeeperState { return state }
+			return g.checkAtStartup(t.Context(), 1, probe, slog.New(slog.NewTextHandler(&log, nil)))
+		}
+		require.ErrorContains(t, check(zooKeeperListening), "may require TLS or authentication")
+		require.NoError(t, check(zooKeeperResolved))
+		require.Contains(t, log.String(), `WARN msg="ZooKeeper is unreachable`)
 	})
 }
 
