@@ -182,6 +182,7 @@ func New(o Options) (*Broker, error) {
 		Logger:         b.logger(loggers.Network),
 	})
 	b.currentConfig.SetNetwork(b.network)
+	b.health.AddCheck(b.network.CheckHealth)
 	b.registry = b.newSchemaRegistry()
 	b.health.AddCheck(b.registry.CheckHealth)
 	if config.Get(o.Config, config.HTTPTestAPIEnable) {

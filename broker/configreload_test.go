@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"log/slog"
+	"net/http"
 	"os"
 	"path/filepath"
 	"runtime/pprof"
@@ -111,7 +112,7 @@ func TestReloadReachesPartitionsAndControllerButNotReadOnlyConfigs(t *testing.T)
 	require.Regexp(t, `WARN msg="dynamic configs override .* names=\[message.max.bytes\]`, log.String())
 }
 
-func TestReloadLogsDataLossAndEachNewError(t *testing.T) {
+func TestReloadRejectsDataLossAndLogsEachNewError(t *testing.T) {
 	t.Parallel()
 	m, log := configMap{t, t.TempDir()}, &lockedBuffer{}
 	m.update("p", "ms=259200000")
@@ -121,7 +122,19 @@ func TestReloadLogsDataLossAndEachNewError(t *testing.T) {
 		m.properties("log.retention.ms=${file:DIR/p:ms}")...,
 	)
 	m.update("p", "ms=2592")
-	awaitLogCount(t, log, `can delete records" name=retention.ms from=259200000 to=2592`, 1)
+	const rejection = "changing the default of retention.ms from 259200000 to 2592 can delete records"
+	awaitLogCount(t, log, "can delete records", 1)
+	require.NotContains(t, log.String(), reloadApplied)
+	awaitMetricAtLeast(t, b, "minikafka_health_problems{code=config_reload_failing}", 1)
+	c := newClient(t, b.Endpoints()[0].Address())
+	created, err := kadm.NewClient(c).CreateTopic(t.Context(), 1, 1, nil, "t")
+	require.NoError(t, err)
+	require.Equal(t, "259200000", *created.Configs["retention.ms"].Value)
+	_, body := httpRequest(t, b, http.MethodGet, "/restartz")
+	require.Contains(t, body, rejection)
+
+	require.Empty(t, setBrokerConfigs(t, c, "log.retention.ms", "2592"))
+	awaitLogCount(t, log, "config providers recovered", 1)
 
 	m.update("p", "ms=invalid")
 	awaitLogCount(t, log, "does not resolve to a valid LONG", 1)
@@ -244,4 +257,37 @@ func TestReloadFailsIfNodeCouldNotRestartWithNewValue(t *testing.T) {
 	require.NotContains(t, log.String(), "ter2")
 	m.update("p", "password=second")
 	awaitLogCount(t, log, restartAdvice, 1)
+}
+
+func TestHealthReportsRejectedTLSFiles(t *testing.T) {
+	t.Parallel()
+	ca := newTestCA(t)
+	b := startHTTPBroker(t, broker.Options{}, ca.brokerTLSProperties("minikafka.http.listeners=127.0.0.1:0",
+		"listeners=SSL://127.0.0.1:0", "security.inter.broker.protocol=SSL")...)
+	// No client connects, so the health check itself must notice the files.
+	await := func(failing, notApplied float64) {
+		t.Helper()
+		require.Eventually(t, func() bool {
+			metrics := scrapeMetrics(t, b)
+			return metrics["minikafka_health_problems{code=config_reload_failing}"] == failing &&
+				metrics["minikafka_health_problems{code=config_not_applied}"] == notApplied
+		}, 30*time.Second, 100*time.Millisecond)
+	}
+	restartCheck := func() string {
+		_, body := httpRequest(t, b, http.MethodGet, "/restartz")
+		return body
+	}
+	untrusted, _ := newTestCA(t).issueCert("node.pem", "renamed", "localhost")
+	text, err := os.ReadFile(untrusted)
+	require.NoError(t, err)
+	ca.writeFile("node.pem", text)
+	await(1, 0)
+	require.Contains(t, restartCheck(), "TLS files of listener SSL")
+
+	ca.issueCert("node.pem", "renamed", "localhost")
+	await(0, 1)
+	require.NotContains(t, restartCheck(), "TLS files", "only a restart loads a certificate with another name")
+
+	ca.issueCert("node.pem", "node", "localhost")
+	await(0, 0)
 }

@@ -453,6 +453,39 @@ func (r *Report) checkLimits(n *Node) {
 	}
 }
 
+// checkReloads reports the provider values and TLS files that a node does not use, but would after a restart.
+func (r *Report) checkReloads(n *Node) {
+	const restartRemedy = "Restart the node to apply the change, or revert it."
+	if !n.ReloadFailingSince.IsZero() {
+		message := fmt.Sprintf("node %d has failed to reload its config providers", n.ID)
+		if n.ReloadError != "" {
+			message += " (" + n.ReloadError + ")"
+		}
+		r.add(Problem{
+			Code: ConfigReloadFailing, Severity: Degraded, Node: &n.ID, Since: n.ReloadFailingSince, Message: message,
+		})
+	}
+	if n.ConfigsAwaitingRestart > 0 {
+		r.add(Problem{
+			Code: ConfigNotApplied, Severity: Healthy, Node: &n.ID, Remedy: restartRemedy,
+			Message: fmt.Sprintf("node %d needs a restart to apply %s from its config providers",
+				n.ID, pluralize(n.ConfigsAwaitingRestart, "changed config")),
+		})
+	}
+	for _, f := range n.RejectedTLSFiles {
+		p := Problem{
+			Code: ConfigReloadFailing, Severity: Degraded, Node: &n.ID,
+			Message: fmt.Sprintf("node %d has rejected the new TLS files of listener %s: %s",
+				n.ID, f.Listener, f.Reason),
+			Remedy: "Correct the keystore or truststore. Do not restart the node until then: it would load these files.",
+		}
+		if f.NeedsRestart {
+			p.Code, p.Remedy = ConfigNotApplied, restartRemedy
+		}
+		r.add(p)
+	}
+}
+
 func (r *Report) checkNode(s *Snapshot, n *Node) {
 	// Fencing and shared addresses are already reported, and a lost quorum explains stale metadata.
 	if n.Unreachable != "" && !s.isFenced(n.ID) && !SharesAddress(s.SharedAddresses, n.ID) {
@@ -497,10 +530,7 @@ func (r *Report) checkNode(s *Snapshot, n *Node) {
 			Message:  fmt.Sprintf("task %s fails on node %d: %s", t.Name, n.ID, t.Error),
 		})
 	}
-	if !n.ReloadFailingSince.IsZero() {
-		r.add(Problem{Code: ConfigReloadFailing, Severity: Degraded, Node: &n.ID, Since: n.ReloadFailingSince,
-			Message: fmt.Sprintf("node %d has failed to reload its config providers", n.ID)})
-	}
+	r.checkReloads(n)
 	for _, d := range n.Dirs {
 		p := Problem{Code: d.Fault, Severity: Degraded, Node: &n.ID, Since: d.Since, Partitions: d.Leaders}
 		state := cmp.Or(map[Code]string{DiskFull: "is full", DiskStalled: "is stalled"}[d.Fault], "has been offline")

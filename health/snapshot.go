@@ -124,6 +124,11 @@ type Node struct {
 	UncreatedTopics []TopicFailure `json:"uncreatedTopics,omitempty"`
 	// ReloadFailingSince is the time since which the config providers cannot be reloaded, or zero.
 	ReloadFailingSince time.Time `json:"reloadFailingSince,omitzero"`
+	ReloadError        string    `json:"reloadError,omitempty"`
+	// ConfigsAwaitingRestart counts the configs that providers have changed and only a restart applies.
+	ConfigsAwaitingRestart int `json:"configsAwaitingRestart,omitempty"`
+	// RejectedTLSFiles has an entry for each listener that does not use its keystore and truststore files.
+	RejectedTLSFiles []RejectedTLSFiles `json:"rejectedTlsFiles,omitempty"`
 	// NotReplicating holds the follower replicas whose fetches fail, and FetchError one of the errors.
 	NotReplicating PartitionSet `json:"notReplicating,omitzero"`
 	FetchError     string       `json:"fetchError,omitempty"`
@@ -151,6 +156,14 @@ type Node struct {
 	FailingTasks []TaskFailure `json:"failingTasks,omitempty"`
 	// SchemaRegistry holds the faults of the schema registry that the node observes.
 	SchemaRegistry []RegistryFault `json:"schemaRegistry,omitempty"`
+}
+
+// RejectedTLSFiles describes replaced keystore or truststore files that a running node has not loaded.
+type RejectedTLSFiles struct {
+	Listener string `json:"listener"`
+	Reason   string `json:"reason"`
+	// NeedsRestart is true if the files are valid, but change the certificate's identity.
+	NeedsRestart bool `json:"needsRestart,omitempty"`
 }
 
 // RegistryFault is a fault of the schema registry.

@@ -2,6 +2,7 @@ package dynamicconfig
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -15,25 +16,42 @@ import (
 	"minikafka/metadata"
 )
 
-// reloadErrorLogInterval is the minimum interval between the log lines of the same failure.
-const reloadErrorLogInterval = time.Minute
+const (
+	// reloadErrorLogInterval is the minimum interval between the log lines of the same failure.
+	reloadErrorLogInterval = time.Minute
+	// readTimeout is the time after which a read of all providers counts as a failed reload.
+	readTimeout = time.Minute
+)
 
 // Reloader periodically applies the changed values of config providers (ADR 0022). After a failure,
 // the node keeps its last good configuration. A nil Reloader is valid and does nothing.
 type Reloader struct {
 	manager *Manager
 	clock   clock.Clock
-	status  atomic.Pointer[metrics.ConfigReload]
+	status  atomic.Pointer[reloadStatus]
 
 	// Start sets these fields.
 	image    func() *metadata.Image
 	onReload func()
 
 	// Only the reload goroutine uses these fields.
+	pendingRead     chan readResult // Nil unless a read has timed out and not completed.
 	restartRequired []string
 	failures        int // Consecutive failures.
 	lastErrorLog    time.Time
 	lastError       string // The error that was logged last, without digits.
+}
+
+// reloadStatus is an immutable result of the reloads so far.
+type reloadStatus struct {
+	metrics.ConfigReload
+	err string // The error of the latest reload, or empty.
+}
+
+// readResult is the result of config.Values.Reload.
+type readResult struct {
+	values *config.Values
+	err    error
 }
 
 // NewReloader returns nil if reloading is disabled or no config can change.
@@ -42,7 +60,7 @@ func NewReloader(m *Manager, c clock.Clock) *Reloader {
 		return nil
 	}
 	r := &Reloader{manager: m, clock: clock.WithoutOffset(c)}
-	r.status.Store(&metrics.ConfigReload{LastSuccess: r.clock.Now()})
+	r.status.Store(&reloadStatus{ConfigReload: metrics.ConfigReload{LastSuccess: r.clock.Now()}})
 	return r
 }
 
@@ -51,13 +69,16 @@ func (r *Reloader) Status() *metrics.ConfigReload {
 	if r == nil {
 		return nil
 	}
-	return r.status.Load()
+	return &r.status.Load().ConfigReload
 }
 
-// CheckHealth adds a failing reload to n.
+// CheckHealth adds a failing reload and the changes that await a restart to n.
 func (r *Reloader) CheckHealth(n *health.Node) {
-	if status := r.Status(); status != nil {
+	if r != nil {
+		status := r.status.Load()
 		n.ReloadFailingSince = status.FailingSince
+		n.ReloadError = status.err
+		n.ConfigsAwaitingRestart = status.RestartRequired
 	}
 }
 
@@ -93,10 +114,35 @@ func (r *Reloader) Start(image func() *metadata.Image, onReload func()) (stop fu
 	}
 }
 
+// readProviders calls read on another goroutine, because a read of a local file cannot be canceled. After a
+// timeout, the next call waits for the same read, so a file system that hangs blocks at most one goroutine.
+func (r *Reloader) readProviders(
+	ctx context.Context, read func(context.Context) (*config.Values, error),
+) (*config.Values, error) {
+	if r.pendingRead == nil {
+		r.pendingRead = make(chan readResult, 1)
+		go func(results chan<- readResult) {
+			values, err := read(ctx)
+			results <- readResult{values, err}
+		}(r.pendingRead)
+	}
+	timer := r.clock.NewTimer(readTimeout)
+	defer timer.Stop()
+	select {
+	case result := <-r.pendingRead:
+		r.pendingRead = nil
+		return result.values, result.err
+	case <-timer.C():
+		return nil, fmt.Errorf("reading the providers takes more than %v; check their files and stores", readTimeout)
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+}
+
 // reload applies either all changed values that need no restart, or none.
 func (r *Reloader) reload(ctx context.Context) (restartRequired []string, err error) {
 	m := r.manager
-	reloaded, err := m.currentConfig.Load().Reload(ctx)
+	reloaded, err := r.readProviders(ctx, m.currentConfig.Load().Reload)
 	if err != nil {
 		return nil, err
 	}
@@ -112,24 +158,27 @@ func (r *Reloader) reload(ctx context.Context) (restartRequired []string, err er
 		if err != nil || len(change.Changed) == 0 {
 			return change.RestartRequired, err
 		}
+		// A typo or a partly written file must not delete records. A dynamic config states the intent,
+		// and takes precedence, so the change is accepted once it is set.
+		if losses := current.DataLossChanges(change.Next); len(losses) > 0 {
+			return nil, fmt.Errorf("changing the default of %s from %s to %s can delete records; "+
+				"if this is intended, first set the new value with `minikafka config set`",
+				losses[0].TopicConfig, losses[0].From, losses[0].To)
+		}
 		if err := m.Validate(change.Next, change.Changed, r.image()); err != nil {
 			return nil, change.Next.RedactError(err)
 		}
 		if r.swapConfig(current, change.Next) {
-			r.logChange(current, change)
+			r.logChange(change)
 			return change.RestartRequired, nil
 		}
 	}
 	return nil, ctx.Err()
 }
 
-// logChange logs a change that was applied to previous.
-func (r *Reloader) logChange(previous *config.Values, change config.StaticChange) {
+// logChange logs a change that was applied.
+func (r *Reloader) logChange(change config.StaticChange) {
 	log := r.manager.opts.Logger
-	for _, c := range previous.DataLossChanges(change.Next) {
-		log.Warn("config providers changed a topic default in a way that can delete records",
-			"name", c.TopicConfig, "from", c.From, "to", c.To)
-	}
 	if names := change.Next.OverriddenByDynamic(change.Changed); len(names) > 0 {
 		log.Warn("dynamic configs override values that config providers changed; remove them with `minikafka config unset` to use the new values",
 			"names", names)
@@ -158,6 +207,7 @@ func (r *Reloader) recordResult(restartRequired []string, err error) {
 	defer r.status.Store(&status)
 	if err != nil {
 		status.Errors++
+		status.err = err.Error()
 		// Ephemeral ports and timestamps differ between occurrences of the same error.
 		text := strings.Join(strings.FieldsFunc(err.Error(), unicode.IsDigit), "")
 		if r.failures++; r.failures == 1 {
@@ -181,5 +231,6 @@ func (r *Reloader) recordResult(restartRequired []string, err error) {
 	r.restartRequired = restartRequired
 	status.LastSuccess = now
 	status.FailingSince = time.Time{}
+	status.err = ""
 	status.RestartRequired = len(restartRequired)
 }

@@ -3,12 +3,14 @@ package network
 import (
 	"crypto/tls"
 	"crypto/x509"
+	"errors"
 	"maps"
 	"os"
 	"slices"
 	"time"
 
 	"minikafka/config"
+	"minikafka/health"
 	"minikafka/security"
 )
 
@@ -128,18 +130,44 @@ func (sec *listenerSecurity) reloadCertificates(force bool) {
 	next, err := sec.loadStores(v)
 	if err != nil {
 		sec.log.Warn("failed to reload TLS certificates; keeping the current certificates", "error", err)
+		sec.recordUnusedFiles(err)
 		return
 	}
 	if err := sec.checkReplacement(next); err != nil {
 		if sec.rejected = true; requested {
 			sec.log.Warn("rejected new TLS keystore and truststore; keeping the current ones", "reason", err)
 		}
+		sec.recordUnusedFiles(err)
 		return
 	}
+	sec.unusedFiles.Store(nil)
 	old := sec.stores.Swap(next)
 	if leaf := next.leaf(); leaf != nil && !leaf.Equal(old.leaf()) {
 		sec.lastExpiryWarning.Store(0)
 		sec.log.Info("reloaded TLS certificate", "name", security.DistinguishedName(leaf), "notAfter", leaf.NotAfter)
+	}
+}
+
+func (sec *listenerSecurity) recordUnusedFiles(err error) {
+	sec.unusedFiles.Store(&health.RejectedTLSFiles{
+		Listener: sec.listener.Name, Reason: sec.config().RedactError(err).Error(),
+		NeedsRestart: errors.As(err, new(identityChangeError)),
+	})
+}
+
+// CheckHealth adds the listeners whose TLS files were rejected to n. It also starts a check of the files in the
+// background, because a listener without new connections would notice neither a fault nor its correction.
+func (s *Server) CheckHealth(n *health.Node) {
+	for _, sec := range s.tlsListeners() {
+		if rejected := sec.unusedFiles.Load(); rejected != nil {
+			n.RejectedTLSFiles = append(n.RejectedTLSFiles, *rejected)
+		}
+		if sec.isPolling.CompareAndSwap(false, true) {
+			go func() {
+				defer sec.isPolling.Store(false)
+				sec.currentStores()
+			}()
+		}
 	}
 }
 

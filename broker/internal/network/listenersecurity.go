@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"minikafka/config"
+	"minikafka/health"
 	"minikafka/security"
 )
 
@@ -44,6 +45,11 @@ type listenerSecurity struct {
 	// rejected is true if the files loaded but were rejected. They are then checked again although
 	// unchanged, because the result depends on the time.
 	rejected bool
+
+	// unusedFiles describes why the latest reload failed. It is nil if the files are in use.
+	unusedFiles atomic.Pointer[health.RejectedTLSFiles]
+	// isPolling is true while a file check that CheckHealth has started is running.
+	isPolling atomic.Bool
 }
 
 // authenticationTimeout limits the TLS handshake and SASL authentication. It is generous because

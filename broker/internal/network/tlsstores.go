@@ -65,16 +65,30 @@ func (s *tlsStores) checkValidity(now time.Time) error {
 	return nil
 }
 
-// checkReplacement returns an error if next must not replace the current stores. A check that the
-// current stores also fail does not apply.
+// identityChangeError rejects usable stores whose certificate has another DN or lacks a host name.
+type identityChangeError string
+
+func (e identityChangeError) Error() string { return string(e) }
+
+// checkReplacement returns an error if next must not replace the current stores. The error is an
+// identityChangeError only if the node could be restarted with next.
 func (sec *listenerSecurity) checkReplacement(next *tlsStores) error {
-	old, now := sec.stores.Load(), time.Now()
+	old := sec.stores.Load()
 	if old.server == nil || next.server == nil {
 		return nil
 	}
-	if reason := security.CertificateIdentityChange(next.view, old.server, next.server); reason != "" {
-		return errors.New(reason)
+	if err := sec.checkUsable(old, next); err != nil {
+		return err
 	}
+	if reason := security.CertificateIdentityChange(next.view, old.server, next.server); reason != "" {
+		return identityChangeError(reason)
+	}
+	return nil
+}
+
+// checkUsable returns an error if handshakes would fail with next. A check that old also fails does not apply.
+func (sec *listenerSecurity) checkUsable(old, next *tlsStores) error {
+	now := time.Now()
 	if err := next.checkValidity(now); err != nil && old.checkValidity(now) == nil {
 		return err
 	}
