@@ -22,6 +22,7 @@ import (
 	"minikafka/admin"
 	"minikafka/admin/schema"
 	"minikafka/internal/limit"
+	"minikafka/internal/membudget"
 )
 
 // Limits on the broker resources that console requests can use.
@@ -38,6 +39,9 @@ const (
 	maxRequestsPerCaller  = 2
 	// maxKafkaResponseBytes is the largest response accepted from a broker.
 	maxKafkaResponseBytes = 32 << 20
+	// schemaBudgetDivisor gives the fraction of the memory budget for parsing a schema or decoding a record.
+	// It fits between the budget and the container's limit.
+	schemaBudgetDivisor = 16
 	// clientIdleTimeout is how long a Kafka client stays connected after its last request.
 	clientIdleTimeout = time.Minute
 )
@@ -100,6 +104,7 @@ func New(o Options) *Console {
 		loginPermits:   make(chan struct{}, maxConcurrentLogins),
 		sessions:       sessionStore{byID: map[string]*session{}},
 	}
+	c.schemaBudget.Bytes = int64(membudget.Current()) / schemaBudgetDivisor
 	c.background = newBackgroundJobs(o.Logger)
 	c.anonymous = &lazyClient{
 		idleTimeout: clientIdleTimeout,

@@ -1,7 +1,9 @@
 package schema
 
 import (
+	"cmp"
 	"errors"
+	"math"
 	"sync"
 
 	"minikafka/admin"
@@ -13,12 +15,25 @@ type limits struct {
 	textBytes  int   // The texts of a schema's transitive references.
 	parseBytes int64 // The format.ParseCost of a schema, which is at least three times what it retains.
 	cacheBytes int64 // The parsed schemas of a Decoder.
+	jsonBytes  int   // The JSON of one decoded key or value.
 }
 
 // Budget bounds the memory of Clients that serve concurrent requests in a broker. Parsing, decoding and encoding
 // can need many times the size of their input, so only one of them runs at a time. The Clients also accept only
 // smaller schemas. The zero value is ready for use. A nil *Budget means a process with one user.
-type Budget struct{ mu sync.Mutex }
+type Budget struct {
+	// Bytes is the memory for one computation. It is raised to minBudgetBytes, and zero means maxBudgetBytes.
+	Bytes int64
+	mu    sync.Mutex
+}
+
+// Decoding needs up to decodeBaseBytes plus decodeFactor times the limit of its JSON; see format.Schema.Decode.
+const (
+	decodeBaseBytes = 4 << 20
+	decodeFactor    = 32
+	minBudgetBytes  = 8 << 20
+	maxBudgetBytes  = decodeBaseBytes + decodeFactor*(2<<20)
+)
 
 // WithBudget returns a Client whose Resolvers, Decoders and Encoders share b.
 func (c *Client) WithBudget(b *Budget) *Client {
@@ -29,9 +44,13 @@ func (c *Client) WithBudget(b *Budget) *Client {
 
 func (b *Budget) limits() limits {
 	if b == nil {
-		return limits{textBytes: 16 << 20, parseBytes: 1 << 40, cacheBytes: 16 << 20}
+		return limits{textBytes: 16 << 20, parseBytes: 1 << 40, cacheBytes: 16 << 20, jsonBytes: math.MaxInt}
 	}
-	return limits{textBytes: 2 << 20, parseBytes: 32 << 20, cacheBytes: 8 << 20}
+	bytes := min(max(cmp.Or(b.Bytes, maxBudgetBytes), minBudgetBytes), maxBudgetBytes)
+	return limits{
+		textBytes: int(min(2<<20, bytes/8)), parseBytes: min(32<<20, bytes), cacheBytes: min(8<<20, bytes/8),
+		jsonBytes: int(bytes-decodeBaseBytes) / decodeFactor,
+	}
 }
 
 // run calls compute, which must not block, while no other computation of b runs.

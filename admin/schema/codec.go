@@ -89,7 +89,7 @@ type Decoder struct {
 	// Context names the context of the schema IDs. If it is empty, the registry chooses one by the topic. A GUID
 	// has no context, so the references of its schema are in Context or in the default one.
 	Context string
-	// MaxBytes limits the JSON of one key or value.
+	// MaxBytes limits the JSON of one key or value. The Budget of Registry can lower it.
 	MaxBytes int
 	// BeforeLookup, if not nil, is called before the Decoder waits for the registry, and its result afterwards.
 	BeforeLookup func() (after func())
@@ -150,7 +150,8 @@ func (d *Decoder) decodeFramed(ctx context.Context, key schemaKey, header, data 
 	}
 	var text []byte
 	var err error
-	d.Registry.budget.run(func() { text, err = entry.schema.Decode(data, d.MaxBytes) })
+	budget := d.Registry.budget
+	budget.run(func() { text, err = entry.schema.Decode(data, min(d.MaxBytes, budget.limits().jsonBytes)) })
 	if err != nil {
 		decoded.Err = fmt.Errorf("failed to decode with %s: %w", key.String(), err)
 		return decoded

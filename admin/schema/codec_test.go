@@ -387,6 +387,18 @@ func TestBudgetSerializesDecodingAndRejectsLargeSchemas(t *testing.T) {
 	require.NoError(t, (<-done).DecodedValue.Err)
 }
 
+func TestSmallBudgetRejectsRecordThatExpands(t *testing.T) {
+	d, stub, _ := newStubDecoder(t)
+	stub.bodies["/schemas/ids/6"] = Definition{Text: `{"type":"array","items":"boolean"}`}
+	record := frame(6, string(binary.AppendVarint(nil, 60_000))+strings.Repeat("\x00", 60_001))
+	decodeWithin := func(bytes int64) error {
+		limited := &Decoder{Registry: d.Registry.WithBudget(&Budget{Bytes: bytes}), MaxBytes: 2 << 20}
+		return decode(t, limited, nil, record).DecodedValue.Err
+	}
+	require.NoError(t, decodeWithin(0))
+	require.ErrorIs(t, decodeWithin(8<<20), format.ErrTooLarge)
+}
+
 func TestLostSchemaIsNotAnOutage(t *testing.T) {
 	_, stub, _ := newStubDecoder(t)
 	stub.bodies["/subjects/gone/versions"] = []int{1}
