@@ -4,7 +4,8 @@
 #   docker run -d --name minikafka -p 127.0.0.1:9092:9092 localhost/minikafka
 # With buildx, add --platform linux/amd64,linux/arm64 for a multi-platform image. `make image`
 # builds the same image with podman and no registry: docker/build.sh prepares the "files" stage on
-# the host.
+# the host. The version is "dev" unless you pass --build-arg VERSION="$(packaging/version.sh)". This
+# build uses Debian's current packages; `make dist` builds the reproducible images of a release.
 FROM --platform=$BUILDPLATFORM golang:1.26 AS build
 ARG TARGETARCH
 ARG VERSION=dev
@@ -13,12 +14,15 @@ COPY go.mod go.sum ./
 RUN go mod download
 COPY . .
 RUN GOARCH=$TARGETARCH make build BIN=/minikafka VERSION="$VERSION"
+RUN GOARCH=$TARGETARCH packaging/licenses.sh program /licenses
 
 FROM debian:13-slim AS layout
 RUN apt-get update && apt-get install -y --no-install-recommends busybox-static bash-static ca-certificates
 COPY docker /docker
+COPY packaging/licenses.sh /packaging/
 COPY --from=build /minikafka /minikafka
-RUN /docker/files.sh /files /minikafka /bin/busybox /bin/bash-static
+COPY --from=build /licenses /licenses
+RUN LICENSES=/licenses /docker/files.sh /files /minikafka /bin/busybox /bin/bash-static
 
 FROM scratch AS files
 COPY --from=layout /files /
@@ -36,9 +40,15 @@ COPY --from=files --chown=1000:0 /user/shared /mnt/shared
 COPY --from=files --chown=1000:0 /user/bitnami /bitnami
 COPY --from=files --chown=1000:0 /user/data /kafka
 COPY --from=files --chown=1000:0 /user/tmp /tmp
+ARG VERSION=dev
+ARG REVISION=unknown
+ARG PROJECT_URL=
 LABEL org.opencontainers.image.title="Mini Kafka" \
       org.opencontainers.image.description="A Kafka-compatible message broker" \
-      org.opencontainers.image.licenses="Apache-2.0"
+      org.opencontainers.image.licenses="Apache-2.0 AND BSD-2-Clause AND BSD-3-Clause AND MIT AND GPL-2.0-only AND GPL-3.0-or-later AND LGPL-2.1-or-later AND MPL-2.0" \
+      org.opencontainers.image.version="$VERSION" \
+      org.opencontainers.image.revision="$REVISION" \
+      org.opencontainers.image.source="$PROJECT_URL"
 ENV PATH=/usr/bin:/bin:/usr/sbin:/sbin:/opt/kafka/bin
 USER appuser
 WORKDIR /home/appuser

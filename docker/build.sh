@@ -1,8 +1,12 @@
 #!/usr/bin/env bash
 # Usage: build.sh [amd64|arm64]
-# Builds localhost/minikafka:latest with podman, without a registry. BusyBox and bash come from
-# Debian packages. A cross-architecture build is tagged localhost/minikafka:ARCH. Set BINARY to
-# pack an existing static binary instead of building one.
+# Builds localhost/minikafka:latest with podman, without a registry. BusyBox, bash and the CA
+# certificates come from the host's Debian packages. A cross-architecture build uses the packages
+# in debian.lock and is tagged localhost/minikafka:ARCH.
+# Environment:
+#   BINARY   an existing static binary to pack, instead of building one
+#   IMAGE    another name for the image
+#   PINNED   if not empty, use the packages in debian.lock for the host's architecture too
 set -euo pipefail
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 . "$here/podman.sh"
@@ -12,13 +16,9 @@ need_podman
 
 host_arch=$(go env GOHOSTARCH)
 arch=${1:-$host_arch}
-if [ "$arch" = "$host_arch" ]; then
-  tag=latest
-  need busybox busybox-static
-  need bash-static bash-static
-  busybox=$(command -v busybox) bash=$(command -v bash-static)
-else
-  tag=$arch
+tag=latest
+if [ "$arch" != "$host_arch" ]; then
+  tag=$arch PINNED=1
   case $arch in
   amd64) EMULATOR=qemu-x86_64-static ;;
   arm64) EMULATOR=qemu-aarch64-static ;;
@@ -26,23 +26,32 @@ else
   esac
   need "$EMULATOR" qemu-user-static
   export EMULATOR
-  # Use separate package lists for the target architecture, leaving the host's lists unchanged.
-  mkdir -p "$context/lists/partial" "$context/shells"
-  apt=(apt-get -q -o "APT::Architecture=$arch" -o "APT::Architectures=$arch" -o "Dir::State::Lists=$context/lists" -o Dir::Cache::pkgcache= -o Dir::Cache::srcpkgcache=
-    -o APT::Sandbox::User=root)
-  "${apt[@]}" update >/dev/null
-  (cd "$context/shells" && "${apt[@]}" download busybox-static bash-static >/dev/null)
-  for package in "$context"/shells/*.deb; do dpkg-deb -x "$package" "$context/shells"; done
-  busybox=$(find "$context/shells" -path '*bin/busybox') bash=$(find "$context/shells" -path '*bin/bash-static')
+fi
+image=${IMAGE:-localhost/minikafka:$tag}
+
+if [ -n "${PINNED:-}" ]; then
+  export DEBIAN_ROOT=$context/debian
+  "$here/debian.sh" unpack "$arch" "$DEBIAN_ROOT"
+  busybox=$(find "$DEBIAN_ROOT" -path '*bin/busybox') bash=$(find "$DEBIAN_ROOT" -path '*bin/bash-static')
+else
+  need busybox busybox-static
+  need bash-static bash-static
+  [ -d /usr/share/ca-certificates/mozilla ] || need update-ca-certificates ca-certificates
+  busybox=$(command -v busybox) bash=$(command -v bash-static)
 fi
 
 cd "$here/.."
-[ -e /etc/ssl/certs/ca-certificates.crt ] || need update-ca-certificates ca-certificates
 if [ -n "${BINARY:-}" ]; then cp "$BINARY" "$context/minikafka"; else GOARCH=$arch make -s build BIN="$context/minikafka"; fi
-docker/files.sh "$context/files" "$context/minikafka" "$busybox" "$bash"
+GOARCH=$arch docker/files.sh "$context/files" "$context/minikafka" "$busybox" "$bash"
+# The label repeats the binary's version, so the two cannot differ.
+version=$(${EMULATOR:-} "$context/minikafka" version | cut -d ' ' -f 2)
 # Build only the final stage of the Dockerfile; the "files" build context replaces the earlier
 # stages.
 sed -n '/^FROM scratch$/,$p' docker/Dockerfile >"$context/Dockerfile"
-# --layers=false avoids an intermediate image copy for each instruction.
-podman build -q --layers=false --format docker --platform "linux/$arch" --build-context "files=$context/files" -f "$context/Dockerfile" -t "localhost/minikafka:$tag" "$context"
-podman image inspect --format '{{.Size}} bytes' "localhost/minikafka:$tag"
+# --layers=false avoids an intermediate image copy for each instruction. --timestamp sets the time
+# of the image and of every file in it.
+podman build -q --layers=false --format docker --platform "linux/$arch" --identity-label=false \
+  --timestamp "$(packaging/version.sh time)" --build-arg "VERSION=$version" \
+  --build-arg "REVISION=$(packaging/version.sh commit)" --build-arg "PROJECT_URL=${PROJECT_URL:-}" \
+  --build-context "files=$context/files" -f "$context/Dockerfile" -t "$image" "$context"
+podman image inspect --format '{{.Size}} bytes' "$image"

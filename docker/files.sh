@@ -2,14 +2,17 @@
 # Usage: files.sh DEST MINIKAFKA BUSYBOX BASH
 # Lays out the image's file system: DEST/root is owned by root and DEST/user by the broker user.
 # Paths match the Apache Kafka, Confluent and Bitnami images. Set EMULATOR to run binaries of another
-# architecture.
+# architecture. DEBIAN_ROOT is the tree in which the packages of BUSYBOX and BASH are unpacked, by
+# default the host's. LICENSES is the output of `packaging/licenses.sh program`, for hosts without Go.
 set -eu
+umask 022
+export LC_ALL=C
 here=$(cd "$(dirname "$0")" && pwd)
 dest=$1 minikafka=$2 busybox=$3 bash=$4
 root=$dest/root user=$dest/user
 mkdir -p "$root/bin" "$root/sbin" "$root/usr/bin" "$root/usr/sbin" "$root/usr/lib/minikafka" "$root/etc" "$root/opt" \
   "$root/var/lib" "$root/mnt" "$root/home" "$root/root"
-mkdir -m 1777 "$root/tmp"
+mkdir "$root/tmp"
 install -m 755 "$minikafka" "$root/usr/bin/minikafka"
 install -m 755 "$busybox" "$root/bin/busybox"
 install -m 755 "$bash" "$root/usr/lib/minikafka/bash"
@@ -42,7 +45,17 @@ ${EMULATOR:-} "$minikafka" tools | while read -r tool; do
   ln -s /usr/bin/minikafka "$user/kafka/bin/$tool.sh"
 done
 
-install -D -m 644 /etc/ssl/certs/ca-certificates.crt "$root/etc/ssl/certs/ca-certificates.crt"
+# The host's own bundle may contain private CAs, which the image must not trust.
+mkdir -p "$root/etc/ssl/certs"
+awk 1 "${DEBIAN_ROOT:-}"/usr/share/ca-certificates/mozilla/*.crt >"$root/etc/ssl/certs/ca-certificates.crt"
+
+"$here/../packaging/licenses.sh" debian "$root" "${DEBIAN_ROOT:-/}"
+if [ -n "${LICENSES:-}" ]; then
+  cp "$LICENSES"/* "$root/usr/share/doc/minikafka/"
+else
+  "$here/../packaging/licenses.sh" program "$root/usr/share/doc/minikafka"
+fi
+
 install -m 755 "$here/compat/nc" "$here/compat/pgrep" "$here/compat/cub" "$root/usr/bin/"
 for name in dub ub wait-for-port; do ln -s cub "$root/usr/bin/$name"; done
 install -m 755 "$here/compat/needs-java" "$root/usr/lib/minikafka/"
@@ -68,4 +81,6 @@ for program in "$root"/usr/bin/* "$root"/bin/*; do
   [ -e "$root/bin/$name" ] || [ -L "$root/bin/$name" ] || ln -s "/usr/bin/$name" "$root/bin/$name"
   [ -e "$root/usr/bin/$name" ] || [ -L "$root/usr/bin/$name" ] || ln -s "/bin/$name" "$root/usr/bin/$name"
 done
+chmod -R u=rwX,go=rX,a-s "$dest" # independent of the checkout's umask
+chmod 1777 "$root/tmp"
 chmod -R g=u "$user" # allow running as any UID with group 0
