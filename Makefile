@@ -1,13 +1,17 @@
 # Run `make help` for the list of targets. `make run` and `make test` need only Go.
 GO       ?= go
 BIN      := bin/minikafka
-VERSION  := $(shell git describe --always --dirty 2>/dev/null || echo dev)
+VERSION   = $(shell packaging/version.sh)
+PGO      ?= bench/minikafka.pgo
+# The public URL of the repository. The project has none yet; see docs/releasing.md.
+export PROJECT_URL ?=
 FUZZTIME ?= 20s
 # Some systems export NAME as the host name; only the command line may set it.
 NAME     :=
 # The linter is built from its module so that every checkout uses the same version.
 LINTER   := github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v2.15.0
 GOLANGCI ?= $(GO) run $(LINTER)
+GOVULNCHECK ?= golang.org/x/vuln/cmd/govulncheck@v1.11.0
 export CGO_ENABLED ?= 0
 
 # Cluster tests mostly wait, so more of them run at once than a small machine has CPUs.
@@ -18,7 +22,7 @@ TEST_TAGS = $(shell grep -rh --include='*.go' --exclude-dir=.cache '^//go:build 
 # The suites are listed in devtools/testsuites/table.go. Unlike go run, exec lets SIGTERM reach the runner.
 RUN_SUITES = $(GO) build -o bin/testsuites ./devtools/testsuites && exec bin/testsuites $(if $(SHORT),-short)
 
-.PHONY: help all build run test test-full race lint fuzz gen chart web sim mutate exercise course compat chaos release-check bench image dist
+.PHONY: help all build run test test-full race lint fuzz gen chart web sim mutate exercise course compat chaos release-check bench image dist dist-verify vulncheck publish
 
 help: ## List the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  %-14s %s\n", $$1, $$2 }' Makefile
@@ -26,7 +30,7 @@ help: ## List the targets
 all: build lint test ## Build, lint and run the quick tests
 
 build: ## Build the release binary, bin/minikafka
-	$(GO) build -trimpath -pgo=bench/minikafka.pgo -ldflags '-s -w -X main.version=$(VERSION)' -o $(BIN) ./cmd/minikafka
+	$(GO) build -trimpath -pgo=$(PGO) -ldflags '-s -w -X main.version=$(VERSION)' -o $(BIN) ./cmd/minikafka
 
 run: build ## Start a broker on localhost:9092 with its data in ./minikafka-data
 	$(BIN)
@@ -105,5 +109,14 @@ bench: build ## Run a benchmark, by default against Apache Kafka; needs Java [NA
 image: ## Build the container image with podman [ARCH=arm64]
 	docker/build.sh $(ARCH)
 
-dist: ## Build archives and .deb and .rpm packages into bin/dist [TARGETS=linux/amd64]
-	@packaging/build.sh '$(VERSION)' $(TARGETS)
+dist: ## Build all release artifacts into bin/dist; see docs/releasing.md [TARGETS=linux/amd64 TAG=v1.2.3]
+	@packaging/build.sh $(TARGETS)
+
+dist-verify: ## Check the versions, licenses, SBOMs and checksums in bin/dist
+	@packaging/verify.sh
+
+vulncheck: ## Check the binary's Go code for known vulnerabilities; needs vuln.go.dev
+	$(GO) run $(GOVULNCHECK) ./cmd/minikafka
+
+publish: ## Upload bin/dist as a draft release of PROJECT_URL; needs the GitHub CLI [DRY_RUN=1]
+	@packaging/publish.sh

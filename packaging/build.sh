@@ -1,85 +1,118 @@
 #!/usr/bin/env bash
-# Usage: build.sh VERSION [OS/ARCH...]
-# Builds the release artifacts in bin/dist: an archive per platform, .deb and .rpm packages for
-# Linux, and SHA256SUMS. The build is reproducible. Called by `make dist`.
-# Environment: OUT overrides the output directory, NFPM the nfpm command.
+# Usage: build.sh [OS/ARCH...]
+# Builds the release artifacts in bin/dist; docs/releasing.md lists them. The build is reproducible.
+# Called by `make dist`.
+# Environment:
+#   OUT               the output directory
+#   TAG               fail unless this is the unmodified release with that tag
+#   PROJECT_URL       the URL in the packages, the image labels and the chart
+#   PGO=off           compile faster; not for a release
+#   UPGRADE_TEST      if not empty, build only archives and packages, with the version 99.0.0-test
+#   NFPM, HELM, SYFT  programs to use instead of the pinned versions
 set -euo pipefail
 umask 022
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
-version=$1
-shift
 targets=("$@")
 [ $# -gt 0 ] || targets=(linux/amd64 linux/arm64 darwin/amd64 darwin/arm64 windows/amd64 windows/arm64)
-command -v zip >/dev/null || { echo "make dist: zip is required (apt-get install zip)" >&2; exit 1; }
-
-NFPM=${NFPM:-go run github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.48.0}
-out=${OUT:-$PWD/bin/dist}
-work=$(mktemp -d)
-trap 'rm -rf "$work"' EXIT
-SOURCE_DATE_EPOCH=$(git log -1 --format=%ct)
-MAINTAINER=$(git log -1 --format='%an <%ae>')
-export SOURCE_DATE_EPOCH MAINTAINER TZ=UTC CGO_ENABLED=0
-
-# Derive a sortable package version: 1.2.0 for the tag v1.2.0, and 1.2.0+5.gabc1234 for the fifth
-# commit after it.
-case $version in
-v[0-9]*) PACKAGE_VERSION=$(sed -E 's/^v//; s/-([0-9]+)-g/+\1.g/; s/-dirty$/.dirty/' <<<"$version") ;;
-*) PACKAGE_VERSION=0.0.0+$(date -d "@$SOURCE_DATE_EPOCH" +%Y%m%d%H%M%S).g${version/-/.} ;;
-esac
-export PACKAGE_VERSION
 
 log() { echo "make dist: $*"; }
+die() { log "$@" >&2; exit 1; }
+
+version=$(packaging/version.sh)
+[ -z "${TAG:-}" ] || [ "$TAG" = "v$(<VERSION)" ] || die "TAG is $TAG, but the file VERSION says $(<VERSION)"
+[ -z "${TAG:-}" ] || [ "$TAG" = "v$version" ] ||
+  die "this is $version, not the release $TAG: check out the tag, and remove changes and untracked files"
+[ -z "${UPGRADE_TEST:-}" ] || version=99.0.0-test
+[ -z "${PGO:-}" ] || [[ $version = *-* ]] || die "a release must use the default profile: unset PGO"
+
+. docker/podman.sh
+out=$(realpath -m "${OUT:-bin/dist}")
+tools=$PWD/bin/dist-tools
+work=$(mktemp -d)
+image=localhost/minikafka-dist:$$
+trap 'podman rmi "$image" >/dev/null 2>&1 || true; rm -rf "$work"; cleanup_podman' EXIT
+SOURCE_DATE_EPOCH=$(packaging/version.sh time)
+export SOURCE_DATE_EPOCH PACKAGE_VERSION=$version PROJECT_URL=${PROJECT_URL:-} TZ=UTC LC_ALL=C
+export DEBIAN_CACHE=${DEBIAN_CACHE:-$PWD/bin/debian}
+# The caller's environment must not change the generated code or the archive formats.
+export CGO_ENABLED=0 GOFLAGS='-trimpath -buildvcs=false' GOWORK=off GOAMD64=v1 GOARM64=v8.0 GOFIPS140=off
+unset GOOS GOARCH GOEXPERIMENT MAKEFLAGS GZIP ZIP ZIPOPT TAR_OPTIONS
+
+# conda_tool PROGRAM PACKAGE=VERSION installs a conda-forge package once and prints the program's path.
+conda_tool() {
+  local prefix=$tools/${2/=/-}
+  [ -x "$prefix/bin/$1" ] || micromamba create -y -q -p "$prefix" -c conda-forge "$2" >&2 ||
+    die "failed to install $2 with micromamba; install micromamba, or set ${1^^} to that version of $1"
+  echo "$prefix/bin/$1"
+}
+
+# The versions are pinned because they affect the output.
+install_tools() {
+  need zip zip
+  need jq jq
+  NFPM=${NFPM:-go run github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.48.0}
+  [ -z "${UPGRADE_TEST:-}" ] || return 0
+  HELM=${HELM:-$(conda_tool helm kubernetes-helm=4.2.0)}
+  SYFT=${SYFT:-$(conda_tool syft syft=1.44.0)}
+  export SYFT
+}
 
 # normalize_files DIR sets all modification times to the commit time and makes permissions
 # independent of the checkout's umask.
 normalize_files() {
-  chmod -R u=rwX,go=rX "$1"
+  chmod -R u=rwX,go=rX,a-s "$1"
   find "$1" -exec touch -h -d "@$SOURCE_DATE_EPOCH" {} +
 }
 
-# licenses prints the licenses of Go and of the modules linked for $GOOS/$GOARCH. They must be
-# distributed with the binary.
-licenses() {
-  echo "The program contains Go's libraries and these modules."
-  printf '\n---- Go\n\n'
-  cat "$(go env GOROOT)/LICENSE"
-  go list -deps -f '{{with .Module}}{{if not .Main}}{{.Path}} {{.Version}} {{.Dir}}{{end}}{{end}}' ./cmd/minikafka | sort -u |
-    while read -r module release dir; do
-      printf '\n---- %s %s\n\n' "$module" "$release"
-      cat "$dir"/LICENSE*
-      [ ! -e "$dir/NOTICE" ] || cat "$dir/NOTICE"
-    done
-  printf '\n---- The console\n\n'
-  cat web/dist/licenses.txt
+# write_tar DIR NAME... prints a tar file of the entries NAME of DIR.
+write_tar() {
+  local name
+  for name in "${@:2}"; do normalize_files "$1/$name"; done
+  tar -C "$1" --format=gnu --sort=name --owner=0 --group=0 --numeric-owner -c "${@:2}"
 }
 
 # archive DIR creates a .zip (Windows) or .tar.gz with DIR as its top-level directory.
 archive() {
   local name=${1##*/}
-  normalize_files "$1"
   case $name in
   *_windows_*)
-    rm -f "$out/$name.zip" # zip would append to an existing archive
-    (cd "$work" && find "$name" | LC_ALL=C sort | zip -q -X -@ "$out/$name.zip")
+    normalize_files "$1"
+    (cd "$work" && find "$name" | sort | zip -q -X -@ "$out/$name.zip")
     ;;
-  *) tar -C "$work" --sort=name --owner=0 --group=0 --numeric-owner -c "$name" | gzip -9n >"$out/$name.tar.gz" ;;
+  *) write_tar "$work" "$name" | gzip -9n >"$out/$name.tar.gz" ;;
   esac
 }
 
+# copy_source DIR copies the source files, without ignored or deleted ones.
+copy_source() {
+  local file
+  mkdir "$1"
+  packaging/version.sh files | while IFS= read -r -d '' file; do
+    [ ! -e "$file" ] || printf '%s\0' "$file"
+  done | xargs -0 cp --no-dereference --parents -t "$1"
+  packaging/version.sh stamp >"$1/packaging/commit.txt"
+  normalize_files "$1"
+}
+
+# compile FILE builds the binary for $GOOS/$GOARCH.
+compile() { make -s build BIN="$1" VERSION="$version" ${PGO:+"PGO=$PGO"}; }
+
 # packages DIR ARCH builds the .deb and .rpm from the files in DIR.
 packages() {
-  local files=$work/package/files
+  local files=$work/package/files kind
+  local docs=$files/usr/share/doc/minikafka
   rm -rf "$work/package"
-  mkdir -p "$files/usr/bin" "$files/usr/lib/systemd/system" "$files/usr/share/doc/minikafka"
+  mkdir -p "$files/usr/bin" "$files/usr/lib/systemd/system" "$docs"
   cp -R packaging/nfpm.yaml packaging/preinstall packaging/deb packaging/rpm "$work/package/"
   cp "$1/minikafka" "$files/usr/bin/"
   cp -R "$1/share/." "$files/usr/share/"
   gzip -9n "$files"/usr/share/man/man1/*.1
   mv "$files/usr/share/zsh/site-functions/_minikafka" "$work/package/" # nfpm.yaml installs it: the path differs between deb and rpm
   rm -r "$files/usr/share/zsh"
-  cat "$1/LICENSE" "$1/LICENSES.txt" >"$files/usr/share/doc/minikafka/copyright"
-  cp "$1/README.md" "$files/usr/share/doc/minikafka/"
-  gzip -9nc CHANGELOG.md >"$files/usr/share/doc/minikafka/changelog.gz"
+  # Minimal Debian systems discard every file in /usr/share/doc except this one.
+  cat "$1/NOTICE" "$1/LICENSE" "$1/LICENSES.txt" >"$docs/copyright"
+  cp "$1/README.md" "$1/NOTICE" "$1/LICENSE" "$1/LICENSES.txt" "$docs/"
+  gzip -9nc CHANGELOG.md >"$docs/changelog.gz"
   # Generate the systemd unit and default configuration, dropping the manual installation
   # instructions.
   "$work/minikafka" generate systemd | sed -e '1,/^\[Unit\]$/{/^#/d}' -e 's|/usr/local/bin/|/usr/bin/|' \
@@ -91,25 +124,76 @@ packages() {
   done
 }
 
+# container_image DIR ARCH builds the image of the binary in DIR, and its SBOM.
+container_image() {
+  local name=$out/minikafka_${version}_image_$2 layout=$work/layout
+  BINARY=$1/minikafka IMAGE=$image PINNED=1 docker/build.sh "$2" >/dev/null
+  packaging/oci.sh "$image" "localhost/minikafka:$version" "$layout"
+  podman rmi "$image" >/dev/null
+  write_tar "$layout" blobs index.json manifest.json oci-layout >"$name.oci.tar"
+  mkdir "$work/rootfs"
+  tar -C "$work/rootfs" --no-same-owner -xf "$layout/$(jq -r '.[0].Layers[0]' "$layout/manifest.json")"
+  packaging/sbom.sh container "$version" "$work/rootfs" >"$name.cdx.json"
+  rm -rf "$layout" "$work/rootfs"
+}
+
+# image_sources archives the source code that the GPL and LGPL require to accompany the images.
+image_sources() {
+  local name=minikafka_${version}_image-sources
+  docker/debian.sh sources "$work/$name"
+  write_tar "$work" "$name" >"$out/$name.tar"
+}
+
+chart() {
+  local dir=$work/chart
+  mkdir -p "$dir/packed"
+  cp -RL packaging/helm/minikafka "$dir/"
+  cp LICENSE NOTICE "$dir/minikafka/"
+  [ -z "$PROJECT_URL" ] || printf 'home: "%s"\nsources: ["%s"]\n' "$PROJECT_URL" "$PROJECT_URL" >>"$dir/minikafka/Chart.yaml"
+  "$HELM" package "$dir/minikafka" --version "$version" --app-version "$version" -d "$dir" >/dev/null
+  # Repack the chart, because helm stores the current time in the archive.
+  tar -C "$dir/packed" --touch -xf "$dir/minikafka-$version.tgz"
+  write_tar "$dir/packed" minikafka | gzip -9n >"$out/minikafka-$version.tgz"
+}
+
+# platform OS ARCH builds all artifacts of one platform.
+platform() {
+  local name=minikafka_${version}_$1_$2
+  local dir=$work/$name
+  mkdir "$dir"
+  cp -R README.md "$work/share" "$dir/"
+  GOOS=$1 GOARCH=$2 packaging/licenses.sh program "$dir"
+  log "$1/$2: compiling (2-3 minutes with a cold cache)"
+  GOOS=$1 GOARCH=$2 compile "$dir/minikafka$(GOOS=$1 go env GOEXE)"
+  archive "$dir"
+  [ "$1" != linux ] || packages "$dir" "$2"
+  if [ -z "${UPGRADE_TEST:-}" ]; then
+    [ "$1" != linux ] || container_image "$dir" "$2"
+    packaging/sbom.sh application "$version" "$dir" >"$out/$name.cdx.json"
+  fi
+  rm -r "$dir"
+}
+
+log "version $version"
+install_tools
 mkdir -p "$out"
-find "$out" -name 'minikafka*' ! -name "*$PACKAGE_VERSION*" -delete # remove artifacts of other versions
+rm -f "$out"/minikafka[-_][0-9]* "$out/SHA256SUMS"
+# Everything is built from the content of the source archive, which is therefore complete.
+source=$work/minikafka_${version}_source
+copy_source "$source"
+cd "$source"
+if [ -z "${UPGRADE_TEST:-}" ]; then
+  [ "$(packaging/version.sh)" = "$version" ] ||
+    die "the copied files are $(packaging/version.sh), not $version: did they change, or does Git convert line endings?"
+  archive "$source"
+  chart
+  [[ ${targets[*]} != *linux/* ]] || image_sources
+fi
 log "generating man pages and completions"
 # A test generates these files, so that cobra/doc is not linked into the binary.
-go test -count=1 -run TestManPages -ldflags "-X minikafka/cmd/minikafka.version=$version" ./cmd/minikafka -share "$work/share"
+go test -vet=off -count=1 -run TestManPages -ldflags "-X minikafka/cmd/minikafka.version=$version" ./cmd/minikafka \
+  -share "$work/share"
 # A host binary generates the systemd unit and configuration for all architectures.
-make -s build BIN="$work/minikafka" VERSION="$version"
-for target in "${targets[@]}"; do
-  export GOOS=${target%/*} GOARCH=${target#*/}
-  dir=$work/minikafka_${PACKAGE_VERSION}_${GOOS}_$GOARCH
-  mkdir "$dir"
-  cp -R README.md LICENSE "$work/share" "$dir/"
-  licenses >"$dir/LICENSES.txt"
-  log "$target: compiling (1-2 minutes with a cold cache)"
-  make -s build BIN="$dir/minikafka$(go env GOEXE)" VERSION="$version"
-  archive "$dir"
-  arch=$GOARCH linux=$([ "$GOOS" != linux ] || echo yes)
-  unset GOOS GOARCH
-  [ -z "$linux" ] || packages "$dir" "$arch"
-  rm -r "$dir"
-done
-(cd "$out" && sha256sum -- minikafka* >SHA256SUMS && ls -l)
+compile "$work/minikafka"
+for target in "${targets[@]}"; do platform "${target%/*}" "${target#*/}"; done
+(cd "$out" && sha256sum -- minikafka[-_][0-9]* >SHA256SUMS && ls -l)

@@ -4,7 +4,8 @@ arch: ${ARCH}
 version: ${PACKAGE_VERSION}
 section: net
 priority: optional
-maintainer: ${MAINTAINER}
+maintainer: The Mini Kafka Authors
+homepage: ${PROJECT_URL}
 license: Apache-2.0
 description: |-
   Kafka-compatible message broker

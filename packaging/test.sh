@@ -25,7 +25,7 @@ windows() {
 }
 
 dist=$(realpath "${DIST:-bin/dist}")
-(cd "$dist" && sha256sum --quiet -c SHA256SUMS)
+packaging/verify.sh "$dist"
 [ $# -gt 0 ] || set -- deb rpm manual arm64 windows formats
 in_container=()
 for scenario; do
@@ -41,7 +41,7 @@ podman image exists "$image" || {
     podman import -q - "$image" >/dev/null
 }
 echo "dist: building a later version for the upgrade tests"
-OUT=$next packaging/build.sh v99.0.0 linux/amd64 >/dev/null
+OUT=$next UPGRADE_TEST=1 packaging/build.sh linux/amd64 >/dev/null
 
 for scenario in "${in_container[@]}"; do
   # SYSTEMD_CGROUP_ENABLE_LEGACY_FORCE lets systemd boot on cgroup v1 hosts.
