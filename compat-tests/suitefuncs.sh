@@ -60,6 +60,11 @@ need_helm() {
   [ -x "$cache/helm/bin/helm" ] || micromamba create -y -q -p "$cache/helm" -c conda-forge kubernetes-helm
 }
 
+need_actionlint() {
+  [ -x "$cache/actionlint/bin/actionlint" ] ||
+    micromamba create -y -q -p "$cache/actionlint" -c conda-forge actionlint shellcheck
+}
+
 need_s3() {
   [ -x "$cache/s3/bin/weed" ] && [ -x "$cache/s3/bin/rclone" ] ||
     micromamba create -y -q -p "$cache/s3" -c conda-forge seaweedfs rclone
@@ -107,6 +112,9 @@ with_test_image() (
   trap 'podman rmi -f "$MINIKAFKA_TEST_IMAGE" >/dev/null; cleanup_podman' EXIT
   BINARY=$MINIKAFKA_TEST_BINARY IMAGE=$MINIKAFKA_TEST_IMAGE docker/build.sh && "$@"
 )
+
+# with_actionlint COMMAND...: runs a command with actionlint and shellcheck in PATH.
+with_actionlint() { PATH=$cache/actionlint/bin:$PATH "$@"; }
 
 # with_s3 COMMAND...: runs a command with SeaweedFS and rclone in PATH.
 with_s3() { PATH=$PATH:$cache/s3/bin "$@"; }

@@ -536,5 +536,15 @@ func productSuites() []suite {
 		name: "dist-test", doc: "Build the archives and packages, and run them in containers and wine", needs: "root",
 		full:    `make dist && packaging/test.sh "${args[@]}"`,
 		notInCI: largeDownloads,
+	}, {
+		name: "reproducible", doc: "A checkout and its source archive build the same artifacts with separate caches",
+		needs: "root", load: cpuBound,
+		full:    `packaging/reproduce.sh "${args[@]}"`,
+		notInCI: largeDownloads,
+	}, {
+		name: "release-files", doc: "The workflows pass actionlint; only a clean, tagged tree has the release version",
+		needs: "actionlint",
+		full:  `with_actionlint actionlint .github/workflows/*.yml && packaging/version_test.sh`,
+		short: sameAsFull,
 	}}
 }

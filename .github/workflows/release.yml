@@ -1,0 +1,60 @@
+# Creates a draft release for a tag. See docs/releasing.md.
+name: release
+
+on:
+  push:
+    tags: ["v*"]
+
+permissions:
+  contents: read
+
+env:
+  PROJECT_URL: ${{ github.server_url }}/${{ github.repository }}
+
+jobs:
+  test:
+    uses: ./.github/workflows/test.yml
+
+  vulncheck:
+    uses: ./.github/workflows/vulncheck.yml
+
+  build:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    container:
+      image: golang:1.26-bookworm
+      options: --privileged --init # for podman
+      volumes:
+        - /var/lib/containers
+        - /usr/share/miniconda:/usr/share/miniconda
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: ./.github/actions/setup
+      - run: make dist TAG="$GITHUB_REF_NAME"
+      - run: make dist-verify
+      - uses: actions/upload-artifact@v4
+        with:
+          name: dist
+          path: bin/dist
+          if-no-files-found: error
+
+  # Only this job can write to the repository, and it builds nothing.
+  publish:
+    needs: [test, vulncheck, build]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 20
+    permissions:
+      contents: write
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/download-artifact@v5
+        with:
+          name: dist
+          path: bin/dist
+      - run: make publish
+        env:
+          GH_TOKEN: ${{ github.token }}

@@ -1,0 +1,24 @@
+name: vulncheck
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+  schedule:
+    - cron: "17 5 * * 1" # New vulnerabilities are published without a change in the code.
+  workflow_call:
+
+permissions:
+  contents: read
+
+jobs:
+  vulncheck:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 20
+    # The same image as the release build, because the standard library is checked too.
+    container: golang:1.26-bookworm
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - run: make vulncheck GOFLAGS=-buildvcs=false
