@@ -116,7 +116,7 @@ func TestMetaPropertiesRoundTrip(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, metaProperties{ClusterID: "aBc", NodeID: 7}, got)
 	for _, text := range []string{
-		"", "version=0\nbroker.id=1", "version=1\ncluster.id=x", "version=1\nnode.id=1",
+		"", "version=0\ncluster.id=x\nnode.id=1", "version=1\ncluster.id=x", "version=1\nnode.id=1",
 		"version=1\ncluster.id=x\nnode.id=-1", "version=1\ncluster.id=x\nnode.id=1\ndirectory.id=short",
 	} {
 		_, err := parseMetaProperties(text)

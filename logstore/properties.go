@@ -26,6 +26,12 @@ const (
 // be parsed.
 var errMalformedFile = errors.New("malformed file")
 
+// errZooKeeperMode means that a broker in ZooKeeper mode wrote the directory.
+var errZooKeeperMode = errors.New("written by a broker in ZooKeeper mode, which is not supported, as in " +
+	"Apache Kafka 4: the topics are defined in ZooKeeper, not in this directory. Nothing was changed. " +
+	"To keep the data, start the previous broker again and migrate it to KRaft with Apache Kafka 3.9, or copy " +
+	"its topics with MirrorMaker 2. To start without the data, use an empty directory or volume")
+
 // metaProperties is the content of meta.properties (version 1). If DirectoryID is zero, startup
 // generates one.
 type metaProperties struct {
@@ -35,8 +41,7 @@ type metaProperties struct {
 }
 
 // readMetaProperties reads meta.properties in dir. It returns fs.ErrNotExist if the file is
-// missing, and errMalformedFile for invalid fields or version 0 (ZooKeeper mode, which must first
-// be migrated with Kafka 3.9).
+// missing, errZooKeeperMode for version 0, and errMalformedFile for invalid fields.
 func readMetaProperties(fsys vfs.FS, dir string) (metaProperties, error) {
 	path := filepath.Join(dir, metaPropertiesFile)
 	data, err := fsys.ReadFile(path)
@@ -52,6 +57,10 @@ func readMetaProperties(fsys vfs.FS, dir string) (metaProperties, error) {
 
 func parseMetaProperties(text string) (metaProperties, error) {
 	p := parseProperties(text)
+	// A KRaft file whose version is corrupt has no broker.id. Kafka treats a missing version as 0.
+	if (p["version"] == "0" || p["version"] == "") && p["broker.id"] != "" {
+		return metaProperties{}, errZooKeeperMode
+	}
 	if p["version"] != "1" {
 		return metaProperties{}, fmt.Errorf("%w: unsupported version %q, want 1", errMalformedFile, p["version"])
 	}

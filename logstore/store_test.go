@@ -3,6 +3,8 @@ package logstore
 import (
 	"errors"
 	"math/rand/v2"
+	"os"
+	"path/filepath"
 	"sync"
 	"testing"
 	"time"
@@ -203,6 +205,18 @@ func TestDeletedPartitionCanBeRecreatedImmediately(t *testing.T) {
 		return true
 	}, time.Minute, time.Millisecond, "startup must remove directories deleted in the previous run")
 	require.NoError(t, s.Close(1))
+}
+
+func TestOpenRejectsZooKeeperModeDirWithoutModifyingIt(t *testing.T) {
+	used, empty := t.TempDir(), t.TempDir()
+	require.NoError(t, os.WriteFile(filepath.Join(used, metaPropertiesFile), []byte("version=0\nbroker.id=1\n"), 0o600))
+	_, err := Open(t.Context(), Options{FS: vfs.OS(), Dirs: []string{empty, used}, NodeID: 1})
+	require.ErrorIs(t, err, errZooKeeperMode)
+	for dir, want := range map[string]int{used: 1, empty: 0} {
+		entries, err := os.ReadDir(dir)
+		require.NoError(t, err)
+		require.Len(t, entries, want)
+	}
 }
 
 func TestOpenRejectsLockedDirAndWrongNodeID(t *testing.T) {

@@ -143,6 +143,11 @@ func (s *Store) scanDir(d *logDir) error {
 			return nil
 		}
 	}
+	// This precedes the lock, which creates a file and fails in a volume of another user. Other errors are
+	// handled when the file is read again under the lock.
+	if _, err := readMetaProperties(s.opts.FS, d.path); errors.Is(err, errZooKeeperMode) {
+		return err
+	}
 	if err := s.lockDir(d); err != nil || d.checkOnline() != nil {
 		return err
 	}
