@@ -10,6 +10,7 @@ import (
 
 // ExportPEM returns the truststore's certificates, and the keystore's certificate chain and
 // unencrypted private key, as PEM text. A store that v does not configure gives empty strings.
+// It fails with ErrTrustStoreLocked, because an empty string would select the system roots.
 func ExportPEM(v *config.Values, read ReadFile) (trusted, chain, key string, err error) {
 	encode := func(kind string, der []byte) string {
 		return string(pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der}))

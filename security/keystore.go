@@ -209,9 +209,12 @@ func pemCertificates(text []byte) (certificates []*x509.Certificate, err error) 
 }
 
 // loadTrustStore returns the trusted certificates. If no truststore is configured it returns nil,
-// which selects the system roots.
+// which selects the system roots. With ErrTrustStoreLocked it returns an empty pool, never nil.
 func loadTrustStore(v *config.Values, read ReadFile) (*x509.CertPool, error) {
 	certificates, err := loadTrustedCertificates(v, read)
+	if errors.Is(err, ErrTrustStoreLocked) {
+		return x509.NewCertPool(), err
+	}
 	if err != nil || certificates == nil {
 		return nil, err
 	}
@@ -253,7 +256,9 @@ func loadTrustedCertificates(v *config.Values, read ReadFile) ([]*x509.Certifica
 	case isJKS(file):
 		certificates, err = jksCertificates(file, password)
 	default:
-		certificates, err = pkcs12Certificates(file, password)
+		if certificates, err = pkcs12Certificates(file, password); err != nil && password == "" {
+			certificates, err = unencryptedPKCS12Certificates(file)
+		}
 	}
 	if err == nil && len(certificates) == 0 {
 		err = errors.New("no trusted certificate found; add one with keytool -importcert")

@@ -63,6 +63,43 @@ func TestJKSTrustStoreLoadsWithoutPassword(t *testing.T) {
 	require.NotNil(t, pool)
 }
 
+// The certificate of PKCS12.unencrypted.truststore is not encrypted, but the file has a MAC.
+func TestPKCS12TrustStoreYieldsUnencryptedCertificatesWithoutPassword(t *testing.T) {
+	v := keystoreConfig("PKCS12", map[string]string{
+		"ssl.truststore.location": "testdata/PKCS12.unencrypted.truststore", "ssl.truststore.password": "",
+	})
+	require.NoError(t, CheckTrustStore(v, os.ReadFile))
+	server, err := ServerTLS(v, "required", os.ReadFile)
+	require.NoError(t, err)
+	client, err := ClientTLS(v, "", os.ReadFile)
+	require.NoError(t, err)
+	require.NoError(t, VerifyPeers(server, client))
+}
+
+func TestLockedTrustStoreTrustsNothing(t *testing.T) {
+	for _, file := range []string{"testdata/PKCS12.truststore", "testdata/PKCS12.keystore"} {
+		v := keystoreConfig("PKCS12", map[string]string{"ssl.truststore.location": file, "ssl.truststore.password": ""})
+		require.ErrorIs(t, CheckTrustStore(v, os.ReadFile), ErrTrustStoreLocked)
+		server, err := ServerTLS(v, "required", os.ReadFile)
+		require.NoError(t, err)
+		require.True(t, x509.NewCertPool().Equal(server.ClientCAs), "a nil pool selects the system roots")
+		_, trust, err := baseTLSConfig(v, os.ReadFile)
+		require.NoError(t, err)
+		require.True(t, x509.NewCertPool().Equal(trust.roots))
+		client, err := ClientTLS(v, "", os.ReadFile)
+		require.NoError(t, err)
+		require.ErrorIs(t, VerifyOwnCertificate(server, client), ErrTrustStoreLocked)
+		require.Error(t, VerifyClientCertificates(server, client))
+		_, _, _, err = ExportPEM(v, os.ReadFile)
+		require.ErrorIs(t, err, ErrTrustStoreLocked, "a mirror without a CA would use the system roots")
+	}
+	v := keystoreConfig("PKCS12", map[string]string{
+		"ssl.truststore.location": "testdata/PEM.truststore", "ssl.truststore.password": "",
+	})
+	_, err := ServerTLS(v, "none", os.ReadFile)
+	require.ErrorContains(t, err, "not a JKS or PKCS12 file")
+}
+
 func TestServerTLSLoadsInlinePEM(t *testing.T) {
 	text, err := os.ReadFile("testdata/PEM.keystore")
 	require.NoError(t, err)
@@ -133,6 +170,7 @@ func FuzzKeyStores(f *testing.F) {
 		read := func(string) ([]byte, error) { return content, nil }
 		_, _ = loadKeyStore(v, read)
 		_, _ = loadTrustStore(v, read)
+		_, _ = unencryptedPKCS12Certificates(content)
 	})
 }
 

@@ -15,14 +15,14 @@ import (
 // ServerTLS returns a listener's TLS configuration. v must come from config.Values.Listener.
 // clientAuth is "none", "requested" or "required".
 func ServerTLS(v *config.Values, clientAuth string, read ReadFile) (*tls.Config, error) {
-	c, roots, err := baseTLSConfig(v, read)
+	c, trust, err := baseTLSConfig(v, read)
 	if err != nil {
 		return nil, err
 	}
 	if len(c.Certificates) == 0 {
 		return nil, errors.New("TLS requires a certificate: set ssl.keystore.location and ssl.keystore.password, or configure a keystore with ssl.keystore.type=PEM")
 	}
-	c.ClientCAs = roots
+	c.ClientCAs = trust.roots
 	switch clientAuth {
 	case "required":
 		c.ClientAuth = tls.RequireAndVerifyClientCert
@@ -35,7 +35,7 @@ func ServerTLS(v *config.Values, clientAuth string, read ReadFile) (*tls.Config,
 // ClientTLS returns the TLS configuration for connecting to host, a DNS name or IP address. An
 // empty host disables hostname verification.
 func ClientTLS(v *config.Values, host string, read ReadFile) (*tls.Config, error) {
-	c, roots, err := baseTLSConfig(v, read)
+	c, trust, err := baseTLSConfig(v, read)
 	if err != nil {
 		return nil, err
 	}
@@ -47,7 +47,11 @@ func ClientTLS(v *config.Values, host string, read ReadFile) (*tls.Config, error
 	c.VerifyConnection = func(state tls.ConnectionState) error {
 		// ServerName is empty when dialing an IP address.
 		state.ServerName = cmp.Or(state.ServerName, host)
-		return verifyServer(state, roots, verifyHostname)
+		err := verifyServer(state, trust.roots, verifyHostname)
+		if err != nil && trust.locked != nil {
+			return fmt.Errorf("%w: %w", err, trust.locked)
+		}
+		return err
 	}
 	return c, nil
 }
@@ -135,20 +139,36 @@ func verifyServer(state tls.ConnectionState, roots *x509.CertPool, verifyHostnam
 	return leaf.VerifyHostname(state.ServerName)
 }
 
-// baseTLSConfig returns the TLS settings shared by clients and servers. A nil roots selects the
-// system roots.
-func baseTLSConfig(v *config.Values, read ReadFile) (c *tls.Config, roots *x509.CertPool, err error) {
+// trustStore is a loaded truststore.
+type trustStore struct {
+	roots *x509.CertPool // Nil selects the system roots.
+	// locked wraps ErrTrustStoreLocked if roots is empty for that reason, and is nil otherwise.
+	locked error
+}
+
+// baseTLSConfig returns the TLS settings shared by clients and servers. As in Kafka, a locked truststore
+// is not an error, because a listener may never need it.
+func baseTLSConfig(v *config.Values, read ReadFile) (c *tls.Config, trust trustStore, err error) {
 	c = &tls.Config{MinVersion: tls.VersionTLS12}
 	if c.Certificates, err = loadKeyStore(v, read); err != nil {
-		return nil, nil, err
+		return nil, trust, err
 	}
-	if roots, err = loadTrustStore(v, read); err != nil {
-		return nil, nil, err
+	if trust.roots, err = loadTrustStore(v, read); errors.Is(err, ErrTrustStoreLocked) {
+		trust.locked = err
+	} else if err != nil {
+		return nil, trust, err
 	}
 	if err = setTLSVersions(c, config.Get(v, config.SSLEnabledProtocols)); err != nil {
-		return nil, nil, err
+		return nil, trust, err
 	}
-	return c, roots, setCipherSuites(c, config.Get(v, config.SSLCipherSuites))
+	return c, trust, setCipherSuites(c, config.Get(v, config.SSLCipherSuites))
+}
+
+// CheckTrustStore returns the error from loading the truststore. Unlike ServerTLS and ClientTLS, it
+// also returns ErrTrustStoreLocked.
+func CheckTrustStore(v *config.Values, read ReadFile) error {
+	_, err := loadTrustedCertificates(v, read)
+	return err
 }
 
 // tlsVersion returns the ID of a supported protocol name, or 0. TLS 1.0 and 1.1 are not supported;

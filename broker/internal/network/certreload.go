@@ -52,6 +52,9 @@ func (sec *listenerSecurity) initStores() error {
 	sec.files = statCertificateFiles(sec.config().Listener(sec.listener.Name, ""))
 	loaded, err := sec.loadStores(sec.config())
 	sec.stores.Store(loaded)
+	if err == nil && loaded.locked != nil {
+		sec.log.Warn("failed to read the truststore; rejecting the certificates of all peers", "error", loaded.locked)
+	}
 	return err
 }
 
@@ -155,12 +158,16 @@ func (sec *listenerSecurity) recordUnusedFiles(err error) {
 	})
 }
 
-// CheckHealth adds the listeners whose TLS files were rejected to n. It also starts a check of the files in the
-// background, because a listener without new connections would notice neither a fault nor its correction.
+// CheckHealth adds the listeners whose TLS files were rejected or are unreadable to n. It also starts a check of the
+// files in the background, because a listener without new connections would notice neither a fault nor its correction.
 func (s *Server) CheckHealth(n *health.Node) {
 	for _, sec := range s.tlsListeners() {
 		if rejected := sec.unusedFiles.Load(); rejected != nil {
 			n.RejectedTLSFiles = append(n.RejectedTLSFiles, *rejected)
+		}
+		stores := sec.stores.Load()
+		if stores.locked != nil && !sec.outboundOnly && stores.server.ClientAuth != tls.NoClientCert {
+			n.UnreadableTruststores = append(n.UnreadableTruststores, sec.listener.Name)
 		}
 		if sec.isPolling.CompareAndSwap(false, true) {
 			go func() {

@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/config"
+	"minikafka/health"
 	"minikafka/handlers"
 	"minikafka/internal/testtier"
 	"minikafka/security"
@@ -59,6 +60,38 @@ func TestClientAuthWithoutTruststoreLogsWarning(t *testing.T) {
 		newTestListenerSecurity(t, config.SSL, &out, auth)
 		require.Equal(t, warned, strings.Contains(out.String(), "ssl.truststore.location"), auth)
 	}
+}
+
+func TestLockedTruststoreIsReportedAndDoesNotReplaceReadableOne(t *testing.T) {
+	withPassword := func(password string) *config.Values {
+		return config.New(map[string]string{
+			"ssl.keystore.location": "../../../security/testdata/PKCS12.keystore", "ssl.keystore.password": "storepass",
+			"ssl.truststore.location": "../../../security/testdata/PKCS12.truststore",
+			"ssl.truststore.password": password, "ssl.client.auth": "required",
+		})
+	}
+	var out strings.Builder
+	v := withPassword("")
+	s := New(Options{
+		StaticConfig: v, Config: func() *config.Values { return v }, Logger: slog.New(slog.NewTextHandler(&out, nil)),
+	})
+	sec, err := s.newListenerSecurity(config.Listener{Name: "X", Protocol: config.SSL})
+	require.NoError(t, err)
+	s.https.Store(sec)
+	require.Contains(t, out.String(), "set ssl.truststore.password")
+	unreadable := func() []string {
+		var n health.Node
+		s.CheckHealth(&n)
+		return n.UnreadableTruststores
+	}
+	sec.isPolling.Store(true) // A background check would race with this test.
+	require.Equal(t, []string{"X"}, unreadable())
+	for _, password := range []string{"storepass", ""} {
+		v = withPassword(password)
+		s.reloadTLS()
+		require.Empty(t, unreadable())
+	}
+	require.Contains(t, out.String(), "keeping the current ones")
 }
 
 // The expiry warning is logged once a day, starting 30 days before the certificate expires.

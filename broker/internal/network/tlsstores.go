@@ -20,6 +20,8 @@ type tlsStores struct {
 	// server is nil for an outbound-only listener without a keystore.
 	server *tls.Config
 	client *tls.Config // client does not verify host names; see clientConfig.
+	// locked wraps security.ErrTrustStoreLocked if the truststore trusts nothing, and is nil otherwise.
+	locked error
 }
 
 // loadStores reads the keystore and truststore that v configures for the listener.
@@ -30,6 +32,9 @@ func (sec *listenerSecurity) loadStores(v *config.Values) (_ *tlsStores, err err
 		return s.files[name], err
 	}); err != nil {
 		return nil, err
+	}
+	if config.Get(s.view, config.SSLTruststorePassword) == "" {
+		s.locked = security.CheckTrustStore(s.view, s.readFile)
 	}
 	if !sec.outboundOnly || s.leaf() != nil {
 		s.server, err = security.ServerTLS(s.view, config.ClientAuth(v, sec.listener), s.readFile)
@@ -74,6 +79,9 @@ func (e identityChangeError) Error() string { return string(e) }
 // identityChangeError only if the node could be restarted with next.
 func (sec *listenerSecurity) checkReplacement(next *tlsStores) error {
 	old := sec.stores.Load()
+	if next.locked != nil && old.locked == nil {
+		return next.locked // As with any unreadable file, the current truststore stays in use.
+	}
 	if old.server == nil || next.server == nil {
 		return nil
 	}
