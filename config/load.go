@@ -30,6 +30,9 @@ type Sources struct {
 	// Needed, if not nil, names the only configs that the caller reads. Other configs that refer to
 	// a provider are omitted, so it may be unavailable. If Load omits any, it validates nothing.
 	Needed []string
+	// InImage is true in the container image. A combined node that is the only voter then keeps the
+	// single-replica internal topics of Defaults, because files for other images rely on that.
+	InImage bool
 }
 
 // Warnings lists the configs that were set but are not applied. Callers should log them and
@@ -82,10 +85,6 @@ var supersededDefaults = map[string][]string{
 	"log.dir":   {"log.dirs"},
 	// Package brokertest retains no deleted topics by default.
 	"log.segment.delete.delay.ms": {"minikafka.deleted.topic.retention.ms"},
-	// A configured quorum may have multiple brokers, so internal topics use Kafka's replication
-	// factor of 3.
-	"controller.quorum.voters":            singleNodeDefaults,
-	"controller.quorum.bootstrap.servers": singleNodeDefaults,
 }
 
 // singleNodeDefaults lists the development defaults that are unsafe in a multi-broker cluster.
@@ -136,11 +135,14 @@ func Load(s Sources) (*Values, Warnings, error) {
 	}
 	props := maps.Clone(s.Defaults)
 	for name, dropped := range supersededDefaults {
-		if _, ok := explicit[name]; ok && (name != quorumVoters.Name() || !s.isBitnamiSingleVoter(resolved)) {
+		if _, ok := explicit[name]; ok {
 			for _, d := range dropped {
 				delete(props, d)
 			}
 		}
+	}
+	if s.mayHaveSeveralBrokers(explicit, resolved) {
+		props = withoutNames(props, singleNodeDefaults)
 	}
 	s.dropDevelopmentDefaults(props, explicit, env)
 	if isPartial {
@@ -157,6 +159,8 @@ func Load(s Sources) (*Values, Warnings, error) {
 	if v == nil {
 		return nil, Warnings{}, err
 	}
+	offsetsFactor := OffsetsTopicReplicationFactor.Name()
+	v.defaultsToSingleReplica = s.InImage && props[offsetsFactor] == "1" && explicit[offsetsFactor] == ""
 	w := v.collectWarnings(mergeProperties(resolved, jvmSecurityProperties(s.Environ)))
 	w.UndeclaredAliases = undeclared
 	return v, w, cmp.Or(err, rejectionError(w.Findings))
@@ -232,23 +236,33 @@ func mergeProperties(layers ...map[string]string) map[string]string {
 	return merged
 }
 
-// isBitnamiSingleVoter reports whether Bitnami's KAFKA_CFG_* variables make this node a broker and
-// the only voter. That image defaults to single-replica internal topics and its users rely on that,
-// even though the cluster may have other brokers.
-func (s Sources) isBitnamiSingleVoter(explicit map[string]string) bool {
-	if !slices.ContainsFunc(s.Environ, func(v string) bool {
-		return strings.HasPrefix(v, "KAFKA_CFG_CONTROLLER_QUORUM_VOTERS=")
-	}) {
+// mayHaveSeveralBrokers reports whether internal topics need Kafka's replication factor of 3. That is
+// so with any configured quorum, unless the image runs a single node. resolved is explicit with its
+// config provider references resolved.
+func (s Sources) mayHaveSeveralBrokers(explicit, resolved map[string]string) bool {
+	_, hasVoters := explicit[quorumVoters.Name()]
+	_, hasServers := explicit[quorumBootstrapServers.Name()]
+	if !hasVoters && !hasServers {
 		return false
 	}
-	voters, err := QuorumVoters(New(explicit))
-	id := cmp.Or(explicit[NodeID.Name()], explicit[brokerID.Name()], s.Defaults[NodeID.Name()])
-	roles := cmp.Or(explicit[processRoles.Name()], s.Defaults[processRoles.Name()])
-	return err == nil &&
-		len(voters) == 1 &&
-		strconv.Itoa(int(voters[0].ID)) == strings.TrimSpace(id) &&
-		strings.Contains(roles, RoleBroker)
+	if !s.InImage {
+		return true
+	}
+	v := New(mergeProperties(s.Defaults, resolved))
+	// An explicit factor above 1 shows that the file was written for several brokers.
+	replicates := slices.ContainsFunc(slices.Concat(singleNodeDefaults, []string{DefaultReplicationFactor.Name()}),
+		func(name string) bool { return v.int64Value(name) > 1 })
+	return replicates || !IsOnlyVoterAndBroker(v)
 }
+
+// IsOnlyVoterAndBroker reports whether the node is a broker and is configured as the only controller.
+func IsOnlyVoterAndBroker(v *Values) bool {
+	return IsBroker(v) && IsController(v) && len(Get(v, quorumVoters)) <= 1 && !ExpectsDynamicQuorum(v)
+}
+
+// DefaultsToSingleReplica reports whether the container image chose a single replica for the internal
+// topics, as opposed to the user. It is valid only for the result of Load.
+func (v *Values) DefaultsToSingleReplica() bool { return v.defaultsToSingleReplica }
 
 // FromProperties resolves config provider references in static properties, validates them and
 // returns their Values.

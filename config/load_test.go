@@ -158,27 +158,39 @@ func TestQuorumConfigRestoresKafkaDefaultReplicationFactors(t *testing.T) {
 	}
 }
 
-// Bitnami's single-node Compose file sets no replication factors. With Kafka's default of 3, the
-// group coordinator would never become available.
-func TestBitnamiSingleVoterKeepsSingleNodeDefaults(t *testing.T) {
-	environ := []string{
-		"KAFKA_CFG_NODE_ID=0", "KAFKA_CFG_PROCESS_ROLES=controller,broker",
-		"KAFKA_CFG_CONTROLLER_QUORUM_VOTERS=0@kafka:9093",
-		"KAFKA_CFG_LISTENERS=PLAINTEXT://:9092,CONTROLLER://:9093", "KAFKA_CFG_CONTROLLER_LISTENER_NAMES=CONTROLLER",
-		"KAFKA_CFG_LISTENER_SECURITY_PROTOCOL_MAP=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT",
+// Files for the images of Bitnami and Debezium set no replication factors. With Kafka's default of 3,
+// the group coordinator would never become available.
+func TestImageKeepsSingleNodeDefaultsForOnlyVoter(t *testing.T) {
+	const common = "KAFKA_NODE_ID=0 KAFKA_LISTENERS=PLAINTEXT://:9092,CONTROLLER://:9093 " +
+		"KAFKA_CONTROLLER_LISTENER_NAMES=CONTROLLER "
+	const voter, server = "KAFKA_CONTROLLER_QUORUM_VOTERS=0@a:9093", "KAFKA_CONTROLLER_QUORUM_BOOTSTRAP_SERVERS=a:9093"
+	for _, c := range []struct {
+		environ           string
+		inImage, defaults bool
+		want              []int64 // In the order of singleNodeDefaults.
+	}{
+		{voter, true, true, []int64{1, 1, 1, 1, 1}},
+		{"KAFKA_CFG_CONTROLLER_QUORUM_VOTERS=0@a:9093", true, true, []int64{1, 1, 1, 1, 1}},
+		{server, true, true, []int64{1, 1, 1, 1, 1}},
+		{voter + " KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR=1", true, false, []int64{1, 1, 1, 1, 1}},
+		{voter + " KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR=2", true, false, []int64{2, 3, 2, 3, 2}},
+		{voter + " KAFKA_DEFAULT_REPLICATION_FACTOR=3", true, false, []int64{3, 3, 2, 3, 2}},
+		{voter + ",1@b:9093", true, false, []int64{3, 3, 2, 3, 2}},
+		{server + ",b:9093", true, false, []int64{3, 3, 2, 3, 2}},
+		{server + " KAFKA_CONTROLLER_QUORUM_AUTO_JOIN_ENABLE=true", true, false, []int64{3, 3, 2, 3, 2}},
+		{server + " KAFKA_PROCESS_ROLES=broker KAFKA_LISTENERS=PLAINTEXT://:1", true, false, []int64{3, 3, 2, 3, 2}},
+		{voter, false, false, []int64{3, 3, 2, 3, 2}},
+	} {
+		environ := strings.Fields(common + c.environ)
+		v, _, err := Load(Sources{Defaults: DevDefaults("/d"), Environ: environ, InImage: c.inImage})
+		require.NoError(t, err, c.environ)
+		var got []int64
+		for _, name := range singleNodeDefaults {
+			got = append(got, v.int64Value(name))
+		}
+		require.Equal(t, c.want, got, c.environ)
+		require.Equal(t, c.defaults, v.DefaultsToSingleReplica(), c.environ)
 	}
-	replicas := func(extraEnv ...string) int {
-		v, _, err := Load(Sources{Defaults: DevDefaults("/d"), Environ: append(environ, extraEnv...)})
-		require.NoError(t, err)
-		return int(Get(v, OffsetsTopicReplicationFactor))
-	}
-	require.Equal(t, 1, replicas())
-	require.Equal(t, 3, replicas("KAFKA_CFG_CONTROLLER_QUORUM_VOTERS=0@kafka:9093,1@other:9093"))
-	require.Equal(t, 3, replicas("KAFKA_CFG_CONTROLLER_QUORUM_BOOTSTRAP_SERVERS=kafka:9093"))
-	for i, v := range environ {
-		environ[i] = strings.Replace(v, "KAFKA_CFG_", "KAFKA_", 1)
-	}
-	require.Equal(t, 3, replicas(), "without Bitnami's variables, Kafka's default applies")
 }
 
 func TestLoadDerivesListenersFromAdvertisedListenersEnv(t *testing.T) {

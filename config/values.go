@@ -18,6 +18,8 @@ type Values struct {
 	unresolved map[string]string
 	// ignoredDynamic lists the stored dynamic configs that are not in effect.
 	ignoredDynamic []Finding
+
+	defaultsToSingleReplica bool // See DefaultsToSingleReplica.
 }
 
 // New returns Values for static properties without validating them or running config providers.
