@@ -174,7 +174,7 @@ func TestBrokerOnlyNodeNamesMissingVoters(t *testing.T) {
 func TestHealthNamesFullDisk(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
-	nodes := testcluster.WithoutTasksOrFsync().StartWithSingleController(t, 2)
+	nodes := testcluster.WithoutTasksOrFsync().StartWithSingleController(t, 2, "offsets.topic.replication.factor=2")
 	c := newHealthClient(t, nodes.Node(1).Addr)
 	createTopicOn(t, c, "1", 2)
 	free := nodes.FillDisk(2)

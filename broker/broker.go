@@ -32,6 +32,7 @@ import (
 	"minikafka/controller"
 	"minikafka/groupcoord"
 	"minikafka/handlers"
+	"minikafka/health"
 	"minikafka/internal/loggers"
 	"minikafka/internal/membudget"
 	"minikafka/internal/telemetry"
@@ -541,6 +542,10 @@ type LogsHealth = nodehealth.LogsHealth
 
 // Health returns the node's current health. It may be called at any time, from any goroutine.
 func (b *Broker) Health() Health { return b.health.Health() }
+
+// ClusterHealth returns the health of the cluster as this node sees it. It includes the local state of
+// no other node. It may be called at any time, and takes up to a few seconds without a controller quorum.
+func (b *Broker) ClusterHealth(ctx context.Context) *health.Report { return b.health.Report(ctx) }
 
 // AwaitBrokers blocks until this node's metadata shows at least n unfenced brokers, or ctx is done.
 // It is useful because other nodes learn of a broker slightly after its Start has returned. It is

@@ -177,6 +177,14 @@ func TestEvaluateReportsCausesFirst(t *testing.T) {
 			withISR(1, 2, 3), func(s *Snapshot) { s.Nodes[2].UncreatedTopics = []TopicFailure{{"t", "no brokers"}} },
 			Degraded, "broker 3 cannot create the internal topic t: no brokers", []Code{InternalTopicMissing},
 		},
+		"single replica by default": {
+			withISR(1, 2, 3), func(s *Snapshot) { s.Nodes[2].DefaultsToSingleReplica = true },
+			Degraded, "broker 3 creates the internal topics with one replica", []Code{SingleReplicaDefault},
+		},
+		"unreadable truststore": {
+			withISR(1, 2, 3), func(s *Snapshot) { s.Nodes[2].UnreadableTruststores = []string{"SSL"} },
+			Degraded, "listener SSL of node 3 cannot read its truststore", []Code{ConfigNotApplied},
+		},
 		"failing reload": {withISR(1, 2, 3), func(s *Snapshot) { s.Nodes[2].ReloadFailingSince = s.Time },
 			Degraded, "node 3 has failed to reload its config providers since", []Code{ConfigReloadFailing}},
 		"failing fetcher": {

@@ -50,6 +50,7 @@ const (
 	ConfigReloadFailing  Code = "config_reload_failing"
 	ProducerLimit        Code = "producer_limit"
 	InternalTopicMissing Code = "internal_topic_missing"
+	SingleReplicaDefault Code = "single_replica_default"
 	MemoryLimit          Code = "memory_limit"
 	ReplicationFailing   Code = "replication_failing"
 	PeerUnreachable      Code = "peer_unreachable"
@@ -121,6 +122,11 @@ func codeTable() []codeInfo {
 		{PeerUnreachable, "Check the network, firewall rules and connection limits of the inter-broker listener."},
 		{MemoryLimit, "Stop or correct the largest holder, delete unused groups or topics, or raise the memory limit."},
 		{InternalTopicMissing, "Start more brokers, or lower the topic's configured replication factor or partitions."},
+		{
+			SingleReplicaDefault,
+			"Set offsets.topic.replication.factor to the same value on all brokers, restart them, and run " +
+				"minikafka cluster balance.",
+		},
 		{
 			ReplicationFailing,
 			"Check the follower's log, and its name resolution, network and credentials for the leader.",
@@ -212,6 +218,7 @@ func Evaluate(s *Snapshot) *Report {
 	r.checkQuorum(s)
 	for i := range s.Nodes {
 		r.checkNode(s, &s.Nodes[i])
+		r.checkConfig(s, &s.Nodes[i])
 		r.checkDataLoss(&s.Nodes[i])
 		r.checkProgress(s, &s.Nodes[i])
 		r.checkStrayLogs(&s.Nodes[i])
@@ -398,6 +405,23 @@ func (r *Report) checkQuorum(s *Snapshot) {
 		r.add(Problem{Code: QuorumAtRisk, Severity: Degraded,
 			Message: fmt.Sprintf("quorum cannot survive another failure: %d of %d voters are available",
 				live, len(q.Voters))})
+	}
+}
+
+// checkConfig reports the configs that are valid but probably not intended.
+func (r *Report) checkConfig(s *Snapshot, n *Node) {
+	if n.DefaultsToSingleReplica && len(s.Brokers) > 1 {
+		message := fmt.Sprintf("broker %d creates the internal topics with one replica, as a single node does "+
+			"by default, but the cluster has %d brokers", n.ID, len(s.Brokers))
+		r.add(Problem{Code: SingleReplicaDefault, Severity: Degraded, Node: &n.ID, Message: message})
+	}
+	for _, listener := range n.UnreadableTruststores {
+		r.add(Problem{
+			Code: ConfigNotApplied, Severity: Degraded, Node: &n.ID,
+			Message: fmt.Sprintf("listener %s of node %d cannot read its truststore and rejects all client certificates",
+				listener, n.ID),
+			Remedy: "Set ssl.truststore.password.",
+		})
 	}
 }
 

@@ -120,8 +120,15 @@ type Node struct {
 	ProducerLimit string `json:"producerLimit,omitempty"`
 	// MemoryLimits holds the other uses of the memory budget that have recently reached their limit.
 	MemoryLimits []ExhaustedMemory `json:"memoryLimits,omitempty"`
-	// UncreatedTopics holds the missing internal topics that the node has recently failed to create.
+	// UncreatedTopics holds the missing internal topics that the node has recently failed to create,
+	// and the offsets topic if the cluster has too few brokers for it.
 	UncreatedTopics []TopicFailure `json:"uncreatedTopics,omitempty"`
+	// DefaultsToSingleReplica is true if the node creates internal topics with one replica although
+	// the user has not configured that.
+	DefaultsToSingleReplica bool `json:"defaultsToSingleReplica,omitempty"`
+	// UnreadableTruststores lists the listeners that reject every client certificate, because their
+	// truststore cannot be read without a password.
+	UnreadableTruststores []string `json:"unreadableTruststores,omitempty"`
 	// ReloadFailingSince is the time since which the config providers cannot be reloaded, or zero.
 	ReloadFailingSince time.Time `json:"reloadFailingSince,omitzero"`
 	ReloadError        string    `json:"reloadError,omitempty"`

@@ -14,6 +14,7 @@ import (
 	"minikafka/config"
 	"minikafka/controller/fsm"
 	"minikafka/health"
+	"minikafka/internal/topics"
 	"minikafka/logstore"
 	"minikafka/metadata"
 	"minikafka/replication"
@@ -246,6 +247,7 @@ func (m *Monitor) localHealth(image *metadata.Image) health.Node {
 		n.NotReplicating.Add(f.Topic, f.Partition)
 		n.FetchError = fmt.Sprintf("fetching from broker %d fails: %v; %s", f.Leader, f.Err, f.Reason.Advice())
 	}
+	m.addInternalTopicFaults(&n, image)
 	m.addProgress(&n)
 	m.addStrayLogs(&n)
 	anyDirFailed := slices.ContainsFunc(n.Dirs, func(d health.Dir) bool { return d.Fault == health.DiskFailed })
@@ -275,6 +277,25 @@ func (m *Monitor) localHealth(image *metadata.Image) health.Node {
 		}
 	}
 	return n
+}
+
+// addInternalTopicFaults adds the replication factors that do not suit the number of brokers. It does not
+// wait for a client to fail, because nearly every application needs the offsets topic.
+func (m *Monitor) addInternalTopicFaults(n *health.Node, image *metadata.Image) {
+	n.DefaultsToSingleReplica = m.opts.StaticConfig.DefaultsToSingleReplica()
+	// The controller also places replicas on fenced brokers, so all registered ones count.
+	factor := int(config.Get(m.opts.Config(), config.OffsetsTopicReplicationFactor))
+	if factor <= image.BrokerCount() || image.TopicByName(topics.ConsumerOffsets) != nil ||
+		slices.ContainsFunc(n.UncreatedTopics, func(t health.TopicFailure) bool {
+			return t.Topic == topics.ConsumerOffsets
+		}) {
+		return
+	}
+	n.UncreatedTopics = append(n.UncreatedTopics, health.TopicFailure{
+		Topic: topics.ConsumerOffsets,
+		Error: fmt.Sprintf("%s is %d, but the number of brokers is %d, so no consumer group can work",
+			config.OffsetsTopicReplicationFactor.Name(), factor, image.BrokerCount()),
+	})
 }
 
 // addSetAsideFiles adds the files that hold truncated records or report lost ones.
