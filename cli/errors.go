@@ -38,6 +38,10 @@ func ExitCode(err error) int {
 	if f := new(exitError); errors.As(err, &f) {
 		return f.code
 	}
+	// The image's rpk and curl have the exit codes of the programs that they replace.
+	if status := (interface{ ExitStatus() int })(nil); errors.As(err, &status) {
+		return status.ExitStatus()
+	}
 	return exitFailure
 }
 

@@ -33,8 +33,8 @@ const (
 const containerClusterID = "5L6g3nShT-eMCtK--X86sw"
 
 // containerCommand returns the container image's entry point. It replaces the startup scripts of
-// the apache/kafka image and supports the extra environment variables of the Confluent, Bitnami and
-// wurstmeister images.
+// the apache/kafka image and supports the extra environment variables of the Confluent, Bitnami,
+// Debezium and wurstmeister images, and the configuration of Redpanda's.
 func containerCommand(version string) *cobra.Command {
 	s := serverFlags{version: version}
 	cmd := &cobra.Command{
@@ -66,6 +66,9 @@ func (s *serverFlags) prepareContainer(flags *pflag.FlagSet, assignments []strin
 	s.applyContainerDefaults()
 	mountInfo, _ := os.ReadFile("/proc/self/mountinfo")
 	s.mounts = parseMounts(string(mountInfo))
+	if err := s.prepareRedpanda(); err != nil {
+		return err
+	}
 	if s.config = cmp.Or(s.config, lookupEnv(s.environ, configFileEnv)); s.config == "" {
 		if s.config, err = findConfigFile(configFileCandidates("", s.mounts)); err != nil {
 			return err
@@ -76,6 +79,9 @@ func (s *serverFlags) prepareContainer(flags *pflag.FlagSet, assignments []strin
 	}
 	if !flags.Changed("log-level") {
 		level, err := log4jLevel(s.environ)
+		if s.redpanda != nil {
+			level = cmp.Or(level, s.redpanda.LogLevel)
+		}
 		s.logLevel = cmp.Or(level, s.logLevel)
 		return err
 	}
@@ -92,6 +98,10 @@ func runsInImage() bool {
 func (s *serverFlags) translateImageEnv(sources *config.Sources) error {
 	if !s.inContainer {
 		return nil
+	}
+	if s.redpanda != nil {
+		// Later lines win, so nothing that the user wrote in Kafka's terms is overridden.
+		sources.File = append(s.redpanda.Properties(), sources.File...)
 	}
 	e := newImageEnv("", s.environ)
 	if err := e.translate(context.Background(), sources.File, sources.Overrides); err != nil {

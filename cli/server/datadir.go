@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"path"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -55,6 +56,7 @@ func fallbackDataDirs() [][]string {
 		{"/kafka/kafka-logs", "/kafka"}, {"/kafka/data"}, {"/opt/kafka/data"},
 		// The image's anonymous volume hides the data subdirectory of a volume at /var/lib/kafka.
 		{"/var/lib/kafka/kafka-logs", "/var/lib/kafka"},
+		redpandaVolumes(),
 	}
 }
 
@@ -69,6 +71,14 @@ func findFallbackDataDir(defaultDir string, fallbacks [][]string, mounts []mount
 	for _, paths := range fallbacks {
 		if i := slices.IndexFunc(paths, isFormatted); i >= 0 {
 			return paths[i], true
+		}
+	}
+	// Debezium's image appends /NODE_ID to the directory, and wurstmeister's appends -HOSTNAME.
+	for _, paths := range fallbacks {
+		for _, suffix := range []string{"/[0-9]*/", "-*/"} {
+			if found, _ := filepath.Glob(paths[0] + suffix + metaPropertiesFile); len(found) > 0 {
+				return filepath.Dir(found[0]), true
+			}
 		}
 	}
 	for _, paths := range fallbacks {

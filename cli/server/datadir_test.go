@@ -31,6 +31,11 @@ func TestDataDirFallsBackToOtherKafkaImagePaths(t *testing.T) {
 
 	require.NoError(t, os.Mkdir(formatted, 0o755))
 	require.Equal(t, defaultDir, find(""), "an unformatted fallback directory must be ignored")
+	for _, dir := range []string{filepath.Join(volume, "data-host"), filepath.Join(formatted, "1")} {
+		require.NoError(t, os.MkdirAll(dir, 0o755))
+		writeFile(t, dir, metaPropertiesFile, "version=0\n")
+		require.Equal(t, dir, find(mounts), "the data of another image must not be ignored")
+	}
 	writeFile(t, formatted, metaPropertiesFile, "version=1\n")
 	require.Equal(t, formatted, find(mounts))
 
@@ -41,7 +46,10 @@ func TestDataDirFallsBackToOtherKafkaImagePaths(t *testing.T) {
 }
 
 func TestVolumesOfOtherImagesReceiveData(t *testing.T) {
-	for _, volume := range []string{"/bitnami", "/bitnami/kafka", "/bitnami/kafka/data", "/kafka", "/var/lib/kafka"} {
+	for _, volume := range []string{
+		"/bitnami", "/bitnami/kafka", "/bitnami/kafka/data", "/kafka", "/var/lib/kafka",
+		"/var/lib/redpanda", "/var/lib/redpanda/data",
+	} {
 		mounts := []mount{{path: volume}}
 		dir, _ := findFallbackDataDir(t.TempDir(), fallbackDataDirs(), mounts)
 		require.Empty(t, unusedDataVolumes(mounts, []string{dir}), volume)

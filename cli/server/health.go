@@ -1,8 +1,10 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net"
@@ -19,6 +21,9 @@ import (
 
 	"minikafka/brokertasks"
 	"minikafka/config"
+	"minikafka/health"
+	"minikafka/internal/privatetag"
+	"minikafka/internal/topics"
 	"minikafka/protocol"
 )
 
@@ -51,7 +56,7 @@ func healthCommand() *cobra.Command {
 			}
 			for deadline := time.Now().Add(wait); ; time.Sleep(20 * time.Millisecond) {
 				if err = probeListener(cmd.Context(), l); err == nil {
-					err = checkAppliedInLogDirs(v)
+					err = cmp.Or(checkAppliedInLogDirs(v), checkGroupsCanWork(cmd.Context(), v, l))
 				}
 				if err == nil || time.Now().After(deadline) {
 					return err
@@ -132,16 +137,54 @@ func healthCheckListener(v *config.Values) (config.Listener, error) {
 	return list[max(withoutTLS, 0)], nil
 }
 
-// probeListener sends an ApiVersions request, which needs no authentication. A TLS alert also
-// counts as healthy, because a broker that requires a client certificate sends one.
-func probeListener(ctx context.Context, l config.Listener) error {
+// dialAddress returns the host:port at which a process on this host reaches l.
+func dialAddress(l config.Listener) string {
 	host := l.Host
 	if host == "" || host == "0.0.0.0" || host == "::" {
 		host = "localhost"
 	}
+	return net.JoinHostPort(host, strconv.Itoa(int(l.Port)))
+}
+
+// checkGroupsCanWork returns an error if the node is the only voter and reports that it cannot create the
+// offsets topic. Other nodes skip the check: their cluster is expected to grow, and the next broker may be
+// waiting for this one to become healthy. So does a node that would deny an anonymous request.
+// `minikafka cluster health` covers both.
+func checkGroupsCanWork(ctx context.Context, v *config.Values, l config.Listener) (problem error) {
+	if !config.IsOnlyVoterAndBroker(v) || l.Protocol != config.Plaintext ||
+		config.Get(v, config.AuthorizerClassName) != "" {
+		return nil
+	}
 	ctx, cancel := context.WithTimeout(ctx, healthProbeTimeout)
 	defer cancel()
-	client := protocol.Client{ID: "health", Address: net.JoinHostPort(host, strconv.Itoa(int(l.Port)))}
+	client := protocol.Client{ID: "health", Address: dialAddress(l)}
+	defer client.Close()
+	req := kmsg.NewPtrDescribeClusterRequest()
+	req.UnknownTags.Set(privatetag.HealthSnapshot, []byte(health.LocalSnapshot))
+	resp, err := client.Do(ctx, req)
+	if err != nil {
+		return nil //nolint:nilerr // the broker has just responded, and being busy must not get it restarted
+	}
+	resp.(*kmsg.DescribeClusterResponse).UnknownTags.Each(func(tag uint32, value []byte) {
+		var s health.Snapshot
+		if tag != privatetag.HealthSnapshot || json.Unmarshal(value, &s) != nil || len(s.Nodes) != 1 {
+			return
+		}
+		for _, t := range s.Nodes[0].UncreatedTopics {
+			if t.Topic == topics.ConsumerOffsets {
+				problem = fmt.Errorf("cannot create %s: %s; see minikafka cluster health", t.Topic, t.Error)
+			}
+		}
+	})
+	return problem
+}
+
+// probeListener sends an ApiVersions request, which needs no authentication. A TLS alert also
+// counts as healthy, because a broker that requires a client certificate sends one.
+func probeListener(ctx context.Context, l config.Listener) error {
+	ctx, cancel := context.WithTimeout(ctx, healthProbeTimeout)
+	defer cancel()
+	client := protocol.Client{ID: "health", Address: dialAddress(l)}
 	defer client.Close()
 	certificateRequested := false
 	if l.Protocol == config.SSL || l.Protocol == config.SASLSSL {

@@ -10,13 +10,14 @@ import (
 	"os/exec"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 
 	"minikafka/config"
 )
 
-// imageEnv translates the environment of the Apache, Confluent, Bitnami and wurstmeister images to
-// broker configs. See docs/adr/0020-image-compatibility.md.
+// imageEnv translates the environment of the Apache, Confluent, Bitnami, Debezium and wurstmeister images
+// to broker configs. See docs/adr/0020-image-compatibility.md.
 type imageEnv struct {
 	root string            // prefix of the image's well-known paths; empty except in tests
 	vars map[string]string // variables that have not been consumed by a translation
@@ -102,6 +103,7 @@ func (e *imageEnv) translate(ctx context.Context, file []byte, overrides []strin
 	if err := e.runCommandVariables(ctx); err != nil {
 		return err
 	}
+	e.renameDebeziumVariables()
 	if e.explicit, err = config.ParseProperties(file); err != nil {
 		return err
 	}
@@ -110,6 +112,7 @@ func (e *imageEnv) translate(ctx context.Context, file []byte, overrides []strin
 		name, value, _ := strings.Cut(o, "=")
 		e.explicit[strings.TrimSpace(name)] = value
 	}
+	e.translateDebeziumNode()
 	e.translateLegacyAddress()
 	e.translateLegacyConfigs()
 	e.applyListenerDefaults()
@@ -173,6 +176,41 @@ func (e *imageEnv) runCommandVariables(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// renameDebeziumVariables adds the KAFKA_ prefix that some variables of Debezium's image lack.
+func (e *imageEnv) renameDebeziumVariables() {
+	for _, name := range []string{"ADVERTISED_HOST_NAME", "ADVERTISED_PORT", "CREATE_TOPICS"} {
+		if value := e.vars[name]; value != "" && e.vars["KAFKA_"+name] == "" {
+			e.vars["KAFKA_"+name] = value
+		}
+	}
+}
+
+// translateDebeziumNode applies the identity and the quorum of a node of Debezium's image. Scripts for other
+// images use the same variable names, so they never replace a config.
+func (e *imageEnv) translateDebeziumNode() {
+	id := cmp.Or(e.vars["NODE_ID"], e.vars["BROKER_ID"])
+	if _, err := strconv.ParseUint(id, 10, 31); err == nil && e.get("broker.id") == "" {
+		e.setDefault("node.id", id)
+	}
+	voters := splitList(e.get("controller.quorum.voters"))
+	if len(voters)+len(e.get("controller.quorum.bootstrap.servers")) == 0 {
+		e.setDefault("zookeeper.connect", e.vars["ZOOKEEPER_CONNECT"])
+		return
+	}
+	role := e.vars["NODE_ROLE"]
+	if id+role == "" {
+		return
+	}
+	e.setDefault("process.roles", strings.Replace(cmp.Or(role, "combined"), "combined", "broker,controller", 1))
+	e.setDefault("controller.listener.names", "CONTROLLER")
+	if advertised := e.get("advertised.listeners"); len(splitList(advertised)) <= 1 &&
+		(advertised == "" || strings.HasPrefix(advertised, "PLAINTEXT://")) {
+		e.setDefault("listeners", map[string]string{
+			"broker,controller": "PLAINTEXT://:9092,CONTROLLER://:9093", "controller": "CONTROLLER://:9093",
+		}[e.get("process.roles")])
+	}
 }
 
 // consumeConfig removes the variables that set a config and returns the config's explicit value.

@@ -22,6 +22,7 @@ import (
 
 	"minikafka/broker"
 	"minikafka/brokertasks"
+	"minikafka/cli/redpanda"
 	"minikafka/config"
 	"minikafka/internal/loopback"
 )
@@ -58,10 +59,13 @@ type serverFlags struct {
 	// defaultClusterID is the ID of a new cluster. If empty, a random ID is generated.
 	defaultClusterID string
 	defaultHTTP      string // HTTP address to use if none is configured; may be empty
+	defaultRegistry  string // likewise for the schema registry
 	// usesFallbackDataDir is true if dataDir is the data directory of another Kafka image.
 	usesFallbackDataDir bool
 	inContainer         bool    // whether the variables of other Kafka images apply
 	mounts              []mount // the container's mounts; nil outside a container
+	// redpanda is nil unless the container's deployment was written for Redpanda's image.
+	redpanda *redpanda.Node
 
 	output serverOutput // Set by startOutput.
 }
@@ -98,6 +102,9 @@ func (s *serverFlags) run(ctx context.Context, out io.Writer, dev bool) error {
 	}
 	values, err := s.loadConfig(log)
 	if err != nil {
+		return err
+	}
+	if err := s.checkNoRedpandaData(values); err != nil {
 		return err
 	}
 	s.logContainerMounts(log, values)
@@ -147,8 +154,10 @@ func (s *serverFlags) run(ctx context.Context, out io.Writer, dev bool) error {
 		LogOutputStatus:    s.output.stderr.Status,
 		Announce:           s.output.stdout,
 		HTTPDefault:        s.defaultHTTP,
-		HTTP:               consoleHandler(values, log, registry),
+		HTTP:               s.withRedpandaAdminAPI(consoleHandler(values, log, registry)),
 		Tasks:              tasks,
+
+		SchemaRegistryDefault: s.defaultRegistry,
 		// The error is already logged. Exit now: a later flush or response could falsely report
 		// success.
 		Fatal: s.output.exit,
@@ -246,7 +255,7 @@ func withErrorHint(logDirs []string, otherPorts func(occupied int) string, err e
 				return fmt.Errorf(`%w
 The broker runs as user %[2]d, which lacks write permission. To fix this, run as root:
   mkdir -p %[3]s && chown -R %[2]d %[3]s
-Alternatively, run the broker as the directory's owner (for a volume of Bitnami's image: --user 1001)`, err, os.Getuid(), dir)
+Alternatively, run the broker as the directory's owner (--user 1001 for a volume of Bitnami's image, 101 for Redpanda's)`, err, os.Getuid(), dir)
 			}
 		}
 	}
@@ -366,6 +375,9 @@ func (s *serverFlags) newLogger(level *slog.LevelVar) (*slog.Logger, error) {
 // loadConfig reads the configuration of a starting node. It retries remote config providers, so
 // other commands use readConfig.
 func (s *serverFlags) loadConfig(log *slog.Logger) (*config.Values, error) {
+	if s.redpanda != nil {
+		s.redpanda.Log(log)
+	}
 	values, warnings, err := s.readConfig(func(err error, remaining time.Duration) {
 		log.Warn("failed to read a config provider; retrying", "error", err, "remaining", remaining.Round(time.Second))
 	})
@@ -394,6 +406,7 @@ func (s *serverFlags) readConfig(
 		Overrides: s.overrides,
 		OnRetry:   onRetry,
 		Needed:    needed,
+		InImage:   s.inContainer,
 	}
 	if _, ok := s.defaults["listeners"]; ok {
 		delete(sources.Defaults, "advertised.listeners")

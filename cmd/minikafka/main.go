@@ -78,9 +78,12 @@ func kafkaTools() map[string]func() *cobra.Command {
 	}
 }
 
-// commandForProgram returns the Kafka tool with the given program name, or the root command if
-// there is none. The .sh suffix is optional: Apache Kafka's scripts have it and Confluent's do not.
+// commandForProgram returns the Kafka tool or the image's program with the given name, or the root command
+// if there is none. The .sh suffix is optional: Apache Kafka's scripts have it and Confluent's do not.
 func commandForProgram(name string) *cobra.Command {
+	if cmd := server.ImageProgram(name, version); cmd != nil {
+		return cmd
+	}
 	tool, ok := kafkaTools()[strings.TrimSuffix(name, ".sh")]
 	if !ok {
 		return rootCommand()
