@@ -38,7 +38,9 @@ COPY --from=files --chown=1000:0 /user/shared /mnt/shared
 # Users of other images mount their volumes here (see cli/server/datadir.go). The directories must
 # exist because a new volume inherits its owner.
 COPY --from=files --chown=1000:0 /user/bitnami /bitnami
-COPY --from=files --chown=1000:0 /user/data /kafka
+COPY --from=files --chown=1000:0 /user/debezium /kafka
+COPY --from=files --chown=1000:0 /user/data /var/lib/redpanda
+COPY --from=files --chown=1000:0 /user/etc-redpanda /etc/redpanda
 COPY --from=files --chown=1000:0 /user/tmp /tmp
 ARG VERSION=dev
 ARG REVISION=unknown

@@ -75,6 +75,15 @@ for name in libos liblog libfile libvalidations kafka-env; do ln -s libkafka.sh 
 for name in entrypoint.sh __cacert_entrypoint.sh; do ln -s /opt/bitnami/scripts/kafka/entrypoint.sh "$root/$name"; done
 for name in run.sh usr/bin/start-kafka.sh; do ln -s /opt/bitnami/scripts/kafka/run.sh "$root/$name"; done
 
+# Strimzi's image runs in /opt/kafka and Debezium's in /kafka, so their users call bin/kafka-*.sh.
+mkdir -p "$user/debezium/data"
+for dir in home debezium; do ln -s /opt/kafka/bin /opt/kafka/config "$user/$dir/"; done
+
+# Redpanda's image has rpk as its entry point; see cli/redpanda/rpk.go.
+mkdir -p "$user/etc-redpanda" "$root/opt/redpanda/bin"
+for name in curl rpk redpanda start topic cluster 'redpanda start' 'rpk redpanda start'; do ln -s minikafka "$root/usr/bin/$name"; done
+ln -s /usr/bin/rpk /usr/bin/redpanda "$root/opt/redpanda/bin/"
+
 # In the other images, /bin and /usr/bin are the same directory.
 for program in "$root"/usr/bin/* "$root"/bin/*; do
   name=${program##*/}

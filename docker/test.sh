@@ -46,7 +46,8 @@ podman healthcheck run "$name" || die "health check failed"
 # Run the commands that health checks and init containers of other images use.
 for command in "nc -z localhost $port" "nc -zv -w 2 localhost $port" "! nc -z localhost 1" "cub kafka-ready -b localhost:$port 1 10" \
   "! cub kafka-ready -b localhost:$port 2 1" "dub wait localhost $port 5" "pgrep -f kafka" "! pgrep absent" "test -s /etc/ssl/certs/ca-certificates.crt" \
-  "/bin/kafka-topics --bootstrap-server PLAINTEXT://localhost:$port --list" "/opt/bitnami/kafka/bin/kafka-topics.sh --bootstrap-server :$port --list"; do
+  "/bin/kafka-topics --bootstrap-server PLAINTEXT://localhost:$port --list" "/opt/bitnami/kafka/bin/kafka-topics.sh --bootstrap-server :$port --list" \
+  "bin/kafka-topics.sh --bootstrap-server :$port --list" "./bin/kafka-topics.sh --bootstrap-server :$port --list" "test -f config/kraft/server.properties"; do
   podman exec "$name" sh -c "$command" >/dev/null 2>&1 || die "command failed: $command"
 done
 
@@ -103,4 +104,30 @@ podman exec "$name" test -e /bitnami/kafka/data/meta.properties || die "the volu
 timeout 30 kcat -b "localhost:$port" -X security.protocol=sasl_plaintext -X sasl.mechanism=PLAIN -X sasl.username=alice -X sasl.password=secret -L >/dev/null ||
   die "the user in KAFKA_CLIENT_USERS cannot authenticate"
 stop
+
+# expect_refusal TEXT ARG... checks that a container fails to start with an error that contains TEXT.
+expect_refusal() {
+  ! got=$(podman run --rm --timeout 60 "${@:2}" 2>&1) && [[ $got = *"$1"* ]] || die "expected an error with \"$1\": $got"
+}
+
+# Start with a command for Redpanda's image. The node is the only voter and sets no replication factor.
+podman volume rm "$name" >/dev/null
+podman run -d --name "$name" -p "127.0.0.1:$port:$port" -v "$name:/var/lib/redpanda/data" localhost/minikafka:latest \
+  'redpanda start' '--smp 1' '--mode dev-container' '--node-id 1' '--advertise-rpc-addr localhost:33145' \
+  "--kafka-addr in://0.0.0.0:19092,out://0.0.0.0:$port" "--advertise-kafka-addr in://localhost:19092,out://localhost:$port" >/dev/null 2>&1
+podman exec "$name" minikafka health --wait 60s || die "redpanda start did not become ready"
+for command in "until curl -sf http://localhost:9644/v1/status/ready; do sleep 0.1; done" "rpk cluster health --exit-when-healthy | grep -E 'Healthy:.+true'" \
+  "rpk topic create image -p 2" "rpk cluster info | grep -w image" "curl -f localhost:8081/subjects" "test -e /var/lib/redpanda/data/meta.properties"; do
+  timeout 60 podman exec "$name" sh -c "$command" >/dev/null 2>&1 || die "command failed: $command"
+done
+timeout 60 kcat -b "localhost:$port" -t image -P -X acks=all <<<"$want" || die "the host cannot produce after redpanda start"
+got=$(timeout 60 kcat -b "localhost:$port" -G group -X auto.offset.reset=earliest -e -q image | sort -n)
+[ "$got" = "$want" ] || die "a consumer group does not work on the only voter"
+podman exec "$name" sh -c 'cd /var/lib/redpanda/data && mkdir -p redpanda/controller'
+stop
+expect_refusal "Redpanda's format" -v "$name:/var/lib/redpanda/data" localhost/minikafka:latest redpanda start
+printf 'enable_sasl: true\n' >"$state"
+expect_refusal 'security setting redpanda.enable_sasl' -v "$state:/etc/redpanda/.bootstrap.yaml:ro" localhost/minikafka:latest
+printf 'version=0\nbroker.id=1\n' >"$state"
+expect_refusal 'ZooKeeper mode' -v "$state:/var/lib/kafka/data/meta.properties:ro" localhost/minikafka:latest
 echo "image: ok"
