@@ -139,5 +139,5 @@ type Handlers struct {
 	auditedReads  auditedReads
 
 	creationFailures creationFailures
-	metadataMemory   *membudget.Account // Nil if the node has no memory limit.
+	memory           *membudget.Pool // Nil if the node has no memory limit.
 }

@@ -14,7 +14,7 @@ import (
 const (
 	// responseEntryBytes is the estimated memory to build and encode one topic or partition entry.
 	responseEntryBytes = 400
-	// coordinatorListingBytes is the initial reservation for a response that lists groups or
+	// coordinatorListingBytes is the maximum initial reservation for a response that lists groups or
 	// transactions, whose size is unknown in advance.
 	coordinatorListingBytes = 4 << 20
 	// measuredResponseBytes is the initial reservation for a response that is measured before it is
@@ -57,8 +57,10 @@ func (h *Handlers) EstimateResponseBytes(body kmsg.Request) (bytes int) {
 	case *kmsg.DescribeACLsRequest, *kmsg.DescribeClientQuotasRequest, *kmsg.DescribeUserSCRAMCredentialsRequest,
 		*kmsg.DescribeDelegationTokenRequest:
 		return h.metadataBytes()
-	case *kmsg.ListGroupsRequest, *kmsg.ListTransactionsRequest:
-		return coordinatorListingBytes
+	case *kmsg.ListGroupsRequest:
+		return h.listingBytes(membudget.Groups)
+	case *kmsg.ListTransactionsRequest:
+		return h.listingBytes(membudget.Transactions)
 	case *kmsg.DescribeGroupsRequest, *kmsg.ConsumerGroupDescribeRequest, *kmsg.ShareGroupDescribeRequest,
 		*kmsg.StreamsGroupDescribeRequest, *kmsg.DescribeShareGroupOffsetsRequest, *kmsg.DescribeTransactionsRequest:
 		return measuredResponseBytes
@@ -72,7 +74,7 @@ func (h *Handlers) EstimateResponseBytes(body kmsg.Request) (bytes int) {
 
 // SetMemory makes the handlers adapt to the node's memory pool. It must be called before any request.
 func (h *Handlers) SetMemory(pool *membudget.Pool) {
-	h.metadataMemory = pool.Account(membudget.Metadata)
+	h.memory = pool
 	h.fetchSessions.memory = pool.Account(membudget.FetchSessions)
 	h.fetchSessions.clock = h.Clock
 }
@@ -80,10 +82,20 @@ func (h *Handlers) SetMemory(pool *membudget.Pool) {
 // metadataBytes returns the memory of all configs, ACLs, quotas, users and tokens, which bounds any response
 // that lists them. It returns 0 if the node has no memory limit.
 func (h *Handlers) metadataBytes() int {
-	if h.metadataMemory == nil {
+	if h.memory == nil {
 		return 0
 	}
-	return int(h.metadataMemory.Used())
+	return int(h.memory.Account(membudget.Metadata).Used())
+}
+
+// listingBytes returns the initial reservation for a response that lists groups or transactions. A listing is
+// smaller than the listed state, whose size is known under a memory limit. The pool of the coordinators'
+// responses is small then, so a larger reservation would make other requests wait for a slow listing.
+func (h *Handlers) listingBytes(state membudget.Use) int {
+	if h.memory == nil {
+		return coordinatorListingBytes
+	}
+	return int(min(max(h.memory.Account(state).Used(), measuredResponseBytes), coordinatorListingBytes))
 }
 
 // countProducers returns the number of producers in the open logs that req names.

@@ -13,6 +13,7 @@ import (
 
 	"minikafka/coordinator"
 	"minikafka/groupcoord"
+	"minikafka/internal/membudget"
 	"minikafka/metadata"
 	"minikafka/protocol"
 	"minikafka/sharecoord"
@@ -160,6 +161,25 @@ func TestDescribeTransactionsRejectsEntriesAboveReservation(t *testing.T) {
 	codes, reserved := describe(3 * idBytes)
 	require.Equal(t, []int16{notFound, notFound, kerr.CoordinatorLoadInProgress.Code}, codes)
 	require.Greater(t, reserved, 2*idBytes)
+}
+
+// Under a small memory limit, the maximum reservation is the whole pool of the coordinators' responses. One
+// listing that waited for a slow coordinator would block every other listing, description and OffsetFetch.
+func TestListingReservesNoMoreThanListedState(t *testing.T) {
+	for use, req := range map[membudget.Use]kmsg.Request{
+		membudget.Groups:       &kmsg.ListGroupsRequest{},
+		membudget.Transactions: &kmsg.ListTransactionsRequest{},
+	} {
+		n := newTestBroker(t)
+		require.Equal(t, coordinatorListingBytes, n.EstimateResponseBytes(req), "without a memory limit")
+		pool := membudget.NewPool(256<<20, n.Logger)
+		n.SetMemory(pool)
+		require.Equal(t, measuredResponseBytes, n.EstimateResponseBytes(req))
+		pool.Account(use).Add(1 << 20)
+		require.Equal(t, 1<<20, n.EstimateResponseBytes(req))
+		pool.Account(use).Add(50 << 20)
+		require.Equal(t, coordinatorListingBytes, n.EstimateResponseBytes(req))
+	}
 }
 
 // emptyShareState is a sharecoord.Client and ShareOffsetLister whose results are all zero.
