@@ -133,10 +133,19 @@ use_mutant() {
   go run ./devtools/sim/run -broker "$MINIKAFKA_TEST_BINARY"
 }
 
-# build_commit COMMIT: builds the minikafka of an earlier commit as $work/minikafka-COMMIT.
+# build_commit COMMIT: prints the path of the minikafka of an earlier commit, which it builds on first use.
 build_commit() {
-  mkdir "$work/$1" && git archive "$1" | tar -x -C "$work/$1" &&
-    go build -C "$work/$1" -buildvcs=false -o "$work/minikafka-$1" ./cmd/minikafka
+  local hash binary
+  hash=$(git rev-parse --quiet --verify "$1^{commit}") || {
+    echo "commit $1 is not in this repository; in a shallow clone, run: git fetch --unshallow" >&2
+    return 1
+  }
+  binary=$cache/commits/minikafka-$hash
+  if [ ! -x "$binary" ]; then
+    mkdir -p "$work/$hash" "$cache/commits" && git archive "$hash" | tar -x -C "$work/$hash" &&
+      go build -C "$work/$hash" -buildvcs=false -o "$binary.$$" ./cmd/minikafka && mv "$binary.$$" "$binary" || return
+  fi
+  echo "$binary"
 }
 
 # fresh_kafka [key=value...]: restarts Apache Kafka at $kafka on an empty data directory.

@@ -37,6 +37,7 @@ const (
 	variantOfSuite  exemption = "repeats a CI suite for longer or in another configuration"
 	measuresRates   exemption = "asserts rates, so it needs an idle machine"
 	largeDownloads  exemption = "downloads or builds large third-party software"
+	needsHistory    exemption = "builds an earlier commit, which a shallow clone lacks"
 	developmentTool exemption = "is a tool or a subset of another suite; a release check omits it too"
 )
 
@@ -236,6 +237,16 @@ func chaosSuites() []suite {
 		name: "killtest-v1", doc: "txnkill with transaction.version 1",
 		full:  txnV1 + txnKill + `-txnkills "${KILLS:-200}"` + seed,
 		short: txnV1 + txnKill,
+	}, {
+		name: "soak", doc: "Every feature on two clusters under faults, without loss or resource growth",
+		full: `rm -rf bin/soak && mkdir -p bin/soak && compat_test -tags soak ./soak -run TestSoak ` +
+			`-report "$PWD/bin/soak" -duration "${MINUTES:-120}m"` + seed,
+		notInCI: variantOfSuite,
+	}, {
+		name: "upgrade", doc: "Rolling upgrades from an earlier commit, and downgrades to it, under load",
+		full: `old=$(build_commit "${FROM:-bfb01c62}") && ` +
+			`compat_test -tags soak ./soak -run TestUpgrade -upgrade-from "$old"`,
+		notInCI: needsHistory,
 	}}
 }
 
@@ -268,7 +279,7 @@ func featureSuites() []suite {
 	}, {
 		name: "mirror-upgrade", doc: "Mirrors of the first version with mirroring work after an upgrade",
 		needs:   "root",
-		full:    `build_commit bfb01c62 && ` + mirror + `-run TestUpgrade -upgrade-from "$work/minikafka-bfb01c62"`,
+		full:    `old=$(build_commit bfb01c62) && ` + mirror + `-run TestUpgrade -upgrade-from "$old"`,
 		notInCI: variantOfSuite,
 	}, {
 		name: "backup", doc: "Backups under load and kills, restored into one and five nodes under further kills",

@@ -143,6 +143,7 @@ func TestEveryPackageAndTagHasTestInCI(t *testing.T) {
 		"ecosystem ecosystem", // Third-party products.
 		"locks etcd",          // A benchmark.
 		"quotas kafka",        // A comparison of rates.
+		"soak soak",           // Combines features that have their own suites. CI tests its checks.
 	}
 	invocations := invocationsOf(t, ciMode)
 	tests, _ := compatTests(t)
