@@ -167,7 +167,11 @@ function ResetOffsets({ of: g }: { of: GroupDetail }) {
       previewed: dryRun ? undefined : previewed.current,
     })
     previewed.current = Object.create(null) // A topic can be named __proto__.
-    for (const o of offsets) (previewed.current[o.topic] ??= {})[o.partition] = o.to
+    for (const o of offsets) {
+      const partitions = previewed.current[o.topic] ?? {}
+      partitions[o.partition] = o.to
+      previewed.current[o.topic] = partitions
+    }
     return offsets
   }
   return (
