@@ -67,8 +67,8 @@ kubectl wait --for condition=established crd --all >/dev/null
 use_namespace() {
   namespace=$1
   echo "kubernetes: $namespace"
-  kubectl create -f - >/dev/null <<<"{apiVersion: v1, kind: Namespace, metadata: {name: $namespace, labels: {
-    pod-security.kubernetes.io/enforce: restricted, pod-security.kubernetes.io/warn: restricted}}}"
+  kubectl create namespace "$namespace" >/dev/null
+  kubectl label namespace "$namespace" pod-security.kubernetes.io/{enforce,warn}=restricted >/dev/null
   await "the service account" k get serviceaccount default
 }
 k() { kubectl -n "$namespace" "$@"; }
@@ -128,14 +128,18 @@ rejects "resize the claims" install --set $current,brokers.storage.size=20Gi
 rejects "would stop broker 101" install --set $current,brokers.replicas=1
 rejects "would stop broker 100" install --set "$current,brokers.replicas=0,brokers.decommissioned={101}"
 rejects "would reset the brokers" install --set $current,brokers.replicas=0,autoscaler.enabled=true
-k create -f - >/dev/null <<<'{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: backups},
-  spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}}'
+apply <<CLAIM
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata: {name: backups}
+spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}
+CLAIM
 rejects "must be ReadWriteMany" install --set $current,backup.existingClaim=backups
 
 # Tools that apply the output of helm template have only the API server's checks.
 for change in controllers.dedicated=true clusterId=q1Sh-9_ISia_zwGINzRvyQ sasl.enabled=true,sasl.existingSecret=s; do
   render --set "$current,$change" >"$work/changed.yaml"
-  rejects 'StatefulSet "shop-minikafka" is invalid' k apply --dry-run=server -f "$work/changed.yaml"
+  rejects '"shop-minikafka" is invalid: spec' k apply --dry-run=server -f "$work/changed.yaml"
 done
 
 # The procedures of docs/operations/kubernetes.md: removing a broker, resizing, and changing the protocol.

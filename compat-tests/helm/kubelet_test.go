@@ -122,6 +122,11 @@ func (c *cluster) prepareVolume(t *testing.T, p *pod, v volume) string {
 // preparePod allocates the pod's address, and returns the directories of its volumes by name.
 func (c *cluster) preparePod(t *testing.T, p *pod) map[string]string {
 	p.dir = c.t.TempDir()
+	c.t.Cleanup(func() {
+		if log := p.log(); c.t.Failed() {
+			c.t.Logf("end of the log of %s:\n%s", p.name, log[max(0, len(log)-4000):])
+		}
+	})
 	p.ip = c.subnetOf(p).newAddress()
 	hosts, resolver := c.publicHosts, "nameserver 127.0.0.1\n"
 	if !p.isExternal {
@@ -179,12 +184,7 @@ func (c *cluster) createContainer(t *testing.T, p *pod, spec container, volumes 
 	entrypoint, err := json.Marshal(command)
 	require.NoError(t, err)
 	run(t, "podman", append(args, "--entrypoint", string(entrypoint), image)...)
-	c.t.Cleanup(func() {
-		if log := p.log(); c.t.Failed() {
-			c.t.Logf("end of the log of %s:\n%s", p.name, log[max(0, len(log)-4000):])
-		}
-		run(c.t, "podman", "rm", "--force", "--time=0", name)
-	})
+	c.t.Cleanup(func() { run(c.t, "podman", "rm", "--force", "--time=0", name) })
 	return name
 }
 

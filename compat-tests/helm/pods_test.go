@@ -127,7 +127,7 @@ func TestPodsOfCombinedNodesLoseNothingInRollingUpdate(t *testing.T) {
 	c.apply(objects)
 	clients := c.startClients("nodes.example.com:30092")
 	c.requireScrapes(ofKind(objects, "PodMonitor")[0])
-	require.Contains(t, c.cli("broker list"), "zone-2")
+	require.Contains(t, c.cli("cluster info -o json"), "zone-2")
 	subjects := get(t, "https://"+c.serviceIPs[clusterName]+":8081/subjects", c.secrets["credentials"]["ca.pem"],
 		serviceName, "Basic YXBwOnNlY3JldA==") // app:secret
 	require.Contains(t, subjects, "shop.internal-value")
@@ -135,7 +135,7 @@ func TestPodsOfCombinedNodesLoseNothingInRollingUpdate(t *testing.T) {
 	updated := render(t, release, valuesFlag("combined"), "--set", `config.num\.partitions=7`)
 	c.apply(updated)
 	c.cli("topic create updated")
-	require.Contains(t, c.cli("topic describe updated -o json"), `"partition": 6`)
+	require.Contains(t, c.cli("topic show updated -o json"), `"partition": 6`)
 	c.requireHookWaitsForFailedPod(c.sets[0], clients)
 	count := clients.requireNoLoss(t)
 	await(t, "a backup", func() bool { return strings.Contains(c.cli("backup list"), "complete") })
@@ -151,6 +151,10 @@ func TestPodsOfCombinedNodesLoseNothingInRollingUpdate(t *testing.T) {
 func TestPodsWithDedicatedControllersLoseNothingInRollingUpdate(t *testing.T) {
 	c := newCluster(t)
 	c.createSecrets()
+	// The documented client configuration for a certificate from cert-manager.
+	_, login, _ := strings.Cut(c.secrets["credentials"]["client.properties"], "sasl.mechanism=")
+	c.secrets["credentials"]["client.properties"] = "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=" + login +
+		"security.protocol=SASL_SSL\nssl.truststore.type=PEM\nssl.truststore.location=/etc/kafka/secrets/ca.pem\n"
 	objects := render(t, release, valuesFlag("dedicated"))
 	c.apply(objects)
 	clients := c.startClients("kafka-bootstrap.example.com:9094")
@@ -176,7 +180,7 @@ func TestPodsGrowFromOneNodeAndRestartOneBrokerAtATime(t *testing.T) {
 	c.apply(render(t, release, "--set", values))
 	c.cli("topic alter shop.internal --replication-factor 3")
 	c.cli("topic alter shop.external --replication-factor 3")
-	c.cli("cluster balance")
+	c.cli("cluster balance --max-disk 100") // The volumes share the disk of the host.
 	c.cli("config set min.insync.replicas=2")
 	c.requireHealthy(3)
 

@@ -107,12 +107,10 @@ func TestAutoscaleWithKubernetes(t *testing.T) {
 	)
 	binary, err := brokerproc.Binary()
 	require.NoError(t, err)
-	for _, flags := range []string{"--tls --sasl", ""} {
-		manifest, err := exec.Command(binary, strings.Fields("generate k8s --nodes 3 --autoscale 3:5 "+flags)...).
-			Output()
-		require.NoError(t, err)
-		k.run(manifest, "apply", "--validate=strict", "--warnings-as-errors", "-f", "-")
-	}
+	// docker/kubernetes.sh applies the variants with TLS and SASL.
+	manifest, err := exec.Command(binary, strings.Fields("generate k8s --nodes 3 --autoscale 3:5")...).Output()
+	require.NoError(t, err)
+	k.run(manifest, "apply", "--validate=strict", "--warnings-as-errors", "-f", "-")
 	args := strings.Fields(strings.ReplaceAll(k.run(nil, "get", "deployment", "minikafka-autoscaler",
 		"-o", "jsonpath={.spec.template.spec.containers[0].args[*]}"), "$(NAMESPACE)", "kafka"))
 	token := filepath.Join(k.dir, "token")
