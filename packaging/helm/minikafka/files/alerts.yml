@@ -236,7 +236,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} cannot reload its config providers and uses its last good configuration."
+          summary: "{{ $labels.instance }} cannot reload its config providers or TLS files and uses its last good configuration."
           description: The node's log shows the error. Do not restart the node until it is resolved.
       - alert: KafkaConfigRestartRequired
         expr: minikafka_config_restart_required > 0
