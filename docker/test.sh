@@ -51,6 +51,11 @@ for command in "nc -z localhost $port" "nc -zv -w 2 localhost $port" "! nc -z lo
   podman exec "$name" sh -c "$command" >/dev/null 2>&1 || die "command failed: $command"
 done
 
+podman exec -w /usr/share "$name" ls doc/minikafka/{LICENSE,NOTICE,LICENSES.txt,SOURCES.txt} common-licenses/GPL-{2,3} \
+  doc/{bash-static,busybox-static,ca-certificates,libc6}/copyright >/dev/null || die "a license file is missing"
+[ "$(podman exec "$name" grep -c 'BEGIN CERTIFICATE' /etc/ssl/certs/ca-certificates.crt)" = \
+  "$(find /usr/share/ca-certificates/mozilla -name '*.crt' | wc -l)" ] || die "the image must trust only Mozilla's CAs"
+
 # Check the uncompressed image size and the hardening of the generated systemd unit.
 size=$(podman image inspect --format '{{.Size}}' localhost/minikafka:latest)
 [ "$size" -le 50000000 ] || die "image size $size bytes exceeds 50 MB"

@@ -105,8 +105,8 @@ $(echo "$sources" | sed 's/^/  /')
 
 There are three ways to obtain them:
 
-1. Each release of Mini Kafka has them in minikafka_VERSION_image-sources.tar,
-   beside the image. Unpack a package with "dpkg-source -x FILE.dsc".
+1. For the image of a release, they are in that release's file
+   minikafka_VERSION_image-sources.tar. Unpack one with "dpkg-source -x FILE.dsc".
 2. On the distribution in /etc/os-release, with deb-src entries enabled:
    apt-get source --only-source $(echo "$sources" | paste -sd ' ' -)
 3. Debian keeps superseded versions at:
