@@ -49,7 +49,13 @@ func (p Peers) addresses(self int32) (addresses []string, alone bool) {
 // the metadata of a cloned cluster has those of the original (ADR 0010).
 func (p Peers) voterAddresses(self int32) (addresses []string) {
 	configured, _ := config.QuorumVoters(p.Config) // The config was validated at startup.
-	for _, v := range p.Image().Voters {
+	voters := p.Image().Voters
+	if len(voters) == 0 { // The metadata of a static quorum has no voter set.
+		for _, c := range configured {
+			voters = append(voters, metadata.KRaftVoter{VoterID: c.ID})
+		}
+	}
+	for _, v := range voters {
 		i := slices.IndexFunc(configured, func(c config.Voter) bool { return c.ID == v.VoterID })
 		switch {
 		case v.VoterID == self:

@@ -21,13 +21,17 @@ func TestDedicatedControllerComparesWithOtherVoters(t *testing.T) {
 		endpoints := []metadata.Endpoint{{Host: "original", Port: uint16(id)}}
 		image.Voters = append(image.Voters, metadata.NewVoter(id, metadata.UUID{}, endpoints))
 	}
+	addresses, alone := peers.addresses(1)
+	require.False(t, alone, "the metadata of a static quorum has no voters")
+	require.Equal(t, []string{"clone:2"}, addresses)
+
 	addVoter(1)
-	_, alone := peers.addresses(1)
+	_, alone = peers.addresses(1)
 	require.True(t, alone)
 
 	addVoter(2)
 	addVoter(3)
-	addresses, alone := peers.addresses(1)
+	addresses, alone = peers.addresses(1)
 	require.False(t, alone)
 	require.Equal(t, []string{"clone:2", "original:3"}, addresses)
 }
