@@ -51,8 +51,11 @@ func (l *Log) ReportLostEnd(leaderEpoch int32) {
 }
 
 // EndsBelowCheckpoint reports whether the log of a replicated partition was loaded after a power failure with an
-// end below its checkpointed high watermark, and ReportPowerLoss has not been called since.
-func (l *Log) EndsBelowCheckpoint() bool { return l.checkpointedEnd.Load() > 0 }
+// end below its checkpointed high watermark, and ReportPowerLoss has not been called since. It is false for a log
+// that has failed, whose end offset is no evidence.
+func (l *Log) EndsBelowCheckpoint() bool {
+	return l.checkpointedEnd.Load() > 0 && l.checkOnline() == nil
+}
 
 // ReportPowerLoss writes a loss report if EndsBelowCheckpoint is true and the log has not regained the records.
 // logEnd is its end offset at a time when it had all committed records of the partition. The missing records are

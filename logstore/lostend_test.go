@@ -204,3 +204,12 @@ func TestSoleReplicaKeepsCopiedGapBeforeLastBatch(t *testing.T) {
 		require.EqualValues(t, 30, w.lastBaseOffset(), name)
 	}
 }
+
+// A replica whose log has failed serves nothing, so it never learns what the other replicas have.
+func TestFailedLogNeedsNoPowerLossCheck(t *testing.T) {
+	w := newIntegrityLog(t, Config{IsReplicated: true})
+	w.l.checkpointedEnd.Store(30)
+	require.True(t, w.l.EndsBelowCheckpoint())
+	w.l.offline.Store(&offlineError{errUnrepairable})
+	require.False(t, w.l.EndsBelowCheckpoint())
+}

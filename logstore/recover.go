@@ -150,7 +150,7 @@ func (l *logLoader) checkGap(i int, end int64) (truncated bool, err error) {
 	}
 	if l.checkpoint.compacted {
 		// A gap above both checkpoints may be due to a power failure.
-		if !flushed && s.base >= l.checkpoint.cleanedTo {
+		if !flushed && s.base >= l.checkpoint.cleanedTo && !l.acceptGapWithoutCheckpoints(i) {
 			l.recordCorruption(0, newOffsetGap(s, end, next))
 		}
 		return false, nil
@@ -171,6 +171,20 @@ func (l *logLoader) checkGap(i int, end int64) (truncated bool, err error) {
 	}
 	l.logger.Warn("deleting segments after an offset gap", "logEndOffset", end, "next", next)
 	return true, nil
+}
+
+// acceptGapWithoutCheckpoints reports whether traces of compaction explain the gap after segment i in a sole replica
+// that has no checkpoint entries, such as a restored stray log. All gaps of such a log are above its checkpoints, and
+// no leader can confirm them, so each would be reported as a loss. Its manifest still reveals lost segments.
+func (l *logLoader) acceptGapWithoutCheckpoints(i int) bool {
+	c := l.checkpoint
+	if !l.config.Load().IsSoleReplica || c.recoveryPoint > 0 || c.highWatermark > 0 || c.cleanedTo >= 0 {
+		return false
+	}
+	if l.loaded.hasCompactionTraces(i) {
+		l.noteCompacted()
+	}
+	return l.cleanedTo.Load() >= 0
 }
 
 // needsIndexRebuild reports whether err indicates a corrupt index or segment tail.

@@ -228,6 +228,42 @@ func TestRetiredStrayIsIgnoredAfterRestartUnlessItBelongsToAnotherTopic(t *testi
 	}
 }
 
+// A stray log whose topic ID cannot be read may be the only copy of another topic.
+func TestUnreadableStrayIsNotSuperseded(t *testing.T) {
+	mem := newFSWithStrayLog(t)
+	s, err := testStore(t, vfs.Faulty(mem, func(_ vfs.Op, name string, _ int) error {
+		if strings.HasSuffix(name, strayDirSuffix+"/"+partitionMetadataFile) {
+			return syscall.EIO
+		}
+		return nil
+	}), Options{Dirs: []string{"/d"}, ClusterID: "c"})
+	require.NoError(t, err)
+	s.RetireStrays(crashTP, UUID{2})
+	require.NoError(t, s.Close(1))
+
+	s, err = testStore(t, mem, Options{Dirs: []string{"/d"}, ClusterID: "c"})
+	require.NoError(t, err)
+	require.Positive(t, s.StrayEnd(crashTP, UUID{1}))
+	require.NoError(t, s.Close(1))
+}
+
+func TestRestoredStrayOfSoleReplicaReportsNoCompactionGap(t *testing.T) {
+	w := newIntegrityLog(t, Config{CleanupCompact: true, IsSoleReplica: true})
+	w.s.cleaner.cleanAll()
+	want := readAll(t, w.l)
+	require.NoError(t, w.s.MarkStray(crashTP))
+	w.restart()
+	require.NoError(t, w.s.RestoreStray(crashTP, UUID{1}))
+	w.l = w.s.LogWithConfig(crashTP, w.config)
+	for range 2 {
+		w.scrub()
+		require.NoError(t, w.l.AcceptSuspectedGaps())
+		require.Empty(t, w.s.SetAsideFiles())
+		require.Equal(t, want, readAll(t, w.l))
+		w.restart()
+	}
+}
+
 // Ignoring the unreadable stray log would restart the partition at offset 0 and abandon its
 // records.
 func TestRestoreStrayFailsIfLogIsUnreadable(t *testing.T) {

@@ -49,19 +49,23 @@ func (s *Store) RetireStrays(tp TopicPartition, topicID UUID) {
 	s.mu.Unlock()
 	for _, path := range paths {
 		if err := s.retireStray(path, topicID); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			s.opts.Logger.Warn("failed to mark a stray log as superseded; delete it so that it is never restored",
+			s.opts.Logger.Warn("failed to mark a stray log as superseded; it can be restored after a restart",
 				"stray", path, "error", err)
 		}
 	}
 }
 
 func (s *Store) retireStray(path string, topicID UUID) error {
-	if id, err := readPartitionMetadata(s.opts.FS, path); err == nil && id != topicID {
+	id, _, readErr := s.readTopicIDAndSize(path)
+	if id != topicID && id != (UUID{}) {
 		return nil // The broker may have been started with the wrong metadata log.
 	}
 	// This step also succeeds on a full disk, and keeps the log out of comparisons.
 	if err := s.retry.Remove(filepath.Join(path, validEndFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
+	}
+	if readErr != nil {
+		return readErr // It may be the only copy of another topic.
 	}
 	return errors.Join(WriteAtomic(s.retry.FS, filepath.Join(path, supersededFile), nil), s.retry.FS.SyncDir(path))
 }
