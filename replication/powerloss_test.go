@@ -61,6 +61,21 @@ func TestLeaderThatAwaitsPeerReportsNoPowerLoss(t *testing.T) {
 	require.Empty(t, n.lossReport())
 }
 
+func TestLeaderThatYieldsAndRegainsItsRecordsReportsNoPowerLoss(t *testing.T) {
+	n := startAfterPowerLoss(t)
+	n.elect(1, 2)
+	require.ErrorIs(t, n.produce(), errAwaitingPeer) // Its leader epoch has started at the first missing offset.
+	n.elect(2)
+	p := n.Partition("t", 0)
+	batch := protocol.Batch(testBatch(t, 2))
+	binary.BigEndian.PutUint64(batch, 2)
+	binary.BigEndian.PutUint32(batch[12:], 0)
+	require.NoError(t, p.appendAsFollower(p.currentFetchPosition(p.role.Load().leaderEpoch), batch, 4, 0))
+	n.apply(&metadata.PartitionChangeRecord{TopicID: metadata.UUID{1}, ISR: []int32{2, 1}})
+	require.Nil(t, p.powerLoss)
+	require.Empty(t, n.lossReport())
+}
+
 func TestPowerFailureWithoutCheckpointIsNotReported(t *testing.T) {
 	n := startKilledNode(t, func(disk *vfs.Mem) {
 		losePower(t, disk)
