@@ -9,7 +9,9 @@ import (
 	"flag"
 	"fmt"
 	"math/rand/v2"
+	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -28,10 +30,12 @@ import (
 
 var outages = flag.Int("outages", 100, "number of simultaneous power failures of all nodes")
 
+const durableMode = "log.flush.interval.messages=1"
+
 var errAcknowledgedWriteLost = errors.New("an acknowledged write is lost")
 
 func TestDurableClusterSurvivesOutages(t *testing.T) {
-	result, err := runOutages(t, *outages, "log.flush.interval.messages=1")
+	result, err := runOutages(t, *outages, durableMode)
 	require.NoError(t, err)
 	report := history.Check(result.History)
 	t.Log(result.Summary(report))
@@ -51,6 +55,8 @@ func TestDefaultClusterLosesWritesInOutages(t *testing.T) {
 type outageTest struct {
 	*cluster
 	rng *rand.Rand
+	// isDurable is true if the nodes flush every write.
+	isDurable bool
 	// Acknowledged transactions of the producers and of the consume-transform-produce group.
 	producerCommits, processorCommits atomic.Int64
 	// The probe's last acknowledged log end offset and committed offset. They are checked after each outage,
@@ -76,7 +82,8 @@ func runOutages(t *testing.T, count int, properties ...string) (*txncheck.Result
 			replicas:      3,
 			diskMegabytes: 4096,
 		}, properties...),
-		rng: rand.New(rand.NewPCG(seed, 9)),
+		rng:       rand.New(rand.NewPCG(seed, 9)),
+		isDurable: slices.Contains(properties, durableMode),
 	}
 	o.recoveryTimeout = 5 * time.Minute
 	return txncheck.Run(t.Context(), txncheck.Config{
@@ -218,11 +225,29 @@ func (o *outageTest) restartAndVerify(ctx context.Context) error {
 		}
 	}
 	return o.await(ctx, func(ctx context.Context) error {
+		if err := o.acknowledgeExpectedLosses(); err != nil {
+			return err
+		}
 		if sample := o.checkHealth(ctx); sample.status != statusHealthy {
 			return fmt.Errorf("the cluster is not healthy: %s", sample.output)
 		}
 		return nil
 	})
+}
+
+// acknowledgeExpectedLosses deletes the loss reports of a cluster that is not durable. Its other partitions can lose
+// records in an outage that the probe survives, and health is degraded until the reports are deleted.
+func (o *outageTest) acknowledgeExpectedLosses() (err error) {
+	if o.isDurable {
+		return nil
+	}
+	for _, x := range o.nodes {
+		reports, _ := filepath.Glob(filepath.Join(x.dataDir(), "*.lost"))
+		for _, path := range reports {
+			err = errors.Join(err, os.Remove(path))
+		}
+	}
+	return err
 }
 
 func (o *outageTest) checkProbe(ctx context.Context) error {
