@@ -43,9 +43,17 @@ func request(ctx context.Context, client *http.Client, method, url string, body 
 	return string(text), err
 }
 
+const metricsToken = "soak-metrics-token"
+
+// getDiagnostics returns the metrics or a profile of the node with the given ID.
+func (s *site) getDiagnostics(ctx context.Context, id int32, path string) (string, error) {
+	base := strings.Replace(s.consoleURLs[id-1], "//", "//soak:"+metricsToken+"@", 1)
+	return request(ctx, http.DefaultClient, http.MethodGet, base+path, nil)
+}
+
 // scrape returns the metrics of the node with the given ID. The series of each name are added up.
 func (s *site) scrape(ctx context.Context, id int32) (map[string]float64, error) {
-	text, err := request(ctx, http.DefaultClient, http.MethodGet, s.consoleURLs[id-1]+"/metrics", nil)
+	text, err := s.getDiagnostics(ctx, id, "/metrics")
 	metrics := map[string]float64{}
 	for line := range strings.Lines(text) {
 		if end := strings.IndexAny(line, "{ "); end > 0 && line[0] != '#' {

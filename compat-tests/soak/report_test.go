@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io/fs"
 	"maps"
-	"net/http"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -77,8 +76,7 @@ func (s *site) measureUsage(ctx context.Context, minute int) (map[resource]float
 	defer cancel()
 	// The heap profile runs the garbage collector, so that the heap metric excludes garbage.
 	for name, query := range map[string]string{"heap": "?gc=1", "goroutine": ""} {
-		url := s.consoleURLs[0] + "/debug/pprof/" + name + query
-		profile, err := request(ctx, http.DefaultClient, http.MethodGet, url, nil)
+		profile, err := s.getDiagnostics(ctx, 1, "/debug/pprof/"+name+query)
 		if err == nil && minute%10 == 0 {
 			path := filepath.Join(*reportDir, fmt.Sprintf("%s-%s-%03d.pprof", s.name, name, minute))
 			err = os.WriteFile(path, []byte(profile), 0o600)

@@ -102,6 +102,7 @@ func (s *site) properties(nodes int) []string {
 		"delegation.token.secret.key=soak",
 		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
 		"super.users=User:admin;User:node",
+		"minikafka.http.metrics.token=" + metricsToken,
 
 		"auto.create.topics.enable=false",
 		fmt.Sprint("default.replication.factor=", nodes),

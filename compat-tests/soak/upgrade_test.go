@@ -82,11 +82,17 @@ func (u *upgradeRun) startOldVersion() {
 func (u *upgradeRun) changeVersions() {
 	u.awaitProgress()
 	u.upgrade()
+	u.downgrade()
+	u.upgrade()
+}
+
+// downgrade first disables the new features. The schema registry is unhealthy if an old node leads its topic.
+func (u *upgradeRun) downgrade() {
 	for _, b := range u.Nodes {
 		require.NoError(u.t, os.WriteFile(b.PropertiesPath(), u.oldProperties[b.ID], 0o600))
 	}
+	u.roll("reconfiguration", u.binary)
 	u.roll("downgrade", *upgradeFrom)
-	u.upgrade()
 }
 
 // upgrade enables the new features only after all nodes run the new version.
