@@ -16,7 +16,6 @@ import (
 	"time"
 
 	"github.com/spf13/pflag"
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -236,7 +235,7 @@ func (s *session) metadata(ctx context.Context, names []string) (*kmsg.MetadataR
 	for i := range resp.Topics {
 		t := &resp.Topics[i]
 		t.Topic = cmp.Or(t.Topic, new(""))
-		if err := kerr.ErrorForCode(t.ErrorCode); err != nil && len(names) > 0 {
+		if err := kclient.ResponseError(t.ErrorCode, nil); err != nil && len(names) > 0 {
 			return nil, fmt.Errorf("topic %s: %w", *t.Topic, err)
 		}
 	}

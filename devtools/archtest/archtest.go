@@ -253,14 +253,14 @@ func restrictedLibraries() map[string][]string {
 		"github.com/spf13/cobra": {"cmd/minikafka", "cli", "cli/dumplog", "cli/server", "cli/kafkatools"},
 		// Imports text/template, so a test generates the man pages.
 		"github.com/spf13/cobra/doc": {},
-		"go.yaml.in/yaml/v3":         {"admin/apply", "cli"},
+		"go.yaml.in/yaml/v3":         {"admin/apply", "cli", "cli/redpanda"},
 		"github.com/HdrHistogram/":   {"cli/kafkatools"},
 		"github.com/minio/":          {"internal/objstore"},
 		"github.com/twmb/franz-go/pkg/kgo": {
 			"admin/backup", "admin/restore",
 			"admin", "admin/apply", "admin/balance", "admin/balance/autoscale", "admin/mirror", "admin/state",
 			"admin/task", "internal/kclient", "internal/kclient/properties", "lock", "web", "cli", "cli/kafkatools",
-			"brokertest", "internal/testcluster", "internal/storagematrix", "admin/undelete",
+			"brokertest", "internal/testcluster", "internal/storagematrix", "admin/undelete", "cli/redpanda",
 		},
 		"github.com/twmb/franz-go/pkg/kadm": {
 			"admin", "admin/apply", "admin/balance", "admin/mirror", "admin/state", "admin/task", "lock", "web", "cli",
