@@ -78,7 +78,8 @@ func parseOptions(args []string) (o options, url string, _ *failure) {
 		err = errors.New("--write-out supports only %{http_code}")
 	}
 	if err != nil {
-		return o, "", fail(exitUsage, "%v; this image's curl has only the options -fsSLkIXowuHdm and --connect-timeout", err)
+		return o, "", fail(exitUsage,
+			"%v; this image's curl has only the options -fsSLkIXowuHdm and --connect-timeout", err)
 	}
 	if url = flags.Arg(0); !strings.Contains(url, "://") {
 		url = "http://" + url
@@ -158,7 +159,7 @@ func (o *options) transfer(ctx context.Context, url string, stdin io.Reader, std
 	if err != nil {
 		return 0, fail(exitUsage, "%v", err)
 	}
-	resp, err := o.newClient().Do(req) //nolint:gosec // the user chooses the URL
+	resp, err := o.newClient().Do(req)
 	if os.IsTimeout(err) {
 		return 0, fail(exitTimeout, "%v", err)
 	} else if err != nil {

@@ -44,7 +44,8 @@ func newHealthOverview(r *health.Report) healthOverview {
 		}
 		if p.Code == health.PartitionsOffline {
 			o.Leaderless = append(o.Leaderless, p.Examples...)
-		} else if p.Code == health.UnderReplicated || p.Code == health.UnderMinISR {
+		}
+		if p.Code == health.UnderReplicated || p.Code == health.UnderMinISR {
 			o.UnderReplicated = append(o.UnderReplicated, p.Examples...)
 		}
 	}

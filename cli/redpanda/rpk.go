@@ -371,7 +371,8 @@ func clusterConfigSet(s *session, _ *pflag.FlagSet) func(context.Context, []stri
 			err = s.setBrokerConfig(ctx, name, value)
 		}
 		if err != nil {
-			return fmt.Errorf("failed to set %s: %w; pass --set redpanda.%[1]s=%[3]s to redpanda start", key, err, value)
+			return fmt.Errorf("failed to set %s: %w; pass --set redpanda.%[1]s=%[3]s to redpanda start",
+				key, err, value)
 		}
 		_, err = fmt.Fprintln(s.Out, "Successfully updated configuration.")
 		return err

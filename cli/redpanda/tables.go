@@ -20,7 +20,7 @@ const (
 	keyProxy         = "pandaproxy.pandaproxy_api"
 	keyProxyAdvert   = "pandaproxy.advertised_pandaproxy_api"
 	keyMode          = "flag.mode"
-	keyBypassFsync   = "flag.unsafe-bypass-fsync"
+	keyBypassFsync   = "flag.unsafe-bypass-fsync" //nolint:gosec // not a credential
 	keyLogLevel      = "flag.default-log-level"
 )
 

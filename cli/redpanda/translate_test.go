@@ -123,7 +123,8 @@ rpk: {overprovisioned: true}
 	require.NoError(t, err)
 	requireConfigs(t, n, "node.id=4 log.dirs=/data listeners=IN://:1 advertised.listeners=IN://h:1 "+
 		"minikafka.http.listeners=:9 log.retention.ms=604800000000 log.flush.interval.messages=1")
-	require.Equal(t, []string{"redpanda.enable_idempotence", "redpanda.organization", "rpk.overprovisioned"}, n.noEffect)
+	require.Equal(t, []string{"redpanda.enable_idempotence", "redpanda.organization", "rpk.overprovisioned"},
+		n.noEffect)
 }
 
 func TestOtherImagesAreNotTranslated(t *testing.T) {

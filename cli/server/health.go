@@ -163,7 +163,7 @@ func checkGroupsCanWork(ctx context.Context, v *config.Values, l config.Listener
 	req.UnknownTags.Set(privatetag.HealthSnapshot, []byte(health.LocalSnapshot))
 	resp, err := client.Do(ctx, req)
 	if err != nil {
-		return nil //nolint:nilerr // the broker has just responded, and being busy must not get it restarted
+		return nil // The broker has just responded, and being busy must not get it restarted.
 	}
 	resp.(*kmsg.DescribeClusterResponse).UnknownTags.Each(func(tag uint32, value []byte) {
 		var s health.Snapshot

@@ -105,7 +105,9 @@ func (s *serverFlags) checkNoRedpandaData(v *config.Values) error {
 }
 
 // withRedpandaAdminAPI adds Redpanda's admin endpoints to the console's handler, if s replaces Redpanda.
-func (s *serverFlags) withRedpandaAdminAPI(console func(*broker.Broker) http.Handler) func(*broker.Broker) http.Handler {
+func (s *serverFlags) withRedpandaAdminAPI(
+	console func(*broker.Broker) http.Handler,
+) func(*broker.Broker) http.Handler {
 	if s.redpanda == nil {
 		return console
 	}
