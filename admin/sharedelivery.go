@@ -160,8 +160,9 @@ func diagnoseShareDelivery(partitions []sharestats.Partition) (all []Finding) {
 	}{
 		{hasFault(sharestats.SkipsRecords), Finding{
 			"New records are skipped",
-			"The group had finished offsets beyond the end of the log, as after an unclean leader election. The records that now have those offsets are not delivered.",
-			"Stop the consumers and run minikafka group reset. minikafka cluster health shows the first skipped offset.",
+			"The group had finished offsets beyond the end of the log, as after an unclean leader election. " +
+				"The records that now have those offsets are not delivered.",
+			"Stop the consumers and run minikafka group reset. minikafka cluster health shows the skipped offsets.",
 		}},
 		{hasFault(sharestats.StateWriteFailed), Finding{
 			"Acknowledgements failed",

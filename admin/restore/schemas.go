@@ -31,8 +31,8 @@ func (p *Plan) checkSchemas(ctx context.Context) error {
 	}
 	createsRecords := func(t *TopicPlan) bool { return t.SourceName != topics.Schemas && t.Action == Create }
 	if exists && !p.opts.AllowSchemaMismatch && slices.ContainsFunc(p.Topics, createsRecords) {
-		p.Conflicts = append(p.Conflicts, "the source's schemas in topic "+topics.Schemas+" are not restored, and this "+
-			"cluster's registry may have other schemas with the same IDs, which decode the records wrongly; add "+
+		p.Conflicts = append(p.Conflicts, "the source's schemas in topic "+topics.Schemas+" are not restored, and "+
+			"this cluster's registry may have other schemas with the same IDs, which decode the records wrongly; add "+
 			"--allow-schema-mismatch if the records use no schemas, or the IDs are the same")
 		return nil
 	}

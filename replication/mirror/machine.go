@@ -141,7 +141,8 @@ func (m *copyMachine) onFetch(now time.Time, log logRange, r fetchResult) (apply
 	if m.mayHaveMissedTombstones(now, r) {
 		m.halt(mirrorspec.Stale,
 			fmt.Sprintf("the copy is more than delete.retention.ms (%v) behind a compacted source and may have missed "+
-				"tombstones or transaction markers; if this recurs, raise that config in the source", r.deleteRetention))
+				"tombstones or transaction markers; if this recurs, raise that config in the source",
+				r.deleteRetention))
 		return false
 	}
 	m.gapEnd = max(m.gapEnd, gapEnd)

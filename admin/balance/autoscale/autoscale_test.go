@@ -18,7 +18,8 @@ func TestBrokerIsNotStoppedAfterSuccessorHasCanceledRemoval(t *testing.T) {
 	require.NoError(t, err)
 	t.Cleanup(client.Close)
 	var calls bytes.Buffer
-	r := &runner{Autoscaler: New(client, &Program{Path: "echo", Output: &calls}, Options{ProvisionTimeout: time.Minute})}
+	echo := &Program{Path: "echo", Output: &calls}
+	r := &runner{Autoscaler: New(client, echo, Options{ProvisionTimeout: time.Minute})}
 	r.machine.op = operation{Phase: phaseRemove, Broker: 4, Since: time.Now()}
 	removal := decision{action: actionScaleDown, broker: 4}
 
