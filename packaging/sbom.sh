@@ -21,7 +21,8 @@ SYFT_CHECK_FOR_APP_UPDATE=false SYFT_CACHE_TTL=0 SYFT_FILE_METADATA_SELECTION=no
     --argjson time "$(packaging/version.sh time)" '
     del(.serialNumber)
     | .metadata.timestamp = ($time | todate)
-    | .metadata.component += {$type, licenses: [{license: {id: "Apache-2.0"}}]}
+    # Syft derives this reference from the path of the directory.
+    | .metadata.component += {"bom-ref": "minikafka", $type, licenses: [{license: {id: "Apache-2.0"}}]}
     # Go does not record the version of the main module, and the console has none of its own.
     | (.components[] | select(.name | IN("minikafka", "minikafka-console"))) |= (.version = $version | del(.purl, .cpe))
     # Syft lists a license once per file, and a NOTICE file as a license that is named by its checksum.
