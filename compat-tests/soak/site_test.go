@@ -73,10 +73,7 @@ func newSite(t *testing.T, name string, nodes int, quorum brokerproc.Quorum) *si
 			"KAFKA_OPTS=-Djava.security.auth.login.config=" + s.secretPath("jaas.conf"),
 		}
 		console := brokerproc.MustFreeAddr(t)
-		node.Properties = []string{
-			"minikafka.http.listeners=" + console,
-			"minikafka.http.metrics.anonymous.enable=true", // Permits profiles without a token.
-		}
+		node.Properties = []string{"minikafka.http.listeners=" + console}
 		s.consoleURLs = append(s.consoleURLs, "http://"+console)
 		s.registryURLs = append(s.registryURLs, "http://"+brokerproc.MustFreeAddr(t))
 	}
