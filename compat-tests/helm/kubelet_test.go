@@ -158,7 +158,8 @@ func (c *cluster) createContainer(t *testing.T, p *pod, spec container, volumes 
 		"--image-volume=ignore", "--read-only-tmpfs=false", "--no-hosts",
 		"--log-driver=k8s-file", "--log-opt=path=" + p.dir + "/log",
 		"--volume", p.dir + "/hosts:/etc/hosts:ro", "--volume", p.dir + "/resolv.conf:/etc/resolv.conf:ro",
-		fmt.Sprint("--user=", p.spec.SecurityContext.RunAsUser), fmt.Sprint("--group-add=", p.spec.SecurityContext.FSGroup),
+		fmt.Sprint("--user=", p.spec.SecurityContext.RunAsUser),
+		fmt.Sprint("--group-add=", p.spec.SecurityContext.FSGroup),
 		fmt.Sprint("--read-only=", spec.SecurityContext.ReadOnlyRootFilesystem),
 		"--memory=" + cmp.Or(strings.TrimSuffix(spec.Resources.Limits.Memory, "i"), "0"),
 	}

@@ -94,7 +94,8 @@ func (c *cluster) applyService(t *testing.T, o object) {
 				c.proxy(t, c.nodeIP, port.NodePort, name, port.Port)
 			case "LoadBalancer":
 				balancer := c.external.addLocalAddress(t)
-				c.publicHosts += balancer + " " + o.Metadata.Annotations["external-dns.alpha.kubernetes.io/hostname"] + "\n"
+				host := o.Metadata.Annotations["external-dns.alpha.kubernetes.io/hostname"]
+				c.publicHosts += balancer + " " + host + "\n"
 				c.proxy(t, balancer, port.Port, name, port.Port)
 			}
 		}

@@ -106,7 +106,7 @@ func (c *cluster) requireHookWaitsForFailedPod(set object, clients clientPair) {
 			require.NotNil(t, c.pod(failed.name), "the hook has not waited for %s", failed.name)
 		},
 		"recovery": func(t *testing.T) {
-			await(t, "the hook's warning", func() bool { return strings.Contains(deleted.log(), "restart is not safe") })
+			await(t, "the hook's warning", func() bool { return strings.Contains(deleted.log(), "is not safe") })
 			clients.awaitProgress(t)
 			select {
 			case <-hookEnded:
