@@ -5,7 +5,6 @@ import (
 	"encoding/asn1"
 	"errors"
 	"fmt"
-	"slices"
 )
 
 // ErrTrustStoreLocked means that a PKCS12 truststore has no configured password and no trusted
@@ -16,6 +15,7 @@ var ErrTrustStoreLocked = errors.New(
 // Object identifiers of RFC 7292, and the attribute with which Java marks a trusted certificate.
 const (
 	oidData         = "1.2.840.113549.1.7.1"
+	oidKeyBag       = "1.2.840.113549.1.12.10.1.2" // PKCS8ShroudedKeyBag, the only kind that Java reads.
 	oidCertBag      = "1.2.840.113549.1.12.10.1.3"
 	oidLocalKeyID   = "1.2.840.113549.1.9.21"
 	oidTrustedUsage = "2.16.840.1.113894.746875.1.1"
@@ -51,13 +51,37 @@ func (e pkcs12Element) children() (list []pkcs12Element, err error) {
 	return list, err
 }
 
-// trustedCertificate returns the certificate in a SafeBag, or nil if Java would not trust it.
-func (e pkcs12Element) trustedCertificate() (*x509.Certificate, error) {
-	if e.Type.String() != oidCertBag || !slices.ContainsFunc(e.Attributes, func(a pkcs12Attribute) bool {
-		return a.Type.String() == oidTrustedUsage || a.Type.String() == oidLocalKeyID
-	}) {
-		return nil, nil
+// attribute returns the encoded values of a SafeBag's attribute, or "" if it is absent.
+func (e pkcs12Element) attribute(oid string) string {
+	for _, a := range e.Attributes {
+		if a.Type.String() == oid {
+			return string(a.Values.FullBytes)
+		}
 	}
+	return ""
+}
+
+// trustedBags returns the SafeBags of the certificates that Java trusts: those that are marked as trusted,
+// and the first certificate of each private key, but not the rest of its chain.
+func trustedBags(bags []pkcs12Element) (trusted []pkcs12Element) {
+	unmatchedKeys := map[string]bool{}
+	for _, bag := range bags {
+		if id := bag.attribute(oidLocalKeyID); id != "" && bag.Type.String() == oidKeyBag {
+			unmatchedKeys[id] = true
+		}
+	}
+	for _, bag := range bags {
+		id := bag.attribute(oidLocalKeyID)
+		if bag.Type.String() == oidCertBag && (unmatchedKeys[id] || bag.attribute(oidTrustedUsage) != "") {
+			delete(unmatchedKeys, id)
+			trusted = append(trusted, bag)
+		}
+	}
+	return trusted
+}
+
+// certificate returns the certificate in a SafeBag of the type oidCertBag.
+func (e pkcs12Element) certificate() (*x509.Certificate, error) {
 	var bag pkcs12Element
 	if _, err := asn1.Unmarshal(e.Value.Bytes, &bag); err != nil {
 		return nil, err
@@ -84,18 +108,20 @@ func unencryptedPKCS12Certificates(file []byte) (certificates []*x509.Certificat
 	if err != nil {
 		return nil, err
 	}
+	var bags []pkcs12Element
 	for _, safe := range safes {
-		bags, err := safe.children()
+		children, err := safe.children()
 		if err != nil {
 			return nil, err
 		}
-		for _, bag := range bags {
-			if c, err := bag.trustedCertificate(); err != nil {
-				return nil, err
-			} else if c != nil {
-				certificates = append(certificates, c)
-			}
+		bags = append(bags, children...)
+	}
+	for _, bag := range trustedBags(bags) {
+		c, err := bag.certificate()
+		if err != nil {
+			return nil, err
 		}
+		certificates = append(certificates, c)
 	}
 	if len(certificates) == 0 {
 		return nil, ErrTrustStoreLocked

@@ -14,8 +14,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/config"
-	"minikafka/health"
 	"minikafka/handlers"
+	"minikafka/health"
 	"minikafka/internal/testtier"
 	"minikafka/security"
 )
