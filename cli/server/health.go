@@ -1,7 +1,6 @@
 package server
 
 import (
-	"cmp"
 	"context"
 	"crypto/tls"
 	"encoding/json"
@@ -56,7 +55,10 @@ func healthCommand() *cobra.Command {
 			}
 			for deadline := time.Now().Add(wait); ; time.Sleep(20 * time.Millisecond) {
 				if err = probeListener(cmd.Context(), l); err == nil {
-					err = cmp.Or(checkAppliedInLogDirs(v), checkGroupsCanWork(cmd.Context(), v, l))
+					err = checkAppliedInLogDirs(v)
+				}
+				if err == nil {
+					warnIfGroupsCannotWork(cmd, v, l)
 				}
 				if err == nil || time.Now().After(deadline) {
 					return err
@@ -146,10 +148,17 @@ func dialAddress(l config.Listener) string {
 	return net.JoinHostPort(host, strconv.Itoa(int(l.Port)))
 }
 
+// warnIfGroupsCannotWork prints the result of checkGroupsCanWork. It must not fail the health check: the
+// missing brokers may be waiting for this one to become healthy, and a restart would not help.
+func warnIfGroupsCannotWork(cmd *cobra.Command, v *config.Values, l config.Listener) {
+	if err := checkGroupsCanWork(cmd.Context(), v, l); err != nil {
+		cmd.PrintErrln("warning:", err)
+	}
+}
+
 // checkGroupsCanWork returns an error if the node is the only voter and reports that it cannot create the
-// offsets topic. Other nodes skip the check: their cluster is expected to grow, and the next broker may be
-// waiting for this one to become healthy. So does a node that would deny an anonymous request.
-// `minikafka cluster health` covers both.
+// offsets topic. Other nodes skip the check, because their cluster is expected to grow. So does a node that
+// would deny an anonymous request. `minikafka cluster health` covers both.
 func checkGroupsCanWork(ctx context.Context, v *config.Values, l config.Listener) (problem error) {
 	if !config.IsOnlyVoterAndBroker(v) || l.Protocol != config.Plaintext ||
 		config.Get(v, config.AuthorizerClassName) != "" {
@@ -163,7 +172,7 @@ func checkGroupsCanWork(ctx context.Context, v *config.Values, l config.Listener
 	req.UnknownTags.Set(privatetag.HealthSnapshot, []byte(health.LocalSnapshot))
 	resp, err := client.Do(ctx, req)
 	if err != nil {
-		return nil // The broker has just responded, and being busy must not get it restarted.
+		return nil // The broker has just responded, and being busy is no reason for a warning.
 	}
 	resp.(*kmsg.DescribeClusterResponse).UnknownTags.Each(func(tag uint32, value []byte) {
 		var s health.Snapshot

@@ -14,7 +14,6 @@ import (
 
 	"minikafka/admin"
 	"minikafka/cli/redpanda"
-	"minikafka/config"
 	"minikafka/health"
 )
 
@@ -99,17 +98,19 @@ func TestRedpandaClusterServesRpkAndWarnsOfSingleReplicas(t *testing.T) {
 	awaitProblem(t, kafka, health.SingleReplicaDefault)
 }
 
-func TestHealthFailsBeforeFirstGroupIfOffsetsTopicNeedsMoreBrokers(t *testing.T) {
+// The probe must succeed, because the other brokers of a Compose file may start only after that.
+func TestHealthWarnsBeforeFirstGroupIfOffsetsTopicNeedsMoreBrokers(t *testing.T) {
 	t.Parallel()
 	address := freePort(t)
 	startContainer(t, "--http=none", "--listen", address, "KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR=3")
 	awaitProblem(t, address, health.InternalTopicMissing)
-	v := config.New(map[string]string{"process.roles": "broker,controller", "listeners": "PLAINTEXT://" + address})
-	l, err := healthCheckListener(v)
-	require.NoError(t, err)
-	require.Eventually(t, func() bool { // A request that times out passes the check.
-		err := checkGroupsCanWork(t.Context(), v, l)
-		return err != nil && strings.Contains(err.Error(), "no consumer group can work")
+	require.Eventually(t, func() bool { // A request that times out causes no warning.
+		var out strings.Builder
+		cmd := healthCommand()
+		cmd.SetOut(io.Discard)
+		cmd.SetErr(&out)
+		cmd.SetArgs([]string{"--listen", address})
+		return cmd.ExecuteContext(t.Context()) == nil && strings.Contains(out.String(), "no consumer group can work")
 	}, time.Minute, 20*time.Millisecond)
 }
 
