@@ -26,8 +26,17 @@ type healthOverview struct {
 	UnderReplicatedCount int      `json:"under_replicated_count"`
 }
 
-// newHealthOverview converts a report. As in Redpanda, a cluster is healthy if it serves clients and no
-// node is down. Other degradations do not count, because services wait for this result before they start.
+// isUnhealthyReason reports whether a problem makes a cluster of the given size unhealthy. As in Redpanda, a
+// cluster is healthy if it serves clients, no node is down and all replicas are in sync; rolling restarts rely on
+// that. Other degradations do not count, because services wait for this result before they start.
+func isUnhealthyReason(p *health.Problem, nodes int) bool {
+	if p.Code == health.InternalTopicMissing {
+		return nodes > 1 // The nodes that the topic needs may be waiting for the first one.
+	}
+	return p.Severity != health.Degraded || p.Code == health.BrokerDown || p.Code == health.UnderReplicated
+}
+
+// newHealthOverview converts a report.
 func newHealthOverview(r *health.Report) healthOverview {
 	o := healthOverview{
 		UnhealthyReasons: []string{}, Leaderless: []string{}, UnderReplicated: []string{},
@@ -39,7 +48,7 @@ func newHealthOverview(r *health.Report) healthOverview {
 	slices.Sort(o.AllNodes)
 	for i := range r.Problems {
 		p := &r.Problems[i]
-		if p.Severity != health.Degraded || p.Code == health.BrokerDown || p.Code == health.InternalTopicMissing {
+		if isUnhealthyReason(p, len(o.AllNodes)) {
 			o.UnhealthyReasons = append(o.UnhealthyReasons, string(p.Code))
 		}
 		if p.Code == health.PartitionsOffline {

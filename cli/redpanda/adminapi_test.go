@@ -14,16 +14,22 @@ import (
 
 func TestClusterHealthFailsUnlessClientsAreServed(t *testing.T) {
 	problem := func(code health.Code, severity health.Status) *health.Report {
-		return &health.Report{Status: severity, Problems: []health.Problem{{Code: code, Severity: severity}}}
+		return &health.Report{
+			Status: severity, LiveBrokers: []int32{0, 1}, Problems: []health.Problem{{Code: code, Severity: severity}},
+		}
 	}
+	firstNode := problem(health.InternalTopicMissing, health.Degraded)
+	firstNode.LiveBrokers = []int32{0}
 	for report, healthy := range map[*health.Report]bool{
 		{Status: health.Healthy}:                              true,
 		{Status: health.Unknown}:                              false,
 		problem(health.SingleReplicaDefault, health.Degraded): true,
 		problem(health.BrokerDown, health.Degraded):           false,
 		problem(health.InternalTopicMissing, health.Degraded): false,
-		problem(health.StaleData, health.Unknown):             false,
-		problem(health.NoQuorum, health.Unhealthy):            false,
+		firstNode: true,
+		problem(health.UnderReplicated, health.Degraded): false,
+		problem(health.StaleData, health.Unknown):        false,
+		problem(health.NoQuorum, health.Unhealthy):       false,
 	} {
 		server := httptest.NewServer(AdminAPI{
 			IsSecured:     func() bool { return false },

@@ -79,13 +79,16 @@ func (unhealthyError) Error() string { return "" }
 func (unhealthyError) ExitStatus() int { return 10 }
 
 // splitWords splits the items of a command line at white space, as the entry point of Redpanda's image does.
-// That lets a Compose file write "--smp 1" as one item. A separate value of --set is kept, since it may be JSON.
+// That lets a Compose file write "--smp 1" as one item. A separate value of --set is kept, since it may be JSON,
+// unless further flags follow in the same item.
 func splitWords(items []string) (words []string) {
 	for _, item := range items {
-		if len(words) > 0 && words[len(words)-1] == "--set" {
+		fields := strings.Fields(item)
+		hasFlag := slices.ContainsFunc(fields, func(field string) bool { return strings.HasPrefix(field, "--") })
+		if len(words) > 0 && words[len(words)-1] == "--set" && !hasFlag {
 			words = append(words, strings.ReplaceAll(strings.TrimSpace(item), "\n", " "))
 		} else {
-			words = append(words, strings.Fields(item)...)
+			words = append(words, fields...)
 		}
 	}
 	return words

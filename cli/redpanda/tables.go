@@ -12,6 +12,7 @@ const (
 	keySeeds         = "redpanda.seed_servers"
 	keyNodeID        = "redpanda.node_id"
 	keyAdmin         = "redpanda.admin"
+	keyAdminEnabled  = "redpanda.enable_admin_api"
 	keyDataDir       = "redpanda.data_directory"
 	keyDeveloperMode = "redpanda.developer_mode"
 	keyWriteCaching  = "redpanda.write_caching_default"
@@ -119,6 +120,7 @@ func settingClasses() []settingClass {
 		{translated, []string{
 			keyKafka, keyAdvertised, keyRPC, keyAdvertisedRPC, keySeeds, keyNodeID, keyAdmin, keyDataDir,
 			keyDeveloperMode, keyWriteCaching, keyInternalRF, keyRegistry, keyMode, keyBypassFsync, keyLogLevel,
+			keyAdminEnabled,
 		}},
 		{onlyOff, []string{
 			"redpanda.cloud_storage_enable*", "redpanda.iceberg_enabled", "redpanda.data_transforms_enabled",
@@ -133,7 +135,7 @@ func settingClasses() []settingClass {
 			"redpanda.enable_metrics_reporter", "redpanda.enable_usage*", "redpanda.*_metrics",
 			// Features that are always available.
 			"redpanda.enable_idempotence", "redpanda.enable_transactions", "redpanda.enable_rack_awareness",
-			"redpanda.enable_admin_api", "redpanda.empty_seed_starts_cluster",
+			"redpanda.empty_seed_starts_cluster",
 			// Tuning of Redpanda's implementation.
 			"redpanda.storage_*", "redpanda.topic_*_per_*", "redpanda.topic_partitions_*", "redpanda.raft_*",
 			"redpanda.rpc_server_*", "redpanda.fetch_reads_debounce_timeout", "redpanda.log_segment_size_m??",

@@ -139,14 +139,18 @@ func (n *Node) translateMode(s *settings) error {
 
 func (n *Node) translateHTTP(s *settings) error {
 	admin, adminErr := s.addresses(keyAdmin, adminPort)
-	if len(admin) > 0 {
+	isEnabled, enabledErr := s.boolean(keyAdminEnabled, true)
+	// An empty list closes the port, which would otherwise serve the console.
+	if !isEnabled {
+		n.Configs[config.HTTPListeners.Name()] = ""
+	} else if _, isSet := s.values[keyAdmin]; isSet {
 		n.Configs[config.HTTPListeners.Name()] = joinAddresses(admin)
 	}
 	registry, registryErr := s.addresses(keyRegistry, registryPort)
 	if len(registry) > 0 {
 		n.Configs[config.SchemaRegistryListeners.Name()] = joinAddresses(registry)
 	}
-	return errors.Join(adminErr, registryErr)
+	return errors.Join(adminErr, enabledErr, registryErr)
 }
 
 // translateNetwork sets the listeners, the node's identity and the quorum.

@@ -127,6 +127,14 @@ rpk: {overprovisioned: true}
 		n.noEffect)
 }
 
+func TestDisabledAdminAPIClosesHTTPPort(t *testing.T) {
+	for _, setting := range []string{"redpanda.admin=[]", "redpanda.enable_admin_api=false"} {
+		n, err := translate(t, "start;--set "+setting, nil)
+		require.NoError(t, err)
+		require.Contains(t, string(n.Properties()), "minikafka.http.listeners=\n", setting)
+	}
+}
+
 func TestOtherImagesAreNotTranslated(t *testing.T) {
 	for _, commandLine := range []string{"", "start"} {
 		n, err := translate(t, commandLine, map[string]string{"REDPANDA_PORT": "tcp://a:1", "REDPANDA_SASL_USER": "a"})
@@ -149,6 +157,7 @@ func TestUnsupportedInputsAreRejectedByName(t *testing.T) {
 		{"--set redpanda.admin_api_require_auth=true", nil, "security setting"},
 		{"--set schema_registry_client.scram_password=secret", nil, "security setting"},
 		{`--set;redpanda={"enable_sasl": true}`, nil, "security setting redpanda.enable_sasl"},
+		{"--set;enable_idempotence=true --set enable_sasl=true", nil, "security setting redpanda.enable_sasl"},
 		{"--kafka-addr a://h:1|sasl", nil, "security setting |sasl"},
 		{"--kafka-addr SASL_PLAINTEXT://h:1", nil, "security setting SASL_PLAINTEXT://"},
 		{"--enable-tls", nil, "security setting --enable-tls"},
