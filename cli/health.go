@@ -111,7 +111,7 @@ func (s *session) printRestartCheck(c *health.RestartCheck) {
 			s.printf("  For example: %s\n", strings.Join(r.Examples, ", "))
 		}
 		if r.Unavoidable && !c.Safe {
-			s.printf("  Waiting does not help. Add replicas or voters, or pass --allow-unavoidable.\n")
+			s.printf("  Waiting does not help. Correct the configuration, or pass --allow-unavoidable.\n")
 		}
 	}
 }

@@ -232,6 +232,12 @@ func TestCheckRestartProtectsQuorumAndMinISR(t *testing.T) {
 			full, func(s *Snapshot) { s.Nodes = []Node{{ID: 2, Stale: "behind"}} }, false, false,
 		},
 		"no quorum": {full, func(s *Snapshot) { s.Quorum.Leader = -1 }, false, false},
+		"own providers fail": {
+			full, func(s *Snapshot) { s.Nodes[1].ReloadFailingSince = time.Unix(1, 0) }, false, false,
+		},
+		"own TLS files rejected": {
+			full, func(s *Snapshot) { s.Nodes[1].RejectedTLSFiles = []RejectedTLSFiles{{Listener: "X"}} }, false, true,
+		},
 	} {
 		s := threeNodes(c.partition)
 		c.change(s)

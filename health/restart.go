@@ -21,7 +21,8 @@ type RestartCheck struct {
 type RestartReason struct {
 	Message  string   `json:"message"`
 	Examples []string `json:"examples,omitempty"` // Up to ten of the affected partitions.
-	// Unavoidable means that waiting does not help: too few replicas or voters are configured.
+	// Unavoidable means that waiting does not help: too few replicas or voters are configured, or
+	// the node has rejected its TLS files.
 	Unavoidable bool `json:"unavoidable"`
 }
 
@@ -32,7 +33,10 @@ func CheckRestart(s *Snapshot, node int32, allowUnavoidable bool) *RestartCheck 
 	c := &RestartCheck{Node: node, Reasons: []RestartReason{}}
 	for _, p := range Evaluate(s).Problems {
 		if blocksRestart(s, &p, node) {
-			c.Reasons = append(c.Reasons, RestartReason{Message: p.Message})
+			// The restart can be the remedy for rejected TLS files: it may come with their new password, or
+			// mount other files. A provider's failure has a start time, and can end by itself.
+			hasRejectedTLSFiles := p.Code == ConfigReloadFailing && p.Since.IsZero()
+			c.Reasons = append(c.Reasons, RestartReason{Message: p.Message, Unavoidable: hasRejectedTLSFiles})
 		}
 	}
 	if s.Quorum.HasLeader() {
