@@ -132,7 +132,9 @@ func (sec *listenerSecurity) reloadCertificates(force bool) {
 	sec.files, sec.rejected = files, false
 	next, err := sec.loadStores(v)
 	if err != nil {
-		sec.log.Warn("failed to reload TLS certificates; keeping the current certificates", "error", err)
+		if sec.rejected = true; requested {
+			sec.log.Warn("failed to reload TLS certificates; keeping the current certificates", "error", err)
+		}
 		sec.recordUnusedFiles(err)
 		return
 	}

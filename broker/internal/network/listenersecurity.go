@@ -42,8 +42,8 @@ type listenerSecurity struct {
 	lastExpiryWarning atomic.Int64
 	mu                sync.Mutex // Serializes reloads and guards the fields below.
 	files             map[string]fileState
-	// rejected is true if the files loaded but were rejected. They are then checked again although
-	// unchanged, because the result depends on the time.
+	// rejected is true if the files failed to load or were rejected. They are then checked again although
+	// their size and modification time are unchanged, because the result depends on permissions and the time.
 	rejected bool
 
 	// unusedFiles describes why the latest reload failed. It is nil if the files are in use.

@@ -6,6 +6,8 @@ import (
 	"io"
 	"log/slog"
 	"net"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -92,6 +94,30 @@ func TestLockedTruststoreIsReportedAndDoesNotReplaceReadableOne(t *testing.T) {
 		require.Empty(t, unreadable())
 	}
 	require.Contains(t, out.String(), "keeping the current ones")
+}
+
+// A corrected owner or mode changes neither the size nor the modification time of a file.
+func TestUnloadableKeystoreIsRetriedAndLoggedOnce(t *testing.T) {
+	var out strings.Builder
+	sec := newTestListenerSecurity(t, config.SSL, &out, "none")
+	valid, err := os.ReadFile("../../../security/testdata/PEM.keystore")
+	require.NoError(t, err)
+	path := filepath.Join(t.TempDir(), "keystore")
+	v := config.New(map[string]string{
+		"ssl.keystore.type": "PEM", "ssl.keystore.location": path, "ssl.key.password": "keypass1",
+	})
+	sec.config = func() *config.Values { return v }
+	reload := func(content []byte) *health.RejectedTLSFiles {
+		require.NoError(t, os.WriteFile(path, content, 0o600))
+		require.NoError(t, os.Chtimes(path, time.Unix(1, 0), time.Unix(1, 0)))
+		sec.reloadCertificates(false)
+		return sec.unusedFiles.Load()
+	}
+	for range 2 {
+		require.NotNil(t, reload(make([]byte, len(valid))))
+	}
+	require.Equal(t, 1, strings.Count(out.String(), "failed to reload"))
+	require.Nil(t, reload(valid))
 }
 
 // The expiry warning is logged once a day, starting 30 days before the certificate expires.
