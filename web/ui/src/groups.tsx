@@ -153,8 +153,11 @@ function ResetFields({ topics }: { topics: string[] }) {
 function ResetOffsets({ of: g }: { of: GroupDetail }) {
   // The confirmation commits the offsets that the preview showed, although the position may have moved.
   const previewed = useRef<Record<string, Record<number, number>>>({})
+  const requests = useRef(0)
   const request = async (form: FormData, dryRun: boolean) => {
-    const to = readPosition(form),
+    requests.current++
+    const sequence = requests.current,
+      to = readPosition(form),
       shiftBy = Number(form.get('shift'))
     if (!to && !shiftBy) throw new Error('Enter a number of offsets other than 0.')
     const topic = text(form, 'otherTopic') || text(form, 'topic')
@@ -166,6 +169,7 @@ function ResetOffsets({ of: g }: { of: GroupDetail }) {
       dryRun,
       previewed: dryRun ? undefined : previewed.current,
     })
+    if (sequence !== requests.current) return offsets // Its dialog was closed, and another is open.
     previewed.current = Object.create(null) // A topic can be named __proto__.
     for (const o of offsets) {
       const partitions = previewed.current[o.topic] ?? {}
