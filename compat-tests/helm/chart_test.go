@@ -135,6 +135,14 @@ func TestChartRestartsPodsOnlyForChangesThatNeedIt(t *testing.T) {
 	}
 }
 
+func TestChartEndsStateFileWithMarkerThatPermitsPruning(t *testing.T) {
+	var files []string
+	for _, o := range ofKind(render(t, "shop", "--set", "state.content.version=1"), "ConfigMap") {
+		files = append(files, o.Data["state.yaml"])
+	}
+	require.Contains(t, files, "version: 1\n...\n")
+}
+
 func TestChartNetworkPolicyOpensOnlyTheExternalPortToEverybody(t *testing.T) {
 	type rule struct {
 		From  []any
