@@ -29,12 +29,12 @@ func eachBatch(src []byte, visit func(protocol.Batch) bool) error {
 }
 
 // eachRecord calls visit for each record of batch until visit returns false. A record is valid only
-// during the call.
-func eachRecord(batch protocol.Batch, visit func(*protocol.Record) bool) error {
+// during the call. It returns errNeedsPermit if the batch is large and permit is not held.
+func eachRecord(batch protocol.Batch, permit *readPermit, visit func(*protocol.Record) bool) error {
 	if batch.Count() == 0 { // Compaction can leave empty batches.
 		return nil
 	}
-	it := batch.IterateBuffered(maxBatchBytes)
+	it := permit.decompress(batch)
 	defer it.Close()
 	var r protocol.Record
 	for it.Next(&r) {
@@ -42,8 +42,11 @@ func eachRecord(batch protocol.Batch, visit func(*protocol.Record) bool) error {
 			return nil
 		}
 	}
-	if errors.Is(it.Err(), protocol.ErrTooLarge) {
+	switch {
+	case !errors.Is(it.Err(), protocol.ErrTooLarge):
+		return it.Err()
+	case permit.allowsLargeRead():
 		return errBatchTooLarge
 	}
-	return it.Err()
+	return errNeedsPermit
 }

@@ -73,7 +73,8 @@ func TestBatchDecompressionEnforcesSizeLimit(t *testing.T) {
 			require.Len(t, encoded, size)
 			compressed, _ := c.Compress(new(bytes.Buffer), encoded)
 			var got []byte
-			err := eachRecord(newTestBatch(codec, int32(min(size, 1)), compressed), func(r *protocol.Record) bool {
+			batch := newTestBatch(codec, int32(min(size, 1)), compressed)
+			err := eachRecord(batch, new(readPermit), func(r *protocol.Record) bool {
 				got = bytes.Clone(r.Value)
 				return true
 			})
@@ -91,7 +92,7 @@ func FuzzDecodeUntrustedBatches(f *testing.F) {
 	f.Add(make([]byte, protocol.BatchHeaderSize))
 	f.Fuzz(func(_ *testing.T, b []byte) {
 		_ = eachBatch(b, func(batch protocol.Batch) bool {
-			return eachRecord(batch, func(r *protocol.Record) bool {
+			return eachRecord(batch, new(readPermit), func(r *protocol.Record) bool {
 				return newRecordView(0, batch, r, 10) != nil
 			}) == nil
 		})
@@ -302,7 +303,7 @@ func TestRecordWithMillionsOfHeadersUsesBoundedMemory(t *testing.T) {
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
 	var view *recordView
-	require.NoError(t, eachRecord(batch, func(r *protocol.Record) bool {
+	require.NoError(t, eachRecord(batch, new(readPermit), func(r *protocol.Record) bool {
 		view = newRecordView(0, batch, r, 100)
 		return true
 	}))

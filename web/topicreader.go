@@ -15,6 +15,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/admin"
 	"minikafka/admin/schema"
@@ -66,6 +67,7 @@ type topicReader struct {
 	// scanLock is held while a batch is scanned, which limits all searches to one CPU. It is nil
 	// for other requests.
 	scanLock sync.Locker
+	permit   readPermit // Held from a large read until the next fetch or the end of the range.
 	// decoder is nil if the request has decode=false. Its cache serves only this request, so it has the
 	// caller's permissions. showDecoded adds its results to the records that the reader returns.
 	decoder     *schema.Decoder
@@ -100,6 +102,7 @@ func newTopicReader(
 		return nil, nil, err
 	}
 	reader := &topicReader{clusterClient: c, topic: t, limit: int(limit), previewBytes: int(previewBytes)}
+	reader.permit.limiter = c.readLimiter
 	if err := cmp.Or(reader.initDecoder(q), reader.initCursor(ctx, q)); err != nil {
 		return nil, nil, err
 	}
@@ -384,8 +387,9 @@ func (r *topicReader) readRange(
 	// Start with read_committed, whose responses list aborted transactions. Records beyond the last
 	// stable offset then need read_uncommitted.
 	readCommitted := true
+	defer r.permit.release()
 	for s.more && s.from < to {
-		resp, err := r.Fetch(ctx, r.topic, p, s.from, readCommitted)
+		resp, err := r.fetchWithinLimit(ctx, s, readCommitted)
 		if errors.Is(err, kerr.OffsetOutOfRange) && r.skipDeletedRecords(ctx, s) {
 			continue
 		}
@@ -395,7 +399,7 @@ func (r *topicReader) readRange(
 		start := s.from
 		aborted := abortedTxns(resp.AbortedTransactions)
 		err = eachBatch(resp.RecordBatches, func(batch protocol.Batch) bool {
-			r.withScanLock(func() { r.visitBatch(ctx, batch, aborted.txnState(batch, readCommitted), s) })
+			r.scanBatch(ctx, batch, aborted.txnState(batch, readCommitted), s)
 			// Check for cancellation after each batch: even a small one can be expensive to
 			// decompress.
 			return s.more && s.from < to && ctx.Err() == nil
@@ -415,6 +419,32 @@ func (r *topicReader) readRange(
 		readCommitted = readCommitted && s.from > start
 	}
 	return min(s.from, to), nil
+}
+
+// fetchWithinLimit fetches the next batches of s. It returns a large response only with the permit.
+func (r *topicReader) fetchWithinLimit(
+	ctx context.Context, s *partitionRange, readCommitted bool,
+) (*kmsg.FetchResponseTopicPartition, error) {
+	r.permit.release()
+	resp, err := r.Fetch(ctx, r.topic, s.partition, s.from, readCommitted)
+	if err != nil || len(resp.RecordBatches) <= smallReadBytes || r.permit.tryAcquire() {
+		return resp, err
+	}
+	// The response is discarded, so that a waiting reader holds no memory.
+	if err := r.permit.acquire(ctx); err != nil {
+		return nil, err
+	}
+	return r.Fetch(ctx, r.topic, s.partition, s.from, readCommitted)
+}
+
+// scanBatch calls visitBatch under the scan lock, and waits for the permit if the batch needs it. If ctx is done
+// first, the range stays before the batch.
+func (r *topicReader) scanBatch(ctx context.Context, batch protocol.Batch, transaction string, s *partitionRange) {
+	var needsPermit bool
+	scan := func() { needsPermit = r.visitBatch(ctx, batch, transaction, s) }
+	if r.withScanLock(scan); needsPermit && r.permit.acquire(ctx) == nil {
+		r.withScanLock(scan)
+	}
 }
 
 // withScanLock runs scan while holding scanLock, if set. Searches are CPU-bound, and the lock
@@ -439,13 +469,15 @@ func (r *topicReader) skipDeletedRecords(ctx context.Context, s *partitionRange)
 }
 
 // visitBatch visits the records of batch that are in the range and pass the filter.
-func (r *topicReader) visitBatch(ctx context.Context, batch protocol.Batch, transaction string, s *partitionRange) {
+func (r *topicReader) visitBatch(
+	ctx context.Context, batch protocol.Batch, transaction string, s *partitionRange,
+) (needsPermit bool) {
 	start, last := s.from, batch.LastOffset()
 	if last < start {
-		return
+		return false
 	}
 	isCanceled := false
-	err := eachRecord(batch, func(rec *protocol.Record) bool {
+	err := eachRecord(batch, &r.permit, func(rec *protocol.Record) bool {
 		offset := batch.BaseOffset() + int64(rec.OffsetDelta)
 		if offset < start || offset >= s.to {
 			return offset < s.to
@@ -471,10 +503,14 @@ func (r *topicReader) visitBatch(ctx context.Context, batch protocol.Batch, tran
 		return s.more
 	})
 	r.scanned.reset("", new(protocol.Record)) // Do not retain the batch.
+	if errors.Is(err, errNeedsPermit) {
+		return true
+	}
 	if err != nil {
 		s.more = s.visit(unreadableBatchView(s.partition, batch, err))
 	}
 	if s.more && !isCanceled || err != nil {
 		s.from = last + 1
 	}
+	return false
 }

@@ -87,6 +87,7 @@ type Console struct {
 
 	searchMu     sync.Mutex // Limits all searches to one CPU; see topicReader.scanLock.
 	schemaBudget schema.Budget
+	readLimiter  *readLimiter // Nil without a memory limit.
 
 	// anonymous is the Kafka client shared by all callers that are not logged in.
 	anonymous  *lazyClient
@@ -105,6 +106,7 @@ func New(o Options) *Console {
 		sessions:       sessionStore{byID: map[string]*session{}},
 	}
 	c.schemaBudget.Bytes = int64(membudget.Current()) / schemaBudgetDivisor
+	c.readLimiter = newReadLimiter(membudget.Current())
 	c.background = newBackgroundJobs(o.Logger)
 	c.anonymous = &lazyClient{
 		idleTimeout: clientIdleTimeout,
@@ -155,8 +157,9 @@ type clusterClient struct {
 	// access.
 	readOnlyErr error
 
-	searchMu   sync.Locker // Limits all searches to one CPU; see topicReader.scanLock.
-	background *backgroundJobs
+	searchMu    sync.Locker // Limits all searches to one CPU; see topicReader.scanLock.
+	background  *backgroundJobs
+	readLimiter *readLimiter
 }
 
 var errReadOnly = errors.New("the console is read-only")
@@ -222,7 +225,7 @@ func (c *Console) acquireClient(v *caller) (_ *clusterClient, release func(), er
 	}
 	cluster := &clusterClient{
 		Cluster: admin.NewCluster(client), raw: client, readOnlyErr: v.readOnlyErr,
-		searchMu: &c.searchMu, background: c.background, registry: schema.BuiltIn(client),
+		searchMu: &c.searchMu, background: c.background, registry: schema.BuiltIn(client), readLimiter: c.readLimiter,
 	}
 	if c.opts.Registry != nil {
 		cluster.registry = c.opts.Registry
