@@ -1,7 +1,7 @@
 # Run `make help` for the list of targets. `make run` and `make test` need only Go.
 GO       ?= go
 BIN      := bin/minikafka
-VERSION   = $(shell packaging/version.sh)
+VERSION   = $(shell sh packaging/version.sh)
 PGO      ?= bench/minikafka.pgo
 # The public URL of the repository. The project has none yet; see docs/releasing.md.
 export PROJECT_URL ?=
@@ -13,16 +13,20 @@ LINTER   := github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v2.15.0
 GOLANGCI ?= $(GO) run $(LINTER)
 GOVULNCHECK ?= golang.org/x/vuln/cmd/govulncheck@v1.11.0
 export CGO_ENABLED ?= 0
+# Nothing reads Go's VCS stamp, and recording it fails in a checkout that belongs to another user.
+export GOFLAGS := $(strip -buildvcs=false $(shell $(GO) env GOFLAGS 2>/dev/null))
 
 # Cluster tests mostly wait, so more of them run at once than a small machine has CPUs.
 TEST     := $(GO) test -p 4 -parallel 4 -timeout 20m
 WITH_BIN  = MINIKAFKA_TEST_BINARY=$(abspath $(BIN))
 # Every build tag in compat-tests, so that the linter sees all files.
-TEST_TAGS = $(shell grep -rh --include='*.go' --exclude-dir=.cache '^//go:build ' compat-tests | cut -d ' ' -f 2 | sort -u | paste -sd , -)
+TEST_TAGS = $(shell grep -rh --include='*.go' --exclude-dir=.cache '^//go:build ' compat-tests | \
+  cut -d ' ' -f 2 | sort -u | paste -sd , -)
 # The suites are listed in devtools/testsuites/table.go. Unlike go run, exec lets SIGTERM reach the runner.
 RUN_SUITES = $(GO) build -o bin/testsuites ./devtools/testsuites && exec bin/testsuites $(if $(SHORT),-short)
 
-.PHONY: help all build run test test-full race lint fuzz gen chart web sim mutate exercise course compat chaos release-check bench image dist dist-verify vulncheck publish
+.PHONY: help all build run test test-full race lint fuzz gen chart web sim mutate exercise course
+.PHONY: compat chaos release-check bench image dist dist-verify vulncheck publish
 
 help: ## List the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  %-14s %s\n", $$1, $$2 }' Makefile
@@ -62,9 +66,11 @@ lint: ## Run golangci-lint
 
 # By default Go stops fuzzing for up to a minute to minimize each interesting input.
 fuzz: ## Run every fuzz target [FUZZTIME=20s]
-	@set -e; for dir in $$(grep -rl --include='*_test.go' '^func Fuzz' . --exclude-dir=compat-tests | xargs -n1 dirname | sort -u); do \
+	@set -e; for dir in $$(grep -rl --include='*_test.go' '^func Fuzz' . --exclude-dir=compat-tests | \
+	  xargs -n1 dirname | sort -u); do \
 	  for f in $$(grep -ho '^func Fuzz[A-Za-z0-9_]*' $$dir/*_test.go | sed 's/func //'); do \
-	    echo "$$dir $$f"; $(GO) test -run '^$$' -fuzz "^$$f$$" -fuzztime $(FUZZTIME) -fuzzminimizetime 10x $$dir; done; done
+	    echo "$$dir $$f"; \
+	      $(GO) test -run '^$$' -fuzz "^$$f$$" -fuzztime $(FUZZTIME) -fuzzminimizetime 10x $$dir; done; done
 
 gen: ## Regenerate code, reference pages and golden files
 	$(GO) generate ./...

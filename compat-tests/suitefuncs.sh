@@ -60,9 +60,10 @@ need_helm() {
   [ -x "$cache/helm/bin/helm" ] || micromamba create -y -q -p "$cache/helm" -c conda-forge kubernetes-helm
 }
 
+# The version is pinned, because later ones add rules and reject actions that have become outdated.
 need_actionlint() {
-  [ -x "$cache/actionlint/bin/actionlint" ] ||
-    micromamba create -y -q -p "$cache/actionlint" -c conda-forge actionlint shellcheck
+  need command -v shellcheck -- shellcheck &&
+    GOBIN=$cache/actionlint/bin go install github.com/rhysd/actionlint/cmd/actionlint@v1.7.12
 }
 
 need_s3() {
@@ -113,7 +114,7 @@ with_test_image() (
   BINARY=$MINIKAFKA_TEST_BINARY IMAGE=$MINIKAFKA_TEST_IMAGE docker/build.sh && "$@"
 )
 
-# with_actionlint COMMAND...: runs a command with actionlint and shellcheck in PATH.
+# with_actionlint COMMAND...: runs a command with actionlint in PATH.
 with_actionlint() { PATH=$cache/actionlint/bin:$PATH "$@"; }
 
 # with_s3 COMMAND...: runs a command with SeaweedFS and rclone in PATH.

@@ -32,7 +32,8 @@ jobs:
         with:
           persist-credentials: false
       - uses: ./.github/actions/setup
-      - run: make dist TAG="$GITHUB_REF_NAME"
+      # Make would expand a function call in a variable on its command line.
+      - run: TAG="$GITHUB_REF_NAME" make dist
       - run: make dist-verify
       - uses: actions/upload-artifact@v4
         with:

@@ -21,4 +21,4 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
-      - run: make vulncheck GOFLAGS=-buildvcs=false
+      - run: make vulncheck
