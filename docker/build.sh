@@ -34,14 +34,17 @@ if [ -n "${PINNED:-}" ]; then
   "$here/debian.sh" unpack "$arch" "$DEBIAN_ROOT"
   busybox=$(find "$DEBIAN_ROOT" -path '*bin/busybox') bash=$(find "$DEBIAN_ROOT" -path '*bin/bash-static')
 else
-  need busybox busybox-static
-  need bash-static bash-static
-  [ -d /usr/share/ca-certificates/mozilla ] || need update-ca-certificates ca-certificates
-  busybox=$(command -v busybox) bash=$(command -v bash-static)
+  # A busybox in PATH is not sufficient: Debian's default one is linked dynamically.
+  for package in busybox-static bash-static ca-certificates; do need_package $package; done
+  busybox=/bin/busybox bash=/bin/bash-static
 fi
 
 cd "$here/.."
-if [ -n "${BINARY:-}" ]; then cp "$BINARY" "$context/minikafka"; else GOARCH=$arch make -s build BIN="$context/minikafka"; fi
+if [ -n "${BINARY:-}" ]; then
+  cp "$BINARY" "$context/minikafka"
+else
+  GOARCH=$arch make -s build BIN="$context/minikafka"
+fi
 GOARCH=$arch docker/files.sh "$context/files" "$context/minikafka" "$busybox" "$bash"
 # The label repeats the binary's version, so the two cannot differ.
 version=$(${EMULATOR:-} "$context/minikafka" version | cut -d ' ' -f 2)

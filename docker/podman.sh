@@ -25,9 +25,13 @@ need_podman() {
 }
 
 # need PROGRAM PACKAGE installs the Debian package if the program is missing.
-need() {
-  command -v "$1" >/dev/null && return
-  apt-get install -y -q --no-install-recommends "$2" >/dev/null 2>&1 ||
-    { apt-get update -q >/dev/null && apt-get install -y -q --no-install-recommends "$2" >/dev/null; } ||
-    { echo "could not install $2" >&2; exit 1; }
+need() { command -v "$1" >/dev/null || need_package "$2"; }
+
+# need_package PACKAGE installs the Debian package if it is missing.
+need_package() {
+  # shellcheck disable=SC2016 # ${...} is dpkg-query's syntax
+  [ "$(dpkg-query --show --showformat='${db:Status-Status}' "$1" 2>/dev/null)" != installed ] || return 0
+  apt-get install -y -q --no-install-recommends "$1" >/dev/null 2>&1 ||
+    { apt-get update -q >/dev/null && apt-get install -y -q --no-install-recommends "$1" >/dev/null; } ||
+    { echo "could not install $1" >&2; exit 1; }
 }
