@@ -28,11 +28,15 @@ printf 'root:x:0:0:root:/root:/bin/sh\nappuser:x:1000:1000::/home/appuser:/bin/b
 printf 'root:x:0:\nappuser:x:1000:\n' >"$root/etc/group"
 
 # These become /home/appuser, /opt/kafka, /etc/kafka, /etc/confluent, /var/lib/kafka and /mnt/shared.
-mkdir -p "$user/home" "$user/kafka/bin" "$user/kafka/config" "$user/etc-kafka/secrets" "$user/etc-confluent/docker" "$user/data/data" "$user/shared/config"
-for script in run ensure configure launch bash-config; do cp -p "$here/scripts/$script" "$user/etc-confluent/docker/"; done
+mkdir -p "$user/home" "$user/kafka/bin" "$user/kafka/config" "$user/etc-kafka/secrets" \
+  "$user/etc-confluent/docker" "$user/data/data" "$user/shared/config"
+for script in run ensure configure launch bash-config; do
+  cp -p "$here/scripts/$script" "$user/etc-confluent/docker/"
+done
 ln -s /etc/confluent/docker "$user/etc-kafka/docker"
 ln -s bash-config "$user/etc-confluent/docker/configureDefaults"
-mkdir -p "$user/kafka/config/kraft" "$user/kafka/config/certs" "$user/kafka/logs" "$user/kafka/data" "$user/etc-kafka/kraft" \
+mkdir -p "$user/kafka/config/kraft" "$user/kafka/config/certs" "$user/kafka/logs" "$user/kafka/data" \
+  "$user/etc-kafka/kraft" \
   "$user/bitnami/kafka/data" "$user/tmp/kraft-combined-logs" "$user/tmp/kafka-logs"
 for file in etc-kafka/kafka etc-kafka/server etc-kafka/kraft/server kafka/config/server kafka/config/kraft/server; do
   cp "$here/scripts/kafka.properties" "$user/$file.properties"
@@ -59,7 +63,8 @@ fi
 install -m 755 "$here/compat/nc" "$here/compat/pgrep" "$here/compat/cub" "$root/usr/bin/"
 for name in dub ub wait-for-port; do ln -s cub "$root/usr/bin/$name"; done
 install -m 755 "$here/compat/needs-java" "$root/usr/lib/minikafka/"
-for name in kafka-run-class zookeeper-server-start zookeeper-shell connect-distributed connect-standalone connect-mirror-maker; do
+for name in kafka-run-class zookeeper-server-start zookeeper-shell \
+  connect-distributed connect-standalone connect-mirror-maker; do
   ln -s /usr/lib/minikafka/needs-java "$root/usr/bin/$name"
   ln -s /usr/lib/minikafka/needs-java "$user/kafka/bin/$name.sh"
 done
@@ -81,7 +86,9 @@ for dir in home debezium; do ln -s /opt/kafka/bin /opt/kafka/config "$user/$dir/
 
 # Redpanda's image has rpk as its entry point; see cli/redpanda/rpk.go.
 mkdir -p "$user/etc-redpanda" "$root/opt/redpanda/bin"
-for name in curl rpk redpanda start topic cluster 'redpanda start' 'rpk redpanda start'; do ln -s minikafka "$root/usr/bin/$name"; done
+for name in curl rpk redpanda start topic cluster 'redpanda start' 'rpk redpanda start'; do
+  ln -s minikafka "$root/usr/bin/$name"
+done
 ln -s /usr/bin/rpk /usr/bin/redpanda "$root/opt/redpanda/bin/"
 
 # In the other images, /bin and /usr/bin are the same directory.

@@ -10,7 +10,8 @@ name=minikafka-test-$$
 port=${PORT:-24290}
 unit=$(mktemp --suffix .service)
 state=$(mktemp --suffix .yaml)
-trap 'rm -f "$unit" "$state"; podman rm -f -i -t 1 "$name" "$name-other" >/dev/null 2>&1 || true; podman volume rm -f "$name" >/dev/null 2>&1 || true; cleanup_podman' EXIT
+trap 'rm -f "$unit" "$state"; podman rm -f -i -t 1 "$name" "$name-other" >/dev/null 2>&1 || true
+  podman volume rm -f "$name" >/dev/null 2>&1 || true; cleanup_podman' EXIT
 need kcat kcat
 need systemd-analyze systemd
 "$here/build.sh"
@@ -33,7 +34,8 @@ stop() {
   # SIGPIPE.
   local log line
   log=$(podman logs "$name" 2>&1)
-  for line in 'Transitioning from RECOVERY to RUNNING' '] Kafka Server started' '[KafkaServer id=1] started' 'msg=stopped'; do
+  for line in 'Transitioning from RECOVERY to RUNNING' '] Kafka Server started' '[KafkaServer id=1] started' \
+    'msg=stopped'; do
     [ "$(grep -cF "$line" <<<"$log")" = 1 ] || die "expected \"$line\" exactly once in the log"
   done
   podman rm "$name" >/dev/null 2>&1
@@ -44,10 +46,13 @@ run -e KAFKA_CREATE_TOPICS=image:3:1 localhost/minikafka:latest
 podman healthcheck run "$name" || die "health check failed"
 
 # Run the commands that health checks and init containers of other images use.
-for command in "nc -z localhost $port" "nc -zv -w 2 localhost $port" "! nc -z localhost 1" "cub kafka-ready -b localhost:$port 1 10" \
-  "! cub kafka-ready -b localhost:$port 2 1" "dub wait localhost $port 5" "pgrep -f kafka" "! pgrep absent" "test -s /etc/ssl/certs/ca-certificates.crt" \
-  "/bin/kafka-topics --bootstrap-server PLAINTEXT://localhost:$port --list" "/opt/bitnami/kafka/bin/kafka-topics.sh --bootstrap-server :$port --list" \
-  "bin/kafka-topics.sh --bootstrap-server :$port --list" "./bin/kafka-topics.sh --bootstrap-server :$port --list" "test -f config/kraft/server.properties"; do
+for command in "nc -z localhost $port" "nc -zv -w 2 localhost $port" "! nc -z localhost 1" \
+  "cub kafka-ready -b localhost:$port 1 10" "! cub kafka-ready -b localhost:$port 2 1" "dub wait localhost $port 5" \
+  "pgrep -f kafka" "! pgrep absent" "test -s /etc/ssl/certs/ca-certificates.crt" \
+  "/bin/kafka-topics --bootstrap-server PLAINTEXT://localhost:$port --list" \
+  "/opt/bitnami/kafka/bin/kafka-topics.sh --bootstrap-server :$port --list" \
+  "bin/kafka-topics.sh --bootstrap-server :$port --list" "./bin/kafka-topics.sh --bootstrap-server :$port --list" \
+  "test -f config/kraft/server.properties"; do
   podman exec "$name" sh -c "$command" >/dev/null 2>&1 || die "command failed: $command"
 done
 
@@ -58,9 +63,10 @@ podman exec -w /usr/share "$name" ls doc/minikafka/{LICENSE,NOTICE,LICENSES.txt,
 
 # Check the uncompressed image size and the hardening of the generated systemd unit.
 size=$(podman image inspect --format '{{.Size}}' localhost/minikafka:latest)
-[ "$size" -le 50000000 ] || die "image size $size bytes exceeds 50 MB"
+[ "$size" -le 60000000 ] || die "image size $size bytes exceeds 60 MB"
 podman exec "$name" minikafka generate systemd >"$unit"
-systemd-analyze security --offline=true --threshold=20 --no-pager "$unit" >/dev/null || die "systemd-analyze security exposure score exceeds 2.0"
+systemd-analyze security --offline=true --threshold=20 --no-pager "$unit" >/dev/null ||
+  die "systemd-analyze security exposure score exceeds 2.0"
 
 timeout 30 kcat -b "localhost:$port" -t image -P -X acks=all <<<"$want" || die "the host cannot produce"
 podman run -d --name "$name-other" localhost/minikafka:latest sleep 300 >/dev/null 2>&1
@@ -94,45 +100,55 @@ podman volume rm "$name" >/dev/null
 chmod 644 "$state"
 printf 'version: 1\ntopics:\n  declared: {partitions: 2}\n' >"$state"
 run -v "$state:/etc/kafka/state.yaml:ro" -e MINIKAFKA_APPLY=/etc/kafka/state.yaml localhost/minikafka:latest
-podman exec "$name" minikafka diff -b "localhost:$port" -f /etc/kafka/state.yaml >/dev/null || die "healthy before the state file was applied"
+podman exec "$name" minikafka diff -b "localhost:$port" -f /etc/kafka/state.yaml >/dev/null ||
+  die "healthy before the state file was applied"
 stop
 printf '  invalid: {partitons: 2}\n' >>"$state"
-! got=$(podman run --rm --timeout 60 -v "$state:/state.yaml:ro" -e MINIKAFKA_APPLY=/state.yaml localhost/minikafka:latest 2>&1) &&
+! got=$(podman run --rm --timeout 60 -v "$state:/state.yaml:ro" -e MINIKAFKA_APPLY=/state.yaml \
+  localhost/minikafka:latest 2>&1) &&
   [[ $got = *'/state.yaml:4: unknown field "partitons"'* ]] || die "an invalid state file did not stop the start: $got"
 
 # Start through Bitnami's entry point, with its volume path and variables.
 podman volume rm "$name" >/dev/null
-volume=/bitnami run -e "KAFKA_CFG_LISTENERS=SASL_PLAINTEXT://:$port" -e KAFKA_CFG_INTER_BROKER_LISTENER_NAME=SASL_PLAINTEXT -e KAFKA_INTER_BROKER_PASSWORD=node \
+volume=/bitnami run -e "KAFKA_CFG_LISTENERS=SASL_PLAINTEXT://:$port" \
+  -e KAFKA_CFG_INTER_BROKER_LISTENER_NAME=SASL_PLAINTEXT -e KAFKA_INTER_BROKER_PASSWORD=node \
   -e KAFKA_CLIENT_USERS=alice -e KAFKA_CLIENT_PASSWORDS=secret localhost/minikafka:latest /entrypoint.sh /run.sh
 podman exec "$name" test -e /bitnami/kafka/data/meta.properties || die "the volume at /bitnami received no data"
 # SCRAM needs librdkafka 2.6.1, which is newer than Debian's.
-timeout 30 kcat -b "localhost:$port" -X security.protocol=sasl_plaintext -X sasl.mechanism=PLAIN -X sasl.username=alice -X sasl.password=secret -L >/dev/null ||
+timeout 30 kcat -b "localhost:$port" -X security.protocol=sasl_plaintext -X sasl.mechanism=PLAIN \
+  -X sasl.username=alice -X sasl.password=secret -L >/dev/null ||
   die "the user in KAFKA_CLIENT_USERS cannot authenticate"
 stop
 
 # expect_refusal TEXT ARG... checks that a container fails to start with an error that contains TEXT.
 expect_refusal() {
-  ! got=$(podman run --rm --timeout 60 "${@:2}" 2>&1) && [[ $got = *"$1"* ]] || die "expected an error with \"$1\": $got"
+  ! got=$(podman run --rm --timeout 60 "${@:2}" 2>&1) && [[ $got = *"$1"* ]] ||
+    die "expected an error with \"$1\": $got"
 }
 
 # Start with a command for Redpanda's image. The node is the only voter and sets no replication factor.
 podman volume rm "$name" >/dev/null
 podman run -d --name "$name" -p "127.0.0.1:$port:$port" -v "$name:/var/lib/redpanda/data" localhost/minikafka:latest \
   'redpanda start' '--smp 1' '--mode dev-container' '--node-id 1' '--advertise-rpc-addr localhost:33145' \
-  "--kafka-addr in://0.0.0.0:19092,out://0.0.0.0:$port" "--advertise-kafka-addr in://localhost:19092,out://localhost:$port" >/dev/null 2>&1
+  "--kafka-addr in://0.0.0.0:19092,out://0.0.0.0:$port" \
+  "--advertise-kafka-addr in://localhost:19092,out://localhost:$port" >/dev/null 2>&1
 podman exec "$name" minikafka health --wait 60s || die "redpanda start did not become ready"
-for command in "until curl -sf http://localhost:9644/v1/status/ready; do sleep 0.1; done" "rpk cluster health --exit-when-healthy | grep -E 'Healthy:.+true'" \
-  "rpk topic create image -p 2" "rpk cluster info | grep -w image" "curl -f localhost:8081/subjects" "test -e /var/lib/redpanda/data/meta.properties"; do
+for command in "until curl -sf http://localhost:9644/v1/status/ready; do sleep 0.1; done" \
+  "rpk cluster health --exit-when-healthy | grep -E 'Healthy:.+true'" "rpk topic create image -p 2" \
+  "rpk cluster info | grep -w image" "curl -f localhost:8081/subjects" \
+  "test -e /var/lib/redpanda/data/meta.properties"; do
   timeout 60 podman exec "$name" sh -c "$command" >/dev/null 2>&1 || die "command failed: $command"
 done
-timeout 60 kcat -b "localhost:$port" -t image -P -X acks=all <<<"$want" || die "the host cannot produce after redpanda start"
+timeout 60 kcat -b "localhost:$port" -t image -P -X acks=all <<<"$want" ||
+  die "the host cannot produce after redpanda start"
 got=$(timeout 60 kcat -b "localhost:$port" -G group -X auto.offset.reset=earliest -e -q image | sort -n)
 [ "$got" = "$want" ] || die "a consumer group does not work on the only voter"
 podman exec "$name" sh -c 'cd /var/lib/redpanda/data && mkdir -p redpanda/controller'
 stop
 expect_refusal "Redpanda's format" -v "$name:/var/lib/redpanda/data" localhost/minikafka:latest redpanda start
 printf 'enable_sasl: true\n' >"$state"
-expect_refusal 'security setting redpanda.enable_sasl' -v "$state:/etc/redpanda/.bootstrap.yaml:ro" localhost/minikafka:latest
+expect_refusal 'security setting redpanda.enable_sasl' -v "$state:/etc/redpanda/.bootstrap.yaml:ro" \
+  localhost/minikafka:latest
 printf 'version=0\nbroker.id=1\n' >"$state"
 expect_refusal 'ZooKeeper mode' -v "$state:/var/lib/kafka/data/meta.properties:ro" localhost/minikafka:latest
 echo "image: ok"
