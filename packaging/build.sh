@@ -107,7 +107,8 @@ packages() {
   cp "$1/minikafka" "$files/usr/bin/"
   cp -R "$1/share/." "$files/usr/share/"
   gzip -9n "$files"/usr/share/man/man1/*.1
-  mv "$files/usr/share/zsh/site-functions/_minikafka" "$work/package/" # nfpm.yaml installs it: the path differs between deb and rpm
+  # nfpm.yaml installs this file, because its path differs between deb and rpm.
+  mv "$files/usr/share/zsh/site-functions/_minikafka" "$work/package/"
   rm -r "$files/usr/share/zsh"
   # Minimal Debian systems discard every file in /usr/share/doc except this one.
   cat "$1/NOTICE" "$1/LICENSE" "$1/LICENSES.txt" >"$docs/copyright"
@@ -149,7 +150,8 @@ chart() {
   mkdir -p "$dir/packed"
   cp -RL packaging/helm/minikafka "$dir/"
   cp LICENSE NOTICE "$dir/minikafka/"
-  [ -z "$PROJECT_URL" ] || printf 'home: "%s"\nsources: ["%s"]\n' "$PROJECT_URL" "$PROJECT_URL" >>"$dir/minikafka/Chart.yaml"
+  [ -z "$PROJECT_URL" ] ||
+    printf 'home: "%s"\nsources: ["%s"]\n' "$PROJECT_URL" "$PROJECT_URL" >>"$dir/minikafka/Chart.yaml"
   "$HELM" package "$dir/minikafka" --version "$version" --app-version "$version" -d "$dir" >/dev/null
   # Repack the chart, because helm stores the current time in the archive.
   tar -C "$dir/packed" --touch -xf "$dir/minikafka-$version.tgz"

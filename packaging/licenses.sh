@@ -34,7 +34,7 @@ print_licenses() {
 program() {
   mkdir -p "$1"
   cp "$source/LICENSE" "$source/NOTICE" "$1/"
-  packages=$(CGO_ENABLED=0 go list -C "$source" -deps \
+  packages=$(CGO_ENABLED=0 go list -C "$source" -buildvcs=false -deps \
     -f '{{if and .Module (not .Module.Main)}}{{.Module.Path}}@{{.Module.Version}}|{{.Module.Dir}}|{{.Dir}}{{end}}' \
     ./cmd/minikafka)
   # Split at newlines only, because directory names may contain spaces.
@@ -82,6 +82,9 @@ debian() {
   sources=$(echo "$sources" | tr ',' '\n' | tr -d ' ()' | grep . | sort -u)
   echo "$sources" | grep -q '^glibc=' || die "bash-static and busybox-static do not name their glibc in Built-Using"
 
+  snapshots=$(echo "$sources" |
+    sed 's|\(.*\)=\(.*\)|   https://snapshot.debian.org/package/\1/\2/|; s/+/%2B/g; s/\([0-9]\):/\1%3A/')
+
   cat >"$docs/minikafka/SOURCES.txt" <<END
 Besides Mini Kafka, this image contains separate programs and data from Debian
 packages. Their notices are in /usr/share/doc/PACKAGE/copyright, and the GNU
@@ -110,7 +113,7 @@ There are three ways to obtain them:
 2. On the distribution in /etc/os-release, with deb-src entries enabled:
    apt-get source --only-source $(echo "$sources" | paste -sd ' ' -)
 3. Debian keeps superseded versions at:
-$(echo "$sources" | sed 's|\(.*\)=\(.*\)|   https://snapshot.debian.org/package/\1/\2/|; s/+/%2B/g; s/\([0-9]\):/\1%3A/')
+$snapshots
 
 If you redistribute this image, you must make this source code available too.
 END

@@ -16,7 +16,10 @@ contents:
   - { src: files, dst: /, type: tree }
   # This directory holds keys and passwords, so only root and the broker may read it.
   - { dst: /etc/minikafka, type: dir, file_info: { mode: 0750, group: minikafka } }
-  - { src: server.properties, dst: /etc/minikafka/server.properties, type: config|noreplace, file_info: { mode: 0640, group: minikafka } }
+  - src: server.properties
+    dst: /etc/minikafka/server.properties
+    type: config|noreplace
+    file_info: { mode: 0640, group: minikafka }
   - { dst: /var/lib/minikafka, type: dir, file_info: { mode: 0750, owner: minikafka, group: minikafka } }
   - { src: _minikafka, dst: /usr/share/zsh/vendor-completions/_minikafka, packager: deb }
   - { src: _minikafka, dst: /usr/share/zsh/site-functions/_minikafka, packager: rpm }

@@ -28,7 +28,8 @@ deb() {
   assert_stopped
 
   dpkg --purge minikafka
-  ! ls -d /etc/minikafka /var/lib/minikafka /etc/systemd/system/*/minikafka.service 2>/dev/null || die "purge left files behind"
+  ! ls -d /etc/minikafka /var/lib/minikafka /etc/systemd/system/*/minikafka.service 2>/dev/null ||
+    die "purge left files behind"
 }
 
 rpm() {
@@ -100,7 +101,8 @@ change_configuration() { echo num.partitions=3 >>/etc/minikafka/server.propertie
 assert_upgraded() {
   [ "$(kcat -b localhost:9092 -t greetings -C -e -q)" = hello ] || die "produced records are missing"
   minikafka config show num.partitions | grep -w 3 || die "the edited configuration was not preserved"
-  journalctl -u minikafka --no-pager | grep msg=serving | tail -n 1 | grep version=99.0.0-test || die "the old version is still running"
+  journalctl -u minikafka --no-pager | grep msg=serving | tail -n 1 | grep version=99.0.0-test ||
+    die "the old version is still running"
 }
 
 # assert_round_trip COMMAND... starts a broker with the command, then produces and consumes a

@@ -37,7 +37,8 @@ need_podman
 podman image exists "$image" || {
   need mmdebstrap mmdebstrap
   echo "dist: building a Debian image with qemu (one-time download)"
-  mmdebstrap -q --variant=minbase --include=systemd-sysv,dbus,kcat,man-db,rpm,file,unzip,qemu-user trixie - http://deb.debian.org/debian |
+  mmdebstrap -q --variant=minbase --include=systemd-sysv,dbus,kcat,man-db,rpm,file,unzip,qemu-user \
+    trixie - http://deb.debian.org/debian |
     podman import -q - "$image" >/dev/null
 }
 echo "dist: building a later version for the upgrade tests"

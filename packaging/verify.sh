@@ -54,7 +54,7 @@ check_program() {
 }
 
 check_image() {
-  local root=$work/files/root sbom=${file%.oci.tar}.cdx.json config name sources
+  local root=$work/files/root sbom=${file%.oci.tar}.cdx.json config name sources output
   unpack "$file"
   config=$work/files/$(jq -r '.[0].Config' "$work/files/manifest.json")
   expect "the version label" "$(jq -r '.config.Labels["org.opencontainers.image.version"]' "$config")" "$version"
@@ -79,8 +79,8 @@ check_image() {
   [[ $file = *_$(go env GOHOSTARCH).oci.tar ]] || return 0
   need_podman
   for name in oci-archive docker-archive; do
-    expect "the output of $name:$file" "$(podman run -q --rm --network none "$name:$file" bash -c 'minikafka --version' |
-      cut -d ' ' -f 3)" "$version"
+    output=$(podman run -q --rm --network none "$name:$file" bash -c 'minikafka --version')
+    expect "the output of $name:$file" "$(cut -d ' ' -f 3 <<<"$output")" "$version"
   done
   podman rmi "localhost/minikafka:$version" >/dev/null
 }

@@ -42,7 +42,7 @@ list_files() { git ls-files -z --cached --others --exclude-standard; }
 # compiles them.
 is_unmodified() {
   if [ -e .git ]; then
-    changes=$(git status --porcelain --untracked-files=normal) && [ -z "$changes" ]
+    changes=$(git --no-optional-locks status --porcelain --untracked-files=normal) && [ -z "$changes" ]
     return
   fi
   unexpanded=$(printf '$%s:%s$\n' Format "$format" | git hash-object --stdin) &&
