@@ -42,7 +42,14 @@ type zooKeeperClient interface {
 type zooKeeperGuard struct {
 	client zooKeeperClient
 	chroot string // empty, or a path with a leading slash
-	owner  string // describes this broker in the error of another broker
+	// owner is the content of the lock. Its first line describes this broker in the error of another broker.
+	// Its second line is the result of plaintextBrokerAddress.
+	owner string
+}
+
+// zooKeeperLockPath returns the path of the lock for a chroot, which need not exist.
+func zooKeeperLockPath(chroot string) string {
+	return "/minikafka" + strings.ReplaceAll(chroot, "/", "-")
 }
 
 // tryLock acquires or confirms the lock. It returns errZooKeeperConflict if another Mini Kafka
@@ -54,7 +61,7 @@ func (g *zooKeeperGuard) tryLock() error {
 	if ids, _, err := g.client.Children(g.chroot + "/brokers/ids"); err == nil && len(ids) > 0 {
 		return fmt.Errorf("%w (Apache Kafka broker %s)", errZooKeeperConflict, ids[0])
 	}
-	lock := "/minikafka" + strings.ReplaceAll(g.chroot, "/", "-")
+	lock := zooKeeperLockPath(g.chroot)
 	owner, stat, err := g.client.Get(lock)
 	if errors.Is(err, zk.ErrNoNode) {
 		_, err = g.client.Create(lock, []byte(g.owner), zk.FlagEphemeral, zk.WorldACL(zk.PermAll))
@@ -64,7 +71,8 @@ func (g *zooKeeperGuard) tryLock() error {
 		return err
 	}
 	if err == nil && stat.EphemeralOwner != g.client.SessionID() {
-		return fmt.Errorf("%w (%.100q)", errZooKeeperConflict, owner)
+		description, _, _ := strings.Cut(string(owner), "\n")
+		return fmt.Errorf("%w (%.100q)", errZooKeeperConflict, description)
 	}
 	return err
 }
@@ -147,16 +155,14 @@ func guardZooKeeper(
 			return nil, zooKeeperClusterError(v, fmt.Errorf("%s=%s requires several brokers", name, value))
 		}
 	}
-	servers, chroot, _ := strings.Cut(connect, "/")
-	hosts := &zooKeeperHosts{}
-	client, _, err := zk.Connect(splitList(servers), zooKeeperSessionTimeout, zk.WithHostProvider(hosts),
-		zk.WithLogger(slog.NewLogLogger(slog.DiscardHandler, slog.LevelDebug)))
+	client, chroot, hosts, err := connectZooKeeper(connect)
 	if err != nil {
 		return nil, fmt.Errorf("invalid zookeeper.connect %q: %w", connect, err)
 	}
 	id := config.Get(v, config.NodeID)
 	hostname, _ := os.Hostname()
-	g := &zooKeeperGuard{client, strings.TrimSuffix("/"+chroot, "/"), fmt.Sprintf("broker %d on %s", id, hostname)}
+	owner := fmt.Sprintf("broker %d on %s\n%s", id, hostname, plaintextBrokerAddress(v, hostname))
+	g := &zooKeeperGuard{client, chroot, owner}
 	if err := g.checkAtStartup(ctx, id, hosts.probe, log.With("zookeeper", connect)); err != nil {
 		client.Close()
 		return nil, zooKeeperClusterError(v, err)
@@ -168,6 +174,16 @@ func guardZooKeeper(
 		}
 	}()
 	return func() { cancel(); client.Close() }, nil
+}
+
+// connectZooKeeper returns a client that connects in the background to the servers of a zookeeper.connect
+// value. chroot is empty, or a path with a leading slash.
+func connectZooKeeper(connect string) (client *zk.Conn, chroot string, hosts *zooKeeperHosts, err error) {
+	servers, chroot, _ := strings.Cut(connect, "/")
+	hosts = &zooKeeperHosts{}
+	client, _, err = zk.Connect(splitList(servers), zooKeeperSessionTimeout, zk.WithHostProvider(hosts),
+		zk.WithLogger(slog.NewLogLogger(slog.DiscardHandler, slog.LevelDebug)))
+	return client, strings.TrimSuffix("/"+chroot, "/"), hosts, err
 }
 
 // zooKeeperHosts is a zk.HostProvider that resolves names on each connection attempt. The default

@@ -73,7 +73,7 @@ func kafkaTools() map[string]func() *cobra.Command {
 		"kafka-share-groups":        kafkatools.ShareGroups,
 		"kafka-storage":             server.StorageCommand,
 		"kafka-streams-groups":      kafkatools.StreamsGroups,
-		"kafka-topics":              kafkatools.Topics,
+		"kafka-topics":              func() *cobra.Command { return server.AcceptZooKeeperOption(kafkatools.Topics()) },
 		"kafka-transactions":        kafkatools.Transactions,
 	}
 }
