@@ -11,6 +11,7 @@ import (
 	"minikafka/admin/task"
 	"minikafka/broker"
 	"minikafka/config"
+	"minikafka/internal/membudget"
 	"minikafka/internal/objstore"
 )
 
@@ -60,6 +61,7 @@ func newSchedule(v *config.Values) (*backup.Schedule, error) {
 		Retention:      config.Get(v, config.BackupRetentionMs),
 		BytesPerSecond: config.Get(v, config.BackupRate),
 		Exclude:        config.Get(v, config.BackupExclude),
+		MemoryBudget:   int64(membudget.Current()),
 	}
 	if err := schedule.Validate(); err != nil {
 		return nil, fmt.Errorf("invalid %s: %w", config.BackupExclude.Name(), err)

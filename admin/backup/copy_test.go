@@ -387,7 +387,7 @@ func TestFewRecordsDoNotKeepLargePack(t *testing.T) {
 	for range 3 {
 		f.send(producer, &kgo.Record{Topic: "large", Value: make([]byte, minSparsePackBytes/2)})
 	}
-	first := f.create(f.store, CreateOptions{workers: 1})
+	first := f.create(f.store, CreateOptions{memoryLimits: memoryLimits{workers: 1}})
 	f.purge("large", 3)
 	f.requireMatchesLog(f.backUp(), "kept")
 	deletion, err := NewRepository(f.store).Delete(t.Context(), []string{string(first.ID)}, DeleteOptions{})

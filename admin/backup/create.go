@@ -57,10 +57,9 @@ type CreateOptions struct {
 	session       string
 	omitsOffline  bool
 	onFetch       func(offset int64, resp *fetched)
-	workers       int
-	packBytes     int
 	checkFraction float64
 	markerWait    time.Duration
+	memoryLimits
 }
 
 // Progress describes a running backup or verification.
@@ -101,6 +100,7 @@ type job struct {
 	mu       sync.Mutex
 	uploaded map[packName]pack
 	dropped  map[*topic]bool // The topics that were deleted or denied while they were copied.
+	extents  int             // The number of extents in the index.
 }
 
 // Create backs up the cluster of client. If it fails or is interrupted, earlier backups are unaffected, and the
@@ -367,12 +367,14 @@ func (j *job) fetchBytes() int32 { return int32(min(j.packBytes/2, maxFetchBytes
 func (j *job) setExtents(p *partition, extents []extent) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
+	j.countExtents(len(extents) - len(p.Extents))
 	p.Extents = extents
 }
 
 func (j *job) appendExtent(p *partition, e extent) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
+	j.countExtents(1)
 	p.Extents = append(p.Extents, e)
 }
 

@@ -212,7 +212,7 @@ func (f *fixture) setConfigs(topic string, configs ...string) {
 
 // smallPacks returns options with which a few records fill several packs, one at a time.
 func smallPacks() CreateOptions {
-	return CreateOptions{workers: 1, packBytes: testPackBytes, markerWait: time.Millisecond}
+	return CreateOptions{memoryLimits: memoryLimits{workers: 1, packBytes: testPackBytes}, markerWait: time.Millisecond}
 }
 
 func (f *fixture) tryCreate(store objstore.Store, opts CreateOptions) (*Details, error) {

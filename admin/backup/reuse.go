@@ -87,6 +87,9 @@ func (j *job) planReuse(ctx context.Context, c catalog) error {
 		current[t.Name] = t
 	}
 	for _, base := range slices.Backward(selectBases(c, &j.Summary)) {
+		if !j.opts.mayReadIndex(&base.Summary) {
+			continue
+		}
 		name := map[State]string{Complete: indexObject, Incomplete: progressObject}[base.State]
 		if base.State == Complete {
 			j.newestBase = base.ID

@@ -17,9 +17,6 @@ import (
 )
 
 const (
-	// These bound the buffers of a backup inside a broker to 16 MiB.
-	scheduledWorkers   = 2
-	scheduledPackBytes = 4 << 20
 	// minRetryTimeout outlasts an election. Above it, a backup waits for the cluster for at most one interval.
 	minRetryTimeout = 30 * time.Second
 	// checkPeriod is the time in which scheduled backups read each reused pack once.
@@ -50,6 +47,8 @@ type Schedule struct {
 	Retention      time.Duration
 	BytesPerSecond int64 // Zero means unlimited.
 	Exclude        string
+	// MemoryBudget is the broker's memory budget in bytes, of which a backup takes a share. Zero means unlimited.
+	MemoryBudget int64
 }
 
 // Validate returns an error if Exclude is invalid.
@@ -254,7 +253,7 @@ func (e *executor) saveStatus(ctx context.Context) error {
 func (e *executor) runRound(ctx context.Context) error {
 	details, err := e.Repository.Create(ctx, e.env.Client, CreateOptions{
 		Selection: Selection{Exclude: e.Exclude}, BytesPerSecond: e.BytesPerSecond, onStart: e.startBackup,
-		workers: scheduledWorkers, packBytes: scheduledPackBytes, session: e.status.Session,
+		memoryLimits: scheduledLimits(e.MemoryBudget), session: e.status.Session,
 		Timeout: min(max(e.Interval, minRetryTimeout), defaultTimeout),
 		// The failed attempt has waited for the offline partitions. They must not leave all other topics unprotected.
 		omitsOffline:  e.status.Failures > 0,
