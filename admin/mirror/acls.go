@@ -21,8 +21,10 @@ import (
 // aclKeyPrefix precedes the state keys of the ACLs that a mirror has added. Only those are removed.
 func aclKeyPrefix(mirror string) string { return stateKeyPrefix(mirror) + "acl/" }
 
-func aclKey(mirror string, acl admin.ACL) string {
-	return fmt.Sprintf("%s%q", aclKeyPrefix(mirror), []string{
+func aclKey(mirror string, acl admin.ACL) string { return aclKeyPrefix(mirror) + aclID(acl) }
+
+func aclID(acl admin.ACL) string {
+	return fmt.Sprintf("%q", []string{
 		acl.ResourceType, acl.PatternType, acl.ResourceName, acl.Principal, acl.Host, acl.Operation, acl.PermissionType,
 	})
 }
@@ -134,6 +136,7 @@ func (l *link) readACLs(ctx context.Context) (source, local []admin.ACL, err err
 type aclChange struct {
 	admin.ACL
 	remove bool
+	err    error // The reason why the change cannot be made, or nil.
 }
 
 func (c aclChange) addsAllow() bool { return !c.remove && !isDeny(c.ACL) }
@@ -212,6 +215,10 @@ func (l *link) adoptACLs(ctx context.Context) error {
 	if err != nil {
 		return explainSourceError(l.def, err)
 	}
+	// The new source's ACLs have changed without this mirror since any earlier comparison.
+	if err := l.store.Delete(ctx, aclGuardKey(l.name)); err != nil {
+		return err
+	}
 	copied = slices.DeleteFunc(copied, func(acl admin.ACL) bool { return !l.selector.mayAdopt(acl) })
 	for chunk := range slices.Chunk(copied, maxResourcesPerRequest) {
 		entries := map[string]any{}
@@ -241,8 +248,16 @@ func (l *link) planACLChanges(ctx context.Context) (plan []aclChange, copies []*
 	}
 	copies = metadata.mirrorTopics(l.name)
 	plan = planACLs(l.selector.selectACLs(source, topicNames(copies), added), local, added)
-	plan, err = l.omitReturningAllows(ctx, plan, metadata)
-	return plan, copies, err
+	checked, err := l.omitReturningAllows(ctx, plan, metadata)
+	if err == nil {
+		return checked, copies, nil
+	}
+	for i := range plan { // Denies and revocations must not wait for the origin of an Allow.
+		if plan[i].addsAllow() {
+			plan[i].err = err
+		}
+	}
+	return plan, copies, nil
 }
 
 // omitReturningAllows removes from plan the additions of Allows that the source has only because it copied them from
@@ -308,16 +323,31 @@ func (l *link) findOppositeMirrors(ctx context.Context, local *snapshot) (names 
 	return names, nil
 }
 
-// copyACLs makes the local ACLs follow those of a verified source. If the error is errSourceRewound, it
-// has made every change except the withheld ones.
+// copyACLs makes the local ACLs follow those of a verified source. If isWithholding is true of the
+// error, it has made every change except the withheld ones.
 func (l *link) copyACLs(ctx context.Context) (withheld []aclChange, err error) {
 	plan, copies, err := l.planACLChanges(ctx)
-	if err != nil || len(plan) == 0 {
+	if err != nil {
 		return nil, err
 	}
-	orphans, err := l.verifySource(ctx, copies)
-	switch {
-	case errors.Is(err, errSourceRewound):
+	var orphans []string
+	var rewound error
+	if len(plan) > 0 {
+		if orphans, rewound = l.verifySource(ctx, copies); rewound != nil && !errors.Is(rewound, errSourceRewound) {
+			return nil, rewound
+		}
+	}
+	// The source no longer needs the Denies of a topic that it has deleted, but the copy does.
+	plan = slices.DeleteFunc(plan, func(c aclChange) bool {
+		return c.remove && isDeny(c.ACL) && c.ResourceType == "topic" &&
+			slices.ContainsFunc(orphans, func(name string) bool { return matchesName(c.ACL, name) })
+	})
+	held, err := l.updateACLGuard(ctx, plan)
+	if err != nil {
+		return nil, err
+	}
+	plan, withheld = splitHeld(plan, held)
+	if rewound != nil {
 		// Adding a Deny only narrows access, and an ACL on one new topic affects no copied record. Any
 		// other change could undo one that the source has lost.
 		names := topicNames(copies)
@@ -325,17 +355,11 @@ func (l *link) copyACLs(ctx context.Context) (withheld []aclChange, err error) {
 			return !c.remove && (isDeny(c.ACL) ||
 				c.ResourceType == "topic" && !isPattern(c.ACL) && !slices.Contains(names, c.ResourceName))
 		}
-		withheld = slices.DeleteFunc(slices.Clone(plan), isSafe)
+		withheld = append(withheld, slices.DeleteFunc(slices.Clone(plan), isSafe)...)
 		plan = slices.DeleteFunc(plan, func(c aclChange) bool { return !isSafe(c) })
-	case err != nil:
-		return nil, err
 	}
-	// The source no longer needs the Denies of a topic that it has deleted, but the copy does.
-	plan = slices.DeleteFunc(plan, func(c aclChange) bool {
-		return c.remove && isDeny(c.ACL) && c.ResourceType == "topic" &&
-			slices.ContainsFunc(orphans, func(name string) bool { return matchesName(c.ACL, name) })
-	})
-	return withheld, cmp.Or(applyACLPlan(plan, func(c aclChange) error { return l.applyACL(ctx, c) }), err)
+	err = applyACLPlan(plan, func(c aclChange) error { return l.applyACL(ctx, c) })
+	return withheld, cmp.Or(err, rewound, l.heldError(held))
 }
 
 // protectMissing copies the ACLs, and removes from plan.missing the topics that could then be more
@@ -343,7 +367,7 @@ func (l *link) copyACLs(ctx context.Context) (withheld []aclChange, err error) {
 func (l *link) protectMissing(ctx context.Context, plan *topicPlan) error {
 	withheld, err := l.copyACLs(ctx)
 	plan.missing = slices.DeleteFunc(plan.missing, func(p topicPair) bool {
-		return err != nil && !errors.Is(err, errSourceRewound) || slices.ContainsFunc(withheld, func(c aclChange) bool {
+		return err != nil && !isWithholding(err) || slices.ContainsFunc(withheld, func(c aclChange) bool {
 			return !isDeny(c.ACL) && c.ResourceType == "topic" && matchesName(c.ACL, p.source.name)
 		})
 	})
@@ -461,16 +485,22 @@ func applyACLPlan(plan []aclChange, apply func(aclChange) error) error {
 // applyACL makes a change. The state entry outlives the ACL on both sides, so that a crash cannot
 // leave an ACL that the mirror no longer removes.
 func (l *link) applyACL(ctx context.Context, c aclChange) error {
+	if c.err != nil {
+		return c.err
+	}
 	local := admin.NewCluster(l.local.client)
-	key := aclKey(l.name, c.ACL)
+	key, revoked := aclKey(l.name, c.ACL), revokedKey(l.name, c.ACL)
 	if c.remove {
 		if _, err := local.DeleteACL(ctx, c.ACL); err != nil && !admin.IsNotFound(err) {
 			return err
 		}
 		l.progressf("removed the ACL %v", c.ACL)
-		return l.store.Delete(ctx, key)
+		if isDeny(c.ACL) {
+			return l.store.Delete(ctx, key)
+		}
+		return l.store.Write(ctx, map[string]any{key: nil, revoked: true})
 	}
-	if err := l.store.Put(ctx, key, c.ACL); err != nil {
+	if err := l.store.Write(ctx, map[string]any{key: c.ACL, revoked: nil}); err != nil {
 		return err
 	}
 	if _, err := local.CreateACL(ctx, c.ACL); err != nil {

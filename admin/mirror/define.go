@@ -334,8 +334,14 @@ func (a *Admin) Pause(ctx context.Context, name string, names []string) (*Change
 	return a.switchActive(ctx, name, names, mirrorspec.Paused)
 }
 
-// Resume reverses Pause. It also resumes the sync task if it resumes any topic.
+// Resume reverses Pause. It also resumes the sync task if it resumes any topic. Without names, on a mirror
+// that is not paused, it accepts the ACL changes that the mirror holds.
 func (a *Admin) Resume(ctx context.Context, name string, names []string) (*ChangeResult, error) {
+	if len(names) == 0 {
+		if err := a.releaseHeldACLs(ctx, name); err != nil {
+			return nil, err
+		}
+	}
 	result, err := a.switchActive(ctx, name, names, mirrorspec.Mirroring)
 	if err != nil {
 		return nil, err

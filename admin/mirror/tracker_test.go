@@ -84,8 +84,8 @@ func TestOffsetIsLoweredOnlyIfSourceMovedIt(t *testing.T) {
 
 func TestACLChangesRestrictAccessFirst(t *testing.T) {
 	allow, deny := admin.ACL{Principal: "a", PermissionType: "allow"}, admin.ACL{Principal: "b", PermissionType: "deny"}
-	require.Equal(t, []aclChange{{deny, false}, {allow, false}}, planACLs([]admin.ACL{allow, deny}, nil, nil))
-	require.Equal(t, []aclChange{{allow, true}, {deny, true}},
+	require.Equal(t, []aclChange{{ACL: deny}, {ACL: allow}}, planACLs([]admin.ACL{allow, deny}, nil, nil))
+	require.Equal(t, []aclChange{{ACL: allow, remove: true}, {ACL: deny, remove: true}},
 		planACLs(nil, []admin.ACL{allow, deny}, []admin.ACL{deny, allow}))
 }
 

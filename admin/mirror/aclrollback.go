@@ -1,0 +1,120 @@
+package mirror
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"minikafka/admin"
+	"minikafka/internal/kclient"
+)
+
+// ACLs have no version, so a rollback of the source's disks looks like an administrator's change. But a rollback
+// restarts the source's controllers, which changes the epoch of the metadata log or lowers its high watermark. A
+// mirror therefore holds each reversal that it first sees together with such a change. A reversal is the removal of a
+// Deny, or the addition of an Allow that the mirror has removed before.
+
+// errACLsHeld reports reversals that wait for the source to undo them, or for Resume.
+var errACLsHeld = admin.Errorf(admin.ErrRejected, "ACL changes that widen access are held")
+
+// aclGuard is the state entry with the source's metadata position at the last comparison of the ACLs.
+type aclGuard struct {
+	ClusterID string      `json:"clusterId"`
+	Epoch     int32       `json:"epoch"`
+	Offset    int64       `json:"offset"`
+	Held      []admin.ACL `json:"held,omitempty"`
+}
+
+func aclGuardKey(mirror string) string { return stateKeyPrefix(mirror) + "acl-guard" }
+
+// revokedKeyPrefix precedes the state keys of the Allows that a mirror has removed.
+func revokedKeyPrefix(mirror string) string { return stateKeyPrefix(mirror) + "revoked/" }
+
+func revokedKey(mirror string, acl admin.ACL) string { return revokedKeyPrefix(mirror) + aclID(acl) }
+
+// findReversals returns the ACLs of the reversals in plan.
+func (l *link) findReversals(ctx context.Context, plan []aclChange) (reversals []admin.ACL, err error) {
+	if len(plan) == 0 {
+		return nil, nil
+	}
+	revoked, err := l.store.List(ctx, revokedKeyPrefix(l.name))
+	for _, c := range plan {
+		if c.remove && isDeny(c.ACL) || c.addsAllow() && revoked[revokedKey(l.name, c.ACL)] != nil {
+			reversals = append(reversals, c.ACL)
+		}
+	}
+	return reversals, err
+}
+
+// updateACLGuard returns the ACLs of plan whose changes must be held. The source's ACLs must have been read before.
+func (l *link) updateACLGuard(ctx context.Context, plan []aclChange) (held []admin.ACL, err error) {
+	if held, err = l.findReversals(ctx, plan); err != nil {
+		return nil, err
+	}
+	// The entry is read first, so that a concurrent command cannot make the source appear to be behind it.
+	var last aclGuard
+	if _, err := l.store.Get(ctx, aclGuardKey(l.name), &last); err != nil {
+		return nil, err
+	}
+	if last.ClusterID != l.def.SourceClusterID { // A source in ZooKeeper mode never has a position.
+		held = nil
+	}
+	quorum, err := kclient.Call(ctx, l.source.shortTimeout(), admin.NewCluster(l.source.client).DescribeQuorum)
+	if err != nil || quorum.HighWatermark < 0 {
+		return held, nil //nolint:nilerr // without a position, the reversals wait and all other changes proceed
+	}
+	if quorum.LeaderEpoch == last.Epoch && quorum.HighWatermark >= last.Offset {
+		held = slices.DeleteFunc(held, func(acl admin.ACL) bool { return !slices.Contains(last.Held, acl) })
+	}
+	if quorum.LeaderEpoch != last.Epoch || quorum.HighWatermark != last.Offset || len(held) != len(last.Held) {
+		// After a failure, the next comparison is with the earlier position, which holds at least as much.
+		_ = l.store.Put(ctx, aclGuardKey(l.name),
+			aclGuard{l.def.SourceClusterID, quorum.LeaderEpoch, quorum.HighWatermark, held})
+	}
+	return held, nil
+}
+
+// splitHeld removes the changes of the held ACLs from plan. It also removes the removals that share a resource with a
+// withheld Allow, for the reasons in applyACLPlan.
+func splitHeld(plan []aclChange, held []admin.ACL) (rest, withheld []aclChange) {
+	for _, c := range plan {
+		overlaps := func(other aclChange) bool { return !isDeny(other.ACL) && sharesResource(c.ACL, other.ACL) }
+		if slices.Contains(held, c.ACL) || c.remove && slices.ContainsFunc(withheld, overlaps) {
+			withheld = append(withheld, c)
+		} else {
+			rest = append(rest, c)
+		}
+	}
+	return rest, withheld
+}
+
+// heldError returns errACLsHeld, or nil if held is empty.
+func (l *link) heldError(held []admin.ACL) error {
+	if len(held) == 0 {
+		return nil
+	}
+	return fmt.Errorf("%w, such as that of %s on %s %s: the source's controller has changed or is unavailable, so its "+
+		"disks may have been rolled back; correct the source's ACLs, or accept them with minikafka mirror resume %s",
+		errACLsHeld, held[0].Principal, held[0].ResourceType, held[0].ResourceName, l.name)
+}
+
+// isWithholding reports whether err only explains the changes that copyACLs has withheld.
+func isWithholding(err error) bool {
+	return errors.Is(err, errSourceRewound) || errors.Is(err, errACLsHeld)
+}
+
+// releaseHeldACLs lets a running mirror make the changes that it holds. The end of a pause releases none.
+func (a *Admin) releaseHeldACLs(ctx context.Context, name string) error {
+	def, err := a.Definition(ctx, name)
+	if err != nil || !def.ACLs || def.Paused {
+		return err
+	}
+	var guard aclGuard
+	if _, err := a.store.Get(ctx, aclGuardKey(name), &guard); err != nil || len(guard.Held) == 0 {
+		return err
+	}
+	a.progressf("accepting the held ACL changes: %v", guard.Held)
+	guard.Held = nil
+	return a.store.Put(ctx, aclGuardKey(name), guard)
+}
