@@ -50,6 +50,7 @@ func hashChart(t *testing.T) string {
 	for _, name := range append(names, chartDir+"/values.yaml") {
 		text, err := os.ReadFile(name)
 		require.NoError(t, err)
+		text = bytes.ReplaceAll(text, []byte("\r\n"), []byte("\n")) // Git may convert line endings.
 		_, _ = fmt.Fprintf(hash, "%s %q\n", filepath.Base(name), text)
 	}
 	return fmt.Sprintf("%x", hash.Sum(nil))
