@@ -79,6 +79,10 @@ func TestChartRejectsInvalidValues(t *testing.T) {
 		{"state.prune=true", "state.prune and"},
 		{state + "state.content.acls[0].topic=a", "only with sasl.enabled"},
 		{state + "state.content.schemas.a.schema=b", "need schemaRegistry.enabled"},
+		{state + "state.content.users.a.password=b", "password of user a would be readable"},
+		{`config.delegation\.token\.secret\.key=k`, "readable in the pods' arguments"},
+		{tls + `config.listener\.name\.external\.ssl\.key\.password=1234`, "readable in the pods' arguments"},
+		{sasl + `config.listener\.name\.client\.plain\.sasl\.jaas\.config=M required user_a="b";`, "readable in"},
 		{"backup.url=s3://b,backup.existingClaim=c", "both name the destination"},
 		{"backup.existingSecret=s", "needs backup.url"},
 		{"backup.intervalSeconds=60", "no backups would be made"},
@@ -100,6 +104,13 @@ func TestChartRejectsInvalidValues(t *testing.T) {
 			assert.Contains(t, string(out), c[1], values)
 		}
 	}
+}
+
+func TestChartAcceptsReferencesToSecrets(t *testing.T) {
+	render(t, "shop", valuesFlag("combined"), "--set-json", `state.content.users.node={}`, "--set-json", `config={
+		"delegation.token.secret.key": "${dir:/etc/kafka/extra/passwords:key}",
+		"listener.name.client.plain.sasl.jaas.config": "M required user_a=\"${dir:/etc/kafka/extra/passwords:a}\";",
+		"listener.name.client.oauthbearer.sasl.jaas.config": "M required;"}`)
 }
 
 func TestChartNamesAreValidForLongReleaseNames(t *testing.T) {

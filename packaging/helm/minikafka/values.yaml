@@ -62,7 +62,7 @@ autoscaler:
     limits: {memory: 512Mi}
 
 # Broker configs by their Kafka names, such as `log.retention.hours: 72`. A change restarts the pods one at a time.
-# Configs that other values determine, such as listeners, are rejected.
+# Configs that other values determine, such as listeners, are rejected. So are literal passwords: see extraSecrets.
 config: {}
 
 # Whether writes are acknowledged only after fsync, so that they survive a power failure of all nodes.
@@ -88,7 +88,7 @@ rack:
 restart:
   # How long a terminating pod waits until it can stop without an outage. It then stops regardless.
   timeoutSeconds: 1800
-  # How long a restarted pod must be ready before the next one is restarted.
+  # How long a restarted pod must be ready before the next one is restarted. Older Kubernetes versions ignore it.
   minReadySeconds: 15
 
 # Encrypts all Kafka listeners, metrics and the schema registry.
@@ -151,7 +151,7 @@ state:
   content: {}
   # Files that the content refers to, such as schemas, by name.
   files: {}
-  # A ConfigMap with the key state.yaml, instead of content and files.
+  # A ConfigMap with the key state.yaml, instead of content and files. To prune topics, end it with the line `...`.
   existingConfigMap: ""
   prune: false
   allowDataLoss: false
@@ -182,7 +182,7 @@ serviceAccountName: ""
 priorityClassName: ""
 podLabels: {}
 podAnnotations: {}
-# Set both to null where the platform assigns IDs, as OpenShift does.
+# Set both to null where the platform assigns IDs, as OpenShift does. Elsewhere, pods do not start without runAsUser.
 podSecurityContext:
   runAsUser: 1000
   fsGroup: 1000

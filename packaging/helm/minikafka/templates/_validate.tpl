@@ -99,6 +99,12 @@
   {{- $rules = concat $rules (list (lt (int .) (add 100 $v.brokers.replicas))
     (printf "brokers.decommissioned lists %d, which brokers.replicas still runs: remove it from the list, or lower brokers.replicas" (int .))) -}}
 {{- end -}}
+{{- range $name, $user := $v.state.content.users -}}
+  {{- if kindIs "map" $user -}}
+    {{- $rules = concat $rules (list (and $user.password (not (contains "${" (toString $user.password))))
+      (printf "the password of user %v would be readable in a ConfigMap: refer to one of extraSecrets" $name)) -}}
+  {{- end -}}
+{{- end -}}
 {{- range $v.extraEnv -}}
   {{- $rules = concat $rules (list (regexMatch "^(KAFKA_.*|CLUSTER_ID|STORAGE_FORMAT_ARGS|MINIKAFKA_APPLY|POD|NAMESPACE|HOST_IP)$" .name)
     (printf "extraEnv must not set %s: use config or the chart's other values" .name)) -}}
@@ -137,7 +143,11 @@
       (printf "config must not set %s: use the values of %s" $key $owner)) -}}
   {{- end -}}
   {{- $items := toString $value | nospace | splitList "," -}}
+  {{- $isSecret := regexMatch `\.(password|passphrase|secret|secret\.key|keystore\.key|user\.info)$` $key -}}
   {{- $rules = concat $rules (list
+    (or (and $isSecret $value (not (contains "${" (toString $value))))
+      (and (hasSuffix "sasl.jaas.config" $key) (regexMatch `(?i)(password|secret|user_[^\s=]+)\s*=\s*["']?[^\s"'$]` (toString $value))))
+    (printf "the secret in config %s would be readable in the pods' arguments: refer to one of extraSecrets" $key)
     (and (not $v.tls.enabled) (regexMatch `(^|^listener\.name\.[^.]+\.)ssl\.` $key))
     (printf "config %s has no effect without tls.enabled" $key)
     (and (not $v.sasl.enabled) (regexMatch `(^|^listener\.name\..+\.)sasl\.|^allow\.everyone\.` $key))
