@@ -214,6 +214,38 @@ func TestSessionOutlastsRollingRestartButNotCloning(t *testing.T) {
 	require.NotContains(t, []string{a.ensureSession(), b.ensureSession()}, session)
 }
 
+// A restarted broker can acquire the lock, and start a session, before a running broker has offered its own.
+func TestSessionsOfConcurrentBrokersMerge(t *testing.T) {
+	records := map[string]memberRecord{}
+	exchange := func(members ...*sessionMember) {
+		for range 3 {
+			for _, m := range members {
+				records[m.key] = m.observe(records)
+			}
+		}
+	}
+	a := newSessionMember("a")
+	sessions := []string{a.ensureSession()}
+	for range 2 * maxSessions {
+		b := newSessionMember("b")
+		exchange(b)
+		sessions = append(sessions, b.ensureSession())
+		exchange(a, b)
+		for _, session := range sessions[max(len(sessions)-2, 0):] {
+			require.True(t, a.isMember(session) && b.isMember(session))
+		}
+		require.True(t, b.isMember(sessions[0]) || len(sessions) > maxSessions)
+		require.LessOrEqual(t, len(records[a.key].Merged), maxSessions)
+	}
+
+	clone := newSessionMember("b")
+	exchange(clone)
+	clone.ensureSession()
+	for _, session := range append(sessions, "") {
+		require.False(t, clone.isMember(session))
+	}
+}
+
 func TestLatestNamesBetterBackups(t *testing.T) {
 	for want, change := range map[string]func(*Summary){
 		"is partial":           func(s *Summary) { s.Only = []string{"orders"} },

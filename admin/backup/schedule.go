@@ -339,7 +339,7 @@ func (e *executor) maintainStore(ctx context.Context, newest *Summary) error {
 	}
 	expire, remove := planExpiry(c, newest, e.Interval, e.Retention)
 	due := len(expire) + len(remove)
-	isOwn := func(b *Entry) bool { return b.Session == s.Session || adopter == s.Session }
+	isOwn := func(b *Entry) bool { return e.member.isMember(b.Session) || e.member.isMember(adopter) }
 	expire, remove = expire.filter(isOwn), remove.filter(isOwn)
 	if s.Unadopted = due - len(expire) - len(remove); s.Unadopted > 0 {
 		s.Warnings = append(s.Warnings, "backups from before all brokers were restarted do not expire, because a "+

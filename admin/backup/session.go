@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/json"
@@ -8,6 +9,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
@@ -25,11 +27,16 @@ import (
 //
 // Invariant: such a record was written after the broker started, to the state topic that it reads. So every member
 // of a session is linked to the first one by processes that ran concurrently in one cluster.
+//
+// A restarted broker can acquire the lock and start a session before it is offered one. A broker therefore joins every
+// session that it is offered, and offers all of them in turn, which preserves the invariant.
 const (
 	memberKeyPrefix = "backup/member/"
 	// adoptionKey holds the session that may also expire the backups of earlier sessions. It is void in a clone,
 	// which cannot join that session.
 	adoptionKey = "backup/adoption"
+	// maxSessions bounds the merged sessions in a record. A broker forgets the oldest ones, and so only expires less.
+	maxSessions = 100
 )
 
 // memberRecord is the value of a broker's key under memberKeyPrefix.
@@ -37,6 +44,8 @@ type memberRecord struct {
 	Nonce   string   `json:"nonce"`
 	Session string   `json:"session,omitempty"`
 	Peers   []string `json:"peers,omitempty"` // The nonces of the other brokers, if Session is set.
+	// Merged holds the sessions that the broker has joined, oldest first.
+	Merged []string `json:"merged,omitempty"`
 }
 
 // sessionMember is the part of one broker in a session. It is safe for concurrent use.
@@ -44,28 +53,33 @@ type sessionMember struct {
 	key, nonce string
 
 	mu      sync.Mutex
-	session string
+	session string   // The session of the backups that this broker makes.
+	merged  []string // Sorted. It is replaced and never modified, because records share it.
 }
 
 func newSessionMember(broker string) *sessionMember {
 	return &sessionMember{key: memberKeyPrefix + broker, nonce: rand.Text()}
 }
 
-// observe joins a session that records offer, and returns the record that the broker should have.
+// observe joins the sessions that records offer, and returns the record that the broker should have.
 func (m *sessionMember) observe(records map[string]memberRecord) memberRecord {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	own := memberRecord{Nonce: m.nonce}
 	for _, key := range slices.Sorted(maps.Keys(records)) {
 		r := records[key]
-		if m.session == "" && slices.Contains(r.Peers, m.nonce) {
-			m.session = r.Session
+		if r.Session != "" && slices.Contains(r.Peers, m.nonce) {
+			m.session = cmp.Or(m.session, r.Session)
+			merged := slices.Concat(m.merged, r.Merged, []string{m.session, r.Session})
+			slices.Sort(merged)
+			merged = slices.Compact(merged)
+			m.merged = merged[max(len(merged)-maxSessions, 0):]
 		}
 		if key != m.key {
 			own.Peers = append(own.Peers, r.Nonce)
 		}
 	}
-	if own.Session = m.session; own.Session == "" {
+	if own.Session, own.Merged = m.session, m.merged; own.Session == "" {
 		own.Peers = nil
 	}
 	return own
@@ -76,9 +90,17 @@ func (m *sessionMember) ensureSession() string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.session == "" {
-		m.session = rand.Text()
+		// The time only sorts the sessions by age.
+		m.session = fmt.Sprintf("%016x-%s", time.Now().UnixNano(), rand.Text())
 	}
 	return m.session
+}
+
+// isMember reports whether the broker belongs to a session.
+func (m *sessionMember) isMember(session string) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return session != "" && (session == m.session || slices.Contains(m.merged, session))
 }
 
 // sync reads the records of all brokers, and updates the broker's own.
@@ -97,7 +119,8 @@ func (m *sessionMember) sync(ctx context.Context, store *state.Store) error {
 		}
 	}
 	own, stored := m.observe(records), records[m.key]
-	if own.Nonce == stored.Nonce && own.Session == stored.Session && slices.Equal(own.Peers, stored.Peers) {
+	if own.Nonce == stored.Nonce && own.Session == stored.Session && slices.Equal(own.Peers, stored.Peers) &&
+		slices.Equal(own.Merged, stored.Merged) {
 		return nil
 	}
 	return store.Put(ctx, m.key, own)
