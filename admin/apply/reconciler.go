@@ -286,6 +286,8 @@ func sameChanges(a, b *plan) bool {
 	})
 }
 
+func lowersFactor(c *Change) bool { return c.step == stepReassign && c.DataLoss != "" }
+
 // validatedPlan returns a plan that the options permit and that the cluster accepts with
 // ValidateOnly. It skips those requests if the plan equals validated, which may be nil.
 func (r *Reconciler) validatedPlan(ctx context.Context, spec *Spec, validated *plan) (*plan, *snapshot, error) {
@@ -295,6 +297,12 @@ func (r *Reconciler) validatedPlan(ctx context.Context, spec *Spec, validated *p
 		p, state, err := r.readPlan(ctx, spec)
 		if err == nil {
 			err = checkPermitted(spec, p, state, &r.opts)
+			// A lagging broker lists both the old and the new replicas after the controller has completed a
+			// move. Only a surplus replica that stays shows that the Spec lowers the replication factor.
+			if err != nil && slices.ContainsFunc(p.changes, lowersFactor) &&
+				attempt < maxAttempts && kclient.Sleep(ctx, retryBackoff) {
+				continue
+			}
 		}
 		switch {
 		case err != nil:

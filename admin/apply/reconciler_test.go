@@ -512,3 +512,34 @@ func TestApplyWorksWithBrokersDownAndUnwritableLock(t *testing.T) {
 	cluster.StopNode(2)
 	require.Contains(t, applyTopics("a: {config: {retention.ms: 30d}}").Unlocked, lock.Topic+"-0 has 1 of the 2")
 }
+
+// A lagging broker lists the old and the new replicas of a partition whose move the controller has completed.
+func TestSurplusReplicaThatDisappearsIsNotDataLoss(t *testing.T) {
+	t.Parallel()
+	cluster := testcluster.WithoutTasksOrFsync().StartWithSingleController(t, 2)
+	other := kadm.NewClient(newClient(t, cluster.Node(1).Addr))
+	_, err := other.CreateTopic(t.Context(), 1, 2, nil, "a")
+	require.NoError(t, err)
+	spec := mustLoad(t, "version: 1\ntopics: {a: {replicationFactor: 1}}")
+	validator := NewReconciler(newClient(t, cluster.Node(1).Addr), Options{})
+	require.Eventually(t, func() bool {
+		err := validator.Validate(t.Context(), spec)
+		return err != nil && strings.Contains(err.Error(), "lowering replicationFactor")
+	}, time.Minute, 10*time.Millisecond, "a replica that stays is protected")
+
+	var listings atomic.Int32
+	client := newClient(t, cluster.Node(1).Addr, kgo.WithHooks(requestHook(func(key kmsg.Key) {
+		// The second listing follows the Metadata request of the first snapshot.
+		if key != kmsg.ListPartitionReassignments || listings.Add(1) != 2 {
+			return
+		}
+		var req kadm.AlterPartitionAssignmentsReq
+		req.Assign("a", 0, []int32{1})
+		assert.Eventually(t, func() bool {
+			_, _ = other.AlterPartitionAssignments(t.Context(), req)
+			changes, _, err := validator.Diff(t.Context(), spec)
+			return err == nil && len(changes) == 0
+		}, time.Minute, 10*time.Millisecond)
+	})))
+	require.NoError(t, NewReconciler(client, Options{}).Validate(t.Context(), spec))
+}
