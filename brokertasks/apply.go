@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"minikafka/admin/apply"
@@ -107,6 +108,10 @@ type applyTask struct {
 	// then hold data, so an invalid or conflicting file must not keep it from serving.
 	appliedBefore bool
 	lastDeferred  string // The deferred change that was logged last.
+	// hasStarted is true once the broker's startup no longer waits for the task.
+	hasStarted atomic.Bool
+	// hasLoggedWait is true once the wait for other brokers has been logged.
+	hasLoggedWait bool
 }
 
 func (t *applyTask) run(ctx context.Context, env *broker.TaskEnv, cluster *task.Env) error {
@@ -140,6 +145,7 @@ func (t *applyTask) run(ctx context.Context, env *broker.TaskEnv, cluster *task.
 		})
 	}()
 	err := t.awaitStartup(ctx, startup)
+	t.hasStarted.Store(true)
 	if close(started); err != nil {
 		cancel()
 	} else {
@@ -198,6 +204,14 @@ func (t *applyTask) recordRound(env *broker.TaskEnv, result *apply.Result, err e
 				break
 			}
 		}
+	}
+	// The brokers of a new cluster start at different times.
+	if errors.Is(err, apply.ErrTooFewBrokers) && !t.hasStarted.Load() {
+		if !t.hasLoggedWait {
+			env.Logger.Info("waiting for other brokers before applying the state file", "reason", err)
+		}
+		t.hasLoggedWait = true
+		return err
 	}
 	env.Report(err)
 	return err
