@@ -18,6 +18,8 @@ type pendingOpen struct {
 	expectLog     bool
 	// The log was lost or corrupt and is replicated again from the leader.
 	refetch bool
+	// isMissing is true if the log is missing, and is replicated again once the replica has left the ISR and ELR.
+	isMissing bool
 	// lostLog is the last eligible log, if it has lost its topic ID and its records and is replaced.
 	lostLog *logstore.Log
 	// isLossShared is true if the log must be truncated first; see lostend.go.
@@ -147,7 +149,10 @@ func (m *Manager) openPartition(p *Partition) {
 	var err error
 	// A leader does not skip its stray log, so a second attempt succeeds unless the leadership changes again.
 	for state == nil {
-		if err = m.openLog(p, u); err != nil {
+		if err = m.openLog(p, u); err != nil && u.isMissing {
+			m.o.Logger.Warn("log is missing; the replica is offline until it is replicated again",
+				"topic", p.tp.Topic, "partition", p.tp.Partition)
+		} else if err != nil {
 			m.o.Logger.Error("failed to open log", "topic", p.tp.Topic, "partition", p.tp.Partition, "error", err)
 		}
 		p.rebuilding.Store(u.refetch)
@@ -273,6 +278,8 @@ func (m *Manager) createLog(p *Partition, u *pendingOpen, state *metadata.Partit
 	if u.expectLog && !u.refetch {
 		if err := m.checkLogNotLost(p, state); err != nil {
 			if !m.canRefetchLog(state) {
+				u.isMissing = m.canRecoverFromPeers(state) &&
+					state.ReplicaDirectory(m.o.NodeID) != metadata.LostDirectory
 				return m.explainLostLog(p, state, err)
 			}
 			m.o.Logger.Warn("log is missing; replicating it again from the leader",

@@ -3,6 +3,7 @@ package replication
 import (
 	"context"
 	"log/slog"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -109,6 +110,26 @@ func TestLostLogIsRecreatedAfterLeavingISR(t *testing.T) {
 	recreated := n.Partition("t", 0)
 	require.NotNil(t, recreated.Log())
 	require.ErrorIs(t, recreated.CheckEpoch(-1), ErrNotLeader)
+}
+
+// The error tells the operator to discard the records, which is wrong while the broker recovers them by itself.
+func TestMissingLogIsErrorOnlyWithoutCompletePeer(t *testing.T) {
+	for level, isr := range map[string][]int32{"WARN": {1, 2}, "ERROR": {1}} {
+		n := newTestNode(t)
+		n.apply(replicatedTopic(2, 1, 2)...)
+		require.NoError(t, n.Partition("t", 0).appendAsFollower(fetchPosition{lastEpoch: -1}, testBatch(t, 3), 3, 0))
+		n.apply(&metadata.PartitionChangeRecord{TopicID: metadata.UUID{1}, ISR: isr, Leader: new(int32(1))})
+		require.NoError(t, n.store.Close(1))
+		require.NoError(t, n.fs.RemoveAll("/d/t-0"))
+		n.startLazily(n.fs, "/d")
+		var log strings.Builder
+		n.o.Logger = slog.New(slog.NewTextHandler(&log, nil))
+		n.applyStartupImage()
+		require.Nil(t, n.Partition("t", 0).Log())
+		n.Close()
+		require.Contains(t, log.String(), "level="+level)
+		require.Equal(t, level == "ERROR", strings.Contains(log.String(), "level=ERROR"), log.String())
+	}
 }
 
 // A partition is reassigned back to a broker that still has a stray log of it. The leader may have
