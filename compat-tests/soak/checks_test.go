@@ -63,6 +63,12 @@ func TestLogChecksDetectEachViolation(t *testing.T) {
 	}
 }
 
+func TestCopyCheckDetectsChangedTimestamp(t *testing.T) {
+	source, replica := intactLog("events"), intactLog("events")
+	source.records[9].Timestamp, replica.records[9].Timestamp = time.UnixMilli(1), time.UnixMilli(2)
+	require.ErrorContains(t, checkCopy(source, replica, false), "offset 9 differs")
+}
+
 func TestRetentionCheckDetectsEarlyDeletion(t *testing.T) {
 	sentAt := []int64{10, 20, 30}
 	require.NoError(t, checkRetention(0, sentAt, time.UnixMilli(0)))
@@ -116,9 +122,14 @@ func TestProgressDetectsStalledFeature(t *testing.T) {
 }
 
 func TestLogScanFindsPanicsAndUnexpectedErrors(t *testing.T) {
-	require.Equal(t, []string{`level=ERROR msg="failed to apply"`, "panic: nil map"}, unexpectedLogLines(
+	require.Equal(t, []string{
+		`level=ERROR msg="found corrupt records" topic=table partition=0 offset=1`,
+		`level=ERROR msg="failed to apply"`,
+		"panic: nil map",
+	}, unexpectedLogLines(
 		`level=WARN msg="fencing broker"
-level=ERROR msg="found corrupt records"
+level=ERROR msg="found corrupt records; see the docs" topic=copies partition=0 offset=1
+level=ERROR msg="found corrupt records" topic=table partition=0 offset=1
 level=ERROR msg="failed to apply"
 panic: nil map
 `))

@@ -296,6 +296,11 @@ func (w *workload) undeleteTopic(ctx context.Context) error {
 
 // unbalance moves all replicas of movingTopic off one broker, and waits until the balancer returns some.
 func (w *workload) unbalance(ctx context.Context) error {
+	// The balancer copies a partition at most once an hour, unless a request lifts that limit. The request
+	// completes before the replicas are removed, so only continuous balancing can return them.
+	if _, err := w.command(ctx, "cluster", "balance", "--max-disk", "100"); err != nil {
+		return err
+	}
 	ids := []int32{1, 2, 3}
 	empty := randomElement(ids)
 	ids = slices.DeleteFunc(ids, func(id int32) bool { return id == empty })

@@ -143,7 +143,9 @@ func checkCopy(source, replica partitionLog, isCompacted bool) error {
 		if want[i].Offset != got[i].Offset {
 			return fmt.Errorf("found offset %d instead of offset %d", got[i].Offset, want[i].Offset)
 		}
-		if !haveSameContent(want[i], got[i]) {
+		// The records that checkLog generates have no timestamp.
+		if !haveSameContent(want[i], got[i]) ||
+			!want[i].Timestamp.IsZero() && !want[i].Timestamp.Equal(got[i].Timestamp) {
 			return fmt.Errorf("the record at offset %d differs", want[i].Offset)
 		}
 	}

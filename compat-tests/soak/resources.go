@@ -59,7 +59,9 @@ var (
 	severeLine = regexp.MustCompile(`level=ERROR|panic|^fatal error|invariant`)
 	// expectedError matches the errors that faults cause. A background task logs each failed attempt. The
 	// progress checks and the final health check show that it has recovered, and the report counts them.
-	expectedError = regexp.MustCompile(`level=ERROR msg="(found corrupt records|background task failed")`)
+	// Corruption is expected only in the partitions into which corruptSegment injects it.
+	expectedError = regexp.MustCompile(`level=ERROR msg="(background task failed"|` +
+		`found corrupt records[^"]*" topic=(tx-[abc]|copies|plain) partition=0 )`)
 )
 
 // unexpectedLogLines returns the panics and the errors in a node's output that no fault explains.

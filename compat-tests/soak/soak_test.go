@@ -31,6 +31,8 @@ var (
 const (
 	mirrorName = "dr"
 	stepPause  = 20 * time.Second
+	// maxListedBackups is over twice the number of backups that the retention and the grace period keep.
+	maxListedBackups = 15
 	// reloadedConfig has no effect on the workload.
 	reloadedConfig = "max.connections.per.ip"
 )
@@ -77,6 +79,7 @@ func TestSoak(t *testing.T) {
 	monitor.running.Go(func() { r.monitor(monitor.ctx) })
 	r.runTransactions(*seed, *duration, func(ctx context.Context) {
 		r.injectFaults(ctx, rand.New(rand.NewPCG(*seed, 0)))
+		assert.NotEmpty(r.t, r.recoveries, "no fault was injected; raise -duration")
 		r.awaitProgress()
 		monitor.stop()
 		r.features = r.progress.snapshot()
@@ -183,6 +186,9 @@ func (s *site) completeBackups(ctx context.Context) (entries []backupEntry, err 
 	out, err := s.command(ctx, "backup", "list", "--url", s.backupURL(), "-o", "json")
 	if err == nil {
 		err = json.Unmarshal([]byte(out), &entries)
+	}
+	if len(entries) > maxListedBackups {
+		return nil, fmt.Errorf("the store has %d backups, so expired or failed ones are not deleted", len(entries))
 	}
 	entries = slices.DeleteFunc(entries, func(e backupEntry) bool { return e.State != "complete" })
 	if err == nil && len(entries) == 0 {
