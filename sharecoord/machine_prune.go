@@ -32,7 +32,11 @@ type pruneState struct {
 
 // OnLoaded implements coordinator.Machine.
 func (m *Machine) OnLoaded(now time.Time) coordinator.Result {
-	m.pruning = pruneState{next: now.Add(pruneInterval), checkedEnd: m.logEndOffset}
+	// The load counts as a check. Otherwise a coordinator that lasts less than two intervals would never prune.
+	m.pruning = pruneState{next: now.Add(pruneInterval), redundant: m.logEndOffset, checkedEnd: m.logEndOffset}
+	for _, p := range m.partitions {
+		m.pruning.redundant = min(m.pruning.redundant, p.snapshotOffset)
+	}
 	if len(m.partitions) > 0 {
 		m.topicsDeletedAt = now
 	}

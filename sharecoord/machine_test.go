@@ -161,6 +161,26 @@ func TestIdleLogIsPrunedAndStopsGrowing(t *testing.T) {
 	require.EqualValues(t, 99, h.mustSend(ReadSummary, testKey(0), State{}).StartOffset)
 }
 
+func TestLogIsPrunedIfCoordinatorChangesAfterEachInterval(t *testing.T) {
+	h := newMachineHarness(t)
+	h.mustSend(Initialize, testKey(0), State{})
+	h.mustSend(Initialize, testKey(1), State{})
+	for offset := range int64(100) {
+		h.mustSend(Write, testKey(0), State{StartOffset: offset})
+	}
+	for range 2 {
+		start := h.logStartOffset
+		h.restart()
+		h.advanceClock(pruneInterval - time.Second)
+		require.Equal(t, start, h.logStartOffset, "the loaded snapshots may not have reached the disk")
+		h.advanceClock(time.Second)
+	}
+	require.LessOrEqual(t, int64(len(h.log))-h.logStartOffset, int64(4))
+	h.restart()
+	require.EqualValues(t, 99, h.mustSend(ReadSummary, testKey(0), State{}).StartOffset)
+	h.mustSend(Read, testKey(1), State{})
+}
+
 func TestFencingSurvivesRestart(t *testing.T) {
 	h := newMachineHarness(t)
 	h.mustSend(Initialize, testKey(0), State{StateEpoch: 2})
