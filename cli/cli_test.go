@@ -53,7 +53,8 @@ func newRootCommand() *cobra.Command {
 	return root
 }
 
-var slowResponseNotice = regexp.MustCompile(`(?m)^waiting for a response from \S+\n`)
+var slowResponseNotice = regexp.MustCompile(
+	`(?m)^(waiting for a response from \S+|retrying after (UNKNOWN_TOPIC|NOT_LEADER)_.*)\n`)
 
 // run executes a command and returns its stdout and stderr, followed by the error and exit code if
 // it failed. It omits the notice about a slow response, which any command prints on a busy host.

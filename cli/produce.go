@@ -136,7 +136,7 @@ func (p *produceCmd) run(s *session, topic string, values []string) error {
 	if err != nil {
 		return err
 	}
-	client, err := p.newProducer(s, opts...)
+	client, err := p.newProducer(s, append(opts, kgo.WithLogger(newRetryReporter(s)))...)
 	if err != nil {
 		return err
 	}
@@ -163,7 +163,7 @@ func (p *produceCmd) run(s *session, topic string, values []string) error {
 					number, humanize.Bytes(int64(len(line))), topic, admin.ProduceError(topic, err))
 				firstErr.CompareAndSwap(nil, &err)
 			} else if delivered.Add(1) == 1 && missing {
-				_, _ = fmt.Fprintf(s.stderr, "created topic %s with the broker's default settings\n", topic)
+				s.printAsyncNotice("created topic %s with the broker's default settings", topic)
 			}
 		})
 		return nil

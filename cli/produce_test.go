@@ -1,12 +1,15 @@
 package cli
 
 import (
+	"io"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"minikafka/brokertest"
 )
 
 func TestCopyDoesNotCommitAbortedRecords(t *testing.T) {
@@ -68,4 +71,32 @@ func TestCopyKeepsHeaderNamesThatAreNotUTF8(t *testing.T) {
 	} {
 		require.Contains(t, s.run(line, "produce", "copy", "--json"), want)
 	}
+}
+
+// writerFunc is an io.Writer that passes each write to a function.
+type writerFunc func(text string)
+
+func (f writerFunc) Write(p []byte) (int, error) {
+	f(string(p))
+	return len(p), nil
+}
+
+// The test also detects a change of the franz-go log message that retryReporter parses.
+func TestProduceNamesTheErrorThatItRetries(t *testing.T) {
+	b := brokertest.Start(t)
+	b.CreateTopic("orders", 1)
+	removeFault := b.InjectFault(brokertest.Fault{API: "Produce", Error: "KAFKA_STORAGE_ERROR"})
+	var notices []string
+	root := newRootCommand()
+	root.SetOut(io.Discard)
+	root.SetErr(writerFunc(func(text string) {
+		if strings.Contains(text, "KAFKA_STORAGE_ERROR") {
+			notices = append(notices, text)
+			removeFault()
+		}
+	}))
+	root.SetArgs([]string{"produce", "orders", "tea", "-b", b.Addr, "-X", "delivery.timeout.ms=30000"})
+	require.NoError(t, root.ExecuteContext(t.Context()))
+	require.Len(t, notices, 1)
+	require.Regexp(t, `^retrying after KAFKA_STORAGE_ERROR: Disk error .*\n$`, notices[0])
 }

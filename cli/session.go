@@ -11,6 +11,7 @@ import (
 	"os"
 	"strconv"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -55,6 +56,7 @@ type session struct {
 	reportOutages atomic.Bool
 	// registryErr is the error of resolving the properties of the schema registry, or nil.
 	registryErr error
+	noticeMu    sync.Mutex // Serializes printAsyncNotice.
 }
 
 // unreachableBroker records a failed connection to a broker's advertised address.
@@ -153,10 +155,10 @@ func (s *session) withTimeout(timeout time.Duration, fn func() error) error {
 		if a := s.unreachable.Load(); a != nil && s.reportOutages.Load() {
 			return // OnBrokerConnect has already reported the outage.
 		} else if a != nil {
-			_, _ = fmt.Fprintln(s.stderr, a)
+			s.printAsyncNotice("%v", a)
 			return
 		}
-		_, _ = fmt.Fprintf(s.stderr, "waiting for a response from %s\n", s.servers)
+		s.printAsyncNotice("waiting for a response from %s", s.servers)
 	})
 	defer func() {
 		if !notice.Stop() {
@@ -180,13 +182,20 @@ func (s *session) OnBrokerConnect(b kgo.BrokerMetadata, _ time.Duration, _ net.C
 	case err != nil:
 		a := &unreachableBroker{b.NodeID, net.JoinHostPort(b.Host, strconv.Itoa(int(b.Port))), connectErrorCause(err)}
 		if s.unreachable.Store(a); previous == nil && s.reportOutages.Load() {
-			_, _ = fmt.Fprintln(s.stderr, a)
+			s.printAsyncNotice("%v", a)
 		}
 	case previous != nil && previous.id == b.NodeID:
 		if s.unreachable.Store(nil); s.reportOutages.Load() {
-			_, _ = fmt.Fprintf(s.stderr, "reconnected to broker %d\n", b.NodeID)
+			s.printAsyncNotice("reconnected to broker %d", b.NodeID)
 		}
 	}
+}
+
+// printAsyncNotice writes a line to standard error. It is safe for concurrent use.
+func (s *session) printAsyncNotice(format string, args ...any) {
+	s.noticeMu.Lock()
+	defer s.noticeMu.Unlock()
+	_, _ = fmt.Fprintf(s.stderr, format+"\n", args...)
 }
 
 // printHint writes a message to standard error, but only if that is a terminal.

@@ -52,7 +52,8 @@ func TestSchemaRegistryGuideRuns(t *testing.T) {
 	}
 	output, err := cmd.CombinedOutput()
 	// A busy host adds notices about slow responses and progress.
-	notices := regexp.MustCompile(`(?m)^(waiting for a response from \S+|[a-z -]+: \d+ of \d+)\n`)
+	notices := regexp.MustCompile(
+		`(?m)^(waiting for a response from \S+|retrying after (UNKNOWN_TOPIC|NOT_LEADER)_.*|[a-z -]+: \d+ of \d+)\n`)
 	require.Equal(t, want.String(), notices.ReplaceAllString(string(output), ""))
 	require.NoError(t, err)
 }
