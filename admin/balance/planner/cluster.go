@@ -112,6 +112,8 @@ type partition struct {
 	elect  bool
 	goal   Goal
 	reason string // Empty if no step changed the partition.
+	// subject is the broker whose load the reason describes, or nil.
+	subject *broker
 }
 
 func (p *partition) isMovable() bool { return p.selected && !p.busy && p.Leader >= 0 }
@@ -386,9 +388,9 @@ func (c *cluster) assign(p *partition, replicas []replica, goal Goal, reason str
 	c.steps++
 	switch {
 	case slices.Equal(replicas, p.original):
-		p.reason = ""
+		p.reason, p.subject = "", nil
 	case p.reason == "" || goal < p.goal && p.goal != GoalReplicationFactor:
-		p.goal, p.reason = goal, reason
+		p.goal, p.reason, p.subject = goal, reason, nil
 	}
 }
 

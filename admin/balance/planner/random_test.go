@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"regexp"
 	"slices"
+	"strconv"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -229,6 +230,24 @@ func TestReplanningAfterEachMoveConverges(t *testing.T) {
 				return p.Topic == moves[0].Topic && p.Partition == moves[0].Partition
 			})
 			s.Partitions[i].RecentlyMoved = s.Partitions[i].RecentlyMoved || moves[0].Bytes > 0
+		}
+	}
+}
+
+func TestReasonNamesOnlyBrokersThatTheMoveChanges(t *testing.T) {
+	t.Parallel()
+	named := regexp.MustCompile(`broker (\d+)`)
+	for seed := range uint64(500) {
+		for _, m := range Balance(randomCluster(seed)).Moves {
+			for _, match := range named.FindAllStringSubmatch(m.Reason, -1) {
+				n, _ := strconv.Atoi(match[1])
+				id := int32(n)
+				changed := slices.Contains(m.From, id) != slices.Contains(m.To, id) || m.Dirs[id] != ""
+				if m.Goal == GoalLeaders {
+					changed = id == m.From[0] || id == m.To[0] || slices.Equal(m.From, m.To)
+				}
+				require.True(t, changed, "seed %d: %+v", seed, m)
+			}
 		}
 	}
 }

@@ -141,7 +141,7 @@ func (c *cluster) evacuate(p *partition) {
 			if loss := c.rackLoss(p, replicas); loss != "" && !c.policy.AllowRackViolation {
 				obstacle = loss
 			} else {
-				c.assign(p, replicas, GoalEvacuate, strings.Join(reasons, "; "))
+				c.assign(p, replicas, GoalEvacuate, joinReasons(leaving, reasons, replicas))
 			}
 		}
 	}
@@ -150,6 +150,18 @@ func (c *cluster) evacuate(p *partition) {
 			c.block(p, b.ID, GoalEvacuate, reasons[i]+", but "+obstacle)
 		}
 	}
+}
+
+// joinReasons joins the reasons of the leaving brokers that are not in replicas. It returns the first
+// reason if all remain, because a changed partition must have a reason.
+func joinReasons(leaving []*broker, reasons []string, replicas []replica) string {
+	var replaced []string
+	for i, b := range leaving {
+		if indexOf(replicas, b) < 0 {
+			replaced = append(replaced, reasons[i])
+		}
+	}
+	return cmp.Or(strings.Join(replaced, "; "), reasons[0])
 }
 
 const noLeader = "the partition has no leader to copy from"
@@ -326,6 +338,7 @@ func (c *cluster) relieveDir(b *broker, d *logDir) {
 			c.rackLoss(p, replicas) == "" {
 			c.assign(p, replicas, GoalDiskLimit, reason)
 		}
+		p.setSubject(reason, b)
 	}
 	if d.used > d.limit {
 		c.blocked = append(c.blocked, Blocked{

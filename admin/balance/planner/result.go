@@ -67,10 +67,39 @@ func (c *cluster) noteOfflineReplicas(plan *Plan) {
 	plan.Notes = append(plan.Notes, note)
 }
 
+// setSubject records that reason describes the load of b, unless p has kept an earlier reason.
+func (p *partition) setSubject(reason string, b *broker) {
+	if p.reason == reason {
+		p.subject = b
+	}
+}
+
+// finalReason returns the reason for the sum of p's steps. A later step can undo the effect on the
+// broker that the recorded reason names.
+func (p *partition) finalReason() string {
+	if p.subject == nil || p.changesBroker(p.subject) {
+		return p.reason
+	}
+	return "combines several steps that even the load"
+}
+
+// changesBroker reports whether p's move adds, removes or relocates b's replica or, for GoalLeaders,
+// changes whether b is the preferred leader.
+func (p *partition) changesBroker(b *broker) bool {
+	before, after := indexOf(p.original, b), indexOf(p.replicas, b)
+	switch {
+	case before < 0 || after < 0:
+		return before != after
+	case p.goal == GoalLeaders:
+		return (before == 0) != (after == 0)
+	}
+	return p.original[before] != p.replicas[after]
+}
+
 func (p *partition) move() Move {
 	m := Move{
 		Topic: p.Topic, Partition: p.Partition.Partition, From: brokerIDs(p.original), To: brokerIDs(p.replicas),
-		Elect: p.elect, Goal: p.goal, Reason: p.reason,
+		Elect: p.elect, Goal: p.goal, Reason: p.finalReason(),
 	}
 	for _, r := range p.replicas {
 		if slices.Contains(p.original, r) {

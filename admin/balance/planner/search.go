@@ -216,7 +216,7 @@ func (s *search) transferBest(from, to *broker) bool {
 		return s.rankTransfer(p, from, to), true
 	})
 	if p != nil {
-		s.transfer(p, from, to, s.reason(from, to))
+		s.transferForLoad(p, from, to)
 	}
 	return p != nil
 }
@@ -285,8 +285,7 @@ func (s *search) swapBest(from, to *broker) bool {
 			}, true
 		})
 		if partner != nil {
-			reason := s.reason(from, to)
-			s.transfer(p, from, to, reason)
+			s.transferForLoad(p, from, to)
 			s.transfer(partner, to, from, fmt.Sprintf("swapped with %s-%d", p.Topic, p.Partition.Partition))
 			return true
 		}
@@ -303,10 +302,13 @@ func (s *search) transfer(p *partition, from, to *broker, reason string) {
 	s.preferLeader(p, to, reason)
 }
 
-func (s *search) reason(from, to *broker) string {
+// transferForLoad transfers p, and gives the broker that is further from its share as the reason.
+func (s *search) transferForLoad(p *partition, from, to *broker) {
 	b, direction := from, "above"
 	if -s.dim.deviation(to) > s.dim.deviation(from) {
 		b, direction = to, "below"
 	}
-	return fmt.Sprintf("broker %d is %s its share of %s", b.ID, direction, s.dim.format(s.dim.share[b.index]))
+	reason := fmt.Sprintf("broker %d is %s its share of %s", b.ID, direction, s.dim.format(s.dim.share[b.index]))
+	s.transfer(p, from, to, reason)
+	p.setSubject(reason, b)
 }
