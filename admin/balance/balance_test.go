@@ -354,3 +354,20 @@ func TestStoppedBrokerIsNotUnregisteredIfTopicMayBeHidden(t *testing.T) {
 	require.NoError(t, b.checkNoTopicIsHidden(ctx, 3))
 	require.Len(t, c.snapshot(t).Brokers, 3)
 }
+
+func TestStatusIgnoresThrottleOfRemovedBroker(t *testing.T) {
+	c := startCluster(t, 2)
+	b := c.newBalancer()
+	for _, step := range []struct {
+		resource  string
+		throttled bool
+	}{{"9", false}, {"2", true}, {defaultBroker, true}} {
+		key := rateThrottlePrefix + step.resource
+		rates := rateThrottle{leaderRateConfig: {Values: []string{"7"}, Previous: new("5")}}
+		require.NoError(t, b.store.Write(t.Context(), map[string]any{key: rates}))
+		status, err := b.Status(t.Context())
+		require.NoError(t, err)
+		require.Equal(t, step.throttled, status.Throttled, key)
+		require.NoError(t, b.store.Delete(t.Context(), key))
+	}
+}

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"minikafka/admin/balance/planner"
 	"minikafka/admin/task"
 	"minikafka/health"
@@ -146,6 +148,7 @@ func (b *Balancer) Status(ctx context.Context) (*Status, error) {
 		return nil, err
 	}
 	status := j.status()
+	status.Throttled = status.Throttled && !b.throttlesOnlyRemovedBrokers(ctx, j)
 	// Describing a lock would create __consumer_offsets in a cluster that has never used one.
 	if !j.report.UpdatedAt.IsZero() {
 		watchdog := task.Watchdog{Client: b.client, Lock: LockName, Interval: time.Second}
@@ -167,6 +170,18 @@ func (b *Balancer) Status(ctx context.Context) (*Status, error) {
 		status.Mode, status.BytesPerSecond = ModeOff, 0
 	}
 	return status, nil
+}
+
+// throttlesOnlyRemovedBrokers reports whether all throttles in j are known to be rates of brokers that
+// are no longer registered. The journal keeps those, so that they are restored if the ID is reused.
+func (b *Balancer) throttlesOnlyRemovedBrokers(ctx context.Context, j *journal) bool {
+	if len(j.topics)+len(j.moves) > 0 || j.rates[defaultBroker] != nil {
+		return false
+	}
+	cluster, err := describeCluster(ctx, b.client)
+	return err == nil && !slices.ContainsFunc(cluster.Brokers, func(broker kmsg.DescribeClusterResponseBroker) bool {
+		return j.rates[brokerName(broker.NodeID)] != nil
+	})
 }
 
 // status returns the report, corrected by the entries that have changed since it was written.
