@@ -184,6 +184,9 @@ func (t *applyTask) awaitStartup(ctx context.Context, rounds <-chan error) (err 
 func (t *applyTask) recordRound(env *broker.TaskEnv, result *apply.Result, err error) error {
 	for _, c := range result.Applied {
 		env.Logger.Info("applied change", "change", c.String())
+		if c.Warning != "" {
+			env.Logger.Warn("applied a change with a warning", "change", c.String(), "warning", c.Warning)
+		}
 	}
 	deferred := ""
 	if len(result.Deferred) > 0 {

@@ -147,6 +147,9 @@ func (s *session) printChanges(changes []*apply.Change) {
 		if c.WiderAccess != "" {
 			s.printf("  wider access: %s\n", c.WiderAccess)
 		}
+		if c.Warning != "" {
+			s.printf("  warning: %s\n", c.Warning)
+		}
 		if c.Deferred != "" {
 			s.printf("  deferred: %s\n", c.Deferred)
 		}

@@ -58,6 +58,8 @@ type Change struct {
 	DataLoss string `json:"dataLoss,omitempty"`
 	// WiderAccess explains how deleting an ACL can grant access. It is empty if it cannot.
 	WiderAccess string `json:"widerAccess,omitempty"`
+	// Warning describes a drawback that does not prevent the change. It is empty if there is none.
+	Warning string `json:"warning,omitempty"`
 	// Deferred explains why the change cannot be made yet. It is empty if it can.
 	Deferred string `json:"deferred,omitempty"`
 

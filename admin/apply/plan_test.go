@@ -1,6 +1,7 @@
 package apply
 
 import (
+	"encoding/json"
 	"fmt"
 	"maps"
 	"net/http"
@@ -333,4 +334,22 @@ func TestNoTruncationOfSourceDeletesListedTopic(t *testing.T) {
 			}
 		}
 	}
+}
+
+func TestPlanWarnsIfFactorChangeSkipsRack(t *testing.T) {
+	state := snapshotOf(mustLoad(t, "version: 1\ntopics: {orders: {replicationFactor: 1}}"))
+	for i, rack := range []string{"a", "a", "b"} {
+		state.placement.Brokers[i].Rack = rack
+		state.placement.Brokers[i].Dirs = []placement.LogDir{{Path: "/d", TotalBytes: 1e9, UsableBytes: 1e9}}
+	}
+	planned := func() string {
+		p, err := buildPlan(mustLoad(t, "version: 1\ntopics: {orders: {replicationFactor: 2}}"), state, &Options{})
+		require.NoError(t, err)
+		text, err := json.Marshal(p.changes)
+		require.NoError(t, err)
+		return string(text)
+	}
+	require.NotContains(t, planned(), "warning")
+	state.placement.Brokers[2].Dirs[0].Cordoned = true
+	require.Contains(t, planned(), `"warning":"1 partition of topic orders will span fewer racks than possible.`)
 }

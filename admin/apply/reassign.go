@@ -106,6 +106,7 @@ func (p *planner) planReplicationFactor(r resource, want located[int], topic *to
 			c.Deferred = fmt.Sprintf("partition %d: %s", plan.Blocked[0].Partition, plan.Blocked[0].Reason)
 			return
 		}
+		c.Warning = balance.RackWarning(r.name, plan)
 		p.placement = p.placement.Apply(plan.Moves) // The next topic must count this load.
 	}
 }

@@ -67,6 +67,20 @@ func PlanReplicationFactor(snapshot planner.Snapshot, topic string, factor int) 
 	return Settings{}.planReplicationFactor(snapshot, topic, factor)
 }
 
+// RackWarning returns a warning if a plan that changes the replication factor of a topic leaves
+// partitions in fewer racks than possible, and otherwise "".
+func RackWarning(topic string, plan planner.Plan) string {
+	if plan.RackViolations == 0 {
+		return ""
+	}
+	noun := "partitions"
+	if plan.RackViolations == 1 {
+		noun = "partition"
+	}
+	return fmt.Sprintf("%d %s of topic %s will span fewer racks than possible. When a broker in each rack is "+
+		"running, uncordoned and has space, run: minikafka cluster balance", plan.RackViolations, noun, topic)
+}
+
 func (s Settings) planReplicationFactor(snapshot planner.Snapshot, topic string, factor int) planner.Plan {
 	plan := planner.ChangeReplicationFactor(snapshot, planner.Policy{MaxDiskPercent: 100}, topic, factor)
 	s.blockWriteOutages(snapshot, &plan)
