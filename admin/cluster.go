@@ -48,6 +48,8 @@ type LogDir struct {
 	Total  int64  `json:"total"`  // Volume size in bytes, or -1 if unknown.
 	Usable int64  `json:"usable"` // Free bytes on the volume, or -1 if unknown.
 	Error  string `json:"error,omitempty"`
+	// Cordoned is true if the directory accepts no new replicas (KIP-1066).
+	Cordoned bool `json:"-"`
 }
 
 // Overview returns a cluster summary built from the metadata, the health report and every broker's
@@ -139,10 +141,11 @@ func (b *Broker) setLogDirs(resp *kmsg.DescribeLogDirsResponse, err error) {
 	for i := range resp.Dirs {
 		d := &resp.Dirs[i]
 		v := LogDir{
-			Path:   d.Dir,
-			Total:  d.TotalBytes,
-			Usable: d.UsableBytes,
-			Error:  ErrorMessage(kclient.ResponseError(d.ErrorCode, nil)),
+			Path:     d.Dir,
+			Total:    d.TotalBytes,
+			Usable:   d.UsableBytes,
+			Error:    ErrorMessage(kclient.ResponseError(d.ErrorCode, nil)),
+			Cordoned: d.IsCordoned,
 		}
 		for j := range d.Topics {
 			for k := range d.Topics[j].Partitions {

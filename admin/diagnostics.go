@@ -3,6 +3,7 @@ package admin
 import (
 	"context"
 	"fmt"
+	"maps"
 	"sync"
 	"time"
 
@@ -23,20 +24,28 @@ type Finding struct {
 }
 
 // DiagnoseTopic returns the conditions that block a topic's clients: offline partitions, unavailable
-// logs, ISRs below min.insync.replicas, open transactions and an incomplete restore. It returns ErrNotFound for
-// an unknown topic.
+// logs, ISRs below min.insync.replicas, open transactions, an incomplete restore and a mirror's read-only
+// state. It returns ErrNotFound for an unknown topic.
 func (c *Cluster) DiagnoseTopic(ctx context.Context, name string) ([]Finding, error) {
 	t, err := c.FindTopic(ctx, name)
 	if err != nil {
 		return nil, err
 	}
 	findings, err := c.diagnosePartitions(ctx, kadm.TopicDetails{t.Topic: t}, func(string, int32) bool { return true })
-	return append(c.diagnoseRestore(ctx, t), findings...), err
+	return append(c.diagnoseReadOnly(ctx, t), findings...), err
 }
 
 // IncompleteRestores returns the states of those topics that are being restored, by name. It omits the topics whose
 // configs the principal may not describe; the cluster's health reports those too.
 func (c *Cluster) IncompleteRestores(ctx context.Context, topics []*Topic) (map[string]mirrorspec.Topic, error) {
+	states, err := c.readOnlyTopics(ctx, topics)
+	maps.DeleteFunc(states, func(_ string, spec mirrorspec.Topic) bool { return spec.State != mirrorspec.Restoring })
+	return states, err
+}
+
+// readOnlyTopics returns the states of the topics that a mirror or a restore makes read-only, by name. It omits
+// the topics whose configs the principal may not describe.
+func (c *Cluster) readOnlyTopics(ctx context.Context, topics []*Topic) (map[string]mirrorspec.Topic, error) {
 	queries := make([]kclient.ConfigQuery, len(topics))
 	for i, t := range topics {
 		queries[i] = kclient.ConfigQuery{
@@ -44,21 +53,35 @@ func (c *Cluster) IncompleteRestores(ctx context.Context, topics []*Topic) (map[
 		}
 	}
 	results, err := kclient.DescribeConfigs(ctx, c.raw, queries...)
-	restores := map[string]mirrorspec.Topic{}
+	states := map[string]mirrorspec.Topic{}
 	for _, configs := range results {
-		if spec, _ := mirrorspec.ParseTopic(configs.Values()); spec.State == mirrorspec.Restoring {
-			restores[configs.Name] = spec
+		if spec, _ := mirrorspec.ParseTopic(configs.Values()); spec.State.ReadOnly() {
+			states[configs.Name] = spec
 		}
 	}
-	return restores, err
+	return states, err
 }
 
-// diagnoseRestore returns a finding if IncompleteRestores reports the topic.
-func (c *Cluster) diagnoseRestore(ctx context.Context, t kadm.TopicDetail) []Finding {
-	restores, _ := c.IncompleteRestores(ctx, []*Topic{{Name: t.Topic, Partitions: len(t.Partitions)}})
-	spec, isRestoring := restores[t.Topic]
-	if !isRestoring {
+// diagnoseReadOnly returns a finding if readOnlyTopics reports the topic.
+func (c *Cluster) diagnoseReadOnly(ctx context.Context, t kadm.TopicDetail) []Finding {
+	states, _ := c.readOnlyTopics(ctx, []*Topic{{Name: t.Topic, Partitions: len(t.Partitions)}})
+	spec, isReadOnly := states[t.Topic]
+	problem := t.Topic + " is read-only: produce requests fail"
+	switch {
+	case !isReadOnly:
 		return nil
+	case spec.State == mirrorspec.Frozen:
+		return []Finding{{
+			problem, "A switch-over to another cluster has frozen it.",
+			"Produce to the cluster that takes over. If minikafka mirror promote was interrupted, run it again.",
+		}}
+	case spec.State != mirrorspec.Restoring:
+		return []Finding{{
+			problem,
+			fmt.Sprintf("It is the copy of topic %s in mirror %s (state %s).",
+				spec.SourceTopic, spec.Mirror, spec.State),
+			"Produce to the source cluster, which minikafka mirror describe " + spec.Mirror + " shows.",
+		}}
 	}
 	cause := "Its restore started at " + time.UnixMilli(spec.Restore.StartedMs).UTC().Format(time.RFC3339) +
 		" and is not complete. Its offsets are those that it will have afterwards."

@@ -34,6 +34,9 @@ type Topic struct {
 	Unresponsive int `json:"unresponsive,omitempty"`
 	// Restoring is true if the topic's restore is incomplete. ApproxRecordCount then includes the missing offsets.
 	Restoring bool `json:"restoring,omitempty"`
+	// MirrorState is the state, such as "mirroring" or "frozen", of a topic that mirroring makes read-only. It is
+	// empty for other topics, and if the principal may not describe the topic's configs.
+	MirrorState string `json:"-"`
 	// ApproxRecordCount is the number of readable offsets, which is an upper bound on the record
 	// count, or -1 if unknown.
 	ApproxRecordCount int64 `json:"approxRecordCount"`

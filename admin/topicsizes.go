@@ -8,20 +8,24 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/internal/kclient"
+	"minikafka/internal/mirrorspec"
 )
 
 // The functions in this file take topics from TopicSummaries and send their requests directly to
 // the brokers in that metadata. With 10,000 topics, the client's routing would take longer than
 // the requests.
 
-// FillTopicSizes sets ApproxRecordCount, Bytes and Restoring, which are not part of the topic metadata.
+// FillTopicSizes sets ApproxRecordCount, Bytes, Restoring and MirrorState, which are not part of the topic metadata.
 func (c *Cluster) FillTopicSizes(ctx context.Context, topics []*Topic) error {
 	var wg sync.WaitGroup
 	wg.Go(func() { c.FillTopicBytes(ctx, topics) })
 	wg.Go(func() {
-		restores, _ := c.IncompleteRestores(ctx, topics) // The other requests report an unavailable broker.
+		states, _ := c.readOnlyTopics(ctx, topics) // The other requests report an unavailable broker.
 		for _, t := range topics {
-			_, t.Restoring = restores[t.Name]
+			state := states[t.Name].State
+			if t.Restoring = state == mirrorspec.Restoring; !t.Restoring {
+				t.MirrorState = string(state)
+			}
 		}
 	})
 	c.FillRecordCounts(ctx, topics)

@@ -44,8 +44,10 @@ func TestBalanceCommandsRejectInvalidInput(t *testing.T) {
 func TestCordonedBrokerReceivesNoPartitions(t *testing.T) {
 	s := startBrokerAndCLI(t)
 	require.Equal(t, "Cordoned broker 1.\n", s.run("", "broker", "cordon", "1"))
+	require.Regexp(t, `(?m)^1 .* \(cordoned\)$`, s.run("", "cluster", "info"))
 	require.Contains(t, s.run("", "topic", "create", "orders"), "status 1")
 	require.Equal(t, "Uncordoned broker 1.\n", s.run("", "broker", "uncordon", "1"))
+	require.NotContains(t, s.run("", "cluster", "info"), "cordoned")
 	require.Contains(t, s.run("", "topic", "create", "orders"), "Created topic orders")
 }
 

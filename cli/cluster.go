@@ -43,6 +43,9 @@ func (s *session) printOverview(o *admin.Overview) {
 	for _, b := range o.Brokers {
 		row := []string{fmt.Sprint(b.ID), b.Address, fmt.Sprint(b.LeaderCount), fmt.Sprint(b.ReplicaCount)}
 		for _, d := range b.LogDirs {
+			if d.Cordoned {
+				d.Path += " (cordoned)"
+			}
 			if d.Error != "" {
 				d.Path += ": " + d.Error
 			}

@@ -4,7 +4,9 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"minikafka/brokertest"
@@ -66,4 +68,20 @@ func TestMirrorNeedsSourceCredentialsAndNeverPrintsThem(t *testing.T) {
 	require.Contains(t, c.run("", "mirror", "alter", "dr", "--from", "attacker:9092"),
 		"a new address needs --source-config")
 	require.Contains(t, c.run("", "mirror", "promote", "dr"), "set --source-config")
+}
+
+func TestTopicCommandsMarkReadOnlyTopics(t *testing.T) {
+	source := brokertest.Start(t)
+	source.CreateTopic("orders", 1)
+	c := startBrokerAndCLI(t)
+	c.runLine("topic create local")
+	require.Contains(t, c.runLine("mirror create dr --from "+source.Addr), "Created mirror dr")
+	require.EventuallyWithT(t, func(t *assert.CollectT) {
+		require.Regexp(t, `\nlocal .* ok\norders .* ok, read-only \(mirroring\)\n$`, c.runLine("topic list"))
+	}, time.Minute, 200*time.Millisecond)
+	require.Regexp(t, `orders is read-only.*\n.*mirror dr.*\n.*mirror describe dr`, c.runLine("topic show orders"))
+	require.NotContains(t, c.runLine("topic show local"), "read-only")
+
+	require.Contains(t, c.runLine("mirror failover dr"), "Failed over 1 topic")
+	require.NotContains(t, c.runLine("topic list")+c.runLine("topic show orders"), "read-only")
 }

@@ -69,7 +69,11 @@ func formatTopicHealth(t *admin.Topic) string {
 	add(t.UnderReplicated, "under-replicated")
 	add(t.Unresponsive, "not responding")
 	add(t.Unavailable, "unavailable: "+t.UnavailableReason)
-	return cmp.Or(strings.Join(problems, ", "), "ok")
+	text := cmp.Or(strings.Join(problems, ", "), "ok")
+	if t.MirrorState != "" {
+		text += ", read-only (" + t.MirrorState + ")"
+	}
+	return text
 }
 
 // createdTopic is the output of "topic create" for one topic.
@@ -319,11 +323,8 @@ var errFactorChangeInterrupted = errors.New("interrupted; the change is still pe
 // warnAboutReplicationFactor prints a warning if plan gives less durability than the racks or the
 // topic's min.insync.replicas suggest.
 func (s *session) warnAboutReplicationFactor(topic string, replicas int, plan planner.Plan) {
-	if plan.RackViolations > 0 {
-		_, _ = fmt.Fprintf(s.stderr,
-			"warning: %s of topic %s will span fewer racks than possible. When a broker in each rack is "+
-				"running, uncordoned and has space, run: minikafka cluster balance\n",
-			pluralize(plan.RackViolations, "partition"), topic)
+	if warning := balance.RackWarning(topic, plan); warning != "" {
+		_, _ = fmt.Fprintf(s.stderr, "warning: %s\n", warning)
 	}
 	configs, _ := s.TopicConfigs(s.ctx, topic) // The warning is only advice.
 	for _, c := range configs {
