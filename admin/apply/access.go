@@ -31,6 +31,22 @@ func (p *planner) markWiderAccess() {
 	}
 }
 
+// dropsHostRestriction reports whether changes replace an allow ACL for one host with the same ACL for all hosts.
+// The loss of a file's last line has that effect, because an ACL without a host applies to all.
+func dropsHostRestriction(changes []*Change) bool {
+	created := map[admin.ACL]bool{}
+	for _, c := range changes {
+		if c.Kind == ACLs && c.Action != Delete && c.acl.PermissionType == "allow" {
+			created[c.acl] = true
+		}
+	}
+	return slices.ContainsFunc(changes, func(c *Change) bool {
+		unrestricted := c.acl
+		unrestricted.Host = "*"
+		return c.step == stepDeleteACLs && created[unrestricted]
+	})
+}
+
 // aclsAfter returns the ACLs that exist once changes have been made.
 func aclsAfter(before map[admin.ACL]bool, changes []*Change) map[admin.ACL]bool {
 	after := maps.Clone(before)
