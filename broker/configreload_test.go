@@ -112,6 +112,25 @@ func TestReloadReachesPartitionsAndControllerButNotReadOnlyConfigs(t *testing.T)
 	require.Regexp(t, `WARN msg="dynamic configs override .* names=\[message.max.bytes\]`, log.String())
 }
 
+func TestReloadRejectsDataLossThatAwaitsRestart(t *testing.T) {
+	t.Parallel()
+	m, log := configMap{t, t.TempDir()}, &lockedBuffer{}
+	m.update("p", "hours=72")
+	b := startHTTPBroker(
+		t,
+		broker.Options{Logger: slog.New(slog.NewTextHandler(log, nil))},
+		m.properties("log.retention.hours=${file:DIR/p:hours}")...,
+	)
+	m.update("p", "hours=1")
+	awaitMetricAtLeast(t, b, "minikafka_health_problems{code=config_reload_failing}", 1)
+	require.NotContains(t, log.String(), "restart the node to apply them")
+	_, body := httpRequest(t, b, http.MethodGet, "/restartz")
+	require.Contains(t, body, "changing the default of retention.ms from 259200000 to 3600000 can delete records")
+
+	require.Empty(t, setBrokerConfigs(t, newClient(t, b.Endpoints()[0].Address()), "log.retention.ms", "3600000"))
+	awaitLogCount(t, log, "config providers recovered", 1)
+}
+
 func TestReloadRejectsDataLossAndLogsEachNewError(t *testing.T) {
 	t.Parallel()
 	m, log := configMap{t, t.TempDir()}, &lockedBuffer{}

@@ -93,6 +93,8 @@ func (r *Resolver) rejectBlankValues(name, text string) error {
 type StaticChange struct {
 	// Next is the configuration with the change applied. It keeps the dynamic configs.
 	Next *Values
+	// AfterRestart is Next with the values that take effect only after a restart.
+	AfterRestart *Values
 	// Changed holds the sorted names of the configs that the change updates, and RestartRequired
 	// those whose new values take effect only after a restart.
 	Changed, RestartRequired []string
@@ -101,13 +103,16 @@ type StaticChange struct {
 // WithReloaded returns the change from v to the static configs of reloaded, a result of Reload. It
 // fails if the same change would be rejected as a dynamic update.
 func (v *Values) WithReloaded(reloaded *Values) (StaticChange, error) {
-	c := StaticChange{Next: v}
+	c := StaticChange{Next: v, AfterRestart: v}
 	for _, name := range slices.Sorted(maps.Keys(changedConfigs(v.static, reloaded.static))) {
 		if v.requiresRestart(name, reloaded) {
 			c.RestartRequired = append(c.RestartRequired, name)
 		} else {
 			c.Changed = append(c.Changed, name)
 		}
+	}
+	if names := slices.Concat(c.Changed, c.RestartRequired); len(names) > 0 {
+		c.AfterRestart = v.withStaticFrom(reloaded, names)
 	}
 	if len(c.Changed) == 0 {
 		return c, nil

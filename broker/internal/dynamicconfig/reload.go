@@ -155,15 +155,19 @@ func (r *Reloader) reload(ctx context.Context) (restartRequired []string, err er
 			// Validate does not see these values, and an operator is about to be told to restart.
 			err = reloaded.RedactError(m.opts.CheckStartup(reloaded))
 		}
-		if err != nil || len(change.Changed) == 0 {
+		if err != nil {
 			return change.RestartRequired, err
 		}
-		// A typo or a partly written file must not delete records. A dynamic config states the intent,
-		// and takes precedence, so the change is accepted once it is set.
-		if losses := current.DataLossChanges(change.Next); len(losses) > 0 {
+		// A typo or a partly written file must not delete records, now or after the next restart. A dynamic
+		// config states the intent, and takes precedence, so the change is accepted once it is set.
+		losses := slices.Concat(current.DataLossChanges(change.Next), current.DataLossChanges(change.AfterRestart))
+		if len(losses) > 0 {
 			return nil, fmt.Errorf("changing the default of %s from %s to %s can delete records; "+
 				"if this is intended, first set the new value with `minikafka config set`",
 				losses[0].TopicConfig, losses[0].From, losses[0].To)
+		}
+		if len(change.Changed) == 0 {
+			return change.RestartRequired, nil
 		}
 		if err := m.Validate(change.Next, change.Changed, r.image()); err != nil {
 			return nil, change.Next.RedactError(err)
