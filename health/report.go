@@ -124,7 +124,8 @@ func codeTable() []codeInfo {
 		{InternalTopicMissing, "Start more brokers, or lower the topic's configured replication factor or partitions."},
 		{
 			SingleReplicaDefault,
-			"Set offsets.topic.replication.factor to the same value on all brokers, restart them, and run " +
+			"Set offsets.topic.replication.factor, transaction.state.log.replication.factor and " +
+				"share.coordinator.state.topic.replication.factor on all brokers, restart them, and run " +
 				"minikafka cluster balance.",
 		},
 		{
