@@ -70,8 +70,8 @@ var mirrorMutants = []mutant{ //nolint:gochecknoglobals // immutable table
 	{
 		breaks: "only a verified source removes ACLs",
 		pkg:    "admin/mirror",
-		old:    "orphans, err := l.verifySource(ctx, copies)",
-		new:    "orphans, err := topicNames(copies[:0]), error(nil)",
+		old:    "orphans, rewound = l.verifySource(ctx, copies)",
+		new:    "orphans, rewound = topicNames(copies[:0]), nil",
 		test:   "TestModelSavedSeeds/empty_source_removes_ACLs",
 	},
 }
