@@ -70,6 +70,7 @@ func tableErrs(f *ast.File) (names []string) {
 var internalErrs = map[string]string{
 	"security.ErrLoginThrottled":      "occurs only for HTTP clients",
 	"security.ErrInvalidResolvedJAAS": "occurs only while loading a SASL configuration",
+	"security.ErrTrustStoreLocked":    "occurs only while loading a truststore",
 
 	"logstore.ErrHeld":        "is reported in the private response to the removal of a deleted topic",
 	"logstore.ErrNotRetained": "is reported in the result of a read for an undelete",
