@@ -46,6 +46,7 @@ type logDir struct {
 	busyRenameLogged sync.Once
 	inactive         inactiveLogs
 	retained         retainedLogs
+	deletionPermits  deletionPermits
 
 	deletedOrStray map[TopicPartition]bool // Partitions with a deleted or stray log at startup.
 	// checkpoints caches the contents of each checkpoint file by file name.

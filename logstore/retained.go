@@ -33,8 +33,6 @@ const (
 	retainedCheckInterval = 2 * time.Second
 	// unreadableRetention is the period of a retained log whose record cannot be read.
 	unreadableRetention = time.Hour
-	// maxConcurrentRetains limits the threads and files that a mass deletion uses in one directory.
-	maxConcurrentRetains = 8
 )
 
 // ErrNotRetained means that a log has expired or was evicted or removed, or that the broker never had it.
@@ -88,9 +86,6 @@ type retainedLogs struct {
 	evictMu     sync.Mutex
 	lastEvicted deletedtopic.ID // Guarded by evictMu.
 	credit      evictionCredit
-
-	initPermits sync.Once
-	permits     chan struct{} // Has an element for each running Retain.
 
 	mu   sync.Mutex     // mu is never held during I/O.
 	logs []*retainedLog // Sorted by compareByAge.
@@ -160,13 +155,11 @@ func (s *Store) Retain(tp TopicPartition, record deletedtopic.Log, expiresAt tim
 		return s.Delete(tp)
 	}
 	d := l.logDir()
-	d.retained.initPermits.Do(func() { d.retained.permits = make(chan struct{}, maxConcurrentRetains) })
-	d.retained.permits <- struct{}{}
-	defer func() { <-d.retained.permits }()
+	defer d.deletionPermits.acquire()()
 	if err := l.closeAndRecordDeletion(&record, maySync); err != nil {
 		l.logger.Warn("failed to retain the log of a deleted topic; it cannot be restored from this broker",
 			"error", err)
-		return s.DeleteNow(tp)
+		return s.deleteWithin(tp, 0)
 	}
 	removed, err := s.removeLog(tp, retainedDirSuffix)
 	if removed.logDir == nil {

@@ -355,7 +355,7 @@ func TestShortLivedTopicsAndFutileWorkDoNotEvictLargeTopic(t *testing.T) {
 }
 
 func TestMassDeletionIsBoundedAndSurvivesLackOfFileDescriptors(t *testing.T) {
-	const topics = 5 * maxConcurrentRetains
+	const topics = 5 * maxConcurrentDeletions
 	var s *retainedStore
 	attempts := map[string]int{}
 	s = newRetainedStore(t, vfs.Faulty(vfs.NewMem(), func(op vfs.Op, name string, _ int) error {
@@ -363,7 +363,7 @@ func TestMassDeletionIsBoundedAndSurvivesLackOfFileDescriptors(t *testing.T) {
 			return nil
 		}
 		if attempts[name]++; attempts[name] == 1 {
-			assert.LessOrEqual(t, len(attempts)-int(s.RetainedTotals().Logs), maxConcurrentRetains)
+			assert.LessOrEqual(t, len(attempts)-int(s.RetainedTotals().Logs), maxConcurrentDeletions)
 			return &fs.PathError{Op: "open", Path: name, Err: syscall.EMFILE}
 		}
 		return nil
@@ -378,6 +378,40 @@ func TestMassDeletionIsBoundedAndSurvivesLackOfFileDescriptors(t *testing.T) {
 	}
 	deletions.Wait()
 	require.Len(t, s.ListRetained(&deletedtopic.Request{}).Logs, topics)
+}
+
+// slowRenameFS delays the renames of deleted logs, and records whether too many of them overlapped.
+type slowRenameFS struct {
+	vfs.FS
+	running     atomic.Int64
+	hasExceeded atomic.Bool
+}
+
+func (f *slowRenameFS) Rename(from, to string) error {
+	if strings.HasSuffix(to, deleteDirSuffix) {
+		if f.running.Add(1) > maxConcurrentDeletions {
+			f.hasExceeded.Store(true)
+		}
+		defer f.running.Add(-1)
+		time.Sleep(5 * time.Millisecond)
+	}
+	return f.FS.Rename(from, to)
+}
+
+func TestMassDeletionWithoutRetentionBlocksFewThreads(t *testing.T) {
+	disk := &slowRenameFS{FS: vfs.NewMem()}
+	s := newRetainedStore(t, disk)
+	var partitions []TopicPartition
+	for i := range 5 * maxConcurrentDeletions {
+		partitions = append(partitions, s.fill(fmt.Sprint("t", i), 1).TopicPartition())
+	}
+	var deletions sync.WaitGroup
+	for _, tp := range partitions {
+		deletions.Go(func() { assert.NoError(t, s.DeleteNow(tp)) })
+	}
+	deletions.Wait()
+	require.False(t, disk.hasExceeded.Load())
+	require.Empty(t, s.Partitions())
 }
 
 func TestRecordThatWasUnreadableAtStartupIsReadAgain(t *testing.T) {

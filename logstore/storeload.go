@@ -198,10 +198,16 @@ func (d *logDir) wasEndUnconfirmed(tp TopicPartition) bool {
 
 // Delete renames the log's directory immediately, so that the partition can be recreated, and
 // deletes the files in the background.
-func (s *Store) Delete(tp TopicPartition) error { return s.deleteWithin(tp, math.MaxInt64) }
+func (s *Store) Delete(tp TopicPartition) error {
+	defer s.acquireDeletionPermit(tp)()
+	return s.deleteWithin(tp, math.MaxInt64)
+}
 
 // DeleteNow is like Delete, but does not wait for file.delete.delay.ms.
-func (s *Store) DeleteNow(tp TopicPartition) error { return s.deleteWithin(tp, 0) }
+func (s *Store) DeleteNow(tp TopicPartition) error {
+	defer s.acquireDeletionPermit(tp)()
+	return s.deleteWithin(tp, 0)
+}
 
 func (s *Store) deleteWithin(tp TopicPartition, maxDelay time.Duration) error {
 	removed, err := s.removeLog(tp, deleteDirSuffix)
