@@ -7,6 +7,8 @@ cat >"$podman_conf" <<'CONF'
 default_ulimits = ["nofile=20000:20000", "nproc=32768:32768"]
 [network]
 network_backend = "netavark"
+# The bridge of a podman that uses CNI keeps its route to the default subnet, even without containers.
+default_subnet = "10.213.0.0/16"
 [engine]
 runtime = "runc"
 cgroup_manager = "cgroupfs"
