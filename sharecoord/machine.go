@@ -70,6 +70,7 @@ func (m *Machine) Replay(offset, _ int64, r coordinator.Record) error {
 	}
 	if r.Value == nil {
 		if recordType == keySnapshot {
+			m.finishReplayedCheck()
 			delete(m.partitions, key)
 		}
 		return nil
@@ -87,6 +88,7 @@ func (m *Machine) Replay(offset, _ int64, r coordinator.Record) error {
 		p.applyUpdate(&v.State)
 		p.updates++
 	default:
+		m.replayCheck(offset, v.writtenAt)
 		if p == nil {
 			p = &sharePartition{initialOffset: v.StartOffset}
 			m.partitions[key] = p

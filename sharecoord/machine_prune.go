@@ -20,23 +20,58 @@ type PruneAction struct{ Offset int64 }
 
 // pruneState tracks the deletion of superseded records. The topic has neither retention nor
 // compaction, so nothing else bounds its size.
+//
+// A load recovers the previous check from the timestamps of the snapshots, so a coordinator change does not
+// restart the interval. Invariant: the records that supersede those below redundant were written at least one
+// interval before next. Clock skew between coordinators shortens or lengthens only this delay.
 type pruneState struct {
-	next time.Time
+	next time.Time // The time of the next check; zero during the load.
 	// redundant is the offset below which all records were superseded at the previous check.
 	// Pruning lags by one interval so that the superseding snapshots have reached the disk.
 	redundant int64
 	pruned    int64 // Offset of the last PruneAction.
 	// checkedEnd is the log end offset at the previous check.
 	checkedEnd int64
+
+	// replayedAt is the time of the latest check that the load has recovered, in Unix milliseconds, or 0.
+	replayedAt int64
+	// isReplayingCheck is true while the load replays that check's snapshots, after which it sets redundant.
+	isReplayingCheck bool
+}
+
+// replayCheck recovers the checks of earlier coordinators. It must be called before a snapshot is applied. A
+// snapshot counts as a check if an interval has passed since the previous check, or if the clock was set back.
+func (m *Machine) replayCheck(offset, writtenAt int64) {
+	s := &m.pruning
+	if !s.next.IsZero() || writtenAt == s.replayedAt {
+		return
+	}
+	m.finishReplayedCheck()
+	if elapsed := writtenAt - s.replayedAt; max(elapsed, -elapsed) >= pruneInterval.Milliseconds() {
+		s.replayedAt, s.checkedEnd, s.isReplayingCheck = writtenAt, offset, true
+	}
+}
+
+// finishReplayedCheck must be called before a snapshot or tombstone that may be newer than the check is applied.
+func (m *Machine) finishReplayedCheck() {
+	s := &m.pruning
+	if !s.isReplayingCheck {
+		return
+	}
+	s.isReplayingCheck, s.redundant = false, m.logEndOffset
+	for _, p := range m.partitions {
+		s.redundant = min(s.redundant, p.snapshotOffset)
+	}
 }
 
 // OnLoaded implements coordinator.Machine.
 func (m *Machine) OnLoaded(now time.Time) coordinator.Result {
-	// The load counts as a check. Otherwise a coordinator that lasts less than two intervals would never prune.
-	m.pruning = pruneState{next: now.Add(pruneInterval), redundant: m.logEndOffset, checkedEnd: m.logEndOffset}
-	for _, p := range m.partitions {
-		m.pruning.redundant = min(m.pruning.redundant, p.snapshotOffset)
+	m.finishReplayedCheck()
+	delay := pruneInterval
+	if at := m.pruning.replayedAt; at != 0 {
+		delay -= min(max(now.Sub(time.UnixMilli(at)), 0), pruneInterval)
 	}
+	m.pruning.next = now.Add(delay)
 	if len(m.partitions) > 0 {
 		m.topicsDeletedAt = now
 	}
@@ -79,7 +114,9 @@ func (m *Machine) prune(now time.Time) (out coordinator.Result) {
 	s.redundant = m.logEndOffset
 	for _, key := range m.sortedKeys() {
 		p := m.partitions[key]
-		if !mostlySuperseded || p.snapshotOffset >= s.checkedEnd || !m.fitsInBatch(key, len(p.Batches)) {
+		// A check that wrote no snapshot cannot be recovered, so checkedEnd may be older than one interval.
+		isCold := p.snapshotOffset < s.checkedEnd || now.Sub(time.UnixMilli(p.writtenAt)) >= pruneInterval
+		if !mostlySuperseded || !isCold || !m.fitsInBatch(key, len(p.Batches)) {
 			s.redundant = min(s.redundant, p.snapshotOffset)
 			continue
 		}

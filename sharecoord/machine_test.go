@@ -161,24 +161,68 @@ func TestIdleLogIsPrunedAndStopsGrowing(t *testing.T) {
 	require.EqualValues(t, 99, h.mustSend(ReadSummary, testKey(0), State{}).StartOffset)
 }
 
-func TestLogIsPrunedIfCoordinatorChangesAfterEachInterval(t *testing.T) {
+// Partition 0 is written at a constant rate, partition 1 is idle, and partition 2 is deleted and initialized in turn.
+func TestPruningIsIndependentOfCoordinatorChanges(t *testing.T) {
+	const step = 10 * time.Second
+	for _, stepsPerLoad := range []int{1, 7, 29, 31, 1000} {
+		for _, stepsPerWrite := range []int{1, 11} {
+			h := newMachineHarness(t)
+			h.mustSend(Initialize, testKey(0), State{})
+			h.mustSend(Initialize, testKey(1), State{})
+			var ends []int64 // The log end offset after each step.
+			for i := range 400 {
+				if i%stepsPerLoad == 0 {
+					h.restart()
+				}
+				if i%stepsPerWrite == 0 {
+					h.mustSend(Write, testKey(0), State{StartOffset: int64(i)})
+				}
+				if i%17 == 0 {
+					h.mustSend([]Operation{Initialize, Delete}[i%2], testKey(2), State{})
+				}
+				ends = append(ends, int64(len(h.log)))
+				start := h.logStartOffset
+				h.advanceClock(step)
+				const stepsPerInterval = int(pruneInterval / step)
+				if h.logStartOffset != start {
+					h.requireRecoverable(ends[max(i+1-stepsPerInterval, 0)])
+				}
+				if old := i - 4*stepsPerInterval; old >= 0 {
+					require.GreaterOrEqual(t, h.logStartOffset, ends[old], "%d, %d", stepsPerLoad, stepsPerWrite)
+				}
+			}
+		}
+	}
+}
+
+// requireRecoverable checks that pruning has deleted no state of a log that loses its records from end on.
+func (h *machineHarness) requireRecoverable(end int64) {
+	replay := func(start int64) map[Key]State {
+		m, states := NewMachine(Settings{}), map[Key]State{}
+		for offset := start; offset < end; offset++ {
+			require.NoError(h.t, m.Replay(offset, -1, h.log[offset]))
+		}
+		for key, p := range m.partitions {
+			states[key] = p.State
+		}
+		return states
+	}
+	require.Equal(h.t, replay(0), replay(h.logStartOffset))
+}
+
+func TestPruningContinuesAfterClockIsSetBack(t *testing.T) {
 	h := newMachineHarness(t)
-	h.mustSend(Initialize, testKey(0), State{})
+	h.now = h.now.Add(24 * time.Hour)
 	h.mustSend(Initialize, testKey(1), State{})
-	for offset := range int64(100) {
-		h.mustSend(Write, testKey(0), State{StartOffset: offset})
-	}
-	for range 2 {
-		start := h.logStartOffset
+	h.now = h.now.Add(-24 * time.Hour)
+	h.mustSend(Initialize, testKey(0), State{})
+	for offset := range int64(20) {
 		h.restart()
-		h.advanceClock(pruneInterval - time.Second)
-		require.Equal(t, start, h.logStartOffset, "the loaded snapshots may not have reached the disk")
-		h.advanceClock(time.Second)
+		h.mustSend(Write, testKey(0), State{StartOffset: offset})
+		h.advanceClock(time.Minute)
 	}
-	require.LessOrEqual(t, int64(len(h.log))-h.logStartOffset, int64(4))
-	h.restart()
-	require.EqualValues(t, 99, h.mustSend(ReadSummary, testKey(0), State{}).StartOffset)
-	h.mustSend(Read, testKey(1), State{})
+	require.Positive(t, h.logStartOffset)
+	h.requireRecoverable(int64(len(h.log)))
 }
 
 func TestFencingSurvivesRestart(t *testing.T) {
