@@ -3,6 +3,7 @@ package redpanda
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"net"
 	"slices"
 	"strconv"
@@ -52,6 +53,9 @@ func (s *settings) addresses(name, defaultPort string) (list []address, err erro
 func parseAddress(entry any, defaultPort string) (a address, err error) {
 	switch v := entry.(type) {
 	case map[string]any:
+		if err := checkAddressKeys(v); err != nil {
+			return a, err
+		}
 		if host, ok := v["host"].(map[string]any); ok { // A seed.
 			v = host
 		}
@@ -84,6 +88,21 @@ func parseAddress(entry any, defaultPort string) (a address, err error) {
 		a.host = ""
 	}
 	return a, nil
+}
+
+// checkAddressKeys rejects the keys that parseAddress does not read, unless they are turned off. One may be a
+// misspelled authentication_method.
+func checkAddressKeys(entry map[string]any) error {
+	for _, key := range slices.Sorted(maps.Keys(entry)) {
+		if host, ok := entry[key].(map[string]any); ok && key == "host" {
+			if err := checkAddressKeys(host); err != nil {
+				return err
+			}
+		} else if !slices.Contains([]string{"name", "address", "port", "node_id"}, key) && !isOff(entry[key]) {
+			return fmt.Errorf("key %s is not supported in an address; use only name, address and port", key)
+		}
+	}
+	return nil
 }
 
 // joinListeners formats addresses as Kafka's listeners config.

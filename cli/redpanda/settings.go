@@ -8,7 +8,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"io/fs"
 	"maps"
 	"os"
 	"path/filepath"
@@ -17,7 +16,7 @@ import (
 	"strconv"
 	"strings"
 
-	"go.yaml.in/yaml/v3"
+	"minikafka/internal/optionalfile"
 )
 
 // Paths in Redpanda's image.
@@ -41,6 +40,8 @@ type settings struct {
 	noEffect []string
 	// hasFile is true if a redpanda.yaml replaces the one in Redpanda's image, which selects developer mode.
 	hasFile bool
+	// onlySecurity makes set check for security settings and store nothing.
+	onlySecurity bool
 }
 
 // kafkaConfig returns the Kafka config that is equivalent to a setting, or "".
@@ -59,6 +60,7 @@ func (s *settings) set(name string, value any) error {
 		return securityError(name + "." + nested)
 	}
 	switch {
+	case s.onlySecurity && c != security:
 	case c == translated:
 		if value != nil {
 			s.values[name] = value
@@ -157,13 +159,14 @@ func (s *settings) boolean(name string, fallback bool) (bool, error) {
 // readFile adds the settings of a YAML file and reports whether it exists. A top-level key that is not a
 // section belongs to the section "redpanda", as do all keys of .bootstrap.yaml.
 func (s *settings) readFile(file string) (exists bool, err error) {
-	text, err := os.ReadFile(file)
-	if errors.Is(err, fs.ErrNotExist) {
-		return false, nil
+	text, exists, err := optionalfile.Read(file)
+	if err != nil || !exists {
+		return exists, err
 	}
-	var document map[string]any
-	if err == nil {
-		err = yaml.Unmarshal(text, &document)
+	value, err := decodeYAML(text)
+	document, ok := value.(map[string]any)
+	if !ok && value != nil {
+		err = errors.New("invalid document: must be a map")
 	}
 	for _, key := range slices.Sorted(maps.Keys(document)) {
 		err = errors.Join(err, s.setPath(key, document[key]))
@@ -253,8 +256,8 @@ func (s *settings) applyFlags(flags []flagValue, env map[string]string) (err err
 // applyAssignment stores the argument of --set, whose value is YAML.
 func (s *settings) applyAssignment(assignment string) error {
 	name, text, ok := strings.Cut(assignment, "=")
-	var value any
-	if !ok || yaml.Unmarshal([]byte(text), &value) != nil {
+	value, err := decodeYAML([]byte(text))
+	if !ok || err != nil {
 		// The value may be a password.
 		return fmt.Errorf("invalid --set %s: must be name=value with a YAML value", name)
 	}
@@ -265,6 +268,33 @@ func (s *settings) applyAssignment(assignment string) error {
 var securityVariablePattern = regexp.MustCompile(
 	`^(RP_BOOTSTRAP_USER|REDPANDA_\w*(SASL|TLS|SUPERUSER|AUTHORIZATION|AUTHENTICATION)\w*)$`)
 
+// readFiles reads the file that the last --config names, or else defaultFile, and the .bootstrap.yaml next
+// to it. The files that a --config replaces are checked for security settings, like every overridden source.
+func (s *settings) readFiles(defaultFile string, flags []flagValue) (hasBootstrap bool, err error) {
+	files := []string{defaultFile}
+	for _, f := range flags {
+		if f.name == "config" || f.name == "redpanda-cfg" {
+			files = append(files, filepath.Clean(f.value))
+		}
+	}
+	bootstrapFile := func(file string) string { return filepath.Join(filepath.Dir(file), ".bootstrap.yaml") }
+	file := files[len(files)-1]
+	if s.hasFile, err = s.readFile(file); !s.hasFile && file != defaultFile {
+		return false, fmt.Errorf("config file %s does not exist", file)
+	}
+	hasBootstrap, bootstrapErr := s.readFile(bootstrapFile(file))
+	if err = errors.Join(err, bootstrapErr); err != nil {
+		return hasBootstrap, err
+	}
+	replaced := settings{onlySecurity: true}
+	for _, other := range files[:len(files)-1] {
+		_, fileErr := replaced.readFile(other)
+		_, bootstrapErr := replaced.readFile(bootstrapFile(other))
+		err = errors.Join(err, fileErr, bootstrapErr)
+	}
+	return hasBootstrap, err
+}
+
 // readSettings reads all sources. It returns nil if there is no sign of a deployment written for Redpanda.
 func readSettings(env map[string]string, configFile string) (*settings, error) {
 	s := &settings{values: map[string]any{}}
@@ -273,18 +303,8 @@ func readSettings(env map[string]string, configFile string) (*settings, error) {
 	if err != nil {
 		return nil, err
 	}
-	isRequired := false
-	for _, f := range flags {
-		if f.name == "config" || f.name == "redpanda-cfg" {
-			configFile, isRequired = f.value, f.value != configFile
-		}
-	}
-	var fileErr error
-	if s.hasFile, fileErr = s.readFile(configFile); !s.hasFile && isRequired {
-		return nil, fmt.Errorf("config file %s does not exist", configFile)
-	}
-	hasBootstrap, bootstrapErr := s.readFile(filepath.Join(filepath.Dir(configFile), ".bootstrap.yaml"))
-	err = errors.Join(fileErr, bootstrapErr, s.applyFlags(flags, env))
+	hasBootstrap, filesErr := s.readFiles(configFile, flags)
+	err = errors.Join(filesErr, s.applyFlags(flags, env))
 	if !isCommand && !s.hasFile && !hasBootstrap && len(s.values) == 0 && env["RP_BOOTSTRAP_USER"] == "" {
 		return nil, err
 	}

@@ -1,6 +1,9 @@
 package redpanda
 
-import "path"
+import (
+	"path"
+	"strings"
+)
 
 // Names of the settings that need more than a new name. A setting's name is its section in
 // redpanda.yaml and its key. The section "flag" holds the flags that have no key.
@@ -151,8 +154,12 @@ func settingClasses() []settingClass {
 // classify returns the class of a setting.
 func classify(name string) class {
 	for _, c := range settingClasses() {
+		subject := name
+		if c.class == security { // Every spelling counts, and * does not match a slash.
+			subject = strings.ToLower(strings.ReplaceAll(name, "/", "."))
+		}
 		for _, pattern := range c.patterns {
-			if matched, _ := path.Match(pattern, name); matched {
+			if matched, _ := path.Match(pattern, subject); matched {
 				return c.class
 			}
 		}

@@ -12,13 +12,17 @@ import (
 )
 
 // translate runs a command line, whose items are separated by semicolons, with the given files in the
-// config directory. Other entries of inputs are environment variables.
+// config directory. A file whose content is "-> TARGET" is a symbolic link. Other entries of inputs are
+// environment variables. $DIR in the command line is the config directory.
 func translate(t *testing.T, commandLine string, inputs map[string]string) (*Node, error) {
 	t.Helper()
 	dir := t.TempDir()
 	var environ []string
 	for name, value := range inputs {
-		if strings.HasSuffix(name, ".yaml") {
+		if target, isLink := strings.CutPrefix(value, "-> "); isLink {
+			require.NoError(t, os.Symlink(target, filepath.Join(dir, name)))
+		} else if strings.HasSuffix(name, ".yaml") {
+			require.NoError(t, os.MkdirAll(filepath.Dir(filepath.Join(dir, name)), 0o700))
 			require.NoError(t, os.WriteFile(filepath.Join(dir, name), []byte(value), 0o600))
 		} else {
 			environ = append(environ, name+"="+value)
@@ -26,7 +30,7 @@ func translate(t *testing.T, commandLine string, inputs map[string]string) (*Nod
 	}
 	if commandLine != "" {
 		rpk := Rpk{Environ: environ, Start: func(e []string) error { environ = e; return nil }}
-		require.NoError(t, rpk.Run(t.Context(), strings.Split(commandLine, ";")))
+		require.NoError(t, rpk.Run(t.Context(), strings.Split(strings.ReplaceAll(commandLine, "$DIR", dir), ";")))
 	}
 	return Translate(environ, filepath.Join(dir, "redpanda.yaml"))
 }
@@ -189,6 +193,67 @@ func TestUnsupportedInputsAreRejectedByName(t *testing.T) {
 		require.ErrorContains(t, err, c.want, c.flags)
 		require.NotContains(t, err.Error(), "secret")
 	}
+}
+
+func TestSourceThatIsNotFullyReadStopsStart(t *testing.T) {
+	type inputs = map[string]string
+	const node, bootstrap, other = "redpanda.yaml", ".bootstrap.yaml", "start --config $DIR/b/b.yaml"
+	listener := func(keys string) inputs { return inputs{node: "redpanda: {kafka_api: [{port: 1, " + keys + "}]}"} }
+	for name, c := range map[string]struct {
+		commandLine string
+		inputs      inputs
+		want        string
+	}{
+		"dangling bootstrap file": {"", inputs{bootstrap: "-> absent"}, "symbolic link"},
+		"dangling node file":      {"start --smp 1", inputs{node: "-> absent"}, "symbolic link"},
+		"link loop":               {"", inputs{node: "-> " + node}, node},
+		"directory":               {"", inputs{bootstrap + "/a.yaml": ""}, bootstrap},
+		"second document":         {"", inputs{node: "rpk: {}\n---\nenable_sasl: true"}, "second YAML document"},
+		"third document":          {"", inputs{node: "---\n---\n---\nenable_sasl: true"}, "second YAML document"},
+		"text after the end":      {"", inputs{node: "rpk: {}\n...\nenable_sasl: true"}, node},
+		"text after a flow map":   {"", inputs{node: "{rpk: {}}\nenable_sasl: true"}, node},
+		"text after --set":        {"start;--set;rpk={} {tls: a}", nil, "invalid --set rpk"},
+		"list":                    {"", inputs{bootstrap: "- enable_sasl: true"}, "must be a map"},
+		"duplicate key":           {"", inputs{bootstrap: "enable_sasl: true\nenable_sasl: false"}, "already defined"},
+		"duplicate by alias":      {"", inputs{bootstrap: "&k enable_sasl: true\n*k : false"}, "not a string"},
+		"null key":                {"", inputs{bootstrap: "~: {enable_sasl: true}"}, "not a string"},
+		"numeric key":             {"", inputs{node: "rpk: {kafka_api: {1: a, tls: {a: b}}}"}, "not a string"},
+		"merge key":               {"", inputs{bootstrap: "<<: {enable_sasl: true}"}, "security setting"},
+		"nested merge key":        {"", listener("<<: {authentication_method: sasl}"), "security setting"},
+		"alias":                   {"", listener("name: &a sasl, authentication_method: *a"), "security setting"},
+		"uppercase":               {"", listener("Authentication_Method: sasl"), "security setting"},
+		"slash":                   {"", inputs{node: "rpk: {a: {b/tls: c}}"}, "security setting"},
+		"misspelled key":          {"", listener("atuhentication_method: sasl"), "atuhentication_method"},
+		"replaced node file":      {other, inputs{"b/b.yaml": "", node: "enable_sasl: true"}, "security setting"},
+		"replaced bootstrap file": {other, inputs{"b/b.yaml": "", bootstrap: "superusers: [a]"}, "security setting"},
+		"replaced --config": {
+			"start --config $DIR/a.yaml --config $DIR/b.yaml", inputs{"a.yaml": "enable_sasl: true", "b.yaml": ""},
+			"security setting",
+		},
+		"repeated --config": {other + " --config $DIR/b/b.yaml", nil, "does not exist"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			_, err := translate(t, c.commandLine, c.inputs)
+			require.ErrorContains(t, err, c.want)
+		})
+	}
+}
+
+func TestLinksAnchorsAndReplacedFilesAreAccepted(t *testing.T) {
+	n, err := translate(t, "start --config $DIR/b.yaml", map[string]string{
+		"redpanda.yaml":   "redpanda: {rack: replaced, unknown: 1}",
+		".bootstrap.yaml": "# Only a comment.",
+		"b.yaml":          "-> target.yaml",
+		"target.yaml": `---
+redpanda:
+  kafka_api: [&a {name: a, address: h, port: 1}]
+  advertised_kafka_api: [{<<: *a, port: 2}]
+  seed_servers: [{host: {address: localhost, port: 33145}, node_id: 0}]
+---
+`,
+	})
+	require.NoError(t, err)
+	requireConfigs(t, n, "listeners=A://h:1,CONTROLLER://:33145 advertised.listeners=A://h:2 broker.rack=")
 }
 
 func TestEveryRenamedSettingIsAKafkaConfig(t *testing.T) {

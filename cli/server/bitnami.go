@@ -4,13 +4,13 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"io/fs"
 	"maps"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 
+	"minikafka/internal/optionalfile"
 	"minikafka/security"
 )
 
@@ -54,16 +54,20 @@ func bitnamiConfigDirs() []string {
 func (e *imageEnv) dropGeneratedJAASOption() {
 	path := filepath.Clean(security.JAASFileOption(e.vars["KAFKA_OPTS"]))
 	isGenerated := filepath.Base(path) == "kafka_jaas.conf" && slices.Contains(bitnamiConfigDirs(), filepath.Dir(path))
-	if _, err := os.Stat(e.root + path); isGenerated && errors.Is(err, fs.ErrNotExist) {
+	if !isGenerated {
+		return
+	}
+	if _, exists, _ := optionalfile.Read(e.root + path); !exists {
 		e.vars["KAFKA_OPTS"] += " -Djava.security.auth.login.config=" // The last option wins.
 	}
 }
 
-// findBitnamiFile returns the path of a file in one of Bitnami's config directories, or "".
+// findBitnamiFile returns the path of a file in one of Bitnami's config directories, or "". It also
+// returns a file that cannot be read, so that its use fails.
 func (e *imageEnv) findBitnamiFile(name string) string {
 	for _, dir := range bitnamiConfigDirs() {
 		path := filepath.Join(e.root+dir, name)
-		if _, err := os.Stat(path); err == nil {
+		if _, exists, _ := optionalfile.Read(path); exists {
 			return path
 		}
 	}

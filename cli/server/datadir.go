@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"minikafka/config"
+	"minikafka/internal/optionalfile"
 )
 
 // configFileEnv names the variable that selects the config file in a container.
@@ -124,8 +125,8 @@ func configFileCandidates(root string, mounts []mount) (paths []string) {
 func findConfigFile(candidates []string) (found string, err error) {
 	var foundContent []byte
 	for _, candidate := range candidates {
-		content, err := os.ReadFile(candidate)
-		if errors.Is(err, fs.ErrNotExist) {
+		content, exists, err := optionalfile.Read(candidate)
+		if !exists {
 			continue
 		}
 		if err != nil {

@@ -87,3 +87,18 @@ func TestMountedConfigFileIsUsedOrRejected(t *testing.T) {
 	_, err = findConfigFile(configFileCandidates(root, nil))
 	require.ErrorContains(t, err, "failed to read the config file")
 }
+
+func TestDanglingLinksAreNotTakenForAbsentConfigFiles(t *testing.T) {
+	for _, link := range []string{"/bitnami/kafka/config", "/bitnami/kafka/config/server.properties"} {
+		root := t.TempDir()
+		require.NoError(t, os.MkdirAll(filepath.Dir(root+link), 0o700))
+		require.NoError(t, os.Symlink("absent", root+link))
+		_, err := findConfigFile(configFileCandidates(root, nil))
+		require.ErrorContains(t, err, root+link+" is a symbolic link")
+	}
+	root := t.TempDir()
+	jaasFile := root + "/bitnami/kafka/config/kafka_jaas.conf"
+	require.NoError(t, os.MkdirAll(filepath.Dir(jaasFile), 0o700))
+	require.NoError(t, os.Symlink("absent", jaasFile))
+	require.Equal(t, jaasFile, newImageEnv(root, nil).findBitnamiFile("kafka_jaas.conf"))
+}
