@@ -2,24 +2,30 @@ package server
 
 import (
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"log/slog"
 	"net"
 	"os"
+	"runtime"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/go-zookeeper/zk"
 
 	"minikafka/config"
+	"minikafka/internal/loopback"
 )
 
 const (
 	zooKeeperSessionTimeout = 6 * time.Second
 	// zooKeeperConnectTimeout is the default of zookeeper.connection.timeout.ms in Kafka 3.
 	zooKeeperConnectTimeout = 18 * time.Second
-	zooKeeperPollInterval   = 500 * time.Millisecond
+	// zooKeeperStartTimeout adds the time for which Confluent's image waits before it starts Kafka.
+	zooKeeperStartTimeout = 40*time.Second + zooKeeperConnectTimeout
+	zooKeeperPollInterval = 500 * time.Millisecond
 	// zooKeeperConflictPolls spans more than a session timeout, so that the registration of a
 	// killed predecessor expires first.
 	zooKeeperConflictPolls = 20
@@ -98,32 +104,49 @@ func (g *zooKeeperGuard) awaitLock(ctx context.Context, timeout time.Duration) e
 }
 
 // checkAtStartup returns an error if the broker with the given ID must not start. probe is zooKeeperHosts.probe.
+//
+// A broker starts only with a lock that excludes every broker with the same zookeeper.connect: the znode or,
+// if the servers are absent loopback addresses, the caller's lock from lockLoopback.
 func (g *zooKeeperGuard) checkAtStartup(
 	ctx context.Context, id int32, probe func(context.Context) zooKeeperState, log *slog.Logger,
 ) error {
-	var timeout time.Duration
-	if probe(ctx) != zooKeeperAbsent {
-		log.Info("checking that no other broker uses this ZooKeeper; remove zookeeper.connect to skip the check")
-		timeout = zooKeeperConnectTimeout
+	if probe(ctx) == zooKeeperAbsent {
+		if id > 1 {
+			return fmt.Errorf("broker.id=%d suggests several brokers, and no ZooKeeper is running to confirm otherwise",
+				id)
+		}
+		log.Warn("ZooKeeper is not running; starting as a single-node cluster, which no other broker can join")
+		return nil
 	}
-	isDecided := func(err error) bool { return err == nil || errors.Is(err, errZooKeeperConflict) }
-	err := g.awaitLock(ctx, timeout)
-	if isDecided(err) {
+	log.Info("waiting for ZooKeeper, to check that no other broker uses it; remove zookeeper.connect to skip the check",
+		"timeout", zooKeeperStartTimeout)
+	err := g.awaitLock(ctx, zooKeeperStartTimeout)
+	if err == nil || errors.Is(err, errZooKeeperConflict) {
 		return err
 	}
-	if timeout > 0 && probe(ctx) == zooKeeperListening {
-		// The server may have just started. If it still grants no lock, it never will.
-		if err = g.awaitLock(ctx, timeout); isDecided(err) {
-			return err
-		}
-		return fmt.Errorf("other brokers cannot be detected, because ZooKeeper may require TLS or authentication (%w)",
-			err)
+	cause := "is unreachable"
+	if probe(ctx) == zooKeeperListening {
+		cause = "may require TLS or authentication"
 	}
-	if id > 1 {
-		return fmt.Errorf("broker.id=%d suggests several brokers, and ZooKeeper is unavailable to confirm otherwise", id)
+	return fmt.Errorf("other brokers cannot be detected, because ZooKeeper %s (%w)", cause, err)
+}
+
+// lockLoopback excludes the other brokers whose zookeeper.connect has the same loopback ports and chroot,
+// whether or not ZooKeeper runs. The lock is an abstract socket, which has the scope of a loopback address,
+// the network namespace, and ends with the process. Only Linux has such sockets.
+func lockLoopback(ports []string, chroot string) (unlock func(), err error) {
+	if len(ports) == 0 || runtime.GOOS != "linux" {
+		return func() {}, nil
 	}
-	log.Warn("ZooKeeper is unreachable; starting as a single-node cluster, which no other broker can join")
-	return nil
+	name := fmt.Sprintf("@minikafka-zookeeper-%x", sha256.Sum256([]byte(strings.Join(ports, ",")+chroot)))
+	socket, err := net.ListenUnix("unix", &net.UnixAddr{Name: name})
+	if loopback.IsAddrInUse(err) {
+		return nil, fmt.Errorf("%w (a process on this host)", errZooKeeperConflict)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("other brokers on this host cannot be detected: %w", err)
+	}
+	return func() { _ = socket.Close() }, nil
 }
 
 // watch retains the lock across ZooKeeper outages until ctx is done. It returns a conflict, or nil.
@@ -141,7 +164,7 @@ func (g *zooKeeperGuard) watch(ctx context.Context) error {
 }
 
 // guardZooKeeper returns an error if zookeeper.connect is set, no controller quorum is configured,
-// and the broker is evidently one of several. A conflict that is detected after the start exits the
+// and the broker may be one of several. A conflict that is detected after the start exits the
 // process. The caller must call release after the broker stops.
 func guardZooKeeper(
 	ctx context.Context, v *config.Values, log *slog.Logger, exit func(error),
@@ -163,8 +186,14 @@ func guardZooKeeper(
 	hostname, _ := os.Hostname()
 	owner := fmt.Sprintf("broker %d on %s\n%s", id, hostname, plaintextBrokerAddress(v, hostname))
 	g := &zooKeeperGuard{client, chroot, owner}
+	unlock, err := lockLoopback(hosts.loopbackPorts(), chroot)
+	if err != nil {
+		client.Close()
+		return nil, zooKeeperClusterError(v, err)
+	}
 	if err := g.checkAtStartup(ctx, id, hosts.probe, log.With("zookeeper", connect)); err != nil {
 		client.Close()
+		unlock()
 		return nil, zooKeeperClusterError(v, err)
 	}
 	ctx, cancel := context.WithCancel(ctx)
@@ -173,7 +202,7 @@ func guardZooKeeper(
 			exit(zooKeeperClusterError(v, err))
 		}
 	}()
-	return func() { cancel(); client.Close() }, nil
+	return func() { cancel(); client.Close(); unlock() }, nil
 }
 
 // connectZooKeeper returns a client that connects in the background to the servers of a zookeeper.connect
@@ -203,32 +232,44 @@ func (h *zooKeeperHosts) Next() (server string, retryStart bool) {
 	return h.servers[i], i == 0 && h.attempts > 1
 }
 
+// loopbackPorts returns the sorted ports of the servers, or nil unless all of them are on this host's loopback
+// interface.
+func (h *zooKeeperHosts) loopbackPorts() (ports []string) {
+	for _, server := range h.servers {
+		host, port, _ := net.SplitHostPort(server)
+		ip := net.ParseIP(host)
+		if host != "" && !strings.EqualFold(host, "localhost") && !ip.IsLoopback() && !ip.IsUnspecified() {
+			return nil
+		}
+		ports = append(ports, port)
+	}
+	slices.Sort(ports)
+	return slices.Compact(ports)
+}
+
 // zooKeeperState is what a TCP connection attempt shows about ZooKeeper.
 type zooKeeperState int
 
 const (
-	zooKeeperAbsent    zooKeeperState = iota // Testcontainers names a ZooKeeper on localhost that never starts.
-	zooKeeperResolved                        // A server is another host that resolves, so it may be starting.
-	zooKeeperListening                       // A server accepts connections.
+	zooKeeperAbsent      zooKeeperState = iota // Testcontainers names a ZooKeeper on localhost that never starts.
+	zooKeeperUnreachable                       // A server is another host, which may be starting.
+	zooKeeperListening                         // A server accepts connections.
 )
 
 // probe returns the highest state of the servers.
-func (h *zooKeeperHosts) probe(ctx context.Context) (state zooKeeperState) {
+func (h *zooKeeperHosts) probe(ctx context.Context) zooKeeperState {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
 	for _, server := range h.servers {
-		nc, err := new(net.Dialer).DialContext(ctx, "tcp", server)
-		if err == nil {
+		if nc, err := new(net.Dialer).DialContext(ctx, "tcp", server); err == nil {
 			_ = nc.Close()
 			return zooKeeperListening
 		}
-		if op := new(net.OpError); errors.As(err, &op) {
-			if address, ok := op.Addr.(*net.TCPAddr); ok && address != nil && !address.IP.IsLoopback() {
-				state = zooKeeperResolved
-			}
-		}
 	}
-	return state
+	if h.loopbackPorts() != nil {
+		return zooKeeperAbsent
+	}
+	return zooKeeperUnreachable
 }
 
 // zooKeeperClusterError returns an error that lists the KRaft equivalent of v.

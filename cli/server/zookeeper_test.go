@@ -2,7 +2,9 @@ package server
 
 import (
 	"context"
+	"crypto/rand"
 	"log/slog"
+	"runtime"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -65,7 +67,7 @@ type sessionlessZooKeeper struct{ zooKeeperClient }
 
 func (sessionlessZooKeeper) State() zk.State { return zk.StateConnecting }
 
-func TestZooKeeperThatListensButGrantsNoLockStopsStart(t *testing.T) {
+func TestZooKeeperThatGrantsNoLockStopsStart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log strings.Builder
 		check := func(state zooKeeperState) error {
@@ -74,9 +76,46 @@ func TestZooKeeperThatListensButGrantsNoLockStopsStart(t *testing.T) {
 			return g.checkAtStartup(t.Context(), 1, probe, slog.New(slog.NewTextHandler(&log, nil)))
 		}
 		require.ErrorContains(t, check(zooKeeperListening), "may require TLS or authentication")
-		require.NoError(t, check(zooKeeperResolved))
-		require.Contains(t, log.String(), `WARN msg="ZooKeeper is unreachable`)
+		require.ErrorContains(t, check(zooKeeperUnreachable), "ZooKeeper is unreachable")
+		require.NoError(t, check(zooKeeperAbsent))
+		require.Contains(t, log.String(), `WARN msg="ZooKeeper is not running`)
 	})
+}
+
+func TestOnlyLoopbackZooKeeperCanBeAbsent(t *testing.T) {
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel() // Every connection attempt fails.
+	for servers, want := range map[string]zooKeeperState{
+		"localhost:1,[::1]:2,0.0.0.0:3": zooKeeperAbsent,
+		"zookeeper.invalid:1":           zooKeeperUnreachable,
+		"localhost:1,192.0.2.1:1":       zooKeeperUnreachable,
+	} {
+		require.Equal(t, want, (&zooKeeperHosts{servers: splitList(servers)}).probe(ctx), servers)
+	}
+}
+
+// startZooKeeperGuard runs the guard of a broker with the given variables until the test ends.
+func startZooKeeperGuard(t *testing.T, connect, environ string) error {
+	s := serverFlags{dataDir: "/d", environ: strings.Fields("KAFKA_ZOOKEEPER_CONNECT=" + connect + " " + environ)}
+	log := slog.New(slog.DiscardHandler)
+	s.applyContainerDefaults()
+	v, err := s.loadConfig(log)
+	require.NoError(t, err)
+	release, err := guardZooKeeper(t.Context(), v, log, func(err error) { t.Error(err) })
+	if err == nil {
+		t.Cleanup(release)
+	}
+	return err
+}
+
+func TestAbsentLoopbackZooKeeperAdmitsOneBroker(t *testing.T) {
+	if runtime.GOOS != "linux" {
+		t.Skip("only Linux has abstract sockets")
+	}
+	chroot := "/" + rand.Text()
+	require.NoError(t, startZooKeeperGuard(t, "127.0.0.1:1"+chroot, "KAFKA_BROKER_ID=0"))
+	require.ErrorIs(t, startZooKeeperGuard(t, "localhost:1"+chroot, "KAFKA_BROKER_ID=1"), errZooKeeperConflict)
+	require.NoError(t, startZooKeeperGuard(t, "127.0.0.1:1"+chroot+"/other", "KAFKA_BROKER_ID=1"))
 }
 
 func TestZooKeeperConfigOfMultipleBrokersIsRejected(t *testing.T) {
@@ -86,15 +125,9 @@ func TestZooKeeperConfigOfMultipleBrokersIsRejected(t *testing.T) {
 		"KAFKA_BROKER_ID=0 KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR=3":                                                                                       "offsets.topic.replication.factor=3",
 		"KAFKA_BROKER_ID=2 KAFKA_CONTROLLER_QUORUM_VOTERS=2@h:1 KAFKA_LISTENERS=PLAINTEXT://:2,CONTROLLER://:1 KAFKA_CONTROLLER_LISTENER_NAMES=CONTROLLER": "",
 	} {
-		s := serverFlags{dataDir: "/d", environ: strings.Fields("KAFKA_ZOOKEEPER_CONNECT=127.0.0.1:1 " + environ)}
-		log := slog.New(slog.DiscardHandler)
-		s.applyContainerDefaults()
-		v, err := s.loadConfig(log)
-		require.NoError(t, err)
-		release, err := guardZooKeeper(t.Context(), v, log, func(err error) { t.Error(err) })
+		err := startZooKeeperGuard(t, "127.0.0.1:1/"+rand.Text(), environ)
 		if want == "" {
 			require.NoError(t, err)
-			release()
 			continue
 		}
 		require.ErrorContains(t, err, want)
