@@ -8,16 +8,20 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"io"
 	"net"
 	"net/http"
+	neturl "net/url"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/spf13/pflag"
+	"golang.org/x/net/http/httpproxy"
 )
 
 // Exit statuses, as in curl.
@@ -27,6 +31,7 @@ const (
 	exitHTTP    = 22
 	exitWrite   = 23
 	exitTimeout = 28
+	exitCACert  = 77
 )
 
 // failure is an error with an exit status. Its message is empty with --silent.
@@ -46,9 +51,32 @@ func fail(status int, format string, args ...any) *failure {
 
 type options struct {
 	fail, silent, showError, location, insecure, head bool
-	method, output, writeOut, user                    string
-	headers, data                                     []string
+	method, output, writeOut, user, caFile            string
+	headers                                           []string
+	data                                              []dataOption
 	maxTime, connectTimeout                           float64 // Seconds; 0 means no limit.
+}
+
+// dataOption is the argument of --data or --data-binary.
+type dataOption struct {
+	argument string
+	isBinary bool
+}
+
+// read returns the argument, or the content of the file that follows an @. --data drops a file's line breaks.
+func (d dataOption) read(stdin io.Reader) (content []byte, err error) {
+	switch file, isFile := strings.CutPrefix(d.argument, "@"); {
+	case !isFile:
+		return []byte(d.argument), nil
+	case file == "-":
+		content, err = io.ReadAll(stdin)
+	default:
+		content, err = os.ReadFile(file)
+	}
+	if !d.isBinary {
+		content = slices.DeleteFunc(content, func(b byte) bool { return b == '\r' || b == '\n' || b == 0 })
+	}
+	return content, err
 }
 
 func parseOptions(args []string) (o options, url string, _ *failure) {
@@ -65,8 +93,15 @@ func parseOptions(args []string) (o options, url string, _ *failure) {
 	flags.StringVarP(&o.writeOut, "write-out", "w", "", "")
 	flags.StringVarP(&o.user, "user", "u", "", "")
 	flags.StringArrayVarP(&o.headers, "header", "H", nil, "")
-	flags.StringArrayVarP(&o.data, "data", "d", nil, "")
-	flags.AddFlag(&pflag.Flag{Name: "data-binary", Value: flags.Lookup("data").Value})
+	addData := func(isBinary bool) func(string) error {
+		return func(argument string) error {
+			o.data = append(o.data, dataOption{argument, isBinary})
+			return nil
+		}
+	}
+	flags.FuncP("data", "d", "", addData(false))
+	flags.Func("data-binary", "", addData(true))
+	flags.StringVar(&o.caFile, "cacert", os.Getenv("CURL_CA_BUNDLE"), "")
 	flags.Float64VarP(&o.maxTime, "max-time", "m", 0, "")
 	flags.Float64Var(&o.connectTimeout, "connect-timeout", 0, "")
 	err := flags.Parse(args)
@@ -78,8 +113,8 @@ func parseOptions(args []string) (o options, url string, _ *failure) {
 		err = errors.New("--write-out supports only %{http_code}")
 	}
 	if err != nil {
-		return o, "", fail(exitUsage,
-			"%v; this image's curl has only the options -fsSLkIXowuHdm and --connect-timeout", err)
+		return o, "", fail(exitUsage, "%v; this image's curl has only the options -fsSLkIXowuHdm, "+
+			"--data-binary, --cacert and --connect-timeout", err)
 	}
 	if url = flags.Arg(0); !strings.Contains(url, "://") {
 		url = "http://" + url
@@ -107,12 +142,7 @@ func Run(ctx context.Context, args []string, stdin io.Reader, stdout io.Writer) 
 func (o *options) newRequest(ctx context.Context, url string, stdin io.Reader) (*http.Request, error) {
 	var parts [][]byte
 	for _, data := range o.data {
-		part, err := []byte(data), error(nil)
-		if data == "@-" {
-			part, err = io.ReadAll(stdin)
-		} else if file, ok := strings.CutPrefix(data, "@"); ok {
-			part, err = os.ReadFile(file)
-		}
+		part, err := data.read(stdin)
 		if err != nil {
 			return nil, err
 		}
@@ -141,11 +171,39 @@ func (o *options) newRequest(ctx context.Context, url string, stdin io.Reader) (
 	return req, nil
 }
 
-func (o *options) newClient() *http.Client {
+// proxyFromEnvironment selects a proxy with curl's variables. Unlike http.ProxyFromEnvironment, it ignores
+// HTTP_PROXY and reads all_proxy. Unlike curl, it never uses a proxy for a loopback address.
+func proxyFromEnvironment(req *http.Request) (*neturl.URL, error) {
+	getenv := func(name string) string { return cmp.Or(os.Getenv(name), os.Getenv(strings.ToUpper(name))) }
+	proxies := httpproxy.Config{
+		HTTPProxy:  cmp.Or(os.Getenv("http_proxy"), getenv("all_proxy")),
+		HTTPSProxy: cmp.Or(getenv("https_proxy"), getenv("all_proxy")),
+		NoProxy:    getenv("no_proxy"),
+	}
+	return proxies.ProxyFunc()(req.URL)
+}
+
+// tlsConfig trusts only the certificates in caFile, if it is set. As in curl, an invalid file is an error only
+// if a certificate must be verified; the returned config then trusts no certificate.
+func (o *options) tlsConfig() (*tls.Config, error) {
+	c := &tls.Config{InsecureSkipVerify: o.insecure} //nolint:gosec // requested with --insecure
+	if o.caFile == "" || o.insecure {
+		return c, nil
+	}
+	c.RootCAs = x509.NewCertPool()
+	bundle, err := os.ReadFile(o.caFile)
+	if err == nil && !c.RootCAs.AppendCertsFromPEM(bundle) {
+		err = fmt.Errorf("%s holds no PEM certificate", o.caFile)
+	}
+	return c, err
+}
+
+func (o *options) newClient(tlsConfig *tls.Config) *http.Client {
 	seconds := func(n float64) time.Duration { return time.Duration(n * float64(time.Second)) }
 	client := &http.Client{Timeout: seconds(o.maxTime), Transport: &http.Transport{
+		Proxy:           proxyFromEnvironment,
 		DialContext:     (&net.Dialer{Timeout: seconds(o.connectTimeout)}).DialContext,
-		TLSClientConfig: &tls.Config{InsecureSkipVerify: o.insecure}, //nolint:gosec // requested with --insecure
+		TLSClientConfig: tlsConfig,
 	}}
 	if !o.location {
 		client.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
@@ -159,7 +217,11 @@ func (o *options) transfer(ctx context.Context, url string, stdin io.Reader, std
 	if err != nil {
 		return 0, fail(exitUsage, "%v", err)
 	}
-	resp, err := o.newClient().Do(req)
+	tlsConfig, err := o.tlsConfig()
+	if err != nil && req.URL.Scheme == "https" {
+		return 0, fail(exitCACert, "failed to read the CA bundle: %v", err)
+	}
+	resp, err := o.newClient(tlsConfig).Do(req)
 	if os.IsTimeout(err) {
 		return 0, fail(exitTimeout, "%v", err)
 	} else if err != nil {
