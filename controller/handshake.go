@@ -82,6 +82,10 @@ func (c *Controller) handleHandshake(content []byte) ([]byte, error) {
 	self := c.localHandshake()
 	switch r := c.replica; {
 	case other.Node.VoterID == probeNodeID:
+		self.StaticAddresses = map[int32]string{}
+		for _, v := range c.staticVoters {
+			self.StaticAddresses[v.VoterID] = voterAddress(&v)
+		}
 	case other.ClusterID == self.ClusterID && self.isSeparateQuorum(other):
 		if c.handshake.allowWarning(c.o.Clock.Now()) {
 			c.o.Logger.Error("ignoring a separate quorum with the same cluster ID. If a standalone voter lost its disk, restart it with an empty directory and "+

@@ -91,28 +91,40 @@ func probeVoter(ctx context.Context, o Options, v *metadata.KRaftVoter) (incarna
 // checks for another process at its address.
 const duplicateCheckInterval = 2 * time.Second
 
-// failIfDuplicate calls fail if another process with this static voter's node ID responds at its
-// configured address. The leader replicates only to that address, so startup could never finish.
-// It returns when ctx is done.
+// failIfDuplicate calls fail if another process with this static voter's node ID responds at an
+// address that this node or a peer has configured for that ID. A leader replicates only to its
+// configured address, so startup could never finish. It returns when ctx is done.
 func (c *Controller) failIfDuplicate(ctx context.Context, incarnation string, fail func(error)) {
-	address := c.o.staticAddress(c.o.NodeID)
-	for address != "" {
+	isDuplicate := func(other peerHandshake) bool {
+		return other.ClusterID == c.o.ClusterID && other.Node.VoterID == c.o.NodeID && other.Incarnation != incarnation
+	}
+	for c.o.staticAddress(c.o.NodeID) != "" {
 		select {
 		case <-time.After(duplicateCheckInterval):
 		case <-ctx.Done():
 			return
 		}
-		for _, other := range probeControllers(ctx, c.o, []string{address}, nil) {
-			if other.ClusterID == c.o.ClusterID &&
-				other.Node.VoterID == c.o.NodeID &&
-				other.Incarnation != incarnation {
-				fail(
-					fmt.Errorf("another controller with node.id %d is already running at %s: stop it first, or give this node "+
-						"an unused node.id and an empty directory", c.o.NodeID, address))
+		for _, address := range c.ownStaticAddresses(ctx) {
+			if slices.ContainsFunc(probeControllers(ctx, c.o, []string{address}, nil), isDuplicate) {
+				fail(fmt.Errorf("another controller with node.id %d is already running at %s: stop it first, "+
+					"or give this node an unused node.id and an empty directory", c.o.NodeID, address))
 				return
 			}
 		}
 	}
+}
+
+// ownStaticAddresses returns the addresses of this node's ID in its own controller.quorum.voters and
+// in those of its running peers. It omits the address in the log, which in a cloned quorum belongs to
+// the original.
+func (c *Controller) ownStaticAddresses(ctx context.Context) []string {
+	addresses := []string{c.o.staticAddress(c.o.NodeID)}
+	for _, peer := range c.o.probePeers(ctx, nil) {
+		if address := peer.StaticAddresses[c.o.NodeID]; address != "" && !slices.Contains(addresses, address) {
+			addresses = append(addresses, address)
+		}
+	}
+	return addresses
 }
 
 // warnIfNodeIDInUse logs one warning if the sender of a handshake has the node ID of a running

@@ -68,7 +68,9 @@ func TestCloneDoesNotDisplaceLiveVoter(t *testing.T) {
 				clone := n.startClone(hosts[2], map[string]string{
 					"controller.quorum.voters": "1@prod1:1,2@prod2:1,3@clone3:1",
 				})
-				time.Sleep(5 * time.Second)
+				// In a static quorum, the clone exits at its first check if the original still runs.
+				delays := map[string]time.Duration{"static": duplicateCheckInterval / 4, "dynamic": 5 * time.Second}
+				time.Sleep(delays[name])
 				synctest.Wait() // Synchronizes with the clone's startup, which sets peers.
 				clone.controller.Load().replica.peers.send([]*raftpb.Message{{
 					Type: raftpb.MsgHeartbeat.Enum(), Term: new(uint64(epoch + 10)),
@@ -130,6 +132,35 @@ func TestDuplicateOfStaticVoterFailsToStartAndIsLogged(t *testing.T) {
 		replacement.fsyncLatency.Store(int64(time.Second)) // Startup outlasts several checks.
 		require.NoError(t, n.start(replacement).waitOpen())
 		require.EqualValues(t, 1, warnings.Load())
+	})
+}
+
+func TestDuplicateOfStaticVoterThatListsItsOwnAddressFailsToStart(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newTestNetwork(t, time.Millisecond)
+		hosts := n.startQuorum(staticQuorumConfig("prod"))
+		overrides := map[string]string{"controller.quorum.voters": "1@prod1:1,2@prod2:1,3@clone3:1"}
+		const want = "another controller with node.id 3 is already running at prod3:1"
+		duplicate := n.newHost("clone", 3, newDataDir(t), overrides)
+		duplicate.options.DirectoryID = metadata.UUID{99}
+		require.ErrorContains(t, n.start(duplicate).waitOpen(), want)
+		require.ErrorContains(t, n.startClone(hosts[2], overrides).waitOpen(), want)
+	})
+}
+
+func TestStaticVoterWarnsOfUnexpectedNodeID(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newTestNetwork(t, time.Millisecond)
+		var log strings.Builder
+		newHost := func(id int32, voters string) *testHost {
+			return n.newHost("prod", id, newDataDir(t), map[string]string{"controller.quorum.voters": voters})
+		}
+		first := newHost(1, "1@prod1:1,2@prod5:1")
+		first.options.Logger = slog.New(slog.NewTextHandler(&log, nil))
+		n.start(newHost(5, "4@prod1:1,5@prod5:1"))
+		require.Error(t, n.start(first).waitOpen())
+		require.Regexp(t, `WARN .*unexpected node.id.* address=prod5:1 controller=5`, log.String())
+		require.LessOrEqual(t, strings.Count(log.String(), "unexpected node.id"), 2, "at most one warning per minute")
 	})
 }
 

@@ -461,6 +461,9 @@ type peerHandshake struct {
 	EndOffset int64 `json:",omitempty"`
 	// HasLeader is true if the sender knows an active controller.
 	HasLeader bool `json:",omitempty"`
+	// StaticAddresses maps each node ID in the sender's controller.quorum.voters to its host:port. It is set
+	// only in the response to a probe.
+	StaticAddresses map[int32]string `json:",omitempty"`
 }
 
 // isSeparateQuorum reports whether two nodes with the same cluster ID belong to different quorums,

@@ -197,11 +197,23 @@ func (s *quorumStartup) exchangeWithStaticVoters(ctx context.Context) (responses
 		cancel()
 		if err == nil {
 			responses = append(responses, other)
+			s.warnIfUnexpectedNodeID(client.Address, other.Node.VoterID)
 		} else if ctx.Err() != nil {
 			return nil, err
 		}
 	}
 	return responses, nil
+}
+
+// warnIfUnexpectedNodeID logs a warning if the controller that responded at a static voter's address
+// is not that voter. Startup keeps waiting, because a stale DNS record has the same effect.
+func (s *quorumStartup) warnIfUnexpectedNodeID(address string, id int32) {
+	o := s.c.o
+	if o.staticAddress(id) != address && s.c.handshake.allowWarning(o.Clock.Now()) {
+		o.Logger.Warn("a configured controller has an unexpected node.id, so the quorum may not form; "+
+			"correct its node.id or controller.quorum.voters",
+			"address", address, "controller", id, "voters", s.c.staticVoters.nodeIDs())
+	}
 }
 
 // persist makes the latest action's writes durable. The markers precede the voter set, because a node

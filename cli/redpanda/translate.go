@@ -39,6 +39,8 @@ type Node struct {
 	noEffect []string
 	// isBrokerOnly is true if the node joins a cluster without becoming a controller.
 	isBrokerOnly bool
+	// guessesSeedIDs is true if the IDs of the other seeds are derived from this node's explicit ID.
+	guessesSeedIDs bool
 }
 
 // Translate returns the node that the environment and Redpanda's files describe, or nil if there is no
@@ -86,6 +88,10 @@ func (n *Node) Log(log *slog.Logger) {
 	if len(n.noEffect) > 0 {
 		log.Warn("some Redpanda flags and settings have no effect; limit CPU and memory on the container instead",
 			"names", n.noEffect)
+	}
+	if n.guessesSeedIDs {
+		log.Info("assuming that the seeds have consecutive node IDs; if they do not, renumber them or remove all IDs",
+			"voters", n.Configs["controller.quorum.voters"])
 	}
 	if n.isBrokerOnly {
 		log.Warn("joining as a broker only, so the cluster depends on its seed nodes; " +
@@ -265,6 +271,7 @@ func (n *Node) translateQuorum(s *settings) (*rpcListener, error) {
 		n.Configs["process.roles"] = "broker"
 		n.Configs["controller.quorum.bootstrap.servers"] = joinAddresses(seeds)
 	} else {
+		n.guessesSeedIDs = id >= 0 && len(seeds) > 1
 		if id < 0 {
 			id = position
 		}
