@@ -68,7 +68,8 @@ func newHealthOverview(r *health.Report) healthOverview {
 
 // AdminAPI serves the endpoints of Redpanda's admin API that health checks use.
 type AdminAPI struct {
-	IsReady       func() bool
+	// Readiness reports whether the node has finished its startup, and whether it is ready for clients.
+	Readiness     func() (isStarted, isReady bool)
 	ClusterHealth func(context.Context) *health.Report
 	// IsSecured reports whether the node has TLS, SASL or an authorizer. Only readiness is served then,
 	// because the API has no authentication.
@@ -80,9 +81,12 @@ func (a AdminAPI) Handler(next http.Handler) http.Handler {
 	mux := http.NewServeMux()
 	mux.Handle("/", next)
 	mux.HandleFunc("GET /v1/status/ready", func(w http.ResponseWriter, _ *http.Request) {
-		if a.IsReady() {
+		switch isStarted, isReady := a.Readiness(); {
+		case isReady:
 			writeJSON(w, http.StatusOK, map[string]string{"status": "ready"})
-		} else {
+		case isStarted: // For example, the disk is full. The status must not contain "ready", for which scripts grep.
+			writeJSON(w, http.StatusServiceUnavailable, map[string]string{"status": "unavailable"})
+		default:
 			writeJSON(w, http.StatusServiceUnavailable, map[string]string{"status": "booting"})
 		}
 	})

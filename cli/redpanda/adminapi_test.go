@@ -50,7 +50,7 @@ func TestClusterHealthFailsUnlessClientsAreServed(t *testing.T) {
 }
 
 func TestAdminAPIOfSecuredBrokerServesOnlyReadiness(t *testing.T) {
-	api := AdminAPI{IsReady: func() bool { return false }, IsSecured: func() bool { return true }}
+	api := AdminAPI{Readiness: func() (_, _ bool) { return false, false }, IsSecured: func() bool { return true }}
 	for path, want := range map[string]int{
 		"/v1/status/ready": http.StatusServiceUnavailable, healthOverviewPath: http.StatusForbidden,
 		"/v1/brokers": http.StatusForbidden, "/v1/security/users": http.StatusNotFound,
@@ -59,4 +59,12 @@ func TestAdminAPIOfSecuredBrokerServesOnlyReadiness(t *testing.T) {
 		api.Handler(http.NotFoundHandler()).ServeHTTP(w, httptest.NewRequest(http.MethodGet, path, nil))
 		require.Equal(t, want, w.Code, path)
 	}
+}
+
+func TestStartedNodeThatIsNotReadyIsNotReportedAsBooting(t *testing.T) {
+	w := httptest.NewRecorder()
+	AdminAPI{Readiness: func() (_, _ bool) { return true, false }}.Handler(http.NotFoundHandler()).
+		ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/v1/status/ready", nil))
+	require.Equal(t, http.StatusServiceUnavailable, w.Code)
+	require.JSONEq(t, `{"status": "unavailable"}`, w.Body.String())
 }

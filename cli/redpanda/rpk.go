@@ -20,6 +20,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/admin"
+	"minikafka/health"
 	"minikafka/internal/kclient"
 )
 
@@ -28,6 +29,8 @@ const (
 	rpkTimeout         = 30 * time.Second
 	healthPollInterval = 500 * time.Millisecond
 	maxOverviewBytes   = 1 << 20
+	// controllerLookupTimeout is short because `cluster info` is a common health check.
+	controllerLookupTimeout = time.Second
 )
 
 // Programs returns the program names that stand for rpk. Redpanda's image has rpk as its entry point and
@@ -264,9 +267,10 @@ func clusterInfo(s *session, _ *pflag.FlagSet) func(context.Context, []string) e
 			return err
 		}
 		s.printTable("CLUSTER", *cmp.Or(m.ClusterID, new("")))
+		controller := s.activeController(ctx)
 		rows := []string{"ID\tHOST\tPORT"}
 		for _, b := range m.Brokers {
-			marker := map[bool]string{true: "*"}[b.NodeID == m.ControllerID]
+			marker := map[bool]string{true: "*"}[b.NodeID == controller]
 			rows = append(rows, fmt.Sprintf("%d%s\t%s\t%d", b.NodeID, marker, b.Host, b.Port))
 		}
 		s.printTable("BROKERS", rows...)
@@ -275,6 +279,15 @@ func clusterInfo(s *session, _ *pflag.FlagSet) func(context.Context, []string) e
 		}
 		return nil
 	}
+}
+
+// activeController returns the ID of the quorum's leader, or -1 if it is unknown. The controller ID in a
+// Metadata response is only a broker that forwards requests.
+func (s *session) activeController(ctx context.Context) int32 {
+	ctx, cancel := context.WithTimeout(ctx, controllerLookupTimeout)
+	defer cancel()
+	// The advertised addresses may be unreachable from inside a container.
+	return health.NewQuorum(kclient.Send(ctx, s.client.SeedBrokers()[0], health.NewDescribeQuorumRequest())).Leader
 }
 
 func clusterHealth(s *session, flags *pflag.FlagSet) func(context.Context, []string) error {

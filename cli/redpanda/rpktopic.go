@@ -129,7 +129,9 @@ func topicList(s *session, flags *pflag.FlagSet) func(context.Context, []string)
 	}
 }
 
-func topicDescribe(s *session, _ *pflag.FlagSet) func(context.Context, []string) error {
+func topicDescribe(s *session, flags *pflag.FlagSet) func(context.Context, []string) error {
+	printSummary := flags.BoolP("print-summary", "s", false, "")
+	printConfigs := flags.BoolP("print-configs", "c", false, "")
 	return func(ctx context.Context, names []string) error {
 		if len(names) == 0 {
 			return errNoTopic
@@ -140,13 +142,18 @@ func topicDescribe(s *session, _ *pflag.FlagSet) func(context.Context, []string)
 		}
 		for i := range m.Topics {
 			t := &m.Topics[i]
+			if *printSummary || !*printConfigs {
+				s.printTable("SUMMARY", "NAME\t"+*t.Topic, fmt.Sprint("PARTITIONS\t", len(t.Partitions)),
+					fmt.Sprint("REPLICAS\t", replicationFactor(t)))
+			}
+			if *printSummary && !*printConfigs {
+				continue
+			}
 			query := kclient.ConfigQuery{Resource: kclient.TopicResource(*t.Topic)}
 			configs, err := kclient.DescribeResource(ctx, s.requestor(), query)
 			if err != nil {
 				return err
 			}
-			s.printTable("SUMMARY", "NAME\t"+*t.Topic, fmt.Sprint("PARTITIONS\t", len(t.Partitions)),
-				fmt.Sprint("REPLICAS\t", replicationFactor(t)))
 			rows, values := []string{"KEY\tVALUE"}, configs.Values()
 			for _, name := range slices.Sorted(maps.Keys(values)) {
 				rows = append(rows, name+"\t"+values[name])

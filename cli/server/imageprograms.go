@@ -112,8 +112,11 @@ func (s *serverFlags) withRedpandaAdminAPI(
 		return console
 	}
 	return func(b *broker.Broker) http.Handler {
-		isReady := func() bool { return b.Health().Ready }
-		return redpanda.AdminAPI{IsReady: isReady, ClusterHealth: b.ClusterHealth, IsSecured: b.IsSecured}.
+		readiness := func() (isStarted, isReady bool) {
+			h := b.Health()
+			return h.Started, h.Ready
+		}
+		return redpanda.AdminAPI{Readiness: readiness, ClusterHealth: b.ClusterHealth, IsSecured: b.IsSecured}.
 			Handler(console(b))
 	}
 }

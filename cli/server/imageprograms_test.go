@@ -76,6 +76,8 @@ func TestRedpandaClusterServesRpkAndWarnsOfSingleReplicas(t *testing.T) {
 		{"topic alter-config b --set retention.ms=6", `b +OK`},
 		{"topic list", `NAME +PARTITIONS +REPLICAS\na +5 +1\nb +2 +1\n`},
 		{"topic describe a b", `(?s)\nretention.ms +5\n.*\nretention.ms +6\n`},
+		{"topic describe a -c", `^CONFIGS\n`},
+		{"topic describe a --print-summary", `^SUMMARY\n(.+\n)+\n$`},
 		{"cluster info", `(?s)CLUSTER.*BROKERS.*\n0\* +127.0.0.1.*TOPICS`},
 		{"cluster config set auto_create_topics_enabled true", "Successfully"},
 		{"cluster config set log_retention_ms 1000000", "Successfully"},
@@ -94,8 +96,12 @@ func TestRedpandaClusterServesRpkAndWarnsOfSingleReplicas(t *testing.T) {
 	_, err = rpk("cluster config set auto_create_topics_enabled false")
 	require.ErrorContains(t, err, "pass --set redpanda.auto_create_topics_enabled=false")
 
-	startRedpandaNode(t, "--rpc-addr "+freePort(t)+" --seeds "+seed)
+	second, _ := startRedpandaNode(t, "--rpc-addr "+freePort(t)+" --seeds "+seed)
 	awaitProblem(t, kafka, health.SingleReplicaDefault)
+	require.Eventually(t, func() bool { // A request that times out leaves the controller unmarked.
+		out, _ := runImageProgram(t, "rpk cluster info --brokers "+second)
+		return strings.Contains(out, "\n0* ")
+	}, time.Minute, 20*time.Millisecond)
 }
 
 // The probe must succeed, because the other brokers of a Compose file may start only after that.
