@@ -230,7 +230,8 @@ func (s *Store) verifyMetaProperties() error {
 			return fmt.Errorf("log directory %s belongs to cluster %s, not %s", d.path, m.ClusterID, s.clusterID)
 		}
 		if m.NodeID != s.opts.NodeID {
-			return fmt.Errorf("log directory %s belongs to node %d, but node.id is %d", d.path, m.NodeID, s.opts.NodeID)
+			return fmt.Errorf("log directory %s belongs to node %d, but node.id is %d: "+
+				"if it is this node's directory, set node.id (KAFKA_NODE_ID) to %[2]d", d.path, m.NodeID, s.opts.NodeID)
 		}
 		if other, duplicate := ids[m.DirectoryID]; duplicate && m.DirectoryID != (UUID{}) {
 			return fmt.Errorf("log directories %s and %s have the same directory.id: one is a copy", other, d.path)

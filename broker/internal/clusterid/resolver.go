@@ -44,6 +44,9 @@ const findClusterIDTimeout = 500 * time.Millisecond
 // since some may not be up yet.
 const fetchClusterIDAttemptTimeout = time.Second
 
+// fetchClusterIDLogInterval is the minimum time before and between warnings about failed attempts.
+const fetchClusterIDLogInterval = 5 * time.Second
+
 // Choose returns the cluster ID for unformatted log directories, or "" to generate a random
 // one. A running controller's ID takes precedence. In a new static quorum, the voter with the
 // lowest node ID generates it and the others fetch it from that voter.
@@ -88,6 +91,7 @@ func (r *Resolver) Fetch(ctx context.Context, servers []string) (id string, err 
 	defer cancel()
 	defer r.Progress.SetPhase(r.Progress.Phase()) // Restore the current phase on return.
 	r.Progress.SetPhase(nodehealth.PhaseWaitingForMetadata)
+	lastLog := time.Now()
 	for attempt := 0; ; attempt++ {
 		client := protocol.Client{
 			ID:                strconv.Itoa(int(o.NodeID)),
@@ -108,6 +112,11 @@ func (r *Resolver) Fetch(ctx context.Context, servers []string) (id string, err 
 			if err = kerr.ErrorForCode(described.ErrorCode); err == nil {
 				return described.ClusterID, nil
 			}
+		}
+		if time.Since(lastLog) >= fetchClusterIDLogInterval && ctx.Err() == nil {
+			lastLog = time.Now()
+			o.Logger.Warn("failed to fetch the cluster ID from a controller; retrying",
+				"address", client.Address, "error", err)
 		}
 		select {
 		case <-time.After(50 * time.Millisecond):
