@@ -18,10 +18,12 @@ openssl genrsa -out "$work/accounts.key" 2048 2>/dev/null
 token=$(openssl rand -hex 16)
 echo "$token,admin,1,system:masters" >"$work/tokens"
 etcd --data-dir "$work/etcd" --unsafe-no-fsync --listen-client-urls "http://127.0.0.1:$((port + 1))" \
-  --advertise-client-urls "http://127.0.0.1:$((port + 1))" --listen-peer-urls "http://127.0.0.1:$((port + 2))" >"$work/etcd.log" 2>&1 &
+  --advertise-client-urls "http://127.0.0.1:$((port + 1))" --listen-peer-urls "http://127.0.0.1:$((port + 2))" \
+  >"$work/etcd.log" 2>&1 &
 pids+=($!)
-kube-apiserver --etcd-servers "http://127.0.0.1:$((port + 1))" --bind-address 127.0.0.1 --secure-port "$port" --cert-dir "$work/certs" \
-  --advertise-address 192.0.2.1 --endpoint-reconciler-type none --service-cluster-ip-range 10.96.0.0/16 --token-auth-file "$work/tokens" \
+kube-apiserver --etcd-servers "http://127.0.0.1:$((port + 1))" --bind-address 127.0.0.1 --secure-port "$port" \
+  --cert-dir "$work/certs" --advertise-address 192.0.2.1 --endpoint-reconciler-type none \
+  --service-cluster-ip-range 10.96.0.0/16 --token-auth-file "$work/tokens" \
   --authorization-mode RBAC --service-account-issuer test --service-account-key-file "$work/accounts.key" \
   --service-account-signing-key-file "$work/accounts.key" >"$work/apiserver.log" 2>&1 &
 pids+=($!)
@@ -44,7 +46,8 @@ await() {
 }
 await kube-apiserver kubectl get --raw /readyz
 kube-controller-manager --kubeconfig "$KUBECONFIG" --leader-elect=false --secure-port 0 \
-  --controllers statefulset,deployment,replicaset,serviceaccount,disruption,garbagecollector >"$work/controllers.log" 2>&1 &
+  --controllers statefulset,deployment,replicaset,serviceaccount,disruption,garbagecollector \
+  >"$work/controllers.log" 2>&1 &
 pids+=($!)
 
 # These definitions stand in for those of the Prometheus Operator, and accept any content.
@@ -58,7 +61,8 @@ spec:
   scope: Namespaced
   names: {kind: $kind, plural: ${kind,,}s}
   versions:
-    - {name: v1, served: true, storage: true, schema: {openAPIV3Schema: {type: object, x-kubernetes-preserve-unknown-fields: true}}}
+    - {name: v1, served: true, storage: true,
+       schema: {openAPIV3Schema: {type: object, x-kubernetes-preserve-unknown-fields: true}}}
 CRD
 done
 kubectl wait --for condition=established crd --all >/dev/null

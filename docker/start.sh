@@ -20,7 +20,9 @@ need kcat kcat
 
 die() { podman logs "$name" 2>&1 | tail -n 30; echo "start: $*" >&2; exit 1; }
 
-run() { podman run -d --name "$name" -p "127.0.0.1:$port:$port" "$@" >/dev/null 2>&1 || die "container failed to start"; }
+run() {
+  podman run -d --name "$name" -p "127.0.0.1:$port:$port" "$@" >/dev/null 2>&1 || die "container failed to start"
+}
 
 minikafka() { run -e "KAFKA_LISTENERS=PLAINTEXT://:$port" $image "$@"; }
 shell_wrapper() { minikafka sh -c '/etc/kafka/docker/run; true'; }
@@ -35,24 +37,28 @@ advertised.listeners=PLAINTEXT://localhost:$port,CONTROLLER://localhost:9093
 log.dirs=/var/lib/kafka/data
 offsets.topic.replication.factor=1
 END
-java="$(readlink -f "$(command -v java)") -server -XX:+UseG1GC -XX:MaxGCPauseMillis=20 -XX:InitiatingHeapOccupancyPercent=35 -XX:+ExplicitGCInvokesConcurrent \
-  -XX:MaxInlineLevel=15 -Djava.awt.headless=true -Dlog4j2.configurationFile=/settings/log4j2.properties -Dkafka.log.level=info -cp '/jars/*'"
+java="$(readlink -f "$(command -v java)") -server -XX:+UseG1GC -XX:MaxGCPauseMillis=20 \
+  -XX:InitiatingHeapOccupancyPercent=35 -XX:+ExplicitGCInvokesConcurrent -XX:MaxInlineLevel=15 \
+  -Djava.awt.headless=true -Dlog4j2.configurationFile=/settings/log4j2.properties -Dkafka.log.level=info \
+  -cp '/jars/*'"
 
 # apache_kafka [FLAG] starts Apache Kafka. FLAG is the JVM option that uses or creates the class
 # data archives.
 apache_kafka() {
-  local archive=${1:--XX:SharedArchiveFile} directory mounts=(-v "$work:/work" -v "$here/../compat-tests/kafka:/settings:ro"
+  local archive=${1:--XX:SharedArchiveFile} directory
+  local mounts=(-v "$work:/work" -v "$here/../compat-tests/kafka:/settings:ro"
     -v "${KAFKA_CACHE:-$here/../compat-tests/.cache}/broker-4.4.0:/jars:ro")
   for directory in /usr /lib /lib64 /etc/java-*; do mounts+=(-v "$directory:$directory:ro"); done
   run --user 0 "${mounts[@]}" $image /bin/busybox sh -c "[ -e /var/lib/kafka/data/meta.properties ] ||
-    $java -Xmx256m $archive=/work/storage.jsa kafka.tools.StorageTool format --standalone -t AAAAAAAAQACEAAAAAAAAAA -c /work/server.properties
+    $java -Xmx256m $archive=/work/storage.jsa kafka.tools.StorageTool format --standalone \
+      -t AAAAAAAAQACEAAAAAAAAAA -c /work/server.properties
     exec $java -Xms1g -Xmx1g $archive=/work/kafka.jsa kafka.Kafka /work/server.properties"
 }
 
 # client FLAG... runs kcat with minimal retry backoff.
 client() {
-  kcat -b "localhost:$port" -t first -X reconnect.backoff.ms=10 -X reconnect.backoff.max.ms=10 -X topic.metadata.refresh.fast.interval.ms=10 \
-    -X retry.backoff.ms=10 -X message.timeout.ms=1000 "$@" 2>/dev/null
+  kcat -b "localhost:$port" -t first -X reconnect.backoff.ms=10 -X reconnect.backoff.max.ms=10 \
+    -X topic.metadata.refresh.fast.interval.ms=10 -X retry.backoff.ms=10 -X message.timeout.ms=1000 "$@" 2>/dev/null
 }
 
 # retry COMMAND... repeats a command until it succeeds, for up to 60 s.
@@ -78,7 +84,8 @@ produce_until_stopped() {
 
 rss_mib() {
   local pid
-  for pid in $(podman top "$name" hpid | tail -n +2); do awk '/^VmRSS/ { print $2 }' "/proc/$pid/status"; done | awk '{ n += $1 } END { printf "%.0f", n / 1024 }'
+  for pid in $(podman top "$name" hpid | tail -n +2); do awk '/^VmRSS/ { print $2 }' "/proc/$pid/status"; done |
+    awk '{ n += $1 } END { printf "%.0f", n / 1024 }'
 }
 
 # measure TARGET runs one start and stop cycle and appends the results to $work/TARGET.
