@@ -30,7 +30,8 @@ func (s *Store) acquireDeletionPermit(tp TopicPartition) (release func()) {
 		d = u.logDir
 	}
 	s.mu.RUnlock()
-	if d == nil {
+	// A deletion in an offline directory fails without I/O, so it must not wait for deletions that hang there.
+	if d == nil || d.checkOnline() != nil {
 		return func() {}
 	}
 	return d.deletionPermits.acquire()

@@ -414,6 +414,16 @@ func TestMassDeletionWithoutRetentionBlocksFewThreads(t *testing.T) {
 	require.Empty(t, s.Partitions())
 }
 
+func TestDeletionInOfflineDirectoryNeedsNoPermit(t *testing.T) {
+	s := newRetainedStore(t, vfs.NewMem())
+	l := s.fill("t", 1)
+	for range maxConcurrentDeletions {
+		defer l.logDir().deletionPermits.acquire()()
+	}
+	l.logDir().markOffline(syscall.EIO)
+	require.ErrorIs(t, s.Delete(l.TopicPartition()), ErrStorage)
+}
+
 func TestRecordThatWasUnreadableAtStartupIsReadAgain(t *testing.T) {
 	isFailing := false
 	s := newRetainedStore(t, vfs.Faulty(vfs.NewMem(), func(_ vfs.Op, name string, _ int) error {
