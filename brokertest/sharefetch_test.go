@@ -306,6 +306,47 @@ func TestShareGroupBeyondLogEndDegradesHealthUntilReset(t *testing.T) {
 	q.eventually(func() bool { return !strings.Contains(problems(), "skips") }, "the problem to clear")
 }
 
+// Kafka 4.4.0 skips the new records at offsets 1 and 2.
+func TestShareGroupReceivesRecordsThatReplaceLostOnes(t *testing.T) {
+	testtier.Slow(t)
+	t.Parallel()
+	// Node 1 keeps the internal topics available, and is the share coordinator in the end.
+	c := brokertest.StartWithSingleController(t, 3, append(smallShareTopics,
+		"share.coordinator.state.topic.replication.factor=3", "share.coordinator.state.topic.min.isr=1",
+		"offsets.topic.replication.factor=3", "min.insync.replicas=1", "unclean.leader.election.enable=true")...)
+	client, err := kgo.NewClient(kgo.SeedBrokers(c.Node(1).Addr), kgo.DefaultProduceTopic("queue"),
+		kgo.ProducerLinger(0), kgo.MetadataMinAge(10*time.Millisecond), kgo.DisableIdempotentWrite(),
+		kgo.UnknownTopicRetries(-1), kgo.ProduceRequestTimeout(shareTestTimeout))
+	require.NoError(t, err)
+	t.Cleanup(client.Close)
+	created, err := (&kmsg.CreateTopicsRequest{TimeoutMillis: 60_000, Topics: []kmsg.CreateTopicsRequestTopic{{
+		Topic: "queue", NumPartitions: -1, ReplicationFactor: -1,
+		ReplicaAssignment: []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Replicas: []int32{2, 3}}},
+	}}}).RequestWith(t.Context(), client)
+	require.NoError(t, err)
+	require.Zero(t, created.Topics[0].ErrorCode)
+	q := &shareQueue{t, client, created.Topics[0].TopicID}
+	q.resetOffset(0)
+	q.produce("kept")
+	c.StopNode(3)
+	q.produce("lost", "lost")
+	first := q.member(c.Node(2).Addr, "first")
+	require.Equal(t, "0-2x1", first.fetch())
+	require.Zero(t, first.ack(0, 2, shareAccept))
+	c.StopNode(2)
+	c.StartNode(3)
+	q.produce("new", "new", "new")
+	second := q.member(c.Node(3).Addr, "second")
+	require.Equal(t, "1-3x1", second.fetch())
+	require.Zero(t, second.ack(1, 3, shareAccept))
+
+	// A leader change without a loss delivers nothing again.
+	c.StopNode(3)
+	c.StartNode(3)
+	q.produce("last")
+	require.Regexp(t, "^4-", q.member(c.Node(3).Addr, "third").fetch())
+}
+
 func TestShareSessionLimit(t *testing.T) {
 	t.Parallel()
 	b := brokertest.Start(t, append(smallShareTopics, "group.share.max.share.sessions=1", "group.share.max.size=1")...)

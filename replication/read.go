@@ -174,6 +174,16 @@ func (p *Partition) checkDivergence(r ReadRequest, result *ReadResult) (bool, er
 	return true, nil
 }
 
+// ConfirmedEndOffsetForEpoch is like EndOffsetForEpoch, but fails while the leader waits for a peer that may have
+// more records. The records of epoch and of earlier epochs at or above the result are therefore lost.
+func (p *Partition) ConfirmedEndOffsetForEpoch(currentLeaderEpoch, epoch int32) (endOffset int64, err error) {
+	if p.role.Load().awaitsPeer {
+		return -1, errAwaitingPeer
+	}
+	_, endOffset, err = p.EndOffsetForEpoch(currentLeaderEpoch, epoch)
+	return endOffset, err
+}
+
 // EndOffsetForEpoch implements OffsetForLeaderEpoch. It returns (-1, -1) if the epoch is undefined.
 func (p *Partition) EndOffsetForEpoch(currentLeaderEpoch, epoch int32) (foundEpoch int32, endOffset int64, err error) {
 	if err := p.role.Load().checkLeader(currentLeaderEpoch); err != nil {

@@ -113,6 +113,7 @@ func (s *State) applyUpdate(u *State) {
 		s.LeaderEpoch = u.LeaderEpoch
 	}
 	s.DeliveryCompleteCount = u.DeliveryCompleteCount
+	s.EpochLimit = u.EpochLimit
 	s.Batches = mergeBatches(s.Batches, combineBatches(u.Batches, s.StartOffset), s.StartOffset)
 }
 
@@ -142,12 +143,13 @@ func (m *Machine) Handle(now time.Time, from coordinator.Token, requests ...Requ
 					LeaderEpoch:           r.State.LeaderEpoch,
 					StartOffset:           p.StartOffset,
 					DeliveryCompleteCount: p.DeliveryCompleteCount,
+					EpochLimit:            p.EpochLimit,
 				})
 			}
 			resp.State.LeaderEpoch = r.State.LeaderEpoch
 			resp.State.Batches = slices.Clone(p.Batches)
 		case Write:
-			record, resp.Err = m.update(now, r.Key, p, p.resolveWrite(r.State))
+			record, resp.Err = m.write(now, r, p)
 		case Delete:
 			if p != nil {
 				record.Key = encodeKey(keySnapshot, r.Key)
@@ -183,6 +185,8 @@ func validateRequest(r *Request, p *sharePartition, image *metadata.Image) Respo
 		return invalid("The leader epoch cannot be a negative number.")
 	case hasStateEpoch && r.State.StateEpoch < 0:
 		return invalid("The state epoch cannot be a negative number.")
+	case r.State.TruncateAt != nil && *r.State.TruncateAt < 0:
+		return invalid("The truncation offset cannot be a negative number.")
 	case len(r.Key.Group) > math.MaxInt16:
 		return invalid("The group id cannot be longer than 32767 bytes.")
 	case p == nil && r.Operation == Read:
@@ -229,6 +233,49 @@ func (m *Machine) initialize(now time.Time, r *Request, p *sharePartition) (coor
 	return encodeRecord(keySnapshot, r.Key, &v), nil
 }
 
+// write returns the record that applies a Write request, which has no key if the request has no effect.
+func (m *Machine) write(now time.Time, r *Request, p *sharePartition) (coordinator.Record, *protocol.APIError) {
+	if r.State.TruncateAt == nil {
+		return m.update(now, r.Key, p, p.resolveWrite(r.State))
+	}
+	if p.EpochLimit == 0 || p.EpochLimit >= r.State.EpochLimit {
+		return coordinator.Record{}, nil
+	}
+	// An update record can only add to the state.
+	v := p.nextSnapshot(now)
+	v.truncate(*r.State.TruncateAt)
+	v.EpochLimit = r.State.EpochLimit
+	if !m.fitsInBatch(r.Key, len(v.Batches)) {
+		return coordinator.Record{}, stateTooLargeError()
+	}
+	return encodeRecord(keySnapshot, r.Key, &v), nil
+}
+
+// truncate discards the state of the offsets from end on. It does not modify the elements of s.Batches.
+func (s *State) truncate(end int64) {
+	var kept []StateBatch
+	var complete int64
+	for _, b := range s.Batches {
+		if b.LastOffset = min(b.LastOffset, end-1); b.LastOffset < b.FirstOffset {
+			break
+		}
+		if kept = append(kept, b); b.State == Acknowledged || b.State == Archived {
+			complete += b.LastOffset - b.FirstOffset + 1
+		}
+	}
+	s.StartOffset, s.Batches = min(s.StartOffset, end), kept
+	s.DeliveryCompleteCount = int32(min(complete, math.MaxInt32))
+}
+
+func (p *sharePartition) nextSnapshot(now time.Time) recordValue {
+	return recordValue{
+		State:         p.State,
+		snapshotEpoch: p.snapshotEpoch + 1,
+		createdAt:     now.UnixMilli(),
+		writtenAt:     now.UnixMilli(),
+	}
+}
+
 // resolveWrite returns the update record's fields for a write that may be late: the start offset
 // and the delivery complete count never move back, and the epochs do not change (KAFKA-19456).
 func (p *sharePartition) resolveWrite(w State) State {
@@ -240,6 +287,9 @@ func (p *sharePartition) resolveWrite(w State) State {
 		w.DeliveryCompleteCount = max(w.DeliveryCompleteCount, p.DeliveryCompleteCount)
 	}
 	w.LeaderEpoch = p.LeaderEpoch
+	if w.EpochLimit > 0 {
+		w.EpochLimit = max(w.EpochLimit, p.EpochLimit)
+	}
 	w.Batches = combineBatches(w.Batches, w.StartOffset)
 	return w
 }
@@ -251,12 +301,7 @@ func (m *Machine) update(now time.Time, key Key, p *sharePartition, u State) (co
 	if p.updates < m.settings.UpdatesPerSnapshot && m.fitsInBatch(key, 2*(len(p.Batches)+len(u.Batches))) {
 		return encodeRecord(keyUpdate, key, &recordValue{State: u, snapshotEpoch: p.snapshotEpoch}), nil
 	}
-	v := recordValue{
-		State:         p.State,
-		snapshotEpoch: p.snapshotEpoch + 1,
-		createdAt:     now.UnixMilli(),
-		writtenAt:     now.UnixMilli(),
-	}
+	v := p.nextSnapshot(now)
 	if v.applyUpdate(&u); !m.fitsInBatch(key, len(v.Batches)) {
 		return coordinator.Record{}, stateTooLargeError()
 	}
@@ -278,7 +323,7 @@ func stateTooLargeError() *protocol.APIError {
 
 // Estimated memory in bytes.
 const (
-	sharePartitionBytes   = 220
+	sharePartitionBytes   = 236
 	stateBatchMemoryBytes = 24
 )
 

@@ -248,6 +248,50 @@ func TestDuplicateInitializeKeepsAcknowledgements(t *testing.T) {
 	require.EqualValues(t, 5, h.mustSend(Read, testKey(0), State{}).StartOffset)
 }
 
+func TestTruncationDiscardsLostOffsetsOnce(t *testing.T) {
+	for end, want := range map[int64]State{
+		4:  {StartOffset: 4},
+		13: {StartOffset: 10, DeliveryCompleteCount: 1, Batches: []StateBatch{{12, 12, Acknowledged, 1}}},
+	} {
+		h := newMachineHarness(t)
+		h.mustSend(Initialize, testKey(0), State{})
+		h.mustSend(Write, testKey(0), State{
+			StartOffset: 10, DeliveryCompleteCount: 3, EpochLimit: 1,
+			Batches: []StateBatch{{12, 14, Acknowledged, 1}, {15, 20, Available, 4}},
+		})
+		require.EqualValues(t, 1, h.mustSend(Read, testKey(0), State{LeaderEpoch: 2}).EpochLimit)
+		h.restart()
+		truncation := State{LeaderEpoch: 2, StartOffset: min(10, end), EpochLimit: 3, TruncateAt: &end}
+		h.mustSend(Write, testKey(0), truncation)
+		h.restart()
+		want.LeaderEpoch, want.EpochLimit = 2, 3
+		require.Equal(t, want, h.mustSend(Read, testKey(0), State{LeaderEpoch: 2}))
+
+		h.mustSend(Write, testKey(0), State{LeaderEpoch: 2, StartOffset: 30, EpochLimit: 3})
+		h.mustSend(Write, testKey(0), truncation)
+		require.EqualValues(t, 30, h.mustSend(ReadSummary, testKey(0), State{}).StartOffset)
+	}
+}
+
+func TestEpochLimitIsUnknownAfterResetOrWriteFromKafka(t *testing.T) {
+	h := newMachineHarness(t)
+	h.mustSend(Initialize, testKey(0), State{})
+	limitAfter := func(op Operation, s State) int32 {
+		h.mustSend(op, testKey(0), s)
+		h.restart()
+		return h.mustSend(Read, testKey(0), State{}).EpochLimit
+	}
+	for range 10 { // Enough for a snapshot.
+		require.EqualValues(t, 5, limitAfter(Write, State{StartOffset: 9, EpochLimit: 5}))
+		require.EqualValues(t, 5, limitAfter(Write, State{EpochLimit: 4}), "a late write")
+	}
+	require.Zero(t, limitAfter(Write, State{}))
+	require.Zero(t, limitAfter(Write, State{EpochLimit: 6, TruncateAt: new(int64(1))}))
+	require.EqualValues(t, 9, h.mustSend(ReadSummary, testKey(0), State{}).StartOffset)
+	require.EqualValues(t, 6, limitAfter(Write, State{EpochLimit: 6}))
+	require.Zero(t, limitAfter(Initialize, State{StateEpoch: 1, StartOffset: 100}))
+}
+
 func TestStateOfDeletedTopicIsRemovedOnLoad(t *testing.T) {
 	h := newMachineHarness(t)
 	h.mustSend(Initialize, testKey(0), State{})

@@ -1,9 +1,12 @@
 package sharecoord
 
 import (
+	"encoding/binary"
+
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/internal/privatetag"
 	"minikafka/metadata"
 	"minikafka/protocol"
 )
@@ -49,7 +52,7 @@ func EncodeRequests(requests []Request) kmsg.Request {
 				return partition{
 					Partition: r.Key.Partition, StateEpoch: r.State.StateEpoch, LeaderEpoch: r.State.LeaderEpoch,
 					StartOffset: r.State.StartOffset, DeliveryCompleteCount: r.State.DeliveryCompleteCount,
-					StateBatches: mapSlice(r.State.Batches, encodeWriteBatch),
+					StateBatches: mapSlice(r.State.Batches, encodeWriteBatch), UnknownTags: r.State.encodeTags(),
 				}
 			}, func(id metadata.UUID, partitions []partition) kmsg.WriteShareGroupStateRequestTopic {
 				return kmsg.WriteShareGroupStateRequestTopic{TopicID: id, Partitions: partitions}
@@ -114,9 +117,10 @@ func DecodeRequests(req kmsg.Request) (requests []Request, hasEmptyTopic bool) {
 					Write,
 					Key{req.GroupID, t.TopicID, p.Partition},
 					State{
-						p.StateEpoch, p.LeaderEpoch, p.StartOffset, p.DeliveryCompleteCount,
-						mapSlice(p.StateBatches, decodeWriteBatch),
-					},
+						StateEpoch: p.StateEpoch, LeaderEpoch: p.LeaderEpoch, StartOffset: p.StartOffset,
+						DeliveryCompleteCount: p.DeliveryCompleteCount,
+						Batches:               mapSlice(p.StateBatches, decodeWriteBatch),
+					}.withTags(&p.UnknownTags),
 				})
 			}
 		}
@@ -160,6 +164,7 @@ func EncodeResponses(resp kmsg.Response, requests []Request, responses []Respons
 				StateEpoch:   r.State.StateEpoch,
 				StartOffset:  r.State.StartOffset,
 				StateBatches: mapSlice(r.State.Batches, encodeReadBatch),
+				UnknownTags:  r.State.encodeTags(),
 			}
 		}, func(id metadata.UUID, partitions []partition) kmsg.ReadShareGroupStateResponseTopic {
 			return kmsg.ReadShareGroupStateResponseTopic{TopicID: id, Partitions: partitions}
@@ -213,8 +218,10 @@ func DecodeResponses(group string, resp kmsg.Response) map[Key]Response {
 	case *kmsg.ReadShareGroupStateResponse:
 		for _, t := range resp.Topics {
 			for _, p := range t.Partitions {
-				responses[Key{group, t.TopicID, p.Partition}] = decodeResponse(p.ErrorCode, p.ErrorMessage,
-					State{p.StateEpoch, Unset, p.StartOffset, Unset, mapSlice(p.StateBatches, decodeReadBatch)})
+				responses[Key{group, t.TopicID, p.Partition}] = decodeResponse(p.ErrorCode, p.ErrorMessage, State{
+					StateEpoch: p.StateEpoch, LeaderEpoch: Unset, StartOffset: p.StartOffset,
+					DeliveryCompleteCount: Unset, Batches: mapSlice(p.StateBatches, decodeReadBatch),
+				}.withTags(&p.UnknownTags))
 			}
 		}
 	case *kmsg.WriteShareGroupStateResponse:
@@ -232,12 +239,38 @@ func DecodeResponses(group string, resp kmsg.Response) map[Key]Response {
 	case *kmsg.ReadShareGroupStateSummaryResponse:
 		for _, t := range resp.Topics {
 			for _, p := range t.Partitions {
-				responses[Key{group, t.TopicID, p.Partition}] = decodeResponse(p.ErrorCode, p.ErrorMessage,
-					State{p.StateEpoch, p.LeaderEpoch, p.StartOffset, p.DeliveryCompleteCount, nil})
+				responses[Key{group, t.TopicID, p.Partition}] = decodeResponse(p.ErrorCode, p.ErrorMessage, State{
+					StateEpoch: p.StateEpoch, LeaderEpoch: p.LeaderEpoch, StartOffset: p.StartOffset,
+					DeliveryCompleteCount: p.DeliveryCompleteCount,
+				})
 			}
 		}
 	}
 	return responses
+}
+
+// encodeTags returns the fields that Kafka's messages lack.
+func (s *State) encodeTags() (tags kmsg.Tags) {
+	if s.EpochLimit > 0 {
+		tags.Set(privatetag.ShareEpochLimit, binary.BigEndian.AppendUint32(nil, uint32(s.EpochLimit)))
+	}
+	if s.TruncateAt != nil {
+		tags.Set(privatetag.ShareTruncation, binary.BigEndian.AppendUint64(nil, uint64(*s.TruncateAt)))
+	}
+	return tags
+}
+
+// withTags returns s with the fields of encodeTags. It ignores malformed tags, as Kafka does.
+func (s State) withTags(tags *kmsg.Tags) State {
+	tags.Each(func(tag uint32, value []byte) {
+		switch {
+		case tag == privatetag.ShareEpochLimit && len(value) == 4:
+			s.EpochLimit = max(int32(binary.BigEndian.Uint32(value)), 0)
+		case tag == privatetag.ShareTruncation && len(value) == 8:
+			s.TruncateAt = new(int64(binary.BigEndian.Uint64(value)))
+		}
+	})
+	return s
 }
 
 func decodeResponse(code int16, message *string, state State) Response {

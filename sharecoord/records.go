@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"minikafka/coordinator"
+	"minikafka/internal/privatetag"
 	"minikafka/protocol"
 )
 
@@ -72,10 +73,17 @@ func encodeRecord(recordType int16, k Key, v *recordValue) coordinator.Record {
 		b = binary.BigEndian.AppendUint16(append(b, byte(batch.State)), uint16(batch.DeliveryCount))
 		b = append(b, 0) // No tagged fields.
 	}
-	if v.DeliveryCompleteCount == Unset {
-		b = append(b, 0)
-	} else { // One tagged field, with tag 0 and 4 bytes.
-		b = binary.BigEndian.AppendUint32(append(b, 1, 0, 4), uint32(v.DeliveryCompleteCount))
+	tagCountAt := len(b)
+	b = append(b, 0)
+	appendTag := func(tag uint64, value int32) {
+		b[tagCountAt]++
+		b = binary.BigEndian.AppendUint32(append(binary.AppendUvarint(b, tag), 4), uint32(value))
+	}
+	if v.DeliveryCompleteCount != Unset {
+		appendTag(0, v.DeliveryCompleteCount)
+	}
+	if v.EpochLimit > 0 {
+		appendTag(privatetag.ShareEpochLimit, v.EpochLimit)
 	}
 	return coordinator.Record{Key: encodeKey(recordType, k), Value: b}
 }
@@ -101,9 +109,12 @@ func decodeValue(recordType int16, b []byte) (v recordValue, err error) {
 		r.SkipTags()
 	}
 	for tag, field := range r.Tags() {
-		if tag == 0 {
+		switch tag {
+		case 0:
 			v.DeliveryCompleteCount = field.Int32()
-		} else {
+		case privatetag.ShareEpochLimit:
+			v.EpochLimit = max(field.Int32(), 0)
+		default:
 			field.Skip()
 		}
 	}

@@ -56,6 +56,21 @@ type State struct {
 	DeliveryCompleteCount int32
 	// Batches are sorted, disjoint and at or above StartOffset in the result of a read.
 	Batches []StateBatch
+	// EpochLimit is greater than the leader epoch of every record that the state covers, so that a later leader
+	// can detect that the log has lost some of them. It is 0 if unknown: after an initialization, and after a
+	// write from or to Apache Kafka.
+	EpochLimit int32
+	// TruncateAt, if not nil, makes a write discard the state of the offsets from there on, and ignore its other
+	// offsets. It has no effect unless the write raises a known EpochLimit, so a late duplicate discards nothing.
+	TruncateAt *int64
+}
+
+// EndOffset returns the offset that follows the last one that the result of a read covers.
+func (s *State) EndOffset() int64 {
+	if n := len(s.Batches); n > 0 {
+		return s.Batches[n-1].LastOffset + 1
+	}
+	return s.StartOffset
 }
 
 // Persister reads and writes share partition state on the local or a remote share coordinator. It
@@ -73,6 +88,6 @@ type Persister interface {
 	Read(key Key, leaderEpoch int32, done func(State, error))
 	// Write merges update into the state and takes ownership of update.Batches. Concurrent writes
 	// may be reordered: the start offset never decreases, and where batches overlap, the higher
-	// delivery count wins, and then the higher state.
+	// delivery count wins, and then the higher state. State.TruncateAt is the only exception.
 	Write(key Key, update State, done func(error))
 }

@@ -28,6 +28,15 @@ const (
 	// share partitions that the broker has loaded and that the client may describe.
 	ShareStats = 10_210
 
+	// ShareEpochLimit is a field of a partition in the WriteShareGroupState request and the ReadShareGroupState
+	// response, and of the record values in __share_group_state. It is sharecoord.State.EpochLimit as a
+	// big-endian int32.
+	ShareEpochLimit = 10_211
+
+	// ShareTruncation is a field of a partition in the WriteShareGroupState request. It is
+	// sharecoord.State.TruncateAt as a big-endian int64.
+	ShareTruncation = 10_212
+
 	// UnusableName is a field of a partition in a ListOffsets response with KAFKA_STORAGE_ERROR. It is
 	// the reason, as text, why the leader's file system cannot store the partition's directory.
 	UnusableName = 10_220

@@ -2,6 +2,7 @@ package sharefetch
 
 import (
 	"errors"
+	"fmt"
 	"log/slog"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -44,12 +45,60 @@ func (p *Partition) startRead() {
 	if r.machine != nil {
 		r.minStart = r.machine.persistedStart
 	}
+	p.readState(r)
+}
+
+func (p *Partition) readState(r stateRead) {
 	p.manager.opts.Persister.Read(p.key, p.leaderEpoch, func(state sharecoord.State, err error) {
-		if err == nil && state.StartOffset < 0 {
+		switch {
+		case err == nil && state.StartOffset < 0:
 			p.manager.startTask(func() { p.initializeStartOffset(r, state) })
+		case err == nil && r.machine == nil && state.EpochLimit > 0:
+			p.manager.startTask(func() { p.truncateLostOffsets(r, state) })
+		default:
+			p.finishRead(r, state, err)
+		}
+	})
+}
+
+// truncateLostOffsets discards the persisted state of the offsets whose records the log has lost, and then finishes
+// the read. Kafka keeps that state, and so skips the new records at those offsets.
+//
+// The state covers only records of epochs below its EpochLimit, and only committed ones, which every cleanly elected
+// leader has. So if it covers the first offset of a later epoch, records were lost (compare KIP-320). Nothing is
+// acquired or written before this check, because a write raises EpochLimit.
+func (p *Partition) truncateLostOffsets(r stateRead, state sharecoord.State) {
+	epoch, isLeader := p.currentLeaderEpoch()
+	if !isLeader {
+		p.finishRead(r, state, replication.ErrNotLeader)
+		return
+	}
+	if state.EpochLimit > epoch {
+		p.finishRead(r, state, nil)
+		return
+	}
+	end, err := p.replica.ConfirmedEndOffsetForEpoch(epoch, state.EpochLimit-1)
+	if err != nil {
+		p.finishRead(r, state, fmt.Errorf("%w: %w", replication.ErrNotLeader, err))
+		return
+	}
+	if end < 0 || end >= state.EndOffset() {
+		p.finishRead(r, state, nil)
+		return
+	}
+	p.logEvent(slog.LevelWarn, "log has lost records that a share group had received; "+
+		"the group will receive the new records at those offsets",
+		"firstOffset", end, "lastOffset", state.EndOffset()-1)
+	// If Apache Kafka has become the coordinator, it applies this as a write that changes nothing.
+	p.manager.opts.Persister.Write(p.key, sharecoord.State{
+		StateEpoch: state.StateEpoch, LeaderEpoch: p.leaderEpoch, StartOffset: min(state.StartOffset, end),
+		EpochLimit: epoch + 1, TruncateAt: &end,
+	}, func(err error) {
+		if err != nil {
+			p.finishRead(r, state, err)
 			return
 		}
-		p.finishRead(r, state, err)
+		p.readState(r)
 	})
 }
 
@@ -64,6 +113,11 @@ func (p *Partition) initializeStartOffset(r stateRead, state sharecoord.State) {
 		return
 	}
 	state = sharecoord.State{StateEpoch: state.StateEpoch, LeaderEpoch: p.leaderEpoch, StartOffset: start}
+	// During a restore, start can be beyond the log end, and later epochs then append records below it.
+	_, _, _, logEnd := p.replica.Offsets()
+	if epoch, isLeader := p.currentLeaderEpoch(); isLeader && start <= logEnd {
+		state.EpochLimit = epoch + 1
+	}
 	p.manager.opts.Persister.Write(p.key, state, func(err error) { p.finishRead(r, state, err) })
 }
 
@@ -129,7 +183,7 @@ func (p *Partition) loadMachine(state sharecoord.State) (err error) {
 	if err != nil {
 		return err
 	}
-	// The state has no leader epochs of records, and a leader cannot lower the persisted start offset.
+	// Without an EpochLimit, a loss cannot be told from a deliberate reset to a future offset.
 	if logEnd, finalEnd := p.replica.ExpectedLogEnd(), p.machine.finalEnd(); finalEnd > logEnd {
 		p.skipped = &offsetRange{logEnd, finalEnd - 1}
 		p.logEvent(slog.LevelWarn, "share partition has finished offsets beyond the log end offset; "+

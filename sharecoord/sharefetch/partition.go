@@ -68,6 +68,7 @@ type Partition struct {
 	mu         sync.Mutex
 	machine    *machine // Nil while the state is loading.
 	stateEpoch int32
+	epochLimit int32  // The State.EpochLimit of the next write.
 	reading    bool   // The state is being read, or the start offset is being chosen.
 	wanted     uint64 // Serial number of the newest session that waits to be admitted.
 	writing    bool
@@ -117,7 +118,18 @@ func (p *Partition) lockMachine() *machine {
 	if p.machine != nil {
 		p.machine.limits = p.manager.groupConfig(p.group).limits()
 	}
+	// Records are read before they are acquired under mu, so their epochs are at most the current one.
+	if epoch, isLeader := p.currentLeaderEpoch(); isLeader {
+		p.epochLimit = epoch + 1
+	}
 	return p.machine
+}
+
+// currentLeaderEpoch returns the partition's leader epoch, which can grow while this broker leads. isLeader is
+// false if the leadership has been interrupted since p was created.
+func (p *Partition) currentLeaderEpoch() (epoch int32, isLeader bool) {
+	_, epoch, _ = p.replica.Leader()
+	return epoch, p.replica.HasLedSince(p.leaderEpoch)
 }
 
 // unlockMachine starts the I/O that the machine needs, releases mu and wakes the waiting fetches.
@@ -243,6 +255,7 @@ func (p *Partition) startWrite(m *machine) {
 	p.writing, p.queuedAcks = true, nil
 	update.StateEpoch = p.stateEpoch
 	update.LeaderEpoch = p.leaderEpoch
+	update.EpochLimit = p.epochLimit
 	p.manager.opts.Persister.Write(p.key, update, func(err error) { p.finishWrite(m, acks, err) })
 }
 
