@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"encoding/binary"
 	"fmt"
+	"os"
+	"os/exec"
 	"runtime"
 	"runtime/debug"
 	"runtime/metrics"
@@ -43,7 +45,8 @@ func allocated(f func()) int64 {
 	return int64(after.TotalAlloc - before.TotalAlloc)
 }
 
-// peakLiveHeap samples the live heap while f runs. Load can only lower the result.
+// peakLiveHeap samples the live heap while f runs. It needs a collector that stops the world. A
+// concurrent one counts all allocations during a cycle as live, so load would raise the result.
 func peakLiveHeap(f func()) (peak int64) {
 	defer debug.SetGCPercent(debug.SetGCPercent(30))
 	done := make(chan struct{})
@@ -60,6 +63,27 @@ func peakLiveHeap(f func()) (peak int64) {
 		case <-time.After(time.Millisecond):
 		}
 	}
+}
+
+// retainedHeap returns the average size of the results of n calls of f.
+func retainedHeap(n int64, f func() any) int64 {
+	results := make([]any, n)
+	before := collectedHeap()
+	for i := range results {
+		results[i] = f()
+	}
+	after := collectedHeap()
+	runtime.KeepAlive(results)
+	return (after - before) / n
+}
+
+// collectedHeap returns the size of the heap without garbage. The second cycle empties the sync.Pools.
+func collectedHeap() int64 {
+	runtime.GC()
+	runtime.GC()
+	var stats runtime.MemStats
+	runtime.ReadMemStats(&stats)
+	return int64(stats.HeapAlloc)
 }
 
 // diamonds returns references in which each of n levels has two files that use both of the next level.
@@ -164,6 +188,15 @@ func TestParseRejectsHostileSchemas(t *testing.T) {
 func TestEstimatesCoverMemoryOfLargeSchemas(t *testing.T) {
 	testtier.Slow(t)
 	testtier.NoRace(t)
+	// The runtime reads this setting only at startup.
+	if setting := "gcstoptheworld=2"; os.Getenv("GODEBUG") != setting {
+		cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.v", "-test.run=^"+t.Name()+"$")
+		cmd.Env = append(os.Environ(), "GODEBUG="+setting)
+		output, err := cmd.CombinedOutput()
+		t.Logf("%s", output)
+		require.NoError(t, err)
+		return
+	}
 	for name, src := range map[string]*Source{
 		"small avro":   {Text: avroExample},
 		"small proto":  {Type: Protobuf, Text: protoExamples[0]},
@@ -177,19 +210,18 @@ func TestEstimatesCoverMemoryOfLargeSchemas(t *testing.T) {
 		"proto maps":     {Type: Protobuf, Text: "message M{" + sequence(1000, "map<int32,M>f%[1]d=%[2]d;", "") + "}"},
 		"proto messages": {Type: Protobuf, Text: sequence(5000, "message M%[1]d{}", "")},
 	} {
-		_, err := Parse(src) // initializes the libraries
+		parse := func() any {
+			s, _ := Parse(src)
+			_, _ = s.Decode([]byte{0}, decodeLimit)
+			return s
+		}
+		s, err := Parse(src)
 		require.NoError(t, err, name)
-		var s *Schema
-		var before, after runtime.MemStats
-		runtime.GC()
-		runtime.GC()
-		runtime.ReadMemStats(&before)
-		bytes := peakLiveHeap(func() { s, _ = Parse(src) }) - int64(before.HeapAlloc)
-		_, _ = s.Decode([]byte{0}, decodeLimit)
-		runtime.GC()
-		runtime.GC()
-		runtime.ReadMemStats(&after)
-		retained := int64(after.HeapAlloc) - int64(before.HeapAlloc)
+		parse() // initializes the libraries
+		before := collectedHeap()
+		bytes := peakLiveHeap(func() { _, _ = Parse(src) }) - before
+		// Small schemas are measured in bulk, because each thread that the runtime starts retains several KiB.
+		retained := retainedHeap(1+(1<<20)/s.MemoryBytes(), parse)
 		t.Logf("%s: %d bytes; peak %d of %d, retained %d of %d", name, len(src.Text), bytes, ParseCost(src), retained,
 			s.MemoryBytes())
 		assert.LessOrEqual(t, bytes, ParseCost(src), name)
