@@ -91,8 +91,10 @@ func (p *Partition) Read(r ReadRequest) (ReadResult, error) {
 	if err := p.role.Load().checkRead(&r); err != nil {
 		return ReadResult{}, err
 	}
-	if p.role.Load().awaitsPeer && r.Offset > p.log.LogEndOffset() {
-		return ReadResult{}, errAwaitingPeer // The consumer's offset may be valid on the next leader.
+	// A consumer's offset may be valid on the next leader. A follower must neither append nor truncate yet, and
+	// it has bypassed checkTail if this broker has not applied its registration.
+	if p.role.Load().awaitsPeer && (r.Offset > p.log.LogEndOffset() || r.Isolation == ReadLogEnd) {
+		return ReadResult{}, errAwaitingPeer
 	}
 	// Capture the offsets before reading: the returned last stable offset must not exceed the range
 	// that the aborted transaction list covers.

@@ -90,6 +90,8 @@ func TestKilledLeaderWaitsForEligiblePeer(t *testing.T) {
 	require.ErrorIs(t, n.fetch(3, 4), errAwaitingPeer)
 	_, err := p.Read(ReadRequest{Offset: 5, CurrentLeaderEpoch: -1, LastFetchedEpoch: -1})
 	require.ErrorIs(t, err, ErrNotLeader, "the consumer must not reset its position")
+	_, err = p.Read(ReadRequest{Isolation: ReadLogEnd, MaxBytes: 1000, CurrentLeaderEpoch: -1, LastFetchedEpoch: -1})
+	require.ErrorIs(t, err, errAwaitingPeer, "a follower whose progress is not recorded must not replicate either")
 
 	require.NoError(t, n.fetch(2, 4))
 	require.NoError(t, n.fetch(3, 4))
