@@ -19,6 +19,7 @@ import (
 	"minikafka/admin"
 	"minikafka/health"
 	"minikafka/internal/storagematrix"
+	"minikafka/internal/testcluster"
 )
 
 // writtenRecords is the number of records, one per batch, that all replicas have before they are killed.
@@ -53,6 +54,12 @@ func startLostEndTest(t *testing.T) *lostEndTest {
 	s.KillNode(2)
 	s.awaitPartition("t", 1, 1)
 	s.KillNode(1)
+	// A broker that returns without its .running file before it is fenced must wait for its session to expire.
+	s.await(func(ctx context.Context, c *assert.CollectT) {
+		problems := s.Node(testcluster.ControllerID).ClusterHealth(ctx).Problems
+		isOffline := func(p health.Problem) bool { return p.Code == health.PartitionsOffline }
+		require.True(c, slices.ContainsFunc(problems, isOffline), "%+v", problems)
+	})
 	return s
 }
 
