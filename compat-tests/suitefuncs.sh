@@ -53,11 +53,13 @@ need_root() {
 need_kubernetes() {
   need command -v jq -- jq && need command -v openssl -- openssl || return
   [ -x "$cache/kubernetes/bin/kubectl" ] ||
-    micromamba create -y -q -p "$cache/kubernetes" -c conda-forge etcd kubernetes-server kubernetes-client
+    micromamba create -y -q -p "$cache/kubernetes" -c conda-forge \
+      etcd=3.4 kubernetes-server=1.34 kubernetes-client=1.34
 }
 
+# The version is that of packaging/build.sh. Another one may render the chart differently.
 need_helm() {
-  [ -x "$cache/helm/bin/helm" ] || micromamba create -y -q -p "$cache/helm" -c conda-forge kubernetes-helm
+  [ -x "$cache/helm/bin/helm" ] || micromamba create -y -q -p "$cache/helm" -c conda-forge kubernetes-helm=4.2.0
 }
 
 # The version is pinned, because later ones add rules and reject actions that have become outdated.
