@@ -1,6 +1,6 @@
 // Package server implements the minikafka subcommands that run or provision a broker: server, dev,
-// container, health, storage, migrate, generate, secrets and prestop, plus kafka-server-start
-// and kafka-server-stop.
+// container, health, storage, migrate, generate, secrets, prestart and prestop, plus
+// kafka-server-start and kafka-server-stop.
 //
 // server.go turns flags, environment variables and server.properties into a running
 // [broker.Broker].
@@ -32,7 +32,7 @@ Without arguments, runs a single-node development broker on localhost:9092 and s
 	}
 	s.register(cmd)
 	cmd.AddCommand(serverCommand(version), containerCommand(version), healthCommand(), devCommand(),
-		StorageCommand(), migrateCommand(), generateCommand(), secretsCommand(), preStopCommand())
+		StorageCommand(), migrateCommand(), generateCommand(), secretsCommand(), preStartCommand(), preStopCommand())
 	return cmd
 }
 

@@ -36,6 +36,11 @@ const (
 	// containerLog is the standard error of the container's main process. The kubelet discards a
 	// hook's own output.
 	containerLog = "/proc/1/fd/2"
+
+	podHTTPPort = "8080" // The port of the health probes in the chart's pods.
+
+	phaseRunning = "running" // The phase in /startupz of a node that has started.
+	phaseExited  = "exited"  // The result of probePhase if no process listens.
 )
 
 // preStopHook waits until the node in a terminating pod can stop without an outage.
@@ -52,7 +57,9 @@ type preStopHook struct {
 
 // preStopCommand returns the preStop hook of the Helm chart. See docs/adr/0043-helm-chart.md.
 func preStopCommand() *cobra.Command {
-	h := preStopHook{nodeURL: "http://127.0.0.1:8080", now: time.Now, lookupHost: net.DefaultResolver.LookupHost}
+	h := preStopHook{
+		nodeURL: "http://127.0.0.1:" + podHTTPPort, now: time.Now, lookupHost: net.DefaultResolver.LookupHost,
+	}
 	var timeout time.Duration
 	var service, logFormat string
 	cmd := &cobra.Command{
@@ -69,10 +76,7 @@ func preStopCommand() *cobra.Command {
 				defer func() { _ = file.Close() }()
 				out = file
 			}
-			h.log = slog.New(slog.NewTextHandler(out, nil))
-			if logFormat == "json" {
-				h.log = slog.New(slog.NewJSONHandler(out, nil))
-			}
+			h.log = newPodLogger(out, logFormat)
 			h.readyName = qualifyServiceName(service, config.CanonicalHostName())
 			ctx, cancel := context.WithTimeout(cmd.Context(), timeout)
 			defer cancel()
@@ -85,6 +89,19 @@ func preStopCommand() *cobra.Command {
 	flags.IntVar(&h.turn, "turn", -1, "0 or 1, if the pods of another StatefulSet use the other number")
 	flags.StringVar(&logFormat, "log-format", "text", "log format: text or json")
 	return cmd
+}
+
+func newPodLogger(out io.Writer, format string) *slog.Logger {
+	if format == "json" {
+		return slog.New(slog.NewJSONHandler(out, nil))
+	}
+	return slog.New(slog.NewTextHandler(out, nil))
+}
+
+// isNameNotFound reports whether a lookup has shown that a name has no address, rather than failed.
+func isNameNotFound(err error) bool {
+	dnsErr := new(net.DNSError)
+	return errors.As(err, &dnsErr) && dnsErr.IsNotFound
 }
 
 // qualifyServiceName returns the absolute DNS name of a Service in the namespace of the pod
@@ -124,19 +141,16 @@ func (h *preStopHook) wait(ctx context.Context, delay, interval time.Duration) e
 func (h *preStopHook) check(ctx context.Context) (mayStop bool, reason string) {
 	ctx, cancel := context.WithTimeout(ctx, preStopProbeTimeout)
 	defer cancel()
-	var startup struct{ Phase string }
-	err := h.probe(ctx, "/startupz", &startup)
-	if errors.Is(err, syscall.ECONNREFUSED) || err == nil && startup.Phase != "" && startup.Phase != "running" {
+	if phase, err := probePhase(ctx, h.nodeURL); err == nil && phase != "" && phase != phaseRunning {
 		return true, "the node is not running"
 	}
 	// If all pods terminate, as in an uninstallation, the last ones would wait for the others forever.
-	_, err = h.lookupHost(ctx, h.readyName)
-	if dnsErr := new(net.DNSError); errors.As(err, &dnsErr) && dnsErr.IsNotFound {
+	if _, err := h.lookupHost(ctx, h.readyName); isNameNotFound(err) {
 		return true, "no other pod is ready"
 	}
 	start := h.now()
 	var restart health.RestartCheck
-	if err := h.probe(ctx, "/restartz?allow-unavoidable", &restart); err != nil {
+	if err := probeNode(ctx, h.nodeURL, "/restartz?allow-unavoidable", &restart); err != nil {
 		return false, err.Error()
 	}
 	if !restart.Safe {
@@ -158,9 +172,19 @@ func isWithinTurn(turn int, start, end time.Time) bool {
 	return turn < 0 || !start.Before(turnStart) && end.Before(turnStart.Add(turnLength))
 }
 
-// probe decodes the response of a health probe, whether or not the probe succeeds.
-func (h *preStopHook) probe(ctx context.Context, path string, result any) error {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, h.nodeURL+path, nil)
+// probePhase returns the startup phase of the node at nodeURL, or phaseExited.
+func probePhase(ctx context.Context, nodeURL string) (string, error) {
+	var startup struct{ Phase string }
+	err := probeNode(ctx, nodeURL, "/startupz", &startup)
+	if errors.Is(err, syscall.ECONNREFUSED) {
+		return phaseExited, nil
+	}
+	return startup.Phase, err
+}
+
+// probeNode decodes the response of a health probe, whether or not the probe succeeds.
+func probeNode(ctx context.Context, nodeURL, path string, result any) error {
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, nodeURL+path, nil)
 	if err != nil {
 		return err
 	}
