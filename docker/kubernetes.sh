@@ -2,7 +2,7 @@
 # Usage: kubernetes.sh MINIKAFKA
 # Installs the Helm chart and applies `minikafka generate k8s` on a real Kubernetes control plane, in
 # namespaces that enforce the restricted Pod Security profile. Its controllers create the pods and
-# claims, but no kubelet runs them. The script also checks that unsafe upgrades are rejected.
+# claims, but no kubelet runs them. The script also checks that unsafe upgrades and rollbacks are rejected.
 # It needs helm, etcd and Kubernetes in PATH:
 #   micromamba create -p DIR -c conda-forge etcd kubernetes-server kubernetes-client kubernetes-helm
 set -euo pipefail
@@ -61,8 +61,10 @@ spec:
   scope: Namespaced
   names: {kind: $kind, plural: ${kind,,}s}
   versions:
-    - {name: v1, served: true, storage: true,
-       schema: {openAPIV3Schema: {type: object, x-kubernetes-preserve-unknown-fields: true}}}
+    - name: v1
+      served: true
+      storage: true
+      schema: {openAPIV3Schema: {type: object, x-kubernetes-preserve-unknown-fields: true}}
 CRD
 done
 kubectl wait --for condition=established crd --all >/dev/null
@@ -81,6 +83,7 @@ install() { helm upgrade --install -n "$namespace" "${release:-shop}" "$chart" "
 render() { helm template -n "$namespace" "${release:-shop}" "$chart" "$@"; }
 has() { [ "$(k get "$2" -o name | wc -l)" = "$1" ]; }
 expect_pods() { await "$1 pods in $namespace" has "$1" pods; }
+expect_replicas() { [ "$(k get statefulsets -o 'jsonpath={.items[*].spec.replicas}')" = "$1" ] || die "not $1 nodes"; }
 
 # rejects TEXT COMMAND... checks that a command fails, and that its output contains the text.
 rejects() {
@@ -88,6 +91,25 @@ rejects() {
   output=$("${@:2}" 2>&1) && die "accepted: ${*:2}"
   [[ $output = *"$1"* ]] || die "${*:2}: expected \"$1\" in: $output"
 }
+
+# The policy is in force from here on, so the remaining steps also show that it rejects no valid change.
+use_namespace rollbacks
+kubectl apply --validate=strict --warnings-as-errors -f "$chart/admission-policy.yaml" >/dev/null
+for values in brokers.replicas=0 brokers.replicas=1 brokers.replicas=3; do install --set $values; done
+expect_pods 4
+shrink() { render --set "$1" | apply --dry-run=server --server-side --force-conflicts; }
+policy_is_active() { [[ $(shrink brokers.replicas=1 2>&1) = *minikafka-scale-down* ]]; }
+await "the admission policy" policy_is_active
+rejects "would stop brokers" shrink "brokers.replicas=1,brokers.decommissioned={102,103}"
+shrink "brokers.replicas=1,brokers.decommissioned={101,102}" || die "rejected: decommissioned brokers"
+rejects "would stop brokers" helm rollback -n "$namespace" shop 2
+rejects "would stop brokers" helm rollback -n "$namespace" shop 1
+expect_replicas "1 3"
+install --set controllers.replicas=3,brokers.replicas=3
+rejects "controllers.replicas cannot shrink" helm rollback -n "$namespace" shop 3
+expect_replicas "3 3"
+install --set controllers.replicas=3,brokers.replicas=3,log.level=debug
+helm rollback -n "$namespace" shop 6 >/dev/null
 
 # Each manifest is applied over the previous one, which also checks that growth changes no immutable field.
 for security in "" --tls --sasl "--tls --sasl"; do

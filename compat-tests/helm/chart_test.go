@@ -146,6 +146,24 @@ func TestChartRestartsPodsOnlyForChangesThatNeedIt(t *testing.T) {
 	}
 }
 
+func TestChartChecksVolumeOfOnlyControllerWithBrokers(t *testing.T) {
+	for values, want := range map[string][]string{
+		"controllers.replicas=1":                        nil,
+		"controllers.replicas=3,brokers.replicas=1":     nil,
+		"brokers.replicas=1":                            {"check-volume"},
+		"brokers.replicas=1,controllers.dedicated=true": {"check-volume"},
+		"brokers.replicas=1,rack.enabled=true":          {"check-volume", "check-rack", "check-rack"},
+	} {
+		var names []string
+		for _, set := range ofKind(render(t, "shop", "--set", values), "StatefulSet") {
+			for _, c := range specOf[statefulSetSpec](t, set).Template.Spec.InitContainers {
+				names = append(names, c.Name)
+			}
+		}
+		assert.ElementsMatch(t, want, names, values)
+	}
+}
+
 func TestChartEndsStateFileWithMarkerThatPermitsPruning(t *testing.T) {
 	var files []string
 	for _, o := range ofKind(render(t, "shop", "--set", "state.content.version=1"), "ConfigMap") {

@@ -16,6 +16,11 @@ metadata:
   annotations:
     minikafka/chart: {{ $.Chart.Name | quote }}
     minikafka/storage: {{ include "minikafka.storage" $pool | quote }}
+    {{- /* admission-policy.yaml reads the next two. The autoscaler's StatefulSet starts with one pod. */}}
+    minikafka/brokers: "{{ ternary 1 (int $v.brokers.replicas) $v.autoscaler.enabled }}"
+    {{- with $v.brokers.decommissioned }}
+    minikafka/decommissioned: {{ toStrings . | uniq | join "," | quote }}
+    {{- end }}
     {{- if $autoscaled }}
     minikafka/autoscaled: "true"
     {{- end }}
@@ -53,8 +58,27 @@ spec:
       # The preStop hook's timeout, if there is a hook, and 60 seconds for a graceful shutdown.
       terminationGracePeriodSeconds: {{ add 60 (ternary $v.restart.timeoutSeconds 0 (gt $c.maxNodes 1)) }}
       {{- with include "minikafka.placement" $node }}{{ nindent 6 . }}{{ end }}
-      {{- if and $v.rack.enabled $pool.isBroker }}
+      {{- $checksVolume := and $pool.isController (eq $pool.replicas 1) (gt $c.maxNodes 1) }}
+      {{- $checksRack := and $v.rack.enabled $pool.isBroker }}
+      {{- if or $checksVolume $checksRack }}
       initContainers:
+      {{- end }}
+      {{- if $checksVolume }}
+        - name: check-volume # keeps the only controller from replacing a lost volume with an empty cluster
+          {{- include "minikafka.image" $ | nindent 10 }}
+          {{- include "minikafka.containerSecurity" $ | nindent 10 }}
+          resources: {{- toYaml $pool.values.resources | nindent 12 }}
+          terminationMessagePolicy: FallbackToLogsOnError
+          command:
+            - minikafka
+            - prestart
+            - --data-dir=/var/lib/kafka/data
+            - --nodes-service={{ $c.name }}-nodes
+            - --log-format={{ $v.log.format }}
+          volumeMounts:
+            - {name: data, mountPath: /var/lib/kafka/data}
+      {{- end }}
+      {{- if $checksRack }}
         - name: check-rack
           {{- include "minikafka.image" $ | nindent 10 }}
           {{- include "minikafka.containerSecurity" $ | nindent 10 }}
