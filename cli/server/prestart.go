@@ -128,5 +128,5 @@ func (c *volumeCheck) findRunningBroker(ctx context.Context) (bool, error) {
 		wg.Go(func() { phases[i], errs[i] = c.phaseOf(probeCtx, ip) })
 	}
 	wg.Wait()
-	return slices.Contains(phases, phaseRunning), errors.Join(append(errs, err)...)
+	return slices.Contains(phases, phaseRunning), errors.Join(err, errors.Join(errs...))
 }
