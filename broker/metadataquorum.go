@@ -9,6 +9,7 @@ import (
 	"minikafka/config"
 	"minikafka/controller"
 	"minikafka/handlers"
+	"minikafka/health"
 	"minikafka/internal/loggers"
 	"minikafka/internal/vfs"
 	"minikafka/logstore"
@@ -74,6 +75,7 @@ func (b *Broker) joinQuorum(ctx context.Context) error {
 		return err
 	}
 	b.setCredentialSource(c.Image)
+	b.health.AddCheck(func(n *health.Node) { n.ForeignBrokers = c.ForeignBrokers() })
 	if credential != nil && c.Image().ScramCredential(credential.Mechanism, credential.Name) == nil {
 		b.opts.Logger.Warn(
 			"inter-controller SCRAM user has no credential in the metadata, so controllers cannot reconnect; "+

@@ -171,6 +171,8 @@ type Controller struct {
 	exitDetector  exitDetector
 	voterConns    voterConns
 	handshake     handshakeState
+
+	foreignBrokers foreignBrokers
 	// forwarder routes the colocated broker's requests to the active controller. It is nil for a
 	// single controller.
 	forwarder *forwarder

@@ -52,6 +52,8 @@ type metadataFetchServer struct {
 func (c *Controller) Fetch(ctx context.Context, req *kmsg.FetchRequest, listener string) *kmsg.FetchResponse {
 	if b := c.Image().Broker(req.ReplicaState.ID); b != nil {
 		c.watchBrokerConn(ctx, b.ID, b.Epoch, false)
+	} else {
+		c.detectForeignBroker(req)
 	}
 	return c.fetchServer.fetch(ctx, req, listener)
 }

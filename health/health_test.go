@@ -140,6 +140,10 @@ func TestEvaluateReportsCausesFirst(t *testing.T) {
 			withISR(1, 2, 3), func(s *Snapshot) { s.Nodes[0].SetAsideFiles = 2 },
 			Degraded, "broker 1 has truncated committed records and keeps them in 2 files", []Code{RecordsSetAside},
 		},
+		"broker of a lost cluster": {
+			withISR(1, 2, 3), func(s *Snapshot) { s.Nodes[0].ForeignBrokers = []int32{100} },
+			Degraded, "broker 100 cannot join: it has metadata that controller 1 lacks", []Code{BrokerDown},
+		},
 		"wrong clock": {
 			withISR(1, 2, 3), func(s *Snapshot) { s.Nodes[0].ClockFault = "has jumped by 1h0m0s" },
 			Degraded, "clock of node 1 has jumped by 1h0m0s", []Code{ClockUntrusted},

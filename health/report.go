@@ -442,6 +442,14 @@ func (r *Report) checkDataLoss(n *Node) {
 				"records from their source if needed, and delete the files to acknowledge the loss.",
 		})
 	}
+	for _, id := range n.ForeignBrokers {
+		r.add(Problem{
+			Code: BrokerDown, Severity: Degraded,
+			Message: fmt.Sprintf("broker %d cannot join: it has metadata that controller %d lacks", id, n.ID),
+			Remedy: "If the controller has lost its disk, this is a new cluster: stop the controller and restore the " +
+				"disk. Otherwise correct the broker's controller addresses, or empty its log directories.",
+		})
+	}
 	if n.ClockFault != "" {
 		message := fmt.Sprintf("clock of node %d %s", n.ID, n.ClockFault)
 		r.add(Problem{Code: ClockUntrusted, Severity: Degraded, Node: &n.ID, Message: message})

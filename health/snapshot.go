@@ -102,6 +102,8 @@ type Node struct {
 	// of them.
 	LossFiles int    `json:"lossFiles,omitempty"`
 	LossFile  string `json:"lossFile,omitempty"`
+	// ForeignBrokers lists the running brokers that have metadata which this node, the only controller, lacks.
+	ForeignBrokers []int32 `json:"foreignBrokers,omitempty"`
 	// ClockFault completes the sentence "The clock ..." if the clock has jumped or disagrees with the
 	// other nodes, and is empty otherwise.
 	ClockFault string `json:"clockFault,omitempty"`
