@@ -325,7 +325,7 @@ func TestSessionLRUEvictionAndExpiry(t *testing.T) {
 		return c.createSession(&session{
 			user:       user,
 			host:       "192.0.2.1",
-			lazyClient: &lazyClient{newClient: func() (*kgo.Client, error) { return kgo.NewClient() }},
+			lazyClient: &lazyClient{newClient: func(...kgo.Opt) (*kgo.Client, error) { return kgo.NewClient() }},
 		})
 	}
 	first, second := newSession("first"), newSession("second")
@@ -352,7 +352,7 @@ func TestRepeatedLoginsDoNotEvictOtherUsersSessions(t *testing.T) {
 		return c.createSession(&session{
 			user:       user,
 			host:       "192.0.2.1",
-			lazyClient: &lazyClient{newClient: func() (*kgo.Client, error) { return kgo.NewClient() }},
+			lazyClient: &lazyClient{newClient: func(...kgo.Opt) (*kgo.Client, error) { return kgo.NewClient() }},
 		})
 	}
 	alice, first := newSession("alice"), newSession("mallory")
@@ -446,7 +446,7 @@ func TestSessionDoesNotExpireWithRequestInFlight(t *testing.T) {
 	t.Cleanup(c.Close)
 	client := &lazyClient{
 		idleTimeout: clientIdleTimeout,
-		newClient:   func() (*kgo.Client, error) { return kgo.NewClient() },
+		newClient:   func(...kgo.Opt) (*kgo.Client, error) { return kgo.NewClient() },
 	}
 	id := c.createSession(&session{user: "alice", lazyClient: client})
 	sessionExists := func() bool {

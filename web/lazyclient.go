@@ -11,12 +11,15 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/admin"
+	"minikafka/internal/membudget"
 )
+
+var errSessionClosed = errors.New("console session is closed")
 
 // lazyClient is a reference-counted Kafka client for one session or for all anonymous callers. The
 // client is created on first use and closed after idleTimeout without requests.
 type lazyClient struct {
-	newClient   func() (*kgo.Client, error)
+	newClient   func(extraOpts ...kgo.Opt) (*kgo.Client, error)
 	idleTimeout time.Duration
 
 	mu        sync.Mutex
@@ -24,6 +27,8 @@ type lazyClient struct {
 	client    *kgo.Client // client is nil before first use and after the idle timeout.
 	refs      int         // Number of requests using the client.
 	idleTimer *time.Timer // Closes the idle client. Nil while the client is in use.
+	// smallReader is nil until smallReadClient is called. It is closed together with client.
+	smallReader *kgo.Client
 }
 
 // acquire returns the Kafka client, creating it if needed. The caller must call release.
@@ -31,7 +36,7 @@ func (lc *lazyClient) acquire() (_ *kgo.Client, release func(), err error) {
 	lc.mu.Lock()
 	defer lc.mu.Unlock()
 	if lc.closed {
-		return nil, nil, errors.New("console session is closed")
+		return nil, nil, errSessionClosed
 	}
 	if lc.client == nil {
 		if lc.client, err = lc.newClient(); err != nil {
@@ -44,6 +49,22 @@ func (lc *lazyClient) acquire() (_ *kgo.Client, release func(), err error) {
 	}
 	lc.refs++
 	return lc.client, lc.release, nil
+}
+
+// smallReadClient returns a second client of the same user, which rejects a response above smallReadBytes by its
+// size prefix, before it allocates a buffer. The caller must have called acquire.
+func (lc *lazyClient) smallReadClient() (_ *kgo.Client, err error) {
+	lc.mu.Lock()
+	defer lc.mu.Unlock()
+	if lc.closed {
+		return nil, errSessionClosed
+	}
+	if lc.smallReader == nil {
+		if lc.smallReader, err = lc.newClient(kgo.BrokerMaxReadBytes(smallReadBytes)); err != nil {
+			return nil, fmt.Errorf("failed to create the console's Kafka client: %w", err)
+		}
+	}
+	return lc.smallReader, nil
 }
 
 func (lc *lazyClient) release() {
@@ -81,6 +102,10 @@ func (lc *lazyClient) closeClient() {
 		lc.client.Close()
 		lc.client = nil
 	}
+	if lc.smallReader != nil {
+		lc.smallReader.Close()
+		lc.smallReader = nil
+	}
 }
 
 // dialFunc connects to a broker. A nil dialFunc means plain TCP.
@@ -91,7 +116,7 @@ func newClient(broker string, dial dialFunc, extraOpts ...kgo.Opt) (*kgo.Client,
 		kgo.SeedBrokers(broker), kgo.ClientID("minikafka-console"), kgo.DisableClientMetrics(),
 		// Lower MetadataMinAge, because kgo's default would show metadata up to 5 seconds old.
 		kgo.RetryTimeout(retryTimeout), kgo.MetadataMinAge(10 * time.Millisecond),
-		kgo.BrokerMaxReadBytes(maxKafkaResponseBytes), kgo.FetchMaxBytes(admin.FetchMaxBytes),
+		kgo.BrokerMaxReadBytes(maxResponseBytes(membudget.Current())), kgo.FetchMaxBytes(admin.FetchMaxBytes),
 		kgo.FetchMaxPartitionBytes(admin.FetchMaxBytes),
 		// Allow cancellation so that a produce request cannot outlive the HTTP request's deadline.
 		kgo.AllowIdempotentProduceCancellation(),

@@ -357,8 +357,8 @@ func (l *LoginOptions) newSession(mechanism, user, password, host string) *sessi
 			return l.OnBehalfOf(nc, user, host), nil
 		}
 	}
-	s.lazyClient = &lazyClient{idleTimeout: clientIdleTimeout, newClient: func() (*kgo.Client, error) {
-		return newClient(l.Broker(), dial, kgo.SASL(newSASLMechanism(mechanism, user, password)))
+	s.lazyClient = &lazyClient{idleTimeout: clientIdleTimeout, newClient: func(opts ...kgo.Opt) (*kgo.Client, error) {
+		return newClient(l.Broker(), dial, append(opts, kgo.SASL(newSASLMechanism(mechanism, user, password)))...)
 	}}
 	return s
 }

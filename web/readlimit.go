@@ -3,6 +3,7 @@ package web
 import (
 	"context"
 	"errors"
+	"strings"
 	"sync"
 
 	"minikafka/admin"
@@ -16,10 +17,25 @@ const (
 	smallReadBytes = admin.FetchMaxBytes * 5 / 4
 	// budgetPerLargeRead is the memory budget for which one permit is issued.
 	budgetPerLargeRead = 512 << 20
+	// responseBudgetDivisor gives the fraction of the memory budget that one response may take.
+	responseBudgetDivisor = 4
 )
 
 // errNeedsPermit means that a batch decompresses to more than smallReadBytes.
 var errNeedsPermit = errors.New("reading the batch needs a permit")
+
+// maxResponseBytes returns the size of the largest response that the console accepts from a broker.
+func maxResponseBytes(budget membudget.Budget) int32 {
+	if budget == 0 {
+		return maxKafkaResponseBytes
+	}
+	return int32(min(max(budget/responseBudgetDivisor, smallReadBytes), maxKafkaResponseBytes))
+}
+
+// isResponseTooLarge reports whether a response has exceeded kgo.BrokerMaxReadBytes. kgo does not export the error.
+func isResponseTooLarge(err error) bool {
+	return err != nil && strings.Contains(err.Error(), "exceeds BrokerMaxReadBytes")
+}
 
 // readLimiter bounds the batches that the console's readers hold. Small reads need no permit, so a slow export
 // of large batches delays only other large reads.
@@ -45,17 +61,6 @@ type readPermit struct {
 }
 
 func (p *readPermit) allowsLargeRead() bool { return p.limiter == nil || p.isHeld }
-
-func (p *readPermit) tryAcquire() bool {
-	if !p.allowsLargeRead() {
-		select {
-		case p.limiter.permits <- struct{}{}:
-			p.isHeld = true
-		default:
-		}
-	}
-	return p.allowsLargeRead()
-}
 
 func (p *readPermit) acquire(ctx context.Context) error {
 	if p.allowsLargeRead() {

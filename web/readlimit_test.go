@@ -2,6 +2,9 @@ package web
 
 import (
 	"context"
+	"encoding/binary"
+	"net"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -39,7 +42,7 @@ func TestOnlyLargeReadsWaitForPermit(t *testing.T) {
 	}
 
 	other := readPermit{limiter: limiter}
-	require.True(t, other.tryAcquire())
+	require.NoError(t, other.acquire(t.Context()))
 	for offset := range int64(2) {
 		ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
 		offsets, next, err := read(ctx, offset, offset+1)
@@ -57,4 +60,71 @@ func TestOnlyLargeReadsWaitForPermit(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, []int64{0, 1, 2}, offsets)
 	require.Empty(t, limiter.permits)
+}
+
+// readSizeConn notes whether a client has allocated a buffer for a large response. If so, or if the client closes the
+// connection after the size prefix of such a response, it calls onLargeResponse.
+type readSizeConn struct {
+	net.Conn
+	sawLargePrefix  atomic.Bool
+	allocated       *atomic.Bool
+	onLargeResponse func()
+}
+
+func (c *readSizeConn) Read(p []byte) (int, error) {
+	if len(p) > smallReadBytes {
+		c.allocated.Store(true)
+		c.onLargeResponse()
+	}
+	n, err := c.Conn.Read(p)
+	if n >= 4 && binary.BigEndian.Uint32(p) > smallReadBytes {
+		c.sawLargePrefix.Store(true)
+	}
+	return n, err
+}
+
+func (c *readSizeConn) Close() error {
+	if c.sawLargePrefix.Load() {
+		c.onLargeResponse()
+	}
+	return c.Conn.Close()
+}
+
+func TestLargeResponseIsNotReceivedWithoutPermit(t *testing.T) {
+	b := brokertest.Start(t, "message.max.bytes=8000000")
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	var allocated atomic.Bool
+	_, client := newConsoleWithTopic(t, Options{
+		Broker: func() string { return b.Addr },
+		Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
+			nc, err := new(net.Dialer).DialContext(ctx, network, address)
+			if err != nil {
+				return nil, err
+			}
+			return &readSizeConn{Conn: nc, allocated: &allocated, onLargeResponse: cancel}, nil
+		},
+	})
+	producer, err := kgo.NewClient(kgo.SeedBrokers(b.Addr), kgo.ProducerBatchMaxBytes(8_000_000),
+		kgo.ProducerBatchCompression(kgo.NoCompression()))
+	require.NoError(t, err)
+	defer producer.Close()
+	record := &kgo.Record{Topic: "t", Value: make([]byte, 2*smallReadBytes)}
+	require.NoError(t, producer.ProduceSync(t.Context(), record).FirstErr())
+	topic, err := client.FindTopic(t.Context(), "t")
+	require.NoError(t, err)
+	other := readPermit{limiter: newReadLimiter(256 << 20)}
+	require.NoError(t, other.acquire(t.Context()))
+
+	r := &topicReader{clusterClient: client, topic: topic, permit: readPermit{limiter: other.limiter}}
+	_, err = r.fetchWithinLimit(ctx, &partitionRange{to: 1}, true)
+	require.ErrorIs(t, err, context.Canceled)
+	require.False(t, allocated.Load())
+}
+
+func TestResponseLimitShrinksWithBudget(t *testing.T) {
+	require.EqualValues(t, 32<<20, maxResponseBytes(0))
+	require.EqualValues(t, 32<<20, maxResponseBytes(1<<40))
+	require.EqualValues(t, 12<<20, maxResponseBytes(48<<20))
+	require.EqualValues(t, smallReadBytes, maxResponseBytes(1<<20))
 }

@@ -19,6 +19,7 @@ import (
 
 	"minikafka/admin"
 	"minikafka/admin/schema"
+	"minikafka/internal/membudget"
 	"minikafka/protocol"
 )
 
@@ -376,6 +377,8 @@ type partitionRange struct {
 	from, to  int64 // Offsets still to be read: [from, to).
 	visit     func(*recordView) bool
 	more      bool // more is true until the visit callback returns false to stop the read.
+	// expectsLarge is true if the last response exceeded smallReadBytes.
+	expectsLarge bool
 }
 
 // readRange calls visit for each record in [from, to) until visit returns false. It returns the
@@ -383,7 +386,7 @@ type partitionRange struct {
 func (r *topicReader) readRange(
 	ctx context.Context, p int32, from, to int64, visit func(*recordView) bool,
 ) (int64, error) {
-	s := &partitionRange{p, from, to, visit, true}
+	s := &partitionRange{partition: p, from: from, to: to, visit: visit, more: true}
 	// Start with read_committed, whose responses list aborted transactions. Records beyond the last
 	// stable offset then need read_uncommitted.
 	readCommitted := true
@@ -421,20 +424,45 @@ func (r *topicReader) readRange(
 	return min(s.from, to), nil
 }
 
-// fetchWithinLimit fetches the next batches of s. It returns a large response only with the permit.
+// fetchWithinLimit fetches the next batches of s. It receives a large response only with the permit. A broker
+// returns the first batch whatever its size, so only the client can enforce that.
 func (r *topicReader) fetchWithinLimit(
 	ctx context.Context, s *partitionRange, readCommitted bool,
 ) (*kmsg.FetchResponseTopicPartition, error) {
 	r.permit.release()
-	resp, err := r.Fetch(ctx, r.topic, s.partition, s.from, readCommitted)
-	if err != nil || len(resp.RecordBatches) <= smallReadBytes || r.permit.tryAcquire() {
-		return resp, err
+	// A rejected response costs a new connection, so a reader that has just had a large one expects another.
+	if !r.permit.allowsLargeRead() && !s.expectsLarge {
+		if resp, err := r.fetchSmall(ctx, s, readCommitted); !isResponseTooLarge(err) {
+			return resp, err
+		}
 	}
-	// The response is discarded, so that a waiting reader holds no memory.
 	if err := r.permit.acquire(ctx); err != nil {
 		return nil, err
 	}
-	return r.Fetch(ctx, r.topic, s.partition, s.from, readCommitted)
+	resp, err := r.Fetch(ctx, r.topic, s.partition, s.from, readCommitted)
+	if isResponseTooLarge(err) {
+		return nil, fmt.Errorf("failed to read %s-%d at offset %d: the batch exceeds the console's limit of %d MiB; "+
+			"read it with a Kafka consumer", r.topic.Topic, s.partition, s.from, maxResponseBytes(membudget.Current())>>20)
+	}
+	if s.expectsLarge = err == nil && len(resp.RecordBatches) > smallReadBytes; !s.expectsLarge {
+		r.permit.release()
+	}
+	return resp, err
+}
+
+// fetchSmall is like Fetch, but does not receive a response above smallReadBytes; see isResponseTooLarge.
+func (r *topicReader) fetchSmall(
+	ctx context.Context, s *partitionRange, readCommitted bool,
+) (*kmsg.FetchResponseTopicPartition, error) {
+	client, err := r.smallReadClient()
+	if err != nil {
+		return nil, err
+	}
+	resp, err := admin.NewCluster(client).Fetch(ctx, r.topic, s.partition, s.from, readCommitted)
+	if err != nil && !isResponseTooLarge(err) {
+		client.ForceMetadataRefresh() // The client sends only fetches, so it can have a broker's former address.
+	}
+	return resp, err
 }
 
 // scanBatch calls visitBatch under the scan lock, and waits for the permit if the batch needs it. If ctx is done

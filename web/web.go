@@ -37,7 +37,7 @@ const (
 	// requests queue. A caller is a logged-in user or an anonymous client address.
 	maxConcurrentRequests = 4
 	maxRequestsPerCaller  = 2
-	// maxKafkaResponseBytes is the largest response accepted from a broker.
+	// maxKafkaResponseBytes is the largest response accepted from a broker; see maxResponseBytes.
 	maxKafkaResponseBytes = 32 << 20
 	// schemaBudgetDivisor gives the fraction of the memory budget for parsing a schema or decoding a record.
 	// It fits between the budget and the container's limit.
@@ -110,7 +110,7 @@ func New(o Options) *Console {
 	c.background = newBackgroundJobs(o.Logger)
 	c.anonymous = &lazyClient{
 		idleTimeout: clientIdleTimeout,
-		newClient:   func() (*kgo.Client, error) { return newClient(o.Broker(), o.Dial) },
+		newClient:   func(opts ...kgo.Opt) (*kgo.Client, error) { return newClient(o.Broker(), o.Dial, opts...) },
 	}
 	for pattern, handle := range c.queryRoutes() {
 		c.mux.Handle(pattern, c.apiHandler(handle))
@@ -160,6 +160,8 @@ type clusterClient struct {
 	searchMu    sync.Locker // Limits all searches to one CPU; see topicReader.scanLock.
 	background  *backgroundJobs
 	readLimiter *readLimiter
+	// smallReadClient is the caller's lazyClient.smallReadClient.
+	smallReadClient func() (*kgo.Client, error)
 }
 
 var errReadOnly = errors.New("the console is read-only")
@@ -224,7 +226,7 @@ func (c *Console) acquireClient(v *caller) (_ *clusterClient, release func(), er
 		return nil, nil, &httpError{http.StatusServiceUnavailable, err.Error()}
 	}
 	cluster := &clusterClient{
-		Cluster: admin.NewCluster(client), raw: client, readOnlyErr: v.readOnlyErr,
+		Cluster: admin.NewCluster(client), raw: client, readOnlyErr: v.readOnlyErr, smallReadClient: v.smallReadClient,
 		searchMu: &c.searchMu, background: c.background, registry: schema.BuiltIn(client), readLimiter: c.readLimiter,
 	}
 	if c.opts.Registry != nil {
