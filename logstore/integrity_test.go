@@ -147,6 +147,33 @@ func TestScrubberFindsEachCorruptRange(t *testing.T) {
 	require.EqualValues(t, 3, w.s.IntegrityStats().Repairs)
 }
 
+func TestScrubberReachesEndOfLongLogDespiteRestarts(t *testing.T) {
+	w := newIntegrityLog(t, Config{})
+	slow := ScrubConfig{BytesPerSecond: 1, Interval: time.Hour}
+	w.flip(9, 70, 1)
+	start := w.s.scrubber.due.Add(time.Hour)
+	for i := range 3 { // Each run verifies one of the three segments, and lasts as long as that should take.
+		w.restart()
+		w.s.SetScrubConfig(slow)
+		w.s.scrubber.runIfDue(start.Add(time.Duration(i*4*w.batchSize) * time.Second))
+	}
+	require.NotNil(t, w.l.Corruption())
+}
+
+func TestScrubberReadsLongLogOnceFromAnySegment(t *testing.T) {
+	w := newIntegrityLog(t, Config{})
+	start := w.s.scrubber.due.Add(time.Hour)
+	for i := range 3 {
+		w.restart()
+		w.s.SetScrubConfig(ScrubConfig{BytesPerSecond: 1, Interval: time.Hour})
+		now := w.s.scrubber.runIfDue(start.Add(time.Duration(i*4*w.batchSize) * time.Second))
+		for len(w.s.scrubber.queue) > 0 {
+			now = w.s.scrubber.runIfDue(now)
+		}
+		require.EqualValues(t, len(w.all), w.s.IntegrityStats().ScrubbedBytes)
+	}
+}
+
 func TestLastCopyServesRecordsAroundCorruption(t *testing.T) {
 	w := newIntegrityLog(t, Config{})
 	w.flip(1, 70, 1)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"math"
+	"math/bits"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -21,6 +22,8 @@ const (
 	// minScrubCost is the number of bytes charged for a small read, which limits the IOPS.
 	minScrubCost        = 64 << 10
 	scrubReportInterval = 10 * time.Minute
+	// longScrub is the reading time from which a pass varies the first segment of a log.
+	longScrub = 5 * time.Minute
 )
 
 // IntegrityStats holds a store's corruption and scrub counters since startup.
@@ -67,6 +70,32 @@ type scrubTarget struct {
 	log        *Log
 	next, end  int64
 	hasMarkers bool // hasMarkers is set if the current segment has transaction markers.
+	// wrapEnd is the offset at which the pass has started, if the records below it are still to be read. Otherwise
+	// it is 0.
+	wrapEnd int64
+}
+
+// newScrubTarget returns the range of a log of size bytes for a pass that starts now.
+//
+// The progress of a pass is not stored, so a restart would repeat the start of a long log and never reach its end.
+// Such a log is therefore read from the segment that a scrubber would have reached if it had cycled through the log
+// since the Unix epoch, and then wraps around. Each byte is about equally likely to be read first.
+func newScrubTarget(l *Log, size, bytesPerSecond int64, now time.Time) scrubTarget {
+	t := scrubTarget{log: l, next: l.logStart.Load(), end: l.leo.Load()}
+	if size/bytesPerSecond < int64(longScrub/time.Second) {
+		return t
+	}
+	high, low := bits.Mul64(uint64(now.Unix()), uint64(bytesPerSecond))
+	position := int64(bits.Rem64(high, low, uint64(size)))
+	for _, s := range l.segments() {
+		if position -= s.size.Load(); position < 0 {
+			if t.next < s.base && s.base < t.end {
+				t.next, t.wrapEnd = s.base, s.base
+			}
+			break
+		}
+	}
+	return t
 }
 
 // runIfDue runs one step if it is due. It returns the time of the next step, or zero if no pass is
@@ -82,7 +111,7 @@ func (k *scrubber) runIfDue(now time.Time) time.Time {
 	case now.Before(k.due), !k.started.IsZero() && now.Sub(k.started) < c.Interval:
 		return time.Time{}
 	default:
-		k.startPass(now)
+		k.startPass(now, c.BytesPerSecond)
 	}
 	if len(k.queue) > 0 && !now.Before(k.due) {
 		n := max(k.step(), minScrubCost)
@@ -92,14 +121,14 @@ func (k *scrubber) runIfDue(now time.Time) time.Time {
 	return k.due
 }
 
-func (k *scrubber) startPass(now time.Time) {
+func (k *scrubber) startPass(now time.Time, bytesPerSecond int64) {
 	k.started = now
 	k.lastReport = now
 	k.passBytes = 0
 	var total int64
 	for _, l := range k.store.Logs() {
 		if size := l.SizeBytes(); size > 0 && l.checkOnline() == nil {
-			k.queue = append(k.queue, scrubTarget{log: l, next: l.logStart.Load(), end: l.leo.Load()})
+			k.queue = append(k.queue, newScrubTarget(l, size, bytesPerSecond, now))
 			total = total + size
 		}
 	}
@@ -136,7 +165,11 @@ func (k *scrubber) step() int64 {
 			t.log.repairTxnIndex(offset)
 		}
 	}
-	if t.next >= t.end {
+	switch {
+	case t.next < t.end:
+	case t.wrapEnd > 0 && err == nil:
+		*t = scrubTarget{log: t.log, end: t.wrapEnd}
+	default:
 		k.queue = k.queue[1:]
 	}
 	k.passBytes += r.bytes
