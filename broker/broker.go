@@ -143,6 +143,7 @@ func New(o Options) (*Broker, error) {
 	b.events = eventlog.New(o.Logger, o.Clock, b.history.Timeline())
 	b.quotas = security.NewQuotas(o.Config)
 	b.memory = membudget.NewPool(membudget.Current(), o.Logger)
+	b.quotas.ReportUntrackedTo(b.memory.Account(membudget.QuotaUsage))
 	b.currentConfig = dynamicconfig.NewManager(dynamicconfig.Options{
 		NodeID: b.nodeID, Config: o.Config, CheckStartup: CheckConfig, OnChange: b.reconfigure, Logger: o.Logger,
 		RejectTaskConfigs: o.Tasks == nil && config.IsBroker(o.Config),

@@ -371,6 +371,8 @@ func TestRemedyOfLimitsDependsOnCause(t *testing.T) {
 	for want, n := range map[string]Node{
 		"Stop or correct":                 {MemoryLimits: []ExhaustedMemory{{Use: "groups"}}},
 		"Delete unused groups":            {MemoryLimits: []ExhaustedMemory{{Use: "groups", Loaded: true}}},
+		"max.request.size":                {MemoryLimits: []ExhaustedMemory{{Use: UseRequestSize}}},
+		"Set quotas for users":            {MemoryLimits: []ExhaustedMemory{{Use: UseQuotas}}},
 		"Start more brokers":              {UncreatedTopics: []TopicFailure{{Error: "no brokers"}}},
 		"topic delete __consumer.offsets": {UncreatedTopics: []TopicFailure{{Error: collision}}},
 	} {

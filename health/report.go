@@ -463,16 +463,11 @@ func (r *Report) checkLimits(n *Node) {
 		r.add(Problem{Code: ProducerLimit, Severity: Degraded, Node: &n.ID, Message: message})
 	}
 	for _, m := range n.MemoryLimits {
-		message := fmt.Sprintf("node %d has no memory for more %s and rejects or delays clients", n.ID, m.Use)
-		if m.Holder != "" {
-			message += "; the largest holder is " + m.Holder
-		}
-		p := Problem{Code: MemoryLimit, Severity: Degraded, Node: &n.ID, Message: message}
-		if m.Loaded {
-			p.Remedy = "Delete unused groups (minikafka group list, minikafka group delete), lower " +
-				"offsets.retention.minutes or transactional.id.expiration.ms, or raise the memory limit."
-		}
-		r.add(p)
+		message, remedy := m.describe()
+		r.add(Problem{
+			Code: MemoryLimit, Severity: Degraded, Node: &n.ID, Remedy: remedy,
+			Message: fmt.Sprintf("node %d %s", n.ID, message),
+		})
 	}
 	for _, t := range n.UncreatedTopics {
 		message := fmt.Sprintf("broker %d cannot create the internal topic %s: %s", n.ID, t.Topic, t.Error)
@@ -484,6 +479,27 @@ func (r *Report) checkLimits(n *Node) {
 		}
 		r.add(p)
 	}
+}
+
+// describe returns a message without its subject, and a remedy, which is empty if that of MemoryLimit applies.
+func (m ExhaustedMemory) describe() (message, remedy string) {
+	switch m.Use {
+	case UseRequestSize:
+		return "closes connections whose requests are too large for its memory budget; the last was " + m.Holder,
+			"Lower that client's max.request.size, or raise the node's memory limit or queued.max.request.bytes."
+	case UseQuotas:
+		return "has no memory to track more quota entities, and applies their quotas only to single requests",
+			"Set quotas for users instead of client IDs, stop a client that varies its ID, or raise the memory limit."
+	}
+	message = "has no memory for more " + m.Use + " and rejects or delays clients"
+	if m.Holder != "" {
+		message += "; the largest holder is " + m.Holder
+	}
+	if m.Loaded {
+		remedy = "Delete unused groups (minikafka group list, minikafka group delete), lower " +
+			"offsets.retention.minutes or transactional.id.expiration.ms, or raise the memory limit."
+	}
+	return message, remedy
 }
 
 // checkReloads reports the provider values and TLS files that a node does not use, but would after a restart.

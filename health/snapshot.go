@@ -188,10 +188,16 @@ type RegistryFault struct {
 // delays requests or closes connections.
 type ExhaustedMemory struct {
 	Use    string `json:"use"`
-	Holder string `json:"holder,omitempty"` // The largest holder, or empty if it is unknown.
+	Holder string `json:"holder,omitempty"` // The largest holder or rejected request, or empty if it is unknown.
 	// Loaded is true if Holder is not a client, but the state that the node loaded after a restart or failover.
 	Loaded bool `json:"loaded,omitempty"`
 }
+
+// The values of ExhaustedMemory.Use that have their own message and remedy.
+const (
+	UseRequestSize = "request_size" // Holder describes the last request that was too large.
+	UseQuotas      = "quotas"
+)
 
 // StrayLogs summarizes the logs in a log directory that the node has set aside and does not serve.
 type StrayLogs struct {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"minikafka/config"
+	"minikafka/internal/membudget"
 	"minikafka/metadata"
 )
 
@@ -45,6 +46,15 @@ func NewQuotas(v *config.Values) *Quotas {
 		mutations:         newMutationBuckets(burstWindow),
 		window:            window,
 	}
+}
+
+// ReportUntrackedTo makes q record a rejection in account, which may be nil, whenever it has no memory to track
+// the usage of a quota entity. It must be called before q is used.
+func (q *Quotas) ReportUntrackedTo(account *membudget.Account) {
+	for _, m := range []*QuotaManager{q.Produce, q.Fetch, q.requestTime, q.ipConnections} {
+		m.rates.untracked = account
+	}
+	q.mutations.usage.untracked = account
 }
 
 // OnMetadataUpdate reloads the quota limits if they changed. It is a metadata.Subscriber.

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"minikafka/config"
+	"minikafka/internal/membudget"
 	"minikafka/metadata"
 )
 
@@ -159,6 +160,19 @@ func TestQuotaClientIDFloodDoesNotThrottleOtherUsers(t *testing.T) {
 	}
 	require.Positive(t, m.QuotaFor("User:mallory", "one more").Record(1e9, quotaStart))
 	require.Zero(t, m.QuotaFor("User:alice", "web").Record(1, quotaStart))
+}
+
+func TestUntrackedQuotaEntitiesAreReported(t *testing.T) {
+	q := NewQuotas(config.New(nil))
+	q.Produce = newTestQuotaManager(t, map[string]float64{"client-id=": 1e3})
+	account := membudget.NewPool(1<<30, nil).Account(membudget.QuotaUsage)
+	q.ReportUntrackedTo(account)
+	q.Produce.QuotaFor("User:alice", "tracked").Record(1, quotaStart)
+	q.Produce.rates.maxEntries = 1
+	q.Produce.QuotaFor("User:alice", "tracked").Record(1, quotaStart)
+	require.Zero(t, account.Usage().Rejected)
+	q.Produce.QuotaFor("User:alice", "other").Record(1, quotaStart)
+	require.EqualValues(t, 1, account.Usage().Rejected)
 }
 
 // newTestQuotas returns Quotas with one limit set. It also checks that removing the limit disables

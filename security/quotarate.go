@@ -15,6 +15,8 @@ type entityUsageMap[T any] struct {
 	idle func(*T, time.Time) bool
 	// evictionInterval is the minimum time between scans for idle entities.
 	evictionInterval time.Duration
+	// untracked counts the updates of entities that the map has no capacity for. It may be nil.
+	untracked *membudget.Account
 
 	mu           sync.Mutex
 	seed         maphash.Seed
@@ -54,6 +56,8 @@ func (o *entityUsageMap[T]) update(entity quotaEntity, now time.Time, f func(*T)
 		state = new(T)
 		if len(o.entries) < o.maxEntries {
 			o.entries[key] = state
+		} else {
+			o.untracked.RecordRejections(1, "")
 		}
 	}
 	f(state)

@@ -22,6 +22,7 @@ type Usage struct {
 	// Streak counts the latest rejections that followed each other within ReportPeriod.
 	Streak int64
 	// Holder describes the largest holder at the last rejection. It is empty if that is unknown.
+	// For RequestSize it describes the last rejected request.
 	Holder string
 }
 
@@ -97,7 +98,7 @@ func (a *Account) SetFailoverFactor(factor float64) { a.failoverPercent.Store(in
 // Limit returns the bytes that the use may hold at the moment.
 func (a *Account) Limit() int64 {
 	switch p := a.pool; {
-	case p == nil || a.use == Backpressure:
+	case p == nil || a.use < FetchSessions:
 		return a.fixedLimit
 	case a.use == FetchSessions:
 		return int64(p.Scale(p.budget.Share(fetchSessions)))

@@ -11,6 +11,8 @@ type Use int
 // The uses of a Pool. Those from Groups on are state, which cannot be evicted.
 const (
 	Backpressure  Use = iota // Holds no memory. It records the requests that waited long for a Buffer.
+	RequestSize              // Holds no memory. It records the requests that are too large for the budget.
+	QuotaUsage               // Holds no memory. It records the requests whose quota entity could not be tracked.
 	FetchSessions            // A cache, which uses only memory that the pool leaves free.
 	Handshakes               // Connections that have not authenticated or sent a request.
 	Connections              // Other connections, with their buffers and delayed requests.
@@ -28,8 +30,8 @@ const (
 // String returns the use's name in logs, metrics and health reports.
 func (u Use) String() string {
 	return [useCount]string{
-		"requests", "fetch_sessions", "handshakes", "connections", "groups", "transactions", "producers",
-		"partitions", "metadata", "schemas",
+		"requests", "request_size", "quotas", "fetch_sessions", "handshakes", "connections", "groups", "transactions",
+		"producers", "partitions", "metadata", "schemas",
 	}[u]
 }
 

@@ -256,7 +256,7 @@ func brokerMetrics() []metric {
 		},
 		{
 			"minikafka_memory_budget_limit_bytes", gauge, "use",
-			"Memory that a use may hold at the moment, given the other uses. The use `requests` only counts rejections.",
+			"Memory that a use may hold at the moment, given the other uses. It is 0 for uses that only count rejections.",
 			memoryUsage(func(u membudget.Usage) int64 { return u.Limit }),
 		},
 		{

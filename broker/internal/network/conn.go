@@ -147,9 +147,7 @@ func (c *conn) run() {
 	if c.failure != nil {
 		reason = c.failure
 	}
-	if errors.Is(reason, errSlowReader) || errors.Is(reason, errReservationEvicted) {
-		c.group.memory.Account(membudget.Backpressure).RecordRejections(1, "host "+c.host)
-	}
+	reason = c.recordMemoryLimit(reason)
 	c.countAuthClose(reason)
 	switch {
 	case c.revoked.Load() || errors.Is(reason, errCredentialRevoked) && !errors.As(reason, new(*authError)):
@@ -159,6 +157,23 @@ func (c *conn) run() {
 	case !graceful:
 		c.logClose(reason)
 	}
+}
+
+// recordMemoryLimit reports a close that the memory budget has caused to the metrics and health. It returns
+// reason, with the cause and the fix if a request was too large.
+func (c *conn) recordMemoryLimit(reason error) error {
+	if errors.Is(reason, errSlowReader) || errors.Is(reason, errReservationEvicted) {
+		c.group.memory.Account(membudget.Backpressure).RecordRejections(1, "host "+c.host)
+	}
+	e, ok := errors.AsType[*frameSizeError](reason)
+	if !ok || c.group.memory == nil || !c.group.isMemoryLimit(e) {
+		return reason
+	}
+	c.group.memory.Account(membudget.RequestSize).RecordRejections(1, fmt.Sprintf(
+		"a request of %d bytes (%s, limit %d) from client %.64q at %s",
+		e.size, kmsg.NameForKey(e.key), e.limit, c.clientID, c.host))
+	return fmt.Errorf("%w, which the memory budget sets; lower the client's max.request.size, "+
+		"or raise the node's memory limit or queued.max.request.bytes", reason)
 }
 
 // serve handles requests until EOF or an error. Like Apache Kafka, it responds to earlier requests

@@ -2,6 +2,7 @@ package network
 
 import (
 	"context"
+	"encoding/binary"
 	"log/slog"
 	"net"
 	"strconv"
@@ -88,6 +89,32 @@ func TestConnectionIsChargedWhileRequestIsPending(t *testing.T) {
 	require.NoError(t, nc.Close())
 	awaitUsed(0, 0)
 	require.Zero(t, h.group.handshakes.account.Used())
+}
+
+func TestOnlyRequestsTooLargeForBudgetAreReportedAsMemoryLimit(t *testing.T) {
+	v := config.New(map[string]string{"queued.max.request.bytes": "6000000"})
+	for size, want := range map[uint32]int64{
+		10_000_000:  1,
+		369_295_617: 0, // A TLS handshake, which also exceeds socket.request.max.bytes.
+	} {
+		pool := membudget.NewPool(48<<20, nil)
+		limits := newListenerGroup(Options{
+			StaticConfig: v, Config: func() *config.Values { return v }, Memory: pool,
+			Logger: slog.New(slog.DiscardHandler),
+		})
+		h := startServer(t, emptyResponseHandler, func(g *ListenerGroup, _ *connectionQuotas) {
+			g.memory, g.frameLimit, g.isMemoryLimit = pool, limits.frameLimit, limits.isMemoryLimit
+			g.timeouts.firstByte = time.Hour
+		})
+		_, err := h.dial().Write(append(binary.BigEndian.AppendUint32(nil, size), 0, 0))
+		require.NoError(t, err)
+		require.Eventually(t, func() bool { return strings.Contains(h.log.String(), "exceeds limit 6000000") },
+			time.Minute, time.Millisecond)
+		usage := pool.Account(membudget.RequestSize).Usage()
+		require.Equal(t, want, usage.Rejected)
+		require.Equal(t, want > 0, strings.Contains(usage.Holder, "10000000 bytes (Produce, limit 6000000)"))
+		require.Equal(t, want > 0, strings.Contains(h.log.String(), "max.request.size"))
+	}
 }
 
 // startSCRAMExchange returns a server and a connection that has completed SaslHandshake.

@@ -32,6 +32,16 @@ var (
 	errInterrupted  = errors.New("broker is shutting down")
 )
 
+// frameSizeError means that a request exceeds the size limit of its API. Sizes are in bytes.
+type frameSizeError struct {
+	key         int16
+	size, limit int
+}
+
+func (e *frameSizeError) Error() string {
+	return fmt.Sprintf("request frame of %d bytes for API key %d exceeds limit %d", e.size, e.key, e.limit)
+}
+
 // frameReader reads size-prefixed frames from a connection. It holds a buffer only while it has
 // unconsumed bytes.
 type frameReader struct {
@@ -207,9 +217,7 @@ func (f *frameReader) peekFrameLength() (int, error) {
 	}
 	key := int16(binary.BigEndian.Uint16(buffered[frameSizeBytes:]))
 	if limit := f.limit(key); int(size) > limit {
-		return 0, &invalidRequestError{
-			fmt.Errorf("request frame of %d bytes for API key %d exceeds limit %d", size, key, limit),
-		}
+		return 0, &invalidRequestError{&frameSizeError{key: key, size: int(size), limit: limit}}
 	}
 	return frameSizeBytes + int(size), nil
 }

@@ -53,8 +53,10 @@ type ListenerGroup struct {
 	// frameLimit returns an API's maximum request size in bytes, excluding the size prefix. It is
 	// called for every request, so dynamic config changes apply immediately.
 	frameLimit func(key int16) int
-	timeouts   connTimeouts
-	pools      memoryPools
+	// isMemoryLimit reports whether a node with more memory would have accepted the request.
+	isMemoryLimit func(*frameSizeError) bool
+	timeouts      connTimeouts
+	pools         memoryPools
 	// hugeFrameLimiter limits how many requests above 16 MiB are read concurrently, and
 	// responseLimiter how many large responses are built concurrently.
 	hugeFrameLimiter, responseLimiter *largeFrameLimiter
@@ -96,14 +98,12 @@ func newListenerGroup(opts Options) *ListenerGroup {
 	unreadBytes := opts.Memory.Budget().Cap(membudget.Responses, maxRequestBytes)
 	return &ListenerGroup{
 		frameLimit: func(key int16) int {
-			v := opts.Config()
-			// Re-authentication has the same size limit as authentication.
-			if key == saslAuthenticate {
-				return int(config.Get(v, config.SaslServerMaxReceiveSize))
-			}
-			maxMessageBytes := config.Get(v, config.MaxMessageBytes)
-			limit := int(min(config.Get(v, config.SocketRequestMaxBytes), protocol.MaxFrameBytes(key, maxMessageBytes)))
-			return min(limit, max(maxFrameBytes, int(maxMessageBytes)+largeBufferBytes))
+			configured, memory := frameLimits(opts.Config(), key, maxFrameBytes)
+			return min(configured, memory)
+		},
+		isMemoryLimit: func(e *frameSizeError) bool {
+			configured, memory := frameLimits(opts.Config(), e.key, maxFrameBytes)
+			return e.limit == memory && e.size <= configured
 		},
 		timeouts:         newConnTimeouts(config.Get(opts.StaticConfig, config.ConnectionsMaxIdleMs)),
 		pools:            newMemoryPools(maxRequestBytes, opts.Memory),
@@ -117,6 +117,18 @@ func newListenerGroup(opts Options) *ListenerGroup {
 		requestLog:       opts.Logger.With(loggers.Key, loggers.Request),
 		advertisedCheck:  advertisedListenerCheck{log: opts.Logger},
 	}
+}
+
+// frameLimits returns the size limits in bytes that the configs and the memory budget set for an API's requests.
+// The second is maxFrameBytes, unless a batch of message.max.bytes needs more.
+func frameLimits(v *config.Values, key int16, maxFrameBytes int) (configured, memory int) {
+	// Re-authentication has the same size limit as authentication.
+	if key == saslAuthenticate {
+		return int(config.Get(v, config.SaslServerMaxReceiveSize)), math.MaxInt
+	}
+	maxMessageBytes := config.Get(v, config.MaxMessageBytes)
+	configured = int(min(config.Get(v, config.SocketRequestMaxBytes), protocol.MaxFrameBytes(key, maxMessageBytes)))
+	return configured, max(maxFrameBytes, int(maxMessageBytes)+largeBufferBytes)
 }
 
 // isInternal reports whether other brokers or controllers connect to the named listener.

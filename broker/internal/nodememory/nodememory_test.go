@@ -84,3 +84,13 @@ func TestHealthMarksLoadedState(t *testing.T) {
 	want := health.ExhaustedMemory{Use: "groups", Holder: membudget.LoadedState, Loaded: true}
 	require.Equal(t, []health.ExhaustedMemory{want}, n.MemoryLimits)
 }
+
+func TestHealthReportsFirstOversizedRequestAndUntrackedQuota(t *testing.T) {
+	m := Monitor{Pool: membudget.NewPool(1<<30, nil)}
+	m.Pool.Account(membudget.RequestSize).RecordRejections(1, "a request")
+	m.Pool.Account(membudget.QuotaUsage).RecordRejections(1, "")
+	var n health.Node
+	m.CheckHealth(&n)
+	want := []health.ExhaustedMemory{{Use: health.UseRequestSize, Holder: "a request"}, {Use: health.UseQuotas}}
+	require.Equal(t, want, n.MemoryLimits)
+}
