@@ -441,8 +441,9 @@ func (r *topicReader) fetchWithinLimit(
 	}
 	resp, err := r.Fetch(ctx, r.topic, s.partition, s.from, readCommitted)
 	if isResponseTooLarge(err) {
+		limitMiB := maxResponseBytes(membudget.Current()) >> 20
 		return nil, fmt.Errorf("failed to read %s-%d at offset %d: the batch exceeds the console's limit of %d MiB; "+
-			"read it with a Kafka consumer", r.topic.Topic, s.partition, s.from, maxResponseBytes(membudget.Current())>>20)
+			"read it with a Kafka consumer", r.topic.Topic, s.partition, s.from, limitMiB)
 	}
 	if s.expectsLarge = err == nil && len(resp.RecordBatches) > smallReadBytes; !s.expectsLarge {
 		r.permit.release()
