@@ -85,11 +85,12 @@ func (m *Mirror) checkCheckpointAfter(ctx context.Context, t time.Time) error {
 }
 
 // Failover makes the destination's topics writable without contacting the source, which may be
-// down. Records and offset commits after the last checkpoint may be lost.
+// down. Records and offset commits after the last checkpoint may be lost, and so may the records of a
+// topic that is in its initial copy; see AwaitCheckpoint.
 func (m *Mirror) Failover() {
 	m.t.Helper()
 	m.run("failing over", func(ctx context.Context) error {
-		_, err := m.admin.Failover(ctx, m.name, mirror.FailoverOptions{})
+		_, err := m.admin.Failover(ctx, m.name, mirror.FailoverOptions{AllowIncompleteTopics: true})
 		return err
 	})
 }

@@ -96,8 +96,12 @@ func failoverCommand() *cobra.Command {
 	topics := addTopicsFlag(cmd)
 	dryRun := addSwitchFlags(cmd)
 	force := cmd.Flags().Bool("force", false, "continue if a group cannot be moved back; it may then skip records")
+	allowIncomplete := cmd.Flags().Bool("allow-incomplete-topics", false,
+		"continue if a topic is in its initial copy or has none; groups that write to it may then skip input")
 	return withMirrorAdmin(cmd, func(s *session, a *mirror.Admin, args []string) error {
-		opts := mirror.FailoverOptions{Topics: *topics, Force: *force, DryRun: *dryRun}
+		opts := mirror.FailoverOptions{
+			Topics: *topics, Force: *force, AllowIncompleteTopics: *allowIncomplete, DryRun: *dryRun,
+		}
 		result, err := a.Failover(s.ctx, args[0], opts)
 		if err != nil {
 			return err

@@ -14,6 +14,10 @@ import (
 // restarts the source's controllers, which changes the epoch of the metadata log or lowers its high watermark. A
 // mirror therefore holds each reversal that it first sees together with such a change. A reversal is the removal of a
 // Deny, or the addition of an Allow that the mirror has removed before.
+//
+// The addition of any other Allow can be a reversal too, of a revocation that the mirror has not seen. But it is also
+// the most common change, and an election must not stop it. It is held only if the epoch or the high watermark has
+// fallen, which no election causes, or for as long as they are unknown.
 
 // errACLsHeld reports reversals that wait for the source to undo them, or for Resume.
 var errACLsHeld = admin.Errorf(admin.ErrRejected, "ACL changes that widen access are held")
@@ -33,23 +37,28 @@ func revokedKeyPrefix(mirror string) string { return stateKeyPrefix(mirror) + "r
 
 func revokedKey(mirror string, acl admin.ACL) string { return revokedKeyPrefix(mirror) + aclID(acl) }
 
-// findReversals returns the ACLs of the reversals in plan.
-func (l *link) findReversals(ctx context.Context, plan []aclChange) (reversals []admin.ACL, err error) {
+// findWidening returns the ACLs of the changes in plan that widen access, and those of the reversals among them.
+func (l *link) findWidening(ctx context.Context, plan []aclChange) (widening, reversals []admin.ACL, err error) {
 	if len(plan) == 0 {
-		return nil, nil
+		return nil, nil, nil
 	}
 	revoked, err := l.store.List(ctx, revokedKeyPrefix(l.name))
 	for _, c := range plan {
-		if c.remove && isDeny(c.ACL) || c.addsAllow() && revoked[revokedKey(l.name, c.ACL)] != nil {
+		if c.remove != isDeny(c.ACL) {
+			continue
+		}
+		widening = append(widening, c.ACL)
+		if c.remove || revoked[revokedKey(l.name, c.ACL)] != nil {
 			reversals = append(reversals, c.ACL)
 		}
 	}
-	return reversals, err
+	return widening, reversals, err
 }
 
 // updateACLGuard returns the ACLs of plan whose changes must be held. The source's ACLs must have been read before.
 func (l *link) updateACLGuard(ctx context.Context, plan []aclChange) (held []admin.ACL, err error) {
-	if held, err = l.findReversals(ctx, plan); err != nil {
+	held, reversals, err := l.findWidening(ctx, plan)
+	if err != nil {
 		return nil, err
 	}
 	// The entry is read first, so that a concurrent command cannot make the source appear to be behind it.
@@ -62,10 +71,13 @@ func (l *link) updateACLGuard(ctx context.Context, plan []aclChange) (held []adm
 	}
 	quorum, err := kclient.Call(ctx, l.source.shortTimeout(), admin.NewCluster(l.source.client).DescribeQuorum)
 	if err != nil || quorum.HighWatermark < 0 {
-		return held, nil //nolint:nilerr // without a position, the reversals wait and all other changes proceed
+		return held, nil //nolint:nilerr // without a position, the widening changes wait and all other changes proceed
 	}
-	if quorum.LeaderEpoch == last.Epoch && quorum.HighWatermark >= last.Offset {
-		held = slices.DeleteFunc(held, func(acl admin.ACL) bool { return !slices.Contains(last.Held, acl) })
+	if quorum.LeaderEpoch >= last.Epoch && quorum.HighWatermark >= last.Offset {
+		held = slices.DeleteFunc(held, func(acl admin.ACL) bool {
+			isSuspect := quorum.LeaderEpoch > last.Epoch && slices.Contains(reversals, acl)
+			return !isSuspect && !slices.Contains(last.Held, acl)
+		})
 	}
 	if quorum.LeaderEpoch != last.Epoch || quorum.HighWatermark != last.Offset || len(held) != len(last.Held) {
 		// After a failure, the next comparison is with the earlier position, which holds at least as much.

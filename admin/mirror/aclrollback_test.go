@@ -15,6 +15,7 @@ func TestReversalsAreHeldIfSourceMayHaveBeenRolledBack(t *testing.T) {
 	t.Parallel()
 	for name, change := range map[string]func(*aclGuard){
 		"other epoch":  func(g *aclGuard) { g.Epoch-- },
+		"lower epoch":  func(g *aclGuard) { g.Epoch++ },
 		"lower offset": func(g *aclGuard) { g.Offset += 1000 },
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -39,10 +40,14 @@ func TestReversalsAreHeldIfSourceMayHaveBeenRolledBack(t *testing.T) {
 			east.setACL(revoked, true)
 			east.setACL(deny, false)
 			east.setACL(granted, true)
+			want := []admin.ACL{deny, granted}
+			if name != "other epoch" { // This is no election, so even an Allow that is new to the mirror is held.
+				want = want[:1]
+			}
 			requireHeld := func() {
 				west.eventually(func(c *assert.CollectT) {
 					require.ErrorIs(c, errors.Join(west.newSyncer().syncTopics(west.ctx)...), errACLsHeld)
-					require.ElementsMatch(c, []admin.ACL{deny, granted}, west.acls())
+					require.ElementsMatch(c, want, west.acls())
 				})
 			}
 			requireHeld()

@@ -36,7 +36,6 @@ type committedOffset struct {
 	// acknowledged is the number of records that a share group is known to have acknowledged from offset on.
 	// Only countAcknowledged sets it.
 	acknowledged int64
-	isLagUnknown bool // countAcknowledged could not count them.
 }
 
 // position returns an offset that the group is known to have read up to.

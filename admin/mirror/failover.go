@@ -54,8 +54,11 @@ type StoppedPartition struct {
 type FailoverOptions struct {
 	Topics []string // If empty, all topics of the mirror are failed over and its sync task is paused.
 	// Force continues with a warning if a group cannot be moved back to the source's offsets.
-	Force  bool
-	DryRun bool
+	Force bool
+	// AllowIncompleteTopics continues with a warning if groups may have committed input whose output is in a
+	// topic that is in its initial copy or has no copy.
+	AllowIncompleteTopics bool
+	DryRun                bool
 
 	isRewound bool // Promote has moved the groups back to newer offsets than the stored ones.
 }
@@ -65,7 +68,8 @@ type FailoverOptions struct {
 // group has none, and aborts the open transactions. Each topic becomes writable as soon as all of its
 // partitions are ready.
 //
-// It returns admin.ErrRejected if such a group has members, and also had members in the source.
+// It returns admin.ErrRejected if such a group has members, and also had members in the source; the same
+// applies to every share group. See also FailoverOptions.AllowIncompleteTopics.
 func (a *Admin) Failover(ctx context.Context, name string, opts FailoverOptions) (*SwitchResult, error) {
 	names := opts.Topics
 	def, local, topics, err := a.load(ctx, name, names)
@@ -110,6 +114,10 @@ func (a *Admin) Failover(ctx context.Context, name string, opts FailoverOptions)
 		}
 		if stateErr == nil {
 			r.offsets = state.sourceOffsets
+			r.state = state
+		}
+		if !opts.AllowIncompleteTopics {
+			r.checkState = incompleteCheck{name, newSelector(def), local, topics, len(names) == 0, before}.run
 		}
 		warnings, err := r.run(ctx)
 		if err != nil {

@@ -162,7 +162,8 @@ func (m *model) call(ctx context.Context, a *Admin, c command) (any, error) {
 	case "promote":
 		return a.Promote(ctx, testMirror, PromoteOptions{Topics: c.topics, Reverse: c.has("reverse"), DryRun: dryRun})
 	case "failover":
-		return a.Failover(ctx, testMirror, FailoverOptions{Topics: c.topics, DryRun: dryRun})
+		opts := FailoverOptions{Topics: c.topics, AllowIncompleteTopics: true, DryRun: dryRun}
+		return a.Failover(ctx, testMirror, opts)
 	case "failback":
 		return a.Failback(ctx, testMirror, c.from.addrs[:1], rejoin)
 	case "resync":

@@ -507,7 +507,7 @@ func (l *link) reconcile(ctx context.Context, topics []*topic, force bool, resul
 	})
 	if err == nil {
 		var warnings []string
-		warnings, err = l.settleTruncation(ctx, topics, source)
+		warnings, err = l.settleTruncation(ctx, topics, source, result.intactPartitions())
 		result.Warnings = append(result.Warnings, warnings...)
 	}
 	for attempt := 1; err == nil; attempt++ {
@@ -641,6 +641,18 @@ func (l *link) compareOnce(ctx context.Context, pairs []rejoinPair, dir string, 
 	return result, nil
 }
 
+// intactPartitions returns the partitions from whose end the truncation removes no offset. It omits those that an
+// earlier run has truncated.
+func (r *RejoinResult) intactPartitions() map[topicPartition]bool {
+	intact := map[topicPartition]bool{}
+	for _, t := range r.Topics {
+		for _, p := range t.Partitions {
+			intact[topicPartition{t.Topic, p.Partition}] = p.truncateTo >= p.LogEndOffset
+		}
+	}
+	return intact
+}
+
 // startTruncation moves the topics to Truncating with the cuts of result.
 func (l *link) startTruncation(ctx context.Context, pairs []rejoinPair, result *RejoinResult) error {
 	var topics []*topic
@@ -676,7 +688,7 @@ func (a *Admin) finishTruncation(ctx context.Context, topics []*topic) (warnings
 	if len(topics) == 0 {
 		return nil, nil
 	}
-	if warnings, err = a.settleTruncation(ctx, topics, nil); err != nil {
+	if warnings, err = a.settleTruncation(ctx, topics, nil, nil); err != nil {
 		return warnings, err
 	}
 	return warnings, a.changeState(ctx, topics, mirrorspec.Mirroring)
@@ -684,13 +696,15 @@ func (a *Admin) finishTruncation(ctx context.Context, topics []*topic) (warnings
 
 // settleTruncation waits until the topics are truncated and their group offsets are clamped. It returns warnings
 // that name the share groups whose acknowledgments it has discarded.
-func (a *Admin) settleTruncation(ctx context.Context, topics []*topic, source groupOffsets) ([]string, error) {
+func (a *Admin) settleTruncation(
+	ctx context.Context, topics []*topic, source groupOffsets, intact map[topicPartition]bool,
+) ([]string, error) {
 	if err := a.awaitReports(ctx, topics, checkSettled); err != nil {
 		return nil, err
 	}
 	var reset []string
 	err := a.await(ctx, func() (string, error) {
-		groups, pending, err := a.clampOffsets(ctx, topics, source)
+		groups, pending, err := a.clampOffsets(ctx, topics, source, intact)
 		reset = append(reset, groups...)
 		return pending, err
 	})
@@ -702,9 +716,10 @@ func (a *Admin) settleTruncation(ctx context.Context, topics []*topic, source gr
 // source's records, or beyond the group's offset in source, which may be nil. It also removes the leader
 // epochs, so that the offsets keep following the source's downwards, and resets the share groups. It returns
 // the share groups that have lost known acknowledgments, and a condition while a group with a position beyond a
-// cut has members or the listing would omit groups.
+// cut has members or the listing would omit groups. A share group with members may be beyond the cut of every
+// partition that is not in intact.
 func (a *Admin) clampOffsets(
-	ctx context.Context, topics []*topic, source groupOffsets,
+	ctx context.Context, topics []*topic, source groupOffsets, intact map[topicPartition]bool,
 ) (reset []string, pending string, err error) {
 	if gaps := admin.NewCluster(a.local.client).GroupCoordinatorGaps(ctx); len(gaps) > 0 {
 		return nil, "the group coordinators (" + gaps.Messages()[0] + ")", nil
@@ -733,6 +748,11 @@ func (a *Admin) clampOffsets(
 	maps.DeleteFunc(failed, func(group string, _ error) bool {
 		return !beyondCut[group] && !hasAcknowledgments(changes[group])
 	})
+	for group, partitions := range changes {
+		for tp, o := range partitions {
+			beyondCut[group] = beyondCut[group] || o.isShare && groups[group].hasMembers && !intact[tp]
+		}
+	}
 	if active = slices.DeleteFunc(active, func(group string) bool { return !beyondCut[group] }); len(active) > 0 {
 		return reset, "the consumers of these groups to stop, so that their offsets can be moved back to the cut: " +
 			listNames(active), nil

@@ -21,6 +21,13 @@ import (
 //     offset in an affected partition. It never does so in a writable topic.
 //   - The acknowledgments that the lag shows decide only whether a group is named, and whether the command may
 //     continue without its reset. The count is a lower bound, so it cannot decide that no reset is necessary.
+//   - A share group with members cannot be reset, and its lag can hide acknowledgments. A switch-over therefore needs
+//     force if the group also has members in the source, and otherwise names it. A truncation that removes offsets
+//     waits for the members to leave.
+
+const unresettableShareGroups = "these share groups have members here and cannot be reset, so they skip the records " +
+	"that they have acknowledged in this cluster, if any; if that was a drill or a test, stop them and run " +
+	"minikafka group reset"
 
 // shareOffsetsIn returns the offsets that share groups have in the topics.
 func (g groupOffsets) shareOffsetsIn(topics map[string]*topic) groupOffsets {
@@ -45,16 +52,6 @@ func hasAcknowledgments(partitions map[topicPartition]committedOffset) bool {
 	return false
 }
 
-// hasUnknownLag reports whether a group may have acknowledgments that countAcknowledged could not count.
-func hasUnknownLag(partitions map[topicPartition]committedOffset) bool {
-	for _, o := range partitions {
-		if o.isLagUnknown {
-			return true
-		}
-	}
-	return false
-}
-
 // countAcknowledged reads the offsets that share groups have in the topics again, and sets their acknowledged
 // field. The cluster must be Mini Kafka, whose lag is
 //
@@ -63,7 +60,7 @@ func hasUnknownLag(partitions map[topicPartition]committedOffset) bool {
 // The high watermarks are read before the lags and the log start offsets after them, so that appends and
 // deletions can only lower a count. The lag is negative if acknowledged records were truncated. A lag
 // of -1 also means that it is unknown, as in a state that Apache Kafka 4.1 wrote, so it counts only in a topic
-// that is being truncated. Elsewhere it sets isLagUnknown.
+// that is being truncated.
 func (c *cluster) countAcknowledged(ctx context.Context, offsets groupOffsets, topics map[string]*topic) error {
 	shared := offsets.shareOffsetsIn(topics)
 	if len(shared) == 0 {
@@ -89,8 +86,6 @@ func (c *cluster) countAcknowledged(ctx context.Context, offsets groupOffsets, t
 			if end, ok := ends[tp]; ok {
 				if lag != -1 || topics[tp.topic].hasState(mirrorspec.Truncating) {
 					o.acknowledged = max(0, end-lag-o.offset)
-				} else {
-					o.isLagUnknown = o.offset < end
 				}
 				current.set(group, tp, o)
 			}
@@ -133,12 +128,15 @@ func (visit shareOffsetVisitor) visitGroup(group *kmsg.DescribeShareGroupOffsets
 }
 
 // resetShareGroups resets share groups to the given start offsets. It returns warnings that name the groups
-// that have lost known acknowledgments, and the groups whose reset failed. It skips groups with members.
+// that have lost known acknowledgments, and the groups that have members or whose reset failed.
 func (c *cluster) resetShareGroups(ctx context.Context, offsets groupOffsets, dryRun bool) (warnings []string) {
 	var active []string
 	var failed map[string]error
 	if !dryRun {
 		active, failed = c.commitOffsets(ctx, offsets)
+	}
+	if len(active) > 0 {
+		warnings = append(warnings, unresettableShareGroups+": "+listNames(active))
 	}
 	if len(failed) > 0 {
 		warnings = append(warnings, fmt.Sprintf(

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -193,15 +194,8 @@ func TestUnknownShareLagIsNotCountedAsAcknowledgments(t *testing.T) {
 	require.EqualValues(t, -1, lag)
 	require.NotContains(t, west.failoverWarnings(FailoverOptions{DryRun: true}), "workers")
 
-	// A member prevents the reset. It reads another topic, so that the lag stays unknown.
-	west.CreateTopic("other", 1)
-	west.newClient(kgo.ShareGroup("workers"), kgo.ConsumeTopics("other"), kgo.FetchMaxWait(50*time.Millisecond))
-	west.eventually(func(c *assert.CollectT) {
-		groups, err := west.local.listGroups(west.ctx, new(selector).selectsGroup)
-		require.NoError(c, err)
-		require.True(c, groups["workers"].hasMembers)
-	})
-	require.Regexp(t, "an unknown lag[^:]*: workers", west.failoverWarnings(FailoverOptions{}))
+	west.joinShareWithoutLag()
+	require.Regexp(t, "cannot be reset[^:]*: workers", west.failoverWarnings(FailoverOptions{}))
 }
 
 func TestFailoverNamesShareGroupsThatInterruptedTruncationResets(t *testing.T) {
@@ -220,4 +214,52 @@ func TestFailoverNamesShareGroupsThatInterruptedTruncationResets(t *testing.T) {
 		return spec
 	}))
 	require.Contains(t, west.failoverWarnings(FailoverOptions{}), "were reset: local")
+}
+
+// joinShareWithoutLag adds a member to the share group workers that prevents a reset, but changes no lag, like one
+// whose acknowledgments the lag hides.
+func (s *site) joinShareWithoutLag() *kgo.Client {
+	s.CreateTopic("other", 1)
+	member := s.newClient(kgo.ShareGroup("workers"), kgo.ConsumeTopics("other"), kgo.FetchMaxWait(50*time.Millisecond))
+	s.eventually(func(c *assert.CollectT) {
+		groups, err := s.local.listGroups(s.ctx, new(selector).selectsGroup)
+		require.NoError(c, err)
+		require.True(c, groups["workers"].hasMembers)
+	})
+	return member
+}
+
+func TestSwitchOverDoesNotTrustLagOfShareGroupWithMembers(t *testing.T) {
+	east, west := startSharePair(t)
+	west.joinShareWithoutLag()
+	assert.Regexp(t, "cannot be reset[^:]*: workers", west.failoverWarnings(FailoverOptions{DryRun: true}))
+
+	east.joinShareWithoutLag()
+	west.runCheckpoint(west.newSyncer())
+	_, err := west.Failover(west.ctx, testMirror, FailoverOptions{DryRun: true})
+	assert.ErrorIs(t, err, admin.ErrRejected)
+	opts := PromoteOptions{Topics: []string{"orders"}}
+	_, err = west.Promote(west.ctx, testMirror, opts)
+	require.ErrorContains(t, err, "share group workers has members in both clusters")
+	opts.Force = true
+	require.Regexp(t, "cannot be reset[^:]*: workers", fmt.Sprint(west.promote(opts).Warnings))
+}
+
+func TestResyncWaitsForShareGroupWithMembersOnlyIfItRemovesRecords(t *testing.T) {
+	_, west := startSharePair(t)
+	member := west.joinShareWithoutLag()
+	hasWaited := false
+	west.Progress = func(message string) {
+		if strings.Contains(message, "the consumers of these groups to stop") {
+			hasWaited = true
+			member.Close()
+		}
+	}
+	for _, diverged := range [][]string{nil, {"drill"}} {
+		west.failOver("orders")
+		west.produce(west.newClient(), diverged...)
+		_, err := west.Resync(west.ctx, testMirror, RejoinOptions{Discard: true})
+		require.NoError(t, err)
+		require.Equal(t, diverged != nil, hasWaited)
+	}
 }

@@ -61,11 +61,16 @@ type sourceOffsets struct {
 	Offsets    []int64       `json:"offsets"` // By partition; -1 if the group has none.
 	IsShare    bool          `json:"isShare,omitempty"`
 	HasMembers bool          `json:"hasMembers,omitempty"`
+	// CopiedSinceMs, if not 0, is the SinceMs of the topic state in which the offsets were committed here. A lower
+	// local offset is then a reset and not an interrupted copy, also for the next sync task. It stays 0 for a group
+	// with members in the source, whose entry would otherwise be written twice for each commit.
+	CopiedSinceMs int64 `json:"copiedSinceMs,omitempty"`
 }
 
 func (o *sourceOffsets) equal(other *sourceOffsets) bool {
 	return other != nil && o.Origin == other.Origin && o.IsShare == other.IsShare &&
-		o.HasMembers == other.HasMembers && slices.Equal(o.Offsets, other.Offsets)
+		o.HasMembers == other.HasMembers && o.CopiedSinceMs == other.CopiedSinceMs &&
+		slices.Equal(o.Offsets, other.Offsets)
 }
 
 // sourceOffsets returns the entries of the topics, by their keys in the state store.
@@ -97,6 +102,33 @@ func (c *checkpoint) sourceOffsets(mirror string, topics []*topic) map[string]*s
 		}
 	}
 	return entries
+}
+
+// hasCopied reports whether the offsets of e were copied in the current state of its topic t.
+func (oc *offsetCopier) hasCopied(e *sourceOffsets, t *topic) bool {
+	for p, offset := range e.Offsets {
+		if o, ok := oc.copied[e.Group][topicPartition{e.Topic, int32(p)}]; offset >= 0 && (!ok || o.offset != offset) {
+			return false
+		}
+	}
+	return oc.sinceMs[e.Topic] == t.spec.SinceMs
+}
+
+// resume initializes the copier with the offsets that an earlier sync task is known to have copied.
+func (oc *offsetCopier) resume(stored map[string]*sourceOffsets) {
+	oc.copied = groupOffsets{}
+	oc.sinceMs = map[string]int64{}
+	for _, e := range stored {
+		oc.sinceMs[e.Topic] = max(oc.sinceMs[e.Topic], e.CopiedSinceMs)
+	}
+	for _, e := range stored {
+		for p, offset := range e.Offsets {
+			if offset >= 0 && e.CopiedSinceMs != 0 && e.CopiedSinceMs == oc.sinceMs[e.Topic] {
+				oc.copied.set(e.Group, topicPartition{e.Topic, int32(p)},
+					committedOffset{offset: offset, leaderEpoch: -1, isShare: e.IsShare})
+			}
+		}
+	}
 }
 
 func topicsByName(topics []*topic) map[string]*topic {
@@ -158,6 +190,11 @@ func (s *syncer) storeSourceOffsets(ctx context.Context, c *checkpoint, local *s
 	stored := s.state.sourceOffsets
 	changes := c.sourceOffsets(s.name, included)
 	isIncluded := topicsByName(included)
+	for _, e := range changes {
+		if t := isIncluded[e.Topic]; !e.HasMembers && s.copier.hasCopied(e, t) {
+			e.CopiedSinceMs = t.spec.SinceMs
+		}
+	}
 	deletedGroups := sync.OnceValue(func() map[string]bool { return s.deletedGroups(ctx, c) })
 	for key, old := range stored {
 		_, isListed := c.groups[old.Group]
@@ -205,10 +242,11 @@ type rewindPlan struct {
 	changes groupOffsets // For the groups that are ahead and have no local members.
 	resets  groupOffsets // The start offsets of the other share groups without members; see sharegroups.go.
 	// moved and contended list the groups that are ahead and have local members. A contended group also had
-	// members in the source, so its local consumers may be a test.
+	// members in the source, so its local consumers may be a test. A share group is contended even if it is not
+	// known to be ahead.
 	moved, contended []string
 	unknown          []string // The groups with a local offset for which the source has no known offset.
-	unknownLag       []string // The share groups with members whose acknowledgments cannot be counted.
+	sharing          []string // The share groups that have members only here, and are not known to be ahead.
 	// missing holds the source's offsets for the partitions in which a group has none. It is nil if empty.
 	missing groupOffsets
 	behind  []string // The groups without members that have a lower offset than the source.
@@ -252,13 +290,12 @@ func planRewind(
 		if isUnknown {
 			plan.unknown = append(plan.unknown, group)
 		}
-		if groups[group].hasMembers {
+		isSharing := groups[group].hasMembers && plan.resets[group] != nil
+		if isSharing {
 			delete(plan.resets, group)
 		}
 		switch {
-		case len(ahead) == 0 && groups[group].hasMembers && hasUnknownLag(local[group]):
-			plan.unknownLag = append(plan.unknownLag, group)
-		case len(ahead) == 0:
+		case len(ahead) == 0 && !isSharing:
 		case !groups[group].hasMembers:
 			plan.changes[group] = map[topicPartition]committedOffset{}
 			maps.Copy(plan.changes[group], plan.resets[group])
@@ -266,6 +303,8 @@ func planRewind(
 			delete(plan.resets, group)
 		case hadMembers[group]:
 			plan.contended = append(plan.contended, group)
+		case len(ahead) == 0:
+			plan.sharing = append(plan.sharing, group)
 		default:
 			plan.moved = append(plan.moved, group)
 		}
@@ -372,14 +411,12 @@ func (p *rewindPlan) warnings(dryRun bool) (warnings []string) {
 	add(slices.Sorted(maps.Keys(p.changes)),
 		"these groups had read further in this cluster than in the source, and "+outcome)
 	add(slices.Concat(p.contended, p.moved),
-		"these groups have read further in this cluster than in the source, and keep their offsets because they "+
+		"these groups may have read further in this cluster than in the source, and keep their offsets because they "+
 			"have members here")
 	add(p.behind, "these groups have lower offsets in this cluster than in the source, and repeat records")
 	add(p.unrestorable, lackingOffsets+" unless you run minikafka group reset, because no stored checkpoint has "+
 		"them or a partition's leader has not reported its end offset")
-	add(p.unknownLag,
-		"these share groups have members here and an unknown lag, and skip the records that they have acknowledged "+
-			"in this cluster, if any; if that was a drill or a test, stop them and run minikafka group reset")
+	add(p.sharing, unresettableShareGroups)
 	add(p.unknown,
 		"these groups keep offsets for which the source has no known offset; if they also ran in the source, check "+
 			"their offsets before you start them")
@@ -398,6 +435,10 @@ type rewind struct {
 	// storedBy, if not empty, names the mirror whose sync task may store newer offsets meanwhile.
 	storedBy      string
 	force, dryRun bool
+	// checkState, if not nil, can reject the command before a group is changed, even with force. Its argument is
+	// the latest readable state of storedBy, which is initially state. It is not called if there is none.
+	checkState func(*syncState) error
+	state      *syncState
 }
 
 // run returns warnings that name the affected groups. Unless force is set, it fails if a group is contended,
@@ -413,13 +454,21 @@ func (r rewind) run(ctx context.Context) (warnings []string, err error) {
 	reportedAt := time.Now()
 	rewound := groupOffsets{}
 	var plan *rewindPlan
+	var rejection error
 	err = kclient.Retry(ctx, policy, func(ctx context.Context) (err error) {
 		if time.Since(reportedAt) >= progressInterval {
 			r.progressf("waiting for the group coordinators and %s; with --force, the command continues after %v",
 				state.Topic, requestTimeout)
 			reportedAt = time.Now()
 		}
-		if plan, err = r.plan(ctx); err != nil || r.dryRun || len(plan.contended) > 0 && !r.force {
+		plan, err = r.plan(ctx)
+		if r.checkState != nil && r.state != nil {
+			rejection = r.checkState(r.state)
+		}
+		if rejection != nil {
+			return rejection
+		}
+		if err != nil || r.dryRun || len(plan.contended) > 0 && !r.force {
 			return err
 		}
 		maps.Copy(rewound, plan.changes)
@@ -432,6 +481,8 @@ func (r rewind) run(ctx context.Context) (warnings []string, err error) {
 		return firstError(failed)
 	})
 	switch {
+	case rejection != nil:
+		return nil, rejection
 	case err != nil && (!r.force || ctx.Err() != nil):
 		return nil, fmt.Errorf("failed to move the groups back to the source's offsets: %w\n"+
 			"Run the command again; with --force it continues, and groups may skip records", err)
@@ -442,7 +493,7 @@ func (r rewind) run(ctx context.Context) (warnings []string, err error) {
 		return []string{warning}, nil
 	case len(plan.contended) > 0 && !r.force:
 		return nil, admin.Errorf(admin.ErrRejected,
-			"these groups had members in the source, but have members in this cluster that have read further: %s\n"+
+			"these groups had members in the source, but have members in this cluster that may have read further: %s\n"+
 				"Stop those consumers and run the command again, which moves the groups back; "+
 				"--force keeps their offsets", listNames(plan.contended))
 	}
@@ -453,7 +504,8 @@ func (r rewind) run(ctx context.Context) (warnings []string, err error) {
 	), nil
 }
 
-func (r rewind) plan(ctx context.Context) (*rewindPlan, error) {
+// plan also updates r.offsets and r.state.
+func (r *rewind) plan(ctx context.Context) (*rewindPlan, error) {
 	isSelected := newSelector(r.def).selectsGroup
 	groups, err := r.local.listGroups(ctx, isSelected)
 	if err != nil {
@@ -478,6 +530,7 @@ func (r rewind) plan(ctx context.Context) (*rewindPlan, error) {
 		switch stored, err := r.peekSyncState(ctx, r.storedBy); {
 		case err == nil:
 			r.offsets = stored.sourceOffsets
+			r.state = stored
 		case r.offsets == nil && local.includesAny(topics):
 			return nil, err
 		}

@@ -285,7 +285,7 @@ func TestUnlistedGroupIsKeptWhileCoordinatorIsUnavailable(t *testing.T) {
 		assert.False(c, sync.coordinatorGapAt.IsZero())
 	})
 	require.Len(t, sync.state.sourceOffsets, 1)
-	_, pending, err := east.clampOffsets(east.ctx, nil, nil)
+	_, pending, err := east.clampOffsets(east.ctx, nil, nil, nil)
 	require.NoError(t, err)
 	require.Contains(t, pending, "failed to list the groups in __consumer_offsets-0")
 	_, _, err = sync.readGroups(west.ctx, sync.source)
@@ -450,4 +450,61 @@ func TestFailoverReadsUnlistedShareGroup(t *testing.T) {
 	remove()
 	require.Zero(t, west.groupOffset("workers", true))
 	require.Contains(t, west.failoverWarnings(FailoverOptions{}), "were restored: workers")
+}
+
+func TestLoweredOffsetOutlastsRestartOfSyncTask(t *testing.T) {
+	east, west := startPair(t, "a", "b", "c")
+	east.commit(2)
+	sync := west.newSyncer()
+	west.awaitCovered(sync)
+	west.runCheckpoint(sync)
+	west.commit(1)
+	for range 2 {
+		sync = west.newSyncer()
+		west.runCheckpoint(sync)
+		require.EqualValues(t, 1, west.groupOffset("billing", false))
+	}
+
+	// This task stops after it has stored an offset and before it commits it.
+	east.commit(3)
+	position, err := sync.takeCheckpoint(west.ctx, sync.topics)
+	require.NoError(t, err)
+	_, local, topics, err := west.load(west.ctx, testMirror, nil)
+	require.NoError(t, err)
+	require.NoError(t, sync.storeSourceOffsets(west.ctx, position, local, topics))
+	west.runCheckpoint(west.newSyncer())
+	require.EqualValues(t, 3, west.groupOffset("billing", false))
+}
+
+func TestFailoverRejectsIncompleteTopicIfOffsetsWereCopied(t *testing.T) {
+	east, west := startPair(t, "input")
+	east.commit(1)
+	sync := west.newSyncer()
+	west.awaitCovered(sync)
+	requireRejected := func(opts FailoverOptions, reason string) {
+		t.Helper()
+		_, err := west.Failover(west.ctx, testMirror, opts)
+		require.ErrorIs(t, err, admin.ErrRejected)
+		require.Regexp(t, "(?s)"+reason+".*--allow-incomplete-topics", err.Error())
+		west.requireReadOnly()
+	}
+
+	east.CreateTopic("output", 1)
+	plan, err := sync.planTopics(west.ctx, &snapshot{topics: topicsByName(sync.topics)})
+	require.NoError(t, err)
+	sync.plan = *plan
+	require.NoError(t, sync.runRound(west.ctx))
+	requireRejected(FailoverOptions{}, "no copy: output")
+
+	west.eventually(func(c *assert.CollectT) {
+		require.True(c, sync.runTopicRound(west.ctx))
+		require.True(c, west.hasTopic("output"))
+	})
+	for _, opts := range []FailoverOptions{{}, {Force: true}, {DryRun: true}, {Topics: []string{"output"}}} {
+		requireRejected(opts, "initial copy: output")
+	}
+	west.failoverWarnings(FailoverOptions{Topics: []string{"orders"}, DryRun: true})
+	require.Regexp(t, "initial copy is incomplete[^:]*: output",
+		west.failoverWarnings(FailoverOptions{AllowIncompleteTopics: true}))
+	west.failOver() // A rerun needs no flag.
 }

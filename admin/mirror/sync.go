@@ -134,6 +134,7 @@ func (l *link) newSyncer(ctx context.Context, env *task.Env) (s *syncer, err err
 		topicRoundDue: make(chan struct{}, 1),
 	}
 	s.state, err = l.readSyncState(ctx, l.name)
+	s.copier.resume(s.state.sourceOffsets)
 	return s, err
 }
 
@@ -373,6 +374,8 @@ func (s *syncer) runRound(ctx context.Context) error {
 	if plan.source != nil { // A task that starts while the source is down keeps the stored lists for a failover.
 		s.state.status.SkippedTopics = plan.skipped[:min(len(plan.skipped), maxReportedErrors)]
 		s.state.status.UncopiedTopics = plan.uncopied(local)
+		absent := withoutCopy(plan.absent, local, s.name)
+		s.state.status.AbsentTopics = absent[:min(len(absent), maxReportedErrors)]
 		s.state.status.OmitsSchemas = s.omitsSchemas(plan.source)
 	}
 	s.state.status.Errors = errorMessages(append(errs, s.copyError, s.state.checkValid(),
@@ -605,6 +608,7 @@ func (s *syncer) writeStatus(ctx context.Context, topics []*topic, sum summary) 
 		slices.Equal(status.Errors, last.Errors) &&
 		slices.Equal(status.UncopiedTopics, last.UncopiedTopics) && status.OmitsSchemas == last.OmitsSchemas &&
 		slices.Equal(status.DeletedTopics, last.DeletedTopics) &&
+		slices.Equal(status.AbsentTopics, last.AbsentTopics) &&
 		(status.BlockedBy == last.BlockedBy || now.Sub(last.Time) < checkpointInterval) {
 		return nil
 	}

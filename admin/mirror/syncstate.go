@@ -52,6 +52,8 @@ type syncStatus struct {
 	SkippedTopics []string `json:"skippedTopics,omitempty"`
 	// UncopiedTopics explains the first selected topics that are left out for any reason.
 	UncopiedTopics []string `json:"uncopiedTopics,omitempty"`
+	// AbsentTopics lists the local names of the first of those topics that are not left out on purpose.
+	AbsentTopics []string `json:"absentTopics,omitempty"`
 	// OmitsSchemas is true if the mirror does not copy the source's schemas.
 	OmitsSchemas bool `json:"omitsSchemas,omitempty"`
 	// ActiveGroups lists the first groups whose offsets are not copied because they have local members.

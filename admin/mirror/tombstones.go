@@ -113,6 +113,7 @@ func (l *link) withholdDeleted(ctx context.Context, plan *topicPlan, localID str
 			return false
 		}
 		reason := "it was deleted in this cluster; to copy it again, run " + resyncCommand(l.name, p.local.name)
+		plan.absent = slices.DeleteFunc(plan.absent, func(name string) bool { return name == p.local.name })
 		plan.withheld = append(plan.withheld, unfollowedTopic{s, cuts, reason})
 		plan.skipped = append(plan.skipped, fmt.Sprintf("source topic %s is skipped: %s", s.name, reason))
 		return true

@@ -78,6 +78,8 @@ type topicPlan struct {
 	withheld []unfollowedTopic
 	// unprotected names the missing topics that are not created, because their ACLs could not be copied.
 	unprotected []string
+	// absent holds the local names of the selected source topics that have no copy and are not skipped.
+	absent []string
 }
 
 // uncopied explains the selected source topics whose new records do not reach this cluster.
@@ -160,6 +162,9 @@ func (l *link) planTopics(ctx context.Context, local *snapshot) (*topicPlan, err
 			continue
 		}
 		isSkipped, reason := l.skips(t, source, local)
+		if pair.local == nil && !isSkipped {
+			plan.absent = append(plan.absent, name)
+		}
 		switch {
 		case admin.IsAuthorizationError(err) || !t.allows(kmsg.ACLOperationRead):
 			denied = append(denied, t.name)

@@ -450,12 +450,28 @@ func (l *link) compareGroups(ctx context.Context, pairs []rejoinPair) (found []D
 			found = append(found, differencef(Lag, "group %s is behind its source in topic %s", group, behind.name)...)
 		}
 	}
+	found = append(found, compareShareMembers(localGroups, sourceGroups, local, copies)...)
 	found = append(found, compareLocalOnlyOffsets(sourceGroups, local, remote, copies)...)
 	if !slices.ContainsFunc(pairs, func(p rejoinPair) bool { return p.local.spec.State.IsCopy() }) {
 		return found, nil
 	}
 	configs, err := l.compareGroupConfigs(ctx, sourceGroups)
 	return append(found, configs...), err
+}
+
+// compareShareMembers reports the share groups that have an offset in an active copy and members in both clusters.
+func compareShareMembers(
+	localGroups, sourceGroups groupList, local groupOffsets, copies map[string]*topic,
+) (found []Difference) {
+	active := withState(slices.Collect(maps.Values(copies)), mirrorspec.Mirroring, mirrorspec.Paused)
+	for _, group := range slices.Sorted(maps.Keys(local.shareOffsetsIn(topicsByName(active)))) {
+		if localGroups[group].hasMembers && sourceGroups[group].hasMembers {
+			found = append(found, differencef(Unsafe,
+				"share group %s has members in both clusters, and would skip the records that it has acknowledged "+
+					"in this one; stop its consumers here", group)...)
+		}
+	}
+	return found
 }
 
 // compareLocalOnlyOffsets reports the source's groups that have an offset in a partition of an active copy, but

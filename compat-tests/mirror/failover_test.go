@@ -139,6 +139,7 @@ func TestPipelineSkipsNoInputAfterFailover(t *testing.T) {
 	source.produce("input", input...)
 	process(source, 5)
 	destination := startMirror(source, "input", "output")
+	destination.awaitRPO(time.Minute) // The initial copy of both topics is complete.
 	destination.awaitCommittedOffset("pipeline", "input", 5)
 
 	destination.mirror("pause", mirrorName, "--topic", "output")
