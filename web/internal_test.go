@@ -28,6 +28,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/admin"
+	"minikafka/admin/balance/planner"
 	"minikafka/admin/mirror"
 	"minikafka/brokertest"
 	"minikafka/internal/testcluster"
@@ -475,4 +476,10 @@ func TestEveryMutationRejectsReadOnlyCallers(t *testing.T) {
 		require.Equal(t, http.StatusForbidden, w.Code, pattern)
 		require.Contains(t, w.Body.String(), errReadOnly.Error(), pattern)
 	}
+}
+
+func TestReplicaChangesWarnOfRackViolations(t *testing.T) {
+	require.Empty(t, newReplicaChangesResponse("orders", planner.Plan{}, false).Warning)
+	require.Contains(t, newReplicaChangesResponse("orders", planner.Plan{RackViolations: 2}, false).Warning,
+		"2 partitions of topic orders will span fewer racks")
 }

@@ -75,6 +75,12 @@ func handleAddPartitions(ctx context.Context, c *clusterClient, r *http.Request)
 type replicaChangesResponse struct {
 	Partitions []planner.Move `json:"partitions"`
 	Done       bool           `json:"done"` // Done is true if the change has been requested.
+	// Warning is set if the change leaves partitions in fewer racks than possible.
+	Warning string `json:"warning,omitempty"`
+}
+
+func newReplicaChangesResponse(topic string, plan planner.Plan, done bool) replicaChangesResponse {
+	return replicaChangesResponse{append([]planner.Move{}, plan.Moves...), done, balance.RackWarning(topic, plan)}
 }
 
 func handleSetReplicationFactor(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {
@@ -92,7 +98,7 @@ func handleSetReplicationFactor(ctx context.Context, c *clusterClient, r *http.R
 	}
 	if req.DryRun {
 		_, plan, err := b.CheckReplicationFactor(ctx, topic, req.ReplicationFactor)
-		return replicaChangesResponse{append([]planner.Move{}, plan.Moves...), false}, admin.MutationError(err, "")
+		return newReplicaChangesResponse(topic, plan, false), admin.MutationError(err, "")
 	}
 	plan, requests, err := b.RequestReplicationFactor(ctx, topic, req.ReplicationFactor, 0)
 	switch {
@@ -110,7 +116,7 @@ func handleSetReplicationFactor(ctx context.Context, c *clusterClient, r *http.R
 			}
 		})
 	}
-	return replicaChangesResponse{append([]planner.Move{}, plan.Moves...), true}, err
+	return newReplicaChangesResponse(topic, plan, true), err
 }
 
 type deleteRecordsRequest struct {

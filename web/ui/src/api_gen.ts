@@ -623,6 +623,7 @@ export type ReplicaChanges = {
   // web.replicaChangesResponse
   partitions: Move[]
   done: boolean
+  warning?: string
 }
 
 export type Sample = {

@@ -106,27 +106,31 @@ export function ChangeReplication({ of: t }: Props) {
     <Action
       label="Change replication"
       submitLabel="Start reassignment"
-      preview={async form => (
-        <>
-          <DataTable
-            label="Replica changes"
-            rows={(await request(form, true)).partitions}
-            rowKey={p => p.partition}
-            empty="No partition changes."
-            columns={[
-              { title: 'Partition', value: p => p.partition },
-              { title: 'Current replicas', value: p => p.from.join(', ') },
-              { title: 'New replicas', value: p => p.to.join(', ') },
-            ]}
-          />
-          {Number(form.get('factor')) < minIsr && (
-            <p class="notice">
-              The new factor is below min.insync.replicas ({minIsr}), so acknowledged records will
-              have fewer copies than configured.
-            </p>
-          )}
-        </>
-      )}
+      preview={async form => {
+        const { partitions, warning } = await request(form, true)
+        return (
+          <>
+            <DataTable
+              label="Replica changes"
+              rows={partitions}
+              rowKey={p => p.partition}
+              empty="No partition changes."
+              columns={[
+                { title: 'Partition', value: p => p.partition },
+                { title: 'Current replicas', value: p => p.from.join(', ') },
+                { title: 'New replicas', value: p => p.to.join(', ') },
+              ]}
+            />
+            {warning && <p class="notice">{warning}</p>}
+            {Number(form.get('factor')) < minIsr && (
+              <p class="notice">
+                The new factor is below min.insync.replicas ({minIsr}), so acknowledged records will
+                have fewer copies than configured.
+              </p>
+            )}
+          </>
+        )
+      }}
       onSubmit={async form =>
         `Started reassigning ${pluralize((await request(form, false)).partitions.length, 'partition')}.`
       }
