@@ -104,6 +104,15 @@ func (c *checkpoint) sourceOffsets(mirror string, topics []*topic) map[string]*s
 	return entries
 }
 
+// markCopied sets the CopiedSinceMs of the entries, whose topics must be in topics.
+func (oc *offsetCopier) markCopied(entries map[string]*sourceOffsets, topics map[string]*topic) {
+	for _, e := range entries {
+		if t := topics[e.Topic]; !e.HasMembers && oc.hasCopied(e, t) {
+			e.CopiedSinceMs = t.spec.SinceMs
+		}
+	}
+}
+
 // hasCopied reports whether the offsets of e were copied in the current state of its topic t.
 func (oc *offsetCopier) hasCopied(e *sourceOffsets, t *topic) bool {
 	for p, offset := range e.Offsets {
@@ -190,11 +199,7 @@ func (s *syncer) storeSourceOffsets(ctx context.Context, c *checkpoint, local *s
 	stored := s.state.sourceOffsets
 	changes := c.sourceOffsets(s.name, included)
 	isIncluded := topicsByName(included)
-	for _, e := range changes {
-		if t := isIncluded[e.Topic]; !e.HasMembers && s.copier.hasCopied(e, t) {
-			e.CopiedSinceMs = t.spec.SinceMs
-		}
-	}
+	s.copier.markCopied(changes, isIncluded)
 	deletedGroups := sync.OnceValue(func() map[string]bool { return s.deletedGroups(ctx, c) })
 	for key, old := range stored {
 		_, isListed := c.groups[old.Group]
