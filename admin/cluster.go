@@ -49,7 +49,7 @@ type LogDir struct {
 	Usable int64  `json:"usable"` // Free bytes on the volume, or -1 if unknown.
 	Error  string `json:"error,omitempty"`
 	// Cordoned is true if the directory accepts no new replicas (KIP-1066).
-	Cordoned bool `json:"-"`
+	Cordoned bool `json:"cordoned,omitempty"`
 }
 
 // Overview returns a cluster summary built from the metadata, the health report and every broker's

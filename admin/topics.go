@@ -36,7 +36,7 @@ type Topic struct {
 	Restoring bool `json:"restoring,omitempty"`
 	// MirrorState is the state, such as "mirroring" or "frozen", of a topic that mirroring makes read-only. It is
 	// empty for other topics, and if the principal may not describe the topic's configs.
-	MirrorState string `json:"-"`
+	MirrorState string `json:"mirrorState,omitempty"`
 	// ApproxRecordCount is the number of readable offsets, which is an upper bound on the record
 	// count, or -1 if unknown.
 	ApproxRecordCount int64 `json:"approxRecordCount"`

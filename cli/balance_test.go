@@ -45,6 +45,7 @@ func TestCordonedBrokerReceivesNoPartitions(t *testing.T) {
 	s := startBrokerAndCLI(t)
 	require.Equal(t, "Cordoned broker 1.\n", s.run("", "broker", "cordon", "1"))
 	require.Regexp(t, `(?m)^1 .* \(cordoned\)$`, s.run("", "cluster", "info"))
+	require.Regexp(t, `"cordoned": ?true`, s.run("", "cluster", "info", "-o", "json"))
 	require.Contains(t, s.run("", "topic", "create", "orders"), "status 1")
 	require.Equal(t, "Uncordoned broker 1.\n", s.run("", "broker", "uncordon", "1"))
 	require.NotContains(t, s.run("", "cluster", "info"), "cordoned")

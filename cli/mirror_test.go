@@ -79,6 +79,7 @@ func TestTopicCommandsMarkReadOnlyTopics(t *testing.T) {
 	require.EventuallyWithT(t, func(t *assert.CollectT) {
 		require.Regexp(t, `\nlocal .* ok\norders .* ok, read-only \(mirroring\)\n$`, c.runLine("topic list"))
 	}, time.Minute, 200*time.Millisecond)
+	require.Regexp(t, `"mirrorState": ?"mirroring"`, c.runLine("topic list -o json"))
 	require.Regexp(t, `orders is read-only.*\n.*mirror dr.*\n.*mirror describe dr`, c.runLine("topic show orders"))
 	require.NotContains(t, c.runLine("topic show local"), "read-only")
 

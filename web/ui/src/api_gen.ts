@@ -397,6 +397,7 @@ export type LogDir = {
   total: number
   usable: number
   error?: string
+  cordoned?: boolean
 }
 
 export type Member = {
@@ -738,6 +739,7 @@ export type Topic = {
   unavailableReason?: string
   unresponsive?: number
   restoring?: boolean
+  mirrorState?: string
   approxRecordCount: number
   bytes: number
 }
