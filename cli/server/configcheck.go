@@ -7,6 +7,7 @@ import (
 	"io"
 	"log/slog"
 	"os"
+	"slices"
 	"strings"
 	"text/tabwriter"
 
@@ -15,6 +16,7 @@ import (
 	"minikafka/broker"
 	"minikafka/brokertasks"
 	"minikafka/config"
+	"minikafka/security"
 )
 
 // ConfigCheckCommand returns `minikafka config check`, which validates a static configuration
@@ -45,12 +47,17 @@ func ConfigCheckCommand() *cobra.Command {
 // It also fails for a likely typo and, if strict is set, for any other setting that causes a warning.
 func (s *serverFlags) checkConfig(out io.Writer, strict bool) error {
 	values, warnings, err := s.readConfig(nil)
-	printFindings(out, warnings.Findings)
-	for _, warning := range warnings.UndeclaredAliases {
-		_, _ = fmt.Fprintln(out, "Warning:", warning)
+	var unreadable []string
+	if err == nil {
+		warnings.Findings = append(warnings.Findings, unusedSecurityFindings(values, warnings.Findings)...)
+		err = broker.CheckConfig(values)
 	}
 	if err == nil {
-		err = broker.CheckConfig(values)
+		unreadable = unreadableTruststores(values)
+	}
+	printFindings(out, warnings.Findings)
+	for _, warning := range slices.Concat(warnings.UndeclaredAliases, unreadable) {
+		_, _ = fmt.Fprintln(out, "Warning:", warning)
 	}
 	if err == nil {
 		err = brokertasks.CheckBackupConfig(values)
@@ -69,13 +76,7 @@ func (s *serverFlags) checkConfig(out io.Writer, strict bool) error {
 	if err != nil {
 		return errors.Join(err, fmt.Errorf("a node would not start with %s", s.config))
 	}
-	var ineffective []string
-	for _, f := range warnings.Findings {
-		isTypo := f.Support == config.Unknown && config.Suggest(f.Name) != ""
-		if isTypo || strict && f.Support != config.Irrelevant && !f.IsAcknowledged() {
-			ineffective = append(ineffective, f.Name)
-		}
-	}
+	ineffective := ineffectiveSettings(warnings.Findings, strict)
 	if ineffective != nil {
 		return fmt.Errorf("a node would start with %s, but ignore %s; correct or remove each setting, or list an unknown name in minikafka.ignored.configs",
 			s.config, strings.Join(ineffective, ", "))
@@ -83,8 +84,78 @@ func (s *serverFlags) checkConfig(out io.Writer, strict bool) error {
 	if strict && warnings.UndeclaredAliases != nil {
 		return fmt.Errorf("a node would start with %s, but with unresolved references; correct each alias or declare it in config.providers", s.config)
 	}
+	if strict && unreadable != nil {
+		return fmt.Errorf("a node would start with %s, but with a truststore that it cannot read", s.config)
+	}
 	_, err = fmt.Fprintf(out, "%s is valid. All settings that are not listed above are applied.\n", s.config)
 	return err
+}
+
+// ineffectiveSettings returns the names of the findings that fail the check.
+func ineffectiveSettings(findings []config.Finding, strict bool) (names []string) {
+	for _, f := range findings {
+		isTypo := f.Support == config.Unknown && config.Suggest(f.Name) != ""
+		if isTypo || strict && f.Support != config.Irrelevant && !f.IsAcknowledged() {
+			names = append(names, f.Name)
+		}
+	}
+	return names
+}
+
+// usedListeners returns the listeners that the node binds or connects to, including that of an HTTPS port.
+func usedListeners(v *config.Values) []config.Listener {
+	listeners, _ := config.BoundListeners(v) // Loading the config has validated them.
+	listeners = append(listeners, config.InterNodeListeners(v)...)
+	addresses := slices.Concat(config.Get(v, config.HTTPListeners), config.Get(v, config.SchemaRegistryListeners))
+	if slices.ContainsFunc(addresses, func(a string) bool { return strings.HasPrefix(strings.ToLower(a), "https://") }) {
+		listeners = append(listeners, config.Listener{Name: config.HTTPSListener, Protocol: config.SSL})
+	}
+	return listeners
+}
+
+// unusedSecurityFindings returns the TLS and SASL settings without a listener prefix that no listener uses and that
+// are not in known. A starting node does not warn of them, because they apply to listeners that are added later.
+func unusedSecurityFindings(v *config.Values, known []config.Finding) (findings []config.Finding) {
+	var usesTLS, usesSASL bool
+	for _, l := range usedListeners(v) {
+		usesTLS = usesTLS || l.Protocol.UsesTLS()
+		usesSASL = usesSASL || l.Protocol.UsesSASL()
+	}
+	for _, d := range config.Definitions(config.BrokerScope) {
+		f := config.Finding{Name: d.Name, Support: config.Ignored}
+		value, isSet := v.Static(d.Name)
+		switch defaultValue, _ := d.Default(); {
+		case !isSet || d.Canonical(value) == defaultValue:
+			continue
+		case slices.ContainsFunc(known, func(k config.Finding) bool { return k.Name == d.Name }):
+			continue
+		case strings.HasPrefix(d.Name, "ssl.") && !usesTLS:
+			f.Reason = "no listener uses TLS; check listeners and listener.security.protocol.map"
+		case strings.HasPrefix(d.Name, "sasl.") && !usesSASL:
+			f.Reason = "no listener uses SASL; check listeners and listener.security.protocol.map"
+		default:
+			continue
+		}
+		findings = append(findings, f)
+	}
+	return findings
+}
+
+// unreadableTruststores returns a warning for each TLS listener that would trust no certificate, because its
+// truststore needs a password. That does not stop a node from starting. broker.CheckConfig reports all other faults.
+func unreadableTruststores(v *config.Values) (warnings []string) {
+	for _, l := range usedListeners(v) {
+		if !l.Protocol.UsesTLS() {
+			continue
+		}
+		err := security.CheckTrustStore(v.Listener(l.Name, ""), os.ReadFile)
+		if errors.Is(err, security.ErrTrustStoreLocked) {
+			warnings = append(warnings,
+				fmt.Sprintf("listener %s would reject the certificates of all peers: %v", l.Name, v.RedactError(err)))
+		}
+	}
+	slices.Sort(warnings)
+	return slices.Compact(warnings)
 }
 
 // printFindings prints a table of findings, the most serious first.

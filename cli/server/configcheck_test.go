@@ -79,3 +79,36 @@ func TestUndeclaredAliasCausesWarningAndFailsStrictCheck(t *testing.T) {
 	require.NoError(t, err)
 	require.Regexp(t, `WARN .*broker.rack: alias .*ectd`, log.String())
 }
+
+func TestConfigCheckReportsSecuritySettingsThatNoListenerUses(t *testing.T) {
+	dir := t.TempDir()
+	const settings = "ssl.client.auth=required\nsasl.enabled.mechanisms=SCRAM-SHA-256\n"
+	check := func(text string) string {
+		s := serverFlags{dataDir: dir, config: writeFile(t, dir, "server.properties", text)}
+		var out bytes.Buffer
+		require.NoError(t, s.checkConfig(&out, false))
+		return out.String()
+	}
+	out := check(settings)
+	require.Regexp(t, `ignored +ssl.client.auth +no listener uses TLS`, out)
+	require.Regexp(t, `ignored +sasl.enabled.mechanisms +no listener uses SASL`, out)
+	out = check(settings + "listeners=PLAINTEXT://:1,SASL_PLAINTEXT://:2")
+	require.Contains(t, out, "no listener uses TLS")
+	require.NotContains(t, out, "no listener uses SASL")
+}
+
+func TestConfigCheckWarnsOfUnreadableTruststore(t *testing.T) {
+	dir := t.TempDir()
+	s := serverFlags{dataDir: dir, config: writeFile(t, dir, "server.properties", `
+listeners=PLAINTEXT://:1,SSL://:2
+ssl.client.auth=required
+ssl.keystore.location=../../security/testdata/PKCS12.keystore
+ssl.keystore.password=storepass
+ssl.truststore.location=../../security/testdata/PKCS12.truststore`)}
+	var out bytes.Buffer
+	require.NoError(t, s.checkConfig(&out, false))
+	require.Regexp(t, `Warning: listener SSL would reject .*set ssl.truststore.password`, out.String())
+	require.ErrorContains(t, s.checkConfig(io.Discard, true), "truststore that it cannot read")
+	s.overrides = []string{"ssl.truststore.password=storepass"}
+	require.NoError(t, s.checkConfig(io.Discard, true))
+}
