@@ -45,7 +45,9 @@ func (c *Cluster) Health(ctx context.Context) (*health.Report, error) {
 // CheckRestart reports whether a node can be stopped; see health.CheckRestart. It returns
 // ErrNotFound if the cluster has no such node. The check of a voter takes a few seconds if the
 // quorum has dedicated controllers; see health.RecheckDelay.
-func (c *Cluster) CheckRestart(ctx context.Context, node int32, allowUnavoidable bool) (*health.RestartCheck, error) {
+func (c *Cluster) CheckRestart(
+	ctx context.Context, node int32, opts health.RestartOptions,
+) (*health.RestartCheck, error) {
 	s, err := c.healthSnapshot(ctx)
 	if err != nil {
 		return nil, err
@@ -53,7 +55,7 @@ func (c *Cluster) CheckRestart(ctx context.Context, node int32, allowUnavoidable
 	if s.Quorum.HasLeader() && !s.HasNode(node) {
 		return nil, Errorf(ErrNotFound, "node %d is neither a broker nor a controller of this cluster", node)
 	}
-	check := health.CheckRestart(s, node, allowUnavoidable)
+	check := health.CheckRestart(s, node, opts)
 	delay := health.RecheckDelay(s, node)
 	if !check.Safe || delay == 0 {
 		return check, nil
@@ -66,7 +68,7 @@ func (c *Cluster) CheckRestart(ctx context.Context, node int32, allowUnavoidable
 	if s, err = c.healthSnapshot(ctx); err != nil {
 		return nil, err
 	}
-	return health.CheckRestart(s, node, allowUnavoidable), nil
+	return health.CheckRestart(s, node, opts), nil
 }
 
 // brokerView is the result of requesting one broker's health.Snapshot.
@@ -250,7 +252,8 @@ func (c *Cluster) requestFirstSeed(
 }
 
 // requestViews requests the snapshot of each broker at its advertised address, and that of seed,
-// which may be fenced or have an unreachable advertised address.
+// which may be fenced or have an unreachable advertised address. The seed also queries the
+// dedicated controllers, for which a client need have neither a route nor credentials.
 func (c *Cluster) requestViews(
 	ctx context.Context, seed *kgo.Broker, brokers []kmsg.MetadataResponseBroker,
 ) []brokerView {
@@ -267,7 +270,7 @@ func (c *Cluster) requestViews(
 		}
 		wg.Go(func() { views[i] = requestView(ctx, b.NodeID, kclient.Broker(c.raw, b.NodeID), "") })
 	}
-	fromSeed := requestView(ctx, -1, seed, "")
+	fromSeed := requestView(ctx, -1, seed, health.ControllersSnapshot)
 	wg.Wait()
 	if fromSeed.snapshot == nil {
 		return views[:len(brokers)]
@@ -276,6 +279,7 @@ func (c *Cluster) requestViews(
 	if i := slices.IndexFunc(brokers, func(b kmsg.MetadataResponseBroker) bool {
 		return b.NodeID == id
 	}); i >= 0 && views[i].snapshot != nil {
+		views[i].snapshot.Controllers = fromSeed.snapshot.Controllers
 		return views[:len(brokers)]
 	}
 	fromSeed.id = id
@@ -283,7 +287,7 @@ func (c *Cluster) requestViews(
 	return views
 }
 
-// requestView requests a broker's snapshot. scope is empty or health.LocalSnapshot.
+// requestView requests a broker's snapshot. scope is the value of privatetag.HealthSnapshot.
 func requestView(ctx context.Context, id int32, b kmsg.Requestor, scope string) brokerView {
 	req := kmsg.NewPtrDescribeClusterRequest()
 	req.IncludeFencedBrokers = true

@@ -122,7 +122,7 @@ func TestHealthNamesDeadBrokerAndLostQuorum(t *testing.T) {
 	r := awaitHealth(t, c, health.Degraded, health.BrokerDown)
 	require.Equal(t, []int32{3}, r.DownBrokers)
 	require.Contains(t, []int32{1, 2}, r.Controller)
-	check, err := c.CheckRestart(t.Context(), 2, true)
+	check, err := c.CheckRestart(t.Context(), 2, health.RestartOptions{AllowUnavoidable: true})
 	require.NoError(t, err)
 	require.False(t, check.Safe)
 
@@ -183,6 +183,19 @@ func TestHealthNamesFullDisk(t *testing.T) {
 	free()
 	awaitHealth(t, c, health.Healthy, "")
 	require.True(t, nodes.Node(2).Health().Ready)
+}
+
+func TestHealthNamesFaultOfDedicatedController(t *testing.T) {
+	t.Parallel()
+	nodes := testcluster.WithoutTasksOrFsync().StartWithDedicatedController(t, 1, "offsets.topic.replication.factor=1")
+	c := newHealthClient(t, nodes.Node(1).Addr)
+	awaitHealth(t, c, health.Healthy, "")
+	defer nodes.FillDisk(testcluster.ControllerID)()
+	require.EventuallyWithT(t, func(collect *assert.CollectT) {
+		r, err := c.Health(t.Context())
+		require.NoError(collect, err)
+		require.Regexp(collect, fmt.Sprintf(`disk of node %d .* is full`, testcluster.ControllerID), r.Summary)
+	}, time.Minute, 50*time.Millisecond)
 }
 
 func TestHealthNamesHungDiskBeforeItsReplicasResign(t *testing.T) {

@@ -248,6 +248,7 @@ func (b *Broker) start(ctx context.Context) error {
 		return err
 	}
 	b.health.SetQuorum(b.cluster, b.store, b.interBrokerListener)
+	b.health.SetPeers(b.dialController, b.network.CheckPeerTrust)
 	prefetcher := network.AddressPrefetcher{
 		Dialer: b.opts.nodeDialer, NodeID: b.nodeID, Config: b.opts.Config,
 		Listener: b.interBrokerListener, Standalone: b.standalone,
@@ -407,7 +408,7 @@ func (b *Broker) startBrokerRole(ctx context.Context) error {
 	b.cluster.Subscribe("deletions", h.OnMetadataUpdate)
 	b.cluster.Subscribe("readiness", b.health.TrackInitialCatchUp)
 	b.health.AddCheck(h.CheckHealth)
-	h.HealthSnapshot = b.health.Snapshot
+	h.HealthSnapshot = b.health.ClientSnapshot
 	h.History = b.history.Query
 	h.ShareFetch = b.shareFetch
 	b.cluster.Subscribe("telemetry", b.telemetry.Apply)

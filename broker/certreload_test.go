@@ -2,15 +2,18 @@ package broker_test
 
 import (
 	"crypto/tls"
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"minikafka/broker"
 	"minikafka/brokertest"
 	"minikafka/internal/testtier"
 )
@@ -112,4 +115,65 @@ func TestOutgoingConnectionsKeepLastAcceptedStores(t *testing.T) {
 	want := next.Leaf.SerialNumber.String()
 	require.Eventually(t, func() bool { return slices.Equal([]string{want, want}, outgoingSerials()) }, time.Minute,
 		200*time.Millisecond)
+}
+
+// awaitProblem waits until the health of b has a problem whose message matches pattern.
+func awaitProblem(t *testing.T, b *broker.Broker, pattern string) {
+	t.Helper()
+	require.EventuallyWithT(t, func(collect *assert.CollectT) {
+		require.Regexp(collect, pattern, fmt.Sprint(b.ClusterHealth(t.Context()).Problems))
+	}, time.Minute, 50*time.Millisecond)
+}
+
+func TestHealthReportsUnusableStaticKeystoreBehindDynamicOne(t *testing.T) {
+	t.Parallel()
+	a := newTestCA(t)
+	properties := a.brokerTLSProperties("listeners=SSL://127.0.0.1:0", "security.inter.broker.protocol=SSL")
+	b := brokertest.Start(t, properties...)
+	path, renewed := a.issueCert("renewed.pem", "node", "localhost")
+	client := newTLSClient(t, b.Addr, a.clientTLSConfig())
+	require.Empty(t, setBrokerConfigs(t, client, "listener.name.ssl.ssl.keystore.location", path))
+	require.Eventually(t, func() bool { return serverCertSerial(t, a, b.Addr) == renewed.Leaf.SerialNumber.String() },
+		time.Minute, 10*time.Millisecond)
+	a.issueExpiredCert("node.pem")
+	awaitProblem(t, b.Broker, "cannot use the static TLS files of listener SSL.*the certificate expired")
+	a.issueCert("node.pem", "node", "localhost")
+	awaitProblem(t, b.Broker, `^\[\]$`)
+}
+
+// The broker accepts the files of another CA, because they are consistent, and its existing connections keep working.
+func TestHealthReportsNodesThatNoLongerTrustEachOther(t *testing.T) {
+	t.Parallel()
+	const prefix = "listener.name.controller.ssl."
+	a, other := newTestCA(t), newTestCA(t)
+	b := brokertest.StartWithDedicatedController(t, 1, a.brokerTLSProperties(
+		"listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:SSL", "ssl.client.auth=required",
+		"offsets.topic.replication.factor=1",
+	)...).Node(1)
+	awaitCertificate := func(want tls.Certificate) {
+		require.Eventually(t, func() bool {
+			c, err := b.ClientTLSConfig("CONTROLLER", "")
+			return err == nil && c.Certificates[0].Leaf.Equal(want.Leaf)
+		}, time.Minute, 10*time.Millisecond)
+	}
+	oldCA, err := os.ReadFile(filepath.Join(a.dir, "ca.pem"))
+	require.NoError(t, err)
+	newCA, err := os.ReadFile(filepath.Join(other.dir, "ca.pem"))
+	require.NoError(t, err)
+	truststore := a.writeFile("own-ca.pem", slices.Concat(oldCA, newCA))
+	keystore, own := a.issueCert("own.pem", "node", "localhost")
+	require.Empty(t, setBrokerConfigs(t, newClient(t, b.Addr),
+		prefix+"keystore.location", keystore, prefix+"truststore.location", truststore))
+	awaitCertificate(own)
+
+	path, foreign := other.issueCert("node.pem", "node", "localhost")
+	require.NoError(t, os.Rename(path, keystore))
+	awaitCertificate(foreign)
+	const problem = "node 1 cannot open TLS connections to listener CONTROLLER of node 100: "
+	awaitProblem(t, b.Broker, problem+"remote error")
+	require.NoError(t, os.Rename(filepath.Join(other.dir, "ca.pem"), truststore))
+	awaitProblem(t, b.Broker, problem+".*unknown authority")
+	a.writeFile("own-ca.pem", oldCA)
+	a.issueCert("own.pem", "node", "localhost")
+	awaitProblem(t, b.Broker, `^\[\]$`)
 }

@@ -28,6 +28,7 @@ type metadataQuorum interface {
 	Leader() (id, epoch int32)
 	IsLeaderless() bool
 	UnresponsiveVoters(ctx context.Context) []int32
+	VoterAddresses() map[int32]string
 	Close() error
 }
 
@@ -145,6 +146,7 @@ func (b *Broker) serveControllerListeners(c *controller.Controller) {
 		Controller:     localController{c},
 		Quorum:         c,
 		ValidateConfig: b.currentConfig.Validate,
+		LocalHealth:    b.health.LocalHealth,
 	}
 	b.network.Controller.Serve(network.Dispatch{
 		Lookup:         handlers.LookupController,

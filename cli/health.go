@@ -70,7 +70,7 @@ func describeStatus(status health.Status) string {
 }
 
 func clusterCheckRestartCommand() *cobra.Command {
-	var allowUnavoidable bool
+	var opts health.RestartOptions
 	cmd := waitingCommand(&cobra.Command{
 		Use:   "check-restart NODE",
 		Short: "Check that a node can be stopped without an outage; exit nonzero if not",
@@ -84,22 +84,24 @@ restart one node at a time.`,
 		if err != nil {
 			return verdict{}, usageError("invalid node ID %q: must be a number", args[0])
 		}
-		c, err := s.CheckRestart(s.ctx, int32(node), allowUnavoidable)
+		c, err := s.CheckRestart(s.ctx, int32(node), opts)
 		if err != nil {
 			return verdict{}, err
 		}
-		v := verdict{result: c, ok: c.Safe, print: func() { s.printRestartCheck(c) }}
+		v := verdict{result: c, ok: c.Safe, print: func() { s.printRestartCheck(c, opts) }}
 		if !c.Safe {
 			v.failure = fmt.Sprintf("node %d is not safe to restart: %s", node, c.Reasons[0].Message)
 		}
 		return v, nil
 	})
-	cmd.Flags().BoolVar(&allowUnavoidable, "allow-unavoidable", false,
+	cmd.Flags().BoolVar(&opts.AllowUnavoidable, "allow-unavoidable", false,
 		"accept an outage that waiting cannot prevent, such as that of a topic with one replica")
+	cmd.Flags().BoolVar(&opts.AllowTLSProblems, "allow-tls-problems", false,
+		"accept rejected TLS files and failing handshakes, if the restart is what corrects them")
 	return cmd
 }
 
-func (s *session) printRestartCheck(c *health.RestartCheck) {
+func (s *session) printRestartCheck(c *health.RestartCheck, opts health.RestartOptions) {
 	if c.Safe {
 		s.printf("Node %d is safe to restart.\n", c.Node)
 	} else {
@@ -110,8 +112,12 @@ func (s *session) printRestartCheck(c *health.RestartCheck) {
 		if len(r.Examples) > 0 {
 			s.printf("  For example: %s\n", strings.Join(r.Examples, ", "))
 		}
-		if r.Unavoidable && !c.Safe {
+		switch {
+		case opts.Accepts(r):
+		case r.Unavoidable:
 			s.printf("  Waiting does not help. Correct the configuration, or pass --allow-unavoidable.\n")
+		case r.TLS:
+			s.printf("  Correct the TLS files. If the restart does that, pass --allow-tls-problems.\n")
 		}
 	}
 }

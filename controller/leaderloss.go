@@ -61,34 +61,52 @@ func (c *Controller) IsLeaderless() bool {
 // UnresponsiveVoters returns the sorted node IDs of the voters that do not respond to this node
 // before ctx is done.
 func (ob *Observer) UnresponsiveVoters(ctx context.Context) []int32 {
+	return unresponsiveVoters(ctx, ob.o, ob.VoterAddresses())
+}
+
+// VoterAddresses returns the host:port of each voter's controller listener, by node ID.
+func (ob *Observer) VoterAddresses() map[int32]string {
 	voters := voterSet(ob.Image().Voters).withStaticAddresses(ob.o.Config)
 	if len(voters) == 0 { // kraft.version 0 keeps the voters only in the config.
 		voters, _ = configuredVoters(ob.o.Config) // The config was validated at startup.
 	}
-	return unresponsiveVoters(ctx, ob.o, voters)
+	return voters.addressesByID()
 }
 
 // UnresponsiveVoters is like [Observer.UnresponsiveVoters]. It never includes this node.
 func (c *Controller) UnresponsiveVoters(ctx context.Context) []int32 {
-	return unresponsiveVoters(ctx, c.o, c.fetchServer.voters().without(c.o.NodeID))
+	return unresponsiveVoters(ctx, c.o, c.VoterAddresses())
+}
+
+// VoterAddresses is like [Observer.VoterAddresses]. It never includes this node.
+func (c *Controller) VoterAddresses() map[int32]string {
+	return c.fetchServer.voters().without(c.o.NodeID).addressesByID()
+}
+
+func (v voterSet) addressesByID() map[int32]string {
+	addresses := make(map[int32]string, len(v))
+	for i := range v {
+		addresses[v[i].VoterID] = voterAddress(&v[i])
+	}
+	return addresses
 }
 
 // unresponsiveVoters sends ApiVersions, which Apache Kafka's controllers also serve, to each voter.
-func unresponsiveVoters(ctx context.Context, o Options, voters voterSet) (ids []int32) {
+func unresponsiveVoters(ctx context.Context, o Options, voters map[int32]string) (ids []int32) {
 	var mu sync.Mutex
 	var wg sync.WaitGroup
-	for i := range voters {
+	for id, address := range voters {
 		wg.Go(func() {
 			client := protocol.Client{
 				ID:      strconv.Itoa(int(o.NodeID)),
-				Address: voterAddress(&voters[i]),
+				Address: address,
 				Dial:    o.dialController(),
 			}
 			defer client.Close()
 			if _, err := client.Do(ctx, kmsg.NewPtrApiVersionsRequest()); err != nil {
 				mu.Lock()
 				defer mu.Unlock()
-				ids = append(ids, voters[i].VoterID)
+				ids = append(ids, id)
 			}
 		})
 	}

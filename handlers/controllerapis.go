@@ -228,6 +228,7 @@ func (h *Handlers) handleDescribeControllers(_ context.Context, r *Request, req 
 	resp.ClusterID = h.ClusterID
 	resp.ControllerID = active
 	resp.EndpointType = 2
+	h.addLocalHealth(req, resp)
 	for _, v := range all {
 		for _, e := range v.Endpoints {
 			if e.Name == r.Listener {

@@ -7,16 +7,19 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/config"
 	"minikafka/groupcoord"
 	"minikafka/health"
 	"minikafka/internal/history"
 	"minikafka/internal/privatetag"
 	"minikafka/metadata"
 	"minikafka/replication"
+	"minikafka/security"
 	"minikafka/txncoord"
 )
 
@@ -66,35 +69,47 @@ func (h *Handlers) handleDescribeCluster(_ context.Context, r *Request, req *kms
 	})
 	h.addHistory(r, req, resp)
 	addExemptsAdding(v.image, req, resp)
+	h.addNodePrincipals(r, req, resp)
 	h.addRegistryURL(req, resp)
 	addRegistryExcluded(v.image, req, resp)
 	h.addOfflineCoordinators(v.image, req, resp)
 	// The snapshot names topics, as DescribeLogDirs does with the same permission.
-	requested, local := requestsHealthSnapshot(req)
+	scope, requested := healthSnapshotScope(req)
 	if h.HealthSnapshot == nil || !requested || !r.authorizeCluster(opDescribe) {
 		return Result{Response: resp}
 	}
 	return Result{Async: func(ctx context.Context) kmsg.Response {
-		if local {
+		if scope == health.LocalSnapshot {
 			var cancel context.CancelFunc
 			ctx, cancel = context.WithTimeout(ctx, 0)
 			defer cancel()
 		}
-		if snapshot, err := json.Marshal(h.HealthSnapshot(ctx)); err == nil {
+		if snapshot, err := json.Marshal(h.HealthSnapshot(ctx, scope == health.ControllersSnapshot)); err == nil {
 			resp.UnknownTags.Set(privatetag.HealthSnapshot, snapshot)
 		}
 		return resp
 	}}
 }
 
-func requestsHealthSnapshot(req *kmsg.DescribeClusterRequest) (requested, local bool) {
+func healthSnapshotScope(req *kmsg.DescribeClusterRequest) (scope string, requested bool) {
 	req.UnknownTags.Each(func(tag uint32, value []byte) {
 		if tag == privatetag.HealthSnapshot {
-			requested = true
-			local = string(value) == health.LocalSnapshot
+			scope, requested = string(value), true
 		}
 	})
-	return requested, local
+	return scope, requested
+}
+
+// addLocalHealth responds to privatetag.HealthSnapshot in a request to a controller, if it is there.
+func (h *Handlers) addLocalHealth(req *kmsg.DescribeClusterRequest, resp *kmsg.DescribeClusterResponse) {
+	if _, requested := healthSnapshotScope(req); !requested || h.LocalHealth == nil {
+		return
+	}
+	if n := h.LocalHealth(); n != nil {
+		if value, err := json.Marshal(n); err == nil {
+			resp.UnknownTags.Set(privatetag.HealthSnapshot, value)
+		}
+	}
 }
 
 // addHistory responds to the history query in req, if there is one.
@@ -128,6 +143,39 @@ func addExemptsAdding(image *metadata.Image, req *kmsg.DescribeClusterRequest, r
 		}
 		resp.UnknownTags.Set(tag, []byte{})
 	})
+}
+
+// addNodePrincipals responds to privatetag.NodePrincipals in req, if it is there. The names give a client with Alter
+// on the cluster no new access, because it can already grant itself every ACL.
+func (h *Handlers) addNodePrincipals(r *Request, req *kmsg.DescribeClusterRequest, resp *kmsg.DescribeClusterResponse) {
+	req.UnknownTags.Each(func(tag uint32, _ []byte) {
+		if tag == privatetag.NodePrincipals && r.authorizedClusterOperations()&(1<<opAlter) != 0 {
+			principals, _ := json.Marshal(nodePrincipals(h.Config())) // A map of booleans always encodes.
+			resp.UnknownTags.Set(tag, principals)
+		}
+	})
+}
+
+// nodePrincipals returns the value of privatetag.NodePrincipals. Invalid configs have already failed the startup.
+func nodePrincipals(v *config.Values) map[string]bool {
+	principals := map[string]bool{}
+	superUsers, _ := v.Static(config.SuperUsers)
+	for principal := range strings.SplitSeq(superUsers, ";") {
+		if principal = strings.TrimSpace(principal); principal != "" {
+			principals[principal] = false
+		}
+	}
+	for _, l := range config.InterNodeListeners(v) {
+		mechanism := config.Get(v, config.SaslMechanismInterBrokerProtocol)
+		if l.Name == config.ControllerListener(v) {
+			mechanism = config.Get(v, config.SaslMechanismControllerProtocol)
+		}
+		login, _ := security.FindJAASEntry(v.StaticOnly(), l.Name, mechanism)
+		if principal, scramPassword := login.Identity(mechanism); l.Protocol.UsesSASL() && scramPassword != "" {
+			principals[principal] = true
+		}
+	}
+	return principals
 }
 
 // addOfflineCoordinators responds to privatetag.OfflineCoordinators in req, if it is there. It needs no ACL,

@@ -111,8 +111,11 @@ type Handlers struct {
 	// MetadataStalled reports whether a stalled disk keeps Image from advancing. It may be nil.
 	MetadataStalled func() bool
 	// HealthSnapshot returns this node's view of the cluster's health. It waits for the active
-	// controller only until ctx is done. It may be nil.
-	HealthSnapshot func(ctx context.Context) *health.Snapshot
+	// controller only until ctx is done, and queries the dedicated controllers if withControllers is true.
+	// It may be nil.
+	HealthSnapshot func(ctx context.Context, withControllers bool) *health.Snapshot
+	// LocalHealth returns a controller's own faults, or nil while it starts. The field is nil on a broker listener.
+	LocalHealth func() *health.Node
 	// MirrorStatus returns the status of the read-only partitions that this broker leads. It may be
 	// nil.
 	MirrorStatus func() mirrorspec.Status

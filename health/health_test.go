@@ -240,13 +240,42 @@ func TestCheckRestartProtectsQuorumAndMinISR(t *testing.T) {
 			full, func(s *Snapshot) { s.Nodes[1].ReloadFailingSince = time.Unix(1, 0) }, false, false,
 		},
 		"own TLS files rejected": {
-			full, func(s *Snapshot) { s.Nodes[1].RejectedTLSFiles = []RejectedTLSFiles{{Listener: "X"}} }, false, true,
+			full, func(s *Snapshot) { s.Nodes[1].RejectedTLSFiles = []RejectedTLSFiles{{Listener: "X"}} }, false, false,
 		},
 	} {
 		s := threeNodes(c.partition)
 		c.change(s)
-		require.Equal(t, c.safe, CheckRestart(s, 2, false).Safe, name)
-		require.Equal(t, c.allowed, CheckRestart(s, 2, true).Safe, name)
+		require.Equal(t, c.safe, CheckRestart(s, 2, RestartOptions{}).Safe, name)
+		require.Equal(t, c.allowed, CheckRestart(s, 2, RestartOptions{AllowUnavoidable: true}).Safe, name)
+	}
+}
+
+func TestCheckRestartAcceptsTLSProblemsOnlyWithTheirOption(t *testing.T) {
+	for name, change := range map[string]func(*Snapshot){
+		"rejected files":   func(s *Snapshot) { s.Nodes[1].RejectedTLSFiles = []RejectedTLSFiles{{Listener: "X"}} },
+		"static files":     func(s *Snapshot) { s.Nodes[1].RejectedTLSFiles = []RejectedTLSFiles{{Overridden: true}} },
+		"untrusted peer":   func(s *Snapshot) { s.Nodes[1].UntrustedPeers = []UntrustedPeer{{ID: 1}} },
+		"itself untrusted": func(s *Snapshot) { s.Nodes[0].UntrustedPeers = []UntrustedPeer{{ID: 2}} },
+	} {
+		s := threeNodes(withISR(1, 2, 3))
+		change(s)
+		require.Equal(t, Degraded, Evaluate(s).Status, name)
+		require.False(t, CheckRestart(s, 2, RestartOptions{AllowUnavoidable: true}).Safe, name)
+		require.True(t, CheckRestart(s, 2, RestartOptions{AllowTLSProblems: true}).Safe, name)
+		require.True(t, CheckRestart(s, 3, RestartOptions{}).Safe, name)
+	}
+}
+
+func TestEvaluateReportsDedicatedControllers(t *testing.T) {
+	s := threeNodes(withISR(1, 2))
+	s.Partitions, s.Brokers, s.Nodes = Partitions{}, s.Brokers[:2], s.Nodes[:2]
+	s.Controllers = []Node{{ID: 3, Dirs: []Dir{{Path: "/m", Fault: DiskFull}}}}
+	require.Equal(t, "disk of node 3 (/m) is full", Evaluate(Merge([]*Snapshot{s})).Summary)
+	s.Controllers = []Node{{ID: 3, Unreachable: "broker 1: timeout"}}
+	require.Equal(t, "controller 3 does not respond to broker 1: timeout", Evaluate(s).Summary)
+	s.Quorum.Voters[2].LastCaughtUp = time.Time{}
+	for _, p := range Evaluate(s).Problems {
+		require.NotEqual(t, PeerUnreachable, p.Code, "the quorum already reports the controller")
 	}
 }
 
@@ -294,8 +323,8 @@ func TestEveryCodeAndAlertIsInRunbook(t *testing.T) {
 func TestRestartIsUnsafeOnlyForNodeThatCannotReloadItsConfig(t *testing.T) {
 	s := threeNodes(withISR(1, 2, 3))
 	s.Nodes[2].ReloadFailingSince = s.Time
-	require.False(t, CheckRestart(s, 3, true).Safe)
-	require.True(t, CheckRestart(s, 1, false).Safe)
+	require.False(t, CheckRestart(s, 3, RestartOptions{AllowUnavoidable: true}).Safe)
+	require.True(t, CheckRestart(s, 1, RestartOptions{}).Safe)
 }
 
 func TestOfflineReplicaInISRDoesNotMakeRestartSafe(t *testing.T) {

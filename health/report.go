@@ -217,13 +217,14 @@ func Evaluate(s *Snapshot) *Report {
 	}
 	r.checkBrokers(s)
 	r.checkQuorum(s)
-	for i := range s.Nodes {
-		r.checkNode(s, &s.Nodes[i])
-		r.checkConfig(s, &s.Nodes[i])
-		r.checkDataLoss(&s.Nodes[i])
-		r.checkProgress(s, &s.Nodes[i])
-		r.checkStrayLogs(&s.Nodes[i])
-		r.checkSchemaRegistry(&s.Nodes[i])
+	nodes := slices.Concat(s.Nodes, r.checkControllers(s))
+	for i := range nodes {
+		r.checkNode(s, &nodes[i])
+		r.checkConfig(s, &nodes[i])
+		r.checkDataLoss(&nodes[i])
+		r.checkProgress(s, &nodes[i])
+		r.checkStrayLogs(&nodes[i])
+		r.checkSchemaRegistry(&nodes[i])
 	}
 	for _, gap := range s.Gaps {
 		r.add(Problem{Code: StaleData, Severity: Unknown, Message: gap})
@@ -409,6 +410,26 @@ func (r *Report) checkQuorum(s *Snapshot) {
 	}
 }
 
+// checkControllers reports the dedicated controllers that could not be queried although the quorum counts on them,
+// and returns the others. Each is queried by one broker only, so the quorum's own view decides whether it is down.
+func (r *Report) checkControllers(s *Snapshot) (queried []Node) {
+	q := &s.Quorum
+	for _, n := range s.Controllers {
+		switch {
+		case s.broker(n.ID) != nil: // It has registered since, and is queried as a broker.
+		case n.Unreachable == "":
+			queried = append(queried, n)
+		case q.HasLeader() && q.isVoter(n.ID) && !slices.Contains(q.downVoters(voterTimeout), n.ID):
+			r.add(Problem{
+				Code: PeerUnreachable, Severity: Degraded, Node: &n.ID,
+				Message: fmt.Sprintf("controller %d does not respond to %s", n.ID, n.Unreachable),
+				Remedy:  "Check that the controller is running, and the network and credentials of its listener.",
+			})
+		}
+	}
+	return queried
+}
+
 // checkConfig reports the configs that are valid but probably not intended.
 func (r *Report) checkConfig(s *Snapshot, n *Node) {
 	if n.DefaultsToSingleReplica && len(s.Brokers) > 1 {
@@ -531,6 +552,10 @@ func (r *Report) checkReloads(n *Node) {
 		if f.NeedsRestart {
 			p.Code, p.Remedy = ConfigNotApplied, restartRemedy
 		}
+		if f.Overridden {
+			p.Message = fmt.Sprintf("node %d cannot use the static TLS files of listener %s, "+
+				"which it needs at startup although a dynamic config overrides them: %s", n.ID, f.Listener, f.Reason)
+		}
 		r.add(p)
 	}
 }
@@ -619,6 +644,13 @@ func (r *Report) checkProgress(s *Snapshot, n *Node) {
 			message := fmt.Sprintf("broker %d cannot reach broker %d", n.ID, peer)
 			r.add(Problem{Code: PeerUnreachable, Severity: Degraded, Node: &n.ID, Message: message})
 		}
+	}
+	for _, peer := range n.UntrustedPeers {
+		r.add(Problem{
+			Code: PeerUnreachable, Severity: Degraded, Node: &n.ID, Message: peer.describe(n.ID),
+			Remedy: "Make each node's truststore trust the other's certificate. " +
+				"Do not restart either node until then: only their existing connections work.",
+		})
 	}
 	if n.AwaitingPeer.Count > 0 {
 		cause, remedy := ExplainWait(n.AwaitedBrokers)

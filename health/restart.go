@@ -21,24 +21,36 @@ type RestartCheck struct {
 type RestartReason struct {
 	Message  string   `json:"message"`
 	Examples []string `json:"examples,omitempty"` // Up to ten of the affected partitions.
-	// Unavoidable means that waiting does not help: too few replicas or voters are configured, or
-	// the node has rejected its TLS files.
+	// Unavoidable means that waiting does not help, because too few replicas or voters are configured.
 	Unavoidable bool `json:"unavoidable"`
+	// TLS means that the node may not start, or not reconnect, with its current TLS files.
+	TLS bool `json:"tls,omitempty"`
+}
+
+// RestartOptions selects the reasons that CheckRestart lists but accepts.
+type RestartOptions struct {
+	AllowUnavoidable bool
+	// AllowTLSProblems is for a restart that is their remedy: it may come with a new password, or mount other files.
+	AllowTLSProblems bool
+}
+
+// Accepts reports whether the reason does not make a restart unsafe.
+func (o RestartOptions) Accepts(r RestartReason) bool {
+	return r.Unavoidable && o.AllowUnavoidable || r.TLS && o.AllowTLSProblems
 }
 
 // CheckRestart reports whether stopping node would keep the quorum and every partition available.
-// Stale or missing data about other nodes makes a restart unsafe. If allowUnavoidable is true,
-// unavoidable consequences are listed but accepted.
-func CheckRestart(s *Snapshot, node int32, allowUnavoidable bool) *RestartCheck {
+// Stale or missing data about other nodes makes a restart unsafe.
+func CheckRestart(s *Snapshot, node int32, opts RestartOptions) *RestartCheck {
 	c := &RestartCheck{Node: node, Reasons: []RestartReason{}}
 	for _, p := range Evaluate(s).Problems {
 		if blocksRestart(s, &p, node) {
-			// The restart can be the remedy for rejected TLS files: it may come with their new password, or
-			// mount other files. A provider's failure has a start time, and can end by itself.
+			// A provider's failure has the same code as rejected TLS files, but has a start time.
 			hasRejectedTLSFiles := p.Code == ConfigReloadFailing && p.Since.IsZero()
-			c.Reasons = append(c.Reasons, RestartReason{Message: p.Message, Unavoidable: hasRejectedTLSFiles})
+			c.Reasons = append(c.Reasons, RestartReason{Message: p.Message, TLS: hasRejectedTLSFiles})
 		}
 	}
+	c.checkUntrustedPeers(s)
 	if s.Quorum.HasLeader() {
 		c.checkQuorum(s)
 	}
@@ -46,7 +58,7 @@ func CheckRestart(s *Snapshot, node int32, allowUnavoidable bool) *RestartCheck 
 		c.addPartitions(d.Degraded, false, "other replicas are out of sync")
 		c.addPartitions(d.NonRedundant, true, "the replication factor does not exceed min.insync.replicas")
 	}
-	c.Safe = !slices.ContainsFunc(c.Reasons, func(r RestartReason) bool { return !r.Unavoidable || !allowUnavoidable })
+	c.Safe = !slices.ContainsFunc(c.Reasons, func(r RestartReason) bool { return !opts.Accepts(r) })
 	return c
 }
 
@@ -75,6 +87,17 @@ func blocksRestart(s *Snapshot, p *Problem, node int32) bool {
 	// The controller has not yet removed these replicas from their ISRs.
 	leaving := p.Code == BrokerDown && p.Node != nil && !s.isFenced(*p.Node) || p.Code == DiskStalled
 	return p.Code == NoQuorum || p.Severity == Unknown || leaving
+}
+
+// checkUntrustedPeers adds the connections from and to the node that could not be opened again.
+func (c *RestartCheck) checkUntrustedPeers(s *Snapshot) {
+	for _, n := range slices.Concat(s.Nodes, s.Controllers) {
+		for _, peer := range n.UntrustedPeers {
+			if n.ID == c.Node || peer.ID == c.Node {
+				c.Reasons = append(c.Reasons, RestartReason{Message: peer.describe(n.ID), TLS: true})
+			}
+		}
+	}
 }
 
 func (c *RestartCheck) checkQuorum(s *Snapshot) {

@@ -19,6 +19,9 @@ import (
 // for the active controller. Only the Nodes of such a Snapshot are current.
 const LocalSnapshot = "local"
 
+// ControllersSnapshot is the value of privatetag.HealthSnapshot that requests a Snapshot with Controllers.
+const ControllersSnapshot = "controllers"
+
 // maxExamples is the maximum number of partition names in a PartitionSet.
 const maxExamples = 10
 
@@ -32,6 +35,8 @@ type Snapshot struct {
 	Partitions     Partitions `json:"partitions"`
 	Quorum         Quorum     `json:"quorum"`
 	Nodes          []Node     `json:"nodes"` // Local state of the nodes that were queried.
+	// Controllers holds the local state of the dedicated controllers, which a broker has queried for the client.
+	Controllers []Node `json:"controllers,omitempty"`
 	// SharedAddresses lists the addresses that several unfenced brokers advertise.
 	SharedAddresses []SharedAddress `json:"sharedAddresses,omitempty"`
 	// Gaps describes the data that could not be collected. A Snapshot with gaps is never healthy.
@@ -138,6 +143,8 @@ type Node struct {
 	ConfigsAwaitingRestart int `json:"configsAwaitingRestart,omitempty"`
 	// RejectedTLSFiles has an entry for each listener that does not use its keystore and truststore files.
 	RejectedTLSFiles []RejectedTLSFiles `json:"rejectedTlsFiles,omitempty"`
+	// UntrustedPeers lists the nodes to which a new connection fails in the TLS handshake.
+	UntrustedPeers []UntrustedPeer `json:"untrustedPeers,omitempty"`
 	// NotReplicating holds the follower replicas whose fetches fail, and FetchError one of the errors.
 	NotReplicating PartitionSet `json:"notReplicating,omitzero"`
 	FetchError     string       `json:"fetchError,omitempty"`
@@ -173,6 +180,20 @@ type RejectedTLSFiles struct {
 	Reason   string `json:"reason"`
 	// NeedsRestart is true if the files are valid, but change the certificate's identity.
 	NeedsRestart bool `json:"needsRestart,omitempty"`
+	// Overridden is true for the files of the static configuration if a dynamic config overrides them.
+	Overridden bool `json:"overridden,omitempty"`
+}
+
+// UntrustedPeer describes a TLS handshake with another node that one of the two nodes has rejected.
+type UntrustedPeer struct {
+	ID       int32  `json:"id"`
+	Listener string `json:"listener"`
+	Reason   string `json:"reason"`
+}
+
+func (p UntrustedPeer) describe(from int32) string {
+	return fmt.Sprintf("node %d cannot open TLS connections to listener %s of node %d: %s",
+		from, p.Listener, p.ID, p.Reason)
 }
 
 // RegistryFault is a fault of the schema registry.
@@ -353,9 +374,10 @@ func (s *Partitions) Add(p *Partition) {
 // most recent metadata and quorum state, and the local state of every node.
 func Merge(views []*Snapshot) *Snapshot {
 	newest, quorum := views[0], views[0].Quorum
-	var nodes []Node
+	var nodes, controllers []Node
 	for _, v := range views {
 		nodes = append(nodes, v.Nodes...)
+		controllers = append(controllers, v.Controllers...)
 		if v.MetadataOffset > newest.MetadataOffset {
 			newest = v
 		}
@@ -365,6 +387,7 @@ func Merge(views []*Snapshot) *Snapshot {
 	}
 	merged := *newest
 	merged.Quorum, merged.Nodes = quorum, nodes
+	merged.Controllers = controllers
 	return &merged
 }
 
@@ -381,7 +404,7 @@ func (s *Snapshot) isFenced(id int32) bool {
 }
 
 func (s *Snapshot) hasStalledDisk(id int32) bool {
-	return slices.ContainsFunc(s.Nodes, func(n Node) bool {
+	return slices.ContainsFunc(slices.Concat(s.Nodes, s.Controllers), func(n Node) bool {
 		return n.ID == id && slices.ContainsFunc(n.Dirs, func(d Dir) bool { return d.Fault == DiskStalled })
 	})
 }

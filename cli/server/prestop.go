@@ -150,7 +150,8 @@ func (h *preStopHook) check(ctx context.Context) (mayStop bool, reason string) {
 	}
 	start := h.now()
 	var restart health.RestartCheck
-	if err := probeNode(ctx, h.nodeURL, "/restartz?allow-unavoidable", &restart); err != nil {
+	// The new pod may have other TLS files or their password, and Kubernetes stops this one in any case.
+	if err := probeNode(ctx, h.nodeURL, "/restartz?allow-unavoidable&allow-tls-problems", &restart); err != nil {
 		return false, err.Error()
 	}
 	if !restart.Safe {

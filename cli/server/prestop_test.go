@@ -27,7 +27,7 @@ const (
 func newTestHook(t *testing.T, startup string, restart func() string, dnsErr error) *preStopHook {
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		response := startup
-		if r.RequestURI == "/restartz?allow-unavoidable" {
+		if r.RequestURI == "/restartz?allow-unavoidable&allow-tls-problems" {
 			response = restart()
 		}
 		_, _ = io.WriteString(w, response)

@@ -6,8 +6,9 @@
 package privatetag
 
 const (
-	// HealthSnapshot is a field of DescribeCluster. In the request it is empty or
-	// health.LocalSnapshot. In the response it is a health.Snapshot as JSON.
+	// HealthSnapshot is a field of DescribeCluster. In the request it is empty, health.LocalSnapshot or
+	// health.ControllersSnapshot. In the response it is a health.Snapshot as JSON. On a controller listener, the
+	// response has only the controller's health.Node.
 	HealthSnapshot = 10_200
 
 	// History is a field of DescribeCluster. It is a history.Query in the request and a
@@ -22,6 +23,11 @@ const (
 	// or __transaction_state. In the response it is a JSON object that maps each partition that has no
 	// leader, or that this broker leads but cannot serve, to its leader.
 	OfflineCoordinators = 10_203
+
+	// NodePrincipals is a field of DescribeCluster. In the request it is empty. If the client has Alter on the
+	// cluster, the response has a JSON object that maps the principals as which the broker authenticates to other
+	// nodes with SCRAM to true, and its other super users to false.
+	NodePrincipals = 10_204
 
 	// ShareStats is a field of a group entry in DescribeShareGroupOffsets. In the request it is
 	// empty. In the response it is a JSON array with a sharestats.Partition for each of the group's

@@ -160,12 +160,29 @@ func (sec *listenerSecurity) recordUnusedFiles(err error) {
 	})
 }
 
+// recordStaticFiles updates staticFiles, and logs a new fault.
+func (sec *listenerSecurity) recordStaticFiles() {
+	v := sec.config()
+	err := v.RedactError(sec.checkStaticStores(v))
+	if err == nil {
+		sec.staticFiles.Store(nil)
+		return
+	}
+	fault := &health.RejectedTLSFiles{Listener: sec.listener.Name, Reason: err.Error(), Overridden: true}
+	if sec.staticFiles.Swap(fault) == nil {
+		sec.log.Warn("static TLS files that a dynamic config overrides are unusable; correct them before a restart",
+			"error", err)
+	}
+}
+
 // CheckHealth adds the listeners whose TLS files were rejected or are unreadable to n. It also starts a check of the
 // files in the background, because a listener without new connections would notice neither a fault nor its correction.
 func (s *Server) CheckHealth(n *health.Node) {
 	for _, sec := range s.tlsListeners() {
-		if rejected := sec.unusedFiles.Load(); rejected != nil {
-			n.RejectedTLSFiles = append(n.RejectedTLSFiles, *rejected)
+		for _, rejected := range []*health.RejectedTLSFiles{sec.unusedFiles.Load(), sec.staticFiles.Load()} {
+			if rejected != nil {
+				n.RejectedTLSFiles = append(n.RejectedTLSFiles, *rejected)
+			}
 		}
 		stores := sec.stores.Load()
 		if stores.locked != nil && !sec.outboundOnly && stores.server.ClientAuth != tls.NoClientCert {
@@ -175,6 +192,10 @@ func (s *Server) CheckHealth(n *health.Node) {
 			go func() {
 				defer sec.isPolling.Store(false)
 				sec.currentStores()
+				if time.Since(sec.lastStaticCheck) > certCheckInterval {
+					sec.recordStaticFiles()
+					sec.lastStaticCheck = time.Now()
+				}
 			}()
 		}
 	}

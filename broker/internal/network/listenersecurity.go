@@ -48,6 +48,10 @@ type listenerSecurity struct {
 
 	// unusedFiles describes why the latest reload failed. It is nil if the files are in use.
 	unusedFiles atomic.Pointer[health.RejectedTLSFiles]
+	// staticFiles describes why the static stores are unusable. It is nil if they are usable or not overridden.
+	staticFiles atomic.Pointer[health.RejectedTLSFiles]
+	// lastStaticCheck is the time at which staticFiles was updated. isPolling guards it.
+	lastStaticCheck time.Time
 	// isPolling is true while a file check that CheckHealth has started is running.
 	isPolling atomic.Bool
 }

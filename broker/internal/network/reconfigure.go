@@ -2,6 +2,7 @@ package network
 
 import (
 	"context"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -180,37 +181,56 @@ func (s *Server) checkAddedListeners(next *config.Values) error {
 	return nil
 }
 
+// probePeer opens a TLS connection to a listener of another node, and sends one request.
+func (s *Server) probePeer(ctx context.Context, listener, address string) error {
+	client := protocol.Client{
+		Address: address,
+		Timeout: peerProbeTimeout,
+		Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
+			nc, err := s.opts.Dial(ctx, network, address)
+			if err != nil {
+				return nil, err
+			}
+			tlsConn, err := s.clientTLSHandshake(ctx, nc, listener, address)
+			if err != nil {
+				_ = nc.Close()
+			}
+			return tlsConn, err
+		},
+	}
+	defer client.Close()
+	// With TLS 1.3, a rejected client certificate shows only in the first response.
+	_, err := client.Do(ctx, kmsg.NewPtrApiVersionsRequest())
+	return err
+}
+
+// CheckPeerTrust returns an error if this node rejects the certificate of the TLS listener at address, or if
+// that listener rejects the handshake. Any other failure, such as a node that is down, is not an error.
+func (s *Server) CheckPeerTrust(ctx context.Context, listener, address string) error {
+	ctx, cancel := context.WithTimeout(ctx, peerProbeTimeout)
+	defer cancel()
+	err := s.probePeer(ctx, listener, address)
+	// crypto/tls has no exported type for a received alert.
+	if alert, ok := errors.AsType[*net.OpError](err); ok && alert.Op == "remote error" {
+		return alert
+	}
+	if errors.As(err, new(x509.UnknownAuthorityError)) || errors.As(err, new(x509.CertificateInvalidError)) ||
+		errors.As(err, new(x509.HostnameError)) {
+		return errors.Unwrap(err) // The request is irrelevant to the cause.
+	}
+	return nil
+}
+
 // probePeers returns an error if a node that is reachable now would be unreachable with next.
 func (s *Server) probePeers(ctx context.Context, next *config.Values, listener string, addresses []string) error {
-	probe := func(from *Server, address string) error {
-		client := protocol.Client{
-			Address: address,
-			Timeout: peerProbeTimeout,
-			Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
-				nc, err := s.opts.Dial(ctx, network, address)
-				if err != nil {
-					return nil, err
-				}
-				tlsConn, err := from.clientTLSHandshake(ctx, nc, listener, address)
-				if err != nil {
-					_ = nc.Close()
-				}
-				return tlsConn, err
-			},
-		}
-		defer client.Close()
-		// With TLS 1.3, a rejected client certificate shows only in the first response.
-		_, err := client.Do(ctx, kmsg.NewPtrApiVersionsRequest())
-		return err
-	}
 	errs := make([]error, len(addresses))
 	var probes sync.WaitGroup
 	for i, address := range addresses {
 		probes.Go(func() {
-			if probe(s, address) != nil {
+			if s.probePeer(ctx, listener, address) != nil {
 				return
 			}
-			if err := probe(s.withConfig(next), address); err != nil {
+			if err := s.withConfig(next).probePeer(ctx, listener, address); err != nil {
 				errs[i] = fmt.Errorf("listener %s: connections to the node at %s would fail: %w",
 					listener, address, err)
 			}

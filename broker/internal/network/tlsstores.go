@@ -100,9 +100,7 @@ func (sec *listenerSecurity) checkUsable(old, next *tlsStores) error {
 	if err := next.checkValidity(now); err != nil && old.checkValidity(now) == nil {
 		return err
 	}
-	if !slices.ContainsFunc(config.InterNodeListeners(sec.config()), func(l config.Listener) bool {
-		return l.Name == sec.listener.Name
-	}) {
+	if !sec.isAmong(config.InterNodeListeners(sec.config())) {
 		return nil
 	}
 	// Other nodes are assumed to have this node's truststore, provided that it trusts the current
@@ -117,4 +115,30 @@ func (sec *listenerSecurity) checkUsable(old, next *tlsStores) error {
 			err)
 	}
 	return nil
+}
+
+func (sec *listenerSecurity) isAmong(listeners []config.Listener) bool {
+	return slices.ContainsFunc(listeners, func(l config.Listener) bool { return l.Name == sec.listener.Name })
+}
+
+// checkStaticStores returns an error if v overrides the listener's static stores, and a restart would fail with
+// them. A node loads the static stores of every listener, and connects with them until it has loaded the metadata.
+func (sec *listenerSecurity) checkStaticStores(v *config.Values) error {
+	static := v.StaticOnly()
+	bound, _ := config.BoundListeners(static) // The config was validated at startup.
+	isDynamicListener := !sec.outboundOnly && sec.listener.Name != config.HTTPSListener && !sec.isAmong(bound)
+	if isDynamicListener || len(v.ChangedSecurityConfigs(static, sec.listener)) == 0 {
+		return nil
+	}
+	current := sec.stores.Load()
+	stores, err := sec.loadStores(static)
+	switch {
+	case err != nil || !sec.isAmong(config.InterNodeListeners(static)):
+		return err
+	case stores.locked != nil && current.locked == nil:
+		return stores.locked
+	case stores.server == nil || current.server == nil:
+		return nil
+	}
+	return sec.checkUsable(current, stores)
 }

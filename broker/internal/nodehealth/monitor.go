@@ -39,6 +39,7 @@ type Quorum interface {
 	Image() *metadata.Image
 	IsLeaderless() bool
 	UnresponsiveVoters(ctx context.Context) []int32
+	VoterAddresses() map[int32]string
 }
 
 // components holds the inputs of a Monitor that exist only once the node has joined the quorum.
@@ -47,6 +48,9 @@ type components struct {
 	Store      *logstore.Store
 	Partitions *replication.Manager // Nil on a dedicated controller.
 	Listener   string               // Name of the inter-broker listener.
+
+	dialController DialFunc
+	checkTrust     TrustCheck
 }
 
 // Check adds the faults of one component to the node's part of a health snapshot. It is called for
@@ -66,6 +70,7 @@ type Monitor struct {
 	fencedAt      map[int32]time.Time // Zero for an unfenced broker, or if the time is unknown.
 	unfenced      map[int32]bool
 	running, last *quorumProbe
+	trust         trustProbes
 }
 
 // NewMonitor returns a Monitor that can serve the probes immediately.

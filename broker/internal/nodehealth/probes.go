@@ -186,7 +186,10 @@ func (m *Monitor) hasOutOfSyncReplica(image *metadata.Image, ignored map[logstor
 func (m *Monitor) serveRestartCheck(w http.ResponseWriter, r *http.Request) {
 	c := &health.RestartCheck{Node: m.opts.NodeID}
 	if current := m.opts.Progress.Phase(); current == PhaseRunning {
-		c = health.CheckRestart(m.Snapshot(r.Context()), m.opts.NodeID, r.URL.Query().Has("allow-unavoidable"))
+		query := r.URL.Query()
+		c = health.CheckRestart(m.ClientSnapshot(r.Context(), false), m.opts.NodeID, health.RestartOptions{
+			AllowUnavoidable: query.Has("allow-unavoidable"), AllowTLSProblems: query.Has("allow-tls-problems"),
+		})
 	} else {
 		c.Reasons = []health.RestartReason{{Message: "node is in phase " + current.String()}}
 	}

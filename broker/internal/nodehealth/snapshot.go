@@ -235,6 +235,7 @@ func (m *Monitor) localHealth(image *metadata.Image) health.Node {
 	if producers := m.node.Store.ProducerMemory(); producers != nil {
 		n.ProducerLimit = producers.Problem
 	}
+	n.UntrustedPeers = m.refreshTrust().failed
 	m.addSetAsideFiles(&n)
 	m.addDirFaults(&n, image)
 	if m.node.Partitions == nil { // A dedicated controller has no replicas.
