@@ -31,19 +31,15 @@ func (p *planner) markWiderAccess() {
 	}
 }
 
-// dropsHostRestriction reports whether changes replace an allow ACL for one host with the same ACL for all hosts.
-// The loss of a file's last line has that effect, because an ACL without a host applies to all.
-func dropsHostRestriction(changes []*Change) bool {
-	created := map[admin.ACL]bool{}
-	for _, c := range changes {
-		if c.Kind == ACLs && c.Action != Delete && c.acl.PermissionType == "allow" {
-			created[c.acl] = true
-		}
-	}
+// needsEndMarker reports whether changes could do harm if their sources were truncated. A truncated YAML file is
+// often valid. Pruning deletes the resources in its missing part, and that part can hold the host of an allow ACL, the
+// rest of its resource name or a deny ACL. Watch can read a file while it is being written.
+func needsEndMarker(changes []*Change, opts *Options) bool {
 	return slices.ContainsFunc(changes, func(c *Change) bool {
-		unrestricted := c.acl
-		unrestricted.Host = "*"
-		return c.step == stepDeleteACLs && created[unrestricted]
+		if c.step == stepCreateACLs && c.acl.PermissionType == "allow" {
+			return opts.Prune || opts.isWatching
+		}
+		return opts.Prune && (c.DataLoss != "" || c.WiderAccess != "")
 	})
 }
 

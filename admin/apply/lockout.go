@@ -159,19 +159,22 @@ const LockoutCommand = "run minikafka apply --allow-lockout"
 const lockoutRemedy = "if this is intended, " + LockoutCommand
 
 // brokerUserEvidence returns the reason why brokers may authenticate as the user that c deletes or
-// updates, or "" if there is none. No API reveals their user, but it needs ClusterAction, either
-// from an ACL or as a super user.
+// updates, or "" if there is none. Only running Mini Kafka brokers name their users. That of any other
+// node needs ClusterAction, either from an ACL or as a super user.
 func brokerUserEvidence(c *Change, state *snapshot, caller *Caller) string {
-	// A broker cannot allow a lockout, so it could never apply a file with such a user's password.
-	if !state.brokersMayUseSCRAM || caller.IsBroker && c.Action != Delete {
-		return ""
-	}
 	principal := "User:" + c.Name
+	isUsed, isPrivileged := state.nodePrincipals[principal]
 	acls := slices.Collect(maps.Keys(state.acls))
 	switch {
+	case !state.brokersMayUseSCRAM:
+		return ""
+	case isUsed:
+		return "a running broker does"
+	case caller.IsBroker && c.Action != Delete:
+		return "" // A broker cannot allow a lockout, so it could never set the password of an administrator.
 	case len(matchACLs(acls, principal, permission{"cluster-action", "cluster", clusterResource}).allow) > 0:
 		return "it has ClusterAction"
-	case slices.Contains(caller.SuperUsers, principal):
+	case isPrivileged || slices.Contains(caller.SuperUsers, principal):
 		return "it is a super user"
 	case caller.IsBroker:
 		return ""

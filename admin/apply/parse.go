@@ -34,6 +34,9 @@ type parser struct {
 	spec                *Spec
 	source              string
 	visited, maxVisited int
+	// lastLine is the text after the last line break of the source, and lastLineNumber its number.
+	lastLine       []byte
+	lastLineNumber int
 	// isLiteral is true if ${...} is ordinary text.
 	isLiteral bool
 	// resolve substitutes the config provider references in a password of a source.
@@ -59,6 +62,8 @@ func (p *parser) errorf(n *yaml.Node, format string, args ...any) {
 // parseSource parses all YAML documents in data.
 func (p *parser) parseSource(name string, data []byte) {
 	p.source, p.visited = name, 0
+	p.lastLine = data[bytes.LastIndexByte(data, '\n')+1:]
+	p.lastLineNumber = bytes.Count(data, []byte("\n")) + 1
 	decoder := yaml.NewDecoder(bytes.NewReader(data))
 	documents := 0
 	for {
@@ -466,6 +471,12 @@ func (p *parser) addACL(n *yaml.Node, acl admin.ACL) {
 	p.spec.acls[acl] = p.position(n)
 }
 
+// mayBeTruncated reports whether the source ends with the unquoted scalar n. A provider reference is complete.
+func (p *parser) mayBeTruncated(n *yaml.Node) bool {
+	isReference := strings.HasPrefix(n.Value, "${") && strings.HasSuffix(n.Value, "}")
+	return n.Style == 0 && n.Line == p.lastLineNumber && bytes.HasSuffix(p.lastLine, []byte(n.Value)) && !isReference
+}
+
 func (p *parser) parseUser(name, n *yaml.Node) {
 	if n.Kind != yaml.MappingNode {
 		p.errorf(name, "a user must be a mapping: {password: ...}, or {} to leave the password unchanged")
@@ -481,6 +492,8 @@ func (p *parser) parseUser(name, n *yaml.Node) {
 			p.errorf(key, "unknown field in a user; expected password, with the value in quotes")
 		case value.Kind != yaml.ScalarNode || isNull(value) || value.Style&yaml.TaggedStyle != 0 || value.Anchor != "":
 			p.errorf(key, "password must be a string; put it in quotes")
+		case p.mayBeTruncated(value):
+			p.errorf(key, "the source ends within this password and may be truncated; put the password in quotes")
 		default:
 			password, err := p.resolve(p.source, value.Value)
 			if err != nil {

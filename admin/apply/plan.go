@@ -414,9 +414,7 @@ func checkPermitted(spec *Spec, p *plan, state *snapshot, opts *Options) error {
 			found.addf(c.pos, "%s: %s; this requires %s", c.resource, c.WiderAccess, widerAccessRemedy)
 		}
 	}
-	// A truncated YAML file is often valid, and pruning would delete the resources in its missing part.
-	isHarmful := func(c *Change) bool { return c.DataLoss != "" || c.WiderAccess != "" }
-	if opts.Prune && (slices.ContainsFunc(p.changes, isHarmful) || dropsHostRestriction(p.changes)) {
+	if needsEndMarker(p.changes, opts) {
 		for _, source := range spec.unterminated {
 			found.addf(position{source: source}, "the source may be truncated, and the plan can lose data or grant "+
 				"access; if the source is complete, end it with a line of three dots (...)")

@@ -91,7 +91,7 @@ func snapshotOf(spec *Spec) *snapshot {
 //	set: each input line, KIND NAME KEY VALUE, sets a config that a file cannot contain
 //	pending topic=TOPIC factor=N [paused]: the balancer has a request, at 5000 bytes/s
 //	plan [throttle=N] [prune] [data-loss] [lockout] [caller=PRINCIPAL] [password=TEXT] [broker=SUPERUSER]
-//		[wider-access]: the input is the state file
+//		[wider-access] [watch]: the input is the state file
 //	export
 func TestPlanScripts(t *testing.T) {
 	datadriven.Walk(t, "testdata", func(t *testing.T, path string) {
@@ -140,6 +140,7 @@ func TestPlanScripts(t *testing.T) {
 func runPlanCommand(t *testing.T, d *datadriven.TestData, state *snapshot) string {
 	opts := &Options{Prune: d.HasArg("prune"), AllowDataLoss: d.HasArg("data-loss"), AllowLockout: d.HasArg("lockout")}
 	opts.AllowWiderAccess = d.HasArg("wider-access")
+	opts.isWatching = d.HasArg("watch")
 	d.MaybeScanArgs(t, "throttle", &opts.Throttle)
 	var password string
 	d.MaybeScanArgs(t, "caller", &opts.Caller.Principal)
@@ -187,6 +188,18 @@ func TestErrorsNeverContainPasswords(t *testing.T) {
 		_, err := loadText(t, "version: 1\nusers: "+users)
 		require.ErrorIs(t, err, ErrInvalid, users)
 		require.NotContains(t, err.Error(), "hunter2", users)
+	}
+}
+
+func TestTruncationNeverShortensPassword(t *testing.T) {
+	for _, password := range []string{"hunter2", `"hunter2"`} {
+		text := "version: 1\nusers:\n  a:\n    password: " + password + "\n"
+		for n := range len(text) {
+			if spec, err := loadText(t, text[:n]); err == nil {
+				require.Contains(t, []config.Password{"", "hunter2"}, spec.users["a"].value, text[:n])
+			}
+		}
+		require.EqualValues(t, "hunter2", mustLoad(t, text).users["a"].value)
 	}
 }
 

@@ -319,6 +319,79 @@ func TestPruningPossibleBrokerUserRequiresAllowLockout(t *testing.T) {
 	require.NoError(t, apply(Options{Prune: true, AllowLockout: true}, "{admin: {}}"))
 }
 
+func TestWatchCreatesNoAllowACLWithoutEndMarker(t *testing.T) {
+	t.Parallel()
+	client := newClient(t, testcluster.WithoutTasksOrFsync().Start(t, withAuthorizer...).Addr)
+	const text = "version: 1\nacls: [{principal: 'User:a', allow: read, topic: a}]\n"
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	NewReconciler(client, Options{}).Watch(ctx, &Sources{Names: []string{"-"}, Stdin: strings.NewReader(text)},
+		func(_ *Result, err error) time.Duration {
+			require.ErrorContains(t, err, "the source may be truncated")
+			cancel()
+			return 0
+		})
+}
+
+// The client acts as another broker, or as an administrator who cannot see super.users.
+func TestLockoutCheckFindsUsersThatBrokersReport(t *testing.T) {
+	t.Parallel()
+	b := testcluster.WithoutTasksOrFsync().Start(t, append(withAuthorizer,
+		"super.users=User:ANONYMOUS;User:root", "listeners=PLAINTEXT://127.0.0.1:0,SASL_PLAINTEXT://127.0.0.1:0",
+		"inter.broker.listener.name=SASL_PLAINTEXT", "sasl.enabled.mechanisms=SCRAM-SHA-512",
+		"sasl.mechanism.inter.broker.protocol=SCRAM-SHA-512",
+		"listener.name.sasl_plaintext.scram-sha-512.sasl.jaas.config="+
+			`ScramLoginModule required username="node1" password="secret";`,
+	)...)
+	client := newClient(t, b.BoundAddress("PLAINTEXT").String())
+	const existing = `version: 1
+users: {node1: {password: secret}, root: {password: secret}, app: {password: secret}}
+acls:
+  - {principal: "User:node1", allow: read, topic: a}
+  - {principal: "User:root", allow: read, topic: a}
+  - {principal: "User:app", allow: read, topic: a}
+`
+	state := snapshotOf(mustLoad(t, existing))
+	observed, err := readSnapshot(t.Context(), client, mustLoad(t, "version: 1\nusers: {}"), false)
+	require.NoError(t, err)
+	state.brokersMayUseSCRAM, state.nodePrincipals = observed.brokersMayUseSCRAM, observed.nodePrincipals
+	setPassword := func(user string, caller Caller) error {
+		spec := mustLoad(t, "version: 1\nusers: {"+user+": {password: other}}")
+		opts := &Options{Caller: caller}
+		p, err := buildPlan(spec, state, opts)
+		require.NoError(t, err)
+		return checkPermitted(spec, p, state, opts)
+	}
+	otherBroker := Caller{Principal: "User:node2", SCRAMPassword: "secret", IsBroker: true}
+	for _, caller := range []Caller{{}, otherBroker} {
+		require.ErrorContains(t, setPassword("node1", caller), "(a running broker does)")
+		require.NoError(t, setPassword("app", caller))
+	}
+	require.ErrorContains(t, setPassword("root", Caller{}), "(it is a super user)")
+	require.NoError(t, setPassword("root", otherBroker))
+}
+
+func TestNodePrincipalsRequireAlterOnCluster(t *testing.T) {
+	t.Parallel()
+	b := testcluster.WithoutTasksOrFsync().Start(t, append(withAuthorizer,
+		"super.users=User:root", "allow.everyone.if.no.acl.found=true")...)
+	client := newClient(t, b.Addr)
+	read := func() map[string]bool {
+		r, err := newSnapshotReader(t.Context(), client)
+		require.NoError(t, err)
+		require.NoError(t, r.readNodePrincipals(t.Context(), r.brokers[0].NodeID))
+		return r.nodePrincipals
+	}
+	require.Equal(t, map[string]bool{"User:root": false}, read())
+	_, err := kadm.NewClient(client).CreateACLs(t.Context(), kadm.NewACLs().Clusters().
+		Allow("User:*").AllowHosts("*").Operations(kadm.OpDescribe, kadm.OpClusterAction).
+		ResourcePatternType(kadm.ACLPatternLiteral))
+	require.NoError(t, err)
+	for deadline := time.Now().Add(time.Minute); len(read()) > 0; {
+		require.True(t, time.Now().Before(deadline), "a client with only Describe sees the super users")
+	}
+}
+
 func TestRewritingUnchangedPasswordKeepsSessions(t *testing.T) {
 	t.Parallel()
 	b := testcluster.WithoutTasks().Start(

@@ -3,6 +3,7 @@ package apply
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -21,6 +22,7 @@ import (
 	placement "minikafka/admin/balance/planner"
 	"minikafka/config"
 	"minikafka/internal/kclient"
+	"minikafka/internal/privatetag"
 	"minikafka/internal/topics"
 )
 
@@ -70,13 +72,15 @@ type snapshot struct {
 	// brokersMayUseSCRAM is true unless nodes are known to authenticate to each other without SCRAM.
 	// It is read only for a Spec with users.
 	brokersMayUseSCRAM bool
+	// nodePrincipals combines privatetag.NodePrincipals of the running brokers. Apache Kafka reports none.
+	nodePrincipals map[string]bool
 }
 
 func newSnapshot() *snapshot {
 	return &snapshot{
 		topics: map[string]*topicState{}, settings: map[resource]map[string]string{},
 		effective: map[resource]map[string]string{}, users: map[string][]int8{},
-		inherited: map[resource][]map[string]string{},
+		inherited: map[resource][]map[string]string{}, nodePrincipals: map[string]bool{},
 	}
 }
 
@@ -238,10 +242,37 @@ func (r *snapshotReader) readBrokerAuthentication(ctx context.Context) error {
 	r.brokersMayUseSCRAM = err != nil ||
 		isSCRAM("sasl.mechanism.inter.broker.protocol") ||
 		isSCRAM("sasl.mechanism.controller.protocol")
-	if !r.brokersMayUseSCRAM || r.acls != nil {
+	if !r.brokersMayUseSCRAM {
+		return nil
+	}
+	for _, b := range r.brokers {
+		if err := r.readNodePrincipals(ctx, b.NodeID); err != nil {
+			return wrapError("describe the SCRAM users of "+brokerResource(b.NodeID).String(), err)
+		}
+	}
+	if r.acls != nil {
 		return nil
 	}
 	return wrapError("describe ACLs", r.readACLs(ctx))
+}
+
+func (r *snapshotReader) readNodePrincipals(ctx context.Context, broker int32) error {
+	req := kmsg.NewPtrDescribeClusterRequest()
+	req.UnknownTags.Set(privatetag.NodePrincipals, []byte{})
+	resp, err := kclient.Send(ctx, kclient.RetryingBroker(r.client, broker), req)
+	if err != nil {
+		return err
+	}
+	var principals map[string]bool
+	resp.UnknownTags.Each(func(tag uint32, value []byte) {
+		if tag == privatetag.NodePrincipals {
+			err = json.Unmarshal(value, &principals)
+		}
+	})
+	for principal, isUsed := range principals {
+		r.nodePrincipals[principal] = r.nodePrincipals[principal] || isUsed
+	}
+	return err
 }
 
 // readKind reads all resources of a kind, but the configs of only the selected topics and groups.
