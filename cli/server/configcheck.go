@@ -107,7 +107,8 @@ func usedListeners(v *config.Values) []config.Listener {
 	listeners, _ := config.BoundListeners(v) // Loading the config has validated them.
 	listeners = append(listeners, config.InterNodeListeners(v)...)
 	addresses := slices.Concat(config.Get(v, config.HTTPListeners), config.Get(v, config.SchemaRegistryListeners))
-	if slices.ContainsFunc(addresses, func(a string) bool { return strings.HasPrefix(strings.ToLower(a), "https://") }) {
+	isHTTPS := func(address string) bool { return strings.HasPrefix(strings.ToLower(address), "https://") }
+	if slices.ContainsFunc(addresses, isHTTPS) {
 		listeners = append(listeners, config.Listener{Name: config.HTTPSListener, Protocol: config.SSL})
 	}
 	return listeners
