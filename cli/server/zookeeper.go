@@ -105,8 +105,8 @@ func (g *zooKeeperGuard) awaitLock(ctx context.Context, timeout time.Duration) e
 
 // checkAtStartup returns an error if the broker with the given ID must not start. probe is zooKeeperHosts.probe.
 //
-// A broker starts only with a lock that excludes every broker with the same zookeeper.connect: the znode or,
-// if the servers are absent loopback addresses, the caller's lock from lockLoopback.
+// Unless ZooKeeper is absent, a broker starts only with the znode, which excludes every broker with the same
+// zookeeper.connect. For loopback addresses, the caller's lock from lockLoopback excludes them too.
 func (g *zooKeeperGuard) checkAtStartup(
 	ctx context.Context, id int32, probe func(context.Context) zooKeeperState, log *slog.Logger,
 ) error {
@@ -237,8 +237,7 @@ func (h *zooKeeperHosts) Next() (server string, retryStart bool) {
 func (h *zooKeeperHosts) loopbackPorts() (ports []string) {
 	for _, server := range h.servers {
 		host, port, _ := net.SplitHostPort(server)
-		ip := net.ParseIP(host)
-		if host != "" && !strings.EqualFold(host, "localhost") && !ip.IsLoopback() && !ip.IsUnspecified() {
+		if host != "" && !strings.EqualFold(host, "localhost") && !isThisHost(net.ParseIP(host)) {
 			return nil
 		}
 		ports = append(ports, port)
@@ -247,29 +246,36 @@ func (h *zooKeeperHosts) loopbackPorts() (ports []string) {
 	return slices.Compact(ports)
 }
 
+func isThisHost(ip net.IP) bool { return ip.IsLoopback() || ip.IsUnspecified() }
+
 // zooKeeperState is what a TCP connection attempt shows about ZooKeeper.
 type zooKeeperState int
 
 const (
-	zooKeeperAbsent      zooKeeperState = iota // Testcontainers names a ZooKeeper on localhost that never starts.
-	zooKeeperUnreachable                       // A server is another host, which may be starting.
-	zooKeeperListening                         // A server accepts connections.
+	// zooKeeperAbsent means that each server is a closed loopback port, as with Testcontainers, or a name that does
+	// not resolve, as in a file from which the ZooKeeper service was removed.
+	zooKeeperAbsent      zooKeeperState = iota
+	zooKeeperUnreachable                // A server is another host that resolves, so it may be starting.
+	zooKeeperListening                  // A server accepts connections.
 )
 
 // probe returns the highest state of the servers.
-func (h *zooKeeperHosts) probe(ctx context.Context) zooKeeperState {
+func (h *zooKeeperHosts) probe(ctx context.Context) (state zooKeeperState) {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
 	for _, server := range h.servers {
-		if nc, err := new(net.Dialer).DialContext(ctx, "tcp", server); err == nil {
+		nc, err := new(net.Dialer).DialContext(ctx, "tcp", server)
+		if err == nil {
 			_ = nc.Close()
 			return zooKeeperListening
 		}
+		if op, ok := errors.AsType[*net.OpError](err); ok {
+			if address, _ := op.Addr.(*net.TCPAddr); address != nil && !isThisHost(address.IP) {
+				state = zooKeeperUnreachable
+			}
+		}
 	}
-	if h.loopbackPorts() != nil {
-		return zooKeeperAbsent
-	}
-	return zooKeeperUnreachable
+	return state
 }
 
 // zooKeeperClusterError returns an error that lists the KRaft equivalent of v.

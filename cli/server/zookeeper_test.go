@@ -82,12 +82,12 @@ func TestZooKeeperThatGrantsNoLockStopsStart(t *testing.T) {
 	})
 }
 
-func TestOnlyLoopbackZooKeeperCanBeAbsent(t *testing.T) {
+func TestZooKeeperOnAnotherHostIsNotAbsent(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel() // Every connection attempt fails.
 	for servers, want := range map[string]zooKeeperState{
 		"localhost:1,[::1]:2,0.0.0.0:3": zooKeeperAbsent,
-		"zookeeper.invalid:1":           zooKeeperUnreachable,
+		"zookeeper.invalid:1":           zooKeeperAbsent,
 		"localhost:1,192.0.2.1:1":       zooKeeperUnreachable,
 	} {
 		require.Equal(t, want, (&zooKeeperHosts{servers: splitList(servers)}).probe(ctx), servers)
