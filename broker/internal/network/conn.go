@@ -169,6 +169,10 @@ func (c *conn) recordMemoryLimit(reason error) error {
 	if !ok || c.group.memory == nil || !c.group.isMemoryLimit(e) {
 		return reason
 	}
+	// Other protocols and port scanners often send zeros where the API key is, which means Produce.
+	if api, ok := c.group.dispatch.Lookup(e.key); !ok || e.version < api.Min || e.version > api.Max {
+		return reason
+	}
 	c.group.memory.Account(membudget.RequestSize).RecordRejections(1, fmt.Sprintf(
 		"a request of %d bytes (%s, limit %d) from client %.64q at %s",
 		e.size, kmsg.NameForKey(e.key), e.limit, c.clientID, c.host))

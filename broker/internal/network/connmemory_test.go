@@ -2,7 +2,6 @@ package network
 
 import (
 	"context"
-	"encoding/binary"
 	"log/slog"
 	"net"
 	"strconv"
@@ -93,9 +92,11 @@ func TestConnectionIsChargedWhileRequestIsPending(t *testing.T) {
 
 func TestOnlyRequestsTooLargeForBudgetAreReportedAsMemoryLimit(t *testing.T) {
 	v := config.New(map[string]string{"queued.max.request.bytes": "6000000"})
-	for size, want := range map[uint32]int64{
-		10_000_000:  1,
-		369_295_617: 0, // A TLS handshake, which also exceeds socket.request.max.bytes.
+	for header, want := range map[string]int64{
+		"\x00\x98\x96\x80\x00\x00\x00\x09": 1, // Produce v9 of 10,000,000 bytes.
+		"\x16\x03\x01\x01\x00\x00\x00\x09": 0, // This size also exceeds socket.request.max.bytes.
+		"\x01\x00\x00\x00\x00\x00":         0, // Another protocol, whose bytes have no API version,
+		"\x01\x00\x00\x00\x00\x00\x7f\x00": 0, // or an unsupported one.
 	} {
 		pool := membudget.NewPool(48<<20, nil)
 		limits := newListenerGroup(Options{
@@ -106,7 +107,7 @@ func TestOnlyRequestsTooLargeForBudgetAreReportedAsMemoryLimit(t *testing.T) {
 			g.memory, g.frameLimit, g.isMemoryLimit = pool, limits.frameLimit, limits.isMemoryLimit
 			g.timeouts.firstByte = time.Hour
 		})
-		_, err := h.dial().Write(append(binary.BigEndian.AppendUint32(nil, size), 0, 0))
+		_, err := h.dial().Write([]byte(header))
 		require.NoError(t, err)
 		require.Eventually(t, func() bool { return strings.Contains(h.log.String(), "exceeds limit 6000000") },
 			time.Minute, time.Millisecond)

@@ -35,6 +35,7 @@ var (
 // frameSizeError means that a request exceeds the size limit of its API. Sizes are in bytes.
 type frameSizeError struct {
 	key         int16
+	version     int16 // It is -1 if these bytes have not arrived.
 	size, limit int
 }
 
@@ -217,7 +218,11 @@ func (f *frameReader) peekFrameLength() (int, error) {
 	}
 	key := int16(binary.BigEndian.Uint16(buffered[frameSizeBytes:]))
 	if limit := f.limit(key); int(size) > limit {
-		return 0, &invalidRequestError{&frameSizeError{key: key, size: int(size), limit: limit}}
+		e := &frameSizeError{key: key, version: -1, size: int(size), limit: limit}
+		if len(buffered) >= frameSizeBytes+4 {
+			e.version = int16(binary.BigEndian.Uint16(buffered[frameSizeBytes+2:]))
+		}
+		return 0, &invalidRequestError{e}
 	}
 	return frameSizeBytes + int(size), nil
 }
