@@ -18,6 +18,13 @@ func (t testCLI) runPerf(args ...string) (m perfResult) {
 	return m
 }
 
+// The linger time makes all partitions' batches ready at once.
+func TestPerfProduceStaysWithinSmallRequestLimit(t *testing.T) {
+	s := startBrokerAndCLI(t, "socket.request.max.bytes=2097164") // message.max.bytes plus 1 MiB.
+	m := s.runPerf("perf", "produce", "-n", "60", "--record-size", "100kB", "-p", "16", "--linger", "1m")
+	require.Equal(t, []int64{60, 0}, []int64{m.Records, m.Errors})
+}
+
 func TestPerfReportsResultsAndDeletesTemporaryTopic(t *testing.T) {
 	s := startBrokerAndCLI(t)
 	m := s.runPerf("perf", "produce", "-n", "1000", "--record-size", "2kB", "--clients", "3", "-p", "2", "-z", "zstd",

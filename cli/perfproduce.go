@@ -77,10 +77,12 @@ func (w *perfProducer) produceAll(ctx context.Context) error {
 	}
 	w.props["acks"] = w.acks
 	p := produceCmd{compression: w.compression, partition: -1}
+	batchBytes := int32(max(batch, w.recordSize+maxBatchOverhead))
 	err = w.runClients(ctx, func() (*kgo.Client, error) {
 		return p.newProducer(
 			w.session,
-			kgo.ProducerBatchMaxBytes(int32(max(batch, w.recordSize+maxBatchOverhead))),
+			kgo.ProducerBatchMaxBytes(batchBytes),
+			limitRequestSize(batchBytes),
 			kgo.ProducerLinger(w.linger),
 			kgo.AllowIdempotentProduceCancellation(),
 		)

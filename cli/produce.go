@@ -251,9 +251,17 @@ func (p *produceCmd) topicOpts(s *session, topic string) (opts []kgo.Opt, missin
 	}
 	if ok {
 		limit = min(max(limit, 512), maxBatchBytes) // franz-go requires at least 512 bytes.
-		opts = append(opts, kgo.ProducerBatchMaxBytes(limit), kgo.MaxBufferedBytes(max(maxBufferedBytes, int(limit))))
+		opts = append(opts, kgo.ProducerBatchMaxBytes(limit), limitRequestSize(limit),
+			kgo.MaxBufferedBytes(max(maxBufferedBytes, int(limit))))
 	}
 	return opts, missing, nil
+}
+
+// limitRequestSize limits a producer's requests to 1 MiB more than its largest batch. A node with little memory
+// accepts that much above message.max.bytes, whereas franz-go by default combines batches up to 100 MiB.
+func limitRequestSize(batchBytes int32) kgo.Opt {
+	const maxWriteBytes = 1 << 30 // The largest value that franz-go accepts.
+	return kgo.BrokerMaxWriteBytes(min(batchBytes+1<<20, maxWriteBytes))
 }
 
 var errNoAcknowledgement = errors.New("no acknowledgement")
