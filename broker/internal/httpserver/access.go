@@ -53,7 +53,7 @@ func (p *accessPolicy) protect(mux *http.ServeMux) http.Handler {
 		switch unrestricted := !p.secured() || IsLocalRequest(r); {
 		case pattern == "GET /metrics" && !p.mayReadMetrics(r):
 			writeTokenRequired(w, "metrics")
-		case strings.HasPrefix(pattern, "/debug/pprof/") && IsLocalRequest(r) && !p.mayMonitor(r):
+		case strings.HasPrefix(pattern, "/debug/pprof/") && IsLocalRequest(r) && !p.mayProfile(r):
 			writeTokenRequired(w, "profiles")
 		case unrestricted, pattern == "GET /metrics", pattern == "GET /livez", pattern == "/" && p.remoteConsole:
 			mux.ServeHTTP(w, r)
@@ -90,6 +90,12 @@ func writeTokenRequired(w http.ResponseWriter, resources string) {
 
 func (p *accessPolicy) mayReadMetrics(r *http.Request) bool {
 	return p.mayMonitor(r) || p.metricsToken == "" && IsLocalRequest(r)
+}
+
+// mayProfile reports whether a local request may read a profile. The heap profile has only function names and
+// sizes, so it reveals less than the metrics. Others reveal the command line or slow down the node.
+func (p *accessPolicy) mayProfile(r *http.Request) bool {
+	return p.mayMonitor(r) || r.URL.Path == "/debug/pprof/heap" && p.mayReadMetrics(r)
 }
 
 // mayMonitor reports whether r has the metrics token or needs none, regardless of the client's address.

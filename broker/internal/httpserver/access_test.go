@@ -73,11 +73,13 @@ func TestAccessPolicyRestrictsRemoteClientsOfSecuredNode(t *testing.T) {
 		{[]string{secured, token}, remote, "/metrics", "Authorization: Basic dTp0MGtlbg==", "200 secret"},
 		{[]string{secured, token}, remote, "/readyz", "Authorization: Bearer t0ken", "503 secret"},
 		{nil, local, "/debug/pprof/heap", "", "200 secret"},
-		{[]string{secured}, local, "/debug/pprof/heap", "", "401 "},
+		{[]string{secured}, local, "/debug/pprof/heap", "", "200 secret"},
+		{[]string{secured}, remote, "/debug/pprof/heap", "", "403 "},
+		{[]string{secured}, local, "/debug/pprof/cmdline", "", "401 "},
 		{[]string{token}, local, "/debug/pprof/heap", "", "401 "},
 		{[]string{secured, token}, local, "/debug/pprof/heap", "Authorization: Bearer t0ken", "200 secret"},
 		{[]string{secured, token}, remote, "/debug/pprof/heap", "Authorization: Bearer t0ken", "403 "},
-		{[]string{secured, "minikafka.http.metrics.anonymous.enable=true"}, local, "/debug/pprof/heap", "", "200 "},
+		{[]string{secured, "minikafka.http.metrics.anonymous.enable=true"}, local, "/debug/pprof/trace", "", "200 "},
 	} {
 		got := serve(t, c.properties, c.from, c.path, strings.FieldsFunc(c.header, func(rune) bool { return false })...)
 		require.True(t, strings.HasPrefix(got, c.want), "%+v: %s", c, got)
