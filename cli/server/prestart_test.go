@@ -3,8 +3,11 @@ package server
 import (
 	"bytes"
 	"context"
+	"io"
 	"log/slog"
 	"net"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"testing"
@@ -79,6 +82,18 @@ func TestPreStartRejectsLostVolumeUntilItIsRestored(t *testing.T) {
 	require.Error(t, check.run(t.Context(), 0), "the brokers have restarted")
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "meta.properties"), nil, 0o600))
 	require.NoError(t, check.run(t.Context(), 0))
+}
+
+func TestProbePhaseRecognizesRunningSecuredNode(t *testing.T) {
+	for response, want := range map[string]string{`{"started":true}`: phaseRunning, `{"started":false}`: ""} {
+		node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			_, _ = io.WriteString(w, response)
+		}))
+		phase, err := probePhase(t.Context(), node.URL)
+		node.Close()
+		require.NoError(t, err)
+		require.Equal(t, want, phase, response)
+	}
 }
 
 func TestPreStartRetriesAfterDNSFailure(t *testing.T) {

@@ -173,12 +173,19 @@ func isWithinTurn(turn int, start, end time.Time) bool {
 	return turn < 0 || !start.Before(turnStart) && end.Before(turnStart.Add(turnLength))
 }
 
-// probePhase returns the startup phase of the node at nodeURL, or phaseExited.
+// probePhase returns the startup phase of the node at nodeURL, or phaseExited. A secured node tells
+// a remote client only whether it has started; the phase is then phaseRunning or "".
 func probePhase(ctx context.Context, nodeURL string) (string, error) {
-	var startup struct{ Phase string }
+	var startup struct {
+		Started bool
+		Phase   string
+	}
 	err := probeNode(ctx, nodeURL, "/startupz", &startup)
-	if errors.Is(err, syscall.ECONNREFUSED) {
+	switch {
+	case errors.Is(err, syscall.ECONNREFUSED):
 		return phaseExited, nil
+	case startup.Started:
+		return phaseRunning, err
 	}
 	return startup.Phase, err
 }
