@@ -78,7 +78,7 @@ func TestRedpandaClusterServesRpkAndWarnsOfSingleReplicas(t *testing.T) {
 		{"topic describe a b", `(?s)\nretention.ms +5\n.*\nretention.ms +6\n`},
 		{"topic describe a -c", `^CONFIGS\n`},
 		{"topic describe a --print-summary", `^SUMMARY\n(.+\n)+\n$`},
-		{"cluster info", `(?s)CLUSTER.*BROKERS.*\n0\* +127.0.0.1.*TOPICS`},
+		{"cluster info", `(?s)CLUSTER.*BROKERS.*\n0\*? +127.0.0.1.*TOPICS`}, // The marker is checked below.
 		{"cluster config set auto_create_topics_enabled true", "Successfully"},
 		{"cluster config set log_retention_ms 1000000", "Successfully"},
 		{"cluster health --exit-when-healthy", `Healthy: +true`},
