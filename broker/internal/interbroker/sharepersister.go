@@ -29,6 +29,9 @@ const (
 	// maxConcurrentShareRequests limits the requests of one Do call that are in flight, to stay
 	// below the coordinators' queue limit.
 	maxConcurrentShareRequests = 4096
+	// maxShareWritesPerRequest limits the partitions of a WriteShareGroupState request. Their private tags take
+	// much more memory decoded than encoded, so protocol.CheckRequest rejects a request with about 3,000.
+	maxShareWritesPerRequest = 1000
 )
 
 // SharePersister sends share state requests to the local or a remote share coordinator. It
@@ -256,6 +259,7 @@ func sendShareStateBatch(roundTrip roundTripFunc, queued []*shareStateCall) (rem
 		case len(requests) > 0 && (c.Operation != requests[0].Operation || c.Key.Group != requests[0].Key.Group ||
 			sent[c.Key] != nil ||
 			elements+size > maxPartitionsPerRequest ||
+			c.Operation == sharecoord.Write && len(requests) >= maxShareWritesPerRequest ||
 			(len(requests)+1)*len(c.Key.Group) > sharecoord.MaxRequestKeyBytes):
 			remaining = append(remaining, c)
 		default:
