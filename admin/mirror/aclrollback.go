@@ -28,6 +28,8 @@ type aclGuard struct {
 	Epoch     int32       `json:"epoch"`
 	Offset    int64       `json:"offset"`
 	Held      []admin.ACL `json:"held,omitempty"`
+	// IsWaiting is true if changes wait because the source no longer reports its position.
+	IsWaiting bool `json:"isWaiting,omitempty"`
 }
 
 func aclGuardKey(mirror string) string { return stateKeyPrefix(mirror) + "acl-guard" }
@@ -71,6 +73,10 @@ func (l *link) updateACLGuard(ctx context.Context, plan []aclChange) (held []adm
 	}
 	quorum, err := kclient.Call(ctx, l.source.shortTimeout(), admin.NewCluster(l.source.client).DescribeQuorum)
 	if err != nil || quorum.HighWatermark < 0 {
+		if len(held) > 0 && !last.IsWaiting {
+			last.IsWaiting = true
+			_ = l.store.Put(ctx, aclGuardKey(l.name), last) // The next comparison repeats a failed write.
+		}
 		return held, nil //nolint:nilerr // without a position, the widening changes wait and all other changes proceed
 	}
 	if quorum.LeaderEpoch >= last.Epoch && quorum.HighWatermark >= last.Offset {
@@ -79,10 +85,11 @@ func (l *link) updateACLGuard(ctx context.Context, plan []aclChange) (held []adm
 			return !isSuspect && !slices.Contains(last.Held, acl)
 		})
 	}
-	if quorum.LeaderEpoch != last.Epoch || quorum.HighWatermark != last.Offset || len(held) != len(last.Held) {
+	hasMoved := quorum.LeaderEpoch != last.Epoch || quorum.HighWatermark != last.Offset
+	if hasMoved || last.IsWaiting || len(held) != len(last.Held) {
 		// After a failure, the next comparison is with the earlier position, which holds at least as much.
 		_ = l.store.Put(ctx, aclGuardKey(l.name),
-			aclGuard{l.def.SourceClusterID, quorum.LeaderEpoch, quorum.HighWatermark, held})
+			aclGuard{l.def.SourceClusterID, quorum.LeaderEpoch, quorum.HighWatermark, held, false})
 	}
 	return held, nil
 }
@@ -123,8 +130,15 @@ func (a *Admin) releaseHeldACLs(ctx context.Context, name string) error {
 		return err
 	}
 	var guard aclGuard
-	if _, err := a.store.Get(ctx, aclGuardKey(name), &guard); err != nil || len(guard.Held) == 0 {
+	if _, err := a.store.Get(ctx, aclGuardKey(name), &guard); err != nil {
 		return err
+	}
+	if guard.IsWaiting { // The position may never return, as after a rollback of a migration from ZooKeeper.
+		a.progressf("accepting the source's ACLs, although its metadata position is unknown")
+		return a.store.Delete(ctx, aclGuardKey(name))
+	}
+	if len(guard.Held) == 0 {
+		return nil
 	}
 	a.progressf("accepting the held ACL changes: %v", guard.Held)
 	guard.Held = nil

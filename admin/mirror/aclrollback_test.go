@@ -9,6 +9,7 @@ import (
 
 	"minikafka/admin"
 	"minikafka/internal/mirrorspec"
+	"minikafka/internal/testcluster"
 )
 
 func TestReversalsAreHeldIfSourceMayHaveBeenRolledBack(t *testing.T) {
@@ -62,6 +63,31 @@ func TestReversalsAreHeldIfSourceMayHaveBeenRolledBack(t *testing.T) {
 			west.awaitSyncedACLs(revoked, granted)
 		})
 	}
+}
+
+func TestResumeAcceptsACLsThatWaitForSourcePosition(t *testing.T) {
+	t.Parallel()
+	east, west := startSecuredSite(t), startSecuredSite(t)
+	first, second, third := readACL("allow", "orders"), readACL("allow", "second"), readACL("allow", "third")
+	east.CreateTopic("orders", 1)
+	east.setACL(first, true)
+	west.create(east, mirrorspec.Mirror{ACLs: true})
+	west.awaitSyncedACLs(first)
+	hold := func(acl admin.ACL) (removeFault func()) {
+		removeFault = east.InjectFault(testcluster.Fault{API: "DescribeQuorum", Error: "CLUSTER_AUTHORIZATION_FAILED"})
+		east.setACL(acl, true)
+		west.eventually(func(c *assert.CollectT) {
+			require.ErrorIs(c, errors.Join(west.newSyncer().syncTopics(west.ctx)...), errACLsHeld)
+		})
+		return removeFault
+	}
+	hold(second)()
+	west.awaitSyncedACLs(first, second)
+
+	hold(third)
+	_, err := west.Resume(west.ctx, testMirror, nil)
+	require.NoError(t, err)
+	west.awaitSyncedACLs(first, second, third)
 }
 
 func TestHeldAllowKeepsLastACLOfResource(t *testing.T) {
