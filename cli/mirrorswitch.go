@@ -95,7 +95,8 @@ func failoverCommand() *cobra.Command {
 		"A group that has read further in the copies is moved back to its last known offsets in the source."
 	topics := addTopicsFlag(cmd)
 	dryRun := addSwitchFlags(cmd)
-	force := cmd.Flags().Bool("force", false, "continue if a group cannot be moved back; it may then skip records")
+	force := cmd.Flags().Bool("force", false,
+		"continue if a group cannot be moved back or a topic is incomplete; groups may then skip records")
 	allowIncomplete := cmd.Flags().Bool("allow-incomplete-topics", false,
 		"continue if a topic is in its initial copy or has none; groups that write to it may then skip input")
 	return withMirrorAdmin(cmd, func(s *session, a *mirror.Admin, args []string) error {

@@ -53,7 +53,8 @@ type StoppedPartition struct {
 // FailoverOptions configures Failover.
 type FailoverOptions struct {
 	Topics []string // If empty, all topics of the mirror are failed over and its sync task is paused.
-	// Force continues with a warning if a group cannot be moved back to the source's offsets.
+	// Force continues with a warning if a group cannot be moved back to the source's offsets. It implies
+	// AllowIncompleteTopics.
 	Force bool
 	// AllowIncompleteTopics continues with a warning if groups may have committed input whose output is in a
 	// topic that is in its initial copy or has no copy.
@@ -116,7 +117,7 @@ func (a *Admin) Failover(ctx context.Context, name string, opts FailoverOptions)
 			r.offsets = state.sourceOffsets
 			r.state = state
 		}
-		if !opts.AllowIncompleteTopics {
+		if !opts.AllowIncompleteTopics && !opts.Force {
 			r.checkState = incompleteCheck{name, newSelector(def), local, topics, len(names) == 0, before}.run
 		}
 		warnings, err := r.run(ctx)

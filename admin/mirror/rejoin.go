@@ -717,7 +717,7 @@ func (a *Admin) settleTruncation(
 // epochs, so that the offsets keep following the source's downwards, and resets the share groups. It returns
 // the share groups that have lost known acknowledgments, and a condition while a group with a position beyond a
 // cut has members or the listing would omit groups. A share group with members may be beyond the cut of every
-// partition that is not in intact.
+// partition that is not in intact. A failover must not wait for that possibility, and passes nil.
 func (a *Admin) clampOffsets(
 	ctx context.Context, topics []*topic, source groupOffsets, intact map[topicPartition]bool,
 ) (reset []string, pending string, err error) {
@@ -750,7 +750,8 @@ func (a *Admin) clampOffsets(
 	})
 	for group, partitions := range changes {
 		for tp, o := range partitions {
-			beyondCut[group] = beyondCut[group] || o.isShare && groups[group].hasMembers && !intact[tp]
+			mayBeBeyond := o.isShare && groups[group].hasMembers && intact != nil && !intact[tp]
+			beyondCut[group] = beyondCut[group] || mayBeBeyond
 		}
 	}
 	if active = slices.DeleteFunc(active, func(group string) bool { return !beyondCut[group] }); len(active) > 0 {

@@ -22,8 +22,8 @@ import (
 //   - The acknowledgments that the lag shows decide only whether a group is named, and whether the command may
 //     continue without its reset. The count is a lower bound, so it cannot decide that no reset is necessary.
 //   - A share group with members cannot be reset, and its lag can hide acknowledgments. A switch-over therefore needs
-//     force if the group also has members in the source, and otherwise names it. A truncation that removes offsets
-//     waits for the members to leave.
+//     force if the group also has members in the source, and otherwise names it. A failback or resync that removes
+//     offsets waits for the members to leave.
 
 const unresettableShareGroups = "these share groups have members here and cannot be reset, so they skip the records " +
 	"that they have acknowledged in this cluster, if any; if that was a drill or a test, stop them and run " +

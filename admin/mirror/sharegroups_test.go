@@ -263,3 +263,22 @@ func TestResyncWaitsForShareGroupWithMembersOnlyIfItRemovesRecords(t *testing.T)
 		require.Equal(t, diverged != nil, hasWaited)
 	}
 }
+
+func TestFailoverDoesNotWaitForShareGroupOfInterruptedTruncation(t *testing.T) {
+	_, west := startSharePair(t)
+	west.failOver("orders")
+	member := west.joinShareWithoutLag()
+	_, _, topics, err := west.load(west.ctx, testMirror, nil)
+	require.NoError(t, err)
+	require.NoError(t, west.writeStates(west.ctx, topics, func(t *topic) mirrorspec.Topic {
+		spec := t.spec.WithState(mirrorspec.Truncating, time.Now())
+		spec.Cuts = []int64{2}
+		return spec
+	}))
+	west.Progress = func(message string) {
+		if !assert.NotContains(t, message, "the consumers of these groups to stop") {
+			member.Close()
+		}
+	}
+	require.Regexp(t, "cannot be reset[^:]*: workers", west.failoverWarnings(FailoverOptions{}))
+}

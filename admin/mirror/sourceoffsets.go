@@ -440,7 +440,7 @@ type rewind struct {
 	// storedBy, if not empty, names the mirror whose sync task may store newer offsets meanwhile.
 	storedBy      string
 	force, dryRun bool
-	// checkState, if not nil, can reject the command before a group is changed, even with force. Its argument is
+	// checkState, if not nil, can reject the command before a group is changed. Its argument is
 	// the latest readable state of storedBy, which is initially state. It is not called if there is none.
 	checkState func(*syncState) error
 	state      *syncState

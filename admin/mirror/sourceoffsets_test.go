@@ -500,11 +500,12 @@ func TestFailoverRejectsIncompleteTopicIfOffsetsWereCopied(t *testing.T) {
 		require.True(c, sync.runTopicRound(west.ctx))
 		require.True(c, west.hasTopic("output"))
 	})
-	for _, opts := range []FailoverOptions{{}, {Force: true}, {DryRun: true}, {Topics: []string{"output"}}} {
+	for _, opts := range []FailoverOptions{{}, {DryRun: true}, {Topics: []string{"output"}}} {
 		requireRejected(opts, "initial copy: output")
 	}
 	west.failoverWarnings(FailoverOptions{Topics: []string{"orders"}, DryRun: true})
-	require.Regexp(t, "initial copy is incomplete[^:]*: output",
-		west.failoverWarnings(FailoverOptions{AllowIncompleteTopics: true}))
+	for _, opts := range []FailoverOptions{{Force: true, DryRun: true}, {AllowIncompleteTopics: true}} {
+		require.Regexp(t, "initial copy is incomplete[^:]*: output", west.failoverWarnings(opts))
+	}
 	west.failOver() // A rerun needs no flag.
 }
