@@ -77,7 +77,7 @@ func (l *link) updateACLGuard(ctx context.Context, plan []aclChange) (held []adm
 			last.IsWaiting = true
 			_ = l.store.Put(ctx, aclGuardKey(l.name), last) // The next comparison repeats a failed write.
 		}
-		return held, nil //nolint:nilerr // without a position, the widening changes wait and all other changes proceed
+		return held, nil // Without a position, the widening changes wait and all other changes proceed.
 	}
 	if quorum.LeaderEpoch >= last.Epoch && quorum.HighWatermark >= last.Offset {
 		held = slices.DeleteFunc(held, func(acl admin.ACL) bool {
