@@ -31,16 +31,23 @@ func (p *planner) markWiderAccess() {
 	}
 }
 
-// needsEndMarker reports whether changes could do harm if their sources were truncated. A truncated YAML file is
+// unsafeSources returns the sources that need an end marker for changes, but have none. A truncated YAML file is
 // often valid. Pruning deletes the resources in its missing part, and that part can hold the host of an allow ACL, the
-// rest of its resource name or a deny ACL. Watch can read a file while it is being written.
-func needsEndMarker(changes []*Change, opts *Options) bool {
-	return slices.ContainsFunc(changes, func(c *Change) bool {
-		if c.step == stepCreateACLs && c.acl.PermissionType == "allow" {
-			return opts.Prune || opts.isWatching
-		}
-		return opts.Prune && (c.DataLoss != "" || c.WiderAccess != "")
-	})
+// rest of its resource name or a deny ACL.
+func unsafeSources(spec *Spec, changes []*Change, prune bool) []string {
+	var isHarmful, createsAllow, deletesACL bool
+	for _, c := range changes {
+		isHarmful = isHarmful || c.DataLoss != "" || c.WiderAccess != ""
+		createsAllow = createsAllow || c.step == stepCreateACLs && c.acl.PermissionType == "allow"
+		deletesACL = deletesACL || c.step == stepDeleteACLs
+	}
+	switch {
+	case prune && (isHarmful || createsAllow && deletesACL):
+		return spec.unterminated
+	case createsAllow:
+		return spec.shortened
+	}
+	return nil
 }
 
 // aclsAfter returns the ACLs that exist once changes have been made.

@@ -87,11 +87,14 @@ func (p *parser) parseSource(name string, data []byte) {
 	if documents == 0 {
 		p.addf(position{source: name}, "source is empty; a state file starts with version: 1")
 	}
-	// JSON ends with its closing brace. A flow mapping in YAML could be followed by further documents.
-	if !hasEndMarker(data) && !json.Valid(data) {
+	if !isTerminated(data) {
 		p.spec.unterminated = append(p.spec.unterminated, name)
 	}
 }
+
+// isTerminated reports whether the syntax of data shows that it is complete. JSON ends with its closing brace.
+// A flow mapping in YAML could be followed by further documents.
+func isTerminated(data []byte) bool { return hasEndMarker(data) || json.Valid(data) }
 
 // hasEndMarker reports whether the last line of data, apart from comments, is YAML's document end marker.
 func hasEndMarker(data []byte) (found bool) {

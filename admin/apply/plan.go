@@ -414,11 +414,9 @@ func checkPermitted(spec *Spec, p *plan, state *snapshot, opts *Options) error {
 			found.addf(c.pos, "%s: %s; this requires %s", c.resource, c.WiderAccess, widerAccessRemedy)
 		}
 	}
-	if needsEndMarker(p.changes, opts) {
-		for _, source := range spec.unterminated {
-			found.addf(position{source: source}, "the source may be truncated, and the plan can lose data or grant "+
-				"access; if the source is complete, end it with a line of three dots (...)")
-		}
+	for _, source := range unsafeSources(spec, p.changes, opts.Prune) {
+		found.addf(position{source: source}, "the source may be truncated, and the plan can lose data or grant "+
+			"access; if the source is complete, end it with a line of three dots (...)")
 	}
 	// These requests have no ValidateOnly that would detect the missing permission.
 	i := slices.IndexFunc(changes, func(c *Change) bool { return c.Kind == ACLs || c.Kind == Users })

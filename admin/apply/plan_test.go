@@ -91,7 +91,7 @@ func snapshotOf(spec *Spec) *snapshot {
 //	set: each input line, KIND NAME KEY VALUE, sets a config that a file cannot contain
 //	pending topic=TOPIC factor=N [paused]: the balancer has a request, at 5000 bytes/s
 //	plan [throttle=N] [prune] [data-loss] [lockout] [caller=PRINCIPAL] [password=TEXT] [broker=SUPERUSER]
-//		[wider-access] [watch]: the input is the state file
+//		[wider-access]: the input is the state file
 //	export
 func TestPlanScripts(t *testing.T) {
 	datadriven.Walk(t, "testdata", func(t *testing.T, path string) {
@@ -140,7 +140,6 @@ func TestPlanScripts(t *testing.T) {
 func runPlanCommand(t *testing.T, d *datadriven.TestData, state *snapshot) string {
 	opts := &Options{Prune: d.HasArg("prune"), AllowDataLoss: d.HasArg("data-loss"), AllowLockout: d.HasArg("lockout")}
 	opts.AllowWiderAccess = d.HasArg("wider-access")
-	opts.isWatching = d.HasArg("watch")
 	d.MaybeScanArgs(t, "throttle", &opts.Throttle)
 	var password string
 	d.MaybeScanArgs(t, "caller", &opts.Caller.Principal)
@@ -188,6 +187,36 @@ func TestErrorsNeverContainPasswords(t *testing.T) {
 		_, err := loadText(t, "version: 1\nusers: "+users)
 		require.ErrorIs(t, err, ErrInvalid, users)
 		require.NotContains(t, err.Error(), "hunter2", users)
+	}
+}
+
+func TestShortenedSourceCreatesNoAllowACL(t *testing.T) {
+	const (
+		anyHost = "version: 1\nacls:\n  - principal: User:a\n    allow: read\n    topic: a\n"
+		oneHost = anyHost + "    host: 10.0.0.1\n"
+		other   = "version: 1\nacls: [{principal: 'User:b', allow: read, topic: b}]\n"
+		deny    = "version: 1\nacls: [{principal: 'User:b', deny: read, topic: b}]\n"
+	)
+	path := filepath.Join(t.TempDir(), "state.yaml")
+	sources := &Sources{Names: []string{path}}
+	for i, version := range []struct {
+		text       string
+		isRejected bool
+	}{
+		{anyHost, false}, {oneHost, false}, {oneHost, false}, {anyHost, true}, {anyHost, true}, {other, false},
+		{oneHost + "...\n", false}, {other, true}, {deny, false}, {other, true}, {anyHost + "...\n", false},
+	} {
+		require.NoError(t, os.WriteFile(path, []byte(version.text), 0o600))
+		spec, err := sources.Load(t.Context())
+		require.NoError(t, err)
+		state, opts := snapshotOf(mustLoad(t, "version: 1\nacls: []")), &Options{AllowLockout: true}
+		p, err := buildPlan(spec, state, opts)
+		require.NoError(t, err)
+		if err := checkPermitted(spec, p, state, opts); version.isRejected {
+			require.ErrorContains(t, err, "the source may be truncated", i)
+		} else {
+			require.NoError(t, err, i)
+		}
 	}
 }
 

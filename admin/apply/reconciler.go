@@ -75,8 +75,6 @@ type Options struct {
 	LockClientID string
 	// Registry holds the subjects of the schemas section. Nil means the cluster's built-in registry.
 	Registry *schema.Client
-
-	isWatching bool // Set by Watch.
 }
 
 // Result describes one round.
@@ -428,7 +426,6 @@ func (r *Reconciler) Complete(ctx context.Context, spec *Spec, report func(*Resu
 // Replication factor changes run in the background, so that copying does not delay other changes.
 // Their failure is reported with the next round.
 func (r *Reconciler) Watch(ctx context.Context, sources *Sources, report func(*Result, error) time.Duration) {
-	r.opts.isWatching = true
 	var history changeHistory
 	var moving chan error // Receives the result of awaitMoves. Nil while that is not running.
 	defer func() {

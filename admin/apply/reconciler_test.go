@@ -319,20 +319,6 @@ func TestPruningPossibleBrokerUserRequiresAllowLockout(t *testing.T) {
 	require.NoError(t, apply(Options{Prune: true, AllowLockout: true}, "{admin: {}}"))
 }
 
-func TestWatchCreatesNoAllowACLWithoutEndMarker(t *testing.T) {
-	t.Parallel()
-	client := newClient(t, testcluster.WithoutTasksOrFsync().Start(t, withAuthorizer...).Addr)
-	const text = "version: 1\nacls: [{principal: 'User:a', allow: read, topic: a}]\n"
-	ctx, cancel := context.WithCancel(t.Context())
-	defer cancel()
-	NewReconciler(client, Options{}).Watch(ctx, &Sources{Names: []string{"-"}, Stdin: strings.NewReader(text)},
-		func(_ *Result, err error) time.Duration {
-			require.ErrorContains(t, err, "the source may be truncated")
-			cancel()
-			return 0
-		})
-}
-
 // The client acts as another broker, or as an administrator who cannot see super.users.
 func TestLockoutCheckFindsUsersThatBrokersReport(t *testing.T) {
 	t.Parallel()

@@ -261,7 +261,7 @@ func TestDocumentedACLsSuffice(t *testing.T) {
 	ca, keystore, err := brokerproc.WriteCertificates(dir)
 	require.NoError(t, err)
 	secrets := write("secrets", "deploy=hunter2-deploy")
-	source := write("acls.yaml", string(acls[1])+"users: {deploy: {password: '${file:"+secrets+":deploy}'}}\n...\n")
+	source := write("acls.yaml", string(acls[1])+"users: {deploy: {password: '${file:"+secrets+":deploy}'}}\n")
 	address, err := brokerproc.FreeAddr()
 	require.NoError(t, err)
 	b, err := brokerproc.New(dir, "listeners=SASL_SSL://"+address, "advertised.listeners=SASL_SSL://"+address,
