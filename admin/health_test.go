@@ -194,7 +194,8 @@ func TestHealthNamesFaultOfDedicatedController(t *testing.T) {
 	require.EventuallyWithT(t, func(collect *assert.CollectT) {
 		r, err := c.Health(t.Context())
 		require.NoError(collect, err)
-		require.Regexp(collect, fmt.Sprintf(`disk of node %d .* is full`, testcluster.ControllerID), r.Summary)
+		require.Regexp(collect, fmt.Sprintf(`disk of node %d .* is full`, testcluster.ControllerID),
+			fmt.Sprint(r.Problems))
 	}, time.Minute, 50*time.Millisecond)
 }
 

@@ -125,6 +125,19 @@ func awaitProblem(t *testing.T, b *broker.Broker, pattern string) {
 	}, time.Minute, 50*time.Millisecond)
 }
 
+// setTLSConfigs sets broker configs that the broker validates with trial connections, which can time out under load.
+func setTLSConfigs(t *testing.T, client *kgo.Client, pairs ...string) {
+	t.Helper()
+	for deadline := time.Now().Add(time.Minute); ; {
+		message := setBrokerConfigs(t, client, pairs...)
+		if message == "" {
+			return
+		}
+		require.Regexp(t, "timeout|deadline exceeded", message)
+		require.True(t, time.Now().Before(deadline), message)
+	}
+}
+
 func TestHealthReportsUnusableStaticKeystoreBehindDynamicOne(t *testing.T) {
 	t.Parallel()
 	a := newTestCA(t)
@@ -132,7 +145,7 @@ func TestHealthReportsUnusableStaticKeystoreBehindDynamicOne(t *testing.T) {
 	b := brokertest.Start(t, properties...)
 	path, renewed := a.issueCert("renewed.pem", "node", "localhost")
 	client := newTLSClient(t, b.Addr, a.clientTLSConfig())
-	require.Empty(t, setBrokerConfigs(t, client, "listener.name.ssl.ssl.keystore.location", path))
+	setTLSConfigs(t, client, "listener.name.ssl.ssl.keystore.location", path)
 	require.Eventually(t, func() bool { return serverCertSerial(t, a, b.Addr) == renewed.Leaf.SerialNumber.String() },
 		time.Minute, 10*time.Millisecond)
 	a.issueExpiredCert("node.pem")
@@ -162,8 +175,8 @@ func TestHealthReportsNodesThatNoLongerTrustEachOther(t *testing.T) {
 	require.NoError(t, err)
 	truststore := a.writeFile("own-ca.pem", slices.Concat(oldCA, newCA))
 	keystore, own := a.issueCert("own.pem", "node", "localhost")
-	require.Empty(t, setBrokerConfigs(t, newClient(t, b.Addr),
-		prefix+"keystore.location", keystore, prefix+"truststore.location", truststore))
+	setTLSConfigs(t, newClient(t, b.Addr),
+		prefix+"keystore.location", keystore, prefix+"truststore.location", truststore)
 	awaitCertificate(own)
 
 	path, foreign := other.issueCert("node.pem", "node", "localhost")

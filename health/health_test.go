@@ -272,11 +272,12 @@ func TestEvaluateReportsDedicatedControllers(t *testing.T) {
 	s.Controllers = []Node{{ID: 3, Dirs: []Dir{{Path: "/m", Fault: DiskFull}}}}
 	require.Equal(t, "disk of node 3 (/m) is full", Evaluate(Merge([]*Snapshot{s})).Summary)
 	s.Controllers = []Node{{ID: 3, Unreachable: "broker 1: timeout"}}
-	require.Equal(t, "controller 3 does not respond to broker 1: timeout", Evaluate(s).Summary)
+	r := Evaluate(s)
+	require.Equal(t, Healthy, r.Status)
+	require.Len(t, r.Notices, 1)
+	require.Equal(t, "controller 3 was not checked for local faults by broker 1: timeout", r.Notices[0].Message)
 	s.Quorum.Voters[2].LastCaughtUp = time.Time{}
-	for _, p := range Evaluate(s).Problems {
-		require.NotEqual(t, PeerUnreachable, p.Code, "the quorum already reports the controller")
-	}
+	require.Empty(t, Evaluate(s).Notices, "the quorum already reports the controller")
 }
 
 func TestRecheckDelayOutlastsLastContactOfDedicatedVoter(t *testing.T) {

@@ -410,8 +410,8 @@ func (r *Report) checkQuorum(s *Snapshot) {
 	}
 }
 
-// checkControllers reports the dedicated controllers that could not be queried although the quorum counts on them,
-// and returns the others. Each is queried by one broker only, so the quorum's own view decides whether it is down.
+// checkControllers returns the dedicated controllers that were queried, and adds a notice for the others. One failed
+// request of one broker is no evidence of a fault, so the quorum's own view decides whether a controller is down.
 func (r *Report) checkControllers(s *Snapshot) (queried []Node) {
 	q := &s.Quorum
 	for _, n := range s.Controllers {
@@ -421,8 +421,8 @@ func (r *Report) checkControllers(s *Snapshot) (queried []Node) {
 			queried = append(queried, n)
 		case q.HasLeader() && q.isVoter(n.ID) && !slices.Contains(q.downVoters(voterTimeout), n.ID):
 			r.add(Problem{
-				Code: PeerUnreachable, Severity: Degraded, Node: &n.ID,
-				Message: fmt.Sprintf("controller %d does not respond to %s", n.ID, n.Unreachable),
+				Code: PeerUnreachable, Severity: Healthy, Node: &n.ID,
+				Message: fmt.Sprintf("controller %d was not checked for local faults by %s", n.ID, n.Unreachable),
 				Remedy:  "Check that the controller is running, and the network and credentials of its listener.",
 			})
 		}

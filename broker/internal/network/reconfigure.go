@@ -2,6 +2,7 @@ package network
 
 import (
 	"context"
+	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"fmt"
@@ -209,9 +210,18 @@ func (s *Server) probePeer(ctx context.Context, listener, address string) error 
 func (s *Server) CheckPeerTrust(ctx context.Context, listener, address string) error {
 	ctx, cancel := context.WithTimeout(ctx, peerProbeTimeout)
 	defer cancel()
-	err := s.probePeer(ctx, listener, address)
+	return trustError(s.probePeer(ctx, listener, address))
+}
+
+// trustError returns the cause of err if that is a rejected TLS handshake, and otherwise nil.
+func trustError(err error) error {
+	// A peer sends these alerts (RFC 8446, section 6) for reasons of its own, such as a shutdown.
+	const internalError, userCanceled = tls.AlertError(80), tls.AlertError(90)
 	// crypto/tls has no exported type for a received alert.
 	if alert, ok := errors.AsType[*net.OpError](err); ok && alert.Op == "remote error" {
+		if text := alert.Err.Error(); text == internalError.Error() || text == userCanceled.Error() {
+			return nil
+		}
 		return alert
 	}
 	if errors.As(err, new(x509.UnknownAuthorityError)) || errors.As(err, new(x509.CertificateInvalidError)) ||

@@ -11,6 +11,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"golang.org/x/sync/singleflight"
+
 	"minikafka/broker/lifecycle"
 	"minikafka/config"
 	"minikafka/health"
@@ -71,6 +73,8 @@ type Monitor struct {
 	unfenced      map[int32]bool
 	running, last *quorumProbe
 	trust         trustProbes
+
+	controllerQuery singleflight.Group
 }
 
 // NewMonitor returns a Monitor that can serve the probes immediately.

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+	"golang.org/x/sync/singleflight"
 
 	"minikafka/config"
 	"minikafka/health"
@@ -27,6 +28,9 @@ const (
 	trustProbeInterval = 10 * time.Second
 	// trustRetryInterval replaces trustProbeInterval while a handshake fails, so that a correction shows soon.
 	trustRetryInterval = time.Second
+	// handshakeWait and controllerQueryTimeout limit how long a node that does not respond delays a snapshot.
+	handshakeWait          = time.Second
+	controllerQueryTimeout = 2 * time.Second
 )
 
 // DialFunc opens an authenticated connection to another node.
@@ -42,26 +46,31 @@ func (m *Monitor) SetPeers(dialController DialFunc, checkTrust TrustCheck) {
 	m.node.checkTrust = checkTrust
 }
 
-// ClientSnapshot is like Snapshot, but also waits for a round of TLS handshakes that is due, until ctx is done.
+// ClientSnapshot is like Snapshot, but also waits briefly for a round of TLS handshakes that is due.
 // If withControllers is true, it also queries the dedicated controllers.
 func (m *Monitor) ClientSnapshot(ctx context.Context, withControllers bool) *health.Snapshot {
-	// The waits overlap, because their sum would exceed the client's timeout.
-	var controllers []health.Node
-	var queries sync.WaitGroup
+	// The query overlaps with the other waits, because their sum would exceed the client's timeout.
+	var controllers <-chan singleflight.Result
 	if withControllers {
-		queries.Go(func() { controllers = m.queryControllers(ctx) })
+		// Concurrent requests share the query, so that clients cannot flood the controllers with connections.
+		controllers = m.controllerQuery.DoChan("", func() (any, error) {
+			return m.queryControllers(context.WithoutCancel(ctx)), nil
+		})
 	}
 	handshakes := m.refreshTrust().running
+	deadline := time.After(handshakeWait)
 	s := m.Snapshot(ctx)
 	if handshakes != nil {
 		select {
 		case <-handshakes:
-			s.Nodes[0].UntrustedPeers = m.refreshTrust().failed
+		case <-deadline:
 		case <-ctx.Done():
 		}
+		s.Nodes[0].UntrustedPeers = m.refreshTrust().failed
 	}
-	queries.Wait()
-	s.Controllers = controllers
+	if withControllers {
+		s.Controllers = (<-controllers).Val.([]health.Node)
+	}
 	return s
 }
 
@@ -75,7 +84,7 @@ func (m *Monitor) LocalHealth() *health.Node {
 
 // queryControllers returns the local state of the voters that are not brokers, sorted by ID.
 func (m *Monitor) queryControllers(ctx context.Context) (nodes []health.Node) {
-	ctx, cancel := context.WithTimeout(ctx, quorumProbeTimeout)
+	ctx, cancel := context.WithTimeout(ctx, controllerQueryTimeout)
 	defer cancel()
 	image := m.node.Quorum.Image()
 	var mu sync.Mutex
@@ -145,6 +154,9 @@ func (m *Monitor) refreshTrust() trustProbes {
 	if m.trust.running == nil && !time.Now().Before(m.trust.next) {
 		m.trust.running = make(chan struct{})
 		go m.probeTrust(m.trust.failed)
+		if time.Since(m.trust.next) > maxProbeAge {
+			m.trust.failed = nil // Nothing has requested a round since, and the fault may have been corrected.
+		}
 	}
 	return m.trust
 }
