@@ -70,7 +70,7 @@ need_actionlint() {
 
 need_s3() {
   [ -x "$cache/s3/bin/weed" ] && [ -x "$cache/s3/bin/rclone" ] ||
-    micromamba create -y -q -p "$cache/s3" -c conda-forge seaweedfs rclone
+    micromamba create -y -q -p "$cache/s3" -c conda-forge seaweedfs=4.18 rclone=1.73
 }
 
 # The linter may run at idle priority, where downloads time out, so they happen here.
