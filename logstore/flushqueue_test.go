@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -274,16 +275,19 @@ func TestStalledFlushStallsDirectoryAlthoughProbeSucceeds(t *testing.T) {
 
 // The last logs wait for longer than the timeout, and some flush is running at every check.
 func TestQueuedFlushesDoNotStallDirectory(t *testing.T) {
-	const rounds = 4
-	s, gate, results := startGatedFlushes(t, rounds*MaxConcurrentFlushes)
-	for range rounds {
-		for range 4 {
-			s.CheckDirs(time.Second, 10*time.Second)
-			require.Equal(t, DirOK, s.DirStatuses()[0].State)
+	synctest.Test(t, func(t *testing.T) {
+		const rounds = 4
+		s, gate, results := startGatedFlushes(t, rounds*MaxConcurrentFlushes)
+		for range rounds {
+			synctest.Wait() // Later flushes would overtake one that has started but not reached the gate.
+			for range 4 {
+				s.CheckDirs(time.Second, 10*time.Second)
+				require.Equal(t, DirOK, s.DirStatuses()[0].State)
+			}
+			for range MaxConcurrentFlushes { // A channel serves its receivers in order.
+				gate <- struct{}{}
+				require.NoError(t, <-results)
+			}
 		}
-		for range MaxConcurrentFlushes { // A channel serves its receivers in order.
-			gate <- struct{}{}
-			require.NoError(t, <-results)
-		}
-	}
+	})
 }
