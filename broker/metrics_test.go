@@ -180,14 +180,17 @@ func scrapeOptionalFeatures(t *testing.T) (m map[string]float64) {
 	b := brokertest.Start(t, values.properties(
 		"num.partitions=${dir:DIR:n}", "minikafka.http.listeners=127.0.0.1:0", brokertest.WithSchemaRegistry,
 	)...)
-	registration, err := http.NewRequestWithContext(t.Context(), http.MethodPost,
-		b.SchemaRegistryURL()+"/subjects/s/versions", strings.NewReader(`{"schema": "\"string\""}`))
-	require.NoError(t, err)
-	registration.Header.Set("Content-Type", "application/json")
-	resp, err := http.DefaultClient.Do(registration)
-	require.NoError(t, err)
-	require.NoError(t, resp.Body.Close())
-	require.Equal(t, http.StatusOK, resp.StatusCode)
+	// The registry responds with a server error if the creation of its topic outlasts the request's retries.
+	require.EventuallyWithT(t, func(c *assert.CollectT) {
+		registration, err := http.NewRequestWithContext(t.Context(), http.MethodPost,
+			b.SchemaRegistryURL()+"/subjects/s/versions", strings.NewReader(`{"schema": "\"string\""}`))
+		require.NoError(c, err)
+		registration.Header.Set("Content-Type", "application/json")
+		resp, err := http.DefaultClient.Do(registration)
+		require.NoError(c, err)
+		require.NoError(c, resp.Body.Close())
+		require.Equal(c, http.StatusOK, resp.StatusCode)
+	}, time.Minute, 10*time.Millisecond)
 
 	held, err := lock.Acquire(t.Context(), lock.Options{
 		Name:          "job",
