@@ -32,8 +32,9 @@ type schemaCluster struct {
 }
 
 func startSchemaCluster(t *testing.T) *schemaCluster {
-	b := testcluster.WithoutTasks().Start(t, "minikafka.schema.registry.listeners=127.0.0.1:0")
-	return &schemaCluster{t, newClient(t, b.Addr), t.TempDir()}
+	// The registry rejects a write whose fsyncs take a few seconds. Only the nodes of a cluster can skip them.
+	nodes := testcluster.WithoutTasksOrFsync().StartCluster(t, 1, "minikafka.schema.registry.listeners=127.0.0.1:0")
+	return &schemaCluster{t, newClient(t, nodes.Node(1).Addr), t.TempDir()}
 }
 
 func (c *schemaCluster) write(name, text string) string {
