@@ -20,9 +20,11 @@ import (
 	"minikafka/admin"
 	"minikafka/admin/mirror"
 	"minikafka/admin/restore"
+	"minikafka/brokertasks"
 	"minikafka/brokertest"
 	"minikafka/internal/deletedtopic"
 	"minikafka/internal/kclient"
+	"minikafka/internal/testcluster"
 	"minikafka/internal/topics"
 )
 
@@ -55,7 +57,7 @@ func connect(t *testing.T, seeds ...string) *site {
 func (s *site) newClient(opts ...kgo.Opt) *kgo.Client {
 	client, err := kgo.NewClient(append([]kgo.Opt{
 		kgo.SeedBrokers(s.seeds...), kgo.RecordPartitioner(kgo.ManualPartitioner()),
-		kgo.MetadataMinAge(10 * time.Millisecond), kgo.ProducerLinger(0),
+		kgo.MetadataMinAge(10 * time.Millisecond), kgo.ProducerLinger(0), kgo.UnknownTopicRetries(-1),
 	}, opts...)...)
 	require.NoError(s, err)
 	s.Cleanup(client.Close)
@@ -101,11 +103,27 @@ func (s *site) produceWith(client *kgo.Client, topic string, partition int32, va
 	}
 }
 
-// delete deletes a topic and returns its ID.
+// delete deletes a topic and returns its ID once no running broker has it in its metadata. The controller waits for
+// that only briefly. The brokers may still be processing the logs.
 func (s *site) delete(topic string) string {
 	s.Helper()
 	resp, err := s.admin.DeleteTopic(s.ctx, topic)
 	require.NoError(s, err)
+	s.eventually(func(c *assert.CollectT) {
+		brokers, err := registeredBrokers(s.ctx, s.client)
+		require.NoError(c, err)
+		hasTopic, _ := kclient.EachBroker(s.ctx, s.client, unfenced(brokers), testTimeout, // A killed broker fails.
+			func(ctx context.Context, _ int32, broker kmsg.Requestor) (bool, error) {
+				m, err := kclient.Send(ctx, broker, kmsg.NewPtrMetadataRequest())
+				return err == nil && slices.ContainsFunc(m.Topics, func(t kmsg.MetadataResponseTopic) bool {
+					return t.TopicID == resp.ID
+				}), err
+			})
+		require.NotEmpty(c, hasTopic)
+		for id, has := range hasTopic {
+			require.False(c, has, "broker %d", id)
+		}
+	})
 	return FormatID(resp.ID)
 }
 
@@ -201,9 +219,11 @@ func glob(t require.TestingT, dir, pattern string) []string {
 	return paths
 }
 
-func startCluster(t *testing.T) (*brokertest.Cluster, *site) {
+// startCluster starts three brokers without fsync, which can take longer than catchUpTimeout on a busy disk.
+func startCluster(t *testing.T) (*testcluster.Cluster, *site) {
 	t.Helper()
-	c := brokertest.StartWithDedicatedController(t, 3, retainHour, fewOffsetPartitions, "min.insync.replicas=2")
+	c := testcluster.Starter{NewTasks: brokertasks.New, SkipFsync: true}.
+		StartWithDedicatedController(t, 3, retainHour, fewOffsetPartitions, "min.insync.replicas=2")
 	return c, connect(t, c.Addrs()...)
 }
 
@@ -392,7 +412,7 @@ func TestUnknownGroupOffsetsNeedFlag(t *testing.T) {
 }
 
 // corruptValue changes a record in a broker's retained log of topic t.
-func corruptValue(t *testing.T, cluster *brokertest.Cluster, broker int, value string) {
+func corruptValue(t *testing.T, cluster *testcluster.Cluster, broker int, value string) {
 	t.Helper()
 	path := glob(t, cluster.Node(broker).Dir, "t-0.*-delete/*.log")[0]
 	data, err := os.ReadFile(path)
