@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
@@ -306,9 +305,7 @@ func TestUnavailablePartitionFailsBackup(t *testing.T) {
 	f.CreateTopic("orders", 1)
 	f.CreateTopic("other", 1)
 	f.produce("orders", 1)
-	var offsets kadm.Offsets
-	offsets.Add(kadm.Offset{Topic: "orders", At: 1, LeaderEpoch: -1})
-	require.NoError(t, f.admin.CommitAllOffsets(t.Context(), "billing", offsets))
+	f.commit("billing", "orders", 1)
 	client := f.newClient(kgo.RequestRetries(0))
 	for api, code := range map[string]string{
 		"Fetch": "KAFKA_STORAGE_ERROR", "ListOffsets": "OFFSET_NOT_AVAILABLE",

@@ -240,6 +240,11 @@ func TestIdenticalCloneExpiresNothingOfOriginalUnlessAdopted(t *testing.T) {
 	original, err := r.List(t.Context())
 	require.NoError(t, err)
 	original = slices.DeleteFunc(original, func(e *backup.Entry) bool { return e.State != backup.Complete })
+	if len(original) > 1 {
+		// The stop does not wait for a write to the directory, so the original's expiry marker for its oldest
+		// complete backup can still appear.
+		original = original[1:]
+	}
 	c.StartNode(1)
 	eventually(t, func(c *assert.CollectT) {
 		status, _, err := backup.ReadStatus(t.Context(), client)

@@ -3,6 +3,7 @@ package backup
 import (
 	"bytes"
 	"compress/gzip"
+	"context"
 	"encoding/base64"
 	"io"
 	"strings"
@@ -52,7 +53,9 @@ func (f *fixture) commit(group, topic string, offset int64) {
 	f.Helper()
 	var offsets kadm.Offsets
 	offsets.Add(kadm.Offset{Topic: topic, At: offset, LeaderEpoch: -1, Metadata: "note"})
-	require.NoError(f, f.admin.CommitAllOffsets(f.Context(), group, offsets))
+	// The client's own retries can end before a new coordinator has loaded its partition.
+	require.NoError(f, kclient.Retry(f.Context(), kclient.Policy{MaxElapsed: testTimeout},
+		func(ctx context.Context) error { return f.admin.CommitAllOffsets(ctx, group, offsets) }))
 }
 
 func TestEachMissingACLFailsBackupOrIsListed(t *testing.T) {
