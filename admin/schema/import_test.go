@@ -20,7 +20,7 @@ import (
 
 // startRegistry returns a client of a new broker's built-in registry, and the registry's URL.
 func startRegistry(t *testing.T) (*Client, string) {
-	b := testcluster.WithoutTasks().Start(t, "minikafka.schema.registry.listeners=127.0.0.1:0")
+	b := testcluster.WithoutTasksOrFsync().Start(t, "minikafka.schema.registry.listeners=127.0.0.1:0")
 	kafka, err := kgo.NewClient(kgo.SeedBrokers(b.Addr))
 	require.NoError(t, err)
 	t.Cleanup(kafka.Close)

@@ -17,6 +17,7 @@ import (
 
 	"minikafka/broker"
 	"minikafka/config"
+	"minikafka/internal/vfs"
 )
 
 // These limits only detect hangs. A controlled shutdown can need an election and several commits, and
@@ -30,7 +31,7 @@ const (
 type Starter struct {
 	// NewTasks returns broker.Options.Tasks for a node with the given static configuration.
 	NewTasks func(context.Context, *config.Values) (broker.TaskHook, error)
-	// SkipFsync makes the fsyncs of cluster nodes return immediately, so that a busy disk of the test
+	// SkipFsync makes the fsyncs of all nodes return immediately, so that a busy disk of the test
 	// machine adds no fault of its own.
 	SkipFsync bool
 	// SkewableClocks makes Cluster.SkewClock affect running nodes from its first call on.
@@ -79,11 +80,11 @@ func (s Starter) StartIn(t testing.TB, dir string, properties ...string) *Broker
 	defaults["listeners"] = "PLAINTEXT://127.0.0.1:0"
 	delete(defaults, "advertised.listeners")
 	clock := newClock()
-	b := s.mustStart(t, defaults, properties, broker.Options{
-		Logger: newTestLogger(t),
-		Clock:  clock.offsetClock,
-		Faults: new(broker.Faults),
-	})
+	options := broker.Options{Logger: newTestLogger(t), Clock: clock.offsetClock, Faults: new(broker.Faults)}
+	if s.SkipFsync {
+		options.FS = unsyncedFS{vfs.OS()}
+	}
+	b := s.mustStart(t, defaults, properties, options)
 	b.Dir, b.clock = dir, clock
 	t.Cleanup(func() { stopBroker(t, b, "the broker") })
 	return b
