@@ -53,11 +53,18 @@ func newRootCommand() *cobra.Command {
 	return root
 }
 
-var slowResponseNotice = regexp.MustCompile(
-	`(?m)^(waiting for a response from \S+|retrying after (UNKNOWN_TOPIC|NOT_LEADER)_.*)\n`)
+var slowResponseNotice = regexp.MustCompile(`(?m)^(` + strings.Join([]string{
+	`waiting for a response from \S+`,
+	`retrying after (UNKNOWN_TOPIC|NOT_LEADER)_.*`,
+	// The progress of a backup, a restore and a schema import.
+	`reading the store and the cluster(; retrying: .*)?`,
+	`(creating|scanning|copying|verifying): \d.* of \d.*`,
+	`retrying: .*`,
+	`(reading the|copying|soft-deleting) \w+: \d+ of \d+`,
+}, "|") + `)\n`)
 
 // run executes a command and returns its stdout and stderr, followed by the error and exit code if
-// it failed. It omits the notice about a slow response, which any command prints on a busy host.
+// it failed. It omits the notices about a slow response and progress, which commands print on a busy host.
 func (t testCLI) run(input string, args ...string) string {
 	t.Helper()
 	var out, stderr bytes.Buffer

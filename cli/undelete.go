@@ -18,7 +18,7 @@ import (
 )
 
 // undeleteHintTimeout bounds the lookup for the hint after a deletion.
-const undeleteHintTimeout = 2 * time.Second
+var undeleteHintTimeout = 2 * time.Second //nolint:gochecknoglobals // tests of the hint raise it
 
 func topicUndeleteCommand() *cobra.Command {
 	var o undelete.Options

@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -16,7 +17,15 @@ import (
 
 const retainDeletedTopics = "minikafka.deleted.topic.retention.ms=3600000"
 
+// waitForUndeleteHints keeps commands from omitting their hints on a busy host. The test must not be parallel.
+func waitForUndeleteHints(t *testing.T) {
+	previous := undeleteHintTimeout
+	undeleteHintTimeout = time.Minute
+	t.Cleanup(func() { undeleteHintTimeout = previous })
+}
+
 func TestDeleteAndUndeleteCommands(t *testing.T) {
+	waitForUndeleteHints(t)
 	b := brokertest.Start(t, retainDeletedTopics)
 	s := newTestCLI(t, b.Addr)
 	for _, step := range [][2]string{
@@ -52,6 +61,7 @@ func TestDeleteAndUndeleteCommands(t *testing.T) {
 }
 
 func TestDeletedTopicCommandsReportBrokerThatIsDown(t *testing.T) {
+	waitForUndeleteHints(t)
 	c := brokertest.StartWithSingleController(t, 2, retainDeletedTopics)
 	s := newTestCLI(t, c.Node(1).Addr)
 	require.Contains(t, s.run("", "topic", "create", "a", "b", "-p", "2"), "Created")
@@ -68,6 +78,7 @@ func TestDeletedTopicCommandsReportBrokerThatIsDown(t *testing.T) {
 }
 
 func TestCommandsAccountForIncompleteUndelete(t *testing.T) {
+	waitForUndeleteHints(t)
 	b := brokertest.Start(t, retainDeletedTopics)
 	s := newTestCLI(t, b.Addr)
 	for _, command := range []string{"topic create orders", "produce orders tea", "topic delete orders"} {
@@ -109,6 +120,7 @@ func TestCommandsAccountForIncompleteUndelete(t *testing.T) {
 }
 
 func TestDeletionAndDecommissionSayWhatCannotBeUndeleted(t *testing.T) {
+	waitForUndeleteHints(t)
 	c := brokertest.StartWithSingleController(t, 2, retainDeletedTopics, "offsets.topic.num.partitions=1",
 		"offsets.topic.replication.factor=1")
 	s := newTestCLI(t, c.Node(1).Addr)
