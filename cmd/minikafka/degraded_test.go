@@ -546,7 +546,7 @@ func (o *outage) populate(t *testing.T, addr string) *kgo.Client {
 		}
 		for _, text := range []string{`"int"`, `"long"`} {
 			_, err = schema.BuiltIn(client).Register(ctx, "orders-value", &schema.Definition{Text: text}, false)
-			assert.NoError(collect, err)
+			require.NoError(collect, err) // "int" would be incompatible after "long".
 		}
 		_, err = c.SetPassword(ctx, "alice", "secret")
 		assert.NoError(collect, err)
