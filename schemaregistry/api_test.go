@@ -248,7 +248,11 @@ func TestDeletionIsSoftThenPermanent(t *testing.T) {
 	c.expect("DELETE /subjects/s/versions/2?permanent=true", "", `2`)
 	c.ok("GET /schemas/ids/2", "")
 	c.expect("DELETE /subjects/s?permanent=true", "", `[1,3]`)
-	c.fails(40403, "GET /schemas/ids/2", "")
+	c.fails(40403, "GET /schemas/ids/2/versions?deleted=true", "")
+	// The cache responds if the leader takes longer than cachedTimeout.
+	eventually(t, func(collect *assert.CollectT) {
+		assert.Equal(collect, 40403, c.try("GET /schemas/ids/2", "").code())
+	})
 	c.expect("GET /subjects?deleted=true", "", `[]`)
 	require.Equal(t, versionBody{ID: 3, Version: 1}, idAndVersion(c.ok("POST /subjects/s/versions", v2)))
 }

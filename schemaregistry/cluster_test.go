@@ -307,7 +307,9 @@ func TestMirrorCopyIsReadOnlyUntilFailoverAndThenSkipsIDs(t *testing.T) {
 	require.Equal(t, 2, copied.register("s2", numbered(2)))
 	require.Contains(t, copied.fails(42205, "POST /subjects/s3/versions", numbered(3)), "mirror state")
 	require.Equal(t, 50001, copied.try("GET /schemas/ids/3", "").code())
-	require.Empty(t, registryProblems(t, newKafkaClient(t, west.Addr)))
+	// A slow first copy is a fault until the leader's next check.
+	kafka := newKafkaClient(t, west.Addr)
+	eventually(t, func(c *assert.CollectT) { assert.Empty(c, registryProblems(t, kafka)) })
 
 	m.Failover()
 	require.Equal(t, 3, source.register("s3", numbered(3)))
