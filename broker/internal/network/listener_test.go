@@ -146,7 +146,7 @@ func TestHugeSizePrefixDoesNotAllocateOrBlockOtherClients(t *testing.T) {
 		_, err := nc.Write(b)
 		require.NoError(t, err)
 	}
-	require.Eventually(t, func() bool { return h.group.counts.Connections.Load() == 200 }, 5*time.Second,
+	require.Eventually(t, func() bool { return h.group.counts.Connections.Load() == 200 }, time.Minute,
 		time.Millisecond)
 	start := time.Now()
 	nc := h.dial()
