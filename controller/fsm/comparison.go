@@ -57,6 +57,28 @@ func (e *evidence) leaderAwaitsPeer(t *metadata.Topic, partition int32) bool {
 	return reported && position.LeaderEpoch == p.LeaderEpoch && len(p.ISR) == 1
 }
 
+// dropsAwaitedReplica reports whether the change removes a replica from the ELR whose fetch the leader may be
+// waiting for. The leader epoch must then end. Otherwise a leader that has not applied the change yet would accept
+// the fetch of that replica's shortened or replaced log as a confirmation.
+func (c *partitionChange) dropsAwaitedReplica(old *metadata.Partition) bool {
+	if c.evidence == nil || len(old.ISR) != 1 || !slices.Equal(old.ISR, c.target.ISR) {
+		return false
+	}
+	return slices.ContainsFunc(c.uncleanShutdown, func(id int32) bool { return slices.Contains(old.ELR, id) })
+}
+
+// carryOverWait keeps the report of a waiting leader valid in the next leader epoch, which dropsAwaitedReplica
+// has started. The wait continues there, and an operator must be able to end it before the leader reports again.
+func (c *partitionChange) carryOverWait(old *metadata.Partition) {
+	if c.evidence.leaderAwaitsPeer(c.topic, c.partition) {
+		logs := c.evidence.report(old.Leader).logs
+		id := partitionID{c.topic.ID, c.partition}
+		position := logs[id]
+		position.LeaderEpoch++
+		logs[id] = position
+	}
+}
+
 // mustCompareLogs reports whether a leader waits although no replica can confirm its log, or although its
 // topic prefers availability.
 func (e *evidence) mustCompareLogs(v View, t *metadata.Topic, partition int32) bool {

@@ -254,3 +254,19 @@ func TestLastReplicaThatYieldsStaysEligibleUntilUncleanElection(t *testing.T) {
 		require.Equal(t, want, s.partition().Leader, ending)
 	}
 }
+
+func TestLeaderEpochEndsIfAwaitedReplicaBecomesIneligible(t *testing.T) {
+	for name, loseLog := range map[string]func(progressScenario){
+		"lost log":         func(s progressScenario) { s.assignReplica(2, metadata.LostDirectory) },
+		"unclean shutdown": func(s progressScenario) { s.run("register 2") },
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newWaitScenario(t)
+			epoch := s.partition().LeaderEpoch
+			loseLog(s)
+			require.Empty(t, s.partition().ELR)
+			require.EqualValues(t, 1, s.partition().Leader)
+			require.Greater(t, s.partition().LeaderEpoch, epoch)
+		})
+	}
+}

@@ -143,6 +143,9 @@ func (c *partitionChange) buildRecord() *metadata.PartitionChangeRecord {
 	removed := slices.ContainsFunc(old.Replicas, func(id int32) bool { return !slices.Contains(c.target.Replicas, id) })
 	if c.target.Leader != old.Leader || removed || isDeferred {
 		r.Leader, changed = &c.target.Leader, true
+	} else if c.dropsAwaitedReplica(old) {
+		r.Leader, changed = &c.target.Leader, true
+		c.carryOverWait(old)
 	}
 	if c.target.LeaderRecoveryState != old.LeaderRecoveryState {
 		r.LeaderRecoveryState = &c.target.LeaderRecoveryState
