@@ -14,13 +14,25 @@ import (
 // unknownRetained is the value of FollowerFetch.Retained if the number is unknown or too large.
 const unknownRetained = math.MaxInt32
 
-// replicaLogEndSize is the size of privatetag.ReplicaLogEnd in bytes.
+// replicaLogEndSize is the size of privatetag.ReplicaLogEnd in bytes, without padding.
 const replicaLogEndSize = 20
+
+// paddedTagSize is the size in bytes to which the tags of partitions are padded. protocol.CheckRequest limits the
+// memory of a decoded request to a multiple of its size, and each partition with a tag needs a map. Without the
+// padding, the leader would reject every request with a few thousand such partitions.
+const paddedTagSize = 96
+
+// setPaddedTag sets a tag to value followed by zeros.
+func setPaddedTag(tags *kmsg.Tags, key uint32, value []byte) {
+	padded := make([]byte, paddedTagSize)
+	copy(padded, value)
+	tags.Set(key, padded)
+}
 
 // setRetainedRecords adds privatetag.RetainedRecords to q if the follower may have records up to end.
 func setRetainedRecords(q *kmsg.FetchRequestTopicPartition, end int64) {
 	if n := min(end-q.FetchOffset, unknownRetained); n > 0 {
-		q.UnknownTags.Set(privatetag.RetainedRecords, binary.BigEndian.AppendUint32(nil, uint32(n)))
+		setPaddedTag(&q.UnknownTags, privatetag.RetainedRecords, binary.BigEndian.AppendUint32(nil, uint32(n)))
 	}
 }
 
@@ -33,7 +45,7 @@ func ParseRetainedRecords(q *kmsg.FetchRequestTopicPartition) int32 {
 	switch value, found := findTag(&q.UnknownTags, privatetag.RetainedRecords); {
 	case !found:
 		return 0
-	case len(value) != 4:
+	case len(value) < 4:
 		return unknownRetained
 	default:
 		return int32(min(binary.BigEndian.Uint32(value), unknownRetained))
@@ -45,14 +57,14 @@ func setReplicaLogEnd(q *kmsg.ListOffsetsRequestTopicPartition, f FollowerFetch)
 	value := binary.BigEndian.AppendUint64(nil, uint64(f.BrokerEpoch))
 	value = binary.BigEndian.AppendUint64(value, uint64(f.Offset))
 	value = binary.BigEndian.AppendUint32(value, uint32(f.LastEpoch))
-	q.UnknownTags.Set(privatetag.ReplicaLogEnd, value)
+	setPaddedTag(&q.UnknownTags, privatetag.ReplicaLogEnd, value)
 }
 
 // ParseReplicaLogEnd returns the argument of Partition.ConfirmLogEnd for a partition of replica's ListOffsets
 // request. ok is false if the partition has no valid privatetag.ReplicaLogEnd.
 func ParseReplicaLogEnd(replica int32, q *kmsg.ListOffsetsRequestTopicPartition) (f FollowerFetch, ok bool) {
 	value, _ := findTag(&q.UnknownTags, privatetag.ReplicaLogEnd)
-	if len(value) != replicaLogEndSize {
+	if len(value) < replicaLogEndSize {
 		return f, false
 	}
 	return FollowerFetch{

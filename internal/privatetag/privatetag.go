@@ -57,11 +57,12 @@ const (
 
 	// RetainedRecords is a field of a partition in a follower's Fetch request. It is the number of offsets
 	// from the fetch offset onward that the follower may have in a stray or corrupt log, as a big-endian
-	// int32. The largest value means that the number is unknown or larger.
+	// int32. The largest value means that the number is unknown or larger. Padding may follow.
 	RetainedRecords = 10_223
 
 	// ReplicaLogEnd is a field of a partition in the ListOffsets request of a follower that cannot fetch. It
 	// is the broker epoch (int64), log end offset (int64) and last leader epoch (int32), all big-endian.
+	// Padding may follow.
 	ReplicaLogEnd = 10_224
 
 	// AwaitedReplicas is a field of a partition in a ListOffsets response with NOT_LEADER_OR_FOLLOWER. It shows
