@@ -88,12 +88,13 @@ func (p *Partition) ReadyToRead(r *ReadRequest) bool {
 // release the records.
 func (p *Partition) Read(r ReadRequest) (ReadResult, error) {
 	p.AddStat(FetchRequests, 1)
-	if err := p.role.Load().checkRead(&r); err != nil {
+	role := p.role.Load()
+	if err := role.checkRead(&r); err != nil {
 		return ReadResult{}, err
 	}
 	// A consumer's offset may be valid on the next leader. A follower must neither append nor truncate yet, and
 	// it has bypassed checkTail if this broker has not applied its registration.
-	if p.role.Load().awaitsPeer && (r.Offset > p.log.LogEndOffset() || r.Isolation == ReadLogEnd) {
+	if role.awaitsPeer && (r.Offset > p.log.LogEndOffset() || r.Isolation == ReadLogEnd) {
 		return ReadResult{}, errAwaitingPeer
 	}
 	// Capture the offsets before reading: the returned last stable offset must not exceed the range
