@@ -78,7 +78,7 @@ func newFetcherManager(ctx context.Context, m *Manager) *fetcherManager {
 			nodeID:      o.NodeID,
 			config:      newFetchConfig(o.Config()),
 			dial:        o.Dial,
-			brokerEpoch: o.BrokerEpoch,
+			brokerEpoch: m.fetchBrokerEpoch,
 			openLogs:    m.openFollowerLogs,
 		},
 		listener:    o.Listener,
@@ -89,6 +89,16 @@ func newFetcherManager(ctx context.Context, m *Manager) *fetcherManager {
 		noEndpoint:  map[int32]*failureState{},
 		contacts:    map[int32]*peerContact{},
 	}
+}
+
+// fetchBrokerEpoch returns the broker epoch for fetches. It is -1 while the partitions have the state of a previous
+// registration, in whose leader epochs a leader may still rely on this broker's logs.
+func (m *Manager) fetchBrokerEpoch() int64 {
+	epoch := m.o.BrokerEpoch()
+	if applied := m.appliedRegistration.Load(); applied != nil && applied.Epoch < epoch {
+		return -1
+	}
+	return epoch
 }
 
 // addPartition starts fetching p from leader in leaderEpoch.

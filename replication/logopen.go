@@ -24,6 +24,8 @@ type pendingOpen struct {
 	lostLog *logstore.Log
 	// isLossShared is true if the log must be truncated first; see lostend.go.
 	isLossShared bool
+	// hadCompletePeer is the logstore.Config.HasCompletePeer of the last attempt to open the log.
+	hadCompletePeer bool
 	// state is the latest partition metadata, applied with roleOpts once the log is open. Both are
 	// guarded by Partition.mu.
 	state    *metadata.Partition
@@ -46,7 +48,12 @@ func (m *Manager) applyReplicaUpdate(w *replicaUpdate, c leadershipChangeOptions
 		m.hostsReplicatedLog.Store(true)
 	}
 	p := w.partition
-	if p == nil {
+	if p != nil && !p.applyState(w.state, c) { // Its log was opened after the update was planned.
+		m.retirePartition(p)
+		w.partition = nil
+		w.expectLog = true
+	}
+	if w.partition == nil {
 		p = &Partition{
 			tp:             w.tp,
 			topicID:        w.topic.id,
@@ -67,7 +74,7 @@ func (m *Manager) applyReplicaUpdate(w *replicaUpdate, c leadershipChangeOptions
 		*w.slot = p
 		return
 	}
-	if p.applyState(w.state, c); !p.NeedsLogOpen() && p.role.Load().needsEpochStart() {
+	if !p.NeedsLogOpen() && p.role.Load().needsEpochStart() {
 		m.runInBackground(func() { m.startLeaderEpoch(p) })
 	}
 	if p.mustRevertLostDirectory(w.state, m.o.NodeID) {
@@ -78,14 +85,26 @@ func (m *Manager) applyReplicaUpdate(w *replicaUpdate, c leadershipChangeOptions
 	m.retireStraysIfInSync(p, w.state)
 }
 
-func (p *Partition) applyState(state *metadata.Partition, c leadershipChangeOptions) {
+// applyState applies state, or stores it until the log is open. It does neither and returns false if the log must be
+// opened again.
+func (p *Partition) applyState(state *metadata.Partition, c leadershipChangeOptions) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if u := p.pendingOpen.Load(); u != nil {
 		u.state, u.roleOpts = state, c
-		return
+		return true
+	}
+	if p.mustReopen(state, c.nodeID) {
+		return false
 	}
 	p.applyStateLocked(state, c)
+	return true
+}
+
+// mustReopen reports whether a log was opened in reliance on another replica, and state needs its own records. If
+// all replicas have the same damage, each relies on the others, and the last must do without.
+func (p *Partition) mustReopen(state *metadata.Partition, self int32) bool {
+	return p.reliesOnPeer() && !hasCompletePeer(state, self) || p.mustRestoreStray(state, self)
 }
 
 // startLeaderEpoch starts p's leader epoch, waiting for appends of the previous epoch. On failure
@@ -147,7 +166,7 @@ func (m *Manager) openPartition(p *Partition) {
 	}
 	var state *metadata.Partition
 	var err error
-	// A leader does not skip its stray log, so a second attempt succeeds unless the leadership changes again.
+	// A leader does not skip its stray log, so a second attempt succeeds unless the state changes again.
 	for state == nil {
 		if err = m.openLog(p, u); err != nil && u.isMissing {
 			m.o.Logger.Warn("log is missing; the replica is offline until it is replicated again",
@@ -183,11 +202,13 @@ func (m *Manager) openPartition(p *Partition) {
 
 // finishOpen applies the latest role and topic config after the log was opened. It returns nil, and applies
 // nothing, if the replica was elected uncleanly while it replaced its log: the empty replacement must not lead, so
-// the caller must open the log again, which restores the stray log.
+// the caller must open the log again, which restores the stray log. The same holds if the load relied on a peer that
+// has since become ineligible, because a comparison of the logs would then ignore this one.
 func (p *Partition) finishOpen(u *pendingOpen, check *tailCheck, err error, self int32) *metadata.Partition {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if err == nil && !p.isOffline() && u.state.Leader == self && p.mustRestoreStray(u.state, self) {
+	hasLostPeer := u.hadCompletePeer && p.reliesOnPeer() && !hasCompletePeer(u.state, self)
+	if err == nil && !p.isOffline() && (hasLostPeer || u.state.Leader == self && p.mustRestoreStray(u.state, self)) {
 		return nil
 	}
 	if err != nil && !p.isOffline() {
@@ -226,6 +247,7 @@ func (m *Manager) openLog(p *Partition, u *pendingOpen) error {
 	if c.HasCompletePeer = hasCompletePeer(state, m.o.NodeID); !c.HasCompletePeer {
 		m.o.Store.UnloadIfReliesOnPeer(p.tp)
 	}
+	u.hadCompletePeer = c.HasCompletePeer
 	log := m.o.Store.LogWithConfig(p.tp, c)
 	if log != nil && metadata.UUID(log.TopicID()) != p.topicID && !mustKeepFailedLog(log, c) {
 		if !c.HasCompletePeer && log.IsCorrupt() && log.TopicID() == (logstore.UUID{}) {

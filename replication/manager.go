@@ -77,6 +77,8 @@ type Manager struct {
 	// applyMu serializes Apply and Reconfigure, and guards lastImage.
 	applyMu   sync.Mutex
 	lastImage *metadata.Image
+	// appliedRegistration is this broker's registration in the last image that Apply has finished, or nil.
+	appliedRegistration atomic.Pointer[metadata.Broker]
 
 	// resignationsDirty is set while a replica may have to resign or return although all
 	// directories are healthy.
@@ -201,6 +203,7 @@ func (m *Manager) Apply(image *metadata.Image, delta *metadata.Delta) {
 	if !first { // On the first call, topics were just created with their current configs.
 		m.applyConfigs(image, delta, values)
 	}
+	m.appliedRegistration.Store(image.Broker(m.o.NodeID))
 }
 
 // Reconfigure applies a change of Options.Config that does not come from the metadata log. It must
@@ -395,14 +398,10 @@ func (m *Manager) planReplicaUpdate(
 		return updates
 	}
 	if existing != nil && existing.pendingOpen.Load() == nil {
-		// If all replicas have the same damage, each relies on the others, and the last must do without.
 		lost = m.isOutOfSyncFollower(state) && existing.isLogLost() && m.canRefetchLog(state) ||
-			existing.reliesOnPeer() && !hasCompletePeer(state, m.o.NodeID) || isLossShared ||
-			existing.mustRestoreStray(state, m.o.NodeID)
+			isLossShared || existing.mustReopen(state, m.o.NodeID)
 		if lost {
-			m.fetchers.removePartition(existing)
-			// In-flight requests may still reference the old Partition.
-			existing.markOffline(errLogLost)
+			m.retirePartition(existing)
 			existing = nil
 		} else if r := existing.role.Load(); r.partitionEpoch == state.PartitionEpoch &&
 			r.leaderEpoch == state.LeaderEpoch {
@@ -413,6 +412,13 @@ func (m *Manager) planReplicaUpdate(
 		partition: existing, expectLog: lost, tp: logstore.TopicPartition{Topic: t.Name, Partition: id},
 		state: state, topic: hosted, slot: slot, isLossShared: isLossShared,
 	})
+}
+
+// retirePartition takes a partition out of service before a new one opens its log again. In-flight requests may
+// still reference it.
+func (m *Manager) retirePartition(p *Partition) {
+	m.fetchers.removePartition(p)
+	p.markOffline(errLogLost)
 }
 
 // applyConfigs applies topic and broker config changes to the affected topics.
