@@ -31,8 +31,8 @@ const (
 	lostVolumeMarker = "replaces-lost-volume"
 )
 
-// volumeCheck keeps the only controller from creating a new cluster beside the brokers of an existing
-// one. It runs before the controller starts: a broker reaches the phase "running" only after it has
+// volumeCheck prevents the only controller from creating a new cluster while brokers of an existing one
+// run. It runs before the controller starts: a broker reaches the phase "running" only after it has
 // registered, so such a broker proves that an earlier controller existed.
 type volumeCheck struct {
 	dataDir   string

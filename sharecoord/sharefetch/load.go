@@ -183,7 +183,7 @@ func (p *Partition) loadMachine(state sharecoord.State) (err error) {
 	if err != nil {
 		return err
 	}
-	// Without an EpochLimit, a loss cannot be told from a deliberate reset to a future offset.
+	// Without an EpochLimit, a loss is indistinguishable from a deliberate reset to a future offset.
 	if logEnd, finalEnd := p.replica.ExpectedLogEnd(), p.machine.finalEnd(); finalEnd > logEnd {
 		p.skipped = &offsetRange{logEnd, finalEnd - 1}
 		p.logEvent(slog.LevelWarn, "share partition has finished offsets beyond the log end offset; "+
