@@ -106,8 +106,8 @@ compat: ## Test with third-party clients and Apache Kafka; needs Java and podman
 chaos: ## Inject faults into real broker processes; needs root [NAME=list SHORT=1]
 	@$(RUN_SUITES) chaos $(or $(NAME),hosts)
 
-release-check: ## Run every suite in full; takes hours and resumes after an interruption [NAME=list]
-	@$(RUN_SUITES) release $(NAME)
+release-check: ## Run every suite in full; takes hours and resumes after an interruption [NAME=list JOBS=3]
+	@$(RUN_SUITES) -jobs $(or $(JOBS),1) release $(NAME)
 
 bench: build ## Run a benchmark, by default against Apache Kafka; needs Java [NAME=list]
 	$(WITH_BIN) bench/run $(or $(NAME),single-node) $(ARGS)

@@ -53,8 +53,12 @@ func main() {
 func run(ctx context.Context, args []string, out io.Writer) error {
 	flags := flag.NewFlagSet("testsuites", flag.ContinueOnError)
 	short := flags.Bool("short", false, "compat and chaos: run the short forms of the named suites")
+	jobs := flags.Int("jobs", 1, "release: the maximum number of concurrent suites")
 	if err := flags.Parse(args); err != nil {
 		return err
+	}
+	if *jobs < 1 {
+		return fmt.Errorf("-jobs is %d; it must be at least 1", *jobs)
 	}
 	mode := flags.Arg(0)
 	if !slices.Contains([]string{ciMode, releaseMode, compatGroup, chaosGroup}, mode) {
@@ -69,6 +73,7 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 		r.timeout = shortTimeout
 	}
 	if mode == releaseMode {
+		r.jobs = *jobs
 		if err := r.enableResume(func() (string, error) { return treeID(ctx, ".") }, "bin/release-check"); err != nil {
 			return err
 		}
@@ -96,12 +101,14 @@ func (s suite) belongsTo(mode string) bool {
 	return s.group == mode
 }
 
-// selectSuites returns the named suites, or without names those that the mode runs by default.
+// selectSuites returns the named suites in the given order, or without names those that the mode runs
+// by default.
 func selectSuites(all []suite, mode string, names []string, short bool) ([]suite, error) {
 	if len(names) == 0 {
 		return slices.DeleteFunc(all, func(s suite) bool { return !s.belongsTo(mode) || short && s.short == "" }), nil
 	}
-	for _, name := range names {
+	var selected []suite
+	for n, name := range names {
 		i := slices.IndexFunc(all, func(s suite) bool { return s.name == name })
 		if i < 0 {
 			return nil, fmt.Errorf("unknown suite %q; the name \"list\" prints the suites", name)
@@ -109,8 +116,11 @@ func selectSuites(all []suite, mode string, names []string, short bool) ([]suite
 		if short && all[i].short == "" {
 			return nil, fmt.Errorf("suite %s has no short form, because it %s", name, all[i].notInCI)
 		}
+		if !slices.Contains(names[:n], name) {
+			selected = append(selected, all[i])
+		}
 	}
-	return slices.DeleteFunc(all, func(s suite) bool { return !slices.Contains(names, s.name) }), nil
+	return selected, nil
 }
 
 // environment returns the environment of the suites. A result of CI or of a release check stands for

@@ -127,12 +127,16 @@ func (r *runner) installPrerequisites(ctx context.Context, suites []suite) []sui
 	return suites
 }
 
+// runsAlone reports whether no other suite may run concurrently with s.
+func (r *runner) runsAlone(s suite) bool {
+	return r.jobs == 1 || s.load == exclusive || s.notInCI == measuresRates
+}
+
 // canStart reports whether s may start while the given suites are running.
 func (r *runner) canStart(s suite, running map[int]suite) bool {
 	foreground := 0
 	for _, other := range running {
-		if r.jobs == 1 || s.load == exclusive || other.load == exclusive ||
-			s.load == cpuBound && other.load == cpuBound {
+		if r.runsAlone(s) || r.runsAlone(other) || s.load == cpuBound && other.load == cpuBound {
 			return false
 		}
 		if other.load != background {

@@ -157,6 +157,15 @@ func TestSchedulerRespectsLoad(t *testing.T) {
 	require.True(t, overlaps["idle3"])
 }
 
+func TestSuiteThatMeasuresRatesRunsAlone(t *testing.T) {
+	r := &runner{jobs: 3}
+	rates, other := suite{notInCI: measuresRates}, suite{load: background}
+	require.True(t, r.canStart(rates, nil))
+	require.True(t, r.canStart(other, map[int]suite{0: other}))
+	require.False(t, r.canStart(rates, map[int]suite{0: other}))
+	require.False(t, r.canStart(other, map[int]suite{0: rates}))
+}
+
 func TestReleaseCheckIgnoresParametersInEnvironment(t *testing.T) {
 	env := []string{"FAULTS=1", "ARGS=-run=None", "MINIKAFKA_TEST_BINARY=/old", "MAKEFLAGS=FAULTS=1", "PATH=/bin"}
 	require.Equal(t, []string{"PATH=/bin"}, environment(env, releaseMode))

@@ -190,6 +190,12 @@ func TestSuitesAreWellFormed(t *testing.T) {
 	}
 }
 
+func TestSelectionKeepsOrderOfNames(t *testing.T) {
+	selected, err := selectSuites([]suite{{name: "a"}, {name: "b"}}, releaseMode, []string{"b", "a", "b"}, false)
+	require.NoError(t, err)
+	require.Equal(t, []suite{{name: "b"}, {name: "a"}}, selected)
+}
+
 func TestSelectionRejectsUnknownNameAndMissingShortForm(t *testing.T) {
 	_, err := selectSuites(allSuites(), compatGroup, []string{"mirror", "mirrror"}, false)
 	require.ErrorContains(t, err, `unknown suite "mirrror"`)
