@@ -24,8 +24,8 @@ type pendingOpen struct {
 	lostLog *logstore.Log
 	// isLossShared is true if the log must be truncated first; see lostend.go.
 	isLossShared bool
-	// hadCompletePeer is the logstore.Config.HasCompletePeer of the last attempt to open the log.
-	hadCompletePeer bool
+	// loadState is the partition metadata with which the last attempt to open the log began.
+	loadState *metadata.Partition
 	// state is the latest partition metadata, applied with roleOpts once the log is open. Both are
 	// guarded by Partition.mu.
 	state    *metadata.Partition
@@ -48,7 +48,8 @@ func (m *Manager) applyReplicaUpdate(w *replicaUpdate, c leadershipChangeOptions
 		m.hostsReplicatedLog.Store(true)
 	}
 	p := w.partition
-	if p != nil && !p.applyState(w.state, c) { // Its log was opened after the update was planned.
+	// The log may have been opened after the update was planned.
+	if p != nil && (!p.applyState(w.state, c) || m.mustRefetchLog(p, w.state)) {
 		m.retirePartition(p)
 		w.partition = nil
 		w.expectLog = true
@@ -105,6 +106,11 @@ func (p *Partition) applyState(state *metadata.Partition, c leadershipChangeOpti
 // all replicas have the same damage, each relies on the others, and the last must do without.
 func (p *Partition) mustReopen(state *metadata.Partition, self int32) bool {
 	return p.reliesOnPeer() && !hasCompletePeer(state, self) || p.mustRestoreStray(state, self)
+}
+
+// mustRefetchLog reports whether p has been opened without a usable log, and state allows it to replace that log.
+func (m *Manager) mustRefetchLog(p *Partition, state *metadata.Partition) bool {
+	return !p.NeedsLogOpen() && p.isLogLost() && m.canRefetchLog(state)
 }
 
 // startLeaderEpoch starts p's leader epoch, waiting for appends of the previous epoch. On failure
@@ -179,7 +185,7 @@ func (m *Manager) openPartition(p *Partition) {
 		p.hasStray.Store(p.strayEnd.Load() > 0)
 		p.lostEnd = m.newLostEndCheck(p)
 		p.powerLoss = m.newPowerLossCheck(p)
-		state = p.finishOpen(u, m.newTailCheck(p, u), err, m.o.NodeID)
+		state = m.finishOpen(p, u, m.newTailCheck(p, u), err)
 	}
 	if err := p.startLeaderEpochLocked(); err != nil {
 		m.handleEpochStartError(p, err)
@@ -200,15 +206,30 @@ func (m *Manager) openPartition(p *Partition) {
 	}
 }
 
+// mustRepeatOpen reports whether the partition's state has changed during an attempt to open the log, in a way that
+// makes the result obsolete. err is the error of that attempt. The caller holds p.mu.
+func (m *Manager) mustRepeatOpen(p *Partition, u *pendingOpen, err error) bool {
+	self := m.o.NodeID
+	switch {
+	case p.isOffline():
+		return false
+	case p.isLogLost() && !m.isOutOfSyncFollower(u.loadState) && m.isOutOfSyncFollower(u.state):
+		return true // If the log is already reported as lost, no further update would replace it.
+	case err != nil:
+		return false
+	case p.reliesOnPeer() && hasCompletePeer(u.loadState, self) && !hasCompletePeer(u.state, self):
+		return true // A comparison of the logs would ignore this one.
+	}
+	// A replica that was elected uncleanly while it replaced its log must not lead with the empty replacement.
+	return u.state.Leader == self && p.mustRestoreStray(u.state, self)
+}
+
 // finishOpen applies the latest role and topic config after the log was opened. It returns nil, and applies
-// nothing, if the replica was elected uncleanly while it replaced its log: the empty replacement must not lead, so
-// the caller must open the log again, which restores the stray log. The same holds if the load relied on a peer that
-// has since become ineligible, because a comparison of the logs would then ignore this one.
-func (p *Partition) finishOpen(u *pendingOpen, check *tailCheck, err error, self int32) *metadata.Partition {
+// nothing, if the caller must open the log again.
+func (m *Manager) finishOpen(p *Partition, u *pendingOpen, check *tailCheck, err error) *metadata.Partition {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	hasLostPeer := u.hadCompletePeer && p.reliesOnPeer() && !hasCompletePeer(u.state, self)
-	if err == nil && !p.isOffline() && (hasLostPeer || u.state.Leader == self && p.mustRestoreStray(u.state, self)) {
+	if m.mustRepeatOpen(p, u, err) {
 		return nil
 	}
 	if err != nil && !p.isOffline() {
@@ -247,7 +268,7 @@ func (m *Manager) openLog(p *Partition, u *pendingOpen) error {
 	if c.HasCompletePeer = hasCompletePeer(state, m.o.NodeID); !c.HasCompletePeer {
 		m.o.Store.UnloadIfReliesOnPeer(p.tp)
 	}
-	u.hadCompletePeer = c.HasCompletePeer
+	u.loadState = state
 	log := m.o.Store.LogWithConfig(p.tp, c)
 	if log != nil && metadata.UUID(log.TopicID()) != p.topicID && !mustKeepFailedLog(log, c) {
 		if !c.HasCompletePeer && log.IsCorrupt() && log.TopicID() == (logstore.UUID{}) {

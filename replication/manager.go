@@ -398,8 +398,7 @@ func (m *Manager) planReplicaUpdate(
 		return updates
 	}
 	if existing != nil && existing.pendingOpen.Load() == nil {
-		lost = m.isOutOfSyncFollower(state) && existing.isLogLost() && m.canRefetchLog(state) ||
-			isLossShared || existing.mustReopen(state, m.o.NodeID)
+		lost = m.mustRefetchLog(existing, state) || isLossShared || existing.mustReopen(state, m.o.NodeID)
 		if lost {
 			m.retirePartition(existing)
 			existing = nil
