@@ -323,6 +323,10 @@ func (b *Broker) startBrokerRole(ctx context.Context) error {
 				l.SetReport(r)
 			}
 		},
+		ControllerIgnoresLogs: func() bool {
+			l := b.lifecycle.Load()
+			return l != nil && l.ControllerIgnoresLogs()
+		},
 		LostTopicLogs:   b.lostTopicLogs,
 		MissedDeletions: b.missedDeletions,
 	})

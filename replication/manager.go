@@ -46,6 +46,9 @@ type Options struct {
 	MayBeFenced func() bool
 	// OnReport receives this broker's report for the controller, about once a second. It may be nil.
 	OnReport func(metadata.ReplicaReport)
+	// ControllerIgnoresLogs reports whether the active controller is known not to compare the replicas' logs, and
+	// the metadata is current. If nil, that is never known.
+	ControllerIgnoresLogs func() bool
 	// Listener is the inter.broker.listener.name used to reach leaders.
 	Listener string
 	// Dial connects to a leader. If nil, plain TCP is used.

@@ -75,6 +75,7 @@ func (p *Partition) commitsMayWait() bool { return !p.role.Load().soleReplica ||
 // their ISRs.
 func (m *Manager) checkFollowers() {
 	enabled := m.selfRepairEnabled()
+	controllerIgnoresLogs := m.o.ControllerIgnoresLogs != nil && m.o.ControllerIgnoresLogs()
 	delayed := map[int32]bool{}
 	removed := map[int32]int{}
 	m.forEachLeader((*Partition).commitsMayWait, func(p *Partition) {
@@ -82,7 +83,7 @@ func (m *Manager) checkFollowers() {
 			p.isr.checkSoleProgress(p.highWatermark.Load(), p.needsFlush())
 			return
 		}
-		p.checkTailWait(enabled)
+		p.checkTailWait(enabled, controllerIgnoresLogs)
 		p.isr.flushLatency = 0
 		if p.flushesByCount() {
 			p.isr.flushLatency = time.Duration(p.flushLatency.Load())
@@ -115,19 +116,21 @@ const maxReportedLogs = 4000
 // or whose leader is this broker and waits for a peer.
 //
 // All brokers use the same order, in which partitions that wait for an inactive broker come last. The
-// first partition that can be recovered is thus in the report of each replica, despite the limit.
+// first partition that can be recovered is thus in the report of each replica, despite the limit. A wait for
+// a comparison does not depend on an inactive broker, and ends only if it is reported.
 func (m *Manager) logPositions(image *metadata.Image) []metadata.LogPosition {
 	var ready, blocked []metadata.LogPosition
 	isInactive := func(id int32) bool { return image.Broker(id) != nil && !image.Broker(id).Active() }
 	for t := range image.Topics() {
 		for i := range t.Partitions {
 			state := &t.Partitions[i]
-			if !state.NeedsUncleanRecovery() && !m.awaitsPeer(t, int32(i)) {
+			waits, awaitsComparison := m.leaderWaits(t, int32(i))
+			if !state.NeedsUncleanRecovery() && !waits {
 				continue
 			}
 			switch position, ok := m.logPosition(t, int32(i)); {
 			case !ok:
-			case slices.ContainsFunc(state.Replicas, isInactive):
+			case !awaitsComparison && slices.ContainsFunc(state.Replicas, isInactive):
 				blocked = append(blocked, position)
 			default:
 				ready = append(ready, position)
@@ -142,17 +145,18 @@ func (m *Manager) logPositions(image *metadata.Image) []metadata.LogPosition {
 	return slices.Concat(ready, blocked)[:min(len(ready)+len(blocked), maxReportedLogs)]
 }
 
-// awaitsPeer reports whether this broker leads a partition and waits for a peer; see tailcheck.go.
-func (m *Manager) awaitsPeer(t *metadata.Topic, partition int32) bool {
+// leaderWaits reports whether this broker leads a partition but does not serve it, and whether the controller should
+// end that wait with a comparison of the logs; see tailcheck.go.
+func (m *Manager) leaderWaits(t *metadata.Topic, partition int32) (waits, awaitsComparison bool) {
 	if state := &t.Partitions[partition]; state.Leader != m.o.NodeID || len(state.ISR) == len(state.Replicas) {
-		return false
+		return false, false
 	}
 	p := m.findPartition(t.Name, partition)
 	if p == nil {
-		return false
+		return false, false
 	}
-	_, waits := p.AwaitedPeers()
-	return waits
+	peers, waits := p.AwaitedPeers()
+	return waits, waits && p.isComparisonDue(peers)
 }
 
 // logPosition returns the end of a local log. ok is false if there is no replica, or its log is not

@@ -26,7 +26,9 @@ import (
 // No replica is provably complete if the last peer leaves the ELR during the wait, if the topic or an operator
 // asks for an unclean election, or if the last eligible log has provably lost its end. The leader then still
 // serves nothing, and the controller compares the logs of the replicas (controller/fsm/comparison.go).
-// The leader continues by itself only if the controller does not react, or if self-repair is turned off.
+// That wait has no limit either: the controller may be unreachable, or may have elected another replica in metadata
+// that this broker has not applied yet. The leader continues by itself only if self-repair is turned off, or if
+// heartbeat responses show that the active controller compares no logs (Options.ControllerIgnoresLogs).
 //
 // A clean shutdown proves nothing about an earlier kill, so the check continues after it
 // (logstore.Log.EndUnconfirmed).
@@ -38,8 +40,8 @@ var errAwaitingPeer = fmt.Errorf(
 // ordinary part of restarting several brokers.
 const tailCheckWarnAfter = 10
 
-// maxComparisonChecks is the number of progress checks for which a leader waits for the controller to start a
-// comparison. Apache Kafka's controller never does.
+// maxComparisonChecks is the number of progress checks for which a leader waits for a comparison although the active
+// controller compares no logs. Meanwhile a peer may return, or another controller may become active.
 const maxComparisonChecks = 10
 
 // leaderRecovering is the metadata.Partition.LeaderRecoveryState after an unclean election (KIP-704).
@@ -49,11 +51,11 @@ const leaderRecovering = 1
 // guarded by Partition.mu.
 type tailCheck struct {
 	peers   []int32 // The other members of the ISR and ELR.
-	checks  int     // The number of progress checks during which this replica has waited.
+	checks  int     // The number of progress checks for which it has waited in this leader epoch.
 	yielded bool    // A peer has a longer log, and this leader epoch is about to end.
 	// needsComparison is true if the replica must not serve even without peers, until it is elected uncleanly.
 	needsComparison bool
-	// comparisonChecks is the number of progress checks in this leader epoch for which a comparison was due.
+	// comparisonChecks is the number of those checks at which a comparison was due and could not come.
 	comparisonChecks int
 	// longer holds the replicas outside peers that were logged as having a longer log.
 	longer []int32
@@ -94,6 +96,7 @@ func (p *Partition) updateTailCheck(old, next *replicaRole, state *metadata.Part
 	}
 	if old != nil && old.leaderEpoch != next.leaderEpoch {
 		c.yielded = false
+		c.checks = 0
 		c.comparisonChecks = 0
 	}
 	return c.applyState(state, self)
@@ -178,15 +181,21 @@ func (p *Partition) hasUncommittedGap(f FollowerFetch) bool {
 	return start <= f.Offset && f.Offset < end && p.role.Load().mirror == nil
 }
 
-// checkTailWait runs with each progress check of a leader. It ends the wait if the controller has not started
-// a comparison that is due, and otherwise reports it once. The caller holds mu.
-func (p *Partition) checkTailWait(selfRepairEnabled bool) {
+// isComparisonDue reports whether the controller should compare the logs if this leader waits for peers.
+func (p *Partition) isComparisonDue(peers []int32) bool {
+	return len(peers) == 0 || p.config.Load().allowsUncleanElection
+}
+
+// checkTailWait runs with each progress check of a leader. It ends the wait if a comparison is due and cannot come,
+// and otherwise logs the wait once in each leader epoch. The caller holds mu.
+func (p *Partition) checkTailWait(selfRepairEnabled, controllerIgnoresLogs bool) {
 	c := p.tailCheck
 	if !p.role.Load().awaitsPeer || c.yielded {
 		return
 	}
 	c.checks++
-	if len(c.peers) == 0 || p.config.Load().allowsUncleanElection {
+	isDue := p.isComparisonDue(c.peers)
+	if isDue && controllerIgnoresLogs {
 		c.comparisonChecks++
 	}
 	switch {
@@ -195,7 +204,11 @@ func (p *Partition) checkTailWait(selfRepairEnabled bool) {
 			"no eligible replica has confirmed the end of the log after an unclean shutdown; leading without it",
 			"topic", p.tp.Topic, "partition", p.tp.Partition, "replicas", c.peers)
 		p.endTailCheck()
-	case c.checks == tailCheckWarnAfter && c.comparisonChecks == 0:
+	case c.checks == tailCheckWarnAfter && isDue && !controllerIgnoresLogs:
+		p.logger.Warn("partition is offline until the controller compares the logs of its replicas; check that this "+
+			"broker receives metadata, and that the controller has the same unclean.leader.election.enable",
+			"topic", p.tp.Topic, "partition", p.tp.Partition, "replicas", c.peers)
+	case c.checks == tailCheckWarnAfter && !isDue:
 		p.logger.Warn("partition is offline until an eligible replica confirms the end of the log after an unclean "+
 			"shutdown; start one of these brokers or repair its disk, or run an unclean leader election if their "+
 			"data is lost",

@@ -144,6 +144,7 @@ func resizeSegment(t *testing.T, disk *vfs.Mem, size int) {
 
 func TestKilledLeaderWaitsWithoutLimitAndYieldsToLongerLog(t *testing.T) {
 	n := startKilledNode(t, func(disk *vfs.Mem) { loseLastBatch(t, disk) }, 2)
+	n.o.ControllerIgnoresLogs = func() bool { return true }
 	for range 100 {
 		require.ErrorIs(t, n.fetch(3, 2), errAwaitingPeer, "a replica outside the ELR may be as short")
 		require.ErrorIs(t, n.produce(), errAwaitingPeer)
@@ -199,13 +200,22 @@ func TestKilledLeaderWaitsForComparisonIfNoPeerConfirmsItsLog(t *testing.T) {
 		for _, controllerReacts := range []bool{true, false} {
 			n := startKilledNode(t, func(*vfs.Mem) {}, 2)
 			require.ErrorIs(t, n.produce(), errAwaitingPeer, name)
+			var log strings.Builder
+			n.Partition("t", 0).logger = slog.New(slog.NewTextHandler(&log, nil))
 			n.apply(record)
-			for range maxComparisonChecks {
-				n.checkFollowers()
-				require.ErrorIs(t, n.fetch(3, 6), errAwaitingPeer, name)
-				require.Len(t, n.logPositions(n.lastImage), 1, name)
+			requireWait := func(checks int, controllerIgnoresLogs bool) {
+				n.o.ControllerIgnoresLogs = func() bool { return controllerIgnoresLogs }
+				for range checks {
+					n.checkFollowers()
+					require.ErrorIs(t, n.fetch(3, 6), errAwaitingPeer, name)
+					require.Len(t, n.logPositions(n.lastImage), 1, name)
+				}
 			}
+			requireWait(10*maxComparisonChecks, false) // The metadata lags, or no controller responds.
+			require.Equal(t, 1, strings.Count(log.String(), "until the controller compares the logs"), name)
+			requireWait(maxComparisonChecks, true)
 			if controllerReacts {
+				requireWait(10*maxComparisonChecks, false) // Another controller has become active.
 				n.electUncleanly()
 			} else {
 				n.checkFollowers()
@@ -214,6 +224,22 @@ func TestKilledLeaderWaitsForComparisonIfNoPeerConfirmsItsLog(t *testing.T) {
 			require.Empty(t, n.logPositions(n.lastImage), name)
 		}
 	}
+}
+
+// The report is limited to maxReportedLogs, which partitions that wait for an inactive broker can fill indefinitely.
+func TestWaitForComparisonIsReportedBeforeLogsThatWaitForInactiveBroker(t *testing.T) {
+	n := startKilledNode(t, func(*vfs.Mem) {}, 2)
+	require.ErrorIs(t, n.produce(), errAwaitingPeer)
+	n.apply(
+		&metadata.RegisterBrokerRecord{BrokerID: 2, BrokerEpoch: 5, Fenced: true},
+		&metadata.TopicRecord{Name: "first", TopicID: metadata.UUID{0, 1}},
+		&metadata.PartitionRecord{
+			TopicID: metadata.UUID{0, 1}, Replicas: []int32{1, 2}, Leader: metadata.NoLeader,
+			LastKnownELR: []int32{2}, Directories: make([]metadata.UUID, 2),
+		})
+	require.Equal(t, metadata.UUID{0, 1}, n.logPositions(n.lastImage)[0].Topic)
+	n.apply(&metadata.PartitionChangeRecord{TopicID: metadata.UUID{1}, EligibleLeaderReplicas: []int32{}})
+	require.Equal(t, metadata.UUID{1}, n.logPositions(n.lastImage)[0].Topic)
 }
 
 func TestFollowerRestoresValidPartOfStrayLogForComparison(t *testing.T) {

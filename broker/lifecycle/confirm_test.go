@@ -35,6 +35,7 @@ func (c *offsetController) Request(ctx context.Context, req kmsg.Request) (kmsg.
 	}
 	resp := req.ResponseKind()
 	if heartbeat, ok := resp.(*kmsg.BrokerHeartbeatResponse); ok {
+		heartbeat.IsFenced = false
 		heartbeat.UnknownTags.Set(privatetag.AppliedOffset, []byte{7: byte(c.committed.Load())})
 	} else {
 		resp.(*kmsg.BrokerRegistrationResponse).BrokerEpoch = 0

@@ -70,6 +70,8 @@ type Machine struct {
 	report          metadata.ReplicaReport
 	fenced          bool      // According to the last heartbeat response, or Manager.SetFenced.
 	due             time.Time // Time of the next request.
+	// ignoresLogs is true if the last request was a heartbeat whose response lacked privatetag.ComparesLogs.
+	ignoresLogs bool
 	// State has changed since the last request, so the next one is due immediately.
 	dirty bool
 }
@@ -128,6 +130,11 @@ func (m *Machine) SetReport(r metadata.ReplicaReport) {
 	m.dirty = m.dirty || !bytes.Equal(r.Encode(), m.report.Encode())
 	m.report = r
 }
+
+// ControllerIgnoresLogs reports whether the last response came from a controller that does not compare the
+// replicas' logs, and did not show the broker as fenced. It is false after a failed request, because another
+// controller may be active.
+func (m *Machine) ControllerIgnoresLogs() bool { return m.ignoresLogs && !m.fenced }
 
 // SetCordonedDirs sets the log directories to report as accepting no new partitions.
 func (m *Machine) SetCordonedDirs(dirs [][16]byte) { m.cordoned, m.dirty = dirs, true }
@@ -207,6 +214,7 @@ func (m *Machine) NextRequest() kmsg.Request {
 // HandleResponse processes the result of the last request and schedules the next one. It returns
 // err, or the error in resp.
 func (m *Machine) HandleResponse(now time.Time, resp kmsg.Response, err error) error {
+	m.ignoresLogs = false
 	if err == nil {
 		switch r := resp.(type) {
 		case *kmsg.BrokerRegistrationResponse:
@@ -257,6 +265,8 @@ func (m *Machine) handleHeartbeatResponse(now time.Time, r *kmsg.BrokerHeartbeat
 	}
 	m.caughtUp = m.caughtUp || r.IsCaughtUp
 	m.fenced = r.IsFenced
+	m.ignoresLogs = true
+	r.UnknownTags.Each(func(tag uint32, _ []byte) { m.ignoresLogs = m.ignoresLogs && tag != privatetag.ComparesLogs })
 	m.due = now.Add(m.interval)
 	switch {
 	case r.ShouldShutdown:

@@ -103,7 +103,21 @@ func (mgr *Manager) SetFenced() { mgr.updateMachine(func(m *Machine) { m.fenced 
 
 // SetReport sets the report that heartbeats carry to the controller.
 func (mgr *Manager) SetReport(r metadata.ReplicaReport) {
-	mgr.updateMachine(func(m *Machine) { m.SetReport(r) })
+	mgr.updateMachine(func(m *Machine) {
+		m.SetReport(r)
+		// The controller acts on reported logs only in a heartbeat, and a config change can make a comparison due
+		// without changing the report. A standalone broker sends no periodic heartbeats.
+		m.dirty = m.dirty || mgr.opts.Standalone && len(r.Logs) > 0
+	})
+}
+
+// ControllerIgnoresLogs reports whether no comparison of the replicas' logs can come: the active controller starts
+// none, and the broker's image would show one that a previous controller has started. An Apache Kafka controller
+// reports no offset, so there the image is only known to be that of an unfenced broker.
+func (mgr *Manager) ControllerIgnoresLogs() bool {
+	mgr.mu.Lock()
+	defer mgr.mu.Unlock()
+	return mgr.machine.ControllerIgnoresLogs() && mgr.opts.Controller.Image().Offset >= mgr.acknowledgedOffset
 }
 
 // IsBehindController reports whether the controller has applied metadata that this broker has not,

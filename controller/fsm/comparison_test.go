@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/config"
+	"minikafka/internal/privatetag"
 	"minikafka/metadata"
 )
 
@@ -269,4 +270,19 @@ func TestLeaderEpochEndsIfAwaitedReplicaBecomesIneligible(t *testing.T) {
 			require.Greater(t, s.partition().LeaderEpoch, epoch)
 		})
 	}
+}
+
+func TestHeartbeatResponseShowsWhetherControllerComparesLogs(t *testing.T) {
+	s := newProgressScenario(t, "1/2/3")
+	req := &kmsg.BrokerHeartbeatRequest{BrokerID: 1, BrokerEpoch: s.image.Broker(1).Epoch}
+	comparesLogs := func() bool {
+		_, resp := s.machine.brokerHeartbeat(s.view(), req)
+		_, found := findTag(&resp.UnknownTags, privatetag.ComparesLogs)
+		return found
+	}
+	require.False(t, comparesLogs(), "the broker sends no reports")
+	req.UnknownTags.Set(privatetag.ReplicaReport, nil)
+	require.True(t, comparesLogs())
+	s.disableSelfRepair()
+	require.False(t, comparesLogs())
 }

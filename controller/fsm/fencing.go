@@ -6,6 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/internal/privatetag"
 	"minikafka/metadata"
 )
 
@@ -27,6 +28,9 @@ func (m *Machine) brokerHeartbeat(
 	resp.IsCaughtUp = caughtUp
 	resp.IsFenced = b.Fenced
 	mayElect := session.recordReport(req)
+	if newEvidence(v).report(b.ID).support == reportsSupported {
+		resp.UnknownTags.Set(privatetag.ComparesLogs, nil)
+	}
 	mayElect = v.Heartbeats.hasComparisons(v.Image) || mayElect
 	wantFence := v.Heartbeats.mustFence(v, b, req.WantFence)
 	switch {

@@ -213,6 +213,7 @@ func (b *brokerNode) startReplication() {
 	b.replicas = replication.NewSimDriver(replication.Options{
 		Store: b.store, NodeID: b.id, Clock: b.clock, Logger: slog.New(slog.DiscardHandler), Config: values,
 		BrokerEpoch: b.lifecycle.Epoch, Listener: brokerListener, OnReport: b.lifecycle.SetReport,
+		ControllerIgnoresLogs: b.lifecycle.ControllerIgnoresLogs,
 		AssignDirs: func(_ context.Context, assignments []replication.DirAssignment) {
 			slices.SortFunc(assignments, func(x, y replication.DirAssignment) int {
 				return cmp.Or(bytes.Compare(x.Topic[:], y.Topic[:]), cmp.Compare(x.Partition, y.Partition))

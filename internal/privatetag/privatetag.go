@@ -69,6 +69,10 @@ const (
 	// that the leader's log may be incomplete, and lists the replicas that can confirm it as big-endian int32s.
 	AwaitedReplicas = 10_225
 
+	// ComparesLogs is an empty field of the response to a BrokerHeartbeat request with ReplicaReport. It shows that
+	// the controller compares the replicas' logs if a leader reports a wait that no replica can end.
+	ComparesLogs = 10_226
+
 	// WallClock is a field of ApiVersions. In the request it is empty. In the response it is the node's
 	// time in Unix ms, as a big-endian int64.
 	WallClock = 10_230
