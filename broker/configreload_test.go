@@ -188,7 +188,6 @@ func TestReloadRotatesCertificatesAndKeepsLastGoodConfiguration(t *testing.T) {
 	ca.validity = time.Hour
 	for i, invalid := range [][]string{
 		{"key", otherKey, "chain", chain},
-		{"key", otherKey, "chain", renamedChain},
 		{"key", expiredKey, "chain", expiredChain},
 		{"key", "", "chain", chain},
 		{"chain", chain},
@@ -208,6 +207,13 @@ func TestReloadRotatesCertificatesAndKeepsLastGoodConfiguration(t *testing.T) {
 		require.Eventually(t, func() bool { return scrapeMetrics(t, b)[failing] == 0 }, time.Minute,
 			20*time.Millisecond)
 	}
+
+	// As with a keystore file, another name needs a restart, so it must not make a restart unsafe.
+	m.update("key", otherKey, "chain", renamedChain)
+	awaitLogCount(t, log, "distinguished name changed", 1)
+	require.NotRegexp(t, reloadFailed+".*distinguished name changed", log.String())
+	awaitMetricAtLeast(t, b, "minikafka_config_restart_required", 2)
+	require.Equal(t, serial, serverCertSerial(t, ca, address))
 	require.NotContains(t, log.String(), strings.Split(otherKey, "\n")[1])
 }
 

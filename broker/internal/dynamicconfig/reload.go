@@ -10,6 +10,7 @@ import (
 	"unicode"
 
 	"minikafka/broker/internal/metrics"
+	"minikafka/broker/internal/network"
 	"minikafka/config"
 	"minikafka/health"
 	"minikafka/internal/clock"
@@ -169,7 +170,9 @@ func (r *Reloader) reload(ctx context.Context) (restartRequired []string, err er
 		if len(change.Changed) == 0 {
 			return change.RestartRequired, nil
 		}
-		if err := m.Validate(change.Next, change.Changed, r.image()); err != nil {
+		if err := m.Validate(change.Next, change.Changed, r.image()); network.IsIdentityChange(err) {
+			return r.deferUntilRestart(reloaded, change, err)
+		} else if err != nil {
 			return nil, change.Next.RedactError(err)
 		}
 		if r.swapConfig(current, change.Next) {
@@ -178,6 +181,22 @@ func (r *Reloader) reload(ctx context.Context) (restartRequired []string, err er
 		}
 	}
 	return nil, ctx.Err()
+}
+
+// deferUntilRestart returns the result of reload for a change whose certificate only a restart can apply.
+// A failure would make that restart count as unsafe.
+func (r *Reloader) deferUntilRestart(
+	reloaded *config.Values, change config.StaticChange, cause error,
+) ([]string, error) {
+	if err := r.manager.opts.CheckStartup(reloaded); err != nil {
+		return nil, reloaded.RedactError(err)
+	}
+	restartRequired := slices.Concat(change.Changed, change.RestartRequired)
+	if !slices.Equal(restartRequired, r.restartRequired) {
+		r.manager.opts.Logger.Warn("rejected new TLS keystore and truststore; keeping the current ones",
+			"reason", change.Next.RedactError(cause))
+	}
+	return restartRequired, nil
 }
 
 // logChange logs a change that was applied.

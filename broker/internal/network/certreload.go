@@ -3,7 +3,6 @@ package network
 import (
 	"crypto/tls"
 	"crypto/x509"
-	"errors"
 	"maps"
 	"os"
 	"slices"
@@ -156,7 +155,7 @@ func (sec *listenerSecurity) reloadCertificates(force bool) {
 func (sec *listenerSecurity) recordUnusedFiles(err error) {
 	sec.unusedFiles.Store(&health.RejectedTLSFiles{
 		Listener: sec.listener.Name, Reason: sec.config().RedactError(err).Error(),
-		NeedsRestart: errors.As(err, new(identityChangeError)),
+		NeedsRestart: IsIdentityChange(err),
 	})
 }
 

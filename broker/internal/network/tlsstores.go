@@ -75,6 +75,9 @@ type identityChangeError string
 
 func (e identityChangeError) Error() string { return string(e) }
 
+// IsIdentityChange reports whether err rejects a certificate only because it has another DN or lacks a host name.
+func IsIdentityChange(err error) bool { return errors.As(err, new(identityChangeError)) }
+
 // checkReplacement returns an error if next must not replace the current stores. The error is an
 // identityChangeError only if the node could be restarted with next.
 func (sec *listenerSecurity) checkReplacement(next *tlsStores) error {
