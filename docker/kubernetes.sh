@@ -128,6 +128,9 @@ for values in single:1 combined:3 dedicated:6 autoscaled:7; do
   use_namespace "${values%:*}"
   render -f "$chart/ci/$namespace-values.yaml" | apply --dry-run=server || die "rejected: $namespace-values.yaml"
   install -f "$chart/ci/$namespace-values.yaml"
+  installed=$(helm get manifest -n "$namespace" "$release")
+  install --reuse-values
+  [ "$(helm get manifest -n "$namespace" "$release")" = "$installed" ] || die "--reuse-values has changed the objects"
   expect_pods "${values#*:}"
 done
 unset release
@@ -140,6 +143,14 @@ current=${current%%,sasl.*}
 install --set $current
 expect_pods 5
 await "the disruption budget" k wait --timeout 0 --for 'jsonpath={.status.expectedPods}=5' pdb/shop-minikafka
+
+# An update waits at the last pod, which is never ready here. A pod that is deleted by hand gets the new revision.
+install --set $current,log.level=debug
+is_updated() { [[ $(k get pod "shop-minikafka-$1" -o 'jsonpath={.spec.containers[0].args}') = *=debug* ]]; }
+await "the update of the last pod" is_updated 2
+! is_updated 0 || die "the update has not waited for the last pod"
+k delete pod shop-minikafka-0 --wait=false >/dev/null
+await "the update of a deleted pod" is_updated 0
 
 # rejects_identity_changes checks the changes that the existing volumes rule out.
 rejects_identity_changes() {

@@ -48,7 +48,7 @@ type preStopHook struct {
 	nodeURL string // The node's HTTP port.
 	// readyName is the DNS name of the cluster's pods that are ready and not terminating.
 	readyName string
-	turn      int // 0 or 1, or -1 if the pod may stop at any time.
+	turn      int // 0 or 1.
 
 	log        *slog.Logger
 	now        func() time.Time
@@ -68,7 +68,7 @@ func preStopCommand() *cobra.Command {
 		Hidden: true,
 		Args:   cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if service == "" || h.turn < -1 || h.turn > 1 {
+			if service == "" || h.turn < 0 || h.turn > 1 {
 				return errors.New("--ready-service is required, and --turn must be 0 or 1")
 			}
 			out := cmd.ErrOrStderr()
@@ -86,7 +86,7 @@ func preStopCommand() *cobra.Command {
 	flags := cmd.Flags()
 	flags.DurationVar(&timeout, "timeout", 30*time.Minute, "time after which the command fails")
 	flags.StringVar(&service, "ready-service", "", "headless Service that selects the cluster's ready pods")
-	flags.IntVar(&h.turn, "turn", -1, "0 or 1, if the pods of another StatefulSet use the other number")
+	flags.IntVar(&h.turn, "turn", 0, "0 or 1; the pods of the other StatefulSet use the other number")
 	flags.StringVar(&logFormat, "log-format", "text", "log format: text or json")
 	return cmd
 }
@@ -170,7 +170,7 @@ func (h *preStopHook) check(ctx context.Context) (mayStop bool, reason string) {
 // isWithinTurn reports whether the interval from start to end lies within one occurrence of a turn.
 func isWithinTurn(turn int, start, end time.Time) bool {
 	turnStart := start.Truncate(turnPeriod).Add(time.Duration(turn) * turnPeriod / 2)
-	return turn < 0 || !start.Before(turnStart) && end.Before(turnStart.Add(turnLength))
+	return !start.Before(turnStart) && end.Before(turnStart.Add(turnLength))
 }
 
 // probePhase returns the startup phase of the node at nodeURL, or phaseExited. A secured node tells

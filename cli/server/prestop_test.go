@@ -34,7 +34,7 @@ func newTestHook(t *testing.T, startup string, restart func() string, dnsErr err
 	}))
 	t.Cleanup(node.Close)
 	return &preStopHook{
-		nodeURL: node.URL, turn: -1, now: time.Now,
+		nodeURL: node.URL, now: func() time.Time { return time.Unix(0, 0) }, // In turn 0.
 		lookupHost: func(context.Context, string) ([]string, error) { return nil, dnsErr },
 	}
 }

@@ -164,6 +164,15 @@ func TestChartChecksVolumeOfOnlyControllerWithBrokers(t *testing.T) {
 	}
 }
 
+func TestChartStopsBrokersAndControllersInDifferentTurns(t *testing.T) {
+	sets := ofKind(render(t, "shop", "--set", "controllers.dedicated=true,brokers.replicas=3"), "StatefulSet")
+	require.Len(t, sets, 2)
+	for i, turn := range []string{"--turn=0", "--turn=1"} {
+		hook := specOf[statefulSetSpec](t, sets[i]).Template.Spec.Containers[0].Lifecycle.PreStop
+		assert.Contains(t, hook.Exec.Command, turn)
+	}
+}
+
 func TestChartEndsStateFileWithMarkerThatPermitsPruning(t *testing.T) {
 	var files []string
 	for _, o := range ofKind(render(t, "shop", "--set", "state.content.version=1"), "ConfigMap") {

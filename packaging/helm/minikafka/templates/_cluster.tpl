@@ -111,7 +111,9 @@ enableServiceLinks: false # variables such as KAFKA_PORT would be read as broker
 securityContext:
   runAsNonRoot: true
   {{- range $key, $id := .Values.podSecurityContext }}
+  {{- if not (kindIs "invalid" $id) }}{{/* Helm removes a null value, but not under --reuse-values. */}}
   {{ $key }}: {{ int64 $id }}
+  {{- end }}
   {{- end }}
   fsGroupChangePolicy: OnRootMismatch # keeps private files private across restarts
   seccompProfile: {type: RuntimeDefault}

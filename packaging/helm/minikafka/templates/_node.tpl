@@ -43,10 +43,16 @@
 - {name: KAFKA_CONTROLLER_QUORUM_AUTO_JOIN_ENABLE, value: "true"} # new nodes and replaced disks become voters
 {{- end }}
 {{- $replicas := min 3 $c.minBrokers }}
-{{- range list "DEFAULT" "OFFSETS_TOPIC" "TRANSACTION_STATE_LOG" "SHARE_COORDINATOR_STATE_TOPIC" }}
+{{- $factors := list "DEFAULT" }}
+{{- $minISRs := list "MIN_INSYNC_REPLICAS" }}
+{{- if $pool.isBroker }}{{/* A dedicated controller would warn that it ignores these. */}}
+  {{- $factors = concat $factors (list "OFFSETS_TOPIC" "TRANSACTION_STATE_LOG" "SHARE_COORDINATOR_STATE_TOPIC") }}
+  {{- $minISRs = concat $minISRs (list "TRANSACTION_STATE_LOG_MIN_ISR" "SHARE_COORDINATOR_STATE_TOPIC_MIN_ISR") }}
+{{- end }}
+{{- range $factors }}
 - {name: KAFKA_{{ . }}_REPLICATION_FACTOR, value: "{{ $replicas }}"}
 {{- end }}
-{{- range list "MIN_INSYNC_REPLICAS" "TRANSACTION_STATE_LOG_MIN_ISR" "SHARE_COORDINATOR_STATE_TOPIC_MIN_ISR" }}
+{{- range $minISRs }}
 - {name: KAFKA_{{ . }}, value: "{{ sub $replicas 1 | max 1 }}"}
 {{- end }}
 {{- if $v.durable }}
@@ -57,7 +63,9 @@
 - {name: KAFKA_MINIKAFKA_HTTP_LISTENERS, value: ":8080{{ if $v.tls.enabled }},https://:8443{{ end }}"}
 {{- include "minikafka.securityEnv" . }}
 {{- if $pool.isBroker }}{{ include "minikafka.brokerEnv" . }}{{ end }}
-- {name: MINIKAFKA_BROKERS, value: "{{ $c.name }}.$(NAMESPACE).svc:9092"} # for kubectl exec
+{{- /* The client Service has no endpoint while no pod is ready, as when all disks are full. */}}
+{{- $broker := ternary "$(POD)" (print $c.name "-brokers-100") $pool.isBroker }}
+- {name: MINIKAFKA_BROKERS, value: "{{ $c.name }}.$(NAMESPACE).svc:9092,{{ $broker }}.{{ $c.domain }}:9092"} # for kubectl exec
 {{- if $c.credentialsSecret }}
 - {name: MINIKAFKA_COMMAND_CONFIG, value: "/etc/kafka/secrets/client.properties"}
 {{- end }}

@@ -128,9 +128,7 @@ spec:
                   - --timeout={{ int $v.restart.timeoutSeconds }}s
                   - --ready-service={{ $c.name }}-ready
                   - --log-format={{ $v.log.format }}
-                  {{- if not $v.controllers.dedicated }}
                   - --turn={{ ternary 0 1 $pool.isController }}
-                  {{- end }}
           {{- end }}
           livenessProbe:
             httpGet: {path: /livez, port: http}
