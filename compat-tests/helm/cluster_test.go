@@ -83,11 +83,18 @@ func (c *cluster) pod(name string) *pod {
 	return c.pods[name]
 }
 
+func (c *cluster) allPods() []*pod {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return slices.Collect(maps.Values(c.pods))
+}
+
 // apply applies the objects, and waits for the rollouts of all StatefulSets, which run concurrently.
 func (c *cluster) apply(objects []object) {
 	for _, o := range ofKind(objects, "ConfigMap") {
 		c.configMaps[o.Metadata.Name] = o.Data
 	}
+	c.updateVolumes()
 	for _, o := range ofKind(objects, "Service") {
 		c.applyService(c.t, o)
 	}
@@ -160,9 +167,7 @@ func awaitReady(t *testing.T, p *pod) {
 // deleteAllPods deletes the pods as the deletion of their namespace does, which leaves the Services.
 // Each hook starts only after the previous pod has stopped, which is the worst order.
 func (c *cluster) deleteAllPods() {
-	c.mu.Lock()
-	pods := slices.Collect(maps.Values(c.pods))
-	c.mu.Unlock()
+	pods := c.allPods()
 	for _, p := range pods {
 		p.terminating.Store(true)
 	}

@@ -4,6 +4,7 @@ package helm
 
 import (
 	"cmp"
+	"crypto/sha256"
 	"encoding/json"
 	"fmt"
 	"net"
@@ -34,6 +35,7 @@ type pod struct {
 	isExternal                 bool   // The container runs outside Kubernetes, without cluster DNS.
 
 	ip, dir, container string
+	sandbox            *sandbox
 	pid                string // Of the container's main process.
 	ready, terminating atomic.Bool
 }
@@ -85,8 +87,8 @@ func (c *cluster) environment(t *testing.T, p *pod, spec container) map[string]s
 	return env
 }
 
-// prepareVolume returns the directory of a volume. As under Kubernetes, root owns its files, and
-// the pod has access through its fsGroup.
+// prepareVolume creates or updates a volume, and returns its directory. As under Kubernetes, root owns
+// its files, and the pod has access through its fsGroup.
 func (c *cluster) prepareVolume(t *testing.T, p *pod, v volume) string {
 	dir, files, mode := filepath.Join(p.dir, v.Name), map[string]string{}, uint32(0o644)
 	switch {
@@ -111,15 +113,46 @@ func (c *cluster) prepareVolume(t *testing.T, p *pod, v volume) string {
 	require.NoError(t, os.MkdirAll(dir, 0o700))
 	require.NoError(t, os.Chown(dir, 0, p.spec.SecurityContext.FSGroup))
 	require.NoError(t, os.Chmod(dir, 0o775|os.ModeSetgid))
-	for name, text := range files {
-		require.NoError(t, os.MkdirAll(filepath.Join(dir, "..data"), 0o755))
-		require.NoError(t, os.WriteFile(filepath.Join(dir, "..data", name), []byte(text), os.FileMode(mode)))
-		require.NoError(t, os.Symlink("..data/"+name, filepath.Join(dir, name)))
+	if v.PersistentVolumeClaim == nil {
+		writeFilesAtomically(t, dir, files, os.FileMode(mode))
 	}
 	return dir
 }
 
-// preparePod allocates the pod's address, and returns the directories of its volumes by name.
+// writeFilesAtomically uses the kubelet's layout. Each file is a link into ..data, which is a link to
+// the directory of the current version.
+func writeFilesAtomically(t *testing.T, dir string, files map[string]string, mode os.FileMode) {
+	version := fmt.Sprintf("..%x", sha256.Sum256(fmt.Appendf(nil, "%q", files)))
+	previous, _ := os.Readlink(dir + "/..data") // A new volume has no link.
+	if version == previous {
+		return
+	}
+	require.NoError(t, os.Mkdir(filepath.Join(dir, version), 0o755))
+	for name, text := range files {
+		require.NoError(t, os.WriteFile(filepath.Join(dir, version, name), []byte(text), mode))
+	}
+	require.NoError(t, os.Symlink(version, dir+"/..data_tmp"))
+	require.NoError(t, os.Rename(dir+"/..data_tmp", dir+"/..data"))
+	for name := range files {
+		if err := os.Symlink("..data/"+name, filepath.Join(dir, name)); !os.IsExist(err) {
+			require.NoError(t, err)
+		}
+	}
+	if previous != "" {
+		require.NoError(t, os.RemoveAll(filepath.Join(dir, previous)))
+	}
+}
+
+// updateVolumes updates the Secrets and ConfigMaps that pods have mounted.
+func (c *cluster) updateVolumes() {
+	for _, p := range c.allPods() {
+		for _, v := range p.spec.Volumes {
+			c.prepareVolume(c.t, p, v)
+		}
+	}
+}
+
+// preparePod creates the pod's sandbox, and returns the directories of its volumes by name.
 func (c *cluster) preparePod(t *testing.T, p *pod) map[string]string {
 	p.dir = c.t.TempDir()
 	c.t.Cleanup(func() {
@@ -127,7 +160,9 @@ func (c *cluster) preparePod(t *testing.T, p *pod) map[string]string {
 			c.t.Logf("end of the log of %s:\n%s", p.name, log[max(0, len(log)-4000):])
 		}
 	})
-	p.ip = c.subnetOf(p).newAddress()
+	p.ip, p.sandbox = c.subnetOf(p).newAddress(), newSandbox(t)
+	c.t.Cleanup(p.sandbox.close)
+	c.subnetOf(p).attach(t, p.sandbox.pid, p.ip)
 	hosts, resolver := c.publicHosts, "nameserver 127.0.0.1\n"
 	if !p.isExternal {
 		hosts = fmt.Sprintf("%s %s.%s.%s%s %[2]s\n", p.ip, p.name, p.subdomain, p.namespace, serviceDomain)
@@ -150,11 +185,12 @@ func (c *cluster) subnetOf(p *pod) *subnet {
 	return c.internal
 }
 
-// createContainer creates a container without a network, and returns its name.
+// createContainer creates a container in the pod's sandbox, and returns its name.
 func (c *cluster) createContainer(t *testing.T, p *pod, spec container, volumes map[string]string) string {
 	name := fmt.Sprintf("helm-%d-%d", os.Getpid(), containerCount.Add(1))
 	args := []string{
-		"create", "--name", name, "--hostname", p.name, "--network=none", "--pull=never", "--no-healthcheck",
+		"create", "--name", name, "--hostname", p.name, "--pull=never", "--no-healthcheck",
+		"--network=ns:/proc/" + p.sandbox.pid + "/ns/net",
 		"--image-volume=ignore", "--read-only-tmpfs=false", "--no-hosts",
 		"--log-driver=k8s-file", "--log-opt=path=" + p.dir + "/log",
 		"--volume", p.dir + "/hosts:/etc/hosts:ro", "--volume", p.dir + "/resolv.conf:/etc/resolv.conf:ro",
@@ -189,8 +225,11 @@ func (c *cluster) createContainer(t *testing.T, p *pod, spec container, volumes 
 	return name
 }
 
-// runInitContainers reports whether all init containers of the pod have succeeded.
+// runInitContainers publishes the pod's address, and reports whether all its init containers have succeeded.
 func (c *cluster) runInitContainers(t *testing.T, p *pod, volumes map[string]string) bool {
+	c.mu.Lock()
+	c.pods[p.name] = p
+	c.mu.Unlock()
 	for _, spec := range p.spec.InitContainers {
 		name := c.createContainer(t, p, spec, volumes)
 		run(t, "podman", "start", name)
@@ -204,10 +243,8 @@ func (c *cluster) runInitContainers(t *testing.T, p *pod, volumes map[string]str
 func (c *cluster) startContainer(t *testing.T, p *pod, volumes map[string]string) {
 	require.Len(t, p.spec.Containers, 1)
 	p.container = c.createContainer(t, p, p.spec.Containers[0], volumes)
-	run(t, "podman", "init", p.container)
-	p.pid = strings.TrimSpace(run(t, "podman", "inspect", "--format={{.State.Pid}}", p.container))
-	c.subnetOf(p).attach(t, p.pid, p.ip)
 	run(t, "podman", "start", p.container)
+	p.pid = strings.TrimSpace(run(t, "podman", "inspect", "--format={{.State.Pid}}", p.container))
 }
 
 // startPod starts a pod of a StatefulSet, and runs its readiness probe until the container exits.
@@ -215,9 +252,6 @@ func (c *cluster) startPod(t *testing.T, p *pod) {
 	volumes := c.preparePod(t, p)
 	require.True(t, c.runInitContainers(t, p, volumes), "an init container of %s failed", p.name)
 	c.startContainer(t, p, volumes)
-	c.mu.Lock()
-	c.pods[p.name] = p
-	c.mu.Unlock()
 	go func() {
 		for ; p.running(); time.Sleep(pollInterval) {
 			p.ready.Store(p.passes(p.spec.Containers[0].ReadinessProbe))
@@ -237,11 +271,15 @@ func (p *pod) runPreStopHook(t *testing.T) {
 // stopPod sends a signal to the container, removes the pod, and returns the exit status.
 func (c *cluster) stopPod(t *testing.T, p *pod, signal string) string {
 	run(t, "podman", "kill", "--signal", signal, p.container)
-	status := strings.TrimSpace(run(t, "podman", "wait", p.container))
+	defer c.removePod(p)
+	return strings.TrimSpace(run(t, "podman", "wait", p.container))
+}
+
+func (c *cluster) removePod(p *pod) {
+	p.sandbox.close()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	delete(c.pods, p.name)
-	return status
 }
 
 func (p *pod) running() bool {

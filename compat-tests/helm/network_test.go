@@ -8,9 +8,12 @@ import (
 	"math/rand/v2"
 	"net"
 	"net/netip"
+	"os/exec"
 	"strconv"
 	"strings"
+	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -47,11 +50,28 @@ func (s *subnet) addLocalAddress(t *testing.T) string {
 	return ip
 }
 
+// sandbox is a process that holds the network namespace of a pod's containers.
+type sandbox struct {
+	pid   string
+	close func()
+}
+
+// newSandbox starts a process that exits when its input is closed, and so cannot outlive the test.
+func newSandbox(t *testing.T) *sandbox {
+	cmd := exec.Command("cat")
+	cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET}
+	input, err := cmd.StdinPipe()
+	require.NoError(t, err)
+	require.NoError(t, cmd.Start())
+	return &sandbox{strconv.Itoa(cmd.Process.Pid), sync.OnceFunc(func() { _, _ = input.Close(), cmd.Wait() })}
+}
+
 // attach connects the network namespace of a process to the subnet.
 func (s *subnet) attach(t *testing.T, pid, ip string) {
 	name := fmt.Sprint("veth", interfaceCount.Add(1))
 	run(t, "ip", "link", "add", name, "master", s.bridge(), "up", "type", "veth", "peer", "name", "eth0", "netns", pid)
-	run(t, "nsenter", "--target", pid, "--net", "sh", "-c", "ip address add "+ip+"/24 dev eth0 && ip link set eth0 up")
+	run(t, "nsenter", "--target", pid, "--net", "sh", "-c",
+		"ip address add "+ip+"/24 dev eth0 && ip link set eth0 up && ip link set lo up")
 }
 
 // service is a Service with its allocated address.

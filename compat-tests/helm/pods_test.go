@@ -24,26 +24,54 @@ const (
 	certificateHosts = serviceName + ",*." + clusterName + "-nodes." + namespace + ".svc,*.example.com"
 )
 
-// createSecrets creates the Secrets that the values in the chart's ci directory refer to.
-func (c *cluster) createSecrets() {
+// generateSecrets returns the files of `minikafka secrets`.
+func generateSecrets(t *testing.T, hosts string) map[string]string {
 	binary, err := brokerproc.Binary()
-	require.NoError(c.t, err)
-	dir := filepath.Join(c.t.TempDir(), "secrets")
-	run(c.t, binary, "secrets", dir, "--sasl", "--tls", certificateHosts)
+	require.NoError(t, err)
+	dir := filepath.Join(t.TempDir(), "secrets")
+	run(t, binary, "secrets", dir, "--sasl", "--tls", hosts)
 	entries, err := os.ReadDir(dir)
-	require.NoError(c.t, err)
+	require.NoError(t, err)
 	files := map[string]string{}
 	for _, e := range entries {
 		text, err := os.ReadFile(filepath.Join(dir, e.Name()))
-		require.NoError(c.t, err)
+		require.NoError(t, err)
 		files[e.Name()] = string(text)
 	}
-	split := strings.Index(files["node.pem"], "-----BEGIN CERTIFICATE")
-	c.secrets["credentials"] = files
+	return files
+}
+
+// createSecrets creates the Secrets that the values in the chart's ci directory refer to.
+func (c *cluster) createSecrets() {
+	c.secrets["credentials"] = generateSecrets(c.t, certificateHosts)
 	c.secrets["passwords"] = map[string]string{"app": "secret"}
+	c.issueCertificate(c.secrets["credentials"]["node.pem"])
+}
+
+// issueCertificate creates or updates a Secret in the format of cert-manager.
+func (c *cluster) issueCertificate(nodePEM string) {
+	split := strings.Index(nodePEM, "-----BEGIN CERTIFICATE")
 	c.secrets["certificate"] = map[string]string{
-		"tls.key": files["node.pem"][:split], "tls.crt": files["node.pem"][split:], "ca.crt": files["ca.pem"],
+		"tls.key": nodePEM[:split], "tls.crt": nodePEM[split:], "ca.crt": c.secrets["credentials"]["ca.pem"],
 	}
+	c.updateVolumes()
+}
+
+func (c *cluster) awaitLogOfAllPods(text string) {
+	for _, p := range c.allPods() {
+		await(c.t, p.name+" to log "+text, func() bool { return strings.Contains(p.log(), text) })
+	}
+}
+
+// dataDir returns the directory of a pod's persistent volume.
+func (c *cluster) dataDir(p *pod) string { return filepath.Join(c.dir, "data-"+p.name) }
+
+// requireInitFailure checks that the first pod of a StatefulSet does not start, and deletes it.
+func (c *cluster) requireInitFailure(set object, message string) {
+	p := newPod(c.t, set, 0)
+	require.False(c.t, c.runInitContainers(c.t, p, c.preparePod(c.t, p)))
+	require.Contains(c.t, p.log(), message)
+	c.removePod(p)
 }
 
 // cli runs a minikafka command in the first pod, as kubectl exec does.
@@ -132,11 +160,21 @@ func TestPodsOfCombinedNodesLoseNothingInRollingUpdate(t *testing.T) {
 		serviceName, "Basic YXBwOnNlY3JldA==") // app:secret
 	require.Contains(t, subjects, "shop.internal-value")
 
+	// A change of the state file restarts no pod.
+	c.apply(render(t, release, valuesFlag("combined"), "--set", "state.content.topics.declared.partitions=1"))
+	await(t, "the new topic", func() bool { return strings.Contains(c.cli("topic list"), "declared") })
+
 	updated := render(t, release, valuesFlag("combined"), "--set", `config.num\.partitions=7`)
 	c.apply(updated)
 	c.cli("topic create updated")
 	require.Contains(t, c.cli("topic show updated -o json"), `"partition": 6`)
 	c.requireHookWaitsForFailedPod(c.sets[0], clients)
+
+	// The first pod, which chooses the ID of a new cluster, loses its volume.
+	first := c.pod(clusterName + "-0")
+	c.stopPod(t, first, "KILL")
+	require.NoError(t, os.RemoveAll(c.dataDir(first)))
+	c.apply(updated)
 	count := clients.requireNoLoss(t)
 	await(t, "a backup", func() bool { return strings.Contains(c.cli("backup list"), "complete") })
 	c.requireHealthy(3)
@@ -155,12 +193,21 @@ func TestPodsWithDedicatedControllersLoseNothingInRollingUpdate(t *testing.T) {
 	_, login, _ := strings.Cut(c.secrets["credentials"]["client.properties"], "sasl.mechanism=")
 	c.secrets["credentials"]["client.properties"] = "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=" + login +
 		"security.protocol=SASL_SSL\nssl.truststore.type=PEM\nssl.truststore.location=/etc/kafka/secrets/ca.pem\n"
+	renewed, original := generateSecrets(t, certificateHosts+",old.test"), c.secrets["credentials"]["node.pem"]
+	c.secrets["credentials"]["ca.pem"] += renewed["ca.pem"]
+	c.issueCertificate(original)
 	objects := render(t, release, valuesFlag("dedicated"))
 	c.apply(objects)
 	clients := c.startClients("kafka-bootstrap.example.com:9094")
 	c.requireScrapes(ofKind(objects, "ServiceMonitor")[0])
 	require.Contains(t, c.pod(clusterName+"-brokers-100").log(), "q1Sh-9_ISia_zwGINzRvyQ")
 	c.requireHookWaitsForFailedPod(c.sets[0], clients)
+
+	// A renewal needs no restart. A certificate that lacks a previous host does, so no hook may wait for it.
+	c.issueCertificate(renewed["node.pem"])
+	c.awaitLogOfAllPods("reloaded TLS certificate")
+	c.issueCertificate(original)
+	c.awaitLogOfAllPods("restart the node to apply them")
 
 	// Adding voters restarts every pod of both StatefulSets.
 	c.apply(render(t, release, valuesFlag("dedicated"), "--set", "controllers.replicas=5"))
@@ -190,9 +237,49 @@ func TestPodsGrowFromOneNodeAndRestartOneBrokerAtATime(t *testing.T) {
 	c.requireHealthy(3)
 }
 
-func TestPodsDoNotStartWithoutRack(t *testing.T) {
+func TestPodsOfOnlyControllerDoNotReplaceLostVolume(t *testing.T) {
 	c := newCluster(t)
-	p := newPod(t, ofKind(render(t, release, "--set", "rack.enabled=true,rack.podLabel=rack"), "StatefulSet")[0], 0)
-	require.False(t, c.runInitContainers(t, p, c.preparePod(t, p)))
-	require.Contains(t, p.log(), "the pod has no label rack")
+	c.createSecrets()
+	values := "controllers.dedicated=true,brokers.replicas=2," +
+		"tls.enabled=true,tls.existingSecret=credentials,sasl.enabled=true,sasl.existingSecret=credentials"
+	c.apply(render(t, release, "--set", values))
+	require.NotContains(t, c.pod(clusterName+"-0").log(), "failed to check all pods")
+	require.NotContains(t, c.pod(clusterName+"-0").log(), "ignoring configuration")
+	c.cli("topic create numbers --partitions 4")
+	c.pod(clusterName+"-0").exec(t, "sh", "-c", "seq 100 | minikafka produce numbers")
+
+	// The controller and the last broker are deleted at the same moment.
+	objects := render(t, release, "--set", values+",log.format=json")
+	c.apply(objects)
+	c.requireHealthy(1)
+
+	controller := c.pod(clusterName + "-0")
+	// The broker that was restarted first has the leaderships, so it becomes unready without its follower.
+	leader, follower := c.pod(clusterName+"-brokers-101"), c.pod(clusterName+"-brokers-100")
+	dir, set := c.dataDir(controller), c.sets[0]
+	c.stopPod(t, controller, "KILL")
+	require.NoError(t, os.Rename(dir, dir+".lost"))
+	c.requireInitFailure(set, "refusing to create a new cluster")
+
+	// Commands must work although the client Service has no endpoint.
+	c.stopPod(t, follower, "KILL")
+	await(t, "no pod to be ready", func() bool { return len(c.endpoints(clusterName)) == 0 })
+	await(t, "a health report", func() bool {
+		return strings.Contains(leader.exec(t, "sh", "-c", "minikafka cluster health -o json; true"), "no_quorum")
+	})
+
+	// The result outlasts the brokers.
+	c.stopPod(t, leader, "KILL")
+	c.requireInitFailure(set, "refusing to create a new cluster")
+
+	require.NoError(t, os.RemoveAll(dir))
+	require.NoError(t, os.Rename(dir+".lost", dir))
+	c.apply(objects)
+	c.requireHealthy(1)
+	require.Len(t, strings.Fields(c.cli("consume numbers")), 100)
+}
+
+func TestPodsDoNotStartWithoutRack(t *testing.T) {
+	set := ofKind(render(t, release, "--set", "rack.enabled=true,rack.podLabel=rack"), "StatefulSet")[0]
+	newCluster(t).requireInitFailure(set, "the pod has no label rack")
 }
