@@ -126,10 +126,15 @@ func runConfigs(l *commandLine, names []string) error {
 		err = describeConfigs(l, a, entities[0])
 	}
 	if r := new(apiError); errors.As(err, &r) {
-		return fmt.Errorf("Error while executing config command with args '%s'\n%w",
-			strings.Join(l.args, " "), asJavaException(err))
+		return l.configCommandError(asJavaException(err))
 	}
 	return err
+}
+
+// configCommandError adds the line that Kafka's ConfigCommand prints before any error other than an
+// invalid argument.
+func (l *commandLine) configCommandError(err error) error {
+	return fmt.Errorf("Error while executing config command with args '%s'\n%w", strings.Join(l.args, " "), err)
 }
 
 // configEntities returns the entities selected by the flags. It validates them in the same order as
@@ -218,8 +223,11 @@ func (l *commandLine) validateEntities(list []configEntity) error {
 // configsToAdd parses --add-config (k1=v1,k2=[v1,v2]) or reads --add-config-file.
 func (l *commandLine) configsToAdd() (properties.Properties, error) {
 	set, err := properties.Read(l.stringFlag("add-config-file"))
-	if err != nil || !l.hasFlag("add-config") {
-		return set, err
+	if err != nil {
+		return nil, l.configCommandError(err)
+	}
+	if !l.hasFlag("add-config") {
+		return set, nil
 	}
 	for _, pair := range regexp.MustCompile(`(?:\[[^\]]*\]|[^,\[])+`).FindAllString(l.stringFlag("add-config"), -1) {
 		name, value, ok := strings.Cut(pair, "=")
