@@ -50,7 +50,7 @@ func (s *Store) discoverLogs(d *logDir) error {
 	d.scan.entries = nil
 	for _, e := range entries {
 		path := filepath.Join(d.path, e.Name())
-		if !e.IsDir() || e.Name() == metadataLogDir {
+		if !e.IsDir() || e.Name() == metadataLogDir || !isDataEntry(e) {
 			s.noteSetAsideFile(path)
 			continue
 		}
