@@ -85,6 +85,7 @@ die() {
 assert_started() {
   minikafka health --wait 10s || die "broker did not become ready"
   local times
+  journalctl --sync
   times=$(journalctl -u minikafka --no-pager | grep -c msg=serving)
   [ "$times" = "$1" ] || die "service start count is $times, expected $1"
 }

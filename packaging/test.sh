@@ -38,8 +38,10 @@ podman image exists "$image" || {
   need mmdebstrap mmdebstrap
   echo "dist: building a Debian image with qemu (one-time download)"
   mmdebstrap -q --variant=minbase --include=systemd-sysv,dbus,kcat,man-db,rpm,file,unzip,qemu-user \
-    trixie - http://deb.debian.org/debian |
-    podman import -q - "$image" >/dev/null
+    trixie "$next/debian.tar" http://deb.debian.org/debian
+  # A pipe would import the partial output of a failed download, which later runs would reuse.
+  podman import -q - "$image" <"$next/debian.tar" >/dev/null
+  rm "$next/debian.tar"
 }
 echo "dist: building a later version for the upgrade tests"
 OUT=$next UPGRADE_TEST=1 packaging/build.sh linux/amd64 >/dev/null

@@ -79,10 +79,11 @@ check_image() {
   [[ $file = *_$(go env GOHOSTARCH).oci.tar ]] || return 0
   need_podman
   for name in oci-archive docker-archive; do
-    output=$(podman run -q --rm --network none "$name:$file" bash -c 'minikafka --version')
+    # Private storage leaves the host's localhost/minikafka:VERSION alone, which may be in use.
+    output=$(podman --storage-driver vfs --root "$work/$name" --runroot "$work/run" \
+      run -q --rm --network none "$name:$file" bash -c 'minikafka --version')
     expect "the output of $name:$file" "$(cut -d ' ' -f 3 <<<"$output")" "$version"
   done
-  podman rmi "localhost/minikafka:$version" >/dev/null
 }
 
 (cd "$dist" && sha256sum --quiet -c SHA256SUMS)
