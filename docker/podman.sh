@@ -33,7 +33,8 @@ need() { command -v "$1" >/dev/null || need_package "$2"; }
 need_package() {
   # shellcheck disable=SC2016 # ${...} is dpkg-query's syntax
   [ "$(dpkg-query --show --showformat='${db:Status-Status}' "$1" 2>/dev/null)" != installed ] || return 0
-  apt-get install -y -q --no-install-recommends "$1" >/dev/null 2>&1 ||
-    { apt-get update -q >/dev/null && apt-get install -y -q --no-install-recommends "$1" >/dev/null; } ||
+  # A concurrent suite may be installing packages too.
+  local install=(apt-get -o DPkg::Lock::Timeout=600 install -y -q --no-install-recommends "$1")
+  "${install[@]}" >/dev/null 2>&1 || { apt-get update -q >/dev/null && "${install[@]}" >/dev/null; } ||
     { echo "could not install $1" >&2; exit 1; }
 }

@@ -99,7 +99,10 @@ measure() {
   echo 0 >"$work/acked"
   produce_until_stopped &
   producer=$!
-  until [ "$(wc -l <"$work/acked")" -ge 10 ]; do sleep 0.01; done
+  until [ "$(wc -l <"$work/acked")" -ge 10 ]; do
+    kill -0 $producer 2>/dev/null || die "$1: a send failed while the broker was running"
+    sleep 0.01
+  done
   start_time=$EPOCHREALTIME
   podman stop -t 30 "$name" >/dev/null 2>&1
   echo "$started $memory $(((${EPOCHREALTIME/./} - ${start_time/./}) / 1000))" >>"$work/$1"
