@@ -544,7 +544,9 @@ func productSuites() []suite {
 		full:    `compat-tests/testcontainers/run "${args[@]}"`,
 		notInCI: largeDownloads,
 	}, {
-		name: "dist-test", doc: "Build the archives and packages, and run them in containers and wine", needs: "root",
+		name: "dist-test", doc: "Build the archives and packages, and run them in containers and wine",
+		// The load also keeps it apart from reproducible, which installs the same tools in bin/dist-tools.
+		needs: "root", load: cpuBound,
 		full:    `make dist && packaging/test.sh "${args[@]}"`,
 		notInCI: largeDownloads,
 	}, {
