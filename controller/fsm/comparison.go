@@ -53,6 +53,9 @@ func (h *HeartbeatManager) resumeComparisons(image *metadata.Image, now time.Tim
 // To an operator, such a partition has no leader.
 func (e *evidence) leaderAwaitsPeer(t *metadata.Topic, partition int32) bool {
 	p := &t.Partitions[partition]
+	if p.LeaderRecoveryState == LeaderRecovering && len(p.ELR) == 0 {
+		return false // startComparison can end a wait within its leader epoch, so the report may be stale.
+	}
 	position, reported := e.report(p.Leader).logs[partitionID{t.ID, partition}]
 	return reported && position.LeaderEpoch == p.LeaderEpoch && len(p.ISR) == 1
 }
@@ -84,6 +87,13 @@ func (c *partitionChange) carryOverWait(old *metadata.Partition) {
 func (e *evidence) mustCompareLogs(v View, t *metadata.Topic, partition int32) bool {
 	return e.leaderAwaitsPeer(t, partition) &&
 		(len(t.Partitions[partition].ELR) == 0 || uncleanElectionEnabled(v, t.Name))
+}
+
+// isLastUnconfirmedReplica reports whether broker id is a waiting leader whose ELR is empty. If it stops, it must not
+// enter the ELR: a restart ends its wait, and it would be elected and serve without a comparison.
+func (e *evidence) isLastUnconfirmedReplica(t *metadata.Topic, partition, id int32) bool {
+	p := &t.Partitions[partition]
+	return p.Leader == id && len(p.ELR) == 0 && e.leaderAwaitsPeer(t, partition)
 }
 
 // startComparison returns the record that ends the wait of a leader for which leaderAwaitsPeer is true.

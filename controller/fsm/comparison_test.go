@@ -102,6 +102,65 @@ func TestUncleanElectionKeepsWaitingLeaderIfNoOtherReplicaRuns(t *testing.T) {
 	require.Equal(t, LeaderRecovering, s.partition().LeaderRecoveryState)
 }
 
+// The election keeps the leader epoch, so the leader's next heartbeat can repeat the report of its wait.
+func TestStaleReportDoesNotUndoUncleanElectionOfWaitingLeader(t *testing.T) {
+	for name, next := range map[string]func(progressScenario){
+		"heartbeat": func(s progressScenario) { s.reportLog(1, 0, 10) },
+		"restart": func(s progressScenario) {
+			s.run("disconnect 1", "register 1 clean")
+			s.report(1, metadata.ReplicaReport{})
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newWaitScenario(t)
+			s.run("disconnect 3")
+			s.electUncleanly()
+			next(s)
+			require.EqualValues(t, 1, s.partition().Leader)
+		})
+	}
+}
+
+func TestDueComparisonSurvivesRestartOfLeader(t *testing.T) {
+	for name, stop := range map[string]func(progressScenario){
+		"kill": func(s progressScenario) { s.run("disconnect 1") },
+		"controlled shutdown": func(s progressScenario) {
+			req := &kmsg.BrokerHeartbeatRequest{BrokerID: 1, BrokerEpoch: s.image.Broker(1).Epoch, WantShutdown: true}
+			report := metadata.ReplicaReport{Logs: []metadata.LogPosition{
+				{Topic: s.image.TopicByName("t").ID, LeaderEpoch: s.partition().LeaderEpoch},
+			}}
+			req.UnknownTags.Set(privatetag.ReplicaReport, report.Encode())
+			records, _ := s.machine.brokerHeartbeat(s.view(), req)
+			s.apply(s.t, records)
+			s.run("disconnect 1")
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newWaitScenario(t)
+			s.run("unregister 2")
+			stop(s)
+			s.failOver()
+			s.run("register 1 clean")
+			s.report(1, metadata.ReplicaReport{})
+			require.Equal(t, metadata.NoLeader, s.partition().Leader, "it would serve without a comparison")
+			s.reportLog(1, 0, 10)
+			s.reportLog(3, 0, 20)
+			require.EqualValues(t, 3, s.partition().Leader)
+		})
+	}
+}
+
+func TestStoppedLeaderStaysEligibleIfNoComparisonIsDue(t *testing.T) {
+	s := newWaitScenario(t)
+	s.run("disconnect 1")
+	require.ElementsMatch(t, []int32{1, 2}, s.partition().ELR)
+
+	s = newWaitScenario(t)
+	s.report(1, metadata.ReplicaReport{})
+	s.run("unregister 2", "disconnect 1")
+	require.Equal(t, []int32{1}, s.partition().ELR)
+}
+
 func TestUncleanElectionIgnoresLeaderThatServes(t *testing.T) {
 	s := newWaitScenario(t)
 	s.report(1, metadata.ReplicaReport{})
