@@ -280,7 +280,7 @@ func (c *cluster) addRacks() {
 	}
 }
 
-// addVolumes attaches each directory to its volume, and divides the volume's capacity among them.
+// addVolumes attaches each directory to its volume, and sets the brokers' capacities.
 func (c *cluster) addVolumes() {
 	type volumeKey struct {
 		id    string
@@ -301,13 +301,32 @@ func (c *cluster) addVolumes() {
 			d.addTo(d.volume, c.policy.MaxDiskPercent)
 		}
 	}
+	c.setCapacities()
+}
+
+// setCapacities divides each volume's size among its directories, if all active brokers identify their volumes.
+//
+// Capacities determine the shares of bytes, so they must be measured in the same way for all active brokers.
+// Apache Kafka does not identify volumes, and each of its directories counts as a whole volume. Dividing only the
+// volumes of the other brokers would make equal brokers look smaller, and move their data to Apache Kafka's.
+func (c *cluster) setCapacities() {
+	divide := !slices.ContainsFunc(c.active, (*broker).hasUnidentifiedVolume)
 	for _, b := range c.brokers {
 		for _, d := range b.dirs {
-			if d.dirs > 0 {
+			switch {
+			case d.dirs == 0: // The directory is offline, or its size is unknown.
+			case divide:
 				b.capacity += d.TotalBytes / d.dirs
+			default:
+				b.capacity += d.TotalBytes
 			}
 		}
 	}
+}
+
+// hasUnidentifiedVolume reports whether b has capacity on a volume that it may share without reporting so.
+func (b *broker) hasUnidentifiedVolume() bool {
+	return slices.ContainsFunc(b.dirs, func(d *logDir) bool { return d.dirs > 0 && d.Volume == "" })
 }
 
 // addTo adds the directory's report to its volume.

@@ -42,6 +42,29 @@ func TestDirectoriesOnOneVolumeShareItsSpace(t *testing.T) {
 	require.InDelta(t, 1e11, plan.Brokers[1].CapacityBytes+plan.Brokers[2].CapacityBytes, 3)
 }
 
+// Apache Kafka does not report volumes. Equal brokers must get equal shares at each stage of a migration.
+func TestSharesDoNotDependOnWhichBrokersReportVolumes(t *testing.T) {
+	for reporting := range 5 {
+		s := clusterInRacks(make([]string, 4), slices.Repeat([][]int32{{0, 1, 2}}, 24)...)
+		for _, b := range s.Brokers[4-reporting:] {
+			b.Dirs[0].Volume = "v"
+		}
+		for _, b := range Balance(s, Policy{}).Brokers {
+			require.Equal(t, 18, b.After.Replicas, "broker %d, if %d brokers report volumes", b.ID, reporting)
+		}
+	}
+}
+
+func TestDiskLimitCoversSharedVolumeIfOtherVolumesAreUnknown(t *testing.T) {
+	s := clusterInRacks(make([]string, 4), slices.Repeat([][]int32{{0}}, 4)...)
+	s.Brokers[0].Draining = true
+	s.Brokers[1].Dirs[0].UsableBytes = 1e11 // Above the limit.
+	for _, b := range s.Brokers[2:] {
+		b.Dirs[0] = LogDir{Path: "/a", TotalBytes: 1e11, UsableBytes: 45e9, Volume: "v"}
+	}
+	require.Len(t, Balance(s, Policy{Scope: ScopeEvacuate}).Moves, 2, "25 GB are left below the limit")
+}
+
 func TestReplicasAreNotPlacedInReserveOrOnFullDisk(t *testing.T) {
 	s := clusterInRacks([]string{"", ""}, []int32{0})
 	dir := &s.Brokers[1].Dirs[0]
