@@ -49,7 +49,7 @@ func (c *cluster) start(n int32, spec brokerproc.ClusterSpec) {
 	for id := int32(1); id <= n; id++ {
 		spec.InitialNodes = append(spec.InitialNodes, c.nodeSpec(id))
 	}
-	spec.NodeTimeout = 3 * time.Minute
+	spec.NodeTimeout = 6 * time.Minute // A node of either implementation may wait for several JVMs to start.
 	spec.Properties = append(spec.Properties,
 		"offsets.topic.num.partitions=2", "min.insync.replicas=2", "replica.fetch.max.bytes=200000")
 	spec.ClientOptions = append(spec.ClientOptions, kgo.RecordPartitioner(kgo.ManualPartitioner()),

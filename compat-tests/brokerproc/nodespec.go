@@ -144,8 +144,9 @@ func (c *Cluster) nodeProperties(b *Broker) []string {
 	if b.spec.Roles != BrokerOnly && !slices.Contains(c.voters, b) {
 		lines = append(lines, "controller.quorum.auto.join.enable=true")
 	}
-	if b.Implementation == ApacheKafka {
-		// A broker exits if the controllers' JVMs do not start within this time.
+	isKafka := func(node *Broker) bool { return node.Implementation == ApacheKafka }
+	if isKafka(b) || slices.ContainsFunc(c.voters, isKafka) {
+		// A broker of either implementation exits if the controllers' JVMs do not start within this time.
 		lines = append(lines, "initial.broker.registration.timeout.ms=300000")
 	}
 	return slices.Concat(lines, b.spec.listenerProperties(), c.replicationProperties(), c.Properties, b.spec.Properties)
