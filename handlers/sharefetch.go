@@ -36,6 +36,9 @@ const (
 	// maxUnknownSharePartitions limits the nonexistent partitions in a session, which cost memory
 	// but require no topic ACL.
 	maxUnknownSharePartitions = 1000
+	// maxShareSessionWait limits how long a request waits at the session limit for another session to end. Each
+	// connection detects its own disconnect, so a new connection can overtake the close of an earlier one.
+	maxShareSessionWait = 100 * time.Millisecond
 )
 
 // shareFetchTarget is a partition of a share session during one request.
@@ -76,8 +79,9 @@ type delayedShareFetch struct {
 
 func (h *Handlers) handleShareFetch(ctx context.Context, r *Request, req *kmsg.ShareFetchRequest) Result {
 	session, partitions, err := h.updateShareSession(ctx, r, req)
+	maxWait := time.Duration(req.MaxWaitMillis)*time.Millisecond - r.blockedTime
 	if err != nil {
-		return h.shareFetchErrorResult(req, err)
+		return h.shareFetchErrorResult(req, err, maxWait)
 	}
 	d := &delayedShareFetch{
 		h:       h,
@@ -89,7 +93,7 @@ func (h *Handlers) handleShareFetch(ctx context.Context, r *Request, req *kmsg.S
 		completer: d,
 		clock:     clock.WithoutOffset(h.Clock),
 		runAsync:  h.RunAsync,
-		timeout:   time.Duration(req.MaxWaitMillis) * time.Millisecond,
+		timeout:   maxWait,
 	}
 	d.deadline = d.clock.Now().Add(d.timeout)
 	if hasAcknowledgements(req) {
@@ -109,13 +113,12 @@ func (h *Handlers) handleShareFetch(ctx context.Context, r *Request, req *kmsg.S
 
 // shareFetchErrorResult returns a response with only a top-level error. As in Kafka, a client that
 // cannot get a session waits for its maximum wait time, so that it does not retry in a tight loop.
-func (h *Handlers) shareFetchErrorResult(req *kmsg.ShareFetchRequest, err error) Result {
+func (h *Handlers) shareFetchErrorResult(req *kmsg.ShareFetchRequest, err error, wait time.Duration) Result {
 	resp := req.ResponseKind().(*kmsg.ShareFetchResponse)
 	resp.ErrorCode = h.errorCodeFor(err, kmsg.ShareFetch, req.Version)
 	if resp.ErrorCode != kerr.ShareSessionLimitReached.Code {
 		return Result{Response: resp}
 	}
-	wait := time.Duration(req.MaxWaitMillis) * time.Millisecond
 	return Result{Async: func(ctx context.Context) kmsg.Response {
 		timer := clock.WithoutOffset(h.Clock).NewTimer(wait)
 		defer timer.Stop()
@@ -145,6 +148,8 @@ func (h *Handlers) updateShareSession(
 	case hasAcknowledgements(req):
 		err = kerr.InvalidRequest
 	default:
+		wait := min(time.Duration(req.MaxWaitMillis)*time.Millisecond, maxShareSessionWait)
+		r.blockedTime = h.ShareFetch.AwaitSessionCapacity(conn, *req.GroupID, *req.MemberID, wait)
 		session, err = h.ShareFetch.OpenSession(
 			conn, membudget.Client{Host: r.ClientHost, ID: r.ClientID}, *req.GroupID, *req.MemberID,
 		)

@@ -33,6 +33,8 @@ type Request struct {
 	// NetworkTime is the time that the connection has spent encoding and sending the responses to earlier
 	// requests with Result.Metered, and that has not been charged to the request quota yet.
 	NetworkTime time.Duration
+	// blockedTime is the time that the handler has spent waiting, which is not charged to the request quota.
+	blockedTime time.Duration
 	// quotas is set by Serve. It is nil if no quotas are configured.
 	quotas *security.Quotas
 	// now is the clock for quota accounting. It is nil if quotas is nil.

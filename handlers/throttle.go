@@ -21,7 +21,8 @@ func (h *Handlers) serveWithQuotas(ctx context.Context, a API, r *Request, body 
 	wait := max(result.Throttle, r.mutations.ThrottleTime())
 	if timed {
 		now := r.now()
-		wait = max(wait, r.quotas.RecordRequestTime(r.Principal, r.ClientID, now.Sub(start)+r.NetworkTime, now))
+		used := now.Sub(start) - r.blockedTime + r.NetworkTime
+		wait = max(wait, r.quotas.RecordRequestTime(r.Principal, r.ClientID, used, now))
 		result.Metered = true
 	}
 	result.Throttle = ApplyThrottleTime(result.Response, wait)

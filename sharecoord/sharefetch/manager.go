@@ -73,6 +73,8 @@ type Manager struct {
 	mu       sync.Mutex
 	groups   map[string]*group
 	sessions int
+	// sessionRemoved is closed when the next session is removed. It is nil if no request has waited for that.
+	sessionRemoved chan struct{}
 
 	memoryMu    sync.Mutex
 	memoryBytes int
@@ -184,6 +186,41 @@ func (m *Manager) snapshot() (sessions []*Session, partitions []*Partition) {
 	return sessions, partitions
 }
 
+// AwaitSessionCapacity blocks while group.share.max.share.sessions prevents the member from opening a session, until
+// a session is removed, ctx is done or timeout expires. It returns the time that it has waited, and reserves nothing.
+func (m *Manager) AwaitSessionCapacity(
+	ctx context.Context, groupID, member string, timeout time.Duration,
+) time.Duration {
+	m.mu.Lock()
+	if timeout <= 0 || m.hasSessionCapacity(groupID, member) {
+		m.mu.Unlock()
+		return 0
+	}
+	if m.sessionRemoved == nil {
+		m.sessionRemoved = make(chan struct{})
+	}
+	removed := m.sessionRemoved
+	m.mu.Unlock()
+
+	clk := clock.WithoutOffset(m.opts.Clock)
+	start := clk.Now()
+	timer := clk.NewTimer(timeout)
+	defer timer.Stop()
+	select {
+	case <-removed:
+	case <-timer.C():
+	case <-ctx.Done():
+	}
+	return clk.Now().Sub(start)
+}
+
+// hasSessionCapacity reports whether the member may open a session. Replacing its own session needs no capacity.
+// It requires mu to be held.
+func (m *Manager) hasSessionCapacity(groupID, member string) bool {
+	g := m.groups[groupID]
+	return g != nil && g.sessions[member] != nil || m.sessions < m.opts.Config().MaxShareSessions()
+}
+
 // OpenSession creates a share session, replacing the member's previous one. The session ends when
 // conn, the context of the client's connection, is canceled. It fails with
 // SHARE_SESSION_LIMIT_REACHED.
@@ -215,14 +252,14 @@ func (m *Manager) OpenSession(conn context.Context, client membudget.Client, gro
 func (m *Manager) addSession(s *Session, groupID, member string) (replaced *Session, ok bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	if !m.hasSessionCapacity(groupID, member) {
+		return nil, false
+	}
 	g := m.groups[groupID]
 	if g != nil {
 		replaced = g.sessions[member]
 	}
 	if replaced == nil {
-		if m.sessions >= m.opts.Config().MaxShareSessions() {
-			return nil, false
-		}
 		m.sessions++
 	}
 	if g == nil {
@@ -256,6 +293,10 @@ func (m *Manager) removeSession(s *Session) []*Partition {
 	}
 	delete(g.sessions, s.owner.member)
 	m.sessions--
+	if m.sessionRemoved != nil {
+		close(m.sessionRemoved)
+		m.sessionRemoved = nil
+	}
 	g.idle.Store(len(g.sessions) == 0)
 	m.removeGroupIfEmpty(g)
 	return slices.Collect(maps.Values(g.partitions))
