@@ -13,6 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"minikafka/internal/clock"
 	"minikafka/internal/testtier"
 	"minikafka/internal/vfs"
 	"minikafka/protocol"
@@ -315,6 +316,39 @@ func TestLogDirMovePreservesLogStartOffset(t *testing.T) {
 	s, err = openTwoDirStore(t, mem.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepAll}))
 	require.NoError(t, err)
 	require.EqualValues(t, 5, s.Log(movedTP).LogStartOffset())
+	require.NoError(t, s.Close(1))
+}
+
+// The segments are deleted while the directory has the future log's name, and removed after it has been renamed.
+func TestLogDirMoveRemovesDeletedSegmentsOfFutureLog(t *testing.T) {
+	mem, clk := vfs.NewMem(), clock.NewManual(time.Unix(1000, 0))
+	s, err := testStore(t, mem, Options{Dirs: []string{"/a", "/b"}, Clock: clk, ManualScheduling: true})
+	require.NoError(t, err)
+	l, err := s.Create(movedTP, UUID{1}, movedConfig())
+	require.NoError(t, err)
+	m := &moveHarness{t: t, s: s, l: l}
+	m.append(30)
+	next, err := s.CreateFuture(l, otherDir(l.Dir()))
+	require.NoError(t, err)
+	catchUpFuture(t, l, next)
+	require.NoError(t, next.IncrementLogStartOffset(20))
+	require.NoError(t, next.DeleteOldSegments())
+	require.NoError(t, s.ReplaceCurrentWithFuture(movedTP))
+
+	deletedFiles := func() (names []string) {
+		entries, err := mem.ReadDir(l.path().get())
+		require.NoError(t, err)
+		for _, e := range entries {
+			if strings.HasSuffix(e.Name(), deletedSuffix) {
+				names = append(names, e.Name())
+			}
+		}
+		return names
+	}
+	require.Contains(t, deletedFiles(), segmentFileName(0, logSuffix)+deletedSuffix)
+	clk.Advance(movedConfig().FileDeleteDelay)
+	s.RunDueTasks()
+	require.Equal(t, []string{manifestFile}, deletedFiles())
 	require.NoError(t, s.Close(1))
 }
 
