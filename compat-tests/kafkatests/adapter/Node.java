@@ -29,7 +29,9 @@ import java.util.regex.Pattern;
 import kafka.server.KafkaConfig;
 import kafka.server.SharedServer;
 import org.apache.kafka.common.KafkaException;
+import org.apache.kafka.common.message.DescribeLogDirsRequestData;
 import org.apache.kafka.common.network.ListenerName;
+import org.apache.kafka.common.requests.DescribeLogDirsRequest;
 import org.apache.kafka.image.MetadataImage;
 import org.apache.kafka.metadata.BrokerState;
 import org.apache.kafka.metadata.KRaftMetadataCache;
@@ -319,7 +321,24 @@ final class Node {
     }
 
     Connection connectToBroker() throws IOException {
-        return new Connection(nodeConfig.plaintextBrokerPort());
+        return new Connection(nodeConfig.plaintextBrokerPort()
+            .orElseThrow(() -> new Unsupported("requests to a broker without a PLAINTEXT listener")));
+    }
+
+    /**
+     * Waits for the logs of new partitions, if the broker runs and has a PLAINTEXT listener. Kafka creates them while
+     * it applies the metadata. Mini Kafka creates them on first use, which includes DescribeLogDirs, or shortly after.
+     */
+    void awaitNewLogs() {
+        if (!runs(ProcessRole.BrokerRole) || nodeConfig.plaintextBrokerPort().isEmpty()) {
+            return;
+        }
+        try (Connection connection = connectToBroker()) {
+            var allTopics = new DescribeLogDirsRequestData().setTopics(null);
+            connection.send(new DescribeLogDirsRequest.Builder(allTopics).build());
+        } catch (IOException e) {
+            // The node is starting or stopping.
+        }
     }
 
     Connection connectToControllerAsSuperUser() throws IOException {

@@ -8,6 +8,7 @@ import java.util.HashMap;
 import java.util.List;
 import java.util.Locale;
 import java.util.Map;
+import java.util.Optional;
 import java.util.Properties;
 import java.util.stream.Collectors;
 import kafka.server.KafkaConfig;
@@ -267,13 +268,12 @@ final class NodeConfig {
         return copy;
     }
 
-    /** Returns the port of a PLAINTEXT broker listener. */
-    int plaintextBrokerPort() {
+    /** Returns the port of a PLAINTEXT broker listener, if there is one. */
+    Optional<Integer> plaintextBrokerPort() {
         return listeners.stream()
             .filter(listener -> listener.securityProtocol() == SecurityProtocol.PLAINTEXT)
             .filter(listener -> !config.controllerListenerNames().contains(listener.listener()))
             .map(listener -> ports.get(listener.listener()))
-            .findFirst()
-            .orElseThrow(() -> new Unsupported("requests to a broker without a PLAINTEXT listener"));
+            .findFirst();
     }
 }

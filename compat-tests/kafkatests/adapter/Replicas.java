@@ -217,8 +217,19 @@ final class Replicas {
         return files == null ? new File[0] : files;
     }
 
-    private Optional<StandIn> log(TopicPartition id, boolean future) {
-        return directory(id, future).map(dir -> {
+    private boolean isAssigned(TopicPartition id) throws Exception {
+        PartitionRegistration registration = registration(id);
+        return registration != null && Arrays.stream(registration.replicas).anyMatch(replica -> replica == node.id());
+    }
+
+    private Optional<StandIn> log(TopicPartition id, boolean future) throws Exception {
+        Optional<File> found = directory(id, future);
+        if (found.isEmpty() && !future && isAssigned(id)) {
+            // The log is new, or it has moved to a log directory that the scan had already listed.
+            node.awaitNewLogs();
+            found = directory(id, false);
+        }
+        return found.map(dir -> {
             StandIn log = new StandIn(UnifiedLog.class)
                 .getter("topicPartition", () -> id)
                 .getter("dir", () -> dir)

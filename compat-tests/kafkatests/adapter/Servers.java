@@ -58,6 +58,10 @@ public final class Servers {
                 return null;
             })
             .method("shutdown", args -> {
+                // This test edits the files of an unused partition. The others may stop a broker before it has the log.
+                if (Runner.currentTest().startsWith("testNoCleanShutdownAfterFailedStartupDueToCorruptLogs")) {
+                    node.awaitNewLogs();
+                }
                 // A timeout of zero skips the controlled shutdown.
                 node.stop(ProcessRole.BrokerRole, args.length == 1 && ((Duration) args[0]).isZero());
                 return null;
