@@ -129,7 +129,7 @@ func (r *runner) installPrerequisites(ctx context.Context, suites []suite) []sui
 
 // runsAlone reports whether no other suite may run concurrently with s.
 func (r *runner) runsAlone(s suite) bool {
-	return r.jobs == 1 || s.load == exclusive || s.notInCI == measuresRates
+	return r.jobs == 1 || s.load == exclusive || s.assertsRates && !r.short
 }
 
 // canStart reports whether s may start while the given suites are running.

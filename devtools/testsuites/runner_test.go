@@ -157,13 +157,15 @@ func TestSchedulerRespectsLoad(t *testing.T) {
 	require.True(t, overlaps["idle3"])
 }
 
-func TestSuiteThatMeasuresRatesRunsAlone(t *testing.T) {
+func TestSuiteThatAssertsRatesRunsAlone(t *testing.T) {
 	r := &runner{jobs: 3}
-	rates, other := suite{notInCI: measuresRates}, suite{load: background}
+	rates, other := suite{assertsRates: true}, suite{load: background}
 	require.True(t, r.canStart(rates, nil))
 	require.True(t, r.canStart(other, map[int]suite{0: other}))
 	require.False(t, r.canStart(rates, map[int]suite{0: other}))
 	require.False(t, r.canStart(other, map[int]suite{0: rates}))
+	r.short = true
+	require.True(t, r.canStart(rates, map[int]suite{0: other}), "short forms assert no rates")
 }
 
 func TestReleaseCheckIgnoresParametersInEnvironment(t *testing.T) {

@@ -18,6 +18,8 @@ type suite struct {
 	// needs lists prerequisites, separated by spaces. Each has a need_NAME shell function.
 	needs string
 	load  load
+	// assertsRates means that the full form needs an idle machine, so it runs alone.
+	assertsRates bool
 }
 
 // The groups of suites.
@@ -67,6 +69,9 @@ func allSuites() []suite {
 	for i, s := range suites {
 		if s.short == sameAsFull {
 			suites[i].short = s.full
+		}
+		if s.notInCI == measuresRates {
+			suites[i].assertsRates = true
 		}
 		if s.group != tierGroup {
 			suites[i].needs = "binary " + s.needs
@@ -295,15 +300,15 @@ func featureSuites() []suite {
 		full:  s3 + `-megabytes 1000`,
 		short: s3 + `-megabytes 150`,
 	}, {
-		name: "balancing", doc: "Balancing, decommissioning and repair under load",
+		name: "balancing", doc: "Balancing, decommissioning and repair under load", assertsRates: true,
 		full:  balancing,
 		short: balancing + `-run 'TestCommandsNeed|TestBrokersBalance'`,
 	}, {
-		name: "balancing-on-kafka", doc: "balancing on Apache Kafka", needs: "kafka",
+		name: "balancing-on-kafka", doc: "balancing on Apache Kafka", needs: "kafka", assertsRates: true,
 		full:    balancing + `-brokers kafka`,
 		notInCI: variantOfSuite,
 	}, {
-		name: "balancing-mixed", doc: "balancing on a mixed cluster", needs: "kafka",
+		name: "balancing-mixed", doc: "balancing on a mixed cluster", needs: "kafka", assertsRates: true,
 		full:    balancing + `-brokers mixed`,
 		notInCI: variantOfSuite,
 	}, {
