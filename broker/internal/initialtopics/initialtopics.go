@@ -40,7 +40,11 @@ func (c Creator) Create(ctx context.Context, topics []Topic, stopped <-chan stru
 	if len(missing) == 0 {
 		return
 	}
-	c.Logger.Info("waiting for more brokers to create initial topics", "topics", len(missing))
+	for _, t := range missing {
+		c.Logger.Warn("initial topic is not created yet: replication factor exceeds the number of brokers; "+
+			"start more brokers or lower the factor", "topic", t.Name, "replicas", t.Replicas,
+			"retryFor", maxCreateTopicsAttempts*createTopicsBackoff)
+	}
 	backgroundCtx := context.WithoutCancel(ctx)
 	go func() {
 		for attempt := 1; len(missing) > 0 && attempt < maxCreateTopicsAttempts; attempt++ {
