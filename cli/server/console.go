@@ -293,6 +293,36 @@ func authorizeAnonymous(v *config.Values, secured bool, listenerAddr net.Addr, r
 	return nil
 }
 
+// consoleNode is the part of a started broker.Broker that determines who can read from the console.
+type consoleNode interface {
+	HTTPAddress() string
+	BoundAddress(listener string) net.Addr
+	IsSecured() bool
+}
+
+// warnIfConsoleIsExposed logs the HTTP addresses on which authorizeAnonymous admits other hosts.
+func warnIfConsoleIsExposed(log *slog.Logger, v *config.Values, b consoleNode) {
+	l, err := consoleListener(v)
+	if err != nil || b.IsSecured() || b.HTTPAddress() == "" {
+		return
+	}
+	if bound, ok := b.BoundAddress(l.Name).(*net.TCPAddr); !ok || bound.IP.IsLoopback() {
+		return
+	}
+	addresses := []string{b.HTTPAddress()}
+	if configured := config.Get(v, config.HTTPListeners); len(configured) > 1 {
+		addresses = append(addresses, configured[1:]...)
+	}
+	for _, address := range addresses {
+		host, _, _ := net.SplitHostPort(address[strings.LastIndex(address, "/")+1:])
+		if !strings.EqualFold(host, "localhost") && !net.ParseIP(host).IsLoopback() {
+			log.Warn("console lets unauthenticated clients on other hosts read records; set "+
+				config.HTTPListeners.Name()+" to an address on 127.0.0.1 or see docs/operations/security.md",
+				"address", address)
+		}
+	}
+}
+
 // canReachListener reports whether the remote sender of r could also connect to the Kafka listener.
 func canReachListener(r *http.Request, listener net.Addr) bool {
 	bound, ok := listener.(*net.TCPAddr)

@@ -164,6 +164,7 @@ func (s *serverFlags) run(ctx context.Context, out io.Writer, dev bool) error {
 	}
 	err = runBroker(ctx, options, func(b *broker.Broker) {
 		log.Info("serving", "cluster", b.ClusterID(), "endpoints", listenerAddresses(b), "version", s.version)
+		warnIfConsoleIsExposed(log, values, b)
 		if dev {
 			s.output.stderr.Flush(fatalFlushTimeout) // A terminal shows the banner last.
 			printBanner(s.output.stdout, b, config.Get(values, config.LogDirs))

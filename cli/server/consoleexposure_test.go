@@ -1,0 +1,43 @@
+package server
+
+import (
+	"log/slog"
+	"net"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"minikafka/config"
+)
+
+type fakeConsoleNode struct {
+	http, kafkaIP string
+	secured       bool
+}
+
+func (n fakeConsoleNode) HTTPAddress() string { return n.http }
+func (n fakeConsoleNode) IsSecured() bool     { return n.secured }
+
+func (n fakeConsoleNode) BoundAddress(string) net.Addr {
+	return &net.TCPAddr{IP: net.ParseIP(n.kafkaIP)}
+}
+
+func TestConsoleWarningNamesExposedAddresses(t *testing.T) {
+	for _, c := range []struct {
+		node            fakeConsoleNode
+		listeners, want string
+	}{
+		{fakeConsoleNode{"[::]:9644", "::", false}, "", `^.*WARN.*console.* address=\[::\]:9644\n$`},
+		{fakeConsoleNode{"[::1]:1", "::", false}, "[::1]:1,localhost:2,http://:3", `^.* address=http://:3\n$`},
+		{fakeConsoleNode{"[::]:9644", "::", true}, "", `^$`},
+		{fakeConsoleNode{"[::]:9644", "127.0.0.1", false}, "", `^$`},
+		{fakeConsoleNode{"", "::", false}, "", `^$`},
+	} {
+		props := config.DevDefaults("/d")
+		props[config.HTTPListeners.Name()] = c.listeners
+		var out strings.Builder
+		warnIfConsoleIsExposed(slog.New(slog.NewTextHandler(&out, nil)), config.New(props), c.node)
+		require.Regexp(t, c.want, out.String(), c.node)
+	}
+}
