@@ -33,6 +33,8 @@ type Sources struct {
 	// InImage is true in the container image. A combined node that is the only voter then keeps the
 	// single-replica internal topics of Defaults, because files for other images rely on that.
 	InImage bool
+	// MayLackThirdBroker makes a node in the image keep those defaults although it is not the only voter.
+	MayLackThirdBroker bool
 }
 
 // Warnings lists the configs that were set but are not applied. Callers should log them and
@@ -237,8 +239,8 @@ func mergeProperties(layers ...map[string]string) map[string]string {
 }
 
 // mayHaveSeveralBrokers reports whether internal topics need Kafka's replication factor of 3. That is
-// so with any configured quorum, unless the image runs a single node. resolved is explicit with its
-// config provider references resolved.
+// so with any configured quorum, unless the image runs a single node or MayLackThirdBroker is set.
+// resolved is explicit with its config provider references resolved.
 func (s Sources) mayHaveSeveralBrokers(explicit, resolved map[string]string) bool {
 	_, hasVoters := explicit[quorumVoters.Name()]
 	_, hasServers := explicit[quorumBootstrapServers.Name()]
@@ -252,7 +254,7 @@ func (s Sources) mayHaveSeveralBrokers(explicit, resolved map[string]string) boo
 	// An explicit factor above 1 shows that the file was written for several brokers.
 	replicates := slices.ContainsFunc(slices.Concat(singleNodeDefaults, []string{DefaultReplicationFactor.Name()}),
 		func(name string) bool { return v.int64Value(name) > 1 })
-	return replicates || !IsOnlyVoterAndBroker(v)
+	return replicates || !IsOnlyVoterAndBroker(v) && !s.MayLackThirdBroker
 }
 
 // IsOnlyVoterAndBroker reports whether the node is a broker and is configured as the only controller.

@@ -183,7 +183,7 @@ func TestEvaluateReportsCausesFirst(t *testing.T) {
 		},
 		"single replica by default": {
 			withISR(1, 2, 3), func(s *Snapshot) { s.Nodes[2].DefaultsToSingleReplica = true },
-			Degraded, "broker 3 creates the internal topics with one replica", []Code{SingleReplicaDefault},
+			Degraded, "broker 3 is configured to create internal topics with one replica", []Code{SingleReplicaDefault},
 		},
 		"unreadable truststore": {
 			withISR(1, 2, 3), func(s *Snapshot) { s.Nodes[2].UnreadableTruststores = []string{"SSL"} },

@@ -433,8 +433,8 @@ func (r *Report) checkControllers(s *Snapshot) (queried []Node) {
 // checkConfig reports the configs that are valid but probably not intended.
 func (r *Report) checkConfig(s *Snapshot, n *Node) {
 	if n.DefaultsToSingleReplica && len(s.Brokers) > 1 {
-		message := fmt.Sprintf("broker %d creates the internal topics with one replica, as a single node does "+
-			"by default, but the cluster has %d brokers", n.ID, len(s.Brokers))
+		message := fmt.Sprintf("broker %d is configured to create internal topics with one replica, the default "+
+			"of a single node, but the cluster has %d brokers", n.ID, len(s.Brokers))
 		r.add(Problem{Code: SingleReplicaDefault, Severity: Degraded, Node: &n.ID, Message: message})
 	}
 	for _, listener := range n.UnreadableTruststores {

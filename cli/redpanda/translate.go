@@ -36,6 +36,9 @@ const replicationPortOffset = 1000
 type Node struct {
 	Configs  map[string]string // Kafka configs.
 	LogLevel string            // debug, info, warn, error, or empty.
+	// MayLackThirdBroker is the value for config.Sources. It is true if there are fewer than three seeds.
+	MayLackThirdBroker bool
+
 	noEffect []string
 	// isBrokerOnly is true if the node joins a cluster without becoming a controller.
 	isBrokerOnly bool
@@ -262,9 +265,7 @@ func (n *Node) translateQuorum(s *settings) (*rpcListener, error) {
 		seeds = []address{rpc.advertised}
 	}
 	position := slices.IndexFunc(seeds, func(seed address) bool { return isSameNode(seed, rpc.advertised, len(seeds)) })
-	knownNodes := len(seeds)
 	if n.isBrokerOnly = position < 0; n.isBrokerOnly {
-		knownNodes++
 		if id < 0 {
 			id = deriveNodeID(rpc.advertised)
 		}
@@ -284,15 +285,28 @@ func (n *Node) translateQuorum(s *settings) (*rpcListener, error) {
 	}
 	n.Configs["node.id"] = strconv.Itoa(id)
 	n.Configs["controller.listener.names"] = controllerListener
+	n.translateReplication(len(seeds), factor)
+	return rpc, nil
+}
+
+// translateReplication sets the minimum ISR size and the internal topics' replication factor. Any broker may
+// create those topics, so the factor depends only on what all nodes know: the number of seeds, and
+// internal_topic_replication_factor. It is never 2, because __consumer_offsets inherits min.insync.replicas
+// and would reject commits while either replica is down.
+func (n *Node) translateReplication(seeds, internalFactor int) {
 	// Redpanda acknowledges a write on a majority of up to three replicas. The value is capped by a
 	// partition's number of replicas.
 	n.Configs["min.insync.replicas"] = "2"
-	if knownNodes > 1 {
-		internal := config.DevReplication(max(min(knownNodes, factor), 1))
-		delete(internal, "default.replication.factor")
-		maps.Copy(n.Configs, internal)
+	replicas := 3
+	if internalFactor <= 1 {
+		replicas = 1
+	} else if seeds < replicas {
+		n.MayLackThirdBroker = true
+		return
 	}
-	return rpc, nil
+	internal := config.DevReplication(replicas)
+	delete(internal, "default.replication.factor")
+	maps.Copy(n.Configs, internal)
 }
 
 // isSameNode reports whether a seed is the node with the given RPC address. One of them may have a domain

@@ -1,6 +1,7 @@
 package redpanda
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -35,11 +36,18 @@ func translate(t *testing.T, commandLine string, inputs map[string]string) (*Nod
 	return Translate(environ, filepath.Join(dir, "redpanda.yaml"))
 }
 
+// sourcesOf returns the config sources that the image derives from n.
+func sourcesOf(n *Node) config.Sources {
+	return config.Sources{
+		Defaults: config.DevDefaults("/d"), File: n.Properties(), InImage: true,
+		MayLackThirdBroker: n.MayLackThirdBroker,
+	}
+}
+
 // requireConfigs checks that Kafka's validation accepts n, and that it has the name=value pairs in want.
 func requireConfigs(t *testing.T, n *Node, want string) {
 	t.Helper()
-	sources := config.Sources{Defaults: config.DevDefaults("/d"), File: n.Properties(), InImage: true}
-	v, warnings, err := config.Load(sources)
+	v, warnings, err := config.Load(sourcesOf(n))
 	require.NoError(t, err)
 	require.Empty(t, warnings.Findings)
 	for _, pair := range strings.Fields(want) {
@@ -81,7 +89,7 @@ func TestStartFlagsTranslateToConfigs(t *testing.T) {
 		{
 			"start;--advertise-rpc-addr node-12.svc;--seeds a:33145",
 			"node.id=12 process.roles=broker controller.quorum.bootstrap.servers=a:33145 " +
-				"offsets.topic.replication.factor=2 listeners=PLAINTEXT://:9092",
+				"offsets.topic.replication.factor=1 listeners=PLAINTEXT://:9092",
 		},
 		{
 			"start;--advertise-rpc-addr b" + seeds,
@@ -100,6 +108,30 @@ func TestStartFlagsTranslateToConfigs(t *testing.T) {
 			require.NoError(t, err)
 			requireConfigs(t, n, c[1])
 		})
+	}
+}
+
+func TestAllNodesAgreeOnInternalTopicsThatTolerateLossOfReplica(t *testing.T) {
+	for flags, want := range map[string][2]string{ // The replication factor and the minimum ISR size.
+		"--seeds a":     {"1", "1"},
+		"--seeds a,b":   {"1", "1"},
+		"--seeds a,b,c": {"3", "2"},
+		"--seeds a --set default_topic_replications=3":            {"3", "2"},
+		"--seeds a,b,c --set internal_topic_replication_factor=1": {"1", "1"},
+		"--seeds a,b,c --set internal_topic_replication_factor=2": {"3", "2"},
+	} {
+		for _, host := range []string{"a", "joining"} {
+			t.Run(host+" "+flags, func(t *testing.T) {
+				n, err := translate(t, "start;--advertise-rpc-addr "+host+" "+flags, nil)
+				require.NoError(t, err)
+				requireConfigs(t, n, "min.insync.replicas=2")
+				v, _, err := config.Load(sourcesOf(n))
+				require.NoError(t, err)
+				require.Equal(t, want[0], fmt.Sprint(config.Get(v, config.OffsetsTopicReplicationFactor)))
+				require.Equal(t, want[0], fmt.Sprint(config.Get(v, config.TransactionStateLogReplicationFactor)))
+				require.Equal(t, want[1], fmt.Sprint(config.Get(v, config.TransactionStateLogMinISR)))
+			})
+		}
 	}
 }
 

@@ -102,6 +102,7 @@ func (s *serverFlags) translateImageEnv(sources *config.Sources) error {
 	if s.redpanda != nil {
 		// Later lines win, so nothing that the user wrote in Kafka's terms is overridden.
 		sources.File = append(s.redpanda.Properties(), sources.File...)
+		sources.MayLackThirdBroker = s.redpanda.MayLackThirdBroker
 	}
 	e := newImageEnv("", s.environ)
 	if err := e.translate(context.Background(), sources.File, sources.Overrides); err != nil {

@@ -5,6 +5,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -51,14 +52,15 @@ func startRedpandaNode(t *testing.T, flags string) (kafka, adminAPI string) {
 	return kafka, adminAPI
 }
 
-// awaitProblem waits until the cluster's health has a problem with the given code.
-func awaitProblem(t *testing.T, address string, code health.Code) {
+// awaitProblem waits until the cluster's health has exactly the problems with the given codes.
+func awaitProblem(t *testing.T, address string, codes ...health.Code) {
 	client, err := kgo.NewClient(kgo.SeedBrokers(address))
 	require.NoError(t, err)
 	defer client.Close()
 	require.Eventually(t, func() bool {
 		report, err := admin.NewCluster(client).Health(t.Context())
-		return err == nil && len(report.Problems) == 1 && report.Problems[0].Code == code
+		return err == nil && slices.EqualFunc(report.Problems, codes,
+			func(p health.Problem, code health.Code) bool { return p.Code == code })
 	}, time.Minute, 20*time.Millisecond)
 }
 
@@ -97,7 +99,8 @@ func TestRedpandaClusterServesRpkAndWarnsOfSingleReplicas(t *testing.T) {
 	require.ErrorContains(t, err, "pass --set redpanda.auto_create_topics_enabled=false")
 
 	second, _ := startRedpandaNode(t, "--rpc-addr "+freePort(t)+" --seeds "+seed)
-	awaitProblem(t, kafka, health.SingleReplicaDefault)
+	// Each broker reports the problem.
+	awaitProblem(t, kafka, health.SingleReplicaDefault, health.SingleReplicaDefault)
 	require.Eventually(t, func() bool { // A request that times out leaves the controller unmarked.
 		out, _ := runImageProgram(t, "rpk cluster info --brokers "+second)
 		return strings.Contains(out, "\n0* ")
