@@ -18,6 +18,7 @@ import (
 	"minikafka/broker/internal/httpserver"
 	"minikafka/broker/internal/incarnation"
 	"minikafka/broker/internal/initialtopics"
+	"minikafka/broker/internal/initialusers"
 	"minikafka/broker/internal/interbroker"
 	"minikafka/broker/internal/logdirs"
 	"minikafka/broker/internal/metrics"
@@ -247,6 +248,8 @@ func (b *Broker) start(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	// Registration blocks if the node's own password differs from the stored one, so this precedes it.
+	initialusers.LogDifferences(b.opts.Logger, b.cluster.Image(), b.opts.Users, b.opts.KnownUsers)
 	b.health.SetQuorum(b.cluster, b.store, b.interBrokerListener)
 	b.health.SetPeers(b.dialController, b.network.CheckPeerTrust)
 	prefetcher := network.AddressPrefetcher{

@@ -47,8 +47,13 @@ type Options struct {
 	// Topics are created at startup if they do not exist, before the lines are written to Announce.
 	Topics []Topic
 	// Users lists the initial SCRAM users of a new cluster in the format of kafka-storage
-	// --add-scram: SCRAM-SHA-256=[name=alice,password=pw]. It is ignored for an existing cluster.
-	Users  []string
+	// --add-scram: SCRAM-SHA-256=[name=alice,password=pw]. An existing cluster keeps its stored
+	// credentials, and the node logs a warning if they differ.
+	Users []string
+	// KnownUsers, if not empty, names the users that may have SCRAM credentials in addition to Users.
+	// The node then logs a warning if any other user has one.
+	KnownUsers []string
+
 	FS     vfs.FS       // Defaults to the OS file system.
 	Clock  clock.Clock  // Defaults to the system clock.
 	Logger *slog.Logger // Defaults to no logging.

@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"crypto/sha256"
 	"crypto/sha512"
+	"crypto/subtle"
 	"encoding/base64"
 	"errors"
 	"fmt"
@@ -26,6 +27,20 @@ var (
 // SCRAM-SHA-256=[name=alice,password=pw,iterations=8192]. Base64 salt and saltedpassword options
 // may replace password. Errors never include the password.
 func ParseScramUser(text string) (*metadata.UserScramCredentialRecord, error) {
+	return parseScramUser(text, nil)
+}
+
+// MatchesScramUser reports whether stored has the password of an --add-scram argument. An argument
+// with saltedpassword matches only if stored has the same salt and iterations.
+func MatchesScramUser(text string, stored *metadata.UserScramCredentialRecord) bool {
+	derived, err := parseScramUser(text, stored)
+	return err == nil && subtle.ConstantTimeCompare(derived.StoredKey, stored.StoredKey) == 1
+}
+
+// parseScramUser implements ParseScramUser. If stored is not nil, its salt and iterations replace those in text.
+func parseScramUser(
+	text string, stored *metadata.UserScramCredentialRecord,
+) (*metadata.UserScramCredentialRecord, error) {
 	m := addScramPattern().FindStringSubmatch(text)
 	if m == nil {
 		return nil, errors.New("invalid SCRAM user: expected SCRAM-SHA-256=[name=alice,password=…]")
@@ -49,6 +64,9 @@ func ParseScramUser(text string) (*metadata.UserScramCredentialRecord, error) {
 	}
 	if len(salt) == 0 {
 		salt = []byte(rand.Text())
+	}
+	if stored != nil {
+		salt, iterations = stored.Salt, int64(stored.Iterations)
 	}
 	password := options["password"]
 	saltedBase64 := options["saltedpassword"]

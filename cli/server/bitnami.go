@@ -237,6 +237,10 @@ func (e *imageEnv) configureBitnamiListener(name string, c bitnamiSASL) error {
 		if entry.Module = e.addBitnamiUsers(mechanism, users, entry.Options); entry.Module != "" && !hasJAASFile {
 			e.setDefault(key, entry.String())
 		}
+		if len(accepted) > 0 && strings.HasPrefix(mechanism, "SCRAM-") {
+			// The nodes' users may be configured only on other nodes.
+			e.knownUsers = []string{c.interBroker.user, c.controller.user}
+		}
 	}
 	return nil
 }

@@ -109,7 +109,7 @@ func (s *serverFlags) translateImageEnv(sources *config.Sources) error {
 		return err
 	}
 	s.environ = e.environ()
-	s.users = append(s.users, e.users...)
+	s.users, s.knownUsers = append(s.users, e.users...), e.knownUsers
 	sources.Environ, sources.Overrides = s.environ, append(slices.Clone(sources.Overrides), e.overrides()...)
 	if props, _ := config.ParseProperties(sources.File); len(props) == 0 {
 		sources.File = nil // The image's placeholder file must not disable the image's defaults.

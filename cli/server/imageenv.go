@@ -27,6 +27,8 @@ type imageEnv struct {
 	explicit map[string]string
 	derived  map[string]string // configs that result from the translation
 	users    []string          // SCRAM users of a new cluster, in --add-scram syntax
+	// knownUsers is the value for broker.Options. It is set only if Bitnami's variables list SCRAM clients.
+	knownUsers []string
 }
 
 // serviceLinkPattern matches the variables that Kubernetes injects for a Service named kafka*.

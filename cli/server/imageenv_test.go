@@ -70,6 +70,7 @@ func TestBitnamiCredentialsApplyPerListener(t *testing.T) {
 		require.Equal(t, "org.apache.kafka.common.security.plain.PlainLoginModule required "+want, got)
 	}
 	require.Len(t, e.users, 4, "two clients with two SCRAM mechanisms")
+	require.NotEmpty(t, e.knownUsers, "stored users that the variables omit must be reported")
 }
 
 func TestKafkaOptsMayNameJAASFileThatBitnamiGenerates(t *testing.T) {

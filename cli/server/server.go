@@ -65,7 +65,8 @@ type serverFlags struct {
 	inContainer         bool    // whether the variables of other Kafka images apply
 	mounts              []mount // the container's mounts; nil outside a container
 	// redpanda is nil unless the container's deployment was written for Redpanda's image.
-	redpanda *redpanda.Node
+	redpanda   *redpanda.Node
+	knownUsers []string // See broker.Options.KnownUsers.
 
 	output serverOutput // Set by startOutput.
 }
@@ -149,6 +150,7 @@ func (s *serverFlags) run(ctx context.Context, out io.Writer, dev bool) error {
 		Features:           features,
 		Topics:             topics,
 		Users:              users,
+		KnownUsers:         s.knownUsers,
 		Logger:             log,
 		LogLevel:           level,
 		LogOutputStatus:    s.output.stderr.Status,
