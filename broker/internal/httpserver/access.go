@@ -52,9 +52,9 @@ func (p *accessPolicy) protect(mux *http.ServeMux) http.Handler {
 		_, pattern := mux.Handler(r)
 		switch unrestricted := !p.secured() || IsLocalRequest(r); {
 		case pattern == "GET /metrics" && !p.mayReadMetrics(r):
-			writeTokenRequired(w, "metrics")
+			p.writeTokenRequired(w, "metrics")
 		case strings.HasPrefix(pattern, "/debug/pprof/") && IsLocalRequest(r) && !p.mayProfile(r):
-			writeTokenRequired(w, "profiles")
+			p.writeTokenRequired(w, "profiles")
 		case unrestricted, pattern == "GET /metrics", pattern == "GET /livez", pattern == "/" && p.remoteConsole:
 			mux.ServeHTTP(w, r)
 		case pattern == "GET /readyz", pattern == "GET /startupz", pattern == "GET /restartz":
@@ -82,10 +82,15 @@ func (p *accessPolicy) resolving(next http.Handler) http.Handler {
 	})
 }
 
-func writeTokenRequired(w http.ResponseWriter, resources string) {
+func (p *accessPolicy) writeTokenRequired(w http.ResponseWriter, resources string) {
+	remedy := fmt.Sprintf("the token is missing or wrong; send the value of %s as a bearer token",
+		config.HTTPMetricsToken.Name())
+	if p.metricsToken == "" {
+		remedy = fmt.Sprintf("set %s and send it as a bearer token, or set %s=true",
+			config.HTTPMetricsToken.Name(), config.HTTPMetricsAnonymousEnable.Name())
+	}
 	w.Header().Set("WWW-Authenticate", `Bearer realm="metrics"`)
-	http.Error(w, fmt.Sprintf("%s require authentication: set %s and send it as a bearer token, or set %s=true",
-		resources, config.HTTPMetricsToken.Name(), config.HTTPMetricsAnonymousEnable.Name()), http.StatusUnauthorized)
+	http.Error(w, resources+" require authentication: "+remedy, http.StatusUnauthorized)
 }
 
 func (p *accessPolicy) mayReadMetrics(r *http.Request) bool {
