@@ -66,8 +66,8 @@ func (c *Cluster) listGroups(ctx context.Context) (all []Group, gaps Gaps, err e
 			err = shard.Err
 			continue
 		}
-		for _, g := range resp.Groups {
-			all = append(all, Group{g.Group, g.GroupType, g.ProtocolType, g.GroupState, shard.Meta.NodeID, -1, -1})
+		for i := range resp.Groups {
+			all = append(all, newGroup(&resp.Groups[i], shard.Meta.NodeID))
 		}
 	}
 	if len(gaps) == len(shards) {
@@ -75,6 +75,94 @@ func (c *Cluster) listGroups(ctx context.Context) (all []Group, gaps Gaps, err e
 	}
 	slices.SortFunc(all, func(a, b Group) int { return strings.Compare(a.Name, b.Name) })
 	return all, gaps, nil
+}
+
+func newGroup(g *kmsg.ListGroupsResponseGroup, coordinator int32) Group {
+	return Group{g.Group, g.GroupType, g.ProtocolType, g.GroupState, coordinator, -1, -1}
+}
+
+// FindGroup returns the named group, with MemberCount and Lag set to -1. It needs only the group's own
+// coordinator. It returns ErrNotFound if the group does not exist, and ErrUnavailable if that is unknown.
+func (c *Cluster) FindGroup(ctx context.Context, name string) (Group, error) {
+	g, err := c.findGroupOnCoordinator(ctx, name)
+	if err != nil {
+		// The full listing finds a group that has just moved, and its gaps explain an outage.
+		g, err = c.findGroupOnAnyBroker(ctx, name)
+	}
+	switch {
+	case err != nil:
+		return Group{}, err
+	case g == nil:
+		return Group{}, Errorf(ErrNotFound, "group %q does not exist", name)
+	}
+	return *g, nil
+}
+
+// findGroupOnCoordinator returns the group, or nil if its coordinator is working and does not list it.
+func (c *Cluster) findGroupOnCoordinator(ctx context.Context, name string) (*Group, error) {
+	ctx, cancel := context.WithTimeout(ctx, nodeTimeout)
+	defer cancel()
+	if _, err := c.FindTopic(ctx, topics.ConsumerOffsets); IsNotFound(err) {
+		return nil, err // FindCoordinator would create the topic.
+	}
+	found, err := kclient.Send(ctx, c.raw, &kmsg.FindCoordinatorRequest{CoordinatorKey: name})
+	if err == nil {
+		err = kclient.ResponseError(found.ErrorCode, found.ErrorMessage)
+	}
+	if err != nil {
+		return nil, err
+	}
+	// ListGroups silently omits a partition that the broker does not serve. An absence is therefore
+	// conclusive only if the broker coordinates the group both before and after the listing.
+	coordinator := kclient.Broker(c.raw, found.NodeID)
+	if err := checkCoordinator(ctx, coordinator, name); err != nil {
+		return nil, err
+	}
+	listed, err := kclient.Send(ctx, kclient.RetryingBroker(c.raw, found.NodeID), kmsg.NewPtrListGroupsRequest())
+	if err == nil {
+		err = kclient.ResponseError(listed.ErrorCode, nil)
+	}
+	if err != nil {
+		return nil, err
+	}
+	for i := range listed.Groups {
+		if listed.Groups[i].Group == name {
+			return new(newGroup(&listed.Groups[i], found.NodeID)), nil
+		}
+	}
+	return nil, checkCoordinator(ctx, coordinator, name)
+}
+
+// checkCoordinator returns nil if broker serves requests for the group, which need not exist.
+func checkCoordinator(ctx context.Context, broker kmsg.Requestor, group string) error {
+	resp, err := kclient.Send(ctx, broker, &kmsg.DescribeGroupsRequest{Groups: []string{group}})
+	switch {
+	case err != nil:
+		return err
+	case len(resp.Groups) != 1:
+		return errors.New("invalid DescribeGroups response")
+	case resp.Groups[0].ErrorCode == kerr.GroupIDNotFound.Code:
+		return nil
+	}
+	return kclient.ResponseError(resp.Groups[0].ErrorCode, nil)
+}
+
+// findGroupOnAnyBroker returns the group, or nil if all coordinators are working and none lists it.
+func (c *Cluster) findGroupOnAnyBroker(ctx context.Context, name string) (*Group, error) {
+	all, gaps, err := c.listGroups(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if i := slices.IndexFunc(all, func(g Group) bool { return g.Name == name }); i >= 0 {
+		return &all[i], nil
+	}
+	if len(gaps) == 0 {
+		gaps = c.GroupCoordinatorGaps(ctx)
+	}
+	if len(gaps) > 0 {
+		return nil, Errorf(ErrUnavailable, "cannot find group %q: %s", name, strings.Join(gaps.Messages(), "; "))
+	}
+	return nil, nil
 }
 
 // Locks returns the holder and waiters of every distributed lock, sorted by name. It records a Gap for
@@ -140,24 +228,13 @@ type GroupDetail struct {
 	describeErr error
 }
 
-// Group describes the named group. It returns ErrNotFound if the group does not exist, and
-// ErrUnavailable if it may be on a broker that does not respond or in an unavailable partition.
+// Group describes the named group. See FindGroup for the errors.
 func (c *Cluster) Group(ctx context.Context, name string) (*GroupDetail, error) {
-	all, gaps, err := c.listGroups(ctx)
+	g, err := c.FindGroup(ctx, name)
 	if err != nil {
 		return nil, err
 	}
-	i := slices.IndexFunc(all, func(g Group) bool { return g.Name == name })
-	if i < 0 && len(gaps) == 0 {
-		gaps = c.GroupCoordinatorGaps(ctx)
-	}
-	if i < 0 && len(gaps) > 0 {
-		return nil, Errorf(ErrUnavailable, "cannot find group %q: %s", name, strings.Join(gaps.Messages(), "; "))
-	}
-	if i < 0 {
-		return nil, Errorf(ErrNotFound, "group %q does not exist", name)
-	}
-	v := &GroupDetail{Group: all[i], Members: []Member{}, Offsets: []GroupOffset{}}
+	v := &GroupDetail{Group: g, Members: []Member{}, Offsets: []GroupOffset{}}
 	if v.Type == ShareGroupType {
 		if err := c.fillShareGroups(ctx, v); err != nil {
 			return nil, err

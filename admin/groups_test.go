@@ -24,12 +24,17 @@ func TestGroupInCorruptPartitionIsNotReportedAsMissing(t *testing.T) {
 	b := testcluster.WithoutTasks().StartIn(t, dir, onePartition)
 	b.CreateTopic("t", 1)
 	c := newHealthClient(t, b.Addr)
+	_, err := c.Group(t.Context(), "g")
+	require.ErrorIs(t, err, ErrNotFound)
+	_, err = newHealthClient(t, b.Addr).FindTopic(t.Context(), topics.ConsumerOffsets)
+	require.ErrorIs(t, err, ErrNotFound, "a lookup does not create the topic")
+	c = newHealthClient(t, b.Addr)
 	var offsets kadm.Offsets
 	offsets.AddOffset("t", 0, 0, -1)
 	require.EventuallyWithT(t, func(collect *assert.CollectT) {
 		assert.NoError(collect, c.CommitAllOffsets(t.Context(), "g", offsets))
 	}, time.Minute, 20*time.Millisecond)
-	_, err := c.Group(t.Context(), "other")
+	_, err = c.Group(t.Context(), "other")
 	require.ErrorIs(t, err, ErrNotFound)
 	require.NoError(t, b.Stop(t.Context()))
 
@@ -91,6 +96,10 @@ func TestCoordinatorAwaitingPeerHidesOnlyItsOwnGroups(t *testing.T) {
 	require.NoError(t, err)
 	_, err = c.Group(t.Context(), hidden)
 	require.ErrorIs(t, err, ErrUnavailable)
+	require.EventuallyWithT(t, func(collect *assert.CollectT) {
+		_, err := c.Group(t.Context(), "c") // It hashes to partition 1.
+		assert.ErrorIs(collect, err, ErrNotFound)
+	}, time.Minute, 20*time.Millisecond)
 }
 
 func TestOfflineCoordinatorIsGapWithoutAccessToItsTopic(t *testing.T) {

@@ -3,10 +3,10 @@ package cli
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"os/signal"
-	"slices"
 	"syscall"
 
 	"github.com/spf13/pflag"
@@ -144,20 +144,21 @@ func (c *consumeCmd) flushShareAcks(client *kgo.Client, ackErrs <-chan error) er
 func (c *consumeCmd) prepareShareGroup() error {
 	const key = "share.auto.offset.reset"
 	// The client would retry forever to join a group of another type.
-	groups, err := c.GroupSummaries(c.ctx)
-	if err != nil {
+	g, err := c.FindGroup(c.ctx, c.share.group)
+	isNew := admin.IsNotFound(err)
+	if errors.Is(err, admin.ErrUnavailable) { // The client waits for the coordinator.
+		_, _ = fmt.Fprintln(c.stderr, "warning:", err)
+	} else if err != nil && !isNew {
 		return err
 	}
 	isolationLevel, _ := c.groupConfig("share.isolation.level") // If it is unknown, records are marked.
 	c.readCommitted = isolationLevel == "read_committed"
-	i := slices.IndexFunc(groups, func(g admin.Group) bool { return g.Name == c.share.group })
 	switch {
-	case i >= 0 && groups[i].Type != "share":
-		return fmt.Errorf("%s is a %s group, not a share group; use --group or another name",
-			c.share.group, groups[i].Type)
+	case err == nil && g.Type != admin.ShareGroupType:
+		return fmt.Errorf("%s is a %s group, not a share group; use --group or another name", c.share.group, g.Type)
 	case c.share.offsetReset != "":
 		return c.setGroupConfig(key, c.share.offsetReset)
-	case i >= 0:
+	case !isNew:
 		return nil
 	}
 	if value, err := c.groupConfig(key); err == nil && value == "latest" {
