@@ -15,6 +15,7 @@ import (
 	"minikafka/health"
 	"minikafka/internal/testcluster"
 	"minikafka/internal/testtier"
+	"minikafka/internal/topics"
 )
 
 func newHealthClient(t *testing.T, seeds ...string) *Cluster {
@@ -245,4 +246,25 @@ func TestHealthNamesBrokersThatAdvertiseSameAddress(t *testing.T) {
 	for _, p := range r.Problems[1:] {
 		require.NotContains(t, []health.Code{health.AddressConflict, health.NodeUnreachable}, p.Code)
 	}
+}
+
+func TestHealthReportsOffsetsTopicUntilItHasConfiguredReplicas(t *testing.T) {
+	testtier.NoRace(t)
+	t.Parallel()
+	// The transaction topic's factor of 3 exceeds the number of brokers.
+	nodes := testcluster.WithoutTasksOrFsync().StartWithSingleController(t, 2, "offsets.topic.replication.factor=2")
+	c := newHealthClient(t, nodes.Node(1).Addr)
+	for _, name := range []string{topics.ConsumerOffsets, topics.TransactionState} {
+		_, err := c.Client.CreateTopic(t.Context(), 1, 1, nil, name)
+		require.NoError(t, err)
+	}
+	r := awaitHealth(t, c, health.Degraded, health.TooFewReplicas)
+	require.Equal(t, "internal topic __consumer_offsets has 1 replica, but offsets.topic.replication.factor is 2",
+		r.Summary)
+	var reassignment kadm.AlterPartitionAssignmentsReq
+	reassignment.Assign(topics.ConsumerOffsets, 0, []int32{1, 2})
+	resp, err := c.AlterPartitionAssignments(t.Context(), reassignment)
+	require.NoError(t, err)
+	require.NoError(t, resp.Error())
+	awaitHealth(t, c, health.Healthy, "")
 }

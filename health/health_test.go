@@ -185,6 +185,21 @@ func TestEvaluateReportsCausesFirst(t *testing.T) {
 			withISR(1, 2, 3), func(s *Snapshot) { s.Nodes[2].DefaultsToSingleReplica = true },
 			Degraded, "broker 3 is configured to create internal topics with one replica", []Code{SingleReplicaDefault},
 		},
+		"too few replicas": {
+			withISR(1, 2, 3), func(s *Snapshot) {
+				for i, factor := range []int{3, 2, 3} {
+					s.Nodes[i].ReplicaShortages = []ReplicaShortage{{"t", 1, "factor", factor}}
+				}
+			},
+			Degraded, "internal topic t has 1 replica, but factor is 2", []Code{TooFewReplicas},
+		},
+		"factor raised on only some brokers": {
+			withISR(1, 2, 3), func(s *Snapshot) {
+				s.Nodes[0].ReplicaShortages = []ReplicaShortage{{"t", 1, "factor", 3}}
+				s.Nodes[2].ReplicaShortages = s.Nodes[0].ReplicaShortages
+			},
+			Healthy, "3 brokers, 1 partition", nil,
+		},
 		"unreadable truststore": {
 			withISR(1, 2, 3), func(s *Snapshot) { s.Nodes[2].UnreadableTruststores = []string{"SSL"} },
 			Degraded, "listener SSL of node 3 cannot read its truststore", []Code{ConfigNotApplied},

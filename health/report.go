@@ -51,6 +51,7 @@ const (
 	ProducerLimit        Code = "producer_limit"
 	InternalTopicMissing Code = "internal_topic_missing"
 	SingleReplicaDefault Code = "single_replica_default"
+	TooFewReplicas       Code = "too_few_replicas"
 	MemoryLimit          Code = "memory_limit"
 	ReplicationFailing   Code = "replication_failing"
 	PeerUnreachable      Code = "peer_unreachable"
@@ -128,6 +129,7 @@ func codeTable() []codeInfo {
 				"share.coordinator.state.topic.replication.factor on all brokers, restart them, and run " +
 				"minikafka cluster balance.",
 		},
+		{TooFewReplicas, "Run minikafka cluster balance, which adds the missing replicas of internal topics."},
 		{
 			ReplicationFailing,
 			"Check the follower's log, and its name resolution, network and credentials for the leader.",
@@ -226,6 +228,7 @@ func Evaluate(s *Snapshot) *Report {
 		r.checkStrayLogs(&nodes[i])
 		r.checkSchemaRegistry(&nodes[i])
 	}
+	r.checkReplicaShortages(s)
 	for _, gap := range s.Gaps {
 		r.add(Problem{Code: StaleData, Severity: Unknown, Message: gap})
 	}
@@ -276,6 +279,35 @@ func (r *Report) add(p Problem) {
 		return
 	}
 	r.Problems = append(r.Problems, p)
+}
+
+// checkReplicaShortages reports each topic for which all queried brokers want more replicas. If their configs
+// differ, as during a rolling change, the lowest value applies, as it does for the balancer.
+func (r *Report) checkReplicaShortages(s *Snapshot) {
+	var agreed []ReplicaShortage
+	isFirst := true
+	for i := range s.Nodes {
+		n := &s.Nodes[i]
+		if b := s.broker(n.ID); b == nil || b.Fenced || n.Unreachable != "" {
+			continue
+		}
+		var common []ReplicaShortage
+		for _, own := range n.ReplicaShortages {
+			j := slices.IndexFunc(agreed, func(other ReplicaShortage) bool { return other.Topic == own.Topic })
+			if j >= 0 {
+				own.Factor = min(own.Factor, agreed[j].Factor)
+			}
+			if j >= 0 || isFirst {
+				common = append(common, own)
+			}
+		}
+		agreed, isFirst = common, false
+	}
+	for _, t := range agreed {
+		message := fmt.Sprintf("internal topic %s has %s, but %s is %d",
+			t.Topic, pluralize(t.Replicas, "replica"), t.Config, t.Factor)
+		r.add(Problem{Code: TooFewReplicas, Severity: Degraded, Message: message})
+	}
 }
 
 // checkSchemaRegistry reports each fault once, although several nodes may observe it.

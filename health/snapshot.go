@@ -130,6 +130,8 @@ type Node struct {
 	// UncreatedTopics holds the missing internal topics that the node has recently failed to create,
 	// and the offsets topic if the cluster has too few brokers for it.
 	UncreatedTopics []TopicFailure `json:"uncreatedTopics,omitempty"`
+	// ReplicaShortages holds the coordinators' topics that have fewer replicas than the node would give them now.
+	ReplicaShortages []ReplicaShortage `json:"replicaShortages,omitempty"`
 	// DefaultsToSingleReplica is true if the node creates internal topics with one replica although
 	// the user has not configured that.
 	DefaultsToSingleReplica bool `json:"defaultsToSingleReplica,omitempty"`
@@ -232,6 +234,14 @@ type StrayLogs struct {
 type TopicFailure struct {
 	Topic string `json:"topic"`
 	Error string `json:"error"`
+}
+
+// ReplicaShortage describes an internal topic that has fewer replicas than its config specifies.
+type ReplicaShortage struct {
+	Topic    string `json:"topic"`
+	Replicas int    `json:"replicas"` // The lowest count of any partition.
+	Config   string `json:"config"`   // The name of the broker config.
+	Factor   int    `json:"factor"`   // The value of Config.
 }
 
 // TaskFailure is the latest error of a background task, such as the one that applies a state file.

@@ -436,6 +436,9 @@ func (o *outage) verifyReads(t *testing.T, stateFile string) {
 	cluster := brokertest.StartCluster(t, 3, "minikafka.history.interval.ms=500", "auto.leader.rebalance.enable=false",
 		"offsets.topic.num.partitions=1", "transaction.state.log.num.partitions=1",
 		"share.coordinator.state.topic.num.partitions=1", "super.users=User:ANONYMOUS", brokertest.WithSchemaRegistry,
+		fmt.Sprint("offsets.topic.replication.factor=", len(o.coordinatorReplicas)),
+		fmt.Sprint("transaction.state.log.replication.factor=", len(o.coordinatorReplicas)),
+		fmt.Sprint("share.coordinator.state.topic.replication.factor=", len(o.shareReplicas)),
 		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer")
 	addr := cluster.Node(1).Addr
 	client := o.populate(t, addr)

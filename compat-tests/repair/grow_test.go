@@ -33,6 +33,7 @@ func guideCommands(t *testing.T) (commands [][]string) {
 // TestGrowingGuide runs the guide's commands, and then loses the original node.
 func TestGrowingGuide(t *testing.T) {
 	t.Parallel()
+	const healthy = "cluster is healthy"
 	network := newNetwork()
 	var nodes []*brokerproc.Broker
 	for range 3 {
@@ -53,7 +54,7 @@ func TestGrowingGuide(t *testing.T) {
 	c.Await("a commit", func(ctx context.Context) error { return c.admin.CommitAllOffsets(ctx, "g", offsets) })
 	c.mustRun("cluster", "balance", "cancel")
 	c.mustRun("cluster", "balance", "resume")
-	c.awaitDiagnosis("does not survive the loss of its only node")
+	c.awaitDiagnosis(healthy, "does not survive the loss of its only node")
 	require.NoError(t, nodes[0].Stop())
 
 	commands := guideCommands(t)
@@ -72,12 +73,12 @@ func TestGrowingGuide(t *testing.T) {
 	}
 	require.NoError(t, brokerproc.ForEachConcurrently(nodes, (*brokerproc.Broker).Run))
 	c.AwaitUnfenced(nodes...)
-	c.awaitDiagnosis("if node 1 fails")
+	c.awaitDiagnosis("internal topic __consumer_offsets has 1 replica", "if node 1 fails")
 	for _, args := range commands[1:] {
 		switch args[0] {
 		case "server":
 		case "doctor":
-			c.awaitDiagnosis("the cluster survives the loss of any one node", "min.insync.replicas")
+			c.awaitDiagnosis(healthy, "the cluster survives the loss of any one node", "min.insync.replicas")
 		default:
 			c.mustRun(args...)
 		}
@@ -99,14 +100,14 @@ func TestGrowingGuide(t *testing.T) {
 	})
 }
 
-// awaitDiagnosis waits until doctor reports a healthy cluster, and prints want but none of unwanted. New
+// awaitDiagnosis waits until doctor prints the given health and want, but none of unwanted. New
 // voters join, and configs reach the brokers, asynchronously. The exit status also depends on the host.
-func (c *cluster) awaitDiagnosis(want string, unwanted ...string) {
+func (c *cluster) awaitDiagnosis(health, want string, unwanted ...string) {
 	c.t.Helper()
-	c.Await(fmt.Sprintf("a healthy cluster with %q and without %q", want, unwanted), func(context.Context) error {
+	c.Await(fmt.Sprintf("a diagnosis with %q and %q, without %q", health, want, unwanted), func(context.Context) error {
 		out, _ := c.RunCLI("doctor")
 		prints := func(text string) bool { return strings.Contains(out, text) }
-		if !prints("cluster is healthy") || !prints(want) || slices.ContainsFunc(unwanted, prints) {
+		if !prints(health) || !prints(want) || slices.ContainsFunc(unwanted, prints) {
 			return fmt.Errorf("doctor prints:\n%s", out)
 		}
 		return nil

@@ -284,6 +284,7 @@ func (m *Monitor) localHealth(image *metadata.Image) health.Node {
 // wait for a client to fail, because nearly every application needs the offsets topic.
 func (m *Monitor) addInternalTopicFaults(n *health.Node, image *metadata.Image) {
 	n.DefaultsToSingleReplica = m.opts.StaticConfig.DefaultsToSingleReplica()
+	n.ReplicaShortages = findReplicaShortages(m.opts.Config(), image)
 	// The controller also places replicas on fenced brokers, so all registered ones count.
 	factor := int(config.Get(m.opts.Config(), config.OffsetsTopicReplicationFactor))
 	if factor <= image.BrokerCount() || image.TopicByName(topics.ConsumerOffsets) != nil ||
@@ -297,6 +298,38 @@ func (m *Monitor) addInternalTopicFaults(n *health.Node, image *metadata.Image) 
 		Error: fmt.Sprintf("%s is %d, but the number of brokers is %d, so no consumer group can work",
 			config.OffsetsTopicReplicationFactor.Name(), factor, image.BrokerCount()),
 	})
+}
+
+// findReplicaShortages returns the coordinators' topics that have fewer replicas than configured although enough
+// brokers are running. The schema registry checks its own topic, and the other internal topics have no such config.
+func findReplicaShortages(v *config.Values, image *metadata.Image) (shortages []health.ReplicaShortage) {
+	running := 0
+	for b := range image.Brokers() {
+		if !b.Fenced {
+			running++
+		}
+	}
+	check := func(topic, key string, factor int16) {
+		t := image.TopicByName(topic)
+		if t == nil || int(factor) > running {
+			return
+		}
+		replicas := int(factor)
+		for i := range t.Partitions {
+			// A replica that is being added has no complete copy yet.
+			replicas = min(replicas, len(t.Partitions[i].Replicas)-len(t.Partitions[i].Adding))
+		}
+		if replicas < int(factor) {
+			shortages = append(shortages,
+				health.ReplicaShortage{Topic: topic, Replicas: replicas, Config: key, Factor: int(factor)})
+		}
+	}
+	offsets, transactions := config.OffsetsTopicReplicationFactor, config.TransactionStateLogReplicationFactor
+	check(topics.ConsumerOffsets, offsets.Name(), config.Get(v, offsets))
+	check(topics.TransactionState, transactions.Name(), config.Get(v, transactions))
+	check(topics.ShareGroupState, "share.coordinator.state.topic.replication.factor",
+		v.ShareCoordinator().ReplicationFactor)
+	return shortages
 }
 
 // addSetAsideFiles adds the files that hold truncated records or report lost ones.
