@@ -3,6 +3,7 @@ package controller
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"slices"
 	"sync"
 	"time"
@@ -154,9 +155,7 @@ func (a *metadataLoader) awaitInitialImage(ctx context.Context, o Options, catch
 	for {
 		select {
 		case <-logTicker.C:
-			o.Logger.Info(
-				"waiting for an active controller; a majority of the voters must be running. If they are, check " +
-					"the network and that no other process uses this node.id. For lost disks, see docs/operations/recovery.md")
+			a.logStartupWait(o.Logger)
 		case end := <-catchUpOffset:
 			a.applied.add(end, anyEpoch, done)
 		case err := <-done:
@@ -171,6 +170,19 @@ func (a *metadataLoader) awaitInitialImage(ctx context.Context, o Options, catch
 			return ctx.Err()
 		}
 	}
+}
+
+// logStartupWait logs why the initial image is not ready. Committed records that are not yet applied
+// mean that startup is waiting for this node's replay, not for the quorum.
+func (a *metadataLoader) logStartupWait(logger *slog.Logger) {
+	applied := a.applied.endOffset()
+	if committed, _ := a.committed.get(); applied < committed {
+		logger.Info("replaying the metadata log", "appliedOffset", applied, "highWatermark", committed)
+		return
+	}
+	logger.Info(
+		"waiting for an active controller; a majority of the voters must be running. If they are, check " +
+			"the network and that no other process uses this node.id. For lost disks, see docs/operations/recovery.md")
 }
 
 // subscribe adds a subscriber and immediately calls it with the current image.
