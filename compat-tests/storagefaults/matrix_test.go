@@ -63,7 +63,7 @@ func (c *cluster) Start(ids ...int) error {
 // to that fail too, as on a failed disk, so a file that is overwritten in place moves to an unreadableFS.
 func (c *cluster) FailReads(_ int, path string) bool {
 	target := "/proc/self/mem"
-	if slices.Contains([]string{".index", ".timeindex", ".lock", ".probe"}, filepath.Ext(path)) ||
+	if slices.Contains([]string{".index", ".timeindex", ".txnindex", ".lock", ".probe"}, filepath.Ext(path)) ||
 		filepath.Base(path) == "high-watermark" {
 		if c.unreadable == nil {
 			c.unreadable = mountUnreadableFS(c.t)
