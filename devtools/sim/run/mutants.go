@@ -71,10 +71,12 @@ var mutants = []mutant{ //nolint:gochecknoglobals // immutable table
 	{
 		name:       "fenced-isr-member",
 		defect:     "a fenced broker joins an ISR",
-		likelySeed: 20,
+		likelySeed: 5,
 		pkg:        "controller/fsm",
-		old:        "if b == nil || !b.Active() || ",
-		new:        "if b == nil || !b.Active() && !mutantEnabled || ",
+		// Two checks reject an inactive broker: Active and IsReplicaAvailable. The mutant skips both.
+		old: "\t\tif b == nil || !b.Active() || ",
+		new: "\t\tif mutantEnabled && b != nil && !b.Active() && (w.BrokerEpoch == -1 || w.BrokerEpoch == b.Epoch) {\n" +
+			"\t\t\tcontinue\n\t\t}\n\t\tif b == nil || !b.Active() || ",
 	},
 	{
 		name:   "restart",
