@@ -170,6 +170,8 @@ func chaosSuites() []suite {
 		full: `compat_test ./cluster -run 'TestMetadataStaysConsistent|TestDedicatedControllerFailover' ` +
 			`-faults "${FAULTS:-100}" -kills "${FAULTS:-100}" -only 'kill -9' -active`,
 		notInCI: variantOfSuite,
+		// Each restart replays up to 300,000 metadata records within the startup timeout.
+		assertsRates: true,
 	}, {
 		name: "matrix", doc: "Every kind of file with every kind of damage, on one node and on all",
 		full:  `with_matrix_journal storage-matrix ` + storageMatrix + ` -parallel 24 -matrix.cells "${CELLS:-.}"`,
