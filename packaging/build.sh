@@ -158,12 +158,20 @@ chart() {
   write_tar "$dir/packed" minikafka | gzip -9n >"$out/minikafka-$version.tgz"
 }
 
+# print_readme prints the README of the binary archives and packages. The repository's README links
+# to files that they lack.
+print_readme() {
+  sed "s/@VERSION@/$version/" packaging/README.binary.md
+  [ -z "$PROJECT_URL" ] || printf '\nThe source repository is at <%s>.\n' "$PROJECT_URL"
+}
+
 # platform OS ARCH builds all artifacts of one platform.
 platform() {
   local name=minikafka_${version}_$1_$2
   local dir=$work/$name
   mkdir "$dir"
-  cp -R README.md "$work/share" "$dir/"
+  cp -R "$work/share" "$dir/"
+  print_readme >"$dir/README.md"
   GOOS=$1 GOARCH=$2 packaging/licenses.sh program "$dir"
   log "$1/$2: compiling (2-3 minutes with a cold cache)"
   GOOS=$1 GOARCH=$2 compile "$dir/minikafka$(GOOS=$1 go env GOEXE)"

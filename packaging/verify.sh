@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Usage: verify.sh [DIR]
 # Checks the artifacts that `make dist` built from this tree, by default in bin/dist: checksums,
-# versions, license texts and SBOMs. It runs the image of the host's architecture.
+# versions, license texts, README links and SBOMs. It runs the image of the host's architecture.
 set -euo pipefail
 shopt -s nullglob
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
@@ -30,6 +30,15 @@ unpack() {
 }
 
 check_notices() { cmp LICENSE "$1/LICENSE" && cmp NOTICE "$1/NOTICE" || die "$file lacks LICENSE or NOTICE"; }
+
+# check_readme DIR checks that each relative link in DIR/README.md leads to a file of the artifact.
+check_readme() {
+  local link
+  [ -s "$1/README.md" ] || die "$file lacks README.md"
+  while read -r link; do
+    [ -e "$1/$link" ] || die "README.md in $file links to the missing file $link"
+  done < <(grep -oP '\]\(\K[^):#]+(?=[)#])' "$1/README.md")
+}
 
 # check_program BINARY DOCS SBOM compares the licenses and the SBOM with the modules that the linker
 # recorded, and with the console's dependencies.
@@ -99,6 +108,7 @@ for file in "$dist"/minikafka*; do
     ;;
   *.tar.gz | *.zip)
     unpack "$file"
+    check_readme "$work"/files/*
     name=${file%.zip}
     check_program "$work"/files/*/minikafka* "$work"/files/* "${name%.tar.gz}.cdx.json"
     ;;
@@ -118,6 +128,7 @@ for file in "$dist"/minikafka*; do
   *.tgz)
     unpack "$file"
     check_notices "$work/files/minikafka"
+    check_readme "$work/files/minikafka"
     expect "the chart's versions" "$(sed -n 's/^\(appV\|v\)ersion: //p' "$work/files/minikafka/Chart.yaml" | xargs)" \
       "$version $version"
     ;;
