@@ -71,6 +71,9 @@ func (c *Cluster) listGroups(ctx context.Context) (all []Group, gaps Gaps, err e
 		}
 	}
 	if len(gaps) == len(shards) {
+		if len(gaps) > 1 && !IsAuthorizationError(err) { // The brokers may have failed for different reasons.
+			return nil, nil, Errorf(err, "%s", strings.Join(gaps.Messages(), "; "))
+		}
 		return nil, nil, fmt.Errorf("failed to list the groups: %w", cmp.Or(err, error(kerr.BrokerNotAvailable)))
 	}
 	slices.SortFunc(all, func(a, b Group) int { return strings.Compare(a.Name, b.Name) })
@@ -102,8 +105,8 @@ func (c *Cluster) FindGroup(ctx context.Context, name string) (Group, error) {
 func (c *Cluster) findGroupOnCoordinator(ctx context.Context, name string) (*Group, error) {
 	ctx, cancel := context.WithTimeout(ctx, nodeTimeout)
 	defer cancel()
-	if _, err := c.FindTopic(ctx, topics.ConsumerOffsets); IsNotFound(err) {
-		return nil, err // FindCoordinator would create the topic.
+	if _, err := c.FindTopic(ctx, topics.ConsumerOffsets); err != nil && !IsAuthorizationError(err) {
+		return nil, err // FindCoordinator would create the topic if it is absent.
 	}
 	found, err := kclient.Send(ctx, c.raw, &kmsg.FindCoordinatorRequest{CoordinatorKey: name})
 	if err == nil {

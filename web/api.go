@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net"
 	"net/http"
 	"slices"
 	"time"
@@ -13,6 +14,7 @@ import (
 
 	"minikafka/admin"
 	"minikafka/admin/schema"
+	"minikafka/internal/kclient"
 )
 
 // handlerFunc handles an API request and returns the value to encode as the JSON response.
@@ -98,9 +100,12 @@ func (c *Console) apiHandler(handle handlerFunc) http.Handler {
 			return
 		}
 		defer release()
-		result, err := handle(ctx, client, r)
-		// Another broker may have handled the Kafka request, and audited it with this node's address.
-		if r.Method != http.MethodGet && r.Method != http.MethodHead {
+		var result any
+		if r.Method == http.MethodGet || r.Method == http.MethodHead {
+			result, err = handleQuery(ctx, handle, client, r)
+		} else {
+			result, err = handle(ctx, client, r)
+			// Another broker may have handled the Kafka request, and audited it with this node's address.
 			c.audit(
 				clientHost(r), caller.user, "Console request", "method", r.Method, "path", r.URL.Path, "error",
 				admin.ErrorMessage(err),
@@ -117,6 +122,27 @@ func (c *Console) apiHandler(handle handlerFunc) http.Handler {
 		}
 		writeResult(w, http.StatusOK, result, client.Gaps())
 	})
+}
+
+// handleQuery calls the handler of a read-only request, and repeats the call if a connection failed.
+//
+// The Kafka client sends a request that any broker can serve to the next broker of a rotation, which
+// concurrent requests share. If a broker is down and is selected twice in succession, the client abandons
+// the request without trying the other brokers.
+func handleQuery(ctx context.Context, handle handlerFunc, c *clusterClient, r *http.Request) (result any, _ error) {
+	policy := kclient.Policy{
+		RetryIf: func(err error) bool {
+			op, ok := errors.AsType[*net.OpError](err)
+			return ok && op.Op == "dial" && !op.Timeout()
+		},
+		MaxAttempts: 3, MaxElapsed: retryTimeout,
+	}
+	err := kclient.Retry(ctx, policy, func(ctx context.Context) (err error) {
+		c.ClearGaps()
+		result, err = handle(ctx, c, r)
+		return err
+	})
+	return result, err
 }
 
 func writeJSON(w http.ResponseWriter, status int, body any) { writeResult(w, status, body, nil) }

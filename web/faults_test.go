@@ -5,12 +5,15 @@ import (
 	"bytes"
 	"context"
 	"encoding/binary"
+	"fmt"
 	"net"
 	"net/http"
 	"net/http/httptest"
 	"net/url"
+	"os"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -19,6 +22,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"minikafka/admin"
 	"minikafka/brokertest"
 	"minikafka/protocol"
 )
@@ -83,6 +87,36 @@ func TestProduceHandlerReturnsOnCancelWhenBrokerHangs(t *testing.T) {
 	case <-returned:
 	case <-time.After(15 * time.Second):
 		require.Fail(t, "the handler did not return after cancellation")
+	}
+}
+
+func TestOnlyQueriesAreRepeatedAfterFailedConnection(t *testing.T) {
+	t.Parallel()
+	refused := fmt.Errorf("unable to dial: %w", &net.OpError{Op: "dial", Err: syscall.ECONNREFUSED})
+	for name, test := range map[string]struct {
+		method string
+		err    error
+		status int
+	}{
+		"query":        {http.MethodGet, refused, http.StatusOK},
+		"change":       {http.MethodPost, refused, http.StatusBadGateway},
+		"dial timeout": {http.MethodGet, &net.OpError{Op: "dial", Err: os.ErrDeadlineExceeded}, http.StatusBadGateway},
+		"other error":  {http.MethodGet, admin.ErrUnavailable, http.StatusServiceUnavailable},
+	} {
+		c := New(Options{Broker: func() string { return "127.0.0.1:1" }})
+		t.Cleanup(c.Close)
+		calls := 0
+		failOnce := func(_ context.Context, client *clusterClient, _ *http.Request) (any, error) {
+			if calls++; calls > 1 {
+				return struct{}{}, nil
+			}
+			client.RecordGaps(admin.Gap{Action: "list", Subject: "all", Cause: "first attempt"})
+			return nil, test.err
+		}
+		w := httptest.NewRecorder()
+		c.apiHandler(failOnce).ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), test.method, "/", nil))
+		require.Equal(t, test.status, w.Code, name)
+		require.NotContains(t, w.Body.String(), "first attempt", name)
 	}
 }
 
