@@ -29,6 +29,8 @@ type call struct {
 	// These fields hold the parameters in the path. A route without a subject has globalScope.
 	requestedSubject, guid string
 	number, id             int32
+	// hasCreatedTopic is true once an attempt has created the registry's topic.
+	hasCreatedTopic bool
 
 	// The remaining fields belong to one attempt.
 

@@ -265,9 +265,13 @@ func (s *Service) attemptUntilDone(ctx context.Context, c *call) *registryspec.R
 	if c.request.Method == http.MethodGet {
 		timeout = readTimeout
 	}
-	deadline := time.Now().Add(retryWindow)
+	start := time.Now()
+	deadline := start.Add(retryWindow)
 	for backoff := retryBackoff; ; backoff = min(2*backoff, maxRetryBackoff) {
 		resp := s.attempt(ctx, c, timeout)
+		if c.hasCreatedTopic { // The creation may have used up retryWindow, and the leader has yet to load the topic.
+			deadline = start.Add(writeTimeout)
+		}
 		// A deletion that has succeeded would report 404 when repeated.
 		isRepeatable := !resp.MayHaveWritten || c.request.Method != http.MethodDelete
 		if !resp.Retriable || !isRepeatable || time.Now().After(deadline) {
@@ -328,6 +332,7 @@ func (s *Service) executeWithoutTopic(ctx context.Context, c *call) *registryspe
 	if err := s.o.CreateTopic(ctx); err != nil {
 		return errorResponse(retriableError(codeStorage, "Failed to create the topic %s: %v", topics.Schemas, err))
 	}
+	c.hasCreatedTopic = true
 	return nil
 }
 
