@@ -286,7 +286,11 @@ func authorizeAnonymous(v *config.Values, secured bool, listenerAddr net.Addr, r
 	if broker.IsLocalRequest(r) {
 		return nil
 	}
-	if secured || !canReachListener(r, listenerAddr) {
+	var localIP net.IP
+	if local, ok := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr); ok {
+		localIP = local.IP
+	}
+	if !admitsRemoteClients(secured, listenerAddr, localIP) {
 		return errors.New("anonymous remote access is disabled because the broker is secured or does not serve Kafka clients on this address; " +
 			"log in, or connect from the broker host via localhost (for example with ssh -L 8080:127.0.0.1:8080)")
 	}
@@ -303,10 +307,11 @@ type consoleNode interface {
 // warnIfConsoleIsExposed logs the HTTP addresses on which authorizeAnonymous admits other hosts.
 func warnIfConsoleIsExposed(log *slog.Logger, v *config.Values, b consoleNode) {
 	l, err := consoleListener(v)
-	if err != nil || b.IsSecured() || b.HTTPAddress() == "" {
+	if err != nil || b.HTTPAddress() == "" {
 		return
 	}
-	if bound, ok := b.BoundAddress(l.Name).(*net.TCPAddr); !ok || bound.IP.IsLoopback() {
+	bound, ok := b.BoundAddress(l.Name).(*net.TCPAddr)
+	if !ok {
 		return
 	}
 	addresses := []string{b.HTTPAddress()}
@@ -315,7 +320,14 @@ func warnIfConsoleIsExposed(log *slog.Logger, v *config.Values, b consoleNode) {
 	}
 	for _, address := range addresses {
 		host, _, _ := net.SplitHostPort(address[strings.LastIndex(address, "/")+1:])
-		if !strings.EqualFold(host, "localhost") && !net.ParseIP(host).IsLoopback() {
+		ip := net.ParseIP(host)
+		if strings.EqualFold(host, "localhost") || ip.IsLoopback() {
+			continue
+		}
+		if ip == nil || ip.IsUnspecified() { // A host name or a wildcard may include the Kafka listener's address.
+			ip = bound.IP
+		}
+		if admitsRemoteClients(b.IsSecured(), bound, ip) {
 			log.Warn("console lets unauthenticated clients on other hosts read records; set "+
 				config.HTTPListeners.Name()+" to an address on 127.0.0.1 or see docs/operations/security.md",
 				"address", address)
@@ -323,14 +335,14 @@ func warnIfConsoleIsExposed(log *slog.Logger, v *config.Values, b consoleNode) {
 	}
 }
 
-// canReachListener reports whether the remote sender of r could also connect to the Kafka listener.
-func canReachListener(r *http.Request, listener net.Addr) bool {
+// admitsRemoteClients reports whether the console serves anonymous requests that other hosts send to localIP.
+// It does if they could also connect to the Kafka listener without authenticating. localIP is nil if unknown.
+func admitsRemoteClients(secured bool, listener net.Addr, localIP net.IP) bool {
 	bound, ok := listener.(*net.TCPAddr)
-	if !ok || bound.IP.IsLoopback() {
+	if secured || !ok || bound.IP.IsLoopback() {
 		return false
 	}
-	localAddr, ok := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr)
-	return bound.IP.IsUnspecified() || ok && localAddr.IP.Equal(bound.IP)
+	return bound.IP.IsUnspecified() || localIP != nil && localIP.Equal(bound.IP)
 }
 
 // advertisedEndpoint returns the endpoint that the node advertises for a listener, or nil if there

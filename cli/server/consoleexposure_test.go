@@ -32,6 +32,8 @@ func TestConsoleWarningNamesExposedAddresses(t *testing.T) {
 		{fakeConsoleNode{"[::1]:1", "::", false}, "[::1]:1,localhost:2,http://:3", `^.* address=http://:3\n$`},
 		{fakeConsoleNode{"[::]:9644", "::", true}, "", `^$`},
 		{fakeConsoleNode{"[::]:9644", "127.0.0.1", false}, "", `^$`},
+		{fakeConsoleNode{"[::]:9644", "10.0.0.1", false}, "", `^.* address=\[::\]:9644\n$`},
+		{fakeConsoleNode{"10.0.0.2:1", "10.0.0.1", false}, "10.0.0.2:1,10.0.0.1:2", `^.* address=10.0.0.1:2\n$`},
 		{fakeConsoleNode{"", "::", false}, "", `^$`},
 	} {
 		props := config.DevDefaults("/d")
