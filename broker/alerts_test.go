@@ -164,6 +164,8 @@ func TestEachPrometheusAlertRuleFires(t *testing.T) {
 
 	createTopicWithMinISR(t, c, "_schemas", "1", 3) // It has one replica and is not compacted.
 	p.awaitFiring("KafkaSchemaRegistryDegraded")
+	createTopicWithMinISR(t, c, "__transaction_state", "1", 1)
+	p.awaitFiring("KafkaInternalTopicTooFewReplicas")
 
 	nodes.KillNode(3)
 	free() // Node 2 can no longer catch up with node 3.

@@ -120,6 +120,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot create an internal topic that clients need."
           description: minikafka cluster health shows the topic and the error.
+      - alert: KafkaInternalTopicTooFewReplicas
+        expr: max by (job) (minikafka_health_problems{code=~"too_few_replicas|single_replica_default"}) > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: Group offsets or transaction state have too few replicas for the size of the cluster.
+          description: The loss of one broker may lose them. minikafka cluster health shows the cause and the remedy.
       - alert: KafkaSchemaRegistryUnavailable
         expr: minikafka_health_problems{code="schema_registry_unavailable"} > 0
         for: 1m

@@ -23,6 +23,7 @@ tests:
       - {series: 'minikafka_health_problems{instance="a",code="log_unavailable"}', values: '0x420'}
       - {series: 'minikafka_health_problems{instance="a",code="memory_limit"}', values: '0x420'}
       - {series: 'minikafka_health_problems{instance="a",code="internal_topic_missing"}', values: '0x420'}
+      - {series: 'minikafka_health_problems{instance="a",code="too_few_replicas"}', values: '0x420'}
       - {series: 'minikafka_health_problems{instance="a",code="schema_registry_unavailable"}', values: '0x420'}
       - {series: 'minikafka_health_problems{instance="a",code="schema_registry_degraded"}', values: '0x420'}
       - {series: 'minikafka_health_problems{instance="a",code="peer_unreachable"}', values: '0x420'}
@@ -70,6 +71,7 @@ tests:
       - {series: 'minikafka_health_problems{instance="a",code="log_unavailable"}', values: '1x420'}
       - {series: 'minikafka_health_problems{instance="a",code="memory_limit"}', values: '1x420'}
       - {series: 'minikafka_health_problems{instance="a",code="internal_topic_missing"}', values: '1x420'}
+      - {series: 'minikafka_health_problems{instance="a",code="too_few_replicas"}', values: '1x420'}
       - {series: 'minikafka_health_problems{instance="a",code="schema_registry_unavailable"}', values: '1x420'}
       - {series: 'minikafka_health_problems{instance="a",code="schema_registry_degraded"}', values: '1x420'}
       - {series: 'minikafka_health_problems{instance="a",code="peer_unreachable"}', values: '1x420'}
@@ -116,6 +118,7 @@ tests:
           - {labels: '{alertname="KafkaHangingTransaction"}', value: 1}
           - {labels: '{alertname="KafkaHealthUnknown"}', value: 1}
           - {labels: '{alertname="KafkaInternalTopicMissing"}', value: 1}
+          - {labels: '{alertname="KafkaInternalTopicTooFewReplicas"}', value: 1}
           - {labels: '{alertname="KafkaLogDirectoryOffline"}', value: 1}
           - {labels: '{alertname="KafkaLogOutputBlocked"}', value: 1}
           - {labels: '{alertname="KafkaLogUnavailable"}', value: 1}
@@ -147,3 +150,14 @@ tests:
         eval_time: 30m
         exp_samples:
           - {labels: '{alertname="KafkaHealthUnknown",instance="a"}', value: 1}
+  - name: a grown cluster that is balanced promptly, and one that keeps the defaults of a single node
+    interval: 1m
+    input_series:
+      - {series: 'minikafka_health_problems{job="balanced",instance="a",code="too_few_replicas"}', values: '1x20 0x20'}
+      - {series: 'minikafka_health_problems{job="kept",instance="b",code="single_replica_default"}', values: '1x40'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 20m}
+      - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        eval_time: 35m
+        exp_samples:
+          - {labels: '{alertname="KafkaInternalTopicTooFewReplicas",job="kept"}', value: 1}
