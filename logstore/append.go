@@ -330,7 +330,7 @@ func (l *Log) handleAppendError(s *segment, cause error) error {
 	}
 	l.logDir().markFull()
 	s.preallocated = true // As with preallocation, the file extends beyond the segment's size.
-	if err := s.trim(false); err != nil {
+	if err := s.trim(); err != nil {
 		return l.handleIOError("removing a partial write from", err)
 	}
 	return fmt.Errorf("%w: %w", ErrDiskFull, cause)

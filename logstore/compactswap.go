@@ -42,7 +42,7 @@ func (c *cleanedSegment) txnIndex() *txnIndex { return c.segment.txnIndex }
 // finalize writes the indexes and syncs all .cleaned files.
 func (c *cleanedSegment) finalize() error {
 	s := c.segment
-	if err := s.trim(false); err != nil {
+	if err := s.trim(); err != nil {
 		return err
 	}
 	if err := s.timeIndex.maybeAppend(s.maxTimestamp.Load(), s.maxTimestampOffset, true); err != nil {

@@ -4,7 +4,9 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"os"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -305,6 +307,49 @@ func (d *opDriver) checkPowerFailureAfterKill(t *testing.T, fs *vfs.Mem, s *Stor
 	require.NoError(t, after.checkOnline(), crashPoint)
 	require.Equal(t, readAll(t, l), readAll(t, after), crashPoint)
 	require.NoError(t, again.Close(1))
+}
+
+// The recovery point is already at the end of the truncated segment, so no flush of records covers it.
+func TestRecoveryTruncationIsDurableBeforeSegmentIsTrusted(t *testing.T) {
+	open := func(t *testing.T, fs vfs.FS) *Store {
+		s, err := testStore(t, fs, Options{DefaultConfig: crashConfig()})
+		require.NoError(t, err)
+		s.scheduler.stop()
+		t.Cleanup(func() { _ = s.Close(1) })
+		return s
+	}
+	appendDurably := func(t *testing.T, s *Store) {
+		l := s.Log(crashTP)
+		_, err := l.Append(testBatch(t, 1, 1, strings.Repeat("v", 500)), 0, OriginClient, -1) // Fills a segment.
+		require.NoError(t, errors.Join(err, l.Flush(), s.checkpointAll(recoveryPointFile)))
+	}
+	tails := map[string][]byte{"torn batch": testBatch(t, 1, 1, "v")[:14], "zeros": make([]byte, 100)}
+	for name, tail := range tails {
+		t.Run(name, func(t *testing.T) {
+			fs := vfs.NewMem()
+			s := open(t, fs)
+			l, err := s.Create(crashTP, UUID{1}, crashConfig())
+			require.NoError(t, err)
+			appendDurably(t, s)
+			first := l.segments().active()
+			f, err := fs.OpenFile(first.filePath(logSuffix), os.O_RDWR, 0)
+			require.NoError(t, err)
+			_, err = f.WriteAt(tail, first.size.Load())
+			require.NoError(t, errors.Join(err, f.Sync(), f.Close()))
+
+			fs = fs.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepNone})
+			s = open(t, fs)
+			require.NoError(t, s.Log(crashTP).checkOnline())
+			appendDurably(t, s)
+			require.Len(t, s.Log(crashTP).segments(), 2)
+
+			fs = fs.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepNone})
+			after := open(t, fs).Log(crashTP)
+			require.NoError(t, after.checkOnline())
+			require.Equal(t, first.size.Load(), after.segments()[0].size.Load())
+			require.Equal(t, readAll(t, s.Log(crashTP)), readAll(t, after))
+		})
+	}
 }
 
 // The test pauses an append between publishing the log end offset and the segment size.

@@ -159,10 +159,8 @@ func (s *segment) create(c *Config) error {
 	return s.writeIndexes(false)
 }
 
-// trim releases the preallocated and reserved space of a finished segment. Loading trusts the file
-// length, so the truncation must be durable before the recovery point passes the segment. It is
-// synced now if sync is set, and otherwise by the next sync.
-func (s *segment) trim(sync bool) error {
+// trim releases the preallocated and reserved space of a finished segment. The next sync makes that durable.
+func (s *segment) trim() error {
 	if !s.preallocated && s.reserved == 0 {
 		return nil
 	}
@@ -174,21 +172,17 @@ func (s *segment) trim(sync bool) error {
 	if err := f.Truncate(s.size.Load()); err != nil {
 		return err
 	}
-	shorter := s.preallocated
-	s.preallocated, s.reserved = false, 0
-	if sync && shorter {
-		return f.Sync()
-	}
-	if shorter {
+	if s.preallocated {
 		s.truncated.Store(true)
 	}
+	s.preallocated, s.reserved = false, 0
 	return nil
 }
 
 // finalize trims a rolled or closed segment, appends the closing time index entry, and writes both
 // index files.
 func (s *segment) finalize(sync bool) error {
-	if err := s.trim(sync); err != nil {
+	if err := s.trim(); err != nil {
 		return err
 	}
 	s.indexMu.Lock()
@@ -197,6 +191,10 @@ func (s *segment) finalize(sync bool) error {
 		return err
 	}
 	if err := s.writeIndexes(sync); err != nil || !sync {
+		return err
+	}
+	// Loading trusts the length of a flushed segment, so a truncation by trim or by recovery must be durable.
+	if err := s.sync(false); err != nil {
 		return err
 	}
 	// The transaction index and the producer snapshot are already written, and need only a sync.
