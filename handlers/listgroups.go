@@ -3,6 +3,7 @@ package handlers
 import (
 	"context"
 	"slices"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -10,9 +11,9 @@ import (
 	"minikafka/coordinator"
 )
 
-// handleListGroups serves ListGroups v0-v5 for the groups that this broker coordinates. A shard that is
-// loading or may have been replaced fails the whole request. A shard that waits for a peer is omitted,
-// like the leaderless partition that it would be in Apache Kafka.
+// handleListGroups serves ListGroups v0-v5 for the groups that this broker coordinates, sorted by ID.
+// A shard that is loading or may have been replaced fails the whole request. A shard that waits for a peer
+// is omitted, like the leaderless partition that it would be in Apache Kafka.
 func (h *Handlers) handleListGroups(_ context.Context, r *Request, req *kmsg.ListGroupsRequest) Result {
 	all := r.authorizeUnaudited(opDescribe, resourceCluster, clusterResourceName)
 	calls := h.Groups.List(req.StatesFilter, req.TypesFilter)
@@ -21,6 +22,9 @@ func (h *Handlers) handleListGroups(_ context.Context, r *Request, req *kmsg.Lis
 		groups, e := coordinator.WaitList[kmsg.ListGroupsResponseGroup](ctx, calls, coordinator.ErrAwaitingPeer)
 		resp.Groups = slices.DeleteFunc(groups, func(g kmsg.ListGroupsResponseGroup) bool {
 			return !all && !r.authorizeUnaudited(opDescribe, resourceGroup, g.Group)
+		})
+		slices.SortFunc(resp.Groups, func(a, b kmsg.ListGroupsResponseGroup) int {
+			return strings.Compare(a.Group, b.Group)
 		})
 		if e != nil {
 			resp.ErrorCode = e.Code
