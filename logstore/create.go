@@ -121,15 +121,26 @@ func (s *Store) SetPreferredDir(tp TopicPartition, dir string) {
 }
 
 // Cordon excludes the given directories from placement of new logs and uncordons all others. "*"
-// matches every directory. It returns the IDs of the cordoned directories.
+// matches every directory. Paths are compared in absolute form. It returns the IDs of the cordoned
+// directories.
 func (s *Store) Cordon(paths []string) (ids []UUID) {
 	for _, d := range s.dirs[:len(s.opts.Dirs)] {
-		cordoned := slices.Contains(paths, d.path) || slices.Contains(paths, "*")
+		cordoned := slices.ContainsFunc(paths, func(path string) bool {
+			return path == "*" || path != "" && absolutePath(path) == absolutePath(d.path)
+		})
 		if d.cordoned.Store(cordoned); cordoned {
 			ids = append(ids, d.id)
 		}
 	}
 	return ids
+}
+
+// absolutePath returns the absolute form of path, or its clean form if the working directory is unknown.
+func absolutePath(path string) string {
+	if absolute, err := filepath.Abs(path); err == nil {
+		return absolute
+	}
+	return filepath.Clean(path)
 }
 
 // leastLoadedDir returns the online directory with the fewest logs. It picks a cordoned directory

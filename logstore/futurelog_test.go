@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -387,6 +388,14 @@ func TestCreateHonorsPreferredAndCordonedDirs(t *testing.T) {
 	require.Equal(t, "/a", createLog(2))
 	require.Len(t, s.Cordon([]string{"*"}), 2)
 	require.Equal(t, "/a", createLog(3), "a cordoned directory is used if all are cordoned")
+
+	workingDir, err := os.Getwd()
+	require.NoError(t, err)
+	relative, err := filepath.Rel(workingDir, "/a")
+	require.NoError(t, err)
+	for _, spelling := range []string{"/a/", "/b/../a", relative} {
+		require.Equal(t, s.Cordon([]string{"/a"}), s.Cordon([]string{spelling}), spelling)
+	}
 	require.Empty(t, s.Cordon(nil))
 	require.Equal(t, "/a", createLog(4))
 	require.NoError(t, s.Close(1))
