@@ -392,6 +392,7 @@ func (b *Broker) startBrokerRole(ctx context.Context) error {
 		ValidateConfig:    b.currentConfig.Validate,
 		Image:             b.cluster.Image,
 		ConfirmMetadata:   b.lifecycle.Load().ConfirmMetadata,
+		AwaitCordonedDirs: b.lifecycle.Load().AwaitCordonedDirs,
 		MetadataStalled:   b.lifecycle.Load().MetadataStalled,
 		MirrorStatus:      b.mirrors.Status,
 		Partitions:        b.partitions,

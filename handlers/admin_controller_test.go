@@ -369,3 +369,26 @@ func TestCordonRequiresMetadataVersion(t *testing.T) {
 		require.NoError(t, checkCordonSupported(image, map[string]string{"log.retention.ms": "1"}))
 	}
 }
+
+func TestAlterConfigsAwaitsOnlyCommittedCordonChanges(t *testing.T) {
+	h := newHandlersWithController(t)
+	var awaited []string // The stored cordon at each wait.
+	h.AwaitCordonedDirs = func(context.Context) {
+		stored := h.Image().Configs(metadata.Resource{Type: metadata.ResourceBroker, Name: "1"})
+		awaited = append(awaited, stored["cordoned.log.dirs"])
+	}
+	require.Contains(t, h.alterTestConfigs(t, true, "4:1", "0 cordoned.log.dirs *"), "NONE")
+	require.Contains(t, h.alterTestConfigs(t, false, "4:1", "0 log.retention.ms 1000"), "NONE")
+	require.Contains(t, h.alterTestConfigs(t, false, "4:2", "0 cordoned.log.dirs *"), "INVALID_REQUEST")
+	require.Empty(t, awaited)
+
+	h.alterTestConfigs(t, false, "4:1", "0 cordoned.log.dirs *")
+	h.alterTestConfigs(t, false, "4:1", "1 cordoned.log.dirs")
+	h.alterTestConfigs(t, false, "4:1", "0 cordoned.log.dirs /data")
+	deleteAll := kmsg.NewPtrAlterConfigsRequest()
+	deleteAll.Resources = []kmsg.AlterConfigsRequestResource{{
+		ResourceType: kmsg.ConfigResourceTypeBroker, ResourceName: "1",
+	}}
+	h.handleAlterConfigs(t.Context(), &Request{}, deleteAll)
+	require.Equal(t, []string{"*", "", "/data", ""}, awaited)
+}

@@ -57,7 +57,7 @@ func (h *Handlers) handleIncrementalAlterConfigs(
 		all = append(all, a)
 	}
 	resp := req.ResponseKind().(*kmsg.IncrementalAlterConfigsResponse)
-	resp.Resources = h.alterConfigResources(r, "IncrementalAlterConfigs", all, req.ValidateOnly,
+	resp.Resources = h.alterConfigResources(ctx, r, "IncrementalAlterConfigs", all, req.ValidateOnly,
 		func(preprocessed []alterationValidationResult) ([]alterConfigResult, error) {
 			forwarded := *req
 			forwarded.Resources = resourcesToForward(req.Resources, preprocessed)
@@ -82,7 +82,7 @@ func (h *Handlers) handleAlterConfigs(ctx context.Context, r *Request, req *kmsg
 		all = append(all, a)
 	}
 	resp := req.ResponseKind().(*kmsg.AlterConfigsResponse)
-	entries := h.alterConfigResources(r, "AlterConfigs", all, req.ValidateOnly,
+	entries := h.alterConfigResources(ctx, r, "AlterConfigs", all, req.ValidateOnly,
 		func(preprocessed []alterationValidationResult) (entries []alterConfigResult, err error) {
 			forwarded := *req
 			forwarded.Resources = resourcesToForward(req.Resources, preprocessed)
@@ -110,6 +110,7 @@ type alterConfigResult = kmsg.IncrementalAlterConfigsResponseResource
 // alterConfigResources validates the alterations, forwards the remaining ones to the controller
 // with send, and merges the results in request order.
 func (h *Handlers) alterConfigResources(
+	ctx context.Context,
 	caller *Request,
 	api string,
 	all []configAlteration,
@@ -136,9 +137,21 @@ func (h *Handlers) alterConfigResources(
 			r.ResourceType, r.ResourceName = a.kind, a.name
 			r.ErrorCode, r.ErrorMessage = preprocessed[i].errorFields(failed)
 		}
+		// A cordon takes effect only after a heartbeat has reported it. Without this wait, the client's next request
+		// could see the previous cordon, or place a replica on a broker that the client has just cordoned.
+		if r.ErrorCode == 0 && !validateOnly && h.AwaitCordonedDirs != nil && a.mayChangeCordon() {
+			h.AwaitCordonedDirs(ctx)
+		}
 		entries = append(entries, r)
 	}
 	return entries
+}
+
+// mayChangeCordon reports whether a can change a broker's cordoned.log.dirs. AlterConfigs deletes the
+// configs that it omits.
+func (a *configAlteration) mayChangeCordon() bool {
+	isCordon := func(c configChange) bool { return c.key == config.CordonedLogDirs.Name() }
+	return a.kind == kmsg.ConfigResourceTypeBroker && (!a.incremental || slices.ContainsFunc(a.changes, isCordon))
 }
 
 func (a *configAlteration) resource() metadata.Resource {

@@ -108,6 +108,8 @@ type Handlers struct {
 	// ConfirmMetadata reports whether Image includes every leader change from before the call. It
 	// waits for the controller, and may be nil.
 	ConfirmMetadata func() bool
+	// AwaitCordonedDirs waits briefly until Image has this broker's current cordoned log directories. It may be nil.
+	AwaitCordonedDirs func(context.Context)
 	// MetadataStalled reports whether a stalled disk keeps Image from advancing. It may be nil.
 	MetadataStalled func() bool
 	// HealthSnapshot returns this node's view of the cluster's health. It waits for the active

@@ -2,6 +2,7 @@ package lifecycle
 
 import (
 	"bytes"
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -138,6 +139,16 @@ func (m *Machine) ControllerIgnoresLogs() bool { return m.ignoresLogs && !m.fenc
 
 // SetCordonedDirs sets the log directories to report as accepting no new partitions.
 func (m *Machine) SetCordonedDirs(dirs [][16]byte) { m.cordoned, m.dirty = dirs, true }
+
+// isCordonPending reports whether image can record the cordoned log directories, but has different ones.
+func (m *Machine) isCordonPending(image *metadata.Image) bool {
+	b := image.Broker(m.registration.BrokerID)
+	if b == nil || !image.SupportsCordonedDirs() {
+		return false
+	}
+	isMissing := func(id [16]byte) bool { return !slices.Contains(b.CordonedDirectories, id) }
+	return len(b.CordonedDirectories) != len(m.cordoned) || slices.ContainsFunc(m.cordoned, isMissing)
+}
 
 // Replaced reports whether another process has registered with this broker's ID. The broker must
 // then stop, or both processes would act as partition leader.

@@ -134,6 +134,18 @@ func (mgr *Manager) RefreshCordonedDirs() {
 	mgr.updateMachine(func(m *Machine) { m.SetCordonedDirs(mgr.opts.CordonDirs()) })
 }
 
+// cordonTimeout limits AwaitCordonedDirs, which normally needs only one heartbeat.
+const cordonTimeout = 2 * time.Second
+
+// AwaitCordonedDirs blocks until the broker's registration in its image has the cordoned log directories
+// of the last RefreshCordonedDirs, for at most cordonTimeout. After that, later heartbeats report them.
+func (mgr *Manager) AwaitCordonedDirs(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, cordonTimeout)
+	defer cancel()
+	// Apply triggers a check after each change of the image.
+	_ = mgr.awaitCondition(ctx, func(m *Machine) bool { return !m.isCordonPending(mgr.opts.Controller.Image()) })
+}
+
 // run sends requests until the state is BrokerShuttingDown or ctx is canceled.
 func (mgr *Manager) run(ctx context.Context) {
 	defer close(mgr.done)
