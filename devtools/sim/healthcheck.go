@@ -49,8 +49,8 @@ func (s *scenario) longestOutage() (id partitionID, outage time.Duration) {
 	return id, outage
 }
 
-// evaluateHealth applies the health model to the committed metadata and to the active controller's
-// DescribeQuorum response.
+// evaluateHealth applies the health model to the committed metadata, to the active controller's
+// DescribeQuorum response, and to the list of brokers whose listeners are closed.
 func (s *scenario) evaluateHealth() *health.Report {
 	snapshot := &health.Snapshot{Quorum: health.Quorum{Known: true, Leader: -1}}
 	for _, c := range s.controllers {
@@ -64,8 +64,13 @@ func (s *scenario) evaluateHealth() *health.Report {
 			Fenced:       b.Fenced,
 			ShuttingDown: b.InControlledShutdown,
 		})
+		// A restarted broker serves no client until it has registered. The metadata shows it as active meanwhile.
+		if node := s.brokers[b.ID]; node != nil && (node.process == nil || node.lifecycle.Epoch() < 0) {
+			snapshot.Nodes = append(snapshot.Nodes, health.Node{ID: b.ID, Unreachable: "connection refused"})
+		}
 	}
 	slices.SortFunc(snapshot.Brokers, func(a, b health.Broker) int { return cmp.Compare(a.ID, b.ID) })
+	slices.SortFunc(snapshot.Nodes, func(a, b health.Node) int { return cmp.Compare(a.ID, b.ID) })
 	for t := range s.latestImage.Topics() {
 		for i := range t.Partitions {
 			p := &t.Partitions[i]
