@@ -36,8 +36,10 @@ func TestCompactionDoesNotBufferDecompressedRecords(t *testing.T) {
 			runtime.ReadMemStats(&before)
 			cleanNow(t, w.s, w.l, 1<<20)
 			runtime.ReadMemStats(&after)
-			// The cleaner does buffer the compressed input and output, which are large for snappy.
-			require.Less(t, after.TotalAlloc-before.TotalAlloc, uint64(32<<20+16*len(batch)))
+			if !testtier.RaceEnabled { // sync.Pool drops items at random under the race detector.
+				// The cleaner does buffer the compressed input and output, which are large for snappy.
+				require.Less(t, after.TotalAlloc-before.TotalAlloc, uint64(32<<20+16*len(batch)))
+			}
 
 			require.NoError(t, w.l.Batches(0, 1, func(b protocol.Batch) error {
 				require.EqualValues(t, 2, b.Count())
