@@ -53,6 +53,19 @@ func TestCompactedLogOpensWithoutCleanerCheckpoint(t *testing.T) {
 	}
 }
 
+// Compaction has removed only the last batches. That leaves no trace in the others, and no valid batch follows the gap.
+func TestCompactedLogKeepsEndOffsetWithoutCheckpointsOrTraces(t *testing.T) {
+	w := newCompactionHarness(t, 1)
+	w.s.scheduler.stop()
+	w.appendKey("a")
+	const end = 10
+	require.NoError(t, w.l.roll(end))
+	fs := w.fs.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepAll})
+	w.openStore(fs.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepNone}))
+	require.NoError(t, w.l.checkOnline())
+	require.EqualValues(t, end, w.l.LogEndOffset())
+}
+
 // The log's directory was unavailable while a topic with the same name had a larger log in another
 // directory.
 func TestRestoreStrayPreservesLogStartOffset(t *testing.T) {

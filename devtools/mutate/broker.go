@@ -99,7 +99,7 @@ var brokerMutants = []mutant{ //nolint:gochecknoglobals // immutable table
 		pkg:    "logstore",
 		old:    "config.CleanupCompact && c.recoveryPoint == 0",
 		new:    "config.CleanupCompact && c.recoveryPoint < 0",
-		test:   "TestCompactedLogOpensWithoutCleanerCheckpoint",
+		test:   "TestCompactedLogKeepsEndOffsetWithoutCheckpointsOrTraces",
 	},
 	{
 		breaks: "a follower does not resurrect deleted records from a stray log",
