@@ -270,6 +270,11 @@ func normalizeResult(s step, a toolResult) string {
 		return text + "error: " + message
 	}
 	first, _, _ := strings.Cut(a.errOut, "\n")
+	// Java's set order is unspecified.
+	const alternatives = " takes one of these options: "
+	if option, list, found := strings.Cut(first, alternatives); found {
+		first = option + alternatives + strings.Join(slices.Sorted(strings.SplitSeq(list, ", ")), ", ")
+	}
 	return text + "error: " + first
 }
 
