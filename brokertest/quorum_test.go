@@ -126,7 +126,7 @@ func TestActiveControllerStopsWithPendingWrite(t *testing.T) {
 	require.NoError(t, err)
 	defer direct.Close()
 	req := kmsg.NewPtrCreateTopicsRequest()
-	req.TimeoutMillis = 60_000
+	req.TimeoutMillis = 3_600_000 // It must exceed the shutdown timeout, or its expiry would produce the response.
 	entry := kmsg.NewCreateTopicsRequestTopic()
 	entry.Topic, entry.NumPartitions, entry.ReplicationFactor = "never", 1, 1
 	req.Topics = append(req.Topics, entry)
