@@ -11,7 +11,6 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
-	"net"
 	"net/http"
 	"net/url"
 	"os"
@@ -35,6 +34,7 @@ import (
 	"minikafka/broker"
 	"minikafka/health"
 	"minikafka/internal/testcluster"
+	"minikafka/internal/testport"
 	"minikafka/internal/vfs"
 	"minikafka/logstore"
 	"minikafka/protocol"
@@ -387,10 +387,7 @@ func runPrometheus(t *testing.T, settings string) *prometheus {
 	dir := t.TempDir()
 	settings = "global: {scrape_interval: 500ms, scrape_timeout: 500ms, evaluation_interval: 500ms}\n" + settings
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "prometheus.yml"), []byte(settings), 0o600))
-	free, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(t, err)
-	address := free.Addr().String()
-	require.NoError(t, free.Close())
+	address := testport.Addr(t)
 
 	cmd := exec.Command("prometheus", "--config.file=prometheus.yml", "--storage.tsdb.path=data",
 		"--web.listen-address="+address, "--log.level=warn")

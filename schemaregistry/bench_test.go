@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/internal/testcluster"
+	"minikafka/internal/testport"
 	"minikafka/internal/topics"
 )
 
@@ -95,15 +96,13 @@ func BenchmarkLoad50000Versions(b *testing.B) {
 func BenchmarkFirstRegistration(b *testing.B) {
 	binary := os.Getenv("MINIKAFKA_TEST_BINARY")
 	require.NotEmpty(b, binary, "set MINIKAFKA_TEST_BINARY to the path of the minikafka binary")
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(b, err)
-	require.NoError(b, ln.Close())
-	c := client{t: b, url: "http://" + ln.Addr().String(), http: http.DefaultClient}
+	address := testport.Addr(b)
+	c := client{t: b, url: "http://" + address, http: http.DefaultClient}
 	for b.Loop() {
 		cmd := exec.CommandContext(b.Context(), binary, "server", "--data-dir", b.TempDir(), "--http", "none",
 			"--override", "listeners=PLAINTEXT://127.0.0.1:0", "--override",
 			"advertised.listeners=PLAINTEXT://127.0.0.1:0",
-			"--override", "minikafka.schema.registry.listeners="+ln.Addr().String())
+			"--override", "minikafka.schema.registry.listeners="+address)
 		require.NoError(b, cmd.Start())
 		for deadline := time.Now().Add(10 * time.Second); ; time.Sleep(time.Millisecond) {
 			r := c.try("POST /subjects/s/versions", request(typicalSchema(1)))

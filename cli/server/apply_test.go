@@ -21,6 +21,7 @@ import (
 	"minikafka/brokertasks"
 	"minikafka/config"
 	"minikafka/health"
+	"minikafka/internal/testport"
 )
 
 // applyFixture runs the container command with a state file.
@@ -31,7 +32,7 @@ type applyFixture struct {
 }
 
 func newApplyFixture(t *testing.T, environ ...string) *applyFixture {
-	f := &applyFixture{T: t, file: filepath.Join(t.TempDir(), "state.yaml"), address: freePort(t), http: freePort(t)}
+	f := &applyFixture{T: t, file: filepath.Join(t.TempDir(), "state.yaml"), address: testport.Addr(t), http: testport.Addr(t)}
 	f.environ = append([]string{
 		"KAFKA_LISTENERS=PLAINTEXT://" + f.address, "KAFKA_LOG_DIRS=" + t.TempDir(), "KAFKA_NODE_ID=7",
 		"MINIKAFKA_APPLY=" + f.file,
@@ -170,7 +171,7 @@ func TestBrokerAppliesStateFileThroughUnreachableAdvertisedAddress(t *testing.T)
 const applyStatusFile = ".minikafka_apply"
 
 func TestBrokerWithoutStateFileRunsNoTask(t *testing.T) {
-	dir, address := t.TempDir(), freePort(t)
+	dir, address := t.TempDir(), testport.Addr(t)
 	overrides := []string{"listeners=PLAINTEXT://" + address, "advertised.listeners=PLAINTEXT://" + address}
 	v, _, err := config.Load(config.Sources{Defaults: config.DevDefaults(dir), Overrides: overrides})
 	require.NoError(t, err)

@@ -19,6 +19,7 @@ import (
 
 	"minikafka/broker"
 	"minikafka/config"
+	"minikafka/internal/testport"
 )
 
 func writeFile(t *testing.T, dir, name, content string) string {
@@ -115,7 +116,7 @@ func (r *startupLogWatcher) Write(p []byte) (int, error) {
 func TestContainerCreatesInitialTopicsAndKeepsClusterID(t *testing.T) {
 	dir := t.TempDir()
 	for _, clusterID := range []string{"JZ3J4QtuT5eqYioB6w01NQ", "AAAAAAAAQACEAAAAAAAAAA"} {
-		address := freePort(t)
+		address := testport.Addr(t)
 		ctx, stop := context.WithCancel(t.Context())
 		var resp *kmsg.MetadataResponse
 		out := &startupLogWatcher{f: func() {

@@ -4,10 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"math/rand/v2"
-	"net"
 	"net/http"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -16,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/internal/testport"
 	"minikafka/internal/testtier"
 )
 
@@ -33,43 +31,10 @@ func (g *bannerWatcher) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// freePorts reserves n consecutive ports and the matching controller ports, all below the ephemeral
-// range, and returns the first. A UDP socket on each port reserves it against concurrent test runs.
-func freePorts(t *testing.T, n int) int {
-	reserve := func(port int) bool {
-		address := net.JoinHostPort("127.0.0.1", strconv.Itoa(port))
-		reservation, err := net.ListenPacket("udp", address)
-		if err != nil {
-			return false
-		}
-		t.Cleanup(func() { _ = reservation.Close() })
-		l, err := net.Listen("tcp", address)
-		return err == nil && l.Close() == nil
-	}
-	for range 100 {
-		// This range and the controller range above it avoid the ports of compat-tests.
-		port := 23_000 + rand.IntN(1_000)
-		free := true
-		for i := range n {
-			free = free && reserve(port+i) && reserve(port+i+controllerPortOffset)
-		}
-		if free {
-			return port
-		}
-	}
-	t.Fatal("no free ports")
-	return 0
-}
-
-func freePort(t *testing.T) string {
-	t.Helper()
-	return fmt.Sprint("127.0.0.1:", freePorts(t, 1))
-}
-
 func TestDevClusterSurvivesStoppingAnyNodeOverHTTP(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
-	port := freePorts(t, 5)
+	port := testport.Block(t, controllerPortOffset)
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
 	s := devFlags{

@@ -16,6 +16,7 @@ import (
 	"minikafka/admin"
 	"minikafka/cli/redpanda"
 	"minikafka/health"
+	"minikafka/internal/testport"
 )
 
 // startContainer runs the container command in the background until the test ends.
@@ -42,7 +43,7 @@ func runImageProgram(t *testing.T, commandLine string) (string, error) {
 
 // startRedpandaNode waits until a node with the given flags is ready, and returns its Kafka and admin addresses.
 func startRedpandaNode(t *testing.T, flags string) (kafka, adminAPI string) {
-	kafka, adminAPI = freePort(t), freePort(t)
+	kafka, adminAPI = testport.Addr(t), testport.Addr(t)
 	flags += " --kafka-addr " + kafka + " --schema-registry-addr 127.0.0.1:0"
 	startContainer(t, "--http", adminAPI, redpanda.ArgsEnv+"="+strings.Join(strings.Fields(flags), "\n"))
 	require.Eventually(t, func() bool {
@@ -66,7 +67,7 @@ func awaitProblem(t *testing.T, address string, codes ...health.Code) {
 
 func TestRedpandaClusterServesRpkAndWarnsOfSingleReplicas(t *testing.T) {
 	t.Parallel()
-	seed := freePort(t)
+	seed := testport.Addr(t)
 	kafka, adminAPI := startRedpandaNode(t, "--smp 1 --rpc-addr "+seed)
 	rpk := func(arguments string) (string, error) {
 		return runImageProgram(t, "rpk -X brokers="+kafka+" "+arguments)
@@ -98,7 +99,7 @@ func TestRedpandaClusterServesRpkAndWarnsOfSingleReplicas(t *testing.T) {
 	_, err = rpk("cluster config set auto_create_topics_enabled false")
 	require.ErrorContains(t, err, "pass --set redpanda.auto_create_topics_enabled=false")
 
-	second, _ := startRedpandaNode(t, "--rpc-addr "+freePort(t)+" --seeds "+seed)
+	second, _ := startRedpandaNode(t, "--rpc-addr "+testport.Addr(t)+" --seeds "+seed)
 	// Each broker reports the problem.
 	awaitProblem(t, kafka, health.SingleReplicaDefault, health.SingleReplicaDefault)
 	require.Eventually(t, func() bool { // A request that times out leaves the controller unmarked.
@@ -110,7 +111,7 @@ func TestRedpandaClusterServesRpkAndWarnsOfSingleReplicas(t *testing.T) {
 // The probe must succeed, because the other brokers of a Compose file may start only after that.
 func TestHealthWarnsBeforeFirstGroupIfOffsetsTopicNeedsMoreBrokers(t *testing.T) {
 	t.Parallel()
-	address := freePort(t)
+	address := testport.Addr(t)
 	startContainer(t, "--http=none", "--listen", address, "KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR=3")
 	awaitProblem(t, address, health.InternalTopicMissing)
 	require.Eventually(t, func() bool { // A request that times out causes no warning.

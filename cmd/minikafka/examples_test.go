@@ -22,6 +22,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/brokertest"
+	"minikafka/internal/testport"
 	"minikafka/internal/testtier"
 )
 
@@ -205,7 +206,7 @@ func TestHelpExamplesRun(t *testing.T) {
 // startExampleCluster returns the environment variables for the clusters that script uses.
 func startExampleCluster(t *testing.T, script string, c exampleContext) (env []string) {
 	if strings.Contains(script, "$EAST") {
-		return []string{"EAST=" + freePort(t), "WEST=" + freePort(t)}
+		return []string{"EAST=" + testport.Addr(t), "WEST=" + testport.Addr(t)}
 	}
 	cluster := brokertest.StartCluster(t, cmp.Or(c.nodes, 1), c.properties...)
 	cluster.CreateTopic("orders", 1)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"minikafka/internal/testport"
 	"minikafka/internal/testtier"
 )
 
@@ -22,7 +23,7 @@ func TestServerFollowsProcessConventions(t *testing.T) {
 	binary := testBinary(t)
 	// start runs a server whose output is closed once it is serving. prefix is a shell command.
 	start := func(t *testing.T, prefix string) (cmd *exec.Cmd, addr, dir string) {
-		addr, dir = freePort(t), t.TempDir()
+		addr, dir = testport.Addr(t), t.TempDir()
 		cmd = exec.CommandContext(t.Context(), "sh", "-c", prefix+`exec "$0" "$@"`,
 			binary, "--data-dir", dir, "--listen", addr, "--http", "none")
 		output, input, err := os.Pipe()

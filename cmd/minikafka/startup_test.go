@@ -2,7 +2,6 @@ package main
 
 import (
 	"fmt"
-	"math/rand/v2"
 	"net"
 	"os"
 	"os/exec"
@@ -16,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/internal/testport"
 	"minikafka/internal/testtier"
 )
 
@@ -39,25 +39,6 @@ func testBinary(t *testing.T) string {
 	out, err := cmd.CombinedOutput()
 	require.NoError(t, err, string(out))
 	return path
-}
-
-// freePort returns an unused loopback address below the ephemeral port range. A UDP socket on the
-// same port reserves it against concurrent test runs, as in the tests of cli/server.
-func freePort(t *testing.T) string {
-	t.Helper()
-	for range 100 {
-		addr := fmt.Sprint("127.0.0.1:", 23_000+rand.IntN(1_000))
-		reservation, err := net.ListenPacket("udp", addr)
-		if err != nil {
-			continue
-		}
-		t.Cleanup(func() { _ = reservation.Close() })
-		if l, err := net.Listen("tcp", addr); err == nil && l.Close() == nil {
-			return addr
-		}
-	}
-	t.Fatal("no free port")
-	return ""
 }
 
 // awaitMetadataResponse retries connecting to addr, sends a Metadata request and waits for the
@@ -119,7 +100,7 @@ func TestStartsFastWithLowMemoryAndShutsDownCleanly(t *testing.T) {
 	var latencies, cpuTimes []time.Duration
 	var sizes []int
 	for range 7 {
-		addr, dir := freePort(t), filepath.Join(t.TempDir(), "data")
+		addr, dir := testport.Addr(t), filepath.Join(t.TempDir(), "data")
 		cmd := exec.Command(binary, "--data-dir", dir, "--listen", addr)
 		cmd.Env = append(os.Environ(), "GOCOVERDIR="+t.TempDir())
 		start := time.Now()

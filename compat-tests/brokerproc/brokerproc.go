@@ -29,6 +29,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"minikafka/internal/testport"
 )
 
 // BootstrapEnv is the environment variable with the host:port of an external broker to test.
@@ -202,38 +204,24 @@ func (b *Broker) Configure(lines ...string) error {
 // PropertiesPath returns the path of server.properties.
 func (b *Broker) PropertiesPath() string { return filepath.Join(b.Dir, "server.properties") }
 
-// Test brokers listen on ports below the kernel's ephemeral port range, and above those of the other
-// test harnesses. Concurrent test processes share the range, and each may reserve hundreds of ports.
-const firstPort, portCount = 25_000, 7_000
-
-// portReservations holds the UDP sockets that reserve ports until this process exits.
+// portReservations keeps the reservations reachable until this process exits.
 var portReservations struct {
 	sync.Mutex
-	held []net.PacketConn
+	held []func()
 }
 
 // FreeAddr returns an unused loopback address and reserves its port for this process, so that other
 // tests cannot take the port while the broker restarts. The reservation is a UDP socket on the same
 // port, which does not conflict with the TCP listener.
 func FreeAddr() (string, error) {
+	addr, release, err := testport.Reserve()
+	if err != nil {
+		return "", err
+	}
 	portReservations.Lock()
 	defer portReservations.Unlock()
-	start := rand.IntN(portCount)
-	for i := range portCount {
-		addr := net.JoinHostPort("127.0.0.1", strconv.Itoa(firstPort+(start+i)%portCount))
-		reservation, err := net.ListenPacket("udp", addr)
-		if err != nil {
-			continue
-		}
-		if l, err := net.Listen("tcp", addr); err == nil {
-			portReservations.held = append(portReservations.held, reservation)
-			return addr, l.Close()
-		}
-		if err := reservation.Close(); err != nil {
-			return "", err
-		}
-	}
-	return "", fmt.Errorf("no free port among the %d ports starting at %d", portCount, firstPort)
+	portReservations.held = append(portReservations.held, release)
+	return addr, nil
 }
 
 // MustFreeAddr is like FreeAddr but fails the test on error.

@@ -4,13 +4,10 @@ package learn
 
 import (
 	"bufio"
-	"cmp"
 	"errors"
 	"flag"
 	"fmt"
 	"io"
-	"math/rand/v2"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -23,6 +20,7 @@ import (
 	"time"
 
 	"minikafka/compat-tests/brokerproc"
+	"minikafka/internal/testport"
 )
 
 var update = flag.Bool("update", false, "replace mismatched command output in the guide with the actual output")
@@ -121,7 +119,7 @@ type shell struct {
 func openShell(t *testing.T) *shell {
 	t.Helper()
 	dir, root := t.TempDir(), absPath(t, "../..")
-	first := reservePorts(t)
+	first := testport.Block(t, 1000) // Controller ports are 1000 higher.
 	brokers, controllers := strconv.Itoa(first/10), strconv.Itoa(first/10+100)
 	s := &shell{
 		toTestPorts: strings.NewReplacer("localhost:1009", "localhost:"+controllers, "localhost:909",
@@ -153,36 +151,6 @@ func openShell(t *testing.T) *shell {
 	})
 	s.run(t, "trap 'kill -9 0' EXIT")
 	return s
-}
-
-// reservePorts reserves ten consecutive broker ports, plus ten controller ports 1000 higher, below
-// the ephemeral range, and returns the first port. A UDP socket holds the reservation even while no
-// broker is listening.
-func reservePorts(t *testing.T) int {
-	t.Helper()
-	for range 100 {
-		first := 21000 + 10*rand.IntN(90)
-		reservation, err := net.ListenPacket("udp", "127.0.0.1:"+strconv.Itoa(first))
-		if err != nil {
-			continue
-		}
-		t.Cleanup(func() { _ = reservation.Close() })
-		if !slices.ContainsFunc([]int{1, 2, 3, 1001, 1002, 1003}, func(i int) bool {
-			l, err := net.Listen("tcp", "localhost:"+strconv.Itoa(first+i))
-			return cmp.Or(err, closeListener(l)) != nil
-		}) {
-			return first
-		}
-	}
-	t.Fatal("no free ports from 21000 to 22900")
-	return 0
-}
-
-func closeListener(l net.Listener) error {
-	if l == nil {
-		return nil
-	}
-	return l.Close()
 }
 
 func absPath(t *testing.T, path string) string {

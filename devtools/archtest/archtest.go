@@ -204,7 +204,7 @@ func exemptFromImportPolicy(pkg string) bool {
 func importableByTests() []string {
 	return []string{
 		"broker", "brokertasks", "brokertest", "internal/clock", "internal/objstore", "internal/objstore/objstoretest",
-		"internal/testcluster", "internal/testtier", "internal/vfs",
+		"internal/testcluster", "internal/testport", "internal/testtier", "internal/vfs",
 		"admin/backup", "admin/mirror", "admin/restore", "lock",
 	}
 }

@@ -9,7 +9,6 @@ import (
 	"bufio"
 	"fmt"
 	"io"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -21,6 +20,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"minikafka/devtools/overlay"
+	"minikafka/internal/testport"
 )
 
 // goCommand uses -trimpath so that generated directories share the build cache.
@@ -158,25 +158,10 @@ func TestProgramBrokerServesKcatAndSurvivesKill(t *testing.T) {
 	assert.NotContains(t, string(dump), "isvalid: false")
 }
 
-// freeClusterPort returns a -port for cmd/node. It is below the ephemeral ports and those of other suites.
-func freeClusterPort(t *testing.T) int {
-	for port := 19400; port < 19800; port += 3 {
-		free := true
-		for _, distance := range []int{0, 1, 2, 100, 101, 102} {
-			listener, err := net.Listen("tcp", fmt.Sprint("127.0.0.1:", port+distance))
-			free = err == nil && listener.Close() == nil && free
-		}
-		if free {
-			return port
-		}
-	}
-	t.Fatal("no free ports")
-	return 0
-}
-
 func TestProgramNodeSurvivesKill(t *testing.T) {
 	binary := build(t, "./cmd/node")
-	args := []string{"-replicate", "-data", t.TempDir(), "-port", fmt.Sprint(freeClusterPort(t))}
+	port := testport.Block(t, 100) // Internal ports are 100 higher.
+	args := []string{"-replicate", "-data", t.TempDir(), "-port", fmt.Sprint(port)}
 	_, kill := start(t, binary, append(args, "-id", "1")...)
 	start(t, binary, append(args, "-id", "2")...)
 	address, _ := start(t, binary, append(args, "-id", "3")...)

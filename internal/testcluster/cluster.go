@@ -6,7 +6,6 @@ import (
 	"io/fs"
 	"log/slog"
 	"maps"
-	"net"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -32,8 +31,8 @@ type Cluster struct {
 	// observers.
 	dynamicQuorum bool
 	nodes         map[int]*process
-	ports         map[int]string // client listener host:port by node ID
-	reservations  []net.PacketConn
+	ports         map[int]string    // client listener host:port by node ID
+	reservations  map[string]func() // release function by reserved host:port
 	network       *network
 	clock         *Clock
 	unreadable    map[int][]fs.FileInfo // See FailReads.
@@ -118,6 +117,7 @@ func (s Starter) newCluster(t testing.TB, controller int, properties []string) *
 		dir: t.TempDir(), properties: properties, controller: controller,
 		nodes: map[int]*process{}, ports: map[int]string{}, network: newNetwork(), clock: newClock(),
 		unreadable: map[int][]fs.FileInfo{}, skewedClocks: map[int]*skewedClock{},
+		reservations: map[string]func(){},
 	}
 	c.fixtures = fixtures{t, c.Addrs, new(broker.Faults)}
 	t.Cleanup(c.close)
@@ -158,8 +158,8 @@ const brokerDiscoveryTimeout = 30 * time.Second
 // controlled shutdown. If it is already down, the brokers are killed.
 func (c *Cluster) close() {
 	defer func() {
-		for _, reservation := range c.reservations {
-			_ = reservation.Close()
+		for _, release := range c.reservations {
+			release()
 		}
 	}()
 	c.HealNetwork()
@@ -254,7 +254,7 @@ func (c *Cluster) assignPorts(id int) {
 
 func (c *Cluster) startProcess(id int) (*process, error) {
 	dir := filepath.Join(c.dir, fmt.Sprint("node", id))
-	p := &process{network: c.network, id: id, unreadable: c.unreadable[id]}
+	p := &process{network: c.network, id: id, unreadable: c.unreadable[id], reservations: maps.Clone(c.reservations)}
 	p.controllerAddr = c.voters[id]
 	properties := make([]string, len(c.properties))
 	for i, p := range c.properties {

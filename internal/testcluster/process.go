@@ -23,6 +23,8 @@ type process struct {
 	id      int
 	// unreadable holds the files whose reads fail. A file that replaces one is readable.
 	unreadable []fs.FileInfo
+	// reservations is a copy of Cluster.reservations from the start of the process.
+	reservations map[string]func()
 
 	disconnected atomic.Bool  // set by kill; disables network access and logging
 	diskDisabled atomic.Bool  // set by kill; makes disk writes fail
@@ -144,7 +146,7 @@ func (p *process) dial(ctx context.Context, network, address string) (net.Conn, 
 }
 
 func (p *process) listen(network, address string) (net.Listener, error) {
-	l, err := net.Listen(network, address)
+	l, err := p.bind(network, address)
 	if err != nil {
 		return nil, err
 	}
