@@ -1,7 +1,9 @@
 package lifecycle
 
 import (
+	"context"
 	"log/slog"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -80,21 +82,29 @@ func TestAwaitCordonedDirsWaitsForRegistration(t *testing.T) {
 		"unregistered":   {[][16]byte{first}, metadata.Empty("c"), metadata.Empty("c"), 0},
 	} {
 		synctest.Test(t, func(t *testing.T) {
+			var log strings.Builder
 			c := new(imageController)
 			c.image.Store(tc.before)
 			mgr := New(kmsg.NewBrokerRegistrationRequest(), Options{
 				Controller: c, HeartbeatInterval: time.Minute, SessionTimeout: time.Hour,
 				CordonDirs: func() [][16]byte { return tc.cordoned }, OnRegistered: func(int64) {},
-				Clock: clock.Real(), Logger: slog.New(slog.DiscardHandler),
+				Clock: clock.Real(), Logger: slog.New(slog.NewTextHandler(&log, nil)),
 			})
 			defer mgr.Stop()
 			defer time.AfterFunc(delay, func() {
 				c.image.Store(tc.after)
 				mgr.Apply(tc.after, nil)
 			}).Stop()
+			canceled, cancel := context.WithCancel(t.Context())
+			cancel()
+			mgr.AwaitCordonedDirs(canceled)
+			require.Empty(t, log.String(), "%s: a canceled request says nothing about the controller", name)
+
 			start := time.Now()
 			mgr.AwaitCordonedDirs(t.Context())
 			require.Equal(t, tc.want, time.Since(start), name)
+			hasWarned := strings.Contains(log.String(), `level=WARN msg="failed to confirm`)
+			require.Equal(t, tc.want == cordonTimeout, hasWarned, "%s: %s", name, &log)
 		})
 	}
 }

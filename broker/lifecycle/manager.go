@@ -139,11 +139,18 @@ const cordonTimeout = 2 * time.Second
 
 // AwaitCordonedDirs blocks until the broker's registration in its image has the cordoned log directories
 // of the last RefreshCordonedDirs, for at most cordonTimeout. After that, later heartbeats report them.
+//
+// It logs a failure instead of returning it: the config change is committed, so its request has succeeded.
 func (mgr *Manager) AwaitCordonedDirs(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, cordonTimeout)
+	waitCtx, cancel := context.WithTimeout(ctx, cordonTimeout)
 	defer cancel()
 	// Apply triggers a check after each change of the image.
-	_ = mgr.awaitCondition(ctx, func(m *Machine) bool { return !m.isCordonPending(mgr.opts.Controller.Image()) })
+	err := mgr.awaitCondition(waitCtx, func(m *Machine) bool { return !m.isCordonPending(mgr.opts.Controller.Image()) })
+	if err != nil && ctx.Err() == nil {
+		mgr.opts.Logger.Warn("failed to confirm that the controller has recorded cordoned.log.dirs; "+
+			"replica placement may use the previous value until minikafka cluster info shows the new one",
+			"timeout", cordonTimeout, "error", err)
+	}
 }
 
 // run sends requests until the state is BrokerShuttingDown or ctx is canceled.
