@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/internal/testcluster"
@@ -142,6 +143,54 @@ func TestOfflineCoordinatorIsGapWithoutAccessToItsTopic(t *testing.T) {
 	awaitGaps("failed to list the groups in __consumer_offsets-0: no leader",
 		"failed to list the locks in __consumer_offsets-0: no leader",
 		"failed to list the transactions in __transaction_state-0: no leader")
+}
+
+func TestGroupListingThatFailsOnAllBrokersNamesEachCause(t *testing.T) {
+	t.Parallel()
+	nodes := testcluster.WithoutTasksOrFsync().StartWithSingleController(t, 2)
+	listWithErrors := func(first, second *kerr.Error) error {
+		defer nodes.InjectFault(testcluster.Fault{API: "ListGroups", Node: new(int32(1)), Error: first.Message})()
+		defer nodes.InjectFault(testcluster.Fault{API: "ListGroups", Node: new(int32(2)), Error: second.Message})()
+		_, err := newHealthClient(t, nodes.Node(1).Addr).GroupSummaries(t.Context())
+		return err
+	}
+	err := listWithErrors(kerr.UnknownServerError, kerr.InvalidRequest)
+	require.Contains(t, ErrorMessage(err), "broker 1: UNKNOWN_SERVER_ERROR")
+	require.Contains(t, ErrorMessage(err), "broker 2: INVALID_REQUEST")
+	require.ErrorAs(t, err, new(*kerr.Error), "callers classify the error by its cause")
+
+	err = listWithErrors(kerr.ClusterAuthorizationFailed, kerr.ClusterAuthorizationFailed)
+	require.True(t, IsAuthorizationError(err), err)
+	require.ErrorContains(t, err, "failed to list the groups: CLUSTER_AUTHORIZATION_FAILED")
+}
+
+func TestGroupLookupDoesNotCreateOffsetsTopicIfMetadataFails(t *testing.T) {
+	t.Parallel()
+	b := testcluster.WithoutTasksOrFsync().Start(t, "offsets.topic.num.partitions=1")
+	remove := b.InjectFault(testcluster.Fault{
+		API: "Metadata", Topic: topics.ConsumerOffsets, Error: kerr.UnknownServerError.Message,
+	})
+	_, err := newHealthClient(t, b.Addr).FindGroup(t.Context(), "g")
+	remove()
+	_, topicErr := newHealthClient(t, b.Addr).FindTopic(t.Context(), topics.ConsumerOffsets)
+	require.ErrorIs(t, topicErr, ErrNotFound)
+	require.ErrorIs(t, err, ErrUnavailable)
+}
+
+func TestGroupLookupUsesCoordinatorWithoutAccessToOffsetsTopic(t *testing.T) {
+	t.Parallel()
+	b := testcluster.WithoutTasksOrFsync().Start(t, "offsets.topic.num.partitions=1")
+	b.InjectFault(testcluster.Fault{
+		API: "Metadata", Topic: topics.ConsumerOffsets, Error: kerr.TopicAuthorizationFailed.Message,
+	})
+	c := newHealthClient(t, b.Addr)
+	_, err := c.FindTopic(t.Context(), topics.ConsumerOffsets)
+	require.True(t, IsAuthorizationError(err), err)
+	require.EventuallyWithT(t, func(collect *assert.CollectT) {
+		g, err := c.findGroupOnCoordinator(t.Context(), "g")
+		assert.NoError(collect, err)
+		assert.Nil(collect, g)
+	}, time.Minute, 20*time.Millisecond)
 }
 
 func TestShiftIsRejectedIfSelectedOffsetIsUnavailable(t *testing.T) {
