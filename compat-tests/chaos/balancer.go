@@ -104,7 +104,7 @@ func (n *faultInjector) checkNoThrottles(ctx context.Context) error {
 // interruptBalancer removes all replicas from x, waits until the balancer copies one back, and kills
 // both. It then restores the replication factor, which replaces the balancer's running moves.
 func (n *faultInjector) interruptBalancer(x *node) error {
-	n.reassignPartitions(1, x)
+	_ = n.reassignPartitions(1, x)
 	err := errFaultSkipped
 	if n.awaitMoveTo(x, 20*time.Second) {
 		select {
@@ -117,7 +117,7 @@ func (n *faultInjector) interruptBalancer(x *node) error {
 		}
 		n.sleepUpTo(5 * time.Second)
 	}
-	for start := time.Now(); !n.reassignPartitions(1, nil); time.Sleep(100 * time.Millisecond) {
+	for start := time.Now(); n.reassignPartitions(1, nil) != nil; time.Sleep(100 * time.Millisecond) {
 		if time.Since(start) > n.recoveryTimeout {
 			return errors.New("reassignment rejected")
 		}

@@ -211,7 +211,7 @@ func (n *faultInjector) runMaintenance(
 	active := n.activeController()
 	for ; ctx.Err() == nil; restarts++ {
 		time.Sleep(2 * stepTime) // Long enough for a follower or a disk to be judged slow.
-		if !n.reassignPartitions(3, nil) {
+		if n.reassignPartitions(3, nil) != nil {
 			return restarts, errors.New("reassignment rejected")
 		}
 		if err := awaitFullISR(); err != nil {

@@ -201,19 +201,12 @@ var faults = []fault{
 	}},
 	{name: "voter removal and rejoin", inject: (*faultInjector).removeVoter},
 	{name: "partition reassignment", inject: func(n *faultInjector, _ *node) error {
-		if !n.reassignPartitions(3, nil) {
+		if n.reassignPartitions(3, nil) != nil {
 			return errFaultSkipped
 		}
 		return nil
 	}},
-	{name: "broker drain and refill", inject: func(n *faultInjector, x *node) error {
-		n.reassignPartitions(1, x)
-		n.sleepUpTo(5 * time.Second)
-		for start := time.Now(); !n.reassignPartitions(1, nil) && time.Since(start) < n.recoveryTimeout; {
-			time.Sleep(100 * time.Millisecond)
-		}
-		return nil
-	}},
+	{name: "broker drain and refill", inject: (*faultInjector).drainAndRefill},
 }
 
 const (
@@ -297,14 +290,35 @@ func (n *faultInjector) removeVoter(x *node) error {
 	return errFaultSkipped
 }
 
+// drainAndRefill moves all replicas off x, and then reassigns the partitions among all nodes. It only logs a
+// failure, because the cluster may not have recovered from the previous fault.
+func (n *faultInjector) drainAndRefill(x *node) error {
+	// A drain that fails may still have moved some partitions, so the refill follows in any case.
+	if err := n.reassignPartitions(1, x); err != nil {
+		n.log("failed to drain node %d: %v", x.id, err)
+	}
+	n.sleepUpTo(5 * time.Second)
+	for start := time.Now(); ; time.Sleep(100 * time.Millisecond) {
+		err := n.reassignPartitions(1, nil)
+		if err == nil {
+			return nil
+		}
+		if time.Since(start) >= n.recoveryTimeout {
+			n.log("failed to refill node %d within %v; partitions may have fewer than %d replicas: %v",
+				x.id, n.recoveryTimeout, n.replicas, err)
+			return nil
+		}
+	}
+}
+
 // reassignPartitions moves each partition, with probability 1/oneIn, to random nodes other than
-// excluded, and elects the preferred leaders. It reports whether the reassignment was accepted.
-func (n *faultInjector) reassignPartitions(oneIn int, excluded *node) bool {
+// excluded, and elects the preferred leaders. It returns nil if the reassignment was accepted.
+func (n *faultInjector) reassignPartitions(oneIn int, excluded *node) error {
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
 	topics, err := n.admin.ListTopicsWithInternal(ctx)
 	if err != nil {
-		return false
+		return err
 	}
 	var ids []int32
 	for _, x := range n.nodes {
@@ -324,10 +338,11 @@ func (n *faultInjector) reassignPartitions(oneIn int, excluded *node) bool {
 		}
 	}
 	resps, err := n.admin.AlterPartitionAssignments(ctx, reassignment)
-	if err == nil {
-		_, _ = n.admin.ElectLeaders(ctx, kadm.ElectPreferredReplica, toElect)
+	if err != nil {
+		return err
 	}
-	return err == nil && resps.Error() == nil
+	_, _ = n.admin.ElectLeaders(ctx, kadm.ElectPreferredReplica, toElect)
+	return resps.Error()
 }
 
 // run injects faults until ctx is done, then waits until all replicas are in sync.

@@ -196,7 +196,7 @@ func fileContainsAt(path string, position int64, want []byte) bool {
 // reassignAndCheckHealth drains and refills x, and fails if the cluster is reported unhealthy.
 func (n *faultInjector) reassignAndCheckHealth(x *node) error {
 	for _, excluded := range []*node{x, nil} {
-		for start := time.Now(); !n.reassignPartitions(1, excluded); time.Sleep(100 * time.Millisecond) {
+		for start := time.Now(); n.reassignPartitions(1, excluded) != nil; time.Sleep(100 * time.Millisecond) {
 			if time.Since(start) > n.recoveryTimeout {
 				return errors.New("reassignment rejected")
 			}
