@@ -89,6 +89,9 @@ func TestRecoverQuorumKeepsSurvivorsRecords(t *testing.T) {
 	c.StartNode(3)
 	c.StartNodes(1, 2)
 	awaitPartition(t, c, 3, "a", "all replicas are in sync", fullyReplicated)
+	awaitPartition(t, c, 3, "a", "no lost leader epoch is reused", func(p kmsg.MetadataResponseTopicPartition) bool {
+		return p.LeaderEpoch >= 1000
+	})
 	require.Equal(t, []string{"x", "y"}, consumeValues(t, c, "a", 2))
 	voters, _ := quorumMembers(t, c, 3)
 	require.Equal(t, []int32{1, 2, 3}, voters)

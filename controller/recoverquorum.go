@@ -164,7 +164,7 @@ func (p *RecoveryPlan) checkPeers(peers []peerHandshake) error {
 
 // fenceRemovedVoters returns the batches that fence the brokers of the removed voters. Otherwise
 // the survivor's broker would leave each ISR first, when it restarts, and only lost replicas would
-// remain eligible to lead.
+// remain eligible to lead. The batches also raise all leader epochs.
 func fenceRemovedVoters(o Options, replay *metadata.Replayer, removed []int32) (batches []protocol.Batch, err error) {
 	var all []metadata.Record
 	add := func(records []metadata.Record) error {
@@ -184,10 +184,25 @@ func fenceRemovedVoters(o Options, replay *metadata.Replayer, removed []int32) (
 			err = add(fsm.FenceBroker(fsm.View{Image: image, Config: fsm.BrokerConfig(o.Config, image, o.NodeID)}, b))
 		}
 	}
+	if err == nil {
+		err = add(raiseLeaderEpochs(replay.Image()))
+	}
 	for records := range slices.Chunk(all, maxRecordsPerBatch) {
 		batch, encodeErr := encodeRecords(records, replay.Image().MetadataVersion(), o.Clock.Now().UnixMilli())
 		batches = append(batches, batch)
 		err = errors.Join(err, encodeErr)
 	}
 	return batches, err
+}
+
+// raiseLeaderEpochs returns the records that keep the partitions from reusing a leader epoch that the survivor has
+// not received. Replicas could not detect that their records from such an epoch differ (ADR 0046).
+func raiseLeaderEpochs(image *metadata.Image) (records []metadata.Record) {
+	for t := range image.Topics() {
+		for i := range t.Partitions {
+			p := &t.Partitions[i]
+			records = append(records, p.RaiseLeaderEpoch(t.ID, int32(i), p.LeaderEpoch))
+		}
+	}
+	return records
 }

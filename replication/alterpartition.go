@@ -177,6 +177,9 @@ func (a *alterPartitionManager) applyResponse(
 func (p *Partition) pendingISRProposal() (q kmsg.AlterPartitionRequestTopicPartition, proposal int, ok bool) {
 	p.mu.RLock()
 	defer p.mu.RUnlock()
+	if role := p.role.Load(); role.lostEpoch > 0 {
+		return newEpochRaise(p.tp.Partition, role), epochRaiseProposal, true
+	}
 	if p.isr == nil || p.isr.state == isrCommitted {
 		return q, 0, false
 	}
@@ -202,6 +205,9 @@ func (p *Partition) handleAlterPartitionResult(
 ) (resolved bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	if proposal == epochRaiseProposal {
+		return p.handleEpochRaiseResult(partResp.ErrorCode)
+	}
 	if p.isr == nil || p.isr.proposalSeq != proposal || p.isr.state == isrCommitted {
 		return true
 	}

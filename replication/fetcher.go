@@ -410,6 +410,8 @@ func (f *fetcher) maybeDelayFetch(p *fetcherPartition, now time.Time) bool {
 	case !p.readyToFetch(now):
 	case p.p.mustResign(): // Fetching would put the replica back in the ISR.
 		p.retryAt = now.Add(maxFetchBackoff)
+	case p.p.role.Load().lostEpoch > 0: // The leader could not tell where the logs diverge.
+		p.retryAt = now.Add(maxFetchBackoff)
 	case throttledUntil.After(now):
 		p.retryAt = minTime(throttledUntil, now.Add(throttledFetchBackoff))
 	case !p.started && !p.p.logIsIdle():

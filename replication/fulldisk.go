@@ -47,7 +47,7 @@ func (f *fetcher) pollLogStarts(ctx context.Context) {
 func (l *outOfRangePartitions) buildPollRequest() *kmsg.ListOffsetsRequest {
 	req := l.buildRequest(earliestTimestamp)
 	for i, p := range l.partitions {
-		if p.p.isLogUnusable() {
+		if p.p.isLogUnusable() || p.p.role.Load().lostEpoch > 0 {
 			continue
 		}
 		setReplicaLogEnd(&req.Topics[i].Partitions[0], FollowerFetch{

@@ -78,6 +78,9 @@ func (m *Manager) applyReplicaUpdate(w *replicaUpdate, c leadershipChangeOptions
 	if !p.NeedsLogOpen() && p.role.Load().needsEpochStart() {
 		m.runInBackground(func() { m.startLeaderEpoch(p) })
 	}
+	if !p.NeedsLogOpen() {
+		m.requestEpochRaise(p)
+	}
 	if p.mustRevertLostDirectory(w.state, m.o.NodeID) {
 		// The replica has given up leadership, or its log was replaced before the report took effect.
 		m.reportInBackground(func() { m.reportDirAssignments([]*Partition{p}) })
@@ -190,6 +193,7 @@ func (m *Manager) openPartition(p *Partition) {
 	if err := p.startLeaderEpochLocked(); err != nil {
 		m.handleEpochStartError(p, err)
 	}
+	m.requestEpochRaise(p)
 	// If the last complete peer was lost during the load, the report causes the update that repeats it.
 	if (err != nil || p.log != nil && p.log.IsCorrupt()) && m.canRecoverFromPeers(state) || p.reliesOnPeer() ||
 		p.mustRestoreStray(state, m.o.NodeID) {

@@ -101,7 +101,7 @@ type Manager struct {
 	fetchers       *fetcherManager
 	alterPartition *alterPartitionManager
 	throttles      *throttles
-	startISRTasks  sync.Once // Starts the ISR goroutines for the first replicated partition.
+	startISR       sync.Once // See startISRTasks.
 	startProgress  sync.Once // Starts the progress checks for the first partition that replicates or flushes.
 }
 

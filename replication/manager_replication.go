@@ -28,6 +28,14 @@ func (p *Partition) isrEligibility(image *metadata.Image) func(id int32) bool {
 	return func(id int32) bool { return p.IsReplicaAvailable(image, id) }
 }
 
+// startISRTasks starts sending AlterPartition requests and shrinking ISRs, unless that has started.
+func (m *Manager) startISRTasks() {
+	m.startISR.Do(func() {
+		m.runInBackground(func() { m.alterPartition.run(m.closing) })
+		m.runInBackground(m.runISRShrinkLoop)
+	})
+}
+
 // updateFetchers starts or stops fetching for each changed partition.
 func (m *Manager) updateFetchers(image *metadata.Image, updates []replicaUpdate) {
 	for i := range updates {
@@ -35,10 +43,7 @@ func (m *Manager) updateFetchers(image *metadata.Image, updates []replicaUpdate)
 		p := *w.slot
 		leader := image.Broker(w.state.Leader)
 		if len(w.state.Replicas) > 1 {
-			m.startISRTasks.Do(func() {
-				m.runInBackground(func() { m.alterPartition.run(m.closing) })
-				m.runInBackground(m.runISRShrinkLoop)
-			})
+			m.startISRTasks()
 		}
 		if len(w.state.Replicas) > 1 || p.flushesByCount() {
 			m.startProgressChecks()

@@ -105,6 +105,8 @@ type replicaRole struct {
 	resigned       bool // See metadata.Partition.HasResigned.
 	// awaitsPeer is true if this leader must not rely on the end of its log yet. See tailcheck.go.
 	awaitsPeer bool
+	// lostEpoch is the log's last leader epoch if that exceeds leaderEpoch, and otherwise 0. See lostepoch.go.
+	lostEpoch int32
 	// mirror is the topic's mirror state in this leader epoch, or nil if the topic is writable.
 	mirror *mirrorspec.Topic
 	// offlineErr is set if the partition was deleted or its log is unavailable.

@@ -50,6 +50,7 @@ func (p *Partition) applyStateLocked(state *metadata.Partition, c leadershipChan
 	next.awaitsPeer = p.updateTailCheck(old, next, state, c.nodeID)
 	p.updatePowerLossCheck(old, next, state)
 	p.lostEnd.reset(state, c.nodeID)
+	p.applyLostEpoch(next, state)
 	switch {
 	case next.offlineErr != nil:
 	case !next.isLeader:
@@ -162,7 +163,7 @@ func (p *Partition) markOfflineLocked(reason error) {
 	if old := p.role.Load(); old != nil {
 		next = *old
 	}
-	next.offlineErr, next.isLeader = reason, false
+	next.offlineErr, next.isLeader, next.lostEpoch = reason, false, 0
 	p.role.Store(&next)
 	p.isr = nil
 	p.watchers.wake(nil)

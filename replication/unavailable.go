@@ -2,26 +2,29 @@ package replication
 
 import (
 	"cmp"
+	"errors"
 	"slices"
 
 	"minikafka/logstore"
 )
 
-// UnavailableLog is a local replica whose log could not be loaded or created.
+// UnavailableLog is a local replica whose log could not be loaded or created, or does not fit the metadata.
 type UnavailableLog struct {
 	logstore.TopicPartition
 	Err error
 }
 
-// UnavailableLogs returns the replicas without a log, sorted by topic and partition. It performs no
-// I/O.
+// UnavailableLogs returns the replicas without a usable log, sorted by topic and partition. It performs no I/O.
 func (m *Manager) UnavailableLogs() (logs []UnavailableLog) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	for _, t := range m.topics {
 		for _, p := range *t.partitions.Load() {
-			if p != nil && !p.NeedsLogOpen() && p.log == nil && p.isOffline() {
-				logs = append(logs, UnavailableLog{p.tp, p.role.Load().offlineErr})
+			if p == nil || p.NeedsLogOpen() {
+				continue
+			}
+			if err := p.role.Load().offlineErr; err != nil && (p.log == nil || errors.Is(err, errLostEpoch)) {
+				logs = append(logs, UnavailableLog{p.tp, err})
 			}
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/internal/privatetag"
 	"minikafka/metadata"
 )
 
@@ -45,31 +46,49 @@ func (m *Machine) alterPartition(
 		topicResp.TopidID = t.TopicID
 		topic := v.Image.TopicByID(t.TopicID)
 		for j := range t.Partitions {
-			p := &t.Partitions[j]
-			result := kmsg.NewAlterPartitionResponseTopicPartition()
-			result.Partition = p.Partition
-			change, code := alterISR(v, topic, p, req)
-			if change != nil {
-				records = append(records, change)
-			}
-			if code != nil {
-				result.ErrorCode = code.Code
-			} else {
-				after := topic.Partitions[p.Partition]
-				if change != nil {
-					after = after.WithChange(change)
-				}
-				result.LeaderID = after.Leader
-				result.LeaderEpoch = after.LeaderEpoch
-				result.PartitionEpoch = after.PartitionEpoch
-				result.ISR = after.ISR
-				result.LeaderRecoveryState = after.LeaderRecoveryState
+			record, result := alterOnePartition(v, topic, &t.Partitions[j], req)
+			if record != nil {
+				records = append(records, record)
 			}
 			topicResp.Partitions = append(topicResp.Partitions, result)
 		}
 		resp.Topics = append(resp.Topics, topicResp)
 	}
 	return records, resp
+}
+
+// alterOnePartition handles one entry of an AlterPartition request. record is nil if nothing changes.
+func alterOnePartition(
+	v View, t *metadata.Topic, p *kmsg.AlterPartitionRequestTopicPartition, req *kmsg.AlterPartitionRequest,
+) (record metadata.Record, result kmsg.AlterPartitionResponseTopicPartition) {
+	result = kmsg.NewAlterPartitionResponseTopicPartition()
+	result.Partition = p.Partition
+	if tag, found := findTag(&p.UnknownTags, privatetag.LostLeaderEpoch); found {
+		raise, code := raiseLeaderEpoch(t, p.Partition, req.BrokerID, tag)
+		if code != nil {
+			result.ErrorCode = code.Code
+			return nil, result
+		}
+		return raise, result
+	}
+	change, code := alterISR(v, t, p, req)
+	if change != nil {
+		record = change
+	}
+	if code != nil {
+		result.ErrorCode = code.Code
+		return record, result
+	}
+	after := t.Partitions[p.Partition]
+	if change != nil {
+		after = after.WithChange(change)
+	}
+	result.LeaderID = after.Leader
+	result.LeaderEpoch = after.LeaderEpoch
+	result.PartitionEpoch = after.PartitionEpoch
+	result.ISR = after.ISR
+	result.LeaderRecoveryState = after.LeaderRecoveryState
+	return record, result
 }
 
 // alterISR handles the ISR change of one partition. It returns both a record and NEW_LEADER_ELECTED

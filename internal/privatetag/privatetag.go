@@ -72,6 +72,9 @@ const (
 	// ComparesLogs is an empty field of the response to a BrokerHeartbeat request with ReplicaReport. It shows that
 	// the controller compares the replicas' logs if a leader reports a wait that no replica can end.
 	ComparesLogs = 10_226
+	// LostLeaderEpoch is a field of a partition in the AlterPartition request. It asks the controller to raise the
+	// leader epoch above the last epoch in the replica's log, which is a big-endian int32. Padding may follow.
+	LostLeaderEpoch = 10_227
 
 	// WallClock is a field of ApiVersions. In the request it is empty. In the response it is the node's
 	// time in Unix ms, as a big-endian int64.
