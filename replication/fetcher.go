@@ -534,6 +534,9 @@ func (f *fetcher) applyPartitionResponse(p *fetcherPartition, partResp *kmsg.Fet
 			f.maybeStartFlush(p.p)
 		}
 	case actionTruncate:
+		if err = p.p.checkLeaderHasLostEpoch(p.position, partResp.DivergingEpoch.Epoch); err != nil {
+			break
+		}
 		if err = f.truncate(p, offset, false); err == nil {
 			p.resetBackoff()
 			f.clearFailure(&p.failure) // Further responses omit the partition while it is idle.

@@ -172,7 +172,11 @@ func (m *Manager) restoreStray(p *Partition, c logstore.Config) error {
 
 // reportLostEnd reports the records that a log that was just opened has lost, unless a mirror copies them again.
 func (p *Partition) reportLostEnd(state *metadata.Partition, c logstore.Config) {
-	if !c.IsCopy {
+	switch {
+	case c.IsCopy:
+	case p.log.CheckOnline() == nil && state.HasLostEpoch(p.log.LatestEpoch()):
+		p.log.ReportLostEnd(p.log.LatestEpoch() + 1)
+	default:
 		p.log.ReportLostEnd(state.LeaderEpoch)
 	}
 }

@@ -17,10 +17,10 @@ import (
 // not find the offset at which it diverges from the leader. So it does neither, and asks the controller to raise the
 // epoch with an AlterPartition request (ADR 0046). Each metadata update repeats the check.
 //
-// The epoch in the log may be corrupt instead. The raise is then unnecessary but safe, because it changes neither the
-// leader nor the ISR.
+// A leader that lacks the follower's lost epoch may have reused the epochs before it for other records, so a comparison
+// of epochs would miss a divergence. That follower replaces its log, which also repairs a corrupt epoch.
 
-// errLostEpoch is the offline reason of a leader whose controller does not raise leader epochs.
+// errLostEpoch is the reason why a leader does not serve before its leader epoch is raised.
 var errLostEpoch = errors.New("the controllers have lost leader changes, or the log's last leader epoch is corrupt")
 
 // applyLostEpoch withholds the leadership and the fetches of role next if the log has a leader epoch that state has
@@ -32,7 +32,32 @@ func (p *Partition) applyLostEpoch(next *replicaRole, state *metadata.Partition)
 	}
 	if epoch := p.log.LatestEpoch(); state.HasLostEpoch(epoch) {
 		next.lostEpoch, next.isLeader = epoch, false
+		p.lastLostEpoch.Store(epoch)
 	}
+}
+
+// lostEpochError returns an errLostEpoch if broker self would lead in r but for a lost epoch, and otherwise nil.
+func (r *replicaRole) lostEpochError(self int32) error {
+	if r.lostEpoch == 0 || r.leader != self {
+		return nil
+	}
+	return fmt.Errorf("%w: the log has leader epoch %d, and the controller has not raised the partition's from %d",
+		errLostEpoch, r.lostEpoch, r.leaderEpoch)
+}
+
+// checkLeaderHasLostEpoch marks the log corrupt and fails if it ends in a lost epoch that the leader lacks.
+// divergingEpoch is from the leader's response to a fetch at position.
+func (p *Partition) checkLeaderHasLostEpoch(position fetchPosition, divergingEpoch int32) error {
+	lost := p.lastLostEpoch.Load()
+	if lost == 0 || position.lastEpoch != lost || divergingEpoch >= lost {
+		return nil
+	}
+	if err := p.checkFollowing(position.leaderEpoch); err != nil {
+		return err
+	}
+	err := fmt.Errorf("%w: the log has leader epoch %d, which the leader lacks", errLostEpoch, lost)
+	p.log.MarkCorrupt(err)
+	return err
 }
 
 // requestEpochRaise asks the controller to raise the leader epoch if p's role needs that. The log must be open.
@@ -69,13 +94,12 @@ func (p *Partition) handleEpochRaiseResult(code int16) (resolved bool) {
 	case code != kerr.InvalidRequest.Code:
 		return false
 	case role.leader == p.alterPartition.nodeID:
-		err := fmt.Errorf("%w: %w: the log has leader epoch %d, the partition has %d, and the active controller cannot "+
-			"raise it; make a Mini Kafka controller active and restart this broker",
-			ErrNotLeader, errLostEpoch, role.lostEpoch, role.leaderEpoch)
+		err := fmt.Errorf("%w: %w; make a Mini Kafka controller active and restart this broker",
+			ErrNotLeader, role.lostEpochError(role.leader))
 		p.logger.Error("taking partition offline", "topic", p.tp.Topic, "partition", p.tp.Partition, "error", err)
 		p.markOfflineLocked(err)
 	default:
-		// If the leader serves, it lacks the epoch, and recoverOutOfRange replaces this log.
+		// If the leader serves, it lacks the epoch, and this log is replaced.
 		role.lostEpoch = 0
 		p.role.Store(&role)
 	}

@@ -50,6 +50,7 @@ func TestLeaderWithLostEpochServesOnlyAfterRaise(t *testing.T) {
 	_, _, err = p.EndOffsetForEpoch(5, 0)
 	require.ErrorIs(t, err, ErrNotLeader)
 	require.False(t, n.answerEpochRaise(kerr.NotController.Code))
+	require.Len(t, n.UnavailableLogs(), 1)
 	require.True(t, n.answerEpochRaise(0))
 
 	n.apply(epochRecord(1, 1009))
@@ -83,6 +84,19 @@ func TestFollowerWithLostEpochFetchesOnlyAfterAnswer(t *testing.T) {
 			answer(n)
 			require.True(t, fetches())
 		})
+	}
+}
+
+// A leader that lacks the lost epoch may have written other records in the epochs that both logs have.
+func TestFollowerReplacesLogIfLeaderLacksLostEpoch(t *testing.T) {
+	for divergingEpoch, isReplaced := range map[int32]bool{5: true, 9: false} {
+		n, p := startWithEpoch(t, 9, 2)
+		n.apply(epochRecord(2, 1009))
+		f := n.fetcherFrom(2)
+		f.addPartition(p, 1009)
+		f.applyResponse(divergingResponse(requireNextFetch(t, f, 1009), divergingEpoch, 0))
+		require.Equal(t, isReplaced, p.log.IsCorrupt())
+		require.Equal(t, isReplaced, p.log.LogEndOffset() == 1, "a log that is replaced keeps its records")
 	}
 }
 

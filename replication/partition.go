@@ -52,6 +52,8 @@ type Partition struct {
 	lostEnd *lostEndCheck
 	// strayEnd is logstore.Store.StrayEnd until the replica is in the ISR, and then 0. See lostend.go.
 	strayEnd atomic.Int64
+	// lastLostEpoch is the last nonzero replicaRole.lostEpoch, or 0.
+	lastLostEpoch atomic.Int32
 	// hasStray is true from the opening of a log that has a stray log until retireStraysIfInSync retires it.
 	hasStray atomic.Bool
 	// skippedStray is true if the log was opened by an out-of-sync follower, which restores no stray log. It is

@@ -38,7 +38,7 @@ func (p *Partition) updatePowerLossCheck(old, next *replicaRole, state *metadata
 		return
 	}
 	if old == nil {
-		c.lastEpoch = state.LeaderEpoch
+		c.lastEpoch = max(state.LeaderEpoch, p.log.LatestEpoch()) // See lostepoch.go.
 	}
 	c.hasLeftISR = c.hasLeftISR || !next.inISR || len(state.ISR) == 1
 	switch {

@@ -23,7 +23,9 @@ func (m *Manager) UnavailableLogs() (logs []UnavailableLog) {
 			if p == nil || p.NeedsLogOpen() {
 				continue
 			}
-			if err := p.role.Load().offlineErr; err != nil && (p.log == nil || errors.Is(err, errLostEpoch)) {
+			role := p.role.Load()
+			err := cmp.Or(role.offlineErr, role.lostEpochError(m.o.NodeID))
+			if err != nil && (p.log == nil || errors.Is(err, errLostEpoch)) {
 				logs = append(logs, UnavailableLog{p.tp, err})
 			}
 		}

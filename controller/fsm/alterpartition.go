@@ -69,6 +69,7 @@ func alterOnePartition(
 			result.ErrorCode = code.Code
 			return nil, result
 		}
+		newEvidence(v).carryOverWait(t, p.Partition, raise.LeaderEpoch)
 		return raise, result
 	}
 	change, code := alterISR(v, t, p, req)

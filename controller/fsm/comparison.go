@@ -70,14 +70,14 @@ func (c *partitionChange) dropsAwaitedReplica(old *metadata.Partition) bool {
 	return slices.ContainsFunc(c.uncleanShutdown, func(id int32) bool { return slices.Contains(old.ELR, id) })
 }
 
-// carryOverWait keeps the report of a waiting leader valid in the next leader epoch, which dropsAwaitedReplica
-// has started. The wait continues there, and an operator must be able to end it before the leader reports again.
-func (c *partitionChange) carryOverWait(old *metadata.Partition) {
-	if c.evidence.leaderAwaitsPeer(c.topic, c.partition) {
-		logs := c.evidence.report(old.Leader).logs
-		id := partitionID{c.topic.ID, c.partition}
+// carryOverWait keeps the report of a waiting leader valid in leaderEpoch, which it is about to lead as well.
+// The wait continues there, and an operator must be able to end it before the leader reports again.
+func (e *evidence) carryOverWait(t *metadata.Topic, partition, leaderEpoch int32) {
+	if e.leaderAwaitsPeer(t, partition) {
+		logs := e.report(t.Partitions[partition].Leader).logs
+		id := partitionID{t.ID, partition}
 		position := logs[id]
-		position.LeaderEpoch++
+		position.LeaderEpoch = leaderEpoch
 		logs[id] = position
 	}
 }

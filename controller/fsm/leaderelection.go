@@ -145,7 +145,7 @@ func (c *partitionChange) buildRecord() *metadata.PartitionChangeRecord {
 		r.Leader, changed = &c.target.Leader, true
 	} else if c.dropsAwaitedReplica(old) {
 		r.Leader, changed = &c.target.Leader, true
-		c.carryOverWait(old)
+		c.evidence.carryOverWait(c.topic, c.partition, old.LeaderEpoch+1)
 	}
 	if c.target.LeaderRecoveryState != old.LeaderRecoveryState {
 		r.LeaderRecoveryState = &c.target.LeaderRecoveryState
