@@ -32,7 +32,9 @@ type applyFixture struct {
 }
 
 func newApplyFixture(t *testing.T, environ ...string) *applyFixture {
-	f := &applyFixture{T: t, file: filepath.Join(t.TempDir(), "state.yaml"), address: testport.Addr(t), http: testport.Addr(t)}
+	f := &applyFixture{
+		T: t, file: filepath.Join(t.TempDir(), "state.yaml"), address: testport.Addr(t), http: testport.Addr(t),
+	}
 	f.environ = append([]string{
 		"KAFKA_LISTENERS=PLAINTEXT://" + f.address, "KAFKA_LOG_DIRS=" + t.TempDir(), "KAFKA_NODE_ID=7",
 		"MINIKAFKA_APPLY=" + f.file,
