@@ -75,7 +75,8 @@ func (a *Admin) Create(
 	def.Paused = existing.Paused
 	if !isNew && def.Encode() != existing.Encode() {
 		return nil, admin.Errorf(admin.ErrRejected,
-			"mirror %s already exists with other settings; change them with minikafka mirror alter %[1]s",
+			"mirror %s already exists with other settings; change them with minikafka mirror alter %[1]s; "+
+				"to mirror another cluster, choose another name, or delete it with minikafka mirror delete %[1]s",
 			name)
 	}
 	source, id, err := connectSource(ctx, &def, secret)
@@ -378,9 +379,9 @@ func (a *Admin) Delete(ctx context.Context, name string, dryRun bool) (*ChangeRe
 	}
 	copies := slices.DeleteFunc(slices.Clone(topics), func(t *topic) bool { return !t.spec.State.IsCopy() })
 	if len(copies) > 0 {
-		return nil, admin.Errorf(admin.ErrRejected,
-			"mirror %s still has read-only topics: %s; stop them with minikafka mirror promote or failover, or pause the mirror and delete them",
-			name, listNames(topicNames(copies)))
+		reports, _ := a.local.readReports(ctx) // Only the recommendation depends on them.
+		return nil, admin.Errorf(admin.ErrRejected, "mirror %s still has read-only topics: %s; %s",
+			name, listNames(topicNames(copies)), stopRemedy(name, copies, reports))
 	}
 	result := &ChangeResult{Name: name, DryRun: dryRun, Topics: topicNames(topics)}
 	if dryRun {
@@ -413,10 +414,13 @@ func (a *Admin) Unfreeze(ctx context.Context, names []string, dryRun bool) (*Cha
 	for _, name := range names {
 		if t := local.topics[name]; t == nil {
 			return nil, admin.Errorf(admin.ErrNotFound, "topic %q does not exist; see minikafka topic list", name)
+		} else if t.hasState(mirrorspec.Restoring) {
+			return nil, admin.Errorf(admin.ErrRejected,
+				"topic %s is not frozen but being restored; complete the restore, or delete it", name)
 		} else if t.spec.State.IsCopy() {
 			return nil, admin.Errorf(admin.ErrRejected,
-				"topic %s is not frozen but %s in mirror %s; use minikafka mirror promote or failover",
-				name, t.spec.State, t.spec.Mirror)
+				"topic %s is not frozen but %s in mirror %s; run minikafka mirror promote %[3]s --topic %[1]s, "+
+					"or failover if the source is lost", name, t.spec.State, t.spec.Mirror)
 		}
 	}
 	frozen := withState(local.sortedTopics(), mirrorspec.Frozen)

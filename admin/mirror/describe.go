@@ -329,7 +329,7 @@ func resyncCommand(mirror, topic string) string {
 // remedy returns the operator's next step for a partition that has stopped copying.
 func remedy(failure mirrorspec.Failure, mirror, topic string) string {
 	resync := resyncCommand(mirror, topic)
-	failover := fmt.Sprintf("minikafka mirror failover %s --topic %s", mirror, topic)
+	failover := failoverCommand(mirror, topic)
 	switch failure {
 	case mirrorspec.Diverged, mirrorspec.Stale, mirrorspec.SourceRecreated:
 		return "The local records are intact. To follow the source again, run " + resync +

@@ -226,7 +226,7 @@ func (m *model) parseRemedy(c command, rejection string) (next command, ok bool)
 		next.site = next.site.source()
 		next.flags = step{"reverse"}
 	}
-	if strings.Contains(rejection, "promote there first") {
+	if strings.Contains(rejection, " there first") {
 		next.site = next.from
 	}
 	if strings.Contains(rejection, match[0]+" --save DIR on the source") {
@@ -234,6 +234,9 @@ func (m *model) parseRemedy(c command, rejection string) (next command, ok bool)
 	}
 	if frozen := frozenPattern.FindStringSubmatch(rejection); frozen != nil {
 		return m.remedyForFreeze(c, frozen[1], frozen[2]), true
+	}
+	if chained := chainedPattern.FindStringSubmatch(rejection); chained != nil {
+		return remedyForChain(c, chained[1]), true
 	}
 	if match[2] != "" {
 		next.topics = []string{match[2]}
@@ -256,6 +259,19 @@ func (m *model) remedyForFreeze(c command, name, clusterID string) command {
 		}
 	}
 	return command{verb: "unfreeze", site: c.site.source(), from: c.from, topics: []string{name}}
+}
+
+// chainedPattern matches the rejection of a promotion whose source is a copy.
+var chainedPattern = regexp.MustCompile(`source topic (\w+) is itself a copy and cannot be frozen`)
+
+// remedyForChain returns the recommendation that applies, which depends on whether the source's source has taken
+// over from it.
+func remedyForChain(c command, name string) command {
+	source := c.site.source()
+	if v := source.source().view.topics[name]; v.isOwn() && v.isCopyOf(source.view.topics[name].topic) {
+		return command{verb: "failback", site: c.site, from: source.source()}
+	}
+	return command{verb: "promote", site: source, from: c.from, topics: []string{name}}
 }
 
 // checkRemedy checks that the recommendations in a rejection make progress: following them and repeating the

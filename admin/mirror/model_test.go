@@ -291,6 +291,22 @@ func TestModelSavedSeeds(t *testing.T) {
 	}
 }
 
+// remedySequences end with a rejected command, whose recommendations must make progress.
+var remedySequences = map[string]string{
+	"a deleted source":              "start 2; remove events; delete standby remedy",
+	"a paused and deleted source":   "start 2; pause standby events; remove events; delete standby remedy",
+	"unfreezing a deleted source":   "start 2; remove events; sync; unfreeze standby events remedy",
+	"a blank source":                "start 2; stop; return blank; delete standby remedy",
+	"a source that is a copy":       "start 3; promote standby reverse; delete third remedy",
+	"a chain of mirrors":            "start 3; promote standby events; delete third remedy",
+	"a successor without mirror":    "start 3; delete standby remedy; promote reverse third remedy",
+	"a source with an empty mirror": "start 3; stop standby; return standby empty; create; failback third remedy",
+	"a stopping second standby": "start 3; failover third drill orders interrupt=16; failover standby; " +
+		"failback third remedy",
+	"a failback to a frozen topic": "start 2; promote standby reverse; promote standby events; " +
+		"failback events remedy",
+}
+
 // TestModelSavedSequences runs shrunk sequences that have found defects.
 func TestModelSavedSequences(t *testing.T) {
 	testtier.Slow(t)
@@ -323,6 +339,9 @@ func TestModelSavedSequences(t *testing.T) {
 		"second standby": "start 3; failover standby; produce orders; sync; failback third; failover third",
 		"blank source": "start 2; pause standby; produce orders; stop; return blank; resume standby; sync; " +
 			"failover standby",
+	}
+	for name, steps := range remedySequences {
+		sequences["remedy for "+name] = steps
 	}
 	if *modelSteps != "" {
 		sequences["flag"] = *modelSteps

@@ -404,15 +404,8 @@ func (p *promotion) sourceTopics(ctx context.Context, copies []*topic) (sources 
 	}
 	for _, t := range copies {
 		s := remote.topics[t.spec.SourceTopic]
-		if !t.isCopyOf(s) {
-			return nil, admin.Errorf(admin.ErrRejected,
-				"source topic %s was deleted or recreated, or the source principal lacks the DescribeConfigs ACL on it",
-				t.spec.SourceTopic)
-		}
-		if s.spec.State.IsCopy() {
-			return nil, admin.Errorf(admin.ErrRejected,
-				"source topic %s is itself a copy in mirror %s and cannot be frozen; promote it first",
-				s.name, s.spec.Mirror)
+		if err := p.checkSourceTopic(t, s); err != nil {
+			return nil, err
 		}
 		sources = append(sources, s)
 	}

@@ -103,15 +103,11 @@ func (a *Admin) Failback(
 		return nil, err
 	}
 	defer source.close()
-	forward, remote, stopped, err := newAdmin(source).load(ctx, name, opts.Topics)
-	if errors.Is(err, admin.ErrNotFound) {
-		return nil, admin.Errorf(admin.ErrNotFound,
-			"the cluster at --from has no mirror %q with these topics: --from must be the cluster that took over, and --bootstrap-server the old source",
-			name)
-	} else if err != nil {
-		return nil, explainSourceError(&def, err)
-	}
 	local, err := a.snapshot(ctx, a.local, nil)
+	if err != nil {
+		return nil, err
+	}
+	forward, remote, stopped, err := a.newLink(name, &def, source).loadSuccessor(ctx, local, opts.Topics)
 	if err != nil {
 		return nil, err
 	}
@@ -160,6 +156,35 @@ func (a *Admin) Failback(
 		err = l.checkReachable(ctx)
 	}
 	return result, err
+}
+
+// loadSuccessor is load for the mirror with the same name in the source, which is the cluster at --from.
+func (l *link) loadSuccessor(
+	ctx context.Context, local *snapshot, names []string,
+) (*mirrorspec.Mirror, *snapshot, []*topic, error) {
+	remote, err := l.snapshot(ctx, l.source, nil)
+	if err != nil {
+		return nil, nil, nil, explainSourceError(l.def, err)
+	}
+	forward, err := newAdmin(l.source).Definition(ctx, l.name)
+	if err != nil && !errors.Is(err, admin.ErrNotFound) {
+		return nil, nil, nil, explainSourceError(l.def, err)
+	}
+	// Delete removes the topics from the mirror before the definition, and may have been interrupted.
+	if err != nil || len(remote.mirrorTopics(l.name)) == 0 && forward.Paused {
+		if err := l.checkCutsExist(local, remote); err != nil {
+			return nil, nil, nil, err
+		}
+	}
+	if err != nil {
+		return nil, nil, nil, admin.Errorf(admin.ErrNotFound, "the cluster at --from has no mirror %q: %s",
+			l.name, failbackUsage)
+	}
+	topics, err := remote.selectTopics(l.name, names)
+	if err != nil {
+		return nil, nil, nil, fmt.Errorf("in the cluster at --from, %w", err)
+	}
+	return &forward, remote, topics, nil
 }
 
 // reachTimeout is the time in which a broker either reaches its source or reports an error.
@@ -213,9 +238,15 @@ func (l *link) followSibling(
 		return nil, admin.Errorf(admin.ErrRejected,
 			"a mirror has one source, so all of its topics must move: omit --topic")
 	}
-	if len(withState(remote, mirrorspec.Stopped)) == 0 || len(withState(remote, mirrorspec.Stopping)) > 0 {
+	switch stopping := withState(remote, mirrorspec.Stopping); {
+	case len(remote) == 0:
 		return nil, admin.Errorf(admin.ErrRejected,
-			"the cluster at --from has not taken over; complete minikafka mirror failover or promote there first")
+			"mirror %s has no topics in the cluster at --from, so there is nothing to fail back: %s",
+			l.name, failbackUsage)
+	case len(stopping) > 0:
+		return nil, notTakenOverError(stopping[0], local.topics[stopping[0].name])
+	case len(withState(remote, mirrorspec.Stopped)) == 0:
+		return nil, notTakenOverError(remote[0], local.topics[remote[0].name])
 	}
 	var pairs []rejoinPair
 	var orphans []string
@@ -225,9 +256,12 @@ func (l *link) followSibling(
 		case i < 0 || !t.isCopyOf(remote[i]) && t.spec.SourceTopicID != remote[i].spec.SourceTopicID:
 			orphans = append(orphans, t.name)
 		case t.isCopyOf(remote[i]) && !t.hasState(mirrorspec.Truncating): // An earlier run has completed this topic.
-		case t.hasState(mirrorspec.Stopping) || t.spec.Generation > remote[i].spec.Generation:
+		case t.hasState(mirrorspec.Stopping):
+			return nil, stoppingError(t)
+		case t.spec.Generation > remote[i].spec.Generation:
 			return nil, admin.Errorf(admin.ErrRejected,
-				"this cluster has taken over topic %s, so the failback belongs in the cluster at --from", t.name)
+				"this cluster has taken over topic %s, so the failback belongs in the cluster at --from; "+
+					"to give up the local topic instead, delete it", t.name)
 		default:
 			pairs = append(pairs, rejoinPair{
 				local:    t,
@@ -319,9 +353,7 @@ func pairStoppedTopics(mirror string, remote []*topic, local *snapshot, named bo
 		case t != nil && t.isActive() && t.isCopyOf(s): // An earlier run has completed this topic.
 		case !s.hasState(mirrorspec.Stopped):
 			if named || s.hasState(mirrorspec.Stopping) || len(withState(remote, mirrorspec.Stopped)) == 0 {
-				return nil, admin.Errorf(admin.ErrRejected,
-					"topic %s is %s in the cluster at --from; complete minikafka mirror failover or promote there first",
-					s.name, s.spec.State)
+				return nil, notTakenOverError(s, t)
 			}
 		case t == nil: // The sync task creates the topic.
 		case t.hasState(mirrorspec.Restoring):
@@ -333,8 +365,8 @@ func pairStoppedTopics(mirror string, remote []*topic, local *snapshot, named bo
 				t.name)
 		case t.spec.State.IsCopy() && (!t.hasState(mirrorspec.Truncating) || !t.isCopyOf(s)):
 			return nil, admin.Errorf(admin.ErrRejected,
-				"topic %s is %s in mirror %s of this cluster; fail it over first",
-				t.name, t.spec.State, t.spec.Mirror)
+				"topic %s is %s in mirror %s of this cluster; run %s first",
+				t.name, t.spec.State, t.spec.Mirror, failoverCommand(t.spec.Mirror, t.name))
 		case t.tookOverFrom(s):
 			return nil, admin.Errorf(admin.ErrRejected,
 				"this cluster took over topic %s more recently than the cluster at --from, so the failback belongs there; "+
@@ -406,9 +438,7 @@ func (l *link) resync(
 				"source topic %s does not exist, or the source principal lacks the DescribeConfigs ACL on it; "+
 					"keep the local topic as it is, or delete it", t.spec.SourceTopic)
 		case s == nil:
-			return nil, admin.Errorf(admin.ErrRejected,
-				"source topic %s does not exist, or the source principal lacks the DescribeConfigs ACL on it\n%s",
-				t.spec.SourceTopic, remedy(mirrorspec.SourceDeleted, l.name, t.name))
+			return nil, l.missingSourceError(t)
 		case s.spec.State.IsCopy() && s.isCopyOf(t):
 			return nil, admin.Errorf(admin.ErrRejected,
 				"source topic %s is now a copy of this cluster's topic; to switch back, "+
@@ -416,9 +446,7 @@ func (l *link) resync(
 		case t.tookOverFrom(s) && s.hasState(mirrorspec.Frozen) && !s.isFrozenForOther(local.clusterID):
 			return nil, l.frozenSourceError(local, t)
 		case t.hasState(mirrorspec.Stopping):
-			return nil, admin.Errorf(admin.ErrRejected,
-				"topic %s is stopping; complete minikafka mirror failover first",
-				t.name)
+			return nil, stoppingError(t)
 		}
 		isStale := slices.ContainsFunc(t.partitions(), func(tp topicPartition) bool {
 			r := reports.current(t, tp.partition)

@@ -145,3 +145,50 @@ func TestUnwritableCopyIsNamedAndHasNoZeroLag(t *testing.T) {
 	stops := describeStops(topics, reports, func(*topic, topicPartition) (int64, int) { return 100, 0 })
 	require.EqualValues(t, -1, stops[0].Partitions[0].Lag)
 }
+
+func TestFailbackAfterDeleteNamesStepsThatCopyAgain(t *testing.T) {
+	east, west, north := startStandbys(t)
+	west.promote(PromoteOptions{})
+	west.produce(west.client, "b")
+	_, err := west.Delete(west.ctx, testMirror, false)
+	require.NoError(t, err)
+
+	for s, steps := range map[*site]string{
+		east:  "need, delete them here, and run",
+		north: "need, pause the local mirror, delete them here, delete the local mirror, and run",
+	} {
+		_, err = s.Failback(s.ctx, testMirror, []string{west.Addr}, RejoinOptions{})
+		require.ErrorIs(t, err, admin.ErrRejected)
+		require.ErrorContains(t, err, steps+" minikafka mirror create dr --from "+west.Addr)
+	}
+
+	_, err = north.Pause(north.ctx, testMirror, nil)
+	require.NoError(t, err)
+	for _, s := range []*site{north, east} {
+		_, err = s.adm.DeleteTopic(s.ctx, "orders")
+		require.NoError(t, err)
+	}
+	_, err = north.Delete(north.ctx, testMirror, false)
+	require.NoError(t, err)
+	for _, s := range []*site{north, east} {
+		s.create(west, mirrorspec.Mirror{})
+		s.awaitEnd(2)
+		require.Equal(t, []string{"a", "b"}, s.values("orders"))
+	}
+	_, err = east.Failback(east.ctx, testMirror, []string{west.Addr}, RejoinOptions{})
+	require.ErrorIs(t, err, admin.ErrNotFound, "topics that follow the cluster need not be copied again")
+}
+
+func TestFailbackToFrozenSuccessorRecommendsUnfreeze(t *testing.T) {
+	east, west, north := startStandbys(t)
+	west.promote(PromoteOptions{})
+	north.follow(west)
+	north.promote(PromoteOptions{})
+
+	_, err := east.Failback(east.ctx, testMirror, []string{west.Addr}, RejoinOptions{})
+	require.ErrorIs(t, err, admin.ErrRejected)
+	require.ErrorContains(t, err, "otherwise run minikafka mirror unfreeze --topic orders there first")
+	_, err = west.Unfreeze(west.ctx, []string{"orders"}, false)
+	require.NoError(t, err)
+	east.follow(west)
+}
