@@ -226,12 +226,22 @@ func newDescription(
 			}
 		}
 	}
+	d.InitialCopyTopics = append(d.InitialCopyTopics, awaitingRecreation(def, topics, reports, state)...)
 	if len(active) == 0 {
 		d.Lag = -1
 		d.BlockedBy = ""
 		d.ChainedTopics = nil
 	}
 	return d
+}
+
+// awaitingRecreation returns the deleted copies that the sync task is about to create again.
+func awaitingRecreation(def *mirrorspec.Mirror, topics []*topic, reports leaderReports, state *syncState) []string {
+	selector := newSelector(def)
+	return slices.DeleteFunc(state.deletedCopies(topics), func(name string) bool {
+		isHidden := reports[topicPartition{name, 0}] != nil // The topic exists, but the principal may not describe it.
+		return def.Paused || isHidden || !selector.selectsTopic(strings.TrimPrefix(name, def.Prefix))
+	})
 }
 
 // firstUnwritable describes the first partition of the topics whose leader cannot append, or returns "".

@@ -92,20 +92,8 @@ func (a *Admin) Failover(ctx context.Context, name string, opts FailoverOptions)
 	state, stateErr := a.peekSyncState(ctx, name)
 	state.noteForcedDeletions(topics, before)
 	result := &SwitchResult{Name: name, DryRun: opts.DryRun}
-	result.Warnings = failoverWarnings(topics, before, state, stateErr)
-	result.RPOSeconds = state.rpo(
-		withState(topics, mirrorspec.Mirroring, mirrorspec.Paused, mirrorspec.Stopping), time.Now(),
-	)
-	if result.RPOSeconds != nil {
-		result.CheckpointTime = state.status.CheckpointTime
-		result.IdleGroupsTime = state.status.IdleGroupsTime
-	}
-	if !result.IdleGroupsTime.IsZero() {
-		result.Warnings = append(result.Warnings,
-			"the offsets of idle groups are older than the RPO: a group that was just created, or reset to an "+
-				"earlier offset, may skip records; check its offsets before you start it")
-	}
 	var stopped []*topic
+	var groupWarnings []string
 	if !opts.isRewound {
 		stopped = withState(topics, mirrorspec.Stopped)
 		copies := slices.DeleteFunc(slices.Clone(topics), func(t *topic) bool { return !t.spec.State.IsCopy() })
@@ -118,14 +106,26 @@ func (a *Admin) Failover(ctx context.Context, name string, opts FailoverOptions)
 			r.state = state
 		}
 		if !opts.AllowIncompleteTopics && !opts.Force {
-			r.checkState = incompleteCheck{name, newSelector(def), local, topics, len(names) == 0, before}.run
+			r.checkState = incompleteCheck{
+				name, def.Prefix, newSelector(def), local, topics, len(names) == 0, before,
+			}.run
 		}
-		warnings, err := r.run(ctx)
-		if err != nil {
+		if groupWarnings, err = r.run(ctx); err != nil {
 			return nil, err
 		}
-		result.Warnings = append(result.Warnings, warnings...)
 	}
+	pausesTask := len(names) == 0 && !opts.DryRun
+	if pausesTask {
+		if err := a.setSyncPaused(ctx, name, true); err != nil {
+			return nil, err
+		}
+		if _, local, topics, err = a.load(ctx, name, nil); err != nil { // The task may have created a topic.
+			return nil, err
+		}
+	}
+	// The list of topics is final only now, and the result must name each one that the RPO does not apply to.
+	result.setRecoveryPoint(local, topics, before, state, stateErr)
+	result.Warnings = append(result.Warnings, groupWarnings...)
 	// This runs last, so that it cannot delay a topic that is not writable yet.
 	checkStopped := func() {
 		result.Warnings = append(result.Warnings,
@@ -136,13 +136,7 @@ func (a *Admin) Failover(ctx context.Context, name string, opts FailoverOptions)
 		result.Topics = a.previewStop(ctx, topics, before)
 		return result, nil
 	}
-	if len(names) == 0 {
-		if err := a.setSyncPaused(ctx, name, true); err != nil {
-			return nil, err
-		}
-		if _, _, topics, err = a.load(ctx, name, nil); err != nil { // The task may have created a topic.
-			return nil, err
-		}
+	if pausesTask {
 		if err := a.stopDeleted(ctx, def, topics, deletedInSource(topics, before, state)); err != nil {
 			return nil, err
 		}
@@ -151,6 +145,35 @@ func (a *Admin) Failover(ctx context.Context, name string, opts FailoverOptions)
 		checkStopped()
 	}
 	return result, err
+}
+
+// setRecoveryPoint sets the RPO of a failover of the topics, and the warnings that limit it.
+func (r *SwitchResult) setRecoveryPoint(
+	local *snapshot, topics []*topic, reports leaderReports, state *syncState, stateErr error,
+) {
+	r.Warnings = failoverWarnings(topics, reports, state, stateErr)
+	if stateErr != nil {
+		return
+	}
+	// A topic that is hidden from the principal would look like a deleted one.
+	deleted := state.deletedCopies(local.mirrorTopics(r.Name))
+	if len(deleted) > 0 && reports.checkVisible(r.Name, local) == nil {
+		r.Warnings = append(r.Warnings,
+			"the RPO does not apply to these topics, whose copies were deleted; groups may have committed the input "+
+				"of their records: "+listNames(deleted))
+	}
+	r.RPOSeconds = state.rpo(
+		withState(topics, mirrorspec.Mirroring, mirrorspec.Paused, mirrorspec.Stopping), time.Now(),
+	)
+	if r.RPOSeconds != nil {
+		r.CheckpointTime = state.status.CheckpointTime
+		r.IdleGroupsTime = state.status.IdleGroupsTime
+	}
+	if !r.IdleGroupsTime.IsZero() {
+		r.Warnings = append(r.Warnings,
+			"the offsets of idle groups are older than the RPO: a group that was just created, or reset to an "+
+				"earlier offset, may skip records; check its offsets before you start it")
+	}
 }
 
 // deletedInSource returns the active topics whose source topic is known to have been deleted.
@@ -180,9 +203,14 @@ func (a *Admin) stopDeleted(ctx context.Context, def *mirrorspec.Mirror, topics,
 }
 
 func failoverWarnings(topics []*topic, reports leaderReports, state *syncState, stateErr error) []string {
-	var initial, live []string
+	var initial, interrupted, live []string
 	for _, t := range topics {
-		if stateErr == nil && t.spec.State.IsCopy() && !state.covers(t) {
+		switch {
+		case stateErr != nil || !t.spec.State.IsCopy():
+		case t.hasState(mirrorspec.Stopping) && (!state.covers(t) || t.spec.SourceDeleted ||
+			slices.Contains(state.status.DeletedTopics, t.name)):
+			interrupted = append(interrupted, t.name)
+		case !state.covers(t):
 			initial = append(initial, t.name)
 		}
 		r := reports.current(t, 0)
@@ -195,6 +223,11 @@ func failoverWarnings(topics []*topic, reports leaderReports, state *syncState, 
 		warnings = append(warnings,
 			"the RPO does not apply to these topics, whose initial copy is incomplete; their group offsets were not "+
 				"copied, and groups may have committed the input of their missing records: "+listNames(initial))
+	}
+	if len(interrupted) > 0 {
+		warnings = append(warnings,
+			"the RPO does not apply to these topics, which an earlier command began to stop and the last checkpoint "+
+				"omits; groups may have committed the input of their missing records: "+listNames(interrupted))
 	}
 	if deleted := deletedInSource(topics, reports, state); len(deleted) > 0 {
 		warnings = append(warnings,

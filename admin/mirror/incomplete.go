@@ -26,6 +26,7 @@ func withoutCopy(names []string, local *snapshot, mirror string) []string {
 // incompleteCheck decides whether a failover may leave topics incomplete.
 type incompleteCheck struct {
 	mirror   string
+	prefix   string
 	selector *selector
 	local    *snapshot
 	topics   []*topic // The topics to fail over.
@@ -49,7 +50,7 @@ func (c incompleteCheck) run(state *syncState) error {
 	if len(initial) > 0 {
 		reasons = append(reasons, "these topics are in their initial copy: "+listNames(topicNames(initial)))
 	}
-	if absent := withoutCopy(state.status.AbsentTopics, c.local, c.mirror); c.isWhole && len(absent) > 0 {
+	if absent := c.absent(state); c.isWhole && len(absent) > 0 {
 		reasons = append(reasons, "these topics have no copy: "+listNames(absent))
 	}
 	if len(reasons) == 0 {
@@ -60,11 +61,22 @@ func (c incompleteCheck) run(state *syncState) error {
 		"to an earlier time with minikafka group reset", strings.Join(reasons, "; "))
 }
 
+// absent returns the sorted local names of the selected source topics that have no copy and are not skipped.
+func (c incompleteCheck) absent(state *syncState) []string {
+	names := slices.DeleteFunc(state.deletedCopies(c.local.mirrorTopics(c.mirror)), func(name string) bool {
+		return !c.selector.selectsTopic(strings.TrimPrefix(name, c.prefix))
+	})
+	names = append(names, state.status.AbsentTopics...)
+	slices.Sort(names)
+	return withoutCopy(slices.Compact(names), c.local, c.mirror)
+}
+
 // hasCopiedOffsets reports whether the source's offsets are stored for a topic that checkpoints include, or
 // included until it was stopped.
 func (c incompleteCheck) hasCopiedOffsets(state *syncState) bool {
 	for _, e := range state.sourceOffsets {
-		if t := c.local.topics[e.Topic]; t != nil && (state.covers(t) || t.hasState(mirrorspec.Stopped)) {
+		t := c.local.topics[e.Topic]
+		if t != nil && (state.covers(t) || t.hasState(mirrorspec.Stopping, mirrorspec.Stopped)) {
 			return true
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -109,6 +110,21 @@ func (r *logReader) hasRecords(ctx context.Context, from, to int64) (bool, error
 	return false, err
 }
 
+// hasRecordsOrCommits is like hasRecords, but also counts a commit marker. A copy that has stopped before the
+// marker has aborted that transaction.
+func (r *logReader) hasRecordsOrCommits(ctx context.Context, from, to int64) (bool, error) {
+	if found, err := r.hasRecords(ctx, from, to); found || err != nil {
+		return found, err
+	}
+	markers, err := r.readMarkers(ctx, max(from, r.start))
+	for _, list := range markers {
+		if slices.ContainsFunc(list, func(m marker) bool { return m.isCommit && m.offset < to }) {
+			return true, nil
+		}
+	}
+	return false, err
+}
+
 // lacksPrefix reports whether the source has records below the start of the local log, once that is
 // truncated to end. Only copying the partition again can restore them.
 func (c *comparison) lacksPrefix(ctx context.Context, end int64) (bool, error) {
@@ -133,6 +149,11 @@ func (c *comparison) lacksPrefix(ctx context.Context, end int64) (bool, error) {
 	return c.source.hasRecords(ctx, from, localStart)
 }
 
+// isComparableWith reports whether s, which may be nil, is the topic that t has copied, and has not followed t.
+func (t *topic) isComparableWith(s *topic) bool {
+	return t.isCopyOf(s) && (t.isActive() || !s.spec.State.IsCopy() && !s.tookOverFrom(t))
+}
+
 // pairWithSources returns the topics whose source topic still exists and has not followed them.
 func (l *link) pairWithSources(ctx context.Context, topics []*topic) (pairs []rejoinPair, err error) {
 	remote, err := l.snapshot(ctx, l.source, sourceNames(topics))
@@ -146,7 +167,7 @@ func (l *link) pairWithSources(ctx context.Context, topics []*topic) (pairs []re
 	}
 	for _, t := range local.sortedTopics() {
 		s := remote.topics[t.spec.SourceTopic]
-		if t.isCopyOf(s) && (t.isActive() || !s.spec.State.IsCopy() && !s.tookOverFrom(t)) {
+		if t.isComparableWith(s) {
 			pairs = append(pairs, rejoinPair{local: t, source: s, knownCut: t.spec.Cut})
 		}
 	}

@@ -605,7 +605,7 @@ func (m *model) checkRecoveryPoint(c command, before map[*modelSite]*siteView, r
 		for value, since := range source.storedSince[id] {
 			r := m.records[value]
 			m.require(v.has(value) || !since.Before(result.CheckpointTime) || r.isExcused || r.isSaved ||
-				r.purgedOn[s] && (before[s].topics[name].isOwn() || v == nil && !isPromote) || r.purgedOn[source],
+				r.purgedOn[s] && before[s].topics[name].isOwn() || r.purgedOn[source],
 				"%s, but lacks %s", claim, value)
 		}
 		if old := before[s].topics[name]; old != nil && old.isActive() && original != nil {

@@ -336,6 +336,25 @@ func TestModelSavedSequences(t *testing.T) {
 			"register",
 		"schemas after a failover and a rollback": "start 2 schemas; backup; register; sync; stop; " +
 			"failover standby; register; return standby restore; register standby; failback standby remedy; sync",
+		"checkpoint during an interrupted failover": "start 2; failover standby drill orders interrupt=16; process trim",
+		"rerun of a failover after a checkpoint": "start 2; failover standby drill output interrupt=16; " +
+			"produce output; sync; failover standby",
+		"promote after a failover of a diverged copy": "start 2; backup; process trim; stop; return restore; " +
+			"process trim; failover standby output; delete standby remedy",
+		"promote after a drill and a shorter restore": "start 2; backup; produce output; produce output; sync; " +
+			"failover standby drill output; purge standby output; stop; return restore; produce output; " +
+			"promote standby remedy",
+		"promote after a drill and an incomparable restore": "start 2; backup; produce output; sync; " +
+			"failover standby drill output; purge standby output; stop; return restore; produce output; promote standby",
+		"promote after a drill has aborted a transaction": "start 2; begin; sync; failover standby drill output; end; " +
+			"promote standby remedy",
+		"promote of an excluded and recreated topic": "start 2; failover standby drill events; " +
+			"exclude standby events; recreate events; produce events; promote standby",
+		"promote of a stopping and recreated topic": "start 2; failover standby drill events interrupt=16; " +
+			"recreate events; produce events; promote standby",
+		"failover after the deletion of a copy": "start 2; remove standby events; failover standby remedy live",
+		"deletion of a copy during an outage": "start 2; stop; remove standby events; node standby; sync; " +
+			"failover standby",
 		"second standby": "start 3; failover standby; produce orders; sync; failback third; failover third",
 		"blank source": "start 2; pause standby; produce orders; stop; return blank; resume standby; sync; " +
 			"failover standby",

@@ -339,14 +339,12 @@ func (s *syncer) runRound(ctx context.Context) error {
 	plan := s.plan
 	isSourceSlow := !s.requestedAt.IsZero() && time.Since(s.requestedAt) > checkpointInterval
 	s.mu.Unlock()
-	// A failover reports the RPO of the topics in Stopping.
-	if err := s.uncoverOthers(
-		ctx, slices.Concat(topics, withState(local.mirrorTopics(s.name), mirrorspec.Stopping)),
-	); err != nil {
-		return err
-	}
 	s.sample.RPOSeconds = maxOf(s.sample.RPOSeconds, s.state.rpo(topics, time.Now()))
 	c, included, blockedBy := s.tracker.advance(topics, reports, s.state.covers, time.Now())
+	s.noteUncopied(&plan, local)
+	if err := s.uncoverOthers(ctx, s.stillCovered(topics, local, &plan, c != nil)); err != nil {
+		return err
+	}
 	frozen := slices.DeleteFunc(plan.frozenSources(), func(name string) bool {
 		return local.topics[name] == nil || !local.topics[name].isActive()
 	})
@@ -371,13 +369,6 @@ func (s *syncer) runRound(ctx context.Context) error {
 		blockedBy = "the mirror to be resumed"
 	}
 	s.state.status.BlockedBy = blockedBy
-	if plan.source != nil { // A task that starts while the source is down keeps the stored lists for a failover.
-		s.state.status.SkippedTopics = plan.skipped[:min(len(plan.skipped), maxReportedErrors)]
-		s.state.status.UncopiedTopics = plan.uncopied(local)
-		absent := withoutCopy(plan.absent, local, s.name)
-		s.state.status.AbsentTopics = absent[:min(len(absent), maxReportedErrors)]
-		s.state.status.OmitsSchemas = s.omitsSchemas(plan.source)
-	}
 	s.state.status.Errors = errorMessages(append(errs, s.copyError, s.state.checkValid(),
 		s.releaseDeletions(ctx, topics, reports), s.recordDivergence(ctx, topics, reports, time.Now())))
 	sum := s.summarize(topics, reports)
@@ -385,6 +376,19 @@ func (s *syncer) runRound(ctx context.Context) error {
 	s.summary = sum
 	s.mu.Unlock()
 	return s.writeStatus(ctx, topics, sum)
+}
+
+// noteUncopied updates the status with the source topics that have no copy.
+func (s *syncer) noteUncopied(plan *topicPlan, local *snapshot) {
+	if plan.source == nil { // A task that starts while the source is down keeps the stored lists for a failover.
+		return
+	}
+	status := &s.state.status
+	status.SkippedTopics = plan.skipped[:min(len(plan.skipped), maxReportedErrors)]
+	status.UncopiedTopics = plan.uncopied(local)
+	absent := withoutCopy(plan.absent, local, s.name)
+	status.AbsentTopics = absent[:min(len(absent), maxReportedErrors)]
+	status.OmitsSchemas = s.omitsSchemas(plan.source)
 }
 
 // explainWait returns the cause of a missing checkpoint, or "". blockedBy is the unmet condition of the
@@ -479,21 +483,39 @@ func errorMessages(errs []error) (messages []string) {
 	return messages
 }
 
+// stillCovered returns the names of the topics that may stay covered. active holds the topics that checkpoints
+// wait for, and isAdvancing is true if one is about to complete.
+func (s *syncer) stillCovered(active []*topic, local *snapshot, plan *topicPlan, isAdvancing bool) []string {
+	all := local.mirrorTopics(s.name)
+	names := topicNames(active)
+	if !isAdvancing { // A failover reports the RPO of the topics in Stopping, until a checkpoint omits them.
+		names = append(names, topicNames(withState(all, mirrorspec.Stopping))...)
+	}
+	// The entry of a deleted copy is the only evidence of it, until a plan without the copy has updated the status.
+	planned := topicsByName(plan.copies)
+	return append(names, slices.DeleteFunc(s.state.deletedCopies(all), func(name string) bool {
+		return plan.source != nil && planned[name] == nil
+	})...)
+}
+
 // uncoverOthers removes the topics that are not in keep from the covered topics.
-func (s *syncer) uncoverOthers(ctx context.Context, keep []*topic) error {
+func (s *syncer) uncoverOthers(ctx context.Context, keep []string) error {
 	stale := maps.Clone(s.state.covered)
-	for _, t := range keep {
-		delete(stale, t.name)
+	for _, name := range keep {
+		delete(stale, name)
 	}
-	var keys []string
-	for name := range stale {
-		keys = append(keys, coveredKey(s.name, name))
-	}
-	if err := s.deleteEntries(ctx, keys); err != nil {
-		return err
-	}
-	for name := range stale {
-		delete(s.state.covered, name)
+	for chunk := range slices.Chunk(slices.Sorted(maps.Keys(stale)), maxResourcesPerRequest) {
+		// The status is in the same batch, because it names the deleted copies from now on.
+		entries := map[string]any{stateKeyPrefix(s.name) + statusKey: s.state.status}
+		for _, name := range chunk {
+			entries[coveredKey(s.name, name)] = nil
+		}
+		if err := s.store.Write(ctx, entries); err != nil {
+			return err
+		}
+		for _, name := range chunk {
+			delete(s.state.covered, name)
+		}
 	}
 	return nil
 }

@@ -80,7 +80,8 @@ type Sample struct {
 type syncState struct {
 	status syncStatus
 	// covered holds the topics that checkpoints include. The other active topics are in their
-	// initial copy.
+	// initial copy. A topic is removed before the status gets a CheckpointTime that does not apply to it,
+	// except for the deletedCopies.
 	covered map[string]copyID
 	history []Sample // Oldest first.
 	// sourceOffsets holds the source's group offsets by their full key; see sourceoffsets.go.
@@ -88,6 +89,20 @@ type syncState struct {
 }
 
 func (s *syncState) covers(t *topic) bool { return s.covered[t.name] == t.copyID() }
+
+// deletedCopies returns the sorted names of the covered topics that are not among the mirror's topics, although
+// their source still had them in the last checkpoint. That checkpoint is no recovery point for them.
+func (s *syncState) deletedCopies(mirrorTopics []*topic) []string {
+	byName := topicsByName(mirrorTopics)
+	var names []string
+	for name := range s.covered {
+		if byName[name] == nil && !slices.Contains(s.status.DeletedTopics, name) {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	return names
+}
 
 // noteForcedDeletions adds the forced deletions that the leaders of the topics report to the status.
 func (s *syncState) noteForcedDeletions(topics []*topic, reports leaderReports) {

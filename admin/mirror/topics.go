@@ -67,6 +67,7 @@ type topicPair struct {
 // topicPlan holds the differences between the topics of the two clusters.
 type topicPlan struct {
 	source   *snapshot
+	copies   []*topic    // The mirror's topics when the plan was made.
 	missing  []topicPair // The local topics do not exist yet.
 	existing []topicPair
 	problems []error  // Topics that cannot be mirrored.
@@ -152,7 +153,7 @@ func (l *link) planTopics(ctx context.Context, local *snapshot) (*topicPlan, err
 	if err != nil {
 		return nil, explainSourceError(l.def, err)
 	}
-	plan := &topicPlan{source: source}
+	plan := &topicPlan{source: source, copies: local.mirrorTopics(l.name)}
 	var denied, clashes []string
 	for _, t := range selected {
 		pair := topicPair{t, copies[t.name], states[t.name]}

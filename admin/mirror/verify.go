@@ -176,8 +176,39 @@ func (l *link) compareClusters(ctx context.Context, topics []*topic, checksums b
 	if err != nil {
 		return nil, err
 	}
+	replaced, err := l.compareReplacedSources(ctx, topics)
+	if err != nil {
+		return nil, err
+	}
 	settings, err := l.compareSettings(ctx, topics)
-	return append(logs, settings...), err
+	return slices.Concat(logs, replaced, settings), err
+}
+
+// compareReplacedSources reports the stopping and stopped topics whose source has records that compareLogs
+// cannot compare with them.
+func (l *link) compareReplacedSources(ctx context.Context, topics []*topic) ([]Difference, error) {
+	stopped := withState(topics, mirrorspec.Stopping, mirrorspec.Stopped)
+	if len(stopped) == 0 {
+		return nil, nil
+	}
+	var remote *snapshot
+	err := l.retry(ctx, func() (err error) {
+		remote, err = l.snapshot(ctx, l.source, sourceNames(stopped))
+		return explainSourceError(l.def, err)
+	})
+	if err != nil {
+		return nil, err
+	}
+	replaced := slices.DeleteFunc(stopped, func(t *topic) bool {
+		s := remote.topics[t.spec.SourceTopic]
+		return s == nil || s.spec.State.IsCopy() && s.isCopyOf(t) || t.isComparableWith(s)
+	})
+	if len(replaced) == 0 {
+		return nil, nil
+	}
+	return differencef(Notice,
+		"the RPO does not apply to these topics, whose source was replaced or switched over after they had stopped: %s",
+		listNames(topicNames(replaced))), nil
 }
 
 // compareSettings is compareClusters without the logs.
@@ -250,6 +281,11 @@ func (c *comparison) differences(ctx context.Context, mirror string, checksums b
 	}
 	start, startErr := c.compareStarts(ctx, tp, copied, resync)
 	end, endErr := c.compareEnds(ctx, tp, copied, resync)
+	if endErr == nil && !slices.ContainsFunc(end, func(d Difference) bool { return d.Severity == Unsafe }) {
+		var history []Difference
+		history, endErr = c.compareHistories(ctx, tp, copied, resync)
+		end = append(end, history...)
+	}
 	found := append(start, end...)
 	if err := cmp.Or(startErr, endErr); err != nil || !checksums {
 		return found, err
@@ -302,14 +338,61 @@ func (c *comparison) compareEnds(
 	case t.isActive() || t.hasState(mirrorspec.Truncating):
 		return differencef(Lag, "partition %s is %d offsets behind its source", tp, c.source.end-copied), nil
 	}
-	if missing, err := c.source.hasRecords(ctx, copied, c.source.end); err != nil || !missing {
+	if missing, err := c.source.hasRecordsOrCommits(ctx, copied, c.source.end); err != nil || !missing {
 		return nil, err
 	}
 	return differencef(Unsafe,
-		"partition %s stopped following its source at offset %d, but the source has records up to offset %d; "+
-			"after a drill, run %s; after a failover, run minikafka mirror failback on the source; "+
-			"to promote only the other topics, select them with --topic",
-		tp, copied, c.source.end, resync), nil
+		"partition %s stopped following its source at offset %d, but the source has records up to offset %d; %s",
+		tp, copied, c.source.end, stoppedTopicRemedy(resync)), nil
+}
+
+// stoppedTopicRemedy returns the operator's next step for a stopped topic that lacks records of its source.
+func stoppedTopicRemedy(resync string) string {
+	return "after a drill, run " + resync + "; after a failover, run minikafka mirror failback on the source; " +
+		"to promote only the other topics, select them with --topic"
+}
+
+// compareHistories checks that the source's records below copied are the ones that were copied. A source that
+// has lost records, as in a restore, reuses their offsets, and only a leader that is copying notices that.
+// If the last common batch matches, so do all earlier ones.
+func (c *comparison) compareHistories(
+	ctx context.Context, tp topicPartition, copied int64, resync string,
+) ([]Difference, error) {
+	t := c.local.topic
+	end := min(copied, c.source.end)
+	if t.hasState(mirrorspec.Mirroring, mirrorspec.Truncating) || end <= c.source.start {
+		return nil, nil
+	}
+	v := incomparable
+	if end > c.local.start {
+		var err error
+		if v, _, err = c.probe(ctx, end-1, end); err != nil {
+			return nil, err
+		}
+	}
+	switch {
+	case v == differing && t.isActive():
+		return differencef(Unsafe, "partition %s has diverged from its source; to follow the source, run %s",
+			tp, resync), nil
+	case v == differing:
+		return differencef(Unsafe, "partition %s stopped following its source, which has other records below offset %d; %s",
+			tp, end, stoppedTopicRemedy(resync)), nil
+	case v == matching || t.isActive():
+		return nil, nil
+	}
+	switch hasRecords, err := c.source.hasRecords(ctx, c.source.start, end); {
+	case err != nil || !hasRecords:
+		return nil, err
+	case c.source.end < copied:
+		return differencef(Unsafe,
+			"partition %s stopped following its source at offset %d, but the source has been truncated to offset %d "+
+				"and may have other records; %s", tp, copied, c.source.end, stoppedTopicRemedy(resync)), nil
+	case c.source.topic.hasState(mirrorspec.Frozen): // The topic was promoted, and deletes records on its own.
+		return nil, nil
+	}
+	return differencef(Notice,
+		"the RPO does not apply to partition %s, which was already stopped and no longer has its last copied batch "+
+			"for a comparison with the source", tp), nil
 }
 
 // firstDifferingBatch returns the first offset below end at which the logs differ, or -1. In a compacted
