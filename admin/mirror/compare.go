@@ -206,6 +206,7 @@ type comparison struct {
 	knownCut      int64
 	recopy        bool
 	drained       bool // See rejoinPair.
+	isCopying     bool // The local leader detects a divergence itself.
 	sourceGroups  func() (groupOffsets, error)
 }
 

@@ -21,7 +21,7 @@ func TestFailoverWarnsAboutSchemasThatWereNotMirrored(t *testing.T) {
 
 func TestDeletedCopyHasNoRecoveryPoint(t *testing.T) {
 	orders := &topic{name: "orders", leaders: []int32{1}}
-	orders.spec = mirrorspec.Topic{Mirror: testMirror, SourceTopic: "orders", State: mirrorspec.Mirroring, CopyStartMs: 1}
+	orders.spec = mirrorspec.Topic{Mirror: testMirror, SourceTopic: "orders", State: mirrorspec.Mirroring}
 	topics := []*topic{orders}
 	local := &snapshot{topics: topicsByName(topics)}
 	def := new(mirrorspec.Mirror)
@@ -32,7 +32,9 @@ func TestDeletedCopyHasNoRecoveryPoint(t *testing.T) {
 	}}
 
 	require.ErrorContains(t, newDescription(testMirror, def, topics, nil, s.state).CheckRPO(time.Hour), ": output")
-	check := incompleteCheck{mirror: testMirror, selector: newSelector(def), local: local, topics: topics, isWhole: true}
+	check := incompleteCheck{
+		mirror: testMirror, selector: newSelector(def), local: local, topics: topics, isWhole: true,
+	}
 	require.ErrorContains(t, check.run(s.state), "these topics have no copy: output\n")
 
 	// The evidence stays until a plan has seen the deletion.

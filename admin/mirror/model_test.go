@@ -355,6 +355,8 @@ func TestModelSavedSequences(t *testing.T) {
 		"failover after the deletion of a copy": "start 2; remove standby events; failover standby remedy live",
 		"deletion of a copy during an outage": "start 2; stop; remove standby events; node standby; sync; " +
 			"failover standby",
+		"promote of a diverged copy that was just resumed": "start 2; backup; produce output; sync; " +
+			"pause standby output; stop; return restore; produce output; promote standby remedy",
 		"second standby": "start 3; failover standby; produce orders; sync; failback third; failover third",
 		"blank source": "start 2; pause standby; produce orders; stop; return blank; resume standby; sync; " +
 			"failover standby",

@@ -244,6 +244,10 @@ func (l *link) compareLogs(ctx context.Context, topics []*topic, checksums bool)
 		if err != nil {
 			return "", err
 		}
+		reports, err := l.local.readReports(ctx)
+		if err != nil {
+			return "", err
+		}
 		found = nil
 		var mu sync.Mutex
 		workers, workerCtx := errgroup.WithContext(ctx)
@@ -252,8 +256,9 @@ func (l *link) compareLogs(ctx context.Context, topics []*topic, checksums bool)
 		for _, pair := range pairs {
 			for _, tp := range pair.source.partitions() {
 				workers.Go(func() error {
-					differences, err := l.newComparison(quiet, pair, tp.partition, bounds).
-						differences(workerCtx, l.name, checksums)
+					c := l.newComparison(quiet, pair, tp.partition, bounds)
+					c.isCopying = reports.isCopying(pair.local, tp.partition)
+					differences, err := c.differences(workerCtx, l.name, checksums)
 					mu.Lock()
 					defer mu.Unlock()
 					found = append(found, differences...)
@@ -268,6 +273,12 @@ func (l *link) compareLogs(ctx context.Context, topics []*topic, checksums bool)
 	})
 	slices.SortFunc(found, func(a, b Difference) int { return cmp.Compare(a.Message, b.Message) })
 	return found, err
+}
+
+// isCopying reports whether the leader of a partition has fetched from its source and found no divergence.
+func (rs leaderReports) isCopying(t *topic, partition int32) bool {
+	r := rs.current(t, partition)
+	return t.hasState(mirrorspec.Mirroring) && r != nil && r.Failure == "" && r.Error == "" && r.LastFetchAgeMs >= 0
 }
 
 // differences compares the start, the end and optionally the batches of the two logs.
@@ -360,7 +371,7 @@ func (c *comparison) compareHistories(
 ) ([]Difference, error) {
 	t := c.local.topic
 	end := min(copied, c.source.end)
-	if t.hasState(mirrorspec.Mirroring, mirrorspec.Truncating) || end <= c.source.start {
+	if c.isCopying || t.hasState(mirrorspec.Truncating) || end <= c.source.start {
 		return nil, nil
 	}
 	v := incomparable
@@ -375,7 +386,8 @@ func (c *comparison) compareHistories(
 		return differencef(Unsafe, "partition %s has diverged from its source; to follow the source, run %s",
 			tp, resync), nil
 	case v == differing:
-		return differencef(Unsafe, "partition %s stopped following its source, which has other records below offset %d; %s",
+		return differencef(Unsafe,
+			"partition %s stopped following its source, which has other records below offset %d; %s",
 			tp, end, stoppedTopicRemedy(resync)), nil
 	case v == matching || t.isActive():
 		return nil, nil
