@@ -258,6 +258,7 @@ func (l *link) compareLogs(ctx context.Context, topics []*topic, checksums bool)
 				workers.Go(func() error {
 					c := l.newComparison(quiet, pair, tp.partition, bounds)
 					c.isCopying = reports.isCopying(pair.local, tp.partition)
+					c.local.end = reports.excludeAbortMarkers(pair.local, tp.partition, c.local.end)
 					differences, err := c.differences(workerCtx, l.name, checksums)
 					mu.Lock()
 					defer mu.Unlock()
@@ -279,6 +280,15 @@ func (l *link) compareLogs(ctx context.Context, topics []*topic, checksums bool)
 func (rs leaderReports) isCopying(t *topic, partition int32) bool {
 	r := rs.current(t, partition)
 	return t.hasState(mirrorspec.Mirroring) && r != nil && r.Failure == "" && r.Error == "" && r.LastFetchAgeMs >= 0
+}
+
+// excludeAbortMarkers lowers end to the cut of a partition in Stopping, if its leader has reported one. The abort
+// markers from there on were written locally, and match no batch of the source.
+func (rs leaderReports) excludeAbortMarkers(t *topic, partition int32, end int64) int64 {
+	if r := rs.current(t, partition); t.hasState(mirrorspec.Stopping) && r != nil && r.Settled {
+		return min(end, r.Cut)
+	}
+	return end
 }
 
 // differences compares the start, the end and optionally the batches of the two logs.
@@ -375,7 +385,7 @@ func (c *comparison) compareHistories(
 		return nil, nil
 	}
 	v := incomparable
-	if end > c.local.start {
+	if c.local.start < end && end <= c.local.end { // An unclean election can truncate a log below its cut.
 		var err error
 		if v, _, err = c.probe(ctx, end-1, end); err != nil {
 			return nil, err

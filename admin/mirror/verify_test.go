@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/admin"
 	"minikafka/internal/mirrorspec"
@@ -189,4 +190,47 @@ func TestFailedAllowKeepsOldACLsOfItsResource(t *testing.T) {
 		return errors.New("rejected")
 	})
 	require.ErrorContains(t, err, "rejected")
+}
+
+// beginStopping leaves the topics in Stopping, as an interrupted failover does, and waits for their cuts.
+func (s *site) beginStopping() []*topic {
+	_, _, topics, err := s.load(s.ctx, testMirror, nil)
+	require.NoError(s.t, err)
+	require.NoError(s.t, s.changeState(s.ctx, topics, mirrorspec.Stopping))
+	require.NoError(s.t, s.awaitReports(s.ctx, topics, checkSettled))
+	return topics
+}
+
+func TestStoppingTopicIsComparedBelowItsOwnAbortMarkers(t *testing.T) {
+	for name, outcome := range map[string]kgo.TransactionEndTry{"abort": kgo.TryAbort, "commit": kgo.TryCommit} {
+		t.Run(name, func(t *testing.T) {
+			east, west := startPair(t, "a")
+			producer := east.begin("txn", "b")
+			west.awaitEnd(2)
+			west.beginStopping()
+			require.NoError(t, producer.EndTransaction(east.ctx, outcome))
+			east.awaitEnd(3)
+
+			_, err := west.Promote(west.ctx, testMirror, PromoteOptions{})
+			if outcome == kgo.TryCommit {
+				require.ErrorContains(t, err, "stopped following its source at offset 2")
+				return
+			}
+			require.NoError(t, err)
+			require.Equal(t, "[]", west.verify(VerifyOptions{Checksums: true}))
+		})
+	}
+}
+
+// An unclean election can leave a stopped topic with a log that ends below its cut.
+func TestVerifyCompletesIfLogEndsBelowCut(t *testing.T) {
+	east, west := startPair(t, "a")
+	topics := west.beginStopping()
+	east.produce(east.client, "b", "c")
+	require.NoError(t, west.writeStates(west.ctx, topics, func(t *topic) mirrorspec.Topic {
+		spec := t.spec.WithState(mirrorspec.Stopped, time.Now())
+		spec.Cuts = []int64{3}
+		return spec
+	}))
+	require.Contains(t, west.verify(VerifyOptions{}), "no longer has its last copied batch")
 }
