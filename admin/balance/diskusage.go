@@ -2,6 +2,7 @@ package balance
 
 import (
 	"encoding/json"
+	"maps"
 	"slices"
 	"time"
 
@@ -25,7 +26,7 @@ type dirKey struct {
 	path   string
 }
 
-// deletedLog is a log that has disappeared from a broker that does not report its deleted logs.
+// deletedLog is a log that has disappeared from a directory whose report does not account for it.
 type deletedLog struct {
 	dirKey
 	bytes int64
@@ -84,10 +85,11 @@ func (o *observation) addLogDir(b *planner.Broker, d *kmsg.DescribeLogDirsRespon
 // addUnusedBytes completes the directories' UsableBytes, DeletingBytes and StrayBytes.
 func (c *collector) addUnusedBytes(o *observation) {
 	c.trackDeletedLogs(o)
+	inferred := map[dirKey]int64{}
 	deleting := map[dirKey]int64{}
 	kept := map[dirKey]int64{}
 	for _, l := range c.deleted {
-		deleting[l.dirKey] += l.bytes
+		inferred[l.dirKey] += l.bytes
 	}
 	for key, log := range o.logs {
 		// The broker has yet to learn that its replica was removed.
@@ -105,8 +107,10 @@ func (c *collector) addUnusedBytes(o *observation) {
 	for _, b := range o.Brokers {
 		for i := range b.Dirs {
 			d := &b.Dirs[i]
-			d.DeletingBytes += deleting[dirKey{b.ID, d.Path}]
-			d.StrayBytes = kept[dirKey{b.ID, d.Path}]
+			key := dirKey{b.ID, d.Path}
+			// The reported and the inferred bytes can describe the same logs.
+			d.DeletingBytes = max(d.DeletingBytes, inferred[key]) + deleting[key]
+			d.StrayBytes = kept[key]
 			o.addRetainedBytes(b.ID, d)
 		}
 	}
@@ -122,13 +126,25 @@ func (o *observation) addRetainedBytes(broker int32, d *planner.LogDir) {
 	}
 }
 
-// trackDeletedLogs infers the deleted logs of Apache Kafka brokers from successive observations.
+// accountsForDeletions reports whether a directory's report shows each deleted log as either deleting or usable
+// space. Apache Kafka reports no deleted logs. A full directory frees them immediately, but reports no usable
+// space until a later probe succeeds.
+func (o *observation) accountsForDeletions(key dirKey) bool {
+	return o.reportsUsage[key.broker] && !slices.ContainsFunc(o.broker(key.broker).Dirs, func(d planner.LogDir) bool {
+		return d.Path == key.path && d.IsFull()
+	})
+}
+
+// trackDeletedLogs infers, from successive observations, the deleted logs for which the reports do not account.
 func (c *collector) trackDeletedLogs(o *observation) {
-	c.deleted = slices.DeleteFunc(c.deleted, func(l deletedLog) bool { return o.at.Sub(l.at) > assumedDeletionDelay })
+	c.deleted = slices.DeleteFunc(c.deleted, func(l deletedLog) bool {
+		return o.at.Sub(l.at) > assumedDeletionDelay || o.accountsForDeletions(l.dirKey)
+	})
 	if o.at.Sub(c.logsAt) < assumedDeletionDelay {
 		for key, log := range c.logs {
-			if !o.reportsUsage[key.broker] && o.logs[key].dir != log.dir && o.isLive(key.broker) {
-				c.deleted = append(c.deleted, deletedLog{dirKey{key.broker, log.dir}, log.size, o.at})
+			dir := dirKey{key.broker, log.dir}
+			if o.logs[key].dir != log.dir && o.isLive(key.broker) && !o.accountsForDeletions(dir) {
+				c.deleted = append(c.deleted, deletedLog{dir, log.size, o.at})
 			}
 		}
 	}
@@ -155,4 +171,17 @@ func (r *round) markStalledDirs() {
 		}
 	}
 	r.stalledSince = stalledSince
+}
+
+// markRecentDiskFaults sets Broker.RecentDiskFault until timeouts.stall after a directory was last seen full or
+// stalled. The limit keeps a replica that never catches up from suspending load balancing permanently.
+func (r *round) markRecentDiskFaults() {
+	maps.DeleteFunc(r.diskFaultAt, func(_ int32, at time.Time) bool { return r.now.Sub(at) >= r.timeouts.stall })
+	for i := range r.observation.Brokers {
+		b := &r.observation.Brokers[i]
+		if slices.ContainsFunc(b.Dirs, func(d planner.LogDir) bool { return d.Stalled || d.IsFull() }) {
+			r.diskFaultAt[b.ID] = r.now
+		}
+		_, b.RecentDiskFault = r.diskFaultAt[b.ID]
+	}
 }

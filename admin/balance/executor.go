@@ -50,6 +50,7 @@ type executor struct {
 	// mayRecover is true if the current obstacle arose after the requests were made; see blockedTimeout.
 	mayRecover   bool
 	stalledSince map[dirKey]time.Time
+	diskFaultAt  map[int32]time.Time // The last time at which each broker had a full or stalled directory.
 
 	// factorBlockedSince has an entry for each pending factor request. It is zero unless the request
 	// is blocked.
@@ -66,6 +67,7 @@ func (b *Balancer) newExecutor(opts WatchOptions, logger *slog.Logger) *executor
 	return &executor{
 		Balancer: b, opts: opts, logger: logger, trackers: map[partitionKey]*moveTracker{},
 		failures: map[partitionKey]*failure{}, movedAt: map[partitionKey]time.Time{}, cordoned: map[int32]time.Time{},
+		diskFaultAt: map[int32]time.Time{},
 	}
 }
 
@@ -176,6 +178,7 @@ func (e *executor) runRound(ctx context.Context) (*round, error) {
 	}
 	r.markBrokers()
 	r.markStalledDirs()
+	r.markRecentDiskFaults()
 	r.admitFactorRequests()
 	for _, step := range []func(context.Context) error{
 		r.syncCordons, r.trackMoves, r.raiseMinISRs, r.reclaimStrays, r.makePlan, r.startMoves,

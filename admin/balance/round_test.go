@@ -169,3 +169,64 @@ func TestBrokerIsDrainedOnlyIfItCannotReceiveReplicas(t *testing.T) {
 	require.Equal(t, "broker 2 is unreachable", r.waitingReason())
 	require.Equal(t, DrainStatus{Broker: 2, Blocked: true}, drain(true))
 }
+
+// A broker frees deleted logs immediately if its disk is full, but reports no usable space until its next probe.
+func TestLogsRemovedFromFullDirectoryCountAsDeleted(t *testing.T) {
+	c, now := newCollector(nil), time.Unix(1e9, 0)
+	// observe returns the DeletingBytes of a directory with the given report and logs of 100 bytes each.
+	observe := func(usable, deleting int64, logs int32) int64 {
+		dirs := []planner.LogDir{{Path: "/a", TotalBytes: 1000, UsableBytes: usable, DeletingBytes: deleting}}
+		o := &observation{
+			Snapshot: planner.Snapshot{Brokers: []planner.Broker{{ID: 1, Dirs: dirs}}},
+			at:       now, logs: map[replicaKey]replicaLog{}, reportsUsage: map[int32]bool{1: true},
+		}
+		for i := range logs {
+			o.logs[replicaKey{partitionKey{"t", i}, 1}] = replicaLog{dir: "/a", size: 100}
+		}
+		c.addUnusedBytes(o)
+		return dirs[0].DeletingBytes
+	}
+	require.Zero(t, observe(0, 0, 9))
+	require.EqualValues(t, 100, observe(0, 100, 8), "a reported log counts once")
+	require.EqualValues(t, 300, observe(0, 0, 6))
+	require.Zero(t, observe(400, 0, 5), "the usable space includes the freed logs")
+	require.Zero(t, observe(0, 0, 5), "the directory has filled again")
+
+	require.EqualValues(t, 100, observe(0, 0, 4))
+	now = now.Add(assumedDeletionDelay + time.Second)
+	require.Zero(t, observe(0, 0, 4), "a directory that stays full must lose more replicas")
+}
+
+func TestLoadBalancingWaitsForReplicasAfterDiskFault(t *testing.T) {
+	for name, fault := range map[string]planner.LogDir{"full": {TotalBytes: 1000}, "stalled": {Stalled: true}} {
+		t.Run(name, func(t *testing.T) {
+			r, _ := newTestRound()
+			healthy := planner.LogDir{TotalBytes: 1000, UsableBytes: 900}
+			// plan returns the plan for a broker 1 that has too many replicas, and follows partition t-0.
+			plan := func(dir planner.LogDir, isr ...int32) planner.Plan {
+				s := planner.Snapshot{
+					Brokers:    []planner.Broker{{ID: 1, Dirs: []planner.LogDir{dir}}, {ID: 2}, {ID: 3}},
+					Partitions: []planner.Partition{{Topic: "t", Leader: 2, Replicas: []int32{2, 1}, ISR: isr}},
+				}
+				for i := range int32(4) {
+					s.Partitions = append(s.Partitions, planner.Partition{
+						Topic: "u", Partition: i, Leader: 1, Replicas: []int32{1}, ISR: []int32{1},
+					})
+				}
+				r.observation.Snapshot = s
+				r.markRecentDiskFaults()
+				return planner.Balance(r.observation.Snapshot, planner.Policy{})
+			}
+			require.NotEmpty(t, plan(healthy, 2).Moves, "a lagging replica alone suspends nothing")
+			require.Empty(t, plan(fault, 2).Moves)
+
+			waiting := plan(healthy, 2)
+			require.Empty(t, waiting.Moves)
+			require.Equal(t, "broker 1 is catching up after a disk fault", waiting.Waiting)
+			require.NotEmpty(t, plan(healthy, 2, 1).Moves)
+
+			r.now = r.now.Add(r.timeouts.stall)
+			require.NotEmpty(t, plan(healthy, 2).Moves, "the wait is bounded")
+		})
+	}
+}

@@ -65,7 +65,7 @@ type logDir struct {
 	*volume
 }
 
-func (d *logDir) isFull() bool { return d != nil && d.TotalBytes > 0 && d.UsableBytes <= 0 }
+func (d *logDir) isFull() bool { return d != nil && d.IsFull() }
 
 // volume tracks a file system's usage in bytes.
 type volume struct {

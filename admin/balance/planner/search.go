@@ -45,7 +45,7 @@ func (c *cluster) waitingReason() string {
 
 // diskFault describes a directory of b that is stalled, or full while b has replicas, or returns "". The
 // replicas of such a directory are out of sync and cannot be balanced. Balancing the others in their
-// place would have to be undone.
+// place would have to be undone. The fault therefore lasts until the replicas have caught up.
 func (b *broker) diskFault() string {
 	for _, d := range b.dirs {
 		switch {
@@ -54,6 +54,10 @@ func (b *broker) diskFault() string {
 		case d.isFull() && len(b.partitions) > 0:
 			return fmt.Sprintf("log directory %s of broker %d is full", d.Path, b.ID)
 		}
+	}
+	isCatchingUp := func(p *partition) bool { return p.Leader >= 0 && !p.willBeInSync(b) && !p.isOffline(b) }
+	if b.RecentDiskFault && !b.Fenced && slices.ContainsFunc(b.partitions, isCatchingUp) {
+		return fmt.Sprintf("broker %d is catching up after a disk fault", b.ID)
 	}
 	return ""
 }

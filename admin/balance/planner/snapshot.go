@@ -68,6 +68,9 @@ type Broker struct {
 	Dead bool
 	// Draining marks a broker that is being decommissioned. It is treated as cordoned.
 	Draining bool
+	// RecentDiskFault marks a broker that recently had a full or stalled log directory. Load balancing
+	// waits until its replicas are in sync.
+	RecentDiskFault bool
 	// Dirs is empty if the log directories are unknown; no disk limit applies then. The broker is
 	// cordoned (KIP-1066) if all its online directories are.
 	Dirs []LogDir
@@ -91,6 +94,9 @@ type LogDir struct {
 	// balancing waits for it.
 	Stalled bool
 }
+
+// IsFull reports whether the directory is known to have no usable space.
+func (d LogDir) IsFull() bool { return d.TotalBytes > 0 && d.UsableBytes <= 0 }
 
 // Partition is a partition as reported by Metadata and ListPartitionReassignments.
 type Partition struct {
