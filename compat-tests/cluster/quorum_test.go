@@ -3,6 +3,7 @@ package cluster
 import (
 	"bytes"
 	"context"
+	"encoding/binary"
 	"errors"
 	"flag"
 	"fmt"
@@ -218,29 +219,45 @@ func describeCounterConfig(ctx context.Context, node kmsg.Requestor) string {
 	return *resp.Resources[0].Configs[0].Value
 }
 
-// requireIdenticalMetadataLogs compares the metadata log segments that the stopped nodes share.
+// requireIdenticalMetadataLogs compares the metadata batches that any two of the stopped nodes have at the same offset.
+// Their segments differ, because a node that has fetched a snapshot starts its log there.
 func requireIdenticalMetadataLogs(t *testing.T, nodes []*brokerproc.Broker) {
 	t.Helper()
 	compared := 0
-	logs, err := filepath.Glob(filepath.Join(nodes[0].Dir, "data", "__cluster_metadata-0", "*.log"))
-	require.NoError(t, err)
-	for _, path := range logs {
-		first, err := os.ReadFile(path)
-		require.NoError(t, err)
-		for _, node := range nodes[1:] {
-			other, err := os.ReadFile(filepath.Join(node.Dir, "data", "__cluster_metadata-0", filepath.Base(path)))
-			if errors.Is(err, os.ErrNotExist) {
-				continue // This node rolled its segment at a different offset.
+	earlier := map[uint64][]byte{}
+	for _, node := range nodes {
+		for offset, batch := range readMetadataBatches(t, node) {
+			if other, found := earlier[offset]; found {
+				require.True(t, bytes.Equal(other, batch), "the batch at offset %d differs in %s", offset, node.Dir)
+				compared += len(batch)
 			}
-			require.NoError(t, err)
-			n := min(len(first), len(other))
-			require.True(t, bytes.Equal(first[:n], other[:n]), "%s differs between %s and %s", filepath.Base(path),
-				nodes[0].Dir, node.Dir)
-			compared += n
+			earlier[offset] = batch
 		}
 	}
 	require.Positive(t, compared)
 	t.Logf("%d bytes of the metadata logs are identical", compared)
+}
+
+// readMetadataBatches returns the complete batches of a stopped node's metadata log by base offset.
+func readMetadataBatches(t *testing.T, node *brokerproc.Broker) map[uint64][]byte {
+	t.Helper()
+	const offsetBytes, prefixBytes = 8, 12 // A batch starts with its base offset and its remaining length.
+	logs, err := filepath.Glob(filepath.Join(node.Dir, "data", "__cluster_metadata-0", "*.log"))
+	require.NoError(t, err)
+	batches := map[uint64][]byte{}
+	for _, path := range logs {
+		data, err := os.ReadFile(path)
+		require.NoError(t, err)
+		for len(data) >= prefixBytes {
+			size := prefixBytes + int(binary.BigEndian.Uint32(data[offsetBytes:]))
+			if size > len(data) {
+				break // The node was killed during an append.
+			}
+			batches[binary.BigEndian.Uint64(data)] = data[:size]
+			data = data[size:]
+		}
+	}
+	return batches
 }
 
 // Acknowledged records and metadata changes must survive the failure of any node, including the
