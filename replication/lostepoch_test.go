@@ -31,8 +31,8 @@ func startWithEpoch(t *testing.T, logEpoch, leader int32) (*testNode, *Partition
 	return n, p
 }
 
-// answerEpochRaise requires a request to raise the epoch above 9, and reports whether code resolves it.
-func (n *testNode) answerEpochRaise(code int16) (resolved bool) {
+// respondToEpochRaise requires a request to raise the epoch above 9, and reports whether code resolves it.
+func (n *testNode) respondToEpochRaise(code int16) (resolved bool) {
 	req, inflight := n.alterPartition.buildRequest()
 	require.NotNil(n.t, req)
 	tag, _ := findTag(&req.Topics[0].Partitions[0].UnknownTags, privatetag.LostLeaderEpoch)
@@ -49,9 +49,9 @@ func TestLeaderWithLostEpochServesOnlyAfterRaise(t *testing.T) {
 	require.ErrorIs(t, err, ErrNotLeader)
 	_, _, err = p.EndOffsetForEpoch(5, 0)
 	require.ErrorIs(t, err, ErrNotLeader)
-	require.False(t, n.answerEpochRaise(kerr.NotController.Code))
+	require.False(t, n.respondToEpochRaise(kerr.NotController.Code))
 	require.Len(t, n.UnavailableLogs(), 1)
-	require.True(t, n.answerEpochRaise(0))
+	require.True(t, n.respondToEpochRaise(0))
 
 	n.apply(epochRecord(1, 1009))
 	mustAppend(t, p, 1)
@@ -61,16 +61,16 @@ func TestLeaderWithLostEpochServesOnlyAfterRaise(t *testing.T) {
 
 func TestLeaderWithLostEpochIsReportedIfControllerCannotRaiseIt(t *testing.T) {
 	n, p := startWithEpoch(t, 9, 1)
-	require.True(t, n.answerEpochRaise(kerr.InvalidRequest.Code))
+	require.True(t, n.respondToEpochRaise(kerr.InvalidRequest.Code))
 	require.Len(t, n.UnavailableLogs(), 1)
 	require.ErrorIs(t, n.UnavailableLogs()[0].Err, errLostEpoch)
 	require.NoError(t, p.log.CheckOnline(), "the log is intact, and must not be replaced")
 }
 
-func TestFollowerWithLostEpochFetchesOnlyAfterAnswer(t *testing.T) {
-	for name, answer := range map[string]func(*testNode){
+func TestFollowerWithLostEpochFetchesOnlyAfterResponse(t *testing.T) {
+	for name, respond := range map[string]func(*testNode){
 		"raise":     func(n *testNode) { n.apply(epochRecord(2, 1009)) },
-		"rejection": func(n *testNode) { require.True(t, n.answerEpochRaise(kerr.InvalidRequest.Code)) },
+		"rejection": func(n *testNode) { require.True(t, n.respondToEpochRaise(kerr.InvalidRequest.Code)) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			n, p := startWithEpoch(t, 9, 2)
@@ -81,7 +81,7 @@ func TestFollowerWithLostEpochFetchesOnlyAfterAnswer(t *testing.T) {
 				return req != nil
 			}
 			require.False(t, fetches())
-			answer(n)
+			respond(n)
 			require.True(t, fetches())
 		})
 	}
