@@ -22,6 +22,8 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"minikafka/compat-tests/brokerproc"
 )
 
 // repairMessages holds a part of each log line with which a node starts a repair or reports its cause.
@@ -46,10 +48,10 @@ func repairMessages() []string {
 		"deleting segments after an offset gap",
 		"match the batches",
 		"the log manifest",
-		"setting them aside",
 		"truncated committed records",
 		"giving up leadership",
-		"waiting for an eligible replica",
+		"partition is offline until",
+		"asking the controller to raise the epoch",
 		"leading without it",
 		"accepting an offset gap because",
 		"local metadata log is corrupt",
@@ -76,18 +78,29 @@ const (
 	minFreeBytes = 1 << 30
 )
 
+// The heavy load test is too long for CI, so this one reports a reworded message there.
+func TestHeavyLoadCheckDetectsCurrentMessages(t *testing.T) { requireMessagesInBinary(t) }
+
+// requireMessagesInBinary fails if the broker cannot emit one of the texts that the heavy load test rejects.
+func requireMessagesInBinary(t *testing.T) {
+	path, err := brokerproc.Binary()
+	require.NoError(t, err)
+	binary, err := os.ReadFile(path)
+	require.NoError(t, err)
+	missing := slices.DeleteFunc(slices.Concat(repairMessages(), faultCodes()), func(text string) bool {
+		return bytes.Contains(binary, []byte(text))
+	})
+	require.Empty(t, missing, "the broker no longer has these texts")
+}
+
 func TestHeavyLoadCausesNoRepair(t *testing.T) {
+	requireMessagesInBinary(t)
 	c := newCluster(t, clusterOptions{nodes: 4, controllers: 3, replicas: 3, diskMegabytes: 2048},
 		"offsets.topic.num.partitions=5", "transaction.state.log.num.partitions=5",
 		"log.retention.check.interval.ms=2000", "log.initial.task.delay.ms=1000", "log.segment.delete.delay.ms=1000",
 		"log.cleaner.backoff.ms=1000", "minikafka.log.scrub.interval.ms=15000")
 	for _, x := range c.nodes {
 		x.disk.EnableDiscard()
-	}
-	binary, err := os.ReadFile(c.binary)
-	require.NoError(t, err)
-	for _, text := range slices.Concat(repairMessages(), faultCodes()) {
-		require.True(t, bytes.Contains(binary, []byte(text)), "the broker no longer has the text %q", text)
 	}
 	n := &faultInjector{cluster: c, monitor: new(availabilityMonitor), rng: rand.New(rand.NewPCG(*seed, 9))}
 	var load saturatingLoad
