@@ -534,10 +534,11 @@ func (f *fetcher) applyPartitionResponse(p *fetcherPartition, partResp *kmsg.Fet
 			f.maybeStartFlush(p.p)
 		}
 	case actionTruncate:
-		if err = p.p.checkLeaderHasLostEpoch(p.position, partResp.DivergingEpoch.Epoch); err != nil {
-			break
-		}
+		// The truncation precedes a replacement of the log, because it reports the committed records that it removes.
 		if err = f.truncate(p, offset, false); err == nil {
+			err = p.p.checkLeaderHasLostEpoch(p.position, partResp.DivergingEpoch.Epoch)
+		}
+		if err == nil {
 			p.resetBackoff()
 			f.clearFailure(&p.failure) // Further responses omit the partition while it is idle.
 		}

@@ -18,7 +18,8 @@ import (
 // epoch with an AlterPartition request (ADR 0046). Each metadata update repeats the check.
 //
 // A leader that lacks the follower's lost epoch may have reused the epochs before it for other records, so a comparison
-// of epochs would miss a divergence. That follower replaces its log, which also repairs a corrupt epoch.
+// of epochs would miss a divergence. That follower truncates its log as usual and then replaces it, which also repairs
+// a corrupt epoch. A follower that opens its log after the raise does not know of the loss, and only truncates.
 
 // errLostEpoch is the reason why a leader does not serve before its leader epoch is raised.
 var errLostEpoch = errors.New("the controllers have lost leader changes, or the log's last leader epoch is corrupt")
@@ -45,8 +46,8 @@ func (r *replicaRole) lostEpochError(self int32) error {
 		errLostEpoch, r.lostEpoch, r.leaderEpoch)
 }
 
-// checkLeaderHasLostEpoch marks the log corrupt and fails if it ends in a lost epoch that the leader lacks.
-// divergingEpoch is from the leader's response to a fetch at position.
+// checkLeaderHasLostEpoch marks the log corrupt and fails if a fetch at position was in a lost epoch that the
+// leader lacks. divergingEpoch is from the leader's response.
 func (p *Partition) checkLeaderHasLostEpoch(position fetchPosition, divergingEpoch int32) error {
 	lost := p.lastLostEpoch.Load()
 	if lost == 0 || position.lastEpoch != lost || divergingEpoch >= lost {

@@ -91,12 +91,13 @@ func TestFollowerWithLostEpochFetchesOnlyAfterResponse(t *testing.T) {
 func TestFollowerReplacesLogIfLeaderLacksLostEpoch(t *testing.T) {
 	for divergingEpoch, isReplaced := range map[int32]bool{5: true, 9: false} {
 		n, p := startWithEpoch(t, 9, 2)
+		p.raiseHighWatermark(1)
 		n.apply(epochRecord(2, 1009))
 		f := n.fetcherFrom(2)
 		f.addPartition(p, 1009)
 		f.applyResponse(divergingResponse(requireNextFetch(t, f, 1009), divergingEpoch, 0))
 		require.Equal(t, isReplaced, p.log.IsCorrupt())
-		require.Equal(t, isReplaced, p.log.LogEndOffset() == 1, "a log that is replaced keeps its records")
+		require.Len(t, n.store.SetAsideFiles(), 1, "the committed record that the leader lacks is kept and reported")
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 	"time"
 
@@ -79,20 +80,50 @@ func (s *lostEpochTest) electIfLeaderless() {
 	})
 }
 
+// stopAndCopyMetadata stops the nodes, node 1 last, and returns a function that restores their metadata logs.
+func (s *lostEpochTest) stopAndCopyMetadata() (rollBack func()) {
+	dirs, copies := map[int]string{}, map[int]string{}
+	for _, id := range slices.Backward(s.ids) {
+		dirs[id], copies[id] = filepath.Join(s.Node(id).Dir, "__cluster_metadata-0"), s.t.TempDir()
+		s.StopNode(id)
+		require.NoError(s.t, os.CopyFS(copies[id], os.DirFS(dirs[id])))
+	}
+	return func() {
+		for id, dir := range dirs {
+			require.NoError(s.t, os.RemoveAll(dir))
+			require.NoError(s.t, os.CopyFS(dir, os.DirFS(copies[id])))
+		}
+	}
+}
+
+// After the rollback, node 1 is the only eligible replica, although it has missed committed records.
+func TestLossIsReportedIfLaggingReplicaLeadsAfterLostLeaderChanges(t *testing.T) {
+	s := startLostEpochTest(t, 3)
+	s.writeToAll()
+	written := s.written
+	rollBack := s.stopAndCopyMetadata()
+	s.ids = []int{2, 3}
+	for range 4 {
+		s.StartNodes(s.ids...)
+		s.electIfLeaderless()
+		s.writeToAll()
+		s.StopAll()
+	}
+	rollBack()
+
+	s.ids, s.written = []int{1, 2, 3}, written
+	s.StartNodes(s.ids...)
+	s.writeToAll()
+	s.awaitProblem(2, health.RecordsSetAside, true)
+}
+
 func TestPartitionContinuesAfterAllControllersLoseLeaderChanges(t *testing.T) {
 	t.Parallel()
 	for _, nodes := range []int{1, 3} {
 		t.Run(fmt.Sprint(nodes, " nodes"), func(t *testing.T) {
 			s := startLostEpochTest(t, nodes)
 			s.writeToAll()
-			dirs, copies := map[int]string{}, map[int]string{}
-			for _, id := range s.ids {
-				dirs[id], copies[id] = filepath.Join(s.Node(id).Dir, "__cluster_metadata-0"), t.TempDir()
-			}
-			s.StopAll()
-			for _, id := range s.ids {
-				require.NoError(t, os.CopyFS(copies[id], os.DirFS(dirs[id])))
-			}
+			rollBack := s.stopAndCopyMetadata()
 
 			// The restart after the rollback changes the leader less often than these restarts do.
 			var lostEpoch int32
@@ -101,10 +132,7 @@ func TestPartitionContinuesAfterAllControllersLoseLeaderChanges(t *testing.T) {
 				lostEpoch = s.writeToAll()
 				s.StopAll()
 			}
-			for _, id := range s.ids {
-				require.NoError(t, os.RemoveAll(dirs[id]))
-				require.NoError(t, os.CopyFS(dirs[id], os.DirFS(copies[id])))
-			}
+			rollBack()
 
 			s.StartNodes(s.ids...)
 			s.electIfLeaderless() // The controller knows none of the brokers' previous epochs, so none is eligible.
