@@ -34,7 +34,8 @@ type activeController struct {
 	// deposed is closed when this node loses quorum leadership. It is nil for a single controller.
 	deposed <-chan struct{}
 
-	epoch int32 // leader epoch
+	epoch       int32 // leader epoch
+	inheritsLog bool  // See fsm.View.
 	// proposed builds the metadata image that includes proposed but uncommitted records.
 	proposed *metadata.Replayer
 	// config is the broker config, including the dynamic configs in the proposed image.
@@ -209,6 +210,7 @@ func (a *activeController) stateMachineView() fsm.View {
 		Heartbeats:     a.heartbeats,
 		Now:            a.monotonic.Now(),
 		WallTime:       a.o.Clock.Now(),
+		InheritsLog:    a.inheritsLog,
 		ControlRecords: &a.controls,
 		Memory:         a.newMemoryLimit(),
 	}

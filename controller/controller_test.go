@@ -185,7 +185,7 @@ func TestRestartKeepsCommittedStateAndBumpsEpoch(t *testing.T) {
 	require.ErrorIs(t, err, kerr.StaleBrokerEpoch)
 	first, _, err = allocateProducerIDs(c, next)
 	require.NoError(t, err)
-	require.Equal(t, int64(1000), first)
+	require.GreaterOrEqual(t, first, int64(1000))
 	require.Equal(t, int32(2), c.Image().Epoch)
 	require.NoError(t, c.Close())
 	_, err = registerAndUnfence(c, 1)

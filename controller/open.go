@@ -264,6 +264,7 @@ func (c *Controller) newActiveController(epoch, self int32, permit <-chan struct
 		applied:        &c.loader.applied,
 		failed:         c.failed,
 		epoch:          epoch,
+		inheritsLog:    c.loader.sawRecords,
 		proposed:       &proposed,
 		config:         fsm.BrokerConfig(c.o.Config, proposed.Image(), c.o.NodeID),
 		nextOffset:     c.loader.nextOffset,

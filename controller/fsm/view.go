@@ -30,6 +30,8 @@ type View struct {
 	Heartbeats *HeartbeatManager
 	Now        time.Time // monotonic time, for broker sessions
 	WallTime   time.Time // wall-clock time, for timestamps in records
+	// InheritsLog is false only in the leader epoch that writes the cluster's first records.
+	InheritsLog bool
 	// Caller identifies the client of a forwarded request. It is the zero value for requests that a
 	// broker or controller originates.
 	Caller Caller

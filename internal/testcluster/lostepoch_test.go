@@ -117,6 +117,27 @@ func TestLossIsReportedIfLaggingReplicaLeadsAfterLostLeaderChanges(t *testing.T)
 	s.awaitProblem(2, health.RecordsSetAside, true)
 }
 
+// A reused producer ID would make the first batch of the last producer a duplicate of the previous producer's.
+func TestProducerIDsAreNotReusedAfterControllersLoseAllocations(t *testing.T) {
+	s := startLostEpochTest(t, 1)
+	produce := func() int64 {
+		client, err := kgo.NewClient(kgo.SeedBrokers(s.Addrs()...), kgo.MetadataMinAge(50*time.Millisecond))
+		require.NoError(t, err)
+		defer client.Close()
+		record := &kgo.Record{Topic: "t"}
+		require.NoError(t, client.ProduceSync(t.Context(), record).FirstErr())
+		return record.Offset
+	}
+	rollBack := s.stopAndCopyMetadata()
+	for offset := range int64(3) {
+		s.StartNodes(1)
+		s.electIfLeaderless()
+		require.Equal(t, offset, produce())
+		s.StopAll()
+		rollBack()
+	}
+}
+
 func TestPartitionContinuesAfterAllControllersLoseLeaderChanges(t *testing.T) {
 	t.Parallel()
 	for _, nodes := range []int{1, 3} {
