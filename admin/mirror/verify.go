@@ -298,7 +298,9 @@ func (c *comparison) differences(ctx context.Context, mirror string, checksums b
 	resync := resyncCommand(mirror, t.name)
 	copied := c.local.end
 	if !t.spec.State.IsCopy() {
-		copied = max(0, c.knownCut) // A partition without a cut was added after the topic stopped.
+		// A partition without a cut was added after the topic stopped. An unclean election can truncate a log
+		// below its cut.
+		copied = min(max(0, c.knownCut), c.local.end)
 	}
 	start, startErr := c.compareStarts(ctx, tp, copied, resync)
 	end, endErr := c.compareEnds(ctx, tp, copied, resync)
@@ -385,7 +387,7 @@ func (c *comparison) compareHistories(
 		return nil, nil
 	}
 	v := incomparable
-	if c.local.start < end && end <= c.local.end { // An unclean election can truncate a log below its cut.
+	if c.local.start < end {
 		var err error
 		if v, _, err = c.probe(ctx, end-1, end); err != nil {
 			return nil, err
@@ -402,13 +404,14 @@ func (c *comparison) compareHistories(
 	case v == matching || t.isActive():
 		return nil, nil
 	}
+	cut := max(copied, c.knownCut)
 	switch hasRecords, err := c.source.hasRecords(ctx, c.source.start, end); {
 	case err != nil || !hasRecords:
 		return nil, err
-	case c.source.end < copied:
+	case c.source.end < cut:
 		return differencef(Unsafe,
 			"partition %s stopped following its source at offset %d, but the source has been truncated to offset %d "+
-				"and may have other records; %s", tp, copied, c.source.end, stoppedTopicRemedy(resync)), nil
+				"and may have other records; %s", tp, cut, c.source.end, stoppedTopicRemedy(resync)), nil
 	case c.source.topic.hasState(mirrorspec.Frozen): // The topic was promoted, and deletes records on its own.
 		return nil, nil
 	}

@@ -1,6 +1,7 @@
 package mirror
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"testing"
@@ -222,15 +223,66 @@ func TestStoppingTopicIsComparedBelowItsOwnAbortMarkers(t *testing.T) {
 	}
 }
 
-// An unclean election can leave a stopped topic with a log that ends below its cut.
-func TestVerifyCompletesIfLogEndsBelowCut(t *testing.T) {
-	east, west := startPair(t, "a")
-	topics := west.beginStopping()
-	east.produce(east.client, "b", "c")
-	require.NoError(t, west.writeStates(west.ctx, topics, func(t *topic) mirrorspec.Topic {
+// stopWithCut stops the topics with a cut that can be above their log end offset, as after an unclean election.
+func (s *site) stopWithCut(topics []*topic, cut int64) {
+	require.NoError(s.t, s.writeStates(s.ctx, topics, func(t *topic) mirrorspec.Topic {
 		spec := t.spec.WithState(mirrorspec.Stopped, time.Now())
-		spec.Cuts = []int64{3}
+		spec.Cuts = []int64{cut}
 		return spec
 	}))
-	require.Contains(t, west.verify(VerifyOptions{}), "no longer has its last copied batch")
+}
+
+// startPairBelowCut returns a source with the records a, b and c, and a stopped copy with the record a and the cut 3.
+func startPairBelowCut(t *testing.T) (east, west *site) {
+	east, west = startPair(t, "a")
+	topics := west.beginStopping()
+	east.produce(east.client, "b", "c")
+	west.stopWithCut(topics, 3)
+	return east, west
+}
+
+// freezeFor freezes orders for a switch-over to successor.
+func (s *site) freezeFor(successor *site) {
+	remote, err := successor.snapshot(s.ctx, successor.local, nil)
+	require.NoError(s.t, err)
+	local, err := s.snapshot(s.ctx, s.local, []string{"orders"})
+	require.NoError(s.t, err)
+	require.NoError(s.t, s.writeStates(s.ctx, local.sortedTopics(), func(t *topic) mirrorspec.Topic {
+		return t.spec.WithFreeze(remote.clusterID, time.Now())
+	}))
+}
+
+const missingBelowCut = "stopped following its source at offset 1, but the source has records up to offset 3"
+
+func TestVerifyCompletesIfLogEndsBelowCut(t *testing.T) {
+	_, west := startPairBelowCut(t)
+	west.requireUnsafe(missingBelowCut)
+}
+
+func TestRecordsMissingBelowCutAreUnsafeIfSourceIsFrozen(t *testing.T) {
+	east, west := startPairBelowCut(t)
+	east.freezeFor(west)
+	require.Regexp(t, "unsafe .*"+missingBelowCut, west.verify(VerifyOptions{Checksums: true}))
+	_, err := west.Promote(west.ctx, testMirror, PromoteOptions{})
+	require.ErrorIs(t, err, admin.ErrRejected)
+	require.ErrorContains(t, err, missingBelowCut)
+	require.Equal(t, []string{"b", "c"}, savedValues(t, east.failBack(west).Files[0]))
+}
+
+func TestChecksumsCompleteIfSourceStartsAboveLocalEnd(t *testing.T) {
+	east, west := startPairBelowCut(t)
+	east.deleteRecords(0, 2)
+	ctx, cancel := context.WithTimeout(west.ctx, 30*time.Second)
+	defer cancel()
+	result, err := west.Verify(ctx, testMirror, VerifyOptions{Checksums: true})
+	require.NoError(t, err)
+	require.Regexp(t, "unsafe .*"+missingBelowCut, fmt.Sprint(result.Differences))
+}
+
+func TestVerifyReportsTruncatedSourceIfBothLogsEndBelowCut(t *testing.T) {
+	east, west := startPair(t, "a")
+	west.stopWithCut(west.beginStopping(), 3)
+	west.deleteRecords(0, 1)
+	east.freezeFor(west)
+	west.requireUnsafe("at offset 3, but the source has been truncated to offset 1")
 }
