@@ -387,22 +387,26 @@ func (a *Admin) Delete(ctx context.Context, name string, dryRun bool) (*ChangeRe
 	if dryRun {
 		return result, nil
 	}
-	if err := a.setSyncPaused(ctx, name, true); err != nil {
-		return nil, err
-	}
-	err = a.writeStates(ctx, topics, func(t *topic) mirrorspec.Topic {
-		return mirrorspec.Topic{
-			State: t.spec.State, SinceMs: t.spec.SinceMs, FrozenFor: t.spec.FrozenFor,
-			Lineage: mirrorspec.Lineage{SourceClusterID: def.SourceClusterID},
-		}
-	})
-	if err == nil {
+	if err = a.detachTopics(ctx, name, def, topics); err == nil {
 		err = a.local.writeDefinition(ctx, name, nil, nil, false)
 	}
 	if err != nil {
 		return nil, err
 	}
 	return result, a.deleteSyncState(ctx, name)
+}
+
+// detachTopics pauses the sync task of a mirror and removes the topics from the mirror.
+func (a *Admin) detachTopics(ctx context.Context, name string, def *mirrorspec.Mirror, topics []*topic) error {
+	if err := a.setSyncPaused(ctx, name, true); err != nil {
+		return err
+	}
+	return a.writeStates(ctx, topics, func(t *topic) mirrorspec.Topic {
+		return mirrorspec.Topic{
+			State: t.spec.State, SinceMs: t.spec.SinceMs, FrozenFor: t.spec.FrozenFor,
+			Lineage: mirrorspec.Lineage{SourceClusterID: def.SourceClusterID},
+		}
+	})
 }
 
 // Unfreeze makes topics writable that Promote or an interrupted Failback has frozen in this cluster.

@@ -126,6 +126,9 @@ func (a *Admin) Failback(
 	}
 	previous, _ := a.Definition(ctx, name) // Only a warning depends on it.
 	pairs, err := pairStoppedTopics(name, stopped, local, len(opts.Topics) > 0)
+	if err == nil && len(opts.Topics) == 0 {
+		err = checkTruncatingPaired(name, local, pairs)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -270,6 +273,9 @@ func (l *link) followSibling(
 			})
 		}
 	}
+	if err := checkTruncatingPaired(l.name, local, pairs); err != nil {
+		return nil, err
+	}
 	result, err := l.rejoin(ctx, pairs, opts, func() error {
 		return l.local.writeDefinition(ctx, l.name, l.def, cmp.Or(opts.SourceSecret, new(mirrorspec.Secret)), false)
 	})
@@ -286,12 +292,14 @@ func (l *link) followSibling(
 
 // skippedTopicWarnings describes the selected local topics that a failback leaves writable.
 func (l *link) skippedTopicWarnings(local, remote *snapshot) (warnings []string) {
-	var onlyLocal, unrelated []string
+	var onlyLocal, detached, unrelated []string
 	for _, t := range local.sortedTopics() {
 		switch s := remote.topics[t.name]; {
 		case t.internal || !l.selector.selectsTopic(t.name) || t.spec.State.IsCopy():
 		case s == nil:
 			onlyLocal = append(onlyLocal, t.name)
+		case s.hadMirror():
+			detached = append(detached, t.name)
 		case s.spec.Mirror != l.name:
 			unrelated = append(unrelated, t.name)
 		}
@@ -305,6 +313,12 @@ func (l *link) skippedTopicWarnings(local, remote *snapshot) (warnings []string)
 	}
 	if len(onlyLocal) > 0 {
 		warnings = append(warnings, "these topics exist only in this cluster and stay writable: "+listNames(onlyLocal))
+	}
+	if len(detached) > 0 {
+		warnings = append(warnings,
+			"the cluster at --from has removed these topics from its mirror, so a failback is no longer possible for "+
+				"them and their diverged records are not saved; to copy them again, export the local records that "+
+				"you need, and delete them here: "+listNames(detached))
 	}
 	if len(unrelated) > 0 {
 		warnings = append(warnings, "these topics were created separately in each cluster, so they stay writable and are not mirrored until you delete them in the old source: "+

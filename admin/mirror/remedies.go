@@ -87,17 +87,42 @@ func notTakenOverError(s, t *topic) error {
 			"address as --from; otherwise run minikafka mirror unfreeze --topic %[1]s there first", s.name)
 }
 
+// truncatingError rejects a failback that would leave t in Truncating. Resync needs only the local mirror, which is
+// defined before the truncation starts.
+func truncatingError(t *topic) error {
+	return admin.Errorf(admin.ErrRejected,
+		"topic %s is truncating, but the cluster at --from has no mirror with a stopped copy of it; "+
+			"to complete the truncation, run %s; if its source is lost, make it writable with %s",
+		t.name, resyncCommand(t.spec.Mirror, t.name), failoverCommand(t.spec.Mirror, t.name))
+}
+
+// checkTruncatingPaired returns ErrRejected if a local topic of the mirror is in Truncating and in none of the pairs.
+func checkTruncatingPaired(mirror string, local *snapshot, pairs []rejoinPair) error {
+	for _, t := range withState(local.mirrorTopics(mirror), mirrorspec.Truncating) {
+		if !slices.ContainsFunc(pairs, func(p rejoinPair) bool { return p.local.name == t.name }) {
+			return truncatingError(t)
+		}
+	}
+	return nil
+}
+
+// hadMirror reports whether Delete has removed t from its mirror.
+func (t *topic) hadMirror() bool {
+	return t.spec.Mirror == "" && t.spec.Restore == nil && t.spec.SourceClusterID != ""
+}
+
 // checkCutsExist returns ErrRejected if the cluster remote has taken over local topics, or their source topics, and
 // has deleted its mirror. Only the source's cluster ID remains there, which does not prove that two logs are related.
 func (l *link) checkCutsExist(local, remote *snapshot) error {
 	var names []string
 	for _, s := range withState(remote.sortedTopics(), mirrorspec.Stopped) {
 		t := local.topics[s.name]
-		hadMirror := s.spec.Mirror == "" && s.spec.Restore == nil && s.spec.SourceClusterID != ""
-		if !hadMirror || t == nil || t.isCopyOf(s) { // A copy of s needs no failback.
-			continue
-		}
-		if s.spec.SourceClusterID == local.clusterID || s.spec.SourceClusterID == t.spec.SourceClusterID {
+		switch {
+		case !s.hadMirror() || t == nil:
+		case t.isCopyOf(s) && t.hasState(mirrorspec.Truncating):
+			return truncatingError(t)
+		case t.isCopyOf(s): // A copy of s needs no failback.
+		case s.spec.SourceClusterID == local.clusterID || s.spec.SourceClusterID == t.spec.SourceClusterID:
 			names = append(names, s.name)
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"minikafka/admin"
@@ -177,6 +178,140 @@ func TestFailbackAfterDeleteNamesStepsThatCopyAgain(t *testing.T) {
 	}
 	_, err = east.Failback(east.ctx, testMirror, []string{west.Addr}, RejoinOptions{})
 	require.ErrorIs(t, err, admin.ErrNotFound, "topics that follow the cluster need not be copied again")
+}
+
+// beginDelete removes the named topics, or all topics, from the mirror, as an interrupted Delete does.
+func (s *site) beginDelete(names ...string) {
+	def, _, topics, err := s.load(s.ctx, testMirror, names)
+	require.NoError(s.t, err)
+	require.NoError(s.t, s.detachTopics(s.ctx, testMirror, def, topics))
+}
+
+func TestFailbackAfterPartialDeleteRecommendsExport(t *testing.T) {
+	east, west := startPair(t, "a")
+	east.CreateTopic("output", 1)
+	require.NoError(t, west.syncOnce())
+	west.failOver()
+	east.produce(east.client, "only in east")
+	west.produce(west.client, "b")
+	west.beginDelete("orders")
+
+	result, err := east.Failback(east.ctx, testMirror, []string{west.Addr}, RejoinOptions{SaveDir: t.TempDir()})
+	require.NoError(t, err)
+	require.Len(t, result.Warnings, 1)
+	require.NotContains(t, result.Warnings[0], "created separately")
+	require.Regexp(t, "export the local records that you need.*: orders$", result.Warnings[0])
+	require.Equal(t, []string{"a", "only in east"}, east.values("orders"))
+
+	east.deleteTopic("orders")
+	require.NoError(t, east.syncOnce())
+	east.awaitEnd(2)
+	require.Equal(t, []string{"a", "b"}, east.values("orders"))
+}
+
+// interruptFailback leaves orders in Truncating with the cut 1, as an interrupted failback does.
+func (s *site) interruptFailback(primary *site) {
+	s.follow(primary)
+	_, _, topics, err := s.load(s.ctx, testMirror, []string{"orders"})
+	require.NoError(s.t, err)
+	require.NoError(s.t, s.writeStates(s.ctx, topics, func(t *topic) mirrorspec.Topic {
+		spec := t.spec.WithState(mirrorspec.Truncating, time.Now())
+		spec.Cuts = []int64{1}
+		return spec
+	}))
+}
+
+func TestFailbackRecommendsResyncForUnpairedTruncatingTopic(t *testing.T) {
+	t.Parallel()
+	for name, deleteMirror := range map[string]func(*site){
+		"one topic detached":  func(s *site) { s.beginDelete("orders") },
+		"all topics detached": func(s *site) { s.beginDelete() },
+		"mirror deleted": func(s *site) {
+			_, err := s.Delete(s.ctx, testMirror, false)
+			require.NoError(s.t, err)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			east, west, north := startStandbys(t)
+			east.CreateTopic("output", 1)
+			require.NoError(t, west.syncOnce())
+			west.failOver()
+			east.interruptFailback(west)
+			north.interruptFailback(west)
+			deleteMirror(west)
+			west.produce(west.client, "b")
+
+			for _, s := range []*site{east, north} {
+				_, err := s.Failback(s.ctx, testMirror, []string{west.Addr}, RejoinOptions{Discard: true})
+				require.ErrorIs(t, err, admin.ErrRejected)
+				require.ErrorContains(t, err, "run minikafka mirror resync dr --topic orders")
+				_, err = s.Resync(s.ctx, testMirror, RejoinOptions{Topics: []string{"orders"}, SaveDir: t.TempDir()})
+				require.NoError(t, err)
+				s.awaitEnd(2)
+				require.Equal(t, []string{"a", "b"}, s.values("orders"))
+			}
+		})
+	}
+}
+
+func TestFailbackOfStoppingTopicRecommendsFailover(t *testing.T) {
+	east, west := startPair(t, "a")
+	west.promote(PromoteOptions{Reverse: true})
+	east.beginStopping()
+
+	_, err := east.Failback(east.ctx, testMirror, []string{west.Addr}, RejoinOptions{})
+	require.ErrorIs(t, err, admin.ErrRejected)
+	require.ErrorContains(t, err,
+		"topic orders is stopping in mirror dr of this cluster; run minikafka mirror failover dr --topic orders first")
+	east.failOver("orders")
+	_, err = east.Failback(east.ctx, testMirror, []string{west.Addr}, RejoinOptions{})
+	require.ErrorContains(t, err, "so the failback belongs there")
+}
+
+func TestFailbackRejectsSecondStandbyThatTookOverLater(t *testing.T) {
+	east, west, north := startStandbys(t)
+	west.failOver()
+	north.promote(PromoteOptions{Reverse: true})
+	east.promote(PromoteOptions{Reverse: true})
+	north.failOver()
+
+	_, err := north.Failback(north.ctx, testMirror, []string{west.Addr}, RejoinOptions{})
+	require.ErrorIs(t, err, admin.ErrRejected)
+	require.ErrorContains(t, err, "this cluster has taken over topic orders, so the failback belongs in the cluster "+
+		"at --from; to give up the local topic instead, delete it")
+	north.deleteTopic("orders")
+	north.follow(west)
+}
+
+func TestSecondStandbyRejectsSiblingThatHasNotTakenOver(t *testing.T) {
+	_, west, north := startStandbys(t)
+	requireRejected := func(state string) {
+		_, err := north.Failback(north.ctx, testMirror, []string{west.Addr}, RejoinOptions{})
+		require.ErrorIs(t, err, admin.ErrRejected)
+		require.ErrorContains(t, err, "topic orders is "+state+" in the cluster at --from, which has not taken over; "+
+			"complete minikafka mirror failover or promote there first")
+	}
+	requireRejected("mirroring")
+	west.beginStopping()
+	requireRejected("stopping")
+	west.failOver()
+	north.follow(west)
+}
+
+func TestUnfreezeRejectsTopicBeingRestored(t *testing.T) {
+	t.Parallel()
+	s := startSite(t)
+	restoring := mirrorspec.Topic{
+		State: mirrorspec.Restoring, SinceMs: 1,
+		Restore: &mirrorspec.Restore{ID: "id", Starts: []int64{0}, Ends: []int64{1}},
+	}
+	_, err := s.adm.CreateTopic(s.ctx, 1, 1, stateChanges(mirrorspec.Topic{}, restoring), "orders")
+	require.NoError(t, err)
+	s.eventually(func(c *assert.CollectT) { require.True(c, s.hasTopic("orders")) })
+
+	_, err = s.Unfreeze(s.ctx, []string{"orders"}, false)
+	require.ErrorIs(t, err, admin.ErrRejected)
+	require.ErrorContains(t, err, "topic orders is not frozen but being restored; complete the restore, or delete it")
 }
 
 func TestFailbackToFrozenSuccessorRecommendsUnfreeze(t *testing.T) {
