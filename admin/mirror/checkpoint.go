@@ -296,8 +296,11 @@ type checkpoint struct {
 	offsets    groupOffsets
 	watermarks map[string][]int64 // Omits the topics that the source has deleted or recreated.
 	denied     []string           // Groups whose offsets the source principal may not read.
-	// listing holds all source topics after the offsets were read. It is nil if no offset has changed.
+	// listing holds all source topics. It was read after the last change of the offsets.
 	listing *snapshot
+	// topicsTime is the recovery point: listing or a topic round has every topic and partition that existed
+	// then. It is before time if the topics of a large source were not listed again.
+	topicsTime time.Time
 }
 
 // takeCheckpoint reads all groups and high watermarks of the source for the given local topics.

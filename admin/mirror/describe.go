@@ -47,6 +47,8 @@ type Description struct {
 	IdleGroupsTime time.Time `json:"idleGroupsTime,omitzero"`
 	// ChainedTopics lists the first topics whose source is itself a copy. RPOSeconds is nil if there are any.
 	ChainedTopics []string `json:"-"` // Errors names them too.
+	// IsSelectionWidened is true if the mirror may select topics that it did not select at CheckpointTime.
+	IsSelectionWidened bool `json:"-"`
 	// BlockedBy is the condition that the next checkpoint waits for.
 	BlockedBy string `json:"blockedBy,omitempty"`
 	// ActiveGroups lists groups whose offsets are not copied because they have local members.
@@ -185,6 +187,7 @@ func newDescription(
 	if !status.CheckpointTime.IsZero() && slices.ContainsFunc(active, state.covers) {
 		d.CheckpointTime = status.CheckpointTime
 		d.IdleGroupsTime = status.IdleGroupsTime
+		d.IsSelectionWidened = status.Selection.isWidenedBy(def)
 		d.BlockedBy = status.cause(def.Paused, time.Now())
 		d.ActiveGroups = status.ActiveGroups
 		if err := state.checkValid(); err != nil && !slices.Contains(status.Errors, err.Error()) {
@@ -273,6 +276,8 @@ func (s *syncStatus) cause(isPaused bool, now time.Time) string {
 		return s.BlockedBy
 	case isPaused:
 		return "the mirror to be resumed"
+	case now.Sub(s.WatermarksTime) < overdueCheckpointAge:
+		return "the next listing of the source's topics, which is less frequent for a large source"
 	}
 	return "the sync task, which last reported at " + s.Time.UTC().Format(time.RFC3339) +
 		"; its broker, or a broker that it needs, may be down or have a full disk"
@@ -367,6 +372,8 @@ func (d *Description) CheckRPO(limit time.Duration) error {
 		return fmt.Errorf("the recovery point of mirror %s is invalid until the next checkpoint", d.Name)
 	case d.RPOSeconds == nil:
 		return fmt.Errorf("mirror %s has no recovery point: its state is %s", d.Name, d.State)
+	case d.IsSelectionWidened:
+		return fmt.Errorf("mirror %s has no checkpoint since the change of --topics or --exclude", d.Name)
 	case *d.RPOSeconds > limit.Seconds():
 		return fmt.Errorf("the RPO of mirror %s is %.1fs and exceeds %v", d.Name, *d.RPOSeconds, limit)
 	}

@@ -125,6 +125,7 @@ func (a *Admin) Failover(ctx context.Context, name string, opts FailoverOptions)
 	}
 	// The list of topics is final only now, and the result must name each one that the RPO does not apply to.
 	result.setRecoveryPoint(local, topics, before, state, stateErr)
+	result.warnIfSelectionWidened(def, state)
 	result.Warnings = append(result.Warnings, groupWarnings...)
 	// This runs last, so that it cannot delay a topic that is not writable yet.
 	checkStopped := func() {
@@ -173,6 +174,15 @@ func (r *SwitchResult) setRecoveryPoint(
 		r.Warnings = append(r.Warnings,
 			"the offsets of idle groups are older than the RPO: a group that was just created, or reset to an "+
 				"earlier offset, may skip records; check its offsets before you start it")
+	}
+}
+
+// warnIfSelectionWidened adds a warning if def may select topics that the last checkpoint did not consider.
+func (r *SwitchResult) warnIfSelectionWidened(def *mirrorspec.Mirror, state *syncState) {
+	if state.status.Selection.isWidenedBy(def) {
+		r.Warnings = append(r.Warnings,
+			"the RPO does not apply to any topic that a change of --topics or --exclude has selected since the "+
+				"last checkpoint")
 	}
 }
 

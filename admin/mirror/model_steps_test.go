@@ -197,7 +197,7 @@ func (m *model) runStep(s step) {
 	switch verb := s[0]; {
 	case verb == "sync":
 		for _, site := range m.sites {
-			m.sync(site)
+			m.sync(site, !s.has("checkpoint")) // Only saved sequences have this flag.
 		}
 	case verb == "recover":
 		for _, site := range m.sites {
@@ -530,8 +530,9 @@ func (m *model) startSyncer(site *modelSite) *syncer {
 	return site.syncer
 }
 
-// sync runs one round of each loop of a site's sync task.
-func (m *model) sync(site *modelSite) {
+// sync runs one round of each loop of a site's sync task. Unless isTopicRoundDue is set, it runs a topic round
+// only if the checkpoint waits for one.
+func (m *model) sync(site *modelSite, isTopicRoundDue bool) {
 	if !site.isUp() || site.view.def == nil {
 		return
 	}
@@ -539,17 +540,24 @@ func (m *model) sync(site *modelSite) {
 	ctx := m.t.Context()
 	source := site.source()
 	canPoll := !s.def.Paused && source.isUp()
-	if canPoll {
-		m.awaitFetches(site, source)
+	runTopicRound := func() {
 		before := site.view
 		s.runTopicRound(ctx)
 		site.observe()
 		m.checkACLRound(site, before, len(s.topicErrors) == 0)
 		m.awaitFetches(site, source)
 	}
+	if canPoll {
+		if m.awaitFetches(site, source); isTopicRoundDue {
+			runTopicRound()
+		}
+	}
 	if m.await("a round of "+site.name, s.runRound); canPoll {
 		now := time.Now()
 		if c, _ := s.pollSource(ctx, now); c != nil {
+			if !isTopicRoundDue && s.hasUndiscoveredTopic(c.listing) {
+				runTopicRound()
+			}
 			s.tracker.add(c)
 		}
 		m.await("a round of "+site.name, s.runRound)

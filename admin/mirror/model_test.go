@@ -357,6 +357,8 @@ func TestModelSavedSequences(t *testing.T) {
 			"failover standby",
 		"promote of a diverged copy that was just resumed": "start 2; backup; produce output; sync; " +
 			"pause standby output; stop; return restore; produce output; promote standby remedy",
+		"new topic between topic rounds": "start 2; remove events; sync; remove standby events; sync; sync; " +
+			"recreate events; produce events; sync checkpoint; failover standby",
 		"second standby": "start 3; failover standby; produce orders; sync; failback third; failover third",
 		"blank source": "start 2; pause standby; produce orders; stop; return blank; resume standby; sync; " +
 			"failover standby",

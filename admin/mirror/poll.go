@@ -21,6 +21,8 @@ import (
 //   - Every high watermark of a checkpoint is read, or confirmed, after all of its group offsets.
 //   - If a group offset has changed, the topics and their partition counts are listed after it too, because the
 //     group may have written to a new topic or partition.
+//   - A checkpoint is a recovery point only for the time at which all topics were last listed, because a newer
+//     topic or partition may have records.
 //   - An offset from an earlier checkpoint is reused only while the copies have the same states, no high
 //     watermark has fallen and no request has failed. Otherwise it could name other records.
 
@@ -39,6 +41,10 @@ const (
 	// unselectedPartitionsBudget is the number of partitions of unselected topics that are listed per checkpoint. With
 	// more, the groups are read less often, but at least every topicSyncInterval.
 	unselectedPartitionsBudget = 2000
+	// The numbers of source partitions that are listed per checkpoint if no group offset has changed, in an idle
+	// mirror and in one with an active topic. A partition has 30 to 40 bytes.
+	idleListingBudget   = 200
+	activeListingBudget = 2000
 	// maxMetadataAge is the age of the source's metadata above which no topic counts as idle.
 	maxMetadataAge = 3 * topicSyncInterval
 )
@@ -54,6 +60,9 @@ type sourcePoller struct {
 	copies map[copyID]int64 // The SinceMs of the copies.
 	groups groupPoller
 	ends   watermarkPoller
+	// listing is the latest listing of all source topics, or nil. listedAt is the time of its checkpoint.
+	listing  *snapshot
+	listedAt time.Time
 }
 
 // takeCheckpoint reads the source's position for the given local topics. recent is the source's latest
@@ -83,17 +92,20 @@ func (p *sourcePoller) takeCheckpoint(
 	}
 	previous := p.ends.topics
 	var listing *snapshot
-	if hasChanged {
+	if hasChanged || now.Sub(p.topicsTime(recent, now)) >= p.listingInterval(l, now) {
 		if listing, err = l.readSource(ctx, nil, false); err != nil {
 			return nil, err
 		}
+		p.listing, p.listedAt = listing, now
+	}
+	if hasChanged {
 		p.groups.nextPoll = now.Add(l.selector.listingDelay(listing))
 	}
 	if err := p.ends.poll(ctx, l, topics, recent, listing, now); err != nil {
 		return nil, err
 	}
 	c = p.newCheckpoint(topics, now)
-	c.listing = listing
+	c.listing, c.topicsTime = p.listing, p.topicsTime(recent, now)
 	if p.groups.observeEnds(previous, p.ends.topics, now) {
 		return c, nil
 	}
@@ -103,7 +115,37 @@ func (p *sourcePoller) takeCheckpoint(
 	return c, nil
 }
 
-// listingDelay returns the time after a listing of all source topics before which no other should follow.
+// topicsTime returns the time, up to now, of the latest listing by the poller or by a topic round.
+func (p *sourcePoller) topicsTime(recent *snapshot, now time.Time) time.Time {
+	switch {
+	case recent == nil || recent.requestedAt.Before(p.listedAt):
+		return p.listedAt
+	case recent.requestedAt.After(now):
+		return now
+	}
+	return recent.requestedAt
+}
+
+// listingInterval returns the age at which the latest listing must be repeated. It is 0 for a small source.
+func (p *sourcePoller) listingInterval(l *link, now time.Time) time.Duration {
+	if p.listing == nil {
+		return 0
+	}
+	budget := idleListingBudget
+	for _, t := range p.ends.topics {
+		if now.Sub(t.changedAt) < l.limits.activePeriod {
+			budget = activeListingBudget
+		}
+	}
+	partitions := 0
+	for _, t := range p.listing.topics {
+		partitions += len(t.leaders)
+	}
+	// The interval adds to the RPO, so it must not degrade the cluster's health by itself.
+	return min(time.Duration(partitions/budget)*checkpointInterval, maxRPO(l.def)/2, maxMetadataAge)
+}
+
+// listingDelay returns the time for which the groups are not read after a changed offset has caused a listing.
 func (s *selector) listingDelay(listing *snapshot) time.Duration {
 	unselected := 0
 	for name, t := range listing.topics {

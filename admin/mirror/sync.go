@@ -238,9 +238,8 @@ func (s *syncer) takeCheckpoints(ctx context.Context, out chan<- *checkpoint) {
 	}
 }
 
-// awaitDiscovery waits until a topic round has seen every selected topic to which the groups of c may have
-// written. Each of them then has a copy or is reported as left out, so that a failover can name it. It returns
-// false if ctx is done.
+// awaitDiscovery waits until a topic round has seen every selected topic in the listing of c. Each of them then
+// has a copy or is reported as left out, so that a failover can name it. It returns false if ctx is done.
 func (s *syncer) awaitDiscovery(ctx context.Context, c *checkpoint) bool {
 	if !s.hasUndiscoveredTopic(c.listing) {
 		return true
@@ -257,18 +256,17 @@ func (s *syncer) awaitDiscovery(ctx context.Context, c *checkpoint) bool {
 	return false
 }
 
-// hasUndiscoveredTopic reports whether listing, which may be nil, has a selected topic that is newer than the
-// latest plan.
+// hasUndiscoveredTopic reports whether listing has a selected topic that is newer than the latest plan.
 func (s *syncer) hasUndiscoveredTopic(listing *snapshot) bool {
 	s.mu.Lock()
 	planned := cmp.Or(s.plan.source, new(snapshot))
 	s.mu.Unlock()
-	if listing == nil || planned.requestedAt.After(listing.time) {
+	if planned.requestedAt.After(listing.time) {
 		return false
 	}
 	for name, t := range listing.topics {
 		known := planned.topics[name]
-		if !t.internal && s.selector.selectsTopic(name) && (known == nil || known.id != t.id) {
+		if (known == nil || known.id != t.id) && !t.internal && s.selector.selectsTopic(name) {
 			return true
 		}
 	}
@@ -550,8 +548,10 @@ func (s *syncer) commitCheckpoint(
 	})
 	isPrimary := !isFrozen && len(status.ChainedTopics) == 0
 	if s.completedAt = c.groupsTime; isPrimary && len(status.DeletedTopics) < len(included) {
-		status.CheckpointTime = c.time
-		if status.IdleGroupsTime = (time.Time{}); c.groupsTime.Before(c.time) {
+		status.CheckpointTime = c.topicsTime
+		status.WatermarksTime = c.time
+		status.Selection = &topicSelection{s.def.Topics, s.def.Exclude}
+		if status.IdleGroupsTime = (time.Time{}); c.groupsTime.Before(c.topicsTime) {
 			status.IdleGroupsTime = c.groupsTime
 		}
 	}
@@ -626,7 +626,7 @@ func (s *syncer) writeStatus(ctx context.Context, topics []*topic, sum summary) 
 		s.sample = Sample{Time: now.Truncate(sampleInterval), Lag: -1}
 	}
 	if !isDue && !last.Time.IsZero() &&
-		status.CheckpointTime.Equal(last.CheckpointTime) &&
+		status.WatermarksTime.Equal(last.WatermarksTime) &&
 		slices.Equal(status.Errors, last.Errors) &&
 		slices.Equal(status.UncopiedTopics, last.UncopiedTopics) && status.OmitsSchemas == last.OmitsSchemas &&
 		slices.Equal(status.DeletedTopics, last.DeletedTopics) &&

@@ -343,16 +343,7 @@ func TestHealthAndDescriptionNameCauseOfEveryMissingCheckpoint(t *testing.T) {
 
 func TestOffsetsAreNotCopiedBeforeNewTopicIsDiscovered(t *testing.T) {
 	east, west := startPair(t, "input")
-	s := west.newSyncer()
-	s.timers = syncTimers{time.Hour, 50 * time.Millisecond, 20 * time.Millisecond}
-	ctx, cancel := context.WithCancel(west.ctx)
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		s.run(ctx)
-	}()
-	defer func() { <-done }()
-	defer cancel()
+	defer west.startSyncWithoutTopicTimer()()
 	east.commit(0)
 	west.awaitCommitted(0)
 

@@ -37,8 +37,12 @@ func coveredKey(mirror, topic string) string {
 // syncStatus is the sync task's latest report.
 type syncStatus struct {
 	Time time.Time `json:"time"`
-	// CheckpointTime is the start of the last completed checkpoint, or zero.
+	// CheckpointTime is the recovery point of the last completed checkpoint, or zero.
 	CheckpointTime time.Time `json:"checkpointTime,omitzero"`
+	// WatermarksTime is the start of that checkpoint. It is later if the source's topics were not listed again.
+	WatermarksTime time.Time `json:"watermarksTime,omitzero"`
+	// Selection is the selection with which that checkpoint was taken, or nil if it is unknown.
+	Selection *topicSelection `json:"selection,omitempty"`
 	// IdleGroupsTime is the time at which that checkpoint's oldest group offsets were read, if it is earlier.
 	IdleGroupsTime time.Time `json:"idleGroupsTime,omitzero"`
 	// DeletedTopics lists the copies whose source topic was missing in the last completed checkpoint.
@@ -59,6 +63,21 @@ type syncStatus struct {
 	// ActiveGroups lists the first groups whose offsets are not copied because they have local members.
 	ActiveGroups []string `json:"activeGroups,omitempty"`
 	Errors       []string `json:"errors,omitempty"`
+}
+
+// topicSelection holds the Topics and Exclude expressions of a definition.
+type topicSelection struct {
+	Topics  string `json:"topics,omitempty"`
+	Exclude string `json:"exclude,omitempty"`
+}
+
+// isWidenedBy reports whether def may select a topic that s does not. It returns false if s is nil.
+func (s *topicSelection) isWidenedBy(def *mirrorspec.Mirror) bool {
+	if s == nil {
+		return false
+	}
+	excludesSame := s.Exclude == "" || def.Exclude == s.Exclude || strings.HasPrefix(def.Exclude, s.Exclude+"|")
+	return !excludesSame || s.Topics != "" && def.Topics != s.Topics
 }
 
 // copyID identifies one copy of a topic. It changes when the topic is recreated or recopied.

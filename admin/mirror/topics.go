@@ -79,6 +79,8 @@ type topicPlan struct {
 	withheld []unfollowedTopic
 	// unprotected names the missing topics that are not created, because their ACLs could not be copied.
 	unprotected []string
+	// undescribed names the source topics without a copy whose configs could not be read in this round.
+	undescribed []string
 	// absent holds the local names of the selected source topics that have no copy and are not skipped.
 	absent []string
 }
@@ -91,6 +93,9 @@ func (p *topicPlan) uncopied(local *snapshot) []string {
 	}
 	if len(p.unprotected) > 0 {
 		messages = append(messages, "these source topics wait for their ACLs to be copied: "+listNames(p.unprotected))
+	}
+	if len(p.undescribed) > 0 {
+		messages = append(messages, "the configs of these source topics are not read yet: "+listNames(p.undescribed))
 	}
 	uncreated := slices.DeleteFunc(slices.Clone(p.missing), func(pair topicPair) bool {
 		return local.topics[pair.local.name] != nil
@@ -164,7 +169,7 @@ func (l *link) planTopics(ctx context.Context, local *snapshot) (*topicPlan, err
 		}
 		isSkipped, reason := l.skips(t, source, local)
 		if pair.local == nil && !isSkipped {
-			plan.absent = append(plan.absent, name)
+			plan.noteAbsent(name, pair)
 		}
 		switch {
 		case admin.IsAuthorizationError(err) || !t.allows(kmsg.ACLOperationRead):
@@ -193,6 +198,14 @@ func (l *link) planTopics(ctx context.Context, local *snapshot) (*topicPlan, err
 		return nil, err
 	}
 	return plan, explainSourceError(l.def, l.readSourceConfigs(ctx, plan))
+}
+
+// noteAbsent adds a source topic that has no copy and is not skipped. name is its local name.
+func (p *topicPlan) noteAbsent(name string, pair topicPair) {
+	p.absent = append(p.absent, name)
+	if errors.Is(pair.configs.err, kerr.UnknownTopicOrPartition) { // Another broker's metadata can be behind.
+		p.undescribed = append(p.undescribed, pair.source.name)
+	}
 }
 
 // readSourceStates sets the mirror states of source topics. It returns the results for the topics that it
@@ -250,7 +263,12 @@ func (l *link) readSourceConfigs(ctx context.Context, plan *topicPlan) error {
 		}
 	}
 	// The topic was just deleted, or the next round reports the error.
-	plan.missing = slices.DeleteFunc(plan.missing, func(p topicPair) bool { return p.configs.err != nil })
+	plan.missing = slices.DeleteFunc(plan.missing, func(p topicPair) bool {
+		if p.configs.err != nil {
+			plan.undescribed = append(plan.undescribed, p.source.name)
+		}
+		return p.configs.err != nil
+	})
 	return nil
 }
 
