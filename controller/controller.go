@@ -73,6 +73,9 @@ type Options struct {
 	// OnDeletion, if not nil, is called for each deleted topic before any subscriber. Unlike a subscriber, it
 	// also sees the deletions that the node replays at startup.
 	OnDeletion func(metadata.Deletion)
+	// OnUpdate, if not nil, is a subscriber that starts with the image of the local snapshot, and so also sees the
+	// records that the node replays at startup.
+	OnUpdate metadata.Subscriber
 	// Fatal is called once on an unrecoverable error, such as a failed fsync. The process must then
 	// exit.
 	Fatal func(error)

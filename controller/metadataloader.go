@@ -58,8 +58,11 @@ func newMetadataLoader(log metadataLog, image *metadata.Image, from int64) *meta
 	}
 }
 
-// reportDeletions implements Options.OnDeletion. It must be called before the loader runs.
-func (a *metadataLoader) reportDeletions(onDeletion func(metadata.Deletion)) {
+// reportReplay implements Options.OnUpdate and Options.OnDeletion. It must be called before the loader runs.
+func (a *metadataLoader) reportReplay(onUpdate metadata.Subscriber, onDeletion func(metadata.Deletion)) {
+	if onUpdate != nil {
+		a.publisher.Subscribe("updates", onUpdate)
+	}
 	if onDeletion == nil {
 		return
 	}
@@ -214,6 +217,7 @@ func (a *metadataLoader) loadSnapshot(image *metadata.Image, id snapshotID, trun
 			return
 		}
 		delta := metadata.Diff(a.replay.Image(), image)
+		delta.SkipsRecords = true
 		a.replay = metadata.NewReplayer(image)
 		a.nextOffset = id.EndOffset
 		a.sawRecords = true

@@ -181,7 +181,7 @@ func newController(o Options, dir string, inspection *Inspection, log metadataLo
 		quit:          make(chan struct{}), failed: make(chan struct{}), stopped: make(chan struct{}),
 		loader: newMetadataLoader(log, image, inspection.snapshot.id.EndOffset),
 	}
-	c.loader.reportDeletions(o.OnDeletion)
+	c.loader.reportReplay(o.OnUpdate, o.OnDeletion)
 	r := &replica{
 		o:              o,
 		dir:            dir,

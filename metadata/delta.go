@@ -22,6 +22,8 @@ type Delta struct {
 	Quotas      bool                               // Quotas is true if any client quota changed.
 	// Credentials is true if any SCRAM credential or delegation token changed.
 	Credentials bool
+	// SkipsRecords is true if the node has loaded the leader's snapshot, and so has missed the intermediate states.
+	SkipsRecords bool
 }
 
 // Deletion is the last known state of a deleted topic.
