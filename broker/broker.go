@@ -66,6 +66,7 @@ type Broker struct {
 	clusterID        clusterid.Resolver
 	metadataLog      metadataLogFormatter
 	lostTopicLogs    map[logstore.TopicPartition]bool // See replication.Options.LostTopicLogs.
+	replicaHistory   *replication.ReplicaHistory
 	missedDeletions  *replication.MissedDeletions
 	cluster          metadataQuorum
 	standalone       bool                 // standalone is true if this node is the only controller.
@@ -331,6 +332,7 @@ func (b *Broker) startBrokerRole(ctx context.Context) error {
 			return l != nil && l.ControllerIgnoresLogs()
 		},
 		LostTopicLogs:   b.lostTopicLogs,
+		ReplicaHistory:  b.replicaHistory,
 		MissedDeletions: b.missedDeletions,
 	})
 	b.stops.components.Push(b.store.StopUnlessStalled(b.partitions.Close))

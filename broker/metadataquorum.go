@@ -45,6 +45,8 @@ func (b *Broker) joinQuorum(ctx context.Context) error {
 	if config.IsBroker(b.opts.Config) {
 		b.missedDeletions = replication.NewMissedDeletions(b.store)
 		o.OnDeletion = b.missedDeletions.Add
+		b.replicaHistory = replication.NewReplicaHistory(b.store, b.nodeID)
+		o.OnUpdate = b.replicaHistory.Apply
 	}
 	inspected := b.metadataLog.inspected
 	b.metadataLog.inspected = nil

@@ -331,10 +331,12 @@ func (r *Report) checkStrayLogs(n *Node) {
 	if n.LostTopicLogs > 0 {
 		r.add(Problem{
 			Code: StrayLogsFound, Severity: Degraded, Node: &n.ID,
-			Message: fmt.Sprintf("broker %d has %s of topics that are missing from the metadata without a deletion",
-				n.ID, pluralize(n.LostTopicLogs, "stray log")),
-			Remedy: "The controllers may have lost metadata: check recent topics, configs and ACLs. " +
-				"Copy the records that you need from the logs in minikafka broker stray list, then delete the logs.",
+			Message: fmt.Sprintf("broker %d has %s of replicas that are missing from the metadata without a deletion "+
+				"or reassignment", n.ID, pluralize(n.LostTopicLogs, "stray log")),
+			Remedy: "The controllers may have lost metadata: check recent topics, reassignments, configs and ACLs. " +
+				"The logs in minikafka broker stray list may hold the only copy of acknowledged records. " +
+				"Recover them as in docs/operations/runbook.md#stray-logs, then run " +
+				fmt.Sprintf("minikafka broker stray delete %d --allow-data-loss --name NAME.", n.ID),
 		})
 	}
 	for _, d := range n.StrayLogs {

@@ -168,7 +168,7 @@ type Node struct {
 	LogOutputBlockedSince time.Time `json:"logOutputBlockedSince,omitzero"`
 	// StrayLogs has an entry for each log directory that holds stray logs.
 	StrayLogs []StrayLogs `json:"strayLogs,omitempty"`
-	// LostTopicLogs counts the stray logs whose topics are missing from the metadata without a deletion.
+	// LostTopicLogs counts the stray logs whose topics, partitions or replicas the metadata has lost.
 	LostTopicLogs int `json:"lostTopicLogs,omitempty"`
 	// FailingTasks holds the node's background tasks whose latest attempt failed.
 	FailingTasks []TaskFailure `json:"failingTasks,omitempty"`

@@ -19,8 +19,8 @@ const (
 	// reassignedDirSuffix marks a stray log as reassigned. Its digits replace the last of the name's 32
 	// random digits, so the mark is atomic with the rename, and Apache Kafka accepts the name.
 	reassignedDirSuffix = "0000a5519ed00000" + strayDirSuffix
-	// topicLostDirSuffix marks, in the same way, a stray log whose topic the cluster metadata has lost.
-	topicLostDirSuffix = "0000000010570000" + strayDirSuffix
+	// replicaLostDirSuffix marks, in the same way, a stray log whose replica the cluster metadata has lost.
+	replicaLostDirSuffix = "0000000010570000" + strayDirSuffix
 	// retainedDirSuffix marks, in the same way, a deleted log that can be restored (retained.go).
 	retainedDirSuffix = "00000000de1e7ed0" + deleteDirSuffix
 )

@@ -62,7 +62,7 @@ type inactiveLog struct {
 type StrayTotal struct {
 	Path        string
 	Logs        int
-	TopicLost   int // The number of these logs that MarkTopicLost renamed.
+	ReplicaLost int // The number of these logs that MarkReplicaLost renamed.
 	Bytes       int64
 	VolumeBytes int64 // The capacity of the file system, or 0 if it is unknown.
 
@@ -73,9 +73,11 @@ type StrayTotal struct {
 // broker. It records that in the directory's name; see diskusage.StrayLog.Reassigned.
 func (s *Store) MarkReassigned(tp TopicPartition) error { return s.markStray(tp, reassignedDirSuffix) }
 
-// MarkTopicLost is like MarkStray for a log whose topic is missing from the cluster metadata although it
-// was not deleted. It records that in the directory's name; see StrayTotal.TopicLost.
-func (s *Store) MarkTopicLost(tp TopicPartition) error { return s.markStray(tp, topicLostDirSuffix) }
+// MarkReplicaLost is like MarkStray for a log whose replica is missing from the cluster metadata although it
+// was neither deleted nor reassigned. It records that in the directory's name; see StrayTotal.ReplicaLost.
+func (s *Store) MarkReplicaLost(tp TopicPartition) error {
+	return s.markStray(tp, replicaLostDirSuffix)
+}
 
 // DiskUsage describes the log directory with the given path. It returns an error if the directory is
 // unknown, offline, stalled or unreadable.
@@ -168,8 +170,8 @@ func (s *Store) listInactiveLogs(d *logDir, scanTime time.Duration) (diskusage.D
 		}
 		usage.Strays = append(usage.Strays, l.StrayLog)
 		total.Logs++
-		if strings.HasSuffix(l.Name, topicLostDirSuffix) {
-			total.TopicLost++
+		if l.ReplicaLost {
+			total.ReplicaLost++
 		}
 		total.Bytes += l.Bytes
 	}
@@ -199,6 +201,7 @@ func (s *Store) describeInactiveLog(d *logDir, e fs.DirEntry) *inactiveLog {
 	l := &inactiveLog{modified: info.ModTime(), scanned: diskusage.LogEnd{Epoch: -1}}
 	l.StrayLog = diskusage.StrayLog{
 		Name: name, Topic: tp.Topic, Partition: tp.Partition, Reassigned: strings.HasSuffix(name, reassignedDirSuffix),
+		ReplicaLost: strings.HasSuffix(name, replicaLostDirSuffix),
 	}
 	path := filepath.Join(d.path, name)
 	if id, err := readPartitionMetadata(s.opts.FS, path); err == nil {

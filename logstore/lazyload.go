@@ -38,6 +38,22 @@ func (s *Store) checkLoadable(tp TopicPartition) error {
 	return u.logDir.checkOnline()
 }
 
+// StoredLeaderEpoch returns the last epoch in the leader-epoch-checkpoint of an unloaded log, without loading the log.
+// It returns -1 if there is none or it cannot be read. After a crash, the log may have a later epoch.
+func (s *Store) StoredLeaderEpoch(tp TopicPartition) int32 {
+	s.mu.RLock()
+	u := s.unloaded[tp]
+	s.mu.RUnlock()
+	if u == nil {
+		return -1
+	}
+	epochs, err := loadEpochs(s.opts.FS, filepath.Join(u.logDir.path, tp.dirName(), epochsFile))
+	if err != nil {
+		return -1
+	}
+	return epochs.entries().latest()
+}
+
 // Partitions returns all partitions that have a log, loaded or not.
 func (s *Store) Partitions() []TopicPartition {
 	s.mu.RLock()

@@ -278,7 +278,7 @@ func (m *Manager) openLog(p *Partition, u *pendingOpen) error {
 		if !c.HasCompletePeer && log.IsCorrupt() && log.TopicID() == (logstore.UUID{}) {
 			u.lostLog = log
 		}
-		if err := m.resolveTopicIDMismatch(p, log, state); err != nil {
+		if err := m.resolveTopicIDMismatch(p, log, state, u.expectLog); err != nil {
 			return err
 		}
 	}
@@ -365,7 +365,9 @@ func (m *Manager) initialLogFor(tp logstore.TopicPartition) *logstore.Copy {
 // failure may have lost or torn partition.metadata, but may also have undone the deletion of a
 // same-named topic. So if another replica leads, the records are replicated again instead of
 // trusted.
-func (m *Manager) resolveTopicIDMismatch(p *Partition, log *logstore.Log, state *metadata.Partition) error {
+func (m *Manager) resolveTopicIDMismatch(
+	p *Partition, log *logstore.Log, state *metadata.Partition, expectLog bool,
+) error {
 	if restored, err := log.RestoreTopicID(p.topicID); restored || err != nil {
 		return err
 	}
@@ -373,6 +375,11 @@ func (m *Manager) resolveTopicIDMismatch(p *Partition, log *logstore.Log, state 
 		if adopted, err := log.AdoptTopicID(p.topicID); adopted || err != nil {
 			return err
 		}
+	}
+	// A log that this process created has no history. It is still here if its deletion has failed.
+	if id := metadata.UUID(log.TopicID()); expectLog && id != (metadata.UUID{}) && m.wasNeverAssigned(p.tp, id) {
+		m.markReplicaLost(p.tp)
+		return nil
 	}
 	// The topic may have been deleted and recreated while this broker was down.
 	m.markLogStray(p.tp, m.o.Store.MarkStray)

@@ -33,7 +33,10 @@ type Options struct {
 	AssignDirs func(context.Context, []DirAssignment)
 	// LostTopicLogs holds the logs whose topics had disappeared from this node's metadata log at startup. If
 	// the quorum lacks such a topic too, its log is reported as a loss and not as a missed deletion.
+	// Unlike ReplicaHistory, it remains evidence if the node then receives the leader's snapshot.
 	LostTopicLogs map[logstore.TopicPartition]bool
+	// ReplicaHistory shows which other logs are such a loss. It may be nil.
+	ReplicaHistory *ReplicaHistory
 	// MissedDeletions may be nil, in which case the logs of such topics are marked as stray.
 	MissedDeletions *MissedDeletions
 
@@ -70,6 +73,8 @@ type Manager struct {
 	simulated bool // SimDriver replaces the background goroutines.
 	// mayHaveLostWrites is true if the logs may lack writes of the previous process. The first Apply sets it.
 	mayHaveLostWrites bool
+	// previousDirs holds the online directories of the previous registration. The first Apply sets it.
+	previousDirs []metadata.UUID
 
 	closing context.Context // Canceled by Close to stop background tasks.
 	cancel  context.CancelFunc
@@ -191,6 +196,7 @@ func (m *Manager) Apply(image *metadata.Image, delta *metadata.Delta) {
 	first := !m.started
 	if first {
 		m.started = true
+		m.closeReplicaHistory(image)
 		m.recoverFutureLogs(image)
 		m.markStrayLogs(image, m.retainMissedDeletions(image))
 	}
@@ -225,19 +231,21 @@ func sortedByName(topics map[metadata.UUID]*metadata.Topic) []*metadata.Topic {
 }
 
 // markStrayLogs marks logs without a local replica as stray, such as those of a topic deleted while
-// the broker was down, unless they are being retained. A topic ID mismatch is detected later, when the
-// log is opened.
+// the broker was down, unless they are being retained. Unless the node has replayed the recreation of a
+// topic, a topic ID mismatch is detected later, when the log is opened.
 func (m *Manager) markStrayLogs(image *metadata.Image, retained map[logstore.TopicPartition]bool) {
 	for _, tp := range m.o.Store.Partitions() {
 		switch t := image.TopicByName(tp.Topic); {
 		case retained[tp]:
-		case t == nil && m.o.LostTopicLogs[tp]:
-			m.o.Logger.Error("found a log whose topic was never deleted but is missing from the cluster metadata; "+
-				"the controllers may have lost metadata", "topic", tp.Topic, "partition", tp.Partition)
-			m.markLogStray(tp, m.o.Store.MarkTopicLost)
+		case t != nil && m.hasReplica(t, tp.Partition):
+			if m.belongsToPredecessor(tp, t) {
+				m.markLogStray(tp, m.o.Store.MarkStray)
+			}
+		case m.isReplicaLost(tp, t):
+			m.markReplicaLost(tp)
 		case t == nil || int(tp.Partition) >= len(t.Partitions):
 			m.markLogStray(tp, m.o.Store.MarkStray)
-		case !m.hasReplica(t, tp.Partition):
+		default:
 			m.markLogStray(tp, m.o.Store.MarkReassigned)
 		}
 	}

@@ -162,6 +162,8 @@ func (c *collector) findRedundantStrays(ctx context.Context, o *observation) {
 // partition with the log's topic ID and index, or nil.
 func (o *observation) reasonToKeep(l *diskusage.StrayLog, p *planner.Partition) string {
 	switch {
+	case l.ReplicaLost:
+		return "its replica was never deleted or reassigned; the controllers may have lost metadata"
 	case p == nil:
 		return "the cluster has no such partition; it was deleted, or its metadata was lost"
 	case !l.Reassigned:

@@ -139,6 +139,13 @@ func TestStrayLogIsKeptWhilePauseIsUnknown(t *testing.T) {
 	require.Zero(t, dir.DeletingBytes, "the planner must not wait for the space")
 }
 
+func TestStrayLogOfLostReplicaIsKeptWithItsCause(t *testing.T) {
+	for _, p := range []*planner.Partition{nil, {Leader: 1, Replicas: []int32{1}, ISR: []int32{1}}} {
+		reason := new(observation).reasonToKeep(&diskusage.StrayLog{ReplicaLost: true}, p)
+		require.Contains(t, reason, "the controllers may have lost metadata")
+	}
+}
+
 func TestStrayLogIsKeptWithoutEvidence(t *testing.T) {
 	type input struct {
 		log       diskusage.StrayLog

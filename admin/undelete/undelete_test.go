@@ -752,3 +752,25 @@ func TestRetentionThatWouldHaveAppliedAnywayNeedsNoFlag(t *testing.T) {
 	require.ErrorContains(t, err, "--allow-data-loss")
 	s.mustUndelete(Options{Name: "t"})
 }
+
+func TestRestoredTopicIsNotReportedAsLostMetadata(t *testing.T) {
+	t.Parallel()
+	cluster, s := startCluster(t)
+	s.create("t", nil, []int32{1, 2})
+	s.produce("t", 0, "a b")
+	dirs := []string{cluster.Node(1).Dir, cluster.Node(2).Dir}
+	cluster.StopNode(2)
+	s.awaitISR("t", 1)
+	s.delete("t")
+	cluster.StartNode(2)
+	s.awaitListed(0)
+	s.mustUndelete(Options{Name: "t"})
+	for _, id := range []int{1, 2} {
+		cluster.StopNode(id)
+		cluster.StartNode(id)
+	}
+	require.Equal(t, "0=a 1=b", s.read("t", 0))
+	for _, dir := range dirs {
+		require.Empty(t, glob(t, dir, "*-stray"))
+	}
+}

@@ -28,6 +28,8 @@ type StrayLog struct {
 	// Reassigned reports that the log was set aside because its partition, which still existed, had no
 	// replica on the broker. Any other stray log may be evidence of data loss.
 	Reassigned bool `json:"reassigned,omitempty"`
+	// ReplicaLost reports that the log was set aside because the cluster metadata had lost its replica.
+	ReplicaLost bool `json:"replicaLost,omitempty"`
 	// End is nil unless Reassigned is true and the broker has read the log's last batch.
 	End *LogEnd `json:"end,omitempty"`
 }

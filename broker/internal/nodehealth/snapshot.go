@@ -392,7 +392,7 @@ func (m *Monitor) addProgress(n *health.Node) {
 func (m *Monitor) addStrayLogs(n *health.Node) {
 	for _, t := range m.node.Store.StrayTotals() {
 		if t.Logs > 0 {
-			n.LostTopicLogs += t.TopicLost
+			n.LostTopicLogs += t.ReplicaLost
 			logs := health.StrayLogs{Path: t.Path, Count: t.Logs, Bytes: t.Bytes, VolumeBytes: t.VolumeBytes}
 			n.StrayLogs = append(n.StrayLogs, logs)
 		}
