@@ -199,9 +199,12 @@ func diagnoseReplicas(p kadm.PartitionDetail, liveBrokers []int32, minISR int) *
 	case p.Leader < 0:
 		return &Finding{
 			name + " has no leader: produce and fetch requests fail",
-			"All replica brokers are online, but none can open the partition's log.",
-			"Check the log directories of brokers " + humanize.IDs(p.Replicas, ", ") +
-				" for a full or failed disk. See the broker logs for details.",
+			"All replica brokers are online, but none is eligible to lead. Each either cannot use its log, or is not " +
+				"known to have all records, as after a disk or the metadata was restored from an old copy.",
+			"If minikafka cluster health reports a full or failed disk or a faulty log on broker " +
+				humanize.IDs(p.Replicas, " or ") + ", correct that. Otherwise run " +
+				fmt.Sprintf("kafka-leader-election --election-type unclean --topic %s --partition %d",
+					p.Topic, p.Partition) + ", which discards any records that the elected replica lacks.",
 		}
 	case len(p.ISR) < minISR:
 		return &Finding{

@@ -268,3 +268,11 @@ func TestHealthReportsOffsetsTopicUntilItHasConfiguredReplicas(t *testing.T) {
 	require.NoError(t, resp.Error())
 	awaitHealth(t, c, health.Healthy, "")
 }
+
+func TestDiagnoseReplicasNamesBothCausesOfLeaderlessPartitionOnLiveBrokers(t *testing.T) {
+	p := kadm.PartitionDetail{Topic: "t", Partition: 4, Leader: -1, Replicas: []int32{1, 2}}
+	finding := fmt.Sprint(*diagnoseReplicas(p, []int32{1, 2}, 2))
+	require.Contains(t, finding, "none is eligible to lead")
+	require.Contains(t, finding, "full or failed disk")
+	require.Contains(t, finding, "--election-type unclean --topic t --partition 4")
+}

@@ -394,6 +394,23 @@ func TestLeaderThatAwaitsPeerIsReportedAsOffline(t *testing.T) {
 	require.NotContains(t, r.Summary, "%!")
 }
 
+func TestRemedyOfOfflinePartitionsDependsOnWhetherBrokersRun(t *testing.T) {
+	remedy := func(change func(*Snapshot)) string {
+		s := threeNodes(Partition{Topic: "t", Leader: -1, Replicas: ids(3)})
+		change(s)
+		problems := Evaluate(s).Problems
+		last := problems[len(problems)-1]
+		require.Equal(t, PartitionsOffline, last.Code)
+		return last.Remedy
+	}
+	allRunning := remedy(func(*Snapshot) {})
+	require.Contains(t, allRunning, "--election-type unclean")
+	require.NotContains(t, allRunning, "Start the brokers")
+	require.Contains(t, remedy(stopNode3), "Start the brokers")
+	require.Contains(t, remedy(func(s *Snapshot) { s.Nodes[2].Unreachable = "timeout" }), "Start the brokers")
+	require.Contains(t, remedy(func(s *Snapshot) { s.Quorum.Leader = -1 }), "Start the brokers")
+}
+
 func TestCorruptLastCopyNamesLongerReplica(t *testing.T) {
 	s := threeNodes(withISR(1, 2, 3))
 	s.Nodes[0].Corrupt.Add("t", 0)

@@ -232,7 +232,7 @@ func Evaluate(s *Snapshot) *Report {
 	for _, gap := range s.Gaps {
 		r.add(Problem{Code: StaleData, Severity: Unknown, Message: gap})
 	}
-	r.addPartitions(Problem{Code: PartitionsOffline, Severity: Unhealthy}, p.Offline, "%s without a leader")
+	r.addPartitions(r.offlineProblem(s), p.Offline, "%s without a leader")
 	r.addPartitions(
 		Problem{Code: UnderMinISR, Severity: Unhealthy},
 		p.UnderMinISR,
@@ -279,6 +279,19 @@ func (r *Report) add(p Problem) {
 		return
 	}
 	r.Problems = append(r.Problems, p)
+}
+
+// offlineProblem returns the severity and remedy for the partitions without a leader. The brokers must have been
+// checked.
+func (r *Report) offlineProblem(s *Snapshot) Problem {
+	p := Problem{Code: PartitionsOffline, Severity: Unhealthy}
+	isUnreachable := func(n Node) bool { return n.Unreachable != "" }
+	if len(r.DownBrokers) == 0 && s.Quorum.HasLeader() && !slices.ContainsFunc(s.Nodes, isUnreachable) {
+		p.Remedy = "All registered brokers are running, but no replica is eligible to lead. First correct any disk " +
+			"or log problem in this report. If there is none, as after a restore of old metadata, run " +
+			"kafka-leader-election --election-type unclean, which discards any records that the elected replica lacks."
+	}
+	return p
 }
 
 // checkReplicaShortages reports each topic for which all queried brokers want more replicas. If their configs

@@ -36,7 +36,9 @@ func Start(store *logstore.Store, last *metadata.Broker, standalone bool, log *s
 		}
 	}
 	if i.recordsLost = i.store.StartIncarnation(i.id, previous); i.recordsLost {
-		log.Warn("a log directory was wiped or restored from an old copy; its replicas will not lead until they have caught up")
+		log.Warn("a log directory or the cluster metadata was wiped or restored from an old copy; this broker's " +
+			"replicas will not lead until they have caught up. A partition without another eligible replica stays " +
+			"offline until an unclean election; see docs/operations/recovery.md")
 	}
 	return i
 }
