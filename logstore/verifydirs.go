@@ -303,8 +303,11 @@ func (s *Store) checkNoExistingCluster() error {
 		if s.canRefetchMetadata() {
 			return nil
 		}
-		return fmt.Errorf("the metadata log (%s) is in none of %s, but %s; nothing was changed. Mount or restore the directory that held it, "+
-			"and list it in metadata.log.dir or log.dirs. To create a new cluster instead, empty the directories",
+		return fmt.Errorf("the metadata log (%s) is in none of %s, but %s; nothing was changed. "+
+			"If another controller has the metadata, as after `storage recover-quorum`, keep these directories, "+
+			"start that controller first and then start this node again. "+
+			"Otherwise mount or restore the directory that held the log, and list it in metadata.log.dir or log.dirs. "+
+			"Empty the directories only to discard their records and create a new cluster",
 			metadataLogDir, strings.Join(s.dirPaths(), ", "), evidence)
 	}
 	return nil

@@ -33,6 +33,18 @@ type noopMetadataLog struct{}
 func (noopMetadataLog) Verify(context.Context, string, string) ([]UUID, error) { return nil, nil }
 func (noopMetadataLog) Format(string, UUID) error                              { return nil }
 
+func TestMissingMetadataLogErrorFirstAdvisesStartingAnotherController(t *testing.T) {
+	mem := vfs.NewMem()
+	s, err := testStore(t, mem, Options{Dirs: []string{"/d"}})
+	require.NoError(t, err)
+	require.NoError(t, s.Close(-1))
+	require.NoError(t, mem.MkdirAll("/d/t-0", 0o755))
+	_, err = testStore(t, mem, Options{Dirs: []string{"/d"}, Metadata: noopMetadataLog{}})
+	require.Error(t, err)
+	require.Regexp(t, `nothing was changed\. If another controller has the metadata, .*start that controller first`,
+		err.Error())
+}
+
 // The new metadata log refers to a voter directory ID that a retry would not reuse.
 func TestPartialFormatErrorListsNewMetadataLog(t *testing.T) {
 	for _, fails := range []string{"/shared", "/b"} {

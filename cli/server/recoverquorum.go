@@ -25,7 +25,7 @@ func recoverQuorumCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "recover-quorum --config FILE [--force]",
 		Short: "Rebuild a controller quorum that has permanently lost its majority",
-		Long: "Make a stopped controller the only voter, so that replacements with empty directories can join it.\n" +
+		Long: "Make a stopped controller the only voter, so that nodes that have lost their metadata can join it.\n" +
 			"Without --force, the command changes nothing and reports what could be lost.",
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -85,10 +85,10 @@ func formatRecoveryPlan(p *broker.RecoveryPlan, applied bool) string {
 		return out.String() + "\nNothing was changed. If several controllers survived, choose the one with the highest epoch, then end offset.\n" +
 			"Make sure that the lost voters cannot return with their old disks, then repeat with --force.\n"
 	}
+	fmt.Fprintf(&out,
+		"\nController %d is now the only voter. Start it, and start the other nodes once it is running.\n", p.NodeID)
 	return out.String() +
-		fmt.Sprintf(
-			"\nController %d is now the only voter. Start it, then start the replacements with empty directories.\n",
-			p.NodeID)
+		"Keep their intact data directories, which may hold the only complete replicas. Replaced disks start empty.\n"
 }
 
 // maxListedPartitions limits the partition names in each item of a recovery report.

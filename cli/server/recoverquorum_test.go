@@ -27,6 +27,7 @@ func TestRecoveryReportListsLossesAndNextStep(t *testing.T) {
 	}
 	require.Less(t, len(report), 2000)
 	require.NotContains(t, formatRecoveryPlan(plan, true), "Nothing was changed")
+	require.Contains(t, formatRecoveryPlan(plan, true), "Keep their intact data directories")
 }
 
 func TestRecoverQuorumRequiresExplicitDataDir(t *testing.T) {
