@@ -352,9 +352,12 @@ func sendInEnvelope(
 	ctx context.Context, client *protocol.Client, principal ForwardedPrincipal, req kmsg.Request,
 ) (resp kmsg.Response, applied int64, err error) {
 	const size = 4
+	frame := kmsg.NewRequestFormatter(kmsg.FormatterClientID(principal.ClientID)).AppendRequest(nil, req, 0)
+	if frame == nil {
+		return nil, -1, protocol.ErrStringTooLong
+	}
 	envelope := kmsg.NewPtrEnvelopeRequest()
-	envelope.RequestData = kmsg.NewRequestFormatter(kmsg.FormatterClientID(principal.ClientID)).
-		AppendRequest(nil, req, 0)[size:]
+	envelope.RequestData = frame[size:]
 	envelope.RequestPrincipal, envelope.ClientHostAddress = encodePrincipal(
 		principal.Principal, principal.TokenAuthenticated,
 	), principal.address()

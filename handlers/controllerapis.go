@@ -348,7 +348,11 @@ func (h *Handlers) handleEnvelope(ctx context.Context, r *Request, req *kmsg.Env
 		return reject(kerr.NotController)
 	}
 	innerResp.SetVersion(header.Version)
-	resp.ResponseData = innerResp.AppendTo(protocol.AppendResponseHeader(nil, header))
+	data, err := protocol.AppendResponseBody(protocol.AppendResponseHeader(nil, header), innerResp)
+	if err != nil {
+		return reject(kerr.UnknownServerError)
+	}
+	resp.ResponseData = data
 	h.setAppliedOffsetTag(&resp.UnknownTags)
 	return Result{Response: resp}
 }

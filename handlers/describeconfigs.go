@@ -77,7 +77,7 @@ func (d *lazyDescribeConfigsResponse) AppendTo(dst []byte) []byte {
 	} else {
 		dst = binary.BigEndian.AppendUint32(dst, uint32(len(d.requested)))
 	}
-	start, entry := len(dst), []byte(nil)
+	start, entry := len(dst), []byte{}
 	d.codes = map[int16]int{}
 	for i := range d.requested {
 		if len(dst)-start < maxDescribeConfigsBytes {
@@ -87,13 +87,19 @@ func (d *lazyDescribeConfigsResponse) AppendTo(dst []byte) []byte {
 				&d.requested[i], invalidRequest("The response is too large. Request fewer resources at a time."),
 			)
 		}
+		var err error
+		if entry, err = protocol.AppendResponseBody(entry[:0], &single); err != nil {
+			// Only dynamic configs are limited in length.
+			tooLong := invalidRequest("A config value is longer than 32767 bytes. Request the other configs by name.")
+			single.Resources[0] = newDescribeConfigsResult(&d.requested[i], tooLong)
+			entry = single.AppendTo(entry)
+		}
 		d.codes[single.Resources[0].ErrorCode]++
 		// Preallocate only at the second successful entry, to keep small and failed responses
 		// cheap.
 		if single.Resources[0].ErrorCode == 0 && d.codes[0] == 2 {
 			dst = slices.Grow(dst, d.sizeHint)
 		}
-		entry = single.AppendTo(entry[:0])
 		dst = append(dst, entry[before:len(entry)-after]...)
 	}
 	return append(dst, make([]byte, after)...)

@@ -196,6 +196,9 @@ func (c *Client) roundTrip(ctx context.Context, req kmsg.Request) (kmsg.Response
 	}
 	c.correlationID++
 	c.buf = kmsg.NewRequestFormatter(kmsg.FormatterClientID(c.ID)).AppendRequest(c.buf[:0], req, c.correlationID)
+	if c.buf == nil {
+		return nil, fmt.Errorf("encoding the %s request: %w", kmsg.NameForKey(req.Key()), ErrStringTooLong)
+	}
 	var frame []byte
 	_, err := c.conn.Write(c.buf)
 	if err == nil {

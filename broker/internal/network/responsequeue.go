@@ -509,7 +509,11 @@ func appendResponseFrame(dst []byte, h protocol.Header, resp kmsg.Response) []by
 	start := len(dst)
 	dst = append(dst, 0, 0, 0, 0)
 	dst = protocol.AppendResponseHeader(dst, h)
-	dst = resp.AppendTo(dst)
+	dst, err := protocol.AppendResponseBody(dst, resp)
+	if err != nil {
+		// Other strings come from validated requests, so this is a defect. catchPanic closes the connection.
+		panic(fmt.Errorf("encoding the %s response: %w", kmsg.NameForKey(h.Key), err))
+	}
 	binary.BigEndian.PutUint32(dst[start:], uint32(len(dst)-start-frameSizeBytes))
 	return dst
 }
