@@ -98,7 +98,7 @@ func TestOAuthBearerAuthenticationWithJWKS(t *testing.T) {
 	require.ErrorContains(t,
 		newSASLClient(t, b.Addr, oauth.Auth{Token: p.issueToken("alice", -time.Minute)}.AsMechanism()).
 			Ping(t.Context()),
-		"oauth response")
+		"invalid_token")
 	s := dialRawClient(t, b.Addr)
 	s.send(saslHandshakeRequest(1, "OAUTHBEARER"))
 	require.Equal(t, []byte{0, 0}, s.readFrame()[4:6])

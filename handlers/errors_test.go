@@ -78,6 +78,7 @@ var internalErrs = map[string]string{
 	"protocol.ErrMalformedRecord": "occurs only when a coordinator or the controller reads its log",
 
 	"protocol.ErrNoCommonVersion": "occurs only on outgoing inter-node requests",
+	"protocol.ErrStringTooLong":   "occurs only while encoding a response or an outgoing request",
 
 	"protocol.ErrFrameSize":  "the connection is closed",
 	"protocol.ErrUnknownAPI": "the connection is closed",

@@ -76,7 +76,7 @@ func TestSlowReaderDoesNotBlockDelayedResponseCompletion(t *testing.T) {
 	completed := make(chan struct{})
 	go func() {
 		defer close(completed)
-		d.run(func() kmsg.Response { return responseWithClusterID(strings.Repeat("x", 64<<20)) })
+		d.run(func() kmsg.Response { return largeMetadataResponse(64 << 20) })
 	}()
 	select {
 	case <-completed:

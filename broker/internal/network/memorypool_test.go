@@ -3,6 +3,7 @@ package network
 import (
 	"context"
 	"net"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -22,6 +23,15 @@ func largeMetadataFrame() []byte {
 		req.Topics = append(req.Topics, kmsg.MetadataRequestTopic{Topic: kmsg.StringPtr(string(make([]byte, 1000)))})
 	}
 	return encodeRequest(7, req)
+}
+
+// largeMetadataResponse returns a response of slightly more than the given number of bytes.
+func largeMetadataResponse(size int) kmsg.Response {
+	const nameBytes = 16 << 10
+	resp := kmsg.NewPtrMetadataResponse()
+	topic := kmsg.MetadataResponseTopic{Topic: new(strings.Repeat("x", nameBytes))}
+	resp.Topics = slices.Repeat([]kmsg.MetadataResponseTopic{topic}, size/nameBytes)
+	return resp
 }
 
 // Two stalled connections hold the whole pool. A third large request must not have to wait for them
@@ -48,7 +58,7 @@ func TestMemoryPoolEvictsStalledConnections(t *testing.T) {
 				}
 				resp := body.ResponseKind()
 				if r.CorrelationID == unread {
-					resp.(*kmsg.MetadataResponse).ClusterID = kmsg.StringPtr(string(make([]byte, 32<<20)))
+					resp = largeMetadataResponse(32 << 20)
 				}
 				return handlers.Result{Response: resp}
 			}, func(s *ListenerGroup, _ *connectionQuotas) {

@@ -5,6 +5,7 @@ import (
 	"io"
 	"log/slog"
 	"net"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -34,7 +35,8 @@ func TestTimedOutRequestIsNotDeliveredLater(t *testing.T) {
 			return saslSessionConn{nc, time.Now().Add(time.Hour)}, err
 		})}
 	req := kmsg.NewPtrCreateTopicsRequest()
-	req.Version, req.Topics = 7, []kmsg.CreateTopicsRequestTopic{{Topic: strings.Repeat("t", 1<<20)}}
+	req.Version = 7
+	req.Topics = slices.Repeat([]kmsg.CreateTopicsRequestTopic{{Topic: strings.Repeat("t", 16<<10)}}, 64)
 	ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
 	defer cancel()
 	_, err = client.Do(ctx, req)
