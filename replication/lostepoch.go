@@ -53,8 +53,9 @@ func (p *Partition) checkLeaderHasLostEpoch(position fetchPosition, divergingEpo
 	if lost == 0 || position.lastEpoch != lost || divergingEpoch >= lost {
 		return nil
 	}
-	if err := p.checkFollowing(position.leaderEpoch); err != nil {
-		return err
+	// The truncation has removed the evidence, so a change of the leader epoch must not cancel the replacement.
+	if p.role.Load().isLeader {
+		return nil
 	}
 	err := fmt.Errorf("%w: the log has leader epoch %d, which the leader lacks", errLostEpoch, lost)
 	p.log.MarkCorrupt(err)
