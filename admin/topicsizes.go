@@ -192,3 +192,30 @@ func (c *Cluster) listLeaderOffsets(
 func (c *Cluster) node(id int32) kmsg.Requestor {
 	return kclient.WithTimeout(kclient.Broker(c.raw, id), nodeTimeout)
 }
+
+// LeastUsableBytes returns the free space of the fullest log directory of all brokers that report it. isKnown is
+// false if none does, for example without authorization.
+func (c *Cluster) LeastUsableBytes(ctx context.Context) (free int64, isKnown bool) {
+	brokers, _ := c.ListBrokers(ctx)
+	var mu sync.Mutex
+	var wg sync.WaitGroup
+	for _, id := range brokers.NodeIDs() {
+		wg.Go(func() {
+			req := kmsg.NewPtrDescribeLogDirsRequest()
+			req.Topics = []kmsg.DescribeLogDirsRequestTopic{} // A null list would describe all partitions.
+			resp, err := kclient.Send(ctx, c.node(id), req)
+			if err != nil {
+				return
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			for _, d := range resp.Dirs {
+				if d.ErrorCode == 0 && d.UsableBytes >= 0 && (!isKnown || d.UsableBytes < free) {
+					free, isKnown = d.UsableBytes, true
+				}
+			}
+		})
+	}
+	wg.Wait()
+	return free, isKnown
+}

@@ -17,7 +17,6 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
-	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/admin"
@@ -140,14 +139,11 @@ func (l *perfRun) createTempTopic() error {
 // limitCountToFreeSpace limits the run to half of the free space of the fullest log directory. It
 // returns an error if --count exceeds that limit.
 func (l *perfRun) limitCountToFreeSpace() error {
-	free := int64(math.MaxInt64)
-	// If the request fails, for example without authorization, no limit applies.
-	dirs, _ := l.DescribeAllLogDirs(l.ctx, kadm.TopicsSet{l.topic: nil})
-	dirs.Each(func(d kadm.DescribedLogDir) {
-		if d.Err == nil && d.UsableBytes >= 0 {
-			free = min(free, d.UsableBytes)
-		}
-	})
+	free, isKnown := l.LeastUsableBytes(l.ctx)
+	if !isKnown {
+		_, _ = fmt.Fprintln(l.stderr, "No broker has reported its free disk space, so this run can fill a disk.")
+		return nil
+	}
 	maxRecords := free / 2 / int64(l.recordSize)
 	if l.count > maxRecords {
 		return fmt.Errorf("--count %d: records of %s would use more than half of a broker's free disk space (%s)\n"+

@@ -53,8 +53,10 @@ func TestPerfProducesAndConsumesExistingTopic(t *testing.T) {
 }
 
 func TestPerfRejectsCountExceedingFreeDiskSpace(t *testing.T) {
+	// The duration keeps a failure of this test from filling the disk.
+	out := startBrokerAndCLI(t).run("", "perf", "produce", "-n", "1000000000000", "--duration", "100ms")
 	require.Regexp(t, `^--count 1000000000000: records of 1.0 kB would use more than half of a broker's free disk space \(\d.*retention.bytes=1GB\nstatus 1\n$`,
-		strings.ReplaceAll(startBrokerAndCLI(t).run("", "perf", "produce", "-n", "1000000000000"), "\nWrite", " Write"))
+		strings.ReplaceAll(out, "\nWrite", " Write"))
 }
 
 func TestPerfCountsProduceErrors(t *testing.T) {
