@@ -5,10 +5,13 @@ import (
 	"maps"
 	"math"
 	"strconv"
+	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/internal/kclient"
 )
 
 // Special ListOffsets timestamps that select the latest and the earliest offset.
@@ -29,42 +32,71 @@ type partitionKey struct {
 func (c *Cluster) listOffsets(
 	ctx context.Context, topics kadm.TopicDetails, timestamp int64, readCommitted bool,
 ) map[partitionKey]int64 {
+	byLeader := map[int32][]partitionKey{}
+	for _, t := range topics {
+		for _, p := range t.Partitions {
+			if p.Leader >= 0 {
+				byLeader[p.Leader] = append(byLeader[p.Leader], partitionKey{t.Topic, p.Partition})
+			}
+		}
+	}
+	var mu sync.Mutex
+	offsets := map[partitionKey]int64{}
+	collect := func(resp *kmsg.ListOffsetsResponse) (failed []partitionKey) {
+		mu.Lock()
+		defer mu.Unlock()
+		for _, t := range resp.Topics {
+			for _, p := range t.Partitions {
+				if key := (partitionKey{t.Topic, p.Partition}); p.ErrorCode == 0 {
+					offsets[key] = p.Offset
+				} else {
+					failed = append(failed, key)
+				}
+			}
+		}
+		return failed
+	}
+	var wg sync.WaitGroup
+	for leader, partitions := range byLeader {
+		wg.Go(func() {
+			// A sharded request would wait for a leader that refuses connections, so it serves only as the retry.
+			req := newListOffsetsRequest(partitions, timestamp, readCommitted)
+			resp, err := kclient.Send(ctx, kclient.Broker(c.raw, leader), req)
+			if err != nil {
+				return
+			}
+			failed := collect(resp)
+			if len(failed) == 0 {
+				return
+			}
+			for _, shard := range c.raw.RequestSharded(ctx, newListOffsetsRequest(failed, timestamp, readCommitted)) {
+				if shard.Err == nil {
+					collect(shard.Resp.(*kmsg.ListOffsetsResponse))
+				}
+			}
+		})
+	}
+	wg.Wait()
+	return offsets
+}
+
+// newListOffsetsRequest requires that the partitions of each topic are adjacent.
+func newListOffsetsRequest(partitions []partitionKey, timestamp int64, readCommitted bool) *kmsg.ListOffsetsRequest {
 	req := kmsg.NewPtrListOffsetsRequest()
 	if readCommitted {
 		req.IsolationLevel = 1
 	}
-	for _, t := range topics {
-		topic := kmsg.NewListOffsetsRequestTopic()
-		topic.Topic = t.Topic
-		for _, p := range t.Partitions {
-			if p.Leader >= 0 {
-				partition := kmsg.NewListOffsetsRequestTopicPartition()
-				partition.Partition = p.Partition
-				partition.Timestamp = timestamp
-				topic.Partitions = append(topic.Partitions, partition)
-			}
+	for i, key := range partitions {
+		if i == 0 || key.topic != partitions[i-1].topic {
+			req.Topics = append(req.Topics, kmsg.ListOffsetsRequestTopic{Topic: key.topic})
 		}
-		if len(topic.Partitions) > 0 {
-			req.Topics = append(req.Topics, topic)
-		}
+		partition := kmsg.NewListOffsetsRequestTopicPartition()
+		partition.Partition = key.partition
+		partition.Timestamp = timestamp
+		topic := &req.Topics[len(req.Topics)-1]
+		topic.Partitions = append(topic.Partitions, partition)
 	}
-	offsets := map[partitionKey]int64{}
-	if len(req.Topics) == 0 {
-		return offsets
-	}
-	for _, shard := range c.raw.RequestSharded(ctx, req) {
-		if shard.Err != nil {
-			continue
-		}
-		for _, t := range shard.Resp.(*kmsg.ListOffsetsResponse).Topics {
-			for _, p := range t.Partitions {
-				if p.ErrorCode == 0 {
-					offsets[partitionKey{t.Topic, p.Partition}] = p.Offset
-				}
-			}
-		}
-	}
-	return offsets
+	return req
 }
 
 // listTopicOffsets calls listOffsets for one topic and returns the offsets by partition.

@@ -1,12 +1,18 @@
 package admin
 
 import (
+	"context"
+	"maps"
+	"net"
+	"slices"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -43,4 +49,30 @@ func TestRecordDeletionByTimeKeepsConcurrentlyProducedRecords(t *testing.T) {
 		require.Greater(t, responses.Load(), int64(response))
 		require.EqualValues(t, 1, plan[0].To, topic)
 	}
+}
+
+func TestOffsetLookupDoesNotWaitForLeaderThatRefusesConnections(t *testing.T) {
+	t.Parallel()
+	c := testcluster.WithoutTasksOrFsync().StartWithSingleController(t, 2)
+	c.Node(1).CreateTopic("t", 2)
+	refused := c.Node(2).Addr
+	dial := func(ctx context.Context, network, address string) (net.Conn, error) {
+		if address == refused {
+			return nil, &net.OpError{Op: "dial", Err: syscall.ECONNREFUSED}
+		}
+		return new(net.Dialer).DialContext(ctx, network, address)
+	}
+	client, err := kgo.NewClient(kgo.SeedBrokers(c.Node(1).Addr), kgo.Dialer(dial),
+		kgo.RetryTimeout(time.Hour), kgo.RequestRetries(1<<20))
+	require.NoError(t, err)
+	t.Cleanup(client.Close)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	topics, err := kadm.NewClient(client).ListTopics(ctx, "t")
+	require.NoError(t, err)
+
+	starts := NewCluster(client).LogStartOffsets(ctx, topics["t"])
+	require.NoError(t, ctx.Err())
+	require.Len(t, starts, 1)
+	require.EqualValues(t, 1, topics["t"].Partitions[slices.Collect(maps.Keys(starts))[0]].Leader)
 }
