@@ -572,7 +572,7 @@ func (c *consumeCmd) pollAndPrint(opts ...kgo.Opt) error {
 	if c.readCommitted {
 		opts = append(opts, kgo.FetchIsolationLevel(kgo.ReadCommitted()))
 	}
-	client, err := c.newClient(opts...)
+	client, err := c.newClient(append(opts, kclient.RetryClosedConnections())...)
 	if err != nil {
 		return err
 	}

@@ -86,7 +86,7 @@ func (c *consumeCmd) consumeAsShareMember() error {
 	// A strict limit avoids acquiring records that are not printed, which would use up one of their
 	// delivery attempts.
 	client, err := c.newClient(kgo.ShareGroup(c.share.group), kgo.ConsumeTopics(c.names...),
-		kgo.ShareMaxRecords(int32(maxRecords)), kgo.ShareMaxRecordsStrict(),
+		kgo.ShareMaxRecords(int32(maxRecords)), kgo.ShareMaxRecordsStrict(), kclient.RetryClosedConnections(),
 		kgo.ShareAckCallback(func(_ *kgo.Client, results kgo.ShareAckResults) {
 			if err := results.Error(); err != nil {
 				select {

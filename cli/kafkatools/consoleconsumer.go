@@ -16,6 +16,7 @@ import (
 	"github.com/spf13/pflag"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"minikafka/internal/kclient"
 	"minikafka/internal/kclient/properties"
 )
 
@@ -71,7 +72,7 @@ func runConsoleConsumer(l *commandLine) error {
 	if err != nil {
 		return err
 	}
-	client, err := props.NewClient(opts...)
+	client, err := props.NewClient(append(opts, kclient.RetryClosedConnections())...)
 	if err != nil {
 		return err
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/pflag"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"minikafka/internal/kclient"
 	"minikafka/internal/kclient/properties"
 )
 
@@ -163,6 +164,7 @@ func newPerfConsumer(l *commandLine, onAssigned func()) (*kgo.Client, properties
 		return nil, nil, err
 	}
 	client, err := props.NewClient(append(opts, kgo.FetchMaxPartitionBytes(int32(l.intFlag("fetch-size"))),
+		kclient.RetryClosedConnections(),
 		kgo.OnPartitionsAssigned(func(context.Context, *kgo.Client, map[string][]int32) { onAssigned() }))...)
 	return client, props, err
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"io"
+	"net"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -127,6 +128,33 @@ func TestConsoleConsumerExitsWithoutGroupCoordinator(t *testing.T) {
 	case <-time.After(15 * time.Second):
 		t.Fatal("the consumer did not exit after cancellation")
 	}
+}
+
+func TestConsoleConsumerWaitsWhileProxyClosesConnections(t *testing.T) {
+	testtier.Slow(t)
+	t.Parallel()
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	require.NoError(t, err)
+	t.Cleanup(func() { _ = listener.Close() })
+	ctx, cancel := context.WithCancel(t.Context())
+	go func() {
+		defer cancel()
+		for range 10 {
+			conn, err := listener.Accept()
+			if err != nil {
+				return
+			}
+			_, _ = conn.Read(make([]byte, 1024)) // Unread bytes would reset the connection.
+			_ = conn.Close()
+		}
+	}()
+	var stderr strings.Builder
+	tool := ConsoleConsumer()
+	tool.SetOut(io.Discard)
+	tool.SetErr(&stderr)
+	tool.SetArgs([]string{"--bootstrap-server", listener.Addr().String(), "--topic", "t"})
+	require.NoError(t, tool.ExecuteContext(ctx))
+	require.Error(t, ctx.Err(), "the consumer gave up: %s", &stderr)
 }
 
 func TestUnreachableBrokerErrorIncludesAddress(t *testing.T) {

@@ -156,6 +156,11 @@ func RetryingBroker(client *kgo.Client, id int32) kmsg.Requestor {
 	})
 }
 
+// RetryClosedConnections returns the option with which a consumer waits for a broker behind a proxy, such as a
+// container's published port. The proxy accepts and closes connections while the broker is down. By default, kgo
+// attributes that to a wrong TLS or SASL config and fails the poll.
+func RetryClosedConnections() kgo.Opt { return kgo.AlwaysRetryEOF() }
+
 func brokerTarget(id int32, request func(context.Context, kmsg.Request) (kmsg.Response, error)) target {
 	return target{request: request, timeout: DefaultTimeout, destination: fmt.Sprintf(" to broker %d", id)}
 }
