@@ -30,8 +30,9 @@ type recordView struct {
 	// read_committed consumers yet.
 	Transaction string `json:"transaction,omitempty"`
 	// Control is the type of a control record: "commit", "abort" or "other".
-	Control    string `json:"control,omitempty"`
-	ProducerID int64  `json:"producerId"` // ProducerID is -1 if the producer is not idempotent.
+	Control string `json:"control,omitempty"`
+	// ProducerID is -1 if the producer is not idempotent. It is a string, because it can exceed 2^53.
+	ProducerID int64 `json:"producerId,string"`
 	// Error is set if this entry is a placeholder for an unreadable batch that starts at Offset.
 	Error string `json:"error,omitempty"`
 

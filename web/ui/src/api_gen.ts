@@ -422,7 +422,7 @@ export type Message = {
   skippedHeaders?: number
   transaction?: string
   control?: string
-  producerId: number
+  producerId: string
   error?: string
 }
 

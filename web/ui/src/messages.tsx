@@ -234,7 +234,7 @@ function RecordDetail({ of: shown, view }: { of: Message; view: View }) {
       )}
       <div class="label">
         {m.timestamp}
-        {m.producerId >= 0 && ` · producer ${m.producerId}`}
+        {m.producerId !== '-1' && ` · producer ${m.producerId}`}
       </div>
     </div>
   )
