@@ -41,43 +41,55 @@ func (c *Cluster) listOffsets(
 		}
 	}
 	var mu sync.Mutex
-	offsets := map[partitionKey]int64{}
-	collect := func(resp *kmsg.ListOffsetsResponse) (failed []partitionKey) {
-		mu.Lock()
-		defer mu.Unlock()
-		for _, t := range resp.Topics {
-			for _, p := range t.Partitions {
-				if key := (partitionKey{t.Topic, p.Partition}); p.ErrorCode == 0 {
-					offsets[key] = p.Offset
-				} else {
-					failed = append(failed, key)
-				}
-			}
-		}
-		return failed
-	}
 	var wg sync.WaitGroup
+	offsets := map[partitionKey]int64{}
 	for leader, partitions := range byLeader {
 		wg.Go(func() {
-			// A sharded request would wait for a leader that refuses connections, so it serves only as the retry.
-			req := newListOffsetsRequest(partitions, timestamp, readCommitted)
-			resp, err := kclient.Send(ctx, kclient.Broker(c.raw, leader), req)
-			if err != nil {
-				return
-			}
-			failed := collect(resp)
-			if len(failed) == 0 {
-				return
-			}
-			for _, shard := range c.raw.RequestSharded(ctx, newListOffsetsRequest(failed, timestamp, readCommitted)) {
-				if shard.Err == nil {
-					collect(shard.Resp.(*kmsg.ListOffsetsResponse))
-				}
-			}
+			found := c.listOffsetsAtLeader(ctx, leader, partitions, timestamp, readCommitted)
+			mu.Lock()
+			defer mu.Unlock()
+			maps.Copy(offsets, found)
 		})
 	}
 	wg.Wait()
 	return offsets
+}
+
+// listOffsetsAtLeader is listOffsets for the partitions of one leader. A sharded request would wait for a leader that
+// refuses connections, so it only retries the partitions for which the leader has returned an error.
+func (c *Cluster) listOffsetsAtLeader(
+	ctx context.Context, leader int32, partitions []partitionKey, timestamp int64, readCommitted bool,
+) map[partitionKey]int64 {
+	req := newListOffsetsRequest(partitions, timestamp, readCommitted)
+	resp, err := kclient.Send(ctx, kclient.Broker(c.raw, leader), req)
+	if err != nil {
+		return nil
+	}
+	offsets := map[partitionKey]int64{}
+	failed := collectOffsets(offsets, resp)
+	if len(failed) == 0 {
+		return offsets
+	}
+	for _, shard := range c.raw.RequestSharded(ctx, newListOffsetsRequest(failed, timestamp, readCommitted)) {
+		if shard.Err == nil {
+			collectOffsets(offsets, shard.Resp.(*kmsg.ListOffsetsResponse))
+		}
+	}
+	return offsets
+}
+
+// collectOffsets adds the offsets of resp to offsets, and returns the partitions that have an error.
+func collectOffsets(offsets map[partitionKey]int64, resp *kmsg.ListOffsetsResponse) (failed []partitionKey) {
+	for _, t := range resp.Topics {
+		for _, p := range t.Partitions {
+			if key := (partitionKey{t.Topic, p.Partition}); p.ErrorCode == 0 {
+				offsets[key] = p.Offset
+			} else {
+				failed = append(failed, key)
+			}
+		}
+	}
+	return failed
 }
 
 // newListOffsetsRequest requires that the partitions of each topic are adjacent.
