@@ -84,7 +84,10 @@ func crashConfig() Config {
 
 func (d *opDriver) step() error {
 	d.n++
-	switch k := d.r.IntN(20); {
+	if d.r.IntN(4) == 0 {
+		d.l.refreshManifest()
+	}
+	switch k := d.r.IntN(21); {
 	case k < 12:
 		return d.append()
 	case k < 14:
@@ -110,6 +113,8 @@ func (d *opDriver) step() error {
 		return d.l.saveRecoveryState(1)
 	case k == 18 && d.r.IntN(10) == 0:
 		return d.truncateFully(d.m.end + 5)
+	case k == 20:
+		return d.restartInsideBatch()
 	}
 	return nil
 }
@@ -179,6 +184,28 @@ func (d *opDriver) truncateFully(offset int64) error {
 	return err
 }
 
+// restartInsideBatch simulates a follower whose leader's log start offset is inside a batch.
+func (d *opDriver) restartInsideBatch() error {
+	base := d.m.end + 5
+	if err := d.truncateFully(base + 1); err != nil {
+		return err
+	}
+	if d.r.IntN(2) == 0 {
+		d.l.refreshManifest()
+	}
+	b := replicatedBatch(d.t, base, d.epoch, 3)
+	content := string(b[12:])
+	d.m.recordBatch(base, content)
+	d.m.end = 0 // A crash during the reset may leave an empty log at any of its offsets.
+	if _, err := d.l.Append(b, d.epoch, OriginReplication, -1); err != nil {
+		return err
+	}
+	d.m.content[base] = content
+	d.m.end = base + 3
+	d.m.ends = []int64{d.m.end}
+	return nil
+}
+
 // newOpDriver creates a log. Odd seeds enable preallocation.
 func newOpDriver(t *testing.T, fs vfs.FS, seed uint64) *opDriver {
 	t.Helper()
@@ -225,7 +252,7 @@ func TestRandomLogOperationsMatchReferenceModel(t *testing.T) {
 func TestCrashAtEveryWriteLeavesValidPrefix(t *testing.T) {
 	testtier.Slow(t)
 	testtier.NoRace(t)
-	for seed := range uint64(6) {
+	for seed := range uint64(8) {
 		var d *opDriver
 		mem := vfs.NewMem()
 		busy := false
@@ -284,10 +311,30 @@ func (d *opDriver) reopen(t *testing.T, clone *vfs.Mem, unsynced vfs.Unsynced, c
 		t.Fatal(crashPoint)
 	}
 	if unsynced == vfs.KeepAll {
+		require.False(t, l.HasLostEnd(), "%s: a kill is reported as a loss", crashPoint)
+		require.Nil(t, l.Corruption(), "%s: a kill is reported as corruption", crashPoint)
 		d.checkPowerFailureAfterKill(t, clone, s, l, crashPoint)
+	}
+	if unsynced == vfs.KeepNone && !l.HasLostEnd() {
+		checkKillAfterPowerFailure(t, clone, crashPoint)
 	}
 	require.NoError(t, s.Close(1), crashPoint)
 	verifyPartitionDir(t, clone, "/d/crash-0")
+}
+
+// checkKillAfterPowerFailure kills a process that has just recovered from a power failure without a loss.
+// What recovery removed must not look like one.
+func checkKillAfterPowerFailure(t *testing.T, fs *vfs.Mem, crashPoint string) {
+	t.Helper()
+	s, err := testStore(
+		t, fs.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepAll}), Options{DefaultConfig: crashConfig()},
+	)
+	require.NoError(t, err, crashPoint)
+	require.NoError(t, s.Log(crashTP).checkOnline(), crashPoint)
+	if loss := s.Log(crashTP).lostEnd.Load(); loss != nil {
+		t.Fatalf("%s: a later kill is reported as a loss: %v", crashPoint, loss.cause)
+	}
+	require.NoError(t, s.Close(1))
 }
 
 // checkPowerFailureAfterKill flushes a log recovered from a kill and then simulates a power

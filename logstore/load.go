@@ -134,6 +134,9 @@ func (l *logLoader) publishSegments(end int64) {
 
 // replaceWithEmptySegment deletes the segments and creates an empty one at base.
 func (l *Log) replaceWithEmptySegment(segments segmentList, base int64) (segmentList, error) {
+	if err := l.removeManifest(); err != nil {
+		return nil, err
+	}
 	if err := l.removeSegments(segments, 0); err != nil {
 		return nil, err
 	}

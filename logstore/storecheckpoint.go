@@ -93,7 +93,10 @@ func (l *Log) addCheckpointEntry(name string, offsets map[TopicPartition]int64) 
 	case recoveryPointFile:
 		offsets[l.tp] = l.recoveryPoint.Load()
 	case highWatermarkFile:
-		offsets[l.tp] = l.highWatermark.Load()
+		offsets[l.tp] = 0
+		if !l.resetting.Load() {
+			offsets[l.tp] = l.highWatermark.Load()
+		}
 	case cleanerFile:
 		if to := l.cleanedTo.Load(); to >= 0 {
 			offsets[l.tp] = to

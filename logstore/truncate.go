@@ -150,9 +150,6 @@ func (l *Log) TruncateFullyAndStartAt(offset int64) error {
 	if err := l.checkOnline(); err != nil {
 		return err
 	}
-	if err := l.removeLogEndEvidence(offset); err != nil {
-		return err
-	}
 	defer l.beginTruncation()()
 	l.logger.Info("truncating entire log", "startingAt", offset, "logEndOffset", l.leo.Load())
 	return l.resetTo(offset, offset)
@@ -161,9 +158,22 @@ func (l *Log) TruncateFullyAndStartAt(offset int64) error {
 // resetTo replaces all segments with an empty one at base. logStart may exceed base if the next
 // batch spans the log start offset. The caller must hold flushMu and appendMu.
 func (l *Log) resetTo(base, logStart int64) error {
-	// Lower the recovery point to 0 first, because a crash during the reset can leave no segments.
+	l.resetting.Store(true)
+	defer l.resetting.Store(false)
+	if err := l.removeLogEndEvidence(base); err != nil {
+		return err
+	}
+	// A crash during the reset can leave no segments, which is a loss unless the checkpointed
+	// recovery point and high watermark are 0.
 	if err := l.lowerCheckpoints(0, 0, logStart); err != nil {
 		return err
+	}
+	if l.scheduler != nil && l.logDir().checkpointedOffset(highWatermarkFile, l.tp) > 0 {
+		// A full disk must not block a reset, which frees space.
+		err := l.scheduler.store.writeCheckpoint(l.logDir(), highWatermarkFile, true)
+		if err != nil && !isExhaustion(err) {
+			return err
+		}
 	}
 	removed := slices.Clone(l.segments())
 	slices.Reverse(removed)
