@@ -65,7 +65,7 @@ type Log struct {
 	// is odd during one. A read error that overlaps a truncation does not indicate corruption, and
 	// an overlapping compaction is aborted.
 	truncationSeq atomic.Int64
-	// resetting is set while all segments are being replaced. The high watermark is then checkpointed as 0.
+	// resetting is set while the only segment is being replaced. The high watermark is then checkpointed as 0.
 	resetting atomic.Bool
 
 	lastLookup atomic.Pointer[cachedLookup] // Result of the last timestamp lookup.

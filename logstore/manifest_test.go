@@ -5,7 +5,10 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"minikafka/internal/vfs"
 )
 
 // newStoppedLog returns an integrityLog after a clean shutdown, which writes its manifest.
@@ -71,15 +74,65 @@ func TestManifestRaisesNoFalseAlarmAfterKill(t *testing.T) {
 			require.NoError(t, w.l.TruncateTo(10))
 			w.l.refreshManifest()
 		},
-		"reset": func(w *integrityLog) { require.NoError(t, w.l.TruncateFullyAndStartAt(100)) },
+		"reset":                func(w *integrityLog) { require.NoError(t, w.l.TruncateFullyAndStartAt(100)) },
+		"reset inside a batch": restartInsideBatch,
+		"truncation of the batch with the log start offset": func(w *integrityLog) {
+			restartInsideBatch(w)
+			require.NoError(t, w.l.TruncateTo(w.l.LogStartOffset()))
+			require.NoError(t, w.s.checkpointAll(highWatermarkFile))
+			w.l.refreshManifest()
+		},
+		"power failure with a torn manifest": func(w *integrityLog) {
+			_, err := w.l.Append(testBatch(t, 2, 2000, "unflushed"), 3, OriginClient, -1)
+			require.NoError(t, err)
+			w.l.SetHighWatermark(w.l.LogEndOffset())
+			require.NoError(t, w.s.checkpointAll(highWatermarkFile))
+			w.fs = w.fs.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepNone})
+			writeTestFile(t, w.fs, w.l.manifestPath(), make([]byte, 80))
+			w.open()
+			require.Less(t, w.l.LogEndOffset(), int64(26))
+			w.s.createRunningMarkers()
+			w.l.refreshManifest()
+		},
 	} {
 		w := newStoppedLog(t, Config{CleanupCompact: true, HasCompletePeer: true})
 		w.open()
 		change(w)
 		w.kill()
 		w.open()
-		require.NoError(t, w.l.CheckOnline(), name)
-		require.Nil(t, w.l.Corruption(), name)
+		assert.NoError(t, w.l.CheckOnline(), name)
+		assert.Nil(t, w.l.Corruption(), name)
+	}
+}
+
+// restartInsideBatch makes the log start at offset 101, inside its only batch.
+func restartInsideBatch(w *integrityLog) {
+	require.NoError(w.t, w.l.TruncateFullyAndStartAt(101))
+	w.l.refreshManifest()
+	_, err := w.l.Append(replicatedBatch(w.t, 100, 3, 3), 3, OriginReplication, -1)
+	require.NoError(w.t, err)
+}
+
+// The high watermark decides whether a repeated truncation sets the remaining records aside as committed.
+func TestResetKeepsHighWatermarkUntilRecordsAreSetAside(t *testing.T) {
+	w := newStoppedLog(t, Config{CleanupCompact: true})
+	var kills []*vfs.Mem
+	s, err := testStore(t, vfs.Faulty(w.fs, func(op vfs.Op, name string, _ int) error {
+		if op == vfs.OpRename && strings.Contains(name, "00000000000000000008") {
+			kills = append(kills, w.fs.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepAll}))
+		}
+		return nil
+	}), Options{DefaultConfig: w.config, ManualScheduling: true, Cleaner: CleanerConfig{Disabled: true}})
+	require.NoError(t, err)
+	l := s.Log(crashTP)
+	l.cleanedTo.Store(16)
+	require.NoError(t, l.TruncateAndSetAside(2))
+	require.NoError(t, s.Close(1))
+
+	require.NotEmpty(t, kills)
+	for _, w.fs = range kills {
+		w.open()
+		require.Equal(t, w.l.LogEndOffset(), w.l.HighWatermark())
 	}
 }
 

@@ -58,7 +58,8 @@ func (l *logLoader) checkLogEnd(end int64) error {
 		return nil
 	}
 	if l.notePowerLoss(end); l.expected == nil {
-		return nil
+		// The next manifest counts as a new one, before which the high watermark checkpoint is lowered.
+		return l.removeManifest()
 	}
 	active := l.loaded.active()
 	last := l.expected.Segments[len(l.expected.Segments)-1]
@@ -67,7 +68,7 @@ func (l *logLoader) checkLogEnd(end int64) error {
 	switch {
 	case !hasLast || last.Base > active.base:
 		reason = fmt.Sprintf("%s lists a segment at offset %d", manifestFile, last.Base)
-	case end < l.checkpoint.highWatermark && !l.checkpoint.cleanShutdown:
+	case max(end, l.checkpoint.logStart) < l.checkpoint.highWatermark && !l.checkpoint.cleanShutdown:
 		reason = fmt.Sprintf("the log was committed up to offset %d", l.checkpoint.highWatermark)
 	default:
 		return nil

@@ -158,26 +158,26 @@ func (l *Log) TruncateFullyAndStartAt(offset int64) error {
 // resetTo replaces all segments with an empty one at base. logStart may exceed base if the next
 // batch spans the log start offset. The caller must hold flushMu and appendMu.
 func (l *Log) resetTo(base, logStart int64) error {
-	l.resetting.Store(true)
-	defer l.resetting.Store(false)
 	if err := l.removeLogEndEvidence(base); err != nil {
 		return err
 	}
-	// A crash during the reset can leave no segments, which is a loss unless the checkpointed
-	// recovery point and high watermark are 0.
+	// Lower the recovery point to 0 first, because a crash during the reset can leave no segments.
 	if err := l.lowerCheckpoints(0, 0, logStart); err != nil {
 		return err
 	}
-	if l.scheduler != nil && l.logDir().checkpointedOffset(highWatermarkFile, l.tp) > 0 {
-		// A full disk must not block a reset, which frees space.
-		err := l.scheduler.store.writeCheckpoint(l.logDir(), highWatermarkFile, true)
-		if err != nil && !isExhaustion(err) {
-			return err
-		}
+	oldest, later := l.segments()[:1], slices.Clone(l.segments()[1:])
+	slices.Reverse(later)
+	if err := l.removeSegments(later, 0); err != nil {
+		return err
 	}
-	removed := slices.Clone(l.segments())
-	slices.Reverse(removed)
-	if err := l.removeSegments(removed, 0); err != nil {
+	// A log without segments has lost records unless its checkpointed high watermark is 0. Until now, the
+	// high watermark showed a restarted follower which of the later segments to set aside as committed.
+	l.resetting.Store(true)
+	defer l.resetting.Store(false)
+	if err := l.checkpointResetHighWatermark(); err != nil {
+		return err
+	}
+	if err := l.removeSegments(oldest, 0); err != nil {
 		return err
 	}
 	s, err := l.createSegment(base)
@@ -193,6 +193,18 @@ func (l *Log) resetTo(base, logStart int64) error {
 	l.highWatermark.Store(logStart)
 	// The recovery point stays low until the next flush makes the new segment durable.
 	return l.clearProducers()
+}
+
+// checkpointResetHighWatermark writes the high watermark checkpoint of a log that is resetting. It does not wait
+// for disk space, which the reset frees. On a full disk, a kill during the reset is therefore reported as a loss.
+func (l *Log) checkpointResetHighWatermark() error {
+	if l.scheduler == nil || l.logDir().checkpointedOffset(highWatermarkFile, l.tp) == 0 {
+		return nil
+	}
+	if err := l.scheduler.store.writeCheckpoint(l.logDir(), highWatermarkFile, true); !isExhaustion(err) {
+		return err
+	}
+	return nil
 }
 
 // lowerCheckpoints durably lowers the recovery point, cleaner checkpoint and log start offset
