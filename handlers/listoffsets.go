@@ -59,7 +59,7 @@ func (h *Handlers) handleListOffsets(_ context.Context, r *Request, req *kmsg.Li
 			case n > 1:
 				err, count[tp] = ErrDuplicatePartition, 0
 			case err == nil:
-				h.confirmLogEnd(r, req.ReplicaID, from.Topic, requested)
+				h.applyFollowerPoll(r, req.ReplicaID, from.Topic, requested)
 				err = h.listOffset(req, from.Topic, requested, decompression, &entry)
 			}
 			entry.ErrorCode = h.errorCodeFor(err, kmsg.ListOffsets, req.Version)
@@ -81,8 +81,8 @@ func (h *Handlers) explainListOffsetError(entry *kmsg.ListOffsetsResponseTopicPa
 	}
 }
 
-// confirmLogEnd passes the log end of a registered follower that cannot fetch, if any, to the partition.
-func (h *Handlers) confirmLogEnd(
+// applyFollowerPoll passes the offsets of a registered follower that cannot fetch, if any, to the partition.
+func (h *Handlers) applyFollowerPoll(
 	r *Request, replica int32, topic string, requested *kmsg.ListOffsetsRequestTopicPartition,
 ) {
 	if replica < 0 {
@@ -95,6 +95,9 @@ func (h *Handlers) confirmLogEnd(
 	if p := h.Partitions.Partition(topic, requested.Partition); p != nil && r.authorizeCluster(opClusterAction) {
 		p.RecordFollowerPoll(replica, requested.CurrentLeaderEpoch)
 		p.ConfirmLogEnd(f, requested.CurrentLeaderEpoch)
+		if committed, ok := replication.ParseReplicaHighWatermark(requested); ok {
+			p.AdoptHighWatermark(committed, requested.CurrentLeaderEpoch)
+		}
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/internal/privatetag"
+	"minikafka/metadata"
 )
 
 // This file encodes the private tags with which a follower describes its log to the leader.
@@ -16,6 +17,9 @@ const unknownRetained = math.MaxInt32
 
 // replicaLogEndSize is the size of privatetag.ReplicaLogEnd in bytes, without padding.
 const replicaLogEndSize = 20
+
+// replicaHighWatermarkSize is the size of privatetag.ReplicaHighWatermark in bytes, without padding.
+const replicaHighWatermarkSize = 28
 
 // paddedTagSize is the size in bytes to which the tags of partitions are padded. protocol.CheckRequest limits the
 // memory of a decoded request to a multiple of its size, and each partition with a tag needs a map. Without the
@@ -72,6 +76,27 @@ func ParseReplicaLogEnd(replica int32, q *kmsg.ListOffsetsRequestTopicPartition)
 		BrokerEpoch: int64(binary.BigEndian.Uint64(value)),
 		Offset:      int64(binary.BigEndian.Uint64(value[8:])),
 		LastEpoch:   int32(binary.BigEndian.Uint32(value[16:])),
+	}, true
+}
+
+// setReplicaHighWatermark adds privatetag.ReplicaHighWatermark to q.
+func setReplicaHighWatermark(q *kmsg.ListOffsetsRequestTopicPartition, c CommittedEnd) {
+	value := binary.BigEndian.AppendUint64(c.TopicID[:], uint64(c.Offset))
+	value = binary.BigEndian.AppendUint32(value, uint32(c.LastEpoch))
+	setPaddedTag(&q.UnknownTags, privatetag.ReplicaHighWatermark, value)
+}
+
+// ParseReplicaHighWatermark returns the argument of Partition.AdoptHighWatermark for a partition of a ListOffsets
+// request. ok is false if the partition has no valid privatetag.ReplicaHighWatermark.
+func ParseReplicaHighWatermark(q *kmsg.ListOffsetsRequestTopicPartition) (c CommittedEnd, ok bool) {
+	value, _ := findTag(&q.UnknownTags, privatetag.ReplicaHighWatermark)
+	if len(value) < replicaHighWatermarkSize {
+		return c, false
+	}
+	return CommittedEnd{
+		TopicID:   metadata.UUID(value),
+		Offset:    int64(binary.BigEndian.Uint64(value[16:])),
+		LastEpoch: int32(binary.BigEndian.Uint32(value[24:])),
 	}, true
 }
 

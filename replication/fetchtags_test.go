@@ -19,6 +19,7 @@ func TestLeaderAcceptsRequestsWithTagsOnAllPartitions(t *testing.T) {
 		setRetainedRecords(&fetch.Topics[i].Partitions[0], 7)
 		poll.Topics[i].Partitions = make([]kmsg.ListOffsetsRequestTopicPartition, 1)
 		setReplicaLogEnd(&poll.Topics[i].Partitions[0], end)
+		setReplicaHighWatermark(&poll.Topics[i].Partitions[0], CommittedEnd{Offset: 3, LastEpoch: 5})
 	}
 	for _, req := range []kmsg.Request{fetch, poll} {
 		_, err := protocol.CheckRequest(req.Key(), req.GetVersion(), req.AppendTo(nil), math.MaxInt32)

@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/metadata"
 )
 
 // A follower on a full disk does not fetch, so no fetch response carries the leader's log start offset
@@ -12,6 +14,10 @@ import (
 //
 // The poll also reports where the follower's log ends, because a killed leader waits for that (tailcheck.go).
 // Unlike a fetch, it cannot make the follower join the ISR, whichever broker leads.
+//
+// A former leader also reports its last high watermark. If all disks are full, the leadership passes to a replica that
+// has not learned that offset, and that cannot advance its own below min.insync.replicas. Acknowledged records would
+// be unreadable until a second disk has space. A checkpointed high watermark is not reported: it may be stale.
 //
 // A follower that waits for a flush does not fetch either. It polls only to confirm the leader, whose
 // consumers would otherwise depend on the controller for as long as the flush takes (confirmation.go).
@@ -43,7 +49,7 @@ func (f *fetcher) pollLogStarts(ctx context.Context) {
 	}
 }
 
-// buildPollRequest returns the request for the log start offsets, with the ends of the local logs.
+// buildPollRequest returns the request for the log start offsets, with the ends and high watermarks of the local logs.
 func (l *outOfRangePartitions) buildPollRequest() *kmsg.ListOffsetsRequest {
 	req := l.buildRequest(earliestTimestamp)
 	for i, p := range l.partitions {
@@ -55,8 +61,52 @@ func (l *outOfRangePartitions) buildPollRequest() *kmsg.ListOffsetsRequest {
 			Offset:      p.p.log.LogEndOffset(),
 			LastEpoch:   p.p.log.LatestEpoch(),
 		})
+		if committed := p.p.committedAsLeader.Load(); committed != nil {
+			setReplicaHighWatermark(&req.Topics[i].Partitions[0], *committed)
+		}
 	}
 	return req
+}
+
+// CommittedEnd identifies the records that a leader has committed.
+type CommittedEnd struct {
+	TopicID   metadata.UUID
+	Offset    int64 // The leader's high watermark.
+	LastEpoch int32 // Leader epoch of Offset-1, or -1 if unknown.
+}
+
+// updateCommittedAsLeader applies a change from role old, which may be nil, to role next. The caller holds mu.
+func (p *Partition) updateCommittedAsLeader(old, next *replicaRole) {
+	switch {
+	case next.lostEpoch > 0: // Other records may have the same leader epochs; see lostepoch.go.
+		p.committedAsLeader.Store(nil)
+	case old != nil && old.isLeader && old.epochStarted && !next.isLeader:
+		end := p.highWatermark.Load()
+		p.committedAsLeader.Store(&CommittedEnd{TopicID: p.topicID, Offset: end, LastEpoch: p.log.EpochAt(end - 1)})
+	}
+}
+
+// AdoptHighWatermark raises the high watermark of a leader below min.insync.replicas to that of a former leader
+// that cannot fetch. The caller must have authorized the follower and checked its broker epoch.
+//
+// It commits nothing new, so every electable replica still has all records below the high watermark (isr.go):
+//   - An earlier leader has committed the records. The replicas that were electable then had them.
+//   - Equal leader epochs at the last offset show that this log has the same records, even after an unclean election.
+//   - A replica that has become electable since had reached a leader epoch start offset beyond these records.
+func (p *Partition) AdoptHighWatermark(c CommittedEnd, currentLeaderEpoch int32) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	role := p.role.Load()
+	if c.TopicID != p.topicID || role.checkLeader(currentLeaderEpoch) != nil || role.awaitsPeer || p.isr == nil {
+		return
+	}
+	// A mirror also truncates committed records.
+	if role.mirror != nil || c.LastEpoch < 0 || p.log.EpochAt(c.Offset-1) != c.LastEpoch {
+		return
+	}
+	if p.isr.adoptHighWatermark(c.Offset) {
+		p.publishHighWatermark(p.isr.highWatermark, nil)
+	}
 }
 
 func (f *fetcher) partitionsToPoll() (partitions []*fetcherPartition) {

@@ -101,7 +101,7 @@ func (f *followerState) resetCaughtUp() { f.lastCaughtUp, f.lastFetch = time.Tim
 //   - The high watermark never decreases.
 //   - Every member of the maximal ISR has all records below the high watermark.
 //   - The high watermark does not advance while the committed ISR is smaller than
-//     min.insync.replicas (KIP-966).
+//     min.insync.replicas (KIP-966), except to a high watermark of an earlier leader.
 type isrTracker struct {
 	self        int32
 	maxLag      time.Duration // Value of replica.lag.time.max.ms.
@@ -224,6 +224,17 @@ func (s *isrTracker) advanceHighWatermark(now time.Time) bool {
 		return false
 	}
 	s.highWatermark = hw
+	return true
+}
+
+// adoptHighWatermark raises the high watermark to one of an earlier leader epoch, and reports whether it did. That
+// is necessary only below min.insync.replicas.
+func (s *isrTracker) adoptHighWatermark(offset int64) bool {
+	if !s.underMinISR() || s.epochStart == epochNotStarted ||
+		offset <= s.highWatermark || offset > min(s.epochStart, s.logEnd) {
+		return false
+	}
+	s.highWatermark = offset
 	return true
 }
 

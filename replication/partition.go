@@ -52,6 +52,8 @@ type Partition struct {
 	lostEnd *lostEndCheck
 	// strayEnd is logstore.Store.StrayEnd until the replica is in the ISR, and then 0. See lostend.go.
 	strayEnd atomic.Int64
+	// committedAsLeader is the high watermark at the end of this replica's last leadership, or nil. See fulldisk.go.
+	committedAsLeader atomic.Pointer[CommittedEnd]
 	// lastLostEpoch is the last nonzero replicaRole.lostEpoch, or 0.
 	lastLostEpoch atomic.Int32
 	// hasStray is true from the opening of a log that has a stray log until retireStraysIfInSync retires it.

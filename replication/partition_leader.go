@@ -51,6 +51,7 @@ func (p *Partition) applyStateLocked(state *metadata.Partition, c leadershipChan
 	p.updatePowerLossCheck(old, next, state)
 	p.lostEnd.reset(state, c.nodeID)
 	p.applyLostEpoch(next, state)
+	p.updateCommittedAsLeader(old, next)
 	switch {
 	case next.offlineErr != nil:
 	case !next.isLeader:

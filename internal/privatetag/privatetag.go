@@ -76,6 +76,11 @@ const (
 	// leader epoch above the last epoch in the replica's log, which is a big-endian int32. Padding may follow.
 	LostLeaderEpoch = 10_227
 
+	// ReplicaHighWatermark accompanies ReplicaLogEnd. It is the topic ID, the high watermark with which the
+	// follower last led (int64) and the leader epoch of the offset before it (int32), both big-endian. Padding may
+	// follow.
+	ReplicaHighWatermark = 10_228
+
 	// WallClock is a field of ApiVersions. In the request it is empty. In the response it is the node's
 	// time in Unix ms, as a big-endian int64.
 	WallClock = 10_230
