@@ -115,9 +115,46 @@ func (m *Manager) assignToLostDirectory(p *Partition) {
 	}
 }
 
+// revertLostDirectory reports the real directory of p in the background.
+func (m *Manager) revertLostDirectory(p *Partition) {
+	p.reverted.Store(true)
+	m.resignationsDirty.Store(true)
+	m.reportInBackground(func() { m.reportDirAssignments([]*Partition{p}) })
+}
+
+// reconcileLostDirectory returns the directory that p must report again to give up leadership or its log, or to
+// become electable afterwards. Background reports are unordered, and a later one replaces a queued one. If the
+// remaining one changes nothing, no metadata update follows, and the partition would stay offline.
+func (m *Manager) reconcileLostDirectory(p *Partition, state *metadata.Partition) (metadata.UUID, bool) {
+	switch self := m.o.NodeID; {
+	case p.NeedsLogOpen() || p.log == nil:
+	case p.role.Load().partitionEpoch != state.PartitionEpoch:
+		m.resignationsDirty.Store(true) // An update is being applied.
+	case p.mustRevertLostDirectory(state, self):
+		return metadata.UUID(p.log.DirID()), true
+	case state.ReplicaDirectory(self) == metadata.LostDirectory:
+	case state.Leader == self && p.hasYielded(self),
+		(p.reliesOnPeer() || p.mustRestoreStray(state, self)) && !m.anyDirOffline():
+		return metadata.LostDirectory, true
+	case p.reverted.Swap(false):
+		p.resignation.returning = true // Apache Kafka's controller needs another assignment; see decideResignation.
+	}
+	return metadata.UUID{}, false
+}
+
+// hasYielded reports whether this leader has called its yield function for a reason that still holds.
+func (p *Partition) hasYielded(self int32) bool {
+	p.mu.RLock()
+	defer p.mu.RUnlock()
+	return p.tailCheck != nil && p.tailCheck.yielded ||
+		p.lostEnd != nil && p.lostEnd.isShared.Load() ||
+		p.leadsWithUnreadableLog(self)
+}
+
 // scheduleLostLogReport calls reportLogLost in the background unless a directory is offline.
 // Another replica must have all committed records.
 func (m *Manager) scheduleLostLogReport(p *Partition) {
+	m.resignationsDirty.Store(true)
 	m.reportInBackground(func() {
 		if !m.anyDirOffline() {
 			m.reportLogLost(p)
@@ -133,8 +170,11 @@ func (m *Manager) reportInBackground(report func()) {
 	}
 }
 
+// anyDirOffline performs no I/O.
 func (m *Manager) anyDirOffline() bool {
-	return slices.ContainsFunc(m.o.Store.Dirs(), func(d logstore.DirInfo) bool { return d.Offline })
+	return slices.ContainsFunc(m.o.Store.DirStatuses(), func(d logstore.DirStatus) bool {
+		return d.State == logstore.DirFailed
+	})
 }
 
 // onlineDirIDs returns the IDs of the online log directories.

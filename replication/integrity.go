@@ -107,15 +107,20 @@ func (m *Manager) onCorruptionChange(log *logstore.Log) {
 // prevents an unclean election. The replica keeps its files and stays eligible, so it leads again after a restart
 // with a readable disk. A leader with a lost end stays, to compare the fetch offsets (lostend.go).
 func (m *Manager) yieldIfUnreadable(p *Partition) {
-	if p.NeedsLogOpen() || p.log == nil || p.lostEnd != nil || !p.log.IsUnreadable() {
-		return
-	}
-	// isLeader is false if the leader epoch has failed to start.
-	if r := p.role.Load(); r.leader == m.o.NodeID && !r.hasPeer && !r.soleReplica {
+	if p.leadsWithUnreadableLog(m.o.NodeID) {
 		m.o.Logger.Error("the last eligible log is unreadable; giving up leadership until a restart",
 			"topic", p.tp.Topic, "partition", p.tp.Partition)
 		m.yieldFunc(p)()
 	}
+}
+
+// leadsWithUnreadableLog is the condition of yieldIfUnreadable.
+func (p *Partition) leadsWithUnreadableLog(self int32) bool {
+	if p.NeedsLogOpen() || p.log == nil || p.lostEnd != nil || !p.log.IsUnreadable() {
+		return false
+	}
+	r := p.role.Load()
+	return r.leader == self && !r.hasPeer && !r.soleReplica // isLeader is false if the epoch has failed to start.
 }
 
 // resignIfCorrupt makes p resign while its log has corrupt records, and return afterwards.

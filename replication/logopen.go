@@ -83,7 +83,7 @@ func (m *Manager) applyReplicaUpdate(w *replicaUpdate, c leadershipChangeOptions
 	}
 	if p.mustRevertLostDirectory(w.state, m.o.NodeID) {
 		// The replica has given up leadership, or its log was replaced before the report took effect.
-		m.reportInBackground(func() { m.reportDirAssignments([]*Partition{p}) })
+		m.revertLostDirectory(p)
 	}
 	m.yieldIfUnreadable(p)
 	m.retireStraysIfInSync(p, w.state)
@@ -206,7 +206,7 @@ func (m *Manager) openPartition(p *Partition) {
 	// The last replica may have reported its log lost before it loaded it again without a peer. No further
 	// metadata update need follow, and it cannot be elected until it reports its directory.
 	if u.refetch || p.mustRevertLostDirectory(state, m.o.NodeID) {
-		m.reportInBackground(func() { m.reportDirAssignments([]*Partition{p}) })
+		m.revertLostDirectory(p)
 	}
 }
 

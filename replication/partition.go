@@ -54,6 +54,8 @@ type Partition struct {
 	strayEnd atomic.Int64
 	// committedAsLeader is the high watermark at the end of this replica's last leadership, or nil. See fulldisk.go.
 	committedAsLeader atomic.Pointer[CommittedEnd]
+	// reverted is set by Manager.revertLostDirectory, and cleared once the metadata has the real directory.
+	reverted atomic.Bool
 	// lastLostEpoch is the last nonzero replicaRole.lostEpoch, or 0.
 	lastLostEpoch atomic.Int32
 	// hasStray is true from the opening of a log that has a stray log until retireStraysIfInSync retires it.

@@ -274,6 +274,10 @@ func (m *Manager) reconcileReplica(
 		}
 	}
 	m.reconcileFetching(p, state)
+	if directory, ok := m.reconcileLostDirectory(p, state); ok {
+		m.resignationsDirty.Store(true)
+		return directory, true
+	}
 	condition = max(condition, p.logCondition())
 	if condition != conditionHealthy && condition != conditionFailed && !m.selfRepairEnabled() {
 		m.resignationsDirty.Store(true) // Decide again if the config changes.

@@ -78,7 +78,10 @@ func (m *Manager) newTailCheck(p *Partition, u *pendingOpen) *tailCheck {
 // yieldFunc returns a non-blocking function that gives up p's leadership. Unlike a resignation, it also takes
 // effect if the successor is only in the ELR, or if there is none. applyReplicaUpdate reverts the assignment.
 func (m *Manager) yieldFunc(p *Partition) func() {
-	return func() { m.reportInBackground(func() { m.assignToLostDirectory(p) }) }
+	return func() {
+		m.resignationsDirty.Store(true)
+		m.reportInBackground(func() { m.assignToLostDirectory(p) })
+	}
 }
 
 // updateTailCheck applies a change from role old, which may be nil, to role next. It reports whether the

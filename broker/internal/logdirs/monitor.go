@@ -251,7 +251,8 @@ func (m *monitor) sendResignations(ctx context.Context) {
 	default:
 		total := len(assignments)
 		returned := len(slices.DeleteFunc(assignments, func(a replication.DirAssignment) bool {
-			return a.Directory == metadata.ResignedDirectory || a.Directory == metadata.DegradedDirectory
+			return a.Directory == metadata.ResignedDirectory || a.Directory == metadata.DegradedDirectory ||
+				a.Directory == metadata.LostDirectory
 		}))
 		m.opts.Logger.Info("reported replica availability to the controller",
 			"resigned", total-returned, "returned", returned)

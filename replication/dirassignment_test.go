@@ -1,0 +1,75 @@
+package replication
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"minikafka/internal/vfs"
+	"minikafka/logstore"
+	"minikafka/metadata"
+)
+
+// requireRepeatedReport requires that every reconciliation reports directory for t-0.
+func (n *killedNode) requireRepeatedReport(directory metadata.UUID) {
+	n.t.Helper()
+	want := []DirAssignment{{Topic: metadata.UUID{1}, Directory: directory}}
+	for range 2 {
+		require.Equal(n.t, want, n.ReconcileResignations(n.replay.Image()))
+	}
+}
+
+// No metadata update follows a report that another one has replaced in the queue.
+func TestLeaderYieldsAndReturnsAlthoughItsReportsAreLost(t *testing.T) {
+	for name, yield := range map[string]func(*testing.T) *killedNode{
+		"shared loss": func(t *testing.T) *killedNode {
+			t.Helper()
+			n := startKilledNode(t, func(disk *vfs.Mem) { resizeSegment(t, disk, len(testBatch(t, 2))+20) })
+			require.ErrorIs(t, n.fetch(2, 0), logstore.ErrStorage)
+			require.Empty(t, n.ReconcileResignations(n.replay.Image()))
+			require.ErrorIs(t, n.fetch(3, 0), logstore.ErrStorage)
+			return n
+		},
+		"longer peer": func(t *testing.T) *killedNode {
+			t.Helper()
+			n := startKilledNode(t, func(disk *vfs.Mem) { loseLastBatch(t, disk) }, 2)
+			require.ErrorIs(t, n.produce(), errAwaitingPeer)
+			require.Empty(t, n.ReconcileResignations(n.replay.Image()))
+			require.ErrorIs(t, n.fetch(2, 4), errAwaitingPeer)
+			return n
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			n := yield(t)
+			n.requireRepeatedReport(metadata.LostDirectory)
+
+			n.loseLeadership()
+			directory := metadata.UUID(n.Partition("t", 0).Log().DirID())
+			stale := n.replay.Image()
+			n.requireRepeatedReport(directory)
+
+			// Apache Kafka's controller elects the replica only when it repeats the assignment.
+			n.apply(&metadata.PartitionChangeRecord{
+				TopicID: metadata.UUID{1}, Directories: []metadata.UUID{directory, {}, {}},
+			})
+			n.requireRepeatedReport(directory)
+
+			n.apply(electionRecord(1, 1))
+			require.Empty(t, n.ReconcileResignations(stale))
+			require.Empty(t, n.ReconcileResignations(n.replay.Image()))
+			require.False(t, n.resignationsDirty.Load())
+		})
+	}
+}
+
+func TestReplicaWithCorruptLogRepeatsItsReport(t *testing.T) {
+	n := startKilledNode(t, func(disk *vfs.Mem) { resizeSegment(t, disk, len(testBatch(t, 2))+20) }, 2)
+	require.True(t, n.Partition("t", 0).reliesOnPeer())
+	n.requireRepeatedReport(metadata.LostDirectory)
+
+	n.apply(&metadata.PartitionChangeRecord{
+		TopicID: metadata.UUID{1}, Leader: new(metadata.NoLeader), ISR: []int32{},
+		EligibleLeaderReplicas: []int32{2}, Directories: []metadata.UUID{metadata.LostDirectory, {}, {}},
+	})
+	require.Empty(t, n.ReconcileResignations(n.replay.Image()))
+}
