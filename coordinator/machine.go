@@ -96,7 +96,8 @@ type Log interface {
 	// CheckWritable returns nil if a write can succeed now. Its error is passed to callers
 	// unchanged.
 	CheckWritable() error
-	// Append writes one batch and returns the offset of its first record.
+	// Append writes one batch and returns the offset of its first record. It returns an ErrNotCoordinator if the
+	// leader epoch has ended.
 	Append(batch []byte) (firstOffset int64, err error)
 	// CheckProducer validates a transactional batch header or marker against the producer state.
 	CheckProducer(batch []byte, r ProducerRules) error

@@ -265,7 +265,11 @@ func (s *Shard[M]) run(loaded bool) {
 // handleFailure logs err and fails the pending calls before the shard reloads. It returns the
 // delay until then.
 func (s *Shard[M]) handleFailure(err error) time.Duration {
-	s.o.Logger.Error("coordinator shard failed; reloading from the log", "error", err)
+	if errors.Is(err, ErrNotCoordinator) { // Any election can race with an append.
+		s.o.Logger.Info("leader epoch of the coordinator shard ended during a write", "error", err)
+	} else {
+		s.o.Logger.Error("coordinator shard failed; reloading from the log", "error", err)
+	}
 	s.rejectAll(err)
 	return max(s.readBackoff, retryBackoff)
 }

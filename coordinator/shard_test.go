@@ -315,6 +315,20 @@ func TestShardReloadsAfterFailedAppend(t *testing.T) {
 	})
 }
 
+func TestShardLogsAnErrorUnlessAppendLostTheLeadership(t *testing.T) {
+	for appendErr, isError := range map[error]bool{errors.New("broken disk"): true, ErrNotCoordinator: false} {
+		var output strings.Builder
+		o := testOptions(&MemLog{appendErr: appendErr})
+		o.Logger = slog.New(slog.NewTextHandler(&output, nil))
+		s := Start(o)
+		_, err := s.Write(addStep(1)).Wait(t.Context())
+		require.ErrorIs(t, err, ErrNotCoordinator)
+		s.Stop()
+		require.Contains(t, output.String(), appendErr.Error())
+		require.Equal(t, isError, strings.Contains(output.String(), "level=ERROR"), output.String())
+	}
+}
+
 // unreadableLog fails reads while failing is set, and counts these failures.
 type unreadableLog struct {
 	*MemLog

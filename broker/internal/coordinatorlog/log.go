@@ -62,6 +62,9 @@ func (l *coordinatorLog) Append(batch []byte) (int64, error) {
 		Internal:    true,
 		LeaderEpoch: &l.leaderEpoch,
 	})
+	if errors.Is(err, replication.ErrFencedLeaderEpoch) || errors.Is(err, replication.ErrNotLeader) {
+		err = fmt.Errorf("%w: %w", coordinator.ErrNotCoordinator, err)
+	}
 	return result.FirstOffset, err
 }
 

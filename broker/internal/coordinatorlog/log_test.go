@@ -52,6 +52,22 @@ func TestCoordinatorLogStartsAfterLostFirstSegment(t *testing.T) {
 	require.NotEmpty(t, records)
 }
 
+func TestAppendInEndedLeaderEpochIsNotCoordinator(t *testing.T) {
+	store, err := logstore.Open(t.Context(), logstore.Options{FS: vfs.NewMem(), Dirs: []string{"/d"}, NodeID: 1})
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, store.Close(1)) })
+	partitions := leadPartition(t, store)
+	require.NoError(t, Open(partitions, "t", 0, 1).CheckWritable())
+	var b protocol.Builder
+	b.Reset(protocol.NoProducer())
+	b.Append(1000, []byte("key"), []byte("value"), nil)
+	batch, err := b.AppendTo(nil)
+	require.NoError(t, err)
+
+	_, err = Open(partitions, "t", 0, 0).Append(batch)
+	require.ErrorIs(t, err, coordinator.ErrNotCoordinator)
+}
+
 // leadPartition returns a manager that leads the only partition of topic t in leader epoch 1.
 func leadPartition(t *testing.T, store *logstore.Store) *replication.Manager {
 	t.Helper()
