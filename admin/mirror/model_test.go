@@ -281,7 +281,6 @@ func TestModelSavedSeeds(t *testing.T) {
 	t.Parallel()
 	for name, seed := range map[string]uint64{
 		"failback log start":        45,
-		"restored producer IDs":     4,
 		"promote after drill":       8,
 		"purge before checkpoint":   355,
 		"exclusion drops deny":      60,

@@ -38,12 +38,11 @@ var mirrorMutants = []mutant{ //nolint:gochecknoglobals // immutable table
 		test:   "TestModelSavedSeeds/failback_log_start",
 	},
 	{
-		breaks:  "a copied batch has no producer ID that its cluster can issue",
-		pkg:     "replication/mirror",
-		old:     "if mirrorspec.IsIssuableProducerID(id) {",
-		new:     "if false {",
-		test:    "TestModelSavedSeeds/restored_producer_IDs",
-		testPkg: "admin/mirror",
+		breaks: "a copied batch has no producer ID that its cluster can issue",
+		pkg:    "replication/mirror",
+		old:    "if mirrorspec.IsIssuableProducerID(id) {",
+		new:    "if false {",
+		test:   "TestCopiedProducerIDIsIssuableOnlyInOpenLocalTransaction",
 	},
 	{
 		breaks: "a promotion compares the topics that are already stopped",
