@@ -35,11 +35,7 @@ type tripleDESKeyInfo struct {
 func parseEncryptedKey(der []byte, password string) (any, error) {
 	var info tripleDESKeyInfo
 	if _, err := asn1.Unmarshal(der, &info); err != nil || info.Algorithm.ID.String() != oidPBEWithSHA1And3DES {
-		key, err := pkcs8.ParsePKCS8PrivateKey(der, []byte(password))
-		if err != nil {
-			return nil, fmt.Errorf("%w; check ssl.key.password, and that the key uses PBES2 or PBE-SHA1-3DES", err)
-		}
-		return key, nil
+		return parsePBES2Key(der, password)
 	}
 
 	const keyPurpose, ivPurpose = 1, 2
@@ -60,6 +56,20 @@ func parseEncryptedKey(der []byte, password string) (any, error) {
 	key, err := x509.ParsePKCS8PrivateKey(plaintext)
 	if err != nil {
 		return nil, errors.New("failed to decrypt the private key; check ssl.key.password")
+	}
+	return key, nil
+}
+
+// parsePBES2Key decrypts a PKCS#8 key that uses PBES2 (RFC 8018).
+func parsePBES2Key(der []byte, password string) (key any, err error) {
+	// The library passes the IV and the ciphertext to crypto/cipher, which panics if their lengths are wrong.
+	defer func() {
+		if r := recover(); r != nil {
+			key, err = nil, fmt.Errorf("encrypted private key is malformed: %v", r)
+		}
+	}()
+	if key, err = pkcs8.ParsePKCS8PrivateKey(der, []byte(password)); err != nil {
+		return nil, fmt.Errorf("%w; check ssl.key.password, and that the key uses PBES2 or PBE-SHA1-3DES", err)
 	}
 	return key, nil
 }
