@@ -32,7 +32,7 @@ var version = "dev"
 func main() {
 	name := filepath.Base(os.Args[0])
 	server.ExecShell(name)
-	cmd := commandForProgram(name)
+	cmd := commandForProgram(name, os.Args[1:])
 	// Calling SetOut needlessly would also redirect cobra's usage messages from stderr.
 	if out := logguard.Terminal(os.Stdout); out != os.Stdout {
 		cmd.SetOut(out)
@@ -80,11 +80,15 @@ func kafkaTools() map[string]func() *cobra.Command {
 
 // commandForProgram returns the Kafka tool or the image's program with the given name, or the root command
 // if there is none. The .sh suffix is optional: Apache Kafka's scripts have it and Confluent's do not.
-func commandForProgram(name string) *cobra.Command {
+func commandForProgram(name string, args []string) *cobra.Command {
 	if cmd := server.ImageProgram(name, version); cmd != nil {
 		return cmd
 	}
 	tool, ok := kafkaTools()[strings.TrimSuffix(name, ".sh")]
+	if !ok && startsBroker(args) {
+		// The flags of the client commands allocate 1 MB, which causes a garbage collection during startup.
+		return server.RootCommand(version)
+	}
 	if !ok {
 		return rootCommand()
 	}
@@ -93,6 +97,16 @@ func commandForProgram(name string) *cobra.Command {
 	cmd.Use = strings.TrimSpace(name + " " + arguments)
 	cmd.SilenceUsage, cmd.SilenceErrors = true, true
 	return cmd
+}
+
+// startsBroker reports whether args are valid flags of the root command or of the server command.
+// It is false for --help, --version and usage errors, whose output needs every command.
+func startsBroker(args []string) bool {
+	cmd, flags, err := server.RootCommand(version).Find(args)
+	if err != nil || cmd.HasParent() && cmd.CommandPath() != "minikafka server" {
+		return false
+	}
+	return cmd.ParseFlags(flags) == nil && cmd.Flags().NArg() == 0
 }
 
 func rootCommand() *cobra.Command {

@@ -4,8 +4,11 @@ import (
 	"bytes"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 	"testing"
 
+	"github.com/spf13/cobra"
 	"github.com/stretchr/testify/require"
 )
 
@@ -21,19 +24,19 @@ func TestVersionCommandPrintsVersion(t *testing.T) {
 func TestProgramNameSelectsKafkaTool(t *testing.T) {
 	for name := range kafkaTools() {
 		for _, programName := range []string{name, name + ".sh"} {
-			cmd := commandForProgram(programName)
+			cmd := commandForProgram(programName, nil)
 			require.Equal(t, programName, cmd.Name())
 			require.Nil(t, cmd.Flags().Lookup("listen"), "a tool must not have the server's flags")
 		}
 	}
-	require.Equal(t, "minikafka", commandForProgram("minikafka").Name())
-	require.Equal(t, "minikafka", commandForProgram("broker").Name())
+	require.Equal(t, "minikafka", commandForProgram("minikafka", nil).Name())
+	require.Equal(t, "minikafka", commandForProgram("broker", nil).Name())
 }
 
 func TestKafkaServerStartValidatesArguments(t *testing.T) {
 	properties := filepath.Join(t.TempDir(), "server.properties")
 	require.NoError(t, os.WriteFile(properties, []byte("num.partitions=2\n"), 0o600))
-	start := commandForProgram("kafka-server-start.sh")
+	start := commandForProgram("kafka-server-start.sh", nil)
 	start.SetArgs([]string{properties, "--override", "log.retention.ms=abc"})
 	require.ErrorContains(t, start.Execute(), "Invalid value abc for configuration log.retention.ms")
 	start.SetArgs([]string{})
@@ -48,4 +51,32 @@ func TestServerArgumentSuggestsConfigFlag(t *testing.T) {
 	cmd := rootCommand()
 	cmd.SetArgs([]string{"server", "server.properties"})
 	require.ErrorContains(t, cmd.Execute(), "minikafka server --config FILE")
+}
+
+func TestClientCommandsAreOmittedOnlyWhenBrokerStarts(t *testing.T) {
+	for args, wantClientCommands := range map[string]bool{
+		"":                                   false,
+		"--data-dir topic --listen :9092":    false,
+		"server --config server.properties":  false,
+		"--help":                             true,
+		"-h":                                 true,
+		"--version":                          true,
+		"help":                               true,
+		"completion bash":                    true,
+		"__complete to":                      true,
+		"topic list":                         true,
+		"--data-dir data topic list":         true,
+		"-b localhost:9092 topic list":       true,
+		"-- topic":                           true,
+		"--listen":                           true,
+		"server --help":                      true,
+		"server --unknown":                   true,
+		"server server.properties":           true,
+		"storage random-uuid":                true,
+		"config check --config a.properties": true,
+	} {
+		commands := commandForProgram("minikafka", strings.Fields(args)).Commands()
+		hasTopic := slices.ContainsFunc(commands, func(c *cobra.Command) bool { return c.Name() == "topic" })
+		require.Equal(t, wantClientCommands, hasTopic, "minikafka %s", args)
+	}
 }
