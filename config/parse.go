@@ -2,15 +2,20 @@ package config
 
 import (
 	"math"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 )
 
-// listSeparator is the equivalent of Java's \s*,\s*, in which \s matches ASCII whitespace.
-var listSeparator = regexp.MustCompile(`[ \t\n\v\f\r]*,[ \t\n\v\f\r]*`)
+// splitListValue splits a trimmed list as Java's \s*,\s* does, in which \s matches ASCII whitespace.
+func splitListValue(list string) []string {
+	elements := strings.Split(list, ",")
+	for i, element := range elements {
+		elements[i] = strings.Trim(element, " \t\n\v\f\r")
+	}
+	return elements
+}
 
 // parseType converts raw to bool, int64 (for all integer types), float64, string or []string,
 // following Kafka's rules. It does not run the validator.
@@ -42,7 +47,7 @@ func (r *Definition) parseType(raw string) (any, error) {
 		if trimmed == "" {
 			return []string{}, nil
 		}
-		elements := listSeparator.Split(trimmed, -1)
+		elements := splitListValue(trimmed)
 		if r.isPathList {
 			for i := range elements {
 				elements[i] = unescapePath(elements[i])
