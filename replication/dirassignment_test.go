@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -72,4 +73,32 @@ func TestReplicaWithCorruptLogRepeatsItsReport(t *testing.T) {
 		EligibleLeaderReplicas: []int32{2}, Directories: []metadata.UUID{metadata.LostDirectory, {}, {}},
 	})
 	require.Empty(t, n.ReconcileResignations(n.replay.Image()))
+}
+
+func TestLeaderWithUnreadableLogRepeatsItsReport(t *testing.T) {
+	n := startKilledNode(t, func(*vfs.Mem) {})
+	n.restartWithReadErrors(new(true))
+	n.elect(1)
+	require.True(t, n.Partition("t", 0).Log().IsUnreadable())
+	n.requireRepeatedReport(metadata.LostDirectory)
+}
+
+func TestReplicaThatMustRestoreStrayLogRepeatsItsReport(t *testing.T) {
+	n := startKilledNode(t, func(disk *vfs.Mem) { resizeSegment(t, disk, len(testBatch(t, 2))+20) }, 2)
+	require.NoError(t, n.store.Close(1))
+	needsComparison := false
+	n.restartOn(vfs.Faulty(n.fs, func(_ vfs.Op, name string, _ int) error {
+		if !needsComparison && strings.Contains(name, ".valid-end") { // The follower has just marked its log stray.
+			needsComparison = true
+			n.apply(&metadata.PartitionChangeRecord{
+				TopicID: metadata.UUID{1}, Leader: new(metadata.NoLeader), ISR: []int32{},
+				EligibleLeaderReplicas: []int32{}, LastKnownELR: []int32{2},
+			})
+		}
+		return nil
+	}))
+	n.elect(2)
+	require.Zero(t, n.Partition("t", 0).Log().LogEndOffset())
+	require.True(t, needsComparison)
+	n.requireRepeatedReport(metadata.LostDirectory)
 }

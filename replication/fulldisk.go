@@ -76,11 +76,12 @@ type CommittedEnd struct {
 }
 
 // updateCommittedAsLeader applies a change from role old, which may be nil, to role next. The caller holds mu.
+// A leader that still awaits a peer has only a checkpointed high watermark.
 func (p *Partition) updateCommittedAsLeader(old, next *replicaRole) {
 	switch {
 	case next.lostEpoch > 0: // Other records may have the same leader epochs; see lostepoch.go.
 		p.committedAsLeader.Store(nil)
-	case old != nil && old.isLeader && old.epochStarted && !next.isLeader:
+	case old != nil && old.isLeader && old.epochStarted && !next.isLeader && !old.awaitsPeer:
 		end := p.highWatermark.Load()
 		p.committedAsLeader.Store(&CommittedEnd{TopicID: p.topicID, Offset: end, LastEpoch: p.log.EpochAt(end - 1)})
 	}
@@ -106,6 +107,8 @@ func (p *Partition) AdoptHighWatermark(c CommittedEnd, currentLeaderEpoch int32)
 	}
 	if p.isr.adoptHighWatermark(c.Offset) {
 		p.publishHighWatermark(p.isr.highWatermark, nil)
+		p.logger.Info("adopted the high watermark of the previous leader",
+			"topic", p.tp.Topic, "partition", p.tp.Partition, "highWatermark", c.Offset)
 	}
 }
 

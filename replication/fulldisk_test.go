@@ -69,10 +69,23 @@ func TestLastReplicaAdoptsHighWatermarkFromPollOfPreviousLeader(t *testing.T) {
 
 func TestPollOmitsCheckpointedHighWatermark(t *testing.T) {
 	n := startKilledNode(t, func(*vfs.Mem) {}, 2)
+	require.ErrorIs(t, n.produce(), errAwaitingPeer) // It has opened its log as the leader.
 	n.elect(2, 1)
 	fetcher, entry := n.follower()
 	require.EqualValues(t, 4, entry.p.highWatermark.Load())
 	req := fetcher.newOutOfRangePartitions([]*fetcherPartition{entry}).buildPollRequest()
 	_, ok := ParseReplicaHighWatermark(&req.Topics[0].Partitions[0])
 	require.False(t, ok)
+}
+
+func TestPollOmitsHighWatermarkAfterLostEpoch(t *testing.T) {
+	n, p := startWithEpoch(t, 9, 2)
+	require.Nil(t, p.committedAsLeader.Load())
+
+	n.apply(epochRecord(1, 10))
+	mustAppend(t, p, 1)
+	n.apply(epochRecord(2, 11))
+	require.NotNil(t, p.committedAsLeader.Load())
+	n.apply(epochRecord(2, 5))
+	require.Nil(t, p.committedAsLeader.Load(), "the leader may have other records in the same epochs")
 }
