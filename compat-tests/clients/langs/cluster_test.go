@@ -4,6 +4,8 @@ package langs
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"os"
 	"strconv"
 	"strings"
@@ -116,12 +118,22 @@ func createUniqueTopic(t *testing.T, cl *kgo.Client, partitions int32) string {
 	return name
 }
 
+// createTopic creates a topic and waits until its leaders serve it. CreateTopics returns before the
+// brokers have applied the metadata, and newFranzClient retries an unknown topic for only about 200 ms.
 func createTopic(t *testing.T, cl *kgo.Client, name string, partitions int32) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
-	_, err := kadm.NewClient(cl).CreateTopic(ctx, partitions, -1, nil, name)
+	admin := kadm.NewClient(cl)
+	_, err := admin.CreateTopic(ctx, partitions, -1, nil, name)
 	require.NoError(t, err)
+	brokerproc.Await(t, testTimeout, "the leaders of "+name, func(ctx context.Context) error {
+		ends, err := admin.ListEndOffsets(ctx, name)
+		if err = errors.Join(err, ends.Error()); err == nil && len(ends[name]) != int(partitions) {
+			return fmt.Errorf("%d of %d partitions are listed", len(ends[name]), partitions)
+		}
+		return err
+	})
 }
 
 // sumEndOffsets returns the sum of a topic's end offsets, or 0 if ListOffsets fails.

@@ -4,6 +4,7 @@ package langs
 
 import (
 	"context"
+	"errors"
 	"io"
 	"sync/atomic"
 	"testing"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
@@ -46,7 +48,12 @@ func TestMemberCommitsBeforeLeavingDuringRebalance(t *testing.T) {
 		kgo.HeartbeatInterval(100*time.Millisecond), kgo.DisableAutoCommit())
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
-	require.NoError(t, leader.PollFetches(ctx).Err())
+	// The first group of a cluster may be joined before its coordinator has loaded.
+	err := leader.PollFetches(ctx).Err()
+	for errors.Is(err, kerr.NotCoordinator) || errors.Is(err, kerr.CoordinatorLoadInProgress) {
+		err = leader.PollFetches(ctx).Err()
+	}
+	require.NoError(t, err)
 	m := java.startWorker(
 		t, java.name, "member", "assignor=CooperativeSticky", "bootstrap="+s.addr, "topic="+name, "group="+name,
 	)
@@ -57,7 +64,7 @@ func TestMemberCommitsBeforeLeavingDuringRebalance(t *testing.T) {
 	leader.ForceRebalance()
 	assert.Eventually(t, func() bool { return slow.blocked.Load() && len(m.events("got")) > len(m.events("done")) },
 		testTimeout, 20*time.Millisecond, "member did not consume during the rebalance")
-	_, err := io.WriteString(m.stdin, "leave\n")
+	_, err = io.WriteString(m.stdin, "leave\n")
 	assert.NoError(t, err)
 	// A member that does not wait for its commit closes during this sleep.
 	time.Sleep(500 * time.Millisecond)
