@@ -112,6 +112,7 @@ func (r *runner) installPrerequisites(ctx context.Context, suites []suite) []sui
 	}
 	building.Wait()
 	for i, need := range needs {
+		r.printResult("need-"+need, installed[i])
 		if installed[i].Status != failed {
 			continue
 		}
@@ -196,6 +197,12 @@ func (r *runner) printProgress(format string, args ...any) {
 	r.printf("[%8v] %s\n", time.Since(r.start).Round(time.Second), fmt.Sprintf(format, args...))
 }
 
+// printResult reports the cost of a job when it ends, because a run that is killed prints no table.
+func (r *runner) printResult(name string, res result) {
+	r.printProgress("%s: %s after %v (CPU %v)",
+		name, res.Status, res.Duration.Round(time.Second), res.CPU.Round(time.Second))
+}
+
 func (r *runner) runSuite(ctx context.Context, s suite, slot int) result {
 	if err := os.RemoveAll(r.resultPath(s)); err != nil {
 		return result{Status: failed, note: err.Error()}
@@ -239,7 +246,7 @@ func (r *runner) runJob(ctx context.Context, name string, j job, echo bool) resu
 }
 
 func (r *runner) completeSuite(s suite, res result) error {
-	r.printProgress("%s: %s after %v", s.name, res.Status, res.Duration.Round(time.Second))
+	r.printResult(s.name, res)
 	if res.Status == failed && !r.echo {
 		r.printf("%s", lastLines(r.readLog(s.name), 300))
 	}
