@@ -43,6 +43,8 @@ type adminClient struct {
 	// controller is the target of all requests with --bootstrap-controller, and nil otherwise.
 	// Controllers serve no Metadata for kgo to route by.
 	controller *kgo.Broker
+	// bootstrapServers is the comma-separated list that the client was created with.
+	bootstrapServers string
 }
 
 func (l *commandLine) newAdminClient() (*adminClient, error) {
@@ -80,7 +82,7 @@ func (l *commandLine) connect(file, servers string) (*adminClient, error) {
 		return nil, fmt.Errorf("Failed to create new KafkaAdminClient\n%w", err)
 	}
 	ctx, cancel := context.WithTimeout(l.ctx, timeout)
-	return &adminClient{Client: client, ctx: ctx, cancel: cancel}, nil
+	return &adminClient{Client: client, ctx: ctx, cancel: cancel, bootstrapServers: servers}, nil
 }
 
 func (a *adminClient) close() {
@@ -102,7 +104,7 @@ func sendRequest[R kmsg.Response](a *adminClient, req kmsg.Request) (R, error) {
 	}
 	if err != nil {
 		var zero R
-		return zero, requestError(err, req)
+		return zero, a.requestError(err, req)
 	}
 	return resp.(R), nil
 }
@@ -111,8 +113,8 @@ func sendRequest[R kmsg.Response](a *adminClient, req kmsg.Request) (R, error) {
 func waitBackoff(ctx context.Context) bool { return kclient.Sleep(ctx, 100*time.Millisecond) }
 
 // requestError converts the error of a failed request. Network errors and timeouts get Apache
-// Kafka's timeout message, followed by the cause.
-func requestError(err error, req kmsg.Request) error {
+// Kafka's timeout message, followed by the bootstrap servers and the cause.
+func (a *adminClient) requestError(err error, req kmsg.Request) error {
 	if broker := new(kerr.Error); errors.As(err, &broker) {
 		return errorForCode(broker.Code, nil)
 	}
@@ -123,8 +125,9 @@ func requestError(err error, req kmsg.Request) error {
 	if req.Key() == int16(kmsg.Metadata) {
 		name = "listTopics"
 	}
-	return fmt.Errorf("Timed out waiting for a node assignment. Call: %s%s\nCheck that a broker is reachable at --bootstrap-server: %w",
-		strings.ToLower(name[:1]), name[1:], err)
+	// The cause names no address if the timeout expired during a connection attempt.
+	return fmt.Errorf("Timed out waiting for a node assignment. Call: %s%s\nCheck that a broker is reachable at %s: %w",
+		strings.ToLower(name[:1]), name[1:], a.bootstrapServers, err)
 }
 
 // apiError is an error code and message from a Kafka response.

@@ -173,7 +173,7 @@ func describeFeatures(l *commandLine, a *adminClient) error {
 	req.ClientSoftwareVersion = KafkaVersion
 	rawResp, err := target.Request(a.ctx, req)
 	if err != nil {
-		return requestError(err, req)
+		return a.requestError(err, req)
 	}
 	resp := rawResp.(*kmsg.ApiVersionsResponse)
 	if err := errorForCode(resp.ErrorCode, nil); err != nil {

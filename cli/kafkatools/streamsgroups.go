@@ -166,7 +166,7 @@ func (a *adminClient) describeStreamsGroup(name string) (*streamsGroup, error) {
 		req := &kmsg.StreamsGroupDescribeRequest{Groups: []string{name}}
 		resp, err := req.RequestWith(a.ctx, a.Broker(int(coordinator.NodeID)))
 		if err != nil {
-			return nil, requestError(err, req)
+			return nil, a.requestError(err, req)
 		}
 		if len(resp.Groups) == 0 {
 			return nil, errorForCode(kerr.GroupIDNotFound.Code, nil)

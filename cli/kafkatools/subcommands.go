@@ -151,7 +151,7 @@ func (l *commandLine) connectBrokerOrController(file string) (*adminClient, erro
 		}
 	}
 	if err != nil {
-		return nil, requestError(err, req)
+		return nil, bootstrap.requestError(err, req)
 	}
 	cluster := resp.(*kmsg.DescribeClusterResponse)
 	if err := errorForCode(cluster.ErrorCode, cluster.ErrorMessage); err != nil {

@@ -160,11 +160,19 @@ func TestConsoleConsumerWaitsWhileProxyClosesConnections(t *testing.T) {
 func TestUnreachableBrokerErrorIncludesAddress(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "client.properties")
 	require.NoError(t, os.WriteFile(file, []byte("default.api.timeout.ms=200\n"), 0o600))
-	out, err := toolRunner{t, "127.0.0.1:1"}.execute(Topics(), "", "$B --list --command-config "+file)
-	require.Error(t, err)
-	require.Contains(t, out,
-		"Error while executing topic command : Timed out waiting for a node assignment. Call: listTopics\n")
-	require.Contains(t, out, "127.0.0.1:1")
+	unresponsive, err := net.Listen("tcp", "127.0.0.1:0")
+	require.NoError(t, err)
+	defer func() { _ = unresponsive.Close() }()
+	addresses := map[string]string{"refused": "127.0.0.1:1", "no response": unresponsive.Addr().String()}
+	for name, address := range addresses {
+		t.Run(name, func(t *testing.T) {
+			out, err := toolRunner{t, address}.execute(Topics(), "", "$B --list --command-config "+file)
+			require.Error(t, err)
+			require.Contains(t, out,
+				"Error while executing topic command : Timed out waiting for a node assignment. Call: listTopics\n")
+			require.Contains(t, out, address)
+		})
+	}
 }
 
 func TestFormatJavaFloat(t *testing.T) {

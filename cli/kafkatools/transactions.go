@@ -96,7 +96,7 @@ func (a *adminClient) listTransactions(req *kmsg.ListTransactionsRequest) ([]tra
 	var list []transactionListing
 	for _, shard := range a.RequestSharded(a.ctx, req) {
 		if shard.Err != nil {
-			return nil, requestError(shard.Err, req)
+			return nil, a.requestError(shard.Err, req)
 		}
 		resp := shard.Resp.(*kmsg.ListTransactionsResponse)
 		if err := errorForCode(resp.ErrorCode, nil); err != nil {
@@ -121,7 +121,7 @@ func (a *adminClient) describeTransaction(
 	}
 	shard := a.RequestSharded(a.ctx, req)[0]
 	if shard.Err != nil {
-		return nil, 0, requestError(shard.Err, req)
+		return nil, 0, a.requestError(shard.Err, req)
 	}
 	state := shard.Resp.(*kmsg.DescribeTransactionsResponse).TransactionStates[0]
 	return &state, shard.Meta.NodeID, errorForCode(state.ErrorCode, nil)
@@ -187,7 +187,7 @@ func (a *adminClient) describeProducers(partitions []topicPartition, target requ
 	}
 	rawResp, err := target.Request(a.ctx, req)
 	if err != nil {
-		return nil, requestError(err, req)
+		return nil, a.requestError(err, req)
 	}
 	var list []producerState
 	for _, t := range rawResp.(*kmsg.DescribeProducersResponse).Topics {
