@@ -6,6 +6,8 @@ PGO      ?= bench/minikafka.pgo
 # The public URL of the repository. The project has none yet; see docs/releasing.md.
 export PROJECT_URL ?=
 FUZZTIME ?= 20s
+# The packages whose unit tests test-full and race run. Only the command line may set it.
+PACKAGES := ./...
 # Some systems export NAME as the host name; only the command line may set it.
 NAME     :=
 # The linter is built from its module so that every checkout uses the same version.
@@ -47,15 +49,15 @@ test: ## Run the quick unit tests, then a real client against the binary
 	$(GO) build -ldflags '-s -w' -o $(BIN) ./cmd/minikafka
 	cd compat-tests && $(WITH_BIN) $(TEST) -vet=off -count=1 ./clients/franzgo
 
-test-full: build ## Run go vet and every test that needs only Go, against the release binary
+test-full: build ## Run go vet and every test that needs only Go, against the release binary [PACKAGES=]
 	$(GO) vet ./...
-	$(TEST) -p 2 -vet=off ./...
+	$(TEST) -p 2 -vet=off $(PACKAGES)
 	cd compat-tests && $(WITH_BIN) $(GO) test -count=1 -timeout 20m ./...
 	cd bench && $(GO) test ./...
 	cd examples && $(GO) vet ./... && $(GO) test ./...
 
-race: ## Run the unit tests with the race detector; needs a C compiler [ALL=1]
-	CGO_ENABLED=1 $(TEST) -p 2 -vet=off -race $(if $(ALL),-timeout 90m) ./...
+race: ## Run the unit tests with the race detector; needs a C compiler [ALL=1 SHORT=1 PACKAGES=]
+	CGO_ENABLED=1 $(TEST) -p 2 -vet=off -race $(if $(ALL),-timeout 90m) $(if $(SHORT),-short) $(PACKAGES)
 
 lint: ## Run golangci-lint
 	$(GOLANGCI) run --build-tags prometheus,course ./...

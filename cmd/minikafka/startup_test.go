@@ -1,6 +1,7 @@
 package main
 
 import (
+	"flag"
 	"fmt"
 	"net"
 	"os"
@@ -19,8 +20,11 @@ import (
 	"minikafka/internal/testtier"
 )
 
-// Startup budgets. The time budget is measured in CPU time so that it also holds on a loaded host.
-// Run the test with -v to print the measurements.
+// Concurrent processes increase CPU time through shared caches and hardware threads, so the time
+// budget is checked by the suite "startup", which runs alone.
+var checkStartupTime = flag.Bool("startup.time", false, "check the CPU time of startup; needs an idle machine")
+
+// Startup budgets. Run the test with -v to print the measurements.
 const (
 	maxStartupCPUTime = 50 * time.Millisecond // median CPU time from exec to process exit
 	maxIdleRSSKiB     = 36 << 10              // leaves a margin below the footprint limit of 40 MiB
@@ -120,7 +124,9 @@ func TestStartsFastWithLowMemoryAndShutsDownCleanly(t *testing.T) {
 	slices.Sort(sizes)
 	t.Logf("exec to first Metadata: median %v, worst %v; CPU time: %v; idle: %.1f MiB",
 		latencies[3], latencies[6], cpuTimes[3], float64(sizes[3])/1024)
-	require.Less(t, cpuTimes[3], maxStartupCPUTime)
+	if *checkStartupTime {
+		require.Less(t, cpuTimes[3], maxStartupCPUTime)
+	}
 	require.Less(t, latencies[0], time.Second,
 		"the fastest startup was too slow; startup is blocking on a timer or I/O")
 	require.Less(t, sizes[3], maxIdleRSSKiB)

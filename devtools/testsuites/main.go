@@ -129,7 +129,7 @@ func environment(env []string, mode string) []string {
 	// A nested make must not inherit the command line variables of the make that started this program.
 	removed := []string{"MAKEFLAGS=", "MFLAGS=", "MAKELEVEL="}
 	if mode == ciMode || mode == releaseMode {
-		removed = append(removed, "ARGS=", "MINIKAFKA_")
+		removed = append(removed, "ARGS=", "SHORT=", "MINIKAFKA_")
 		for _, s := range allSuites() {
 			for _, match := range parameter.FindAllStringSubmatch(s.full, -1) {
 				removed = append(removed, match[1]+"=")

@@ -169,7 +169,9 @@ func TestSuiteThatAssertsRatesRunsAlone(t *testing.T) {
 }
 
 func TestReleaseCheckIgnoresParametersInEnvironment(t *testing.T) {
-	env := []string{"FAULTS=1", "ARGS=-run=None", "MINIKAFKA_TEST_BINARY=/old", "MAKEFLAGS=FAULTS=1", "PATH=/bin"}
+	env := []string{
+		"FAULTS=1", "ARGS=-run=None", "SHORT=1", "MINIKAFKA_TEST_BINARY=/old", "MAKEFLAGS=FAULTS=1", "PATH=/bin",
+	}
 	require.Equal(t, []string{"PATH=/bin"}, environment(env, releaseMode))
 	require.Contains(t, environment(env, chaosGroup), "FAULTS=1")
 }

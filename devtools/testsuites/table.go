@@ -11,8 +11,8 @@ type suite struct {
 	// full is the complete form. "${NAME:-default}" is a parameter that the environment can set,
 	// except in CI and in a release check.
 	full string
-	// short is the form that CI runs. It must not assert rates or latencies, because CI runs suites
-	// concurrently. It is sameAsFull, a command, or empty if notInCI is set.
+	// short is the form that CI runs. Unless the suite is exclusive, it must not assert rates or
+	// latencies. It is sameAsFull, a command, or empty if notInCI is set.
 	short   string
 	notInCI exemption
 	// needs lists prerequisites, separated by spaces. Each has a need_NAME shell function.
@@ -54,7 +54,7 @@ const (
 	// background suites are CPU-bound but have no timeouts. They run at idle priority and use the
 	// CPU time that the other suites leave.
 	background
-	// exclusive suites rewrite source files, so they run alone.
+	// exclusive suites rewrite source files or measure time in their short form, so they run alone.
 	exclusive
 )
 
@@ -88,9 +88,23 @@ func inGroup(group string, suites []suite) []suite {
 }
 
 func tierSuites() []suite {
+	// CI runs the quick tier for every package. It has time to repeat only these packages.
+	const (
+		// The log, replication and the coordinators, the features whose acceptance tests are unit tests,
+		// the guides' examples and the type check for other platforms.
+		slowInCI = `./logstore ./replication/... ./controller/... ./groupcoord/... ./txncoord ./sharecoord/... ` +
+			`./handlers ./schemaregistry/... ./admin/undelete ./cmd/minikafka ./devtools/archtest`
+		// brokertest runs all components of a node together.
+		raceInCI = `./brokertest ./replication/... ./broker/internal/...`
+	)
 	return []suite{{
 		name: "gen", doc: "Generated files are current", load: exclusive,
 		full:  `check_generated gen`,
+		short: sameAsFull,
+	}, {
+		name: "startup", doc: "The binary starts within its CPU time and memory budgets", needs: "binary",
+		load:  exclusive,
+		full:  `go test -count=1 -vet=off -v ./cmd/minikafka -run TestStartsFast -startup.time`,
 		short: sameAsFull,
 	}, {
 		name: "test", doc: "The quick tier, which is the README's test command", load: cpuBound,
@@ -99,11 +113,11 @@ func tierSuites() []suite {
 	}, {
 		name: "test-full", doc: "go vet and every test that needs only Go", needs: "binary", load: cpuBound,
 		full:  `make test-full`,
-		short: sameAsFull,
+		short: `make test-full PACKAGES='` + slowInCI + `'`,
 	}, {
 		name: "race", doc: "The unit tests with the race detector", needs: "cc", load: cpuBound,
 		full:  `make race ALL=1`,
-		short: `make race`,
+		short: `make race SHORT=1 PACKAGES='` + raceInCI + `'`,
 	}, {
 		name: "lint", doc: "golangci-lint", needs: "linter", load: background,
 		full:  `make lint GOLANGCI="$PWD/bin/golangci-lint"`,
@@ -282,7 +296,7 @@ func featureSuites() []suite {
 	}, {
 		name: "mirror-model", doc: "Generated sequences of mirror commands and faults on two and three clusters",
 		full:  model + `-model.seeds "${SEQUENCES:-1000}" -model.first "${SEED:-1}" -model.live`,
-		short: model + `-model.seeds 200 -model.shrink=false`,
+		short: model + `-model.seeds 40 -model.shrink=false`,
 	}, {
 		name: "mirror-upgrade", doc: "Mirrors of the first version with mirroring work after an upgrade",
 		needs:   "root",
@@ -385,7 +399,7 @@ func kafkaSuites() []suite {
 	}, {
 		name: "mixed", doc: "Clusters with nodes of both brokers", needs: "kafka",
 		full:  mixed + `-skip 'Migration|TestShareGroup|TestStreamsGroup'`,
-		short: sameAsFull,
+		short: mixed + `-run TestMixedClusterReplicatesThroughFailures`,
 	}, {
 		name: "mixed-share-groups", doc: "A share group's roles move between both brokers", needs: "kafka",
 		full:  mixed + `-run TestShareGroup`,
@@ -397,11 +411,11 @@ func kafkaSuites() []suite {
 	}, {
 		name: "interop", doc: "Each broker opens the other's data directory", needs: "kafka",
 		full:  interop,
-		short: interop + `-skip TestRestartTime`,
+		short: interop + `-run 'TestDataSurvivesSwitching.*/dynamic|TestServesDataDirOfKilled'`,
 	}, {
 		name: "dumplog", doc: "Log dumps match Apache Kafka's", needs: "kafka",
 		full:  `compat_test -tags kafka ./dumplog`,
-		short: sameAsFull,
+		short: `compat_test -tags kafka ./dumplog -run TestDumpLogSegmentsAcceptsMiniKafkaSegments`,
 	}, {
 		name: "apply-on-kafka", doc: "export, diff and apply against Apache Kafka", needs: "kafka",
 		full:  `compat_test -tags kafka ./apply -run OnApacheKafka`,
