@@ -48,6 +48,8 @@ final class Node {
     private static final long START_TIMEOUT_SECONDS = 90;
     private static final long STOP_TIMEOUT_SECONDS = 90;
     private static final long POLL_INTERVAL_MS = 50;
+    /** Exceeds the clients' default reconnect.backoff.max.ms of 1 s. */
+    private static final long RECONNECT_WAIT_MS = 1500;
     private static final String APPLIED_OFFSET_METRIC =
         "kafka_server_broker_metadata_metrics_last_applied_record_offset";
     private static final Pattern BROKER_STATE = Pattern.compile("\"state\":\"(\\w+)\"");
@@ -138,6 +140,11 @@ final class Node {
         }
         if (role == ProcessRole.BrokerRole) {
             await("the broker to start", () -> brokerState() == BrokerState.RUNNING);
+            // These tests acknowledge right after a restart. During its reconnect backoff, the client fails the
+            // request without sending it. Kafka's restart takes longer than the backoff.
+            if (Runner.currentTest().startsWith("testLeaderRestartWithoutLeadershipChange")) {
+                Thread.sleep(RECONNECT_WAIT_MS);
+            }
             return;
         }
         await("the controller to listen", () -> {
