@@ -40,7 +40,13 @@ func InspectOrReplace(ctx context.Context, o Options, clusterID string) (*Inspec
 	switch {
 	case isDamaged(err):
 		err = quarantineIfReplaceable(ctx, probe, err)
-	case err == nil && f.lacksRaftIndex(o) && awaitReplacement(ctx, probe, 0):
+	case err == nil && f.lacksRaftIndex(o):
+		o.Logger.Warn("latest metadata snapshot has no raft index; waiting for a controller that can replace the log",
+			"snapshot", f.snapshot.id.name(), "timeout", replacementWait,
+			"fix", "if all directories come from Apache Kafka, use `minikafka migrate controller`")
+		if !awaitReplacement(ctx, probe) {
+			return f, nil // ensureRaftIndex decides whether the node can start.
+		}
 		err = quarantineLog(o, errors.New("the raft index of the latest snapshot is missing"))
 	default:
 		return f, err
@@ -76,7 +82,7 @@ func prepareOrReplace(ctx context.Context, o Options) (*Controller, *Inspection,
 func quarantineIfReplaceable(ctx context.Context, o Options, damage error) error {
 	o.Logger.Error("local metadata log is corrupt; waiting for another controller that can replace it",
 		"error", damage)
-	if !awaitReplacement(ctx, o, replacementWait) {
+	if !awaitReplacement(ctx, o) {
 		return errors.Join(damage, errors.New("no active controller responded to replace it: start the other voters"))
 	}
 	return quarantineLog(o, damage)
@@ -109,9 +115,9 @@ func (f *Inspection) lacksRaftIndex(o Options) bool {
 }
 
 // awaitReplacement probes the other controllers until one can replace the local log, at least once
-// and for up to timeout.
-func awaitReplacement(ctx context.Context, o Options, timeout time.Duration) bool {
-	for deadline := time.Now().Add(timeout); ; {
+// and for up to replacementWait.
+func awaitReplacement(ctx context.Context, o Options) bool {
+	for deadline := time.Now().Add(replacementWait); ; {
 		if slices.ContainsFunc(o.probePeers(ctx, nil), canReplaceLog) {
 			return true
 		}

@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 
@@ -119,6 +120,32 @@ func TestVoterReplacesUnreadableLogOnlyIfQuorumHasLeader(t *testing.T) {
 	failures, quarantines := forEachReadError(t, disk, func(fsys vfs.FS) bool { return startVoter(t, fsys, false) })
 	require.Equal(t, replaced, failures)
 	require.Zero(t, quarantines)
+}
+
+// A voter may start during an election, which its own exit has caused.
+func TestVoterWithoutRaftIndexWaitsForLeader(t *testing.T) {
+	for _, electsLeader := range []bool{true, false} {
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		o := testOptions(t, newObserverDir(t, threeVoters()))
+		o.Config = config.New(map[string]string{"controller.quorum.voters": "1@a:9093,2@b:9093,3@c:9093"})
+		var probes atomic.Int32
+		o.syncRequest = func(string, kmsg.Request) (kmsg.Response, error) {
+			// Each round probes at most three addresses.
+			isElectionOver := probes.Add(1) > 3
+			if isElectionOver && !electsLeader {
+				cancel()
+			}
+			data, err := json.Marshal(peerHandshake{
+				ClusterID: o.ClusterID, Node: threeVoters()[1], Voters: threeVoters(), EndOffset: 100,
+				HasLeader: isElectionOver && electsLeader,
+			})
+			return &kmsg.EnvelopeResponse{ResponseData: data}, err
+		}
+		inspection, err := InspectOrReplace(ctx, o, o.ClusterID)
+		require.NoError(t, err)
+		require.Equal(t, electsLeader, inspection.needsBootstrap(), "whether the log was quarantined")
+	}
 }
 
 func TestSoleVoterKeepsUnreadableLog(t *testing.T) {

@@ -25,10 +25,12 @@ func (f *Inspection) ensureRaftIndex(ctx context.Context, o Options, dir string)
 		// use the same index.
 		return raftIndexFile{Index: f.snapshot.index}.write(o.FS, dir, f.snapshot.id)
 	case members.byRaftID(raftID(o.NodeID, o.DirectoryID)) != nil:
-		return fmt.Errorf("%s has a snapshot without a raft index, written by a broker or by Apache Kafka, so controller %d cannot safely vote in quorum %v. "+
-			"If the other voters run Mini Kafka, remove this voter with `kafka-metadata-quorum remove-controller` and restart it. "+
-			"If all directories come from Apache Kafka, use `minikafka migrate controller`", dir, o.NodeID,
-			members.nodeIDs())
+		return fmt.Errorf("%s has a snapshot without a raft index, so controller %d cannot safely vote in quorum %v: "+
+			"the %s file is lost, or a broker or Apache Kafka wrote the snapshot. "+
+			"If the other voters run Mini Kafka, restart this node when they have an active controller, "+
+			"or after `kafka-metadata-quorum remove-controller`. "+
+			"If all directories come from Apache Kafka, use `minikafka migrate controller`",
+			dir, o.NodeID, members.nodeIDs(), raftIndexSuffix)
 	}
 	return f.discardMetadata(ctx, o, dir)
 }
