@@ -31,6 +31,7 @@ func InspectOrReplace(ctx context.Context, o Options, clusterID string) (*Inspec
 	f, err := Inspect(o)
 	probe := o
 	probe.ClusterID = clusterID
+	probe.Inspected = f
 	if len(o.peerAddresses(nil)) == 0 {
 		return f, err
 	}
@@ -117,8 +118,13 @@ func (f *Inspection) lacksRaftIndex(o Options) bool {
 // awaitReplacement probes the other controllers until one can replace the local log, at least once
 // and for up to replacementWait.
 func awaitReplacement(ctx context.Context, o Options) bool {
+	var local voterSet
+	if o.Inspected != nil {
+		local = o.Inspected.image.Voters
+	}
+	canReplace := func(other peerHandshake) bool { return canReplaceLog(other, local) }
 	for deadline := time.Now().Add(replacementWait); ; {
-		if slices.ContainsFunc(o.probePeers(ctx, nil), canReplaceLog) {
+		if slices.ContainsFunc(o.probePeers(ctx, nil), canReplace) {
 			return true
 		}
 		if !time.Now().Before(deadline) {
@@ -134,8 +140,11 @@ func awaitReplacement(ctx context.Context, o Options) bool {
 
 // canReplaceLog reports whether a peer's handshake shows that the quorum has every committed record
 // without this node: it has a leader, or the peer is one of two voters and so in every majority.
-func canReplaceLog(other peerHandshake) bool {
-	return other.EndOffset > 0 && other.isVoter() && (other.HasLeader || len(other.Voters) == 2)
+// local is the voter set of the local log, or nil if that is unreadable. If it is larger, the peer may
+// have missed the addition of a voter and every later record.
+func canReplaceLog(other peerHandshake, local voterSet) bool {
+	isInEveryMajority := len(other.Voters) == 2 && len(local) <= 2
+	return other.EndOffset > 0 && other.isVoter() && (other.HasLeader || isInEveryMajority)
 }
 
 // quarantineLog renames the metadata partition's directory, which is never deleted automatically.

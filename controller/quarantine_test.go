@@ -148,6 +148,33 @@ func TestVoterWithoutRaftIndexWaitsForLeader(t *testing.T) {
 	}
 }
 
+// A peer that has missed the addition of a third voter may also have missed committed records.
+func TestVoterTrustsLeaderlessPeerOnlyIfBothLogsHaveTwoVoters(t *testing.T) {
+	twoVoters := threeVoters()[:2]
+	for _, local := range []voterSet{twoVoters, threeVoters()} {
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		o := testOptions(t, newObserverDir(t, local))
+		o.Config = config.New(map[string]string{
+			"process.roles":                       "controller",
+			"controller.quorum.bootstrap.servers": "a:9093,b:9093",
+		})
+		var probes atomic.Int32
+		o.syncRequest = func(string, kmsg.Request) (kmsg.Response, error) {
+			if probes.Add(1) > 2 { // The second round has begun.
+				cancel()
+			}
+			data, err := json.Marshal(peerHandshake{
+				ClusterID: o.ClusterID, Node: twoVoters[1], Voters: twoVoters, EndOffset: 100,
+			})
+			return &kmsg.EnvelopeResponse{ResponseData: data}, err
+		}
+		inspection, err := InspectOrReplace(ctx, o, o.ClusterID)
+		require.NoError(t, err)
+		require.Equal(t, len(local) == 2, inspection.needsBootstrap(), "quarantine with %d local voters", len(local))
+	}
+}
+
 func TestSoleVoterKeepsUnreadableLog(t *testing.T) {
 	disk := newDataDir(t)
 	require.NoError(t, openController(t, testOptions(t, disk)).Close())
