@@ -42,6 +42,15 @@ type Inspection struct {
 // without modifying them. It decodes every record, and returns an error for an unsupported record
 // or feature level, corruption other than a torn tail, or a voter set that this node cannot join.
 func Inspect(o Options) (*Inspection, error) {
+	f, err := inspectAndCheck(o)
+	if err != nil {
+		return nil, err
+	}
+	return f, nil
+}
+
+// inspectAndCheck is like Inspect, but may return a partial result with an error, as inspect does.
+func inspectAndCheck(o Options) (*Inspection, error) {
 	f, err := inspect(o, filepath.Join(o.Dir, metadataLogName))
 	if err == nil {
 		err = f.checkLogEnd(o)
@@ -50,11 +59,13 @@ func Inspect(o Options) (*Inspection, error) {
 		err = f.checkMembership(o.NodeID, len(config.QuorumServers(o.Config)) > 0)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("reading the metadata log: %w", err)
+		return f, fmt.Errorf("reading the metadata log: %w", err)
 	}
 	return f, nil
 }
 
+// inspect scans the metadata log in dir. If it fails after it has read the snapshot, it also returns a
+// partial result, of which only logPosition may be used.
 func inspect(o Options, dir string) (*Inspection, error) {
 	f := &Inspection{features: map[string]int16{}, topicNames: map[string]bool{}, nodeID: o.NodeID}
 	ids, err := listSnapshots(o.FS, dir)
@@ -95,10 +106,10 @@ func inspect(o Options, dir string) (*Inspection, error) {
 		err = nil
 	}
 	if err != nil {
-		return nil, err
+		return f, err
 	}
 	if start > id.EndOffset {
-		return nil, fmt.Errorf(
+		return f, fmt.Errorf(
 			"%w: records are missing: the log starts at offset %d, but the latest snapshot ends at %d",
 			protocol.ErrCorrupt, start, id.EndOffset)
 	}
@@ -110,7 +121,7 @@ func inspect(o Options, dir string) (*Inspection, error) {
 			"error", err)
 		f.state = initialQuorumState()
 	} else if err != nil {
-		return nil, err
+		return f, err
 	}
 	// Use the log's kraft.version, because the quorum-state file may predate an upgrade.
 	f.state.version = int(f.image.KRaftVersion)
@@ -121,11 +132,28 @@ func inspect(o Options, dir string) (*Inspection, error) {
 	if end == 0 {
 		records, err := f.bootstrapRecords(o)
 		if err != nil {
-			return nil, err
+			return f, err
 		}
 		f.visitRecords(records)
 	}
 	return f, f.checkFeatures()
+}
+
+// lastEpoch returns the leader epoch of the last batch.
+func (f *Inspection) lastEpoch() int32 {
+	if n := len(f.entries); n > 0 {
+		return int32(f.entries[n-1].term)
+	}
+	return f.snapshot.id.Epoch
+}
+
+// logPosition returns a handshake with only the latest voter set and the end of the batches that were read.
+func (f *Inspection) logPosition() peerHandshake {
+	end := f.snapshot.id.EndOffset
+	if n := len(f.entries); n > 0 {
+		end = f.entries[n-1].lastOffset + 1
+	}
+	return peerHandshake{Voters: f.image.Voters, LastEpoch: f.lastEpoch(), EndOffset: end}
 }
 
 // checkLogEnd returns protocol.ErrCorrupt if the log has lost synced records that the latest snapshot does
@@ -293,11 +321,7 @@ func (f *Inspection) isSoleVoter(o Options) bool {
 // checkQuorumState returns an error if the quorum-state file is older than the log, because the
 // voter could then vote twice in one epoch.
 func (f *Inspection) checkQuorumState(o Options) error {
-	epoch := f.snapshot.id.Epoch
-	if n := len(f.entries); n > 0 {
-		epoch = int32(f.entries[n-1].term)
-	}
-	if f.state.leaderEpoch < epoch {
+	if epoch := f.lastEpoch(); f.state.leaderEpoch < epoch {
 		return fmt.Errorf(
 			"%s is missing or older than the log (epoch %d, log epoch %d), so this voter could vote twice "+
 				"in the same epoch. Restore the directory to the state in which this node left it",

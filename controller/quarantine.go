@@ -1,6 +1,7 @@
 package controller
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -23,18 +24,21 @@ const (
 	// at the same time.
 	replacementWait          = time.Minute
 	replacementRetryInterval = 200 * time.Millisecond
+
+	lostQuorumAdvice = "If all surviving voters are running and elect no active controller, " +
+		"use `minikafka storage recover-quorum` on the other voter with the most recent log"
 )
 
 // InspectOrReplace is like Inspect, but quarantines a corrupt metadata log that the other
 // controllers of the cluster can supply again. Otherwise it changes nothing.
 func InspectOrReplace(ctx context.Context, o Options, clusterID string) (*Inspection, error) {
-	f, err := Inspect(o)
+	if len(o.peerAddresses(nil)) == 0 {
+		return Inspect(o)
+	}
+	f, err := inspectAndCheck(o)
 	probe := o
 	probe.ClusterID = clusterID
 	probe.Inspected = f
-	if len(o.peerAddresses(nil)) == 0 {
-		return f, err
-	}
 	if err == nil {
 		err = f.checkHasSegment(o)
 	}
@@ -46,11 +50,14 @@ func InspectOrReplace(ctx context.Context, o Options, clusterID string) (*Inspec
 			"snapshot", f.snapshot.id.name(), "timeout", replacementWait,
 			"fix", "if all directories come from Apache Kafka, use `minikafka migrate controller`")
 		if !awaitReplacement(ctx, probe) {
+			if err := ctx.Err(); err != nil {
+				return nil, err
+			}
 			return f, nil // ensureRaftIndex decides whether the node can start.
 		}
 		err = quarantineLog(o, errors.New("the raft index of the latest snapshot is missing"))
-	default:
-		return f, err
+	case err == nil:
+		return f, nil
 	}
 	if err != nil {
 		return nil, err
@@ -84,7 +91,8 @@ func quarantineIfReplaceable(ctx context.Context, o Options, damage error) error
 	o.Logger.Error("local metadata log is corrupt; waiting for another controller that can replace it",
 		"error", damage)
 	if !awaitReplacement(ctx, o) {
-		return errors.Join(damage, errors.New("no active controller responded to replace it: start the other voters"))
+		return errors.Join(damage, cmp.Or(ctx.Err(),
+			errors.New("no active controller responded to replace it: start the other voters. "+lostQuorumAdvice)))
 	}
 	return quarantineLog(o, damage)
 }
@@ -118,13 +126,12 @@ func (f *Inspection) lacksRaftIndex(o Options) bool {
 // awaitReplacement probes the other controllers until one can replace the local log, at least once
 // and for up to replacementWait.
 func awaitReplacement(ctx context.Context, o Options) bool {
-	var local voterSet
+	var local peerHandshake
 	if o.Inspected != nil {
-		local = o.Inspected.image.Voters
+		local = o.Inspected.logPosition()
 	}
-	canReplace := func(other peerHandshake) bool { return canReplaceLog(other, local) }
 	for deadline := time.Now().Add(replacementWait); ; {
-		if slices.ContainsFunc(o.probePeers(ctx, nil), canReplace) {
+		if canReplaceLog(local, o.probePeers(ctx, nil)) {
 			return true
 		}
 		if !time.Now().Before(deadline) {
@@ -138,13 +145,26 @@ func awaitReplacement(ctx context.Context, o Options) bool {
 	}
 }
 
-// canReplaceLog reports whether a peer's handshake shows that the quorum has every committed record
-// without this node: it has a leader, or the peer is one of two voters and so in every majority.
-// local is the voter set of the local log, or nil if that is unreadable. If it is larger, the peer may
-// have missed the addition of a voter and every later record.
-func canReplaceLog(other peerHandshake, local voterSet) bool {
-	isInEveryMajority := len(other.Voters) == 2 && len(local) <= 2
-	return other.EndOffset > 0 && other.isVoter() && (other.HasLeader || isInEveryMajority)
+// canReplaceLog reports whether the peers' handshakes show that the quorum has every committed record
+// without this node. local describes the readable part of the local log.
+//
+// They do if a voter knows a leader. They also do if a peer is one of two voters and so in every majority,
+// unless there is evidence that its voter set is not the committed one:
+//   - A more recent log has other voters, so the peer has missed a change.
+//   - The local log lists a voter that the peer does not. Its removal may be uncommitted, and the damaged part
+//     of the local log may have held records that were committed with that voter.
+func canReplaceLog(local peerHandshake, peers []peerHandshake) bool {
+	logs := append([]peerHandshake{local}, peers...)
+	isInEveryMajority := func(peer peerHandshake) bool {
+		missedChange := slices.ContainsFunc(logs, func(log peerHandshake) bool {
+			hasSameVoters := len(log.Voters) == len(peer.Voters) && peer.Voters.containsAll(log.Voters)
+			return log.Voters != nil && !hasSameVoters && log.compareLogs(peer) > 0
+		})
+		return len(peer.Voters) == 2 && !missedChange && peer.Voters.containsAll(local.Voters)
+	}
+	return slices.ContainsFunc(peers, func(peer peerHandshake) bool {
+		return peer.EndOffset > 0 && peer.isVoter() && (peer.HasLeader || isInEveryMajority(peer))
+	})
 }
 
 // quarantineLog renames the metadata partition's directory, which is never deleted automatically.

@@ -5,11 +5,13 @@ import (
 	"encoding/json"
 	"errors"
 	"io/fs"
+	"path/filepath"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -122,57 +124,110 @@ func TestVoterReplacesUnreadableLogOnlyIfQuorumHasLeader(t *testing.T) {
 	require.Zero(t, quarantines)
 }
 
+// newProbingVoter returns the options of voter 1, whose snapshot lists members and has no raft index.
+// respond returns the handshake of the controller at an address.
+func newProbingVoter(t *testing.T, members voterSet, respond func(address string) peerHandshake) Options {
+	t.Helper()
+	o := testOptions(t, newObserverDir(t, members))
+	o.Config = config.New(map[string]string{
+		"process.roles":                       "controller",
+		"controller.quorum.bootstrap.servers": "b:9093,c:9093",
+	})
+	o.syncRequest = func(address string, _ kmsg.Request) (kmsg.Response, error) {
+		other := respond(address)
+		other.ClusterID = o.ClusterID
+		data, err := json.Marshal(other)
+		return &kmsg.EnvelopeResponse{ResponseData: data}, err
+	}
+	return o
+}
+
 // A voter may start during an election, which its own exit has caused.
 func TestVoterWithoutRaftIndexWaitsForLeader(t *testing.T) {
-	for _, electsLeader := range []bool{true, false} {
-		ctx, cancel := context.WithCancel(t.Context())
-		defer cancel()
-		o := testOptions(t, newObserverDir(t, threeVoters()))
-		o.Config = config.New(map[string]string{"controller.quorum.voters": "1@a:9093,2@b:9093,3@c:9093"})
-		var probes atomic.Int32
-		o.syncRequest = func(string, kmsg.Request) (kmsg.Response, error) {
-			// Each round probes at most three addresses.
-			isElectionOver := probes.Add(1) > 3
-			if isElectionOver && !electsLeader {
-				cancel()
-			}
-			data, err := json.Marshal(peerHandshake{
-				ClusterID: o.ClusterID, Node: threeVoters()[1], Voters: threeVoters(), EndOffset: 100,
-				HasLeader: isElectionOver && electsLeader,
+	for _, election := range []time.Duration{replacementWait / 2, replacementWait * 2} {
+		synctest.Test(t, func(t *testing.T) {
+			start := time.Now()
+			o := newProbingVoter(t, threeVoters(), func(string) peerHandshake {
+				return peerHandshake{
+					Node: threeVoters()[1], Voters: threeVoters(), EndOffset: 100,
+					HasLeader: time.Since(start) > election,
+				}
 			})
-			return &kmsg.EnvelopeResponse{ResponseData: data}, err
-		}
-		inspection, err := InspectOrReplace(ctx, o, o.ClusterID)
-		require.NoError(t, err)
-		require.Equal(t, electsLeader, inspection.needsBootstrap(), "whether the log was quarantined")
+			inspection, err := InspectOrReplace(t.Context(), o, o.ClusterID)
+			require.NoError(t, err)
+			require.Equal(t, election < replacementWait, inspection.needsBootstrap(), "whether the log was quarantined")
+		})
 	}
 }
 
-// A peer that has missed the addition of a third voter may also have missed committed records.
-func TestVoterTrustsLeaderlessPeerOnlyIfBothLogsHaveTwoVoters(t *testing.T) {
-	twoVoters := threeVoters()[:2]
-	for _, local := range []voterSet{twoVoters, threeVoters()} {
-		ctx, cancel := context.WithCancel(t.Context())
-		defer cancel()
-		o := testOptions(t, newObserverDir(t, local))
-		o.Config = config.New(map[string]string{
-			"process.roles":                       "controller",
-			"controller.quorum.bootstrap.servers": "a:9093,b:9093",
-		})
-		var probes atomic.Int32
-		o.syncRequest = func(string, kmsg.Request) (kmsg.Response, error) {
-			if probes.Add(1) > 2 { // The second round has begun.
-				cancel()
-			}
-			data, err := json.Marshal(peerHandshake{
-				ClusterID: o.ClusterID, Node: twoVoters[1], Voters: twoVoters, EndOffset: 100,
-			})
-			return &kmsg.EnvelopeResponse{ResponseData: data}, err
-		}
-		inspection, err := InspectOrReplace(ctx, o, o.ClusterID)
-		require.NoError(t, err)
-		require.Equal(t, len(local) == 2, inspection.needsBootstrap(), "quarantine with %d local voters", len(local))
+func TestVoterStopsWaitingForLeaderWhenCanceled(t *testing.T) {
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	o := newProbingVoter(t, threeVoters(), func(string) peerHandshake {
+		cancel()
+		return peerHandshake{Node: threeVoters()[1], Voters: threeVoters(), EndOffset: 100}
+	})
+	_, err := InspectOrReplace(ctx, o, o.ClusterID)
+	require.ErrorIs(t, err, context.Canceled)
+}
+
+// A peer that has missed a change of the voter set may also have missed committed records.
+func TestVoterTrustsLeaderlessPeerOnlyIfNoLogContradictsItsVoterSet(t *testing.T) {
+	a, b, c := threeVoters()[0], threeVoters()[1], threeVoters()[2]
+	peer := func(node metadata.KRaftVoter, voters voterSet, epoch int32) peerHandshake {
+		return peerHandshake{Node: node, Voters: voters, LastEpoch: epoch, EndOffset: 1}
 	}
+	// The local log ends in epoch 1, after offset 1.
+	behind, ahead := peer(b, voterSet{a, b}, 1), peer(b, voterSet{a, b}, 2)
+	cases := []struct {
+		name     string
+		local    voterSet
+		b, c     peerHandshake
+		replaces bool
+	}{
+		{name: "same voters", local: voterSet{b, a}, b: behind, replaces: true},
+		{name: "peer missed an addition", local: voterSet{a, b, c}, b: behind},
+		{name: "peer missed its replacement", local: voterSet{a, c}, b: behind},
+		{name: "peer may have an uncommitted removal", local: voterSet{a, b, c}, b: ahead},
+		{name: "both missed an addition", local: voterSet{a, b}, b: ahead, c: peer(c, voterSet{a, b, c}, 3)},
+		{
+			name:  "removed voter missed its removal",
+			local: voterSet{a, b}, b: ahead, c: peer(c, voterSet{a, b, c}, 1), replaces: true,
+		},
+	}
+	damages := map[string]func(*testing.T, vfs.FS){
+		"no raft index": func(*testing.T, vfs.FS) {},
+		"no segment": func(t *testing.T, fsys vfs.FS) {
+			require.NoError(t, fsys.Remove(segmentPath(logDir, 0)))
+		},
+		"corrupt quorum-state": func(t *testing.T, fsys vfs.FS) {
+			writeFile(t, fsys, filepath.Join(logDir, quorumStateFileName), []byte("x"))
+		},
+	}
+	for _, tc := range cases {
+		for name, damage := range damages {
+			t.Run(tc.name+"/"+name, func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					o := newProbingVoter(t, tc.local, func(address string) peerHandshake {
+						if address == "c:9093" {
+							return tc.c
+						}
+						return tc.b
+					})
+					damage(t, o.FS)
+					inspection, err := InspectOrReplace(t.Context(), o, o.ClusterID)
+					require.Equal(t, tc.replaces, err == nil && inspection.needsBootstrap(), "error: %v", err)
+				})
+			})
+		}
+	}
+}
+
+// The readable part of a damaged log may end before the second voter joined, or after it was removed.
+func TestCanReplaceLogOfSoleVoterOnlyWithMoreRecentLog(t *testing.T) {
+	peers := []peerHandshake{{Node: threeVoters()[1], Voters: threeVoters()[:2], LastEpoch: 1, EndOffset: 10}}
+	require.True(t, canReplaceLog(peerHandshake{Voters: threeVoters()[:1], LastEpoch: 1, EndOffset: 5}, peers))
+	require.False(t, canReplaceLog(peerHandshake{Voters: threeVoters()[:1], LastEpoch: 1, EndOffset: 15}, peers))
 }
 
 func TestSoleVoterKeepsUnreadableLog(t *testing.T) {

@@ -28,9 +28,9 @@ func (f *Inspection) ensureRaftIndex(ctx context.Context, o Options, dir string)
 		return fmt.Errorf("%s has a snapshot without a raft index, so controller %d cannot safely vote in quorum %v: "+
 			"the %s file is lost, or a broker or Apache Kafka wrote the snapshot. "+
 			"If the other voters run Mini Kafka, restart this node when they have an active controller, "+
-			"or after `kafka-metadata-quorum remove-controller`. "+
+			"or after `kafka-metadata-quorum remove-controller`. %s. "+
 			"If all directories come from Apache Kafka, use `minikafka migrate controller`",
-			dir, o.NodeID, members.nodeIDs(), raftIndexSuffix)
+			dir, o.NodeID, members.nodeIDs(), raftIndexSuffix, lostQuorumAdvice)
 	}
 	return f.discardMetadata(ctx, o, dir)
 }

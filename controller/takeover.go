@@ -26,14 +26,6 @@ type predecessorDir struct {
 	inspection *Inspection
 }
 
-// lastEpoch returns the leader epoch of the last batch.
-func (p *predecessorDir) lastEpoch() int32 {
-	if n := len(p.inspection.entries); n > 0 {
-		return int32(p.inspection.entries[n-1].term)
-	}
-	return p.inspection.snapshot.id.Epoch
-}
-
 // takeOverMetadataLog copies the log of a stopped quorum, possibly Apache Kafka's, into an empty
 // directory and makes this node the sole voter, which others can join. Running brokers continue,
 // because all offsets are preserved and the new epoch exceeds any that they have seen. The old
@@ -157,10 +149,11 @@ func selectLatestLog(o Options) (newest *predecessorDir, epoch int32, err error)
 			return nil, 0, fmt.Errorf("%s is another copy of controller %d", path, p.voter.VoterID)
 		}
 		all = append(all, p.voter)
-		epoch = max(epoch, p.lastEpoch(), p.inspection.state.leaderEpoch)
+		epoch = max(epoch, p.inspection.lastEpoch(), p.inspection.state.leaderEpoch)
 		if newest == nil ||
-			p.lastEpoch() > newest.lastEpoch() ||
-			p.lastEpoch() == newest.lastEpoch() && p.inspection.endOffset > newest.inspection.endOffset {
+			p.inspection.lastEpoch() > newest.inspection.lastEpoch() ||
+			p.inspection.lastEpoch() == newest.inspection.lastEpoch() &&
+				p.inspection.endOffset > newest.inspection.endOffset {
 			newest = p
 		}
 	}

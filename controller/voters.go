@@ -100,6 +100,11 @@ func (v voterSet) nodeIDs() []int32 {
 	return ids
 }
 
+// containsAll reports whether v has every voter of other, with the same directory ID.
+func (v voterSet) containsAll(other voterSet) bool {
+	return !slices.ContainsFunc(other.raftIDs(), func(id uint64) bool { return v.byRaftID(id) == nil })
+}
+
 func (v voterSet) raftIDs() []uint64 {
 	ids := make([]uint64, len(v))
 	for i, m := range v {
