@@ -79,6 +79,9 @@ type Options struct {
 	// Fatal is called once on an unrecoverable error, such as a failed fsync. The process must then
 	// exit.
 	Fatal func(error)
+	// recoversQuorum is true in RecoverQuorum, which makes this node the sole voter in a new epoch. Its
+	// earlier votes are then irrelevant.
+	recoversQuorum bool
 	// syncRequest replaces network requests in simulation, where no goroutines run. It is nil in
 	// production.
 	syncRequest func(address string, req kmsg.Request) (kmsg.Response, error)

@@ -115,9 +115,9 @@ func inspect(o Options, dir string) (*Inspection, error) {
 	}
 	f.endOffset, f.torn = end, torn
 	f.state, err = readQuorumState(o.FS, dir)
-	if errors.Is(err, protocol.ErrCorrupt) && len(o.peerAddresses(f.image.Voters)) == 0 {
+	if errors.Is(err, protocol.ErrCorrupt) && (o.recoversQuorum || len(o.peerAddresses(f.image.Voters)) == 0) {
 		// A sole voter cannot have voted for another node. Its next election rewrites the file.
-		o.Logger.Warn("ignoring the corrupt quorum-state file of a sole voter; taking the epoch from the log",
+		o.Logger.Warn("ignoring the corrupt quorum-state file; taking the epoch from the log",
 			"error", err)
 		f.state = initialQuorumState()
 	} else if err != nil {
@@ -189,10 +189,26 @@ func (f *Inspection) checkLogEnd(o Options) error {
 	if len(evidence) == 0 {
 		return nil
 	}
-	return fmt.Errorf("%w: the metadata log ends at offset %d, but was synced up to offset %d; nothing was changed. "+
-		"Restore %s from a backup. To continue without the lost metadata, which turns the logs of the topics "+
-		"that it created into stray logs, run: rm %s",
-		protocol.ErrCorrupt, end, syncedEnd, dir, strings.Join(evidence, " "))
+	return shrunkLogError{
+		error: fmt.Errorf("%w: the metadata log ends at offset %d, but was synced up to offset %d",
+			protocol.ErrCorrupt, end, syncedEnd),
+		dir: dir, evidence: evidence,
+	}
+}
+
+// shrunkLogError adds the manual remedies to the finding of checkLogEnd.
+type shrunkLogError struct {
+	error
+	dir      string
+	evidence []string // paths of the producer snapshots beyond the end of the log
+}
+
+func (e shrunkLogError) Unwrap() error { return e.error }
+
+func (e shrunkLogError) Error() string {
+	return fmt.Sprintf("%v; nothing was changed. Restore %s from a backup. To continue without the lost metadata, "+
+		"which turns the logs of the topics that it created into stray logs, run: rm %s",
+		e.error, e.dir, strings.Join(e.evidence, " "))
 }
 
 // errStaleLog means that a former leader with uncommitted batches received a later leader's

@@ -25,8 +25,8 @@ const (
 	replacementWait          = time.Minute
 	replacementRetryInterval = 200 * time.Millisecond
 
-	lostQuorumAdvice = "If all surviving voters are running and elect no active controller, " +
-		"use `minikafka storage recover-quorum` on the other voter with the most recent log"
+	lostQuorumAdvice = "If the surviving voters elect no active controller, stop them and compare their logs, " +
+		"including this one, with `minikafka storage recover-quorum` (see docs/operations/recovery.md)"
 )
 
 // InspectOrReplace is like Inspect, but quarantines a corrupt metadata log that the other
@@ -48,7 +48,8 @@ func InspectOrReplace(ctx context.Context, o Options, clusterID string) (*Inspec
 	case err == nil && f.lacksRaftIndex(o):
 		o.Logger.Warn("latest metadata snapshot has no raft index; waiting for a controller that can replace the log",
 			"snapshot", f.snapshot.id.name(), "timeout", replacementWait,
-			"fix", "if all directories come from Apache Kafka, use `minikafka migrate controller`")
+			"fix", "start the other voters; if all directories come from Apache Kafka, "+
+				"use `minikafka migrate controller`")
 		if !awaitReplacement(ctx, probe) {
 			if err := ctx.Err(); err != nil {
 				return nil, err
@@ -88,13 +89,17 @@ func prepareOrReplace(ctx context.Context, o Options) (*Controller, *Inspection,
 // quarantineIfReplaceable quarantines a damaged log once another controller can replace it. If none can
 // within replacementWait, it returns damage and changes nothing.
 func quarantineIfReplaceable(ctx context.Context, o Options, damage error) error {
+	cause := damage
+	if shrunk, ok := errors.AsType[shrunkLogError](damage); ok {
+		cause = shrunk.error // The remedy discards metadata, so it applies only if the log cannot be replaced.
+	}
 	o.Logger.Error("local metadata log is corrupt; waiting for another controller that can replace it",
-		"error", damage)
+		"error", cause)
 	if !awaitReplacement(ctx, o) {
 		return errors.Join(damage, cmp.Or(ctx.Err(),
 			errors.New("no active controller responded to replace it: start the other voters. "+lostQuorumAdvice)))
 	}
-	return quarantineLog(o, damage)
+	return quarantineLog(o, cause)
 }
 
 // isDamaged reports whether err means that a file of the metadata log is corrupt or unreadable.
@@ -131,7 +136,7 @@ func awaitReplacement(ctx context.Context, o Options) bool {
 		local = o.Inspected.logPosition()
 	}
 	for deadline := time.Now().Add(replacementWait); ; {
-		if canReplaceLog(local, o.probePeers(ctx, nil)) {
+		if canReplaceLog(local, o.probePeers(ctx, nil), o.votesWithEmptyLog()) {
 			return true
 		}
 		if !time.Now().Before(deadline) {
@@ -148,12 +153,13 @@ func awaitReplacement(ctx context.Context, o Options) bool {
 // canReplaceLog reports whether the peers' handshakes show that the quorum has every committed record
 // without this node. local describes the readable part of the local log.
 //
-// They do if a voter knows a leader. They also do if a peer is one of two voters and so in every majority,
-// unless there is evidence that its voter set is not the committed one:
+// They do if a voter knows a leader. They also do if a peer is one of two voters and so in every majority.
+// That peer needs this node's vote to become leader, so it counts only if votesWithEmptyLog is set, and
+// only if there is no evidence that its voter set is not the committed one:
 //   - A more recent log has other voters, so the peer has missed a change.
 //   - The local log lists a voter that the peer does not. Its removal may be uncommitted, and the damaged part
 //     of the local log may have held records that were committed with that voter.
-func canReplaceLog(local peerHandshake, peers []peerHandshake) bool {
+func canReplaceLog(local peerHandshake, peers []peerHandshake, votesWithEmptyLog bool) bool {
 	logs := append([]peerHandshake{local}, peers...)
 	isInEveryMajority := func(peer peerHandshake) bool {
 		missedChange := slices.ContainsFunc(logs, func(log peerHandshake) bool {
@@ -163,7 +169,7 @@ func canReplaceLog(local peerHandshake, peers []peerHandshake) bool {
 		return len(peer.Voters) == 2 && !missedChange && peer.Voters.containsAll(local.Voters)
 	}
 	return slices.ContainsFunc(peers, func(peer peerHandshake) bool {
-		return peer.EndOffset > 0 && peer.isVoter() && (peer.HasLeader || isInEveryMajority(peer))
+		return peer.EndOffset > 0 && peer.isVoter() && (peer.HasLeader || votesWithEmptyLog && isInEveryMajority(peer))
 	})
 }
 

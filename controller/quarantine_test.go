@@ -130,8 +130,9 @@ func newProbingVoter(t *testing.T, members voterSet, respond func(address string
 	t.Helper()
 	o := testOptions(t, newObserverDir(t, members))
 	o.Config = config.New(map[string]string{
-		"process.roles":                       "controller",
-		"controller.quorum.bootstrap.servers": "b:9093,c:9093",
+		"controller.quorum.voters":  "1@a:9093,2@b:9093,3@c:9093",
+		"controller.listener.names": "CONTROLLER",
+		"listeners":                 "CONTROLLER://a:9093",
 	})
 	o.syncRequest = func(address string, _ kmsg.Request) (kmsg.Response, error) {
 		other := respond(address)
@@ -209,10 +210,7 @@ func TestVoterTrustsLeaderlessPeerOnlyIfNoLogContradictsItsVoterSet(t *testing.T
 			t.Run(tc.name+"/"+name, func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					o := newProbingVoter(t, tc.local, func(address string) peerHandshake {
-						if address == "c:9093" {
-							return tc.c
-						}
-						return tc.b
+						return map[string]peerHandshake{"b:9093": tc.b, "c:9093": tc.c}[address]
 					})
 					damage(t, o.FS)
 					inspection, err := InspectOrReplace(t.Context(), o, o.ClusterID)
@@ -223,11 +221,28 @@ func TestVoterTrustsLeaderlessPeerOnlyIfNoLogContradictsItsVoterSet(t *testing.T
 	}
 }
 
+// With an empty log, a dynamic voter withholds the vote that the other of two voters needs to replace that log.
+func TestDynamicVoterKeepsDamagedLogWithoutLeader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		voters := threeVoters()[:2]
+		o := newProbingVoter(t, voters, func(string) peerHandshake {
+			return peerHandshake{Node: voters[1], Voters: voters, LastEpoch: 1, EndOffset: 100}
+		})
+		o.Config = config.New(map[string]string{
+			"process.roles":                       "controller",
+			"controller.quorum.bootstrap.servers": "a:9093,b:9093",
+		})
+		require.NoError(t, o.FS.Remove(segmentPath(logDir, 0)))
+		_, err := InspectOrReplace(t.Context(), o, o.ClusterID)
+		require.ErrorContains(t, err, "recover-quorum")
+	})
+}
+
 // The readable part of a damaged log may end before the second voter joined, or after it was removed.
 func TestCanReplaceLogOfSoleVoterOnlyWithMoreRecentLog(t *testing.T) {
 	peers := []peerHandshake{{Node: threeVoters()[1], Voters: threeVoters()[:2], LastEpoch: 1, EndOffset: 10}}
-	require.True(t, canReplaceLog(peerHandshake{Voters: threeVoters()[:1], LastEpoch: 1, EndOffset: 5}, peers))
-	require.False(t, canReplaceLog(peerHandshake{Voters: threeVoters()[:1], LastEpoch: 1, EndOffset: 15}, peers))
+	require.True(t, canReplaceLog(peerHandshake{Voters: threeVoters()[:1], LastEpoch: 1, EndOffset: 5}, peers, true))
+	require.False(t, canReplaceLog(peerHandshake{Voters: threeVoters()[:1], LastEpoch: 1, EndOffset: 15}, peers, true))
 }
 
 func TestSoleVoterKeepsUnreadableLog(t *testing.T) {

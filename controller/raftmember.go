@@ -41,6 +41,11 @@ type raftMember struct {
 	// keepaliveStatus is the raft status as of the start of the current disk write.
 	keepaliveStatus atomic.Pointer[raft.BasicStatus]
 
+	// voterEpoch is the last epoch in the log at startup if that log listed this node as a voter, and otherwise 0.
+	voterEpoch int32
+	// hasWithheldVote is true once mustWithholdVote has applied, which is logged only once.
+	hasWithheldVote bool
+
 	// catchUpOffset receives the offset that the image must reach before startup completes. It is
 	// set to nil after that offset is sent.
 	catchUpOffset chan int64
@@ -185,8 +190,13 @@ func (r *replica) stepMessage(m *raftpb.Message) error {
 		r.startSnapshotFetch(m)
 		return nil
 	case r.mustWithholdVote(m):
-		r.o.Logger.Warn("not voting until an active controller has replicated the metadata: the local log is empty and may have lost acknowledged entries. " +
-			"Start the other controllers")
+		if !r.hasWithheldVote {
+			r.o.Logger.Warn("not voting until an active controller has replicated the metadata: "+
+				"the local log is empty and may have lost acknowledged entries",
+				"fix", "start the other controllers; if they elect no active controller, "+
+					"see `minikafka storage recover-quorum` in docs/operations/recovery.md")
+		}
+		r.hasWithheldVote = true
 		return nil
 	}
 	r.quorum.resetProgressIfRolledBack(m)
@@ -213,8 +223,13 @@ func (r *replica) mustWithholdVote(m *raftpb.Message) bool {
 	if !isVoteRequest || r.quorum.lastIndex() > 0 || m.GetIndex() <= m.GetLogTerm() {
 		return false
 	}
-	// Automatically bootstrapped voters never reuse a directory ID.
-	return len(r.o.InitialVoters) > 0 || !config.HasStaticVoters(r.o.Config)
+	return !r.o.votesWithEmptyLog()
+}
+
+// votesWithEmptyLog reports whether this node is an automatically bootstrapped voter. Its replacement disk
+// never reuses the directory ID.
+func (o Options) votesWithEmptyLog() bool {
+	return len(o.InitialVoters) == 0 && config.HasStaticVoters(o.Config)
 }
 
 // isValidMessage reports whether a correct peer could have sent m. etcd raft panics on some invalid

@@ -30,6 +30,8 @@ type RecoveryPlan struct {
 	// Unreplicated lists the partitions whose replicas are all on removed voters, and OutOfSync
 	// those whose other replicas are in neither the ISR nor the ELR. Both are sorted.
 	Unreplicated, OutOfSync []string
+	// Damage describes each defect of the survivor's metadata files that the recovery accepts, as a sentence.
+	Damage []string
 	// Needed is false if the survivor already is a functioning sole voter.
 	Needed bool
 }
@@ -72,7 +74,12 @@ func RecoverQuorum(ctx context.Context, o Options, dirs []string, apply bool) (*
 
 func recoverQuorum(ctx context.Context, o Options, apply bool) (*RecoveryPlan, error) {
 	dir := filepath.Join(o.Dir, metadataLogName)
+	o.recoversQuorum = true
 	inspection, replay, err := replayLog(o, dir)
+	var damage []string
+	if err == nil {
+		damage, err = inspection.acceptDamage(o, dir)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("reading the metadata log: %w", err)
 	}
@@ -94,7 +101,8 @@ func recoverQuorum(ctx context.Context, o Options, apply bool) (*RecoveryPlan, e
 		Epoch:         image.Epoch,
 		LastChange:    time.UnixMilli(image.Timestamp),
 		RemovedVoters: voters.without(o.NodeID).nodeIDs(),
-		Needed:        voters != nil && !inspection.isSoleVoter(o) || recovering.isSet(),
+		Damage:        damage,
+		Needed:        voters != nil && (!inspection.isSoleVoter(o) || len(damage) > 0) || recovering.isSet(),
 	}
 	plan.classifyPartitions(image)
 	if !plan.Needed {
@@ -113,6 +121,26 @@ func recoverQuorum(ctx context.Context, o Options, apply bool) (*RecoveryPlan, e
 		return plan, fmt.Errorf("writing the new voter set: %w", err)
 	}
 	return plan, recovering.store(false)
+}
+
+// acceptDamage returns the damage that prevents a normal start but not a recovery, for RecoveryPlan.Damage.
+// If no segment is left, it marks the log as stale, so that it restarts at the end of the snapshot.
+func (f *Inspection) acceptDamage(o Options, dir string) (damage []string, err error) {
+	if _, err := readQuorumState(o.FS, dir); errors.Is(err, protocol.ErrCorrupt) {
+		damage = append(damage, "The quorum-state file is corrupt. The recovery rewrites it.")
+	}
+	if f.lacksRaftIndex(o) {
+		// The survivor chooses a new raft index, so the entries of an intact log would not match its own.
+		damage = append(damage, fmt.Sprintf("The snapshot has no %s file. If you choose this controller, "+
+			"move %s out of the log directory of every other controller before you start it.",
+			raftIndexSuffix, metadataLogName))
+	}
+	if err = f.checkHasSegment(o); errors.Is(err, protocol.ErrCorrupt) {
+		f.staleLog = true
+		return append(damage, fmt.Sprintf("No log segment follows the snapshot, so the metadata from offset %d on "+
+			"is lost unless another controller or a backup has it.", f.snapshot.id.EndOffset)), nil
+	}
+	return damage, err
 }
 
 // replayLog applies the entire log in dir, including any uncommitted batch.

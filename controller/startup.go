@@ -277,6 +277,9 @@ func (c *Controller) initRaftMember(inspection *Inspection, members voterSet) (c
 	if members == nil {
 		members = voterSet{}
 	}
+	if members.byRaftID(raftID(c.o.NodeID, c.o.DirectoryID)) != nil {
+		r.voterEpoch = inspection.lastEpoch()
+	}
 	r.store.history = inspection.history
 	if r.quorum, err = newQuorum(c.o, r.dir, r.store, inspection.state, members, r); err != nil {
 		r.peers.close()

@@ -208,7 +208,7 @@ func (q *quorum) resetProgressIfRolledBack(m *raftpb.Message) {
 func (r *replica) finishCatchUp() error {
 	q := r.quorum
 	if q.members.byRaftID(q.id) == nil &&
-		(r.recovering.isSet() || r.hasVoterAddress(q.members) || r.store.history.wasForcedOut(q.id)) {
+		(r.recovering.isSet() || r.hasVoterAddress(q.members) || r.wasForcedOut()) {
 		if err := r.rejoining.store(true); err != nil {
 			return err
 		}
@@ -229,15 +229,18 @@ func (r *replica) hasVoterAddress(members voterSet) bool {
 	return voter != nil && voterAddress(voter) == voterAddress(&self)
 }
 
-// wasForcedOut reports whether RecoverQuorum removed the given voter, which is the only way in
-// which several voters leave at once.
-func (h voterSetHistory) wasForcedOut(id uint64) bool {
+// wasForcedOut reports whether RecoverQuorum removed this node. Only that removes several voters at once
+// or leaves a gap in the epochs. If a snapshot hides the removal, any gap since this node was a voter counts.
+func (r *replica) wasForcedOut() bool {
+	followsGap := func(epoch int32) bool { return r.voterEpoch > 0 && epoch-r.voterEpoch >= takeoverEpochGap }
+	h := r.store.history
 	for i := len(h) - 1; i > 0; i-- {
-		if before := h[i-1].voters; before.byRaftID(id) != nil {
-			return len(before)-len(h[i].voters) > 1
+		if before := h[i-1].voters; before.byRaftID(r.quorum.id) != nil {
+			term, _ := r.store.Term(h[i].index) // It is 0 if the entry was compacted.
+			return len(before)-len(h[i].voters) > 1 || followsGap(int32(term))
 		}
 	}
-	return false
+	return followsGap(r.quorum.epoch())
 }
 
 // provenCommitIndex returns the highest index that the log itself shows to be committed. A leader

@@ -272,6 +272,109 @@ func TestFormerVoterRejoinsRecoveredQuorumUnlessHistoriesConflict(t *testing.T) 
 	}
 }
 
+// startQuorumWithSnapshots starts a static quorum whose voters have a snapshot and write them often.
+func (n *testNetwork) startQuorumWithSnapshots() (leader *testHost, followers []*testHost) {
+	overrides := staticQuorumConfig("prod")
+	overrides["metadata.log.max.record.bytes.between.snapshots"] = "300"
+	leader, followers = n.waitForLeader(n.startQuorum(overrides), time.Second)
+	for i := range 20 {
+		require.NoError(n.t, leader.commitMarker(fmt.Sprint(i)))
+		time.Sleep(time.Second)
+	}
+	return leader, followers
+}
+
+// A snapshot hides from the former voter that it was removed together with another one.
+func TestFormerVoterRejoinsRecoveredQuorumThroughSnapshot(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newTestNetwork(t, time.Millisecond)
+		survivor, others := n.startQuorumWithSnapshots()
+		for _, h := range append(others, survivor) {
+			h.kill()
+		}
+		disk := survivor.copyDisk()
+		_, err := survivor.recoverQuorum(t.Context(), disk, n, true)
+		require.NoError(t, err)
+		survivor = n.restart(survivor, disk)
+		require.NoError(t, survivor.waitOpen())
+		for i := range 20 {
+			require.NoError(t, survivor.commitMarker(fmt.Sprint("later", i)))
+			time.Sleep(time.Second)
+		}
+		require.NoError(t, n.restart(others[0], others[0].copyDisk()).waitOpen())
+		require.Len(t, survivor.controller.Load().Image().Voters, 2)
+	})
+}
+
+// If all voters have the same damage, no intact survivor exists.
+func TestRecoverQuorumAcceptsDamageThatLeavesMetadataReadable(t *testing.T) {
+	for name, damage := range map[string]func(*testing.T, vfs.FS){
+		"corrupt quorum-state": func(t *testing.T, fsys vfs.FS) {
+			writeFile(t, fsys, filepath.Join(logDir, quorumStateFileName), []byte("x"))
+		},
+		"no segment": func(t *testing.T, fsys vfs.FS) {
+			bases, err := segmentBaseOffsets(fsys, logDir)
+			require.NoError(t, err)
+			for _, base := range bases {
+				require.NoError(t, fsys.Remove(segmentPath(logDir, base)))
+			}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				n := newTestNetwork(t, time.Millisecond)
+				survivor, others := n.startQuorumWithSnapshots()
+				for _, h := range append(others, survivor) {
+					h.kill()
+				}
+				disk := survivor.copyDisk()
+				damage(t, disk)
+				plan, err := survivor.recoverQuorum(t.Context(), disk, n, true)
+				require.NoError(t, err)
+				require.Len(t, plan.Damage, 1)
+				survivor = n.restart(survivor, disk)
+				require.NoError(t, survivor.waitOpen())
+				require.True(t, survivor.hasMarker("0"))
+				require.NoError(t, survivor.commitMarker("recovered"))
+
+				// The config still lists other voters, so the sole voter cannot repair this by itself either.
+				survivor.kill()
+				disk = survivor.copyDisk()
+				damage(t, disk)
+				plan, err = survivor.recoverQuorum(t.Context(), disk, n, false)
+				require.NoError(t, err)
+				require.True(t, plan.Needed)
+			})
+		})
+	}
+}
+
+func TestVoterRemovedBeforeRecoverQuorumDoesNotRejoin(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newTestNetwork(t, time.Millisecond)
+		survivor, others := n.waitForLeader(n.startQuorum(staticQuorumConfig("prod")), time.Second)
+		removed := others[0]
+		removed.kill()
+		req := kmsg.NewPtrRemoveRaftVoterRequest()
+		req.VoterID, req.VoterDirectoryID = removed.options.NodeID, removed.options.DirectoryID
+		_, err := survivor.controller.Load().HandleLocally(t.Context(), req)
+		require.NoError(t, err)
+		survivor.kill()
+		others[1].kill()
+		disk := survivor.copyDisk()
+		_, err = survivor.recoverQuorum(t.Context(), disk, n, true)
+		require.NoError(t, err)
+		survivor = n.restart(survivor, disk)
+		require.NoError(t, survivor.waitOpen())
+		for _, h := range others {
+			require.NoError(t, n.restart(h, h.copyDisk()).waitOpen())
+		}
+		time.Sleep(5 * time.Second)
+		require.ElementsMatch(t, []int32{survivor.options.NodeID, others[1].options.NodeID},
+			voterSet(survivor.controller.Load().Image().Voters).nodeIDs())
+	})
+}
+
 func TestRemovedVoterDoesNotRejoin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newTestNetwork(t, time.Millisecond)

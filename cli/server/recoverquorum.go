@@ -68,6 +68,9 @@ func formatRecoveryPlan(p *broker.RecoveryPlan, applied bool) string {
 	var out strings.Builder
 	fmt.Fprintf(&out, "Controller %d of cluster %s, in %s\n", p.NodeID, p.ClusterID, p.Dir)
 	fmt.Fprintf(&out, "Metadata log: epoch %d, end offset %d, %d topics\n", p.Epoch, p.EndOffset, p.Topics)
+	for _, damage := range p.Damage {
+		fmt.Fprintf(&out, "Warning: %s\n", damage)
+	}
 	if !p.Needed {
 		return out.String() + "This controller already is the only voter. Nothing was changed.\n"
 	}
