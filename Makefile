@@ -77,15 +77,15 @@ fuzz: ## Run every fuzz target [FUZZTIME=20s]
 gen: ## Regenerate code, reference pages and golden files
 	$(GO) generate ./...
 
-# Like web/dist, the manifests are checked in, and a test detects that they are stale.
+# Like internal/web/dist, the manifests are checked in, and a test detects that they are stale.
 chart: ## Render the manifests of `minikafka generate k8s` from the Helm chart; needs helm
-	$(GO) test -count=1 -run TestKubernetesManifestsMatchChart ./cli/server -helm -update
+	$(GO) test -count=1 -run TestKubernetesManifestsMatchChart ./internal/cli/server -helm -update
 
-# web/dist is checked in, so only changes to the console need Node.js. A test uses
-# web/built.sha256 to detect a stale build.
-web: ## Rebuild the console, web/dist, from web/ui; needs Node.js 20
-	cd web/ui && npm ci --no-audit --no-fund && npm run check && npm run build
-	cd web && find dist ui -type f ! -path 'ui/node_modules/*' ! -name '*.mjs' ! -name api_gen.ts | \
+# internal/web/dist is checked in, so only changes to the console need Node.js. A test uses
+# internal/web/built.sha256 to detect a stale build.
+web: ## Rebuild the console, internal/web/dist, from internal/web/ui; needs Node.js 20
+	cd internal/web/ui && npm ci --no-audit --no-fund && npm run check && npm run build
+	cd internal/web && find dist ui -type f ! -path 'ui/node_modules/*' ! -name '*.mjs' ! -name api_gen.ts | \
 	  LC_ALL=C sort | xargs sha256sum >built.sha256
 
 # Without arguments: 20 virtual hours, then every mutant. See docs/internals/simulation.md.

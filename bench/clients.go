@@ -244,7 +244,7 @@ func javaConsumerPerfTest(size, count int) runFunc {
 func (e *environment) runKafkaTool(class string, args ...string) error {
 	java := []string{
 		"-Xmx512m", "-XX:+UseG1GC",
-		"-Dlog4j2.configurationFile=" + filepath.Join(e.root, "compat-tests", "kafka", "log4j2.properties"),
+		"-Dlog4j2.configurationFile=" + filepath.Join(e.root, "compat-tests/harness/kafka/log4j2.properties"),
 		"-cp", filepath.Join(e.cache, "tools-4.3.1", "*"), class,
 	}
 	cmd := exec.Command("java", append(java, args...)...)

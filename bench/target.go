@@ -127,7 +127,7 @@ func kafkaJavaCommand(o options, class string, args ...string) *exec.Cmd {
 		"-Xms1g", "-Xmx1g", "-server", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20",
 		"-XX:InitiatingHeapOccupancyPercent=35",
 		"-XX:+ExplicitGCInvokesConcurrent", "-XX:MaxInlineLevel=15", "-Djava.awt.headless=true",
-		"-Dlog4j2.configurationFile=" + filepath.Join(o.root, "compat-tests", "kafka", "log4j2.properties"),
+		"-Dlog4j2.configurationFile=" + filepath.Join(o.root, "compat-tests/harness/kafka/log4j2.properties"),
 		"-cp", filepath.Join(o.cache, "broker-4.4.0", "*"), class,
 	}
 	return exec.Command("java", append(java, args...)...)

@@ -32,10 +32,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/broker"
-	"minikafka/health"
-	"minikafka/internal/testcluster"
-	"minikafka/internal/testport"
-	"minikafka/internal/vfs"
+	"minikafka/internal/lib/vfs"
+	"minikafka/internal/spec/health"
+	"minikafka/internal/testutil/testcluster"
+	"minikafka/internal/testutil/testport"
 	"minikafka/logstore"
 	"minikafka/protocol"
 )

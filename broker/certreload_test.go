@@ -15,7 +15,7 @@ import (
 
 	"minikafka/broker"
 	"minikafka/brokertest"
-	"minikafka/internal/testtier"
+	"minikafka/internal/testutil/testtier"
 )
 
 // awaitFileCheck waits until the next connection checks the certificate files, which happens at

@@ -21,7 +21,7 @@ import (
 	"minikafka/broker"
 	"minikafka/brokertest"
 	"minikafka/config"
-	"minikafka/internal/vfs"
+	"minikafka/internal/lib/vfs"
 )
 
 func clusterClient(t *testing.T, c *brokertest.Cluster, opts ...kgo.Opt) *kgo.Client {

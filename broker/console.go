@@ -6,8 +6,8 @@ import (
 	"net"
 
 	"minikafka/broker/internal/nodehealth"
-	"minikafka/metadata"
-	"minikafka/security"
+	"minikafka/internal/server/metadata"
+	"minikafka/internal/server/security"
 )
 
 // This file supports handlers of Options.HTTP that act as Kafka clients for their users.

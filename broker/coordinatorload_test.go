@@ -12,7 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/kversion"
 
-	"minikafka/internal/vfs"
+	"minikafka/internal/lib/vfs"
 )
 
 // lockedBuffer collects log output from concurrent goroutines.

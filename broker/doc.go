@@ -7,8 +7,7 @@
 //	defer b.Stop(ctx)
 //
 // Options.Tasks is optional. Without it, the broker rejects the configs of state files, balancing
-// and mirroring. The supported Go API consists of this package and brokertasks, brokertest, config
-// and lock.
+// and mirroring. docs/compatibility-policy.md lists the supported Go API.
 //
 // # Subsystems
 //
@@ -16,6 +15,7 @@
 //
 //	handlers               API dispatch, authorization and quotas
 //	controller, metadata   metadata quorum and the immutable cluster image
+//	lifecycle              registration, heartbeats and controlled shutdown
 //	replication, logstore  partition leaders and followers, and their logs
 //	replication/mirror     copies the records of mirror topics from another cluster
 //	groupcoord             classic, consumer, share and streams groups; distributed locks are groups
@@ -24,13 +24,12 @@
 //	schemaregistry         the schema registry and its REST API
 //	brokertasks            background tasks: state files (apply), balancing and mirror sync
 //	health                 the rules that turn observed state into problems
-//	internal/membudget     the memory pool for everything that clients can grow
+//	membudget              the memory pool for everything that clients can grow
 //
 // # Components
 //
 // The node's own logic is in subpackages, none of which can refer to a Broker:
 //
-//	lifecycle                registration, heartbeats and controlled shutdown
 //	internal/network         listeners, connections, TLS, SASL and request memory
 //	internal/interbroker     requests that coordinators send to other brokers
 //	internal/coordinatorlog  a partition as the log of a coordinator

@@ -14,8 +14,8 @@ import (
 	"minikafka/broker/internal/testapi"
 	"minikafka/config"
 	"minikafka/controller"
-	"minikafka/internal/membudget"
-	"minikafka/internal/telemetry"
+	"minikafka/internal/lib/membudget"
+	"minikafka/internal/server/telemetry"
 )
 
 // startHTTP starts the HTTP server, if one is configured. It starts before the logs are loaded and

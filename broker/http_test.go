@@ -16,8 +16,8 @@ import (
 
 	"minikafka/broker"
 	"minikafka/config"
-	"minikafka/internal/testtier"
-	"minikafka/internal/vfs"
+	"minikafka/internal/lib/vfs"
+	"minikafka/internal/testutil/testtier"
 )
 
 // newHTTPBroker returns an unstarted in-memory broker. By default its Options.HTTP handler responds

@@ -12,8 +12,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/config"
-	"minikafka/internal/vfs"
-	"minikafka/metadata"
+	"minikafka/internal/lib/vfs"
+	"minikafka/internal/server/metadata"
 	"minikafka/protocol"
 )
 

@@ -14,7 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/broker"
-	"minikafka/internal/vfs"
+	"minikafka/internal/lib/vfs"
 )
 
 // slowLogFS blocks the opening of the segments of orders-0 until release is closed.

@@ -9,10 +9,10 @@ import (
 	"minikafka/broker/internal/network"
 	"minikafka/config"
 	"minikafka/controller"
-	"minikafka/internal/loggers"
-	"minikafka/internal/membudget"
+	"minikafka/internal/lib/loggers"
+	"minikafka/internal/lib/membudget"
+	"minikafka/internal/server/metadata"
 	"minikafka/logstore"
-	"minikafka/metadata"
 )
 
 func (b *Broker) openStore(ctx context.Context) (err error) {

@@ -17,8 +17,8 @@ import (
 
 	"minikafka/broker"
 	"minikafka/config"
-	"minikafka/internal/testtier"
-	"minikafka/internal/vfs"
+	"minikafka/internal/lib/vfs"
+	"minikafka/internal/testutil/testtier"
 )
 
 // testPartitions is the number of partitions that the tests spread over the log directories.

@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/broker"
-	"minikafka/internal/vfs"
+	"minikafka/internal/lib/vfs"
 )
 
 func TestLogNamesChangesAndTheirPrincipal(t *testing.T) {

@@ -9,13 +9,13 @@ import (
 	"minikafka/config"
 	"minikafka/controller"
 	"minikafka/handlers"
-	"minikafka/health"
-	"minikafka/internal/loggers"
-	"minikafka/internal/vfs"
+	"minikafka/internal/lib/loggers"
+	"minikafka/internal/lib/vfs"
+	"minikafka/internal/server/metadata"
+	"minikafka/internal/server/security"
+	"minikafka/internal/spec/health"
 	"minikafka/logstore"
-	"minikafka/metadata"
 	"minikafka/replication"
-	"minikafka/security"
 )
 
 // metadataQuorum provides the cluster metadata and access to the active controller. It is

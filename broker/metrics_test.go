@@ -24,7 +24,7 @@ import (
 	"minikafka/broker"
 	"minikafka/broker/internal/metrics"
 	"minikafka/brokertest"
-	"minikafka/internal/testtier"
+	"minikafka/internal/testutil/testtier"
 	"minikafka/lock"
 )
 

@@ -13,7 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/brokertest"
-	"minikafka/internal/mirrorspec"
+	"minikafka/internal/spec/mirrorspec"
 )
 
 func TestMirrorAuthenticatesToSourceOverSASLSSL(t *testing.T) {

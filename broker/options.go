@@ -16,12 +16,12 @@ import (
 	"minikafka/broker/internal/testapi"
 	"minikafka/config"
 	"minikafka/controller"
-	"minikafka/internal/clock"
-	"minikafka/internal/loggers"
-	"minikafka/internal/logguard"
-	"minikafka/internal/vfs"
-	"minikafka/metadata"
-	"minikafka/security"
+	"minikafka/internal/lib/clock"
+	"minikafka/internal/lib/loggers"
+	"minikafka/internal/lib/logguard"
+	"minikafka/internal/lib/vfs"
+	"minikafka/internal/server/metadata"
+	"minikafka/internal/server/security"
 )
 
 // Options configures a Broker. Only Config is required.

@@ -7,10 +7,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/broker/internal/incarnation"
-	"minikafka/broker/lifecycle"
 	"minikafka/config"
-	"minikafka/internal/loggers"
-	"minikafka/metadata"
+	"minikafka/internal/lib/loggers"
+	"minikafka/internal/server/lifecycle"
+	"minikafka/internal/server/metadata"
 )
 
 // registerAndUnfence registers the broker and waits until it is unfenced. The replica manager must

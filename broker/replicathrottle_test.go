@@ -9,7 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/brokertest"
-	"minikafka/internal/testtier"
+	"minikafka/internal/testutil/testtier"
 )
 
 func setConfig(t *testing.T, c *kgo.Client, kind kmsg.ConfigResourceType, name, key, value string) {

@@ -16,7 +16,7 @@ import (
 
 	"minikafka/broker"
 	"minikafka/brokertest"
-	"minikafka/internal/vfs"
+	"minikafka/internal/lib/vfs"
 )
 
 // registryProperties make the registry deny every request with a message that names the principal, and let a test

@@ -10,7 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/brokertest"
-	"minikafka/security"
+	"minikafka/internal/server/security"
 )
 
 // Three combined broker and controller nodes authenticate to each other over SASL_SSL. Every node

@@ -5,11 +5,11 @@ import (
 	"time"
 
 	"minikafka/broker/internal/interbroker"
-	"minikafka/coordinator"
-	"minikafka/internal/loggers"
-	"minikafka/internal/membudget"
+	"minikafka/internal/lib/loggers"
+	"minikafka/internal/lib/membudget"
+	"minikafka/internal/server/coordinator"
+	"minikafka/internal/server/sharecoord"
 	"minikafka/replication"
-	"minikafka/sharecoord"
 )
 
 // initShareCoordinator creates the share coordinator for the __share_group_state partitions that

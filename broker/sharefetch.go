@@ -4,10 +4,10 @@ import (
 	"fmt"
 
 	"minikafka/broker/internal/interbroker"
-	"minikafka/health"
-	"minikafka/internal/loggers"
-	"minikafka/internal/membudget"
-	"minikafka/sharecoord/sharefetch"
+	"minikafka/internal/lib/loggers"
+	"minikafka/internal/lib/membudget"
+	"minikafka/internal/server/sharecoord/sharefetch"
+	"minikafka/internal/spec/health"
 )
 
 // startShareFetch creates the manager for the share partitions that this broker leads.

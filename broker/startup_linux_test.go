@@ -14,7 +14,7 @@ import (
 
 	"minikafka/broker"
 	"minikafka/config"
-	"minikafka/internal/vfs"
+	"minikafka/internal/lib/vfs"
 )
 
 // While a broker catches up with the metadata, clients must get ECONNREFUSED so that they try

@@ -13,8 +13,8 @@ import (
 	"minikafka/broker"
 	"minikafka/broker/internal/metrics"
 	"minikafka/config"
-	"minikafka/health"
-	"minikafka/internal/mirrorspec"
+	"minikafka/internal/spec/health"
+	"minikafka/internal/spec/mirrorspec"
 )
 
 func TestDynamicTasksFollowConfig(t *testing.T) {

@@ -16,7 +16,7 @@ import (
 
 	"minikafka/broker"
 	"minikafka/brokertest"
-	"minikafka/internal/testtier"
+	"minikafka/internal/testutil/testtier"
 )
 
 func startWithTestAPI(t *testing.T, properties ...string) *broker.Broker {

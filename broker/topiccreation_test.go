@@ -13,8 +13,8 @@ import (
 
 	"minikafka/broker"
 	"minikafka/config"
-	"minikafka/internal/testtier"
-	"minikafka/internal/vfs"
+	"minikafka/internal/lib/vfs"
+	"minikafka/internal/testutil/testtier"
 )
 
 // startOnFS starts a broker on fsys and returns its address.

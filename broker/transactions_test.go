@@ -13,7 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/brokertest"
-	"minikafka/internal/vfs"
+	"minikafka/internal/lib/vfs"
 )
 
 // Clients older than Kafka 4.0 send AddOffsetsToTxn first. The broker verifies that with the

@@ -11,9 +11,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/internal/server/txncoord"
 	"minikafka/protocol"
 	"minikafka/replication"
-	"minikafka/txncoord"
 )
 
 type modelPartition = txncoord.TopicPartition

@@ -20,7 +20,7 @@ import (
 
 	"minikafka/config"
 	"minikafka/handlers"
-	"minikafka/internal/vfs"
+	"minikafka/internal/lib/vfs"
 	"minikafka/protocol"
 )
 

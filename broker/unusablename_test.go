@@ -13,7 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/broker"
-	"minikafka/internal/vfs"
+	"minikafka/internal/lib/vfs"
 )
 
 func TestRejectedDirectoryNameFailsOnlyItsTopic(t *testing.T) {

@@ -13,7 +13,7 @@ import (
 
 	"minikafka/brokertest"
 	"minikafka/handlers"
-	"minikafka/internal/mirrorspec"
+	"minikafka/internal/spec/mirrorspec"
 	"minikafka/protocol"
 )
 

@@ -6,9 +6,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/handlers"
-	"minikafka/internal/mirrorspec"
-	"minikafka/internal/privatetag"
-	"minikafka/internal/registryspec"
+	"minikafka/internal/spec/mirrorspec"
+	"minikafka/internal/spec/privatetag"
+	"minikafka/internal/spec/registryspec"
 	"minikafka/protocol"
 )
 

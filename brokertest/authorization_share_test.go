@@ -8,8 +8,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/handlers"
+	"minikafka/internal/server/sharecoord"
 	"minikafka/protocol"
-	"minikafka/sharecoord"
 )
 
 const sampleShareGroup = "group.share"

@@ -20,9 +20,9 @@ import (
 	"minikafka/brokertest"
 	"minikafka/config"
 	"minikafka/handlers"
-	"minikafka/internal/mirrorspec"
+	"minikafka/internal/server/security"
+	"minikafka/internal/spec/mirrorspec"
 	"minikafka/protocol"
-	"minikafka/security"
 )
 
 // The authorization matrix is derived from the API table. Each required ACL has a sample request,

@@ -7,7 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/broker"
-	"minikafka/internal/testcluster"
+	"minikafka/internal/testutil/testcluster"
 )
 
 // The types of this package wrap those of package testcluster instead of aliasing them, because

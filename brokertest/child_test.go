@@ -19,7 +19,7 @@ import (
 
 	"minikafka/broker"
 	"minikafka/config"
-	"minikafka/internal/testtier"
+	"minikafka/internal/testutil/testtier"
 )
 
 // childDataDirEnv names the environment variable that makes the test binary run a broker on the

@@ -3,7 +3,7 @@ package brokertest
 import (
 	"testing"
 
-	"minikafka/internal/testcluster"
+	"minikafka/internal/testutil/testcluster"
 )
 
 // Cluster is a set of in-process nodes on the loopback interface that replicate, elect leaders and

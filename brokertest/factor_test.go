@@ -13,9 +13,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"minikafka/admin/balance"
 	"minikafka/brokertest"
-	"minikafka/internal/testtier"
+	"minikafka/internal/admin/balance"
+	"minikafka/internal/testutil/testtier"
 )
 
 // awaitTwoReplicas waits until each partition of topic orders has two in-sync replicas, and the

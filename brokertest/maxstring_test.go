@@ -14,7 +14,7 @@ import (
 
 	"minikafka/brokertest"
 	"minikafka/handlers"
-	"minikafka/internal/testtier"
+	"minikafka/internal/testutil/testtier"
 	"minikafka/protocol"
 )
 

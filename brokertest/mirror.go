@@ -8,9 +8,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"minikafka/admin/mirror"
+	"minikafka/internal/admin/mirror"
 	"minikafka/internal/kclient"
-	"minikafka/internal/mirrorspec"
+	"minikafka/internal/spec/mirrorspec"
 )
 
 const (

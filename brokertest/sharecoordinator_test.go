@@ -14,7 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/brokertest"
-	"minikafka/sharecoord"
+	"minikafka/internal/server/sharecoord"
 )
 
 // With six partitions, the group coordinator reaches both local and remote share coordinators and

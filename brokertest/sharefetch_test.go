@@ -14,10 +14,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"minikafka/admin"
 	"minikafka/brokertest"
-	"minikafka/internal/sharestats"
-	"minikafka/internal/testtier"
+	"minikafka/internal/admin"
+	"minikafka/internal/spec/sharestats"
+	"minikafka/internal/testutil/testtier"
 	"minikafka/protocol"
 )
 

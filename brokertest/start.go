@@ -14,8 +14,8 @@ package brokertest
 import (
 	"testing"
 
-	"minikafka/brokertasks"
-	"minikafka/internal/testcluster"
+	"minikafka/broker/brokertasks"
+	"minikafka/internal/testutil/testcluster"
 )
 
 // ControllerID is the node ID of the controller started by [StartWithDedicatedController].

@@ -21,7 +21,7 @@ import (
 	"minikafka/broker"
 	"minikafka/brokertest"
 	"minikafka/config"
-	"minikafka/metadata"
+	"minikafka/internal/server/metadata"
 	"minikafka/protocol"
 )
 

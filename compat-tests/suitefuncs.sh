@@ -35,14 +35,14 @@ need_promtool() { need command -v promtool -- prometheus; }
 need_browser() { need command -v npm -- npm && need command -v chromium -- chromium; }
 need_langs() { compat-tests/clients/langs/setup; }
 need_schemas() { compat-tests/clients/schemas/setup; }
-need_configcenters() { compat-tests/configcenters/install; }
+need_configcenters() { compat-tests/features/configcenters/install; }
 
 need_kafka() {
   need command -v javac -- openjdk-17-jdk-headless &&
     compat-tests/apache-kafka fetch && TOOLS_VERSION=4.4.0 compat-tests/apache-kafka fetch
 }
 
-need_kafkatests() { compat-tests/kafkatests/setup; }
+need_kafkatests() { compat-tests/conformance/kafkatests/setup; }
 
 need_root() {
   [ "$(id -u)" = 0 ] || { echo "network namespaces, mounts and containers need root" >&2; return 1; }
@@ -162,13 +162,13 @@ fresh_kafka() {
 verify_recordings() {
   fresh_kafka group.consumer.assignment.interval.ms=0 group.consumer.heartbeat.interval.ms=5000 \
     log.initial.task.delay.ms=3600000 log.retention.check.interval.ms=3600000 "${@:2}" &&
-    compat_test ./wirediff -run TestRecordingsAreCurrent -verify $kafka -variant "$1"
+    compat_test ./conformance/wirediff -run TestRecordingsAreCurrent -verify $kafka -variant "$1"
 }
 
 recordings() {
   verify_recordings '' transaction.abort.timed.out.transaction.cleanup.interval.ms=100 &&
     compat-tests/apache-kafka stop "$work/kafka" &&
-    compat_test ./wirediff -run TestRolesMatchKafka -kafka-cluster verify
+    compat_test ./conformance/wirediff -run TestRolesMatchKafka -kafka-cluster verify
 }
 
 # Each variant needs a restart of Apache Kafka, so only one of the group variants is verified here.
@@ -218,9 +218,9 @@ dashboards() {
 
 client_suites() {
   local name failed=0
-  for name in sarama races librdkafka share logins; do compat-tests/suites/run $name || failed=1; done
+  for name in sarama races librdkafka share logins; do compat-tests/clients/suites/run $name || failed=1; done
   return $failed
 }
 
-# in_console COMMAND...: runs a command in web/ui after installing its packages.
-in_console() { (cd web/ui && npm ci --no-audit --no-fund && "$@"); }
+# in_console COMMAND...: runs a command in internal/web/ui after installing its packages.
+in_console() { (cd internal/web/ui && npm ci --no-audit --no-fund && "$@"); }

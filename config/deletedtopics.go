@@ -3,7 +3,7 @@ package config
 import (
 	"time"
 
-	"minikafka/internal/topics"
+	"minikafka/internal/spec/topics"
 )
 
 // DeletedTopicRetention returns the time for which a deleted topic with the given config overrides can be

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"minikafka/internal/topics"
+	"minikafka/internal/spec/topics"
 )
 
 // perListenerOnlyConfigs can be updated dynamically only with a listener prefix.

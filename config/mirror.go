@@ -4,7 +4,7 @@ import (
 	"maps"
 	"slices"
 
-	"minikafka/internal/mirrorspec"
+	"minikafka/internal/spec/mirrorspec"
 )
 
 // Mirror configs store the state of mirroring (ADR 0025). They are not settings of a node: Values

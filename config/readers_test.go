@@ -154,7 +154,10 @@ func keyVariable(n ast.Node, inConfig bool) string {
 func parseNodeSources(t *testing.T) (files []*ast.File) {
 	t.Helper()
 	skipped := []string{"validate.go", "dynamic.go", "dynamiclisteners.go", "describe.go", "reconfigure.go"}
-	for _, dir := range strings.Fields("config broker brokertasks cli/server controller coordinator groupcoord handlers replication security sharecoord internal/telemetry txncoord") {
+	for _, dir := range []string{
+		"config", "broker", "controller", "groupcoord", "handlers", "replication",
+		"internal/cli/server", "internal/server",
+	} {
 		require.NoError(t,
 			filepath.WalkDir(filepath.Join("..", dir), func(path string, d fs.DirEntry, err error) error {
 				if err != nil || filepath.Ext(path) != ".go" || strings.HasSuffix(path, "_test.go") ||

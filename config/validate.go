@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"minikafka/internal/humanize"
+	"minikafka/internal/lib/humanize"
 )
 
 // Valid values of process.roles.

@@ -13,9 +13,9 @@ import (
 
 	"minikafka/config"
 	"minikafka/controller/fsm"
-	"minikafka/internal/clock"
-	"minikafka/internal/membudget"
-	"minikafka/metadata"
+	"minikafka/internal/lib/clock"
+	"minikafka/internal/lib/membudget"
+	"minikafka/internal/server/metadata"
 	"minikafka/protocol"
 )
 

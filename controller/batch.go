@@ -3,7 +3,7 @@ package controller
 import (
 	"fmt"
 
-	"minikafka/metadata"
+	"minikafka/internal/server/metadata"
 	"minikafka/protocol"
 )
 

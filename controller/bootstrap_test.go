@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"minikafka/controller/fsm"
-	"minikafka/metadata"
+	"minikafka/internal/server/metadata"
 )
 
 // A follower formats its own directory as if for a new cluster, but the replicated log is

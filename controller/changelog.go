@@ -12,8 +12,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/controller/fsm"
-	"minikafka/internal/loggers"
-	"minikafka/metadata"
+	"minikafka/internal/lib/loggers"
+	"minikafka/internal/server/metadata"
 )
 
 // clientChange summarizes the records that a client's request generated. Metadata records do not

@@ -11,7 +11,7 @@ import (
 
 	"minikafka/config"
 	"minikafka/controller/fsm"
-	"minikafka/metadata"
+	"minikafka/internal/server/metadata"
 	"minikafka/protocol"
 )
 

@@ -15,11 +15,11 @@ import (
 
 	"minikafka/config"
 	"minikafka/controller/fsm"
-	"minikafka/internal/clock"
-	"minikafka/internal/loggers"
-	"minikafka/internal/membudget"
-	"minikafka/internal/vfs"
-	"minikafka/metadata"
+	"minikafka/internal/lib/clock"
+	"minikafka/internal/lib/loggers"
+	"minikafka/internal/lib/membudget"
+	"minikafka/internal/lib/vfs"
+	"minikafka/internal/server/metadata"
 	"minikafka/protocol"
 )
 

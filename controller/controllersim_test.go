@@ -18,9 +18,9 @@ import (
 
 	"minikafka/config"
 	"minikafka/controller/fsm"
-	"minikafka/internal/testtier"
-	"minikafka/internal/vfs"
-	"minikafka/metadata"
+	"minikafka/internal/lib/vfs"
+	"minikafka/internal/server/metadata"
+	"minikafka/internal/testutil/testtier"
 	"minikafka/protocol"
 )
 

@@ -11,9 +11,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/config"
-	"minikafka/internal/testtier"
-	"minikafka/internal/vfs"
-	"minikafka/metadata"
+	"minikafka/internal/lib/vfs"
+	"minikafka/internal/server/metadata"
+	"minikafka/internal/testutil/testtier"
 	"minikafka/protocol"
 )
 

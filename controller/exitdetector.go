@@ -13,7 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"minikafka/controller/fsm"
-	"minikafka/metadata"
+	"minikafka/internal/server/metadata"
 )
 
 // exitDetector detects a broker's process exit long before its session expires: the kernel closes

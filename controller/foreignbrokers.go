@@ -8,7 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"minikafka/internal/clock"
+	"minikafka/internal/lib/clock"
 )
 
 // A sole voter that has lost its disk creates a new cluster. Only the surviving brokers know of the

@@ -9,8 +9,8 @@ import (
 
 	"minikafka/config"
 	"minikafka/controller/fsm"
+	"minikafka/internal/server/metadata"
 	"minikafka/logstore"
-	"minikafka/metadata"
 )
 
 // bootstrapFeatures returns the default feature records with the given levels overridden. As with

@@ -10,9 +10,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"minikafka/config"
-	"minikafka/internal/clock"
-	"minikafka/internal/vfs"
-	"minikafka/metadata"
+	"minikafka/internal/lib/clock"
+	"minikafka/internal/lib/vfs"
+	"minikafka/internal/server/metadata"
 	"minikafka/protocol"
 )
 

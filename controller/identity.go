@@ -13,7 +13,7 @@ import (
 
 	"minikafka/config"
 	"minikafka/controller/fsm"
-	"minikafka/metadata"
+	"minikafka/internal/server/metadata"
 	"minikafka/protocol"
 )
 

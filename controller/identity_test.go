@@ -13,7 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"go.etcd.io/raft/v3/raftpb"
 
-	"minikafka/metadata"
+	"minikafka/internal/server/metadata"
 )
 
 func TestClonedStaticQuorumNeverDialsOriginal(t *testing.T) {

@@ -10,8 +10,8 @@ import (
 	"strings"
 
 	"minikafka/config"
+	"minikafka/internal/server/metadata"
 	"minikafka/logstore"
-	"minikafka/metadata"
 	"minikafka/protocol"
 )
 

@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"minikafka/controller/fsm"
-	"minikafka/metadata"
+	"minikafka/internal/server/metadata"
 )
 
 // Leadership and activation

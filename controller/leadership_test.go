@@ -19,7 +19,7 @@ import (
 
 	"minikafka/config"
 	"minikafka/controller/fsm"
-	"minikafka/metadata"
+	"minikafka/internal/server/metadata"
 )
 
 // A proposal from an earlier epoch arrives after this node was re-elected and has a batch in

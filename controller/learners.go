@@ -11,7 +11,7 @@ import (
 	"go.etcd.io/raft/v3/tracker"
 
 	"minikafka/config"
-	"minikafka/metadata"
+	"minikafka/internal/server/metadata"
 	"minikafka/protocol"
 )
 

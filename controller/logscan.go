@@ -7,7 +7,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"minikafka/internal/vfs"
+	"minikafka/internal/lib/vfs"
 	"minikafka/logstore"
 	"minikafka/protocol"
 )

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"minikafka/metadata"
+	"minikafka/internal/server/metadata"
 )
 
 // quorumBootstrap decides how a controller of a multi-voter quorum starts. It is a pure state

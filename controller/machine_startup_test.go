@@ -5,8 +5,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"minikafka/internal/testtier"
-	"minikafka/metadata"
+	"minikafka/internal/server/metadata"
+	"minikafka/internal/testutil/testtier"
 )
 
 // modelVoterSet holds the directory IDs of three voters. The zero value means no voter set.

@@ -10,8 +10,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"minikafka/internal/clock"
-	"minikafka/metadata"
+	"minikafka/internal/lib/clock"
+	"minikafka/internal/server/metadata"
 	"minikafka/protocol"
 )
 

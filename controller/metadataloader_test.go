@@ -10,7 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"minikafka/metadata"
+	"minikafka/internal/server/metadata"
 )
 
 // In an idle cluster, no record follows the snapshot until this node has started.

@@ -7,7 +7,7 @@ import (
 	"go.etcd.io/raft/v3"
 
 	"minikafka/controller/fsm"
-	"minikafka/metadata"
+	"minikafka/internal/server/metadata"
 )
 
 // quorumMetrics holds the counters and gauges that the controller's goroutines update.

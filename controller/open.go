@@ -9,11 +9,11 @@ import (
 
 	"minikafka/config"
 	"minikafka/controller/fsm"
-	"minikafka/internal/clock"
-	"minikafka/internal/loggers"
-	"minikafka/internal/topics"
+	"minikafka/internal/lib/clock"
+	"minikafka/internal/lib/loggers"
+	"minikafka/internal/server/metadata"
+	"minikafka/internal/spec/topics"
 	"minikafka/logstore"
-	"minikafka/metadata"
 )
 
 const (

@@ -10,7 +10,7 @@ import (
 	"strconv"
 	"time"
 
-	"minikafka/internal/vfs"
+	"minikafka/internal/lib/vfs"
 	"minikafka/logstore"
 	"minikafka/protocol"
 )

@@ -11,9 +11,9 @@ import (
 	"path/filepath"
 	"slices"
 
-	"minikafka/internal/vfs"
+	"minikafka/internal/lib/vfs"
+	"minikafka/internal/server/metadata"
 	"minikafka/logstore"
-	"minikafka/metadata"
 	"minikafka/protocol"
 )
 

@@ -8,8 +8,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"minikafka/config"
-	"minikafka/internal/vfs"
-	"minikafka/metadata"
+	"minikafka/internal/lib/vfs"
+	"minikafka/internal/server/metadata"
 	"minikafka/protocol"
 )
 

@@ -17,8 +17,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"minikafka/controller/fsm"
-	"minikafka/internal/vfs"
-	"minikafka/metadata"
+	"minikafka/internal/lib/vfs"
+	"minikafka/internal/server/metadata"
 	"minikafka/protocol"
 )
 

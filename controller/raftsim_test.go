@@ -20,9 +20,9 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"minikafka/config"
-	"minikafka/internal/testtier"
-	"minikafka/internal/vfs"
-	"minikafka/metadata"
+	"minikafka/internal/lib/vfs"
+	"minikafka/internal/server/metadata"
+	"minikafka/internal/testutil/testtier"
 	"minikafka/protocol"
 )
 

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"minikafka/controller/fsm"
+	"minikafka/internal/server/metadata"
 	"minikafka/logstore"
-	"minikafka/metadata"
 	"minikafka/protocol"
 )
 

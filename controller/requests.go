@@ -10,7 +10,7 @@ import (
 
 	"minikafka/config"
 	"minikafka/controller/fsm"
-	"minikafka/metadata"
+	"minikafka/internal/server/metadata"
 )
 
 // Request routes a request that has an [fsm.Rule] to the active controller, local or remote. It

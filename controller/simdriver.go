@@ -12,7 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/controller/fsm"
-	"minikafka/metadata"
+	"minikafka/internal/server/metadata"
 	"minikafka/protocol"
 )
 

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"minikafka/config"
-	"minikafka/internal/clock"
-	"minikafka/metadata"
+	"minikafka/internal/lib/clock"
+	"minikafka/internal/server/metadata"
 )
 
 // snapshotGenerator snapshots the metadata log by size and by time and deletes the data that a

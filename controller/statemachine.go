@@ -6,7 +6,7 @@ import (
 	mathrand "math/rand/v2"
 
 	"minikafka/controller/fsm"
-	"minikafka/metadata"
+	"minikafka/internal/server/metadata"
 	"minikafka/protocol"
 )
 

@@ -12,9 +12,9 @@ import (
 	"slices"
 
 	"minikafka/config"
-	"minikafka/internal/vfs"
+	"minikafka/internal/lib/vfs"
+	"minikafka/internal/server/metadata"
 	"minikafka/logstore"
-	"minikafka/metadata"
 	"minikafka/protocol"
 )
 

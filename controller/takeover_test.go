@@ -9,9 +9,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"minikafka/internal/vfs"
+	"minikafka/internal/lib/vfs"
+	"minikafka/internal/server/metadata"
 	"minikafka/logstore"
-	"minikafka/metadata"
 )
 
 const kafkaClusterID = "AAAAAAAAQACEAAAAAAAAAA"

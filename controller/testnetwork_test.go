@@ -18,8 +18,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/config"
-	"minikafka/internal/vfs"
-	"minikafka/metadata"
+	"minikafka/internal/lib/vfs"
+	"minikafka/internal/server/metadata"
 )
 
 // testNetwork runs complete controllers over in-memory connections, inside a synctest bubble.

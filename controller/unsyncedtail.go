@@ -9,7 +9,7 @@ import (
 	"path/filepath"
 	"strconv"
 
-	"minikafka/internal/vfs"
+	"minikafka/internal/lib/vfs"
 	"minikafka/logstore"
 	"minikafka/protocol"
 )

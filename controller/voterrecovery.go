@@ -13,7 +13,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"go.etcd.io/raft/v3/tracker"
 
-	"minikafka/internal/vfs"
+	"minikafka/internal/lib/vfs"
 	"minikafka/logstore"
 )
 

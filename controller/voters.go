@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"minikafka/config"
-	"minikafka/metadata"
+	"minikafka/internal/server/metadata"
 )
 
 // voterSet lists the voters of a quorum in node ID order, as in a VotersRecord.

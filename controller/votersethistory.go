@@ -3,7 +3,7 @@ package controller
 import (
 	"slices"
 
-	"minikafka/metadata"
+	"minikafka/internal/server/metadata"
 )
 
 // voterSetEntry is a voter set together with the raft index at which it takes effect.

@@ -35,7 +35,7 @@ COPY --from=files --chown=1000:0 /user/etc-kafka /etc/kafka
 COPY --from=files --chown=1000:0 /user/etc-confluent /etc/confluent
 COPY --from=files --chown=1000:0 /user/data /var/lib/kafka
 COPY --from=files --chown=1000:0 /user/shared /mnt/shared
-# Users of other images mount their volumes here (see cli/server/datadir.go). The directories must
+# Users of other images mount their volumes here (see internal/cli/server/datadir.go). The directories must
 # exist because a new volume inherits its owner.
 COPY --from=files --chown=1000:0 /user/bitnami /bitnami
 COPY --from=files --chown=1000:0 /user/debezium /kafka

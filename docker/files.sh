@@ -21,7 +21,7 @@ ${EMULATOR:-} "$busybox" --list-full | while read -r applet; do
   [ -d "$root/${applet%/*}" ] || mkdir -p "$root/${applet%/*}"
   ln -s /bin/busybox "$root/$applet"
 done
-# The binary acts as an init process when a shell is PID 1; see cli/server/shell_linux.go.
+# The binary acts as an init process when a shell is PID 1; see internal/cli/server/shell_linux.go.
 ln -s /usr/bin/minikafka "$root/bin/sh"
 ln -s /usr/bin/minikafka "$root/bin/bash"
 printf 'root:x:0:0:root:/root:/bin/sh\nappuser:x:1000:1000::/home/appuser:/bin/bash\n' >"$root/etc/passwd"
@@ -84,7 +84,7 @@ for name in run.sh usr/bin/start-kafka.sh; do ln -s /opt/bitnami/scripts/kafka/r
 mkdir -p "$user/debezium/data"
 for dir in home debezium; do ln -s /opt/kafka/bin /opt/kafka/config "$user/$dir/"; done
 
-# Redpanda's image has rpk as its entry point; see cli/redpanda/rpk.go.
+# Redpanda's image has rpk as its entry point; see internal/cli/redpanda/rpk.go.
 mkdir -p "$user/etc-redpanda" "$root/opt/redpanda/bin"
 for name in curl rpk redpanda start topic cluster 'redpanda start' 'rpk redpanda start'; do
   ln -s minikafka "$root/usr/bin/$name"

@@ -46,7 +46,7 @@ java="$(readlink -f "$(command -v java)") -server -XX:+UseG1GC -XX:MaxGCPauseMil
 # data archives.
 apache_kafka() {
   local archive=${1:--XX:SharedArchiveFile} directory
-  local mounts=(-v "$work:/work" -v "$here/../compat-tests/kafka:/settings:ro"
+  local mounts=(-v "$work:/work" -v "$here/../compat-tests/harness/kafka:/settings:ro"
     -v "${KAFKA_CACHE:-$here/../compat-tests/.cache}/broker-4.4.0:/jars:ro")
   for directory in /usr /lib /lib64 /etc/java-*; do mounts+=(-v "$directory:$directory:ro"); done
   run --user 0 "${mounts[@]}" $image /bin/busybox sh -c "[ -e /var/lib/kafka/data/meta.properties ] ||

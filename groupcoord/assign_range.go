@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"slices"
 
-	"minikafka/metadata"
+	"minikafka/internal/server/metadata"
 )
 
 // RangeAssignor assigns each member a contiguous range of the partitions of each subscribed topic.

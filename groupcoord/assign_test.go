@@ -16,7 +16,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"minikafka/metadata"
+	"minikafka/internal/server/metadata"
 )
 
 var casesFile = flag.String("cases", "",
@@ -334,7 +334,7 @@ func forEachAssignCase(do func(n int, spec *AssignSpec)) {
 }
 
 // TestAssignorsAgainstKafka compares with the recorded output of Kafka 4.4.0's assignors
-// (compat-tests/assignors). The range assignor must match exactly. The uniform assignor must be at
+// (compat-tests/conformance/assignors). The range assignor must match exactly. The uniform assignor must be at
 // least as balanced and, if equally balanced, must not move more partitions.
 func TestAssignorsAgainstKafka(t *testing.T) {
 	if *casesFile != "" {
@@ -396,7 +396,7 @@ func formatIndexedAssignment(spec *AssignSpec, a Assignment) string {
 	return out.String()
 }
 
-// writeCases writes the input file for the Java program in compat-tests/assignors.
+// writeCases writes the input file for the Java program in compat-tests/conformance/assignors.
 func writeCases(t *testing.T) {
 	f, err := os.Create(*casesFile)
 	require.NoError(t, err)

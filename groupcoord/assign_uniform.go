@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"slices"
 
-	"minikafka/metadata"
+	"minikafka/internal/server/metadata"
 )
 
 // UniformAssignor balances partition counts across members while moving as few partitions as

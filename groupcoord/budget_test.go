@@ -10,8 +10,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"minikafka/coordinator"
-	"minikafka/internal/membudget"
+	"minikafka/internal/lib/membudget"
+	"minikafka/internal/server/coordinator"
 )
 
 // budgetHarness runs the classic group g under a memory budget.

@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"minikafka/internal/membudget"
+	"minikafka/internal/lib/membudget"
 )
 
 // reloadHarness runs a coordinator that gets a new memory pool at each restart, as a process does.

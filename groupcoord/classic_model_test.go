@@ -10,8 +10,8 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"minikafka/coordinator"
-	"minikafka/internal/testtier"
+	"minikafka/internal/server/coordinator"
+	"minikafka/internal/testutil/testtier"
 )
 
 // classicModelOperations is the number of random operations in the classic group model test.

@@ -12,8 +12,8 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"minikafka/coordinator"
-	"minikafka/internal/testtier"
+	"minikafka/internal/server/coordinator"
+	"minikafka/internal/testutil/testtier"
 )
 
 type topicPartition struct {

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"minikafka/coordinator"
+	"minikafka/internal/server/coordinator"
 )
 
 // ConsumerState is the state of a consumer group (KIP-848), derived from its epochs and members.

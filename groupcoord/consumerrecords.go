@@ -7,8 +7,8 @@ import (
 	"maps"
 	"slices"
 
-	"minikafka/coordinator"
-	"minikafka/metadata"
+	"minikafka/internal/server/coordinator"
+	"minikafka/internal/server/metadata"
 	"minikafka/protocol"
 )
 

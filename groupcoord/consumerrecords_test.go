@@ -7,7 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"minikafka/coordinator"
+	"minikafka/internal/server/coordinator"
 )
 
 // roundTripRecord replays a record and encodes the resulting state as a record again.

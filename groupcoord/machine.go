@@ -7,8 +7,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"minikafka/config"
-	"minikafka/coordinator"
-	"minikafka/internal/membudget"
+	"minikafka/internal/lib/membudget"
+	"minikafka/internal/server/coordinator"
 )
 
 // Settings holds the configuration and dependencies of a Machine.

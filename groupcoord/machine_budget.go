@@ -3,8 +3,8 @@ package groupcoord
 import (
 	"time"
 
-	"minikafka/coordinator"
-	"minikafka/internal/membudget"
+	"minikafka/internal/lib/membudget"
+	"minikafka/internal/server/coordinator"
 )
 
 // Estimated memory of the coordinator's objects in bytes, excluding client-supplied strings.

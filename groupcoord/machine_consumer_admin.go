@@ -6,7 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"minikafka/coordinator"
+	"minikafka/internal/server/coordinator"
 )
 
 // Values of MemberType in a ConsumerGroupDescribe response.

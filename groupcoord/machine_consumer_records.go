@@ -5,7 +5,7 @@ import (
 	"maps"
 	"slices"
 
-	"minikafka/coordinator"
+	"minikafka/internal/server/coordinator"
 	"minikafka/protocol"
 )
 

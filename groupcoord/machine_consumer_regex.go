@@ -7,7 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"minikafka/coordinator"
+	"minikafka/internal/server/coordinator"
 	"minikafka/protocol"
 )
 

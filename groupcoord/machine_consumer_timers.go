@@ -3,7 +3,7 @@ package groupcoord
 import (
 	"time"
 
-	"minikafka/coordinator"
+	"minikafka/internal/server/coordinator"
 )
 
 func (m *Machine) scheduleConsumerSessionTimeout(g *consumerGroup, c *consumerMember, timeout time.Duration) {

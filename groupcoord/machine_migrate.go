@@ -3,7 +3,7 @@ package groupcoord
 import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"minikafka/coordinator"
+	"minikafka/internal/server/coordinator"
 	"minikafka/protocol"
 )
 

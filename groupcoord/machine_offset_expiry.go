@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"minikafka/coordinator"
+	"minikafka/internal/server/coordinator"
 )
 
 // The offset expiry scan is spread over several Ticks. Each Tick has a work budget, measured in

@@ -12,8 +12,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kbin"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"minikafka/coordinator"
-	"minikafka/internal/deletedtopic"
+	"minikafka/internal/server/coordinator"
+	"minikafka/internal/spec/deletedtopic"
 	"minikafka/protocol"
 )
 

@@ -9,8 +9,8 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"minikafka/coordinator"
-	"minikafka/internal/deletedtopic"
+	"minikafka/internal/server/coordinator"
+	"minikafka/internal/spec/deletedtopic"
 )
 
 const testRetention = 20 * time.Minute

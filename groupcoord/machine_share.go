@@ -10,7 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/config"
-	"minikafka/coordinator"
+	"minikafka/internal/server/coordinator"
 	"minikafka/protocol"
 )
 

@@ -7,9 +7,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"minikafka/coordinator"
+	"minikafka/internal/server/coordinator"
+	"minikafka/internal/server/sharecoord"
 	"minikafka/protocol"
-	"minikafka/sharecoord"
 )
 
 // ShareDescribe replies with a []kmsg.ShareGroupDescribeResponseGroup in the order of ids.

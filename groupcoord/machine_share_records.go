@@ -1,7 +1,7 @@
 package groupcoord
 
 import (
-	"minikafka/coordinator"
+	"minikafka/internal/server/coordinator"
 )
 
 // Each save method updates a share group and writes the matching record. These records are

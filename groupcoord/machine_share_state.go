@@ -6,9 +6,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"minikafka/coordinator"
+	"minikafka/internal/server/coordinator"
+	"minikafka/internal/server/sharecoord"
 	"minikafka/protocol"
-	"minikafka/sharecoord"
 )
 
 // ShareStateAction asks the Service to send requests to the share coordinator and to pass the

@@ -11,8 +11,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/config"
-	"minikafka/coordinator"
 	"minikafka/groupcoord/streams"
+	"minikafka/internal/server/coordinator"
 )
 
 // StreamsHeartbeatResult is the reply to a streams group heartbeat.

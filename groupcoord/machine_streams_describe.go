@@ -9,8 +9,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"minikafka/coordinator"
 	"minikafka/groupcoord/streams"
+	"minikafka/internal/server/coordinator"
 )
 
 // inputPartitions returns the existing input partitions of the tasks, sorted.

@@ -6,8 +6,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"minikafka/coordinator"
 	"minikafka/groupcoord/streams"
+	"minikafka/internal/server/coordinator"
 )
 
 // Each save method updates a streams group and writes the matching record. These records are

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"minikafka/coordinator"
 	"minikafka/groupcoord/streams"
+	"minikafka/internal/server/coordinator"
 )
 
 // Summary holds the group statistics exported as metrics.

@@ -4,7 +4,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"minikafka/coordinator"
+	"minikafka/internal/server/coordinator"
 )
 
 // classicClient is a simulated classic protocol client in consumerModel. It rebalances eagerly,

@@ -17,8 +17,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/config"
-	"minikafka/coordinator"
-	"minikafka/internal/limit"
+	"minikafka/internal/lib/limit"
+	"minikafka/internal/server/coordinator"
 )
 
 func TestRegexMatchesEntireTopicName(t *testing.T) {
@@ -170,7 +170,7 @@ func TestRegexCacheReusesResultUntilTopicsChange(t *testing.T) {
 	require.Equal(t, RegexMatch{Topics: []string{"t1", "t2"}, Version: 2}, match())
 }
 
-// The expected messages were recorded from Kafka 4.4.0 with compat-tests/wirediff.
+// The expected messages were recorded from Kafka 4.4.0 with compat-tests/conformance/wirediff.
 func TestRegexSyntaxErrorsMatchKafka(t *testing.T) {
 	for pattern, want := range map[string]string{
 		"[": "missing closing ]", "(": "missing closing )", "(?=x)": "invalid or unsupported Perl syntax",

@@ -3,7 +3,7 @@ package groupcoord
 import (
 	"time"
 
-	"minikafka/internal/limit"
+	"minikafka/internal/lib/limit"
 )
 
 const (

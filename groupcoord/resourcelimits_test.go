@@ -14,7 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"minikafka/coordinator"
+	"minikafka/internal/server/coordinator"
 )
 
 // These tests cover small, valid requests that could use enough CPU or memory to block the shard's

@@ -13,7 +13,7 @@ import (
 	"github.com/cockroachdb/datadriven"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"minikafka/coordinator"
+	"minikafka/internal/server/coordinator"
 )
 
 // fakeTopics implements Topics with IDs derived from the topic names, and counts lookups.

@@ -13,11 +13,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/config"
-	"minikafka/coordinator"
-	"minikafka/internal/membudget"
-	"minikafka/internal/topics"
-	"minikafka/metadata"
-	"minikafka/sharecoord"
+	"minikafka/internal/lib/membudget"
+	"minikafka/internal/server/coordinator"
+	"minikafka/internal/server/metadata"
+	"minikafka/internal/server/sharecoord"
+	"minikafka/internal/spec/topics"
 )
 
 // Topic is the internal topic that stores group metadata and committed offsets.

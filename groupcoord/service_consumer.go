@@ -8,8 +8,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/config"
-	"minikafka/coordinator"
-	"minikafka/metadata"
+	"minikafka/internal/server/coordinator"
+	"minikafka/internal/server/metadata"
 )
 
 // configResourceGroup is the ConfigRecord resource type for group configs.

@@ -7,7 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"minikafka/coordinator"
+	"minikafka/internal/server/coordinator"
 )
 
 // GroupCalls is a multi-group request fanned out to the shards, with one response of type A per

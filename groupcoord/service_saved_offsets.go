@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
-	"minikafka/coordinator"
-	"minikafka/internal/deletedtopic"
+	"minikafka/internal/server/coordinator"
+	"minikafka/internal/spec/deletedtopic"
 )
 
 const (

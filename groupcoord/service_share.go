@@ -8,8 +8,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/config"
-	"minikafka/coordinator"
-	"minikafka/internal/clock"
+	"minikafka/internal/lib/clock"
+	"minikafka/internal/server/coordinator"
 )
 
 // ShareGroupHeartbeat submits [Machine.ShareGroupHeartbeat] to the group's shard.

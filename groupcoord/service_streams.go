@@ -6,7 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/config"
-	"minikafka/coordinator"
+	"minikafka/internal/server/coordinator"
 )
 
 // StreamsProtocolEnabled reports whether both streams.version and the broker config enable streams

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"minikafka/coordinator"
+	"minikafka/internal/server/coordinator"
 )
 
 // Summary returns statistics for the groups that this broker coordinates, sorted by group ID.

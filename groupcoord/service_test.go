@@ -12,9 +12,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/config"
-	"minikafka/coordinator"
-	"minikafka/internal/clock"
-	"minikafka/metadata"
+	"minikafka/internal/lib/clock"
+	"minikafka/internal/server/coordinator"
+	"minikafka/internal/server/metadata"
 )
 
 // serviceFixture is a Service on in-memory partitions whose leaders the test controls.

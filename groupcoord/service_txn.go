@@ -3,7 +3,7 @@ package groupcoord
 import (
 	"time"
 
-	"minikafka/coordinator"
+	"minikafka/internal/server/coordinator"
 )
 
 // Producer identifies the transactional producer of an offset commit.

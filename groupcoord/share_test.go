@@ -11,8 +11,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/config"
-	"minikafka/coordinator"
-	"minikafka/sharecoord"
+	"minikafka/internal/server/coordinator"
+	"minikafka/internal/server/sharecoord"
 )
 
 // shareHarness runs share group "g" and lets the test play the share coordinator.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"minikafka/coordinator"
+	"minikafka/internal/server/coordinator"
 )
 
 // shareMember is a member of a share group. Members may be assigned the same partition, so there is

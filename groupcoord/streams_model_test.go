@@ -11,8 +11,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/config"
-	"minikafka/coordinator"
 	"minikafka/groupcoord/streams"
+	"minikafka/internal/server/coordinator"
 )
 
 // streamsClient models one stream thread.

@@ -3,7 +3,7 @@ package groupcoord
 import (
 	"iter"
 
-	"minikafka/metadata"
+	"minikafka/internal/server/metadata"
 )
 
 // imageTopics implements Topics on top of a metadata image.

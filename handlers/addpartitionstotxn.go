@@ -8,9 +8,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/groupcoord"
-	"minikafka/internal/topics"
-	"minikafka/metadata"
-	"minikafka/txncoord"
+	"minikafka/internal/server/metadata"
+	"minikafka/internal/server/txncoord"
+	"minikafka/internal/spec/topics"
 )
 
 // addPartitionsBatchVersion is the first AddPartitionsToTxn version that is sent by brokers and

@@ -12,10 +12,10 @@ import (
 
 	"minikafka/config"
 	"minikafka/controller"
-	"minikafka/internal/clock"
-	"minikafka/internal/loggers"
-	"minikafka/internal/vfs"
-	"minikafka/metadata"
+	"minikafka/internal/lib/clock"
+	"minikafka/internal/lib/loggers"
+	"minikafka/internal/lib/vfs"
+	"minikafka/internal/server/metadata"
 )
 
 // newHandlersWithController returns handlers backed by a real in-memory controller with one

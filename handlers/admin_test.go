@@ -14,8 +14,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/config"
-	"minikafka/internal/loggers"
-	"minikafka/metadata"
+	"minikafka/internal/lib/loggers"
+	"minikafka/internal/server/metadata"
 )
 
 // The error codes and messages in the admin tests were observed on Apache Kafka 4.4.0.

@@ -13,8 +13,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/config"
-	"minikafka/internal/mirrorspec"
-	"minikafka/metadata"
+	"minikafka/internal/server/metadata"
+	"minikafka/internal/spec/mirrorspec"
 )
 
 // This file implements IncrementalAlterConfigs v0-v1 and AlterConfigs v0-v2. Like Kafka, the broker

@@ -8,8 +8,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"minikafka/internal/privatetag"
-	"minikafka/metadata"
+	"minikafka/internal/server/metadata"
+	"minikafka/internal/spec/privatetag"
 )
 
 // This file implements ApiVersions v0-v5. The network layer responds to unsupported versions.

@@ -12,7 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/controller"
-	"minikafka/security"
+	"minikafka/internal/server/security"
 )
 
 // Each entry of the API table declares the ACLs that its handler checks. A check for an undeclared

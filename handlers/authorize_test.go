@@ -12,7 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/config"
-	"minikafka/security"
+	"minikafka/internal/server/security"
 )
 
 func TestEveryAPIDeclaresRequiredACLs(t *testing.T) {

@@ -8,7 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/config"
-	"minikafka/internal/loggers"
+	"minikafka/internal/lib/loggers"
 )
 
 // This file implements the BROKER_LOGGER config resource (KIP-412). Levels apply to one node and

@@ -13,7 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"minikafka/metadata"
+	"minikafka/internal/server/metadata"
 )
 
 // handleDescribeClientQuotas serves DescribeClientQuotas v0-v1.

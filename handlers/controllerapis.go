@@ -12,9 +12,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/controller"
-	"minikafka/internal/privatetag"
+	"minikafka/internal/server/security"
+	"minikafka/internal/spec/privatetag"
 	"minikafka/protocol"
-	"minikafka/security"
 )
 
 // This file implements the controller listener: metadata log fetches, brokers' own requests, and

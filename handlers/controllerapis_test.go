@@ -9,8 +9,8 @@ import (
 
 	"minikafka/config"
 	"minikafka/controller"
-	"minikafka/metadata"
-	"minikafka/security"
+	"minikafka/internal/server/metadata"
+	"minikafka/internal/server/security"
 )
 
 func TestEnvelopeReturnsNotControllerWhenInactive(t *testing.T) {

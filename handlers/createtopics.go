@@ -8,7 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/controller"
-	"minikafka/internal/topics"
+	"minikafka/internal/spec/topics"
 )
 
 // This file implements CreateTopics v2-v7. The broker checks for duplicate names, the reserved

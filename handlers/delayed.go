@@ -7,7 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"minikafka/internal/clock"
+	"minikafka/internal/lib/clock"
 	"minikafka/replication"
 )
 

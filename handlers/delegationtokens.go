@@ -11,8 +11,8 @@ import (
 
 	"minikafka/config"
 	"minikafka/controller/fsm"
-	"minikafka/metadata"
-	"minikafka/security"
+	"minikafka/internal/server/metadata"
+	"minikafka/internal/server/security"
 )
 
 // This file implements delegation tokens (KIP-48). Clients must authenticate with their own

@@ -3,7 +3,7 @@ package handlers
 import (
 	"sync"
 
-	"minikafka/metadata"
+	"minikafka/internal/server/metadata"
 )
 
 // maxRecentlyDeletedTopics limits how many deleted topic names are remembered. A small limit

@@ -9,8 +9,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"minikafka/internal/clock"
-	"minikafka/internal/topics"
+	"minikafka/internal/lib/clock"
+	"minikafka/internal/spec/topics"
 	"minikafka/replication"
 )
 

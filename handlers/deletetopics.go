@@ -8,7 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/config"
-	"minikafka/metadata"
+	"minikafka/internal/server/metadata"
 )
 
 // This file implements DeleteTopics v1-v6; v6 adds topic IDs. A topic referenced more than once is

@@ -14,13 +14,13 @@ import (
 
 	"minikafka/config"
 	"minikafka/groupcoord"
-	"minikafka/health"
-	"minikafka/internal/history"
-	"minikafka/internal/privatetag"
-	"minikafka/metadata"
+	"minikafka/internal/server/metadata"
+	"minikafka/internal/server/security"
+	"minikafka/internal/server/txncoord"
+	"minikafka/internal/spec/health"
+	"minikafka/internal/spec/history"
+	"minikafka/internal/spec/privatetag"
 	"minikafka/replication"
-	"minikafka/security"
-	"minikafka/txncoord"
 )
 
 // maxHistoryQueryBytes allows for the longest group ID.

@@ -9,9 +9,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"minikafka/coordinator"
 	"minikafka/groupcoord"
-	"minikafka/txncoord"
+	"minikafka/internal/server/coordinator"
+	"minikafka/internal/server/txncoord"
 )
 
 // handleDescribeTransactions serves DescribeTransactions v0.

@@ -5,7 +5,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"minikafka/internal/privatetag"
+	"minikafka/internal/spec/privatetag"
 )
 
 // maxStrayDeletionBytes limits the value of privatetag.DeleteStrayLogs in a request.

@@ -1,6 +1,6 @@
 package handlers
 
-import "minikafka/metadata"
+import "minikafka/internal/server/metadata"
 
 // AutoAdvertisedAddress is this broker's address as derived from a client's connection, used if no
 // advertised listener is configured.

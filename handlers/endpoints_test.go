@@ -5,7 +5,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"minikafka/metadata"
+	"minikafka/internal/server/metadata"
 )
 
 func brokersImage(t *testing.T, records ...metadata.Record) *metadata.Image {

@@ -6,7 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"minikafka/txncoord"
+	"minikafka/internal/server/txncoord"
 )
 
 // endTxnEpochBumpVersion is the first EndTxn version that bumps the producer epoch (KIP-890).

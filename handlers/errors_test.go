@@ -9,7 +9,6 @@ import (
 	"go/token"
 	"io/fs"
 	"log/slog"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -94,7 +93,7 @@ func TestEveryExportedErrorHasACode(t *testing.T) {
 	}
 	require.NotEmpty(t, mapped)
 	declared := map[string]bool{}
-	for _, pkg := range []string{"logstore", "replication", "protocol", "security", "handlers"} {
+	for _, pkg := range []string{"logstore", "replication", "protocol", "internal/server/security", "handlers"} {
 		err := filepath.WalkDir(filepath.Join("..", pkg), func(path string, d fs.DirEntry, err error) error {
 			if err != nil || d.IsDir() || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") {
 				return err
@@ -107,9 +106,6 @@ func TestEveryExportedErrorHasACode(t *testing.T) {
 			}
 			return nil
 		})
-		if pkg == "security" && errors.Is(err, os.ErrNotExist) {
-			continue // The security package is optional for this check.
-		}
 		require.NoError(t, err)
 	}
 	require.True(t, declared["logstore.ErrStorage"] && declared["protocol.ErrCorrupt"])

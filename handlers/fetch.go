@@ -11,11 +11,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/config"
+	"minikafka/internal/server/metadata"
+	"minikafka/internal/server/security"
 	"minikafka/logstore"
-	"minikafka/metadata"
 	"minikafka/protocol"
 	"minikafka/replication"
-	"minikafka/security"
 )
 
 // This file implements Fetch v4-v18. Partitions are read in request or session order, each within

@@ -12,11 +12,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/config"
-	"minikafka/internal/clock"
-	"minikafka/metadata"
+	"minikafka/internal/lib/clock"
+	"minikafka/internal/server/metadata"
+	"minikafka/internal/server/security"
 	"minikafka/protocol"
 	"minikafka/replication"
-	"minikafka/security"
 )
 
 const followedPartitions = 200

@@ -11,14 +11,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"minikafka/internal/clock"
-	"minikafka/internal/membudget"
-	"minikafka/internal/privatetag"
+	"minikafka/internal/lib/clock"
+	"minikafka/internal/lib/membudget"
+	"minikafka/internal/spec/privatetag"
 
 	"minikafka/config"
-	"minikafka/metadata"
+	"minikafka/internal/server/metadata"
+	"minikafka/internal/server/security"
 	"minikafka/protocol"
-	"minikafka/security"
 )
 
 func sessionRequest(version int16, id, epoch int32, partitions ...int32) *kmsg.FetchRequest {

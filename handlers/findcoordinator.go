@@ -10,8 +10,8 @@ import (
 	"minikafka/config"
 	"minikafka/groupcoord"
 	"minikafka/internal/kclient"
-	"minikafka/metadata"
-	"minikafka/txncoord"
+	"minikafka/internal/server/metadata"
+	"minikafka/internal/server/txncoord"
 )
 
 // Key types of FindCoordinator.

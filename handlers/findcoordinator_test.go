@@ -11,7 +11,7 @@ import (
 
 	"minikafka/config"
 	"minikafka/controller"
-	"minikafka/metadata"
+	"minikafka/internal/server/metadata"
 )
 
 // timeoutController counts requests and fails each with a timeout.

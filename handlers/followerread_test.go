@@ -9,7 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/config"
-	"minikafka/metadata"
+	"minikafka/internal/server/metadata"
 	"minikafka/protocol"
 )
 
@@ -82,7 +82,7 @@ func TestFollowerReturnsNotLeaderForOutOfRangeOffset(t *testing.T) {
 	require.Equal(t, kerr.NotLeaderForPartition.Code, got.Topics[0].Partitions[0].ErrorCode)
 }
 
-// The choice matches Kafka's RackAwareReplicaSelector; compat-tests/cluster checks both brokers.
+// The choice matches Kafka's RackAwareReplicaSelector; compat-tests/faults/cluster checks both brokers.
 func TestFetchReturnsPreferredReplicaInConsumerRack(t *testing.T) {
 	n := newTestBroker(t)
 	for id, rack := range []string{1: "a", 2: "b", 3: "c"} {

@@ -7,8 +7,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"minikafka/internal/membudget"
-	"minikafka/txncoord"
+	"minikafka/internal/lib/membudget"
+	"minikafka/internal/server/txncoord"
 )
 
 // This file implements InitProducerId v0-v5. Without a transactional ID, the broker always assigns

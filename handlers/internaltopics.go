@@ -7,8 +7,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"minikafka/health"
-	"minikafka/internal/topics"
+	"minikafka/internal/spec/health"
+	"minikafka/internal/spec/topics"
 )
 
 // creationFailurePeriod is how long a failure to create an internal topic stays in the health report.

@@ -8,7 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"minikafka/coordinator"
+	"minikafka/internal/server/coordinator"
 )
 
 // handleListGroups serves ListGroups v0-v5 for the groups that this broker coordinates, sorted by ID.

@@ -10,8 +10,8 @@ import (
 
 	"minikafka/config"
 	"minikafka/controller/fsm"
-	"minikafka/internal/mirrorspec"
-	"minikafka/metadata"
+	"minikafka/internal/server/metadata"
+	"minikafka/internal/spec/mirrorspec"
 	"minikafka/protocol"
 	"minikafka/replication"
 )

@@ -8,7 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/groupcoord"
-	"minikafka/metadata"
+	"minikafka/internal/server/metadata"
 )
 
 // offsetTopicIDVersion is the first version of OffsetCommit and OffsetFetch that uses topic IDs.

@@ -6,7 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"minikafka/metadata"
+	"minikafka/internal/server/metadata"
 )
 
 // handleOffsetDelete serves OffsetDelete v0. It rejects unknown topics and partitions before

@@ -8,7 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/groupcoord"
-	"minikafka/metadata"
+	"minikafka/internal/server/metadata"
 )
 
 // First OffsetFetch versions with a group-level error code and with multiple groups.

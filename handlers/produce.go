@@ -10,13 +10,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"minikafka/internal/privatetag"
-	"minikafka/internal/topics"
+	"minikafka/internal/server/metadata"
+	"minikafka/internal/server/txncoord"
+	"minikafka/internal/spec/privatetag"
+	"minikafka/internal/spec/topics"
 	"minikafka/logstore"
-	"minikafka/metadata"
 	"minikafka/protocol"
 	"minikafka/replication"
-	"minikafka/txncoord"
 )
 
 // This file implements Produce v3-v13, advertised from v0 (KAFKA-18659). Checks follow Kafka's

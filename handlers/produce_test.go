@@ -11,14 +11,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/config"
-	"minikafka/internal/clock"
-	"minikafka/internal/topics"
-	"minikafka/internal/vfs"
+	"minikafka/internal/lib/clock"
+	"minikafka/internal/lib/vfs"
+	"minikafka/internal/server/metadata"
+	"minikafka/internal/server/txncoord"
+	"minikafka/internal/spec/topics"
 	"minikafka/logstore"
-	"minikafka/metadata"
 	"minikafka/protocol"
 	"minikafka/replication"
-	"minikafka/txncoord"
 )
 
 // testBroker wraps Handlers with real in-memory partitions. Topic t has ID 7 and one partition.

@@ -7,8 +7,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/groupcoord"
-	"minikafka/internal/membudget"
-	"minikafka/metadata"
+	"minikafka/internal/lib/membudget"
+	"minikafka/internal/server/metadata"
 )
 
 const (

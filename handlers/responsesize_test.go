@@ -11,13 +11,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"minikafka/coordinator"
 	"minikafka/groupcoord"
-	"minikafka/internal/membudget"
-	"minikafka/metadata"
+	"minikafka/internal/lib/membudget"
+	"minikafka/internal/server/coordinator"
+	"minikafka/internal/server/metadata"
+	"minikafka/internal/server/sharecoord"
+	"minikafka/internal/server/txncoord"
 	"minikafka/protocol"
-	"minikafka/sharecoord"
-	"minikafka/txncoord"
 )
 
 // A new API must be added to one of these lists, after a check of how large its response can be.

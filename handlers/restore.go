@@ -10,10 +10,10 @@ import (
 
 	"minikafka/controller/fsm"
 	"minikafka/groupcoord"
-	"minikafka/internal/mirrorspec"
-	"minikafka/internal/privatetag"
-	"minikafka/internal/topics"
-	"minikafka/metadata"
+	"minikafka/internal/server/metadata"
+	"minikafka/internal/spec/mirrorspec"
+	"minikafka/internal/spec/privatetag"
+	"minikafka/internal/spec/topics"
 	"minikafka/protocol"
 	"minikafka/replication"
 )

@@ -10,11 +10,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/config"
-	"minikafka/internal/privatetag"
-	"minikafka/internal/registryspec"
-	"minikafka/internal/systemtopic"
-	"minikafka/internal/topics"
-	"minikafka/metadata"
+	"minikafka/internal/kclient/systemtopic"
+	"minikafka/internal/server/metadata"
+	"minikafka/internal/spec/privatetag"
+	"minikafka/internal/spec/registryspec"
+	"minikafka/internal/spec/topics"
 	"minikafka/replication"
 )
 

@@ -10,10 +10,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"minikafka/internal/clock"
-	"minikafka/metadata"
+	"minikafka/internal/lib/clock"
+	"minikafka/internal/server/metadata"
+	"minikafka/internal/server/sharecoord/sharefetch"
 	"minikafka/protocol"
-	"minikafka/sharecoord/sharefetch"
 )
 
 // shareAckTimeout limits the wait for acknowledgements to be persisted. It is below the clients'

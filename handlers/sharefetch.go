@@ -9,13 +9,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/config"
-	"minikafka/internal/clock"
-	"minikafka/internal/membudget"
+	"minikafka/internal/lib/clock"
+	"minikafka/internal/lib/membudget"
+	"minikafka/internal/server/security"
+	"minikafka/internal/server/sharecoord"
+	"minikafka/internal/server/sharecoord/sharefetch"
 	"minikafka/protocol"
 	"minikafka/replication"
-	"minikafka/security"
-	"minikafka/sharecoord"
-	"minikafka/sharecoord/sharefetch"
 )
 
 // This file implements ShareFetch v1-v2. A request updates its share session, applies its

@@ -9,7 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/groupcoord"
-	"minikafka/sharecoord"
+	"minikafka/internal/server/sharecoord"
 )
 
 // shareAdminTimeout limits a request that the group coordinator passes on to share coordinators.

@@ -10,8 +10,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/groupcoord"
+	"minikafka/internal/server/sharecoord"
 	"minikafka/replication"
-	"minikafka/sharecoord"
 )
 
 // ShareOffsetLister looks up the offsets of partitions at their local or remote leaders.

@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"minikafka/sharecoord"
+	"minikafka/internal/server/sharecoord"
 )
 
 // handleShareState serves InitializeShareGroupState, ReadShareGroupState, WriteShareGroupState,

@@ -5,8 +5,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"minikafka/internal/privatetag"
-	"minikafka/internal/sharestats"
+	"minikafka/internal/spec/privatetag"
+	"minikafka/internal/spec/sharestats"
 )
 
 // addShareStats sets privatetag.ShareStats in entry if g requests it. The client must be authorized to

@@ -12,8 +12,8 @@ import (
 
 	"minikafka/groupcoord"
 	"minikafka/groupcoord/streams"
-	"minikafka/internal/topics"
-	"minikafka/metadata"
+	"minikafka/internal/server/metadata"
+	"minikafka/internal/spec/topics"
 )
 
 // handleStreamsGroupHeartbeat serves StreamsGroupHeartbeat v0-v1 (KIP-1071).

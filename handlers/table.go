@@ -7,9 +7,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/internal/server/security"
 	"minikafka/protocol"
 	"minikafka/replication"
-	"minikafka/security"
 )
 
 // Request holds a request's header and connection context.

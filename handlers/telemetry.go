@@ -6,7 +6,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"minikafka/internal/telemetry"
+	"minikafka/internal/server/telemetry"
 )
 
 // This file implements GetTelemetrySubscriptions v0 and PushTelemetry v0 (KIP-714). As in Apache

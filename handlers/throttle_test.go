@@ -8,9 +8,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/config"
-	"minikafka/internal/clock"
-	"minikafka/metadata"
-	"minikafka/security"
+	"minikafka/internal/lib/clock"
+	"minikafka/internal/server/metadata"
+	"minikafka/internal/server/security"
 )
 
 type countingClock struct {

@@ -3,7 +3,7 @@ package handlers
 import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"minikafka/metadata"
+	"minikafka/internal/server/metadata"
 )
 
 // These lookups reveal whether a topic exists only to authorized clients. Handlers that must match

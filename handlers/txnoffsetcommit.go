@@ -8,9 +8,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/groupcoord"
+	"minikafka/internal/server/txncoord"
 	"minikafka/logstore"
 	"minikafka/replication"
-	"minikafka/txncoord"
 )
 
 // txnCommitTopicIDVersion is the first TxnOffsetCommit version that uses topic IDs.

@@ -10,10 +10,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/config"
+	"minikafka/internal/server/txncoord"
 	"minikafka/logstore"
 	"minikafka/protocol"
 	"minikafka/replication"
-	"minikafka/txncoord"
 )
 
 // This file verifies that partitions belong to a transaction before they are written (KIP-890), and

@@ -9,9 +9,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"minikafka/metadata"
+	"minikafka/internal/server/metadata"
+	"minikafka/internal/server/txncoord"
 	"minikafka/protocol"
-	"minikafka/txncoord"
 )
 
 // callbackTxnAdder accepts all partitions after running a callback.

@@ -13,11 +13,11 @@ import (
 
 	"minikafka/config"
 	"minikafka/groupcoord"
-	"minikafka/internal/deletedtopic"
-	"minikafka/internal/privatetag"
+	"minikafka/internal/server/metadata"
+	"minikafka/internal/server/sharecoord"
+	"minikafka/internal/spec/deletedtopic"
+	"minikafka/internal/spec/privatetag"
 	"minikafka/logstore"
-	"minikafka/metadata"
-	"minikafka/sharecoord"
 )
 
 // This file serves privatetag.DeletedTopics (ADR 0042). A request with that tag has no other effect.

@@ -10,9 +10,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/internal/server/metadata"
+	"minikafka/internal/server/txncoord"
 	"minikafka/logstore"
-	"minikafka/metadata"
-	"minikafka/txncoord"
 )
 
 // markersTimeout limits the wait for markers to commit. It is Kafka's default request.timeout.ms.

@@ -8,7 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"minikafka/txncoord"
+	"minikafka/internal/server/txncoord"
 )
 
 // barrierMarkerWriter completes no marker until the expected number has been submitted.

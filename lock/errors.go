@@ -8,7 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"minikafka/internal/kclient"
-	"minikafka/internal/topics"
+	"minikafka/internal/spec/topics"
 )
 
 var (

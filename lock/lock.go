@@ -13,7 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/internal/kclient"
-	"minikafka/internal/topics"
+	"minikafka/internal/spec/topics"
 )
 
 const (

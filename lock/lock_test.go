@@ -24,8 +24,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kversion"
 
 	"minikafka/internal/kclient"
-	"minikafka/internal/testcluster"
-	"minikafka/internal/testtier"
+	"minikafka/internal/testutil/testcluster"
+	"minikafka/internal/testutil/testtier"
 )
 
 const (

@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/internal/kclient"
-	"minikafka/internal/systemtopic"
+	"minikafka/internal/kclient/systemtopic"
 )
 
 // topicInfo identifies one incarnation of Topic and its leader.

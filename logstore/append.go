@@ -4,8 +4,8 @@ import (
 	"errors"
 	"fmt"
 
-	"minikafka/internal/invariant"
-	"minikafka/internal/vfs"
+	"minikafka/internal/lib/invariant"
+	"minikafka/internal/lib/vfs"
 	"minikafka/protocol"
 )
 

@@ -12,7 +12,7 @@ import (
 	"strconv"
 	"strings"
 
-	"minikafka/internal/vfs"
+	"minikafka/internal/lib/vfs"
 )
 
 // Checkpoint files use Kafka's CheckpointFile text format: a version line ("0"), a line with the

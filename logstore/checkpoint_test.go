@@ -9,8 +9,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"minikafka/internal/testtier"
-	"minikafka/internal/vfs"
+	"minikafka/internal/lib/vfs"
+	"minikafka/internal/testutil/testtier"
 	"minikafka/protocol"
 )
 

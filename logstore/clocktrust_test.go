@@ -7,8 +7,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"minikafka/internal/clock"
-	"minikafka/internal/vfs"
+	"minikafka/internal/lib/clock"
+	"minikafka/internal/lib/vfs"
 	"minikafka/protocol"
 )
 

@@ -8,7 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"minikafka/internal/testtier"
+	"minikafka/internal/testutil/testtier"
 	"minikafka/protocol"
 )
 

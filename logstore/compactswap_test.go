@@ -5,7 +5,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"minikafka/internal/vfs"
+	"minikafka/internal/lib/vfs"
 )
 
 func TestCrashDuringSwapRollbackDoesNotInstallIncompleteSwap(t *testing.T) {

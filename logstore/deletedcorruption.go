@@ -1,6 +1,6 @@
 package logstore
 
-import "minikafka/internal/vfs"
+import "minikafka/internal/lib/vfs"
 
 // The first segment can have corrupt batches below the log start offset. No replica can repair them, and
 // no record is lost. A scan that passes through them would still fail, or return a deleted batch whose

@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"strings"
 
-	"minikafka/internal/topics"
+	"minikafka/internal/spec/topics"
 )
 
 // Directory name suffixes of deleted, future and stray logs.

@@ -9,8 +9,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"minikafka/internal/clock"
-	"minikafka/internal/vfs"
+	"minikafka/internal/lib/clock"
+	"minikafka/internal/lib/vfs"
 )
 
 // DirState is the condition of a log directory. Only DirFailed is permanent.

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"minikafka/internal/clock"
+	"minikafka/internal/lib/clock"
 )
 
 // This file keeps a directory whose disk blocks from stopping the background work and the shutdown of

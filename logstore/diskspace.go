@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"minikafka/internal/vfs"
+	"minikafka/internal/lib/vfs"
 )
 
 // A full disk is fatal because the metadata log cannot be written, so some space is reserved. When

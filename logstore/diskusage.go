@@ -14,8 +14,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"minikafka/internal/diskusage"
-	"minikafka/internal/vfs"
+	"minikafka/internal/lib/vfs"
+	"minikafka/internal/spec/diskusage"
 	"minikafka/protocol"
 )
 

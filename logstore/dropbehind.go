@@ -3,7 +3,7 @@ package logstore
 import (
 	"sync/atomic"
 
-	"minikafka/internal/vfs"
+	"minikafka/internal/lib/vfs"
 )
 
 // This file keeps sequential reads of old data from filling the page cache, where they would replace

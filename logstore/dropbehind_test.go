@@ -5,7 +5,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"minikafka/internal/vfs"
+	"minikafka/internal/lib/vfs"
 )
 
 // pageCacheFile is a file whose extents are cached from firstCached on. It records the dropped extents.

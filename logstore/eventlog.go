@@ -5,7 +5,7 @@ import (
 	"log/slog"
 	"slices"
 
-	"minikafka/internal/loggers"
+	"minikafka/internal/lib/loggers"
 )
 
 // cleanerLogger returns the logger for the compaction of l.

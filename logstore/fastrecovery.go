@@ -6,7 +6,7 @@ import (
 	"slices"
 	"sort"
 
-	"minikafka/internal/vfs"
+	"minikafka/internal/lib/vfs"
 )
 
 // This file implements fast recovery after a process kill, when the page cache still has all writes

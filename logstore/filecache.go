@@ -8,7 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"minikafka/internal/vfs"
+	"minikafka/internal/lib/vfs"
 )
 
 // errSegmentRemoved means that the segment was deleted or replaced. Readers retry with the current

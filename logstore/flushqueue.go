@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"minikafka/internal/clock"
+	"minikafka/internal/lib/clock"
 )
 
 // This file runs the flushes that flush.messages requires, outside the append path (ADR 0037).

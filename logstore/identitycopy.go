@@ -7,7 +7,7 @@ import (
 	"io/fs"
 	"path/filepath"
 
-	"minikafka/internal/vfs"
+	"minikafka/internal/lib/vfs"
 )
 
 // metaPropertiesCopyFile is a checksummed copy of meta.properties, from which a node restores its

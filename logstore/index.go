@@ -9,7 +9,7 @@ import (
 	"os"
 	"sort"
 
-	"minikafka/internal/vfs"
+	"minikafka/internal/lib/vfs"
 )
 
 // Each segment has two sparse indexes with big-endian, strictly increasing entries:

@@ -5,7 +5,7 @@ import (
 	"io"
 	"path/filepath"
 
-	"minikafka/internal/vfs"
+	"minikafka/internal/lib/vfs"
 	"minikafka/protocol"
 )
 

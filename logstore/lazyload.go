@@ -9,7 +9,7 @@ import (
 	"slices"
 	"sync"
 
-	"minikafka/internal/vfs"
+	"minikafka/internal/lib/vfs"
 )
 
 // unloadedLog is a log that exists on disk but is not loaded yet. Recovering thousands of logs

@@ -11,7 +11,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"minikafka/internal/vfs"
+	"minikafka/internal/lib/vfs"
 )
 
 // epochEntry maps a leader epoch to its start offset.

@@ -9,8 +9,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"minikafka/internal/clock"
-	"minikafka/internal/vfs"
+	"minikafka/internal/lib/clock"
+	"minikafka/internal/lib/vfs"
 )
 
 // These tests check the learning guide's exercises (devtools/exercise). Each failure message

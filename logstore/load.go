@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"strings"
 
-	"minikafka/internal/vfs"
+	"minikafka/internal/lib/vfs"
 )
 
 // checkpointState holds a log's checkpointed offsets and shutdown status. Offsets without a

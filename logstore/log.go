@@ -10,8 +10,8 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"minikafka/internal/clock"
-	"minikafka/internal/vfs"
+	"minikafka/internal/lib/clock"
+	"minikafka/internal/lib/vfs"
 )
 
 // Log is the log of one partition (Kafka's UnifiedLog). It is safe for concurrent use. Appends are

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"minikafka/internal/vfs"
+	"minikafka/internal/lib/vfs"
 )
 
 // logDir is one directory in log.dirs. The first I/O error takes it and all its logs offline until

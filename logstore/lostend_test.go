@@ -8,7 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"minikafka/internal/vfs"
+	"minikafka/internal/lib/vfs"
 )
 
 // newShortenedLog returns a killed log that has lost the committed but unflushed offsets 22 and 23.

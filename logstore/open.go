@@ -7,8 +7,8 @@ import (
 	"log/slog"
 	"path/filepath"
 
-	"minikafka/internal/clock"
-	"minikafka/internal/vfs"
+	"minikafka/internal/lib/clock"
+	"minikafka/internal/lib/vfs"
 )
 
 // LogOptions configures a standalone log, such as the metadata log.

@@ -9,7 +9,7 @@ import (
 	"syscall"
 	"time"
 
-	"minikafka/internal/vfs"
+	"minikafka/internal/lib/vfs"
 )
 
 // A legal topic name is not a usable directory name everywhere. macOS and Windows ignore case,

@@ -10,8 +10,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"minikafka/internal/clock"
-	"minikafka/internal/membudget"
+	"minikafka/internal/lib/clock"
+	"minikafka/internal/lib/membudget"
 	"minikafka/protocol"
 )
 

@@ -7,9 +7,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"minikafka/internal/clock"
-	"minikafka/internal/membudget"
-	"minikafka/internal/vfs"
+	"minikafka/internal/lib/clock"
+	"minikafka/internal/lib/membudget"
+	"minikafka/internal/lib/vfs"
 	"minikafka/protocol"
 )
 

@@ -10,7 +10,7 @@ import (
 	"slices"
 	"time"
 
-	"minikafka/internal/vfs"
+	"minikafka/internal/lib/vfs"
 )
 
 // A producer snapshot, <offset>.snapshot, stores the producer state for all batches below offset.

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"minikafka/internal/vfs"
+	"minikafka/internal/lib/vfs"
 )
 
 // Names of the files that identify a log directory and a partition.

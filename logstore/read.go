@@ -7,7 +7,7 @@ import (
 	"io/fs"
 	"slices"
 
-	"minikafka/internal/vfs"
+	"minikafka/internal/lib/vfs"
 	"minikafka/protocol"
 )
 

@@ -15,7 +15,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"minikafka/internal/vfs"
+	"minikafka/internal/lib/vfs"
 	"minikafka/protocol"
 )
 

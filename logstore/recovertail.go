@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"path/filepath"
 
-	"minikafka/internal/vfs"
+	"minikafka/internal/lib/vfs"
 	"minikafka/protocol"
 )
 

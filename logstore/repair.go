@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"slices"
 
-	"minikafka/internal/vfs"
+	"minikafka/internal/lib/vfs"
 	"minikafka/protocol"
 )
 

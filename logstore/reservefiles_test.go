@@ -11,7 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"minikafka/internal/vfs"
+	"minikafka/internal/lib/vfs"
 )
 
 // inodeLimitFS fails the creation of files and directories while there are limit of them.

@@ -14,8 +14,8 @@ import (
 	"time"
 	"unique"
 
-	"minikafka/internal/deletedtopic"
-	"minikafka/internal/vfs"
+	"minikafka/internal/lib/vfs"
+	"minikafka/internal/spec/deletedtopic"
 )
 
 // This file keeps the logs of deleted topics until they expire, so that they can be restored (ADR 0042).

@@ -16,9 +16,9 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"minikafka/internal/clock"
-	"minikafka/internal/deletedtopic"
-	"minikafka/internal/vfs"
+	"minikafka/internal/lib/clock"
+	"minikafka/internal/lib/vfs"
+	"minikafka/internal/spec/deletedtopic"
 	"minikafka/protocol"
 )
 

@@ -9,8 +9,8 @@ import (
 	"slices"
 	"sort"
 
-	"minikafka/internal/deletedtopic"
-	"minikafka/internal/vfs"
+	"minikafka/internal/lib/vfs"
+	"minikafka/internal/spec/deletedtopic"
 )
 
 // A retained log is read through its record and its .log files only, so a damaged index does not matter. The

@@ -13,8 +13,8 @@ import (
 	"strconv"
 	"time"
 
-	"minikafka/internal/deletedtopic"
-	"minikafka/internal/vfs"
+	"minikafka/internal/lib/vfs"
+	"minikafka/internal/spec/deletedtopic"
 )
 
 // deletionRecordFile has one line of JSON, one with its CRC-32C, and later a trailer with the end of the last

@@ -9,8 +9,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"minikafka/internal/deletedtopic"
-	"minikafka/internal/vfs"
+	"minikafka/internal/lib/vfs"
+	"minikafka/internal/spec/deletedtopic"
 )
 
 // Retained logs count as free space, so they must give way to every other use:

@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"minikafka/internal/vfs"
+	"minikafka/internal/lib/vfs"
 )
 
 // exhaustionBackoff is the delay before an operation that lacked a resource is retried.

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"minikafka/internal/vfs"
+	"minikafka/internal/lib/vfs"
 )
 
 // runningMarkerFile lets startup distinguish a process kill from a power failure. It is written

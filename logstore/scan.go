@@ -8,7 +8,7 @@ import (
 	"io"
 	"sync"
 
-	"minikafka/internal/vfs"
+	"minikafka/internal/lib/vfs"
 	"minikafka/protocol"
 )
 

@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"minikafka/internal/clock"
+	"minikafka/internal/lib/clock"
 )
 
 // RunOnce is the interval of a task that runs only once after startup, like an interval of 0 in

@@ -9,7 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"minikafka/internal/vfs"
+	"minikafka/internal/lib/vfs"
 )
 
 // checkpointedOffset returns the offset of crashTP in a checkpoint file, or -1 if it has no entry.

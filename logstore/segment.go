@@ -10,7 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"minikafka/internal/vfs"
+	"minikafka/internal/lib/vfs"
 )
 
 // Segment file suffixes. Files are named by their 20-digit base offset. A producer snapshot is

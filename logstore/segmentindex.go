@@ -8,7 +8,7 @@ import (
 	"math"
 	"os"
 
-	"minikafka/internal/vfs"
+	"minikafka/internal/lib/vfs"
 )
 
 // writeIndexes writes the in-memory offset and time indexes to their files.

@@ -13,7 +13,7 @@ import (
 	"sync"
 	"time"
 
-	"minikafka/internal/vfs"
+	"minikafka/internal/lib/vfs"
 )
 
 // Committed records that a follower must truncate may be the last copy, so they are set aside as

@@ -13,9 +13,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"minikafka/internal/clock"
-	"minikafka/internal/membudget"
-	"minikafka/internal/vfs"
+	"minikafka/internal/lib/clock"
+	"minikafka/internal/lib/membudget"
+	"minikafka/internal/lib/vfs"
 )
 
 // Options holds the dependencies and configuration of a Store.

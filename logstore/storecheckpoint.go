@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"minikafka/internal/vfs"
+	"minikafka/internal/lib/vfs"
 )
 
 // checkpointRecoveryPoints synchronously writes a directory's recovery point checkpoint.

@@ -8,8 +8,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"minikafka/internal/testtier"
-	"minikafka/internal/vfs"
+	"minikafka/internal/lib/vfs"
+	"minikafka/internal/testutil/testtier"
 )
 
 // openStoreWithUnflushedLogs creates four logs with unflushed records, including rolled and

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"minikafka/internal/vfs"
+	"minikafka/internal/lib/vfs"
 )
 
 // dirCheckpoints holds the contents of a log directory's checkpoint files.

@@ -6,7 +6,7 @@ import (
 	"io"
 	"math"
 
-	"minikafka/internal/vfs"
+	"minikafka/internal/lib/vfs"
 	"minikafka/protocol"
 )
 

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"sort"
 
-	"minikafka/internal/vfs"
+	"minikafka/internal/lib/vfs"
 )
 
 // A segment's .txnindex file lists the transactions whose abort marker is in that segment, in

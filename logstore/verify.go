@@ -10,7 +10,7 @@ import (
 	"slices"
 	"sync"
 
-	"minikafka/internal/vfs"
+	"minikafka/internal/lib/vfs"
 	"minikafka/protocol"
 )
 

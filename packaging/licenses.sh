@@ -48,7 +48,7 @@ program() {
       print_licenses "${module%|*}" "${module#*|}" $(echo "$packages" | grep -F "$module|" | cut -d '|' -f 3)
     done
     printf '\n---- The console\n\n'
-    cat "$source/web/dist/licenses.txt"
+    cat "$source/internal/web/dist/licenses.txt"
   } >"$1/LICENSES.txt"
 }
 

@@ -9,7 +9,7 @@ import (
 )
 
 // This file holds the encoding primitives used by the generated record codecs
-// (metadata/record_gen.go, groupcoord/record_gen.go).
+// (internal/server/metadata/record_gen.go, groupcoord/record_gen.go).
 
 // ErrMalformedRecord indicates a record key or value that is truncated or has an invalid length, a
 // null in a non-nullable field, or trailing bytes.

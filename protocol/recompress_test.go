@@ -8,7 +8,7 @@ import (
 	"github.com/klauspost/compress/zstd"
 	"github.com/stretchr/testify/require"
 
-	"minikafka/internal/testtier"
+	"minikafka/internal/testutil/testtier"
 )
 
 // The test measures total allocations, so that short-lived garbage counts too.

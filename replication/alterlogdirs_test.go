@@ -9,9 +9,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"minikafka/config"
-	"minikafka/internal/vfs"
+	"minikafka/internal/lib/vfs"
+	"minikafka/internal/server/metadata"
 	"minikafka/logstore"
-	"minikafka/metadata"
 	"minikafka/protocol"
 )
 

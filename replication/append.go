@@ -4,7 +4,7 @@ import (
 	"errors"
 	"math"
 
-	"minikafka/internal/clock"
+	"minikafka/internal/lib/clock"
 	"minikafka/logstore"
 	"minikafka/protocol"
 )

@@ -6,8 +6,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"minikafka/internal/clock"
-	"minikafka/metadata"
+	"minikafka/internal/lib/clock"
+	"minikafka/internal/server/metadata"
 	"minikafka/protocol"
 )
 

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"slices"
 
+	"minikafka/internal/server/metadata"
 	"minikafka/logstore"
-	"minikafka/metadata"
 )
 
 // The metadata log records each replica's log directory (KIP-858). At startup this distinguishes a

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"minikafka/internal/clock"
+	"minikafka/internal/lib/clock"
 )
 
 // maxElectionWait limits the wait for an election after a leader disconnects. Mini Kafka's

@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"minikafka/internal/clock"
+	"minikafka/internal/lib/clock"
 	"minikafka/protocol"
 )
 

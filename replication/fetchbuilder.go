@@ -3,7 +3,7 @@ package replication
 import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"minikafka/metadata"
+	"minikafka/internal/server/metadata"
 )
 
 // fetchBuilder builds a Fetch request, grouping partitions by topic.

@@ -13,9 +13,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"minikafka/internal/clock"
-	"minikafka/internal/loggers"
-	"minikafka/metadata"
+	"minikafka/internal/lib/clock"
+	"minikafka/internal/lib/loggers"
+	"minikafka/internal/server/metadata"
 	"minikafka/protocol"
 )
 

@@ -13,9 +13,9 @@ import (
 	"time"
 
 	"minikafka/config"
-	"minikafka/internal/loggers"
+	"minikafka/internal/lib/loggers"
+	"minikafka/internal/server/metadata"
 	"minikafka/logstore"
-	"minikafka/metadata"
 )
 
 // fetcherManager runs up to num.replica.fetchers fetchers per leader and assigns follower

@@ -6,8 +6,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"minikafka/internal/privatetag"
-	"minikafka/metadata"
+	"minikafka/internal/server/metadata"
+	"minikafka/internal/spec/privatetag"
 )
 
 // This file encodes the private tags with which a follower describes its log to the leader.

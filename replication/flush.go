@@ -5,8 +5,8 @@ import (
 	"math"
 	"time"
 
-	"minikafka/internal/clock"
-	"minikafka/metadata"
+	"minikafka/internal/lib/clock"
+	"minikafka/internal/server/metadata"
 )
 
 // This file applies flush.messages to replication (ADR 0037). Appends do not flush. They request a

@@ -1,8 +1,8 @@
 package replication
 
 import (
+	"minikafka/internal/server/metadata"
 	"minikafka/logstore"
-	"minikafka/metadata"
 )
 
 // recoverFutureLogs handles the future logs of log directory moves that a shutdown interrupted. It

@@ -6,8 +6,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"minikafka/internal/vfs"
-	"minikafka/metadata"
+	"minikafka/internal/lib/vfs"
+	"minikafka/internal/server/metadata"
 )
 
 const futureName = "t-0.0123456789abcdef0123456789abcdef-future"

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"minikafka/internal/minisr"
+	"minikafka/internal/spec/minisr"
 )
 
 // This file and isr_shrink_expand.go implement the leader's side of replication (Kafka's Partition).

@@ -10,8 +10,8 @@ import (
 	"github.com/cockroachdb/datadriven"
 	"github.com/stretchr/testify/require"
 
-	"minikafka/internal/testtier"
-	"minikafka/metadata"
+	"minikafka/internal/server/metadata"
+	"minikafka/internal/testutil/testtier"
 )
 
 func anyReplica(int32) bool { return true }

@@ -5,7 +5,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"minikafka/metadata"
+	"minikafka/internal/server/metadata"
 )
 
 // replicatedTopic returns the records for a partition on brokers 1 (the local broker) and 2.

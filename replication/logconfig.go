@@ -6,9 +6,9 @@ import (
 	"slices"
 
 	"minikafka/config"
-	"minikafka/internal/mirrorspec"
+	"minikafka/internal/server/metadata"
+	"minikafka/internal/spec/mirrorspec"
 	"minikafka/logstore"
-	"minikafka/metadata"
 	"minikafka/protocol"
 )
 

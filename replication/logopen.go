@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"minikafka/config"
+	"minikafka/internal/server/metadata"
 	"minikafka/logstore"
-	"minikafka/metadata"
 )
 
 // pendingOpen holds the state of a partition whose log is not loaded or created yet.

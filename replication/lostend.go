@@ -5,8 +5,8 @@ import (
 	"slices"
 	"sync/atomic"
 
+	"minikafka/internal/server/metadata"
 	"minikafka/logstore"
-	"minikafka/metadata"
 )
 
 // The last eligible replica may fail to load its log because flushed records are missing or corrupt. It

@@ -3,8 +3,8 @@ package replication
 import (
 	"slices"
 
+	"minikafka/internal/server/metadata"
 	"minikafka/logstore"
-	"minikafka/metadata"
 )
 
 // A broker creates a log only after the metadata has assigned it the replica, and a running broker removes the log

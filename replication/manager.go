@@ -13,10 +13,10 @@ import (
 	"time"
 
 	"minikafka/config"
-	"minikafka/internal/clock"
-	"minikafka/internal/mirrorspec"
+	"minikafka/internal/lib/clock"
+	"minikafka/internal/server/metadata"
+	"minikafka/internal/spec/mirrorspec"
 	"minikafka/logstore"
-	"minikafka/metadata"
 )
 
 // Options holds the dependencies of a Manager.

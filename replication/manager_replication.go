@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"minikafka/config"
+	"minikafka/internal/server/metadata"
 	"minikafka/logstore"
-	"minikafka/metadata"
 )
 
 // This file holds the Manager's work for replicated partitions: fetcher assignment and periodic ISR

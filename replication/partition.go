@@ -6,10 +6,10 @@ import (
 	"sync/atomic"
 	"time"
 
-	"minikafka/internal/clock"
-	"minikafka/internal/mirrorspec"
+	"minikafka/internal/lib/clock"
+	"minikafka/internal/server/metadata"
+	"minikafka/internal/spec/mirrorspec"
 	"minikafka/logstore"
-	"minikafka/metadata"
 	"minikafka/protocol"
 )
 

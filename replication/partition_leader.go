@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"minikafka/internal/mirrorspec"
-	"minikafka/metadata"
+	"minikafka/internal/server/metadata"
+	"minikafka/internal/spec/mirrorspec"
 )
 
 // leadershipChangeOptions holds the broker-wide parameters for making a replica leader or follower.

@@ -3,9 +3,9 @@ package replication
 import (
 	"fmt"
 
-	"minikafka/internal/mirrorspec"
+	"minikafka/internal/server/metadata"
+	"minikafka/internal/spec/mirrorspec"
 	"minikafka/logstore"
-	"minikafka/metadata"
 	"minikafka/protocol"
 )
 

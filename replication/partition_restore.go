@@ -4,7 +4,7 @@ import (
 	"errors"
 	"fmt"
 
-	"minikafka/internal/mirrorspec"
+	"minikafka/internal/spec/mirrorspec"
 	"minikafka/logstore"
 	"minikafka/protocol"
 )

@@ -1,6 +1,6 @@
 package replication
 
-import "minikafka/metadata"
+import "minikafka/internal/server/metadata"
 
 // After a power failure, a log can end below its checkpointed high watermark. That is ordinary if another replica
 // has the records. They are lost only if the replica still lacks them once it has all that the partition has: when

@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"minikafka/config"
-	"minikafka/internal/clock"
+	"minikafka/internal/lib/clock"
+	"minikafka/internal/server/metadata"
 	"minikafka/logstore"
-	"minikafka/metadata"
 )
 
 // This file runs the periodic checks of ADR 0032. They perform no disk I/O.

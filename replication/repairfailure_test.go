@@ -7,7 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"minikafka/internal/clock"
+	"minikafka/internal/lib/clock"
 )
 
 // A recalled leader reports its real directory, so its followers see a healthy peer.

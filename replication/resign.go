@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"minikafka/internal/server/metadata"
 	"minikafka/logstore"
-	"minikafka/metadata"
 )
 
 // A replica with a fault reports it by assigning itself to a reserved directory ID (KIP-858), and

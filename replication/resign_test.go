@@ -6,7 +6,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"minikafka/metadata"
+	"minikafka/internal/server/metadata"
 )
 
 func TestDecideResignation(t *testing.T) {

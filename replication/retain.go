@@ -8,14 +8,14 @@ import (
 	"time"
 
 	"minikafka/config"
-	"minikafka/internal/deletedtopic"
-	"minikafka/internal/mirrorspec"
+	"minikafka/internal/server/metadata"
+	"minikafka/internal/spec/deletedtopic"
+	"minikafka/internal/spec/mirrorspec"
 	"minikafka/logstore"
-	"minikafka/metadata"
 )
 
 // This file records what a replica knew when its topic was deleted, and has the store retain its log (ADR 0042).
-// It only reports facts. Package admin/undelete decides which replicas are complete.
+// It only reports facts. Package internal/admin/undelete decides which replicas are complete.
 
 // MissedDeletions collects the topic deletions that a node replays before its first Manager.Apply. Add and
 // Manager.Apply must be called from one goroutine.

@@ -5,8 +5,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"minikafka/internal/deletedtopic"
-	"minikafka/metadata"
+	"minikafka/internal/server/metadata"
+	"minikafka/internal/spec/deletedtopic"
 )
 
 // Without a record, undelete could not tell a new, empty partition from a lost one.

@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"slices"
 
+	"minikafka/internal/server/metadata"
 	"minikafka/logstore"
-	"minikafka/metadata"
 )
 
 // A broker that was killed keeps its place in the ELR, because the page cache survives. If its log has

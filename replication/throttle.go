@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"minikafka/config"
-	"minikafka/internal/clock"
+	"minikafka/internal/lib/clock"
 )
 
 // throttle enforces leader.replication.throttled.rate or follower.replication.throttled.rate

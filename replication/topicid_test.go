@@ -7,10 +7,10 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"minikafka/internal/testtier"
-	"minikafka/internal/vfs"
+	"minikafka/internal/lib/vfs"
+	"minikafka/internal/server/metadata"
+	"minikafka/internal/testutil/testtier"
 	"minikafka/logstore"
-	"minikafka/metadata"
 )
 
 // restartAfterCrash starts a node on fs with metadata that contains topic t.

@@ -9,9 +9,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"minikafka/internal/vfs"
+	"minikafka/internal/lib/vfs"
+	"minikafka/internal/server/metadata"
 	"minikafka/logstore"
-	"minikafka/metadata"
 )
 
 // stoppedReplicaDisks returns the disk of a node with four records in t-0, after a clean stop and after a kill.

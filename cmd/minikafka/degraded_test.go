@@ -26,15 +26,15 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"minikafka/admin"
-	"minikafka/admin/schema"
 	"minikafka/brokertest"
-	"minikafka/cli"
-	"minikafka/health"
-	"minikafka/internal/testtier"
-	"minikafka/internal/topics"
+	"minikafka/internal/admin"
+	"minikafka/internal/admin/schema"
+	"minikafka/internal/cli"
+	"minikafka/internal/spec/health"
+	"minikafka/internal/spec/topics"
+	"minikafka/internal/testutil/testtier"
+	"minikafka/internal/web"
 	"minikafka/lock"
-	"minikafka/web"
 )
 
 // dependency is a set of cluster components that a read needs, or that an outage removes.

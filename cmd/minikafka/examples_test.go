@@ -22,8 +22,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/brokertest"
-	"minikafka/internal/testport"
-	"minikafka/internal/testtier"
+	"minikafka/internal/testutil/testport"
+	"minikafka/internal/testutil/testtier"
 )
 
 // exampleContext describes the situation that the help examples matching pattern assume, beyond a

@@ -4,7 +4,7 @@
 // server.properties` runs a broker from a Kafka configuration file. When invoked through a symlink
 // such as kafka-topics, it behaves as that Apache Kafka tool.
 //
-// This package only dispatches on the program name. The commands are implemented in [minikafka/cli]
+// This package only dispatches on the program name. The commands are implemented in [minikafka/internal/cli]
 // and its subpackages.
 package main
 
@@ -19,11 +19,11 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"minikafka/cli"
-	"minikafka/cli/dumplog"
-	"minikafka/cli/kafkatools"
-	"minikafka/cli/server"
-	"minikafka/internal/logguard"
+	"minikafka/internal/cli"
+	"minikafka/internal/cli/dumplog"
+	"minikafka/internal/cli/kafkatools"
+	"minikafka/internal/cli/server"
+	"minikafka/internal/lib/logguard"
 )
 
 // version is set by the linker.

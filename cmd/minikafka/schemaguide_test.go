@@ -13,7 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"minikafka/brokertest"
-	"minikafka/internal/testtier"
+	"minikafka/internal/testutil/testtier"
 )
 
 // The test saves the files of the guide, runs its console blocks in order and compares their output.

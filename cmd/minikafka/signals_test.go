@@ -14,8 +14,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"minikafka/internal/testport"
-	"minikafka/internal/testtier"
+	"minikafka/internal/testutil/testport"
+	"minikafka/internal/testutil/testtier"
 )
 
 func TestServerFollowsProcessConventions(t *testing.T) {

@@ -16,8 +16,8 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"minikafka/internal/testport"
-	"minikafka/internal/testtier"
+	"minikafka/internal/testutil/testport"
+	"minikafka/internal/testutil/testtier"
 )
 
 // Concurrent processes increase CPU time through shared caches and hardware threads, so the time

@@ -22,7 +22,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// The suite in compat-tests/configcenters covers the real servers. These tests cover the faults that
+// The suite in compat-tests/features/configcenters covers the real servers. These tests cover the faults that
 // are hard to cause there.
 
 func serve(t *testing.T, handler http.HandlerFunc) string {

@@ -3,7 +3,7 @@ package fsm
 import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"minikafka/metadata"
+	"minikafka/internal/server/metadata"
 )
 
 // Rule describes how the active controller handles one API.

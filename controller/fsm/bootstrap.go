@@ -3,7 +3,7 @@ package fsm
 import (
 	"strconv"
 
-	"minikafka/metadata"
+	"minikafka/internal/server/metadata"
 )
 
 // DefaultFeatures returns the FeatureLevelRecords of a new cluster, metadata.version first. The

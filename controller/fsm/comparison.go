@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"minikafka/metadata"
+	"minikafka/internal/server/metadata"
 )
 
 // A leader that was killed does not serve until an ELR member has confirmed the end of its log

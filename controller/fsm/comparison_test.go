@@ -8,8 +8,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/config"
-	"minikafka/internal/privatetag"
-	"minikafka/metadata"
+	"minikafka/internal/server/metadata"
+	"minikafka/internal/spec/privatetag"
 )
 
 // newWaitScenario returns a partition whose leader 1 has 10 records and waits for broker 2, which is down.

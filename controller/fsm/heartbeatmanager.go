@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"minikafka/metadata"
+	"minikafka/internal/server/metadata"
 )
 
 // HeartbeatManager tracks broker sessions on the active controller, like Kafka's

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"minikafka/config"
-	"minikafka/metadata"
+	"minikafka/internal/server/metadata"
 )
 
 // electionType selects how a partition's leader is elected.

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"testing"
 
-	"minikafka/metadata"
+	"minikafka/internal/server/metadata"
 )
 
 // Readers of the learning guide reimplement chooseLeader (see devtools/exercise) and are shown the

@@ -6,7 +6,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"minikafka/metadata"
+	"minikafka/internal/server/metadata"
 )
 
 // raiseLeaderEpoch handles an AlterPartition entry with privatetag.LostLeaderEpoch, whose value is tag. Any replica

@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"minikafka/metadata"
+	"minikafka/internal/server/metadata"
 )
 
 func TestRaiseLeaderEpoch(t *testing.T) {

@@ -3,7 +3,7 @@ package fsm
 import (
 	"math/rand/v2"
 
-	"minikafka/metadata"
+	"minikafka/internal/server/metadata"
 )
 
 const (

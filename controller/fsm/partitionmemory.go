@@ -5,9 +5,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"minikafka/internal/mirrorspec"
-	"minikafka/internal/topics"
-	"minikafka/metadata"
+	"minikafka/internal/server/metadata"
+	"minikafka/internal/spec/mirrorspec"
+	"minikafka/internal/spec/topics"
 	"minikafka/protocol"
 )
 

@@ -7,8 +7,8 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"minikafka/internal/mirrorspec"
-	"minikafka/metadata"
+	"minikafka/internal/server/metadata"
+	"minikafka/internal/spec/mirrorspec"
 )
 
 func TestProducerIDsOfInheritedLogFollowClock(t *testing.T) {

@@ -8,8 +8,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/config"
-	"minikafka/internal/privatetag"
-	"minikafka/metadata"
+	"minikafka/internal/server/metadata"
+	"minikafka/internal/spec/privatetag"
 )
 
 // This file judges brokers by their progress instead of their heartbeats (ADR 0032). The evidence is

@@ -12,8 +12,8 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"minikafka/internal/testtier"
-	"minikafka/metadata"
+	"minikafka/internal/server/metadata"
+	"minikafka/internal/testutil/testtier"
 )
 
 // requestFuzzer fills request fields with random values, some of which refer to existing resources.

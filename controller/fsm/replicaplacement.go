@@ -5,7 +5,7 @@ import (
 	"math/rand/v2"
 	"slices"
 
-	"minikafka/metadata"
+	"minikafka/internal/server/metadata"
 )
 
 // placeReplicas implements Kafka's StripedReplicaPlacer. Leaders are assigned to racks round-robin,

@@ -16,7 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/config"
-	"minikafka/metadata"
+	"minikafka/internal/server/metadata"
 )
 
 // TestScenarios runs the scripts in testdata/scenarios. Each command runs against the current

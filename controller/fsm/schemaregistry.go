@@ -6,10 +6,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"minikafka/config"
-	"minikafka/internal/humanize"
-	"minikafka/internal/mirrorspec"
-	"minikafka/internal/topics"
-	"minikafka/metadata"
+	"minikafka/internal/lib/humanize"
+	"minikafka/internal/server/metadata"
+	"minikafka/internal/spec/mirrorspec"
+	"minikafka/internal/spec/topics"
 	"minikafka/protocol"
 )
 

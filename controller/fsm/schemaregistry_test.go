@@ -7,8 +7,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"minikafka/config"
-	"minikafka/internal/topics"
-	"minikafka/metadata"
+	"minikafka/internal/server/metadata"
+	"minikafka/internal/spec/topics"
 )
 
 func TestIssuedSchemaIDsAreFencedAndMonotonic(t *testing.T) {

@@ -4,8 +4,6 @@
 package archtest
 
 import (
-	"bufio"
-	"fmt"
 	"go/ast"
 	"go/parser"
 	"go/token"
@@ -76,7 +74,7 @@ func parseSource(root, path string) (Source, error) {
 	}
 	rel = filepath.ToSlash(rel)
 	set := token.NewFileSet()
-	file, err := parser.ParseFile(set, rel, text, parser.ParseComments)
+	file, err := parser.ParseFile(set, rel, text, parser.ParseComments|parser.SkipObjectResolution)
 	if err != nil {
 		return Source{}, err
 	}
@@ -143,151 +141,6 @@ func receiverTypeName(e ast.Expr) string {
 		return t.Name
 	}
 	return "?"
-}
-
-// Layers is the import policy. It maps each package to the packages of this module that it may
-// import.
-type Layers map[string][]string
-
-// ParseLayers parses lines of the form `package : import import`. An import must be declared on an
-// earlier line, which rules out cycles.
-func ParseLayers(text string) (Layers, error) {
-	layers := Layers{}
-	scan := bufio.NewScanner(strings.NewReader(text))
-	for scan.Scan() {
-		line := strings.TrimSpace(scan.Text())
-		if line == "" || strings.HasPrefix(line, "#") {
-			continue
-		}
-		name, permitted, ok := strings.Cut(line, ":")
-		if !ok {
-			return nil, fmt.Errorf("layers: no colon in %q", line)
-		}
-		name = strings.TrimSpace(name)
-		if _, duplicate := layers[name]; duplicate {
-			return nil, fmt.Errorf("layers: duplicate package %s", name)
-		}
-		for _, m := range strings.Fields(permitted) {
-			if _, lower := layers[m]; !lower {
-				return nil, fmt.Errorf("layers: %s may not import %s, which is not below it", name, m)
-			}
-		}
-		layers[name] = strings.Fields(permitted)
-	}
-	return layers, scan.Err()
-}
-
-// transitiveImports returns the packages that pkg may import directly or indirectly.
-func (l Layers) transitiveImports(pkg string) map[string]bool {
-	reached := map[string]bool{}
-	var visit func(string)
-	visit = func(p string) {
-		for _, m := range l[p] {
-			if !reached[m] {
-				reached[m] = true
-				visit(m)
-			}
-		}
-	}
-	visit(pkg)
-	return reached
-}
-
-// exemptFromImportPolicy reports whether pkg is developer tooling. The simulator is not exempt,
-// because it wires up production packages.
-func exemptFromImportPolicy(pkg string) bool {
-	return strings.HasPrefix(pkg, "devtools/") && pkg != "devtools/sim"
-}
-
-// importableByTests returns the test support packages, and the clients with which a test can combine its
-// package with another feature.
-func importableByTests() []string {
-	return []string{
-		"broker", "brokertasks", "brokertest", "internal/clock", "internal/objstore", "internal/objstore/objstoretest",
-		"internal/testcluster", "internal/testport", "internal/testtier", "internal/vfs",
-		"admin/backup", "admin/mirror", "admin/restore", "lock",
-	}
-}
-
-// Violations returns the imports that violate the policy. Test files may also import their
-// package's transitive dependencies and those of importableByTests.
-func (l Layers) Violations(sources []Source) []string {
-	linkedByBrokertest := l.transitiveImports("brokertest")
-	var violations []string
-	for _, s := range sources {
-		if exemptFromImportPolicy(s.Package) {
-			continue
-		}
-		permitted, known := l[s.Package]
-		if !known {
-			violations = append(violations, fmt.Sprintf("%s: package %s is not in the layers", s.Path, s.Package))
-			continue
-		}
-		reach := l.transitiveImports(s.Package)
-		for _, path := range s.Imports() {
-			p, inModule := strings.CutPrefix(path, Module+"/")
-			if !inModule || p == s.Package {
-				continue
-			}
-			allowed := slices.Contains(permitted, p)
-			if s.Test {
-				allowed = allowed || reach[p] || slices.Contains(importableByTests(), p)
-			}
-			if p == "brokertest" && linkedByBrokertest[s.Package] && !strings.HasSuffix(s.file.Name.Name, "_test") {
-				violations = append(violations, s.Path+": importing brokertest is a cycle; "+
-					"use testcluster.WithoutTasks or an external test package")
-			}
-			if !allowed {
-				violations = append(violations, fmt.Sprintf("%s: %s may not import %s", s.Path, s.Package, p))
-			}
-		}
-	}
-	return violations
-}
-
-// restrictedLibraries maps an import path prefix to the packages whose non-test code may import it.
-func restrictedLibraries() map[string][]string {
-	return map[string][]string{
-		"go.etcd.io/raft/v3":     {"controller"},
-		"github.com/prometheus/": {"broker/internal/metrics"},
-		"github.com/spf13/cobra": {"cmd/minikafka", "cli", "cli/dumplog", "cli/server", "cli/kafkatools"},
-		// Imports text/template, so a test generates the man pages.
-		"github.com/spf13/cobra/doc": {},
-		"go.yaml.in/yaml/v3":         {"admin/apply", "cli", "cli/redpanda"},
-		"github.com/HdrHistogram/":   {"cli/kafkatools"},
-		"github.com/minio/":          {"internal/objstore"},
-		"github.com/twmb/franz-go/pkg/kgo": {
-			"admin/backup", "admin/restore",
-			"admin", "admin/apply", "admin/balance", "admin/balance/autoscale", "admin/mirror", "admin/state",
-			"admin/task", "internal/kclient", "internal/kclient/properties", "lock", "web", "cli", "cli/kafkatools",
-			"brokertest", "internal/testcluster", "internal/storagematrix", "admin/undelete", "cli/redpanda",
-		},
-		"github.com/twmb/franz-go/pkg/kadm": {
-			"admin", "admin/apply", "admin/balance", "admin/mirror", "admin/state", "admin/task", "lock", "web", "cli",
-			"cli/kafkatools", "brokertest", "internal/testcluster", "internal/storagematrix", "admin/backup",
-		},
-		"github.com/twmb/franz-go/pkg/kfake": {},
-		// Prevents the linker from removing unused methods, which adds 4 MB.
-		"text/template": {},
-	}
-}
-
-// LibraryViolations returns the imports of restricted libraries by packages that may not use them.
-func LibraryViolations(sources []Source) []string {
-	var violations []string
-	for _, s := range sources {
-		if s.Test || exemptFromImportPolicy(s.Package) {
-			continue
-		}
-		for _, path := range s.Imports() {
-			for prefix, permitted := range restrictedLibraries() {
-				if strings.HasPrefix(path, prefix) && !slices.Contains(permitted, s.Package) {
-					violations = append(violations, fmt.Sprintf("%s: %s may not import %s", s.Path, s.Package, path))
-				}
-			}
-		}
-	}
-	return violations
 }
 
 // Undocumented returns the packages that have no package doc comment.

@@ -1,22 +1,30 @@
 package archtest
 
 import (
+	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
-	"minikafka/internal/testtier"
+	"minikafka/internal/testutil/testtier"
 )
 
+var loadModule = sync.OnceValues(func() ([]Source, error) { return Load(filepath.Join("..", "..")) })
+
+// module returns the parsed files of the main module. The caller may modify the slice, but not the syntax trees.
 func module(t *testing.T) []Source {
 	t.Helper()
 	testtier.NoRace(t) // Parsing the module is slow with the race detector, and has no concurrency.
-	sources, err := Load(filepath.Join("..", ".."))
+	sources, err := loadModule()
 	require.NoError(t, err)
 	require.Greater(t, len(sources), 20, "the module's root was not found")
-	return sources
+	return slices.Clone(sources)
 }
 
 func read(t *testing.T, path string) string {
@@ -26,15 +34,8 @@ func read(t *testing.T, path string) string {
 	return string(text)
 }
 
-func layers(t *testing.T) Layers {
-	t.Helper()
-	l, err := ParseLayers(read(t, "testdata/layers.txt"))
-	require.NoError(t, err)
-	return l
-}
-
 func TestImportsFollowLayerPolicy(t *testing.T) {
-	require.Empty(t, layers(t).Violations(module(t)))
+	require.Empty(t, ImportViolations(module(t)))
 }
 
 func TestRestrictedLibrariesAreImportedOnlyWhereAllowed(t *testing.T) {
@@ -54,28 +55,79 @@ func write(t *testing.T, root, path, text string) {
 
 func TestPolicyViolationsAreReported(t *testing.T) {
 	root := t.TempDir()
-	write(t, root, "protocol/a.go", "package protocol\n\nimport _ \"minikafka/broker\"\n")
-	write(t, root, "protocol/a_test.go", "package protocol\n\nimport _ \"minikafka/internal/vfs\"\n")
-	write(
-		t, root, "handlers/a.go",
-		"// Package handlers serves requests.\npackage handlers\n\nimport (\n_ \"minikafka/protocol\"\n_ \"go.etcd.io/raft/v3/tracker\"\n)\n",
-	)
-	write(t, root, "util/a.go", "// Package util is not wanted.\npackage util\n")
+	for path, imported := range map[string]string{
+		"protocol/a.go":              "minikafka/broker",
+		"protocol/a_test.go":         "minikafka/broker",
+		"protocol/b.go":              "minikafka/internal/lib/vfs",
+		"internal/lib/vfs/a.go":      "minikafka/internal/spec/topics",
+		"internal/spec/health/a.go":  "minikafka/internal/kclient",
+		"internal/web/a.go":          "minikafka/logstore",
+		"internal/admin/mirror/a.go": "minikafka/internal/server/metadata",
+		"internal/cli/a.go":          "minikafka/internal/testutil/testport",
+		"logstore/a.go":              "minikafka/internal/spec/mirrorspec",
+		"logstore/b.go":              "minikafka/logstore/internal/new",
+		"replication/a.go":           "minikafka/replication/mirror",
+		"broker/internal/tasks/a.go": "minikafka/broker/brokertasks",
+		"handlers/a.go":              "go.etcd.io/raft/v3/tracker",
+		"util/a.go":                  "os",
+		"nested/a.go":                "minikafka/broker",
+	} {
+		doc := "// Package p is documented.\n"
+		if strings.HasPrefix(path, "protocol/") {
+			doc = ""
+		}
+		write(t, root, path, fmt.Sprintf("%spackage p\n\nimport _ %q\n", doc, imported))
+	}
 	write(t, root, "nested/go.mod", "module x\n")
-	write(t, root, "nested/a.go", "package nested\n\nimport _ \"minikafka/broker\"\n")
 	sources, err := Load(root)
 	require.NoError(t, err)
 	require.ElementsMatch(t, []string{
 		"protocol/a.go: protocol may not import broker",
-		"util/a.go: package util is not in the layers",
-	}, layers(t).Violations(sources))
+		"internal/lib/vfs/a.go: internal/lib/vfs may not import internal/spec/topics",
+		"internal/spec/health/a.go: internal/spec/health may not import internal/kclient",
+		"internal/web/a.go: internal/web may not import logstore",
+		"internal/admin/mirror/a.go: internal/admin/mirror may not import internal/server/metadata",
+		"internal/cli/a.go: internal/cli may not import internal/testutil/testport",
+		"logstore/a.go: logstore may not import internal/spec/mirrorspec",
+		"replication/a.go: replication may not import replication/mirror",
+		"broker/internal/tasks/a.go: broker/internal/tasks may not import broker/brokertasks",
+		"util/a.go: no import rule covers util; see devtools/archtest/imports.go",
+	}, ImportViolations(sources))
 	require.Equal(t, []string{
 		"handlers/a.go: handlers may not import go.etcd.io/raft/v3/tracker",
 	}, LibraryViolations(sources))
 	require.Equal(t, []string{"protocol"}, Undocumented(sources))
 }
 
-func TestParseLayersRejectsForwardReferences(t *testing.T) {
-	_, err := ParseLayers("a : b\nb :\n")
-	require.ErrorContains(t, err, "not below")
+// A pattern that matches nothing is left over from a move, and allows or restricts nothing.
+func TestImportRulesNameExistingPackages(t *testing.T) {
+	sources := module(t)
+	sets := slices.Collect(maps.Values(restrictedLibraries()))
+	for _, rule := range importRules() {
+		sets = append(sets, rule.packages, rule.mayImport)
+	}
+	for _, set := range sets {
+		for pattern := range strings.FieldsSeq(string(set)) {
+			matches := func(s Source) bool { return packageSet(pattern).contains(s.Package) }
+			require.True(t, slices.ContainsFunc(sources, matches), "no package matches %s", pattern)
+		}
+	}
+}
+
+func TestDirectoriesHaveFewEntries(t *testing.T) {
+	entries := map[string]map[string]bool{"": {}, "internal/": {}, "compat-tests/": {}}
+	for path := range repositoryFiles(t, ".go", ".md", ".sh") {
+		path = strings.TrimPrefix(filepath.ToSlash(path), "../../")
+		for parent, dirs := range entries {
+			rest, inParent := strings.CutPrefix(path, parent)
+			dir, _, isDir := strings.Cut(rest, "/")
+			if inParent && isDir && !strings.ContainsAny(dir[:1], "._") {
+				dirs[dir] = true
+			}
+		}
+	}
+	for parent, limit := range map[string]int{"": 20, "internal/": 10, "compat-tests/": 10} {
+		require.NotEmpty(t, entries[parent])
+		require.LessOrEqual(t, len(entries[parent]), limit, "directories in /%s: %v", parent, entries[parent])
+	}
 }

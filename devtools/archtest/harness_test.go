@@ -18,7 +18,7 @@ func TestOnlyBrokerprocAssemblesClusters(t *testing.T) {
 	matchesInHarness := 0
 	for path, text := range repositoryFiles(t, ".go") {
 		switch path = filepath.ToSlash(path); {
-		case strings.Contains(path, "/compat-tests/brokerproc/"):
+		case strings.Contains(path, "/compat-tests/harness/brokerproc/"):
 			matchesInHarness += len(assembly.FindAllString(text, -1))
 		case strings.Contains(path, "/compat-tests/"):
 			assert.Empty(t, assembly.FindString(text), "%s: use brokerproc.Cluster", path)

@@ -11,17 +11,18 @@ import (
 // request or name a replication throttle config. Only the balancer's executor may, because it
 // journals each move and throttle, and the Kafka-compatible tools, which must behave like Kafka's.
 func ReplicaMoveViolations(sources []Source) []string {
-	// Package config defines the keys, and the simulator and the storage matrix reassign as part of a test.
-	allowed := []string{"admin/balance", "cli/kafkatools", "config", "devtools/sim", "internal/storagematrix"}
+	// Package config defines the keys, and the storage matrix reassigns as part of a test.
+	const allowed packageSet = "internal/admin/balance internal/cli/kafkatools config internal/testutil/storagematrix"
 	var violations []string
 	for _, s := range sources {
-		if s.Test || slices.Contains(allowed, s.Package) || exemptFromImportPolicy(s.Package) {
+		if allowed.contains(s.Package) || exemptFromImportPolicy(s) {
 			continue
 		}
 		for node := range ast.Preorder(s.file) {
 			if action := replicaMoveAction(node); action != "" {
 				line := s.set.Position(node.Pos()).Line
-				violations = append(violations, fmt.Sprintf("%s:%d: only admin/balance may %s", s.Path, line, action))
+				violations = append(violations,
+					fmt.Sprintf("%s:%d: only internal/admin/balance may %s", s.Path, line, action))
 			}
 		}
 	}

@@ -24,16 +24,18 @@ func f(req *kmsg.AlterPartitionAssignmentsRequest) {
 }
 `
 	root := t.TempDir()
-	for _, path := range []string{"web/a.go", "web/a_test.go", "admin/balance/a.go", "cli/kafkatools/a.go"} {
+	for _, path := range []string{
+		"internal/web/a.go", "internal/web/a_test.go", "internal/admin/balance/a.go", "internal/cli/kafkatools/a.go",
+	} {
 		write(t, root, path, code)
 	}
 	sources, err := Load(root)
 	require.NoError(t, err)
 	require.Equal(t, []string{
-		"web/a.go:4: only admin/balance may reassign partitions",
-		"web/a.go:5: only admin/balance may reassign partitions",
-		"web/a.go:6: only admin/balance may reassign partitions",
-		"web/a.go:7: only admin/balance may set replication throttles",
-		"web/a.go:8: only admin/balance may set replication throttles",
+		"internal/web/a.go:4: only internal/admin/balance may reassign partitions",
+		"internal/web/a.go:5: only internal/admin/balance may reassign partitions",
+		"internal/web/a.go:6: only internal/admin/balance may reassign partitions",
+		"internal/web/a.go:7: only internal/admin/balance may set replication throttles",
+		"internal/web/a.go:8: only internal/admin/balance may set replication throttles",
 	}, ReplicaMoveViolations(sources))
 }

@@ -16,7 +16,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"minikafka/internal/testtier"
+	"minikafka/internal/testutil/testtier"
 )
 
 // Type checking takes seconds, whereas cross-compiling for go vet takes minutes per platform.

@@ -3,7 +3,6 @@ package archtest
 import (
 	"fmt"
 	"go/ast"
-	"slices"
 	"strings"
 )
 
@@ -34,11 +33,10 @@ func requestLayerReplacements() map[string]string {
 }
 
 // usesRequestLayer reports whether pkg is client-side code that must send its requests through package
-// kclient. cli/kafkatools is exempt, because it reproduces the errors and retries of Kafka's tools.
+// kclient. internal/cli/kafkatools is exempt, because it reproduces the errors and retries of Kafka's tools.
 func usesRequestLayer(pkg string) bool {
-	top, _, _ := strings.Cut(pkg, "/")
-	return pkg == "internal/systemtopic" ||
-		slices.Contains([]string{"admin", "cli", "lock", "web"}, top) && pkg != "cli/kafkatools"
+	const users = "internal/admin/... internal/cli/... internal/web lock internal/kclient/systemtopic"
+	return packageSet(users).contains(pkg) && pkg != "internal/cli/kafkatools"
 }
 
 // RequestLayerViolations returns the places where non-test client-side code duplicates package kclient.

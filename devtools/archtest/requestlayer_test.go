@@ -22,16 +22,18 @@ func f(r *http.Request) {
 }
 `
 	root := t.TempDir()
-	for _, path := range []string{"admin/x/a.go", "admin/x/a_test.go", "cli/kafkatools/a.go", "replication/a.go"} {
+	for _, path := range []string{
+		"internal/admin/x/a.go", "internal/admin/x/a_test.go", "internal/cli/kafkatools/a.go", "replication/a.go",
+	} {
 		write(t, root, path, source)
 	}
 	sources, err := Load(root)
 	require.NoError(t, err)
 	require.Equal(t, []string{
-		"admin/x/a.go:2: replace sleep with internal/kclient.Sleep",
-		"admin/x/a.go:4: replace kerr.ErrorForCode with internal/kclient.ResponseError",
-		"admin/x/a.go:5: replace kmsg.NewPtrDescribeConfigsRequest with internal/kclient.DescribeConfigs",
-		"admin/x/a.go:6: replace RequestWith with internal/kclient.Send",
-		"admin/x/a.go:7: replace Request with internal/kclient.Send",
+		"internal/admin/x/a.go:2: replace sleep with internal/kclient.Sleep",
+		"internal/admin/x/a.go:4: replace kerr.ErrorForCode with internal/kclient.ResponseError",
+		"internal/admin/x/a.go:5: replace kmsg.NewPtrDescribeConfigsRequest with internal/kclient.DescribeConfigs",
+		"internal/admin/x/a.go:6: replace RequestWith with internal/kclient.Send",
+		"internal/admin/x/a.go:7: replace Request with internal/kclient.Send",
 	}, RequestLayerViolations(sources))
 }

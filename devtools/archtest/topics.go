@@ -8,16 +8,16 @@ import (
 	"strconv"
 	"strings"
 
-	"minikafka/internal/topics"
+	"minikafka/internal/spec/topics"
 )
 
-// TopicLiteralViolations returns the string literals in product code, outside internal/topics, that
+// TopicLiteralViolations returns the string literals in product code, outside internal/spec/topics, that
 // name an internal topic or a prefix of internal topics. Messages and help texts may mention the
 // names; they are recognized by containing a space.
 func TopicLiteralViolations(sources []Source) []string {
 	var violations []string
 	for _, s := range sources {
-		if s.Test || s.Package == "internal/topics" || exemptFromImportPolicy(s.Package) {
+		if s.Package == "internal/spec/topics" || exemptFromImportPolicy(s) {
 			continue
 		}
 		for node := range ast.Preorder(s.file) {
@@ -28,7 +28,7 @@ func TopicLiteralViolations(sources []Source) []string {
 			if text, err := strconv.Unquote(literal.Value); err == nil && namesInternalTopic(text) {
 				line := s.set.Position(literal.Pos()).Line
 				violations = append(violations,
-					fmt.Sprintf("%s:%d: use internal/topics instead of %q", s.Path, line, text))
+					fmt.Sprintf("%s:%d: use internal/spec/topics instead of %q", s.Path, line, text))
 			}
 		}
 	}

@@ -20,7 +20,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"minikafka/devtools/overlay"
-	"minikafka/internal/testport"
+	"minikafka/internal/testutil/testport"
 )
 
 // goCommand uses -trimpath so that generated directories share the build cache.

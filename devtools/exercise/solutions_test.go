@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"minikafka/devtools/overlay"
-	"minikafka/internal/testtier"
+	"minikafka/internal/testutil/testtier"
 )
 
 // incorrectSolutions returns common mistakes by exercise, each with the feedback it must produce.

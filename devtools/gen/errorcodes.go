@@ -8,7 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"minikafka/internal/schemadef"
+	"minikafka/internal/lib/schemadef"
 )
 
 // generateErrorCodes returns the source of protocol/errorcodes_gen.go, which iterates over the

@@ -1,10 +1,10 @@
 // Command gen generates Go code from Apache Kafka's wire schemas:
-//   - metadata/record_gen.go and metadata/control_gen.go: metadata log record codecs
+//   - internal/server/metadata/record_gen.go and internal/server/metadata/control_gen.go: metadata log record codecs
 //   - groupcoord/record_gen.go: consumer and share group record codecs
 //   - protocol/schema_gen.go: tables for validating untrusted requests before decoding
 //   - protocol/errorcodes_gen.go: iteration over the error codes of a response
 //
-// The inputs are api-schemas-4.4.0.txt and the record schemas in [minikafka/internal/schemadef],
+// The inputs are api-schemas-4.4.0.txt and the record schemas in [minikafka/internal/lib/schemadef],
 // both extracted from the Apache Kafka 4.4.0 release jars. Run `go run ./devtools/gen` or `go
 // generate ./...` to regenerate. A test fails if the committed files are stale.
 package main
@@ -18,7 +18,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"minikafka/internal/schemadef"
+	"minikafka/internal/lib/schemadef"
 )
 
 //go:embed api-schemas-4.4.0.txt
@@ -32,10 +32,10 @@ func generateFiles() (map[string][]byte, error) {
 		return nil, fmt.Errorf("record schemas: %w", err)
 	}
 	out := map[string]string{}
-	if out["metadata/record_gen.go"], err = generateMetadataRecords(records); err != nil {
+	if out["internal/server/metadata/record_gen.go"], err = generateMetadataRecords(records); err != nil {
 		return nil, fmt.Errorf("metadata records: %w", err)
 	}
-	if out["metadata/control_gen.go"], err = generateControlRecords(records); err != nil {
+	if out["internal/server/metadata/control_gen.go"], err = generateControlRecords(records); err != nil {
 		return nil, fmt.Errorf("control records: %w", err)
 	}
 	if out["groupcoord/record_gen.go"], err = generateGroupRecords(records); err != nil {

@@ -6,7 +6,7 @@ import (
 	"sort"
 	"strings"
 
-	"minikafka/internal/schemadef"
+	"minikafka/internal/lib/schemadef"
 )
 
 // mergedStruct describes a generated Go struct: the union of a record's fields across all versions.

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"slices"
 
-	"minikafka/internal/schemadef"
+	"minikafka/internal/lib/schemadef"
 )
 
 // removedVersions holds the request layouts, from Apache Kafka 3.9, of the versions that Kafka 4.0

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"minikafka/internal/schemadef"
+	"minikafka/internal/lib/schemadef"
 )
 
 // schemaTableWriter generates protocol/schema_gen.go. Identical layouts are emitted once.

@@ -403,7 +403,7 @@ var brokerMutants = []mutant{ //nolint:gochecknoglobals // immutable table
 	},
 	{
 		breaks:  "advancing the test clock does not expire broker sessions",
-		pkg:     "internal/clock",
+		pkg:     "internal/lib/clock",
 		old:     "\t\treturn Real()",
 		new:     "\t\treturn c",
 		test:    "TestBrokerSessionsUseMonotonicClock",
@@ -411,7 +411,7 @@ var brokerMutants = []mutant{ //nolint:gochecknoglobals // immutable table
 	},
 	{
 		breaks:  "a delegation token owned by a group does not authenticate a user of the same name",
-		pkg:     "security",
+		pkg:     "internal/server/security",
 		old:     "if !isUser {",
 		new:     "if !isUser && name == \"\" {",
 		test:    "TestDelegationTokenAuthenticatesAsOwner",

@@ -40,7 +40,7 @@ var quorumMutants = []mutant{ //nolint:gochecknoglobals // immutable table
 	},
 	{
 		breaks: "a broker shuts down even if the controller is unreachable",
-		pkg:    "broker/lifecycle",
+		pkg:    "internal/server/lifecycle",
 		old:    "if now.Sub(m.unreachableSince) >= shutdownControllerTimeout {",
 		new:    "if now.Sub(m.unreachableSince) >= 1<<63-1 {",
 		test:   "TestControlledShutdownAbortsWhenControllerIsUnreachable",
@@ -61,7 +61,7 @@ var quorumMutants = []mutant{ //nolint:gochecknoglobals // immutable table
 	},
 	{
 		breaks: "an unregistered live broker does not register again",
-		pkg:    "broker/lifecycle",
+		pkg:    "internal/server/lifecycle",
 		old:    "case len(b.Directories) == 0:\n",
 		new:    "}\n\tif b == nil || len(b.Directories) == 0 {\n",
 		test:   "TestUnregisteredBrokerDoesNotReregister",

@@ -11,14 +11,14 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"minikafka/broker/lifecycle"
 	"minikafka/config"
 	"minikafka/controller"
 	"minikafka/handlers"
-	"minikafka/internal/privatetag"
-	"minikafka/internal/vfs"
+	"minikafka/internal/lib/vfs"
+	"minikafka/internal/server/lifecycle"
+	"minikafka/internal/server/metadata"
+	"minikafka/internal/spec/privatetag"
 	"minikafka/logstore"
-	"minikafka/metadata"
 	"minikafka/protocol"
 	"minikafka/replication"
 	"minikafka/replication/mirror"

@@ -5,8 +5,8 @@ import (
 	"errors"
 	"slices"
 
+	"minikafka/internal/server/metadata"
 	"minikafka/logstore"
-	"minikafka/metadata"
 	"minikafka/protocol"
 	"minikafka/replication"
 )

@@ -15,8 +15,8 @@ import (
 
 	"minikafka/config"
 	"minikafka/controller"
-	"minikafka/internal/vfs"
-	"minikafka/metadata"
+	"minikafka/internal/lib/vfs"
+	"minikafka/internal/server/metadata"
 )
 
 // firstControllerID is the lowest controller node ID. Controllers have consecutive IDs and no

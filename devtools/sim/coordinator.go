@@ -10,10 +10,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/broker"
-	"minikafka/coordinator"
 	"minikafka/groupcoord"
-	"minikafka/metadata"
-	"minikafka/txncoord"
+	"minikafka/internal/server/coordinator"
+	"minikafka/internal/server/metadata"
+	"minikafka/internal/server/txncoord"
 )
 
 // isCoordinatorTopic reports whether topic stores group or transaction coordinator state.

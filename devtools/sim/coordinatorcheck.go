@@ -8,9 +8,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/groupcoord"
-	"minikafka/metadata"
+	"minikafka/internal/server/metadata"
+	"minikafka/internal/server/txncoord"
 	"minikafka/protocol"
-	"minikafka/txncoord"
 )
 
 // coordinatorHistory records the leaders, committed values and client-visible values of one

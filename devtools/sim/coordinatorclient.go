@@ -4,10 +4,10 @@ import (
 	"fmt"
 	"time"
 
-	"minikafka/coordinator"
 	"minikafka/groupcoord"
-	"minikafka/metadata"
-	"minikafka/txncoord"
+	"minikafka/internal/server/coordinator"
+	"minikafka/internal/server/metadata"
+	"minikafka/internal/server/txncoord"
 )
 
 // coordinatorAPI names the Kafka API of a coordinatorRequest.

@@ -3,7 +3,7 @@ package sim
 import (
 	"time"
 
-	"minikafka/internal/vfs"
+	"minikafka/internal/lib/vfs"
 )
 
 // MinDurableSeed is the seed from which scenarios with one site set log.flush.interval.messages=1. Any

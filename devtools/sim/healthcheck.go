@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"minikafka/health"
+	"minikafka/internal/spec/health"
 )
 
 // healthCheckInterval is the interval between evaluations of the health model. It exceeds the time

@@ -6,7 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"minikafka/internal/testtier"
+	"minikafka/internal/testutil/testtier"
 )
 
 func TestMirroringInvariantsHoldAcrossTwoSites(t *testing.T) {

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"minikafka/internal/mirrorspec"
-	"minikafka/metadata"
+	"minikafka/internal/server/metadata"
+	"minikafka/internal/spec/mirrorspec"
 	"minikafka/protocol"
 	"minikafka/replication"
 )

@@ -8,7 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"minikafka/internal/vfs"
+	"minikafka/internal/lib/vfs"
 	"minikafka/logstore"
 )
 

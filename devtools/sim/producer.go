@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"minikafka/internal/server/metadata"
 	"minikafka/logstore"
-	"minikafka/metadata"
 	"minikafka/protocol"
 	"minikafka/replication"
 )

@@ -13,11 +13,11 @@ import (
 
 	"minikafka/config"
 	"minikafka/groupcoord"
-	"minikafka/internal/vfs"
-	"minikafka/metadata"
+	"minikafka/internal/lib/vfs"
+	"minikafka/internal/server/metadata"
+	"minikafka/internal/server/txncoord"
 	"minikafka/protocol"
 	"minikafka/replication"
-	"minikafka/txncoord"
 )
 
 // Cluster layout shared by all scenarios.

@@ -6,8 +6,8 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"minikafka/internal/clock"
-	"minikafka/internal/vfs"
+	"minikafka/internal/lib/clock"
+	"minikafka/internal/lib/vfs"
 )
 
 // scheduler is the discrete-event loop. It owns virtual time, the seeded random source and the

@@ -7,7 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"minikafka/internal/testtier"
+	"minikafka/internal/testutil/testtier"
 )
 
 // testFaultPhase is long enough for a few dozen faults.

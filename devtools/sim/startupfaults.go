@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"minikafka/controller"
-	"minikafka/internal/vfs"
-	"minikafka/metadata"
+	"minikafka/internal/lib/vfs"
+	"minikafka/internal/server/metadata"
 )
 
 // runControllerStartupPhase starts controllers from disks that only the startup checks keep from

@@ -92,8 +92,9 @@ func tierSuites() []suite {
 	const (
 		// The log, replication and the coordinators, the features whose acceptance tests are unit tests,
 		// the guides' examples and the type check for other platforms.
-		slowInCI = `./logstore ./replication/... ./controller/... ./groupcoord/... ./txncoord ./sharecoord/... ` +
-			`./handlers ./schemaregistry/... ./admin/undelete ./cmd/minikafka ./devtools/archtest`
+		slowInCI = `./logstore ./replication/... ./controller/... ./groupcoord/... ./handlers ` +
+			`./internal/server/txncoord ./internal/server/sharecoord/... ./internal/server/schemaregistry/... ` +
+			`./internal/admin/undelete ./cmd/minikafka ./devtools/archtest`
 		// brokertest runs all components of a node together.
 		raceInCI = `./brokertest ./replication/... ./broker/internal/...`
 	)
@@ -153,22 +154,24 @@ func tierSuites() []suite {
 }
 
 const (
-	storageMatrix   = `go test -count=1 -timeout 0 ./internal/testcluster -run TestStorageFaultMatrix`
-	processesMatrix = `compat_test -tags storagefaults ./storagefaults -run TestStorageFaultMatrixOfProcesses`
-	durableRuntime  = `go test -count=1 -timeout 0 ./internal/testcluster -run TestRuntimeFaultMatrix -runtime.durable `
+	matrixTests     = `go test -count=1 -timeout 0 ./internal/testutil/testcluster `
+	storageMatrix   = matrixTests + `-run TestStorageFaultMatrix`
+	processesMatrix = `compat_test -tags storagefaults ./faults/storagefaults -run TestStorageFaultMatrixOfProcesses`
+	durableRuntime  = matrixTests + `-run TestRuntimeFaultMatrix -runtime.durable `
 )
 
 func chaosSuites() []suite {
 	const (
-		hosts     = `compat_test -tags powerloss -exec "$in_namespaces" ./chaos `
-		floods    = `compat_test -tags floods ./badinput -run TestFloodsStayWithinMemoryLimit`
-		powerLoss = `compat_test -tags powerloss -exec "$in_namespaces" ./killtest -run 'PowerLoss|Disk|Fsync|Dir' `
-		runtime   = `go test -count=1 -timeout 0 ./internal/testcluster -run 'RuntimeFault|PowerLoss' `
-		share     = `compat_test -tags sharefaults ./cluster -run TestShareGroup `
-		txnCheck  = `compat_test ./txncheck -run TestTransactionGuaranteesUnderFaults `
-		txnKill   = `compat_test ./killtest -run TestTransactionsAreAtomicUnderKill `
-		txnV1     = `MINIKAFKA_FEATURES=transaction.version=1 `
-		seed      = ` -seed "${SEED:-0}"`
+		hosts     = `compat_test -tags powerloss -exec "$in_namespaces" ./faults/chaos `
+		floods    = `compat_test -tags floods ./faults/badinput -run TestFloodsStayWithinMemoryLimit`
+		powerLoss = `compat_test -tags powerloss -exec "$in_namespaces" ./faults/killtest ` +
+			`-run 'PowerLoss|Disk|Fsync|Dir' `
+		runtime  = matrixTests + `-run 'RuntimeFault|PowerLoss' `
+		share    = `compat_test -tags sharefaults ./faults/cluster -run TestShareGroup `
+		txnCheck = `compat_test ./faults/txncheck -run TestTransactionGuaranteesUnderFaults `
+		txnKill  = `compat_test ./faults/killtest -run TestTransactionsAreAtomicUnderKill `
+		txnV1    = `MINIKAFKA_FEATURES=transaction.version=1 `
+		seed     = ` -seed "${SEED:-0}"`
 	)
 	return []suite{{
 		name: "hosts", doc: "Power, network, disk and process faults on three hosts", needs: "root",
@@ -177,11 +180,11 @@ func chaosSuites() []suite {
 		short: hosts + `-run 'HostFaults|Detect' -duration 2m -seed 1`,
 	}, {
 		name: "faults", doc: "Kill, pause or restart one of three brokers under load",
-		full:    `compat_test ./cluster -run TestNoAcknowledgedRecord -faults "${FAULTS:-200}"` + seed,
+		full:    `compat_test ./faults/cluster -run TestNoAcknowledgedRecord -faults "${FAULTS:-200}"` + seed,
 		notInCI: variantOfSuite,
 	}, {
 		name: "controller-failover", doc: "Kill the active controller, on combined and on dedicated nodes",
-		full: `compat_test ./cluster -run 'TestMetadataStaysConsistent|TestDedicatedControllerFailover' ` +
+		full: `compat_test ./faults/cluster -run 'TestMetadataStaysConsistent|TestDedicatedControllerFailover' ` +
 			`-faults "${FAULTS:-100}" -kills "${FAULTS:-100}" -only 'kill -9' -active`,
 		notInCI: variantOfSuite,
 		// Each restart replays up to 300,000 metadata records within the startup timeout.
@@ -203,8 +206,8 @@ func chaosSuites() []suite {
 		name:  "capacity",
 		doc:   "Ordinary load, and the accuracy of the memory budget, in a 512 MiB cgroup",
 		needs: "root",
-		full:  `compat_test -tags floods ./badinput -run TestCapacity`,
-		short: `compat_test -tags floods ./badinput -run TestCapacity -short`,
+		full:  `compat_test -tags floods ./faults/badinput -run TestCapacity`,
+		short: `compat_test -tags floods ./faults/badinput -run TestCapacity -short`,
 	}, {
 		name: "powerloss", doc: "Power loss, full disks and failing fsyncs on loop-mounted ext4", needs: "root",
 		full:  powerLoss + `-cycles "${CYCLES:-50}"`,
@@ -260,13 +263,13 @@ func chaosSuites() []suite {
 		short: txnV1 + txnKill,
 	}, {
 		name: "soak", doc: "Every feature on two clusters under faults, without loss or resource growth",
-		full: `rm -rf bin/soak && mkdir -p bin/soak && compat_test -tags soak ./soak -run TestSoak ` +
+		full: `rm -rf bin/soak && mkdir -p bin/soak && compat_test -tags soak ./faults/soak -run TestSoak ` +
 			`-report "$PWD/bin/soak" -duration "${MINUTES:-120}m"` + seed,
 		notInCI: variantOfSuite,
 	}, {
 		name: "upgrade", doc: "Rolling upgrades from an earlier commit, and downgrades to it, under load",
 		full: `old=$(build_commit "${FROM:-bfb01c62}") && ` +
-			`compat_test -tags soak ./soak -run TestUpgrade -upgrade-from "$old"`,
+			`compat_test -tags soak ./faults/soak -run TestUpgrade -upgrade-from "$old"`,
 		notInCI: needsHistory,
 	}}
 }
@@ -274,15 +277,15 @@ func chaosSuites() []suite {
 // featureSuites returns the acceptance suites whose short forms run few or no JVMs.
 func featureSuites() []suite {
 	const (
-		mirror    = `compat_test -tags mirrorsuite -exec "$in_network_namespace" ./mirror `
-		model     = `go test -count=1 -timeout 0 -parallel 8 ./admin/mirror -run TestModelGeneratedSequences `
-		disaster  = `compat_test -tags backupsuite ./backup -run 'TestDisaster|TestChecker' `
-		s3        = `with_s3 compat_test -tags backupsuite -exec "$in_network_namespace" ./backups3 `
-		balancing = `compat_test -tags kafka ./balancing `
-		repair    = `compat_test -tags repair ./repair -parallel 3 `
-		scaling   = `compat_test -tags scaling ./scaling `
-		locks     = `compat_test -tags lockfaults ./locks `
-		stores    = `compat_test -tags configcenters ./configcenters `
+		mirror    = `compat_test -tags mirrorsuite -exec "$in_network_namespace" ./features/mirror `
+		model     = `go test -count=1 -timeout 0 -parallel 8 ./internal/admin/mirror -run TestModelGeneratedSequences `
+		disaster  = `compat_test -tags backupsuite ./features/backup -run 'TestDisaster|TestChecker' `
+		s3        = `with_s3 compat_test -tags backupsuite -exec "$in_network_namespace" ./features/backups3 `
+		balancing = `compat_test -tags kafka ./features/balancing `
+		repair    = `compat_test -tags repair ./features/repair -parallel 3 `
+		scaling   = `compat_test -tags scaling ./features/scaling `
+		locks     = `compat_test -tags lockfaults ./features/locks `
+		stores    = `compat_test -tags configcenters ./features/configcenters `
 	)
 	return []suite{{
 		name: "mirror", doc: "Mirroring under faults, switchovers and the loss of a site", needs: "kafka langs root",
@@ -374,10 +377,10 @@ func featureSuites() []suite {
 // kafkaSuites returns the suites that run Apache Kafka's broker or tools.
 func kafkaSuites() []suite {
 	const (
-		mixed       = `compat_test -tags kafka ./mixed `
-		interop     = `compat_test -tags kafka ./interop `
-		tools       = `compat_test -tags kafka ./tools `
-		kafkaTests  = `compat_test -tags kafkatests ./kafkatests -run TestApacheKafkaSuite `
+		mixed       = `compat_test -tags kafka ./conformance/mixed `
+		interop     = `compat_test -tags kafka ./conformance/interop `
+		tools       = `compat_test -tags kafka ./conformance/tools `
+		kafkaTests  = `compat_test -tags kafkatests ./conformance/kafkatests -run TestApacheKafkaSuite `
 		streamsApp  = `compat_test -tags langs ./clients/langs -run TestStreamsProtocol`
 		authorizing = `authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer ` +
 			`super.users=User:ANONYMOUS`
@@ -414,28 +417,29 @@ func kafkaSuites() []suite {
 		short: interop + `-run 'TestDataSurvivesSwitching.*/dynamic|TestServesDataDirOfKilled'`,
 	}, {
 		name: "dumplog", doc: "Log dumps match Apache Kafka's", needs: "kafka",
-		full:  `compat_test -tags kafka ./dumplog`,
-		short: `compat_test -tags kafka ./dumplog -run TestDumpLogSegmentsAcceptsMiniKafkaSegments`,
+		full:  `compat_test -tags kafka ./conformance/dumplog`,
+		short: `compat_test -tags kafka ./conformance/dumplog -run TestDumpLogSegmentsAcceptsMiniKafkaSegments`,
 	}, {
 		name: "apply-on-kafka", doc: "export, diff and apply against Apache Kafka", needs: "kafka",
-		full:  `compat_test -tags kafka ./apply -run OnApacheKafka`,
+		full:  `compat_test -tags kafka ./features/apply -run OnApacheKafka`,
 		short: sameAsFull,
 	}, {
 		name: "tools", doc: "Apache Kafka's tools against one broker", needs: "kafka",
-		full:  `start_broker && compat-tests/tools/run.sh $broker; stop_broker`,
+		full:  `start_broker && compat-tests/conformance/tools/run.sh $broker; stop_broker`,
 		short: sameAsFull,
 	}, {
 		name: "tools-acls", doc: "kafka-acls prints what it prints against Apache Kafka", needs: "kafka",
 		full: `start_broker ` + authorizing +
-			` && compat-tests/tools/acls.sh $broker | diff compat-tests/tools/acls.txt -; stop_broker`,
+			` && compat-tests/conformance/tools/acls.sh $broker ` +
+			`| diff compat-tests/conformance/tools/acls.txt -; stop_broker`,
 		short: sameAsFull,
 	}, {
 		name: "tools-cluster", doc: "Apache Kafka's tools against three brokers", needs: "kafka",
-		full:  `compat-tests/tools/cluster.sh`,
+		full:  `compat-tests/conformance/tools/cluster.sh`,
 		short: sameAsFull,
 	}, {
 		name: "tools-security", doc: "Apache Kafka's tools and kcat over SASL_SSL", needs: "kafka kcat",
-		full:  `compat-tests/tools/security.sh "$MINIKAFKA_TEST_BINARY" $broker_port`,
+		full:  `compat-tests/conformance/tools/security.sh "$MINIKAFKA_TEST_BINARY" $broker_port`,
 		short: sameAsFull,
 	}, {
 		name: "tools-vs-kafka", doc: "The kafka-* commands print the same output as Apache Kafka's", needs: "kafka",
@@ -443,7 +447,7 @@ func kafkaSuites() []suite {
 		short: tools + `-scenarios topics`,
 	}, {
 		name: "quotas", doc: "Throughput under a quota, compared with Apache Kafka", needs: "kafka",
-		full:    `compat_test -tags kafka ./quotas`,
+		full:    `compat_test -tags kafka ./conformance/quotas`,
 		notInCI: measuresRates,
 	}, {
 		name: "recordings", doc: "The wirediff recordings match a live Apache Kafka", needs: "kafka",
@@ -455,11 +459,11 @@ func kafkaSuites() []suite {
 		notInCI: validatesTests,
 	}, {
 		name: "assignors", doc: "The recorded assignments match Apache Kafka's assignors", needs: "kafka",
-		full:    `compat-tests/assignors/run.sh`,
+		full:    `compat-tests/conformance/assignors/run.sh`,
 		notInCI: validatesTests,
 	}, {
 		name: "cluster-on-kafka", doc: "Follower fetching and cluster startup on Apache Kafka", needs: "kafka",
-		full:    `compat_test -tags kafka ./cluster -run 'TestRackAwareFetchOnApacheKafka|TestTimeToFirstRecord'`,
+		full:    `compat_test -tags kafka ./faults/cluster -run 'TestRackAwareFetchOnApacheKafka|TestTimeToFirstRecord'`,
 		notInCI: validatesTests,
 	}}
 }
@@ -494,7 +498,7 @@ func clientSuites() []suite {
 		notInCI: validatesTests,
 	}, {
 		name: "kcat", doc: "kcat commands", needs: "kcat",
-		full:  `start_broker && compat-tests/kcat/run.sh $broker; stop_broker`,
+		full:  `start_broker && compat-tests/clients/kcat/run.sh $broker; stop_broker`,
 		short: sameAsFull,
 	}, {
 		name: "kcat-groups", doc: "Consumer group rebalances with kcat", needs: "kcat",
@@ -502,7 +506,7 @@ func clientSuites() []suite {
 		short: sameAsFull,
 	}, {
 		name: "kcat-on-kafka", doc: "kcat on Apache Kafka", needs: "kafka kcat",
-		full:    `fresh_kafka && compat-tests/kcat/run.sh $kafka`,
+		full:    `fresh_kafka && compat-tests/clients/kcat/run.sh $kafka`,
 		notInCI: validatesTests,
 	}, {
 		name: "client-suites", doc: "The upstream tests of sarama, librdkafka and others; takes an hour",
@@ -510,11 +514,11 @@ func clientSuites() []suite {
 		notInCI: largeDownloads,
 	}, {
 		name: "share-suite", doc: "franz-go's share group tests, a part of client-suites",
-		full:    `compat-tests/suites/run share`,
+		full:    `compat-tests/clients/suites/run share`,
 		notInCI: developmentTool,
 	}, {
 		name: "ecosystem", doc: "Flink, Debezium, Spring and other products across a broker crash",
-		full:    `compat-tests/ecosystem/run "${args[@]}"`,
+		full:    `compat-tests/clients/ecosystem/run "${args[@]}"`,
 		notInCI: largeDownloads,
 	}}
 }
@@ -522,15 +526,16 @@ func clientSuites() []suite {
 // productSuites returns the suites of the console, the image and the packages.
 func productSuites() []suite {
 	const (
-		chart        = `compat_test -tags helm ./helm `
-		chartMatches = `with_helm go test -count=1 -vet=off ./cli/server -run TestKubernetesManifestsMatchChart -helm`
+		chart        = `compat_test -tags helm ./deploy/helm `
+		chartMatches = `with_helm go test -count=1 -vet=off ./internal/cli/server ` +
+			`-run TestKubernetesManifestsMatchChart -helm`
 	)
 	return []suite{{
 		name: "console", doc: "The console passes its linter and works in a browser", needs: "browser",
 		full:  `in_console sh -c 'npm run check && node browser.mjs'`,
 		short: sameAsFull,
 	}, {
-		name: "web-check", doc: "web/dist matches its sources and works", needs: "browser", load: exclusive,
+		name: "web-check", doc: "internal/web/dist matches its sources and works", needs: "browser", load: exclusive,
 		full:    `check_generated web && SHOTS=${SHOTS:-} && in_console node browser.mjs ${SHOTS:+--screenshots "$SHOTS"}`,
 		notInCI: variantOfSuite,
 	}, {
@@ -543,7 +548,7 @@ func productSuites() []suite {
 		notInCI: developmentTool,
 	}, {
 		name: "environment", doc: "The quick start on hosts that differ in one respect each", needs: "kcat root",
-		full:  `compat_test -tags environment ./environment -parallel 4 -skip TestWindowsBuild`,
+		full:  `compat_test -tags environment ./deploy/environment -parallel 4 -skip TestWindowsBuild`,
 		short: sameAsFull,
 	}, {
 		name: "image", doc: "The container image",
@@ -562,7 +567,7 @@ func productSuites() []suite {
 		notInCI: largeDownloads,
 	}, {
 		name: "testcontainers", doc: "The image with Testcontainers and Compose",
-		full:    `compat-tests/testcontainers/run "${args[@]}"`,
+		full:    `compat-tests/deploy/testcontainers/run "${args[@]}"`,
 		notInCI: largeDownloads,
 	}, {
 		name: "dist-test", doc: "Build the archives and packages, and run them in containers and wine",

@@ -67,8 +67,8 @@ func parseInvocations(commands string) (all []invocation) {
 		"\\\n", " ",
 		// These commands call go test themselves.
 		"make test-full", "compat_test ./...",
-		"packaging/test.sh", "compat_test -tags environment ./environment -run TestWindowsBuild",
-		"compat-tests/ecosystem/run", "compat_test -tags ecosystem ./ecosystem",
+		"packaging/test.sh", "compat_test -tags environment ./deploy/environment -run TestWindowsBuild",
+		"compat-tests/clients/ecosystem/run", "compat_test -tags ecosystem ./clients/ecosystem",
 	).Replace(commands)
 	word := regexp.MustCompile(`'[^']*'|"[^"]*"|\S+`)
 	for _, call := range regexp.MustCompile(`compat_test ([^&;\n]*)`).FindAllStringSubmatch(commands, -1) {
@@ -138,12 +138,12 @@ func TestEveryCompatTestIsInReleaseCheckOrBenchmark(t *testing.T) {
 func TestEveryPackageAndTagHasTestInCI(t *testing.T) {
 	// These test no feature of their own.
 	want := []string{
-		"benchgroups kafka",   // Benchmarks.
-		"cluster kafka",       // Benchmarks, and validation of tests against Apache Kafka.
-		"ecosystem ecosystem", // Third-party products.
-		"locks etcd",          // A benchmark.
-		"quotas kafka",        // A comparison of rates.
-		"soak soak",           // Combines features that have their own suites. CI tests its checks.
+		"perf/benchgroups kafka",      // Benchmarks.
+		"faults/cluster kafka",        // Benchmarks, and validation of tests against Apache Kafka.
+		"clients/ecosystem ecosystem", // Third-party products.
+		"features/locks etcd",         // A benchmark.
+		"conformance/quotas kafka",    // A comparison of rates.
+		"faults/soak soak",            // Combines features that have their own suites. CI tests its checks.
 	}
 	invocations := invocationsOf(t, ciMode)
 	tests, _ := compatTests(t)

@@ -15,7 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/internal/kclient"
-	"minikafka/internal/testcluster"
+	"minikafka/internal/testutil/testcluster"
 )
 
 func newClient(t *testing.T, seed string, opts ...kgo.Opt) *kgo.Client {

@@ -14,9 +14,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"minikafka/internal/mirrorspec"
-	"minikafka/internal/testcluster"
-	"minikafka/internal/testtier"
+	"minikafka/internal/spec/mirrorspec"
+	"minikafka/internal/testutil/testcluster"
+	"minikafka/internal/testutil/testtier"
 )
 
 const (
@@ -24,7 +24,7 @@ const (
 	deadline = 60 * time.Second
 )
 
-// site is a cluster with a client that changes mirror states as package admin/mirror does.
+// site is a cluster with a client that changes mirror states as package internal/admin/mirror does.
 type site struct {
 	*kadm.Client
 	t     *testing.T

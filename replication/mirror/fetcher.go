@@ -9,8 +9,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"minikafka/internal/fetchsession"
-	"minikafka/internal/mirrorspec"
+	"minikafka/internal/kclient/fetchsession"
+	"minikafka/internal/spec/mirrorspec"
 )
 
 const (

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	"minikafka/internal/mirrorspec"
+	"minikafka/internal/spec/mirrorspec"
 )
 
 // phase selects a partition's next request to the source.

@@ -11,10 +11,10 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"minikafka/internal/clock"
-	"minikafka/internal/loggers"
-	"minikafka/internal/mirrorspec"
-	"minikafka/metadata"
+	"minikafka/internal/lib/clock"
+	"minikafka/internal/lib/loggers"
+	"minikafka/internal/server/metadata"
+	"minikafka/internal/spec/mirrorspec"
 	"minikafka/replication"
 )
 

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"minikafka/internal/mirrorspec"
+	"minikafka/internal/spec/mirrorspec"
 	"minikafka/logstore"
 	"minikafka/protocol"
 	"minikafka/replication"

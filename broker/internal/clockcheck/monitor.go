@@ -14,9 +14,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"minikafka/health"
-	"minikafka/internal/clock"
-	"minikafka/internal/privatetag"
+	"minikafka/internal/lib/clock"
+	"minikafka/internal/spec/health"
+	"minikafka/internal/spec/privatetag"
 	"minikafka/protocol"
 )
 

@@ -8,7 +8,7 @@ import (
 	"strconv"
 
 	"minikafka/config"
-	"minikafka/metadata"
+	"minikafka/internal/server/metadata"
 )
 
 // Peers describes how a Monitor reaches the nodes with which it compares its clock. These are the other brokers,

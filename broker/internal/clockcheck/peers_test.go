@@ -6,7 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"minikafka/config"
-	"minikafka/metadata"
+	"minikafka/internal/server/metadata"
 )
 
 func TestDedicatedControllerComparesWithOtherVoters(t *testing.T) {

@@ -19,7 +19,7 @@ import (
 	"minikafka/broker/internal/nodehealth"
 	"minikafka/config"
 	"minikafka/controller"
-	"minikafka/internal/topics"
+	"minikafka/internal/spec/topics"
 	"minikafka/logstore"
 	"minikafka/protocol"
 )

@@ -6,7 +6,7 @@ import (
 	"errors"
 	"fmt"
 
-	"minikafka/coordinator"
+	"minikafka/internal/server/coordinator"
 	"minikafka/logstore"
 	"minikafka/replication"
 )

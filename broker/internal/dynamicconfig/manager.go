@@ -17,8 +17,8 @@ import (
 	"minikafka/broker/internal/network"
 	"minikafka/broker/internal/tasks"
 	"minikafka/config"
-	"minikafka/health"
-	"minikafka/metadata"
+	"minikafka/internal/server/metadata"
+	"minikafka/internal/spec/health"
 )
 
 // Options configures a Manager.

@@ -12,9 +12,9 @@ import (
 	"minikafka/broker/internal/metrics"
 	"minikafka/broker/internal/network"
 	"minikafka/config"
-	"minikafka/health"
-	"minikafka/internal/clock"
-	"minikafka/metadata"
+	"minikafka/internal/lib/clock"
+	"minikafka/internal/server/metadata"
+	"minikafka/internal/spec/health"
 )
 
 const (

@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"minikafka/config"
-	"minikafka/internal/clock"
+	"minikafka/internal/lib/clock"
 )
 
 func TestHangingReadFailsReloadAndDoesNotBlockShutdown(t *testing.T) {

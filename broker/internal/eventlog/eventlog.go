@@ -16,10 +16,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/config"
-	"minikafka/internal/clock"
-	"minikafka/internal/history"
-	"minikafka/internal/loggers"
-	"minikafka/metadata"
+	"minikafka/internal/lib/clock"
+	"minikafka/internal/lib/loggers"
+	"minikafka/internal/server/metadata"
+	"minikafka/internal/spec/history"
 )
 
 // maxConfigValueBytes limits a logged config value. Lists of throttled replicas can be very long.

@@ -7,9 +7,9 @@ import (
 	"strings"
 
 	"minikafka/controller/fsm"
-	"minikafka/internal/humanize"
-	"minikafka/internal/loggers"
-	"minikafka/metadata"
+	"minikafka/internal/lib/humanize"
+	"minikafka/internal/lib/loggers"
+	"minikafka/internal/server/metadata"
 )
 
 // partitionEvent is a change without the partition's identity, so that equal changes of many

@@ -16,8 +16,8 @@ import (
 	"time"
 
 	"minikafka/config"
-	"minikafka/internal/loopback"
-	"minikafka/internal/membudget"
+	"minikafka/internal/lib/loopback"
+	"minikafka/internal/lib/membudget"
 )
 
 const (

@@ -7,8 +7,8 @@ import (
 	"maps"
 	"slices"
 
-	"minikafka/metadata"
-	"minikafka/security"
+	"minikafka/internal/server/metadata"
+	"minikafka/internal/server/security"
 )
 
 // maxLoggedUsers limits the names in one warning.

@@ -7,8 +7,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"minikafka/metadata"
-	"minikafka/security"
+	"minikafka/internal/server/metadata"
+	"minikafka/internal/server/security"
 )
 
 func TestLogDifferencesNamesUsers(t *testing.T) {

@@ -11,8 +11,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/config"
-	"minikafka/metadata"
-	"minikafka/txncoord"
+	"minikafka/internal/server/metadata"
+	"minikafka/internal/server/txncoord"
 )
 
 // PartitionAdder sends AddPartitionsToTxn to transaction coordinators on behalf of producers that

@@ -8,8 +8,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"minikafka/config"
-	"minikafka/internal/clock"
-	"minikafka/txncoord"
+	"minikafka/internal/lib/clock"
+	"minikafka/internal/server/txncoord"
 )
 
 // recordingClock is a stopped clock that records timer durations. Its timers fire immediately.

@@ -7,10 +7,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"minikafka/metadata"
+	"minikafka/internal/server/metadata"
+	"minikafka/internal/server/sharecoord"
+	"minikafka/internal/server/txncoord"
 	"minikafka/replication"
-	"minikafka/sharecoord"
-	"minikafka/txncoord"
 )
 
 // OffsetLister looks up offsets at partition leaders, for the lag of share and consumer groups. It

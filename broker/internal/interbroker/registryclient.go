@@ -10,10 +10,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"minikafka/internal/limit"
-	"minikafka/internal/registryspec"
+	"minikafka/internal/kclient"
+	"minikafka/internal/lib/limit"
+	"minikafka/internal/server/schemaregistry"
+	"minikafka/internal/spec/registryspec"
 	"minikafka/protocol"
-	"minikafka/schemaregistry"
 )
 
 const (
@@ -78,7 +79,7 @@ func (c *RegistryClient) Forward(
 		return nil, err
 	}
 	defer c.release(conn)
-	return registryspec.ParseResponse(resp.(*kmsg.DescribeClusterResponse))
+	return kclient.ParseRegistryResponse(resp.(*kmsg.DescribeClusterResponse))
 }
 
 // HasMembers reports whether a classic group has members. It sends DescribeGroups to the group's coordinator.

@@ -6,8 +6,8 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/internal/server/sharecoord"
 	"minikafka/protocol"
-	"minikafka/sharecoord"
 )
 
 // The coordinator closes the connection if decoding a request would take too much memory for its size.

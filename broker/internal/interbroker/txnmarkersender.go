@@ -12,8 +12,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"minikafka/metadata"
-	"minikafka/txncoord"
+	"minikafka/internal/server/metadata"
+	"minikafka/internal/server/txncoord"
 )
 
 // MarkerSender delivers transaction markers from this broker's transaction coordinator to the

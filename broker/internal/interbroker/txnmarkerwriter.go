@@ -5,13 +5,13 @@ import (
 	"errors"
 	"fmt"
 
-	"minikafka/coordinator"
 	"minikafka/groupcoord"
-	"minikafka/internal/clock"
+	"minikafka/internal/lib/clock"
+	"minikafka/internal/server/coordinator"
+	"minikafka/internal/server/txncoord"
 	"minikafka/logstore"
 	"minikafka/protocol"
 	"minikafka/replication"
-	"minikafka/txncoord"
 )
 
 // MarkerWriter appends transaction markers to the partitions that this broker leads.

@@ -15,12 +15,12 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"minikafka/broker/lifecycle"
 	"minikafka/config"
 	"minikafka/controller"
-	"minikafka/internal/clock"
+	"minikafka/internal/lib/clock"
+	"minikafka/internal/server/lifecycle"
+	"minikafka/internal/server/metadata"
 	"minikafka/logstore"
-	"minikafka/metadata"
 	"minikafka/protocol"
 	"minikafka/replication"
 )

@@ -5,9 +5,9 @@ import (
 	"path/filepath"
 	"runtime"
 
-	"minikafka/internal/vfs"
+	"minikafka/internal/lib/vfs"
 
-	"minikafka/internal/topics"
+	"minikafka/internal/spec/topics"
 )
 
 // RestrictMetadataFiles removes group and other permissions from metadata that Apache Kafka or an

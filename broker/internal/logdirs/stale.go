@@ -1,8 +1,8 @@
 package logdirs
 
 import (
+	"minikafka/internal/server/metadata"
 	"minikafka/logstore"
-	"minikafka/metadata"
 )
 
 // CheckStale checks the log directories against those in last, the broker's previous registration,

@@ -12,13 +12,13 @@ import (
 	"minikafka/broker/internal/network"
 	"minikafka/controller"
 	"minikafka/groupcoord"
-	"minikafka/internal/membudget"
-	"minikafka/internal/topics"
+	"minikafka/internal/lib/membudget"
+	"minikafka/internal/server/metadata"
+	"minikafka/internal/server/txncoord"
+	"minikafka/internal/spec/topics"
 	"minikafka/logstore"
-	"minikafka/metadata"
 	"minikafka/protocol"
 	"minikafka/replication"
-	"minikafka/txncoord"
 )
 
 // A collector is a function that writes the series of one entry in the metric table.

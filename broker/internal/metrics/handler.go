@@ -17,19 +17,19 @@ import (
 	"github.com/prometheus/common/expfmt"
 
 	"minikafka/broker/internal/network"
-	"minikafka/broker/lifecycle"
 	"minikafka/controller"
 	"minikafka/groupcoord"
-	"minikafka/health"
-	"minikafka/internal/limit"
-	"minikafka/internal/membudget"
-	"minikafka/internal/telemetry"
+	"minikafka/internal/lib/limit"
+	"minikafka/internal/lib/membudget"
+	"minikafka/internal/server/lifecycle"
+	"minikafka/internal/server/metadata"
+	"minikafka/internal/server/schemaregistry"
+	"minikafka/internal/server/sharecoord"
+	"minikafka/internal/server/sharecoord/sharefetch"
+	"minikafka/internal/server/telemetry"
+	"minikafka/internal/spec/health"
 	"minikafka/logstore"
-	"minikafka/metadata"
 	"minikafka/replication"
-	"minikafka/schemaregistry"
-	"minikafka/sharecoord"
-	"minikafka/sharecoord/sharefetch"
 )
 
 // Sources holds the components that one scrape reads. A pointer is nil if the component has not

@@ -1,6 +1,6 @@
 package metrics
 
-import "minikafka/health"
+import "minikafka/internal/spec/health"
 
 // healthMetrics returns the metrics of the health model.
 func healthMetrics() []metric {

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"minikafka/config"
-	"minikafka/internal/history"
+	"minikafka/internal/spec/history"
 )
 
 // Recorder holds the samples and events for the console. The zero value is disabled.

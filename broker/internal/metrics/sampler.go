@@ -7,11 +7,11 @@ import (
 
 	"minikafka/broker/internal/network"
 	"minikafka/groupcoord"
-	"minikafka/internal/history"
-	"minikafka/internal/topics"
-	"minikafka/metadata"
+	"minikafka/internal/server/metadata"
+	"minikafka/internal/server/txncoord"
+	"minikafka/internal/spec/history"
+	"minikafka/internal/spec/topics"
 	"minikafka/replication"
-	"minikafka/txncoord"
 )
 
 // maxSampledPositions is the number of groups plus committed offsets above which lag is unknown.

@@ -1,6 +1,6 @@
 package metrics
 
-import "minikafka/schemaregistry"
+import "minikafka/internal/server/schemaregistry"
 
 // registryMetrics returns the metrics of the schema registry. They have no series while it is disabled.
 func registryMetrics() []metric {

@@ -11,14 +11,14 @@ import (
 	"unicode/utf8"
 
 	"minikafka/groupcoord"
-	"minikafka/health"
-	"minikafka/internal/minisr"
-	"minikafka/internal/telemetry"
-	"minikafka/metadata"
+	"minikafka/internal/server/metadata"
+	"minikafka/internal/server/sharecoord"
+	"minikafka/internal/server/sharecoord/sharefetch"
+	"minikafka/internal/server/telemetry"
+	"minikafka/internal/server/txncoord"
+	"minikafka/internal/spec/health"
+	"minikafka/internal/spec/minisr"
 	"minikafka/replication"
-	"minikafka/sharecoord"
-	"minikafka/sharecoord/sharefetch"
-	"minikafka/txncoord"
 )
 
 const (

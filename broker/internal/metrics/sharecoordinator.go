@@ -4,7 +4,7 @@ import (
 	"strconv"
 	"unicode/utf8"
 
-	"minikafka/sharecoord"
+	"minikafka/internal/server/sharecoord"
 )
 
 func shareCoordinatorMetrics() []metric {

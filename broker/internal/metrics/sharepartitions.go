@@ -4,7 +4,7 @@ import (
 	"strconv"
 	"unicode/utf8"
 
-	"minikafka/sharecoord/sharefetch"
+	"minikafka/internal/server/sharecoord/sharefetch"
 )
 
 // sharePartitionMetrics returns the metrics of share groups that partition leaders report.

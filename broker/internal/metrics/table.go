@@ -6,9 +6,9 @@ import (
 
 	"minikafka/broker/internal/network"
 	"minikafka/controller"
-	"minikafka/internal/membudget"
+	"minikafka/internal/lib/membudget"
+	"minikafka/internal/server/metadata"
 	"minikafka/logstore"
-	"minikafka/metadata"
 	"minikafka/replication"
 )
 

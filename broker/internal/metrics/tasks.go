@@ -3,8 +3,8 @@ package metrics
 import (
 	"strings"
 
-	"minikafka/health"
-	"minikafka/internal/mirrorspec"
+	"minikafka/internal/spec/health"
+	"minikafka/internal/spec/mirrorspec"
 )
 
 // taskMetrics returns the metrics whose values background tasks set with TaskEnv.SetMetrics.

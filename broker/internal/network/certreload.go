@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"minikafka/config"
-	"minikafka/health"
-	"minikafka/security"
+	"minikafka/internal/server/security"
+	"minikafka/internal/spec/health"
 )
 
 // fileState holds the attributes used to detect that a keystore or truststore file has changed.

@@ -19,10 +19,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/handlers"
-	"minikafka/internal/membudget"
+	"minikafka/internal/lib/membudget"
+	"minikafka/internal/server/security"
 	"minikafka/protocol"
 	"minikafka/replication"
-	"minikafka/security"
 )
 
 // conn is an accepted connection. Its goroutine reads requests, calls handlers and writes

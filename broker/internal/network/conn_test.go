@@ -21,7 +21,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/handlers"
-	"minikafka/internal/testtier"
+	"minikafka/internal/testutil/testtier"
 	"minikafka/protocol"
 )
 

@@ -12,7 +12,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"minikafka/internal/membudget"
+	"minikafka/internal/lib/membudget"
 )
 
 // This file accounts for the memory of connections that the memory pools do not cover: goroutines,

@@ -14,10 +14,10 @@ import (
 
 	"minikafka/config"
 	"minikafka/handlers"
-	"minikafka/internal/clock"
-	"minikafka/internal/membudget"
-	"minikafka/metadata"
-	"minikafka/security"
+	"minikafka/internal/lib/clock"
+	"minikafka/internal/lib/membudget"
+	"minikafka/internal/server/metadata"
+	"minikafka/internal/server/security"
 )
 
 func TestConnBudgetEvictsFromLargestHost(t *testing.T) {

@@ -13,9 +13,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/config"
-	"minikafka/internal/mirrorspec"
+	"minikafka/internal/server/security"
+	"minikafka/internal/spec/mirrorspec"
 	"minikafka/protocol"
-	"minikafka/security"
 )
 
 // DialFunc opens a connection to another node, like net.Dialer.DialContext.

@@ -9,8 +9,8 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/internal/server/security"
 	"minikafka/protocol"
-	"minikafka/security"
 )
 
 // SCRAM authentication is mutual. An impostor that takes over a node's address and accepts any

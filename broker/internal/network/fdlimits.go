@@ -1,6 +1,6 @@
 package network
 
-import "minikafka/internal/vfs"
+import "minikafka/internal/lib/vfs"
 
 // FileDescriptorLimits divides the process's file descriptor limit between segment files and
 // connections, leaving an eighth for other uses. Without separate limits, a flood of connections

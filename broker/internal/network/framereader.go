@@ -14,7 +14,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"minikafka/internal/membudget"
+	"minikafka/internal/lib/membudget"
 )
 
 // A frame is an int32 size followed by that many bytes, starting with the API key, API version and

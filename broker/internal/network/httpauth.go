@@ -19,8 +19,8 @@ import (
 	"time"
 
 	"minikafka/config"
-	"minikafka/internal/limit"
-	"minikafka/security"
+	"minikafka/internal/lib/limit"
+	"minikafka/internal/server/security"
 )
 
 const (

@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 
 	"minikafka/config"
-	"minikafka/security"
+	"minikafka/internal/server/security"
 )
 
 // This file lets the HTTP server and the console enforce the security of the Kafka listeners.

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"minikafka/config"
-	"minikafka/security"
+	"minikafka/internal/server/security"
 )
 
 const (

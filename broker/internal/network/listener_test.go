@@ -13,8 +13,8 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"minikafka/internal/testtier"
-	"minikafka/internal/vfs"
+	"minikafka/internal/lib/vfs"
+	"minikafka/internal/testutil/testtier"
 )
 
 func TestMaxConnectionsPerIPRejectsConnections(t *testing.T) {

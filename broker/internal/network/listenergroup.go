@@ -15,13 +15,13 @@ import (
 
 	"minikafka/config"
 	"minikafka/handlers"
-	"minikafka/internal/clock"
-	"minikafka/internal/loggers"
-	"minikafka/internal/membudget"
-	"minikafka/internal/vfs"
-	"minikafka/metadata"
+	"minikafka/internal/lib/clock"
+	"minikafka/internal/lib/loggers"
+	"minikafka/internal/lib/membudget"
+	"minikafka/internal/lib/vfs"
+	"minikafka/internal/server/metadata"
+	"minikafka/internal/server/security"
 	"minikafka/protocol"
-	"minikafka/security"
 )
 
 // Dispatch connects a ListenerGroup to the request handlers.

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"minikafka/config"
-	"minikafka/health"
-	"minikafka/security"
+	"minikafka/internal/server/security"
+	"minikafka/internal/spec/health"
 )
 
 // listenerSecurity holds a listener's TLS configuration, SASL mechanisms and principal mapping

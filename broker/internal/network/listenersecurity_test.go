@@ -17,9 +17,9 @@ import (
 
 	"minikafka/config"
 	"minikafka/handlers"
-	"minikafka/health"
-	"minikafka/internal/testtier"
-	"minikafka/security"
+	"minikafka/internal/server/security"
+	"minikafka/internal/spec/health"
+	"minikafka/internal/testutil/testtier"
 )
 
 // startSecureServer starts a TLS or SASL listener, using a test certificate from package security.
@@ -38,7 +38,7 @@ func newTestListenerSecurity(
 	t.Helper()
 	v := config.New(map[string]string{
 		"ssl.keystore.type":                         "PEM",
-		"ssl.keystore.location":                     "../../../security/testdata/PEM.keystore",
+		"ssl.keystore.location":                     "../../../internal/server/security/testdata/PEM.keystore",
 		"ssl.key.password":                          "keypass1",
 		"ssl.client.auth":                           clientAuth,
 		"sasl.enabled.mechanisms":                   "PLAIN",
@@ -67,8 +67,9 @@ func TestClientAuthWithoutTruststoreLogsWarning(t *testing.T) {
 func TestLockedTruststoreIsReportedAndDoesNotReplaceReadableOne(t *testing.T) {
 	withPassword := func(password string) *config.Values {
 		return config.New(map[string]string{
-			"ssl.keystore.location": "../../../security/testdata/PKCS12.keystore", "ssl.keystore.password": "storepass",
-			"ssl.truststore.location": "../../../security/testdata/PKCS12.truststore",
+			"ssl.keystore.location":   "../../../internal/server/security/testdata/PKCS12.keystore",
+			"ssl.keystore.password":   "storepass",
+			"ssl.truststore.location": "../../../internal/server/security/testdata/PKCS12.truststore",
 			"ssl.truststore.password": password, "ssl.client.auth": "required",
 		})
 	}
@@ -100,7 +101,7 @@ func TestLockedTruststoreIsReportedAndDoesNotReplaceReadableOne(t *testing.T) {
 func TestUnloadableKeystoreIsRetriedAndLoggedOnce(t *testing.T) {
 	var out strings.Builder
 	sec := newTestListenerSecurity(t, config.SSL, &out, "none")
-	valid, err := os.ReadFile("../../../security/testdata/PEM.keystore")
+	valid, err := os.ReadFile("../../../internal/server/security/testdata/PEM.keystore")
 	require.NoError(t, err)
 	path := filepath.Join(t.TempDir(), "keystore")
 	v := config.New(map[string]string{

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"minikafka/internal/membudget"
+	"minikafka/internal/lib/membudget"
 )
 
 // errMemoryTimeout is returned when a memory pool stays exhausted for the whole wait.

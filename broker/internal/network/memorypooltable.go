@@ -3,7 +3,7 @@ package network
 import (
 	"minikafka/config"
 	"minikafka/handlers"
-	"minikafka/internal/membudget"
+	"minikafka/internal/lib/membudget"
 )
 
 // poolID identifies a memory pool. Separate pools keep one class of requests from starving another.

@@ -4,7 +4,7 @@ import (
 	"net"
 
 	"minikafka/config"
-	"minikafka/metadata"
+	"minikafka/internal/server/metadata"
 )
 
 // AddressPrefetcher resolves the host names of the other nodes in advance. After a failover, this node

@@ -16,9 +16,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/config"
-	"minikafka/internal/loopback"
+	"minikafka/internal/lib/loopback"
+	"minikafka/internal/server/security"
 	"minikafka/protocol"
-	"minikafka/security"
 )
 
 // This file validates and applies dynamic changes to listeners. Package config has already excluded

@@ -5,8 +5,8 @@ import (
 	"net"
 	"sync/atomic"
 
-	"minikafka/metadata"
-	"minikafka/security"
+	"minikafka/internal/server/metadata"
+	"minikafka/internal/server/security"
 )
 
 // Wrap returns nc, the connection of r, such that closing it removes r. If it leads to another node,

@@ -14,7 +14,7 @@ import (
 
 	"minikafka/controller"
 	"minikafka/handlers"
-	"minikafka/internal/testtier"
+	"minikafka/internal/testutil/testtier"
 	"minikafka/protocol"
 )
 

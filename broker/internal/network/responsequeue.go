@@ -12,7 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/handlers"
-	"minikafka/internal/clock"
+	"minikafka/internal/lib/clock"
 	"minikafka/protocol"
 )
 

@@ -10,7 +10,7 @@ import (
 	"syscall"
 	"time"
 
-	"minikafka/internal/vfs"
+	"minikafka/internal/lib/vfs"
 	"minikafka/protocol"
 )
 

@@ -13,10 +13,10 @@ import (
 
 	"minikafka/config"
 	"minikafka/handlers"
-	"minikafka/internal/clock"
-	"minikafka/metadata"
+	"minikafka/internal/lib/clock"
+	"minikafka/internal/server/metadata"
+	"minikafka/internal/server/security"
 	"minikafka/protocol"
-	"minikafka/security"
 )
 
 // maxHandshakeRequestBytes is the maximum size of ApiVersions and SaslHandshake requests before a

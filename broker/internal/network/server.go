@@ -13,13 +13,13 @@ import (
 
 	"minikafka/config"
 	"minikafka/controller"
-	"minikafka/internal/clock"
-	"minikafka/internal/loopback"
-	"minikafka/internal/membudget"
-	"minikafka/internal/registryspec"
-	"minikafka/internal/vfs"
-	"minikafka/metadata"
-	"minikafka/security"
+	"minikafka/internal/lib/clock"
+	"minikafka/internal/lib/loopback"
+	"minikafka/internal/lib/membudget"
+	"minikafka/internal/lib/vfs"
+	"minikafka/internal/server/metadata"
+	"minikafka/internal/server/security"
+	"minikafka/internal/spec/registryspec"
 )
 
 // Options configures a Server. All function and pointer fields are required.

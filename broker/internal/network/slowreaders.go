@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"minikafka/internal/membudget"
+	"minikafka/internal/lib/membudget"
 )
 
 // errSlowReader closes the connection of a slow reader to free its response's memory.

@@ -7,7 +7,7 @@ import (
 	"net"
 	"syscall"
 
-	"minikafka/internal/vfs"
+	"minikafka/internal/lib/vfs"
 )
 
 // On systems other than Linux, connections use package net and records are copied through memory.

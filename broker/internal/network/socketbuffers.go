@@ -4,7 +4,7 @@ import (
 	"net"
 
 	"minikafka/config"
-	"minikafka/internal/vfs"
+	"minikafka/internal/lib/vfs"
 )
 
 // socketBuffers holds the buffer sizes of accepted connections in bytes. Zero or a negative size

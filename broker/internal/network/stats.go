@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"minikafka/internal/membudget"
+	"minikafka/internal/lib/membudget"
 )
 
 // Stats is a snapshot of the counters of all broker and controller listeners.

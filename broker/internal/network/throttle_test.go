@@ -10,9 +10,9 @@ import (
 
 	"minikafka/config"
 	"minikafka/handlers"
-	"minikafka/internal/clock"
-	"minikafka/metadata"
-	"minikafka/security"
+	"minikafka/internal/lib/clock"
+	"minikafka/internal/server/metadata"
+	"minikafka/internal/server/security"
 )
 
 // KIP-219: the response is sent first, then the connection is muted for the throttle time.

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"minikafka/config"
-	"minikafka/security"
+	"minikafka/internal/server/security"
 )
 
 // tlsStores is an immutable snapshot of a listener's TLS configs, keystore and truststore. Incoming

@@ -13,11 +13,11 @@ import (
 
 	"golang.org/x/sync/singleflight"
 
-	"minikafka/broker/lifecycle"
 	"minikafka/config"
-	"minikafka/health"
+	"minikafka/internal/server/lifecycle"
+	"minikafka/internal/server/metadata"
+	"minikafka/internal/spec/health"
 	"minikafka/logstore"
-	"minikafka/metadata"
 	"minikafka/replication"
 )
 

@@ -15,9 +15,9 @@ import (
 	"golang.org/x/sync/singleflight"
 
 	"minikafka/config"
-	"minikafka/health"
-	"minikafka/internal/privatetag"
-	"minikafka/metadata"
+	"minikafka/internal/server/metadata"
+	"minikafka/internal/spec/health"
+	"minikafka/internal/spec/privatetag"
 	"minikafka/protocol"
 )
 

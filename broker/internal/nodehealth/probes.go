@@ -8,12 +8,12 @@ import (
 	"time"
 
 	"minikafka/broker/internal/httpserver"
-	"minikafka/broker/lifecycle"
 	"minikafka/config"
 	"minikafka/controller"
-	"minikafka/health"
+	"minikafka/internal/server/lifecycle"
+	"minikafka/internal/server/metadata"
+	"minikafka/internal/spec/health"
 	"minikafka/logstore"
-	"minikafka/metadata"
 )
 
 // This file implements the liveness (/livez), readiness (/readyz), startup (/startupz) and

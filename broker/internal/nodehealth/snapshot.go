@@ -13,10 +13,10 @@ import (
 
 	"minikafka/config"
 	"minikafka/controller/fsm"
-	"minikafka/health"
-	"minikafka/internal/topics"
+	"minikafka/internal/server/metadata"
+	"minikafka/internal/spec/health"
+	"minikafka/internal/spec/topics"
 	"minikafka/logstore"
-	"minikafka/metadata"
 	"minikafka/replication"
 )
 

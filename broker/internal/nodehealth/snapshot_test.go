@@ -6,7 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"minikafka/health"
+	"minikafka/internal/spec/health"
 )
 
 type leaderlessQuorum struct{ Quorum }

@@ -6,11 +6,11 @@ import (
 	"time"
 
 	"minikafka/controller/fsm"
-	"minikafka/health"
-	"minikafka/internal/membudget"
-	"minikafka/internal/topics"
+	"minikafka/internal/lib/membudget"
+	"minikafka/internal/server/metadata"
+	"minikafka/internal/spec/health"
+	"minikafka/internal/spec/topics"
 	"minikafka/logstore"
-	"minikafka/metadata"
 )
 
 // sustainedDelays is the number of consecutive delays from which backpressure is reported. A single slow

@@ -5,10 +5,10 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"minikafka/health"
-	"minikafka/internal/membudget"
+	"minikafka/internal/lib/membudget"
+	"minikafka/internal/server/metadata"
+	"minikafka/internal/spec/health"
 	"minikafka/logstore"
-	"minikafka/metadata"
 )
 
 func TestFailoverFactorCoversFollowedPartitions(t *testing.T) {

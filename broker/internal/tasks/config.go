@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"minikafka/config"
-	"minikafka/internal/mirrorspec"
+	"minikafka/internal/spec/mirrorspec"
 )
 
 // Config is the configuration that determines the desired tasks.

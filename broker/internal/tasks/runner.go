@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"minikafka/config"
-	"minikafka/health"
+	"minikafka/internal/spec/health"
 )
 
 // stopTimeout is the maximum time that Stop waits for the tasks to return.

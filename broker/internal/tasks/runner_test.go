@@ -9,7 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"minikafka/health"
+	"minikafka/internal/spec/health"
 )
 
 func newTestRunner(t *testing.T, desired *[]Task) *Runner {

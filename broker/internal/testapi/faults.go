@@ -19,7 +19,7 @@ import (
 	"minikafka/broker/internal/httpserver"
 	"minikafka/broker/internal/network"
 	"minikafka/handlers"
-	"minikafka/metadata"
+	"minikafka/internal/server/metadata"
 	"minikafka/protocol"
 )
 

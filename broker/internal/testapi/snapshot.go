@@ -15,10 +15,10 @@ import (
 	"minikafka/broker/internal/httpserver"
 	"minikafka/config"
 	"minikafka/groupcoord"
-	"minikafka/internal/clock"
-	"minikafka/internal/topics"
+	"minikafka/internal/lib/clock"
+	"minikafka/internal/server/metadata"
+	"minikafka/internal/spec/topics"
 	"minikafka/logstore"
-	"minikafka/metadata"
 	"minikafka/replication"
 )
 

@@ -26,11 +26,11 @@ import (
 	"minikafka/controller/fsm"
 	"minikafka/groupcoord"
 	"minikafka/handlers"
-	"minikafka/internal/clock"
-	"minikafka/internal/topics"
-	"minikafka/metadata"
+	"minikafka/internal/lib/clock"
+	"minikafka/internal/server/metadata"
+	"minikafka/internal/server/schemaregistry"
+	"minikafka/internal/spec/topics"
 	"minikafka/replication"
-	"minikafka/schemaregistry"
 )
 
 // Options configures the test API.

@@ -13,8 +13,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kversion"
 
-	"minikafka/compat-tests/brokerproc"
 	"minikafka/compat-tests/clients/sample"
+	"minikafka/compat-tests/harness/brokerproc"
 )
 
 const testTimeout = 60 * time.Second

@@ -13,7 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kversion"
 
-	"minikafka/compat-tests/brokerproc"
+	"minikafka/compat-tests/harness/brokerproc"
 )
 
 // transactionV1Opts restricts franz-go to the transaction protocol that predates KIP-890.

@@ -13,7 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"minikafka/compat-tests/brokerproc"
+	"minikafka/compat-tests/harness/brokerproc"
 )
 
 // This test covers librdkafka. Each member is a kcat process that prints the offsets it consumes.

@@ -12,7 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"minikafka/compat-tests/brokerproc"
+	"minikafka/compat-tests/harness/brokerproc"
 )
 
 // Four groups commit increasing offsets while the broker is killed and restarted. No acknowledged

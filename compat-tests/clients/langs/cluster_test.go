@@ -16,8 +16,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"minikafka/compat-tests/brokerproc"
 	"minikafka/compat-tests/clients/sample"
+	"minikafka/compat-tests/harness/brokerproc"
 )
 
 // testTimeout only detects hangs. On an overloaded host, a JVM needs a minute to start its clients.

@@ -15,7 +15,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"minikafka/compat-tests/brokerproc"
+	"minikafka/compat-tests/harness/brokerproc"
 )
 
 // The programs in examples/lock and `minikafka lock run` wait for the same lock and append their

@@ -17,7 +17,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"minikafka/compat-tests/brokerproc"
+	"minikafka/compat-tests/harness/brokerproc"
 )
 
 // clientProgram describes how to run the worker program of one client library.
@@ -46,7 +46,7 @@ func pythonProgram(name, program string) clientProgram {
 func javaProgram(name, class string) clientProgram {
 	return clientProgram{name: name, command: []string{
 		"java", "-Xmx200m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1",
-		"-Dkafka.log.level=error", "-Dlog4j2.configurationFile=../../kafka/log4j2.properties",
+		"-Dkafka.log.level=error", "-Dlog4j2.configurationFile=../../harness/kafka/log4j2.properties",
 		"-cp", filepath.Join(cacheDir(), "java/classes") + ":" + filepath.Join(cacheDir(), "java/jars/*"), class,
 	}}
 }

@@ -14,8 +14,8 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/xdg-go/scram"
 
-	"minikafka/compat-tests/brokerproc"
 	"minikafka/compat-tests/clients/sample"
+	"minikafka/compat-tests/harness/brokerproc"
 )
 
 // scramClient implements sarama.SCRAMClient as in sarama's example. The library leaves SCRAM to

@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"minikafka/schemaregistry/format"
+	"minikafka/internal/lib/schemaformat"
 )
 
 var avroPairs = flag.Int("avro.pairs", 3000, "number of generated pairs of Avro schemas")
@@ -38,9 +38,9 @@ func startAvroOracle(t *testing.T) func(reader, writer string, sample bool) java
 }
 
 // parseLikeJava checks that a schema is accepted and printed as in Java. It returns nil if it is invalid.
-func parseLikeJava(t *testing.T, text, printed, javaError string) *format.Schema {
+func parseLikeJava(t *testing.T, text, printed, javaError string) *schemaformat.Schema {
 	t.Helper()
-	s, err := format.Parse(&format.Source{Text: text})
+	s, err := schemaformat.Parse(&schemaformat.Source{Text: text})
 	if assert.Equal(t, javaError == "", err == nil, "%s\nJava: %s\nours: %v", text, javaError, err) && err == nil {
 		assert.Equal(t, printed, s.Text(), text)
 	}
@@ -138,7 +138,7 @@ func TestGeneratedAvroPairsMatchJava(t *testing.T) {
 			outcomes["invalid"]++
 			continue
 		}
-		found := format.CanRead(reader, writer)
+		found := schemaformat.CanRead(reader, writer)
 		if verdict.Compatible == nil {
 			outcomes["no verdict"]++
 		} else {
@@ -164,7 +164,7 @@ func TestGeneratedAvroPairsMatchJava(t *testing.T) {
 	}
 }
 
-func checkSample(t *testing.T, s *format.Schema, sample javaVerdict) {
+func checkSample(t *testing.T, s *schemaformat.Schema, sample javaVerdict) {
 	t.Helper()
 	want, err := s.Decode(sample.Binary, 1<<20)
 	require.NoError(t, err, s.Text())

@@ -13,7 +13,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"minikafka/schemaregistry/format"
+	"minikafka/internal/lib/schemaformat"
 )
 
 // unsupportedGroups are the groups of the test suite that need a metaschema's contents. Package
@@ -46,7 +46,7 @@ func withDraft(schema json.RawMessage, metaschema string) string {
 }
 
 // remoteSchemas returns the suite's remote schemas as references that are named by their URLs.
-func remoteSchemas(t *testing.T, draft, metaschema string) (references []format.Reference) {
+func remoteSchemas(t *testing.T, draft, metaschema string) (references []schemaformat.Reference) {
 	remotes := os.DirFS(installed("json/remotes"))
 	require.NoError(t, fs.WalkDir(remotes, ".", func(name string, entry fs.DirEntry, err error) error {
 		otherDraft := strings.HasPrefix(name, "draft") && !strings.HasPrefix(name, draft+"/")
@@ -54,8 +54,8 @@ func remoteSchemas(t *testing.T, draft, metaschema string) (references []format.
 			return err
 		}
 		text, err := fs.ReadFile(remotes, name)
-		source := &format.Source{Type: format.JSON, Text: withDraft(text, metaschema)}
-		references = append(references, format.Reference{Name: "http://localhost:1234/" + name, Source: source})
+		source := &schemaformat.Source{Type: schemaformat.JSON, Text: withDraft(text, metaschema)}
+		references = append(references, schemaformat.Reference{Name: "http://localhost:1234/" + name, Source: source})
 		return err
 	}))
 	return references
@@ -80,7 +80,7 @@ func TestJSONSchemaTestSuite(t *testing.T) {
 			require.NoError(t, json.Unmarshal(text, &groups))
 			for _, group := range groups {
 				if !unsupportedGroups[group.Description] {
-					src := &format.Source{Type: format.JSON, Text: withDraft(group.Schema, metaschema),
+					src := &schemaformat.Source{Type: schemaformat.JSON, Text: withDraft(group.Schema, metaschema),
 						References: remotes}
 					checkGroup(t, draft+"/"+filepath.Base(file)+": "+group.Description, src, group)
 					cases += len(group.Tests)
@@ -91,8 +91,8 @@ func TestJSONSchemaTestSuite(t *testing.T) {
 	}
 }
 
-func checkGroup(t *testing.T, name string, src *format.Source, group suiteGroup) {
-	s, err := format.Parse(src)
+func checkGroup(t *testing.T, name string, src *schemaformat.Source, group suiteGroup) {
+	s, err := schemaformat.Parse(src)
 	if !assert.NoError(t, err, name) {
 		return
 	}
@@ -100,7 +100,7 @@ func checkGroup(t *testing.T, name string, src *format.Source, group suiteGroup)
 		_, err := s.Encode(test.Data, "")
 		assert.Equal(t, test.Valid, err == nil, "%s: %s: %v", name, test.Description, err)
 	}
-	again, err := format.Parse(src)
+	again, err := schemaformat.Parse(src)
 	require.NoError(t, err)
-	assert.Empty(t, format.CanRead(again, s), "%s: the schema reads itself", name)
+	assert.Empty(t, schemaformat.CanRead(again, s), "%s: the schema reads itself", name)
 }

@@ -18,8 +18,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"minikafka/compat-tests/brokerproc"
-	"minikafka/schemaregistry/format"
+	"minikafka/compat-tests/harness/brokerproc"
+	"minikafka/internal/lib/schemaformat"
 )
 
 // registry is a broker process with its schema registry.
@@ -36,10 +36,10 @@ type reference struct {
 
 // schemaInfo is a schema in the REST API.
 type schemaInfo struct {
-	ID         int         `json:"id,omitempty"`
-	Type       format.Type `json:"schemaType,omitempty"`
-	Schema     string      `json:"schema"`
-	References []reference `json:"references,omitempty"`
+	ID         int               `json:"id,omitempty"`
+	Type       schemaformat.Type `json:"schemaType,omitempty"`
+	Schema     string            `json:"schema"`
+	References []reference       `json:"references,omitempty"`
 }
 
 func startRegistry(t *testing.T) *registry {
@@ -84,21 +84,21 @@ func (r *registry) register(t *testing.T, subject string, schema schemaInfo) int
 }
 
 // source reads the schema at a path, with its references.
-func (r *registry) source(t *testing.T, path string) *format.Source {
+func (r *registry) source(t *testing.T, path string) *schemaformat.Source {
 	t.Helper()
 	var info schemaInfo
 	require.NoError(t, r.send(t.Context(), http.MethodGet, path, nil, &info))
-	src := &format.Source{Type: info.Type, Text: info.Schema}
+	src := &schemaformat.Source{Type: info.Type, Text: info.Schema}
 	for _, ref := range info.References {
 		referenced := r.source(t, fmt.Sprint(versionsPath(ref.Subject), "/", ref.Version))
-		src.References = append(src.References, format.Reference{Name: ref.Name, Source: referenced})
+		src.References = append(src.References, schemaformat.Reference{Name: ref.Name, Source: referenced})
 	}
 	return src
 }
 
-func (r *registry) schemaByID(t *testing.T, id int) *format.Schema {
+func (r *registry) schemaByID(t *testing.T, id int) *schemaformat.Schema {
 	t.Helper()
-	schema, err := format.ParseStored(r.source(t, fmt.Sprint("/schemas/ids/", id)))
+	schema, err := schemaformat.ParseStored(r.source(t, fmt.Sprint("/schemas/ids/", id)))
 	require.NoError(t, err)
 	return schema
 }
@@ -123,7 +123,7 @@ func readTestdata(t *testing.T, name string) string {
 // compileProto returns the FileDescriptorSet of a file in testdata, in which that file is last.
 func compileProto(t *testing.T, name string) []byte {
 	t.Helper()
-	const builtIn = "../../../schemaregistry/format/internal/protobuf/include"
+	const builtIn = "../../../internal/lib/schemaformat/internal/protobuf/include"
 	output := filepath.Join(t.TempDir(), "descriptors")
 	log, err := exec.Command("/usr/bin/protoc", "-Itestdata", "-I"+builtIn, "-I/usr/include", "--include_imports",
 		"--descriptor_set_out="+output, name).CombinedOutput()

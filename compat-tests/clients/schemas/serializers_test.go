@@ -18,7 +18,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/descriptorpb"
 
-	"minikafka/schemaregistry/format"
+	"minikafka/internal/lib/schemaformat"
 )
 
 const (
@@ -36,32 +36,32 @@ const (
 
 // fixtures returns a request without and with a reference for each format, by name.
 func fixtures(t *testing.T, r *registry) map[string]serdeRequest {
-	refer := func(typ format.Type, name, text string) []reference {
+	refer := func(typ schemaformat.Type, name, text string) []reference {
 		r.register(t, name, schemaInfo{Type: typ, Schema: text})
 		return []reference{{Name: name, Subject: name, Version: 1}}
 	}
 	return map[string]serdeRequest{
-		"avro": {Type: format.Avro, Schema: fmt.Sprintf(avroOrderWith, avroCustomer)},
+		"avro": {Type: schemaformat.Avro, Schema: fmt.Sprintf(avroOrderWith, avroCustomer)},
 		"avro-reference": {
-			Type: format.Avro, Schema: fmt.Sprintf(avroOrderWith, `"shop.Customer"`),
-			References: refer(format.Avro, "shop.Customer", avroCustomer),
+			Type: schemaformat.Avro, Schema: fmt.Sprintf(avroOrderWith, `"shop.Customer"`),
+			References: refer(schemaformat.Avro, "shop.Customer", avroCustomer),
 		},
-		"json": {Type: format.JSON, Schema: fmt.Sprintf(jsonOrderWith, jsonCustomer)},
+		"json": {Type: schemaformat.JSON, Schema: fmt.Sprintf(jsonOrderWith, jsonCustomer)},
 		"json-reference": {
-			Type: format.JSON, Schema: fmt.Sprintf(jsonOrderWith, `{"$ref": "customer.json"}`),
-			References: refer(format.JSON, "customer.json", jsonCustomer),
+			Type: schemaformat.JSON, Schema: fmt.Sprintf(jsonOrderWith, `{"$ref": "customer.json"}`),
+			References: refer(schemaformat.JSON, "customer.json", jsonCustomer),
 		},
 		"protobuf": {
-			Type: format.Protobuf, Schema: readTestdata(t, "order.proto"),
+			Type: schemaformat.Protobuf, Schema: readTestdata(t, "order.proto"),
 			Descriptors: compileProto(t, "order.proto"), Message: nestedMessage,
 			Value: []byte(strings.TrimSuffix(order, "}") +
 				`,"item_counts":{"tea":2},"created_at":"2030-01-31T09:30:00Z",` +
 				`"due":{"year":2030,"month":2,"day":1},"state":"PAID"}`),
 		},
 		"protobuf-reference": {
-			Type: format.Protobuf, Schema: readTestdata(t, "order_with_reference.proto"),
+			Type: schemaformat.Protobuf, Schema: readTestdata(t, "order_with_reference.proto"),
 			Descriptors: compileProto(t, "order_with_reference.proto"), Message: "shop.referencing.Order",
-			References: refer(format.Protobuf, "customer.proto", readTestdata(t, "customer.proto")),
+			References: refer(schemaformat.Protobuf, "customer.proto", readTestdata(t, "customer.proto")),
 		},
 	}
 }
@@ -146,7 +146,7 @@ func (e exchange) testWriter(t *testing.T, writer library, request serdeRequest)
 		require.Equal(t, id, schemaID(latest))
 		e.checkReaders(t, request, latest)
 	}
-	if request.Type == format.Protobuf || !writer.derivesSchema {
+	if request.Type == schemaformat.Protobuf || !writer.derivesSchema {
 		require.Equal(t, id, schemaID(write(request, "lookup")), "the library's form of the schema has the file's ID")
 		require.Equal(t, id, schemaID(registered))
 	}
@@ -199,7 +199,7 @@ func TestPythonReadsEncodedLogicalTypes(t *testing.T) {
 		}
 		topic := fmt.Sprint("logical", i)
 		record := r.encode(t, r.register(t, topic+"-value", schemaInfo{Schema: schema}), []byte(c.value), "")
-		response, err := python.serde(t, serdeRequest{URL: r.url, Topic: topic, Type: format.Avro, Data: record})
+		response, err := python.serde(t, serdeRequest{URL: r.url, Topic: topic, Type: schemaformat.Avro, Data: record})
 		require.NoError(t, err)
 		assert.Equal(t, json.RawMessage(cmp.Or(c.python, c.value)), response.Value, c.typ)
 	}
@@ -216,8 +216,8 @@ func TestProtobufTextAndProtocDescriptorGetOneID(t *testing.T) {
 		// Each context has its own IDs, so each form is registered first once.
 		for first := range forms {
 			subject := fmt.Sprintf(":.first%d:%s", first, name)
-			id := r.register(t, subject, schemaInfo{Type: format.Protobuf, Schema: forms[first]})
-			second := schemaInfo{Type: format.Protobuf, Schema: forms[1-first]}
+			id := r.register(t, subject, schemaInfo{Type: schemaformat.Protobuf, Schema: forms[first]})
+			second := schemaInfo{Type: schemaformat.Protobuf, Schema: forms[1-first]}
 			assert.Equal(t, id, r.register(t, subject, second), "%s in the same subject", subject)
 			assert.Equal(t, id, r.register(t, subject+"-other", second), "%s in another subject", subject)
 		}

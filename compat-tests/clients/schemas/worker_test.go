@@ -16,8 +16,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"minikafka/compat-tests/brokerproc"
-	"minikafka/schemaregistry/format"
+	"minikafka/compat-tests/harness/brokerproc"
+	"minikafka/internal/lib/schemaformat"
 )
 
 // callTimeout only detects hangs.
@@ -66,9 +66,9 @@ func (w *worker) call(t *testing.T, request, response any) {
 // serdeRequest asks a worker to deserialize Data or, if that is empty, to serialize Value.
 // The worker uses a new registry client for each request, so nothing is cached.
 type serdeRequest struct {
-	URL   string      `json:"url"`
-	Topic string      `json:"topic"`
-	Type  format.Type `json:"type"`
+	URL   string            `json:"url"`
+	Topic string            `json:"topic"`
+	Type  schemaformat.Type `json:"type"`
 	// Mode is "default" to register the schema, "lookup" to disable auto-registration, and "latest"
 	// to use the subject's latest version.
 	Mode string `json:"mode"`

@@ -10,8 +10,8 @@ import (
 	"github.com/segmentio/kafka-go"
 	"github.com/stretchr/testify/require"
 
-	"minikafka/compat-tests/brokerproc"
 	"minikafka/compat-tests/clients/sample"
+	"minikafka/compat-tests/harness/brokerproc"
 )
 
 const testTimeout = 60 * time.Second

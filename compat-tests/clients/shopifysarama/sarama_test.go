@@ -12,7 +12,7 @@ import (
 	"github.com/Shopify/sarama"
 	"github.com/stretchr/testify/require"
 
-	"minikafka/compat-tests/brokerproc"
+	"minikafka/compat-tests/harness/brokerproc"
 )
 
 func TestAdminCreatesListsAndDeletesTopics(t *testing.T) {

@@ -17,7 +17,7 @@ import (
 
 	"minikafka/devtools/overlay"
 	"minikafka/devtools/sim"
-	"minikafka/internal/invariant"
+	"minikafka/internal/lib/invariant"
 )
 
 const (

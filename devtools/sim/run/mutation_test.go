@@ -5,7 +5,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"minikafka/internal/invariant"
+	"minikafka/internal/lib/invariant"
 )
 
 // `make sim` is too slow to run on every change, so this test catches stale mutants early.

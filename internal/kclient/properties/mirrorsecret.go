@@ -8,8 +8,8 @@ import (
 	"strings"
 
 	"minikafka/config"
-	"minikafka/internal/mirrorspec"
-	"minikafka/security"
+	"minikafka/internal/server/security"
+	"minikafka/internal/spec/mirrorspec"
 )
 
 // MirrorSecret returns the TLS and SASL properties in the form that a mirror stores, with the

@@ -15,7 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/config"
-	"minikafka/security"
+	"minikafka/internal/server/security"
 )
 
 // Properties holds client configuration under the Java client's key names, such as

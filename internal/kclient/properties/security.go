@@ -15,7 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
 	"minikafka/config"
-	"minikafka/security"
+	"minikafka/internal/server/security"
 )
 
 // jaasLogin returns the login module in sasl.jaas.config or, if that is unset, in the KafkaClient

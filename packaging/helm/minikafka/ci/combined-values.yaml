@@ -1,4 +1,4 @@
-# Three combined nodes with most features. compat-tests/helm runs these pods.
+# Three combined nodes with most features. compat-tests/deploy/helm runs these pods.
 controllers: {replicas: 3}
 config: {log.retention.ms: 604800000, num.partitions: 3, auto.create.topics.enable: false}
 rack: {enabled: true}

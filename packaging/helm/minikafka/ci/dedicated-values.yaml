@@ -1,4 +1,4 @@
-# Separate controllers, load balancers and a certificate from cert-manager. compat-tests/helm runs these pods.
+# Separate controllers, load balancers and a certificate from cert-manager. compat-tests/deploy/helm runs these pods.
 clusterId: q1Sh-9_ISia_zwGINzRvyQ
 controllers:
   replicas: 3

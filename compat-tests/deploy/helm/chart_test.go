@@ -1,0 +1,228 @@
+//go:build helm
+
+package helm
+
+import (
+	"encoding/json"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+)
+
+func TestChartPassesLint(t *testing.T) {
+	files, err := filepath.Glob(chartDir + "/ci/*-values.yaml")
+	require.NoError(t, err)
+	require.NotEmpty(t, files)
+	for _, file := range append(files, chartDir+"/values.yaml") {
+		run(t, "helm", "lint", "--strict", chartDir, "--values", file)
+		// The linter ignores a template's own failures.
+		require.NotEmpty(t, ofKind(render(t, "shop", "--values", file), "StatefulSet"))
+	}
+}
+
+func TestChartRejectsInvalidValues(t *testing.T) {
+	const (
+		tls        = "tls.enabled=true,tls.existingSecret=s,"
+		sasl       = "sasl.enabled=true,sasl.existingSecret=s,"
+		three      = "controllers.replicas=3,"
+		autoscaler = three + "autoscaler.enabled=true,"
+		insecure   = "external.allowInsecure=true,"
+		nodePort   = insecure + "external.type=NodePort,"
+		balancer   = insecure + "external.type=LoadBalancer,"
+		state      = "state.content.version=1,"
+	)
+	for _, c := range [][2]string{
+		{"replicas=3", "replicas"},
+		{"tls.enable=true", "enable"},
+		{"tls.enabled=yes", "enabled"},
+		{"sasl=null", "sasl"},
+		{"controllers.replicas=2", "replicas"},
+		{"clusterId=production", "clusterId"},
+		{"image.repository=registry.example.com:5000/minikafka:0.1.0", "repository"},
+		{"controllers.resources.limits.memory=512", "memory"},
+		{"brokers.resources.limits.memory=512m", "memory"},
+		{"podSecurityContext.runAsUser=0", "runAsUser"},
+		{"backup.url=/backups", "url"},
+		{"networkPolicy.enabled=true,networkPolicy.clients[0].podselector.x=y", "podselector"},
+		{"controllers.dedicated=true", "without brokers"},
+		{"autoscaler.enabled=true", "needs 3 or 5"},
+		{autoscaler + "brokers.replicas=1", "both set the number of brokers"},
+		{autoscaler + "autoscaler.minBrokers=7", "autoscaler.minBrokers must be"},
+		{"autoscaler.args={--rate=1MB}", "without autoscaler.enabled"},
+		{"tls.enabled=true", "needs tls.existingSecret"},
+		{"tls.existingSecret=s", "would not be encrypted"},
+		{"sasl.enabled=true", "needs sasl.existingSecret"},
+		{"sasl.existingSecret=s", "would not be authenticated"},
+		{tls + "tls.format=kubernetes,metrics.monitor=PodMonitor", "tls.format=kubernetes lacks"},
+		{sasl + "schemaRegistry.enabled=true", "only over HTTPS"},
+		{"external.type=NodePort", "external.allowInsecure"},
+		{tls + "external.type=NodePort,external.host=h", "external.allowInsecure"},
+		{sasl + "external.type=NodePort", "external.allowInsecure"},
+		{"external.host=h", "without external.type"},
+		{nodePort + "external.sourceRanges={10.0.0.0/8}", "only with external.type=LoadBalancer"},
+		{balancer, "no external host"},
+		{tls + nodePort, "no external host"},
+		{three + nodePort + "external.brokers.1.host=h", "no external host"},
+		{three + balancer + "external.host=h", "needs its own host"},
+		{nodePort + "external.host=h,external.trafficPolicy=Local", "cannot follow"},
+		{nodePort + "external.brokers.7.host=h", "not a broker's node ID"},
+		{"metrics.alerts=true", "needs metrics.monitor"},
+		{"metrics.monitor=PodMonitor,networkPolicy.enabled=true", "would block Prometheus"},
+		{"networkPolicy.clients[0].ipBlock.cidr=10.0.0.0/8", "every pod could connect"},
+		{"rack.podLabel=rack", "without rack.enabled"},
+		{state + "state.existingConfigMap=c", "both provide the state file"},
+		{"state.content.topics.a.partitions=1", "version: 1"},
+		{"state.files.a=b", "state.files needs"},
+		{"state.prune=true", "state.prune and"},
+		{state + "state.content.acls[0].topic=a", "only with sasl.enabled"},
+		{state + "state.content.schemas.a.schema=b", "need schemaRegistry.enabled"},
+		{state + "state.content.users.a.password=b", "password of user a would be readable"},
+		{`config.delegation\.token\.secret\.key=k`, "readable in the pods' arguments"},
+		{tls + `config.listener\.name\.external\.ssl\.key\.password=1234`, "readable in the pods' arguments"},
+		{sasl + `config.listener\.name\.client\.plain\.sasl\.jaas\.config=M required user_a="b";`, "readable in"},
+		{"backup.url=s3://b,backup.existingClaim=c", "both name the destination"},
+		{"backup.existingSecret=s", "needs backup.url"},
+		{"backup.intervalSeconds=60", "no backups would be made"},
+		{"brokers.replicas=2,brokers.decommissioned={101}", "still runs"},
+		{"extraEnv[0].name=KAFKA_LISTENERS", "extraEnv must not set KAFKA_LISTENERS"},
+		{"podLabels.app=x", "podLabels must not set app"},
+		{`config.controller\.quorum\.voters=x`, "config must not set controller.quorum.voters"},
+		{sasl + `config.authorizer\.class\.name=`, "config must not set authorizer.class.name"},
+		{`config.listener\.name\.client\.ssl\.client\.auth=required`, "without tls.enabled"},
+		{`config.sasl\.enabled\.mechanisms=PLAIN`, "without sasl.enabled"},
+		{sasl + `config.sasl\.enabled\.mechanisms=PLAIN`, "must include SCRAM-SHA-512"},
+		{`config.config\.providers=vault`, "must include dir"},
+		{`config.default\.replication\.factor=3`, "exceeds the number of brokers"},
+	} {
+		values := strings.TrimSuffix(c[0], ",")
+		out, err := exec.Command("helm", "template", "shop", chartDir, "--set", values).CombinedOutput()
+		if assert.Error(t, err, values) {
+			assert.Regexp(t, "invalid values|don't meet the specifications", string(out), values)
+			assert.Contains(t, string(out), c[1], values)
+		}
+	}
+}
+
+func TestChartAcceptsReferencesToSecrets(t *testing.T) {
+	render(t, "shop", valuesFlag("combined"), "--set-json", `state.content.users.node={}`, "--set-json", `config={
+		"delegation.token.secret.key": "${dir:/etc/kafka/extra/passwords:key}",
+		"listener.name.client.plain.sasl.jaas.config": "M required user_a=\"${dir:/etc/kafka/extra/passwords:a}\";",
+		"listener.name.client.oauthbearer.sasl.jaas.config": "M required;"}`)
+}
+
+func TestChartNamesAreValidForLongReleaseNames(t *testing.T) {
+	seen := map[string]bool{}
+	for _, last := range []string{"a", "b"} {
+		release := strings.Repeat("x", 52) + last // Helm's limit is 53 characters.
+		for _, o := range render(t, release, valuesFlag("combined"), "--set", "brokers.replicas=1") {
+			limit := 63
+			if o.Kind == "StatefulSet" {
+				limit -= len("-0123456789") // The label controller-revision-hash.
+			}
+			assert.LessOrEqual(t, len(o.Metadata.Name), limit, o.Metadata.Name)
+			assert.False(t, seen[o.Kind+o.Metadata.Name], "two releases have %s %s", o.Kind, o.Metadata.Name)
+			seen[o.Kind+o.Metadata.Name] = true
+		}
+	}
+	out, err := exec.Command("helm", "template", "1.0", chartDir).CombinedOutput()
+	require.Error(t, err)
+	require.Contains(t, string(out), "set fullnameOverride")
+}
+
+func TestChartRestartsPodsOnlyForChangesThatNeedIt(t *testing.T) {
+	template := func(values string) string {
+		set := ofKind(render(t, "shop", valuesFlag("combined"), "--set", values), "StatefulSet")[0]
+		return string(specOf[struct{ Template json.RawMessage }](t, set).Template)
+	}
+	original := template("")
+	for _, values := range []string{"brokers.replicas=2", "state.content.topics.a.partitions=1"} {
+		assert.Equal(t, original, template(values), values)
+	}
+	for _, values := range []string{`config.num\.partitions=4`, "external.firstNodePort=31000", "external.host=h"} {
+		assert.NotEqual(t, original, template(values), values)
+	}
+}
+
+func TestChartChecksVolumeOfOnlyControllerWithBrokers(t *testing.T) {
+	for values, want := range map[string][]string{
+		"controllers.replicas=1":                        nil,
+		"controllers.replicas=3,brokers.replicas=1":     nil,
+		"brokers.replicas=1":                            {"check-volume"},
+		"brokers.replicas=1,controllers.dedicated=true": {"check-volume"},
+		"brokers.replicas=1,rack.enabled=true":          {"check-volume", "check-rack", "check-rack"},
+	} {
+		var names []string
+		for _, set := range ofKind(render(t, "shop", "--set", values), "StatefulSet") {
+			for _, c := range specOf[statefulSetSpec](t, set).Template.Spec.InitContainers {
+				names = append(names, c.Name)
+			}
+		}
+		assert.ElementsMatch(t, want, names, values)
+	}
+}
+
+func TestChartStopsBrokersAndControllersInDifferentTurns(t *testing.T) {
+	sets := ofKind(render(t, "shop", "--set", "controllers.dedicated=true,brokers.replicas=3"), "StatefulSet")
+	require.Len(t, sets, 2)
+	for i, turn := range []string{"--turn=0", "--turn=1"} {
+		hook := specOf[statefulSetSpec](t, sets[i]).Template.Spec.Containers[0].Lifecycle.PreStop
+		assert.Contains(t, hook.Exec.Command, turn)
+	}
+}
+
+func TestChartEndsStateFileWithMarkerThatPermitsPruning(t *testing.T) {
+	var files []string
+	for _, o := range ofKind(render(t, "shop", "--set", "state.content.version=1"), "ConfigMap") {
+		files = append(files, o.Data["state.yaml"])
+	}
+	require.Contains(t, files, "version: 1\n...\n")
+}
+
+func TestChartNetworkPolicyOpensOnlyTheExternalPortToEverybody(t *testing.T) {
+	type rule struct {
+		From  []any
+		Ports []struct{ Port int }
+	}
+	for values, want := range map[string][]int{"combined": {9094}, "autoscaled": nil} {
+		policy := ofKind(render(t, "shop", valuesFlag(values)), "NetworkPolicy")[0]
+		var open []int
+		for _, r := range specOf[struct{ Ingress []rule }](t, policy).Ingress {
+			if len(r.From) == 0 {
+				require.Len(t, r.Ports, 1)
+				open = append(open, r.Ports[0].Port)
+			}
+		}
+		assert.Equal(t, want, open, values)
+	}
+}
+
+func TestChartAlertsAreValidAndSelectOwnJob(t *testing.T) {
+	objects := render(t, "shop", valuesFlag("combined"))
+	require.Contains(t, string(ofKind(objects, "PodMonitor")[0].Spec), `"replacement":"kafka/shop-minikafka"`)
+	rule := ofKind(objects, "PrometheusRule")[0]
+	file := filepath.Join(t.TempDir(), "rules.json")
+	require.NoError(t, os.WriteFile(file, rule.Spec, 0o600))
+	run(t, "promtool", "check", "rules", file)
+
+	type group struct{ Rules []struct{ Expr string } }
+	rules := specOf[struct{ Groups []group }](t, rule).Groups[0].Rules
+	source, err := os.ReadFile("../../../docs/alerts.yml")
+	require.NoError(t, err)
+	require.Len(t, rules, strings.Count(string(source), "- alert:"))
+	for _, r := range rules {
+		assert.True(t, strings.HasSuffix(r.Expr, ` and on (job) up{job="kafka/shop-minikafka"}`), r.Expr)
+		// An aggregation without the job label would never pass that filter.
+		for _, aggregation := range []string{"max", "min", "sum", "count", "avg"} {
+			words := strings.Fields(strings.NewReplacer("(", " ", ")", " ", ",", " ").Replace(r.Expr))
+			if i := slices.Index(words, aggregation); i >= 0 {
+				assert.Equal(t, []string{"by", "job"}, words[i+1:i+3], r.Expr)
+			}
+		}
+	}
+}

@@ -1,0 +1,168 @@
+package archtest
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// packageSet is a list of package patterns, separated by spaces. A pattern is a directory of the
+// module. With the suffix "/...", it also matches the directories below.
+type packageSet string
+
+func (s packageSet) contains(pkg string) bool {
+	for pattern := range strings.FieldsSeq(string(s)) {
+		dir, recursive := strings.CutSuffix(pattern, "/...")
+		if pkg == dir || recursive && strings.HasPrefix(pkg, dir+"/") {
+			return true
+		}
+	}
+	return false
+}
+
+// The package sets that the rules share. Each ends with a space, so that they can be concatenated.
+const (
+	libraries   = "internal/lib/... "
+	definitions = "internal/spec/... "
+
+	// A component needs its own edge to the definitions of a feature, so that features do not spread.
+	mirrorSpec   = "internal/spec/mirrorspec "
+	registrySpec = "internal/spec/registryspec "
+	undeleteSpec = "internal/spec/deletedtopic "
+	coreSpecs    = "internal/spec/diskusage internal/spec/health internal/spec/history internal/spec/minisr " +
+		"internal/spec/privatetag internal/spec/sharestats internal/spec/topics "
+
+	nodeBase    = coreSpecs + "protocol config internal/server/metadata "
+	coordinator = "internal/server/coordinator "
+	components  = nodeBase + "logstore replication/... controller/... groupcoord/... internal/server/... "
+
+	// clientSide code reaches a node only through the Kafka protocol.
+	clientSide = definitions + "protocol config internal/kclient/... lock internal/admin/... "
+	node       = components + definitions + "handlers internal/kclient/... "
+	embedding  = "broker broker/brokertasks "
+)
+
+// importRule lists what some packages may import from this module, in addition to the libraries and
+// to the other packages of the same rule.
+type importRule struct{ packages, mayImport packageSet }
+
+// importRules returns the import policy. The first rule that contains a package applies to it.
+func importRules() []importRule {
+	return []importRule{
+		{libraries, ""},
+		{definitions, ""},
+		{"protocol", ""},
+		{"config/...", definitions},
+
+		// The components of a node.
+		{"internal/server/metadata", coreSpecs + mirrorSpec + "protocol"},
+		{"internal/server/security", nodeBase},
+		{"internal/server/telemetry", nodeBase},
+		{"logstore/...", coreSpecs + undeleteSpec + "protocol"},
+		{"replication/mirror", nodeBase + mirrorSpec + "logstore replication internal/kclient/fetchsession"},
+		{"replication/...", nodeBase + mirrorSpec + undeleteSpec + "logstore"},
+		{"controller/fsm", nodeBase + mirrorSpec},
+		{"controller/...", nodeBase + "controller/fsm logstore"},
+		{"internal/server/lifecycle", nodeBase + "controller"},
+		{coordinator, coreSpecs + "protocol"},
+		{"internal/server/txncoord", nodeBase + coordinator},
+		{"internal/server/sharecoord", nodeBase + coordinator + undeleteSpec},
+		{"internal/server/sharecoord/sharefetch", nodeBase + "internal/server/sharecoord logstore replication"},
+		{"groupcoord/...", nodeBase + coordinator + undeleteSpec + "internal/server/sharecoord"},
+		{"internal/server/schemaregistry",
+			nodeBase + coordinator + mirrorSpec + registrySpec + "controller/fsm internal/server/security"},
+		{"handlers", node},
+		{"broker broker/internal/...", node},
+
+		// Clients. They configure TLS and SASL with the same code as a listener.
+		{"internal/kclient/properties", definitions + "config internal/server/security"},
+		{"internal/kclient/...", definitions},
+		{"lock", definitions + "internal/kclient/..."},
+		{"internal/admin/...", clientSide},
+		{"internal/web", clientSide},
+
+		// Packages that combine a node with clients.
+		{"broker/brokertasks", clientSide + "broker internal/server/security"},
+		{"internal/cli/server internal/cli/dumplog",
+			components + clientSide + embedding + "internal/cli/... internal/web"},
+		{"internal/cli/...", clientSide + "internal/server/security"},
+		{"cmd/minikafka", "internal/cli/..."},
+
+		// No other rule allows internal/testutil, so the binary cannot link it.
+		{"internal/testutil/...", clientSide + "broker"},
+		{"brokertest", clientSide + embedding + "internal/testutil/..."},
+	}
+}
+
+// exemptFromImportPolicy reports whether the file is a test or developer tooling.
+func exemptFromImportPolicy(s Source) bool {
+	return s.Test || packageSet("devtools/...").contains(s.Package)
+}
+
+// ImportViolations returns the imports that violate importRules.
+func ImportViolations(sources []Source) []string {
+	rules := importRules()
+	ruleOf := func(pkg string) int {
+		return slices.IndexFunc(rules, func(r importRule) bool { return r.packages.contains(pkg) })
+	}
+	var violations []string
+	for _, s := range sources {
+		if exemptFromImportPolicy(s) {
+			continue
+		}
+		rule := ruleOf(s.Package)
+		if rule < 0 {
+			violations = append(violations,
+				fmt.Sprintf("%s: no import rule covers %s; see devtools/archtest/imports.go", s.Path, s.Package))
+			continue
+		}
+		allowed := libraries + rules[rule].mayImport
+		for _, path := range s.Imports() {
+			pkg, inModule := strings.CutPrefix(path, Module+"/")
+			if inModule && ruleOf(pkg) != rule && !allowed.contains(pkg) {
+				violations = append(violations, fmt.Sprintf("%s: %s may not import %s", s.Path, s.Package, pkg))
+			}
+		}
+	}
+	return violations
+}
+
+// restrictedLibraries maps an import path prefix to the packages that may import it.
+func restrictedLibraries() map[string]packageSet {
+	const kafkaClients = "internal/kclient/... internal/admin/... internal/cli/... internal/web lock " +
+		"brokertest internal/testutil/..."
+	return map[string]packageSet{
+		"go.etcd.io/raft/v3":                 "controller",
+		"github.com/prometheus/":             "broker/internal/metrics",
+		"github.com/spf13/cobra":             "cmd/minikafka internal/cli/...",
+		"go.yaml.in/yaml/v3":                 "internal/admin/apply internal/cli/...",
+		"github.com/HdrHistogram/":           "internal/cli/kafkatools",
+		"github.com/minio/":                  "internal/lib/objstore",
+		"github.com/twmb/franz-go/pkg/kgo":   kafkaClients,
+		"github.com/twmb/franz-go/pkg/kadm":  kafkaClients,
+		"github.com/twmb/franz-go/pkg/kfake": "",
+		// Prevents the linker from removing unused methods, which adds 4 MB.
+		"text/template": "",
+		// Imports text/template, so a test generates the man pages.
+		"github.com/spf13/cobra/doc": "",
+	}
+}
+
+// LibraryViolations returns the imports of restricted libraries by packages that may not use them.
+func LibraryViolations(sources []Source) []string {
+	libraries := restrictedLibraries()
+	var violations []string
+	for _, s := range sources {
+		if exemptFromImportPolicy(s) {
+			continue
+		}
+		for _, path := range s.Imports() {
+			for prefix, importers := range libraries {
+				if strings.HasPrefix(path, prefix) && !importers.contains(s.Package) {
+					violations = append(violations, fmt.Sprintf("%s: %s may not import %s", s.Path, s.Package, path))
+				}
+			}
+		}
+	}
+	return violations
+}

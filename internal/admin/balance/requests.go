@@ -1,0 +1,237 @@
+package balance
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/internal/admin"
+	"minikafka/internal/kclient"
+)
+
+// This file wraps the Kafka requests. They go to a chosen broker, which kadm cannot do.
+
+// requestTimeout bounds a request to a chosen broker. It is below kclient.DefaultTimeout, because a
+// round can continue without that broker or with another source.
+const requestTimeout = 8 * time.Second
+
+// toBroker returns the requestor for one broker.
+func toBroker(client *kgo.Client, id int32) kmsg.Requestor {
+	return kclient.WithTimeout(kclient.Broker(client, id), requestTimeout)
+}
+
+// unfencedIDs returns the IDs of the brokers that can serve requests.
+func (o *observation) unfencedIDs() (ids []int32) {
+	for _, b := range o.Brokers {
+		if !b.Fenced {
+			ids = append(ids, b.ID)
+		}
+	}
+	return ids
+}
+
+// actionError returns nil if code is 0, and otherwise the response's error with the failed action.
+func actionError(action string, code int16, message *string) error {
+	return wrapError(action, kclient.ResponseError(code, message))
+}
+
+func wrapError(action string, err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("failed to %s: %w", action, admin.WithoutErrorCode(err))
+}
+
+type reassignment = kmsg.ListPartitionReassignmentsResponseTopicPartition
+
+func listReassignments(ctx context.Context, to kmsg.Requestor) (map[partitionKey]reassignment, error) {
+	resp, err := kclient.Send(ctx, to, kmsg.NewPtrListPartitionReassignmentsRequest())
+	if err != nil {
+		return nil, err
+	}
+	running := map[partitionKey]reassignment{}
+	for _, t := range resp.Topics {
+		for _, p := range t.Partitions {
+			running[partitionKey{t.Topic, p.Partition}] = p
+		}
+	}
+	return running, actionError("list the partition reassignments", resp.ErrorCode, resp.ErrorMessage)
+}
+
+func describeCluster(ctx context.Context, to kmsg.Requestor) (*kmsg.DescribeClusterResponse, error) {
+	req := kmsg.NewPtrDescribeClusterRequest()
+	req.IncludeFencedBrokers = true
+	req.IncludeClusterAuthorizedOperations = true
+	resp, err := kclient.Send(ctx, to, req)
+	if err != nil {
+		return nil, err
+	}
+	return resp, actionError("describe the cluster", resp.ErrorCode, resp.ErrorMessage)
+}
+
+// reassign sets the partitions' target replicas, or cancels their reassignment if the list is nil.
+// It returns the errors of the rejected partitions. Unless allowFactorChange is set, the controller
+// rejects a target that was planned from stale metadata with extra replicas (KIP-860).
+func reassign(
+	ctx context.Context, to kmsg.Requestor, targets map[partitionKey][]int32, allowFactorChange bool,
+) (map[partitionKey]error, error) {
+	rejected := map[partitionKey]error{}
+	if len(targets) == 0 {
+		return rejected, nil
+	}
+	byTopic := map[string][]kmsg.AlterPartitionAssignmentsRequestTopicPartition{}
+	for key, replicas := range targets {
+		byTopic[key.topic] = append(byTopic[key.topic], kmsg.AlterPartitionAssignmentsRequestTopicPartition{
+			Partition: key.partition,
+			Replicas:  replicas,
+		})
+	}
+	req := kmsg.NewPtrAlterPartitionAssignmentsRequest()
+	req.AllowReplicationFactorChange = allowFactorChange
+	for topic, partitions := range byTopic {
+		req.Topics = append(req.Topics, kmsg.AlterPartitionAssignmentsRequestTopic{
+			Topic:      topic,
+			Partitions: partitions,
+		})
+	}
+	resp, err := kclient.Send(ctx, to, req)
+	if err != nil {
+		return nil, err
+	}
+	for _, t := range resp.Topics {
+		for _, p := range t.Partitions {
+			if err := actionError("reassign the partition", p.ErrorCode, p.ErrorMessage); err != nil {
+				rejected[partitionKey{t.Topic, p.Partition}] = err
+			}
+		}
+	}
+	return rejected, actionError("reassign partitions", resp.ErrorCode, resp.ErrorMessage)
+}
+
+// electPreferred runs preferred leader elections and returns the errors of those that failed.
+func electPreferred(ctx context.Context, to kmsg.Requestor, keys []partitionKey) (map[partitionKey]error, error) {
+	failed := map[partitionKey]error{}
+	if len(keys) == 0 {
+		return failed, nil // An empty request would mean all partitions.
+	}
+	byTopic := map[string][]int32{}
+	for _, key := range keys {
+		byTopic[key.topic] = append(byTopic[key.topic], key.partition)
+	}
+	req := kmsg.NewPtrElectLeadersRequest()
+	for topic, partitions := range byTopic {
+		req.Topics = append(req.Topics, kmsg.ElectLeadersRequestTopic{Topic: topic, Partitions: partitions})
+	}
+	resp, err := kclient.Send(ctx, to, req)
+	if err != nil {
+		return nil, err
+	}
+	for _, t := range resp.Topics {
+		for _, p := range t.Partitions {
+			if p.ErrorCode != 0 && p.ErrorCode != kerr.ElectionNotNeeded.Code {
+				failed[partitionKey{t.Topic, p.Partition}] = actionError("elect the preferred leader", p.ErrorCode,
+					p.ErrorMessage)
+			}
+		}
+	}
+	return failed, actionError("elect leaders", resp.ErrorCode, nil)
+}
+
+// alterLogDir moves a replica to dir. If the broker has no such replica yet, it will create it there.
+func alterLogDir(ctx context.Context, broker kmsg.Requestor, key partitionKey, dir string) error {
+	req := kmsg.NewPtrAlterReplicaLogDirsRequest()
+	req.Dirs = []kmsg.AlterReplicaLogDirsRequestDir{{
+		Dir:    dir,
+		Topics: []kmsg.AlterReplicaLogDirsRequestDirTopic{{Topic: key.topic, Partitions: []int32{key.partition}}},
+	}}
+	resp, err := kclient.Send(ctx, broker, req)
+	if err != nil {
+		return err
+	}
+	for _, t := range resp.Topics {
+		for _, p := range t.Partitions {
+			if p.ErrorCode != kerr.ReplicaNotAvailable.Code {
+				err = actionError("move the replica to "+dir, p.ErrorCode, nil)
+			}
+		}
+	}
+	return err
+}
+
+// configOps holds config changes by resource name.
+type configOps map[string][]kclient.ConfigOp
+
+func (ops configOps) add(resource, name string, op kmsg.IncrementalAlterConfigOp, value *string) {
+	ops[resource] = append(ops[resource], kclient.ConfigOp{Name: name, Op: op, Value: value})
+}
+
+// set sets a config, or deletes it if value is nil.
+func (ops configOps) set(resource, name string, value *string) {
+	ops[resource] = append(ops[resource], kclient.SetConfig(name, value))
+}
+
+// alterConfigs applies the changes. It ignores topics that no longer exist.
+func alterConfigs(
+	ctx context.Context, to kmsg.Requestor, kind kmsg.ConfigResourceType, ops configOps,
+) error {
+	var changes []kclient.ConfigChange
+	for name, configs := range ops {
+		changes = append(changes, kclient.ConfigChange{
+			Resource: kclient.Resource{Type: kind, Name: name},
+			Ops:      configs,
+		})
+	}
+	errs, err := kclient.AlterConfigs(ctx, to, false, changes...)
+	for i, err := range errs {
+		if err != nil && !errors.Is(err, kerr.UnknownTopicOrPartition) {
+			return wrapError("alter the configs of "+describeResource(kind, changes[i].Name), err)
+		}
+	}
+	return err
+}
+
+func describeResource(kind kmsg.ConfigResourceType, name string) string {
+	switch {
+	case kind == kmsg.ConfigResourceTypeTopic:
+		return "topic " + name
+	case name == defaultBroker:
+		return "the default broker"
+	}
+	return "broker " + name
+}
+
+// defaultBroker is the resource name of the cluster-wide default broker configs.
+const defaultBroker = ""
+
+// configValues holds, by resource and config name, the dynamic configs that are set on the resource
+// itself. A value is nil if the broker treats it as sensitive.
+type configValues map[string]map[string]*string
+
+// describeConfigs omits inherited values, which must not be restored as the resource's own. The result
+// has no entry for a topic that does not exist.
+func describeConfigs(
+	ctx context.Context, to kmsg.Requestor, kind kmsg.ConfigResourceType, resources []string, names ...string,
+) (configValues, error) {
+	queries := make([]kclient.ConfigQuery, len(resources))
+	for i, name := range resources {
+		queries[i] = kclient.ConfigQuery{Resource: kclient.Resource{Type: kind, Name: name}, Keys: names}
+	}
+	results, err := kclient.DescribeConfigs(ctx, to, queries...)
+	if err != nil {
+		return nil, err
+	}
+	values := configValues{}
+	for _, r := range results {
+		if r.Err == nil {
+			values[r.Name] = r.Overrides()
+		} else if !errors.Is(r.Err, kerr.UnknownTopicOrPartition) {
+			return nil, wrapError("describe the configs of "+describeResource(kind, r.Name), r.Err)
+		}
+	}
+	return values, nil
+}

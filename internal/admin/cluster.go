@@ -1,0 +1,211 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"net"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/internal/kclient"
+	"minikafka/internal/spec/health"
+)
+
+// Overview summarizes a cluster's brokers, topics and health.
+type Overview struct {
+	ID         string   `json:"id"`
+	Controller int32    `json:"controller"` // Active controller, or -1 if unknown.
+	Brokers    []Broker `json:"brokers"`
+	// Topics and Partitions exclude internal topics, which are counted separately.
+	Topics             int           `json:"topics"`
+	Partitions         int           `json:"partitions"`
+	InternalTopics     int           `json:"internalTopics"`
+	InternalPartitions int           `json:"internalPartitions"`
+	Health             health.Report `json:"health"`
+}
+
+// Broker describes a broker's endpoint, partition counts and log directories.
+type Broker struct {
+	ID           int32    `json:"id"`
+	Address      string   `json:"address"` // Advertised host:port on the client's listener.
+	Rack         *string  `json:"rack"`
+	LeaderCount  int      `json:"leaderCount"`  // Number of partitions this broker leads.
+	ReplicaCount int      `json:"replicaCount"` // Number of hosted replicas, including leaders.
+	LogDirs      []LogDir `json:"logDirs"`
+	// Error is set if the DescribeLogDirs request to this broker failed.
+	Error string `json:"error,omitempty"`
+}
+
+// LogDir describes the disk usage of one log directory.
+type LogDir struct {
+	Path   string `json:"path"`
+	Bytes  int64  `json:"bytes"`  // Total size of all logs in the directory, or -1 if unknown.
+	Total  int64  `json:"total"`  // Volume size in bytes, or -1 if unknown.
+	Usable int64  `json:"usable"` // Free bytes on the volume, or -1 if unknown.
+	Error  string `json:"error,omitempty"`
+	// Cordoned is true if the directory accepts no new replicas (KIP-1066).
+	Cordoned bool `json:"cordoned,omitempty"`
+}
+
+// Overview returns a cluster summary built from the metadata, the health report and every broker's
+// log directories. Brokers lists only the unfenced brokers.
+func (c *Cluster) Overview(ctx context.Context) (*Overview, error) {
+	_, m, err := c.requestFirstSeed(ctx, kmsg.NewPtrMetadataRequest())
+	if err != nil {
+		return nil, err
+	}
+	var dirs map[int32]*kmsg.DescribeLogDirsResponse
+	var dirErrs map[int32]error
+	var ids []int32
+	for _, b := range m.Brokers {
+		ids = append(ids, b.NodeID)
+	}
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		dirs, dirErrs = kclient.EachBroker(ctx, c.raw, ids, nodeTimeout,
+			func(ctx context.Context, _ int32, broker kmsg.Requestor) (*kmsg.DescribeLogDirsResponse, error) {
+				return kclient.Send(ctx, broker, kmsg.NewPtrDescribeLogDirsRequest())
+			})
+	})
+	report, err := c.Health(ctx)
+	wg.Wait()
+	if err != nil {
+		return nil, err
+	}
+	overview := &Overview{
+		ID:         stringOrEmpty(m.ClusterID),
+		Controller: report.Controller,
+		Brokers:    []Broker{},
+		Health:     *report,
+	}
+	leaderCounts := map[int32]int{}
+	replicas := map[int32]int{}
+	for i := range m.Topics {
+		t := &m.Topics[i]
+		if c.isInternal(ctx, t) {
+			overview.InternalTopics++
+			overview.InternalPartitions += len(t.Partitions)
+		} else {
+			overview.Topics++
+			overview.Partitions += len(t.Partitions)
+		}
+		for j := range t.Partitions {
+			p := &t.Partitions[j]
+			leaderCounts[p.Leader]++
+			for _, r := range p.Replicas {
+				replicas[r]++
+			}
+		}
+	}
+	slices.SortFunc(m.Brokers, func(a, b kmsg.MetadataResponseBroker) int { return cmp.Compare(a.NodeID, b.NodeID) })
+	for _, b := range m.Brokers {
+		v := newBroker(kadm.BrokerDetail{NodeID: b.NodeID, Host: b.Host, Port: b.Port, Rack: b.Rack})
+		v.LeaderCount = leaderCounts[b.NodeID]
+		v.ReplicaCount = replicas[b.NodeID]
+		v.setLogDirs(dirs[b.NodeID], dirErrs[b.NodeID])
+		overview.Brokers = append(overview.Brokers, v)
+	}
+	return overview, nil
+}
+
+// subtractIDs returns the elements of ids that are not in excluded.
+func subtractIDs(ids, excluded []int32) []int32 {
+	return slices.DeleteFunc(slices.Clone(ids), func(id int32) bool { return slices.Contains(excluded, id) })
+}
+
+func newBroker(b kadm.BrokerDetail) Broker {
+	return Broker{
+		ID:           b.NodeID,
+		Address:      net.JoinHostPort(b.Host, strconv.Itoa(int(b.Port))),
+		Rack:         b.Rack,
+		LeaderCount:  -1,
+		ReplicaCount: -1,
+		LogDirs:      []LogDir{},
+	}
+}
+
+// setLogDirs sets LogDirs or Error from a DescribeLogDirs response. It reads the raw response
+// because kadm would build a map entry for every partition.
+func (b *Broker) setLogDirs(resp *kmsg.DescribeLogDirsResponse, err error) {
+	if err == nil {
+		err = kclient.ResponseError(resp.ErrorCode, nil)
+	}
+	if b.Error = ErrorMessage(err); err != nil {
+		return
+	}
+	for i := range resp.Dirs {
+		d := &resp.Dirs[i]
+		v := LogDir{
+			Path:     d.Dir,
+			Total:    d.TotalBytes,
+			Usable:   d.UsableBytes,
+			Error:    ErrorMessage(kclient.ResponseError(d.ErrorCode, nil)),
+			Cordoned: d.IsCordoned,
+		}
+		for j := range d.Topics {
+			for k := range d.Topics[j].Partitions {
+				v.Bytes += d.Topics[j].Partitions[k].Size
+			}
+		}
+		if v.Error != "" {
+			v.Bytes = -1
+		}
+		b.LogDirs = append(b.LogDirs, v)
+	}
+	slices.SortFunc(b.LogDirs, func(a, b LogDir) int { return strings.Compare(a.Path, b.Path) })
+}
+
+// Config is one configuration entry of a topic or broker.
+type Config struct {
+	Name      string  `json:"name"`
+	Value     *string `json:"value"`  // Value is nil if the config is unset or sensitive.
+	Source    string  `json:"source"` // DescribeConfigs source, such as DEFAULT_CONFIG.
+	Sensitive bool    `json:"sensitive,omitempty"`
+}
+
+// BrokerDetail describes a broker and its configs.
+type BrokerDetail struct {
+	Broker
+	Configs []Config `json:"configs"`
+}
+
+// Broker describes the broker with the given ID; LeaderCount and ReplicaCount are -1. It returns
+// the error of MissingBrokerError if the broker is not in the cluster metadata.
+func (c *Cluster) Broker(ctx context.Context, id int32) (*BrokerDetail, error) {
+	m, err := c.BrokerMetadata(ctx)
+	if err != nil {
+		return nil, err
+	}
+	i := slices.IndexFunc(m.Brokers, func(b kadm.BrokerDetail) bool { return b.NodeID == id })
+	if i < 0 {
+		return nil, c.MissingBrokerError(ctx, id)
+	}
+	configs, err := c.brokerConfigs(ctx, id)
+	if err != nil {
+		return nil, err
+	}
+	v := &BrokerDetail{newBroker(m.Brokers[i]), configs}
+	v.setLogDirs(kclient.Send(ctx, kclient.RetryingBroker(c.raw, id), kmsg.NewPtrDescribeLogDirsRequest()))
+	return v, nil
+}
+
+// MissingBrokerError returns the error for a broker that the cluster metadata does not list:
+// ErrUnavailable if it is registered, and otherwise ErrNotFound.
+func (c *Cluster) MissingBrokerError(ctx context.Context, id int32) error {
+	req := kmsg.NewPtrDescribeClusterRequest()
+	req.IncludeFencedBrokers = true
+	resp, err := kclient.Send(ctx, c.raw, req)
+	switch {
+	case err != nil:
+		return err
+	case slices.ContainsFunc(resp.Brokers, func(b kmsg.DescribeClusterResponseBroker) bool { return b.NodeID == id }):
+		return Errorf(ErrUnavailable, "broker %d is down; run minikafka cluster health", id)
+	}
+	// Brokers before Apache Kafka 4.0 do not list fenced brokers (KIP-1073).
+	return Errorf(ErrNotFound, "broker %d does not exist or is offline", id)
+}

@@ -1,0 +1,323 @@
+package admin
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+
+	"minikafka/internal/kclient"
+	"minikafka/internal/lib/humanize"
+	"minikafka/internal/spec/health"
+	"minikafka/internal/spec/mirrorspec"
+	"minikafka/internal/spec/topics"
+)
+
+// Finding is a diagnosed condition that blocks clients, with its cause and a suggested fix.
+type Finding struct {
+	Problem string `json:"problem"`
+	Cause   string `json:"cause"`
+	Remedy  string `json:"remedy"`
+}
+
+// DiagnoseTopic returns the conditions that block a topic's clients: offline partitions, unavailable
+// logs, ISRs below min.insync.replicas, open transactions, an incomplete restore and a mirror's read-only
+// state. It returns ErrNotFound for an unknown topic.
+func (c *Cluster) DiagnoseTopic(ctx context.Context, name string) ([]Finding, error) {
+	t, err := c.FindTopic(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	findings, err := c.diagnosePartitions(ctx, kadm.TopicDetails{t.Topic: t}, func(string, int32) bool { return true })
+	return append(c.diagnoseReadOnly(ctx, t), findings...), err
+}
+
+// IncompleteRestores returns the states of those topics that are being restored, by name. It omits the topics whose
+// configs the principal may not describe; the cluster's health reports those too.
+func (c *Cluster) IncompleteRestores(ctx context.Context, topics []*Topic) (map[string]mirrorspec.Topic, error) {
+	states, err := c.readOnlyTopics(ctx, topics)
+	maps.DeleteFunc(states, func(_ string, spec mirrorspec.Topic) bool { return spec.State != mirrorspec.Restoring })
+	return states, err
+}
+
+// readOnlyTopics returns the states of the topics that a mirror or a restore makes read-only, by name. It omits
+// the topics whose configs the principal may not describe.
+func (c *Cluster) readOnlyTopics(ctx context.Context, topics []*Topic) (map[string]mirrorspec.Topic, error) {
+	queries := make([]kclient.ConfigQuery, len(topics))
+	for i, t := range topics {
+		queries[i] = kclient.ConfigQuery{
+			Resource: kclient.TopicResource(t.Name), Keys: mirrorspec.TopicKeys(t.Partitions),
+		}
+	}
+	results, err := kclient.DescribeConfigs(ctx, c.raw, queries...)
+	states := map[string]mirrorspec.Topic{}
+	for _, configs := range results {
+		if spec, _ := mirrorspec.ParseTopic(configs.Values()); spec.State.ReadOnly() {
+			states[configs.Name] = spec
+		}
+	}
+	return states, err
+}
+
+// diagnoseReadOnly returns a finding if readOnlyTopics reports the topic.
+func (c *Cluster) diagnoseReadOnly(ctx context.Context, t kadm.TopicDetail) []Finding {
+	states, _ := c.readOnlyTopics(ctx, []*Topic{{Name: t.Topic, Partitions: len(t.Partitions)}})
+	spec, isReadOnly := states[t.Topic]
+	problem := t.Topic + " is read-only: produce requests fail"
+	switch {
+	case !isReadOnly:
+		return nil
+	case spec.State == mirrorspec.Frozen:
+		return []Finding{{
+			problem, "A switch-over to another cluster has frozen it.",
+			"Produce to the cluster that takes over. If minikafka mirror promote was interrupted, run it again.",
+		}}
+	case spec.State != mirrorspec.Restoring:
+		return []Finding{{
+			problem,
+			fmt.Sprintf("It is the copy of topic %s in mirror %s (state %s).",
+				spec.SourceTopic, spec.Mirror, spec.State),
+			"Produce to the source cluster, which minikafka mirror describe " + spec.Mirror + " shows.",
+		}}
+	}
+	cause := "Its restore started at " + time.UnixMilli(spec.Restore.StartedMs).UTC().Format(time.RFC3339) +
+		" and is not complete. Its offsets are those that it will have afterwards."
+	if spec.Restore.AwaitsOffsets {
+		cause += " Consumers cannot fetch their committed offsets until those are restored."
+	}
+	return []Finding{{
+		t.Topic + " is being restored: produce requests fail", cause,
+		"Wait for the restore; " + spec.Restore.Remedy(t.Topic) + ".",
+	}}
+}
+
+// diagnosePartitions diagnoses the partitions for which include returns true.
+func (c *Cluster) diagnosePartitions(
+	ctx context.Context, topics kadm.TopicDetails, include func(topic string, partition int32) bool,
+) ([]Finding, error) {
+	m, err := c.BrokerMetadata(ctx)
+	if err != nil {
+		return nil, err
+	}
+	// This runs concurrently, so that an unresponsive leader delays the result only once.
+	unavailable := make(chan []UnavailableLog, 1)
+	go func() { unavailable <- c.UnavailableLogs(ctx, topics) }()
+	stats, err := c.fetchPartitionStats(ctx, topics)
+	if err != nil {
+		return nil, err
+	}
+	minISR, _ := c.MinISRByTopic(ctx, topics.Names()) // The other findings need no configs.
+	var findings []Finding
+	offlineLogs := kadm.TopicsSet{}
+	for _, l := range <-unavailable {
+		if include(l.Topic, l.Partition) {
+			findings = append(findings, l.Finding())
+			offlineLogs.Add(l.Topic, l.Partition)
+		}
+	}
+	exempt := sync.OnceValue(func() map[partitionKey][]int32 { return c.exemptReplicas(ctx) })
+	open := kadm.TopicsSet{}
+	for _, t := range topics.Sorted() {
+		for _, p := range t.Partitions.Sorted() {
+			// The size of the ISR is a consequence if the leader does not serve.
+			if !include(t.Topic, p.Partition) || offlineLogs.Lookup(t.Topic, p.Partition) {
+				continue
+			}
+			state := health.Partition{Replicas: p.Replicas, MinISR: minISR[t.Topic]}
+			if p.Leader >= 0 && len(p.ISR) < state.EffectiveMinISR() {
+				state.Exempt = len(exempt()[partitionKey{t.Topic, p.Partition}])
+			}
+			if f := diagnoseReplicas(p, m.Brokers.NodeIDs(), state.EffectiveMinISR()); f != nil {
+				findings = append(findings, *f)
+			}
+			if e := stats[t.Topic][p.Partition]; e.lastStableOffset >= 0 && e.lastStableOffset < e.highWatermark {
+				open.Add(t.Topic, p.Partition)
+			}
+		}
+	}
+	findings = append(findings, c.diagnoseMissingOffsets(topics, stats, func(topic string, partition int32) bool {
+		return include(topic, partition) && !offlineLogs.Lookup(topic, partition)
+	})...)
+	blocked, err := c.diagnoseOpenTransactions(ctx, open, stats)
+	return append(findings, blocked...), err
+}
+
+// diagnoseMissingOffsets records a Gap for each included partition whose offsets are unknown, and returns
+// a finding for those that have a leader.
+func (c *Cluster) diagnoseMissingOffsets(
+	topics kadm.TopicDetails, stats statsByPartition, include func(topic string, partition int32) bool,
+) (findings []Finding) {
+	for _, t := range topics.Sorted() {
+		for _, p := range t.Partitions.Sorted() {
+			if !include(t.Topic, p.Partition) || stats[t.Topic][p.Partition].highWatermark >= 0 {
+				continue
+			}
+			if c.RecordGaps(PartitionGap(readOffsetsAction, p)); p.Leader >= 0 {
+				findings = append(findings, Finding{
+					fmt.Sprintf("%s-%d returns no offsets: produce and fetch requests may fail", t.Topic, p.Partition),
+					fmt.Sprintf("Its leader, broker %d, is unreachable or has lost contact with the controller.",
+						p.Leader),
+					"Run minikafka cluster health, which shows the cause and the next step.",
+				})
+			}
+		}
+	}
+	return findings
+}
+
+// exemptReplicas returns the adding replicas that do not count toward min.insync.replicas. It returns
+// none if it cannot find out.
+func (c *Cluster) exemptReplicas(ctx context.Context) map[partitionKey][]int32 {
+	ctx, cancel := context.WithTimeout(ctx, time.Second) // Without a controller quorum, the request blocks.
+	defer cancel()
+	if exempts, _ := ExemptsAddingReplicas(ctx, c.raw); !exempts {
+		return nil
+	}
+	return requestAddingReplicas(ctx, c.raw)
+}
+
+// diagnoseReplicas returns a finding if p is offline or its ISR is smaller than minISR, and nil
+// otherwise.
+func diagnoseReplicas(p kadm.PartitionDetail, liveBrokers []int32, minISR int) *Finding {
+	offline := subtractIDs(p.Replicas, liveBrokers)
+	name := fmt.Sprintf("%s-%d", p.Topic, p.Partition)
+	minISR = (&health.Partition{Replicas: p.Replicas, MinISR: minISR}).EffectiveMinISR()
+	switch {
+	case p.Leader < 0 && len(offline) > 0:
+		return &Finding{
+			name + " has no leader: produce and fetch requests fail",
+			fmt.Sprintf("Replicas: %s. Offline brokers: %s.",
+				humanize.IDs(p.Replicas, ", "), humanize.IDs(offline, ", ")),
+			"Restart broker " + humanize.IDs(offline, " or ") +
+				": a replica from the last ISR can become the leader. " +
+				"Only if that data is lost, run kafka-leader-election --election-type unclean, which can discard " +
+				"acknowledged records.",
+		}
+	case p.Leader < 0:
+		return &Finding{
+			name + " has no leader: produce and fetch requests fail",
+			"All replica brokers are online, but none is eligible to lead. Each either cannot use its log, or is not " +
+				"known to have all records, as after a disk or the metadata was restored from an old copy.",
+			"If minikafka cluster health reports a full or failed disk or a faulty log on broker " +
+				humanize.IDs(p.Replicas, " or ") + ", correct that. Otherwise run " +
+				fmt.Sprintf("kafka-leader-election --election-type unclean --topic %s --partition %d",
+					p.Topic, p.Partition) + ", which discards any records that the elected replica lacks.",
+		}
+	case len(p.ISR) < minISR:
+		return &Finding{
+			name + " rejects produce requests with acks=all",
+			fmt.Sprintf("The ISR size is %d, but min.insync.replicas is %d. Out-of-sync replicas: %s.",
+				len(p.ISR), minISR, humanize.IDs(subtractIDs(p.Replicas, p.ISR), ", ")),
+			"Restart the out-of-sync brokers if they are offline, or investigate their replication lag.",
+		}
+	}
+	return nil
+}
+
+// diagnoseOpenTransactions returns a finding for each open transaction that keeps the last stable
+// offset of a blocked partition from advancing.
+func (c *Cluster) diagnoseOpenTransactions(
+	ctx context.Context, blocked kadm.TopicsSet, stats statsByPartition,
+) ([]Finding, error) {
+	if len(blocked) == 0 {
+		return nil, nil
+	}
+	described, err := c.DescribeProducers(ctx, blocked)
+	if ignorePartialFailure(err) != nil {
+		return nil, err
+	}
+	c.recordFailure("describe the producers of", "the blocked partitions", err)
+	blockers := map[partitionKey]kadm.DescribedProducer{}
+	var ids []int64
+	for _, p := range described.SortedProducers() {
+		// DeleteRecords can raise the last stable offset above the start of the oldest open transaction.
+		key := partitionKey{p.Topic, p.Partition}
+		oldest, found := blockers[key]
+		if start := p.CurrentTxnStartOffset; start >= 0 && start <= stats[p.Topic][p.Partition].lastStableOffset &&
+			(!found || start < oldest.CurrentTxnStartOffset) {
+			blockers[key] = p
+			ids = append(ids, p.ProducerID)
+		}
+	}
+	if len(ids) == 0 { // The transactions completed after the offsets were listed.
+		return nil, nil
+	}
+	listed, err := c.ListTransactions(ctx, ids, nil)
+	if ignorePartialFailure(err) != nil {
+		return nil, err
+	}
+	c.recordFailure("list", "the transactions", err)
+	gaps := c.coordinatorGaps(ctx, listTransactionsAction, topics.TransactionState)
+	for _, g := range gaps {
+		g.OmitsEntries = false // Each blocked partition has a finding regardless.
+		c.RecordGaps(g)
+	}
+	allListed := err == nil && len(gaps) == 0
+	transactions := kadm.DescribedTransactions{}
+	if names := listed.TransactionalIDs(); len(names) > 0 {
+		if transactions, err = c.DescribeTransactions(ctx, names...); ignorePartialFailure(err) != nil {
+			return nil, err
+		}
+		allListed = allListed && err == nil
+	}
+	var findings []Finding
+	for _, t := range blocked.Sorted() {
+		for _, p := range t.Partitions {
+			if producer, ok := blockers[partitionKey{t.Topic, p}]; ok {
+				findings = append(findings,
+					describeBlockingTransaction(producer, transactions, stats[t.Topic][p], allListed))
+			}
+		}
+	}
+	return findings, nil
+}
+
+// describeBlockingTransaction returns the finding for the open transaction of p. allListed is false if
+// transactions may lack some coordinators.
+func describeBlockingTransaction(
+	p kadm.DescribedProducer, transactions kadm.DescribedTransactions, offsets *partitionStats, allListed bool,
+) Finding {
+	f := Finding{
+		Problem: fmt.Sprintf("%s-%d: consumers with isolation.level=read_committed are blocked at offset %d, %d behind the high watermark",
+			p.Topic, p.Partition, offsets.lastStableOffset, offsets.highWatermark-offsets.lastStableOffset),
+	}
+	abort := fmt.Sprintf("kafka-transactions abort --topic %s --partition %d --start-offset %d",
+		p.Topic, p.Partition, p.CurrentTxnStartOffset)
+	for _, t := range transactions.Sorted() {
+		if t.ProducerID != p.ProducerID {
+			continue
+		}
+		switch t.State {
+		case "Ongoing":
+			start := time.UnixMilli(t.StartTimestamp).UTC()
+			f.Cause = fmt.Sprintf(
+				"The producer with transactional.id %q (producer ID %d) has had a transaction open since %s.",
+				t.TxnID, p.ProducerID, start.Format(time.RFC3339))
+			f.Remedy = fmt.Sprintf("The producer must commit or abort. If it crashed, restarting it aborts the transaction; otherwise broker %d aborts it at %s (transaction.timeout.ms).",
+				t.Coordinator, start.Add(time.Duration(t.TimeoutMillis)*time.Millisecond).Format(time.RFC3339))
+			return f
+		case "PrepareCommit", "PrepareAbort":
+			f.Cause = fmt.Sprintf(
+				"The transaction of %q is completing, but its marker has not been written to this partition yet.",
+				t.TxnID)
+			f.Remedy = fmt.Sprintf(
+				"Check that the transaction coordinator (broker %d) can reach the partition leader (broker %d).",
+				t.Coordinator, p.Leader)
+			return f
+		}
+	}
+	if !allListed {
+		f.Cause = fmt.Sprintf("Producer %d has an open transaction, and a transaction coordinator is unavailable.",
+			p.ProducerID)
+		f.Remedy = "Do not abort the transaction, which may yet commit. Run minikafka cluster health."
+		return f
+	}
+	f.Cause = fmt.Sprintf(
+		"Producer %d has an open transaction that no coordinator lists. It is hanging, or you are not authorized to describe its transactional.id.",
+		p.ProducerID)
+	f.Remedy = "If the transaction is hanging, abort it: " + abort
+	return f
+}

@@ -1,0 +1,145 @@
+package admin
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+
+	"minikafka/internal/spec/topics"
+)
+
+// DiagnoseGroup returns the conditions that block a consumer group: stalled rebalances, unconsumed
+// or deleted records, the delivery faults of a share group, the topics that a streams group lacks,
+// and the topic findings for the group's partitions.
+func (c *Cluster) DiagnoseGroup(ctx context.Context, g *GroupDetail) ([]Finding, error) {
+	all := append(diagnoseRebalance(g), diagnoseGroupOffsets(g)...)
+	if g.Type == "share" {
+		var err error
+		if all, err = c.diagnoseShareGroup(ctx, g); err != nil {
+			return nil, err
+		}
+	}
+	if g.State == "NotReady" && g.topology != nil {
+		all = append(all, g.topology.diagnoseNotReady())
+	}
+	set := kadm.TopicsSet{}
+	for _, o := range g.Offsets {
+		set.Add(o.Topic, o.Partition)
+	}
+	if len(set) > 0 {
+		m, err := c.Metadata(ctx, set.Topics()...)
+		if err != nil {
+			return nil, err
+		}
+		topics, err := c.diagnosePartitions(ctx, m.Topics, set.Lookup)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, topics...)
+	}
+	return all, nil
+}
+
+// diagnoseRebalance returns findings about members that delay a rebalance.
+func diagnoseRebalance(g *GroupDetail) (all []Finding) {
+	switch g.State {
+	case "PreparingRebalance":
+		all = append(all, Finding{
+			"Rebalance in progress: the group is waiting for all members to rejoin",
+			"A member has not rejoined, usually because it is still processing its last poll. Members: " +
+				formatMembers(g.Members) + ".",
+			"The member rejoins on its next poll or is removed after max.poll.interval.ms (default 5 minutes). Find the slow consumer and lower its max.poll.records.",
+		})
+	case "CompletingRebalance":
+		all = append(all, Finding{
+			"Rebalance in progress: the group is waiting for its assignment",
+			"The group leader has not sent the assignment yet. The leader is one of: " + formatMembers(g.Members) + ".",
+			"If this persists, the group leader is stalled. It is removed after session.timeout.ms.",
+		})
+	}
+	for _, m := range g.Members { // Only members of consumer and streams groups have a target assignment.
+		if pending := pendingRevocations(m); pending != "" {
+			all = append(all, Finding{
+				"Other members are waiting for partitions " + pending,
+				fmt.Sprintf("%s has not revoked these partitions yet.", formatMember(m)),
+				"The member revokes them on its next poll or is removed after max.poll.interval.ms (default 5 minutes). If this persists, the consumer is slow or stalled.",
+			})
+		}
+	}
+	return all
+}
+
+// pendingRevocations lists up to 10 partitions that m owns but that are not in its target
+// assignment.
+func pendingRevocations(m Member) string {
+	if m.Target == nil {
+		return ""
+	}
+	target, pending := kadm.TopicsSet{}, []string{}
+	for _, t := range m.Target {
+		target.Add(t.Topic, t.Partitions...)
+	}
+	for _, t := range m.Partitions {
+		for _, p := range t.Partitions {
+			if !target.Lookup(t.Topic, p) {
+				pending = append(pending, fmt.Sprintf("%s-%d", t.Topic, p))
+			}
+		}
+	}
+	return strings.Join(pending[:min(len(pending), 10)], ", ")
+}
+
+func formatMember(m Member) string {
+	return fmt.Sprintf("%s on %s", m.ClientID, strings.TrimPrefix(m.Host, "/"))
+}
+
+func formatMembers(members []Member) string {
+	var all []string
+	for _, m := range members[:min(len(members), 10)] {
+		all = append(all, formatMember(m))
+	}
+	return strings.Join(all, ", ")
+}
+
+// diagnoseGroupOffsets returns findings about lagging partitions without a consumer and committed
+// offsets below the log start offset.
+func diagnoseGroupOffsets(g *GroupDetail) (all []Finding) {
+	if len(g.Members) == 0 && g.Lag > 0 {
+		client := "a consumer with group.id="
+		if g.Type == StreamsGroupType {
+			client = "the Kafka Streams application with application.id="
+		}
+		all = append(all, Finding{
+			fmt.Sprintf("No active consumers: lag is %d", g.Lag),
+			"The group has no members. Its consumers have stopped, cannot reach broker " + fmt.Sprint(g.Coordinator) +
+				", or missed heartbeats for longer than session.timeout.ms.",
+			"Start " + client + g.Name + ". If one is running, check its log for connection errors.",
+		})
+	}
+	var unassigned []string
+	for _, o := range g.Offsets {
+		if o.Member == "" && o.Lag > 0 && g.State == "Stable" {
+			unassigned = append(unassigned, fmt.Sprintf("%s-%d", o.Topic, o.Partition))
+		}
+		if o.Committed >= 0 && o.Committed < o.LogStartOffset && !topics.IsLockToken(g.Name, o.Topic) {
+			all = append(all, Finding{
+				fmt.Sprintf("%s-%d: committed offset %d is out of range", o.Topic, o.Partition, o.Committed),
+				fmt.Sprintf(
+					"The log start offset is %d: records were deleted before the group consumed them (retention.ms, retention.bytes).",
+					o.LogStartOffset),
+				"Consumers resume according to auto.offset.reset. Increase retention or consume faster.",
+			})
+		}
+	}
+	if len(unassigned) > 0 {
+		all = append(all, Finding{
+			"No member is assigned to " + strings.Join(unassigned[:min(len(unassigned), 10)], ", "),
+			"The group has committed offsets for these partitions, but no member subscribes to the topic or is assigned to them.",
+			"Subscribe to the topic again, or delete the group's offsets for it.",
+		})
+	}
+	return slices.Clip(all)
+}

@@ -1,0 +1,355 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/internal/kclient"
+	"minikafka/internal/spec/topics"
+	"minikafka/lock"
+)
+
+// Group summarizes a consumer group for group listings.
+type Group struct {
+	Name        string `json:"name"`
+	Type        string `json:"type"`     // Group type, such as "classic" or "consumer".
+	Protocol    string `json:"protocol"` // Protocol type, such as "consumer" or "connect".
+	State       string `json:"state"`
+	Coordinator int32  `json:"coordinator"`
+	MemberCount int    `json:"memberCount"` // Number of members, or -1 if unknown.
+	// Lag is the total lag, in offsets, of all partitions that have a committed offset or are
+	// assigned to a member. It is -1 if there are none or one is unknown. See GroupOffset.Lag.
+	Lag int64 `json:"lag"`
+}
+
+// Groups returns all groups with their lag, sorted by name. See GroupSummaries for gaps.
+func (c *Cluster) Groups(ctx context.Context) ([]Group, error) {
+	all, err := c.GroupSummaries(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return all, c.FillGroupLag(ctx, all)
+}
+
+const listGroupsAction = "list the groups in"
+
+// GroupSummaries returns all groups sorted by name, with MemberCount and Lag set to -1. It fails
+// only if ListGroups fails on every broker, and records a Gap for each unavailable coordinator.
+func (c *Cluster) GroupSummaries(ctx context.Context) ([]Group, error) {
+	defer c.recordCoordinatorGaps(ctx, listGroupsAction, topics.ConsumerOffsets)()
+	all, gaps, err := c.listGroups(ctx)
+	c.RecordGaps(gaps...)
+	return all, err
+}
+
+// listGroups returns the groups that the brokers list, and a gap for each broker that fails.
+func (c *Cluster) listGroups(ctx context.Context) (all []Group, gaps Gaps, err error) {
+	all = []Group{}
+	shards := c.raw.RequestSharded(ctx, kmsg.NewPtrListGroupsRequest())
+	for _, shard := range shards {
+		resp, _ := shard.Resp.(*kmsg.ListGroupsResponse)
+		if shard.Err == nil {
+			shard.Err = kclient.ResponseError(resp.ErrorCode, nil)
+		}
+		if shard.Err != nil {
+			broker := fmt.Sprint("broker ", shard.Meta.NodeID)
+			gaps = append(gaps, Gap{"list the groups on", broker, ErrorMessage(shard.Err), true})
+			err = shard.Err
+			continue
+		}
+		for i := range resp.Groups {
+			all = append(all, newGroup(&resp.Groups[i], shard.Meta.NodeID))
+		}
+	}
+	if len(gaps) == len(shards) {
+		if len(gaps) > 1 && !IsAuthorizationError(err) { // The brokers may have failed for different reasons.
+			return nil, nil, Errorf(err, "%s", strings.Join(gaps.Messages(), "; "))
+		}
+		return nil, nil, fmt.Errorf("failed to list the groups: %w", cmp.Or(err, error(kerr.BrokerNotAvailable)))
+	}
+	slices.SortFunc(all, func(a, b Group) int { return strings.Compare(a.Name, b.Name) })
+	return all, gaps, nil
+}
+
+func newGroup(g *kmsg.ListGroupsResponseGroup, coordinator int32) Group {
+	return Group{g.Group, g.GroupType, g.ProtocolType, g.GroupState, coordinator, -1, -1}
+}
+
+// FindGroup returns the named group, with MemberCount and Lag set to -1. It needs only the group's own
+// coordinator. It returns ErrNotFound if the group does not exist, and ErrUnavailable if that is unknown.
+func (c *Cluster) FindGroup(ctx context.Context, name string) (Group, error) {
+	g, err := c.findGroupOnCoordinator(ctx, name)
+	if err != nil {
+		// The full listing finds a group that has just moved, and its gaps explain an outage.
+		g, err = c.findGroupOnAnyBroker(ctx, name)
+	}
+	switch {
+	case err != nil:
+		return Group{}, err
+	case g == nil:
+		return Group{}, Errorf(ErrNotFound, "group %q does not exist", name)
+	}
+	return *g, nil
+}
+
+// findGroupOnCoordinator returns the group, or nil if its coordinator is working and does not list it.
+func (c *Cluster) findGroupOnCoordinator(ctx context.Context, name string) (*Group, error) {
+	ctx, cancel := context.WithTimeout(ctx, nodeTimeout)
+	defer cancel()
+	if _, err := c.FindTopic(ctx, topics.ConsumerOffsets); err != nil && !IsAuthorizationError(err) {
+		return nil, err // FindCoordinator would create the topic if it is absent.
+	}
+	found, err := kclient.Send(ctx, c.raw, &kmsg.FindCoordinatorRequest{CoordinatorKey: name})
+	if err == nil {
+		err = kclient.ResponseError(found.ErrorCode, found.ErrorMessage)
+	}
+	if err != nil {
+		return nil, err
+	}
+	// ListGroups silently omits a partition that the broker does not serve. An absence is therefore
+	// conclusive only if the broker coordinates the group both before and after the listing.
+	coordinator := kclient.Broker(c.raw, found.NodeID)
+	if err := checkCoordinator(ctx, coordinator, name); err != nil {
+		return nil, err
+	}
+	listed, err := kclient.Send(ctx, kclient.RetryingBroker(c.raw, found.NodeID), kmsg.NewPtrListGroupsRequest())
+	if err == nil {
+		err = kclient.ResponseError(listed.ErrorCode, nil)
+	}
+	if err != nil {
+		return nil, err
+	}
+	for i := range listed.Groups {
+		if listed.Groups[i].Group == name {
+			return new(newGroup(&listed.Groups[i], found.NodeID)), nil
+		}
+	}
+	return nil, checkCoordinator(ctx, coordinator, name)
+}
+
+// checkCoordinator returns nil if broker serves requests for the group, which need not exist.
+func checkCoordinator(ctx context.Context, broker kmsg.Requestor, group string) error {
+	resp, err := kclient.Send(ctx, broker, &kmsg.DescribeGroupsRequest{Groups: []string{group}})
+	switch {
+	case err != nil:
+		return err
+	case len(resp.Groups) != 1:
+		return errors.New("invalid DescribeGroups response")
+	case resp.Groups[0].ErrorCode == kerr.GroupIDNotFound.Code:
+		return nil
+	}
+	return kclient.ResponseError(resp.Groups[0].ErrorCode, nil)
+}
+
+// findGroupOnAnyBroker returns the group, or nil if all coordinators are working and none lists it.
+func (c *Cluster) findGroupOnAnyBroker(ctx context.Context, name string) (*Group, error) {
+	all, gaps, err := c.listGroups(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if i := slices.IndexFunc(all, func(g Group) bool { return g.Name == name }); i >= 0 {
+		return &all[i], nil
+	}
+	if len(gaps) == 0 {
+		gaps = c.GroupCoordinatorGaps(ctx)
+	}
+	if len(gaps) > 0 {
+		return nil, Errorf(ErrUnavailable, "cannot find group %q: %s", name, strings.Join(gaps.Messages(), "; "))
+	}
+	return nil, nil
+}
+
+// Locks returns the holder and waiters of every distributed lock, sorted by name. It records a Gap for
+// each coordinator that is offline.
+func (c *Cluster) Locks(ctx context.Context) ([]lock.Status, error) {
+	defer c.recordCoordinatorGaps(ctx, "list the locks in", topics.ConsumerOffsets)()
+	return lock.List(ctx, c.raw)
+}
+
+// Member describes a consumer group member and its assignment.
+type Member struct {
+	ID string `json:"id"`
+	// The group.instance.id of a static member, otherwise nil.
+	GroupInstanceID *string `json:"groupInstanceId"`
+	ClientID        string  `json:"clientId"`
+	Host            string  `json:"host"`
+	// Partitions is the current assignment. Target is the KIP-848 target assignment, or nil if the
+	// two are equal.
+	Partitions []TopicPartitions `json:"partitions"`
+	Target     []TopicPartitions `json:"target,omitempty"`
+	// Streams is nil unless the group is a streams group. Partitions and Target then hold the input
+	// partitions of the member's active tasks.
+	Streams *StreamsMember `json:"streams,omitempty"`
+}
+
+// TopicPartitions is a set of partitions of one topic.
+type TopicPartitions struct {
+	Topic      string  `json:"topic"`
+	Partitions []int32 `json:"partitions"`
+}
+
+// GroupOffset holds a group's committed offset and lag for one partition. Unknown offsets are -1.
+type GroupOffset struct {
+	Topic     string `json:"topic"`
+	Partition int32  `json:"partition"`
+	// Committed is the committed offset, or -1 if the group has none for this partition. For a
+	// share group it is the share-partition start offset, and Lag counts the unfinished records.
+	Committed        int64 `json:"committed"`
+	LogStartOffset   int64 `json:"logStartOffset"`
+	HighWatermark    int64 `json:"highWatermark"`
+	LastStableOffset int64 `json:"lastStableOffset"`
+	// Lag is the high watermark minus the committed offset, or -1 if unknown. For an assigned
+	// partition without a committed offset, it is counted from the log start offset, which is an
+	// upper bound if the consumer started at the end of the log.
+	Lag    int64  `json:"lag"`
+	Member string `json:"member"` // ID of an assigned member, or empty if unassigned.
+
+	isUnavailable bool
+}
+
+// IsUnavailable reports whether Committed is -1 because the coordinator failed to return the offset.
+func (o *GroupOffset) IsUnavailable() bool { return o.isUnavailable }
+
+// GroupDetail describes a group with its members and committed offsets.
+type GroupDetail struct {
+	Group
+	Assignor string        `json:"assignor"`
+	Members  []Member      `json:"members"`
+	Offsets  []GroupOffset `json:"offsets"`
+
+	topology *streamsTopology // nil unless a streams group was described
+	// describeErr is the reason why some of the members or committed offsets are missing.
+	describeErr error
+}
+
+// Group describes the named group. See FindGroup for the errors.
+func (c *Cluster) Group(ctx context.Context, name string) (*GroupDetail, error) {
+	g, err := c.FindGroup(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	v := &GroupDetail{Group: g, Members: []Member{}, Offsets: []GroupOffset{}}
+	if v.Type == ShareGroupType {
+		if err := c.fillShareGroups(ctx, v); err != nil {
+			return nil, err
+		}
+		return v, c.fillLag(ctx, v)
+	}
+	if err := c.fillMembers(ctx, []*GroupDetail{v}); err != nil {
+		return v, err
+	}
+	committed, err := c.FetchOffsets(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	v.setOffsets(committed)
+	return v, c.fillLag(ctx, v)
+}
+
+// DeleteInactiveGroup deletes a group and its committed offsets. It returns ErrRejected if the
+// group has members.
+func (c *Cluster) DeleteInactiveGroup(ctx context.Context, name string) error {
+	results, err := c.DeleteGroups(ctx, name)
+	if err = cmp.Or(err, results[name].Err); errors.Is(err, kerr.NonEmptyGroup) {
+		return Errorf(ErrRejected, "group %s has active members; stop them first", name)
+	}
+	return err
+}
+
+// fillMembers sets the state, assignor and members of classic, consumer and streams groups,
+// batching requests per coordinator. MemberCount remains -1 for other groups and those that fail.
+func (c *Cluster) fillMembers(ctx context.Context, groups []*GroupDetail) error {
+	classic := map[string]*GroupDetail{}
+	consumer := map[string]*GroupDetail{}
+	streams := map[string]*GroupDetail{}
+	for _, g := range groups {
+		switch g.Type {
+		case "consumer":
+			consumer[g.Name] = g
+		case StreamsGroupType:
+			streams[g.Name] = g
+		case "classic", "": // Brokers before Kafka 3.8 do not report the type.
+			classic[g.Name] = g
+		}
+	}
+	return cmp.Or(
+		c.fillClassicMembers(ctx, classic), c.fillConsumerMembers(ctx, consumer), c.fillStreamsMembers(ctx, streams),
+	)
+}
+
+// fillConsumerMembers describes KIP-848 consumer groups.
+func (c *Cluster) fillConsumerMembers(ctx context.Context, groups map[string]*GroupDetail) error {
+	if len(groups) == 0 { // kadm would describe all groups.
+		return nil
+	}
+	described, err := c.DescribeConsumerGroups(ctx, slices.Collect(maps.Keys(groups))...)
+	for name, v := range groups {
+		g, ok := described[name]
+		if err = cmp.Or(err, g.Err); !ok || g.Err != nil {
+			continue
+		}
+		v.State = g.State
+		v.Assignor = g.AssignorName
+		v.MemberCount = len(g.Members)
+		for _, m := range g.Members {
+			member := Member{
+				m.MemberID, m.InstanceID, m.ClientID, m.ClientHost, sortedTopicPartitions(m.Assignment),
+				sortedTopicPartitions(m.TargetAssignment), nil,
+			}
+			if slices.EqualFunc(member.Partitions, member.Target, samePartitions) {
+				member.Target = nil
+			}
+			v.Members = append(v.Members, member)
+		}
+	}
+	return err
+}
+
+func samePartitions(a, b TopicPartitions) bool {
+	return a.Topic == b.Topic && slices.Equal(a.Partitions, b.Partitions)
+}
+
+func sortedTopicPartitions(set kadm.TopicsSet) []TopicPartitions {
+	list := []TopicPartitions{}
+	for _, t := range set.Sorted() {
+		list = append(list, TopicPartitions{t.Topic, t.Partitions})
+	}
+	return list
+}
+
+func (c *Cluster) fillClassicMembers(ctx context.Context, groups map[string]*GroupDetail) error {
+	if len(groups) == 0 { // kadm would describe all groups.
+		return nil
+	}
+	described, err := c.DescribeGroups(ctx, slices.Collect(maps.Keys(groups))...)
+	for name, v := range groups {
+		g, ok := described[name]
+		if err = cmp.Or(err, g.Err); !ok || g.Err != nil {
+			continue
+		}
+		v.State = g.State
+		v.Assignor = g.Protocol
+		v.MemberCount = len(g.Members)
+		for _, m := range g.Members {
+			assigned := kadm.TopicsSet{}
+			if consumer, ok := m.Assigned.AsConsumer(); ok {
+				for _, t := range consumer.Topics {
+					assigned.Add(t.Topic, t.Partitions...)
+				}
+			}
+			v.Members = append(v.Members, Member{
+				m.MemberID, m.InstanceID, m.ClientID, m.ClientHost, sortedTopicPartitions(assigned), nil, nil,
+			})
+		}
+	}
+	return err
+}

@@ -1,0 +1,452 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/internal/kclient"
+	"minikafka/internal/spec/health"
+	"minikafka/internal/spec/privatetag"
+)
+
+const (
+	// nodeTimeout bounds the requests to one broker. It exceeds the time that a broker waits for the
+	// active controller, so that a lost quorum is not mistaken for an unresponsive broker.
+	nodeTimeout = 5 * time.Second
+	// fallbackTimeout bounds the standard requests that replace a broker's health.Snapshot.
+	fallbackTimeout = 4 * time.Second
+	// fencedTimeout bounds the request to a fenced broker. It is short because most are not running.
+	fencedTimeout = time.Second
+	// hedgeDelay is how long a bootstrap server may take to respond before the next one is tried.
+	hedgeDelay = 250 * time.Millisecond
+)
+
+// Health returns the health of the cluster. It needs Describe on the cluster; without that
+// permission the status is unknown. It returns an error only if no bootstrap server responds.
+func (c *Cluster) Health(ctx context.Context) (*health.Report, error) {
+	s, err := c.healthSnapshot(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return health.Evaluate(s), nil
+}
+
+// CheckRestart reports whether a node can be stopped; see health.CheckRestart. It returns
+// ErrNotFound if the cluster has no such node. The check of a voter takes a few seconds if the
+// quorum has dedicated controllers; see health.RecheckDelay.
+func (c *Cluster) CheckRestart(
+	ctx context.Context, node int32, opts health.RestartOptions,
+) (*health.RestartCheck, error) {
+	s, err := c.healthSnapshot(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if s.Quorum.HasLeader() && !s.HasNode(node) {
+		return nil, Errorf(ErrNotFound, "node %d is neither a broker nor a controller of this cluster", node)
+	}
+	check := health.CheckRestart(s, node, opts)
+	delay := health.RecheckDelay(s, node)
+	if !check.Safe || delay == 0 {
+		return check, nil
+	}
+	select {
+	case <-time.After(delay):
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+	if s, err = c.healthSnapshot(ctx); err != nil {
+		return nil, err
+	}
+	return health.CheckRestart(s, node, opts), nil
+}
+
+// brokerView is the result of requesting one broker's health.Snapshot.
+type brokerView struct {
+	id       int32
+	snapshot *health.Snapshot                     // Nil if the broker does not provide one.
+	brokers  []kmsg.DescribeClusterResponseBroker // Including fenced brokers.
+	err      error
+}
+
+// healthSnapshot queries every broker and merges the results.
+func (c *Cluster) healthSnapshot(ctx context.Context) (*health.Snapshot, error) {
+	req := kmsg.NewPtrMetadataRequest()
+	req.Topics = []kmsg.MetadataRequestTopic{}
+	seed, m, err := c.requestFirstSeed(ctx, req)
+	if err != nil {
+		return nil, err
+	}
+	views := c.requestViews(ctx, seed, m.Brokers)
+	var snapshots []*health.Snapshot
+	for _, v := range views {
+		if v.snapshot != nil {
+			snapshots = append(snapshots, v.snapshot)
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, fallbackTimeout)
+	defer cancel()
+	if len(snapshots) == 0 {
+		snapshots = append(snapshots, c.standardSnapshot(ctx, seed))
+	}
+	s := health.Merge(snapshots)
+	s.Time = time.Now()
+	for _, a := range sharedAddresses(m.Brokers) {
+		if !slices.ContainsFunc(s.SharedAddresses, func(known health.SharedAddress) bool {
+			return known.Address == a.Address
+		}) {
+			s.SharedAddresses = append(s.SharedAddresses, a)
+		}
+	}
+	c.addFencedNodes(ctx, s, views)
+	c.addMissingNodes(ctx, s, views)
+	return s, nil
+}
+
+// SharedAddresses returns the addresses that several brokers advertise to this client.
+func (c *Cluster) SharedAddresses(ctx context.Context) ([]health.SharedAddress, error) {
+	req := kmsg.NewPtrMetadataRequest()
+	req.Topics = []kmsg.MetadataRequestTopic{}
+	_, m, err := c.requestFirstSeed(ctx, req)
+	if err != nil {
+		return nil, err
+	}
+	return sharedAddresses(m.Brokers), nil
+}
+
+func sharedAddresses(brokers []kmsg.MetadataResponseBroker) []health.SharedAddress {
+	addresses := map[int32]string{}
+	for _, b := range brokers {
+		addresses[b.NodeID] = net.JoinHostPort(b.Host, strconv.Itoa(int(b.Port)))
+	}
+	return health.FindSharedAddresses(addresses)
+}
+
+// addFencedNodes adds the disk faults of fenced brokers that are still running, because a stalled
+// metadata directory is a cause of fencing.
+func (c *Cluster) addFencedNodes(ctx context.Context, s *health.Snapshot, views []brokerView) {
+	ctx, cancel := context.WithTimeout(ctx, fencedTimeout)
+	defer cancel()
+	addresses := map[int32]string{}
+	for _, v := range views {
+		for _, b := range v.brokers {
+			if b.IsFenced && !slices.ContainsFunc(views, func(v brokerView) bool { return v.id == b.NodeID }) {
+				addresses[b.NodeID] = net.JoinHostPort(b.Host, strconv.Itoa(int(b.Port)))
+			}
+		}
+	}
+	var mu sync.Mutex
+	var wg sync.WaitGroup
+	for id, address := range addresses {
+		wg.Go(func() {
+			// The Kafka client connects only to unfenced brokers and to its bootstrap servers.
+			client, err := kgo.NewClient(append(slices.Clone(c.raw.Opts()), kgo.SeedBrokers(address))...)
+			if err != nil {
+				return
+			}
+			defer client.Close()
+			if v := requestView(ctx, id, client.SeedBrokers()[0], health.LocalSnapshot); v.snapshot != nil &&
+				len(v.snapshot.Nodes[0].Dirs) > 0 {
+				mu.Lock()
+				defer mu.Unlock()
+				s.Nodes = append(s.Nodes, health.Node{ID: id, Dirs: v.snapshot.Nodes[0].Dirs})
+			}
+		})
+	}
+	wg.Wait()
+}
+
+// DiagnoseSeeds explains why a bootstrap server closes connections that request metadata. It returns
+// nil if it finds no cause. addresses lists the client's bootstrap servers in order.
+func (c *Cluster) DiagnoseSeeds(ctx context.Context, addresses []string) error {
+	seeds := c.raw.SeedBrokers()
+	for i, address := range addresses[:min(len(addresses), len(seeds))] {
+		req := kmsg.NewPtrDescribeClusterRequest()
+		req.EndpointType = 2 // Controllers. A broker listener rejects this type.
+		var resp *kmsg.DescribeClusterResponse
+		// An attempt fails if it is sent on the connection that the server is just closing.
+		policy := kclient.Policy{MaxAttempts: 3, MinBackoff: 50 * time.Millisecond}
+		err := kclient.Retry(ctx, policy, func(ctx context.Context) (err error) {
+			resp, err = kclient.Send(ctx, seeds[i], req)
+			return err
+		})
+		if err == nil && resp.Version >= 1 && resp.ErrorCode == 0 {
+			return fmt.Errorf("%s is a controller listener, which does not serve clients", address)
+		}
+		if v := requestView(ctx, -1, seeds[i], health.LocalSnapshot); v.snapshot != nil {
+			n := &v.snapshot.Nodes[0]
+			if j := slices.IndexFunc(n.Dirs, func(d health.Dir) bool { return d.Fault == health.DiskStalled }); j >= 0 {
+				return fmt.Errorf("%s serves no metadata: disk of node %d (%s) is stalled",
+					address, n.ID, n.Dirs[j].Path)
+			}
+		}
+	}
+	return nil
+}
+
+// PreferResponsiveSeed reorders the client's bootstrap servers, given as addresses in their current
+// order, so that one that responds comes first. It returns an error if none responds.
+func (c *Cluster) PreferResponsiveSeed(ctx context.Context, addresses []string) error {
+	if len(addresses) < 2 {
+		return nil
+	}
+	req := kmsg.NewPtrMetadataRequest()
+	req.Topics = []kmsg.MetadataRequestTopic{}
+	seed, _, err := c.requestFirstSeed(ctx, req)
+	if err != nil {
+		return err
+	}
+	i := slices.IndexFunc(c.raw.SeedBrokers(), func(b *kgo.Broker) bool { return *b == *seed })
+	if i <= 0 || i >= len(addresses) {
+		return nil
+	}
+	return c.raw.UpdateSeedBrokers(slices.Concat(addresses[i:], addresses[:i])...)
+}
+
+// requestFirstSeed returns the first response of any bootstrap server, so that one unresponsive
+// server does not block the caller.
+func (c *Cluster) requestFirstSeed(
+	ctx context.Context, req *kmsg.MetadataRequest,
+) (*kgo.Broker, *kmsg.MetadataResponse, error) {
+	type result struct {
+		seed *kgo.Broker
+		resp *kmsg.MetadataResponse
+		err  error
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	seeds := c.raw.SeedBrokers()
+	results := make(chan result, len(seeds))
+	for i, seed := range seeds {
+		go func() {
+			kclient.Sleep(ctx, time.Duration(i)*hedgeDelay)
+			resp, err := kclient.Send(ctx, seed, req)
+			results <- result{seed, resp, err}
+		}()
+	}
+	var err error
+	for range seeds {
+		r := <-results
+		if r.err == nil {
+			return r.seed, r.resp, nil
+		}
+		err = cmp.Or(err, r.err)
+	}
+	// The seeds may have left the cluster since the client discovered other brokers.
+	for _, b := range c.raw.DiscoveredBrokers() {
+		if resp, err := kclient.Send(ctx, b, req); err == nil {
+			return b, resp, nil
+		}
+	}
+	return nil, nil, err
+}
+
+// requestViews requests the snapshot of each broker at its advertised address, and that of seed,
+// which may be fenced or have an unreachable advertised address. The seed also queries the
+// dedicated controllers, for which a client need have neither a route nor credentials.
+func (c *Cluster) requestViews(
+	ctx context.Context, seed *kgo.Broker, brokers []kmsg.MetadataResponseBroker,
+) []brokerView {
+	ctx, cancel := context.WithTimeout(ctx, nodeTimeout)
+	defer cancel()
+	views := make([]brokerView, len(brokers)+1)
+	var wg sync.WaitGroup
+	shared := sharedAddresses(brokers)
+	for i, b := range brokers {
+		// After it reaches the wrong broker, the Kafka client closes its connections to all brokers.
+		if health.SharesAddress(shared, b.NodeID) {
+			views[i] = brokerView{id: b.NodeID, err: errors.New("another broker advertises its address")}
+			continue
+		}
+		wg.Go(func() { views[i] = requestView(ctx, b.NodeID, kclient.Broker(c.raw, b.NodeID), "") })
+	}
+	fromSeed := requestView(ctx, -1, seed, health.ControllersSnapshot)
+	wg.Wait()
+	if fromSeed.snapshot == nil {
+		return views[:len(brokers)]
+	}
+	id := fromSeed.snapshot.Nodes[0].ID
+	if i := slices.IndexFunc(brokers, func(b kmsg.MetadataResponseBroker) bool {
+		return b.NodeID == id
+	}); i >= 0 && views[i].snapshot != nil {
+		views[i].snapshot.Controllers = fromSeed.snapshot.Controllers
+		return views[:len(brokers)]
+	}
+	fromSeed.id = id
+	views[len(brokers)] = fromSeed
+	return views
+}
+
+// requestView requests a broker's snapshot. scope is the value of privatetag.HealthSnapshot.
+func requestView(ctx context.Context, id int32, b kmsg.Requestor, scope string) brokerView {
+	req := kmsg.NewPtrDescribeClusterRequest()
+	req.IncludeFencedBrokers = true
+	req.UnknownTags.Set(privatetag.HealthSnapshot, []byte(scope))
+	resp, err := kclient.Send(ctx, b, req)
+	v := brokerView{id: id, err: err}
+	if err != nil {
+		return v
+	}
+	resp.UnknownTags.Each(func(tag uint32, value []byte) {
+		if tag != privatetag.HealthSnapshot {
+			return
+		}
+		s := new(health.Snapshot)
+		switch err := json.Unmarshal(value, s); {
+		case err != nil || len(s.Nodes) != 1:
+			v.err = errors.New("invalid health snapshot")
+		case id >= 0 && s.Nodes[0].ID != id:
+			v.err = fmt.Errorf("node %d responds at its advertised address", s.Nodes[0].ID)
+		default:
+			v.snapshot, v.brokers = s, resp.Brokers
+		}
+	})
+	return v
+}
+
+// addMissingNodes adds the local state of the brokers that sent no snapshot.
+func (c *Cluster) addMissingNodes(ctx context.Context, s *health.Snapshot, views []brokerView) {
+	for _, b := range s.Brokers { // A stale bootstrap server omits brokers that were unfenced since.
+		if !b.Fenced && !slices.ContainsFunc(views, func(v brokerView) bool { return v.id == b.ID }) {
+			views = append(views, brokerView{id: b.ID, err: errors.New("the bootstrap server does not list it")})
+		}
+	}
+	views = slices.DeleteFunc(views, func(v brokerView) bool { return v.snapshot != nil })
+	nodes := make([]health.Node, len(views))
+	var wg sync.WaitGroup
+	for i, v := range views {
+		wg.Go(func() { nodes[i] = c.standardNode(ctx, v) })
+	}
+	wg.Wait()
+	s.Nodes = append(s.Nodes, nodes...)
+	slices.SortStableFunc(s.Nodes, func(a, b health.Node) int { return cmp.Compare(a.ID, b.ID) })
+}
+
+// standardNode derives a broker's disk faults from DescribeLogDirs.
+func (c *Cluster) standardNode(ctx context.Context, v brokerView) health.Node {
+	n := health.Node{ID: v.id}
+	var response *kmsg.DescribeLogDirsResponse
+	if v.err == nil {
+		req := kmsg.NewPtrDescribeLogDirsRequest()
+		req.Topics = []kmsg.DescribeLogDirsRequestTopic{}
+		response, v.err = kclient.Send(ctx, kclient.Broker(c.raw, v.id), req)
+	}
+	if v.err != nil {
+		// The report names the broker, and the API is irrelevant to the cause.
+		n.Unreachable = cmp.Or(errors.Unwrap(v.err), v.err).Error()
+		if errors.Is(v.err, context.DeadlineExceeded) {
+			n.Unreachable = "request timed out"
+		}
+		return n
+	}
+	// An authorization failure leaves Dirs empty, and standardSnapshot reports it.
+	for _, d := range response.Dirs {
+		switch {
+		case d.ErrorCode != 0:
+			n.Dirs = append(n.Dirs, health.Dir{Path: d.Dir, Fault: health.DiskFailed})
+		case d.UsableBytes == 0 && d.TotalBytes > 0:
+			n.Dirs = append(n.Dirs, health.Dir{Path: d.Dir, Fault: health.DiskFull})
+		}
+	}
+	return n
+}
+
+// standardSnapshot builds a snapshot from Apache Kafka's standard APIs. It covers only the topics
+// that the principal may describe.
+func (c *Cluster) standardSnapshot(ctx context.Context, seed *kgo.Broker) *health.Snapshot {
+	s := &health.Snapshot{MetadataOffset: -1}
+	m, err := kclient.Send(ctx, seed, kmsg.NewPtrMetadataRequest())
+	if err != nil {
+		s.Gaps = append(s.Gaps, "failed to read the cluster metadata: "+ErrorMessage(err))
+		s.Quorum = health.Quorum{Leader: -1, Error: ErrorMessage(err)}
+		return s
+	}
+	s.Brokers = standardBrokers(ctx, seed, m)
+	names := make([]string, len(m.Topics))
+	for i := range m.Topics {
+		names[i] = stringOrEmpty(m.Topics[i].Topic)
+	}
+	minISR, err := requestMinISR(ctx, seed, names)
+	// These two come last: without a quorum they block the connection until the timeout.
+	s.Quorum = health.NewQuorum(kclient.Send(ctx, seed, health.NewDescribeQuorumRequest()))
+	adding := requestAddingReplicas(ctx, seed)
+	if err != nil {
+		s.Gaps = append(s.Gaps, "failed to read min.insync.replicas: "+ErrorMessage(err))
+	}
+	for i := range m.Topics {
+		topic := stringOrEmpty(m.Topics[i].Topic)
+		for j := range m.Topics[i].Partitions {
+			p := &m.Topics[i].Partitions[j]
+			s.Partitions.Add(&health.Partition{
+				Topic: topic, Index: p.Partition, Leader: p.Leader, Replicas: p.Replicas, ISR: p.ISR,
+				Adding: adding[partitionKey{topic, p.Partition}], MinISR: minISR[topic], Offline: p.OfflineReplicas,
+			})
+		}
+	}
+	return s
+}
+
+// standardBrokers returns the unfenced brokers in m, and as fenced brokers those that m omits but
+// that host a replica or that DescribeCluster lists (KIP-1073).
+func standardBrokers(ctx context.Context, seed *kgo.Broker, m *kmsg.MetadataResponse) (brokers []health.Broker) {
+	fenced := map[int32]bool{}
+	req := kmsg.NewPtrDescribeClusterRequest()
+	req.IncludeFencedBrokers = true
+	if resp, err := kclient.Send(ctx, seed, req); err == nil {
+		for _, b := range resp.Brokers {
+			fenced[b.NodeID] = true
+		}
+	}
+	for i := range m.Topics {
+		for j := range m.Topics[i].Partitions {
+			for _, id := range m.Topics[i].Partitions[j].Replicas {
+				fenced[id] = true
+			}
+		}
+	}
+	for _, b := range m.Brokers {
+		fenced[b.NodeID] = false
+	}
+	for id, isFenced := range fenced {
+		brokers = append(brokers, health.Broker{ID: id, Fenced: isFenced})
+	}
+	slices.SortFunc(brokers, func(a, b health.Broker) int { return cmp.Compare(a.ID, b.ID) })
+	return brokers
+}
+
+// requestAddingReplicas returns the replicas that reassignments are adding. If the request fails it
+// returns none, so that those partitions count as under-replicated.
+func requestAddingReplicas(ctx context.Context, seed kmsg.Requestor) map[partitionKey][]int32 {
+	adding := map[partitionKey][]int32{}
+	if resp, err := kclient.Send(ctx, seed, kmsg.NewPtrListPartitionReassignmentsRequest()); err == nil {
+		for _, t := range resp.Topics {
+			for _, p := range t.Partitions {
+				adding[partitionKey{t.Topic, p.Partition}] = p.AddingReplicas
+			}
+		}
+	}
+	return adding
+}
+
+// ExemptsAddingReplicas reports whether all running brokers exempt the replicas that a reassignment is
+// adding from min.insync.replicas (ADR 0036). Apache Kafka's brokers do not.
+func ExemptsAddingReplicas(ctx context.Context, from kmsg.Requestor) (exempts bool, _ error) {
+	req := kmsg.NewPtrDescribeClusterRequest()
+	req.UnknownTags.Set(privatetag.ExemptsAdding, []byte{})
+	resp, err := kclient.Send(ctx, from, req)
+	if err != nil {
+		return false, err
+	}
+	resp.UnknownTags.Each(func(tag uint32, _ []byte) { exempts = exempts || tag == privatetag.ExemptsAdding })
+	return exempts, nil
+}

@@ -1,0 +1,58 @@
+package mirror
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"minikafka/internal/admin"
+	"minikafka/internal/spec/mirrorspec"
+)
+
+// flushOverrides returns the flush configs that are set on a topic.
+func (s *site) flushOverrides(c require.TestingT, name string) map[string]string {
+	configs, err := describeTopics(s.ctx, s.client, []*topic{{name: name}}, allKeys)
+	require.NoError(c, err)
+	require.NoError(c, configs[name].err)
+	overrides := map[string]string{}
+	for _, key := range []string{"flush.messages", "flush.ms"} {
+		if value := configs[name].overrides[key]; value != nil {
+			overrides[key] = *value
+		}
+	}
+	return overrides
+}
+
+func TestCopyIsNeverLessDurableThanTheDestination(t *testing.T) {
+	t.Parallel()
+	east, west := startSite(t), startSite(t, "log.flush.interval.messages=1", "log.flush.interval.ms=1000")
+	east.CreateTopic("orders", 1)
+	east.CreateTopic("logs", 1, "flush.messages=500", "flush.ms=5000")
+	west.create(east, mirrorspec.Mirror{})
+	west.eventually(func(c *assert.CollectT) { require.True(c, west.hasTopic("orders") && west.hasTopic("logs")) })
+	require.Empty(t, west.flushOverrides(t, "orders"))
+	require.Empty(t, west.flushOverrides(t, "logs"))
+
+	// The weaker override is removed, and the stricter one stays.
+	for _, weaker := range []string{"9223372036854775807", "500"} {
+		require.NoError(t, admin.NewCluster(west.client).ChangeTopicConfigs(west.ctx, "orders", admin.ConfigChange{
+			Set: map[string]*string{"flush.messages": &weaker, "flush.ms": new("10")},
+		}))
+		west.eventually(func(c *assert.CollectT) {
+			require.NoError(c, west.syncOnce())
+			require.Equal(c, map[string]string{"flush.ms": "10"}, west.flushOverrides(c, "orders"))
+		})
+	}
+}
+
+func TestCopyOfDurableTopicIsDurable(t *testing.T) {
+	t.Parallel()
+	east, west := startSite(t), startSite(t)
+	east.CreateTopic("orders", 1, "flush.messages=1")
+	west.create(east, mirrorspec.Mirror{})
+	west.eventually(func(c *assert.CollectT) {
+		require.NoError(c, west.syncOnce())
+		require.Equal(c, map[string]string{"flush.messages": "1"}, west.flushOverrides(c, "orders"))
+	})
+}

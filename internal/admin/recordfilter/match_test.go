@@ -1,0 +1,49 @@
+package recordfilter
+
+import (
+	"errors"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"minikafka/internal/admin"
+)
+
+func TestMatchDistinguishesUnknownFromMismatch(t *testing.T) {
+	outage := errors.New("outage")
+	decoded, failed := admin.Decoded{JSON: []byte(`{"total":5,"item":"Tea"}`)}, admin.Decoded{Err: outage}
+	for name, c := range map[string]struct {
+		conditions Conditions
+		value      admin.Decoded
+		matches    bool
+		unknown    error
+	}{
+		"decoded field":         {Conditions{Fields: []string{"total>=5"}}, decoded, true, nil},
+		"decoded field differs": {Conditions{Fields: []string{"total>5"}}, decoded, false, nil},
+		"decoded text":          {Conditions{Text: `"item":"tea`}, decoded, true, nil},
+		"decoded key":           {Conditions{Key: "42"}, failed, true, nil},
+		"undecoded field":       {Conditions{Fields: []string{"total!=5"}}, failed, false, outage},
+		"undecoded text":        {Conditions{Text: "total"}, failed, false, outage},
+		"text in the bytes":     {Conditions{Text: "raw"}, failed, true, nil},
+		"other key":             {Conditions{Key: "7", Fields: []string{"total"}}, failed, false, nil},
+		"missing header":        {Conditions{Headers: []string{"h"}, Fields: []string{"total"}}, failed, false, nil},
+	} {
+		f, err := New(c.conditions)
+		require.NoError(t, err)
+		r := &admin.Record{Key: []byte{0, 0, 0, 42}, Value: []byte("\x00raw"), Headers: func(func(_, _ []byte) bool) {}}
+		matches, unknown := f.Match(r, func(r *admin.Record) {
+			r.DecodedKey, r.DecodedValue = admin.Decoded{JSON: []byte("42")}, c.value
+		})
+		require.Equal(t, c.matches, matches, name)
+		require.Equal(t, c.unknown, unknown, name)
+	}
+}
+
+func TestTextMatchesBytesOfKeyWithoutSchema(t *testing.T) {
+	f, err := New(Conditions{Text: "user"})
+	require.NoError(t, err)
+	r := &admin.Record{Key: []byte("user\x00123"), Headers: func(func(_, _ []byte) bool) {}}
+	r.DecodedKey = admin.Decoded{Format: "INT64", JSON: []byte("8463219665868435000")}
+	matches, _ := f.Match(r, nil)
+	require.True(t, matches)
+}

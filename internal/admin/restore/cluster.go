@@ -1,0 +1,244 @@
+package restore
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/internal/kclient"
+	"minikafka/internal/spec/mirrorspec"
+)
+
+const (
+	defaultTimeout = 5 * time.Minute
+	// brokerTimeout bounds a request to every broker whose result is optional.
+	brokerTimeout = 3 * time.Second
+	minBackoff    = 10 * time.Millisecond
+	// staleMetadataTimeout is the time after which stale metadata no longer explains a missing topic or state.
+	staleMetadataTimeout = 10 * time.Second
+	// maxConcurrentRequests limits the topics that are planned or created at once.
+	maxConcurrentRequests = 8
+)
+
+// errUnavailable marks an error that was retried until Options.Timeout.
+var errUnavailable = errors.New("the cluster is unavailable")
+
+// errInvalidResponse means that a response does not match its request.
+var errInvalidResponse = errors.New("invalid response")
+
+// cluster sends the requests of a restore.
+type cluster struct {
+	client   *kgo.Client
+	timeout  time.Duration
+	progress *progressTracker
+	// missingTopicTimeout is staleMetadataTimeout, except in tests.
+	missingTopicTimeout time.Duration
+}
+
+// retry calls attempt until it succeeds or fails permanently, and reports the errors in between as progress.
+func (c *cluster) retry(ctx context.Context, attempt func(context.Context) error) error {
+	policy := kclient.Policy{
+		MinBackoff: minBackoff, MaxElapsed: c.timeout,
+		// Kafka defines CORRUPT_MESSAGE as retriable, but the same batches would be sent again.
+		Permanent: []error{kerr.CorruptMessage, errInvalidResponse, errTopicDeleted, errForeignTopic},
+	}
+	start, isReported := time.Now(), false
+	err := kclient.Retry(ctx, policy, func(ctx context.Context) error {
+		err := attempt(ctx)
+		// Brief errors are part of every topic creation and leader election.
+		if err != nil && !policy.IsPermanent(err) && time.Since(start) > time.Second {
+			isReported = true
+			c.progress.update(func(p *Progress) { p.Retrying = err })
+		}
+		return err
+	})
+	if isReported {
+		c.progress.update(func(p *Progress) { p.Retrying = nil })
+	}
+	if err != nil && ctx.Err() == nil && !policy.IsPermanent(err) {
+		return fmt.Errorf("%w after %v: %w", errUnavailable, c.timeout, err)
+	}
+	return err
+}
+
+// topicMetadata is the part of a topic's metadata that a restore uses.
+type topicMetadata struct {
+	id                mirrorspec.TopicID
+	leaders           []int32 // Indexed by partition; negative if there is none.
+	replicationFactor int16
+}
+
+func (c *cluster) readMetadata(ctx context.Context, name string) (*topicMetadata, error) {
+	req := kmsg.NewPtrMetadataRequest()
+	req.Topics = []kmsg.MetadataRequestTopic{{Topic: &name}}
+	resp, err := kclient.Send(ctx, c.client, req)
+	if err != nil {
+		return nil, err
+	}
+	if len(resp.Topics) != 1 {
+		return nil, fmt.Errorf("%w to Metadata", errInvalidResponse)
+	}
+	entry := &resp.Topics[0]
+	if err := kclient.ResponseError(entry.ErrorCode, nil); err != nil || len(entry.Partitions) == 0 {
+		return nil, cmp.Or(err, error(kerr.LeaderNotAvailable))
+	}
+	t := &topicMetadata{
+		id:                entry.TopicID,
+		leaders:           slices.Repeat([]int32{-1}, len(entry.Partitions)),
+		replicationFactor: int16(len(entry.Partitions[0].Replicas)),
+	}
+	for i := range entry.Partitions {
+		if p := &entry.Partitions[i]; p.Partition >= 0 && int(p.Partition) < len(t.leaders) {
+			t.leaders[p.Partition] = p.Leader
+		}
+	}
+	return t, nil
+}
+
+// brokers returns the IDs of the unfenced brokers.
+func (c *cluster) brokers(ctx context.Context) (ids []int32, err error) {
+	req := kmsg.NewPtrMetadataRequest()
+	req.Topics = []kmsg.MetadataRequestTopic{}
+	resp, err := kclient.Send(ctx, c.client, req)
+	if err != nil {
+		return nil, err
+	}
+	for _, b := range resp.Brokers {
+		ids = append(ids, b.NodeID)
+	}
+	if ids == nil {
+		return nil, kerr.BrokerNotAvailable
+	}
+	return ids, nil
+}
+
+func stateQuery(name string, partitions int) kclient.ConfigQuery {
+	return kclient.ConfigQuery{Resource: kclient.TopicResource(name), Keys: mirrorspec.TopicKeys(partitions)}
+}
+
+// readState returns a topic's mirror state. A state that cannot be parsed belongs to no restore of this
+// version, and is returned as the zero state.
+func (c *cluster) readState(ctx context.Context, name string, partitions int) (mirrorspec.Topic, error) {
+	configs, err := kclient.DescribeResource(ctx, c.client, stateQuery(name, partitions))
+	spec, _ := mirrorspec.ParseTopic(configs.Values())
+	return spec, err
+}
+
+// writeState replaces the state old with next.
+func (c *cluster) writeState(ctx context.Context, name string, old, next mirrorspec.Topic) error {
+	values := map[string]*string{}
+	for key := range old.Encode() {
+		values[key] = nil
+	}
+	for key, value := range next.Encode() {
+		values[key] = &value
+	}
+	return c.alterConfigs(ctx, name, values)
+}
+
+// alterConfigs sets configs of a topic. A nil value deletes the key.
+func (c *cluster) alterConfigs(ctx context.Context, name string, values map[string]*string) error {
+	change := kclient.ConfigChange{Resource: kclient.TopicResource(name)}
+	for key, value := range values {
+		change.Ops = append(change.Ops, kclient.SetConfig(key, value))
+	}
+	return kclient.AlterResource(ctx, c.client, change)
+}
+
+// createdTopic is the result of createTopic.
+type createdTopic struct {
+	id        mirrorspec.TopicID
+	effective map[string]string // All configs, or nil if the principal may not describe them.
+}
+
+// createTopic creates or validates a topic with the given configs and state.
+func (c *cluster) createTopic(
+	ctx context.Context, t *TopicPlan, configs map[string]string, spec mirrorspec.Topic, validateOnly bool,
+) (created createdTopic, err error) {
+	entry := kmsg.CreateTopicsRequestTopic{
+		Topic: t.Name, NumPartitions: int32(len(t.Partitions)), ReplicationFactor: t.ReplicationFactor,
+	}
+	all := spec.Encode()
+	maps.Copy(all, configs)
+	for _, key := range slices.Sorted(maps.Keys(all)) {
+		entry.Configs = append(entry.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: key, Value: new(all[key])})
+	}
+	err = c.retry(ctx, func(ctx context.Context) error {
+		req := kmsg.NewPtrCreateTopicsRequest()
+		req.Topics, req.ValidateOnly = []kmsg.CreateTopicsRequestTopic{entry}, validateOnly
+		req.TimeoutMillis = int32(commitTimeout.Milliseconds())
+		resp, err := kclient.Send(ctx, c.client, req)
+		if err != nil {
+			return err
+		}
+		if len(resp.Topics) != 1 {
+			return fmt.Errorf("%w to CreateTopics", errInvalidResponse)
+		}
+		created = createdTopic{id: resp.Topics[0].TopicID}
+		for _, config := range resp.Topics[0].Configs {
+			if created.effective == nil {
+				created.effective = map[string]string{}
+			}
+			if config.Value != nil {
+				created.effective[config.Name] = *config.Value
+			}
+		}
+		return kclient.ResponseError(resp.Topics[0].ErrorCode, resp.Topics[0].ErrorMessage)
+	})
+	return created, err
+}
+
+// usableBytes returns the free space of the brokers' log directories. ok is false unless every broker reports it.
+func (c *cluster) usableBytes(ctx context.Context, brokers []int32) (total int64, ok bool) {
+	results, errs := kclient.EachBroker(ctx, c.client, brokers, brokerTimeout,
+		func(ctx context.Context, _ int32, broker kmsg.Requestor) (free int64, err error) {
+			req := kmsg.NewPtrDescribeLogDirsRequest()
+			req.Topics = []kmsg.DescribeLogDirsRequestTopic{}
+			resp, err := kclient.Send(ctx, broker, req)
+			if err != nil {
+				return 0, err
+			}
+			for _, dir := range resp.Dirs {
+				if dir.ErrorCode == 0 && dir.UsableBytes < 0 {
+					return 0, errInvalidResponse
+				}
+				free += max(dir.UsableBytes, 0)
+			}
+			return free, kclient.ResponseError(resp.ErrorCode, nil)
+		})
+	for _, free := range results {
+		total += free
+	}
+	return total, len(errs) == 0
+}
+
+// awaitWritable waits until each responsive broker knows that the topics are writable. Producers do not retry
+// the error of a read-only topic.
+func (c *cluster) awaitWritable(ctx context.Context, topics []*TopicPlan) {
+	var queries []kclient.ConfigQuery
+	for _, t := range topics {
+		queries = append(queries, stateQuery(t.Name, len(t.Partitions)))
+	}
+	isRestoring := func(configs kclient.Configs) bool {
+		spec, _ := mirrorspec.ParseTopic(configs.Values())
+		return spec.State == mirrorspec.Restoring
+	}
+	brokers, _ := c.brokers(ctx) // The restore is complete in any case.
+	kclient.EachBroker(ctx, c.client, brokers, brokerTimeout,
+		func(ctx context.Context, _ int32, broker kmsg.Requestor) (done struct{}, err error) {
+			for {
+				results, err := kclient.DescribeConfigs(ctx, broker, queries...)
+				if err != nil || !slices.ContainsFunc(results, isRestoring) || !kclient.Sleep(ctx, minBackoff) {
+					return done, err
+				}
+			}
+		})
+}

@@ -1,0 +1,396 @@
+package schema
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"math"
+	"net/http"
+	"slices"
+	"strconv"
+	"time"
+	"unicode"
+	"unicode/utf8"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/internal/admin"
+	"minikafka/internal/lib/schemaformat"
+)
+
+// Confluent's framing. A payload starts with magicID and a big-endian 4-byte schema ID. Alternatively, a
+// header holds that prefix, or magicGUID and a 16-byte GUID. Protobuf's message indexes follow either.
+const (
+	magicID     = 0
+	magicGUID   = 1
+	idBytes     = 4
+	uuidBytes   = 16
+	keyHeader   = "__key_schema_id"
+	valueHeader = "__value_schema_id"
+)
+
+const (
+	// lookupTimeout bounds the time for which one schema delays a record.
+	lookupTimeout = 10 * time.Second
+	// After a lookup has found the registry unavailable, none is sent for outageBackoff, or for
+	// outageBackoffFactor times the duration of that lookup if that is longer.
+	outageBackoff       = 2 * time.Second
+	outageBackoffFactor = 6
+	// schemaTTL bounds the time for which a revoked permission remains usable, and missTTL the time until
+	// a new schema or permission is.
+	schemaTTL = time.Minute
+	missTTL   = 10 * time.Second
+	// maxMisses limits the failed lookups per missTTL, for keys and for values. Binary data without a
+	// schema can look like a different ID in each record.
+	maxMisses = 200
+	// maxCacheEntries limits a Decoder's cache. See also limits.cacheBytes.
+	maxCacheEntries = 2048
+)
+
+// schemaKey identifies a schema as seen from the keys or the values of a topic. The same ID can mean another
+// schema in another context, and the registry finds the context by the subject.
+type schemaKey struct {
+	topic string
+	isKey bool
+	id    int // Zero if guid is set.
+	guid  string
+}
+
+func (k *schemaKey) String() string { return "schema " + cmp.Or(k.guid, strconv.Itoa(k.id)) }
+
+type cacheEntry struct {
+	schema  *schemaformat.Schema // Nil if err is set.
+	err     error
+	bytes   int64
+	expires time.Time
+}
+
+// missWindow counts the failed lookups until end.
+type missWindow struct {
+	count    int
+	lowestID int
+	end      time.Time
+}
+
+// allows reports whether id may be looked up. Registries issue IDs from 1, while those of random bytes are large,
+// so an ID below all that failed has a second allowance.
+func (w *missWindow) allows(id int) bool {
+	return w.count < maxMisses || id < w.lowestID && w.count < 2*maxMisses
+}
+
+// Decoder converts keys and values to JSON. It finds a schema by the ID in the record, so a record that was
+// copied to another topic still decodes. Its cache reflects the permissions of Registry, so it must not be
+// shared between users. It is not safe for concurrent use.
+type Decoder struct {
+	Registry *Client
+	// Context names the context of the schema IDs. If it is empty, the registry chooses one by the topic. A GUID
+	// has no context, so the references of its schema are in Context or in the default one.
+	Context string
+	// MaxBytes limits the JSON of one key or value. The Budget of Registry can lower it.
+	MaxBytes int
+	// BeforeLookup, if not nil, is called before the Decoder waits for the registry, and its result afterwards.
+	BeforeLookup func() (after func())
+
+	now        func() time.Time // Nil means time.Now.
+	cache      map[schemaKey]*cacheEntry
+	cacheBytes int64
+	misses     [2]missWindow // For values and keys.
+	outage     cacheEntry    // The error that every lookup returns until it expires.
+}
+
+// Decode sets r.DecodedKey and r.DecodedValue. Data that is not framed remains undecoded without an error,
+// except that a binary key of 4, 8 or 16 bytes is decoded as an integer or a UUID.
+func (d *Decoder) Decode(ctx context.Context, r *admin.Record) {
+	var keyPrefix, valuePrefix []byte
+	for name, value := range r.Headers { // The last header with a name applies.
+		switch string(name) {
+		case keyHeader:
+			keyPrefix = value
+		case valueHeader:
+			valuePrefix = value
+		}
+	}
+	r.DecodedValue = d.decodeFramed(ctx, schemaKey{topic: r.Topic}, valuePrefix, r.Value)
+	r.DecodedKey = d.decodeFramed(ctx, schemaKey{topic: r.Topic, isKey: true}, keyPrefix, r.Key)
+	// An integer can look framed. It counts as one unless a failed lookup hides whether its ID exists. Too many
+	// misses are evidence of the opposite: one in 512 random UUIDs looks framed.
+	isUnknown := IsLookupFailure(r.DecodedKey.Err) && !errors.Is(r.DecodedKey.Err, errTooManyMisses)
+	if r.DecodedKey.JSON == nil && keyPrefix == nil && !isUnknown {
+		if primitive := decodePrimitive(r.Key); primitive.JSON != nil {
+			r.DecodedKey = primitive
+		}
+	}
+}
+
+// decodeFramed decodes data. header is the value of its schema ID header, or nil.
+func (d *Decoder) decodeFramed(ctx context.Context, key schemaKey, header, data []byte) admin.Decoded {
+	if data == nil {
+		return admin.Decoded{}
+	}
+	if header != nil {
+		data = slices.Concat(header, data)
+	}
+	switch {
+	case len(header) > uuidBytes && header[0] == magicGUID:
+		key.guid, data = formatUUID(data[1:]), data[1+uuidBytes:]
+	case header != nil && (len(header) <= idBytes || header[0] != magicID):
+		return admin.Decoded{Err: errors.New("invalid schema ID header")}
+	case len(data) > idBytes && data[0] == magicID && int32(binary.BigEndian.Uint32(data[1:])) > 0:
+		key.id, data = int(binary.BigEndian.Uint32(data[1:])), data[1+idBytes:]
+	default:
+		return admin.Decoded{}
+	}
+	decoded := admin.Decoded{SchemaID: key.id, SchemaGUID: key.guid}
+	entry := d.lookup(ctx, &key)
+	if decoded.Err = entry.err; entry.err != nil {
+		return decoded
+	}
+	var text []byte
+	var err error
+	budget := d.Registry.budget
+	budget.run(func() { text, err = entry.schema.Decode(data, min(d.MaxBytes, budget.limits().jsonBytes)) })
+	if err != nil {
+		decoded.Err = fmt.Errorf("failed to decode with %s: %w", key.String(), err)
+		return decoded
+	}
+	decoded.JSON, decoded.Format = text, string(entry.schema.Type())
+	return decoded
+}
+
+// decodePrimitive decodes what Kafka's IntegerSerializer and LongSerializer write, and binary UUIDs.
+func decodePrimitive(key []byte) admin.Decoded {
+	isBinary := func(r rune) bool { return r == utf8.RuneError || unicode.IsControl(r) && !unicode.IsSpace(r) }
+	switch {
+	case len(key) > uuidBytes || !bytes.ContainsFunc(key, isBinary):
+	case len(key) == 4:
+		return admin.Decoded{Format: "INT32", JSON: fmt.Append(nil, int32(binary.BigEndian.Uint32(key)))}
+	case len(key) == 8:
+		return admin.Decoded{Format: "INT64", JSON: fmt.Append(nil, int64(binary.BigEndian.Uint64(key)))}
+	case len(key) == uuidBytes:
+		return admin.Decoded{Format: "UUID", JSON: strconv.AppendQuote(nil, formatUUID(key))}
+	}
+	return admin.Decoded{}
+}
+
+func formatUUID(b []byte) string {
+	return fmt.Sprintf("%x-%x-%x-%x-%x", b[:4], b[4:6], b[6:8], b[8:10], b[10:uuidBytes])
+}
+
+// lookup returns the schema for key or the reason why there is none.
+//
+// Invariants: an outage is never cached as a missing schema; a schema that was read remains usable during an
+// outage; and neither an outage nor unknown IDs cause a request for each record.
+func (d *Decoder) lookup(ctx context.Context, key *schemaKey) *cacheEntry {
+	if d.cache == nil {
+		d.cache = map[schemaKey]*cacheEntry{}
+	}
+	if d.now == nil {
+		d.now = time.Now
+	}
+	start, cached := d.now(), d.cache[*key]
+	misses := &d.misses[0]
+	if key.isKey {
+		misses = &d.misses[1]
+	}
+	if !start.Before(misses.end) {
+		*misses = missWindow{lowestID: math.MaxInt32, end: start.Add(missTTL)}
+	}
+	hasSchema := cached != nil && cached.err == nil
+	switch {
+	case cached != nil && start.Before(cached.expires), hasSchema && start.Before(d.outage.expires):
+		return cached
+	case start.Before(d.outage.expires):
+		return &d.outage
+	case !hasSchema && !misses.allows(key.id):
+		return &cacheEntry{err: errTooManyMisses}
+	}
+	entry := &cacheEntry{}
+	entry.schema, entry.err = d.fetch(ctx, key)
+	end := d.now()
+	switch {
+	case errors.Is(entry.err, admin.ErrUnavailable), errors.Is(entry.err, ErrNoRegistry):
+		entry.expires = end.Add(max(outageBackoff, outageBackoffFactor*end.Sub(start)))
+		if ctx.Err() == nil {
+			d.outage = *entry
+		}
+		if hasSchema {
+			return cached
+		}
+		return entry
+	case entry.err != nil:
+		misses.count, misses.lowestID = misses.count+1, min(misses.lowestID, key.id)
+		entry.expires = end.Add(missTTL)
+	default:
+		entry.bytes, entry.expires = entry.schema.MemoryBytes(), end.Add(schemaTTL)
+	}
+	d.store(key, entry)
+	return entry
+}
+
+var errTooManyMisses = errors.New("the schema was not looked up, because too many recent records had unknown schema IDs")
+
+// store caches an entry. It evicts arbitrary others to make room, so that even the largest schema is read once.
+func (d *Decoder) store(key *schemaKey, entry *cacheEntry) {
+	evict := func(key schemaKey) {
+		if old := d.cache[key]; old != nil {
+			d.cacheBytes -= old.bytes
+			delete(d.cache, key)
+		}
+	}
+	evict(*key)
+	for other, old := range d.cache {
+		isFull := len(d.cache) >= maxCacheEntries
+		if !isFull && (entry.bytes == 0 || d.cacheBytes+entry.bytes <= d.Registry.budget.limits().cacheBytes) {
+			break
+		}
+		if isFull || old.bytes > 0 {
+			evict(other)
+		}
+	}
+	d.cache[*key] = entry
+	d.cacheBytes += entry.bytes
+}
+
+func (d *Decoder) fetch(ctx context.Context, key *schemaKey) (*schemaformat.Schema, error) {
+	v, resolver, err := d.read(ctx, key)
+	if errors.Is(err, admin.ErrNotFound) && v == nil {
+		return nil, admin.Errorf(admin.ErrNotFound, "the registry has no %s", key)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return resolver.Parse(ctx, v)
+}
+
+// read returns the schema for key, and a Resolver that has loaded its references.
+func (d *Decoder) read(ctx context.Context, key *schemaKey) (v *Version, resolver *Resolver, err error) {
+	if d.BeforeLookup != nil {
+		defer d.BeforeLookup()()
+	}
+	timeout := lookupTimeout
+	if deadline, ok := ctx.Deadline(); ok { // The caller needs time to show the records without their schemas.
+		timeout = min(timeout, time.Until(deadline)/2)
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	c, prefix := d.Registry, ContextPrefix(d.Context)
+	switch {
+	case key.guid != "":
+		v, err = c.byGUID(ctx, key.guid, prefix+TopicSubject(key.topic, key.isKey))
+	case prefix != "":
+		v, err = c.ByID(ctx, key.id, prefix)
+	default:
+		v, err = c.findID(ctx, key.id, TopicSubject(key.topic, key.isKey))
+	}
+	if errors.Is(err, errStorage) {
+		// If the registry can tell that another ID is absent, it is available and lacks only this one. After a
+		// failover that holds for millions of IDs, including those that integer keys appear to have.
+		if _, probeErr := c.ByID(ctx, math.MaxInt32, prefix); errors.Is(probeErr, admin.ErrNotFound) {
+			err = probeErr
+		}
+	}
+	if err != nil {
+		return nil, nil, err
+	}
+	v.Subject = cmp.Or(v.Subject, prefix)
+	resolver = c.NewResolver()
+	_, err = resolver.Source(ctx, v.Subject, &v.Definition)
+	return v, resolver, err
+}
+
+// byGUID returns the schema with a GUID. A guard requires Describe on a subject that has the schema. If the registry
+// cannot list those subjects, only subject counts.
+func (c *Client) byGUID(ctx context.Context, guid, subject string) (*Version, error) {
+	v, err := c.receiveVersion(ctx, request{path: []string{"schemas", "guids", guid}})
+	if err != nil || c.guard == nil {
+		return v, err
+	}
+	var ids []struct {
+		Context string `json:"context"`
+		ID      int    `json:"id"`
+	}
+	err = c.send(ctx, request{path: []string{"schemas", "guids", guid, "ids"}}, &ids)
+	if errors.Is(err, errNoEndpoint) {
+		if err = c.guard.check(ctx, kmsg.ACLOperationDescribe, subject); err == nil {
+			lookup := request{http.MethodPost, []string{"subjects", subject}, flags("deleted"), &v.Definition}
+			if err = c.send(ctx, lookup, nil); err == nil {
+				return v, nil
+			}
+		}
+	}
+	for i := 0; i < len(ids) && ignoreNotFound(err) == nil; i++ {
+		var uses []SubjectVersion
+		if uses, err = c.UsesOfID(ctx, ids[i].ID, ContextPrefix(ids[i].Context)); err == nil && len(uses) > 0 {
+			return v, nil
+		}
+	}
+	if errors.Is(err, admin.ErrUnavailable) {
+		return nil, err
+	}
+	return nil, admin.Errorf(ErrDenied, "not authorized to describe a subject of schema %s", guid)
+}
+
+// findID returns the schema with an ID, preferring a context in which subject has that ID. If the schema has
+// references, which are relative to its context, the result has a subject of that context.
+func (c *Client) findID(ctx context.Context, id int, subject string) (*Version, error) {
+	v, err := c.ByID(ctx, id, subject)
+	if errors.Is(err, admin.ErrNotFound) { // Some registries treat the subject as a filter.
+		return c.ByID(ctx, id, "")
+	}
+	if err != nil || v.Subject != "" || len(v.References) == 0 {
+		return v, err
+	}
+	uses, err := c.UsesOfID(ctx, id, subject)
+	if len(uses) > 0 {
+		v.Subject = uses[0].Subject
+	}
+	if errors.Is(err, errNoEndpoint) { // Such a registry has no contexts.
+		return v, nil
+	}
+	return v, ignoreNotFound(err)
+}
+
+// TopicSubject returns the subject that serializers use by default for the keys or values of a topic.
+func TopicSubject(topic string, isKey bool) string {
+	if isKey {
+		return topic + "-key"
+	}
+	return topic + "-value"
+}
+
+// Encoder converts JSON to framed keys or values with one schema. It is safe for concurrent use.
+type Encoder struct {
+	*Version
+	schema  *schemaformat.Schema
+	message string
+	budget  *Budget
+}
+
+// NewEncoder returns an Encoder for a version of a subject. message names a Protobuf message; the default
+// is the schema's first.
+func (c *Client) NewEncoder(ctx context.Context, name SubjectVersion, message string) (*Encoder, error) {
+	v, err := c.Version(ctx, name.Subject, name.Version)
+	if err != nil {
+		return nil, err
+	}
+	if message != "" && v.Type != Protobuf {
+		return nil, admin.Errorf(admin.ErrInvalidArgument, "cannot select message %s: %s is not a Protobuf schema",
+			message, v.Name())
+	}
+	parsed, err := c.NewResolver().Parse(ctx, v)
+	return &Encoder{v, parsed, message, c.budget}, err
+}
+
+// Encode validates JSON text and returns its framed encoding. The error wraps admin.ErrInvalidArgument.
+func (e *Encoder) Encode(text []byte) (_ []byte, err error) {
+	var payload []byte
+	e.budget.run(func() { payload, err = e.schema.Encode(text, e.message) })
+	if err != nil {
+		return nil, admin.Errorf(admin.ErrInvalidArgument, "failed to encode with %s: %v", e.Name(), err)
+	}
+	framed := append(make([]byte, 0, 1+idBytes+len(payload)), magicID)
+	return append(binary.BigEndian.AppendUint32(framed, uint32(e.ID)), payload...), nil
+}

@@ -1,0 +1,205 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/internal/kclient"
+	"minikafka/internal/spec/privatetag"
+	"minikafka/internal/spec/sharestats"
+)
+
+// ShareDelivery describes the delivery of records to a share group.
+type ShareDelivery struct {
+	// Partitions is sorted by topic and partition. It has only the share partitions that their
+	// leaders have loaded, which requires a connected member. Apache Kafka reports none.
+	Partitions []sharestats.Partition `json:"partitions"`
+	// Configs holds the group's share.* and errors.deadletterqueue.* configs, including defaults. It
+	// is empty unless the principal has DescribeConfigs on the group.
+	Configs map[string]string `json:"configs"`
+}
+
+// ShareDelivery queries all brokers for a share group's delivery statistics. It needs Describe on
+// the group, and omits the topics that the principal may not describe. Each broker that fails is a Gap.
+func (c *Cluster) ShareDelivery(ctx context.Context, group string) (*ShareDelivery, error) {
+	m, err := c.BrokerMetadata(ctx)
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, nodeTimeout)
+	defer cancel()
+	d := &ShareDelivery{Partitions: []sharestats.Partition{}}
+	var wg sync.WaitGroup
+	wg.Go(func() { d.Configs = c.shareGroupConfigs(ctx, group) })
+	ids := m.Brokers.NodeIDs()
+	partitions, errs := kclient.EachBroker(ctx, c.raw, ids, nodeTimeout,
+		func(ctx context.Context, _ int32, broker kmsg.Requestor) ([]sharestats.Partition, error) {
+			return requestShareStats(ctx, broker, group)
+		})
+	wg.Wait()
+	for _, id := range ids {
+		d.Partitions = append(d.Partitions, partitions[id]...)
+		c.recordFailure("read the delivery counts of", fmt.Sprint("broker ", id), errs[id])
+	}
+	if len(errs) > 0 && len(partitions) == 0 {
+		return nil, errs[ids[0]]
+	}
+	// During a leader change two brokers can report a partition. Keep the more advanced report.
+	slices.SortFunc(d.Partitions, func(a, b sharestats.Partition) int {
+		return cmp.Or(
+			cmp.Compare(a.Topic, b.Topic),
+			cmp.Compare(a.Partition, b.Partition),
+			cmp.Compare(b.StartOffset, a.StartOffset),
+		)
+	})
+	d.Partitions = slices.CompactFunc(d.Partitions, func(a, b sharestats.Partition) bool {
+		return a.Topic == b.Topic && a.Partition == b.Partition
+	})
+	return d, nil
+}
+
+func requestShareStats(
+	ctx context.Context, broker kmsg.Requestor, group string,
+) (partitions []sharestats.Partition, err error) {
+	// With an empty list of topics, the broker need not be the group's coordinator.
+	entry := kmsg.DescribeShareGroupOffsetsRequestGroup{
+		GroupID: group,
+		Topics:  []kmsg.DescribeShareGroupOffsetsRequestGroupTopic{},
+	}
+	entry.UnknownTags.Set(privatetag.ShareStats, nil)
+	resp, err := kclient.Send(ctx, broker,
+		&kmsg.DescribeShareGroupOffsetsRequest{Groups: []kmsg.DescribeShareGroupOffsetsRequestGroup{
+			entry,
+		}})
+	if err != nil {
+		return nil, err
+	}
+	for _, g := range resp.Groups {
+		err = kclient.ResponseError(g.ErrorCode, g.ErrorMessage)
+		g.UnknownTags.Each(func(tag uint32, value []byte) {
+			if tag == privatetag.ShareStats {
+				err = json.Unmarshal(value, &partitions)
+			}
+		})
+	}
+	return partitions, err
+}
+
+// shareGroupConfigs returns no configs if DescribeConfigs fails.
+func (c *Cluster) shareGroupConfigs(ctx context.Context, group string) map[string]string {
+	described, err := kclient.DescribeResource(ctx, c.raw, kclient.ConfigQuery{Resource: kclient.GroupResource(group)})
+	c.recordFailure("read the configs of group", group, err)
+	configs := map[string]string{}
+	for i := range described.Entries {
+		e := &described.Entries[i]
+		if strings.HasPrefix(e.Name, "share.") || strings.HasPrefix(e.Name, "errors.deadletterqueue.") {
+			configs[e.Name] = stringOrEmpty(e.Value)
+		}
+	}
+	return configs
+}
+
+// diagnoseShareGroup returns findings about a share group's consumers and delivery.
+func (c *Cluster) diagnoseShareGroup(ctx context.Context, g *GroupDetail) ([]Finding, error) {
+	if len(g.Members) == 0 {
+		known := int64(0)
+		for _, o := range g.Offsets {
+			known += max(o.Lag, 0)
+		}
+		if known == 0 {
+			return nil, nil
+		}
+		lag := fmt.Sprint(known)
+		if g.Lag < 0 {
+			lag = "at least " + lag
+		}
+		return []Finding{{
+			"No active consumers: lag is " + lag,
+			fmt.Sprintf(
+				"The share group has no members. Its consumers have stopped, cannot reach broker %d, or missed heartbeats for longer than share.session.timeout.ms.",
+				g.Coordinator),
+			"Start a share consumer with group.id=" + g.Name +
+				". If one is running, check its log for connection errors.",
+		}}, nil
+	}
+	d, err := c.ShareDelivery(ctx, g.Name)
+	if err != nil {
+		return nil, err
+	}
+	// Offsets includes the assigned partitions.
+	if len(g.Offsets) == 0 && len(d.Partitions) == 0 {
+		return []Finding{{
+			"No partitions are assigned",
+			"The subscribed topics do not exist, or the group's state cannot be stored in __share_group_state, which needs 3 brokers by default.",
+			fmt.Sprintf("Check the topic names and the log of broker %d. On a smaller cluster, lower share.coordinator.state.topic.replication.factor "+
+				"and share.coordinator.state.topic.min.isr, and restart the brokers.", g.Coordinator),
+		}}, nil
+	}
+	return diagnoseShareDelivery(d.Partitions), nil
+}
+
+// diagnoseShareDelivery returns one finding per condition, which names up to 10 partitions.
+func diagnoseShareDelivery(partitions []sharestats.Partition) (all []Finding) {
+	hasFault := func(f sharestats.Fault) func(*sharestats.Partition) bool {
+		return func(p *sharestats.Partition) bool { return slices.Contains(p.Faults, f) }
+	}
+	// A busy group is often at the limit, but then most of the range is acquired.
+	isBlocked := func(p *sharestats.Partition) bool {
+		return p.EndOffset-p.StartOffset >= p.MaxRecordLocks && p.Acquired+p.AwaitingRedelivery < p.MaxRecordLocks/2
+	}
+	for _, rule := range []struct {
+		applies func(*sharestats.Partition) bool
+		Finding
+	}{
+		{hasFault(sharestats.SkipsRecords), Finding{
+			"New records are skipped",
+			"The group had finished offsets beyond the end of the log, as after an unclean leader election. " +
+				"The records that now have those offsets are not delivered.",
+			"Stop the consumers and run minikafka group reset. minikafka cluster health shows the skipped offsets.",
+		}},
+		{hasFault(sharestats.StateWriteFailed), Finding{
+			"Acknowledgements failed",
+			"The partition leader recently could not write to __share_group_state, so the records are delivered again.",
+			"Check that __share_group_state has leaders and enough in-sync replicas with minikafka cluster health.",
+		}},
+		{hasFault(sharestats.DeadLetterFailed), Finding{
+			"Writes to the dead-letter topic failed",
+			"Records wait while the topic is unavailable. If it is missing or misconfigured, they are archived without a dead-letter record.",
+			"minikafka cluster health and the partition leader's log show the error.",
+		}},
+		{hasFault(sharestats.Discarded), Finding{
+			"Records were skipped",
+			"They were recently delivered share.delivery.count.limit times without being accepted, and the group has no dead-letter topic.",
+			"Find the failure in the consumers' logs. Set the group config errors.deadletterqueue.topic.name to keep such records.",
+		}},
+		{hasFault(sharestats.LockExpired), Finding{
+			"Acquisition locks expired",
+			"A consumer recently did not acknowledge records within share.record.lock.duration.ms, so they are delivered again.",
+			"Acquire fewer records (max.poll.records with share.acquire.mode=record_limit), renew the locks, or increase the lock duration.",
+		}},
+		{isBlocked, Finding{
+			"Unfinished records block delivery",
+			"The oldest unfinished record is share.partition.max.record.locks offsets behind the newest delivered one, so no new records are delivered.",
+			"Delivery resumes when that record is acknowledged or archived. Find the slow consumer, or increase share.partition.max.record.locks.",
+		}},
+	} {
+		var names []string
+		for i := range partitions {
+			if p := &partitions[i]; len(names) < 10 && rule.applies(p) {
+				names = append(names, fmt.Sprintf("%s-%d", p.Topic, p.Partition))
+			}
+		}
+		if len(names) > 0 {
+			rule.Problem += " in " + strings.Join(names, ", ")
+			all = append(all, rule.Finding)
+		}
+	}
+	return all
+}

@@ -1,0 +1,221 @@
+package admin
+
+import (
+	"context"
+	"sync"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/internal/kclient"
+	"minikafka/internal/spec/mirrorspec"
+)
+
+// The functions in this file take topics from TopicSummaries and send their requests directly to
+// the brokers in that metadata. With 10,000 topics, the client's routing would take longer than
+// the requests.
+
+// FillTopicSizes sets ApproxRecordCount, Bytes, Restoring and MirrorState, which are not part of the topic metadata.
+func (c *Cluster) FillTopicSizes(ctx context.Context, topics []*Topic) error {
+	var wg sync.WaitGroup
+	wg.Go(func() { c.FillTopicBytes(ctx, topics) })
+	wg.Go(func() {
+		states, _ := c.readOnlyTopics(ctx, topics) // The other requests report an unavailable broker.
+		for _, t := range topics {
+			state := states[t.Name].State
+			if t.Restoring = state == mirrorspec.Restoring; !t.Restoring {
+				t.MirrorState = string(state)
+			}
+		}
+	})
+	c.FillRecordCounts(ctx, topics)
+	wg.Wait()
+	return ctx.Err()
+}
+
+// FillTopicBytes sets Bytes to the total size of the leader replicas, or to -1 if one is unavailable.
+func (c *Cluster) FillTopicBytes(ctx context.Context, topics []*Topic) {
+	for _, t := range topics {
+		t.Bytes = -1
+	}
+	var mu sync.Mutex
+	var isDenied bool
+	counts := make(map[*Topic]int, len(topics))
+	forEachLeader(topics, func(leader int32, led []ledPartitions, byName map[string]*Topic) {
+		req := kmsg.NewPtrDescribeLogDirsRequest()
+		req.Topics = make([]kmsg.DescribeLogDirsRequestTopic, len(led))
+		for i, t := range led {
+			req.Topics[i].Topic = t.topic
+			req.Topics[i].Partitions = t.partitions
+		}
+		resp, err := kclient.Send(ctx, c.node(leader), req)
+		if err != nil {
+			return
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		isDenied = isDenied || resp.ErrorCode == kerr.ClusterAuthorizationFailed.Code
+		for _, dir := range resp.Dirs {
+			for _, t := range dir.Topics {
+				for _, p := range t.Partitions {
+					if v := byName[t.Topic]; v != nil && !p.IsFuture {
+						v.Bytes = max(v.Bytes, 0) + p.Size
+						counts[v]++
+					}
+				}
+			}
+		}
+	})
+	for _, t := range topics {
+		if counts[t] < t.Partitions && !isDenied {
+			t.Bytes = -1
+			c.RecordGaps(topicSizeGap(t))
+		}
+	}
+}
+
+func topicSizeGap(t *Topic) Gap {
+	return Gap{Action: "read the size of", Subject: t.Name, Cause: "not all partitions are available"}
+}
+
+// FillRecordCounts sets ApproxRecordCount, which is -1 if a partition is unavailable. It also sets
+// Unavailable, UnavailableReason and Unresponsive.
+func (c *Cluster) FillRecordCounts(ctx context.Context, topics []*Topic) {
+	for _, t := range topics {
+		t.Unavailable = 0
+		t.UnavailableReason = ""
+		t.ApproxRecordCount = -1
+	}
+	var mu sync.Mutex
+	responses := make(map[*Topic]int, len(topics))
+	forEachLeader(topics, func(leader int32, led []ledPartitions, byName map[string]*Topic) {
+		starts := make(map[partitionKey]int64, len(led))
+		recordStart := func(p partitionKey, offset int64) { starts[p] = offset }
+		unavailable, _ := c.listLeaderOffsets(ctx, leader, led, earliestTimestamp, recordStart)
+		mu.Lock()
+		for _, l := range unavailable {
+			if v := byName[l.Topic]; v != nil {
+				v.Unavailable++
+				v.UnavailableReason = l.Reason
+			}
+		}
+		mu.Unlock()
+		c.listLeaderOffsets(ctx, leader, led, latestTimestamp, func(p partitionKey, offset int64) {
+			mu.Lock()
+			defer mu.Unlock()
+			if start, ok := starts[p]; ok && byName[p.topic] != nil {
+				v := byName[p.topic]
+				v.ApproxRecordCount = max(v.ApproxRecordCount, 0) + offset - start
+				responses[v]++
+			}
+		})
+	})
+	for _, t := range topics {
+		t.Unresponsive = t.Partitions - t.Offline - t.Unavailable - responses[t]
+		if responses[t] < t.Partitions {
+			t.ApproxRecordCount = -1
+			c.RecordGaps(topicSizeGap(t))
+		}
+	}
+}
+
+// ledPartitions lists the partitions of a topic that one broker leads.
+type ledPartitions struct {
+	topic      string
+	partitions []int32
+}
+
+// forEachLeader calls f concurrently for each broker that leads a partition of topics.
+func forEachLeader(topics []*Topic, f func(leader int32, led []ledPartitions, byName map[string]*Topic)) {
+	byLeader := map[int32][]ledPartitions{}
+	byName := make(map[string]*Topic, len(topics))
+	for _, t := range topics {
+		byName[t.Name] = t
+		for i := range t.partitions {
+			p := &t.partitions[i]
+			led := byLeader[p.Leader]
+			if len(led) == 0 || led[len(led)-1].topic != t.Name {
+				led = append(led, ledPartitions{topic: t.Name})
+				byLeader[p.Leader] = led
+			}
+			last := &led[len(led)-1]
+			last.partitions = append(last.partitions, p.Partition)
+		}
+	}
+	delete(byLeader, -1)
+	var wg sync.WaitGroup
+	for leader, led := range byLeader {
+		wg.Go(func() { f(leader, led, byName) })
+	}
+	wg.Wait()
+}
+
+// listLeaderOffsets calls visit with the offset of each partition whose lookup succeeds. It returns
+// the partitions whose lookup fails with a storage error, and those that fail with NOT_LEADER_OR_FOLLOWER.
+func (c *Cluster) listLeaderOffsets(
+	ctx context.Context, leader int32, led []ledPartitions, timestamp int64, visit func(partitionKey, int64),
+) (unavailable []UnavailableLog, notLed []partitionKey) {
+	req := kmsg.NewPtrListOffsetsRequest()
+	req.Topics = make([]kmsg.ListOffsetsRequestTopic, len(led))
+	for i, t := range led {
+		req.Topics[i].Topic = t.topic
+		for _, p := range t.partitions {
+			partition := kmsg.NewListOffsetsRequestTopicPartition()
+			partition.Partition = p
+			partition.Timestamp = timestamp
+			req.Topics[i].Partitions = append(req.Topics[i].Partitions, partition)
+		}
+	}
+	resp, err := kclient.Send(ctx, c.node(leader), req)
+	if err != nil {
+		return nil, nil
+	}
+	for _, t := range resp.Topics {
+		for _, p := range t.Partitions {
+			switch p.ErrorCode {
+			case 0:
+				visit(partitionKey{t.Topic, p.Partition}, p.Offset)
+			case kerr.KafkaStorageError.Code:
+				unavailable = append(unavailable, newUnavailableLog(t.Topic, leader, &p))
+			case kerr.NotLeaderForPartition.Code:
+				notLed = append(notLed, partitionKey{t.Topic, p.Partition})
+				if l := newUnavailableLog(t.Topic, leader, &p); l.waitRemedy != "" {
+					unavailable = append(unavailable, l)
+				}
+			}
+		}
+	}
+	return unavailable, notLed
+}
+
+// node returns the requestor for a broker whose response is one part of a larger result.
+func (c *Cluster) node(id int32) kmsg.Requestor {
+	return kclient.WithTimeout(kclient.Broker(c.raw, id), nodeTimeout)
+}
+
+// LeastUsableBytes returns the free space of the fullest log directory of all brokers that report it. isKnown is
+// false if none does, for example without authorization.
+func (c *Cluster) LeastUsableBytes(ctx context.Context) (free int64, isKnown bool) {
+	brokers, _ := c.ListBrokers(ctx)
+	var mu sync.Mutex
+	var wg sync.WaitGroup
+	for _, id := range brokers.NodeIDs() {
+		wg.Go(func() {
+			req := kmsg.NewPtrDescribeLogDirsRequest()
+			req.Topics = []kmsg.DescribeLogDirsRequestTopic{} // A null list would describe all partitions.
+			resp, err := kclient.Send(ctx, c.node(id), req)
+			if err != nil {
+				return
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			for _, d := range resp.Dirs {
+				if d.ErrorCode == 0 && d.UsableBytes >= 0 && (!isKnown || d.UsableBytes < free) {
+					free, isKnown = d.UsableBytes, true
+				}
+			}
+		})
+	}
+	wg.Wait()
+	return free, isKnown
+}

@@ -1,0 +1,170 @@
+package cli
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/internal/admin"
+)
+
+func aclCommand() *cobra.Command {
+	return parentCommand("acl", "List, create and delete ACLs", aclListCommand(), aclCreateCommand(true),
+		aclCreateCommand(false), aclDeleteCommand())
+}
+
+func (s *session) printACLs(acls []admin.ACL) error {
+	return s.printResult(acls, func() {
+		rows := [][]string{{
+			"PRINCIPAL", "PERMISSION", "OPERATION", "RESOURCE-TYPE", "RESOURCE-NAME", "PATTERN-TYPE", "HOST",
+		}}
+		for _, r := range acls {
+			rows = append(rows, []string{
+				r.Principal, r.PermissionType, r.Operation, r.ResourceType, r.ResourceName, r.PatternType, r.Host,
+			})
+		}
+		s.printTable(rows...)
+	})
+}
+
+func aclListCommand() *cobra.Command {
+	return withCompletion(adminCommand(&cobra.Command{
+		Use:     "list [USER]",
+		Short:   "List all ACLs, or those that apply to a user",
+		Args:    requireArgs("user", 0, 1),
+		Example: "minikafka acl list alice",
+	}, func(s *session, args []string) error {
+		acls, err := s.ACLs(s.ctx)
+		if err != nil {
+			return err
+		}
+		acls = slices.DeleteFunc(acls, func(r admin.ACL) bool {
+			return len(args) > 0 && r.Principal != "User:"+args[0] && r.Principal != "User:*"
+		})
+		return s.printACLs(acls)
+	}), (*session).userNames)
+}
+
+// aclResourceFlags holds the flags that select the resources of an ACL.
+type aclResourceFlags struct {
+	topics, groups, transactions []string
+	cluster, prefix              bool
+}
+
+func (r *aclResourceFlags) register(f *pflag.FlagSet) {
+	f.StringSliceVar(&r.topics, "topic", nil, "topic names; '*' matches all topics")
+	f.StringSliceVar(&r.groups, "group", nil, "group IDs; '*' matches all groups")
+	f.StringSliceVar(&r.transactions, "transactional-id", nil, "transactional IDs; '*' matches all IDs")
+	f.BoolVar(&r.cluster, "cluster", false, "select the cluster resource")
+	f.BoolVar(&r.prefix, "prefix", false, "treat the resource names as prefixes")
+}
+
+// newBuilder returns an ACL builder for the selected resources. args holds the user followed by the
+// operations.
+func (r *aclResourceFlags) newBuilder(args []string) (*kadm.ACLBuilder, error) {
+	if len(r.topics)+len(r.groups)+len(r.transactions) == 0 && !r.cluster {
+		return nil, usageError("missing resource: specify --topic, --group, --transactional-id or --cluster")
+	}
+	var operations []kadm.ACLOperation
+	for _, name := range args[1:] {
+		operation, err := kmsg.ParseACLOperation(name)
+		if err != nil {
+			return nil, usageError("invalid operation %q: expected read, write, create, delete, alter, describe, describe-configs, alter-configs or all", name)
+		}
+		operations = append(operations, operation)
+	}
+	pattern := kadm.ACLPatternLiteral
+	if r.prefix {
+		pattern = kadm.ACLPatternPrefixed
+	}
+	return kadm.NewACLs().MaybeTopics(r.topics...).MaybeGroups(r.groups...).MaybeTransactionalIDs(r.transactions...).
+		MaybeClusters(r.cluster).
+		ResourcePatternType(pattern).Operations(operations...), nil
+}
+
+// aclCreateCommand returns the "acl allow" command, or "acl deny" if allow is false.
+func aclCreateCommand(allow bool) *cobra.Command {
+	var resource aclResourceFlags
+	cmd := &cobra.Command{
+		Use:     "allow USER OPERATION…",
+		Short:   "Allow a user to perform operations on resources; '*' matches all users",
+		Args:    requireArgs("user or operation", 2, -1),
+		Example: "minikafka acl allow alice read --topic orders --group billing\nminikafka acl allow bob write create --topic logs- --prefix",
+	}
+	if !allow {
+		cmd.Use = "deny USER OPERATION…"
+		cmd.Short = "Deny a user operations on resources; deny takes precedence over allow"
+		cmd.Example = "minikafka acl deny alice delete --topic '*'"
+	}
+	resource.register(cmd.Flags())
+	return withCompletion(adminCommand(cmd, func(s *session, args []string) error {
+		b, err := resource.newBuilder(args)
+		if err != nil {
+			return err
+		}
+		if b.Allow(args[0]); !allow {
+			b.MaybeAllow().Deny(args[0])
+		}
+		b.PrefixUser()
+		results, err := s.CreateACLs(s.ctx, b)
+		if err != nil {
+			return err
+		}
+		acls, errs := []admin.ACL{}, []error{}
+		for _, a := range results {
+			r := admin.NewACL(a.Principal, a.Host, a.Type, a.Name, a.Pattern, a.Operation, a.Permission)
+			if a.Err != nil {
+				errs = append(errs, fmt.Errorf("failed to create ACL for %s on %s %s: %w",
+					r.Operation, r.ResourceType, r.ResourceName, rejection(a.Err, a.ErrMessage)))
+			} else {
+				acls = append(acls, r)
+			}
+		}
+		return errors.Join(s.printACLs(acls), errors.Join(errs...))
+	}), (*session).userNames)
+}
+
+func aclDeleteCommand() *cobra.Command {
+	var resource aclResourceFlags
+	cmd := &cobra.Command{
+		Use:     "delete USER [OPERATION…]",
+		Short:   "Delete a user's ACLs on resources, for all operations unless some are given",
+		Args:    requireArgs("user", 1, -1),
+		Example: "minikafka acl delete alice read --topic orders",
+	}
+	resource.register(cmd.Flags())
+	return withCompletion(adminCommand(cmd, func(s *session, args []string) error {
+		b, err := resource.newBuilder(args)
+		if err != nil {
+			return err
+		}
+		if len(args) == 1 {
+			b.Operations(kadm.OpAny)
+		}
+		b.Allow(args[0]).AllowHosts().Deny(args[0]).DenyHosts().PrefixUser()
+		results, err := s.DeleteACLs(s.ctx, b)
+		if err != nil {
+			return err
+		}
+		acls := []admin.ACL{}
+		for _, a := range results {
+			if a.Err != nil {
+				return rejection(a.Err, a.ErrMessage)
+			}
+			for _, d := range a.Deleted {
+				acls = append(acls, admin.NewACL(
+					d.Principal, d.Host, d.Type, d.Name, d.Pattern, d.Operation, d.Permission,
+				))
+			}
+		}
+		if len(acls) == 0 {
+			return exitErrorf(exitNotFound, "no matching ACL found; see minikafka acl list %s", args[0])
+		}
+		return s.printACLs(acls)
+	}), (*session).userNames)
+}

@@ -1,0 +1,415 @@
+package cli
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"errors"
+	"os"
+	"os/signal"
+	"runtime/debug"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"minikafka/internal/admin"
+	"minikafka/internal/admin/apply"
+	"minikafka/internal/admin/backup"
+	"minikafka/internal/admin/restore"
+	"minikafka/internal/lib/objstore"
+)
+
+const (
+	// backupURLEnvVar is the default of --url.
+	backupURLEnvVar = "MINIKAFKA_BACKUP_URL"
+	// transferGCPercent keeps the heap close to the buffers of a transfer. They hold no pointers, so a collection
+	// costs little.
+	transferGCPercent = 25
+)
+
+func backupCommand() *cobra.Command {
+	cmd := parentCommand("backup", "Back up a running cluster to a directory or an S3 bucket, and restore it",
+		backupCreateCommand(), backupListCommand(), backupShowCommand(), backupVerifyCommand(), backupDeleteCommand(),
+		backupRestoreCommand(), backupAdoptCommand())
+	cmd.Long = cmd.Short + ". --url is a directory, or s3://BUCKET/PREFIX with the optional parameters " +
+		"?endpoint=http://HOST:PORT&region=REGION. Credentials come from AWS_ACCESS_KEY_ID and " +
+		"AWS_SECRET_ACCESS_KEY, the shared credentials file (AWS_PROFILE), a web identity, or the role of the " +
+		"container or instance. " +
+		"A backup is named by its ID, the number at the start of its ID, or latest."
+	return cmd
+}
+
+// addURLFlag adds --url to cmd, and returns a function that opens its store.
+func addURLFlag(cmd *cobra.Command) func() (*backup.Repository, error) {
+	url := cmd.Flags().String("url", "", "directory or s3://BUCKET/PREFIX of the backups; env "+backupURLEnvVar)
+	return func() (*backup.Repository, error) {
+		location := cmp.Or(*url, os.Getenv(backupURLEnvVar))
+		if location == "" {
+			return nil, usageError("missing --url: specify a directory or s3://BUCKET/PREFIX")
+		}
+		store, err := objstore.Open(location, objstore.Options{})
+		if err != nil {
+			return nil, usageError("%w", err)
+		}
+		return backup.NewRepository(store), nil
+	}
+}
+
+// storeCommand makes cmd call run with the backups at --url, and a session that has no cluster.
+func storeCommand(cmd *cobra.Command, run func(*session, *backup.Repository, []string) error) *cobra.Command {
+	open := addURLFlag(cmd)
+	output := addOutputFlag(cmd)
+	// A script can pass the same connection flags to all backup commands.
+	connection := pflag.NewFlagSet("", pflag.ContinueOnError)
+	new(commonFlags).register(connection)
+	connection.VisitAll(func(f *pflag.Flag) { f.Hidden = true })
+	cmd.Flags().SetNormalizeFunc(resolveFlagAlias)
+	cmd.Flags().AddFlagSet(connection)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		repository, err := open()
+		if err = cmp.Or(checkOutputFormat(*output), err); err != nil {
+			return err
+		}
+		s := &session{
+			ctx: cmd.Context(), output: *output, out: bufio.NewWriter(cmd.OutOrStdout()), stderr: cmd.ErrOrStderr(),
+		}
+		return annotateBackupError(cmp.Or(run(s, repository, args), s.out.Flush()))
+	}
+	return cmd
+}
+
+// transferCommand makes cmd call run with the backups at --url, and a connected session.
+func transferCommand(cmd *cobra.Command, run func(*session, *backup.Repository, []string) error) *cobra.Command {
+	open := addURLFlag(cmd)
+	var repository *backup.Repository
+	cmd.PreRunE = func(*cobra.Command, []string) (err error) {
+		repository, err = open()
+		return err
+	}
+	return withOutputFlag(cmd, func(s *session, args []string) error {
+		defer debug.SetGCPercent(debug.SetGCPercent(transferGCPercent))
+		err := run(s, repository, args)
+		s.client.Close() // No connection may fail later: the transfer has outlasted any unreachable broker.
+		s.unreachable.Store(nil)
+		return annotateBackupError(err)
+	})
+}
+
+// annotateBackupError adds the exit code of an error that need not be about a broker.
+func annotateBackupError(err error) error {
+	switch {
+	case err == nil, errors.As(err, new(*exitError)):
+		return err
+	case errors.Is(err, admin.ErrInvalidArgument):
+		return &exitError{exitUsage, err}
+	case errors.Is(err, admin.ErrNotFound):
+		return &exitError{exitNotFound, err}
+	case errors.Is(err, context.DeadlineExceeded): // annotateError would ask the closed client for the cause.
+		return &exitError{exitUnavailable, err}
+	}
+	return err
+}
+
+// parseRate returns the value of a --rate flag in bytes per second, or 0 if it is empty.
+func parseRate(text string) (int64, error) {
+	if text == "" {
+		return 0, nil
+	}
+	rate, err := strconv.ParseInt(admin.ExpandSizeUnit(strings.TrimSuffix(text, "/s")), 10, 64)
+	if err != nil || rate < 1 {
+		return 0, usageError("invalid --rate %s: must be a positive number of bytes per second, such as 50MB", text)
+	}
+	return rate, nil
+}
+
+const rateUsage = "maximum bytes per second, such as 50MB (default: unlimited)"
+
+func backupCreateCommand() *cobra.Command {
+	var opts backup.CreateOptions
+	var rate string
+	cmd := &cobra.Command{
+		Use:   "create --url URL",
+		Short: "Back up the records, configs, ACLs, quotas and group offsets of a running cluster",
+		Long: "Back up the records, configs, ACLs, quotas and group offsets of a running cluster. The command copies " +
+			"only the records that the store does not have yet, so it also resumes an interrupted backup.",
+		Args: requireArgs("", 0, 0),
+		Example: "minikafka backup create --url /mnt/backups\n" +
+			"minikafka backup create --url 's3://backups/prod?endpoint=http://s3.internal:8333' --rate 50MB",
+	}
+	flags := cmd.Flags()
+	flags.StringSliceVarP(&opts.Only, "topic", "t", nil, "back up only these topics and the groups' offsets in them")
+	flags.StringVar(&opts.Exclude, "exclude", "", "regular expression for the entire names of the topics to omit")
+	flags.BoolVar(&opts.Full, "full", false, "copy all records again instead of reusing those of complete backups")
+	flags.BoolVar(&opts.AllowIncomplete, "allow-incomplete", false,
+		"omit and list what the principal may not read, instead of failing")
+	flags.StringVar(&rate, "rate", "", rateUsage)
+	flags.DurationVar(&opts.Timeout, "retry-timeout", 2*time.Minute,
+		"time for which to wait for an unavailable partition or coordinator")
+	return transferCommand(cmd, func(s *session, repository *backup.Repository, _ []string) (err error) {
+		if opts.BytesPerSecond, err = parseRate(rate); err != nil {
+			return err
+		}
+		if opts.Timeout <= 0 || flags.Changed("topic") && len(opts.Only) == 0 {
+			return usageError("--retry-timeout must be positive, and --topic must not be empty")
+		}
+		// Stopping on a signal saves the progress.
+		ctx, stop := signal.NotifyContext(s.ctx, os.Interrupt, syscall.SIGTERM)
+		defer stop()
+		context.AfterFunc(ctx, stop) // A second signal kills the process.
+		opts.OnProgress = s.backupProgressPrinter("copying", "partition")
+		details, err := repository.Create(ctx, s.client, opts)
+		if err != nil && ctx.Err() != nil {
+			return exitErrorf(exitFailure, "interrupted; run the command again to resume the backup")
+		} else if err != nil {
+			return err
+		}
+		defer s.printBackupWarnings(details)
+		return s.printResult(details, func() { s.printCreatedBackup(details) })
+	})
+}
+
+func backupListCommand() *cobra.Command {
+	return storeCommand(&cobra.Command{
+		Use: "list --url URL", Aliases: []string{"ls"}, Short: "List the backups in a store, oldest first",
+		Args: requireArgs("", 0, 0), Example: "minikafka backup list --url /mnt/backups",
+	}, func(s *session, repository *backup.Repository, _ []string) error {
+		entries, err := repository.List(s.ctx)
+		if err != nil {
+			return err
+		}
+		if _, err := os.Stat(repository.URL()); len(entries) == 0 && repository.IsDirectory() && err != nil {
+			return exitErrorf(exitNotFound, "directory %s does not exist; check --url, and that it is mounted",
+				repository.URL())
+		}
+		return s.printResult(append([]*backup.Entry{}, entries...), func() { s.printBackups(repository, entries) })
+	})
+}
+
+// backupName returns the backup that a command's optional argument names.
+func backupName(args []string) string { return cmp.Or(append(slices.Clone(args), backup.Latest)...) }
+
+const ignoreSummaryUsage = "use a backup whose summary is damaged and whose index is intact"
+
+func backupShowCommand() *cobra.Command {
+	var opts backup.OpenOptions
+	var stateFile bool
+	cmd := &cobra.Command{
+		Use: "show [ID|latest] --url URL", Aliases: []string{"describe"},
+		Short: "Show what a backup contains and omits",
+		Args:  requireArgs("backup", 0, 1),
+		Example: "minikafka backup show latest --url /mnt/backups\n" +
+			"minikafka backup show 42 --url /mnt/backups --state-file | minikafka diff -f -",
+	}
+	cmd.Flags().BoolVar(&stateFile, "state-file", false,
+		"print the ACLs, quotas, broker and group configs as a state file")
+	cmd.Flags().BoolVar(&opts.IgnoreSummary, "ignore-summary", false, ignoreSummaryUsage)
+	return storeCommand(cmd, func(s *session, repository *backup.Repository, args []string) error {
+		b, err := repository.Open(s.ctx, backupName(args), opts)
+		if err != nil {
+			return err
+		}
+		details := b.Details()
+		defer s.printBackupWarnings(details)
+		if !stateFile {
+			return s.printResult(details, func() { s.printBackup(details) })
+		}
+		if len(details.Resources) == 0 {
+			return exitErrorf(exitNotFound, "backup %s has only topics and group offsets", details.ID)
+		}
+		_, err = s.out.WriteString(b.StateFile())
+		return err
+	})
+}
+
+func backupVerifyCommand() *cobra.Command {
+	var rate string
+	cmd := &cobra.Command{
+		Use:   "verify [ID|latest] --url URL",
+		Short: "Read every object of a backup; exit with status 5 if one is damaged",
+		Args:  requireArgs("backup", 0, 1), Example: "minikafka backup verify latest --url /mnt/backups",
+	}
+	cmd.Flags().StringVar(&rate, "rate", "", rateUsage)
+	return storeCommand(cmd, func(s *session, repository *backup.Repository, args []string) (err error) {
+		opts := backup.VerifyOptions{OnProgress: s.backupProgressPrinter("verifying", "object")}
+		if opts.BytesPerSecond, err = parseRate(rate); err != nil {
+			return err
+		}
+		defer debug.SetGCPercent(debug.SetGCPercent(transferGCPercent))
+		v, err := repository.Verify(s.ctx, backupName(args), opts)
+		if err != nil {
+			return err
+		}
+		for _, warning := range v.Warnings {
+			s.printNotice("warning: %s", warning)
+		}
+		if err := s.printResult(v, func() { s.printVerification(v) }); err != nil || len(v.Damaged) == 0 {
+			return err
+		}
+		fix := "the next backup copies the affected records again"
+		if v.Unmarked != "" {
+			fix = "make the next backup with --full, because it could otherwise reuse them (" + v.Unmarked + ")"
+		}
+		return exitErrorf(exitMismatch, "backup %s has %s; %s", v.ID, pluralize(len(v.Damaged), "damaged object"), fix)
+	})
+}
+
+func backupDeleteCommand() *cobra.Command {
+	var opts backup.DeleteOptions
+	cmd := &cobra.Command{
+		Use: "delete ID… --url URL", Aliases: []string{"rm"},
+		Short: "Delete backups, and the records that no other backup needs",
+		Args:  requireArgs("backup", 1, -1), Example: "minikafka backup delete 41 42 --url /mnt/backups --dry-run",
+	}
+	cmd.Flags().BoolVar(&opts.DryRun, "dry-run", false, "show what would be deleted and change nothing")
+	cmd.Flags().BoolVar(&opts.Force, "force", false, "also delete a backup that may still be running")
+	return storeCommand(cmd, func(s *session, repository *backup.Repository, args []string) error {
+		d, err := repository.Delete(s.ctx, args, opts)
+		if err != nil {
+			return err
+		}
+		return s.printResult(struct {
+			DryRun bool `json:"dryRun"`
+			*backup.Deletion
+		}{opts.DryRun, d}, func() { s.printDeletion(d, opts.DryRun) })
+	})
+}
+
+func backupAdoptCommand() *cobra.Command {
+	var dryRun bool
+	cmd := &cobra.Command{
+		Use: "adopt", Short: "Let the schedule expire its backups from before all brokers were restarted",
+		Long: "Let the schedule expire its backups from before all brokers were restarted. A cluster that starts " +
+			"from its disks could be a clone, so it expires only the backups that it has made since. " +
+			"Run this command only against the original cluster.",
+		Args: requireArgs("", 0, 0), Example: "minikafka backup adopt --dry-run",
+	}
+	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "show what would be adopted and change nothing")
+	return withOutputFlag(cmd, func(s *session, _ []string) error {
+		status, err := backup.Adopt(s.ctx, s.client, dryRun)
+		if err != nil {
+			return annotateBackupError(err)
+		}
+		return s.printResult(struct {
+			DryRun bool   `json:"dryRun"`
+			URL    string `json:"url"`
+			Series string `json:"series"`
+			Due    int    `json:"due"`
+		}{dryRun, status.URL, status.Origin.Series, status.Unadopted}, func() { s.printAdoption(status, dryRun) })
+	})
+}
+
+// backupRestoreFlags holds the flags of backup restore that topic undelete does not have.
+type backupRestoreFlags struct {
+	topics, skip                      []string
+	skipExisting, allowSchemaMismatch bool
+	open                              backup.OpenOptions
+	state                             backup.StateOptions
+}
+
+func backupRestoreCommand() *cobra.Command {
+	var own backupRestoreFlags
+	cmd := &cobra.Command{
+		Use: "restore ID|latest --url URL", Short: "Restore a cluster or single topics from a backup, at their offsets",
+		Long: "Restore a cluster or single topics from a backup, at their offsets. The command never overwrites " +
+			"a topic and never writes to the backup. Without --topic, it first adds the ACLs, group configs " +
+			"and cluster-wide broker configs that the cluster lacks, and the quotas last. " +
+			"Run it again to resume an interrupted restore.",
+		Args: requireArgs("backup", 1, 1),
+		Example: "minikafka backup restore latest --url /mnt/backups --dry-run\n" +
+			"minikafka backup restore 42 --url /mnt/backups --topic orders --as orders-restored --until 2h",
+	}
+	shared := addRestoreFlags(cmd)
+	flags := cmd.Flags()
+	flags.StringSliceVarP(&own.topics, "topic", "t", nil, "restore only these topics and the groups' offsets in them")
+	flags.BoolVar(&own.skipExisting, "skip-existing", false, "omit the topics that exist, instead of failing")
+	flags.BoolVar(&own.allowSchemaMismatch, "allow-schema-mismatch", false,
+		"restore without _schemas although this cluster's registry has other schemas")
+	flags.StringSliceVar(&own.skip, "skip", nil,
+		"do not restore these: acls, quotas, brokers (cluster-wide configs) or groups (their configs)")
+	flags.BoolVar(&own.state.AllowLockout, "allow-lockout", false,
+		"restore ACLs that can revoke the access of the caller or the brokers")
+	flags.BoolVar(&own.state.MergeACLs, "merge-acls", false,
+		"add the backup's ACLs although the cluster has topics, even those that were revoked since")
+	flags.BoolVar(&own.open.IgnoreSummary, "ignore-summary", false, ignoreSummaryUsage)
+	return transferCommand(cmd, func(s *session, repository *backup.Repository, args []string) error {
+		opts, err := shared.options()
+		if err != nil {
+			return err
+		}
+		if flags.Changed("topic") && len(own.topics) == 0 {
+			return usageError("--topic must not be empty")
+		}
+		kinds, err := own.stateKinds()
+		if err != nil {
+			return err
+		}
+		own.open.Topics, own.open.NeedsAll = own.topics, len(own.topics) == 0
+		b, err := repository.Open(s.ctx, args[0], own.open)
+		if err != nil {
+			return err
+		}
+		s.printRestoredBackup(b.Details(), len(own.topics) == 0)
+		if err := b.CheckObjects(s.ctx, own.topics); err != nil {
+			return err
+		}
+		own.state.AllowDataLoss = opts.AllowDataLoss
+		own.state.Caller.Principal, own.state.Caller.SCRAMPassword = s.props.Identity()
+		own.state.LockClientID = s.lockClientID()
+		state, err := b.PlanState(s.ctx, s.client, kinds, own.state)
+		if err != nil {
+			return err
+		}
+		s.printStateRestore(state)
+		opts.Topics, opts.SkipExisting = own.topics, own.skipExisting
+		opts.AllowSchemaMismatch = own.allowSchemaMismatch
+		opts.BeforeCreate = func(ctx context.Context, _ *restore.Plan) error { return state.RunBeforeRecords(ctx) }
+		opts.Flags = strings.TrimSpace(opts.Flags + own.resumeFlags())
+		s.warnAboutRenamedACLs(opts.As)
+		if err := s.runRestore(b, opts, shared.dryRun); err != nil || shared.dryRun {
+			return err
+		}
+		return state.RunAfterRecords(s.ctx)
+	})
+}
+
+// resumeFlags returns the flags that a command needs to resume this restore, each after a space.
+func (f *backupRestoreFlags) resumeFlags() (flags string) {
+	if len(f.skip) > 0 {
+		flags = " --skip=" + strings.Join(f.skip, ",")
+	}
+	if f.open.IgnoreSummary {
+		flags += " --ignore-summary"
+	}
+	return flags
+}
+
+// warnAboutRenamedACLs warns that a topic's ACLs do not follow it to a new name, if the cluster may have ACLs.
+func (s *session) warnAboutRenamedACLs(newName string) {
+	if newName == "" {
+		return
+	}
+	if acls, err := admin.NewCluster(s.client).ACLs(s.ctx); len(acls) > 0 || admin.IsAuthorizationError(err) {
+		s.printNotice("warning: the ACLs of the original topic, including its Deny ACLs, do not apply to the name %s; "+
+			"check minikafka acl list", newName)
+	}
+}
+
+// stateKinds returns the kinds of resources to restore besides topics and offsets.
+func (f *backupRestoreFlags) stateKinds() ([]apply.Kind, error) {
+	kinds := backup.StateKinds()
+	for _, name := range f.skip {
+		if !slices.Contains(backup.StateKinds(), apply.Kind(name)) {
+			return nil, usageError("invalid --skip %s: must be acls, quotas, brokers or groups", name)
+		}
+		kinds = slices.DeleteFunc(kinds, func(k apply.Kind) bool { return k == apply.Kind(name) })
+	}
+	if len(f.topics) > 0 {
+		kinds = nil
+	}
+	return kinds, nil
+}

@@ -1,0 +1,99 @@
+package cli
+
+import (
+	"encoding/json"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"minikafka/brokertest"
+	"minikafka/internal/admin/backup"
+)
+
+// runLine executes a command line without quoted arguments.
+func (t testCLI) runLine(line string) string {
+	t.Helper()
+	return t.run("", strings.Fields(line)...)
+}
+
+func TestBackupRestoresClusterWithACLsQuotasAndOffsets(t *testing.T) {
+	secured := []string{
+		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS",
+	}
+	s := startBrokerAndCLI(t, secured...)
+	t.Setenv(backupURLEnvVar, filepath.Join(t.TempDir(), "backups"))
+	require.Regexp(t, "does not exist.*\nstatus 4", s.runLine("backup list"))
+	for _, line := range []string{
+		"topic create orders -c retention.ms=30d", "produce orders a b c",
+		"group reset billing --topic orders --to 2 --create",
+		"acl allow alice read --topic orders", "config set log.cleaner.backoff.ms=2000",
+		"quota set producer_byte_rate=1MB consumer_byte_rate=2MB --user alice",
+	} {
+		require.NotContains(t, s.runLine(line), "status", line)
+	}
+	require.NotContains(t, s.run("hunter2", "user", "create", "alice"), "status")
+	require.Regexp(t, `^Created backup 000001-\S+: 1 topic .* 1 group.\nNot in the backup:\n(?s:.*)SCRAM .*: alice\n`,
+		s.runLine("backup create"))
+	require.Regexp(t, `\n000001-\S+ +complete .* manual\n$`, s.runLine("backup list"))
+	require.Regexp(t, `\norders +1 +1 +3 (?s:.*)\nbilling +consumer +1\n`, s.runLine("backup show 1"))
+	require.Contains(t, s.runLine("backup verify latest"), "is intact: verified 3 objects")
+	state := s.runLine("backup show --state-file")
+	require.Equal(t, "No differences.\n", s.run(state, "diff", "-f", "-"))
+	require.Contains(t, s.runLine("backup restore latest"), "status 1", "a restore never overwrites a topic")
+	require.Regexp(t, "Restored 1 topic(?s:.*)Deny ACLs", s.runLine("backup restore 1 --topic orders --as copy"))
+	require.Equal(t, "a\nb\nc\n", s.runLine("consume copy -o value"))
+
+	open := newTestCLI(t, brokertest.Start(t).Addr)
+	require.Regexp(t, "no authorizer(?s:.*)--skip acls\nstatus 1", open.runLine("backup restore latest"))
+	require.NotContains(t, open.runLine("topic list"), "orders")
+	require.Contains(t, open.runLine("backup restore latest --skip acls"), "Restored 1 topic")
+
+	s = startBrokerAndCLI(t, secured...)
+	s.runLine("quota set producer_byte_rate=5MB --user alice")
+	require.Regexp(t, "create acl User:alice(?s:.*)Dry run", s.runLine("backup restore latest --dry-run"))
+	require.NotContains(t, s.runLine("acl list")+s.runLine("topic list"), "orders")
+	require.Regexp(t, "Restored 1 topic(?s:.*)keeps its own value .*producer_byte_rate: 5000000 -> 1000000",
+		s.runLine("backup restore latest"))
+	require.Equal(t, "update quota user=alice (producer_byte_rate: 5000000 -> 1000000)\nfound 1 difference\nstatus 5\n",
+		s.run(state, "diff", "-f", "-"))
+	require.Regexp(t, `orders +0 +2 `, s.runLine("group show billing"))
+	require.Equal(t, "a\nb\nc\n", s.runLine("consume orders -o value"))
+}
+
+func TestBackupCommandsReportDamageAndMistakes(t *testing.T) {
+	s := startBrokerAndCLI(t)
+	dir := t.TempDir()
+	require.Regexp(t, "missing --url.*\nstatus 2", s.runLine("backup create"))
+	t.Setenv(backupURLEnvVar, dir)
+	require.Regexp(t, "has no complete backup.*\nstatus 4", s.runLine("backup restore latest"))
+	s.runLine("produce orders a")
+	var created backup.Details
+	require.NoError(t, json.Unmarshal([]byte(s.runLine("backup create -o json")), &created))
+	for line, want := range map[string]string{
+		"backup create --topic oders":                 "does not exist.*\nstatus 4",
+		"backup create --exclude (":                   "invalid expression.*\nstatus 2",
+		"backup create --rate fast":                   "invalid --rate.*\nstatus 2",
+		"backup create --url s3://id:hunter2@bucket":  "^invalid store URL: [^2]*credentials[^2]*\nstatus 2",
+		"backup adopt":                                "no scheduled backups.*\nstatus 4",
+		"backup show 7":                               "has no backup \"7\".*\nstatus 4",
+		"backup show ../../etc":                       "has no backup.*\nstatus 4",
+		"backup delete latest":                        "specify the ID.*\nstatus 2",
+		"backup delete 1 --dry-run":                   "^Would delete .*\nDry run: would free .* in 1 object",
+		"backup restore 1 --skip users":               "invalid --skip.*\nstatus 2",
+		"backup list -o yaml -b 127.0.0.1:1":          "state: \"complete\"",
+		"backup restore 1 --topic oders --as another": "oders(?s:.*)status",
+	} {
+		require.Regexp(t, want, s.runLine(line), line)
+	}
+	pack := "data/" + string(created.ID) + "/000001"
+	require.NoError(t, os.Remove(filepath.Join(dir, pack)))
+	require.Regexp(t, "^Object "+pack+" is missing; it has records of orders.\n.*\nstatus 5",
+		s.runLine("backup verify"))
+	require.Regexp(t, pack+" is missing.*\nstatus 1", s.runLine("backup restore 1 --topic orders --as copy"))
+	require.NotContains(t, s.runLine("topic list"), "copy")
+	require.Contains(t, s.runLine("backup delete 1"), "Complete backups left: 0.")
+	require.Equal(t, dir+" has no backups.\n", s.runLine("backup list"))
+}

@@ -1,0 +1,162 @@
+package cli
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+
+	"minikafka/internal/admin/schema"
+	"minikafka/internal/kclient/properties"
+)
+
+// clientProperties lists the properties that -X accepts, with their valid values if these are
+// enumerated. A properties file can hold others, because applications share such files.
+//
+//nolint:gochecknoglobals // Read-only table.
+var clientProperties = map[string][]string{
+	"bootstrap.servers":                     nil,
+	"client.id":                             nil,
+	"retry.backoff.ms":                      nil,
+	"security.protocol":                     {"PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"},
+	"sasl.mechanism":                        {"PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"},
+	"sasl.jaas.config":                      nil,
+	"sasl.username":                         nil,
+	"sasl.password":                         nil,
+	"ssl.truststore.location":               nil,
+	"ssl.truststore.password":               nil,
+	"ssl.truststore.type":                   nil,
+	"ssl.truststore.certificates":           nil,
+	"ssl.keystore.location":                 nil,
+	"ssl.keystore.password":                 nil,
+	"ssl.keystore.type":                     nil,
+	"ssl.key.password":                      nil,
+	"ssl.keystore.key":                      nil,
+	"ssl.keystore.certificate.chain":        nil,
+	"ssl.endpoint.identification.algorithm": nil,
+	"ssl.enabled.protocols":                 nil,
+	"ssl.cipher.suites":                     nil,
+	"acks":                                  {"all", "-1", "0", "1"},
+	"compression.type":                      {"none", "gzip", "snappy", "lz4", "zstd"},
+	"linger.ms":                             nil,
+	"request.timeout.ms":                    nil,
+	"delivery.timeout.ms":                   nil,
+	"max.request.size":                      nil,
+	"isolation.level":                       {"read_committed", "read_uncommitted"},
+	"session.timeout.ms":                    nil,
+	schema.URLProperty:                      nil,
+	schema.UserInfoProperty:                 nil,
+	schema.TokenProperty:                    nil,
+	schema.CredentialsSourceProperty:        {"URL", "USER_INFO", schema.InheritSASL},
+}
+
+// lookupProperty returns the entry of clientProperties for name. The registry's TLS settings and credentials
+// also have names with schema.PropertyPrefix.
+func lookupProperty(name string) (valid []string, known bool) {
+	base := strings.TrimPrefix(name, schema.PropertyPrefix)
+	if strings.HasPrefix(base, "ssl.") || schema.IsProperty(base) {
+		name = base
+	}
+	valid, known = clientProperties[name]
+	return valid, known
+}
+
+// setProperty applies a -X flag. It also accepts the librdkafka names that kcat users know.
+func setProperty(props properties.Properties, pair string) error {
+	name, value, ok := strings.Cut(pair, "=")
+	switch name {
+	case "sasl.mechanisms":
+		name = "sasl.mechanism"
+	case "ssl.ca.location":
+		name = "ssl.truststore.location"
+		props["ssl.truststore.type"] = "PEM"
+	}
+	valid, known := lookupProperty(name)
+	if !known {
+		all := slices.Sorted(maps.Keys(clientProperties))
+		if similar := suggestNames(name, all); len(similar) > 0 {
+			return usageError("-X: unknown property %s; did you mean %s?", name, strings.Join(similar, " or "))
+		}
+		return usageError("-X: unknown property %s; must be one of %s", name, strings.Join(all, ", "))
+	}
+	if !ok {
+		return usageError("invalid -X %s: must be name=value", name)
+	}
+	if i := slices.IndexFunc(valid, func(v string) bool { return strings.EqualFold(v, value) }); i >= 0 {
+		value = valid[i]
+	} else if valid != nil {
+		return usageError("invalid -X %s: must be one of %s", pair, strings.Join(valid, ", "))
+	}
+	_, err := strconv.ParseUint(value, 10, 31)
+	if err != nil && (strings.HasSuffix(name, ".ms") || strings.HasSuffix(name, ".size")) {
+		return usageError("invalid -X %s: must be a non-negative integer", pair)
+	}
+	props[name] = value
+	return nil
+}
+
+// clientConfig merges the profile, the properties file, the -X flags and --bootstrap-server, in
+// increasing order of precedence. Config provider references are not resolved.
+func (o *commonFlags) clientConfig() (properties.Properties, error) {
+	brokers := o.brokers
+	file := o.config
+	profile := o.profile
+	// A profile that the command line names overrides the environment.
+	if profile == "" {
+		brokers = cmp.Or(brokers, os.Getenv(brokersEnvVar))
+		file = cmp.Or(file, os.Getenv(commandConfigEnvVar))
+	}
+	overrides := properties.Properties{}
+	for _, pair := range o.properties {
+		if err := setProperty(overrides, pair); err != nil {
+			return nil, err
+		}
+	}
+	if o.brokers == "" {
+		brokers = cmp.Or(overrides["bootstrap.servers"], brokers)
+	}
+	// The current profile's credentials must not be sent to a cluster that was selected otherwise.
+	if profile == "" && brokers == "" && file == "" {
+		profile = currentProfile()
+	}
+	props, err := readProfile(profile)
+	if err != nil {
+		return nil, err
+	}
+	fromFile, err := properties.Read(file)
+	if err != nil {
+		return nil, usageError("failed to read --command-config: %v", err)
+	}
+	if o.registry != "" {
+		overrides[schema.URLProperty] = o.registry
+	}
+	for _, layer := range []properties.Properties{fromFile, o.registryEnvironment(), overrides} {
+		mergeProperties(props, layer)
+	}
+	props["bootstrap.servers"] = withDefaultPort(cmp.Or(brokers, props["bootstrap.servers"], defaultBroker))
+	return props, nil
+}
+
+// applySASLCredentials converts sasl.username and sasl.password to sasl.jaas.config.
+func applySASLCredentials(props properties.Properties) error {
+	if props["sasl.username"] == "" && props["sasl.password"] == "" {
+		return nil
+	}
+	if !strings.HasPrefix(strings.ToUpper(props["security.protocol"]), "SASL_") ||
+		props["sasl.username"] == "" ||
+		props["sasl.password"] == "" {
+		return usageError(
+			"sasl.username and sasl.password must both be set, with security.protocol=SASL_SSL or SASL_PLAINTEXT")
+	}
+	module := "scram.ScramLoginModule"
+	if props["sasl.mechanism"] == "PLAIN" {
+		module = "plain.PlainLoginModule"
+	}
+	escape := strings.NewReplacer(`\`, `\\`, `"`, `\"`).Replace
+	props["sasl.jaas.config"] = fmt.Sprintf(`org.apache.kafka.common.security.%s required username="%s" password="%s";`,
+		module, escape(props["sasl.username"]), escape(props["sasl.password"]))
+	return nil
+}

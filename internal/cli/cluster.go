@@ -1,0 +1,289 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/internal/admin"
+	"minikafka/internal/kclient"
+	"minikafka/internal/lib/humanize"
+	"minikafka/internal/spec/health"
+)
+
+func clusterCommand() *cobra.Command {
+	return parentCommand("cluster", "Show brokers, health and the controller quorum, and balance partitions",
+		clusterInfoCommand(), clusterHealthCommand(), clusterCheckRestartCommand(), clusterQuorumCommand(),
+		clusterBalanceCommand(), clusterAutoscaleCommand())
+}
+
+func clusterInfoCommand() *cobra.Command {
+	return adminCommand(&cobra.Command{
+		Use:     "info",
+		Short:   "Show the brokers with their partition counts and log directories",
+		Args:    requireArgs("", 0, 0),
+		Example: "minikafka cluster info",
+	}, func(s *session, _ []string) error {
+		o, err := s.Overview(s.ctx)
+		if err != nil {
+			return err
+		}
+		return s.printResult(o, func() { s.printOverview(o) })
+	})
+}
+
+func (s *session) printOverview(o *admin.Overview) {
+	brokerCount := len(o.Brokers)
+	rows := [][]string{{"BROKER", "ADDRESS", "LEADERS", "REPLICAS", "SIZE", "FREE", "DIRECTORY"}}
+	for _, b := range o.Brokers {
+		row := []string{fmt.Sprint(b.ID), b.Address, fmt.Sprint(b.LeaderCount), fmt.Sprint(b.ReplicaCount)}
+		for _, d := range b.LogDirs {
+			if d.Cordoned {
+				d.Path += " (cordoned)"
+			}
+			if d.Error != "" {
+				d.Path += ": " + d.Error
+			}
+			rows = append(rows, append(slices.Clone(row), humanize.Bytes(d.Bytes), humanize.Bytes(d.Usable), d.Path))
+		}
+		if len(b.LogDirs) == 0 {
+			rows = append(rows, append(row, "?", "?", b.Error))
+		}
+	}
+	for _, id := range o.Health.DownBrokers {
+		if !slices.ContainsFunc(o.Brokers, func(b admin.Broker) bool { return b.ID == id }) {
+			rows = append(rows, []string{fmt.Sprint(id), "?", "?", "?", "?", "?", "the broker is down"})
+			brokerCount++
+		}
+	}
+	s.printf("Cluster %s has %s, %s and %s.\n\n",
+		o.ID, pluralize(brokerCount, "broker"), pluralize(o.Topics, "topic"), pluralize(o.Partitions, "partition"))
+	s.printTable(rows...)
+	if o.Health.Status != health.Healthy {
+		s.printf("\nThe cluster is %s: %s.\n", describeStatus(o.Health.Status), o.Health.Summary)
+	}
+}
+
+func clusterQuorumCommand() *cobra.Command {
+	return adminCommand(&cobra.Command{
+		Use:     "quorum",
+		Short:   "Show the controller quorum and each node's metadata log lag",
+		Args:    requireArgs("", 0, 0),
+		Example: "minikafka cluster quorum",
+	}, func(s *session, _ []string) error {
+		nodes, err := s.Quorum(s.ctx)
+		if err != nil {
+			return err
+		}
+		return s.printResult(nodes, func() {
+			rows := [][]string{{"NODE", "ROLE", "LOG-END-OFFSET", "LAG", "LAST-CAUGHT-UP"}}
+			for _, n := range nodes {
+				ago := "?"
+				if n.CaughtUpMs >= 0 {
+					ago = fmt.Sprint(time.Duration(n.CaughtUpMs)*time.Millisecond, " ago")
+				}
+				rows = append(rows, []string{
+					fmt.Sprint(n.ID), n.Role, fmt.Sprint(n.LogEndOffset), fmt.Sprint(n.Lag), ago,
+				})
+			}
+			s.printTable(rows...)
+		})
+	})
+}
+
+// checkResult is the outcome of one check of the doctor command.
+type checkResult struct {
+	OK      bool   `json:"ok"`
+	Message string `json:"message"`
+	// Remedy is set for a failed check, and for a passed check that is a warning.
+	Remedy string `json:"remedy,omitempty"`
+}
+
+func doctorCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "doctor",
+		Short: "Diagnose cluster health, connectivity, disk space, clock skew and open file limits",
+		Args:  requireArgs("", 0, 0),
+		Long: `Check that every broker is reachable at its advertised address, report the problems that
+"cluster health" finds, and look for low disk space, clock skew, and a low open file limit on this host.
+Show whether the cluster survives the loss of any one node or rack, and what would stop. Show whether
+durable mode is on, and warn if the brokers disagree on it or topics turn it off.
+
+--bundle also writes an archive for a bug report, with the checks, health, quorum, partitions, groups,
+transactions, configs, events and recent metrics. It has no records, credentials or logs, and omits the
+values of free-form configs. It does name hosts, directories, topics, groups and transactional IDs.`,
+		Example: "minikafka doctor\nminikafka doctor --bundle report.tar.gz",
+	}
+	bundle := cmd.Flags().String("bundle", "", "also write a .tar.gz archive for a bug report to this new file")
+	return withOutputFlag(cmd, func(s *session, _ []string) error {
+		var results []checkResult
+		err := s.withTimeout(requestTimeout, func() (err error) {
+			results, err = s.runChecks()
+			return err
+		})
+		if *bundle != "" {
+			if err := s.writeBundle(*bundle, cmd.Root().Version, results, err); err != nil {
+				return exitErrorf(exitFailure, "failed to write the bundle: %w", err)
+			}
+			_, _ = fmt.Fprintf(s.stderr, "wrote %s; review it before you share it\n", *bundle)
+		}
+		if err != nil {
+			return err
+		}
+		return s.printChecks(results)
+	})
+}
+
+func (s *session) runChecks() ([]checkResult, error) {
+	o, err := s.Overview(s.ctx)
+	if err != nil {
+		return nil, err
+	}
+	results := checkHealth(&o.Health)
+	var reachable []int32
+	for _, b := range o.Brokers {
+		address := s.checkAdvertisedAddress(b)
+		if results = append(results, address); address.OK {
+			reachable = append(reachable, b.ID)
+		}
+		for _, d := range b.LogDirs {
+			results = append(results, checkLogDir(b, d))
+		}
+	}
+	if o.Health.Controller >= 0 {
+		results = append(results, s.checkClockSkew())
+	}
+	results = append(results, s.checkRedundancy(o.Brokers, &o.Health)...)
+	if len(reachable) > 0 {
+		results = append(results, s.checkDurability(reachable))
+	}
+	return append(results, checkOpenFileLimit()), nil
+}
+
+// printChecks prints the results and returns an error if a check failed.
+func (s *session) printChecks(results []checkResult) error {
+	failures := 0
+	for _, c := range results {
+		if !c.OK {
+			failures++
+		}
+	}
+	err := s.printResult(results, func() {
+		for _, c := range results {
+			switch {
+			case !c.OK:
+				s.printf("FAIL %s\n     %s\n", c.Message, c.Remedy)
+			case c.Remedy != "":
+				s.printf("WARN %s\n     %s\n", c.Message, c.Remedy)
+			default:
+				s.printf("OK   %s\n", c.Message)
+			}
+		}
+	})
+	if err == nil && failures > 0 {
+		return exitErrorf(exitFailure, "%s found", pluralize(failures, "problem"))
+	}
+	return err
+}
+
+func (s *session) checkAdvertisedAddress(b admin.Broker) checkResult {
+	ctx, cancel := context.WithTimeout(s.ctx, 2*time.Second)
+	defer cancel()
+	start := time.Now()
+	if _, err := kclient.Send(ctx, kclient.Broker(s.client, b.ID), kmsg.NewPtrApiVersionsRequest()); err != nil {
+		return checkResult{
+			false,
+			fmt.Sprintf("broker %d is unreachable at its advertised address %s: %v",
+				b.ID, b.Address, connectErrorCause(err)),
+			"Check that the broker is running and that its advertised.listeners is reachable from this host.",
+		}
+	}
+	return checkResult{
+		true,
+		fmt.Sprintf("broker %d is reachable at %s (%.1f ms)",
+			b.ID, b.Address, float64(time.Since(start).Microseconds())/1000),
+		"",
+	}
+}
+
+// minFreeDiskRatio is the fraction of a disk that must be free. Below it, one more segment per
+// partition could fill the disk.
+const minFreeDiskRatio = 0.1
+
+func checkLogDir(b admin.Broker, d admin.LogDir) checkResult {
+	usage := fmt.Sprintf("%s on broker %d has %s free of %s",
+		d.Path, b.ID, humanize.Bytes(d.Usable), humanize.Bytes(d.Total))
+	switch {
+	case d.Error != "":
+		return checkResult{
+			false, fmt.Sprintf("%s on broker %d: %s", d.Path, b.ID, d.Error), "Check the disk and the broker log.",
+		}
+	case float64(d.Usable) < minFreeDiskRatio*float64(d.Total):
+		return checkResult{false, usage, "Add disk space or reduce retention: minikafka topic list shows topic sizes, and topic alter -c retention.ms=… changes retention."}
+	}
+	return checkResult{true, usage, ""}
+}
+
+// checkHealth returns one failed check for each problem in r, or one passed check, and a warning
+// for each notice.
+func checkHealth(r *health.Report) (results []checkResult) {
+	for i := range r.Problems {
+		results = append(results, checkResult{false, r.Problems[i].Detail(), r.Problems[i].Remedy})
+	}
+	if len(results) == 0 {
+		results = []checkResult{{true, "cluster is healthy: " + r.Summary, ""}}
+	}
+	for i := range r.Notices {
+		results = append(results, checkResult{true, r.Notices[i].Detail(), r.Notices[i].Remedy})
+	}
+	return results
+}
+
+// maxClockSkew is the tolerated clock difference between clients and brokers. Larger skew distorts
+// time-based retention and timestamp lookups.
+const maxClockSkew = 2 * time.Second
+
+func (s *session) checkClockSkew() checkResult {
+	ctx, cancel := context.WithTimeout(s.ctx, time.Second)
+	defer cancel()
+	q, err := s.DescribeQuorum(ctx)
+	if err != nil {
+		return checkResult{
+			false,
+			"failed to read the controller's clock: " + err.Error(),
+			"The principal needs Describe on the cluster, and the brokers must be able to reach the controller.",
+		}
+	}
+	for _, v := range q.CurrentVoters {
+		if v.ReplicaID != q.LeaderID || v.LastCaughtUpTimestamp < 0 {
+			continue
+		}
+		if skew := time.Since(time.UnixMilli(v.LastCaughtUpTimestamp)); skew.Abs() > maxClockSkew {
+			return checkResult{
+				false,
+				fmt.Sprintf("clock skew between this host and controller %d is %v",
+					v.ReplicaID, skew.Abs().Round(time.Second)),
+				"Synchronize both clocks with NTP: records carry the producer's timestamp but expire by the broker's clock.",
+			}
+		}
+		return checkResult{true, "clocks are synchronized", ""}
+	}
+	return checkResult{false, "the controller quorum has no leader", "Start a majority of the controllers."}
+}
+
+// minOpenFiles is an open file limit that suffices for a few thousand partitions.
+const minOpenFiles = 10_000
+
+func checkOpenFileLimit() checkResult {
+	if err := validateOpenFileLimit(); err != nil {
+		return checkResult{false, err.Error(), "Run ulimit -n 100000, or set LimitNOFILE= in the systemd unit. Ignore this if the brokers run on other hosts."}
+	}
+	return checkResult{true, "the open file limit on this host is sufficient for a broker", ""}
+}
+
+var errLowOpenFileLimit = errors.New("the open file limit of this shell is below 10,000, which is too low for a broker")

@@ -1,0 +1,154 @@
+package cli
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"minikafka/internal/admin"
+)
+
+func configCommand() *cobra.Command {
+	return parentCommand("config", "Show, check and alter broker configs (for topic configs, see minikafka topic)",
+		configShowCommand(), configSetCommand(), configUnsetCommand())
+}
+
+func configShowCommand() *cobra.Command {
+	var broker int32
+	var all bool
+	cmd := &cobra.Command{
+		Use: "show [FILTER]", Short: "Show a broker's configs and their sources", Args: requireArgs("filter", 0, 1),
+		Example: "minikafka config show\nminikafka config show retention",
+	}
+	cmd.Flags().Int32Var(&broker, "broker", -1, "broker ID; -1 selects the lowest ID")
+	cmd.Flags().BoolVar(&all, "all", false, "include configs that have their default value")
+	return adminCommand(cmd, func(s *session, args []string) error {
+		if broker < 0 {
+			m, err := s.BrokerMetadata(s.ctx)
+			if err != nil {
+				return err
+			}
+			broker = slices.Min(m.Brokers.NodeIDs())
+		}
+		b, err := s.Broker(s.ctx, broker)
+		if err != nil {
+			return err
+		}
+		b.Configs = slices.DeleteFunc(b.Configs, func(c admin.Config) bool {
+			return len(args) == 0 && !all && c.Source == "DEFAULT_CONFIG" ||
+				!strings.Contains(c.Name, strings.Join(args, ""))
+		})
+		return s.printResult(b.Configs, func() {
+			rows := [][]string{{"NAME", "VALUE", "SOURCE"}}
+			for _, c := range b.Configs {
+				value := "none"
+				if c.Sensitive {
+					value = "(sensitive)"
+				} else if c.Value != nil {
+					value = *c.Value
+				}
+				rows = append(rows, []string{
+					c.Name,
+					value,
+					strings.ToLower(strings.ReplaceAll(strings.TrimSuffix(c.Source, "_CONFIG"), "_", " ")),
+				})
+			}
+			s.printTable(rows...)
+		})
+	})
+}
+
+func configSetCommand() *cobra.Command {
+	var brokers []int32
+	cmd := &cobra.Command{
+		Use:     "set NAME=VALUE…",
+		Short:   "Set dynamic broker configs, cluster-wide or per broker",
+		Args:    requireArgs("config", 1, -1),
+		Example: "minikafka config set log.retention.ms=7d",
+	}
+	force := addBrokerConfigFlags(cmd.Flags(), &brokers)
+	return adminCommand(cmd, func(s *session, args []string) error {
+		configValues, err := parseConfigs(args)
+		if err != nil {
+			return err
+		}
+		if err := s.alterBrokerConfigs(
+			admin.ConfigChange{Set: configValues, AllowUnknown: *force}, brokers,
+		); err != nil {
+			return err
+		}
+		s.warnIfMinISRExceedsReplicas(configValues)
+		return nil
+	})
+}
+
+// warnIfMinISRExceedsReplicas prints a warning if configValues sets min.insync.replicas above the
+// replication factor of one of the topics. Without topics, it checks all topics and the broker count.
+func (s *session) warnIfMinISRExceedsReplicas(configValues map[string]*string, topics ...string) {
+	value := configValues["min.insync.replicas"]
+	if value == nil {
+		return
+	}
+	minISR, _ := strconv.Atoi(*value) // The broker has validated the value.
+	m, err := s.Metadata(s.ctx, topics...)
+	if err != nil {
+		return // The change has succeeded, and the warning is only advice.
+	}
+	limit := ""
+	if len(topics) == 0 && minISR > len(m.Brokers) {
+		limit = fmt.Sprintf("the number of running brokers (%d)", len(m.Brokers))
+	}
+	for _, t := range m.Topics.Sorted() {
+		if replicas := t.Partitions.NumReplicas(); limit == "" && replicas > 0 && replicas < minISR {
+			limit = fmt.Sprintf("the replication factor of topic %s (%d)", t.Topic, replicas)
+		}
+	}
+	if limit != "" {
+		_, _ = fmt.Fprintf(s.stderr,
+			"warning: min.insync.replicas=%d exceeds %s. It is capped at each topic's replication factor, "+
+				"so acks=all then needs every replica.\n", minISR, limit)
+	}
+}
+
+func configUnsetCommand() *cobra.Command {
+	var brokers []int32
+	cmd := &cobra.Command{
+		Use:     "unset NAME…",
+		Short:   "Remove dynamic broker configs",
+		Args:    requireArgs("config", 1, -1),
+		Example: "minikafka config unset log.retention.ms",
+	}
+	force := addBrokerConfigFlags(cmd.Flags(), &brokers)
+	return adminCommand(cmd, func(s *session, args []string) error {
+		return s.alterBrokerConfigs(admin.ConfigChange{Unset: args, AllowUnknown: *force}, brokers)
+	})
+}
+
+func addBrokerConfigFlags(f *pflag.FlagSet, brokers *[]int32) (force *bool) {
+	f.Int32SliceVar(brokers, "broker", nil, "broker IDs to alter (default: cluster-wide)")
+	return f.Bool("force", false, "accept config names that the broker does not define")
+}
+
+// alterBrokerConfigs applies a change to the given brokers, or to the cluster-wide default if
+// brokers is empty.
+func (s *session) alterBrokerConfigs(change admin.ConfigChange, brokers []int32) error {
+	dataLoss := s.BrokerConfigDataLoss(s.ctx, change, brokers...)
+	if err := s.ChangeBrokerConfigs(s.ctx, change, brokers...); errors.Is(err, admin.ErrInvalidArgument) {
+		return usageError("%w\nNothing was changed. For the config of a broker plugin, add --force", err)
+	} else if err != nil {
+		return fmt.Errorf("failed to alter broker configs: %w", err)
+	}
+	if dataLoss != "" {
+		_, _ = fmt.Fprintf(s.stderr, "warning: %s of the topics that do not override it.\n", dataLoss)
+	}
+	if reason := admin.DefaultRejectsRecords(change); reason != "" {
+		_, _ = fmt.Fprintf(s.stderr, "warning: %s of the internal topics, and so stop groups and locks.\n", reason)
+	}
+	names := change.Names()
+	return s.printResult(names, func() { s.printf("Changed %s.\n", strings.Join(names, ", ")) })
+}

@@ -1,0 +1,607 @@
+package cli
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"os/signal"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"minikafka/internal/admin"
+	"minikafka/internal/kclient"
+	"minikafka/internal/lib/humanize"
+	"minikafka/internal/lib/logguard"
+	"minikafka/lock"
+)
+
+// topicDiscoveryInterval is how often --follow looks for new topics and partitions.
+const topicDiscoveryInterval = 2 * time.Second
+
+// consumeCmd holds the flags and the progress of the consume command.
+type consumeCmd struct {
+	commonFlags
+	from, until, group, format string
+	partitions                 []int32
+	remaining                  int // Number of records left to print. Negative means no limit.
+	follow, readCommitted      bool
+	fromBeginning, regex       bool
+	isolationLevel, output     string
+	share                      shareFlags
+	decoding                   recordDecoding
+
+	*session
+	names    []string         // The arguments: topic names, or patterns with --regex.
+	patterns []*regexp.Regexp // The compiled patterns.
+	topics   kadm.TopicDetails
+	print    recordPrinter
+	offsets  map[string]map[int32]int64 // Next offset to read in each selected partition.
+	// isIncomplete is true if an open transaction has withheld records that may be committed.
+	isIncomplete bool
+}
+
+func consumeCommand() *cobra.Command {
+	c := new(consumeCmd)
+	cmd := &cobra.Command{
+		Use:   "consume TOPIC…",
+		Short: "Print the records of topics as JSON lines or in a custom format",
+		Long: `Print the records of topics as JSON lines or in a custom format.
+
+By default, consume reads one partition after another from the earliest offset to the current high
+watermark, then exits. With --follow it keeps waiting for new records. With --group it starts at
+the group's committed offsets and commits the records it prints.
+
+Unlike Kafka's console consumer, it omits the records of aborted transactions and stops at the first
+open one. If that withholds any record outside the open transactions, it reads the other partitions
+and exits with status 3, unless --follow or --group is set. With --isolation-level read_uncommitted,
+it prints all records, and JSON lines mark the transactional ones with "transaction":"unknown".
+
+With --share-group it joins a share group, whose members divide the records among themselves, and
+acknowledges each record after printing it. A new share group starts at the latest offset, unless
+--offset or --from-beginning sets its share.auto.offset.reset.
+
+On a terminal, records with a schema ID are decoded with the schema registry. Redirected output keeps the
+original bytes, so that it can be produced again, unless --decode is set. --search, --key and --field match
+the decoded record in both cases, unless --decode=false is set. A group also commits or acknowledges the
+records that a filter omits.`,
+		Args: requireArgs("topic", 1, -1),
+		Example: `minikafka consume orders --follow
+minikafka consume orders -f '%k: %s\n'
+minikafka consume orders --offset -10
+minikafka consume orders -p 0 --offset 100 --until 200
+minikafka consume --regex 'order.*' --offset @1h --until @15m -n 100
+minikafka consume orders --decode --field 'total>100'
+minikafka consume orders --group billing
+minikafka consume orders --share-group workers --from-beginning -n 1`,
+	}
+	f := cmd.Flags()
+	f.BoolVar(&c.follow, "follow", false, "keep waiting for new records")
+	f.StringVar(&c.from, "offset", "earliest",
+		"start position: earliest, latest, an offset, -10 (last ten of each partition), @15m (15 minutes ago) or @2026-01-31T12:00:00Z")
+	f.StringVar(&c.until, "until", "latest", "end position, exclusive, in the same form as --offset")
+	f.StringVarP(&c.output, "output", "o", "json",
+		"output format: json (one line per record) or value (only the values)")
+	f.StringVarP(&c.format, "format", "f", "",
+		`kcat-style format: %t topic, %p partition, %o offset, %T timestamp in ms, %k key, %s value, %h headers, %K and %S lengths; \n newline`)
+	f.IntVarP(&c.remaining, "count", "n", -1, "exit after this many records")
+	f.StringVarP(&c.group, "group", "g", "",
+		"resume from and commit this group's offsets; with --follow, join the group")
+	f.Int32SliceVarP(&c.partitions, "partition", "p", nil, "consume only these partitions, such as 0,3")
+	f.BoolVarP(&c.regex, "regex", "r", false,
+		"treat each TOPIC as a regular expression for the whole name; with --follow, new topics match too")
+	f.BoolVar(&c.fromBeginning, "from-beginning", false, "same as --offset earliest, which is the default")
+	f.StringVar(&c.isolationLevel, "isolation-level", "",
+		"read_committed or read_uncommitted (default: the isolation.level property, else read_committed)")
+	f.BoolVar(&c.readCommitted, "committed", false, "alias for --isolation-level read_committed")
+	c.share.register(f)
+	c.decoding.register(addRegistryFlag(cmd).Flags())
+	return withCompletion(withSession(cmd, &c.commonFlags, func(s *session, args []string) (err error) {
+		c.session, c.names = s, args
+		if err := cmp.Or(
+			c.parseSelection(), c.parseOutput(f.Changed("output")), c.resolveIsolationLevel(), c.share.parse(f, c.from),
+			c.decoding.parse(s, f, logguard.IsTerminal(cmd.OutOrStdout())),
+		); err != nil {
+			return err
+		}
+		if err = c.run(); errors.Is(err, kerr.TopicAuthorizationFailed) {
+			return fmt.Errorf("failed to consume topic %s: %w", strings.Join(args, ", "), err)
+		}
+		return cmp.Or(err, c.out.Flush(), c.decodingResult())
+	}), (*session).topicNames)
+}
+
+// parseSelection validates the flags that select topics, partitions and offsets.
+func (c *consumeCmd) parseSelection() (err error) {
+	if c.from, err = parsePosition(c.from); err != nil {
+		return usageError("invalid --offset %w", err)
+	}
+	if c.until, err = parsePosition(c.until); err != nil {
+		return usageError("invalid --until %w", err)
+	}
+	start, startErr := strconv.ParseUint(c.from, 10, 63)
+	end, endErr := strconv.ParseUint(c.until, 10, 63)
+	switch {
+	case startErr == nil && endErr == nil && end < start:
+		return usageError("--until %d is before --offset %d", end, start)
+	case c.fromBeginning && c.from != "oldest":
+		return usageError("--from-beginning conflicts with --offset")
+	case c.follow && c.until != "newest":
+		return usageError("--until cannot be combined with --follow")
+	case strings.HasPrefix(cmp.Or(c.group, c.share.group), lock.GroupPrefix):
+		return usageError("group %s belongs to a lock and stores its fencing token; choose another name",
+			cmp.Or(c.group, c.share.group))
+	case len(c.partitions) > 0 && c.group != "":
+		return usageError("--partition %s cannot be combined with --group", humanize.IDs(c.partitions, ","))
+	case len(c.partitions) > 0 && c.regex:
+		return usageError("--partition %s cannot be combined with --regex", humanize.IDs(c.partitions, ","))
+	case !c.regex:
+		return nil
+	}
+	for i, name := range c.names {
+		c.names[i] = "^(?:" + name + ")$"
+		pattern, err := regexp.Compile(c.names[i])
+		if err != nil {
+			return usageError("invalid --regex %s: %w", name, err)
+		}
+		c.patterns = append(c.patterns, pattern)
+	}
+	return nil
+}
+
+// parseOutput selects the record printer from --output and --format.
+func (c *consumeCmd) parseOutput(outputSet bool) (err error) {
+	if _, err := parsePosition(c.output); err == nil {
+		return usageError("invalid --output %s: must be json or value; for a start position, use --offset %[1]s",
+			c.output)
+	}
+	switch {
+	case c.output != "json" && c.output != "value":
+		return usageError("invalid --output %s: must be json or value", c.output)
+	case outputSet && c.format != "":
+		return usageError("--output cannot be combined with --format")
+	case c.output == "value":
+		c.format = `%s\n`
+	}
+	if c.format == "" {
+		c.print = func(out *bufio.Writer, r *admin.Record) error { return r.WriteJSON(out) }
+		return nil
+	}
+	c.print, err = newRecordPrinter(c.format)
+	return err
+}
+
+// resolveIsolationLevel sets readCommitted from the flags, or else from the client properties.
+func (c *consumeCmd) resolveIsolationLevel() error {
+	if !slices.Contains([]string{"", "read_committed", "read_uncommitted"}, c.isolationLevel) {
+		return usageError("invalid --isolation-level %s: must be read_committed or read_uncommitted", c.isolationLevel)
+	}
+	c.readCommitted = c.readCommitted || cmp.Or(c.isolationLevel, c.props["isolation.level"]) != "read_uncommitted"
+	return nil
+}
+
+// parsePosition converts an --offset or --to value to the syntax of admin.Cluster.SeekOffsets.
+func parsePosition(text string) (string, error) {
+	since, isTime := strings.CutPrefix(text, "@")
+	if !isTime {
+		if known, ok := map[string]string{
+			"earliest": "oldest",
+			"latest":   "newest",
+			"start":    "oldest",
+			"end":      "newest",
+		}[text]; ok {
+			return known, nil
+		}
+		if _, err := strconv.ParseInt(text, 10, 64); err == nil {
+			return text, nil
+		}
+	} else if ago, ok := admin.ParseDuration(strings.TrimPrefix(since, "-")); ok {
+		return time.Now().Add(-ago).UTC().Format(time.RFC3339Nano), nil
+	} else if ms, err := strconv.ParseInt(since, 10, 64); err == nil {
+		return time.UnixMilli(ms).UTC().Format(time.RFC3339Nano), nil
+	} else {
+		for _, layout := range []string{time.RFC3339, "2006-01-02T15:04:05", "2006-01-02T15:04", time.DateOnly} {
+			if timestamp, err := time.ParseInLocation(layout, since, time.Local); err == nil {
+				return timestamp.UTC().Format(time.RFC3339Nano), nil
+			}
+		}
+	}
+	return "", fmt.Errorf(
+		"%q: must be earliest, latest, an offset, -N for the last N offsets, or a time such as @15m or @2026-01-31T12:00:00Z",
+		text)
+}
+
+func (c *consumeCmd) run() error {
+	if err := c.loadTopics(); err != nil {
+		return err
+	}
+	if c.share.group != "" {
+		return c.consumeAsShareMember()
+	}
+	if c.group != "" {
+		var stop func()
+		// Catch signals so that the printed offsets are committed before exit.
+		c.ctx, stop = signal.NotifyContext(c.ctx, os.Interrupt, syscall.SIGTERM)
+		defer stop()
+		if c.follow {
+			return c.consumeAsGroupMember()
+		}
+	}
+	endOffsets, err := c.initOffsets()
+	if err != nil {
+		return err
+	}
+	for _, topic := range c.topics.Names() {
+		for _, p := range slices.Sorted(maps.Keys(c.offsets[topic])) {
+			if err == nil {
+				err = c.consumePartition(topic, p, endOffsets[topic][p])
+			}
+		}
+	}
+	switch {
+	case c.group != "":
+		return cmp.Or(c.commitOffsets(), err)
+	case err == nil && c.isIncomplete && c.remaining != 0:
+		return exitErrorf(exitUnavailable,
+			"the output is incomplete: records follow an open transaction; see minikafka transaction list --open")
+	case err != nil || !c.follow || c.remaining == 0:
+		return err
+	}
+	return c.followPartitions()
+}
+
+// loadTopics loads the metadata of the selected topics.
+func (c *consumeCmd) loadTopics() (err error) {
+	c.topics = kadm.TopicDetails{}
+	if !c.regex {
+		for _, name := range c.names {
+			if c.topics[name], err = c.awaitTopic(name); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+	if c.topics, err = c.ListTopics(c.ctx); err != nil {
+		return err
+	}
+	maps.DeleteFunc(c.topics, func(name string, _ kadm.TopicDetail) bool { return !c.matchesPattern(name) })
+	if len(c.topics) == 0 && !c.follow {
+		return exitErrorf(exitNotFound, "no topic matches %s; see minikafka topic list", strings.Join(c.names, " or "))
+	} else if len(c.topics) == 0 {
+		_, _ = fmt.Fprintf(c.stderr, "waiting for a topic that matches %s\n", strings.Join(c.names, " or "))
+	}
+	return nil
+}
+
+// awaitTopic returns a topic's metadata. With --follow, it waits for the topic to be created.
+func (c *consumeCmd) awaitTopic(name string) (kadm.TopicDetail, error) {
+	t, err := c.FindTopic(c.ctx, name)
+	if !c.follow || !admin.IsNotFound(err) {
+		return t, c.suggestIfNotFound(err, "topic", name, c.topicNames)
+	}
+	_, _ = fmt.Fprintf(c.stderr, "waiting for topic %s, which does not exist yet\n", name)
+	for admin.IsNotFound(err) {
+		if !kclient.Sleep(c.ctx, 100*time.Millisecond) {
+			return t, c.ctx.Err()
+		}
+		t, err = c.FindTopic(c.ctx, name)
+	}
+	return t, err
+}
+
+// initOffsets sets the starting offset of each selected partition and returns the end offsets.
+func (c *consumeCmd) initOffsets() (endOffsets map[string]map[int32]int64, err error) {
+	c.offsets = map[string]map[int32]int64{}
+	endOffsets = map[string]map[int32]int64{}
+	for _, t := range c.topics.Sorted() {
+		err := c.withTimeout(requestTimeout, func() (err error) {
+			c.offsets[t.Topic], endOffsets[t.Topic], err = c.resolveRange(t)
+			return err
+		})
+		if err != nil {
+			return nil, err
+		}
+	}
+	if c.group != "" {
+		err = c.withTimeout(requestTimeout, c.seekToCommitted)
+	}
+	return endOffsets, err
+}
+
+// resolveRange returns the start and end offsets of a topic's selected partitions.
+func (c *consumeCmd) resolveRange(t kadm.TopicDetail) (start, end map[int32]int64, err error) {
+	selected := c.partitions
+	if len(selected) == 0 {
+		selected = t.Partitions.Numbers()
+	}
+	if start, err = c.ResolveOffsets(c.ctx, t, c.from); err != nil {
+		return nil, nil, err
+	}
+	if end, err = c.ResolveOffsets(c.ctx, t, c.until); err != nil {
+		return nil, nil, err
+	}
+	maps.DeleteFunc(start, func(p int32, _ int64) bool { return !slices.Contains(selected, p) })
+	for _, p := range selected {
+		_, exists := t.Partitions[p]
+		_, hasStart := start[p]
+		_, hasEnd := end[p]
+		if !exists {
+			return nil, nil, errNoPartition(t, p)
+		} else if !hasStart || !hasEnd {
+			return nil, nil, exitErrorf(exitUnavailable,
+				"partition %d of %s has no leader; run minikafka topic show %[2]s for diagnostics, or select another with --partition",
+				p, t.Topic)
+		}
+	}
+	return start, end, nil
+}
+
+func errNoPartition(t kadm.TopicDetail, p int32) error {
+	return exitErrorf(exitNotFound, "topic %s has no partition %d: it has %s, numbered from 0",
+		t.Topic, p, pluralize(len(t.Partitions), "partition"))
+}
+
+// seekToCommitted moves the starting offsets to the group's committed offsets. It fails if the
+// group has members.
+func (c *consumeCmd) seekToCommitted() error {
+	g, err := c.Group(c.ctx, c.group)
+	if admin.IsNotFound(err) { // A new group has no committed offsets.
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	if g.Type == admin.ShareGroupType {
+		return fmt.Errorf("%s is a share group; use --share-group or another name", c.group)
+	}
+	if len(g.Members) > 0 {
+		return fmt.Errorf("group %s already has %s; join it with --follow or stop the other consumers",
+			c.group, pluralize(len(g.Members), "member"))
+	}
+	for _, o := range g.Offsets {
+		if _, ok := c.offsets[o.Topic][o.Partition]; ok && o.Committed >= 0 {
+			c.offsets[o.Topic][o.Partition] = max(o.Committed, o.LogStartOffset)
+		}
+	}
+	return nil
+}
+
+// consumePartition prints the records of partition p up to, but not including, offset end.
+func (c *consumeCmd) consumePartition(topic string, p int32, end int64) error {
+	offsets := c.offsets[topic]
+	opts := kgo.ProcessFetchPartitionOpts{Topic: topic, Partition: p}
+	if c.readCommitted {
+		opts.IsolationLevel = kgo.ReadCommitted()
+	}
+	// A signal stops the loop; the caller then commits the printed offsets.
+	for offsets[p] < end && c.remaining != 0 && c.ctx.Err() == nil {
+		resp, err := c.Fetch(c.ctx, c.topics[topic], p, offsets[p], c.readCommitted)
+		// The partition leader may have changed.
+		if kclient.IsRetriable(err) {
+			if err = c.withTimeout(requestTimeout, func() error { return c.awaitLeader(topic, p) }); err == nil {
+				continue
+			}
+		}
+		if err != nil {
+			return err
+		}
+		opts.Offset = offsets[p]
+		read, next := kgo.ProcessFetchPartition(opts, resp, kgo.DefaultDecompressor(), nil)
+		if read.Err != nil {
+			return read.Err
+		}
+		// The remaining offsets are blocked by an open transaction or were removed by compaction.
+		if next == offsets[p] {
+			if c.readCommitted && resp.LastStableOffset <= next && next < resp.HighWatermark && !c.follow {
+				c.reportOpenTransaction(topic, p, resp.LastStableOffset, end)
+			}
+			return nil
+		}
+		read.Records = slices.DeleteFunc(read.Records, func(r *kgo.Record) bool { return r.Offset >= end })
+		if all, err := c.printRecords(read.Records); err != nil || !all {
+			return err
+		}
+		offsets[p] = min(next, end)
+	}
+	return nil
+}
+
+// reportOpenTransaction warns that partition p cannot be read up to offset end, and sets isIncomplete.
+// A group resumes at the blocked offset, so its output is never incomplete.
+func (c *consumeCmd) reportOpenTransaction(topic string, p int32, lastStableOffset, end int64) {
+	start := c.offsets[topic][p]
+	_, _ = fmt.Fprintf(c.stderr,
+		"warning: an open transaction blocks %s-%d at offset %d; to read past it, "+
+			"use --isolation-level read_uncommitted\n", topic, p, lastStableOffset)
+	if c.group == "" && !c.isIncomplete {
+		c.isIncomplete = !c.hasOnlyOpenRecords(topic, p, start, end)
+	}
+}
+
+// hasOnlyOpenRecords reports whether every record of partition p in [start, end) belongs to an open
+// transaction. It returns false if a request fails.
+func (c *consumeCmd) hasOnlyOpenRecords(topic string, p int32, start, end int64) bool {
+	ctx, cancel := context.WithTimeout(c.ctx, requestTimeout)
+	defer cancel()
+	described, err := c.DescribeProducers(ctx, kadm.TopicsSet{topic: {p: {}}})
+	if err != nil {
+		return false
+	}
+	producers := described[topic].Partitions[p].ActiveProducers
+	mayBeCommitted := func(r *kgo.Record) bool {
+		producer, ok := producers[r.ProducerID]
+		isOpen := ok && 0 <= producer.CurrentTxnStartOffset && producer.CurrentTxnStartOffset <= r.Offset
+		return r.Offset < end && !isOpen
+	}
+	opts := kgo.ProcessFetchPartitionOpts{Topic: topic, Partition: p, Offset: start}
+	for opts.Offset < end {
+		resp, err := c.Fetch(c.ctx, c.topics[topic], p, opts.Offset, false)
+		if err != nil {
+			return false
+		}
+		read, next := kgo.ProcessFetchPartition(opts, resp, kgo.DefaultDecompressor(), nil)
+		if read.Err != nil || next == opts.Offset || slices.ContainsFunc(read.Records, mayBeCommitted) {
+			return false
+		}
+		opts.Offset = next
+	}
+	return true
+}
+
+// awaitLeader polls the topic metadata until partition p has a leader.
+func (c *consumeCmd) awaitLeader(topic string, p int32) error {
+	for {
+		if !kclient.Sleep(c.ctx, 100*time.Millisecond) {
+			return c.ctx.Err()
+		}
+		t, err := c.FindTopic(c.ctx, topic)
+		if err != nil || t.Partitions[p].Leader >= 0 {
+			c.topics[topic] = t
+			return err
+		}
+	}
+}
+
+// printRecords prints the records that pass the filter until --count is reached, and reports whether it
+// handled all of them.
+func (c *consumeCmd) printRecords(records []*kgo.Record) (all bool, err error) {
+	for _, r := range records {
+		if c.remaining == 0 {
+			return false, c.out.Flush()
+		}
+		selected, err := c.selectRecord(r)
+		if selected != nil {
+			err = c.print(c.out, selected)
+			c.remaining--
+		}
+		if err != nil {
+			// The caller commits the preceding records, so they must have been written.
+			return false, cmp.Or(c.out.Flush(), err)
+		}
+		if offsets := c.offsets[r.Topic]; offsets != nil {
+			offsets[r.Partition] = r.Offset + 1
+		}
+	}
+	return true, c.out.Flush()
+}
+
+// commitOffsets commits the offsets that follow the last printed records.
+func (c *consumeCmd) commitOffsets() error {
+	offsets := kadm.Offsets{}
+	for topic, partitions := range c.offsets {
+		for p, offset := range partitions {
+			offsets.AddOffset(topic, p, offset, -1)
+		}
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(c.ctx), requestTimeout)
+	defer cancel()
+	return c.CommitAllOffsets(ctx, c.group, offsets)
+}
+
+// followPartitions prints new records from the current offsets, without joining a group.
+func (c *consumeCmd) followPartitions() error {
+	from := map[string]map[int32]kgo.Offset{}
+	for topic, partitions := range c.offsets {
+		from[topic] = map[int32]kgo.Offset{}
+		for p, offset := range partitions {
+			from[topic][p] = kgo.NewOffset().At(offset)
+		}
+	}
+	return c.pollAndPrint(kgo.ConsumePartitions(from))
+}
+
+// discoverPartitions periodically adds new partitions and matching topics to client, from their
+// start, until ctx is done. franz-go cannot combine a subscription with explicit offsets.
+func (c *consumeCmd) discoverPartitions(ctx context.Context, client *kgo.Client, known kadm.TopicsSet) {
+	names := c.names
+	if c.regex {
+		names = nil
+	}
+	for kclient.Sleep(ctx, topicDiscoveryInterval) {
+		topics, _ := c.ListTopics(ctx, names...) // The session reports outages.
+		topics.EachPartition(func(p kadm.PartitionDetail) {
+			if !known.Lookup(p.Topic, p.Partition) && (!c.regex || c.matchesPattern(p.Topic)) {
+				known.Add(p.Topic, p.Partition)
+				client.AddConsumePartitions(map[string]map[int32]kgo.Offset{p.Topic: {
+					p.Partition: kgo.NewOffset().AtStart(),
+				}})
+			}
+		})
+	}
+}
+
+func (c *consumeCmd) matchesPattern(topic string) bool {
+	return slices.ContainsFunc(c.patterns, func(p *regexp.Regexp) bool { return p.MatchString(topic) })
+}
+
+// consumeAsGroupMember joins the group and prints the records of the assigned partitions.
+func (c *consumeCmd) consumeAsGroupMember() error {
+	resetOffset := kgo.NewOffset().AtStart()
+	switch c.from {
+	case "oldest":
+	case "newest":
+		resetOffset = kgo.NewOffset().AtEnd()
+	default:
+		return usageError("--offset must be earliest or latest with --group and --follow; use minikafka group reset for other positions")
+	}
+	opts := []kgo.Opt{
+		kgo.ConsumerGroup(c.group), kgo.ConsumeTopics(c.names...), kgo.ConsumeResetOffset(resetOffset),
+		kgo.AutoCommitMarks(),
+		kgo.SessionTimeout(c.props.Millis("session.timeout.ms", 45*time.Second)),
+		kgo.MetadataMaxAge(topicDiscoveryInterval),
+	}
+	if c.regex {
+		opts = append(opts, kgo.ConsumeRegex())
+	}
+	return c.pollAndPrint(opts...)
+}
+
+func (c *consumeCmd) pollAndPrint(opts ...kgo.Opt) error {
+	if c.readCommitted {
+		opts = append(opts, kgo.FetchIsolationLevel(kgo.ReadCommitted()))
+	}
+	client, err := c.newClient(append(opts, kclient.RetryClosedConnections())...)
+	if err != nil {
+		return err
+	}
+	defer client.Close()
+	c.reportOutages.Store(true)
+	if c.group == "" && len(c.partitions) == 0 {
+		ctx, cancel := context.WithCancel(c.ctx)
+		defer cancel()
+		go c.discoverPartitions(ctx, client, c.topics.TopicsSet())
+	}
+	for c.remaining != 0 {
+		// A limit below 1 returns all buffered records.
+		fetches := client.PollRecords(c.ctx, c.remaining)
+		if c.ctx.Err() != nil {
+			break
+		}
+		if err := fetches.Err(); err != nil {
+			return err
+		}
+		records := fetches.Records()
+		if _, err := c.printRecords(records); err != nil {
+			return err
+		}
+		client.MarkCommitRecords(records...)
+	}
+	if c.group == "" {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(c.ctx), requestTimeout)
+	defer cancel()
+	return cmp.Or(client.CommitMarkedOffsets(ctx), client.LeaveGroupContext(ctx))
+}

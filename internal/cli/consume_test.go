@@ -1,0 +1,98 @@
+package cli
+
+import (
+	"io"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/internal/admin"
+)
+
+// listOffsetsHook is a client hook that runs after each ListOffsets response is read.
+type listOffsetsHook func()
+
+func (h listOffsetsHook) OnBrokerRead(_ kgo.BrokerMetadata, key int16, _ int, _, _ time.Duration, _ error) {
+	if key == kmsg.ListOffsets.Int16() {
+		h()
+	}
+}
+
+func TestConsumeFailsIfEndOffsetIsUnavailable(t *testing.T) {
+	s := startBrokerAndCLI(t)
+	s.run("", "produce", "orders", "first")
+	var responses atomic.Int32
+	client, err := kgo.NewClient(kgo.SeedBrokers(s.broker), kgo.RequestRetries(0),
+		kgo.WithHooks(listOffsetsHook(func() {
+			if responses.Add(1) == 2 { // Resolving the start offsets takes two requests.
+				s.run("", "topic", "delete", "orders")
+			}
+		})))
+	require.NoError(t, err)
+	defer client.Close()
+	c := &consumeCmd{from: "oldest", until: "newest", names: []string{"orders"}, remaining: -1}
+	c.session = &session{Cluster: admin.NewCluster(client), ctx: t.Context(), stderr: io.Discard}
+	require.NoError(t, c.loadTopics())
+	_, err = c.initOffsets()
+	require.ErrorContains(t, err, "partition 0 of orders has no leader")
+}
+
+func TestConsumeFailsIfOpenTransactionWithholdsOtherRecords(t *testing.T) {
+	s := startBrokerAndCLI(t)
+	s.run("", "topic", "create", "orders", "-p", "1")
+	s.run("", "produce", "refunds", "refund")
+	consume := func(flags ...string) string {
+		return s.run("", append([]string{"consume", "orders", "refunds", "-o", "value"}, flags...)...)
+	}
+	const printed = "refund\nwarning: an open transaction blocks orders-0 at offset 0; to read past it, " +
+		"use --isolation-level read_uncommitted\n"
+	const incomplete = printed + "the output is incomplete: records follow an open transaction; " +
+		"see minikafka transaction list --open\nstatus 3\n"
+	beginTransaction(s, "first", "orders")
+	second := beginTransaction(s, "second", "orders")
+	require.Equal(t, printed, consume(), "no record is committed")
+
+	require.NoError(t, second.EndTransaction(t.Context(), kgo.TryCommit))
+	require.NoError(t, second.BeginTransaction())
+	// This write succeeds only after the marker of the previous transaction.
+	require.NoError(t, second.ProduceSync(t.Context(), kgo.StringRecord("open")).FirstErr())
+	require.Equal(t, incomplete, consume())
+	require.Equal(t, printed, consume("--until", "1"))
+	require.Equal(t, printed, consume("-n", "1"))
+	require.Equal(t, printed, consume("--group", "billing"))
+	require.Equal(t, "refund\n", consume("--follow", "-n", "1"))
+}
+
+func TestBlockedOffsetIsLastStableOffset(t *testing.T) {
+	s := startBrokerAndCLI(t)
+	s.run("", "topic", "create", "orders", "-p", "1")
+	producer := beginTransaction(s, "payments", "orders")
+	require.NoError(t, producer.ProduceSync(t.Context(), kgo.StringRecord("b"), kgo.StringRecord("c")).FirstErr())
+	assert.Contains(t, s.run("", "consume", "orders", "--offset", "-1"), "blocks orders-0 at offset 0;")
+
+	require.NotContains(t, s.run("", "topic", "trim", "orders", "--before", "1"), "status")
+	assert.Regexp(t, `(?s)blocked at offset 1, 2 behind.*"payments"`, s.run("", "topic", "show", "orders"))
+}
+
+func TestFencingTokenCannotBeChangedAsOffset(t *testing.T) {
+	s := startBrokerAndCLI(t)
+	for range 2 {
+		require.Empty(t, s.run("", "lock", "run", "job", "--ttl", "5m", "--", "true"))
+	}
+	for _, line := range []string{
+		"group reset minikafka.lock.job --to 0",
+		"group reset minikafka.lock.job --shift-by -1",
+		"group reset minikafka.lock.new --create --to latest --topic __minikafka_locks",
+		"group delete-offsets minikafka.lock.job --topic __minikafka_locks",
+		"consume __minikafka_locks --group minikafka.lock.job",
+	} {
+		assert.Regexp(t, `(?s)fencing token.*status`, s.run("", strings.Fields(line)...), line)
+	}
+	require.Contains(t, s.run("", "lock", "describe", "job", "-o", "json"), `"token": 1,`)
+}

@@ -1,0 +1,153 @@
+package cli
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/spf13/pflag"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"minikafka/internal/admin"
+	"minikafka/internal/admin/recordfilter"
+	"minikafka/internal/admin/schema"
+	"minikafka/internal/kclient"
+	"minikafka/internal/lib/logguard"
+)
+
+const (
+	// maxDecodedBytes limits the JSON of one decoded key or value.
+	maxDecodedBytes = 32 << 20
+	// maxDecodeWarnings limits the warnings about records that fail to decode.
+	maxDecodeWarnings = 10
+	// registryRetryInterval is the time between the attempts to filter a record during an outage of the registry.
+	registryRetryInterval = time.Second
+)
+
+// recordDecoding holds the flags and the state with which consume decodes and filters records.
+type recordDecoding struct {
+	decode     bool
+	context    string
+	conditions recordfilter.Conditions
+
+	isRequested  bool            // --decode is set, so a failed lookup fails the command.
+	printDecoded bool            // The output shows decoded records.
+	decoder      *schema.Decoder // Nil with --decode=false.
+	filter       *recordfilter.Filter
+	warned       map[string]bool // The reasons that a warning has named.
+	failures     int             // The records that failed to decode.
+	lookupErr    error           // The first failure of the registry.
+}
+
+func (d *recordDecoding) register(f *pflag.FlagSet) {
+	f.BoolVar(&d.decode, "decode", false,
+		"print keys and values that have a schema, and integer and UUID keys, as JSON (default: only on a terminal)")
+	f.StringVar(&d.context, "schema-context", "",
+		"the schema registry context of the records' schema IDs, and of the references of schemas named by GUID")
+	f.StringVar(&d.conditions.Text, "search", "",
+		"print only records whose key, value or a header value contains this text, ignoring case")
+	f.StringVarP(&d.conditions.Key, "key", "k", "", "print only records with this key")
+	f.StringArrayVarP(&d.conditions.Headers, "header", "H", nil,
+		"print only records with this header, as name or name=value (repeatable)")
+	f.StringArrayVar(&d.conditions.Fields, "field", nil,
+		"print only records whose JSON or decoded value has this field, such as customer.id=42 or 'total>100' (repeatable)")
+}
+
+// parse validates the flags. toTerminal reports whether the records are printed to a terminal.
+func (d *recordDecoding) parse(s *session, f *pflag.FlagSet, toTerminal bool) (err error) {
+	if d.filter, err = recordfilter.New(d.conditions); err != nil {
+		return usageError("%w", err)
+	}
+	d.isRequested = d.decode
+	d.printDecoded = d.decode || toTerminal && !f.Changed("decode")
+	if ack, _ := f.GetString("ack"); ack == "reject" && !d.filter.IsEmpty() {
+		return usageError("--ack reject cannot be combined with a filter: it would also reject the omitted records")
+	}
+	if f.Changed("decode") && !d.decode || !d.printDecoded && d.filter.IsEmpty() {
+		return nil
+	}
+	d.decoder = &schema.Decoder{Registry: s.optionalRegistry(), Context: d.context, MaxBytes: maxDecodedBytes}
+	d.warned = map[string]bool{}
+	return nil
+}
+
+// selectRecord returns r in the form in which it is printed, or nil if it does not pass the filter. It returns an
+// error if the registry is needed to tell, so that the record is neither skipped nor committed.
+func (c *consumeCmd) selectRecord(r *kgo.Record) (*admin.Record, error) {
+	d := &c.decoding
+	record := newAdminRecord(r, c.readCommitted)
+	var decode func(*admin.Record)
+	isDecoded := false
+	if d.decoder != nil {
+		decode = func(record *admin.Record) {
+			d.decoder.Decode(c.ctx, record)
+			isDecoded = true
+		}
+	}
+	matches, unknown := d.filter.Match(record, decode)
+	for attempt := 0; c.follow && errors.Is(unknown, admin.ErrUnavailable); attempt++ {
+		if attempt == 0 {
+			_ = c.out.Flush() // Write errors are reported by the final flush.
+			_, _ = fmt.Fprintf(c.stderr, "waiting for the schema registry: %s\n", logguard.Escape(unknown.Error(), ""))
+		}
+		if !kclient.Sleep(c.ctx, registryRetryInterval) {
+			break
+		}
+		matches, unknown = d.filter.Match(record, decode)
+	}
+	switch {
+	case schema.MayBeDecodable(unknown):
+		return nil, annotateRegistryError(fmt.Errorf(
+			"failed to filter %s-%d at offset %d (to filter the raw bytes, add --decode=false): %w",
+			r.Topic, r.Partition, r.Offset, unknown))
+	case !matches:
+		c.reportDecodeFailure(r, unknown)
+		return nil, nil //nolint:nilnil // The record is filtered out.
+	case !d.printDecoded:
+		record.DecodedKey, record.DecodedValue = admin.Decoded{}, admin.Decoded{}
+	case !isDecoded:
+		decode(record)
+	}
+	c.reportDecodeFailure(r, cmp.Or(record.DecodedValue.Err, record.DecodedKey.Err))
+	return record, nil
+}
+
+// needsRegistry reports whether a record failed to decode because of the registry rather than its own bytes.
+func needsRegistry(err error) bool {
+	return schema.IsLookupFailure(err) || errors.Is(err, schema.ErrNoRegistry)
+}
+
+// reportDecodeFailure warns once about each reason why records fail to decode. err may be nil.
+func (c *consumeCmd) reportDecodeFailure(r *kgo.Record, err error) {
+	if err == nil {
+		return
+	}
+	d := &c.decoding
+	d.failures++
+	if needsRegistry(err) {
+		d.lookupErr = cmp.Or(d.lookupErr, err)
+	}
+	if reason := err.Error(); !d.warned[reason] && len(d.warned) < maxDecodeWarnings {
+		d.warned[reason] = true
+		if errors.Is(err, schema.ErrNoRegistry) {
+			reason += ", or use --" + registryFlag + " URL"
+		}
+		_ = c.out.Flush() // Write errors are reported by the final flush.
+		_, _ = fmt.Fprintf(c.stderr, "warning: cannot decode %s-%d at offset %d: %s\n",
+			r.Topic, r.Partition, r.Offset, logguard.Escape(reason, ""))
+	}
+}
+
+// decodingResult returns the error of a command that was asked to decode, but could not use the registry.
+func (c *consumeCmd) decodingResult() error {
+	d := &c.decoding
+	if d.isRequested && d.lookupErr != nil {
+		return annotateRegistryError(
+			fmt.Errorf("failed to decode %s: %w", pluralize(d.failures, "record"), d.lookupErr))
+	}
+	if d.failures > len(d.warned) {
+		_, _ = fmt.Fprintf(c.stderr, "warning: failed to decode %s in total\n", pluralize(d.failures, "record"))
+	}
+	return nil
+}

@@ -1,0 +1,192 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/signal"
+	"syscall"
+
+	"github.com/spf13/pflag"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"minikafka/internal/admin"
+	"minikafka/internal/kclient"
+)
+
+// shareFetchRecords is the number of records that consume holds at a time, as in Java's default.
+const shareFetchRecords = 500
+
+// shareFlags holds the flags of consume that apply to share groups.
+type shareFlags struct {
+	group, ack string
+	status     kgo.AckStatus
+	// offsetReset is the share.auto.offset.reset to set, or empty to keep the group's.
+	offsetReset string
+}
+
+func (s *shareFlags) register(f *pflag.FlagSet) {
+	f.StringVar(&s.group, "share-group", "",
+		"join this share group and print records until --count is reached or the command is interrupted")
+	f.StringVar(&s.ack, "ack", "accept",
+		"with --share-group, the acknowledgement for printed records: accept, release or reject")
+}
+
+// parse validates the flags. from is the parsed --offset.
+func (s *shareFlags) parse(f *pflag.FlagSet, from string) error {
+	if !f.Changed("share-group") {
+		if f.Changed("ack") {
+			return usageError("--ack requires --share-group")
+		}
+		return nil
+	}
+	if s.group == "" {
+		return usageError("--share-group needs a group name")
+	}
+	for _, name := range []string{"group", "partition", "regex", "until"} {
+		if f.Changed(name) {
+			return usageError("--%s cannot be combined with --share-group", name)
+		}
+	}
+	if f.Changed("isolation-level") || f.Changed("committed") {
+		return usageError("a share group's isolation level is its config share.isolation.level, not a flag")
+	}
+	var ok bool
+	s.status, ok = map[string]kgo.AckStatus{
+		"accept":  kgo.AckAccept,
+		"release": kgo.AckRelease,
+		"reject":  kgo.AckReject,
+	}[s.ack]
+	if !ok {
+		return usageError("invalid --ack %s: must be accept, release or reject", s.ack)
+	}
+	if f.Changed("offset") || f.Changed("from-beginning") {
+		if s.offsetReset, ok = map[string]string{"oldest": "earliest", "newest": "latest"}[from]; !ok {
+			return usageError(
+				"--offset must be earliest or latest with --share-group; use minikafka group reset for other positions")
+		}
+	}
+	return nil
+}
+
+// consumeAsShareMember joins the share group and acknowledges each record after printing it.
+func (c *consumeCmd) consumeAsShareMember() error {
+	if err := c.withTimeout(requestTimeout, c.prepareShareGroup); err != nil {
+		return err
+	}
+	ctx, stop := signal.NotifyContext(c.ctx, os.Interrupt, syscall.SIGTERM)
+	defer stop()
+	ackErrs := make(chan error, 1)
+	maxRecords := shareFetchRecords
+	if c.remaining > 0 {
+		maxRecords = min(maxRecords, c.remaining)
+	}
+	// A strict limit avoids acquiring records that are not printed, which would use up one of their
+	// delivery attempts.
+	client, err := c.newClient(kgo.ShareGroup(c.share.group), kgo.ConsumeTopics(c.names...),
+		kgo.ShareMaxRecords(int32(maxRecords)), kgo.ShareMaxRecordsStrict(), kclient.RetryClosedConnections(),
+		kgo.ShareAckCallback(func(_ *kgo.Client, results kgo.ShareAckResults) {
+			if err := results.Error(); err != nil {
+				select {
+				case ackErrs <- err:
+				default:
+				}
+			}
+		}))
+	if err != nil {
+		return err
+	}
+	defer client.Close()
+	c.reportOutages.Store(true)
+	for c.remaining != 0 {
+		fetches := client.PollRecords(ctx, c.remaining)
+		if ctx.Err() != nil {
+			client.MarkAcks(kgo.AckRelease)
+			return nil
+		}
+		if _, err = c.printRecords(fetches.Records()); err != nil {
+			client.MarkAcks(kgo.AckRelease)
+			return err
+		}
+		client.MarkAcks(c.share.status)
+		if err := cmp.Or(c.flushShareAcks(client, ackErrs), fetches.Err()); err != nil {
+			return fmt.Errorf("share group %s: %w", c.share.group, err)
+		}
+	}
+	return nil
+}
+
+// flushShareAcks waits for the acknowledgements. A failure, for example after a leader change, is
+// only a warning unless the command is about to exit.
+func (c *consumeCmd) flushShareAcks(client *kgo.Client, ackErrs <-chan error) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(c.ctx), requestTimeout)
+	defer cancel()
+	err := client.FlushAcks(ctx)
+	select {
+	case err = <-ackErrs:
+	default:
+	}
+	if err == nil {
+		return nil
+	}
+	err = fmt.Errorf("failed to acknowledge printed records, which will be delivered again: %w", err)
+	if c.remaining == 0 {
+		return err
+	}
+	_, _ = fmt.Fprintln(c.stderr, "warning:", err)
+	return nil
+}
+
+// prepareShareGroup checks the group's type and applies --offset. Without that flag, it explains
+// where a new group starts.
+func (c *consumeCmd) prepareShareGroup() error {
+	const key = "share.auto.offset.reset"
+	// The client would retry forever to join a group of another type.
+	g, err := c.FindGroup(c.ctx, c.share.group)
+	isNew := admin.IsNotFound(err)
+	if errors.Is(err, admin.ErrUnavailable) { // The client waits for the coordinator.
+		_, _ = fmt.Fprintln(c.stderr, "warning:", err)
+	} else if err != nil && !isNew {
+		return err
+	}
+	isolationLevel, _ := c.groupConfig("share.isolation.level") // If it is unknown, records are marked.
+	c.readCommitted = isolationLevel == "read_committed"
+	switch {
+	case err == nil && g.Type != admin.ShareGroupType:
+		return fmt.Errorf("%s is a %s group, not a share group; use --group or another name", c.share.group, g.Type)
+	case c.share.offsetReset != "":
+		return c.setGroupConfig(key, c.share.offsetReset)
+	case !isNew:
+		return nil
+	}
+	if value, err := c.groupConfig(key); err == nil && value == "latest" {
+		_, _ = fmt.Fprintf(c.stderr,
+			"new share group %s receives only records produced from now on; a new group started with --from-beginning also receives older ones\n",
+			c.share.group)
+	}
+	return nil
+}
+
+func (c *consumeCmd) groupConfig(key string) (string, error) {
+	query := kclient.ConfigQuery{Resource: kclient.GroupResource(c.share.group), Keys: []string{key}}
+	configs, err := kclient.DescribeResource(c.ctx, c.client, query)
+	return configs.Values()[key], err
+}
+
+// setGroupConfig sets a config of the share group, unless it already has that value.
+func (c *consumeCmd) setGroupConfig(key, value string) error {
+	if current, err := c.groupConfig(key); err == nil && current == value {
+		return nil
+	}
+	change := kclient.ConfigChange{
+		Resource: kclient.GroupResource(c.share.group),
+		Ops:      []kclient.ConfigOp{kclient.SetConfig(key, &value)},
+	}
+	if err := kclient.AlterResource(c.ctx, c.client, change); err != nil {
+		return fmt.Errorf("failed to set %s=%s for group %s: %w",
+			key, value, c.share.group, admin.WithoutErrorCode(err))
+	}
+	return nil
+}

@@ -1,0 +1,105 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"minikafka/internal/admin"
+	"minikafka/internal/kclient"
+	"minikafka/internal/lib/humanize"
+)
+
+// The configs that turn on durable mode (ADR 0037) with the value 1.
+const (
+	brokerFlushKey = "log.flush.interval.messages"
+	topicFlushKey  = "flush.messages"
+)
+
+// durabilityCheckTimeout keeps a broker that stops responding from delaying the other results.
+const durabilityCheckTimeout = 5 * time.Second
+
+// checkDurability reports whether the given brokers run in durable mode. It warns if they disagree, or if
+// topics of a durable cluster turn the mode off.
+func (s *session) checkDurability(brokers []int32) checkResult {
+	ctx, cancel := context.WithTimeout(s.ctx, durabilityCheckTimeout)
+	defer cancel()
+	unknown := func(err error) checkResult {
+		return checkResult{true, "failed to check durable mode: " + admin.ErrorMessage(err),
+			"The brokers must respond, and the principal needs DescribeConfigs on the cluster and the topics."}
+	}
+	byValue := map[string][]int32{}
+	for _, id := range brokers {
+		configs, err := kclient.DescribeResource(ctx, kclient.Broker(s.client, id),
+			kclient.ConfigQuery{Resource: kclient.BrokerResource(id), Keys: []string{brokerFlushKey}})
+		if err != nil {
+			return unknown(err)
+		}
+		value := cmp.Or(configs.Values()[brokerFlushKey], "no value")
+		byValue[value] = append(byValue[value], id)
+	}
+	if len(byValue) > 1 {
+		var groups []string
+		for _, value := range slices.Sorted(maps.Keys(byValue)) {
+			groups = append(groups, value+" on "+describeBrokerIDs(byValue[value]))
+		}
+		return checkResult{true, fmt.Sprintf("brokers disagree on %s: %s", brokerFlushKey, strings.Join(groups, "; ")),
+			"A write is durable only on the brokers with the value 1. Set one cluster-wide default, and delete the " +
+				"overrides of single brokers: docs/operations/deploy.md#durability."}
+	}
+	scope := " on " + describeBrokerIDs(brokers)
+	if byValue["1"] == nil {
+		return checkResult{true, "durable mode is off" + scope, ""}
+	}
+	names, err := s.nonDurableTopics(ctx, brokers[0])
+	if err != nil {
+		return unknown(err)
+	}
+	if len(names) == 0 {
+		return checkResult{true, "durable mode is on" + scope, ""}
+	}
+	examples := strings.Join(names[:min(len(names), maxExamples)], ", ")
+	if len(names) > maxExamples {
+		examples += fmt.Sprintf(" and %d more", len(names)-maxExamples)
+	}
+	return checkResult{true, fmt.Sprintf("durable mode is on, but %s turns it off for %s: %s",
+		topicFlushKey, pluralize(len(names), "topic"), examples),
+		"A power failure can lose their acknowledged records. Unless that is intended, run: " +
+			"minikafka topic alter TOPIC -c flush.messages=1"}
+}
+
+func describeBrokerIDs(ids []int32) string {
+	if len(ids) == 1 {
+		return fmt.Sprint("broker ", ids[0])
+	}
+	return "brokers " + humanize.IDs(ids, ", ")
+}
+
+// nonDurableTopics returns the sorted names of the user topics whose flush.messages is not 1 on a broker.
+func (s *session) nonDurableTopics(ctx context.Context, broker int32) (names []string, err error) {
+	m, err := s.Metadata(ctx)
+	if err != nil {
+		return nil, err
+	}
+	var queries []kclient.ConfigQuery
+	for _, t := range m.Topics.Sorted() {
+		if !t.IsInternal {
+			queries = append(queries,
+				kclient.ConfigQuery{Resource: kclient.TopicResource(t.Topic), Keys: []string{topicFlushKey}})
+		}
+	}
+	results, err := kclient.DescribeConfigs(ctx, kclient.Broker(s.client, broker), queries...)
+	for _, r := range results {
+		if r.Err != nil {
+			return nil, fmt.Errorf("topic %s: %w", r.Name, r.Err)
+		}
+		if r.Values()[topicFlushKey] != "1" {
+			names = append(names, r.Name)
+		}
+	}
+	return names, err
+}

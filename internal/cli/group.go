@@ -1,0 +1,258 @@
+package cli
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"minikafka/internal/admin"
+)
+
+func groupCommand() *cobra.Command {
+	return parentCommand("group", "List, describe, reset and delete consumer groups and share groups",
+		groupListCommand(), groupShowCommand(), groupResetCommand(), groupDeleteOffsetsCommand(), groupDeleteCommand())
+}
+
+func groupListCommand() *cobra.Command {
+	return adminCommand(&cobra.Command{
+		Use:     "list [FILTER]",
+		Short:   "List groups with their lag",
+		Args:    requireArgs("filter", 0, 1),
+		Example: "minikafka group list",
+	}, func(s *session, args []string) error {
+		groups, err := s.Groups(s.ctx)
+		if err != nil {
+			return err
+		}
+		groups = slices.DeleteFunc(groups, func(g admin.Group) bool {
+			return !strings.Contains(g.Name, strings.Join(args, ""))
+		})
+		return s.printResult(groups, func() {
+			if len(groups) == 0 && s.isComplete() {
+				s.printHint(
+					"No groups found. A group is created by its first consumer: minikafka consume TOPIC --group NAME")
+			}
+			rows := [][]string{{"GROUP", "STATE", "LAG", "PROTOCOL"}}
+			for _, g := range groups {
+				rows = append(rows, []string{g.Name, g.State, formatCount(g.Lag), g.Type})
+			}
+			s.printTable(rows...)
+		})
+	})
+}
+
+// groupDescription is the output of "group show": the group's details and diagnostics.
+type groupDescription struct {
+	*admin.GroupDetail
+	Findings []admin.Finding `json:"findings"`
+}
+
+func groupShowCommand() *cobra.Command {
+	return withCompletion(adminCommand(&cobra.Command{
+		Use:     "show GROUP",
+		Aliases: []string{"describe"},
+		Short:   "Show a group's members, lag and diagnostics",
+		Args:    requireArgs("group", 1, 1),
+		Example: "minikafka group show billing",
+	}, func(s *session, args []string) error {
+		g, err := s.Group(s.ctx, args[0])
+		if err != nil {
+			return s.suggestIfNotFound(err, "group", args[0], s.groupNames)
+		}
+		findings, err := s.DiagnoseGroup(s.ctx, g)
+		if err != nil {
+			return err
+		}
+		return s.printResult(groupDescription{g, findings}, func() {
+			s.printf("Group %s is %s: %s, lag %s, coordinator %d.\n\n",
+				g.Name, g.State, pluralize(len(g.Members), "member"), formatCount(g.Lag), g.Coordinator)
+			s.printTable(offsetRows(g)...)
+			if g.Type == admin.StreamsGroupType && len(g.Members) > 0 {
+				s.printf("\n")
+				s.printTable(taskRows(g)...)
+			}
+			if len(findings) == 0 && s.isComplete() {
+				s.printf("\nNo problems detected.\n")
+			}
+			s.printFindings(findings)
+		})
+	}), (*session).groupNames)
+}
+
+func offsetRows(g *admin.GroupDetail) [][]string {
+	consumers := map[string]string{"": "none"}
+	for _, m := range g.Members {
+		consumers[m.ID] = m.ClientID + " on " + strings.TrimPrefix(m.Host, "/")
+	}
+	rows := [][]string{{"TOPIC", "PARTITION", "COMMITTED", "HIGH-WATERMARK", "LAG", "CONSUMER"}}
+	if g.Type == admin.ShareGroupType {
+		rows[0][2] = "START-OFFSET"
+		rows[0][5] = "CONSUMERS"
+	}
+	for _, o := range g.Offsets {
+		consumer := consumers[o.Member]
+		if g.Type == admin.ShareGroupType {
+			consumer = fmt.Sprint(countAssignedMembers(g.Members, o.Topic, o.Partition))
+		}
+		committed := "none"
+		if o.Committed >= 0 || o.IsUnavailable() {
+			committed = formatCount(o.Committed)
+		}
+		rows = append(rows, []string{
+			o.Topic, fmt.Sprint(o.Partition), committed, formatCount(o.HighWatermark), formatCount(o.Lag), consumer,
+		})
+	}
+	return rows
+}
+
+func taskRows(g *admin.GroupDetail) [][]string {
+	format := func(tasks []string) string { return cmp.Or(strings.Join(tasks, ","), "none") }
+	rows := [][]string{{"MEMBER", "PROCESS", "ACTIVE-TASKS", "STANDBY-TASKS"}}
+	for _, m := range g.Members {
+		rows = append(rows, []string{
+			m.ClientID, m.Streams.ProcessID, format(m.Streams.ActiveTasks), format(m.Streams.StandbyTasks),
+		})
+	}
+	return rows
+}
+
+func countAssignedMembers(members []admin.Member, topic string, partition int32) (n int) {
+	for _, m := range members {
+		for _, t := range m.Partitions {
+			if t.Topic == topic && slices.Contains(t.Partitions, partition) {
+				n++
+			}
+		}
+	}
+	return n
+}
+
+func groupResetCommand() *cobra.Command {
+	var reset admin.OffsetReset
+	cmd := &cobra.Command{
+		Use:   "reset GROUP (--to POSITION | --shift-by N)",
+		Short: "Reset the offsets of an inactive consumer group or share group",
+		Args:  requireArgs("group", 1, 1),
+		Example: `minikafka group reset billing --to earliest --dry-run
+minikafka group reset billing --to @2h --topic orders
+minikafka group reset billing --to 42 --topic orders --partition 0
+minikafka group reset billing --shift-by -10
+minikafka group reset reports --create --to latest --topic orders`,
+	}
+	f := cmd.Flags()
+	to := f.String("to", "",
+		"target position: earliest, latest, an offset, -10 (last ten of each partition), @2h (two hours ago) or @2026-01-31T12:00:00Z")
+	f.Int64Var(&reset.ShiftBy, "shift-by", 0, "move the committed offsets forward, or back if negative, within the log")
+	f.StringSliceVar(&reset.Topics, "topic", nil, "topics to reset (default: all topics with committed offsets)")
+	f.Int32SliceVarP(&reset.Partitions, "partition", "p", nil, "reset only these partitions of --topic, such as 0,3")
+	f.BoolVar(&reset.Create, "create", false, "create the consumer group if it does not exist; requires --topic")
+	f.BoolVar(&reset.DryRun, "dry-run", false, "print the new offsets without committing them")
+	return withCompletion(adminCommand(cmd, func(s *session, args []string) (err error) {
+		switch isShift := f.Changed("shift-by"); {
+		case isShift && (f.Changed("to") || reset.Create):
+			return usageError("--shift-by cannot be combined with --to or --create")
+		case isShift && reset.ShiftBy == 0:
+			return usageError("invalid --shift-by 0: must be positive or negative")
+		case len(reset.Topics) == 0 && (reset.Create || len(reset.Partitions) > 0):
+			return usageError("--partition and --create require --topic")
+		case !isShift:
+			if reset.To, err = parsePosition(*to); err != nil {
+				return usageError("invalid --to %w", err)
+			}
+		}
+		changes, err := s.resetOffsets(args[0], reset)
+		if err != nil {
+			return err
+		}
+		if len(changes) == 0 {
+			return exitErrorf(exitNotFound, "group %s has no committed offsets to reset; use --topic with --to",
+				args[0])
+		}
+		return s.printOffsetChanges(changes, "OFFSET", reset.DryRun)
+	}), (*session).groupNames)
+}
+
+// printOffsetChanges prints the result of a command that moves or deletes offsets. column names the kind
+// of offset.
+func (s *session) printOffsetChanges(changes []admin.OffsetChange, column string, dryRun bool) error {
+	format := func(offset int64) string {
+		if offset < 0 {
+			return "none"
+		}
+		return formatCount(offset)
+	}
+	return s.printResult(changes, func() {
+		rows := [][]string{{"TOPIC", "PARTITION", "OLD-" + column, "NEW-" + column}}
+		for _, c := range changes {
+			rows = append(rows, []string{c.Topic, fmt.Sprint(c.Partition), format(c.From), format(c.To)})
+		}
+		s.printTable(rows...)
+		if dryRun {
+			s.printf("Dry run: no offsets were changed.\n")
+		}
+	})
+}
+
+func groupDeleteOffsetsCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "delete-offsets GROUP --topic TOPIC",
+		Short: "Delete a group's offsets for a topic that it no longer consumes",
+		Args:  requireArgs("group", 1, 1),
+		Example: `minikafka group delete-offsets billing --topic orders --dry-run
+minikafka group delete-offsets billing --topic orders --partition 0`,
+	}
+	f := cmd.Flags()
+	topic := f.String("topic", "", "topic whose offsets to delete")
+	partitions := f.Int32SliceP("partition", "p", nil, "delete only the offsets of these partitions, such as 0,3")
+	dryRun := f.Bool("dry-run", false, "print the offsets without deleting them")
+	return withCompletion(adminCommand(cmd, func(s *session, args []string) error {
+		if *topic == "" {
+			return usageError("%s: --topic is required; to delete all offsets, use minikafka group delete",
+				cmd.CommandPath())
+		}
+		changes, err := s.DeleteGroupOffsets(s.ctx, args[0], *topic, *partitions, *dryRun)
+		if err != nil {
+			return err
+		}
+		return s.printOffsetChanges(changes, "OFFSET", *dryRun)
+	}), (*session).groupNames)
+}
+
+// resetOffsets resets a group's offsets, with suggestions for misspelled names.
+func (s *session) resetOffsets(group string, reset admin.OffsetReset) ([]admin.OffsetChange, error) {
+	switch _, err := s.Group(s.ctx, group); {
+	case err == nil, reset.Create && admin.IsNotFound(err):
+	case admin.IsNotFound(err) && len(reset.Topics) > 0:
+		return nil, fmt.Errorf("%w\nTo set the offsets of a new group, add --create",
+			s.suggestIfNotFound(err, "group", group, s.groupNames))
+	default:
+		return nil, s.suggestIfNotFound(err, "group", group, s.groupNames)
+	}
+	for _, topic := range reset.Topics {
+		if _, err := s.lookupTopic(topic); err != nil {
+			return nil, err
+		}
+	}
+	return s.ResetGroupOffsets(s.ctx, group, reset)
+}
+
+func groupDeleteCommand() *cobra.Command {
+	return withCompletion(adminCommand(&cobra.Command{
+		Use:     "delete GROUP…",
+		Short:   "Delete inactive groups and their committed offsets",
+		Args:    requireArgs("group", 1, -1),
+		Example: "minikafka group delete billing",
+	}, func(s *session, args []string) error {
+		return s.applyToEach("Deleted group %s.\n", args, func(name string) error {
+			err := s.DeleteInactiveGroup(s.ctx, name)
+			if errors.Is(err, admin.ErrRejected) {
+				return fmt.Errorf("%w (see minikafka group show %s)", err, name)
+			}
+			return s.suggestIfNotFound(err, "group", name, s.groupNames)
+		})
+	}), (*session).groupNames)
+}

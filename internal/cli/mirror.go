@@ -1,0 +1,362 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/signal"
+	"strconv"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"minikafka/internal/admin"
+	"minikafka/internal/admin/mirror"
+	"minikafka/internal/kclient/properties"
+	"minikafka/internal/lib/logguard"
+	"minikafka/internal/spec/mirrorspec"
+)
+
+// defaultMirrorWait bounds a mirror command unless --wait is set.
+const defaultMirrorWait = 5 * time.Minute
+
+func mirrorCommand() *cobra.Command {
+	cmd := parentCommand("mirror", "Mirror another cluster's topics, and fail over to them",
+		mirrorCreateCommand(), mirrorAlterCommand(), mirrorListCommand(), mirrorDescribeCommand(), mirrorPauseCommand(),
+		mirrorResumeCommand(),
+		mirrorDeleteCommand(), mirrorVerifyCommand(), promoteCommand(), failoverCommand(), failbackCommand(),
+		resyncCommand(),
+		unfreezeCommand())
+	cmd.Long = "A mirror keeps read-only copies of another cluster's topics, with the same offsets, and copies its\n" +
+		"group offsets. --bootstrap-server is the cluster that holds the copies. An interrupted command\n" +
+		"continues when you run it again."
+	return cmd
+}
+
+// withMirrorAdmin makes cmd call run with a mirror.Admin that reports progress on standard error.
+// The command is limited by its --wait flag, if it has one.
+func withMirrorAdmin(cmd *cobra.Command, run func(*session, *mirror.Admin, []string) error) *cobra.Command {
+	return withOutputFlag(cmd, func(s *session, args []string) error {
+		wait, err := cmd.Flags().GetDuration("wait")
+		if err != nil {
+			wait = time.Minute
+		} else if wait <= 0 {
+			return usageError("invalid --wait %v: must be positive", wait)
+		}
+		a, err := mirror.NewAdmin(s.client)
+		if err != nil {
+			return err
+		}
+		defer a.Close()
+		a.Progress = func(message string) { _, _ = fmt.Fprintln(s.stderr, logguard.Escape(message, "")) }
+		// An interrupted promotion unfreezes its source. A second signal ends the process.
+		interruptible, stop := signal.NotifyContext(s.ctx, os.Interrupt, syscall.SIGTERM)
+		defer stop()
+		context.AfterFunc(interruptible, stop)
+		ctx, cancel := context.WithTimeout(interruptible, wait)
+		defer cancel()
+		parent := s.ctx
+		s.ctx = ctx
+		err = run(s, a, args)
+		s.ctx = parent
+		return mirrorExitError(err, errors.Is(ctx.Err(), context.DeadlineExceeded) && cmd.Flags().Lookup("wait") != nil)
+	})
+}
+
+// mirrorExitError adds the exit code to the error of a mirror operation.
+func mirrorExitError(err error, waitExpired bool) error {
+	switch {
+	case err == nil:
+		return nil
+	case errors.As(err, new(*exitError)):
+		return err
+	case errors.Is(err, mirror.ErrWaitExpired), waitExpired:
+		return &exitError{exitMismatch, err}
+	case errors.Is(err, admin.ErrInvalidArgument):
+		return &exitError{exitUsage, err}
+	case errors.Is(err, admin.ErrUnavailable):
+		return &exitError{exitUnavailable, err}
+	case errors.Is(err, admin.ErrRejected):
+		return &exitError{exitFailure, err}
+	}
+	return err
+}
+
+// mirrorNameCommand returns a command whose only argument is the name of an existing mirror.
+func mirrorNameCommand(name, short, example string) *cobra.Command {
+	return withCompletion(&cobra.Command{
+		Use:     name + " NAME",
+		Short:   short,
+		Args:    requireArgs("mirror name", 1, 1),
+		Example: example,
+	}, (*session).mirrorNames)
+}
+
+func (s *session) mirrorNames() []string {
+	names, _ := mirror.Names(s.ctx, s.client) // On error, no names are suggested.
+	return names
+}
+
+func addSourceConfigFlag(cmd *cobra.Command) *string {
+	return cmd.Flags().String("source-config", "",
+		"client properties file with the TLS and SASL configs for the source")
+}
+
+func addTopicsFlag(cmd *cobra.Command) *[]string {
+	return cmd.Flags().StringSlice("topic", nil, "local name of a topic of the mirror (repeatable; default all)")
+}
+
+// readMirrorSecret converts a client properties file, or returns nil if file is empty.
+func readMirrorSecret(flag, file string) (*mirrorspec.Secret, error) {
+	if file == "" {
+		return nil, nil
+	}
+	props, err := properties.Read(file)
+	if err == nil {
+		err = props.ResolveReferences()
+	}
+	if err == nil {
+		err = applySASLCredentials(props)
+	}
+	var secret *mirrorspec.Secret
+	if err == nil {
+		secret, err = props.MirrorSecret()
+	}
+	if err != nil {
+		return nil, usageError("invalid --%s %s: %v", flag, file, err)
+	}
+	return secret, nil
+}
+
+func parseFromFlag(from string) ([]string, error) {
+	if from == "" {
+		return nil, usageError("--from is required: the host:port of a broker in the source cluster")
+	}
+	servers, err := properties.ParseBootstrapServers(withDefaultPort(from))
+	if err != nil {
+		return nil, usageError("invalid --from %s: must be host:port[,host:port…]", from)
+	}
+	return servers, nil
+}
+
+// definitionFlags holds the flags that create and alter share.
+type definitionFlags struct {
+	flags                               *pflag.FlagSet
+	from, topics, exclude, groups, rate string
+	acls, dryRun                        bool
+	maxRPO, deleteDelay                 time.Duration
+	sourceConfig                        *string
+}
+
+func addDefinitionFlags(cmd *cobra.Command) *definitionFlags {
+	f := cmd.Flags()
+	o := &definitionFlags{flags: f, sourceConfig: addSourceConfigFlag(cmd)}
+	f.StringVar(&o.from, "from", "", "comma-separated host:port list of brokers in the source cluster")
+	f.StringVar(&o.topics, "topics", "",
+		"regular expression for the whole names of the source topics (default all except __*)")
+	f.StringVar(&o.exclude, "exclude", "", "regular expression for the source topics to skip")
+	f.StringVar(&o.groups, "groups", "",
+		"regular expression for the groups whose offsets are copied (default all, or none with a prefix)")
+	f.BoolVar(&o.acls, "acls", false, "copy the ACLs of topics, groups and transactional IDs")
+	f.StringVar(&o.rate, "rate", "", "maximum bytes per second that each broker copies, such as 50MB; 0 is unlimited")
+	f.DurationVar(&o.maxRPO, "max-rpo", mirror.DefaultMaxRPO, "RPO above which the cluster's health is degraded")
+	f.DurationVar(&o.deleteDelay, "delete-delay", 0,
+		"time for which the copies keep the records that the source has deleted, such as 6h")
+	f.BoolVar(&o.dryRun, "dry-run", false, "check both clusters and list the topics without changing anything")
+	return o
+}
+
+// parse returns a function that applies the flags that are set, and the credentials, if any.
+func (o *definitionFlags) parse() (apply func(*mirrorspec.Mirror), secret *mirrorspec.Secret, err error) {
+	var servers []string
+	if o.flags.Changed("from") {
+		if servers, err = parseFromFlag(o.from); err != nil {
+			return nil, nil, err
+		}
+	}
+	rate, err := strconv.ParseInt(admin.ExpandSizeUnit(o.rate), 10, 64)
+	if o.flags.Changed("rate") && (err != nil || rate < 0) {
+		return nil, nil, usageError("invalid --rate %s: must be bytes per second, such as 50MB", o.rate)
+	}
+	if o.maxRPO < time.Second {
+		return nil, nil, usageError("invalid --max-rpo %v: must be at least 1s", o.maxRPO)
+	}
+	if o.deleteDelay < 0 {
+		return nil, nil, usageError("invalid --delete-delay %v: must not be negative", o.deleteDelay)
+	}
+	secret, err = readMirrorSecret("source-config", *o.sourceConfig)
+	return func(m *mirrorspec.Mirror) {
+		for name, set := range map[string]func(){
+			"from":         func() { m.BootstrapServers = servers },
+			"topics":       func() { m.Topics = o.topics },
+			"exclude":      func() { m.Exclude = o.exclude },
+			"groups":       func() { m.Groups = o.groups },
+			"acls":         func() { m.ACLs = o.acls },
+			"rate":         func() { m.RateBytesPerSecond = rate },
+			"max-rpo":      func() { m.MaxRPOMs = o.maxRPO.Milliseconds() },
+			"delete-delay": func() { m.DeleteDelayMs = o.deleteDelay.Milliseconds() },
+		} {
+			if o.flags.Changed(name) {
+				set()
+			}
+		}
+	}, secret, err
+}
+
+func mirrorCreateCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "create NAME",
+		Short: "Start mirroring the topics and group offsets of another cluster",
+		Args:  requireArgs("mirror name", 1, 1),
+		Example: "minikafka mirror create dr --from east:9092\n" +
+			"minikafka mirror create east --from east:9093 --source-config east.properties --prefix east.",
+	}
+	o := addDefinitionFlags(cmd)
+	prefix := cmd.Flags().String("prefix", "", "prefix for the names of the copies, such as \"east.\"")
+	allowSchemaMismatch := cmd.Flags().Bool("allow-schema-mismatch", false,
+		"mirror without _schemas although this cluster's registry has other schemas")
+	return withMirrorAdmin(cmd, func(s *session, a *mirror.Admin, args []string) error {
+		a.AllowSchemaMismatch = *allowSchemaMismatch
+		if _, err := parseFromFlag(o.from); err != nil {
+			return err
+		}
+		apply, secret, err := o.parse()
+		if err != nil {
+			return err
+		}
+		def := mirrorspec.Mirror{Prefix: *prefix}
+		apply(&def)
+		result, err := a.Create(s.ctx, args[0], def, secret, o.dryRun)
+		if err != nil {
+			return err
+		}
+		return s.printDefineResult(
+			result, "Created mirror %s of cluster %s. Follow its progress with: minikafka mirror describe %[1]s\n",
+		)
+	})
+}
+
+func mirrorAlterCommand() *cobra.Command {
+	cmd := mirrorNameCommand("alter", "Change a mirror's address, credentials, selection or rate limit",
+		"minikafka mirror alter dr --rate 50MB\nminikafka mirror alter dr --source-config new-password.properties")
+	o := addDefinitionFlags(cmd)
+	return withMirrorAdmin(cmd, func(s *session, a *mirror.Admin, args []string) error {
+		changed := false
+		for _, name := range []string{
+			"from", "source-config", "topics", "exclude", "groups", "acls", "rate", "max-rpo", "delete-delay",
+		} {
+			changed = changed || cmd.Flags().Changed(name)
+		}
+		if !changed {
+			return usageError("%s: nothing to change; see %[1]s --help", cmd.CommandPath())
+		}
+		apply, secret, err := o.parse()
+		if err != nil {
+			return err
+		}
+		result, err := a.Alter(s.ctx, args[0], apply, secret, o.dryRun)
+		if err != nil {
+			return err
+		}
+		return s.printDefineResult(result, "Changed mirror %s of cluster %s.\n")
+	})
+}
+
+func mirrorListCommand() *cobra.Command {
+	return withMirrorAdmin(&cobra.Command{
+		Use:     "list",
+		Short:   "List mirrors with their RPO and lag",
+		Args:    requireArgs("", 0, 0),
+		Example: "minikafka mirror list",
+	}, func(s *session, a *mirror.Admin, _ []string) error {
+		list, err := a.List(s.ctx)
+		if err != nil {
+			return err
+		}
+		frozen, err := a.FrozenTopics(s.ctx)
+		if err != nil {
+			return err
+		}
+		if len(frozen) > 0 {
+			a.Progress("Warning: these topics are frozen for a switch-over and reject records; see minikafka mirror unfreeze --help: " +
+				strings.Join(frozen, ", "))
+		}
+		return s.printResult(list, func() { s.printMirrors(list) })
+	})
+}
+
+func mirrorDescribeCommand() *cobra.Command {
+	cmd := mirrorNameCommand("describe", "Show a mirror's RPO, lag, progress and errors",
+		"minikafka mirror describe dr\nminikafka mirror describe dr --max-rpo 30s")
+	cmd.Aliases = []string{"show"}
+	maxRPO := cmd.Flags().Duration("max-rpo", 0,
+		"exit with status 5 if the RPO is higher or unknown, or a topic is in its initial copy")
+	partitions := cmd.Flags().Bool("partitions", false, "list every partition")
+	return withMirrorAdmin(cmd, func(s *session, a *mirror.Admin, args []string) error {
+		d, err := a.Describe(s.ctx, args[0])
+		if err != nil {
+			return err
+		}
+		if err := s.printResult(d, func() { s.printMirror(d, *partitions) }); err != nil ||
+			!cmd.Flags().Changed("max-rpo") {
+			return err
+		}
+		if err := d.CheckRPO(*maxRPO); err != nil {
+			return &exitError{exitMismatch, err}
+		}
+		return nil
+	})
+}
+
+func mirrorPauseCommand() *cobra.Command {
+	cmd := mirrorNameCommand("pause", "Suspend copying; the topics stay read-only", "minikafka mirror pause dr")
+	topics := addTopicsFlag(cmd)
+	return withMirrorAdmin(cmd, func(s *session, a *mirror.Admin, args []string) error {
+		result, err := a.Pause(s.ctx, args[0], *topics)
+		if err != nil {
+			return err
+		}
+		return s.printResult(result, func() {
+			s.printf("Paused %s of mirror %s. Its RPO grows until you resume it.\n",
+				pluralize(len(result.Topics), "topic"), result.Name)
+		})
+	})
+}
+
+func mirrorResumeCommand() *cobra.Command {
+	cmd := mirrorNameCommand("resume", "Continue copying after a pause", "minikafka mirror resume dr")
+	topics := addTopicsFlag(cmd)
+	return withMirrorAdmin(cmd, func(s *session, a *mirror.Admin, args []string) error {
+		result, err := a.Resume(s.ctx, args[0], *topics)
+		if err != nil {
+			return err
+		}
+		return s.printResult(result, func() {
+			s.printf("Resumed %s of mirror %s.\n", pluralize(len(result.Topics), "topic"), result.Name)
+		})
+	})
+}
+
+func mirrorDeleteCommand() *cobra.Command {
+	cmd := mirrorNameCommand("delete", "Delete a mirror whose topics are stopped; the topics remain",
+		"minikafka mirror delete dr --dry-run\nminikafka mirror delete dr")
+	dryRun := cmd.Flags().Bool("dry-run", false, "check that the mirror can be deleted")
+	return withMirrorAdmin(cmd, func(s *session, a *mirror.Admin, args []string) error {
+		result, err := a.Delete(s.ctx, args[0], *dryRun)
+		if err != nil {
+			return err
+		}
+		return s.printResult(result, func() {
+			if kept := pluralize(len(result.Topics), "topic"); *dryRun {
+				s.printf("Dry run: deleting mirror %s would keep %s, but not the cut offsets that a failback needs.\n",
+					result.Name, kept)
+			} else {
+				s.printf("Deleted mirror %s and kept %s.\n", result.Name, kept)
+			}
+		})
+	})
+}

@@ -1,0 +1,388 @@
+package cli
+
+import (
+	"bufio"
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"minikafka/internal/admin"
+	"minikafka/internal/lib/humanize"
+)
+
+const (
+	// defaultDeliveryTimeout applies if delivery.timeout.ms is not set.
+	defaultDeliveryTimeout = 15 * time.Second
+	// maxBufferedBytes limits the input read ahead, so that a slow network can drain it within the
+	// delivery timeout.
+	maxBufferedBytes = 16 << 20
+	// maxBatchBytes keeps a request below the default socket.request.max.bytes.
+	maxBatchBytes = 99 << 20
+)
+
+// produceCmd holds the flags of the produce command.
+type produceCmd struct {
+	commonFlags
+	key, separator, compression string
+	headers                     []string
+	partition                   int32
+	json, tombstone             bool
+	keepPartitions              bool
+	allowUncommitted            bool
+	encoding                    recordEncoding
+
+	partitioner    kgo.Partitioner
+	partitionCount int32 // Of the topic.
+}
+
+func produceCommand() *cobra.Command {
+	var p produceCmd
+	cmd := &cobra.Command{
+		Use:   "produce TOPIC [VALUE…]",
+		Short: "Produce records to a topic, one per input line",
+		Long: `Produce records to a topic: one per VALUE argument, or else one per line of standard input.
+
+A missing topic is created, unless the broker sets auto.create.topics.enable=false.
+
+With --schema, each value is JSON, which is validated and encoded with a schema from the schema registry.
+
+Clients hash keys differently. To reach the partition that holds a key's records, as a tombstone must,
+choose the --partitioner of the client that wrote them: murmur2 for Java and franz-go, crc32 for
+librdkafka (kcat and Confluent's Python, Go and .NET clients), or fnv1a for sarama.`,
+		Args: requireArgs("topic", 1, -1),
+		Example: `echo hello | minikafka produce orders
+minikafka produce orders hello
+echo 42:tea | minikafka produce orders -K :
+minikafka produce orders '{"id":1,"item":"tea"}' --schema orders-value
+minikafka produce orders --key 42 --tombstone
+minikafka produce orders --key 42 --tombstone --partitioner crc32
+minikafka consume orders | minikafka produce copy --json
+minikafka consume orders | minikafka produce copy --json --keep-partitions`,
+	}
+	f := cmd.Flags()
+	f.StringVarP(&p.key, "key", "k", "", "key for every record")
+	f.StringVarP(&p.separator, "key-separator", "K", "", "split each line into key and value at this separator")
+	f.StringArrayVarP(&p.headers, "header", "H", nil, "header for every record, as name=value (repeatable)")
+	f.Int32VarP(&p.partition, "partition", "p", -1, "target partition; -1 partitions by key")
+	f.StringVarP(&p.compression, "compression", "z", "", "compression codec: none, gzip, snappy, lz4 or zstd")
+	f.BoolVar(&p.json, "json", false,
+		"parse each line as the JSON that consume prints, keeping its key, value, headers and timestamp")
+	f.BoolVarP(&p.tombstone, "tombstone", "Z", false,
+		"produce a null value for --key, or with --key-separator for each empty value")
+	partitioner := f.String("partitioner", "murmur2",
+		"hash that maps keys to partitions: murmur2 (java), crc32 (librdkafka) or fnv1a (sarama)")
+	f.BoolVar(&p.keepPartitions, "keep-partitions", false,
+		"with --json, produce each record to the partition in its line; the topic must exist")
+	f.BoolVar(&p.allowUncommitted, "allow-uncommitted", false,
+		"with --json, also produce records whose transaction is aborted, open or unknown")
+	p.encoding.register(addRegistryFlag(cmd).Flags())
+	withGuards := addForceFlag(cmd, "produce to it", forceInternalUsage)
+	return withCompletion(withSession(cmd, &p.commonFlags, withGuards(func(s *session, args []string) error {
+		if p.json && (p.separator != "" || cmd.Flags().Changed("key") || len(p.headers) > 0) {
+			return usageError("--json cannot be combined with --key, --key-separator or --header")
+		}
+		if p.separator != "" && p.key != "" {
+			return usageError("--key cannot be combined with --key-separator")
+		}
+		if p.tombstone && p.separator == "" {
+			if p.key == "" || len(args) > 1 {
+				return usageError("--tombstone needs either --key and no value, or --key-separator")
+			}
+			args = append(args, "")
+		}
+		if err := cmp.Or(p.selectPartitioner(f, *partitioner), s.GuardRecords(s.ctx, args[0])); err != nil {
+			return err
+		}
+		if err := p.encoding.load(s, f); err != nil {
+			return err
+		}
+		return p.run(s, args[0], args[1:])
+	})), (*session).topicNames)
+}
+
+// selectPartitioner sets p.partitioner from the flags that choose a record's partition.
+func (p *produceCmd) selectPartitioner(f *pflag.FlagSet, name string) (err error) {
+	isManual := p.partition >= 0 || p.keepPartitions
+	switch {
+	case (p.keepPartitions || p.allowUncommitted) && !p.json:
+		return usageError("--keep-partitions and --allow-uncommitted require --json")
+	case isManual && f.Changed("partitioner"), p.partition >= 0 && p.keepPartitions:
+		return usageError("specify only one of --partition, --partitioner and --keep-partitions")
+	case isManual:
+		p.partitioner = kgo.ManualPartitioner()
+	default:
+		p.partitioner, err = newPartitioner(name)
+	}
+	return err
+}
+
+func (p *produceCmd) run(s *session, topic string, values []string) error {
+	s.reportOutages.Store(true)
+	opts, missing, err := p.topicOpts(s, topic)
+	if err != nil {
+		return err
+	}
+	client, err := p.newProducer(s, append(opts, kgo.WithLogger(newRetryReporter(s)))...)
+	if err != nil {
+		return err
+	}
+	defer client.Close()
+	var firstErr atomic.Pointer[error]
+	var delivered atomic.Int64
+	parent := s.ctx
+	defer p.failOnStall(s, topic, client, &delivered, &firstErr)()
+	sent := 0
+	send := func(line []byte) error {
+		if err := firstErr.Load(); err != nil {
+			return *err
+		}
+		sent++
+		number := sent
+		r, err := p.parseRecord(line)
+		if err != nil {
+			return fmt.Errorf("record %d: %w", number, err)
+		}
+		r.Topic = topic
+		client.Produce(s.ctx, r, func(_ *kgo.Record, err error) {
+			if err != nil {
+				err = fmt.Errorf("failed to produce record %d (%s) to topic %s: %w",
+					number, humanize.Bytes(int64(len(line))), topic, admin.ProduceError(topic, err))
+				firstErr.CompareAndSwap(nil, &err)
+			} else if delivered.Add(1) == 1 && missing {
+				s.printAsyncNotice("created topic %s with the broker's default settings", topic)
+			}
+		})
+		return nil
+	}
+	if len(values) > 0 {
+		for _, value := range values {
+			err = cmp.Or(err, send([]byte(value)))
+		}
+	} else {
+		err = forEachInputLine(s, send)
+	}
+	// Flush even after an input error, so that earlier records are delivered. Each record has its
+	// own delivery timeout.
+	flushErr := s.withTimeout(2*s.props.Millis("delivery.timeout.ms", defaultDeliveryTimeout), func() error {
+		return client.Flush(s.ctx)
+	})
+	if failed := firstErr.Load(); failed != nil {
+		err = *failed
+	}
+	if err = cmp.Or(err, flushErr); err != nil {
+		return p.explainFailure(parent, s, topic, err)
+	}
+	s.printHint("%s written to %s", pluralize(sent, "record"), topic)
+	return nil
+}
+
+// errUnusableName is the error for records that wait for a partition whose directory cannot be created.
+var errUnusableName = errors.New("the broker cannot store the topic's name")
+
+// findUnavailableLog returns a target partition whose leader cannot use its log, or nil. The Kafka
+// client retries the storage error and does not report the message of the Produce response.
+func (p *produceCmd) findUnavailableLog(ctx context.Context, s *session, topic string) *admin.UnavailableLog {
+	ctx, cancel := context.WithTimeout(ctx, retryTimeout)
+	defer cancel()
+	t, err := s.FindTopic(ctx, topic)
+	if err != nil {
+		return nil
+	}
+	for _, l := range s.UnavailableLogs(ctx, kadm.TopicDetails{topic: t}) {
+		if p.partition < 0 || p.partition == l.Partition {
+			return &l
+		}
+	}
+	return nil
+}
+
+// explainFailure appends the cause and the remedy to err if an unavailable log can have caused it.
+func (p *produceCmd) explainFailure(ctx context.Context, s *session, topic string, err error) error {
+	causes := []error{
+		errUnusableName, errNoAcknowledgement, kerr.KafkaStorageError, kgo.ErrRecordTimeout, kgo.ErrRecordRetries,
+		context.DeadlineExceeded,
+	}
+	if !slices.ContainsFunc(causes, func(cause error) bool { return errors.Is(err, cause) }) {
+		return err
+	}
+	l := p.findUnavailableLog(ctx, s, topic)
+	if l == nil {
+		return err
+	}
+	f := l.Finding()
+	return exitErrorf(exitFailure, "%w\n%s %s", err, f.Cause, f.Remedy)
+}
+
+// topicOpts returns the producer options that depend on the topic, and whether the topic is missing.
+func (p *produceCmd) topicOpts(s *session, topic string) (opts []kgo.Opt, missing bool, err error) {
+	ctx, cancel := context.WithTimeout(s.ctx, retryTimeout)
+	defer cancel()
+	t, err := s.FindTopic(ctx, topic) // Producing reports any other error.
+	if err == nil && int(p.partition) >= len(t.Partitions) {
+		return nil, false, errNoPartition(t, p.partition)
+	}
+	missing = admin.IsNotFound(err)
+	if p.keepPartitions && err != nil { // An auto-created topic may have too few partitions.
+		return nil, false, fmt.Errorf("--keep-partitions needs a topic with the partitions of the source: %w", err)
+	}
+	p.partitionCount = int32(len(t.Partitions))
+	if p.json {
+		// franz-go measures the delivery timeout from a record's timestamp, which --json preserves.
+		opts = append(opts, kgo.RecordDeliveryTimeout(0))
+	}
+	size, err := strconv.ParseInt(s.props["max.request.size"], 10, 32)
+	limit, ok := int32(size), err == nil
+	if !ok {
+		limit, ok = s.MaxMessageBytes(ctx, topic)
+	}
+	if ok {
+		limit = min(max(limit, 512), maxBatchBytes) // franz-go requires at least 512 bytes.
+		opts = append(opts, kgo.ProducerBatchMaxBytes(limit), limitRequestSize(limit),
+			kgo.MaxBufferedBytes(max(maxBufferedBytes, int(limit))))
+	}
+	return opts, missing, nil
+}
+
+// limitRequestSize limits a producer's requests to 1 MiB more than its largest batch. A node with little memory
+// accepts that much above message.max.bytes, whereas franz-go by default combines batches up to 100 MiB.
+func limitRequestSize(batchBytes int32) kgo.Opt {
+	const maxWriteBytes = 1 << 30 // The largest value that franz-go accepts.
+	return kgo.BrokerMaxWriteBytes(min(batchBytes+1<<20, maxWriteBytes))
+}
+
+var errNoAcknowledgement = errors.New("no acknowledgement")
+
+// failOnStall sets firstErr and cancels s.ctx if records are buffered and none is delivered, either
+// because the topic's name is unusable or, with --json, for delivery.timeout.ms. The caller must call
+// stop.
+func (p *produceCmd) failOnStall(
+	s *session, topic string, client *kgo.Client, delivered *atomic.Int64, firstErr *atomic.Pointer[error],
+) (stop func()) {
+	parent := s.ctx
+	timeout := s.props.Millis("delivery.timeout.ms", defaultDeliveryTimeout)
+	ctx, cancel := context.WithCancel(parent)
+	s.ctx = ctx
+	go func() {
+		defer cancel()
+		count := int64(0)
+		since := time.Now()
+		checkedAt := since
+		for ; ctx.Err() == nil; time.Sleep(100 * time.Millisecond) {
+			var cause error
+			switch n := delivered.Load(); {
+			case n != count || client.BufferedProduceRecords() == 0:
+				count = n
+				since = time.Now()
+				checkedAt = since
+			case p.json && time.Since(since) > timeout:
+				cause = fmt.Errorf("%w for %v", errNoAcknowledgement, timeout)
+			case time.Since(checkedAt) > retryTimeout: // The delay lets another replica take over.
+				if l := p.findUnavailableLog(ctx, s, topic); l != nil && l.UnusableName {
+					cause = errUnusableName
+				}
+				checkedAt = time.Now()
+			}
+			if cause != nil {
+				err := fmt.Errorf("failed to produce after %s: %w", pluralize(count, "record"), cause)
+				firstErr.CompareAndSwap(nil, &err)
+				return
+			}
+		}
+	}()
+	return func() { cancel(); s.ctx = parent }
+}
+
+func forEachInputLine(s *session, fn func([]byte) error) error {
+	if isTerminal(s.in) {
+		s.printHint("Enter one record per line. Press Ctrl-D to finish.")
+	}
+	in := bufio.NewReaderSize(s.in, 64<<10)
+	for {
+		line, err := in.ReadBytes('\n')
+		if len(line) > 0 {
+			if err := fn(bytes.TrimSuffix(bytes.TrimSuffix(line, []byte("\n")), []byte("\r"))); err != nil {
+				return err
+			}
+		}
+		if errors.Is(err, io.EOF) {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+	}
+}
+
+// newProducer creates a producer client from the client properties and the flags.
+func (p *produceCmd) newProducer(s *session, extraOpts ...kgo.Opt) (*kgo.Client, error) {
+	s.props["compression.type"] = cmp.Or(p.compression, s.props["compression.type"], "none")
+	s.props["delivery.timeout.ms"] = cmp.Or(
+		s.props["delivery.timeout.ms"], fmt.Sprint(defaultDeliveryTimeout.Milliseconds()),
+	)
+	opts, err := s.props.ProducerOpts()
+	if err != nil {
+		return nil, usageError("%w", err)
+	}
+	if p.partitioner != nil {
+		opts = append(opts, kgo.RecordPartitioner(p.partitioner))
+	}
+	return s.newClient(append(append(opts, kgo.MaxBufferedBytes(maxBufferedBytes)), extraOpts...)...)
+}
+
+func (p *produceCmd) parseRecord(line []byte) (*kgo.Record, error) {
+	r := &kgo.Record{Value: line}
+	if p.json {
+		var err error
+		if r, err = parseJSONRecord(line, p.allowUncommitted); err != nil {
+			return nil, err
+		}
+	}
+	if p.separator != "" {
+		key, value, found := bytes.Cut(line, []byte(p.separator))
+		if !found {
+			return nil, fmt.Errorf("line %.60q is missing the key separator %q", line, p.separator)
+		}
+		r.Key, r.Value = key[:len(key):len(key)], value
+	} else if p.key != "" {
+		r.Key = []byte(p.key)
+	}
+	if p.tombstone && len(r.Value) == 0 {
+		r.Value = nil
+	}
+	for _, h := range p.headers {
+		name, value, found := strings.Cut(h, "=")
+		if !found {
+			return nil, fmt.Errorf("invalid --header %s: must be name=value", h)
+		}
+		r.Headers = append(r.Headers, kgo.RecordHeader{Key: name, Value: []byte(value)})
+	}
+	return r, cmp.Or(p.encoding.encode(r), p.setPartition(r))
+}
+
+// setPartition validates the partition that r has from its JSON line, or replaces it with --partition.
+func (p *produceCmd) setPartition(r *kgo.Record) error {
+	switch {
+	case !p.keepPartitions:
+		r.Partition = max(p.partition, 0)
+	case r.Partition < 0:
+		return errors.New(`--keep-partitions needs a "partition" field that is not negative`)
+	case r.Partition >= p.partitionCount:
+		return fmt.Errorf("it belongs to partition %d, but the topic has %s; add more with minikafka topic alter -p",
+			r.Partition, pluralize(p.partitionCount, "partition"))
+	}
+	return nil
+}

@@ -1,0 +1,262 @@
+package cli
+
+import (
+	"cmp"
+	"fmt"
+	"regexp"
+	"runtime/debug"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"minikafka/internal/admin"
+	"minikafka/internal/admin/restore"
+	"minikafka/internal/admin/undelete"
+	"minikafka/internal/lib/humanize"
+	"minikafka/internal/lib/logguard"
+)
+
+// restoreProgressInterval is the time between two progress lines.
+const restoreProgressInterval = 2 * time.Second
+
+// restoreFlags holds the flags that backup restore and topic undelete share.
+type restoreFlags struct {
+	set                               *pflag.FlagSet
+	as, until, rate                   string
+	configs, skippedGroups            []string
+	replicationFactor                 int16
+	retryTimeout                      time.Duration
+	dryRun, skipGroups, allowDataLoss bool
+	allowActiveGroups                 bool
+}
+
+func addRestoreFlags(cmd *cobra.Command) *restoreFlags {
+	f := &restoreFlags{set: cmd.Flags()}
+	f.set.StringVar(&f.as, "as", "", "name of the restored topic (default: its original name)")
+	f.set.StringVar(&f.until, "until", "",
+		"end each partition before its first batch after this time, such as 2026-03-01T12:00, or 2h for two hours ago")
+	f.set.Int16VarP(&f.replicationFactor, "replication-factor", "r", 0,
+		"replication factor (default: as before, or the number of brokers if that is lower)")
+	f.set.StringArrayVarP(&f.configs, "config", "c", nil,
+		"topic config as name=value that replaces the saved one, such as retention.ms=30d (repeatable)")
+	f.set.BoolVar(&f.skipGroups, "skip-groups", false, "do not restore the offsets of groups")
+	f.set.StringArrayVar(&f.skippedGroups, "skip-group", nil, "do not restore the offsets of this group (repeatable)")
+	f.set.BoolVar(&f.allowActiveGroups, "allow-active-groups", false,
+		"restore although a group has members, which skip records if they had read beyond the restored ones")
+	f.set.BoolVar(&f.allowDataLoss, "allow-data-loss", false, "restore even if retention will delete restored records")
+	f.set.StringVar(&f.rate, "rate", "", rateUsage)
+	f.set.DurationVar(&f.retryTimeout, "retry-timeout", 5*time.Minute,
+		"time for which to wait for an unavailable partition or coordinator")
+	f.set.BoolVar(&f.dryRun, "dry-run", false, "show the plan and change nothing")
+	return f
+}
+
+// options returns the restore options of the flags. The caller selects the topics.
+func (f *restoreFlags) options() (opts restore.Options, err error) {
+	opts = restore.Options{
+		As: f.as, ReplicationFactor: f.replicationFactor, SkipGroups: f.skipGroups, AllowDataLoss: f.allowDataLoss,
+		SkippedGroups: f.skippedGroups, Timeout: f.retryTimeout, Configs: map[string]string{},
+		AllowActiveGroups: f.allowActiveGroups,
+	}
+	if f.replicationFactor < 0 || f.replicationFactor == 0 && f.set.Changed("replication-factor") {
+		return opts, usageError("invalid --replication-factor %d: must be positive", f.replicationFactor)
+	}
+	if f.retryTimeout <= 0 {
+		return opts, usageError("invalid --retry-timeout %v: must be positive", f.retryTimeout)
+	}
+	if opts.BytesPerSecond, err = parseRate(f.rate); err != nil {
+		return opts, err
+	}
+	if f.set.Changed("until") {
+		position, _ := parsePosition("@" + strings.TrimPrefix(f.until, "@"))
+		if opts.Until, err = time.Parse(time.RFC3339Nano, position); err != nil {
+			return opts, usageError("invalid --until %s: must be a time such as 2026-03-01T12:00, Unix milliseconds, "+
+				"or an age such as 2h", f.until)
+		}
+	}
+	configs, err := parseConfigs(f.configs)
+	for name, value := range configs {
+		opts.Configs[name] = *value
+	}
+	opts.Flags = f.resumeFlags(opts.Until)
+	return opts, err
+}
+
+// resumeFlags returns the flags that a command needs to resume this restore. A relative --until becomes absolute.
+func (f *restoreFlags) resumeFlags(until time.Time) string {
+	var args []string
+	if !until.IsZero() {
+		args = append(args, "--until="+until.UTC().Format("2006-01-02T15:04:05.999Z07:00"))
+	}
+	isPlain := regexp.MustCompile(`^[\w.,=:/@+-]*$`).MatchString
+	for _, name := range []string{
+		"topic", "as", "skip-existing", "replication-factor", "config", "skip-groups", "skip-group", "allow-data-loss",
+		"allow-active-groups", "allow-schema-mismatch",
+	} {
+		flag := f.set.Lookup(name)
+		if flag == nil || !flag.Changed {
+			continue
+		}
+		values := []string{flag.Value.String()}
+		if list, ok := flag.Value.(pflag.SliceValue); ok {
+			values = list.GetSlice()
+		}
+		for _, value := range values {
+			if !isPlain(value) {
+				value = "'" + strings.ReplaceAll(value, "'", `'\''`) + "'"
+			}
+			if value == flag.NoOptDefVal && value != "" {
+				args = append(args, "--"+name)
+			} else {
+				args = append(args, "--"+name+"="+value)
+			}
+		}
+	}
+	return strings.Join(args, " ")
+}
+
+// restoreResult is the JSON output of a restore.
+type restoreResult struct {
+	DryRun bool `json:"dryRun"`
+	*restore.Report
+}
+
+// runRestore plans a restore, and runs it unless dryRun is set. It prints the plan, the progress and the result.
+func (s *session) runRestore(source restore.Source, opts restore.Options, dryRun bool) error {
+	defer debug.SetGCPercent(debug.SetGCPercent(transferGCPercent))
+	s.reportOutages.Store(true)
+	var stopProgress func()
+	opts.OnProgress, stopProgress = s.startRestoreProgress()
+	defer stopProgress()
+	plan, err := restore.NewPlan(s.ctx, s.client, source, opts)
+	if err != nil {
+		return err
+	}
+	if _, hasCheckedSpace := source.(*undelete.Source); !hasCheckedSpace {
+		plan.Warnings = append(plan.Warnings, undelete.EvictionWarnings(s.ctx, s.client, &plan.Report)...)
+	}
+	if s.output == "table" {
+		s.printRestorePlan(&plan.Report)
+		_ = s.out.Flush() // Write errors are reported by the final flush.
+	}
+	planned := len(plan.Warnings)
+	if err = plan.Err(); err == nil && !dryRun {
+		err = plan.Run(s.ctx)
+	}
+	stopProgress()
+	printErr := s.printResult(restoreResult{dryRun, &plan.Report}, func() {
+		s.printRestoreWarnings(plan.Warnings[planned:])
+		if err == nil {
+			s.printRestoreSummary(&plan.Report, dryRun)
+		}
+	})
+	return cmp.Or(err, printErr)
+}
+
+func (s *session) printRestorePlan(r *restore.Report) {
+	rows := [][]string{{"TOPIC", "ACTION", "PARTITIONS", "REPLICAS", "OFFSETS", "SIZE"}}
+	for _, t := range r.Topics {
+		name, offsets := t.Name, int64(0)
+		if t.SourceName != t.Name {
+			name += " (from " + t.SourceName + ")"
+		}
+		for _, p := range t.Partitions {
+			offsets += p.End - p.Start
+		}
+		rows = append(rows, []string{
+			name, string(t.Action), fmt.Sprint(len(t.Partitions)), fmt.Sprint(t.ReplicationFactor), fmt.Sprint(offsets),
+			humanize.Bytes(t.Bytes),
+		})
+	}
+	s.printTable(rows...)
+	if len(r.Groups) > 0 {
+		rows = [][]string{{"GROUP", "TYPE", "OFFSETS", "CLAMPED"}}
+		for _, g := range r.Groups {
+			kind := "consumer"
+			if g.IsShare {
+				kind = "share"
+			}
+			rows = append(rows, []string{g.Name, kind, fmt.Sprint(g.Offsets), fmt.Sprint(g.Clamped)})
+		}
+		s.printf("\n")
+		s.printTable(rows...)
+	}
+	if s.printf("\n"); r.FencingToken > 0 {
+		s.printf("Locks continue with fencing tokens from %d.\n", r.FencingToken)
+	}
+	s.printRestoreWarnings(r.Warnings)
+}
+
+func (s *session) printRestoreWarnings(warnings []string) {
+	_ = s.out.Flush() // Write errors are reported by the final flush.
+	for _, warning := range warnings {
+		_, _ = fmt.Fprintf(s.stderr, "warning: %s\n", logguard.Escape(warning, ""))
+	}
+}
+
+func (s *session) printRestoreSummary(r *restore.Report, dryRun bool) {
+	count := map[restore.Action]int{}
+	for _, t := range r.Topics {
+		count[t.Action]++
+	}
+	verb := "Restored"
+	if dryRun {
+		verb = "Dry run: would restore"
+	}
+	groups := " and the offsets of " + pluralize(len(r.Groups), "group")
+	if count[restore.Resume] > 0 && len(r.Groups) == 0 {
+		groups = "; group offsets were handled by the first run"
+	}
+	s.printf("%s %s (%s)%s.\n", verb, pluralize(count[restore.Create]+count[restore.Resume], "topic"),
+		humanize.Bytes(r.Bytes), groups)
+	if n := count[restore.Complete]; n > 0 {
+		s.printf("Left %s unchanged that an earlier run has restored.\n", pluralize(n, "topic"))
+	}
+	if n := count[restore.Skip]; n > 0 {
+		s.printf("Skipped %s.\n", pluralize(n, "existing topic"))
+	}
+}
+
+// startRestoreProgress prints the latest progress to standard error at intervals, until stop is called.
+func (s *session) startRestoreProgress() (update func(restore.Progress), stop func()) {
+	var latest atomic.Pointer[restore.Progress]
+	quit, done := make(chan struct{}), make(chan struct{})
+	go func() {
+		defer close(done)
+		ticker := time.NewTicker(restoreProgressInterval)
+		defer ticker.Stop()
+		for printed := ""; ; {
+			select {
+			case <-quit:
+				return
+			case <-ticker.C:
+			}
+			if line := formatRestoreProgress(latest.Load()); line != printed && line != "" {
+				_, _ = fmt.Fprintln(s.stderr, logguard.Escape(line, ""))
+				printed = line
+			}
+		}
+	}()
+	return func(p restore.Progress) { latest.Store(&p) }, sync.OnceFunc(func() { close(quit); <-done })
+}
+
+func formatRestoreProgress(p *restore.Progress) (line string) {
+	if p == nil {
+		return ""
+	}
+	switch p.Phase {
+	case restore.Creating:
+		line = fmt.Sprintf("creating: %d of %s", p.Partitions, pluralize(p.TotalPartitions, "partition"))
+	case restore.Scanning, restore.Copying:
+		line = fmt.Sprintf("%s: %s of %s, %d of %s", p.Phase, humanize.Bytes(p.Bytes), humanize.Bytes(p.TotalBytes),
+			p.Partitions, pluralize(p.TotalPartitions, "partition"))
+	}
+	if p.Retrying != nil {
+		line = strings.TrimPrefix(line+"; retrying: "+admin.ErrorMessage(p.Retrying), "; ")
+	}
+	return line
+}

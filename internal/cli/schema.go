@@ -1,0 +1,488 @@
+package cli
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"minikafka/internal/admin/schema"
+	"minikafka/internal/lib/humanize"
+)
+
+func schemaCommand() *cobra.Command {
+	return parentCommand("schema", "Register, inspect and import the schemas of a schema registry",
+		schemaListCommand(), schemaShowCommand(), schemaDiffCommand(), schemaRegisterCommand(), schemaCheckCommand(),
+		schemaDeleteCommand(), schemaConfigCommand(), schemaModeCommand(), schemaImportCommand())
+}
+
+func schemaListCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:     "list [TEXT]",
+		Short:   "List the subjects, or those whose name contains TEXT, with their latest versions",
+		Args:    requireArgs("text", 0, 1),
+		Example: "minikafka schema list\nminikafka schema list orders --deleted",
+	}
+	deleted := cmd.Flags().Bool("deleted", false, "also list soft-deleted subjects")
+	return registryCommand(cmd, func(s *session, registry *schema.Client, args []string) error {
+		subjects, err := registry.Subjects(s.ctx, *deleted)
+		if err != nil {
+			return err
+		}
+		summaries, err := registry.Summarize(s.ctx, slices.DeleteFunc(subjects, func(subject string) bool {
+			return !strings.Contains(subject, strings.Join(args, ""))
+		}))
+		if err != nil {
+			return err
+		}
+		rows := [][]string{{"SUBJECT", "TYPE", "VERSION", "ID"}}
+		for _, v := range summaries {
+			version := formatVersionState(schema.VersionState{Version: v.Version, Deleted: v.Deleted})
+			rows = append(rows, []string{v.Subject, string(v.Type), version, strconv.Itoa(v.ID)})
+		}
+		return s.printResult(summaries, func() { s.printTable(rows...) })
+	})
+}
+
+func formatVersionState(v schema.VersionState) string {
+	if v.Deleted {
+		return fmt.Sprintf("%d (deleted)", v.Version)
+	}
+	return strconv.Itoa(v.Version)
+}
+
+func schemaShowCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:     "show SUBJECT",
+		Aliases: []string{"describe"},
+		Short:   "Show a subject's versions, its compatibility level and the schema of one version",
+		Args:    requireArgs("subject", 0, 1),
+		Example: "minikafka schema show orders-value\nminikafka schema show orders-value --version 1 --raw > order.avsc\n" +
+			"minikafka schema show --id 1",
+	}
+	f := cmd.Flags()
+	versionText := f.String("version", "latest", "the version to show")
+	id := f.Int("id", 0, "show the schema with this ID instead of a subject")
+	contextName := f.String("schema-context", "", "with --id, the context of the ID")
+	raw := f.Bool("raw", false, "print only the schema's text, as the registry stores it")
+	return registryCommand(cmd, func(s *session, registry *schema.Client, args []string) error {
+		version, err := schema.ParseVersion(*versionText)
+		if err != nil {
+			return err
+		}
+		isByID := f.Changed("id")
+		switch {
+		case isByID == (len(args) == 1), isByID && f.Changed("version"), !isByID && *contextName != "":
+			return usageError("schema show: specify either a subject, with --version, or --id, with --schema-context")
+		case *raw && f.Changed("output"):
+			return usageError("--raw cannot be combined with --output")
+		case isByID:
+			return s.showSchemaByID(registry, *id, schema.ContextPrefix(*contextName), *raw)
+		}
+		if _, err := s.subjectVersions(registry, args[0]); err != nil {
+			return err
+		}
+		d, err := registry.Describe(s.ctx, args[0], version)
+		if err != nil {
+			return err
+		}
+		if *raw {
+			return s.printRawSchema(d.Schema)
+		}
+		return s.printResult(d, func() { s.printSubject(d) })
+	})
+}
+
+func (s *session) showSchemaByID(registry *schema.Client, id int, prefix string, raw bool) error {
+	v, err := registry.ByID(s.ctx, id, prefix)
+	if err != nil {
+		return err
+	}
+	if raw {
+		return s.printRawSchema(v)
+	}
+	uses, err := registry.UsesOfID(s.ctx, id, prefix)
+	if err != nil {
+		return err
+	}
+	result := struct {
+		ID int `json:"id"`
+		schema.Definition
+		UsedBy []schema.SubjectVersion `json:"usedBy"`
+	}{id, v.Definition, uses}
+	return s.printResult(result, func() {
+		s.printf("Schema %d (%s)\n", id, v.Type)
+		for _, use := range uses {
+			s.printf("Used by %s\n", use)
+		}
+		s.printDefinition(&v.Definition)
+	})
+}
+
+func (s *session) printRawSchema(v *schema.Version) error {
+	_, err := s.out.WriteString(strings.TrimSuffix(v.Text, "\n") + "\n")
+	return err
+}
+
+func (s *session) printSubject(d *schema.Description) {
+	var versions []string
+	for _, v := range d.Versions {
+		versions = append(versions, formatVersionState(v))
+	}
+	s.printf("Subject %s has the compatibility level %s%s.\nVersions: %s\n\n",
+		d.Schema.Subject, d.Compatibility, formatInherited(d.Inherited), strings.Join(versions, ", "))
+	s.printf("Version %s: schema %d (%s)\n",
+		formatVersionState(schema.VersionState{Version: d.Schema.Version, Deleted: d.Schema.Deleted}),
+		d.Schema.ID, d.Schema.Type)
+	s.printDefinition(&d.Schema.Definition)
+}
+
+func (s *session) printDefinition(def *schema.Definition) {
+	for _, r := range def.References {
+		s.printf("Reference %s: %s version %d\n", r.Name, r.Subject, r.Version)
+	}
+	s.printf("%s\n", def.Pretty())
+}
+
+func formatInherited(inherited bool) string {
+	if inherited {
+		return " (inherited)"
+	}
+	return ""
+}
+
+func schemaDiffCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:     "diff SUBJECT",
+		Short:   "Show the changes between two versions of a subject",
+		Args:    requireArgs("subject", 1, 1),
+		Example: "minikafka schema diff orders-value\nminikafka schema diff orders-value --from 1 --to 2",
+	}
+	fromText := cmd.Flags().String("from", "", "the old version (default: the version before --to)")
+	toText := cmd.Flags().String("to", "latest", "the new version")
+	return registryCommand(cmd, func(s *session, registry *schema.Client, args []string) error {
+		fromVersion, fromErr := schema.ParseVersion(*fromText)
+		toVersion, toErr := schema.ParseVersion(*toText)
+		if err := cmp.Or(fromErr, toErr); err != nil {
+			return err
+		}
+		versions, err := s.subjectVersions(registry, args[0])
+		if err != nil {
+			return err
+		}
+		to, err := registry.Version(s.ctx, args[0], toVersion)
+		if err != nil {
+			return err
+		}
+		if *fromText == "" {
+			i := slices.IndexFunc(versions, func(v schema.VersionState) bool { return v.Version == to.Version })
+			if i < 1 {
+				return exitErrorf(exitNotFound, "%s has no version before %d", args[0], to.Version)
+			}
+			fromVersion = versions[i-1].Version
+		}
+		from, err := registry.Version(s.ctx, args[0], fromVersion)
+		if err != nil {
+			return err
+		}
+		lines := schema.Diff(&from.Definition, &to.Definition)
+		return s.printResult(map[string]any{"from": from.Version, "to": to.Version, "lines": lines}, func() {
+			s.printf("--- %s\n+++ %s\n", from.Name(), to.Name())
+			for _, line := range lines {
+				s.printf("%s%s\n", line.Change, line.Text)
+			}
+		})
+	})
+}
+
+// schemaFileFlags holds the flags that describe a schema file.
+type schemaFileFlags struct {
+	typeName   string
+	references []string
+	normalize  bool
+}
+
+func (d *schemaFileFlags) register(f *pflag.FlagSet) {
+	f.StringVar(&d.typeName, "type", "", "avro, protobuf or json (default: inferred from the file's name and content)")
+	f.StringArrayVar(&d.references, "reference", nil,
+		"NAME=SUBJECT[@VERSION]: the subject of an Avro type, a Protobuf import or a JSON Schema $ref (repeatable)")
+	f.BoolVar(&d.normalize, "normalize", false,
+		"normalize the schema, so that the order of its members does not matter")
+}
+
+// read returns the schema of subject in file, which is "-" for standard input.
+func (d *schemaFileFlags) read(s *session, registry *schema.Client, subject, file string) (*schema.Definition, error) {
+	in := s.in
+	if file != "-" {
+		f, err := os.Open(file)
+		if err != nil {
+			return nil, usageError("failed to read the schema: %w", err)
+		}
+		defer func() { _ = f.Close() }()
+		in = f
+	}
+	text, err := io.ReadAll(io.LimitReader(in, schema.MaxTextBytes+1))
+	switch {
+	case err != nil:
+		return nil, usageError("failed to read the schema: %w", err)
+	case len(text) > schema.MaxTextBytes:
+		return nil, fmt.Errorf("schema %s exceeds %s", file, humanize.Bytes(schema.MaxTextBytes))
+	}
+	def := &schema.Definition{Text: string(text)}
+	if def.Type, err = schema.ParseType(d.typeName, file, def.Text); err != nil {
+		return nil, err
+	}
+	def.References, err = registry.ParseReferences(s.ctx, subject, d.references)
+	return def, err
+}
+
+// requireSubjectAndFile validates the arguments of the commands that send a schema.
+func requireSubjectAndFile(cmd *cobra.Command, args []string) error {
+	return requireArgs("subject and one file", 2, 2)(cmd, args)
+}
+
+func schemaRegisterCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "register SUBJECT FILE",
+		Short: "Add a schema to a subject; exit with status 5 if it is incompatible",
+		Long: "Add a schema to a subject, unless the subject already has it. FILE is - for standard input.\n" +
+			"Serializers look for the schemas of a topic under the subjects TOPIC-key and TOPIC-value.",
+		Args: requireSubjectAndFile,
+		Example: "minikafka schema register orders-value order.avsc\n" +
+			"minikafka schema register payments-value order.proto --reference customer.proto=customer@1",
+	}
+	var flags schemaFileFlags
+	flags.register(cmd.Flags())
+	return registryCommand(cmd, func(s *session, registry *schema.Client, args []string) error {
+		def, err := flags.read(s, registry, args[0], args[1])
+		if err != nil {
+			return err
+		}
+		v, err := registry.Lookup(s.ctx, args[0], def, flags.normalize)
+		isNew := v == nil
+		if err == nil && isNew {
+			v, err = registry.Register(s.ctx, args[0], def, flags.normalize)
+		}
+		if errors.Is(err, schema.ErrIncompatible) {
+			// The reasons are easier to read as a list. The registration's error remains if there is none.
+			if reasons, _ := registry.Check(s.ctx, args[0], def, flags.normalize); len(reasons) > 0 {
+				return exitErrorf(exitMismatch, "%s", s.explainIncompatibility(registry, args[0], reasons))
+			}
+		}
+		if err != nil {
+			return err
+		}
+		result := map[string]any{"subject": args[0], "version": v.Version, "id": v.ID, "created": isNew}
+		return s.printResult(result, func() {
+			if isNew {
+				s.printf("Registered %s version %d with ID %d.\n", args[0], v.Version, v.ID)
+			} else {
+				s.printf("The schema is already registered as %s version %d with ID %d.\n", args[0], v.Version, v.ID)
+			}
+		})
+	})
+}
+
+func (s *session) explainIncompatibility(registry *schema.Client, subject string, reasons []string) string {
+	level, _, _ := registry.Effective(s.ctx, schema.Compatibility(), subject) // The reasons suffice without it.
+	return fmt.Sprintf("the schema is incompatible with %s (level %s):\n- %s",
+		subject, cmp.Or(level, "unknown"), strings.Join(reasons, "\n- "))
+}
+
+func schemaCheckCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:     "check SUBJECT FILE",
+		Short:   "Check a schema against a subject without registering it; exit with status 5 if it is incompatible",
+		Args:    requireSubjectAndFile,
+		Example: "minikafka schema check orders-value order.avsc",
+	}
+	var flags schemaFileFlags
+	flags.register(cmd.Flags())
+	return registryCommand(cmd, func(s *session, registry *schema.Client, args []string) error {
+		def, err := flags.read(s, registry, args[0], args[1])
+		if err != nil {
+			return err
+		}
+		verdict, err := registry.Preview(s.ctx, args[0], def, flags.normalize)
+		if err != nil {
+			return err
+		}
+		err = s.printResult(verdict, func() {
+			switch {
+			case verdict.ExistingVersion > 0:
+				s.printf("The schema is already registered as %s version %d.\n", args[0], verdict.ExistingVersion)
+			case verdict.IsFirst:
+				s.printf("The schema is valid. Subject %s has no version to compare it with.\n", args[0])
+			case verdict.Compatible:
+				s.printf("The schema is compatible with %s (level %s).\n", args[0], verdict.Compatibility)
+			}
+		})
+		if err == nil && !verdict.Compatible {
+			return exitErrorf(exitMismatch, "%s", s.explainIncompatibility(registry, args[0], verdict.Reasons))
+		}
+		return err
+	})
+}
+
+// schemaDeleteCmd holds the flags of schema delete.
+type schemaDeleteCmd struct {
+	version                          string
+	permanent, allowDataLoss, dryRun bool
+}
+
+func schemaDeleteCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "delete SUBJECT",
+		Short: "Delete a subject or one of its versions",
+		Long: `Delete a subject or one of its versions.
+
+A deletion is soft by default: the schema keeps its ID, so existing records can still be decoded.
+After a permanent deletion they cannot, unless another subject has the same schema.`,
+		Args: requireArgs("subject", 1, 1),
+		Example: "minikafka schema delete orders-value --version 2\n" +
+			"minikafka schema delete orders-value --permanent --dry-run",
+	}
+	var c schemaDeleteCmd
+	f := cmd.Flags()
+	f.StringVar(&c.version, "version", "", "delete only this version, or latest")
+	f.BoolVar(&c.permanent, "permanent", false, "delete permanently; requires --allow-data-loss")
+	f.BoolVar(&c.allowDataLoss, "allow-data-loss", false, "accept that records with these schemas become undecodable")
+	f.BoolVar(&c.dryRun, "dry-run", false, "show the versions that would be deleted, and change nothing")
+	return registryCommand(cmd, func(s *session, registry *schema.Client, args []string) error {
+		switch {
+		case f.Changed("version") && c.version == "": // An unset shell variable must not select all versions.
+			return usageError("--version must not be empty")
+		case c.permanent && !c.allowDataLoss && !c.dryRun:
+			return usageError("after --permanent, the records with these schemas cannot be decoded; add --allow-data-loss")
+		}
+		return c.run(s, registry, args[0])
+	})
+}
+
+func (c *schemaDeleteCmd) run(s *session, registry *schema.Client, subject string) error {
+	version, selected, err := c.selectVersions(s, registry, subject)
+	if err != nil {
+		return err
+	}
+	numbers, hasLive := []int{}, false
+	var names []string
+	for _, v := range selected {
+		numbers, names = append(numbers, v.Version), append(names, strconv.Itoa(v.Version))
+		if v.Deleted {
+			continue
+		}
+		hasLive = true
+		name := schema.SubjectVersion{Subject: subject, Version: v.Version}
+		referrers, err := registry.ReferencedBy(s.ctx, name)
+		if err != nil {
+			return err
+		}
+		for _, referrer := range referrers {
+			if version != schema.AllVersions || referrer.Subject != subject {
+				return fmt.Errorf("cannot delete %s: %s refers to it", name, referrer)
+			}
+		}
+	}
+	if hasLive && !c.dryRun { // The API requires a soft deletion before a permanent one.
+		err = registry.Delete(s.ctx, subject, version, false)
+	}
+	if err == nil && c.permanent && !c.dryRun {
+		err = registry.Delete(s.ctx, subject, version, true)
+	}
+	if err != nil {
+		return err
+	}
+	result := map[string]any{"subject": subject, "versions": numbers, "permanent": c.permanent, "dryRun": c.dryRun}
+	verb := map[[2]bool]string{
+		{false, false}: "Soft-deleted", {true, false}: "Permanently deleted",
+		{false, true}: "Would soft-delete", {true, true}: "Would permanently delete",
+	}[[2]bool{c.permanent, c.dryRun}]
+	return s.printResult(result, func() {
+		s.printf("%s %s of %s: %s.\n", verb, pluralize(len(names), "version"), subject, strings.Join(names, ", "))
+	})
+}
+
+// selectVersions returns the argument for schema.Client.Delete and the versions that it deletes.
+func (c *schemaDeleteCmd) selectVersions(
+	s *session, registry *schema.Client, subject string,
+) (version int, selected []schema.VersionState, err error) {
+	if selected, err = s.subjectVersions(registry, subject); err != nil {
+		return 0, nil, err
+	}
+	name := subject
+	if c.version != "" {
+		if version, err = schema.ParseVersion(c.version); err != nil {
+			return 0, nil, err
+		}
+		v, err := registry.Version(s.ctx, subject, version)
+		if err != nil {
+			return 0, nil, err
+		}
+		version, name = v.Version, v.Name().String()
+	}
+	selected = slices.DeleteFunc(selected, func(v schema.VersionState) bool {
+		return version != schema.AllVersions && v.Version != version || v.Deleted && !c.permanent
+	})
+	if len(selected) == 0 {
+		return 0, nil, exitErrorf(exitNotFound, "%s is already soft-deleted; remove it with --permanent", name)
+	}
+	return version, selected, nil
+}
+
+func schemaConfigCommand() *cobra.Command {
+	return settingCommand(&cobra.Command{
+		Use:   "config [SUBJECT]",
+		Short: "Show or set the compatibility level of a subject, or the registry's default",
+		Example: "minikafka schema config\nminikafka schema config orders-value --compatibility FULL_TRANSITIVE\n" +
+			"minikafka schema config orders-value --unset",
+	}, schema.Compatibility(), "compatibility", "compatibility")
+}
+
+func schemaModeCommand() *cobra.Command {
+	return settingCommand(&cobra.Command{
+		Use:     "mode [SUBJECT]",
+		Short:   "Show or set whether a subject, or the whole registry, accepts changes",
+		Example: "minikafka schema mode\nminikafka schema mode --set READONLY",
+	}, schema.Mode(), "set", "mode")
+}
+
+// settingCommand makes cmd show a setting, or change it with a flag. field names it in JSON output.
+func settingCommand(cmd *cobra.Command, setting schema.Setting, flag, field string) *cobra.Command {
+	cmd.Args = requireArgs("subject", 0, 1)
+	text := cmd.Flags().String(flag, "", "the new "+setting.Name+": "+strings.Join(setting.Values, ", "))
+	unset := cmd.Flags().Bool("unset", false, "remove the subject's own "+setting.Name+", so that it inherits one")
+	// The error is ignored because the flag exists.
+	_ = cmd.RegisterFlagCompletionFunc(flag, cobra.FixedCompletions(setting.Values, cobra.ShellCompDirectiveNoFileComp))
+	return registryCommand(cmd, func(s *session, registry *schema.Client, args []string) (err error) {
+		scope, isSet, value := strings.Join(args, ""), cmd.Flags().Changed(flag), ""
+		switch {
+		case len(args) == 1 && scope == "": // An unset shell variable must not select the whole registry.
+			return usageError("the subject must not be empty")
+		case *unset && (isSet || scope == schema.Global):
+			return usageError("--unset needs a subject, and cannot be combined with --%s", flag)
+		case isSet:
+			value, err = setting.Parse(*text)
+		}
+		if err == nil && (isSet || *unset) {
+			err = registry.Set(s.ctx, setting, scope, value, false)
+		}
+		if err != nil {
+			return err
+		}
+		value, inherited, err := registry.Effective(s.ctx, setting, scope)
+		if err != nil {
+			return err
+		}
+		return s.printResult(map[string]any{"subject": scope, field: value, "inherited": inherited}, func() {
+			s.printf("The %s of %s is %s%s.\n",
+				setting.Name, cmp.Or(scope, "the registry"), cmp.Or(value, "unknown"), formatInherited(inherited))
+		})
+	})
+}

@@ -1,0 +1,366 @@
+package server
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+
+	"minikafka/broker"
+	"minikafka/config"
+	"minikafka/internal/admin/schema"
+	"minikafka/internal/kclient/properties"
+	"minikafka/internal/lib/logguard"
+	"minikafka/internal/server/security"
+	"minikafka/internal/web"
+)
+
+// consoleHandler returns a constructor for the web console's HTTP handler. The console connects to
+// this node's listeners as an ordinary Kafka client. registry comes from consoleRegistry.
+func consoleHandler(v *config.Values, log *slog.Logger, registry *schema.Client) func(*broker.Broker) http.Handler {
+	return func(b *broker.Broker) http.Handler {
+		l, err := consoleListener(v)
+		login := consoleLogin(v, b, log)
+		var readOnly error
+		if config.Get(v, config.HTTPConsoleReadOnly) {
+			readOnly = fmt.Errorf("the console is read-only, because %s is true", config.HTTPConsoleReadOnly.Name())
+		}
+		return web.New(web.Options{
+			Logger:        log,
+			ReadOnly:      readOnly,
+			Registry:      registry,
+			HasAuthorizer: config.Get(v, config.AuthorizerClassName) != "",
+			AuthorizeRead: func(r *http.Request) error {
+				return cmp.Or(err, authorizeAnonymous(v, b.IsSecured(), b.BoundAddress(l.Name), r))
+			},
+			AuthorizeWrite: func(r *http.Request) error {
+				switch {
+				case broker.IsLocalRequest(r):
+					return nil
+				case login != nil:
+					return errors.New("log in to make changes")
+				}
+				return errors.New(
+					"console login is not available; changes are allowed only from the broker host, via localhost")
+			},
+			Broker:      func() string { return boundAddress(b, l) },
+			Connections: func() []web.Connection { return consoleConnections(b) },
+			Dial:        consoleDialer(b, l),
+			Login:       login,
+		})
+	}
+}
+
+// consoleRegistry returns the console's external schema registry, or nil if it uses the built-in one.
+func consoleRegistry(v *config.Values) (*schema.Client, error) {
+	url, file := config.Get(v, config.HTTPConsoleRegistryURL), config.Get(v, config.HTTPConsoleRegistryConfig)
+	userInfo := string(config.Get(v, config.HTTPConsoleRegistryUserInfo))
+	switch name := config.HTTPConsoleRegistryURL.Name(); {
+	case url == "" && file+userInfo != "":
+		return nil, fmt.Errorf("%s and %s require %s",
+			config.HTTPConsoleRegistryUserInfo.Name(), config.HTTPConsoleRegistryConfig.Name(), name)
+	case url == "":
+		return nil, nil //nolint:nilnil // nil selects the built-in registry
+	case strings.Contains(url, "@"): // DescribeConfigs would show the password.
+		return nil, fmt.Errorf("%s must not contain credentials; set %s",
+			name, config.HTTPConsoleRegistryUserInfo.Name())
+	}
+	props, err := properties.Read(file)
+	if err == nil {
+		err = props.ResolveReferences()
+	}
+	if err != nil {
+		return nil, fmt.Errorf("invalid %s: %w", config.HTTPConsoleRegistryConfig.Name(), err)
+	}
+	props[schema.URLProperty] = url
+	props[schema.UserInfoProperty] = cmp.Or(userInfo, props[schema.UserInfoProperty])
+	registry, err := schema.New(props)
+	if err != nil {
+		return nil, fmt.Errorf("invalid settings for %s: %w", config.HTTPConsoleRegistryURL.Name(), err)
+	}
+	return registry, nil
+}
+
+// consoleDialer returns a dial function for listener l on this broker or on other brokers. It
+// performs the TLS handshake for SASL_SSL listeners.
+func consoleDialer(b *broker.Broker, l config.Listener) func(context.Context, string, string) (net.Conn, error) {
+	return func(ctx context.Context, network, address string) (net.Conn, error) {
+		host, _, _ := net.SplitHostPort(address)
+		// The advertised host name may not resolve locally.
+		if advertised := advertisedEndpoint(b, l.Name); advertised != nil && advertised.Address() == address {
+			address = boundAddress(b, l)
+		}
+		nc, err := new(net.Dialer).DialContext(ctx, network, address)
+		if err != nil || l.Protocol != config.SASLSSL {
+			return nc, err
+		}
+		tlsConfig, err := consoleTLSConfig(b, l, host)
+		if err == nil {
+			tlsConn := tls.Client(nc, tlsConfig)
+			if err = tlsConn.HandshakeContext(ctx); err == nil {
+				return tlsConn, nil
+			}
+		}
+		_ = nc.Close()
+		return nil, fmt.Errorf("console failed to establish TLS with listener %s at %s: %w", l.Name, address, err)
+	}
+}
+
+// consoleTLSConfig returns a client TLS configuration that accepts this broker's own certificate
+// and any certificate that the listener's truststore accepts.
+func consoleTLSConfig(b *broker.Broker, l config.Listener, host string) (*tls.Config, error) {
+	c, err := b.ClientTLSConfig(l.Name, host)
+	if err != nil {
+		return nil, err
+	}
+	verify := c.VerifyConnection
+	c.VerifyConnection = func(state tls.ConnectionState) error {
+		if slices.ContainsFunc(c.Certificates, func(cert tls.Certificate) bool {
+			return cert.Leaf.Equal(state.PeerCertificates[0])
+		}) {
+			return nil
+		}
+		return verify(state)
+	}
+	return c, nil
+}
+
+// consoleLogin selects a SCRAM or PLAIN listener to authenticate console users against, using the
+// inter-broker listener only as a last resort. It returns nil if login is disabled or no listener
+// qualifies.
+func consoleLogin(v *config.Values, b *broker.Broker, log *slog.Logger) *web.LoginOptions {
+	if !config.Get(v, config.HTTPLoginEnable) {
+		return nil
+	}
+	listeners := passwordListeners(v)
+	if len(listeners) == 0 {
+		return nil
+	}
+	l := listeners[0]
+	return &web.LoginOptions{
+		Mechanisms: passwordMechanisms(v, l),
+		Broker:     func() string { return boundAddress(b, l) },
+		Dial:       consoleDialer(b, l),
+		CheckTransport: func(r *http.Request) error {
+			return cmp.Or(requireSecureTransport(r), requireClientCertificate(v, b, listeners, r))
+		},
+		OnBehalfOf: b.OnBehalfOf,
+		WatchUser:  b.WatchUser,
+		Logger:     log,
+		Audit:      logguard.Wrap(log).With("logger", "kafka.authorizer.logger"),
+	}
+}
+
+// passwordListeners returns the listeners that offer SCRAM or PLAIN, with the inter-broker listener
+// last.
+func passwordListeners(v *config.Values) []config.Listener {
+	all, _ := config.Listeners(v) // The broker reports invalid listeners at startup.
+	interBroker, _ := config.InterBrokerListener(v)
+	var client, internal []config.Listener
+	for _, l := range all {
+		switch {
+		case len(passwordMechanisms(v, l)) == 0:
+		case l.Name == interBroker:
+			internal = append(internal, l)
+		default:
+			client = append(client, l)
+		}
+	}
+	return append(client, internal...)
+}
+
+// passwordMechanisms returns a listener's SCRAM and PLAIN mechanisms, strongest first.
+func passwordMechanisms(v *config.Values, l config.Listener) []string {
+	if l.Protocol != config.SASLPlaintext && l.Protocol != config.SASLSSL {
+		return nil
+	}
+	enabled := config.Get(v.Listener(l.Name, ""), config.SaslEnabledMechanisms)
+	return slices.DeleteFunc([]string{security.ScramSHA512, security.ScramSHA256, security.Plain}, func(m string) bool {
+		return !slices.Contains(enabled, m)
+	})
+}
+
+// requireClientCertificate returns an error if the sender of r lacks a certificate that it would
+// need as a Kafka client. The console itself connects with the broker's certificate. listeners
+// comes from passwordListeners.
+func requireClientCertificate(v *config.Values, b *broker.Broker, listeners []config.Listener, r *http.Request) error {
+	var chain []*x509.Certificate
+	if r.TLS != nil {
+		chain = r.TLS.PeerCertificates
+	}
+	accepts := func(l config.Listener) bool { return b.VerifyClientCertificate(l.Name, chain) == nil }
+	if broker.IsLocalRequest(r) && slices.ContainsFunc(listeners, accepts) {
+		return nil
+	}
+	required := listeners[:1]
+	interBroker, _ := config.InterBrokerListener(v)
+	bound, ok := b.BoundAddress(required[0].Name).(*net.TCPAddr)
+	if required[0].Name == interBroker || ok && bound.IP.IsLoopback() {
+		// Remote Kafka clients may be unable to reach the login listener, so the requirements of
+		// the other listeners apply too.
+		required, _ = config.Listeners(v)
+	}
+	for _, l := range required {
+		err := b.VerifyClientCertificate(l.Name, chain)
+		if err != nil && (l.Name != interBroker || l.Name == listeners[0].Name) {
+			return fmt.Errorf("listener %s requires a client certificate; present one to an https:// address of %s: %w",
+				l.Name, config.HTTPListeners.Name(), err)
+		}
+	}
+	return nil
+}
+
+// requireSecureTransport rejects login requests that would send a password over the network in
+// cleartext.
+func requireSecureTransport(r *http.Request) error {
+	if broker.IsLocalRequest(r) || web.OverTLS(r) {
+		return nil
+	}
+	return errors.New(
+		"login over unencrypted HTTP would expose your password: add an https:// address to minikafka.http.listeners, " +
+			"use an HTTPS proxy that is listed in minikafka.http.trusted.proxies and sets X-Forwarded-For and X-Forwarded-Proto, " +
+			"or run ssh -L 8080:127.0.0.1:8080 and open http://localhost:8080; a containerized broker treats connections through docker run -p " +
+			"as remote, even from localhost: start it with --network host")
+}
+
+func consoleConnections(b *broker.Broker) []web.Connection {
+	var all []web.Connection
+	for _, c := range b.Connections() {
+		all = append(all,
+			web.Connection{
+				ClientID:  c.ClientID,
+				Software:  strings.TrimSpace(c.Software + " " + c.Version),
+				Address:   c.Remote,
+				Principal: c.Principal,
+				Listener:  c.Listener,
+				Since:     c.Since.UTC(),
+				Requests:  c.Requests,
+			})
+	}
+	return all
+}
+
+// consoleListener returns the PLAINTEXT listener used for anonymous console access. It prefers the
+// inter-broker listener, because the other brokers are known to be reachable on it.
+func consoleListener(v *config.Values) (config.Listener, error) {
+	all, err := config.Listeners(v)
+	if err != nil {
+		return config.Listener{}, err
+	}
+	if len(all) == 0 {
+		return config.Listener{}, errors.New("this node is a dedicated controller; open the console on a broker")
+	}
+	interBroker, err := config.InterBrokerListener(v)
+	if err != nil {
+		return config.Listener{}, err
+	}
+	plaintext := slices.DeleteFunc(all, func(l config.Listener) bool { return l.Protocol != config.Plaintext })
+	if len(plaintext) == 0 {
+		return config.Listener{}, errors.New("this broker has no PLAINTEXT listener: log in, or add one on 127.0.0.1 " +
+			"and set " + config.HTTPAnonymousConsoleEnable.Name() +
+			"=true to allow anonymous access from the broker host")
+	}
+	return plaintext[max(0, slices.IndexFunc(plaintext, func(l config.Listener) bool {
+		return l.Name == interBroker
+	}))], nil
+}
+
+// authorizeAnonymous returns an error unless r may use the console without logging in. On a
+// secured node, a local request needs an opt-in, because a sidecar or a port forward makes remote
+// clients local. A remote request is allowed only if a Kafka client on that host could read the same
+// data: there is no authorizer, all listeners are PLAINTEXT, and the console's listener is bound to
+// the address that received the request.
+func authorizeAnonymous(v *config.Values, secured bool, listenerAddr net.Addr, r *http.Request) error {
+	if secured && !config.Get(v, config.HTTPAnonymousConsoleEnable) {
+		return fmt.Errorf("anonymous access is disabled because the broker is secured; "+
+			"log in, or set %s=true to allow it from the broker host", config.HTTPAnonymousConsoleEnable.Name())
+	}
+	if broker.IsLocalRequest(r) {
+		return nil
+	}
+	var localIP net.IP
+	if local, ok := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr); ok {
+		localIP = local.IP
+	}
+	if !admitsRemoteClients(secured, listenerAddr, localIP) {
+		return errors.New("anonymous remote access is disabled because the broker is secured or does not serve Kafka clients on this address; " +
+			"log in, or connect from the broker host via localhost (for example with ssh -L 8080:127.0.0.1:8080)")
+	}
+	return nil
+}
+
+// consoleNode is the part of a started broker.Broker that determines who can read from the console.
+type consoleNode interface {
+	HTTPAddress() string
+	BoundAddress(listener string) net.Addr
+	IsSecured() bool
+}
+
+// warnIfConsoleIsExposed logs the HTTP addresses on which authorizeAnonymous admits other hosts.
+func warnIfConsoleIsExposed(log *slog.Logger, v *config.Values, b consoleNode) {
+	l, err := consoleListener(v)
+	if err != nil || b.HTTPAddress() == "" {
+		return
+	}
+	bound, ok := b.BoundAddress(l.Name).(*net.TCPAddr)
+	if !ok {
+		return
+	}
+	addresses := []string{b.HTTPAddress()}
+	if configured := config.Get(v, config.HTTPListeners); len(configured) > 1 {
+		addresses = append(addresses, configured[1:]...)
+	}
+	for _, address := range addresses {
+		host, _, _ := net.SplitHostPort(address[strings.LastIndex(address, "/")+1:])
+		ip := net.ParseIP(host)
+		if strings.EqualFold(host, "localhost") || ip.IsLoopback() {
+			continue
+		}
+		if ip == nil || ip.IsUnspecified() { // A host name or a wildcard may include the Kafka listener's address.
+			ip = bound.IP
+		}
+		if admitsRemoteClients(b.IsSecured(), bound, ip) {
+			log.Warn("console lets unauthenticated clients on other hosts read records; set "+
+				config.HTTPListeners.Name()+" to an address on 127.0.0.1 or see docs/operations/security.md",
+				"address", address)
+		}
+	}
+}
+
+// admitsRemoteClients reports whether the console serves anonymous requests that other hosts send to localIP.
+// It does if they could also connect to the Kafka listener without authenticating. localIP is nil if unknown.
+func admitsRemoteClients(secured bool, listener net.Addr, localIP net.IP) bool {
+	bound, ok := listener.(*net.TCPAddr)
+	if secured || !ok || bound.IP.IsLoopback() {
+		return false
+	}
+	return bound.IP.IsUnspecified() || localIP != nil && localIP.Equal(bound.IP)
+}
+
+// advertisedEndpoint returns the endpoint that the node advertises for a listener, or nil if there
+// is none.
+func advertisedEndpoint(b *broker.Broker, listener string) *broker.Endpoint {
+	for _, e := range b.Endpoints() {
+		if e.Listener == listener {
+			return &e
+		}
+	}
+	return nil
+}
+
+// boundAddress returns the host:port at which this process can dial its own listener l.
+func boundAddress(b *broker.Broker, l config.Listener) string {
+	bound := b.BoundAddress(l.Name)
+	if a, ok := bound.(*net.TCPAddr); ok && a.IP.IsUnspecified() {
+		return net.JoinHostPort("localhost", strconv.Itoa(a.Port))
+	}
+	return bound.String()
+}

@@ -1,0 +1,92 @@
+package server
+
+import (
+	"bytes"
+	"compress/gzip"
+	"crypto/sha256"
+	"encoding/json"
+	"flag"
+	"fmt"
+	"maps"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+const chartDir = "../../../packaging/helm/minikafka"
+
+var useHelm = flag.Bool("helm", false, "render the chart with helm, instead of comparing its hash")
+
+// allChartValues returns the chart's values for every valid combination of flags, sorted.
+func allChartValues() (all []string) {
+	for _, nodes := range []int{1, 3, 5} {
+		for bits := range 1 << 5 {
+			o := deploymentOptions{
+				nodes: nodes, tls: bits&1 != 0, sasl: bits&2 != 0, durable: bits&4 != 0, registry: bits&8 != 0,
+			}
+			if bits&16 != 0 {
+				o.autoscale = "set"
+			}
+			if o.check("k8s") == nil {
+				all = append(all, o.chartValues(maxAutoscaledBrokers, maxAutoscaledBrokers))
+			}
+		}
+	}
+	slices.Sort(all)
+	return all
+}
+
+// hashChart returns a hash of the chart's files that determine the manifests.
+func hashChart(t *testing.T) string {
+	names, err := filepath.Glob(chartDir + "/templates/*.[ty]*l")
+	require.NoError(t, err)
+	require.NotEmpty(t, names)
+	hash := sha256.New()
+	for _, name := range append(names, chartDir+"/values.yaml") {
+		text, err := os.ReadFile(name)
+		require.NoError(t, err)
+		text = bytes.ReplaceAll(text, []byte("\r\n"), []byte("\n")) // Git may convert line endings.
+		_, _ = fmt.Fprintf(hash, "%s %q\n", filepath.Base(name), text)
+	}
+	return fmt.Sprintf("%x", hash.Sum(nil))
+}
+
+func renderChart(t *testing.T, values string) string {
+	var stderr bytes.Buffer
+	cmd := exec.Command("helm", "template", "minikafka", chartDir, "--set", values)
+	cmd.Stderr = &stderr
+	out, err := cmd.Output()
+	require.NoError(t, err, "%s: %s", values, &stderr)
+	// Versions of helm differ in the blank lines between documents.
+	return regexp.MustCompile(`(?m)^(# Source: .*)?\n`).ReplaceAllString(string(out), "")
+}
+
+// Without -helm, the test needs only Go.
+func TestKubernetesManifestsMatchChart(t *testing.T) {
+	want := manifestArchive{ChartHash: hashChart(t), Manifests: map[string]string{}}
+	if *useHelm {
+		for _, values := range allChartValues() {
+			want.Manifests[values] = renderChart(t, values)
+		}
+	}
+	if *useHelm && *update {
+		var file bytes.Buffer
+		compressor := gzip.NewWriter(&file)
+		require.NoError(t, json.NewEncoder(compressor).Encode(want))
+		require.NoError(t, compressor.Close())
+		require.NoError(t, os.WriteFile(manifestArchiveFile, file.Bytes(), 0o600))
+		return
+	}
+	got, err := readManifestArchive()
+	require.NoError(t, err, "run: make chart")
+	require.Equal(t, want.ChartHash, got.ChartHash, "run: make chart")
+	require.Equal(t, allChartValues(), slices.Sorted(maps.Keys(got.Manifests)), "run: make chart")
+	for values, manifest := range want.Manifests {
+		require.Equal(t, manifest, got.Manifests[values], "run: make chart")
+	}
+}

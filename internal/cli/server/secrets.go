@@ -1,0 +1,214 @@
+package server
+
+import (
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
+	"crypto/tls"
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"math/big"
+	"net"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"minikafka/internal/lib/vfs"
+)
+
+// certValidityYears is the validity period of generated certificates. They are never renewed; a
+// long-lived cluster is expected to replace them.
+const certValidityYears = 10
+
+// secretsCommand returns the command that generates a TLS certificate and SCRAM credentials for a
+// new cluster. Every node of `minikafka generate compose --tls --sasl` runs it at startup.
+//
+//nolint:lll // multi-line string literal
+func secretsCommand() *cobra.Command {
+	var hosts []string
+	var sasl bool
+	cmd := &cobra.Command{
+		Use:   "secrets DIR",
+		Short: "Generate a TLS certificate and SCRAM passwords for a new cluster",
+		Long: `Generate a TLS certificate, SCRAM passwords and a metrics token in a new directory. An existing directory is never modified.
+The files are readable only by their owner; use chown -R if the broker runs as another user.
+
+client.properties  client configuration for --command-config and Java clients
+metrics-token      token for /metrics (minikafka.http.metrics.token; credentials_file of Prometheus)
+node.pem           with --tls: the nodes' certificate and its key (ssl.keystore.location)
+ca.pem             with --tls: the CA certificate (ssl.truststore.location; ssl.ca.location of librdkafka)
+users              with --sasl: SCRAM credentials of the users admin and node (--add-scram @users)
+jaas.conf          with --sasl: inter-node credentials (KAFKA_OPTS=-Djava.security.auth.login.config=jaas.conf)`,
+		Example: "minikafka secrets /etc/minikafka/secrets --tls broker.example.com,localhost --sasl",
+		Args:    cobra.ExactArgs(1),
+		RunE: func(_ *cobra.Command, args []string) error {
+			if len(hosts) == 0 && !sasl {
+				return errors.New("specify --tls HOST,…, --sasl, or both")
+			}
+			return ensureSecrets(args[0], hosts, sasl)
+		},
+	}
+	cmd.Flags().StringSliceVar(&hosts, "tls", nil, "generate a node certificate for these host names or IP addresses")
+	cmd.Flags().BoolVar(&sasl, "sasl", false, "generate SCRAM-SHA-512 passwords")
+	return cmd
+}
+
+// ensureSecrets creates the secrets directory atomically, or validates it if it exists. When
+// several nodes start concurrently, the first rename wins and all nodes use that directory.
+func ensureSecrets(dir string, hosts []string, sasl bool) error {
+	dir = filepath.Clean(dir)
+	if _, err := os.Stat(dir); err == nil {
+		if err := validateSecrets(dir, hosts, sasl); err != nil {
+			return fmt.Errorf("existing secrets in %s do not match the requested options and were left unchanged: %w. Use a new directory for a new cluster", dir, err)
+		}
+		return nil
+	}
+	files, err := generateSecretFiles(hosts, sasl)
+	if err != nil {
+		return err
+	}
+	tmpDir, err := os.MkdirTemp(filepath.Dir(dir), ".secrets-")
+	if err != nil {
+		return err
+	}
+	defer func() { _ = os.RemoveAll(tmpDir) }()
+	for name, text := range files {
+		if err := writeSecret(filepath.Join(tmpDir, name), text); err != nil {
+			return err
+		}
+	}
+	if err := vfs.OS().SyncDir(tmpDir); err != nil {
+		return err
+	}
+	if err := os.Rename(tmpDir, dir); err != nil {
+		if _, statErr := os.Stat(dir); statErr != nil {
+			return err
+		} // Otherwise another node created the directory first.
+	}
+	// The passwords must be durable before the cluster uses them.
+	return vfs.OS().SyncDir(filepath.Dir(dir))
+}
+
+// validateSecrets returns an error if the secrets in dir do not cover the requested hosts or SASL,
+// for example because they were generated for fewer nodes or without TLS.
+func validateSecrets(dir string, hosts []string, sasl bool) error {
+	if sasl {
+		if _, err := os.Stat(filepath.Join(dir, "users")); err != nil {
+			return err
+		}
+	}
+	if len(hosts) == 0 {
+		return nil
+	}
+	file := filepath.Join(dir, "node.pem")
+	node, err := tls.LoadX509KeyPair(file, file)
+	if err != nil {
+		return err
+	}
+	for _, host := range hosts {
+		if err := node.Leaf.VerifyHostname(host); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// writeSecret writes and fsyncs a file. Without the fsync, a power failure could leave an empty
+// file that is never regenerated.
+func writeSecret(name, text string) error {
+	f, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if err != nil {
+		return err
+	}
+	_, err = f.WriteString(text)
+	return errors.Join(err, f.Sync(), f.Close())
+}
+
+// generateSecretFiles returns the contents of the secret files, keyed by file name.
+func generateSecretFiles(hosts []string, sasl bool) (map[string]string, error) {
+	files := map[string]string{"metrics-token": rand.Text()}
+	client := ""
+	protocol := "PLAINTEXT"
+	if len(hosts) > 0 {
+		node, caPEM, err := newCertificate(hosts)
+		if err != nil {
+			return nil, err
+		}
+		files["node.pem"], files["ca.pem"] = node, caPEM
+		// Inline the CA certificate so that client.properties is self-contained.
+		client += "ssl.truststore.type=PEM\nssl.truststore.certificates=" +
+			strings.ReplaceAll(strings.TrimSpace(caPEM), "\n", "\\n\\\n") + "\n"
+		protocol = "SSL"
+	}
+	if sasl {
+		const login = `org.apache.kafka.common.security.scram.ScramLoginModule required username="%s" password="%s";`
+		node, admin := rand.Text(), rand.Text()
+		files["users"] = fmt.Sprintf("SCRAM-SHA-512=[name=node,password=%s]\nSCRAM-SHA-512=[name=admin,password=%s]\n",
+			node, admin)
+		files["jaas.conf"] = "KafkaServer {\n  " + fmt.Sprintf(login, "node", node) + "\n};\n"
+		client += "sasl.mechanism=SCRAM-SHA-512\nsasl.jaas.config=" + fmt.Sprintf(login, "admin", admin) + "\n"
+		protocol = "SASL_" + protocol
+	}
+	files["client.properties"] = "security.protocol=" + protocol + "\n" + client
+	return files, nil
+}
+
+// newCertificate returns a PEM node certificate with its private key, and the CA certificate that
+// signed it. The CA key is discarded, so no further trusted certificate can be issued.
+func newCertificate(hosts []string) (node, caPEM string, err error) {
+	now := time.Now()
+	signer := &x509.Certificate{
+		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "Mini Kafka CA for " + hosts[0]},
+		NotBefore: now.Add(-time.Hour), NotAfter: now.AddDate(certValidityYears, 0, 0),
+		IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign,
+	}
+	leaf := &x509.Certificate{
+		SerialNumber: big.NewInt(2),
+		Subject:      pkix.Name{CommonName: hosts[0]},
+		NotBefore:    signer.NotBefore,
+		NotAfter:     signer.NotAfter,
+		KeyUsage:     x509.KeyUsageDigitalSignature,
+		ExtKeyUsage:  []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
+	}
+	for _, host := range hosts {
+		if ip := net.ParseIP(host); ip != nil {
+			leaf.IPAddresses = append(leaf.IPAddresses, ip)
+		} else {
+			leaf.DNSNames = append(leaf.DNSNames, host)
+		}
+	}
+	signerKey, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	if err != nil {
+		return "", "", err
+	}
+	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	if err != nil {
+		return "", "", err
+	}
+	signerDER, err := x509.CreateCertificate(rand.Reader, signer, signer, &signerKey.PublicKey, signerKey)
+	if err != nil {
+		return "", "", err
+	}
+	// Parsing fills in the CA's subject key ID, which the leaf references.
+	if signer, err = x509.ParseCertificate(signerDER); err != nil {
+		return "", "", err
+	}
+	der, err := x509.CreateCertificate(rand.Reader, leaf, signer, &key.PublicKey, signerKey)
+	if err != nil {
+		return "", "", err
+	}
+	keyDER, err := x509.MarshalPKCS8PrivateKey(key)
+	if err != nil {
+		return "", "", err
+	}
+	block := func(kind string, der []byte) string {
+		return string(pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der}))
+	}
+	return block("PRIVATE KEY", keyDER) + block("CERTIFICATE", der), block("CERTIFICATE", signerDER), nil
+}

@@ -1,0 +1,508 @@
+package server
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"log/slog"
+	"maps"
+	"net"
+	"os"
+	"os/signal"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"minikafka/broker"
+	"minikafka/broker/brokertasks"
+	"minikafka/config"
+	"minikafka/internal/cli/redpanda"
+	"minikafka/internal/lib/loopback"
+)
+
+// shutdownTimeout is the time limit for a graceful shutdown.
+const shutdownTimeout = 30 * time.Second
+
+// featuresEnv names the environment variable that holds space-separated --feature values, for
+// deployments that cannot pass flags.
+const featuresEnv = "MINIKAFKA_FEATURES"
+
+// defaultHTTPAddr is the HTTP address of a broker started without a config file. It is skipped if
+// the port is in use.
+const defaultHTTPAddr = "localhost:8080"
+
+// applyEnv is a short name for the variable that sets minikafka.apply.source.
+const applyEnv = "MINIKAFKA_APPLY"
+
+// serverFlags holds the flags and defaults shared by all commands that run a broker.
+type serverFlags struct {
+	config    string
+	listen    string
+	overrides []string
+	features  []string
+	users     []string
+	dataDir   string
+	logFormat string
+	logLevel  string
+	http      string
+
+	version  string            // build version, logged at startup
+	defaults map[string]string // config defaults, applied on top of config.DevDefaults
+	environ  []string          // environment in os.Environ format
+	// defaultClusterID is the ID of a new cluster. If empty, a random ID is generated.
+	defaultClusterID string
+	defaultHTTP      string // HTTP address to use if none is configured; may be empty
+	defaultRegistry  string // likewise for the schema registry
+	// usesFallbackDataDir is true if dataDir is the data directory of another Kafka image.
+	usesFallbackDataDir bool
+	inContainer         bool    // whether the variables of other Kafka images apply
+	mounts              []mount // the container's mounts; nil outside a container
+	// redpanda is nil unless the container's deployment was written for Redpanda's image.
+	redpanda   *redpanda.Node
+	knownUsers []string // See broker.Options.KnownUsers.
+
+	output serverOutput // Set by startOutput.
+}
+
+func (s *serverFlags) register(cmd *cobra.Command) {
+	s.environ = os.Environ()
+	f := cmd.Flags()
+	f.StringVar(&s.config, "config", "", "path to a server.properties file")
+	f.StringVar(&s.listen, "listen", "",
+		"host:port to serve clients on; short for --override listeners=PLAINTEXT://host:port")
+	f.StringArrayVar(&s.overrides, "override", nil,
+		"set a config, as name=value; takes precedence over the file and the environment")
+	f.StringArrayVar(&s.features, "feature", strings.Fields(os.Getenv(featuresEnv)),
+		"feature level of a new cluster, as name=level (like kafka-storage format); also read from "+featuresEnv)
+	f.StringArrayVar(&s.users, "add-scram", nil,
+		"SCRAM user of a new cluster, as SCRAM-SHA-256=[name=alice,password=...], or @FILE with one user per line")
+	f.StringVar(&s.dataDir, "data-dir", "minikafka-data", "data directory to use if log.dirs is not set")
+	f.StringVar(&s.logFormat, "log-format", "text", "log format: text or json")
+	f.StringVar(&s.http, "http", "",
+		"host:port of the console, health, metrics and profiles, or none; short for --override minikafka.http.listeners=host:port (without --config: "+
+			defaultHTTPAddr+" if that is free)")
+	f.StringVar(&s.logLevel, "log-level", "info", "log level: debug, info, warn or error")
+}
+
+// run starts a broker and serves until SIGINT, SIGTERM or SIGHUP. If dev is true it prints a
+// getting-started banner.
+func (s *serverFlags) run(ctx context.Context, out io.Writer, dev bool) error {
+	s.startOutput(out)
+	defer s.output.flush(exitFlushTimeout)
+	level := new(slog.LevelVar)
+	log, err := s.newLogger(level)
+	if err != nil {
+		return err
+	}
+	values, err := s.loadConfig(log)
+	if err != nil {
+		return err
+	}
+	if err := s.checkNoRedpandaData(values); err != nil {
+		return err
+	}
+	s.logContainerMounts(log, values)
+	tasks, err := brokertasks.New(ctx, values)
+	if err != nil {
+		return err
+	}
+	releaseZooKeeper, err := guardZooKeeper(ctx, values, log, s.output.exitWithMessage)
+	if err != nil {
+		return err
+	}
+	defer releaseZooKeeper()
+	features, err := s.featureLevels()
+	if err != nil {
+		return err
+	}
+	topics, err := parseInitialTopics(lookupEnv(s.environ, "KAFKA_CREATE_TOPICS"))
+	if err != nil {
+		return err
+	}
+	users, err := s.initialSCRAMUsers()
+	if err != nil {
+		return err
+	}
+	initial, standalone, err := s.parseStorageFormatArgs()
+	if err != nil {
+		return err
+	}
+	applyCgroupMemoryLimit(log)
+	if s.config == "" && s.defaultHTTP == "" {
+		s.defaultHTTP = defaultHTTPAddr
+	}
+	registry, err := consoleRegistry(values)
+	if err != nil {
+		return err
+	}
+	options := broker.Options{
+		Config:             values,
+		ClusterID:          s.clusterID(values),
+		InitialControllers: initial,
+		Standalone:         standalone,
+		Features:           features,
+		Topics:             topics,
+		Users:              users,
+		KnownUsers:         s.knownUsers,
+		Logger:             log,
+		LogLevel:           level,
+		LogOutputStatus:    s.output.stderr.Status,
+		Announce:           s.output.stdout,
+		HTTPDefault:        s.defaultHTTP,
+		HTTP:               s.withRedpandaAdminAPI(consoleHandler(values, log, registry)),
+		Tasks:              tasks,
+
+		SchemaRegistryDefault: s.defaultRegistry,
+		// The error is already logged. Exit now: a later flush or response could falsely report
+		// success.
+		Fatal: s.output.exit,
+	}
+	err = runBroker(ctx, options, func(b *broker.Broker) {
+		log.Info("serving", "cluster", b.ClusterID(), "endpoints", listenerAddresses(b), "version", s.version)
+		warnIfConsoleIsExposed(log, values, b)
+		if dev {
+			s.output.stderr.Flush(fatalFlushTimeout) // A terminal shows the banner last.
+			printBanner(s.output.stdout, b, config.Get(values, config.LogDirs))
+		}
+	})
+	return withErrorHint(config.Get(values, config.LogDirs), suggestServerPorts, err)
+}
+
+// runBroker runs a node until a signal arrives. It starts the node again if it had to guess the
+// cluster ID and then found the actual one.
+func runBroker(ctx context.Context, o broker.Options, started func(*broker.Broker)) error {
+	b, err := broker.New(o)
+	if err != nil {
+		return err
+	}
+	signals := notifyStopSignals()
+	err = serveUntilSignal(ctx, b, signals, o.Logger, o.Fatal, func() { started(b) })
+	var wrongID *broker.WrongClusterIDError
+	if !errors.As(err, &wrongID) {
+		return err
+	}
+	signal.Stop(signals)
+	o.Logger.Info("the configured controllers already form a cluster; joining it", "cluster", wrongID.ClusterID)
+	o.ClusterID = wrongID.ClusterID
+	return runBroker(ctx, o, started)
+}
+
+// startStopper is implemented by broker.Broker and devCluster.
+type startStopper interface {
+	Start(ctx context.Context) error
+	Stop(ctx context.Context) error
+}
+
+// serveUntilSignal starts b and shuts it down on the first signal, which also cancels a startup in
+// progress. A second SIGINT calls exit.
+func serveUntilSignal(
+	ctx context.Context, b startStopper, signals <-chan os.Signal, log *slog.Logger, exit func(error), started func(),
+) error {
+	runCtx, interrupt := context.WithCancel(ctx)
+	defer interrupt()
+	go func() {
+		first := <-signals
+		log.Info("stopping", "signal", first.String())
+		interrupt()
+		awaitSecondInterrupt(first, signals)
+		log.Warn("received second interrupt; exiting immediately")
+		exit(context.Canceled)
+	}()
+	if err := b.Start(runCtx); err != nil {
+		if runCtx.Err() == nil {
+			return err
+		}
+		log.Info("startup canceled", "reason", err)
+		return nil
+	}
+	started()
+	<-runCtx.Done()
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), shutdownTimeout)
+	defer cancel()
+	if err := b.Stop(ctx); err != nil {
+		return fmt.Errorf("shutdown failed: %w", err)
+	}
+	log.Info("stopped")
+	return nil
+}
+
+// awaitSecondInterrupt blocks until the second SIGINT. It ignores other repeated signals, because a
+// container's init process and a wrapper script's trap may each send one.
+func awaitSecondInterrupt(first os.Signal, signals <-chan os.Signal) {
+	for interrupted := first == os.Interrupt; ; {
+		if s := <-signals; s == os.Interrupt {
+			if interrupted {
+				return
+			}
+			interrupted = true
+		}
+	}
+}
+
+// withErrorHint appends a suggested fix to permission and address-in-use errors. otherPorts returns
+// a command line that avoids an occupied port.
+//
+//nolint:lll // multi-line string literal
+func withErrorHint(logDirs []string, otherPorts func(occupied int) string, err error) error {
+	var denied *fs.PathError
+	if errors.As(err, &denied) && errors.Is(denied, fs.ErrPermission) {
+		for _, dir := range logDirs {
+			if strings.HasPrefix(denied.Path, dir) || strings.HasPrefix(dir, denied.Path) {
+				return fmt.Errorf(`%w
+The broker runs as user %[2]d, which lacks write permission. To fix this, run as root:
+  mkdir -p %[3]s && chown -R %[2]d %[3]s
+Alternatively, run the broker as the directory's owner (--user 1001 for a volume of Bitnami's image, 101 for Redpanda's)`, err, os.Getuid(), dir)
+			}
+		}
+	}
+	if loopback.IsAddrInUse(err) {
+		occupied := 0
+		if op := new(net.OpError); errors.As(err, &op) {
+			if address, ok := op.Addr.(*net.TCPAddr); ok {
+				occupied = address.Port
+			}
+		}
+		return fmt.Errorf(`%w
+Another process, possibly Kafka or minikafka, is listening on this address. Stop it, or choose another address:
+  %s`, err, otherPorts(occupied))
+	}
+	return err
+}
+
+// suggestServerPorts returns a command line that starts a second broker on free ports.
+func suggestServerPorts(occupied int) string {
+	return fmt.Sprintf("minikafka --listen localhost:%d --http localhost:%d --data-dir minikafka-data-2",
+		findFreePort(9093, 1, occupied, 0), findFreePort(8180, httpPortStep, occupied, 0))
+}
+
+// findFreePort returns the first of first, first+step, ... for which the ports at the given offsets
+// can be bound on localhost and are not occupied. It returns an untested port if there is none.
+func findFreePort(first, step, occupied int, offsets ...int) int {
+	const maxAttempts = 100
+	port := first
+	isTaken := func(offset int) bool {
+		sockets, err := loopback.Listen(net.Listen, localhostAddress(port+offset))
+		for _, socket := range sockets {
+			_ = socket.Close()
+		}
+		return err != nil || port+offset == occupied
+	}
+	for port < first+maxAttempts*step && slices.ContainsFunc(offsets, isTaken) {
+		port += step
+	}
+	return port
+}
+
+// clusterID returns the cluster ID from the environment for formatting new log directories. It
+// returns "" if a directory is already formatted: as in the apache/kafka image, the stored ID wins.
+func (s *serverFlags) clusterID(v *config.Values) string {
+	for _, dir := range config.Get(v, config.LogDirs) {
+		if isFormatted(dir) {
+			return ""
+		}
+	}
+	id := cmp.Or(lookupEnv(s.environ, "CLUSTER_ID"), lookupEnv(s.environ, "KAFKA_KRAFT_CLUSTER_ID"))
+	if id == "" && config.IsController(v) {
+		return s.defaultClusterID
+	}
+	return id
+}
+
+// parseStorageFormatArgs reads the initial quorum options of kafka-storage format from
+// STORAGE_FORMAT_ARGS, the variable that KAFKA-21277 proposes for the apache/kafka image.
+func (s *serverFlags) parseStorageFormatArgs() (initial string, standalone bool, err error) {
+	flags := pflag.NewFlagSet("", pflag.ContinueOnError)
+	flags.ParseErrorsAllowlist.UnknownFlags = true
+	flags.StringVarP(&initial, "initial-controllers", "I", "", "")
+	flags.BoolVarP(&standalone, "standalone", "s", false, "")
+	if err = flags.Parse(strings.Fields(lookupEnv(s.environ, "STORAGE_FORMAT_ARGS"))); err != nil {
+		err = fmt.Errorf("STORAGE_FORMAT_ARGS: %w", err)
+	}
+	return initial, standalone, err
+}
+
+func (s *serverFlags) featureLevels() (map[string]int16, error) {
+	levels := map[string]int16{}
+	for _, f := range s.features {
+		name, text, found := strings.Cut(f, "=")
+		level, err := strconv.ParseInt(text, 10, 16)
+		if !found || err != nil {
+			return nil, fmt.Errorf("invalid --feature %q: expected name=level", f)
+		}
+		levels[name] = int16(level)
+	}
+	return levels, nil
+}
+
+// initialSCRAMUsers returns the --add-scram values with @FILE arguments expanded. Files keep
+// passwords out of the command line, which all local users can read.
+func (s *serverFlags) initialSCRAMUsers() (users []string, err error) {
+	for _, user := range s.users {
+		file, ok := strings.CutPrefix(user, "@")
+		if !ok {
+			users = append(users, user)
+			continue
+		}
+		text, err := os.ReadFile(file)
+		if err != nil {
+			return nil, fmt.Errorf("--add-scram: %w", err)
+		}
+		users = append(users, strings.FieldsFunc(string(text), func(r rune) bool { return r == '\n' || r == '\r' })...)
+	}
+	return users, nil
+}
+
+func (s *serverFlags) newLogger(level *slog.LevelVar) (*slog.Logger, error) {
+	var l slog.Level
+	if err := l.UnmarshalText([]byte(s.logLevel)); err != nil {
+		return nil, fmt.Errorf("--log-level: %w", err)
+	}
+	level.Set(l)
+	o := &slog.HandlerOptions{Level: level}
+	switch s.logFormat {
+	case "text":
+		return slog.New(slog.NewTextHandler(s.output.stderr, o)), nil
+	case "json":
+		return slog.New(slog.NewJSONHandler(s.output.stderr, o)), nil
+	}
+	return nil, fmt.Errorf("--log-format: %q is neither text nor json", s.logFormat)
+}
+
+// loadConfig reads the configuration of a starting node. It retries remote config providers, so
+// other commands use readConfig.
+func (s *serverFlags) loadConfig(log *slog.Logger) (*config.Values, error) {
+	if s.redpanda != nil {
+		s.redpanda.Log(log)
+	}
+	values, warnings, err := s.readConfig(func(err error, remaining time.Duration) {
+		log.Warn("failed to read a config provider; retrying", "error", err, "remaining", remaining.Round(time.Second))
+	})
+	if err != nil {
+		return nil, err
+	}
+	if slices.Contains(warnings.Unknown, "zookeeper.connect") &&
+		config.IsController(values) &&
+		config.IsBroker(values) {
+		log.Warn("ZooKeeper is not supported, as in Apache Kafka 4; running as a single-node cluster. "+
+			"To form a multi-broker cluster, set controller.quorum.voters (see `minikafka generate compose --nodes 3`)",
+			"name", "zookeeper.connect")
+	}
+	logConfigWarnings(log, warnings)
+	return values, nil
+}
+
+// readConfig merges the defaults, the file, the environment and the flags. For onRetry and needed,
+// see config.Sources.
+func (s *serverFlags) readConfig(
+	onRetry func(error, time.Duration), needed ...string,
+) (*config.Values, config.Warnings, error) {
+	sources := config.Sources{
+		Defaults:  config.DevDefaults(s.dataDir),
+		Environ:   s.environ,
+		Overrides: s.overrides,
+		OnRetry:   onRetry,
+		Needed:    needed,
+		InImage:   s.inContainer,
+	}
+	if _, ok := s.defaults["listeners"]; ok {
+		delete(sources.Defaults, "advertised.listeners")
+	}
+	maps.Copy(sources.Defaults, s.defaults)
+	if source := lookupEnv(s.environ, applyEnv); source != "" {
+		sources.Overrides = slices.Concat([]string{config.ApplySource.Name() + "=" + source}, s.overrides)
+	}
+	if s.listen != "" {
+		address, err := normalizeListenAddress(s.listen)
+		if err != nil {
+			return nil, config.Warnings{}, fmt.Errorf("--listen: %w", err)
+		}
+		sources.Overrides = append(slices.Clone(sources.Overrides), "listeners=PLAINTEXT://"+address)
+	}
+	if s.http != "" {
+		sources.Overrides = append(slices.Clone(sources.Overrides),
+			config.HTTPListeners.Name()+"="+strings.TrimPrefix(s.http, "none"))
+	}
+	if s.config != "" {
+		file, err := os.ReadFile(s.config)
+		if err != nil {
+			return nil, config.Warnings{}, err
+		}
+		sources.File = file
+	}
+	if err := s.translateImageEnv(&sources); err != nil {
+		return nil, config.Warnings{}, err
+	}
+	values, warnings, err := config.Load(sources)
+	if err != nil {
+		return nil, warnings, err
+	}
+	if needed != nil {
+		return values, warnings, nil
+	}
+	users, skipped, err := jaasProperties(lookupEnv(s.environ, "KAFKA_OPTS"), values)
+	if err != nil {
+		return nil, warnings, err
+	}
+	if len(users) > 0 {
+		maps.Copy(sources.Defaults, users)
+		if values, warnings, err = config.Load(sources); err != nil {
+			return nil, warnings, err
+		}
+	}
+	warnings.Findings = slices.Concat(warnings.Findings, skipped, jaasConfigFindings(values))
+	return values, warnings, nil
+}
+
+// normalizeListenAddress omits a host that means all interfaces, such as 0.0.0.0. As in Apache Kafka, a
+// listener with that host would also be advertised with it, which is invalid.
+func normalizeListenAddress(address string) (string, error) {
+	host, port, err := net.SplitHostPort(address)
+	if net.ParseIP(host).IsUnspecified() {
+		return ":" + port, nil
+	}
+	return address, err
+}
+
+func listenerAddresses(b *broker.Broker) []string {
+	var list []string
+	for _, e := range append(b.Endpoints(), b.ControllerEndpoints()...) {
+		list = append(list, e.Listener+"://"+e.Address())
+	}
+	return list
+}
+
+func printBanner(out io.Writer, b *broker.Broker, dirs []string) {
+	addr := "localhost:9092"
+	if e := b.Endpoints(); len(e) > 0 {
+		addr = e[0].Address()
+	}
+	bootstrapFlag := "" // The CLI connects to port 9092 by default.
+	if _, port, _ := net.SplitHostPort(addr); port != "9092" {
+		bootstrapFlag = " -b " + addr
+	}
+	_, _ = fmt.Fprintf(out, `
+Mini Kafka is listening on %[1]s, data in %[2]s%[3]s. Try in another terminal:
+
+  echo hello | %[4]s produce greetings%[5]s
+  %[4]s consume greetings%[5]s
+
+Press Ctrl-C to stop.
+`, addr, strings.Join(dirs, ", "), consoleBannerSuffix(b), os.Args[0], bootstrapFlag)
+}
+
+func consoleBannerSuffix(b *broker.Broker) (suffix string) {
+	if url := b.SchemaRegistryURL(); url != "" {
+		suffix = ", schema registry on " + url
+	}
+	if a := b.HTTPAddress(); a != "" {
+		suffix += ", console on http://" + a
+	}
+	return suffix
+}

@@ -1,0 +1,306 @@
+package server
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"os"
+	"runtime"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/go-zookeeper/zk"
+
+	"minikafka/config"
+	"minikafka/internal/lib/loopback"
+)
+
+const (
+	zooKeeperSessionTimeout = 6 * time.Second
+	// zooKeeperConnectTimeout is the default of zookeeper.connection.timeout.ms in Kafka 3.
+	zooKeeperConnectTimeout = 18 * time.Second
+	// zooKeeperStartTimeout adds the time for which Confluent's image waits before it starts Kafka.
+	zooKeeperStartTimeout = 40*time.Second + zooKeeperConnectTimeout
+	zooKeeperPollInterval = 500 * time.Millisecond
+	// zooKeeperConflictPolls spans more than a session timeout, so that the registration of a
+	// killed predecessor expires first.
+	zooKeeperConflictPolls = 20
+)
+
+// errZooKeeperConflict means that another broker is registered under the same zookeeper.connect.
+var errZooKeeperConflict = errors.New("another broker uses the same ZooKeeper")
+
+// zooKeeperClient is the subset of *zk.Conn that zooKeeperGuard uses.
+type zooKeeperClient interface {
+	State() zk.State
+	SessionID() int64
+	Children(path string) ([]string, *zk.Stat, error)
+	Get(path string) ([]byte, *zk.Stat, error)
+	Create(path string, data []byte, flags int32, acl []zk.ACL) (string, error)
+}
+
+// zooKeeperGuard keeps brokers that share a zookeeper.connect from running as separate single-node
+// clusters. It holds one ephemeral znode as a lock and stores nothing else in ZooKeeper.
+type zooKeeperGuard struct {
+	client zooKeeperClient
+	chroot string // empty, or a path with a leading slash
+	// owner is the content of the lock. Its first line describes this broker in the error of another broker.
+	// Its second line is the result of plaintextBrokerAddress.
+	owner string
+}
+
+// zooKeeperLockPath returns the path of the lock for a chroot, which need not exist.
+func zooKeeperLockPath(chroot string) string {
+	return "/minikafka" + strings.ReplaceAll(chroot, "/", "-")
+}
+
+// tryLock acquires or confirms the lock. It returns errZooKeeperConflict if another Mini Kafka
+// broker holds it or an Apache Kafka broker is registered.
+func (g *zooKeeperGuard) tryLock() error {
+	if g.client.State() != zk.StateHasSession {
+		return zk.ErrNoServer
+	}
+	if ids, _, err := g.client.Children(g.chroot + "/brokers/ids"); err == nil && len(ids) > 0 {
+		return fmt.Errorf("%w (Apache Kafka broker %s)", errZooKeeperConflict, ids[0])
+	}
+	lock := zooKeeperLockPath(g.chroot)
+	owner, stat, err := g.client.Get(lock)
+	if errors.Is(err, zk.ErrNoNode) {
+		_, err = g.client.Create(lock, []byte(g.owner), zk.FlagEphemeral, zk.WorldACL(zk.PermAll))
+		if errors.Is(err, zk.ErrNodeExists) {
+			return errZooKeeperConflict
+		}
+		return err
+	}
+	if err == nil && stat.EphemeralOwner != g.client.SessionID() {
+		description, _, _ := strings.Cut(string(owner), "\n")
+		return fmt.Errorf("%w (%.100q)", errZooKeeperConflict, description)
+	}
+	return err
+}
+
+// awaitLock polls until it holds the lock, a conflict persists, or ZooKeeper has been unavailable
+// for the timeout.
+func (g *zooKeeperGuard) awaitLock(ctx context.Context, timeout time.Duration) error {
+	for deadline, conflicts := time.Now().Add(timeout), 0; ; {
+		err := g.tryLock()
+		if errors.Is(err, errZooKeeperConflict) {
+			if conflicts++; conflicts == zooKeeperConflictPolls {
+				return err
+			}
+		} else if err == nil || conflicts == 0 && !time.Now().Before(deadline) {
+			return err
+		}
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-time.After(zooKeeperPollInterval):
+		}
+	}
+}
+
+// checkAtStartup returns an error if the broker with the given ID must not start. probe is zooKeeperHosts.probe.
+//
+// Unless ZooKeeper is absent, a broker starts only with the znode, which excludes every broker with the same
+// zookeeper.connect. For loopback addresses, the caller's lock from lockLoopback excludes them too.
+func (g *zooKeeperGuard) checkAtStartup(
+	ctx context.Context, id int32, probe func(context.Context) zooKeeperState, log *slog.Logger,
+) error {
+	if probe(ctx) == zooKeeperAbsent {
+		if id > 1 {
+			return fmt.Errorf("broker.id=%d suggests several brokers, and no ZooKeeper is running to confirm otherwise",
+				id)
+		}
+		log.Warn("ZooKeeper is not running; starting as a single-node cluster, which no other broker can join")
+		return nil
+	}
+	log.Info("waiting for ZooKeeper, to check that no other broker uses it; remove zookeeper.connect to skip the check",
+		"timeout", zooKeeperStartTimeout)
+	err := g.awaitLock(ctx, zooKeeperStartTimeout)
+	if err == nil || errors.Is(err, errZooKeeperConflict) {
+		return err
+	}
+	cause := "is unreachable"
+	if probe(ctx) == zooKeeperListening {
+		cause = "may require TLS or authentication"
+	}
+	return fmt.Errorf("other brokers cannot be detected, because ZooKeeper %s (%w)", cause, err)
+}
+
+// lockLoopback excludes the other brokers whose zookeeper.connect has the same loopback ports and chroot,
+// whether or not ZooKeeper runs. The lock is an abstract socket, which has the scope of a loopback address,
+// the network namespace, and ends with the process. Only Linux has such sockets.
+func lockLoopback(ports []string, chroot string) (unlock func(), err error) {
+	if len(ports) == 0 || runtime.GOOS != "linux" {
+		return func() {}, nil
+	}
+	name := fmt.Sprintf("@minikafka-zookeeper-%x", sha256.Sum256([]byte(strings.Join(ports, ",")+chroot)))
+	socket, err := net.ListenUnix("unix", &net.UnixAddr{Name: name})
+	if loopback.IsAddrInUse(err) {
+		return nil, fmt.Errorf("%w (a process on this host)", errZooKeeperConflict)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("other brokers on this host cannot be detected: %w", err)
+	}
+	return func() { _ = socket.Close() }, nil
+}
+
+// watch retains the lock across ZooKeeper outages until ctx is done. It returns a conflict, or nil.
+func (g *zooKeeperGuard) watch(ctx context.Context) error {
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-time.After(zooKeeperSessionTimeout / 3):
+		}
+		if err := g.awaitLock(ctx, 0); errors.Is(err, errZooKeeperConflict) {
+			return err
+		}
+	}
+}
+
+// guardZooKeeper returns an error if zookeeper.connect is set, no controller quorum is configured,
+// and the broker may be one of several. A conflict that is detected after the start exits the
+// process. The caller must call release after the broker stops.
+func guardZooKeeper(
+	ctx context.Context, v *config.Values, log *slog.Logger, exit func(error),
+) (release func(), err error) {
+	connect, _ := v.Raw("zookeeper.connect")
+	if connect = strings.TrimSpace(connect); connect == "" || len(config.QuorumServers(v)) > 0 {
+		return func() {}, nil
+	}
+	for _, name := range []string{"offsets.topic.replication.factor", "default.replication.factor"} {
+		if value, ok := v.Raw(name); ok && strings.TrimSpace(value) != "1" {
+			return nil, zooKeeperClusterError(v, fmt.Errorf("%s=%s requires several brokers", name, value))
+		}
+	}
+	client, chroot, hosts, err := connectZooKeeper(connect)
+	if err != nil {
+		return nil, fmt.Errorf("invalid zookeeper.connect %q: %w", connect, err)
+	}
+	id := config.Get(v, config.NodeID)
+	hostname, _ := os.Hostname()
+	owner := fmt.Sprintf("broker %d on %s\n%s", id, hostname, plaintextBrokerAddress(v, hostname))
+	g := &zooKeeperGuard{client, chroot, owner}
+	unlock, err := lockLoopback(hosts.loopbackPorts(), chroot)
+	if err != nil {
+		client.Close()
+		return nil, zooKeeperClusterError(v, err)
+	}
+	if err := g.checkAtStartup(ctx, id, hosts.probe, log.With("zookeeper", connect)); err != nil {
+		client.Close()
+		unlock()
+		return nil, zooKeeperClusterError(v, err)
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	go func() {
+		if err := g.watch(ctx); err != nil {
+			exit(zooKeeperClusterError(v, err))
+		}
+	}()
+	return func() { cancel(); client.Close(); unlock() }, nil
+}
+
+// connectZooKeeper returns a client that connects in the background to the servers of a zookeeper.connect
+// value. chroot is empty, or a path with a leading slash.
+func connectZooKeeper(connect string) (client *zk.Conn, chroot string, hosts *zooKeeperHosts, err error) {
+	servers, chroot, _ := strings.Cut(connect, "/")
+	hosts = &zooKeeperHosts{}
+	client, _, err = zk.Connect(splitList(servers), zooKeeperSessionTimeout, zk.WithHostProvider(hosts),
+		zk.WithLogger(slog.NewLogLogger(slog.DiscardHandler, slog.LevelDebug)))
+	return client, strings.TrimSuffix("/"+chroot, "/"), hosts, err
+}
+
+// zooKeeperHosts is a zk.HostProvider that resolves names on each connection attempt. The default
+// provider fails permanently if ZooKeeper's container does not exist yet.
+type zooKeeperHosts struct {
+	servers  []string
+	attempts int
+}
+
+func (h *zooKeeperHosts) Init(servers []string) error { h.servers = servers; return nil }
+func (h *zooKeeperHosts) Len() int                    { return len(h.servers) }
+func (h *zooKeeperHosts) Connected()                  { h.attempts = 0 }
+
+func (h *zooKeeperHosts) Next() (server string, retryStart bool) {
+	i := h.attempts % len(h.servers)
+	h.attempts++
+	return h.servers[i], i == 0 && h.attempts > 1
+}
+
+// loopbackPorts returns the sorted ports of the servers, or nil unless all of them are on this host's loopback
+// interface.
+func (h *zooKeeperHosts) loopbackPorts() (ports []string) {
+	for _, server := range h.servers {
+		host, port, _ := net.SplitHostPort(server)
+		if host != "" && !strings.EqualFold(host, "localhost") && !isThisHost(net.ParseIP(host)) {
+			return nil
+		}
+		ports = append(ports, port)
+	}
+	slices.Sort(ports)
+	return slices.Compact(ports)
+}
+
+func isThisHost(ip net.IP) bool { return ip.IsLoopback() || ip.IsUnspecified() }
+
+// zooKeeperState is what a TCP connection attempt shows about ZooKeeper.
+type zooKeeperState int
+
+const (
+	// zooKeeperAbsent means that each server is a closed loopback port, as with Testcontainers, or a name that does
+	// not resolve, as in a file from which the ZooKeeper service was removed.
+	zooKeeperAbsent      zooKeeperState = iota
+	zooKeeperUnreachable                // A server is another host that resolves, so it may be starting.
+	zooKeeperListening                  // A server accepts connections.
+)
+
+// probe returns the highest state of the servers.
+func (h *zooKeeperHosts) probe(ctx context.Context) (state zooKeeperState) {
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
+	defer cancel()
+	for _, server := range h.servers {
+		nc, err := new(net.Dialer).DialContext(ctx, "tcp", server)
+		if err == nil {
+			_ = nc.Close()
+			return zooKeeperListening
+		}
+		if op, ok := errors.AsType[*net.OpError](err); ok {
+			if address, _ := op.Addr.(*net.TCPAddr); address != nil && !isThisHost(address.IP) {
+				state = zooKeeperUnreachable
+			}
+		}
+	}
+	return state
+}
+
+// zooKeeperClusterError returns an error that lists the KRaft equivalent of v.
+//
+//nolint:lll // multi-line string literal
+func zooKeeperClusterError(v *config.Values, reason error) error {
+	listeners, _ := config.Listeners(v)
+	var addresses, protocols []string
+	port := int32(9093)
+	for _, l := range listeners {
+		addresses = append(addresses, l.Name+"://"+net.JoinHostPort(l.Host, fmt.Sprint(l.Port)))
+		protocols = append(protocols, l.Name+":"+l.Protocol.String())
+		if l.Port == 9093 {
+			port = 49093
+		}
+	}
+	return fmt.Errorf(`zookeeper.connect cannot form a cluster: %[1]w.
+ZooKeeper is not supported, as in Apache Kafka 4, so each broker would be a separate cluster. On every broker, remove
+zookeeper.connect (KAFKA_ZOOKEEPER_CONNECT) and set these KRaft configs, listing all brokers in controller.quorum.voters:
+  KAFKA_PROCESS_ROLES=broker,controller
+  KAFKA_NODE_ID=%[2]d
+  KAFKA_CONTROLLER_QUORUM_VOTERS=%[2]d@THIS_HOST:%[3]d,OTHER_ID@OTHER_HOST:%[3]d,...
+  KAFKA_CONTROLLER_LISTENER_NAMES=CONTROLLER
+  KAFKA_LISTENERS=%[4]s,CONTROLLER://:%[3]d
+  KAFKA_LISTENER_SECURITY_PROTOCOL_MAP=%[5]s,CONTROLLER:PLAINTEXT
+For a single broker, only remove zookeeper.connect. For a complete example, run: minikafka generate compose --nodes 3`,
+		reason, config.Get(v, config.NodeID), port, strings.Join(addresses, ","), strings.Join(protocols, ","))
+}

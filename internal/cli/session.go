@@ -1,0 +1,234 @@
+package cli
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"minikafka/internal/admin"
+	"minikafka/internal/admin/schema"
+	"minikafka/internal/kclient/properties"
+)
+
+// defaultClientID applies unless --command-config sets client.id.
+const defaultClientID = "minikafka"
+
+const (
+	// bootstrapTimeout bounds the initial request to the bootstrap servers.
+	bootstrapTimeout = 5 * time.Second
+	// requestTimeout bounds an administrative operation.
+	requestTimeout = 10 * time.Second
+	// diagnosisTimeout bounds the health check that explains a failed operation.
+	diagnosisTimeout = 6 * time.Second
+	// retryTimeout bounds dialing and retrying an unreachable broker.
+	retryTimeout = 3 * time.Second
+	// waitNoticeDelay is how long an operation runs before a "waiting" notice is printed.
+	waitNoticeDelay = 1500 * time.Millisecond
+)
+
+// session holds the Kafka client and the I/O streams of a running command.
+type session struct {
+	*admin.Cluster
+	ctx         context.Context
+	client      *kgo.Client
+	props       properties.Properties
+	output      string // Value of the --output flag.
+	in          io.Reader
+	out         *bufio.Writer
+	stderr      io.Writer
+	servers     string
+	unreachable atomic.Pointer[unreachableBroker]
+	// Set by long-running commands, which report broker outages and keep retrying.
+	reportOutages atomic.Bool
+	// registryErr is the error of resolving the properties of the schema registry, or nil.
+	registryErr error
+	noticeMu    sync.Mutex // Serializes printAsyncNotice.
+}
+
+// unreachableBroker records a failed connection to a broker's advertised address.
+type unreachableBroker struct {
+	id      int32
+	address string
+	cause   error
+}
+
+func (a *unreachableBroker) String() string {
+	return fmt.Sprintf("waiting for broker %d at %s: %v", a.id, a.address, a.cause)
+}
+
+// openSession creates a session and pings the bootstrap servers, so that connection errors surface
+// immediately.
+func (o *commonFlags) openSession(cmd *cobra.Command) (*session, error) {
+	props, err := o.withRegistryFlag(cmd).clientConfig()
+	if err != nil {
+		return nil, err
+	}
+	s := &session{
+		ctx:    cmd.Context(),
+		props:  props,
+		in:     cmd.InOrStdin(),
+		out:    bufio.NewWriter(cmd.OutOrStdout()),
+		stderr: cmd.ErrOrStderr(),
+	}
+	if err := s.resolveProperties(); err != nil {
+		return nil, err
+	}
+	if err := applySASLCredentials(props); err != nil {
+		return nil, err
+	}
+	if o.registry != "" { // Unlike a property, the flag is meant for this command.
+		if _, err := s.registry(); err != nil {
+			return nil, err
+		}
+	}
+	s.servers = props["bootstrap.servers"]
+	props["client.id"] = cmp.Or(props["client.id"], defaultClientID)
+	if s.client, err = s.newClient(); err != nil {
+		return nil, usageError("invalid client properties: %v", err)
+	}
+	s.Cluster = admin.NewCluster(s.client)
+	if cmd.Annotations[onlyRegistryAnnotation] != "" && props[schema.URLProperty] != "" {
+		return s, nil
+	}
+	err = s.withTimeout(bootstrapTimeout, func() error {
+		// Ping tries the servers sequentially, so a paused one would use up the timeout.
+		if err := s.PreferResponsiveSeed(s.ctx, s.seeds()); err != nil {
+			return err
+		}
+		return s.client.Ping(s.ctx)
+	})
+	if err != nil {
+		defer s.client.Close()
+		return nil, s.bootstrapError(err)
+	}
+	return s, nil
+}
+
+// seeds returns the addresses of the bootstrap servers.
+func (s *session) seeds() []string { return strings.Split(strings.ReplaceAll(s.servers, " ", ""), ",") }
+
+// withDefaultPort appends port 9092 to each address in the list that has no port.
+func withDefaultPort(servers string) string {
+	list := strings.Split(servers, ",")
+	for i, server := range list {
+		_, _, err := net.SplitHostPort(strings.TrimSpace(server))
+		if err != nil && !strings.Contains(server, "${") && !strings.Contains(server, "://") {
+			list[i] = net.JoinHostPort(strings.Trim(strings.TrimSpace(server), "[]"), "9092")
+		}
+	}
+	return strings.Join(list, ",")
+}
+
+// newClient creates a Kafka client from the session's properties and extraOpts.
+func (s *session) newClient(extraOpts ...kgo.Opt) (*kgo.Client, error) {
+	return s.props.NewClient(append([]kgo.Opt{
+		kgo.WithHooks(s), kgo.DisableClientMetrics(), kgo.RetryTimeout(retryTimeout), kgo.DialTimeout(retryTimeout),
+		kgo.MetadataMinAge(10 * time.Millisecond),
+	}, extraOpts...)...)
+}
+
+func (s *session) close() { s.client.Close() }
+
+// withTimeout runs fn with a timeout on s.ctx and prints a notice if it takes longer than
+// waitNoticeDelay.
+func (s *session) withTimeout(timeout time.Duration, fn func() error) error {
+	parent := s.ctx
+	ctx, cancel := context.WithTimeout(parent, timeout)
+	defer cancel()
+	printed := make(chan struct{})
+	notice := time.AfterFunc(waitNoticeDelay, func() {
+		defer close(printed)
+		if a := s.unreachable.Load(); a != nil && s.reportOutages.Load() {
+			return // OnBrokerConnect has already reported the outage.
+		} else if a != nil {
+			s.printAsyncNotice("%v", a)
+			return
+		}
+		s.printAsyncNotice("waiting for a response from %s", s.servers)
+	})
+	defer func() {
+		if !notice.Stop() {
+			<-printed // Wait for the notice so that it does not interleave with later output.
+		}
+	}()
+	s.ctx = ctx
+	defer func() { s.ctx = parent }()
+	return fn()
+}
+
+// OnBrokerConnect implements kgo.HookBrokerConnect. It tracks brokers that are unreachable at their
+// advertised address.
+func (s *session) OnBrokerConnect(b kgo.BrokerMetadata, _ time.Duration, _ net.Conn, err error) {
+	// Ignore seed brokers and dials canceled by shutdown.
+	if b.NodeID < 0 || errors.Is(err, context.Canceled) {
+		return
+	}
+	previous := s.unreachable.Load()
+	switch {
+	case err != nil:
+		a := &unreachableBroker{b.NodeID, net.JoinHostPort(b.Host, strconv.Itoa(int(b.Port))), connectErrorCause(err)}
+		if s.unreachable.Store(a); previous == nil && s.reportOutages.Load() {
+			s.printAsyncNotice("%v", a)
+		}
+	case previous != nil && previous.id == b.NodeID:
+		if s.unreachable.Store(nil); s.reportOutages.Load() {
+			s.printAsyncNotice("reconnected to broker %d", b.NodeID)
+		}
+	}
+}
+
+// printAsyncNotice writes a line to standard error. It is safe for concurrent use.
+func (s *session) printAsyncNotice(format string, args ...any) {
+	s.noticeMu.Lock()
+	defer s.noticeMu.Unlock()
+	_, _ = fmt.Fprintf(s.stderr, format+"\n", args...)
+}
+
+// printHint writes a message to standard error, but only if that is a terminal.
+func (s *session) printHint(format string, args ...any) {
+	if isTerminal(s.stderr) {
+		_, _ = fmt.Fprintf(s.stderr, format+"\n", args...)
+	}
+}
+
+func isTerminal(stream any) bool {
+	file, ok := stream.(*os.File)
+	if !ok {
+		return false
+	}
+	info, err := file.Stat()
+	return err == nil && info.Mode()&os.ModeCharDevice != 0
+}
+
+// lookupTopic returns a topic's metadata, or an error that suggests similar topic names.
+func (s *session) lookupTopic(topic string) (kadm.TopicDetail, error) {
+	t, err := s.FindTopic(s.ctx, topic)
+	return t, s.suggestIfNotFound(err, "topic", topic, s.topicNames)
+}
+
+// suggestIfNotFound replaces a not-found error by one that suggests similar names. Other errors are
+// returned unchanged.
+func (s *session) suggestIfNotFound(err error, kind, name string, names func() []string) error {
+	if err == nil || !admin.IsNotFound(err) {
+		return err
+	}
+	if similar := suggestNames(name, names()); len(similar) > 0 {
+		return exitErrorf(exitNotFound, "%s %q does not exist; did you mean %s?",
+			kind, name, strings.Join(similar, " or "))
+	}
+	return exitErrorf(exitNotFound, "%s %q does not exist; see minikafka %[1]s list", kind, name)
+}

@@ -1,0 +1,497 @@
+package cli
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"minikafka/internal/admin"
+	"minikafka/internal/admin/balance"
+	"minikafka/internal/admin/balance/planner"
+	"minikafka/internal/lib/humanize"
+)
+
+func topicCommand() *cobra.Command {
+	return parentCommand("topic", "List, create, describe, alter, trim, purge, delete and undelete topics",
+		topicListCommand(), topicCreateCommand(), topicShowCommand(), topicAlterCommand(), topicTrimCommand(),
+		topicPurgeCommand(), topicDeleteCommand(), topicUndeleteCommand())
+}
+
+func topicListCommand() *cobra.Command {
+	var internal, deleted bool
+	cmd := &cobra.Command{
+		Use: "list [FILTER]", Short: "List topics with their size and health", Args: requireArgs("filter", 0, 1),
+		Example: "minikafka topic list\nminikafka topic list order -o json\nminikafka topic list --deleted",
+	}
+	cmd.Flags().BoolVar(&internal, "internal", false, "include internal topics")
+	cmd.Flags().BoolVar(&deleted, "deleted", false, "list the deleted topics that topic undelete can restore")
+	return adminCommand(cmd, func(s *session, args []string) error {
+		if deleted {
+			return s.listDeletedTopics(strings.Join(args, ""))
+		}
+		topics, err := s.Topics(s.ctx, strings.Join(args, ""), internal)
+		if err != nil {
+			return err
+		}
+		return s.printResult(topics, func() {
+			if len(topics) == 0 {
+				s.printHint("No topics found. Create one with: minikafka topic create orders")
+			}
+			rows := [][]string{{"TOPIC", "PARTITIONS", "REPLICATION-FACTOR", "APPROX-RECORDS", "SIZE", "HEALTH"}}
+			for _, t := range topics {
+				rows = append(rows, []string{
+					t.Name, fmt.Sprint(t.Partitions), fmt.Sprint(t.ReplicationFactor), formatCount(t.ApproxRecordCount),
+					humanize.Bytes(t.Bytes), formatTopicHealth(t),
+				})
+			}
+			s.printTable(rows...)
+		})
+	})
+}
+
+func formatTopicHealth(t *admin.Topic) string {
+	var problems []string
+	add := func(partitions int, state string) {
+		if partitions > 0 {
+			problems = append(problems, pluralize(partitions, "partition")+" "+state)
+		}
+	}
+	if t.Restoring {
+		problems = append(problems, "restore incomplete")
+	}
+	add(t.Offline, "offline")
+	add(t.UnderReplicated, "under-replicated")
+	add(t.Unresponsive, "not responding")
+	add(t.Unavailable, "unavailable: "+t.UnavailableReason)
+	text := cmp.Or(strings.Join(problems, ", "), "ok")
+	if t.MirrorState != "" {
+		text += ", read-only (" + t.MirrorState + ")"
+	}
+	return text
+}
+
+// createdTopic is the output of "topic create" for one topic.
+type createdTopic struct {
+	Name              string `json:"name"`
+	Partitions        int32  `json:"partitions"`
+	ReplicationFactor int16  `json:"replicationFactor"`
+}
+
+func topicCreateCommand() *cobra.Command {
+	var partitions int32
+	var replicas int16
+	var configs []string
+	var ifNotExists bool
+	cmd := &cobra.Command{
+		Use: "create TOPIC…", Short: "Create topics", Args: requireArgs("topic", 1, -1),
+		Example: "minikafka topic create orders\nminikafka topic create orders -p 6 -c retention.ms=7d -c cleanup.policy=compact",
+	}
+	f := cmd.Flags()
+	f.Int32VarP(&partitions, "partitions", "p", -1, "partition count; -1 uses the broker's num.partitions")
+	f.Int16VarP(&replicas, "replication-factor", "r", -1,
+		"replication factor; -1 uses the broker's default.replication.factor")
+	f.StringArrayVarP(&configs, "config", "c", nil,
+		"topic config as name=value (repeatable); accepts units such as 90s, 12h, 7d and 64MB")
+	f.BoolVar(&ifNotExists, "if-not-exists", false, "succeed if the topic already exists")
+	withGuards := addForceFlag(cmd, "create it", forceInternalUsage)
+	return adminCommand(cmd, withGuards(func(s *session, args []string) error {
+		configValues, err := parseConfigs(configs)
+		if err != nil {
+			return err
+		}
+		results, err := s.CreateTopics(s.ctx, partitions, replicas, configValues, args...)
+		if err != nil {
+			return err
+		}
+		done, errs := []createdTopic{}, []error{}
+		for _, name := range args {
+			switch t := results[name]; {
+			case errors.Is(t.Err, kerr.TopicAlreadyExists) && ifNotExists:
+			case errors.Is(t.Err, kerr.TopicAlreadyExists):
+				errs = append(errs, fmt.Errorf(
+					"topic %s already exists; see minikafka topic show %[1]s, or use --if-not-exists",
+					name))
+			case t.Err != nil:
+				errs = append(errs, fmt.Errorf("failed to create topic %s: %w", name, rejection(t.Err, t.ErrMessage)))
+			default:
+				done = append(done, createdTopic{name, t.NumPartitions, t.ReplicationFactor})
+				s.warnIfMinISRExceedsReplicas(configValues, name)
+			}
+		}
+		return cmp.Or(s.printResult(done, func() {
+			for _, t := range done {
+				s.printf("Created topic %s with %s and %s.\n",
+					t.Name, pluralize(t.Partitions, "partition"), pluralize(t.ReplicationFactor, "replica"))
+			}
+		}), errors.Join(errs...))
+	}))
+}
+
+// topicDescription is the output of "topic show": the topic's details and diagnostics.
+type topicDescription struct {
+	*admin.TopicDetail
+	Findings []admin.Finding `json:"findings"`
+}
+
+func topicShowCommand() *cobra.Command {
+	return withCompletion(adminCommand(&cobra.Command{
+		Use:     "show TOPIC",
+		Aliases: []string{"describe"},
+		Short:   "Show a topic's partitions, configs and diagnostics",
+		Args:    requireArgs("topic", 1, 1),
+		Example: "minikafka topic show orders",
+	}, func(s *session, args []string) error {
+		t, err := s.Topic(s.ctx, args[0])
+		if err != nil {
+			return s.suggestIfNotFound(err, "topic", args[0], s.topicNames)
+		}
+		findings, err := s.DiagnoseTopic(s.ctx, t.Name)
+		if err != nil {
+			return err
+		}
+		return s.printResult(topicDescription{t, findings}, func() {
+			s.printf("Topic %s has %s (id %s).\n", t.Name, pluralize(len(t.Partitions), "partition"), t.ID)
+			for _, c := range t.Configs {
+				if c.Source == "DYNAMIC_TOPIC_CONFIG" && c.Value != nil {
+					s.printf("%s=%s\n", c.Name, *c.Value)
+				}
+			}
+			rows := [][]string{{"PARTITION", "LEADER", "REPLICAS", "ISR", "LOG-START-OFFSET", "HIGH-WATERMARK", "SIZE"}}
+			for _, p := range t.Partitions {
+				leader := "none"
+				if p.Leader >= 0 {
+					leader = fmt.Sprint(p.Leader)
+				}
+				rows = append(rows, []string{
+					fmt.Sprint(p.Partition), leader, humanize.IDs(p.Replicas, ","), humanize.IDs(p.ISR, ","),
+					formatCount(p.LogStartOffset), formatCount(p.HighWatermark), humanize.Bytes(p.Bytes),
+				})
+			}
+			s.printf("\n")
+			s.printTable(rows...)
+			s.printFindings(findings)
+		})
+	}), (*session).topicNames)
+}
+
+func (s *session) printFindings(all []admin.Finding) {
+	for _, f := range all {
+		s.printf("\n%s\n  Cause: %s\n  Remedy: %s\n", f.Problem, f.Cause, f.Remedy)
+	}
+}
+
+func topicAlterCommand() *cobra.Command {
+	var partitions, replicas int
+	var configs, unset []string
+	cmd := &cobra.Command{
+		Use:     "alter TOPIC",
+		Short:   "Change a topic's configs, partition count or replication factor",
+		Args:    requireArgs("topic", 1, 1),
+		Example: "minikafka topic alter orders -c retention.ms=7d\nminikafka topic alter orders -p 12 --unset cleanup.policy",
+	}
+	f := cmd.Flags()
+	f.IntVarP(&partitions, "partitions", "p", 0, "new partition count; can only be increased")
+	f.IntVarP(&replicas, "replication-factor", "r", 0,
+		"new replication factor; waits until the new replicas are copied")
+	throttle := f.String("throttle", "",
+		"bytes per second and broker for copying new replicas; default minikafka.balance.rate")
+	f.StringArrayVarP(&configs, "config", "c", nil,
+		"topic config as name=value (repeatable); accepts units such as 90s, 12h, 7d and 64MB")
+	f.StringSliceVar(&unset, "unset", nil, "configs to reset to their defaults")
+	dryRun := f.Bool("dry-run", false, "with only --replication-factor, show the new replicas and change nothing")
+	var allowWriteOutage bool
+	registerAllowWriteOutage(f, &allowWriteOutage)
+	withGuards := addForceFlag(cmd, "alter it", "allow changes that can lose the data of an internal topic")
+	return withCompletion(withOutputFlag(cmd, withGuards(func(s *session, args []string) error {
+		if partitions <= 0 && replicas == 0 && len(configs)+len(unset) == 0 {
+			return usageError("topic alter %s: specify --partitions, --replication-factor, --config or --unset",
+				args[0])
+		}
+		if *dryRun && (partitions != 0 || len(configs)+len(unset) > 0) {
+			return usageError("topic alter %s: --dry-run applies only to --replication-factor", args[0])
+		}
+		configValues, err := parseConfigs(configs)
+		if err != nil {
+			return err
+		}
+		rate, err := parseThrottle(*throttle)
+		if err != nil {
+			return err
+		}
+		if rate != 0 && replicas == 0 {
+			return usageError("topic alter %s: --throttle applies only to --replication-factor", args[0])
+		}
+		b := balance.New(s.client)
+		b.AllowWriteOutage = allowWriteOutage
+		if *dryRun {
+			return s.withTimeout(requestTimeout, func() error {
+				return s.previewReplicationFactor(b, args[0], replicas)
+			})
+		}
+		err = s.withTimeout(requestTimeout, func() error {
+			return s.alterTopic(args[0], admin.ConfigChange{Set: configValues, Unset: unset}, partitions, replicas)
+		})
+		if err != nil {
+			return err
+		}
+		if replicas != 0 {
+			if err := s.setReplicationFactor(b, args[0], replicas, partitions, rate); err != nil {
+				err = fmt.Errorf("failed to alter topic %s to %s: %w", args[0], pluralize(replicas, "replica"), err)
+				return annotateBalanceError(err)
+			}
+		}
+		return s.printResult(map[string]string{"name": args[0]}, func() { s.printf("Changed topic %s.\n", args[0]) })
+	})), (*session).topicNames)
+}
+
+// alterTopic applies the changes of configs and partitions that are not empty or 0. replicas is the
+// replication factor that the caller sets next, or 0. A guard that rejects one change prevents all.
+func (s *session) alterTopic(topic string, configs admin.ConfigChange, partitions, replicas int) error {
+	if _, err := s.lookupTopic(topic); err != nil {
+		return err
+	}
+	if err := admin.GuardPartitionCount(topic); err != nil && partitions > 0 {
+		return err
+	}
+	if replicas > 0 {
+		if err := s.GuardReplicationFactor(s.ctx, topic, replicas); err != nil {
+			return err
+		}
+	}
+	if len(configs.Set)+len(configs.Unset) > 0 {
+		dataLoss := s.TopicConfigDataLoss(s.ctx, topic, configs)
+		if err := s.ChangeTopicConfigs(s.ctx, topic, configs); err != nil {
+			return fmt.Errorf("failed to alter configs of topic %s: %w", topic, err)
+		}
+		if dataLoss != "" {
+			_, _ = fmt.Fprintf(s.stderr, "warning: topic %s: %s.\n", topic, dataLoss)
+		}
+	}
+	if partitions > 0 {
+		if err := s.GrowTopic(s.ctx, topic, partitions); err != nil {
+			return fmt.Errorf("failed to alter topic %s to %s: %w", topic, pluralize(partitions, "partition"), err)
+		}
+	}
+	if replicas == 0 {
+		s.warnIfMinISRExceedsReplicas(configs.Set, topic)
+	}
+	return nil
+}
+
+// setReplicationFactor changes the replication factor of a topic that has at least the given number
+// of partitions, and waits until the change is complete.
+func (s *session) setReplicationFactor(b *balance.Balancer, topic string, replicas, partitions int, rate int64) error {
+	var requests []balance.FactorRequest
+	err := s.withTimeout(balanceTimeout, func() error {
+		// Partitions that were just added may not be in the metadata yet.
+		for t, err := s.lookupTopic(topic); len(t.Partitions) < partitions; t, err = s.lookupTopic(topic) {
+			if err != nil {
+				return err
+			}
+			time.Sleep(20 * time.Millisecond)
+		}
+		plan, started, err := b.RequestReplicationFactor(s.ctx, topic, replicas, rate)
+		if err == nil && len(plan.Moves) > 0 {
+			s.warnAboutReplicationFactor(topic, replicas, plan)
+		}
+		requests = started
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	ctx, stop := s.interruptible()
+	defer stop()
+	bar := &moveProgress{s: s, terminal: isTerminal(s.stderr), started: time.Now(), printedAt: time.Now()}
+	err = b.AwaitFactorChanges(ctx, bar.update, requests...)
+	if bar.finish(); ctx.Err() != nil {
+		return errFactorChangeInterrupted
+	}
+	return err
+}
+
+var errFactorChangeInterrupted = errors.New("interrupted; the change is still pending, " +
+	"and the brokers or the next command that moves replicas will complete it\n" +
+	"Run the command again to wait for it, or stop it with: minikafka cluster balance cancel")
+
+// warnAboutReplicationFactor prints a warning if plan gives less durability than the racks or the
+// topic's min.insync.replicas suggest.
+func (s *session) warnAboutReplicationFactor(topic string, replicas int, plan planner.Plan) {
+	if warning := balance.RackWarning(topic, plan); warning != "" {
+		_, _ = fmt.Fprintf(s.stderr, "warning: %s\n", warning)
+	}
+	configs, _ := s.TopicConfigs(s.ctx, topic) // The warning is only advice.
+	for _, c := range configs {
+		if c.Name != "min.insync.replicas" || c.Value == nil {
+			continue
+		}
+		if minISR, _ := strconv.Atoi(*c.Value); minISR > replicas {
+			_, _ = fmt.Fprintf(s.stderr,
+				"warning: min.insync.replicas=%d exceeds the new replication factor of topic %s. It is capped, "+
+					"so acks=all then succeeds with %s.\n", minISR, topic, pluralize(replicas, "replica"))
+		}
+	}
+}
+
+func (s *session) previewReplicationFactor(b *balance.Balancer, topic string, replicas int) error {
+	if _, err := s.lookupTopic(topic); err != nil {
+		return err
+	}
+	_, plan, err := b.CheckReplicationFactor(s.ctx, topic, replicas)
+	if err != nil {
+		return fmt.Errorf("cannot alter topic %s to %s: %w", topic, pluralize(replicas, "replica"), err)
+	}
+	s.warnAboutReplicationFactor(topic, replicas, plan)
+	return s.printResult(append([]planner.Move{}, plan.Moves...), func() {
+		rows := [][]string{{"PARTITION", "REPLICAS", "COPY"}}
+		for _, m := range plan.Moves {
+			rows = append(rows, []string{
+				fmt.Sprint(m.Partition),
+				formatChange(humanize.IDs(m.From, ","), humanize.IDs(m.To, ",")),
+				humanize.Bytes(m.Bytes),
+			})
+		}
+		s.printTable(rows...)
+		s.printf("\nWould change %s and copy %s.\n",
+			pluralize(len(plan.Moves), "partition"), humanize.Bytes(plan.Bytes))
+	})
+}
+
+const forceInternalUsage = "allow internal topics, such as __consumer_offsets"
+
+// addForceFlag adds --force to a command. The returned function wraps the command's body, so that the
+// flag overrides the data-loss guards of package admin and their errors mention it.
+func addForceFlag(
+	cmd *cobra.Command, action, usage string,
+) func(run func(*session, []string) error) func(*session, []string) error {
+	force := cmd.Flags().Bool("force", false, usage)
+	return func(run func(*session, []string) error) func(*session, []string) error {
+		return func(s *session, args []string) error {
+			if *force {
+				s.Cluster = s.WithForce()
+			}
+			err := run(s, args)
+			if errors.Is(err, admin.ErrNeedsForce) {
+				return fmt.Errorf("%w; nothing was changed. To %s anyway, add --force", err, action)
+			}
+			return err
+		}
+	}
+}
+
+// errSkipped makes applyToEach report neither success nor failure for a resource.
+var errSkipped = errors.New("skipped")
+
+// applyToEach calls fn for each name, prints successFormat for each success and returns the joined
+// errors.
+func (s *session) applyToEach(successFormat string, names []string, fn func(name string) error) error {
+	succeeded, errs := []string{}, []error{}
+	for _, name := range names {
+		if err := fn(name); err == nil {
+			succeeded = append(succeeded, name)
+		} else if !errors.Is(err, errSkipped) {
+			errs = append(errs, err)
+		}
+	}
+	return cmp.Or(s.printResult(succeeded, func() {
+		for _, name := range succeeded {
+			s.printf(successFormat, name)
+		}
+	}), errors.Join(errs...))
+}
+
+func topicPurgeCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:     "purge TOPIC…",
+		Short:   "Delete all records of topics but keep the topics",
+		Args:    requireArgs("topic", 1, -1),
+		Example: "minikafka topic purge orders",
+	}
+	withGuards := addForceFlag(cmd, "purge it", forceInternalUsage)
+	return withCompletion(adminCommand(cmd, withGuards(func(s *session, args []string) error {
+		if err := s.GuardRecords(s.ctx, args...); err != nil {
+			return err
+		}
+		return s.applyToEach("Purged topic %s.\n", args, func(name string) error {
+			if _, err := s.lookupTopic(name); err != nil {
+				return err
+			}
+			plan, err := s.PlanRecordDeletion(s.ctx, name, nil, "newest")
+			if err == nil {
+				err = s.ApplyRecordDeletion(s.ctx, plan)
+			}
+			if err != nil {
+				return fmt.Errorf("failed to purge topic %s: %w", name, err)
+			}
+			return nil
+		})
+	})), (*session).topicNames)
+}
+
+func topicTrimCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "trim TOPIC --before POSITION",
+		Short: "Delete the records of a topic that precede an offset or a past time",
+		Args:  requireArgs("topic", 1, 1),
+		Example: `minikafka topic trim orders --before @7d --dry-run
+minikafka topic trim orders --before 1 --partition 0`,
+	}
+	f := cmd.Flags()
+	before := f.String("before", "",
+		"first position to keep: an offset, -10 (last ten of each partition), @7d (seven days ago), @2026-01-31T12:00:00Z or latest")
+	partitions := f.Int32SliceP("partition", "p", nil, "trim only these partitions, such as 0,3")
+	dryRun := f.Bool("dry-run", false, "print the new log start offsets without deleting records")
+	withGuards := addForceFlag(cmd, "trim it", forceInternalUsage)
+	return withCompletion(adminCommand(cmd, withGuards(func(s *session, args []string) error {
+		plan, err := s.planTrim(args[0], *partitions, *before)
+		if err != nil {
+			return err
+		}
+		if !*dryRun {
+			if err := s.ApplyRecordDeletion(s.ctx, plan); err != nil {
+				return fmt.Errorf("failed to trim topic %s: %w", args[0], err)
+			}
+		}
+		return s.printOffsetChanges(plan, "LOG-START-OFFSET", *dryRun)
+	})), (*session).topicNames)
+}
+
+// planTrim returns the log start offsets for topic trim. It rejects an offset that is probably meant for
+// another partition and a time in the future, because they would delete more records than intended.
+func (s *session) planTrim(topic string, partitions []int32, before string) ([]admin.OffsetChange, error) {
+	position, err := parsePosition(before)
+	if err != nil {
+		return nil, usageError("invalid --before %w", err)
+	}
+	if timestamp, err := time.Parse(time.RFC3339, position); err == nil && timestamp.After(time.Now()) {
+		return nil, usageError("--before %s is in the future; to delete all records, use --before latest", before)
+	}
+	if _, err := s.lookupTopic(topic); err != nil {
+		return nil, err
+	}
+	if err := s.GuardRecords(s.ctx, topic); err != nil {
+		return nil, err
+	}
+	plan, err := s.PlanRecordDeletion(s.ctx, topic, partitions, position)
+	offset, parseErr := strconv.ParseInt(position, 10, 64)
+	if err != nil || parseErr != nil || offset < 0 {
+		return plan, err
+	}
+	if len(partitions) == 0 && len(plan) > 1 {
+		return nil, usageError("--before %d needs --partition, because topic %s has %s",
+			offset, topic, pluralize(len(plan), "partition"))
+	}
+	for _, change := range plan {
+		if change.To < offset {
+			return nil, fmt.Errorf("offset %d is beyond the high watermark %d of %s-%d; to delete all its records, "+
+				"use --before latest", offset, change.To, topic, change.Partition)
+		}
+	}
+	return plan, nil
+}

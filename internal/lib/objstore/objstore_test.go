@@ -1,0 +1,158 @@
+package objstore
+
+import (
+	"errors"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"minikafka/internal/lib/vfs"
+)
+
+func TestOpenRejectsInvalidURLsWithoutQuotingThem(t *testing.T) {
+	for location, want := range map[string]string{
+		"":                           "empty",
+		"s3://id:hunter2@bucket/a":   "must not contain credentials",
+		"s3://id:hunter2/x@bucket/a": "must not contain credentials",
+		"s3://bucket?endpoint=http://a:hunter2@b": "must not contain credentials",
+		"s3://bucket?secret=hunter2":              "only parameters",
+		"s3://bucket?endpoint=http://a/hunter2":   "endpoint must have the form",
+		"s3://bucket?endpoint=host:9000":          "endpoint must have the form",
+		"s3://host:9000/bucket":                   "no valid bucket name",
+		"s3:///a":                                 "no valid bucket name",
+		"s3:/bucket":                              "s3://BUCKET/PREFIX",
+		"s3://bucket/%hunter2":                    "syntax error",
+		"https://a:hunter2@host/bucket":           "?endpoint=",
+		"gs://bucket":                             "s3://BUCKET/PREFIX",
+		"file://relative/path":                    "file:///PATH",
+	} {
+		_, err := Open(location, Options{})
+		require.ErrorIs(t, err, ErrInvalidURL, location)
+		require.ErrorContains(t, err, want, location)
+		require.NotContains(t, err.Error(), "hunter2", location)
+	}
+}
+
+func newMemDir(fsys vfs.FS, opts Options) *dir {
+	d := newDir(fsys, "/backups/store", opts)
+	d.link = func(string, string) error { return errors.ErrUnsupported }
+	return d
+}
+
+func TestDirectoryWritesSurvivePowerLoss(t *testing.T) {
+	mem := vfs.NewMem()
+	var crashes []*vfs.Mem
+	d := newMemDir(vfs.Faulty(mem, func(vfs.Op, string, int) error {
+		crashes = append(crashes, mem.CrashClone(vfs.CrashOptions{}))
+		return nil
+	}), Options{})
+	read := func(fsys vfs.FS) string {
+		data, err := newMemDir(fsys, Options{}).Get(t.Context(), "a/b/c", 0, 100)
+		if errors.Is(err, ErrNotExist) {
+			return "none"
+		}
+		require.NoError(t, err)
+		return string(data)
+	}
+	previous := "none"
+	for _, next := range []string{"created", "replaced", "none"} {
+		crashes = nil
+		switch next {
+		case "created":
+			require.NoError(t, d.Create(t.Context(), "a/b/c", []byte(next)))
+			require.ErrorIs(t, d.Create(t.Context(), "a/b/c", []byte("other")), ErrExist)
+		case "replaced":
+			require.NoError(t, d.Put(t.Context(), "a/b/c", []byte(next)))
+		default:
+			require.NoError(t, d.Delete(t.Context(), "a/b/c"))
+		}
+		for _, crashed := range crashes {
+			require.Contains(t, []string{previous, next}, read(crashed))
+		}
+		require.Equal(t, next, read(mem.CrashClone(vfs.CrashOptions{})))
+		previous = next
+	}
+}
+
+func TestDirectoryReportsFullAndHungFileSystems(t *testing.T) {
+	mem := vfs.NewMem()
+	d := newMemDir(vfs.Faulty(mem, vfs.FailNth(vfs.OpWrite, "", 1, true, syscall.ENOSPC)), Options{})
+	require.ErrorIs(t, d.Put(t.Context(), "a/b", []byte("x")), ErrFull)
+	objects, err := d.List(t.Context(), "a")
+	require.NoError(t, err)
+	require.Empty(t, objects, "a failed write leaves no temporary file")
+
+	release := make(chan struct{})
+	defer close(release)
+	d = newMemDir(vfs.Faulty(mem, func(vfs.Op, string, int) error { <-release; return nil }),
+		Options{Timeout: time.Millisecond})
+	for range maxDirOperations + 1 {
+		require.ErrorContains(t, d.Put(t.Context(), "a/b", nil), "did not respond within 1ms")
+	}
+}
+
+func openTestServer(t *testing.T, timeout time.Duration, handler http.HandlerFunc) Store {
+	server := httptest.NewServer(handler)
+	t.Cleanup(server.Close)
+	s, err := Open("s3://bucket/prefix?region=r&endpoint="+server.URL,
+		Options{AccessKeyID: "SECRETID", SecretAccessKey: "SECRETKEY", Timeout: timeout})
+	require.NoError(t, err)
+	return s
+}
+
+func TestS3ErrorsNameTheFixAndNoCredential(t *testing.T) {
+	for _, c := range []struct {
+		status     int
+		code, want string
+	}{
+		{403, "InvalidAccessKeyId", "AWS_ACCESS_KEY_ID"},
+		{403, "SignatureDoesNotMatch", "AWS_SECRET_ACCESS_KEY"},
+		{403, "AccessDenied", "policy"},
+		{403, "RequestTimeTooSkewed", "clock"},
+		{403, "Other", "AWS_ACCESS_KEY_ID"},
+		{403, "QuotaExceeded", "the store is full"},
+		{507, "XMinioStorageFull", "the store is full"},
+		{404, "NoSuchBucket", "create it, or correct the URL"},
+		{400, "AuthorizationHeaderMalformed", "?region="},
+	} {
+		s := openTestServer(t, 0, func(w http.ResponseWriter, r *http.Request) {
+			w.WriteHeader(c.status)
+			_, _ = fmt.Fprintf(w, "<Error><Code>%s</Code><Message>%s</Message></Error>",
+				c.code, r.Header.Get("Authorization"))
+		})
+		_, getErr := s.Get(t.Context(), "a", 0, 1)
+		_, listErr := s.List(t.Context(), "a")
+		for _, err := range []error{getErr, listErr, s.Put(t.Context(), "a", nil), s.Delete(t.Context(), "a")} {
+			require.ErrorContains(t, err, c.want, c.code)
+			require.NotContains(t, err.Error(), "SECRETID", c.code)
+			require.NotErrorIs(t, err, ErrNotExist, c.code)
+		}
+	}
+}
+
+func TestS3OperationsHaveDeadlines(t *testing.T) {
+	s := openTestServer(t, 20*time.Millisecond, func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() })
+	_, getErr := s.Get(t.Context(), "a", 0, 1)
+	_, listErr := s.List(t.Context(), "a")
+	for _, err := range []error{getErr, listErr, s.Put(t.Context(), "a", nil), s.Delete(t.Context(), "a")} {
+		require.ErrorContains(t, err, "did not respond within 20ms")
+	}
+}
+
+func TestS3GetRetriesBodyThatEndsEarly(t *testing.T) {
+	var requests atomic.Int32
+	s := openTestServer(t, 0, func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Length", "3")
+		w.Header().Set("Last-Modified", time.Now().UTC().Format(http.TimeFormat))
+		_, _ = w.Write([]byte("abc")[:requests.Add(1)])
+	})
+	data, err := s.Get(t.Context(), "a", 0, 3)
+	require.NoError(t, err)
+	require.Equal(t, "abc", string(data))
+}

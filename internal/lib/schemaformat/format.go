@@ -1,0 +1,218 @@
+// Package schemaformat parses, prints and compares Avro, Protobuf and JSON schemas, and converts records
+// between their binary form and JSON. It follows the documented behavior of Confluent's Schema Registry.
+//
+// All input is treated as hostile: every function returns within bounded time and memory, does not
+// panic, and accesses neither files nor the network. ADR 0039 explains the choice of libraries.
+package schemaformat
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"fmt"
+
+	"minikafka/internal/lib/schemaformat/internal/avro"
+	"minikafka/internal/lib/schemaformat/internal/base"
+	"minikafka/internal/lib/schemaformat/internal/jsonschema"
+	"minikafka/internal/lib/schemaformat/internal/protobuf"
+)
+
+// Type is the value of schemaType in the REST API.
+type Type string
+
+// The supported schema types.
+const (
+	Avro     Type = "AVRO"
+	Protobuf Type = "PROTOBUF"
+	JSON     Type = "JSON"
+)
+
+var (
+	// ErrInvalid reports a malformed schema, or a record that does not match its schema.
+	ErrInvalid = errors.New("invalid")
+	// ErrTooLarge reports a schema or record that exceeds a limit on size, depth or complexity.
+	ErrTooLarge = base.ErrTooLarge
+)
+
+// Schema is a parsed schema with its references. It is immutable and safe for concurrent use.
+type Schema struct {
+	typ         Type
+	parsed      parsedSchema
+	printed     base.Printed
+	key         string
+	memoryBytes int64
+	standalone  bool // the schema has no references
+}
+
+// parsedSchema is implemented by each format.
+type parsedSchema interface {
+	Print() (base.Printed, error)
+	Format(name string) (text string, supported bool, err error)
+	Decode(payload []byte, maxBytes int) ([]byte, error)
+	Encode(json []byte, message string) ([]byte, error)
+}
+
+// Parse parses a schema that is about to be registered. Errors match ErrInvalid or ErrTooLarge.
+func Parse(src *Source) (*Schema, error) { return parse(src, true) }
+
+// ParseStored parses a schema that a registry has already accepted. It has higher limits than Parse,
+// and ignores defects that do not affect the encoding, such as invalid names.
+func ParseStored(src *Source) (*Schema, error) { return parse(src, false) }
+
+func parse(src *Source, strict bool) (_ *Schema, err error) {
+	defer classifyError("schema", &err)
+	files, err := flatten(src, strict)
+	if err != nil {
+		return nil, err
+	}
+	s := &Schema{typ: typeOf(src), standalone: len(files) == 1, memoryBytes: estimateMemory(typeOf(src), files)}
+	switch s.typ {
+	case Avro:
+		s.parsed, err = avro.Parse(files, strict)
+	case Protobuf:
+		s.parsed, err = protobuf.Parse(files, strict)
+	case JSON:
+		s.parsed, err = jsonschema.Parse(files, strict)
+	default:
+		err = fmt.Errorf("unknown schema type %s; use AVRO, PROTOBUF or JSON", base.Quote(string(s.typ)))
+	}
+	if err != nil {
+		return nil, err
+	}
+	if s.printed, err = s.parsed.Print(); err != nil {
+		return nil, err
+	}
+	// The printed forms are stored, and clients send them back.
+	if n := max(len(s.printed.Text), len(s.printed.Normalized)); strict && n > MaxSchemaBytes {
+		return nil, base.TooLargef("its printed form has %d bytes, and the limit is %d", n, MaxSchemaBytes)
+	}
+	sum := sha256.Sum256([]byte(string(s.typ) + "\n" + s.printed.Identity))
+	s.key, s.printed.Identity = hex.EncodeToString(sum[:]), ""
+	return s, nil
+}
+
+// Type returns the schema's type.
+func (s *Schema) Type() Type { return s.typ }
+
+// Text returns the printed form, which a registry stores. It has no comments, and is equal for
+// sources that differ only in formatting. A Protobuf descriptor is printed as a .proto file.
+func (s *Schema) Text() string { return s.printed.Text }
+
+// Normalized returns the form that is stored and compared under normalize=true. It sorts whatever
+// has no significant order, such as properties, imports and options, and qualifies Protobuf type names.
+func (s *Schema) Normalized() string { return s.printed.Normalized }
+
+// Key returns the identity of the parsed form as 64 hexadecimal digits. A .proto file and its
+// descriptor have the same key. The key does not cover the contents of references.
+func (s *Schema) Key() string { return s.key }
+
+// MemoryBytes returns an upper estimate of the memory that the schema retains, with its references.
+func (s *Schema) MemoryBytes() int64 { return s.memoryBytes }
+
+// Format returns the schema in the form that the REST parameter "format" selects:
+//
+//   - "resolved" (Avro) includes the definitions of referenced types;
+//   - "serialized" (Protobuf) is a FileDescriptorProto in base64;
+//   - "ignore_extensions" (Protobuf) omits extensions and custom options.
+//
+// Any other name selects Text, because clients send one name for schemas of all types.
+func (s *Schema) Format(name string) (_ string, err error) {
+	defer classifyError("schema", &err)
+	text, supported, err := s.parsed.Format(name)
+	if !supported {
+		return s.Text(), nil
+	}
+	return text, err
+}
+
+// Decode converts a record to compact JSON of at most maxBytes. payload is the part after the schema
+// ID, and for Protobuf starts with the message indexes. Errors match ErrInvalid or ErrTooLarge.
+//
+// Avro unions are unwrapped unless that loses the branch; decimals are exact numbers; dates, times
+// and timestamps are ISO 8601 strings; bytes are strings of the code points 0 to 255. Protobuf uses
+// the standard JSON mapping, with the field names of the schema and with zero values. Fields that the
+// schema does not declare appear in base64 as the member "@unknown", which Encode rejects.
+// A JSON record is not validated, because its producer need not have validated it either.
+func (s *Schema) Decode(payload []byte, maxBytes int) (json []byte, err error) {
+	defer classifyError("record", &err)
+	if json, err = s.parsed.Decode(payload, maxBytes); err == nil && len(json) > maxBytes {
+		return nil, base.DecodedTooLarge(maxBytes)
+	}
+	return json, err
+}
+
+// Encode validates a JSON value and converts it to a payload for Decode. It accepts Decode's output
+// and the format's standard JSON encoding. message is the full or unqualified name of a Protobuf
+// message, or "" for the first message. Errors name the field and match ErrInvalid or ErrTooLarge.
+func (s *Schema) Encode(json []byte, message string) (payload []byte, err error) {
+	defer classifyError("record", &err)
+	if len(json) > base.MaxRecordBytes {
+		return nil, base.TooLargef("it has %d bytes, and the limit is %d", len(json), base.MaxRecordBytes)
+	}
+	if message != "" && s.typ != Protobuf {
+		return nil, fmt.Errorf("a message name applies only to Protobuf, and this schema is %s", s.typ)
+	}
+	return s.parsed.Encode(json, message)
+}
+
+// Messages returns the full names of the Protobuf messages that Encode accepts, the default first.
+// It returns nil for other types.
+func (s *Schema) Messages() []string {
+	if p, ok := s.parsed.(*protobuf.Schema); ok {
+		return p.Messages()
+	}
+	return nil
+}
+
+// MessageName returns the full name of the Protobuf message that a payload's indexes select.
+// It returns "" for other types and for invalid indexes.
+func (s *Schema) MessageName(payload []byte) string {
+	defer classifyError("record", new(error))
+	if p, ok := s.parsed.(*protobuf.Schema); ok {
+		return p.MessageName(payload)
+	}
+	return ""
+}
+
+// Incompatibility is one reason why a reader cannot read a writer's records. Rule is a constant such
+// as READER_FIELD_MISSING_DEFAULT_VALUE, Path locates the field, and Message explains the cause and
+// the fix. String joins the three.
+type Incompatibility = base.Incompatibility
+
+// CanRead returns the reasons why a consumer with the schema reader cannot read all records that
+// were written with the schema writer, or nil if it can. It returns at most 20 reasons.
+// Schemas that are too complex to compare are incompatible, under the rule TOO_COMPLEX.
+func CanRead(reader, writer *Schema) []Incompatibility {
+	if reader.typ != writer.typ {
+		return []Incompatibility{{Rule: "SCHEMA_TYPE_CHANGED", Message: fmt.Sprintf(
+			"the reader is %s but the writer is %s; use a new subject for a different format", reader.typ, writer.typ)}}
+	}
+	if reader == writer || reader.key == writer.key && reader.standalone && writer.standalone {
+		return nil
+	}
+	switch r := reader.parsed.(type) {
+	case *avro.Schema:
+		return avro.CanRead(r, writer.parsed.(*avro.Schema))
+	case *protobuf.Schema:
+		return protobuf.CanRead(r, writer.parsed.(*protobuf.Schema))
+	default:
+		return jsonschema.CanRead(r.(*jsonschema.Schema), writer.parsed.(*jsonschema.Schema))
+	}
+}
+
+// classifyError makes *err match ErrInvalid or ErrTooLarge, and bounds its length, since libraries
+// quote their input. It must be deferred: it also converts a panic in a library to an error.
+func classifyError(subject string, err *error) {
+	if p := recover(); p != nil {
+		*err = fmt.Errorf("internal error: %v", p)
+	}
+	if *err == nil {
+		return
+	}
+	detail := base.Abbreviate((*err).Error(), 1000)
+	if errors.Is(*err, ErrTooLarge) {
+		*err = fmt.Errorf("%s is %w: %s", subject, ErrTooLarge, detail)
+	} else {
+		*err = fmt.Errorf("%w %s: %s", ErrInvalid, subject, detail)
+	}
+}

@@ -1,0 +1,186 @@
+package avro
+
+import (
+	"encoding/binary"
+	"encoding/hex"
+	"fmt"
+	"math"
+	"strconv"
+	"strings"
+	"time"
+
+	"minikafka/internal/lib/schemaformat/internal/base"
+	"minikafka/internal/lib/schemaformat/internal/jsontree"
+)
+
+// logicalType is a logical type that changes the JSON form of a value. The zero value is none.
+type logicalType struct {
+	name             string
+	precision, scale int           // of a decimal
+	unit             time.Duration // of a date, time or timestamp
+	layout           string        // of a date, time or timestamp
+}
+
+const (
+	bigDecimal           = "big-decimal"
+	timeLayout           = "15:04:05.999999999"
+	localTimestampLayout = "2006-01-02T" + timeLayout
+	day                  = 24 * time.Hour
+)
+
+// parseLogicalType ignores unknown and invalid logical types, as the specification requires.
+func parseLogicalType(n *node) logicalType {
+	name, _ := n.json.GetString("logicalType")
+	kind, unit, layout := "long", time.Millisecond, ""
+	switch name {
+	case "decimal":
+		return parseDecimalType(n)
+	case bigDecimal:
+		if n.kind == "bytes" {
+			return logicalType{name: name, precision: jsontree.MaxDigits}
+		}
+	case "uuid", "duration":
+		if n.kind == "fixed" && (name == "uuid" && n.size == 16 || name == "duration" && n.size == 12) {
+			return logicalType{name: name}
+		}
+	case "date":
+		kind, unit, layout = "int", day, time.DateOnly
+	case "time-millis":
+		kind, layout = "int", timeLayout
+	case "time-micros":
+		layout = timeLayout
+	case "timestamp-millis", "timestamp-micros", "timestamp-nanos":
+		layout = time.RFC3339Nano
+	case "local-timestamp-millis", "local-timestamp-micros", "local-timestamp-nanos":
+		layout = localTimestampLayout
+	}
+	if layout == "" || kind != n.kind {
+		return logicalType{}
+	}
+	if strings.HasSuffix(name, "-micros") {
+		unit = time.Microsecond
+	} else if strings.HasSuffix(name, "-nanos") {
+		unit = time.Nanosecond
+	}
+	return logicalType{name: name, unit: unit, layout: layout}
+}
+
+func parseDecimalType(n *node) logicalType {
+	precision, _ := integerMember(n.json, "precision")
+	scale, _ := integerMember(n.json, "scale")
+	fits := n.kind == "bytes" || n.kind == "fixed" && float64(precision) <= float64(8*int64(n.size)-1)*math.Log10(2)
+	if !fits || precision < 1 || scale < 0 || scale > min(precision, jsontree.MaxDigits) {
+		return logicalType{}
+	}
+	return logicalType{name: "decimal", precision: min(precision, jsontree.MaxDigits), scale: scale}
+}
+
+// formatTime returns a count of units in ISO 8601, or false if the layout cannot represent it.
+func (l logicalType) formatTime(count int64) (string, bool) {
+	var t time.Time
+	if l.unit == day {
+		t = time.Unix(count*int64(day/time.Second), 0)
+	} else {
+		perSecond := int64(time.Second / l.unit)
+		t = time.Unix(count/perSecond, count%perSecond*int64(l.unit))
+	}
+	t = t.UTC()
+	if t.Year() < 0 || t.Year() > 9999 || l.layout == timeLayout && (count < 0 || count >= int64(day/l.unit)) {
+		return "", false
+	}
+	return t.Format(l.layout), true
+}
+
+// parseTime is the inverse of formatTime. It does not round.
+func (l logicalType) parseTime(v *jsontree.Value, path *base.Path) (int64, error) {
+	t, err := time.Parse(l.layout, base.Abbreviate(v.Text, 60))
+	if err != nil {
+		example := time.Date(2030, 1, 31, 9, 30, 0, 0, time.UTC).Format(l.layout)
+		return 0, path.Errorf("expected a %s such as %q, or a number, but got %s", l.name, example, v)
+	}
+	if l.unit == day {
+		return t.Unix() / int64(day/time.Second), nil
+	}
+	if l.layout == timeLayout {
+		t = t.AddDate(1970, 0, 0)
+	}
+	if t.Nanosecond()%int(l.unit) != 0 {
+		return 0, path.Errorf("%s has more decimal places than a %s can hold", v, l.name)
+	}
+	if l.unit == time.Nanosecond && !time.Unix(0, t.UnixNano()).Equal(t) {
+		return 0, path.Errorf("%s is outside the range of a %s, the years 1677 to 2262", v, l.name)
+	}
+	return t.Unix()*int64(time.Second/l.unit) + int64(t.Nanosecond())/int64(l.unit), nil
+}
+
+func (l logicalType) isDecimal() bool { return l.precision > 0 }
+
+// formatDecimal returns a JSON number, or false if data is no decimal of this precision.
+func (l logicalType) formatDecimal(data []byte) (string, bool) {
+	if l.name == bigDecimal {
+		data, l.scale = splitBigDecimal(data)
+	}
+	if len(data) == 0 || len(data) > jsontree.MaxDigits {
+		return "", false
+	}
+	unscaled := jsontree.FromTwosComplement(data)
+	if len(strings.TrimPrefix(unscaled.String(), "-")) > l.precision {
+		return "", false
+	}
+	return jsontree.FormatScaled(unscaled, l.scale), true
+}
+
+// splitBigDecimal reads the content of a big-decimal: the unscaled value as bytes, and the scale as
+// an int. It returns nil if data is malformed or the scale is negative or huge.
+func splitBigDecimal(data []byte) (unscaled []byte, scale int) {
+	length, n := binary.Varint(data)
+	if n <= 0 || length < 0 || length > int64(len(data)-n) {
+		return nil, 0
+	}
+	unscaled, data = data[n:n+int(length)], data[n+int(length):]
+	places, n := binary.Varint(data)
+	if n <= 0 || n != len(data) || places < 0 || places > jsontree.MaxDigits {
+		return nil, 0
+	}
+	return unscaled, int(places)
+}
+
+func parseBigDecimal(v *jsontree.Value, path *base.Path) ([]byte, error) {
+	unscaled, scale := jsontree.ParseScaled(v.Text, jsontree.MaxDigits)
+	if unscaled == nil {
+		return nil, path.Errorf("the decimal %s has more than %d digits", v, jsontree.MaxDigits)
+	}
+	data := jsontree.ToTwosComplement(unscaled, 0)
+	return binary.AppendVarint(append(binary.AppendVarint(nil, int64(len(data))), data...), int64(scale)), nil
+}
+
+func formatUUID(b []byte) string {
+	return fmt.Sprintf("%x-%x-%x-%x-%x", b[:4], b[4:6], b[6:8], b[8:10], b[10:])
+}
+
+func parseUUID(text string) ([]byte, bool) {
+	if len(text) != 36 {
+		return nil, false
+	}
+	data, err := hex.DecodeString(strings.ReplaceAll(text, "-", ""))
+	return data, err == nil && len(data) == 16
+}
+
+func formatDuration(b []byte) string {
+	return fmt.Sprintf(`{"months":%d,"days":%d,"milliseconds":%d}`,
+		binary.LittleEndian.Uint32(b), binary.LittleEndian.Uint32(b[4:]), binary.LittleEndian.Uint32(b[8:]))
+}
+
+func parseDuration(v *jsontree.Value, path *base.Path) ([]byte, error) {
+	var data []byte
+	for _, key := range []string{"months", "days", "milliseconds"} {
+		if member := v.Get(key); member.Is(jsontree.Number) && len(v.Items) == 3 {
+			if n, err := strconv.ParseUint(member.Text, 10, 32); err == nil {
+				data = binary.LittleEndian.AppendUint32(data, uint32(n))
+				continue
+			}
+		}
+		return nil, path.Errorf(`expected a duration such as {"months": 0, "days": 1, "milliseconds": 500}`)
+	}
+	return data, nil
+}

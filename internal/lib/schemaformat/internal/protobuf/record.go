@@ -1,0 +1,220 @@
+package protobuf
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
+	"google.golang.org/protobuf/runtime/protoiface"
+	"google.golang.org/protobuf/types/dynamicpb"
+	"google.golang.org/protobuf/types/known/wrapperspb"
+
+	"minikafka/internal/lib/schemaformat/internal/base"
+	"minikafka/internal/lib/schemaformat/internal/jsontree"
+)
+
+// Decode converts message indexes and a binary message to JSON.
+func (s *Schema) Decode(payload []byte, maxBytes int) ([]byte, error) {
+	if s.recordErr != nil {
+		return nil, s.recordErr
+	}
+	descriptor, data, err := s.selectMessage(payload)
+	if err != nil {
+		return nil, err
+	}
+	r := renderer{measurer: s.newMeasurer(maxBytes), maxBytes: maxBytes}
+	if message := r.unmarshal(data, descriptor, false); message != nil {
+		r.renderMessage(message)
+	}
+	if !r.proceed(0) {
+		return nil, r.err
+	}
+	return r.out, nil
+}
+
+func (s *Schema) newMeasurer(maxBytes int) measurer {
+	return measurer{budget: new(base.NewDecodeBudget(maxBytes)), types: s.types, scanCost: s.scanWidth / 4}
+}
+
+// MessageName returns the full name of the message that a payload's indexes select, or "".
+func (s *Schema) MessageName(payload []byte) string {
+	message, _, err := s.selectMessage(payload)
+	if err != nil {
+		return ""
+	}
+	return string(message.FullName())
+}
+
+// selectMessage returns the message that a payload's indexes select, and the data after them.
+//
+// Confluent's serializers for Python and Go count the entries of maps as nested messages, and the one
+// for JavaScript does not. The first counting is used unless only the second matches the data.
+func (s *Schema) selectMessage(payload []byte) (messageDescriptor, []byte, error) {
+	indexes, data, err := readIndexes(payload)
+	if err != nil {
+		return nil, nil, err
+	}
+	message, err := s.followIndexes(indexes, true)
+	other, _ := s.followIndexes(indexes, false)
+	if other != nil && other != message && (message == nil || !s.matches(data, message) && s.matches(data, other)) {
+		return other, data, nil
+	}
+	return message, data, err
+}
+
+// matches reports whether message declares all fields of data, or of the start of a large record.
+func (s *Schema) matches(data []byte, message messageDescriptor) bool {
+	m := s.newMeasurer(0)
+	err := m.skipMessage(data, message, nil, 0)
+	return !m.sawUnknown && (err == nil || errors.Is(err, base.ErrTooLarge))
+}
+
+// readIndexes reads Confluent's message indexes: a count and that many indexes of nested messages,
+// as zigzag varints. The count 0 stands for the first message.
+func readIndexes(payload []byte) (indexes []int64, data []byte, err error) {
+	const malformed = "the Protobuf message indexes after the schema ID are malformed"
+	count, length := binary.Varint(payload)
+	if length <= 0 || count < 0 || count > maxNesting {
+		return nil, nil, errors.New(malformed)
+	}
+	data, indexes = payload[length:], make([]int64, max(count, 1))
+	for i := range count {
+		if indexes[i], length = binary.Varint(data); length <= 0 {
+			return nil, nil, errors.New(malformed)
+		}
+		data = data[length:]
+	}
+	return indexes, data, nil
+}
+
+func (s *Schema) followIndexes(indexes []int64, countMapEntries bool) (message messageDescriptor, _ error) {
+	messages := s.file.Messages()
+	for _, index := range indexes {
+		if message = messageAt(messages, index, countMapEntries); message == nil || message.IsMapEntry() {
+			return nil, fmt.Errorf("the schema has no message with the index %d", index)
+		}
+		messages = message.Messages()
+	}
+	return message, nil
+}
+
+// messageAt returns the message at an index, or nil.
+func messageAt(messages protoreflect.MessageDescriptors, index int64, countMapEntries bool) messageDescriptor {
+	for i := range messages.Len() {
+		if message := messages.Get(i); countMapEntries || !message.IsMapEntry() {
+			if index == 0 {
+				return message
+			}
+			index--
+		}
+	}
+	return nil
+}
+
+func appendIndexes(dst []byte, message protoreflect.MessageDescriptor) []byte {
+	var indexes []int
+	for d := protoreflect.Descriptor(message); d.Parent() != nil; d = d.Parent() {
+		indexes = append(indexes, d.Index())
+	}
+	if slices.Equal(indexes, []int{0}) {
+		return append(dst, 0)
+	}
+	dst = binary.AppendVarint(dst, int64(len(indexes)))
+	for _, index := range slices.Backward(indexes) {
+		dst = binary.AppendVarint(dst, int64(index))
+	}
+	return dst
+}
+
+// Encode converts JSON to message indexes and a binary message.
+func (s *Schema) Encode(text []byte, name string) ([]byte, error) {
+	if s.recordErr != nil {
+		return nil, s.recordErr
+	}
+	descriptor, err := s.findMessage(name)
+	if err != nil {
+		return nil, err
+	}
+	values := min(base.MaxRecordValues, maxScanWork/max(s.scanWidth, 1))
+	value, err := jsontree.Parse(string(text), &values)
+	if err != nil {
+		return nil, err
+	}
+	if err := s.standardizeMessage(value, descriptor, nil, 0); err != nil {
+		return nil, err
+	}
+	message := dynamicpb.NewMessage(descriptor)
+	options := protojson.UnmarshalOptions{Resolver: anyResolver{s.types}, RecursionLimit: maxNesting + 1}
+	if err := options.Unmarshal(value.Append(nil, jsontree.Style{}), message); err != nil {
+		return nil, locateError(err, value)
+	}
+	return proto.MarshalOptions{Deterministic: true}.MarshalAppend(appendIndexes(nil, descriptor), message)
+}
+
+// findMessage returns the message with the given full name or unique suffix, or for "" the first.
+func (s *Schema) findMessage(name string) (protoreflect.MessageDescriptor, error) {
+	all := allMessages(s.file.Messages())
+	if len(all) == 0 {
+		return nil, errors.New("the schema defines no message")
+	}
+	name = strings.TrimPrefix(name, ".")
+	var matches []protoreflect.MessageDescriptor
+	for _, message := range all {
+		if name == "" || string(message.FullName()) == name {
+			return message, nil
+		}
+		if strings.HasSuffix(string(message.FullName()), "."+name) {
+			matches = append(matches, message)
+		}
+	}
+	if len(matches) != 1 {
+		return nil, fmt.Errorf("%s does not identify one message; use one of %s",
+			base.Quote(name), strings.Join(s.Messages(), ", "))
+	}
+	return matches[0], nil
+}
+
+// anyResolver resolves the type of a google.protobuf.Any. A type that the schema does not import is
+// shown as {"@type": url, "value": base64}, so that the rest of the record remains readable.
+type anyResolver struct{ *dynamicpb.Types }
+
+func (r anyResolver) FindMessageByURL(url string) (protoreflect.MessageType, error) {
+	if typ, err := r.Types.FindMessageByURL(url); err == nil {
+		return typ, nil
+	}
+	return opaqueType{(&wrapperspb.BytesValue{}).ProtoReflect().Type()}, nil
+}
+
+type opaqueType struct{ protoreflect.MessageType }
+
+func (opaqueType) New() protoreflect.Message {
+	value := &wrapperspb.BytesValue{}
+	return opaqueMessage{value.ProtoReflect(), value}
+}
+
+// opaqueMessage has the JSON form of a BytesValue, and its value as its binary form.
+type opaqueMessage struct {
+	protoreflect.Message
+	value *wrapperspb.BytesValue
+}
+
+func (m opaqueMessage) Interface() protoreflect.ProtoMessage { return m }
+func (m opaqueMessage) ProtoReflect() protoreflect.Message   { return m }
+
+func (m opaqueMessage) ProtoMethods() *protoiface.Methods {
+	return &protoiface.Methods{
+		Flags: protoiface.SupportMarshalDeterministic | protoiface.SupportUnmarshalDiscardUnknown,
+		Marshal: func(in protoiface.MarshalInput) (protoiface.MarshalOutput, error) {
+			return protoiface.MarshalOutput{Buf: append(in.Buf, m.value.GetValue()...)}, nil
+		},
+		Unmarshal: func(in protoiface.UnmarshalInput) (protoiface.UnmarshalOutput, error) {
+			m.value.Value = in.Buf
+			return protoiface.UnmarshalOutput{}, nil
+		},
+	}
+}

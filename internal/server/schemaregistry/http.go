@@ -1,0 +1,126 @@
+package schemaregistry
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"net/http"
+	"strconv"
+
+	"minikafka/internal/server/security"
+	"minikafka/internal/spec/registryspec"
+)
+
+const (
+	// smallBodyBytes is the size up to which a body is covered by the memory of its connection.
+	smallBodyBytes = 32 << 10
+	// bodyCopies estimates the copies of a request body: as read, as forwarded, decoded, and in the response.
+	bodyCopies = 4
+)
+
+// Authenticator returns the client of an HTTP request, or an error that is safe to send to it.
+type Authenticator func(*http.Request) (security.Client, error)
+
+// Handler returns the handler of the REST API.
+func (s *Service) Handler(authenticate Authenticator) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		req, release, err := s.readRequest(r, authenticate)
+		if err != nil {
+			resp := errorResponse(err)
+			s.counters.countResponse(resp.Status)
+			s.writeResponse(w, resp)
+			return
+		}
+		resp := s.Serve(r.Context(), req)
+		release()
+		s.writeResponse(w, resp)
+	})
+}
+
+// readRequest authenticates r and only then reads its body. release frees the body's memory.
+func (s *Service) readRequest(
+	r *http.Request, authenticate Authenticator,
+) (req *registryspec.Request, release func(), err error) {
+	if err := s.awaitStart(r.Context()); err != nil {
+		return nil, nil, err
+	}
+	client, err := authenticate(r)
+	if err != nil {
+		code := codeUnauthenticated
+		if errors.Is(err, security.ErrLoginThrottled) {
+			code = codeThrottled
+		}
+		return nil, nil, newError(code, "Unauthorized: %v", err)
+	}
+	req = &registryspec.Request{
+		Method: r.Method, URI: r.URL.RequestURI(), Principal: client.Principal, Host: client.Host,
+	}
+	req.Body, release, err = s.readBody(r)
+	return req, release, err
+}
+
+func (s *Service) readBody(r *http.Request) (_ []byte, release func(), err error) {
+	release = func() {}
+	switch {
+	case r.ContentLength == 0:
+		return nil, release, nil
+	case r.ContentLength > registryspec.MaxBodyBytes:
+		return nil, nil, bodyTooLarge()
+	}
+	var body bytes.Buffer
+	if _, err = body.ReadFrom(io.LimitReader(r.Body, smallBodyBytes+1)); err == nil && body.Len() > smallBodyBytes {
+		size := r.ContentLength
+		if size < 0 {
+			size = registryspec.MaxBodyBytes
+		}
+		if err := s.acquireTransfer(r.Context(), bodyCopies*size); err != nil {
+			return nil, nil, err
+		}
+		release = func() { s.requests.release(bodyCopies * size) }
+		_, err = body.ReadFrom(io.LimitReader(r.Body, int64(registryspec.MaxBodyBytes+1-body.Len())))
+	}
+	if err != nil {
+		release()
+		return nil, nil, newError(codeBadRequest, "Failed to read the request body: %v", err)
+	}
+	return body.Bytes(), release, nil
+}
+
+// ServeCall is like Serve for a request that has arrived over the Kafka protocol, and accounts for its body.
+func (s *Service) ServeCall(ctx context.Context, req *registryspec.Request) *registryspec.Response {
+	if size := bodyCopies * int64(len(req.Body)); len(req.Body) > smallBodyBytes {
+		if err := s.requests.acquireNow(size); err != nil {
+			resp := errorResponse(err)
+			resp.Retriable = hasCode(err, codeTimeout)
+			return resp
+		}
+		defer s.requests.release(size)
+	}
+	return s.Serve(ctx, req)
+}
+
+func (s *Service) acquireTransfer(ctx context.Context, bytes int64) error {
+	ctx, cancel := context.WithTimeout(ctx, retryWindow)
+	defer cancel()
+	return s.requests.acquire(ctx, bytes)
+}
+
+func (s *Service) writeResponse(w http.ResponseWriter, resp *registryspec.Response) {
+	if size := int64(len(resp.Body)); size > smallBodyBytes { // A slow reader holds the response.
+		if err := s.responses.acquireNow(size); err != nil {
+			resp = errorResponse(err)
+		} else {
+			defer s.responses.release(size)
+		}
+	}
+	header := w.Header()
+	header.Set("Content-Type", registryspec.ContentType)
+	header.Set("Content-Length", strconv.Itoa(len(resp.Body)))
+	if resp.Status == http.StatusUnauthorized {
+		header.Set("WWW-Authenticate", `Basic realm="schema registry"`)
+	}
+	w.WriteHeader(resp.Status)
+	//nolint:gosec // G705: the body is served with a JSON content type, so browsers do not render it as HTML.
+	_, _ = w.Write(resp.Body) // The client may be gone.
+}

@@ -1,0 +1,112 @@
+package security
+
+import (
+	"crypto/pbkdf2"
+	"crypto/rand"
+	"crypto/sha256"
+	"crypto/sha512"
+	"crypto/subtle"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"strconv"
+
+	"minikafka/config"
+	"minikafka/internal/server/metadata"
+)
+
+// Patterns for the --add-scram argument of kafka-storage.
+//
+//nolint:gochecknoglobals // read-only
+var (
+	addScramPattern       = lazyRegexp(`^(SCRAM-SHA-256|SCRAM-SHA-512)=\[(.*)\]$`)
+	addScramOptionPattern = lazyRegexp(`(?:^|,)\s*(name|password|iterations|salt|saltedpassword)=(?:"([^"]*)"|([^,]*))`)
+)
+
+// ParseScramUser parses an --add-scram argument, such as
+// SCRAM-SHA-256=[name=alice,password=pw,iterations=8192]. Base64 salt and saltedpassword options
+// may replace password. Errors never include the password.
+func ParseScramUser(text string) (*metadata.UserScramCredentialRecord, error) {
+	return parseScramUser(text, nil)
+}
+
+// MatchesScramUser reports whether stored has the password of an --add-scram argument. An argument
+// with saltedpassword matches only if stored has the same salt and iterations.
+func MatchesScramUser(text string, stored *metadata.UserScramCredentialRecord) bool {
+	derived, err := parseScramUser(text, stored)
+	return err == nil && subtle.ConstantTimeCompare(derived.StoredKey, stored.StoredKey) == 1
+}
+
+// parseScramUser implements ParseScramUser. If stored is not nil, its salt and iterations replace those in text.
+func parseScramUser(
+	text string, stored *metadata.UserScramCredentialRecord,
+) (*metadata.UserScramCredentialRecord, error) {
+	m := addScramPattern().FindStringSubmatch(text)
+	if m == nil {
+		return nil, errors.New("invalid SCRAM user: expected SCRAM-SHA-256=[name=alice,password=…]")
+	}
+	options := map[string]string{"iterations": strconv.Itoa(MinScramIterations)}
+	for _, o := range addScramOptionPattern().FindAllStringSubmatch(m[2], -1) {
+		options[o[1]] = o[2] + o[3]
+	}
+	name := options["name"]
+	if name == "" {
+		return nil, errors.New("You must supply 'name' to add-scram") //nolint:staticcheck // matches Kafka's message
+	}
+	iterations, err := strconv.ParseInt(options["iterations"], 10, 32)
+	if err != nil || iterations < MinScramIterations || iterations > MaxScramIterations {
+		return nil, fmt.Errorf("user %s: iterations must be from %d to %d",
+			name, MinScramIterations, MaxScramIterations)
+	}
+	salt, err := base64.StdEncoding.DecodeString(options["salt"])
+	if err != nil {
+		return nil, fmt.Errorf("user %s: salt is not valid base64", name)
+	}
+	if len(salt) == 0 {
+		salt = []byte(rand.Text())
+	}
+	if stored != nil {
+		salt, iterations = stored.Salt, int64(stored.Iterations)
+	}
+	password := options["password"]
+	saltedBase64 := options["saltedpassword"]
+	if (password == "") == (saltedBase64 == "") {
+		return nil, fmt.Errorf("user %s: exactly one of password and saltedpassword must be given", name)
+	}
+	if config.HasPlaceholder(password) {
+		return nil, fmt.Errorf("user %s: password contains an unresolved ${...} placeholder; pass the password itself, or salt and saltedpassword", name)
+	}
+	id, salted, err := saltPassword(m[1], password, salt, int(iterations))
+	if saltedBase64 != "" {
+		salted, err = base64.StdEncoding.DecodeString(saltedBase64)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("user %s: invalid salted password", name)
+	}
+	return metadata.NewScramCredential(name, id, salt, salted, int32(iterations)), nil
+}
+
+// ScramCredentialFromJAAS derives a credential from the username and password of a JAAS entry. It
+// returns nil if mechanism is not SCRAM.
+func ScramCredentialFromJAAS(mechanism string, l JAASEntry) *metadata.UserScramCredentialRecord {
+	if mechanism != ScramSHA256 && mechanism != ScramSHA512 {
+		return nil
+	}
+	salt := []byte(rand.Text())
+	id, salted, err := saltPassword(mechanism, l.Options["password"], salt, MinScramIterations)
+	if err != nil {
+		return nil
+	}
+	return metadata.NewScramCredential(l.Options["username"], id, salt, salted, MinScramIterations)
+}
+
+// saltPassword runs PBKDF2, which is deliberately slow. It also returns the mechanism's ID in
+// metadata records.
+func saltPassword(mechanism, password string, salt []byte, iterations int) (id int8, salted []byte, err error) {
+	if mechanism == ScramSHA512 {
+		salted, err = pbkdf2.Key(sha512.New, password, salt, iterations, sha512.Size)
+		return metadata.ScramSHA512, salted, err
+	}
+	salted, err = pbkdf2.Key(sha256.New, password, salt, iterations, sha256.Size)
+	return metadata.ScramSHA256, salted, err
+}

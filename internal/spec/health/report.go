@@ -1,0 +1,774 @@
+package health
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"minikafka/internal/lib/humanize"
+)
+
+// Status is the health of a cluster, or the severity of a problem.
+type Status string
+
+// The statuses, in increasing order of precedence.
+const (
+	Healthy   Status = "healthy"   // All data is current and shows no problem.
+	Degraded  Status = "degraded"  // Clients are served, with less redundancy than configured.
+	Unknown   Status = "unknown"   // Data is stale or missing, so clients may be affected.
+	Unhealthy Status = "unhealthy" // Some writes or all metadata changes fail.
+)
+
+// Statuses returns every Status, in increasing order of precedence.
+func Statuses() []Status { return []Status{Healthy, Degraded, Unknown, Unhealthy} }
+
+// Code identifies a kind of problem. Codes are stable: metrics and alert rules use them.
+type Code string
+
+// The problem codes. docs/operations/runbook.md describes each one.
+const (
+	NoQuorum             Code = "no_quorum"
+	BrokerDown           Code = "broker_down"
+	DiskFailed           Code = "disk_failed"
+	DiskStalled          Code = "disk_stalled"
+	DiskFull             Code = "disk_full"
+	DiskSlow             Code = "disk_slow"
+	AddressConflict      Code = "address_conflict"
+	NodeUnreachable      Code = "node_unreachable"
+	ControllerDown       Code = "controller_down"
+	ControllerNotVoting  Code = "controller_not_voting"
+	CorruptReplica       Code = "corrupt_replica"
+	RecordsSetAside      Code = "records_set_aside"
+	CompactionFailed     Code = "compaction_failed"
+	ClockUntrusted       Code = "clock_untrusted"
+	LogUnavailable       Code = "log_unavailable"
+	LogsLoading          Code = "logs_loading"
+	ConfigNotApplied     Code = "config_not_applied"
+	ConfigReloadFailing  Code = "config_reload_failing"
+	ProducerLimit        Code = "producer_limit"
+	InternalTopicMissing Code = "internal_topic_missing"
+	SingleReplicaDefault Code = "single_replica_default"
+	TooFewReplicas       Code = "too_few_replicas"
+	MemoryLimit          Code = "memory_limit"
+	ReplicationFailing   Code = "replication_failing"
+	PeerUnreachable      Code = "peer_unreachable"
+	SlowCommits          Code = "slow_commits"
+	HangingTransaction   Code = "hanging_transaction"
+	LogOutputBlocked     Code = "log_output_blocked"
+	TaskFailing          Code = "task_failing"
+	MirrorDegraded       Code = "mirror_degraded"
+	RegistryUnavailable  Code = "schema_registry_unavailable"
+	RegistryDegraded     Code = "schema_registry_degraded"
+	StrayLogsFound       Code = "stray_logs"
+	StaleData            Code = "stale_data"
+	QuorumAtRisk         Code = "quorum_at_risk"
+	PartitionsOffline    Code = "partitions_offline"
+	UnderMinISR          Code = "under_min_isr"
+	UnderReplicated      Code = "under_replicated"
+	RestoreIncomplete    Code = "restore_incomplete"
+	TopicFrozen          Code = "topic_frozen"
+)
+
+// MirrorTaskPrefix precedes the name of a mirror in the name of its sync task.
+const MirrorTaskPrefix = "mirror."
+
+type codeInfo struct {
+	code   Code
+	remedy string
+}
+
+// codeTable returns the codes in report order: causes precede their consequences.
+func codeTable() []codeInfo {
+	return []codeInfo{
+		{DiskStalled, "Check the disk and the kernel log. The node recovers when the disk responds."},
+		{NoQuorum, "Start a majority of the controllers and check the network between them."},
+		{BrokerDown, "Start the broker. If it was removed permanently, run minikafka broker decommission with its ID."},
+		{DiskFailed, "Repair or replace the disk, then restart the node."},
+		{DiskFull, "Add disk space, reduce retention or delete a topic."},
+		{DiskSlow, "Check the disk and its load. The node's replicas return when writes are fast again."},
+		{
+			AddressConflict,
+			"Give each broker its own address in advertised.listeners, and restart the brokers that you changed.",
+		},
+		{
+			NodeUnreachable,
+			"Check that the broker is running and that its advertised.listeners is reachable from this host.",
+		},
+		{ControllerDown, "Start the controller, and check its network and its metadata disk."},
+		{ControllerNotVoting, "Wait for it to catch up. Do not stop another controller until it votes again."},
+		{CorruptReplica, "Check the disk. The replica is rebuilt when an intact replica is available."},
+		{
+			RecordsSetAside,
+			"Read the files with minikafka dump-log, produce the records again if needed, and delete the files.",
+		},
+		{CompactionFailed, "Find \"compaction failed\" in the broker's log, correct the cause and restart the broker."},
+		{
+			ClockUntrusted,
+			"Check the host's time synchronization. Deletion resumes once the clock is steady and agrees with its peers.",
+		},
+		{
+			LogUnavailable,
+			"If the file system cannot store the topic's name, delete the topic and choose another name. " +
+				"Otherwise correct the cause and restart the node.",
+		},
+		{ConfigNotApplied, "Find \"dynamic\" in the node's error log, then correct the config or delete it with `minikafka config unset`."},
+		{ConfigReloadFailing, "Find \"failed to reload\" in the node's log, then restore the store or correct the value. The node may not start until then."},
+		{
+			ProducerLimit,
+			"Find the application that keeps creating producers for that partition, or raise the memory limit.",
+		},
+		{PeerUnreachable, "Check the network, firewall rules and connection limits of the inter-broker listener."},
+		{MemoryLimit, "Stop or correct the largest holder, delete unused groups or topics, or raise the memory limit."},
+		{InternalTopicMissing, "Start more brokers, or lower the topic's configured replication factor or partitions."},
+		{
+			SingleReplicaDefault,
+			"Set offsets.topic.replication.factor, transaction.state.log.replication.factor and " +
+				"share.coordinator.state.topic.replication.factor on all brokers, restart them, and run " +
+				"minikafka cluster balance.",
+		},
+		{TooFewReplicas, "Run minikafka cluster balance, which adds the missing replicas of internal topics."},
+		{
+			ReplicationFailing,
+			"Check the follower's log, and its name resolution, network and credentials for the leader.",
+		},
+		{SlowCommits, "Check the disks, the network and the load of the partitions' replicas."},
+		{HangingTransaction, "Find it with kafka-transactions find-hanging, and end it with kafka-transactions abort."},
+		{LogOutputBlocked, "Check the reader of the node's standard error, such as journald or the log driver."},
+		{TaskFailing, "Correct the cause; the node's log has the full error. The task retries by itself."},
+		{MirrorDegraded, "Run minikafka mirror describe NAME, which shows the cause and the next step."},
+		{
+			StaleData,
+			"Check the node's connection to the controllers, and that the principal has Describe on the cluster.",
+		},
+		{LogsLoading, "Wait for the broker to open its logs; its /startupz shows the progress."},
+		{QuorumAtRisk, "Restore the missing controllers before you stop another one."},
+		{PartitionsOffline, "Start the brokers that host these partitions; minikafka topic show TOPIC lists them."},
+		{UnderMinISR, "Bring the out-of-sync replicas back; minikafka topic show TOPIC lists them."},
+		{UnderReplicated, "Wait for the replicas to catch up; minikafka topic show TOPIC lists them."},
+		{
+			RestoreIncomplete,
+			"Wait for the restore. If it was interrupted, it can also stall the topic's consumers; " +
+				"minikafka topic show TOPIC tells how to resume or abandon it.",
+		},
+		{
+			TopicFrozen,
+			"If another cluster has taken over, run minikafka mirror failback or delete the topic; " +
+				"otherwise run minikafka mirror unfreeze.",
+		},
+		{RegistryUnavailable, "Start the brokers that host the topic _schemas; minikafka topic show _schemas lists them."},
+		{RegistryDegraded, "Find \"schema registry\" in the log of the leader of the topic _schemas."},
+		{StrayLogsFound, "Run minikafka broker stray list, which shows the copies that can be deleted."},
+	}
+}
+
+// Codes returns every Code, in report order.
+func Codes() (codes []Code) {
+	for _, c := range codeTable() {
+		codes = append(codes, c.code)
+	}
+	return codes
+}
+
+// Problem is one fault or one consequence of a fault.
+type Problem struct {
+	Code     Code      `json:"code"`
+	Severity Status    `json:"severity"`
+	Message  string    `json:"message"`
+	Remedy   string    `json:"remedy"`
+	Node     *int32    `json:"node,omitempty"` // Nil if the problem is not specific to a node.
+	Since    time.Time `json:"since,omitzero"` // Zero if unknown.
+	// Partitions is the number of affected partitions, and Examples names up to ten of them.
+	Partitions int      `json:"partitions,omitempty"`
+	Examples   []string `json:"examples,omitempty"`
+}
+
+// Report is the health of a cluster.
+type Report struct {
+	Status Status `json:"status"`
+	// Summary is the message of the first problem, or the cluster's size if there is none.
+	Summary  string    `json:"summary"`
+	Time     time.Time `json:"time"`
+	Problems []Problem `json:"problems"` // Causes first, then their consequences.
+	// Notices holds the conditions that deserve attention but do not affect Status. Their severity is Healthy.
+	Notices []Problem `json:"notices,omitempty"`
+	// Controller is the active controller, or -1 if there is none or it is unknown.
+	Controller  int32   `json:"controller"`
+	Voters      []int32 `json:"voters"` // Empty if no active controller responded.
+	LiveBrokers []int32 `json:"liveBrokers"`
+	DownBrokers []int32 `json:"downBrokers"`
+	// Partition counts. A partition is in at most one of Offline, UnderMinISR and UnderReplicated.
+	Partitions      int `json:"partitions"`
+	Offline         int `json:"offline"`
+	UnderMinISR     int `json:"underMinIsr"`
+	UnderReplicated int `json:"underReplicated"`
+	Reassigning     int `json:"reassigning"`
+}
+
+// Evaluate returns the health of the cluster that s describes. Messages show times in the time
+// zone of s.Time.
+func Evaluate(s *Snapshot) *Report {
+	p := &s.Partitions
+	r := &Report{
+		Status: Healthy, Time: s.Time, Controller: -1,
+		Problems: []Problem{}, Voters: []int32{}, LiveBrokers: []int32{}, DownBrokers: []int32{},
+		Partitions: p.Total, Offline: p.Offline.Count, UnderMinISR: p.UnderMinISR.Count,
+		UnderReplicated: p.UnderReplicated.Count, Reassigning: p.Reassigning,
+	}
+	r.checkBrokers(s)
+	r.checkQuorum(s)
+	nodes := slices.Concat(s.Nodes, r.checkControllers(s))
+	for i := range nodes {
+		r.checkNode(s, &nodes[i])
+		r.checkConfig(s, &nodes[i])
+		r.checkDataLoss(&nodes[i])
+		r.checkProgress(s, &nodes[i])
+		r.checkStrayLogs(&nodes[i])
+		r.checkSchemaRegistry(&nodes[i])
+	}
+	r.checkReplicaShortages(s)
+	for _, gap := range s.Gaps {
+		r.add(Problem{Code: StaleData, Severity: Unknown, Message: gap})
+	}
+	r.addPartitions(r.offlineProblem(s), p.Offline, "%s without a leader")
+	r.addPartitions(
+		Problem{Code: UnderMinISR, Severity: Unhealthy},
+		p.UnderMinISR,
+		"%s below min.insync.replicas, rejecting acks=all",
+	)
+	r.addPartitions(Problem{Code: UnderReplicated, Severity: Degraded}, p.UnderReplicated, "%s under-replicated")
+	r.addPartitions(Problem{Code: RestoreIncomplete, Severity: Degraded}, p.Restoring,
+		"%s being restored and read-only")
+	r.addPartitions(Problem{Code: TopicFrozen, Severity: Degraded}, p.Frozen,
+		"%s frozen for a switch-over and read-only")
+
+	for i := range r.Problems {
+		if p := &r.Problems[i]; (p.Code == BrokerDown || p.Code == ControllerDown) &&
+			p.Node != nil &&
+			s.hasStalledDisk(*p.Node) {
+			p.Remedy = "Its process is running, and it returns when its stalled disk responds."
+		}
+	}
+	codes := Codes()
+	slices.SortStableFunc(r.Problems, func(a, b Problem) int {
+		return cmp.Compare(slices.Index(codes, a.Code), slices.Index(codes, b.Code))
+	})
+	r.Summary = pluralize(len(r.LiveBrokers), "broker") + ", " + pluralize(r.Partitions, "partition")
+	if len(r.Problems) > 0 {
+		r.Summary = r.Problems[0].Message
+	}
+	return r
+}
+
+func (r *Report) add(p Problem) {
+	for _, c := range codeTable() {
+		if c.code == p.Code && p.Remedy == "" {
+			p.Remedy = c.remedy
+		}
+	}
+	if !p.Since.IsZero() {
+		p.Message += " since " + formatTime(p.Since, r.Time)
+	}
+	if order := Statuses(); slices.Index(order, p.Severity) > slices.Index(order, r.Status) {
+		r.Status = p.Severity
+	}
+	if p.Severity == Healthy {
+		r.Notices = append(r.Notices, p)
+		return
+	}
+	r.Problems = append(r.Problems, p)
+}
+
+// offlineProblem returns the severity and remedy for the partitions without a leader. The brokers must have been
+// checked.
+func (r *Report) offlineProblem(s *Snapshot) Problem {
+	p := Problem{Code: PartitionsOffline, Severity: Unhealthy}
+	isUnreachable := func(n Node) bool { return n.Unreachable != "" }
+	if len(r.DownBrokers) == 0 && s.Quorum.HasLeader() && !slices.ContainsFunc(s.Nodes, isUnreachable) {
+		p.Remedy = "All registered brokers are running, but no replica is eligible to lead. First correct any disk " +
+			"or log problem in this report. If there is none, as after a restore of old metadata, run " +
+			"kafka-leader-election --election-type unclean, which discards any records that the elected replica lacks."
+	}
+	return p
+}
+
+// checkReplicaShortages reports each topic for which all queried brokers want more replicas. If their configs
+// differ, as during a rolling change, the lowest value applies, as it does for the balancer.
+func (r *Report) checkReplicaShortages(s *Snapshot) {
+	var agreed []ReplicaShortage
+	isFirst := true
+	for i := range s.Nodes {
+		n := &s.Nodes[i]
+		if b := s.broker(n.ID); b == nil || b.Fenced || n.Unreachable != "" {
+			continue
+		}
+		var common []ReplicaShortage
+		for _, own := range n.ReplicaShortages {
+			j := slices.IndexFunc(agreed, func(other ReplicaShortage) bool { return other.Topic == own.Topic })
+			if j >= 0 {
+				own.Factor = min(own.Factor, agreed[j].Factor)
+			}
+			if j >= 0 || isFirst {
+				common = append(common, own)
+			}
+		}
+		agreed, isFirst = common, false
+	}
+	for _, t := range agreed {
+		message := fmt.Sprintf("internal topic %s has %s, but %s is %d",
+			t.Topic, pluralize(t.Replicas, "replica"), t.Config, t.Factor)
+		r.add(Problem{Code: TooFewReplicas, Severity: Degraded, Message: message})
+	}
+}
+
+// checkSchemaRegistry reports each fault once, although several nodes may observe it.
+func (r *Report) checkSchemaRegistry(n *Node) {
+	for _, f := range n.SchemaRegistry {
+		p := Problem{Code: RegistryDegraded, Severity: Degraded, Message: "schema registry " + f.Message}
+		p.Remedy = f.Remedy
+		if f.Unavailable {
+			p.Code, p.Severity = RegistryUnavailable, Unhealthy
+		}
+		if !slices.ContainsFunc(r.Problems, func(other Problem) bool { return other.Message == p.Message }) {
+			r.add(p)
+		}
+	}
+}
+
+// strayVolumeDivisor is the reciprocal of the share of a volume from which stray logs degrade the cluster.
+const strayVolumeDivisor = 10
+
+func (r *Report) checkStrayLogs(n *Node) {
+	if n.LostTopicLogs > 0 {
+		r.add(Problem{
+			Code: StrayLogsFound, Severity: Degraded, Node: &n.ID,
+			Message: fmt.Sprintf("broker %d has %s of replicas that are missing from the metadata without a deletion "+
+				"or reassignment", n.ID, pluralize(n.LostTopicLogs, "stray log")),
+			Remedy: "The controllers may have lost metadata: check recent topics, reassignments, configs and ACLs. " +
+				"The logs in minikafka broker stray list may hold the only copy of acknowledged records. " +
+				"Recover them as in docs/operations/runbook.md#stray-logs, then run " +
+				fmt.Sprintf("minikafka broker stray delete %d --allow-data-loss --name NAME.", n.ID),
+		})
+	}
+	for _, d := range n.StrayLogs {
+		p := Problem{Code: StrayLogsFound, Severity: Healthy, Node: &n.ID}
+		p.Message = fmt.Sprintf("broker %d has %s of %s in %s",
+			n.ID, pluralize(d.Count, "stray log"), humanize.Bytes(d.Bytes), d.Path)
+		if d.VolumeBytes > 0 && d.Bytes >= d.VolumeBytes/strayVolumeDivisor {
+			p.Severity = Degraded
+			p.Message += fmt.Sprintf(", %d%% of the disk", 100*d.Bytes/d.VolumeBytes)
+		}
+		r.add(p)
+	}
+}
+
+// addPartitions adds p if set is not empty. format receives the partition count and then args.
+func (r *Report) addPartitions(p Problem, set PartitionSet, format string, args ...any) {
+	if set.Count > 0 {
+		p.Partitions = set.Count
+		p.Examples = set.Examples
+		p.Message = fmt.Sprintf(format, append([]any{pluralize(set.Count, "partition")}, args...)...)
+		r.add(p)
+	}
+}
+
+func (r *Report) checkBrokers(s *Snapshot) {
+	for _, b := range s.Brokers {
+		if !b.Fenced && !b.ShuttingDown {
+			r.LiveBrokers = append(r.LiveBrokers, b.ID)
+			continue
+		}
+		r.DownBrokers = append(r.DownBrokers, b.ID)
+		p := Problem{
+			Code:     BrokerDown,
+			Severity: Degraded,
+			Node:     &b.ID,
+			Message:  fmt.Sprintf("broker %d is shutting down", b.ID),
+		}
+		if b.Fenced {
+			p.Message = fmt.Sprintf("broker %d is down", b.ID)
+			p.Since = b.FencedAt
+			if last := s.Quorum.lastContact(b.ID); p.Since.IsZero() && s.Quorum.Time.Sub(last) > voterTimeout {
+				p.Since = last
+			}
+		}
+		r.add(p)
+	}
+	for _, a := range s.SharedAddresses {
+		r.add(Problem{Code: AddressConflict, Severity: Unhealthy, Message: a.String()})
+	}
+	if len(r.LiveBrokers) == 0 {
+		r.add(Problem{Code: BrokerDown, Severity: Unhealthy, Message: "no broker is running"})
+	}
+}
+
+func (r *Report) checkQuorum(s *Snapshot) {
+	q := &s.Quorum
+	for _, v := range q.Voters {
+		r.Voters = append(r.Voters, v.ID)
+	}
+	switch {
+	case !q.Known:
+		r.add(Problem{
+			Code:     StaleData,
+			Severity: Unknown,
+			Message:  "state of the controller quorum is unknown: " + q.Error,
+		})
+		return
+	case !q.HasLeader():
+		cause := "no active controller responds"
+		missing := q.Unresponsive
+		if q.Leader >= 0 {
+			missing = q.downVoters(voterTimeout)
+		}
+		if len(missing) == 1 {
+			cause = "controller " + humanize.IDSeries(missing) + " is unavailable"
+		} else if len(missing) > 1 {
+			cause = "controllers " + humanize.IDSeries(missing) + " are unavailable"
+		}
+		r.add(Problem{Code: NoQuorum, Severity: Unhealthy,
+			Message: "no controller quorum: " + cause +
+				", so leaders cannot change and partition states may be out of date"})
+		return
+	}
+	r.Controller = q.Leader
+	down := q.downVoters(voterTimeout)
+	for _, id := range down {
+		p := Problem{
+			Code:     ControllerDown,
+			Severity: Degraded,
+			Node:     &id,
+			Since:    q.lastContact(id),
+			Message:  fmt.Sprintf("controller %d is down", id),
+		}
+		if q.isInContact(id) {
+			p.Code = ControllerNotVoting
+			p.Since = time.Time{}
+			p.Message = fmt.Sprintf("controller %d is running but has not caught up or does not vote", id)
+		}
+		r.add(p)
+	}
+	if live := len(q.Voters) - len(down); len(down) > 0 && live == q.majority() {
+		r.add(Problem{Code: QuorumAtRisk, Severity: Degraded,
+			Message: fmt.Sprintf("quorum cannot survive another failure: %d of %d voters are available",
+				live, len(q.Voters))})
+	}
+}
+
+// checkControllers returns the dedicated controllers that were queried, and adds a notice for the others. One failed
+// request of one broker is no evidence of a fault, so the quorum's own view decides whether a controller is down.
+func (r *Report) checkControllers(s *Snapshot) (queried []Node) {
+	q := &s.Quorum
+	for _, n := range s.Controllers {
+		switch {
+		case s.broker(n.ID) != nil: // It has registered since, and is queried as a broker.
+		case n.Unreachable == "":
+			queried = append(queried, n)
+		case q.HasLeader() && q.isVoter(n.ID) && !slices.Contains(q.downVoters(voterTimeout), n.ID):
+			r.add(Problem{
+				Code: PeerUnreachable, Severity: Healthy, Node: &n.ID,
+				Message: fmt.Sprintf("controller %d was not checked for local faults by %s", n.ID, n.Unreachable),
+				Remedy:  "Check that the controller is running, and the network and credentials of its listener.",
+			})
+		}
+	}
+	return queried
+}
+
+// checkConfig reports the configs that are valid but probably not intended.
+func (r *Report) checkConfig(s *Snapshot, n *Node) {
+	if n.DefaultsToSingleReplica && len(s.Brokers) > 1 {
+		message := fmt.Sprintf("broker %d is configured to create internal topics with one replica, the default "+
+			"of a single node, but the cluster has %d brokers", n.ID, len(s.Brokers))
+		r.add(Problem{Code: SingleReplicaDefault, Severity: Degraded, Node: &n.ID, Message: message})
+	}
+	for _, listener := range n.UnreadableTruststores {
+		r.add(Problem{
+			Code: ConfigNotApplied, Severity: Degraded, Node: &n.ID,
+			Message: fmt.Sprintf("listener %s of node %d cannot read its truststore and rejects all client certificates",
+				listener, n.ID),
+			Remedy: "Set ssl.truststore.password.",
+		})
+	}
+}
+
+// checkDataLoss reports the records that a node has kept from being lost, and the threats to others.
+func (r *Report) checkDataLoss(n *Node) {
+	if n.SetAsideFiles > 0 {
+		message := fmt.Sprintf("broker %d has truncated committed records and keeps them in %s, such as %s",
+			n.ID, pluralize(n.SetAsideFiles, "file"), n.SetAsideFile)
+		r.add(Problem{Code: RecordsSetAside, Severity: Degraded, Node: &n.ID, Message: message})
+	}
+	if n.LossFiles > 0 {
+		r.add(Problem{
+			Code: RecordsSetAside, Severity: Degraded, Node: &n.ID,
+			Message: fmt.Sprintf("broker %d has lost committed records; see %s, such as %s",
+				n.ID, pluralize(n.LossFiles, "file"), n.LossFile),
+			Remedy: "The *.lost files name the partitions, offsets and evidence, but hold no records. Resend the " +
+				"records from their source if needed, and delete the files to acknowledge the loss.",
+		})
+	}
+	for _, id := range n.ForeignBrokers {
+		r.add(Problem{
+			Code: BrokerDown, Severity: Degraded,
+			Message: fmt.Sprintf("broker %d cannot join: it has metadata that controller %d lacks", id, n.ID),
+			Remedy: "If the controller has lost its disk, this is a new cluster: stop the controller and restore the " +
+				"disk. Otherwise correct the broker's controller addresses, or empty its log directories.",
+		})
+	}
+	if n.ClockFault != "" {
+		message := fmt.Sprintf("clock of node %d %s", n.ID, n.ClockFault)
+		r.add(Problem{Code: ClockUntrusted, Severity: Degraded, Node: &n.ID, Message: message})
+	}
+}
+
+// checkLimits reports the work that a node rejects although it has no fault.
+func (r *Report) checkLimits(n *Node) {
+	if n.ProducerLimit != "" {
+		message := fmt.Sprintf("broker %d has no memory for more producer state and %s", n.ID, n.ProducerLimit)
+		r.add(Problem{Code: ProducerLimit, Severity: Degraded, Node: &n.ID, Message: message})
+	}
+	for _, m := range n.MemoryLimits {
+		message, remedy := m.describe()
+		r.add(Problem{
+			Code: MemoryLimit, Severity: Degraded, Node: &n.ID, Remedy: remedy,
+			Message: fmt.Sprintf("node %d %s", n.ID, message),
+		})
+	}
+	for _, t := range n.UncreatedTopics {
+		message := fmt.Sprintf("broker %d cannot create the internal topic %s: %s", n.ID, t.Topic, t.Error)
+		p := Problem{Code: InternalTopicMissing, Severity: Degraded, Node: &n.ID, Message: message}
+		// The text is that of Kafka's controller. The error code also has other causes.
+		if _, other, collides := strings.Cut(t.Error, "collides with existing topic: "); collides {
+			p.Remedy = "Topic names cannot differ only in '.' and '_'. Copy any records that you need, then run " +
+				"minikafka topic delete " + other + "."
+		}
+		r.add(p)
+	}
+}
+
+// describe returns a message without its subject, and a remedy, which is empty if that of MemoryLimit applies.
+func (m ExhaustedMemory) describe() (message, remedy string) {
+	switch m.Use {
+	case UseRequestSize:
+		return "closes connections whose requests are too large for its memory budget; the last was " + m.Holder,
+			"Lower that client's max.request.size, or raise the node's memory limit or queued.max.request.bytes."
+	case UseQuotas:
+		return "has no memory to track more quota entities, and applies their quotas only to single requests",
+			"Set quotas for users instead of client IDs, stop a client that varies its ID, or raise the memory limit."
+	}
+	message = "has no memory for more " + m.Use + " and rejects or delays clients"
+	if m.Holder != "" {
+		message += "; the largest holder is " + m.Holder
+	}
+	if m.Loaded {
+		remedy = "Delete unused groups (minikafka group list, minikafka group delete), lower " +
+			"offsets.retention.minutes or transactional.id.expiration.ms, or raise the memory limit."
+	}
+	return message, remedy
+}
+
+// checkReloads reports the provider values and TLS files that a node does not use, but would after a restart.
+func (r *Report) checkReloads(n *Node) {
+	const restartRemedy = "Restart the node to apply the change, or revert it."
+	if !n.ReloadFailingSince.IsZero() {
+		message := fmt.Sprintf("node %d has failed to reload its config providers", n.ID)
+		if n.ReloadError != "" {
+			message += " (" + n.ReloadError + ")"
+		}
+		r.add(Problem{
+			Code: ConfigReloadFailing, Severity: Degraded, Node: &n.ID, Since: n.ReloadFailingSince, Message: message,
+		})
+	}
+	if n.ConfigsAwaitingRestart > 0 {
+		r.add(Problem{
+			Code: ConfigNotApplied, Severity: Healthy, Node: &n.ID, Remedy: restartRemedy,
+			Message: fmt.Sprintf("node %d needs a restart to apply %s from its config providers",
+				n.ID, pluralize(n.ConfigsAwaitingRestart, "changed config")),
+		})
+	}
+	for _, f := range n.RejectedTLSFiles {
+		p := Problem{
+			Code: ConfigReloadFailing, Severity: Degraded, Node: &n.ID,
+			Message: fmt.Sprintf("node %d has rejected the new TLS files of listener %s: %s",
+				n.ID, f.Listener, f.Reason),
+			Remedy: "Correct the keystore or truststore. Do not restart the node until then: it would load these files.",
+		}
+		if f.NeedsRestart {
+			p.Code, p.Remedy = ConfigNotApplied, restartRemedy
+		}
+		if f.Overridden {
+			p.Message = fmt.Sprintf("node %d cannot use the static TLS files of listener %s, "+
+				"which it needs at startup although a dynamic config overrides them: %s", n.ID, f.Listener, f.Reason)
+		}
+		r.add(p)
+	}
+}
+
+func (r *Report) checkNode(s *Snapshot, n *Node) {
+	// Fencing and shared addresses are already reported, and a lost quorum explains stale metadata.
+	if n.Unreachable != "" && !s.isFenced(n.ID) && !SharesAddress(s.SharedAddresses, n.ID) {
+		r.add(Problem{
+			Code:     NodeUnreachable,
+			Severity: Unknown,
+			Node:     &n.ID,
+			Message:  fmt.Sprintf("broker %d does not respond: %s", n.ID, n.Unreachable),
+		})
+	}
+	if n.Stale != "" && s.Quorum.HasLeader() {
+		r.add(Problem{
+			Code:     StaleData,
+			Severity: Unknown,
+			Node:     &n.ID,
+			Message:  fmt.Sprintf("metadata of node %d is stale: %s", n.ID, n.Stale),
+		})
+	}
+	if n.UnappliedConfigs > 0 {
+		r.add(Problem{
+			Code:     ConfigNotApplied,
+			Severity: Degraded,
+			Node:     &n.ID,
+			Message:  fmt.Sprintf("node %d cannot apply %d of its dynamic configs", n.ID, n.UnappliedConfigs),
+		})
+	}
+	r.checkLimits(n)
+	for _, t := range n.FailingTasks {
+		if mirror, ok := strings.CutPrefix(t.Name, MirrorTaskPrefix); ok {
+			r.add(Problem{
+				Code:     MirrorDegraded,
+				Severity: Degraded,
+				Node:     &n.ID,
+				Message:  fmt.Sprintf("mirror %s is degraded: %s", mirror, t.Error),
+			})
+			continue
+		}
+		r.add(Problem{
+			Code:     TaskFailing,
+			Severity: Degraded,
+			Node:     &n.ID,
+			Message:  fmt.Sprintf("task %s fails on node %d: %s", t.Name, n.ID, t.Error),
+		})
+	}
+	r.checkReloads(n)
+	for _, d := range n.Dirs {
+		p := Problem{Code: d.Fault, Severity: Degraded, Node: &n.ID, Since: d.Since, Partitions: d.Leaders}
+		state := cmp.Or(map[Code]string{DiskFull: "is full", DiskStalled: "is stalled"}[d.Fault], "has been offline")
+		p.Message = fmt.Sprintf("disk of node %d (%s) %s", n.ID, d.Path, state)
+		// A stale node may not know that its leaderships have moved.
+		if d.Leaders > 0 && !s.isFenced(n.ID) {
+			p.Severity = Unhealthy
+			p.Message = fmt.Sprintf("disk of node %d (%s), which leads %s, %s",
+				n.ID, d.Path, pluralize(d.Leaders, "partition"), state)
+		}
+		r.add(p)
+	}
+	r.addPartitions(corruptionProblem(n), n.Corrupt, "broker %[2]d has a corrupt replica of %[1]s", n.ID)
+	r.addPartitions(Problem{Code: CompactionFailed, Severity: Degraded, Node: &n.ID}, n.Uncleanable,
+		"broker %[2]d has stopped compacting %[1]s after an error", n.ID)
+	unavailable := Problem{Code: LogUnavailable, Severity: Degraded, Node: &n.ID}
+	if n.UnavailableLeaders > 0 {
+		unavailable.Severity = Unhealthy
+	}
+	r.addPartitions(
+		unavailable, n.UnavailableLogs, "broker %[2]d cannot open the log of %[1]s: %[3]s", n.ID, n.LogError,
+	)
+	r.addPartitions(Problem{Code: LogsLoading, Severity: Unknown, Node: &n.ID}, PartitionSet{Count: n.LoadingLogs},
+		"broker %[2]d has not yet opened the log of %[1]s", n.ID)
+	r.addPartitions(Problem{Code: ReplicationFailing, Severity: Degraded, Node: &n.ID}, n.NotReplicating,
+		"broker %[2]d cannot replicate %[1]s: %[3]s", n.ID, n.FetchError)
+}
+
+// checkProgress adds the faults of a node that works only in part.
+func (r *Report) checkProgress(s *Snapshot, n *Node) {
+	for _, path := range n.SlowDirs {
+		message := fmt.Sprintf("disk of node %d (%s) takes more than a second per write", n.ID, path)
+		r.add(Problem{Code: DiskSlow, Severity: Degraded, Node: &n.ID, Message: message})
+	}
+	for _, peer := range n.UnreachableBrokers {
+		if !s.isFenced(peer) && !s.isFenced(n.ID) { // Fencing is already reported.
+			message := fmt.Sprintf("broker %d cannot reach broker %d", n.ID, peer)
+			r.add(Problem{Code: PeerUnreachable, Severity: Degraded, Node: &n.ID, Message: message})
+		}
+	}
+	for _, peer := range n.UntrustedPeers {
+		r.add(Problem{
+			Code: PeerUnreachable, Severity: Degraded, Node: &n.ID, Message: peer.describe(n.ID),
+			Remedy: "Make each node's truststore trust the other's certificate. " +
+				"Do not restart either node until then: only their existing connections work.",
+		})
+	}
+	if n.AwaitingPeer.Count > 0 {
+		cause, remedy := ExplainWait(n.AwaitedBrokers)
+		r.addPartitions(Problem{Code: PartitionsOffline, Severity: Unhealthy, Node: &n.ID, Remedy: remedy},
+			n.AwaitingPeer, "broker %[2]d does not serve %[1]s: %[3]s", n.ID, cause)
+	}
+	r.addPartitions(Problem{Code: SlowCommits, Severity: Degraded, Node: &n.ID}, n.SlowCommits,
+		"broker %[2]d takes more than a second to commit writes to %[1]s", n.ID)
+	r.addPartitions(Problem{Code: HangingTransaction, Severity: Degraded, Node: &n.ID}, n.HangingTransactions,
+		"a hanging transaction blocks read_committed consumers of %s on broker %d", n.ID)
+	if !n.LogOutputBlockedSince.IsZero() {
+		r.add(Problem{Code: LogOutputBlocked, Severity: Degraded, Node: &n.ID, Since: n.LogOutputBlockedSince,
+			Message: fmt.Sprintf("log output of node %d has been blocked", n.ID)})
+	}
+}
+
+// corruptionProblem returns the severity and remedy for the corrupt replicas of n.
+func corruptionProblem(n *Node) Problem {
+	p := Problem{Code: CorruptReplica, Severity: Degraded, Node: &n.ID}
+	if n.CorruptLastCopies == 0 {
+		return p
+	}
+	p.Severity = Unhealthy
+	p.Remedy = "Check the disk. A last complete copy is not rebuilt automatically: restore it from a backup, " +
+		"or find \"corrupt\" in the broker's log and see docs/operations/data-integrity.md."
+	if n.LongerReplica != "" {
+		p.Remedy = "Do not truncate the log: " + n.LongerReplica + " may have records that it lacks. Replace it " +
+			"with that replica's log or stray log; see KafkaCorruptReplica in docs/operations/runbook.md. " +
+			"The broker's log names the replica for each partition."
+	}
+	return p
+}
+
+// ExplainWait returns why a leader whose log may be incomplete does not serve, as a clause, and the remedy.
+// awaited holds the eligible replicas that can confirm the log.
+func ExplainWait(awaited []int32) (cause, remedy string) {
+	if len(awaited) == 0 {
+		return "it may have lost records, and waits for the controller to compare the replicas' logs",
+			"Start all replicas. The one with the longest log is then elected."
+	}
+	brokers := "broker " + humanize.IDs(awaited, " or ")
+	return "it shut down uncleanly, and waits for the eligible replica on " + brokers + " to confirm its log",
+		"Start " + brokers + ", or repair its disk. Only if that data is lost, start the other replicas and run " +
+			"kafka-leader-election --election-type unclean, which elects the longest running log and can discard " +
+			"acknowledged records."
+}
+
+// formatTime formats t in the time zone of now, with the date only if it differs from now's.
+func formatTime(t, now time.Time) string {
+	t = t.In(now.Location())
+	if t.Format(time.DateOnly) == now.Format(time.DateOnly) {
+		return t.Format("15:04:05 MST")
+	}
+	return t.Format("2006-01-02 15:04:05 MST")
+}
+
+func pluralize(n int, noun string) string {
+	if n == 1 {
+		return "1 " + noun
+	}
+	return strconv.Itoa(n) + " " + noun + "s"
+}
+
+// Detail returns the message followed by the names of the affected partitions, if any are known.
+func (p *Problem) Detail() string {
+	if len(p.Examples) == 0 {
+		return p.Message
+	}
+	names := strings.Join(p.Examples, ", ")
+	if more := p.Partitions - len(p.Examples); more > 0 {
+		names += fmt.Sprintf(" and %d more", more)
+	}
+	return p.Message + " (" + names + ")"
+}

@@ -1,0 +1,177 @@
+// Package testcluster runs brokers and clusters inside a Go test. It implements package brokertest,
+// which most tests should use.
+//
+// brokertest links the background tasks, so the in-package tests of what those tasks import (admin,
+// its subpackages and lock) cannot import it. They start their brokers with [WithoutTasks], which
+// also keeps a task from competing with the code under test.
+package testcluster
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"maps"
+	"sync"
+	"testing"
+	"time"
+
+	"minikafka/broker"
+	"minikafka/config"
+	"minikafka/internal/lib/vfs"
+)
+
+// These limits only detect hangs. A controlled shutdown can need an election and several commits, and
+// each of their fsyncs can take seconds on a busy machine.
+const (
+	startTimeout = 3 * time.Minute
+	stopTimeout  = time.Minute
+)
+
+// Starter starts brokers and clusters.
+type Starter struct {
+	// NewTasks returns broker.Options.Tasks for a node with the given static configuration.
+	NewTasks func(context.Context, *config.Values) (broker.TaskHook, error)
+	// SkipFsync makes the fsyncs of all nodes return immediately, so that a busy disk of the test
+	// machine adds no fault of its own.
+	SkipFsync bool
+	// SkewableClocks makes Cluster.SkewClock affect running nodes from its first call on.
+	SkewableClocks bool
+}
+
+// WithoutTasks returns a Starter whose brokers accept the configs of background tasks, but run none.
+func WithoutTasks() Starter {
+	return Starter{NewTasks: func(context.Context, *config.Values) (broker.TaskHook, error) {
+		return func(broker.TaskConfig) []broker.Task { return nil }, nil
+	}}
+}
+
+// WithoutTasksOrFsync is like WithoutTasks, and also sets SkipFsync.
+func WithoutTasksOrFsync() Starter {
+	s := WithoutTasks()
+	s.SkipFsync = true
+	return s
+}
+
+// Broker implements brokertest.Broker.
+type Broker struct {
+	*broker.Broker
+	// Addr is the host:port of the first listener, or of the controller listener on a dedicated
+	// controller.
+	Addr string
+	Dir  string // data directory
+
+	fixtures
+	clock *Clock
+}
+
+// Clock implements brokertest.Broker.Clock.
+func (b *Broker) Clock() *Clock { return b.clock }
+
+// Start implements brokertest.Start.
+func (s Starter) Start(t testing.TB, properties ...string) *Broker {
+	t.Helper()
+	return s.StartIn(t, t.TempDir(), properties...)
+}
+
+// StartIn implements brokertest.StartIn.
+func (s Starter) StartIn(t testing.TB, dir string, properties ...string) *Broker {
+	t.Helper()
+	defaults := config.DevDefaults(dir)
+	defaults["listeners"] = "PLAINTEXT://127.0.0.1:0"
+	delete(defaults, "advertised.listeners")
+	clock := newClock()
+	options := broker.Options{Logger: newTestLogger(t), Clock: clock.offsetClock, Faults: new(broker.Faults)}
+	if s.SkipFsync {
+		options.FS = unsyncedFS{vfs.OS()}
+	}
+	b := s.mustStart(t, defaults, properties, options)
+	b.Dir, b.clock = dir, clock
+	t.Cleanup(func() { stopBroker(t, b, "the broker") })
+	return b
+}
+
+func stopBroker(t testing.TB, b *Broker, name string) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(context.Background(), stopTimeout)
+	defer cancel()
+	if err := b.Stop(ctx); err != nil {
+		t.Errorf("brokertest: stopping %s: %v", name, err)
+	}
+}
+
+// newTestLogger returns a logger for brokers whose cleanup is registered after this call.
+func newTestLogger(t testing.TB) *slog.Logger {
+	w := &logWriter{t: t}
+	t.Cleanup(w.close)
+	return slog.New(slog.NewTextHandler(w, &slog.HandlerOptions{Level: slog.LevelWarn}))
+}
+
+func (s Starter) mustStart(t testing.TB, defaults map[string]string, properties []string, o broker.Options) *Broker {
+	t.Helper()
+	b, err := s.tryStart(t, defaults, properties, o)
+	if err != nil {
+		t.Fatalf("brokertest: %v", err)
+	}
+	return b
+}
+
+// tryStart starts a broker. It returns an error instead of failing the test, so any goroutine may
+// call it.
+func (s Starter) tryStart(
+	t testing.TB, defaults map[string]string, properties []string, o broker.Options,
+) (*Broker, error) {
+	defaults = maps.Clone(defaults)
+	defaults[config.DeletedTopicRetentionMs.Name()] = "0"
+	values, warnings, err := config.Load(config.Sources{Defaults: defaults, Overrides: properties})
+	if err != nil {
+		return nil, err
+	}
+	for _, f := range warnings.Findings {
+		if f.Support == config.Unknown {
+			return nil, fmt.Errorf("unknown property %s: %s", f.Name, f.Reason)
+		}
+	}
+	o.Config = values
+	if o.Tasks, err = s.NewTasks(t.Context(), values); err != nil {
+		return nil, err
+	}
+	b, err := broker.New(o)
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithCancel(t.Context())
+	defer time.AfterFunc(startTimeout, cancel).Stop() // The context must outlive a successful start.
+	if err := b.Start(ctx); err != nil {
+		return nil, err
+	}
+	addr := append(b.Endpoints(), b.ControllerEndpoints()...)[0].Address()
+	return &Broker{
+		Broker:   b,
+		Addr:     addr,
+		fixtures: fixtures{t, func() []string { return []string{addr} }, o.Faults},
+	}, nil
+}
+
+// logWriter forwards the broker's log to the test log. It discards lines after the test, when
+// logging would panic: Broker.Stop waits only a limited time for a background task.
+type logWriter struct {
+	t      testing.TB
+	mu     sync.Mutex
+	closed bool
+}
+
+func (w *logWriter) Write(p []byte) (int, error) {
+	w.t.Helper()
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if !w.closed {
+		w.t.Log(string(p))
+	}
+	return len(p), nil
+}
+
+func (w *logWriter) close() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.closed = true
+}

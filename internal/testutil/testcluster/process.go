@@ -1,0 +1,202 @@
+package testcluster
+
+import (
+	"context"
+	"io/fs"
+	"log/slog"
+	"math/bits"
+	"net"
+	"os"
+	"path/filepath"
+	"sync"
+	"sync/atomic"
+	"syscall"
+
+	"minikafka/internal/lib/vfs"
+)
+
+// process is one incarnation of a node. It wraps the node's disk and network access so that a test
+// can simulate killing an operating system process.
+type process struct {
+	*Broker
+	network *network
+	id      int
+	// unreadable holds the files whose reads fail. A file that replaces one is readable.
+	unreadable []fs.FileInfo
+	// reservations is a copy of Cluster.reservations from the start of the process.
+	reservations map[string]func()
+
+	disconnected atomic.Bool  // set by kill; disables network access and logging
+	diskDisabled atomic.Bool  // set by kill; makes disk writes fail
+	diskFull     atomic.Bool  // makes the disk report no free space
+	stall        sync.RWMutex // holding the write lock blocks all disk writes
+	delay        atomic.Pointer[activeDelay]
+	failedPath   atomic.Pointer[string] // see Cluster.FailDisk
+	exhausted    exhaustedResources
+	// controllerAddr is the address of the controller listener in a multi-voter quorum, or "".
+	controllerAddr string
+
+	mu      sync.Mutex
+	closers []interface{ Close() error } // listeners and accepted connections
+}
+
+// kill disables the node's network and disk before stopping it, so that its shutdown has no visible
+// effect.
+func (p *process) kill() {
+	p.disconnected.Store(true)
+	p.mu.Lock()
+	for _, o := range p.closers {
+		_ = o.Close()
+	}
+	p.mu.Unlock()
+	p.network.closeNodeConns(p.id)
+	p.diskDisabled.Store(true)
+	canceled, cancel := context.WithCancel(context.Background())
+	cancel()
+	_ = p.Stop(canceled) // Stop is expected to report disk errors.
+}
+
+func (p *process) connected() bool { return !p.disconnected.Load() }
+
+// fileSystem returns the operating system's file system, wrapped so that writes can be stalled and
+// fail after kill.
+func (p *process) fileSystem(skipFsync bool) vfs.FS {
+	disk := vfs.OS()
+	if skipFsync {
+		disk = unsyncedFS{disk}
+	}
+	faulty := vfs.Faulty(fillableFS{disk, &p.diskFull}, func(op vfs.Op, name string, _ int) error {
+		if op == vfs.OpRead {
+			return p.readError(name)
+		}
+		p.stall.RLock()
+		defer p.stall.RUnlock()
+		if p.diskDisabled.Load() || p.hasFailed(name) {
+			return syscall.EIO
+		}
+		return nil
+	})
+	return delayedFS{exhaustibleFS{faulty, &p.exhausted}, &p.delay}
+}
+
+func (p *process) readError(name string) error {
+	for _, file := range p.unreadable {
+		if filepath.Base(name) != file.Name() {
+			continue
+		}
+		if info, err := os.Stat(name); err == nil && os.SameFile(info, file) && info.ModTime().Equal(file.ModTime()) {
+			return syscall.EIO
+		}
+	}
+	return nil
+}
+
+// unsyncedFS omits every kind of fsync.
+type unsyncedFS struct{ vfs.FS }
+
+func (u unsyncedFS) OpenFile(name string, flag int, perm fs.FileMode) (vfs.File, error) {
+	f, err := u.FS.OpenFile(name, flag, perm)
+	if err != nil {
+		return nil, err
+	}
+	return unsyncedFile{f}, nil
+}
+
+func (u unsyncedFS) Lock(name string) (vfs.Lock, error) {
+	lock, err := u.FS.Lock(name)
+	if err != nil {
+		return nil, err
+	}
+	return unsyncedLock{lock}, nil
+}
+
+func (unsyncedFS) SyncDir(string) error { return nil }
+
+type unsyncedFile struct{ vfs.File }
+
+func (unsyncedFile) Sync() error { return nil }
+
+type unsyncedLock struct{ vfs.Lock }
+
+func (unsyncedLock) SyncFS() error { return nil }
+
+// fillableFS reports no free space while full is set. Otherwise it reports a disk with at least 1 GiB
+// free as at most half full, so that checks of the usage ratio do not depend on the host.
+type fillableFS struct {
+	vfs.FS
+	full *atomic.Bool
+}
+
+func (f fillableFS) Space(name string) (total, usable int64, err error) {
+	if total, usable, err = f.FS.Space(name); f.full.Load() {
+		usable = 0
+	} else if usable >= 1<<30 {
+		// The next power of two does not change with every write on the host. The balancer would take nodes that
+		// report different capacities to be on different volumes.
+		total = min(total, 1<<bits.Len64(uint64(usable)))
+	}
+	return total, usable, err
+}
+
+func (p *process) dial(ctx context.Context, network, address string) (net.Conn, error) {
+	if p.exhausted[Descriptors].Load() {
+		return nil, &net.OpError{Op: "dial", Net: network, Err: os.NewSyscallError("socket", syscall.EMFILE)}
+	}
+	return p.network.dialer(p.id, p.connected)(ctx, network, address)
+}
+
+func (p *process) listen(network, address string) (net.Listener, error) {
+	l, err := p.bind(network, address)
+	if err != nil {
+		return nil, err
+	}
+	p.closeOnKill(l)
+	return &trackingListener{l, p}, nil
+}
+
+func (p *process) closeOnKill(o interface{ Close() error }) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.closers = append(p.closers, o)
+	if p.disconnected.Load() {
+		_ = o.Close()
+	}
+}
+
+// trackingListener records accepted connections so that kill can close them. It does not wrap them,
+// because the broker needs the raw sockets.
+type trackingListener struct {
+	net.Listener
+	process *process
+}
+
+func (l *trackingListener) Accept() (net.Conn, error) {
+	c, err := l.Listener.Accept()
+	if err == nil {
+		l.process.closeOnKill(c)
+		l.process.awaitConnectionSlot(l.Addr().String() != l.process.controllerAddr)
+	}
+	return c, err
+}
+
+// muteAfterKill wraps h to discard the log records of a killed process.
+func (p *process) muteAfterKill(h slog.Handler) slog.Handler { return &mutedHandler{h, p} }
+
+type mutedHandler struct {
+	slog.Handler
+	process *process
+}
+
+func (h *mutedHandler) Handle(ctx context.Context, r slog.Record) error {
+	if h.process.disconnected.Load() {
+		return nil
+	}
+	return h.Handler.Handle(ctx, r)
+}
+
+func (h *mutedHandler) WithAttrs(a []slog.Attr) slog.Handler {
+	return h.process.muteAfterKill(h.Handler.WithAttrs(a))
+}
+func (h *mutedHandler) WithGroup(name string) slog.Handler {
+	return h.process.muteAfterKill(h.Handler.WithGroup(name))
+}

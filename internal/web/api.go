@@ -1,0 +1,200 @@
+package web
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"minikafka/internal/admin"
+	"minikafka/internal/admin/schema"
+	"minikafka/internal/kclient"
+)
+
+// handlerFunc handles an API request and returns the value to encode as the JSON response.
+type handlerFunc func(ctx context.Context, c *clusterClient, r *http.Request) (any, error)
+
+// queryRoutes returns the read-only API handlers by URL pattern.
+func (c *Console) queryRoutes() map[string]handlerFunc {
+	return map[string]handlerFunc{
+		"GET /api/v1/cluster":                    handleOverview,
+		"GET /api/v1/quorum":                     handleDescribeQuorum,
+		"GET /api/v1/brokers/{broker}":           handleDescribeBroker,
+		"GET /api/v1/brokers/{broker}/configs":   handleBrokerConfigs,
+		"GET /api/v1/topic-configs":              handleTopicConfigDefinitions,
+		"GET /api/v1/topics/{topic}/configs":     handleTopicConfigs,
+		"GET /api/v1/transactions":               handleListTransactions,
+		"GET /api/v1/transactions/hanging":       handleListHangingTransactions,
+		"GET /api/v1/topics":                     handleListTopics,
+		"GET /api/v1/deleted-topics":             handleListDeletedTopics,
+		"GET /api/v1/topics/{topic}":             handleDescribeTopic,
+		"GET /api/v1/topics/{topic}/consumers":   handleListTopicConsumers,
+		"GET /api/v1/topics/{topic}/messages":    handleListMessages,
+		"GET /api/v1/topics/{topic}/diagnostics": handleTopicDiagnostics,
+		"GET /api/v1/groups/{group}/diagnostics": handleGroupDiagnostics,
+		"GET /api/v1/groups/{group}/delivery":    handleShareDelivery,
+		"GET /api/v1/groups":                     handleListGroups,
+		"GET /api/v1/groups/{group}":             handleDescribeGroup,
+		"GET /api/v1/history":                    handleHistory,
+		"GET /api/v1/events":                     handleEvents,
+		"GET /api/v1/schemas":                    handleListSchemas,
+		"GET /api/v1/schemas/{subject}":          handleDescribeSubject,
+		"GET /api/v1/schema-config":              handleDefaultCompatibility,
+		"GET /api/v1/mirrors":                    handleListMirrors,
+		"GET /api/v1/mirrors/{mirror}":           handleDescribeMirror,
+		"GET /api/v1/balance":                    handleBalanceStatus,
+		"GET /api/v1/balance/plan":               handleBalancePlan,
+		"GET /api/v1/backups":                    handleBackups,
+		"GET /api/v1/locks":                      handleListLocks,
+		"GET /api/v1/connections":                c.handleListConnections,
+		"GET /api/v1/users":                      handleListUsers,
+		"GET /api/v1/acls":                       handleListACLs,
+		"GET /api/v1/quotas":                     handleListQuotas,
+	}
+}
+
+// httpError is an error with an HTTP status code.
+type httpError struct {
+	status  int
+	message string
+}
+
+func (p *httpError) Error() string { return p.message }
+
+func httpErrorf(status int, format string, args ...any) error {
+	return &httpError{status, fmt.Sprintf(format, args...)}
+}
+
+// apiHandler wraps handle with caller identification, concurrency limits and timeouts, and passes
+// it the caller's Kafka client.
+func (c *Console) apiHandler(handle handlerFunc) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		caller, err := c.identifyCaller(r)
+		if err != nil {
+			writeError(w, err)
+			return
+		}
+		ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
+		defer cancel()
+		releasePermit, err := c.requestLimiter.Acquire(ctx, caller.limiterKey(r))
+		if err != nil {
+			writeError(w, httpErrorf(http.StatusServiceUnavailable,
+				"too many concurrent console requests (limit %d per caller); retry later",
+				maxRequestsPerCaller))
+			return
+		}
+		defer releasePermit()
+		// Set a write deadline, because a client that reads slowly counts toward the concurrent
+		// request limit and delays other requests. SetWriteDeadline fails only without a
+		// connection, as in some tests.
+		_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(requestTimeout + responseWriteTimeout))
+		client, release, err := c.acquireClient(caller)
+		if err != nil {
+			writeError(w, err)
+			return
+		}
+		defer release()
+		var result any
+		if r.Method == http.MethodGet || r.Method == http.MethodHead {
+			result, err = handleQuery(ctx, handle, client, r)
+		} else {
+			result, err = handle(ctx, client, r)
+			// Another broker may have handled the Kafka request, and audited it with this node's address.
+			c.audit(
+				clientHost(r), caller.user, "Console request", "method", r.Method, "path", r.URL.Path, "error",
+				admin.ErrorMessage(err),
+			)
+		}
+		// The Kafka client reconnected with an outdated password.
+		if caller.user != "" && errors.Is(err, kerr.SaslAuthenticationFailed) {
+			c.logOut(w, r, credentialsChangedError(caller.user))
+			return
+		}
+		if err != nil {
+			writeError(w, err)
+			return
+		}
+		writeResult(w, http.StatusOK, result, client.Gaps())
+	})
+}
+
+// handleQuery calls the handler of a read-only request, and repeats the call if a connection failed.
+//
+// The Kafka client sends a request that any broker can serve to the next broker of a rotation, which
+// concurrent requests share. If a broker is down and is selected twice in succession, the client abandons
+// the request without trying the other brokers.
+func handleQuery(ctx context.Context, handle handlerFunc, c *clusterClient, r *http.Request) (result any, _ error) {
+	policy := kclient.Policy{
+		RetryIf: func(err error) bool {
+			op, ok := errors.AsType[*net.OpError](err)
+			return ok && op.Op == "dial" && !op.Timeout()
+		},
+		MaxAttempts: 3, MaxElapsed: retryTimeout,
+	}
+	err := kclient.Retry(ctx, policy, func(ctx context.Context) (err error) {
+		c.ClearGaps()
+		result, err = handle(ctx, c, r)
+		return err
+	})
+	return result, err
+}
+
+func writeJSON(w http.ResponseWriter, status int, body any) { writeResult(w, status, body, nil) }
+
+// writeResult writes body with the description of its gaps.
+func writeResult(w http.ResponseWriter, status int, body any, gaps admin.Gaps) {
+	// Browsers do not parse this response as HTML, so it needs no escaping.
+	text, err := gaps.EncodeJSON(body)
+	if err != nil {
+		writeError(w, httpErrorf(http.StatusInternalServerError, "failed to encode the response: %v", err))
+		return
+	}
+	h := w.Header()
+	h.Set("Content-Type", "application/json")
+	h.Set("Cache-Control", "no-store")
+	w.WriteHeader(status)
+	// A write error means that the client disconnected.
+	_, _ = w.Write(text) //nolint:gosec // The content type is JSON, which browsers do not render as HTML.
+}
+
+func writeError(w http.ResponseWriter, err error) {
+	if errors.Is(err, admin.ErrNeedsForce) {
+		err = fmt.Errorf("%w; only the minikafka command can override this, with --force", err)
+	}
+	writeJSON(w, httpStatus(err), struct {
+		Error string `json:"error"`
+	}{admin.ErrorMessage(err)})
+}
+
+// httpStatus returns the HTTP status code for err.
+func httpStatus(err error) int {
+	switch httpErr := new(httpError); {
+	case errors.As(err, &httpErr):
+		return httpErr.status
+	case errors.Is(err, admin.ErrInvalidArgument):
+		return http.StatusBadRequest
+	case admin.IsAuthorizationError(err), errors.Is(err, schema.ErrDenied):
+		return http.StatusForbidden
+	case admin.IsNotFound(err), errors.Is(err, schema.ErrNoRegistry):
+		return http.StatusNotFound
+	case errors.Is(err, admin.ErrRejected):
+		return http.StatusConflict
+	case errors.Is(err, admin.ErrUnavailable):
+		return http.StatusServiceUnavailable
+	case errors.Is(err, context.DeadlineExceeded) && !errors.As(err, new(*kerr.Error)):
+		return http.StatusGatewayTimeout
+	}
+	return http.StatusBadGateway
+}
+
+// ReadRoutes returns the sorted URL patterns of the API endpoints that read from the cluster.
+func ReadRoutes() []string {
+	patterns := slices.Collect(maps.Keys(new(Console).queryRoutes()))
+	return slices.Sorted(slices.Values(slices.AppendSeq(patterns, maps.Keys(streamRoutes()))))
+}

@@ -1,0 +1,101 @@
+package web
+
+import (
+	"context"
+	"net/http"
+
+	"minikafka/internal/admin"
+)
+
+type configsResponse struct {
+	Configs []admin.DocumentedConfig `json:"configs"`
+}
+
+func handleTopicConfigDefinitions(context.Context, *clusterClient, *http.Request) (any, error) {
+	return configsResponse{admin.TopicConfigDefinitions()}, nil
+}
+
+func handleTopicConfigs(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {
+	configs, err := c.TopicConfigs(ctx, r.PathValue("topic"))
+	return configsResponse{configs}, err
+}
+
+func handleBrokerConfigs(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {
+	id, err := parseBrokerID(r)
+	if err != nil {
+		return nil, err
+	}
+	configs, err := c.BrokerConfigs(ctx, id)
+	return configsResponse{configs}, err
+}
+
+// configChangeRequest maps config names to new values. A nil value removes the override.
+type configChangeRequest struct {
+	Configs map[string]*string `json:"configs"`
+}
+
+func decodeConfigChange(r *http.Request) (admin.ConfigChange, error) {
+	var req configChangeRequest
+	change := admin.ConfigChange{Set: map[string]*string{}}
+	if err := decodeJSONBody(r, &req); err != nil {
+		return change, err
+	}
+	if len(req.Configs) == 0 {
+		return change, httpErrorf(http.StatusBadRequest,
+			`configs is required, for example {"configs":{"retention.ms":"7d"}}`)
+	}
+	for name, value := range expandUnits(req.Configs) {
+		if value == nil {
+			change.Unset = append(change.Unset, name)
+		} else {
+			change.Set[name] = value
+		}
+	}
+	return change, nil
+}
+
+// expandUnits converts values such as 7d and 1GiB to milliseconds and bytes, in place.
+func expandUnits(configs map[string]*string) map[string]*string {
+	for name, value := range configs {
+		if value != nil {
+			*value = admin.ExpandUnit(name, *value)
+		}
+	}
+	return configs
+}
+
+// changedConfigsResponse omits the values, which can be secrets.
+type changedConfigsResponse struct {
+	Changed []string `json:"changed"`
+	// DataLoss explains how the change can delete records, if it can.
+	DataLoss string `json:"dataLoss,omitempty"`
+}
+
+func handleChangeTopicConfigs(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {
+	change, err := decodeConfigChange(r)
+	if err != nil {
+		return nil, err
+	}
+	topic := r.PathValue("topic")
+	resp := changedConfigsResponse{change.Names(), c.TopicConfigDataLoss(ctx, topic, change)}
+	return resp, admin.MutationError(c.ChangeTopicConfigs(ctx, topic, change), "")
+}
+
+// handleChangeBrokerConfigs changes one broker's configs, or the cluster-wide defaults if the
+// broker in the path is "default".
+func handleChangeBrokerConfigs(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {
+	change, err := decodeConfigChange(r)
+	if err != nil {
+		return nil, err
+	}
+	var brokers []int32
+	if r.PathValue("broker") != "default" {
+		id, err := parseBrokerID(r)
+		if err != nil {
+			return nil, err
+		}
+		brokers = append(brokers, id)
+	}
+	resp := changedConfigsResponse{change.Names(), c.BrokerConfigDataLoss(ctx, change, brokers...)}
+	return resp, admin.MutationError(c.ChangeBrokerConfigs(ctx, change, brokers...), "")
+}

@@ -1,0 +1,136 @@
+package web
+
+import (
+	"context"
+	"math"
+	"net/http"
+	"net/url"
+	"slices"
+	"time"
+
+	"minikafka/internal/admin"
+	"minikafka/internal/admin/recordfilter"
+	"minikafka/internal/admin/schema"
+	"minikafka/protocol"
+)
+
+const (
+	// maxDecodedBytes limits the JSON of one decoded key or value. Decoding can need 32 times that much memory.
+	maxDecodedBytes = 2 << 20
+	// maxDecodeGaps limits the distinct reasons that a stream reports for records that it could not search.
+	maxDecodeGaps = 5
+)
+
+// recordFilter selects the records of a search, live tail or export. A record must meet all
+// conditions. A recordFilter is not safe for concurrent use.
+type recordFilter struct {
+	*recordfilter.Filter
+	since, until int64 // Timestamp range [since, until) in Unix milliseconds.
+}
+
+// parseRecordFilter reads the query parameters q, key, header, field, since and until.
+func parseRecordFilter(q url.Values) (_ *recordFilter, err error) {
+	f := &recordFilter{since: math.MinInt64, until: math.MaxInt64}
+	for name, bound := range map[string]*int64{"since": &f.since, "until": &f.until} {
+		if q.Get(name) == "" {
+			continue
+		}
+		t, err := time.Parse(time.RFC3339, q.Get(name))
+		if err != nil {
+			return nil, httpErrorf(http.StatusBadRequest,
+				"invalid %s=%s: must be a timestamp such as 2026-01-31T12:00:00Z",
+				name, q.Get(name))
+		}
+		*bound = t.UnixMilli()
+	}
+	f.Filter, err = recordfilter.New(
+		recordfilter.Conditions{Text: q.Get("q"), Key: q.Get("key"), Headers: q["header"], Fields: q["field"]},
+	)
+	return f, err
+}
+
+func (f *recordFilter) isEmpty() bool {
+	return f.IsEmpty() && f.since == math.MinInt64 && f.until == math.MaxInt64
+}
+
+// scannedRecord is the record that a topicReader is visiting. It is reused, so that a search allocates
+// nothing for a record without a schema, and a record is decoded at most once.
+type scannedRecord struct {
+	admin.Record
+	source    *protocol.Record
+	isDecoded bool
+	gaps      admin.Gaps // The reasons why earlier records could not be searched.
+}
+
+func (s *scannedRecord) reset(topic string, r *protocol.Record) {
+	headers := s.Headers
+	if headers == nil {
+		headers = func(yield func(name, value []byte) bool) { s.source.AllHeaders()(yield) }
+	}
+	s.Record = admin.Record{Topic: topic, Key: r.Key, Value: r.Value, Headers: headers}
+	s.source, s.isDecoded = r, false
+}
+
+func (s *scannedRecord) decodedBytes() int { return len(s.DecodedKey.JSON) + len(s.DecodedValue.JSON) }
+
+// initDecoder reads the query parameters decode and schemaContext.
+func (r *topicReader) initDecoder(q url.Values) error {
+	switch q.Get("decode") {
+	case "false":
+		return nil
+	case "", "true":
+	default:
+		return httpErrorf(http.StatusBadRequest, "invalid decode=%s: must be true or false", q.Get("decode"))
+	}
+	r.showDecoded = true
+	r.decoder = &schema.Decoder{Registry: r.registry, Context: q.Get("schemaContext"), MaxBytes: maxDecodedBytes}
+	// Records are decoded under scanLock. A slow registry must not block the searches of other callers.
+	r.decoder.BeforeLookup = func() func() {
+		if r.scanLock == nil {
+			return func() {}
+		}
+		r.scanLock.Unlock()
+		return r.scanLock.Lock
+	}
+	return nil
+}
+
+func (r *topicReader) decodeScanned(ctx context.Context) {
+	if r.decoder != nil && !r.scanned.isDecoded {
+		r.decoder.Decode(ctx, &r.scanned.Record)
+		r.scanned.isDecoded = true
+		// A few bytes can expand to maxDecodedBytes, so other searches must not wait for the whole batch.
+		if r.scanLock != nil && r.scanned.decodedBytes() > 0 {
+			r.scanLock.Unlock()
+			r.scanLock.Lock()
+		}
+	}
+}
+
+// match reports whether the scanned record passes f. See recordfilter.Filter.Match for unknown.
+func (r *topicReader) match(ctx context.Context, f *recordFilter, timestamp int64) (matches bool, unknown error) {
+	if timestamp < f.since || timestamp >= f.until && f.until != math.MaxInt64 {
+		return false, nil
+	}
+	return f.Match(&r.scanned.Record, func(*admin.Record) { r.decodeScanned(ctx) })
+}
+
+// matchOrReport is like match, but records a gap for a record that could not be searched.
+func (r *topicReader) matchOrReport(ctx context.Context, f *recordFilter, timestamp int64) bool {
+	matches, unknown := r.match(ctx, f, timestamp)
+	limit := maxDecodeGaps
+	if schema.IsLookupFailure(unknown) {
+		limit *= 2 // Corrupt records must not hide an outage.
+	}
+	if unknown == nil || len(r.scanned.gaps) >= limit {
+		return matches
+	}
+	gap := admin.Gap{
+		Action: "search some records of", Subject: r.topic.Topic, Cause: unknown.Error(), OmitsEntries: true,
+	}
+	if !slices.Contains(r.scanned.gaps, gap) {
+		r.scanned.gaps = append(r.scanned.gaps, gap)
+		r.RecordGaps(gap)
+	}
+	return matches
+}

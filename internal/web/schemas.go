@@ -1,0 +1,186 @@
+package web
+
+import (
+	"context"
+	"errors"
+	"math"
+	"net/http"
+	"slices"
+
+	"minikafka/internal/admin/schema"
+)
+
+type schemasResponse struct {
+	listResponse[schema.Summary]
+	// DisabledReason is set if there is no schema registry.
+	DisabledReason string `json:"disabledReason,omitempty"`
+}
+
+// handleListSchemas lists the subjects. With deleted=true it includes soft-deleted ones, id selects those that
+// have a schema ID, and details=false returns only their names.
+func handleListSchemas(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {
+	subjects, err := listSubjects(ctx, c, r)
+	if errors.Is(err, schema.ErrNoRegistry) {
+		return schemasResponse{
+			listResponse[schema.Summary]{Items: []schema.Summary{}},
+			"There is no schema registry. Enable the built-in one with minikafka.schema.registry.listeners, " +
+				"or select an external one with minikafka.http.console.schema.registry.url.",
+		}, nil
+	} else if err != nil {
+		return nil, err
+	}
+	name := func(subject string) string { return subject }
+	page, err := filterAndPaginate(r, subjects, name, ascendingBy("subject", name))
+	if err != nil {
+		return nil, err
+	}
+	result := schemasResponse{listResponse: listResponse[schema.Summary]{Total: page.Total, Items: []schema.Summary{}}}
+	if r.URL.Query().Get("details") != "false" {
+		result.Items, err = c.registry.Summarize(ctx, page.Items)
+		return result, err
+	}
+	for _, subject := range page.Items {
+		result.Items = append(result.Items, schema.Summary{Subject: subject, Version: -1, ID: -1})
+	}
+	return result, nil
+}
+
+func listSubjects(ctx context.Context, c *clusterClient, r *http.Request) (subjects []string, _ error) {
+	q := r.URL.Query()
+	id, err := parseIntParam(q, "id", 0, 1, math.MaxInt32)
+	if err != nil {
+		return nil, err
+	}
+	if id == 0 {
+		return c.registry.Subjects(ctx, q.Get("deleted") == "true")
+	}
+	uses, err := c.registry.UsesOfID(ctx, int(id), schema.ContextPrefix(q.Get("schemaContext")))
+	for _, use := range uses {
+		subjects = append(subjects, use.Subject)
+	}
+	return slices.Compact(slices.Sorted(slices.Values(subjects))), err
+}
+
+type subjectResponse struct {
+	Subject       string                `json:"subject"`
+	Versions      []schema.VersionState `json:"versions"`
+	Compatibility string                `json:"compatibility"`
+	Inherited     bool                  `json:"inherited"` // True if the subject has no level of its own.
+	// The remaining fields describe the selected version.
+	Version    int                `json:"version"`
+	Deleted    bool               `json:"deleted"`
+	ID         int                `json:"id"`
+	Type       schema.Type        `json:"type"`
+	Text       string             `json:"text"` // Indented for display.
+	References []schema.Reference `json:"references"`
+	// Diff holds the changes since the version in the parameter compare, if that is set.
+	Diff []schema.DiffLine `json:"diff,omitempty"`
+}
+
+// handleDescribeSubject returns a subject with the version that the parameter version selects.
+func handleDescribeSubject(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {
+	subject, q := r.PathValue("subject"), r.URL.Query()
+	version, err := schema.ParseVersion(q.Get("version"))
+	if err != nil {
+		return nil, err
+	}
+	d, err := c.registry.Describe(ctx, subject, version)
+	if err != nil {
+		return nil, err
+	}
+	v := d.Schema
+	result := subjectResponse{
+		Subject: subject, Versions: d.Versions, Compatibility: d.Compatibility, Inherited: d.Inherited,
+		Version: v.Version, Deleted: v.Deleted, ID: v.ID, Type: v.Type, Text: v.Pretty(),
+		References: []schema.Reference{},
+	}
+	for _, reference := range v.References {
+		reference.Subject = schema.Qualify(subject, reference.Subject)
+		result.References = append(result.References, reference)
+	}
+	if q.Get("compare") == "" {
+		return result, nil
+	}
+	if version, err = schema.ParseVersion(q.Get("compare")); err != nil {
+		return nil, err
+	}
+	other, err := c.registry.Version(ctx, subject, version)
+	if err != nil {
+		return nil, err
+	}
+	result.Diff = schema.Diff(&other.Definition, &v.Definition)
+	return result, nil
+}
+
+type registerSchemaRequest struct {
+	Type       string   `json:"type"` // If empty, it is inferred from the text.
+	Schema     string   `json:"schema"`
+	References []string `json:"references"` // Each is NAME=SUBJECT or NAME=SUBJECT@VERSION.
+	DryRun     bool     `json:"dryRun"`
+}
+
+type registeredSchemaResponse struct {
+	Version int `json:"version"`
+	ID      int `json:"id"`
+}
+
+// handleRegisterSchema registers a schema or, in a dry run, returns a schema.Verdict.
+func handleRegisterSchema(ctx context.Context, c *clusterClient, r *http.Request) (_ any, err error) {
+	var req registerSchemaRequest
+	if err := decodeJSONBody(r, &req); err != nil {
+		return nil, err
+	}
+	subject, def := r.PathValue("subject"), &schema.Definition{Text: req.Schema}
+	if def.Type, err = schema.ParseType(req.Type, "", req.Schema); err != nil {
+		return nil, err
+	}
+	if def.References, err = c.registry.ParseReferences(ctx, subject, req.References); err != nil {
+		return nil, err
+	}
+	if req.DryRun {
+		return c.registry.Preview(ctx, subject, def, false)
+	}
+	v, err := c.registry.Register(ctx, subject, def, false)
+	if err != nil {
+		return nil, err
+	}
+	return registeredSchemaResponse{v.Version, v.ID}, nil
+}
+
+// handleDeleteSchema soft-deletes a subject, or the version in the parameter version. The console offers no
+// permanent deletion, which can make records undecodable.
+func handleDeleteSchema(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {
+	version, err := parseIntParam(r.URL.Query(), "version", schema.AllVersions, 1, math.MaxInt32)
+	if err != nil {
+		return nil, err
+	}
+	subject := r.PathValue("subject")
+	return resourceNameResponse{subject}, c.registry.Delete(ctx, subject, int(version), false)
+}
+
+type compatibilityBody struct {
+	// Compatibility is nil in a request that makes a subject inherit its level.
+	Compatibility *string `json:"compatibility"`
+}
+
+func handleDefaultCompatibility(ctx context.Context, c *clusterClient, _ *http.Request) (any, error) {
+	level, err := c.registry.Own(ctx, schema.Compatibility(), schema.Global)
+	return compatibilityBody{&level}, err
+}
+
+// handleSetCompatibility sets the level of a subject or, on the route without one, the registry's default.
+func handleSetCompatibility(ctx context.Context, c *clusterClient, r *http.Request) (_ any, err error) {
+	var req compatibilityBody
+	if err := decodeJSONBody(r, &req); err != nil {
+		return nil, err
+	}
+	subject, level := r.PathValue("subject"), ""
+	if req.Compatibility != nil {
+		if level, err = schema.Compatibility().Parse(*req.Compatibility); err != nil {
+			return nil, err
+		}
+	} else if subject == schema.Global {
+		return nil, httpErrorf(http.StatusBadRequest, "missing field compatibility")
+	}
+	return resourceNameResponse{subject}, c.registry.Set(ctx, schema.Compatibility(), subject, level, false)
+}

@@ -1,0 +1,67 @@
+package web
+
+import (
+	"context"
+	"math"
+	"net/http"
+	"strconv"
+	"time"
+
+	"minikafka/internal/admin"
+)
+
+// handleListTransactions lists transactional IDs. The query parameters are filter (a substring of
+// the ID), state, sort and order.
+func handleListTransactions(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {
+	all, err := c.Transactions(ctx, r.URL.Query()["state"]...)
+	if err != nil {
+		return nil, err
+	}
+	id := func(t admin.Transaction) string { return t.ID }
+	return filterAndPaginate(r, all, id,
+		ascendingBy("id", id),
+		ascendingBy("state", func(t admin.Transaction) string { return t.State }),
+		ascendingBy("start", func(t admin.Transaction) int64 { return t.StartTimestamp }),
+		descendingBy("timeout", func(t admin.Transaction) int32 { return t.TimeoutMs }),
+		descendingBy("topics", func(t admin.Transaction) int { return len(t.Partitions) }),
+		ascendingBy("producerId", func(t admin.Transaction) int64 { return t.ProducerID }),
+		ascendingBy("coordinator", func(t admin.Transaction) int32 { return t.Coordinator }))
+}
+
+func handleAbortTransaction(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {
+	var req struct {
+		ID string `json:"transactionalId"`
+	}
+	if err := decodeJSONBody(r, &req); err != nil {
+		return nil, err
+	}
+	return req, admin.MutationError(c.AbortTransaction(ctx, req.ID), "")
+}
+
+// handleListHangingTransactions lists the hanging transactions whose last write is at least
+// minAgeMs old.
+func handleListHangingTransactions(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {
+	minAgeMs, err := parseIntParam(r.URL.Query(), "minAgeMs", admin.DefaultHangingAge.Milliseconds(), 0, math.MaxInt32)
+	if err != nil {
+		return nil, err
+	}
+	all, err := c.HangingTransactions(ctx, time.Duration(minAgeMs)*time.Millisecond)
+	if err != nil {
+		return nil, err
+	}
+	return filterAndPaginate(r, all, func(t admin.HangingTransaction) string {
+		return t.Topic + "-" + strconv.Itoa(int(t.Partition))
+	})
+}
+
+func handleAbortHangingTransaction(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {
+	var req struct {
+		Topic       string `json:"topic"`
+		Partition   int32  `json:"partition"`
+		StartOffset int64  `json:"startOffset"`
+	}
+	if err := decodeJSONBody(r, &req); err != nil {
+		return nil, err
+	}
+	return req, admin.MutationError(c.AbortHangingTransaction(ctx, req.Topic, req.Partition, req.StartOffset), "")
+}
