@@ -15,8 +15,17 @@ LINTER   := github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v2.15.0
 GOLANGCI ?= $(GO) run $(LINTER)
 GOVULNCHECK ?= golang.org/x/vuln/cmd/govulncheck@v1.11.0
 export CGO_ENABLED ?= 0
+
 # Nothing reads Go's VCS stamp, and recording it fails in a checkout that belongs to another user.
-export GOFLAGS := $(strip -buildvcs=false $(shell $(GO) env GOFLAGS 2>/dev/null))
+RELEASE_GOFLAGS := $(strip -buildvcs=false $(shell $(GO) env GOFLAGS 2>/dev/null))
+# `make run` and all tests use one set of flags, so that they share their compiled packages. The flags
+# shorten compilation: the compiler collects garbage less often, writes no debug information, and does
+# not inline outside the packages that serve Kafka requests. See docs/adr/0048-development-builds.md.
+NOT_INLINED := internal/admin internal/cli internal/web internal/testutil broker/integration
+export GOFLAGS := '-toolexec=env GOGC=off GOMEMLIMIT=768MiB' -gcflags=all=-dwarf=false \
+  $(foreach dir,$(NOT_INLINED),'-gcflags=minikafka/$(dir)/...=-dwarf=false -l') $(RELEASE_GOFLAGS)
+build bench image dist compat chaos release-check: GOFLAGS := $(RELEASE_GOFLAGS)
+LDFLAGS = -ldflags '-s -w -X main.version=$(VERSION)'
 
 # Cluster tests mostly wait, so more of them run at once than a small machine has CPUs.
 TEST     := $(GO) test -p 4 -parallel 4 -timeout 20m
@@ -27,26 +36,30 @@ TEST_TAGS = $(shell grep -rh --include='*.go' --exclude-dir=.cache '^//go:build 
 # The suites are listed in devtools/testsuites/table.go. Unlike go run, exec lets SIGTERM reach the runner.
 RUN_SUITES = $(GO) build -o bin/testsuites ./devtools/testsuites && exec bin/testsuites $(if $(SHORT),-short)
 
-.PHONY: help all build run test test-full race lint fuzz gen chart web sim mutate exercise course
+.PHONY: help goflags all build run test test-full race lint fuzz gen chart web sim mutate exercise course
 .PHONY: compat chaos release-check bench image dist dist-verify vulncheck publish
 
 help: ## List the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  %-14s %s\n", $$1, $$2 }' Makefile
 
+goflags: ## Print the GOFLAGS with which a go command shares compiled packages with make test
+	@echo "$$GOFLAGS"
+
 all: build lint test ## Build, lint and run the quick tests
 
 build: ## Build the release binary, bin/minikafka
-	$(GO) build -trimpath -pgo=$(PGO) -ldflags '-s -w -X main.version=$(VERSION)' -o $(BIN) ./cmd/minikafka
+	$(GO) build -trimpath -pgo=$(PGO) $(LDFLAGS) -o $(BIN) ./cmd/minikafka
 
-run: build ## Start a broker on localhost:9092 with its data in ./minikafka-data
+run: ## Build bin/minikafka without PGO and start it on localhost:9092, with its data in ./minikafka-data
+	$(GO) build -v $(LDFLAGS) -o $(BIN) ./cmd/minikafka
 	$(BIN)
 
-# The binary is built without PGO so that it shares compiled packages with the unit tests.
+# go test reports packages in the order of its arguments, so those that compile quickly come first.
 # compat-tests need -count=1 because Go's test cache does not track the binary.
 test: BIN := bin/minikafka-test
 test: ## Run the quick unit tests, then a real client against the binary
-	$(TEST) -short -vet=off ./...
-	$(GO) build -ldflags '-s -w' -o $(BIN) ./cmd/minikafka
+	$(GO) build -v $(LDFLAGS) -o $(BIN) ./cmd/minikafka
+	$(TEST) -short -vet=off ./internal/spec/... ./internal/lib/... ./...
 	cd compat-tests && $(WITH_BIN) $(TEST) -vet=off -count=1 ./clients/franzgo
 
 test-full: build ## Run go vet and every test that needs only Go, against the release binary [PACKAGES=]

@@ -8,6 +8,11 @@ export LC_ALL=C.UTF-8 # Java defaults to ASCII without a locale
 cache=$PWD/compat-tests/.cache
 . compat-tests/install.sh
 
+# The go commands of the suites share compiled packages with `make test`. Scripts that build a release
+# do not inherit these flags, because the function is not exported.
+development_goflags=$(make -s --no-print-directory goflags)
+go() { GOFLAGS=$development_goflags command go "$@"; }
+
 # Suites that run concurrently have different slots.
 kafka_port=$((21092 + 100 * ${SUITE_SLOT:-0}))
 broker_port=$((24299 - ${SUITE_SLOT:-0}))
