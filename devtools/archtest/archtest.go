@@ -102,23 +102,26 @@ func (s Source) Documented() bool {
 	return s.file.Doc != nil && strings.TrimSpace(s.file.Doc.Text()) != ""
 }
 
-// Functions returns the names of the functions and methods declared in the file, in the format of
-// FuncName.
-func (s Source) Functions() []string {
+// TestFuncs returns the names of the functions that the test files in directory dir declare. It
+// relies on gofmt's layout, because parsing the files takes much longer.
+func TestFuncs(dir string) ([]string, error) {
+	paths, err := filepath.Glob(filepath.Join(dir, "*_test.go"))
+	if err != nil {
+		return nil, err
+	}
 	var names []string
-	for _, d := range s.file.Decls {
-		if f, ok := d.(*ast.FuncDecl); ok {
-			names = append(names, FuncName(f))
+	for _, path := range paths {
+		text, err := os.ReadFile(path)
+		if err != nil {
+			return nil, err
+		}
+		for _, declaration := range strings.Split(string(text), "\nfunc ")[1:] {
+			if name, _, _ := strings.Cut(declaration, "("); name != "" { // A method starts with its receiver.
+				names = append(names, name)
+			}
 		}
 	}
-	return names
-}
-
-// HasFunc reports whether package pkg declares the named function.
-func HasFunc(sources []Source, pkg, function string) bool {
-	return slices.ContainsFunc(sources, func(s Source) bool {
-		return s.Package == pkg && slices.Contains(s.Functions(), function)
-	})
+	return names, nil
 }
 
 // FuncName returns the name of a function, or Receiver.Name for a method.

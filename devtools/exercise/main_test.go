@@ -4,6 +4,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -15,8 +16,6 @@ const root = "../.."
 
 func TestExercisesStartWithoutChangingSource(t *testing.T) {
 	t.Chdir(root)
-	sources, err := archtest.Load(".")
-	require.NoError(t, err)
 	dir := t.TempDir()
 	for _, e := range exercises() {
 		before, err := os.ReadFile(e.file)
@@ -29,9 +28,10 @@ func TestExercisesStartWithoutChangingSource(t *testing.T) {
 
 		require.Regexp(t, `\p{Han}`, e.task)
 		require.Regexp(t, `\p{Han}`, e.consequence)
+		declared, err := archtest.TestFuncs(filepath.Dir(e.file))
+		require.NoError(t, err)
 		for _, test := range append(e.tests, e.lessonsTest()) {
-			require.True(t, archtest.HasFunc(sources, filepath.Dir(e.file), test), "test %s not found for %s", test,
-				e.file)
+			require.True(t, slices.Contains(declared, test), "test %s not found for %s", test, e.file)
 		}
 	}
 }
