@@ -7,6 +7,8 @@ import (
 
 	"github.com/klauspost/compress/zstd"
 	"github.com/stretchr/testify/require"
+
+	"minikafka/internal/testutil/testtier"
 )
 
 // compressibleBatch returns a batch that compresses better at higher compression levels.
@@ -93,6 +95,7 @@ func TestRecordSizeLimitAppliesOnlyToCompressedBatches(t *testing.T) {
 
 // The compression bomb limit must grow with the topic's max.decompressed.message.bytes.
 func TestTopicRecordSizeLimitRaisesDecompressionLimit(t *testing.T) {
+	testtier.Slow(t)
 	large := zstdBomb(t, MaxDecompressedBytes+1, zstd.WithWindowSize(1<<20))
 	o := defaultValidateOptions()
 	_, err := Validate(large, o)

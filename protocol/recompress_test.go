@@ -13,17 +13,19 @@ import (
 
 // The test measures total allocations, so that short-lived garbage counts too.
 func TestRecompressionUsesBoundedMemory(t *testing.T) {
+	testtier.Slow(t)
 	const size = 64 << 20
 	limit := uint64(size / 3)
 	if testtier.RaceEnabled {
 		limit = size * 2 // sync.Pool drops items at random under the race detector.
 	}
-	for _, codec := range []string{"producer", "zstd", "lz4", "snappy", "gzip", "none"} {
-		o := defaultValidateOptions()
-		o.CompressionType, o.MaxMessageBytes = codec, 1<<20
-		for _, delta := range []int32{0, 1} {
-			b := zstdBatch(t, appendRecord(nil, 0, delta, nil, make([]byte, size), nil), zstd.WithWindowSize(1<<20))
-			require.Less(t, len(b), 32<<10)
+	for _, delta := range []int32{0, 1} {
+		original := zstdBatch(t, appendRecord(nil, 0, delta, nil, make([]byte, size), nil), zstd.WithWindowSize(1<<20))
+		require.Less(t, len(original), 32<<10)
+		for _, codec := range []string{"producer", "zstd", "lz4", "snappy", "gzip", "none"} {
+			o := defaultValidateOptions()
+			o.CompressionType, o.MaxMessageBytes = codec, 1<<20
+			b := bytes.Clone(original)
 			var before, after runtime.MemStats
 			runtime.ReadMemStats(&before)
 			_, err := Validate(b, o)
@@ -46,28 +48,29 @@ func TestRecompressionUsesBoundedMemory(t *testing.T) {
 func TestRecompressPreservesRecords(t *testing.T) {
 	var builder Builder
 	for from := CodecNone; from <= CodecZstd; from++ {
-		for target := CodecNone; target <= CodecZstd; target++ {
-			builder.Reset(BuilderOptions{
-				Codec:         from,
-				ProducerID:    NoProducerID,
-				ProducerEpoch: NoProducerEpoch,
-				BaseSequence:  NoSequence,
+		builder.Reset(BuilderOptions{
+			Codec:         from,
+			ProducerID:    NoProducerID,
+			ProducerEpoch: NoProducerEpoch,
+			BaseSequence:  NoSequence,
+		})
+		for i := 0; i < 300; i += shortOr(23, 1) {
+			builder.Append(int64(1000+i), []byte{byte(i)}, bytes.Repeat([]byte{byte(i)}, i*i), []RecordHeader{
+				{"h", nil},
+				{"i", []byte("v")},
 			})
-			for i := range 300 {
-				builder.Append(int64(1000+i), []byte{byte(i)}, bytes.Repeat([]byte{byte(i)}, i*i), []RecordHeader{
-					{"h", nil},
-					{"i", []byte("v")},
-				})
-			}
-			b, err := builder.AppendTo(nil)
-			require.NoError(t, err)
+		}
+		b, err := builder.AppendTo(nil)
+		require.NoError(t, err)
+		want := decodeRecords(t, b)
+		for target := CodecNone; target <= CodecZstd; target++ {
 			o := defaultValidateOptions()
 			o.MaxMessageBytes = 16 << 20
-			out, err := recompress(b, target, &o)
+			out, err := recompress(bytes.Clone(b), target, &o)
 			require.NoError(t, err)
 			require.Equal(t, target, out.Codec())
 			require.True(t, out.CheckCRC())
-			require.Equal(t, decodeRecords(t, b), decodeRecords(t, out), "%s to %s", from, target)
+			require.Equal(t, want, decodeRecords(t, out), "%s to %s", from, target)
 		}
 	}
 }

@@ -3,6 +3,7 @@ package protocol
 import (
 	"bytes"
 	"encoding/binary"
+	"fmt"
 	"math"
 	"runtime"
 	"strings"
@@ -129,7 +130,8 @@ func TestValidateCapsRecordErrors(t *testing.T) {
 	o.Codec = CodecZstd
 	var b Builder
 	b.Reset(o)
-	for range 1_000_000 {
+	count := shortOr(100*maxRecordErrors, 1_000_000)
+	for range count {
 		b.Append(1000, nil, nil, nil)
 	}
 	records, err := b.AppendTo(nil)
@@ -143,7 +145,7 @@ func TestValidateCapsRecordErrors(t *testing.T) {
 	var e *RecordErrors
 	require.ErrorAs(t, err, &e)
 	require.Len(t, e.Records, maxRecordErrors)
-	require.Contains(t, e.Message, "due to 1000000 record errors in total")
+	require.Contains(t, e.Message, fmt.Sprintf("due to %d record errors in total", count))
 	require.Less(t, after.TotalAlloc-before.TotalAlloc, uint64(16<<20))
 }
 
@@ -304,6 +306,7 @@ func TestDecompressionBudgetIsSharedAcrossBatches(t *testing.T) {
 
 // Without a limit on the number of records and headers, a 23 KB batch takes seconds to validate.
 func TestValidateLimitsRecordAndHeaderCount(t *testing.T) {
+	testtier.Slow(t)
 	const bodyBytes = MaxDecompressedBytes / 10
 	// Each header takes two bytes: an empty key and a null value.
 	withHeaders := func(n int) []byte {

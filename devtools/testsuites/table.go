@@ -91,10 +91,10 @@ func tierSuites() []suite {
 	// CI runs the quick tier for every package. It has time to repeat only these packages.
 	const (
 		// The log, replication and the coordinators, the features whose acceptance tests are unit tests,
-		// the guides' examples and the type check for other platforms.
+		// the guides' examples, the type check for other platforms and the limits on untrusted input.
 		slowInCI = `./logstore ./replication/... ./controller/... ./groupcoord/... ./handlers ` +
 			`./internal/server/txncoord ./internal/server/sharecoord/... ./internal/server/schemaregistry/... ` +
-			`./internal/admin/undelete ./cmd/minikafka ./devtools/archtest`
+			`./internal/admin/undelete ./cmd/minikafka ./devtools/archtest ./protocol ./internal/lib/schemaformat`
 		// brokertest runs all components of a node together.
 		raceInCI = `./brokertest ./replication/... ./broker/internal/...`
 	)

@@ -100,6 +100,7 @@ func diamonds(typ Type, n int, text func(level int) string) []Reference {
 }
 
 func TestParseRejectsHostileSchemas(t *testing.T) {
+	testtier.Slow(t)
 	testtier.NoRace(t)
 	deepDescriptor := &descriptorpb.DescriptorProto{Name: new("M")}
 	for range 5000 {
