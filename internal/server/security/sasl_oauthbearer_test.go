@@ -30,8 +30,14 @@ type jwtSigner struct {
 	key *rsa.PrivateKey
 }
 
+func generateSigningKey() (*rsa.PrivateKey, error) { return rsa.GenerateKey(rand.Reader, 2048) }
+
+// sharedSigningKey is generated once, because an RSA key takes about 0.1 CPU-seconds.
+var sharedSigningKey = sync.OnceValues(generateSigningKey)
+
+// newSigner returns a signer with the key that all tests share.
 func newSigner(t testing.TB) jwtSigner {
-	key, err := rsa.GenerateKey(rand.Reader, 2048)
+	key, err := sharedSigningKey()
 	require.NoError(t, err)
 	return jwtSigner{t, key}
 }
@@ -121,7 +127,9 @@ func authenticateBearer(t testing.TB, m *Mechanisms, token string) (identity str
 
 // The expected results were recorded from Apache Kafka 4.4.0.
 func TestJWTValidationMatchesKafka(t *testing.T) {
-	s, other := newSigner(t), newSigner(t)
+	otherKey, err := generateSigningKey()
+	require.NoError(t, err)
+	s, other := newSigner(t), jwtSigner{t, otherKey}
 	m, err := newOAuthMechanisms("", signedJWTConfig, func(*url.URL, *config.Values) ([]byte, error) {
 		return s.jwks("k1"), nil
 	})
