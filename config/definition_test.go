@@ -150,13 +150,15 @@ func TestEveryImplementedConfigKeyIsUsed(t *testing.T) {
 // collectConfigReferences adds X to read for each config.X expression in a source file.
 func collectConfigReferences(t *testing.T, path string, read map[string]bool) {
 	t.Helper()
-	file, err := parser.ParseFile(token.NewFileSet(), path, nil, 0)
+	file, err := parser.ParseFile(token.NewFileSet(), path, nil, parser.ImportsOnly)
 	require.NoError(t, err)
 	if !slices.ContainsFunc(file.Imports, func(i *ast.ImportSpec) bool {
 		return i.Path.Value == `"minikafka/config"`
 	}) {
 		return
 	}
+	file, err = parser.ParseFile(token.NewFileSet(), path, nil, parser.SkipObjectResolution)
+	require.NoError(t, err)
 	ast.Inspect(file, func(n ast.Node) bool {
 		if s, ok := n.(*ast.SelectorExpr); ok {
 			if p, ok := s.X.(*ast.Ident); ok && p.Name == "config" {
