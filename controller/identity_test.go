@@ -14,6 +14,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"minikafka/internal/server/metadata"
+	"minikafka/internal/testutil/testtier"
 )
 
 func TestClonedStaticQuorumNeverDialsOriginal(t *testing.T) {
@@ -149,6 +150,7 @@ func TestDuplicateOfStaticVoterThatListsItsOwnAddressFailsToStart(t *testing.T) 
 }
 
 func TestStaticVoterWarnsOfUnexpectedNodeID(t *testing.T) {
+	testtier.Slow(t)
 	synctest.Test(t, func(t *testing.T) {
 		n := newTestNetwork(t, time.Millisecond)
 		var log strings.Builder

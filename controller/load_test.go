@@ -257,6 +257,7 @@ func BenchmarkCommit(b *testing.B) {
 }
 
 func TestSegmentsBelowASnapshotAreRemoved(t *testing.T) {
+	testtier.Slow(t)
 	fsys := newDataDir(t)
 	o := testOptions(t, fsys)
 	o.Config = config.New(map[string]string{

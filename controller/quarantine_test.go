@@ -205,6 +205,9 @@ func TestVoterTrustsLeaderlessPeerOnlyIfNoLogContradictsItsVoterSet(t *testing.T
 			writeFile(t, fsys, filepath.Join(logDir, quorumStateFileName), []byte("x"))
 		},
 	}
+	if testing.Short() {
+		damages = map[string]func(*testing.T, vfs.FS){"no segment": damages["no segment"]}
+	}
 	for _, tc := range cases {
 		for name, damage := range damages {
 			t.Run(tc.name+"/"+name, func(t *testing.T) {

@@ -15,7 +15,7 @@ import (
 
 func TestElectionConvergesAndLeaderIsStableOnSlowDisks(t *testing.T) {
 	const ms = time.Millisecond
-	for _, roundTrip := range []time.Duration{ms, 200 * ms} {
+	for _, roundTrip := range shortOr([]time.Duration{200 * ms}, []time.Duration{ms, 200 * ms}) {
 		for _, fsync := range [][2]time.Duration{
 			{100 * ms, 100 * ms},
 			{1000 * ms, 1000 * ms},

@@ -15,6 +15,7 @@ import (
 	"minikafka/controller/fsm"
 	"minikafka/internal/lib/vfs"
 	"minikafka/internal/server/metadata"
+	"minikafka/internal/testutil/testtier"
 )
 
 func (h *testHost) copyDisk() *vfs.Mem {
@@ -83,7 +84,7 @@ func TestVoterRegainsVoteAfterDiskLoss(t *testing.T) {
 			edit:   func(o *Options) { newDirectory(o); o.Standalone = true },
 		},
 	} {
-		for _, wasLeader := range []bool{false, true} {
+		for _, wasLeader := range shortOr([]bool{true}, []bool{false, true}) {
 			t.Run(fmt.Sprintf("%s, leader %t", name, wasLeader), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					n := newTestNetwork(t, time.Millisecond)
@@ -196,6 +197,7 @@ func (h *testHost) recoverQuorum(
 }
 
 func TestWipedMajorityWaitsForRecoverQuorum(t *testing.T) {
+	testtier.Slow(t)
 	for _, quorumConfig := range []func(string) map[string]string{staticQuorumConfig, dynamicQuorumConfig} {
 		synctest.Test(t, func(t *testing.T) {
 			n := newTestNetwork(t, time.Millisecond)
@@ -460,4 +462,12 @@ func TestRestartedObserverStopsIfControllerLostCommittedRecords(t *testing.T) {
 	_, err = Observe(t.Context(), o, []string{"controller:9093"})
 	require.ErrorContains(t, err, "conflicts with the quorum's")
 	require.NoError(t, c.Close())
+}
+
+// shortOr returns short under -short, and full otherwise.
+func shortOr[T any](short, full T) T {
+	if testing.Short() {
+		return short
+	}
+	return full
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/internal/server/coordinator"
+	"minikafka/internal/testutil/testtier"
 )
 
 // These tests cover small, valid requests that could use enough CPU or memory to block the shard's
@@ -31,6 +32,7 @@ func allocatedBytes(fn func()) uint64 {
 
 // Quadratic deduplication of the protocols would make this test take minutes.
 func TestJoinGroupDeduplicatesManyProtocols(t *testing.T) {
+	testtier.Slow(t)
 	const protocols = 400_000
 	req := &kmsg.JoinGroupRequest{
 		Group:                  "g",
@@ -127,7 +129,8 @@ func TestOffsetDeleteDeduplicatesPartitions(t *testing.T) {
 
 // Many sessions expire together when a process that runs many consumers is killed.
 func TestMassSessionExpiryBoundsTopicLookups(t *testing.T) {
-	const members, topics = 300, 5000
+	const topics = 5000
+	members := shortOr(20, 300)
 	s := newMachineHarness()
 	partitions := map[string]int32{}
 	for i := range topics {
@@ -177,6 +180,7 @@ func TestReconciliationDoesNotInvalidateMetadataHash(t *testing.T) {
 
 // Each Tick must do bounded work, because it blocks the shard's other requests.
 func TestOffsetExpiryScanIsIncremental(t *testing.T) {
+	testtier.Slow(t)
 	const groups, topics = 100, 1000
 	s := newMachineHarness()
 	for i := range groups {

@@ -213,7 +213,7 @@ func (s *streamsModel) converge() {
 }
 
 func TestStreamsModelKeepsTasksExclusiveAndConverges(t *testing.T) {
-	for seed := range uint64(40) {
+	for seed := range shortOr[uint64](4, 40) {
 		s := newStreamsModel(t, seed)
 		for range 600 {
 			s.step()

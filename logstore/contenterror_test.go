@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"minikafka/internal/lib/vfs"
+	"minikafka/internal/testutil/testtier"
 	"minikafka/protocol"
 )
 
@@ -99,6 +100,7 @@ func TestCompactionRemovesSupersededRecordEvenIfBatchGrows(t *testing.T) {
 }
 
 func TestExcessiveBatchGrowthMakesPartitionUncleanable(t *testing.T) {
+	testtier.Slow(t)
 	requireCompactionFails(t, newDirtyLog(t, expandingBatch(t, 36<<20), "a"), 1)
 }
 

@@ -78,7 +78,7 @@ func recoveryOutcome(t testing.TB, fs vfs.FS, original, corrupted []byte) (resul
 // The test corrupts each byte of a log in turn. Recovery may truncate only the unflushed last
 // batch.
 func TestRecoveryNeverSilentlyTruncatesCorruption(t *testing.T) {
-	for _, flushed := range []int{0, 2, 4} {
+	for _, flushed := range shortOr([]int{2}, []int{0, 2, 4}) {
 		mem, data, ends := crashWithFourBatches(t, flushed)
 		for pos := range data {
 			fs := mem.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepAll})
@@ -118,7 +118,7 @@ func batchStartPosition(ends []int, pos int) int {
 }
 
 func TestTruncatedFileLosesOnlyItsUnsyncedTail(t *testing.T) {
-	for _, flushed := range []int{0, 2, 4} {
+	for _, flushed := range shortOr([]int{2}, []int{0, 2, 4}) {
 		mem, data, ends := crashWithFourBatches(t, flushed)
 		for size := range data {
 			fs := mem.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepAll})

@@ -37,7 +37,7 @@ func captureLogState(t *testing.T, l *Log) (s logState) {
 
 // The test opens the same random logs with fast recovery and with full recovery.
 func TestFastRecoveryMatchesFullRecovery(t *testing.T) {
-	for seed := range uint64(15) {
+	for seed := range shortOr[uint64](4, 15) {
 		w := newCompactionHarness(t, seed)
 		w.s.scheduler.stop()
 		for range 60 {

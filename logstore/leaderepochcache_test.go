@@ -20,12 +20,13 @@ func TestLeaderEpochsRecoveredAfterCrashAtEveryOperation(t *testing.T) {
 	open := func(fs vfs.FS) (*Store, error) {
 		return Open(context.Background(), Options{FS: fs, Dirs: []string{"/d"}, NodeID: 1})
 	}
-	for _, options := range []vfs.CrashOptions{
-		{Unsynced: vfs.KeepNone},
-		{Unsynced: vfs.KeepAll},
+	crashOptions := []vfs.CrashOptions{
 		{Unsynced: vfs.KeepRandom, Seed: 1},
 		{Unsynced: vfs.KeepRandom, Seed: 2},
-	} {
+		{Unsynced: vfs.KeepNone},
+		{Unsynced: vfs.KeepAll},
+	}
+	for _, options := range shortOr(crashOptions[:1], crashOptions) {
 		mem := vfs.NewMem()
 		crashes := map[string]*vfs.Mem{}
 		s, err := open(vfs.Faulty(mem, func(op vfs.Op, path string, _ int) error {

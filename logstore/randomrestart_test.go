@@ -83,7 +83,7 @@ func (w *restartHarness) restart() {
 
 // The records and all state derived from them must be identical after each restart.
 func TestLogStateSurvivesRandomRestarts(t *testing.T) {
-	for seed := range uint64(40) {
+	for seed := range shortOr[uint64](5, 40) {
 		w := &restartHarness{newCompactionHarness(t, seed), fmt.Sprintf("seed %d:", seed)}
 		w.s.scheduler.stop()
 		for range 6 {

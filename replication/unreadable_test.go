@@ -44,6 +44,10 @@ func (n *testNode) startWithUnreadableFiles(disk vfs.FS, unreadable []string) *P
 }
 
 func TestNoSetOfUnreadableFilesLosesRecords(t *testing.T) {
+	step := 1
+	if testing.Short() {
+		step = 7 // An odd step varies every bit of the set.
+	}
 	for stop, original := range stoppedReplicaDisks(t) {
 		entries, err := original.ReadDir("/d/t-0")
 		require.NoError(t, err)
@@ -53,7 +57,7 @@ func TestNoSetOfUnreadableFilesLosesRecords(t *testing.T) {
 			"last eligible": {Replicas: []int32{1, 2}},
 			"complete peer": {Replicas: []int32{1, 2}, EligibleLeaderReplicas: []int32{2}},
 		} {
-			for set := range 1 << len(entries) {
+			for set := 0; set < 1<<len(entries); set += step {
 				var unreadable []string
 				for i, e := range entries {
 					if set>>i&1 == 1 {

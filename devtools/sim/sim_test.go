@@ -15,9 +15,9 @@ const testFaultPhase = 5 * time.Minute
 
 func TestInvariantsHoldUnderRandomFaults(t *testing.T) {
 	testtier.NoRace(t) // The simulation runs on one goroutine.
-	seeds := []uint64{0, 1}
+	seeds := []uint64{0}
 	if !testing.Short() {
-		seeds = append(seeds, 2, 3, minFiveVoterSeed+3)
+		seeds = append(seeds, 1, 2, 3, minFiveVoterSeed+3)
 	}
 	for _, seed := range seeds {
 		r, err := Run(seed, testFaultPhase)
@@ -31,15 +31,14 @@ func TestInvariantsHoldUnderRandomFaults(t *testing.T) {
 }
 
 func TestDurableClusterKeepsCommittedRecordsInOutages(t *testing.T) {
+	testtier.Slow(t)
 	testtier.NoRace(t) // The simulation runs on one goroutine.
 	r, err := Run(MinDurableSeed+1, testFaultPhase)
 	require.NoError(t, err, strings.Join(r.Trace, "\n"))
 	require.Greater(t, r.Outages, 2)
 	require.Greater(t, r.Acknowledged, 100)
-	if !testing.Short() {
-		again, _ := Run(MinDurableSeed+1, testFaultPhase)
-		require.Equal(t, r, again, "the run must be deterministic")
-	}
+	again, _ := Run(MinDurableSeed+1, testFaultPhase)
+	require.Equal(t, r, again, "the run must be deterministic")
 }
 
 func TestRunIsDeterministicForSeed(t *testing.T) {
