@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -25,7 +26,7 @@ import (
 )
 
 var (
-	modelRuns = flag.Int("txnmodel.runs", 8, "number of transaction model runs")
+	modelRuns = flag.Int("txnmodel.runs", 0, "number of transaction model runs; 0 means 8, or 2 with -short")
 	modelSeed = flag.Uint64("txnmodel.seed", 0, "first seed of the transaction model; 0 derives it from the clock")
 	modelLog  = flag.Bool("txnmodel.log", false, "show the brokers' logs")
 )
@@ -256,8 +257,12 @@ func TestTransactionsMatchModelUnderCrashes(t *testing.T) {
 	if seed == 0 {
 		seed = uint64(time.Now().UnixNano()) % 1_000_000
 	}
+	runs := cmp.Or(*modelRuns, 8)
+	if *modelRuns == 0 && testing.Short() {
+		runs = 2
+	}
 	transactions, crashes, kinds := 0, 0, map[string]int{}
-	for i := range *modelRuns {
+	for i := range runs {
 		s := seed + uint64(i)
 		ok := t.Run(fmt.Sprintf("seed=%d", s), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -275,7 +280,7 @@ func TestTransactionsMatchModelUnderCrashes(t *testing.T) {
 		}
 	}
 	t.Logf("%d transactions, %d broker starts, seeds %d to %d: %v",
-		transactions, crashes, seed, seed+uint64(*modelRuns)-1, kinds)
+		transactions, crashes, seed, seed+uint64(runs)-1, kinds)
 }
 
 // run executes one simulation and returns the number of transactions per outcome.

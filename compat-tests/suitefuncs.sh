@@ -212,12 +212,12 @@ stop_broker() {
 
 alerts() {
   promtool test rules docs/alerts_test.yml &&
-    go test -count=1 -tags prometheus -run TestEachPrometheusAlertRuleFires ./broker
+    go test -count=1 -tags prometheus -run TestEachPrometheusAlertRuleFires ./broker/integration/api
 }
 
 dashboards() {
   # shellcheck disable=SC2086 # FILES is a list
-  go test -count=1 -v -tags prometheus -run TestDashboardPanelsHaveData ./broker \
+  go test -count=1 -v -tags prometheus -run TestDashboardPanelsHaveData ./broker/integration/api \
     -dashboards "$([ -n "${FILES:-}" ] && realpath $FILES | xargs)"
 }
 

@@ -121,7 +121,7 @@ var brokerMutants = []mutant{ //nolint:gochecknoglobals // immutable table
 		old:     "if stale == nil || len(missing) <= unreadable {",
 		new:     "if stale == nil || len(missing) >= unreadable {",
 		test:    "TestRemountedStaleDiskFailsStartup",
-		testPkg: "broker",
+		testPkg: "broker/integration/cluster",
 	},
 	{
 		breaks: "a corrupt index does not take a log directory offline",
@@ -207,7 +207,7 @@ var brokerMutants = []mutant{ //nolint:gochecknoglobals // immutable table
 		old:     "c.uncleanShutdown = []int32{b.ID}",
 		new:     "c.uncleanShutdown = nil",
 		test:    "TestLeaderWithCorruptLogResignsAndRejoinsISR",
-		testPkg: "broker",
+		testPkg: "broker/integration/cluster",
 	},
 	{
 		breaks: "recovering one log does not block replication of other partitions",
@@ -384,7 +384,7 @@ var brokerMutants = []mutant{ //nolint:gochecknoglobals // immutable table
 		old:     "otherNode && h.Quorum == nil",
 		new:     "otherNode",
 		test:    "TestPerBrokerDynamicConfigWorksOnEveryBroker",
-		testPkg: "broker",
+		testPkg: "broker/integration/cluster",
 	},
 	{
 		breaks: "a delayed produce response names the new leader after a leader change",
@@ -399,7 +399,7 @@ var brokerMutants = []mutant{ //nolint:gochecknoglobals // immutable table
 		old:     "\t\tif m.leaderChanged(image) {",
 		new:     "\t\tif false && m.leaderChanged(image) {",
 		test:    "TestTxnMarkerIsRetriedOnNewLeader",
-		testPkg: "broker",
+		testPkg: "broker/integration/cluster",
 	},
 	{
 		breaks:  "advancing the test clock does not expire broker sessions",
@@ -415,7 +415,7 @@ var brokerMutants = []mutant{ //nolint:gochecknoglobals // immutable table
 		old:     "if !isUser {",
 		new:     "if !isUser && name == \"\" {",
 		test:    "TestDelegationTokenAuthenticatesAsOwner",
-		testPkg: "broker",
+		testPkg: "broker/integration/api",
 	},
 	{
 		breaks:  "a client authenticated by a delegation token cannot create tokens",
@@ -423,7 +423,7 @@ var brokerMutants = []mutant{ //nolint:gochecknoglobals // immutable table
 		old:     "case c.sasl != nil && c.sasl.byToken:",
 		new:     "case c.sasl != nil && c.sasl.byToken && !c.sasl.authenticated:",
 		test:    "TestDelegationTokenAuthenticatesAsOwner",
-		testPkg: "broker",
+		testPkg: "broker/integration/api",
 	},
 	{
 		breaks:  "replication respects the throttle rate",
@@ -431,7 +431,7 @@ var brokerMutants = []mutant{ //nolint:gochecknoglobals // immutable table
 		old:     "t.debtUntil = t.debtUntil.Add(",
 		new:     "t.debtUntil = now.Add(0 * ",
 		test:    "TestReplicationThrottleLimitsReassignmentRate",
-		testPkg: "broker",
+		testPkg: "broker/integration/cluster",
 	},
 	{
 		breaks: "a killed broker remains an eligible leader",

@@ -10,11 +10,12 @@ var mirrorMutants = []mutant{ //nolint:gochecknoglobals // immutable table
 		test:   "TestDivergenceKeepsLocalRecords",
 	},
 	{
-		breaks: "the cut of a failover excludes the local abort markers",
-		pkg:    "replication/mirror",
-		old:    "b.MaxTimestamp() != p.spec.SinceMs {",
-		new:    "b.MaxTimestamp() == p.spec.SinceMs {",
-		test:   "TestFailoverAndFailbackKeepOffsetsAndTransactions",
+		breaks:  "the cut of a failover excludes the local abort markers",
+		pkg:     "replication/mirror",
+		old:     "b.MaxTimestamp() != p.spec.SinceMs {",
+		new:     "b.MaxTimestamp() == p.spec.SinceMs {",
+		test:    "TestFailoverAndFailbackKeepOffsetsAndTransactions",
+		testPkg: "broker/integration/cluster",
 	},
 	{
 		breaks: "a new checksum does not hide corruption at the source",

@@ -22,7 +22,7 @@ var quorumMutants = []mutant{ //nolint:gochecknoglobals // immutable table
 		old:     "c.loader.applied.expireWrites(math.MaxInt64)",
 		new:     "c.loader.applied.expireWrites(math.MinInt64)",
 		test:    "TestActiveControllerStopsWithPendingWrite",
-		testPkg: "brokertest",
+		testPkg: "broker/integration/cluster",
 	},
 	{
 		breaks: "a takeover rejects a node.id that belongs to a broker",

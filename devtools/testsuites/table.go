@@ -94,9 +94,11 @@ func tierSuites() []suite {
 		// the guides' examples, the type check for other platforms and the limits on untrusted input.
 		slowInCI = `./logstore ./replication/... ./controller/... ./groupcoord/... ./handlers ` +
 			`./internal/server/txncoord ./internal/server/sharecoord/... ./internal/server/schemaregistry/... ` +
-			`./internal/admin/undelete ./cmd/minikafka ./devtools/archtest ./protocol ./internal/lib/schemaformat`
-		// brokertest runs all components of a node together.
-		raceInCI = `./brokertest ./replication/... ./broker/internal/...`
+			`./broker/integration/registry ./internal/admin/undelete ./cmd/minikafka ./devtools/archtest ` +
+			`./broker ./protocol ./internal/lib/schemaformat`
+		// brokertest and the integration tests run all components of a node together.
+		raceInCI = `./brokertest ./broker/integration/api ./broker/integration/cluster ./broker/integration/faults ` +
+			`./replication/... ./broker/internal/...`
 	)
 	return []suite{{
 		name: "gen", doc: "Generated files are current", load: exclusive,
@@ -154,7 +156,7 @@ func tierSuites() []suite {
 }
 
 const (
-	matrixTests     = `go test -count=1 -timeout 0 ./internal/testutil/testcluster `
+	matrixTests     = `go test -count=1 -timeout 0 ./broker/integration/faults `
 	storageMatrix   = matrixTests + `-run TestStorageFaultMatrix`
 	processesMatrix = `compat_test -tags storagefaults ./faults/storagefaults -run TestStorageFaultMatrixOfProcesses`
 	durableRuntime  = matrixTests + `-run TestRuntimeFaultMatrix -runtime.durable `

@@ -377,6 +377,7 @@ func TestHandlerPanicClosesOnlyItsConnection(t *testing.T) {
 }
 
 func TestFragmentedFramesAreReassembled(t *testing.T) {
+	t.Parallel()
 	var mu sync.Mutex
 	var got []int
 	h := startServer(t, func(_ context.Context, _ *handlers.Request, body kmsg.Request) handlers.Result {

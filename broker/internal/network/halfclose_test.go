@@ -48,6 +48,7 @@ func TestHalfClosedClientReceivesAllResponses(t *testing.T) {
 		"within a request": encodeRequest(0, metadataRequest())[:10],
 	} {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			// Long enough to trigger the disconnect probe.
 			h := startServer(t, delayedFetchHandler(50*time.Millisecond))
 			nc := h.dial()

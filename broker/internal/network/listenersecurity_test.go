@@ -65,6 +65,7 @@ func TestClientAuthWithoutTruststoreLogsWarning(t *testing.T) {
 }
 
 func TestLockedTruststoreIsReportedAndDoesNotReplaceReadableOne(t *testing.T) {
+	t.Parallel()
 	withPassword := func(password string) *config.Values {
 		return config.New(map[string]string{
 			"ssl.keystore.location":   "../../../internal/server/security/testdata/PKCS12.keystore",

@@ -7,6 +7,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 	"time"
 
@@ -50,6 +51,7 @@ func (*fileSource) Release()                            {}
 // Response parts arrive intact and in order, whether they are coalesced, sent individually or sent
 // with sendfile.
 func TestResponseWriterPreservesPartOrder(t *testing.T) {
+	t.Parallel()
 	f, err := os.Create(filepath.Join(t.TempDir(), "records"))
 	require.NoError(t, err)
 	defer func() { _ = f.Close() }()
@@ -65,9 +67,10 @@ func TestResponseWriterPreservesPartOrder(t *testing.T) {
 	sizes := []int{
 		0, 1, 61, 200, maxCoalescedPartBytes - 1, maxCoalescedPartBytes, maxCoalescedPartBytes + 1, 30_000, 200_000,
 	}
+	var want, got []byte
 	for range 200 {
 		var parts []protocol.ResponsePart
-		var want []byte
+		want = want[:0]
 		for range 1 + rng.IntN(40) {
 			n := sizes[rng.IntN(len(sizes))]
 			from := rng.IntN(len(content) - n + 1)
@@ -80,7 +83,7 @@ func TestResponseWriterPreservesPartOrder(t *testing.T) {
 		}
 		sent := make(chan error, 1)
 		go func() { sent <- s.writeParts(parts) }()
-		got := make([]byte, len(want))
+		got = slices.Grow(got[:0], len(want))[:len(want)]
 		_, err := io.ReadFull(client, got)
 		require.NoError(t, err)
 		require.NoError(t, <-sent)

@@ -24,6 +24,7 @@ import (
 	"minikafka/internal/spec/mirrorspec"
 	"minikafka/internal/spec/registryspec"
 	"minikafka/internal/spec/topics"
+	"minikafka/internal/testutil/testtier"
 )
 
 // memoryLog is a log with the state that its records produce.
@@ -82,7 +83,11 @@ func (l *memoryLog) add(t testing.TB, subject, text string) *version {
 // TestRandomHistoriesNeverReuseAnID mixes changes with compaction, the loss of any records, and copies.
 func TestRandomHistoriesNeverReuseAnID(t *testing.T) {
 	subjects := []string{"a", "b", ":.x:a", ":.y:a"}
-	for seed := range uint64(150) {
+	seeds := uint64(150)
+	if testing.Short() {
+		seeds = 30
+	}
+	for seed := range seeds {
 		rng := rand.New(rand.NewPCG(seed, 0))
 		origin := logOrigin{topicID: "0"}
 		l := newMemoryLog(origin)
@@ -172,6 +177,10 @@ func sampleRecord(i int) coordinator.Record {
 }
 
 func TestMemoryEstimateCoversTheHeap(t *testing.T) {
+	records := 4000
+	if testing.Short() {
+		records = 1000
+	}
 	liveBytes := func() int {
 		var stats runtime.MemStats
 		runtime.GC()
@@ -194,7 +203,7 @@ func TestMemoryEstimateCoversTheHeap(t *testing.T) {
 		},
 	} {
 		before, m := liveBytes(), newMachine(logOrigin{})
-		for i := range 4000 {
+		for i := range records {
 			require.NoError(t, m.Replay(int64(i), -1, record(i)))
 		}
 		live := liveBytes() - before
@@ -247,6 +256,7 @@ func send(s *Service, method, uri, body string) *registryspec.Response {
 }
 
 func TestMemoryLimitRejectsGrowthButNotReadsOrDeletions(t *testing.T) {
+	testtier.Slow(t)
 	s := startService(t, new(coordinator.MemLog), 16<<20)
 	account := s.o.Memory.Account(membudget.Schemas)
 	register := func(i int) *registryspec.Response {

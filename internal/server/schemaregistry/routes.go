@@ -218,3 +218,14 @@ func (c *call) setPathParameter(name, value string) error {
 	}
 	return nil
 }
+
+// PublicRoutes returns the method and the path of each route of the REST API, such as "GET /subjects".
+// A test uses it to check the authorization of every route.
+func PublicRoutes() (all []string) {
+	for _, r := range routes() {
+		if !r.isInternal {
+			all = append(all, r.method+" "+r.path)
+		}
+	}
+	return all
+}

@@ -36,6 +36,9 @@ type Starter struct {
 	SkipFsync bool
 	// SkewableClocks makes Cluster.SkewClock affect running nodes from its first call on.
 	SkewableClocks bool
+	// InternalPartitions, if positive, is the default number of partitions of the coordinators' topics.
+	// Creating the 50 partitions of one such topic costs more than starting a broker.
+	InternalPartitions int
 }
 
 // WithoutTasks returns a Starter whose brokers accept the configs of background tasks, but run none.
@@ -90,6 +93,36 @@ func (s Starter) StartIn(t testing.TB, dir string, properties ...string) *Broker
 	return b
 }
 
+// TryStart starts a broker with the given options, and returns the error of its start. It sets o.Config
+// to the development defaults and the properties. The default log directory suits only an in-memory
+// o.FS. The broker stops when the test finishes; since its disk may have failed, errors are then ignored.
+func TryStart(t testing.TB, o broker.Options, properties ...string) (*broker.Broker, error) {
+	t.Helper()
+	values, _, err := config.Load(config.Sources{
+		Defaults:  config.DevDefaults("/unused"),
+		Overrides: append([]string{"listeners=PLAINTEXT://127.0.0.1:0"}, properties...),
+	})
+	if err != nil {
+		t.Fatalf("invalid properties: %v", err)
+	}
+	o.Config = values
+	b, err := broker.New(o)
+	if err != nil {
+		t.Fatalf("invalid options: %v", err)
+	}
+	if err := b.Start(t.Context()); err != nil {
+		return nil, err
+	}
+	t.Cleanup(func() { _ = b.Stop(context.Background()) })
+	return b, nil
+}
+
+// TryStartOnFS is [TryStart] with a file system as the only option.
+func TryStartOnFS(t testing.TB, fsys vfs.FS, properties ...string) (*broker.Broker, error) {
+	t.Helper()
+	return TryStart(t, broker.Options{FS: fsys}, properties...)
+}
+
 func stopBroker(t testing.TB, b *Broker, name string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), stopTimeout)
@@ -122,6 +155,11 @@ func (s Starter) tryStart(
 ) (*Broker, error) {
 	defaults = maps.Clone(defaults)
 	defaults[config.DeletedTopicRetentionMs.Name()] = "0"
+	if s.InternalPartitions > 0 {
+		for _, topic := range []string{"offsets.topic", "transaction.state.log", "share.coordinator.state.topic"} {
+			defaults[topic+".num.partitions"] = fmt.Sprint(s.InternalPartitions)
+		}
+	}
 	values, warnings, err := config.Load(config.Sources{Defaults: defaults, Overrides: properties})
 	if err != nil {
 		return nil, err

@@ -1,0 +1,101 @@
+package api
+
+import (
+	"net/http"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"minikafka/broker"
+	"minikafka/internal/testutil/testclient"
+)
+
+const enableTestAPI = "minikafka.http.test.api.enable=true"
+
+func TestClockEndpointAdvancesBrokerTime(t *testing.T) {
+	t.Parallel()
+	b := startHTTPBroker(t, broker.Options{}, "minikafka.http.listeners=127.0.0.1:0", enableTestAPI)
+	c := testclient.New(t, b.Endpoints()[0].Address())
+	testclient.CreateTopic(t, c, "t", 1)
+	testclient.ProduceRange(t, c, "t", 0, 1)
+	status, response := callTestAPI(t, b, http.MethodGet, "/clock", "")
+	require.Equal(t, http.StatusOK, status)
+	require.Contains(t, response, `{"aheadMs":0,"now":"`+time.Now().UTC().Format("2006-01-02T"))
+	status, response = callTestAPI(t, b, http.MethodPost, "/clock", `{"advanceMs":691200000}`)
+	require.Equal(t, http.StatusOK, status)
+	require.Contains(t, response,
+		`{"aheadMs":691200000,"now":"`+time.Now().Add(8*24*time.Hour).UTC().Format("2006-01-02T"))
+	require.Eventually(t, func() bool {
+		starts, err := kadm.NewClient(c).ListStartOffsets(t.Context(), "t")
+		require.NoError(t, err)
+		at, _ := starts.Lookup("t", 0)
+		return at.Offset == 1
+	}, 30*time.Second, 10*time.Millisecond, "retention must delete the eight-day-old record")
+	for _, bad := range []string{
+		`{"advanceMs":0}`, `{"advanceMs":-1}`, `{"advanceMs":99999999999999}`, `{"advance":"8d"}`, ``,
+	} {
+		status, response = callTestAPI(t, b, http.MethodPost, "/clock", bad)
+		require.Equal(t, http.StatusBadRequest, status, "%s: %s", bad, response)
+	}
+	status, _ = callTestAPI(t, b, http.MethodDelete, "/clock", "")
+	require.Equal(t, http.StatusMethodNotAllowed, status)
+}
+
+func TestResetEndpointRestoresInitialState(t *testing.T) {
+	t.Parallel()
+	b := startHTTPBroker(t, broker.Options{Topics: []broker.Topic{{
+		Name:       "initial",
+		Partitions: 2,
+		Replicas:   1,
+	}}}, "minikafka.http.listeners=127.0.0.1:0", enableTestAPI)
+	addr := b.Endpoints()[0].Address()
+	for round := range 3 { // Every round must start from the same state.
+		// Check before the consumer group creates __consumer_offsets.
+		require.Equal(t, map[string]int{"initial": 2}, testclient.PartitionCounts(t, testclient.New(t, addr)))
+		c, err := kgo.NewClient(kgo.SeedBrokers(addr), kgo.ConsumerGroup("g"), kgo.ConsumeTopics("t", "initial"),
+			kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.MetadataMinAge(10*time.Millisecond))
+		require.NoError(t, err)
+		testclient.CreateTopic(t, c, "t", 1)
+		for _, topic := range []string{"t", "initial"} {
+			require.NoError(t, c.ProduceSync(t.Context(), &kgo.Record{Topic: topic, Value: []byte("v")}).FirstErr())
+		}
+		for read := 0; read < 2; {
+			fetches := c.PollFetches(t.Context())
+			require.NoError(t, fetches.Err())
+			fetches.EachRecord(func(r *kgo.Record) {
+				require.Zero(t, r.Offset)
+				read++
+			})
+		}
+		require.NoError(t, c.CommitUncommittedOffsets(t.Context()))
+		c.Close()
+		_, response := callTestAPI(t, b, http.MethodPost, "/faults", `{"api":"Metadata","disconnect":"before"}`)
+		require.Contains(t, response, `"disconnect"`)
+		startedAt := time.Now()
+		status, response := callTestAPI(t, b, http.MethodPost, "/reset", "")
+		require.Equal(t, http.StatusNoContent, status, response)
+		t.Logf("round %d: reset in %s", round, time.Since(startedAt))
+		groups, err := kadm.NewClient(testclient.New(t, addr)).ListGroups(t.Context())
+		require.NoError(t, err)
+		require.Empty(t, groups)
+	}
+}
+
+func TestTestAPIIsDisabledByDefault(t *testing.T) {
+	t.Parallel()
+	b := starter().Start(t, "minikafka.http.listeners=127.0.0.1:0")
+	c := testclient.New(t, b.Addr)
+	testclient.CreateTopic(t, c, "t", 1)
+	for _, path := range []string{"/faults", "/clock", "/reset", "/snapshot", "/restore"} {
+		for _, method := range []string{http.MethodGet, http.MethodPost, http.MethodDelete} {
+			status, response := callTestAPI(t, b.Broker, method, path, `{"disconnect":"before","advanceMs":1}`)
+			require.Equal(t, http.StatusForbidden, status)
+			require.Contains(t, response, enableTestAPI)
+		}
+	}
+	require.Zero(t, time.Until(b.Clock().Now()).Truncate(time.Second))
+	testclient.ProduceRange(t, c, "t", 0, 1)
+}

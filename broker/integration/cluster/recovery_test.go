@@ -1,0 +1,129 @@
+package cluster
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/broker"
+	"minikafka/config"
+	"minikafka/internal/testutil/testclient"
+	"minikafka/internal/testutil/testcluster"
+)
+
+// Node 1 generates the cluster ID of a static quorum and is the standalone node of a dynamic one.
+func TestRollingDiskReplacementKeepsQuorumAndRecords(t *testing.T) {
+	t.Parallel()
+	for name, start := range map[string]func(*testing.T) *testcluster.Cluster{
+		"static": func(t *testing.T) *testcluster.Cluster { return starter().StartStaticQuorum(t, 3) },
+		"standalone": func(t *testing.T) *testcluster.Cluster {
+			c := starter().StartDynamicQuorum(t, 3)
+			for id := 2; id <= 3; id++ {
+				c.StartNode(id)
+				addVoter(t, c, 1, id)
+			}
+			return c
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			c := start(t)
+			client := testclient.ManualPartitioning(t, c)
+			testclient.CreateAssignedTopic(t, client, "a", nil, []int32{1, 2, 3})
+			testclient.ProduceValues(t, client, "a", "x", "y")
+			for id := 1; id <= 3; id++ {
+				dir := c.Node(id).Dir
+				c.KillNode(id)
+				testclient.AwaitPartition(t, c, id%3+1, "a", "the killed broker leaves the ISR",
+					testclient.Excludes(int32(id)))
+				require.NoError(t, os.RemoveAll(dir))
+				c.StartNode(id)
+				testclient.AwaitPartition(t, c, id, "a", "all replicas are in sync", testclient.FullyReplicated)
+			}
+			require.Equal(t, []string{"x", "y"}, testclient.ConsumeValues(t, c, "a", 2))
+		})
+	}
+}
+
+func TestControllerRefetchesLostMetadataLog(t *testing.T) {
+	t.Parallel()
+	c := starter().StartStaticQuorum(t, 3)
+	client := testclient.ManualPartitioning(t, c)
+	testclient.CreateAssignedTopic(t, client, "a", nil, []int32{2})
+	testclient.ProduceValues(t, client, "a", "x")
+	dir := c.Node(2).Dir
+	c.StopNode(2)
+	require.NoError(t, os.RemoveAll(filepath.Join(dir, "__cluster_metadata-0")))
+	c.StartNode(2)
+	require.Equal(t, []string{"x"}, testclient.ConsumeValues(t, c, "a", 1))
+}
+
+func TestRecoverQuorumKeepsSurvivorsRecords(t *testing.T) {
+	t.Parallel()
+	c := starter().StartStaticQuorum(t, 3)
+	client := testclient.ManualPartitioning(t, c)
+	testclient.CreateAssignedTopic(t, client, "a", nil, []int32{1, 2, 3})
+	testclient.CreateAssignedTopic(t, client, "gone", nil, []int32{1, 2})
+	testclient.ProduceValues(t, client, "a", "x", "y")
+	testclient.AwaitPartition(t, c, 3, "gone", "topic exists",
+		func(kmsg.MetadataResponseTopicPartition) bool { return true })
+	dirs, properties := []string{c.Node(1).Dir, c.Node(2).Dir}, config.DevDefaults(c.Node(3).Dir)
+	properties["node.id"] = "3"
+	options := broker.Options{Config: config.New(properties)}
+	_, err := broker.RecoverQuorum(t.Context(), options, true)
+	require.ErrorContains(t, err, "still running")
+	c.PartitionNetwork(3, 1) // The survivor must not learn that the others fail.
+	c.PartitionNetwork(3, 2)
+	for id := 1; id <= 3; id++ {
+		c.KillNode(id)
+	}
+	c.HealNetwork()
+	for _, dir := range dirs {
+		require.NoError(t, os.RemoveAll(dir))
+	}
+
+	plan, err := broker.RecoverQuorum(t.Context(), options, true)
+	require.NoError(t, err)
+	require.Equal(t, []int32{1, 2}, plan.RemovedVoters)
+	require.Equal(t, []string{"gone-0"}, plan.Unreplicated)
+	c.StartNode(3)
+	c.StartNodes(1, 2)
+	testclient.AwaitPartition(t, c, 3, "a", "all replicas are in sync", testclient.FullyReplicated)
+	testclient.AwaitPartition(t, c, 3, "a", "no lost leader epoch is reused",
+		func(p kmsg.MetadataResponseTopicPartition) bool {
+			return p.LeaderEpoch >= 1000
+		})
+	require.Equal(t, []string{"x", "y"}, testclient.ConsumeValues(t, c, "a", 2))
+	voters, _ := quorumMembers(t, c, 3)
+	require.Equal(t, []int32{1, 2, 3}, voters)
+}
+
+// The restored copy has a clean shutdown marker, and its broker is the partition's last leader.
+func TestRolledBackLastLeaderIsNotElected(t *testing.T) {
+	t.Parallel()
+	c := starter().StartWithDedicatedController(t, 3)
+	testclient.CreateAssignedTopic(t, testclient.ManualPartitioning(t, c), "a", nil, []int32{1, 2})
+	testclient.ProduceValues(t, testclient.ManualPartitioning(t, c), "a", "x")
+	dir, backup := c.Node(1).Dir, t.TempDir()
+	c.StopNode(1)
+	require.NoError(t, os.CopyFS(backup, os.DirFS(dir)))
+	c.StartNode(1)
+	testclient.AwaitPartition(t, c, 1, "a", "both replicas are in sync",
+		func(p kmsg.MetadataResponseTopicPartition) bool {
+			return len(p.ISR) == 2
+		})
+	testclient.ProduceValues(t, testclient.ManualPartitioning(t, c), "a", "y")
+	c.StopNode(2)
+	c.StopNode(1)
+	require.NoError(t, os.RemoveAll(dir))
+	require.NoError(t, os.CopyFS(dir, os.DirFS(backup)))
+	c.StartNode(1)
+	c.StartNode(2)
+	testclient.AwaitPartition(t, c, 2, "a", "partition has no leader",
+		func(p kmsg.MetadataResponseTopicPartition) bool {
+			return p.Leader == -1
+		})
+}

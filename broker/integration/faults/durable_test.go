@@ -1,0 +1,210 @@
+package faults
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/internal/spec/topics"
+	"minikafka/internal/testutil/testcluster"
+	"minikafka/protocol"
+)
+
+// These tests block fsyncs instead of timing them.
+
+// durableMode is the config that makes a whole cluster durable.
+const durableMode = "log.flush.interval.messages=1"
+
+// longLag keeps followers in the ISR while their fsyncs are blocked.
+const longLag = "replica.lag.time.max.ms=3600000"
+
+// createPartitions creates a topic whose partitions all have the replicas 1, 2 and 3.
+func (s *storageTest) createPartitions(name string, count int32, flushMessages string) {
+	topic := kmsg.CreateTopicsRequestTopic{
+		Topic: name, NumPartitions: -1, ReplicationFactor: -1,
+		Configs: []kmsg.CreateTopicsRequestTopicConfig{{Name: "flush.messages", Value: &flushMessages}},
+	}
+	for i := range count {
+		topic.ReplicaAssignment = append(topic.ReplicaAssignment,
+			kmsg.CreateTopicsRequestTopicReplicaAssignment{Partition: i, Replicas: []int32{1, 2, 3}})
+	}
+	req := kmsg.NewPtrCreateTopicsRequest()
+	req.Topics = append(req.Topics, topic)
+	resp, err := req.RequestWith(s.t.Context(), s.client)
+	require.NoError(s.t, err)
+	require.Zero(s.t, resp.Topics[0].ErrorCode)
+	s.await(func(_ context.Context, c *assert.CollectT) { require.NoError(c, <-s.startProduce(name, count, -1)) })
+}
+
+// startProduce sends one request with a record for each partition to node 1, on a new connection. The
+// channel receives the first error or nil.
+func (s *storageTest) startProduce(topic string, partitions int32, acks int16) <-chan error {
+	req := kmsg.NewPtrProduceRequest()
+	req.Version = 9
+	req.Acks = acks
+	req.TimeoutMillis = int32(faultTimeout.Milliseconds())
+	req.Topics = []kmsg.ProduceRequestTopic{{Topic: topic}}
+	var b protocol.Builder
+	b.Reset(protocol.NoProducer())
+	b.Append(time.Now().UnixMilli(), nil, []byte("v"), nil)
+	batch, _ := b.AppendTo(nil) // Encoding an uncompressed batch cannot fail.
+	for i := range partitions {
+		req.Topics[0].Partitions = append(req.Topics[0].Partitions,
+			kmsg.ProduceRequestTopicPartition{Partition: i, Records: batch})
+	}
+	client := &protocol.Client{ID: "test", Address: s.Node(1).Addr, Timeout: faultTimeout}
+	result := make(chan error, 1)
+	go func() {
+		defer client.Close()
+		resp, err := client.Do(s.t.Context(), req)
+		for i := int32(0); err == nil && i < partitions; i++ {
+			err = kerr.ErrorForCode(resp.(*kmsg.ProduceResponse).Topics[0].Partitions[i].ErrorCode)
+		}
+		result <- err
+	}()
+	return result
+}
+
+// blockSyncs blocks the fsyncs of a topic's files on the three brokers. resume is indexed by node ID.
+func (s *storageTest) blockSyncs(topic string) (resume [4]func()) {
+	for id := 1; id <= 3; id++ {
+		resume[id] = s.DelayDisk(id, testcluster.DiskDelay{Path: "/" + topic + "-", SyncOnly: true})
+		s.t.Cleanup(resume[id])
+	}
+	return resume
+}
+
+func (s *storageTest) awaitBlockedSyncs(perNode int) {
+	s.t.Helper()
+	s.await(func(_ context.Context, c *assert.CollectT) {
+		for id := 1; id <= 3; id++ {
+			require.Equal(c, perNode, s.DelayedOperations(id), "node %d", id)
+		}
+	})
+}
+
+// All fsyncs of a request are outstanding at the same time on all replicas, so it takes as long as one.
+func TestDurableRequestSyncsAllPartitionsAndReplicasConcurrently(t *testing.T) {
+	const partitions = 40
+	s := startStorageTest(t, longLag)
+	s.createPartitions("durable", partitions, "1")
+	resume := s.blockSyncs("durable")
+	result := s.startProduce("durable", partitions, -1)
+	s.awaitBlockedSyncs(partitions)
+	for id := 1; id <= 3; id++ {
+		require.Empty(t, result)
+		resume[id]()
+	}
+	require.NoError(t, <-result)
+}
+
+func TestBlockedSyncsDelayOnlyTheirOwnTopic(t *testing.T) {
+	s := startStorageTest(t, longLag)
+	s.createPartitions("blocked", 1, "1")
+	s.createPartitions("durable", 1, "1")
+	s.createPartitions("buffered", 1, "9223372036854775807")
+	resume := s.blockSyncs("blocked")
+	acksAll := s.startProduce("blocked", 1, -1)
+	s.awaitBlockedSyncs(1)
+	acksOne := s.startProduce("blocked", 1, 1)
+	produceToOthers := func() {
+		for range 10 {
+			require.NoError(t, <-s.startProduce("buffered", 1, -1))
+			require.NoError(t, <-s.startProduce("durable", 1, -1))
+		}
+	}
+	produceToOthers()
+	require.Empty(t, acksOne, "acks=1 waits for the leader")
+	resume[1]()
+	require.NoError(t, <-acksOne)
+	resume[2]()
+	produceToOthers()
+	require.Empty(t, acksAll, "acks=all waits for every in-sync replica")
+	resume[3]()
+	require.NoError(t, <-acksAll)
+}
+
+func TestDurableDeleteRecordsWaitsForTheSyncsOfEachReplica(t *testing.T) {
+	s := startStorageTest(t, longLag)
+	s.createPartitions("durable", 1, "1")
+	deleteAll := func(timeout time.Duration) error {
+		req := kmsg.NewPtrDeleteRecordsRequest()
+		req.TimeoutMillis = int32(timeout.Milliseconds())
+		req.Topics = []kmsg.DeleteRecordsRequestTopic{
+			{Topic: "durable", Partitions: []kmsg.DeleteRecordsRequestTopicPartition{{Offset: -1}}},
+		}
+		resp, err := req.RequestWith(t.Context(), s.client.Broker(1))
+		require.NoError(t, err)
+		return kerr.ErrorForCode(resp.Topics[0].Partitions[0].ErrorCode)
+	}
+	for id := 1; id <= 3; id++ {
+		require.NoError(t, <-s.startProduce("durable", 1, -1))
+		resume := s.DelayDisk(id, testcluster.DiskDelay{Path: "log-start-offset-checkpoint", SyncOnly: true})
+		t.Cleanup(resume)
+		require.ErrorIs(t, deleteAll(2*time.Second), kerr.RequestTimedOut, "node %d has not synced", id)
+		resume()
+		require.NoError(t, deleteAll(faultTimeout))
+	}
+}
+
+// Each fsync outlasts the progress check of ADR 0032, and the run outlasts the time to remove a follower.
+func TestEquallySlowSyncsCauseNoSelfRepair(t *testing.T) {
+	s := startStorageTest(t, "replica.lag.time.max.ms=60000")
+	s.createPartitions("durable", 1, "1")
+	for id := 1; id <= 3; id++ {
+		delay := testcluster.DiskDelay{Path: "/durable-", SyncOnly: true, Delay: 1500 * time.Millisecond}
+		defer s.DelayDisk(id, delay)()
+	}
+	for range 24 {
+		require.NoError(t, <-s.startProduce("durable", 1, -1))
+		req := kmsg.NewPtrMetadataRequest()
+		req.Topics = []kmsg.MetadataRequestTopic{{Topic: new("durable")}}
+		resp, err := req.RequestWith(t.Context(), s.client.Broker(1))
+		require.NoError(t, err)
+		require.Len(t, resp.Topics[0].Partitions[0].ISR, 3)
+		require.Zero(t, resp.Topics[0].Partitions[0].LeaderEpoch)
+	}
+}
+
+func TestDurableModeAppliesToCoordinatorTopics(t *testing.T) {
+	s := startStorageTest(t, durableMode, longLag, "offsets.topic.num.partitions=1",
+		"transaction.state.log.num.partitions=1", "share.coordinator.state.topic.num.partitions=1",
+		"offsets.commit.timeout.ms=120000")
+	s.createTopic("t")
+	for keyType, topic := range []string{topics.ConsumerOffsets, topics.TransactionState, topics.ShareGroupState} {
+		s.await(func(ctx context.Context, c *assert.CollectT) {
+			find := kmsg.NewPtrFindCoordinatorRequest() // It creates the topic.
+			find.CoordinatorType = int8(keyType)
+			find.CoordinatorKeys = []string{"group:AAAAAAAAQACEAAAAAAAAAA:0"}
+			_, err := find.RequestWith(ctx, s.client.SeedBrokers()[0])
+			require.NoError(c, err)
+			described, err := s.admin.DescribeTopicConfigs(ctx, topic)
+			require.NoError(c, err)
+			values := map[string]string{}
+			for _, config := range described[0].Configs {
+				values[config.Key] = config.MaybeValue()
+			}
+			require.Equal(c, "1", values["flush.messages"], topic)
+		})
+	}
+	var offsets kadm.Offsets
+	offsets.AddOffset("t", 0, 1, -1)
+	s.await(func(ctx context.Context, c *assert.CollectT) {
+		require.NoError(c, s.admin.CommitAllOffsets(ctx, "group", offsets))
+	})
+	resume := s.blockSyncs(topics.ConsumerOffsets)
+	result := make(chan error, 1)
+	go func() { result <- s.admin.CommitAllOffsets(t.Context(), "group", offsets) }()
+	s.awaitBlockedSyncs(1)
+	for id := 1; id <= 3; id++ {
+		require.Empty(t, result)
+		resume[id]()
+	}
+	require.NoError(t, <-result)
+}

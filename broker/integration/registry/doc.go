@@ -1,0 +1,2 @@
+// Package registry tests the schema registry in running brokers.
+package registry
