@@ -7,8 +7,8 @@ import (
 )
 
 // These lookups reveal whether a topic exists only to authorized clients. Handlers that must match
-// a different error order in Kafka read the image directly. The authorization tests in brokertest
-// call every API without permissions.
+// a different error order in Kafka read the image directly. The authorization tests in
+// broker/integration/api call every API without permissions.
 
 // authorizedTopic authorizes op on the named topic and returns it. It fails with
 // ErrTopicAuthorization or ErrUnknownTopic.

@@ -110,6 +110,10 @@ func (n *network) closeNodeConns(id int) {
 // dialer returns the dial function for a node. Dials fail once alive returns false.
 func (n *network) dialer(from int, alive func() bool) func(context.Context, string, string) (net.Conn, error) {
 	return func(ctx context.Context, network, address string) (net.Conn, error) {
+		// The exit detector of a killed node would retry ECONNRESET every millisecond.
+		if !alive() {
+			return nil, syscall.ENETDOWN
+		}
 		n.mu.Lock()
 		c := &conn{network: n, from: from, address: address, link: linkKey(from, n.owners[address])}
 		n.mu.Unlock()
