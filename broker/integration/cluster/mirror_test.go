@@ -16,7 +16,6 @@ import (
 
 	"minikafka/internal/spec/mirrorspec"
 	"minikafka/internal/testutil/testcluster"
-	"minikafka/internal/testutil/testtier"
 )
 
 const (
@@ -272,7 +271,6 @@ func TestCopyFollowsSourceLogStart(t *testing.T) {
 
 func TestSourceFailuresKeepLocalRecords(t *testing.T) {
 	t.Parallel()
-	testtier.Slow(t)
 	east, west := startSites(t)
 	east.produce(east.newClient(), "a", "b")
 	west.createCopy(east)
