@@ -91,6 +91,7 @@ func importRules() []importRule {
 		// No other rule allows internal/testutil, so the binary cannot link it.
 		{"internal/testutil/...", clientSide + "broker"},
 		{"brokertest", clientSide + embedding + "internal/testutil/..."},
+		{"broker/integration/...", ""}, // These packages have only tests.
 	}
 }
 
