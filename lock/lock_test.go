@@ -54,7 +54,7 @@ func newFixture(t *testing.T, addrs ...string) *fixture {
 
 func startFixture(t *testing.T, properties ...string) *fixture {
 	t.Helper()
-	return newFixture(t, testcluster.WithoutTasks().Start(t, properties...).Addr)
+	return newFixture(t, testcluster.WithoutTasksOrFsync().Start(t, properties...).Addr)
 }
 
 func (f *fixture) acquire() *Lock {
@@ -467,7 +467,7 @@ func TestHeartbeatsDoNotRenewLease(t *testing.T) {
 func TestHolderKeepsLockWhenCoordinatorMoves(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
-	cluster := testcluster.WithoutTasks().StartWithDedicatedController(
+	cluster := testcluster.WithoutTasksOrFsync().StartWithDedicatedController(
 		t, 3, "offsets.topic.replication.factor=3", "offsets.topic.num.partitions=1",
 	)
 	f := newFixture(t, cluster.Addrs()...)
@@ -542,7 +542,7 @@ func TestListOmitsLocksThatThePrincipalMayNotDescribe(t *testing.T) {
 
 func TestBrokerReportsLockMetricsInsteadOfLag(t *testing.T) {
 	t.Parallel()
-	b := testcluster.WithoutTasks().Start(t, "minikafka.http.listeners=127.0.0.1:0")
+	b := testcluster.WithoutTasksOrFsync().Start(t, "minikafka.http.listeners=127.0.0.1:0")
 	f := newFixture(t, b.Addr)
 	require.NoError(t, f.acquire().Release())
 	held := f.acquire()

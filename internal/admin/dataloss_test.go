@@ -8,14 +8,14 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"minikafka/brokertest"
 	"minikafka/internal/admin"
+	"minikafka/internal/testutil/testcluster"
 )
 
 func TestInternalTopicKeepsReplicasAndRecordsWithoutForce(t *testing.T) {
 	t.Parallel()
 	const topic = "__minikafka_state"
-	client, err := kgo.NewClient(kgo.SeedBrokers(brokertest.StartWithSingleController(t, 2).Addrs()...))
+	client, err := kgo.NewClient(kgo.SeedBrokers(testcluster.WithoutTasksOrFsync().StartWithSingleController(t, 2).Addrs()...))
 	require.NoError(t, err)
 	defer client.Close()
 	c, ctx := admin.NewCluster(client), t.Context()
@@ -39,7 +39,7 @@ func TestInternalTopicKeepsReplicasAndRecordsWithoutForce(t *testing.T) {
 
 func TestChangesThatBlockInternalTopicsNeedForce(t *testing.T) {
 	t.Parallel()
-	client, err := kgo.NewClient(kgo.SeedBrokers(brokertest.StartWithSingleController(t, 1).Addrs()...))
+	client, err := kgo.NewClient(kgo.SeedBrokers(testcluster.WithoutTasksOrFsync().StartWithSingleController(t, 1).Addrs()...))
 	require.NoError(t, err)
 	defer client.Close()
 	c := admin.NewCluster(client)

@@ -22,7 +22,7 @@ func TestGroupInCorruptPartitionIsNotReportedAsMissing(t *testing.T) {
 	t.Parallel()
 	const onePartition = "offsets.topic.num.partitions=1"
 	dir := t.TempDir()
-	b := testcluster.WithoutTasks().StartIn(t, dir, onePartition)
+	b := testcluster.WithoutTasksOrFsync().StartIn(t, dir, onePartition)
 	b.CreateTopic("t", 1)
 	c := newHealthClient(t, b.Addr)
 	_, err := c.Group(t.Context(), "g")
@@ -40,7 +40,7 @@ func TestGroupInCorruptPartitionIsNotReportedAsMissing(t *testing.T) {
 	require.NoError(t, b.Stop(t.Context()))
 
 	require.NoError(t, os.Truncate(filepath.Join(dir, topics.ConsumerOffsets+"-0", "00000000000000000000.log"), 0))
-	c = newHealthClient(t, testcluster.WithoutTasks().StartIn(t, dir, onePartition).Addr)
+	c = newHealthClient(t, testcluster.WithoutTasksOrFsync().StartIn(t, dir, onePartition).Addr)
 	require.EventuallyWithT(t, func(collect *assert.CollectT) {
 		_, err := c.Group(t.Context(), "g")
 		assert.ErrorIs(collect, err, ErrUnavailable)

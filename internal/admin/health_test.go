@@ -53,7 +53,7 @@ func TestHealthFromStandardAPIsMatchesNodeSnapshots(t *testing.T) {
 
 func TestHealthIsUnknownWithoutDescribeOnCluster(t *testing.T) {
 	t.Parallel()
-	b := testcluster.WithoutTasks().Start(
+	b := testcluster.WithoutTasksOrFsync().Start(
 		t, "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
 	)
 	r, err := newHealthClient(t, b.Addr).Health(t.Context())

@@ -24,7 +24,7 @@ import (
 // the third expire once.
 func TestShareDeliveryAppearsInMetricsDiagnosticsAndHealth(t *testing.T) {
 	t.Parallel()
-	b := testcluster.WithoutTasks().Start(t, "minikafka.http.listeners=127.0.0.1:0",
+	b := testcluster.WithoutTasksOrFsync().Start(t, "minikafka.http.listeners=127.0.0.1:0",
 		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
 		"allow.everyone.if.no.acl.found=true")
 	b.CreateTopic("queue", 1)
@@ -116,7 +116,7 @@ func TestShareDeliveryAppearsInMetricsDiagnosticsAndHealth(t *testing.T) {
 
 func TestDiagnoseShareGroupReportsMissingStateTopic(t *testing.T) {
 	t.Parallel()
-	b := testcluster.WithoutTasks().Start(
+	b := testcluster.WithoutTasksOrFsync().Start(
 		t, "share.coordinator.state.topic.replication.factor=3", "offsets.topic.num.partitions=1",
 	)
 	b.CreateTopic("queue", 1)

@@ -48,7 +48,7 @@ func TestTransactionOfOfflineCoordinatorIsNotAbortedAsHanging(t *testing.T) {
 
 func TestHiddenTransactionIsNotAbortedAsHanging(t *testing.T) {
 	t.Parallel()
-	b := testcluster.WithoutTasks().Start(t, "allow.everyone.if.no.acl.found=true",
+	b := testcluster.WithoutTasksOrFsync().Start(t, "allow.everyone.if.no.acl.found=true",
 		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer")
 	c := newHealthClient(t, b.Addr)
 	createTopicOn(t, c, "1", 1)

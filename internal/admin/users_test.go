@@ -10,7 +10,7 @@ import (
 
 func TestSetPasswordRejectsUnresolvedPlaceholder(t *testing.T) {
 	t.Parallel()
-	c := newHealthClient(t, testcluster.WithoutTasks().Start(t).Addr)
+	c := newHealthClient(t, testcluster.WithoutTasksOrFsync().Start(t).Addr)
 	_, err := c.SetPassword(t.Context(), "alice", "${ALICE_PASSWORD}")
 	require.ErrorIs(t, err, ErrInvalidArgument)
 	require.NotContains(t, err.Error(), "ALICE_PASSWORD")

@@ -8,6 +8,7 @@ import (
 )
 
 func TestClusterAutoscaleDryRunAndInvalidFlags(t *testing.T) {
+	t.Parallel()
 	s := startBrokerAndCLI(t)
 	require.Contains(t, s.run("", "topic", "create", "orders", "-p", "10"), "Created")
 	for args, want := range map[string]string{

@@ -9,7 +9,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"minikafka/brokertest"
 	"minikafka/internal/admin/backup"
 )
 
@@ -46,7 +45,7 @@ func TestBackupRestoresClusterWithACLsQuotasAndOffsets(t *testing.T) {
 	require.Regexp(t, "Restored 1 topic(?s:.*)Deny ACLs", s.runLine("backup restore 1 --topic orders --as copy"))
 	require.Equal(t, "a\nb\nc\n", s.runLine("consume copy -o value"))
 
-	open := newTestCLI(t, brokertest.Start(t).Addr)
+	open := newTestCLI(t, startBroker(t).Addr)
 	require.Regexp(t, "no authorizer(?s:.*)--skip acls\nstatus 1", open.runLine("backup restore latest"))
 	require.NotContains(t, open.runLine("topic list"), "orders")
 	require.Contains(t, open.runLine("backup restore latest --skip acls"), "Restored 1 topic")

@@ -15,6 +15,7 @@ import (
 )
 
 func TestBalanceCommandsRejectInvalidInput(t *testing.T) {
+	t.Parallel()
 	s := startBrokerAndCLI(t)
 	for line, want := range map[string]string{
 		"cluster balance --rate fast":           "invalid --rate fast.*\nstatus 2",
@@ -42,6 +43,7 @@ func TestBalanceCommandsRejectInvalidInput(t *testing.T) {
 }
 
 func TestCordonedBrokerReceivesNoPartitions(t *testing.T) {
+	t.Parallel()
 	s := startBrokerAndCLI(t)
 	require.Equal(t, "Cordoned broker 1.\n", s.run("", "broker", "cordon", "1"))
 	require.Regexp(t, `(?m)^1 .* \(cordoned\)$`, s.run("", "cluster", "info"))

@@ -17,7 +17,6 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"minikafka/brokertest"
 	"minikafka/internal/admin"
 	"minikafka/lock"
 )
@@ -43,7 +42,8 @@ func readBundle(t *testing.T, name string) map[string]string {
 }
 
 func TestBundleHasNoSecretsOrRecords(t *testing.T) {
-	b := brokertest.Start(t, "listeners=PLAINTEXT://127.0.0.1:0,SASL_PLAINTEXT://127.0.0.1:0",
+	t.Parallel()
+	b := startBroker(t, "listeners=PLAINTEXT://127.0.0.1:0,SASL_PLAINTEXT://127.0.0.1:0",
 		"sasl.enabled.mechanisms=PLAIN", "ssl.key.password=PLANTED-key",
 		"listener.name.sasl_plaintext.plain.sasl.jaas.config=PlainLoginModule required user_a=PLANTED-jaas;",
 		"sasl.oauthbearer.jwks.endpoint.url=https://u:PLANTED-url@127.0.0.1:1/keys",

@@ -21,6 +21,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"minikafka/broker/brokertasks"
 	"minikafka/brokertest"
 	"minikafka/internal/testutil/testcluster"
 	"minikafka/internal/testutil/testtier"
@@ -32,17 +33,36 @@ type testCLI struct {
 	broker string
 }
 
+// starter starts brokers that run the background tasks and skip fsync.
+func starter() testcluster.Starter {
+	return testcluster.Starter{NewTasks: brokertasks.New, SkipFsync: true}
+}
+
+// startBroker starts a broker whose coordinators' topics have 3 partitions instead of 50.
+func startBroker(t *testing.T, properties ...string) *testcluster.Broker {
+	t.Helper()
+	return starter().Start(t, append([]string{
+		"offsets.topic.num.partitions=3", "transaction.state.log.num.partitions=3",
+		"share.coordinator.state.topic.num.partitions=3",
+	}, properties...)...)
+}
+
 func startBrokerAndCLI(t *testing.T, properties ...string) testCLI {
 	t.Helper()
-	return newTestCLI(t, brokertest.Start(t, properties...).Addr)
+	return newTestCLI(t, startBroker(t, properties...).Addr)
 }
 
-func newTestCLI(t *testing.T, broker string) testCLI {
+func newTestCLI(t *testing.T, broker string) testCLI { return testCLI{t, broker} }
+
+// newTestCLIFromEnv returns a testCLI whose commands find their broker in the environment. The test must
+// not be parallel.
+func newTestCLIFromEnv(t *testing.T, broker string) testCLI {
 	t.Setenv(brokersEnvVar, broker)
-	return testCLI{t, broker}
+	return testCLI{T: t}
 }
 
-func newRootCommand() *cobra.Command {
+// newRootCommand returns the commands with t.broker as the default of --bootstrap-server.
+func (t testCLI) newRootCommand() *cobra.Command {
 	root := &cobra.Command{
 		Use:           "minikafka",
 		SilenceErrors: true,
@@ -50,7 +70,17 @@ func newRootCommand() *cobra.Command {
 		RunE:          func(*cobra.Command, []string) error { return nil },
 	}
 	AddCommands(root)
+	t.setDefaultBroker(root)
 	return root
+}
+
+func (t testCLI) setDefaultBroker(cmd *cobra.Command) {
+	if flag := cmd.Flags().Lookup("bootstrap-server"); flag != nil {
+		require.NoError(t, flag.Value.Set(t.broker))
+	}
+	for _, child := range cmd.Commands() {
+		t.setDefaultBroker(child)
+	}
 }
 
 var slowResponseNotice = regexp.MustCompile(`(?m)^(` + strings.Join([]string{
@@ -77,7 +107,7 @@ func (t testCLI) run(input string, args ...string) string {
 }
 
 func (t testCLI) execute(ctx context.Context, input string, out, stderr *bytes.Buffer, args ...string) error {
-	root := newRootCommand()
+	root := t.newRootCommand()
 	root.SetIn(strings.NewReader(input))
 	root.SetOut(out)
 	root.SetErr(stderr)
@@ -88,12 +118,14 @@ func (t testCLI) execute(ctx context.Context, input string, out, stderr *bytes.B
 // TestCommandScripts runs the commands in testdata/*.txt, with a new broker for each file. Lines
 // after the command line are its standard input.
 func TestCommandScripts(t *testing.T) {
+	t.Parallel()
 	word := regexp.MustCompile(`'[^']*'|\S+`)
 	files, err := filepath.Glob("testdata/*.txt")
 	require.NoError(t, err)
 	require.NotEmpty(t, files)
 	for _, file := range files {
 		t.Run(strings.TrimSuffix(filepath.Base(file), ".txt"), func(t *testing.T) {
+			t.Parallel()
 			s := startBrokerAndCLI(t)
 			normalizers := []struct {
 				pattern *regexp.Regexp
@@ -128,7 +160,8 @@ func TestUnreachableBootstrapServerFailsFastWithHint(t *testing.T) {
 }
 
 func TestUnreachableAdvertisedAddressIsReported(t *testing.T) {
-	b := brokertest.Start(t, "advertised.listeners=PLAINTEXT://127.0.0.1:1")
+	t.Parallel()
+	b := startBroker(t, "advertised.listeners=PLAINTEXT://127.0.0.1:1")
 	s := newTestCLI(t, b.BoundAddress("PLAINTEXT").String())
 	file := filepath.Join(t.TempDir(), "client.properties")
 	require.NoError(t, os.WriteFile(file, []byte("delivery.timeout.ms=2500\n"), 0o600))
@@ -141,7 +174,8 @@ func TestUnreachableAdvertisedAddressIsReported(t *testing.T) {
 }
 
 func TestClusterCommandsReportStatusAndBrokerFailure(t *testing.T) {
-	nodes := brokertest.StartWithSingleController(t, 3)
+	t.Parallel()
+	nodes := starter().StartWithSingleController(t, 3)
 	s := newTestCLI(t, nodes.Node(1).Addr)
 	require.Regexp(t, `(?m)^2 +127.0.0.1:\d+ +0 +0 +0 B +\S+ .B +/`, s.run("", "cluster", "info"))
 	require.Regexp(t, `(?m)^1 +leader +\d+ +0 +0s ago$`, s.run("", "cluster", "quorum"))
@@ -163,10 +197,11 @@ func TestClusterCommandsReportStatusAndBrokerFailure(t *testing.T) {
 }
 
 func TestCommandConfigFromFlagOrEnvironment(t *testing.T) {
-	s := startBrokerAndCLI(t, "listeners=SASL_PLAINTEXT://127.0.0.1:0", "security.inter.broker.protocol=SASL_PLAINTEXT",
+	b := startBroker(t, "listeners=SASL_PLAINTEXT://127.0.0.1:0", "security.inter.broker.protocol=SASL_PLAINTEXT",
 		"sasl.mechanism.inter.broker.protocol=PLAIN",
 		"sasl.enabled.mechanisms=PLAIN",
 		`listener.name.sasl_plaintext.plain.sasl.jaas.config=PlainLoginModule required username=a password=b user_a=b;`)
+	s := newTestCLIFromEnv(t, b.Addr)
 	file := filepath.Join(t.TempDir(), "client.properties")
 	write := func(password string) {
 		require.NoError(t, os.WriteFile(file, []byte("security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\n"+
@@ -184,7 +219,8 @@ func TestCommandConfigFromFlagOrEnvironment(t *testing.T) {
 }
 
 func TestUserAndACLCommandsControlAccess(t *testing.T) {
-	b := brokertest.Start(t, "listeners=PLAINTEXT://127.0.0.1:0,SASL_PLAINTEXT://127.0.0.1:0",
+	t.Parallel()
+	b := startBroker(t, "listeners=PLAINTEXT://127.0.0.1:0,SASL_PLAINTEXT://127.0.0.1:0",
 		"sasl.enabled.mechanisms=SCRAM-SHA-256",
 		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS")
 	s := newTestCLI(t, b.BoundAddress("PLAINTEXT").String())
@@ -248,6 +284,7 @@ func (f *backgroundConsumer) awaitOutput() string {
 }
 
 func TestConsumeFollowWaitsForTopicAndNewRecords(t *testing.T) {
+	t.Parallel()
 	s := startBrokerAndCLI(t)
 	f := s.startConsumer("consume", "orders", "-n", "3")
 	require.Contains(t, s.run("", "topic", "create", "orders", "-p", "2"), "Created")
@@ -258,6 +295,7 @@ func TestConsumeFollowWaitsForTopicAndNewRecords(t *testing.T) {
 }
 
 func TestConsumeGroupResumesFromCommittedOffsets(t *testing.T) {
+	t.Parallel()
 	s := startBrokerAndCLI(t)
 	require.Regexp(t, `^created topic .*\n$`, s.run("a\nb\n", "produce", "orders"))
 	require.Equal(t, "a\n", s.run("", "consume", "orders", "-g", "billing", "-n", "1", "-f", `%s\n`))
@@ -273,6 +311,7 @@ func TestConsumeGroupResumesFromCommittedOffsets(t *testing.T) {
 }
 
 func TestConsumeAndProduceJSONRoundTrip(t *testing.T) {
+	t.Parallel()
 	s := startBrokerAndCLI(t)
 	require.Regexp(t, `^created topic .*\n$`, s.run("", "produce", "from", "\xff\x00", "-k", "k", "-H", "h=\xfe"))
 	require.Empty(t, s.run("", "produce", "from", "{\"a\":\"<é>\"}"))
@@ -283,7 +322,8 @@ func TestConsumeAndProduceJSONRoundTrip(t *testing.T) {
 }
 
 func TestTopicAlterChangesReplicationFactor(t *testing.T) {
-	s := newTestCLI(t, brokertest.StartWithSingleController(t, 3, "offsets.topic.num.partitions=1").Addrs()[0])
+	t.Parallel()
+	s := newTestCLI(t, starter().StartWithSingleController(t, 3, "offsets.topic.num.partitions=1").Addrs()[0])
 	require.Contains(t, s.run("", "topic", "create", "orders", "-p", "3", "-r", "1"), "Created")
 	require.Contains(t, s.run("", "topic", "alter", "orders", "-r", "4"),
 		"failed to alter topic orders to 4 replicas: replication factor must be between 1 and the broker count (3)")
@@ -306,9 +346,10 @@ func TestTopicAlterChangesReplicationFactor(t *testing.T) {
 }
 
 func TestTopicAlterResumesInterruptedReplicationFactorChange(t *testing.T) {
+	t.Parallel()
 	testtier.Slow(t)
 	// Without tasks, as on Apache Kafka, no broker takes over from the command.
-	s := newTestCLI(t, testcluster.WithoutTasks().StartWithSingleController(t, 2, "replica.fetch.max.bytes=2000",
+	s := newTestCLI(t, testcluster.WithoutTasksOrFsync().StartWithSingleController(t, 2, "replica.fetch.max.bytes=2000",
 		"offsets.topic.num.partitions=1", "offsets.topic.replication.factor=2").Addrs()[0])
 	require.Contains(t, s.run("", "topic", "create", "orders", "-p", "1", "-r", "1"), "Created")
 	for range 4 { // The throttle applies between batches.
@@ -337,6 +378,7 @@ func TestTopicAlterResumesInterruptedReplicationFactorChange(t *testing.T) {
 }
 
 func TestConsumeIsolationLevel(t *testing.T) {
+	t.Parallel()
 	s := startBrokerAndCLI(t)
 	require.Regexp(t, `^created topic .*\n$`, s.run("", "produce", "orders", "plain", "--brokers", s.broker))
 	producer, err := kgo.NewClient(kgo.SeedBrokers(s.broker), kgo.TransactionalID("txn"))
@@ -365,16 +407,18 @@ func TestCertificateErrorSuggestsTruststore(t *testing.T) {
 }
 
 func TestUnresponsiveBootstrapServerIsSkipped(t *testing.T) {
+	t.Parallel()
 	paused, err := net.Listen("tcp", "127.0.0.1:0") // Connections succeed but are never served.
 	require.NoError(t, err)
 	defer func() { _ = paused.Close() }()
-	s := newTestCLI(t, paused.Addr().String()+","+brokertest.Start(t).Addr)
+	s := newTestCLI(t, paused.Addr().String()+","+startBroker(t).Addr)
 	require.Contains(t, s.run("", "cluster", "health"), "Cluster is healthy")
 }
 
 func TestTimeoutNamesMissingController(t *testing.T) {
+	t.Parallel()
 	testtier.Slow(t)
-	nodes := brokertest.StartWithDedicatedController(t, 1)
+	nodes := starter().StartWithDedicatedController(t, 1)
 	s := newTestCLI(t, nodes.Node(1).Addr)
 	nodes.KillNode(brokertest.ControllerID)
 	// On an overloaded host, the diagnosis itself can time out.
@@ -386,6 +430,7 @@ func TestTimeoutNamesMissingController(t *testing.T) {
 }
 
 func TestMinISRAboveReplicationFactorWarns(t *testing.T) {
+	t.Parallel()
 	s := startBrokerAndCLI(t)
 	require.Contains(t, s.run("", "topic", "create", "a", "-c", "min.insync.replicas=2"),
 		"exceeds the replication factor of topic a (1)")
@@ -397,7 +442,8 @@ func TestMinISRAboveReplicationFactorWarns(t *testing.T) {
 }
 
 func TestControllerAddressAsBootstrapServerIsReported(t *testing.T) {
-	nodes := brokertest.StartWithSingleController(t, 1)
+	t.Parallel()
+	nodes := starter().StartWithSingleController(t, 1)
 	s := newTestCLI(t, nodes.Node(1).ControllerEndpoints()[0].Address())
 	require.Contains(t, s.run("", "cluster", "health"), "is a controller listener")
 }

@@ -25,6 +25,7 @@ func (h listOffsetsHook) OnBrokerRead(_ kgo.BrokerMetadata, key int16, _ int, _,
 }
 
 func TestConsumeFailsIfEndOffsetIsUnavailable(t *testing.T) {
+	t.Parallel()
 	s := startBrokerAndCLI(t)
 	s.run("", "produce", "orders", "first")
 	var responses atomic.Int32
@@ -44,6 +45,7 @@ func TestConsumeFailsIfEndOffsetIsUnavailable(t *testing.T) {
 }
 
 func TestConsumeFailsIfOpenTransactionWithholdsOtherRecords(t *testing.T) {
+	t.Parallel()
 	s := startBrokerAndCLI(t)
 	s.run("", "topic", "create", "orders", "-p", "1")
 	s.run("", "produce", "refunds", "refund")
@@ -70,6 +72,7 @@ func TestConsumeFailsIfOpenTransactionWithholdsOtherRecords(t *testing.T) {
 }
 
 func TestBlockedOffsetIsLastStableOffset(t *testing.T) {
+	t.Parallel()
 	s := startBrokerAndCLI(t)
 	s.run("", "topic", "create", "orders", "-p", "1")
 	producer := beginTransaction(s, "payments", "orders")
@@ -81,6 +84,7 @@ func TestBlockedOffsetIsLastStableOffset(t *testing.T) {
 }
 
 func TestFencingTokenCannotBeChangedAsOffset(t *testing.T) {
+	t.Parallel()
 	s := startBrokerAndCLI(t)
 	for range 2 {
 		require.Empty(t, s.run("", "lock", "run", "job", "--ttl", "5m", "--", "true"))

@@ -7,6 +7,7 @@ import (
 )
 
 func TestConsumeShareGroupAcknowledgesPrintedRecords(t *testing.T) {
+	t.Parallel()
 	s := startBrokerAndCLI(t)
 	s.run("", "topic", "create", "tasks")
 	s.run("a\nb\nc\nd\n", "produce", "tasks")

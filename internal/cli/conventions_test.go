@@ -10,13 +10,13 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"minikafka/brokertest"
 	"minikafka/config"
 	"minikafka/internal/kclient/properties"
 	"minikafka/internal/testutil/testtier"
 )
 
 func TestProduceAcceptsRecordsUpToTopicLimit(t *testing.T) {
+	t.Parallel()
 	s := startBrokerAndCLI(t)
 	s.run("", "topic", "create", "large", "-c", "max.message.bytes=3MB")
 	require.Empty(t, s.run(strings.Repeat("x", 2e6), "produce", "large"))
@@ -25,8 +25,9 @@ func TestProduceAcceptsRecordsUpToTopicLimit(t *testing.T) {
 }
 
 func TestProduceJSONTimesOutWithoutAcknowledgement(t *testing.T) {
+	t.Parallel()
 	testtier.Slow(t)
-	b := brokertest.Start(t, "advertised.listeners=PLAINTEXT://127.0.0.1:1")
+	b := startBroker(t, "advertised.listeners=PLAINTEXT://127.0.0.1:1")
 	s := newTestCLI(t, b.BoundAddress("PLAINTEXT").String())
 	require.Contains(t,
 		s.run(`{"timestamp":"2999-01-01T00:00:00Z","value":"a"}`, "produce", "orders", "--json", "-X",
@@ -35,6 +36,7 @@ func TestProduceJSONTimesOutWithoutAcknowledgement(t *testing.T) {
 }
 
 func TestConsumeFollowsNewMatchingTopics(t *testing.T) {
+	t.Parallel()
 	testtier.Slow(t)
 	s := startBrokerAndCLI(t)
 	s.run("", "produce", "log-a", "first")
@@ -56,10 +58,10 @@ func TestProfileAppliesOnlyWithoutOtherConnectionSettings(t *testing.T) {
 	t.Setenv("XDG_CONFIG_HOME", t.TempDir())
 	t.Setenv("HOME", t.TempDir())
 	const password = ` pä"ss\word`
-	b := brokertest.Start(
+	b := startBroker(
 		t, "listeners=PLAINTEXT://127.0.0.1:0,SASL_PLAINTEXT://127.0.0.1:0", "sasl.enabled.mechanisms=SCRAM-SHA-512",
 	)
-	s := newTestCLI(t, "")
+	s := newTestCLIFromEnv(t, "")
 	plain, secured := b.BoundAddress("PLAINTEXT").String(), b.BoundAddress("SASL_PLAINTEXT").String()
 	require.Contains(t, s.run(password, "user", "create", "alice", "-b", plain),
 		"security.protocol=SASL_PLAINTEXT\nsasl.mechanism=SCRAM-SHA-512\n")
@@ -111,6 +113,7 @@ func beginTransaction(t testCLI, id, topic string) *kgo.Client {
 }
 
 func TestTransactionAbortFencesProducer(t *testing.T) {
+	t.Parallel()
 	s := startBrokerAndCLI(t)
 	s.run("", "topic", "create", "orders")
 	producer := beginTransaction(s, "payments", "orders")
@@ -125,6 +128,7 @@ func TestTransactionAbortFencesProducer(t *testing.T) {
 }
 
 func TestHangingTransactionIsFoundAndAborted(t *testing.T) {
+	t.Parallel()
 	s := startBrokerAndCLI(t)
 	s.run("", "topic", "create", "orders")
 	beginTransaction(s, "payments", "orders")
@@ -145,6 +149,7 @@ func TestHangingTransactionIsFoundAndAborted(t *testing.T) {
 }
 
 func TestMistakenInputIsReported(t *testing.T) {
+	t.Parallel()
 	s := startBrokerAndCLI(t)
 	s.run("", "topic", "create", "__transaction_state", "--force")
 	for command, want := range map[string]string{
@@ -158,6 +163,7 @@ func TestMistakenInputIsReported(t *testing.T) {
 }
 
 func TestDataLossOnInternalTopicNeedsForce(t *testing.T) {
+	t.Parallel()
 	s := startBrokerAndCLI(t)
 	require.Regexp(t, "is internal .* anyway, add --force\nstatus 1",
 		s.run("", "topic", "create", "orders", "__consumer_offsets"))

@@ -8,12 +8,12 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"minikafka/brokertest"
 	"minikafka/internal/kclient"
 )
 
 func TestDoctorReportsDurability(t *testing.T) {
-	addr := brokertest.StartWithSingleController(t, 2).Node(1).Addr
+	t.Parallel()
+	addr := starter().StartWithSingleController(t, 2).Node(1).Addr
 	s := newTestCLI(t, addr)
 	client, err := kgo.NewClient(kgo.SeedBrokers(addr))
 	require.NoError(t, err)

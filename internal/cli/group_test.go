@@ -7,6 +7,7 @@ import (
 )
 
 func TestGroupResetCommitsNothingIfAnyTopicIsMissing(t *testing.T) {
+	t.Parallel()
 	s := startBrokerAndCLI(t)
 	s.run("", "produce", "orders", "first")
 	require.Contains(t, s.run("", "consume", "orders", "--group", "billing"), "first")

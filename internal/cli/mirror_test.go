@@ -8,12 +8,11 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
-
-	"minikafka/brokertest"
 )
 
 func TestMirrorCommandsReportErrorsWithExitCodes(t *testing.T) {
-	source := brokertest.Start(t)
+	t.Parallel()
+	source := startBroker(t)
 	source.CreateTopic("orders", 1)
 	c := startBrokerAndCLI(t)
 	for _, step := range []struct {
@@ -47,7 +46,8 @@ func TestMirrorCommandsReportErrorsWithExitCodes(t *testing.T) {
 }
 
 func TestMirrorNeedsSourceCredentialsAndNeverPrintsThem(t *testing.T) {
-	source := brokertest.Start(t, "listeners=SASL_PLAINTEXT://127.0.0.1:0,PLAINTEXT://127.0.0.1:0",
+	t.Parallel()
+	source := startBroker(t, "listeners=SASL_PLAINTEXT://127.0.0.1:0,PLAINTEXT://127.0.0.1:0",
 		"sasl.enabled.mechanisms=PLAIN",
 		`listener.name.sasl_plaintext.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required user_mirror="hunter2";`)
 	c := startBrokerAndCLI(t)
@@ -71,7 +71,8 @@ func TestMirrorNeedsSourceCredentialsAndNeverPrintsThem(t *testing.T) {
 }
 
 func TestTopicCommandsMarkReadOnlyTopics(t *testing.T) {
-	source := brokertest.Start(t)
+	t.Parallel()
+	source := startBroker(t)
 	source.CreateTopic("orders", 1)
 	c := startBrokerAndCLI(t)
 	c.runLine("topic create local")

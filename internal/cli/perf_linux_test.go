@@ -17,7 +17,7 @@ func TestPerfPrintsProgressToTerminalUntilInterrupted(t *testing.T) {
 	require.NoError(t, err)
 	defer func() { require.NoError(t, tty.Close()) }()
 	var out bytes.Buffer
-	cmd := newRootCommand()
+	cmd := s.newRootCommand()
 	cmd.SetOut(&out)
 	cmd.SetErr(tty)
 	cmd.SetArgs([]string{"perf", "produce", "--rate", "100", "--duration", "1h"})

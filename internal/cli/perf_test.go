@@ -7,8 +7,6 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
-
-	"minikafka/brokertest"
 )
 
 func (t testCLI) runPerf(args ...string) (m perfResult) {
@@ -20,12 +18,14 @@ func (t testCLI) runPerf(args ...string) (m perfResult) {
 
 // The linger time makes all partitions' batches ready at once.
 func TestPerfProduceStaysWithinSmallRequestLimit(t *testing.T) {
+	t.Parallel()
 	s := startBrokerAndCLI(t, "socket.request.max.bytes=2097164") // message.max.bytes plus 1 MiB.
 	m := s.runPerf("perf", "produce", "-n", "60", "--record-size", "100kB", "-p", "16", "--linger", "1m")
 	require.Equal(t, []int64{60, 0}, []int64{m.Records, m.Errors})
 }
 
 func TestPerfReportsResultsAndDeletesTemporaryTopic(t *testing.T) {
+	t.Parallel()
 	s := startBrokerAndCLI(t)
 	m := s.runPerf("perf", "produce", "-n", "1000", "--record-size", "2kB", "--clients", "3", "-p", "2", "-z", "zstd",
 		"--linger", "1ms")
@@ -44,6 +44,7 @@ func TestPerfReportsResultsAndDeletesTemporaryTopic(t *testing.T) {
 }
 
 func TestPerfProducesAndConsumesExistingTopic(t *testing.T) {
+	t.Parallel()
 	s := startBrokerAndCLI(t)
 	s.run("", "topic", "create", "load", "-p", "3")
 	require.Regexp(t, `^20 records \(200 B\) in \d+\.\d\d s\n\nRECORDS/S +BYTES/S +P50 +P95 +P99 +P999 +MAX\n`,
@@ -53,6 +54,7 @@ func TestPerfProducesAndConsumesExistingTopic(t *testing.T) {
 }
 
 func TestPerfRejectsCountExceedingFreeDiskSpace(t *testing.T) {
+	t.Parallel()
 	// The duration keeps a failure of this test from filling the disk.
 	out := startBrokerAndCLI(t).run("", "perf", "produce", "-n", "1000000000000", "--duration", "100ms")
 	require.Regexp(t, `^--count 1000000000000: records of 1.0 kB would use more than half of a broker's free disk space \(\d.*retention.bytes=1GB\nstatus 1\n$`,
@@ -60,7 +62,8 @@ func TestPerfRejectsCountExceedingFreeDiskSpace(t *testing.T) {
 }
 
 func TestPerfCountsProduceErrors(t *testing.T) {
-	b := brokertest.Start(t, "minikafka.http.listeners=127.0.0.1:0", "minikafka.http.test.api.enable=true")
+	t.Parallel()
+	b := startBroker(t, "minikafka.http.listeners=127.0.0.1:0", "minikafka.http.test.api.enable=true")
 	s := newTestCLI(t, b.Addr)
 	s.run("", "topic", "create", "load")
 	// With this seed, the first Produce request succeeds and the second fails.

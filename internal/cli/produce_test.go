@@ -9,10 +9,11 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"minikafka/brokertest"
+	"minikafka/internal/testutil/testcluster"
 )
 
 func TestCopyDoesNotCommitAbortedRecords(t *testing.T) {
+	t.Parallel()
 	s := startBrokerAndCLI(t)
 	s.run("", "topic", "create", "orders", "copy", "forced")
 	producer := beginTransaction(s, "payments", "orders")
@@ -41,6 +42,7 @@ func TestCopyDoesNotCommitAbortedRecords(t *testing.T) {
 }
 
 func TestPartitionersMatchOtherClients(t *testing.T) {
+	t.Parallel()
 	s := startBrokerAndCLI(t)
 	// librdkafka 2 chose these of 7 partitions for the keys a to h. Its murmur2 and fnv1a partitioners are
 	// compatible with the Java client's and sarama's defaults.
@@ -59,6 +61,7 @@ func TestPartitionersMatchOtherClients(t *testing.T) {
 }
 
 func TestCopyKeepsHeaderNamesThatAreNotUTF8(t *testing.T) {
+	t.Parallel()
 	s := startBrokerAndCLI(t)
 	s.run("", "topic", "create", "orders", "copy")
 	require.Empty(t, s.run("", "produce", "orders", "v", "-H", "a\xff=1", "-H", "b=2"))
@@ -83,11 +86,12 @@ func (f writerFunc) Write(p []byte) (int, error) {
 
 // The test also detects a change of the franz-go log message that retryReporter parses.
 func TestProduceNamesTheErrorThatItRetries(t *testing.T) {
-	b := brokertest.Start(t)
+	t.Parallel()
+	b := startBroker(t)
 	b.CreateTopic("orders", 1)
-	removeFault := b.InjectFault(brokertest.Fault{API: "Produce", Error: "KAFKA_STORAGE_ERROR"})
+	removeFault := b.InjectFault(testcluster.Fault{API: "Produce", Error: "KAFKA_STORAGE_ERROR"})
 	var notices []string
-	root := newRootCommand()
+	root := newTestCLI(t, b.Addr).newRootCommand()
 	root.SetOut(io.Discard)
 	root.SetErr(writerFunc(func(text string) {
 		if strings.Contains(text, "KAFKA_STORAGE_ERROR") {

@@ -13,6 +13,7 @@ import (
 )
 
 func TestConsumeDecodesByDefaultOnlyOnTerminal(t *testing.T) {
+	t.Parallel()
 	tty, err := os.OpenFile("/dev/ptmx", os.O_RDWR, 0)
 	require.NoError(t, err)
 	defer func() { _ = tty.Close() }()
@@ -24,7 +25,7 @@ func TestConsumeDecodesByDefaultOnlyOnTerminal(t *testing.T) {
 		decodes bool
 	}{{logguard.Terminal(tty), "", true}, {logguard.Terminal(tty), "--decode=false", false}, {io.Discard, "", false}} {
 		var stderr bytes.Buffer
-		root := newRootCommand()
+		root := s.newRootCommand()
 		root.SetOut(c.out)
 		root.SetErr(&stderr)
 		root.SetArgs(strings.Fields("consume orders " + c.flag))

@@ -24,6 +24,7 @@ import (
 const orderSchema = `{"type":"record","name":"Order","fields":[{"name":"total","type":"int"}]}`
 
 func TestRecordsRoundTripInEachFormat(t *testing.T) {
+	t.Parallel()
 	s := startBrokerAndCLI(t, brokertest.WithSchemaRegistry)
 	s.run(`"long"`, "schema", "register", "id", "-")
 	s.run(`syntax = "proto3"; message Money { int32 total = 1; }`, "schema", "register", "money", "-")
@@ -66,6 +67,7 @@ func TestRecordsRoundTripInEachFormat(t *testing.T) {
 }
 
 func TestSchemaCommandsExitWithDocumentedStatus(t *testing.T) {
+	t.Parallel()
 	s := startBrokerAndCLI(t, brokertest.WithSchemaRegistry)
 	s.run(orderSchema, "schema", "register", "orders-value", "-")
 	for _, c := range [][3]string{
@@ -102,6 +104,7 @@ func TestSchemaCommandsExitWithDocumentedStatus(t *testing.T) {
 }
 
 func TestBrokersRegisterSchemasOfStateFileAtStartup(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	for name, text := range map[string]string{
 		"order.avsc": orderSchema,
@@ -109,7 +112,7 @@ func TestBrokersRegisterSchemasOfStateFileAtStartup(t *testing.T) {
 	} {
 		require.NoError(t, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600))
 	}
-	cluster := brokertest.StartCluster(t, 3, brokertest.WithSchemaRegistry, "minikafka.apply.source="+dir)
+	cluster := starter().StartCluster(t, 3, brokertest.WithSchemaRegistry, "minikafka.apply.source="+dir)
 	s := newTestCLI(t, cluster.Node(2).Addr)
 	require.Contains(t, s.run("", "schema", "show", "orders-value"), "level FULL.\nVersions: 1\n")
 	require.Equal(t, "No differences.\n", s.run("", "diff", "-f", dir))
@@ -124,7 +127,7 @@ func (w noticeWriter) Write(p []byte) (int, error) {
 }
 
 func TestConsumeNeverSkipsRecordsDuringRegistryOutage(t *testing.T) {
-	target, err := url.Parse(brokertest.Start(t, brokertest.WithSchemaRegistry).SchemaRegistryURL())
+	target, err := url.Parse(startBroker(t, brokertest.WithSchemaRegistry).SchemaRegistryURL())
 	require.NoError(t, err)
 	var isDown atomic.Bool
 	proxy := &httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) { r.SetURL(target) }}
@@ -152,7 +155,7 @@ func TestConsumeNeverSkipsRecordsDuringRegistryOutage(t *testing.T) {
 
 	// The group resumes at that record, and waits for the registry.
 	var out bytes.Buffer
-	root := newRootCommand()
+	root := s.newRootCommand()
 	root.SetOut(&out)
 	root.SetErr(noticeWriter{func(text string) {
 		if strings.Contains(text, "waiting for the schema registry") {
@@ -167,7 +170,7 @@ func TestConsumeNeverSkipsRecordsDuringRegistryOutage(t *testing.T) {
 func TestRegistryCredentialsStayWithTheirURL(t *testing.T) {
 	t.Setenv("XDG_CONFIG_HOME", t.TempDir())
 	t.Setenv("HOME", t.TempDir())
-	s := newTestCLI(t, "")
+	s := newTestCLIFromEnv(t, "")
 	s.run("", "profile", "create", "p", "-b", "kafka", "--schema-registry", "https://a:secret@one",
 		"-X", "bearer.auth.token=secret", "-X", "schema.registry.basic.auth.user.info=a:secret",
 		"-X", "schema.registry.ssl.keystore.password=secret")
@@ -191,6 +194,7 @@ func TestRegistryCredentialsStayWithTheirURL(t *testing.T) {
 }
 
 func TestUnusableRegistrySettingsAffectOnlySchemas(t *testing.T) {
+	t.Parallel()
 	denying := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.WriteHeader(http.StatusUnauthorized)
 	}))
@@ -224,6 +228,7 @@ func TestUnusableRegistrySettingsAffectOnlySchemas(t *testing.T) {
 }
 
 func TestSchemasTopicIsInternalOnlyWithRegistry(t *testing.T) {
+	t.Parallel()
 	s := startBrokerAndCLI(t, brokertest.WithSchemaRegistry)
 	require.Contains(t, s.run("", "topic", "create", "_schemas"), "is internal")
 	s.run(orderSchema, "schema", "register", "o", "-")
@@ -244,7 +249,8 @@ func TestSchemasTopicIsInternalOnlyWithRegistry(t *testing.T) {
 }
 
 func TestImportRecoversLostIDsOfDivergedRegistry(t *testing.T) {
-	source := brokertest.Start(t, brokertest.WithSchemaRegistry)
+	t.Parallel()
+	source := startBroker(t, brokertest.WithSchemaRegistry)
 	run := func(b, stdin, command string) string {
 		return newTestCLI(t, b).run(stdin, strings.Fields(command)...)
 	}
@@ -258,7 +264,7 @@ func TestImportRecoversLostIDsOfDivergedRegistry(t *testing.T) {
 	require.NoError(t, os.WriteFile(file, []byte(run(source.Addr, "", "consume _schemas")), 0o600))
 	for _, from := range []string{"--from " + source.SchemaRegistryURL(), "--from-file " + file} {
 		// As after a failover, a producer has registered a lost schema again under a much higher ID.
-		b := brokertest.Start(t, brokertest.WithSchemaRegistry)
+		b := startBroker(t, brokertest.WithSchemaRegistry)
 		run(b.Addr, `"int"`, "schema register common -")
 		run(b.Addr, "", "schema mode late --set IMPORT")
 		body := `{"id":1000,"version":1,"schema":` + strconv.Quote(orderSchema) + `}`
@@ -286,6 +292,7 @@ func TestImportRecoversLostIDsOfDivergedRegistry(t *testing.T) {
 }
 
 func TestExportOfUnparsableInheritedSchemaHasNoDifferences(t *testing.T) {
+	t.Parallel()
 	s := startBrokerAndCLI(t, brokertest.WithSchemaRegistry)
 	const state = "version: 1\nschemas: {bad: {versions: [{version: 1, type: avro, schema: '\"nosuchtype\"'}]}}"
 	require.Regexp(t, `(?s)nosuchtype.*status 1`, s.run(state, "diff", "-f", "-"), "this registry lacks it")

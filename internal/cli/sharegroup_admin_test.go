@@ -11,6 +11,7 @@ import (
 )
 
 func TestGroupCommandsManageShareGroups(t *testing.T) {
+	t.Parallel()
 	s := startBrokerAndCLI(t)
 	s.run("", "produce", "orders", "first", "second", "third")
 	client, err := kgo.NewClient(kgo.SeedBrokers(s.broker))
@@ -38,6 +39,7 @@ func TestGroupCommandsManageShareGroups(t *testing.T) {
 }
 
 func TestShareGroupLagIsUnknownWithoutEveryStartOffset(t *testing.T) {
+	t.Parallel()
 	s := startBrokerAndCLI(t)
 	s.run("", "topic", "create", "orders", "-p", "3")
 	s.run("", "produce", "orders", "-p", "0", "a", "b")
@@ -68,6 +70,7 @@ func TestShareGroupLagIsUnknownWithoutEveryStartOffset(t *testing.T) {
 }
 
 func TestDeleteOffsetsOfShareGroup(t *testing.T) {
+	t.Parallel()
 	s := startBrokerAndCLI(t)
 	client, err := kgo.NewClient(kgo.SeedBrokers(s.broker))
 	require.NoError(t, err)

@@ -11,6 +11,7 @@ import (
 )
 
 func TestGroupCommandsManageStreamsGroups(t *testing.T) {
+	t.Parallel()
 	s := startBrokerAndCLI(t)
 	client, err := kgo.NewClient(kgo.SeedBrokers(s.broker))
 	require.NoError(t, err)

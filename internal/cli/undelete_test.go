@@ -10,23 +10,20 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"minikafka/brokertest"
 	"minikafka/internal/admin/restore"
 	"minikafka/internal/admin/undelete"
 )
 
 const retainDeletedTopics = "minikafka.deleted.topic.retention.ms=3600000"
 
-// waitForUndeleteHints keeps commands from omitting their hints on a busy host. The test must not be parallel.
-func waitForUndeleteHints(t *testing.T) {
-	previous := undeleteHintTimeout
-	undeleteHintTimeout = time.Minute
-	t.Cleanup(func() { undeleteHintTimeout = previous })
+func TestMain(m *testing.M) {
+	undeleteHintTimeout = time.Minute // Commands would omit their hints on a busy host.
+	m.Run()
 }
 
 func TestDeleteAndUndeleteCommands(t *testing.T) {
-	waitForUndeleteHints(t)
-	b := brokertest.Start(t, retainDeletedTopics)
+	t.Parallel()
+	b := startBroker(t, retainDeletedTopics)
 	s := newTestCLI(t, b.Addr)
 	for _, step := range [][2]string{
 		{"topic undelete orders", `no broker has a deleted topic "orders".*\nstatus 4`},
@@ -61,8 +58,8 @@ func TestDeleteAndUndeleteCommands(t *testing.T) {
 }
 
 func TestDeletedTopicCommandsReportBrokerThatIsDown(t *testing.T) {
-	waitForUndeleteHints(t)
-	c := brokertest.StartWithSingleController(t, 2, retainDeletedTopics)
+	t.Parallel()
+	c := starter().StartWithSingleController(t, 2, retainDeletedTopics)
 	s := newTestCLI(t, c.Node(1).Addr)
 	require.Contains(t, s.run("", "topic", "create", "a", "b", "-p", "2"), "Created")
 	c.StopNode(2)
@@ -78,8 +75,8 @@ func TestDeletedTopicCommandsReportBrokerThatIsDown(t *testing.T) {
 }
 
 func TestCommandsAccountForIncompleteUndelete(t *testing.T) {
-	waitForUndeleteHints(t)
-	b := brokertest.Start(t, retainDeletedTopics)
+	t.Parallel()
+	b := startBroker(t, retainDeletedTopics)
 	s := newTestCLI(t, b.Addr)
 	for _, command := range []string{"topic create orders", "produce orders tea", "topic delete orders"} {
 		require.NotContains(t, s.run("", strings.Fields(command)...), "status")
@@ -120,8 +117,8 @@ func TestCommandsAccountForIncompleteUndelete(t *testing.T) {
 }
 
 func TestDeletionAndDecommissionSayWhatCannotBeUndeleted(t *testing.T) {
-	waitForUndeleteHints(t)
-	c := brokertest.StartWithSingleController(t, 2, retainDeletedTopics, "offsets.topic.num.partitions=1",
+	t.Parallel()
+	c := starter().StartWithSingleController(t, 2, retainDeletedTopics, "offsets.topic.num.partitions=1",
 		"offsets.topic.replication.factor=1")
 	s := newTestCLI(t, c.Node(1).Addr)
 	for _, step := range [][2]string{

@@ -12,7 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"minikafka/brokertest"
+	"minikafka/internal/web"
 )
 
 // awaitDiagnostics polls the diagnostics of the resource at path until they contain all substrings.
@@ -93,7 +93,7 @@ func TestDiagnosticsReportEmptyGroupAndOutOfRangeOffset(t *testing.T) {
 
 func TestDiagnosticsReportOfflineBroker(t *testing.T) {
 	t.Parallel()
-	nodes := brokertest.StartWithSingleController(t, 2)
+	nodes := web.Starter().StartWithSingleController(t, 2)
 	s := startConsoleForBroker(t, nodes.Node(1).Addr)
 	s.createTopic("unreplicated", 2) // Each broker hosts one partition.
 	two := "2"

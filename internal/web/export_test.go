@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"minikafka/brokertest"
+	"minikafka/internal/web"
 )
 
 // exportedRecord is a decoded line of a JSON export. Nil fields represent null.
@@ -201,7 +201,7 @@ func TestExportAbortsConnectionOnMidStreamError(t *testing.T) {
 }
 
 func TestExportRetriesAfterLeaderChange(t *testing.T) {
-	b := brokertest.Start(t, "minikafka.http.test.api.enable=true", "minikafka.http.listeners=127.0.0.1:0")
+	b := web.StartBroker(t, "minikafka.http.test.api.enable=true", "minikafka.http.listeners=127.0.0.1:0")
 	s := startConsoleForBroker(t, b.Addr)
 	s.createTopic("t", 1)
 	s.produce(&kgo.Record{Topic: "t", Value: []byte("tea")})

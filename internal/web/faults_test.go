@@ -22,7 +22,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"minikafka/brokertest"
 	"minikafka/internal/admin"
 	"minikafka/protocol"
 )
@@ -56,7 +55,7 @@ func (d *hangingProduceConn) Read(b []byte) (int, error) {
 
 func TestProduceHandlerReturnsOnCancelWhenBrokerHangs(t *testing.T) {
 	t.Parallel()
-	b := brokertest.Start(t)
+	b := StartBroker(t)
 	sent := make(chan struct{})
 	c := New(Options{
 		Broker: func() string { return b.Addr }, AuthorizeWrite: func(*http.Request) error { return nil },
@@ -134,7 +133,7 @@ func newConsoleWithTopic(t *testing.T, o Options) (*Console, *clusterClient) {
 }
 
 func TestSearchTimeoutReturnsResumeCursor(t *testing.T) {
-	b := brokertest.Start(t)
+	b := StartBroker(t)
 	_, client := newConsoleWithTopic(t, Options{Broker: func() string { return b.Addr }})
 	require.NoError(t, client.raw.ProduceSync(t.Context(), &kgo.Record{Topic: "t"}, &kgo.Record{Topic: "t"}).FirstErr())
 	r := httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/?q=tea", nil)
@@ -165,7 +164,7 @@ func (s *blockingRecorder) Write(b []byte) (int, error) {
 
 // A caller that stops reading responses, or is throttled by a quota, must not delay other callers.
 func TestStalledCallerDoesNotBlockOtherCallers(t *testing.T) {
-	b := brokertest.Start(t)
+	b := StartBroker(t)
 	c, _ := newConsoleWithTopic(t, Options{Broker: func() string { return b.Addr }})
 	listTopicsFrom := func(from string, w http.ResponseWriter) {
 		r := httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/api/v1/topics", nil)
@@ -194,7 +193,7 @@ func TestStalledCallerDoesNotBlockOtherCallers(t *testing.T) {
 }
 
 func TestSearchConcurrencyLimits(t *testing.T) {
-	b := brokertest.Start(t)
+	b := StartBroker(t)
 	c, client := newConsoleWithTopic(t, Options{Broker: func() string { return b.Addr }})
 	require.NoError(t, client.raw.ProduceSync(t.Context(), &kgo.Record{Topic: "t", Value: []byte("tea")}).FirstErr())
 	search := func(from string, w http.ResponseWriter) {
@@ -243,7 +242,7 @@ func (f *failingConn) Write(b []byte) (int, error) {
 
 func TestOffsetResetFailsWhenListOffsetsFails(t *testing.T) {
 	t.Parallel()
-	b := brokertest.Start(t)
+	b := StartBroker(t)
 	when := time.UnixMilli(1e12)
 	c, client := newConsoleWithTopic(t, Options{
 		Broker: func() string { return b.Addr }, AuthorizeWrite: func(*http.Request) error { return nil },
@@ -267,7 +266,7 @@ func TestOffsetResetFailsWhenListOffsetsFails(t *testing.T) {
 }
 
 func TestExportAndSearchSkipConcurrentlyDeletedRecords(t *testing.T) {
-	b := brokertest.Start(t)
+	b := StartBroker(t)
 	_, client := newConsoleWithTopic(t, Options{Broker: func() string { return b.Addr }})
 	for i, route := range []streamRoute{{start: startExport}, {start: startSearch}} {
 		require.NoError(t,
@@ -332,7 +331,7 @@ func TestExportWriteDeadlineAllowsSlowClients(t *testing.T) {
 }
 
 func TestReadRangeReturnsOffsetNotAvailableWhenHighWatermarkLags(t *testing.T) {
-	b := brokertest.Start(t)
+	b := StartBroker(t)
 	_, client := newConsoleWithTopic(t, Options{Broker: func() string { return b.Addr }})
 	require.NoError(t, client.raw.ProduceSync(t.Context(), &kgo.Record{Topic: "t"}).FirstErr())
 	topic, err := client.FindTopic(t.Context(), "t")
@@ -345,7 +344,7 @@ func TestReadRangeReturnsOffsetNotAvailableWhenHighWatermarkLags(t *testing.T) {
 }
 
 func TestReadRangeStopsWithinBatchWhenCanceled(t *testing.T) {
-	b := brokertest.Start(t)
+	b := StartBroker(t)
 	_, client := newConsoleWithTopic(t, Options{Broker: func() string { return b.Addr }})
 	producer, err := kgo.NewClient(kgo.SeedBrokers(b.Addr), kgo.DefaultProduceTopic("t"), kgo.ManualFlushing())
 	require.NoError(t, err)

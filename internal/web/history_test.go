@@ -11,9 +11,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"minikafka/brokertest"
 	"minikafka/internal/admin"
 	"minikafka/internal/spec/history"
+	"minikafka/internal/web"
 )
 
 // awaitHistory polls the history until accept returns true for its latest sample.
@@ -36,7 +36,7 @@ func (s *testConsole) awaitHistory(query string, accept func(h *admin.History, l
 }
 
 func TestHistoryMergesBrokersAndNamesMissingOnes(t *testing.T) {
-	cluster := brokertest.StartCluster(t, 2, "minikafka.history.interval.ms=100", "offsets.topic.num.partitions=1")
+	cluster := web.Starter().StartCluster(t, 2, "minikafka.history.interval.ms=100", "offsets.topic.num.partitions=1")
 	s := startConsoleForBroker(t, cluster.Node(1).Addr)
 	s.createTopic("orders", 2) // One partition on each broker, so the coordinator needs a remote offset.
 	var offsets kadm.Offsets

@@ -122,7 +122,7 @@ func TestBytesPreviewChoosesTextOrBase64(t *testing.T) {
 }
 
 func TestKafkaClientClosesAfterIdleTimeout(t *testing.T) {
-	b := brokertest.Start(t)
+	b := StartBroker(t)
 	c := New(Options{Broker: func() string { return b.Addr }})
 	t.Cleanup(c.Close)
 	require.Nil(t, c.anonymous.client, "no client must exist before the first request")
@@ -168,7 +168,7 @@ func TestAPIResponsesMatchDocumentedExamples(t *testing.T) {
 	doc, err := os.ReadFile("../../docs/guides/console.md")
 	require.NoError(t, err)
 	// Without the sync task, the unreachable source of the mirror below adds no error to the responses.
-	b := testcluster.WithoutTasks().Start(t,
+	b := testcluster.WithoutTasksOrFsync().Start(t,
 		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS",
 		"minikafka.history.interval.ms=100", "minikafka.balance.max.disk.percent=100", brokertest.WithSchemaRegistry)
 	client, err := kgo.NewClient(
@@ -381,7 +381,7 @@ func logInFrom(ctx context.Context, c *Console, remote, forwarded string) int {
 }
 
 func TestLoginDisconnectDoesNotBypassFailedAuthDelay(t *testing.T) {
-	b := brokertest.Start(t, "listeners=SASL_PLAINTEXT://127.0.0.1:0", "security.inter.broker.protocol=SASL_PLAINTEXT",
+	b := StartBroker(t, "listeners=SASL_PLAINTEXT://127.0.0.1:0", "security.inter.broker.protocol=SASL_PLAINTEXT",
 		"sasl.mechanism.inter.broker.protocol=PLAIN",
 		"sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256", "connection.failed.authentication.delay.ms=50",
 		"listener.name.sasl_plaintext.plain.sasl.jaas.config="+

@@ -29,7 +29,7 @@ import (
 // super user. disconnect closes the Kafka connections of all sessions.
 func startSecuredConsole(t *testing.T, adjust ...func(*web.Options)) (_ *testConsole, disconnect func()) {
 	t.Helper()
-	b := brokertest.Start(t, "listeners=SASL_PLAINTEXT://127.0.0.1:0", "security.inter.broker.protocol=SASL_PLAINTEXT",
+	b := web.StartBroker(t, "listeners=SASL_PLAINTEXT://127.0.0.1:0", "security.inter.broker.protocol=SASL_PLAINTEXT",
 		"sasl.mechanism.inter.broker.protocol=PLAIN",
 		"sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256,SCRAM-SHA-512", "super.users=User:node;User:admin",
 		"connection.failed.authentication.delay.ms=150", brokertest.WithSchemaRegistry,

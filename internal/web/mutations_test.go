@@ -16,9 +16,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"minikafka/brokertest"
 	"minikafka/internal/admin/balance"
 	"minikafka/internal/testutil/testtier"
+	"minikafka/internal/web"
 )
 
 // request sends a JSON request and returns the response as "status body".
@@ -235,7 +235,7 @@ func TestChangeConfigsExpandsUnitsAndReportsDefaults(t *testing.T) {
 func TestReplicationFactorChangeIsThrottledAndOutlastsRequest(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
-	cluster := brokertest.StartWithSingleController(t, 2, "minikafka.balance.rate=1", "replica.fetch.max.bytes=2000",
+	cluster := web.Starter().StartWithSingleController(t, 2, "minikafka.balance.rate=1", "replica.fetch.max.bytes=2000",
 		"offsets.topic.num.partitions=1", "offsets.topic.replication.factor=2", "group.initial.rebalance.delay.ms=0")
 	s := startConsoleForBroker(t, cluster.Node(1).Addr)
 	s.createTopic("t", 1)

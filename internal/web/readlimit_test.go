@@ -10,12 +10,10 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kgo"
-
-	"minikafka/brokertest"
 )
 
 func TestOnlyLargeReadsWaitForPermit(t *testing.T) {
-	b := brokertest.Start(t, "message.max.bytes=8000000")
+	b := StartBroker(t, "message.max.bytes=8000000")
 	_, client := newConsoleWithTopic(t, Options{Broker: func() string { return b.Addr }})
 	produce := func(size int, codec kgo.CompressionCodec) {
 		producer, err := kgo.NewClient(kgo.SeedBrokers(b.Addr), kgo.ProducerBatchMaxBytes(8_000_000),
@@ -91,7 +89,7 @@ func (c *readSizeConn) Close() error {
 }
 
 func TestLargeResponseIsNotReceivedWithoutPermit(t *testing.T) {
-	b := brokertest.Start(t, "message.max.bytes=8000000")
+	b := StartBroker(t, "message.max.bytes=8000000")
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	var allocated atomic.Bool

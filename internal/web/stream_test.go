@@ -17,8 +17,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"minikafka/brokertest"
+	"minikafka/internal/testutil/testcluster"
 	"minikafka/internal/testutil/testtier"
+	"minikafka/internal/web"
 )
 
 // openEventStream opens a server-sent event stream. next returns the next event, or empty strings
@@ -127,11 +128,11 @@ func TestLiveTailReportsSkippedOffsets(t *testing.T) {
 func TestLiveTailFailsWhenTopicIsDeleted(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel() // The tail retries for several seconds before it fails.
-	b := brokertest.Start(t)
+	b := web.StartBroker(t)
 	s := startConsoleForBroker(t, b.Addr)
 	s.createTopic("t", 1)
 	// The deletion then falls between the Metadata and ListOffsets requests of the first poll.
-	b.InjectFault(brokertest.Fault{API: "ListOffsets", DelayMs: 500})
+	b.InjectFault(testcluster.Fault{API: "ListOffsets", DelayMs: 500})
 	event := s.openEventStream("/api/v1/topics/t/tail")
 	_, data := event()
 	require.Equal(t, "[]", data, "the stream must start with an empty records event")

@@ -19,7 +19,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"minikafka/brokertest"
 	"minikafka/internal/web"
 )
 
@@ -33,7 +32,7 @@ type testConsole struct {
 
 func startConsole(t *testing.T, properties ...string) *testConsole {
 	t.Helper()
-	return startConsoleForBroker(t, brokertest.Start(t, properties...).Addr)
+	return startConsoleForBroker(t, web.StartBroker(t, properties...).Addr)
 }
 
 func startConsoleForBroker(t *testing.T, addr string) *testConsole {

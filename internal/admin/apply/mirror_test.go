@@ -12,7 +12,7 @@ import (
 
 func TestPruneAndExportIgnoreMirrorConfigs(t *testing.T) {
 	t.Parallel()
-	client := newClient(t, testcluster.WithoutTasks().Start(t, withAuthorizer...).Addr)
+	client := newClient(t, testcluster.WithoutTasksOrFsync().Start(t, withAuthorizer...).Addr)
 	admin := kadm.NewClient(client)
 	_, err := admin.CreateTopic(t.Context(), 1, 1, nil, "orders")
 	require.NoError(t, err)

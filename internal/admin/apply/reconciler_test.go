@@ -50,7 +50,7 @@ func export(t *testing.T, client *kgo.Client) string {
 
 func TestRejectedFileChangesNothing(t *testing.T) {
 	t.Parallel()
-	client := newClient(t, testcluster.WithoutTasks().Start(t, withAuthorizer...).Addr)
+	client := newClient(t, testcluster.WithoutTasksOrFsync().Start(t, withAuthorizer...).Addr)
 	before := export(t, client)
 	result, err := NewReconciler(client, Options{}).Apply(t.Context(), mustLoad(t, `version: 1
 topics:
@@ -252,7 +252,7 @@ func TestCompleteRemovesLegacyThrottles(t *testing.T) {
 func TestApplyWaitsForLockOnlyIfThereAreChanges(t *testing.T) {
 	t.Parallel()
 	joined := make(chan struct{}, 100)
-	address := testcluster.WithoutTasks().Start(t).Addr
+	address := testcluster.WithoutTasksOrFsync().Start(t).Addr
 	client := newClient(t, address, kgo.WithHooks(requestHook(func(key kmsg.Key) {
 		if key == kmsg.JoinGroup && len(joined) < 10 {
 			joined <- struct{}{}
@@ -284,7 +284,7 @@ func TestApplyWaitsForLockOnlyIfThereAreChanges(t *testing.T) {
 
 func TestLockTimeoutNamesHolder(t *testing.T) {
 	t.Parallel()
-	address := testcluster.WithoutTasks().Start(t).Addr
+	address := testcluster.WithoutTasksOrFsync().Start(t).Addr
 	id := lock.ProcessClientID("stuck")
 	held, err := lock.Acquire(t.Context(), lock.Options{
 		Name:          LockName,
@@ -303,7 +303,7 @@ func TestPruningPossibleBrokerUserRequiresAllowLockout(t *testing.T) {
 	t.Parallel()
 	client := newClient(
 		t,
-		testcluster.WithoutTasks().Start(
+		testcluster.WithoutTasksOrFsync().Start(
 			t, append(withAuthorizer, "sasl.mechanism.inter.broker.protocol=SCRAM-SHA-512")...,
 		).Addr,
 	)
@@ -380,7 +380,7 @@ func TestNodePrincipalsRequireAlterOnCluster(t *testing.T) {
 
 func TestRewritingUnchangedPasswordKeepsSessions(t *testing.T) {
 	t.Parallel()
-	b := testcluster.WithoutTasks().Start(
+	b := testcluster.WithoutTasksOrFsync().Start(
 		t,
 		"listeners=PLAINTEXT://127.0.0.1:0,SASL_PLAINTEXT://127.0.0.1:0",
 		"sasl.enabled.mechanisms=SCRAM-SHA-256,SCRAM-SHA-512",
@@ -409,7 +409,7 @@ func TestRewritingUnchangedPasswordKeepsSessions(t *testing.T) {
 
 func TestSaltCannotBeDerivedFromClusterID(t *testing.T) {
 	t.Parallel()
-	b := testcluster.WithoutTasks().Start(t)
+	b := testcluster.WithoutTasksOrFsync().Start(t)
 	client := newClient(t, b.Addr)
 	apply := func() {
 		spec := mustLoad(t, "version: 1\nusers: {alice: {password: secret}}")
@@ -485,7 +485,7 @@ func TestWatchCorrectsDriftAndNeverPrunesWithoutValidSource(t *testing.T) {
 		"config.providers.c.param.url": center.URL,
 	})
 	require.NoError(t, err)
-	client := newClient(t, testcluster.WithoutTasks().Start(t).Addr)
+	client := newClient(t, testcluster.WithoutTasksOrFsync().Start(t).Addr)
 	var want string
 	// Each function checks a round and prepares the next one.
 	rounds := []func(*Result, error){func(result *Result, err error) {
@@ -533,7 +533,7 @@ func TestWatchCorrectsDriftAndNeverPrunesWithoutValidSource(t *testing.T) {
 
 func TestWatchReportsRevertedChange(t *testing.T) {
 	t.Parallel()
-	client := newClient(t, testcluster.WithoutTasks().Start(t).Addr)
+	client := newClient(t, testcluster.WithoutTasksOrFsync().Start(t).Addr)
 	const quota = "version: 1\nquotas: [{user: a, producer_byte_rate: 1000}]"
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()

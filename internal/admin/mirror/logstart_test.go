@@ -77,7 +77,7 @@ func TestFailbackRecopiesRecordsThatOldSourceHasDeleted(t *testing.T) {
 func TestRecopyLowersLogStartOffsetOfFollowers(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
-	cluster := testcluster.WithoutTasks().StartCluster(t, 3, "offsets.topic.num.partitions=1")
+	cluster := testcluster.WithoutTasksOrFsync().StartCluster(t, 3, "offsets.topic.num.partitions=1")
 	east, west := newSite(t, cluster.Node(1)), startSite(t)
 	created, err := east.adm.CreateTopic(east.ctx, 2, 3, nil, "orders")
 	require.NoError(t, err)

@@ -17,7 +17,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"minikafka/broker"
+	"minikafka/config"
 	"minikafka/internal/admin"
+	"minikafka/internal/admin/task"
+	"minikafka/internal/spec/health"
 	"minikafka/internal/spec/mirrorspec"
 	"minikafka/internal/testutil/testcluster"
 	"minikafka/internal/testutil/testtier"
@@ -25,9 +29,39 @@ import (
 
 const testMirror = "dr"
 
-// WithTasks starts brokers that run the sync task. The external test package sets it, because this
-// one cannot import brokertasks.
-var WithTasks testcluster.Starter
+// withSyncTasks returns a Starter whose brokers run the sync task of each mirror. It replaces package
+// brokertasks, which imports this package.
+func withSyncTasks() testcluster.Starter {
+	hook := func(c broker.TaskConfig) (tasks []broker.Task) {
+		for _, m := range c.Mirrors {
+			tasks = append(tasks, syncTask(m.Name, m.Definition))
+		}
+		return tasks
+	}
+	return testcluster.Starter{
+		NewTasks:  func(context.Context, *config.Values) (broker.TaskHook, error) { return hook, nil },
+		SkipFsync: true,
+	}
+}
+
+func syncTask(mirror, definition string) broker.Task {
+	name := health.MirrorTaskPrefix + mirror
+	work := func(ctx context.Context, env *task.Env) error {
+		def, err := mirrorspec.ParseMirror(definition)
+		if err != nil {
+			return err
+		}
+		return Sync(ctx, env, mirror, def, mirrorspec.Secret{})
+	}
+	return broker.Task{Name: name, Revision: definition, Run: func(ctx context.Context, node *broker.TaskEnv) error {
+		client, err := task.Dial(name, node.Address, node.Dial)
+		if err != nil {
+			return err
+		}
+		defer client.Close()
+		return task.Run(ctx, task.Options{Lock: task.LockPrefix + name}, task.NewEnv(client, node.Logger), work)
+	}}
+}
 
 // site is a single-node cluster.
 type site struct {
@@ -41,8 +75,11 @@ type site struct {
 
 func startSite(t *testing.T, properties ...string) *site {
 	t.Helper()
-	return newSite(t, testcluster.WithoutTasks().Start(t, append(properties, "offsets.topic.num.partitions=1",
-		"transaction.state.log.num.partitions=1")...))
+	properties = append([]string{
+		"offsets.topic.num.partitions=1", "transaction.state.log.num.partitions=1",
+		"share.coordinator.state.topic.num.partitions=1",
+	}, properties...)
+	return newSite(t, testcluster.WithoutTasksOrFsync().Start(t, properties...))
 }
 
 func newSite(t *testing.T, b *testcluster.Broker) *site {
@@ -272,7 +309,7 @@ func TestSyncCopiesTopicsPartitionsConfigsAndACLs(t *testing.T) {
 	}
 	// The dedicated controller authorizes each forwarded request again.
 	east := startSite(t, secured...)
-	west := newSite(t, testcluster.WithoutTasks().StartWithDedicatedController(t, 1, secured...).Node(1))
+	west := newSite(t, testcluster.WithoutTasksOrFsync().StartWithDedicatedController(t, 1, secured...).Node(1))
 	acl := func(principal string) admin.ACL {
 		return admin.ACL{
 			Principal:      principal,
@@ -339,7 +376,7 @@ func TestCheckpointWaitsForOpenTransaction(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
 	east := startSite(t)
-	west := newSite(t, WithTasks.Start(t, "offsets.topic.num.partitions=1"))
+	west := newSite(t, withSyncTasks().Start(t, "offsets.topic.num.partitions=1"))
 	east.CreateTopic("orders", 1)
 	east.produce(east.client, "a", "b")
 	east.commit(1)

@@ -85,8 +85,7 @@ func (v *topicView) has(value string) bool {
 }
 
 func (m *model) startSite(name string, nodes int) *modelSite {
-	starter := testcluster.WithoutTasks()
-	starter.SkipFsync = true
+	starter := testcluster.WithoutTasksOrFsync()
 	s := &modelSite{m: m, name: name, running: nodes, backups: map[string]string{}, siteHistory: newSiteHistory()}
 	registry := "minikafka.schema.registry.listeners="
 	if m.hasSchemas {

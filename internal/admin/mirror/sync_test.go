@@ -288,7 +288,7 @@ func TestBlockedCheckpointHoldsPartitionOnlyForMaxRPO(t *testing.T) {
 func TestUnavailableTopicIsNamedAndExcludedWithOneCommand(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
-	cluster := testcluster.WithoutTasks().StartWithSingleController(t, 2, "offsets.topic.num.partitions=1")
+	cluster := testcluster.WithoutTasksOrFsync().StartWithSingleController(t, 2, "offsets.topic.num.partitions=1")
 	east, west := newSite(t, cluster.Node(1)), startSite(t)
 	req := kmsg.NewPtrCreateTopicsRequest()
 	for i, name := range []string{"orders", "output"} {

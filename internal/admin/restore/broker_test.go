@@ -200,7 +200,7 @@ func TestControllerAllowsOnlyTheTransitionsOfARestore(t *testing.T) {
 
 func TestRestoreRequestsNeedClusterAndTopicACLs(t *testing.T) {
 	t.Parallel()
-	b := testcluster.WithoutTasks().Start(t,
+	b := testcluster.WithoutTasksOrFsync().Start(t,
 		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:root",
 		"listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT", "sasl.enabled.mechanisms=PLAIN",
 		"sasl.mechanism.inter.broker.protocol=PLAIN",

@@ -242,13 +242,21 @@ func newSite(t *testing.T, addrs ...string) *site {
 	return s
 }
 
+// withSmallInternalTopics prepends properties that give the coordinators' topics 3 partitions instead of 50.
+func withSmallInternalTopics(properties []string) []string {
+	return append([]string{
+		"offsets.topic.num.partitions=3", "transaction.state.log.num.partitions=3",
+		"share.coordinator.state.topic.num.partitions=3",
+	}, properties...)
+}
+
 func startBroker(t *testing.T, properties ...string) (*site, *testcluster.Broker) {
-	b := testcluster.WithoutTasks().Start(t, properties...)
+	b := testcluster.WithoutTasksOrFsync().Start(t, withSmallInternalTopics(properties)...)
 	return newSite(t, b.Addr), b
 }
 
 func startCluster(t *testing.T, properties ...string) (*site, *testcluster.Cluster) {
-	c := testcluster.WithoutTasksOrFsync().StartCluster(t, 3, properties...)
+	c := testcluster.WithoutTasksOrFsync().StartCluster(t, 3, withSmallInternalTopics(properties)...)
 	return newSite(t, c.Addrs()...), c
 }
 

@@ -16,6 +16,7 @@ import (
 	"minikafka/brokertest"
 	"minikafka/internal/admin"
 	"minikafka/internal/admin/state"
+	"minikafka/internal/testutil/testcluster"
 	"minikafka/internal/testutil/testtier"
 )
 
@@ -28,7 +29,7 @@ func newClient(t *testing.T, addrs ...string) *kgo.Client {
 
 func TestStoreReadsWritesOfOtherClients(t *testing.T) {
 	t.Parallel()
-	ctx, addr := t.Context(), brokertest.Start(t).Addr
+	ctx, addr := t.Context(), testcluster.WithoutTasksOrFsync().Start(t).Addr
 	client := newClient(t, addr)
 	writer, reader := state.NewStore(client), state.NewStore(newClient(t, addr))
 
@@ -72,7 +73,7 @@ func TestIdleTimeoutAppliesToEachFetch(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
 	const fetches, fetchDelay, idleTimeout = 14, time.Second, 12 * time.Second
-	ctx, broker := t.Context(), brokertest.Start(t)
+	ctx, broker := t.Context(), testcluster.WithoutTasksOrFsync().Start(t)
 	writer := state.NewStore(newClient(t, broker.Addr))
 	for i := range fetches {
 		require.NoError(t, writer.Put(ctx, fmt.Sprint(i), strings.Repeat("x", admin.FetchMaxBytes*2/3)))
@@ -88,7 +89,7 @@ func TestIdleTimeoutAppliesToEachFetch(t *testing.T) {
 
 func TestStoreSurvivesLeaderFailure(t *testing.T) {
 	t.Parallel()
-	ctx, cluster := t.Context(), brokertest.StartWithDedicatedController(t, 3)
+	ctx, cluster := t.Context(), testcluster.WithoutTasksOrFsync().StartWithDedicatedController(t, 3)
 	client := newClient(t, cluster.Addrs()...)
 	store := state.NewStore(client)
 	require.NoError(t, store.Put(ctx, "a", 1))
@@ -110,7 +111,7 @@ func TestStoreSurvivesLeaderFailure(t *testing.T) {
 func TestStoreDoesNotReportUnknownTopicAsEmptyImmediately(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
-	client := newClient(t, brokertest.Start(t).Addr)
+	client := newClient(t, testcluster.WithoutTasksOrFsync().Start(t).Addr)
 	store := state.NewStore(client)
 	require.NoError(t, store.Put(t.Context(), "a", 1))
 	_, err := kadm.NewClient(client).DeleteTopic(t.Context(), state.Topic)

@@ -11,14 +11,14 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"minikafka/brokertest"
 	"minikafka/internal/admin/task"
 	"minikafka/internal/spec/health"
+	"minikafka/internal/testutil/testcluster"
 	"minikafka/lock"
 )
 
 func newClient(t *testing.T) *kgo.Client {
-	client, err := kgo.NewClient(kgo.SeedBrokers(brokertest.Start(t).Addr))
+	client, err := kgo.NewClient(kgo.SeedBrokers(testcluster.WithoutTasksOrFsync().Start(t).Addr))
 	require.NoError(t, err)
 	t.Cleanup(client.Close)
 	return client

@@ -219,11 +219,15 @@ func glob(t require.TestingT, dir, pattern string) []string {
 	return paths
 }
 
-// startCluster starts three brokers without fsync, which can take longer than catchUpTimeout on a busy disk.
+// starter starts brokers that run the background tasks and skip fsync, which can take longer than
+// catchUpTimeout on a busy disk.
+func starter() testcluster.Starter {
+	return testcluster.Starter{NewTasks: brokertasks.New, SkipFsync: true}
+}
+
 func startCluster(t *testing.T) (*testcluster.Cluster, *site) {
 	t.Helper()
-	c := testcluster.Starter{NewTasks: brokertasks.New, SkipFsync: true}.
-		StartWithDedicatedController(t, 3, retainHour, fewOffsetPartitions, "min.insync.replicas=2")
+	c := starter().StartWithDedicatedController(t, 3, retainHour, fewOffsetPartitions, "min.insync.replicas=2")
 	return c, connect(t, c.Addrs()...)
 }
 
@@ -234,7 +238,7 @@ func TestUndeleteRestoresRecordsConfigsAndOffsetsAfterRestartAndNameReuse(t *tes
 		retainHour, fewOffsetPartitions, "transaction.state.log.num.partitions=1",
 		"share.coordinator.state.topic.num.partitions=2",
 	}
-	b := brokertest.StartIn(t, dir, properties...)
+	b := starter().StartIn(t, dir, properties...)
 	s := connect(t, b.Addr)
 	s.create("orders", map[string]string{"retention.ms": "123456789", "leader.replication.throttled.replicas": "0:1"},
 		[]int32{1}, []int32{1})
@@ -270,7 +274,7 @@ func TestUndeleteRestoresRecordsConfigsAndOffsetsAfterRestartAndNameReuse(t *tes
 	s.produce("orders", 0, "new")
 	s.commit("billing", "orders", 1)
 	require.NoError(t, b.Stop(s.ctx))
-	s = connect(t, brokertest.StartIn(t, dir, properties...).Addr)
+	s = connect(t, starter().StartIn(t, dir, properties...).Addr)
 	after := s.awaitListed(0)
 	require.Len(t, after, 1)
 	require.Equal(t, id, after[0].ID)
@@ -391,7 +395,7 @@ func TestUndeleteOmitsUncommittedRecords(t *testing.T) {
 
 func TestUnknownGroupOffsetsNeedFlag(t *testing.T) {
 	t.Parallel()
-	cluster := brokertest.StartWithSingleController(t, 2, retainHour)
+	cluster := starter().StartWithSingleController(t, 2, retainHour)
 	s := connect(t, cluster.Addrs()...)
 	s.create(topics.ConsumerOffsets, map[string]string{"cleanup.policy": "compact"}, []int32{2})
 	s.create("t", nil, []int32{1})
@@ -459,7 +463,7 @@ func TestCompactedPartitionIsReadFromOneReplica(t *testing.T) {
 
 func TestHoldOutlastsRetentionAndInterruptedUndeleteResumes(t *testing.T) {
 	t.Parallel()
-	b := brokertest.Start(t, "minikafka.deleted.topic.retention.ms=600000", fewOffsetPartitions)
+	b := starter().Start(t, "minikafka.deleted.topic.retention.ms=600000", fewOffsetPartitions)
 	s := connect(t, b.Addr)
 	for _, topic := range []string{"held", "expired"} {
 		s.create(topic, nil, []int32{1})
@@ -509,7 +513,7 @@ func TestRetentionPeriod(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			b := brokertest.Start(t, c.properties...)
+			b := starter().Start(t, c.properties...)
 			s := connect(t, b.Addr)
 			s.create("t", c.configs, slices.Repeat([][]int32{{1}}, 20)...) // Most logs are not created yet.
 			s.delete("t")
@@ -561,7 +565,7 @@ func TestFullDiskEvictsAndRemoveDeletesAtOnce(t *testing.T) {
 
 func TestEachOperationNeedsItsACL(t *testing.T) {
 	t.Parallel()
-	b := brokertest.Start(t, retainHour, "allow.everyone.if.no.acl.found=true",
+	b := starter().Start(t, retainHour, "allow.everyone.if.no.acl.found=true",
 		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer")
 	s := connect(t, b.Addr)
 	s.create("t", map[string]string{"retention.ms": "123456789"}, []int32{1})
@@ -609,7 +613,7 @@ func TestEachOperationNeedsItsACL(t *testing.T) {
 
 func TestOwnerOfNameRemovesOnlyKnownDeletionThatIsNotHeld(t *testing.T) {
 	t.Parallel()
-	b := brokertest.Start(t, retainHour, "allow.everyone.if.no.acl.found=true",
+	b := starter().Start(t, retainHour, "allow.everyone.if.no.acl.found=true",
 		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer")
 	s := connect(t, b.Addr)
 	s.create("t", nil, []int32{1})
@@ -636,7 +640,7 @@ func TestOwnerOfNameRemovesOnlyKnownDeletionThatIsNotHeld(t *testing.T) {
 
 func TestRemovalIsRejectedByControllersAndIfDeletionIsDisabled(t *testing.T) {
 	t.Parallel()
-	cluster := brokertest.StartWithDedicatedController(t, 1, "delete.topic.enable=false")
+	cluster := starter().StartWithDedicatedController(t, 1, "delete.topic.enable=false")
 	s := connect(t, cluster.Addrs()...)
 	_, _, err := Remove(s.ctx, s.client, "t", "", false)
 	require.ErrorIs(t, err, kerr.TopicDeletionDisabled)
@@ -647,7 +651,7 @@ func TestRemovalIsRejectedByControllersAndIfDeletionIsDisabled(t *testing.T) {
 
 func TestListingNeedsDescribeOnCluster(t *testing.T) {
 	t.Parallel()
-	b := brokertest.Start(t, retainHour, "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer")
+	b := starter().Start(t, retainHour, "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer")
 	s := connect(t, b.Addr)
 	_, _, err := List(s.ctx, s.client, "")
 	require.ErrorIs(t, err, kerr.ClusterAuthorizationFailed)
@@ -655,8 +659,8 @@ func TestListingNeedsDescribeOnCluster(t *testing.T) {
 
 func TestUndeleteOfMirroredTopic(t *testing.T) {
 	t.Parallel()
-	east := connect(t, brokertest.Start(t, retainHour, fewOffsetPartitions).Addr)
-	west := connect(t, brokertest.Start(t, retainHour, fewOffsetPartitions).Addr)
+	east := connect(t, starter().Start(t, retainHour, fewOffsetPartitions).Addr)
+	west := connect(t, starter().Start(t, retainHour, fewOffsetPartitions).Addr)
 	for _, topic := range []string{"source", "copy"} {
 		east.create(topic, nil, []int32{1})
 		east.produce(topic, 0, "a b")
@@ -685,7 +689,7 @@ func TestSoleReplicaThatMissedDeletion(t *testing.T) {
 	for _, stop := range []string{"clean stop", "kill", "power failure", "clean stop for two hours"} {
 		t.Run(stop, func(t *testing.T) {
 			t.Parallel()
-			cluster := brokertest.StartWithSingleController(t, 2, retainHour)
+			cluster := starter().StartWithSingleController(t, 2, retainHour)
 			s := connect(t, cluster.Node(1).Addr)
 			s.create("t", map[string]string{"retention.ms": "-1"}, []int32{2})
 			s.produce("t", 0, "a b")
@@ -720,7 +724,7 @@ func TestSoleReplicaThatMissedDeletion(t *testing.T) {
 
 func TestUndeleteOfTopicThatWasBeingMoved(t *testing.T) {
 	t.Parallel()
-	cluster := brokertest.StartWithSingleController(t, 2, retainHour, "log.dirs={dir}/a,{dir}/b")
+	cluster := starter().StartWithSingleController(t, 2, retainHour, "log.dirs={dir}/a,{dir}/b")
 	s := connect(t, cluster.Node(1).Addr)
 	s.create("t", nil, []int32{1})
 	s.produce("t", 0, "a b")
@@ -743,7 +747,7 @@ func TestUndeleteOfTopicThatWasBeingMoved(t *testing.T) {
 
 func TestRetentionThatWouldHaveAppliedAnywayNeedsNoFlag(t *testing.T) {
 	t.Parallel()
-	s := connect(t, brokertest.Start(t, retainHour).Addr)
+	s := connect(t, starter().Start(t, retainHour).Addr)
 	s.create("t", map[string]string{"retention.bytes": "1"}, []int32{1})
 	s.produce("t", 0, "a b")
 	s.delete("t")
