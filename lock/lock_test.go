@@ -54,6 +54,8 @@ func newFixture(t *testing.T, addrs ...string) *fixture {
 
 func startFixture(t *testing.T, properties ...string) *fixture {
 	t.Helper()
+	properties = append([]string{"offsets.topic.num.partitions=3", "transaction.state.log.num.partitions=3"},
+		properties...)
 	return newFixture(t, testcluster.WithoutTasksOrFsync().Start(t, properties...).Addr)
 }
 

@@ -279,8 +279,9 @@ func chaosSuites() []suite {
 // featureSuites returns the acceptance suites whose short forms run few or no JVMs.
 func featureSuites() []suite {
 	const (
-		mirror    = `compat_test -tags mirrorsuite -exec "$in_network_namespace" ./features/mirror `
-		model     = `go test -count=1 -timeout 0 -parallel 8 ./internal/admin/mirror -run TestModelGeneratedSequences `
+		mirror = `compat_test -tags mirrorsuite -exec "$in_network_namespace" ./features/mirror `
+		model  = `go test -count=1 -timeout 0 -parallel 8 ./internal/admin/mirror ` +
+			`-run 'TestModelGeneratedSequences|TestFailoverWaitsForCoordinatorBeyondRequestTimeout' `
 		disaster  = `compat_test -tags backupsuite ./features/backup -run 'TestDisaster|TestChecker' `
 		s3        = `with_s3 compat_test -tags backupsuite -exec "$in_network_namespace" ./features/backups3 `
 		balancing = `compat_test -tags kafka ./features/balancing `

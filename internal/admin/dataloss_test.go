@@ -15,7 +15,8 @@ import (
 func TestInternalTopicKeepsReplicasAndRecordsWithoutForce(t *testing.T) {
 	t.Parallel()
 	const topic = "__minikafka_state"
-	client, err := kgo.NewClient(kgo.SeedBrokers(testcluster.WithoutTasksOrFsync().StartWithSingleController(t, 2).Addrs()...))
+	nodes := testcluster.WithoutTasksOrFsync().StartWithSingleController(t, 2)
+	client, err := kgo.NewClient(kgo.SeedBrokers(nodes.Addrs()...))
 	require.NoError(t, err)
 	defer client.Close()
 	c, ctx := admin.NewCluster(client), t.Context()
@@ -39,7 +40,8 @@ func TestInternalTopicKeepsReplicasAndRecordsWithoutForce(t *testing.T) {
 
 func TestChangesThatBlockInternalTopicsNeedForce(t *testing.T) {
 	t.Parallel()
-	client, err := kgo.NewClient(kgo.SeedBrokers(testcluster.WithoutTasksOrFsync().StartWithSingleController(t, 1).Addrs()...))
+	nodes := testcluster.WithoutTasksOrFsync().StartWithSingleController(t, 1)
+	client, err := kgo.NewClient(kgo.SeedBrokers(nodes.Addrs()...))
 	require.NoError(t, err)
 	defer client.Close()
 	c := admin.NewCluster(client)

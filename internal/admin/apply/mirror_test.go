@@ -6,13 +6,11 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kmsg"
-
-	"minikafka/internal/testutil/testcluster"
 )
 
 func TestPruneAndExportIgnoreMirrorConfigs(t *testing.T) {
 	t.Parallel()
-	client := newClient(t, testcluster.WithoutTasksOrFsync().Start(t, withAuthorizer...).Addr)
+	client := newClient(t, startBroker(t, withAuthorizer...).Addr)
 	admin := kadm.NewClient(client)
 	_, err := admin.CreateTopic(t.Context(), 1, 1, nil, "orders")
 	require.NoError(t, err)

@@ -32,6 +32,13 @@ var withAuthorizer = []string{
 	"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS",
 }
 
+// startBroker starts a broker whose offsets topic, which the lock needs, has 1 partition instead of 50.
+func startBroker(t *testing.T, properties ...string) *testcluster.Broker {
+	t.Helper()
+	properties = append([]string{"offsets.topic.num.partitions=1"}, properties...)
+	return testcluster.WithoutTasksOrFsync().Start(t, properties...)
+}
+
 func newClient(t *testing.T, address string, opts ...kgo.Opt) *kgo.Client {
 	// The default number of retries gives a broker less than a second to learn of a new topic.
 	client, err := kgo.NewClient(append(opts,
@@ -50,7 +57,7 @@ func export(t *testing.T, client *kgo.Client) string {
 
 func TestRejectedFileChangesNothing(t *testing.T) {
 	t.Parallel()
-	client := newClient(t, testcluster.WithoutTasksOrFsync().Start(t, withAuthorizer...).Addr)
+	client := newClient(t, startBroker(t, withAuthorizer...).Addr)
 	before := export(t, client)
 	result, err := NewReconciler(client, Options{}).Apply(t.Context(), mustLoad(t, `version: 1
 topics:
@@ -252,7 +259,7 @@ func TestCompleteRemovesLegacyThrottles(t *testing.T) {
 func TestApplyWaitsForLockOnlyIfThereAreChanges(t *testing.T) {
 	t.Parallel()
 	joined := make(chan struct{}, 100)
-	address := testcluster.WithoutTasksOrFsync().Start(t).Addr
+	address := startBroker(t).Addr
 	client := newClient(t, address, kgo.WithHooks(requestHook(func(key kmsg.Key) {
 		if key == kmsg.JoinGroup && len(joined) < 10 {
 			joined <- struct{}{}
@@ -284,7 +291,7 @@ func TestApplyWaitsForLockOnlyIfThereAreChanges(t *testing.T) {
 
 func TestLockTimeoutNamesHolder(t *testing.T) {
 	t.Parallel()
-	address := testcluster.WithoutTasksOrFsync().Start(t).Addr
+	address := startBroker(t).Addr
 	id := lock.ProcessClientID("stuck")
 	held, err := lock.Acquire(t.Context(), lock.Options{
 		Name:          LockName,
@@ -303,7 +310,7 @@ func TestPruningPossibleBrokerUserRequiresAllowLockout(t *testing.T) {
 	t.Parallel()
 	client := newClient(
 		t,
-		testcluster.WithoutTasksOrFsync().Start(
+		startBroker(
 			t, append(withAuthorizer, "sasl.mechanism.inter.broker.protocol=SCRAM-SHA-512")...,
 		).Addr,
 	)
@@ -322,7 +329,7 @@ func TestPruningPossibleBrokerUserRequiresAllowLockout(t *testing.T) {
 // The client acts as another broker, or as an administrator who cannot see super.users.
 func TestLockoutCheckFindsUsersThatBrokersReport(t *testing.T) {
 	t.Parallel()
-	b := testcluster.WithoutTasksOrFsync().Start(t, append(withAuthorizer,
+	b := startBroker(t, append(withAuthorizer,
 		"super.users=User:ANONYMOUS;User:root", "listeners=PLAINTEXT://127.0.0.1:0,SASL_PLAINTEXT://127.0.0.1:0",
 		"inter.broker.listener.name=SASL_PLAINTEXT", "sasl.enabled.mechanisms=SCRAM-SHA-512",
 		"sasl.mechanism.inter.broker.protocol=SCRAM-SHA-512",
@@ -359,7 +366,7 @@ acls:
 
 func TestNodePrincipalsRequireAlterOnCluster(t *testing.T) {
 	t.Parallel()
-	b := testcluster.WithoutTasksOrFsync().Start(t, append(withAuthorizer,
+	b := startBroker(t, append(withAuthorizer,
 		"super.users=User:root", "allow.everyone.if.no.acl.found=true")...)
 	client := newClient(t, b.Addr)
 	read := func() map[string]bool {
@@ -380,7 +387,7 @@ func TestNodePrincipalsRequireAlterOnCluster(t *testing.T) {
 
 func TestRewritingUnchangedPasswordKeepsSessions(t *testing.T) {
 	t.Parallel()
-	b := testcluster.WithoutTasksOrFsync().Start(
+	b := startBroker(
 		t,
 		"listeners=PLAINTEXT://127.0.0.1:0,SASL_PLAINTEXT://127.0.0.1:0",
 		"sasl.enabled.mechanisms=SCRAM-SHA-256,SCRAM-SHA-512",
@@ -409,7 +416,7 @@ func TestRewritingUnchangedPasswordKeepsSessions(t *testing.T) {
 
 func TestSaltCannotBeDerivedFromClusterID(t *testing.T) {
 	t.Parallel()
-	b := testcluster.WithoutTasksOrFsync().Start(t)
+	b := startBroker(t)
 	client := newClient(t, b.Addr)
 	apply := func() {
 		spec := mustLoad(t, "version: 1\nusers: {alice: {password: secret}}")
@@ -485,7 +492,7 @@ func TestWatchCorrectsDriftAndNeverPrunesWithoutValidSource(t *testing.T) {
 		"config.providers.c.param.url": center.URL,
 	})
 	require.NoError(t, err)
-	client := newClient(t, testcluster.WithoutTasksOrFsync().Start(t).Addr)
+	client := newClient(t, startBroker(t).Addr)
 	var want string
 	// Each function checks a round and prepares the next one.
 	rounds := []func(*Result, error){func(result *Result, err error) {
@@ -533,7 +540,7 @@ func TestWatchCorrectsDriftAndNeverPrunesWithoutValidSource(t *testing.T) {
 
 func TestWatchReportsRevertedChange(t *testing.T) {
 	t.Parallel()
-	client := newClient(t, testcluster.WithoutTasksOrFsync().Start(t).Addr)
+	client := newClient(t, startBroker(t).Addr)
 	const quota = "version: 1\nquotas: [{user: a, producer_byte_rate: 1000}]"
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()

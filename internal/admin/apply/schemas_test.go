@@ -118,7 +118,7 @@ schemas:
 
 func TestSchemasSectionNeedsRegistry(t *testing.T) {
 	t.Parallel()
-	c := &schemaCluster{t, newClient(t, testcluster.WithoutTasksOrFsync().Start(t).Addr), t.TempDir()}
+	c := &schemaCluster{t, newClient(t, startBroker(t).Addr), t.TempDir()}
 	require.Contains(t, c.apply(Options{}, "version: 1\nschemas: {s: {compatibility: NONE}}"),
 		"state.yaml:1: cannot manage schemas: the cluster has no built-in schema registry")
 	_, _, err := Export(t.Context(), c.client, nil, []Kind{Schemas}, "")
@@ -201,7 +201,7 @@ func TestSchemasTopicIsManagedOnlyWithoutRegistry(t *testing.T) {
 	require.Contains(t, c.apply(Options{}, state), "is internal while the built-in schema registry is enabled")
 	require.NotContains(t, export(t, c.client), "_schemas")
 
-	c.client = newClient(t, testcluster.WithoutTasksOrFsync().Start(t).Addr)
+	c.client = newClient(t, startBroker(t).Addr)
 	require.Equal(t, "create topic _schemas", c.apply(Options{}, state))
 	require.Contains(t, export(t, c.client), "_schemas")
 }

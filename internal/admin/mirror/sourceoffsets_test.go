@@ -216,7 +216,9 @@ func TestFailoverKeepsOffsetsOfGroupThatIsNoLongerSelected(t *testing.T) {
 	require.EqualValues(t, 3, west.groupOffset("billing", false))
 }
 
+// The suite mirror-model runs this test in CI.
 func TestFailoverWaitsForCoordinatorBeyondRequestTimeout(t *testing.T) {
+	testtier.Slow(t)
 	east, west := startPair(t, "a", "b", "c")
 	east.commit(1)
 	west.awaitCovered(west.newSyncer())

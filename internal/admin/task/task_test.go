@@ -18,7 +18,8 @@ import (
 )
 
 func newClient(t *testing.T) *kgo.Client {
-	client, err := kgo.NewClient(kgo.SeedBrokers(testcluster.WithoutTasksOrFsync().Start(t).Addr))
+	b := testcluster.WithoutTasksOrFsync().Start(t, "offsets.topic.num.partitions=3")
+	client, err := kgo.NewClient(kgo.SeedBrokers(b.Addr))
 	require.NoError(t, err)
 	t.Cleanup(client.Close)
 	return client

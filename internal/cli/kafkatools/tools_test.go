@@ -28,7 +28,7 @@ type toolRunner struct {
 
 func startBroker(t *testing.T) toolRunner {
 	t.Helper()
-	return toolRunner{t, brokertest.Start(t).Addr}
+	return toolRunner{t, brokertest.Start(t, "offsets.topic.num.partitions=3").Addr}
 }
 
 // mustRun runs a tool with the given stdin and arguments, requires success and returns its stdout.
