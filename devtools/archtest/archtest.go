@@ -97,6 +97,16 @@ func (s Source) Imports() []string {
 	return paths
 }
 
+// moduleImports returns the directories of the packages that the file imports from the main module.
+func (s Source) moduleImports() (packages []string) {
+	for _, path := range s.Imports() {
+		if pkg, inModule := strings.CutPrefix(path, Module+"/"); inModule {
+			packages = append(packages, pkg)
+		}
+	}
+	return packages
+}
+
 // Documented reports whether the file has a package doc comment.
 func (s Source) Documented() bool {
 	return s.file.Doc != nil && strings.TrimSpace(s.file.Doc.Text()) != ""

@@ -42,6 +42,28 @@ func TestRestrictedLibrariesAreImportedOnlyWhereAllowed(t *testing.T) {
 	require.Empty(t, LibraryViolations(module(t)))
 }
 
+func TestTestsCompileNoPackageTwice(t *testing.T) {
+	require.Empty(t, RecompilationViolations(module(t)))
+}
+
+func TestRecompilationIsReported(t *testing.T) {
+	root := t.TempDir()
+	write(t, root, "low/a.go", "package low\n")
+	write(t, root, "middle/a.go", "package middle\nimport _ \"minikafka/low\"\n")
+	write(t, root, "high/a.go", "package high\nimport _ \"minikafka/middle\"\n")
+	write(t, root, "low/a_test.go", "package low_test\nimport _ \"minikafka/high\"\n")
+	sources, err := Load(root)
+	require.NoError(t, err)
+	require.Empty(t, RecompilationViolations(sources), "external tests use the package as it is")
+
+	write(t, root, "low/b_test.go", "package low\n")
+	sources, err = Load(root)
+	require.NoError(t, err)
+	require.Equal(t, []string{
+		"low/a_test.go: high depends on low and would be compiled again; move the test to broker/integration",
+	}, RecompilationViolations(sources))
+}
+
 func TestEveryPackageHasDocComment(t *testing.T) {
 	require.Empty(t, Undocumented(module(t)))
 }

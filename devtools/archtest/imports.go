@@ -2,6 +2,7 @@ package archtest
 
 import (
 	"fmt"
+	"path"
 	"slices"
 	"strings"
 )
@@ -118,9 +119,8 @@ func ImportViolations(sources []Source) []string {
 			continue
 		}
 		allowed := libraries + rules[rule].mayImport
-		for _, path := range s.Imports() {
-			pkg, inModule := strings.CutPrefix(path, Module+"/")
-			if inModule && ruleOf(pkg) != rule && !allowed.contains(pkg) {
+		for _, pkg := range s.moduleImports() {
+			if ruleOf(pkg) != rule && !allowed.contains(pkg) {
 				violations = append(violations, fmt.Sprintf("%s: %s may not import %s", s.Path, s.Package, pkg))
 			}
 		}
@@ -157,13 +157,54 @@ func LibraryViolations(sources []Source) []string {
 		if exemptFromImportPolicy(s) {
 			continue
 		}
-		for _, path := range s.Imports() {
+		for _, library := range s.Imports() {
 			for prefix, importers := range libraries {
-				if strings.HasPrefix(path, prefix) && !importers.contains(s.Package) {
-					violations = append(violations, fmt.Sprintf("%s: %s may not import %s", s.Path, s.Package, path))
+				if strings.HasPrefix(library, prefix) && !importers.contains(s.Package) {
+					violations = append(violations,
+					fmt.Sprintf("%s: %s may not import %s", s.Path, s.Package, library))
 				}
 			}
 		}
 	}
 	return violations
+}
+
+// RecompilationViolations returns the test imports that make Go compile packages a second time. In-package
+// tests are compiled into their package, so Go recompiles each dependency of the tests that imports it.
+func RecompilationViolations(sources []Source) []string {
+	imports, hasInPackageTests := map[string][]string{}, map[string]bool{}
+	for _, s := range sources {
+		if !s.Test {
+			imports[s.Package] = append(imports[s.Package], s.moduleImports()...)
+		} else if !strings.HasSuffix(s.file.Name.Name, "_test") {
+			hasInPackageTests[s.Package] = true
+		}
+	}
+	var violations []string
+	for _, s := range sources {
+		if !s.Test || !hasInPackageTests[s.Package] {
+			continue
+		}
+		// A small helper package, named like net/http/httptest, is cheap to compile.
+		helper := s.Package + "/" + path.Base(s.Package) + "test"
+		for _, pkg := range s.moduleImports() {
+			if pkg != s.Package && pkg != helper && dependsOn(imports, pkg, s.Package, map[string]bool{}) {
+				violations = append(violations, fmt.Sprintf(
+					"%s: %s depends on %s and would be compiled again; move the test to broker/integration",
+					s.Path, pkg, s.Package))
+			}
+		}
+	}
+	return violations
+}
+
+// dependsOn reports whether pkg imports target, directly or indirectly. It skips the packages in visited.
+func dependsOn(imports map[string][]string, pkg, target string, visited map[string]bool) bool {
+	if visited[pkg] {
+		return false
+	}
+	visited[pkg] = true
+	return slices.ContainsFunc(imports[pkg], func(imported string) bool {
+		return imported == target || dependsOn(imports, imported, target, visited)
+	})
 }
