@@ -11,11 +11,13 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/internal/testutil/testtier"
 )
 
 func TestElectionConvergesAndLeaderIsStableOnSlowDisks(t *testing.T) {
 	const ms = time.Millisecond
-	for _, roundTrip := range shortOr([]time.Duration{200 * ms}, []time.Duration{ms, 200 * ms}) {
+	for _, roundTrip := range testtier.ShortOr([]time.Duration{200 * ms}, []time.Duration{ms, 200 * ms}) {
 		for _, fsync := range [][2]time.Duration{
 			{100 * ms, 100 * ms},
 			{1000 * ms, 1000 * ms},

@@ -84,7 +84,7 @@ func TestVoterRegainsVoteAfterDiskLoss(t *testing.T) {
 			edit:   func(o *Options) { newDirectory(o); o.Standalone = true },
 		},
 	} {
-		for _, wasLeader := range shortOr([]bool{true}, []bool{false, true}) {
+		for _, wasLeader := range testtier.ShortOr([]bool{true}, []bool{false, true}) {
 			t.Run(fmt.Sprintf("%s, leader %t", name, wasLeader), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					n := newTestNetwork(t, time.Millisecond)
@@ -462,12 +462,4 @@ func TestRestartedObserverStopsIfControllerLostCommittedRecords(t *testing.T) {
 	_, err = Observe(t.Context(), o, []string{"controller:9093"})
 	require.ErrorContains(t, err, "conflicts with the quorum's")
 	require.NoError(t, c.Close())
-}
-
-// shortOr returns short under -short, and full otherwise.
-func shortOr[T any](short, full T) T {
-	if testing.Short() {
-		return short
-	}
-	return full
 }

@@ -130,7 +130,7 @@ func TestOffsetDeleteDeduplicatesPartitions(t *testing.T) {
 // Many sessions expire together when a process that runs many consumers is killed.
 func TestMassSessionExpiryBoundsTopicLookups(t *testing.T) {
 	const topics = 5000
-	members := shortOr(20, 300)
+	members := testtier.ShortOr(20, 300)
 	s := newMachineHarness()
 	partitions := map[string]int32{}
 	for i := range topics {

@@ -532,11 +532,3 @@ func (s *machineHarness) recordOffset(i int) int64 {
 	}
 	return int64(i)
 }
-
-// shortOr returns short under -short, and full otherwise.
-func shortOr[T any](short, full T) T {
-	if testing.Short() {
-		return short
-	}
-	return full
-}

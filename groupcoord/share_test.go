@@ -13,6 +13,7 @@ import (
 	"minikafka/config"
 	"minikafka/internal/server/coordinator"
 	"minikafka/internal/server/sharecoord"
+	"minikafka/internal/testutil/testtier"
 )
 
 // shareHarness runs share group "g" and lets the test play the share coordinator.
@@ -179,7 +180,7 @@ func TestAlterShareOffsetsRaisesStateEpoch(t *testing.T) {
 }
 
 func TestShareAssignorIsCompleteBalancedAndSticky(t *testing.T) {
-	for seed := range shortOr[uint64](30, 300) {
+	for seed := range testtier.ShortOr[uint64](30, 300) {
 		rng, assignable, total := rand.New(rand.NewPCG(seed, 0)), Assignment{}, 0
 		for i := range 1 + rng.IntN(3) {
 			assignable[topicID(i)] = allPartitions(TopicInfo{Partitions: 1 + rng.Int32N(7)})

@@ -13,6 +13,7 @@ import (
 	"minikafka/config"
 	"minikafka/groupcoord/streams"
 	"minikafka/internal/server/coordinator"
+	"minikafka/internal/testutil/testtier"
 )
 
 // streamsClient models one stream thread.
@@ -213,7 +214,7 @@ func (s *streamsModel) converge() {
 }
 
 func TestStreamsModelKeepsTasksExclusiveAndConverges(t *testing.T) {
-	for seed := range shortOr[uint64](4, 40) {
+	for seed := range testtier.ShortOr[uint64](4, 40) {
 		s := newStreamsModel(t, seed)
 		for range 600 {
 			s.step()

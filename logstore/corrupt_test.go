@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"minikafka/internal/lib/vfs"
+	"minikafka/internal/testutil/testtier"
 	"minikafka/protocol"
 )
 
@@ -78,7 +79,7 @@ func recoveryOutcome(t testing.TB, fs vfs.FS, original, corrupted []byte) (resul
 // The test corrupts each byte of a log in turn. Recovery may truncate only the unflushed last
 // batch.
 func TestRecoveryNeverSilentlyTruncatesCorruption(t *testing.T) {
-	for _, flushed := range shortOr([]int{2}, []int{0, 2, 4}) {
+	for _, flushed := range testtier.ShortOr([]int{2}, []int{0, 2, 4}) {
 		mem, data, ends := crashWithFourBatches(t, flushed)
 		for pos := range data {
 			fs := mem.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepAll})
@@ -118,7 +119,7 @@ func batchStartPosition(ends []int, pos int) int {
 }
 
 func TestTruncatedFileLosesOnlyItsUnsyncedTail(t *testing.T) {
-	for _, flushed := range shortOr([]int{2}, []int{0, 2, 4}) {
+	for _, flushed := range testtier.ShortOr([]int{2}, []int{0, 2, 4}) {
 		mem, data, ends := crashWithFourBatches(t, flushed)
 		for size := range data {
 			fs := mem.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepAll})

@@ -220,7 +220,7 @@ func newOpDriver(t *testing.T, fs vfs.FS, seed uint64) *opDriver {
 
 // After each run the test also verifies all files and reopens the log.
 func TestRandomLogOperationsMatchReferenceModel(t *testing.T) {
-	for seed := range shortOr[uint64](8, 40) {
+	for seed := range testtier.ShortOr[uint64](8, 40) {
 		mem := vfs.NewMem()
 		d := newOpDriver(t, mem, seed)
 		for range 200 {

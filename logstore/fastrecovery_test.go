@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"minikafka/internal/lib/vfs"
+	"minikafka/internal/testutil/testtier"
 )
 
 // logState holds the state that a log derives from its batches.
@@ -37,7 +38,7 @@ func captureLogState(t *testing.T, l *Log) (s logState) {
 
 // The test opens the same random logs with fast recovery and with full recovery.
 func TestFastRecoveryMatchesFullRecovery(t *testing.T) {
-	for seed := range shortOr[uint64](4, 15) {
+	for seed := range testtier.ShortOr[uint64](4, 15) {
 		w := newCompactionHarness(t, seed)
 		w.s.scheduler.stop()
 		for range 60 {

@@ -255,7 +255,7 @@ func TestReadsSucceedDuringLogDirMove(t *testing.T) {
 		})
 	}
 	m := &moveHarness{t: t, s: s, l: l}
-	for i := range shortOr(2, 6) {
+	for i := range testtier.ShortOr(2, 6) {
 		m.append(20)
 		m.move(dirs[(slices.Index(dirs, l.Dir())+1)%2])
 		if i%2 == 0 {

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"minikafka/internal/lib/vfs"
+	"minikafka/internal/testutil/testtier"
 	"minikafka/protocol"
 )
 
@@ -117,7 +118,7 @@ func TestEveryBitFlipIsWithheldAndRepaired(t *testing.T) {
 		w := newIntegrityLog(t, Config{CleanupCompact: compact})
 		for _, batch := range []int{4, 6, 7, 11} {
 			for position := range w.batchSize {
-				for _, mask := range shortOr([]byte{1}, []byte{1, 4, 0x80}) {
+				for _, mask := range testtier.ShortOr([]byte{1}, []byte{1, 4, 0x80}) {
 					where := fmt.Sprintf("batch %d, byte %d, mask %#x", batch, position, mask)
 					w.flip(batch, position, mask)
 					copied, err := w.replicate()

@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"minikafka/internal/lib/vfs"
+	"minikafka/internal/testutil/testtier"
 	"minikafka/protocol"
 )
 
@@ -26,7 +27,7 @@ func TestLeaderEpochsRecoveredAfterCrashAtEveryOperation(t *testing.T) {
 		{Unsynced: vfs.KeepNone},
 		{Unsynced: vfs.KeepAll},
 	}
-	for _, options := range shortOr(crashOptions[:1], crashOptions) {
+	for _, options := range testtier.ShortOr(crashOptions[:1], crashOptions) {
 		mem := vfs.NewMem()
 		crashes := map[string]*vfs.Mem{}
 		s, err := open(vfs.Faulty(mem, func(op vfs.Op, path string, _ int) error {

@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"minikafka/internal/lib/vfs"
+	"minikafka/internal/testutil/testtier"
 )
 
 // restartHarness restarts a store repeatedly and applies random log operations in between.
@@ -83,7 +84,7 @@ func (w *restartHarness) restart() {
 
 // The records and all state derived from them must be identical after each restart.
 func TestLogStateSurvivesRandomRestarts(t *testing.T) {
-	for seed := range shortOr[uint64](5, 40) {
+	for seed := range testtier.ShortOr[uint64](5, 40) {
 		w := &restartHarness{newCompactionHarness(t, seed), fmt.Sprintf("seed %d:", seed)}
 		w.s.scheduler.stop()
 		for range 6 {

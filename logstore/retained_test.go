@@ -19,6 +19,7 @@ import (
 	"minikafka/internal/lib/clock"
 	"minikafka/internal/lib/vfs"
 	"minikafka/internal/spec/deletedtopic"
+	"minikafka/internal/testutil/testtier"
 	"minikafka/protocol"
 )
 
@@ -486,7 +487,7 @@ func TestRetainedReadNeverReturnsDamagedOrSkipsBatches(t *testing.T) {
 		path := filepath.Join(dir, segmentFileName(base, logSuffix))
 		original, err := s.fs.ReadFile(path)
 		require.NoError(t, err)
-		for bit := 0; bit < 8*len(original); bit += shortOr(7, 1) {
+		for bit := 0; bit < 8*len(original); bit += testtier.ShortOr(7, 1) {
 			flipped := slices.Clone(original)
 			flipped[bit/8] ^= 1 << (bit % 8)
 			require.NoError(t, overwriteFile(s.fs, path, flipped, false))
@@ -518,7 +519,7 @@ func TestRetainedReadCrossesOffsetGapsAndSizeLimit(t *testing.T) {
 	}
 	require.Greater(t, len(l.segments()), 1)
 	s.retain(l)
-	for from := int64(0); from <= 50; from += shortOr[int64](5, 1) {
+	for from := int64(0); from <= 50; from += testtier.ShortOr[int64](5, 1) {
 		data, _, damage := s.readAll("a", from, 45+from/45*6)
 		require.Empty(t, damage)
 		if from == 0 {

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"minikafka/internal/lib/vfs"
+	"minikafka/internal/testutil/testtier"
 	"minikafka/protocol"
 )
 
@@ -43,7 +44,7 @@ func TestReadersSeeOnlyCompleteBatchesDuringAppends(t *testing.T) {
 			}
 		})
 	}
-	for i := range shortOr(400, 1500) {
+	for i := range testtier.ShortOr(400, 1500) {
 		info, err := l.Append(testBatch(t, 1+i%4, int64(i), "v"), 0, OriginClient, -1)
 		require.NoError(t, err)
 		l.SetHighWatermark(info.LastOffset + 1)
@@ -354,7 +355,7 @@ func TestStandaloneLogAppendTruncateAndRecover(t *testing.T) {
 func TestManyPartitionsStayWithinOpenFileLimit(t *testing.T) {
 	s, err := Open(t.Context(), Options{FS: vfs.OS(), Dirs: []string{t.TempDir()}, NodeID: 1, OpenFiles: 16})
 	require.NoError(t, err)
-	for i := range shortOr(40, 200) {
+	for i := range testtier.ShortOr(40, 200) {
 		l, err := s.Create(TopicPartition{"t", int32(i)}, UUID{1}, Config{})
 		require.NoError(t, err)
 		_, err = l.Append(testBatch(t, 1, 1, "v"), 0, OriginClient, -1)
@@ -469,12 +470,4 @@ func TestDeletedRecordsStayDeletedAfterAPowerFailure(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, start, s.Log(crashTP).LogStartOffset())
 	require.NoError(t, s.Close(1))
-}
-
-// shortOr returns short under -short, and full otherwise.
-func shortOr[T any](short, full T) T {
-	if testing.Short() {
-		return short
-	}
-	return full
 }

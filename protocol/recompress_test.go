@@ -54,7 +54,7 @@ func TestRecompressPreservesRecords(t *testing.T) {
 			ProducerEpoch: NoProducerEpoch,
 			BaseSequence:  NoSequence,
 		})
-		for i := 0; i < 300; i += shortOr(23, 1) {
+		for i := 0; i < 300; i += testtier.ShortOr(23, 1) {
 			builder.Append(int64(1000+i), []byte{byte(i)}, bytes.Repeat([]byte{byte(i)}, i*i), []RecordHeader{
 				{"h", nil},
 				{"i", []byte("v")},

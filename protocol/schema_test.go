@@ -155,7 +155,7 @@ func estimateDecodeMemory(api *requestLayouts, version int16, body []byte) (memo
 func TestCheckRequestAcceptsKmsgEncodings(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 1))
 	apis, versions := forEachRequestVersion(func(api *requestLayouts, req kmsg.Request) {
-		for range shortOr(8, 40) {
+		for range testtier.ShortOr(8, 40) {
 			body := randomRequestBody(rng, req, 1+rng.IntN(4))
 			_, rest, lerr := estimateDecodeMemory(api, req.GetVersion(), body)
 			require.Nil(t, lerr, "%s v%d\n%+v", api.name, req.GetVersion(), req)
@@ -172,7 +172,7 @@ func TestCheckRequestAcceptsKmsgEncodings(t *testing.T) {
 func TestCheckRequestRejectsTruncatedBodies(t *testing.T) {
 	rng := rand.New(rand.NewPCG(2, 2))
 	forEachRequestVersion(func(api *requestLayouts, req kmsg.Request) {
-		for range shortOr(1, 4) {
+		for range testtier.ShortOr(1, 4) {
 			body := randomRequestBody(rng, req, 2)
 			for n := range body {
 				err := checkRequestBody(req.Key(), req.GetVersion(), body[:n])
@@ -218,7 +218,7 @@ func TestDecodeMemoryEstimateIsUpperBound(t *testing.T) {
 	}
 	rng := rand.New(rand.NewPCG(3, 3))
 	forEachRequestVersion(func(api *requestLayouts, req kmsg.Request) {
-		for range shortOr(1, 4) {
+		for range testtier.ShortOr(1, 4) {
 			body := randomRequestBody(rng, req, 100)
 			memory, _, lerr := estimateDecodeMemory(api, req.GetVersion(), body)
 			require.Nil(t, lerr)
@@ -247,7 +247,7 @@ func TestMaliciousLengthsStayWithinDecodeMemoryLimit(t *testing.T) {
 	var hostile []byte
 	forEachRequestVersion(func(api *requestLayouts, req kmsg.Request) {
 		body := randomRequestBody(rng, req, 2)
-		for n := 0; n < len(body); n += 1 + rng.IntN(shortOr(400, 48)) {
+		for n := 0; n < len(body); n += 1 + rng.IntN(testtier.ShortOr(400, 48)) {
 			for _, declared := range [][]byte{
 				{0, 0, 0x7f, 0xff},
 				{0, 0, 0xff, 0xff},
@@ -450,12 +450,4 @@ func TestCheckRequestMatchesKafkaParser(t *testing.T) {
 	}
 	require.Greater(t, lines, 2000)
 	require.Less(t, stricter, lines/100)
-}
-
-// shortOr returns short under -short, and full otherwise.
-func shortOr[T any](short, full T) T {
-	if testing.Short() {
-		return short
-	}
-	return full
 }

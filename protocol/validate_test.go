@@ -130,7 +130,7 @@ func TestValidateCapsRecordErrors(t *testing.T) {
 	o.Codec = CodecZstd
 	var b Builder
 	b.Reset(o)
-	count := shortOr(100*maxRecordErrors, 1_000_000)
+	count := testtier.ShortOr(100*maxRecordErrors, 1_000_000)
 	for range count {
 		b.Append(1000, nil, nil, nil)
 	}

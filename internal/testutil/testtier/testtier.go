@@ -16,6 +16,14 @@ func Slow(t testing.TB) {
 	}
 }
 
+// ShortOr returns short in `make test`, and full otherwise. Use it for the seeds or sizes of a test.
+func ShortOr[T any](short, full T) T {
+	if testing.Short() {
+		return short
+	}
+	return full
+}
+
 // NoRace excludes a test from `make race` by skipping it under -race, unless the environment has
 // ALL=1. Use it for exhaustive tests that the race detector makes too slow.
 func NoRace(t testing.TB) {
