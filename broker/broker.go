@@ -213,7 +213,7 @@ func (b *Broker) Start(ctx context.Context) error {
 }
 
 // start starts the components. Each step registers its stop function before the next step can fail.
-// docs/architecture.md explains the order.
+// docs/internals/node.md explains the order.
 func (b *Broker) start(ctx context.Context) error {
 	err := b.currentConfig.CheckStatic()
 	if err != nil {

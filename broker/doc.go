@@ -50,6 +50,6 @@
 //
 // Give it an options struct with the dependencies it needs. Create it in Broker.start or
 // Broker.startBrokerRole after those dependencies, and push its stop function onto a stage of
-// Broker.stops before the next step can fail. For a background task or a health check, follow the
-// sections "Adding a background task" and "Adding a health check" of docs/architecture.md.
+// Broker.stops before the next step can fail. For a background task or a health check, follow
+// docs/internals/extending.md.
 package broker

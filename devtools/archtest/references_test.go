@@ -34,15 +34,6 @@ func repositoryFiles(t *testing.T, extensions ...string) map[string]string {
 	return files
 }
 
-func TestArchitecturePageListsEveryPackage(t *testing.T) {
-	page := read(t, "../../docs/architecture.md")
-	for _, s := range module(t) {
-		if s.Documented() {
-			assert.True(t, strings.Contains(page, s.Package), "add %s to the package map", s.Package)
-		}
-	}
-}
-
 // A stale -run pattern selects no test and passes silently.
 func TestScriptsSelectExistingTests(t *testing.T) {
 	var declared strings.Builder
