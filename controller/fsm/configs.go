@@ -76,13 +76,8 @@ func (m *Machine) alterConfigs(v View, req *kmsg.AlterConfigsRequest) ([]metadat
 		result := kmsg.NewAlterConfigsResponseResource()
 		result.ResourceType = r.ResourceType
 		result.ResourceName = r.ResourceName
-		retainIssuedSchemaIDs(v.Image, resource, next)
-		apiErr := retainMirrorConfigs(v.Image, resource, next)
-		if apiErr == nil {
-			var newRecords []metadata.Record
-			newRecords, apiErr = alterResourceConfigs(v, resource, next, touched)
-			records = append(records, newRecords...)
-		}
+		newRecords, apiErr := replaceResourceConfigs(v, resource, next, touched)
+		records = append(records, newRecords...)
 		if apiErr != nil {
 			result.ErrorCode, result.ErrorMessage = apiErr.Code.Code, apiErr.Message()
 		}
@@ -92,6 +87,18 @@ func (m *Machine) alterConfigs(v View, req *kmsg.AlterConfigsRequest) ([]metadat
 		return nil, resp
 	}
 	return preserveELR(v.Image, records), resp
+}
+
+// replaceResourceConfigs is like alterResourceConfigs, but keeps the configs that features retain.
+func replaceResourceConfigs(
+	v View, resource metadata.Resource, next map[string]string, touched []string,
+) ([]metadata.Record, *apiError) {
+	for _, retain := range featureRules.RetainConfigs {
+		if r := retain(v.Image, resource, next); r != nil {
+			return nil, r
+		}
+	}
+	return alterResourceConfigs(v, resource, next, touched)
 }
 
 func isClusterDefault(r metadata.Resource) bool {
@@ -170,17 +177,22 @@ func alterResourceConfigs(
 	if r := checkResourceExists(v, resource); r != nil {
 		return nil, r
 	}
-	if r := validateRegistryConfigs(v, resource, next); r != nil {
-		return nil, r
+	for _, check := range featureRules.ValidateConfigs {
+		if r := check(v, resource, next); r != nil {
+			return nil, r
+		}
 	}
 	if r := v.reserveConfigs(resource, next); r != nil {
 		return nil, r
 	}
-	epochBumps, apiErr := alterMirrorConfigs(v.Image, resource, next, touched)
-	if apiErr != nil {
-		return nil, apiErr
+	records := diffConfigs(resource, current, next)
+	for _, alter := range featureRules.AlterConfigs {
+		added, r := alter(v.Image, resource, next, touched)
+		if r != nil {
+			return nil, r
+		}
+		records = append(records, added...)
 	}
-	records := append(diffConfigs(resource, current, next), epochBumps...)
 	if resource.Type == metadata.ResourceBroker {
 		for _, name := range touched {
 			if old, had := current[name]; had && next[name] == old {

@@ -40,8 +40,10 @@ func (m *Machine) addPartitions(
 	if topic == nil {
 		return nil, &apiError{Code: kerr.UnknownTopicOrPartition}
 	}
-	if isRegistryTopic(v.Image, topic) {
-		return nil, registryTopicError(v.Image, "given more partitions")
+	for _, check := range featureRules.CreatePartitions {
+		if r := check(v.Image, topic); r != nil {
+			return nil, r
+		}
 	}
 	current := len(topic.Partitions)
 	switch {

@@ -8,6 +8,7 @@
 //
 // [RuleFor] returns the handler for an API. [FenceBroker], [BalanceLeaders], [RemoveExpiredTokens]
 // and [ReconcilePartitions] generate the records for timers and controller failover.
+// The table featureRules connects mirroring, restores and the schema registry to the handlers.
 //
 // The scripts in testdata/scenarios show the records and response that each request produces.
 package fsm

@@ -5,8 +5,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"minikafka/config"
 	"minikafka/internal/server/metadata"
-	"minikafka/internal/spec/mirrorspec"
 	"minikafka/internal/spec/topics"
 	"minikafka/protocol"
 )
@@ -116,7 +116,7 @@ func MeasureConfigs(r metadata.Resource, configs map[string]string) (bytes int) 
 		return 0
 	}
 	for key, value := range configs {
-		if !mirrorspec.IsTopicKey(key) {
+		if !config.IsMirrorConfig(config.TopicScope, key) {
 			bytes += configBytes + len(key) + len(value)
 		}
 	}

@@ -94,7 +94,7 @@ func brokerFromRequest(req *kmsg.BrokerRegistrationRequest) metadata.Broker {
 }
 
 // validateRegistration applies the checks of Kafka's ClusterControlManager.registerBroker, in the
-// same order, and then the check for mirroring.
+// same order, and then those of featureRules.
 func validateRegistration(v View, old *metadata.Broker, req *kmsg.BrokerRegistrationRequest) *apiError {
 	if req.ClusterID != v.Image.ClusterID {
 		return protocol.NewAPIError(
@@ -125,7 +125,12 @@ func CheckBrokerFeatures(image *metadata.Image, req *kmsg.BrokerRegistrationRequ
 		return r
 	}
 	b := brokerFromRequest(req)
-	return validateBrokerSupportsMirroring(image, &b)
+	for _, check := range featureRules.Register {
+		if r := check(image, &b); r != nil {
+			return r
+		}
+	}
+	return nil
 }
 
 // reservedDirectoryIDs is the number of low directory IDs reserved for sentinels such as

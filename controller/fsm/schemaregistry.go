@@ -37,6 +37,14 @@ func registryTopicError(image *metadata.Image, change string) *apiError {
 		topics.Schemas, change, humanize.IDSeries(image.SchemaRegistryBrokers()), config.SchemaRegistryListeners.Name())
 }
 
+// checkSchemasPartitions returns POLICY_VIOLATION if t holds the schemas of the enabled schema registry.
+func checkSchemasPartitions(image *metadata.Image, t *metadata.Topic) *apiError {
+	if isRegistryTopic(image, t) {
+		return registryTopicError(image, "given more partitions")
+	}
+	return nil
+}
+
 // CheckSchemasDeletion returns POLICY_VIOLATION if t holds the schemas of the enabled schema registry. The
 // copy of a mirror or a restore may be deleted, because its source has the schemas.
 func CheckSchemasDeletion(image *metadata.Image, t *metadata.Topic) *protocol.APIError {
@@ -57,10 +65,11 @@ func IsCompactOnly(defaults *config.Values, overrides map[string]string) bool {
 
 // retainIssuedSchemaIDs adds the stored config.SchemaRegistryIDsKey to next, the configs of a legacy
 // AlterConfigs request, whose sender cannot see it.
-func retainIssuedSchemaIDs(image *metadata.Image, r metadata.Resource, next map[string]string) {
+func retainIssuedSchemaIDs(image *metadata.Image, r metadata.Resource, next map[string]string) *apiError {
 	if value, ok := image.Configs(r)[config.SchemaRegistryIDsKey]; ok && isClusterDefault(r) {
 		next[config.SchemaRegistryIDsKey] = value
 	}
+	return nil
 }
 
 // validateRegistryConfigs validates the complete new configs of an existing resource.
