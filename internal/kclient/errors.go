@@ -52,6 +52,15 @@ func IsRejection(err error) bool {
 	return errors.As(err, new(*kerr.Error)) && !IsRetriable(err)
 }
 
+// AnyError returns one of the errors of an EachBroker call to which no broker has responded, or
+// BROKER_NOT_AVAILABLE if there was no broker.
+func AnyError(errs map[int32]error) error {
+	for _, err := range errs {
+		return err
+	}
+	return kerr.BrokerNotAvailable
+}
+
 func isAny(err error, targets []error) bool {
 	return slices.ContainsFunc(targets, func(target error) bool { return errors.Is(err, target) })
 }

@@ -211,7 +211,7 @@ func (j *job) prepare(ctx context.Context) error {
 		return err
 	}
 	j.markerDeadline = time.Now().Add(cmp.Or(j.opts.markerWait, defaultMarkerWait))
-	j.Incarnation = findIncarnation(c, &j.Summary, len(j.cluster.view.Load().topics) > len(j.InternalTopicIDs))
+	j.Incarnation = findIncarnation(c, &j.Summary, len(j.cluster.view.Load().Topics) > len(j.InternalTopicIDs))
 	for _, t := range j.Topics {
 		j.totalPartitions.Add(int32(len(t.Partitions)))
 	}

@@ -42,6 +42,9 @@ func (c *fetchClient) OnBrokerConnect(kgo.BrokerMetadata, time.Duration, net.Con
 	c.connections.Add(1)
 }
 
+// leader is the leader of a partition in one epoch. id is negative if there is none.
+type leader struct{ id, epoch int32 }
+
 // partitionReader fetches one partition as a read_uncommitted consumer.
 type partitionReader struct {
 	cluster   *cluster
@@ -64,13 +67,13 @@ func newPartitionReader(c *cluster, client *fetchClient, t *topic, partition int
 
 func (r *partitionReader) String() string { return fmt.Sprintf("%s-%d", r.topic.Name, r.partition) }
 
-func (r *partitionReader) findLeader(m *metadata) error {
-	t := m.lookup(r.topic)
+func (r *partitionReader) findLeader(m *admin.ClusterView) error {
+	t := r.topic.findIn(m)
 	if t == nil {
 		return errTopicDeleted
 	}
-	if int(r.partition) < len(t.leaders) {
-		r.leader = t.leaders[r.partition]
+	if int(r.partition) < len(t.Leaders) {
+		r.leader = leader{t.Leaders[r.partition], t.LeaderEpochs[r.partition]}
 	}
 	return nil
 }

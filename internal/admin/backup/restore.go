@@ -217,11 +217,11 @@ func (b *Backup) PlanState(
 }
 
 func checkNoTopics(ctx context.Context, client *kgo.Client, missingACLs int) error {
-	m, err := (&cluster{client: client}).readMetadata(ctx)
+	m, err := admin.ReadMergedClusterView(ctx, client, brokerTimeout)
 	if err != nil {
 		return err
 	}
-	for name := range m.topics {
+	for name := range m.Topics {
 		if topics.IsMirrored(name) && name != topics.Schemas {
 			return admin.Errorf(admin.ErrRejected, "the cluster is in use and lacks %d of the backup's ACLs, which may "+
 				"have been revoked; to grant them again, add --merge-acls, at first with --dry-run", missingACLs)

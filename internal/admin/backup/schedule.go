@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"minikafka/internal/admin"
 	"minikafka/internal/admin/state"
 	"minikafka/internal/admin/task"
 	"minikafka/internal/kclient"
@@ -350,7 +351,7 @@ func (e *executor) maintainStore(ctx context.Context, newest *Summary) error {
 
 // startBackup records a backup in the cluster before it appears in the store.
 func (e *executor) startBackup(ctx context.Context, c catalog, id ID) (Origin, error) {
-	m, _, err := readBrokers(ctx, e.env.Client)
+	m, err := admin.ReadBrokers(ctx, e.env.Client)
 	if err != nil {
 		return Origin{}, err
 	}
@@ -362,7 +363,7 @@ func (e *executor) startBackup(ctx context.Context, c catalog, id ID) (Origin, e
 			"broker, or, if they were deleted, run minikafka backup create --url %s once",
 			s.RecentURL, quoteForShell(s.RecentURL))
 	}
-	origin, reason := chooseOrigin(s, c, m.addresses)
+	origin, reason := chooseOrigin(s, c, m.Addresses)
 	if origin != s.Origin {
 		if reason != "" {
 			e.env.Logger.Warn("starting a new series of backups; the earlier ones no longer expire", "reason", reason)
@@ -373,8 +374,8 @@ func (e *executor) startBackup(ctx context.Context, c catalog, id ID) (Origin, e
 	e.lostSeries = s.last() != nil && !slices.ContainsFunc(c, func(b *Entry) bool {
 		return b.Series == origin.Series && b.isRestorable()
 	})
-	known := slices.DeleteFunc(s.Addresses, func(a string) bool { return slices.Contains(m.addresses, a) })
-	s.Addresses = slices.Concat(m.addresses, known)
+	known := slices.DeleteFunc(s.Addresses, func(a string) bool { return slices.Contains(m.Addresses, a) })
+	s.Addresses = slices.Concat(m.Addresses, known)
 	s.Addresses = s.Addresses[:min(len(s.Addresses), maxKnownAddresses)]
 	s.Origin, s.LastStarted = origin, id
 	return origin, e.saveStatus(ctx)

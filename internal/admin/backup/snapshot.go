@@ -137,7 +137,7 @@ func (s *snapshot) selectTopics(ctx context.Context) error {
 		return err
 	}
 	for _, name := range s.Only {
-		if m.topics[name] == nil {
+		if m.Topics[name] == nil {
 			return admin.Errorf(errors.Join(admin.ErrNotFound, admin.ErrRejected),
 				"topic %q does not exist, or the principal may not describe it; see minikafka topic list", name)
 		} else if s.omissionReason(name) == omittedReserved {
@@ -148,17 +148,17 @@ func (s *snapshot) selectTopics(ctx context.Context) error {
 	for _, api := range resp.ApiKeys {
 		s.versions[kmsg.Key(api.ApiKey)] = api.MaxVersion
 	}
-	s.ClusterID, s.Addresses = m.clusterID, m.addresses
+	s.ClusterID, s.Addresses = m.ClusterID, m.Addresses
 	s.Topics, s.InternalTopicIDs = nil, nil
 	clear(s.omittedTopics)
-	for _, name := range slices.Sorted(maps.Keys(m.topics)) {
-		t := m.topics[name]
+	for _, name := range slices.Sorted(maps.Keys(m.Topics)) {
+		t := m.Topics[name]
 		if topics.IsInternal(name) {
-			s.InternalTopicIDs = append(s.InternalTopicIDs, t.id)
+			s.InternalTopicIDs = append(s.InternalTopicIDs, t.ID)
 		} else if reason := s.omissionReason(name); reason != "" {
 			s.omitTopic(name, reason)
 		} else {
-			s.Topics = append(s.Topics, &topic{Name: name, ID: t.id, ReplicationFactor: t.replicationFactor})
+			s.Topics = append(s.Topics, &topic{Name: name, ID: t.ID, ReplicationFactor: t.ReplicationFactor})
 		}
 	}
 	return nil
@@ -184,7 +184,7 @@ func (s *snapshot) findHiddenTopics(ctx context.Context) error {
 	case err != nil || !s.isWholeCluster():
 		return err
 	}
-	visible := s.cluster.view.Load().topics
+	visible := s.cluster.view.Load().Topics
 	unlisted := slices.DeleteFunc(stored, func(name string) bool {
 		return visible[name] != nil || s.omissionReason(name) != ""
 	})
@@ -210,11 +210,11 @@ func (s *snapshot) findHiddenTopics(ctx context.Context) error {
 // listStoredTopics returns the names of the topics in the log directories. It skips a broker that does not respond,
 // as with a stalled disk, because its partitions are on other brokers too or are offline.
 func (s *snapshot) listStoredTopics(ctx context.Context) ([]string, error) {
-	_, ids, err := readBrokers(ctx, s.cluster.client)
+	m, err := admin.ReadBrokers(ctx, s.cluster.client)
 	if err != nil {
 		return nil, err
 	}
-	byBroker, errs := kclient.EachBroker(ctx, s.cluster.client, ids, brokerTimeout,
+	byBroker, errs := kclient.EachBroker(ctx, s.cluster.client, m.BrokerIDs, brokerTimeout,
 		func(ctx context.Context, _ int32, broker kmsg.Requestor) (names []string, _ error) {
 			resp, err := kclient.Send(ctx, broker, kmsg.NewPtrDescribeLogDirsRequest())
 			if err != nil {
@@ -231,7 +231,7 @@ func (s *snapshot) listStoredTopics(ctx context.Context) ([]string, error) {
 			return names, kclient.ResponseError(resp.ErrorCode, nil)
 		})
 	if len(byBroker) == 0 {
-		return nil, anyError(errs)
+		return nil, kclient.AnyError(errs)
 	}
 	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(slices.Collect(maps.Values(byBroker))...)))), nil
 }
@@ -317,11 +317,11 @@ func (s *snapshot) awaitCommits(ctx context.Context) error {
 // a broker rejects a request that names one, and only a wildcard ACL covers a random name. The request goes to any
 // broker, because looking for a coordinator would create the transaction state topic.
 func (s *snapshot) findHiddenTransactions(ctx context.Context) error {
-	_, ids, err := readBrokers(ctx, s.cluster.client)
+	m, err := admin.ReadBrokers(ctx, s.cluster.client)
 	if err != nil {
 		return err
 	}
-	codes, errs := kclient.EachBroker(ctx, s.cluster.client, ids, brokerTimeout,
+	codes, errs := kclient.EachBroker(ctx, s.cluster.client, m.BrokerIDs, brokerTimeout,
 		func(ctx context.Context, _ int32, broker kmsg.Requestor) (int16, error) {
 			req := kmsg.NewPtrDescribeTransactionsRequest()
 			req.TransactionalIDs = []string{rand.Text()}
@@ -332,7 +332,7 @@ func (s *snapshot) findHiddenTransactions(ctx context.Context) error {
 			return resp.TransactionStates[0].ErrorCode, nil
 		})
 	if len(codes) == 0 {
-		return anyError(errs)
+		return kclient.AnyError(errs)
 	}
 	s.hasHiddenTransactions = slices.Contains(slices.Collect(maps.Values(codes)),
 		kerr.TransactionalIDAuthorizationFailed.Code)
@@ -359,12 +359,11 @@ func (s *snapshot) describeTopics(ctx context.Context) error {
 		return err
 	}
 	isOffline := func(t *topic) bool {
-		found := m.lookup(t)
-		return s.omitsOffline && found != nil &&
-			slices.ContainsFunc(found.leaders, func(l leader) bool { return l.id < 0 })
+		found := t.findIn(m)
+		return s.omitsOffline && found != nil && slices.Min(found.Leaders) < 0
 	}
 	existing := slices.DeleteFunc(slices.Clone(s.Topics), func(t *topic) bool {
-		return m.lookup(t) == nil || isOffline(t)
+		return t.findIn(m) == nil || isOffline(t)
 	})
 	denied, restoring, err := s.readConfigs(ctx, m, existing)
 	if err != nil {
@@ -397,7 +396,7 @@ const configsPerRequest = 500
 // readConfigs sets the configs of the topics. It returns the names of those that the principal may not describe,
 // and of those that a restore has yet to complete.
 func (s *snapshot) readConfigs(
-	ctx context.Context, m *metadata, list []*topic,
+	ctx context.Context, m *admin.ClusterView, list []*topic,
 ) (denied, restoring map[string]bool, _ error) {
 	denied, restoring = map[string]bool{}, map[string]bool{}
 	for chunk := range slices.Chunk(list, configsPerRequest) {
@@ -421,14 +420,14 @@ func (s *snapshot) readConfigs(
 
 // describeConfigs returns the configs of the topics, and their mirror states, which must be requested by name.
 func (s *snapshot) describeConfigs(
-	ctx context.Context, m *metadata, list []*topic,
+	ctx context.Context, m *admin.ClusterView, list []*topic,
 ) (configs, states []kclient.Configs, err error) {
 	configQueries := make([]kclient.ConfigQuery, len(list))
 	stateQueries := make([]kclient.ConfigQuery, len(list))
 	for i, t := range list {
 		configQueries[i].Resource = kclient.TopicResource(t.Name)
 		stateQueries[i].Resource = kclient.TopicResource(t.Name)
-		stateQueries[i].Keys = mirrorspec.TopicKeys(len(m.lookup(t).leaders))
+		stateQueries[i].Keys = mirrorspec.TopicKeys(len(t.findIn(m).Leaders))
 	}
 	if configs, err = kclient.DescribeConfigs(ctx, s.cluster.client, configQueries...); err == nil {
 		states, err = kclient.DescribeConfigs(ctx, s.cluster.client, stateQueries...)
@@ -463,10 +462,10 @@ func (t *topic) isCompacted() bool { return strings.Contains(t.config("cleanup.p
 
 func (s *snapshot) readLockOffset(ctx context.Context) error {
 	m, err := s.cluster.readMetadata(ctx)
-	if err != nil || m.topics[topics.Locks] == nil || !s.isWholeCluster() {
+	if err != nil || m.Topics[topics.Locks] == nil || !s.isWholeCluster() {
 		return err
 	}
-	locks := map[string]*topicMetadata{topics.Locks: m.topics[topics.Locks]}
+	locks := map[string]*admin.TopicView{topics.Locks: m.Topics[topics.Locks]}
 	ends, err := s.cluster.listOffsets(ctx, locks, latestOffset)
 	if err == nil {
 		s.LockOffset = ends[topics.Locks][0]

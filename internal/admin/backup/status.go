@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/config"
+	"minikafka/internal/admin"
 	"minikafka/internal/admin/state"
 	"minikafka/internal/kclient"
 )
@@ -80,13 +81,13 @@ func ReadStatus(ctx context.Context, client *kgo.Client) (status *Status, exists
 // IsScheduleOff reports whether every running broker confirms that it has no minikafka.backup.url. The Status of a
 // schedule outlasts the schedule.
 func IsScheduleOff(ctx context.Context, client *kgo.Client) bool {
-	_, ids, err := readBrokers(ctx, client)
-	if err != nil || len(ids) == 0 {
+	m, err := admin.ReadBrokers(ctx, client)
+	if err != nil || len(m.BrokerIDs) == 0 {
 		return false
 	}
 	key := config.BackupURL.Name()
 	var queries []kclient.ConfigQuery
-	for _, id := range ids {
+	for _, id := range m.BrokerIDs {
 		queries = append(queries, kclient.ConfigQuery{Resource: kclient.BrokerResource(id), Keys: []string{key}})
 	}
 	results, err := kclient.DescribeConfigs(ctx, client, queries...)

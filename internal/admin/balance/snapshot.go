@@ -178,16 +178,11 @@ func (c *collector) collect(ctx context.Context) (o *observation, err error) {
 
 // chooseSource returns a random unfenced broker, preferably one that is not in failed.
 func (c *collector) chooseSource(ctx context.Context, failed []int32) (int32, error) {
-	req := kmsg.NewPtrMetadataRequest()
-	req.Topics = []kmsg.MetadataRequestTopic{}
-	resp, err := kclient.Send(ctx, c.client, req)
+	view, err := admin.ReadBrokers(ctx, c.client)
 	if err != nil {
 		return -1, err
 	}
-	var ids []int32
-	for _, b := range resp.Brokers {
-		ids = append(ids, b.NodeID)
-	}
+	ids := view.BrokerIDs
 	if untried := subtract(ids, failed); len(untried) > 0 {
 		ids = untried
 	}

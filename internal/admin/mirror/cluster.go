@@ -6,9 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"net"
 	"slices"
-	"strconv"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -42,18 +40,15 @@ func (c *cluster) shortTimeout() time.Duration { return cmp.Or(c.timeout, broker
 
 func (c *cluster) close() { c.client.Close() }
 
-// topic is the metadata and the mirror state of a topic.
+// topic is the metadata and the mirror state of a topic. See admin.TopicView for the metadata.
 type topic struct {
-	name    string
-	id      mirrorspec.TopicID
-	leaders []int32 // Indexed by partition; negative if the partition has no leader.
-	// leaderEpochs is indexed by partition.
-	leaderEpochs []int32
-	// replicationFactor is the smallest number of replicas, because a reassignment adds some.
-	replicationFactor int16
-	internal          bool
-	operations        int32 // Bit set of the authorized ACL operations, if they were requested.
-	spec              mirrorspec.Topic
+	name                  string
+	id                    mirrorspec.TopicID
+	leaders, leaderEpochs []int32
+	replicationFactor     int16
+	internal              bool
+	operations            int32
+	spec                  mirrorspec.Topic
 }
 
 // partitions returns the names of the topic's partitions.
@@ -107,11 +102,9 @@ type snapshot struct {
 	requestedAt, time time.Time
 
 	clusterID string
-	brokers   map[int32]string // HOST:PORT of the unfenced brokers.
+	addresses []string // HOST:PORT of the unfenced brokers, sorted.
 	topics    map[string]*topic
 }
-
-func (s *snapshot) addresses() []string { return slices.Sorted(maps.Values(s.brokers)) }
 
 func (s *snapshot) sortedTopics() []*topic {
 	return slices.SortedFunc(maps.Values(s.topics), func(a, b *topic) int { return cmp.Compare(a.name, b.name) })
@@ -140,60 +133,34 @@ func (s *snapshot) selectTopics(mirror string, names []string) ([]*topic, error)
 // readMetadata returns the brokers and the named topics, or all topics if names is nil. It omits
 // the topics that do not exist and does not read the mirror states.
 func (c *cluster) readMetadata(ctx context.Context, names []string, withOperations bool) (*snapshot, error) {
-	req := kmsg.NewPtrMetadataRequest()
-	req.IncludeTopicAuthorizedOperations = withOperations
-	if names != nil {
-		req.Topics = []kmsg.MetadataRequestTopic{}
-	}
-	for _, name := range names {
-		req.Topics = append(req.Topics, kmsg.MetadataRequestTopic{Topic: &name})
-	}
-	requestedAt := time.Now()
-	resp, err := kclient.Send(ctx, c.client, req)
+	view, err := admin.ReadClusterView(ctx, c.client, admin.ViewOptions{
+		Topics: names, WithOperations: withOperations, OnTopicError: rejectHiddenTopic,
+	})
 	if err != nil {
 		return nil, err
 	}
 	s := &snapshot{
-		requestedAt: requestedAt,
+		requestedAt: view.RequestedAt,
 		time:        time.Now(),
-		clusterID:   deref(resp.ClusterID),
-		brokers:     map[int32]string{},
-		topics:      map[string]*topic{},
+		clusterID:   view.ClusterID,
+		addresses:   view.Addresses,
+		topics:      make(map[string]*topic, len(view.Topics)),
 	}
-	for _, b := range resp.Brokers {
-		s.brokers[b.NodeID] = net.JoinHostPort(b.Host, strconv.Itoa(int(b.Port)))
-	}
-	for i := range resp.Topics {
-		entry := &resp.Topics[i]
-		if entry.ErrorCode == kerr.TopicAuthorizationFailed.Code {
-			return nil, admin.Errorf(kerr.TopicAuthorizationFailed, "the principal lacks the Describe ACL on topic %s",
-				deref(entry.Topic))
-		}
-		if entry.ErrorCode == 0 && len(entry.Partitions) > 0 {
-			s.topics[deref(entry.Topic)] = newTopic(entry)
+	for name, t := range view.Topics {
+		s.topics[name] = &topic{
+			name: name, id: t.ID, leaders: t.Leaders, leaderEpochs: t.LeaderEpochs,
+			replicationFactor: t.ReplicationFactor, internal: t.IsInternal, operations: t.Operations,
 		}
 	}
 	return s, nil
 }
 
-func newTopic(entry *kmsg.MetadataResponseTopic) *topic {
-	t := &topic{
-		name:              deref(entry.Topic),
-		id:                entry.TopicID,
-		internal:          entry.IsInternal,
-		operations:        entry.AuthorizedOperations,
-		leaders:           slices.Repeat([]int32{-1}, len(entry.Partitions)),
-		leaderEpochs:      make([]int32, len(entry.Partitions)),
-		replicationFactor: int16(len(entry.Partitions[0].Replicas)),
+// rejectHiddenTopic returns an error if err means that the principal may not describe the topic.
+func rejectHiddenTopic(name string, err error) error {
+	if errors.Is(err, kerr.TopicAuthorizationFailed) {
+		return admin.Errorf(kerr.TopicAuthorizationFailed, "the principal lacks the Describe ACL on topic %s", name)
 	}
-	for i := range entry.Partitions {
-		if p := &entry.Partitions[i]; p.Partition >= 0 && int(p.Partition) < len(t.leaders) {
-			t.leaders[p.Partition] = p.Leader
-			t.leaderEpochs[p.Partition] = p.LeaderEpoch
-			t.replicationFactor = min(t.replicationFactor, int16(len(p.Replicas)))
-		}
-	}
-	return t
+	return nil
 }
 
 func deref(s *string) string {
@@ -322,12 +289,11 @@ func (a *Admin) Definition(ctx context.Context, name string) (mirrorspec.Mirror,
 func (c *cluster) forEachBroker(
 	ctx context.Context, timeout time.Duration, visit func(context.Context, int32, kmsg.Requestor) error,
 ) (map[int32]error, error) {
-	s, err := c.readMetadata(ctx, []string{}, false)
+	view, err := admin.ReadBrokers(ctx, c.client)
 	if err != nil {
 		return nil, err
 	}
-	ids := slices.Collect(maps.Keys(s.brokers))
-	succeeded, errs := kclient.EachBroker(ctx, c.client, ids, timeout,
+	succeeded, errs := kclient.EachBroker(ctx, c.client, view.BrokerIDs, timeout,
 		func(ctx context.Context, id int32, broker kmsg.Requestor) (struct{}, error) {
 			return struct{}{}, visit(ctx, id, broker)
 		})

@@ -274,7 +274,7 @@ func (p *promotion) accept(differences []Difference) error {
 func (p *promotion) chooseReverseServers(ctx context.Context, local *snapshot) (servers []string, err error) {
 	candidates := [][]string{p.opts.ReverseServers}
 	if len(p.opts.ReverseServers) == 0 {
-		candidates = [][]string{local.addresses()}
+		candidates = [][]string{local.addresses}
 		// The caller may use a listener that only operators can reach.
 		if earlier, err := p.remote.Definition(ctx, p.name); err == nil {
 			candidates = slices.Insert(candidates, 0, earlier.BootstrapServers)

@@ -70,7 +70,7 @@ func (l *link) frozenSourceError(local *snapshot, t *topic) error {
 		"this cluster is the primary of topic %s, and its source is frozen; to make the source follow it, "+
 			"run minikafka mirror failback %s --topic %[1]s --from %[3]s --save DIR on the source; "+
 			"to give up the local records instead, first run minikafka mirror unfreeze --topic %[4]s on the source",
-		t.name, l.name, strings.Join(local.addresses(), ","), t.spec.SourceTopic)
+		t.name, l.name, strings.Join(local.addresses, ","), t.spec.SourceTopic)
 }
 
 // areSuperseded reports whether a failback may replace the mirror of a third cluster that has the topics

@@ -247,7 +247,7 @@ func TestMalformedRestoreTagIsRejected(t *testing.T) {
 	b.CreateTopic("orders", 1)
 	m, err := (&cluster{client: s.client}).readMetadata(s.ctx, "orders")
 	require.NoError(t, err)
-	valid := mirrorspec.RestoreAppend{TopicID: m.id}.Encode()
+	valid := mirrorspec.RestoreAppend{TopicID: m.ID}.Encode()
 	for _, c := range []struct {
 		tag        []byte
 		partitions int
@@ -259,7 +259,7 @@ func TestMalformedRestoreTagIsRejected(t *testing.T) {
 		{mirrorspec.RestoreAppend{}.Encode(), 1, kerr.UnknownTopicID},
 	} {
 		req := kmsg.NewPtrProduceRequest()
-		req.Topics = []kmsg.ProduceRequestTopic{{TopicID: m.id, Partitions: slices.Repeat(
+		req.Topics = []kmsg.ProduceRequestTopic{{TopicID: m.ID, Partitions: slices.Repeat(
 			[]kmsg.ProduceRequestTopicPartition{{Records: newTestLog(0).plain(1, 1).data}}, c.partitions)}}
 		req.UnknownTags.Set(privatetag.RestoreAppend, c.tag)
 		resp, err := req.RequestWith(s.ctx, s.client.SeedBrokers()[0])

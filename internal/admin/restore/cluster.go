@@ -1,7 +1,6 @@
 package restore
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/internal/admin"
 	"minikafka/internal/kclient"
 	"minikafka/internal/spec/mirrorspec"
 )
@@ -69,55 +69,31 @@ func (c *cluster) retry(ctx context.Context, attempt func(context.Context) error
 	return err
 }
 
-// topicMetadata is the part of a topic's metadata that a restore uses.
-type topicMetadata struct {
-	id                mirrorspec.TopicID
-	leaders           []int32 // Indexed by partition; negative if there is none.
-	replicationFactor int16
-}
-
-func (c *cluster) readMetadata(ctx context.Context, name string) (*topicMetadata, error) {
-	req := kmsg.NewPtrMetadataRequest()
-	req.Topics = []kmsg.MetadataRequestTopic{{Topic: &name}}
-	resp, err := kclient.Send(ctx, c.client, req)
+// readMetadata returns the metadata of a topic, or the broker's error for it.
+func (c *cluster) readMetadata(ctx context.Context, name string) (*admin.TopicView, error) {
+	view, err := admin.ReadClusterView(ctx, c.client, admin.ViewOptions{
+		Topics:       []string{name},
+		OnTopicError: func(_ string, err error) error { return err },
+	})
 	if err != nil {
 		return nil, err
 	}
-	if len(resp.Topics) != 1 {
+	if view.Topics[name] == nil {
 		return nil, fmt.Errorf("%w to Metadata", errInvalidResponse)
 	}
-	entry := &resp.Topics[0]
-	if err := kclient.ResponseError(entry.ErrorCode, nil); err != nil || len(entry.Partitions) == 0 {
-		return nil, cmp.Or(err, error(kerr.LeaderNotAvailable))
-	}
-	t := &topicMetadata{
-		id:                entry.TopicID,
-		leaders:           slices.Repeat([]int32{-1}, len(entry.Partitions)),
-		replicationFactor: int16(len(entry.Partitions[0].Replicas)),
-	}
-	for i := range entry.Partitions {
-		if p := &entry.Partitions[i]; p.Partition >= 0 && int(p.Partition) < len(t.leaders) {
-			t.leaders[p.Partition] = p.Leader
-		}
-	}
-	return t, nil
+	return view.Topics[name], nil
 }
 
 // brokers returns the IDs of the unfenced brokers.
-func (c *cluster) brokers(ctx context.Context) (ids []int32, err error) {
-	req := kmsg.NewPtrMetadataRequest()
-	req.Topics = []kmsg.MetadataRequestTopic{}
-	resp, err := kclient.Send(ctx, c.client, req)
+func (c *cluster) brokers(ctx context.Context) ([]int32, error) {
+	view, err := admin.ReadBrokers(ctx, c.client)
 	if err != nil {
 		return nil, err
 	}
-	for _, b := range resp.Brokers {
-		ids = append(ids, b.NodeID)
-	}
-	if ids == nil {
+	if len(view.BrokerIDs) == 0 {
 		return nil, kerr.BrokerNotAvailable
 	}
-	return ids, nil
+	return view.BrokerIDs, nil
 }
 
 func stateQuery(name string, partitions int) kclient.ConfigQuery {

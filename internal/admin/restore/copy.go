@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/internal/admin"
 	"minikafka/internal/kclient"
 	"minikafka/internal/spec/mirrorspec"
 	"minikafka/internal/spec/privatetag"
@@ -45,10 +46,10 @@ type target struct {
 
 // leader returns the leader of a partition. If refresh is set, it reads the metadata first.
 func (t *target) leader(ctx context.Context, partition int32, refresh bool) (int32, error) {
-	var m *topicMetadata
+	var m *admin.TopicView
 	var err error
 	if refresh {
-		if m, err = t.cluster.readMetadata(ctx, t.name); err == nil && m.id != t.id {
+		if m, err = t.cluster.readMetadata(ctx, t.name); err == nil && m.ID != t.id {
 			err = kerr.UnknownTopicOrPartition
 		}
 	}
@@ -65,7 +66,7 @@ func (t *target) leader(ctx context.Context, partition int32, refresh bool) (int
 		return -1, err
 	}
 	if m != nil {
-		t.leaders, t.missingSince = m.leaders, time.Time{}
+		t.leaders, t.missingSince = m.Leaders, time.Time{}
 	}
 	if int(partition) >= len(t.leaders) || t.leaders[partition] < 0 {
 		return -1, kerr.LeaderNotAvailable

@@ -246,13 +246,13 @@ func (p *Plan) defineTopics(ctx context.Context) error {
 
 // inspectExisting sets the action of a topic whose name is in use.
 func (p *Plan) inspectExisting(ctx context.Context, t *topicRestore) error {
-	var m *topicMetadata
+	var m *admin.TopicView
 	var configs kclient.Configs
 	err := p.cluster.retry(ctx, func(ctx context.Context) (err error) {
 		if m, err = p.cluster.readMetadata(ctx, t.Name); err != nil {
 			return err
 		}
-		if t.spec, err = p.cluster.readState(ctx, t.Name, len(m.leaders)); err != nil {
+		if t.spec, err = p.cluster.readState(ctx, t.Name, len(m.Leaders)); err != nil {
 			return err
 		}
 		query := kclient.ConfigQuery{Resource: kclient.TopicResource(t.Name)}
@@ -264,7 +264,7 @@ func (p *Plan) inspectExisting(ctx context.Context, t *topicRestore) error {
 	}
 	switch r := t.spec.Restore; {
 	case r != nil && r.ID == t.id:
-		t.ReplicationFactor = m.replicationFactor
+		t.ReplicationFactor = m.ReplicationFactor
 		p.adoptRestore(t, configs)
 	case p.opts.SkipExisting:
 		t.Action = Skip

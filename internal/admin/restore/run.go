@@ -159,22 +159,22 @@ func (p *Plan) createTopic(ctx context.Context, t *topicRestore) error {
 		if err != nil {
 			return err
 		}
-		if t.spec, err = p.cluster.readState(ctx, t.Name, len(m.leaders)); err != nil {
+		if t.spec, err = p.cluster.readState(ctx, t.Name, len(m.Leaders)); err != nil {
 			return err
 		}
 		r := t.spec.Restore
 		isForeign := r == nil || r.ID != t.id || planned != nil && !r.SameAttempt(planned) ||
 			t.spec.State == mirrorspec.Restoring && !r.HasBoundsOf(wanted.Restore)
 		switch {
-		case isCreated && (m.id != created.id || !r.SameAttempt(wanted.Restore)),
+		case isCreated && (m.ID != created.id || !r.SameAttempt(wanted.Restore)),
 			isForeign && time.Since(start) < p.cluster.missingTopicTimeout:
 			return kerr.UnknownTopicOrPartition // A broker may still have a deleted topic of this name.
 		case isForeign:
 			t.spec = mirrorspec.Topic{}
 			return errForeignTopic
 		}
-		t.target = &target{cluster: p.cluster, name: t.Name, id: m.id, startedMs: t.spec.Restore.StartedMs}
-		t.target.leaders = m.leaders
+		t.target = &target{cluster: p.cluster, name: t.Name, id: m.ID, startedMs: t.spec.Restore.StartedMs}
+		t.target.leaders = m.Leaders
 		return nil
 	})
 	if err != nil || t.Action != Resume {
@@ -327,7 +327,7 @@ func (p *Plan) advanceFencingTokens(ctx context.Context) error {
 		if errors.Is(err, kerr.UnknownTopicOrPartition) {
 			return cmp.Or(systemtopic.Create(ctx, p.cluster.client, topics.Locks), err)
 		} else if err == nil {
-			locks.id, locks.leaders = m.id, m.leaders
+			locks.id, locks.leaders = m.ID, m.Leaders
 		}
 		return err
 	})
