@@ -18,7 +18,6 @@ import (
 	"minikafka/config"
 	"minikafka/internal/admin"
 	"minikafka/internal/admin/apply"
-	"minikafka/internal/admin/mirror"
 	"minikafka/internal/kclient"
 	"minikafka/internal/spec/mirrorspec"
 	"minikafka/internal/spec/topics"
@@ -254,7 +253,7 @@ func (s *snapshot) readGroups(ctx context.Context) error {
 	if err := outageError(coordinators.GroupCoordinatorGaps(ctx)); err != nil {
 		return err
 	}
-	offsets, denied, err := mirror.ReadGroupOffsets(ctx, s.cluster.client)
+	offsets, denied, err := admin.ReadGroupOffsets(ctx, s.cluster.client)
 	if err == nil {
 		err = outageError(coordinators.GroupCoordinatorGaps(ctx))
 	}

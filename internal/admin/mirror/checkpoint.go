@@ -38,6 +38,10 @@ type committedOffset struct {
 	acknowledged int64
 }
 
+func newCommittedOffset(o admin.CommittedOffset) committedOffset {
+	return committedOffset{offset: o.Offset, leaderEpoch: o.LeaderEpoch, metadata: o.Metadata, isShare: o.IsShare}
+}
+
 // position returns an offset that the group is known to have read up to.
 func (o committedOffset) position() int64 { return o.offset + o.acknowledged }
 
@@ -83,6 +87,10 @@ func (g groupOffsets) set(group string, tp topicPartition, o committedOffset) {
 	g[group][tp] = o
 }
 
+func (g groupOffsets) add(o admin.CommittedOffset) {
+	g.set(o.Group, topicPartition{o.Topic, o.Partition}, newCommittedOffset(o))
+}
+
 // groups returns the groups that have offsets, with their types.
 func (g groupOffsets) groups() groupList {
 	list := groupList{}
@@ -119,90 +127,12 @@ func (c *cluster) listGroups(ctx context.Context, selects func(string) bool, sta
 
 // fetchOffsets returns the offsets of the groups, and the groups that the principal may not describe.
 func (c *cluster) fetchOffsets(ctx context.Context, groups groupList) (groupOffsets, []string, error) {
-	offsets, denied, err := c.fetchConsumerOffsets(ctx, groups.names(false))
+	offsets := groupOffsets{}
+	denied, err := admin.VisitGroupOffsets(ctx, c.client, groups.names(false), groups.names(true), offsets.add)
 	if err != nil {
 		return nil, nil, err
 	}
-	deniedShare, err := c.describeShareOffsets(ctx, groups.names(true),
-		func(group string, tp topicPartition, o committedOffset, _ int64) { offsets.set(group, tp, o) })
-	return offsets, append(denied, deniedShare...), err
-}
-
-// describeShareOffsets calls visit for each start offset of the share groups.
-func (c *cluster) describeShareOffsets(
-	ctx context.Context, groups []string, visit shareOffsetVisitor,
-) (denied []string, err error) {
-	for chunk := range slices.Chunk(groups, maxResourcesPerRequest) {
-		req := kmsg.NewPtrDescribeShareGroupOffsetsRequest()
-		for _, group := range chunk {
-			req.Groups = append(req.Groups, kmsg.DescribeShareGroupOffsetsRequestGroup{GroupID: group})
-		}
-		resp, err := kclient.Send(ctx, c.client, req)
-		if err != nil {
-			return nil, err
-		}
-		for i := range resp.Groups {
-			g := &resp.Groups[i]
-			switch err := visit.visitGroup(g); {
-			case admin.IsAuthorizationError(err):
-				denied = append(denied, g.GroupID)
-			case err != nil && !isGroupTypeRejected(err):
-				return nil, fmt.Errorf("failed to fetch the offsets of share group %s: %w", g.GroupID, err)
-			}
-		}
-	}
-	return denied, nil
-}
-
-// isGroupTypeRejected reports whether a group has another type, or the cluster has share groups disabled.
-func isGroupTypeRejected(err error) bool {
-	return errors.Is(err, kerr.GroupIDNotFound) || errors.Is(err, kerr.UnsupportedVersion)
-}
-
-func (c *cluster) fetchConsumerOffsets(
-	ctx context.Context, groups []string,
-) (offsets groupOffsets, denied []string, err error) {
-	offsets = groupOffsets{}
-	for chunk := range slices.Chunk(groups, 5*maxResourcesPerRequest) {
-		results, err := kclient.Call(ctx, requestTimeout,
-			func(ctx context.Context) (kadm.FetchOffsetsResponses, error) {
-				return kadm.NewClient(c.client).FetchManyOffsets(ctx, chunk...), nil
-			})
-		if err != nil {
-			return nil, nil, fmt.Errorf("OffsetFetch request failed: %w", err)
-		}
-		for _, group := range chunk {
-			switch r := results[group]; {
-			case admin.IsAuthorizationError(r.Err):
-				denied = append(denied, group)
-			case errors.Is(r.Err, kerr.GroupIDNotFound):
-			case r.Err != nil:
-				return nil, nil, fmt.Errorf("failed to fetch the offsets of group %s: %w", group, r.Err)
-			default:
-				if err := offsets.addFetched(group, r.Fetched); err != nil {
-					return nil, nil, err
-				}
-			}
-		}
-	}
 	return offsets, denied, nil
-}
-
-// addFetched adds the offsets of a group. It returns the error of a partition, unless its topic is deleted or hidden.
-func (g groupOffsets) addFetched(group string, fetched kadm.OffsetResponses) (err error) {
-	fetched.Each(func(o kadm.OffsetResponse) {
-		switch {
-		case errors.Is(o.Err, kerr.UnknownTopicOrPartition), errors.Is(o.Err, kerr.UnknownTopicID),
-			admin.IsAuthorizationError(o.Err):
-		case o.Err != nil:
-			err = fmt.Errorf("failed to fetch the offset of group %s in %s-%d: %w", group, o.Topic, o.Partition, o.Err)
-		case o.At >= 0:
-			g.set(group, topicPartition{o.Topic, o.Partition}, committedOffset{
-				offset: o.At, leaderEpoch: o.LeaderEpoch, metadata: o.Metadata,
-			})
-		}
-	})
-	return err
 }
 
 // commitOffsets commits without a leader epoch, because a consumer stalls on an epoch of another
@@ -229,7 +159,7 @@ func (c *cluster) commitOffsets(ctx context.Context, offsets groupOffsets) (acti
 			mu.Lock()
 			defer mu.Unlock()
 			if errors.Is(err, kerr.UnknownMemberID) || errors.Is(err, kerr.RebalanceInProgress) ||
-				errors.Is(err, kerr.NonEmptyGroup) || isGroupTypeRejected(err) {
+				errors.Is(err, kerr.NonEmptyGroup) || admin.IsGroupTypeRejected(err) {
 				active = append(active, group)
 			} else if err != nil {
 				failed[group] = fmt.Errorf("failed to commit the offsets of group %s: %w", group, err)

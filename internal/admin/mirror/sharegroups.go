@@ -6,9 +6,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/twmb/franz-go/pkg/kmsg"
-
-	"minikafka/internal/kclient"
+	"minikafka/internal/admin"
 	"minikafka/internal/spec/mirrorspec"
 )
 
@@ -81,13 +79,14 @@ func (c *cluster) countAcknowledged(ctx context.Context, offsets groupOffsets, t
 		return err
 	}
 	current := groupOffsets{}
-	_, err = c.describeShareOffsets(ctx, slices.Sorted(maps.Keys(shared)),
-		func(group string, tp topicPartition, o committedOffset, lag int64) {
+	_, err = admin.VisitGroupOffsets(ctx, c.client, nil, slices.Sorted(maps.Keys(shared)),
+		func(start admin.CommittedOffset) {
+			tp, o := topicPartition{start.Topic, start.Partition}, newCommittedOffset(start)
 			if end, ok := ends[tp]; ok {
-				if lag != -1 || topics[tp.topic].hasState(mirrorspec.Truncating) {
-					o.acknowledged = max(0, end-lag-o.offset)
+				if start.Lag != -1 || topics[tp.topic].hasState(mirrorspec.Truncating) {
+					o.acknowledged = max(0, end-start.Lag-o.offset)
 				}
-				current.set(group, tp, o)
+				current.set(start.Group, tp, o)
 			}
 		})
 	if err != nil {
@@ -106,25 +105,6 @@ func (c *cluster) countAcknowledged(ctx context.Context, offsets groupOffsets, t
 		}
 	}
 	return nil
-}
-
-// shareOffsetVisitor receives the start offset and the lag of a share group in a partition.
-type shareOffsetVisitor func(group string, tp topicPartition, o committedOffset, lag int64)
-
-// visitGroup calls visit for each partition in which the group has a start offset.
-func (visit shareOffsetVisitor) visitGroup(group *kmsg.DescribeShareGroupOffsetsResponseGroup) error {
-	for _, t := range group.Topics {
-		for _, p := range t.Partitions {
-			if err := kclient.ResponseError(p.ErrorCode, p.ErrorMessage); err != nil {
-				return err
-			}
-			if p.StartOffset >= 0 {
-				visit(group.GroupID, topicPartition{t.Topic, p.Partition},
-					committedOffset{offset: p.StartOffset, leaderEpoch: -1, isShare: true}, p.Lag)
-			}
-		}
-	}
-	return kclient.ResponseError(group.ErrorCode, group.ErrorMessage)
 }
 
 // resetShareGroups resets share groups to the given start offsets. It returns warnings that name the groups

@@ -18,7 +18,6 @@ import (
 	"minikafka/internal/admin"
 	"minikafka/internal/spec/mirrorspec"
 	"minikafka/internal/spec/topics"
-	"minikafka/lock"
 )
 
 const (
@@ -142,7 +141,5 @@ func (s *selector) selectsTopic(name string) bool {
 }
 
 func (s *selector) selectsGroup(name string) bool {
-	return name != "" &&
-		!strings.HasPrefix(name, lock.GroupPrefix) &&
-		(s.groups == nil || matchesEntirely(s.groups, name))
+	return admin.IsApplicationGroup(name) && (s.groups == nil || matchesEntirely(s.groups, name))
 }

@@ -1,4 +1,4 @@
-package mirror
+package admin
 
 import (
 	"testing"
@@ -10,7 +10,7 @@ import (
 
 func TestPartitionErrorOfOffsetFetchIsNotDropped(t *testing.T) {
 	add := func(err error) error {
-		return groupOffsets{}.addFetched("g", kadm.OffsetResponses{"t": {0: {Err: err}}})
+		return visitConsumerOffsets("g", kadm.OffsetResponses{"t": {0: {Err: err}}}, func(CommittedOffset) {})
 	}
 	require.ErrorIs(t, add(kerr.UnstableOffsetCommit), kerr.UnstableOffsetCommit)
 	require.NoError(t, add(kerr.UnknownTopicOrPartition))
