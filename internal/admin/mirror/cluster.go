@@ -134,7 +134,7 @@ func (s *snapshot) selectTopics(mirror string, names []string) ([]*topic, error)
 // the topics that do not exist and does not read the mirror states.
 func (c *cluster) readMetadata(ctx context.Context, names []string, withOperations bool) (*snapshot, error) {
 	view, err := admin.ReadClusterView(ctx, c.client, admin.ViewOptions{
-		Topics: names, WithOperations: withOperations, OnTopicError: rejectHiddenTopic,
+		Topics: names, WithOperations: withOperations, OnTopicError: omitAbsentTopic,
 	})
 	if err != nil {
 		return nil, err
@@ -155,12 +155,16 @@ func (c *cluster) readMetadata(ctx context.Context, names []string, withOperatio
 	return s, nil
 }
 
-// rejectHiddenTopic returns an error if err means that the principal may not describe the topic.
-func rejectHiddenTopic(name string, err error) error {
-	if errors.Is(err, kerr.TopicAuthorizationFailed) {
+// omitAbsentTopic returns nil only if err shows that the topic does not exist, because a mirror acts on the
+// deletion of a topic.
+func omitAbsentTopic(name string, err error) error {
+	switch {
+	case errors.Is(err, kerr.UnknownTopicOrPartition), errors.Is(err, kerr.InvalidTopicException):
+		return nil
+	case errors.Is(err, kerr.TopicAuthorizationFailed):
 		return admin.Errorf(kerr.TopicAuthorizationFailed, "the principal lacks the Describe ACL on topic %s", name)
 	}
-	return nil
+	return fmt.Errorf("failed to describe topic %s: %w", name, err)
 }
 
 func deref(s *string) string {

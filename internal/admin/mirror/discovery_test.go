@@ -119,3 +119,16 @@ func TestNewTopicThatCannotBeDescribedYetIsReportedAsUncopied(t *testing.T) {
 	require.Equal(t, []string{"the configs of these source topics are not read yet: late"},
 		s.plan.uncopied(new(snapshot)))
 }
+
+func TestUndescribedTopicDoesNotCountAsAbsent(t *testing.T) {
+	t.Parallel()
+	s := startSite(t)
+	s.CreateTopic("orders", 1)
+	read, err := s.local.readMetadata(s.ctx, []string{"orders", "absent", "in valid"}, false)
+	require.NoError(t, err)
+	require.Len(t, read.topics, 1)
+
+	s.InjectFault(testcluster.Fault{API: "Metadata", Topic: "orders", Error: "UNKNOWN_SERVER_ERROR"})
+	_, err = s.local.readMetadata(s.ctx, []string{"orders"}, false)
+	require.ErrorContains(t, err, "failed to describe topic orders")
+}
