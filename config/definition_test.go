@@ -290,7 +290,7 @@ func TestDocsAreCurrent(t *testing.T) {
 	}
 	b.WriteString("\n## Broker configs specific to Mini Kafka\n\n")
 	for _, r := range declaredConfigs {
-		if r.isExtension() {
+		if strings.HasPrefix(r.Name, extensionPrefix) {
 			b.WriteString(definitionMarkdown(r))
 		}
 	}

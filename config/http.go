@@ -69,9 +69,6 @@ func (v *Values) httpsPrefixProblem(base string) string {
 	return ""
 }
 
-// isExtension reports whether the config is specific to Mini Kafka.
-func (r *Definition) isExtension() bool { return strings.HasPrefix(r.Name, extensionPrefix) }
-
 // IsSecured reports whether the node has an authorizer, or a listener that uses TLS or SASL. The
 // controller listeners count only on a dedicated controller. Invalid listeners count as secured.
 func IsSecured(v *Values) bool {

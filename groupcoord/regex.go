@@ -12,22 +12,9 @@ import (
 	"minikafka/config"
 )
 
-// MatchTopics returns the sorted names of the topics that fully match an RE2 regex, the syntax of
-// Kafka's RE2/J. As in Kafka, internal topics can match: exclude.internal.topics applies only to
-// client-side regexes. The result is not filtered by authorization.
-func MatchTopics(pattern string, topics Topics) ([]string, error) {
-	regex, err := ParsePattern(pattern)
-	if err != nil {
-		return nil, err
-	}
-	release, err := regex.AcquirePermit(context.Background(), "")
-	if err != nil {
-		return nil, err
-	}
-	defer release()
-	return regex.matchingTopics(topics)
-}
-
+// matchingTopics returns the sorted names of the topics that fully match the pattern. As in Kafka,
+// internal topics can match: exclude.internal.topics applies only to client-side regexes. The result
+// is not filtered by authorization.
 func (p *Pattern) matchingTopics(topics Topics) ([]string, error) {
 	names, start := []string{}, time.Now()
 	for t := range topics.All() {

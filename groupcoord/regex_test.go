@@ -21,6 +21,20 @@ import (
 	"minikafka/internal/server/coordinator"
 )
 
+// matchTopics parses, compiles and evaluates a pattern.
+func matchTopics(pattern string, topics Topics) ([]string, error) {
+	regex, err := ParsePattern(pattern)
+	if err != nil {
+		return nil, err
+	}
+	release, err := regex.AcquirePermit(context.Background(), "")
+	if err != nil {
+		return nil, err
+	}
+	defer release()
+	return regex.matchingTopics(topics)
+}
+
 func TestRegexMatchesEntireTopicName(t *testing.T) {
 	topics := fixedTopics{
 		{Name: "orders"},
@@ -43,7 +57,7 @@ func TestRegexMatchesEntireTopicName(t *testing.T) {
 		"orders(\n|$)(?:)":   {"orders"},
 		"(?:__consumer_.*)$": {"__consumer_offsets"},
 	} {
-		names, err := MatchTopics(pattern, topics)
+		names, err := matchTopics(pattern, topics)
 		require.NoError(t, err, pattern)
 		require.Equal(t, want, names, pattern)
 	}
@@ -51,13 +65,13 @@ func TestRegexMatchesEntireTopicName(t *testing.T) {
 
 // A short regex can compile to millions of instructions.
 func TestOversizedRegexIsRejected(t *testing.T) {
-	_, err := MatchTopics(strings.Repeat("a{1000}", 100), fixedTopics{{Name: "a"}})
+	_, err := matchTopics(strings.Repeat("a{1000}", 100), fixedTopics{{Name: "a"}})
 	require.ErrorIs(t, err, config.ErrRegexTooCostly)
 	names := make([]string, 1000)
 	for i := range names {
 		names[i] = fmt.Sprintf("a-topic-%d", i)
 	}
-	matched, err := MatchTopics(strings.Join(names, "|"), fixedTopics{{Name: "a-topic-7"}, {Name: "a-topic-"}})
+	matched, err := matchTopics(strings.Join(names, "|"), fixedTopics{{Name: "a-topic-7"}, {Name: "a-topic-"}})
 	require.NoError(t, err)
 	require.Equal(t, []string{"a-topic-7"}, matched)
 }
@@ -177,7 +191,7 @@ func TestRegexSyntaxErrorsMatchKafka(t *testing.T) {
 		"a**": "invalid nested repetition operator", `\`: "trailing backslash at end of expression",
 		"(?P<n": "invalid named capture", "x{1001}": "invalid repeat count", "a)(b": "unexpected )",
 	} {
-		_, err := MatchTopics(pattern, fixedTopics{})
+		_, err := matchTopics(pattern, fixedTopics{})
 		require.EqualError(t, err, want, pattern)
 	}
 }

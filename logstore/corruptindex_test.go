@@ -127,7 +127,7 @@ func TestTruncationIOErrorTakesDirOffline(t *testing.T) {
 	}), 2)
 	s.scheduler.stop()
 	// Truncation removes an epoch that has no records, but is in the checkpoint file.
-	require.NoError(t, l.epochs.assign(5, l.LogEndOffset()))
+	require.NoError(t, assignEpoch(l.epochs, 5, l.LogEndOffset()))
 	failingPath = epochsFile
 	require.ErrorIs(t, l.TruncateTo(l.LogEndOffset()), ErrStorage)
 	require.ErrorIs(t, l.logDir().checkOnline(), ErrStorage)

@@ -178,11 +178,7 @@ func (c *epochCache) adoptFile(path string, other *epochCache) {
 // entries returns the current epoch entries. The caller must not modify them.
 func (c *epochCache) entries() epochEntries { return *c.value.Load() }
 
-func (c *epochCache) assign(epoch int32, offset int64) error {
-	return c.update(func(e epochEntries) epochEntries { return e.assign(epoch, offset) })
-}
-
-// assignInMemory is like assign but defers the file write to the next update or persist.
+// assignInMemory records that epoch starts at offset. It defers the file write to the next update or persist.
 func (c *epochCache) assignInMemory(epoch int32, offset int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -29,7 +29,7 @@ func TestEpochScenarios(t *testing.T) {
 			d.MaybeScanArgs(t, "offset", &offset)
 			switch d.Cmd {
 			case "assign":
-				require.NoError(t, c.assign(int32(epoch), offset))
+				require.NoError(t, assignEpoch(c, int32(epoch), offset))
 			case "truncate-end":
 				require.NoError(t, c.truncateFromEnd(offset))
 			case "truncate-start":
@@ -58,12 +58,17 @@ func TestEpochScenarios(t *testing.T) {
 	})
 }
 
+// assignEpoch durably records that epoch starts at offset.
+func assignEpoch(c *epochCache, epoch int32, offset int64) error {
+	return c.update(func(e epochEntries) epochEntries { return e.assign(epoch, offset) })
+}
+
 func TestFailedEpochWriteLeavesCacheUnchanged(t *testing.T) {
 	m := vfs.NewMem()
 	c, err := loadEpochs(vfs.Faulty(m, vfs.FailNth(vfs.OpSync, "", 2, false, errors.New("broken"))), "/e")
 	require.NoError(t, err)
-	require.NoError(t, c.assign(1, 0))
-	require.Error(t, c.assign(2, 5))
+	require.NoError(t, assignEpoch(c, 1, 0))
+	require.Error(t, assignEpoch(c, 2, 5))
 	require.Equal(t, int32(1), c.entries().latest())
 }
 

@@ -1,9 +1,7 @@
 package protocol
 
 import (
-	"encoding/binary"
 	"errors"
-	"fmt"
 	"math"
 )
 
@@ -18,17 +16,6 @@ const (
 	maxSmallFrameBytes   = 1 << 20
 	produceOverheadBytes = 1 << 20 // Request overhead allowed on top of one maximum-size batch.
 )
-
-// ParseFrameSize decodes a frame's size prefix and returns ErrFrameSize unless it is between 0 and
-// limit. ParseHeader rejects empty frames. Callers must grow their buffer as data arrives instead
-// of allocating the declared size.
-func ParseFrameSize(b [4]byte, limit int32) (int32, error) {
-	n := int32(binary.BigEndian.Uint32(b[:]))
-	if n < 0 || n > limit {
-		return 0, fmt.Errorf("%w: %d is negative or exceeds the limit %d", ErrFrameSize, n, limit)
-	}
-	return n, nil
-}
 
 // MaxFrameBytes returns the request size limit for an API key. Callers must also apply
 // socket.request.max.bytes.

@@ -99,25 +99,6 @@ func TestParseHeaderReusesClientIDWithoutAllocating(t *testing.T) {
 }
 
 func TestFrameSizeLimits(t *testing.T) {
-	for size, ok := range map[int32]bool{
-		0:             true,
-		10:            true,
-		100:           true,
-		101:           false,
-		-1:            false,
-		math.MaxInt32: false,
-		math.MinInt32: false,
-	} {
-		var b [4]byte
-		binary.BigEndian.PutUint32(b[:], uint32(size))
-		n, err := ParseFrameSize(b, 100)
-		if !ok {
-			require.ErrorIs(t, err, ErrFrameSize)
-			continue
-		}
-		require.NoError(t, err)
-		require.Equal(t, size, n)
-	}
 	require.EqualValues(t, 100<<20, MaxFrameBytes(0, 1<<20))
 	require.EqualValues(t, 201<<20, MaxFrameBytes(0, 200<<20), "one batch of message.max.bytes must fit")
 	require.EqualValues(t, math.MaxInt32, MaxFrameBytes(0, math.MaxInt32))
@@ -137,19 +118,5 @@ func FuzzParseHeader(f *testing.F) {
 		require.LessOrEqual(t, len(body)+10+len(h.ClientID), len(frame))
 		require.Equal(t, frame[len(frame)-len(body):], body)
 		require.Equal(t, byte(h.CorrelationID), AppendResponseHeader(nil, h)[3])
-	})
-}
-
-func FuzzFrame(f *testing.F) {
-	f.Add(uint32(0), int32(10))
-	f.Add(uint32(1<<31), int32(math.MaxInt32))
-	f.Fuzz(func(t *testing.T, declared uint32, limit int32) {
-		var b [4]byte
-		binary.BigEndian.PutUint32(b[:], declared)
-		n, err := ParseFrameSize(b, limit)
-		require.Equal(t, int64(int32(declared)) >= 0 && int32(declared) <= limit, err == nil)
-		if err == nil {
-			require.Equal(t, declared, uint32(n))
-		}
 	})
 }

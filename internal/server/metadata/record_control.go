@@ -21,11 +21,6 @@ type ControlRecord interface {
 // define.
 var ErrUnknownControl = errors.New("unknown control record")
 
-// AppendControlKey appends the key of a control record: int16 version 0, int16 type.
-func AppendControlKey(dst []byte, controlType int16) []byte {
-	return binary.BigEndian.AppendUint16(append(dst, 0, 0), uint16(controlType))
-}
-
 // AppendControl appends the value of a control record: int16 version, then the fields.
 func AppendControl(dst []byte, rec ControlRecord, version int16) []byte {
 	return rec.encode(binary.BigEndian.AppendUint16(dst, uint16(version)), version)

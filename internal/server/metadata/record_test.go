@@ -1,6 +1,7 @@
 package metadata
 
 import (
+	"encoding/binary"
 	"encoding/hex"
 	"fmt"
 	"math/rand/v2"
@@ -11,6 +12,11 @@ import (
 
 	"github.com/stretchr/testify/require"
 )
+
+// controlKey returns the key of a control record: int16 version 0, int16 type.
+func controlKey(controlType int16) []byte {
+	return binary.BigEndian.AppendUint16([]byte{0, 0}, uint16(controlType))
+}
 
 // fillRandom sets every field to a random non-zero value, so that a dropped field is detected.
 func fillRandom(rng *rand.Rand, v reflect.Value) {
@@ -169,7 +175,7 @@ func TestControlRecordRoundTrip(t *testing.T) {
 		for v := int16(0); v <= maxVersion; v++ {
 			rec, _ := newControl(controlType)
 			fillRandom(rng, reflect.ValueOf(rec).Elem())
-			key, value := AppendControlKey(nil, controlType), AppendControl(nil, rec, v)
+			key, value := controlKey(controlType), AppendControl(nil, rec, v)
 			got, version, err := DecodeControl(key, value)
 			require.NoError(t, err)
 			require.Equal(t, v, version)
@@ -184,7 +190,7 @@ func TestControlRecordRoundTrip(t *testing.T) {
 			require.ErrorIs(t, err, ErrUnknownControl)
 		}
 	}
-	_, _, err := DecodeControl(AppendControlKey(nil, 7), []byte{0, 0})
+	_, _, err := DecodeControl(controlKey(7), []byte{0, 0})
 	require.ErrorIs(t, err, ErrUnknownControl)
 	_, _, err = DecodeControl([]byte{0}, nil)
 	require.ErrorIs(t, err, ErrMalformedRecord)
@@ -262,7 +268,7 @@ func TestKafkaGoldenControlRecordsRoundTrip(t *testing.T) {
 		require.NoError(t, err)
 		rec, version, err := DecodeControl(key, value)
 		require.NoError(t, err)
-		require.Equal(t, key, AppendControlKey(nil, rec.ControlType()))
+		require.Equal(t, key, controlKey(rec.ControlType()))
 		require.Equal(t, value, AppendControl(nil, rec, version))
 		seen[rec.ControlType()]++
 	}
