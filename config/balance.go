@@ -12,9 +12,6 @@ var (
 		hiddenUnlessSet, atLeast(1))
 	BalanceMoves = intKey(extensionPrefix+"balance.moves", 2,
 		"Maximum number of concurrent moves from or to each broker.", clusterWide, hiddenUnlessSet, between(1, 1000))
-	BalanceTolerancePercent = intKey(extensionPrefix+"balance.tolerance.percent", 10,
-		"Deviation from a broker's share of the load at which balancing starts.", clusterWide, hiddenUnlessSet,
-		between(1, 100))
 	BalanceMaxDiskPercent = intKey(extensionPrefix+"balance.max.disk.percent", 80,
 		"Disk usage above which the balancer moves replicas out of a log directory and adds none.", clusterWide,
 		hiddenUnlessSet, between(1, 100))

@@ -19,12 +19,11 @@ func balanceTasks(v *config.Values) []broker.Task {
 		RepairAfter: config.Get(v, config.BalanceRepairAfterMs),
 		Interval:    config.Get(v, config.BalanceIntervalMs),
 		Settings: balance.Settings{
-			Rate:             config.Get(v, config.BalanceRate),
-			Moves:            int(config.Get(v, config.BalanceMoves)),
-			TolerancePercent: float64(config.Get(v, config.BalanceTolerancePercent)),
-			MaxDiskPercent:   float64(config.Get(v, config.BalanceMaxDiskPercent)),
-			MinBytes:         config.Get(v, config.BalanceMinBytes),
-			LeaderRacks:      config.Get(v, config.BalanceLeaderRacks),
+			Rate:           config.Get(v, config.BalanceRate),
+			Moves:          int(config.Get(v, config.BalanceMoves)),
+			MaxDiskPercent: float64(config.Get(v, config.BalanceMaxDiskPercent)),
+			MinBytes:       config.Get(v, config.BalanceMinBytes),
+			LeaderRacks:    config.Get(v, config.BalanceLeaderRacks),
 		},
 	}
 	if opts.Mode != balance.ModeOff {

@@ -27,9 +27,9 @@ const balanceTimeout = 90 * time.Second
 
 // balanceFlags holds the flags that configure planning and execution.
 type balanceFlags struct {
-	rate, minBytes            string
-	moves, tolerance, maxDisk int
-	allowWriteOutage          bool
+	rate, minBytes   string
+	moves, maxDisk   int
+	allowWriteOutage bool
 }
 
 func registerAllowWriteOutage(flags *pflag.FlagSet, value *bool) {
@@ -39,7 +39,6 @@ func registerAllowWriteOutage(flags *pflag.FlagSet, value *bool) {
 
 // registerExecution adds the flags that every move depends on.
 func (f *balanceFlags) registerExecution(flags *pflag.FlagSet) {
-	f.tolerance = planner.DefaultTolerancePercent
 	f.minBytes = "1GB"
 	flags.StringVar(&f.rate, "rate", "50MB", "bytes per second that each broker may send, and receive, for moves")
 	flags.IntVar(&f.moves, "moves", balance.DefaultMoves, "concurrent moves from or to each broker")
@@ -51,14 +50,12 @@ func (f *balanceFlags) registerExecution(flags *pflag.FlagSet) {
 // register also adds the flags of load balancing.
 func (f *balanceFlags) register(flags *pflag.FlagSet) {
 	f.registerExecution(flags)
-	flags.IntVar(&f.tolerance, "tolerance", f.tolerance,
-		"deviation from a broker's share, in percent, at which balancing starts")
 	flags.StringVar(&f.minBytes, "min-bytes", f.minBytes,
 		"deviation from a broker's share of the bytes that is always tolerated")
 }
 
 func (f *balanceFlags) settings() (s balance.Settings, err error) {
-	s = balance.Settings{Moves: f.moves, TolerancePercent: float64(f.tolerance), MaxDiskPercent: float64(f.maxDisk)}
+	s = balance.Settings{Moves: f.moves, MaxDiskPercent: float64(f.maxDisk)}
 	s.AllowWriteOutage = f.allowWriteOutage
 	s.Rate, err = strconv.ParseInt(admin.ExpandSizeUnit(strings.TrimSuffix(f.rate, "/s")), 10, 64)
 	if err != nil || s.Rate < 1 {
@@ -71,8 +68,6 @@ func (f *balanceFlags) settings() (s balance.Settings, err error) {
 	switch {
 	case f.moves < 1 || f.moves > 1000:
 		return s, usageError("invalid --moves %d: must be between 1 and 1000", f.moves)
-	case f.tolerance < 1 || f.tolerance > 100:
-		return s, usageError("invalid --tolerance %d: must be a percentage between 1 and 100", f.tolerance)
 	case f.maxDisk < 1 || f.maxDisk > 100:
 		return s, usageError("invalid --max-disk %d: must be a percentage between 1 and 100", f.maxDisk)
 	}

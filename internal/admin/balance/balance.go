@@ -54,7 +54,6 @@ type Settings struct {
 	Rate int64 `json:"rate,omitempty"`
 	// Moves limits the concurrent moves that copy data from or to each broker.
 	Moves              int      `json:"moves,omitempty"`
-	TolerancePercent   float64  `json:"tolerancePercent,omitempty"`
 	MaxDiskPercent     float64  `json:"maxDiskPercent,omitempty"`
 	MinBytes           int64    `json:"minBytes,omitempty"`
 	LeaderRacks        []string `json:"leaderRacks,omitempty"`
@@ -68,7 +67,7 @@ func (s Settings) rate() int64 { return cmp.Or(s.Rate, DefaultRate) }
 // policy returns the planner's policy. Topics and LeadersOnly apply only to planner.ScopeAll.
 func (s Settings) policy(scope planner.Scope) (policy planner.Policy, err error) {
 	policy = planner.Policy{
-		Scope: scope, TolerancePercent: s.TolerancePercent, MaxDiskPercent: s.MaxDiskPercent, MinBytes: s.MinBytes,
+		Scope: scope, MaxDiskPercent: s.MaxDiskPercent, MinBytes: s.MinBytes,
 		LeaderRacks: s.LeaderRacks, AllowRackViolation: s.AllowRackViolation,
 	}
 	if scope == planner.ScopeAll && s.LeadersOnly {
@@ -196,10 +195,9 @@ func (b *Balancer) ConfiguredSettings(ctx context.Context) Settings {
 	}
 	return Settings{
 		Rate: cmp.Or(number(config.BalanceRate.Name()), DefaultRate), Moves: int(number(config.BalanceMoves.Name())),
-		TolerancePercent: float64(number(config.BalanceTolerancePercent.Name())),
-		MaxDiskPercent:   float64(number(config.BalanceMaxDiskPercent.Name())),
-		MinBytes:         number(config.BalanceMinBytes.Name()),
-		LeaderRacks:      splitList(values[config.BalanceLeaderRacks.Name()]),
+		MaxDiskPercent: float64(number(config.BalanceMaxDiskPercent.Name())),
+		MinBytes:       number(config.BalanceMinBytes.Name()),
+		LeaderRacks:    splitList(values[config.BalanceLeaderRacks.Name()]),
 	}
 }
 

@@ -185,7 +185,6 @@ func rackSpread(replicas []replica) (n int) {
 }
 
 func newCluster(s Snapshot, policy Policy) *cluster {
-	policy.TolerancePercent = cmp.Or(policy.TolerancePercent, DefaultTolerancePercent)
 	policy.MaxDiskPercent = cmp.Or(policy.MaxDiskPercent, DefaultMaxDiskPercent)
 	policy.MinBytes = cmp.Or(policy.MinBytes, DefaultMinBytes)
 	policy.MinWriteRate = cmp.Or(policy.MinWriteRate, DefaultMinWriteRate)

@@ -17,7 +17,6 @@ type dimension struct {
 	goal        Goal
 	weight      func(*partition) float64
 	load, share []float64 // By broker index.
-	tolerance   float64   // Half width of the outer band as a fraction of the share.
 	// minOuter and minInner are the minimum half widths of the bands.
 	minOuter, minInner float64
 	// minStep is the weight below which a transfer is not worth a copy, unless the band is narrow.
@@ -33,8 +32,8 @@ const (
 )
 
 func (d *dimension) deviation(b *broker) float64 { return d.load[b.index] - d.share[b.index] }
-func (d *dimension) outer(b *broker) float64     { return max(d.share[b.index]*d.tolerance, d.minOuter) }
-func (d *dimension) inner(b *broker) float64     { return max(d.share[b.index]*d.tolerance/2, d.minInner) }
+func (d *dimension) outer(b *broker) float64     { return max(d.share[b.index]*tolerance, d.minOuter) }
+func (d *dimension) inner(b *broker) float64     { return max(d.share[b.index]*tolerance/2, d.minInner) }
 
 // cost returns b's part of the cost if its load changed by delta.
 func (d *dimension) cost(b *broker, delta float64) float64 {
@@ -61,14 +60,13 @@ func (c *cluster) newDimension(
 	goal Goal, weight func(*partition) float64, minOuter, minInner float64, format func(float64) string,
 ) *dimension {
 	return &dimension{
-		goal:      goal,
-		weight:    weight,
-		minOuter:  minOuter,
-		minInner:  minInner,
-		format:    format,
-		tolerance: c.policy.TolerancePercent / 100,
-		load:      make([]float64, len(c.brokers)),
-		share:     make([]float64, len(c.brokers)),
+		goal:     goal,
+		weight:   weight,
+		minOuter: minOuter,
+		minInner: minInner,
+		format:   format,
+		load:     make([]float64, len(c.brokers)),
+		share:    make([]float64, len(c.brokers)),
 	}
 }
 

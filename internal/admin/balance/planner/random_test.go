@@ -77,7 +77,7 @@ func randomCluster(seed uint64) (Snapshot, Policy) {
 	if faulty && s.Brokers[0].Dead && chance(50) {
 		s.Brokers = s.Brokers[1:] // Unregistered.
 	}
-	policy := Policy{TolerancePercent: float64(5 + rng.IntN(20)), MaxDiskPercent: 80, AllowRackViolation: chance(10)}
+	policy := Policy{MaxDiskPercent: 80, AllowRackViolation: chance(10)}
 	if chance(20) {
 		policy.LeaderRacks = []string{"0"}
 	}

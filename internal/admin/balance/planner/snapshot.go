@@ -143,12 +143,15 @@ const (
 	ScopeLeaders               // GoalLeaders only; no data is copied.
 )
 
+// tolerance is the deviation from a broker's share, as a fraction of it, at which balancing starts.
+// Balancing stops within half of it.
+const tolerance = 0.1
+
 // Defaults for the zero values of Policy's fields.
 const (
-	DefaultTolerancePercent = 10
-	DefaultMaxDiskPercent   = 80
-	DefaultMinBytes         = 1e9
-	DefaultMinWriteRate     = 1e6
+	DefaultMaxDiskPercent = 80
+	DefaultMinBytes       = 1e9
+	DefaultMinWriteRate   = 1e6
 )
 
 // Policy configures a plan. The zero value balances everything with the default limits.
@@ -156,9 +159,6 @@ type Policy struct {
 	Scope Scope
 	// Topics restricts moves to the matching topics. Other topics still count as load.
 	Topics *regexp.Regexp
-	// TolerancePercent is the deviation from a broker's share at which balancing starts. Balancing
-	// stops within half of it.
-	TolerancePercent float64
 	// MaxDiskPercent is the maximum usage of a log directory's volume.
 	MaxDiskPercent float64
 	// MinBytes and MinWriteRate (bytes per second) are the deviations that are always tolerated.
