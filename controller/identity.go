@@ -74,7 +74,7 @@ func (o Options) staticAddress(nodeID int32) string {
 }
 
 // probeVoter reports whether a process with v's identity responds at v's address, and returns its
-// incarnation, which is empty for versions that do not send one.
+// incarnation.
 func probeVoter(ctx context.Context, o Options, v *metadata.KRaftVoter) (incarnation string, live bool) {
 	client := protocol.Client{
 		ID:      fmt.Sprintf("controller-%d", o.NodeID),
@@ -155,7 +155,7 @@ func (r *replica) admitPeer(other peerHandshake) {
 	known := r.knownPeers.Load().byRaftID(id)
 	if known != nil && voterAddress(known) != voterAddress(&other.Node) && r.o.staticAddress(known.VoterID) == "" {
 		duplicate, _ := r.identities.duplicatePeers.Load(id)
-		if duplicate == other.Incarnation && other.Incarnation != "" {
+		if duplicate == other.Incarnation {
 			return
 		}
 		if incarnation, live := probeVoter(r.peers.ctx, r.o, known); live && incarnation != other.Incarnation {
@@ -171,7 +171,7 @@ func (r *replica) admitPeer(other peerHandshake) {
 func (r *replica) verifySender(sender *metadata.KRaftVoter, incarnation string) bool {
 	id := raftID(sender.VoterID, sender.VoterDirectoryID)
 	if verified, _ := r.identities.verifiedPeers.Load(id); verified == incarnation || incarnation == "" {
-		return true // Older versions and the simulator send no incarnation.
+		return true // The simulator sends no incarnation.
 	}
 	listening, live := probeVoter(r.peers.ctx, r.o, sender)
 	if !live {

@@ -455,8 +455,7 @@ type peerHandshake struct {
 	Voters    voterSet // sender's voter set; nil before bootstrap
 	// Incarnation is random per process, which distinguishes a controller from a copy of its disk.
 	Incarnation string `json:",omitempty"`
-	// LastEpoch and EndOffset locate the end of the sender's log. Both are 0 if the log is empty or
-	// the sender runs an older version.
+	// LastEpoch and EndOffset locate the end of the sender's log. Both are 0 if the log is empty.
 	LastEpoch int32 `json:",omitempty"`
 	EndOffset int64 `json:",omitempty"`
 	// HasLeader is true if the sender knows an active controller.

@@ -204,8 +204,9 @@ type raftIndexFile struct {
 	// ReplacesLog marks a snapshot received from the leader until the local log has been truncated.
 	// While it is set, startup ignores any remains of the old log.
 	ReplacesLog bool `json:"takes_over,omitempty"`
-	// Check is the bitwise complement of Index, or 0 in a file from an older version. A wrong index
-	// would make this voter's entries appear to conflict with the leader's.
+	// Check is the bitwise complement of Index, or 0 in a file from a build before d698a6af, which
+	// stays until the next snapshot. A wrong index would make this voter's entries appear to conflict
+	// with the leader's.
 	Check uint64 `json:"check,omitempty"`
 }
 

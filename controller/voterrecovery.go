@@ -174,7 +174,7 @@ func (q *quorum) resetProgressIfRolledBack(m *raftpb.Message) {
 	request := m.GetEntries()[0].GetData()
 	peer := m.GetFrom()
 	if len(request) < logPositionBytes {
-		return // Older versions report no position.
+		return // The request is malformed.
 	}
 	position := request[len(request)-logPositionBytes:]
 	index := binary.BigEndian.Uint64(position)

@@ -23,7 +23,7 @@ import (
 // Invariant: until that period ends, each such offset is either still committed or saved, unless evictedThroughMs
 // covers it. It is saved by an earlier record of the same step that removes or replaces it.
 
-// Record types that Apache Kafka does not have. It skips them, as do earlier versions of Mini Kafka.
+// Record types that Apache Kafka does not have. It skips them.
 const (
 	// keySavedOffset is followed by the topic ID, the partition (int32) and the group (string). The value has the
 	// version (int16), the times of the saving and of the expiry in Unix ms, the offset (all int64) and the

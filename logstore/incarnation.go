@@ -34,7 +34,7 @@ func (s *Store) StartIncarnation(next UUID, previous Registration) (recordsLost 
 		content := formatUUID(next) + "\n"
 		data, err := s.opts.FS.ReadFile(path)
 		stale := err == nil && !slices.Contains(strings.Fields(string(data)), formatUUID(previous.Incarnation))
-		// Apache Kafka and older versions do not write the file.
+		// Apache Kafka does not write the file.
 		wiped := errors.Is(err, fs.ErrNotExist) && d.scan.partition == ""
 		if (stale || wiped) && !intact && slices.Contains(previous.Dirs, d.id) {
 			recordsLost = true

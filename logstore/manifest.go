@@ -27,8 +27,7 @@ import (
 //   - A missing or invalid manifest proves nothing. It therefore needs no atomic write.
 //
 // Apache Kafka deletes every file with the suffix .deleted when it loads a log. The file has that
-// suffix so that it cannot outlive changes that Kafka makes. Earlier versions of Mini Kafka delete such
-// a file only if its name starts with an offset.
+// suffix so that it cannot outlive changes that Kafka makes.
 const manifestFile = "00000000000000000000.manifest" + deletedSuffix
 
 // manifest is the content of manifestFile: one line of JSON and one with its CRC-32C. The field names

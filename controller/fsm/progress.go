@@ -21,7 +21,7 @@ type reportSupport int8
 
 const (
 	reportsUnknown     reportSupport = iota // No heartbeat has arrived in this session.
-	reportsUnsupported                      // The broker is Apache Kafka or an older version.
+	reportsUnsupported                      // The broker is Apache Kafka.
 	reportsSupported
 )
 

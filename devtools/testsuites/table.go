@@ -270,7 +270,7 @@ func chaosSuites() []suite {
 		notInCI: variantOfSuite,
 	}, {
 		name: "upgrade", doc: "Rolling upgrades from an earlier commit, and downgrades to it, under load",
-		full: `old=$(build_commit "${FROM:-bfb01c62}") && ` +
+		full: `old=$(build_commit "${FROM:-d698a6af}") && ` +
 			`compat_test -tags soak ./faults/soak -run TestUpgrade -upgrade-from "$old"`,
 		notInCI: needsHistory,
 	}}
@@ -292,22 +292,17 @@ func featureSuites() []suite {
 	)
 	return []suite{{
 		name: "mirror", doc: "Mirroring under faults, switchovers and the loss of a site", needs: "kafka langs root",
-		full: mirror + `-skip 'Performance|TestUpgrade'`,
-		short: mirror + `-kills 4 -skip 'Performance|TestUpgrade|TestWAN|TestKafkaBrokerCannotJoin|TestRPOGrows|` +
+		full: mirror + `-skip 'Performance'`,
+		short: mirror + `-kills 4 -skip 'Performance|TestWAN|TestKafkaBrokerCannotJoin|TestRPOGrows|` +
 			`TestSourceTruncation|TestPromoteAndReverse|TestActiveActive'`,
 	}, {
 		name: "mirror-from-kafka", doc: "mirror with Apache Kafka as the source", needs: "kafka langs root",
-		full:    mirror + `-skip 'Performance|TestUpgrade' -kafka`,
+		full:    mirror + `-skip 'Performance' -kafka`,
 		notInCI: variantOfSuite,
 	}, {
 		name: "mirror-model", doc: "Generated sequences of mirror commands and faults on two and three clusters",
 		full:  model + `-model.seeds "${SEQUENCES:-1000}" -model.first "${SEED:-1}" -model.live`,
 		short: model + `-model.seeds 40 -model.shrink=false`,
-	}, {
-		name: "mirror-upgrade", doc: "Mirrors of the first version with mirroring work after an upgrade",
-		needs:   "root",
-		full:    `old=$(build_commit bfb01c62) && ` + mirror + `-run TestUpgrade -upgrade-from "$old"`,
-		notInCI: variantOfSuite,
 	}, {
 		name: "backup", doc: "Backups under load and kills, restored into one and five nodes under further kills",
 		full:  disaster + `-kills 6`,

@@ -10,8 +10,8 @@ import (
 	"minikafka/internal/spec/topics"
 )
 
-// RestrictMetadataFiles removes group and other permissions from metadata that Apache Kafka or an
-// earlier version wrote. It holds SCRAM keys and dynamic passwords. New files are created private.
+// RestrictMetadataFiles removes group and other permissions from metadata that Apache Kafka
+// wrote. It holds SCRAM keys and dynamic passwords. New files are created private.
 func RestrictMetadataFiles(fs vfs.FS, metadataDir string, log *slog.Logger) {
 	if runtime.GOOS == "windows" { // Windows has no permission bits.
 		return

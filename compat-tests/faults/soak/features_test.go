@@ -28,7 +28,7 @@ import (
 // This file holds the steps that use the Kafka protocol. A step returns an error if it could not
 // complete, and calls violate if it has seen a wrong result.
 
-// startCommonSteps starts the features that every supported version has.
+// startCommonSteps starts the steps that both TestSoak and TestUpgrade repeat.
 func (w *workload) startCommonSteps(pause time.Duration) {
 	w.repeat(w.steps, "offset commits", time.Second, w.offsetCommitStep())
 	w.repeat(w.steps, "authorization", pause, w.attemptForbiddenAccess)
@@ -249,8 +249,8 @@ func (w *workload) deleteScratchTopics(ctx context.Context) error {
 	return err
 }
 
-// createScratchTopic creates a topic with two partitions of the given length.
-func (w *workload) createScratchTopic(ctx context.Context, length int64) (string, error) {
+// createScratchTopic creates a topic with two partitions of scratchLength records.
+func (w *workload) createScratchTopic(ctx context.Context) (string, error) {
 	topic := scratchPrefix + rand.Text()[:10]
 	if _, err := w.admin.CreateTopic(ctx, 2, -1, nil, topic); err != nil {
 		return "", err
@@ -259,25 +259,39 @@ func (w *workload) createScratchTopic(ctx context.Context, length int64) (string
 	defer client.Close()
 	defer context.AfterFunc(ctx, client.Close)() // Only Close fails a record that is in flight.
 	var records []*kgo.Record
-	for offset := range length {
+	for offset := range int64(scratchLength) {
 		records = append(records, newRecord(topic, 0, offset), newRecord(topic, 1, offset))
 	}
 	return topic, client.ProduceSync(ctx, records...).FirstErr()
 }
 
+// scratchLength is the number of records in each partition of a scratch topic.
+const scratchLength = 20
+
 // undeleteTopic creates, fills, deletes and restores a topic.
 func (w *workload) undeleteTopic(ctx context.Context) error {
-	const length = 20
-	if err := w.deleteScratchTopics(ctx); err != nil {
-		return err
-	}
-	topic, err := w.createScratchTopic(ctx, length)
+	topic, err := w.createDeletedTopic(ctx)
 	if err != nil {
 		return err
 	}
-	if _, err := w.admin.DeleteTopic(ctx, topic); err != nil {
-		return err
+	return w.restoreDeletedTopic(ctx, topic)
+}
+
+// createDeletedTopic creates, fills and deletes a scratch topic.
+func (w *workload) createDeletedTopic(ctx context.Context) (string, error) {
+	if err := w.deleteScratchTopics(ctx); err != nil {
+		return "", err
 	}
+	topic, err := w.createScratchTopic(ctx)
+	if err != nil {
+		return "", err
+	}
+	_, err = w.admin.DeleteTopic(ctx, topic)
+	return topic, err
+}
+
+// restoreDeletedTopic undeletes a topic of createDeletedTopic and checks its records.
+func (w *workload) restoreDeletedTopic(ctx context.Context, topic string) error {
 	if _, err := w.command(ctx, "topic", "undelete", topic); err != nil {
 		return err
 	}
@@ -287,7 +301,7 @@ func (w *workload) undeleteTopic(ctx context.Context) error {
 	}
 	for index := range int32(2) {
 		l := logs[history.Partition{Topic: topic, Index: index}]
-		if err := checkLog(l, length); err != nil || l.start != 0 {
+		if err := checkLog(l, scratchLength); err != nil || l.start != 0 {
 			w.violate("restored partition %s-%d, which starts at %d: %v", topic, index, l.start, err)
 		}
 	}

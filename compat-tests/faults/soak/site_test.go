@@ -52,7 +52,7 @@ func currentBinary(t *testing.T) string {
 	return binary
 }
 
-// newSite configures combined nodes without starting them. Every supported version accepts its configs.
+// newSite configures combined nodes without starting them.
 func newSite(t *testing.T, name string, nodes int, quorum brokerproc.Quorum) *site {
 	s := &site{t: t, name: name, binary: currentBinary(t), secretsDir: filepath.Join(t.TempDir(), "secrets")}
 	out, err := exec.Command(s.binary, "secrets", s.secretsDir, "--tls", "127.0.0.1", "--sasl").CombinedOutput()

@@ -181,20 +181,19 @@ type backupEntry struct {
 	Start     time.Time
 }
 
-// completeBackups returns the complete backups that have not expired, oldest first.
-func (s *site) completeBackups(ctx context.Context) (entries []backupEntry, err error) {
+// completeBackups returns the complete backups that have not expired, oldest first, and the number of
+// backups in any state.
+func (s *site) completeBackups(ctx context.Context) (entries []backupEntry, total int, err error) {
 	out, err := s.command(ctx, "backup", "list", "--url", s.backupURL(), "-o", "json")
 	if err == nil {
 		err = json.Unmarshal([]byte(out), &entries)
 	}
-	if len(entries) > maxListedBackups {
-		return nil, fmt.Errorf("the store has %d backups, so expired or failed ones are not deleted", len(entries))
-	}
+	total = len(entries)
 	entries = slices.DeleteFunc(entries, func(e backupEntry) bool { return e.State != "complete" })
 	if err == nil && len(entries) == 0 {
 		err = errors.New("no backup is complete")
 	}
-	return entries, err
+	return entries, total, err
 }
 
 // backupStep records progress when a scheduled backup has completed, and when one has expired.
@@ -203,9 +202,12 @@ func (r *soakRun) backupStep() func(context.Context) error {
 	r.progress.expect("backup expiry", 2*maxGap, time.Now())
 	var oldest, newest time.Time
 	return func(ctx context.Context) error {
-		entries, err := r.completeBackups(ctx)
+		entries, total, err := r.completeBackups(ctx)
 		if err != nil {
 			return err
+		}
+		if total > maxListedBackups {
+			return fmt.Errorf("the store has %d backups, so expired or failed ones are not deleted", total)
 		}
 		first, last := entries[0].Start, entries[len(entries)-1].Start
 		if last.After(newest) {
@@ -219,23 +221,27 @@ func (r *soakRun) backupStep() func(context.Context) error {
 	}
 }
 
-// restoreNextBackup waits for a scheduled backup that starts after the call, and restores it to a new node.
-func (s *site) restoreNextBackup() *site {
+// awaitNextBackup waits for a scheduled backup that starts after the call, and returns its ID.
+func (s *site) awaitNextBackup() (id string) {
 	since := time.Now()
-	var id string
 	s.await("a new backup", func(ctx context.Context) error {
-		entries, err := s.completeBackups(ctx)
+		entries, _, err := s.completeBackups(ctx)
 		if err != nil || !entries[len(entries)-1].Start.After(since) {
 			return errors.Join(err, errors.New("the newest backup is too old"))
 		}
 		id = entries[len(entries)-1].ID
 		return nil
 	})
-	s.mustCommand("backup", "verify", id, "--url", s.backupURL())
+	return id
+}
+
+// restoreBackup verifies a backup and restores it to a new node.
+func (s *site) restoreBackup(url, id string) *site {
+	s.mustCommand("backup", "verify", id, "--url", url)
 	restored := newSite(s.t, "restored cluster", 1, brokerproc.StaticQuorum)
 	restored.enableRegistry()
 	restored.start()
-	restored.mustCommand("backup", "restore", id, "--url", s.backupURL())
+	restored.mustCommand("backup", "restore", id, "--url", url)
 	return restored
 }
 
@@ -245,7 +251,7 @@ func (r *soakRun) verifyCopies() {
 	// Without retention, the logs do not change during the comparison.
 	require.NoError(r.t, replaceFile(r.statePath(), stateFile(len(r.Nodes), -time.Second, firstRevision)))
 	r.awaitCommand("diff", "-f", r.statePath())
-	restored := r.restoreNextBackup()
+	restored := r.restoreBackup(r.backupURL(), r.awaitNextBackup())
 	r.mirror.awaitCommand("mirror", "describe", mirrorName, "--max-rpo", "10s")
 
 	topics := slices.Concat(sequenceTopics, txncheckTopics, []string{schemasTopic})

@@ -6,7 +6,7 @@ import (
 	"context"
 	"flag"
 	"fmt"
-	"os"
+	"path/filepath"
 	"slices"
 	"testing"
 	"time"
@@ -18,16 +18,21 @@ import (
 
 var upgradeFrom = flag.String("upgrade-from", "", "absolute path of the older minikafka of TestUpgrade")
 
+const (
+	upgradeStepPause = 5 * time.Second
+	// removedConfig is a dynamic config of the old version that the current one must tolerate in its metadata.
+	removedConfig = "minikafka.balance.tolerance.percent"
+)
+
 // upgradeRun is a workload on nodes whose binary changes.
 type upgradeRun struct {
 	*workload
-	kills bool // Nodes are killed instead of stopped, so the other version recovers their logs.
-	// oldProperties holds each node's server.properties without the configs of the new features.
-	oldProperties map[int32][]byte
-	schemas       *schemaClient
+	kills   bool // Nodes are killed instead of stopped, so the other version recovers their logs.
+	schemas *schemaClient
 }
 
-// TestUpgrade upgrades a cluster, uses the new features, downgrades it and upgrades it again, all under load.
+// TestUpgrade upgrades a cluster, downgrades it and upgrades it again, all under load. It then restores a
+// backup of each version with the current one.
 func TestUpgrade(t *testing.T) {
 	require.NotEmpty(t, *upgradeFrom, "the test needs -upgrade-from; run `make chaos NAME=upgrade`")
 	for _, test := range []struct {
@@ -43,16 +48,12 @@ func TestUpgrade(t *testing.T) {
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			w := newWorkload(newSite(t, "cluster", test.nodes, test.quorum), 24*time.Hour)
-			u := &upgradeRun{w, test.kills, map[int32][]byte{}, &schemaClient{workload: w}}
+			u := &upgradeRun{w, test.kills, &schemaClient{workload: w}}
 			defer u.checkOutput()
 			u.startOldVersion()
 			u.runTransactions(1, time.Hour, func(context.Context) { u.changeVersions() })
 			u.stopAndVerify()
-
-			u.await("the deletion of the scratch topics", u.deleteScratchTopics)
-			topics := slices.Concat(sequenceTopics, txncheckTopics, []string{schemasTopic})
-			restored := u.restoreNextBackup()
-			requireEqualLogs(t, restored.name, u.mustReadLogs(topics...), restored.mustReadLogs(topics...))
+			u.verifyBackups()
 			u.awaitHealthy()
 		})
 	}
@@ -61,11 +62,10 @@ func TestUpgrade(t *testing.T) {
 func (u *upgradeRun) startOldVersion() {
 	for _, b := range u.Nodes {
 		b.Binary = *upgradeFrom
-		text, err := os.ReadFile(b.PropertiesPath())
-		require.NoError(u.t, err)
-		u.oldProperties[b.ID] = text
 	}
 	u.binary = *upgradeFrom
+	u.enableRegistry()
+	u.configure("minikafka.backup.url="+u.backupURL(), "minikafka.backup.interval.ms=15000")
 	if u.Quorum == brokerproc.DynamicQuorum {
 		u.formatDynamicQuorum()
 	}
@@ -74,34 +74,32 @@ func (u *upgradeRun) startOldVersion() {
 	require.NoError(u.t, replaceFile(u.statePath(), stateFile(len(u.Nodes), u.retention, firstRevision)))
 	u.mustCommand("apply", "-f", u.statePath())
 	u.awaitCommand("diff", "-f", u.statePath())
-	u.binary = currentBinary(u.t)
+	u.mustCommand("config", "set", "minikafka.deleted.topic.retention.ms=1800000", removedConfig+"=20")
 	u.startClients()
-	u.startCommonSteps(5 * time.Second)
+	u.startCommonSteps(upgradeStepPause)
+	u.repeat(u.steps, "schema registry", upgradeStepPause, u.schemas.step)
 }
 
 func (u *upgradeRun) changeVersions() {
 	u.awaitProgress()
-	u.upgrade()
-	u.downgrade()
-	u.upgrade()
+	u.awaitNextBackup() // The backups of the current version then reuse the records of this one.
+	u.changeVersion("upgrade", currentBinary(u.t))
+	u.changeVersion("downgrade", *upgradeFrom)
+	u.changeVersion("upgrade", currentBinary(u.t))
 }
 
-// downgrade first disables the new features. The schema registry is unhealthy if an old node leads its topic.
-func (u *upgradeRun) downgrade() {
-	for _, b := range u.Nodes {
-		require.NoError(u.t, os.WriteFile(b.PropertiesPath(), u.oldProperties[b.ID], 0o600))
-	}
-	u.roll("reconfiguration", u.binary)
-	u.roll("downgrade", *upgradeFrom)
-}
-
-// upgrade enables the new features only after all nodes run the new version.
-func (u *upgradeRun) upgrade() {
-	u.roll("upgrade", u.binary)
-	u.enableRegistry()
-	u.configure("minikafka.backup.url="+u.backupURL(), "minikafka.backup.interval.ms=15000")
-	u.roll("reconfiguration", u.binary)
-	u.useNewFeatures()
+// changeVersion switches the nodes and then the commands to a binary, which must be able to restore a topic
+// that was deleted before.
+func (u *upgradeRun) changeVersion(description, binary string) {
+	var deleted string
+	u.await("a deleted topic", func(ctx context.Context) (err error) {
+		deleted, err = u.createDeletedTopic(ctx)
+		return err
+	})
+	u.roll(description, binary)
+	u.binary = binary
+	u.awaitCommand("diff", "-f", u.statePath())
+	u.await("an undelete", func(ctx context.Context) error { return u.restoreDeletedTopic(ctx, deleted) })
 }
 
 // roll restarts each node with a binary, as docs/operations/upgrade.md describes. Every feature must make
@@ -121,20 +119,25 @@ func (u *upgradeRun) roll(description, binary string) {
 		u.start()
 		u.awaitProgress()
 	}
-	u.awaitCommand("diff", "-f", u.statePath())
 	for _, b := range u.Nodes {
 		require.Empty(u.t, b.StorageRepairs(), "node %d took the files of the other version for damaged", b.ID)
 	}
 }
 
-// useNewFeatures leaves schemas, a restored topic, deleted topics and a new dynamic config in the cluster.
-func (u *upgradeRun) useNewFeatures() {
-	u.mustCommand("config", "set", "minikafka.deleted.topic.retention.ms=1800000")
-	u.await("the schema registry", u.schemas.step)
-	u.await("an undelete", u.undeleteTopic)
-	u.await("a backup", func(ctx context.Context) error {
-		_, err := u.completeBackups(ctx)
-		return err
-	})
-	u.awaitHealthy()
+// verifyBackups compares two restored backups with the cluster, whose clients must have stopped: a
+// scheduled one in the store that both versions have written, and one that only the old binary has written.
+func (u *upgradeRun) verifyBackups() {
+	u.await("the deletion of the scratch topics", u.deleteScratchTopics)
+	oldURL := filepath.Join(u.Dir, "old-backup")
+	u.binary = *upgradeFrom
+	u.mustCommand("backup", "create", "--url", oldURL)
+	u.binary = currentBinary(u.t)
+
+	topics := slices.Concat(sequenceTopics, txncheckTopics, []string{schemasTopic})
+	source := u.mustReadLogs(topics...)
+	for url, id := range map[string]string{oldURL: "latest", u.backupURL(): u.awaitNextBackup()} {
+		restored := u.restoreBackup(url, id)
+		requireEqualLogs(u.t, "cluster restored from "+filepath.Base(url), source, restored.mustReadLogs(topics...))
+		restored.await("the schemas", func(ctx context.Context) error { return u.schemas.checkSchemas(ctx, restored) })
+	}
 }

@@ -2,7 +2,6 @@
 // `minikafka mirror` commands.
 //
 // The tests need Linux and the build tag mirrorsuite. The flag -kafka makes Apache Kafka the source
-// cluster. Tests named TestWAN* need root, because they create network namespaces.
-// TestUpgradeKeepsMirrorsWorking needs -upgrade-from, which the suite mirror-upgrade sets. Tests named
+// cluster. Tests named TestWAN* need root, because they create network namespaces. Tests named
 // *Performance report measurements and fail only if the copy is wrong or idle traffic exceeds its target.
 package mirror

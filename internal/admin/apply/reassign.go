@@ -20,14 +20,14 @@ func (s *snapshot) needsFactorChanges(spec *Spec) bool {
 	return s.hasStateTopic && spec.sections[Topics] || s.needsPlacement(spec)
 }
 
-// hasLegacyThrottles reports whether an earlier version of this package left a throttle on a topic.
-func (s *snapshot) hasLegacyThrottles() bool {
+// checkNoObsoleteThrottle returns the error of balance.CheckNoObsoleteThrottle for any topic.
+func (s *snapshot) checkNoObsoleteThrottle() error {
 	for r, settings := range s.settings {
-		if r.kind == Topics && balance.HasLegacyThrottle(settings) {
-			return true
+		if err := balance.CheckNoObsoleteThrottle(r.name, settings); err != nil {
+			return err
 		}
 	}
-	return false
+	return nil
 }
 
 // isMoving reports whether a topic's replicas are moving, or are about to.

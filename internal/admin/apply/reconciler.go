@@ -89,8 +89,7 @@ type Result struct {
 	// Unlocked names the unwritable partitions because of which the round ran without the lock, or is empty.
 	Unlocked string `json:"unlocked,omitempty"`
 
-	requests           []balance.FactorRequest // The changes for which Reassigning is true.
-	hasLegacyThrottles bool
+	requests []balance.FactorRequest // The changes for which Reassigning is true.
 }
 
 // Reconciler applies Specs to one cluster. It is not safe for concurrent use.
@@ -168,7 +167,9 @@ func (r *Reconciler) Apply(ctx context.Context, spec *Spec) (*Result, error) {
 	if err != nil {
 		return result, err
 	}
-	result.hasLegacyThrottles = state.hasLegacyThrottles()
+	if err := state.checkNoObsoleteThrottle(); err != nil {
+		return result, err
+	}
 	// Passwords need the lock's topic for their salts, and taking the lock creates it.
 	if len(p.executable()) == 0 && (len(p.rewrites) == 0 || r.lockTopicExists(ctx)) {
 		return result, r.execute(ctx, spec, p, state, result)
@@ -394,11 +395,6 @@ func (r *Reconciler) awaitMoves(ctx context.Context, round *Result) error {
 	if err != nil && !errors.Is(err, balance.ErrRequestDropped) {
 		return fmt.Errorf("failed to change the replication factor: %w", err)
 	}
-	if round.hasLegacyThrottles {
-		if err := r.balancer.RemoveLegacyThrottles(ctx); err != nil {
-			return fmt.Errorf("failed to remove the throttles of an earlier version: %w", err)
-		}
-	}
 	return nil
 }
 
@@ -447,7 +443,7 @@ func (r *Reconciler) Watch(ctx context.Context, sources *Sources, report func(*R
 			err = cmp.Or(err, moveErr)
 		default:
 		}
-		if moving == nil && (result.Reassigning || result.hasLegacyThrottles) {
+		if moving == nil && result.Reassigning {
 			moving = make(chan error, 1)
 			go func(done chan<- error) { done <- r.awaitMoves(ctx, result) }(moving)
 		}

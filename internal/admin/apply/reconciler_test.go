@@ -21,6 +21,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
 	"minikafka/config"
+	"minikafka/internal/admin"
 	"minikafka/internal/admin/balance"
 	"minikafka/internal/admin/task"
 	"minikafka/internal/testutil/testcluster"
@@ -239,21 +240,29 @@ func TestWatchChangesFactorWithAndWithoutContinuousBalancer(t *testing.T) {
 	}
 }
 
-func TestCompleteRemovesLegacyThrottles(t *testing.T) {
+func TestApplyRejectsObsoleteThrottleAndChangesNothing(t *testing.T) {
 	client := startFactorCluster(t)
-	adm, spec := kadm.NewClient(client), mustLoad(t, "version: 1\ntopics: {t: {}}")
-	legacy := kadm.AlterConfig{Name: "leader.replication.throttled.replicas", Value: new("0:1,2147483647:2147483647")}
-	_, err := adm.AlterTopicConfigs(t.Context(), []kadm.AlterConfig{legacy}, "t")
-	require.NoError(t, err)
-	awaitLegacy := func(want bool) {
+	adm, reconciler := kadm.NewClient(client), NewReconciler(client, Options{})
+	spec := mustLoad(t, "version: 1\ntopics: {t: {}, added: {}}")
+	alterThrottle := func(change kadm.AlterConfig) {
+		_, err := adm.AlterTopicConfigs(t.Context(), []kadm.AlterConfig{change}, "t")
+		require.NoError(t, err)
 		require.Eventually(t, func() bool {
 			state, err := readSnapshot(t.Context(), client, spec, false)
-			return err == nil && state.hasLegacyThrottles() == want
+			return err == nil && (state.checkNoObsoleteThrottle() == nil) == (change.Op == kadm.DeleteConfig)
 		}, time.Minute, 50*time.Millisecond)
 	}
-	awaitLegacy(true)
-	require.NoError(t, NewReconciler(client, Options{}).Complete(t.Context(), spec, func(*Result) {}))
-	awaitLegacy(false)
+	const name = "follower.replication.throttled.replicas"
+	alterThrottle(kadm.AlterConfig{Name: name, Value: new("0:1,2147483647:2147483647")})
+	result, err := reconciler.Apply(t.Context(), spec)
+	require.ErrorIs(t, err, admin.ErrRejected)
+	require.ErrorContains(t, err, "minikafka topic alter t --unset leader.replication.throttled.replicas,"+name)
+	require.Empty(t, result.Applied)
+
+	alterThrottle(kadm.AlterConfig{Name: name, Op: kadm.DeleteConfig})
+	result, err = reconciler.Apply(t.Context(), spec)
+	require.NoError(t, err)
+	require.Len(t, result.Applied, 1, "the rejected round must not have created the topic")
 }
 
 func TestApplyWaitsForLockOnlyIfThereAreChanges(t *testing.T) {

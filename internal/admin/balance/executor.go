@@ -55,7 +55,6 @@ type executor struct {
 	// factorBlockedSince has an entry for each pending factor request. It is zero unless the request
 	// is blocked.
 	factorBlockedSince map[string]time.Time
-	legacyCheckedAt    time.Time
 }
 
 type speedSample struct {
@@ -152,8 +151,6 @@ func (r *round) source() kmsg.Requestor { return toBroker(r.client, r.observatio
 //   - unregisterDrained follows startMoves, so that isEmpty counts the targets of the new moves.
 //   - writeReport follows all changes to the cluster that the journal covers, for invariant 6. It
 //     commits the outcomes atomically with the last changes to the journal's throttles.
-//   - removeLegacyThrottles changes configs that the journal does not cover. It comes last and needs
-//     a clean report, so that the executor has no saved rate that it would restore afterwards.
 //
 // # Termination
 //
@@ -187,9 +184,6 @@ func (e *executor) runRound(ctx context.Context) (*round, error) {
 		if err := step(ctx); err != nil {
 			return nil, err
 		}
-	}
-	if e.unlocked == nil {
-		r.removeLegacyThrottles(ctx)
 	}
 	e.wasIdle = !r.isBusy() && r.pending == 0
 	return r, nil

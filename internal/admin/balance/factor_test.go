@@ -160,31 +160,6 @@ func TestFactorChangeNamesAllMissingACLs(t *testing.T) {
 	})
 }
 
-func TestLegacyThrottlesAreRemovedOnceTheirBrokerRuns(t *testing.T) {
-	c := startCluster(t, 2)
-	c.createSystemTopics()
-	c.StartNode(3)
-	c.createTopic("t", 1, []int32{1, 3})
-	c.createTopic("other", 1, []int32{1})
-	c.setConfig(kmsg.ConfigResourceTypeTopic, "other", leaderReplicasConfig, "0:1")
-	c.setConfig(kmsg.ConfigResourceTypeTopic, "t", leaderReplicasConfig, "0:1,2147483647:1,2147483647:2147483647")
-	c.setConfig(kmsg.ConfigResourceTypeTopic, "t", followerReplicasConfig, "0:3,2147483647:2147483647,2147483647:3")
-	c.setConfig(kmsg.ConfigResourceTypeBroker, "1", leaderRateConfig, "5000")
-	c.setConfig(kmsg.ConfigResourceTypeBroker, "2", leaderRateConfig, "7000")
-	c.setConfig(kmsg.ConfigResourceTypeBroker, "3", followerRateConfig, "5000")
-	foreign := []string{"other " + leaderReplicasConfig + "=0:1", "2 " + leaderRateConfig + "=7000"}
-	c.StopNode(3)
-	require.NoError(t, c.newBalancer().RemoveLegacyThrottles(t.Context()))
-	c.awaitConfigs(append(foreign, "t "+followerReplicasConfig+"=2147483647:2147483647,2147483647:3")...)
-
-	c.StartNode(3)
-	c.eventually(func(t *assert.CollectT) { require.False(t, c.snapshot(t).Brokers[2].Fenced) })
-	c.start(func(ctx context.Context) error {
-		return c.newBalancer().RemoveLeftovers(ctx, task.NewEnv(c.client, nil), "test")
-	})
-	c.awaitConfigs(foreign...)
-}
-
 func TestLoweringFactorKeepsLiveInSyncReplica(t *testing.T) {
 	for name, test := range map[string]struct {
 		unreachable int32

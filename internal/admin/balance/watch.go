@@ -176,13 +176,8 @@ func (j *journal) requests() string {
 // pending replication factor changes, and removes throttles once their moves are complete. It holds
 // the lock only for that, and starts moves only while a replication factor change is pending.
 func (b *Balancer) RemoveLeftovers(ctx context.Context, env *task.Env, holder string) error {
-	var legacyCheckedAt time.Time
 	for kclient.Sleep(ctx, cleanupInterval) {
 		err := b.removeLeftovers(ctx, env, holder)
-		if err == nil && time.Since(legacyCheckedAt) >= legacyCheckInterval {
-			legacyCheckedAt = time.Now()
-			err = b.RemoveLegacyThrottles(ctx)
-		}
 		if err != nil && !errors.Is(err, lock.ErrHeld) && ctx.Err() == nil {
 			env.Logger.Debug("failed to remove the throttles of a stopped balancer; retrying", "error", err)
 		}

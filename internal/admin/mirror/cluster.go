@@ -70,7 +70,7 @@ func (t *topic) tookOverFrom(other *topic) bool {
 	if !t.hasState(mirrorspec.Stopped, mirrorspec.Frozen) || !t.isCopyOf(other) {
 		return false
 	}
-	if t.spec.Generation == 0 && other.spec.Generation == 0 { // An earlier version stopped t.
+	if t.spec.Generation == 0 && other.spec.Generation == 0 { // A build before d698a6af stopped t.
 		return t.hasState(mirrorspec.Stopped) && t.spec.SinceMs > other.spec.SinceMs
 	}
 	return t.spec.Generation > other.spec.Generation

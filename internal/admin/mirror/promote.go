@@ -378,7 +378,7 @@ func (p *promotion) checkFreezable(ctx context.Context, copies []*topic) error {
 		return err
 	}
 	frozen := slices.DeleteFunc(withState(sources, mirrorspec.Frozen), func(s *topic) bool {
-		return s.spec.FrozenFor != "" // Otherwise an earlier version has frozen the topic.
+		return s.spec.FrozenFor != "" // Otherwise a build before d698a6af has frozen the topic.
 	})
 	if len(frozen) > 0 {
 		p.warn("these source topics were already frozen; unless an interrupted promotion did that, another standby " +

@@ -3,7 +3,7 @@
 package minisr
 
 // Feature is the feature with which a broker registers if it exempts adding replicas. It is never
-// finalized. Apache Kafka and earlier versions of Mini Kafka lack it.
+// finalized. Apache Kafka lacks it.
 const Feature = "minikafka.exempt.adding.replicas"
 
 // Effective returns the ISR size that acks=all and the high watermark require: configured, the
