@@ -7,31 +7,21 @@
 package main
 
 import (
-	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
+	"runtime"
 	"slices"
+	"strconv"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"minikafka/devtools/overlay"
-)
-
-// fastCompileFlag disables optimization and debug information for this module's packages, because
-// compilation dominates the run time.
-const fastCompileFlag = "-gcflags=minikafka/...=-N -l -dwarf=false"
-
-// Some mutants make their test hang, so a mutated test times out after minMutantTimeout plus
-// maxSlowdown times its baseline duration.
-const (
-	baselineTimeout  = 2 * time.Minute
-	minMutantTimeout = 15 * time.Second
-	maxSlowdown      = 10
 )
 
 // mutant describes a deliberate defect and the test that must detect it.
@@ -49,72 +39,84 @@ func allMutants() []mutant {
 
 func (m mutant) testDir() string { return cmp.Or(m.testPkg, m.pkg) }
 
-func (m mutant) testID() string { return m.testDir() + "." + m.test }
-
-// runTest runs the mutant's test from the given test binary. A timeout counts as a failure.
-func (m mutant) runTest(binary string, timeout time.Duration) ([]byte, error) {
-	pattern := "^" + strings.ReplaceAll(m.test, "/", "$/^") + "$"
-	//nolint:gosec // built by this command
-	cmd := exec.Command(binary, "-test.run", pattern, "-test.failfast", "-test.timeout", timeout.String())
-	cmd.Dir = m.testDir()
-	return cmd.CombinedOutput()
+// build compiles the mutant's test from sources. Compilation dominates the run time, so the mutated
+// package and the test are not optimized. All other packages keep the flags of GOFLAGS, and therefore
+// come from the build cache of `make test`.
+func (m mutant) build(sources *overlay.Overlay, binary string) error {
+	const unoptimized = "=-N -l -dwarf=false"
+	flags := []string{"-gcflags=./" + m.pkg + unoptimized, "-gcflags=./" + m.testDir() + unoptimized}
+	return sources.BuildTest(m.testDir(), binary, flags...)
 }
 
-// mutantRunner builds and runs test binaries. It caches the baseline (unmutated) results.
+// mutantRunner builds and runs test binaries. It is safe for concurrent use.
 type mutantRunner struct {
-	tempDir       string
-	baselineBuilt map[string]bool          // keyed by package directory
-	baselineTime  map[string]time.Duration // durations of passing tests, keyed by testID
+	tempDir  string
+	binaries atomic.Int64 // Number of paths that newBinaryPath has returned.
+
+	mu        sync.Mutex
+	originals map[[2]string]func() (string, error) // By the directories of the package and of the test.
 }
 
-// checkDetected returns nil if the test passes without the mutant and fails with it.
-func (r *mutantRunner) checkDetected(m mutant) error {
+func (r *mutantRunner) newBinaryPath() string {
+	return filepath.Join(r.tempDir, strconv.FormatInt(r.binaries.Add(1), 10)+".test")
+}
+
+// originalBinary returns the path of the mutant's test binary without the mutant, which it builds once.
+func (r *mutantRunner) originalBinary(m mutant) (string, error) {
+	key := [2]string{m.pkg, m.testDir()}
+	r.mu.Lock()
+	if r.originals[key] == nil {
+		r.originals[key] = sync.OnceValues(func() (string, error) {
+			binary := r.newBinaryPath()
+			return binary, m.build(overlay.New("."), binary)
+		})
+	}
+	build := r.originals[key]
+	r.mu.Unlock()
+	return build()
+}
+
+// check returns how the test detected the mutant, or an error if it did not.
+func (r *mutantRunner) check(m mutant) (detection, error) {
 	sources := overlay.New(".")
 	if err := sources.Replace(m.pkg, m.old, m.new); err != nil {
-		return fmt.Errorf("stale mutant: %w", err)
+		return "", fmt.Errorf("stale mutant: %w", err)
 	}
-	if err := r.checkBaseline(m); err != nil {
-		return err
+	original, err := r.originalBinary(m)
+	if err != nil {
+		return "", err
 	}
-	binary := filepath.Join(r.tempDir, "mutant.test")
-	if err := sources.BuildTest(m.testDir(), binary, fastCompileFlag); err != nil {
-		return err
+	mutated := r.newBinaryPath()
+	defer func() { _ = os.Remove(mutated) }()
+	if err := m.build(sources, mutated); err != nil {
+		return "", err
 	}
-	timeout := minMutantTimeout + maxSlowdown*r.baselineTime[m.testID()]
-	out, err := m.runTest(binary, timeout)
-	if err == nil {
-		return fmt.Errorf("mutant survived: %s passed\n%s", m.test, out)
-	}
-	// On an overloaded machine a timeout can hide a surviving mutant.
-	if bytes.Contains(out, []byte("panic: test timed out")) {
-		_, _ = fmt.Fprintf(os.Stdout, "timeout: %s did not finish within %s\n", m.test, timeout.Round(time.Second))
-	}
-	return nil
+	return confirmDetection(m.testIn(mutated), m.testIn(original))
 }
 
-// checkBaseline verifies that the test exists and passes on the unmodified source.
-func (r *mutantRunner) checkBaseline(m mutant) error {
-	dir, testID := m.testDir(), m.testID()
-	if _, passed := r.baselineTime[testID]; passed {
-		return nil
+// checkAll checks one mutant per CPU at a time, prints the results and returns the number of detections.
+func (r *mutantRunner) checkAll(mutants []mutant) int {
+	var detected atomic.Int64
+	var checks sync.WaitGroup
+	permits := make(chan struct{}, runtime.GOMAXPROCS(0))
+	for _, m := range mutants {
+		permits <- struct{}{}
+		checks.Go(func() {
+			defer func() { <-permits }()
+			start := time.Now()
+			how, err := r.check(m)
+			result := string(how)
+			if err != nil {
+				result = "FAIL: " + err.Error()
+			} else {
+				detected.Add(1)
+			}
+			_, _ = fmt.Fprintf(os.Stdout, "%s: %s\n\t%s (%.1fs): %s\n", m.pkg, m.breaks, m.test,
+				time.Since(start).Seconds(), result)
+		})
 	}
-	binary := filepath.Join(r.tempDir, strings.ReplaceAll(dir, "/", "-")+".test")
-	if !r.baselineBuilt[dir] {
-		if err := overlay.New(".").BuildTest(dir, binary, fastCompileFlag); err != nil {
-			return err
-		}
-		r.baselineBuilt[dir] = true
-	}
-	start := time.Now()
-	out, err := m.runTest(binary, baselineTimeout)
-	if err != nil {
-		return fmt.Errorf("%s failed without the mutant: %w\n%s", m.test, err, out)
-	}
-	if bytes.Contains(out, []byte("no tests to run")) {
-		return fmt.Errorf("stale mutant: test %s not found", testID)
-	}
-	r.baselineTime[testID] = time.Since(start)
-	return nil
+	checks.Wait()
+	return int(detected.Load())
 }
 
 func run(pattern string) error {
@@ -133,19 +135,10 @@ func run(pattern string) error {
 		return err
 	}
 	defer func() { _ = os.RemoveAll(tempDir) }()
-	runner := mutantRunner{tempDir: tempDir, baselineBuilt: map[string]bool{}, baselineTime: map[string]time.Duration{}}
-	failed := 0
-	for _, m := range selected {
-		start, result := time.Now(), "detected"
-		if err := runner.checkDetected(m); err != nil {
-			failed++
-			result = "FAIL: " + err.Error()
-		}
-		_, _ = fmt.Fprintf(os.Stdout, "%s: %s\n\t%s (%.1fs): %s\n", m.pkg, m.breaks, m.test,
-			time.Since(start).Seconds(), result)
-	}
-	_, _ = fmt.Fprintf(os.Stdout, "%d of %d mutants detected\n", len(selected)-failed, len(selected))
-	if failed > 0 {
+	runner := mutantRunner{tempDir: tempDir, originals: map[[2]string]func() (string, error){}}
+	detected := runner.checkAll(selected)
+	_, _ = fmt.Fprintf(os.Stdout, "%d of %d mutants detected\n", detected, len(selected))
+	if detected < len(selected) {
 		return errors.New("some mutants were not detected")
 	}
 	return nil
