@@ -104,7 +104,7 @@ func runMutants(pattern string) error {
 		workers.Go(func() {
 			for m := range queue {
 				start := time.Now()
-				report, ok := m.searchSeeds(binary)
+				report, ok := m.searchSeeds(scenariosOf(binary))
 				if ok {
 					detected.Add(1)
 				}
@@ -145,19 +145,35 @@ func (m *mutant) seeds() (seeds []int) {
 	return seeds
 }
 
-// searchSeeds runs scenarios with the mutant enabled until one fails.
-func (m *mutant) searchSeeds(binary string) (report string, detected bool) {
-	for _, seed := range m.seeds() {
+// scenarioFunc runs one scenario and returns its output. An empty name enables no mutant.
+type scenarioFunc func(mutantName string, seed int) (string, error)
+
+// scenariosOf returns a function that runs scenarios with a binary of buildWithMutants. They use virtual
+// time and have no timeout, so the load of the machine cannot change a result.
+func scenariosOf(binary string) scenarioFunc {
+	return func(mutantName string, seed int) (string, error) {
 		cmd := exec.Command(binary, "-seed", strconv.Itoa(seed)) //nolint:gosec // built by this command
-		cmd.Env = append(os.Environ(), mutantEnvVar+"="+m.name, "GOMAXPROCS=1")
+		cmd.Env = append(os.Environ(), mutantEnvVar+"="+mutantName, "GOMAXPROCS=1")
 		out, err := cmd.CombinedOutput()
+		return string(out), err
+	}
+}
+
+// searchSeeds runs scenarios with the mutant enabled until one fails. That scenario must pass without it.
+func (m *mutant) searchSeeds(runScenario scenarioFunc) (report string, detected bool) {
+	for _, seed := range m.seeds() {
+		out, err := runScenario(m.name, seed)
 		if err == nil {
 			continue
 		}
-		if line, ok := m.findViolation(string(out)); ok {
-			return fmt.Sprintf("detected by seed %d: %s", seed, line), true
+		line, ok := m.findViolation(out)
+		if !ok {
+			return fmt.Sprintf("FAIL: seed %d crashed without an invariant violation: %s", seed, out), false
 		}
-		return fmt.Sprintf("FAIL: seed %d crashed without an invariant violation: %s", seed, out), false
+		if out, err := runScenario("", seed); err != nil {
+			return fmt.Sprintf("FAIL: seed %d fails without the mutant too: %s", seed, out), false
+		}
+		return fmt.Sprintf("detected by seed %d: %s", seed, line), true
 	}
 	return fmt.Sprintf("FAIL: mutant survived %d scenarios", maxSeedsPerMutant), false
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -32,5 +33,18 @@ func TestUnexpectedPanicDoesNotCountAsDetection(t *testing.T) {
 	} {
 		_, detected := (&mutant{wantPanic: c.wantPanic}).findViolation(c.out)
 		require.Equal(t, c.detected, detected, c.name)
+	}
+}
+
+func TestViolationWithoutMutantDoesNotCountAsDetection(t *testing.T) {
+	for _, originalFails := range []bool{false, true} {
+		report, detected := (&mutant{name: "m"}).searchSeeds(func(mutantName string, seed int) (string, error) {
+			if seed == 3 && (mutantName == "m" || originalFails) {
+				return violationPrefix + "two leaders\n", errors.New("exit status 1")
+			}
+			return "", nil
+		})
+		require.Equal(t, !originalFails, detected, report)
+		require.Contains(t, report, "seed 3")
 	}
 }
