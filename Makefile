@@ -6,8 +6,10 @@ PGO      ?= bench/minikafka.pgo
 # The public URL of the repository. The project has none yet; see docs/releasing.md.
 export PROJECT_URL ?=
 FUZZTIME ?= 20s
-# The packages whose unit tests test-full and race run. Only the command line may set it.
+# The packages whose unit tests test, test-full and race run, and the packages of compat-tests that
+# test-full runs. Only the command line may set them.
 PACKAGES := ./...
+COMPAT_PACKAGES := ./...
 # Some systems export NAME as the host name; only the command line may set it.
 NAME     :=
 # The linter is built from its module so that every checkout uses the same version.
@@ -24,7 +26,7 @@ RELEASE_GOFLAGS := $(strip -buildvcs=false $(shell $(GO) env GOFLAGS 2>/dev/null
 NOT_INLINED := internal/admin internal/cli internal/web internal/testutil broker/integration
 export GOFLAGS := '-toolexec=env GOGC=off GOMEMLIMIT=768MiB' -gcflags=all=-dwarf=false \
   $(foreach dir,$(NOT_INLINED),'-gcflags=minikafka/$(dir)/...=-dwarf=false -l') $(RELEASE_GOFLAGS)
-build bench image dist compat chaos release-check: GOFLAGS := $(RELEASE_GOFLAGS)
+build bench image dist compat chaos release-check endurance: GOFLAGS := $(RELEASE_GOFLAGS)
 LDFLAGS = -ldflags '-s -w -X main.version=$(VERSION)'
 
 # Cluster tests mostly wait, so more of them run at once than a small machine has CPUs.
@@ -36,8 +38,8 @@ TEST_TAGS = $(shell grep -rh --include='*.go' --exclude-dir=.cache '^//go:build 
 # The suites are listed in devtools/testsuites/table.go. Unlike go run, exec lets SIGTERM reach the runner.
 RUN_SUITES = $(GO) build -o bin/testsuites ./devtools/testsuites && exec bin/testsuites $(if $(SHORT),-short)
 
-.PHONY: help goflags all build run test test-full race lint fuzz gen chart web sim mutate exercise course
-.PHONY: compat chaos release-check bench image dist dist-verify vulncheck publish
+.PHONY: help goflags all build build-dev run test test-full race lint fuzz gen chart web sim mutate exercise course
+.PHONY: compat chaos release-check endurance bench image dist dist-verify vulncheck publish
 
 help: ## List the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  %-14s %s\n", $$1, $$2 }' Makefile
@@ -50,29 +52,32 @@ all: build lint test ## Build, lint and run the quick tests
 build: ## Build the release binary, bin/minikafka
 	$(GO) build -trimpath -pgo=$(PGO) $(LDFLAGS) -o $(BIN) ./cmd/minikafka
 
-run: ## Build bin/minikafka without PGO and start it on localhost:9092, with its data in ./minikafka-data
+build-dev: ## Build bin/minikafka quickly, without PGO
 	$(GO) build -v $(LDFLAGS) -o $(BIN) ./cmd/minikafka
+
+run: build-dev ## Build bin/minikafka without PGO and start it on localhost:9092, with its data in ./minikafka-data
 	$(BIN)
 
 # go test reports packages in the order of its arguments, so those that compile quickly come first.
 # compat-tests need -count=1 because Go's test cache does not track the binary.
 test: BIN := bin/minikafka-test
-test: ## Run the quick unit tests, then a real client against the binary
+test: PACKAGES := ./internal/spec/... ./internal/lib/... ./...
+test: ## Run the quick unit tests, then a real client against the binary [PACKAGES=]
 	$(GO) build -v $(LDFLAGS) -o $(BIN) ./cmd/minikafka
-	$(TEST) -short -vet=off ./internal/spec/... ./internal/lib/... ./...
+	$(TEST) -short -vet=off $(PACKAGES)
 	cd compat-tests && $(WITH_BIN) $(TEST) -vet=off -count=1 ./clients/franzgo
 
-test-full: build ## Run go vet and every test that needs only Go, against the release binary [PACKAGES=]
-	$(GO) vet ./...
+# The test targets leave go vet to the linter.
+test-full: build ## Run every test that needs only Go, against the release binary [PACKAGES= COMPAT_PACKAGES=]
 	$(TEST) -p 2 -vet=off $(PACKAGES)
-	cd compat-tests && $(WITH_BIN) $(GO) test -count=1 -timeout 20m ./...
-	cd bench && $(GO) test ./...
-	cd examples && $(GO) vet ./... && $(GO) test ./...
+	cd compat-tests && $(WITH_BIN) $(GO) test -vet=off -count=1 -timeout 20m $(COMPAT_PACKAGES)
+	cd bench && $(GO) test -vet=off ./...
+	cd examples && $(GO) test -vet=off ./...
 
 race: ## Run the unit tests with the race detector; needs a C compiler [ALL=1 SHORT=1 PACKAGES=]
 	CGO_ENABLED=1 $(TEST) -p 2 -vet=off -race $(if $(ALL),-timeout 90m) $(if $(SHORT),-short) $(PACKAGES)
 
-lint: ## Run golangci-lint
+lint: ## Run golangci-lint, which includes go vet
 	$(GOLANGCI) run --build-tags prometheus,course ./...
 	cd compat-tests && $(GOLANGCI) run --build-tags $(TEST_TAGS) ./...
 	cd bench && $(GOLANGCI) run ./...
@@ -119,10 +124,14 @@ compat: ## Test with third-party clients and Apache Kafka; needs Java and podman
 	@$(RUN_SUITES) compat $(NAME)
 
 chaos: ## Inject faults into real broker processes; needs root [NAME=list SHORT=1]
-	@$(RUN_SUITES) chaos $(or $(NAME),hosts)
+	@$(RUN_SUITES) chaos $(or $(NAME),chaos)
 
-release-check: ## Run every suite in full; takes hours and resumes after an interruption [NAME=list JOBS=3]
-	@$(RUN_SUITES) -jobs $(or $(JOBS),1) release $(NAME)
+release-check: ## Run the suites that a release must pass; resumes after an interruption [NAME=list JOBS=3]
+	@$(RUN_SUITES) -jobs $(or $(JOBS),3) $@ $(NAME)
+
+# Full matrices and Apache Kafka's tests overload a small machine if another suite runs with them.
+endurance: ## Run the soaks, full matrices and long fault runs; takes many hours and resumes [NAME=list JOBS=1]
+	@$(RUN_SUITES) -jobs $(or $(JOBS),1) $@ $(NAME)
 
 bench: build ## Run a benchmark, by default against Apache Kafka; needs Java [NAME=list]
 	$(WITH_BIN) bench/run $(or $(NAME),single-node) $(ARGS)

@@ -23,6 +23,9 @@ broker=127.0.0.1:$broker_port
 mapfile -t args < <(xargs -r printf '%s\n' <<<"${ARGS:-}")
 
 work=$(mktemp -d)
+# Some scripts install packages themselves, and must wait for those of a concurrent suite.
+export APT_CONFIG=$work/apt.conf
+echo 'DPkg::Lock::Timeout "1800";' >"$APT_CONFIG"
 cleanup() {
   compat-tests/apache-kafka stop "$work/kafka"
   [ ! -e "$work/broker.pid" ] || kill "$(<"$work/broker.pid")" 2>/dev/null
@@ -33,7 +36,12 @@ trap cleanup EXIT
 # Prerequisites. Each need_NAME function installs something, or fails. They run before the first
 # suite, because apt-get cannot run concurrently.
 
-need_binary() { [ "$MINIKAFKA_TEST_BINARY" != "$PWD/bin/minikafka" ] || make build; }
+# Short forms test a development build, because the release build shares no compiled package with the tests.
+need_binary() {
+  [ "$MINIKAFKA_TEST_BINARY" = "$PWD/bin/minikafka" ] || return 0
+  if [ "${SUITE_SHORT:-}" = true ]; then make build-dev; else make build; fi
+}
+
 need_cc() { need cc --version -- gcc; }
 need_kcat() { need command -v kcat -- kcat; }
 need_promtool() { need command -v promtool -- prometheus; }
@@ -86,18 +94,25 @@ need_linter() {
 }
 
 # compat_test ARGUMENT...: runs go test in the compat-tests module. The runner limits its duration.
-compat_test() { go test -C compat-tests -count=1 -v -timeout 0 "$@" "${args[@]}"; }
+compat_test() { go test -C compat-tests -count=1 -v -vet=off -timeout 0 "$@" "${args[@]}"; }
+
+# packages_except MODULE PATTERN...: prints the packages of the module in directory MODULE that match no
+# pattern, on one line.
+packages_except() {
+  local excluded
+  excluded=$(go list -C "$1" "${@:2}") && go list -C "$1" ./... | grep -vxF "$excluded" | paste -sd ' ' -
+}
 
 # tree_id: prints a hash of the commit and the uncommitted changes, which names a journal.
 tree_id() { { git rev-parse HEAD && git diff HEAD; } | git hash-object --stdin; }
 
 # with_matrix_journal NAME COMMAND...: runs a storage fault matrix, and skips the cells that have passed
-# on the same tree. It writes the results to bin/NAME.md. EVERY=n runs one cell in n.
+# on the same tree. It writes the results to bin/NAME.md.
 with_matrix_journal() {
   local name=$1 tree
   shift
   tree=$(tree_id) && mkdir -p bin &&
-    "$@" -matrix.every "${EVERY:-1}" -matrix.journal "$PWD/bin/$name-$tree.txt" -matrix.report "$PWD/bin/$name.md"
+    "$@" -matrix.journal "$PWD/bin/$name-$tree.txt" -matrix.report "$PWD/bin/$name.md"
 }
 
 # check_generated TARGET: fails if a make target changes a tracked file.
@@ -177,7 +192,7 @@ recordings() {
 }
 
 # Each variant needs a restart of Apache Kafka, so only one of the group variants is verified here.
-variants() {
+recordings_with_other_configs() {
   verify_recordings policy-upgrade group.consumer.migration.policy=upgrade group.consumer.max.size=2 &&
     verify_recordings rights authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer \
       allow.everyone.if.no.acl.found=true &&
@@ -212,7 +227,7 @@ stop_broker() {
 
 alerts() {
   promtool test rules docs/alerts_test.yml &&
-    go test -count=1 -tags prometheus -run TestEachPrometheusAlertRuleFires ./broker/integration/api
+    go test -count=1 -vet=off -tags prometheus -run TestEachPrometheusAlertRuleFires ./broker/integration/api
 }
 
 dashboards() {

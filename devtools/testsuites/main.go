@@ -1,11 +1,13 @@
 // Command testsuites runs the suites of table.go. It must be started in the repository root.
 //
-//	testsuites [FLAG...] ci [NAME...]       short forms, two at a time (.ci/run)
-//	testsuites [FLAG...] release [NAME...]  full forms, resumable (make release-check)
-//	testsuites [FLAG...] compat [NAME...]   the named full forms, or the group's short forms (make compat)
-//	testsuites [FLAG...] chaos [NAME...]    likewise (make chaos)
+//	testsuites [FLAG...] ci [NAME...]             short forms, two at a time (.ci/run)
+//	testsuites [FLAG...] release-check [NAME...]  full forms, some of them reduced; resumable
+//	testsuites [FLAG...] endurance [NAME...]      the full forms that release-check reduces or omits; resumable
+//	testsuites [FLAG...] compat [NAME...]         the named full forms, or the group's short forms
+//	testsuites [FLAG...] chaos [NAME...]          likewise
 //
-// The name "list" prints the suites instead. The exit status is 1 unless every selected suite passed.
+// Each mode but ci is a make target. The name "list" prints the suites instead. The exit status is 1 unless
+// every selected suite passed.
 package main
 
 import (
@@ -18,7 +20,6 @@ import (
 	"os/exec"
 	"os/signal"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"syscall"
@@ -27,8 +28,9 @@ import (
 )
 
 const (
-	ciMode      = "ci"
-	releaseMode = "release"
+	ciMode        = "ci"
+	releaseMode   = "release-check"
+	enduranceMode = "endurance"
 )
 
 // The timeouts only catch hangs. They allow for a slow machine with empty caches.
@@ -36,9 +38,6 @@ const (
 	shortTimeout = 45 * time.Minute
 	fullTimeout  = 24 * time.Hour
 )
-
-// parameter matches "${NAME:-default}" in a command.
-var parameter = regexp.MustCompile(`\$\{([A-Z_]+):-([^}]*)\}`)
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
@@ -53,7 +52,7 @@ func main() {
 func run(ctx context.Context, args []string, out io.Writer) error {
 	flags := flag.NewFlagSet("testsuites", flag.ContinueOnError)
 	short := flags.Bool("short", false, "compat and chaos: run the short forms of the named suites")
-	jobs := flags.Int("jobs", 1, "release: the maximum number of concurrent suites")
+	jobs := flags.Int("jobs", 1, "release-check and endurance: the maximum number of concurrent suites")
 	if err := flags.Parse(args); err != nil {
 		return err
 	}
@@ -61,34 +60,39 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 		return fmt.Errorf("-jobs is %d; it must be at least 1", *jobs)
 	}
 	mode := flags.Arg(0)
-	if !slices.Contains([]string{ciMode, releaseMode, compatGroup, chaosGroup}, mode) {
-		return fmt.Errorf("unknown mode %q; choose ci, release, compat or chaos", mode)
+	if !slices.Contains([]string{ciMode, releaseMode, enduranceMode, compatGroup, chaosGroup}, mode) {
+		return fmt.Errorf("unknown mode %q; choose ci, release-check, endurance, compat or chaos", mode)
 	}
 	names := flags.Args()[1:]
 	listing := slices.Equal(names, []string{"list"})
 	r := &runner{out: out, dir: filepath.Join("bin", "suite-logs"), jobs: 1, timeout: fullTimeout}
-	r.short = mode == ciMode || mode != releaseMode && (*short || len(names) == 0)
+	r.short = mode == ciMode || !isResumable(mode) && (*short || len(names) == 0)
 	if r.short {
 		r.jobs = 2
 		r.timeout = shortTimeout
 	}
-	if mode == releaseMode {
+	if isResumable(mode) {
 		r.jobs = *jobs
-		if err := r.enableResume(func() (string, error) { return treeID(ctx, ".") }, "bin/release-check"); err != nil {
+		currentTree := func() (string, error) { return treeID(ctx, ".") }
+		if err := r.enableResume(currentTree, filepath.Join("bin", mode)); err != nil {
 			return err
 		}
 	}
 	if listing {
-		return r.list(slices.DeleteFunc(allSuites(), func(s suite) bool { return !s.belongsTo(mode) }))
+		return r.list(suitesOf(allSuites(), mode))
 	}
 	suites, err := selectSuites(allSuites(), mode, names, r.short)
 	if err != nil {
 		return err
 	}
-	r.echo = len(suites) == 1 && mode != releaseMode
-	r.execute = shell{prelude: ". compat-tests/suitefuncs.sh", env: environment(os.Environ(), mode)}.execute
+	r.echo = len(suites) == 1 && !isResumable(mode)
+	env := append(environment(os.Environ(), mode), fmt.Sprint("SUITE_SHORT=", r.short))
+	r.execute = shell{prelude: ". compat-tests/suitefuncs.sh", env: env}.execute
 	return r.run(ctx, suites)
 }
+
+// isResumable reports whether a mode records its results.
+func isResumable(mode string) bool { return mode == releaseMode || mode == enduranceMode }
 
 // belongsTo reports whether a mode lists the suite.
 func (s suite) belongsTo(mode string) bool {
@@ -96,22 +100,41 @@ func (s suite) belongsTo(mode string) bool {
 	case ciMode:
 		return s.short != ""
 	case releaseMode:
-		return s.notInCI != developmentTool
+		return s.releaseForm() != ""
+	case enduranceMode:
+		return s.release != "" && s.release != partOfOtherSuite
 	}
 	return s.group == mode
+}
+
+// suitesOf returns the suites that a mode lists. For a release check, full holds their release form.
+func suitesOf(all []suite, mode string) (suites []suite) {
+	for _, s := range all {
+		if !s.belongsTo(mode) {
+			continue
+		}
+		if mode == releaseMode {
+			s.full = s.releaseForm()
+		}
+		suites = append(suites, s)
+	}
+	return suites
 }
 
 // selectSuites returns the named suites in the given order, or without names those that the mode runs
 // by default.
 func selectSuites(all []suite, mode string, names []string, short bool) ([]suite, error) {
 	if len(names) == 0 {
-		return slices.DeleteFunc(all, func(s suite) bool { return !s.belongsTo(mode) || short && s.short == "" }), nil
+		return slices.DeleteFunc(suitesOf(all, mode), func(s suite) bool { return short && s.short == "" }), nil
+	}
+	if isResumable(mode) {
+		all = suitesOf(all, mode)
 	}
 	var selected []suite
 	for n, name := range names {
 		i := slices.IndexFunc(all, func(s suite) bool { return s.name == name })
 		if i < 0 {
-			return nil, fmt.Errorf("unknown suite %q; the name \"list\" prints the suites", name)
+			return nil, fmt.Errorf("unknown suite %q; the name \"list\" prints the suites of %s", name, mode)
 		}
 		if short && all[i].short == "" {
 			return nil, fmt.Errorf("suite %s has no short form, because it %s", name, all[i].notInCI)
@@ -123,12 +146,12 @@ func selectSuites(all []suite, mode string, names []string, short bool) ([]suite
 	return selected, nil
 }
 
-// environment returns the environment of the suites. A result of CI or of a release check stands for
+// environment returns the environment of the suites. A result of CI or a recorded result stands for
 // the commands of the table, so those modes remove the variables that would change what is tested.
 func environment(env []string, mode string) []string {
 	// A nested make must not inherit the command line variables of the make that started this program.
 	removed := []string{"MAKEFLAGS=", "MFLAGS=", "MAKELEVEL="}
-	if mode == ciMode || mode == releaseMode {
+	if mode == ciMode || isResumable(mode) {
 		removed = append(removed, "ARGS=", "SHORT=", "MINIKAFKA_")
 		for _, s := range allSuites() {
 			for _, match := range parameter.FindAllStringSubmatch(s.full, -1) {
@@ -141,7 +164,7 @@ func environment(env []string, mode string) []string {
 	})
 }
 
-// list prints each suite with its parameters and, for a release check, its recorded result.
+// list prints each suite with its parameters and, in a resumable mode, its recorded result.
 func (r *runner) list(suites []suite) error {
 	table := tabwriter.NewWriter(r.out, 0, 0, 2, ' ', 0)
 	for _, s := range suites {

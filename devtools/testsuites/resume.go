@@ -11,9 +11,10 @@ import (
 	"strings"
 )
 
-// A release check records each suite's result in a directory that is named after the source tree.
+// A release check and an endurance run each record the suites' results in a directory that is named after
+// the mode and the source tree.
 //
-// Invariant: a recorded pass means that the suite's full form succeeded on exactly that tree. To keep
+// Invariant: a recorded pass means that the mode's form of the suite succeeded on exactly that tree. To keep
 // it, the old result is removed before a suite starts, the new result is written only after the suite
 // has exited and only if the tree is unchanged, and a result that cannot be parsed counts as not run.
 
@@ -70,7 +71,7 @@ func treeID(ctx context.Context, dir string) (string, error) {
 		cmd.Stdin = strings.NewReader(stdin)
 		out, err := cmd.Output()
 		if err != nil {
-			return "", fmt.Errorf("git %s: %w; a release check needs a Git checkout", args[0], err)
+			return "", fmt.Errorf("git %s: %w; recording results needs a Git checkout", args[0], err)
 		}
 		return string(out), nil
 	}

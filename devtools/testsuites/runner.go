@@ -26,7 +26,7 @@ const (
 	notRun status = "not run"
 )
 
-// result is the outcome of a suite. A release check stores it as JSON.
+// result is the outcome of a suite. A resumable mode stores it as JSON.
 type result struct {
 	Status   status
 	Duration time.Duration

@@ -168,11 +168,12 @@ func TestSuiteThatAssertsRatesRunsAlone(t *testing.T) {
 	require.True(t, r.canStart(rates, map[int]suite{0: other}), "short forms assert no rates")
 }
 
-func TestReleaseCheckIgnoresParametersInEnvironment(t *testing.T) {
+func TestResumableModesIgnoreParametersInEnvironment(t *testing.T) {
 	env := []string{
 		"FAULTS=1", "ARGS=-run=None", "SHORT=1", "MINIKAFKA_TEST_BINARY=/old", "MAKEFLAGS=FAULTS=1", "PATH=/bin",
 	}
 	require.Equal(t, []string{"PATH=/bin"}, environment(env, releaseMode))
+	require.Equal(t, []string{"PATH=/bin"}, environment(append(env, "EVERY=100"), enduranceMode))
 	require.Contains(t, environment(env, chaosGroup), "FAULTS=1")
 }
 

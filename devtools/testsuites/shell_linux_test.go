@@ -3,8 +3,11 @@ package main
 import (
 	"bufio"
 	"context"
+	"fmt"
 	"io"
 	"os"
+	"os/exec"
+	"strings"
 	"testing"
 	"time"
 
@@ -19,6 +22,17 @@ func TestShellReportsFailureAndTimeout(t *testing.T) {
 	require.ErrorContains(t, err, "exit status 1")
 	_, err = s.execute(t.Context(), job{command: "sleep 600", timeout: 10 * time.Millisecond})
 	require.ErrorContains(t, err, "timed out")
+}
+
+func TestEveryCommandIsValidBash(t *testing.T) {
+	var script strings.Builder
+	for _, s := range allSuites() {
+		fmt.Fprintf(&script, "%s\n%s\n%s\n", s.full, s.releaseForm(), s.short)
+	}
+	bash := exec.CommandContext(t.Context(), "bash", "-n")
+	bash.Stdin = strings.NewReader(script.String())
+	out, err := bash.CombinedOutput()
+	require.NoError(t, err, "%s", out)
 }
 
 func TestInterruptionTerminatesDescendants(t *testing.T) {

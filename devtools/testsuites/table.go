@@ -2,103 +2,32 @@ package main
 
 import "slices"
 
-// suite is one entry of the table from which CI, `make compat`, `make chaos` and
-// `make release-check` select. Its commands are Bash, and may use compat-tests/suitefuncs.sh.
-type suite struct {
-	name  string
-	group string
-	doc   string
-	// full is the complete form. "${NAME:-default}" is a parameter that the environment can set,
-	// except in CI and in a release check.
-	full string
-	// short is the form that CI runs. Unless the suite is exclusive, it must not assert rates or
-	// latencies. It is sameAsFull, a command, or empty if notInCI is set.
-	short   string
-	notInCI exemption
-	// needs lists prerequisites, separated by spaces. Each has a need_NAME shell function.
-	needs string
-	load  load
-	// assertsRates means that the full form needs an idle machine, so it runs alone.
-	assertsRates bool
-}
-
-// The groups of suites.
-const (
-	tierGroup   = "tier"
-	chaosGroup  = "chaos"
-	compatGroup = "compat"
-)
-
-const sameAsFull = "(full)"
-
-// exemption is the reason why a suite has no short form. The acceptance suite of a feature has none.
-type exemption string
-
-const (
-	validatesTests  exemption = "checks the tests, not Mini Kafka"
-	variantOfSuite  exemption = "repeats a CI suite for longer or in another configuration"
-	measuresRates   exemption = "asserts rates, so it needs an idle machine"
-	largeDownloads  exemption = "downloads or builds large third-party software"
-	needsHistory    exemption = "builds an earlier commit, which a shallow clone lacks"
-	developmentTool exemption = "is a tool or a subset of another suite; a release check omits it too"
-)
-
-// load determines which suites may run concurrently.
-type load int
-
-const (
-	// mostlyWaiting suites run concurrently with any suite that is not exclusive.
-	mostlyWaiting load = iota
-	// cpuBound suites use all CPUs, so only one of them runs at a time.
-	cpuBound
-	// background suites are CPU-bound but have no timeouts. They run at idle priority and use the
-	// CPU time that the other suites leave.
-	background
-	// exclusive suites rewrite source files or measure time in their short form, so they run alone.
-	exclusive
-)
-
-// allSuites returns the table. Suites start in this order. CI runs the fault suites, which mostly
-// wait, during the CPU-bound tiers, and the suites with JVMs afterwards.
+// allSuites returns the table, with each variant after its base suite. Suites start in this order. CI
+// runs the fault suites, which mostly wait, during the CPU-bound tiers, and the suites with JVMs afterwards.
 func allSuites() []suite {
-	suites := slices.Concat(
+	return slices.Concat(
 		inGroup(tierGroup, tierSuites()),
 		inGroup(chaosGroup, chaosSuites()),
 		inGroup(compatGroup, slices.Concat(featureSuites(), kafkaSuites(), clientSuites(), productSuites())),
 	)
-	for i, s := range suites {
-		if s.short == sameAsFull {
-			suites[i].short = s.full
-		}
-		if s.notInCI == measuresRates {
-			suites[i].assertsRates = true
-		}
-		if s.group != tierGroup {
-			suites[i].needs = "binary " + s.needs
-		}
-	}
-	return suites
-}
-
-func inGroup(group string, suites []suite) []suite {
-	for i := range suites {
-		suites[i].group = group
-	}
-	return suites
 }
 
 func tierSuites() []suite {
-	// CI runs the quick tier for every package. It has time to repeat only these packages.
+	// CI has time for the slow tests and the race detector only in these packages.
 	const (
 		// The log, replication and the coordinators, the features whose acceptance tests are unit tests,
-		// the guides' examples, the type check for other platforms and the limits on untrusted input.
+		// the guides' examples, the type check for other platforms, the limits on untrusted input and the simulator.
 		slowInCI = `./logstore ./replication/... ./controller/... ./groupcoord/... ./handlers ` +
 			`./internal/server/txncoord ./internal/server/sharecoord/... ./internal/server/schemaregistry/... ` +
 			`./broker/integration/registry ./internal/admin/undelete ./cmd/minikafka ./devtools/archtest ` +
-			`./broker ./protocol ./internal/lib/schemaformat`
+			`./broker ./protocol ./internal/lib/schemaformat ./devtools/sim`
+		// The only slow test of its package that CI runs.
+		slowMirrorTest = `go test -vet=off ./broker/integration/cluster -run TestSourceFailuresKeepLocalRecords`
 		// brokertest and the integration tests run all components of a node together.
 		raceInCI = `./brokertest ./broker/integration/api ./broker/integration/cluster ./broker/integration/faults ` +
-			`./replication/... ./broker/internal/...`
+			`./replication/... ./broker/internal/... ./logstore ./controller`
+		// need_binary has built the binary, which concurrent suites are using.
+		testFull = `make -o build test-full BIN="$MINIKAFKA_TEST_BINARY"`
 	)
 	return []suite{{
 		name: "gen", doc: "Generated files are current", load: exclusive,
@@ -114,21 +43,28 @@ func tierSuites() []suite {
 		full:  `make test`,
 		short: sameAsFull,
 	}, {
-		name: "test-full", doc: "go vet and every test that needs only Go", needs: "binary", load: cpuBound,
-		full:  `make test-full`,
-		short: `make test-full PACKAGES='` + slowInCI + `'`,
+		name: "test-full", doc: "Every test that needs only Go", needs: "binary", load: cpuBound,
+		full: testFull,
+		// make test runs franzgo.
+		short: `compat=$(packages_except compat-tests ./clients/franzgo) && ` +
+			testFull + ` PACKAGES='` + slowInCI + `' COMPAT_PACKAGES="$compat" && ` + slowMirrorTest,
 	}, {
 		name: "race", doc: "The unit tests with the race detector", needs: "cc", load: cpuBound,
-		full:  `make race ALL=1`,
-		short: `make race SHORT=1 PACKAGES='` + raceInCI + `'`,
+		full:    `make race "${RACE_TIER:-ALL}=1"`,
+		short:   `make race SHORT=1 PACKAGES='` + raceInCI + `'`,
+		release: "RACE_TIER=SHORT",
 	}, {
 		name: "lint", doc: "golangci-lint", needs: "linter", load: background,
 		full:  `make lint GOLANGCI="$PWD/bin/golangci-lint"`,
 		short: sameAsFull,
 	}, {
 		name: "course", doc: "The course's reference passes its checks, and every skeleton compiles", load: cpuBound,
-		full:  `go test -C course -trimpath ./... && go test -count=1 -tags course ./devtools/course -run SkeletonsCompile`,
+		// The skeletons are compiled with -trimpath too, and share these dependencies.
+		full: `go test -C course -vet=off -trimpath ./... && ` +
+			`go test -count=1 -vet=off -tags course ./devtools/course -run SkeletonsCompile`,
 		short: sameAsFull,
+		// course-full includes it.
+		release: partOfOtherSuite,
 	}, {
 		name: "course-full", doc: "The course's checks reject skeletons and wrong solutions; its programs work",
 		needs: "binary cc kcat", load: cpuBound,
@@ -138,8 +74,11 @@ func tierSuites() []suite {
 		notInCI: validatesTests,
 	}, {
 		name: "sim", doc: "Deterministic simulation of one cluster and of two sites", load: background,
-		full:  `make sim SEED=1 HOURS=20 && make sim SEED=500000 HOURS=10 && make sim SEED=1000000 HOURS=5`,
+		full: `make sim SEED=1 HOURS="${HOURS:-20}" && make sim SEED=500000 HOURS="${DURABLE_HOURS:-10}" && ` +
+			`make sim SEED=1000000 HOURS="${TWO_SITE_HOURS:-5}"`,
 		short: `make sim SEED=1 HOURS=1 && make sim SEED=500000 && make sim SEED=1000000 HOURS=0.5`,
+		// Four hours are the seeds 1 to 12. Only one mutant has a higher likelySeed.
+		release: "HOURS=4 DURABLE_HOURS=2 TWO_SITE_HOURS=2",
 	}, {
 		name: "sim-mutants", doc: "The simulation detects every mutant", load: cpuBound,
 		full:    `make sim SEED=1 HOURS=0 MUTANT=all`,
@@ -152,13 +91,15 @@ func tierSuites() []suite {
 		name: "fuzz", doc: "Every fuzz target; test-full runs their seed corpora", load: cpuBound,
 		full:    `make fuzz FUZZTIME="${FUZZTIME:-20s}"`,
 		notInCI: variantOfSuite,
+		release: enduranceOnly,
 	}}
 }
 
 const (
-	matrixTests     = `go test -count=1 -timeout 0 ./broker/integration/faults `
+	matrixTests     = `go test -count=1 -vet=off -timeout 0 ./broker/integration/faults `
 	storageMatrix   = matrixTests + `-run TestStorageFaultMatrix`
 	processesMatrix = `compat_test -tags storagefaults ./faults/storagefaults -run TestStorageFaultMatrixOfProcesses`
+	everyNthCell    = ` -matrix.every "${EVERY:-1}"`
 	durableRuntime  = matrixTests + `-run TestRuntimeFaultMatrix -runtime.durable `
 )
 
@@ -172,36 +113,50 @@ func chaosSuites() []suite {
 		share    = `compat_test -tags sharefaults ./faults/cluster -run TestShareGroup `
 		txnCheck = `compat_test ./faults/txncheck -run TestTransactionGuaranteesUnderFaults `
 		txnKill  = `compat_test ./faults/killtest -run TestTransactionsAreAtomicUnderKill `
-		txnV1    = `MINIKAFKA_FEATURES=transaction.version=1 `
 		seed     = ` -seed "${SEED:-0}"`
 	)
 	return []suite{{
-		name: "hosts", doc: "Power, network, disk and process faults on three hosts", needs: "root",
+		name: "chaos", doc: "Power, network, disk and process faults on three hosts", needs: "root",
 		full: `MUTANT=${MUTANT:-} use_mutant && ` + hosts + `-run 'HostFaults|Detect' -duration "${MINUTES:-10}m"`,
 		// The seed selects the faults. With a fixed one, CI applies the same faults to every change.
-		short: hosts + `-run 'HostFaults|Detect' -duration 2m -seed 1`,
+		short:   hosts + `-run 'HostFaults|Detect' -duration 2m -seed 1`,
+		release: "MINUTES=4",
 	}, {
-		name: "faults", doc: "Kill, pause or restart one of three brokers under load",
+		name: "cluster", doc: "Kill, pause or restart one of three brokers under load",
 		full:    `compat_test ./faults/cluster -run TestNoAcknowledgedRecord -faults "${FAULTS:-200}"` + seed,
 		notInCI: variantOfSuite,
+		// test-full runs the same test with nine faults.
+		release: enduranceOnly,
+		variants: []variant{{
+			configuration: onKafka(), notInCI: validatesTests,
+			full: `compat_test -tags kafka ./faults/cluster ` +
+				`-run 'TestRackAwareFetchOnApacheKafka|TestTimeToFirstRecord'`,
+		}},
 	}, {
 		name: "controller-failover", doc: "Kill the active controller, on combined and on dedicated nodes",
 		full: `compat_test ./faults/cluster -run 'TestMetadataStaysConsistent|TestDedicatedControllerFailover' ` +
 			`-faults "${FAULTS:-100}" -kills "${FAULTS:-100}" -only 'kill -9' -active`,
+		release: "FAULTS=6",
 		notInCI: variantOfSuite,
 		// Each restart replays up to 300,000 metadata records within the startup timeout.
 		assertsRates: true,
 	}, {
 		name: "matrix", doc: "Every kind of file with every kind of damage, on one node and on all",
-		full:  `with_matrix_journal storage-matrix ` + storageMatrix + ` -parallel 24 -matrix.cells "${CELLS:-.}"`,
-		short: storageMatrix + ` -parallel 6`,
+		full: `with_matrix_journal storage-matrix ` + storageMatrix + everyNthCell +
+			` -parallel 24 -matrix.cells "${CELLS:-.}" -matrix.cover="${COVER:-false}"`,
+		// The cover damages one node. test-full runs the fixed sample, which has cells that damage all nodes.
+		release: "COVER=true",
+		short:   storageMatrix + ` -parallel 6`,
 	}, {
-		name: "matrix-processes", doc: "Each kind of file with each damage, against node processes",
+		name: "storagefaults", doc: "Each kind of file with each damage, against node processes",
 		needs: "root",
-		full:  `with_matrix_journal storage-matrix-processes ` + processesMatrix + ` -parallel 12 -matrix.cover`,
+		full: `with_matrix_journal storage-matrix-processes ` + processesMatrix + everyNthCell +
+			` -parallel 12 -matrix.cover`,
 		short: processesMatrix,
+		// matrix runs the whole cover in one process.
+		release: "EVERY=8",
 	}, {
-		name: "floods", doc: "Connection and state floods against a broker with a 256 MiB memory limit",
+		name: "badinput", doc: "Connection and state floods against a broker with a 256 MiB memory limit",
 		full:  floods,
 		short: floods + ` -short -flood-time 2s`,
 	}, {
@@ -212,62 +167,76 @@ func chaosSuites() []suite {
 		short: `compat_test -tags floods ./faults/badinput -run TestCapacity -short`,
 	}, {
 		name: "powerloss", doc: "Power loss, full disks and failing fsyncs on loop-mounted ext4", needs: "root",
-		full:  powerLoss + `-cycles "${CYCLES:-50}"`,
-		short: powerLoss + `-cycles 5`,
+		full:    powerLoss + `-cycles "${CYCLES:-50}"`,
+		short:   powerLoss + `-cycles 5`,
+		release: "CYCLES=10",
 	}, {
 		name: "matrix-runtime", doc: "Runtime faults on a leader, a follower, the controller and all nodes",
 		full:  runtime + `-parallel 12 -full-matrix -runtime.report "$PWD/bin/runtime-matrix.md"`,
 		short: runtime + `-parallel 6`,
 	}, {
 		name: "matrix-durable", doc: "The crash cells and the disk faults of both matrices in durable mode",
-		full: storageMatrix + ` -parallel 12 -matrix.durable -matrix.cover -matrix.cells '/crash$' && ` +
+		full: storageMatrix + everyNthCell +
+			` -parallel 12 -matrix.durable -matrix.cover -matrix.cells '/crash$' && ` +
 			durableRuntime + `-parallel 12 -full-matrix`,
 		short: storageMatrix +
 			` -matrix.durable -matrix.cells '^partition/.log/last/(flip-end|shortened)/leader/crash$' && ` +
 			durableRuntime,
+		release: "EVERY=8",
 	}, {
 		name:  "outages",
 		doc:   "Power failures of all nodes lose writes by default, and none in durable mode",
 		needs: "root",
 		full: hosts + `-run TestDefaultClusterLoses && ` + hosts +
 			`-run TestDurableCluster -outages "${CYCLES:-100}"` + seed,
-		short: hosts + `-run TestDefaultClusterLoses && ` + hosts + `-run TestDurableCluster -outages 3`,
+		short:   hosts + `-run TestDefaultClusterLoses && ` + hosts + `-run TestDurableCluster -outages 3`,
+		release: "CYCLES=10",
 	}, {
 		name: "matrix-hosts", doc: "Each runtime fault on a broker, the controller and all of three hosts",
 		needs: "root",
 		full: hosts + `-run TestRuntimeFaultsOnProcesses -cells "${CELLS:-}" ` +
 			`-runtime.report "$PWD/bin/hosts-matrix.md"`,
 		notInCI: variantOfSuite,
+		// matrix-runtime has all other faults.
+		release: "CELLS=^(frozen|blocked-log-output)/(broker|controller)",
 	}, {
 		name: "no-false-alarm", doc: "Saturating load, reassignments and rolling restarts cause no repair",
 		needs:   "root",
 		full:    hosts + `-run TestHeavyLoadCausesNoRepair -duration "${MINUTES:-60}m"`,
 		notInCI: measuresRates,
+		release: enduranceOnly,
 	}, {
 		name: "share-groups", doc: "Random acknowledgements, lock timeouts, failed writes and leader changes",
-		full:  share + `-faults "${FAULTS:-100}"` + seed,
-		short: share + `-faults 12`,
+		full:    share + `-faults "${FAULTS:-100}"` + seed,
+		short:   share + `-faults 12`,
+		release: "FAULTS=24",
 	}, {
 		name: "txncheck", doc: "Transactions with delayed, duplicated and dropped requests",
-		full:  txnCheck + `-duration "${DURATION:-30m}"` + seed,
-		short: txnCheck + `-duration 45s`,
+		full:    txnCheck + `-duration "${DURATION:-30m}"` + seed,
+		short:   txnCheck + `-duration 45s`,
+		release: "DURATION=2m",
+		variants: []variant{{
+			configuration: withTransactionsV1(), release: "DURATION=1m",
+			full:  txnCheck + `-duration "${DURATION:-5m}"` + seed,
+			short: txnCheck + `-duration 30s`,
+		}},
 	}, {
-		name: "txncheck-v1", doc: "txncheck with transaction.version 1",
-		full:  txnV1 + txnCheck + `-duration "${DURATION:-5m}"` + seed,
-		short: txnV1 + txnCheck + `-duration 30s`,
-	}, {
-		name: "txnkill", doc: "Transactions while the broker is killed repeatedly",
+		name: "killtest", doc: "Transactions while the broker is killed repeatedly",
 		full:    txnKill + `-txnkills "${KILLS:-1000}"` + seed,
 		notInCI: variantOfSuite,
-	}, {
-		name: "killtest-v1", doc: "txnkill with transaction.version 1",
-		full:  txnV1 + txnKill + `-txnkills "${KILLS:-200}"` + seed,
-		short: txnV1 + txnKill,
+		// test-full runs the same test with 20 kills.
+		release: enduranceOnly,
+		variants: []variant{{
+			configuration: withTransactionsV1(), release: sameAsShort,
+			full:  txnKill + `-txnkills "${KILLS:-200}"` + seed,
+			short: txnKill,
+		}},
 	}, {
 		name: "soak", doc: "Every feature on two clusters under faults, without loss or resource growth",
 		full: `rm -rf bin/soak && mkdir -p bin/soak && compat_test -tags soak ./faults/soak -run TestSoak ` +
 			`-report "$PWD/bin/soak" -duration "${MINUTES:-120}m"` + seed,
 		notInCI: variantOfSuite,
+		release: enduranceOnly,
 	}, {
 		name: "upgrade", doc: "Rolling upgrades from an earlier commit, and downgrades to it, under load",
 		full: `old=$(build_commit "${FROM:-d698a6af}") && ` +
@@ -280,7 +249,7 @@ func chaosSuites() []suite {
 func featureSuites() []suite {
 	const (
 		mirror = `compat_test -tags mirrorsuite -exec "$in_network_namespace" ./features/mirror `
-		model  = `go test -count=1 -timeout 0 -parallel 8 ./internal/admin/mirror ` +
+		model  = `go test -count=1 -vet=off -timeout 0 -parallel 8 ./internal/admin/mirror ` +
 			`-run 'TestModelGeneratedSequences|TestFailoverWaitsForCoordinatorBeyondRequestTimeout' `
 		disaster  = `compat_test -tags backupsuite ./features/backup -run 'TestDisaster|TestChecker' `
 		s3        = `with_s3 compat_test -tags backupsuite -exec "$in_network_namespace" ./features/backups3 `
@@ -292,45 +261,50 @@ func featureSuites() []suite {
 	)
 	return []suite{{
 		name: "mirror", doc: "Mirroring under faults, switchovers and the loss of a site", needs: "kafka langs root",
-		full: mirror + `-skip 'Performance'`,
+		full:    mirror + `-skip Performance -kills "${KILLS:-50}"`,
+		release: "KILLS=8",
 		short: mirror + `-kills 4 -skip 'Performance|TestWAN|TestKafkaBrokerCannotJoin|TestRPOGrows|` +
 			`TestSourceTruncation|TestPromoteAndReverse|TestActiveActive'`,
-	}, {
-		name: "mirror-from-kafka", doc: "mirror with Apache Kafka as the source", needs: "kafka langs root",
-		full:    mirror + `-skip 'Performance' -kafka`,
-		notInCI: variantOfSuite,
+		variants: []variant{{
+			configuration: fromKafka(), flags: `-kafka -run "${TESTS:-.}"`,
+			// Copying, leader changes at the source, divergence and a switchover.
+			release: "KILLS=4 TESTS=TestCopyHasSame|TestLeaderKills|TestSourceTruncation|TestPromoteCopies",
+		}},
 	}, {
 		name: "mirror-model", doc: "Generated sequences of mirror commands and faults on two and three clusters",
 		full:  model + `-model.seeds "${SEQUENCES:-1000}" -model.first "${SEED:-1}" -model.live`,
 		short: model + `-model.seeds 40 -model.shrink=false`,
+		// The saved seeds, which test-full runs, detect the mutants of the model.
+		release: "SEQUENCES=100",
 	}, {
 		name: "backup", doc: "Backups under load and kills, restored into one and five nodes under further kills",
-		full:  disaster + `-kills 6`,
-		short: disaster + `-kills 1`,
+		full:    disaster + `-kills "${KILLS:-6}"`,
+		short:   disaster + `-kills 1`,
+		release: "KILLS=2",
+		variants: []variant{
+			{configuration: fromKafka(), full: disaster + `-kills "${KILLS:-2}" -kafka`, release: "KILLS=1"},
+		},
 	}, {
-		name: "backup-from-kafka", doc: "backup with Apache Kafka as the source", needs: "kafka",
-		full:    disaster + `-kills 2 -kafka`,
-		notInCI: variantOfSuite,
-	}, {
-		name: "backup-s3", doc: "Backups in SeaweedFS: kills before each write, wrong credentials, memory",
-		needs: "s3 root",
-		full:  s3 + `-megabytes 1000`,
-		short: s3 + `-megabytes 150`,
+		name: "backups3", doc: "Backups in SeaweedFS: kills before each write, wrong credentials, memory",
+		needs:   "s3 root",
+		full:    s3 + `-megabytes 1000`,
+		short:   s3 + `-megabytes 150`,
+		release: sameAsShort,
 	}, {
 		name: "balancing", doc: "Balancing, decommissioning and repair under load", assertsRates: true,
 		full:  balancing,
 		short: balancing + `-run 'TestCommandsNeed|TestBrokersBalance'`,
-	}, {
-		name: "balancing-on-kafka", doc: "balancing on Apache Kafka", needs: "kafka", assertsRates: true,
-		full:    balancing + `-brokers kafka`,
-		notInCI: variantOfSuite,
-	}, {
-		name: "balancing-mixed", doc: "balancing on a mixed cluster", needs: "kafka", assertsRates: true,
-		full:    balancing + `-brokers mixed`,
-		notInCI: variantOfSuite,
+		variants: []variant{
+			{configuration: onKafka(), flags: `-brokers kafka -run "${TESTS:-.}"`, release: "TESTS=TestGrowMoves"},
+			{configuration: onMixedCluster(), flags: `-brokers mixed`, release: enduranceOnly},
+		},
 	}, {
 		name: "repair", doc: "Each operation that moves replicas, in each state of a damaged cluster", needs: "root",
-		full:  repair,
+		full: repair + `-run "${TESTS:-.}"`,
+		// Each state and each operation at least once.
+		release: "TESTS=TestGrowingGuide|TestMatrix/healthy/balance|TestMatrix/^dead/decommission|" +
+			"TestMatrix/frozen/repair|TestMatrix/two-dead/autoscale|TestMatrix/failed-dir/factor|" +
+			"TestMatrix/disk-full/apply|TestMatrix/all-full/repair|TestMatrix/rolling-config/decommission",
 		short: repair + `-short -run 'TestGrowingGuide|TestMatrix/all-full/balance|TestMatrix/all-full/apply'`,
 	}, {
 		name: "scaling", doc: "Growing and shrinking a cluster under load and kills; the autoscaler", needs: "kafka",
@@ -342,12 +316,14 @@ func featureSuites() []suite {
 		notInCI: largeDownloads,
 	}, {
 		name: "locks", doc: "Lock tokens increase under faults of holders and brokers",
-		full:  locks,
+		full:  locks + `-faults "${FAULTS:-200}"`,
 		short: locks + `-run 'TestTokens|TestCommandEnds' -faults 15`,
-	}, {
-		name: "locks-on-kafka", doc: "locks on Apache Kafka", needs: "kafka",
-		full:    locks + `-run 'TestTokens|TestCommandEnds|TestHolderKeeps' -kafka`,
-		notInCI: variantOfSuite,
+		// A run continues until a stale holder has written. Every twentieth round deletes the group.
+		release: "FAULTS=40",
+		variants: []variant{{
+			configuration: onKafka(), release: "FAULTS=15",
+			flags: `-run 'TestTokens|TestCommandEnds|TestHolderKeeps' -kafka`,
+		}},
 	}, {
 		name: "configcenters", doc: "Config providers and reload with etcd, Consul and Vault", needs: "configcenters",
 		full:  stores + `-parallel 4 -skip TestLocalProvidersMatchKafka`,
@@ -361,14 +337,20 @@ func featureSuites() []suite {
 		full:  `alerts`,
 		short: sameAsFull,
 	}, {
-		name: "clients-cluster", doc: "The Go clients on three brokers",
-		full:  `MINIKAFKA_TEST_NODES=3 compat_test -p 1 ./clients/franzgo ./clients/saramago ./clients/segmentio`,
-		short: sameAsFull,
-	}, {
-		name: "transactions-v1", doc: "The Go clients' transactions with transaction.version 1",
-		full: `MINIKAFKA_FEATURES=transaction.version=1 ` +
-			`compat_test -p 1 -run 'Transact|Fences' ./clients/franzgo ./clients/saramago`,
-		short: sameAsFull,
+		name: "clients", doc: "The Go clients, a part of test-full",
+		full:    `compat_test -p 1 ./clients/...`,
+		notInCI: developmentTool,
+		variants: []variant{{
+			configuration: onCluster(), short: sameAsFull,
+			full: `compat_test -p 1 ./clients/franzgo ./clients/saramago ./clients/segmentio`,
+		}, {
+			configuration: withTransactionsV1(), short: sameAsFull,
+			full: `compat_test -p 1 -run 'Transact|Fences' ./clients/franzgo ./clients/saramago`,
+		}, {
+			configuration: onKafka(), notInCI: validatesTests, release: enduranceOnly,
+			full: `fresh_kafka && MINIKAFKA_TEST_PID=$(<"$work/kafka/pid") MINIKAFKA_TEST_BOOTSTRAP=$kafka ` +
+				`compat_test -p 1 ./clients/...`,
+		}},
 	}}
 }
 
@@ -384,19 +366,22 @@ func kafkaSuites() []suite {
 			`super.users=User:ANONYMOUS`
 	)
 	return []suite{{
-		name: "kafka-tests", doc: "Apache Kafka's own integration tests", needs: "kafkatests root",
-		full: kafkaTests + `-journal "$PWD/bin/kafka-tests/$(tree_id)" -resume -tests "${TESTS:-}"`,
-		short: `rm -rf bin/kafka-tests/short && ` + kafkaTests +
-			`-journal "$PWD/bin/kafka-tests/short" -short -workers 2`,
+		name: "kafkatests", doc: "Apache Kafka's own integration tests", needs: "kafkatests root",
+		full: kafkaTests + `-journal "$PWD/bin/kafkatests/$(tree_id)" -resume -tests "${TESTS:-}"`,
+		short: `rm -rf bin/kafkatests/short && ` + kafkaTests +
+			`-journal "$PWD/bin/kafkatests/short" -short -workers 2`,
+		release: sameAsShort,
 	}, {
 		name: "migration", doc: "Migration from and to Apache Kafka under load", needs: "kafka",
 		full:  mixed + `-run Migration`,
 		short: mixed + `-run TestClusterMigrationFromApacheKafka`,
 	}, {
 		name: "bench-smoke", doc: "Every row of the performance page runs, with tiny sizes", needs: "kafka root",
-		load:  cpuBound,
-		full:  `bench/run smoke`,
-		short: `bench/run smoke -targets minikafka -workloads '^raw fetch|raw reader|: 1 partition|zstd'`,
+		load: cpuBound,
+		full: `bench/run smoke`,
+		short: `GOFLAGS=$development_goflags bench/run smoke ` +
+			`-targets minikafka -workloads '^raw fetch|raw reader|: 1 partition|zstd'`,
+		release: sameAsShort,
 	}, {
 		name: "mixed", doc: "Clusters with nodes of both brokers", needs: "kafka",
 		full:  mixed + `-skip 'Migration|TestShareGroup|TestStreamsGroup'`,
@@ -407,7 +392,7 @@ func kafkaSuites() []suite {
 		short: mixed + `-run TestShareGroup/minikafka`,
 	}, {
 		name: "streams-groups", doc: "Kafka Streams with group.protocol=streams", needs: "kafka langs",
-		full:  streamsApp + ` && ` + mixed + `-run TestStreamsGroup && ` + tools + `-scenarios streamsgroups`,
+		full:  streamsApp + ` && ` + mixed + `-run TestStreamsGroup`,
 		short: streamsApp,
 	}, {
 		name: "interop", doc: "Each broker opens the other's data directory", needs: "kafka",
@@ -418,22 +403,25 @@ func kafkaSuites() []suite {
 		full:  `compat_test -tags kafka ./conformance/dumplog`,
 		short: `compat_test -tags kafka ./conformance/dumplog -run TestDumpLogSegmentsAcceptsMiniKafkaSegments`,
 	}, {
-		name: "apply-on-kafka", doc: "export, diff and apply against Apache Kafka", needs: "kafka",
-		full:  `compat_test -tags kafka ./features/apply -run OnApacheKafka`,
-		short: sameAsFull,
+		name: "apply", doc: "export, diff and apply, a part of test-full",
+		full:    `compat_test ./features/apply`,
+		notInCI: developmentTool,
+		variants: []variant{{
+			configuration: onKafka(), short: sameAsFull,
+			full: `compat_test -tags kafka ./features/apply -run OnApacheKafka`,
+		}},
 	}, {
 		name: "tools", doc: "Apache Kafka's tools against one broker", needs: "kafka",
 		full:  `start_broker && compat-tests/conformance/tools/run.sh $broker; stop_broker`,
 		short: sameAsFull,
+		variants: []variant{
+			{configuration: onCluster(), full: `compat-tests/conformance/tools/cluster.sh`, short: sameAsFull},
+		},
 	}, {
 		name: "tools-acls", doc: "kafka-acls prints what it prints against Apache Kafka", needs: "kafka",
 		full: `start_broker ` + authorizing +
 			` && compat-tests/conformance/tools/acls.sh $broker ` +
 			`| diff compat-tests/conformance/tools/acls.txt -; stop_broker`,
-		short: sameAsFull,
-	}, {
-		name: "tools-cluster", doc: "Apache Kafka's tools against three brokers", needs: "kafka",
-		full:  `compat-tests/conformance/tools/cluster.sh`,
 		short: sameAsFull,
 	}, {
 		name: "tools-security", doc: "Apache Kafka's tools and kcat over SASL_SSL", needs: "kafka kcat",
@@ -448,21 +436,20 @@ func kafkaSuites() []suite {
 		full:    `compat_test -tags kafka ./conformance/quotas`,
 		notInCI: measuresRates,
 	}, {
-		name: "recordings", doc: "The wirediff recordings match a live Apache Kafka", needs: "kafka",
+		name: "wirediff", doc: "The wirediff recordings match a live Apache Kafka", needs: "kafka",
 		full:    `recordings`,
 		notInCI: validatesTests,
+		release: enduranceOnly,
 	}, {
-		name: "variants", doc: "The recordings with other broker configs match too", needs: "kafka",
-		full:    `variants`,
+		name: "wirediff-configs", doc: "The recordings with other broker configs match too", needs: "kafka",
+		full:    `recordings_with_other_configs`,
 		notInCI: validatesTests,
+		release: enduranceOnly,
 	}, {
 		name: "assignors", doc: "The recorded assignments match Apache Kafka's assignors", needs: "kafka",
 		full:    `compat-tests/conformance/assignors/run.sh`,
 		notInCI: validatesTests,
-	}, {
-		name: "cluster-on-kafka", doc: "Follower fetching and cluster startup on Apache Kafka", needs: "kafka",
-		full:    `compat_test -tags kafka ./faults/cluster -run 'TestRackAwareFetchOnApacheKafka|TestTimeToFirstRecord'`,
-		notInCI: validatesTests,
+		release: enduranceOnly,
 	}}
 }
 
@@ -472,46 +459,42 @@ func clientSuites() []suite {
 		name: "langs", doc: "Python, Node.js and Java clients, and Kafka Streams", needs: "langs",
 		full:  langs + `-skip TestStreamsProtocol`,
 		short: sameAsFull,
+		variants: []variant{{
+			configuration: onCluster(),
+			full:          langs + `-skip 'TestAdmin|TestStreamsProtocol'`,
+		}, {
+			configuration: onKafka(), notInCI: validatesTests, release: enduranceOnly,
+			full: `fresh_kafka group.min.session.timeout.ms=1000 group.consumer.min.session.timeout.ms=1000 ` +
+				`group.consumer.session.timeout.ms=5000 group.consumer.min.heartbeat.interval.ms=100 ` +
+				`group.consumer.heartbeat.interval.ms=500 && MINIKAFKA_TEST_BOOTSTRAP=$kafka ` +
+				langs + `-skip 'TestStreams|TestClientsFollow|TestAdmin|TestFaultInjectionExamples'`,
+		}},
 	}, {
-		name:  "schema-clients",
-		doc:   "Confluent's serializers, franz-go and reference implementations of the schema formats",
-		needs: "schemas",
-		full:  `compat_test -tags schemas ./clients/schemas -avro.pairs 100000`,
-		short: `compat_test -tags schemas ./clients/schemas`,
-	}, {
-		name: "langs-cluster", doc: "langs on three brokers with a coordinator crash", needs: "langs",
-		full:    `MINIKAFKA_TEST_NODES=3 ` + langs + `-skip 'TestAdmin|TestStreamsProtocol'`,
-		notInCI: variantOfSuite,
-	}, {
-		name: "langs-on-kafka", doc: "langs on Apache Kafka", needs: "kafka langs",
-		full: `fresh_kafka group.min.session.timeout.ms=1000 group.consumer.min.session.timeout.ms=1000 ` +
-			`group.consumer.session.timeout.ms=5000 group.consumer.min.heartbeat.interval.ms=100 ` +
-			`group.consumer.heartbeat.interval.ms=500 && MINIKAFKA_TEST_BOOTSTRAP=$kafka ` +
-			langs + `-skip 'TestStreams|TestClientsFollow|TestAdmin|TestFaultInjectionExamples'`,
-		notInCI: validatesTests,
-	}, {
-		name: "clients-on-kafka", doc: "The Go client tests on Apache Kafka", needs: "kafka",
-		full: `fresh_kafka && MINIKAFKA_TEST_PID=$(<"$work/kafka/pid") MINIKAFKA_TEST_BOOTSTRAP=$kafka ` +
-			`compat_test -p 1 ./clients/...`,
-		notInCI: validatesTests,
+		name:    "schemas",
+		doc:     "Confluent's serializers, franz-go and reference implementations of the schema formats",
+		needs:   "schemas",
+		full:    `compat_test -tags schemas ./clients/schemas -avro.pairs 100000`,
+		short:   `compat_test -tags schemas ./clients/schemas`,
+		release: sameAsShort,
 	}, {
 		name: "kcat", doc: "kcat commands", needs: "kcat",
 		full:  `start_broker && compat-tests/clients/kcat/run.sh $broker; stop_broker`,
 		short: sameAsFull,
+		variants: []variant{{
+			configuration: onKafka(), notInCI: validatesTests, release: enduranceOnly,
+			full: `fresh_kafka && compat-tests/clients/kcat/run.sh $kafka`,
+		}},
 	}, {
-		name: "kcat-groups", doc: "Consumer group rebalances with kcat", needs: "kcat",
+		name: "groups", doc: "Consumer group rebalances with kcat", needs: "kcat",
 		full:  `compat_test -tags kcat ./clients/groups -run TestKcat`,
 		short: sameAsFull,
 	}, {
-		name: "kcat-on-kafka", doc: "kcat on Apache Kafka", needs: "kafka kcat",
-		full:    `fresh_kafka && compat-tests/clients/kcat/run.sh $kafka`,
-		notInCI: validatesTests,
-	}, {
-		name: "client-suites", doc: "The upstream tests of sarama, librdkafka and others; takes an hour",
+		name: "suites", doc: "The upstream tests of sarama, librdkafka and others; takes an hour",
 		full:    `client_suites`,
 		notInCI: largeDownloads,
+		release: enduranceOnly,
 	}, {
-		name: "share-suite", doc: "franz-go's share group tests, a part of client-suites",
+		name: "share-suite", doc: "franz-go's share group tests, a part of the suite named suites",
 		full:    `compat-tests/clients/suites/run share`,
 		notInCI: developmentTool,
 	}, {
@@ -532,9 +515,12 @@ func productSuites() []suite {
 		name: "console", doc: "The console passes its linter and works in a browser", needs: "browser",
 		full:  `in_console sh -c 'npm run check && node browser.mjs'`,
 		short: sameAsFull,
+		// web-check includes it.
+		release: partOfOtherSuite,
 	}, {
 		name: "web-check", doc: "internal/web/dist matches its sources and works", needs: "browser", load: exclusive,
-		full:    `check_generated web && SHOTS=${SHOTS:-} && in_console node browser.mjs ${SHOTS:+--screenshots "$SHOTS"}`,
+		full: `check_generated web && SHOTS=${SHOTS:-} && ` +
+			`in_console node browser.mjs ${SHOTS:+--screenshots "$SHOTS"}`,
 		notInCI: variantOfSuite,
 	}, {
 		name: "console-screenshots", doc: "Save every console page in three views and states", needs: "browser",
@@ -550,7 +536,7 @@ func productSuites() []suite {
 		short: sameAsFull,
 	}, {
 		name: "image", doc: "The container image",
-		full:  `docker/test.sh`,
+		full:  `BINARY=$MINIKAFKA_TEST_BINARY docker/test.sh`,
 		short: sameAsFull,
 	}, {
 		name:  "helm",
@@ -578,6 +564,8 @@ func productSuites() []suite {
 		needs: "root", load: cpuBound,
 		full:    `packaging/reproduce.sh "${args[@]}"`,
 		notInCI: largeDownloads,
+		// It repeats the build of dist-test twice, with empty caches.
+		release: enduranceOnly,
 	}, {
 		name: "release-files", doc: "The workflows pass actionlint; only a clean, tagged tree has the release version",
 		needs: "actionlint",

@@ -63,10 +63,11 @@ type invocation struct {
 
 // parseInvocations returns the compat_test calls in shell commands.
 func parseInvocations(commands string) (all []invocation) {
+	commands = parameter.ReplaceAllString(commands, "$2")
 	commands = strings.NewReplacer(
 		"\\\n", " ",
 		// These commands call go test themselves.
-		"make test-full", "compat_test ./...",
+		"make -o build test-full", "compat_test ./...",
 		"packaging/test.sh", "compat_test -tags environment ./deploy/environment -run TestWindowsBuild",
 		"compat-tests/clients/ecosystem/run", "compat_test -tags ecosystem ./clients/ecosystem",
 	).Replace(commands)
@@ -109,7 +110,7 @@ func anyRuns(invocations []invocation, test goTest) bool {
 	return slices.ContainsFunc(invocations, func(in invocation) bool { return in.runs(test) })
 }
 
-// invocationsOf returns the compat_test calls of CI or of a release check.
+// invocationsOf returns the compat_test calls of CI, a release check or an endurance run.
 func invocationsOf(t *testing.T, mode string) (all []invocation) {
 	suites, err := selectSuites(allSuites(), mode, nil, mode == ciMode)
 	require.NoError(t, err)
@@ -124,11 +125,19 @@ func invocationsOf(t *testing.T, mode string) (all []invocation) {
 }
 
 func TestEveryCompatTestIsInReleaseCheckOrBenchmark(t *testing.T) {
+	// Their results depend on a long duration.
+	onlyInEndurance := []string{"TestSoak", "TestHeavyLoadCausesNoRepair"}
 	invocations := append(invocationsOf(t, releaseMode), parseInvocations(readFile(t, "bench/run"))...)
+	endurance := invocationsOf(t, enduranceMode)
 	tests, tags := compatTests(t)
+	var missing []string
 	for _, test := range tests {
-		assert.True(t, anyRuns(invocations, test), "no suite runs %s of %s; add it to table.go", test.name, test.unit())
+		if !anyRuns(invocations, test) {
+			missing = append(missing, test.name)
+			assert.True(t, anyRuns(endurance, test), "no suite runs %s of %s", test.name, test.unit())
+		}
 	}
+	assert.ElementsMatch(t, onlyInEndurance, missing, "a release check must run each test; see table.go")
 	for _, tag := range tags {
 		used := slices.ContainsFunc(invocations, func(in invocation) bool { return in.flags["-tags"] == tag })
 		assert.True(t, used, "no suite uses the build tag %s", tag)
@@ -163,7 +172,8 @@ func TestEveryPackageAndTagHasTestInCI(t *testing.T) {
 // A stale -run pattern selects no test and passes silently.
 func TestEveryPatternMatchesTest(t *testing.T) {
 	tests, _ := compatTests(t)
-	for _, in := range append(invocationsOf(t, ciMode), invocationsOf(t, releaseMode)...) {
+	all := slices.Concat(invocationsOf(t, ciMode), invocationsOf(t, releaseMode), invocationsOf(t, enduranceMode))
+	for _, in := range all {
 		assert.True(t, slices.ContainsFunc(tests, in.runs), "%v runs no test", in)
 		for _, alternative := range strings.Split(in.flags["-run"]+"|"+in.flags["-skip"], "|") {
 			found := slices.ContainsFunc(tests, func(test goTest) bool {
@@ -190,8 +200,90 @@ func TestSuitesAreWellFormed(t *testing.T) {
 	}
 }
 
+// A misspelled parameter would silently leave a suite at its endurance size.
+func TestReleaseSizesReduceFullForms(t *testing.T) {
+	for _, s := range allSuites() {
+		switch s.release {
+		case "", enduranceOnly:
+		case sameAsShort, partOfOtherSuite:
+			assert.NotEmpty(t, s.short, s.name)
+		default:
+			for setting := range strings.FieldsSeq(s.release) {
+				reference := "${" + strings.Replace(setting, "=", ":-", 1) + "}"
+				assert.Contains(t, s.releaseForm(), reference, s.name)
+				assert.NotContains(t, s.full, reference, s.name)
+			}
+		}
+	}
+}
+
+func TestEveryFullFormRunsInReleaseCheckOrEndurance(t *testing.T) {
+	runs := map[string]int{}
+	for _, mode := range []string{releaseMode, enduranceMode} {
+		for _, s := range suitesOf(allSuites(), mode) {
+			runs[s.name+" "+s.full]++
+		}
+	}
+	for _, s := range allSuites() {
+		if s.notInCI != developmentTool && s.release != partOfOtherSuite {
+			assert.Equal(t, 1, runs[s.name+" "+s.full], s.name)
+		}
+	}
+}
+
+func TestVariantInheritsFromBaseSuite(t *testing.T) {
+	suites := inGroup(chaosGroup, []suite{{
+		name: "a", full: "run", short: "run -short", release: sameAsShort, needs: "root", assertsRates: true,
+		variants: []variant{{configuration: onKafka(), flags: "-kafka"}, {configuration: onCluster(), short: "quick"}},
+	}})
+	require.Equal(t, []suite{{
+		name: "a-on-kafka", group: chaosGroup, doc: "a on Apache Kafka", needs: "binary root kafka", assertsRates: true,
+		full: "run -kafka", notInCI: variantOfSuite,
+	}, {
+		name: "a-cluster", group: chaosGroup, doc: "a on three brokers", needs: "binary root ", assertsRates: true,
+		full: "export MINIKAFKA_TEST_NODES=3 && run", short: "export MINIKAFKA_TEST_NODES=3 && quick",
+	}}, suites[1:])
+}
+
+// Tests without a build tag run in test-full, and those in perf are benchmarks.
+func TestEveryDirectoryHasSuiteWithItsName(t *testing.T) {
+	tests, _ := compatTests(t)
+	for _, test := range tests {
+		if test.tag != "" && !strings.HasPrefix(test.pkg, "perf/") {
+			_, err := selectSuites(allSuites(), compatGroup, []string{path.Base(test.pkg)}, false)
+			require.NoError(t, err, test.pkg)
+		}
+	}
+}
+
+func TestDocumentedCommandsNameExistingSuites(t *testing.T) {
+	command := regexp.MustCompile(
+		`make\s+(compat|chaos|release-check|endurance)\s+(?:[A-Z]+=\w+\s+)*NAME=(?:['"]([\w -]+)|([\w-]+))`)
+	ignoredDirs := []string{".git", ".cache", "bin", "dist", "node_modules", "minikafka-data"}
+	textExtensions := []string{"", ".go", ".md", ".mjs", ".sh", ".txt", ".yaml", ".yml"}
+	commands := 0
+	walk := func(name string, d fs.DirEntry, err error) error {
+		if err == nil && d.IsDir() && slices.Contains(ignoredDirs, d.Name()) {
+			return fs.SkipDir
+		}
+		if err != nil || !d.Type().IsRegular() || !slices.Contains(textExtensions, path.Ext(name)) {
+			return err
+		}
+		for _, match := range command.FindAllStringSubmatch(readFile(t, name), -1) {
+			if names := match[2] + match[3]; names != "list" {
+				commands++
+				_, err := selectSuites(allSuites(), match[1], strings.Fields(names), false)
+				assert.NoError(t, err, "%s: %s", name, match[0])
+			}
+		}
+		return nil
+	}
+	require.NoError(t, fs.WalkDir(os.DirFS("../.."), ".", walk))
+	require.Positive(t, commands)
+}
+
 func TestSelectionKeepsOrderOfNames(t *testing.T) {
-	selected, err := selectSuites([]suite{{name: "a"}, {name: "b"}}, releaseMode, []string{"b", "a", "b"}, false)
+	selected, err := selectSuites([]suite{{name: "a"}, {name: "b"}}, compatGroup, []string{"b", "a", "b"}, false)
 	require.NoError(t, err)
 	require.Equal(t, []suite{{name: "b"}, {name: "a"}}, selected)
 }
@@ -201,4 +293,6 @@ func TestSelectionRejectsUnknownNameAndMissingShortForm(t *testing.T) {
 	require.ErrorContains(t, err, `unknown suite "mirrror"`)
 	_, err = selectSuites(allSuites(), ciMode, []string{"mutate"}, true)
 	require.ErrorContains(t, err, "no short form")
+	_, err = selectSuites(allSuites(), releaseMode, []string{"soak"}, false)
+	require.ErrorContains(t, err, "the suites of release-check")
 }

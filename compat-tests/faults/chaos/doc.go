@@ -11,6 +11,6 @@
 // The same hosts run each runtime fault once (NAME=matrix-hosts), and heavy load without faults
 // (NAME=no-false-alarm).
 //
-// Run it as root with `make chaos NAME=hosts`, which creates temporary network and mount
+// Run it as root with `make chaos NAME=chaos`, which creates temporary network and mount
 // namespaces.
 package chaos

@@ -12,7 +12,7 @@ import (
 	"minikafka/internal/lib/objstore/objstoretest"
 )
 
-// The suite backup-s3 runs the same contract against a server.
+// The suite backups3 runs the same contract against a server.
 func TestDirectoryMeetsContract(t *testing.T) {
 	objstoretest.Run(t, func(t *testing.T) objstore.Store {
 		s, err := objstore.Open(filepath.Join(t.TempDir(), "new", "store"), objstore.Options{})
