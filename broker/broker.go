@@ -412,14 +412,16 @@ func (b *Broker) startBrokerRole(ctx context.Context) error {
 		ShareState:        b.sharePersister,
 		ShareOffsets:      b.offsetLister,
 		SchemaRegistry:    b.registry,
-		SchemaRegistryURL: b.registryHTTP.URL,
+		Sources: handlers.ExtensionSources{
+			HealthSnapshot:    b.health.ClientSnapshot,
+			History:           b.history.Query,
+			SchemaRegistryURL: b.registryHTTP.URL,
+		},
 	}
 	h.SetMemory(b.memory)
 	b.cluster.Subscribe("deletions", h.OnMetadataUpdate)
 	b.cluster.Subscribe("readiness", b.health.TrackInitialCatchUp)
 	b.health.AddCheck(h.CheckHealth)
-	h.HealthSnapshot = b.health.ClientSnapshot
-	h.History = b.history.Query
 	h.ShareFetch = b.shareFetch
 	b.cluster.Subscribe("telemetry", b.telemetry.Apply)
 	b.handlers, h.Telemetry = h, b.telemetry

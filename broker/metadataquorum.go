@@ -148,7 +148,7 @@ func (b *Broker) serveControllerListeners(c *controller.Controller) {
 		Controller:     localController{c},
 		Quorum:         c,
 		ValidateConfig: b.currentConfig.Validate,
-		LocalHealth:    b.health.LocalHealth,
+		Sources:        handlers.ExtensionSources{LocalHealth: b.health.LocalHealth},
 	}
 	b.network.Controller.Serve(network.Dispatch{
 		Lookup:         handlers.LookupController,

@@ -2,7 +2,6 @@ package controller
 
 import (
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"net"
@@ -339,13 +338,10 @@ func AppliedOffset(resp kmsg.Response) int64 {
 
 // parseAppliedOffset returns the value of privatetag.AppliedOffset, or -1 if the tag is absent.
 func parseAppliedOffset(tags *kmsg.Tags) int64 {
-	applied := int64(-1)
-	tags.Each(func(key uint32, value []byte) {
-		if key == privatetag.AppliedOffset && len(value) == 8 {
-			applied = int64(binary.BigEndian.Uint64(value))
-		}
-	})
-	return applied
+	if applied, ok, _ := privatetag.AppliedOffset.Get(tags); ok {
+		return applied
+	}
+	return -1
 }
 
 func sendInEnvelope(

@@ -18,9 +18,6 @@ import (
 func (h *Handlers) handleAlterReplicaLogDirs(
 	_ context.Context, r *Request, req *kmsg.AlterReplicaLogDirsRequest,
 ) Result {
-	if value := deletedTopicsTag(&req.UnknownTags); value != nil {
-		return h.serveUndelete(r, req, value)
-	}
 	// The map key holds a topic index instead of the name, so that a long name is not hashed again
 	// for each partition.
 	type replicaKey struct{ topic, partition int32 }
@@ -63,7 +60,6 @@ func (h *Handlers) handleAlterReplicaLogDirs(
 		}
 		resp.Topics = append(resp.Topics, t)
 	}
-	h.deleteStrayLogs(req, resp, allowed)
 	return Result{Response: resp}
 }
 

@@ -2,7 +2,6 @@ package handlers
 
 import (
 	"context"
-	"encoding/binary"
 	"regexp"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -39,12 +38,11 @@ func (h *Handlers) handleAPIVersions(_ context.Context, r *Request, req *kmsg.Ap
 	if req.Version >= 3 {
 		addFeatures(resp, h.Image())
 	}
-	req.UnknownTags.Each(func(key uint32, _ []byte) {
-		if key == privatetag.WallClock {
-			resp.UnknownTags.Set(key, binary.BigEndian.AppendUint64(nil, uint64(h.Clock.Now().UnixMilli())))
-		}
-	})
 	return Result{Response: resp}
+}
+
+func serveWallClock(c *extensionCall, _ privatetag.Empty) (int64, bool) {
+	return c.h.Clock.Now().UnixMilli(), true
 }
 
 // validateAPIVersionsRequest returns the error code for an invalid software name or a mismatched

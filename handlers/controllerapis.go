@@ -2,7 +2,6 @@ package handlers
 
 import (
 	"context"
-	"encoding/binary"
 	"errors"
 	"net"
 	"reflect"
@@ -228,7 +227,6 @@ func (h *Handlers) handleDescribeControllers(_ context.Context, r *Request, req 
 	resp.ClusterID = h.ClusterID
 	resp.ControllerID = active
 	resp.EndpointType = 2
-	h.addLocalHealth(req, resp)
 	for _, v := range all {
 		for _, e := range v.Endpoints {
 			if e.Name == r.Listener {
@@ -359,5 +357,5 @@ func (h *Handlers) handleEnvelope(ctx context.Context, r *Request, req *kmsg.Env
 
 // setAppliedOffsetTag adds the metadata offset at which the request's changes are visible.
 func (h *Handlers) setAppliedOffsetTag(tags *kmsg.Tags) {
-	tags.Set(privatetag.AppliedOffset, binary.BigEndian.AppendUint64(nil, uint64(h.Image().Offset)))
+	privatetag.AppliedOffset.Set(tags, h.Image().Offset)
 }

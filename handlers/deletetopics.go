@@ -18,9 +18,6 @@ import (
 func (h *Handlers) handleDeleteTopics(
 	ctx context.Context, r *Request, req *kmsg.DeleteTopicsRequest,
 ) Result {
-	if value := deletedTopicsTag(&req.UnknownTags); value != nil {
-		return h.removeRetainedLogs(r, req, value)
-	}
 	topics := topicsToDelete(req)
 	if !config.Get(h.Config(), config.DeleteTopicEnable) {
 		code := kerr.TopicDeletionDisabled

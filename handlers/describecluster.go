@@ -3,7 +3,6 @@ package handlers
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -23,9 +22,6 @@ import (
 	"minikafka/replication"
 )
 
-// maxHistoryQueryBytes allows for the longest group ID.
-const maxHistoryQueryBytes = 64 << 10
-
 // handleDescribeCluster serves DescribeCluster v0-v2 on a broker listener. Endpoint type 1 means
 // brokers and 2 means controllers.
 func (h *Handlers) handleDescribeCluster(_ context.Context, r *Request, req *kmsg.DescribeClusterRequest) Result {
@@ -33,7 +29,7 @@ func (h *Handlers) handleDescribeCluster(_ context.Context, r *Request, req *kms
 	resp.Brokers = []kmsg.DescribeClusterResponseBroker{}
 	resp.ClusterAuthorizedOperations = authorizedOperationsOmitted
 	resp.ControllerID = -1
-	if req.Version >= 1 && req.EndpointType != 1 {
+	if hasOtherEndpointType(req) {
 		text := fmt.Sprintf("Unsupported endpoint type %d", req.EndpointType)
 		resp.ErrorCode = kerr.UnsupportedEndpointType.Code
 		if req.EndpointType == 2 {
@@ -42,9 +38,6 @@ func (h *Handlers) handleDescribeCluster(_ context.Context, r *Request, req *kms
 		}
 		resp.ErrorMessage = &text
 		return Result{Response: resp}
-	}
-	if result, ok := h.serveRegistryCall(r, req, resp); ok {
-		return result
 	}
 	v := h.newClusterView(r)
 	if req.IncludeClusterAuthorizedOperations {
@@ -67,97 +60,55 @@ func (h *Handlers) handleDescribeCluster(_ context.Context, r *Request, req *kms
 	slices.SortFunc(resp.Brokers, func(a, b kmsg.DescribeClusterResponseBroker) int {
 		return cmp.Compare(a.NodeID, b.NodeID)
 	})
-	h.addHistory(r, req, resp)
-	addExemptsAdding(v.image, req, resp)
-	h.addNodePrincipals(r, req, resp)
-	h.addRegistryURL(req, resp)
-	addRegistryExcluded(v.image, req, resp)
-	h.addOfflineCoordinators(v.image, req, resp)
-	// The snapshot names topics, as DescribeLogDirs does with the same permission.
-	scope, requested := healthSnapshotScope(req)
-	if h.HealthSnapshot == nil || !requested || !r.authorizeCluster(opDescribe) {
-		return Result{Response: resp}
-	}
-	return Result{Async: func(ctx context.Context) kmsg.Response {
-		if scope == health.LocalSnapshot {
-			var cancel context.CancelFunc
-			ctx, cancel = context.WithTimeout(ctx, 0)
-			defer cancel()
-		}
-		if snapshot, err := json.Marshal(h.HealthSnapshot(ctx, scope == health.ControllersSnapshot)); err == nil {
-			resp.UnknownTags.Set(privatetag.HealthSnapshot, snapshot)
-		}
-		return resp
-	}}
+	return Result{Response: resp}
 }
 
-func healthSnapshotScope(req *kmsg.DescribeClusterRequest) (scope string, requested bool) {
-	req.UnknownTags.Each(func(tag uint32, value []byte) {
-		if tag == privatetag.HealthSnapshot {
-			scope, requested = string(value), true
-		}
-	})
-	return scope, requested
+// hasOtherEndpointType reports whether body is a DescribeCluster request that is not meant for a broker.
+func hasOtherEndpointType(body kmsg.Request) bool {
+	req, ok := body.(*kmsg.DescribeClusterRequest)
+	return ok && req.Version >= 1 && req.EndpointType != 1
 }
 
-// addLocalHealth responds to privatetag.HealthSnapshot in a request to a controller, if it is there.
-func (h *Handlers) addLocalHealth(req *kmsg.DescribeClusterRequest, resp *kmsg.DescribeClusterResponse) {
-	if _, requested := healthSnapshotScope(req); !requested || h.LocalHealth == nil {
-		return
+func serveHealthSnapshot(c *extensionCall, scope string) (*health.Snapshot, bool) {
+	ctx := c.ctx
+	if scope == health.LocalSnapshot {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, 0)
+		defer cancel()
 	}
-	if n := h.LocalHealth(); n != nil {
-		if value, err := json.Marshal(n); err == nil {
-			resp.UnknownTags.Set(privatetag.HealthSnapshot, value)
+	return c.h.Sources.HealthSnapshot(ctx, scope == health.ControllersSnapshot), true
+}
+
+func serveControllerHealth(c *extensionCall, _ string) (*health.Node, bool) {
+	n := c.h.Sources.LocalHealth()
+	return n, n != nil
+}
+
+func serveHistory(c *extensionCall, q history.Query) (*history.Result, bool) {
+	return c.h.Sources.History(q), true
+}
+
+func serveExemptsAdding(c *extensionCall, empty privatetag.Empty) (privatetag.Empty, bool) {
+	for b := range c.h.Image().Brokers() {
+		if !b.Fenced && !b.ExemptsAddingReplicas() {
+			return empty, false
 		}
 	}
+	return empty, true
 }
 
-// addHistory responds to the history query in req, if there is one.
-func (h *Handlers) addHistory(r *Request, req *kmsg.DescribeClusterRequest, resp *kmsg.DescribeClusterResponse) {
-	req.UnknownTags.Each(func(tag uint32, value []byte) {
-		var q history.Query
-		switch {
-		case tag != privatetag.History || h.History == nil:
-		case !r.authorizeCluster(opDescribe):
-			resp.ErrorCode = kerr.ClusterAuthorizationFailed.Code
-		case len(value) > maxHistoryQueryBytes || json.Unmarshal(value, &q) != nil:
-			resp.ErrorCode = kerr.InvalidRequest.Code
-		default:
-			if result, err := json.Marshal(h.History(q)); err == nil {
-				resp.UnknownTags.Set(privatetag.History, result)
-			}
-		}
-	})
+// authorizeNodePrincipals requires Alter on the cluster. The names give such a client no new access, because it can
+// already grant itself every ACL. Read-only clients ask routinely, so the lack of Alter is not audited.
+func authorizeNodePrincipals(c *extensionCall) *apiError {
+	if c.r.authorizedClusterOperations()&(1<<opAlter) == 0 {
+		return authorizationError(resourceCluster)
+	}
+	return nil
 }
 
-// addExemptsAdding responds to privatetag.ExemptsAdding in req, if it is there.
-func addExemptsAdding(image *metadata.Image, req *kmsg.DescribeClusterRequest, resp *kmsg.DescribeClusterResponse) {
-	req.UnknownTags.Each(func(tag uint32, _ []byte) {
-		if tag != privatetag.ExemptsAdding {
-			return
-		}
-		for b := range image.Brokers() {
-			if !b.Fenced && !b.ExemptsAddingReplicas() {
-				return
-			}
-		}
-		resp.UnknownTags.Set(tag, []byte{})
-	})
-}
-
-// addNodePrincipals responds to privatetag.NodePrincipals in req, if it is there. The names give a client with Alter
-// on the cluster no new access, because it can already grant itself every ACL.
-func (h *Handlers) addNodePrincipals(r *Request, req *kmsg.DescribeClusterRequest, resp *kmsg.DescribeClusterResponse) {
-	req.UnknownTags.Each(func(tag uint32, _ []byte) {
-		if tag == privatetag.NodePrincipals && r.authorizedClusterOperations()&(1<<opAlter) != 0 {
-			principals, _ := json.Marshal(nodePrincipals(h.Config())) // A map of booleans always encodes.
-			resp.UnknownTags.Set(tag, principals)
-		}
-	})
-}
-
-// nodePrincipals returns the value of privatetag.NodePrincipals. Invalid configs have already failed the startup.
-func nodePrincipals(v *config.Values) map[string]bool {
+// serveNodePrincipals ignores invalid configs, because they have already failed the startup.
+func serveNodePrincipals(c *extensionCall, _ privatetag.Empty) (map[string]bool, bool) {
+	v := c.h.Config()
 	principals := map[string]bool{}
 	superUsers, _ := v.Static(config.SuperUsers)
 	for principal := range strings.SplitSeq(superUsers, ";") {
@@ -175,24 +126,15 @@ func nodePrincipals(v *config.Values) map[string]bool {
 			principals[principal] = true
 		}
 	}
-	return principals
+	return principals, true
 }
 
-// addOfflineCoordinators responds to privatetag.OfflineCoordinators in req, if it is there. It needs no ACL,
-// because every principal may list its groups and transactions, and must know if that list is complete.
-func (h *Handlers) addOfflineCoordinators(
-	image *metadata.Image, req *kmsg.DescribeClusterRequest, resp *kmsg.DescribeClusterResponse,
-) {
-	req.UnknownTags.Each(func(tag uint32, value []byte) {
-		if tag != privatetag.OfflineCoordinators ||
-			string(value) != groupcoord.Topic && string(value) != txncoord.Topic {
-			return
-		}
-		if t := image.TopicByName(string(value)); t != nil {
-			leaders, _ := json.Marshal(h.offlinePartitions(t)) // A map of integers always encodes.
-			resp.UnknownTags.Set(tag, leaders)
-		}
-	})
+func serveOfflineCoordinators(c *extensionCall, topic string) (map[int32]int32, bool) {
+	t := c.h.Image().TopicByName(topic)
+	if t == nil || topic != groupcoord.Topic && topic != txncoord.Topic {
+		return nil, false
+	}
+	return c.h.offlinePartitions(t), true
 }
 
 // offlinePartitions returns the leaders of the partitions of t that have none, or that this broker leads but

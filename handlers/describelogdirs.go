@@ -14,9 +14,6 @@ import (
 
 // handleDescribeLogDirs serves DescribeLogDirs v1-v5. A null topic list selects all topics.
 func (h *Handlers) handleDescribeLogDirs(ctx context.Context, _ *Request, req *kmsg.DescribeLogDirsRequest) Result {
-	if value := deletedTopicsTag(&req.UnknownTags); value != nil {
-		return h.listRetainedLogs(req, value)
-	}
 	logs := map[string][]*logstore.Log{}
 	for _, l := range h.requestedLogs(ctx, req) {
 		logs[l.Dir()] = append(logs[l.Dir()], l)
@@ -32,8 +29,8 @@ func (h *Handlers) handleDescribeLogDirs(ctx context.Context, _ *Request, req *k
 		dir.UsableBytes = d.UsableBytes
 		dir.IsCordoned = cordoned[d.ID]
 		dir.Topics = []kmsg.DescribeLogDirsResponseDirTopic{}
-		if value := usage[d.Path]; value != nil {
-			dir.UnknownTags.Set(privatetag.DiskUsage, value)
+		if value, ok := usage[d.Path]; ok {
+			privatetag.DiskUsage.Response().Set(&dir.UnknownTags, value)
 		}
 		switch d.State {
 		case logstore.DirFailed:

@@ -11,13 +11,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/config"
 	"minikafka/internal/lib/clock"
 	"minikafka/internal/lib/membudget"
-	"minikafka/internal/spec/privatetag"
-
-	"minikafka/config"
 	"minikafka/internal/server/metadata"
 	"minikafka/internal/server/security"
+	"minikafka/internal/spec/privatetag"
 	"minikafka/protocol"
 )
 
@@ -369,7 +368,7 @@ func TestFetchParamsKeepRetainedRecordsOfFollower(t *testing.T) {
 		"\x00\x00\x03\x84": 900, "\xff\xff\xff\xff": math.MaxInt32, "": math.MaxInt32,
 	} {
 		req := fetchRequest(0, 0)
-		req.Topics[0].Partitions[0].UnknownTags.Set(privatetag.RetainedRecords, []byte(tag))
+		req.Topics[0].Partitions[0].UnknownTags.Set(uint32(privatetag.RetainedRecords), []byte(tag))
 		var got []int32
 		forEachFetchPartition(req, func(_ fetchKey, p fetchParams) { got = append(got, p.followerRetained) })
 		require.Equal(t, []int32{want}, got)

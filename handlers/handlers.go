@@ -18,8 +18,6 @@ import (
 	"minikafka/internal/server/sharecoord/sharefetch"
 	"minikafka/internal/server/telemetry"
 	"minikafka/internal/server/txncoord"
-	"minikafka/internal/spec/health"
-	"minikafka/internal/spec/history"
 	"minikafka/internal/spec/mirrorspec"
 	"minikafka/logstore"
 	"minikafka/replication"
@@ -112,21 +110,12 @@ type Handlers struct {
 	AwaitCordonedDirs func(context.Context)
 	// MetadataStalled reports whether a stalled disk keeps Image from advancing. It may be nil.
 	MetadataStalled func() bool
-	// HealthSnapshot returns this node's view of the cluster's health. It waits for the active
-	// controller only until ctx is done, and queries the dedicated controllers if withControllers is true.
-	// It may be nil.
-	HealthSnapshot func(ctx context.Context, withControllers bool) *health.Snapshot
-	// LocalHealth returns a controller's own faults, or nil while it starts. The field is nil on a broker listener.
-	LocalHealth func() *health.Node
 	// MirrorStatus returns the status of the read-only partitions that this broker leads. It may be
 	// nil.
-	MirrorStatus func() mirrorspec.Status
-	// SchemaRegistry may be nil. SchemaRegistryURL returns the base URL of this broker's REST API, or "".
-	SchemaRegistry    SchemaRegistry
-	SchemaRegistryURL func(wildcardHost string) string
-	Telemetry         *telemetry.Manager // Nil on a controller listener.
-	// History returns the broker's recent samples or events. It may be nil.
-	History func(history.Query) *history.Result
+	MirrorStatus   func() mirrorspec.Status
+	SchemaRegistry SchemaRegistry     // It may be nil.
+	Telemetry      *telemetry.Manager // Nil on a controller listener.
+	Sources        ExtensionSources
 	// RunAsync runs completion checks of delayed operations without blocking the caller. If nil,
 	// each runs on a new goroutine.
 	RunAsync func(func())

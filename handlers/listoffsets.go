@@ -74,7 +74,7 @@ func (h *Handlers) handleListOffsets(_ context.Context, r *Request, req *kmsg.Li
 func (h *Handlers) explainListOffsetError(entry *kmsg.ListOffsetsResponseTopicPartition, topic string, err error) {
 	switch {
 	case errors.Is(err, logstore.ErrUnusableName):
-		entry.UnknownTags.Set(privatetag.UnusableName, []byte(err.Error()))
+		privatetag.UnusableName.Set(&entry.UnknownTags, err.Error())
 	case replication.IsAwaitingPeer(err):
 		p, _ := h.Partitions.Lookup(topic, entry.Partition)
 		replication.SetAwaitedPeers(entry, p)

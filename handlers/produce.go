@@ -64,10 +64,8 @@ type produceCall struct {
 }
 
 func (h *Handlers) handleProduce(ctx context.Context, r *Request, req *kmsg.ProduceRequest) Result {
-	if req.UnknownTags.Len() > 0 {
-		if tag, ok := findRestoreTag(&req.UnknownTags, privatetag.RestoreAppend); ok {
-			return h.handleRestoreAppend(r, req, tag)
-		}
+	if req.UnknownTags.Len() > 0 && privatetag.RestoreAppend.Request().IsSet(&req.UnknownTags) {
+		return h.handleRestoreAppend(r, req)
 	}
 	c := produceCall{
 		h:             h,

@@ -11,7 +11,6 @@ import (
 	"minikafka/controller/fsm"
 	"minikafka/groupcoord"
 	"minikafka/internal/server/metadata"
-	"minikafka/internal/spec/mirrorspec"
 	"minikafka/internal/spec/privatetag"
 	"minikafka/internal/spec/topics"
 	"minikafka/protocol"
@@ -21,17 +20,8 @@ import (
 // This file implements the private tags with which a client restores a topic (ADR 0040). Each needs the ACLs of
 // its API and also AlterConfigs on the cluster, because it bypasses checks that bind other clients.
 
-func findRestoreTag(tags *kmsg.Tags, tag uint32) (value []byte, found bool) {
-	tags.Each(func(key uint32, v []byte) {
-		if key == tag {
-			value, found = v, true
-		}
-	})
-	return value, found
-}
-
 // handleRestoreAppend serves a Produce request with privatetag.RestoreAppend. It responds as to acks=all.
-func (h *Handlers) handleRestoreAppend(r *Request, req *kmsg.ProduceRequest, tag []byte) Result {
+func (h *Handlers) handleRestoreAppend(r *Request, req *kmsg.ProduceRequest) Result {
 	if req.Acks == 0 {
 		return Result{CloseErr: ErrInvalidAcks}
 	}
@@ -39,8 +29,8 @@ func (h *Handlers) handleRestoreAppend(r *Request, req *kmsg.ProduceRequest, tag
 		h: h, request: r, resp: newProduceResponse(req), version: req.Version, acks: -1,
 		endpoints: r.endpointResolver(), image: h.Image(),
 	}
-	c.resp.UnknownTags.Set(privatetag.RestoreAppend, []byte{})
-	if err := c.appendRestored(req, tag); err != nil {
+	privatetag.RestoreAppend.Response().Set(&c.resp.UnknownTags, privatetag.Empty{})
+	if err := c.appendRestored(req); err != nil {
 		if errors.Is(err, protocol.ErrUndecodable) { // The message names the batch; the table's code would hide it.
 			err = protocol.NewAPIError(kerr.InvalidRecord, "%v", err)
 		}
@@ -59,8 +49,8 @@ func (h *Handlers) handleRestoreAppend(r *Request, req *kmsg.ProduceRequest, tag
 	return Result{Response: c.resp, Throttle: wait}
 }
 
-func (c *produceCall) appendRestored(req *kmsg.ProduceRequest, tag []byte) error {
-	header, ok := mirrorspec.ParseRestoreAppend(tag)
+func (c *produceCall) appendRestored(req *kmsg.ProduceRequest) error {
+	header, ok, _ := privatetag.RestoreAppend.Request().Get(&req.UnknownTags)
 	switch {
 	case !c.request.authorizeCluster(opAlterConfigs):
 		return kerr.ClusterAuthorizationFailed
@@ -114,7 +104,7 @@ func awaitsRestoredOffsets(image *metadata.Image, topic string) bool {
 func (h *Handlers) markRestoredCommit(
 	r *Request, req *kmsg.OffsetCommitRequest, commit *groupcoord.Commit,
 ) *kerr.Error {
-	if _, commit.IsRestore = findRestoreTag(&req.UnknownTags, privatetag.RestoreOffsets); !commit.IsRestore {
+	if commit.IsRestore = privatetag.RestoreOffsets.IsSet(&req.UnknownTags); !commit.IsRestore {
 		return nil
 	}
 	image := h.Image()
@@ -132,7 +122,7 @@ func (h *Handlers) markRestoredCommit(
 // isLateShareRestore reports whether req has privatetag.RestoreOffsets although a topic no longer awaits its
 // offsets. The tag only restricts this request, so it needs no ACL.
 func (h *Handlers) isLateShareRestore(req *kmsg.AlterShareGroupOffsetsRequest) bool {
-	_, isRestore := findRestoreTag(&req.UnknownTags, privatetag.RestoreOffsets)
+	isRestore := privatetag.RestoreOffsets.IsSet(&req.UnknownTags)
 	return isRestore && slices.ContainsFunc(req.Topics, func(t kmsg.AlterShareGroupOffsetsRequestTopic) bool {
 		image := h.Image()
 		return image.TopicByName(t.Topic) != nil && !awaitsRestoredOffsets(image, t.Topic)

@@ -2,7 +2,6 @@ package handlers
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"slices"
 
@@ -47,62 +46,40 @@ func (h *Handlers) checkRegistryProduce() error {
 	return replication.ErrNotLeader
 }
 
-// serveRegistryCall responds to privatetag.SchemaRegistryCall. ok is false if req lacks it, or if the registry is
-// disabled.
-func (h *Handlers) serveRegistryCall(
-	r *Request, req *kmsg.DescribeClusterRequest, resp *kmsg.DescribeClusterResponse,
-) (_ Result, ok bool) {
-	data, ok := registryspec.Tag(&req.UnknownTags, privatetag.SchemaRegistryCall)
-	if !ok || h.SchemaRegistry == nil || !h.Image().HasSchemaRegistry() {
-		return Result{}, false
+// authorizeRegistryCall lets only brokers call on behalf of another principal. The registry authorizes the call itself.
+func authorizeRegistryCall(c *extensionCall) *apiError {
+	if c.request.(registryspec.Request).Forwarded && !c.r.authorizeCluster(opClusterAction) {
+		return authorizationError(resourceCluster)
 	}
-	call, err := registryspec.ParseRequest(data)
-	switch {
-	case err != nil:
-		resp.ErrorCode = kerr.InvalidRequest.Code
-		return Result{Response: resp}, true
-	case !call.Forwarded:
-		client := r.client()
-		call.Principal, call.Host = client.Principal, client.Host
-	case !r.authorizeCluster(opClusterAction):
-		resp.ErrorCode = kerr.ClusterAuthorizationFailed.Code
-		return Result{Response: resp}, true
-	}
-	return Result{Async: func(ctx context.Context) kmsg.Response {
-		resp.UnknownTags.Set(privatetag.SchemaRegistryCall, h.SchemaRegistry.ServeCall(ctx, call).Encode())
-		return resp
-	}}, true
+	return nil
 }
 
-// addRegistryURL responds to privatetag.SchemaRegistryURL in req, if it is there. resp must list the brokers.
-func (h *Handlers) addRegistryURL(req *kmsg.DescribeClusterRequest, resp *kmsg.DescribeClusterResponse) {
-	_, ok := registryspec.Tag(&req.UnknownTags, privatetag.SchemaRegistryURL)
-	if !ok || h.SchemaRegistryURL == nil || !h.Image().HasSchemaRegistry() {
-		return
+func serveRegistryCall(c *extensionCall, call registryspec.Request) (registryspec.Response, bool) {
+	if !call.Forwarded {
+		client := c.r.client()
+		call.Principal, call.Host = client.Principal, client.Host
 	}
+	return *c.h.SchemaRegistry.ServeCall(c.ctx, &call), true
+}
+
+func serveRegistryURL(c *extensionCall, _ privatetag.Empty) (string, bool) {
 	host := "localhost"
-	for _, b := range resp.Brokers {
-		if b.NodeID == h.NodeID {
+	for _, b := range c.resp.(*kmsg.DescribeClusterResponse).Brokers {
+		if b.NodeID == c.h.NodeID {
 			host = b.Host
 		}
 	}
-	resp.UnknownTags.Set(privatetag.SchemaRegistryURL, []byte(h.SchemaRegistryURL(host)))
+	return c.h.Sources.SchemaRegistryURL(host), true
 }
 
-// addRegistryExcluded responds to privatetag.SchemaRegistryExcluded in req, if it is there.
-func addRegistryExcluded(image *metadata.Image, req *kmsg.DescribeClusterRequest, resp *kmsg.DescribeClusterResponse) {
-	_, ok := registryspec.Tag(&req.UnknownTags, privatetag.SchemaRegistryExcluded)
-	if !ok || !image.HasSchemaRegistry() {
-		return
-	}
+func serveRegistryExcluded(c *extensionCall, _ privatetag.Empty) ([]int32, bool) {
 	excluded := []int32{}
-	for b := range image.Brokers() {
+	for b := range c.h.Image().Brokers() {
 		if !b.HasFeature(metadata.SchemaRegistryFeature) {
 			excluded = append(excluded, b.ID)
 		}
 	}
-	value, _ := json.Marshal(excluded) // Integers always encode.
-	resp.UnknownTags.Set(privatetag.SchemaRegistryExcluded, value)
+	return excluded, true
 }
 
 // isIssuedSchemaIDsUpdate reports whether a sets only the record that the registry's leader keeps, and caller is

@@ -1,8 +1,6 @@
 package handlers
 
 import (
-	"encoding/json"
-
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/internal/spec/privatetag"
@@ -14,9 +12,7 @@ import (
 func (h *Handlers) addShareStats(
 	r *Request, g *kmsg.DescribeShareGroupOffsetsRequestGroup, entry *kmsg.DescribeShareGroupOffsetsResponseGroup,
 ) {
-	requested := false
-	g.UnknownTags.Each(func(tag uint32, _ []byte) { requested = requested || tag == privatetag.ShareStats })
-	if !requested {
+	if !privatetag.ShareStats.Request().IsSet(&g.UnknownTags) {
 		return
 	}
 	partitions := []sharestats.Partition{}
@@ -25,7 +21,5 @@ func (h *Handlers) addShareStats(
 			partitions = append(partitions, p.Partition)
 		}
 	}
-	if encoded, err := json.Marshal(partitions); err == nil {
-		entry.UnknownTags.Set(privatetag.ShareStats, encoded)
-	}
+	privatetag.ShareStats.Response().Set(&entry.UnknownTags, partitions)
 }

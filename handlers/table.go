@@ -206,12 +206,12 @@ func (h *Handlers) authorizeAndServe(ctx context.Context, a API, r *Request, bod
 	// Skip quotas, or an unauthenticated client could exhaust the quota of a client ID that it
 	// spoofs.
 	if r.Unauthenticated {
-		return a.handle(h, ctx, r, body)
+		return h.dispatch(ctx, a, r, body)
 	}
 	if r.quotas = h.Quotas.IfEnabled(); r.quotas != nil {
 		return h.serveWithQuotas(ctx, a, r, body)
 	}
-	return a.handle(h, ctx, r, body)
+	return h.dispatch(ctx, a, r, body)
 }
 
 // Table lists the APIs of a broker listener, sorted by key. It drives ApiVersions, dispatch,

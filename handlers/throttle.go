@@ -17,7 +17,7 @@ func (h *Handlers) serveWithQuotas(ctx context.Context, a API, r *Request, body 
 	if timed {
 		start = r.now()
 	}
-	result := a.handle(h, ctx, r, body)
+	result := h.dispatch(ctx, a, r, body)
 	wait := max(result.Throttle, r.mutations.ThrottleTime())
 	if timed {
 		now := r.now()

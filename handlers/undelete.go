@@ -2,7 +2,6 @@ package handlers
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"slices"
 	"sync"
@@ -18,6 +17,7 @@ import (
 	"minikafka/internal/spec/deletedtopic"
 	"minikafka/internal/spec/privatetag"
 	"minikafka/logstore"
+	"minikafka/protocol"
 )
 
 // This file serves privatetag.DeletedTopics (ADR 0042). A request with that tag has no other effect.
@@ -25,31 +25,12 @@ import (
 // undeleteWait limits the time for which a request waits for pending deletions or for the coordinators.
 const undeleteWait = 2 * time.Second
 
-// deletedTopicsTag returns the value of privatetag.DeletedTopics, or nil. It aliases the request buffer.
-func deletedTopicsTag(tags *kmsg.Tags) (value []byte) {
-	tags.Each(func(tag uint32, v []byte) {
-		if tag == privatetag.DeletedTopics {
-			value = v
-		}
-	})
-	return value
-}
-
 // estimateUndeleteBytes returns the memory to build and encode a page of logs or the batches of one read.
 func estimateUndeleteBytes(tags *kmsg.Tags) int {
-	if deletedTopicsTag(tags) == nil {
+	if !privatetag.DeletedTopics.Request().IsSet(tags) {
 		return 0
 	}
 	return 2 * deletedtopic.MaxReadBytes
-}
-
-// parseUndeleteRequest returns a request without an operation if value is malformed.
-func parseUndeleteRequest(value []byte) *deletedtopic.Request {
-	req := new(deletedtopic.Request)
-	if len(value) > deletedtopic.MaxRequestBytes || json.Unmarshal(value, req) != nil {
-		return new(deletedtopic.Request)
-	}
-	return req
 }
 
 func undeleteError(code *kerr.Error, message string) *deletedtopic.Response {
@@ -60,30 +41,25 @@ func invalidUndeleteRequest() *deletedtopic.Response {
 	return undeleteError(kerr.InvalidRequest, "malformed or unsupported request for deleted topics")
 }
 
-// undeleteResult returns resp, with the result of serve in its tags. serve may block on a disk.
-func undeleteResult(resp kmsg.Response, tags *kmsg.Tags, serve func(context.Context) *deletedtopic.Response) Result {
-	return Result{Async: func(ctx context.Context) kmsg.Response {
-		ctx, cancel := context.WithTimeout(ctx, undeleteWait)
-		defer cancel()
-		value, _ := json.Marshal(serve(ctx)) // The type has no field that can fail to encode.
-		tags.Set(privatetag.DeletedTopics, value)
-		return resp
-	}}
+func rejectUndelete(c *extensionCall, err *apiError) {
+	resp := undeleteError(err.Code, err.Text)
+	if errors.Is(err.Code, kerr.InvalidRequest) {
+		resp = invalidUndeleteRequest()
+	}
+	privatetag.DeletedTopics.Response().Set(unknownTags(c.resp), resp)
 }
 
-// listRetainedLogs serves deletedtopic.List. The API table has checked the ACL.
-func (h *Handlers) listRetainedLogs(carrier *kmsg.DescribeLogDirsRequest, value []byte) Result {
-	req := parseUndeleteRequest(value)
-	resp := carrier.ResponseKind().(*kmsg.DescribeLogDirsResponse)
-	return undeleteResult(resp, &resp.UnknownTags, func(ctx context.Context) *deletedtopic.Response {
-		if req.Operation != deletedtopic.List {
-			return invalidUndeleteRequest()
-		}
-		return h.describeRetainedLogs(ctx, req)
-	})
+// serveRetainedListing serves deletedtopic.List.
+func serveRetainedListing(c *extensionCall, req deletedtopic.Request) (*deletedtopic.Response, bool) {
+	if req.Operation != deletedtopic.List {
+		return invalidUndeleteRequest(), true
+	}
+	return c.h.describeRetainedLogs(c.ctx, &req), true
 }
 
 func (h *Handlers) describeRetainedLogs(ctx context.Context, req *deletedtopic.Request) *deletedtopic.Response {
+	ctx, cancel := context.WithTimeout(ctx, undeleteWait)
+	defer cancel()
 	image, isDone := h.Partitions.AwaitDeletions(ctx)
 	resp := h.Store.ListRetained(req)
 	period, _ := h.Config().DeletedTopicRetention("", nil)
@@ -98,50 +74,39 @@ func (h *Handlers) describeRetainedLogs(ctx context.Context, req *deletedtopic.R
 	return resp
 }
 
-// removeRetainedLogs serves deletedtopic.Remove. It removes the logs with the last page of the listing.
+// authorizeRetainedRemoval validates and authorizes deletedtopic.Remove.
 //
 // The ACLs of a name may belong to a newer topic. Delete on the topic therefore covers only a deletion whose ID the
 // client knows and that no undelete holds. Everything else needs Delete on the cluster.
-func (h *Handlers) removeRetainedLogs(r *Request, carrier *kmsg.DeleteTopicsRequest, value []byte) Result {
-	req := parseUndeleteRequest(value)
-	var rejection *deletedtopic.Response
-	hasID := req.ID != deletedtopic.ID{}
-	isPrivileged := r.authorizeUnaudited(opDelete, resourceCluster, clusterResourceName)
-	switch {
-	case h.Store == nil || req.Operation != deletedtopic.Remove || req.Name == "": // A controller has no logs.
-		rejection = invalidUndeleteRequest()
-	case !config.Get(h.Config(), config.DeleteTopicEnable):
-		rejection = undeleteError(kerr.TopicDeletionDisabled, "delete.topic.enable is false")
-	case !hasID && !r.authorizeCluster(opDelete):
-		rejection = undeleteError(kerr.ClusterAuthorizationFailed,
+func authorizeRetainedRemoval(c *extensionCall) *apiError {
+	switch req := c.request.(deletedtopic.Request); {
+	case c.h.Quorum != nil || req.Operation != deletedtopic.Remove || req.Name == "": // A controller has no logs.
+		return &apiError{Code: kerr.InvalidRequest}
+	case !config.Get(c.h.Config(), config.DeleteTopicEnable):
+		return &apiError{Code: kerr.TopicDeletionDisabled, Text: "delete.topic.enable is false"}
+	case req.ID == deletedtopic.ID{} && !c.r.authorizeCluster(opDelete):
+		return protocol.NewAPIError(kerr.ClusterAuthorizationFailed,
 			"without a topic ID, the principal needs the Delete ACL on the cluster")
-	case !r.authorizeTopicOrCluster(opDelete, req.Name):
-		rejection = undeleteError(kerr.TopicAuthorizationFailed, "the principal needs the Delete ACL on the topic")
+	case !c.r.authorizeTopicOrCluster(opDelete, req.Name):
+		return &apiError{Code: kerr.TopicAuthorizationFailed, Text: "the principal needs the Delete ACL on the topic"}
 	}
-	resp := carrier.ResponseKind().(*kmsg.DeleteTopicsResponse)
-	return undeleteResult(resp, &resp.UnknownTags, func(ctx context.Context) *deletedtopic.Response {
-		if rejection != nil {
-			return rejection
-		}
-		return h.removeRetainedPage(ctx, req, isPrivileged)
-	})
+	return nil
 }
 
-// removeRetainedPage serves an authorized deletedtopic.Remove. isPrivileged is true with Delete on the cluster.
-func (h *Handlers) removeRetainedPage(
-	ctx context.Context, req *deletedtopic.Request, isPrivileged bool,
-) *deletedtopic.Response {
-	result := h.describeRetainedLogs(ctx, req)
+// serveRetainedRemoval serves deletedtopic.Remove. It removes the logs with the last page of the listing.
+func serveRetainedRemoval(c *extensionCall, req deletedtopic.Request) (*deletedtopic.Response, bool) {
+	isPrivileged := c.r.authorizeUnaudited(opDelete, resourceCluster, clusterResourceName)
+	result := c.h.describeRetainedLogs(c.ctx, &req)
 	// The client selects the page, so only the store can tell whether any log is held.
 	var err error
 	if !isPrivileged && slices.ContainsFunc(result.Logs, func(l deletedtopic.Log) bool { return l.IsHeld }) {
 		err = logstore.ErrHeld
 	} else if !req.DryRun && result.Next == nil {
-		err = h.Store.RemoveRetained(req.Name, req.ID, !isPrivileged)
+		err = c.h.Store.RemoveRetained(req.Name, req.ID, !isPrivileged)
 	}
 	if errors.Is(err, logstore.ErrHeld) {
 		return undeleteError(kerr.ClusterAuthorizationFailed,
-			"an undelete holds the topic, so the principal needs the Delete ACL on the cluster")
+			"an undelete holds the topic, so the principal needs the Delete ACL on the cluster"), true
 	}
 	if err != nil {
 		result.Omissions = append(result.Omissions, err.Error())
@@ -149,7 +114,7 @@ func (h *Handlers) removeRetainedPage(
 	if !isPrivileged {
 		redactRetainedLogs(result)
 	}
-	return result
+	return result, true
 }
 
 // redactRetainedLogs removes what only Describe on the cluster reveals, such as directories and assignments.
@@ -189,38 +154,39 @@ func (a *auditedReads) add(read auditedRead) bool {
 	return true
 }
 
-// serveUndelete serves the operations that expose or keep a deleted topic's data.
-func (h *Handlers) serveUndelete(r *Request, carrier *kmsg.AlterReplicaLogDirsRequest, value []byte) Result {
-	req := parseUndeleteRequest(value)
+// authorizeUndelete requires Alter on the cluster. It audits only the first of a connection's reads of a topic.
+func authorizeUndelete(c *extensionCall) *apiError {
+	req := c.request.(deletedtopic.Request)
 	isAudited := req.Operation == deletedtopic.Read &&
-		r.authorizeUnaudited(opAlter, resourceCluster, clusterResourceName) &&
-		!h.auditedReads.add(auditedRead{r.Principal, r.RemoteAddress, req.ID})
-	isAllowed := isAudited || r.authorizeCluster(opAlter)
-	resp := carrier.ResponseKind().(*kmsg.AlterReplicaLogDirsResponse)
-	return undeleteResult(resp, &resp.UnknownTags, func(ctx context.Context) *deletedtopic.Response {
-		if !isAllowed {
-			return undeleteError(kerr.ClusterAuthorizationFailed, "the principal needs the Alter ACL on the cluster")
-		}
-		if req.ID == (deletedtopic.ID{}) {
-			return invalidUndeleteRequest()
-		}
-		switch req.Operation { //nolint:exhaustive // The other operations belong to other APIs.
-		case deletedtopic.Describe:
-			return h.describeRetainedLogs(ctx, req)
-		case deletedtopic.FetchOffsets:
-			return h.fetchDeletedOffsets(ctx, req)
-		case deletedtopic.Read:
-			return h.readRetainedLog(req, &resp.UnknownTags)
-		case deletedtopic.Hold:
-			query := h.newOffsetQuery(req)
-			h.Groups.HoldSavedOffsets(query)
-			h.ShareCoordinator.HoldDeletedTopic(query)
-			return h.holdRetainedLogs(req.ID, deletedtopic.HoldPeriod)
-		case deletedtopic.Release:
-			return h.holdRetainedLogs(req.ID, 0)
-		}
-		return invalidUndeleteRequest()
-	})
+		c.r.authorizeUnaudited(opAlter, resourceCluster, clusterResourceName) &&
+		!c.h.auditedReads.add(auditedRead{c.r.Principal, c.r.RemoteAddress, req.ID})
+	if isAudited || c.r.authorizeCluster(opAlter) {
+		return nil
+	}
+	return &apiError{Code: kerr.ClusterAuthorizationFailed, Text: "the principal needs the Alter ACL on the cluster"}
+}
+
+// serveUndelete serves the operations that expose or keep a deleted topic's data.
+func serveUndelete(c *extensionCall, req deletedtopic.Request) (*deletedtopic.Response, bool) {
+	if req.ID == (deletedtopic.ID{}) {
+		return invalidUndeleteRequest(), true
+	}
+	switch h := c.h; req.Operation { //nolint:exhaustive // The other operations belong to other APIs.
+	case deletedtopic.Describe:
+		return h.describeRetainedLogs(c.ctx, &req), true
+	case deletedtopic.FetchOffsets:
+		return h.fetchDeletedOffsets(c.ctx, &req), true
+	case deletedtopic.Read:
+		return h.readRetainedLog(&req, unknownTags(c.resp)), true
+	case deletedtopic.Hold:
+		query := h.newOffsetQuery(&req)
+		h.Groups.HoldSavedOffsets(query)
+		h.ShareCoordinator.HoldDeletedTopic(query)
+		return h.holdRetainedLogs(req.ID, deletedtopic.HoldPeriod), true
+	case deletedtopic.Release:
+		return h.holdRetainedLogs(req.ID, 0), true
+	}
+	return invalidUndeleteRequest(), true
 }
 
 func (h *Handlers) holdRetainedLogs(id deletedtopic.ID, period time.Duration) *deletedtopic.Response {
@@ -242,11 +208,13 @@ func (h *Handlers) readRetainedLog(req *deletedtopic.Request, tags *kmsg.Tags) *
 	case err != nil:
 		return undeleteError(kerr.KafkaStorageError, err.Error())
 	}
-	tags.Set(privatetag.DeletedRecords, batches)
+	privatetag.DeletedRecords.Set(tags, batches)
 	return &deletedtopic.Response{Read: result}
 }
 
 func (h *Handlers) fetchDeletedOffsets(ctx context.Context, req *deletedtopic.Request) *deletedtopic.Response {
+	ctx, cancel := context.WithTimeout(ctx, undeleteWait)
+	defer cancel()
 	partitions := func(topic string) int {
 		if t := h.Image().TopicByName(topic); t != nil {
 			return len(t.Partitions)

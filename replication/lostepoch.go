@@ -1,7 +1,6 @@
 package replication
 
 import (
-	"encoding/binary"
 	"errors"
 	"fmt"
 
@@ -82,7 +81,7 @@ const epochRaiseProposal = -1
 func newEpochRaise(partition int32, role *replicaRole) kmsg.AlterPartitionRequestTopicPartition {
 	q := kmsg.NewAlterPartitionRequestTopicPartition()
 	q.Partition, q.LeaderEpoch, q.PartitionEpoch = partition, role.leaderEpoch, role.partitionEpoch
-	setPaddedTag(&q.UnknownTags, privatetag.LostLeaderEpoch, binary.BigEndian.AppendUint32(nil, uint32(role.lostEpoch)))
+	privatetag.LostLeaderEpoch.Set(&q.UnknownTags, role.lostEpoch)
 	return q
 }
 

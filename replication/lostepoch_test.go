@@ -1,7 +1,6 @@
 package replication
 
 import (
-	"encoding/binary"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -35,8 +34,8 @@ func startWithEpoch(t *testing.T, logEpoch, leader int32) (*testNode, *Partition
 func (n *testNode) respondToEpochRaise(code int16) (resolved bool) {
 	req, inflight := n.alterPartition.buildRequest()
 	require.NotNil(n.t, req)
-	tag, _ := findTag(&req.Topics[0].Partitions[0].UnknownTags, privatetag.LostLeaderEpoch)
-	require.EqualValues(n.t, 9, binary.BigEndian.Uint32(tag))
+	lost, _, _ := privatetag.LostLeaderEpoch.Get(&req.Topics[0].Partitions[0].UnknownTags)
+	require.EqualValues(n.t, 9, lost)
 	return n.alterPartition.handleResponse(&kmsg.AlterPartitionResponse{Topics: []kmsg.AlterPartitionResponseTopic{{
 		TopidID:    req.Topics[0].TopicID,
 		Partitions: []kmsg.AlterPartitionResponseTopicPartition{{ErrorCode: code}},

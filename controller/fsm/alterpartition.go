@@ -63,8 +63,8 @@ func alterOnePartition(
 ) (record metadata.Record, result kmsg.AlterPartitionResponseTopicPartition) {
 	result = kmsg.NewAlterPartitionResponseTopicPartition()
 	result.Partition = p.Partition
-	if tag, found := findTag(&p.UnknownTags, privatetag.LostLeaderEpoch); found {
-		raise, code := raiseLeaderEpoch(t, p.Partition, req.BrokerID, tag)
+	if privatetag.LostLeaderEpoch.IsSet(&p.UnknownTags) {
+		raise, code := raiseLeaderEpoch(t, p.Partition, req.BrokerID, &p.UnknownTags)
 		if code != nil {
 			result.ErrorCode = code.Code
 			return nil, result

@@ -129,7 +129,7 @@ func TestDueComparisonSurvivesRestartOfLeader(t *testing.T) {
 			report := metadata.ReplicaReport{Logs: []metadata.LogPosition{
 				{Topic: s.image.TopicByName("t").ID, LeaderEpoch: s.partition().LeaderEpoch},
 			}}
-			req.UnknownTags.Set(privatetag.ReplicaReport, report.Encode())
+			privatetag.ReplicaReport.Set(&req.UnknownTags, report.Encode())
 			records, _ := s.machine.brokerHeartbeat(s.view(), req)
 			s.apply(s.t, records)
 			s.run("disconnect 1")
@@ -336,11 +336,11 @@ func TestHeartbeatResponseShowsWhetherControllerComparesLogs(t *testing.T) {
 	req := &kmsg.BrokerHeartbeatRequest{BrokerID: 1, BrokerEpoch: s.image.Broker(1).Epoch}
 	comparesLogs := func() bool {
 		_, resp := s.machine.brokerHeartbeat(s.view(), req)
-		_, found := findTag(&resp.UnknownTags, privatetag.ComparesLogs)
+		found := privatetag.ComparesLogs.IsSet(&resp.UnknownTags)
 		return found
 	}
 	require.False(t, comparesLogs(), "the broker sends no reports")
-	req.UnknownTags.Set(privatetag.ReplicaReport, nil)
+	privatetag.ReplicaReport.Set(&req.UnknownTags, nil)
 	require.True(t, comparesLogs())
 	s.disableSelfRepair()
 	require.False(t, comparesLogs())

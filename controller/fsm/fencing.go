@@ -29,7 +29,7 @@ func (m *Machine) brokerHeartbeat(
 	resp.IsFenced = b.Fenced
 	mayElect := session.recordReport(req)
 	if newEvidence(v).report(b.ID).support == reportsSupported {
-		resp.UnknownTags.Set(privatetag.ComparesLogs, nil)
+		privatetag.ComparesLogs.Set(&resp.UnknownTags)
 	}
 	mayElect = v.Heartbeats.hasComparisons(v.Image) || mayElect
 	wantFence := v.Heartbeats.mustFence(v, b, req.WantFence)

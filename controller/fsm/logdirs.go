@@ -21,7 +21,7 @@ func (m *Machine) assignReplicasToDirs(
 		resp.ErrorCode = kerr.StaleBrokerEpoch.Code
 		return nil, resp
 	}
-	_, knowsDegraded := findTag(&req.UnknownTags, privatetag.KnowsDegraded)
+	knowsDegraded := privatetag.KnowsDegraded.IsSet(&req.UnknownTags)
 	var records []metadata.Record
 	for _, d := range req.Directories {
 		directory := kmsg.NewAssignReplicasToDirsResponseDirectory()

@@ -1,28 +1,31 @@
 package fsm
 
 import (
-	"encoding/binary"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/internal/server/metadata"
+	"minikafka/internal/spec/privatetag"
 )
 
-// raiseLeaderEpoch handles an AlterPartition entry with privatetag.LostLeaderEpoch, whose value is tag. Any replica
+// raiseLeaderEpoch handles an AlterPartition entry whose tags have privatetag.LostLeaderEpoch. Any replica
 // may send one (ADR 0046). It returns FENCED_LEADER_EPOCH if another replica has already had the epoch raised.
-func raiseLeaderEpoch(t *metadata.Topic, partition, broker int32, tag []byte) (*metadata.PartitionRecord, *kerr.Error) {
-	const epochBytes = 4
+func raiseLeaderEpoch(
+	t *metadata.Topic, partition, broker int32, tags *kmsg.Tags,
+) (*metadata.PartitionRecord, *kerr.Error) {
+	lost, isValid, _ := privatetag.LostLeaderEpoch.Get(tags)
 	switch {
 	case t == nil:
 		return nil, kerr.UnknownTopicID
 	case partition < 0 || int(partition) >= len(t.Partitions):
 		return nil, kerr.UnknownTopicOrPartition
-	case len(tag) < epochBytes:
+	case !isValid:
 		return nil, kerr.InvalidRequest
 	}
 	p := &t.Partitions[partition]
-	switch lost := int32(binary.BigEndian.Uint32(tag)); {
+	switch {
 	case !slices.Contains(p.Replicas, broker), p.Leader == metadata.NoLeader, lost <= p.LeaderEpoch:
 		return nil, kerr.FencedLeaderEpoch // The broker's metadata is stale.
 	case p.HasLostEpoch(lost):

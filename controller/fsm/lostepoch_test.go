@@ -7,8 +7,10 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/internal/server/metadata"
+	"minikafka/internal/spec/privatetag"
 )
 
 func TestRaiseLeaderEpoch(t *testing.T) {
@@ -18,9 +20,14 @@ func TestRaiseLeaderEpoch(t *testing.T) {
 	leaderless := led
 	leaderless.Leader = metadata.NoLeader
 	topic := &metadata.Topic{ID: metadata.UUID{7}, Partitions: []metadata.Partition{led, leaderless}}
+	tags := func(value []byte) *kmsg.Tags {
+		tags := new(kmsg.Tags)
+		tags.Set(uint32(privatetag.LostLeaderEpoch), value)
+		return tags
+	}
 	epoch := func(e int32) []byte { return binary.BigEndian.AppendUint32(nil, uint32(e)) }
 
-	record, code := raiseLeaderEpoch(topic, 0, 3, epoch(6))
+	record, code := raiseLeaderEpoch(topic, 0, 3, tags(epoch(6)))
 	require.Nil(t, code)
 	want := led.Record(topic.ID, 0)
 	want.LeaderEpoch, want.PartitionEpoch = 1006, 9
@@ -38,7 +45,7 @@ func TestRaiseLeaderEpoch(t *testing.T) {
 		"short tag":         {0, 1, []byte{6}, kerr.InvalidRequest},
 		"unknown partition": {2, 1, epoch(6), kerr.UnknownTopicOrPartition},
 	} {
-		record, code := raiseLeaderEpoch(topic, c.partition, c.broker, c.tag)
+		record, code := raiseLeaderEpoch(topic, c.partition, c.broker, tags(c.tag))
 		require.Nil(t, record, name)
 		require.Equal(t, c.want, code, name)
 	}

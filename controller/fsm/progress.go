@@ -38,20 +38,10 @@ type brokerReport struct {
 	metadataBlocked        bool
 }
 
-// findTag returns the value of a tagged field.
-func findTag(tags *kmsg.Tags, key uint32) (value []byte, found bool) {
-	tags.Each(func(k uint32, v []byte) {
-		if k == key {
-			value, found = v, true
-		}
-	})
-	return value, found
-}
-
 // recordReport stores the report of a heartbeat and reports whether it may allow an election.
 func (s *brokerSession) recordReport(req *kmsg.BrokerHeartbeatRequest) (mayElect bool) {
 	isFirst := s.report.support == reportsUnknown
-	value, found := findTag(&req.UnknownTags, privatetag.ReplicaReport)
+	value, found, _ := privatetag.ReplicaReport.Get(&req.UnknownTags)
 	r, err := metadata.DecodeReplicaReport(value)
 	if !found || err != nil {
 		s.report = brokerReport{support: reportsUnsupported}

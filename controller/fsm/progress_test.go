@@ -54,7 +54,7 @@ func (s progressScenario) report(id int32, r metadata.ReplicaReport) {
 			BrokerEpoch:           s.image.Broker(id).Epoch,
 			CurrentMetadataOffset: s.image.Offset,
 		}
-		req.UnknownTags.Set(privatetag.ReplicaReport, r.Encode())
+		privatetag.ReplicaReport.Set(&req.UnknownTags, r.Encode())
 		records, _ := s.machine.brokerHeartbeat(s.view(), req)
 		s.apply(s.t, records)
 	}
@@ -245,7 +245,7 @@ func TestBrokerWithBlockedMetadataIsFencedOnlyIfPeersAreBetter(t *testing.T) {
 		}
 		for id := int32(1); id <= blocked; id++ {
 			req := &kmsg.BrokerHeartbeatRequest{BrokerID: id, BrokerEpoch: s.image.Broker(id).Epoch, WantFence: true}
-			req.UnknownTags.Set(privatetag.ReplicaReport, report.Encode())
+			privatetag.ReplicaReport.Set(&req.UnknownTags, report.Encode())
 			records, resp := s.machine.brokerHeartbeat(s.view(), req)
 			s.apply(t, records)
 			require.Equal(t, wantFenced, resp.IsFenced, "broker %d of %d blocked ones", id, blocked)
@@ -319,7 +319,7 @@ func TestBrokerThatStopsApplyingMetadataIsFenced(t *testing.T) {
 				}
 				if !c.apacheKafka {
 					var report metadata.ReplicaReport
-					req.UnknownTags.Set(privatetag.ReplicaReport, report.Encode())
+					privatetag.ReplicaReport.Set(&req.UnknownTags, report.Encode())
 				}
 				records, _ := s.machine.brokerHeartbeat(s.view(), req)
 				s.apply(t, records)

@@ -122,7 +122,7 @@ func (s *scenario) assignDir(d *datadriven.TestData) []metadata.Record {
 			}},
 		}},
 	}}
-	req.UnknownTags.Set(privatetag.KnowsDegraded, nil)
+	privatetag.KnowsDegraded.Set(&req.UnknownTags)
 	records, resp := s.machine.assignReplicasToDirs(s.view(), req)
 	fmt.Fprintln(&s.out, errorName(resp.Directories[0].Topics[0].Partitions[0].ErrorCode))
 	return records

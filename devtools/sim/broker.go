@@ -142,7 +142,7 @@ func (b *brokerNode) sendDirAssignments(assignments []replication.DirAssignment,
 	}
 	req := kmsg.NewPtrAssignReplicasToDirsRequest()
 	req.BrokerID, req.BrokerEpoch = b.id, brokerEpoch(b.observer.Image(), b.id)
-	req.UnknownTags.Set(privatetag.KnowsDegraded, nil)
+	privatetag.KnowsDegraded.Set(&req.UnknownTags)
 	for _, a := range assignments {
 		req.Directories = append(req.Directories, kmsg.AssignReplicasToDirsRequestDirectory{
 			ID: a.Directory, Topics: []kmsg.AssignReplicasToDirsRequestDirectoryTopic{{

@@ -173,19 +173,9 @@ func (c *Cluster) reportedCoordinatorGaps(ctx context.Context, action, topic str
 	if err != nil {
 		return Gaps{{action, topic, ErrorMessage(err), true}}
 	}
-	req := kmsg.NewPtrDescribeClusterRequest()
-	req.UnknownTags.Set(privatetag.OfflineCoordinators, []byte(topic))
 	reports, _ := kclient.EachBroker(ctx, c.raw, m.Brokers.NodeIDs(), nodeTimeout,
-		func(ctx context.Context, _ int32, broker kmsg.Requestor) (leaders map[int32]int32, _ error) {
-			resp, err := kclient.Send(ctx, broker, req)
-			if err != nil {
-				return nil, err
-			}
-			resp.UnknownTags.Each(func(tag uint32, value []byte) {
-				if tag == privatetag.OfflineCoordinators {
-					err = json.Unmarshal(value, &leaders)
-				}
-			})
+		func(ctx context.Context, _ int32, broker kmsg.Requestor) (map[int32]int32, error) {
+			leaders, _, err := kclient.CallExtension(ctx, broker, privatetag.OfflineCoordinators, topic)
 			return leaders, err
 		})
 	offline := map[int32]int32{}

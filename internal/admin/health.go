@@ -3,7 +3,6 @@ package admin
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net"
@@ -291,26 +290,21 @@ func (c *Cluster) requestViews(
 func requestView(ctx context.Context, id int32, b kmsg.Requestor, scope string) brokerView {
 	req := kmsg.NewPtrDescribeClusterRequest()
 	req.IncludeFencedBrokers = true
-	req.UnknownTags.Set(privatetag.HealthSnapshot, []byte(scope))
+	privatetag.HealthSnapshot.Request().Set(&req.UnknownTags, scope)
 	resp, err := kclient.Send(ctx, b, req)
 	v := brokerView{id: id, err: err}
 	if err != nil {
 		return v
 	}
-	resp.UnknownTags.Each(func(tag uint32, value []byte) {
-		if tag != privatetag.HealthSnapshot {
-			return
-		}
-		s := new(health.Snapshot)
-		switch err := json.Unmarshal(value, s); {
-		case err != nil || len(s.Nodes) != 1:
-			v.err = errors.New("invalid health snapshot")
-		case id >= 0 && s.Nodes[0].ID != id:
-			v.err = fmt.Errorf("node %d responds at its advertised address", s.Nodes[0].ID)
-		default:
-			v.snapshot, v.brokers = s, resp.Brokers
-		}
-	})
+	switch s, ok, err := privatetag.HealthSnapshot.Response().Get(&resp.UnknownTags); {
+	case !ok && err == nil: // The broker runs Apache Kafka, or the principal lacks the ACL.
+	case s == nil || len(s.Nodes) != 1:
+		v.err = errors.New("invalid health snapshot")
+	case id >= 0 && s.Nodes[0].ID != id:
+		v.err = fmt.Errorf("node %d responds at its advertised address", s.Nodes[0].ID)
+	default:
+		v.snapshot, v.brokers = s, resp.Brokers
+	}
 	return v
 }
 
@@ -440,13 +434,7 @@ func requestAddingReplicas(ctx context.Context, seed kmsg.Requestor) map[partiti
 
 // ExemptsAddingReplicas reports whether all running brokers exempt the replicas that a reassignment is
 // adding from min.insync.replicas (ADR 0036). Apache Kafka's brokers do not.
-func ExemptsAddingReplicas(ctx context.Context, from kmsg.Requestor) (exempts bool, _ error) {
-	req := kmsg.NewPtrDescribeClusterRequest()
-	req.UnknownTags.Set(privatetag.ExemptsAdding, []byte{})
-	resp, err := kclient.Send(ctx, from, req)
-	if err != nil {
-		return false, err
-	}
-	resp.UnknownTags.Each(func(tag uint32, _ []byte) { exempts = exempts || tag == privatetag.ExemptsAdding })
-	return exempts, nil
+func ExemptsAddingReplicas(ctx context.Context, from kmsg.Requestor) (bool, error) {
+	_, exempts, err := kclient.CallExtension(ctx, from, privatetag.ExemptsAdding, privatetag.Empty{})
+	return exempts, err
 }

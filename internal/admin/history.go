@@ -2,7 +2,6 @@ package admin
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"maps"
 	"slices"
@@ -148,22 +147,7 @@ func startsLate(r *history.Result, all []*history.Result) bool {
 }
 
 // requestHistory returns nil if the broker ignores the query.
-func requestHistory(ctx context.Context, broker kmsg.Requestor, q history.Query) (result *history.Result, err error) {
-	query, err := json.Marshal(q)
-	if err != nil {
-		return nil, err
-	}
-	req := kmsg.NewPtrDescribeClusterRequest()
-	req.UnknownTags.Set(privatetag.History, query)
-	resp, err := kclient.Send(ctx, broker, req)
-	if err != nil {
-		return nil, err
-	}
-	err = kclient.ResponseError(resp.ErrorCode, resp.ErrorMessage)
-	resp.UnknownTags.Each(func(tag uint32, value []byte) {
-		if tag == privatetag.History {
-			err = json.Unmarshal(value, &result)
-		}
-	})
+func requestHistory(ctx context.Context, broker kmsg.Requestor, q history.Query) (*history.Result, error) {
+	result, _, err := kclient.CallExtension(ctx, broker, privatetag.History, q)
 	return result, err
 }

@@ -3,7 +3,6 @@ package admin
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
 	"slices"
 	"strings"
@@ -73,7 +72,7 @@ func requestShareStats(
 		GroupID: group,
 		Topics:  []kmsg.DescribeShareGroupOffsetsRequestGroupTopic{},
 	}
-	entry.UnknownTags.Set(privatetag.ShareStats, nil)
+	privatetag.ShareStats.Request().Set(&entry.UnknownTags, privatetag.Empty{})
 	resp, err := kclient.Send(ctx, broker,
 		&kmsg.DescribeShareGroupOffsetsRequest{Groups: []kmsg.DescribeShareGroupOffsetsRequestGroup{
 			entry,
@@ -83,11 +82,9 @@ func requestShareStats(
 	}
 	for _, g := range resp.Groups {
 		err = kclient.ResponseError(g.ErrorCode, g.ErrorMessage)
-		g.UnknownTags.Each(func(tag uint32, value []byte) {
-			if tag == privatetag.ShareStats {
-				err = json.Unmarshal(value, &partitions)
-			}
-		})
+		if privatetag.ShareStats.Response().IsSet(&g.UnknownTags) {
+			partitions, _, err = privatetag.ShareStats.Response().Get(&g.UnknownTags)
+		}
 	}
 	return partitions, err
 }

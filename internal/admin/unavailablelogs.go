@@ -3,7 +3,6 @@ package admin
 import (
 	"cmp"
 	"context"
-	"encoding/binary"
 	"fmt"
 	"slices"
 	"strings"
@@ -31,19 +30,15 @@ type UnavailableLog struct {
 
 func newUnavailableLog(topic string, leader int32, p *kmsg.ListOffsetsResponseTopicPartition) UnavailableLog {
 	l := UnavailableLog{Topic: topic, Partition: p.Partition, Leader: leader, Reason: "storage error"}
-	p.UnknownTags.Each(func(tag uint32, value []byte) {
-		if tag == privatetag.UnusableName {
-			l.Reason = string(value)
-			l.UnusableName = true
-		}
-		if tag == privatetag.AwaitedReplicas {
-			awaited := make([]int32, len(value)/4)
-			_, _ = binary.Decode(value, binary.BigEndian, awaited) // value is long enough.
-			cause, remedy := health.ExplainWait(awaited)
-			l.Reason = "its leader " + strings.TrimPrefix(cause, "it ")
-			l.waitRemedy = remedy
-		}
-	})
+	if reason, ok, _ := privatetag.UnusableName.Get(&p.UnknownTags); ok {
+		l.Reason = reason
+		l.UnusableName = true
+	}
+	if awaited, ok, _ := privatetag.AwaitedReplicas.Get(&p.UnknownTags); ok {
+		cause, remedy := health.ExplainWait(awaited)
+		l.Reason = "its leader " + strings.TrimPrefix(cause, "it ")
+		l.waitRemedy = remedy
+	}
 	return l
 }
 

@@ -19,6 +19,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/internal/spec/privatetag"
 )
 
 // DefaultTimeout bounds a request unless WithTimeout overrides it. It exceeds the 10 s after which
@@ -53,6 +55,23 @@ func Send[R kmsg.Response](ctx context.Context, to kmsg.Requestor, req Request[R
 		return none, fmt.Errorf("%s request%s failed: %w", kmsg.NameForKey(req.Key()), t.destination, err)
 	}
 	return resp, nil
+}
+
+// CallExtension sends request in a private tag of DescribeCluster and returns the tag's value in the response. ok is
+// false after an error, and if the response lacks the tag, as that of a broker without the extension does.
+func CallExtension[Req, Resp any](
+	ctx context.Context, to kmsg.Requestor, tag privatetag.Call[Req, Resp], request Req,
+) (response Resp, ok bool, err error) {
+	req := kmsg.NewPtrDescribeClusterRequest()
+	tag.Request().Set(&req.UnknownTags, request)
+	resp, err := Send(ctx, to, req)
+	if err != nil {
+		return response, false, err
+	}
+	if err := ResponseError(resp.ErrorCode, resp.ErrorMessage); err != nil {
+		return response, false, err
+	}
+	return tag.Response().Get(&resp.UnknownTags)
 }
 
 // shallowCopy returns a copy of the struct that req points to. The client stores the negotiated

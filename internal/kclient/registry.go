@@ -2,8 +2,8 @@ package kclient
 
 import (
 	"bytes"
+	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -19,13 +19,24 @@ import (
 // registryTimeout exceeds the time within which a broker responds during an outage.
 const registryTimeout = 30 * time.Second
 
-// ParseRegistryResponse returns the schema registry's response in the response to [registryspec.NewCall].
+// NewRegistryCall returns the Kafka request that carries r.
+func NewRegistryCall(r *registryspec.Request) *kmsg.DescribeClusterRequest {
+	req := kmsg.NewPtrDescribeClusterRequest()
+	privatetag.SchemaRegistryCall.Request().Set(&req.UnknownTags, *r)
+	return req
+}
+
+// ParseRegistryResponse returns the schema registry's response in the response to [NewRegistryCall].
 // It returns the Kafka error of resp, or [registryspec.ErrDisabled] if the cluster has no built-in registry.
 func ParseRegistryResponse(resp *kmsg.DescribeClusterResponse) (*registryspec.Response, error) {
 	if err := ResponseError(resp.ErrorCode, resp.ErrorMessage); err != nil {
 		return nil, err
 	}
-	return registryspec.ParseResponse(resp)
+	r, ok, err := privatetag.SchemaRegistryCall.Response().Get(&resp.UnknownTags)
+	if !ok {
+		return nil, cmp.Or(err, registryspec.ErrDisabled)
+	}
+	return &r, nil
 }
 
 // RegistryTransport is an http.RoundTripper for the REST API of the built-in registry. The registry authorizes the
@@ -45,7 +56,7 @@ func (t RegistryTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 			return nil, err
 		}
 	}
-	described, err := Send(r.Context(), WithTimeout(t.Client, registryTimeout), registryspec.NewCall(req))
+	described, err := Send(r.Context(), WithTimeout(t.Client, registryTimeout), NewRegistryCall(req))
 	if err != nil {
 		return nil, err
 	}
@@ -65,31 +76,19 @@ func (t RegistryTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 // by the host that the broker advertises to the client. The port is the bound one, which a container
 // may publish under another number.
 func RegistryURL(ctx context.Context, broker kmsg.Requestor) (string, error) {
-	req := kmsg.NewPtrDescribeClusterRequest()
-	req.UnknownTags.Set(privatetag.SchemaRegistryURL, []byte{})
-	resp, err := Send(ctx, broker, req)
-	if err != nil {
-		return "", err
+	url, ok, err := CallExtension(ctx, broker, privatetag.SchemaRegistryURL, privatetag.Empty{})
+	if !ok {
+		return "", cmp.Or(err, registryspec.ErrDisabled)
 	}
-	if url, ok := registryspec.Tag(&resp.UnknownTags, privatetag.SchemaRegistryURL); ok {
-		return string(url), nil
-	}
-	return "", registryspec.ErrDisabled
+	return url, nil
 }
 
 // RegistryExcludedBrokers returns the brokers that cannot run the registry, such as those of Apache Kafka, and so must not
 // host its topic. It returns ErrDisabled if the cluster has no built-in registry.
 func RegistryExcludedBrokers(ctx context.Context, broker kmsg.Requestor) (ids []int32, err error) {
-	req := kmsg.NewPtrDescribeClusterRequest()
-	req.UnknownTags.Set(privatetag.SchemaRegistryExcluded, []byte{})
-	resp, err := Send(ctx, broker, req)
-	if err != nil {
-		return nil, err
-	}
-	value, ok := registryspec.Tag(&resp.UnknownTags, privatetag.SchemaRegistryExcluded)
+	ids, ok, err := CallExtension(ctx, broker, privatetag.SchemaRegistryExcluded, privatetag.Empty{})
 	if !ok {
-		return nil, registryspec.ErrDisabled
+		return nil, cmp.Or(err, registryspec.ErrDisabled)
 	}
-	err = json.Unmarshal(value, &ids)
-	return ids, err
+	return ids, nil
 }

@@ -140,7 +140,7 @@ func topicSamples() []sample {
 			key: kmsg.Produce, need: cluster(kmsg.ACLOperationAlterConfigs), with: []handlers.RequiredACL{topic(write)},
 			request: func() kmsg.Request {
 				req := produce(false).(*kmsg.ProduceRequest)
-				req.UnknownTags.Set(privatetag.RestoreAppend, mirrorspec.RestoreAppend{}.Encode())
+				privatetag.RestoreAppend.Request().Set(&req.UnknownTags, mirrorspec.RestoreAppend{})
 				return req
 			},
 		},
@@ -149,7 +149,7 @@ func topicSamples() []sample {
 			with: []handlers.RequiredACL{topic(read), aclOn(kmsg.ACLResourceTypeGroup)(read)},
 			request: func() kmsg.Request {
 				req := commitOffset(sampleGroup, 0)
-				req.UnknownTags.Set(privatetag.RestoreOffsets, []byte{})
+				privatetag.RestoreOffsets.Set(&req.UnknownTags)
 				return req
 			},
 		},
@@ -526,7 +526,7 @@ func clusterSamples() []sample {
 		{key: kmsg.DescribeCluster, need: cluster(kmsg.ACLOperationClusterAction), request: func() kmsg.Request {
 			call := registryspec.Request{Method: "GET", URI: "/subjects", Principal: "User:other", Forwarded: true}
 			req := &kmsg.DescribeClusterRequest{Version: 1, EndpointType: 1}
-			req.UnknownTags.Set(privatetag.SchemaRegistryCall, call.Encode())
+			privatetag.SchemaRegistryCall.Request().Set(&req.UnknownTags, call)
 			return req
 		}},
 	}

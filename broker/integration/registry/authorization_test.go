@@ -219,7 +219,7 @@ func TestACLsCannotBeEvaded(t *testing.T) {
 	// Only a node may name another principal, or send an internal request.
 	kafka := s.kafka(s.leader, "write").SeedBrokers()[0]
 	call := func(req *registryspec.Request) (*registryspec.Response, error) {
-		resp, err := registryspec.NewCall(req).RequestWith(t.Context(), kafka)
+		resp, err := kclient.NewRegistryCall(req).RequestWith(t.Context(), kafka)
 		require.NoError(t, err)
 		return kclient.ParseRegistryResponse(resp)
 	}

@@ -212,15 +212,12 @@ func setTopicConfigs(t *testing.T, c *kgo.Client, configs ...string) error {
 // registryProblems returns the messages of the registry's problems that a broker reports, by code.
 func registryProblems(t *testing.T, c *kgo.Client) map[health.Code]string {
 	t.Helper()
-	req := kmsg.NewPtrDescribeClusterRequest()
-	req.UnknownTags.Set(privatetag.HealthSnapshot, []byte(health.LocalSnapshot))
-	resp, err := kclient.Send(t.Context(), c.SeedBrokers()[0], req)
+	snapshot, ok, err := kclient.CallExtension(
+		t.Context(), c.SeedBrokers()[0], privatetag.HealthSnapshot, health.LocalSnapshot)
 	require.NoError(t, err)
-	data, _ := registryspec.Tag(&resp.UnknownTags, privatetag.HealthSnapshot)
-	var snapshot health.Snapshot
-	require.NoError(t, json.Unmarshal(data, &snapshot))
+	require.True(t, ok)
 	problems := map[health.Code]string{}
-	for _, p := range health.Evaluate(&snapshot).Problems {
+	for _, p := range health.Evaluate(snapshot).Problems {
 		if p.Code == health.RegistryDegraded || p.Code == health.RegistryUnavailable {
 			problems[p.Code] += p.Message
 		}

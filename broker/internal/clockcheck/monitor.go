@@ -5,7 +5,6 @@ package clockcheck
 
 import (
 	"context"
-	"encoding/binary"
 	"fmt"
 	"log/slog"
 	"sync"
@@ -188,19 +187,17 @@ func (m *Monitor) askPeer(ctx context.Context, client *protocol.Client) (offset 
 	req.Version = 3 // The first version with tagged fields.
 	req.ClientSoftwareName = "minikafka"
 	req.ClientSoftwareVersion = "0"
-	req.UnknownTags.Set(privatetag.WallClock, nil)
+	privatetag.WallClock.Request().Set(&req.UnknownTags, privatetag.Empty{})
 	sent := m.opts.Clock.Now()
 	resp, err := client.Do(ctx, req)
 	if err != nil {
 		return 0, false, err
 	}
 	received := m.opts.Clock.Now()
-	resp.(*kmsg.ApiVersionsResponse).UnknownTags.Each(func(key uint32, value []byte) {
-		if key == privatetag.WallClock && len(value) == 8 {
-			peerTime := time.UnixMilli(int64(binary.BigEndian.Uint64(value)))
-			offset = max(sent.Sub(peerTime), min(received.Sub(peerTime), 0))
-			found = true
-		}
-	})
-	return offset, found, nil
+	peerMs, found, _ := privatetag.WallClock.Response().Get(&resp.(*kmsg.ApiVersionsResponse).UnknownTags)
+	if !found {
+		return 0, false, nil
+	}
+	peerTime := time.UnixMilli(peerMs)
+	return max(sent.Sub(peerTime), min(received.Sub(peerTime), 0)), true, nil
 }

@@ -71,7 +71,7 @@ func (c *RegistryClient) Forward(
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", schemaregistry.ErrNotSent, err)
 	}
-	resp, err := conn.Do(ctx, registryspec.NewCall(req))
+	resp, err := conn.Do(ctx, kclient.NewRegistryCall(req))
 	switch {
 	case err != nil && !conn.isConnected:
 		return nil, fmt.Errorf("%w: %w", schemaregistry.ErrNotSent, err)

@@ -67,7 +67,7 @@ func (m *AssignmentsManager) sendBatch(
 	req := kmsg.NewPtrAssignReplicasToDirsRequest()
 	req.BrokerID = m.opts.NodeID
 	req.BrokerEpoch = epoch
-	req.UnknownTags.Set(privatetag.KnowsDegraded, nil)
+	privatetag.KnowsDegraded.Set(&req.UnknownTags)
 	for key, list := range partitions {
 		req.Directories = append(req.Directories, kmsg.AssignReplicasToDirsRequestDirectory{
 			ID:     key.directory,

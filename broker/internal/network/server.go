@@ -13,13 +13,13 @@ import (
 
 	"minikafka/config"
 	"minikafka/controller"
+	"minikafka/handlers"
 	"minikafka/internal/lib/clock"
 	"minikafka/internal/lib/loopback"
 	"minikafka/internal/lib/membudget"
 	"minikafka/internal/lib/vfs"
 	"minikafka/internal/server/metadata"
 	"minikafka/internal/server/security"
-	"minikafka/internal/spec/registryspec"
 )
 
 // Options configures a Server. All function and pointer fields are required.
@@ -75,11 +75,7 @@ func New(opts Options) *Server {
 	s.Broker.maxConnectionRate = func() int { return int(config.Get(opts.Config(), config.MaxConnectionCreationRate)) }
 	defaultLimit := s.Controller.frameLimit
 	s.Broker.frameLimit = func(key int16) int {
-		// The request can then carry a schema. See package registryspec.
-		if kmsg.Key(key) == kmsg.DescribeCluster && opts.Image().HasSchemaRegistry() {
-			return max(defaultLimit(key), registryspec.MaxFrameBytes)
-		}
-		return defaultLimit(key)
+		return max(defaultLimit(key), handlers.ExtensionFrameBytes(key, opts.Image))
 	}
 	s.Controller.frameLimit = func(key int16) int {
 		if kmsg.Key(key) == kmsg.Envelope {

@@ -3,7 +3,6 @@ package nodehealth
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
 	"net"
 	"slices"
@@ -116,17 +115,13 @@ func (m *Monitor) queryController(ctx context.Context, id int32, address string)
 	defer client.Close()
 	req := kmsg.NewPtrDescribeClusterRequest()
 	req.Version, req.EndpointType = 1, 2
-	req.UnknownTags.Set(privatetag.HealthSnapshot, []byte(health.LocalSnapshot))
+	privatetag.ControllerHealth.Request().Set(&req.UnknownTags, health.LocalSnapshot)
 	response, err := client.Do(ctx, req)
 	if err != nil {
 		return nil, err
 	}
 	// The error code is irrelevant. Apache Kafka rejects the request of a broker without Alter on the cluster.
-	response.(*kmsg.DescribeClusterResponse).UnknownTags.Each(func(tag uint32, value []byte) {
-		if tag == privatetag.HealthSnapshot {
-			err = json.Unmarshal(value, &n)
-		}
-	})
+	n, _, err = privatetag.ControllerHealth.Response().Get(&response.(*kmsg.DescribeClusterResponse).UnknownTags)
 	if err == nil && n != nil && n.ID != id {
 		err = fmt.Errorf("node %d responds at %s", n.ID, address)
 	}

@@ -3,7 +3,6 @@ package apply
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -257,18 +256,8 @@ func (r *snapshotReader) readBrokerAuthentication(ctx context.Context) error {
 }
 
 func (r *snapshotReader) readNodePrincipals(ctx context.Context, broker int32) error {
-	req := kmsg.NewPtrDescribeClusterRequest()
-	req.UnknownTags.Set(privatetag.NodePrincipals, []byte{})
-	resp, err := kclient.Send(ctx, kclient.RetryingBroker(r.client, broker), req)
-	if err != nil {
-		return err
-	}
-	var principals map[string]bool
-	resp.UnknownTags.Each(func(tag uint32, value []byte) {
-		if tag == privatetag.NodePrincipals {
-			err = json.Unmarshal(value, &principals)
-		}
-	})
+	to := kclient.RetryingBroker(r.client, broker)
+	principals, _, err := kclient.CallExtension(ctx, to, privatetag.NodePrincipals, privatetag.Empty{})
 	for principal, isUsed := range principals {
 		r.nodePrincipals[principal] = r.nodePrincipals[principal] || isUsed
 	}

@@ -1,7 +1,6 @@
 package balance
 
 import (
-	"encoding/json"
 	"maps"
 	"slices"
 	"time"
@@ -10,7 +9,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/internal/admin/balance/planner"
-	"minikafka/internal/spec/diskusage"
 	"minikafka/internal/spec/privatetag"
 )
 
@@ -42,12 +40,10 @@ type retainedLogs struct {
 
 // addLogDir adds a directory of a DescribeLogDirs response to b and to the observation.
 func (o *observation) addLogDir(b *planner.Broker, d *kmsg.DescribeLogDirsResponseDir) {
-	var usage diskusage.Dir
-	d.UnknownTags.Each(func(tag uint32, value []byte) {
-		if tag == privatetag.DiskUsage && json.Unmarshal(value, &usage) == nil {
-			o.reportsUsage[b.ID] = true
-		}
-	})
+	usage, ok, _ := privatetag.DiskUsage.Response().Get(&d.UnknownTags)
+	if ok {
+		o.reportsUsage[b.ID] = true
+	}
 	if usage.RetainedBytes > 0 && usage.Volume != "" {
 		o.retained = append(o.retained, retainedLogs{dirKey{b.ID, d.Dir}, usage.Volume, usage.RetainedBytes})
 	}

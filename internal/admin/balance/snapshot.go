@@ -247,7 +247,7 @@ func (c *collector) describeLogDirs(ctx context.Context, o *observation) error {
 	responses, errs := kclient.EachBroker(ctx, c.client, o.unfencedIDs(), requestTimeout,
 		func(ctx context.Context, _ int32, broker kmsg.Requestor) (*kmsg.DescribeLogDirsResponse, error) {
 			req := kmsg.NewPtrDescribeLogDirsRequest()
-			req.UnknownTags.Set(privatetag.DiskUsage, []byte{})
+			privatetag.DiskUsage.Request().Set(&req.UnknownTags, privatetag.Empty{})
 			return kclient.Send(ctx, broker, req)
 		})
 	for i := range o.Brokers {

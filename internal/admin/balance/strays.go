@@ -2,7 +2,6 @@ package balance
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -98,26 +97,19 @@ func DeleteStrayLogs(ctx context.Context, client *kgo.Client, logs []StrayLog) e
 }
 
 func deleteStrayLogs(ctx context.Context, broker kmsg.Requestor, paths []string) error {
-	value, err := json.Marshal(paths)
-	if err != nil {
-		return err
-	}
 	req := kmsg.NewPtrAlterReplicaLogDirsRequest()
-	req.UnknownTags.Set(privatetag.DeleteStrayLogs, value)
+	privatetag.DeleteStrayLogs.Request().Set(&req.UnknownTags, paths)
 	resp, err := kclient.Send(ctx, broker, req)
 	if err != nil {
 		return err
 	}
-	err = errors.New("the broker does not support that")
-	resp.UnknownTags.Each(func(tag uint32, failure []byte) {
-		if tag != privatetag.DeleteStrayLogs {
-			return
-		}
-		if err = nil; len(failure) > 0 {
-			err = errors.New(string(failure))
-		}
-	})
-	return err
+	switch failure, ok, _ := privatetag.DeleteStrayLogs.Response().Get(&resp.UnknownTags); {
+	case !ok:
+		return errors.New("the broker does not support that")
+	case failure != "":
+		return errors.New(failure)
+	}
+	return nil
 }
 
 // findRedundantStrays classifies the observation's stray logs. Missing evidence keeps a log.

@@ -46,7 +46,7 @@ func withSchemas(steps []string) []string {
 }
 
 func (s *modelSite) callRegistry(ctx context.Context, method, uri, body string) (*registryspec.Response, error) {
-	req := registryspec.NewCall(&registryspec.Request{Method: method, URI: uri, Body: []byte(body)})
+	req := kclient.NewRegistryCall(&registryspec.Request{Method: method, URI: uri, Body: []byte(body)})
 	resp, err := req.RequestWith(ctx, s.local.client)
 	if err != nil {
 		return nil, err

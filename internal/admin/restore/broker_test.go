@@ -261,7 +261,7 @@ func TestMalformedRestoreTagIsRejected(t *testing.T) {
 		req := kmsg.NewPtrProduceRequest()
 		req.Topics = []kmsg.ProduceRequestTopic{{TopicID: m.ID, Partitions: slices.Repeat(
 			[]kmsg.ProduceRequestTopicPartition{{Records: newTestLog(0).plain(1, 1).data}}, c.partitions)}}
-		req.UnknownTags.Set(privatetag.RestoreAppend, c.tag)
+		req.UnknownTags.Set(uint32(privatetag.RestoreAppend), c.tag)
 		resp, err := req.RequestWith(s.ctx, s.client.SeedBrokers()[0])
 		require.NoError(t, err)
 		require.Equal(t, c.want.Code, resp.Topics[0].Partitions[0].ErrorCode)

@@ -110,13 +110,12 @@ func (t *target) sendTo(
 		Topic: t.name, TopicID: t.id,
 		Partitions: []kmsg.ProduceRequestTopicPartition{{Partition: partition, Records: batches}},
 	}}
-	req.UnknownTags.Set(privatetag.RestoreAppend, tag.Encode())
+	privatetag.RestoreAppend.Request().Set(&req.UnknownTags, tag)
 	resp, err := kclient.Send(ctx, kclient.WithTimeout(t.cluster.client.Broker(int(leader)), appendTimeout), req)
 	if err != nil {
 		return 0, err
 	}
-	isHandled := false
-	resp.UnknownTags.Each(func(key uint32, _ []byte) { isHandled = isHandled || key == privatetag.RestoreAppend })
+	isHandled := privatetag.RestoreAppend.Response().IsSet(&resp.UnknownTags)
 	if !isHandled || len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
 		return 0, fmt.Errorf("%w: broker %d does not support restores, or the client does not use acks=all",
 			errInvalidResponse, leader)

@@ -247,7 +247,7 @@ func (t *target) commitOffsets(ctx context.Context, g Group) error {
 	}
 	req := kmsg.NewPtrOffsetCommitRequest()
 	req.Group, req.Topics = g.Name, []kmsg.OffsetCommitRequestTopic{entry}
-	req.UnknownTags.Set(privatetag.RestoreOffsets, []byte{})
+	privatetag.RestoreOffsets.Set(&req.UnknownTags)
 	resp, err := kclient.Send(ctx, t.cluster.client, req)
 	if err != nil {
 		return err
@@ -272,7 +272,7 @@ func (t *target) alterShareOffsets(ctx context.Context, g Group) error {
 	}
 	req := kmsg.NewPtrAlterShareGroupOffsetsRequest()
 	req.GroupID, req.Topics = g.Name, []kmsg.AlterShareGroupOffsetsRequestTopic{entry}
-	req.UnknownTags.Set(privatetag.RestoreOffsets, []byte{})
+	privatetag.RestoreOffsets.Set(&req.UnknownTags)
 	resp, err := kclient.Send(ctx, kclient.WithTimeout(t.cluster.client, appendTimeout), req)
 	if err != nil {
 		return err

@@ -1,8 +1,8 @@
 package undelete
 
 import (
+	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -46,24 +46,15 @@ func send(
 }
 
 func parseResponse(tags *kmsg.Tags) (resp *deletedtopic.Response, batches []byte, err error) {
-	resp, err = new(deletedtopic.Response), errUnsupported
-	tags.Each(func(tag uint32, value []byte) {
-		switch tag {
-		case privatetag.DeletedTopics:
-			err = json.Unmarshal(value, resp)
-		case privatetag.DeletedRecords:
-			batches = value
-		}
-	})
-	if err == nil {
-		err = kclient.ResponseError(resp.ErrorCode, &resp.ErrorMessage)
+	if resp, _, err = privatetag.DeletedTopics.Response().Get(tags); resp == nil {
+		return new(deletedtopic.Response), nil, cmp.Or(err, errUnsupported)
 	}
-	return resp, batches, err
+	batches, _, _ = privatetag.DeletedRecords.Get(tags)
+	return resp, batches, kclient.ResponseError(resp.ErrorCode, &resp.ErrorMessage)
 }
 
 func newTags(req deletedtopic.Request) (tags kmsg.Tags) {
-	value, _ := json.Marshal(req) // The type has no field that can fail to encode.
-	tags.Set(privatetag.DeletedTopics, value)
+	privatetag.DeletedTopics.Request().Set(&tags, req)
 	return tags
 }
 

@@ -3,7 +3,6 @@ package undelete
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
 	"maps"
 	"slices"
@@ -146,7 +145,7 @@ func describeDirs(
 	}
 	// A nil list would describe every topic.
 	req := &kmsg.DescribeLogDirsRequest{Topics: append([]kmsg.DescribeLogDirsRequestTopic{}, targets...)}
-	req.UnknownTags.Set(privatetag.DiskUsage, []byte{})
+	privatetag.DiskUsage.Request().Set(&req.UnknownTags, privatetag.Empty{})
 	responses, _ := kclient.EachBroker(ctx, client, unfenced(brokers), brokerTimeout,
 		func(ctx context.Context, _ int32, broker kmsg.Requestor) (*kmsg.DescribeLogDirsResponse, error) {
 			return kclient.Send(ctx, broker, req)
@@ -163,11 +162,8 @@ func describeDirs(
 
 func newLogDir(broker int32, d *kmsg.DescribeLogDirsResponseDir) logDir {
 	dir := logDir{broker: broker, path: d.Dir, totalBytes: d.TotalBytes, usableBytes: d.UsableBytes}
-	d.UnknownTags.Each(func(tag uint32, value []byte) {
-		if tag == privatetag.DiskUsage {
-			_ = json.Unmarshal(value, &dir.usage) // Without it, the directory counts as a volume of its own.
-		}
-	})
+	// Without the tag, the directory counts as a volume of its own.
+	dir.usage, _, _ = privatetag.DiskUsage.Response().Get(&d.UnknownTags)
 	for _, t := range d.Topics {
 		for _, p := range t.Partitions {
 			dir.copiedBytes += p.Size

@@ -3,7 +3,6 @@ package server
 import (
 	"context"
 	"crypto/tls"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net"
@@ -169,22 +168,20 @@ func checkGroupsCanWork(ctx context.Context, v *config.Values, l config.Listener
 	client := protocol.Client{ID: "health", Address: dialAddress(l)}
 	defer client.Close()
 	req := kmsg.NewPtrDescribeClusterRequest()
-	req.UnknownTags.Set(privatetag.HealthSnapshot, []byte(health.LocalSnapshot))
+	privatetag.HealthSnapshot.Request().Set(&req.UnknownTags, health.LocalSnapshot)
 	resp, err := client.Do(ctx, req)
 	if err != nil {
 		return nil // The broker has just responded, and being busy is no reason for a warning.
 	}
-	resp.(*kmsg.DescribeClusterResponse).UnknownTags.Each(func(tag uint32, value []byte) {
-		var s health.Snapshot
-		if tag != privatetag.HealthSnapshot || json.Unmarshal(value, &s) != nil || len(s.Nodes) != 1 {
-			return
+	s, _, _ := privatetag.HealthSnapshot.Response().Get(&resp.(*kmsg.DescribeClusterResponse).UnknownTags)
+	if s == nil || len(s.Nodes) != 1 {
+		return nil
+	}
+	for _, t := range s.Nodes[0].UncreatedTopics {
+		if t.Topic == topics.ConsumerOffsets {
+			problem = fmt.Errorf("cannot create %s: %s; see minikafka cluster health", t.Topic, t.Error)
 		}
-		for _, t := range s.Nodes[0].UncreatedTopics {
-			if t.Topic == topics.ConsumerOffsets {
-				problem = fmt.Errorf("cannot create %s: %s; see minikafka cluster health", t.Topic, t.Error)
-			}
-		}
-	})
+	}
 	return problem
 }
 

@@ -18,8 +18,8 @@ import (
 func TestControllerIgnoresLogsOnlyAccordingToLastResponse(t *testing.T) {
 	require.False(t, NewMachine(kmsg.NewBrokerRegistrationRequest(), time.Second).ControllerIgnoresLogs())
 	compares := new(kmsg.BrokerHeartbeatResponse)
-	compares.UnknownTags.Set(privatetag.ComparesLogs, nil)
-	compares.UnknownTags.Set(privatetag.AppliedOffset, make([]byte, 8))
+	privatetag.ComparesLogs.Set(&compares.UnknownTags)
+	compares.UnknownTags.Set(uint32(privatetag.AppliedOffset), make([]byte, 8))
 	for name, c := range map[string]struct {
 		resp kmsg.Response
 		err  error

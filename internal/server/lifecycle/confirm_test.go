@@ -36,7 +36,7 @@ func (c *offsetController) Request(ctx context.Context, req kmsg.Request) (kmsg.
 	resp := req.ResponseKind()
 	if heartbeat, ok := resp.(*kmsg.BrokerHeartbeatResponse); ok {
 		heartbeat.IsFenced = false
-		heartbeat.UnknownTags.Set(privatetag.AppliedOffset, []byte{7: byte(c.committed.Load())})
+		heartbeat.UnknownTags.Set(uint32(privatetag.AppliedOffset), []byte{7: byte(c.committed.Load())})
 	} else {
 		resp.(*kmsg.BrokerRegistrationResponse).BrokerEpoch = 0
 	}

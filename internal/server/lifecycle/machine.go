@@ -210,7 +210,7 @@ func (m *Machine) NextRequest() kmsg.Request {
 	req.CurrentMetadataOffset = m.offset
 	req.WantFence = !m.ready && !m.stopping || m.metadataStalled
 	req.WantShutdown = m.stopping
-	req.UnknownTags.Set(privatetag.ReplicaReport, m.report.Encode())
+	privatetag.ReplicaReport.Set(&req.UnknownTags, m.report.Encode())
 	for _, d := range m.offline {
 		req.OfflineLogDirs = append(req.OfflineLogDirs, d)
 	}
@@ -276,8 +276,7 @@ func (m *Machine) handleHeartbeatResponse(now time.Time, r *kmsg.BrokerHeartbeat
 	}
 	m.caughtUp = m.caughtUp || r.IsCaughtUp
 	m.fenced = r.IsFenced
-	m.ignoresLogs = true
-	r.UnknownTags.Each(func(tag uint32, _ []byte) { m.ignoresLogs = m.ignoresLogs && tag != privatetag.ComparesLogs })
+	m.ignoresLogs = !privatetag.ComparesLogs.IsSet(&r.UnknownTags)
 	m.due = now.Add(m.interval)
 	switch {
 	case r.ShouldShutdown:

@@ -1,8 +1,6 @@
 package sharecoord
 
 import (
-	"encoding/binary"
-
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -252,24 +250,22 @@ func DecodeResponses(group string, resp kmsg.Response) map[Key]Response {
 // encodeTags returns the fields that Kafka's messages lack.
 func (s *State) encodeTags() (tags kmsg.Tags) {
 	if s.EpochLimit > 0 {
-		tags.Set(privatetag.ShareEpochLimit, binary.BigEndian.AppendUint32(nil, uint32(s.EpochLimit)))
+		privatetag.ShareEpochLimit.Set(&tags, s.EpochLimit)
 	}
 	if s.TruncateAt != nil {
-		tags.Set(privatetag.ShareTruncation, binary.BigEndian.AppendUint64(nil, uint64(*s.TruncateAt)))
+		privatetag.ShareTruncation.Set(&tags, *s.TruncateAt)
 	}
 	return tags
 }
 
 // withTags returns s with the fields of encodeTags. It ignores malformed tags, as Kafka does.
 func (s State) withTags(tags *kmsg.Tags) State {
-	tags.Each(func(tag uint32, value []byte) {
-		switch {
-		case tag == privatetag.ShareEpochLimit && len(value) == 4:
-			s.EpochLimit = max(int32(binary.BigEndian.Uint32(value)), 0)
-		case tag == privatetag.ShareTruncation && len(value) == 8:
-			s.TruncateAt = new(int64(binary.BigEndian.Uint64(value)))
-		}
-	})
+	if limit, ok, _ := privatetag.ShareEpochLimit.Get(tags); ok {
+		s.EpochLimit = max(limit, 0)
+	}
+	if offset, ok, _ := privatetag.ShareTruncation.Get(tags); ok {
+		s.TruncateAt = new(offset)
+	}
 	return s
 }
 

@@ -83,7 +83,7 @@ func encodeRecord(recordType int16, k Key, v *recordValue) coordinator.Record {
 		appendTag(0, v.DeliveryCompleteCount)
 	}
 	if v.EpochLimit > 0 {
-		appendTag(privatetag.ShareEpochLimit, v.EpochLimit)
+		appendTag(uint64(privatetag.ShareEpochLimit), v.EpochLimit)
 	}
 	return coordinator.Record{Key: encodeKey(recordType, k), Value: b}
 }
@@ -112,7 +112,7 @@ func decodeValue(recordType int16, b []byte) (v recordValue, err error) {
 		switch tag {
 		case 0:
 			v.DeliveryCompleteCount = field.Int32()
-		case privatetag.ShareEpochLimit:
+		case uint64(privatetag.ShareEpochLimit):
 			v.EpochLimit = max(field.Int32(), 0)
 		default:
 			field.Skip()

@@ -142,15 +142,16 @@ func (a RestoreAppend) Encode() []byte {
 	return append(data, 0)
 }
 
-// ParseRestoreAppend reverses RestoreAppend.Encode. ok is false if data is malformed.
-func ParseRestoreAppend(data []byte) (a RestoreAppend, ok bool) {
+// Decode reverses Encode.
+func (a *RestoreAppend) Decode(data []byte) error {
 	if len(data) != restoreAppendBytes || data[restoreAppendBytes-1] > 1 {
-		return a, false
+		return errors.New("malformed header of a restore's append")
 	}
-	return RestoreAppend{
+	*a = RestoreAppend{
 		TopicID:   TopicID(data),
 		StartedMs: int64(binary.BigEndian.Uint64(data[len(a.TopicID):])),
 		From:      int64(binary.BigEndian.Uint64(data[len(a.TopicID)+8:])),
 		Final:     data[restoreAppendBytes-1] == 1,
-	}, true
+	}
+	return nil
 }

@@ -10,10 +10,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-
-	"github.com/twmb/franz-go/pkg/kmsg"
-
-	"minikafka/internal/spec/privatetag"
 )
 
 const (
@@ -91,40 +87,16 @@ func decode(data []byte, header any) (body []byte, err error) {
 	return bytes.Clone(body), json.Unmarshal(line, header)
 }
 
-// ParseRequest reverses Request.Encode. The result does not reference data.
-func ParseRequest(data []byte) (r *Request, err error) {
-	r = new(Request)
+// Decode reverses Encode. The result does not reference data.
+func (r *Request) Decode(data []byte) (err error) {
 	r.Body, err = decode(data, r)
-	return r, err
+	return err
 }
 
-// NewCall returns the Kafka request that carries r.
-func NewCall(r *Request) *kmsg.DescribeClusterRequest {
-	req := kmsg.NewPtrDescribeClusterRequest()
-	req.UnknownTags.Set(privatetag.SchemaRegistryCall, r.Encode())
-	return req
-}
-
-// ParseResponse returns the registry's response in the response to NewCall. It returns ErrDisabled if there
-// is none. The caller checks the error code of resp. The result does not reference resp.
-func ParseResponse(resp *kmsg.DescribeClusterResponse) (r *Response, err error) {
-	data, ok := Tag(&resp.UnknownTags, privatetag.SchemaRegistryCall)
-	if !ok {
-		return nil, ErrDisabled
-	}
-	r = new(Response)
+// Decode reverses Encode. The result does not reference data.
+func (r *Response) Decode(data []byte) (err error) {
 	if r.Body, err = decode(data, r); err != nil {
-		return nil, fmt.Errorf("invalid response of the schema registry: %w", err)
+		return fmt.Errorf("invalid response of the schema registry: %w", err)
 	}
-	return r, nil
-}
-
-// Tag returns the value of a tagged field, and whether it is present.
-func Tag(tags *kmsg.Tags, tag uint32) (value []byte, ok bool) {
-	tags.Each(func(t uint32, v []byte) {
-		if t == tag {
-			value, ok = v, true
-		}
-	})
-	return value, ok
+	return nil
 }

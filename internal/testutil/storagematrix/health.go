@@ -1,8 +1,8 @@
 package storagematrix
 
 import (
+	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/internal/kclient"
 	"minikafka/internal/spec/health"
 	"minikafka/internal/spec/privatetag"
 )
@@ -23,23 +24,11 @@ func Health(ctx context.Context, addr string) (*health.Report, error) {
 		return nil, err
 	}
 	defer client.Close()
-	req := kmsg.NewPtrDescribeClusterRequest()
-	req.UnknownTags.Set(privatetag.HealthSnapshot, nil)
-	resp, err := req.RequestWith(ctx, client.SeedBrokers()[0])
-	if err != nil {
-		return nil, err
+	snapshot, _, err := kclient.CallExtension(ctx, client.SeedBrokers()[0], privatetag.HealthSnapshot, "")
+	if snapshot == nil {
+		return nil, cmp.Or(err, errors.New("the response has no health snapshot"))
 	}
-	var snapshot health.Snapshot
-	err = errors.New("the response has no health snapshot")
-	resp.UnknownTags.Each(func(tag uint32, value []byte) {
-		if tag == privatetag.HealthSnapshot {
-			err = json.Unmarshal(value, &snapshot)
-		}
-	})
-	if err != nil {
-		return nil, err
-	}
-	return health.Evaluate(&snapshot), nil
+	return health.Evaluate(snapshot), nil
 }
 
 // awaitHealthy fails if a node keeps reporting a problem, such as records that it had to set aside.

@@ -22,7 +22,7 @@ func schemaOf(subject string) string {
 
 // callRegistry returns the registry's response if its status is 200 or 404.
 func callRegistry(ctx context.Context, client *kgo.Client, req *registryspec.Request) (*registryspec.Response, error) {
-	described, err := registryspec.NewCall(req).RequestWith(ctx, client)
+	described, err := kclient.NewRegistryCall(req).RequestWith(ctx, client)
 	if err != nil {
 		return nil, err
 	}

@@ -1,0 +1,93 @@
+package handlers
+
+import (
+	"context"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/internal/server/metadata"
+	"minikafka/internal/spec/deletedtopic"
+	"minikafka/internal/spec/health"
+	"minikafka/internal/spec/history"
+	"minikafka/internal/spec/privatetag"
+	"minikafka/internal/spec/registryspec"
+)
+
+// ExtensionSources holds the components that only extensions use. A controller listener needs only LocalHealth.
+type ExtensionSources struct {
+	// HealthSnapshot returns this node's view of the cluster's health. It waits for the active
+	// controller only until ctx is done, and queries the dedicated controllers if withControllers is true.
+	HealthSnapshot func(ctx context.Context, withControllers bool) *health.Snapshot
+	// LocalHealth returns a controller's own faults, or nil while it starts.
+	LocalHealth func() *health.Node
+	// History returns the broker's recent samples or events.
+	History func(history.Query) *history.Result
+	// SchemaRegistryURL returns the base URL of this broker's REST API, or "".
+	SchemaRegistryURL func(wildcardHost string) string
+}
+
+// extensions lists the administrative extensions, in the order in which they are served.
+var extensions = []extension{
+	{
+		api: kmsg.ApiVersions, handler: serveTag(privatetag.WallClock, serveWallClock),
+		acl: noExtensionACL(), maxBytes: anySize, listeners: allListeners,
+	},
+	{
+		api: kmsg.DescribeCluster, handler: serveTag(privatetag.History, serveHistory),
+		acl: clusterACL(opDescribe), maxBytes: 64 << 10, // It allows for the longest group ID.
+	},
+	{
+		api: kmsg.DescribeCluster, handler: serveTag(privatetag.ExemptsAdding, serveExemptsAdding),
+		acl: noExtensionACL(), maxBytes: anySize,
+	},
+	{
+		api: kmsg.DescribeCluster, handler: serveTag(privatetag.NodePrincipals, serveNodePrincipals),
+		acl: customACL(authorizeNodePrincipals, opDescribe, opAlter), maxBytes: anySize, reject: omitResponseTag,
+	},
+	{
+		// Every principal may list its groups and transactions, and must know if that list is complete.
+		api: kmsg.DescribeCluster, handler: serveTag(privatetag.OfflineCoordinators, serveOfflineCoordinators),
+		acl: noExtensionACL(), maxBytes: anySize,
+	},
+	{
+		// The snapshot names topics, as DescribeLogDirs does with the same permission.
+		api: kmsg.DescribeCluster, handler: serveTag(privatetag.HealthSnapshot, serveHealthSnapshot),
+		acl: clusterACL(opDescribe), maxBytes: anySize, reject: omitResponseTag, isAsync: true,
+	},
+	{
+		api: kmsg.DescribeCluster, handler: serveTag(privatetag.ControllerHealth, serveControllerHealth),
+		acl: apiClusterACL(opAlter, opClusterAction), maxBytes: anySize, listeners: controllerListeners,
+	},
+	{
+		api: kmsg.DescribeCluster, handler: serveTag(privatetag.SchemaRegistryCall, serveRegistryCall),
+		acl: customACL(authorizeRegistryCall, opClusterAction), isEnabled: (*metadata.Image).HasSchemaRegistry,
+		maxBytes: registryspec.MaxFrameBytes, raisesFrameLimit: true, isExclusive: true, isAsync: true,
+	},
+	{
+		api: kmsg.DescribeCluster, handler: serveTag(privatetag.SchemaRegistryURL, serveRegistryURL),
+		acl: noExtensionACL(), maxBytes: anySize, isEnabled: (*metadata.Image).HasSchemaRegistry,
+	},
+	{
+		api: kmsg.DescribeCluster, handler: serveTag(privatetag.SchemaRegistryExcluded, serveRegistryExcluded),
+		acl: noExtensionACL(), maxBytes: anySize, isEnabled: (*metadata.Image).HasSchemaRegistry,
+	},
+	{
+		api: kmsg.AlterReplicaLogDirs, handler: serveTag(privatetag.DeleteStrayLogs, serveStrayDeletion),
+		acl: apiClusterACL(opAlter), maxBytes: 1 << 20, reject: rejectStrayDeletion,
+	},
+	{
+		api: kmsg.DescribeLogDirs, handler: serveTag(privatetag.DeletedTopics, serveRetainedListing),
+		acl: apiClusterACL(opDescribe), maxBytes: deletedtopic.MaxRequestBytes,
+		reject: rejectUndelete, isExclusive: true, isAsync: true,
+	},
+	{
+		api: kmsg.AlterReplicaLogDirs, handler: serveTag(privatetag.DeletedTopics, serveUndelete),
+		acl: customACL(authorizeUndelete, opAlter), maxBytes: deletedtopic.MaxRequestBytes,
+		reject: rejectUndelete, isExclusive: true, isAsync: true,
+	},
+	{
+		api: kmsg.DeleteTopics, handler: serveTag(privatetag.DeletedTopics, serveRetainedRemoval),
+		acl: customACL(authorizeRetainedRemoval, opDelete), maxBytes: deletedtopic.MaxRequestBytes,
+		reject: rejectUndelete, isExclusive: true, isAsync: true, listeners: allListeners,
+	},
+}
