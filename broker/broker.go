@@ -396,7 +396,6 @@ func (b *Broker) startBrokerRole(ctx context.Context) error {
 		ConfirmMetadata:   b.lifecycle.Load().ConfirmMetadata,
 		AwaitCordonedDirs: b.lifecycle.Load().AwaitCordonedDirs,
 		MetadataStalled:   b.lifecycle.Load().MetadataStalled,
-		MirrorStatus:      b.mirrors.Status,
 		Partitions:        b.partitions,
 		Store:             b.store,
 		Controller:        b.network.Broker.WrapController(b.cluster),
@@ -415,6 +414,7 @@ func (b *Broker) startBrokerRole(ctx context.Context) error {
 		Sources: handlers.ExtensionSources{
 			HealthSnapshot:    b.health.ClientSnapshot,
 			History:           b.history.Query,
+			MirrorStatus:      b.mirrors.Status,
 			SchemaRegistryURL: b.registryHTTP.URL,
 		},
 	}

@@ -14,7 +14,6 @@ import (
 
 	"minikafka/config"
 	"minikafka/internal/server/metadata"
-	"minikafka/internal/spec/mirrorspec"
 )
 
 // This file implements IncrementalAlterConfigs v0-v1 and AlterConfigs v0-v2. Like Kafka, the broker
@@ -283,9 +282,6 @@ func (h *Handlers) validateBrokerAlteration(caller *Request, a configAlteration)
 		if touched = append(touched, c.key); c.op != kmsg.IncrementalAlterConfigOpDelete {
 			set[c.key] = props[c.key]
 		}
-	}
-	if _, ok := set[mirrorspec.StatusKey]; ok {
-		return invalidRequest("Cannot update these configs dynamically: [" + mirrorspec.StatusKey + "]")
 	}
 	if err := checkCordonSupported(h.Image(), set); err != nil {
 		return err

@@ -55,6 +55,7 @@ func extensionSamples() map[extensionID]extensionSample {
 		cluster(uint32(privatetag.SchemaRegistryCall)):     {`{"forwarded":true}` + "\n", denied, invalid},
 		cluster(uint32(privatetag.SchemaRegistryURL)):      public,
 		cluster(uint32(privatetag.SchemaRegistryExcluded)): public,
+		cluster(uint32(privatetag.MirrorStatus)):           {"", denied, outcomeServed},
 
 		{kmsg.DescribeCluster, uint32(privatetag.ControllerHealth), true}: {"", denied, outcomeServed},
 		{api: kmsg.AlterReplicaLogDirs, tag: uint32(privatetag.DeleteStrayLogs)}: {

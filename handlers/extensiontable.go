@@ -9,6 +9,7 @@ import (
 	"minikafka/internal/spec/deletedtopic"
 	"minikafka/internal/spec/health"
 	"minikafka/internal/spec/history"
+	"minikafka/internal/spec/mirrorspec"
 	"minikafka/internal/spec/privatetag"
 	"minikafka/internal/spec/registryspec"
 )
@@ -22,6 +23,8 @@ type ExtensionSources struct {
 	LocalHealth func() *health.Node
 	// History returns the broker's recent samples or events.
 	History func(history.Query) *history.Result
+	// MirrorStatus returns the status of the read-only partitions that this broker leads.
+	MirrorStatus func() mirrorspec.Status
 	// SchemaRegistryURL returns the base URL of this broker's REST API, or "".
 	SchemaRegistryURL func(wildcardHost string) string
 }
@@ -70,6 +73,10 @@ var extensions = []extension{
 	{
 		api: kmsg.DescribeCluster, handler: serveTag(privatetag.SchemaRegistryExcluded, serveRegistryExcluded),
 		acl: noExtensionACL(), maxBytes: anySize, isEnabled: (*metadata.Image).HasSchemaRegistry,
+	},
+	{
+		api: kmsg.DescribeCluster, handler: serveTag(privatetag.MirrorStatus, serveMirrorStatus),
+		acl: clusterACL(opDescribeConfigs), maxBytes: anySize,
 	},
 	{
 		api: kmsg.AlterReplicaLogDirs, handler: serveTag(privatetag.DeleteStrayLogs, serveStrayDeletion),

@@ -18,7 +18,6 @@ import (
 	"minikafka/internal/server/sharecoord/sharefetch"
 	"minikafka/internal/server/telemetry"
 	"minikafka/internal/server/txncoord"
-	"minikafka/internal/spec/mirrorspec"
 	"minikafka/logstore"
 	"minikafka/replication"
 )
@@ -110,12 +109,9 @@ type Handlers struct {
 	AwaitCordonedDirs func(context.Context)
 	// MetadataStalled reports whether a stalled disk keeps Image from advancing. It may be nil.
 	MetadataStalled func() bool
-	// MirrorStatus returns the status of the read-only partitions that this broker leads. It may be
-	// nil.
-	MirrorStatus   func() mirrorspec.Status
-	SchemaRegistry SchemaRegistry     // It may be nil.
-	Telemetry      *telemetry.Manager // Nil on a controller listener.
-	Sources        ExtensionSources
+	SchemaRegistry  SchemaRegistry     // It may be nil.
+	Telemetry       *telemetry.Manager // Nil on a controller listener.
+	Sources         ExtensionSources
 	// RunAsync runs completion checks of delayed operations without blocking the caller. If nil,
 	// each runs on a new goroutine.
 	RunAsync func(func())

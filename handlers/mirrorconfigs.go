@@ -2,7 +2,6 @@ package handlers
 
 import (
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -12,6 +11,7 @@ import (
 	"minikafka/controller/fsm"
 	"minikafka/internal/server/metadata"
 	"minikafka/internal/spec/mirrorspec"
+	"minikafka/internal/spec/privatetag"
 	"minikafka/protocol"
 	"minikafka/replication"
 )
@@ -83,17 +83,10 @@ func (h *Handlers) describeMirrorConfigs(r *kmsg.DescribeConfigsRequestResource)
 		return config.DescribeMirrorConfigs(config.TopicScope, h.Image().Configs(resource), r.ConfigNames)
 	case resource == metadata.Resource{Type: metadata.ResourceBroker}:
 		return config.DescribeMirrorConfigs(config.BrokerScope, h.Image().Configs(resource), r.ConfigNames)
-	case resource == metadata.Resource{Type: metadata.ResourceBroker, Name: strconv.Itoa(int(h.NodeID))}:
-		if h.MirrorStatus != nil && slices.Contains(r.ConfigNames, mirrorspec.StatusKey) {
-			status := h.MirrorStatus().Encode()
-			return []config.Entry{{
-				Name:     mirrorspec.StatusKey,
-				Value:    &status,
-				Type:     config.String,
-				Source:   config.DefaultSource,
-				ReadOnly: true,
-			}}
-		}
 	}
 	return nil
+}
+
+func serveMirrorStatus(c *extensionCall, _ privatetag.Empty) (mirrorspec.Status, bool) {
+	return c.h.Sources.MirrorStatus(), true
 }

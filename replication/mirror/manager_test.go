@@ -323,7 +323,7 @@ func TestInvalidConfigKeepsTopicReadOnly(t *testing.T) {
 		h.run(time.Second)
 		require.Equal(t, mirrorspec.InvalidConfig, h.partitionStatus(0).Failure, name)
 		require.Empty(t, h.requests, name)
-		require.NotContains(t, h.Status().Encode()+h.logs.String(), "hunter2")
+		require.NotContains(t, fmt.Sprint(h.Status())+h.logs.String(), "hunter2")
 		_, err := h.replicas.Partition("t", 0).Append(replication.AppendRequest{Batch: source.batches[0]})
 		require.ErrorIs(t, err, replication.ErrReadOnly, name)
 	}

@@ -523,6 +523,11 @@ func clusterSamples() []sample {
 		}, hidden: func(resp kmsg.Response) bool {
 			return resp.(*kmsg.DescribeClusterResponse).ClusterAuthorizedOperations == 0
 		}},
+		{key: kmsg.DescribeCluster, need: cluster(kmsg.ACLOperationDescribeConfigs), request: func() kmsg.Request {
+			req := &kmsg.DescribeClusterRequest{Version: 1, EndpointType: 1}
+			privatetag.MirrorStatus.Request().Set(&req.UnknownTags, privatetag.Empty{})
+			return req
+		}},
 		{key: kmsg.DescribeCluster, need: cluster(kmsg.ACLOperationClusterAction), request: func() kmsg.Request {
 			call := registryspec.Request{Method: "GET", URI: "/subjects", Principal: "User:other", Forwarded: true}
 			req := &kmsg.DescribeClusterRequest{Version: 1, EndpointType: 1}

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"encoding/json"
 	"os"
 	"path/filepath"
 	"testing"
@@ -10,9 +11,10 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/internal/kclient"
 	"minikafka/internal/spec/mirrorspec"
+	"minikafka/internal/spec/privatetag"
 )
 
 func TestMirrorAuthenticatesToSourceOverSASLSSL(t *testing.T) {
@@ -48,18 +50,13 @@ func TestMirrorAuthenticatesToSourceOverSASLSSL(t *testing.T) {
 		require.NoError(t, resp[0].Err)
 	}
 	awaitStatus := func(want string) {
-		req := &kmsg.DescribeConfigsRequest{Resources: []kmsg.DescribeConfigsRequestResource{
-			{
-				ResourceType: kmsg.ConfigResourceTypeBroker,
-				ResourceName: "1",
-				ConfigNames:  []string{mirrorspec.StatusKey},
-			},
-		}}
 		var status string
 		require.EventuallyWithT(t, func(c *assert.CollectT) {
-			resp, err := req.RequestWith(t.Context(), client)
+			report, _, err := kclient.CallExtension(t.Context(), client, privatetag.MirrorStatus, privatetag.Empty{})
 			require.NoError(c, err)
-			status = *resp.Resources[0].Configs[0].Value
+			encoded, err := json.Marshal(report)
+			require.NoError(c, err)
+			status = string(encoded)
 			require.Contains(c, status, want)
 		}, time.Minute, 10*time.Millisecond)
 		require.NotContains(t, status, "hunter")

@@ -3,7 +3,6 @@ package cluster
 import (
 	"context"
 	"fmt"
-	"strconv"
 	"testing"
 	"time"
 
@@ -14,7 +13,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/internal/kclient"
 	"minikafka/internal/spec/mirrorspec"
+	"minikafka/internal/spec/privatetag"
 	"minikafka/internal/testutil/testcluster"
 )
 
@@ -118,17 +119,8 @@ func (s *site) await(done func(mirrorspec.PartitionStatus) bool) (status mirrors
 		}}}).RequestWith(s.t.Context(), client)
 		require.NoError(c, err)
 		require.NotEmpty(c, metadata.Topics[0].Partitions)
-		leader := strconv.Itoa(int(metadata.Topics[0].Partitions[0].Leader))
-		resp, err := (&kmsg.DescribeConfigsRequest{Resources: []kmsg.DescribeConfigsRequestResource{
-			{
-				ResourceType: kmsg.ConfigResourceTypeBroker,
-				ResourceName: leader,
-				ConfigNames:  []string{mirrorspec.StatusKey},
-			},
-		}}).RequestWith(s.t.Context(), client)
-		require.NoError(c, err)
-		require.Len(c, resp.Resources[0].Configs, 1)
-		report, err := mirrorspec.ParseStatus(*resp.Resources[0].Configs[0].Value)
+		leader := client.Broker(int(metadata.Topics[0].Partitions[0].Leader))
+		report, _, err := kclient.CallExtension(s.t.Context(), leader, privatetag.MirrorStatus, privatetag.Empty{})
 		require.NoError(c, err)
 		require.Len(c, report.Topics, 1)
 		require.Equal(c, s.state.SinceMs, report.Topics[0].SinceMs)

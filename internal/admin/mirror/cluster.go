@@ -248,20 +248,25 @@ func describeResources(
 	return byName, nil
 }
 
-// describeBroker returns configs of a broker, or the cluster's defaults if id is empty.
-func describeBroker(ctx context.Context, from kmsg.Requestor, id, key string) (map[string]string, error) {
-	resource := kclient.Resource{Type: kmsg.ConfigResourceTypeBroker, Name: id}
-	configs, err := kclient.DescribeResource(ctx, from, kclient.ConfigQuery{Resource: resource, Keys: []string{key}})
+// describeDefaults returns the cluster-wide broker configs that key selects.
+func describeDefaults(ctx context.Context, from kmsg.Requestor, key string) (map[string]string, error) {
+	query := kclient.ConfigQuery{Resource: kclient.DefaultBrokerResource(), Keys: []string{key}}
+	configs, err := kclient.DescribeResource(ctx, from, query)
+	return configs.Values(), explainDescribeDenial(err)
+}
+
+// explainDescribeDenial names the missing ACL in the error of a request for mirror configs or status.
+func explainDescribeDenial(err error) error {
 	if errors.Is(err, kerr.ClusterAuthorizationFailed) {
-		return nil, admin.Errorf(kerr.ClusterAuthorizationFailed,
+		return admin.Errorf(kerr.ClusterAuthorizationFailed,
 			"the principal lacks the DescribeConfigs ACL on the cluster")
 	}
-	return configs.Values(), err
+	return err
 }
 
 // readDefinitions returns the mirrors by name.
 func readDefinitions(ctx context.Context, from kmsg.Requestor) (map[string]mirrorspec.Mirror, error) {
-	values, err := describeBroker(ctx, from, "", mirrorspec.TopicKey) // The name selects all mirror keys.
+	values, err := describeDefaults(ctx, from, mirrorspec.TopicKey) // The name selects all mirror keys.
 	if err != nil {
 		return nil, err
 	}
@@ -370,7 +375,7 @@ func (c *cluster) writeDefinition(
 	}
 	if !validateOnly {
 		c.awaitVisible(ctx, func(ctx context.Context, broker kmsg.Requestor) (bool, error) {
-			values, err := describeBroker(ctx, broker, "", mirrorspec.MirrorKey(name))
+			values, err := describeDefaults(ctx, broker, mirrorspec.MirrorKey(name))
 			return values[mirrorspec.MirrorKey(name)] == deref(changes[mirrorspec.MirrorKey(name)]), err
 		})
 	}

@@ -163,7 +163,7 @@ func (a *Admin) Alter(
 }
 
 func (a *Admin) hasSecret(ctx context.Context, name string) (bool, error) {
-	values, err := describeBroker(ctx, a.local.client, "", mirrorspec.SecretKey(name))
+	values, err := describeDefaults(ctx, a.local.client, mirrorspec.SecretKey(name))
 	_, ok := values[mirrorspec.SecretKey(name)]
 	return ok, err
 }

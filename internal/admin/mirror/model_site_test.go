@@ -215,7 +215,7 @@ func (s *modelSite) awaitMetadata(ctx context.Context) error {
 	}
 	for id := 1; id <= s.running && err == nil && ctx.Err() == nil; {
 		var values map[string]string
-		if values, err = describeBroker(ctx, s.local.client.Broker(id), "", key); values[key] == value {
+		if values, err = describeDefaults(ctx, s.local.client.Broker(id), key); values[key] == value {
 			id++
 		} else {
 			time.Sleep(time.Millisecond)

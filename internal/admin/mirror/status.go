@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strconv"
 	"sync"
 	"time"
 
@@ -15,12 +14,18 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/internal/admin"
+	"minikafka/internal/kclient"
 	"minikafka/internal/spec/mirrorspec"
+	"minikafka/internal/spec/privatetag"
 )
 
 // errUnsupported reports a broker without mirroring, such as Apache Kafka.
 var errUnsupported = admin.Errorf(admin.ErrRejected,
 	"the cluster does not support mirror topics: all of its brokers must run Mini Kafka")
+
+// errOutdated reports a Mini Kafka broker that has mirroring, but not the extensions with which it is managed.
+var errOutdated = admin.Errorf(admin.ErrRejected,
+	"a broker runs an earlier build of Mini Kafka: upgrade all brokers before you manage their mirrors")
 
 // leaderReport is a leader's status of a partition, with the topic state that it has applied.
 type leaderReport struct {
@@ -50,15 +55,8 @@ func (c *cluster) readReportsOnce(ctx context.Context, timeout time.Duration) (l
 	start := time.Now()
 	var mu sync.Mutex
 	reports := leaderReports{}
-	errs, err := c.forEachBroker(ctx, timeout, func(ctx context.Context, id int32, broker kmsg.Requestor) error {
-		values, err := describeBroker(ctx, broker, strconv.Itoa(int(id)), mirrorspec.StatusKey)
-		if err != nil {
-			return err
-		}
-		if values[mirrorspec.StatusKey] == "" {
-			return errUnsupported
-		}
-		status, err := mirrorspec.ParseStatus(values[mirrorspec.StatusKey])
+	errs, err := c.forEachBroker(ctx, timeout, func(ctx context.Context, _ int32, broker kmsg.Requestor) error {
+		status, err := readBrokerStatus(ctx, broker)
 		mu.Lock()
 		defer mu.Unlock()
 		reports.add(status)
@@ -66,8 +64,8 @@ func (c *cluster) readReportsOnce(ctx context.Context, timeout time.Duration) (l
 	})
 	responded := false
 	for _, id := range slices.Sorted(maps.Keys(errs)) {
-		if errors.Is(errs[id], errUnsupported) {
-			return nil, errUnsupported
+		if errors.Is(errs[id], errUnsupported) || errors.Is(errs[id], errOutdated) {
+			return nil, errs[id]
 		}
 		err = cmp.Or(err, errs[id])
 		responded = responded || errs[id] == nil
@@ -79,6 +77,19 @@ func (c *cluster) readReportsOnce(ctx context.Context, timeout time.Duration) (l
 		return nil, cmp.Or(err, errors.New("no broker is running"))
 	}
 	return reports, nil
+}
+
+// readBrokerStatus returns errUnsupported or errOutdated if the broker reports no status.
+func readBrokerStatus(ctx context.Context, broker kmsg.Requestor) (mirrorspec.Status, error) {
+	status, ok, err := kclient.CallExtension(ctx, broker, privatetag.MirrorStatus, privatetag.Empty{})
+	if ok || err != nil {
+		return status, explainDescribeDenial(err)
+	}
+	// A promotion does not freeze an unsupported source, so an earlier build must not pass for Apache Kafka.
+	if isMiniKafka, err := admin.ExemptsAddingReplicas(ctx, broker); isMiniKafka || err != nil {
+		return status, cmp.Or(err, errOutdated)
+	}
+	return status, errUnsupported
 }
 
 // checkSupportsMirrors returns an error unless the brokers and the active controller run Mini Kafka.

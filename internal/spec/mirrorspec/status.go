@@ -1,17 +1,10 @@
 package mirrorspec
 
-import (
-	"encoding/json"
-	"fmt"
-)
-
-// StatusKey is the computed broker config whose value is the broker's Status.
-const StatusKey = "minikafka.status.mirrors"
-
 // WriteErrorPrefix starts the PartitionStatus.Error of a leader that cannot append the fetched records.
 const WriteErrorPrefix = "failed to write the copy: "
 
-// Status is a broker's report on the partitions that it leads in read-only topics.
+// Status is a broker's report on the partitions that it leads in read-only topics. It is sent as JSON in
+// privatetag.MirrorStatus.
 type Status struct {
 	Mirrors []MirrorStatus `json:"mirrors,omitempty"` // Sorted by name.
 	Topics  []TopicStatus  `json:"topics,omitempty"`  // Sorted by name.
@@ -115,15 +108,3 @@ const (
 	// InvalidConfig means that the Mirror is missing, or that it, its Secret or the Topic is invalid.
 	InvalidConfig Failure = "invalid_config"
 )
-
-// Encode returns the value of the config StatusKey.
-func (s Status) Encode() string { return encodeJSON(s) }
-
-// ParseStatus decodes the value of the config StatusKey.
-func ParseStatus(value string) (Status, error) {
-	var s Status
-	if err := json.Unmarshal([]byte(value), &s); err != nil {
-		return Status{}, fmt.Errorf("invalid %s: %w", StatusKey, err)
-	}
-	return s, nil
-}

@@ -59,6 +59,10 @@ const (
 	// lists the brokers that cannot run it.
 	SchemaRegistryExcluded Call[Empty, []int32] = 10_262
 
+	// MirrorStatus is a field of DescribeCluster. It returns the status of the read-only partitions that the broker
+	// leads.
+	MirrorStatus Call[Empty, mirrorspec.Status] = 10_270
+
 	// DeletedTopics is a field of DescribeLogDirs, AlterReplicaLogDirs and DeleteTopics, whose ACLs decide which
 	// operations they accept.
 	DeletedTopics Call[deletedtopic.Request, *deletedtopic.Response] = 10_290

@@ -1,0 +1,35 @@
+package mirror
+
+import (
+	"context"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/internal/spec/privatetag"
+)
+
+// brokerWithoutExtensions ignores the tags of mirrors.
+type brokerWithoutExtensions struct {
+	isMiniKafka bool
+	received    []kmsg.Request
+}
+
+func (b *brokerWithoutExtensions) Request(_ context.Context, req kmsg.Request) (kmsg.Response, error) {
+	b.received = append(b.received, req)
+	resp := req.ResponseKind()
+	described, ok := req.(*kmsg.DescribeClusterRequest)
+	if ok && b.isMiniKafka && privatetag.ExemptsAdding.Request().IsSet(&described.UnknownTags) {
+		privatetag.ExemptsAdding.Response().Set(&resp.(*kmsg.DescribeClusterResponse).UnknownTags, privatetag.Empty{})
+	}
+	return resp, nil
+}
+
+func TestStatusOfBrokerWithoutExtensionIsAnError(t *testing.T) {
+	_, err := readBrokerStatus(t.Context(), &brokerWithoutExtensions{})
+	require.ErrorIs(t, err, errUnsupported)
+	_, err = readBrokerStatus(t.Context(), &brokerWithoutExtensions{isMiniKafka: true})
+	require.ErrorIs(t, err, errOutdated)
+	require.NotErrorIs(t, err, errUnsupported, "a promotion would not freeze the source")
+}
