@@ -15,8 +15,7 @@ import (
 )
 
 // handleDeleteRecords serves DeleteRecords v0-v2. It advances the log start offset and waits, up to
-// the request timeout, for all live replicas to follow. A request of a mirror's own client only
-// releases the records that a copy holds back (ADR 0035).
+// the request timeout, for all live replicas to follow.
 func (h *Handlers) handleDeleteRecords(_ context.Context, r *Request, req *kmsg.DeleteRecordsRequest) Result {
 	image := h.Image()
 	req.Topics = mergeDeleteRecordsTopics(req.Topics)
@@ -25,7 +24,8 @@ func (h *Handlers) handleDeleteRecords(_ context.Context, r *Request, req *kmsg.
 		Topics:  make([]kmsg.DeleteRecordsResponseTopic, len(req.Topics)),
 	}
 	var pending []pendingDeleteRecords
-	isRelease := r.isMirrorClient()
+	// An earlier build means such a request as a release, which must not delete from a topic that was just promoted.
+	isOldRelease := r.isMirrorClient()
 	for t := range req.Topics {
 		from, to := &req.Topics[t], &resp.Topics[t]
 		to.Topic = strings.Clone(from.Topic) // The response may outlive the request buffer.
@@ -42,8 +42,8 @@ func (h *Handlers) handleDeleteRecords(_ context.Context, r *Request, req *kmsg.
 			case err != nil:
 			case topics.Lookup(from.Topic).KafkaInternal:
 				err = ErrInternalTopic
-			case isRelease:
-				err = h.releaseCopied(from.Topic, requested)
+			case isOldRelease:
+				err = replication.ErrPolicyViolation
 			default:
 				d := pendingDeleteRecords{
 					partition: h.Partitions.Partition(from.Topic, requested.Partition),

@@ -79,6 +79,11 @@ var extensions = []extension{
 		acl: clusterACL(opDescribeConfigs), maxBytes: anySize,
 	},
 	{
+		// The handler also requires Delete on each topic.
+		api: kmsg.DeleteRecords, handler: serveTag(privatetag.MirrorRelease, serveMirrorRelease),
+		acl: clusterACL(opAlterConfigs), maxBytes: 4 << 20, reject: rejectMirrorRelease, isExclusive: true,
+	},
+	{
 		api: kmsg.AlterReplicaLogDirs, handler: serveTag(privatetag.DeleteStrayLogs, serveStrayDeletion),
 		acl: apiClusterACL(opAlter), maxBytes: 1 << 20, reject: rejectStrayDeletion,
 	},

@@ -1,6 +1,7 @@
 package handlers
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -48,12 +49,29 @@ func (r *Request) isMirrorClient() bool {
 	return strings.HasPrefix(r.ClientID, mirrorspec.ClientIDPrefix) && r.authorizeCluster(opAlterConfigs)
 }
 
-func (h *Handlers) releaseCopied(topic string, requested *kmsg.DeleteRecordsRequestTopicPartition) error {
-	p := h.Partitions.Partition(topic, requested.Partition)
+// serveMirrorRelease continues after an error, so that one partition does not hold back the others.
+func serveMirrorRelease(c *extensionCall, releases []mirrorspec.Release) (code int32, _ bool) {
+	for _, release := range releases {
+		err := c.h.releaseCopied(c.r, release)
+		code = cmp.Or(code, int32(c.h.errorCodeFor(err, kmsg.DeleteRecords, c.resp.GetVersion())))
+	}
+	return code, true
+}
+
+func (h *Handlers) releaseCopied(r *Request, release mirrorspec.Release) error {
+	topic, err := r.authorizedTopic(opDelete, h.Image(), release.Topic)
+	if err := checkPartitionExists(topic, err, release.Partition); err != nil {
+		return err
+	}
+	p := h.Partitions.Partition(release.Topic, release.Partition)
 	if p == nil {
 		return replication.ErrNotLeader
 	}
-	return p.ReleaseCopied(requested.Offset)
+	return p.ReleaseCopied(release.Offset)
+}
+
+func rejectMirrorRelease(c *extensionCall, err *apiError) {
+	privatetag.MirrorRelease.Response().Set(unknownTags(c.resp), int32(err.Code.Code))
 }
 
 // authorizePartitionCreation returns an error unless the client may add partitions to topic. Only a

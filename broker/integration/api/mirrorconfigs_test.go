@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/internal/spec/mirrorspec"
+	"minikafka/internal/spec/privatetag"
 )
 
 const (
@@ -50,18 +51,32 @@ func addPartitionToFrozenTopic() kmsg.Request {
 	}
 }
 
-func releaseFrozenTopic() kmsg.Request {
-	return &kmsg.DeleteRecordsRequest{
-		Version: 2,
-		Topics: []kmsg.DeleteRecordsRequestTopic{{
-			Topic:      frozenTopic,
-			Partitions: []kmsg.DeleteRecordsRequestTopicPartition{{}},
-		}},
+func releaseTopic(name string) func() kmsg.Request {
+	return func() kmsg.Request {
+		req := &kmsg.DeleteRecordsRequest{Version: 2}
+		privatetag.MirrorRelease.Request().Set(&req.UnknownTags, []mirrorspec.Release{{Topic: name}})
+		return req
 	}
 }
 
 func isReleaseRejected(resp kmsg.Response) bool {
-	return resp.(*kmsg.DeleteRecordsResponse).Topics[0].Partitions[0].ErrorCode == kerr.PolicyViolation.Code
+	code, ok, _ := privatetag.MirrorRelease.Response().Get(&resp.(*kmsg.DeleteRecordsResponse).UnknownTags)
+	return !ok || code != 0
+}
+
+// Earlier builds send a release as a DeleteRecords request, which can arrive after its topic was promoted.
+func TestReleaseOfEarlierBuildIsRejected(t *testing.T) {
+	t.Parallel()
+	client := startWithAuthorizer(t, "super.users=User:ANONYMOUS").client(administrator)
+	defer client.Close()
+	mustRequest(t, client, createTopic(sampleTopic, false))
+	require.False(t, isReleaseRejected(mustRequest(t, client, releaseTopic(sampleTopic)())))
+
+	old := &kmsg.DeleteRecordsRequest{Version: 2, Topics: []kmsg.DeleteRecordsRequestTopic{{
+		Topic: sampleTopic, Partitions: []kmsg.DeleteRecordsRequestTopicPartition{{}},
+	}}}
+	resp := mustRequest(t, client, old).(*kmsg.DeleteRecordsResponse)
+	require.Equal(t, kerr.PolicyViolation.Code, resp.Topics[0].Partitions[0].ErrorCode)
 }
 
 func isPolicyViolation(resp kmsg.Response) bool {

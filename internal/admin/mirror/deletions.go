@@ -4,13 +4,16 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/internal/kclient"
 	"minikafka/internal/spec/mirrorspec"
+	"minikafka/internal/spec/privatetag"
 )
 
 // A copy keeps the records that its source has deleted until they are released (ADR 0035).
@@ -118,20 +121,54 @@ func (h *heldDeletions) due(
 	return offsets
 }
 
-// release allows the copies to follow their sources' deletions up to the offsets. The leaders treat the
-// DeleteRecords requests of a mirror's client that way, and delete with their next fetch.
+// release allows the copies to follow their sources' deletions up to the offsets. The leaders delete with their next
+// fetch.
 func (c *cluster) release(ctx context.Context, offsets kadm.Offsets) error {
 	if len(offsets) == 0 {
 		return nil
 	}
-	timeout := c.shortTimeout()
-	results, err := kclient.Call(ctx, timeout, func(ctx context.Context) (kadm.DeleteRecordsResponses, error) {
-		return kadm.NewClient(c.client).DeleteRecords(ctx, offsets)
-	})
-	if err = cmp.Or(err, results.Error()); err != nil {
+	ctx, cancel := context.WithTimeout(ctx, c.shortTimeout())
+	defer cancel()
+	err := kclient.Retry(ctx, retryPolicy(), func(ctx context.Context) error { return c.releaseOnce(ctx, offsets) })
+	if err != nil {
 		return fmt.Errorf("failed to release the records that the source has deleted: %w", err)
 	}
 	return nil
+}
+
+func (c *cluster) releaseOnce(ctx context.Context, offsets kadm.Offsets) error {
+	s, err := c.readMetadata(ctx, slices.Collect(maps.Keys(offsets)), false)
+	if err != nil {
+		return err
+	}
+	byLeader := map[int32][]mirrorspec.Release{}
+	for name, t := range s.topics {
+		for partition, leader := range t.leaders {
+			if o, ok := offsets.Lookup(name, int32(partition)); ok {
+				release := mirrorspec.Release{Topic: name, Partition: o.Partition, Offset: o.At}
+				byLeader[leader] = append(byLeader[leader], release)
+			}
+		}
+	}
+	_, errs := kclient.EachBroker(ctx, c.client, slices.Collect(maps.Keys(byLeader)), c.shortTimeout(),
+		func(ctx context.Context, id int32, broker kmsg.Requestor) (struct{}, error) {
+			return struct{}{}, sendRelease(ctx, broker, byLeader[id])
+		})
+	return cmp.Or(slices.Collect(maps.Values(errs))...)
+}
+
+func sendRelease(ctx context.Context, leader kmsg.Requestor, releases []mirrorspec.Release) error {
+	req := kmsg.NewPtrDeleteRecordsRequest()
+	privatetag.MirrorRelease.Request().Set(&req.UnknownTags, releases)
+	resp, err := kclient.Send(ctx, leader, req)
+	if err != nil {
+		return err
+	}
+	code, ok, err := privatetag.MirrorRelease.Response().Get(&resp.UnknownTags)
+	if !ok {
+		return cmp.Or(err, errOutdated)
+	}
+	return kclient.ResponseError(int16(code), nil)
 }
 
 // followDeletions waits until drained copies have the log start offsets of their sources. A reversal

@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/internal/spec/mirrorspec"
 	"minikafka/internal/spec/privatetag"
 )
 
@@ -32,4 +33,11 @@ func TestStatusOfBrokerWithoutExtensionIsAnError(t *testing.T) {
 	_, err = readBrokerStatus(t.Context(), &brokerWithoutExtensions{isMiniKafka: true})
 	require.ErrorIs(t, err, errOutdated)
 	require.NotErrorIs(t, err, errUnsupported, "a promotion would not freeze the source")
+}
+
+func TestReleaseOnBrokerWithoutExtensionFailsAndDeletesNothing(t *testing.T) {
+	broker := &brokerWithoutExtensions{isMiniKafka: true}
+	require.ErrorIs(t, sendRelease(t.Context(), broker, []mirrorspec.Release{{Topic: "t", Offset: 1}}), errOutdated)
+	require.Len(t, broker.received, 1)
+	require.Empty(t, broker.received[0].(*kmsg.DeleteRecordsRequest).Topics)
 }

@@ -27,7 +27,7 @@ const (
 	// MirrorFeatureVersion is the version of Feature that mirrors require.
 	MirrorFeatureVersion = 1
 	// ClientIDPrefix starts the client ID of a client that acts for a mirror. Only such a client can
-	// add partitions to a read-only topic, and release the records that a copy holds back.
+	// add partitions to a read-only topic. It cannot delete records.
 	ClientIDPrefix = "minikafka-mirror"
 	// MaxValueBytes is the maximum length of a config value in a ConfigRecord.
 	MaxValueBytes = 32767

@@ -10,6 +10,13 @@ type Status struct {
 	Topics  []TopicStatus  `json:"topics,omitempty"`  // Sorted by name.
 }
 
+// Release allows the leader of a copy to delete the records below Offset that its source has deleted (ADR 0035).
+type Release struct {
+	Topic     string `json:"topic"`
+	Partition int32  `json:"partition"`
+	Offset    int64  `json:"offset"`
+}
+
 // MirrorStatus holds a broker's counters for one mirror. They start at 0 when the broker starts.
 type MirrorStatus struct {
 	Name  string `json:"name"`

@@ -63,6 +63,10 @@ const (
 	// leads.
 	MirrorStatus Call[Empty, mirrorspec.Status] = 10_270
 
+	// MirrorRelease is a field of a DeleteRecords request without topics, which a broker without the extension
+	// therefore ignores. The response is the Kafka error code of a partition that was not released, or 0.
+	MirrorRelease Call[[]mirrorspec.Release, int32] = 10_271
+
 	// DeletedTopics is a field of DescribeLogDirs, AlterReplicaLogDirs and DeleteTopics, whose ACLs decide which
 	// operations they accept.
 	DeletedTopics Call[deletedtopic.Request, *deletedtopic.Response] = 10_290
