@@ -21,11 +21,14 @@ export CGO_ENABLED ?= 0
 # Nothing reads Go's VCS stamp, and recording it fails in a checkout that belongs to another user.
 RELEASE_GOFLAGS := $(strip -buildvcs=false $(shell $(GO) env GOFLAGS 2>/dev/null))
 # `make run` and all tests use one set of flags, so that they share their compiled packages. The flags
-# shorten compilation: the compiler collects garbage less often, writes no debug information, and does
-# not inline outside the packages that serve Kafka requests. See docs/adr/0048-development-builds.md.
-NOT_INLINED := internal/admin internal/cli internal/web internal/testutil broker/integration
-export GOFLAGS := '-toolexec=env GOGC=off GOMEMLIMIT=768MiB' -gcflags=all=-dwarf=false \
-  $(foreach dir,$(NOT_INLINED),'-gcflags=minikafka/$(dir)/...=-dwarf=false -l') $(RELEASE_GOFLAGS)
+# shorten compilation: the compiler collects garbage less often, writes no debug information, uses one
+# thread per package, and inlines only on the produce and fetch paths. See docs/adr/0048-development-builds.md.
+DEV_GCFLAGS := -dwarf=false -c=1
+INLINED := std github.com/twmb/franz-go/pkg/kmsg/... github.com/klauspost/compress/... github.com/pierrec/lz4/... \
+  $(foreach dir,protocol handlers replication logstore broker/internal/network config internal/lib internal/spec \
+  internal/server/metadata,minikafka/$(dir)/...)
+export GOFLAGS := '-toolexec=env GOGC=off GOMEMLIMIT=768MiB' '-gcflags=all=$(DEV_GCFLAGS) -l' \
+  $(foreach pattern,$(INLINED),'-gcflags=$(pattern)=$(DEV_GCFLAGS)') $(RELEASE_GOFLAGS)
 build bench image dist compat chaos release-check endurance: GOFLAGS := $(RELEASE_GOFLAGS)
 LDFLAGS = -ldflags '-s -w -X main.version=$(VERSION)'
 
@@ -59,12 +62,13 @@ run: build-dev ## Build bin/minikafka without PGO and start it on localhost:9092
 	$(BIN)
 
 # go test reports packages in the order of its arguments, so those that compile quickly come first.
+# The quick tests have small heaps, which the default GOGC would collect very often.
 # compat-tests need -count=1 because Go's test cache does not track the binary.
 test: BIN := bin/minikafka-test
 test: PACKAGES := ./internal/spec/... ./internal/lib/... ./...
 test: ## Run the quick unit tests, then a real client against the binary [PACKAGES=]
 	$(GO) build -v $(LDFLAGS) -o $(BIN) ./cmd/minikafka
-	$(TEST) -short -vet=off $(PACKAGES)
+	GOGC=400 $(TEST) -short -vet=off $(PACKAGES)
 	cd compat-tests && $(WITH_BIN) $(TEST) -vet=off -count=1 ./clients/franzgo
 
 # The test targets leave go vet to the linter.
