@@ -263,6 +263,8 @@ func TestProducerLimitFitsOrdinaryWorkloadInMeasuredMemory(t *testing.T) {
 	const producers, partitions = 200, 400
 	heap := func() int64 {
 		var stats runtime.MemStats
+		// A sync.Pool frees the buffers of earlier tests only in the second collection.
+		runtime.GC()
 		runtime.GC()
 		runtime.ReadMemStats(&stats)
 		return int64(stats.HeapAlloc)
