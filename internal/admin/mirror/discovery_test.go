@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kerr"
 
 	"minikafka/internal/testutil/testcluster"
 )
@@ -128,7 +129,7 @@ func TestUndescribedTopicDoesNotCountAsAbsent(t *testing.T) {
 	require.NoError(t, err)
 	require.Len(t, read.topics, 1)
 
-	s.InjectFault(testcluster.Fault{API: "Metadata", Topic: "orders", Error: "UNKNOWN_SERVER_ERROR"})
-	_, err = s.local.readMetadata(s.ctx, []string{"orders"}, false)
-	require.ErrorContains(t, err, "failed to describe topic orders")
+	for _, code := range []error{kerr.LeaderNotAvailable, kerr.UnknownServerError, kerr.TopicAuthorizationFailed} {
+		require.ErrorIs(t, omitAbsentTopic("orders", code), code)
+	}
 }
