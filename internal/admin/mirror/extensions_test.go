@@ -2,6 +2,7 @@ package mirror
 
 import (
 	"context"
+	"errors"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -33,6 +34,23 @@ func TestStatusOfBrokerWithoutExtensionIsAnError(t *testing.T) {
 	_, err = readBrokerStatus(t.Context(), &brokerWithoutExtensions{isMiniKafka: true})
 	require.ErrorIs(t, err, errOutdated)
 	require.NotErrorIs(t, err, errUnsupported, "a promotion would not freeze the source")
+}
+
+// brokerFailingDescribeCluster fails every request but ApiVersions, as a client does for a broker that is too old.
+type brokerFailingDescribeCluster struct{ advertised kmsg.Key }
+
+func (b brokerFailingDescribeCluster) Request(_ context.Context, req kmsg.Request) (kmsg.Response, error) {
+	if req.Key() != kmsg.ApiVersions.Int16() {
+		return nil, errors.New("request failed")
+	}
+	return &kmsg.ApiVersionsResponse{ApiKeys: []kmsg.ApiVersionsResponseApiKey{{ApiKey: b.advertised.Int16()}}}, nil
+}
+
+func TestBrokerWithoutDescribeClusterIsUnsupported(t *testing.T) {
+	_, err := readBrokerStatus(t.Context(), brokerFailingDescribeCluster{advertised: kmsg.Metadata})
+	require.ErrorIs(t, err, errUnsupported)
+	_, err = readBrokerStatus(t.Context(), brokerFailingDescribeCluster{advertised: kmsg.DescribeCluster})
+	require.ErrorContains(t, err, "request failed")
 }
 
 func TestReleaseOnBrokerWithoutExtensionFailsAndDeletesNothing(t *testing.T) {
