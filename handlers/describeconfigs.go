@@ -1,6 +1,7 @@
 package handlers
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -128,8 +129,8 @@ func (h *Handlers) handleDescribeConfigs(
 				})
 			}
 			denied := r.authorizeConfigResource(opDescribeConfigs, requested.ResourceType, requested.ResourceName)
-			if denied != nil {
-				return newDescribeConfigsResult(requested, denied)
+			if rejected := cmp.Or(denied, rejectMirrorStatusConfig(requested)); rejected != nil {
+				return newDescribeConfigsResult(requested, rejected)
 			}
 			entries, err := h.describeResource(requested.ResourceType, requested.ResourceName)
 			out := newDescribeConfigsResult(requested, err)
