@@ -62,7 +62,7 @@ func extensionSamples() map[extensionID]extensionSample {
 			`["a"]`, "the principal needs the Alter ACL on the cluster", "invalid list of stray logs",
 		},
 		{api: kmsg.DeleteRecords, tag: uint32(privatetag.MirrorRelease)}: {
-			`[{"topic":"t"}]`, "\x00\x00\x00\x1f", "\x00\x00\x00\x2a", // The error codes 31 and 42.
+			`{"t":{"0":0}}`, "\x00\x00\x00\x1f", "\x00\x00\x00\x2a", // The error codes 31 and 42.
 		},
 		{api: kmsg.DescribeLogDirs, tag: uint32(privatetag.DeletedTopics)}: {
 			`{"operation":"list"}`, denied, invalidUndelete,

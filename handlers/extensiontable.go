@@ -81,7 +81,7 @@ var extensions = []extension{
 	{
 		// The handler also requires Delete on each topic.
 		api: kmsg.DeleteRecords, handler: serveTag(privatetag.MirrorRelease, serveMirrorRelease),
-		acl: clusterACL(opAlterConfigs), maxBytes: 4 << 20, reject: rejectMirrorRelease, isExclusive: true,
+		acl: clusterACL(opAlterConfigs), maxBytes: 2 << 20, reject: rejectMirrorRelease, isExclusive: true,
 	},
 	{
 		api: kmsg.AlterReplicaLogDirs, handler: serveTag(privatetag.DeleteStrayLogs, serveStrayDeletion),

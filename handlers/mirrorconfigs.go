@@ -50,24 +50,26 @@ func (r *Request) isMirrorClient() bool {
 }
 
 // serveMirrorRelease continues after an error, so that one partition does not hold back the others.
-func serveMirrorRelease(c *extensionCall, releases []mirrorspec.Release) (code int32, _ bool) {
-	for _, release := range releases {
-		err := c.h.releaseCopied(c.r, release)
-		code = cmp.Or(code, int32(c.h.errorCodeFor(err, kmsg.DeleteRecords, c.resp.GetVersion())))
+func serveMirrorRelease(c *extensionCall, releases mirrorspec.Releases) (code int32, _ bool) {
+	for name, offsets := range releases {
+		topic, topicErr := c.r.authorizedTopic(opDelete, c.h.Image(), name)
+		for partition, offset := range offsets {
+			err := checkPartitionExists(topic, topicErr, partition)
+			if err == nil {
+				err = c.h.releaseCopied(name, partition, offset)
+			}
+			code = cmp.Or(code, int32(c.h.errorCodeFor(err, kmsg.DeleteRecords, c.resp.GetVersion())))
+		}
 	}
 	return code, true
 }
 
-func (h *Handlers) releaseCopied(r *Request, release mirrorspec.Release) error {
-	topic, err := r.authorizedTopic(opDelete, h.Image(), release.Topic)
-	if err := checkPartitionExists(topic, err, release.Partition); err != nil {
-		return err
-	}
-	p := h.Partitions.Partition(release.Topic, release.Partition)
+func (h *Handlers) releaseCopied(topic string, partition int32, offset int64) error {
+	p := h.Partitions.Partition(topic, partition)
 	if p == nil {
 		return replication.ErrNotLeader
 	}
-	return p.ReleaseCopied(release.Offset)
+	return p.ReleaseCopied(offset)
 }
 
 func rejectMirrorRelease(c *extensionCall, err *apiError) {

@@ -54,7 +54,7 @@ func addPartitionToFrozenTopic() kmsg.Request {
 func releaseTopic(name string) func() kmsg.Request {
 	return func() kmsg.Request {
 		req := &kmsg.DeleteRecordsRequest{Version: 2}
-		privatetag.MirrorRelease.Request().Set(&req.UnknownTags, []mirrorspec.Release{{Topic: name}})
+		privatetag.MirrorRelease.Request().Set(&req.UnknownTags, mirrorspec.Releases{name: {0: 0}})
 		return req
 	}
 }

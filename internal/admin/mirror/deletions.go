@@ -141,13 +141,20 @@ func (c *cluster) releaseOnce(ctx context.Context, offsets kadm.Offsets) error {
 	if err != nil {
 		return err
 	}
-	byLeader := map[int32][]mirrorspec.Release{}
+	byLeader := map[int32]mirrorspec.Releases{}
 	for name, t := range s.topics {
 		for partition, leader := range t.leaders {
-			if o, ok := offsets.Lookup(name, int32(partition)); ok {
-				release := mirrorspec.Release{Topic: name, Partition: o.Partition, Offset: o.At}
-				byLeader[leader] = append(byLeader[leader], release)
+			o, ok := offsets.Lookup(name, int32(partition))
+			if !ok {
+				continue
 			}
+			if byLeader[leader] == nil {
+				byLeader[leader] = mirrorspec.Releases{}
+			}
+			if byLeader[leader][name] == nil {
+				byLeader[leader][name] = map[int32]int64{}
+			}
+			byLeader[leader][name][o.Partition] = o.At
 		}
 	}
 	_, errs := kclient.EachBroker(ctx, c.client, slices.Collect(maps.Keys(byLeader)), c.shortTimeout(),
@@ -157,7 +164,7 @@ func (c *cluster) releaseOnce(ctx context.Context, offsets kadm.Offsets) error {
 	return cmp.Or(slices.Collect(maps.Values(errs))...)
 }
 
-func sendRelease(ctx context.Context, leader kmsg.Requestor, releases []mirrorspec.Release) error {
+func sendRelease(ctx context.Context, leader kmsg.Requestor, releases mirrorspec.Releases) error {
 	req := kmsg.NewPtrDeleteRecordsRequest()
 	privatetag.MirrorRelease.Request().Set(&req.UnknownTags, releases)
 	resp, err := kclient.Send(ctx, leader, req)

@@ -55,7 +55,7 @@ func TestBrokerWithoutDescribeClusterIsUnsupported(t *testing.T) {
 
 func TestReleaseOnBrokerWithoutExtensionFailsAndDeletesNothing(t *testing.T) {
 	broker := &brokerWithoutExtensions{isMiniKafka: true}
-	require.ErrorIs(t, sendRelease(t.Context(), broker, []mirrorspec.Release{{Topic: "t", Offset: 1}}), errOutdated)
+	require.ErrorIs(t, sendRelease(t.Context(), broker, mirrorspec.Releases{"t": {0: 1}}), errOutdated)
 	require.Len(t, broker.received, 1)
 	require.Empty(t, broker.received[0].(*kmsg.DeleteRecordsRequest).Topics)
 }

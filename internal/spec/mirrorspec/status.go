@@ -10,12 +10,9 @@ type Status struct {
 	Topics  []TopicStatus  `json:"topics,omitempty"`  // Sorted by name.
 }
 
-// Release allows the leader of a copy to delete the records below Offset that its source has deleted (ADR 0035).
-type Release struct {
-	Topic     string `json:"topic"`
-	Partition int32  `json:"partition"`
-	Offset    int64  `json:"offset"`
-}
+// Releases holds offsets by topic and partition. The leader of each copy may delete the records below its
+// offset that the source has deleted (ADR 0035).
+type Releases map[string]map[int32]int64
 
 // MirrorStatus holds a broker's counters for one mirror. They start at 0 when the broker starts.
 type MirrorStatus struct {

@@ -65,7 +65,7 @@ const (
 
 	// MirrorRelease is a field of a DeleteRecords request without topics, which a broker without the extension
 	// therefore ignores. The response is the Kafka error code of a partition that was not released, or 0.
-	MirrorRelease Call[[]mirrorspec.Release, int32] = 10_271
+	MirrorRelease Call[mirrorspec.Releases, int32] = 10_271
 
 	// DeletedTopics is a field of DescribeLogDirs, AlterReplicaLogDirs and DeleteTopics, whose ACLs decide which
 	// operations they accept.
