@@ -119,6 +119,9 @@ type extensionCall struct {
 
 // dispatch runs the API's handler and the extensions that body requests.
 func (h *Handlers) dispatch(ctx context.Context, a API, r *Request, body kmsg.Request) Result {
+	if !hasExtensions(a.Key) {
+		return a.handle(h, ctx, r, body)
+	}
 	requested := h.requestedExtensions(a, body)
 	if len(requested) == 0 {
 		return a.handle(h, ctx, r, body)
@@ -143,12 +146,13 @@ func (h *Handlers) requestedExtensions(a API, body kmsg.Request) (requested []*e
 	if h.Quorum != nil {
 		listener = controllerListeners
 	}
+	tags := unknownTags(body)
 	for i := range extensions {
 		e := &extensions[i]
 		if e.api.Int16() != a.Key || e.listeners != listener && e.listeners != allListeners {
 			continue
 		}
-		if privatetag.Flag(e.handler.tag).IsSet(unknownTags(body)) && (e.isEnabled == nil || e.isEnabled(h.Image())) {
+		if privatetag.Flag(e.handler.tag).IsSet(tags) && (e.isEnabled == nil || e.isEnabled(h.Image())) {
 			requested = append(requested, e)
 		}
 	}
@@ -214,6 +218,9 @@ func omitResponseTag(*extensionCall, *apiError) {}
 
 // ExtensionFrameBytes returns the frame size that the enabled extensions of a broker's API need, or 0.
 func ExtensionFrameBytes(key int16, image func() *metadata.Image) (bytes int) {
+	if !hasExtensions(key) {
+		return 0
+	}
 	for i := range extensions {
 		e := &extensions[i]
 		if e.raisesFrameLimit && e.api.Int16() == key && (e.isEnabled == nil || e.isEnabled(image())) {

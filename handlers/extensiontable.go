@@ -103,3 +103,14 @@ var extensions = []extension{
 		reject: rejectUndelete, isExclusive: true, isAsync: true, listeners: allListeners,
 	},
 }
+
+// extendedAPIs spares Produce and Fetch requests a search of the table.
+var extendedAPIs = func() (isExtended [kmsg.MaxKey + 1]bool) {
+	for i := range extensions {
+		isExtended[extensions[i].api] = true
+	}
+	return isExtended
+}()
+
+// hasExtensions reports whether the table has an entry for an API key, which may be invalid.
+func hasExtensions(key int16) bool { return key >= 0 && key <= kmsg.MaxKey && extendedAPIs[key] }

@@ -30,7 +30,8 @@ func renderAPIDocs() string {
 	b.WriteString("A request whose arrays together exceed the element limit is rejected with INVALID_REQUEST.\n")
 	b.WriteString("ACLs are checked only if an authorizer is configured (see [Security](../operations/security.md)). A cluster ACL often\n")
 	b.WriteString("replaces the same ACL on each topic, and some ACLs apply only to certain request options.\n")
-	b.WriteString("Produce and OffsetCommit need ALTER_CONFIGS only for a [restore](../adr/0040-restore.md).\n\n")
+	b.WriteString("Produce and OffsetCommit need ALTER_CONFIGS only for a [restore](../adr/0040-restore.md).\n")
+	b.WriteString("[Mini Kafka's extensions](../../handlers/extensiontable.go) can need further ACLs.\n\n")
 	b.WriteString("| Key | API | Supported | Advertised | Max elements | ACLs |\n|---|---|---|---|---|---|\n")
 	for _, a := range Table {
 		fmt.Fprintf(&b, "| %d | %s | %d-%d | %d-%d | %d | %s |\n",
