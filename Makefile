@@ -41,7 +41,7 @@ TEST_TAGS = $(shell grep -rh --include='*.go' --exclude-dir=.cache '^//go:build 
 # The suites are listed in devtools/testsuites/table.go. Unlike go run, exec lets SIGTERM reach the runner.
 RUN_SUITES = $(GO) build -o bin/testsuites ./devtools/testsuites && exec bin/testsuites $(if $(SHORT),-short)
 
-.PHONY: help goflags all build build-dev run test test-full race lint fuzz gen chart web sim mutate exercise course
+.PHONY: help goflags all build run test test-full race lint fuzz gen chart web sim mutate exercise course
 .PHONY: compat chaos release-check endurance bench image dist dist-verify vulncheck publish
 
 help: ## List the targets
@@ -55,10 +55,8 @@ all: build lint test ## Build, lint and run the quick tests
 build: ## Build the release binary, bin/minikafka
 	$(GO) build -trimpath -pgo=$(PGO) $(LDFLAGS) -o $(BIN) ./cmd/minikafka
 
-build-dev: ## Build bin/minikafka quickly, without PGO
+run: ## Build bin/minikafka without PGO and start it on localhost:9092, with its data in ./minikafka-data
 	$(GO) build -v $(LDFLAGS) -o $(BIN) ./cmd/minikafka
-
-run: build-dev ## Build bin/minikafka without PGO and start it on localhost:9092, with its data in ./minikafka-data
 	$(BIN)
 
 # go test reports packages in the order of its arguments, so those that compile quickly come first.

@@ -36,12 +36,7 @@ trap cleanup EXIT
 # Prerequisites. Each need_NAME function installs something, or fails. They run before the first
 # suite, because apt-get cannot run concurrently.
 
-# Short forms test a development build, because the release build shares no compiled package with the tests.
-need_binary() {
-  [ "$MINIKAFKA_TEST_BINARY" = "$PWD/bin/minikafka" ] || return 0
-  if [ "${SUITE_SHORT:-}" = true ]; then make build-dev; else make build; fi
-}
-
+need_binary() { [ "$MINIKAFKA_TEST_BINARY" != "$PWD/bin/minikafka" ] || make build; }
 need_cc() { need cc --version -- gcc; }
 need_kcat() { need command -v kcat -- kcat; }
 need_promtool() { need command -v promtool -- prometheus; }

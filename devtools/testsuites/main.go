@@ -86,7 +86,7 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 		return err
 	}
 	r.echo = len(suites) == 1 && !isResumable(mode)
-	env := append(environment(os.Environ(), mode), fmt.Sprint("SUITE_SHORT=", r.short))
+	env := environment(os.Environ(), mode)
 	r.execute = shell{prelude: ". compat-tests/suitefuncs.sh", env: env}.execute
 	return r.run(ctx, suites)
 }

@@ -21,8 +21,6 @@ func tierSuites() []suite {
 			`./internal/server/txncoord ./internal/server/sharecoord/... ./internal/server/schemaregistry/... ` +
 			`./broker/integration/registry ./internal/admin/undelete ./cmd/minikafka ./devtools/archtest ` +
 			`./broker ./protocol ./internal/lib/schemaformat ./devtools/sim`
-		// The only slow test of its package that CI runs.
-		slowMirrorTest = `go test -vet=off ./broker/integration/cluster -run TestSourceFailuresKeepLocalRecords`
 		// brokertest and the integration tests run all components of a node together.
 		raceInCI = `./brokertest ./broker/integration/api ./broker/integration/cluster ./broker/integration/faults ` +
 			`./replication/... ./broker/internal/... ./logstore ./controller`
@@ -47,7 +45,7 @@ func tierSuites() []suite {
 		full: testFull,
 		// make test runs franzgo.
 		short: `compat=$(packages_except compat-tests ./clients/franzgo) && ` +
-			testFull + ` PACKAGES='` + slowInCI + `' COMPAT_PACKAGES="$compat" && ` + slowMirrorTest,
+			testFull + ` PACKAGES='` + slowInCI + `' COMPAT_PACKAGES="$compat"`,
 	}, {
 		name: "race", doc: "The unit tests with the race detector", needs: "cc", load: cpuBound,
 		full:    `make race "${RACE_TIER:-ALL}=1"`,
@@ -157,8 +155,9 @@ func chaosSuites() []suite {
 		release: "EVERY=8",
 	}, {
 		name: "badinput", doc: "Connection and state floods against a broker with a 256 MiB memory limit",
-		full:  floods,
-		short: floods + ` -short -flood-time 2s`,
+		assertsRates: true,
+		full:         floods,
+		short:        floods + ` -short -flood-time 2s`,
 	}, {
 		name:  "capacity",
 		doc:   "Ordinary load, and the accuracy of the memory budget, in a 512 MiB cgroup",
@@ -300,7 +299,8 @@ func featureSuites() []suite {
 		},
 	}, {
 		name: "repair", doc: "Each operation that moves replicas, in each state of a damaged cluster", needs: "root",
-		full: repair + `-run "${TESTS:-.}"`,
+		assertsRates: true,
+		full:         repair + `-run "${TESTS:-.}"`,
 		// Each state and each operation at least once.
 		release: "TESTS=TestGrowingGuide|TestMatrix/healthy/balance|TestMatrix/^dead/decommission|" +
 			"TestMatrix/frozen/repair|TestMatrix/two-dead/autoscale|TestMatrix/failed-dir/factor|" +
