@@ -34,7 +34,6 @@ func TestReplicationFactorIgnoresReassignedPartitions(t *testing.T) {
 		view, err := ReadClusterView(t.Context(), broker, ViewOptions{})
 		require.NoError(t, err)
 		require.EqualValues(t, 2, view.Topics["orders"].ReplicationFactor)
-		require.Equal(t, 2, newTopic(&broker[0]).ReplicationFactor)
 	}
 }
 

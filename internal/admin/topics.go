@@ -22,7 +22,7 @@ type Topic struct {
 	Name              string `json:"name"`
 	Internal          bool   `json:"internal"`
 	Partitions        int    `json:"partitions"`
-	ReplicationFactor int    `json:"replicationFactor"` // Smallest replica count of any partition.
+	ReplicationFactor int    `json:"replicationFactor"` // Largest replica count of any partition.
 	Offline           int    `json:"offline"`           // Number of partitions without a leader.
 	UnderReplicated   int    `json:"underReplicated"`
 	// Unavailable is the number of partitions whose leader cannot use its log, and UnavailableReason is
@@ -91,13 +91,13 @@ func newTopic(t *kmsg.MetadataResponseTopic) *Topic {
 		Name:              stringOrEmpty(t.Topic),
 		Internal:          t.IsInternal,
 		Partitions:        len(t.Partitions),
-		ReplicationFactor: replicationFactor(t.Partitions),
 		ApproxRecordCount: -1,
 		Bytes:             -1,
 		partitions:        t.Partitions,
 	}
 	for i := range t.Partitions {
 		p := &t.Partitions[i]
+		v.ReplicationFactor = max(v.ReplicationFactor, len(p.Replicas))
 		if p.Leader < 0 {
 			v.Offline++
 		} else if len(p.ISR) < len(p.Replicas) {

@@ -17,12 +17,8 @@ import { DataTable } from './table'
 
 type Props = { of: TopicDetail }
 
-/** Returns the smallest replica count, as in the topic list, because a reassignment adds replicas. */
 export const replicationFactor = (t: TopicDetail) =>
-  t.partitions.reduce(
-    (min, p) => Math.min(min, p.replicas.length),
-    t.partitions[0]?.replicas.length ?? 0,
-  )
+  t.partitions.reduce((max, p) => Math.max(max, p.replicas.length), 0)
 
 export const internalReason = (t: TopicDetail) =>
   t.internal ? 'This topic is internal and holds cluster state.' : undefined
