@@ -161,7 +161,7 @@ func LibraryViolations(sources []Source) []string {
 			for prefix, importers := range libraries {
 				if strings.HasPrefix(library, prefix) && !importers.contains(s.Package) {
 					violations = append(violations,
-					fmt.Sprintf("%s: %s may not import %s", s.Path, s.Package, library))
+						fmt.Sprintf("%s: %s may not import %s", s.Path, s.Package, library))
 				}
 			}
 		}

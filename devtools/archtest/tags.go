@@ -16,7 +16,8 @@ func TagSearchViolations(sources []Source) []string {
 		}
 		ast.Inspect(s.file, func(n ast.Node) bool {
 			if call, ok := n.(*ast.CallExpr); ok && iteratesOverTags(call) {
-				violations = append(violations, fmt.Sprintf("%s:%d: replace Each with a typed tag of package privatetag",
+				violations = append(violations, fmt.Sprintf(
+					"%s:%d: replace Each with a typed tag of package privatetag",
 					s.Path, s.set.Position(n.Pos()).Line))
 			}
 			return true

@@ -24,8 +24,8 @@ func scripted(t *testing.T, runs []testRun) testFunc {
 }
 
 func TestOnlyFailuresCausedByMutantCountAsDetection(t *testing.T) {
-	passAfter := func(seconds time.Duration) testRun {
-		return testRun{outcome: passed, duration: seconds * time.Second}
+	passAfter := func(seconds int) testRun {
+		return testRun{outcome: passed, duration: time.Duration(seconds) * time.Second}
 	}
 	pass, fail, hang := passAfter(1), testRun{outcome: failed}, passAfter(1e6)
 	type runs = []testRun

@@ -51,7 +51,8 @@ func (t RegistryTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	req := &registryspec.Request{Method: r.Method, URI: r.URL.RequestURI()}
 	if r.Body != nil {
 		var err error
-		req.Body, err = io.ReadAll(io.LimitReader(r.Body, registryspec.MaxBodyBytes+1)) // The registry rejects that size.
+		// The registry rejects a body that exceeds the limit by one byte.
+		req.Body, err = io.ReadAll(io.LimitReader(r.Body, registryspec.MaxBodyBytes+1))
 		if err := errors.Join(err, r.Body.Close()); err != nil {
 			return nil, err
 		}
@@ -66,8 +67,9 @@ func (t RegistryTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	}
 	return &http.Response{
 		Status: fmt.Sprint(resp.Status, " ", http.StatusText(resp.Status)), StatusCode: resp.Status,
-		Proto: "HTTP/1.1", ProtoMajor: 1, ProtoMinor: 1, Header: http.Header{"Content-Type": {registryspec.ContentType}},
-		Body: io.NopCloser(bytes.NewReader(resp.Body)), ContentLength: int64(len(resp.Body)), Request: r,
+		Proto: "HTTP/1.1", ProtoMajor: 1, ProtoMinor: 1,
+		Header: http.Header{"Content-Type": {registryspec.ContentType}},
+		Body:   io.NopCloser(bytes.NewReader(resp.Body)), ContentLength: int64(len(resp.Body)), Request: r,
 	}, nil
 }
 
@@ -83,8 +85,8 @@ func RegistryURL(ctx context.Context, broker kmsg.Requestor) (string, error) {
 	return url, nil
 }
 
-// RegistryExcludedBrokers returns the brokers that cannot run the registry, such as those of Apache Kafka, and so must not
-// host its topic. It returns ErrDisabled if the cluster has no built-in registry.
+// RegistryExcludedBrokers returns the brokers that cannot run the registry, such as those of Apache Kafka,
+// and so must not host its topic. It returns ErrDisabled if the cluster has no built-in registry.
 func RegistryExcludedBrokers(ctx context.Context, broker kmsg.Requestor) (ids []int32, err error) {
 	ids, ok, err := CallExtension(ctx, broker, privatetag.SchemaRegistryExcluded, privatetag.Empty{})
 	if !ok {
