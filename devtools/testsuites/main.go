@@ -199,7 +199,7 @@ func (s shell) execute(ctx context.Context, j job) (time.Duration, error) {
 	}
 	args = append(args, "bash", "-c", s.prelude+"\n"+j.command)
 	cmd := exec.CommandContext(ctx, "timeout", args...) //nolint:gosec // The commands come from the table.
-	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
+	cmd.Cancel = func() error { return terminateGroup(cmd.Process) }
 	cmd.Env = append(slices.Clone(s.env), fmt.Sprint("SUITE_SLOT=", j.slot))
 	cmd.Stdout = j.log
 	cmd.Stderr = j.log
@@ -212,4 +212,15 @@ func (s shell) execute(ctx context.Context, j job) (time.Duration, error) {
 		err = errors.Join(err, fmt.Errorf("timed out; the limit is %v", j.timeout))
 	}
 	return cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime(), err
+}
+
+// terminateGroup sends SIGTERM to a timeout(1) process and to its process group. Forwarding is not
+// sufficient, because timeout exits without it if the signal arrives immediately after its fork.
+func terminateGroup(leader *os.Process) error {
+	err := leader.Signal(syscall.SIGTERM)
+	// A negative ID selects the group. Unlike syscall.Kill, this call compiles on every platform.
+	if group, findErr := os.FindProcess(-leader.Pid); findErr == nil {
+		_ = group.Signal(syscall.SIGTERM) // The group may not exist yet, or any longer.
+	}
+	return err
 }
