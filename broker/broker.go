@@ -429,6 +429,7 @@ func (b *Broker) startBrokerRole(ctx context.Context) error {
 	b.network.Broker.Serve(network.Dispatch{
 		Lookup: handlers.Lookup, Serve: b.opts.Faults.Wrap(h.Serve, b.nodeID, b.cluster.Image),
 		ResponseMemory: h.EstimateResponseBytes, AwaitElection: b.partitions.AwaitElection,
+		ConnectionClosed: b.groups.ConnectionClosed,
 	})
 	b.partitions.OpenAll()
 	return nil

@@ -19,6 +19,9 @@ var (
 		"Maximum session timeout that a classic group member may request.", withIntType)
 	GroupInitialRebalanceDelayMs = durationKey("group.initial.rebalance.delay.ms", 3000,
 		"How long an empty classic group waits for more members before its first rebalance.", withIntType)
+	GroupDisconnectTimeoutMs = durationKey("minikafka.group.disconnect.timeout.ms", 0,
+		"For development: time after which a group member is removed if its client has closed its connection and not reconnected. 0 waits for the session timeout, as Apache Kafka does. It never applies to static members, locks or Kafka Connect workers. A change applies to later disconnects.",
+		clusterWide, atLeast(0), hiddenUnlessSet)
 	GroupMaxSize = intKey("group.max.size", 2147483647, "Maximum number of members in a classic group.", atLeast(1))
 
 	OffsetMetadataMaxBytes = bytesKey("offset.metadata.max.bytes", 4096,

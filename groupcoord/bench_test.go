@@ -57,7 +57,7 @@ func newStableGroups(b *testing.B, groups int) (*machineHarness, [][]string) {
 			})
 		}
 		s.token++
-		s.appendRecords(s.m.SyncGroup(s.now, s.token, req))
+		s.appendRecords(s.m.SyncGroup(s.now, s.token, Client{}, req))
 	}
 	return s, members
 }
@@ -70,7 +70,7 @@ func BenchmarkHeartbeatOf10000Members(b *testing.B) {
 	for b.Loop() {
 		group := i % 1000
 		req.Group, req.MemberID = fmt.Sprintf("group-%d", group), members[group][i/1000%10]
-		o := s.m.Heartbeat(s.now, 1, req)
+		o := s.m.Heartbeat(s.now, 1, Client{}, req)
 		if o.Replies[0].Response.(*kmsg.HeartbeatResponse).ErrorCode != 0 {
 			b.Fatal("heartbeat failed")
 		}

@@ -70,7 +70,7 @@ func (s *budgetHarness) sync(sizes ...int) (*kerr.Error, coordinator.Result) {
 		})
 	}
 	s.token++
-	result := s.m.SyncGroup(s.now, s.token, req)
+	result := s.m.SyncGroup(s.now, s.token, Client{}, req)
 	s.appendRecords(result)
 	return kerr.TypedErrorForCode(result.Replies[0].Response.(*kmsg.SyncGroupResponse).ErrorCode), result
 }

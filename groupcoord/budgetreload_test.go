@@ -104,7 +104,7 @@ func TestMembersJoinExistingGroupsAboveLimit(t *testing.T) {
 				continue
 			}
 			g := s.m.findClassicGroup(group)
-			s.appendRecords(s.m.SyncGroup(s.now, 1, &kmsg.SyncGroupRequest{
+			s.appendRecords(s.m.SyncGroup(s.now, 1, Client{}, &kmsg.SyncGroupRequest{
 				Group: group, Generation: g.generation, MemberID: g.leader,
 			}))
 		}

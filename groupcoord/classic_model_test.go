@@ -189,7 +189,7 @@ func (m *classicModel) randomOperation() {
 		m.sync(c)
 	case n < 650:
 		req := &kmsg.HeartbeatRequest{Group: c.group, MemberID: c.id, InstanceID: c.instance, Generation: c.gen}
-		m.apply(m.m.Heartbeat(m.now, m.nextToken(c, false), req))
+		m.apply(m.m.Heartbeat(m.now, m.nextToken(c, false), Client{}, req))
 	case n < 850:
 		m.commit(c)
 	case n < 870:
@@ -249,7 +249,7 @@ func (m *classicModel) sync(c *modelClient) {
 			})
 		}
 	}
-	m.apply(m.m.SyncGroup(m.now, m.nextToken(c, true), req))
+	m.apply(m.m.SyncGroup(m.now, m.nextToken(c, true), Client{}, req))
 }
 
 // commit sends an OffsetCommit. It checks that no two generations with the same ID accept commits,

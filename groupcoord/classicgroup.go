@@ -1,6 +1,7 @@
 package groupcoord
 
 import (
+	"maps"
 	"math"
 	"slices"
 	"time"
@@ -65,8 +66,9 @@ type classicMember struct {
 	// awaitingSync is true until the member sends SyncGroup for the current generation.
 	awaitingSync bool
 	// removed marks the member for deletion from classicGroup.members by compactMembers.
-	removed bool
-	session coordinator.Deadline
+	removed    bool
+	session    coordinator.Deadline
+	connection memberConnection
 }
 
 // metadata returns the member's metadata for a protocol, or nil if the member does not support it.
@@ -86,14 +88,17 @@ func (m *classicMember) hasSameProtocols(protocols []supportedProtocol) bool {
 }
 
 // hasSatisfiedHeartbeat reports whether a deferred JoinGroup or SyncGroup keeps the member's
-// session alive. It is always false for a new member.
+// session alive. It is always false for a new member, and after the disconnect timeout.
 func (m *classicMember) hasSatisfiedHeartbeat() bool {
-	return !m.isNew && (m.joinToken != 0 || m.syncToken != 0)
+	return !m.isNew && !m.connection.hasTimedOut && (m.joinToken != 0 || m.syncToken != 0)
 }
 
 // pendingMember is a client that received MEMBER_ID_REQUIRED and has not yet rejoined with its
 // member ID (KIP-394).
-type pendingMember struct{ session coordinator.Deadline }
+type pendingMember struct {
+	session    coordinator.Deadline
+	connection memberConnection
+}
 
 // classicGroup is a group that uses the classic JoinGroup/SyncGroup rebalance protocol.
 type classicGroup struct {
@@ -221,6 +226,12 @@ func (g *classicGroup) compactMembers() {
 			g.leader = g.members[0].id
 		}
 	}
+}
+
+func (g *classicGroup) memberIDs() []string {
+	ids := slices.AppendSeq(slices.Collect(maps.Keys(g.byID)), maps.Keys(g.pending))
+	slices.Sort(ids)
+	return ids
 }
 
 func (g *classicGroup) allJoined() bool { return g.joined == len(g.members) && len(g.pending) == 0 }

@@ -75,6 +75,7 @@ type memberTimers struct {
 	rebalanceEpoch int32                // member epoch when the rebalance deadline was set
 	// join and sync are the JoinGroup and SyncGroup deadlines of a classic protocol member.
 	join, sync coordinator.Deadline
+	connection memberConnection
 }
 
 func newConsumerMember(id string) *consumerMember {

@@ -32,5 +32,7 @@
 //     The state machine requests that with a ShareStateAction, one at a time per group.
 //   - The state machine must never emit a record that exceeds the batch limit; see
 //     machine_recordsize.go.
+//   - A member's connection is tracked for diagnostics and for the optional disconnect timeout; see
+//     machine_disconnect.go.
 //   - Deadlines share one lazily updated heap, so extending a session needs no heap operation.
 package groupcoord

@@ -26,6 +26,10 @@ type group interface {
 	isEmpty() bool
 	// memberCount returns the number of members.
 	memberCount() int
+	// memberIDs returns the sorted IDs of the members and pending members.
+	memberIDs() []string
+	// findSession returns the session of a member or pending member, or the zero value.
+	findSession(id string) memberSession
 	// largeMemberBytes returns the total size of the members of at least largeMemberThreshold
 	// bytes, which counts toward the broker's member memory limit.
 	largeMemberBytes() int

@@ -19,6 +19,9 @@ type Settings struct {
 	OffsetMetadataMaxBytes               int
 	OffsetsRetention, ExpiryInterval     time.Duration
 	Consumer                             ConsumerSettings
+	// DisconnectTimeout returns the time after which a disconnected member is removed, or 0 if its
+	// session timeout applies.
+	DisconnectTimeout func() time.Duration
 	// ShareConfig returns a share group's current configuration.
 	ShareConfig func(group string) config.ShareGroupConfig
 	// StreamsConfig returns a streams group's current configuration.
@@ -50,6 +53,8 @@ const newMemberJoinTimeout = 5 * time.Minute
 // Client identifies the sender of a request.
 type Client struct {
 	ID, Host string
+	// Connection is set for the JoinGroup, SyncGroup and heartbeat requests of members.
+	Connection ConnectionID
 	// CanDescribe reports whether the client is authorized to describe a topic. Regex subscriptions
 	// match only such topics. If nil, all topics are allowed.
 	CanDescribe func(topic string) bool
@@ -63,6 +68,9 @@ type Machine struct {
 	saved    savedOffsets
 	timers   coordinator.Deadlines[timerKey]
 	loaded   bool
+	// connections lists the disconnect timers of the members that have used each open connection.
+	// Some of these members may have left or moved to another connection.
+	connections map[ConnectionID][]timerKey
 
 	nextExpiryScan time.Time // time of the next offset expiry scan
 	scan           offsetExpiryScan
@@ -89,6 +97,7 @@ func NewMachine(s Settings) *Machine {
 		settings:    s,
 		groups:      map[string]group{},
 		offsets:     newOffsetStore(),
+		connections: map[ConnectionID][]timerKey{},
 		largeGroups: map[string]bool{},
 		meter:       coordinator.MemoryMeter{Part: s.budget},
 	}
@@ -170,10 +179,14 @@ func (m *Machine) Tick(now time.Time) coordinator.Result {
 // lookupTimer returns a timer's deadline and expiry callback, or nil if the timer no longer exists.
 func (m *Machine) lookupTimer(e timerKey) (*coordinator.Deadline, func()) {
 	m.meter.MarkChanged()
-	if g := m.groups[e.group]; g != nil {
-		return g.lookupTimer(m, e)
+	g := m.groups[e.group]
+	switch {
+	case g == nil:
+		return nil, nil
+	case e.kind == disconnectTimer:
+		return m.lookupDisconnectTimer(g, e)
 	}
-	return nil, nil
+	return g.lookupTimer(m, e)
 }
 
 // Replay applies the record at a log offset. producerID is negative for non-transactional records.

@@ -169,6 +169,7 @@ func (m *Machine) measure() int {
 // compact frees the memory that maps keep for deleted groups, members and offsets.
 func (m *Machine) compact() {
 	coordinator.CompactMap(&m.groups)
+	coordinator.CompactMap(&m.connections)
 	for _, g := range m.groups {
 		g.compact()
 	}

@@ -115,8 +115,13 @@ func (m *Machine) completeJoin(g *classicGroup) {
 
 // SyncGroup replies with a *kmsg.SyncGroupResponse, deferring the reply until the leader has sent
 // the assignment. It retains the request's byte slices.
-func (m *Machine) SyncGroup(now time.Time, from coordinator.Token, req *kmsg.SyncGroupRequest) coordinator.Result {
-	return m.runEvent(now, func() { m.syncGroup(from, req) })
+func (m *Machine) SyncGroup(
+	now time.Time, from coordinator.Token, c Client, req *kmsg.SyncGroupRequest,
+) coordinator.Result {
+	return m.runEvent(now, func() {
+		m.trackConnection(c, req.Group, req.MemberID)
+		m.syncGroup(from, req)
+	})
 }
 
 // SyncError returns a SyncGroup response with the given error.
@@ -297,6 +302,7 @@ func (m *Machine) onSessionTimeout(g *classicGroup, id string) {
 	if member.joinToken != 0 {
 		m.reply(member.joinToken, JoinError("", kerr.UnknownMemberID))
 	}
+	m.failSync(g, member, kerr.UnknownMemberID)
 	g.removeMembers(id)
 	m.logEvent(g, "member session expired; removing member", "member", id)
 	m.rebalanceAfterExpiry(g, "the session of member "+id+" timed out")
@@ -321,8 +327,11 @@ func (m *Machine) rebalanceAfterExpiry(g *classicGroup, reason string) {
 }
 
 // Heartbeat renews a classic member's session and replies with a *kmsg.HeartbeatResponse.
-func (m *Machine) Heartbeat(now time.Time, from coordinator.Token, req *kmsg.HeartbeatRequest) coordinator.Result {
+func (m *Machine) Heartbeat(
+	now time.Time, from coordinator.Token, c Client, req *kmsg.HeartbeatRequest,
+) coordinator.Result {
 	return m.runEvent(now, func() {
+		m.trackConnection(c, req.Group, req.MemberID)
 		resp := kmsg.NewPtrHeartbeatResponse()
 		resp.ErrorCode = errorCode(m.handleClassicHeartbeat(req))
 		m.reply(from, resp)
@@ -440,7 +449,7 @@ func (g *classicGroup) lookupTimer(m *Machine, t timerKey) (*coordinator.Deadlin
 		return &g.joinDeadline, func() { m.onJoinTimeout(g) }
 	case syncTimer:
 		return &g.syncDeadline, func() { m.onSyncTimeout(g) }
-	case rebalanceTimer: // used only by consumer groups
+	case rebalanceTimer, disconnectTimer: // used only by consumer groups, and by Machine.lookupTimer
 	case sessionTimer:
 		expired := func() { m.onSessionTimeout(g, t.member) }
 		if p := g.pending[t.member]; p != nil {

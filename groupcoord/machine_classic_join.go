@@ -29,7 +29,10 @@ type joinContext struct {
 func (m *Machine) JoinGroup(
 	now time.Time, from coordinator.Token, c Client, req *kmsg.JoinGroupRequest,
 ) coordinator.Result {
-	return m.runEvent(now, func() { m.joinGroup(joinContext{from, c, req, uniqueProtocols(req)}) })
+	return m.runEvent(now, func() {
+		m.trackConnection(c, req.Group, req.MemberID)
+		m.joinGroup(joinContext{from, c, req, uniqueProtocols(req)})
+	})
 }
 
 // CheckJoin validates the group ID and session timeout of a JoinGroup request.
@@ -160,6 +163,7 @@ func (m *Machine) joinNewMember(g *classicGroup, j joinContext) {
 	}
 	p := &pendingMember{}
 	g.pending[id] = p
+	m.trackConnection(j.client, g.id, id)
 	m.timers.Set(&p.session, m.now.Add(millisToDuration(j.req.SessionTimeoutMillis)), timerKey{sessionTimer, g.id, id})
 	m.reply(j.from, JoinError(id, kerr.MemberIDRequired))
 }
@@ -250,6 +254,7 @@ func (m *Machine) addMember(g *classicGroup, j joinContext, id string) {
 		member.session = p.session
 	}
 	g.addMember(member)
+	m.trackConnection(j.client, g.id, id)
 	m.scheduleSessionTimeout(g, member, newMemberJoinTimeout)
 	m.rebalanceOrCompleteJoin(g, "member "+id+" joined")
 }
@@ -296,8 +301,9 @@ func (m *Machine) replaceStaticMember(g *classicGroup, j joinContext, oldID, id 
 	delete(g.byID, oldID)
 	member.id, member.isNew = id, false
 	// The existing timer entry has the old member ID and will be ignored.
-	member.session = coordinator.Deadline{}
+	member.session, member.connection = coordinator.Deadline{}, memberConnection{}
 	g.byID[id], g.staticMembers[*member.instanceID] = member, id
+	m.trackConnection(j.client, g.id, id)
 	if g.leader == oldID {
 		g.leader = id
 	}

@@ -72,6 +72,7 @@ func (m *Machine) ConsumerGroupHeartbeat(
 		if apiErr != nil {
 			resp = ConsumerHeartbeatError(apiErr.Code, apiErr.Text)
 		}
+		m.trackConnection(c, hb.group, hb.member)
 		m.reply(from, resp)
 	})
 }

@@ -40,6 +40,7 @@ func (m *Machine) joinConsumerGroup(g *consumerGroup, j joinContext) {
 	if !downgrades || g.assignmentEpoch >= g.epoch {
 		c = m.reconcile(g, c, s.subscriptionChanged, hb)
 	}
+	m.trackConnection(j.client, g.id, c.id)
 	c.timers.join.Clear()
 	protocol := &c.classic.SupportedProtocols[0].Name
 	if downgrades {

@@ -56,6 +56,7 @@ func (g *consumerGroup) lookupTimer(m *Machine, e timerKey) (*coordinator.Deadli
 		return &c.timers.join, func() { m.fenceMember(g, c, "no JoinGroup within the rebalance timeout") }
 	case syncTimer:
 		return &c.timers.sync, func() { m.fenceMember(g, c, "no SyncGroup within the rebalance timeout") }
+	case disconnectTimer: // see Machine.lookupTimer
 	}
 	return nil, nil
 }

@@ -114,6 +114,7 @@ func (g *consumerGroup) convertClassicMember(
 	c.rack = s.rack
 	c.clientID = member.clientID
 	c.clientHost = member.clientHost
+	c.timers.connection = member.connection
 	c.topics = sortedUnique(s.topics)
 	c.rebalanceTimeoutMs = int32(member.rebalanceTimeout.Milliseconds())
 	c.epoch = classic.generation
@@ -240,6 +241,7 @@ func (m *Machine) downgradeGroup(g *consumerGroup, leaving map[string]bool, reba
 			clientHost:       c.clientHost,
 			rebalanceTimeout: millisToDuration(c.rebalanceTimeoutMs),
 			sessionTimeout:   millisToDuration(c.classic.SessionTimeoutMs),
+			connection:       c.timers.connection,
 		}
 		for _, p := range c.classic.SupportedProtocols {
 			member.protocols = append(member.protocols, supportedProtocol{p.Name, p.Metadata})

@@ -58,6 +58,7 @@ func (m *Machine) ShareGroupHeartbeat(
 		if apiErr != nil {
 			resp = ShareHeartbeatError(apiErr.Code, apiErr.Text)
 		}
+		m.trackConnection(c, req.GroupID, req.MemberID)
 		m.reply(from, resp)
 	})
 }

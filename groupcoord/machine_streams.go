@@ -62,6 +62,7 @@ func (m *Machine) StreamsGroupHeartbeat(
 		if apiErr != nil {
 			result.Response = StreamsHeartbeatError(apiErr.Code, apiErr.Text)
 		}
+		m.trackConnection(c, req.Group, req.MemberID)
 		m.reply(from, result)
 	})
 }

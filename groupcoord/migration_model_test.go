@@ -35,7 +35,7 @@ func (m *consumerModel) stepClassicClient(c *classicClient) {
 		m.apply(m.m.LeaveGroup(m.now, m.nextClassicToken(c), req))
 	default:
 		req := &kmsg.HeartbeatRequest{Group: c.group, MemberID: c.id, Generation: c.generation}
-		m.apply(m.m.Heartbeat(m.now, m.nextClassicToken(c), req))
+		m.apply(m.m.Heartbeat(m.now, m.nextClassicToken(c), Client{}, req))
 	}
 }
 
@@ -81,7 +81,7 @@ func (m *consumerModel) syncClassic(c *classicClient) {
 			MemberID: id, MemberAssignment: encodeClassicAssignment(nil, assignments[i], m.view),
 		})
 	}
-	m.apply(m.m.SyncGroup(m.now, m.nextClassicToken(c), req))
+	m.apply(m.m.SyncGroup(m.now, m.nextClassicToken(c), Client{}, req))
 }
 
 // handleClassicResponse updates the client's state from a response.

@@ -82,7 +82,7 @@ func (s *machineHarness) runConsumerCommand(d *datadriven.TestData, a scriptArgs
 			return coordinator.Result{Replies: []coordinator.Reply{{Token: s.token, Response: apiErr}}}, true
 		}
 		return s.m.ConsumerGroupHeartbeat(
-			s.now, s.token, Client{ID: a.stringArg("client", "c"), Host: "/1.2.3.4"}, req,
+			s.now, s.token, a.client(), req,
 			resolveRequestRegex(req, s.topics),
 		), true
 	case "consumer-describe":

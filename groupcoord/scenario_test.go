@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/internal/server/coordinator"
+	"minikafka/internal/spec/groupmember"
 )
 
 // machineHarness runs a Machine as a shard would, replaying the generated records and storing them
@@ -29,6 +30,7 @@ type machineHarness struct {
 
 	topics             *fakeTopics
 	assignmentInterval time.Duration
+	disconnectTimeout  time.Duration
 }
 
 func newMachineHarness() *machineHarness {
@@ -44,6 +46,8 @@ func newMachineHarness() *machineHarness {
 		Topics:        func() Topics { return s.topics },
 		NewMemberID:   func() string { s.ids++; return strconv.Itoa(s.ids) },
 		Consumer:      consumerTestSettings(func() time.Duration { return s.assignmentInterval }),
+
+		DisconnectTimeout: func() time.Duration { return s.disconnectTimeout },
 	}
 	s.restart()
 	return s
@@ -245,6 +249,8 @@ func formatAdminResponse(a any) string {
 				g.ProtocolType, g.Protocol, strings.Join(members, "; ")))
 		}
 		return strings.Join(parts, ", ")
+	case []groupmember.Disconnected:
+		return fmt.Sprintf("%+v", r)
 	case []kmsg.DeleteGroupsResponseGroup:
 		var parts []string
 		for _, g := range r {
@@ -290,6 +296,10 @@ func (a scriptArgs) duration(name, def string) time.Duration {
 	return d
 }
 
+func (a scriptArgs) client() Client {
+	return Client{ID: a.stringArg("client", "c"), Host: "/1.2.3.4", Connection: ConnectionID(a.intArg("conn", 0))}
+}
+
 // runCommand runs one script command and returns its output.
 func (s *machineHarness) runCommand(d *datadriven.TestData) string {
 	a := scriptArgs{d}
@@ -303,6 +313,7 @@ func (s *machineHarness) runCommand(d *datadriven.TestData) string {
 		s.settings.Consumer.MaxSize = a.intArg("max", 1000)
 		s.settings.Consumer.Migration = migrationPolicies[a.stringArg("migration", "bidirectional")]
 		s.assignmentInterval = a.duration("interval", "0s")
+		s.disconnectTimeout = a.duration("disconnect", "0s")
 		batch := a.intArg("batch", 1<<20)
 		s.settings.MaxBatchBytes = func() int { return batch }
 		o = s.restart()
@@ -318,7 +329,7 @@ func (s *machineHarness) runCommand(d *datadriven.TestData) string {
 		})
 		return b.String()
 	case "join":
-		o = s.m.JoinGroup(s.now, s.token, Client{ID: a.stringArg("client", "c"), Host: "/1.2.3.4"}, joinRequest(a))
+		o = s.m.JoinGroup(s.now, s.token, a.client(), joinRequest(a))
 	case "sync":
 		req := kmsg.NewPtrSyncGroupRequest()
 		req.Version, req.Group, req.Generation = 5, a.stringArg("group", "g"), int32(a.intArg("generation", 1))
@@ -331,12 +342,16 @@ func (s *machineHarness) runCommand(d *datadriven.TestData) string {
 				MemberAssignment: []byte(value),
 			})
 		}
-		o = s.m.SyncGroup(s.now, s.token, req)
+		o = s.m.SyncGroup(s.now, s.token, a.client(), req)
 	case "heartbeat":
 		req := kmsg.NewPtrHeartbeatRequest()
 		req.Group, req.Generation, req.MemberID, req.InstanceID = a.stringArg("group", "g"),
 			int32(a.intArg("generation", 1)), a.stringArg("member", ""), a.optionalArg("instance")
-		o = s.m.Heartbeat(s.now, s.token, req)
+		o = s.m.Heartbeat(s.now, s.token, a.client(), req)
+	case "close":
+		o = s.m.ConnectionClosed(s.now, s.token, a.client().Connection, a.stringArg("by", "client") == "client")
+	case "disconnected":
+		o = s.m.DisconnectedMembers(s.now, s.token, a.stringArg("group", "g"))
 	case "leave":
 		req := kmsg.NewPtrLeaveGroupRequest()
 		req.Group = a.stringArg("group", "g")

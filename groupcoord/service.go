@@ -61,6 +61,8 @@ type Service struct {
 	savedMemory memberMemory
 	// refreshMu serializes background regex refreshes, limiting them to one CPU.
 	refreshMu sync.Mutex
+
+	lastConnectionID atomic.Uint64
 }
 
 type shard struct {
@@ -100,6 +102,9 @@ func NewService(o ServiceOptions) *Service {
 	empty := metadata.Empty("")
 	s.topics.Store(&imageTopics{empty, empty.Offset})
 	s.settings.Consumer = NewConsumerSettings(s.config, s.groupConfigOverrides)
+	s.settings.DisconnectTimeout = func() time.Duration {
+		return config.Get(s.config(), config.GroupDisconnectTimeoutMs)
+	}
 	s.settings.ShareConfig = s.shareConfig
 	s.settings.StreamsConfig = s.streamsConfig
 	s.settings.DeletedTopicRetention = s.missedDeletionRetention
@@ -206,19 +211,19 @@ func (s *Service) JoinGroup(c Client, req *kmsg.JoinGroupRequest) *Call {
 
 // SyncGroup submits [Machine.SyncGroup] to the group's shard. It replaces the request's byte slices
 // with copies.
-func (s *Service) SyncGroup(req *kmsg.SyncGroupRequest) *Call {
+func (s *Service) SyncGroup(c Client, req *kmsg.SyncGroupRequest) *Call {
 	for i := range req.GroupAssignment {
 		req.GroupAssignment[i].MemberAssignment = slices.Clone(req.GroupAssignment[i].MemberAssignment)
 	}
 	return s.shards.Write(req.Group, func(m *Machine, now time.Time, t coordinator.Token) coordinator.Result {
-		return m.SyncGroup(now, t, req)
+		return m.SyncGroup(now, t, c, req)
 	})
 }
 
 // Heartbeat submits [Machine.Heartbeat] to the group's shard.
-func (s *Service) Heartbeat(req *kmsg.HeartbeatRequest) *Call {
+func (s *Service) Heartbeat(c Client, req *kmsg.HeartbeatRequest) *Call {
 	return s.shards.Read(req.Group, func(m *Machine, now time.Time, t coordinator.Token) coordinator.Result {
-		return m.Heartbeat(now, t, req)
+		return m.Heartbeat(now, t, c, req)
 	})
 }
 

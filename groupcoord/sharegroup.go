@@ -21,7 +21,8 @@ type shareMember struct {
 	epoch, previousEpoch int32
 	assigned             Assignment
 
-	session coordinator.Deadline
+	session    coordinator.Deadline
+	connection memberConnection
 }
 
 // shareGroup is a share group (KIP-932). It has no committed offsets: the share coordinator stores

@@ -25,6 +25,7 @@ type streamsMember struct {
 	// coordinator and may equal the new one by chance.
 	needsEndpoints     bool
 	session, rebalance coordinator.Deadline
+	connection         memberConnection
 }
 
 // streamsGroup is a streams group (KIP-1071). Its persistent state changes only together with a

@@ -88,7 +88,7 @@ func TestTxnOffsetCommitRejectsStaleGeneration(t *testing.T) {
 	first := join("")
 	sync := kmsg.NewPtrSyncGroupRequest()
 	sync.Group, sync.MemberID, sync.Generation = fx.group, first.MemberID, first.Generation
-	_, e := Wait[*kmsg.SyncGroupResponse](t.Context(), fx.s.SyncGroup(sync))
+	_, e := Wait[*kmsg.SyncGroupResponse](t.Context(), fx.s.SyncGroup(Client{}, sync))
 	require.Nil(t, e)
 	second := join(first.MemberID)
 	require.Greater(t, second.Generation, first.Generation)

@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/groupcoord"
+	"minikafka/internal/spec/groupmember"
 )
 
 // handleDescribeGroups serves DescribeGroups v0-v6. Groups other than classic groups are reported
@@ -30,4 +31,20 @@ func (h *Handlers) handleDescribeGroups(_ context.Context, r *Request, req *kmsg
 		}
 		return resp
 	}}
+}
+
+func authorizeDisconnectedMembers(c *extensionCall) *apiError {
+	if !c.r.Authorize(opDescribe, resourceGroup, c.request.(string)) {
+		return authorizationError(resourceGroup)
+	}
+	return nil
+}
+
+func serveDisconnectedMembers(c *extensionCall, group string) ([]groupmember.Disconnected, bool) {
+	members, e := groupcoord.Wait[[]groupmember.Disconnected](c.ctx, c.h.Groups.DisconnectedMembers(group))
+	bytes := 0
+	for _, m := range members {
+		bytes += listingEntryBytes + len(m.MemberID) + len(m.ClientID)
+	}
+	return members, e == nil && reserveResponse(c.ctx, bytes)
 }

@@ -61,6 +61,9 @@ func extensionSamples() map[extensionID]extensionSample {
 		{api: kmsg.AlterReplicaLogDirs, tag: uint32(privatetag.DeleteStrayLogs)}: {
 			`["a"]`, "the principal needs the Alter ACL on the cluster", "invalid list of stray logs",
 		},
+		{api: kmsg.DescribeGroups, tag: uint32(privatetag.DisconnectedMembers)}: {
+			"g", outcomeOmitted, outcomeOmitted,
+		},
 		{api: kmsg.DeleteRecords, tag: uint32(privatetag.MirrorRelease)}: {
 			`{"t":{"0":0}}`, "\x00\x00\x00\x1f", "\x00\x00\x00\x2a", // The error codes 31 and 42.
 		},

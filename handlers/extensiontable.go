@@ -2,6 +2,7 @@ package handlers
 
 import (
 	"context"
+	"math"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -77,6 +78,11 @@ var extensions = []extension{
 	{
 		api: kmsg.DescribeCluster, handler: serveTag(privatetag.MirrorStatus, serveMirrorStatus),
 		acl: clusterACL(opDescribeConfigs), maxBytes: anySize,
+	},
+	{
+		api: kmsg.DescribeGroups, handler: serveTag(privatetag.DisconnectedMembers, serveDisconnectedMembers),
+		acl: customACL(authorizeDisconnectedMembers), maxBytes: math.MaxInt16, // The longest group ID.
+		reject: omitResponseTag, isExclusive: true, isAsync: true,
 	},
 	{
 		// The handler also requires Delete on each topic.

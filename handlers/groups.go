@@ -15,6 +15,12 @@ import (
 // ALTER_CONFIGS.
 const allGroupOperations = 1<<3 | 1<<6 | 1<<8 | 1<<10 | 1<<11
 
+// memberClient returns the sender of a JoinGroup, SyncGroup or heartbeat request, with its connection.
+func (h *Handlers) memberClient(r *Request, group string) groupcoord.Client {
+	connection := h.Groups.TrackConnection(r.GroupConnection, group)
+	return groupcoord.Client{ID: r.ClientID, Host: r.ClientHost, Connection: connection}
+}
+
 // groupCallResult converts a group coordinator call to a Result. It blocks for up to 1 ms before
 // falling back to an async response, which saves a goroutine for fast calls; the connection handles
 // no other request in the meantime anyway. reject builds the response for a failed call.

@@ -23,5 +23,5 @@ func (h *Handlers) handleHeartbeat(_ context.Context, r *Request, req *kmsg.Hear
 	if req.Group == "" {
 		return Result{Response: reject(kerr.InvalidGroupID)}
 	}
-	return groupCallResult(h.Groups.Heartbeat(req), reject)
+	return groupCallResult(h.Groups.Heartbeat(h.memberClient(r, req.Group), req), reject)
 }

@@ -18,7 +18,7 @@ func (h *Handlers) handleJoinGroup(_ context.Context, r *Request, req *kmsg.Join
 	if e := h.Groups.CheckJoin(req); e != nil {
 		return Result{Response: groupcoord.JoinError(req.MemberID, e)}
 	}
-	client := groupcoord.Client{ID: r.ClientID, Host: r.ClientHost}
+	client := h.memberClient(r, req.Group)
 	return groupCallResult(h.Groups.JoinGroup(client, req), func(e *kerr.Error) *kmsg.JoinGroupResponse {
 		return groupcoord.JoinError("", e)
 	})

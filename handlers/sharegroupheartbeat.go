@@ -35,7 +35,7 @@ func (h *Handlers) handleShareGroupHeartbeat(
 	if errResp := groupcoord.CheckShareHeartbeat(req); errResp != nil {
 		return Result{Response: errResp}
 	}
-	client := groupcoord.Client{ID: r.ClientID, Host: r.ClientHost}
+	client := h.memberClient(r, req.GroupID)
 	call := h.Groups.ShareGroupHeartbeat(client, req)
 	if req.MemberEpoch != 0 {
 		return groupCallResult(call, reject)

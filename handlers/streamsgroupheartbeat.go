@@ -23,7 +23,7 @@ func (h *Handlers) handleStreamsGroupHeartbeat(
 	if errResp := h.checkStreamsHeartbeat(r, req); errResp != nil {
 		return Result{Response: errResp}
 	}
-	call := h.Groups.StreamsGroupHeartbeat(groupcoord.Client{ID: r.ClientID, Host: r.ClientHost}, req)
+	call := h.Groups.StreamsGroupHeartbeat(h.memberClient(r, req.Group), req)
 	return Result{Async: func(ctx context.Context) kmsg.Response {
 		result, e := groupcoord.Wait[groupcoord.StreamsHeartbeatResult](ctx, call)
 		if e == nil && !reserveResponse(ctx, memberResponseBytes(result.Response)) {

@@ -22,5 +22,5 @@ func (h *Handlers) handleSyncGroup(_ context.Context, r *Request, req *kmsg.Sync
 	case req.Group == "":
 		return Result{Response: groupcoord.SyncError(kerr.InvalidGroupID)}
 	}
-	return groupCallResult(h.Groups.SyncGroup(req), groupcoord.SyncError)
+	return groupCallResult(h.Groups.SyncGroup(h.memberClient(r, req.Group), req), groupcoord.SyncError)
 }

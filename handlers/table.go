@@ -7,6 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/groupcoord"
 	"minikafka/internal/server/security"
 	"minikafka/protocol"
 	"minikafka/replication"
@@ -26,6 +27,8 @@ type Request struct {
 	forwarded       bool         // The request arrived in an Envelope.
 	auth            *authContext // Set by Serve; nil if there is no authorizer.
 	Software        *ClientSoftware
+	// GroupConnection is the group coordinator's state for the request's connection. It may be nil.
+	GroupConnection *groupcoord.Connection
 	// Actions collects the delayed operations that the request unblocks; the connection completes
 	// them after responding. If nil, they complete asynchronously.
 	Actions *replication.ActionQueue

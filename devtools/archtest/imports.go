@@ -30,8 +30,8 @@ const (
 	mirrorSpec   = "internal/spec/mirrorspec "
 	registrySpec = "internal/spec/registryspec "
 	undeleteSpec = "internal/spec/deletedtopic "
-	coreSpecs    = "internal/spec/diskusage internal/spec/health internal/spec/history internal/spec/minisr " +
-		"internal/spec/privatetag internal/spec/sharestats internal/spec/topics "
+	coreSpecs    = "internal/spec/diskusage internal/spec/groupmember internal/spec/health internal/spec/history " +
+		"internal/spec/minisr internal/spec/privatetag internal/spec/sharestats internal/spec/topics "
 
 	nodeBase    = coreSpecs + "protocol config internal/server/metadata "
 	coordinator = "internal/server/coordinator "

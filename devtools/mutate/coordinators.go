@@ -24,6 +24,27 @@ var coordinatorMutants = []mutant{ //nolint:gochecknoglobals // immutable table
 		test:   "TestScenarios",
 	},
 	{
+		breaks: "the disconnect timeout never removes a static member",
+		pkg:    "groupcoord",
+		old:    "return isStatic || isLock || isOtherProtocol",
+		new:    "return isStatic && isLock || isLock || isOtherProtocol",
+		test:   "TestDisconnectTimeoutAppliesOnlyToDynamicConsumers",
+	},
+	{
+		breaks: "the disconnect timeout never releases a lock",
+		pkg:    "groupcoord",
+		old:    "return isStatic || isLock || isOtherProtocol",
+		new:    "return isStatic || isLock && isStatic || isOtherProtocol",
+		test:   "TestDisconnectTimeoutAppliesOnlyToDynamicConsumers",
+	},
+	{
+		breaks: "closing a member's earlier connection does not disconnect it",
+		pkg:    "groupcoord",
+		old:    "byClient && connection != nil && connection.id == id {",
+		new:    "byClient && connection != nil {",
+		test:   "TestScenarios",
+	},
+	{
 		breaks: "TxnOffsetCommit rejects a stale generation",
 		pkg:    "groupcoord",
 		old:    "\tcase c.Generation != g.generation:",

@@ -18,6 +18,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/groupcoord"
 	"minikafka/handlers"
 	"minikafka/internal/lib/membudget"
 	"minikafka/internal/server/security"
@@ -37,6 +38,7 @@ type conn struct {
 	host       string            // Client host in Kafka's "/host" format.
 	software   handlers.ClientSoftware
 	advertised *handlers.AutoAdvertisedAddress
+	groupState groupcoord.Connection
 	// pastApiVersions is true once the client has sent a request other than ApiVersions.
 	pastApiVersions bool
 	// bootstrapped is true once a request other than ApiVersions, SASL or Metadata has been
@@ -146,6 +148,9 @@ func (c *conn) run() {
 	c.failOnce.Do(func() {}) // Prevent later writes to c.failure.
 	if c.failure != nil {
 		reason = c.failure
+	}
+	if notify := c.group.dispatch.ConnectionClosed; notify != nil {
+		notify(&c.groupState, !graceful && isClosedByPeer(reason))
 	}
 	reason = c.recordMemoryLimit(reason)
 	c.countAuthClose(reason)
@@ -420,6 +425,7 @@ func (c *conn) decodeAndServe(api handlers.API, h protocol.Header, body []byte, 
 		AuthMethod:      c.authMethod(),
 		Unauthenticated: c.sasl != nil && !c.sasl.authenticated,
 		Software:        &c.software,
+		GroupConnection: &c.groupState,
 		Actions:         &c.delayedActions,
 		Size:            c.frames.frameLen - frameSizeBytes,
 		NetworkTime:     networkTime,
@@ -531,6 +537,13 @@ func (c *conn) logClose(reason error) {
 	default:
 		log.Info("connection closed", "clientId", c.clientID)
 	}
+}
+
+// isClosedByPeer reports whether a connection ended because the peer closed it or the network failed.
+// The error numbers of a reset differ between operating systems, so any number counts.
+func isClosedByPeer(reason error) bool {
+	return errors.Is(reason, io.EOF) || errors.Is(reason, io.ErrUnexpectedEOF) ||
+		errors.Is(reason, io.ErrClosedPipe) || errors.As(reason, new(syscall.Errno))
 }
 
 func isNormalDisconnect(err error) bool {

@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/config"
+	"minikafka/groupcoord"
 	"minikafka/handlers"
 	"minikafka/internal/lib/clock"
 	"minikafka/internal/lib/loggers"
@@ -36,6 +37,9 @@ type Dispatch struct {
 	// AwaitElection is called before Metadata and FindCoordinator requests. It blocks while a
 	// partition leader that just failed is being replaced. It may be nil.
 	AwaitElection func(context.Context)
+	// ConnectionClosed is called after a connection's last request. byClient is false if the broker
+	// has closed the connection. It may be nil.
+	ConnectionClosed func(c *groupcoord.Connection, byClient bool)
 }
 
 // ListenerGroup is a set of listeners whose connections share request handlers, memory pools and

@@ -10,6 +10,7 @@ package privatetag
 import (
 	"minikafka/internal/spec/deletedtopic"
 	"minikafka/internal/spec/diskusage"
+	"minikafka/internal/spec/groupmember"
 	"minikafka/internal/spec/health"
 	"minikafka/internal/spec/history"
 	"minikafka/internal/spec/mirrorspec"
@@ -40,6 +41,10 @@ const (
 	// NodePrincipals is a field of DescribeCluster. The response maps the principals as which the broker
 	// authenticates to other nodes with SCRAM to true, and its other super users to false.
 	NodePrincipals Call[Empty, map[string]bool] = 10_204
+
+	// DisconnectedMembers is a field of a DescribeGroups request without groups. The request is the ID of a group
+	// of any type. The response has the field if the broker coordinates the group and the client may describe it.
+	DisconnectedMembers Call[string, []groupmember.Disconnected] = 10_205
 
 	// WallClock is a field of ApiVersions. The response is the node's time in Unix ms.
 	WallClock Call[Empty, int64] = 10_230

@@ -1,0 +1,182 @@
+package groupcoord
+
+import (
+	"slices"
+	"strings"
+	"time"
+
+	"minikafka/internal/server/coordinator"
+	"minikafka/internal/spec/groupmember"
+	"minikafka/internal/spec/topics"
+)
+
+// This file tracks the members' connections, which Kafka ignores (ADR 0050). Nothing here is
+// persisted, so a member that was loaded from the log is not disconnected.
+
+// ConnectionID identifies a client connection to this broker. The zero value is an unknown connection.
+type ConnectionID uint64
+
+// memberConnection describes the connection that carried a member's last JoinGroup, SyncGroup or
+// heartbeat request.
+type memberConnection struct {
+	id             ConnectionID
+	clientID, host string
+	isClosed       bool                 // The client has closed the connection.
+	timeout        coordinator.Deadline // The end of Settings.DisconnectTimeout.
+	hasTimedOut    bool
+}
+
+// memberSession is the liveness state of a member of any group type.
+type memberSession struct {
+	connection *memberConnection // nil if the member does not exist
+	deadline   time.Time         // zero while the session timeout is suspended
+	isStatic   bool
+}
+
+// findConnection returns the connection of a timer's member, or nil if the member does not exist.
+func (m *Machine) findConnection(key timerKey) *memberConnection {
+	if g := m.groups[key.group]; g != nil {
+		return g.findSession(key.member).connection
+	}
+	return nil
+}
+
+// trackConnection records that a member's request arrived on c's connection, which cancels its
+// disconnect timeout. It ignores an unknown member.
+func (m *Machine) trackConnection(c Client, group, member string) {
+	if c.Connection == 0 {
+		return
+	}
+	key := timerKey{disconnectTimer, group, member}
+	connection := m.findConnection(key)
+	if connection == nil || connection.id == c.Connection {
+		return
+	}
+	keys := m.connections[c.Connection]
+	if len(keys) == cap(keys) { // Before the list grows, drop the members that have left or moved.
+		keys = slices.DeleteFunc(keys, func(k timerKey) bool {
+			other := m.findConnection(k)
+			return other == nil || other.id != c.Connection
+		})
+	}
+	m.connections[c.Connection] = append(keys, key)
+	*connection = memberConnection{id: c.Connection, clientID: c.ID, host: c.Host}
+}
+
+// ConnectionClosed marks the members that last used a connection as disconnected, and starts their
+// disconnect timeouts. If the broker has closed the connection, their clients may be alive, so it
+// only forgets the connection. It replies with nil.
+func (m *Machine) ConnectionClosed(
+	now time.Time, from coordinator.Token, id ConnectionID, byClient bool,
+) coordinator.Result {
+	return m.runEvent(now, func() {
+		for _, key := range m.connections[id] {
+			if connection := m.findConnection(key); byClient && connection != nil && connection.id == id {
+				m.markDisconnected(connection, key)
+			}
+		}
+		delete(m.connections, id)
+		m.reply(from, nil)
+	})
+}
+
+func (m *Machine) markDisconnected(connection *memberConnection, key timerKey) {
+	connection.isClosed = true
+	if timeout := m.settings.DisconnectTimeout(); timeout > 0 && !m.isExemptFromDisconnectTimeout(key) {
+		m.timers.Set(&connection.timeout, m.now.Add(timeout), key)
+	}
+}
+
+// isExemptFromDisconnectTimeout reports whether an existing member must keep its full session.
+func (m *Machine) isExemptFromDisconnectTimeout(key timerKey) bool {
+	g := m.groups[key.group]
+	// A static member keeps its assignment across a restart by design.
+	isStatic := g.findSession(key.member).isStatic
+	// The holder of a lock, such as a broker task, acts until its session could have expired.
+	isLock := strings.HasPrefix(key.group, topics.LockGroupPrefix)
+	// Kafka Connect and leader elections rely on the session in the same way. A group that has only
+	// pending members has no protocol type yet.
+	protocolType := g.protocolTypeName()
+	isOtherProtocol := g.typeName() == classicGroupType && protocolType != consumerProtocolType && protocolType != ""
+	return isStatic || isLock || isOtherProtocol
+}
+
+// lookupDisconnectTimer is lookupTimer for a disconnect timeout, which expires the member's session.
+func (m *Machine) lookupDisconnectTimer(g group, key timerKey) (*coordinator.Deadline, func()) {
+	connection := g.findSession(key.member).connection
+	if connection == nil {
+		return nil, nil
+	}
+	return &connection.timeout, func() {
+		connection.hasTimedOut = true
+		m.logEvent(g, "member did not reconnect within the disconnect timeout", "member", key.member)
+		_, expireSession := g.lookupTimer(m, timerKey{sessionTimer, key.group, key.member})
+		expireSession()
+	}
+}
+
+// DisconnectedMembers replies with a []groupmember.Disconnected, sorted by member ID. It includes
+// pending members, and is empty if the group does not exist.
+func (m *Machine) DisconnectedMembers(now time.Time, from coordinator.Token, groupID string) coordinator.Result {
+	return m.runEvent(now, func() {
+		list := []groupmember.Disconnected{}
+		if g := m.groups[groupID]; g != nil {
+			for _, id := range g.memberIDs() {
+				if session := g.findSession(id); session.connection.isClosed {
+					list = append(list, m.describeDisconnected(session, timerKey{disconnectTimer, groupID, id}))
+				}
+			}
+		}
+		m.reply(from, list)
+	})
+}
+
+func (m *Machine) describeDisconnected(session memberSession, key timerKey) groupmember.Disconnected {
+	deadline, timeout := session.deadline, session.connection.timeout.At()
+	if !timeout.IsZero() && (deadline.IsZero() || timeout.Before(deadline)) {
+		deadline = timeout
+	}
+	expiresInMs := int64(-1)
+	if !deadline.IsZero() {
+		expiresInMs = max(0, deadline.Sub(m.now).Milliseconds())
+	}
+	return groupmember.Disconnected{
+		MemberID: key.member, ClientID: session.connection.clientID, Host: session.connection.host,
+		ExpiresInMs: expiresInMs, HasDisconnectTimeout: !timeout.IsZero(),
+		IsExempt: m.isExemptFromDisconnectTimeout(key),
+	}
+}
+
+func (g *classicGroup) findSession(id string) memberSession {
+	member := g.byID[id]
+	switch pending := g.pending[id]; {
+	case pending != nil:
+		return memberSession{&pending.connection, pending.session.At(), false}
+	case member == nil:
+		return memberSession{}
+	case member.joinToken != 0 || member.syncToken != 0:
+		return memberSession{&member.connection, time.Time{}, member.instanceID != nil}
+	}
+	return memberSession{&member.connection, member.session.At(), member.instanceID != nil}
+}
+
+func (g *consumerGroup) findSession(id string) memberSession {
+	if c := g.members[id]; c != nil {
+		return memberSession{&c.timers.connection, c.timers.session.At(), c.instanceID != nil}
+	}
+	return memberSession{}
+}
+
+func (g *shareGroup) findSession(id string) memberSession {
+	if member := g.members[id]; member != nil {
+		return memberSession{&member.connection, member.session.At(), false}
+	}
+	return memberSession{}
+}
+
+func (g *streamsGroup) findSession(id string) memberSession {
+	if member := g.members[id]; member != nil {
+		return memberSession{&member.connection, member.session.At(), member.metadata.InstanceID != nil}
+	}
+	return memberSession{}
+}
