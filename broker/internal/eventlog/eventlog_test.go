@@ -139,6 +139,22 @@ func TestLogReportsElectionsAndReassignments(t *testing.T) {
 	l.expect(end(2, 3, 4), `msg="reassignment completed" topic=t partition=0 leaderEpoch=2 from=[2,3,1] to=[2,3,4]`)
 }
 
+func TestLogReportsOfflinePartitionUnlessLastBrokerStopsCleanly(t *testing.T) {
+	const started = "started a controlled shutdown"
+	offline := change(metadata.PartitionChangeRecord{Leader: new(int32(-1)), ISR: []int32{}})
+	shutdown := append([]metadata.Record{
+		&metadata.BrokerRegistrationChangeRecord{BrokerID: 1, BrokerEpoch: 5, InControlledShutdown: 1},
+	}, offline...)
+	newTestLog(t, 1).expect(shutdown, started)
+
+	l := newTestLog(t, 1)
+	l.expect([]metadata.Record{&metadata.RegisterBrokerRecord{BrokerID: 4, BrokerEpoch: 6}}, "registered", "unfenced")
+	l.expect(shutdown, started, `INFO msg="partition is offline`, "ISR shrank")
+
+	crash := append([]metadata.Record{&metadata.FenceBrokerRecord{ID: 1, Epoch: 5}}, offline...)
+	newTestLog(t, 1).expect(crash, "broker fenced", `WARN msg="partition is offline`, "ISR shrank")
+}
+
 func TestLogSummarizesFailover(t *testing.T) {
 	l := newTestLog(t, 1000)
 	records := []metadata.Record{&metadata.FenceBrokerRecord{ID: 1, Epoch: 5}}

@@ -43,7 +43,7 @@ func (c *partitionChanges) compare(old, t *metadata.Topic) {
 	for i := range min(len(old.Partitions), len(t.Partitions)) {
 		before := &old.Partitions[i]
 		after := &t.Partitions[i]
-		if before.PartitionEpoch == after.PartitionEpoch {
+		if before.PartitionEpoch == after.PartitionEpoch || c.stopsWithCluster(before, after) {
 			continue
 		}
 		for _, event := range [...]partitionEvent{
@@ -54,6 +54,20 @@ func (c *partitionChanges) compare(old, t *metadata.Topic) {
 			}
 		}
 	}
+}
+
+// stopsWithCluster reports whether a partition lost its leader to the controlled shutdown of the last broker.
+// That is no outage of a running cluster.
+func (c *partitionChanges) stopsWithCluster(before, after *metadata.Partition) bool {
+	if after.Leader != metadata.NoLeader || !c.isShuttingDown(before.Leader) {
+		return false
+	}
+	for b := range c.image.Brokers() {
+		if !b.Fenced && !b.InControlledShutdown {
+			return false
+		}
+	}
+	return true
 }
 
 func (c *partitionChanges) add(event partitionEvent, t *metadata.Topic, partition int) {
@@ -96,7 +110,7 @@ func (c *partitionChanges) leaderEvent(before, after *metadata.Partition) partit
 		return partitionEvent{}
 	case after.Leader == metadata.NoLeader:
 		event.message = "partition is offline: no replica is eligible to lead"
-		if !isShuttingDown(c.previous.Broker(before.Leader)) && !isShuttingDown(c.image.Broker(before.Leader)) {
+		if !c.isShuttingDown(before.Leader) {
 			event.level = slog.LevelWarn
 		}
 	}
@@ -105,7 +119,10 @@ func (c *partitionChanges) leaderEvent(before, after *metadata.Partition) partit
 	return event
 }
 
-func isShuttingDown(b *metadata.Broker) bool { return b != nil && b.InControlledShutdown }
+func (c *partitionChanges) isShuttingDown(id int32) bool {
+	before, after := c.previous.Broker(id), c.image.Broker(id)
+	return before != nil && before.InControlledShutdown || after != nil && after.InControlledShutdown
+}
 
 func formatLeader(id int32) string {
 	if id == metadata.NoLeader {

@@ -12,7 +12,8 @@ import (
 func (s *Shard[M]) load() error {
 	if s.o.Log.LogStartOffset() < s.o.Log.LogEndOffset() {
 		if err := s.o.Log.CheckWritable(); err != nil {
-			s.o.Logger.Warn("loading coordinator partition that is not writable", "error", err)
+			// No warning: after a restart of the cluster, the first broker leads before its followers are in sync.
+			s.o.Logger.Info("loading coordinator partition that is not writable", "error", err)
 		}
 	}
 	s.machine, s.waiting, s.deferred, s.actions, s.producer = s.o.NewMachine(), map[Token]*Call{}, nil, nil, nil
