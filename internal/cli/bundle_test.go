@@ -101,6 +101,11 @@ func TestDoctorFailsBelowTenPercentFreeSpace(t *testing.T) {
 	}
 }
 
+func TestDoctorAcceptsLargeDiskWithAmpleFreeSpace(t *testing.T) {
+	require.True(t, checkLogDir(admin.Broker{}, admin.LogDir{Total: 2e12, Usable: 25e9}).OK)
+	require.False(t, checkLogDir(admin.Broker{}, admin.LogDir{Total: 2e12, Usable: 15e9}).OK)
+}
+
 func TestFailedBundleWriteLeavesNoFile(t *testing.T) {
 	name := filepath.Join(t.TempDir(), "report.tar.gz")
 	require.ErrorIs(t, writeNewFile(name, iotest.ErrReader(io.ErrShortWrite)), io.ErrShortWrite)

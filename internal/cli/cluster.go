@@ -211,9 +211,12 @@ func (s *session) checkAdvertisedAddress(b admin.Broker) checkResult {
 	}
 }
 
-// minFreeDiskRatio is the fraction of a disk that must be free. Below it, one more segment per
-// partition could fill the disk.
-const minFreeDiskRatio = 0.1
+// A disk needs minFreeDiskRatio of its size or ampleFreeDiskBytes free, whichever is less. Below that, one more
+// segment per partition could fill it.
+const (
+	minFreeDiskRatio   = 0.1
+	ampleFreeDiskBytes = 20e9
+)
 
 func checkLogDir(b admin.Broker, d admin.LogDir) checkResult {
 	usage := fmt.Sprintf("%s on broker %d has %s free of %s",
@@ -223,7 +226,7 @@ func checkLogDir(b admin.Broker, d admin.LogDir) checkResult {
 		return checkResult{
 			false, fmt.Sprintf("%s on broker %d: %s", d.Path, b.ID, d.Error), "Check the disk and the broker log.",
 		}
-	case float64(d.Usable) < minFreeDiskRatio*float64(d.Total):
+	case float64(d.Usable) < min(minFreeDiskRatio*float64(d.Total), ampleFreeDiskBytes):
 		return checkResult{false, usage, "Add disk space or reduce retention: minikafka topic list shows topic sizes, and topic alter -c retention.ms=… changes retention."}
 	}
 	return checkResult{true, usage, ""}

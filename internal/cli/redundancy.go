@@ -32,8 +32,7 @@ func (s *session) checkRedundancy(brokers []admin.Broker, report *health.Report)
 	}
 	nodes, racks := failureDomains(brokers, voters)
 	if len(nodes) == 1 {
-		return []checkResult{{true, "the cluster does not survive the loss of its only node",
-			"If it must, grow it to three nodes: docs/operations/growing.md."}}
+		return []checkResult{{true, "the cluster has one node; docs/operations/growing.md shows how to add more", ""}}
 	}
 	allVoters := slices.Clone(voters)
 	for i := range report.Problems {
