@@ -46,6 +46,8 @@ type Options struct {
 	Features map[string]int16
 	// Topics are created at startup if they do not exist, before the lines are written to Announce.
 	Topics []Topic
+	// DeferTopics leaves the creation of Topics to CreateTopics, for a caller that starts several brokers.
+	DeferTopics bool
 	// Users lists the initial SCRAM users of a new cluster in the format of kafka-storage
 	// --add-scram: SCRAM-SHA-256=[name=alice,password=pw]. An existing cluster keeps its stored
 	// credentials, and the node logs a warning if they differ.

@@ -7,7 +7,7 @@ var (
 	SchemaRegistryListeners = listKey(extensionPrefix+"schema.registry.listeners", "",
 		"Addresses (host:port or https://host:port) of the schema registry's REST API. The cluster has a registry while "+
 			"any registered broker has an address. It uses the TLS configs, allowed hosts and trusted proxies of "+
-			"minikafka.http.listeners. If not set, `minikafka dev` uses localhost:8081 if the port is free.",
+			"minikafka.http.listeners. In the development mode, --schema-registry sets it.",
 		hiddenUnlessSet)
 )
 

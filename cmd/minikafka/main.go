@@ -99,11 +99,11 @@ func commandForProgram(name string, args []string) *cobra.Command {
 	return cmd
 }
 
-// startsBroker reports whether args are valid flags of the root command or of the server command.
+// startsBroker reports whether args are valid flags of the root, dev or server command.
 // It is false for --help, --version and usage errors, whose output needs every command.
 func startsBroker(args []string) bool {
 	cmd, flags, err := server.RootCommand(version).Find(args)
-	if err != nil || cmd.HasParent() && cmd.CommandPath() != "minikafka server" {
+	if err != nil || !slices.Contains([]string{"minikafka", "minikafka dev", "minikafka server"}, cmd.CommandPath()) {
 		return false
 	}
 	return cmd.ParseFlags(flags) == nil && cmd.Flags().NArg() == 0

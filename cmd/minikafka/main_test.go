@@ -58,6 +58,7 @@ func TestClientCommandsAreOmittedOnlyWhenBrokerStarts(t *testing.T) {
 		"":                                   false,
 		"--data-dir topic --listen :9092":    false,
 		"server --config server.properties":  false,
+		"dev --nodes 3":                      false,
 		"--help":                             true,
 		"-h":                                 true,
 		"--version":                          true,

@@ -101,7 +101,7 @@ func annotateRegistryError(err error) error {
 	case err == nil, errors.As(err, new(*exitError)):
 		return err
 	case errors.Is(err, schema.ErrNoRegistry):
-		return exitErrorf(exitUnavailable, "%w\nFor minikafka dev, choose a free --schema-registry-port. "+
+		return exitErrorf(exitUnavailable, "%w\nStart a development broker with --schema-registry. "+
 			"Or select an external registry with --%s URL", err, registryFlag)
 	case errors.Is(err, admin.ErrUnavailable):
 		return &exitError{exitUnavailable, err}

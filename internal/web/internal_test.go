@@ -231,7 +231,7 @@ func TestAPIResponsesMatchDocumentedExamples(t *testing.T) {
 	}, time.Minute, 10*time.Millisecond)
 
 	covered := map[string]bool{}
-	for _, example := range regexp.MustCompile(`(?m)^\$ curl -s '?http://127.0.0.1:8080([^' \n]*)'?\n(.*)$`).
+	for _, example := range regexp.MustCompile(`(?m)^\$ curl -s '?http://127.0.0.1:\d+([^' \n]*)'?\n(.*)$`).
 		FindAllStringSubmatch(string(doc), -1) {
 		w := httptest.NewRecorder()
 		r := httptest.NewRequestWithContext(t.Context(), http.MethodGet, example[1], nil)

@@ -80,7 +80,8 @@ func ListenRegistry(opts Options, api http.Handler) (*Server, error) {
 	return listen(opts, service{
 		key: config.SchemaRegistryListeners, protect: func(p *accessPolicy) http.Handler { return p.resolving(api) },
 		bindWarning: "failed to bind the schema registry's default address; this node does not serve it, " +
-			"and serializers that use this address reach another process (choose another with --schema-registry-port)",
+			"and serializers that use this address reach another process (set " +
+			config.SchemaRegistryListeners.Name() + ")",
 		writeTimeout: registryWriteTimeout,
 	})
 }

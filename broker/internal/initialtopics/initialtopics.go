@@ -3,12 +3,16 @@ package initialtopics
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"log/slog"
 	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/internal/server/metadata"
 )
 
 // Topic describes a topic that the broker creates at startup if it does not exist.
@@ -64,6 +68,40 @@ func (c Creator) Create(ctx context.Context, topics []Topic, stopped <-chan stru
 
 // TryCreate creates topics and returns those that need more brokers. It logs other errors.
 func (c Creator) TryCreate(ctx context.Context, topics []Topic) (missing []Topic) {
+	for name, err := range c.create(ctx, topics) {
+		if errors.Is(err, kerr.InvalidReplicationFactor) {
+			missing = append(missing, topics[slices.IndexFunc(topics, func(t Topic) bool { return t.Name == name })])
+		} else {
+			c.Logger.Error("failed to create initial topic", "topic", name, "error", err)
+		}
+	}
+	return missing
+}
+
+// CreateAndAwait creates the topics that do not exist, and blocks until image has all of them.
+func (c Creator) CreateAndAwait(ctx context.Context, topics []Topic, image func() *metadata.Image) error {
+	failures := c.create(ctx, topics)
+	for _, t := range topics {
+		if err := failures[t.Name]; err != nil {
+			return fmt.Errorf("failed to create topic %q: %w", t.Name, err)
+		}
+		stored := image().TopicByName(t.Name)
+		for deadline := time.Now().Add(createTopicsTimeout); stored == nil; stored = image().TopicByName(t.Name) {
+			if ctx.Err() != nil || time.Now().After(deadline) {
+				return fmt.Errorf("topic %q was created, but is not in the node's metadata", t.Name)
+			}
+			time.Sleep(time.Millisecond)
+		}
+		if t.Partitions > 0 && int(t.Partitions) != len(stored.Partitions) {
+			c.Logger.Warn("initial topic already exists, and keeps its partition count",
+				"topic", t.Name, "partitions", len(stored.Partitions), "requested", t.Partitions)
+		}
+	}
+	return nil
+}
+
+// create sends one CreateTopics request, and returns the errors by topic name. An existing topic is no error.
+func (c Creator) create(ctx context.Context, topics []Topic) map[string]error {
 	if len(topics) == 0 {
 		return nil
 	}
@@ -82,24 +120,22 @@ func (c Creator) TryCreate(ctx context.Context, topics []Topic) (missing []Topic
 		req.Topics = append(req.Topics, entry)
 	}
 	resp, err := c.Request(ctx, req)
+	failures := map[string]error{}
 	if err != nil {
-		c.Logger.Error("failed to create initial topics", "error", err)
-		return nil
+		for _, t := range topics {
+			failures[t.Name] = err
+		}
+		return failures
 	}
 	for _, result := range resp.(*kmsg.CreateTopicsResponse).Topics {
-		switch result.ErrorCode {
-		case 0, kerr.TopicAlreadyExists.Code:
-		case kerr.InvalidReplicationFactor.Code:
-			missing = append(missing,
-				topics[slices.IndexFunc(topics, func(t Topic) bool { return t.Name == result.Topic })])
-		default:
-			message := ""
-			if result.ErrorMessage != nil {
-				message = *result.ErrorMessage
-			}
-			c.Logger.Error("failed to create initial topic",
-				"topic", result.Topic, "error", kerr.ErrorForCode(result.ErrorCode), "reason", message)
+		err := kerr.ErrorForCode(result.ErrorCode)
+		if err == nil || errors.Is(err, kerr.TopicAlreadyExists) {
+			continue
 		}
+		if result.ErrorMessage != nil {
+			err = fmt.Errorf("%s (%w)", *result.ErrorMessage, err)
+		}
+		failures[result.Topic] = err
 	}
-	return missing
+	return failures
 }

@@ -40,7 +40,7 @@ func TestHostsFile(t *testing.T) {
 				for range 10 { // librdkafka chooses among the addresses at random.
 					require.Equal(h.t, "hello\n", h.kcat("", "-t", "greetings", "-C", "-c", "1"))
 				}
-				resp, err := http.Get("http://localhost:8080/readyz")
+				resp, err := http.Get("http://localhost:9580/readyz")
 				require.NoError(h.t, err)
 				defer resp.Body.Close()
 				require.Equal(h.t, http.StatusOK, resp.StatusCode)

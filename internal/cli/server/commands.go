@@ -14,24 +14,28 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// RootCommand returns the minikafka command with this package's subcommands. Without a subcommand
-// it runs a single-node development broker. The version is logged at startup.
-func RootCommand(version string) *cobra.Command {
-	s := serverFlags{version: version}
-	cmd := &cobra.Command{
-		Use:   "minikafka",
-		Short: "A Kafka-compatible message broker",
-		Long: `A Kafka-compatible message broker.
+// devModeHelp describes the root command and the dev command.
+const devModeHelp = `runs a development broker on localhost:9092 and stores data in ./minikafka-data.
+In a flag, port 0 selects a free port.`
 
-Without arguments, runs a single-node development broker on localhost:9092 and stores data in ./minikafka-data.`,
+// RootCommand returns the minikafka command with this package's subcommands. Without a subcommand
+// it runs the development mode. The version is logged at startup.
+func RootCommand(version string) *cobra.Command {
+	cmd := withDevMode(&cobra.Command{
+		Use:           "minikafka",
+		Short:         "A Kafka-compatible message broker",
+		Long:          "A Kafka-compatible message broker.\n\nWithout a command, " + devModeHelp,
 		SilenceUsage:  true,
 		SilenceErrors: true,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return s.run(cmd.Context(), cmd.OutOrStdout(), true)
-		},
-	}
-	s.register(cmd)
-	cmd.AddCommand(serverCommand(version), containerCommand(version), healthCommand(), devCommand(),
+	}, version)
+	dev := withDevMode(&cobra.Command{
+		Use:     "dev",
+		Short:   "Run a development broker or cluster; the same as minikafka without a command",
+		Long:    "Like minikafka without a command, " + devModeHelp,
+		Example: "minikafka dev --topic orders:3 --schema-registry\nminikafka dev --nodes 3 --data-dir cluster",
+		Args:    cobra.NoArgs,
+	}, version)
+	cmd.AddCommand(serverCommand(version), containerCommand(version), healthCommand(), dev,
 		StorageCommand(), migrateCommand(), generateCommand(), secretsCommand(), preStartCommand(), preStopCommand())
 	return cmd
 }

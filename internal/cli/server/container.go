@@ -201,9 +201,9 @@ func secretTargetVariable(name string) (target string, ok bool) {
 
 var secretFileVariablePattern = regexp.MustCompile(`^(KAFKA_SSL_(?:KEY|KEYSTORE|TRUSTSTORE))_(FILENAME|CREDENTIALS)$`)
 
-// parseInitialTopics parses KAFKA_CREATE_TOPICS, a comma-separated list of
-// name:partitions:replicas[:cleanup.policy].
-func parseInitialTopics(text string) (topics []broker.Topic, err error) {
+// parseInitialTopics parses a comma-separated list of name[:partitions[:replicas[:cleanup.policy]]].
+// source names the flag or variable in errors.
+func parseInitialTopics(source, text string) (topics []broker.Topic, err error) {
 	for entry := range strings.SplitSeq(text, ",") {
 		entry = strings.TrimSpace(entry)
 		if entry == "" {
@@ -214,14 +214,14 @@ func parseInitialTopics(text string) (topics []broker.Topic, err error) {
 		if len(f) > 1 {
 			n, err := strconv.ParseInt(f[1], 10, 32)
 			if err != nil {
-				return nil, fmt.Errorf("KAFKA_CREATE_TOPICS: %q: invalid partition count %q", entry, f[1])
+				return nil, fmt.Errorf("%s: %q: invalid partition count %q", source, entry, f[1])
 			}
 			t.Partitions = int32(n)
 		}
 		if len(f) > 2 {
 			n, err := strconv.ParseInt(f[2], 10, 16)
 			if err != nil {
-				return nil, fmt.Errorf("KAFKA_CREATE_TOPICS: %q: invalid replication factor %q", entry, f[2])
+				return nil, fmt.Errorf("%s: %q: invalid replication factor %q", source, entry, f[2])
 			}
 			t.Replicas = int16(n)
 		}
@@ -229,7 +229,7 @@ func parseInitialTopics(text string) (topics []broker.Topic, err error) {
 			t.Configs = map[string]string{"cleanup.policy": f[3]}
 		}
 		if len(f) > 4 {
-			return nil, fmt.Errorf("KAFKA_CREATE_TOPICS: %q: expected name:partitions:replicas:cleanup.policy", entry)
+			return nil, fmt.Errorf("%s: %q: expected name:partitions:replicas:cleanup.policy", source, entry)
 		}
 		topics = append(topics, t)
 	}

@@ -51,7 +51,7 @@ func TestSecretFileVariablesResolveToPathsAndPasswords(t *testing.T) {
 }
 
 func TestParseInitialTopics(t *testing.T) {
-	got, err := parseInitialTopics("ping:3:1, events:6:2:compact,plain,")
+	got, err := parseInitialTopics(createTopicsEnv, "ping:3:1, events:6:2:compact,plain,")
 	require.NoError(t, err)
 	require.Equal(t, []broker.Topic{
 		{Name: "ping", Partitions: 3, Replicas: 1},
@@ -59,7 +59,7 @@ func TestParseInitialTopics(t *testing.T) {
 		{Name: "plain", Partitions: -1, Replicas: -1},
 	}, got)
 	for _, bad := range []string{"a:x", "a:1:x", "a:1:1:compact:more"} {
-		_, err := parseInitialTopics(bad)
+		_, err := parseInitialTopics(createTopicsEnv, bad)
 		require.ErrorContains(t, err, "KAFKA_CREATE_TOPICS: \""+bad+"\"")
 	}
 }

@@ -7,249 +7,328 @@ import (
 	"log/slog"
 	"maps"
 	"net"
-	"net/http"
 	"os"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"minikafka/broker"
-	"minikafka/broker/brokertasks"
 	"minikafka/config"
-	"minikafka/internal/lib/loopback"
+	"minikafka/internal/server/security"
 )
 
-const (
-	// controllerPortOffset is added to a broker's port to get its controller port.
-	controllerPortOffset = 1000
-	// httpPortStep separates the nodes' HTTP ports. Consecutive ports would take 8081 to 8083 from
-	// Schema Registry, REST Proxy and Kafka Connect.
-	httpPortStep = 100
-)
+// maxDevNodes keeps a mistyped --nodes from exhausting the host.
+const maxDevNodes = 50
 
-// devFlags holds the flags of the dev command.
+// devFlags holds the flags of the development mode.
 type devFlags struct {
 	serverFlags
-	nodes, port, httpPort, controlPort, registryPort int
+	nodes, registryPort, controlPort int
+	registry, expireMembers          bool
+	topics, logins                   []string
+	flags                            *pflag.FlagSet
+
+	hasNodeDirs bool     // Each node has a subdirectory of dataDir. Set by chooseLayout.
+	notes       []string // Additional lines of the banner.
 }
 
-func devCommand() *cobra.Command {
-	var s devFlags
-	cmd := &cobra.Command{
-		Use:   "dev",
-		Short: "Run a multi-broker development cluster in one process",
-		Args:  cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			if !cmd.Flags().Changed("control-port") {
-				s.controlPort = max(s.httpPort-1, 0)
-			}
-			if cmd.Flags().Changed("schema-registry-port") {
-				if err := s.checkRegistryPorts(cmd.Context()); err != nil {
-					return err
-				}
-			}
-			return s.runCluster(cmd.Context(), cmd.OutOrStdout())
-		},
+// withDevMode makes cmd run the development mode.
+func withDevMode(cmd *cobra.Command, version string) *cobra.Command {
+	s := devFlags{serverFlags: serverFlags{version: version}, flags: cmd.Flags()}
+	s.register(cmd)
+	s.flags.Lookup("log-level").DefValue, s.logLevel = "warn", "warn"
+	s.flags.Lookup("config").Usage = "path to a server.properties file; runs the broker like minikafka server"
+	s.flags.Lookup("listen").Usage = "host:port to serve clients on (default localhost:9092); further nodes add 1"
+	s.flags.Lookup("http").Usage = "host:port of the console, health and metrics, or none (default " +
+		defaultConsoleAddress + ", or another port if that is busy); further nodes add 100"
+	own := pflag.NewFlagSet("", pflag.ContinueOnError)
+	own.IntVar(&s.nodes, "nodes", 0, "number of nodes; three survive the loss of one (default: as in --data-dir, or 1)")
+	own.StringArrayVar(&s.topics, "topic", nil, "create a topic unless it exists, as NAME[:PARTITIONS] (repeatable)")
+	own.StringArrayVar(&s.logins, "user", nil, "add a user, as NAME:PASSWORD, and make all clients log in (repeatable)")
+	own.BoolVar(&s.registry, "schema-registry", false, "serve the schema registry on the host of --listen")
+	own.IntVar(&s.registryPort, "schema-registry-port", defaultRegistryPort,
+		"port of the schema registry; implies --schema-registry; further nodes add 100")
+	own.IntVar(&s.controlPort, "control-port", defaultControlPort,
+		"port on localhost of the HTTP API that stops and starts nodes")
+	own.BoolVar(&s.expireMembers, "expire-disconnected-members", false,
+		"remove a group member one second after its connection closes, so that a restarted consumer resumes at once")
+	s.flags.AddFlagSet(own)
+	for removed, replacement := range map[string]string{"port": "listen", "http-port": "http"} {
+		s.flags.Func(removed, "", func(port string) error {
+			return fmt.Errorf("the flag was replaced by --%s localhost:%s", replacement, port)
+		})
+		s.flags.Lookup(removed).Hidden = true
 	}
-	f := cmd.Flags()
-	f.IntVar(&s.nodes, "nodes", 3, "number of brokers; with three or more, the cluster survives the loss of any node")
-	f.IntVar(&s.port, "port", 9092,
-		"port of the first broker on localhost; further brokers use consecutive ports, and controllers add 1000")
-	f.IntVar(&s.httpPort, "http-port", 8080,
-		"HTTP port (console, health, metrics) of the first broker on localhost, if free; each further broker adds 100; 0 disables HTTP")
-	f.IntVar(&s.registryPort, "schema-registry-port", defaultRegistryPort,
-		"schema registry port of the first broker on localhost (the default only if free); each further broker adds 100; 0 disables it")
-	f.IntVar(&s.controlPort, "control-port", 0,
-		"HTTP port on localhost for stopping and starting nodes; 0 disables it (default: one below --http-port)")
-	f.StringArrayVar(&s.overrides, "override", nil, "set a config on every broker, as name=value")
-	f.StringVar(&s.dataDir, "data-dir", "minikafka-cluster", "data directory; each broker uses a subdirectory")
-	f.StringVar(&s.logLevel, "log-level", "warn", "log level: debug, info, warn or error")
-	f.StringVar(&s.logFormat, "log-format", "text", "log format: text or json")
+	cmd.RunE = func(cmd *cobra.Command, _ []string) (err error) {
+		base, err := s.readBaseConfig()
+		if err != nil {
+			return err
+		}
+		if base != nil {
+			return s.runCluster(cmd.Context(), cmd.OutOrStdout(), base)
+		}
+		own.VisitAll(func(f *pflag.Flag) {
+			if f.Changed {
+				err = fmt.Errorf("--%s cannot be combined with --config or a configured quorum; remove one", f.Name)
+			}
+		})
+		if err != nil {
+			return err
+		}
+		if !s.flags.Changed("log-level") {
+			s.logLevel = "info"
+		}
+		return s.run(cmd.Context(), cmd.OutOrStdout(), true)
+	}
 	return cmd
 }
 
-// checkRegistryPorts returns an error if a node cannot bind its registry port. Serializers that are configured
-// with that port would otherwise reach another cluster's registry.
-func (s *devFlags) checkRegistryPorts(ctx context.Context) error {
-	for i := 0; i < s.nodes && s.registryPort != 0; i++ {
-		l, err := new(net.ListenConfig).Listen(ctx, "tcp", loopbackAddress(s.registryPort+i*httpPortStep))
-		if err != nil {
-			return fmt.Errorf("invalid --schema-registry-port %d: %w; choose another port, or 0 for no registry",
-				s.registryPort, err)
+// perNodeConfigs returns the configs that the development mode chooses for each of several nodes.
+func perNodeConfigs() []string {
+	return []string{
+		"node.id", "broker.id", "process.roles", "controller.listener.names", "log.dirs", "log.dir", "metadata.log.dir",
+	}
+}
+
+// readBaseConfig returns the configs from which those of the nodes are derived. It returns nil if a file or
+// a quorum describes a configured server instead.
+func (s *devFlags) readBaseConfig() (*config.Values, error) {
+	if s.config != "" {
+		return nil, nil //nolint:nilnil // See above.
+	}
+	if strings.TrimSpace(s.dataDir) == "" {
+		return nil, fmt.Errorf("invalid --data-dir %q: must be the path of a directory", s.dataDir)
+	}
+	base := s.serverFlags
+	base.defaults = map[string]string{"listeners": "PLAINTEXT://localhost:9092"} // Leaves advertised.listeners unset.
+	v, warnings, err := base.readConfig(nil, append(perNodeConfigs(),
+		"listeners", "advertised.listeners", protocolMapConfig, "controller.quorum.voters", "zookeeper.connect",
+		"controller.quorum.bootstrap.servers", config.HTTPListeners.Name(), config.SchemaRegistryListeners.Name())...)
+	if err != nil || len(config.QuorumServers(v)) > 0 || v.IsSet("zookeeper.connect") {
+		return nil, err
+	}
+	for _, f := range warnings.Findings {
+		isOverride := func(override string) bool { return strings.HasPrefix(override, f.Name+"=") }
+		if f.Support == config.Unknown && slices.ContainsFunc(s.overrides, isOverride) {
+			return nil, fmt.Errorf("invalid --override %s: %s", f.Name, f.Reason)
 		}
-		_ = l.Close()
 	}
-	return nil
+	return v, nil
 }
 
-// devVoterCount returns the number of controllers in a development cluster. Two voters would
-// tolerate no more failures than one.
-func devVoterCount(nodes int) int {
-	if nodes < 3 {
-		return 1
-	}
-	return 3
-}
-
-// loopbackAddress returns the address to advertise for a port. It needs no name resolution.
-func loopbackAddress(port int) string { return "127.0.0.1:" + strconv.Itoa(port) }
-
-// localhostAddress returns the address that binds a port on both loopback addresses.
-func localhostAddress(port int) string { return net.JoinHostPort(loopback.Host, strconv.Itoa(port)) }
-
-func (s *devFlags) nodeDir(id int) string { return filepath.Join(s.dataDir, "node"+strconv.Itoa(id)) }
-
-func (s *devFlags) runCluster(ctx context.Context, out io.Writer) error {
+// runCluster starts the nodes, prints the banner, and serves until a signal arrives or ctx is done.
+func (s *devFlags) runCluster(ctx context.Context, out io.Writer, base *config.Values) error {
 	s.startOutput(out)
 	defer s.output.flush(exitFlushTimeout)
-	if strings.TrimSpace(s.dataDir) == "" {
-		return fmt.Errorf("invalid --data-dir %q: must be the path of a directory", s.dataDir)
-	}
-	if err := s.checkNodeCount(); err != nil {
-		return err
-	}
 	log, err := s.newLogger(new(slog.LevelVar))
 	if err != nil {
 		return err
 	}
-	var c devCluster
+	if err := s.chooseLayout(base); err != nil {
+		return err
+	}
+	var ports portReservations
+	defer ports.close()
+	addresses, err := s.reserveAddresses(&ports, base)
+	if err != nil {
+		return err
+	}
+	applyCgroupMemoryLimit(log)
+	c, err := s.newCluster(ctx, base, addresses, &ports, log)
+	if err != nil {
+		return err
+	}
+	controlCtx, stopControl := context.WithCancel(ctx)
+	defer stopControl()
+	err = s.createNodeDirs()
+	if err == nil {
+		err = serveUntilSignal(ctx, c, notifyStopSignals(), log, s.output.exit, func() {
+			brokers := c.brokers()
+			warnIfConsoleIsExposed(log, c.nodes[0].options.Config, brokers[0])
+			c.serveControl(controlCtx, &ports, addresses.control, log)
+			s.printDevBanner(brokers, config.Get(c.nodes[0].options.Config, config.LogDirs), addresses.control)
+		})
+	}
+	if err == nil {
+		_, _ = fmt.Fprintln(s.output.stdout, "Mini Kafka has stopped.")
+	}
+	return withErrorHint([]string{s.dataDir}, s.nodes, err)
+}
+
+// newCluster returns the nodes, which are not started. It logs the config warnings that they share.
+func (s *devFlags) newCluster(
+	ctx context.Context, base *config.Values, addresses *devAddresses, ports *portReservations, log *slog.Logger,
+) (*devCluster, error) {
+	topics, err := parseInitialTopics("--topic", strings.Join(s.topics, ","))
+	if err != nil {
+		return nil, err
+	}
+	c := new(devCluster)
+	if c.passwords, err = s.requireLogin(base); err != nil {
+		return nil, err
+	}
 	faults := new(broker.Faults)
 	for id := 1; id <= s.nodes; id++ {
-		overrides := s.overrides
-		if id < s.nodes { // One node is enough to apply a state file.
-			overrides = append(slices.Clone(overrides), config.ApplySource.Name()+"=")
-		}
-		values, warnings, err := config.Load(config.Sources{Defaults: s.nodeProperties(id), Overrides: overrides})
+		node := s.nodeFlags(id, addresses)
+		values, err := node.loadConfig(log)
 		if err != nil {
-			return err
+			return nil, err
 		}
-		for _, f := range warnings.Findings {
-			if f.Support == config.Unknown {
-				return fmt.Errorf("invalid --override %s: %s", f.Name, f.Reason)
-			}
-		}
-		level := new(slog.LevelVar) // Each node's log level can be changed separately.
+		log = slog.New(slog.DiscardHandler) // The other nodes have the same warnings.
+		level := new(slog.LevelVar)         // Each node's log level can be changed separately.
 		nodeLog, err := s.newLogger(level)
 		if err != nil {
-			return err
+			return nil, err
 		}
-		registry, err := consoleRegistry(values)
+		o, err := node.brokerOptions(ctx, values, nodeLog, level)
 		if err != nil {
-			return err
+			return nil, err
 		}
-		o := broker.Options{
-			Config: values, Logger: nodeLog.With("node", id), LogLevel: level,
-			HTTP:            consoleHandler(values, log, registry),
-			LogOutputStatus: s.output.stderr.Status, Fatal: s.output.exit,
-		}
-		if o.Tasks, err = brokertasks.New(ctx, values); err != nil {
-			return err
+		o.Topics, o.DeferTopics, o.Listen = append(o.Topics, topics...), true, ports.listen
+		if s.nodes > 1 {
+			o.Logger = o.Logger.With("node", id)
 		}
 		if config.Get(values, config.HTTPTestAPIEnable) {
 			o.Faults = faults
 		}
-		if s.httpPort != 0 {
-			o.HTTPDefault = localhostAddress(s.httpPort + (id-1)*httpPortStep)
+		c.nodes = append(c.nodes, &devNode{id: id, options: o})
+	}
+	return c, nil
+}
+
+// nodeFlags returns the flags with which `minikafka server` would run a node.
+func (s *devFlags) nodeFlags(id int, addresses *devAddresses) *serverFlags {
+	node := s.serverFlags
+	node.listen, node.http, node.dataDir = "", "", s.nodeDir(id)
+	node.overrides = slices.Concat(s.overrides, addresses.overrides[id-1])
+	if s.expireMembers {
+		node.overrides = slices.Insert(node.overrides, 0, config.GroupDisconnectTimeoutMs.Name()+"=1000")
+	}
+	if id < s.nodes { // One node is enough to apply a state file.
+		node.overrides = append(node.overrides, config.ApplySource.Name()+"=")
+	}
+	if !s.hasNodeDirs {
+		return &node
+	}
+	node.defaults = config.DevReplication(s.nodes)
+	maps.Copy(node.defaults, s.defaults)
+	node.defaults["node.id"] = strconv.Itoa(id)
+	node.defaults["controller.listener.names"] = "CONTROLLER"
+	node.defaults["controller.quorum.voters"] = strings.Join(addresses.voters, ",")
+	if id > len(addresses.voters) {
+		node.defaults["process.roles"] = "broker"
+	}
+	if s.nodes >= 3 && !isFormatted(s.nodeDir(1)) { // A new cluster stores the value in its metadata.
+		node.defaults["min.insync.replicas"] = "2"
+	}
+	return &node
+}
+
+const protocolMapConfig = "listener.security.protocol.map"
+
+// requireLogin applies --user: the listener requires SASL, and the nodes authenticate to each other as the
+// first user. It returns the passwords, by user name, that must be stored after the start.
+func (s *devFlags) requireLogin(base *config.Values) (map[string]string, error) {
+	if len(s.logins) == 0 {
+		return nil, nil //nolint:nilnil // There are no passwords.
+	}
+	if base.IsSet(protocolMapConfig) {
+		return nil, fmt.Errorf("--user cannot be combined with %s; use --add-scram instead", protocolMapConfig)
+	}
+	const jaasPackage = "org.apache.kafka.common.security."
+	plain := security.JAASEntry{Module: jaasPackage + "plain.PlainLoginModule", Options: map[string]string{}}
+	passwords := map[string]string{}
+	for _, login := range slices.Backward(s.logins) {
+		name, password, _ := strings.Cut(login, ":")
+		if name == "" || password == "" || strings.Contains(login, `"`) || config.HasPlaceholder(login) {
+			return nil, fmt.Errorf("invalid --user %q: expected NAME:PASSWORD, without double quotes or ${...}", name)
 		}
-		if s.registryPort != 0 {
-			o.SchemaRegistryDefault = localhostAddress(s.registryPort + (id-1)*httpPortStep)
+		plain.Options["username"], plain.Options["password"], plain.Options["user_"+name] = name, password, password
+		if isFormatted(s.nodeDir(1)) { // --add-scram applies only to a new cluster.
+			passwords[name] = password
+			continue
 		}
-		c = append(c, &devNode{id: id, options: o})
+		for _, mechanism := range []string{security.ScramSHA256, security.ScramSHA512} {
+			s.users = append(s.users, fmt.Sprintf(`%s=[name="%s",password="%s"]`, mechanism, name, password))
+		}
 	}
-	controlCtx, stopControl := context.WithCancel(ctx)
-	defer stopControl()
-	signals := notifyStopSignals()
-	serveErr := serveUntilSignal(ctx, c, signals, log, s.output.exit, func() {
-		s.output.stderr.Flush(fatalFlushTimeout) // A terminal shows the banner last.
-		s.printClusterBanner(s.output.stdout, c, s.serveControl(controlCtx, c, log))
-	})
-	return withErrorHint([]string{s.dataDir}, s.suggestPorts, serveErr)
+	s.defaults = map[string]string{
+		// The listener keeps its name, so that --listen and advertised.listeners still apply.
+		protocolMapConfig:                                "PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT",
+		"inter.broker.listener.name":                     "PLAINTEXT",
+		"sasl.enabled.mechanisms":                        "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512",
+		"sasl.mechanism.inter.broker.protocol":           "PLAIN",
+		"listener.name.plaintext.plain.sasl.jaas.config": plain.String(),
+	}
+	return passwords, nil
 }
 
-// suggestPorts returns a command line that starts the cluster on free broker and controller ports.
-func (s *devFlags) suggestPorts(occupied int) string {
-	var offsets []int
-	for i := range s.nodes {
-		offsets = append(offsets, i, controllerPortOffset+i)
+// printDevBanner adds the login and the control API to the banner. dirs holds the first node's log directories.
+func (s *devFlags) printDevBanner(brokers []*broker.Broker, dirs []string, control string) {
+	loginFlags := ""
+	if len(s.logins) > 0 {
+		name, _, _ := strings.Cut(s.logins[0], ":")
+		s.notes = append(s.notes, "Log in as "+name+
+			". Clients use SASL_PLAINTEXT with PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512.")
+		loginFlags = " -X security.protocol=SASL_PLAINTEXT -X sasl.mechanism=PLAIN -X sasl.username=" + name +
+			" -X sasl.password=PASSWORD"
 	}
-	return fmt.Sprintf("minikafka dev --port %d --nodes %d\nA second cluster also needs its own --data-dir.",
-		findFreePort(9192, 100, occupied, offsets...), s.nodes)
+	if control != "" {
+		url := "http://" + strings.Replace(control, "localhost", "127.0.0.1", 1)
+		s.notes = append(s.notes, "To simulate an outage: curl -X POST "+url+"/nodes/1/stop (or start)")
+	}
+	if s.hasNodeDirs {
+		dirs = []string{s.dataDir}
+	}
+	s.printBanner(brokers, dirs, s.notes, loginFlags)
 }
 
-// checkNodeCount rejects a node count that changes the controller quorum of an existing cluster.
-func (s *devFlags) checkNodeCount() error {
-	if s.nodes < 1 {
-		return fmt.Errorf("invalid --nodes %d: must be at least 1", s.nodes)
+// printBanner prints the addresses of the started nodes, the notes, and commands to try with clientFlags.
+func (s *serverFlags) printBanner(brokers []*broker.Broker, dirs, notes []string, clientFlags string) {
+	var bootstrap, nodeLines []string
+	for i, b := range brokers {
+		address := "localhost:9092"
+		if e := b.Endpoints(); len(e) > 0 {
+			address = e[0].Address()
+		}
+		bootstrap = append(bootstrap, address)
+		nodeLines = append(nodeLines, fmt.Sprintf("  node %d is listening on %s%s", i+1, address, httpURLs(b)))
 	}
-	exists := func(id int) bool { _, err := os.Stat(s.nodeDir(id)); return err == nil }
-	if exists(1) && exists(3) != (s.nodes >= 3) {
-		return fmt.Errorf("--nodes %d would change the number of controllers of the cluster in %s; "+
-			"use the previous --nodes, select another --data-dir, or delete the directory", s.nodes, s.dataDir)
+	servers := strings.Join(bootstrap, ",")
+	lines := []string{"Mini Kafka is listening on " + servers + ", data in " + strings.Join(dirs, ", ")}
+	if len(brokers) == 1 {
+		lines[0] += httpURLs(brokers[0])
+	} else {
+		lines = append(lines, nodeLines...)
 	}
-	return nil
-}
+	if servers != "localhost:9092" { // The CLI connects there by default.
+		clientFlags = " -b " + servers + clientFlags
+	}
+	s.output.stderr.Flush(fatalFlushTimeout) // A terminal shows the banner last.
+	_, _ = fmt.Fprintf(s.output.stdout, `
+%[1]s
 
-// serveControl serves the node control API until ctx is done, and returns its URL or "".
-func (s *devFlags) serveControl(ctx context.Context, c devCluster, log *slog.Logger) string {
-	if s.controlPort == 0 {
-		return ""
-	}
-	sockets, err := loopback.Listen(net.Listen, localhostAddress(s.controlPort))
-	if err != nil {
-		log.Warn("failed to open the control port; nodes cannot be stopped over HTTP; set --control-port", "error", err)
-		return ""
-	}
-	server := &http.Server{Handler: c.controlHandler(ctx, log), ReadHeaderTimeout: 10 * time.Second}
-	context.AfterFunc(ctx, func() { _ = server.Close() })
-	for _, socket := range sockets {
-		go server.Serve(socket) //nolint:errcheck // It returns ErrServerClosed.
-	}
-	return "http://" + sockets[0].Addr().String()
-}
+Try in another terminal:
+  echo hello | %[2]s produce greetings%[3]s
+  %[2]s consume greetings%[3]s
 
-func (s *devFlags) nodeProperties(id int) map[string]string {
-	controllerAddress := func(id int) string { return loopbackAddress(s.port + controllerPortOffset + id - 1) }
-	p := config.DevDefaults(s.nodeDir(id))
-	maps.Copy(p, config.DevReplication(s.nodes))
-	var voters []string
-	for voter := 1; voter <= devVoterCount(s.nodes); voter++ {
-		voters = append(voters, fmt.Sprintf("%d@%s", voter, controllerAddress(voter)))
-	}
-	p["node.id"] = strconv.Itoa(id)
-	p["process.roles"] = "broker"
-	p["listeners"] = "PLAINTEXT://" + localhostAddress(s.port+id-1)
-	p["advertised.listeners"] = "PLAINTEXT://" + loopbackAddress(s.port+id-1)
-	p["controller.listener.names"] = "CONTROLLER"
-	p["controller.quorum.voters"] = strings.Join(voters, ",")
-	if id <= len(voters) {
-		p["process.roles"] = "broker,controller"
-		p["listeners"] += ",CONTROLLER://" + controllerAddress(id)
-	}
-	return p
-}
-
-func (s *devFlags) printClusterBanner(out io.Writer, c devCluster, controlURL string) {
-	var all []string
-	for _, n := range c {
-		address := n.broker.Endpoints()[0].Address()
-		all = append(all, address)
-		_, _ = fmt.Fprintf(out, "node %d is listening on %s, data in %s%s\n",
-			n.id, address, s.nodeDir(n.id), consoleBannerSuffix(n.broker))
-	}
-	control := ""
-	if controlURL != "" {
-		control = fmt.Sprintf("  curl -X POST %s/nodes/1/stop\n  curl -X POST %[1]s/nodes/1/start\n", controlURL)
-	}
-	_, _ = fmt.Fprintf(out, `
-Started a %d-node cluster. New topics get up to 3 replicas. Try in another terminal:
-
-  echo hello | %[2]s produce greetings -b %[3]s
-  %[2]s topic show greetings -b %[3]s
-%[4]s
 Press Ctrl-C to stop.
-`, len(c), os.Args[0], strings.Join(all, ","), control)
+`, strings.Join(append(lines, notes...), "\n"), os.Args[0], clientFlags)
+}
+
+// httpURLs returns the part of the banner that names a node's schema registry and console.
+func httpURLs(b *broker.Broker) (text string) {
+	if url := b.SchemaRegistryURL(); url != "" {
+		text = ", schema registry on " + url
+	}
+	if host, port, err := net.SplitHostPort(b.HTTPAddress()); err == nil {
+		if net.ParseIP(host).IsUnspecified() {
+			host = "127.0.0.1"
+		}
+		text += ", console on http://" + net.JoinHostPort(host, port)
+	}
+	return text
 }

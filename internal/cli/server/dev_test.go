@@ -4,16 +4,26 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strconv"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/sasl"
+	"github.com/twmb/franz-go/pkg/sasl/plain"
+	"github.com/twmb/franz-go/pkg/sasl/scram"
 
-	"minikafka/internal/testutil/testport"
+	"minikafka/internal/kclient"
 	"minikafka/internal/testutil/testtier"
 )
 
@@ -31,64 +41,240 @@ func (g *bannerWatcher) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-func TestDevClusterSurvivesStoppingAnyNodeOverHTTP(t *testing.T) {
-	testtier.Slow(t)
-	t.Parallel()
-	port := testport.Block(t, controllerPortOffset)
-	ctx, stop := context.WithCancel(t.Context())
-	defer stop()
-	s := devFlags{
-		serverFlags:  serverFlags{dataDir: t.TempDir(), logLevel: "error", logFormat: "text"},
-		nodes:        3,
-		port:         port,
-		controlPort:  port + 3,
-		registryPort: port + 4,
-	}
+// devRun is a running development mode.
+type devRun struct {
+	t      *testing.T
+	banner string
+	// stop stops the nodes and returns the standard output.
+	stop func() string
+}
+
+// startDev runs the root command on free ports, unless args select others, and waits for its banner.
+func startDev(t *testing.T, dir string, args ...string) *devRun {
+	t.Helper()
+	ctx, cancel := context.WithCancel(context.WithoutCancel(t.Context()))
 	banner, done := make(chan string, 1), make(chan error, 1)
-	go func() { done <- s.runCluster(ctx, &bannerWatcher{f: func(text string) { banner <- text }}) }()
-	var text string
+	out := &bannerWatcher{f: func(text string) { banner <- text }}
+	cmd := RootCommand("dev")
+	cmd.SetOut(out)
+	cmd.SetArgs(append([]string{"--data-dir", dir, "--listen=localhost:0", "--log-level=error"}, args...))
+	go func() { done <- cmd.ExecuteContext(ctx) }()
+	r := &devRun{t: t}
 	select {
-	case text = <-banner:
+	case r.banner = <-banner:
 	case err := <-done:
+		cancel()
 		t.Fatal(err)
 	}
-	require.Contains(t, text, fmt.Sprint("schema registry on http://localhost:", s.registryPort))
-	addresses := strings.Fields(text[strings.Index(text, "produce greetings -b"):])[3]
-	c, err := kgo.NewClient(
-		kgo.SeedBrokers(strings.Split(addresses, ",")...),
-		kgo.AllowAutoTopicCreation(),
-		kgo.MetadataMinAge(10*time.Millisecond),
-		kgo.UnknownTopicRetries(-1),
-	)
-	require.NoError(t, err)
-	defer c.Close()
-	call := func(method, path, origin string) string {
-		req, err := http.NewRequestWithContext(ctx, method, "http://"+loopbackAddress(s.controlPort)+path, http.NoBody)
-		require.NoError(t, err)
-		req.Header.Set("Origin", origin)
-		resp, err := http.DefaultClient.Do(req)
-		require.NoError(t, err)
-		defer func() { _ = resp.Body.Close() }()
-		body, err := io.ReadAll(resp.Body)
-		require.NoError(t, err)
-		return fmt.Sprint(resp.StatusCode, " ", strings.TrimSpace(string(body)))
-	}
-	require.Regexp(t, "^403", call("POST", "/nodes/1/stop", "https://example.com"))
-	require.Regexp(t, "^404", call("POST", "/nodes/4/stop", ""))
+	r.stop = sync.OnceValue(func() string {
+		cancel()
+		require.NoError(t, <-done)
+		return out.text.String()
+	})
+	t.Cleanup(func() { r.stop() })
+	return r
+}
+
+// find returns the first group of a pattern in the banner.
+func (r *devRun) find(pattern string) string {
+	match := regexp.MustCompile(pattern).FindStringSubmatch(r.banner)
+	require.NotNil(r.t, match, "%s is not in %s", pattern, r.banner)
+	return match[1]
+}
+
+func (r *devRun) client(opts ...kgo.Opt) *kgo.Client {
+	seeds := strings.Split(r.find(`Mini Kafka is listening on (\S+), `), ",")
+	c, err := kgo.NewClient(append(opts, kgo.SeedBrokers(seeds...), kgo.MetadataMinAge(10*time.Millisecond))...)
+	require.NoError(r.t, err)
+	r.t.Cleanup(c.Close)
+	return c
+}
+
+// call sends an HTTP request and returns the status code and the body.
+func (r *devRun) call(method, url, origin string) string {
+	req, err := http.NewRequestWithContext(r.t.Context(), method, url, http.NoBody)
+	require.NoError(r.t, err)
+	req.Header.Set("Origin", origin)
+	resp, err := http.DefaultClient.Do(req)
+	require.NoError(r.t, err)
+	defer func() { _ = resp.Body.Close() }()
+	body, err := io.ReadAll(resp.Body)
+	require.NoError(r.t, err)
+	return fmt.Sprint(resp.StatusCode, " ", strings.TrimSpace(string(body)))
+}
+
+// devError returns the error of a development mode that must not start.
+func devError(t *testing.T, args ...string) error {
+	t.Helper()
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	cmd := RootCommand("dev")
+	cmd.SetOut(&bannerWatcher{f: func(string) { cancel() }})
+	cmd.SetArgs(append([]string{"dev", "--listen=localhost:0"}, args...))
+	return cmd.ExecuteContext(ctx)
+}
+
+func TestDevClusterSurvivesStoppingAnyNodeAndChangingPorts(t *testing.T) {
+	testtier.Slow(t)
+	t.Parallel()
+	ctx, dir := t.Context(), t.TempDir()
+	r := startDev(t, dir, "--nodes=3", "--listen=0.0.0.0:0", "--topic=orders", "--schema-registry-port=0")
+	require.Regexp(t, `node 3 is listening on 127.0.0.1:\d+, schema registry on http`, r.banner)
+	c := r.client(kgo.UnknownTopicRetries(-1))
+	nodes := r.find(`(http://127.0.0.1:\d+/nodes)`)
+	require.Regexp(t, "^403", r.call("POST", nodes+"/1/stop", "https://example.com"))
+	require.Regexp(t, "^404", r.call("POST", nodes+"/4/stop", ""))
 	for id := 1; id <= 3; id++ {
 		require.NoError(t, c.ProduceSync(ctx, &kgo.Record{Topic: "orders"}).FirstErr())
 		require.Eventually(t, func() bool {
-			resp, err := kmsg.NewPtrMetadataRequest().RequestWith(ctx, c)
-			return err == nil && len(resp.Topics) == 1 && len(resp.Topics[0].Partitions[0].ISR) == 3
+			topics, err := kadm.NewClient(c).ListTopics(ctx, "orders")
+			return err == nil && len(topics["orders"].Partitions[0].ISR) == 3
 		}, time.Minute, 20*time.Millisecond)
 		require.Equal(t, fmt.Sprintf(`200 {"id":%d,"state":"stopped"}`, id),
-			call("POST", fmt.Sprintf("/nodes/%d/stop", id), ""))
+			r.call("POST", fmt.Sprintf("%s/%d/stop", nodes, id), ""))
 		require.NoError(t, c.ProduceSync(ctx, &kgo.Record{Topic: "orders"}).FirstErr())
-		require.Regexp(t, "^20[02]", call("POST", fmt.Sprintf("/nodes/%d/start", id), ""))
+		require.Regexp(t, "^20[02]", r.call("POST", fmt.Sprintf("%s/%d/start", nodes, id), ""))
 	}
-	require.NotContains(t, call("GET", "/nodes", ""), "stopped")
-	stop()
-	require.NoError(t, <-done)
-	s.nodes = 1
-	require.ErrorContains(t, s.checkNodeCount(), "would change the number of controllers")
+	require.NotContains(t, r.call("GET", nodes, ""), "stopped")
+	r.stop()
+
+	var ports portReservations // Moves the controllers.
+	defer ports.close()
+	for i := range 3 {
+		_, _ = ports.reserve("127.0.0.1", firstControllerPort+i) // On error, another process has the port.
+	}
+	r = startDev(t, dir)
+	require.Contains(t, r.banner, "node 3 is listening")
+	records := r.client(kgo.ConsumeTopics("orders")).PollRecords(ctx, 1)
+	require.NoError(t, records.Err())
+}
+
+func TestDevCreatesTopicsAndUsersOnNewAndExistingData(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	for _, password := range []string{`first, \ 'one'`, "second:one"} {
+		r := startDev(t, dir, "--topic=orders:3", "--topic=payments", "--user=alice:"+password, "--schema-registry")
+		auth := scram.Auth{User: "alice", Pass: password}
+		for _, mechanism := range []sasl.Mechanism{
+			plain.Auth{User: "alice", Pass: password}.AsMechanism(), auth.AsSha256Mechanism(), auth.AsSha512Mechanism(),
+		} {
+			topics, err := kadm.NewClient(r.client(kgo.SASL(mechanism))).ListTopics(t.Context())
+			require.NoError(t, err, mechanism.Name())
+			require.Len(t, topics["orders"].Partitions, 3)
+			require.Len(t, topics["payments"].Partitions, 1)
+		}
+		wrong := kgo.SASL(plain.Auth{User: "alice", Pass: "wrong"}.AsMechanism())
+		require.ErrorIs(t, r.client(wrong).Ping(t.Context()), kerr.SaslAuthenticationFailed)
+		require.Regexp(t, "^401", r.call("GET", r.find(`schema registry on ([^,]+)`)+"/subjects", ""))
+		output := r.stop()
+		require.Equal(t, r.banner+"Mini Kafka has stopped.\n", output)
+		require.NotContains(t, output, password)
+		require.NotContains(t, output, "Kafka Server started")
+	}
+}
+
+func TestDevReplacesBusyDefaultPortsAndRejectsExplicitOnes(t *testing.T) {
+	t.Parallel()
+	var ports portReservations
+	defer ports.close()
+	_, _ = ports.reserveList(defaultConsoleAddress, 0, false) // On error, another process has the port.
+	r := startDev(t, t.TempDir())
+	require.Regexp(t, "^200", r.call("GET", r.find(`console on (\S+)`)+"/livez", ""))
+
+	busy, err := ports.reserve("localhost", 0)
+	require.NoError(t, err)
+	for _, flag := range []string{"--http=localhost:", "--schema-registry-port=", "--control-port="} {
+		dir := filepath.Join(t.TempDir(), "data")
+		name, _, _ := strings.Cut(flag, "=")
+		err := devError(t, "--data-dir", dir, flag+strconv.Itoa(busy))
+		require.ErrorContains(t, err, name+": ")
+		require.ErrorAs(t, err, new(*net.OpError))
+		require.NoDirExists(t, dir)
+	}
+}
+
+func TestDevFlagExpiresDisconnectedMembers(t *testing.T) {
+	t.Parallel()
+	r := startDev(t, t.TempDir(), "--expire-disconnected-members")
+	configs, err := kclient.DescribeResource(t.Context(), r.client(),
+		kclient.ConfigQuery{Resource: kclient.BrokerResource(1)})
+	require.NoError(t, err)
+	require.Equal(t, "1000", configs.Values()["minikafka.group.disconnect.timeout.ms"])
+}
+
+func TestDevRejectsInvalidFlags(t *testing.T) {
+	t.Parallel()
+	for args, message := range map[string]string{
+		"--nodes=0":                        "invalid --nodes 0",
+		"--port=9192":                      "replaced by --listen localhost:9192",
+		"--http-port=9000":                 "replaced by --http localhost:9000",
+		"--http=9000":                      "expected host:port",
+		"--topic=orders:many":              `--topic: "orders:many": invalid partition count`,
+		"--topic=no/slash":                 `failed to create topic "no/slash"`,
+		"--user=alice":                     "expected NAME:PASSWORD",
+		"--override=num.partitons=3":       "invalid --override num.partitons",
+		"--nodes=3 --override=node.id=7":   "node.id=7 cannot apply",
+		"--nodes=3 --override=broker.id=7": "node.id=7 cannot apply",
+		"--nodes=3 --config=a.properties":  "--nodes cannot be combined with --config",
+	} {
+		require.ErrorContains(t, devError(t, append(strings.Fields(args), "--data-dir", t.TempDir())...), message)
+	}
+}
+
+func TestDevLayoutFollowsExistingData(t *testing.T) {
+	const single, former = "minikafka-data", formerDataDir
+	cluster := func(dir string, nodes int) (dirs []string) {
+		for id := 1; id <= nodes; id++ {
+			dirs = append(dirs, nodeSubdir(dir, id))
+		}
+		return dirs
+	}
+	for _, c := range []struct {
+		formatted []string
+		args      string
+		want      string // The last node's directory, or a part of the error.
+	}{
+		{nil, "", single},
+		{nil, "--nodes=3", nodeSubdir(single, 3)},
+		{[]string{single}, "--nodes=1", single},
+		{[]string{single}, "--nodes=3", `minikafka dev --data-dir "minikafka-data"`},
+		{cluster(single, 1), "", nodeSubdir(single, 1)},
+		{cluster(single, 3), "", nodeSubdir(single, 3)},
+		{cluster(single, 3), "--nodes=4", nodeSubdir(single, 4)},
+		{cluster(single, 3), "--nodes=1", "does not fit the 3-node cluster"},
+		{cluster(single, 2), "--nodes=3", "does not fit the 2-node cluster"},
+		{cluster(single, 4), "--nodes=3", "does not fit the 4-node cluster"},
+		{append(cluster(single, 1), single), "", "has the data of two clusters"},
+		{cluster(former, 3), "", nodeSubdir(former, 3)},
+		{cluster(former, 3), "--data-dir=other", "other"},
+		{append(cluster(former, 3), single), "", single},
+		{append(cluster(former, 3), single), "--nodes=3", nodeSubdir(former, 3)},
+	} {
+		t.Chdir(t.TempDir())
+		for _, dir := range c.formatted {
+			require.NoError(t, os.MkdirAll(dir, 0o700))
+			require.NoError(t, os.WriteFile(filepath.Join(dir, metaPropertiesFile), nil, 0o600))
+		}
+		s := devFlags{flags: RootCommand("dev").Flags()}
+		require.NoError(t, s.flags.Parse(strings.Fields(c.args)))
+		s.nodes, _ = s.flags.GetInt("nodes")
+		s.dataDir, _ = s.flags.GetString("data-dir")
+		base, err := s.readBaseConfig()
+		require.NoError(t, err)
+		if err := s.chooseLayout(base); strings.Contains(c.want, " ") {
+			require.ErrorContains(t, err, c.want, c)
+		} else {
+			require.NoError(t, err, c)
+			require.Equal(t, c.want, s.nodeDir(s.nodes), c)
+		}
+	}
+}
+
+func TestServerRejectsDataOfDevCluster(t *testing.T) {
+	dir := t.TempDir()
+	require.NoError(t, os.Mkdir(nodeSubdir(dir, 1), 0o700))
+	require.NoError(t, os.WriteFile(filepath.Join(nodeSubdir(dir, 1), metaPropertiesFile), nil, 0o600))
+	cmd := RootCommand("dev")
+	cmd.SetArgs([]string{"server", "--data-dir", dir, "--feature=invalid"}) // The feature prevents a start.
+	require.ErrorContains(t, cmd.Execute(), "minikafka dev --data-dir")
 }

@@ -6,13 +6,20 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net"
 	"net/http"
 	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/sasl/plain"
+
 	"minikafka/broker"
+	"minikafka/config"
+	"minikafka/internal/admin"
+	"minikafka/internal/lib/loopback"
 )
 
 // devNode is a node of a development cluster that can be stopped and restarted.
@@ -79,20 +86,29 @@ func (n *devNode) stop(ctx context.Context) error {
 
 // devCluster is a set of nodes in one process. They replicate and elect leaders over TCP like
 // separate processes.
-type devCluster []*devNode
+type devCluster struct {
+	nodes []*devNode
+	// passwords maps user names to the SCRAM passwords that Start stores.
+	passwords map[string]string
+}
 
-// Start starts all nodes and returns once every broker's metadata lists all brokers.
-func (c devCluster) Start(ctx context.Context) (err error) {
-	results := make(chan error, len(c))
-	for _, n := range c {
+// Start starts all nodes and returns once every broker's metadata lists all brokers and initial topics.
+func (c *devCluster) Start(ctx context.Context) (err error) {
+	results := make(chan error, len(c.nodes))
+	for _, n := range c.nodes {
 		wait := n.start(ctx)
 		go func() { results <- wait() }()
 	}
-	for i := 0; i < len(c) && err == nil; i++ {
+	for i := 0; i < len(c.nodes) && err == nil; i++ {
 		err = <-results
 	}
-	for i := 0; i < len(c) && err == nil; i++ {
-		err = c[i].broker.AwaitBrokers(ctx, len(c))
+	for i := 0; i < len(c.nodes) && err == nil; i++ {
+		if err = c.nodes[i].broker.AwaitBrokers(ctx, len(c.nodes)); err == nil {
+			err = c.nodes[i].broker.CreateTopics(ctx)
+		}
+	}
+	if err == nil {
+		err = c.storePasswords(ctx)
 	}
 	if err != nil {
 		stopCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), shutdownTimeout)
@@ -102,12 +118,38 @@ func (c devCluster) Start(ctx context.Context) (err error) {
 	return nil
 }
 
+// storePasswords sets each user's SCRAM credentials. It logs in with PLAIN, whose passwords are configs.
+func (c *devCluster) storePasswords(ctx context.Context) error {
+	for name, password := range c.passwords {
+		// The advertised address may be unreachable from here.
+		dial := func(ctx context.Context, network, _ string) (net.Conn, error) {
+			address := boundAddress(c.nodes[0].broker, config.Listener{Name: "PLAINTEXT"})
+			return new(net.Dialer).DialContext(ctx, network, address)
+		}
+		client, err := kgo.NewClient(kgo.Dialer(dial), kgo.SASL(plain.Auth{User: name, Pass: password}.AsMechanism()))
+		if err == nil {
+			_, err = admin.NewCluster(client).SetPassword(ctx, name, password)
+			client.Close()
+		}
+		if err != nil {
+			return fmt.Errorf("failed to store the password of --user %s: %w", name, err)
+		}
+	}
+	return nil
+}
+
 // Stop stops the brokers, and then the controllers concurrently, because controlled shutdown needs
 // the quorum.
-func (c devCluster) Stop(ctx context.Context) error {
-	errs := make([]error, len(c))
-	voters := devVoterCount(len(c))
-	for _, group := range []devCluster{c[voters:], c[:voters]} {
+func (c *devCluster) Stop(ctx context.Context) error {
+	for _, n := range c.nodes {
+		// The nodes would warn of each other's absence.
+		if level := n.options.LogLevel; len(c.nodes) > 1 && level.Level() == slog.LevelWarn {
+			level.Set(slog.LevelError)
+		}
+	}
+	errs := make([]error, len(c.nodes))
+	voters := devVoterCount(len(c.nodes))
+	for _, group := range [][]*devNode{c.nodes[voters:], c.nodes[:voters]} {
 		var wg sync.WaitGroup
 		for _, n := range group {
 			wg.Go(func() { errs[n.id-1] = n.stop(ctx) })
@@ -117,12 +159,33 @@ func (c devCluster) Stop(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
+// brokers returns the started nodes. It must be called before serveControl, which may replace them.
+func (c *devCluster) brokers() (all []*broker.Broker) {
+	for _, n := range c.nodes {
+		all = append(all, n.broker)
+	}
+	return all
+}
+
+// serveControl serves the control API on a reserved address, unless it is empty, until ctx is done.
+func (c *devCluster) serveControl(ctx context.Context, ports *portReservations, address string, log *slog.Logger) {
+	if address == "" {
+		return
+	}
+	server := &http.Server{Handler: c.controlHandler(ctx, log), ReadHeaderTimeout: 10 * time.Second}
+	context.AfterFunc(ctx, func() { _ = server.Close() })
+	sockets, _ := loopback.Listen(ports.listen, address) // The sockets are already bound.
+	for _, socket := range sockets {
+		go server.Serve(socket) //nolint:errcheck // It returns ErrServerClosed.
+	}
+}
+
 // nodeStartWait is how long a start request waits before it responds that the node is starting.
 const nodeStartWait = 10 * time.Second
 
 // controlHandler serves GET /nodes and POST /nodes/{id}/start and /stop to programs on this host.
 // Nodes are not started after ctx is done.
-func (c devCluster) controlHandler(ctx context.Context, log *slog.Logger) http.Handler {
+func (c *devCluster) controlHandler(ctx context.Context, log *slog.Logger) http.Handler {
 	type status struct {
 		ID    int    `json:"id"`
 		State string `json:"state"`
@@ -135,7 +198,7 @@ func (c devCluster) controlHandler(ctx context.Context, log *slog.Logger) http.H
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /nodes", func(w http.ResponseWriter, _ *http.Request) {
 		var all []status
-		for _, n := range c {
+		for _, n := range c.nodes {
 			all = append(all, status{n.id, n.currentState()})
 		}
 		respond(w, http.StatusOK, all)
@@ -143,18 +206,18 @@ func (c devCluster) controlHandler(ctx context.Context, log *slog.Logger) http.H
 	mux.HandleFunc("POST /nodes/{id}/{action}", func(w http.ResponseWriter, r *http.Request) {
 		id, _ := strconv.Atoi(r.PathValue("id"))
 		action := r.PathValue("action")
-		if id < 1 || id > len(c) || action != "start" && action != "stop" {
+		if id < 1 || id > len(c.nodes) || action != "start" && action != "stop" {
 			http.Error(
 				w,
-				fmt.Sprintf("path must be /nodes/ID/start or /nodes/ID/stop, with an ID from 1 to %d", len(c)),
+				fmt.Sprintf("path must be /nodes/ID/start or /nodes/ID/stop, with an ID from 1 to %d", len(c.nodes)),
 				http.StatusNotFound,
 			)
 			return
 		}
-		if code, err := c[id-1].control(ctx, action, log); err != nil {
+		if code, err := c.nodes[id-1].control(ctx, action, log); err != nil {
 			http.Error(w, err.Error(), code)
 		} else {
-			respond(w, code, status{id, c[id-1].currentState()})
+			respond(w, code, status{id, c.nodes[id-1].currentState()})
 		}
 	})
 	return http.NewCrossOriginProtection().Handler(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -47,7 +47,7 @@ func TestGeneratedFilesAreValidConfiguration(t *testing.T) {
 			require.NoError(t, err)
 			require.Len(t, voters, 3)
 		}
-		_, err = parseInitialTopics(lookupEnv(environ, "KAFKA_CREATE_TOPICS"))
+		_, err = parseInitialTopics(createTopicsEnv, lookupEnv(environ, createTopicsEnv))
 		require.NoError(t, err)
 	}
 }

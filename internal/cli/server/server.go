@@ -34,12 +34,15 @@ const shutdownTimeout = 30 * time.Second
 // deployments that cannot pass flags.
 const featuresEnv = "MINIKAFKA_FEATURES"
 
-// defaultHTTPAddr is the HTTP address of a broker started without a config file. It is skipped if
+// defaultHTTPAddr is the HTTP address of `minikafka server` without a config file. It is skipped if
 // the port is in use.
 const defaultHTTPAddr = "localhost:8080"
 
 // applyEnv is a short name for the variable that sets minikafka.apply.source.
 const applyEnv = "MINIKAFKA_APPLY"
+
+// createTopicsEnv names the variable that lists the initial topics.
+const createTopicsEnv = "KAFKA_CREATE_TOPICS"
 
 // serverFlags holds the flags and defaults shared by all commands that run a broker.
 type serverFlags struct {
@@ -91,9 +94,8 @@ func (s *serverFlags) register(cmd *cobra.Command) {
 	f.StringVar(&s.logLevel, "log-level", "info", "log level: debug, info, warn or error")
 }
 
-// run starts a broker and serves until SIGINT, SIGTERM or SIGHUP. If dev is true it prints a
-// getting-started banner.
-func (s *serverFlags) run(ctx context.Context, out io.Writer, dev bool) error {
+// run starts a configured broker and serves until SIGINT, SIGTERM or SIGHUP.
+func (s *serverFlags) run(ctx context.Context, out io.Writer, withBanner bool) error {
 	s.startOutput(out)
 	defer s.output.flush(exitFlushTimeout)
 	level := new(slog.LevelVar)
@@ -105,74 +107,70 @@ func (s *serverFlags) run(ctx context.Context, out io.Writer, dev bool) error {
 	if err != nil {
 		return err
 	}
-	if err := s.checkNoRedpandaData(values); err != nil {
-		return err
-	}
 	s.logContainerMounts(log, values)
-	tasks, err := brokertasks.New(ctx, values)
+	applyCgroupMemoryLimit(log)
+	if s.config == "" && s.defaultHTTP == "" {
+		s.defaultHTTP = defaultHTTPAddr
+	}
+	options, err := s.brokerOptions(ctx, values, log, level)
 	if err != nil {
 		return err
 	}
+	options.Announce = s.output.stdout
 	releaseZooKeeper, err := guardZooKeeper(ctx, values, log, s.output.exitWithMessage)
 	if err != nil {
 		return err
 	}
 	defer releaseZooKeeper()
-	features, err := s.featureLevels()
-	if err != nil {
-		return err
+	dirs := config.Get(values, config.LogDirs)
+	err = runBroker(ctx, options, func(b *broker.Broker) {
+		log.Info("serving", "cluster", b.ClusterID(), "endpoints", listenerAddresses(b), "version", s.version)
+		warnIfConsoleIsExposed(log, values, b)
+		if withBanner {
+			s.printBanner([]*broker.Broker{b}, dirs, nil, "")
+		}
+	})
+	return withErrorHint(dirs, 1, err)
+}
+
+// brokerOptions returns the options of a node with the given configs. log is controlled by level.
+func (s *serverFlags) brokerOptions(
+	ctx context.Context, values *config.Values, log *slog.Logger, level *slog.LevelVar,
+) (o broker.Options, err error) {
+	if err := s.checkNoRedpandaData(values); err != nil {
+		return o, err
 	}
-	topics, err := parseInitialTopics(lookupEnv(s.environ, "KAFKA_CREATE_TOPICS"))
-	if err != nil {
-		return err
-	}
-	users, err := s.initialSCRAMUsers()
-	if err != nil {
-		return err
-	}
-	initial, standalone, err := s.parseStorageFormatArgs()
-	if err != nil {
-		return err
-	}
-	applyCgroupMemoryLimit(log)
-	if s.config == "" && s.defaultHTTP == "" {
-		s.defaultHTTP = defaultHTTPAddr
+	for _, dir := range config.Get(values, config.LogDirs) {
+		if !isFormatted(dir) && isFormatted(nodeSubdir(dir, 1)) {
+			return o, fmt.Errorf("%s has the data of a development cluster; run: minikafka dev --data-dir %[1]q", dir)
+		}
 	}
 	registry, err := consoleRegistry(values)
 	if err != nil {
-		return err
+		return o, err
 	}
-	options := broker.Options{
-		Config:             values,
-		ClusterID:          s.clusterID(values),
-		InitialControllers: initial,
-		Standalone:         standalone,
-		Features:           features,
-		Topics:             topics,
-		Users:              users,
-		KnownUsers:         s.knownUsers,
-		Logger:             log,
-		LogLevel:           level,
-		LogOutputStatus:    s.output.stderr.Status,
-		Announce:           s.output.stdout,
-		HTTPDefault:        s.defaultHTTP,
-		HTTP:               s.withRedpandaAdminAPI(consoleHandler(values, log, registry)),
-		Tasks:              tasks,
+	o = broker.Options{
+		Config:          values,
+		ClusterID:       s.clusterID(values),
+		KnownUsers:      s.knownUsers,
+		Logger:          log,
+		LogLevel:        level,
+		LogOutputStatus: s.output.stderr.Status,
+		HTTPDefault:     s.defaultHTTP,
+		HTTP:            s.withRedpandaAdminAPI(consoleHandler(values, log, registry)),
 
 		SchemaRegistryDefault: s.defaultRegistry,
 		// The error is already logged. Exit now: a later flush or response could falsely report
 		// success.
 		Fatal: s.output.exit,
 	}
-	err = runBroker(ctx, options, func(b *broker.Broker) {
-		log.Info("serving", "cluster", b.ClusterID(), "endpoints", listenerAddresses(b), "version", s.version)
-		warnIfConsoleIsExposed(log, values, b)
-		if dev {
-			s.output.stderr.Flush(fatalFlushTimeout) // A terminal shows the banner last.
-			printBanner(s.output.stdout, b, config.Get(values, config.LogDirs))
-		}
-	})
-	return withErrorHint(config.Get(values, config.LogDirs), suggestServerPorts, err)
+	var errs [5]error
+	o.Tasks, errs[0] = brokertasks.New(ctx, values)
+	o.Features, errs[1] = s.featureLevels()
+	o.Topics, errs[2] = parseInitialTopics(createTopicsEnv, lookupEnv(s.environ, createTopicsEnv))
+	o.Users, errs[3] = s.initialSCRAMUsers()
+	o.InitialControllers, o.Standalone, errs[4] = s.parseStorageFormatArgs()
+	return o, cmp.Or(errs[:]...)
 }
 
 // runBroker runs a node until a signal arrives. It starts the node again if it had to guess the
@@ -246,11 +244,11 @@ func awaitSecondInterrupt(first os.Signal, signals <-chan os.Signal) {
 	}
 }
 
-// withErrorHint appends a suggested fix to permission and address-in-use errors. otherPorts returns
-// a command line that avoids an occupied port.
+// withErrorHint appends a suggested fix to permission and address-in-use errors. nodes is the
+// number of nodes in this process.
 //
 //nolint:lll // multi-line string literal
-func withErrorHint(logDirs []string, otherPorts func(occupied int) string, err error) error {
+func withErrorHint(logDirs []string, nodes int, err error) error {
 	var denied *fs.PathError
 	if errors.As(err, &denied) && errors.Is(denied, fs.ErrPermission) {
 		for _, dir := range logDirs {
@@ -271,33 +269,29 @@ Alternatively, run the broker as the directory's owner (--user 1001 for a volume
 		}
 		return fmt.Errorf(`%w
 Another process, possibly Kafka or minikafka, is listening on this address. Stop it, or choose another address:
-  %s`, err, otherPorts(occupied))
+  %s`, err, suggestPorts(nodes, occupied))
 	}
 	return err
 }
 
-// suggestServerPorts returns a command line that starts a second broker on free ports.
-func suggestServerPorts(occupied int) string {
-	return fmt.Sprintf("minikafka --listen localhost:%d --http localhost:%d --data-dir minikafka-data-2",
-		findFreePort(9093, 1, occupied, 0), findFreePort(8180, httpPortStep, occupied, 0))
-}
-
-// findFreePort returns the first of first, first+step, ... for which the ports at the given offsets
-// can be bound on localhost and are not occupied. It returns an untested port if there is none.
-func findFreePort(first, step, occupied int, offsets ...int) int {
-	const maxAttempts = 100
+// suggestPorts returns a command line that starts the nodes on ports that are free and differ from occupied.
+// The ports are untested if it finds none.
+func suggestPorts(nodes, occupied int) string {
+	const first, step, last = 9192, 100, 19192
 	port := first
-	isTaken := func(offset int) bool {
-		sockets, err := loopback.Listen(net.Listen, localhostAddress(port+offset))
-		for _, socket := range sockets {
-			_ = socket.Close()
+	for offset := 0; offset < nodes && port < last; offset++ {
+		var probe portReservations
+		_, err := probe.reserve(loopback.Host, port+offset)
+		probe.close()
+		if err != nil || port+offset == occupied {
+			port, offset = port+step, -1
 		}
-		return err != nil || port+offset == occupied
 	}
-	for port < first+maxAttempts*step && slices.ContainsFunc(offsets, isTaken) {
-		port += step
+	command := fmt.Sprintf("minikafka --listen localhost:%d --data-dir minikafka-data-%[1]d", port)
+	if nodes > 1 {
+		command += fmt.Sprint(" --nodes ", nodes)
 	}
-	return port
+	return command
 }
 
 // clusterID returns the cluster ID from the environment for formatting new log directories. It
@@ -421,7 +415,7 @@ func (s *serverFlags) readConfig(
 	if s.listen != "" {
 		address, err := normalizeListenAddress(s.listen)
 		if err != nil {
-			return nil, config.Warnings{}, fmt.Errorf("--listen: %w", err)
+			return nil, config.Warnings{}, fmt.Errorf("--listen: %w; use host:port, as in localhost:9092", err)
 		}
 		sources.Overrides = append(slices.Clone(sources.Overrides), "listeners=PLAINTEXT://"+address)
 	}
@@ -476,33 +470,4 @@ func listenerAddresses(b *broker.Broker) []string {
 		list = append(list, e.Listener+"://"+e.Address())
 	}
 	return list
-}
-
-func printBanner(out io.Writer, b *broker.Broker, dirs []string) {
-	addr := "localhost:9092"
-	if e := b.Endpoints(); len(e) > 0 {
-		addr = e[0].Address()
-	}
-	bootstrapFlag := "" // The CLI connects to port 9092 by default.
-	if _, port, _ := net.SplitHostPort(addr); port != "9092" {
-		bootstrapFlag = " -b " + addr
-	}
-	_, _ = fmt.Fprintf(out, `
-Mini Kafka is listening on %[1]s, data in %[2]s%[3]s. Try in another terminal:
-
-  echo hello | %[4]s produce greetings%[5]s
-  %[4]s consume greetings%[5]s
-
-Press Ctrl-C to stop.
-`, addr, strings.Join(dirs, ", "), consoleBannerSuffix(b), os.Args[0], bootstrapFlag)
-}
-
-func consoleBannerSuffix(b *broker.Broker) (suffix string) {
-	if url := b.SchemaRegistryURL(); url != "" {
-		suffix = ", schema registry on " + url
-	}
-	if a := b.HTTPAddress(); a != "" {
-		suffix += ", console on http://" + a
-	}
-	return suffix
 }

@@ -9,6 +9,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -97,7 +98,7 @@ func TestRepeatedSIGTERMShutsDownGracefully(t *testing.T) {
 
 func TestLogDirPermissionErrorIncludesHint(t *testing.T) {
 	denied := func(path string) string {
-		return withErrorHint([]string{"/disk1", "/disk2/data"}, suggestServerPorts,
+		return withErrorHint([]string{"/disk1", "/disk2/data"}, 1,
 			fmt.Errorf("start: %w", &fs.PathError{
 				Op:   "open",
 				Path: path,
@@ -127,20 +128,14 @@ func TestAddressInUseErrorIncludesHint(t *testing.T) {
 }
 
 func TestPortHintsAvoidOccupiedPorts(t *testing.T) {
-	require.NotContains(t, suggestServerPorts(9093), "9093")
-	require.NotContains(t, suggestServerPorts(8180), "8180")
-	for _, occupied := range []int{9192, 9194, 10193} {
-		require.NotContains(t, (&devFlags{nodes: 3}).suggestPorts(occupied), "9192")
+	for _, occupied := range []int{9192, 9194} {
+		require.NotContains(t, suggestPorts(3, occupied), "9192")
 	}
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(t, err)
-	defer func() { _ = ln.Close() }()
-	port := ln.Addr().(*net.TCPAddr).Port
-	require.NotEqual(t, port, findFreePort(port, 1, 0, 0))
-
-	cmd := RootCommand("dev")
-	cmd.SetArgs([]string{"dev", "--data-dir", t.TempDir(), "--nodes=1", "--http-port=0", fmt.Sprint("--port=", port)})
-	require.ErrorContains(t, cmd.Execute(), "minikafka dev --port ")
+	var ports portReservations
+	defer ports.close()
+	first := strings.Fields(suggestPorts(1, 0))[2]
+	_, _ = ports.reserveList(first, 0, false) // On error, another process has taken the port.
+	require.NotContains(t, suggestPorts(1, 0), first)
 }
 
 func TestDevRejectsEmptyDataDir(t *testing.T) {

@@ -1,0 +1,122 @@
+package server
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+
+	"minikafka/config"
+	"minikafka/internal/spec/topics"
+)
+
+// formerDataDir was the default data directory of `minikafka dev`.
+const formerDataDir = "minikafka-cluster"
+
+// devVoterCount returns the number of controllers in a development cluster. Two voters would
+// tolerate no more failures than one.
+func devVoterCount(nodes int) int {
+	if nodes < 3 {
+		return 1
+	}
+	return 3
+}
+
+func nodeSubdir(dataDir string, id int) string {
+	return filepath.Join(dataDir, "node"+strconv.Itoa(id))
+}
+
+func (s *devFlags) nodeDir(id int) string {
+	if !s.hasNodeDirs {
+		return s.dataDir
+	}
+	return nodeSubdir(s.dataDir, id)
+}
+
+func fileExists(path string) bool {
+	_, err := os.Stat(path)
+	return err == nil
+}
+
+// storedNodes returns the highest ID of the nodes that have a subdirectory of dataDir, or 0.
+func storedNodes(dataDir string) (id int) {
+	for id = maxDevNodes; id > 0 && !fileExists(nodeSubdir(dataDir, id)); {
+		id--
+	}
+	return id
+}
+
+// chooseLayout completes dataDir, nodes and hasNodeDirs from the existing data. A single node stores its logs
+// in the data directory, and each of several nodes in a subdirectory. It fails if the flags would hide data.
+func (s *devFlags) chooseLayout(base *config.Values) error {
+	if s.flags.Changed("nodes") && (s.nodes < 1 || s.nodes > maxDevNodes) {
+		return fmt.Errorf("invalid --nodes %d: must be from 1 to %d", s.nodes, maxDevNodes)
+	}
+	defaults := config.DevDefaults(s.dataDir)
+	if dirs := config.Get(base, config.LogDirs); len(dirs) == 1 && !slices.Equal(dirs, []string{s.dataDir}) {
+		s.dataDir = dirs[0]
+	} else if !s.flags.Changed("data-dir") && storedNodes(formerDataDir) > 0 {
+		s.considerFormerDataDir()
+	}
+	stored := storedNodes(s.dataDir)
+	if s.nodes == 0 {
+		s.nodes = max(stored, 1)
+	}
+	s.hasNodeDirs = stored > 0 || s.nodes > 1
+	if err := s.checkStoredNodes(stored); err != nil {
+		return err
+	}
+	for _, name := range perNodeConfigs() {
+		// broker.id is an alias of node.id, and is set together with it.
+		if value, isSet := base.Raw(name); s.hasNodeDirs && isSet && value != defaults[name] && name != "broker.id" {
+			return fmt.Errorf("%s=%s cannot apply to the %d nodes in %s; remove it", name, value, s.nodes, s.dataDir)
+		}
+	}
+	if !s.hasRegistry(base) && fileExists(filepath.Join(s.nodeDir(1), topics.Schemas+"-0")) {
+		s.notes = append(s.notes, "The data has schemas. To serve them, add --schema-registry.")
+	}
+	return nil
+}
+
+// considerFormerDataDir selects formerDataDir unless the default directory has data for the requested nodes.
+func (s *devFlags) considerFormerDataDir() {
+	if storedNodes(s.dataDir) == 0 && (!isFormatted(s.dataDir) || s.nodes > 1) {
+		s.dataDir = formerDataDir
+		return
+	}
+	s.notes = append(s.notes, "To serve the other cluster in this directory: minikafka dev --data-dir "+formerDataDir)
+}
+
+// checkStoredNodes returns an error if the data directory, which has stored subdirectories, needs other nodes.
+func (s *devFlags) checkStoredNodes(stored int) error {
+	isSingle := isFormatted(s.dataDir)
+	separate := fmt.Sprintf("%s-%d-nodes", filepath.Clean(s.dataDir), s.nodes)
+	if isSingle && stored > 0 {
+		return fmt.Errorf(`%[1]s has the data of two clusters. Separate them, and start either one:
+  mkdir %[2]q && mv %[1]q/node[1-9] %[2]q
+  minikafka dev --data-dir %[1]q
+  minikafka dev --data-dir %[2]q`, s.dataDir, separate)
+	}
+	changesQuorum := stored > 0 && devVoterCount(stored) != devVoterCount(s.nodes)
+	if isSingle && s.nodes > 1 || changesQuorum || s.nodes < stored {
+		return fmt.Errorf(`--nodes %[1]d does not fit the %[2]d-node cluster in %[3]s. To serve that data:
+  minikafka dev --data-dir %[3]q
+To start another cluster:
+  minikafka dev --nodes %[1]d --data-dir %[4]q`, s.nodes, max(stored, 1), s.dataDir, separate)
+	}
+	return nil
+}
+
+// createNodeDirs records the number of nodes of a new cluster, whose first start may be interrupted.
+func (s *devFlags) createNodeDirs() error {
+	if !s.hasNodeDirs || storedNodes(s.dataDir) > 0 {
+		return nil
+	}
+	for id := s.nodes; id > 0; id-- {
+		if err := os.MkdirAll(s.nodeDir(id), 0o755); err != nil { //nolint:gosec // the mode of log directories
+			return err
+		}
+	}
+	return nil
+}

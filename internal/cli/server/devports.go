@@ -1,0 +1,187 @@
+package server
+
+import (
+	"fmt"
+	"net"
+	"regexp"
+	"strconv"
+	"strings"
+	"sync"
+
+	"minikafka/config"
+	"minikafka/internal/lib/loopback"
+)
+
+const (
+	// defaultConsoleAddress has a port that IANA has not assigned and that common frameworks do not use.
+	defaultConsoleAddress = "localhost:9580"
+	defaultControlPort    = 8079
+	// firstControllerPort is used by node 1, if it is free.
+	firstControllerPort = 10092
+	// httpPortStep separates the nodes' HTTP ports. Consecutive ports would take 8082 and 8083 from
+	// REST Proxy and Kafka Connect.
+	httpPortStep = 100
+)
+
+// localhostAddress returns the address that binds a port on both loopback addresses.
+func localhostAddress(port int) string { return net.JoinHostPort(loopback.Host, strconv.Itoa(port)) }
+
+// portReservations holds bound sockets until a node uses them, so that no other process takes a chosen port.
+type portReservations struct {
+	sockets sync.Map // Maps the address argument of listen to its net.Listener.
+}
+
+// reserve binds host:port, or a free port if port is 0, and returns the port.
+func (r *portReservations) reserve(host string, port int) (int, error) {
+	if port == 0 {
+		// A starting node stops listening for a while, which releases a port unless it was bound by number.
+		for {
+			probe, err := net.Listen("tcp", net.JoinHostPort(host, "0"))
+			if err != nil {
+				return 0, err
+			}
+			_ = probe.Close()
+			if port, err = r.reserve(host, probe.Addr().(*net.TCPAddr).Port); !loopback.IsAddrInUse(err) {
+				return port, err
+			}
+		}
+	}
+	address := net.JoinHostPort(host, strconv.Itoa(port))
+	sockets, err := loopback.Listen(net.Listen, address)
+	for _, socket := range sockets {
+		if strings.EqualFold(host, loopback.Host) {
+			address = socket.Addr().String()
+		}
+		r.sockets.Store(strings.ToLower(address), socket)
+	}
+	return port, err
+}
+
+// reserveList reserves the comma-separated [scheme://]host:port entries with offset added to their nonzero
+// ports, and returns the resulting list. If isDefault is true, it replaces a busy port with a free one.
+func (r *portReservations) reserveList(list string, offset int, isDefault bool) (string, error) {
+	return mapPorts(list, offset, func(host string, port int) (int, error) {
+		port, err := r.reserve(host, port)
+		if err != nil && isDefault {
+			return r.reserve(host, 0)
+		}
+		return port, err
+	})
+}
+
+// listen implements broker.Options.Listen. It returns a reserved socket only once; a restarted node binds again.
+func (r *portReservations) listen(network, address string) (net.Listener, error) {
+	if socket, ok := r.sockets.LoadAndDelete(strings.ToLower(address)); ok {
+		return socket.(net.Listener), nil
+	}
+	return net.Listen(network, address)
+}
+
+// close closes the sockets that no node has used.
+func (r *portReservations) close() {
+	for _, socket := range r.sockets.Range {
+		_ = socket.(net.Listener).Close()
+	}
+}
+
+// mapPorts adds offset to the nonzero ports in a comma-separated list of [scheme://]host:port entries, and then
+// replaces each port with the result of choose.
+func mapPorts(list string, offset int, choose func(host string, port int) (int, error)) (string, error) {
+	entries := strings.FieldsFunc(list, func(r rune) bool { return r == ',' || r == ' ' })
+	for i, entry := range entries {
+		host, text, _ := net.SplitHostPort(entry[strings.LastIndex(entry, "/")+1:])
+		port, err := strconv.Atoi(text)
+		if err != nil {
+			return "", fmt.Errorf("invalid address %q: expected host:port, such as localhost:9000", entry)
+		}
+		if port != 0 {
+			port += offset
+		}
+		if port, err = choose(host, port); err != nil {
+			return "", err
+		}
+		entries[i] = strings.TrimSuffix(entry, text) + strconv.Itoa(port)
+	}
+	return strings.Join(entries, ","), nil
+}
+
+// devAddresses holds the reserved addresses of a development cluster.
+type devAddresses struct {
+	overrides [][]string // The listener configs of each node, as name=value.
+	voters    []string   // The entries of controller.quorum.voters; empty for a node without a subdirectory.
+	control   string     // The host:port of the control API; empty if it is disabled.
+}
+
+func (s *devFlags) hasRegistry(base *config.Values) bool {
+	return s.registry || s.flags.Changed("schema-registry-port") || base.IsSet(config.SchemaRegistryListeners.Name())
+}
+
+// reserveAddresses reserves the ports of all nodes. It fails if the Kafka port or an explicit port is busy.
+func (s *devFlags) reserveAddresses(ports *portReservations, base *config.Values) (_ *devAddresses, err error) {
+	listeners := make([]string, s.nodes)
+	for i := range listeners {
+		first, _ := base.Raw("listeners")
+		if listeners[i], err = ports.reserveList(first, i, false); err != nil {
+			return nil, withErrorHint(nil, s.nodes, err)
+		}
+	}
+	a := &devAddresses{overrides: make([][]string, s.nodes)}
+	if err := s.reserveHTTPAddresses(ports, base, a); err != nil {
+		return nil, err
+	}
+	for i, list := range listeners {
+		if advertised, isSet := base.Raw("advertised.listeners"); isSet {
+			advertised, _ = mapPorts(advertised, i, func(_ string, port int) (int, error) { return port, nil })
+			a.overrides[i] = append(a.overrides[i], "advertised.listeners="+advertised)
+		} else if s.hasNodeDirs {
+			// This address needs no name resolution, and also works through a container's published port.
+			advertised = regexp.MustCompile(`://(localhost)?:`).ReplaceAllString(list, "://127.0.0.1:")
+			a.overrides[i] = append(a.overrides[i], "advertised.listeners="+advertised)
+		}
+		if s.hasNodeDirs && i < devVoterCount(s.nodes) {
+			controller, err := ports.reserveList("127.0.0.1:"+strconv.Itoa(firstControllerPort), i, true)
+			if err != nil {
+				return nil, err
+			}
+			list += ",CONTROLLER://" + controller
+			a.voters = append(a.voters, strconv.Itoa(i+1)+"@"+controller)
+		}
+		a.overrides[i] = append(a.overrides[i], "listeners="+list)
+	}
+	return a, nil
+}
+
+// reserveHTTPAddresses reserves the ports of the consoles, the schema registry and the control API.
+func (s *devFlags) reserveHTTPAddresses(ports *portReservations, base *config.Values, a *devAddresses) error {
+	explain := func(flag string, err error) error {
+		return fmt.Errorf("--%s: %w; choose another port, or 0 for any free port", flag, err)
+	}
+	reserve := func(flag string, key config.Key[[]string], first string, isDefault bool) error {
+		if configured, isSet := base.Raw(key.Name()); isSet {
+			first, isDefault = configured, false
+		}
+		for i := range a.overrides {
+			list, err := ports.reserveList(first, i*httpPortStep, isDefault)
+			if err != nil {
+				return explain(flag, err)
+			}
+			a.overrides[i] = append(a.overrides[i], key.Name()+"="+list)
+		}
+		return nil
+	}
+	err := reserve("http", config.HTTPListeners, defaultConsoleAddress, true)
+	if err == nil && s.hasRegistry(base) {
+		listeners, _ := config.Listeners(base) // Validated with the config.
+		first := net.JoinHostPort(listeners[0].Host, strconv.Itoa(s.registryPort))
+		err = reserve("schema-registry-port", config.SchemaRegistryListeners, first,
+			!s.flags.Changed("schema-registry-port"))
+	}
+	isExplicit := s.flags.Changed("control-port")
+	if err != nil || s.http == "none" && !isExplicit {
+		return err
+	}
+	if a.control, err = ports.reserveList(localhostAddress(s.controlPort), 0, !isExplicit); err != nil {
+		return explain("control-port", err)
+	}
+	return nil
+}
