@@ -52,15 +52,15 @@ func TestTruncationRebuildsCorruptIndexes(t *testing.T) {
 		"shifted": shifted,
 	} {
 		for _, suffix := range []string{indexSuffix, timeIndexSuffix, txnIndexSuffix} {
-			if name == "shifted" && suffix != indexSuffix || name == "missing" && suffix == txnIndexSuffix {
-				continue // A missing transaction index is a valid empty index.
+			if name == "shifted" && suffix != indexSuffix {
+				continue
 			}
 			t.Run(name+suffix, func(t *testing.T) {
 				mem := vfs.NewMem()
 				s, l := newIndexedLog(t, mem, 3)
 				second := l.segments()[1]
 				second.indexMu.Lock()
-				second.txnIndex = nil // Force a reload from the file, as after a restart.
+				second.txnIndex, second.txnFileUnverified = nil, true // As after a restart without a manifest.
 				second.indexMu.Unlock()
 				path := second.filePath(suffix)
 				data, err := mem.ReadFile(path)

@@ -1,7 +1,6 @@
 package logstore
 
 import (
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
@@ -46,13 +45,12 @@ type inactiveLogs struct {
 
 type inactiveLog struct {
 	diskusage.StrayLog
-	modified    time.Time // Of the log's directory.
-	lastSegment string    // The path of the last segment that is not empty, or "".
-	// olderSegments holds the paths of the other such segments, until scanEnd has read their time indexes.
-	olderSegments []string
+	modified time.Time // Of the log's directory.
+	// segments holds the paths of the non-empty segments that scanEnd has yet to read.
+	segments []string
 	// lacksTimestamp reports that the largest timestamp of a segment is unknown.
 	lacksTimestamp bool
-	// position and scanned are the progress of scanEnd in lastSegment.
+	// position and scanned are the progress of scanEnd in the first of segments.
 	position   int64
 	scanned    diskusage.LogEnd
 	unreadable bool
@@ -217,28 +215,43 @@ func (s *Store) describeInactiveLog(d *logDir, e fs.DirEntry) *inactiveLog {
 		}
 		if _, suffix, ok := parseSegmentFileName(f.Name()); ok && suffix == logSuffix && info.Size() > 0 {
 			l.Bytes += info.Size()
-			if l.lastSegment != "" {
-				l.olderSegments = append(l.olderSegments, l.lastSegment)
-			}
-			l.lastSegment = filepath.Join(path, f.Name())
+			l.segments = append(l.segments, filepath.Join(path, f.Name()))
 		}
+	}
+	data, _ := s.opts.FS.ReadFile(filepath.Join(path, manifestFile)) // Without it, all segments are read.
+	if m := parseManifest(data); m != nil {
+		l.skipSegmentsIn(m, path)
 	}
 	return l
 }
 
+// skipSegmentsIn takes the largest timestamps of the first segments from the manifest of the log in dir.
+// Their time indexes are no alternative, because only the batches can confirm those.
+func (l *inactiveLog) skipSegmentsIn(m *manifest, dir string) {
+	for _, s := range m.Segments {
+		isNext := len(l.segments) > 1 && l.segments[0] == filepath.Join(dir, segmentFileName(s.Base, logSuffix))
+		if isNext && s.Size >= 0 && s.MaxTimestamp != 0 {
+			l.addTimestamp(s.MaxTimestamp)
+			l.segments = l.segments[1:]
+		}
+	}
+}
+
 // scanEnd sets l.End, unless deadline passes first. It returns an error if the end cannot be determined.
 func (s *Store) scanEnd(l *inactiveLog, deadline time.Time) error {
-	if l.lastSegment == "" {
-		l.End = new(l.scanned)
-		return nil
+	for len(l.segments) > 0 {
+		if err := s.scanNextSegment(l, deadline); !errors.Is(err, io.EOF) {
+			return err
+		}
+		l.segments, l.position = l.segments[1:], 0
 	}
-	for ; len(l.olderSegments) > 0 && s.opts.Clock.Now().Before(deadline); l.olderSegments = l.olderSegments[1:] {
-		l.addTimestamp(s.lastIndexedTimestamp(l.olderSegments[0]))
-	}
-	if len(l.olderSegments) > 0 {
-		return nil
-	}
-	f, err := s.opts.FS.OpenFile(l.lastSegment, os.O_RDONLY, 0)
+	l.End = new(l.scanned)
+	return nil
+}
+
+// scanNextSegment continues in the first of l.segments. It returns io.EOF at its end, and nil at the deadline.
+func (s *Store) scanNextSegment(l *inactiveLog, deadline time.Time) error {
+	f, err := s.opts.FS.OpenFile(l.segments[0], os.O_RDONLY, 0)
 	if err != nil {
 		return err
 	}
@@ -252,10 +265,7 @@ func (s *Store) scanEnd(l *inactiveLog, deadline time.Time) error {
 	for s.opts.Clock.Now().Before(deadline) {
 		h, err := scanner.next()
 		// A torn batch could also be a corrupt length that hides later records, so it is an error.
-		if errors.Is(err, io.EOF) {
-			l.End = new(l.scanned)
-			return nil
-		} else if err != nil {
+		if err != nil {
 			return err
 		}
 		l.position = h.endPosition()
@@ -275,22 +285,6 @@ func (l *inactiveLog) addTimestamp(timestamp int64) {
 	if l.lacksTimestamp = l.lacksTimestamp || timestamp <= 0; l.lacksTimestamp {
 		l.scanned.MaxTimestamp = 0
 	}
-}
-
-// lastIndexedTimestamp returns the largest timestamp of the rolled segment at path, which is the last
-// entry of its time index, or 0 if that cannot be read.
-func (s *Store) lastIndexedTimestamp(path string) int64 {
-	f, err := s.opts.FS.OpenFile(strings.TrimSuffix(path, logSuffix)+timeIndexSuffix, os.O_RDONLY, 0)
-	if err != nil {
-		return 0
-	}
-	defer func() { _ = f.Close() }()
-	var entry [timeEntrySize]byte
-	size, err := f.Size()
-	if err != nil || size == 0 || size%timeEntrySize != 0 || readFull(f, entry[:], size-timeEntrySize) != nil {
-		return 0
-	}
-	return int64(binary.BigEndian.Uint64(entry[:]))
 }
 
 // DeleteStray deletes the stray log at path, in the background. It returns nil if the log no longer

@@ -42,7 +42,6 @@ func (l *logLoader) fastRecoverRolledSegment(f vfs.File, s *segment, next int64)
 	}
 	defer s.unloadIndexes()
 	last, err := s.lastBatchBelow(f, next)
-	s.maxTimestamp.Store(timestampUnknown)
 	end = last.lastOffset + 1
 	if err != nil || last.endPosition() != s.size.Load() || end != next && !l.checkpoint.compacted {
 		return 0, false, err

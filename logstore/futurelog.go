@@ -395,7 +395,9 @@ func (l *Log) adoptFutureLog(next *Log) {
 	old, segments := l.segments(), next.segments()
 	for _, s := range segments {
 		s.indexMu.Lock()
-		s.txnIndex = nil // Drop the cached transaction index, which refers to the old path.
+		if s.txnIndex != nil {
+			s.txnIndex.path = s.filePath(txnIndexSuffix)
+		}
 		s.indexMu.Unlock()
 	}
 	l.location.Store(next.location.Load())

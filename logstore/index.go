@@ -20,7 +20,10 @@ import (
 // The active segment's indexes are in memory, so appending needs no system call. They are written
 // when the segment is rolled or closed. Only index files at or after the recovery point can be
 // stale, and recovery rebuilds those. Indexes of inactive segments use no memory or file
-// descriptor: readers load or search the file on demand.
+// descriptor: readers search the file on demand.
+//
+// The files have no checksum, so an entry that was read from one is compared with its batch before a
+// result depends on it. Missing entries only lengthen a scan.
 const (
 	offsetEntrySize = 8
 	timeEntrySize   = 12
@@ -41,11 +44,13 @@ type offsetIndex struct {
 	entries    []offsetEntry
 	maxEntries int
 	written    int // Number of entries already written to the file.
+	// loadedPosition is the position in the last entry that was read from the file, or -1.
+	loadedPosition int32
 }
 
 // newOffsetIndex returns an empty offset index. maxBytes is segment.index.bytes.
 func newOffsetIndex(base int64, maxBytes int32) *offsetIndex {
-	return &offsetIndex{base: base, maxEntries: int(maxBytes) / offsetEntrySize}
+	return &offsetIndex{base: base, maxEntries: int(maxBytes) / offsetEntrySize, loadedPosition: -1}
 }
 
 // parseOffsetIndex decodes an .index file. It ignores trailing zero entries, because Kafka
@@ -70,6 +75,7 @@ func parseOffsetIndex(base int64, maxBytes int32, data []byte) (*offsetIndex, er
 		last = e
 	}
 	x.written = len(x.entries)
+	x.loadedPosition = last.position
 	return x, nil
 }
 
@@ -138,18 +144,17 @@ func (x *offsetIndex) lookup(target int64) (offset, position int64) {
 	return x.base + int64(e.relativeOffset), int64(e.position)
 }
 
-// upperBound returns the offset of the first entry at or after position, which bounds the offsets
-// of the data before position. If ok is false, the caller uses the next segment's base offset. To
-// match Kafka, an exact match on the first entry selects the second.
-func (x *offsetIndex) upperBound(position int64) (offset int64, ok bool) {
+// upperBound returns the first entry at or after position, which bounds the offsets of the data
+// before position, or noEntry. To match Kafka, an exact match on the first entry selects the second.
+func (x *offsetIndex) upperBound(position int64) offsetEntry {
 	i := sort.Search(len(x.entries), func(i int) bool { return int64(x.entries[i].position) >= position })
 	if i == 0 && len(x.entries) > 0 && int64(x.entries[0].position) == position {
 		i = 1
 	}
 	if i == len(x.entries) {
-		return 0, false
+		return noEntry
 	}
-	return x.base + int64(x.entries[i].relativeOffset), true
+	return x.entries[i]
 }
 
 // truncateTo drops entries with offset >= offset.
@@ -316,7 +321,7 @@ func encodeTimeEntries(entries []timeEntry) []byte {
 	return data
 }
 
-// noEntry is returned by searchOffsetFile if no entry matches.
+// noEntry is the result of an offset index search that matches no entry.
 var noEntry = offsetEntry{-1, -1} //nolint:gochecknoglobals // never modified
 
 // searchOffsetFile calls searchIndexFile on an .index file and decodes the results.

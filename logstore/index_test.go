@@ -29,13 +29,10 @@ func TestOffsetIndexLookupReturnsFloorEntry(t *testing.T) {
 		offset, position = x.lookup(target)
 		require.Equal(t, want, [2]int64{offset, position}, target)
 	}
-	bound, ok := x.upperBound(9000)
-	require.True(t, ok)
-	require.Equal(t, int64(110), bound)
-	_, ok = x.upperBound(15001)
-	require.False(t, ok)
-	bound, _ = x.upperBound(4096)
-	require.Equal(t, int64(110), bound, "as in Kafka, an exact match on the first entry is skipped")
+	require.EqualValues(t, 10, x.upperBound(9000).relativeOffset)
+	require.Equal(t, noEntry, x.upperBound(15001))
+	require.EqualValues(t, 10, x.upperBound(4096).relativeOffset,
+		"as in Kafka, an exact match on the first entry is skipped")
 	x.truncateTo(110)
 	require.Equal(t, int64(104), x.lastOffset())
 	x.truncateTo(0)
@@ -150,11 +147,9 @@ func TestIndexFileSearchMatchesInMemoryLookup(t *testing.T) {
 				require.NoError(t, err)
 				require.Equal(t, []int64{wantOffset, wantPosition}, []int64{offset, position}, "%d of %d", target, n)
 				for _, position := range []int64{target * 1500, target * 4097} {
-					bound, ok := x.upperBound(position)
-					inFile, found, err := upperBoundInFile(m, "/i", 7, position)
+					inFile, err := upperBoundInFile(m, "/i", position)
 					require.NoError(t, err)
-					require.Equal(t, ok, found)
-					require.True(t, !ok || bound == inFile)
+					require.Equal(t, x.upperBound(position), inFile)
 				}
 			}
 		}

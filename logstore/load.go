@@ -49,6 +49,7 @@ func (l *Log) load(was checkpointState) error {
 	if err := loader.load(); err != nil {
 		return err
 	}
+	loader.installTxnIndexes()
 	if err := loader.verifyLogEnd(); err != nil || files.corruption == nil {
 		return err
 	}
@@ -156,13 +157,18 @@ type segmentFiles struct {
 	manifest   []byte         // Contents of manifestFile, or nil if it does not exist.
 
 	txns map[int64][]txnIndexEntry // Entries of the .txnindex files by base offset.
+	// txnsVerified holds the segments whose transaction index the manifest confirms or recovery has rebuilt.
+	txnsVerified map[int64]bool
 }
 
 // scanSegmentFiles lists the partition directory. It also recovers interrupted compactions and
 // removes .deleted files and orphaned indexes.
 func (l *Log) scanSegmentFiles() (segmentFiles, error) {
 	dir := l.path().get()
-	files := segmentFiles{logs: map[int64]int64{}, indexed: map[int64]bool{}, txns: map[int64][]txnIndexEntry{}}
+	files := segmentFiles{
+		logs: map[int64]int64{}, indexed: map[int64]bool{},
+		txns: map[int64][]txnIndexEntry{}, txnsVerified: map[int64]bool{},
+	}
 	entries, err := l.fs.ReadDir(dir)
 	if err != nil {
 		return files, err

@@ -42,14 +42,18 @@ type manifest struct {
 type manifestSegment struct {
 	Base int64
 	// Size is the size of the .log file, or -1 if the segment is active or not flushed.
-	Size         int64
-	MaxTimestamp int64 `json:",omitempty"` // Set only together with Size.
+	Size int64
+	// MaxTimestamp is set together with Size, and for the active segment. There it covers at least the
+	// batches below the newest producer snapshot.
+	MaxTimestamp int64 `json:",omitempty"`
 	// OffsetsChecksum covers the base offsets of a segment that may have offset gaps. It is set only
 	// together with Size.
 	OffsetsChecksum uint32 `json:",omitempty"`
 	// TxnChecksum covers the first TxnEntries entries of the transaction index.
 	TxnEntries  int    `json:",omitempty"`
 	TxnChecksum uint32 `json:",omitempty"`
+	// TxnUnverified is set instead while the transaction index has not been compared with the batches.
+	TxnUnverified bool `json:",omitempty"`
 }
 
 func (m *manifest) encode() []byte {
@@ -140,14 +144,16 @@ func (l *Log) buildManifest() (*manifest, error) {
 	flushed := l.recoveryPoint.Load()
 	segments := l.segments()
 	for i, s := range segments {
-		txns, err := l.segmentTxnEntries(s)
-		if err != nil {
-			return nil, err
+		txns, isVerified := s.verifiedTxnEntries()
+		entry := manifestSegment{
+			Base: s.base, Size: -1, TxnEntries: len(txns), TxnChecksum: txnChecksum(txns), TxnUnverified: !isVerified,
 		}
-		entry := manifestSegment{Base: s.base, Size: -1, TxnEntries: len(txns), TxnChecksum: txnChecksum(txns)}
-		if i+1 < len(segments) && segments[i+1].base <= flushed {
+		if s == segments.active() {
+			entry.MaxTimestamp = s.maxTimestamp.Load()
+		} else if segments[i+1].base <= flushed {
+			var err error
 			entry.Size = s.size.Load()
-			if entry.MaxTimestamp, err = s.retentionTimestamp(); err != nil && !isContentError(err) {
+			if entry.MaxTimestamp, err = s.largestTimestamp(); err != nil && !isContentError(err) {
 				return nil, err
 			}
 			entry.OffsetsChecksum, err = l.manifestOffsetsChecksum(s, segments[i+1].base)
@@ -196,16 +202,6 @@ func (l *Log) refreshManifest() {
 	l.flushMu.Lock()
 	defer l.flushMu.Unlock()
 	_ = l.saveManifest() // An error takes the directory offline, which is logged.
-}
-
-// retentionTimestamp returns the largest timestamp of the segment according to its time index and
-// the manifest, so that a damaged index cannot make retention delete the segment early.
-func (s *segment) retentionTimestamp() (int64, error) {
-	ts, err := s.largestTimestamp()
-	if s.manifestTimestamp > 0 {
-		ts = max(ts, s.manifestTimestamp)
-	}
-	return ts, err
 }
 
 // RestoreTopicID rewrites a lost or damaged partition.metadata if the manifest shows that the log

@@ -158,7 +158,7 @@ func TestManifestKeepsRetentionFromTrustingDamagedTimeIndex(t *testing.T) {
 	w := newStoppedLog(t, Config{})
 	w.edit(segmentFileName(0, timeIndexSuffix), func([]byte) []byte { return encodeTimeEntries([]timeEntry{{5, 7}}) })
 	w.open()
-	ts, err := w.l.segments()[0].retentionTimestamp()
+	ts, err := w.l.segments()[0].largestTimestamp()
 	require.NoError(t, err)
 	require.EqualValues(t, 1004, ts)
 }

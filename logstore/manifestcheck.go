@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
+	"slices"
 )
 
 // This file compares a log that is being loaded with its manifest (manifest.go). It reads no
@@ -41,6 +42,29 @@ func (l *logLoader) applyManifest() {
 		if l.onDisk.indexed[entry.Base] && !matches {
 			l.logger.Warn("rebuilding a transaction index that does not match the log manifest", "segment", entry.Base)
 			l.onDisk.indexed[entry.Base] = false
+		}
+		if n := len(l.loaded); n > 0 && l.loaded[n-1].base == entry.Base && entry.MaxTimestamp != 0 {
+			l.loaded[n-1].maxTimestamp.Store(entry.MaxTimestamp) // Recovery compares it with the time index.
+		}
+		isCurrent := entry.Size >= 0 || l.checkpoint.cleanShutdown
+		l.onDisk.txnsVerified[entry.Base] = isCurrent && len(txns) == entry.TxnEntries && !entry.TxnUnverified
+	}
+}
+
+// installTxnIndexes runs after recovery, and keeps the transaction indexes that it has rebuilt or that the
+// manifest describes entirely. The others are verified on first use, unless the log has no trace of a
+// transaction, because that reads all batch headers of the segment.
+func (l *logLoader) installTxnIndexes() {
+	isUnverified := func(s manifestSegment) bool { return s.TxnUnverified }
+	hasTxns := len(l.onDisk.txns) > 0 || l.producers.hasMarkers() ||
+		l.expected != nil && slices.ContainsFunc(l.expected.Segments, isUnverified)
+	for _, s := range l.loaded {
+		switch entries := l.onDisk.txns[s.base]; {
+		case s.size.Load() == 0 && len(entries) == 0:
+		case !l.onDisk.txnsVerified[s.base] && hasTxns:
+			s.txnIndex, s.txnFileUnverified = nil, true
+		case s.txnIndex == nil && len(entries) > 0:
+			s.txnIndex = &txnIndex{fs: l.fs, path: s.filePath(txnIndexSuffix), entries: entries}
 		}
 	}
 }
@@ -158,7 +182,9 @@ func (l *logLoader) checkSegments() error {
 				return err
 			}
 		default:
-			s.manifestTimestamp = entry.MaxTimestamp
+			if entry.Size >= 0 && entry.MaxTimestamp != 0 {
+				s.maxTimestamp.CompareAndSwap(timestampUnknown, entry.MaxTimestamp)
+			}
 			s.offsetsChecksum.Store(entry.OffsetsChecksum)
 		}
 	}

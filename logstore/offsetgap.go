@@ -33,9 +33,11 @@ func (l *Log) classifyGap(segments segmentList, i int, from int64) (gap Corrupti
 		}
 	}
 	inGap := func(offset int64) bool { return gap.Offset <= offset && offset < gap.EndOffset }
-	// An unreadable index is no evidence.
-	indexed, found, err := s.upperBound(s.size.Load())
-	if err == nil && found && inGap(indexed) || slices.ContainsFunc(l.orphanedIndexBases, inGap) {
+	// An unreadable index is no evidence. One damaged field cannot place both the position and the offset
+	// of an entry beyond the segment.
+	e, _, err := s.upperBound(s.size.Load())
+	isIndexed := err == nil && e != noEntry && inGap(s.base+int64(e.relativeOffset))
+	if isIndexed || slices.ContainsFunc(l.orphanedIndexBases, inGap) {
 		gap.kind = missingRecords
 		return gap, false
 	}

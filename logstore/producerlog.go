@@ -288,6 +288,9 @@ func (l *Log) rebuildProducerState(
 			from, snapshot = snapshotOffset, snapshotOffset
 			break
 		}
+		if errors.Is(err, fs.ErrNotExist) {
+			continue // Retention or compaction has deleted it since it was listed.
+		}
 		if !errors.Is(err, errCorruptSnapshot) {
 			return -1, err
 		}

@@ -466,6 +466,16 @@ func (s *producerState) lastWriteMs(p *producerEntry) int64 {
 	return s.toClockTime(p.LastTimestamp)
 }
 
+// hasMarkers reports whether any producer has completed a transaction.
+func (s *producerState) hasMarkers() bool {
+	for _, p := range s.byID {
+		if p.CoordinatorEpoch >= 0 {
+			return true
+		}
+	}
+	return s.markerCount > 0
+}
+
 // reset removes all producers and transactions.
 func (s *producerState) reset() {
 	s.byID = map[int64]*producerEntry{}

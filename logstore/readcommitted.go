@@ -9,7 +9,7 @@ import (
 )
 
 // This file implements read_committed reads on top of the segments' transaction indexes, and
-// rebuilds corrupt transaction indexes.
+// verifies those that loading could not (installTxnIndexes).
 
 // AbortedTxn is an entry in the aborted transactions list of a read_committed fetch response.
 type AbortedTxn struct{ ProducerID, FirstOffset int64 }
@@ -45,7 +45,7 @@ func (l *Log) readCommitted(w readParams) (ReadResult, error) {
 // index entry or segment. It returns errSegmentRemoved if the segment was removed after the read.
 func (l *Log) abortedTxnsForRead(from int64, r ReadResult) ([]AbortedTxn, error) {
 	list, err := l.abortedTxns(from, func() (int64, error) {
-		upTo, found, err := r.segment.upperBound(r.Records.position + int64(r.Records.size))
+		upTo, found, err := r.segment.verifiedUpperBound(r.Records.endPosition())
 		if err != nil || found {
 			return upTo, err
 		}
@@ -109,46 +109,77 @@ func (l *Log) collectTxnIndexEntries(
 // segmentTxnEntries returns the entries of a segment's transaction index. The slice is safe to read
 // without a lock because existing entries are never modified.
 func (l *Log) segmentTxnEntries(s *segment) ([]txnIndexEntry, error) {
-	if err := l.ensureTxnIndex(s); err != nil {
-		return nil, err
+	if entries, ok := s.verifiedTxnEntries(); ok {
+		return entries, nil
 	}
-	s.indexMu.RLock()
-	defer s.indexMu.RUnlock()
-	return s.txnIndex.entries, nil
+	err := l.ensureTxnIndex(s)
+	entries, _ := s.verifiedTxnEntries()
+	return entries, err
 }
 
-// ensureTxnIndex loads a segment's transaction index if necessary, and rebuilds it if it is
-// corrupt.
-func (l *Log) ensureTxnIndex(s *segment) error {
+// verifiedTxnEntries is like Log.segmentTxnEntries, but returns false instead of verifying the file.
+func (s *segment) verifiedTxnEntries() (entries []txnIndexEntry, ok bool) {
+	s.indexMu.RLock()
+	defer s.indexMu.RUnlock()
+	if s.txnIndex == nil {
+		return nil, !s.txnFileUnverified
+	}
+	return s.txnIndex.entries, true
+}
+
+// ensureTxnIndex sets s.txnIndex if it is nil. The segment then has either no aborted transactions or an
+// unverified file, which is rewritten if it differs from the batches.
+func (l *Log) ensureTxnIndex(s *segment) (err error) {
 	s.indexMu.RLock()
 	loaded := s.txnIndex != nil
 	s.indexMu.RUnlock()
 	if loaded {
 		return nil
 	}
-	x, err := loadTxnIndex(l.fs, s.filePath(txnIndexSuffix), s.base)
-	corrupt := errors.Is(err, errCorruptIndex)
-	if corrupt {
-		l.logger.Warn("rebuilding corrupt transaction index", "error", err)
-		x, err = l.rebuildTxnIndex(s)
-	}
-	if err != nil {
-		return err
+	x, differs := &txnIndex{fs: l.fs, path: s.filePath(txnIndexSuffix)}, false
+	if s.txnFileUnverified {
+		x, differs, err = l.verifyTxnIndex(s)
 	}
 	s.indexMu.Lock()
 	defer s.indexMu.Unlock()
 	switch {
-	case s.txnIndex != nil: // Another goroutine loaded the index and may have appended to it.
+	case s.txnIndex != nil: // Another goroutine loaded the index and may have changed the segment.
 		return nil
 	case s.log.isRemoved():
 		// The segment was removed, so the index file was missing or belongs to its replacement.
 		return errSegmentRemoved
+	case err != nil:
+		return err
 	}
 	s.txnIndex = x
-	if corrupt {
-		return x.rewrite()
+	l.manifest.current.Store(false)
+	if !differs {
+		return nil
 	}
-	return nil
+	// This is no sign of damage: a transaction seems to start later once its first records are deleted.
+	l.logger.Info("rebuilding transaction index from the batches", "file", x.path)
+	return x.rewrite()
+}
+
+// verifyTxnIndex returns the transaction index that the segment's batches imply, and whether the file
+// differs from it. If the batches are corrupt, the file is the better evidence and is returned instead.
+func (l *Log) verifyTxnIndex(s *segment) (x *txnIndex, differs bool, err error) {
+	stored, loadErr := loadTxnIndex(l.fs, s.filePath(txnIndexSuffix), s.base)
+	x, err = l.rebuildTxnIndex(s)
+	if loadErr != nil {
+		return x, true, err
+	}
+	if differs = err == nil && !slices.Equal(stored.entries, x.entries); differs {
+		var r verifyResult
+		v := segmentVerifier{segment: s, size: s.size.Load(), endOffset: math.MaxInt64}
+		if r, err = v.verify(s.base, math.MaxInt64); len(r.corrupt) > 0 {
+			err = r.corrupt[0].Cause
+		}
+	}
+	if isContentError(err) {
+		return stored, false, nil
+	}
+	return x, differs, err
 }
 
 // rebuildTxnIndex builds a segment's transaction index by replaying its batches.

@@ -234,6 +234,7 @@ func (l *logLoader) recoverSegment(i int) (end int64, truncated bool, err error)
 	// Defer writes to the transaction index file, which must stay unchanged if the log turns out to
 	// be corrupt.
 	s.txnIndex = &txnIndex{fs: l.fs, path: s.filePath(txnIndexSuffix), deferWrites: true}
+	l.onDisk.txnsVerified[s.base] = true
 	end, truncated, err = l.verifyFrom(segmentTail{f: f, size: s.size.Load(), offset: s.base, epoch: -1}, i)
 	if err != nil {
 		return 0, false, err

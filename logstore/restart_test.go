@@ -156,11 +156,9 @@ func TestTimestampLookupReadsBoundedBytes(t *testing.T) {
 		require.Equal(t, want, found.Offset)
 		return disk.bytes.Load() - before
 	}
-	for i, want := range []int64{500, 10, 11, batches / 2, batches - 1} {
+	for _, want := range []int64{500, 10, 11, batches / 2, batches - 1} {
 		bytes := read(func() (TimestampedOffset, error) { return l.OffsetForTimestamp(1000+want, batches, nil) }, want)
-		if i > 0 { // The first lookup validates the entire time index.
-			require.Less(t, bytes, int64(32<<10))
-		}
+		require.Less(t, bytes, int64(32<<10))
 	}
 	require.Less(t, read(func() (TimestampedOffset, error) { return l.MaxTimestamp(nil) }, batches-1), int64(64<<10))
 	require.NoError(t, s.Close(1))

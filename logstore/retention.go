@@ -158,7 +158,7 @@ func (l *Log) countDeletableSegments() (int, error) {
 // isSegmentOlderThan compares the segment's largest timestamp, or its modification time if it has
 // none, with limit.
 func (l *Log) isSegmentOlderThan(s *segment, limit time.Time) (bool, error) {
-	ts, err := s.retentionTimestamp()
+	ts, err := s.largestTimestamp()
 	if err != nil {
 		return false, l.handleReadError(err)
 	}

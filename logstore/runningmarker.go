@@ -161,6 +161,9 @@ func (l *Log) saveRecoveryState(minGrowth int64) error {
 	if err != nil || state.segment == nil {
 		return err
 	}
+	if err := l.saveManifest(); err != nil { // See manifestSegment.MaxTimestamp.
+		return err
+	}
 	err = errors.Join(
 		writeAt(l.fs, state.segment.filePath(indexSuffix), state.offsets, state.offsetsPos),
 		writeAt(l.fs, state.segment.filePath(timeIndexSuffix), state.times, state.timesPos),

@@ -197,15 +197,19 @@ func (k *scrubber) reportProgress(now time.Time) {
 }
 
 // repairIndexes rebuilds the offset and time indexes of the inactive segment that contains offset
-// if they contradict its verified batches. A low max timestamp would make retention delete the
-// segment early.
+// if they contradict its verified batches. Lookups would otherwise keep scanning, and Apache Kafka would
+// trust the files.
 func (l *Log) repairIndexes(offset int64, r *verifyResult) {
 	segments := l.segments()
 	s := segments[segments.floor(offset)]
 	if s == segments.active() || l.Corruption() != nil || r.last.baseOffset < s.base {
 		return
 	}
-	if largest, err := s.largestTimestamp(); err != nil || !r.badIndex && largest >= r.maxTimestamp {
+	indexed, _, indexErr := s.floorTimeEntry(math.MaxInt64)
+	largest, err := s.largestTimestamp()
+	// An entry with the timestamp 0 can look like padding.
+	coversBatches := max(indexed, 0) == max(largest, 0) && largest >= r.maxTimestamp
+	if err != nil || indexErr != nil || !r.badIndex && coversBatches {
 		return
 	}
 	l.flushMu.Lock() // Exclude truncation.

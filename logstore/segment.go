@@ -62,14 +62,14 @@ type segment struct {
 	indexesDirty bool  // indexesDirty is set if the index files may be stale or unsynced.
 
 	// indexMu guards the in-memory indexes so that readers can search the active segment.
-	// offsetIndex and timeIndex are nil for inactive segments, and txnIndex is nil until loaded.
+	// offsetIndex and timeIndex are nil for inactive segments, and txnIndex is nil until ensureTxnIndex.
 	indexMu     sync.RWMutex
 	offsetIndex *offsetIndex
 	timeIndex   *timeIndex
 	txnIndex    *txnIndex
-	// timeIndexVerified is set once the time index file has been validated. Later lookups
-	// binary-search the file, which may be megabytes, instead of loading it.
-	timeIndexVerified atomic.Bool
+	// txnFileUnverified is set if loading could not verify the .txnindex file; see ensureTxnIndex. It is
+	// immutable once the log is loaded.
+	txnFileUnverified bool
 
 	// loadedSize is the size of the .log file when the log was loaded, and verified is the part of
 	// these bytes that reads have verified. See firstread.go.
@@ -77,8 +77,6 @@ type segment struct {
 	verified   atomic.Pointer[verifiedRange]
 	// deletedCorruption is the last corrupt range below the log start offset. See deletedcorruption.go.
 	deletedCorruption atomic.Pointer[Corruption]
-	// manifestTimestamp is the largest timestamp according to the manifest that was loaded, or 0.
-	manifestTimestamp int64
 	// offsetsChecksum covers the base offsets of an inactive segment, or is 0. offsetsVerified is set
 	// once the loaded bytes have been compared with it. See offsetchecksum.go.
 	offsetsChecksum atomic.Uint32

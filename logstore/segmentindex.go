@@ -1,12 +1,12 @@
 package logstore
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
 	"math"
-	"os"
 
 	"minikafka/internal/lib/vfs"
 )
@@ -38,9 +38,6 @@ func (s *segment) loadIndexes(indexBytes int32) error {
 	s.indexMu.Lock()
 	s.offsetIndex, s.timeIndex = offsets, times
 	s.indexMu.Unlock()
-	ts, offset := times.lastEntry()
-	s.maxTimestamp.Store(ts)
-	s.maxTimestampOffset = offset
 	return nil
 }
 
@@ -126,24 +123,49 @@ func (s *segment) floorEntry(offset int64) (entry, position int64, fromFile bool
 	return s.base + int64(last.relativeOffset), int64(last.position), true, err
 }
 
-// upperBound is like offsetIndex.upperBound but searches the file if the index is not loaded.
-func (s *segment) upperBound(position int64) (offset int64, found bool, err error) {
+// upperBound is like offsetIndex.upperBound but searches the file if the index is not loaded. If
+// fromFile is set, the entry is unverified.
+func (s *segment) upperBound(position int64) (e offsetEntry, fromFile bool, err error) {
 	s.indexMu.RLock()
-	if s.offsetIndex != nil {
-		offset, found = s.offsetIndex.upperBound(position)
-		s.indexMu.RUnlock()
-		return offset, found, nil
+	if x := s.offsetIndex; x != nil {
+		defer s.indexMu.RUnlock()
+		e = x.upperBound(position)
+		return e, e.position <= x.loadedPosition, nil
 	}
 	s.indexMu.RUnlock()
-	return upperBoundInFile(s.log.cache.fs, s.filePath(indexSuffix), s.base, position)
+	e, err = upperBoundInFile(s.log.cache.fs, s.filePath(indexSuffix), position)
+	return e, true, err
 }
 
-func upperBoundInFile(fsys vfs.FS, path string, base, position int64) (offset int64, found bool, err error) {
+// verifiedUpperBound returns the offset of upperBound's entry. found is false if there is no such entry,
+// or if it does not match its batch.
+func (s *segment) verifiedUpperBound(position int64) (offset int64, found bool, err error) {
+	e, fromFile, err := s.upperBound(position)
+	offset = s.base + int64(e.relativeOffset)
+	if err != nil || e == noEntry || !fromFile {
+		return offset, e != noEntry, err
+	}
+	f, err := s.log.acquire(false)
+	if err != nil {
+		return 0, false, err
+	}
+	defer s.log.release()
+	scan := scanHeaders(f, int64(e.position), s.size.Load())
+	defer scan.release()
+	scan.headersOnly = true
+	h, err := scan.next()
+	if errors.Is(err, io.EOF) || isContentError(err) {
+		return 0, false, nil
+	}
+	return offset, h.lastOffset == offset, err
+}
+
+func upperBoundInFile(fsys vfs.FS, path string, position int64) (offsetEntry, error) {
 	last, first, err := searchOffsetFile(fsys, path, func(e offsetEntry) bool { return int64(e.position) >= position })
 	if err == nil && last == noEntry && int64(first.position) == position {
 		_, first, err = searchOffsetFile(fsys, path, func(e offsetEntry) bool { return int64(e.position) > position })
 	}
-	return base + int64(first.relativeOffset), first != noEntry, err
+	return first, err
 }
 
 // rebuildIndexes rebuilds an inactive segment's index files from its batches. It writes nothing if
@@ -203,36 +225,61 @@ func (s *segment) rebuildIndexes(f vfs.File, size int64) error {
 // index.interval.bytes.
 const rebuildIndexInterval = 4096
 
-// lookupTimeIndex returns the offset from which to scan for the first record with timestamp >= ts.
-func (s *segment) lookupTimeIndex(ts int64, indexBytes int32) (int64, error) {
+// floorTimeEntry is like timeIndex.lookup but searches the file if the index is not loaded. The entry
+// is unverified. An unreadable file counts as empty.
+func (s *segment) floorTimeEntry(target int64) (timestamp, offset int64, err error) {
 	s.indexMu.RLock()
 	if s.timeIndex != nil {
-		_, offset := s.timeIndex.lookup(ts - 1)
-		s.indexMu.RUnlock()
-		return offset, nil
+		defer s.indexMu.RUnlock()
+		timestamp, offset = s.timeIndex.lookup(target)
+		return timestamp, offset, nil
 	}
 	s.indexMu.RUnlock()
-	if s.timeIndexVerified.Load() {
-		last, _, err := searchIndexFile(
-			s.log.cache.fs, s.filePath(timeIndexSuffix), timeEntrySize, func(e []byte) bool {
-				return decodeTimeEntry(e).timestamp >= ts
-			},
-		)
-		if last == nil {
-			return s.base, err
-		}
-		return s.base + int64(decodeTimeEntry(last).relativeOffset), nil
+	last, _, err := searchIndexFile(s.log.cache.fs, s.filePath(timeIndexSuffix), timeEntrySize, func(e []byte) bool {
+		return decodeTimeEntry(e).timestamp > target
+	})
+	if vfs.IsUnreadable(err) {
+		return -1, s.base, nil
 	}
-	times, err := loadTimeIndex(s.log.cache.fs, s.filePath(timeIndexSuffix), s.base, indexBytes)
-	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, errCorruptIndex) {
-		return s.base, nil // Fall back to scanning the entire segment.
+	if last == nil {
+		return -1, s.base, err
 	}
-	if err != nil {
+	e := decodeTimeEntry(last)
+	return e.timestamp, s.base + int64(e.relativeOffset), nil
+}
+
+// verifyTimeEntry returns the position of the batch to which a time index entry refers. It returns
+// errIndexMismatch if that batch contradicts the entry, and another content error if it is corrupt.
+func (s *segment) verifyTimeEntry(f vfs.File, timestamp, offset int64) (position int64, err error) {
+	size := s.size.Load()
+	h, found, err := s.findBatch(f, offset, size)
+	if err != nil || found && h.maxTimestamp == timestamp {
+		return h.position, err
+	}
+	if found {
+		v := segmentVerifier{f: f, size: size, buf: new([verifyBufferSize]byte)}
+		err = v.checkChecksum(&h)
+	}
+	return 0, cmp.Or(err, errIndexMismatch)
+}
+
+// lookupTimeIndex returns the position from which to scan for the first record with timestamp >= ts. It
+// returns 0 unless a verified entry places that record after the offset start.
+func (s *segment) lookupTimeIndex(f vfs.File, ts, start int64) (position int64, err error) {
+	nearest, limit, err := s.floorTimeEntry(max(ts, 0) - 1)
+	if err != nil || nearest < 0 {
 		return 0, err
 	}
-	s.timeIndexVerified.Store(true)
-	_, offset := times.lookup(ts - 1)
-	return offset, nil
+	// Batches can have equal timestamps, so a raised offset may pass the verification. The previous entry
+	// is used, because the nearest one bounds its offset.
+	timestamp, offset, err := s.floorTimeEntry(nearest - 1)
+	if err != nil || offset <= max(start, s.base) || offset > limit {
+		return 0, err
+	}
+	if position, err = s.verifyTimeEntry(f, timestamp, offset); isContentError(err) {
+		return 0, nil
+	}
+	return position, err
 }
 
 // largestTimestamp returns the largest record timestamp in the segment, or -1 if there is none.
@@ -248,47 +295,10 @@ func (s *segment) largestTimestamp() (int64, error) {
 	return ts, nil
 }
 
-// timeIndexTailBytes is how much of a time index is read to get its last entry. Two pages are
-// checked for ordering, because a corrupt last entry could make retention delete the segment early.
-const timeIndexTailBytes = 8 << 10 / timeEntrySize * timeEntrySize
-
-// readLastIndexedTimestamp returns the timestamp of the last time index entry. ok is false if the
-// entire file must be parsed instead.
-func (s *segment) readLastIndexedTimestamp() (ts int64, ok bool) {
-	f, err := s.log.cache.fs.OpenFile(s.filePath(timeIndexSuffix), os.O_RDONLY, 0)
-	if err != nil {
-		return 0, false
-	}
-	defer func() { _ = f.Close() }() // Closing a read-only file cannot lose data.
-	size, err := f.Size()
-	b := make([]byte, min(size, timeIndexTailBytes))
-	if err != nil || size%timeEntrySize != 0 || readFull(f, b, size-int64(len(b))) != nil {
-		return 0, false
-	}
-	times, err := parseTimeIndex(s.base, 1<<30, b)
-	// If the tail of the time index is corrupt, empty or zero-padded, the caller must parse the
-	// entire file.
-	if err != nil || len(b) == 0 || len(times.entries) < len(b)/timeEntrySize {
-		return 0, false
-	}
-	ts, _ = times.lastEntry()
-	return ts, true
-}
-
-// loadLargestTimestamp reads an inactive segment's largest timestamp from its time index, or else
-// from its batch headers.
+// loadLargestTimestamp finds the largest timestamp of an inactive segment that the manifest does not describe.
 func (s *segment) loadLargestTimestamp() (int64, error) {
-	if ts, ok := s.readLastIndexedTimestamp(); ok {
-		return ts, nil
-	}
-	fsys := s.log.cache.fs
-	times, err := loadTimeIndex(fsys, s.filePath(timeIndexSuffix), s.base, 1<<30)
-	if err == nil && len(times.entries) > 0 {
-		s.timeIndexVerified.Store(true)
-		ts, _ := times.lastEntry()
-		return ts, nil
-	}
-	if err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, errCorruptIndex) && !vfs.IsUnreadable(err) {
+	indexed, offset, err := s.floorTimeEntry(math.MaxInt64)
+	if err != nil {
 		return 0, err
 	}
 	f, err := s.log.acquire(false)
@@ -296,19 +306,38 @@ func (s *segment) loadLargestTimestamp() (int64, error) {
 		return 0, err
 	}
 	defer s.log.release()
-	scan := scanHeaders(f, 0, s.size.Load())
-	defer scan.release()
-	largest := int64(-1)
-	for {
-		h, err := scan.next()
-		if errors.Is(err, io.EOF) {
-			return largest, nil
-		}
-		if err != nil {
-			return 0, err
-		}
-		largest = max(largest, h.maxTimestamp)
+	largest, _, err := s.scanLargestTimestamp(f, indexed, offset)
+	if errors.Is(err, errIndexMismatch) {
+		largest, _, err = s.scanLargestTimestamp(f, -1, s.base)
+	} else if indexed >= 0 && isContentError(err) {
+		return largest, nil // A corrupt batch must not prevent retention.
 	}
+	return largest, err
+}
+
+// scanLargestTimestamp returns the segment's largest timestamp and the last offset of its batch, given the
+// last time index entry. Later entries may have been lost, so it reads the headers from that entry's batch
+// onward. They are few if timestamps increase. After an error, the result covers the batches before it.
+func (s *segment) scanLargestTimestamp(f vfs.File, timestamp, offset int64) (_, _ int64, err error) {
+	var position int64
+	if timestamp = max(timestamp, -1); timestamp >= 0 {
+		position, err = s.verifyTimeEntry(f, timestamp, offset)
+	}
+	if timestamp == s.maxTimestamp.Load() { // The manifest, or the state before a truncation, confirms it.
+		return timestamp, offset, err
+	}
+	scan := scanHeaders(f, position, s.size.Load())
+	defer scan.release()
+	for err == nil {
+		var h batchHeader
+		if h, err = scan.next(); err == nil && h.maxTimestamp > timestamp {
+			timestamp, offset = h.maxTimestamp, h.lastOffset
+		}
+	}
+	if errors.Is(err, io.EOF) {
+		err = nil
+	}
+	return timestamp, offset, err
 }
 
 // truncateIndexes truncates all indexes to offset and returns the segment's new end offset.
@@ -329,12 +358,17 @@ func (s *segment) truncateIndexes(f vfs.File, offset int64, indexBytes int32) (e
 	return s.rescanTail(f)
 }
 
-// rescanTail scans the batches after the last index entry to restore the segment's max timestamp,
-// and returns its end offset. It returns errIndexMismatch if the index does not match the log.
+// rescanTail scans the batches after the last entry of each index to restore the segment's max timestamp,
+// and returns its end offset. It returns errIndexMismatch if either entry does not match the log.
 func (s *segment) rescanTail(f vfs.File) (end int64, err error) {
 	size := s.size.Load()
 	s.bytesSinceIndex = 0
 	ts, tsOffset := s.timeIndex.lastEntry()
+	ts, tsOffset, err = s.scanLargestTimestamp(f, ts, tsOffset)
+	// Corrupt batches before the last offset index entry are left to reads and the scrubber.
+	if errors.Is(err, errIndexMismatch) || err != nil && !isContentError(err) {
+		return 0, err
+	}
 	offset, position := s.offsetIndex.lookup(s.offsetIndex.lastOffset())
 	if position > 0 && position >= size {
 		return 0, errIndexMismatch
@@ -350,7 +384,8 @@ func (s *segment) rescanTail(f vfs.File) (end int64, err error) {
 		if err != nil {
 			return 0, err
 		}
-		if position > 0 && h.position == position && h.lastOffset != offset || h.baseOffset < end {
+		isIndexed := len(s.offsetIndex.entries) > 0 && h.position == position
+		if isIndexed && h.lastOffset != offset || h.baseOffset < end {
 			return 0, errIndexMismatch
 		}
 		s.bytesSinceIndex += h.size

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math"
 
 	"minikafka/internal/lib/vfs"
 	"minikafka/protocol"
@@ -91,21 +90,24 @@ func (l *Log) lookupTimestamp(ts, upTo int64, limits lookupLimits) (TimestampedO
 
 // lookupInSegment finds a timestamp using the time index, the offset index, and then a batch scan.
 func (l *Log) lookupInSegment(s *segment, ts, start int64, limits lookupLimits) (TimestampedOffset, error) {
-	floor, err := s.lookupTimeIndex(ts, l.config.Load().SegmentIndexBytes)
-	if err != nil {
-		return noOffset(), err
-	}
 	f, err := s.log.acquire(false)
 	if err != nil {
 		return noOffset(), err
 	}
 	defer s.log.release()
-	size := s.size.Load()
-	first, found, err := s.findBatch(f, max(floor, start), size)
-	if err != nil || !found {
+	position, err := s.lookupTimeIndex(f, ts, start)
+	if err != nil {
 		return noOffset(), err
 	}
-	scan := scanHeaders(f, first.position, size)
+	size := s.size.Load()
+	if position == 0 {
+		first, found, err := s.findBatch(f, start, size)
+		if err != nil || !found {
+			return noOffset(), err
+		}
+		position = first.position
+	}
+	scan := scanHeaders(f, position, size)
 	defer scan.release()
 	for {
 		h, err := scan.next()
@@ -227,15 +229,15 @@ func (s *segment) largestTimestampFrom(start int64, limits lookupLimits) (int64,
 	if err != nil || start <= s.base {
 		return largest, err
 	}
-	// The largest timestamp is usually near the end, which avoids scanning every batch header.
-	if before, err := s.lookupTimeIndex(largest, math.MaxInt32); err != nil || before >= start {
-		return largest, err
-	}
 	f, err := s.log.acquire(false)
 	if err != nil {
 		return 0, err
 	}
 	defer s.log.release()
+	// The largest timestamp is usually near the end, which avoids scanning every batch header.
+	if position, err := s.lookupTimeIndex(f, largest, start); err != nil || position > 0 {
+		return largest, err
+	}
 	newest := int64(-1)
 	err = s.eachHeader(func(h *batchHeader) error {
 		switch {

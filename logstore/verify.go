@@ -242,11 +242,8 @@ func (v *segmentVerifier) findRangeEnd(c *Corruption) error {
 		if err != nil && !isContentError(err) {
 			return err
 		}
-		offset, found, err := v.segment.upperBound(searched + 1)
-		if err == nil && found {
-			_, candidate, _, err = v.segment.floorEntry(offset)
-		}
-		if err != nil || !found || candidate <= searched {
+		e, _, err := v.segment.upperBound(searched + 1)
+		if candidate = int64(e.position); err != nil || e == noEntry {
 			c.endPosition = v.size
 			c.EndOffset = max(v.endOffset, c.Offset+1)
 			return err

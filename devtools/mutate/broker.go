@@ -131,6 +131,27 @@ var brokerMutants = []mutant{ //nolint:gochecknoglobals // immutable table
 		test:   "TestTruncationRebuildsCorruptIndexes",
 	},
 	{
+		breaks: "a damaged offset index exposes no aborted records",
+		pkg:    "logstore",
+		old:    "return offset, h.lastOffset == offset, err",
+		new:    "return offset, h.lastOffset >= 0, err",
+		test:   "TestDamagedIndexChangesNoAnswer",
+	},
+	{
+		breaks: "a damaged time index changes neither lookups nor retention",
+		pkg:    "logstore",
+		old:    "found && h.maxTimestamp == timestamp {",
+		new:    "found {",
+		test:   "TestDamagedIndexChangesNoAnswer",
+	},
+	{
+		breaks: "a damaged transaction index exposes no aborted records",
+		pkg:    "logstore",
+		old:    "s.txnIndex, s.txnFileUnverified = nil, true",
+		new:    "s.txnIndex = &txnIndex{fs: l.fs, path: s.filePath(txnIndexSuffix), entries: entries}",
+		test:   "TestDamagedIndexChangesNoAnswer",
+	},
+	{
 		breaks: "a follower rejects a batch with an invalid CRC",
 		pkg:    "logstore",
 		old:    "if h.magic == 2 && !protocol.Batch(b).CheckCRC() {",

@@ -1,0 +1,286 @@
+package logstore
+
+import (
+	"bytes"
+	"fmt"
+	"hash/crc32"
+	"maps"
+	"math"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"minikafka/internal/lib/clock"
+	"minikafka/internal/lib/vfs"
+	"minikafka/internal/testutil/testtier"
+	"minikafka/protocol"
+)
+
+// indexFixture is a log of three segments with interleaved transactions. Its timestamps repeat and decrease,
+// and the largest of each segment precedes the last offset index entry.
+type indexFixture struct {
+	config Config
+	bases  []int64
+	stops  map[string]*vfs.Mem // The disk after each kind of stop.
+}
+
+const (
+	fixtureSegmentBatches = 12
+	fixtureSegmentMs      = 100 // The distance between the timestamps of two segments.
+	fixtureStartMs        = 1000
+)
+
+func (x *indexFixture) open(t *testing.T, disk *vfs.Mem) *Store {
+	s, err := testStore(t, disk, Options{
+		DefaultConfig: x.config, ManualScheduling: true, Cleaner: CleanerConfig{Disabled: true},
+		Clock: clock.NewManual(time.UnixMilli(2 * fixtureStartMs)),
+	})
+	require.NoError(t, err)
+	return s
+}
+
+// fixtureBatch returns batch i of a segment. Producers 1 and 2 alternate, and commit one transaction of four.
+func fixtureBatch(t *testing.T, segment, i int) []byte {
+	offsets := [fixtureSegmentBatches]int64{8, 4, 16, 20, 16, 24, 32, 16, 48, 32, 24, 16}
+	timestamp := int64(fixtureStartMs+segment*fixtureSegmentMs) + offsets[i]
+	producer := int64(1 + i%2)
+	if i == 2 || i == 5 || i == 8 || i == 9 {
+		return protocol.AppendMarker(nil, producer, 0, protocol.Marker{Commit: i == 5}, timestamp)
+	}
+	var b protocol.Builder
+	b.Reset(protocol.BuilderOptions{ProducerID: producer, Transactional: true})
+	b.Append(timestamp, fmt.Appendf(nil, "key %d", i), []byte("v"), nil)
+	out, err := b.AppendTo(nil)
+	require.NoError(t, err)
+	return out
+}
+
+func newIndexFixture(t *testing.T) *indexFixture {
+	x := &indexFixture{config: Config{IndexIntervalBytes: 100, RetentionBytes: -1, RetentionMs: -1}}
+	disk := vfs.NewMem()
+	s := x.open(t, disk)
+	l, err := s.Create(crashTP, UUID{1}, x.config)
+	require.NoError(t, err)
+	for segment := range 3 {
+		require.NoError(t, l.roll(l.LogEndOffset()))
+		x.bases = append(x.bases, l.LogEndOffset())
+		for i := range fixtureSegmentBatches {
+			_, err := l.Append(fixtureBatch(t, segment, i), 0, OriginCoordinator, -1)
+			require.NoError(t, err)
+			if segment == 1 && i == 3 {
+				l.refreshManifest()
+			}
+		}
+	}
+	staleManifest, err := disk.ReadFile(l.manifestPath()) // It lacks later aborts and the last segment.
+	require.NoError(t, err)
+	l.SetHighWatermark(l.LogEndOffset())
+	require.NoError(t, l.saveRecoveryState(1))
+	x.stops = map[string]*vfs.Mem{"kill": disk.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepAll})}
+	x.stops["kill with a stale manifest"] = disk.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepAll})
+	writeTestFile(t, x.stops["kill with a stale manifest"], l.manifestPath(), staleManifest)
+	require.NoError(t, l.Flush())
+	require.NoError(t, s.checkpointAll(recoveryPointFile))
+	x.stops["power failure"] = disk.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepAll})
+	require.NoError(t, x.stops["power failure"].Remove("/d/"+runningMarkerFile))
+	require.NoError(t, s.Close(1))
+	x.stops["clean"] = disk
+	x.stops["clean without manifest"] = disk.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepAll})
+	require.NoError(t, x.stops["clean without manifest"].Remove(l.manifestPath()))
+	return x
+}
+
+// indexDamages returns damaged versions of an index file by name. fields has the size of each field of an
+// entry. A nil version means that the file is missing.
+func indexDamages(data []byte, fields ...int) map[string][]byte {
+	size := 0
+	for _, n := range fields {
+		size += n
+	}
+	damages := map[string][]byte{"missing file": nil, "partial entry": data[:len(data)-1]}
+	for start := 0; start < len(data); start += size {
+		entry, name := data[start:start+size], fmt.Sprintf("entry %d", start/size)
+		damages[name+" missing"] = slices.Concat(data[:start], data[start+size:])
+		damages[name+" and later ones missing"] = data[:start]
+		damages[name+" zeroed"] = slices.Concat(data[:start], make([]byte, size), data[start+size:])
+		damages[name+" repeated"] = slices.Concat(data[:start], entry, data[start:])
+		extra, end := bytes.Clone(entry), 0
+		for field, n := range fields {
+			end += n
+			for _, bit := range []int{0, 1, 2, 3, 4, 5, 8, 8*n - 2, 8*n - 1} {
+				flipped := bytes.Clone(data)
+				flipped[start+end-1-bit/8] ^= 1 << (bit % 8)
+				damages[fmt.Sprintf("%s, field %d, bit %d", name, field, bit)] = flipped
+			}
+			if n > 2 { // The version stays valid.
+				extra[end-1]++
+			}
+		}
+		damages[name+" followed by an extra one"] = slices.Concat(data[:start+size], extra, data[start+size:])
+	}
+	return damages
+}
+
+// describeReads returns the result of a read_committed fetch at each offset. It omits the aborted
+// transactions that start after the records: consumers ignore them, and they depend on the index's density.
+func describeReads(l *Log) (answers []any) {
+	for offset := l.LogStartOffset(); offset < l.LogEndOffset(); offset++ {
+		r, err := l.ReadCommitted(offset, l.LogEndOffset(), 250, true)
+		if r.Records == nil {
+			answers = append(answers, offset, err)
+			continue
+		}
+		last := int64(-1)
+		scanErr := r.Records.ScanBatches(func(b BatchInfo) bool { last = b.LastOffset; return true })
+		data, err := r.Records.AppendTo(nil)
+		r.Records.Release()
+		aborted := slices.DeleteFunc(r.Aborted, func(a AbortedTxn) bool { return a.FirstOffset > last })
+		answers = append(answers, offset, crc32.ChecksumIEEE(data), aborted, scanErr, err)
+	}
+	return answers
+}
+
+func describeTimestamps(l *Log) (answers []any) {
+	for segment := range int64(3) {
+		for _, delta := range []int64{8, 9, 17, 21, 25, 33, 48, 49} {
+			found, err := l.OffsetForTimestamp(fixtureStartMs+segment*fixtureSegmentMs+delta, math.MaxInt64, nil)
+			answers = append(answers, found, err)
+		}
+	}
+	found, err := l.MaxTimestamp(nil)
+	return append(answers, found, err)
+}
+
+func describeLog(l *Log) []any {
+	return slices.Concat([]any{l.LogEndOffset(), l.LastStableOffset()}, describeTimestamps(l), describeReads(l))
+}
+
+// indexUses returns the operations that use indexes. Each gets its own copy of the log, because one may
+// repair an index for the next.
+func (x *indexFixture) indexUses(t *testing.T) map[string]func(s *Store, l *Log) []any {
+	return map[string]func(*Store, *Log) []any{
+		"read":      func(_ *Store, l *Log) []any { return describeReads(l) },
+		"timestamp": func(_ *Store, l *Log) []any { return describeTimestamps(l) },
+		"retention": func(_ *Store, l *Log) (answers []any) {
+			for segment := range 3 {
+				for _, delta := range []int{48, 49} {
+					age := time.Duration(fixtureStartMs-segment*fixtureSegmentMs-delta) * time.Millisecond
+					l.SetConfig(Config{CleanupDelete: true, RetentionBytes: -1, RetentionMs: age})
+					answers = append(answers, l.DeleteOldSegments(), l.LogStartOffset())
+				}
+			}
+			return answers
+		},
+		"delete records": func(_ *Store, l *Log) []any {
+			err := l.IncrementLogStartOffset(x.bases[2] + 9)
+			return append(describeLog(l), err)
+		},
+		"truncate": func(_ *Store, l *Log) (answers []any) {
+			for _, base := range []int64{x.bases[2], x.bases[1]} {
+				answers = append(append(answers, l.TruncateTo(base+10)), describeLog(l)...)
+			}
+			return answers
+		},
+		"append and roll": func(_ *Store, l *Log) (answers []any) {
+			for i := range 4 {
+				_, err := l.Append(fixtureBatch(t, 2, i), 0, OriginCoordinator, -1)
+				answers = append(answers, err)
+			}
+			return append(append(answers, l.roll(l.LogEndOffset())), describeLog(l)...)
+		},
+		"compact": func(s *Store, l *Log) []any {
+			l.SetConfig(Config{CleanupCompact: true, IndexIntervalBytes: 100})
+			cleanNow(t, s, l, 1<<10)
+			return describeLog(l)
+		},
+	}
+}
+
+// answer returns the results of use on a copy of disk in which the file at path, if any, is replaced by data.
+func (x *indexFixture) answer(
+	t *testing.T, disk *vfs.Mem, path string, data []byte, use func(*Store, *Log) []any,
+) string {
+	disk = disk.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepAll})
+	if path != "" {
+		require.NoError(t, disk.Remove(path))
+	}
+	if data != nil {
+		writeTestFile(t, disk, path, data)
+	}
+	s := x.open(t, disk)
+	defer s.cleaner.stop()
+	l := s.Log(crashTP)
+	require.NoError(t, l.CheckOnline())
+	l.SetHighWatermark(l.LogEndOffset())
+	l.refreshManifest() // It must not vouch for a damaged index.
+	return fmt.Sprint(use(s, l), l.CheckOnline(), l.Corruption())
+}
+
+func TestDamagedIndexChangesNoAnswer(t *testing.T) {
+	x := newIndexFixture(t)
+	kinds := map[string][]int{indexSuffix: {4, 4}, timeIndexSuffix: {8, 4}, txnIndexSuffix: {2, 8, 8, 8, 8}}
+	// Each stop takes every nth combination of a use and a damage, and the five stops take different ones.
+	// All combinations after every stop (a step of 1) need 50 CPU-seconds.
+	step := testtier.ShortOr(37, len(x.stops))
+	for i, stop := range slices.Sorted(maps.Keys(x.stops)) {
+		disk := x.stops[stop]
+		t.Run(stop, func(t *testing.T) {
+			t.Parallel()
+			uses, n := x.indexUses(t), i
+			for _, useName := range slices.Sorted(maps.Keys(uses)) {
+				want := x.answer(t, disk, "", nil, uses[useName])
+				for _, suffix := range slices.Sorted(maps.Keys(kinds)) {
+					for _, base := range x.bases[1:] {
+						path := "/d/crash-0/" + segmentFileName(base, suffix)
+						data, err := disk.ReadFile(path)
+						require.NoError(t, err)
+						damages := indexDamages(data, kinds[suffix]...)
+						require.Greater(t, len(damages), 60, "%s needs at least three entries", path)
+						for _, name := range slices.Sorted(maps.Keys(damages)) {
+							if n++; n%step == 0 {
+								got := x.answer(t, disk, path, damages[name], uses[useName])
+								require.Equal(t, want, got, "%s with %s: %s", useName, path, name)
+							}
+						}
+					}
+				}
+			}
+		})
+	}
+}
+
+// A corrupt batch must not replace the entry that its intact index has.
+func TestUnverifiedTxnIndexOutranksCorruptBatches(t *testing.T) {
+	x := newIndexFixture(t)
+	disk := x.stops["clean without manifest"]
+	path := "/d/crash-0/" + segmentFileName(0, logSuffix)
+	data, err := disk.ReadFile(path)
+	require.NoError(t, err)
+	data[50] ^= 4 // The producer ID of the first batch.
+	writeTestFile(t, disk, path, data)
+	s := x.open(t, disk)
+	list, err := s.Log(crashTP).abortedTxns(0, fixedUpperBound(1))
+	require.NoError(t, err)
+	require.Equal(t, []AbortedTxn{{ProducerID: 1, FirstOffset: 0}}, list)
+	require.NoError(t, s.Close(1))
+}
+
+// After a clean restart, the manifest vouches for the transaction indexes, and the upper bound costs one header.
+func TestAbortedTxnLookupReadsOneBatchHeader(t *testing.T) {
+	x := newIndexFixture(t)
+	counter := &readCountingFS{FS: x.stops["clean"]}
+	s, err := testStore(t, counter, Options{DefaultConfig: x.config, ManualScheduling: true})
+	require.NoError(t, err)
+	l := s.Log(crashTP)
+	r, err := l.Read(x.bases[2], l.LogEndOffset(), 250, true)
+	require.NoError(t, err)
+	before := counter.bytes.Load()
+	list, err := l.abortedTxnsForRead(x.bases[2], r)
+	require.NoError(t, err)
+	require.NotEmpty(t, list)
+	require.EqualValues(t, headerSize, counter.bytes.Load()-before)
+	r.Records.Release()
+	require.NoError(t, s.Close(1))
+}
