@@ -87,7 +87,9 @@ func (s *segment) hasCompactionTraces() bool {
 			b := protocol.Batch(scan.header())
 			_, hasHorizon := b.DeleteHorizonMs()
 			if hasHorizon || h.baseOffset > next || b.Count() <= b.LastOffsetDelta() {
-				return true
+				// A write that was torn within the header of a preallocated file also has no record count.
+				v := segmentVerifier{f: f, size: scan.end, buf: new([verifyBufferSize]byte)}
+				return v.checkChecksum(&h) == nil
 			}
 		}
 		next = h.lastOffset + 1
