@@ -29,6 +29,9 @@ type Partitions interface {
 	// Offsets 返回消费者可读的范围，end 就是高水位。
 	Offsets(tp queue.TopicPartition) (start, end int64, err error)
 	Changed() <-chan struct{}
+	// Log returns the leader's whole log, which can extend beyond the high watermark.
+	// Log 返回 Leader 的整份日志，其末尾可能超过高水位。
+	Log(tp queue.TopicPartition) (queue.Log, error)
 }
 
 // Cluster is the source of Metadata responses.
@@ -69,7 +72,7 @@ type PartitionMetadata struct {
 type Handlers struct {
 	Cluster    Cluster
 	Partitions Partitions
-	Decompress batch.Decompressor // nil until stage 6; 第 6 阶段之前为 nil
+	Decompress batch.Decompressor // nil selects batch.Decompress; 为 nil 时使用 batch.Decompress
 }
 
 // Register adds the handlers to router.
@@ -78,9 +81,24 @@ type Handlers struct {
 func (h *Handlers) Register(router *wire.Router) {
 	wire.Handle(router, 1, 5, h.metadata)
 	wire.Handle(router, 1, 3, h.listOffsets)
-	wire.Handle(router, 3, 7, h.produce)
-	wire.Handle(router, 4, 6, h.fetch)
+	// librdkafka (kcat) silently sends uncompressed data unless it sees Produce 0 for gzip and Snappy,
+	// FindCoordinator for LZ4, and Fetch 10 for zstd. The message formats of Produce 0 to 2 are rejected.
+	// Without InitProducerId, franz-go turns its idempotence off, so a retry can write a duplicate.
+	// librdkafka（kcat）看不到这些版本就会悄悄放弃压缩：gzip 和 Snappy 要 Produce v0，LZ4 要 FindCoordinator，
+	// zstd 要 Fetch v10。Produce v0 到 v2 的旧消息格式仍会被拒绝。没有 InitProducerId，franz-go 会自动关闭幂等，所以重试可能重复。
+	wire.Handle(router, 0, 7, h.produce)
+	wire.Handle(router, 4, 10, h.fetch)
+	wire.Handle(router, 0, 2, func(context.Context, *kmsg.FindCoordinatorRequest) (kmsg.Response, error) {
+		return &kmsg.FindCoordinatorResponse{
+			ErrorCode: queue.Code(queue.ErrInvalidRequest), ErrorMessage: new("groups need stage 5 and -offsets"),
+		}, nil
+	})
 }
+
+// ClusterID distinguishes your broker from other Kafka brokers in Metadata responses.
+//
+// ClusterID 出现在 Metadata 响应里，用来把你的 Broker 和别的 Kafka 区分开。
+const ClusterID = "course"
 
 // SplitAddress splits a valid host:port address into the fields that responses use.
 //
@@ -93,6 +111,7 @@ func SplitAddress(address string) (host string, port int32) {
 
 func (h *Handlers) metadata(ctx context.Context, req *kmsg.MetadataRequest) (kmsg.Response, error) {
 	resp := kmsg.NewPtrMetadataResponse()
+	resp.ClusterID = new(ClusterID)
 	cluster := h.Cluster.Describe()
 	for _, id := range slices.Sorted(maps.Keys(cluster.Brokers)) {
 		host, port := SplitAddress(cluster.Brokers[id])

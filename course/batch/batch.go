@@ -37,18 +37,20 @@ const (
 // Codec 是压缩算法，存放在批次 attributes 的最低三位。
 type Codec int16
 
-// The codecs that the course uses. Snappy is 2 and LZ4 is 3.
+// Kafka's codecs.
 //
-// 本课程用到的压缩算法。Snappy 是 2，LZ4 是 3。
+// Kafka 的各种压缩算法。
 const (
-	None Codec = 0
-	Gzip Codec = 1
-	Zstd Codec = 4
+	None   Codec = 0
+	Gzip   Codec = 1
+	Snappy Codec = 2
+	LZ4    Codec = 3
+	Zstd   Codec = 4
 )
 
-// Decompressor returns the uncompressed records of a batch. Stage 6 supplies one.
+// Decompressor returns the uncompressed records of a batch.
 //
-// Decompressor 解压批次中的消息，由第 6 阶段实现。
+// Decompressor 解压批次中的消息。
 type Decompressor func(codec Codec, data []byte) ([]byte, error)
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -154,9 +156,9 @@ func EncodeWith(
 }
 
 // Decode verifies a sequence of batches and returns their messages, which may share memory with
-// data. If decompress is nil, a compressed batch is ErrUnsupportedCompression.
+// data. If decompress is nil, it uses Decompress.
 //
-// Decode 校验并解码连续的若干批次。decompress 为 nil 时，遇到压缩批次返回 ErrUnsupportedCompression。
+// Decode 校验并解码连续的若干批次。decompress 为 nil 时，使用 Decompress。
 func Decode(data []byte, decompress Decompressor) ([]queue.Message, error) {
 	var messages []queue.Message
 	for len(data) > 0 {
@@ -173,7 +175,7 @@ func Decode(data []byte, decompress Decompressor) ([]queue.Message, error) {
 		}
 		if codec := Codec(b.Attributes & 7); codec != None {
 			if decompress == nil {
-				return nil, queue.ErrUnsupportedCompression
+				decompress = Decompress
 			}
 			if b.Records, err = decompress(codec, b.Records); err != nil {
 				return nil, err

@@ -1,6 +1,6 @@
-// Package client is the network client of stage 2. It talks to a single broker.
+// Package client is the network client of stage 2. Cluster finds the broker for each request.
 //
-// 第 2 阶段的网络客户端，只连接一个 Broker。
+// 第 2 阶段的网络客户端。每个请求该发给哪个 Broker，由 Cluster 负责查找。
 package client
 
 import (

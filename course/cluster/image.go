@@ -5,7 +5,6 @@
 package cluster
 
 import (
-	"hash/crc32"
 	"maps"
 	"slices"
 
@@ -31,7 +30,7 @@ type Partition struct {
 	Replicas    []int32
 	ISR         []int32 // in-sync replicas; 同步副本集合
 	Leader      int32   // api.NoLeader if there is none; 没有则为 api.NoLeader
-	LeaderEpoch int32   // increases by 1 when Leader changes; Leader 每变一次加 1
+	LeaderEpoch int32   // increases by 1 when Leader or Replicas change; 换 Leader 或副本时加 1
 	Version     int32   // increases by 1 with every change; 每次变更都加 1
 }
 
@@ -136,30 +135,24 @@ func (im *Image) CheckLeader(id int32, tp queue.TopicPartition) error {
 	return nil
 }
 
-// OffsetsTopic decides which broker coordinates each group. In this course it has one replica and
-// holds no messages: the offsets stay in the coordinator's OffsetStore.
+// OffsetsTopic stores the offsets of groups, and decides which broker coordinates each.
 //
-// OffsetsTopic 决定各个组由谁协调。本课程里它只有一个副本，也不存消息：offset 仍保存在协调器的 OffsetStore 里。
+// OffsetsTopic 保存各个组的 offset，同时决定它们由谁协调。
 const OffsetsTopic = "__consumer_offsets"
 
-// Coordinator hashes group to a partition of OffsetsTopic and returns the partition's leader. It
+// Coordinator returns the leader of the group's im.OffsetsPartition. It
 // returns ErrCoordinatorNotAvailable if there is no such topic or no leader.
 //
-// Coordinator 把组名哈希到 OffsetsTopic 的某个分区，返回该分区的 Leader。这个 Topic 不存在或分区没有 Leader 时，
+// Coordinator 返回该组的 im.OffsetsPartition 的 Leader。OffsetsTopic 不存在或分区没有 Leader 时，
 // 返回 queue.ErrCoordinatorNotAvailable。
 //
 //course:task
 func (im *Image) Coordinator(group string) (Broker, error) {
-	count := im.PartitionCount(OffsetsTopic)
-	if count == 0 {
+	p, exists := im.Partitions[im.OffsetsPartition(group)]
+	if !exists || p.Leader == api.NoLeader {
 		return Broker{}, queue.ErrCoordinatorNotAvailable
 	}
-	partition := int32(crc32.ChecksumIEEE([]byte(group)) % uint32(count))
-	leader := im.Partitions[queue.TopicPartition{Topic: OffsetsTopic, Partition: partition}].Leader
-	if leader == api.NoLeader {
-		return Broker{}, queue.ErrCoordinatorNotAvailable
-	}
-	return im.Brokers[leader], nil
+	return im.Brokers[p.Leader], nil
 }
 
 // Elector returns the leader and ISR that a partition should have. It does not modify p.

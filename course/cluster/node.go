@@ -5,7 +5,6 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
-	"path/filepath"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -27,6 +26,9 @@ type Options struct {
 	Internal       net.Listener
 	Transport      http.RoundTripper // may be nil, and tests use it to partition the network; 可为 nil，测试用它模拟网络分区
 	SessionTimeout time.Duration
+	// Setup, if set, runs before the node serves. The broker command adds the other stages in it.
+	// Setup 不为 nil 时，在节点开始服务之前运行。broker 命令在这里接入其他阶段。
+	Setup func(context.Context, *Node) error
 }
 
 // Storage holds the partitions of a node.
@@ -50,6 +52,12 @@ type Node struct {
 	Storage           Storage
 	ReplicationFactor int
 
+	// Run sets these.
+	// 以下字段由 Run 填写。
+	Router      *wire.Router
+	Handlers    *api.Handlers
+	Coordinator *group.Coordinator
+
 	image atomic.Pointer[Image]
 }
 
@@ -57,16 +65,13 @@ type Node struct {
 //
 // Run 持续服务到 ctx 结束。退出时不通知 Controller，效果与崩溃相同。
 func (n *Node) Run(ctx context.Context) error {
-	store, err := group.OpenOffsetStore(filepath.Join(n.Dir, "offsets"))
-	if err != nil {
-		return err
-	}
-	defer store.Close()
 	n.image.Store(&Image{})
-	router := wire.NewRouter()
-	(&api.Handlers{Cluster: n, Partitions: n.Storage}).Register(router)
-	coordinator := group.NewCoordinator(n.ID, n.locateCoordinator, store)
-	coordinator.Register(router)
+	n.Router = wire.NewRouter()
+	n.Handlers = &api.Handlers{Cluster: n, Partitions: clientPartitions{n.Storage}}
+	n.Handlers.Register(n.Router)
+	n.Coordinator = group.NewCoordinator(n.ID, n.locateCoordinator, offsetStore{n})
+	n.Coordinator.Register(n.Router)
+	HandleRPC(n.Mux, "offsets", offsetStore{n}.loadPartition)
 	n.Controller.handleRPCs(n.Mux)
 	agent := &Agent{ID: n.ID, Address: n.Kafka.Addr().String(), Controller: n.Peers, Publish: func(im *Image) {
 		n.Storage.Publish(im)
@@ -77,10 +82,15 @@ func (n *Node) Run(ctx context.Context) error {
 	defer wg.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+	if n.Setup != nil {
+		if err := n.Setup(ctx, n); err != nil {
+			return err
+		}
+	}
 	server := &http.Server{Handler: n.Mux, BaseContext: func(net.Listener) context.Context { return ctx }}
 	defer server.Close()
 	wg.Go(func() { _ = server.Serve(n.Internal) }) // It ends with server.Close; server.Close 之后返回
-	wg.Go(func() { coordinator.Run(ctx) })
+	wg.Go(func() { n.Coordinator.Run(ctx) })
 	wg.Go(func() {
 		for queue.Sleep(ctx, 100*time.Millisecond) {
 			if err := agent.Sync(ctx); err != nil {
@@ -93,8 +103,13 @@ func (n *Node) Run(ctx context.Context) error {
 			_ = n.Controller.ExpireSessions(ctx, time.Now()) // Fails unless active; 只有活跃的才会成功
 		}
 	})
-	return wire.Serve(ctx, n.Kafka, router.Dispatch)
+	return wire.Serve(ctx, n.Kafka, n.Router.Dispatch)
 }
+
+// Image returns the node's current metadata.
+//
+// Image 返回本节点当前的元数据。
+func (n *Node) Image() *Image { return n.image.Load() }
 
 // Describe implements api.Cluster.
 //
@@ -106,9 +121,6 @@ func (n *Node) Describe() api.Metadata { return n.image.Load().Describe() }
 // AutoCreateTopic 实现 api.Cluster。
 func (n *Node) AutoCreateTopic(ctx context.Context, name string) error {
 	req := createTopicRequest{Name: name, Partitions: api.DefaultPartitions, Replicas: n.ReplicationFactor}
-	if name == OffsetsTopic {
-		req.Replicas = 1
-	}
 	_, err := CallController[any](ctx, n.Peers, "create-topic", req)
 	return err
 }

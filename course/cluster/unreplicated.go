@@ -62,7 +62,7 @@ type unreplicated struct {
 func (u *unreplicated) Publish(im *Image)        { u.image.Store(im) }
 func (u *unreplicated) Changed() <-chan struct{} { return u.changed.Next() }
 
-func (u *unreplicated) log(tp queue.TopicPartition) (*disklog.Log, error) {
+func (u *unreplicated) Log(tp queue.TopicPartition) (queue.Log, error) {
 	if err := u.image.Load().CheckLeader(u.options.ID, tp); err != nil {
 		return nil, err
 	}
@@ -79,7 +79,7 @@ func (u *unreplicated) log(tp queue.TopicPartition) (*disklog.Log, error) {
 }
 
 func (u *unreplicated) Append(_ context.Context, tp queue.TopicPartition, m []queue.Message, _ int16) (int64, error) {
-	log, err := u.log(tp)
+	log, err := u.Log(tp)
 	if err != nil {
 		return 0, err
 	}
@@ -88,7 +88,7 @@ func (u *unreplicated) Append(_ context.Context, tp queue.TopicPartition, m []qu
 }
 
 func (u *unreplicated) Read(tp queue.TopicPartition, offset int64, limit int) ([]queue.Message, error) {
-	log, err := u.log(tp)
+	log, err := u.Log(tp)
 	if err != nil {
 		return nil, err
 	}
@@ -96,7 +96,7 @@ func (u *unreplicated) Read(tp queue.TopicPartition, offset int64, limit int) ([
 }
 
 func (u *unreplicated) Offsets(tp queue.TopicPartition) (start, end int64, err error) {
-	log, err := u.log(tp)
+	log, err := u.Log(tp)
 	if err != nil {
 		return 0, 0, err
 	}

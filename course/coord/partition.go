@@ -31,11 +31,7 @@ func (p Partition) Append(ctx context.Context, messages ...queue.Message) (int64
 //
 // Offsets 返回可读范围 [start, end)。
 func (p Partition) Offsets(ctx context.Context) (start, end int64, err error) {
-	if start, err = p.Client.ListOffset(ctx, p.TopicPartition, api.Earliest); err != nil {
-		return 0, 0, err
-	}
-	end, err = p.Client.ListOffset(ctx, p.TopicPartition, api.Latest)
-	return start, end, err
+	return p.Client.Offsets(ctx, p.TopicPartition)
 }
 
 // ReadFrom returns the messages from offset up to at least the end of the log at the time of the call.

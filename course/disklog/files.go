@@ -81,13 +81,16 @@ func OpenBroker(dir string, config Config) (*queue.Broker, error) {
 	return broker, nil
 }
 
-// Logs returns the logs of a broker from OpenBroker.
+// Logs returns the logs of a broker from OpenBroker to which retention applies. It omits internal
+// topics, whose names start with two underscores and which are replayed from offset 0.
 //
-// Logs 返回 OpenBroker 创建的 Broker 中的所有日志。
+// Logs 返回 OpenBroker 创建的 Broker 中适用保留策略的日志。名称以两个下划线开头的内部 Topic
+// 要从 offset 0 重放，不在其中。
 func Logs(broker *queue.Broker) (logs []*Log) {
 	for topic, partitions := range broker.Topics() {
 		for p := range partitions {
-			if log, err := broker.Log(queue.TopicPartition{Topic: topic, Partition: p}); err == nil {
+			log, err := broker.Log(queue.TopicPartition{Topic: topic, Partition: p})
+			if err == nil && !strings.HasPrefix(topic, "__") {
 				logs = append(logs, log.(*Log))
 			}
 		}

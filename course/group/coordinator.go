@@ -17,13 +17,36 @@ import (
 // Locator 返回某个组的协调器所在 Broker 的 ID 和地址。
 type Locator func(ctx context.Context, group string) (id int32, address string, err error)
 
-// Coordinator connects the group APIs to a Group for each group and to the OffsetStore.
+// Store holds committed offsets: in your OffsetStore, or from stage 8 in a partition.
 //
-// Coordinator（协调器）把组相关的 API 接到各个 Group 状态机和 OffsetStore 上。
+// Store 保存已提交的 offset：存在你的 OffsetStore 里，或者从第 8 阶段起存在分区里。
+type Store interface {
+	Commit(ctx context.Context, group string, offsets Offsets) error
+	Load(ctx context.Context, group string) (Offsets, error)
+	// All includes the groups of other brokers.
+	// All 也包括由其他 Broker 协调的组。
+	All(ctx context.Context) (map[string]Offsets, error)
+}
+
+type fileStore struct{ file *OffsetStore }
+
+func (s fileStore) All(context.Context) (map[string]Offsets, error) { return s.file.All(), nil }
+
+func (s fileStore) Load(_ context.Context, group string) (Offsets, error) {
+	return s.file.All()[group], nil
+}
+
+func (s fileStore) Commit(_ context.Context, group string, offsets Offsets) error {
+	return s.file.Commit(group, offsets)
+}
+
+// Coordinator connects the group APIs to a Group for each group and to the Store.
+//
+// Coordinator（协调器）把组相关的 API 接到各个 Group 状态机和 Store 上。
 type Coordinator struct {
+	Locate   Locator
+	Store    Store
 	brokerID int32
-	locate   Locator
-	store    *OffsetStore
 
 	mu     sync.Mutex
 	groups map[string]*Group
@@ -32,8 +55,8 @@ type Coordinator struct {
 // NewCoordinator returns the coordinator of a broker. It serves the groups that locate maps to it.
 //
 // NewCoordinator 返回一个 Broker 的协调器，它只负责 locate 分给它的组。
-func NewCoordinator(brokerID int32, locate Locator, store *OffsetStore) *Coordinator {
-	return &Coordinator{brokerID: brokerID, locate: locate, store: store, groups: map[string]*Group{}}
+func NewCoordinator(brokerID int32, locate Locator, store Store) *Coordinator {
+	return &Coordinator{brokerID: brokerID, Locate: locate, Store: store, groups: map[string]*Group{}}
 }
 
 // NewSingleCoordinator returns the coordinator of a standalone broker.
@@ -41,7 +64,7 @@ func NewCoordinator(brokerID int32, locate Locator, store *OffsetStore) *Coordin
 // NewSingleCoordinator 返回单机 Broker 的协调器。
 func NewSingleCoordinator(address string, store *OffsetStore) *Coordinator {
 	self := func(context.Context, string) (int32, string, error) { return api.SingleBrokerID, address, nil }
-	return NewCoordinator(api.SingleBrokerID, self, store)
+	return NewCoordinator(api.SingleBrokerID, self, fileStore{store})
 }
 
 // Register adds the group APIs to router.
@@ -64,7 +87,13 @@ func (c *Coordinator) Run(ctx context.Context) {
 	for queue.Sleep(ctx, 100*time.Millisecond) {
 		c.mu.Lock()
 		for name, g := range c.groups {
-			g.Tick(time.Now())
+			now := time.Now()
+			if id, _, err := c.Locate(ctx, name); err != nil || id != c.brokerID {
+				// The group has moved. Its members here must not outlast that, in case it moves back.
+				// 这个组已改由别的 Broker 协调。让留在这里的成员全部过期，以免它迁回来时旧成员还在。
+				now = now.AddDate(1, 0, 0)
+			}
+			g.Tick(now)
 			if g.Describe().State == Empty {
 				delete(c.groups, name) // Its offsets stay in the store; 它的 offset 仍保留在 store 里
 			}
@@ -85,16 +114,19 @@ func (c *Coordinator) Describe(name string) Description {
 	return Description{State: Empty}
 }
 
-// Committed returns the committed offsets, by group.
+// Committed returns the committed offsets, by group, or nil if the Store fails.
 //
-// Committed 返回各组已提交的 offset。
-func (c *Coordinator) Committed() map[string]Offsets { return c.store.All() }
+// Committed 返回各组已提交的 offset；Store 出错时返回 nil。
+func (c *Coordinator) Committed() map[string]Offsets {
+	all, _ := c.Store.All(context.Background())
+	return all
+}
 
 // withGroup calls f under the lock, if this broker coordinates the group.
 //
 // withGroup 在本 Broker 是该组的协调器时，持锁调用 f。
 func (c *Coordinator) withGroup(ctx context.Context, name string, f func(*Group) error) error {
-	id, _, err := c.locate(ctx, name)
+	id, _, err := c.Locate(ctx, name)
 	if err != nil {
 		return err
 	}
@@ -133,7 +165,7 @@ func (c *Coordinator) findCoordinator(ctx context.Context, req *kmsg.FindCoordin
 	if req.CoordinatorType != 0 { // Transactions are not supported; 不支持事务
 		return &kmsg.FindCoordinatorResponse{ErrorCode: queue.Code(queue.ErrInvalidRequest)}, nil
 	}
-	id, address, err := c.locate(ctx, req.CoordinatorKey)
+	id, address, err := c.Locate(ctx, req.CoordinatorKey)
 	host, port := api.SplitAddress(address)
 	return &kmsg.FindCoordinatorResponse{ErrorCode: queue.Code(err), NodeID: id, Host: host, Port: port}, nil
 }
@@ -206,7 +238,7 @@ func (c *Coordinator) offsetCommit(ctx context.Context, req *kmsg.OffsetCommitRe
 		if err := g.CheckCommit(req.MemberID, req.Generation); err != nil {
 			return err
 		}
-		return c.store.Commit(req.Group, offsets)
+		return c.Store.Commit(ctx, req.Group, offsets)
 	})
 	resp := kmsg.NewPtrOffsetCommitResponse()
 	for _, topic := range req.Topics {
@@ -222,9 +254,9 @@ func (c *Coordinator) offsetCommit(ctx context.Context, req *kmsg.OffsetCommitRe
 
 func (c *Coordinator) offsetFetch(ctx context.Context, req *kmsg.OffsetFetchRequest) (kmsg.Response, error) {
 	var committed Offsets
-	err := c.withGroup(ctx, req.Group, func(*Group) error {
-		committed = c.store.All()[req.Group]
-		return nil
+	err := c.withGroup(ctx, req.Group, func(*Group) (err error) {
+		committed, err = c.Store.Load(ctx, req.Group)
+		return err
 	})
 	if req.Topics == nil { // A null array asks for all partitions; null 数组表示全部分区
 		byTopic := map[string][]int32{}

@@ -41,6 +41,26 @@ type Session struct {
 	Group      string
 	Topic      string
 	Membership Membership // set by Join; 由 Join 填写
+	Assignor   *Assignor  // nil for AssignRange; 为 nil 时使用 AssignRange
+
+	owned []int32
+}
+
+// Assignor is an assignment strategy. Assign gets each member's previous partitions, by member ID.
+//
+// Assignor 是一种分配策略。Assign 的 owned 参数以成员 ID 为 key，值是该成员原有的分区。
+type Assignor struct {
+	Name   string
+	Assign func(owned map[string][]int32, partitions int32) map[string][]int32
+}
+
+func (s *Session) assignor() Assignor {
+	if s.Assignor != nil {
+		return *s.Assignor
+	}
+	return Assignor{Name: "range", Assign: func(owned map[string][]int32, partitions int32) map[string][]int32 {
+		return AssignRange(slices.Collect(maps.Keys(owned)), partitions)
+	}}
 }
 
 // Join sends JoinGroup and SyncGroup until both succeed, and returns the assigned partitions.
@@ -53,17 +73,21 @@ func (s *Session) Join(ctx context.Context) ([]int32, error) {
 			s.Membership = Membership{}
 		}
 		if !NeedsRejoin(err) {
+			s.owned = partitions
 			return partitions, err
 		}
 	}
 }
 
 func (s *Session) joinOnce(ctx context.Context) ([]int32, error) {
-	subscription := kmsg.ConsumerMemberMetadata{Topics: []string{s.Topic}}
+	subscription := kmsg.ConsumerMemberMetadata{
+		Version: 1, Topics: []string{s.Topic},
+		OwnedPartitions: []kmsg.ConsumerMemberMetadataOwnedPartition{{Topic: s.Topic, Partitions: s.owned}},
+	}
 	resp, err := s.Client.RoundTrip(ctx, &kmsg.JoinGroupRequest{
 		Version: 1, Group: s.Group, MemberID: s.Membership.MemberID, ProtocolType: "consumer",
 		SessionTimeoutMillis: 30_000, RebalanceTimeoutMillis: 30_000,
-		Protocols: []kmsg.JoinGroupRequestProtocol{{Name: "range", Metadata: subscription.AppendTo(nil)}},
+		Protocols: []kmsg.JoinGroupRequestProtocol{{Name: s.assignor().Name, Metadata: subscription.AppendTo(nil)}},
 	})
 	if err != nil {
 		return nil, err
@@ -101,12 +125,16 @@ func (s *Session) assign(
 	if err != nil {
 		return nil, err
 	}
-	var ids []string
+	owned := map[string][]int32{}
 	for _, m := range members {
-		ids = append(ids, m.MemberID)
+		var subscription kmsg.ConsumerMemberMetadata
+		owned[m.MemberID] = nil
+		if subscription.ReadFrom(m.ProtocolMetadata) == nil && len(subscription.OwnedPartitions) > 0 {
+			owned[m.MemberID] = subscription.OwnedPartitions[0].Partitions
+		}
 	}
-	partitions := AssignRange(slices.Clone(ids), count)
-	for _, id := range ids {
+	partitions := s.assignor().Assign(owned, count)
+	for id := range owned {
 		a := kmsg.ConsumerMemberAssignment{
 			Topics: []kmsg.ConsumerMemberAssignmentTopic{{Topic: s.Topic, Partitions: partitions[id]}},
 		}

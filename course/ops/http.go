@@ -59,7 +59,7 @@ func HealthHandler(probes map[string]Probe, timeout time.Duration) http.Handler 
 
 //course:solution
 var statusPage = template.Must(template.New("status").Parse(`<!doctype html>
-<meta charset="utf-8"><meta http-equiv="refresh" content="2"><title>Broker status</title>
+<meta charset="utf-8"><title>Broker status</title>
 <table><tr><th>Group<th>Topic<th>Partition<th>Lag<th>
 {{range .}}<tr><td>{{.Group}}<td>{{.Topic}}<td>{{.Partition}}<td>{{.Lag}}<td>{{if .Stuck}}STUCK{{end}}
 {{end}}</table>`))

@@ -134,17 +134,3 @@ func Plan(current, target Assignment) []Step {
 	}
 	return steps
 }
-
-// Moved returns the number of replicas in target that must be copied to a new broker.
-//
-// Moved 返回 target 中需要复制到新 Broker 的副本数。
-func Moved(current, target Assignment) (moved int) {
-	for p, replicas := range target {
-		for _, id := range replicas {
-			if !slices.Contains(current[p], id) {
-				moved++
-			}
-		}
-	}
-	return moved
-}

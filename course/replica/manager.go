@@ -5,6 +5,8 @@ import (
 	"errors"
 	"log/slog"
 	"net/http"
+	"os"
+	"path/filepath"
 	"slices"
 	"sync"
 	"time"
@@ -14,9 +16,11 @@ import (
 	"minikafka/course/queue"
 )
 
-// Run runs a node of stage 9: any node can become the controller, and topics have three replicas.
+const replicationFactor = 3
+
+// Run runs a node of stage 9: any of nodes 1 to 3 can become the controller, and topics have three replicas.
 //
-// Run 运行第 9 阶段的节点：任何节点都可能成为 Controller，每个分区有三个副本。
+// Run 运行第 9 阶段的节点：节点 1 到 3 都可能成为 Controller，每个分区有三个副本。
 func Run(ctx context.Context, o cluster.Options) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -34,13 +38,21 @@ func Run(ctx context.Context, o cluster.Options) error {
 			return AlterISR(im, proposal)
 		})
 	})
+	cluster.HandleRPC(mux, "step", func(ctx context.Context, req stepRequest) (bool, error) {
+		return handleStep(ctx, controller, req)
+	})
+	node := &cluster.Node{
+		Options: o, Peers: peers, Mux: mux, Controller: controller, Storage: m, ReplicationFactor: replicationFactor,
+	}
+	cluster.HandleRPC(mux, "reassign", func(ctx context.Context, brokers []int32) (any, error) {
+		return nil, Reassign(ctx, node, brokers)
+	})
 
 	raftErr := make(chan error, 1)
 	go func() {
 		defer cancel()
 		raftErr <- log.run(ctx)
 	}()
-	node := &cluster.Node{Options: o, Peers: peers, Mux: mux, Controller: controller, Storage: m, ReplicationFactor: 3}
 	err = node.Run(ctx)
 	cancel()
 	return errors.Join(err, <-raftErr, m.close())
@@ -71,6 +83,7 @@ func (m *manager) Publish(im *cluster.Image) {
 	m.image = im
 	for tp, p := range im.Partitions {
 		if !slices.Contains(p.Replicas, m.options.ID) {
+			m.remove(tp)
 			continue
 		}
 		if m.replicas[tp] == nil {
@@ -79,10 +92,26 @@ func (m *manager) Publish(im *cluster.Image) {
 				slog.Error("failed to open log; the replica is offline", "partition", tp, "error", err)
 				continue
 			}
+			if _, returning := m.replicas[tp]; !returning {
+				m.loops.Go(func() { m.replicate(tp) })
+			}
 			m.replicas[tp] = NewReplica(m.options.ID, log)
-			m.loops.Go(func() { m.replicate(tp) })
 		}
 		m.replicas[tp].SetState(time.Now(), p)
+	}
+}
+
+// remove deletes the replica of a partition that has been reassigned, if there is one.
+//
+// remove 删除已迁走的分区在本节点上的副本（如果有）。
+func (m *manager) remove(tp queue.TopicPartition) {
+	var err error
+	if r := m.replicas[tp]; r != nil {
+		err = r.log.Close()
+		m.replicas[tp] = nil // Its loop stays, in case the partition returns; 循环保留，分区迁回来时继续用
+	}
+	if err := errors.Join(err, os.RemoveAll(filepath.Join(m.options.Dir, tp.String()))); err != nil {
+		slog.Error("failed to delete a reassigned replica", "partition", tp, "error", err)
 	}
 }
 
@@ -197,12 +226,22 @@ func (m *manager) Offsets(tp queue.TopicPartition) (start, end int64, err error)
 	return 0, end, err
 }
 
+func (m *manager) Log(tp queue.TopicPartition) (log queue.Log, err error) {
+	err = m.withReplica(tp, func(r *Replica) error {
+		log = r.log
+		return m.image.CheckLeader(m.options.ID, tp)
+	})
+	return log, err
+}
+
 func (m *manager) close() (err error) {
 	m.loops.Wait()
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, r := range m.replicas {
-		err = errors.Join(err, r.log.Close())
+		if r != nil {
+			err = errors.Join(err, r.log.Close())
+		}
 	}
 	clear(m.replicas)
 	return err

@@ -32,7 +32,6 @@ type raftLog struct {
 	memory  *raft.MemoryStorage
 	disk    *disklog.Log
 	peers   *cluster.Peers
-	outbox  map[uint64]chan []byte
 	leader  atomic.Bool
 	waiting sync.Map // proposal ID to chan bool; 提案 ID 到 chan bool
 }
@@ -59,11 +58,12 @@ func openRaftLog(o cluster.Options, peers *cluster.Peers, mux *http.ServeMux) (*
 	if err != nil {
 		return nil, err
 	}
-	l := &raftLog{memory: raft.NewMemoryStorage(), disk: disk, peers: peers, outbox: map[uint64]chan []byte{}}
+	l := &raftLog{memory: raft.NewMemoryStorage(), disk: disk, peers: peers}
 	members := &raftpb.ConfState{}
 	for id := range o.Nodes {
-		members.Voters = append(members.Voters, uint64(id))
-		l.outbox[uint64(id)] = make(chan []byte, 64)
+		if id <= 3 { // Further nodes are only brokers; 其余节点只当 Broker
+			members.Voters = append(members.Voters, uint64(id))
+		}
 	}
 	// The library takes its initial voters from a snapshot, which is otherwise empty.
 	// Raft 库从快照中读取初始的投票成员，所以先给它一个只有成员信息的空快照。
@@ -140,9 +140,6 @@ func (l *raftLog) run(ctx context.Context) error {
 	defer l.disk.Close()
 	defer l.node.Stop()
 	defer l.leader.Store(false)
-	for id, outbox := range l.outbox {
-		go l.send(ctx, int32(id), outbox)
-	}
 	ticker := time.NewTicker(100 * time.Millisecond)
 	defer ticker.Stop()
 	for {
@@ -155,7 +152,7 @@ func (l *raftLog) run(ctx context.Context) error {
 			if err := l.persist(ready); err != nil {
 				return err
 			}
-			if err := errors.Join(l.enqueue(ready.Messages), l.apply(ready.CommittedEntries)); err != nil {
+			if err := errors.Join(l.send(ctx, ready.Messages), l.apply(ready.CommittedEntries)); err != nil {
 				return err
 			}
 			if ready.SoftState != nil {
@@ -187,31 +184,22 @@ func (l *raftLog) persist(ready raft.Ready) (err error) {
 	return err
 }
 
-func (l *raftLog) enqueue(messages []*raftpb.Message) error {
+// send does not wait, as a slow peer must not block the loop. Raft tolerates lost and reordered messages.
+//
+// send 不等待结果，因为慢节点不能卡住循环。Raft 容忍消息丢失和乱序。
+func (l *raftLog) send(ctx context.Context, messages []*raftpb.Message) error {
 	for _, m := range messages {
 		data, err := proto.Marshal(m)
 		if err != nil {
 			return err
 		}
-		select {
-		case l.outbox[m.GetTo()] <- data:
-		default: // Raft tolerates lost messages, but a slow peer must not block the loop; Raft 容忍丢消息，但慢节点不能卡住循环
-		}
+		go func() {
+			if _, err := cluster.Call[any](ctx, l.peers, int32(m.GetTo()), "raft", data); err != nil {
+				l.node.ReportUnreachable(m.GetTo())
+			}
+		}()
 	}
 	return nil
-}
-
-func (l *raftLog) send(ctx context.Context, to int32, outbox <-chan []byte) {
-	for {
-		select {
-		case data := <-outbox:
-			if _, err := cluster.Call[any](ctx, l.peers, to, "raft", data); err != nil {
-				l.node.ReportUnreachable(uint64(to))
-			}
-		case <-ctx.Done():
-			return
-		}
-	}
 }
 
 // apply checks each proposal's condition. All nodes see the same entries, so they agree.

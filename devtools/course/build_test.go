@@ -8,10 +8,16 @@ package main
 import (
 	"bufio"
 	"fmt"
+	"go/ast"
+	"go/importer"
+	"go/parser"
+	"go/token"
+	"go/types"
 	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -23,9 +29,9 @@ import (
 	"minikafka/internal/testutil/testport"
 )
 
-// goCommand uses -trimpath so that generated directories share the build cache.
+// goCommand adds no flags, so that the dependencies come from the build cache of `make test`.
 func goCommand(dir, verb string, args ...string) (string, error) {
-	cmd := exec.Command("go", append([]string{verb, "-trimpath"}, args...)...)
+	cmd := exec.Command("go", append([]string{verb}, args...)...)
 	cmd.Dir = dir
 	out, err := cmd.CombinedOutput()
 	return string(out), err
@@ -38,11 +44,73 @@ func requireGo(t *testing.T, dir, verb string, args ...string) string {
 	return out
 }
 
-func TestSkeletonsCompile(t *testing.T) {
-	for _, s := range stages() {
-		requireGo(t, generated(t, s.number), "vet", "./...")
+// typeChecker checks generated directories in this process, in a tenth of the compiler's time. It is
+// the types.Importer of their packages.
+type typeChecker struct {
+	t            *testing.T
+	files        *token.FileSet
+	dependencies types.Importer
+	dir          string
+	packages     map[string]*types.Package
+}
+
+// newTypeChecker takes the reference's dependencies from the build cache.
+func newTypeChecker(t *testing.T) *typeChecker {
+	dependencies := requireGo(t, courseDir, "list", "-f", `{{join .Imports " "}} {{join .TestImports " "}}`, "./...")
+	external := slices.DeleteFunc(strings.Fields(dependencies), func(name string) bool {
+		return strings.HasPrefix(name, referenceModule)
+	})
+	args := append([]string{"-export", "-f", "{{.ImportPath}} {{.Export}}"}, external...)
+	listed := requireGo(t, courseDir, "list", args...)
+	exports := map[string]string{}
+	for line := range strings.Lines(listed) {
+		name, file, _ := strings.Cut(strings.TrimSpace(line), " ")
+		exports[name] = file
 	}
-	requireGo(t, generated(t, 1, 2, 5, 3, 4, 6, 7, 8, 9, 10), "vet", "./...")
+	files := token.NewFileSet()
+	open := func(name string) (io.ReadCloser, error) { return os.Open(exports[name]) }
+	return &typeChecker{t: t, files: files, dependencies: importer.ForCompiler(files, "gc", open)}
+}
+
+func (c *typeChecker) Import(name string) (*types.Package, error) {
+	dir, own := strings.CutPrefix(name, referenceModule+"/")
+	if !own {
+		return c.dependencies.Import(name)
+	}
+	if c.packages[name] != nil {
+		return c.packages[name], nil
+	}
+	paths, err := filepath.Glob(filepath.Join(c.dir, dir, "*.go"))
+	require.NoError(c.t, err)
+	require.NotEmpty(c.t, paths, "package %s is missing", name)
+	var parsed []*ast.File
+	for _, path := range paths {
+		file, err := parser.ParseFile(c.files, path, nil, parser.SkipObjectResolution)
+		require.NoError(c.t, err)
+		parsed = append(parsed, file)
+	}
+	c.packages[name], err = (&types.Config{Importer: c}).Check(name, c.files, parsed, nil)
+	return c.packages[name], err
+}
+
+// check checks all packages in dir, with their tests.
+func (c *typeChecker) check(dir string) {
+	c.dir = dir
+	c.packages = map[string]*types.Package{}
+	for name := range contents(c.t, os.DirFS(dir)) {
+		if filepath.Ext(name) == ".go" {
+			_, err := c.Import(referenceModule + "/" + filepath.Dir(name))
+			require.NoError(c.t, err)
+		}
+	}
+}
+
+func TestSkeletonsCompile(t *testing.T) {
+	checker := newTypeChecker(t)
+	for _, s := range stages() {
+		checker.check(generated(t, s.number))
+	}
+	checker.check(generated(t, 1, 2, 5, 3, 4, 6, 7, 8, 9, 10))
 }
 
 func TestRenamedModuleWithChineseCommentsCompiles(t *testing.T) {
@@ -84,17 +152,13 @@ func TestWrongSolutionsGetSpecificFeedback(t *testing.T) {
 	}
 }
 
-func TestProgramsOfStages1And4(t *testing.T) {
+func TestProgramOfStage1(t *testing.T) {
 	assert.Equal(t, 9, strings.Count(requireGo(t, courseDir, "run", "./cmd/orders"), "order "))
-	table := requireGo(t, courseDir, "run", "./cmd/placement")
-	assert.Regexp(t, `modulo +(7\d|8[0-4])\.`, table)
-	assert.Regexp(t, `ring x200 +(1[5-9]|2[0-4])\.`, table)
-	assert.Regexp(t, `explicit table +20\.0% +\[200 200 200 200 200\]`, table)
 }
 
 func build(t *testing.T, pkg string) string {
 	binary := filepath.Join(t.TempDir(), "program")
-	requireGo(t, courseDir, "build", "-o", binary, pkg)
+	requireGo(t, courseDir, "build", "-ldflags=-s -w", "-o", binary, pkg)
 	return binary
 }
 
@@ -123,6 +187,23 @@ func kcat(t *testing.T, address, input, args string) string {
 	out, err := cmd.Output()
 	require.NoError(t, err, "kcat %s", args)
 	return string(out)
+}
+
+// librdkafka silently sends uncompressed batches to a broker that lacks certain API versions.
+func TestProgramBrokerGetsCompressedBatchesFromKcat(t *testing.T) {
+	binary := build(t, "./cmd/broker")
+	value := strings.Repeat("compressible ", 100) + "\n"
+	for _, flags := range [][]string{nil, {"-data", t.TempDir(), "-fast"}} {
+		address, _ := start(t, binary, append(flags, "-listen", "127.0.0.1:0")...)
+		for _, codec := range []string{"gzip", "snappy", "lz4", "zstd"} {
+			cmd := exec.Command("timeout", "90", "kcat", "-b", address, "-P", "-t", codec, "-z", codec, "-d", "msg")
+			cmd.Stdin = strings.NewReader(value)
+			log, err := cmd.CombinedOutput()
+			require.NoError(t, err, "%s", log)
+			assert.Regexp(t, `Produce MessageSet with 1 message.*, `+codec+`\)`, string(log))
+			assert.Equal(t, value, kcat(t, address, "", "-C -e -X fetch.wait.max.ms=10 -t "+codec))
+		}
+	}
 }
 
 func TestProgramBrokerServesKcatAndSurvivesKill(t *testing.T) {
@@ -158,10 +239,10 @@ func TestProgramBrokerServesKcatAndSurvivesKill(t *testing.T) {
 	assert.NotContains(t, string(dump), "isvalid: false")
 }
 
-func TestProgramNodeSurvivesKill(t *testing.T) {
-	binary := build(t, "./cmd/node")
+func TestProgramClusterSurvivesKill(t *testing.T) {
+	binary := build(t, "./cmd/broker")
 	port := testport.Block(t, 100) // Internal ports are 100 higher.
-	args := []string{"-replicate", "-data", t.TempDir(), "-port", fmt.Sprint(port)}
+	args := []string{"-replicate", "-data", t.TempDir(), "-listen", fmt.Sprint("127.0.0.1:", port)}
 	_, kill := start(t, binary, append(args, "-id", "1")...)
 	start(t, binary, append(args, "-id", "2")...)
 	address, _ := start(t, binary, append(args, "-id", "3")...)

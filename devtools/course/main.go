@@ -58,7 +58,11 @@ func (s stage) render(source fs.FS, name string, to target, solved bool) ([]byte
 			return nil, err
 		}
 	}
-	text := regexp.MustCompile(`(?m)^(//\n)?//course:\w+\n`).ReplaceAllString(string(data), "")
+	text := string(data)
+	for _, marker := range []string{taskMarker, solutionMarker} {
+		text = strings.ReplaceAll(text, "\n//\n"+marker+"\n", "\n")
+		text = strings.ReplaceAll(text, "\n"+marker+"\n", "\n")
+	}
 	text = strings.ReplaceAll(text, `"`+referenceModule+"/", `"`+to.module+"/")
 	if to.comments != "" {
 		text, err = selectComments(text, to.comments)
@@ -77,11 +81,11 @@ func actionForMarker(_, doc string) skeleton.Action {
 	}
 }
 
-// install creates the stage's files. It skips an installed stage entirely, so files that the
-// learner has renamed or deleted do not return.
+// install creates the stage's files. It skips an installed stage entirely, which update
+// maintains instead.
 func (s stage) install(source fs.FS, to target, solved bool, out io.Writer) error {
 	if to.has(s) {
-		_, err := fmt.Fprintf(out, "stage %d: already present, unchanged / 已存在，未改动\n", s.number)
+		_, err := fmt.Fprintf(out, "stage %d: already present / 已存在\n", s.number)
 		return err
 	}
 	names, err := s.files(source)
@@ -109,8 +113,12 @@ func (s stage) install(source fs.FS, to target, solved bool, out io.Writer) erro
 	return err
 }
 
-// generate adds the skeleton of stage s, and the solutions of its missing prerequisites.
+// generate adds the skeleton of stage s, and the solutions of its missing prerequisites. It first
+// updates the supplied files of the installed stages, on which the new files rely.
 func generate(source fs.FS, s stage, to target, out io.Writer) error {
+	if err := update(source, to, out); err != nil {
+		return err
+	}
 	for _, number := range s.needs {
 		if err := stages()[number-1].install(source, to, true, out); err != nil {
 			return err
@@ -123,6 +131,9 @@ func generate(source fs.FS, s stage, to target, out io.Writer) error {
 		}
 	}
 	if err := s.install(source, to, false, out); err != nil {
+		return err
+	}
+	if err := record(source, to); err != nil {
 		return err
 	}
 	dir := to.dir

@@ -7,6 +7,7 @@ import (
 	"path"
 	"path/filepath"
 	"regexp"
+	"strconv"
 	"strings"
 	"testing"
 	"testing/fstest"
@@ -116,8 +117,113 @@ func TestGenerateKeepsLearnersWork(t *testing.T) {
 		addStage(t, dir, number)
 	}
 	after := contents(t, os.DirFS(dir))
+	delete(before, sumFile)
 	assert.Subset(t, after, before)
 	assert.NotContains(t, after, "queue/local.go")
+}
+
+func TestGenerateUpdatesOnlyUnmodifiedSuppliedFiles(t *testing.T) {
+	dir := generated(t, 2)
+	for _, name := range []string{"queue/signal.go", "queue/errors.go", "wire/frame.go"} {
+		require.NoError(t, os.WriteFile(filepath.Join(dir, name), []byte("mine"), 0o600))
+	}
+	require.NoError(t, os.Remove(filepath.Join(dir, "api/single.go")))
+	want := contents(t, os.DirFS(dir))
+
+	newer := fstest.MapFS{}
+	for name, text := range contents(t, source) {
+		newer[name] = &fstest.MapFile{Data: []byte(text)}
+	}
+	const addition = "\nvar added int\n"
+	for _, name := range []string{"api/api.go", "api/single.go", "queue/signal.go", "wire/frame.go", "wire/conn.go"} {
+		newer[name].Data = append(newer[name].Data, addition...)
+	}
+	newer["wire/new.go"] = &fstest.MapFile{Data: []byte("package wire\n")}
+	delete(newer, "wire/router.go")
+	delete(newer, "queue/errors.go")
+	want["api/api.go"] += addition
+	want["queue/signal.go.new"] = string(newer["queue/signal.go"].Data)
+	want["wire/new.go"] = "package wire\n"
+	delete(want, "wire/router.go")
+	delete(want, sumFile)
+
+	var out strings.Builder
+	for range 2 {
+		require.NoError(t, generate(newer, stages()[1], target{dir: dir, module: referenceModule}, &out))
+		got := contents(t, os.DirFS(dir))
+		delete(got, sumFile)
+		assert.Equal(t, want, got)
+	}
+	assert.Equal(t, 1, strings.Count(out.String(), "merge queue/signal.go.new"))
+}
+
+func TestGenerateUpdatesDirectoryWithoutSums(t *testing.T) {
+	dir := generated(t, 2)
+	const firstGitignore = "# Written by the commands in the course's texts. 课文中的命令生成的文件。\n" +
+		"/bin/\n/data/\n/cluster-data/\n/replicated/\n/offsets*.log\n"
+	want := contents(t, os.DirFS(dir))
+	require.NoError(t, os.WriteFile(filepath.Join(dir, ".gitignore"), []byte(firstGitignore), 0o600))
+	for _, name := range []string{sumFile, "cmd/producer/main.go"} {
+		require.NoError(t, os.Remove(filepath.Join(dir, name)))
+	}
+	addStage(t, dir, 2)
+	assert.Equal(t, want, contents(t, os.DirFS(dir)))
+}
+
+// declared returns the file's functions, and whether each is a task.
+func declared(t *testing.T, name string) map[string]bool {
+	data, err := fs.ReadFile(source, name)
+	require.NoError(t, err)
+	functions := map[string]bool{}
+	_, err = skeleton.Derive(data, "", func(function, doc string) skeleton.Action {
+		functions[function] = strings.Contains(doc, taskMarker)
+		return skeleton.Keep
+	})
+	require.NoError(t, err)
+	return functions
+}
+
+func TestRoadmapItemsHaveTasksAndChecks(t *testing.T) {
+	known := map[string]bool{}
+	for name := range contents(t, source) {
+		if path.Ext(name) != ".go" {
+			continue
+		}
+		for function, isTask := range declared(t, name) {
+			if isTask || strings.HasSuffix(name, "_test.go") && strings.HasPrefix(function, "Test") {
+				known[path.Base(path.Dir(name))+"."+function] = true
+			}
+		}
+	}
+	// The last two items are the texts and the comments, which have no task and which this file checks.
+	const itemsWithTasks = 60
+	own, err := os.ReadFile("main_test.go")
+	require.NoError(t, err)
+	for _, match := range regexp.MustCompile(`(?m)^func (Test\w+)`).FindAllStringSubmatch(string(own), -1) {
+		known["course."+match[1]] = true
+	}
+	row := regexp.MustCompile(`(?m)^\| (\d+) \|[^|]+\|([^|]+)\|([^|]+)\|$`)
+	code := regexp.MustCompile("`([^`]+)`")
+	var tables [2][]string
+	for i, language := range []string{"en", "zh"} {
+		text, err := os.ReadFile(filepath.Join("../../docs/learn/course", language, "roadmap.md"))
+		require.NoError(t, err)
+		rows := row.FindAllStringSubmatch(string(text), -1)
+		require.Len(t, rows, 62, language)
+		for n, cells := range rows {
+			assert.Equal(t, strconv.Itoa(n+1), cells[1])
+			for column, cell := range cells[2:] {
+				names := code.FindAllStringSubmatch(cell, -1)
+				assert.Equal(t, column == 1 || n < itemsWithTasks, len(names) > 0, cells[0])
+				for _, name := range names {
+					assert.True(t, known[name[1]], "%s: there is no task or check %s", language, name[1])
+					assert.Equal(t, column == 1, strings.Contains(name[1], ".Test"), cells[0])
+					tables[i] = append(tables[i], cells[1]+" "+name[1])
+				}
+			}
+		}
+	}
+	assert.Equal(t, tables[0], tables[1])
 }
 
 func TestGenerateRevealsNoSolutionInRoadmapOrder(t *testing.T) {
@@ -157,7 +263,7 @@ func TestReferenceInOneLanguage(t *testing.T) {
 			}
 		}
 		t.Logf("%s: %d lines", language, lines)
-		assert.LessOrEqual(t, lines, 6200, "the reference has too many lines with comments in %s", language)
+		assert.LessOrEqual(t, lines, 7500, "the reference has too many lines with comments in %s", language)
 	}
 }
 

@@ -22,15 +22,30 @@ func stages() []stage {
 			2,
 			"02-network.md",
 			[]int{1},
-			[]string{"batch", "wire", "api", "client", "cmd/broker/main.go", "checks/nettest"},
+			[]string{
+				"batch", "wire", "api", "client",
+				"cmd/broker/main.go", "cmd/producer/main.go", "cmd/consumer/main.go", "checks/nettest",
+			},
 		},
 		{3, "03-storage.md", []int{1, 2}, []string{"disklog", "cmd/broker/stage03.go"}},
-		{4, "04-placement.md", []int{1}, []string{"placement", "cmd/placement"}},
-		{5, "05-groups.md", []int{1, 2}, []string{"group", "cmd/broker/stage05.go", "checks/grouptest"}},
-		{6, "06-performance.md", []int{1, 2, 3}, []string{"perf", "cmd/broker/stage06.go"}},
+		{4, "04-placement.md", []int{1}, []string{"placement"}},
+		{
+			5,
+			"05-groups.md",
+			[]int{1, 2},
+			[]string{"group", "cmd/broker/stage05.go", "cmd/consumer/stage05.go", "checks/grouptest"},
+		},
+		{6, "06-performance.md", []int{1, 2, 3}, []string{"perf", "cmd/broker/stage06.go", "cmd/producer/stage06.go"}},
 		{7, "07-operations.md", []int{1, 2, 5}, []string{"ops", "cmd/broker/stage07.go"}},
-		{8, "08-cluster.md", []int{1, 2, 3, 4, 5}, []string{"cluster", "cmd/node/main.go", "checks/clustertest"}},
-		{9, "09-replication.md", []int{1, 2, 3, 4, 5, 8}, []string{"replica", "cmd/node/stage09.go"}},
-		{10, "10-coordination.md", []int{1, 2, 5}, []string{"coord"}},
+		{8, "08-cluster.md", []int{1, 2, 3, 4, 5}, []string{"cluster", "cmd/broker/stage08.go", "checks/clustertest"}},
+		{9, "09-replication.md", []int{1, 2, 3, 4, 5, 8}, []string{"replica", "cmd/broker/stage09.go"}},
+		{
+			10,
+			"10-coordination.md",
+			[]int{1, 2, 5},
+			[]string{
+				"coord", "cmd/broker/stage10.go", "cmd/producer/stage10.go", "cmd/consumer/stage10.go", "checks/demo",
+			},
+		},
 	}
 }

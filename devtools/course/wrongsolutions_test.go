@@ -26,6 +26,7 @@ func wrongSolutions() []wrongSolution {
 		{2, "wire", "\t\tc.disconnect()\n", "", "TestConn", "broke the next call"},
 		{2, "wire", "defer wg.Wait()", "", "TestServerWaits", "returned during a request"},
 		{2, "api", "req.Acks == 0", "false", "TestHandlersProduce", "desynchronize"},
+		{2, "batch", "io.LimitReader(r, MaxDecompressedBytes+1)", "r", "TestDecompression", "runs out of memory"},
 		{2, "client", "messages[0].Offset < offset", "false", "TestClientsSkip", "processed twice"},
 
 		{3, "disklog", "position := s.index.Lookup(offset)", "var position int64", "TestLogLocate", "use the index"},
@@ -57,7 +58,6 @@ func wrongSolutions() []wrongSolution {
 		{6, "perf", "b.flushes == flushes", "b.flushes >= flushes", "TestBatcher", "linger after its first message"},
 		{6, "perf", "base, err := b.send(b.messages)", "go b.send(b.messages)\nbase, err := int64(0), error(nil)",
 			"TestBatcherKeepsOrder", "overtook a slow one"},
-		{6, "perf", "io.LimitReader(r, MaxDecompressedBytes+1)", "r", "TestCompression", "runs out of memory"},
 		{6, "perf", "io.CopyN(w, region.File, region.Size)", "io.CopyN(w, io.MultiReader(region.File), region.Size)",
 			"TestZeroCopy", "through user space"},
 		{6, "perf", "buffer.Reset()", "", "TestPoolOfBuffers", "data of another"},
@@ -68,7 +68,7 @@ func wrongSolutions() []wrongSolution {
 			"cumulative",
 		},
 		{7, "ops", "!known || current.committed != s.Committed", "!known", "TestLag", "slow consumer is not stuck"},
-		{7, "ops", `"html/template"`, `"text/template"`, "TestHTTPStatusPage", "run scripts"},
+		{7, "ops", "html/template\"\n\t\"io", "text/template\"\n\t\"io", "TestHTTPStatusPage", "run scripts"},
 
 		{8, "cluster", "maps.Copy(next.Brokers, im.Brokers)", "if im.Brokers != nil {\nnext.Brokers = im.Brokers\n}",
 			"TestImage", "handlers are reading"},
@@ -96,8 +96,8 @@ func wrongSolutions() []wrongSolution {
 		{9, "replica", "min(resp.HighWatermark, r.LogEnd())", "resp.HighWatermark",
 			"TestReplicaHighWatermarkOf", "this replica lacks"},
 		{9, "replica", "alive(id) && f.logEnd", "f.logEnd", "TestReplicaISR", "not add a fenced broker"},
-		{9, "replica", "p.Version++",
-			"if slices.Equal(p.ISR, im.Partitions[p.TopicPartition].ISR) {\nreturn nil, nil\n}\np.Version++",
+		{9, "replica", "p.Version++\n\treturn",
+			"if slices.Equal(p.ISR, im.Partitions[p.TopicPartition].ISR) {\nreturn nil, nil\n}\np.Version++\nreturn",
 			"TestControllerAlterISR", "new Version ends the proposal"},
 
 		{10, "coord", "token < s.highest", "false", "TestLockFences", "paused holder overwrote"},

@@ -56,9 +56,9 @@ func tierSuites() []suite {
 		full:  `make lint GOLANGCI="$PWD/bin/golangci-lint"`,
 		short: sameAsFull,
 	}, {
-		name: "course", doc: "The course's reference passes its checks, and every skeleton compiles", load: cpuBound,
-		// The skeletons are compiled with -trimpath too, and share these dependencies.
-		full: `go test -C course -vet=off -trimpath ./... && ` +
+		name: "course", doc: "The course passes its checks and demo, and every skeleton compiles", load: cpuBound,
+		// The final demo builds the commands itself, so Go cannot tell whether a cached result is current.
+		full: `go test -C course -count=1 -vet=off ./... && ` +
 			`go test -count=1 -vet=off -tags course ./devtools/course -run SkeletonsCompile`,
 		short: sameAsFull,
 		// course-full includes it.

@@ -21,18 +21,19 @@ import (
 	"minikafka/course/wire"
 )
 
-// Cluster is a cluster of nodes 1, 2 and 3.
+// Cluster is a cluster of nodes 1, 2 and 3. Restart(4) adds a fourth.
 //
-// Cluster 是由节点 1、2、3 组成的集群。
+// Cluster 是由节点 1、2、3 组成的集群，Restart(4) 可以加入第四个。
 type Cluster struct {
 	t    *testing.T
 	run  func(context.Context, cluster.Options) error
-	dirs [4]string
-	stop [4]func()
+	dirs [5]string
+	stop [5]func()
 
 	mu       sync.Mutex
-	kafka    [4]string
-	internal [4]string // empty while the node is stopped; 节点停止期间为空
+	kafka    [5]string
+	internal [5]string // empty while the node is stopped; 节点停止期间为空
+	nodes    [5]*cluster.Node
 	isolated int32
 }
 
@@ -65,6 +66,7 @@ func Start(t *testing.T, run func(context.Context, cluster.Options) error) *Clus
 
 func start(t *testing.T, run func(context.Context, cluster.Options) error) *Cluster {
 	c := &Cluster{t: t, run: run}
+	c.dirs[4] = t.TempDir()
 	for id := int32(1); id <= 3; id++ {
 		c.dirs[id] = t.TempDir()
 		c.Restart(id)
@@ -85,12 +87,18 @@ func start(t *testing.T, run func(context.Context, cluster.Options) error) *Clus
 func (c *Cluster) Restart(id int32) {
 	o := cluster.Options{
 		ID:             id,
-		Nodes:          map[int32]string{1: "node1", 2: "node2", 3: "node3"},
+		Nodes:          map[int32]string{1: "node1", 2: "node2", 3: "node3", 4: "node4"},
 		Dir:            c.dirs[id],
 		Kafka:          nettest.Listen(c.t),
 		Internal:       nettest.Listen(c.t),
 		Transport:      link{cluster: c, from: id},
 		SessionTimeout: 2 * time.Second,
+		Setup: func(_ context.Context, n *cluster.Node) error {
+			c.mu.Lock()
+			defer c.mu.Unlock()
+			c.nodes[id] = n
+			return nil
+		},
 	}
 	c.mu.Lock()
 	c.kafka[id] = o.Kafka.Addr().String()
@@ -157,10 +165,22 @@ func (c *Cluster) Address(id int32) string {
 	return c.kafka[id]
 }
 
+// Node returns a node that has started to serve.
+//
+// Node 返回一个已经开始服务的节点。
+func (c *Cluster) Node(id int32) *cluster.Node {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.nodes[id]
+}
+
 // Franz returns a franz-go client that discovers the cluster through a node.
 //
 // Franz 返回一个 franz-go 客户端，它通过指定的节点发现集群。
 func (c *Cluster) Franz(id int32, options ...kgo.Opt) *kgo.Client {
+	// The shorter intervals only let the client notice an election sooner.
+	// 缩短这两个间隔，只是为了让客户端更快发现选举的结果。
+	options = append(options, kgo.FetchMaxWait(100*time.Millisecond), kgo.MetadataMinAge(100*time.Millisecond))
 	return nettest.Franz(c.t, c.Address(id), append(options, kgo.RecordPartitioner(kgo.ManualPartitioner()))...)
 }
 

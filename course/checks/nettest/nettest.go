@@ -93,17 +93,11 @@ func Client(t testing.TB, address string) *client.Client {
 	return client.New(conn)
 }
 
-// Franz returns a franz-go client that uses only the features of stage 2, unless options add more.
+// Franz returns a franz-go client with default options, apart from those given.
 //
-// Franz 返回 franz-go 客户端，默认只使用第 2 阶段支持的功能。
+// Franz 返回 franz-go 客户端，除了 options 之外都用默认配置。
 func Franz(t testing.TB, address string, options ...kgo.Opt) *kgo.Client {
-	c, err := kgo.NewClient(append([]kgo.Opt{
-		kgo.SeedBrokers(address),
-		kgo.DisableIdempotentWrite(),
-		kgo.ProducerBatchCompression(kgo.NoCompression()),
-		kgo.FetchMaxWait(100 * time.Millisecond),
-		kgo.MetadataMinAge(100 * time.Millisecond),
-	}, options...)...)
+	c, err := kgo.NewClient(append(options, kgo.SeedBrokers(address))...)
 	check.OK(t, err)
 	t.Cleanup(c.Close)
 	return c

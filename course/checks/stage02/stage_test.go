@@ -15,7 +15,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/course/api"
@@ -312,14 +311,4 @@ func TestClientsSkipStartOfBatch(t *testing.T) {
 	check.OK(t, err)
 	check.Equal(t, check.Entries(messages), "[5:c]", "Messages before the requested offset would be processed twice.",
 		"请求的 offset 之前的消息会被重复处理。")
-}
-
-func TestRealClient(t *testing.T) {
-	s := nettest.Start(t, queue.NewMemoryBroker())
-	c := nettest.Franz(t, s.Address, kgo.AllowAutoTopicCreation(), kgo.ConsumeTopics("greetings"))
-	sent := &kgo.Record{Topic: "greetings", Value: []byte("hello"), Headers: []kgo.RecordHeader{{Key: "trace"}}}
-	check.OK(t, c.ProduceSync(check.Context(t), sent).FirstErr())
-	got := nettest.Consume(t, c, 1)[0]
-	check.Equal(t, []any{got.Value, got.Headers}, []any{sent.Value, sent.Headers},
-		"franz-go received a different record.", "franz-go 收到的消息与发出的不一致。")
 }

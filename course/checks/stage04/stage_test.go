@@ -83,7 +83,7 @@ func TestReassign(t *testing.T) {
 			}
 			necessary += max(0, all[i]-had)
 		}
-		moved := placement.Moved(current, target)
+		moved := movedReplicas(current, target)
 		check.True(t, moved <= necessary+necessary/4,
 			"Each unnecessary move copies a whole partition over the network.",
 			"每一次多余的迁移，都要通过网络复制整个分区（允许比最优多 25%）。", moved, necessary)

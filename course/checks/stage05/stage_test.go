@@ -211,7 +211,6 @@ func (markAll) ConsumeClaim(session sarama.ConsumerGroupSession, claim sarama.Co
 func TestRealClientSarama(t *testing.T) {
 	runGroup(t, func(ctx context.Context, address string) {
 		config := sarama.NewConfig()
-		config.Version = sarama.V1_0_0_0
 		config.Consumer.Offsets.Initial = sarama.OffsetOldest
 		config.Consumer.Offsets.AutoCommit.Interval = 100 * time.Millisecond
 		config.Consumer.Group.Heartbeat.Interval = 100 * time.Millisecond

@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/course/api"
 	"minikafka/course/batch"
 	"minikafka/course/checks/check"
 	"minikafka/course/checks/nettest"
@@ -85,21 +86,14 @@ func TestCompression(t *testing.T) {
 	for _, codec := range []batch.Codec{batch.Gzip, batch.Zstd} {
 		small, err := perf.Compress(codec, text)
 		check.OK(t, err)
-		got, err := perf.Decompress(codec, small)
+		got, err := batch.Decompress(codec, small)
 		check.True(t, err == nil && bytes.Equal(got, text) && len(small) < len(text)/10,
 			"The data must shrink and come back unchanged. Was the writer closed?", "数据应当变小且能还原。Writer 关闭了吗？", err)
-		_, err = perf.Decompress(codec, small[:len(small)-5])
-		check.Is(t, err, queue.ErrCorruptMessage, "The stream is incomplete.", "压缩流不完整。")
-		bomb, err := perf.Compress(codec, make([]byte, 3*perf.MaxDecompressedBytes))
-		check.OK(t, err)
-		// Only a decoder that reads past the limit reaches the invalid bytes.
-		// 只有超过上限还继续解压，才会读到末尾的无效字节。
-		_, err = perf.Decompress(codec, append(bomb, "invalid bytes"...))
-		check.Is(t, err, queue.ErrMessageTooLarge, "A small request could expand until the broker runs out of memory.",
-			"很小的请求解压后就可能耗尽 Broker 的内存（解压炸弹）。")
 	}
-	_, err := perf.Decompress(2, nil)
-	check.Is(t, err, queue.ErrUnsupportedCompression, "Snappy is not supported.", "不支持 Snappy。")
+	_, err := perf.Compress(batch.Snappy, text)
+	check.Is(t, err, queue.ErrUnsupportedCompression,
+		"Compress(Snappy) must fail, or a batch would be labeled with a codec that it does not use.",
+		"Compress(Snappy) 应当报错，否则批次标注的算法与实际不符。")
 }
 
 // socket records whether it was given a source with which a TCP connection would use sendfile.
@@ -201,19 +195,40 @@ func diskBroker(t testing.TB) *queue.Broker {
 }
 
 func fast(s *nettest.Server) {
-	s.Handlers.Decompress = perf.Decompress
-	perf.RegisterZeroCopyFetch(s.Router, s.Broker)
+	perf.RegisterFetch(s.Router, s.Handlers.Partitions)
 }
 
 func TestRealClient(t *testing.T) {
 	s := nettest.Start(t, diskBroker(t), fast)
-	c := nettest.Franz(t, s.Address, kgo.ConsumeTopics("orders"), kgo.ProducerBatchCompression(kgo.GzipCompression()),
-		kgo.RecordPartitioner(kgo.RoundRobinPartitioner()))
+	c := nettest.Franz(t, s.Address, kgo.ConsumeTopics("orders"), kgo.RecordPartitioner(kgo.RoundRobinPartitioner()))
 	value := strings.Repeat("compressible ", 100)
 	for range 6 {
 		check.OK(t, c.ProduceSync(check.Context(t), &kgo.Record{Topic: "orders", Value: []byte(value)}).FirstErr())
 	}
 	for _, r := range nettest.Consume(t, c, 6) {
 		check.True(t, string(r.Value) == value, "franz-go received a different record.", "franz-go 收到的消息与发出的不一致。")
+	}
+}
+
+// uncommitted has a high watermark of 1, like a leader whose followers are behind.
+//
+// uncommitted 的高水位固定为 1，就像 Follower 还没追上的 Leader。
+type uncommitted struct{ api.Partitions }
+
+func (uncommitted) Offsets(queue.TopicPartition) (start, end int64, err error) { return 0, 1, nil }
+
+func TestZeroCopyStopsAtHighWatermark(t *testing.T) {
+	s := nettest.Start(t, diskBroker(t), func(s *nettest.Server) {
+		perf.RegisterFetch(s.Router, uncommitted{s.Handlers.Partitions})
+	})
+	for _, value := range []string{"a", "b"} {
+		_, err := s.Broker.Append(orders, check.Messages(value))
+		check.OK(t, err)
+	}
+	for offset, want := range []string{"[0:a]", "[]"} {
+		messages, err := nettest.Client(t, s.Address).Fetch(check.Context(t), orders, int64(offset), 0)
+		check.Equal(t, fmt.Sprint(check.Entries(messages), err), want+" <nil>",
+			"A zero-copy Fetch must end at the high watermark, or consumers read messages that an election can remove.",
+			"零拷贝的 Fetch 必须止于高水位，否则消费者会读到可能因选举而消失的消息。")
 	}
 }

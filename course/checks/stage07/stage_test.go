@@ -162,7 +162,8 @@ func TestStuckConsumerIsFound(t *testing.T) {
 		}
 	}
 	monitor := &ops.Monitor{
-		Broker:      s.Broker,
+		Cluster:     s.Handlers.Cluster,
+		Client:      nettest.Client(t, s.Address),
 		Coordinator: coordinator,
 		Metrics:     &ops.Metrics{},
 		Tracker:     ops.LagTracker{StuckAfter: time.Millisecond},

@@ -86,6 +86,9 @@ func TestImageCoordinator(t *testing.T) {
 		before, err := im.Coordinator(fmt.Sprint("group-", i))
 		check.OK(t, err)
 		counts[before.ID]++
+		check.Equal(t, before.ID, im.Partitions[im.OffsetsPartition(fmt.Sprint("group-", i))].Leader,
+			"Coordinator must return the leader of OffsetsPartition. No other broker can store the group's commits.",
+			"Coordinator 应返回 OffsetsPartition 的 Leader，别的 Broker 无法保存这个组的提交。")
 		after, err := changed.Coordinator(fmt.Sprint("group-", i))
 		check.True(t,
 			before.ID == 1 && after == before ||

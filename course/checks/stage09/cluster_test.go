@@ -2,6 +2,7 @@ package stage09
 
 import (
 	"fmt"
+	"path/filepath"
 	"slices"
 	"testing"
 	"time"
@@ -14,6 +15,7 @@ import (
 	"minikafka/course/checks/clustertest"
 	"minikafka/course/checks/nettest"
 	"minikafka/course/client"
+	"minikafka/course/group"
 	"minikafka/course/queue"
 	"minikafka/course/replica"
 )
@@ -133,4 +135,46 @@ func TestClusterSurvivesPartitionedLeader(t *testing.T) {
 	f.Isolate(0)
 	f.awaitFullISR(current)
 	f.verify(f.write("after", 1, 2, 3))
+}
+
+func TestClusterCoordinatorFailover(t *testing.T) {
+	t.Parallel()
+	f := &faultTest{Cluster: clustertest.Start(t, replica.Run), t: t}
+	seeds := []string{f.Address(1), f.Address(2), f.Address(3)}
+	session := &group.Session{Client: client.New(&client.Cluster{Seeds: seeds}), Group: "billing", Topic: "orders"}
+	check.Is(t, session.Commit(check.Context(t), group.NoMembership, map[int32]int64{0: 7}), nil,
+		"OffsetCommit must succeed on a healthy cluster, or no group can save its progress.",
+		"集群健康时 OffsetCommit 应当成功，否则任何组都无法保存进度。")
+	var coordinator int32
+	check.Eventually(t, func() bool {
+		im := f.Node(1).Image()
+		p := im.Partitions[im.OffsetsPartition("billing")]
+		coordinator = p.Leader
+		return len(p.ISR) == 3
+	}, "The offsets partition must have a full ISR, or no broker can take over.",
+		"保存 offset 的分区 ISR 不完整，没有 Broker 能接任。")
+	f.Kill(coordinator)
+	offsets, err := session.Committed(check.Context(t))
+	check.Equal(t, fmt.Sprint(offsets, err), "map[0:7] <nil>",
+		"After a failover, OffsetFetch must return the committed offset, or the group stops or starts over.",
+		"协调器宕机之后，OffsetFetch 应返回已提交的 offset，否则这个组会停下或从头消费。")
+}
+
+func TestClusterReassignment(t *testing.T) {
+	t.Parallel()
+	f := &faultTest{Cluster: clustertest.Start(t, replica.Run), t: t}
+	f.write("before", 1, 2, 3)
+	f.Restart(4)
+	f.Await(4, func(m *kmsg.MetadataResponse) bool { return len(m.Brokers) == 4 },
+		"Broker 4 must register, or no replica can move to it.", "Broker 4 没有注册成功，副本无法迁入。")
+	check.Eventually(t, func() bool { return replica.Reassign(check.Context(t), f.Node(4), []int32{2, 3, 4}) == nil },
+		"Reassign to brokers 2, 3 and 4 must finish, or broker 1 can never be retired.",
+		"迁往 Broker 2、3、4 的 Reassign 没有完成，Broker 1 永远无法下线。")
+	check.Eventually(t, func() bool {
+		dirs, err := filepath.Glob(filepath.Join(f.Node(1).Dir, "orders-*"))
+		return err == nil && len(dirs) == 0
+	}, "After Reassign, broker 1 must have no replica, or its disk is never freed.",
+		"Reassign 之后 Broker 1 上仍有副本，磁盘得不到释放。")
+	f.awaitFullISR(4)
+	f.verify(f.write("after", 2, 3, 4))
 }

@@ -10,16 +10,17 @@ import (
 	"minikafka/course/queue"
 )
 
+var dataDir = flag.String("data", "", "stage 3: store partitions in this directory")
+
 func init() {
-	dir := flag.String("data", "", "stage 3: store partitions in this directory")
-	maxAge := flag.Duration("retention", 7*24*time.Hour, "stage 3: delete segments older than this")
+	maxAge := flag.Duration("retention", 7*24*time.Hour, "stage 3: delete segments older than this; not in a cluster")
 	extensions[3] = func(ctx context.Context, a *app) error {
-		if *dir == "" {
+		if *dataDir == "" || a.broker == nil {
 			return nil
 		}
 		// The logs are never closed: every start runs recovery, so a crash is not a special case.
 		// 日志从不关闭：每次启动都走恢复流程，崩溃也就不是特殊情况了。
-		broker, err := disklog.OpenBroker(*dir, disklog.DefaultConfig())
+		broker, err := disklog.OpenBroker(*dataDir, disklog.DefaultConfig())
 		if err != nil {
 			return err
 		}

@@ -2,14 +2,15 @@ package main
 
 import (
 	"context"
+	"errors"
 	"flag"
 
 	"minikafka/course/group"
 )
 
-// coordinator is nil unless -offsets is set.
+// coordinator is nil in a standalone broker without -offsets.
 //
-// 没有指定 -offsets 时，coordinator 为 nil。
+// 单机 Broker 没有指定 -offsets 时，coordinator 为 nil。
 var coordinator *group.Coordinator
 
 func init() {
@@ -17,6 +18,9 @@ func init() {
 	extensions[5] = func(ctx context.Context, a *app) error {
 		if *path == "" {
 			return nil
+		}
+		if a.broker == nil {
+			return errors.New("a cluster stores offsets in a topic; remove -offsets")
 		}
 		store, err := group.OpenOffsetStore(*path)
 		if err != nil {

@@ -9,16 +9,15 @@ import (
 )
 
 func init() {
-	fast := flag.Bool("fast", false, "stage 6: accept compressed batches and fetch with zero copy; needs -data")
+	fast := flag.Bool("fast", false, "stage 6: fetch with zero copy; needs -data")
 	extensions[6] = func(_ context.Context, a *app) error {
 		if !*fast {
 			return nil
 		}
-		if flag.Lookup("data").Value.String() == "" {
+		if *dataDir == "" {
 			return errors.New("-fast needs -data")
 		}
-		a.handlers.Decompress = perf.Decompress
-		perf.RegisterZeroCopyFetch(a.router, a.broker)
+		perf.RegisterFetch(a.router, a.handlers.Partitions)
 		return nil
 	}
 }

@@ -8,7 +8,6 @@ import (
 	"context"
 	"fmt"
 	"log"
-	"sync"
 
 	"minikafka/course/queue"
 )
@@ -16,45 +15,43 @@ import (
 const partitions = 3
 
 func main() {
-	ctx, cancel := context.WithCancel(context.Background())
+	ctx := context.Background()
 	broker := queue.NewMemoryBroker()
-	if err := broker.CreateTopic("orders", partitions); err != nil {
-		log.Fatal(err)
+	exitOn(broker.CreateTopic("orders", partitions))
+
+	lines := make(chan string)
+	for p := range int32(partitions) {
+		consumer := queue.NewConsumer(broker, queue.TopicPartition{Topic: "orders", Partition: p})
+		go func() {
+			for {
+				messages, err := consumer.Poll(ctx, 10)
+				exitOn(err)
+				for _, m := range messages {
+					lines <- fmt.Sprintf("partition %d offset %d: %s, %s", p, m.Offset, m.Key, m.Value)
+				}
+			}
+		}()
 	}
 
 	customers := []string{"alice", "erin", "emma"}
 	const ordersEach = 3
 	producer := queue.NewProducer(broker, &queue.KeyHash{})
-	var wg sync.WaitGroup
 	for _, customer := range customers {
-		wg.Go(func() {
+		go func() {
 			for i := range ordersEach {
 				m := queue.Message{Key: []byte(customer), Value: fmt.Appendf(nil, "order %d", i+1)}
-				if _, _, err := producer.Send(ctx, "orders", m); err != nil {
-					log.Fatal(err)
-				}
+				_, _, err := producer.Send(ctx, "orders", m)
+				exitOn(err)
 			}
-		})
-	}
-
-	lines := make(chan string)
-	for p := range int32(partitions) {
-		consumer := queue.NewConsumer(broker, queue.TopicPartition{Topic: "orders", Partition: p})
-		wg.Go(func() {
-			for ctx.Err() == nil {
-				messages, err := consumer.Poll(ctx, 10)
-				if err != nil && ctx.Err() == nil {
-					log.Fatal(err)
-				}
-				for _, m := range messages {
-					lines <- fmt.Sprintf("partition %d offset %d: %s, %s", p, m.Offset, m.Key, m.Value)
-				}
-			}
-		})
+		}()
 	}
 	for range len(customers) * ordersEach {
 		fmt.Println(<-lines)
 	}
-	cancel()
-	wg.Wait()
+}
+
+func exitOn(err error) {
+	if err != nil {
+		log.Fatal(err)
+	}
 }
