@@ -1,9 +1,11 @@
 package main
 
 import (
+	"cmp"
 	"flag"
 	"fmt"
 	"os"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -24,10 +26,8 @@ func TestDocsAreCurrent(t *testing.T) {
 	handwritten, _, found := strings.Cut(string(text), mark)
 	require.True(t, found)
 	want := handwritten + mark
-	for _, c := range rootCommand().Commands() {
-		if c.GroupID == "use" {
-			want += commandMarkdown(c)
-		}
+	for _, c := range allCommands() {
+		want += commandMarkdown(c)
 	}
 	if *update {
 		require.NoError(t, os.WriteFile(path, []byte(want), 0o600))
@@ -36,24 +36,51 @@ func TestDocsAreCurrent(t *testing.T) {
 	require.Equal(t, want, string(text), "run: make gen")
 }
 
-// commandMarkdown renders the reference documentation of a command and its subcommands.
+// allCommands returns the root command and the commands that its help lists, each before its subcommands.
+func allCommands() []*cobra.Command {
+	root := rootCommand()
+	root.InitDefaultCompletionCmd()
+	var all []*cobra.Command
+	var visit func(*cobra.Command)
+	visit = func(c *cobra.Command) {
+		all = append(all, c)
+		for _, sub := range c.Commands() {
+			if sub.IsAvailableCommand() && c.Name() != "completion" { // Cobra's text for each shell is not Markdown.
+				visit(sub)
+			}
+		}
+	}
+	visit(root)
+	return all
+}
+
+// commandMarkdown renders the reference documentation of a command.
 func commandMarkdown(c *cobra.Command) string {
 	var b strings.Builder
-	description := c.Long
-	if description == "" {
-		description = c.Short + "."
+	description := cmp.Or(strings.TrimSpace(c.Long), strings.TrimSuffix(c.Short, ".")+".")
+	// A paragraph with aligned columns needs a fixed-width font.
+	description = regexp.MustCompile(`(?m)(^\S+  +\S.*\n?)+`).ReplaceAllStringFunc(description, func(columns string) string {
+		return "```\n" + strings.TrimSpace(columns) + "\n```"
+	})
+	fmt.Fprintf(&b, "\n## %s\n\n%s\n", c.CommandPath(), description)
+	if len(c.Aliases) > 0 {
+		fmt.Fprintf(&b, "\nAliases: `%s`\n", strings.Join(c.Aliases, "`, `"))
 	}
-	if c.HasSubCommands() {
-		for _, sub := range c.Commands() {
-			b.WriteString(commandMarkdown(sub))
+	if c.Example != "" {
+		fmt.Fprintf(&b, "\n```\n%s\n```\n", c.Example)
+	}
+	head := "\n| Command | Description |\n|---|---|\n"
+	for _, sub := range c.Commands() {
+		if sub.IsAvailableCommand() && c.Name() != "completion" {
+			anchor := strings.ReplaceAll(sub.CommandPath(), " ", "-")
+			fmt.Fprintf(&b, "%s| [`%s`](#%s) | %s |\n", head, sub.Name(), anchor, sub.Short)
+			head = ""
 		}
-		return b.String()
 	}
-	fmt.Fprintf(&b, "\n## %s\n\n%s\n\n```\n%s\n```\n", c.CommandPath(), description, c.Example)
-	head := "\n| Flag | Description |\n|---|---|\n"
+	head = "\n| Flag | Description |\n|---|---|\n"
 	c.LocalFlags().VisitAll(func(f *pflag.Flag) {
 		// Common flags are documented in the page's introduction.
-		if slices.Contains([]string{
+		if f.Hidden || slices.Contains([]string{
 			"bootstrap-server", "command-config", "command-property", "profile", "output", "help",
 		}, f.Name) {
 			return
@@ -62,7 +89,12 @@ func commandMarkdown(c *cobra.Command) string {
 		if f.Shorthand != "" {
 			name = "`-" + f.Shorthand + "`, " + name
 		}
-		fmt.Fprintf(&b, "%s| %s | %s |\n", head, name, strings.ReplaceAll(f.Usage, "|", `\|`))
+		usage := strings.ReplaceAll(f.Usage, "|", `\|`)
+		hasDefault := !slices.Contains([]string{"", "false", "[]", "0", "0s", "-1"}, f.DefValue)
+		if hasDefault && !strings.Contains(usage, "default") {
+			usage += " (default: `" + f.DefValue + "`)"
+		}
+		fmt.Fprintf(&b, "%s| %s | %s |\n", head, name, usage)
 		head = ""
 	})
 	return b.String()

@@ -12,6 +12,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -84,9 +85,9 @@ var exampleContexts = []exampleContext{
 	{pattern: `^minikafka consume .*(--follow|--group)`, until: "tea"},
 	{pattern: `^minikafka consume .*--offset 100`, script: "seq 300 | minikafka produce orders"},
 	{pattern: `^minikafka group`, script: "minikafka consume orders --group billing -n 1"},
-	{pattern: `^minikafka lock (break|check|describe nightly)`, script: holdLock},
+	{pattern: `^minikafka lock (break|check|show nightly)`, script: holdLock},
 	{
-		pattern: `^minikafka lock describe .*--follow`,
+		pattern: `^minikafka lock show .*--follow`,
 		script:  "minikafka lock run scheduler -- true",
 		until:   "scheduler",
 	},
@@ -125,8 +126,13 @@ sed s/int/long/ order.avsc | minikafka schema register orders-value -`,
 		prepare: beginTransaction,
 		script:  "minikafka topic delete __transaction_state --force",
 	},
+	{pattern: `^minikafka storage info`, script: "minikafka storage format -t 5L6g3nShT-eMCtK--X86sw -c server.properties"},
 	{pattern: `^minikafka user delete`, script: "minikafka user create alice <password.txt"},
 }
+
+// parsedOnly matches the examples that TestHelpExamplesRun omits, because they listen on the default ports or need
+// a stopped node's files or an Apache Kafka cluster. TestEveryExampleParses covers them.
+var parsedOnly = regexp.MustCompile(`^minikafka($| -| (dev|server|container|dump-log|migrate|storage recover-quorum)\b)`)
 
 // exampleValues replaces the values in examples that depend on the reader's environment, and those
 // that would make the test slow.
@@ -146,7 +152,7 @@ var exampleFiles = map[string]string{
 	"cluster.yaml": exampleState, "state/shop.yaml": exampleState, "password.txt": "secret\n",
 	"east.properties": "security.protocol=PLAINTEXT\n", "new-password.properties": "security.protocol=PLAINTEXT\n",
 	"server.properties": "process.roles=broker,controller\nnode.id=1\nlisteners=PLAINTEXT://127.0.0.1:9092,CONTROLLER://127.0.0.1:9093\n" +
-		"controller.listener.names=CONTROLLER\ncontroller.quorum.voters=1@127.0.0.1:9093\n",
+		"controller.listener.names=CONTROLLER\ncontroller.quorum.voters=1@127.0.0.1:9093\nlog.dirs=data\n",
 	"order.avsc":     `{"type":"record","name":"O","fields":[{"name":"id","type":"int"},{"name":"item","type":"string"}]}`,
 	"order.proto":    `syntax = "proto3"; import "customer.proto"; message Order { Customer customer = 1; }`,
 	"customer.proto": `syntax = "proto3"; message Customer {}`, "old.properties": "basic.auth.credentials.source=URL\n",
@@ -184,6 +190,8 @@ func TestHelpExamplesRun(t *testing.T) {
 	binary, err := filepath.Abs(testBinary(t))
 	require.NoError(t, err)
 	examples := helpExamples(rootCommand())
+	slices.Sort(examples)
+	examples = slices.DeleteFunc(slices.Compact(examples), parsedOnly.MatchString)
 	require.Greater(t, len(examples), 80)
 	contexts := map[string]exampleContext{}
 	for _, c := range exampleContexts {

@@ -30,6 +30,9 @@ import (
 var version = "dev"
 
 func main() {
+	if len(os.Args) > 1 && isToolSubcommand(os.Args[0], os.Args[1]) {
+		os.Args = os.Args[1:]
+	}
 	name := filepath.Base(os.Args[0])
 	server.ExecShell(name)
 	cmd := commandForProgram(name, os.Args[1:])
@@ -37,7 +40,11 @@ func main() {
 	if out := logguard.Terminal(os.Stdout); out != os.Stdout {
 		cmd.SetOut(out)
 	}
-	if err := cmd.Execute(); err != nil {
+	execute := cmd.Execute
+	if cmd.Name() == "minikafka" {
+		execute = func() error { return cli.Execute(cmd, os.Args[1:]) }
+	}
+	if err := execute(); err != nil {
 		if err.Error() != "" { // The message is empty if the tool already printed the error.
 			fmt.Fprintln(os.Stderr, logguard.Escape(err.Error(), "\n\t"))
 		}
@@ -78,6 +85,13 @@ func kafkaTools() map[string]func() *cobra.Command {
 	}
 }
 
+// isToolSubcommand reports whether a command line begins like "minikafka kafka-topics". It excludes
+// kafka-server-start and kafka-server-stop, which find a broker by its program name.
+func isToolSubcommand(program, arg string) bool {
+	isTool := kafkaTools()[strings.TrimSuffix(arg, ".sh")] != nil
+	return isTool && !strings.HasPrefix(arg, "kafka-server-") && strings.HasPrefix(filepath.Base(program), "minikafka")
+}
+
 // commandForProgram returns the Kafka tool or the image's program with the given name, or the root command
 // if there is none. The .sh suffix is optional: Apache Kafka's scripts have it and Confluent's do not.
 func commandForProgram(name string, args []string) *cobra.Command {
@@ -115,6 +129,12 @@ func rootCommand() *cobra.Command {
 	// Setting one of cobra's templates would link text/template, whose use of reflection makes the linker keep
 	// every exported method. That adds 6 MB to the binary.
 	cmd.Version = versionString()
+	cmd.Example = `minikafka
+minikafka topic create orders
+echo hello | minikafka produce orders
+minikafka consume orders --follow
+minikafka group list
+minikafka health`
 	cli.AddCommands(cmd)
 	if parent, _, err := cmd.Find([]string{"config"}); err == nil {
 		parent.AddCommand(server.ConfigCheckCommand())
@@ -124,9 +144,10 @@ func rootCommand() *cobra.Command {
 
 func versionCommand() *cobra.Command {
 	return &cobra.Command{
-		Use:   "version",
-		Short: "Print the version",
-		Args:  cobra.NoArgs,
+		Use:     "version",
+		Short:   "Print the version",
+		Example: "minikafka version",
+		Args:    cobra.NoArgs,
 		Run: func(cmd *cobra.Command, _ []string) {
 			_, _ = fmt.Fprintln(cmd.OutOrStdout(), "minikafka", versionString())
 		},

@@ -13,6 +13,9 @@ import (
 // concurrent use. A caller that shows results must also show Gaps.
 type Cluster struct {
 	*kadm.Client
+	// DryRun makes the methods that say so check a change without making it. Set it before the first use.
+	DryRun bool
+
 	raw   *kgo.Client
 	force bool // See WithForce.
 	gaps  *gapSet

@@ -27,7 +27,7 @@ func (c ConfigChange) Names() []string {
 	return slices.Sorted(slices.Values(slices.AppendSeq(slices.Clone(c.Unset), maps.Keys(c.Set))))
 }
 
-func (c ConfigChange) apply(ctx context.Context, to kmsg.Requestor, resource kclient.Resource) error {
+func (c ConfigChange) apply(ctx context.Context, to kmsg.Requestor, resource kclient.Resource, dryRun bool) error {
 	change := kclient.ConfigChange{Resource: resource}
 	for name, value := range c.Set {
 		change.Ops = append(change.Ops, kclient.ConfigOp{
@@ -39,7 +39,8 @@ func (c ConfigChange) apply(ctx context.Context, to kmsg.Requestor, resource kcl
 	for _, name := range c.Unset {
 		change.Ops = append(change.Ops, kclient.SetConfig(name, nil))
 	}
-	return WithoutErrorCode(kclient.AlterResource(ctx, to, change))
+	errs, err := kclient.AlterConfigs(ctx, to, dryRun, change)
+	return WithoutErrorCode(cmp.Or(err, cmp.Or(errs...)))
 }
 
 // checkNames returns ErrInvalidArgument for a name that neither Kafka 4.4 nor the broker defines.
@@ -64,7 +65,7 @@ func (c ConfigChange) checkNames(scope config.Scope, describe func() ([]Config, 
 }
 
 // ChangeBrokerConfigs changes the dynamic configs of the given brokers, or the cluster-wide default
-// if there are none. It returns ErrInvalidArgument for a misspelled name.
+// if there are none. It returns ErrInvalidArgument for a misspelled name. It honors DryRun.
 func (c *Cluster) ChangeBrokerConfigs(ctx context.Context, change ConfigChange, brokers ...int32) error {
 	err := change.checkNames(config.BrokerScope, func() ([]Config, error) {
 		if len(brokers) > 0 {
@@ -86,11 +87,11 @@ func (c *Cluster) ChangeBrokerConfigs(ctx context.Context, change ConfigChange, 
 		return err
 	}
 	if len(brokers) == 0 {
-		return change.apply(ctx, c.raw, kclient.DefaultBrokerResource())
+		return change.apply(ctx, c.raw, kclient.DefaultBrokerResource(), c.DryRun)
 	}
 	_, errs := kclient.EachBroker(ctx, c.raw, brokers, kclient.DefaultTimeout,
 		func(ctx context.Context, id int32, broker kmsg.Requestor) (struct{}, error) {
-			return struct{}{}, change.apply(ctx, broker, kclient.BrokerResource(id))
+			return struct{}{}, change.apply(ctx, broker, kclient.BrokerResource(id), c.DryRun)
 		})
 	for _, id := range brokers {
 		err = cmp.Or(err, errs[id])
@@ -99,7 +100,7 @@ func (c *Cluster) ChangeBrokerConfigs(ctx context.Context, change ConfigChange, 
 }
 
 // ChangeTopicConfigs changes a topic's configs. It returns ErrInvalidArgument for a misspelled name,
-// and ErrNeedsForce if the change can delete or reject the records of an internal topic.
+// and ErrNeedsForce if the change can delete or reject the records of an internal topic. It honors DryRun.
 func (c *Cluster) ChangeTopicConfigs(ctx context.Context, topic string, change ConfigChange) error {
 	// Brokers check the names that are set.
 	removal := ConfigChange{Unset: change.Unset, AllowUnknown: change.AllowUnknown}
@@ -110,7 +111,7 @@ func (c *Cluster) ChangeTopicConfigs(ctx context.Context, topic string, change C
 	if err := c.guardConfigs(ctx, topic, change); err != nil {
 		return err
 	}
-	return change.apply(ctx, c.raw, kclient.TopicResource(topic))
+	return change.apply(ctx, c.raw, kclient.TopicResource(topic), c.DryRun)
 }
 
 // sortedConfigs returns the configs of a resource, sorted by name.
@@ -252,7 +253,7 @@ func (c *Cluster) LogLevels(ctx context.Context, broker int32) ([]LogLevel, erro
 
 // ChangeLogLevels sets and resets the levels of a broker's loggers until the broker restarts.
 func (c *Cluster) ChangeLogLevels(ctx context.Context, broker int32, change ConfigChange) error {
-	return change.apply(ctx, c.raw, loggerResource(broker))
+	return change.apply(ctx, c.raw, loggerResource(broker), c.DryRun)
 }
 
 func loggerResource(broker int32) kclient.Resource {

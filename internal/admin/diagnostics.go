@@ -207,11 +207,15 @@ func diagnoseReplicas(p kadm.PartitionDetail, liveBrokers []int32, minISR int) *
 					p.Topic, p.Partition) + ", which discards any records that the elected replica lacks.",
 		}
 	case len(p.ISR) < minISR:
+		remedy := "All replica brokers are online. minikafka health shows why their replication lags."
+		if len(offline) > 0 {
+			remedy = "Restart broker " + humanize.IDs(offline, " and ") + "."
+		}
 		return &Finding{
 			name + " rejects produce requests with acks=all",
 			fmt.Sprintf("The ISR size is %d, but min.insync.replicas is %d. Out-of-sync replicas: %s.",
 				len(p.ISR), minISR, humanize.IDs(subtractIDs(p.Replicas, p.ISR), ", ")),
-			"Restart the out-of-sync brokers if they are offline, or investigate their replication lag.",
+			remedy,
 		}
 	}
 	return nil

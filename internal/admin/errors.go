@@ -130,15 +130,23 @@ func ignorePartialFailure(err error) error {
 
 // ProduceError adds the cause and the fix to the POLICY_VIOLATION of a read-only topic, because the
 // Kafka client drops the broker's message. It returns other errors unchanged.
-func ProduceError(topic string, err error) error {
+func (c *Cluster) ProduceError(ctx context.Context, topic string, err error) error {
 	if !errors.Is(err, kerr.PolicyViolation) {
 		return err
 	}
+	fallback := Errorf(err, "the topic is read-only; minikafka topic show, with DescribeConfigs on it, shows why")
 	if topic == topics.Schemas {
-		return Errorf(err, "the topic belongs to the built-in schema registry, or is a mirror's read-only copy; "+
+		fallback = Errorf(err, "the topic belongs to the built-in schema registry; "+
 			"change schemas with minikafka schema, or add saved records with minikafka schema import --recover-ids")
 	}
-	return Errorf(err, "the topic is read-only, because it is a mirror's copy or is frozen for a switch-over; "+
-		"write to the other cluster, or make it writable with minikafka mirror promote, failover or unfreeze. "+
-		"If it is being restored instead, minikafka topic show says so")
+	return cmp.Or(c.checkWritable(ctx, topic), fallback)
+}
+
+// checkWritable returns POLICY_VIOLATION with its cause if a mirror or a restore makes a topic read-only.
+func (c *Cluster) checkWritable(ctx context.Context, topic string) error {
+	t, _ := c.FindTopic(ctx, topic) // On error, there is no finding.
+	if findings := c.diagnoseReadOnly(ctx, t); len(findings) > 0 {
+		return Errorf(kerr.PolicyViolation, "the topic is read-only. %s %s", findings[0].Cause, findings[0].Remedy)
+	}
+	return nil
 }

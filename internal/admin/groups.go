@@ -256,10 +256,14 @@ func (c *Cluster) Group(ctx context.Context, name string) (*GroupDetail, error) 
 }
 
 // DeleteInactiveGroup deletes a group and its committed offsets. It returns ErrRejected if the
-// group has members.
-func (c *Cluster) DeleteInactiveGroup(ctx context.Context, name string) error {
-	results, err := c.DeleteGroups(ctx, name)
-	if err = cmp.Or(err, results[name].Err); errors.Is(err, kerr.NonEmptyGroup) {
+// group has members. It honors DryRun.
+func (c *Cluster) DeleteInactiveGroup(ctx context.Context, name string) (err error) {
+	if c.DryRun {
+		err = c.checkGroupDeletion(ctx, name)
+	} else {
+		_, err = c.DeleteGroup(ctx, name)
+	}
+	if errors.Is(err, kerr.NonEmptyGroup) {
 		return Errorf(ErrRejected, "group %s has active members; stop them first", name)
 	}
 	return err

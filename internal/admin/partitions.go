@@ -16,12 +16,16 @@ import (
 )
 
 // GrowTopic adds partitions to a topic until it has count partitions. It returns ErrRejected for an
-// internal topic.
+// internal topic. It honors DryRun.
 func (c *Cluster) GrowTopic(ctx context.Context, topic string, count int) error {
 	if err := GuardPartitionCount(topic); err != nil {
 		return err
 	}
-	results, err := c.UpdatePartitions(ctx, count, topic)
+	update := c.UpdatePartitions
+	if c.DryRun {
+		update = c.ValidateUpdatePartitions
+	}
+	results, err := update(ctx, count, topic)
 	return cmp.Or(err, WithoutErrorCode(kclient.WithMessage(results[topic].Err, results[topic].ErrMessage)))
 }
 
@@ -44,7 +48,7 @@ func (c *Cluster) PlanRecordDeletion(
 
 // ApplyRecordDeletion advances the log start offset of each partition in plan to its To offset. If
 // it fails, the records of some partitions may have been deleted. It returns ErrNeedsForce for an
-// internal topic.
+// internal topic. It honors DryRun.
 func (c *Cluster) ApplyRecordDeletion(ctx context.Context, plan []OffsetChange) error {
 	offsets := kadm.Offsets{}
 	for _, change := range plan {
@@ -57,12 +61,24 @@ func (c *Cluster) ApplyRecordDeletion(ctx context.Context, plan []OffsetChange) 
 		}
 		offsets.AddOffset(change.Topic, change.Partition, change.To, -1)
 	}
+	if c.DryRun && len(plan) > 0 {
+		return cmp.Or(c.checkDeleteOnTopic(ctx, plan[0].Topic), c.checkRecordsDeletable(ctx, plan[0].Topic))
+	}
 	results, err := c.DeleteRecords(ctx, offsets)
 	if err = cmp.Or(err, results.Error()); errors.Is(err, kerr.PolicyViolation) {
-		return Errorf(err, "records cannot be deleted if cleanup.policy is only compact, or from a read-only mirror "+
-			"topic, or from a topic whose restore is incomplete; see minikafka topic show")
+		return cmp.Or(c.checkRecordsDeletable(ctx, plan[0].Topic), err)
 	}
 	return err
+}
+
+// checkRecordsDeletable returns POLICY_VIOLATION with its cause if a topic's configs forbid DeleteRecords.
+func (c *Cluster) checkRecordsDeletable(ctx context.Context, topic string) error {
+	configs, _ := c.topicConfigs(ctx, topic) // DeleteRecords does not need the ACL to describe them.
+	if configValue(configs, "cleanup.policy") == "compact" {
+		return Errorf(kerr.PolicyViolation, "records cannot be deleted while cleanup.policy is only compact; "+
+			"change it with: minikafka topic alter %s -c cleanup.policy=compact,delete", topic)
+	}
+	return c.checkWritable(ctx, topic)
 }
 
 // Election is the outcome of a leader election on several partitions. Partitions that needed no

@@ -51,7 +51,7 @@ func (c *Cluster) Quotas(ctx context.Context) ([]Quota, error) {
 	return all, err
 }
 
-// ChangeQuota sets and removes the given limits of an entity. Its other limits are kept.
+// ChangeQuota sets and removes the given limits of an entity. Its other limits are kept. It honors DryRun.
 func (c *Cluster) ChangeQuota(ctx context.Context, q Quota) error {
 	var change kadm.AlterClientQuotaEntry
 	for entityType, name := range q.Entity {
@@ -64,7 +64,11 @@ func (c *Cluster) ChangeQuota(ctx context.Context, q Quota) error {
 		}
 		change.Ops = append(change.Ops, op)
 	}
-	altered, err := c.AlterClientQuotas(ctx, []kadm.AlterClientQuotaEntry{change})
+	alter := c.AlterClientQuotas
+	if c.DryRun {
+		alter = c.ValidateAlterClientQuotas
+	}
+	altered, err := alter(ctx, []kadm.AlterClientQuotaEntry{change})
 	for _, a := range altered {
 		err = cmp.Or(err, MutationError(a.Err, a.ErrMessage))
 	}

@@ -82,7 +82,7 @@ func (c *Cluster) Transaction(ctx context.Context, id string) (Transaction, erro
 }
 
 // AbortTransaction makes the coordinator abort the open transaction of a transactional ID on all
-// its partitions, which fences the producer. It returns ErrRejected if no transaction is ongoing.
+// its partitions, which fences the producer. It returns ErrRejected if no transaction is ongoing. It honors DryRun.
 func (c *Cluster) AbortTransaction(ctx context.Context, id string) error {
 	t, err := c.Transaction(ctx, id)
 	if err != nil {
@@ -90,6 +90,9 @@ func (c *Cluster) AbortTransaction(ctx context.Context, id string) error {
 	}
 	if t.State != "Ongoing" {
 		return Errorf(ErrRejected, "transactional ID %s has no ongoing transaction: its state is %s", id, t.State)
+	}
+	if c.DryRun {
+		return nil
 	}
 	req := kmsg.NewPtrInitProducerIDRequest()
 	req.TransactionalID = &id
@@ -331,7 +334,7 @@ func (c *Cluster) probeTransactionalIDs(ctx context.Context, acls []ACL) error {
 // AbortHangingTransaction writes an abort marker for the transaction that starts at startOffset. It
 // needs ALTER on the cluster. It returns ErrNotFound if there is no such transaction, and
 // ErrRejected if a coordinator tracks it or may do so, because a later commit would then be partial.
-// For the same reason it returns ErrUnavailable while a coordinator is offline.
+// For the same reason it returns ErrUnavailable while a coordinator is offline. It honors DryRun.
 func (c *Cluster) AbortHangingTransaction(ctx context.Context, topic string, partition int32, startOffset int64) error {
 	set := kadm.TopicsSet{}
 	set.Add(topic, partition)
@@ -348,6 +351,9 @@ func (c *Cluster) AbortHangingTransaction(ctx context.Context, topic string, par
 	if open, err = c.untrackedTransactions(ctx, open); err != nil || len(open) == 0 {
 		return cmp.Or(err, Errorf(ErrRejected, "the transaction at offset %d of %s-%d is not hanging: its coordinator tracks it; abort it by its transactional ID",
 			startOffset, topic, partition))
+	}
+	if c.DryRun {
+		return c.CheckAlterCluster(ctx)
 	}
 	// The coordinator epoch is -1 before the first marker. Epoch 0 cannot fence a coordinator.
 	written, err := c.WriteTxnMarkers(ctx, kadm.TxnMarkers{

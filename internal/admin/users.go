@@ -59,7 +59,7 @@ func (c *Cluster) SetPassword(ctx context.Context, name, password string) (User,
 	return u, nil
 }
 
-// DeleteUser deletes all SCRAM credentials of a user. It returns ErrNotFound if there are none.
+// DeleteUser deletes all SCRAM credentials of a user. It returns ErrNotFound if there are none. It honors DryRun.
 func (c *Cluster) DeleteUser(ctx context.Context, name string) error {
 	described, err := c.DescribeUserSCRAMs(ctx, name)
 	if err != nil {
@@ -67,6 +67,9 @@ func (c *Cluster) DeleteUser(ctx context.Context, name string) error {
 	}
 	if errors.Is(described[name].Err, kerr.ResourceNotFound) {
 		return Errorf(ErrNotFound, "user %q does not exist", name)
+	}
+	if c.DryRun {
+		return cmp.Or(described[name].Err, c.CheckAlterCluster(ctx))
 	}
 	for _, info := range described[name].CredInfos {
 		results, err := c.AlterUserSCRAMs(ctx, []kadm.DeleteSCRAM{{User: name, Mechanism: info.Mechanism}}, nil)

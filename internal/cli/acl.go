@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -36,7 +37,6 @@ func aclListCommand() *cobra.Command {
 	return withCompletion(adminCommand(&cobra.Command{
 		Use:     "list [USER]",
 		Short:   "List all ACLs, or those that apply to a user",
-		Args:    requireArgs("user", 0, 1),
 		Example: "minikafka acl list alice",
 	}, func(s *session, args []string) error {
 		acls, err := s.ACLs(s.ctx)
@@ -93,7 +93,6 @@ func aclCreateCommand(allow bool) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "allow USER OPERATION…",
 		Short:   "Allow a user to perform operations on resources; '*' matches all users",
-		Args:    requireArgs("user or operation", 2, -1),
 		Example: "minikafka acl allow alice read --topic orders --group billing\nminikafka acl allow bob write create --topic logs- --prefix",
 	}
 	if !allow {
@@ -134,11 +133,10 @@ func aclDeleteCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "delete USER [OPERATION…]",
 		Short:   "Delete a user's ACLs on resources, for all operations unless some are given",
-		Args:    requireArgs("user", 1, -1),
 		Example: "minikafka acl delete alice read --topic orders",
 	}
 	resource.register(cmd.Flags())
-	return withCompletion(adminCommand(cmd, func(s *session, args []string) error {
+	return withCompletion(adminCommand(withDryRun(cmd), func(s *session, args []string) error {
 		b, err := resource.newBuilder(args)
 		if err != nil {
 			return err
@@ -147,24 +145,33 @@ func aclDeleteCommand() *cobra.Command {
 			b.Operations(kadm.OpAny)
 		}
 		b.Allow(args[0]).AllowHosts().Deny(args[0]).DenyHosts().PrefixUser()
-		results, err := s.DeleteACLs(s.ctx, b)
+		acls, err := s.deleteACLs(b)
 		if err != nil {
 			return err
-		}
-		acls := []admin.ACL{}
-		for _, a := range results {
-			if a.Err != nil {
-				return rejection(a.Err, a.ErrMessage)
-			}
-			for _, d := range a.Deleted {
-				acls = append(acls, admin.NewACL(
-					d.Principal, d.Host, d.Type, d.Name, d.Pattern, d.Operation, d.Permission,
-				))
-			}
 		}
 		if len(acls) == 0 {
 			return exitErrorf(exitNotFound, "no matching ACL found; see minikafka acl list %s", args[0])
 		}
+		s.printDryRun("Would delete %s:", pluralize(len(acls), "ACL"))
 		return s.printACLs(acls)
 	}), (*session).userNames)
+}
+
+// deleteACLs returns the ACLs that match filter, and deletes them unless this is a dry run.
+func (s *session) deleteACLs(filter *kadm.ACLBuilder) (acls []admin.ACL, _ error) {
+	matches, err := s.DescribeACLs(s.ctx, filter) // Alter on the cluster implies Describe.
+	for _, m := range matches {
+		err = cmp.Or(err, rejection(m.Err, m.ErrMessage))
+		for _, d := range m.Described {
+			acls = append(acls, admin.NewACL(d.Principal, d.Host, d.Type, d.Name, d.Pattern, d.Operation, d.Permission))
+		}
+	}
+	if err != nil || s.DryRun {
+		return acls, cmp.Or(err, s.CheckAlterCluster(s.ctx))
+	}
+	results, err := s.DeleteACLs(s.ctx, filter)
+	for _, r := range results {
+		err = cmp.Or(err, rejection(r.Err, r.ErrMessage))
+	}
+	return acls, err
 }

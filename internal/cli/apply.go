@@ -2,22 +2,18 @@ package cli
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"os"
-	"os/signal"
 	"slices"
-	"strconv"
-	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
 	"minikafka/config"
-	"minikafka/internal/admin"
 	"minikafka/internal/admin/apply"
 	"minikafka/internal/admin/balance"
 	"minikafka/internal/admin/undelete"
@@ -32,15 +28,15 @@ func exportCommand() *cobra.Command {
 	var prefix string
 	cmd := &cobra.Command{
 		Use:     "export",
-		Short:   "Print the cluster's topics, configs, ACLs, quotas, users and schemas as a state file, without passwords",
-		Args:    requireArgs("", 0, 0),
+		Short:   "Print topics, configs, ACLs and more as a state file",
+		Long:    "Print the topics, configs, ACLs, quotas, users and schemas as a state file, without passwords.",
 		Example: "minikafka export > cluster.yaml\nminikafka export --kinds topics --prefix shop. | minikafka apply -f - -b other:9092",
 	}
 	cmd.Flags().StringSliceVar(&names, "kinds", nil,
 		"kinds to export: topics, acls, quotas, users, brokers, groups, schemas; default all, or topics, acls, groups and schemas with --prefix")
 	cmd.Flags().StringVar(&prefix, "prefix", "",
 		"export only the topics, groups, ACLs and subjects whose name starts with this prefix")
-	return withSession(addRegistryFlag(cmd), new(commonFlags), func(s *session, _ []string) error {
+	return withSession(addRegistryFlag(cmd), func(s *session, _ []string) error {
 		var kinds []apply.Kind
 		for _, name := range names {
 			if kinds = append(kinds, apply.Kind(name)); !slices.Contains(apply.Kinds(), apply.Kind(name)) {
@@ -95,7 +91,8 @@ func (f *stateFlags) sources(s *session, args []string) (*apply.Sources, error) 
 func diffCommand() *cobra.Command {
 	var f stateFlags
 	cmd := &cobra.Command{
-		Use: "diff -f SOURCE…", Short: "Show how the cluster differs from a state file; exit with status 5 if it does",
+		Use: "diff -f SOURCE…", Args: cobra.ArbitraryArgs,
+		Short:   "Compare the cluster with a state file; exit 5 if it differs",
 		Example: "minikafka diff -f cluster.yaml\nminikafka diff -f state/ --prune -o json",
 	}
 	f.register(addRegistryFlag(cmd).Flags())
@@ -118,10 +115,8 @@ func diffCommand() *cobra.Command {
 				s.printf("No differences.\n")
 			}
 		})
-		_ = s.out.Flush() // Write errors are reported by the final flush.
 		for _, name := range rewritten {
-			_, _ = fmt.Fprintf(s.stderr, "apply would set the password of user %s; passwords cannot be compared\n",
-				logguard.Escape(name, ""))
+			s.printNotice("apply would set the password of user %s; passwords cannot be compared", name)
 		}
 		if err == nil && len(changes) > 0 {
 			return exitErrorf(exitMismatch, "found %s", pluralize(len(changes), "difference"))
@@ -132,10 +127,7 @@ func diffCommand() *cobra.Command {
 
 // annotateApplyError keeps annotateError from replacing an error that is not about a broker.
 func annotateApplyError(err error) error {
-	if errors.Is(err, apply.ErrInvalid) || errors.Is(err, config.ErrRemoteProvider) {
-		return &exitError{exitFailure, err}
-	}
-	return err
+	return withExitCode(err, apply.ErrInvalid, config.ErrRemoteProvider)
 }
 
 func (s *session) printChanges(changes []*apply.Change) {
@@ -162,13 +154,13 @@ func applyCommand() *cobra.Command {
 	var interval time.Duration
 	var throttle, principal string
 	cmd := &cobra.Command{
-		Use: "apply -f SOURCE…", Short: "Make the cluster match a state file",
+		Use: "apply -f SOURCE…", Args: cobra.ArbitraryArgs, Short: "Make the cluster match a state file",
 		Long: "Make the cluster match a state file. Nothing is changed unless the whole file is valid. " +
 			"The command waits for replication factor changes, and exits with status 5 if it had to defer a change.",
 		Example: "minikafka apply -f cluster.yaml\nminikafka apply -f state/ --prune --allow-data-loss\n" +
 			"minikafka apply -f consul:kafka/cluster.yaml --watch --command-config admin.properties",
 	}
-	flags := addRegistryFlag(cmd).Flags()
+	flags := addRegistryFlag(withDryRun(cmd)).Flags()
 	f.register(flags)
 	flags.BoolVar(&f.opts.AllowDataLoss, "allow-data-loss", false,
 		"allow changes that can delete records, such as deleting a topic or lowering its retention")
@@ -184,7 +176,7 @@ func applyCommand() *cobra.Command {
 	flags.DurationVar(&interval, "interval", 10*time.Second, "time between the rounds of --watch; default 10s")
 	flags.Lookup("interval").DefValue = "0"
 	return withOutputFlag(cmd, func(s *session, args []string) (err error) {
-		if f.opts.Throttle, err = parseThrottle(throttle); err != nil {
+		if f.opts.Throttle, err = parseRate("throttle", throttle, minThrottle); err != nil {
 			return err
 		}
 		if interval <= 0 || flags.Changed("interval") && !watch {
@@ -207,33 +199,27 @@ func applyCommand() *cobra.Command {
 			}
 		}
 		// Stopping on a signal releases the lock at once instead of after its TTL.
-		ctx, stop := signal.NotifyContext(s.ctx, os.Interrupt, syscall.SIGTERM)
+		ctx, stop := s.interruptible()
 		defer stop()
-		context.AfterFunc(ctx, stop) // A second signal kills the process.
 		reconciler := apply.NewReconciler(s.client, f.opts)
-		if watch {
+		if watch && !s.DryRun {
 			return s.watchState(ctx, reconciler, sources, interval)
 		}
 		return annotateApplyError(s.applyState(ctx, reconciler, sources))
 	})
 }
 
-// parseThrottle returns the value of a --throttle flag in bytes per second, or 0 if it is empty.
-func parseThrottle(text string) (int64, error) {
-	if text == "" {
-		return 0, nil
-	}
-	rate, err := strconv.ParseInt(admin.ExpandSizeUnit(text), 10, 64)
-	if err != nil || rate < 1000 {
-		return 0, usageError("invalid --throttle %s: must be at least 1000 bytes per second, such as 50MB", text)
-	}
-	return rate, nil
-}
-
 func (s *session) applyState(ctx context.Context, reconciler *apply.Reconciler, sources *apply.Sources) error {
 	spec, err := sources.Load(ctx)
 	if err != nil {
 		return err
+	}
+	if s.DryRun {
+		changes, _, err := reconciler.Diff(ctx, spec)
+		return cmp.Or(err, s.printResult(changes, func() {
+			s.printChanges(changes)
+			s.printf("Dry run: nothing was changed.\n")
+		}), reconciler.Validate(ctx, spec))
 	}
 	total := &apply.Result{Applied: []*apply.Change{}}
 	err = reconciler.Complete(ctx, spec, func(round *apply.Result) {

@@ -1,11 +1,10 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"os/exec"
-	"strconv"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -32,7 +31,6 @@ func clusterAutoscaleCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "autoscale --min N --max N",
 		Short: "Add and remove brokers as the load changes",
-		Args:  requireArgs("", 0, 0),
 		Long: `Add and remove brokers through a Kubernetes StatefulSet or a program, and balance the cluster, until
 interrupted. A broker is always drained before it is removed. See docs/operations/autoscaling.md.`,
 		Example: "minikafka cluster autoscale --min 3 --max 9 --dry-run",
@@ -89,16 +87,14 @@ func (c *autoscaleCmd) validate() (err error) {
 		return err
 	}
 	o.Balance.LeaderRacks = c.leaderRacks
-	rate, err := strconv.ParseInt(admin.ExpandSizeUnit(strings.TrimSuffix(c.targetWrite, "/s")), 10, 64)
+	rate, err := parseRate("target-write", cmp.Or(c.targetWrite, "0"), 1)
 	switch o.TargetWriteRate = float64(rate); {
 	case o.Min < 1 || o.Max < o.Min:
 		return usageError("invalid --min %d and --max %d: both are required, with 1 <= min <= max", o.Min, o.Max)
 	case c.program != "" && c.statefulSet != "" || c.program+c.statefulSet == "" && !c.dryRun:
 		return usageError("specify one of --statefulset and --exec, or --dry-run")
-	case err != nil || rate < 1:
-		return usageError(
-			"invalid --target-write %s: must be a positive whole number of bytes per second, such as 50MB",
-			c.targetWrite)
+	case err != nil:
+		return err
 	case !(o.TargetDiskPercent > 0 && o.TargetDiskPercent < o.Balance.MaxDiskPercent):
 		return usageError("invalid --target-disk %g: must be a percentage above 0 and below --max-disk (%d)",
 			o.TargetDiskPercent, c.maxDisk)

@@ -1,17 +1,13 @@
 package cli
 
 import (
-	"bufio"
 	"cmp"
 	"context"
-	"errors"
 	"os"
-	"os/signal"
 	"runtime/debug"
 	"slices"
 	"strconv"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -33,7 +29,7 @@ const (
 )
 
 func backupCommand() *cobra.Command {
-	cmd := parentCommand("backup", "Back up a running cluster to a directory or an S3 bucket, and restore it",
+	cmd := parentCommand("backup", "Back up a cluster to a directory or S3, and restore it",
 		backupCreateCommand(), backupListCommand(), backupShowCommand(), backupVerifyCommand(), backupDeleteCommand(),
 		backupRestoreCommand(), backupAdoptCommand())
 	cmd.Long = cmd.Short + ". --url is a directory, or s3://BUCKET/PREFIX with the optional parameters " +
@@ -63,24 +59,19 @@ func addURLFlag(cmd *cobra.Command) func() (*backup.Repository, error) {
 // storeCommand makes cmd call run with the backups at --url, and a session that has no cluster.
 func storeCommand(cmd *cobra.Command, run func(*session, *backup.Repository, []string) error) *cobra.Command {
 	open := addURLFlag(cmd)
-	output := addOutputFlag(cmd)
 	// A script can pass the same connection flags to all backup commands.
 	connection := pflag.NewFlagSet("", pflag.ContinueOnError)
 	new(commonFlags).register(connection)
 	connection.VisitAll(func(f *pflag.Flag) { f.Hidden = true })
 	cmd.Flags().SetNormalizeFunc(resolveFlagAlias)
 	cmd.Flags().AddFlagSet(connection)
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+	return localCommand(cmd, func(s *session, args []string) error {
 		repository, err := open()
-		if err = cmp.Or(checkOutputFormat(*output), err); err != nil {
+		if err != nil {
 			return err
 		}
-		s := &session{
-			ctx: cmd.Context(), output: *output, out: bufio.NewWriter(cmd.OutOrStdout()), stderr: cmd.ErrOrStderr(),
-		}
-		return annotateBackupError(cmp.Or(run(s, repository, args), s.out.Flush()))
-	}
-	return cmd
+		return annotateBackupError(run(s, repository, args))
+	})
 }
 
 // transferCommand makes cmd call run with the backups at --url, and a connected session.
@@ -102,27 +93,19 @@ func transferCommand(cmd *cobra.Command, run func(*session, *backup.Repository, 
 
 // annotateBackupError adds the exit code of an error that need not be about a broker.
 func annotateBackupError(err error) error {
-	switch {
-	case err == nil, errors.As(err, new(*exitError)):
-		return err
-	case errors.Is(err, admin.ErrInvalidArgument):
-		return &exitError{exitUsage, err}
-	case errors.Is(err, admin.ErrNotFound):
-		return &exitError{exitNotFound, err}
-	case errors.Is(err, context.DeadlineExceeded): // annotateError would ask the closed client for the cause.
-		return &exitError{exitUnavailable, err}
-	}
-	return err
+	// After a timeout, annotateError would ask the closed client for the cause.
+	return withExitCode(err, admin.ErrInvalidArgument, admin.ErrNotFound, context.DeadlineExceeded)
 }
 
-// parseRate returns the value of a --rate flag in bytes per second, or 0 if it is empty.
-func parseRate(text string) (int64, error) {
-	if text == "" {
-		return 0, nil
-	}
+// minThrottle is the lowest --throttle, in bytes per second.
+const minThrottle = 1000
+
+// parseRate returns the value of a flag in bytes per second, or 0 if it is empty.
+func parseRate(flag, text string, minimum int64) (int64, error) {
 	rate, err := strconv.ParseInt(admin.ExpandSizeUnit(strings.TrimSuffix(text, "/s")), 10, 64)
-	if err != nil || rate < 1 {
-		return 0, usageError("invalid --rate %s: must be a positive number of bytes per second, such as 50MB", text)
+	if text != "" && (err != nil || rate < minimum) {
+		return 0, usageError("invalid --%s %s: must be at least %s per second, such as 50MB",
+			flag, text, pluralize(minimum, "byte"))
 	}
 	return rate, nil
 }
@@ -137,7 +120,6 @@ func backupCreateCommand() *cobra.Command {
 		Short: "Back up the records, configs, ACLs, quotas and group offsets of a running cluster",
 		Long: "Back up the records, configs, ACLs, quotas and group offsets of a running cluster. The command copies " +
 			"only the records that the store does not have yet, so it also resumes an interrupted backup.",
-		Args: requireArgs("", 0, 0),
 		Example: "minikafka backup create --url /mnt/backups\n" +
 			"minikafka backup create --url 's3://backups/prod?endpoint=http://s3.internal:8333' --rate 50MB",
 	}
@@ -151,16 +133,15 @@ func backupCreateCommand() *cobra.Command {
 	flags.DurationVar(&opts.Timeout, "retry-timeout", 2*time.Minute,
 		"time for which to wait for an unavailable partition or coordinator")
 	return transferCommand(cmd, func(s *session, repository *backup.Repository, _ []string) (err error) {
-		if opts.BytesPerSecond, err = parseRate(rate); err != nil {
+		if opts.BytesPerSecond, err = parseRate("rate", rate, 1); err != nil {
 			return err
 		}
 		if opts.Timeout <= 0 || flags.Changed("topic") && len(opts.Only) == 0 {
 			return usageError("--retry-timeout must be positive, and --topic must not be empty")
 		}
 		// Stopping on a signal saves the progress.
-		ctx, stop := signal.NotifyContext(s.ctx, os.Interrupt, syscall.SIGTERM)
+		ctx, stop := s.interruptible()
 		defer stop()
-		context.AfterFunc(ctx, stop) // A second signal kills the process.
 		opts.OnProgress = s.backupProgressPrinter("copying", "partition")
 		details, err := repository.Create(ctx, s.client, opts)
 		if err != nil && ctx.Err() != nil {
@@ -175,8 +156,8 @@ func backupCreateCommand() *cobra.Command {
 
 func backupListCommand() *cobra.Command {
 	return storeCommand(&cobra.Command{
-		Use: "list --url URL", Aliases: []string{"ls"}, Short: "List the backups in a store, oldest first",
-		Args: requireArgs("", 0, 0), Example: "minikafka backup list --url /mnt/backups",
+		Use: "list --url URL", Short: "List the backups in a store, oldest first",
+		Example: "minikafka backup list --url /mnt/backups",
 	}, func(s *session, repository *backup.Repository, _ []string) error {
 		entries, err := repository.List(s.ctx)
 		if err != nil {
@@ -199,9 +180,8 @@ func backupShowCommand() *cobra.Command {
 	var opts backup.OpenOptions
 	var stateFile bool
 	cmd := &cobra.Command{
-		Use: "show [ID|latest] --url URL", Aliases: []string{"describe"},
+		Use:   "show [ID|latest] --url URL",
 		Short: "Show what a backup contains and omits",
-		Args:  requireArgs("backup", 0, 1),
 		Example: "minikafka backup show latest --url /mnt/backups\n" +
 			"minikafka backup show 42 --url /mnt/backups --state-file | minikafka diff -f -",
 	}
@@ -229,14 +209,14 @@ func backupShowCommand() *cobra.Command {
 func backupVerifyCommand() *cobra.Command {
 	var rate string
 	cmd := &cobra.Command{
-		Use:   "verify [ID|latest] --url URL",
-		Short: "Read every object of a backup; exit with status 5 if one is damaged",
-		Args:  requireArgs("backup", 0, 1), Example: "minikafka backup verify latest --url /mnt/backups",
+		Use:     "verify [ID|latest] --url URL",
+		Short:   "Read every object of a backup; exit with status 5 if one is damaged",
+		Example: "minikafka backup verify latest --url /mnt/backups",
 	}
 	cmd.Flags().StringVar(&rate, "rate", "", rateUsage)
 	return storeCommand(cmd, func(s *session, repository *backup.Repository, args []string) (err error) {
 		opts := backup.VerifyOptions{OnProgress: s.backupProgressPrinter("verifying", "object")}
-		if opts.BytesPerSecond, err = parseRate(rate); err != nil {
+		if opts.BytesPerSecond, err = parseRate("rate", rate, 1); err != nil {
 			return err
 		}
 		defer debug.SetGCPercent(debug.SetGCPercent(transferGCPercent))
@@ -261,9 +241,9 @@ func backupVerifyCommand() *cobra.Command {
 func backupDeleteCommand() *cobra.Command {
 	var opts backup.DeleteOptions
 	cmd := &cobra.Command{
-		Use: "delete ID… --url URL", Aliases: []string{"rm"},
-		Short: "Delete backups, and the records that no other backup needs",
-		Args:  requireArgs("backup", 1, -1), Example: "minikafka backup delete 41 42 --url /mnt/backups --dry-run",
+		Use:     "delete ID… --url URL",
+		Short:   "Delete backups, and the records that no other backup needs",
+		Example: "minikafka backup delete 41 42 --url /mnt/backups --dry-run",
 	}
 	cmd.Flags().BoolVar(&opts.DryRun, "dry-run", false, "show what would be deleted and change nothing")
 	cmd.Flags().BoolVar(&opts.Force, "force", false, "also delete a backup that may still be running")
@@ -280,17 +260,15 @@ func backupDeleteCommand() *cobra.Command {
 }
 
 func backupAdoptCommand() *cobra.Command {
-	var dryRun bool
 	cmd := &cobra.Command{
 		Use: "adopt", Short: "Let the schedule expire its backups from before all brokers were restarted",
 		Long: "Let the schedule expire its backups from before all brokers were restarted. A cluster that starts " +
 			"from its disks could be a clone, so it expires only the backups that it has made since. " +
 			"Run this command only against the original cluster.",
-		Args: requireArgs("", 0, 0), Example: "minikafka backup adopt --dry-run",
+		Example: "minikafka backup adopt --dry-run",
 	}
-	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "show what would be adopted and change nothing")
-	return withOutputFlag(cmd, func(s *session, _ []string) error {
-		status, err := backup.Adopt(s.ctx, s.client, dryRun)
+	return withOutputFlag(withDryRun(cmd), func(s *session, _ []string) error {
+		status, err := backup.Adopt(s.ctx, s.client, s.DryRun)
 		if err != nil {
 			return annotateBackupError(err)
 		}
@@ -299,7 +277,7 @@ func backupAdoptCommand() *cobra.Command {
 			URL    string `json:"url"`
 			Series string `json:"series"`
 			Due    int    `json:"due"`
-		}{dryRun, status.URL, status.Origin.Series, status.Unadopted}, func() { s.printAdoption(status, dryRun) })
+		}{s.DryRun, status.URL, status.Origin.Series, status.Unadopted}, func() { s.printAdoption(status, s.DryRun) })
 	})
 }
 
@@ -319,7 +297,6 @@ func backupRestoreCommand() *cobra.Command {
 			"a topic and never writes to the backup. Without --topic, it first adds the ACLs, group configs " +
 			"and cluster-wide broker configs that the cluster lacks, and the quotas last. " +
 			"Run it again to resume an interrupted restore.",
-		Args: requireArgs("backup", 1, 1),
 		Example: "minikafka backup restore latest --url /mnt/backups --dry-run\n" +
 			"minikafka backup restore 42 --url /mnt/backups --topic orders --as orders-restored --until 2h",
 	}
@@ -370,7 +347,7 @@ func backupRestoreCommand() *cobra.Command {
 		opts.BeforeCreate = func(ctx context.Context, _ *restore.Plan) error { return state.RunBeforeRecords(ctx) }
 		opts.Flags = strings.TrimSpace(opts.Flags + own.resumeFlags())
 		s.warnAboutRenamedACLs(opts.As)
-		if err := s.runRestore(b, opts, shared.dryRun); err != nil || shared.dryRun {
+		if err := s.runRestore(b, opts); err != nil || s.DryRun {
 			return err
 		}
 		return state.RunAfterRecords(s.ctx)

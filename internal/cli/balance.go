@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -9,7 +10,6 @@ import (
 	"regexp"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -57,10 +57,8 @@ func (f *balanceFlags) register(flags *pflag.FlagSet) {
 func (f *balanceFlags) settings() (s balance.Settings, err error) {
 	s = balance.Settings{Moves: f.moves, MaxDiskPercent: float64(f.maxDisk)}
 	s.AllowWriteOutage = f.allowWriteOutage
-	s.Rate, err = strconv.ParseInt(admin.ExpandSizeUnit(strings.TrimSuffix(f.rate, "/s")), 10, 64)
-	if err != nil || s.Rate < 1 {
-		return s, usageError("invalid --rate %s: must be a positive whole number of bytes per second, such as 50MB",
-			f.rate)
+	if s.Rate, err = parseRate("rate", cmp.Or(f.rate, "0"), 1); err != nil { // Moves are never unlimited.
+		return s, err
 	}
 	if s.MinBytes, err = strconv.ParseInt(admin.ExpandSizeUnit(f.minBytes), 10, 64); err != nil || s.MinBytes < 1 {
 		return s, usageError("invalid --min-bytes %s: must be a positive size, such as 1GB", f.minBytes)
@@ -77,7 +75,7 @@ func (f *balanceFlags) settings() (s balance.Settings, err error) {
 // balanceCmd holds the flags of cluster balance.
 type balanceCmd struct {
 	balanceFlags
-	dryRun, leadersOnly, watch bool
+	leadersOnly, watch         bool
 	planFile, topics, httpAddr string
 	leaderRacks                []string
 	repairAfter                time.Duration
@@ -88,7 +86,6 @@ func clusterBalanceCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "balance",
 		Short: "Move replicas and leaders to even out the load of the brokers",
-		Args:  rejectUnknownSubcommand,
 		Long: `Move replicas and leaders until racks, disk usage, replica counts, write rates and leaders are even,
 copying as little as possible. Moves are throttled. If the command is interrupted, run it again: it adopts
 the running moves. It exits with status 5 if a goal cannot be reached. See docs/operations/balancing.md.`,
@@ -96,7 +93,6 @@ the running moves. It exits with status 5 if a goal cannot be reached. See docs/
 	}
 	flags := cmd.Flags()
 	c.register(flags)
-	flags.BoolVar(&c.dryRun, "dry-run", false, "show the plan and change nothing")
 	registerPlanFile(flags, &c.planFile)
 	flags.StringVar(&c.topics, "topics", "", "move only the topics whose whole name matches this regular expression")
 	flags.BoolVar(&c.leadersOnly, "leaders-only", false, "move only leaders, which copies no data")
@@ -114,9 +110,9 @@ the running moves. It exits with status 5 if a goal cannot be reached. See docs/
 		balanceControlCommand("cancel", "Revert the balancer's running moves, remove its throttles, and pause",
 			(*balance.Balancer).Cancel,
 			"No move or throttle of the balancer is left. Balancing is paused until: minikafka cluster balance resume"))
-	return withOutputFlag(cmd, func(s *session, _ []string) error {
+	return withOutputFlag(withDryRun(cmd), func(s *session, _ []string) error {
 		switch {
-		case c.watch && (c.dryRun || c.planFile != ""):
+		case c.watch && (s.DryRun || c.planFile != ""):
 			return usageError("--watch cannot be combined with --dry-run or --plan")
 		case !c.watch && (flags.Changed("repair-after") || flags.Changed("http")):
 			return usageError("--repair-after and --http require --watch")
@@ -150,7 +146,7 @@ func (c *balanceCmd) run(s *session) error {
 		return err
 	}
 	result := newPlanResult(snapshot, plan, settings)
-	if c.dryRun || c.planFile != "" {
+	if s.DryRun || c.planFile != "" {
 		return s.showPlan(result, c.planFile)
 	}
 	bar := s.newMoveProgress(result)
@@ -238,13 +234,10 @@ func (c *balanceCmd) runWatch(ctx context.Context, s *session, b *balance.Balanc
 
 // annotateBalanceError sets the exit code of the errors that no unreachable broker explains.
 func annotateBalanceError(err error) error {
-	switch {
-	case errors.As(err, new(*balance.BlockedError)), errors.Is(err, balance.ErrPaused):
+	if errors.As(err, new(*balance.BlockedError)) || errors.Is(err, balance.ErrPaused) {
 		return &exitError{exitMismatch, err}
-	case errors.Is(err, errInterrupted), errors.Is(err, errFactorChangeInterrupted), errors.Is(err, admin.ErrRejected):
-		return &exitError{exitFailure, err}
 	}
-	return err
+	return withExitCode(err, errInterrupted, errFactorChangeInterrupted, admin.ErrRejected)
 }
 
 // writeReassignmentFile writes the moves in the format of kafka-reassign-partitions.
@@ -279,7 +272,6 @@ func balanceControlCommand(
 	cmd := &cobra.Command{
 		Use:     name,
 		Short:   short,
-		Args:    requireArgs("", 0, 0),
 		Example: "minikafka cluster balance " + name,
 	}
 	return withOutputFlag(cmd, func(s *session, _ []string) error {
@@ -315,7 +307,6 @@ func balanceStatusCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "status",
 		Short:   "Show the running moves, draining brokers and blocked partitions",
-		Args:    requireArgs("", 0, 0),
 		Example: "minikafka cluster balance status",
 	}
 	return adminCommand(cmd, func(s *session, _ []string) error {

@@ -21,7 +21,7 @@ import (
 )
 
 func brokerCommand() *cobra.Command {
-	return parentCommand("broker", "Decommission and cordon brokers, and manage their stray logs",
+	return parentCommand("broker", "Decommission and cordon brokers, and delete stray logs",
 		brokerDecommissionCommand(), brokerStrayCommand(),
 		brokerChangeCommand("recommission",
 			"Stop decommissioning brokers; replicas that have moved stay where they are",
@@ -52,7 +52,6 @@ func brokerChangeCommand(
 	cmd := &cobra.Command{
 		Use:     name + " ID…",
 		Short:   short,
-		Args:    requireArgs("broker ID", 1, -1),
 		Example: "minikafka broker " + name + " 3",
 	}
 	return withOutputFlag(cmd, func(s *session, args []string) error {
@@ -76,9 +75,9 @@ func brokerChangeCommand(
 // decommissionCmd holds the flags of broker decommission.
 type decommissionCmd struct {
 	balanceFlags
-	dryRun, allowRackViolation bool
-	planFile                   string
-	wait                       time.Duration
+	allowRackViolation bool
+	planFile           string
+	wait               time.Duration
 }
 
 func brokerDecommissionCommand() *cobra.Command {
@@ -86,7 +85,6 @@ func brokerDecommissionCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "decommission ID…",
 		Short: "Move all replicas off brokers so that they can be removed",
-		Args:  requireArgs("broker ID", 1, -1),
 		Long: `Cordon the brokers and move their replicas, including those of internal topics, to the other brokers.
 If some replicas cannot move, the command moves the others and exits with status 5 and the reasons. When it
 prints "safe to stop", stop the broker and run the command again to unregister it. It also works for a broker
@@ -94,13 +92,12 @@ that is down. See docs/operations/balancing.md.`,
 		Example: "minikafka broker decommission 4 --dry-run\nminikafka broker decommission 4 5 --rate 100MB",
 	}
 	c.registerExecution(cmd.Flags())
-	cmd.Flags().BoolVar(&c.dryRun, "dry-run", false, "show the plan and change nothing")
 	registerPlanFile(cmd.Flags(), &c.planFile)
 	cmd.Flags().BoolVar(&c.allowRackViolation, "allow-rack-violation", false,
 		"proceed even if partitions then span fewer racks")
 	cmd.Flags().DurationVar(&c.wait, "wait", 0,
 		"exit with status 5 if the brokers are not drained after this time; default no limit")
-	return withOutputFlag(cmd, func(s *session, args []string) error {
+	return withOutputFlag(withDryRun(cmd), func(s *session, args []string) error {
 		ids, err := parseBrokerIDs(args)
 		if err != nil {
 			return err
@@ -142,7 +139,7 @@ func (c *decommissionCmd) run(s *session, ids []int32) error {
 		return err
 	}
 	result := newPlanResult(snapshot, plan, settings)
-	if c.dryRun || c.planFile != "" {
+	if s.DryRun || c.planFile != "" {
 		if blocked := balance.DrainObstacles(plan, ids); err == nil && len(blocked) > 0 {
 			err = &balance.BlockedError{Summary: "some replicas cannot move", Blocked: blocked}
 		}

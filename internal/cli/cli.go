@@ -19,36 +19,86 @@ import (
 // The reference page is generated in cmd/minikafka, which assembles the complete command tree.
 //go:generate go test -count=1 -vet=off -run AreCurrent ../../cmd/minikafka -update
 
-// AddCommands adds the client commands to root. Commands that root already has are grouped as
-// server commands in the help.
+// helpGroups lists the sections of the root help in order, with the names of their commands.
+//
+//nolint:gochecknoglobals // Read-only table.
+var helpGroups = [][2]string{
+	{"Everyday commands:", "dev topic produce consume group schema health"},
+	{"Inspect and operate a cluster:", "cluster broker config doctor log-level transaction lock perf"},
+	{"Connections and access:", "profile user acl quota"},
+	{"Copy and restore:", "export diff apply backup mirror"},
+	{"Deploy brokers:", "server container generate secrets storage migrate dump-log"},
+}
+
+// verbAliases maps the name of a subcommand to the other usual spellings of its action.
+//
+//nolint:gochecknoglobals // Read-only table.
+var verbAliases = map[string][]string{
+	"list":     {"ls"},
+	"show":     {"describe", "get"},
+	"info":     {"show", "describe"},
+	"status":   {"show", "describe"},
+	"create":   {"add"},
+	"register": {"create", "add"},
+	"alter":    {"update", "edit"},
+	"delete":   {"rm", "remove"},
+	"unset":    {"delete", "rm", "remove"},
+}
+
+// AddCommands adds the client commands to root, and applies the conventions to all of its commands.
 func AddCommands(root *cobra.Command) {
-	root.AddGroup(&cobra.Group{ID: "use", Title: "Client commands:"}, &cobra.Group{
-		ID:    "run",
-		Title: "Server commands:",
-	})
-	for _, c := range root.Commands() {
-		c.GroupID = "run"
-	}
-	for _, c := range []*cobra.Command{
-		topicCommand(), produceCommand(), consumeCommand(), groupCommand(), clusterCommand(), brokerCommand(),
-		configCommand(), schemaCommand(),
-		userCommand(), aclCommand(), quotaCommand(), transactionCommand(), logLevelCommand(), profileCommand(),
-		exportCommand(), diffCommand(), applyCommand(), lockCommand(), mirrorCommand(), doctorCommand(),
-		backupCommand(), perfCommand(),
-	} {
-		c.GroupID = "use"
-		root.AddCommand(c)
-	}
-	root.Args = rejectUnknownSubcommand
-	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
-		// The flag may be valid for a subcommand whose name was misspelled.
-		if cmd.HasSubCommands() {
-			if commandErr := rejectUnknownSubcommand(cmd, cmd.Flags().Args()); commandErr != nil {
-				return commandErr
+	root.AddCommand(topicCommand(), produceCommand(), consumeCommand(), groupCommand(), clusterCommand(),
+		brokerCommand(), configCommand(), schemaCommand(), userCommand(), aclCommand(), quotaCommand(),
+		transactionCommand(), logLevelCommand(), profileCommand(), exportCommand(), diffCommand(), applyCommand(),
+		lockCommand(), mirrorCommand(), doctorCommand(), backupCommand(), perfCommand())
+	for _, group := range helpGroups {
+		root.AddGroup(&cobra.Group{ID: group[0], Title: group[0]})
+		for _, c := range root.Commands() {
+			if slices.Contains(strings.Fields(group[1]), c.Name()) {
+				c.GroupID = group[0]
 			}
 		}
-		return usageError("%w; see %s --help", err, cmd.CommandPath())
+	}
+	applyConventions(root)
+	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
+		// The flag may be valid for a subcommand whose name was misspelled.
+		return cmp.Or(rejectUnknownSubcommand(cmd, cmd.Flags().Args()),
+			usageError("%w; see %s --help", err, cmd.CommandPath()))
 	})
+}
+
+// applyConventions adds the aliases and the default argument validators to cmd and its subcommands.
+func applyConventions(cmd *cobra.Command) {
+	if cmd.HasSubCommands() {
+		cmd.Args = rejectUnknownSubcommand
+	} else if cmd.Args == nil && !cmd.DisableFlagParsing {
+		cmd.Args = checkArgsAgainstUse
+	}
+	cmd.Aliases = append(cmd.Aliases, verbAliases[cmd.Name()]...)
+	for _, c := range cmd.Commands() {
+		applyConventions(c)
+	}
+}
+
+// Execute runs the command of root that args select. If args follow the habits of another tool, its
+// usage error names the equivalent command.
+func Execute(root *cobra.Command, args []string) error {
+	root.SetArgs(args)
+	cmd, err := root.ExecuteC()
+	if err == nil { // Cobra does not validate the arguments when it prints help.
+		rest := cmd.Flags().Args()
+		if cmd.Name() == "help" {
+			cmd, rest, _ = root.Find(rest) // It fails only for a root without Args.
+		}
+		err = rejectUnknownSubcommand(cmd, rest)
+	}
+	if ExitCode(err) != exitUsage {
+		return err
+	}
+	if equivalent := translateHabits(args); equivalent != "" {
+		return fmt.Errorf("%w\nThe equivalent command is: minikafka %s", err, equivalent)
+	}
+	return err
 }
 
 // Environment variables and the default address, used when the connection flags are not set.
@@ -79,7 +129,7 @@ func (o *commonFlags) register(f *pflag.FlagSet) {
 // resolveFlagAlias maps alternative flag names to the names that Apache Kafka's tools use.
 func resolveFlagAlias(_ *pflag.FlagSet, name string) pflag.NormalizedName {
 	switch name {
-	case "brokers":
+	case "brokers", "broker-list", "bootstrap-servers":
 		return "bootstrap-server"
 	case "replicas":
 		return "replication-factor"
@@ -97,7 +147,7 @@ func adminCommand(cmd *cobra.Command, run func(*session, []string) error) *cobra
 // withOutputFlag adds the --output flag to cmd and makes it call run with a connected session.
 func withOutputFlag(cmd *cobra.Command, run func(*session, []string) error) *cobra.Command {
 	output := addOutputFlag(cmd)
-	return withSession(cmd, new(commonFlags), func(s *session, args []string) error {
+	return withSession(cmd, func(s *session, args []string) error {
 		if err := checkOutputFormat(*output); err != nil {
 			return err
 		}
@@ -110,6 +160,12 @@ func addOutputFlag(cmd *cobra.Command) *string {
 	return cmd.Flags().StringP("output", "o", "table", "output format: table, json or yaml")
 }
 
+// withDryRun adds --dry-run to cmd. The session passes its value to admin.Cluster.DryRun.
+func withDryRun(cmd *cobra.Command) *cobra.Command {
+	cmd.Flags().Bool("dry-run", false, "check the change and show its effect without making it")
+	return cmd
+}
+
 func checkOutputFormat(format string) error {
 	if !slices.Contains([]string{"table", "json", "yaml"}, format) {
 		return usageError("invalid --output %s: must be table, json or yaml", format)
@@ -118,7 +174,8 @@ func checkOutputFormat(format string) error {
 }
 
 // withSession adds the connection flags to cmd and makes it call run with a connected session.
-func withSession(cmd *cobra.Command, o *commonFlags, run func(*session, []string) error) *cobra.Command {
+func withSession(cmd *cobra.Command, run func(*session, []string) error) *cobra.Command {
+	o := new(commonFlags)
 	o.register(cmd.Flags())
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		s, err := o.openSession(cmd)
@@ -136,7 +193,6 @@ func parentCommand(name, short string, commands ...*cobra.Command) *cobra.Comman
 	cmd := &cobra.Command{
 		Use:   name,
 		Short: short,
-		Args:  rejectUnknownSubcommand,
 		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	cmd.AddCommand(commands...)
@@ -146,7 +202,7 @@ func parentCommand(name, short string, commands ...*cobra.Command) *cobra.Comman
 // rejectUnknownSubcommand is the argument validator of a parent command. It rejects any argument
 // and suggests similar subcommand names.
 func rejectUnknownSubcommand(cmd *cobra.Command, args []string) error {
-	if len(args) == 0 {
+	if len(args) == 0 || !cmd.HasSubCommands() {
 		return nil
 	}
 	cmd.SuggestionsMinimumDistance = maxSuggestionDistance
@@ -170,22 +226,19 @@ func suggestNames(name string, names []string) []string {
 	return all.SuggestionsFor(name)
 }
 
-// requireArgs returns a validator for minArgs to maxArgs positional arguments. A maxArgs of -1
-// means no limit.
-func requireArgs(argName string, minArgs, maxArgs int) cobra.PositionalArgs {
-	return func(cmd *cobra.Command, args []string) error {
-		example, _, _ := strings.Cut(strings.TrimSpace(cmd.Example), "\n")
-		switch {
-		case len(args) < minArgs:
-			return usageError("%s: missing %s. Example: %s", cmd.CommandPath(), argName, example)
-		case maxArgs == 0 && len(args) > 0:
-			return usageError("%s: unexpected argument %q. Example: %s", cmd.CommandPath(), args[0], example)
-		case maxArgs > 0 && len(args) > maxArgs:
-			return usageError("%s takes one %s: unexpected argument %q. Example: %s", cmd.CommandPath(), argName,
-				args[maxArgs], example)
-		}
-		return nil
+// checkArgsAgainstUse validates the number of positional arguments against the placeholders that precede the
+// flags in cmd.Use. A placeholder in brackets is optional, and one with … can be repeated.
+func checkArgsAgainstUse(cmd *cobra.Command, args []string) error {
+	example, _, _ := strings.Cut(cmd.Example, "\n")
+	positional, _, _ := strings.Cut(strings.ReplaceAll(cmd.Use, " (", " "), " -")
+	placeholders := strings.Fields(positional)[1:]
+	switch given, listed := len(args), len(placeholders); {
+	case given < listed && !strings.HasSuffix(placeholders[given], "]"):
+		return usageError("%s: missing %s. Example: %s", cmd.CommandPath(), strings.Trim(placeholders[given], "…"), example)
+	case given > listed && !strings.Contains(positional, "…"):
+		return usageError("%s: unexpected argument %q. Example: %s", cmd.CommandPath(), args[listed], example)
 	}
+	return nil
 }
 
 // withCompletion adds shell completion of cmd's arguments, using names fetched from the cluster.

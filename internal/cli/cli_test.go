@@ -111,15 +111,14 @@ func (t testCLI) execute(ctx context.Context, input string, out, stderr *bytes.B
 	root.SetIn(strings.NewReader(input))
 	root.SetOut(out)
 	root.SetErr(stderr)
-	root.SetArgs(args)
-	return root.ExecuteContext(ctx)
+	root.SetContext(ctx)
+	return Execute(root, args)
 }
 
 // TestCommandScripts runs the commands in testdata/*.txt, with a new broker for each file. Lines
 // after the command line are its standard input.
 func TestCommandScripts(t *testing.T) {
 	t.Parallel()
-	word := regexp.MustCompile(`'[^']*'|\S+`)
 	files, err := filepath.Glob("testdata/*.txt")
 	require.NoError(t, err)
 	require.NotEmpty(t, files)
@@ -137,11 +136,7 @@ func TestCommandScripts(t *testing.T) {
 			}
 			datadriven.RunTest(t, file, func(t *testing.T, d *datadriven.TestData) string {
 				line, input, _ := strings.Cut(d.Input, "\n")
-				args := word.FindAllString(line, -1)
-				for i := range args {
-					args[i] = strings.Trim(args[i], "'")
-				}
-				text := s.run(input, args...)
+				text := s.run(input, splitWords(line)...)
 				for _, v := range normalizers {
 					text = v.pattern.ReplaceAllString(text, v.stable)
 				}
@@ -167,7 +162,7 @@ func TestUnreachableAdvertisedAddressIsReported(t *testing.T) {
 	require.NoError(t, os.WriteFile(file, []byte("delivery.timeout.ms=2500\n"), 0o600))
 	text := s.run("", "produce", "orders", "hi", "--command-config", file)
 	require.Equal(t, 1, strings.Count(text, "waiting for broker 1 at 127.0.0.1:1: connect: connection refused\n"), text)
-	require.Contains(t, text, "advertised.listeners")
+	require.Contains(t, text, "The broker responds at "+s.broker+". Set its advertised.listeners to that address.")
 	require.Contains(t, text, "status 3\n")
 	require.Contains(t, s.run("", "doctor"),
 		"FAIL broker 1 is unreachable at its advertised address 127.0.0.1:1: connect: connection refused\n")
@@ -214,7 +209,7 @@ func TestCommandConfigFromFlagOrEnvironment(t *testing.T) {
 	write("wrong")
 	require.Regexp(t, `(?s)authentication to \S+ failed.*sasl.jaas.config.*status 1`, s.run("", "topic", "list"))
 	t.Setenv(commandConfigEnvVar, "")
-	require.Regexp(t, `(?s)TLS or SASL configuration may not match.*--command-config.*status 3`,
+	require.Regexp(t, `(?s)listener requires SASL. Set security.protocol=SASL_PLAINTEXT.*--command-config.*status 3`,
 		s.run("", "topic", "list"))
 }
 

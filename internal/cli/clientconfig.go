@@ -64,10 +64,12 @@ func lookupProperty(name string) (valid []string, known bool) {
 	return valid, known
 }
 
-// setProperty applies a -X flag. It also accepts the librdkafka names that kcat users know.
+// setProperty applies a -X flag. It also accepts some names that kcat and rpk users know.
 func setProperty(props properties.Properties, pair string) error {
 	name, value, ok := strings.Cut(pair, "=")
 	switch name {
+	case "brokers", "metadata.broker.list":
+		name = "bootstrap.servers"
 	case "sasl.mechanisms":
 		name = "sasl.mechanism"
 	case "ssl.ca.location":

@@ -17,7 +17,7 @@ import (
 )
 
 func clusterCommand() *cobra.Command {
-	return parentCommand("cluster", "Show brokers, health and the controller quorum, and balance partitions",
+	return parentCommand("cluster", "Show the brokers and the quorum, and balance partitions",
 		clusterInfoCommand(), clusterHealthCommand(), clusterCheckRestartCommand(), clusterQuorumCommand(),
 		clusterBalanceCommand(), clusterAutoscaleCommand())
 }
@@ -26,7 +26,6 @@ func clusterInfoCommand() *cobra.Command {
 	return adminCommand(&cobra.Command{
 		Use:     "info",
 		Short:   "Show the brokers with their partition counts and log directories",
-		Args:    requireArgs("", 0, 0),
 		Example: "minikafka cluster info",
 	}, func(s *session, _ []string) error {
 		o, err := s.Overview(s.ctx)
@@ -73,7 +72,6 @@ func clusterQuorumCommand() *cobra.Command {
 	return adminCommand(&cobra.Command{
 		Use:     "quorum",
 		Short:   "Show the controller quorum and each node's metadata log lag",
-		Args:    requireArgs("", 0, 0),
 		Example: "minikafka cluster quorum",
 	}, func(s *session, _ []string) error {
 		nodes, err := s.Quorum(s.ctx)
@@ -107,8 +105,7 @@ type checkResult struct {
 func doctorCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "doctor",
-		Short: "Diagnose cluster health, connectivity, disk space, clock skew and open file limits",
-		Args:  requireArgs("", 0, 0),
+		Short: "Run the health check and look for risks in the setup",
 		Long: `Check that every broker is reachable at its advertised address, report the problems that
 "cluster health" finds, and look for low disk space, clock skew, and a low open file limit on this host.
 Show whether the cluster survives the loss of any one node or rack, and what would stop. Show whether
@@ -200,7 +197,7 @@ func (s *session) checkAdvertisedAddress(b admin.Broker) checkResult {
 			false,
 			fmt.Sprintf("broker %d is unreachable at its advertised address %s: %v",
 				b.ID, b.Address, connectErrorCause(err)),
-			"Check that the broker is running and that its advertised.listeners is reachable from this host.",
+			s.advertisedAddressRemedy(b.ID, err),
 		}
 	}
 	return checkResult{

@@ -14,7 +14,7 @@ import (
 )
 
 func configCommand() *cobra.Command {
-	return parentCommand("config", "Show, check and alter broker configs (for topic configs, see minikafka topic)",
+	return parentCommand("config", "Show, check and set broker configs",
 		configShowCommand(), configSetCommand(), configUnsetCommand())
 }
 
@@ -22,7 +22,7 @@ func configShowCommand() *cobra.Command {
 	var broker int32
 	var all bool
 	cmd := &cobra.Command{
-		Use: "show [FILTER]", Short: "Show a broker's configs and their sources", Args: requireArgs("filter", 0, 1),
+		Use: "show [FILTER]", Short: "Show a broker's configs and their sources",
 		Example: "minikafka config show\nminikafka config show retention",
 	}
 	cmd.Flags().Int32Var(&broker, "broker", -1, "broker ID; -1 selects the lowest ID")
@@ -68,11 +68,10 @@ func configSetCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "set NAME=VALUE…",
 		Short:   "Set dynamic broker configs, cluster-wide or per broker",
-		Args:    requireArgs("config", 1, -1),
 		Example: "minikafka config set log.retention.ms=7d",
 	}
 	force := addBrokerConfigFlags(cmd.Flags(), &brokers)
-	return adminCommand(cmd, func(s *session, args []string) error {
+	return adminCommand(withDryRun(cmd), func(s *session, args []string) error {
 		configValues, err := parseConfigs(args)
 		if err != nil {
 			return err
@@ -120,11 +119,10 @@ func configUnsetCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "unset NAME…",
 		Short:   "Remove dynamic broker configs",
-		Args:    requireArgs("config", 1, -1),
 		Example: "minikafka config unset log.retention.ms",
 	}
 	force := addBrokerConfigFlags(cmd.Flags(), &brokers)
-	return adminCommand(cmd, func(s *session, args []string) error {
+	return adminCommand(withDryRun(cmd), func(s *session, args []string) error {
 		return s.alterBrokerConfigs(admin.ConfigChange{Unset: args, AllowUnknown: *force}, brokers)
 	})
 }
@@ -150,5 +148,6 @@ func (s *session) alterBrokerConfigs(change admin.ConfigChange, brokers []int32)
 		_, _ = fmt.Fprintf(s.stderr, "warning: %s of the internal topics, and so stop groups and locks.\n", reason)
 	}
 	names := change.Names()
-	return s.printResult(names, func() { s.printf("Changed %s.\n", strings.Join(names, ", ")) })
+	s.printDryRun("Would change %s.", strings.Join(names, ", "))
+	return s.printChange(names, "Changed "+strings.Join(names, ", ")+".\n")
 }

@@ -7,13 +7,10 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"os"
-	"os/signal"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -33,7 +30,6 @@ const topicDiscoveryInterval = 2 * time.Second
 
 // consumeCmd holds the flags and the progress of the consume command.
 type consumeCmd struct {
-	commonFlags
 	from, until, group, format string
 	partitions                 []int32
 	remaining                  int // Number of records left to print. Negative means no limit.
@@ -57,7 +53,7 @@ func consumeCommand() *cobra.Command {
 	c := new(consumeCmd)
 	cmd := &cobra.Command{
 		Use:   "consume TOPIC…",
-		Short: "Print the records of topics as JSON lines or in a custom format",
+		Short: "Print the records of topics",
 		Long: `Print the records of topics as JSON lines or in a custom format.
 
 By default, consume reads one partition after another from the earliest offset to the current high
@@ -77,7 +73,6 @@ On a terminal, records with a schema ID are decoded with the schema registry. Re
 original bytes, so that it can be produced again, unless --decode is set. --search, --key and --field match
 the decoded record in both cases, unless --decode=false is set. A group also commits or acknowledges the
 records that a filter omits.`,
-		Args: requireArgs("topic", 1, -1),
 		Example: `minikafka consume orders --follow
 minikafka consume orders -f '%k: %s\n'
 minikafka consume orders --offset -10
@@ -108,7 +103,7 @@ minikafka consume orders --share-group workers --from-beginning -n 1`,
 	f.BoolVar(&c.readCommitted, "committed", false, "alias for --isolation-level read_committed")
 	c.share.register(f)
 	c.decoding.register(addRegistryFlag(cmd).Flags())
-	return withCompletion(withSession(cmd, &c.commonFlags, func(s *session, args []string) (err error) {
+	return withCompletion(withSession(cmd, func(s *session, args []string) (err error) {
 		c.session, c.names = s, args
 		if err := cmp.Or(
 			c.parseSelection(), c.parseOutput(f.Changed("output")), c.resolveIsolationLevel(), c.share.parse(f, c.from),
@@ -197,10 +192,11 @@ func parsePosition(text string) (string, error) {
 	since, isTime := strings.CutPrefix(text, "@")
 	if !isTime {
 		if known, ok := map[string]string{
-			"earliest": "oldest",
-			"latest":   "newest",
-			"start":    "oldest",
-			"end":      "newest",
+			"earliest":  "oldest",
+			"latest":    "newest",
+			"start":     "oldest",
+			"beginning": "oldest",
+			"end":       "newest",
 		}[text]; ok {
 			return known, nil
 		}
@@ -233,7 +229,7 @@ func (c *consumeCmd) run() error {
 	if c.group != "" {
 		var stop func()
 		// Catch signals so that the printed offsets are committed before exit.
-		c.ctx, stop = signal.NotifyContext(c.ctx, os.Interrupt, syscall.SIGTERM)
+		c.ctx, stop = c.interruptible()
 		defer stop()
 		if c.follow {
 			return c.consumeAsGroupMember()

@@ -5,9 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
-	"os/signal"
-	"syscall"
 
 	"github.com/spf13/pflag"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -76,7 +73,7 @@ func (c *consumeCmd) consumeAsShareMember() error {
 	if err := c.withTimeout(requestTimeout, c.prepareShareGroup); err != nil {
 		return err
 	}
-	ctx, stop := signal.NotifyContext(c.ctx, os.Interrupt, syscall.SIGTERM)
+	ctx, stop := c.interruptible()
 	defer stop()
 	ackErrs := make(chan error, 1)
 	maxRecords := shareFetchRecords

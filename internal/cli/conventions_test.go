@@ -85,6 +85,8 @@ func TestProfileAppliesOnlyWithoutOtherConnectionSettings(t *testing.T) {
 	require.Contains(t, s.run("", "topic", "list", "-b", plain), "orders",
 		"SASL must not be attempted on another address")
 	require.Regexp(t, `prod +\* +`+secured, s.run("", "profile", "list"))
+	require.Contains(t, s.run("", "profile", "delete", "prod", "--dry-run"), "Would delete profile prod")
+	require.FileExists(t, path)
 	s.run("", "profile", "delete", "prod")
 	require.Empty(t, currentProfile())
 	require.Contains(t, s.run("", "topic", "list", "--profile", "prod"), "status 4")
@@ -143,6 +145,8 @@ func TestHangingTransactionIsFoundAndAborted(t *testing.T) {
 		s.run("", "consume", "orders", "--committed"))
 	require.Contains(t, s.run("", "transaction", "abort-hanging", "orders", "-p", "0", "--start-offset", "1"),
 		"status 4")
+	require.Contains(t, s.run("", splitWords("transaction abort-hanging orders -p 0 --start-offset 0 --dry-run")...),
+		"Would abort")
 	require.Contains(t, s.run("", "transaction", "abort-hanging", "orders", "-p", "0", "--start-offset", "0"),
 		"Aborted")
 	require.Equal(t, "blocked\n", s.run("", "consume", "orders", "--committed", "-o", "value"))

@@ -1,19 +1,22 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"fmt"
 	"net"
+	"strings"
+	"syscall"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/internal/admin"
 	"minikafka/internal/kclient"
-	"minikafka/internal/spec/health"
 )
 
 // Process exit codes, documented in docs/reference/cli.md.
@@ -52,6 +55,21 @@ func exitErrorf(status int, format string, args ...any) error {
 // usageError returns an error for an invalid command line.
 func usageError(format string, args ...any) error { return exitErrorf(exitUsage, format, args...) }
 
+// withExitCode gives err the exit code of the first of categories that it wraps, unless it has one.
+// annotateError then does not blame an unreachable broker for err.
+func withExitCode(err error, categories ...error) error {
+	codes := map[error]int{
+		admin.ErrInvalidArgument: exitUsage, admin.ErrNotFound: exitNotFound,
+		admin.ErrUnavailable: exitUnavailable, context.DeadlineExceeded: exitUnavailable,
+	}
+	for _, category := range categories {
+		if errors.Is(err, category) && !errors.As(err, new(*exitError)) {
+			return &exitError{cmp.Or(codes[category], exitFailure), err}
+		}
+	}
+	return err
+}
+
 // rejection returns the error for the Err and ErrMessage fields of a kadm result.
 func rejection(err error, message string) error {
 	return admin.WithoutErrorCode(kclient.WithMessage(err, message))
@@ -59,47 +77,101 @@ func rejection(err error, message string) error {
 
 // connectErrorCause returns the underlying cause of a connection error, without the addresses.
 func connectErrorCause(err error) error {
-	if op := new(net.OpError); errors.As(err, &op) {
+	switch op := new(net.OpError); {
+	case errors.As(err, &op):
 		return op.Err
-	}
-	if errors.Is(err, context.DeadlineExceeded) {
+	case errors.As(err, new(*kgo.ErrFirstReadEOF)): // Its message guesses the cause.
+		return errors.New("the server closed the connection")
+	case errors.Is(err, context.DeadlineExceeded):
 		return fmt.Errorf("timed out after %v", bootstrapTimeout)
 	}
 	return err
 }
 
-// isCertificateError reports whether err is a failure to verify the broker's TLS certificate.
-func isCertificateError(err error) bool {
-	return errors.As(err, new(*tls.CertificateVerificationError)) || errors.As(err, new(x509.UnknownAuthorityError)) ||
-		errors.As(err, new(x509.HostnameError)) || errors.As(err, new(x509.CertificateInvalidError))
-}
-
 // bootstrapError explains why the initial request failed on every bootstrap server.
 func (s *session) bootstrapError(err error) error {
-	code := new(kerr.Error)
-	closed := new(kgo.ErrFirstReadEOF)
-	switch {
-	case errors.As(err, &code):
-		return fmt.Errorf(
-			"authentication to %s failed: %w\nCheck security.protocol, sasl.mechanism and sasl.jaas.config in the --command-config file",
-			s.servers, err)
-	case isCertificateError(err):
-		return exitErrorf(exitUnavailable, "failed to verify the TLS certificate of %s: %w\n"+
-			"Check ssl.truststore.location in the --command-config file, and the certificate's hostnames and expiry",
-			s.servers, err)
-	case errors.As(err, &closed):
-		ctx, cancel := context.WithTimeout(s.ctx, bootstrapTimeout)
-		defer cancel()
-		if cause := s.DiagnoseSeeds(ctx, s.seeds()); cause != nil {
-			return exitErrorf(exitUnavailable, "%w\nSet --bootstrap-server to the address of a working broker", cause)
+	if errors.As(err, new(*kerr.Error)) {
+		remedy := "Correct the user name and password in sasl.jaas.config, or in sasl.username and sasl.password"
+		if errors.Is(err, kerr.UnsupportedSaslMechanism) {
+			remedy = "Set sasl.mechanism to one of the listener's sasl.enabled.mechanisms"
+		} else if errors.Is(err, kerr.IllegalSaslState) {
+			remedy = "The listener does not use SASL. Remove SASL_ from security.protocol"
 		}
-		return exitErrorf(exitUnavailable,
-			"%s closed the connection: the client's TLS or SASL configuration may not match the listener\n"+
-				"Check security.protocol in the --command-config file (see docs/reference/cli.md)", s.servers)
+		return fmt.Errorf("authentication to %s failed: %w\n%s", s.servers, err, remedy)
 	}
-	return exitErrorf(exitUnavailable, "failed to connect to %s: %w\n"+
-		"Start a broker with: minikafka\nOr set its address with --bootstrap-server host:port or %s", s.servers,
-		connectErrorCause(err), brokersEnvVar)
+	return exitErrorf(exitUnavailable, "failed to connect to %s: %w\n%s",
+		s.servers, connectErrorCause(err), s.bootstrapRemedy(err))
+}
+
+const noListenerRemedy = "No Kafka listener responds there. Set --bootstrap-server to the address of a running broker"
+
+// bootstrapRemedy returns the fix for a failed connection to the bootstrap servers.
+func (s *session) bootstrapRemedy(err error) string {
+	switch op, isNetworkError := errors.AsType[*net.OpError](err); {
+	case errors.As(err, new(x509.HostnameError)):
+		return "Set --bootstrap-server to a name that the certificate lists"
+	case errors.As(err, new(x509.UnknownAuthorityError)):
+		return "Set ssl.truststore.location to the certificate of the CA that signed the broker's certificate"
+	case errors.As(err, new(*tls.CertificateVerificationError)):
+		return "Replace the broker's certificate"
+	case isNetworkError && op.Op == "remote error" && strings.Contains(op.Err.Error(), "certificate"):
+		return "Set ssl.keystore.location to a client certificate that the broker trusts"
+	case errors.As(err, new(*net.DNSError)):
+		return "Correct the host name in --bootstrap-server"
+	case errors.Is(err, syscall.ECONNREFUSED):
+		return "Start a broker with: minikafka\nOr set its address with --bootstrap-server host:port or " + brokersEnvVar
+	case isNetworkError && op.Op == "dial":
+		return "The host is unreachable. Correct --bootstrap-server, or open the network path to it"
+	case errors.Is(err, context.DeadlineExceeded):
+		return noListenerRemedy
+	}
+	return s.probeListener()
+}
+
+// probeListener returns the reason why the first bootstrap server accepts a connection but does not serve it.
+func (s *session) probeListener() string {
+	ctx, cancel := context.WithTimeout(s.ctx, bootstrapTimeout)
+	defer cancel()
+	conn, err := new(tls.Dialer).DialContext(ctx, "tcp", s.seeds()[0])
+	if err == nil {
+		_ = conn.Close()
+	}
+	usesTLS := err == nil || errors.As(err, new(*tls.CertificateVerificationError))
+	protocol := strings.ToUpper(s.props["security.protocol"])
+	switch {
+	case usesTLS && !strings.HasSuffix(protocol, "SSL"):
+		return "The listener uses TLS. Set security.protocol to SSL, or with a password to SASL_SSL"
+	case !usesTLS && strings.HasSuffix(protocol, "SSL"):
+		return "The listener does not use TLS. Set security.protocol to PLAINTEXT, or with a password to SASL_PLAINTEXT"
+	}
+	// A listener responds to ApiVersions before authentication.
+	if _, err := kclient.Send(ctx, s.client.SeedBrokers()[0], kmsg.NewPtrApiVersionsRequest()); err != nil {
+		return noListenerRemedy
+	}
+	if cause := s.DiagnoseSeeds(ctx, s.seeds()); cause != nil {
+		return cause.Error() + "\nSet --bootstrap-server to the address of a working broker"
+	}
+	if strings.HasPrefix(protocol, "SASL_") {
+		return "The broker's log has the reason"
+	}
+	return "The listener requires SASL. Set security.protocol=SASL_" + cmp.Or(protocol, "PLAINTEXT") +
+		", sasl.mechanism, sasl.username and sasl.password with -X or --command-config"
+}
+
+// advertisedAddressRemedy returns the fix for the failure err of a connection to the advertised address of a broker.
+func (s *session) advertisedAddressRemedy(id int32, err error) string {
+	ctx, cancel := context.WithTimeout(s.ctx, retryTimeout)
+	defer cancel()
+	m, seedErr := kclient.Send(ctx, s.client.SeedBrokers()[0], kmsg.NewPtrDescribeClusterRequest())
+	switch {
+	case seedErr == nil && len(m.Brokers) == 1 && m.Brokers[0].NodeID == id:
+		return "The broker responds at " + s.seeds()[0] + ". Set its advertised.listeners to that address."
+	case errors.As(err, new(*net.DNSError)):
+		return "Set the broker's advertised.listeners to a name that this host can resolve."
+	case errors.Is(err, syscall.ECONNREFUSED):
+		return "Nothing listens on that port. Start the broker; if it is running, correct its advertised.listeners."
+	}
+	return "Set the broker's advertised.listeners to an address that responds to this host."
 }
 
 // annotateError adds an exit code and, for well-known failures, a suggested fix to a command's
@@ -111,8 +183,12 @@ func (s *session) annotateError(err error) error {
 		return err
 	case admin.IsNotFound(err):
 		return &exitError{exitNotFound, err}
+	case admin.IsAuthorizationError(err):
+		return fmt.Errorf("%w\nGrant access with an ACL (minikafka acl allow)", err)
+	case errors.Is(err, kerr.MessageTooLarge):
+		return fmt.Errorf("%w\nRaise the limit with: minikafka topic alter TOPIC -c max.message.bytes=SIZE", err)
 	case errors.As(err, &code) && !kclient.IsRetriable(err):
-		return addKafkaErrorHint(err, code)
+		return err
 	case a != nil:
 		ctx, cancel := context.WithTimeout(s.ctx, retryTimeout)
 		defer cancel()
@@ -120,11 +196,10 @@ func (s *session) annotateError(err error) error {
 			return exitErrorf(exitUnavailable, "%v\nGive each broker its own address in advertised.listeners",
 				shared[0])
 		}
-		return exitErrorf(exitUnavailable, "broker %d is unreachable at its advertised address %s: %w\n"+
-			"Check that the broker is running and that its advertised.listeners is reachable from this host", a.id,
-			a.address, a.cause)
+		return exitErrorf(exitUnavailable, "broker %d is unreachable at its advertised address %s: %w\n%s",
+			a.id, a.address, a.cause, s.advertisedAddressRemedy(a.id, a.cause))
 	case errors.Is(err, kclient.ErrTimeout):
-		return exitErrorf(exitUnavailable, "%w\nPossible cause: %s", err, s.timeoutCause())
+		return exitErrorf(exitUnavailable, "%w: %s", err, s.timeoutCause())
 	case errors.Is(err, context.DeadlineExceeded):
 		return exitErrorf(exitUnavailable, "request to %s timed out after %v: %s",
 			s.servers, requestTimeout, s.timeoutCause())
@@ -134,29 +209,16 @@ func (s *session) annotateError(err error) error {
 	return err
 }
 
-// timeoutCause returns the fault that the health check blames for a timeout, or a general hint.
+// timeoutCause returns the result of a health check after a timeout. Causes precede their consequences in it.
 func (s *session) timeoutCause() string {
 	ctx, cancel := context.WithTimeout(s.ctx, diagnosisTimeout)
 	defer cancel()
-	if r, err := s.Health(ctx); err == nil {
-		for i := range r.Problems {
-			if p := &r.Problems[i]; p.Code == health.NoQuorum || p.Code == health.DiskStalled {
-				return p.Message + "\n" + p.Remedy
-			}
-		}
+	r, err := s.Health(ctx)
+	switch {
+	case err != nil:
+		return "the health check failed too: " + err.Error()
+	case len(r.Problems) == 0:
+		return "the cluster is healthy now, so try again"
 	}
-	return "a broker may be starting or unreachable"
-}
-
-// addKafkaErrorHint appends a suggested fix to authorization and message size errors.
-func addKafkaErrorHint(err error, code *kerr.Error) error {
-	switch code.Code {
-	case kerr.TopicAuthorizationFailed.Code, kerr.GroupAuthorizationFailed.Code, kerr.ClusterAuthorizationFailed.Code,
-		kerr.TransactionalIDAuthorizationFailed.Code:
-		return fmt.Errorf("%w\nGrant access with an ACL (minikafka acl allow)", err)
-	case kerr.MessageTooLarge.Code:
-		return fmt.Errorf("%w\nCheck the topic's max.message.bytes, and max.request.size in the --command-config file",
-			err)
-	}
-	return err
+	return "the cluster reports: " + r.Problems[0].Message + "\n" + r.Problems[0].Remedy
 }

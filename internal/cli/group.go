@@ -13,7 +13,7 @@ import (
 )
 
 func groupCommand() *cobra.Command {
-	return parentCommand("group", "List, describe, reset and delete consumer groups and share groups",
+	return parentCommand("group", "Show the lag of consumer groups, and reset their offsets",
 		groupListCommand(), groupShowCommand(), groupResetCommand(), groupDeleteOffsetsCommand(), groupDeleteCommand())
 }
 
@@ -21,7 +21,6 @@ func groupListCommand() *cobra.Command {
 	return adminCommand(&cobra.Command{
 		Use:     "list [FILTER]",
 		Short:   "List groups with their lag",
-		Args:    requireArgs("filter", 0, 1),
 		Example: "minikafka group list",
 	}, func(s *session, args []string) error {
 		groups, err := s.Groups(s.ctx)
@@ -54,9 +53,7 @@ type groupDescription struct {
 func groupShowCommand() *cobra.Command {
 	return withCompletion(adminCommand(&cobra.Command{
 		Use:     "show GROUP",
-		Aliases: []string{"describe"},
 		Short:   "Show a group's members, lag and diagnostics",
-		Args:    requireArgs("group", 1, 1),
 		Example: "minikafka group show billing",
 	}, func(s *session, args []string) error {
 		g, err := s.Group(s.ctx, args[0])
@@ -136,7 +133,6 @@ func groupResetCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "reset GROUP (--to POSITION | --shift-by N)",
 		Short: "Reset the offsets of an inactive consumer group or share group",
-		Args:  requireArgs("group", 1, 1),
 		Example: `minikafka group reset billing --to earliest --dry-run
 minikafka group reset billing --to @2h --topic orders
 minikafka group reset billing --to 42 --topic orders --partition 0
@@ -172,13 +168,13 @@ minikafka group reset reports --create --to latest --topic orders`,
 			return exitErrorf(exitNotFound, "group %s has no committed offsets to reset; use --topic with --to",
 				args[0])
 		}
-		return s.printOffsetChanges(changes, "OFFSET", reset.DryRun)
+		return s.printOffsetChanges(changes, "OFFSET")
 	}), (*session).groupNames)
 }
 
 // printOffsetChanges prints the result of a command that moves or deletes offsets. column names the kind
 // of offset.
-func (s *session) printOffsetChanges(changes []admin.OffsetChange, column string, dryRun bool) error {
+func (s *session) printOffsetChanges(changes []admin.OffsetChange, column string) error {
 	format := func(offset int64) string {
 		if offset < 0 {
 			return "none"
@@ -191,7 +187,7 @@ func (s *session) printOffsetChanges(changes []admin.OffsetChange, column string
 			rows = append(rows, []string{c.Topic, fmt.Sprint(c.Partition), format(c.From), format(c.To)})
 		}
 		s.printTable(rows...)
-		if dryRun {
+		if s.DryRun {
 			s.printf("Dry run: no offsets were changed.\n")
 		}
 	})
@@ -201,24 +197,22 @@ func groupDeleteOffsetsCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "delete-offsets GROUP --topic TOPIC",
 		Short: "Delete a group's offsets for a topic that it no longer consumes",
-		Args:  requireArgs("group", 1, 1),
 		Example: `minikafka group delete-offsets billing --topic orders --dry-run
 minikafka group delete-offsets billing --topic orders --partition 0`,
 	}
 	f := cmd.Flags()
 	topic := f.String("topic", "", "topic whose offsets to delete")
 	partitions := f.Int32SliceP("partition", "p", nil, "delete only the offsets of these partitions, such as 0,3")
-	dryRun := f.Bool("dry-run", false, "print the offsets without deleting them")
-	return withCompletion(adminCommand(cmd, func(s *session, args []string) error {
+	return withCompletion(adminCommand(withDryRun(cmd), func(s *session, args []string) error {
 		if *topic == "" {
 			return usageError("%s: --topic is required; to delete all offsets, use minikafka group delete",
 				cmd.CommandPath())
 		}
-		changes, err := s.DeleteGroupOffsets(s.ctx, args[0], *topic, *partitions, *dryRun)
+		changes, err := s.DeleteGroupOffsets(s.ctx, args[0], *topic, *partitions, s.DryRun)
 		if err != nil {
 			return err
 		}
-		return s.printOffsetChanges(changes, "OFFSET", *dryRun)
+		return s.printOffsetChanges(changes, "OFFSET")
 	}), (*session).groupNames)
 }
 
@@ -241,16 +235,22 @@ func (s *session) resetOffsets(group string, reset admin.OffsetReset) ([]admin.O
 }
 
 func groupDeleteCommand() *cobra.Command {
-	return withCompletion(adminCommand(&cobra.Command{
+	return withCompletion(adminCommand(withDryRun(&cobra.Command{
 		Use:     "delete GROUP…",
 		Short:   "Delete inactive groups and their committed offsets",
-		Args:    requireArgs("group", 1, -1),
-		Example: "minikafka group delete billing",
-	}, func(s *session, args []string) error {
+		Example: "minikafka group delete billing --dry-run\nminikafka group delete billing",
+	}), func(s *session, args []string) error {
 		return s.applyToEach("Deleted group %s.\n", args, func(name string) error {
 			err := s.DeleteInactiveGroup(s.ctx, name)
 			if errors.Is(err, admin.ErrRejected) {
 				return fmt.Errorf("%w (see minikafka group show %s)", err, name)
+			}
+			if err == nil && s.DryRun {
+				g, err := s.Group(s.ctx, name)
+				if err != nil {
+					return err
+				}
+				s.printDryRun("Would delete group %s and its offsets in %s.", name, pluralize(len(g.Offsets), "partition"))
 			}
 			return s.suggestIfNotFound(err, "group", name, s.groupNames)
 		})

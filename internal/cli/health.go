@@ -1,12 +1,15 @@
 package cli
 
 import (
+	"cmp"
 	"fmt"
+	"os"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"minikafka/internal/lib/humanize"
 	"minikafka/internal/spec/health"
@@ -18,16 +21,23 @@ const healthPollInterval = 200 * time.Millisecond
 func clusterHealthCommand() *cobra.Command {
 	return waitingCommand(&cobra.Command{
 		Use:   "health",
-		Short: "Report the cluster's problems, causes first; exit nonzero unless it is healthy",
-		Args:  requireArgs("", 0, 0),
+		Short: "Report the cluster's problems, causes first; exit nonzero if it has any",
 		Long: `Query every broker and the controller quorum. The status is healthy, degraded (clients are served
 with reduced redundancy), unhealthy (some writes or all metadata changes fail) or unknown (data
-is stale or a broker does not respond). The principal needs Describe on the cluster.`,
+is stale or a broker does not respond). The principal needs Describe on the cluster.
+
+"minikafka health --bootstrap-server" is the same check. "minikafka doctor" also looks for risks in the setup.`,
 		Example: "minikafka cluster health --wait 30s && make deploy",
 	}, func(s *session, _ []string) (verdict, error) {
 		r, err := s.Health(s.ctx)
 		if err != nil {
 			return verdict{}, err
+		}
+		for i := range r.Problems {
+			p, a := &r.Problems[i], s.unreachable.Load()
+			if p.Code == health.NodeUnreachable && a != nil && *p.Node == a.id {
+				p.Remedy = s.advertisedAddressRemedy(a.id, a.cause)
+			}
 		}
 		return verdict{
 			r,
@@ -36,6 +46,35 @@ is stale or a broker does not respond). The principal needs Describe on the clus
 			func() { s.printHealth(r) },
 		}, nil
 	})
+}
+
+// WithClusterHealth makes probe, the health check of the local broker, run "cluster health" instead if a
+// connection flag is set. So do the environment and the current profile, unless a flag of probe is set or
+// isLocalByDefault is true. Both commands have --wait.
+func WithClusterHealth(probe *cobra.Command, isLocalByDefault bool) *cobra.Command {
+	cluster, runProbe := clusterHealthCommand(), probe.RunE
+	probe.Flags().SetNormalizeFunc(resolveFlagAlias)
+	probe.Flags().AddFlagSet(cluster.Flags())
+	probe.RunE = func(cmd *cobra.Command, args []string) error {
+		var localFlag, clusterFlag string
+		cmd.Flags().Visit(func(f *pflag.Flag) {
+			if cluster.Flags().Lookup(f.Name) == nil {
+				localFlag = f.Name
+			} else if f.Name != "wait" {
+				clusterFlag = f.Name
+			}
+		})
+		hasDefaultCluster := cmp.Or(os.Getenv(brokersEnvVar), os.Getenv(commandConfigEnvVar), currentProfile()) != ""
+		switch {
+		case localFlag != "" && clusterFlag != "":
+			return usageError("--%s selects the local broker, and cannot be combined with --%s", localFlag, clusterFlag)
+		case clusterFlag == "" && (localFlag != "" || isLocalByDefault || !hasDefaultCluster):
+			return runProbe(cmd, args)
+		}
+		_ = cluster.Flags().Set("wait", cmd.Flag("wait").Value.String()) // The value is a valid duration.
+		return cluster.RunE(cmd, args)
+	}
+	return probe
 }
 
 func (s *session) printHealth(r *health.Report) {
@@ -74,7 +113,6 @@ func clusterCheckRestartCommand() *cobra.Command {
 	cmd := waitingCommand(&cobra.Command{
 		Use:   "check-restart NODE",
 		Short: "Check that a node can be stopped without an outage; exit nonzero if not",
-		Args:  requireArgs("node ID", 1, 1),
 		Long: `Check that the controller quorum and every partition remain available while the node is stopped.
 The check fails if another broker does not respond or the metadata is stale. It takes no lock, so
 restart one node at a time.`,

@@ -4,10 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"os"
-	"os/signal"
 	"strconv"
-	"syscall"
 
 	"github.com/spf13/cobra"
 
@@ -16,15 +13,14 @@ import (
 )
 
 func lockCommand() *cobra.Command {
-	return parentCommand("lock", "Run a command under a distributed lock; list, check and break locks",
-		lockRunCommand(), lockListCommand(), lockDescribeCommand(), lockCheckCommand(), lockBreakCommand())
+	return parentCommand("lock", "Run commands under distributed locks",
+		lockRunCommand(), lockListCommand(), lockShowCommand(), lockCheckCommand(), lockBreakCommand())
 }
 
 func lockListCommand() *cobra.Command {
 	return adminCommand(&cobra.Command{
 		Use:     "list",
 		Short:   "List locks with their holders and tokens",
-		Args:    requireArgs("", 0, 0),
 		Example: "minikafka lock list",
 	}, func(s *session, _ []string) error {
 		locks, err := s.Locks(s.ctx)
@@ -67,14 +63,12 @@ func formatLockStatus(l lock.Status) string {
 		l.Name, formatLockMember(l.Holder), l.Token, l.Value)
 }
 
-func lockDescribeCommand() *cobra.Command {
+func lockShowCommand() *cobra.Command {
 	var follow bool
 	cmd := &cobra.Command{
-		Use:     "describe NAME",
-		Aliases: []string{"show"},
+		Use:     "show NAME",
 		Short:   "Show a lock's holder, token and waiters",
-		Args:    requireArgs("lock name", 1, 1),
-		Example: "minikafka lock describe nightly\nminikafka lock describe scheduler --follow -o json",
+		Example: "minikafka lock show nightly\nminikafka lock show scheduler --follow -o json",
 	}
 	cmd.Flags().BoolVarP(&follow, "follow", "f", false, "keep running and print each change of holder")
 	return withCompletion(withOutputFlag(cmd, func(s *session, args []string) error {
@@ -106,7 +100,7 @@ func (s *session) followLock(name string) error {
 	if err := lock.ValidateName(name); err != nil {
 		return s.lockResult(err)
 	}
-	ctx, stop := signal.NotifyContext(s.ctx, os.Interrupt, syscall.SIGTERM)
+	ctx, stop := s.interruptible()
 	defer stop()
 	var lastErr error
 	for status, err := range lock.Observe(ctx, s.client, name) {
@@ -133,7 +127,6 @@ func lockCheckCommand() *cobra.Command {
 	return withCompletion(adminCommand(&cobra.Command{
 		Use:   "check NAME TOKEN",
 		Short: "Exit with status 5 unless the lock is held with the token",
-		Args:  requireArgs("lock name and token", 2, 2),
 		Long: "Exit with status 5 unless the lock is held with the token. The result is advisory: the lock can be lost\n" +
 			"immediately afterwards, so the protected resource must compare tokens itself.",
 		Example: "minikafka lock check nightly \"$" + lockTokenEnvVar + "\"",
@@ -152,18 +145,16 @@ func lockCheckCommand() *cobra.Command {
 }
 
 func lockBreakCommand() *cobra.Command {
-	var dryRun bool
 	var token int64
 	cmd := &cobra.Command{
-		Use: "break NAME", Short: "Revoke a lock from its holder", Args: requireArgs("lock name", 1, 1),
+		Use: "break NAME", Short: "Revoke a lock from its holder",
 		Long: "Revoke a lock from its holder. A waiter can start before the holder notices, so their work can overlap.\n" +
 			"A holder that has crashed needs no break: its lock expires after the TTL.",
 		Example: "minikafka lock break nightly --dry-run\nminikafka lock break nightly --token 41",
 	}
-	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "print the holder without revoking the lock")
 	cmd.Flags().Int64Var(&token, "token", 0,
 		"revoke the lock only if it is held with this token (default: the current token)")
-	return withCompletion(adminCommand(cmd, func(s *session, args []string) error {
+	return withCompletion(adminCommand(withDryRun(cmd), func(s *session, args []string) error {
 		status, err := s.lookupLock(args[0])
 		if err != nil {
 			return err
@@ -173,7 +164,7 @@ func lockBreakCommand() *cobra.Command {
 		}
 		action := lock.Break
 		outcome := "Revoked the lock."
-		if dryRun {
+		if s.DryRun {
 			action = lock.Check
 			outcome = "Dry run: the lock was not revoked."
 		}

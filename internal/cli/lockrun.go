@@ -54,7 +54,7 @@ func lockRunCommand() *cobra.Command {
 		"time until a failed holder is replaced; at least the broker's group.min.session.timeout.ms")
 	f.DurationVar(&c.wait, "wait", 0, "how long to wait for another holder; 0 makes one attempt (default: forever)")
 	f.StringVar(&c.options.Value, "value", "", "text to publish while holding the lock, such as the leader's address")
-	return withSession(cmd, new(commonFlags), func(s *session, args []string) error {
+	return withSession(cmd, func(s *session, args []string) error {
 		c.session, c.options.Name, c.options.ClientOptions = s, args[0], append(slices.Clone(s.client.Opts()),
 			kgo.ClientID(s.lockClientID()))
 		if !f.Changed("wait") {

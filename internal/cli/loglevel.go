@@ -21,7 +21,6 @@ func logLevelListCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "list [FILTER]",
 		Short:   "List loggers and their levels",
-		Args:    requireArgs("filter", 0, 1),
 		Example: "minikafka log-level list",
 	}
 	return withBrokerSelection(cmd, func(s *session, brokers []int32, args []string) error {
@@ -49,7 +48,6 @@ func logLevelSetCommand() *cobra.Command {
 	return withBrokerSelection(&cobra.Command{
 		Use:     "set [LOGGER=]LEVEL…",
 		Short:   "Set log levels until the broker restarts; the default logger is root",
-		Args:    requireArgs("level", 1, -1),
 		Example: "minikafka log-level set warn\nminikafka log-level set kafka.request.logger=debug --broker 1",
 	}, func(s *session, brokers []int32, args []string) error {
 		change := admin.ConfigChange{Set: map[string]*string{}}
@@ -66,7 +64,7 @@ func logLevelSetCommand() *cobra.Command {
 
 func logLevelUnsetCommand() *cobra.Command {
 	return withBrokerSelection(&cobra.Command{
-		Use: "unset LOGGER…", Short: "Make loggers inherit their level again", Args: requireArgs("logger", 1, -1),
+		Use: "unset LOGGER…", Short: "Make loggers inherit their level again",
 		Example: "minikafka log-level unset kafka.request.logger",
 	}, func(s *session, brokers []int32, args []string) error {
 		return s.changeLogLevels(brokers, admin.ConfigChange{Unset: args})

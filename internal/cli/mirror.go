@@ -4,11 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
-	"os/signal"
 	"strconv"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -26,8 +23,11 @@ const defaultMirrorWait = 5 * time.Minute
 
 func mirrorCommand() *cobra.Command {
 	cmd := parentCommand("mirror", "Mirror another cluster's topics, and fail over to them",
-		mirrorCreateCommand(), mirrorAlterCommand(), mirrorListCommand(), mirrorDescribeCommand(), mirrorPauseCommand(),
-		mirrorResumeCommand(),
+		mirrorCreateCommand(), mirrorAlterCommand(), mirrorListCommand(), mirrorShowCommand(),
+		mirrorToggleCommand("pause", "Suspend copying; the topics stay read-only",
+			"Paused %s of mirror %s. Its RPO grows until you resume it.\n", (*mirror.Admin).Pause),
+		mirrorToggleCommand("resume", "Continue copying after a pause",
+			"Resumed %s of mirror %s.\n", (*mirror.Admin).Resume),
 		mirrorDeleteCommand(), mirrorVerifyCommand(), promoteCommand(), failoverCommand(), failbackCommand(),
 		resyncCommand(),
 		unfreezeCommand())
@@ -54,36 +54,20 @@ func withMirrorAdmin(cmd *cobra.Command, run func(*session, *mirror.Admin, []str
 		defer a.Close()
 		a.Progress = func(message string) { _, _ = fmt.Fprintln(s.stderr, logguard.Escape(message, "")) }
 		// An interrupted promotion unfreezes its source. A second signal ends the process.
-		interruptible, stop := signal.NotifyContext(s.ctx, os.Interrupt, syscall.SIGTERM)
+		interruptible, stop := s.interruptible()
 		defer stop()
-		context.AfterFunc(interruptible, stop)
 		ctx, cancel := context.WithTimeout(interruptible, wait)
 		defer cancel()
 		parent := s.ctx
 		s.ctx = ctx
 		err = run(s, a, args)
 		s.ctx = parent
-		return mirrorExitError(err, errors.Is(ctx.Err(), context.DeadlineExceeded) && cmd.Flags().Lookup("wait") != nil)
+		waitExpired := errors.Is(ctx.Err(), context.DeadlineExceeded) && cmd.Flags().Lookup("wait") != nil
+		if err != nil && !errors.As(err, new(*exitError)) && (waitExpired || errors.Is(err, mirror.ErrWaitExpired)) {
+			return &exitError{exitMismatch, err}
+		}
+		return withExitCode(err, admin.ErrInvalidArgument, admin.ErrUnavailable, admin.ErrRejected)
 	})
-}
-
-// mirrorExitError adds the exit code to the error of a mirror operation.
-func mirrorExitError(err error, waitExpired bool) error {
-	switch {
-	case err == nil:
-		return nil
-	case errors.As(err, new(*exitError)):
-		return err
-	case errors.Is(err, mirror.ErrWaitExpired), waitExpired:
-		return &exitError{exitMismatch, err}
-	case errors.Is(err, admin.ErrInvalidArgument):
-		return &exitError{exitUsage, err}
-	case errors.Is(err, admin.ErrUnavailable):
-		return &exitError{exitUnavailable, err}
-	case errors.Is(err, admin.ErrRejected):
-		return &exitError{exitFailure, err}
-	}
-	return err
 }
 
 // mirrorNameCommand returns a command whose only argument is the name of an existing mirror.
@@ -91,7 +75,6 @@ func mirrorNameCommand(name, short, example string) *cobra.Command {
 	return withCompletion(&cobra.Command{
 		Use:     name + " NAME",
 		Short:   short,
-		Args:    requireArgs("mirror name", 1, 1),
 		Example: example,
 	}, (*session).mirrorNames)
 }
@@ -211,7 +194,6 @@ func mirrorCreateCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "create NAME",
 		Short: "Start mirroring the topics and group offsets of another cluster",
-		Args:  requireArgs("mirror name", 1, 1),
 		Example: "minikafka mirror create dr --from east:9092\n" +
 			"minikafka mirror create east --from east:9093 --source-config east.properties --prefix east.",
 	}
@@ -270,7 +252,6 @@ func mirrorListCommand() *cobra.Command {
 	return withMirrorAdmin(&cobra.Command{
 		Use:     "list",
 		Short:   "List mirrors with their RPO and lag",
-		Args:    requireArgs("", 0, 0),
 		Example: "minikafka mirror list",
 	}, func(s *session, a *mirror.Admin, _ []string) error {
 		list, err := a.List(s.ctx)
@@ -289,10 +270,9 @@ func mirrorListCommand() *cobra.Command {
 	})
 }
 
-func mirrorDescribeCommand() *cobra.Command {
-	cmd := mirrorNameCommand("describe", "Show a mirror's RPO, lag, progress and errors",
-		"minikafka mirror describe dr\nminikafka mirror describe dr --max-rpo 30s")
-	cmd.Aliases = []string{"show"}
+func mirrorShowCommand() *cobra.Command {
+	cmd := mirrorNameCommand("show", "Show a mirror's RPO, lag, progress and errors",
+		"minikafka mirror show dr\nminikafka mirror show dr --max-rpo 30s")
 	maxRPO := cmd.Flags().Duration("max-rpo", 0,
 		"exit with status 5 if the RPO is higher or unknown, or a topic is in its initial copy")
 	partitions := cmd.Flags().Bool("partitions", false, "list every partition")
@@ -312,46 +292,32 @@ func mirrorDescribeCommand() *cobra.Command {
 	})
 }
 
-func mirrorPauseCommand() *cobra.Command {
-	cmd := mirrorNameCommand("pause", "Suspend copying; the topics stay read-only", "minikafka mirror pause dr")
+// mirrorToggleCommand returns pause or resume. message is formatted with the topic count and the mirror's name.
+func mirrorToggleCommand(
+	name, short, message string,
+	action func(*mirror.Admin, context.Context, string, []string) (*mirror.ChangeResult, error),
+) *cobra.Command {
+	cmd := mirrorNameCommand(name, short, "minikafka mirror "+name+" dr")
 	topics := addTopicsFlag(cmd)
 	return withMirrorAdmin(cmd, func(s *session, a *mirror.Admin, args []string) error {
-		result, err := a.Pause(s.ctx, args[0], *topics)
+		result, err := action(a, s.ctx, args[0], *topics)
 		if err != nil {
 			return err
 		}
-		return s.printResult(result, func() {
-			s.printf("Paused %s of mirror %s. Its RPO grows until you resume it.\n",
-				pluralize(len(result.Topics), "topic"), result.Name)
-		})
-	})
-}
-
-func mirrorResumeCommand() *cobra.Command {
-	cmd := mirrorNameCommand("resume", "Continue copying after a pause", "minikafka mirror resume dr")
-	topics := addTopicsFlag(cmd)
-	return withMirrorAdmin(cmd, func(s *session, a *mirror.Admin, args []string) error {
-		result, err := a.Resume(s.ctx, args[0], *topics)
-		if err != nil {
-			return err
-		}
-		return s.printResult(result, func() {
-			s.printf("Resumed %s of mirror %s.\n", pluralize(len(result.Topics), "topic"), result.Name)
-		})
+		return s.printChange(result, fmt.Sprintf(message, pluralize(len(result.Topics), "topic"), result.Name))
 	})
 }
 
 func mirrorDeleteCommand() *cobra.Command {
 	cmd := mirrorNameCommand("delete", "Delete a mirror whose topics are stopped; the topics remain",
 		"minikafka mirror delete dr --dry-run\nminikafka mirror delete dr")
-	dryRun := cmd.Flags().Bool("dry-run", false, "check that the mirror can be deleted")
-	return withMirrorAdmin(cmd, func(s *session, a *mirror.Admin, args []string) error {
-		result, err := a.Delete(s.ctx, args[0], *dryRun)
+	return withMirrorAdmin(withDryRun(cmd), func(s *session, a *mirror.Admin, args []string) error {
+		result, err := a.Delete(s.ctx, args[0], s.DryRun)
 		if err != nil {
 			return err
 		}
 		return s.printResult(result, func() {
-			if kept := pluralize(len(result.Topics), "topic"); *dryRun {
+			if kept := pluralize(len(result.Topics), "topic"); s.DryRun {
 				s.printf("Dry run: deleting mirror %s would keep %s, but not the cut offsets that a failback needs.\n",
 					result.Name, kept)
 			} else {

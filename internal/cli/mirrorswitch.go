@@ -186,7 +186,6 @@ func unfreezeCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "unfreeze --topic TOPIC",
 		Short: "Make a topic writable that promote or failback has frozen",
-		Args:  requireArgs("", 0, 0),
 		Long: "Run this command with --bootstrap-server set to the cluster of the frozen topic. If the topic's copy\n" +
 			"was promoted, both clusters then accept writes and their records diverge.",
 		Example: "minikafka mirror unfreeze --topic orders",

@@ -11,7 +11,6 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"minikafka/internal/admin"
 	"minikafka/internal/lib/logguard"
 )
 
@@ -21,11 +20,7 @@ func (s *session) printResult(result any, table func()) error {
 		table()
 		return nil
 	}
-	var gaps admin.Gaps
-	if s.Cluster != nil { // Commands such as "profile list" do not connect.
-		gaps = s.Gaps()
-	}
-	compact, err := gaps.EncodeJSON(result)
+	compact, err := s.Gaps().EncodeJSON(result)
 	if err != nil {
 		return err
 	}
@@ -40,14 +35,30 @@ func (s *session) printResult(result any, table func()) error {
 	return err
 }
 
+// printChange is like printResult for a change, and prints message as the table. A dry run omits it.
+func (s *session) printChange(result any, message string) error {
+	return s.printResult(result, func() {
+		if !s.DryRun {
+			s.printf("%s", message)
+		}
+	})
+}
+
+// printDryRun prints a line about the effect of a change if this is a dry run. With JSON or YAML output, it
+// writes to standard error.
+func (s *session) printDryRun(format string, args ...any) {
+	if s.DryRun && s.output == "table" {
+		s.printf(format+"\n", args...)
+	} else if s.DryRun {
+		s.printNotice(format, args...)
+	}
+}
+
 // reportGaps prints a warning for each gap in the result of a command that returned err. It returns err,
 // or exit status 3 if a list may lack entries, because a script could not tell from the output.
 func (s *session) reportGaps(err error) error {
 	gaps := s.Gaps()
-	_ = s.out.Flush() // Write errors are reported by the final flush.
-	for _, message := range gaps.Messages() {
-		_, _ = fmt.Fprintf(s.stderr, "warning: %s\n", logguard.Escape(message, ""))
-	}
+	s.warnAll(gaps.Messages())
 	if err == nil && gaps.OmitEntries() {
 		return exitErrorf(exitUnavailable, "the result is incomplete; run minikafka cluster health")
 	}

@@ -6,13 +6,15 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
 	"go.yaml.in/yaml/v3"
+	"minikafka/internal/admin"
 )
 
 func printYAML(t *testing.T, result any) string {
 	t.Helper()
 	var text strings.Builder
-	s := &session{output: "yaml", out: bufio.NewWriter(&text)}
+	s := &session{Cluster: admin.NewCluster(nil), output: "yaml", out: bufio.NewWriter(&text)}
 	require.NoError(t, s.printResult(result, nil))
 	require.NoError(t, s.out.Flush())
 	return text.String()

@@ -7,12 +7,9 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"os"
-	"os/signal"
 	"strconv"
 	"strings"
 	"sync"
-	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -93,10 +90,8 @@ func (l *perfRun) run(s *session, args []string, fn func(context.Context) error)
 		return err
 	}
 	s.reportOutages.Store(true)
-	ctx, stop := signal.NotifyContext(s.ctx, os.Interrupt, syscall.SIGTERM)
+	ctx, stop := s.interruptible()
 	defer stop()
-	// Restore default signal handling, so that a second signal terminates the process.
-	context.AfterFunc(ctx, stop)
 	if l.tempTopic {
 		if err := l.createTempTopic(); err != nil {
 			return err

@@ -36,7 +36,6 @@ produces to a temporary topic for five seconds and deletes the topic afterward.
 
 With --follow it consumes new records and reports end-to-end latency at millisecond resolution.
 This requires the clocks of the producers and of this host to be synchronized.`,
-		Args: requireArgs("topic", 0, 1),
 		Example: `minikafka perf consume
 minikafka perf consume orders --clients 4
 minikafka perf consume orders --follow --duration 1m`,

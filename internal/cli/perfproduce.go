@@ -39,7 +39,6 @@ func perfProduceCommand() *cobra.Command {
 
 Record values are random letters. Without TOPIC, they go to a temporary topic that is deleted
 afterward. Without --rate, the producers run at full speed and queueing dominates the latency.`,
-		Args: requireArgs("topic", 0, 1),
 		Example: `minikafka perf produce
 minikafka perf produce --rate 10000
 minikafka perf produce orders -n 1000000 --record-size 200 -z zstd --clients 4`,

@@ -36,7 +36,6 @@ const (
 
 // produceCmd holds the flags of the produce command.
 type produceCmd struct {
-	commonFlags
 	key, separator, compression string
 	headers                     []string
 	partition                   int32
@@ -63,7 +62,6 @@ With --schema, each value is JSON, which is validated and encoded with a schema 
 Clients hash keys differently. To reach the partition that holds a key's records, as a tombstone must,
 choose the --partitioner of the client that wrote them: murmur2 for Java and franz-go, crc32 for
 librdkafka (kcat and Confluent's Python, Go and .NET clients), or fnv1a for sarama.`,
-		Args: requireArgs("topic", 1, -1),
 		Example: `echo hello | minikafka produce orders
 minikafka produce orders hello
 echo 42:tea | minikafka produce orders -K :
@@ -91,7 +89,7 @@ minikafka consume orders | minikafka produce copy --json --keep-partitions`,
 		"with --json, also produce records whose transaction is aborted, open or unknown")
 	p.encoding.register(addRegistryFlag(cmd).Flags())
 	withGuards := addForceFlag(cmd, "produce to it", forceInternalUsage)
-	return withCompletion(withSession(cmd, &p.commonFlags, withGuards(func(s *session, args []string) error {
+	return withCompletion(withSession(cmd, withGuards(func(s *session, args []string) error {
 		if p.json && (p.separator != "" || cmd.Flags().Changed("key") || len(p.headers) > 0) {
 			return usageError("--json cannot be combined with --key, --key-separator or --header")
 		}
@@ -158,11 +156,11 @@ func (p *produceCmd) run(s *session, topic string, values []string) error {
 		}
 		r.Topic = topic
 		client.Produce(s.ctx, r, func(_ *kgo.Record, err error) {
-			if err != nil {
+			if err != nil && firstErr.Load() == nil { // ProduceError sends requests.
 				err = fmt.Errorf("failed to produce record %d (%s) to topic %s: %w",
-					number, humanize.Bytes(int64(len(line))), topic, admin.ProduceError(topic, err))
+					number, humanize.Bytes(int64(len(line))), topic, s.ProduceError(parent, topic, err))
 				firstErr.CompareAndSwap(nil, &err)
-			} else if delivered.Add(1) == 1 && missing {
+			} else if err == nil && delivered.Add(1) == 1 && missing {
 				s.printAsyncNotice("created topic %s with the broker's default settings", topic)
 			}
 		})
@@ -210,8 +208,13 @@ func (p *produceCmd) findUnavailableLog(ctx context.Context, s *session, topic s
 	return nil
 }
 
-// explainFailure appends the cause and the remedy to err if an unavailable log can have caused it.
+// explainFailure appends the remedy to err if a size limit or an unavailable log has caused it.
 func (p *produceCmd) explainFailure(ctx context.Context, s *session, topic string, err error) error {
+	if own, _ := strconv.Atoi(s.props["max.request.size"]); own > 0 && errors.Is(err, kerr.MessageTooLarge) {
+		if limit, _ := s.MaxMessageBytes(ctx, topic); own < int(limit) {
+			return exitErrorf(exitFailure, "%w\nRaise the client's max.request.size, which is %d", err, own)
+		}
+	}
 	causes := []error{
 		errUnusableName, errNoAcknowledgement, kerr.KafkaStorageError, kgo.ErrRecordTimeout, kgo.ErrRecordRetries,
 		context.DeadlineExceeded,

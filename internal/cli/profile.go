@@ -16,6 +16,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"minikafka/internal/admin"
 	"minikafka/internal/admin/schema"
 	"minikafka/internal/kclient/properties"
 )
@@ -137,7 +138,11 @@ func localCommand(cmd *cobra.Command, run func(*session, []string) error) *cobra
 		if err := checkOutputFormat(*output); err != nil {
 			return err
 		}
-		s := &session{output: *output, out: bufio.NewWriter(cmd.OutOrStdout()), stderr: cmd.ErrOrStderr()}
+		s := &session{
+			Cluster: admin.NewCluster(nil), ctx: cmd.Context(),
+			output: *output, out: bufio.NewWriter(cmd.OutOrStdout()), stderr: cmd.ErrOrStderr(),
+		}
+		s.DryRun, _ = cmd.Flags().GetBool("dry-run") // It is false for a command without the flag.
 		return cmp.Or(run(s, args), s.out.Flush())
 	}
 	return cmd
@@ -147,7 +152,6 @@ func profileCreateCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "create PROFILE",
 		Short: "Save --bootstrap-server, --command-config, --schema-registry and -X as a profile",
-		Args:  requireArgs("profile", 1, 1),
 		Example: "minikafka profile create local -b localhost:9092\n" +
 			"minikafka profile create prod -b kafka.example.com:9093 -X security.protocol=SSL",
 	}
@@ -198,7 +202,6 @@ func profileListCommand() *cobra.Command {
 	return localCommand(&cobra.Command{
 		Use:     "list",
 		Short:   "List profiles; * marks the current one",
-		Args:    requireArgs("", 0, 0),
 		Example: "minikafka profile list",
 	}, func(s *session, _ []string) error {
 		all := []listedProfile{}
@@ -219,9 +222,7 @@ func profileListCommand() *cobra.Command {
 func profileShowCommand() *cobra.Command {
 	return localCommand(&cobra.Command{
 		Use:     "show PROFILE",
-		Aliases: []string{"describe"},
 		Short:   "Show a profile's properties, without secrets",
-		Args:    requireArgs("profile", 1, 1),
 		Example: "minikafka profile show local",
 	}, func(s *session, args []string) error {
 		props, err := readProfile(args[0])
@@ -242,9 +243,8 @@ func profileShowCommand() *cobra.Command {
 
 func profileUseCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:     "use PROFILE",
+		Use:     "use [PROFILE]",
 		Short:   "Select the profile for commands that have no connection flags",
-		Args:    requireArgs("profile", 0, 1),
 		Example: "minikafka profile use local\nminikafka profile use --none",
 	}
 	none := cmd.Flags().Bool("none", false, "select no profile")
@@ -271,21 +271,23 @@ func profileUseCommand() *cobra.Command {
 }
 
 func profileDeleteCommand() *cobra.Command {
-	return localCommand(&cobra.Command{
+	return localCommand(withDryRun(&cobra.Command{
 		Use:     "delete PROFILE…",
 		Short:   "Delete profiles",
-		Args:    requireArgs("profile", 1, -1),
 		Example: "minikafka profile delete prod",
-	}, func(s *session, args []string) error {
+	}), func(s *session, args []string) error {
 		return s.applyToEach("Deleted profile %s.\n", args, func(name string) error {
 			path, err := profileFile(name)
 			if err != nil {
 				return err
 			}
-			if err = os.Remove(path); errors.Is(err, fs.ErrNotExist) {
+			if !slices.Contains(profileNames(), name) {
 				return exitErrorf(exitNotFound, "profile %q does not exist; see minikafka profile list", name)
 			}
-			if err == nil && name == savedProfile() {
+			if s.printDryRun("Would delete profile %s and its credentials in %s.", name, path); s.DryRun {
+				return nil
+			}
+			if err = os.Remove(path); err == nil && name == savedProfile() {
 				return setCurrentProfile("")
 			}
 			return err

@@ -30,7 +30,6 @@ func quotaListCommand() *cobra.Command {
 	return adminCommand(&cobra.Command{
 		Use:     "list [FILTER]",
 		Short:   "List client quotas",
-		Args:    requireArgs("filter", 0, 1),
 		Example: "minikafka quota list",
 	}, func(s *session, args []string) error {
 		quotas, err := s.Quotas(s.ctx)
@@ -60,7 +59,6 @@ func quotaSetCommand() *cobra.Command {
 	return quotaChangeCommand(&cobra.Command{
 		Use:   "set QUOTA=LIMIT…",
 		Short: "Set the quotas of a user, client ID or IP address",
-		Args:  requireArgs("quota", 1, -1),
 		Long: "Set the quotas of a user, client ID or IP address. Limits apply per broker.\n\nQuotas: " +
 			strings.Join(quotaKeys, ", ") + ".",
 		Example: "minikafka quota set producer_byte_rate=10MB --user alice\nminikafka quota set consumer_byte_rate=50MB request_percentage=200 --default client-id",
@@ -78,7 +76,6 @@ func quotaUnsetCommand() *cobra.Command {
 	return quotaChangeCommand(&cobra.Command{
 		Use:     "unset QUOTA…",
 		Short:   "Remove quotas of a user, client ID or IP address",
-		Args:    requireArgs("quota", 1, -1),
 		Example: "minikafka quota unset producer_byte_rate --user alice",
 	}, func(arg string) (string, *float64, error) { return arg, nil, nil })
 }
@@ -94,7 +91,7 @@ func quotaChangeCommand(
 		"ip":        f.String("ip", "", "IP address, for connection_creation_rate"),
 	}
 	defaults := f.StringSlice("default", nil, "select the default entity of this type: user, client-id or ip")
-	return adminCommand(cmd, func(s *session, args []string) error {
+	return adminCommand(withDryRun(cmd), func(s *session, args []string) error {
 		entity, err := quotaEntity(cmd, names, *defaults)
 		if err != nil {
 			return err
@@ -118,7 +115,8 @@ func quotaChangeCommand(
 		if err := s.ChangeQuota(s.ctx, q); err != nil {
 			return fmt.Errorf("failed to change the quotas of %s: %w", q.EntityString(), err)
 		}
-		return s.printResult(q, func() { s.printf("Changed the quotas of %s.\n", q.EntityString()) })
+		s.printDryRun("Would %s %s for %s.", cmd.Name(), strings.Join(args, ", "), q.EntityString())
+		return s.printChange(q, "Changed the quotas of "+q.EntityString()+".\n")
 	})
 }
 

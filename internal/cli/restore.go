@@ -25,17 +25,17 @@ const restoreProgressInterval = 2 * time.Second
 
 // restoreFlags holds the flags that backup restore and topic undelete share.
 type restoreFlags struct {
-	set                               *pflag.FlagSet
-	as, until, rate                   string
-	configs, skippedGroups            []string
-	replicationFactor                 int16
-	retryTimeout                      time.Duration
-	dryRun, skipGroups, allowDataLoss bool
-	allowActiveGroups                 bool
+	set                       *pflag.FlagSet
+	as, until, rate           string
+	configs, skippedGroups    []string
+	replicationFactor         int16
+	retryTimeout              time.Duration
+	skipGroups, allowDataLoss bool
+	allowActiveGroups         bool
 }
 
 func addRestoreFlags(cmd *cobra.Command) *restoreFlags {
-	f := &restoreFlags{set: cmd.Flags()}
+	f := &restoreFlags{set: withDryRun(cmd).Flags()}
 	f.set.StringVar(&f.as, "as", "", "name of the restored topic (default: its original name)")
 	f.set.StringVar(&f.until, "until", "",
 		"end each partition before its first batch after this time, such as 2026-03-01T12:00, or 2h for two hours ago")
@@ -51,7 +51,6 @@ func addRestoreFlags(cmd *cobra.Command) *restoreFlags {
 	f.set.StringVar(&f.rate, "rate", "", rateUsage)
 	f.set.DurationVar(&f.retryTimeout, "retry-timeout", 5*time.Minute,
 		"time for which to wait for an unavailable partition or coordinator")
-	f.set.BoolVar(&f.dryRun, "dry-run", false, "show the plan and change nothing")
 	return f
 }
 
@@ -68,7 +67,7 @@ func (f *restoreFlags) options() (opts restore.Options, err error) {
 	if f.retryTimeout <= 0 {
 		return opts, usageError("invalid --retry-timeout %v: must be positive", f.retryTimeout)
 	}
-	if opts.BytesPerSecond, err = parseRate(f.rate); err != nil {
+	if opts.BytesPerSecond, err = parseRate("rate", f.rate, 1); err != nil {
 		return opts, err
 	}
 	if f.set.Changed("until") {
@@ -125,8 +124,8 @@ type restoreResult struct {
 	*restore.Report
 }
 
-// runRestore plans a restore, and runs it unless dryRun is set. It prints the plan, the progress and the result.
-func (s *session) runRestore(source restore.Source, opts restore.Options, dryRun bool) error {
+// runRestore plans a restore, and runs it unless this is a dry run. It prints the plan, the progress and the result.
+func (s *session) runRestore(source restore.Source, opts restore.Options) error {
 	defer debug.SetGCPercent(debug.SetGCPercent(transferGCPercent))
 	s.reportOutages.Store(true)
 	var stopProgress func()
@@ -144,14 +143,14 @@ func (s *session) runRestore(source restore.Source, opts restore.Options, dryRun
 		_ = s.out.Flush() // Write errors are reported by the final flush.
 	}
 	planned := len(plan.Warnings)
-	if err = plan.Err(); err == nil && !dryRun {
+	if err = plan.Err(); err == nil && !s.DryRun {
 		err = plan.Run(s.ctx)
 	}
 	stopProgress()
-	printErr := s.printResult(restoreResult{dryRun, &plan.Report}, func() {
-		s.printRestoreWarnings(plan.Warnings[planned:])
+	printErr := s.printResult(restoreResult{s.DryRun, &plan.Report}, func() {
+		s.warnAll(plan.Warnings[planned:])
 		if err == nil {
-			s.printRestoreSummary(&plan.Report, dryRun)
+			s.printRestoreSummary(&plan.Report)
 		}
 	})
 	return cmp.Or(err, printErr)
@@ -188,23 +187,23 @@ func (s *session) printRestorePlan(r *restore.Report) {
 	if s.printf("\n"); r.FencingToken > 0 {
 		s.printf("Locks continue with fencing tokens from %d.\n", r.FencingToken)
 	}
-	s.printRestoreWarnings(r.Warnings)
+	s.warnAll(r.Warnings)
 }
 
-func (s *session) printRestoreWarnings(warnings []string) {
+func (s *session) warnAll(warnings []string) {
 	_ = s.out.Flush() // Write errors are reported by the final flush.
 	for _, warning := range warnings {
 		_, _ = fmt.Fprintf(s.stderr, "warning: %s\n", logguard.Escape(warning, ""))
 	}
 }
 
-func (s *session) printRestoreSummary(r *restore.Report, dryRun bool) {
+func (s *session) printRestoreSummary(r *restore.Report) {
 	count := map[restore.Action]int{}
 	for _, t := range r.Topics {
 		count[t.Action]++
 	}
 	verb := "Restored"
-	if dryRun {
+	if s.DryRun {
 		verb = "Dry run: would restore"
 	}
 	groups := " and the offsets of " + pluralize(len(r.Groups), "group")

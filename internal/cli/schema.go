@@ -18,7 +18,7 @@ import (
 )
 
 func schemaCommand() *cobra.Command {
-	return parentCommand("schema", "Register, inspect and import the schemas of a schema registry",
+	return parentCommand("schema", "Register and show the schemas of a schema registry",
 		schemaListCommand(), schemaShowCommand(), schemaDiffCommand(), schemaRegisterCommand(), schemaCheckCommand(),
 		schemaDeleteCommand(), schemaConfigCommand(), schemaModeCommand(), schemaImportCommand())
 }
@@ -27,7 +27,6 @@ func schemaListCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "list [TEXT]",
 		Short:   "List the subjects, or those whose name contains TEXT, with their latest versions",
-		Args:    requireArgs("text", 0, 1),
 		Example: "minikafka schema list\nminikafka schema list orders --deleted",
 	}
 	deleted := cmd.Flags().Bool("deleted", false, "also list soft-deleted subjects")
@@ -60,10 +59,8 @@ func formatVersionState(v schema.VersionState) string {
 
 func schemaShowCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:     "show SUBJECT",
-		Aliases: []string{"describe"},
-		Short:   "Show a subject's versions, its compatibility level and the schema of one version",
-		Args:    requireArgs("subject", 0, 1),
+		Use:   "show [SUBJECT]",
+		Short: "Show a subject's versions, its compatibility level and the schema of one version",
 		Example: "minikafka schema show orders-value\nminikafka schema show orders-value --version 1 --raw > order.avsc\n" +
 			"minikafka schema show --id 1",
 	}
@@ -162,7 +159,6 @@ func schemaDiffCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "diff SUBJECT",
 		Short:   "Show the changes between two versions of a subject",
-		Args:    requireArgs("subject", 1, 1),
 		Example: "minikafka schema diff orders-value\nminikafka schema diff orders-value --from 1 --to 2",
 	}
 	fromText := cmd.Flags().String("from", "", "the old version (default: the version before --to)")
@@ -243,18 +239,12 @@ func (d *schemaFileFlags) read(s *session, registry *schema.Client, subject, fil
 	return def, err
 }
 
-// requireSubjectAndFile validates the arguments of the commands that send a schema.
-func requireSubjectAndFile(cmd *cobra.Command, args []string) error {
-	return requireArgs("subject and one file", 2, 2)(cmd, args)
-}
-
 func schemaRegisterCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "register SUBJECT FILE",
 		Short: "Add a schema to a subject; exit with status 5 if it is incompatible",
 		Long: "Add a schema to a subject, unless the subject already has it. FILE is - for standard input.\n" +
 			"Serializers look for the schemas of a topic under the subjects TOPIC-key and TOPIC-value.",
-		Args: requireSubjectAndFile,
 		Example: "minikafka schema register orders-value order.avsc\n" +
 			"minikafka schema register payments-value order.proto --reference customer.proto=customer@1",
 	}
@@ -300,7 +290,6 @@ func schemaCheckCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "check SUBJECT FILE",
 		Short:   "Check a schema against a subject without registering it; exit with status 5 if it is incompatible",
-		Args:    requireSubjectAndFile,
 		Example: "minikafka schema check orders-value order.avsc",
 	}
 	var flags schemaFileFlags
@@ -345,7 +334,6 @@ func schemaDeleteCommand() *cobra.Command {
 
 A deletion is soft by default: the schema keeps its ID, so existing records can still be decoded.
 After a permanent deletion they cannot, unless another subject has the same schema.`,
-		Args: requireArgs("subject", 1, 1),
 		Example: "minikafka schema delete orders-value --version 2\n" +
 			"minikafka schema delete orders-value --permanent --dry-run",
 	}
@@ -455,7 +443,6 @@ func schemaModeCommand() *cobra.Command {
 
 // settingCommand makes cmd show a setting, or change it with a flag. field names it in JSON output.
 func settingCommand(cmd *cobra.Command, setting schema.Setting, flag, field string) *cobra.Command {
-	cmd.Args = requireArgs("subject", 0, 1)
 	text := cmd.Flags().String(flag, "", "the new "+setting.Name+": "+strings.Join(setting.Values, ", "))
 	unset := cmd.Flags().Bool("unset", false, "remove the subject's own "+setting.Name+", so that it inherits one")
 	// The error is ignored because the flag exists.

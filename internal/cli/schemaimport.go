@@ -43,7 +43,6 @@ source reports its highest ID, new IDs start a million higher, because it may ha
 
 --recover-ids repairs a registry that has lost schemas, for example in a failover. It copies only the IDs that the
 destination lacks. If a subject's versions differ, they go to the subject SUBJECT.recovered.`,
-		Args: requireArgs("", 0, 0),
 		Example: "minikafka schema import --from http://old-registry:8081 --dry-run\n" +
 			"minikafka schema import --from https://old-registry --from-config old.properties",
 	}

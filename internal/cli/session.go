@@ -101,6 +101,7 @@ func (o *commonFlags) openSession(cmd *cobra.Command) (*session, error) {
 		return nil, usageError("invalid client properties: %v", err)
 	}
 	s.Cluster = admin.NewCluster(s.client)
+	s.DryRun, _ = cmd.Flags().GetBool("dry-run") // It is false for a command without the flag.
 	if cmd.Annotations[onlyRegistryAnnotation] != "" && props[schema.URLProperty] != "" {
 		return s, nil
 	}

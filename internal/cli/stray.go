@@ -20,7 +20,6 @@ func strayListCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "list [ID…]",
 		Short: "List the stray logs of all or the given brokers, and show which are redundant",
-		Args:  requireArgs("broker ID", 0, -1),
 		Long: `A broker renames a log to *-stray instead of deleting it if the log is corrupt or is not assigned to the
 broker at startup. A log is redundant if its replica was reassigned away, the partition is fully replicated
 and its leader has all of the log's records. See docs/operations/balancing.md#stray-logs.`,
@@ -106,7 +105,6 @@ func strayDeleteCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "delete [ID…]",
 		Short: "Delete the redundant stray logs of all or the given brokers",
-		Args:  requireArgs("broker ID", 0, -1),
 		Long: `Delete the stray logs that "broker stray list" shows as redundant. The others may hold the only copy of
 acknowledged records, and are deleted only with --allow-data-loss and the IDs of their brokers.`,
 		Example: "minikafka broker stray delete --dry-run\nminikafka broker stray delete 4 --allow-data-loss",

@@ -18,7 +18,7 @@ import (
 )
 
 func topicCommand() *cobra.Command {
-	return parentCommand("topic", "List, create, describe, alter, trim, purge, delete and undelete topics",
+	return parentCommand("topic", "List, create, show, alter and delete topics",
 		topicListCommand(), topicCreateCommand(), topicShowCommand(), topicAlterCommand(), topicTrimCommand(),
 		topicPurgeCommand(), topicDeleteCommand(), topicUndeleteCommand())
 }
@@ -26,7 +26,7 @@ func topicCommand() *cobra.Command {
 func topicListCommand() *cobra.Command {
 	var internal, deleted bool
 	cmd := &cobra.Command{
-		Use: "list [FILTER]", Short: "List topics with their size and health", Args: requireArgs("filter", 0, 1),
+		Use: "list [FILTER]", Short: "List topics with their size and health",
 		Example: "minikafka topic list\nminikafka topic list order -o json\nminikafka topic list --deleted",
 	}
 	cmd.Flags().BoolVar(&internal, "internal", false, "include internal topics")
@@ -89,7 +89,7 @@ func topicCreateCommand() *cobra.Command {
 	var configs []string
 	var ifNotExists bool
 	cmd := &cobra.Command{
-		Use: "create TOPIC…", Short: "Create topics", Args: requireArgs("topic", 1, -1),
+		Use: "create TOPIC…", Short: "Create topics",
 		Example: "minikafka topic create orders\nminikafka topic create orders -p 6 -c retention.ms=7d -c cleanup.policy=compact",
 	}
 	f := cmd.Flags()
@@ -142,9 +142,7 @@ type topicDescription struct {
 func topicShowCommand() *cobra.Command {
 	return withCompletion(adminCommand(&cobra.Command{
 		Use:     "show TOPIC",
-		Aliases: []string{"describe"},
 		Short:   "Show a topic's partitions, configs and diagnostics",
-		Args:    requireArgs("topic", 1, 1),
 		Example: "minikafka topic show orders",
 	}, func(s *session, args []string) error {
 		t, err := s.Topic(s.ctx, args[0])
@@ -192,7 +190,6 @@ func topicAlterCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "alter TOPIC",
 		Short:   "Change a topic's configs, partition count or replication factor",
-		Args:    requireArgs("topic", 1, 1),
 		Example: "minikafka topic alter orders -c retention.ms=7d\nminikafka topic alter orders -p 12 --unset cleanup.policy",
 	}
 	f := cmd.Flags()
@@ -204,23 +201,19 @@ func topicAlterCommand() *cobra.Command {
 	f.StringArrayVarP(&configs, "config", "c", nil,
 		"topic config as name=value (repeatable); accepts units such as 90s, 12h, 7d and 64MB")
 	f.StringSliceVar(&unset, "unset", nil, "configs to reset to their defaults")
-	dryRun := f.Bool("dry-run", false, "with only --replication-factor, show the new replicas and change nothing")
 	var allowWriteOutage bool
 	registerAllowWriteOutage(f, &allowWriteOutage)
 	withGuards := addForceFlag(cmd, "alter it", "allow changes that can lose the data of an internal topic")
-	return withCompletion(withOutputFlag(cmd, withGuards(func(s *session, args []string) error {
+	return withCompletion(withOutputFlag(withDryRun(cmd), withGuards(func(s *session, args []string) error {
 		if partitions <= 0 && replicas == 0 && len(configs)+len(unset) == 0 {
 			return usageError("topic alter %s: specify --partitions, --replication-factor, --config or --unset",
 				args[0])
-		}
-		if *dryRun && (partitions != 0 || len(configs)+len(unset) > 0) {
-			return usageError("topic alter %s: --dry-run applies only to --replication-factor", args[0])
 		}
 		configValues, err := parseConfigs(configs)
 		if err != nil {
 			return err
 		}
-		rate, err := parseThrottle(*throttle)
+		rate, err := parseRate("throttle", *throttle, minThrottle)
 		if err != nil {
 			return err
 		}
@@ -229,16 +222,16 @@ func topicAlterCommand() *cobra.Command {
 		}
 		b := balance.New(s.client)
 		b.AllowWriteOutage = allowWriteOutage
-		if *dryRun {
-			return s.withTimeout(requestTimeout, func() error {
-				return s.previewReplicationFactor(b, args[0], replicas)
-			})
-		}
 		err = s.withTimeout(requestTimeout, func() error {
 			return s.alterTopic(args[0], admin.ConfigChange{Set: configValues, Unset: unset}, partitions, replicas)
 		})
 		if err != nil {
 			return err
+		}
+		if replicas != 0 && s.DryRun {
+			return s.withTimeout(requestTimeout, func() error {
+				return s.previewReplicationFactor(b, args[0], replicas)
+			})
 		}
 		if replicas != 0 {
 			if err := s.setReplicationFactor(b, args[0], replicas, partitions, rate); err != nil {
@@ -246,7 +239,7 @@ func topicAlterCommand() *cobra.Command {
 				return annotateBalanceError(err)
 			}
 		}
-		return s.printResult(map[string]string{"name": args[0]}, func() { s.printf("Changed topic %s.\n", args[0]) })
+		return s.printChange(map[string]string{"name": args[0]}, "Changed topic "+args[0]+".\n")
 	})), (*session).topicNames)
 }
 
@@ -269,6 +262,7 @@ func (s *session) alterTopic(topic string, configs admin.ConfigChange, partition
 		if err := s.ChangeTopicConfigs(s.ctx, topic, configs); err != nil {
 			return fmt.Errorf("failed to alter configs of topic %s: %w", topic, err)
 		}
+		s.printDryRun("Would change %s of topic %s.", strings.Join(configs.Names(), ", "), topic)
 		if dataLoss != "" {
 			_, _ = fmt.Fprintf(s.stderr, "warning: topic %s: %s.\n", topic, dataLoss)
 		}
@@ -277,6 +271,8 @@ func (s *session) alterTopic(topic string, configs admin.ConfigChange, partition
 		if err := s.GrowTopic(s.ctx, topic, partitions); err != nil {
 			return fmt.Errorf("failed to alter topic %s to %s: %w", topic, pluralize(partitions, "partition"), err)
 		}
+		s.printDryRun("Would grow topic %s to %d partitions. That is permanent, and maps keys to other partitions.",
+			topic, partitions)
 	}
 	if replicas == 0 {
 		s.warnIfMinISRExceedsReplicas(configs.Set, topic)
@@ -340,9 +336,6 @@ func (s *session) warnAboutReplicationFactor(topic string, replicas int, plan pl
 }
 
 func (s *session) previewReplicationFactor(b *balance.Balancer, topic string, replicas int) error {
-	if _, err := s.lookupTopic(topic); err != nil {
-		return err
-	}
 	_, plan, err := b.CheckReplicationFactor(s.ctx, topic, replicas)
 	if err != nil {
 		return fmt.Errorf("cannot alter topic %s to %s: %w", topic, pluralize(replicas, "replica"), err)
@@ -391,30 +384,26 @@ var errSkipped = errors.New("skipped")
 // applyToEach calls fn for each name, prints successFormat for each success and returns the joined
 // errors.
 func (s *session) applyToEach(successFormat string, names []string, fn func(name string) error) error {
-	succeeded, errs := []string{}, []error{}
+	succeeded, errs, message := []string{}, []error{}, ""
 	for _, name := range names {
 		if err := fn(name); err == nil {
 			succeeded = append(succeeded, name)
+			message += fmt.Sprintf(successFormat, name)
 		} else if !errors.Is(err, errSkipped) {
 			errs = append(errs, err)
 		}
 	}
-	return cmp.Or(s.printResult(succeeded, func() {
-		for _, name := range succeeded {
-			s.printf(successFormat, name)
-		}
-	}), errors.Join(errs...))
+	return cmp.Or(s.printChange(succeeded, message), errors.Join(errs...))
 }
 
 func topicPurgeCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "purge TOPIC…",
 		Short:   "Delete all records of topics but keep the topics",
-		Args:    requireArgs("topic", 1, -1),
-		Example: "minikafka topic purge orders",
+		Example: "minikafka topic purge orders --dry-run\nminikafka topic purge orders",
 	}
 	withGuards := addForceFlag(cmd, "purge it", forceInternalUsage)
-	return withCompletion(adminCommand(cmd, withGuards(func(s *session, args []string) error {
+	return withCompletion(adminCommand(withDryRun(cmd), withGuards(func(s *session, args []string) error {
 		if err := s.GuardRecords(s.ctx, args...); err != nil {
 			return err
 		}
@@ -429,16 +418,30 @@ func topicPurgeCommand() *cobra.Command {
 			if err != nil {
 				return fmt.Errorf("failed to purge topic %s: %w", name, err)
 			}
-			return nil
+			return s.previewRecordLoss("purge", name)
 		})
 	})), (*session).topicNames)
+}
+
+// previewRecordLoss prints the size of a topic that action would empty, if this is a dry run.
+func (s *session) previewRecordLoss(action, topic string) error {
+	if !s.DryRun {
+		return nil
+	}
+	matches, err := s.Topics(s.ctx, topic, true)
+	for _, t := range matches {
+		if t.Name == topic {
+			s.printDryRun("Would %s topic %s: up to %s records (%s) in %s.", action, topic,
+				formatCount(t.ApproxRecordCount), humanize.Bytes(t.Bytes), pluralize(t.Partitions, "partition"))
+		}
+	}
+	return err
 }
 
 func topicTrimCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "trim TOPIC --before POSITION",
 		Short: "Delete the records of a topic that precede an offset or a past time",
-		Args:  requireArgs("topic", 1, 1),
 		Example: `minikafka topic trim orders --before @7d --dry-run
 minikafka topic trim orders --before 1 --partition 0`,
 	}
@@ -446,19 +449,16 @@ minikafka topic trim orders --before 1 --partition 0`,
 	before := f.String("before", "",
 		"first position to keep: an offset, -10 (last ten of each partition), @7d (seven days ago), @2026-01-31T12:00:00Z or latest")
 	partitions := f.Int32SliceP("partition", "p", nil, "trim only these partitions, such as 0,3")
-	dryRun := f.Bool("dry-run", false, "print the new log start offsets without deleting records")
 	withGuards := addForceFlag(cmd, "trim it", forceInternalUsage)
-	return withCompletion(adminCommand(cmd, withGuards(func(s *session, args []string) error {
+	return withCompletion(adminCommand(withDryRun(cmd), withGuards(func(s *session, args []string) error {
 		plan, err := s.planTrim(args[0], *partitions, *before)
 		if err != nil {
 			return err
 		}
-		if !*dryRun {
-			if err := s.ApplyRecordDeletion(s.ctx, plan); err != nil {
-				return fmt.Errorf("failed to trim topic %s: %w", args[0], err)
-			}
+		if err := s.ApplyRecordDeletion(s.ctx, plan); err != nil {
+			return fmt.Errorf("failed to trim topic %s: %w", args[0], err)
 		}
-		return s.printOffsetChanges(plan, "LOG-START-OFFSET", *dryRun)
+		return s.printOffsetChanges(plan, "LOG-START-OFFSET")
 	})), (*session).topicNames)
 }
 

@@ -14,14 +14,14 @@ import (
 )
 
 func transactionCommand() *cobra.Command {
-	return parentCommand("transaction", "List, describe and abort transactions",
+	return parentCommand("transaction", "List, show and abort transactions",
 		transactionListCommand(), transactionShowCommand(), transactionAbortCommand(), findHangingCommand(),
 		abortHangingCommand())
 }
 
 func transactionListCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "list [FILTER]", Short: "List transactional IDs and their states", Args: requireArgs("filter", 0, 1),
+		Use: "list [FILTER]", Short: "List transactional IDs and their states",
 		Example: "minikafka transaction list\nminikafka transaction list --open",
 	}
 	open := cmd.Flags().Bool("open", false, "list only transactions that have not completed")
@@ -60,8 +60,8 @@ func formatUnixMillis(ms int64) string {
 
 func transactionShowCommand() *cobra.Command {
 	return adminCommand(&cobra.Command{
-		Use: "show TRANSACTIONAL-ID", Aliases: []string{"describe"}, Short: "Show a transaction's state and partitions",
-		Args: requireArgs("transactional ID", 1, 1), Example: "minikafka transaction show payments-1",
+		Use: "show TRANSACTIONAL-ID", Short: "Show a transaction's state and partitions",
+		Example: "minikafka transaction show payments-1",
 	}, func(s *session, args []string) error {
 		t, err := s.Transaction(s.ctx, args[0])
 		if err != nil {
@@ -90,20 +90,18 @@ func transactionAbortCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "abort TRANSACTIONAL-ID",
 		Short:   "Abort an ongoing transaction and fence its producer",
-		Args:    requireArgs("transactional ID", 1, 1),
 		Example: "minikafka transaction abort payments-1 --dry-run\nminikafka transaction abort payments-1",
 	}
-	dryRun := cmd.Flags().Bool("dry-run", false, "show the transaction without aborting it")
-	return adminCommand(cmd, func(s *session, args []string) error {
+	return adminCommand(withDryRun(cmd), func(s *session, args []string) error {
 		t, err := s.Transaction(s.ctx, args[0])
 		if err != nil {
 			return err
 		}
-		if *dryRun {
-			return s.printResult(t, func() { s.printTransaction(t); s.printf("\nDry run: nothing was aborted.\n") })
-		}
 		if err := s.AbortTransaction(s.ctx, t.ID); err != nil {
 			return fmt.Errorf("failed to abort the transaction: %w", err)
+		}
+		if s.DryRun {
+			return s.printResult(t, func() { s.printTransaction(t); s.printf("\nDry run: nothing was aborted.\n") })
 		}
 		return s.printResult(t, func() { s.printf("Aborted the transaction of %s.\n", t.ID) })
 	})
@@ -144,12 +142,11 @@ func abortHangingCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "abort-hanging TOPIC",
 		Short:   "Abort a transaction that find-hanging lists",
-		Args:    requireArgs("topic", 1, 1),
 		Example: "minikafka transaction abort-hanging orders --partition 0 --start-offset 42",
 	}
 	partition := cmd.Flags().Int32P("partition", "p", -1, "partition of the transaction")
 	offset := cmd.Flags().Int64("start-offset", -1, "first offset of the transaction")
-	return adminCommand(cmd, func(s *session, args []string) error {
+	return adminCommand(withDryRun(cmd), func(s *session, args []string) error {
 		if *partition < 0 || *offset < 0 {
 			return usageError("%s: --partition and --start-offset are required; see minikafka transaction find-hanging",
 				cmd.CommandPath())
@@ -157,8 +154,8 @@ func abortHangingCommand() *cobra.Command {
 		if err := s.AbortHangingTransaction(s.ctx, args[0], *partition, *offset); err != nil {
 			return err
 		}
-		return s.printResult(map[string]any{"topic": args[0], "partition": *partition, "startOffset": *offset}, func() {
-			s.printf("Aborted the transaction at offset %d of %s-%d.\n", *offset, args[0], *partition)
-		})
+		s.printDryRun("Would abort the transaction at offset %d of %s-%d.", *offset, args[0], *partition)
+		return s.printChange(map[string]any{"topic": args[0], "partition": *partition, "startOffset": *offset},
+			fmt.Sprintf("Aborted the transaction at offset %d of %s-%d.\n", *offset, args[0], *partition))
 	})
 }

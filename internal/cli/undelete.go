@@ -10,11 +10,11 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kadm"
 
 	"minikafka/internal/admin"
 	"minikafka/internal/admin/undelete"
 	"minikafka/internal/lib/humanize"
-	"minikafka/internal/lib/logguard"
 )
 
 // undeleteHintTimeout bounds the lookup for the hint after a deletion.
@@ -30,7 +30,6 @@ func topicUndeleteCommand() *cobra.Command {
 Brokers keep a deleted topic for minikafka.deleted.topic.retention.ms, one hour by default, unless they need its disk
 space. This command copies its committed records to a new topic, at their original offsets. The topic is read-only
 until the copy is complete. After an interruption, run the same command again.`,
-		Args: requireArgs("topic", 1, 1),
 		Example: `minikafka topic undelete orders
 minikafka topic undelete orders --as orders-restored --dry-run`,
 	}
@@ -46,11 +45,11 @@ minikafka topic undelete orders --as orders-restored --dry-run`,
 		if o.Restore, err = flags.options(); err != nil {
 			return err
 		}
-		o.Name, o.DryRun, o.OnVerified = args[0], flags.dryRun, s.verificationPrinter()
+		o.Name, o.DryRun, o.OnVerified = args[0], s.DryRun, s.verificationPrinter()
 		source, err := undelete.Prepare(s.ctx, s.client, o)
 		if err == nil {
-			s.printRestoreWarnings(source.Warnings)
-			err = s.runRestore(source, source.Options, flags.dryRun)
+			s.warnAll(source.Warnings)
+			err = s.runRestore(source, source.Options)
 			source.Close(s.ctx, err == nil)
 		}
 		return s.explainUndeleteError(err)
@@ -59,13 +58,10 @@ minikafka topic undelete orders --as orders-restored --dry-run`,
 
 // explainUndeleteError keeps an unreachable broker from replacing a result that already accounts for it.
 func (s *session) explainUndeleteError(err error) error {
-	if errors.Is(err, admin.ErrInvalidArgument) {
-		return &exitError{exitUsage, err}
-	}
 	if err == nil || errors.Is(err, admin.ErrRejected) || errors.Is(err, admin.ErrUnavailable) {
 		s.unreachable.Store(nil)
 	}
-	return err
+	return withExitCode(err, admin.ErrInvalidArgument)
 }
 
 // verificationPrinter returns an undelete.Options.OnVerified that prints the progress at intervals.
@@ -148,10 +144,9 @@ func (s *session) printUndeleteHint(ids map[string]string) {
 	var kept []*undelete.DeletedTopic
 	var lost []string
 	s.lookUpDeletedTopics(func(ctx context.Context) { kept, lost = undelete.ListJustDeleted(ctx, s.client, ids) })
-	_ = s.out.Flush() // Write errors are reported by the final flush.
 	if len(lost) > 0 {
-		_, _ = fmt.Fprintf(s.stderr, "The brokers have not kept the data of %s, so it cannot be undeleted: a disk was "+
-			"full, or the topic is internal or had file.delete.delay.ms=0.\n", strings.Join(lost, ", "))
+		s.printNotice("The brokers have not kept the data of %s, so it cannot be undeleted: a disk was "+
+			"full, or the topic is internal or had file.delete.delay.ms=0.", strings.Join(lost, ", "))
 	}
 	if len(kept) == 0 {
 		return
@@ -166,14 +161,14 @@ func (s *session) printUndeleteHint(ids map[string]string) {
 	case !first.Complete:
 		advice = "some of it is missing or unavailable; see: minikafka topic list --deleted"
 	}
-	_, _ = fmt.Fprintf(s.stderr, "The brokers keep the data until %s, unless they need the space; %s\n",
-		first.ExpiresAt.Local().Format(time.RFC3339), logguard.Escape(advice, ""))
+	s.printNotice("The brokers keep the data until %s, unless they need the space; %s",
+		first.ExpiresAt.Local().Format(time.RFC3339), advice)
 }
 
 // topicDeleteCmd holds the flags of "topic delete".
 type topicDeleteCmd struct {
-	ifExists, immediate, deleted, dryRun bool
-	id                                   string
+	ifExists, immediate, deleted bool
+	id                           string
 }
 
 func topicDeleteCommand() *cobra.Command {
@@ -181,9 +176,8 @@ func topicDeleteCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "delete TOPIC…",
 		Short: "Delete topics; their data can be restored for a time with topic undelete",
-		Args:  requireArgs("topic", 1, -1),
 		Example: `minikafka topic delete orders
-minikafka topic delete orders --immediate
+minikafka topic delete orders --immediate --dry-run
 minikafka topic delete orders --deleted --dry-run`,
 	}
 	f := cmd.Flags()
@@ -192,15 +186,14 @@ minikafka topic delete orders --deleted --dry-run`,
 	f.BoolVar(&c.deleted, "deleted", false,
 		"remove the files of topics that were deleted earlier, and leave any existing topic of that name alone")
 	f.StringVar(&c.id, "id", "", "with --deleted, only the deletion with this topic ID (default: all of that name)")
-	f.BoolVar(&c.dryRun, "dry-run", false, "with --deleted, show what would be removed")
 	withGuards := addForceFlag(cmd, "delete it", forceInternalUsage)
-	return withCompletion(withOutputFlag(cmd, withGuards(c.run)), (*session).topicNames)
+	return withCompletion(withOutputFlag(withDryRun(cmd), withGuards(c.run)), (*session).topicNames)
 }
 
 func (c *topicDeleteCmd) run(s *session, names []string) error {
 	switch {
-	case !c.deleted && (c.id != "" || c.dryRun):
-		return usageError("topic delete: --id and --dry-run apply only to --deleted")
+	case !c.deleted && c.id != "":
+		return usageError("topic delete: --id applies only to --deleted")
 	case c.id != "" && len(names) > 1:
 		return usageError("topic delete: --id selects the deletion of one topic, but %d are named", len(names))
 	case c.deleted:
@@ -221,15 +214,23 @@ func (c *topicDeleteCmd) run(s *session, names []string) error {
 }
 
 // deleteTopics deletes the named topics, and adds the ID of each deleted topic to ids.
-func (c *topicDeleteCmd) deleteTopics(s *session, names []string, ids map[string]string) error {
-	results, err := s.DeleteTopics(s.ctx, names...)
+func (c *topicDeleteCmd) deleteTopics(s *session, names []string, ids map[string]string) (err error) {
+	var results kadm.DeleteTopicResponses
+	if !s.DryRun {
+		results, err = s.DeleteTopics(s.ctx, names...)
+	}
 	if err != nil {
 		return err
 	}
 	return s.applyToEach("Deleted topic %s.\n", names, func(name string) error {
 		t := results[name]
+		if s.DryRun {
+			t.Err = s.CheckTopicDeletion(s.ctx, name)
+		}
 		err := s.suggestIfNotFound(t.Err, "topic", name, s.topicNames)
 		switch {
+		case err == nil && s.DryRun:
+			return s.previewRecordLoss("delete", name)
 		case err == nil:
 			ids[name] = undelete.FormatID(t.ID)
 			return nil
@@ -264,7 +265,7 @@ func (c *topicDeleteCmd) removeDeleted(s *session, names []string) error {
 	}
 	removed, errs := []*undelete.DeletedTopic{}, []error{}
 	for _, name := range names {
-		found, gaps, err := undelete.Remove(s.ctx, s.client, name, c.id, c.dryRun)
+		found, gaps, err := undelete.Remove(s.ctx, s.client, name, c.id, s.DryRun)
 		s.RecordGaps(gaps...)
 		if err == nil && len(found)+len(gaps) == 0 && !c.ifExists {
 			err = exitErrorf(exitNotFound, "no broker has such a deleted topic %q; see minikafka topic list --deleted", name)
@@ -273,7 +274,7 @@ func (c *topicDeleteCmd) removeDeleted(s *session, names []string) error {
 	}
 	return cmp.Or(s.printResult(removed, func() {
 		verb := "Removed"
-		if c.dryRun {
+		if s.DryRun {
 			verb = "Would remove"
 		}
 		for _, t := range removed {

@@ -41,7 +41,8 @@ func TestDeleteAndUndeleteCommands(t *testing.T) {
 		{"consume orders", `"offset":0,.*"value":"tea"`},
 		{"topic delete orders other", `topic list --deleted\n$`},
 		{"topic undelete orders", `(?s)deleted 2 times.*--id=.*--id=.*status 2`},
-		{"topic delete orders --dry-run", `apply only to --deleted\nstatus 2`},
+		{"topic delete orders --dry-run", `does not exist.*\nstatus 4`},
+		{"topic delete orders --id x", `applies only to --deleted\nstatus 2`},
 		{"topic delete orders --immediate", `use --deleted\nstatus 4`},
 		{"topic create orders", "Created"},
 		{"topic delete orders --deleted --dry-run", `^(Would remove .*\n){2}$`},
@@ -105,7 +106,7 @@ func TestCommandsAccountForIncompleteUndelete(t *testing.T) {
 	interrupt("resumed")
 	for _, step := range [][2]string{
 		{"topic list resumed", `restore incomplete\n$`},
-		{"topic purge resumed", `restore is incomplete`},
+		{"topic purge resumed", `Its restore started at .* is not complete`},
 		{"topic delete orders --deleted", `is the source of topic abandoned.*\nstatus 1`},
 		{"topic delete abandoned", `repeat that restore to get all records\n$`},
 		{"topic undelete orders --as resumed", `handled by the first run.\n$`},

@@ -23,7 +23,6 @@ func userListCommand() *cobra.Command {
 	return adminCommand(&cobra.Command{
 		Use:     "list",
 		Short:   "List SCRAM users and their mechanisms",
-		Args:    requireArgs("", 0, 0),
 		Example: "minikafka user list",
 	}, func(s *session, _ []string) error {
 		users, err := s.Users(s.ctx)
@@ -44,7 +43,6 @@ func userCreateCommand() *cobra.Command {
 	return adminCommand(&cobra.Command{
 		Use:     "create USER",
 		Short:   "Create a SCRAM user or change its password, read from standard input",
-		Args:    requireArgs("user", 1, 1),
 		Example: "minikafka user create alice < password.txt",
 	}, func(s *session, args []string) error {
 		if isTerminal(s.in) {
@@ -90,12 +88,11 @@ func (s *session) printSCRAMProperties(user string) {
 }
 
 func userDeleteCommand() *cobra.Command {
-	return withCompletion(adminCommand(&cobra.Command{
+	return withCompletion(adminCommand(withDryRun(&cobra.Command{
 		Use:     "delete USER…",
 		Short:   "Delete the SCRAM credentials of users",
-		Args:    requireArgs("user", 1, -1),
 		Example: "minikafka user delete alice",
-	}, func(s *session, args []string) error {
+	}), func(s *session, args []string) error {
 		return s.applyToEach("Deleted user %s.\n", args, func(name string) error {
 			err := s.DeleteUser(s.ctx, name)
 			switch {
@@ -104,6 +101,7 @@ func userDeleteCommand() *cobra.Command {
 			case err != nil:
 				return fmt.Errorf("failed to delete user %s: %w", name, err)
 			}
+			s.printDryRun("Would delete the SCRAM credentials of user %s.", name)
 			return nil
 		})
 	}), (*session).userNames)

@@ -109,7 +109,7 @@ func (c *clusterClient) produce(ctx context.Context, record *kgo.Record) error {
 		return err
 	}
 	defer producer.Close()
-	return admin.ProduceError(record.Topic, producer.ProduceSync(ctx, record).FirstErr())
+	return c.ProduceError(ctx, record.Topic, producer.ProduceSync(ctx, record).FirstErr())
 }
 
 func nullableBytes(s *string) []byte {

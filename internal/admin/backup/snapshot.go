@@ -137,8 +137,11 @@ func (s *snapshot) selectTopics(ctx context.Context) error {
 	}
 	for _, name := range s.Only {
 		if m.Topics[name] == nil {
-			return admin.Errorf(errors.Join(admin.ErrNotFound, admin.ErrRejected),
-				"topic %q does not exist, or the principal may not describe it; see minikafka topic list", name)
+			cause := "does not exist; see minikafka topic list"
+			if _, err := admin.NewCluster(s.cluster.client).FindTopic(ctx, name); admin.IsAuthorizationError(err) {
+				cause = "is hidden: the principal needs Describe on it"
+			}
+			return admin.Errorf(errors.Join(admin.ErrNotFound, admin.ErrRejected), "topic %q %s", name, cause)
 		} else if s.omissionReason(name) == omittedReserved {
 			return admin.Errorf(admin.ErrRejected, "topic %s is internal and cannot be backed up", name)
 		}

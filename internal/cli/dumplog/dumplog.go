@@ -48,8 +48,9 @@ type dumper struct {
 func Command() *cobra.Command {
 	d := dumper{fs: vfs.OS()}
 	cmd := &cobra.Command{
-		Use:   "dump-log --files FILE[,FILE…]",
-		Short: "Print and verify the files of a log: segments, indexes, snapshots, checkpoints (kafka-dump-log)",
+		Use:     "dump-log --files FILE[,FILE…]",
+		Short:   "Print and verify log segments, indexes and snapshots",
+		Example: "minikafka dump-log --files minikafka-data/orders-0/00000000000000000000.log --print-data-log",
 		Long: `Print and verify the files of a log, as Apache Kafka's kafka-dump-log does.
 
 Files: .log, .index, .timeindex, .txnindex and .snapshot of a partition, leader-epoch-checkpoint and

@@ -51,9 +51,28 @@ func (l *commandLine) newAdminClient() (*adminClient, error) {
 	return l.connect(l.stringFlag("command-config"), l.stringFlag("bootstrap-server"))
 }
 
+// toolAction implements one action of a tool, such as --list.
+type toolAction func(*commandLine, *adminClient) error
+
+// runAction connects and runs the action whose flag is set. It passes the action's error to
+// report, unless that is a usage error.
+func (l *commandLine) runAction(actions map[string]toolAction, report func(error) error) error {
+	return withAdminClient(func(l *commandLine, a *adminClient) (err error) {
+		for name, action := range actions {
+			if l.hasFlag(name) {
+				err = action(l, a)
+			}
+		}
+		if err == nil || errors.As(err, new(*usageError)) {
+			return err
+		}
+		return report(err)
+	})(l)
+}
+
 // withAdminClient wraps a tool action: it checks the required flags, creates an admin client, and
 // closes it afterward.
-func withAdminClient(handler func(*commandLine, *adminClient) error, required ...string) func(*commandLine) error {
+func withAdminClient(handler toolAction, required ...string) func(*commandLine) error {
 	return func(l *commandLine) error {
 		if err := l.requireFlags(required...); err != nil {
 			return err

@@ -2,7 +2,6 @@ package kafkatools
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"regexp"
 	"slices"
@@ -17,10 +16,9 @@ import (
 func ConsumerGroups() *cobra.Command {
 	return newToolCommand("consumer-groups",
 		"This tool helps to list, describe, delete and manage the offsets of consumer groups.", func(f *pflag.FlagSet) {
-			addConnectionFlags(f)
+			addGroupToolFlags(f)
 			f.Bool("list", false, "list groups")
 			f.Bool("describe", false, "show offsets and lag, or --members, or --state")
-			f.Bool("delete", false, "delete groups without members")
 			f.Bool("reset-offsets", false,
 				"reset committed offsets (a dry run without --execute); choose the target with --to-earliest or a similar option")
 			f.Bool("delete-offsets", false, "delete a group's committed offsets for the given topics")
@@ -29,21 +27,25 @@ func ConsumerGroups() *cobra.Command {
 			f.Bool("all-groups", false, "all groups")
 			f.StringArray("topic", nil, "topic, or topic:0,1,2 for specific partitions (repeatable)")
 			f.Bool("all-topics", false, "all topics for which the group has committed offsets")
-			f.Int("timeout", 30000, "ignored; set default.api.timeout.ms instead")
 			f.Bool("members", false, "describe the members")
-			f.Bool("offsets", false, "describe the offsets (default)")
-			f.Bool("verbose", false, "show additional columns")
-			addOptionalArgFlag(
-				f, "state", "show the group state; with --list, optionally filter by comma-separated states",
-			)
 			addOptionalArgFlag(
 				f, "type", "with --list, show the group type and optionally filter by it: classic, consumer",
 			)
-			f.Bool("dry-run", false, "show the new offsets without committing them")
-			f.Bool("execute", false, "commit the new offsets")
-			f.Bool("export", false, "print as CSV")
 			addResetTargetFlags(f)
 		}, runConsumerGroups)
+}
+
+// addGroupToolFlags defines the flags that the tools for consumer, share and streams groups have in common.
+func addGroupToolFlags(f *pflag.FlagSet) {
+	addConnectionFlags(f)
+	f.Bool("delete", false, "delete groups without members")
+	f.Int("timeout", 30000, "ignored; set default.api.timeout.ms instead")
+	f.Bool("offsets", false, "describe the offsets (default)")
+	f.Bool("verbose", false, "show additional columns")
+	addOptionalArgFlag(f, "state", "show the group state; with --list, optionally filter by comma-separated states")
+	f.Bool("dry-run", false, "show the new offsets without committing them")
+	f.Bool("execute", false, "commit the new offsets")
+	f.Bool("export", false, "print as CSV")
 }
 
 func addResetTargetFlags(f *pflag.FlagSet) {
@@ -76,28 +78,16 @@ func runConsumerGroups(l *commandLine) error {
 		l.printf("The regular expression `%s` is valid.\n", l.stringFlag("validate-regex"))
 		return nil
 	}
-	a, err := l.newAdminClient()
-	if err != nil {
-		return err
-	}
-	defer a.close()
-	run := map[string]func(*commandLine, *adminClient) error{
+	return l.runAction(map[string]toolAction{
 		"list":           listGroups,
 		"describe":       describeGroups,
 		"delete":         deleteGroups,
 		"reset-offsets":  resetOffsets,
 		"delete-offsets": deleteOffsets,
-	}
-	for action, handler := range run {
-		if l.hasFlag(action) {
-			err = handler(l, a)
-		}
-	}
-	if usageErr := new(usageError); err == nil || errors.As(err, &usageErr) {
-		return err
-	}
-	l.printf("\nError: Executing consumer group command failed due to %v\n", err)
-	return nil // Kafka's tool also exits with status 0 here.
+	}, func(err error) error {
+		l.printf("\nError: Executing consumer group command failed due to %v\n", err)
+		return nil // Kafka's tool also exits with status 0 here.
+	})
 }
 
 func validateConsumerGroupsFlags(l *commandLine) error {
@@ -265,15 +255,20 @@ func deleteGroups(l *commandLine, a *adminClient) error {
 		}
 	}
 	slices.Sort(deleted)
-	if len(failed) == 0 {
-		l.printf("Deletion of requested consumer groups (%s) was successful.\n", strings.Join(deleted, ", "))
-		return nil
-	}
-	l.printf("\nError: Deletion of some consumer groups failed:\n%s", strings.Join(failed, ""))
-	if len(deleted) > 0 {
-		l.printf("\nThese consumer groups were deleted successfully: %s\n", strings.Join(deleted, ", "))
-	}
+	printGroupDeletions(l, "consumer", deleted, failed)
 	return nil
+}
+
+// printGroupDeletions prints the quoted names of the deleted groups, and the lines about those that failed.
+func printGroupDeletions(l *commandLine, groupType string, deleted, failed []string) {
+	if len(failed) == 0 {
+		l.printf("Deletion of requested %s groups (%s) was successful.\n", groupType, strings.Join(deleted, ", "))
+		return
+	}
+	l.printf("\nError: Deletion of some %s groups failed:\n%s", groupType, strings.Join(failed, ""))
+	if len(deleted) > 0 {
+		l.printf("\nThese %s groups were deleted successfully: %s\n", groupType, strings.Join(deleted, ", "))
+	}
 }
 
 func deleteOffsets(l *commandLine, a *adminClient) error {

@@ -136,8 +136,10 @@ func StorageFeatureCommands() []*cobra.Command {
 	}
 	mapping := offline("version-mapping", "Print the default feature levels of a release", printVersionMapping)
 	mapping.Flags().StringP("release-version", "r", latestMetadataVersion, "Kafka release or metadata version")
+	mapping.Example = "minikafka storage version-mapping --release-version 4.0"
 	dependencies := offline("feature-dependencies", "Print the dependencies of a feature level",
 		printFeatureDependencies)
+	dependencies.Example = "minikafka storage feature-dependencies --feature share.version=1"
 	dependencies.Flags().StringArrayP("feature", "f", nil, "feature=level")
 	_ = dependencies.MarkFlagRequired("feature")
 	return []*cobra.Command{mapping, dependencies}

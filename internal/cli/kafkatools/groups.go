@@ -39,7 +39,7 @@ func Groups() *cobra.Command {
 				return err
 			}
 		}
-		if err := listAllGroups(l); err != nil {
+		if err := withAdminClient(listAllGroups)(l); err != nil {
 			l.printf("Error while executing groups command : %v\n", err)
 			return errAlreadyReported
 		}
@@ -47,12 +47,7 @@ func Groups() *cobra.Command {
 	})
 }
 
-func listAllGroups(l *commandLine) error {
-	a, err := l.newAdminClient()
-	if err != nil {
-		return err
-	}
-	defer a.close()
+func listAllGroups(l *commandLine, a *adminClient) error {
 	resp, err := sendRequest[*kmsg.ListGroupsResponse](a, kmsg.NewPtrListGroupsRequest())
 	if err != nil {
 		return err

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"slices"
 	"strconv"
@@ -51,24 +52,14 @@ func DeleteRecords() *cobra.Command {
 			addConnectionFlags(f)
 			f.String("offset-json-file", "",
 				`delete the records before these offsets: {"partitions":[{"topic":"t","partition":0,"offset":5}],"version":1}`)
-		}, func(l *commandLine) error {
-			if err := l.requireFlags("bootstrap-server", "offset-json-file"); err != nil {
-				return err
-			}
-			list, err := readPartitionFile(l.stringFlag("offset-json-file"))
-			if err != nil {
-				return err
-			}
-			a, err := l.newAdminClient()
-			if err != nil {
-				return err
-			}
-			defer a.close()
-			return deleteRecords(l, a, list)
-		})
+		}, withAdminClient(deleteRecords, "bootstrap-server", "offset-json-file"))
 }
 
-func deleteRecords(l *commandLine, a *adminClient, list partitionFile) error {
+func deleteRecords(l *commandLine, a *adminClient) error {
+	list, err := readPartitionFile(l.stringFlag("offset-json-file"))
+	if err != nil {
+		return err
+	}
 	req := kmsg.NewPtrDeleteRecordsRequest()
 	req.TimeoutMillis = 30000
 	var seen []topicPartition
@@ -113,6 +104,7 @@ func LeaderElection() *cobra.Command {
 		f.Int("partition", 0, "partition ID")
 		f.Bool("all-topic-partitions", false, "all eligible partitions")
 		f.String("path-to-json-file", "", `{"partitions":[{"topic":"t","partition":0}]}`)
+		f.Bool("dry-run", false, "list the partitions that need an election, without holding it")
 	}, electLeaders)
 }
 
@@ -175,6 +167,9 @@ func electLeaders(l *commandLine) error {
 		return err
 	}
 	defer a.close()
+	if l.hasFlag("dry-run") {
+		return previewElections(l, a, req)
+	}
 	resp, err := sendRequest[*kmsg.ElectLeadersResponse](a, req)
 	if err != nil {
 		return err
@@ -183,6 +178,33 @@ func electLeaders(l *commandLine) error {
 		return asJavaException(err)
 	}
 	return printElectionResults(l, kind, resp)
+}
+
+// previewElections prints the partitions of req that need an election. Kafka's tool has no dry run.
+func previewElections(l *commandLine, a *adminClient, req *kmsg.ElectLeadersRequest) error {
+	topics, err := a.topicMetadata()
+	missing := map[topicPartition]bool{}
+	for _, t := range req.Topics {
+		missing[topicPartition{t.Topic, t.Partitions[0]}] = true
+	}
+	for _, t := range topics {
+		for _, p := range t.Partitions {
+			tp := topicPartition{*t.Topic, p.Partition}
+			switch {
+			case req.Topics != nil && !missing[tp]:
+			case req.ElectionType == 0 && p.Leader != p.Replicas[0]:
+				l.printf("Would elect broker %d for %s, if it is in sync\n", p.Replicas[0], tp)
+			case req.ElectionType == 1 && p.Leader < 0:
+				l.printf("Would elect an online replica of %s, and lose the records that it lacks\n", tp)
+			}
+			delete(missing, tp)
+		}
+	}
+	if err == nil && len(missing) > 0 {
+		return fmt.Errorf("unknown partitions: %v", slices.Collect(maps.Keys(missing)))
+	}
+	l.printf("Dry run: no leader was changed.\n")
+	return err
 }
 
 func printElectionResults(l *commandLine, kind string, resp *kmsg.ElectLeadersResponse) error {

@@ -2,7 +2,6 @@ package kafkatools
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -17,10 +16,9 @@ import (
 func ShareGroups() *cobra.Command {
 	return newToolCommand("share-groups",
 		"This tool helps to list, describe, delete and manage the offsets of share groups.", func(f *pflag.FlagSet) {
-			addConnectionFlags(f)
+			addGroupToolFlags(f)
 			f.Bool("list", false, "list share groups")
 			f.Bool("describe", false, "show start offsets and lag, or --members, or --state")
-			f.Bool("delete", false, "delete groups without members")
 			f.Bool("reset-offsets", false,
 				"reset the start offsets of a group without members; needs --dry-run or --execute")
 			f.Bool("delete-offsets", false, "delete a group's state in the given topics")
@@ -28,16 +26,7 @@ func ShareGroups() *cobra.Command {
 			f.Bool("all-groups", false, "all share groups")
 			f.StringArray("topic", nil, "topic, or topic:0,1,2 with --reset-offsets (repeatable)")
 			f.Bool("all-topics", false, "all topics in which the group has state")
-			f.Int("timeout", 30000, "ignored; set default.api.timeout.ms instead")
 			f.Bool("members", false, "describe the members")
-			f.Bool("offsets", false, "describe the offsets (default)")
-			f.Bool("verbose", false, "show additional columns")
-			addOptionalArgFlag(
-				f, "state", "show the group state; with --list, optionally filter by comma-separated states",
-			)
-			f.Bool("dry-run", false, "show the new offsets without applying them")
-			f.Bool("execute", false, "apply the new offsets")
-			f.Bool("export", false, "print as CSV")
 			f.Int64("to-offset", 0, "reset to this offset")
 			f.String("to-datetime", "", "reset to the first offset at or after this time: YYYY-MM-DDThh:mm:ss.sss")
 			f.Bool("to-earliest", false, "reset to the earliest offset")
@@ -51,24 +40,13 @@ func runShareGroups(l *commandLine) error {
 	if err := validateShareGroupsFlags(l); err != nil {
 		return err
 	}
-	a, err := l.newAdminClient()
-	if err != nil {
-		return err
-	}
-	defer a.close()
-	for action, handler := range map[string]func(*commandLine, *adminClient) error{
+	return l.runAction(map[string]toolAction{
 		"list": listShareGroups, "describe": describeShareGroups, "delete": deleteShareGroups,
 		"reset-offsets": resetShareOffsets, "delete-offsets": deleteShareOffsets,
-	} {
-		if l.hasFlag(action) {
-			err = handler(l, a)
-		}
-	}
-	if usageErr := new(usageError); err == nil || errors.As(err, &usageErr) {
-		return err
-	}
-	l.printf("\nError: Executing share group command failed due to %v\n", asJavaException(err))
-	return nil // Kafka's tool also exits with status 0 here.
+	}, func(err error) error {
+		l.printf("\nError: Executing share group command failed due to %v\n", asJavaException(err))
+		return nil // Kafka's tool also exits with status 0 here.
+	})
 }
 
 func validateShareGroupsFlags(l *commandLine) error {
@@ -302,14 +280,7 @@ func deleteShareGroups(l *commandLine, a *adminClient) error {
 			deleted = append(deleted, "'"+name+"'")
 		}
 	}
-	if len(failed) == 0 {
-		l.printf("Deletion of requested share groups (%s) was successful.\n", strings.Join(deleted, ", "))
-		return nil
-	}
-	l.printf("\nError: Deletion of some share groups failed:\n%s", strings.Join(failed, ""))
-	if len(deleted) > 0 {
-		l.printf("\nThese share groups were deleted successfully: %s\n", strings.Join(deleted, ", "))
-	}
+	printGroupDeletions(l, "share", deleted, failed)
 	return nil
 }
 

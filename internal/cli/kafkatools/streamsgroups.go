@@ -2,7 +2,6 @@ package kafkatools
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -21,10 +20,9 @@ type streamsGroup = kmsg.StreamsGroupDescribeResponseGroup
 func StreamsGroups() *cobra.Command {
 	return newToolCommand("streams-groups",
 		"This tool helps to list, describe, delete and manage the offsets of streams groups.", func(f *pflag.FlagSet) {
-			addConnectionFlags(f)
+			addGroupToolFlags(f)
 			f.Bool("list", false, "list streams groups")
 			f.Bool("describe", false, "show the lag, or --members, or --state")
-			f.Bool("delete", false, "delete groups without members")
 			f.Bool("reset-offsets", false, "reset the offsets of a group without members; needs --dry-run or --execute")
 			f.Bool("delete-offsets", false, "delete a group's committed offsets for input topics")
 			f.StringArray("group", nil, "streams group, which is the application.id (repeatable)")
@@ -35,16 +33,7 @@ func StreamsGroups() *cobra.Command {
 				"with --reset-offsets --execute, delete this internal topic of the group (repeatable)")
 			f.Bool("delete-all-internal-topics", false,
 				"with --delete or --reset-offsets --execute, delete the repartition and changelog topics")
-			f.Int("timeout", 30000, "ignored; set default.api.timeout.ms instead")
 			f.Bool("members", false, "describe the members and their tasks")
-			f.Bool("offsets", false, "describe the offsets (default)")
-			f.Bool("verbose", false, "show additional columns")
-			addOptionalArgFlag(
-				f, "state", "show the group state; with --list, optionally filter by comma-separated states",
-			)
-			f.Bool("dry-run", false, "show the new offsets without committing them")
-			f.Bool("execute", false, "commit the new offsets")
-			f.Bool("export", false, "print as CSV")
 			addResetTargetFlags(f)
 		}, runStreamsGroups)
 }
@@ -53,24 +42,13 @@ func runStreamsGroups(l *commandLine) error {
 	if err := validateStreamsGroupsFlags(l); err != nil {
 		return err
 	}
-	a, err := l.newAdminClient()
-	if err != nil {
-		return err
-	}
-	defer a.close()
-	for action, handler := range map[string]func(*commandLine, *adminClient) error{
+	return l.runAction(map[string]toolAction{
 		"list": listStreamsGroups, "describe": describeStreamsGroups, "delete": deleteStreamsGroups,
 		"reset-offsets": resetStreamsOffsets, "delete-offsets": deleteStreamsOffsets,
-	} {
-		if l.hasFlag(action) {
-			err = handler(l, a)
-		}
-	}
-	if usageErr := new(usageError); err == nil || errors.As(err, &usageErr) {
-		return err
-	}
-	l.printf("\nError: Executing streams group command failed due to %v\n", asJavaException(err))
-	return errAlreadyReported
+	}, func(err error) error {
+		l.printf("\nError: Executing streams group command failed due to %v\n", asJavaException(err))
+		return errAlreadyReported
+	})
 }
 
 func validateStreamsGroupsFlags(l *commandLine) error {

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"minikafka/brokertest"
@@ -293,4 +294,21 @@ func TestReassignPartitionsToolExecutesVerifiesAndCancels(t *testing.T) {
 	require.ErrorContains(t, err, "u-0 is being reassigned (replicas 2,1)",
 		"an empty plan would wrongly imply that broker 1 has no replicas")
 	s.mustRun(ReassignPartitions(), "", "$B --cancel --reassignment-json-file "+stuck)
+}
+
+func TestLeaderElectionDryRunListsPartitionsWithoutLeader(t *testing.T) {
+	t.Parallel()
+	cluster := brokertest.StartWithSingleController(t, 2)
+	s := toolRunner{t, cluster.Addrs()[0]}
+	s.mustRun(Topics(), "", "$B --create --topic t --replica-assignment 1,2")
+	cluster.StopNode(2)
+	const dryRun = "$B --election-type unclean --dry-run "
+	require.EventuallyWithT(t, func(c *assert.CollectT) {
+		out, _ := s.execute(LeaderElection(), "", dryRun+"--all-topic-partitions")
+		require.Equal(c, "Would elect an online replica of t-1, and lose the records that it lacks\n"+
+			"Dry run: no leader was changed.\n", out)
+	}, time.Minute, 20*time.Millisecond)
+	require.Equal(t, "Dry run: no leader was changed.\n", s.mustRun(LeaderElection(), "", dryRun+"--topic t --partition 0"))
+	_, err := s.execute(LeaderElection(), "", dryRun+"--topic t --partition 2")
+	require.EqualError(t, err, "unknown partitions: [t-2]")
 }

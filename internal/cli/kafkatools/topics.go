@@ -51,28 +51,13 @@ func runTopics(l *commandLine) error {
 	if err := validateTopicsFlags(l); err != nil {
 		return err
 	}
-	a, err := l.newAdminClient()
-	if err != nil {
-		return err
-	}
-	defer a.close()
-	switch {
-	case l.hasFlag("create"):
-		err = createTopic(l, a)
-	case l.hasFlag("alter"):
-		err = addPartitions(l, a)
-	case l.hasFlag("list"):
-		err = listTopics(l, a)
-	case l.hasFlag("describe"):
-		err = describeTopics(l, a)
-	default:
-		err = deleteTopics(l, a)
-	}
-	if err != nil {
+	return l.runAction(map[string]toolAction{
+		"create": createTopic, "alter": addPartitions, "list": listTopics, "describe": describeTopics,
+		"delete": deleteTopics,
+	}, func(err error) error {
 		l.printf("Error while executing topic command : %v\n", err)
 		return errAlreadyReported
-	}
-	return nil
+	})
 }
 
 func validateTopicsFlags(l *commandLine) error {

@@ -43,8 +43,10 @@ func RootCommand(version string) *cobra.Command {
 func serverCommand(version string) *cobra.Command {
 	s := serverFlags{version: version}
 	cmd := &cobra.Command{
-		Use:   "server",
-		Short: "Run a broker configured by a properties file, KAFKA_* variables and --override (highest precedence)",
+		Use:     "server",
+		Short:   "Run a broker from a server.properties file",
+		Long:    "Run a broker configured by a properties file, KAFKA_* variables and --override (highest precedence).",
+		Example: "minikafka server --config server.properties",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) > 0 {
 				return fmt.Errorf("unexpected argument %q; to load a properties file, run: %s --config FILE",

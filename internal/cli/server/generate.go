@@ -29,8 +29,9 @@ func generateCommand() *cobra.Command {
 	var options deploymentOptions
 	var hosts hostFlags
 	cmd := &cobra.Command{
-		Use:   "generate compose|systemd|properties|k8s|prometheus|alerts|grafana",
-		Short: "Print a deployment or monitoring configuration file",
+		Use:     "generate compose|systemd|properties|k8s|prometheus|alerts|grafana",
+		Short:   "Print a deployment or monitoring configuration file",
+		Example: "minikafka generate compose --nodes 3 > compose.yaml",
 		Long: `Print a deployment file (Docker Compose, systemd unit, server.properties, Kubernetes manifest)
 or a monitoring file (Prometheus configuration, alert rules, Grafana dashboard).`,
 		Args:      cobra.MatchAll(cobra.ExactArgs(1), cobra.OnlyValidArgs),

@@ -19,6 +19,7 @@ import (
 
 	"minikafka/broker/brokertasks"
 	"minikafka/config"
+	"minikafka/internal/cli"
 	"minikafka/internal/spec/health"
 	"minikafka/internal/spec/privatetag"
 	"minikafka/internal/spec/topics"
@@ -35,8 +36,14 @@ func healthCommand() *cobra.Command {
 	var wait time.Duration
 	cmd := &cobra.Command{
 		Use:   "health",
-		Short: "Check whether the locally configured broker is serving requests; exit nonzero if not",
-		Args:  cobra.NoArgs,
+		Short: "Check that the local broker or a cluster is healthy",
+		Long: `Exit with status 0 if the local broker responds. This cheap check is the one for probes.
+
+With --bootstrap-server or another connection flag, report the problems of that whole cluster, as "cluster health"
+does. Outside the container image, MINIKAFKA_BROKERS and the current profile also select a cluster, unless a flag
+such as --config describes the local broker. "minikafka doctor" also looks for risks in the setup.`,
+		Example: "minikafka health --wait 10s\nminikafka health --bootstrap-server other:9092",
+		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := s.inheritContainerConfig(cmd.Flags(), procDir); err != nil {
 				return err
@@ -67,7 +74,7 @@ func healthCommand() *cobra.Command {
 	}
 	s.register(cmd)
 	cmd.Flags().DurationVar(&wait, "wait", 0, "how long to retry until the broker is healthy")
-	return cmd
+	return cli.WithClusterHealth(cmd, runsInImage())
 }
 
 // readHealthConfig resolves only the configs that the health check reads, because a node stays

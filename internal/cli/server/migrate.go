@@ -18,11 +18,12 @@ import (
 func migrateCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "migrate",
-		Short: "Migrate a running cluster from Apache Kafka to Mini Kafka, or back, without stopping clients",
+		Short: "Migrate a running cluster from Apache Kafka, or back",
 	}
-	cmd.AddCommand(
-		kafkatools.MigrateCheck(metadata.CheckControllerFeature), kafkatools.MigratePlan(), migrateControllerCommand(),
-	)
+	check, plan := kafkatools.MigrateCheck(metadata.CheckControllerFeature), kafkatools.MigratePlan()
+	check.Example = "minikafka migrate check --bootstrap-server kafka1:9092"
+	plan.Example = "minikafka migrate plan --bootstrap-server kafka1:9092 --broker-map 1:4,2:5,3:6 > plan.json"
+	cmd.AddCommand(check, plan, migrateControllerCommand())
 	return cmd
 }
 
@@ -33,9 +34,10 @@ func migrateControllerCommand() *cobra.Command {
 	var file string
 	var from []string
 	cmd := &cobra.Command{
-		Use:   "controller --config FILE --from DIR [--from DIR…]",
-		Short: "Format a new Mini Kafka or Apache Kafka controller with the metadata of the stopped old controllers",
-		Args:  cobra.NoArgs,
+		Use:     "controller --config FILE --from DIR [--from DIR…]",
+		Short:   "Format a new Mini Kafka or Apache Kafka controller with the metadata of the stopped old controllers",
+		Example: "minikafka migrate controller --config controller.properties --from old1 --from old2",
+		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			text, err := os.ReadFile(file)
 			if err != nil {

@@ -23,8 +23,9 @@ func recoverQuorumCommand() *cobra.Command {
 	var path, dataDir string
 	var force bool
 	cmd := &cobra.Command{
-		Use:   "recover-quorum --config FILE [--force]",
-		Short: "Rebuild a controller quorum that has permanently lost its majority",
+		Use:     "recover-quorum --config FILE [--force]",
+		Short:   "Rebuild a controller quorum that has permanently lost its majority",
+		Example: "minikafka storage recover-quorum --config server.properties --dry-run",
 		Long: "Make a stopped controller the only voter, so that nodes that have lost their metadata can join it.\n" +
 			"Without --force, the command changes nothing and reports what could be lost.",
 		Args: cobra.NoArgs,
@@ -60,6 +61,8 @@ func recoverQuorumCommand() *cobra.Command {
 	cmd.Flags().StringVar(&dataDir, "data-dir", "",
 		"data directory to use if log.dirs is not set, as passed to the server")
 	cmd.Flags().BoolVar(&force, "force", false, "rewrite the voter set, accepting the reported losses")
+	cmd.Flags().Bool("dry-run", false, "only report what could be lost, which is the default")
+	cmd.MarkFlagsMutuallyExclusive("force", "dry-run")
 	_ = cmd.MarkFlagRequired("config")
 	return cmd
 }

@@ -35,7 +35,7 @@ func secretsCommand() *cobra.Command {
 	var sasl bool
 	cmd := &cobra.Command{
 		Use:   "secrets DIR",
-		Short: "Generate a TLS certificate and SCRAM passwords for a new cluster",
+		Short: "Generate the TLS certificate and passwords of a new cluster",
 		Long: `Generate a TLS certificate, SCRAM passwords and a metrics token in a new directory. An existing directory is never modified.
 The files are readable only by their owner; use chown -R if the broker runs as another user.
 

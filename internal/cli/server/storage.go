@@ -36,9 +36,10 @@ func StorageCommand() *cobra.Command {
 	}
 	cmd.AddCommand(kafkatools.StorageFeatureCommands()...)
 	cmd.AddCommand(formatCommand(), storageInfoCommand(), recoverQuorumCommand(), &cobra.Command{
-		Use:   "random-uuid",
-		Short: "Print a random cluster ID",
-		Args:  cobra.NoArgs,
+		Use:     "random-uuid",
+		Short:   "Print a random cluster ID",
+		Example: "minikafka storage random-uuid",
+		Args:    cobra.NoArgs,
 		Run: func(cmd *cobra.Command, _ []string) {
 			id := protocol.NewUUID()
 			_, _ = fmt.Fprintln(cmd.OutOrStdout(), base64.RawURLEncoding.EncodeToString(id[:]))
@@ -52,7 +53,7 @@ type formatFlags struct {
 	server             serverFlags
 	clusterID          string
 	ignoreFormatted    bool
-	standalone         bool
+	standalone, dryRun bool
 	initialControllers string
 	releaseVersion     string
 }
@@ -60,10 +61,11 @@ type formatFlags struct {
 func formatCommand() *cobra.Command {
 	var f formatFlags
 	cmd := &cobra.Command{
-		Use:   "format --cluster-id ID --config FILE",
-		Short: "Format the log directories of a node",
-		Args:  cobra.NoArgs,
-		RunE:  func(cmd *cobra.Command, _ []string) error { return f.run(cmd) },
+		Use:     "format --cluster-id ID --config FILE",
+		Short:   "Format the log directories of a node",
+		Example: "minikafka storage format --cluster-id 5L6g3nShT-eMCtK--X86sw --config server.properties --dry-run",
+		Args:    cobra.NoArgs,
+		RunE:    func(cmd *cobra.Command, _ []string) error { return f.run(cmd) },
 	}
 	flags := cmd.Flags()
 	flags.StringVarP(&f.server.config, "config", "c", "",
@@ -81,6 +83,7 @@ func formatCommand() *cobra.Command {
 		"Kafka release whose default feature levels to use, such as 4.4")
 	flags.BoolP("no-initial-controllers", "N", false,
 		"join an existing quorum (the default if other controllers are configured)")
+	flags.BoolVar(&f.dryRun, "dry-run", false, "check the arguments and list the directories without formatting them")
 	for _, name := range []string{"config", "cluster-id"} {
 		_ = cmd.MarkFlagRequired(name)
 	}
@@ -121,9 +124,10 @@ func (f *formatFlags) featureLevels(cmd *cobra.Command) (map[string]int16, error
 func storageInfoCommand() *cobra.Command {
 	var s serverFlags
 	cmd := &cobra.Command{
-		Use:   "info --config FILE",
-		Short: "Print the state of a node's log directories",
-		Args:  cobra.NoArgs,
+		Use:     "info --config FILE",
+		Short:   "Print the state of a node's log directories",
+		Example: "minikafka storage info --config server.properties",
+		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			values, err := s.loadStorageConfig(cmd)
 			if err != nil {
@@ -216,6 +220,19 @@ func (f *formatFlags) run(cmd *cobra.Command) error {
 	if err != nil {
 		return err
 	}
+	verb := "Formatting"
+	if f.dryRun { // Formatting a temporary directory makes the same checks.
+		verb = "Would format"
+		dir, err := os.MkdirTemp("", "minikafka-format-")
+		if err != nil {
+			return err
+		}
+		defer func() { _ = os.RemoveAll(dir) }()
+		f.server.overrides = []string{"log.dirs=" + dir, "metadata.log.dir=" + dir}
+		if values, _, err = f.server.readConfig(nil); err != nil {
+			return err
+		}
+	}
 	if err := broker.Format(cmd.Context(), broker.Options{
 		Config:             values,
 		ClusterID:          f.clusterID,
@@ -227,7 +244,7 @@ func (f *formatFlags) run(cmd *cobra.Command) error {
 		return err
 	}
 	for _, dir := range unformatted {
-		_, _ = fmt.Fprintln(cmd.OutOrStdout(), "Formatting", dir)
+		_, _ = fmt.Fprintln(cmd.OutOrStdout(), verb, dir)
 	}
 	return nil
 }

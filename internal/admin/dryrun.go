@@ -1,0 +1,62 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/config"
+	"minikafka/internal/kclient"
+)
+
+// This file repeats the brokers' checks for the dry runs of APIs that have no ValidateOnly field.
+
+// checkOperation returns denied if a broker has reported the authorized operations (KIP-430) and they lack op.
+func checkOperation(authorized []kadm.ACLOperation, op kadm.ACLOperation, denied error) error {
+	if len(authorized) > 0 && !slices.Contains(authorized, op) {
+		return denied
+	}
+	return nil
+}
+
+// CheckAlterCluster returns an error unless the principal has Alter on the cluster.
+func (c *Cluster) CheckAlterCluster(ctx context.Context) error {
+	req := kmsg.NewPtrDescribeClusterRequest()
+	req.IncludeClusterAuthorizedOperations = true
+	resp, err := kclient.Send(ctx, c.raw, req)
+	if err != nil {
+		return err
+	}
+	authorized := kadm.DecodeACLOperations(resp.ClusterAuthorizedOperations)
+	return checkOperation(authorized, kadm.OpAlter, kerr.ClusterAuthorizationFailed)
+}
+
+// checkDeleteOnTopic returns an error unless the topic exists and the principal has Delete on it.
+func (c *Cluster) checkDeleteOnTopic(ctx context.Context, topic string) error {
+	t, err := c.FindTopic(kadm.WithAuthorizedOps(ctx), topic)
+	return cmp.Or(err, checkOperation(t.AuthorizedOperations, kadm.OpDelete, kerr.TopicAuthorizationFailed))
+}
+
+// CheckTopicDeletion returns the error with which DeleteTopic would fail.
+func (c *Cluster) CheckTopicDeletion(ctx context.Context, topic string) error {
+	configs, _ := c.anyBrokerConfigs(ctx) // A deletion does not need the ACL to describe them.
+	if configValue(configs, config.DeleteTopicEnable.Name()) == "false" {
+		return kerr.TopicDeletionDisabled
+	}
+	return cmp.Or(c.GuardRecords(ctx, topic), c.checkDeleteOnTopic(ctx, topic))
+}
+
+// checkGroupDeletion returns the error with which DeleteGroups would fail. It checks the ACLs only
+// for a classic group.
+func (c *Cluster) checkGroupDeletion(ctx context.Context, name string) error {
+	g, err := c.Group(ctx, name)
+	if err == nil && len(g.Members) > 0 {
+		err = kerr.NonEmptyGroup
+	}
+	classic, _ := c.DescribeGroups(ctx, name) // It fails for other group types.
+	return cmp.Or(checkOperation(classic[name].AuthorizedOperations, kadm.OpDelete, kerr.GroupAuthorizationFailed), err)
+}
