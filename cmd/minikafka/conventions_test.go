@@ -53,6 +53,10 @@ func TestRootHelpStartsWithExamplesAndEverydayCommands(t *testing.T) {
 }
 
 func TestEveryExampleParses(t *testing.T) {
+	t.Chdir(t.TempDir())
+	for _, program := range []string{"job", "scheduler"} { // lock run looks for its command.
+		require.NoError(t, os.WriteFile(program, nil, 0o700))
+	}
 	invocation := regexp.MustCompile(`(?:^|[|&] )minikafka\b((?: (?:'[^']*'|[^\s|&<>]+))*)`)
 	for _, c := range actions() {
 		isShown := false
@@ -146,8 +150,8 @@ func TestFormatDryRunChecksArgumentsAndWritesNothing(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, "Would format data\n", out)
 	require.NoDirExists(t, "data")
-	_, err = runCommandLine(t, format+" --initial-controllers nonsense --dry-run")
-	require.ErrorContains(t, err, "nonsense")
+	_, err = runCommandLine(t, format+" --initial-controllers 1@localhost:9093:5L6g3nShT-eMCtK--X86sw --dry-run")
+	require.ErrorContains(t, err, "controller.listener.names")
 	_, err = runCommandLine(t, format)
 	require.NoError(t, err)
 	require.FileExists(t, filepath.Join("data", "meta.properties"))

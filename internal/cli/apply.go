@@ -91,8 +91,7 @@ func (f *stateFlags) sources(s *session, args []string) (*apply.Sources, error) 
 func diffCommand() *cobra.Command {
 	var f stateFlags
 	cmd := &cobra.Command{
-		Use: "diff -f SOURCE…", Args: cobra.ArbitraryArgs,
-		Short:   "Compare the cluster with a state file; exit 5 if it differs",
+		Use: "diff -f SOURCE…", Short: "Compare the cluster with a state file; exit 5 if it differs",
 		Example: "minikafka diff -f cluster.yaml\nminikafka diff -f state/ --prune -o json",
 	}
 	f.register(addRegistryFlag(cmd).Flags())
@@ -154,7 +153,7 @@ func applyCommand() *cobra.Command {
 	var interval time.Duration
 	var throttle, principal string
 	cmd := &cobra.Command{
-		Use: "apply -f SOURCE…", Args: cobra.ArbitraryArgs, Short: "Make the cluster match a state file",
+		Use: "apply -f SOURCE…", Short: "Make the cluster match a state file",
 		Long: "Make the cluster match a state file. Nothing is changed unless the whole file is valid. " +
 			"The command waits for replication factor changes, and exits with status 5 if it had to defer a change.",
 		Example: "minikafka apply -f cluster.yaml\nminikafka apply -f state/ --prune --allow-data-loss\n" +

@@ -227,15 +227,16 @@ func suggestNames(name string, names []string) []string {
 }
 
 // checkArgsAgainstUse validates the number of positional arguments against the placeholders that precede the
-// flags in cmd.Use. A placeholder in brackets is optional, and one with … can be repeated.
+// flags and parentheses in cmd.Use. A placeholder in brackets is optional, and … allows more arguments.
 func checkArgsAgainstUse(cmd *cobra.Command, args []string) error {
 	example, _, _ := strings.Cut(cmd.Example, "\n")
-	positional, _, _ := strings.Cut(strings.ReplaceAll(cmd.Use, " (", " "), " -")
+	positional, _, _ := strings.Cut(strings.ReplaceAll(cmd.Use, " (", " -"), " -")
 	placeholders := strings.Fields(positional)[1:]
 	switch given, listed := len(args), len(placeholders); {
 	case given < listed && !strings.HasSuffix(placeholders[given], "]"):
-		return usageError("%s: missing %s. Example: %s", cmd.CommandPath(), strings.Trim(placeholders[given], "…"), example)
-	case given > listed && !strings.Contains(positional, "…"):
+		missing := strings.ToLower(strings.Trim(placeholders[given], "…"))
+		return usageError("%s: missing %s. Example: %s", cmd.CommandPath(), missing, example)
+	case given > listed && !strings.Contains(cmd.Use, "…"):
 		return usageError("%s: unexpected argument %q. Example: %s", cmd.CommandPath(), args[listed], example)
 	}
 	return nil

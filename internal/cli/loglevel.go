@@ -72,19 +72,16 @@ func logLevelUnsetCommand() *cobra.Command {
 }
 
 func (s *session) changeLogLevels(brokers []int32, change admin.ConfigChange) error {
-	changed, errs := []int32{}, []error{}
+	changed, errs, message := []int32{}, []error{}, ""
 	for _, id := range brokers {
 		if err := s.ChangeLogLevels(s.ctx, id, change); err != nil {
 			errs = append(errs, fmt.Errorf("failed to change log levels on broker %d: %w", id, err))
 		} else {
 			changed = append(changed, id)
+			message += fmt.Sprintf("Changed %s on broker %d.\n", strings.Join(change.Names(), ", "), id)
 		}
 	}
-	return errors.Join(append(errs, s.printResult(changed, func() {
-		for _, id := range changed {
-			s.printf("Changed %s on broker %d.\n", strings.Join(change.Names(), ", "), id)
-		}
-	}))...)
+	return errors.Join(append(errs, s.printChange(changed, message))...)
 }
 
 // withBrokerSelection adds the --broker flag to cmd and calls run with the selected brokers.

@@ -316,13 +316,9 @@ func mirrorDeleteCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return s.printResult(result, func() {
-			if kept := pluralize(len(result.Topics), "topic"); s.DryRun {
-				s.printf("Dry run: deleting mirror %s would keep %s, but not the cut offsets that a failback needs.\n",
-					result.Name, kept)
-			} else {
-				s.printf("Deleted mirror %s and kept %s.\n", result.Name, kept)
-			}
-		})
+		kept := pluralize(len(result.Topics), "topic")
+		s.printDryRun("Dry run: deleting mirror %s would keep %s, but not the cut offsets that a failback needs.",
+			result.Name, kept)
+		return s.printChange(result, fmt.Sprintf("Deleted mirror %s and kept %s.\n", result.Name, kept))
 	})
 }

@@ -6,10 +6,9 @@ import (
 	"minikafka/internal/admin/mirror"
 )
 
-// addSwitchFlags adds --wait, and returns the value of --dry-run.
-func addSwitchFlags(cmd *cobra.Command) *bool {
+// addWaitFlag adds --wait, which withMirrorAdmin reads.
+func addWaitFlag(cmd *cobra.Command) {
 	cmd.Flags().Duration("wait", defaultMirrorWait, "maximum duration; after it, the command exits with status 5")
-	return cmd.Flags().Bool("dry-run", false, "show the result without changing anything")
 }
 
 func mirrorVerifyCommand() *cobra.Command {
@@ -21,7 +20,7 @@ func mirrorVerifyCommand() *cobra.Command {
 	topics := addTopicsFlag(cmd)
 	sourceConfig := addSourceConfigFlag(cmd)
 	checksums := cmd.Flags().Bool("checksums", false, "also read both clusters in full and compare every record batch")
-	cmd.Flags().Duration("wait", defaultMirrorWait, "maximum duration; after it, the command exits with status 5")
+	addWaitFlag(cmd)
 	return withMirrorAdmin(cmd, func(s *session, a *mirror.Admin, args []string) (err error) {
 		opts := mirror.VerifyOptions{Topics: *topics, Checksums: *checksums}
 		if opts.SourceSecret, err = readMirrorSecret("source-config", *sourceConfig); err != nil {
@@ -54,7 +53,7 @@ func promoteCommand() *cobra.Command {
 		"end offsets are unchanged for 10 seconds."
 	topics := addTopicsFlag(cmd)
 	sourceConfig := addSourceConfigFlag(cmd)
-	dryRun := addSwitchFlags(cmd)
+	addWaitFlag(withDryRun(cmd))
 	reverse := cmd.Flags().Bool("reverse", false, "make the old source mirror this cluster afterwards")
 	reverseConfig := cmd.Flags().String("reverse-config", "",
 		"client properties file with which the old source connects to this cluster")
@@ -65,7 +64,7 @@ func promoteCommand() *cobra.Command {
 		if *reverseConfig != "" && !*reverse {
 			return usageError("--reverse-config needs --reverse")
 		}
-		opts := mirror.PromoteOptions{Topics: *topics, Reverse: *reverse, Force: *force, DryRun: *dryRun}
+		opts := mirror.PromoteOptions{Topics: *topics, Reverse: *reverse, Force: *force, DryRun: s.DryRun}
 		if *reverseFrom != "" {
 			if opts.ReverseServers, err = parseFromFlag(*reverseFrom); err != nil || !*reverse {
 				return usageError("invalid --reverse-from %s: must be host:port[,host:port…], with --reverse",
@@ -94,14 +93,14 @@ func failoverCommand() *cobra.Command {
 		"minikafka mirror failback can save them. The source is neither contacted nor fenced.\n\n" +
 		"A group that has read further in the copies is moved back to its last known offsets in the source."
 	topics := addTopicsFlag(cmd)
-	dryRun := addSwitchFlags(cmd)
+	addWaitFlag(withDryRun(cmd))
 	force := cmd.Flags().Bool("force", false,
 		"continue if a group cannot be moved back or a topic is incomplete; groups may then skip records")
 	allowIncomplete := cmd.Flags().Bool("allow-incomplete-topics", false,
 		"continue if a topic is in its initial copy or has none; groups that write to it may then skip input")
 	return withMirrorAdmin(cmd, func(s *session, a *mirror.Admin, args []string) error {
 		opts := mirror.FailoverOptions{
-			Topics: *topics, Force: *force, AllowIncompleteTopics: *allowIncomplete, DryRun: *dryRun,
+			Topics: *topics, Force: *force, AllowIncompleteTopics: *allowIncomplete, DryRun: s.DryRun,
 		}
 		result, err := a.Failover(s.ctx, args[0], opts)
 		if err != nil {
@@ -112,20 +111,20 @@ func failoverCommand() *cobra.Command {
 }
 
 // addRejoinFlags adds the flags that failback and resync share, and returns their parser.
-func addRejoinFlags(cmd *cobra.Command) func() (mirror.RejoinOptions, error) {
+func addRejoinFlags(cmd *cobra.Command) func(*session) (mirror.RejoinOptions, error) {
 	topics := addTopicsFlag(cmd)
 	sourceConfig := addSourceConfigFlag(cmd)
-	dryRun := addSwitchFlags(cmd)
+	addWaitFlag(withDryRun(cmd))
 	save := cmd.Flags().String("save", "",
 		"directory for the diverged records, in the format of minikafka produce --json")
 	discard := cmd.Flags().Bool("discard", false, "delete the diverged records without saving them")
-	return func() (opts mirror.RejoinOptions, err error) {
-		if *save != "" && *discard || *save == "" && !*discard && !*dryRun {
+	return func(s *session) (opts mirror.RejoinOptions, err error) {
+		if *save != "" && *discard || *save == "" && !*discard && !s.DryRun {
 			return opts, usageError(
 				"%s removes the records that the source lacks: set either --save DIR or --discard, or count them with --dry-run",
 				cmd.CommandPath())
 		}
-		opts = mirror.RejoinOptions{Topics: *topics, SaveDir: *save, Discard: *discard, DryRun: *dryRun}
+		opts = mirror.RejoinOptions{Topics: *topics, SaveDir: *save, Discard: *discard, DryRun: s.DryRun}
 		opts.SourceSecret, err = readMirrorSecret("source-config", *sourceConfig)
 		return opts, err
 	}
@@ -146,7 +145,7 @@ func failbackCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		opts, err := parse()
+		opts, err := parse(s)
 		if err != nil {
 			return err
 		}
@@ -167,7 +166,7 @@ func resyncCommand() *cobra.Command {
 	parse := addRejoinFlags(cmd)
 	cmd.Flag("topic").Usage = "local name of a topic of the mirror (required; repeatable)"
 	return withMirrorAdmin(cmd, func(s *session, a *mirror.Admin, args []string) error {
-		opts, err := parse()
+		opts, err := parse(s)
 		if err != nil {
 			return err
 		}
@@ -191,21 +190,16 @@ func unfreezeCommand() *cobra.Command {
 		Example: "minikafka mirror unfreeze --topic orders",
 	}
 	topics := cmd.Flags().StringSlice("topic", nil, "name of a frozen topic (required; repeatable)")
-	dryRun := cmd.Flags().Bool("dry-run", false, "count the frozen topics without changing them")
-	return withMirrorAdmin(cmd, func(s *session, a *mirror.Admin, _ []string) error {
+	return withMirrorAdmin(withDryRun(cmd), func(s *session, a *mirror.Admin, _ []string) error {
 		if len(*topics) == 0 {
 			return usageError("%s: --topic is required. Example: %s", cmd.CommandPath(), cmd.Example)
 		}
-		result, err := a.Unfreeze(s.ctx, *topics, *dryRun)
+		result, err := a.Unfreeze(s.ctx, *topics, s.DryRun)
 		if err != nil {
 			return err
 		}
-		return s.printResult(result, func() {
-			if n := pluralize(len(result.Topics), "topic"); *dryRun {
-				s.printf("Dry run: %s would be unfrozen.\n", n)
-			} else {
-				s.printf("Unfroze %s.\n", n)
-			}
-		})
+		count := pluralize(len(result.Topics), "topic")
+		s.printDryRun("Dry run: %s would be unfrozen.", count)
+		return s.printChange(result, "Unfroze "+count+".\n")
 	})
 }

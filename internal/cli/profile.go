@@ -264,9 +264,7 @@ func profileUseCommand() *cobra.Command {
 				_, _ = fmt.Fprintf(s.stderr, "warning: %s is set and overrides the current profile\n", variable)
 			}
 		}
-		return s.printResult(map[string]string{"name": name}, func() {
-			s.printf("Current profile: %s.\n", cmp.Or(name, "none"))
-		})
+		return s.printChange(map[string]string{"name": name}, "Current profile: "+cmp.Or(name, "none")+".\n")
 	})
 }
 

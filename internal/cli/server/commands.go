@@ -30,7 +30,7 @@ func RootCommand(version string) *cobra.Command {
 	}, version)
 	dev := withDevMode(&cobra.Command{
 		Use:     "dev",
-		Short:   "Run a development broker or cluster; the same as minikafka without a command",
+		Short:   "Run a development broker or cluster (the default command)",
 		Long:    "Like minikafka without a command, " + devModeHelp,
 		Example: "minikafka dev --topic orders:3 --schema-registry\nminikafka dev --nodes 3 --data-dir cluster",
 		Args:    cobra.NoArgs,

@@ -38,8 +38,10 @@ const containerClusterID = "5L6g3nShT-eMCtK--X86sw"
 func containerCommand(version string) *cobra.Command {
 	s := serverFlags{version: version}
 	cmd := &cobra.Command{
-		Use:   "container [VARIABLE=VALUE…]",
-		Short: "Run a broker in a container, configured by a mounted server.properties, KAFKA_* variables and arguments (highest precedence)",
+		Use:     "container [VARIABLE=VALUE…]",
+		Short:   "Run a broker in a container",
+		Example: "minikafka container KAFKA_NUM_PARTITIONS=3",
+		Long:    "Run a broker in a container, configured by a mounted server.properties, KAFKA_* variables and arguments (highest precedence).",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			for _, a := range args {
 				if !strings.Contains(a, "=") {
