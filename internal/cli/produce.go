@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -141,6 +142,7 @@ func (p *produceCmd) run(s *session, topic string, values []string) error {
 	defer client.Close()
 	var firstErr atomic.Pointer[error]
 	var delivered atomic.Int64
+	var promises sync.WaitGroup
 	parent := s.ctx
 	defer p.failOnStall(s, topic, client, &delivered, &firstErr)()
 	sent := 0
@@ -155,7 +157,9 @@ func (p *produceCmd) run(s *session, topic string, values []string) error {
 			return fmt.Errorf("record %d: %w", number, err)
 		}
 		r.Topic = topic
+		promises.Add(1)
 		client.Produce(s.ctx, r, func(_ *kgo.Record, err error) {
+			defer promises.Done()
 			if err != nil && firstErr.Load() == nil { // ProduceError sends requests.
 				err = fmt.Errorf("failed to produce record %d (%s) to topic %s: %w",
 					number, humanize.Bytes(int64(len(line))), topic, s.ProduceError(parent, topic, err))
@@ -178,6 +182,9 @@ func (p *produceCmd) run(s *session, topic string, values []string) error {
 	flushErr := s.withTimeout(2*s.props.Millis("delivery.timeout.ms", defaultDeliveryTimeout), func() error {
 		return client.Flush(s.ctx)
 	})
+	if flushErr == nil {
+		promises.Wait() // Flush does not wait for a record that was too large to be buffered.
+	}
 	if failed := firstErr.Load(); failed != nil {
 		err = *failed
 	}
