@@ -59,7 +59,8 @@ func commandMarkdown(c *cobra.Command) string {
 	var b strings.Builder
 	description := cmp.Or(strings.TrimSpace(c.Long), strings.TrimSuffix(c.Short, ".")+".")
 	// A paragraph with aligned columns needs a fixed-width font.
-	description = regexp.MustCompile(`(?m)(^\S+  +\S.*\n?)+`).ReplaceAllStringFunc(description, func(columns string) string {
+	aligned := regexp.MustCompile(`(?m)(^\S+  +\S.*\n?)+`)
+	description = aligned.ReplaceAllStringFunc(description, func(columns string) string {
 		return "```\n" + strings.TrimSpace(columns) + "\n```"
 	})
 	fmt.Fprintf(&b, "\n## %s\n\n%s\n", c.CommandPath(), description)

@@ -126,13 +126,18 @@ sed s/int/long/ order.avsc | minikafka schema register orders-value -`,
 		prepare: beginTransaction,
 		script:  "minikafka topic delete __transaction_state --force",
 	},
-	{pattern: `^minikafka storage info`, script: "minikafka storage format -t 5L6g3nShT-eMCtK--X86sw -c server.properties"},
+	{pattern: `^minikafka storage info`, script: "minikafka storage format -t example -c server.properties"},
+	{
+		pattern: `^minikafka health --wait`,
+		script:  "export KAFKA_LISTENERS=PLAINTEXT://$MINIKAFKA_BROKERS; unset MINIKAFKA_BROKERS",
+	},
 	{pattern: `^minikafka user delete`, script: "minikafka user create alice <password.txt"},
 }
 
 // parsedOnly matches the examples that TestHelpExamplesRun omits, because they listen on the default ports or need
 // a stopped node's files or an Apache Kafka cluster. TestEveryExampleParses covers them.
-var parsedOnly = regexp.MustCompile(`^minikafka($| -| (dev|server|container|dump-log|migrate|storage recover-quorum)\b)`)
+var parsedOnly = regexp.MustCompile(
+	`^minikafka($| -| (dev|server|container|dump-log|migrate|storage recover-quorum)\b)`)
 
 // exampleValues replaces the values in examples that depend on the reader's environment, and those
 // that would make the test slow.

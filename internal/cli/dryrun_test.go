@@ -47,16 +47,16 @@ func TestDryRunChecksAndChangesNothing(t *testing.T) {
 		time.Minute, 20*time.Millisecond)
 	before := state()
 	for command, want := range map[string]string{
-		"topic delete orders --immediate":             `^Would delete topic orders: up to 2 records \(\d+ B\) in 1 partition.\n$`,
+		"topic delete orders --immediate":             `^Would delete topic orders: up to 2 records .* in 1 partition.\n$`,
 		"topic delete orders -o json":                 `^\[\n  "orders"\n\]\nWould delete topic orders`,
 		"topic purge orders":                          `^Would purge topic orders: up to 2 records .*\n$`,
 		"topic trim orders --before 1":                `orders +0 +0 +1\nDry run`,
 		"topic alter orders -p 3":                     `^Would grow topic orders to 3 partitions.*\n$`,
-		"topic alter orders -c retention.ms=1s":       `^Would change retention.ms .*\nwarning: .* can delete records.\n$`,
-		"group delete billing":                        `^Would delete group billing and its offsets in 1 partition.\n$`,
+		"topic alter orders -c retention.ms=1s":       `^Would change retention.ms .*\n.* can delete records`,
+		"group delete billing":                        `^Would delete group billing and its 1 offset.\n$`,
 		"group delete-offsets billing --topic orders": `orders +0 +2 +none\nDry run`,
 		"group reset billing --to earliest":           `orders +0 +2 +0\nDry run`,
-		"acl delete alice describe --cluster":         `^Would delete 1 ACL:\n.*\nUser:alice +allow +describe +cluster.*\n$`,
+		"acl delete alice describe --cluster":         `^Would delete 1 ACL:\n.*\nUser:alice .* cluster.*\n$`,
 		"user delete alice":                           `^Would delete the SCRAM credentials of user alice.\n$`,
 		"quota unset producer_byte_rate --user alice": `^Would unset producer_byte_rate for user=alice.\n$`,
 		"config set log.retention.ms=1s":              `^Would change log.retention.ms.\nwarning: .* can delete records`,

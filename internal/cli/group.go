@@ -250,7 +250,7 @@ func groupDeleteCommand() *cobra.Command {
 				if err != nil {
 					return err
 				}
-				s.printDryRun("Would delete group %s and its offsets in %s.", name, pluralize(len(g.Offsets), "partition"))
+				s.printDryRun("Would delete group %s and its %s.", name, pluralize(len(g.Offsets), "offset"))
 			}
 			return s.suggestIfNotFound(err, "group", name, s.groupNames)
 		})

@@ -32,7 +32,7 @@ func TestHabitsNameEquivalentCommand(t *testing.T) {
 		"-b h -t a -P -K :":                                "produce a -b h -K :",
 		"-b h -t a":                                        "consume a -b h --follow",
 		"-C -b h -t a -o beginning -e -q":                  "consume a -b h --offset beginning",
-		"-b h -C -t a -o -5 -c 1 -f '%k -t %s'":            "consume a -b h --offset -5 --count 1 -f '%k -t %s' --follow",
+		"-b h -C -t a -o -5 -c 1 -f '%k -t'":               "consume a -b h --offset -5 --count 1 -f '%k -t' --follow",
 		"-C -t a -K: -e":                                   `consume a --format '%k:%s\n'`,
 		"-b h -G g a b":                                    "consume -b h a b --group g --follow",
 		"-L -b h":                                          "cluster info -b h",
@@ -57,7 +57,8 @@ func TestHabitsNameEquivalentCommand(t *testing.T) {
 		"registry compatibility-level set s --level FULL":  "schema config s --compatibility FULL",
 		"registry schema check-compatibility s --schema f": "schema check s f",
 	} {
-		require.Contains(t, s.run("", splitWords(typed)...), "\nThe equivalent command is: minikafka "+want+"\nstatus 2\n")
+		output := s.run("", splitWords(typed)...)
+		require.Contains(t, output, "\nThe equivalent command is: minikafka "+want+"\nstatus 2\n")
 		if want == "health" { // Package server defines it.
 			continue
 		}

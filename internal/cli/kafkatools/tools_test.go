@@ -308,7 +308,8 @@ func TestLeaderElectionDryRunListsPartitionsWithoutLeader(t *testing.T) {
 		require.Equal(c, "Would elect an online replica of t-1, and lose the records that it lacks\n"+
 			"Dry run: no leader was changed.\n", out)
 	}, time.Minute, 20*time.Millisecond)
-	require.Equal(t, "Dry run: no leader was changed.\n", s.mustRun(LeaderElection(), "", dryRun+"--topic t --partition 0"))
+	require.Equal(t, "Dry run: no leader was changed.\n",
+		s.mustRun(LeaderElection(), "", dryRun+"--topic t --partition 0"))
 	_, err := s.execute(LeaderElection(), "", dryRun+"--topic t --partition 2")
 	require.EqualError(t, err, "unknown partitions: [t-2]")
 }

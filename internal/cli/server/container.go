@@ -41,7 +41,7 @@ func containerCommand(version string) *cobra.Command {
 		Use:     "container [VARIABLE=VALUE…]",
 		Short:   "Run a broker in a container",
 		Example: "minikafka container KAFKA_NUM_PARTITIONS=3",
-		Long:    "Run a broker in a container, configured by a mounted server.properties, KAFKA_* variables and arguments (highest precedence).",
+		Long:    "Run a broker configured by a mounted server.properties, KAFKA_* variables and arguments, in rising precedence.",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			for _, a := range args {
 				if !strings.Contains(a, "=") {

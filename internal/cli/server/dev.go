@@ -46,7 +46,7 @@ func withDevMode(cmd *cobra.Command, version string) *cobra.Command {
 		defaultConsoleAddress + ", or another port if that is busy); further nodes add 100"
 	own := pflag.NewFlagSet("", pflag.ContinueOnError)
 	own.IntVar(&s.nodes, "nodes", 0, "number of nodes; three survive the loss of one (default: as in --data-dir, or 1)")
-	own.StringArrayVar(&s.topics, "topic", nil, "create a topic unless it exists, as NAME[:PARTITIONS] (repeatable)")
+	own.StringArrayVar(&s.topics, "topic", nil, "create a missing topic, as NAME or NAME:PARTITIONS (repeatable)")
 	own.StringArrayVar(&s.logins, "user", nil, "add a user, as NAME:PASSWORD, and make all clients log in (repeatable)")
 	own.BoolVar(&s.registry, "schema-registry", false, "serve the schema registry on the host of --listen")
 	own.IntVar(&s.registryPort, "schema-registry-port", defaultRegistryPort,
