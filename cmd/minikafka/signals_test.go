@@ -25,7 +25,7 @@ func TestServerFollowsProcessConventions(t *testing.T) {
 	start := func(t *testing.T, prefix string) (cmd *exec.Cmd, addr, dir string) {
 		addr, dir = testport.Addr(t), t.TempDir()
 		cmd = exec.CommandContext(t.Context(), "sh", "-c", prefix+`exec "$0" "$@"`,
-			binary, "--data-dir", dir, "--listen", addr, "--http", "none")
+			binary, "--data-dir", dir, "--listen", addr, "--http", "none", "--log-level", "info")
 		output, input, err := os.Pipe()
 		require.NoError(t, err)
 		cmd.Stdout, cmd.Stderr = input, input

@@ -155,6 +155,12 @@ func TestLogReportsOfflinePartitionUnlessLastBrokerStopsCleanly(t *testing.T) {
 	newTestLog(t, 1).expect(crash, "broker fenced", `WARN msg="partition is offline`, "ISR shrank")
 }
 
+func TestLogDoesNotWarnWhenOnlyBrokerRestartsAfterCrash(t *testing.T) {
+	restart := append([]metadata.Record{&metadata.RegisterBrokerRecord{BrokerID: 1, BrokerEpoch: 9, Fenced: true}},
+		change(metadata.PartitionChangeRecord{Leader: new(int32(-1))})...)
+	newTestLog(t, 1).expect(restart, "broker registered", `INFO msg="partition is offline`)
+}
+
 func TestLogSummarizesFailover(t *testing.T) {
 	l := newTestLog(t, 1000)
 	records := []metadata.Record{&metadata.FenceBrokerRecord{ID: 1, Epoch: 5}}

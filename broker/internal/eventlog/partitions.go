@@ -110,7 +110,7 @@ func (c *partitionChanges) leaderEvent(before, after *metadata.Partition) partit
 		return partitionEvent{}
 	case after.Leader == metadata.NoLeader:
 		event.message = "partition is offline: no replica is eligible to lead"
-		if !c.isShuttingDown(before.Leader) {
+		if !c.isShuttingDown(before.Leader) && !c.isOnlyBrokerRestarting(before.Leader) {
 			event.level = slog.LevelWarn
 		}
 	}
@@ -122,6 +122,13 @@ func (c *partitionChanges) leaderEvent(before, after *metadata.Partition) partit
 func (c *partitionChanges) isShuttingDown(id int32) bool {
 	before, after := c.previous.Broker(id), c.image.Broker(id)
 	return before != nil && before.InControlledShutdown || after != nil && after.InControlledShutdown
+}
+
+// isOnlyBrokerRestarting reports whether the cluster's only broker has registered again, which after a crash ends
+// its previous leaderships.
+func (c *partitionChanges) isOnlyBrokerRestarting(id int32) bool {
+	before, after := c.previous.Broker(id), c.image.Broker(id)
+	return c.image.BrokerCount() == 1 && before != nil && after != nil && before.Epoch != after.Epoch
 }
 
 func formatLeader(id int32) string {

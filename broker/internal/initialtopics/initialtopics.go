@@ -109,7 +109,10 @@ func (c Creator) create(ctx context.Context, topics []Topic) map[string]error {
 	defer cancel()
 	req := kmsg.NewPtrCreateTopicsRequest()
 	req.Version, req.TimeoutMillis = 7, int32(createTopicsTimeout.Milliseconds())
-	for _, t := range topics {
+	for i, t := range topics {
+		if slices.ContainsFunc(topics[:i], func(earlier Topic) bool { return earlier.Name == t.Name }) {
+			continue // The controller would reject the whole request.
+		}
 		entry := kmsg.NewCreateTopicsRequestTopic()
 		entry.Topic = t.Name
 		entry.NumPartitions = t.Partitions

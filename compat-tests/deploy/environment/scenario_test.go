@@ -51,6 +51,7 @@ type host struct {
 func newHost(t *testing.T) *host {
 	h := &host{t: t, workDir: t.TempDir(), stopSignal: syscall.SIGTERM}
 	h.dataDir = filepath.Join(h.workDir, "minikafka-data")
+	h.flags = []string{"--log-level", "info"}
 	// The short delays save time; they select no other code path.
 	h.override("group.initial.rebalance.delay.ms=0", "log.segment.delete.delay.ms=100", "log.cleaner.backoff.ms=100")
 	// Other tests can delay an fsync on the shared disk, and a stalled directory is logged as an error.

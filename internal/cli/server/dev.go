@@ -107,7 +107,7 @@ func (s *devFlags) readBaseConfig() (*config.Values, error) {
 	v, warnings, err := base.readConfig(nil, append(perNodeConfigs(),
 		"listeners", "advertised.listeners", protocolMapConfig, "controller.quorum.voters", "zookeeper.connect",
 		"controller.quorum.bootstrap.servers", config.HTTPListeners.Name(), config.SchemaRegistryListeners.Name())...)
-	if err != nil || len(config.QuorumServers(v)) > 0 || v.IsSet("zookeeper.connect") {
+	if err != nil || len(config.QuorumServers(v)) > 0 || !config.IsBroker(v) || v.IsSet("zookeeper.connect") {
 		return nil, err
 	}
 	for _, f := range warnings.Findings {

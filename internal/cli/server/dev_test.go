@@ -114,7 +114,7 @@ func devError(t *testing.T, args ...string) error {
 	return cmd.ExecuteContext(ctx)
 }
 
-func TestDevClusterSurvivesStoppingAnyNodeAndChangingPorts(t *testing.T) {
+func TestDevClusterSurvivesStoppingAnyNodeAndRestartingOnOtherPorts(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
 	ctx, dir := t.Context(), t.TempDir()
@@ -143,6 +143,7 @@ func TestDevClusterSurvivesStoppingAnyNodeAndChangingPorts(t *testing.T) {
 	for i := range 3 {
 		_, _ = ports.reserve("127.0.0.1", firstControllerPort+i) // On error, another process has the port.
 	}
+	require.NoError(t, os.RemoveAll(nodeSubdir(dir, 3)))
 	r = startDev(t, dir)
 	require.Contains(t, r.banner, "node 3 is listening")
 	records := r.client(kgo.ConsumeTopics("orders")).PollRecords(ctx, 1)
@@ -153,7 +154,8 @@ func TestDevCreatesTopicsAndUsersOnNewAndExistingData(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	for _, password := range []string{`first, \ 'one'`, "second:one"} {
-		r := startDev(t, dir, "--topic=orders:3", "--topic=payments", "--user=alice:"+password, "--schema-registry")
+		r := startDev(t, dir, "--topic=orders:3", "--topic=payments", "--topic=orders",
+			"--user=alice:"+password, "--schema-registry")
 		auth := scram.Auth{User: "alice", Pass: password}
 		for _, mechanism := range []sasl.Mechanism{
 			plain.Auth{User: "alice", Pass: password}.AsMechanism(), auth.AsSha256Mechanism(), auth.AsSha512Mechanism(),

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"bytes"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -39,12 +40,18 @@ func fileExists(path string) bool {
 	return err == nil
 }
 
-// storedNodes returns the highest ID of the nodes that have a subdirectory of dataDir, or 0.
-func storedNodes(dataDir string) (id int) {
-	for id = maxDevNodes; id > 0 && !fileExists(nodeSubdir(dataDir, id)); {
-		id--
+// storedNodes returns the number of nodes of the cluster in the subdirectories of dataDir, or 0.
+func storedNodes(dataDir string) int {
+	nodes := maxDevNodes
+	for nodes > 0 && !fileExists(nodeSubdir(dataDir, nodes)) {
+		nodes--
 	}
-	return id
+	// The third node's directory may have been deleted. Only a single voter lists the voters in this file.
+	state, err := os.ReadFile(filepath.Join(nodeSubdir(dataDir, 1), topics.ClusterMetadataDir, "quorum-state"))
+	if err == nil && !bytes.Contains(state, []byte("currentVoters")) {
+		return max(nodes, 3)
+	}
+	return nodes
 }
 
 // chooseLayout completes dataDir, nodes and hasNodeDirs from the existing data. A single node stores its logs
