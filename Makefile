@@ -41,7 +41,7 @@ TEST_TAGS = $(shell grep -rh --include='*.go' --exclude-dir=.cache '^//go:build 
 # The suites are listed in devtools/testsuites/table.go. Unlike go run, exec lets SIGTERM reach the runner.
 RUN_SUITES = $(GO) build -o bin/testsuites ./devtools/testsuites && exec bin/testsuites $(if $(SHORT),-short)
 
-.PHONY: help goflags all build run test test-full race lint fuzz gen chart web sim mutate exercise course
+.PHONY: help goflags all build run test test-full race lint fuzz gen chart web sim mutate course
 .PHONY: compat chaos release-check endurance bench image dist dist-verify vulncheck publish
 
 help: ## List the targets
@@ -115,9 +115,6 @@ sim: ## Run the deterministic cluster simulation [SEED=n HOURS=n MUTANT=regexp]
 
 mutate: ## Check that the unit tests detect every mutant [ARGS=package or test]
 	$(GO) run ./devtools/mutate $(ARGS)
-
-exercise: ## Start or check an exercise of the learning guide [N=name]
-	@$(GO) run ./devtools/exercise $(N)
 
 course: ## Add a stage of the course to your own directory [STAGE=1..10 DIR=../my-kafka COMMENTS=en|zh]
 	@$(GO) run ./devtools/course "$$STAGE" "$$DIR" "$$COMMENTS"

@@ -13,8 +13,7 @@ import (
 	"minikafka/internal/lib/vfs"
 )
 
-// These tests check the learning guide's exercises (devtools/exercise). Each failure message
-// explains what the learner's implementation did and its consequence.
+// The failure messages of these tests explain a wrong result and its consequence.
 
 func TestRetentionLessons(t *testing.T) {
 	now := time.UnixMilli(1_800_000_000_000)

@@ -5,9 +5,7 @@ import (
 	"time"
 )
 
-// TestWatermarkLessons grades the high watermark exercise (devtools/exercise). Each failure message
-// explains what the learner's implementation did and its consequence.
-
+// A failure message explains the wrong high watermark and its consequence.
 func TestWatermarkLessons(t *testing.T) {
 	const never = -1000 // A last caught-up time, in seconds, far beyond the maximum lag.
 	with := func(id int32, end int64, eligible bool, caughtUp int) followerState {

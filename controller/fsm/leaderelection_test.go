@@ -8,9 +8,7 @@ import (
 	"minikafka/internal/server/metadata"
 )
 
-// Readers of the learning guide reimplement chooseLeader (see devtools/exercise) and are shown the
-// first failure of this test. Its message explains the wrong result and the consequence.
-
+// A failure message explains the wrong result of chooseLeader and its consequence.
 func TestLeaderLessons(t *testing.T) {
 	for _, c := range []struct {
 		isr, elr, last []int32 // subsets of replicas 1, 2 and 3

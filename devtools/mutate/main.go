@@ -34,7 +34,7 @@ type mutant struct {
 }
 
 func allMutants() []mutant {
-	return slices.Concat(brokerMutants, coordinatorMutants, quorumMutants, lockMutants, mirrorMutants, exerciseMutants)
+	return slices.Concat(brokerMutants, coordinatorMutants, quorumMutants, lockMutants, mirrorMutants, ruleMutants)
 }
 
 func (m mutant) testDir() string { return cmp.Or(m.testPkg, m.pkg) }

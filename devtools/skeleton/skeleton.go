@@ -1,5 +1,5 @@
-// Package skeleton derives code for a learner to complete from working code. The course and the
-// exercises share it. It never modifies an existing file.
+// Package skeleton derives code for a learner to complete from working code. It never modifies an
+// existing file.
 package skeleton
 
 import (

@@ -6,9 +6,7 @@ import (
 	"testing"
 )
 
-// Readers of the learning guide reimplement parts of the assignors (see devtools/exercise) and are
-// shown the first failure of these tests. Its message explains the wrong result and the
-// consequence.
+// The failure messages of these tests explain an assignor's wrong result and its consequence.
 
 func TestRangeLessons(t *testing.T) {
 	for _, c := range []struct{ partitions, members int32 }{{4, 2}, {5, 2}, {11, 4}, {2, 3}} {

@@ -1,7 +1,7 @@
 package main
 
-// exerciseMutants covers the functions that readers implement in devtools/exercise.
-var exerciseMutants = []mutant{ //nolint:gochecknoglobals // immutable table
+// ruleMutants covers the high watermark, sequence numbers, assignors, retention and leader election.
+var ruleMutants = []mutant{ //nolint:gochecknoglobals // immutable table
 	{
 		breaks: "a record is committed only when all in-sync replicas have it",
 		pkg:    "replication",
