@@ -96,9 +96,19 @@ func checkGroup(t *testing.T, name string, src *schemaformat.Source, group suite
 	if !assert.NoError(t, err, name) {
 		return
 	}
+	hasValidCase := false
 	for _, test := range group.Tests {
+		hasValidCase = hasValidCase || test.Valid
 		_, err := s.Encode(test.Data, "")
 		assert.Equal(t, test.Valid, err == nil, "%s: %s: %v", name, test.Description, err)
+	}
+	if example, err := s.Example("", 1<<20); err != nil {
+		// The generator follows only the static target of a $dynamicRef, and invents no property to satisfy "not".
+		isExpected := !hasValidCase || strings.Contains(name, "/dynamicRef.json") ||
+			strings.Contains(name, "collect annotations inside a 'not'")
+		assert.True(t, isExpected, "%s: %v", name, err)
+	} else if _, err = s.Encode(example, ""); err != nil {
+		assert.ErrorContains(t, err, "does not match the pattern", "%s: %s", name, example)
 	}
 	again, err := schemaformat.Parse(src)
 	require.NoError(t, err)

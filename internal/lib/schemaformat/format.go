@@ -50,6 +50,7 @@ type parsedSchema interface {
 	Format(name string) (text string, supported bool, err error)
 	Decode(payload []byte, maxBytes int) ([]byte, error)
 	Encode(json []byte, message string) ([]byte, error)
+	Example(message string) (payload []byte, err error)
 }
 
 // Parse parses a schema that is about to be registered. Errors match ErrInvalid or ErrTooLarge.
@@ -153,6 +154,18 @@ func (s *Schema) Encode(json []byte, message string) (payload []byte, err error)
 		return nil, fmt.Errorf("a message name applies only to Protobuf, and this schema is %s", s.typ)
 	}
 	return s.parsed.Encode(json, message)
+}
+
+// Example returns a skeleton of a record as JSON of at most maxBytes, with the defaults of the schema or zero
+// values, one item in each collection, and no recursion. Encode accepts it with the same message, unless a
+// string does not match the "pattern" of a JSON schema. Errors match ErrInvalid or ErrTooLarge.
+func (s *Schema) Example(message string, maxBytes int) (json []byte, err error) {
+	defer classifyError("schema", &err)
+	payload, err := s.parsed.Example(message)
+	if err != nil {
+		return nil, err
+	}
+	return s.Decode(payload, maxBytes)
 }
 
 // Messages returns the full names of the Protobuf messages that Encode accepts, the default first.

@@ -47,6 +47,10 @@ func fuzzFormat(t *testing.T, typ Type, text string, data []byte, seed *Schema) 
 	mustParse(t, typ, serialized)
 	CanRead(s, seed)
 	CanRead(seed, s)
+	if _, err = s.Example("", decodeLimit); err == nil {
+		checkExample(t, s)
+	}
+	requireHandled(t, err)
 
 	payload, err := s.Encode(data, "")
 	requireHandled(t, err)

@@ -24,7 +24,18 @@ const (
 	MaxRecordBytes = 16 << 20
 	// MaxRecordValues limits the JSON values in the input of Encode.
 	MaxRecordValues = 500_000
+
+	// The cost of an example is about its length in bytes, plus ExampleValueCost for each value that is tried.
+	// Optional values are added up to FullExampleCost, and required ones up to MaxExampleCost.
+	ExampleValueCost = 32
+	FullExampleCost  = 256 << 10
+	MaxExampleCost   = 2 << 20
+	// MaxExampleDepth limits the nesting of an example.
+	MaxExampleDepth = 64
 )
+
+// ErrNoExample reports that no example of a schema was found.
+var ErrNoExample = errors.New("found no value that satisfies it within the limits on size and depth")
 
 // ErrTooLarge is matched by the errors of all limits.
 var ErrTooLarge = errors.New("too large")

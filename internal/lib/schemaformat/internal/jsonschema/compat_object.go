@@ -150,7 +150,8 @@ func (c *checker) compareRequired(r, w *node, path *base.Path) base.Problems {
 	for _, name := range r.required {
 		c.Spend(nameSteps(name))
 		property := r.properties.byName[name]
-		if required[name] || property != nil && (property.hasDefault || property.target().hasDefault) {
+		if required[name] || property != nil &&
+			(property.json.Get("default") != nil || property.target().json.Get("default") != nil) {
 			continue
 		}
 		rule := "REQUIRED_ATTRIBUTE_ADDED"

@@ -185,7 +185,7 @@ func (b *builder) build() {
 		}
 		return
 	}
-	n.hasDefault = b.json.Get("default") != nil
+	n.json = b.json
 	parts := b.buildReferences()
 	if len(parts) == 0 || b.resource.draft > draft7 {
 		if own := b.buildLeaf(); own.operator != leaf || own.typ != "" || !own.empty {

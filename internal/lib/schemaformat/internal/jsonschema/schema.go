@@ -42,8 +42,8 @@ type node struct {
 	*keywords
 
 	// resolved caches the result of target, so that a chain of references costs one step of a check.
-	resolved   *node
-	hasDefault bool
+	resolved *node
+	json     *jsontree.Value // the schema object; nil for a boolean schema or a derived node
 	// dynamicAnchor is set on a $dynamicRef or $recursiveRef, whose static target is the only part.
 	dynamicAnchor                           string
 	resource                                *resource

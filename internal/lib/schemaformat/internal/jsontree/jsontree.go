@@ -151,7 +151,7 @@ func (s *scanner) scanItems(v *Value) (*Value, error) {
 			return nil, err
 		}
 		if v.Kind == Object {
-			v.setMember(key, item)
+			v.SetMember(key, item)
 		} else {
 			v.Items = append(v.Items, item)
 		}
@@ -160,7 +160,8 @@ func (s *scanner) scanItems(v *Value) (*Value, error) {
 	return v, nil
 }
 
-func (v *Value) setMember(key string, item *Value) {
+// SetMember adds or replaces a member of an object, and sets the Key of item.
+func (v *Value) SetMember(key string, item *Value) {
 	item.Key = key
 	if existing := v.Get(key); existing != nil {
 		*existing = *item

@@ -1,0 +1,152 @@
+package schemaformat
+
+import (
+	"fmt"
+	"io/fs"
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+)
+
+// checkExample requires that Encode accepts the example of each message, except for patterns. The tests of
+// values and of compatibility call it for their schemas.
+func checkExample(t testing.TB, s *Schema) {
+	t.Helper()
+	messages := s.Messages()
+	if s.Type() != Protobuf {
+		messages = []string{""}
+	}
+	for _, message := range messages {
+		example, err := s.Example(message, decodeLimit)
+		if !assert.NoError(t, err, s.Text()) {
+			continue
+		}
+		if _, err = s.Encode(example, message); err != nil {
+			assert.ErrorContains(t, err, "does not match the pattern", "%s\n%s", s.Text(), example)
+		}
+	}
+}
+
+func requireExample(t *testing.T, s *Schema, message, want string) {
+	t.Helper()
+	example, err := s.Example(message, decodeLimit)
+	require.NoError(t, err, s.Text())
+	assert.Equal(t, want, string(example), s.Text())
+	checkExample(t, s)
+}
+
+func TestAvroExamples(t *testing.T) {
+	for typ, want := range map[string]string{
+		`"long","default":9007199254740993`:                                `9007199254740993`,
+		`"int","default":"invalid"`:                                        `0`,
+		`["null","string"]`:                                                `""`,
+		`["null","string"],"default":null`:                                 `null`,
+		`["null","R"]`:                                                     `null`,
+		`["R","boolean"]`:                                                  `false`,
+		`{"type":"array","items":"R"}`:                                     `[]`,
+		`{"type":"array","items":"double"}`:                                `[0]`,
+		`{"type":"map","values":"bytes"}`:                                  `{"key":""}`,
+		`{"type":"enum","name":"E","symbols":["A","B"]}`:                   `"A"`,
+		`{"type":"fixed","name":"F","size":2}`:                             `"\u0000\u0000"`,
+		`{"type":"string","logicalType":"uuid"}`:                           `"00000000-0000-0000-0000-000000000000"`,
+		`{"type":"int","logicalType":"date"},"default":1`:                  `"1970-01-02"`,
+		avroTimestamp:                                                      `"1970-01-01T00:00:00Z"`,
+		`{"type":"bytes","logicalType":"decimal","precision":4,"scale":2}`: `0.00`,
+		`{"type":"fixed","name":"D","size":12,"logicalType":"duration"}`:   `{"months":0,"days":0,"milliseconds":0}`,
+	} {
+		requireExample(t, mustParse(t, Avro, avroField(typ)), "", `{"f":`+want+`}`)
+	}
+	money := reference(Avro, "Money", `{"type":"record","name":"Money","fields":[{"name":"cents","type":"long"}]}`)
+	requireExample(t, mustParse(t, Avro, avroField(`"Money"`), money), "", `{"f":{"cents":0}}`)
+}
+
+func TestProtobufExamples(t *testing.T) {
+	s := mustParse(t, Protobuf, protoRecords)
+	requireExample(t, s, "", `{"big_id":0}`)
+	requireExample(t, s, "B", `{"counts":{"":0},"items":[{"s":""}],"any":{},"price":0,"boxed":0,"raw":""}`)
+	requireExample(t, mustParse(t, Protobuf, `syntax = "proto3"; import "id.proto";
+		import "google/protobuf/timestamp.proto"; import "google/protobuf/struct.proto";
+		message Node {
+			google.protobuf.Timestamp at = 1; google.protobuf.Value v = 2; repeated Node children = 3;
+			oneof next { Node node = 4; Id id = 5; int32 n = 6; }
+		}`, reference(Protobuf, "id.proto", `syntax = "proto3"; message Id { optional bool b = 1; }`)),
+		"", `{"at":"1970-01-01T00:00:00Z","v":null,"children":[],"id":{"b":false}}`)
+	requireExample(t, mustParse(t, Protobuf, `enum E { X = 3; }
+		message A { optional int32 n = 1 [default = 7]; repeated E e = 2; optional B b = 3; }
+		message B { required A a = 1; }`), "", `{"n":7,"e":["X"],"b":{"a":{"n":7,"e":["X"]}}}`)
+
+	for _, text := range protoExamples {
+		checkExample(t, mustParse(t, Protobuf, text))
+	}
+	include := os.DirFS("internal/protobuf/include")
+	require.NoError(t, fs.WalkDir(include, ".", func(path string, _ fs.DirEntry, err error) error {
+		if strings.HasPrefix(path, "google/type/") {
+			text, err := fs.ReadFile(include, path)
+			require.NoError(t, err)
+			checkExample(t, mustParse(t, Protobuf, string(text)))
+		}
+		return err
+	}))
+}
+
+func TestJSONExamples(t *testing.T) {
+	for keywords, want := range map[string]string{
+		`"type":"integer","default":9007199254740993`:                                 `9007199254740993`,
+		`"type":"integer","default":"invalid"`:                                        `0`,
+		`"type":["null","string"]`:                                                    `""`,
+		`"type":"string","format":"date-time"`:                                        `"1970-01-01T00:00:00Z"`,
+		`"type":"string","minLength":2,"pattern":"^x"`:                                `"aa"`,
+		`"type":"integer","exclusiveMinimum":10,"multipleOf":5`:                       `15`,
+		`"type":"number","exclusiveMinimum":0,"exclusiveMaximum":1`:                   `0.5`,
+		`"type":"integer","exclusiveMaximum":-3`:                                      `-4`,
+		`"enum":[1,"a"],"type":"string"`:                                              `"a"`,
+		`"type":"array","items":{"type":"boolean"}`:                                   `[false]`,
+		`"type":"array","items":{"enum":[1,2]},"minItems":2,"uniqueItems":true`:       `[1,2]`,
+		`"properties":{"a":{"type":"integer"},"next":{"$ref":"#"}},"type":"object"`:   `{"a":0}`,
+		`"allOf":[{"properties":{"a":{"const":1}}},{"properties":{"b":{"const":2}}}]`: `{"a":1,"b":2}`,
+		`"type":"object","properties":{"a":{"const":1},"b":{"const":2}},` +
+			`"oneOf":[{"required":["a"]},{"required":["b"]}]`: `{"a":1}`,
+		`"oneOf":[{"type":"string","pattern":"^a"},{"type":"string","pattern":"^b"}]`:        `""`,
+		`"type":"object","required":["a"],"if":{"required":["a"]},"then":{"required":["b"]}`: `{"a":{},"b":{}}`,
+	} {
+		example, err := mustParse(t, JSON, "{"+keywords+"}").Example("", decodeLimit)
+		require.NoError(t, err, keywords)
+		assert.Equal(t, want, string(example), keywords)
+	}
+	id := reference(JSON, "id.json", `{"type":"integer","minimum":1}`)
+	requireExample(t, mustParse(t, JSON, `{"properties":{"id":{"$ref":"id.json"}}}`, id), "", `{"id":1}`)
+}
+
+func TestExampleWorkIsBounded(t *testing.T) {
+	protoDiamond := func(label string) string {
+		level := fmt.Sprintf("message M%%[1]d { %[1]s M%%[2]d a = 1; %[1]s M%%[2]d b = 2; }", label)
+		return sequence(40, level, "\n") + "message M40 {}"
+	}
+	jsonLevel := `"d%[1]d":{"type":"object","properties":{"a":{"$ref":"#/$defs/d%[2]d"},"b":{"$ref":"#/$defs/d%[2]d"}}}`
+	for i, c := range []struct {
+		typ        Type
+		text       string
+		hasExample bool
+	}{
+		{Avro, avroField(`"R"`), false},
+		{Avro, avroDiamond(40, `"int"`, ""), false},
+		{Avro, `{"type":"fixed","name":"F","size":2000000000}`, false},
+		{Protobuf, `message A { required A a = 1; }`, false},
+		{Protobuf, protoDiamond("required"), false},
+		{Protobuf, protoDiamond("optional"), true},
+		{JSON, `false`, false},
+		{JSON, `{"type":"array","minItems":1e9}`, false},
+		{JSON, `{"type":"object","required":["a"],"properties":{"a":{"$ref":"#"}}}`, false},
+		{JSON, jsonDiamond(40, "anyOf", `false`), false},
+		{JSON, `{"$ref":"#/$defs/d0","$defs":{` + sequence(40, jsonLevel, ",") + `,"d40":true}}`, true},
+	} {
+		s := mustParse(t, c.typ, c.text)
+		var err error
+		assert.Less(t, allocated(func() { _, err = s.Example("", decodeLimit) }), int64(128<<20), i)
+		requireHandled(t, err)
+		assert.Equal(t, c.hasExample, err == nil, "case %d: %v", i, err)
+	}
+}
