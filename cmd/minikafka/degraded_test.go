@@ -196,6 +196,7 @@ func probes() []probe {
 		{path: "history", json: latestLag, needs: allBrokers},
 		{path: "history?group=billing", json: latestLag, needs: allBrokers},
 		{path: "history?topic=orders", json: latestLag, needs: allBrokers},
+		{path: "schemas/orders-value/example", json: `"example":"(\d+)"`},
 		{path: "topic-configs", json: `(retention.ms)`},
 		{path: "topics/orders/configs", json: `(retention.ms)`},
 		{path: "topics/orders/consumers", json: billingLag, needs: groupData, markedWithout: shareCoordinator},

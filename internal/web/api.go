@@ -45,6 +45,7 @@ func (c *Console) queryRoutes() map[string]handlerFunc {
 		"GET /api/v1/events":                     handleEvents,
 		"GET /api/v1/schemas":                    handleListSchemas,
 		"GET /api/v1/schemas/{subject}":          handleDescribeSubject,
+		"GET /api/v1/schemas/{subject}/example":  handleSchemaExample,
 		"GET /api/v1/schema-config":              handleDefaultCompatibility,
 		"GET /api/v1/mirrors":                    handleListMirrors,
 		"GET /api/v1/mirrors/{mirror}":           handleDescribeMirror,

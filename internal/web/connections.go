@@ -30,6 +30,11 @@ type Connection struct {
 	Requests  int64     `json:"requests"`
 }
 
+type connectionsResponse struct {
+	listResponse[Connection]
+	Broker int32 `json:"broker"` // The ID of the broker that has the connections.
+}
+
 // maxClientNameBytes truncates client IDs and software names, which can each be 32 KiB long.
 const maxClientNameBytes = 256
 
@@ -60,7 +65,7 @@ func (c *Console) handleListConnections(ctx context.Context, cluster *clusterCli
 			*name = strings.ToValidUTF8((*name)[:min(len(*name), maxClientNameBytes)], "�")
 		}
 	}
-	return found, err
+	return connectionsResponse{found, c.opts.NodeID}, err
 }
 
 // authorizeDescribeCluster returns an error unless the caller has DESCRIBE on the cluster, the

@@ -484,3 +484,31 @@ func TestReplicaChangesWarnOfRackViolations(t *testing.T) {
 	require.Contains(t, newReplicaChangesResponse("orders", planner.Plan{RackViolations: 2}, false).Warning,
 		"2 partitions of topic orders will span fewer racks")
 }
+
+func TestEditorIsSeparateChunkWithinSizeLimit(t *testing.T) {
+	editor, err := staticAssets.ReadFile("dist/editor.js")
+	require.NoError(t, err)
+	require.Contains(t, string(editor), "cm-editor")
+	require.LessOrEqual(t, len(editor), 500_000)
+	for _, name := range []string{"dist/index.html", "dist/console.js"} {
+		text, err := staticAssets.ReadFile(name)
+		require.NoError(t, err)
+		require.NotContains(t, string(text), "cm-editor", name)
+		require.NotRegexp(t, `(from ?|src=|href=)"[./]*editor\.js"`, string(text), "%s loads the editor at once", name)
+	}
+	require.NotContains(t, contentSecurityPolicy, "unsafe")
+}
+
+func TestLicensesNameEveryBundledPackage(t *testing.T) {
+	text, err := os.ReadFile("ui/package-lock.json")
+	require.NoError(t, err)
+	var lockFile struct{ Packages map[string]struct{ Dev bool } }
+	require.NoError(t, json.Unmarshal(text, &lockFile))
+	licenses, err := staticAssets.ReadFile("dist/licenses.txt")
+	require.NoError(t, err)
+	for path, p := range lockFile.Packages {
+		if name, ok := strings.CutPrefix(path, "node_modules/"); ok && !p.Dev {
+			require.Contains(t, string(licenses), "\n== "+name+"\n")
+		}
+	}
+}

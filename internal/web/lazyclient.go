@@ -120,8 +120,8 @@ func newClient(broker string, dial dialFunc, extraOpts ...kgo.Opt) (*kgo.Client,
 		kgo.FetchMaxPartitionBytes(admin.FetchMaxBytes),
 		// Allow cancellation so that a produce request cannot outlive the HTTP request's deadline.
 		kgo.AllowIdempotentProduceCancellation(),
-		// The size of a record is limited by the request body and the topic.
-		kgo.ProducerBatchMaxBytes(2 * maxRequestBodyBytes),
+		// The size of a record is limited by the request body, the batch that it is copied from and the topic.
+		kgo.ProducerBatchMaxBytes(2 * maxKafkaResponseBytes),
 	}, extraOpts...)
 	if dial != nil {
 		options = append(options, kgo.Dialer(dial))

@@ -147,6 +147,16 @@ func TestLoggedInUserIsSubjectToACLs(t *testing.T) {
 	require.Contains(t, s.request(get, "/api/v1/topics/salaries", "", "Cookie", admin), "200 ",
 		"the admin session must remain valid")
 
+	s.produce(&kgo.Record{Topic: "salaries", Value: []byte("secret")})
+	const write = `{"principal":"User:alice","permissionType":"allow","operation":"write","resourceType":"topic",` +
+		`"resourceName":"*"}`
+	require.Contains(t, s.request(post, "/api/v1/acls", write, "Cookie", admin), "200 ")
+	for source, want := range map[string]string{"orders": "200 ", "salaries": `403 {"error":"TOPIC_AUTHORIZATION`} {
+		body := `{"source":{"topic":"` + source + `"}}`
+		require.Contains(t, s.request(post, "/api/v1/topics/orders/messages", body, "Cookie", alice), want,
+			"copying a record requires the permission to read it")
+	}
+
 	require.Contains(t, s.request(post, "/api/v1/users", `{"name":"alice","password":"another"}`, "Cookie", admin),
 		"200 ")
 	disconnect()

@@ -1,48 +1,162 @@
 package web
 
 import (
+	"bytes"
 	"cmp"
 	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
 	"math/rand/v2"
 	"net/http"
 	"slices"
-	"strings"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/internal/admin"
 	"minikafka/internal/admin/schema"
+	"minikafka/protocol"
 )
 
+// maxCopiedHeaders limits the headers of a source record. Each needs 20 times its stored size in memory.
+const maxCopiedHeaders = 10_000
+
 type produceRequest struct {
-	Partition *int32            `json:"partition"` // If nil, the key selects the partition.
-	Key       *string           `json:"key"`       // Key is nil for a record without a key.
-	Value     *string           `json:"value"`     // Value is nil for a tombstone.
-	Headers   map[string]string `json:"headers"`
+	Partition *int32 `json:"partition"` // If nil, the key selects the partition.
+	// Source, if not nil, is the record that supplies the key, the value and the headers if they are absent.
+	Source  *sourceRecord `json:"source"`
+	Key     bytesInput    `json:"key"`
+	Value   bytesInput    `json:"value"`
+	Headers headersInput  `json:"headers"`
 	// KeySchema and ValueSchema, if not nil, encode the key and the value, which must then be JSON.
 	KeySchema   *schemaChoice `json:"keySchema"`
 	ValueSchema *schemaChoice `json:"valueSchema"`
 }
 
+type sourceRecord struct {
+	Topic         string `json:"topic"`
+	Partition     int32  `json:"partition"`
+	Offset        int64  `json:"offset"`
+	SchemaContext string `json:"schemaContext"` // The context of the record's schema IDs; see schema.Decoder.
+}
+
+// bytesInput is a key, value or header value in a request: a string, null or {"base64":"..."}.
+type bytesInput struct {
+	isSet bool
+	data  []byte
+}
+
+// UnmarshalJSON implements json.Unmarshaler.
+func (b *bytesInput) UnmarshalJSON(text []byte) error {
+	var s string
+	var binary struct{ Base64 []byte }
+	if json.Unmarshal(text, &binary) == nil && (binary.Base64 != nil || string(text) == "null") {
+		*b = bytesInput{true, binary.Base64}
+		return nil
+	}
+	err := json.Unmarshal(text, &s)
+	*b = bytesInput{true, []byte(s)}
+	return err
+}
+
+// headersInput is a list of {"name":...,"value":...}, or an object, whose members are sorted by name.
+type headersInput []headerInput
+
+type headerInput struct {
+	Name  string     `json:"name"`
+	Value bytesInput `json:"value"`
+}
+
+// UnmarshalJSON implements json.Unmarshaler.
+func (h *headersInput) UnmarshalJSON(text []byte) error {
+	if text[0] != '{' {
+		d := json.NewDecoder(bytes.NewReader(text))
+		d.DisallowUnknownFields()
+		return d.Decode((*[]headerInput)(h))
+	}
+	var byName map[string]bytesInput
+	err := json.Unmarshal(text, &byName)
+	*h = headersInput{}
+	for _, name := range slices.Sorted(maps.Keys(byName)) {
+		*h = append(*h, headerInput{name, byName[name]})
+	}
+	return err
+}
+
 // schemaChoice selects the schema with which a key or value is encoded.
 type schemaChoice struct {
-	Subject string `json:"subject"`
+	Subject string `json:"subject"` // If empty, the schema and the message are those of the source record.
 	Version int    `json:"version"` // Zero selects the latest version.
 	Message string `json:"message"` // A Protobuf message. The default is the schema's first.
 }
 
-// encodeField returns text, encoded with the chosen schema if there is one. A nil text remains nil.
-func (c *clusterClient) encodeField(ctx context.Context, text *string, choice *schemaChoice) ([]byte, error) {
-	if text == nil || choice == nil {
-		return nullableBytes(text), nil
-	}
+func (c *clusterClient) newEncoder(ctx context.Context, choice *schemaChoice) (*schema.Encoder, error) {
 	name := schema.SubjectVersion{Subject: choice.Subject, Version: cmp.Or(choice.Version, schema.Latest)}
-	encoder, err := c.registry.NewEncoder(ctx, name, choice.Message)
-	if err != nil {
-		return nil, err
+	return c.registry.NewEncoder(ctx, name, choice.Message)
+}
+
+// buildRecord returns the record that m describes. It reads the source with the caller's permissions.
+func (c *clusterClient) buildRecord(ctx context.Context, m *produceRequest) (record *kgo.Record, _ error) {
+	p := m.Source
+	if p == nil {
+		return c.editRecord(ctx, m, &admin.Record{Headers: new(protocol.Record).AllHeaders()})
 	}
-	return encoder.Encode([]byte(*text))
+	t, err := c.FindTopic(ctx, p.Topic)
+	buildErr := httpErrorf(http.StatusNotFound, "%s-%d has no readable record at offset %d", p.Topic, p.Partition,
+		p.Offset)
+	if _, ok := t.Partitions[p.Partition]; !ok {
+		return nil, cmp.Or(err, buildErr)
+	}
+	reader := &topicReader{clusterClient: c, topic: t, permit: readPermit{limiter: c.readLimiter}}
+	_, err = reader.readRange(ctx, p.Partition, p.Offset, p.Offset+1, func(v *recordView) bool {
+		if v.Error == "" && v.Control == "" {
+			record, buildErr = c.editRecord(ctx, m, &reader.scanned.Record)
+		}
+		return false
+	})
+	return record, cmp.Or(err, buildErr)
+}
+
+// editRecord returns a copy of source with the key, the value and the headers that m sets.
+func (c *clusterClient) editRecord(ctx context.Context, m *produceRequest, source *admin.Record) (*kgo.Record, error) {
+	encode := func(isKey bool, original []byte, input bytesInput, choice *schemaChoice) ([]byte, error) {
+		switch {
+		case !input.isSet:
+			return bytes.Clone(original), nil
+		case input.data == nil || choice == nil:
+			return input.data, nil
+		case choice.Subject == "" && m.Source != nil:
+			decoder := schema.Decoder{Registry: c.registry, Context: m.Source.SchemaContext, MaxBytes: maxDecodedBytes}
+			return decoder.Reencode(ctx, source, isKey, input.data)
+		}
+		encoder, err := c.newEncoder(ctx, choice)
+		if err != nil {
+			return nil, err
+		}
+		return encoder.Encode(input.data)
+	}
+	var err error
+	record := new(kgo.Record)
+	if record.Key, err = encode(true, source.Key, m.Key, m.KeySchema); err != nil {
+		return nil, fmt.Errorf("key: %w", err)
+	}
+	if record.Value, err = encode(false, source.Value, m.Value, m.ValueSchema); err != nil {
+		return nil, fmt.Errorf("value: %w", err)
+	}
+	for _, h := range m.Headers {
+		record.Headers = append(record.Headers, kgo.RecordHeader{Key: h.Name, Value: h.Value.data})
+	}
+	if m.Headers != nil {
+		return record, nil
+	}
+	for name, value := range source.Headers {
+		if len(record.Headers) == maxCopiedHeaders {
+			return nil, httpErrorf(http.StatusBadRequest, "cannot copy more than %d headers", maxCopiedHeaders)
+		}
+		record.Headers = append(record.Headers, kgo.RecordHeader{Key: string(name), Value: bytes.Clone(value)})
+	}
+	return record, nil
 }
 
 type produceResponse struct {
@@ -60,19 +174,13 @@ func handleProduce(ctx context.Context, c *clusterClient, r *http.Request) (any,
 	if err := decodeJSONBody(r, &m); err != nil {
 		return nil, err
 	}
-	record := kgo.Record{Topic: t.Topic}
-	if record.Key, err = c.encodeField(ctx, m.Key, m.KeySchema); err != nil {
+	record, err := c.buildRecord(ctx, &m)
+	if err != nil {
 		return nil, err
 	}
-	if record.Value, err = c.encodeField(ctx, m.Value, m.ValueSchema); err != nil {
-		return nil, err
-	}
-	for name, value := range m.Headers {
-		record.Headers = append(record.Headers, kgo.RecordHeader{Key: name, Value: []byte(value)})
-	}
-	slices.SortFunc(record.Headers, func(a, b kgo.RecordHeader) int { return strings.Compare(a.Key, b.Key) })
+	record.Topic = t.Topic
 	if m.Partition == nil {
-		record.Partition = choosePartition(t, &record)
+		record.Partition = choosePartition(t, record)
 	} else {
 		record.Partition = *m.Partition
 	}
@@ -82,7 +190,7 @@ func handleProduce(ctx context.Context, c *clusterClient, r *http.Request) (any,
 		return nil, httpErrorf(http.StatusServiceUnavailable, "cannot produce: %s-%d has no leader",
 			t.Topic, record.Partition)
 	}
-	err = c.produce(ctx, &record)
+	err = c.produce(ctx, record)
 	return produceResponse{record.Partition, record.Offset}, admin.MutationError(err, "")
 }
 
@@ -110,11 +218,4 @@ func (c *clusterClient) produce(ctx context.Context, record *kgo.Record) error {
 	}
 	defer producer.Close()
 	return c.ProduceError(ctx, record.Topic, producer.ProduceSync(ctx, record).FirstErr())
-}
-
-func nullableBytes(s *string) []byte {
-	if s == nil {
-		return nil
-	}
-	return []byte(*s)
 }

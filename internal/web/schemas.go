@@ -112,6 +112,21 @@ func handleDescribeSubject(ctx context.Context, c *clusterClient, r *http.Reques
 	return result, nil
 }
 
+type exampleResponse struct {
+	Example string `json:"example"` // JSON as text, because a browser would round large numbers.
+}
+
+// handleSchemaExample generates a record of a subject's latest version, or of the Protobuf message in the query.
+func handleSchemaExample(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {
+	choice := schemaChoice{Subject: r.PathValue("subject"), Message: r.URL.Query().Get("message")}
+	encoder, err := c.newEncoder(ctx, &choice)
+	if err != nil {
+		return nil, err
+	}
+	text, err := encoder.Example()
+	return exampleResponse{string(text)}, err
+}
+
 type registerSchemaRequest struct {
 	Type       string   `json:"type"` // If empty, it is inferred from the text.
 	Schema     string   `json:"schema"`

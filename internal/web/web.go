@@ -60,6 +60,7 @@ type Options struct {
 	// Connections returns a new slice of the local broker's open connections. If nil, none are
 	// listed.
 	Connections func() []Connection
+	NodeID      int32 // The ID of the local broker.
 	// Dial connects to a broker's advertised address. If nil, plain TCP is used.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 	// Logger receives the failures of work that outlasts its request. If nil, they are discarded.

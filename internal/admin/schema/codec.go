@@ -104,15 +104,7 @@ type Decoder struct {
 // Decode sets r.DecodedKey and r.DecodedValue. Data that is not framed remains undecoded without an error,
 // except that a binary key of 4, 8 or 16 bytes is decoded as an integer or a UUID.
 func (d *Decoder) Decode(ctx context.Context, r *admin.Record) {
-	var keyPrefix, valuePrefix []byte
-	for name, value := range r.Headers { // The last header with a name applies.
-		switch string(name) {
-		case keyHeader:
-			keyPrefix = value
-		case valueHeader:
-			valuePrefix = value
-		}
-	}
+	keyPrefix, valuePrefix := schemaHeaders(r)
 	r.DecodedValue = d.decodeFramed(ctx, schemaKey{topic: r.Topic}, valuePrefix, r.Value)
 	r.DecodedKey = d.decodeFramed(ctx, schemaKey{topic: r.Topic, isKey: true}, keyPrefix, r.Key)
 	// An integer can look framed. It counts as one unless a failed lookup hides whether its ID exists. Too many
@@ -123,6 +115,46 @@ func (d *Decoder) Decode(ctx context.Context, r *admin.Record) {
 			r.DecodedKey = primitive
 		}
 	}
+}
+
+// schemaHeaders returns the values of the schema ID headers, or nil. The last header with a name applies.
+func schemaHeaders(r *admin.Record) (keyPrefix, valuePrefix []byte) {
+	for name, value := range r.Headers {
+		switch string(name) {
+		case keyHeader:
+			keyPrefix = value
+		case valueHeader:
+			valuePrefix = value
+		}
+	}
+	return keyPrefix, valuePrefix
+}
+
+// Reencode encodes JSON text as a replacement for the key or the value of r, with the same schema, Protobuf
+// message and framing.
+func (d *Decoder) Reencode(ctx context.Context, r *admin.Record, isKey bool, text []byte) (_ []byte, err error) {
+	keyPrefix, header := schemaHeaders(r)
+	key, data := schemaKey{topic: r.Topic, isKey: isKey}, r.Value
+	if isKey {
+		header, data = keyPrefix, r.Key
+	}
+	old := d.decodeFramed(ctx, key, header, data)
+	if old.JSON == nil {
+		return nil, cmp.Or(old.Err, admin.Errorf(admin.ErrInvalidArgument, "the original has no schema"))
+	}
+	framed, prefixBytes := slices.Concat(header, data), 1+idBytes
+	if key.id, key.guid = old.SchemaID, old.SchemaGUID; key.guid != "" {
+		prefixBytes = 1 + uuidBytes
+	}
+	parsed := d.cache[key].schema
+	d.Registry.budget.run(func() { data, err = parsed.Encode(text, parsed.MessageName(framed[prefixBytes:])) })
+	if err != nil {
+		return nil, admin.Errorf(admin.ErrInvalidArgument, "failed to encode with %s: %v", &key, err)
+	}
+	if data, ok := bytes.CutPrefix(slices.Concat(framed[:prefixBytes], data), header); ok {
+		return data, nil
+	}
+	return nil, admin.Errorf(admin.ErrInvalidArgument, "the header has nonstandard message indexes; select a subject")
 }
 
 // decodeFramed decodes data. header is the value of its schema ID header, or nil.
@@ -393,4 +425,13 @@ func (e *Encoder) Encode(text []byte) (_ []byte, err error) {
 	}
 	framed := append(make([]byte, 0, 1+idBytes+len(payload)), magicID)
 	return append(binary.BigEndian.AppendUint32(framed, uint32(e.ID)), payload...), nil
+}
+
+// Example returns JSON for Encode; see schemaformat.Schema.Example.
+func (e *Encoder) Example() (text []byte, err error) {
+	e.budget.run(func() { text, err = e.schema.Example(e.message, e.budget.limits().jsonBytes) })
+	if err != nil {
+		return nil, admin.Errorf(admin.ErrRejected, "failed to generate an example of %s: %v", e.Name(), err)
+	}
+	return text, nil
 }

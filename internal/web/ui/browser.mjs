@@ -1,10 +1,25 @@
 // End-to-end tests of the console in Chromium, against a three-node cluster.
 // Usage: node browser.mjs [--screenshots DIR] [NAME...], where NAME selects tests/NAME.test.mjs.
 // Needs bin/minikafka (make build) and chromium.
+import { spawnSync } from 'node:child_process'
 import { readdirSync } from 'node:fs'
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
+import { privateAddress } from './tests/cluster.mjs'
 import { withHarness } from './tests/harness.mjs'
+
+// Some tests need a broker that is open to other hosts. A network namespace keeps it off the real network.
+if (!privateAddress) {
+  const address = '192.0.2.10'
+  const setup = `ip link set lo up && ip address add ${address}/32 dev lo && exec "$@"`
+  const runIsolated = (...command) =>
+    spawnSync('unshare', ['--map-root-user', '--net', 'sh', '-c', setup, 'sh', ...command], {
+      stdio: 'inherit',
+      env: { ...process.env, CONSOLE_TEST_ADDRESS: address },
+    }).status ?? 1
+  if (runIsolated('true') === 0) process.exit(runIsolated(...process.argv))
+  console.log('failed to create a network namespace; no test will connect from a remote address')
+}
 
 const { values, positionals } = parseArgs({
   options: { screenshots: { type: 'string' } },

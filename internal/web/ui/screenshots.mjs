@@ -7,25 +7,29 @@ import assert from 'node:assert/strict'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { narrow, wide, withHarness } from './tests/harness.mjs'
+import { narrow, viewRules, wide, withHarness } from './tests/harness.mjs'
 
 const [screenshotDir, ...selected] = process.argv.slice(2)
 assert.ok(screenshotDir, 'usage: node screenshots.mjs DIR [STATE...]')
 const states = selected.length ? selected : ['healthy', 'broker-down', 'quorum-lost']
 const views = { light: ['light', wide], dark: ['dark', wide], narrow: ['light', narrow] }
 
-// viewRules lists the axe-core rules whose result depends on the theme or the window size.
-const viewRules = ['color-contrast', 'link-in-text-block', 'scrollable-region-focusable']
-
 // detailPages lists the pages that are not in the navigation, with an optional step to perform.
 const detailPages = t => ({
   broker: ['brokers/1'],
   'broker-3': ['brokers/3'],
   'broker-configs': ['brokers/1/configs?filter=retention'],
-  topic: ['topics/orders'],
+  topic: ['topics/orders/overview'],
   messages: [
-    'topics/orders/messages?q=cocoa&field=total>20',
+    'topics/orders?columns=order,total,items.0.name',
     page => page.locator('.record button').nth(1).click({ timeout: 5000 }),
+  ],
+  resend: [
+    'topics/orders?from=oldest',
+    async page => {
+      await page.locator('.record button').first().click({ timeout: 5000 })
+      await t.openDialog(page, 'Edit and send again')
+    },
   ],
   'topic-consumers': ['topics/orders/consumers'],
   'topic-configs': ['topics/orders/configs?filter=retention'],

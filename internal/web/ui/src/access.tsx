@@ -1,11 +1,31 @@
-import { api, mutate, type Acl, type Connection, type Quota, type User } from './api'
+import {
+  api,
+  mutate,
+  useApi,
+  type Acl,
+  type Connection,
+  type ConnectionList,
+  type Quota,
+  type User,
+} from './api'
 import { Badge, formatCount, formatTime, PageHeader } from './components'
 import { Action, Input, Select, text } from './forms'
 import { PagedTable } from './table'
 
+function ConnectionScope() {
+  const broker = useApi<ConnectionList>(`${api('connections')}?limit=1`, 60).data?.broker
+  return (
+    <p class="scope">
+      <b>This page shows only {broker === undefined ? 'one broker' : `broker ${broker}`}</b>, which
+      serves this console. To see the connections of another broker, open that broker's console.
+    </p>
+  )
+}
+
 export const Connections = () => (
   <>
     <PageHeader title="Connections" />
+    <ConnectionScope />
     <PagedTable<Connection>
       label="Connections"
       url={api('connections')}
@@ -43,9 +63,6 @@ export const Connections = () => (
         },
       ]}
     />
-    <p class="muted">
-      Only connections to this broker are listed. Each broker has its own console.
-    </p>
   </>
 )
 

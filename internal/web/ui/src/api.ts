@@ -20,7 +20,7 @@ export const mutate = <T>(
     body: body && JSON.stringify(body),
   })
 
-class HttpError extends Error {
+export class HttpError extends Error {
   constructor(
     message: string,
     readonly status: number,

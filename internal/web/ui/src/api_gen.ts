@@ -194,6 +194,13 @@ export type Connection = {
   requests: number
 }
 
+export type ConnectionList = {
+  // web.connectionsResponse
+  total: number
+  items: Connection[]
+  broker: number
+}
+
 export type Content = {
   // web.bytesPreview
   size: number
@@ -632,6 +639,11 @@ export type Sample = {
   time: string
   rpoSeconds: number | null
   lag: number
+}
+
+export type SchemaExample = {
+  // web.exampleResponse
+  example: string
 }
 
 export type SchemaList = {

@@ -42,7 +42,9 @@ const moveColumns = [
     title: 'Partition',
     class: 'wrap' as const,
     value: partitionName,
-    render: (m: Move | BalanceMove) => <a href={link('topics', m.topic)}>{partitionName(m)}</a>,
+    render: (m: Move | BalanceMove) => (
+      <a href={link('topics', m.topic, 'overview')}>{partitionName(m)}</a>
+    ),
   },
   {
     title: 'Replicas',
@@ -148,8 +150,8 @@ function Progress({ status: s }: { status: BalanceStatus }) {
   ))
   const factorChanges = Object.entries(s.factorChanges ?? {}).map(([topic, factor]) => (
     <p key={topic} class="notice">
-      The replication factor of topic <a href={link('topics', topic)}>{topic}</a> is to become{' '}
-      {factor}.
+      The replication factor of topic <a href={link('topics', topic, 'overview')}>{topic}</a> is to
+      become {factor}.
     </p>
   ))
   if (!s.executor && !s.throttled) {

@@ -1,4 +1,5 @@
 import { createContext, type ComponentChildren } from 'preact'
+import { useEffect, useRef } from 'preact/hooks'
 import { api, useApi, usePageGaps, type Findings, type Session } from './api'
 import { link } from './router'
 
@@ -47,12 +48,18 @@ export function formatTime(time: string | number): string {
 // SessionContext holds the caller's session. It is undefined until the session has loaded.
 export const SessionContext = createContext<Session | undefined>(undefined)
 
-export const ErrorMessage = ({ of }: { of?: string }) =>
-  of ? (
-    <p class="failure" role="alert">
+// ErrorMessage scrolls into view if reveal is set, as an error in a tall dialog must.
+export function ErrorMessage({ of, reveal }: { of?: string; reveal?: boolean }) {
+  const element = useRef<HTMLParagraphElement>(null)
+  useEffect(() => {
+    if (reveal) element.current?.scrollIntoView({ block: 'nearest' })
+  }, [of, reveal])
+  return of ? (
+    <p ref={element} class="failure" role="alert">
       {of}
     </p>
   ) : null
+}
 
 // IncompleteNotice lists the data that the current page lacks.
 export function IncompleteNotice() {

@@ -2,6 +2,7 @@ import type { ComponentChildren } from 'preact'
 import { useMemo, useState } from 'preact/hooks'
 import type { Content } from './api'
 import { pluralize } from './components'
+import { isJson } from './json'
 
 // This file renders record keys, values and header values.
 
@@ -16,7 +17,17 @@ export const contentBytes = (c: Content) =>
 export const shownContent = (c: Content, format: Format) =>
   (format === 'auto' && c.decoded?.json) || c
 
-const hexLine = (b: Uint8Array) => [...b].map(x => x.toString(16).padStart(2, '0')).join(' ')
+export const isTruncated = (c: Content) => c.size > contentBytes(c).length
+
+export const hexLine = (b: Uint8Array) => [...b].map(x => x.toString(16).padStart(2, '0')).join(' ')
+
+// clipboardText returns a key or value as it is shown, with hex digits in place of a hex dump.
+export function clipboardText(content: Content, format: Format) {
+  const c = shownContent(content, format)
+  if (format === 'hex' || (c.text === undefined && format === 'auto'))
+    return hexLine(contentBytes(c))
+  return c.text ?? new TextDecoder().decode(contentBytes(c))
+}
 
 function hexDump(b: Uint8Array): string {
   const lines = []
@@ -78,11 +89,7 @@ type JsonNode = { key?: Token; token: Token; children?: JsonNode[] }
 
 // parseJson returns undefined unless text is a JSON object or array within the limits.
 function parseJson(text: string): JsonNode | undefined {
-  try {
-    JSON.parse(text)
-  } catch {
-    return
-  }
+  if (!isJson(text)) return
   const root: JsonNode[] = [],
     stack = [root]
   let key: Token | undefined,

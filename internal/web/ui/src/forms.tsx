@@ -1,4 +1,4 @@
-import type { ComponentChildren, ComponentProps } from 'preact'
+import { createContext, type ComponentChildren, type ComponentProps } from 'preact'
 import { useContext, useEffect, useId, useLayoutEffect, useRef, useState } from 'preact/hooks'
 import { errorMessage, refreshAll } from './api'
 import { ErrorMessage, SessionContext } from './components'
@@ -39,25 +39,29 @@ export const TextArea = ({ label, hint, ...props }: Labeled & ComponentProps<'te
   />
 )
 
-// Select takes each option as a value or as a [value, title] pair.
+// An Option is a value or a [value, title] pair.
+type Option = string | [string, string]
+
+export const Options = ({ of }: { of: Option[] }) => (
+  <>
+    {of.map(o =>
+      typeof o === 'string' ? <option value={o}>{o}</option> : <option value={o[0]}>{o[1]}</option>,
+    )}
+  </>
+)
+
 export const Select = ({
   label,
   hint,
   options,
   ...props
-}: Labeled & { options: (string | [string, string])[] } & ComponentProps<'select'>) => (
+}: Labeled & { options: Option[] } & ComponentProps<'select'>) => (
   <Field
     label={label}
     hint={hint}
     control={ids => (
       <select {...ids} {...props}>
-        {options.map(o =>
-          typeof o === 'string' ? (
-            <option value={o}>{o}</option>
-          ) : (
-            <option value={o[0]}>{o[1]}</option>
-          ),
-        )}
+        <Options of={options} />
       </select>
     )}
   />
@@ -140,28 +144,86 @@ export const CancelButton = ({ label = 'Cancel' }: { label?: string }) => (
   </button>
 )
 
-type ActionProps = {
+// Menu is a button that shows its children, which are Actions, as a list.
+export function Menu({ label, children }: { label: string; children: ComponentChildren }) {
+  const [open, setOpen] = useState(false)
+  const menu = useRef<HTMLDivElement>(null),
+    button = useRef<HTMLButtonElement>(null)
+  useLayoutEffect(() => {
+    if (!open) return
+    const controller = new AbortController(),
+      { signal } = controller
+    // The focus returns to the button, so that a dialog restores it there.
+    const close = () => {
+      setOpen(false)
+      button.current!.focus()
+    }
+    const closeIfOutside = (e: Event) => menu.current!.contains(e.target as Node) || setOpen(false)
+    addEventListener('pointerdown', closeIfOutside, { signal })
+    addEventListener('focusin', closeIfOutside, { signal })
+    addEventListener('keydown', e => e.key === 'Escape' && close(), { signal })
+    menu.current!.lastElementChild!.addEventListener('click', close, { signal, capture: true })
+    return () => controller.abort()
+  }, [open])
+  // The children stay mounted, because they hold their dialogs.
+  return (
+    <div ref={menu} class="dropdown">
+      <button
+        ref={button}
+        type="button"
+        class="disclosure"
+        aria-expanded={open}
+        onClick={() => setOpen(!open)}
+      >
+        {label}
+      </button>
+      <div class={open ? 'items open' : 'items'}>{children}</div>
+    </div>
+  )
+}
+
+type ActionButtonProps = {
   label: string // The button's text.
   title?: string // The dialog's title and the accessible name of a quiet button. Defaults to label.
-  submitLabel?: string // Defaults to label.
   primary?: boolean // Highlights the page's main action.
   quiet?: boolean // Renders the button as a link, for table rows.
   danger?: boolean // Marks a destructive action.
+  disabledReason?: string
+}
+
+type ActionProps = ActionButtonProps & {
+  submitLabel?: string // Defaults to label.
   wide?: boolean
   confirmText?: string // Text that the user must type to confirm.
-  disabledReason?: string
   // preview runs before the first submission and after each edit. The user confirms its result.
   preview?: (form: FormData) => Promise<ComponentChildren>
   // onSubmit performs the action and returns the success message. The dialog shows its error.
   onSubmit: (form: FormData) => Promise<ComponentChildren>
+  // errorField returns the name of the CodeEditor that shows an error, if it belongs to one.
+  errorField?: (message: string) => string | undefined
   children?: ComponentChildren // The explanation and the form fields.
 }
 
-// Action is a button that opens a dialog for a write operation. It is disabled for read-only
-// callers. After a successful operation, all data on the page is reloaded.
+// FieldErrorContext holds the error of the enclosing form if it belongs to a field.
+export const FieldErrorContext = createContext<{ field: string; message: string } | undefined>(
+  undefined,
+)
+
+// Action is a button that opens a dialog for a write operation. After a successful operation, all
+// data on the page is reloaded.
 export function Action(props: ActionProps) {
-  const session = useContext(SessionContext)
   const [open, setOpen] = useState(false)
+  return (
+    <>
+      <ActionButton {...props} onClick={() => setOpen(true)} />
+      {open && <ActionDialog {...props} onClose={() => setOpen(false)} />}
+    </>
+  )
+}
+
+// ActionButton is disabled for read-only callers.
+export function ActionButton(props: ActionButtonProps & { onClick: () => void }) {
+  const session = useContext(SessionContext)
   const { label, title = label, quiet } = props
   const reason = session
     ? session.readOnlyReason || props.disabledReason
@@ -171,26 +233,25 @@ export function Action(props: ActionProps) {
     .join(' ')
   // Unlike disabled, aria-disabled keeps the button focusable, so that it can explain the reason.
   return (
-    <>
-      <button
-        type="button"
-        class={classes}
-        aria-haspopup="dialog"
-        aria-label={quiet ? title : undefined}
-        aria-disabled={reason ? true : undefined}
-        title={reason || undefined}
-        onClick={() => (reason ? notify(reason) : setOpen(true))}
-      >
-        {label}
-      </button>
-      {open && (
-        <Dialog title={title} wide={props.wide} onClose={() => setOpen(false)}>
-          <ActionForm {...props} />
-        </Dialog>
-      )}
-    </>
+    <button
+      type="button"
+      class={classes}
+      aria-haspopup="dialog"
+      aria-label={quiet ? title : undefined}
+      aria-disabled={reason ? true : undefined}
+      title={reason || undefined}
+      onClick={() => (reason ? notify(reason) : props.onClick())}
+    >
+      {label}
+    </button>
   )
 }
+
+export const ActionDialog = (props: ActionProps & { onClose: () => void }) => (
+  <Dialog title={props.title ?? props.label} wide={props.wide} onClose={props.onClose}>
+    <ActionForm {...props} />
+  </Dialog>
+)
 
 function ActionForm({
   label,
@@ -199,12 +260,14 @@ function ActionForm({
   confirmText,
   preview,
   onSubmit,
+  errorField,
   children,
 }: ActionProps) {
   const [busy, setBusy] = useState(false)
   const [error, setError] = useState<string>()
   const [previewed, setPreviewed] = useState<ComponentChildren>()
   const edits = useRef(0)
+  const field = error && errorField?.(error)
   const needsPreview = preview && previewed === undefined
   const submit = async (form: HTMLFormElement) => {
     const data = new FormData(form),
@@ -244,13 +307,15 @@ function ActionForm({
           setPreviewed(undefined)
         }}
       >
-        {children}
+        <FieldErrorContext.Provider value={field ? { field, message: error } : undefined}>
+          {children}
+        </FieldErrorContext.Provider>
       </div>
       {previewed && <div class="fields">{previewed}</div>}
       {confirmText !== undefined && !needsPreview && (
         <Input label={`Type “${confirmText}” to confirm`} name="confirmation" required />
       )}
-      <ErrorMessage of={error} />
+      {!field && <ErrorMessage of={error} reveal />}
       <div class="buttons">
         <CancelButton />
         <button

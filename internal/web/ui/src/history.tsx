@@ -117,7 +117,8 @@ function subjectLink({ message }: ClusterEvent, subject: string) {
     topic = /^(\S+)-\d+$/.exec(subject)?.[1]
   if (broker) return link('brokers', broker)
   if (message.startsWith('topic')) return link('topics', subject)
-  if (topic && /^(partition |ISR |reassignment )/.test(message)) return link('topics', topic)
+  if (topic && /^(partition |ISR |reassignment )/.test(message))
+    return link('topics', topic, 'overview')
 }
 
 function Subjects({ of: e }: { of: ClusterEvent }) {

@@ -5,7 +5,8 @@ import './style.css'
 import { api, mutate, errorMessage, useApi, type Session } from './api'
 import { Badge, ErrorMessage, IncompleteNotice, SessionContext } from './components'
 import { Input, Notifications } from './forms'
-import { pages, type Page } from './pages'
+import { Navigation } from './navigation'
+import { homePage, pages } from './pages'
 import { currentPath } from './router'
 
 function LoginForm({ onLogin }: { onLogin: () => void }) {
@@ -54,26 +55,6 @@ function LoginForm({ onLogin }: { onLogin: () => void }) {
   )
 }
 
-const Navigation = ({ current }: { current?: Page }) => (
-  <nav id="navigation" aria-label="Main navigation">
-    {['Cluster', 'Data', 'Security'].map(section => (
-      <div role="group" aria-label={section}>
-        <span aria-hidden="true">{section}</span>
-        {pages
-          .filter(p => p.section === section)
-          .map(p => (
-            <a href={`#/${p.path}`} aria-current={p === current ? 'page' : undefined}>
-              <svg viewBox="0 0 16 16" aria-hidden="true">
-                <path d={p.icon ?? 'M3 3h10v10H3z'} />
-              </svg>
-              {p.title}
-            </a>
-          ))}
-      </div>
-    ))}
-  </nav>
-)
-
 // ErrorBoundary replaces a page that failed to render, which would otherwise look incomplete.
 function ErrorBoundary({ children }: { children: ComponentChildren }) {
   const [error] = useErrorBoundary(e => console.error(e))
@@ -102,7 +83,7 @@ function App() {
     addEventListener('sessionexpired', refresh)
     return () => removeEventListener('sessionexpired', refresh)
   }, [refresh])
-  const page = pages.find(p => p.path === path[0]) ?? pages[0]!
+  const page = pages.find(p => p.path === path[0]) ?? homePage
   const resource = [session?.user, page.path, path[1]].join('/')
   useEffect(() => {
     document.title = [path[1], page.title, 'Mini Kafka'].filter(Boolean).join(' · ')
@@ -132,7 +113,7 @@ function App() {
         >
           Menu
         </button>
-        <Navigation current={showLogin ? undefined : page} />
+        <Navigation session={session} current={showLogin ? undefined : page} />
         <div class="account">
           {session?.readOnlyReason && !session.deniedReason && (
             <span title={session.readOnlyReason}>

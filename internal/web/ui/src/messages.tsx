@@ -3,7 +3,6 @@ import {
   api,
   errorMessage,
   get,
-  mutate,
   stream,
   useReportGaps,
   type Content,
@@ -12,83 +11,25 @@ import {
   type Messages as Page,
   type Progress,
   type TopicDetail,
-  type Produced,
 } from './api'
+import { ColumnChooser, FieldCell, formatColumns, parseColumns } from './columns'
 import { Badge, bytes, Empty, ErrorMessage, formatCount, formatTime } from './components'
-import { contentBytes, ContentView, Highlight, Preview, shownContent, type Format } from './content'
-import { Action, CancelButton, Checkbox, Dialog, Input, Select, text, TextArea } from './forms'
+import {
+  clipboardText,
+  ContentView,
+  Highlight,
+  isTruncated,
+  Preview,
+  shownContent,
+  type Format,
+} from './content'
+import { CopyButton } from './copy'
+import { ActionButton, CancelButton, Checkbox, Dialog, Input, Select, text } from './forms'
+import { ProduceDialog } from './produce'
 import { queryString, useQuery } from './router'
-import { DecodingNote, readSchemaChoice, SchemaChoice, useSubjects } from './schemas'
-import { internalReason } from './topicactions'
+import { DecodingNote } from './schemas'
 
 const partitionOptions = (t: TopicDetail) => t.partitions.map(p => String(p.partition))
-
-function ProduceFields({ of: t }: { of: TopicDetail }) {
-  const [tombstone, setTombstone] = useState(false)
-  const subjects = useSubjects(t.name)
-  return (
-    <>
-      <div class="row">
-        <Input label="Key" name="key" required={tombstone} placeholder={tombstone ? '' : 'null'} />
-        <Select
-          label="Partition"
-          name="partition"
-          options={[['', 'By key'], ...partitionOptions(t)]}
-        />
-      </div>
-      <TextArea label="Value" name="value" rows={6} disabled={tombstone} />
-      {subjects.error && <p class="notice">Failed to list the schemas: {subjects.error}</p>}
-      {subjects.names.length > 0 && (
-        <div class="row">
-          <SchemaChoice field="key" topic={t.name} subjects={subjects.names} />
-          <SchemaChoice field="value" topic={t.name} subjects={subjects.names} />
-        </div>
-      )}
-      <Checkbox
-        label="Tombstone (null value)"
-        name="tombstone"
-        onChange={e => setTombstone(e.currentTarget.checked)}
-      />
-      {subjects.loading && <input type="hidden" name="loadingSchemas" />}
-      <TextArea label="Headers" name="headers" rows={2} hint="One name: value per line." />
-    </>
-  )
-}
-
-function parseHeaders(lines: string) {
-  const headers = new Map<string, string>()
-  for (const line of lines.split(/\r?\n/).filter(Boolean)) {
-    const [name, value = ''] = line.split(/:\s*(.*)/s, 2)
-    if (headers.has(name!)) throw new Error(`The header ${name} is listed twice.`)
-    headers.set(name!, value)
-  }
-  return Object.fromEntries(headers)
-}
-
-export const Produce = ({ of: t }: { of: TopicDetail }) => (
-  <Action
-    primary
-    label="Produce"
-    title={`Produce to ${t.name}`}
-    disabledReason={internalReason(t)}
-    onSubmit={async form => {
-      const [keySchema, valueSchema] = await Promise.all(
-        ['key', 'value'].map(field => readSchemaChoice(form, t.name, field)),
-      )
-      const created = await mutate<Produced>('POST', api('topics', t.name, 'messages'), {
-        partition: text(form, 'partition') ? Number(form.get('partition')) : null,
-        key: form.get('key') || null,
-        value: form.has('tombstone') ? null : form.get('value'),
-        headers: parseHeaders(text(form, 'headers')),
-        keySchema,
-        valueSchema,
-      })
-      return `Produced to partition ${created.partition} at offset ${created.offset}.`
-    }}
-  >
-    <ProduceFields of={t} />
-  </Action>
-)
 
 const exportUrl = (topic: string, params: { [name: string]: string }) =>
   `${api('topics', topic, 'export')}?${queryString(params)}`
@@ -143,74 +84,95 @@ function Export({ topic, params }: { topic: string; params: { [name: string]: st
   )
 }
 
-type View = { topic: string; format: Format; search: string; schemaContext: string }
+type View = {
+  topic: string
+  format: Format
+  search: string
+  schemaContext: string
+  columns: string[] // Paths of JSON fields.
+  onResend: (m: Message) => void
+}
+
+// readFullRecord reads m again, with up to 1 MiB of its key, its value and its headers.
+async function readFullRecord(m: Message, { topic, schemaContext }: View) {
+  const query = queryString({
+    partition: String(m.partition),
+    from: String(m.offset),
+    limit: '1',
+    bytes: String(1 << 20),
+    schemaContext,
+  })
+  const found = (await get<Page>(`${api('topics', topic, 'messages')}?${query}`)).records[0]
+  if (found?.offset !== m.offset || found.timestamp !== m.timestamp)
+    throw new Error('This record has been deleted.')
+  return found
+}
 
 function RecordDetail({ of: shown, view }: { of: Message; view: View }) {
   const { topic, format, search, schemaContext } = view
-  const [m, set] = useState(shown)
+  const [full, setFull] = useState<Message>()
   const [error, setError] = useState<string>()
-  const truncated =
-    m === shown &&
-    [m.key, m.value]
-      .map(c => c && shownContent(c, format))
-      .some(c => c && c.size > contentBytes(c).length)
-  const loadFullRecord = async () => {
-    const query = queryString({
+  const m = full ?? shown
+  const isCut = (c: Content | null) => !!c && isTruncated(shownContent(c, format))
+  const withFullRecord = (use: (m: Message) => void) => () => {
+    setError(undefined)
+    readFullRecord(m, view).then(use, e => setError(errorMessage(e)))
+  }
+  const recordUrl = (format: string) =>
+    exportUrl(topic, {
       partition: String(m.partition),
       from: String(m.offset),
-      limit: '1',
-      bytes: String(1 << 20),
-      schemaContext,
+      to: String(m.offset + 1),
+      format,
+      uncommitted: 'true',
     })
-    try {
-      const found = (await get<Page>(`${api('topics', topic, 'messages')}?${query}`)).records[0]
-      if (found?.offset === m.offset) set(found)
-      else setError('This record has been deleted.')
-    } catch (e) {
-      setError(errorMessage(e))
-    }
+  const readJsonLine = async () => {
+    const response = await fetch(recordUrl('json'))
+    if (!response.ok) throw new Error((await response.json()).error)
+    const line = await response.text()
+    if (!line) throw new Error('This record has been deleted.')
+    return line
   }
-  const field = (name: string, c: Content | null) => (
+  const readField = async (name: 'key' | 'value') => {
+    const c = isCut(m[name]) ? (await readFullRecord(m, view))[name] : m[name]
+    if (isCut(c)) throw new Error('It exceeds 1 MiB. Download it instead.')
+    return clipboardText(c!, format)
+  }
+  const field = (label: string, name: 'key' | 'value', c = m[name]) => (
     <>
       <div class="label">
-        <b>{name}</b>{' '}
+        <b>{label}</b>{' '}
         {c ? (
           <>
-            {bytes(c.size)}{' '}
-            <a
-              aria-label={`Download ${name.toLowerCase()}`}
-              href={exportUrl(topic, {
-                partition: String(m.partition),
-                from: String(m.offset),
-                to: String(m.offset + 1),
-                format: `${name.toLowerCase()}s`,
-                uncommitted: 'true',
-              })}
-            >
+            {bytes(c.size)}
+            {c.decoded && <DecodingNote of={c.decoded} schemaContext={schemaContext} />}
+            <CopyButton quiet name={name} read={() => readField(name)} />
+            <a aria-label={`Download ${name}`} href={recordUrl(`${name}s`)}>
               Download
             </a>
-            {c.decoded && <DecodingNote of={c.decoded} schemaContext={schemaContext} />}
           </>
         ) : (
           'null'
         )}
       </div>
       {c?.decoded?.error && <p class="notice">Not decoded: {c.decoded.error}</p>}
-      {c && c.size > 0 && <ContentView name={name} of={c} format={format} search={search} />}
+      {c && c.size > 0 && <ContentView name={label} of={c} format={format} search={search} />}
     </>
   )
   return (
     <div class="detail">
-      {truncated && (
-        <div>
-          <button type="button" onClick={loadFullRecord}>
+      <div class="actions">
+        <ActionButton label="Edit and send again" onClick={withFullRecord(view.onResend)} />
+        <CopyButton name="record" read={readJsonLine} />
+        {!full && (isCut(m.key) || isCut(m.value)) && (
+          <button type="button" onClick={withFullRecord(setFull)}>
             Show up to 1 MiB
           </button>
-        </div>
-      )}
+        )}
+      </div>
       <ErrorMessage of={error} />
-      {field('Key', m.key)}
-      {field('Value', m.value)}
+      {field('Key', 'key')}
+      {field('Value', 'value')}
       {m.headers.length > 0 && (
         <>
           <div class="label">
@@ -273,6 +235,9 @@ function RecordRow({ m, view }: { m: Message; view: View }) {
           {formatTime(m.timestamp)}
         </td>
         <td class="cell optional">{expandable && <Preview of={m.key} {...view} />}</td>
+        {view.columns.map(path => (
+          <FieldCell key={path} of={m} path={path} search={view.search} />
+        ))}
         <td class={expandable ? 'cell' : m.error && 'error-text'}>
           {m.transaction && (
             <>
@@ -296,7 +261,7 @@ function RecordRow({ m, view }: { m: Message; view: View }) {
       </tr>
       {open && (
         <tr class="expanded">
-          <td colSpan={5}>
+          <td colSpan={5 + view.columns.length}>
             <RecordDetail of={m} view={view} />
           </td>
         </tr>
@@ -319,12 +284,13 @@ type Results = {
 }
 
 // useRecords reads records from an endpoint with the given query. load(cursor) appends the next page.
+// After a change, the rows stay until their replacements arrive, so that open ones keep the focus.
 function useRecords(topic: string, endpoint: 'messages' | 'search' | 'tail', query: string) {
   const [results, set] = useState<Results>({ rows: [], next: '', busy: true, skipped: 0 })
   useReportGaps(results.incomplete)
   const active = useRef<AbortController | undefined>(undefined)
   const load = useCallback(
-    async (cursor?: string) => {
+    async (cursor?: string, keepsRows = false) => {
       active.current?.abort()
       active.current = new AbortController()
       const { signal } = active.current
@@ -334,7 +300,12 @@ function useRecords(topic: string, endpoint: 'messages' | 'search' | 'tail', que
       const append = (found: Message[]) =>
         update(r => ({ rows: [...r.rows, ...found].slice(-maxRows) }))
       const url = `${api('topics', topic, endpoint)}?${query}${cursor ? `&${queryString({ cursor })}` : ''}`
-      set(r => ({ rows: cursor ? r.rows : [], next: cursor ?? '', busy: true, skipped: 0 }))
+      set(r => ({
+        rows: cursor || (keepsRows && endpoint === 'messages') ? r.rows : [],
+        next: cursor ?? '',
+        busy: true,
+        skipped: 0,
+      }))
       try {
         if (endpoint === 'search') {
           await stream(url, signal, {
@@ -352,7 +323,8 @@ function useRecords(topic: string, endpoint: 'messages' | 'search' | 'tail', que
           throw new Error('The broker closed the live tail.')
         } else {
           const page = await get<Page & Gaps>(url, signal)
-          append(page.records)
+          if (cursor) append(page.records)
+          else update(() => ({ rows: page.records }))
           update(() => ({ next: page.next, incomplete: page.incomplete }))
         }
       } catch (e) {
@@ -364,7 +336,7 @@ function useRecords(topic: string, endpoint: 'messages' | 'search' | 'tail', que
   )
   useLayoutEffect(() => {
     const reload = () => {
-      if (endpoint !== 'tail') void load()
+      if (endpoint !== 'tail') void load(undefined, true)
     }
     void load()
     addEventListener('changed', reload)
@@ -469,9 +441,14 @@ export function Messages({ of: t }: { of: TopicDetail }) {
     partition: canMerge ? '' : '0',
     format: 'auto',
     schemaContext: '',
+    columns: '',
     ...noFilters,
   })
-  const { from, offset, partition, format, schemaContext, ...filters } = query
+  const { from, offset, partition, format, schemaContext, columns: paths, ...filters } = query
+  const columns = parseColumns(paths)
+  const [choosesColumns, setChoosesColumns] = useState(false)
+  // The dialog belongs to the table, because a live tail can remove the record's row.
+  const [resent, setResent] = useState<Message>()
   const live = from === 'live',
     start = from === 'offset' ? offset || '0' : live ? '' : from
   const r = useRecords(
@@ -479,7 +456,17 @@ export function Messages({ of: t }: { of: TopicDetail }) {
     live ? 'tail' : queryString(filters) ? 'search' : 'messages',
     queryString({ ...filters, partition, schemaContext, from: start }),
   )
-  const view = { topic: t.name, format: format as Format, search: filters.q, schemaContext }
+  const view = {
+    topic: t.name,
+    format: format as Format,
+    search: filters.q,
+    schemaContext,
+    columns,
+    onResend: setResent,
+  }
+  const isTopicEmpty = t.partitions.every(
+    p => p.highWatermark >= 0 && p.highWatermark === p.logStartOffset,
+  )
   return (
     <>
       <div class="panel">
@@ -534,6 +521,13 @@ export function Messages({ of: t }: { of: TopicDetail }) {
                 {live ? 'Restart' : 'Refresh'}
               </button>
             )}
+            <button
+              type="button"
+              aria-expanded={choosesColumns}
+              onClick={() => setChoosesColumns(!choosesColumns)}
+            >
+              Columns{columns.length > 0 && ` (${columns.length})`}
+            </button>
             <Export
               topic={t.name}
               params={{
@@ -547,7 +541,22 @@ export function Messages({ of: t }: { of: TopicDetail }) {
           </div>
         </div>
         <FilterForm filters={filters} onChange={setQuery} />
+        {choosesColumns && (
+          <ColumnChooser
+            records={r.rows}
+            columns={columns}
+            onChange={chosen => setQuery({ columns: formatColumns(chosen) })}
+          />
+        )}
       </div>
+      {resent && (
+        <ProduceDialog
+          of={t}
+          source={resent}
+          schemaContext={schemaContext}
+          onClose={() => setResent(undefined)}
+        />
+      )}
       <ErrorMessage of={r.error} />
       {r.progress && (
         <p role="status" class="muted">
@@ -577,14 +586,19 @@ export function Messages({ of: t }: { of: TopicDetail }) {
         </p>
       )}
       {r.rows.length > 0 ? (
-        <div class="scroll">
-          <table class="messages" aria-label="Records">
+        <div class="scroll records">
+          <table class="messages" aria-label="Records" style={{ '--fields': columns.length }}>
             <thead>
               <tr>
                 <th class="n">Partition</th>
                 <th class="n">Offset</th>
                 <th class="optional">Timestamp</th>
                 <th class="optional">Key</th>
+                {columns.map(path => (
+                  <th key={path} class="field-column" title={path}>
+                    {path}
+                  </th>
+                ))}
                 <th>Value</th>
               </tr>
             </thead>
@@ -599,7 +613,11 @@ export function Messages({ of: t }: { of: TopicDetail }) {
         !r.busy &&
         !r.error && (
           <Empty>
-            No records found{r.incomplete?.length ? ' among those that could be read' : ''}.
+            {r.incomplete?.length
+              ? 'No records found among those that could be read.'
+              : isTopicEmpty
+                ? 'This topic has no records. Send one with Produce.'
+                : 'No records found.'}
           </Empty>
         )
       )}

@@ -1,7 +1,6 @@
 import { useState } from 'preact/hooks'
 import {
   api,
-  get,
   mutate,
   useApi,
   type DecodedContent,
@@ -12,7 +11,9 @@ import {
   type SchemaVerdict,
   type SubjectDetail,
 } from './api'
+import { CodeEditor } from './codeeditor'
 import { Badge, PageHeader, Pending, Tile } from './components'
+import { CopyButton } from './copy'
 import { Action, Checkbox, Input, Select, text, TextArea } from './forms'
 import { link, queryString, useQuery } from './router'
 import { DataTable, PagedTable } from './table'
@@ -24,7 +25,7 @@ const formatNames: { [format: string]: string } = {
   INT32: '32-bit integer',
   INT64: '64-bit integer',
 }
-const formatName = (format: string) => formatNames[format] ?? format
+export const formatName = (format: string) => formatNames[format] ?? format
 
 const backward = 'consumers with a new schema can read the records of',
   forward = 'records with a new schema can be read by the consumers of',
@@ -67,6 +68,54 @@ function Verdict({ of: v }: { of: SchemaVerdict }) {
   )
 }
 
+const placeholders: { [format: string]: string } = {
+  AVRO: '{"type": "record", "name": "Order", "fields": [{"name": "id", "type": "long"}]}',
+  PROTOBUF: 'syntax = "proto3"; message Order { int64 id = 1; }',
+  JSON: '{"type": "object", "properties": {"id": {"type": "integer"}}}',
+}
+
+function SchemaFields({ base }: { base?: SubjectDetail }) {
+  const [type, setType] = useState<string>(base?.type ?? 'AVRO')
+  const [schema, setSchema] = useState(base?.text.replace(/\r\n?/g, '\n') ?? '')
+  return (
+    <>
+      <div class="row">
+        {!base && (
+          <Input
+            label="Subject"
+            name="subject"
+            required
+            hint="Serializers use TOPIC-value and TOPIC-key."
+          />
+        )}
+        <Select
+          label="Format"
+          name="type"
+          value={type}
+          onInput={e => setType(e.currentTarget.value)}
+          options={Object.keys(placeholders).map(t => [t, formatName(t)])}
+        />
+      </div>
+      <CodeEditor
+        label="Schema"
+        name="schema"
+        value={schema}
+        onInput={setSchema}
+        language={type === 'PROTOBUF' ? 'protobuf' : 'json'}
+        rows={12}
+        placeholder={placeholders[type]}
+      />
+      <TextArea
+        label="References"
+        name="references"
+        rows={2}
+        hint="One NAME=SUBJECT or NAME=SUBJECT@VERSION per line."
+        defaultValue={base?.references.map(r => `${r.name}=${r.subject}@${r.version}`).join('\n')}
+      />
+    </>
+  )
+}
+
 // Register adds a version to the subject of base, or to one that the user names. Its preview is the
 // compatibility check.
 function Register({ base, disabledReason }: { base?: SubjectDetail; disabledReason?: string }) {
@@ -80,15 +129,6 @@ function Register({ base, disabledReason }: { base?: SubjectDetail; disabledReas
         .filter(Boolean),
       dryRun,
     })
-  const type = (
-    <Select
-      label="Format"
-      name="type"
-      options={[...new Set([base?.type ?? 'AVRO', 'AVRO', 'PROTOBUF', 'JSON'])].map(
-        t => [t, formatName(t)] as [string, string],
-      )}
-    />
-  )
   return (
     <Action
       primary
@@ -97,6 +137,9 @@ function Register({ base, disabledReason }: { base?: SubjectDetail; disabledReas
       title={base && `New version of ${base.subject}`}
       submitLabel="Register"
       disabledReason={disabledReason}
+      errorField={message =>
+        /invalid schema|schema is too large/i.test(message) ? 'schema' : undefined
+      }
       preview={async form => <Verdict of={await request<SchemaVerdict>(form, true)} />}
       onSubmit={async form => {
         const { version, id } = await request<RegisteredSchema>(form, false)
@@ -104,25 +147,7 @@ function Register({ base, disabledReason }: { base?: SubjectDetail; disabledReas
         return `Registered ${subject(form)} version ${version} with ID ${id}.`
       }}
     >
-      <div class="row">
-        {!base && (
-          <Input
-            label="Subject"
-            name="subject"
-            required
-            hint="Serializers use TOPIC-value and TOPIC-key."
-          />
-        )}
-        {type}
-      </div>
-      <TextArea label="Schema" name="schema" rows={12} required defaultValue={base?.text} />
-      <TextArea
-        label="References"
-        name="references"
-        rows={2}
-        hint="One NAME=SUBJECT or NAME=SUBJECT@VERSION per line."
-        defaultValue={base?.references.map(r => `${r.name}=${r.subject}@${r.version}`).join('\n')}
-      />
+      <SchemaFields base={base} />
     </Action>
   )
 }
@@ -342,6 +367,7 @@ export function SubjectPage({ subject }: { subject: string }) {
                 options={[['', 'None'], ...options]}
               />
               <div class="actions">
+                <CopyButton name="schema" read={() => s.text} />
                 <Delete of={s} version={s.version} />
               </div>
             </div>
@@ -353,8 +379,6 @@ export function SubjectPage({ subject }: { subject: string }) {
     </>
   )
 }
-
-// The remaining declarations belong to the record browser.
 
 // DecodingNote names the format and the schema of a key or value.
 export const DecodingNote = ({
@@ -374,70 +398,3 @@ export const DecodingNote = ({
     )}
   </>
 )
-
-const subjectsUrl = (filter: string) =>
-  `${api('schemas')}?${queryString({ details: 'false', limit: '500', filter })}`
-
-// useSubjects returns the subjects that the produce dialog offers, starting with those named after topic.
-export function useSubjects(topic: string) {
-  const responses = [
-    useApi<SchemaList>(subjectsUrl(topic), 60),
-    useApi<SchemaList>(subjectsUrl(''), 60),
-  ]
-  const loading = responses.some(r => !r.data && !r.error)
-  const names = loading ? [] : responses.flatMap(r => r.data?.items.map(s => s.subject) ?? [])
-  return { names: [...new Set(names)], loading, error: responses[0]!.error }
-}
-
-// SchemaChoice selects the schema of the field "key" or "value". The topic's own subject is the default.
-export function SchemaChoice({
-  field,
-  topic,
-  subjects,
-}: {
-  field: string
-  topic: string
-  subjects: string[]
-}) {
-  const [subject, setSubject] = useState(subjects.find(s => s === `${topic}-${field}`) ?? '')
-  const label = field === 'key' ? 'Key' : 'Value'
-  return (
-    <div class="field">
-      <Select
-        label={`${label} schema`}
-        name={`${field}Schema`}
-        value={subject}
-        onInput={e => setSubject(e.currentTarget.value)}
-        options={[['', 'None'], ...subjects]}
-        hint={subject && `Enter the ${field} as JSON.`}
-      />
-      {subject && <MessageField field={field} label={label} subject={subject} />}
-    </div>
-  )
-}
-
-function MessageField({
-  field,
-  label,
-  subject,
-}: {
-  field: string
-  label: string
-  subject: string
-}) {
-  const { data } = useApi<SubjectDetail>(api('schemas', subject), 60)
-  return data?.type === 'PROTOBUF' ? (
-    <Input label={`${label} message`} name={`${field}Message`} placeholder="The schema's first" />
-  ) : null
-}
-
-// readSchemaChoice returns the selection of a SchemaChoice. If the form was submitted before the subjects
-// had loaded, it returns the default, so that a topic with a schema does not receive plain text.
-export async function readSchemaChoice(form: FormData, topic: string, field: string) {
-  const subject = form.has('loadingSchemas')
-    ? (await get<SchemaList>(subjectsUrl(`${topic}-${field}`))).items.find(
-        s => s.subject === `${topic}-${field}`,
-      )?.subject
-    : form.get(`${field}Schema`)
-  return subject ? { subject, message: text(form, `${field}Message`) } : undefined
-}

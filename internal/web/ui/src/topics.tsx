@@ -6,16 +6,18 @@ import {
   formatCount,
   PageHeader,
   Pending,
+  pluralize,
   sumKnown,
   Tabs,
   Tile,
 } from './components'
 import { ConfigTable } from './configs'
 import { DeletedTopics } from './deletedtopics'
-import { Checkbox } from './forms'
+import { Checkbox, Menu } from './forms'
 import { groupColumns } from './groups'
 import { History } from './history'
-import { Messages, Produce } from './messages'
+import { Messages } from './messages'
+import { Produce } from './produce'
 import { link, useQuery } from './router'
 import { DataTable, Joined, PagedTable } from './table'
 import {
@@ -163,7 +165,6 @@ function TopicOverview({ of: t }: { of: TopicDetail }) {
   const underReplicated = t.partitions.filter(p => p.leader >= 0 && outOfSync(p).length).length
   return (
     <>
-      <Diagnostics kind="topics" name={t.name} />
       <div class="tiles">
         <Tile name="Partitions">{formatCount(t.partitions.length)}</Tile>
         <Tile name="Replication factor">{replicationFactor(t)}</Tile>
@@ -190,9 +191,7 @@ function TopicOverview({ of: t }: { of: TopicDetail }) {
             title: 'Partition',
             value: p => p.partition,
             render: p => (
-              <a href={`${link('topics', t.name, 'messages')}?partition=${p.partition}`}>
-                {p.partition}
-              </a>
+              <a href={`${link('topics', t.name)}?partition=${p.partition}`}>{p.partition}</a>
             ),
           },
           {
@@ -238,41 +237,65 @@ function TopicOverview({ of: t }: { of: TopicDetail }) {
   )
 }
 
-export function TopicPage({ topic, tab = '' }: { topic: string; tab?: string }) {
+// topicSummary returns the main figures of a topic, without those that are unknown.
+function topicSummary(t: TopicDetail) {
+  const records = sumKnown(t.partitions.map(recordCount)),
+    size = sumKnown(t.partitions.map(p => p.bytes))
+  return [
+    pluralize(t.partitions.length, 'partition'),
+    records > 0 && `${pluralize(records, 'record')} (approx.)`,
+    size > 0 && bytes(size),
+  ]
+    .filter(Boolean)
+    .join(' · ')
+}
+
+export function TopicPage({ topic, tab: name = '' }: { topic: string; tab?: string }) {
   const response = useApi<TopicDetail>(api('topics', topic)),
     t = response.data
+  const tab = ['consumers', 'overview', 'configs'].includes(name) ? name : ''
   const tabLink = (tab: string) => (tab ? link('topics', topic, tab) : link('topics', topic))
   return (
     <>
       <PageHeader
         title={topic}
         parent={['Topics', link('topics')]}
-        badge={t?.internal && <Badge kind="plain">internal</Badge>}
+        badge={
+          t && (
+            <>
+              {t.internal && <Badge kind="plain">internal</Badge>}
+              <span class="muted summary">{topicSummary(t)}</span>
+            </>
+          )
+        }
       >
         {t && (
           <>
             <Produce of={t} />
-            <AddPartitions of={t} />
-            <ChangeReplication of={t} />
-            <ElectLeaders topic={topic} offline={t.partitions.filter(p => p.leader < 0).length} />
-            <DeleteRecords of={t} />
-            <DeleteTopic of={t} />
+            <Menu label="Manage">
+              <AddPartitions of={t} />
+              <ChangeReplication of={t} />
+              <ElectLeaders topic={topic} offline={t.partitions.filter(p => p.leader < 0).length} />
+              <DeleteRecords of={t} />
+              <DeleteTopic of={t} />
+            </Menu>
           </>
         )}
       </PageHeader>
       <Tabs
         current={tabLink(tab)}
         of={[
-          ['Overview', tabLink('')],
-          ['Messages', tabLink('messages')],
+          ['Records', tabLink('')],
           ['Consumers', tabLink('consumers')],
+          ['Overview', tabLink('overview')],
           ['Configs', tabLink('configs')],
         ]}
       />
       <Pending of={response} />
+      {t && (tab === '' || tab === 'overview') && <Diagnostics kind="topics" name={topic} />}
       {t &&
-        (tab === 'messages' ? (
-          <Messages of={t} />
+        (tab === 'overview' ? (
+          <TopicOverview of={t} />
         ) : tab === 'configs' ? (
           <ConfigTable kind="topics" name={topic} />
         ) : tab === 'consumers' ? (
@@ -284,7 +307,7 @@ export function TopicPage({ topic, tab = '' }: { topic: string; tab?: string }) 
             empty="No group has committed offsets or assigned partitions in this topic."
           />
         ) : (
-          <TopicOverview of={t} />
+          <Messages key={name} of={t} />
         ))}
     </>
   )

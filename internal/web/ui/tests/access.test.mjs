@@ -56,6 +56,7 @@ export default async function (t) {
     .waitFor()
   await t.press(alice.locator('header'), 'Topics', 'link')
   await alice.getByText('No topics yet').waitFor()
+  await t.press(alice, 'More features') // It holds the pages that alice may not read.
   await t.press(alice, 'Users', 'link')
   await alice.getByText('CLUSTER_AUTHORIZATION_FAILED').waitFor()
   await t.press(alice, 'Log out')

@@ -61,15 +61,15 @@ export default async function (t) {
     '--replica-assignment',
     '1:2:3',
   ])
-  for (const [path, before, replicas] of [
-    ['topics/elections', 1, [2, 1, 3]],
-    ['brokers', 2, [3, 2, 1]],
+  for (const [path, action, before, replicas] of [
+    ['topics/elections', 'Manage > Elect leaders', 1, [2, 1, 3]],
+    ['brokers', 'Elect leaders', 2, [3, 2, 1]],
   ]) {
     await prefer(...replicas)
     await openBoth(path)
-    await t.denied(viewer, 'Elect leaders')
+    await t.denied(viewer, action)
     await t.eventually(async () => assert.deepEqual(await leaders(), [before]))
-    assert.match(await t.act(page, 'Elect leaders'), /^Elected \d+ leader/)
+    assert.match(await t.act(page, action), /^Elected \d+ leader/)
     await t.eventually(async () => assert.deepEqual(await leaders(), [replicas[0]]))
   }
   await t.eventually(async () =>
@@ -89,7 +89,7 @@ export default async function (t) {
   await page.setViewportSize(narrow)
   for (const [name, path] of [
     ['overview', ''],
-    ['topic', 'topics/elections'],
+    ['topic', 'topics/elections/overview'],
     ['messages', 'topics/elections/messages?key=k'],
   ]) {
     await t.open(page, path)

@@ -11,6 +11,10 @@ export const binary = resolve(
   process.env.MINIKAFKA_TEST_BINARY ?? join(import.meta.dirname, '../../../../bin/minikafka'),
 )
 
+// privateAddress is an address other than loopback that only the tests can reach. It is undefined
+// unless they run in their own network namespace; see browser.mjs.
+export const privateAddress = process.env.CONSOLE_TEST_ADDRESS
+
 // timeoutMs limits every wait. Lower it while writing a test.
 export const timeoutMs = Number(process.env.CONSOLE_TEST_TIMEOUT_MS ?? 60_000)
 
@@ -46,18 +50,20 @@ async function freePorts(count) {
 const hasExited = child => child.exitCode !== null || child.signalCode !== null
 
 // startCluster starts nodes that are both brokers and controllers. A secure cluster has an
-// authorizer and a SCRAM listener; anonymous clients and the user admin are super users.
+// authorizer and a SCRAM listener; anonymous clients and the user admin are super users. host is the
+// address of the Kafka listener, and httpHost that of the console.
 export async function startCluster({
   nodes = 3,
   secure = true,
   host = '127.0.0.1',
+  httpHost = '127.0.0.1',
   properties = {},
 } = {}) {
   const dir = mkdtempSync(join(tmpdir(), 'console-')),
     ports = await freePorts(4 * nodes)
   const ids = Array.from({ length: nodes }, (_, i) => i + 1)
   const [kafka, sasl, controller, http] = [0, 1, 2, 3].map(
-    i => id => `127.0.0.1:${ports[4 * (id - 1) + i]}`,
+    i => id => `${i === 3 ? httpHost : '127.0.0.1'}:${ports[4 * (id - 1) + i]}`,
   )
   const brokers = new Map(),
     children = [],

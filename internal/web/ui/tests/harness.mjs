@@ -9,6 +9,9 @@ import { eventually, startCluster, timeoutMs } from './cluster.mjs'
 export const wide = { width: 1360, height: 850 },
   narrow = { width: 380, height: 800 }
 
+// viewRules lists the axe-core rules whose result depends on the theme or the window size.
+export const viewRules = ['color-contrast', 'link-in-text-block', 'scrollable-region-focusable']
+
 // xss runs a script if the console renders it as HTML.
 export const xss =
   '<img src=x onerror="document.title=\'owned\'"><script>document.title="owned"</script>'
@@ -17,13 +20,14 @@ export const xss =
 async function tabTo(target) {
   const element = await target.elementHandle()
   for (let presses = 0; presses < 200; presses++) {
-    const key = await element.evaluate(e =>
-      e === document.activeElement
+    const key = await element.evaluate(inner => {
+      const e = inner.getRootNode().host ?? inner // An editor is in a shadow root.
+      return e === document.activeElement
         ? ''
         : e.compareDocumentPosition(document.activeElement) & Node.DOCUMENT_POSITION_FOLLOWING
           ? 'Shift+Tab'
-          : 'Tab',
-    )
+          : 'Tab'
+    })
     if (!key) return
     await target.page().keyboard.press(key)
   }
@@ -37,13 +41,26 @@ async function press(scope, name, role = 'button') {
   await target.page().keyboard.press('Enter')
 }
 
+// findField returns the field with the given label, once its editor and example have loaded.
+async function findField(scope, label) {
+  const field = scope
+    .getByLabel(label, { exact: true })
+    .and(scope.locator('input, select, textarea:visible, .cm-content'))
+  await field.page().waitForFunction(() => !document.querySelector('div[aria-busy=true]'))
+  return field
+}
+
+// read returns the text of a field. Of an editor, it returns only the rendered lines.
+const read = async (scope, label) =>
+  (await findField(scope, label)).evaluate(
+    f => f.value ?? [...f.children].map(line => line.textContent).join('\n'),
+  )
+
 // fill enters values into the fields with the given labels. A select takes an option's value, and
 // a checkbox a boolean.
 async function fill(scope, fields) {
   for (const [label, value] of Object.entries(fields)) {
-    const field = scope
-        .getByLabel(label, { exact: true })
-        .and(scope.locator('input, select, textarea')),
+    const field = await findField(scope, label),
       { keyboard } = field.page()
     await tabTo(field)
     const { type, steps } = await field.evaluate(
@@ -68,8 +85,11 @@ async function fill(scope, fields) {
   }
 }
 
-// openDialog presses an action's button, fills in the dialog and returns it.
-async function openDialog(page, button, fields = {}) {
+// openDialog presses an action's button, fills in the dialog and returns it. The button of an action
+// in a menu is named like "Manage > Delete topic".
+async function openDialog(page, path, fields = {}) {
+  const [button, menu] = path.split(' > ').reverse()
+  if (menu) await press(page, menu)
   await page.getByRole('button', { name: button, exact: true, disabled: false }).waitFor()
   await press(page, button)
   const dialog = page.getByRole('dialog')
@@ -123,7 +143,7 @@ async function rejected(page, pattern, button, fields, submitLabel) {
   await closeDialog(page)
   assert.ok(
     await page
-      .getByRole('button', { name: button, exact: true })
+      .getByRole('button', { name: button.split(' > ')[0], exact: true })
       .evaluate(b => b === document.activeElement),
     `the focus did not return to ${button}`,
   )
@@ -158,6 +178,7 @@ export async function withHarness({ screenshotDir, cluster: options }, run) {
     eventually,
     press,
     fill,
+    read,
     openDialog,
     submit: withPropagation(submit),
     closeDialog,
@@ -206,6 +227,11 @@ export async function withHarness({ screenshotDir, cluster: options }, run) {
         )
           problems.push(m.text())
       })
+      await page.addInitScript(() =>
+        addEventListener('securitypolicyviolation', e =>
+          console.error(`content security policy violation: ${e.violatedDirective}`),
+        ),
+      )
       page.on('pageerror', e => problems.push(e.stack))
       page.on('request', r => {
         if (!r.url().startsWith(cluster.url()) && !r.url().startsWith('data:'))
@@ -234,9 +260,27 @@ export async function withHarness({ screenshotDir, cluster: options }, run) {
       )
       assert.deepEqual(await crashed.allInnerTexts(), [], path)
     },
-    // check requires that the page has no serious accessibility violation and does not overflow,
+    // checkViews checks a page in both themes and at both widths, and saves all four combinations.
+    async checkViews(page, name) {
+      for (const [view, colorScheme, viewport] of [
+        ['dark-narrow', 'dark', narrow],
+        ...(screenshotDir
+          ? [
+              ['narrow', 'light', narrow],
+              ['dark', 'dark', wide],
+            ]
+          : []),
+        ['light', 'light', wide],
+      ]) {
+        await page.emulateMedia({ colorScheme })
+        await page.setViewportSize(viewport)
+        await t.check(page, `${name}-${view}`, {}, view === 'light' ? undefined : viewRules)
+      }
+    },
+    // check requires that the page has no accessibility violation and does not overflow,
     // and saves a screenshot. rules limits the axe-core rules.
     async check(page, name, screenshotOptions, rules) {
+      await page.waitForFunction(() => !document.querySelector('div[aria-busy=true]'))
       if (screenshotDir)
         await page.screenshot({ path: join(screenshotDir, `${name}.png`), ...screenshotOptions })
       if (!(await page.evaluate(() => 'axe' in window))) await page.evaluate(axe.source)
@@ -247,7 +291,7 @@ export async function withHarness({ screenshotDir, cluster: options }, run) {
         }),
         rules,
       )
-      for (const v of violations.filter(v => ['serious', 'critical'].includes(v.impact)))
+      for (const v of violations)
         problems.push(`${name}: ${v.id}: ${v.nodes[0].html} ${v.nodes[0].failureSummary}`)
       if (overflow > 0)
         problems.push(`${name}: the page is ${overflow} pixels wider than the window`)

@@ -42,7 +42,13 @@ export default async function (t) {
 
   await expectCharts('groups/reports', ['Consumer lag', 'Members'])
   await lag.getByText('Offsets 37').waitFor()
-  await expectCharts('topics/clicks', ['Throughput', 'Rates', 'Errors', 'Disk use', 'Consumer lag'])
+  await expectCharts('topics/clicks/overview', [
+    'Throughput',
+    'Rates',
+    'Errors',
+    'Disk use',
+    'Consumer lag',
+  ])
   await lag.getByText('Offsets 37').waitFor()
   for (const path of ['brokers/2', ''])
     await expectCharts(path, [

@@ -102,18 +102,12 @@ export default async function (t) {
   await t.cli('topic', 'create', 'profiles', '--partitions', '3')
   for (const p of [page, viewer]) await t.open(p, 'topics/profiles/messages')
   await t.denied(viewer, 'Produce', { Value: 'denied' })
-  await t.act(page, 'Produce', {
-    Key: 'ada',
-    Partition: '2',
-    Value: 'written here',
-    Headers: 'trace: 7f',
-  })
+  await t.openDialog(page, 'Produce', { Key: 'ada', Value: 'written here', Partition: '2' })
+  await t.press(page, 'Add header')
+  await t.fill(page.getByRole('dialog'), { 'Header 1 name': 'trace', 'Header 1 value': '7f' })
+  assert.equal(await t.submit(page), '')
   await page.getByRole('cell', { name: 'written here' }).waitFor()
-  await t.openDialog(page, 'Produce', {
-    Key: 'ada',
-    Partition: '2',
-    'Tombstone (null value)': true,
-  })
+  await t.openDialog(page, 'Produce', { Key: 'ada', 'Value encoding': 'null', Partition: '2' })
   await t.check(page, 'messages-produce')
   assert.equal(await t.submit(page), '')
   await page.getByRole('cell', { name: 'tombstone' }).waitFor()

@@ -27,9 +27,9 @@ export default async function (t) {
   await page.getByText('failed to read the offsets of fragile-0: no leader').waitFor()
   await t.check(page, 'topic-partition-offline')
   await t.rejected(page, /has no leader/, 'Produce')
-  await t.denied(viewer, 'Unclean election')
+  await t.denied(viewer, 'Manage > Unclean election')
   assert.equal((await partition()).leader, -1)
-  await t.act(page, 'Unclean election')
+  await t.act(page, 'Manage > Unclean election')
   await t.eventually(async () => assert.equal((await partition()).leader, 3))
 
   // Without a quorum, broker 3 stays in the metadata. Its data must be reported as missing.

@@ -1,18 +1,14 @@
 import assert from 'node:assert/strict'
+import { privateAddress } from './cluster.mjs'
 
 // A remote browser gets read-only access only to a broker that listens beyond the loopback
 // interface, which a test should do only in its own network namespace. Elsewhere, this test
 // rewrites the session response; a Go test checks that the API rejects every write.
 async function openReadOnly(t) {
-  if (process.env.CONSOLE_TEST_NETNS) {
-    const cluster = await t.startCluster({
-      secure: false,
-      host: '0.0.0.0',
-      properties: { 'minikafka.http.trusted.proxies': '127.0.0.1' },
-    })
-    const page = await t.newPage(cluster, undefined, {
-      extraHTTPHeaders: { 'X-Forwarded-For': '203.0.113.7' },
-    })
+  if (privateAddress) {
+    const options = { nodes: 1, secure: false, host: '0.0.0.0', httpHost: privateAddress }
+    const cluster = await t.startCluster(options)
+    const page = await t.newPage(cluster)
     assert.equal(
       (
         await page.request.post(`${cluster.url()}/api/v1/topics`, { data: { name: 'denied' } })
@@ -58,7 +54,7 @@ export default async function (t) {
     'users',
     'acls',
     'quotas',
-    'topics/catalog',
+    'topics/catalog/overview',
   ]) {
     await t.open(page, path)
     await page.locator('[aria-haspopup=dialog]').first().waitFor()
@@ -68,8 +64,17 @@ export default async function (t) {
       path,
     )
   }
+  const { readOnlyReason } = await page.evaluate(async () =>
+    (await fetch('/api/v1/session')).json(),
+  )
+  assert.ok(readOnlyReason)
+  await t.press(page, 'Manage')
   await t.press(page, 'Delete topic')
-  await page.getByText('changes are allowed only from the broker host').waitFor()
+  await page.getByText(readOnlyReason).waitFor()
+  await cluster.cli('produce', 'catalog', 'tea')
+  await t.open(page, 'topics/catalog')
+  await t.press(page, 'Partition 0, offset 0')
+  await page.getByRole('button', { name: 'Edit and send again', disabled: true }).waitFor()
   assert.equal(await page.getByRole('dialog').count(), 0)
   await t.check(page, 'read-only')
   await page.close()

@@ -60,17 +60,22 @@ export default async function (t) {
   await t.act(page, 'Reset retention.ms')
   await t.eventually(async () => assert.doesNotMatch(await describe(), /retention.ms/))
 
-  await openBoth('topics/invoices')
-  await t.denied(viewer, 'Add partitions', { 'New total': '4' })
-  await t.rejected(viewer, /needs these ACLs: Alter, AlterConfigs/, 'Change replication', {
+  await openBoth('topics/invoices/overview')
+  await t.denied(viewer, 'Manage > Add partitions', { 'New total': '4' })
+  await t.rejected(viewer, /needs these ACLs: Alter, AlterConfigs/, 'Manage > Change replication', {
     'Replication factor': '3',
   })
-  await t.denied(viewer, 'Delete records')
-  await t.denied(viewer, 'Delete topic')
+  await t.denied(viewer, 'Manage > Delete records')
+  await t.denied(viewer, 'Manage > Delete topic')
   await expectTopic(/PartitionCount: 2\tReplicationFactor: 2\t/)
-  await t.act(page, 'Add partitions', { 'New total': '3' })
+  await t.act(page, 'Manage > Add partitions', { 'New total': '3' })
   await expectTopic(/PartitionCount: 3\t/)
-  await t.act(page, 'Change replication', { 'Replication factor': '3' }, 'Start reassignment')
+  await t.act(
+    page,
+    'Manage > Change replication',
+    { 'Replication factor': '3' },
+    'Start reassignment',
+  )
   await expectTopic(/(Replicas: \d,\d,\d\tIsr: \d,\d,\d.*){3}/s)
   await t.check(page, 'topic')
 
@@ -83,13 +88,13 @@ export default async function (t) {
   const fullest = (await t.json('topic', 'show', 'invoices')).partitions.sort(
     (a, b) => b.highWatermark - a.highWatermark,
   )[0].partition
-  await t.act(page, 'Delete records', {
+  await t.act(page, 'Manage > Delete records', {
     Delete: 'offset',
     Offset: '3',
     Partitions: String(fullest),
   })
   assert.equal(await remainingRecords(), 7)
-  await t.openDialog(page, 'Delete records')
+  await t.openDialog(page, 'Manage > Delete records')
   await t.press(dialog, 'Preview')
   await dialog.getByText('Up to 7 records will be deleted').waitFor()
   await t.check(page, 'topic-delete-records')
@@ -97,12 +102,12 @@ export default async function (t) {
   assert.equal(await t.submit(page), '')
   assert.equal(await remainingRecords(), 1)
 
-  await t.openDialog(page, 'Delete topic', { 'Type “invoices” to confirm': 'invoice' })
+  await t.openDialog(page, 'Manage > Delete topic', { 'Type “invoices” to confirm': 'invoice' })
   await page.keyboard.press('Enter')
   await dialog.getByText('The confirmation does not match').waitFor()
   await t.closeDialog(page)
   assert.match(await listTopics(), /^invoices$/m)
-  await t.act(page, 'Delete topic')
+  await t.act(page, 'Manage > Delete topic')
   await page.getByRole('heading', { name: 'Topics' }).waitFor()
   await t.eventually(async () => assert.doesNotMatch(await listTopics(), /^invoices$/m))
 

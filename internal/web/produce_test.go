@@ -1,0 +1,105 @@
+package web_test
+
+import (
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"minikafka/brokertest"
+)
+
+// resend copies a record of the topic "from" to the topic "to" with the given JSON members, and returns the copy.
+func (s *testConsole) resend(original *kgo.Record, members string) *kgo.Record {
+	s.Helper()
+	original.Topic = "from"
+	s.produce(original)
+	body := fmt.Sprintf(`{"source":{"topic":"from","partition":0,"offset":%d}%s}`, original.Offset, members)
+	var offset int64
+	response := s.request(http.MethodPost, "/api/v1/topics/to/messages", body)
+	_, err := fmt.Sscanf(response, `200 {"partition":0,"offset":%d}`, &offset)
+	require.NoError(s, err, response)
+	start := map[string]map[int32]kgo.Offset{"to": {0: kgo.NewOffset().At(offset)}}
+	fetches := s.newKafkaClient(kgo.ConsumePartitions(start)).PollRecords(s.Context(), 1)
+	require.NoError(s, fetches.Err())
+	return fetches.Records()[0]
+}
+
+func TestResendKeepsBytesThatWereNotEdited(t *testing.T) {
+	t.Parallel()
+	s := startConsole(t, "message.max.bytes=4000000")
+	s.client = s.newKafkaClient(kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerBatchMaxBytes(4<<20))
+	s.createTopic("from", 1)
+	s.createTopic("to", 1)
+	headers := []kgo.RecordHeader{
+		{Key: "b", Value: []byte{0xff, 0}}, {Key: "a"}, {Key: "b", Value: []byte{}}, {Key: "\xfe", Value: []byte("x")},
+	}
+	for _, original := range []*kgo.Record{
+		{Key: []byte{0, 0xff}, Value: []byte("12345678901234567890\r\n"), Headers: slices.Repeat(headers, 20)},
+		{Key: []byte{}},
+		{Value: []byte{}},
+		{Value: []byte(strings.Repeat("x", 3<<20))},
+	} {
+		copied := s.resend(original, "")
+		require.Equal(t, original.Key, copied.Key)
+		require.Equal(t, original.Value, copied.Value)
+		require.True(t, slices.EqualFunc(original.Headers, copied.Headers, func(a, b kgo.RecordHeader) bool {
+			return a.Key == b.Key && string(a.Value) == string(b.Value) && (a.Value == nil) == (b.Value == nil)
+		}))
+	}
+
+	original := kgo.Record{Key: []byte{0xff}, Value: []byte("v"), Headers: headers}
+	copied := s.resend(new(original), `,"value":null,"headers":[]`)
+	require.Equal(t, original.Key, copied.Key)
+	require.Nil(t, copied.Value)
+	require.Empty(t, copied.Headers)
+	copied = s.resend(new(original), `,"key":{"base64":""},"headers":[{"name":"b","value":{"base64":"/wA="}},`+
+		`{"name":"a","value":null},{"name":"b","value":""}]`)
+	require.Equal(t, []byte{}, copied.Key)
+	require.Equal(t, original.Value, copied.Value)
+	require.Equal(t, headers[:3], copied.Headers)
+
+	s.request(http.MethodPost, "/api/v1/topics/from/delete-records", `{"before":"1"}`)
+	for _, c := range [][2]string{
+		{`{"source":{"topic":"from","offset":0}}`, `404 {"error":"from-0 has no readable record at offset 0"}`},
+		{`{"source":{"topic":"from","partition":1}}`, `404 {"error":"from-1 has no readable record`},
+		{`{"source":{"topic":"none"}}`, `404 {"error":"topic \"none\" does not exist"}`},
+		{`{"value":{"hex":"00"}}`, `400 {"error":"invalid request body`},
+		{`{"headers":[{"key":"a"}]}`, `400 {"error":"invalid request body`},
+		{`{"source":{"topic":"from","offset":2},"value":"1","valueSchema":{}}`, `value: the original has no schema`},
+	} {
+		require.Contains(t, s.request(http.MethodPost, "/api/v1/topics/to/messages", c[0]), c[1])
+	}
+}
+
+func TestResendEncodesEditedValueWithOriginalSchema(t *testing.T) {
+	t.Parallel()
+	s := startConsole(t, brokertest.WithSchemaRegistry)
+	s.createTopic("from", 1)
+	s.createTopic("to", 1)
+	const messages = `syntax = "proto3"; message A { string s = 1; } message B { int64 n = 1; %s }`
+	for _, field := range []string{"", "bool added = 2;"} {
+		body := fmt.Sprintf(`{"type":"protobuf","schema":%q}`, fmt.Sprintf(messages, field))
+		s.requireResponse("200 ", http.MethodPost, "/api/v1/schemas/from-value/versions", body)
+	}
+	require.Equal(t, `200 {"example":"{\"n\":0,\"added\":false}"}`,
+		s.request(http.MethodGet, "/api/v1/schemas/from-value/example?message=B", ""))
+
+	const prefix, edit = "\x00\x00\x00\x00\x01\x02\x02", `,"value":"{\"n\":2}","valueSchema":{}` // Schema 1, message B.
+	copied := s.resend(&kgo.Record{Key: []byte(prefix + "\x08\x01"), Value: []byte(prefix + "\x08\x01")}, edit)
+	require.Equal(t, prefix+"\x08\x01", string(copied.Key))
+	require.Equal(t, prefix+"\x08\x02", string(copied.Value))
+
+	headers := []kgo.RecordHeader{{Key: "__key_schema_id", Value: []byte(prefix)}}
+	copied = s.resend(&kgo.Record{Key: []byte("\x08\x01"), Headers: headers}, strings.ReplaceAll(edit, "value", "key"))
+	require.Equal(t, "\x08\x02", string(copied.Key))
+	require.Equal(t, headers, copied.Headers)
+
+	require.Regexp(t, `^400 {"error":"value: failed to encode with schema 1: .*added`,
+		s.request(http.MethodPost, "/api/v1/topics/to/messages",
+			`{"source":{"topic":"from"},"value":"{\"added\":true}","valueSchema":{}}`))
+}
