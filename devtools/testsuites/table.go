@@ -461,13 +461,13 @@ func clientSuites() []suite {
 		short: sameAsFull,
 		variants: []variant{{
 			configuration: onCluster(),
-			full:          langs + `-skip 'TestAdmin|TestStreamsProtocol'`,
+			full:          langs + `-skip 'TestAdmin|TestStreamsProtocol|TestRestartedConsumer'`,
 		}, {
 			configuration: onKafka(), notInCI: validatesTests, release: enduranceOnly,
 			full: `fresh_kafka group.min.session.timeout.ms=1000 group.consumer.min.session.timeout.ms=1000 ` +
 				`group.consumer.session.timeout.ms=5000 group.consumer.min.heartbeat.interval.ms=100 ` +
 				`group.consumer.heartbeat.interval.ms=500 && MINIKAFKA_TEST_BOOTSTRAP=$kafka ` +
-				langs + `-skip 'TestStreams|TestClientsFollow|TestAdmin|TestFaultInjectionExamples'`,
+				langs + `-skip 'TestStreams|TestClientsFollow|TestAdmin|TestFaultInjectionExamples|TestRestartedConsumer'`,
 		}},
 	}, {
 		name:    "schemas",

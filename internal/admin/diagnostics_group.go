@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -8,12 +9,13 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
+	"minikafka/internal/spec/groupmember"
 	"minikafka/internal/spec/topics"
 )
 
-// DiagnoseGroup returns the conditions that block a consumer group: stalled rebalances, unconsumed
-// or deleted records, the delivery faults of a share group, the topics that a streams group lacks,
-// and the topic findings for the group's partitions.
+// DiagnoseGroup returns the conditions that block a consumer group: disconnected members, stalled
+// rebalances, unconsumed or deleted records, the delivery faults of a share group, the topics that a
+// streams group lacks, and the topic findings for the group's partitions.
 func (c *Cluster) DiagnoseGroup(ctx context.Context, g *GroupDetail) ([]Finding, error) {
 	all := append(diagnoseRebalance(g), diagnoseGroupOffsets(g)...)
 	if g.Type == "share" {
@@ -21,6 +23,9 @@ func (c *Cluster) DiagnoseGroup(ctx context.Context, g *GroupDetail) ([]Finding,
 		if all, err = c.diagnoseShareGroup(ctx, g); err != nil {
 			return nil, err
 		}
+	}
+	if len(g.Disconnected) > 0 {
+		all = slices.Insert(all, 0, diagnoseDisconnected(g))
 	}
 	if g.State == "NotReady" && g.topology != nil {
 		all = append(all, g.topology.diagnoseNotReady())
@@ -43,17 +48,59 @@ func (c *Cluster) DiagnoseGroup(ctx context.Context, g *GroupDetail) ([]Finding,
 	return all, nil
 }
 
-// diagnoseRebalance returns findings about members that delay a rebalance.
+// diagnoseDisconnected returns the finding about a group's disconnected members.
+func diagnoseDisconnected(g *GroupDetail) Finding {
+	problem := "A member has disconnected without leaving the group"
+	if len(g.Disconnected) > 1 {
+		problem = fmt.Sprintf("%d members have disconnected without leaving the group", len(g.Disconnected))
+	}
+	var cause strings.Builder
+	for _, m := range g.Disconnected[:min(len(g.Disconnected), 10)] {
+		expiry := "its session timeout starts when the rebalance continues"
+		if m.ExpiresInMs >= 0 {
+			expiry = fmt.Sprintf("its session expires in %d s", (m.ExpiresInMs+999)/1000)
+		}
+		member := formatMember(Member{ID: m.MemberID, ClientID: m.ClientID, Host: m.Host})
+		fmt.Fprintf(&cause, "Member %s has closed its connection; %s. ", member, expiry)
+	}
+	if !IsApplicationGroup(g.Name) {
+		return Finding{problem, cause.String() + "A holder keeps its lock until then.", "Wait for the session timeout."}
+	}
+	cause.WriteString("Until then, no other consumer gets its partitions.")
+	remedy := "Wait for the session timeout, or run: " + removeMemberCommand(g, "--disconnected")
+	couldExpireSooner := func(m groupmember.Disconnected) bool { return !m.IsExempt && !m.HasDisconnectTimeout }
+	if slices.ContainsFunc(g.Disconnected, couldExpireSooner) {
+		remedy = "In development, start the broker with --expire-disconnected-members " +
+			"(minikafka.group.disconnect.timeout.ms=1000) to avoid this wait. " + remedy
+	}
+	return Finding{problem, cause.String(), remedy}
+}
+
+func removeMemberCommand(g *GroupDetail, argument string) string {
+	return "minikafka group remove-member " + ShellQuote(g.Name) + " " + argument
+}
+
+// diagnoseRebalance returns findings about members that delay a rebalance, unless they are disconnected.
 func diagnoseRebalance(g *GroupDetail) (all []Finding) {
-	switch g.State {
-	case "PreparingRebalance":
+	// Even a broker that reports disconnects misses those of a failed host, or from before its own restart.
+	ifStopped := " A member that has stopped is removed after its session timeout, or by: " +
+		removeMemberCommand(g, "MEMBER")
+	cause := "usually because it is still processing its last poll."
+	if g.Disconnected == nil {
+		cause = "because it is still processing its last poll or has stopped. The broker does not report which."
+	}
+	// The session of a member that has rejoined is suspended.
+	hasNotRejoined := func(m groupmember.Disconnected) bool { return m.ExpiresInMs >= 0 }
+	switch {
+	case slices.ContainsFunc(g.Disconnected, hasNotRejoined):
+	case g.State == "PreparingRebalance":
 		all = append(all, Finding{
 			"Rebalance in progress: the group is waiting for all members to rejoin",
-			"A member has not rejoined, usually because it is still processing its last poll. Members: " +
-				formatMembers(g.Members) + ".",
-			"The member rejoins on its next poll or is removed after max.poll.interval.ms (default 5 minutes). Find the slow consumer and lower its max.poll.records.",
+			"A member has not rejoined, " + cause + " Members: " + formatMembers(g.Members) + ".",
+			"The member rejoins on its next poll or is removed after max.poll.interval.ms (default 5 minutes). Find the slow consumer and lower its max.poll.records." +
+				ifStopped,
 		})
-	case "CompletingRebalance":
+	case g.State == "CompletingRebalance":
 		all = append(all, Finding{
 			"Rebalance in progress: the group is waiting for its assignment",
 			"The group leader has not sent the assignment yet. The leader is one of: " + formatMembers(g.Members) + ".",
@@ -61,11 +108,12 @@ func diagnoseRebalance(g *GroupDetail) (all []Finding) {
 		})
 	}
 	for _, m := range g.Members { // Only members of consumer and streams groups have a target assignment.
-		if pending := pendingRevocations(m); pending != "" {
+		if pending := pendingRevocations(m); pending != "" && !g.IsDisconnected(m.ID) {
 			all = append(all, Finding{
 				"Other members are waiting for partitions " + pending,
-				fmt.Sprintf("%s has not revoked these partitions yet.", formatMember(m)),
-				"The member revokes them on its next poll or is removed after max.poll.interval.ms (default 5 minutes). If this persists, the consumer is slow or stalled.",
+				fmt.Sprintf("Member %s has not revoked these partitions yet, %s", formatMember(m), cause),
+				"The member revokes them on its next poll or is removed after max.poll.interval.ms (default 5 minutes)." +
+					ifStopped,
 			})
 		}
 	}
@@ -93,7 +141,7 @@ func pendingRevocations(m Member) string {
 }
 
 func formatMember(m Member) string {
-	return fmt.Sprintf("%s on %s", m.ClientID, strings.TrimPrefix(m.Host, "/"))
+	return fmt.Sprintf("%s (client %s on %s)", m.ID, m.ClientID, strings.TrimPrefix(m.Host, "/"))
 }
 
 func formatMembers(members []Member) string {
@@ -101,7 +149,7 @@ func formatMembers(members []Member) string {
 	for _, m := range members[:min(len(members), 10)] {
 		all = append(all, formatMember(m))
 	}
-	return strings.Join(all, ", ")
+	return cmp.Or(strings.Join(all, ", "), "none")
 }
 
 // diagnoseGroupOffsets returns findings about lagging partitions without a consumer and committed

@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/internal/kclient"
+	"minikafka/internal/spec/groupmember"
 	"minikafka/internal/spec/topics"
 	"minikafka/lock"
 )
@@ -225,6 +226,9 @@ type GroupDetail struct {
 	Assignor string        `json:"assignor"`
 	Members  []Member      `json:"members"`
 	Offsets  []GroupOffset `json:"offsets"`
+	// Disconnected is nil if it is unknown, as with Apache Kafka. It can include clients that were still joining,
+	// which Members omits.
+	Disconnected []groupmember.Disconnected `json:"disconnectedMembers,omitzero"`
 
 	topology *streamsTopology // nil unless a streams group was described
 	// describeErr is the reason why some of the members or committed offsets are missing.
@@ -233,26 +237,37 @@ type GroupDetail struct {
 
 // Group describes the named group. See FindGroup for the errors.
 func (c *Cluster) Group(ctx context.Context, name string) (*GroupDetail, error) {
+	v, err := c.describeMembers(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	if v.Type != ShareGroupType {
+		committed, err := c.FetchOffsets(ctx, name)
+		if err != nil {
+			return nil, err
+		}
+		v.setOffsets(committed)
+	}
+	return v, c.fillLag(ctx, v)
+}
+
+// describeMembers is like Group, but omits the lag. Only a share group has its offsets.
+func (c *Cluster) describeMembers(ctx context.Context, name string) (*GroupDetail, error) {
 	g, err := c.FindGroup(ctx, name)
 	if err != nil {
 		return nil, err
 	}
 	v := &GroupDetail{Group: g, Members: []Member{}, Offsets: []GroupOffset{}}
 	if v.Type == ShareGroupType {
-		if err := c.fillShareGroups(ctx, v); err != nil {
-			return nil, err
-		}
-		return v, c.fillLag(ctx, v)
+		err = c.fillShareGroups(ctx, v)
+	} else {
+		err = c.fillMembers(ctx, []*GroupDetail{v})
 	}
-	if err := c.fillMembers(ctx, []*GroupDetail{v}); err != nil {
-		return v, err
-	}
-	committed, err := c.FetchOffsets(ctx, name)
 	if err != nil {
 		return nil, err
 	}
-	v.setOffsets(committed)
-	return v, c.fillLag(ctx, v)
+	v.Disconnected = c.disconnectedMembers(ctx, v)
+	return v, nil
 }
 
 // DeleteInactiveGroup deletes a group and its committed offsets. It returns ErrRejected if the

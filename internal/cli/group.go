@@ -14,7 +14,8 @@ import (
 
 func groupCommand() *cobra.Command {
 	return parentCommand("group", "Show the lag of consumer groups, and reset their offsets",
-		groupListCommand(), groupShowCommand(), groupResetCommand(), groupDeleteOffsetsCommand(), groupDeleteCommand())
+		groupListCommand(), groupShowCommand(), groupResetCommand(), groupDeleteOffsetsCommand(), groupDeleteCommand(),
+		groupRemoveMemberCommand())
 }
 
 func groupListCommand() *cobra.Command {
@@ -76,6 +77,9 @@ func groupShowCommand() *cobra.Command {
 				s.printf("\nNo problems detected.\n")
 			}
 			s.printFindings(findings)
+			if g.Disconnected == nil {
+				s.printf("\nThe broker did not report which members are disconnected.\n")
+			}
 		})
 	}), (*session).groupNames)
 }
@@ -84,6 +88,9 @@ func offsetRows(g *admin.GroupDetail) [][]string {
 	consumers := map[string]string{"": "none"}
 	for _, m := range g.Members {
 		consumers[m.ID] = m.ClientID + " on " + strings.TrimPrefix(m.Host, "/")
+		if g.IsDisconnected(m.ID) {
+			consumers[m.ID] += " (disconnected)"
+		}
 	}
 	rows := [][]string{{"TOPIC", "PARTITION", "COMMITTED", "HIGH-WATERMARK", "LAG", "CONSUMER"}}
 	if g.Type == admin.ShareGroupType {
@@ -253,6 +260,46 @@ func groupDeleteCommand() *cobra.Command {
 				s.printDryRun("Would delete group %s and its %s.", name, pluralize(len(g.Offsets), "offset"))
 			}
 			return s.suggestIfNotFound(err, "group", name, s.groupNames)
+		})
+	}), (*session).groupNames)
+}
+
+func groupRemoveMemberCommand() *cobra.Command {
+	var removal admin.MemberRemoval
+	cmd := &cobra.Command{
+		Use:   "remove-member GROUP (MEMBER… | --disconnected)",
+		Short: "Remove members from a group without waiting for their session timeout",
+		Long: "Remove members from a group without waiting for their session timeout. MEMBER is a member ID or a\n" +
+			"group.instance.id. A consumer that is still running loses its partitions and rejoins.",
+		Args: requireArgs("group", 1, -1),
+		Example: `minikafka group remove-member billing --disconnected
+minikafka group remove-member billing worker-1 --dry-run`,
+	}
+	f := cmd.Flags()
+	f.BoolVar(&removal.Disconnected, "disconnected", false, "remove all members that have closed their connection")
+	f.BoolVar(&removal.DryRun, "dry-run", false, "print the members without removing them")
+	return withCompletion(adminCommand(cmd, func(s *session, args []string) error {
+		if removal.Members = args[1:]; removal.Disconnected == (len(removal.Members) > 0) {
+			return usageError("%s: give either member IDs or --disconnected", cmd.CommandPath())
+		}
+		if _, err := s.FindGroup(s.ctx, args[0]); err != nil {
+			return s.suggestIfNotFound(err, "group", args[0], s.groupNames)
+		}
+		removed, err := s.RemoveGroupMembers(s.ctx, args[0], removal)
+		if err != nil {
+			return err
+		}
+		return s.printResult(removed, func() {
+			verb := "Removed"
+			if removal.DryRun {
+				verb = "Dry run: would remove"
+			}
+			for _, m := range removed {
+				s.printf("%s member %s (client %s on %s).\n", verb, m.ID, m.ClientID, strings.TrimPrefix(m.Host, "/"))
+			}
+			if len(removed) == 0 {
+				s.printf("Group %s has no disconnected members.\n", args[0])
+			}
 		})
 	}), (*session).groupNames)
 }

@@ -76,6 +76,7 @@ func apiTypes() map[string]any {
 		"Progress":             searchProgress{},
 		"QuorumReplica":        admin.QuorumReplica{},
 		"Quota":                admin.Quota{},
+		"RemovedMembers":       removedMembersResponse{},
 		"ReplicaChanges":       replicaChangesResponse{},
 		"DefaultCompatibility": compatibilityBody{},
 		"DecodedContent":       decodedPreview{},

@@ -29,6 +29,7 @@ func (c *Console) mutationRoutes() map[string]handlerFunc {
 		"POST /api/v1/transactions/abort":            handleAbortTransaction,
 		"POST /api/v1/transactions/hanging/abort":    handleAbortHangingTransaction,
 		"POST /api/v1/groups/{group}/reset":          handleResetOffsets,
+		"POST /api/v1/groups/{group}/remove-members": handleRemoveMembers,
 		"DELETE /api/v1/groups/{group}":              handleDeleteGroup,
 		"POST /api/v1/mirrors/{mirror}/pause":        handlePauseMirror,
 		"POST /api/v1/mirrors/{mirror}/resume":       handleResumeMirror,
@@ -100,6 +101,20 @@ func handleResetOffsets(ctx context.Context, c *clusterClient, r *http.Request) 
 	}
 	changes, err := c.ResetGroupOffsets(ctx, r.PathValue("group"), reset)
 	return offsetChangesResponse{changes, !req.DryRun}, err
+}
+
+type removedMembersResponse struct {
+	Members []admin.RemovedMember `json:"members"`
+	Done    bool                  `json:"done"` // Done is false for a dry run.
+}
+
+func handleRemoveMembers(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {
+	var removal admin.MemberRemoval
+	if err := decodeJSONBody(r, &removal); err != nil {
+		return nil, err
+	}
+	members, err := c.RemoveGroupMembers(ctx, r.PathValue("group"), removal)
+	return removedMembersResponse{members, !removal.DryRun}, err
 }
 
 func handleDeleteGroup(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {

@@ -118,6 +118,7 @@ func TestMutationsRequireWriteAccessAndValidJSON(t *testing.T) {
 		{http.MethodDelete, "/api/v1/topics/t", ""},
 		{http.MethodPost, "/api/v1/topics/t/messages", `{"value":"v"}`},
 		{http.MethodPost, "/api/v1/groups/g/reset", `{"topic":"t","to":"oldest"}`},
+		{http.MethodPost, "/api/v1/groups/g/remove-members", `{"disconnected":true}`},
 	} {
 		require.Equal(t, `403 {"error":"write access denied"}`,
 			s.request(c[0], c[1], c[2], "Referer", "read-only-caller"), c[1])

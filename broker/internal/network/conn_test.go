@@ -20,6 +20,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/groupcoord"
 	"minikafka/handlers"
 	"minikafka/internal/testutil/testtier"
 	"minikafka/protocol"
@@ -485,6 +486,38 @@ func TestPendingResponsePreventsIdleTimeout(t *testing.T) {
 	require.NoError(t, err)
 	id, _ := readResponse(t, nc)
 	require.EqualValues(t, 4, id)
+}
+
+func TestConnectionClosedReportsWhichSideClosed(t *testing.T) {
+	t.Parallel()
+	start := func(idleTimeout time.Duration) (*testServer, <-chan bool) {
+		closedByClient := make(chan bool, 1)
+		return startServer(t, func(_ context.Context, _ *handlers.Request, body kmsg.Request) handlers.Result {
+			return handlers.Result{Response: body.ResponseKind()}
+		}, func(s *ListenerGroup, _ *connectionQuotas) {
+			s.timeouts.idle, s.timeouts.firstByte = idleTimeout, idleTimeout
+			s.dispatch.ConnectionClosed = func(_ *groupcoord.Connection, byClient bool) { closedByClient <- byClient }
+		}), closedByClient
+	}
+	h, closedByClient := start(time.Millisecond)
+	h.dial()
+	require.False(t, <-closedByClient, "idle timeout")
+
+	h, closedByClient = start(time.Hour)
+	connect := func() net.Conn {
+		nc := h.dial()
+		_, err := nc.Write(encodeRequest(1, metadataRequest()))
+		require.NoError(t, err)
+		readResponse(t, nc)
+		return nc
+	}
+	require.NoError(t, connect().Close())
+	require.True(t, <-closedByClient, "FIN")
+	resetConn(connect())
+	require.True(t, <-closedByClient, "RST")
+	connect()
+	h.l.close(t.Context())
+	require.False(t, <-closedByClient, "shutdown")
 }
 
 func TestWriteTimeoutClosesConnection(t *testing.T) {

@@ -30,7 +30,7 @@ func (b *Backup) Describe(context.Context) (*restore.Contents, error) {
 	x := b.index
 	contents := &restore.Contents{
 		ID:         "backup " + string(x.ID),
-		Command:    fmt.Sprintf("minikafka backup restore %s --url %s", x.ID, quoteForShell(b.repository.URL())),
+		Command:    fmt.Sprintf("minikafka backup restore %s --url %s", x.ID, admin.ShellQuote(b.repository.URL())),
 		Time:       x.Start,
 		LockOffset: x.LockOffset,
 	}
@@ -64,13 +64,6 @@ func (p *partition) firstTimestampMs() int64 {
 		return 0
 	}
 	return p.Extents[0].FirstTimestampMs
-}
-
-func quoteForShell(text string) string {
-	if !strings.ContainsAny(text, " \t\n\"'$&()*;<>?[\\]`{|}~!#") {
-		return text
-	}
-	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
 }
 
 func (b *Backup) lookupPartition(topic string, index int32) (*partition, error) {

@@ -601,7 +601,7 @@ func (a *Admin) stoppedTopicWarnings(
 		}
 		for tp := range ahead {
 			commands = append(commands, fmt.Sprintf("  minikafka group reset %s --topic %s --partition %d --to %d",
-				shellQuote(group), tp.topic, tp.partition, limits[group][tp].offset))
+				admin.ShellQuote(group), tp.topic, tp.partition, limits[group][tp].offset))
 		}
 	}
 	if len(groups) == 0 {
@@ -615,15 +615,6 @@ func (a *Admin) stoppedTopicWarnings(
 		"and keep their offsets: " + listNames(groups) + "\n" +
 		"If that was a drill or a test, they skip records; to restore the source's last stored offsets, run:\n" +
 		strings.Join(commands, "\n")}
-}
-
-// shellQuote returns s as one word of a POSIX shell.
-func shellQuote(s string) string {
-	const safe = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-"
-	if s != "" && strings.Trim(s, safe) == "" {
-		return s
-	}
-	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
 }
 
 // rewindStopping moves the groups of the topics that an interrupted command has left in Stopping back to

@@ -318,6 +318,11 @@ public final class Worker {
     }
 
     static void read(Map<String, Object> config) {
+        if ("consumer".equals(args.get("protocol"))) {
+            config.put("group.protocol", "consumer");
+        } else if (args.containsKey("timeout")) {
+            config.put("session.timeout.ms", args.get("timeout"));
+        }
         try (KafkaConsumer<byte[], byte[]> consumer = new KafkaConsumer<>(config)) {
             consumer.subscribe(List.of(args.get("topic")));
             while (!stopping) {

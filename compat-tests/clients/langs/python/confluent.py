@@ -182,6 +182,10 @@ def write(w):
 def read(w):
     """Consumes in a group with auto-commit, using one member per authentication method."""
     def run_member(config):
+        if w.args.get("protocol") == "consumer":
+            config["group.protocol"] = "consumer"
+        elif "timeout" in w.args:
+            config["session.timeout.ms"] = w.timeout
         consumer = Consumer(config | {"group.id": w.group, "auto.offset.reset": "earliest"})
         consumer.subscribe([w.topic])
         while not w.stopping.is_set():

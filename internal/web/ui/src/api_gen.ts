@@ -245,6 +245,16 @@ export type DiffLine = {
   text: string
 }
 
+export type Disconnected = {
+  // groupmember.Disconnected
+  memberId: string
+  clientId: string
+  host: string
+  expiresInMs: number
+  isExempt: boolean
+  hasDisconnectTimeout: boolean
+}
+
 export type DocumentedConfig = {
   // admin.DocumentedConfig
   name: string
@@ -316,6 +326,7 @@ export type GroupDetail = {
   assignor: string
   members: Member[]
   offsets: GroupOffset[]
+  disconnectedMembers?: Disconnected[]
 }
 
 export type GroupOffset = {
@@ -625,6 +636,19 @@ export type RegisteredSchema = {
   // web.registeredSchemaResponse
   version: number
   id: number
+}
+
+export type RemovedMember = {
+  // admin.RemovedMember
+  id: string
+  clientId: string
+  host: string
+}
+
+export type RemovedMembers = {
+  // web.removedMembersResponse
+  members: RemovedMember[]
+  done: boolean
 }
 
 export type ReplicaChanges = {

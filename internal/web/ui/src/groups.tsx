@@ -7,6 +7,7 @@ import {
   type GroupDetail,
   type List,
   type OffsetChanges,
+  type RemovedMembers,
   type Topic,
   type TopicPartitions,
 } from './api'
@@ -244,6 +245,25 @@ export const DeleteGroup = ({ of: g }: { of: GroupDetail }) => (
   </Action>
 )
 
+const RemoveDisconnected = ({ of: g }: { of: GroupDetail }) =>
+  g.disconnectedMembers?.length && !g.name.startsWith(lockGroupPrefix) ? (
+    <Action
+      label="Remove disconnected members"
+      submitLabel="Remove"
+      onSubmit={async () => {
+        const url = api('groups', g.name, 'remove-members')
+        const { members } = await mutate<RemovedMembers>('POST', url, { disconnected: true })
+        return `Removed ${pluralize(members.length, 'member')}.`
+      }}
+    >
+      <p>
+        The partitions of {pluralize(g.disconnectedMembers.length, 'disconnected member')} are
+        reassigned without waiting for the session timeout. A consumer that is still running
+        rejoins.
+      </p>
+    </Action>
+  ) : null
+
 const StreamsTasks = ({ of: g }: { of: GroupDetail }) => (
   <>
     <h2>Tasks</h2>
@@ -317,7 +337,10 @@ function ConsumerGroup({ of: g }: { of: GroupDetail }) {
             value: m => m.clientId,
             render: m => (
               <>
-                {m.clientId}
+                {m.clientId}{' '}
+                {g.disconnectedMembers?.some(d => d.memberId === m.id) && (
+                  <Badge kind="warn">Disconnected</Badge>
+                )}
                 <small>{m.groupInstanceId ? `Static member ${m.groupInstanceId}` : m.id}</small>
               </>
             ),
@@ -390,6 +413,7 @@ export function GroupPage({ group }: { group: string }) {
       >
         {g && (
           <>
+            <RemoveDisconnected of={g} />
             {g.type !== 'share' && <ResetOffsets of={g} />}
             <DeleteGroup of={g} />
           </>

@@ -40,7 +40,12 @@ export default async function (t) {
   await t.press(page, 'Reset offsets')
   await page.getByText('The group has 1 active member').waitFor()
   await t.check(page, 'group')
-  uncommitted.kill()
+  uncommitted.kill('SIGKILL')
+  await page.getByRole('row', { name: /Disconnected/ }).waitFor()
+  await page.getByText(/its session expires in \d+ s/).waitFor()
+  await t.check(page, 'group-disconnected')
+  await t.act(page, 'Remove disconnected members')
+  assert.equal((await t.json('group', 'show', 'fraud')).state, 'Empty')
 
   for (const p of [page, viewer]) await t.open(p, 'groups/billing')
   await page.getByText('No active consumers: lag is 20').waitFor()

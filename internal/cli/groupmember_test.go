@@ -1,0 +1,98 @@
+package cli
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/internal/testutil/testclient"
+	"minikafka/protocol"
+)
+
+// joinRequests returns, by group ID, the request with which a member joins a group of each type.
+func joinRequests() map[string]kmsg.Request {
+	topics, none := []string{"orders"}, []kmsg.TaskIDs{}
+	classic := func(group string, instance *string) kmsg.Request {
+		req := &kmsg.JoinGroupRequest{
+			Version: 3, Group: group, SessionTimeoutMillis: 600_000, RebalanceTimeoutMillis: 600_000,
+			ProtocolType: "consumer", Protocols: []kmsg.JoinGroupRequestProtocol{{Name: "range"}},
+		}
+		if instance != nil {
+			req.Version, req.InstanceID = 5, instance
+		}
+		return req
+	}
+	return map[string]kmsg.Request{
+		"classic": classic("classic", nil),
+		"static":  classic("static", new("worker-1")),
+		"consumer": &kmsg.ConsumerGroupHeartbeatRequest{
+			Version: 1, Group: "consumer", MemberID: "app-1", RebalanceTimeoutMillis: 600_000,
+			SubscribedTopicNames: topics, Topics: []kmsg.ConsumerGroupHeartbeatRequestTopic{},
+		},
+		"share": &kmsg.ShareGroupHeartbeatRequest{
+			Version: 1, GroupID: "share", MemberID: "app-1", SubscribedTopicNames: topics,
+		},
+		"streams": &kmsg.StreamsGroupHeartbeatRequest{
+			Group: "streams", MemberID: "app-1", ProcessID: new("p"), RebalanceTimeoutMillis: 600_000,
+			ActiveTasks: none, StandbyTasks: none, WarmupTasks: none,
+			Topology: &kmsg.StreamsGroupHeartbeatRequestTopology{
+				Subtopologies: []kmsg.StreamsGroupHeartbeatRequestTopologySubtopology{
+					{SubtopologyID: "0", SourceTopics: topics},
+				},
+			},
+		},
+	}
+}
+
+func TestDisconnectedMemberIsDiagnosedAndRemoved(t *testing.T) {
+	t.Parallel()
+	var properties []string
+	for _, kind := range []string{"consumer", "share", "streams"} {
+		properties = append(properties,
+			"group."+kind+".session.timeout.ms=600000", "group."+kind+".max.session.timeout.ms=600000")
+	}
+	s := startBrokerAndCLI(t, properties...)
+	s.runLine("produce orders tea")
+	admin := kadm.NewClient(testclient.New(t, s.broker))
+	// joinAndDisconnect returns the output of "group show" for a group whose only member has disconnected.
+	joinAndDisconnect := func(group string) (shown string) {
+		_, err := admin.FetchOffsets(t.Context(), group) // It retries until the coordinator has loaded.
+		require.NoError(t, err)
+		member := &protocol.Client{Address: s.broker, ID: "app"}
+		_, err = member.Do(t.Context(), joinRequests()[group])
+		require.NoError(t, err)
+		require.Equal(t, "Group "+group+" has no disconnected members.\n",
+			s.runLine("group remove-member --disconnected "+group))
+		member.Close()
+		require.EventuallyWithT(t, func(collect *assert.CollectT) {
+			shown = s.runLine("group show " + group)
+			require.Regexp(collect,
+				`\(client app on 127.0.0.1\) has closed its connection; its session expires in \d+ s`, shown)
+		}, time.Minute, 10*time.Millisecond)
+		require.NotContains(t, shown, "Rebalance in progress")
+		return shown
+	}
+
+	for _, group := range []string{"classic", "consumer", "share", "streams"} {
+		shown := joinAndDisconnect(group)
+		require.Contains(t, shown, "--expire-disconnected-members (minikafka.group.disconnect.timeout.ms=1000)")
+		_, command, _ := strings.Cut(shown, "or run: minikafka ")
+		command, _, _ = strings.Cut(command, "\n")
+		require.Regexp(t, `^Dry run: would remove member app-`, s.runLine(command+" --dry-run"))
+		require.Contains(t, s.runLine("group reset --to earliest "+group), command)
+		require.Regexp(t, `^Removed member app-\S+ \(client app on 127.0.0.1\).\n$`, s.runLine(command))
+		require.Contains(t, s.runLine("group show "+group), "is Empty: 0 members")
+	}
+
+	require.NotContains(t, joinAndDisconnect("static"), "--expire-disconnected-members")
+	require.Regexp(t, `has no member "worker-2"; its members: worker-1-.*\nstatus 4`,
+		s.runLine("group remove-member static worker-1 worker-2"))
+	require.Contains(t, s.runLine("group remove-member static"), "either member IDs or --disconnected")
+	require.Contains(t, s.runLine("group remove-member static worker-1"), "Removed member worker-1-")
+	require.Contains(t, s.runLine("group show static"), "is Empty: 0 members")
+}
