@@ -11,7 +11,7 @@ import (
 const (
 	groupBytes       = 1200
 	memberBytes      = 1000
-	pendingBytes     = 150
+	pendingBytes     = 450
 	offsetTopicBytes = 1100 // The maps that hold a group's offsets for one topic.
 	offsetBytes      = 160
 	partitionBytes   = 48 // One partition of a consumer's target and current assignment.

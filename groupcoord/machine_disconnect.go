@@ -16,6 +16,9 @@ import (
 // ConnectionID identifies a client connection to this broker. The zero value is an unknown connection.
 type ConnectionID uint64
 
+// maxTrackedClientIDBytes keeps a memberConnection within the fixed memory estimate of its member.
+const maxTrackedClientIDBytes = 160
+
 // memberConnection describes the connection that carried a member's last JoinGroup, SyncGroup or
 // heartbeat request.
 type memberConnection struct {
@@ -60,7 +63,8 @@ func (m *Machine) trackConnection(c Client, group, member string) {
 		})
 	}
 	m.connections[c.Connection] = append(keys, key)
-	*connection = memberConnection{id: c.Connection, clientID: c.ID, host: c.Host}
+	clientID := strings.Clone(c.ID[:min(len(c.ID), maxTrackedClientIDBytes)])
+	*connection = memberConnection{id: c.Connection, clientID: clientID, host: c.Host}
 }
 
 // ConnectionClosed marks the members that last used a connection as disconnected, and starts their
