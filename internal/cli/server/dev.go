@@ -206,6 +206,13 @@ func (s *devFlags) nodeFlags(id int, addresses *devAddresses) *serverFlags {
 	node.overrides = slices.Concat(s.overrides, addresses.overrides[id-1])
 	if s.expireMembers {
 		node.overrides = slices.Insert(node.overrides, 0, config.GroupDisconnectTimeoutMs.Name()+"=1000")
+		// These delays would follow the removal of the previous member.
+		node.defaults = map[string]string{
+			"group.consumer.assignment.interval.ms":    "0",
+			"group.streams.assignment.interval.ms":     "0",
+			"group.streams.initial.rebalance.delay.ms": "0",
+		}
+		maps.Copy(node.defaults, s.defaults)
 	}
 	if id < s.nodes { // One node is enough to apply a state file.
 		node.overrides = append(node.overrides, config.ApplySource.Name()+"=")
@@ -213,8 +220,9 @@ func (s *devFlags) nodeFlags(id int, addresses *devAddresses) *serverFlags {
 	if !s.hasNodeDirs {
 		return &node
 	}
-	node.defaults = config.DevReplication(s.nodes)
-	maps.Copy(node.defaults, s.defaults)
+	defaults := config.DevReplication(s.nodes)
+	maps.Copy(defaults, node.defaults)
+	node.defaults = defaults
 	node.defaults["node.id"] = strconv.Itoa(id)
 	node.defaults["controller.listener.names"] = "CONTROLLER"
 	node.defaults["controller.quorum.voters"] = strings.Join(addresses.voters, ",")

@@ -202,6 +202,7 @@ func TestDevFlagExpiresDisconnectedMembers(t *testing.T) {
 		kclient.ConfigQuery{Resource: kclient.BrokerResource(1)})
 	require.NoError(t, err)
 	require.Equal(t, "1000", configs.Values()["minikafka.group.disconnect.timeout.ms"])
+	require.Equal(t, "0", configs.Values()["group.streams.initial.rebalance.delay.ms"])
 }
 
 func TestDevRejectsInvalidFlags(t *testing.T) {
