@@ -55,12 +55,13 @@ func runFranzWorker() {
 }
 
 // The session and rebalance timeouts exceed testTimeout, so only the disconnect timeout can remove the killed
-// member. The clients otherwise have their default configs. With -v, the test prints the time from each start of a
-// process to its first record.
+// member. With -v, the test prints the time from each start of a process to its first record.
 func TestRestartedConsumerResumesBeforeSessionTimeout(t *testing.T) {
 	t.Parallel()
 	timeoutMs := strconv.FormatInt((5 * time.Minute).Milliseconds(), 10)
-	b := brokerproc.Start(t, "minikafka.group.disconnect.timeout.ms=1000",
+	b := brokerproc.Start(t,
+		// --expire-disconnected-members sets these two.
+		"minikafka.group.disconnect.timeout.ms=1000", "group.consumer.assignment.interval.ms=0",
 		"group.consumer.session.timeout.ms="+timeoutMs, "group.consumer.max.session.timeout.ms="+timeoutMs)
 	executable, err := os.Executable()
 	require.NoError(t, err)

@@ -327,7 +327,7 @@ async function write() {
 // Consumes in a group with auto-commit, using one member per authentication method.
 async function read() {
   const timeouts = args.timeout && { sessionTimeout: Number(args.timeout), rebalanceTimeout: Number(args.timeout) }
-  const consumers = clients().map((client) => client.consumer({ groupId: args.group, ...timeouts }))
+  const consumers = (kafka ? [kafka] : clients()).map((client) => client.consumer({ groupId: args.group, ...timeouts }))
   await Promise.all(consumers.map(async (consumer) => {
     consumer.on(consumer.events.CRASH, ({ payload }) => emit('error', payload.error))
     await consumer.connect()
