@@ -267,19 +267,18 @@ func groupDeleteCommand() *cobra.Command {
 func groupRemoveMemberCommand() *cobra.Command {
 	var removal admin.MemberRemoval
 	cmd := &cobra.Command{
-		Use:   "remove-member GROUP (MEMBER… | --disconnected)",
+		Use:   "remove-member GROUP [MEMBER…]",
 		Short: "Remove members from a group without waiting for their session timeout",
 		Long: "Remove members from a group without waiting for their session timeout. MEMBER is a member ID or a\n" +
 			"group.instance.id. A consumer that is still running loses its partitions and rejoins.",
-		Args: requireArgs("group", 1, -1),
 		Example: `minikafka group remove-member billing --disconnected
 minikafka group remove-member billing worker-1 --dry-run`,
 	}
-	f := cmd.Flags()
-	f.BoolVar(&removal.Disconnected, "disconnected", false, "remove all members that have closed their connection")
-	f.BoolVar(&removal.DryRun, "dry-run", false, "print the members without removing them")
-	return withCompletion(adminCommand(cmd, func(s *session, args []string) error {
-		if removal.Members = args[1:]; removal.Disconnected == (len(removal.Members) > 0) {
+	cmd.Flags().BoolVar(&removal.Disconnected, "disconnected", false,
+		"remove all members that have closed their connection")
+	return withCompletion(adminCommand(withDryRun(cmd), func(s *session, args []string) error {
+		removal.Members, removal.DryRun = args[1:], s.DryRun
+		if removal.Disconnected == (len(removal.Members) > 0) {
 			return usageError("%s: give either member IDs or --disconnected", cmd.CommandPath())
 		}
 		if _, err := s.FindGroup(s.ctx, args[0]); err != nil {
@@ -292,7 +291,7 @@ minikafka group remove-member billing worker-1 --dry-run`,
 		return s.printResult(removed, func() {
 			verb := "Removed"
 			if removal.DryRun {
-				verb = "Dry run: would remove"
+				verb = "Would remove"
 			}
 			for _, m := range removed {
 				s.printf("%s member %s (client %s on %s).\n", verb, m.ID, m.ClientID, strings.TrimPrefix(m.Host, "/"))

@@ -83,7 +83,7 @@ func TestDisconnectedMemberIsDiagnosedAndRemoved(t *testing.T) {
 		require.Contains(t, shown, "--expire-disconnected-members (minikafka.group.disconnect.timeout.ms=1000)")
 		_, command, _ := strings.Cut(shown, "or run: minikafka ")
 		command, _, _ = strings.Cut(command, "\n")
-		require.Regexp(t, `^Dry run: would remove member app-`, s.runLine(command+" --dry-run"))
+		require.Regexp(t, `^Would remove member app-`, s.runLine(command+" --dry-run"))
 		require.Contains(t, s.runLine("group reset --to earliest "+group), command)
 		require.Regexp(t, `^Removed member app-\S+ \(client app on 127.0.0.1\).\n$`, s.runLine(command))
 		require.Contains(t, s.runLine("group show "+group), "is Empty: 0 members")
