@@ -182,7 +182,7 @@ func (k *cleaner) acquireDirtiestLog() (logToClean, bool) {
 			k.store.lookupFuture(l.tp) != nil || l.checkOnline() != nil || l.logDir().delaysWrites() {
 			continue
 		}
-		if l.Corruption() != nil { // Compaction would move or hide the corrupt range.
+		if l.corruption.first() != nil { // Compaction would move or hide the corrupt range.
 			continue
 		}
 		c, err := l.cleanableRange(now)

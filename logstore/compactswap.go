@@ -121,7 +121,7 @@ func (l *Log) replaceSegments(c *cleanedSegment, group segmentList, truncationSe
 	if err := l.checkOnline(); err != nil {
 		return err
 	}
-	if l.truncationSeq.Load() != truncationSeq || !slices.Contains(l.segments(), group[0]) || l.Corruption() != nil {
+	if l.truncationSeq.Load() != truncationSeq || !slices.Contains(l.segments(), group[0]) || l.corruption.first() != nil {
 		return errCompactionAborted
 	}
 	if err := l.removeManifest(); err != nil {

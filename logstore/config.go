@@ -37,17 +37,6 @@ type Config struct {
 	// MaxDecompressedMessageBytes limits the decompressed size of one record. Zero means unlimited.
 	MaxDecompressedMessageBytes int32
 	ProducerIDExpiration        time.Duration
-	// HasCompletePeer is not a topic config. It tells recovery that another replica has all
-	// committed records, so a corrupt last batch takes the log offline instead of being truncated.
-	HasCompletePeer bool
-	// IsReplicated is not a topic config either. It tells recovery that the partition has other replicas,
-	// whose logs are compared with this one if it fails to load.
-	IsReplicated bool
-	// IsSoleReplica tells recovery that no other copy exists. If neither it nor IsReplicated is set, as for a
-	// future log, the replicas are unknown.
-	IsSoleReplica bool
-	// IsCopy tells recovery that the log is a mirror, which copies the offset gaps of its source.
-	IsCopy bool
 }
 
 // withDefaults applies Kafka's defaults to unset fields for which zero is not a valid value.

@@ -90,17 +90,31 @@ func (c *corruptRanges) list() []Corruption {
 	return nil
 }
 
+// first returns the range with the lowest offset, or nil if there is none.
+func (c *corruptRanges) first() *Corruption {
+	if ranges := c.list(); len(ranges) > 0 {
+		return &ranges[0]
+	}
+	return nil
+}
+
+// skipMissing returns the first offset from offset onward that is not in a range of missing records.
+func (c *corruptRanges) skipMissing(offset int64) int64 {
+	for _, r := range c.list() {
+		if r.kind == missingRecords && r.Offset <= offset && offset < r.EndOffset {
+			offset = r.EndOffset
+		}
+	}
+	return offset
+}
+
 // ReplicaHooks connects a Store to the replication layer. The functions must not block.
 type ReplicaHooks struct {
-	// OnCorruptionChange is called after the result of Log.Corruption or Log.IsCorrupt changed.
+	// OnCorruptionChange is called after Condition.Corruption or Condition.IsCorrupt changed.
 	OnCorruptionChange func(*Log)
 	// IsFullyReplicated reports whether every assigned replica is in sync. While it is false,
 	// compaction retains expired tombstones and transaction markers.
 	IsFullyReplicated func(*Log) bool
-	// IsSoleReplica reports whether the partition has no other replica. It may be nil.
-	IsSoleReplica func(*Log) bool
-	// HasCompletePeer reports whether another replica has all committed records. It may be nil.
-	HasCompletePeer func(*Log) bool
 	// HostsReplicatedLog reports whether any partition on this broker has other replicas. It may be nil.
 	HostsReplicatedLog func() bool
 }
@@ -115,11 +129,6 @@ func (l *Log) replicaHooks() *ReplicaHooks {
 	return l.scheduler.store.hooks.Load()
 }
 
-func (l *Log) hasCompletePeer() bool {
-	h := l.replicaHooks()
-	return h != nil && h.HasCompletePeer != nil && h.HasCompletePeer(l)
-}
-
 // confinesReadErrors reports whether an unreadable file takes only its log offline. A failed directory can stop
 // the broker, whose other logs may be the only ones that can confirm a killed leader. Without replication,
 // the directory fails as in Apache Kafka.
@@ -132,24 +141,6 @@ func (l *Log) notifyCorruptionChange() {
 	if h := l.replicaHooks(); h != nil {
 		h.OnCorruptionChange(l)
 	}
-}
-
-// Corruption returns the first known corrupt range of an online log, or nil if there is none.
-func (l *Log) Corruption() *Corruption {
-	if ranges := l.corruption.list(); len(ranges) > 0 {
-		return &ranges[0]
-	}
-	return nil
-}
-
-// IsCorrupt reports whether the log is offline because of its own contents.
-func (l *Log) IsCorrupt() bool {
-	o := l.offline.Load()
-	if o == nil {
-		return false
-	}
-	var corrupt *CorruptError
-	return errors.As(o.cause, &corrupt) || isContentError(o.cause)
 }
 
 // Uncleanable reports whether compaction has failed and is not being retried.
@@ -265,7 +256,7 @@ func (l *Log) restoreCorruption(data []byte) error {
 			return err
 		}
 	}
-	if l.Corruption() != nil {
+	if l.corruption.first() != nil {
 		return nil //nolint:nilerr // a corrupt log opens, and reports its state through Corruption
 	}
 	if err := l.writeCorruptionFile(nil); !errors.Is(err, fs.ErrNotExist) {
@@ -276,7 +267,7 @@ func (l *Log) restoreCorruption(data []byte) error {
 
 // forgetDeletedCorruption drops the ranges whose records were deleted or truncated.
 func (l *Log) forgetDeletedCorruption() {
-	if l.Corruption() == nil || l.checkOnline() != nil {
+	if l.corruption.first() == nil || l.checkOnline() != nil {
 		return
 	}
 	l.updateCorruption(func(ranges []Corruption) []Corruption {
@@ -340,8 +331,7 @@ func (l *Log) acceptGapsLocked(isGap func(Corruption) bool) error {
 
 // treatsGapsAsLoss reports whether neither compaction nor another replica can explain a gap.
 func (l *Log) treatsGapsAsLoss() bool {
-	h := l.replicaHooks()
-	return !l.config.Load().CleanupCompact && h != nil && h.IsSoleReplica != nil && h.IsSoleReplica(l)
+	return !l.config.Load().CleanupCompact && l.redundancy.Load().IsSoleReplica
 }
 
 // nextCorruption returns the first unreadable range of s after position, or nil. position is the

@@ -16,6 +16,11 @@ import (
 // logs. The partition directory becomes durable with the first flush. Create is safe for concurrent
 // use. It returns ErrUnusableName if the file system cannot store the partition's name.
 func (s *Store) Create(tp TopicPartition, topicID UUID, c Config) (*Log, error) {
+	return s.CreateReplica(tp, topicID, c, Redundancy{})
+}
+
+// CreateReplica is like Create. r applies if an operator has just restored the directory, which is then loaded.
+func (s *Store) CreateReplica(tp TopicPartition, topicID UUID, c Config, r Redundancy) (*Log, error) {
 	d, err := s.reserveCreation(tp)
 	if err != nil {
 		return nil, err
@@ -31,7 +36,7 @@ func (s *Store) Create(tp TopicPartition, topicID UUID, c Config) (*Log, error) 
 			other.syncRenames()
 		}
 	}
-	if err := l.create(); err != nil {
+	if err := l.create(r); err != nil {
 		return nil, l.handleIOError("creating", err)
 	}
 	s.mu.Lock()
@@ -41,7 +46,7 @@ func (s *Store) Create(tp TopicPartition, topicID UUID, c Config) (*Log, error) 
 }
 
 // create creates the partition directory, or loads the log if the directory already exists.
-func (l *Log) create() error {
+func (l *Log) create(r Redundancy) error {
 	dir := l.path().get()
 	created, err := l.makeDir()
 	if err == nil && l.topicID != (UUID{}) {
@@ -49,7 +54,7 @@ func (l *Log) create() error {
 		err = writeInPlace(l.fs, filepath.Join(dir, partitionMetadataFile), []byte(text), false)
 	}
 	if err == nil && !created {
-		return l.load(checkpointState{cleanShutdown: true})
+		return l.load(checkpointState{cleanShutdown: true}, r)
 	}
 	if err == nil {
 		err = l.initEmpty()

@@ -83,7 +83,7 @@ func TestRecoveryDetectsLostSegmentTailOnFollower(t *testing.T) {
 	require.NoError(t, err)
 	l = s.Log(crashTP)
 	require.NoError(t, l.checkOnline())
-	gap := l.Corruption()
+	gap := l.Condition().Corruption
 	require.NotNil(t, gap)
 	require.EqualValues(t, 2, gap.Offset)
 	repairable, err := l.Repair(replicatedBatch(t, 100, 1, 2))

@@ -100,7 +100,7 @@ func (s *Store) FutureLog(tp TopicPartition) *Log {
 		return nil
 	}
 	f.load.Do(func() {
-		l := s.loadLog(f.logDir, tp, filepath.Base(f.path), f.checkpointState, s.opts.DefaultConfig)
+		l := s.loadLog(f.logDir, tp, filepath.Base(f.path), f.checkpointState, s.opts.DefaultConfig, Redundancy{})
 		s.truncateUnconfirmedTail(l)
 		s.mu.Lock()
 		defer s.mu.Unlock()
@@ -109,7 +109,7 @@ func (s *Store) FutureLog(tp TopicPartition) *Log {
 	return f.log
 }
 
-// truncateUnconfirmedTail removes Log.UnconfirmedTail from a future log, which may be nil, if the current log
+// truncateUnconfirmedTail removes Condition.UnconfirmedTail from a future log, which may be nil, if the current log
 // can supply it again. Only that log shows whether the gap was copied or is damage.
 func (s *Store) truncateUnconfirmedTail(future *Log) {
 	if future == nil {
@@ -118,8 +118,8 @@ func (s *Store) truncateUnconfirmedTail(future *Log) {
 	s.mu.RLock()
 	current := s.logs[future.tp]
 	s.mu.RUnlock()
-	if start, end := future.UnconfirmedTail(); start < end && current != nil && current.checkOnline() == nil {
-		_ = future.TruncateTo(start) // An error takes the log or its directory offline, which is logged.
+	if tail := future.unconfirmedTail; tail.Start < tail.End && current != nil && current.checkOnline() == nil {
+		_ = future.TruncateTo(tail.Start) // An error takes the log or its directory offline, which is logged.
 	}
 }
 
@@ -146,7 +146,7 @@ func (s *Store) CreateFuture(l *Log, dir string) (*Log, error) {
 	}
 	next := s.newLog(l.tp, filepath.Join(d.path, l.tp.suffixedDirName(futureDirSuffix)), d, *l.config.Load())
 	next.topicID = l.topicID
-	if err := next.create(); err != nil {
+	if err := next.create(Redundancy{}); err != nil {
 		return nil, next.handleIOError("creating the future log of", err)
 	}
 	f := &futureLog{logDir: d, path: next.path().get(), log: next}

@@ -453,7 +453,7 @@ func TestFutureLogCopiesLastBatchAfterGapAgain(t *testing.T) {
 	s, err = openTwoDirStore(t, killed)
 	require.NoError(t, err)
 	l, next = s.Log(movedTP), s.FutureLog(movedTP)
-	require.Nil(t, next.Corruption())
+	require.Nil(t, next.Condition().Corruption)
 	require.EqualValues(t, 2, next.LogEndOffset())
 	catchUpFuture(t, l, next)
 	require.EqualValues(t, 12, next.LogEndOffset())

@@ -215,7 +215,7 @@ func (x *indexFixture) answer(
 	require.NoError(t, l.CheckOnline())
 	l.SetHighWatermark(l.LogEndOffset())
 	l.refreshManifest() // It must not vouch for a damaged index.
-	return fmt.Sprint(use(s, l), l.CheckOnline(), l.Corruption())
+	return fmt.Sprint(use(s, l), l.CheckOnline(), l.Condition().Corruption)
 }
 
 func TestDamagedIndexChangesNoAnswer(t *testing.T) {

@@ -17,13 +17,14 @@ import (
 
 // integrityLog is a log of 12 equally sized batches with two records each, in three segments.
 type integrityLog struct {
-	t         *testing.T
-	fs        *vfs.Mem
-	s         *Store
-	l         *Log
-	config    Config
-	batchSize int
-	all       []byte // The original batches.
+	t          *testing.T
+	fs         *vfs.Mem
+	s          *Store
+	l          *Log
+	config     Config
+	redundancy Redundancy // For loading the log.
+	batchSize  int
+	all        []byte // The original batches.
 }
 
 func newIntegrityLog(t *testing.T, c Config) *integrityLog {
@@ -48,11 +49,13 @@ func (w *integrityLog) open() {
 	s, err := testStore(w.t, w.fs, Options{
 		DefaultConfig:    w.config,
 		ManualScheduling: true,
+		Lazy:             true,
 		Cleaner:          CleanerConfig{Disabled: true},
 	})
 	require.NoError(w.t, err)
 	w.t.Cleanup(func() { _ = s.Close(1) })
-	w.s, w.l = s, s.Log(crashTP)
+	w.s, w.l = s, s.LoadReplica(crashTP, w.config, w.redundancy)
+	s.createRunningMarkers()
 }
 
 func (w *integrityLog) restart() {
@@ -102,7 +105,7 @@ func (w *integrityLog) replicate() (copied []byte, err error) {
 }
 
 func (w *integrityLog) repair() {
-	for c := w.l.Corruption(); c != nil; c = w.l.Corruption() {
+	for c := w.l.Condition().Corruption; c != nil; c = w.l.Condition().Corruption {
 		repairable, err := w.l.Repair(w.all[int(c.Offset)/2*w.batchSize:][:w.batchSize])
 		require.NoError(w.t, err)
 		require.True(w.t, repairable, "%v", c)
@@ -134,7 +137,7 @@ func TestEveryBitFlipIsWithheldAndRepaired(t *testing.T) {
 func TestScrubberFindsEachCorruptRange(t *testing.T) {
 	w := newIntegrityLog(t, Config{})
 	require.Equal(t, 3*time.Second, w.scrub(), "one rate-limited read per segment")
-	require.Nil(t, w.l.Corruption())
+	require.Nil(t, w.l.Condition().Corruption)
 	require.EqualValues(t, len(w.all), w.s.IntegrityStats().ScrubbedBytes)
 	require.Zero(t, w.s.scrubber.runIfDue(w.s.scrubber.due), "the next pass must wait for the interval")
 
@@ -158,7 +161,7 @@ func TestScrubberReachesEndOfLongLogDespiteRestarts(t *testing.T) {
 		w.s.SetScrubConfig(slow)
 		w.s.scrubber.runIfDue(start.Add(time.Duration(i*4*w.batchSize) * time.Second))
 	}
-	require.NotNil(t, w.l.Corruption())
+	require.NotNil(t, w.l.Condition().Corruption)
 }
 
 func TestScrubberReadsLongLogOnceFromAnySegment(t *testing.T) {
@@ -192,7 +195,7 @@ func TestLastCopyServesRecordsAroundCorruption(t *testing.T) {
 
 	require.NoError(t, w.l.IncrementLogStartOffset(12))
 	w.s.forgetDeletedCorruption(time.Time{})
-	require.Nil(t, w.l.Corruption())
+	require.Nil(t, w.l.Condition().Corruption)
 	_, err = w.fs.Stat("/d/crash-0/" + corruptionFile)
 	require.Error(t, err)
 }
@@ -218,7 +221,7 @@ func TestCorruptionBelowLogStartDoesNotBlockReads(t *testing.T) {
 				w := newIntegrityLog(t, Config{})
 				w.flip(batch, position, mask)
 				w.scrub()
-				start := w.l.Corruption().EndOffset
+				start := w.l.Condition().Corruption.EndOffset
 				require.NoError(t, w.l.IncrementLogStartOffset(start))
 				w.s.forgetDeletedCorruption(time.Time{})
 				w.requireBatchAt(start, where)
@@ -226,7 +229,7 @@ func TestCorruptionBelowLogStartDoesNotBlockReads(t *testing.T) {
 				w.restart()
 				w.requireBatchAt(start, where+", after a restart")
 				w.scrub()
-				require.Nil(t, w.l.Corruption(), where)
+				require.Nil(t, w.l.Condition().Corruption, where)
 			}
 		}
 	}
@@ -299,7 +302,7 @@ func TestUnexplainedGapIsReadableAndDecidedByPeer(t *testing.T) {
 	w.removeManifest()
 	w.open()
 	w.scrub()
-	require.Equal(t, suspectedGap, w.l.Corruption().kind)
+	require.Equal(t, suspectedGap, w.l.Condition().Corruption.kind)
 	require.Len(t, readAll(t, w.l), 8)
 
 	repairable, err := w.l.Repair(w.all[7*w.batchSize:])
@@ -310,7 +313,7 @@ func TestUnexplainedGapIsReadableAndDecidedByPeer(t *testing.T) {
 	require.True(t, repairable, "the peer has the same gap")
 	w.restart()
 	w.scrub()
-	require.Nil(t, w.l.Corruption())
+	require.Nil(t, w.l.Condition().Corruption)
 }
 
 func TestCompactedLogSurvivesLostCleanerCheckpoint(t *testing.T) {
@@ -334,7 +337,7 @@ func TestCompactedLogSurvivesLostCleanerCheckpoint(t *testing.T) {
 			w.config.CleanupCompact = compact
 			w.open()
 			w.scrub()
-			require.Nil(t, w.l.Corruption(), "%s, compact=%v", name, compact)
+			require.Nil(t, w.l.Condition().Corruption, "%s, compact=%v", name, compact)
 			require.Equal(t, want, readAll(t, w.l), name)
 		}
 	}
@@ -384,7 +387,7 @@ func TestRecoverySuspectsHoleInCompactedLog(t *testing.T) {
 	w.edit(segmentFileName(8, logSuffix), func([]byte) []byte { return nil })
 	for _, start := range []func(){w.open, w.restart} {
 		start()
-		c := w.l.Corruption()
+		c := w.l.Condition().Corruption
 		require.NotNil(t, c)
 		require.Equal(t, []int64{8, 16}, []int64{c.Offset, c.EndOffset})
 	}
@@ -396,7 +399,7 @@ func TestRecoverySuspectsHoleInCompactedLog(t *testing.T) {
 	require.NoError(t, w.l.AcceptSuspectedGaps())
 	w.restart()
 	w.scrub()
-	require.Nil(t, w.l.Corruption())
+	require.Nil(t, w.l.Condition().Corruption)
 	require.Len(t, w.s.SetAsideFiles(), 1, "an accepted gap must be reported until it is acknowledged")
 	report, err := w.fs.ReadFile(w.s.SetAsideFiles()[0])
 	require.NoError(t, err)
@@ -406,14 +409,15 @@ func TestRecoverySuspectsHoleInCompactedLog(t *testing.T) {
 // A killed broker stays in the ISR, so truncating a complete batch would lose acknowledged records.
 func TestRecoveryAfterKillTruncatesOnlyInterruptedWrites(t *testing.T) {
 	for _, position := range []int{10, 11, 16, 70, -1} {
-		w := newIntegrityLog(t, Config{HasCompletePeer: true})
+		w := newIntegrityLog(t, Config{})
+		w.redundancy = Redundancy{HasCompletePeer: true}
 		if w.kill(); position >= 0 {
 			w.flip(11, position, 4)
 		} else {
 			w.edit(segmentFileName(16, logSuffix), func(b []byte) []byte { return b[:len(b)-5] })
 		}
 		w.open()
-		require.Equal(t, position >= 0, w.l.IsCorrupt(), "byte %d", position)
+		require.Equal(t, position >= 0, w.l.Condition().IsCorrupt, "byte %d", position)
 	}
 }
 
@@ -424,7 +428,7 @@ func TestRecoveryReportsCorruptionOutsideChecksum(t *testing.T) {
 		w.flip(flip[0], flip[1], 8)
 		w.open()
 		require.NoError(t, w.l.CheckOnline(), name)
-		require.NotNil(t, w.l.Corruption(), name)
+		require.NotNil(t, w.l.Condition().Corruption, name)
 	}
 }
 
@@ -432,7 +436,7 @@ func TestProducerStateReplayVerifiesChecksums(t *testing.T) {
 	w := newIntegrityLog(t, Config{})
 	w.flip(9, 50, 1) // The producer ID.
 	require.NoError(t, w.l.TruncateTo(22))
-	require.NotNil(t, w.l.Corruption())
+	require.NotNil(t, w.l.Condition().Corruption)
 	repairable, err := w.l.Repair(w.all[9*w.batchSize:])
 	require.NoError(t, err)
 	require.False(t, repairable, "overwriting the batch would not fix the producer state")
@@ -454,12 +458,12 @@ func TestCompactionResumesAfterRepair(t *testing.T) {
 	w.flip(5, 70, 1)
 	w.s.cleaner.cleanAll()
 	require.True(t, w.l.Uncleanable())
-	require.NotNil(t, w.l.Corruption())
+	require.NotNil(t, w.l.Condition().Corruption)
 	w.repair()
 	w.s.cleaner.cleanAll()
 	require.EqualValues(t, 16, w.l.cleanedTo.Load())
 	w.scrub()
-	require.Nil(t, w.l.Corruption(), "the gaps that compaction creates are not corruption")
+	require.Nil(t, w.l.Condition().Corruption, "the gaps that compaction creates are not corruption")
 }
 
 func TestCompactionRetainsTombstonesAndMarkersUntilFullyReplicated(t *testing.T) {

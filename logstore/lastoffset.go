@@ -29,24 +29,23 @@ func (l *logLoader) verifyLogEnd() error {
 	if err != nil || r.gapStart < 0 || r.last.magic != 2 {
 		return err
 	}
-	config := l.config.Load()
 	// With this base offset, the log would end at the checkpoint. A second source must confirm it: the end of
 	// the previous batch, or both checkpoints of a clean shutdown.
 	want := r.last.baseOffset - (end - checkpointed)
 	isEndKnown := l.checkpoint.cleanShutdown && l.checkpoint.highWatermark == l.checkpoint.recoveryPoint
 	wasRaised := want == r.gapStart || want > r.gapStart && isEndKnown
-	neverCompacted := !l.checkpoint.compacted && !config.CleanupCompact
+	neverCompacted := !l.checkpoint.compacted && !l.config.Load().CleanupCompact
 	isSuspect := r.last.position > 0 && neverCompacted && !l.isFuture()
 	switch {
-	case config.HasCompletePeer && (wasRaised || isSuspect && l.lostNoWrites()),
-		config.IsReplicated && wasRaised && l.lostNoWrites():
+	case l.replicas.HasCompletePeer && (wasRaised || isSuspect && l.lostNoWrites()),
+		l.replicas.IsReplicated && wasRaised && l.lostNoWrites():
 		// As the leader, this replica would serve the batch at its wrong offset and replicate it.
 		return &CorruptError{
 			File: s.filePath(logSuffix), Position: r.last.position, Offset: r.gapStart, Cause: errInvalidBatch,
 			Reason: fmt.Sprintf("the last batch has the unexpected base offset %d", r.last.baseOffset),
 		}
-	case config.IsSoleReplica && wasRaised && (isEndKnown || !config.IsCopy), // A mirror may have truncated since.
-		config.IsSoleReplica && neverCompacted && !config.IsCopy:
+	case l.replicas.IsSoleReplica && wasRaised && (isEndKnown || !l.replicas.IsCopy), // A mirror may have truncated.
+		l.replicas.IsSoleReplica && neverCompacted && !l.replicas.IsCopy:
 		// No peer can confirm the offset, so the range includes the batch, and reads end before it.
 		c := newStaleState(s, r.gapStart, end, errUnconfirmedOffset)
 		c.kind = unconfirmedOffset
@@ -56,11 +55,6 @@ func (l *logLoader) verifyLogEnd() error {
 	case isSuspect:
 		l.recordCorruption(0, newOffsetGap(s, r.gapStart, r.last.baseOffset))
 	}
-	l.unconfirmedTail = [2]int64{r.gapStart, end}
+	l.unconfirmedTail = OffsetRange{r.gapStart, end}
 	return nil
 }
-
-// UnconfirmedTail returns the offsets from the start of an offset gap to the end of the last batch, if
-// that batch followed the gap when the log was loaded and no checkpoint confirmed its offset. Otherwise
-// the range is empty.
-func (l *Log) UnconfirmedTail() (start, end int64) { return l.unconfirmedTail[0], l.unconfirmedTail[1] }

@@ -100,9 +100,9 @@ func (s *Store) LoadAll(ctx context.Context) error {
 
 // loadOnce loads the log exactly once across concurrent callers. It returns nil if the directory is
 // offline.
-func (s *Store) loadOnce(tp TopicPartition, u *unloadedLog, c Config) *Log {
+func (s *Store) loadOnce(tp TopicPartition, u *unloadedLog, c Config, r Redundancy) *Log {
 	u.once.Do(func() {
-		l := s.loadLog(u.logDir, tp, tp.dirName(), u.checkpointState, c)
+		l := s.loadLog(u.logDir, tp, tp.dirName(), u.checkpointState, c, r)
 		if l == nil {
 			return // The directory is offline, so the log stays unloaded.
 		}
@@ -116,7 +116,9 @@ func (s *Store) loadOnce(tp TopicPartition, u *unloadedLog, c Config) *Log {
 	return s.logs[tp]
 }
 
-func (s *Store) loadLog(d *logDir, tp TopicPartition, name string, c checkpointState, config Config) *Log {
+func (s *Store) loadLog(
+	d *logDir, tp TopicPartition, name string, c checkpointState, config Config, r Redundancy,
+) *Log {
 	if d.checkOnline() != nil {
 		return nil
 	}
@@ -127,15 +129,15 @@ func (s *Store) loadLog(d *logDir, tp TopicPartition, name string, c checkpointS
 	l.cleanedTo.Store(c.cleanedTo)
 	err := l.loadTopicID()
 	if err == nil {
-		err = l.load(c)
+		err = l.load(c, r)
 	}
-	if (config.HasCompletePeer || l.confinesReadErrors()) && vfs.IsUnreadable(err) {
+	if (r.HasCompletePeer || l.confinesReadErrors()) && vfs.IsUnreadable(err) {
 		err = fmt.Errorf("%w: %w", errUnrepairable, err)
 	}
 	var corrupt *CorruptError
 	switch {
 	case errors.As(err, &corrupt), isContentError(err):
-		if config.HasCompletePeer {
+		if r.HasCompletePeer {
 			l.retryLoad = &c
 		}
 		l.offline.Store(&offlineError{err})
@@ -162,22 +164,11 @@ func (s *Store) loadLog(d *logDir, tp TopicPartition, name string, c checkpointS
 	return l
 }
 
-// ReliesOnPeer reports whether the log failed to load while Config.HasCompletePeer was set. Without that
-// setting it may load, at the cost of its last records.
-func (l *Log) ReliesOnPeer() bool { return l.retryLoad != nil }
-
-// IsUnreadable reports whether the log is offline and a read error hides its records or its topic ID. The
-// error may be transient, so it is no evidence that either is lost.
-func (l *Log) IsUnreadable() bool {
-	o := l.offline.Load()
-	return o != nil && (l.topicIDUnreadable || vfs.IsUnreadable(o.cause))
-}
-
 // UnloadIfReliesOnPeer makes the next use of a log for which ReliesOnPeer is true load it again.
 func (s *Store) UnloadIfReliesOnPeer(tp TopicPartition) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if l := s.logs[tp]; l != nil && l.ReliesOnPeer() {
+	if l := s.logs[tp]; l != nil && l.Condition().ReliesOnPeer {
 		delete(s.logs, tp)
 		s.unloaded[l.tp] = &unloadedLog{logDir: l.logDir(), checkpointState: *l.retryLoad}
 	}

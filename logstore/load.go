@@ -30,6 +30,7 @@ type checkpointState struct {
 type logLoader struct {
 	*Log
 	checkpoint checkpointState
+	replicas   Redundancy
 	onDisk     segmentFiles
 	loaded     segmentList
 	expected   *manifest // Nil if the log has no intact manifest.
@@ -40,12 +41,12 @@ type logLoader struct {
 
 // load opens the partition directory and recovers the segments that may be torn
 // (docs/internals/storage-format.md). If it returns a *CorruptError, no records were removed.
-func (l *Log) load(was checkpointState) error {
+func (l *Log) load(was checkpointState, r Redundancy) error {
 	files, err := l.scanSegmentFiles()
 	if err != nil {
 		return err
 	}
-	loader := &logLoader{Log: l, checkpoint: was, onDisk: files, loaded: l.openSegments(files)}
+	loader := &logLoader{Log: l, checkpoint: was, replicas: r, onDisk: files, loaded: l.openSegments(files)}
 	if err := loader.load(); err != nil {
 		return err
 	}

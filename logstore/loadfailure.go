@@ -18,16 +18,7 @@ type loadFailure struct {
 	state checkpointState
 }
 
-// ValidEnd returns the offset at which TruncateCorruptLog would truncate the log. ok is false unless the
-// log failed to load with a *CorruptError.
-func (l *Log) ValidEnd() (offset int64, ok bool) {
-	if l.loadFailure == nil {
-		return 0, false
-	}
-	return l.loadFailure.err.Offset, true
-}
-
-// TruncateCorruptLog truncates a log at Log.ValidEnd, and makes its next use load it again. SetAsideFiles
+// TruncateCorruptLog truncates a log at Condition.ValidEnd, and makes its next use load it again. SetAsideFiles
 // lists a loss report and the files with the removed bytes. It does nothing if the log has no such offset, and
 // returns ErrDiskFull if there is no space for the files.
 func (s *Store) TruncateCorruptLog(tp TopicPartition) error {

@@ -28,6 +28,7 @@ type Log struct {
 	clock             clock.Clock
 	logger            *slog.Logger
 	config            atomic.Pointer[Config]
+	redundancy        atomic.Pointer[Redundancy]
 	// scheduler runs background tasks. It is nil for a log opened with OpenLog.
 	scheduler *scheduler
 	// flushScheduled is true while a flush of the inactive segments waits for the scheduler.
@@ -53,10 +54,10 @@ type Log struct {
 	// orphanedIndexBases holds the base offsets of the segments that had indexes but no .log file
 	// when the log was loaded. It is immutable afterwards.
 	orphanedIndexBases []int64
-	// unconfirmedTail is the result of UnconfirmedTail. It is immutable once the log is loaded.
-	unconfirmedTail [2]int64
+	// unconfirmedTail is Condition.UnconfirmedTail. It is immutable once the log is loaded.
+	unconfirmedTail OffsetRange
 	// retryLoad is the state with which to load the log again if it failed to load while
-	// Config.HasCompletePeer was set. It is nil otherwise, and immutable.
+	// Redundancy.HasCompletePeer was set. It is nil otherwise, and immutable.
 	retryLoad *checkpointState
 	// loadFailure is nil unless the log failed to load with a *CorruptError. It is immutable.
 	loadFailure *loadFailure
@@ -93,7 +94,7 @@ type Log struct {
 	dirDurable bool
 
 	endUnconfirmed atomic.Bool
-	lostEnd        atomic.Pointer[lostEnd] // See HasLostEnd.
+	lostEnd        atomic.Pointer[lostEnd] // See Condition.HasLostEnd.
 	// checkpointedEnd is the high watermark that the log was loaded with while EndsBelowCheckpoint, and otherwise 0.
 	checkpointedEnd atomic.Int64
 }
@@ -179,10 +180,6 @@ func (l *Log) DirID() UUID { return l.logDir().id }
 
 // Dir returns the path of the log directory (one of log.dirs) that contains the log.
 func (l *Log) Dir() string { return l.logDir().path }
-
-// EndUnconfirmed reports whether the log may have lost its last records without a trace: its directory
-// was shut down uncleanly, and ConfirmEnd has not been called since. A clean shutdown preserves the result.
-func (l *Log) EndUnconfirmed() bool { return l.endUnconfirmed.Load() }
 
 // ConfirmEnd records that the log lacks no committed records that another replica could supply.
 func (l *Log) ConfirmEnd() { l.endUnconfirmed.Store(false) }

@@ -29,10 +29,6 @@ type lostEnd struct {
 	leaderEpoch int32
 }
 
-// HasLostEnd reports whether the log was loaded although its own files prove that it has lost its last
-// records. The result becomes false some seconds after the high watermark has passed their offsets.
-func (l *Log) HasLostEnd() bool { return l.lostEnd.Load() != nil }
-
 // InheritLoss makes HasLostEnd true for a new log that replaces failed, which could not be loaded.
 func (l *Log) InheritLoss(failed *Log) {
 	end := max(failed.highWatermark.Load(), failed.recoveryPoint.Load(), 1)
@@ -48,13 +44,6 @@ func (l *Log) ReportLostEnd(leaderEpoch int32) {
 		reported.leaderEpoch = leaderEpoch
 		l.lostEnd.Store(&reported)
 	}
-}
-
-// EndsBelowCheckpoint reports whether the log of a replicated partition was loaded after a power failure with an
-// end below its checkpointed high watermark, and ReportPowerLoss has not been called since. It is false for a log
-// that has failed, whose end offset is no evidence.
-func (l *Log) EndsBelowCheckpoint() bool {
-	return l.checkpointedEnd.Load() > 0 && l.checkOnline() == nil
 }
 
 // ReportPowerLoss writes a loss report if EndsBelowCheckpoint is true and the log has not regained the records.

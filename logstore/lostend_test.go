@@ -12,9 +12,10 @@ import (
 )
 
 // newShortenedLog returns a killed log that has lost the committed but unflushed offsets 22 and 23.
-func newShortenedLog(t *testing.T, c Config, powerFailure bool) *integrityLog {
+func newShortenedLog(t *testing.T, r Redundancy, powerFailure bool) *integrityLog {
 	t.Helper()
-	w := newIntegrityLog(t, c)
+	w := newIntegrityLog(t, Config{})
+	w.redundancy = r
 	w.s.createRunningMarkers()
 	w.l.refreshManifest()
 	require.NoError(t, w.s.checkpointAll(highWatermarkFile))
@@ -30,14 +31,14 @@ func newShortenedLog(t *testing.T, c Config, powerFailure bool) *integrityLog {
 
 func TestLostEndIsReportedUntilAcknowledged(t *testing.T) {
 	for powerFailure, cause := range map[bool]string{false: "is corrupt", true: "ends at offset 22"} {
-		w := newShortenedLog(t, Config{IsSoleReplica: true}, powerFailure)
+		w := newShortenedLog(t, Redundancy{IsSoleReplica: true}, powerFailure)
 		w.l.ReportLostEnd(4)
 		_, err := w.l.Append(testBatch(t, 2, 2000, "v"), 4, OriginClient, -1)
 		require.NoError(t, err)
 		w.l.SetHighWatermark(24)
 		w.l.resolveLostEnd()
 		w.restart()
-		require.False(t, w.l.HasLostEnd())
+		require.False(t, w.l.Condition().HasLostEnd)
 		files := w.s.SetAsideFiles()
 		require.Len(t, files, 1)
 		require.True(t, IsLossFile(files[0]))
@@ -53,7 +54,7 @@ func TestLostEndIsReportedUntilAcknowledged(t *testing.T) {
 }
 
 func TestLossReportIsDeletedIfReplicaRegainsRecords(t *testing.T) {
-	w := newShortenedLog(t, Config{IsReplicated: true}, false)
+	w := newShortenedLog(t, Redundancy{IsReplicated: true}, false)
 	w.l.ReportLostEnd(4)
 	w.l.resolveLostEnd()
 	require.Len(t, w.s.SetAsideFiles(), 1)
@@ -67,7 +68,7 @@ func TestLossReportIsDeletedIfReplicaRegainsRecords(t *testing.T) {
 
 func TestLossReportOmitsRegainedRecords(t *testing.T) {
 	for _, isReused := range []bool{false, true} {
-		w := newShortenedLog(t, Config{IsReplicated: true}, false)
+		w := newShortenedLog(t, Redundancy{IsReplicated: true}, false)
 		w.l.ReportLostEnd(4)
 		_, err := w.l.Append(testBatch(t, 1, 2000, "v"), 3, OriginClient, -1)
 		require.NoError(t, err)
@@ -86,12 +87,12 @@ func TestLossReportOmitsRegainedRecords(t *testing.T) {
 }
 
 func TestPowerFailureOfOneOfSeveralReplicasIsNoLoss(t *testing.T) {
-	require.False(t, newShortenedLog(t, Config{IsReplicated: true}, true).l.HasLostEnd())
-	require.False(t, newShortenedLog(t, Config{}, true).l.HasLostEnd(), "the replicas of a future log are unknown")
+	require.False(t, newShortenedLog(t, Redundancy{IsReplicated: true}, true).l.Condition().HasLostEnd)
+	require.False(t, newShortenedLog(t, Redundancy{}, true).l.Condition().HasLostEnd, "the replicas of a future log are unknown")
 }
 
 func TestLossReportSurvivesPowerFailure(t *testing.T) {
-	w := newShortenedLog(t, Config{IsSoleReplica: true}, false)
+	w := newShortenedLog(t, Redundancy{IsSoleReplica: true}, false)
 	w.l.ReportLostEnd(4)
 	text, err := w.fs.CrashClone(vfs.CrashOptions{}).ReadFile(w.s.SetAsideFiles()[0])
 	require.NoError(t, err)
@@ -115,8 +116,8 @@ func (w *integrityLog) requireWithheld(baseOffset int64) {
 		start()
 		w.scrub()
 		require.NoError(w.t, w.l.AcceptSuspectedGaps())
-		require.NotNil(w.t, w.l.Corruption())
-		require.ErrorIs(w.t, w.l.Corruption().Cause, errUnconfirmedOffset)
+		require.NotNil(w.t, w.l.Condition().Corruption)
+		require.ErrorIs(w.t, w.l.Condition().Corruption.Cause, errUnconfirmedOffset)
 		require.EqualValues(w.t, 20, w.lastBaseOffset())
 		for _, offset := range []int64{22, baseOffset} {
 			_, err := w.l.Read(offset, math.MaxInt64, 1<<20, true)
@@ -127,7 +128,7 @@ func (w *integrityLog) requireWithheld(baseOffset int64) {
 	require.NoError(w.t, w.fs.Remove("/d/crash-0/"+corruptionFile))
 	w.open()
 	w.scrub()
-	require.Nil(w.t, w.l.Corruption())
+	require.Nil(w.t, w.l.Condition().Corruption)
 	require.Equal(w.t, baseOffset, w.lastBaseOffset())
 }
 
@@ -136,7 +137,8 @@ func TestSoleReplicaWithholdsLastBatchThatContradictsCheckpoint(t *testing.T) {
 	for _, compact := range []bool{false, true} {
 		for _, clean := range []bool{false, true} {
 			for position, raise := range map[int]int64{6: 256, 7: 1} {
-				w := newIntegrityLog(t, Config{IsSoleReplica: true, CleanupCompact: compact})
+				w := newIntegrityLog(t, Config{CleanupCompact: compact})
+				w.redundancy = Redundancy{IsSoleReplica: true}
 				require.NoError(t, w.s.checkpointAll(highWatermarkFile))
 				if clean {
 					require.NoError(t, w.s.Close(1))
@@ -150,15 +152,13 @@ func TestSoleReplicaWithholdsLastBatchThatContradictsCheckpoint(t *testing.T) {
 }
 
 func TestSoleReplicaWithholdsUncheckpointedLastBatchAfterGap(t *testing.T) {
-	w := newIntegrityLog(t, Config{IsSoleReplica: true})
+	w := newIntegrityLog(t, Config{})
+	w.redundancy = Redundancy{IsSoleReplica: true}
 	w.kill()
 	w.flip(11, 6, 1)
 	for _, start := range []func(){w.open, w.restart} {
 		start()
-		w.s.SetReplicaHooks(ReplicaHooks{
-			OnCorruptionChange: func(*Log) {},
-			IsSoleReplica:      func(*Log) bool { return true },
-		})
+		w.l.SetRedundancy(Redundancy{IsSoleReplica: true})
 		require.EqualValues(t, 20, w.lastBaseOffset())
 		for _, offset := range []int64{22, 256 + 22} {
 			_, err := w.l.Read(offset, math.MaxInt64, 1<<20, true)
@@ -175,16 +175,17 @@ func TestSoleReplicaWithholdsUncheckpointedLastBatchAfterGap(t *testing.T) {
 func TestSoleReplicaKeepsCopiedGapBeforeLastBatch(t *testing.T) {
 	for name, c := range map[string]struct {
 		config Config
+		isCopy bool
 		clean  bool
 		raise  bool
 	}{
 		"compacted":                {config: Config{CleanupCompact: true}},
-		"mirror":                   {config: Config{IsCopy: true}},
+		"mirror":                   {isCopy: true},
 		"checkpointed":             {clean: true},
 		"checkpointed, and raised": {clean: true, raise: true},
 	} {
-		c.config.IsSoleReplica = true
 		w := newIntegrityLog(t, c.config)
+		w.redundancy = Redundancy{IsSoleReplica: true, IsCopy: c.isCopy}
 		require.NoError(t, w.l.TruncateTo(22))
 		require.NoError(t, w.s.checkpointAll(highWatermarkFile))
 		batch := w.all[11*w.batchSize:]
@@ -207,9 +208,10 @@ func TestSoleReplicaKeepsCopiedGapBeforeLastBatch(t *testing.T) {
 
 // A replica whose log has failed serves nothing, so it never learns what the other replicas have.
 func TestFailedLogNeedsNoPowerLossCheck(t *testing.T) {
-	w := newIntegrityLog(t, Config{IsReplicated: true})
+	w := newIntegrityLog(t, Config{})
+	w.redundancy = Redundancy{IsReplicated: true}
 	w.l.checkpointedEnd.Store(30)
-	require.True(t, w.l.EndsBelowCheckpoint())
+	require.True(t, w.l.Condition().EndsBelowCheckpoint)
 	w.l.offline.Store(&offlineError{errUnrepairable})
-	require.False(t, w.l.EndsBelowCheckpoint())
+	require.False(t, w.l.Condition().EndsBelowCheckpoint)
 }

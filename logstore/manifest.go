@@ -8,7 +8,6 @@ import (
 	"hash/crc32"
 	"io/fs"
 	"path/filepath"
-	"slices"
 	"sync/atomic"
 	"time"
 )
@@ -217,20 +216,4 @@ func (l *Log) RestoreTopicID(id UUID) (bool, error) {
 	l.logger.Warn("restoring the topic ID in partition.metadata from the log manifest",
 		"found", formatUUID(l.topicID), "topicID", formatUUID(id))
 	return true, l.setTopicID(id)
-}
-
-// MissingPrefixEnd returns the offset after the lost records at the start of the log, or the log
-// start offset if none are lost there.
-func (l *Log) MissingPrefixEnd() int64 {
-	offset := l.logStart.Load()
-	ranges := l.corruption.list()
-	for {
-		i := slices.IndexFunc(ranges, func(c Corruption) bool {
-			return c.kind == missingRecords && c.Offset <= offset && offset < c.EndOffset
-		})
-		if i < 0 {
-			return offset
-		}
-		offset = ranges[i].EndOffset
-	}
 }

@@ -30,11 +30,11 @@ func TestManifestRevealsLostSegments(t *testing.T) {
 				require.Zero(t, w.l.LogStartOffset())
 				_, err := w.l.Read(base, 24, 1<<20, true)
 				require.ErrorIs(t, err, ErrCorruptRecords)
-				require.Equal(t, 8-base, w.l.MissingPrefixEnd())
+				require.Equal(t, 8-base, w.l.Condition().MissingPrefixEnd)
 			}
 			require.NoError(t, w.l.IncrementLogStartOffset(base+8))
 			w.restart()
-			require.Nil(t, w.l.Corruption(), "DeleteRecords accepts the loss")
+			require.Nil(t, w.l.Condition().Corruption, "DeleteRecords accepts the loss")
 		}
 	}
 }
@@ -44,11 +44,11 @@ func TestSoleReplicaWithoutManifestReportsUnexplainedGap(t *testing.T) {
 	w.removeFiles(8, logSuffix, indexSuffix, timeIndexSuffix)
 	w.removeManifest()
 	w.open()
-	w.s.SetReplicaHooks(ReplicaHooks{OnCorruptionChange: func(*Log) {}, IsSoleReplica: func(*Log) bool { return true }})
+	w.l.SetRedundancy(Redundancy{IsSoleReplica: true})
 	_, err := w.l.Read(8, 24, 1<<20, true)
 	require.ErrorIs(t, err, ErrCorruptRecords)
 	require.NoError(t, w.l.AcceptSuspectedGaps())
-	require.NotNil(t, w.l.Corruption())
+	require.NotNil(t, w.l.Condition().Corruption)
 }
 
 func TestUnflushedGapInUncleanedCompactedLogStaysOnline(t *testing.T) {
@@ -59,7 +59,7 @@ func TestUnflushedGapInUncleanedCompactedLogStaysOnline(t *testing.T) {
 	w.edit(segmentFileName(8, logSuffix), func([]byte) []byte { return nil })
 	w.open()
 	require.NoError(t, w.l.CheckOnline())
-	require.Equal(t, suspectedGap, w.l.Corruption().kind)
+	require.Equal(t, suspectedGap, w.l.Condition().Corruption.kind)
 }
 
 func TestManifestRaisesNoFalseAlarmAfterKill(t *testing.T) {
@@ -95,13 +95,14 @@ func TestManifestRaisesNoFalseAlarmAfterKill(t *testing.T) {
 			w.l.refreshManifest()
 		},
 	} {
-		w := newStoppedLog(t, Config{CleanupCompact: true, HasCompletePeer: true})
+		w := newStoppedLog(t, Config{CleanupCompact: true})
+		w.redundancy = Redundancy{HasCompletePeer: true}
 		w.open()
 		change(w)
 		w.kill()
 		w.open()
 		assert.NoError(t, w.l.CheckOnline(), name)
-		assert.Nil(t, w.l.Corruption(), name)
+		assert.Nil(t, w.l.Condition().Corruption, name)
 	}
 }
 
@@ -208,20 +209,16 @@ func TestFirstReadDetectsBaseOffsetChangedInsideCompactionGap(t *testing.T) {
 		data[7] ^= 1
 		writeTestFile(t, w.fs, path, data)
 		w.openStore(w.fs)
-		w.s.SetReplicaHooks(ReplicaHooks{
-			OnCorruptionChange: func(*Log) {},
-			IsFullyReplicated:  func(*Log) bool { return true },
-			HasCompletePeer:    func(*Log) bool { return hasPeer },
-		})
+		w.l.SetRedundancy(Redundancy{HasCompletePeer: hasPeer})
 		_, err = w.l.Read(0, 4, 1<<20, true)
 		if hasPeer {
 			require.ErrorIs(t, err, ErrCorruptRecords)
 		} else {
 			require.NoError(t, err)
 			require.Len(t, readAll(t, w.l), 3, "the only copy stays readable")
-			require.Zero(t, w.l.MissingPrefixEnd())
+			require.Zero(t, w.l.Condition().MissingPrefixEnd)
 		}
-		require.ErrorIs(t, w.l.Corruption().Cause, errOffsetsChanged)
+		require.ErrorIs(t, w.l.Condition().Corruption.Cause, errOffsetsChanged)
 	}
 }
 

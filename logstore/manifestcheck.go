@@ -128,7 +128,7 @@ func (l *logLoader) notePowerLoss(end int64) {
 	if l.lostNoWrites() || max(end, l.checkpoint.logStart) >= committed {
 		return
 	}
-	if !l.config.Load().IsSoleReplica {
+	if !l.replicas.IsSoleReplica {
 		l.checkpointedEnd.Store(committed) // Another replica may have the records.
 		return
 	}
@@ -139,7 +139,7 @@ func (l *logLoader) notePowerLoss(end int64) {
 
 // handleLostEnd returns loss if another replica can supply the records, and otherwise only records it.
 func (l *logLoader) handleLostEnd(end int64, loss error) error {
-	if l.config.Load().HasCompletePeer {
+	if l.replicas.HasCompletePeer {
 		return loss
 	}
 	l.logger.Error("the end of the log is lost, and no other replica is known to have it", "error", loss)

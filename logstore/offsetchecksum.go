@@ -62,7 +62,7 @@ func (l *Log) verifyOffsets(s *segment, end int64) (corrupt []Corruption, err er
 		return nil, err
 	case sum != want:
 		c := newStaleState(s, s.base, end, errOffsetsChanged)
-		if l.hasCompletePeer() {
+		if l.redundancy.Load().HasCompletePeer {
 			c.kind = missingRecords
 		} else {
 			s.offsetsVerified.Store(true)

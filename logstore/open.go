@@ -42,7 +42,7 @@ func OpenLog(ctx context.Context, o LogOptions) (*Log, error) {
 	disk := &logDir{path: filepath.Dir(o.Dir), logger: o.Logger}
 	l := newLog(o.TopicPartition, o.Dir, disk, o.FS, newFileCache(o.FS, 0), o.Clock, o.Logger, o.Config)
 	l.topicID = o.TopicID
-	if err := l.load(checkpointState{cleanShutdown: !o.Recover}); err != nil {
+	if err := l.load(checkpointState{cleanShutdown: !o.Recover}, Redundancy{}); err != nil {
 		l.closeFiles()
 		return nil, fmt.Errorf("opening %s: %w", o.Dir, err)
 	}
@@ -67,6 +67,7 @@ func newLog(
 	location.set(dir)
 	l.location.Store(location)
 	l.SetConfig(config)
+	l.SetRedundancy(Redundancy{})
 	l.segmentList.Store(&segmentList{})
 	l.cleanedTo.Store(-1)
 	l.lastSnapshot = -1

@@ -234,7 +234,7 @@ func writePartitionMetadata(fsys vfs.FS, dir string, topicID UUID) error {
 type cleanShutdownMarker struct {
 	Version     int64 `json:"version"`
 	BrokerEpoch int64 `json:"brokerEpoch"` // -1 if unknown.
-	// UnconfirmedLogs holds the sorted directory names of the logs for which Log.EndUnconfirmed was true.
+	// UnconfirmedLogs holds the sorted directory names of the logs for which Condition.EndUnconfirmed was true.
 	// Apache Kafka does not know this field.
 	UnconfirmedLogs []string `json:"unconfirmedLogs,omitempty"`
 }

@@ -151,7 +151,7 @@ func TestReadErrorTakesOnlyTheLogOfflineOnBrokerWithReplicatedLogs(t *testing.T)
 	})
 	_, err := w.l.Read(0, 1, 1000, true)
 	require.ErrorIs(t, err, ErrStorage)
-	require.True(t, w.l.IsCorrupt())
+	require.True(t, w.l.Condition().IsCorrupt)
 	require.Equal(t, DirOK, w.l.DirState())
 }
 

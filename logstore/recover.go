@@ -178,7 +178,7 @@ func (l *logLoader) checkGap(i int, end int64) (truncated bool, err error) {
 // no leader can confirm them, so each would be reported as a loss. Its manifest still reveals lost segments.
 func (l *logLoader) acceptGapWithoutCheckpoints(i int) bool {
 	c := l.checkpoint
-	if !l.config.Load().IsSoleReplica || c.recoveryPoint > 0 || c.highWatermark > 0 || c.cleanedTo >= 0 {
+	if !l.replicas.IsSoleReplica || c.recoveryPoint > 0 || c.highWatermark > 0 || c.cleanedTo >= 0 {
 		return false
 	}
 	if l.loaded.hasCompactionTraces(i) {

@@ -62,7 +62,7 @@ func (l *logLoader) isTornTail(i int, t segmentTail) (bool, error) {
 			return false, err
 		}
 	}
-	if l.checkpoint.writesIntact && l.config.Load().HasCompletePeer {
+	if l.checkpoint.writesIntact && l.replicas.HasCompletePeer {
 		// The broker keeps its place in the ISR after a kill, so it must not drop complete writes.
 		if interrupted, err := l.isInterruptedWrite(t); err != nil || !interrupted {
 			return false, cmp.Or[error](err, &CorruptError{

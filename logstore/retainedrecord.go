@@ -99,14 +99,14 @@ func (l *Log) describeReplica(r *deletedtopic.Replica) (segments []retainedSegme
 		r.Fault = "its log was offline: " + err.Error()
 		r.LogEnd = max(r.LogEnd, r.HighWatermark)
 		segments = l.listSegmentFiles()
-	} else if l.HasLostEnd() {
+	} else if l.Condition().HasLostEnd {
 		r.Fault = "it had lost the end of its log"
 	}
 	r.HighWatermark = min(max(r.HighWatermark, r.LogStart), r.LogEnd)
 	r.ValidEnd = r.LogEnd
 	r.IsCompacted = l.cleanedTo.Load() >= 0 || l.config.Load().CleanupCompact
-	if end, ok := l.ValidEnd(); ok {
-		r.ValidEnd = min(r.ValidEnd, max(end, r.LogStart))
+	if c := l.Condition(); c.HasValidEnd {
+		r.ValidEnd = min(r.ValidEnd, max(c.ValidEnd, r.LogStart))
 	}
 	for _, c := range l.corruption.list() {
 		if c.kind != suspectedGap || !l.config.Load().CleanupCompact {

@@ -202,7 +202,7 @@ func (k *scrubber) reportProgress(now time.Time) {
 func (l *Log) repairIndexes(offset int64, r *verifyResult) {
 	segments := l.segments()
 	s := segments[segments.floor(offset)]
-	if s == segments.active() || l.Corruption() != nil || r.last.baseOffset < s.base {
+	if s == segments.active() || l.corruption.first() != nil || r.last.baseOffset < s.base {
 		return
 	}
 	indexed, _, indexErr := s.floorTimeEntry(math.MaxInt64)
@@ -235,7 +235,7 @@ func (l *Log) repairTxnIndex(offset int64) {
 	truncationSeq := l.truncationSeq.Load()
 	segments := l.segments()
 	s := segments[segments.floor(offset)]
-	if s == segments.active() || s.base < l.logStart.Load() || l.Corruption() != nil || l.cleanedTo.Load() >= 0 ||
+	if s == segments.active() || s.base < l.logStart.Load() || l.corruption.first() != nil || l.cleanedTo.Load() >= 0 ||
 		l.config.Load().CleanupCompact {
 		return
 	}

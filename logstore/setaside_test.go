@@ -107,7 +107,7 @@ func TestTruncateCorruptLogKeepsEveryRemovedByte(t *testing.T) {
 	require.NoError(t, writeInPlace(w.fs, first.filePath(logSuffix), damaged[:first.size.Load()], true))
 	require.NoError(t, w.fs.Remove(first.filePath(indexSuffix)))
 	w.open()
-	end, ok := w.l.ValidEnd()
+	end, ok := w.l.Condition().ValidEnd, w.l.Condition().HasValidEnd
 	require.True(t, ok)
 	require.EqualValues(t, 2, end)
 

@@ -324,17 +324,19 @@ func (s *Store) PreviousBrokerEpoch() int64 {
 
 // Log returns the partition's log, loading it if necessary. It returns nil if the log does not
 // exist or cannot be loaded because its directory is offline.
-func (s *Store) Log(tp TopicPartition) *Log { return s.LogWithConfig(tp, s.opts.DefaultConfig) }
+func (s *Store) Log(tp TopicPartition) *Log {
+	return s.LoadReplica(tp, s.opts.DefaultConfig, Redundancy{})
+}
 
-// LogWithConfig is like Log but uses the topic configuration c if the log has to be loaded.
-func (s *Store) LogWithConfig(tp TopicPartition, c Config) *Log {
+// LoadReplica is like Log but uses the topic configuration c and the redundancy r if the log has to be loaded.
+func (s *Store) LoadReplica(tp TopicPartition, c Config, r Redundancy) *Log {
 	s.mu.RLock()
 	l, u := s.logs[tp], s.unloaded[tp]
 	s.mu.RUnlock()
 	if l != nil || u == nil {
 		return l
 	}
-	return s.loadOnce(tp, u, c)
+	return s.loadOnce(tp, u, c, r)
 }
 
 // Logs lists the logs that are loaded.

@@ -61,7 +61,7 @@ func (s *Store) unconfirmedLogs(d *logDir) (names []string) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	for tp, l := range s.logs {
-		if l.logDir() == d && l.EndUnconfirmed() {
+		if l.logDir() == d && l.Condition().EndUnconfirmed {
 			names = append(names, tp.dirName())
 		}
 	}

@@ -187,7 +187,7 @@ func (s *Store) newLog(tp TopicPartition, path string, d *logDir, c Config) *Log
 	return l
 }
 
-// wasEndUnconfirmed returns Log.EndUnconfirmed as of startup.
+// wasEndUnconfirmed returns Condition.EndUnconfirmed as of startup.
 func (d *logDir) wasEndUnconfirmed(tp TopicPartition) bool {
 	if !d.hadCleanShutdown || len(d.unconfirmedLogs) == 0 {
 		return !d.hadCleanShutdown

@@ -261,13 +261,14 @@ func TestUnreadableStrayIsNotSuperseded(t *testing.T) {
 }
 
 func TestRestoredStrayOfSoleReplicaReportsNoCompactionGap(t *testing.T) {
-	w := newIntegrityLog(t, Config{CleanupCompact: true, IsSoleReplica: true})
+	w := newIntegrityLog(t, Config{CleanupCompact: true})
+	w.redundancy = Redundancy{IsSoleReplica: true}
 	w.s.cleaner.cleanAll()
 	want := readAll(t, w.l)
 	require.NoError(t, w.s.MarkStray(crashTP))
 	w.restart()
 	require.NoError(t, w.s.RestoreStray(crashTP, UUID{1}))
-	w.l = w.s.LogWithConfig(crashTP, w.config)
+	w.l = w.s.LoadReplica(crashTP, w.config, w.redundancy)
 	for range 2 {
 		w.scrub()
 		require.NoError(t, w.l.AcceptSuspectedGaps())

@@ -9,7 +9,7 @@ import (
 	"strings"
 )
 
-// validEndFile holds Log.ValidEnd of a log that was marked stray, in decimal and with a final newline. The
+// validEndFile holds Condition.ValidEnd of a log that was marked stray, in decimal and with a final newline. The
 // suffix makes the next load discard the file if the log is restored.
 const validEndFile = "00000000000000000000.valid-end" + deletedSuffix
 
@@ -22,13 +22,10 @@ func (s *Store) recordStray(tp TopicPartition, l *Log, path string) {
 	s.mu.Lock()
 	s.strayPaths[tp] = append(s.strayPaths[tp], path)
 	s.mu.Unlock()
-	if l == nil {
+	if l == nil || !l.Condition().HasValidEnd {
 		return
 	}
-	end, ok := l.ValidEnd()
-	if !ok {
-		return
-	}
+	end := l.Condition().ValidEnd
 	s.mu.Lock()
 	s.strays[tp] = append(s.strays[tp], strayLog{l.logDir(), path, true, checkpointState{cleanedTo: -1}})
 	s.mu.Unlock()

@@ -75,10 +75,10 @@ func (m *Manager) canRefetchLog(state *metadata.Partition) bool {
 var errLogLost = fmt.Errorf("%w: log was lost and is being replicated again", logstore.ErrStorage)
 
 // isLogLost reports whether an opened partition's log is missing or corrupt.
-func (p *Partition) isLogLost() bool { return p.log == nil || p.log.IsCorrupt() }
+func (p *Partition) isLogLost() bool { return p.log == nil || p.log.Condition().IsCorrupt }
 
 // reliesOnPeer reports whether the log failed to load while another replica had all committed records.
-func (p *Partition) reliesOnPeer() bool { return p.log != nil && p.log.ReliesOnPeer() }
+func (p *Partition) reliesOnPeer() bool { return p.log != nil && p.log.Condition().ReliesOnPeer }
 
 // isLogUnusable reports whether the log has failed. It is false for an unopened log.
 func (p *Partition) isLogUnusable() bool {

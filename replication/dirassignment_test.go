@@ -79,7 +79,7 @@ func TestLeaderWithUnreadableLogRepeatsItsReport(t *testing.T) {
 	n := startKilledNode(t, func(*vfs.Mem) {})
 	n.restartWithReadErrors(new(true))
 	n.elect(1)
-	require.True(t, n.Partition("t", 0).Log().IsUnreadable())
+	require.True(t, n.Partition("t", 0).Log().Condition().IsUnreadable)
 	n.requireRepeatedReport(metadata.LostDirectory)
 }
 

@@ -61,7 +61,7 @@ func (p *Partition) needsFlush() bool { return p.log.NeedsFlush(p.log.LogEndOffs
 // flushIfSoleReplica flushes the recovered records of a log that was just opened. Otherwise ListOffsets would
 // fail until the first background flush, which it never does on a sole replica in Apache Kafka.
 func (p *Partition) flushIfSoleReplica(state *metadata.Partition) error {
-	if len(state.Replicas) > 1 || p.log.IsCorrupt() || !p.needsFlush() {
+	if len(state.Replicas) > 1 || p.log.Condition().IsCorrupt || !p.needsFlush() {
 		return nil
 	}
 	return p.log.Flush()

@@ -67,8 +67,8 @@ func (m *Manager) IntegrityProblems() (problems []IntegrityProblem) {
 }
 
 func (p *Partition) integrityState() (state IntegrityState, detail string) {
-	switch c := p.log.Corruption(); {
-	case p.log.IsCorrupt():
+	switch c := p.log.Condition().Corruption; {
+	case p.log.Condition().IsCorrupt:
 		return ReplicaCorrupt, p.log.CheckOnline().Error()
 	case c != nil:
 		return ReplicaCorrupt, c.Error()
@@ -94,7 +94,7 @@ func (m *Manager) onCorruptionChange(log *logstore.Log) {
 	p := m.partitionOf(log)
 	switch {
 	case p == nil: // openPartition checks the log once it is open.
-	case !log.IsCorrupt():
+	case !log.Condition().IsCorrupt:
 		m.resignIfCorrupt(p)
 	case p.role.Load().hasPeer:
 		m.scheduleLostLogReport(p)
@@ -116,7 +116,7 @@ func (m *Manager) yieldIfUnreadable(p *Partition) {
 
 // leadsWithUnreadableLog is the condition of yieldIfUnreadable.
 func (p *Partition) leadsWithUnreadableLog(self int32) bool {
-	if p.NeedsLogOpen() || p.log == nil || p.lostEnd != nil || !p.log.IsUnreadable() {
+	if p.NeedsLogOpen() || p.log == nil || p.lostEnd != nil || !p.log.Condition().IsUnreadable {
 		return false
 	}
 	r := p.role.Load()
@@ -126,7 +126,7 @@ func (p *Partition) leadsWithUnreadableLog(self int32) bool {
 // resignIfCorrupt makes p resign while its log has corrupt records, and return afterwards.
 func (m *Manager) resignIfCorrupt(p *Partition) {
 	var cause error
-	if c := p.log.Corruption(); c != nil {
+	if c := p.log.Condition().Corruption; c != nil {
 		cause = c
 	}
 	m.Resign(p, cause)
@@ -148,24 +148,12 @@ func (m *Manager) isFullyReplicated(log *logstore.Log) bool {
 	return r.soleReplica || r.fullISR && (m.o.MayBeFenced == nil || !m.o.MayBeFenced())
 }
 
-// isSoleReplica implements logstore.ReplicaHooks.IsSoleReplica.
-func (m *Manager) isSoleReplica(log *logstore.Log) bool {
-	p := m.partitionOf(log)
-	return p != nil && p.role.Load().soleReplica
-}
-
-// isReplaceable implements logstore.ReplicaHooks.HasCompletePeer.
-func (m *Manager) isReplaceable(log *logstore.Log) bool {
-	p := m.partitionOf(log)
-	return p != nil && p.role.Load().hasPeer
-}
-
 // ConsumerLogStart returns the first offset that consumers can read. If the first segments are lost
 // and no replica is better off, consumers continue after them, as they would in Kafka. The log start
 // offset stays, so that the loss is still reported and no replica deletes records because of it.
 func (p *Partition) ConsumerLogStart() int64 {
 	if r := p.role.Load(); r.soleReplica || r.fullISR && !r.hasHealthyPeer {
-		return p.log.MissingPrefixEnd()
+		return p.log.Condition().MissingPrefixEnd
 	}
 	return p.log.LogStartOffset()
 }
@@ -206,7 +194,7 @@ func (p *Partition) repairAsFollower(requested fetchPosition, resp *kmsg.FetchRe
 		requested != p.currentFetchPosition(requested.leaderEpoch) {
 		return err
 	}
-	corruption := p.log.Corruption()
+	corruption := p.log.Condition().Corruption
 	if resp.ErrorCode != kerr.KafkaStorageError.Code {
 		p.repairFailure.Store(nil)
 	} else if now := p.now(); !p.repairFailure.Load().applies(requested.leaderEpoch, now) {
@@ -324,5 +312,5 @@ func (p *Partition) appendFetched(leaderEpoch int32, batches []byte, highWaterma
 // follower. In-sync followers fetch records that were just validated and written, so these are
 // verified only after a follower has failed to append them.
 func (p *Partition) mustVerifyRead(offset int64) bool {
-	return offset < p.highWatermark.Load() || offset+1 == p.repeatedFetch.Load() || p.log.Corruption() != nil
+	return offset < p.highWatermark.Load() || offset+1 == p.repeatedFetch.Load() || p.log.Condition().Corruption != nil
 }

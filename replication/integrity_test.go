@@ -155,7 +155,7 @@ func TestRepairFetchDoesNotStartBelowLogStartOffset(t *testing.T) {
 	_, err = p.log.ReadVerified(0, 2, 1<<20, true)
 	require.ErrorIs(t, err, logstore.ErrCorruptRecords)
 	require.NoError(t, p.log.IncrementLogStartOffset(1))
-	require.Zero(t, p.log.Corruption().Offset)
+	require.Zero(t, p.log.Condition().Corruption.Offset)
 	require.Equal(t, fetchPosition{lastEpoch: -1, logEndOffset: 1, repair: true}, p.currentFetchPosition(0))
 }
 

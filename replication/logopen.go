@@ -195,10 +195,10 @@ func (m *Manager) openPartition(p *Partition) {
 	}
 	m.requestEpochRaise(p)
 	// If the last complete peer was lost during the load, the report causes the update that repeats it.
-	if (err != nil || p.log != nil && p.log.IsCorrupt()) && m.canRecoverFromPeers(state) || p.reliesOnPeer() ||
+	if (err != nil || p.log != nil && p.log.Condition().IsCorrupt) && m.canRecoverFromPeers(state) || p.reliesOnPeer() ||
 		p.mustRestoreStray(state, m.o.NodeID) {
 		m.scheduleLostLogReport(p)
-	} else if p.log != nil && p.log.Corruption() != nil {
+	} else if p.log != nil && p.log.Condition().Corruption != nil {
 		m.resignIfCorrupt(p)
 	}
 	m.yieldIfUnreadable(p)
@@ -265,24 +265,24 @@ func (m *Manager) openLog(p *Partition, u *pendingOpen) error {
 	}
 	p.mu.RLock()
 	state, c := u.state, p.config.Load().log
-	c.IsCopy = u.roleOpts.mirror != nil && u.roleOpts.mirror.State.IsCopy()
+	r := logstore.Redundancy{IsCopy: u.roleOpts.mirror != nil && u.roleOpts.mirror.State.IsCopy()}
 	p.mu.RUnlock()
-	c.IsReplicated = len(state.Replicas) > 1
-	c.IsSoleReplica = !c.IsReplicated
-	if c.HasCompletePeer = hasCompletePeer(state, m.o.NodeID); !c.HasCompletePeer {
+	r.IsReplicated = len(state.Replicas) > 1
+	r.IsSoleReplica = !r.IsReplicated
+	if r.HasCompletePeer = hasCompletePeer(state, m.o.NodeID); !r.HasCompletePeer {
 		m.o.Store.UnloadIfReliesOnPeer(p.tp)
 	}
 	u.loadState = state
-	log := m.o.Store.LogWithConfig(p.tp, c)
-	if log != nil && metadata.UUID(log.TopicID()) != p.topicID && !mustKeepFailedLog(log, c) {
-		if !c.HasCompletePeer && log.IsCorrupt() && log.TopicID() == (logstore.UUID{}) {
+	log := m.o.Store.LoadReplica(p.tp, c, r)
+	if log != nil && metadata.UUID(log.TopicID()) != p.topicID && !mustKeepFailedLog(log, r) {
+		if !r.HasCompletePeer && log.Condition().IsCorrupt && log.TopicID() == (logstore.UUID{}) {
 			u.lostLog = log
 		}
 		if err := m.resolveTopicIDMismatch(p, log, state, u.expectLog); err != nil {
 			return err
 		}
 	}
-	if log != nil && log.IsCorrupt() && m.canRefetchLog(state) {
+	if log != nil && log.Condition().IsCorrupt && m.canRefetchLog(state) {
 		m.o.Logger.Warn("log is corrupt; marking it stray and replicating it again from the leader",
 			"topic", p.tp.Topic, "partition", p.tp.Partition, "leader", state.Leader)
 		if err := m.o.Store.MarkStray(p.tp); err != nil {
@@ -293,35 +293,37 @@ func (m *Manager) openLog(p *Partition, u *pendingOpen) error {
 	// An out-of-sync follower must not restore a stray log: in a compacted topic it could resurrect
 	// keys whose tombstones have been removed.
 	if p.skippedStray = m.isOutOfSyncFollower(state); !p.skippedStray {
-		if err := m.restoreStray(p, c); err != nil {
+		if err := m.restoreStray(p, c, r); err != nil {
 			return err
 		}
 	}
-	if log = m.o.Store.LogWithConfig(p.tp, c); log != nil {
+	if log = m.o.Store.LoadReplica(p.tp, c, r); log != nil {
 		p.log = log
 		p.loadedEnd = log.LogEndOffset()
 		p.highWatermark.Store(log.HighWatermark())
-		p.reportLostEnd(state, c)
+		p.reportLostEnd(state, r)
 		return p.flushIfSoleReplica(state)
 	}
-	return m.createLog(p, u, state, c)
+	return m.createLog(p, u, state, c, r)
 }
 
 // mustKeepFailedLog reports whether a log that lacks the partition's topic ID must stay offline under its name.
 // An empty replacement could lead.
-func mustKeepFailedLog(log *logstore.Log, c logstore.Config) bool {
+func mustKeepFailedLog(log *logstore.Log, r logstore.Redundancy) bool {
 	if log.TopicID() != (logstore.UUID{}) {
 		return false // It belongs to another topic.
 	}
-	if !c.HasCompletePeer && log.IsUnreadable() {
+	if !r.HasCompletePeer && log.Condition().IsUnreadable {
 		return true // It may be the only copy, and the next start loads it again.
 	}
 	// It has lost its topic ID together with its records, and is recovered from the peer like any corrupt log.
-	return log.ReliesOnPeer()
+	return log.Condition().ReliesOnPeer
 }
 
 // createLog creates the log of a new replica, or of one that may fetch its lost log again.
-func (m *Manager) createLog(p *Partition, u *pendingOpen, state *metadata.Partition, c logstore.Config) error {
+func (m *Manager) createLog(
+	p *Partition, u *pendingOpen, state *metadata.Partition, c logstore.Config, r logstore.Redundancy,
+) error {
 	if u.expectLog && !u.refetch {
 		if err := m.checkLogNotLost(p, state); err != nil {
 			if !m.canRefetchLog(state) {
@@ -335,11 +337,11 @@ func (m *Manager) createLog(p *Partition, u *pendingOpen, state *metadata.Partit
 			u.refetch = true
 		}
 	}
-	log, err := m.o.Store.Create(p.tp, p.topicID, c)
+	log, err := m.o.Store.CreateReplica(p.tp, p.topicID, c, r)
 	p.log = log
 	if u.lostLog != nil && err == nil {
 		log.InheritLoss(u.lostLog)
-		p.reportLostEnd(state, c)
+		p.reportLostEnd(state, r)
 	}
 	if copied := m.initialLogFor(p.tp); copied != nil && err == nil {
 		err = log.RestoreCopy(copied)

@@ -40,11 +40,11 @@ type lostEndCheck struct {
 
 // newLostEndCheck returns the check for a log that was just opened, or nil if it needs none.
 func (m *Manager) newLostEndCheck(p *Partition) *lostEndCheck {
-	if p.log == nil || p.log.ReliesOnPeer() || !m.selfRepairEnabled() {
+	if p.log == nil || p.log.Condition().ReliesOnPeer || !m.selfRepairEnabled() {
 		return nil
 	}
-	if end, ok := p.log.ValidEnd(); ok {
-		return &lostEndCheck{validEnd: end, yield: m.yieldFunc(p)}
+	if c := p.log.Condition(); c.HasValidEnd {
+		return &lostEndCheck{validEnd: c.ValidEnd, yield: m.yieldFunc(p)}
 	}
 	return nil
 }
@@ -156,24 +156,24 @@ func (m *Manager) retireStraysIfInSync(p *Partition, state *metadata.Partition) 
 
 // restoreStray replaces a missing or empty log with its stray log, if there is one. That log loads without the
 // checkpoints that revealed its damage, so the records beyond its valid end are set aside.
-func (m *Manager) restoreStray(p *Partition, c logstore.Config) error {
+func (m *Manager) restoreStray(p *Partition, c logstore.Config, r logstore.Redundancy) error {
 	store := m.o.Store
-	replaced := store.LogWithConfig(p.tp, c)
+	replaced := store.LoadReplica(p.tp, c, r)
 	validEnd := store.StrayEnd(p.tp, logstore.UUID(p.topicID))
 	if err := store.RestoreStray(p.tp, logstore.UUID(p.topicID)); err != nil {
 		return err
 	}
-	log := store.LogWithConfig(p.tp, c)
-	if log == nil || log == replaced || validEnd == 0 || log.LogEndOffset() <= validEnd || log.IsCorrupt() {
+	log := store.LoadReplica(p.tp, c, r)
+	if log == nil || log == replaced || validEnd == 0 || log.LogEndOffset() <= validEnd || log.Condition().IsCorrupt {
 		return nil
 	}
 	return log.TruncateAndSetAside(validEnd)
 }
 
 // reportLostEnd reports the records that a log that was just opened has lost, unless a mirror copies them again.
-func (p *Partition) reportLostEnd(state *metadata.Partition, c logstore.Config) {
+func (p *Partition) reportLostEnd(state *metadata.Partition, r logstore.Redundancy) {
 	switch {
-	case c.IsCopy:
+	case r.IsCopy:
 	case p.log.CheckOnline() == nil && state.HasLostEpoch(p.log.LatestEpoch()):
 		p.log.ReportLostEnd(p.log.LatestEpoch() + 1)
 	default:

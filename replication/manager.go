@@ -137,8 +137,6 @@ func NewManager(o Options) *Manager {
 	o.Store.SetReplicaHooks(logstore.ReplicaHooks{
 		OnCorruptionChange: m.onCorruptionChange,
 		IsFullyReplicated:  m.isFullyReplicated,
-		IsSoleReplica:      m.isSoleReplica,
-		HasCompletePeer:    m.isReplaceable,
 		HostsReplicatedLog: m.hostsReplicatedLog.Load,
 	})
 	return m

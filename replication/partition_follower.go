@@ -21,7 +21,7 @@ type fetchPosition struct {
 }
 
 func (p *Partition) currentFetchPosition(leaderEpoch int32) fetchPosition {
-	if c := p.log.Corruption(); c != nil && !p.repairBlocked.Load() {
+	if c := p.log.Condition().Corruption; c != nil && !p.repairBlocked.Load() {
 		// A leader rejects an offset below the log start offset without reading its copy. The follower would
 		// then discard its log even if that copy is corrupt too.
 		offset := max(c.Offset, p.log.LogStartOffset())

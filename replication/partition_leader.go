@@ -7,6 +7,7 @@ import (
 
 	"minikafka/internal/server/metadata"
 	"minikafka/internal/spec/mirrorspec"
+	"minikafka/logstore"
 )
 
 // leadershipChangeOptions holds the broker-wide parameters for making a replica leader or follower.
@@ -67,6 +68,12 @@ func (p *Partition) applyStateLocked(state *metadata.Partition, c leadershipChan
 		})
 	}
 	p.role.Store(next)
+	if p.log != nil {
+		p.log.SetRedundancy(logstore.Redundancy{
+			IsSoleReplica: next.soleReplica, IsReplicated: len(state.Replicas) > 1,
+			HasCompletePeer: next.hasPeer, IsCopy: next.isCopy(),
+		})
+	}
 }
 
 // applyISRUpdate applies replica and ISR changes within the current leader epoch.

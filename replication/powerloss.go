@@ -23,7 +23,7 @@ type powerLossCheck struct {
 // newPowerLossCheck returns the check for a log that was just opened, or nil if it needs none.
 func (m *Manager) newPowerLossCheck(p *Partition) *powerLossCheck {
 	log := p.log
-	if log == nil || !log.EndsBelowCheckpoint() {
+	if log == nil || !log.Condition().EndsBelowCheckpoint {
 		return nil
 	}
 	return &powerLossCheck{report: func(logEnd int64, lastEpoch int32) {

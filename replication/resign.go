@@ -72,7 +72,7 @@ func (p *Partition) logCondition() replicaCondition {
 	switch {
 	case !p.resignRequested.Load():
 		return conditionHealthy
-	case p.NeedsLogOpen() || p.log == nil || p.log.Corruption() == nil:
+	case p.NeedsLogOpen() || p.log == nil || p.log.Condition().Corruption == nil:
 		return conditionReadOnly
 	case p.repairBlocked.Load():
 		return conditionDegraded
@@ -317,7 +317,7 @@ func (m *Manager) reconcileFetching(p *Partition, state *metadata.Partition) {
 	if p.NeedsLogOpen() || p.log == nil {
 		return
 	}
-	canRepair := state.HealthyPeers(m.o.NodeID) > 0 && !p.leaderCannotRepair() || p.log.Corruption() == nil
+	canRepair := state.HealthyPeers(m.o.NodeID) > 0 && !p.leaderCannotRepair() || p.log.Condition().Corruption == nil
 	repairResumed := canRepair && p.repairBlocked.Swap(false)
 	if stop := p.mustResign(); repairResumed || stop != p.resignation.fetchStopped {
 		p.resignation.fetchStopped = stop

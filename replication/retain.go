@@ -46,7 +46,9 @@ type topicRetention struct {
 	topic      deletedtopic.Topic
 	partitions []metadata.Partition
 	expiresAt  time.Time
-	log        logstore.Config // For loading a log that is not open.
+	// log and redundancy are for loading a log that is not open.
+	log        logstore.Config
+	redundancy logstore.Redundancy
 }
 
 // newTopicRetention returns nil if the topic is of a kind that cannot be restored. age is the time since the deletion.
@@ -76,7 +78,7 @@ func (m *Manager) newTopicRetention(d metadata.Deletion, age time.Duration) *top
 			RetentionMs:  period.Milliseconds(),
 		},
 	}
-	r.log.RetentionMs, r.log.RetentionBytes, r.log.IsCopy = -1, -1, mirror.State.IsCopy()
+	r.log.RetentionMs, r.log.RetentionBytes, r.redundancy.IsCopy = -1, -1, mirror.State.IsCopy()
 	// A throttle is not restored, and may list every partition, which each record would repeat.
 	maps.DeleteFunc(r.topic.Configs, func(name, _ string) bool {
 		return strings.HasSuffix(name, ".throttled.replicas")
@@ -126,10 +128,10 @@ func (m *Manager) retainLog(p *Partition, role finalRole, r *topicRetention) err
 	if r.topic.RetentionMs == 0 {
 		return store.DeleteNow(p.tp)
 	}
-	log := store.LogWithConfig(p.tp, r.log)
+	log := store.LoadReplica(p.tp, r.log, r.redundancy)
 	if log == nil && role.isNew && store.HasSpace() {
 		// The replica is new and has no records. Its record proves that, if the partition is in sync.
-		if created, err := store.Create(p.tp, p.topicID, r.log); err == nil {
+		if created, err := store.CreateReplica(p.tp, p.topicID, r.log, r.redundancy); err == nil {
 			log = created
 			log.ConfirmEnd()
 		}
@@ -152,7 +154,7 @@ func (m *Manager) retainLoadedLog(
 ) error {
 	replica := &record.Replica
 	replica.HighWatermark = log.HighWatermark()
-	replica.IsUnconfirmed = log.EndUnconfirmed() && (predatesStart || replica.Leadership == nil)
+	replica.IsUnconfirmed = log.Condition().EndUnconfirmed && (predatesStart || replica.Leadership == nil)
 	// The controller removes such a broker from the ISR and ELR, but only when it registers.
 	if m.mayHaveLostWrites && (predatesStart || replica.IsUnconfirmed) {
 		replica.Fault = "it may have lost records in a power failure or with its disk"
@@ -192,7 +194,7 @@ func (m *Manager) retainMissedDeletions(image *metadata.Image) map[logstore.Topi
 		}
 		retained[tp] = true
 		list = append(list, m.newLogDeletion(tp, func() error {
-			if log := m.o.Store.LogWithConfig(tp, r.log); log != nil {
+			if log := m.o.Store.LoadReplica(tp, r.log, r.redundancy); log != nil {
 				return m.retainLoadedLog(log, r.newRecord(tp.Partition), r, true)
 			}
 			return m.o.Store.Delete(tp)

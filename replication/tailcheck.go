@@ -31,7 +31,7 @@ import (
 // heartbeat responses show that the active controller compares no logs (Options.ControllerIgnoresLogs).
 //
 // A clean shutdown proves nothing about an earlier kill, so the check continues after it
-// (logstore.Log.EndUnconfirmed).
+// (logstore.Condition.EndUnconfirmed).
 
 var errAwaitingPeer = fmt.Errorf(
 	"%w: no eligible replica has confirmed the end of the log since the unclean shutdown", ErrNotLeader)
@@ -65,14 +65,14 @@ type tailCheck struct {
 
 // newTailCheck returns the check for a log that was just opened, or nil if it needs none.
 func (m *Manager) newTailCheck(p *Partition, u *pendingOpen) *tailCheck {
-	if p.log == nil || !p.log.EndUnconfirmed() && !p.log.HasLostEnd() {
+	if p.log == nil || !p.log.Condition().EndUnconfirmed && !p.log.Condition().HasLostEnd {
 		return nil
 	}
 	if !u.expectLog || !m.selfRepairEnabled() {
 		p.log.ConfirmEnd()
 		return nil
 	}
-	return &tailCheck{yield: m.yieldFunc(p), needsComparison: p.log.HasLostEnd()}
+	return &tailCheck{yield: m.yieldFunc(p), needsComparison: p.log.Condition().HasLostEnd}
 }
 
 // yieldFunc returns a non-blocking function that gives up p's leadership. Unlike a resignation, it also takes
@@ -180,8 +180,8 @@ func (p *Partition) mayLackRetainedRecordsOf(f FollowerFetch) bool {
 // hasUncommittedGap reports whether the last batch follows an offset gap although a complete peer lacks
 // that batch. Compaction leaves gaps only before committed batches, so its base offset has changed.
 func (p *Partition) hasUncommittedGap(f FollowerFetch) bool {
-	start, end := p.log.UnconfirmedTail()
-	return start <= f.Offset && f.Offset < end && p.role.Load().mirror == nil
+	tail := p.log.Condition().UnconfirmedTail
+	return tail.Start <= f.Offset && f.Offset < tail.End && p.role.Load().mirror == nil
 }
 
 // isComparisonDue reports whether the controller should compare the logs if this leader waits for peers.
