@@ -278,11 +278,11 @@ func (l *Log) resetToBatchBase(batches []byte) error {
 		return err
 	}
 	defer l.beginTruncation()()
-	if err := l.resetTo(h.baseOffset, l.leo.Load()); err != nil || l.scheduler == nil {
+	if err := l.resetTo(h.baseOffset, l.leo.Load()); err != nil {
 		return err
 	}
 	// The segment's name no longer implies the log start offset, so a crash would expose deleted records.
-	return l.scheduler.store.checkpoint(l.logDir(), logStartFile)
+	return l.env.writeCheckpoint(l.logDir(), logStartFile, false)
 }
 
 // write appends the prepared batches to the active segment and publishes them. After a write error
@@ -325,7 +325,7 @@ func (l *Log) write(p *preparedAppend, config *Config) error {
 // handleAppendError handles a failed write to the active segment. If the disk is full, it removes
 // the partial write and returns ErrDiskFull, and the log stays online.
 func (l *Log) handleAppendError(s *segment, cause error) error {
-	if !vfs.IsDiskFull(cause) || l.scheduler == nil {
+	if !vfs.IsDiskFull(cause) || l.env.standalone {
 		return l.handleIOError("appending to", cause)
 	}
 	l.logDir().markFull()

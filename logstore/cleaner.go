@@ -254,7 +254,7 @@ func (k *cleaner) clean(c *logToClean) (CleanResult, error) {
 
 		maxSegmentBytes: k.maxSegmentBytes,
 	}
-	run.isClockSuspect = !l.isClockTrusted()
+	run.isClockSuspect = !l.env.isClockTrusted()
 	if c.checkpointInvalid {
 		l.cleanerLogger().Warn("cleaner checkpoint is beyond the log end offset; treating the entire log as dirty",
 			"logEndOffset", l.leo.Load())

@@ -370,7 +370,7 @@ func (c *compaction) cleanGroup(group segmentList, txns *cleanedTxnMetadata) (er
 	producers := c.log.producers.lastDataOffsets()
 	c.log.appendMu.Unlock()
 	config := c.log.config.Load()
-	hooks := c.log.replicaHooks()
+	hooks := c.log.env.hooks.Load()
 	w := batchRewriter{maxRecordBytes: config.maxStoredRecordBytes(), filter: &compactionFilter{
 		keys:             c.keys,
 		lastMappedOffset: c.lastMappedOffset,

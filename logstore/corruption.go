@@ -108,41 +108,6 @@ func (c *corruptRanges) skipMissing(offset int64) int64 {
 	return offset
 }
 
-// ReplicaHooks connects a Store to the replication layer. The functions must not block.
-type ReplicaHooks struct {
-	// OnCorruptionChange is called after Condition.Corruption or Condition.IsCorrupt changed.
-	OnCorruptionChange func(*Log)
-	// IsFullyReplicated reports whether every assigned replica is in sync. While it is false,
-	// compaction retains expired tombstones and transaction markers.
-	IsFullyReplicated func(*Log) bool
-	// HostsReplicatedLog reports whether any partition on this broker has other replicas. It may be nil.
-	HostsReplicatedLog func() bool
-}
-
-// SetReplicaHooks installs the hooks. Without them, every log counts as fully replicated.
-func (s *Store) SetReplicaHooks(h ReplicaHooks) { s.hooks.Store(&h) }
-
-func (l *Log) replicaHooks() *ReplicaHooks {
-	if l.scheduler == nil {
-		return nil
-	}
-	return l.scheduler.store.hooks.Load()
-}
-
-// confinesReadErrors reports whether an unreadable file takes only its log offline. A failed directory can stop
-// the broker, whose other logs may be the only ones that can confirm a killed leader. Without replication,
-// the directory fails as in Apache Kafka.
-func (l *Log) confinesReadErrors() bool {
-	h := l.replicaHooks()
-	return h != nil && h.HostsReplicatedLog != nil && h.HostsReplicatedLog()
-}
-
-func (l *Log) notifyCorruptionChange() {
-	if h := l.replicaHooks(); h != nil {
-		h.OnCorruptionChange(l)
-	}
-}
-
 // Uncleanable reports whether compaction has failed and is not being retried.
 func (l *Log) Uncleanable() bool { return l.uncleanable.Load() }
 
@@ -154,7 +119,7 @@ func (l *Log) MarkCorrupt(cause error) {
 // recordCorruption adds the ranges that are not known yet. truncationSeq must be loaded before they
 // were read.
 func (l *Log) recordCorruption(truncationSeq int64, found ...Corruption) {
-	if len(found) == 0 || l.scheduler == nil {
+	if len(found) == 0 || l.env.standalone {
 		return
 	}
 	l.updateCorruption(func(ranges []Corruption) []Corruption {
@@ -169,7 +134,7 @@ func (l *Log) recordCorruption(truncationSeq int64, found ...Corruption) {
 				continue
 			}
 			ranges = append(ranges, c)
-			l.scheduler.store.integrity.corruptions.Add(1)
+			l.env.integrity.corruptions.Add(1)
 			l.logger.Error("found corrupt records; see docs/operations/data-integrity.md",
 				"file", c.File, "position", c.Position,
 				"offset", c.Offset, "endOffset", c.EndOffset, "error", c.Cause)
@@ -211,7 +176,7 @@ func (l *Log) updateCorruption(update func([]Corruption) []Corruption) {
 	} else {
 		l.corruption.ranges.Store(&ranges)
 	}
-	l.notifyCorruptionChange()
+	l.env.notifyCorruptionChange(l)
 }
 
 func (l *Log) writeCorruptionFile(ranges []Corruption) error {

@@ -32,7 +32,7 @@ func (l *Log) needsFirstVerification(offset int64, r ReadResult) bool {
 // isEmptyReadSuspect reports whether a read that returned no records should have returned loaded ones. A
 // corrupt base offset can hide a batch, and the reader would wait for it until the scrubber finds it.
 func (l *Log) isEmptyReadSuspect(w readParams) bool {
-	if !w.minOne || w.offset >= min(w.upTo, l.leo.Load()) || l.scheduler == nil {
+	if !w.minOne || w.offset >= min(w.upTo, l.leo.Load()) || l.env.standalone {
 		return false
 	}
 	segments := l.segments()

@@ -96,7 +96,7 @@ func (l *Log) flushLogStart() error {
 	if !l.StartNeedsFlush() {
 		return nil
 	}
-	err := l.scheduler.store.retry.do(l.path().get(), isExhaustion, l.saveLogStart)
+	err := l.env.retry.do(l.path().get(), isExhaustion, l.saveLogStart)
 	if isExhaustion(err) && l.checkOnline() == nil {
 		return nil // The store is starting or closing, or the log is being deleted. flushedStart is unchanged.
 	}
@@ -117,7 +117,7 @@ func (l *Log) saveLogStart() error {
 	}
 	// One checkpoint covers all logs of the directory, so another log's flush may have written it.
 	if d.checkpointedOffset(logStartFile, l.tp) < start {
-		if err := l.scheduler.store.writeCheckpoint(d, logStartFile, true); err != nil {
+		if err := l.env.writeCheckpoint(d, logStartFile, true); err != nil {
 			return err
 		}
 	}

@@ -21,7 +21,7 @@ var errUnconfirmedOffset = errors.New("the batch follows an unexplained offset g
 func (l *logLoader) verifyLogEnd() error {
 	s, end := l.loaded.active(), l.leo.Load()
 	checkpointed := max(l.checkpoint.highWatermark, l.checkpoint.recoveryPoint)
-	if l.scheduler == nil || s.size.Load() == 0 || end <= checkpointed {
+	if l.env.standalone || s.size.Load() == 0 || end <= checkpointed {
 		return nil
 	}
 	v := segmentVerifier{segment: s, size: s.size.Load(), endOffset: end}

@@ -131,7 +131,7 @@ func (s *Store) loadLog(
 	if err == nil {
 		err = l.load(c, r)
 	}
-	if (r.HasCompletePeer || l.confinesReadErrors()) && vfs.IsUnreadable(err) {
+	if (r.HasCompletePeer || l.env.confinesReadErrors()) && vfs.IsUnreadable(err) {
 		err = fmt.Errorf("%w: %w", errUnrepairable, err)
 	}
 	var corrupt *CorruptError

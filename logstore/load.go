@@ -116,7 +116,7 @@ func (l *logLoader) load() error {
 // publishSegments installs the recovered segments and initializes the log's offsets.
 func (l *logLoader) publishSegments(end int64) {
 	for _, s := range l.loaded {
-		if l.scheduler != nil { // The metadata log is verified entirely at startup.
+		if !l.env.standalone { // The metadata log is verified entirely at startup.
 			s.loadedSize = s.size.Load()
 		}
 	}

@@ -34,7 +34,7 @@ func (s *Store) TruncateCorruptLog(tp TopicPartition) error {
 	failure := l.loadFailure
 	l.logger.Error("records are lost on all replicas; continuing without them",
 		"logEndOffset", failure.err.Offset, "error", failure.err)
-	s.integrity.corruptions.Add(1)
+	s.env.integrity.corruptions.Add(1)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.logs[tp] == l {
@@ -124,7 +124,7 @@ func (l *Log) setAsideSegmentsAfter(base int64) error {
 				return err
 			}
 			if err = errors.Join(syncFile(l.fs, path), l.fs.Rename(path, aside)); err == nil {
-				l.scheduler.store.noteSetAsideFile(aside)
+				l.env.aside.add(aside)
 			}
 		default:
 			err = l.fs.Remove(path)

@@ -29,8 +29,7 @@ type Log struct {
 	logger            *slog.Logger
 	config            atomic.Pointer[Config]
 	redundancy        atomic.Pointer[Redundancy]
-	// scheduler runs background tasks. It is nil for a log opened with OpenLog.
-	scheduler *scheduler
+	env               *logEnv
 	// flushScheduled is true while a flush of the inactive segments waits for the scheduler.
 	flushScheduled atomic.Bool
 
@@ -152,7 +151,7 @@ func (l *Log) handleIOError(op string, cause error) error {
 		return fmt.Errorf("%w: %w", ErrStorage, cause)
 	case isContentError(cause):
 		l.markCorrupt(err)
-	case vfs.IsUnreadable(cause) && l.confinesReadErrors():
+	case vfs.IsUnreadable(cause) && l.env.confinesReadErrors():
 		l.MarkCorrupt(err)
 	default:
 		l.logDir().markOffline(err)
@@ -166,7 +165,7 @@ func (l *Log) markCorrupt(cause error) {
 	l.logger.Error("log is corrupt; taking the partition offline", "error", cause)
 	l.offline.CompareAndSwap(nil, &offlineError{cause})
 	l.logDir().invalidateRunningMarker()
-	l.notifyCorruptionChange()
+	l.env.notifyCorruptionChange(l)
 }
 
 // TopicPartition returns the partition that the log belongs to.

@@ -62,7 +62,7 @@ func (l *Log) cleanableRange(now time.Time) (logToClean, error) {
 	limit := min(l.LastStableOffset(), active.base)
 	dirty := segments.startingAt(c.firstDirty)
 	if lag := config.MinCompactionLagMs; lag > 0 {
-		isClockTrusted := l.isClockTrusted()
+		isClockTrusted := l.env.isClockTrusted()
 		for _, s := range dirty {
 			if s == active {
 				break

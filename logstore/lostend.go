@@ -78,15 +78,14 @@ func (l *Log) writeLossFile(offset int64, loss string, cause error) (path string
 	path = l.setAsideStem(offset) + lossSuffix
 	text := fmt.Appendf(nil, "Partition %s %s.\nFound on this replica: %v\nDelete this file to acknowledge the loss.\n",
 		l.tp, loss, cause)
-	store := l.scheduler.store
-	fsys := store.retry.FS
+	fsys := l.env.retry.FS
 	if err := WriteAtomic(fsys, path, text); err != nil {
 		// The name has the partition and the offset, and an empty file needs no data block.
 		_ = fsys.Rename(path+".tmp", path)
 		l.logger.Error("failed to write a loss report; health may not show the loss",
 			"file", path, "error", errors.Join(err, fsys.SyncDir(l.Dir())))
 	}
-	store.noteSetAsideFile(path)
+	l.env.aside.add(path)
 	return path
 }
 
@@ -144,5 +143,5 @@ func (l *Log) removeLossReport(path string) {
 		l.logger.Warn("failed to delete a loss report", "file", path, "error", err)
 		return
 	}
-	l.scheduler.store.setAside.remove(path)
+	l.env.aside.reported.remove(path)
 }

@@ -119,9 +119,9 @@ func (l *Log) removeManifest() error {
 
 // saveManifest brings the manifest up to date. The caller must hold flushMu.
 func (l *Log) saveManifest() error {
-	// A log without a scheduler is the metadata log, which is read entirely at startup. A future log
+	// A standalone log is the metadata log, which is read entirely at startup. A future log
 	// gets its manifest when it becomes the current log.
-	if l.scheduler == nil || l.checkOnline() != nil || l.leo.Load() == 0 || l.isFuture() {
+	if l.env.standalone || l.checkOnline() != nil || l.leo.Load() == 0 || l.isFuture() {
 		return nil //nolint:nilerr // A failed log keeps its last manifest.
 	}
 	l.manifest.current.Store(true)
@@ -173,9 +173,9 @@ func (l *Log) writeManifest(m *manifest) error {
 	}
 	// With a manifest, a log that ends below its checkpointed high watermark has lost records. A
 	// truncation leaves the checkpoint above the log end offset, so it must be lowered first.
-	store, d := l.scheduler.store, l.logDir()
+	d := l.logDir()
 	if !l.manifest.exists && d.checkpointedOffset(highWatermarkFile, l.tp) > l.leo.Load() {
-		if err := store.writeCheckpoint(d, highWatermarkFile, true); err != nil {
+		if err := l.env.writeCheckpoint(d, highWatermarkFile, true); err != nil {
 			return err
 		}
 	}
@@ -183,7 +183,7 @@ func (l *Log) writeManifest(m *manifest) error {
 	l.manifest.checksum = sum
 	// The manifest's log start offset overrides the checkpoint's, so it must be as durable.
 	sync := m.LogStart > m.Segments[0].Base
-	return overwriteFile(store.retry.FS, l.manifestPath(), data, sync)
+	return overwriteFile(l.env.retry.FS, l.manifestPath(), data, sync)
 }
 
 // saveManifests is a periodic task that writes the outdated manifests.

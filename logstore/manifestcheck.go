@@ -78,7 +78,7 @@ func (l *logLoader) lostNoWrites() bool {
 // although no write was lost. The broker then keeps its place in the ISR or ELR, so as the leader it
 // would make the other replicas truncate these records.
 func (l *logLoader) checkLogEnd(end int64) error {
-	if l.scheduler == nil {
+	if l.env.standalone {
 		return nil
 	}
 	if l.notePowerLoss(end); l.expected == nil {
@@ -112,7 +112,7 @@ func (l *logLoader) checkLogEnd(end int64) error {
 // checkEmptiedDir is checkLogEnd for a directory that has lost all segments and the manifest. It runs
 // before a segment is created, so that the next load has the same evidence.
 func (l *logLoader) checkEmptiedDir() error {
-	if l.expected != nil || l.scheduler == nil || !l.lostNoWrites() ||
+	if l.expected != nil || l.env.standalone || !l.lostNoWrites() ||
 		l.checkpoint.highWatermark <= l.checkpoint.logStart {
 		return nil
 	}
@@ -143,7 +143,7 @@ func (l *logLoader) handleLostEnd(end int64, loss error) error {
 		return loss
 	}
 	l.logger.Error("the end of the log is lost, and no other replica is known to have it", "error", loss)
-	l.scheduler.store.integrity.corruptions.Add(1)
+	l.env.integrity.corruptions.Add(1)
 	l.lostEnd.Store(&lostEnd{offset: end, endOffset: max(l.checkpoint.highWatermark, end+1), cause: loss})
 	return nil
 }

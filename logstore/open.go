@@ -41,7 +41,7 @@ func OpenLog(ctx context.Context, o LogOptions) (*Log, error) {
 	}
 	disk := &logDir{path: filepath.Dir(o.Dir), logger: o.Logger}
 	l := newLog(o.TopicPartition, o.Dir, disk, o.FS, newFileCache(o.FS, 0), o.Clock, o.Logger, o.Config)
-	l.topicID = o.TopicID
+	l.env, l.topicID = newStandaloneEnv(), o.TopicID
 	if err := l.load(checkpointState{cleanShutdown: !o.Recover}, Redundancy{}); err != nil {
 		l.closeFiles()
 		return nil, fmt.Errorf("opening %s: %w", o.Dir, err)
@@ -78,11 +78,6 @@ func newLog(
 
 // toClockTime converts a record timestamp to the log's clock, which tests may have advanced.
 func (l *Log) toClockTime(ms int64) int64 { return clock.FromSystemTime(l.clock, ms) }
-
-// isClockTrusted returns the result of Options.IsClockTrusted.
-func (l *Log) isClockTrusted() bool {
-	return l.scheduler == nil || l.scheduler.store.opts.IsClockTrusted()
-}
 
 var errClosed = errors.New("the log is closed")
 

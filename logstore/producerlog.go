@@ -273,7 +273,7 @@ func (l *Log) rebuildProducerState(
 	from := start
 	snapshot = -1
 	nowMs := l.clock.Now().UnixMilli()
-	if !l.isClockTrusted() {
+	if !l.env.isClockTrusted() {
 		nowMs = 0 // No producer has expired at that time.
 	}
 	for _, snapshotOffset := range slices.Backward(offsets) {

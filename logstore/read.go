@@ -129,7 +129,7 @@ func (l *Log) tailReadParams(offset, upTo int64, maxBytes int32, minOne bool) re
 func (l *Log) readOrVerify(w readParams) (ReadResult, error) {
 	r, err := l.read(w)
 	w.useTailCache = false // Verification concerns the file.
-	if err != nil && l.scheduler != nil && errors.Is(err, protocol.ErrCorrupt) {
+	if err != nil && !l.env.standalone && errors.Is(err, protocol.ErrCorrupt) {
 		return l.readVerified(w) // Locate the corruption, so that it can be repaired.
 	}
 	if l.needsFirstVerification(w.offset, r) {

@@ -52,7 +52,7 @@ func TestReadErrorTakesTheDirectoryOffline(t *testing.T) {
 		"compaction": func(l *Log) error {
 			c, err := l.cleanableRange(time.Now())
 			if err == nil {
-				_, err = l.scheduler.store.cleaner.clean(&c)
+				_, err = l.logDir().store.cleaner.clean(&c)
 			}
 			if err != nil {
 				err = l.handleCompactionError(err)

@@ -61,7 +61,7 @@ func (l *Log) Repair(batches []byte) (repairable bool, err error) {
 	}
 	l.logger.Info("repaired corrupt records from another replica",
 		"file", c.File, "position", c.Position, "offset", c.Offset, "bytes", written)
-	l.scheduler.store.integrity.repairs.Add(1)
+	l.env.integrity.repairs.Add(1)
 	l.replaceRange(c, r.corrupt)
 	return true, nil
 }

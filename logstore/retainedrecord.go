@@ -68,21 +68,21 @@ func (l *Log) closeAndRecordDeletion(record *deletedtopic.Log, maySync bool) err
 	isOld := l.dirDurable || l.clock.Now().Sub(time.UnixMilli(l.lastFlush.Load())) > minSyncedLogAge
 	sync := isOld && record.Replica.LogEnd > 0 && record.Topic.RetentionMs >= minSyncedRetention.Milliseconds()
 	data := fmt.Appendf(line, "\n%08x\n", crc32.Checksum(line, castagnoli))
-	return l.scheduler.store.writeDeletionRecord(l.path().get(), data, sync && maySync)
+	return l.env.retry.writeDeletionRecord(l.path().get(), data, sync && maySync)
 }
 
 // writeDeletionRecord waits for file descriptors, but not for disk space, which the deletion may have to free.
-func (s *Store) writeDeletionRecord(dir string, data []byte, sync bool) error {
+func (r *retryFS) writeDeletionRecord(dir string, data []byte, sync bool) error {
 	const minAttempts = 20 // These are made even during startup and shutdown.
 	for attempt := 1; ; attempt++ {
-		err := overwriteFile(s.retry.FS, filepath.Join(dir, deletionRecordFile), data, sync)
+		err := overwriteFile(r.FS, filepath.Join(dir, deletionRecordFile), data, sync)
 		if err == nil && sync {
-			err = s.retry.FS.SyncDir(dir)
+			err = r.FS.SyncDir(dir)
 		}
-		if !vfs.IsTooManyOpenFiles(err) || attempt >= minAttempts && !s.retry.enabled.Load() {
+		if !vfs.IsTooManyOpenFiles(err) || attempt >= minAttempts && !r.enabled.Load() {
 			return err
 		}
-		if !s.files.closeIdle() {
+		if !r.store.files.closeIdle() {
 			time.Sleep(exhaustionBackoff)
 		}
 	}

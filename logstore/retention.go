@@ -12,11 +12,10 @@ func (l *Log) IncrementLogStartOffset(offset int64) error {
 	if err := l.advanceLogStart(offset); err != nil {
 		return err
 	}
-	if l.scheduler == nil {
+	if l.env.standalone {
 		return l.DeleteOldSegments()
 	}
-	l.scheduler.store.logStartDirty.Store(true)
-	l.scheduler.wake()
+	l.env.onLogStartChange()
 	return nil
 }
 
@@ -127,7 +126,7 @@ func (l *Log) countDeletableSegments() (int, error) {
 	if c.CleanupDelete && c.RetentionBytes >= 0 {
 		excess = l.SizeBytes() - c.RetentionBytes
 	}
-	deletesByAge := c.CleanupDelete && c.RetentionMs >= 0 && l.isClockTrusted()
+	deletesByAge := c.CleanupDelete && c.RetentionMs >= 0 && l.env.isClockTrusted()
 	for i, s := range segments {
 		end := l.leo.Load()
 		active := i == len(segments)-1

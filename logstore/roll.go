@@ -32,11 +32,11 @@ func (l *Log) maybeRoll(p *preparedAppend, c *Config) error {
 // allowOffsetGaps writes a cleaner checkpoint entry so that recovery accepts offset gaps between
 // segments.
 func (l *Log) allowOffsetGaps() error {
-	if l.scheduler == nil {
+	if l.env.standalone {
 		return nil
 	}
 	l.noteCompacted()
-	return l.scheduler.store.checkpoint(l.logDir(), cleanerFile)
+	return l.env.writeCheckpoint(l.logDir(), cleanerFile, false)
 }
 
 func (l *Log) shouldRoll(s *segment, p *preparedAppend, c *Config) (bool, error) {
@@ -104,9 +104,7 @@ func (l *Log) roll(base int64) error {
 	l.segmentList.Store(&next)
 	l.manifest.current.Store(false)
 	l.logger.Debug("rolled a new segment", "baseOffset", base)
-	if l.scheduler != nil {
-		l.scheduler.scheduleFlush(l)
-	}
+	l.env.scheduleFlush(l)
 	return nil
 }
 
@@ -149,9 +147,9 @@ func (l *Log) removeSegments(segments segmentList, delay time.Duration) error {
 		}
 		return errs
 	}
-	if l.scheduler == nil {
+	if l.env.standalone {
 		return remove()
 	}
-	l.scheduler.scheduleDeletion(l.logDir(), delay, "segments of "+l.tp.String(), remove)
+	l.env.scheduleDeletion(l.logDir(), delay, "segments of "+l.tp.String(), remove)
 	return nil
 }

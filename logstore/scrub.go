@@ -42,7 +42,7 @@ type integrityCounters struct {
 
 // IntegrityStats returns the current counters.
 func (s *Store) IntegrityStats() IntegrityStats {
-	c := &s.integrity
+	c := &s.env.integrity
 	return IntegrityStats{
 		Corruptions: c.corruptions.Load(), Repairs: c.repairs.Load(), ScrubbedBytes: c.scrubbed.Load(),
 		ScrubRemainingBytes: max(c.remaining.Load(), 0), LastScrubUnix: c.lastScrub.Load(),
@@ -105,7 +105,7 @@ func (k *scrubber) runIfDue(now time.Time) time.Time {
 	switch {
 	case c.BytesPerSecond <= 0:
 		k.queue = nil
-		k.store.integrity.remaining.Store(0)
+		k.store.env.integrity.remaining.Store(0)
 		return time.Time{}
 	case len(k.queue) > 0:
 	case now.Before(k.due), !k.started.IsZero() && now.Sub(k.started) < c.Interval:
@@ -132,7 +132,7 @@ func (k *scrubber) startPass(now time.Time, bytesPerSecond int64) {
 			total = total + size
 		}
 	}
-	k.store.integrity.remaining.Store(total)
+	k.store.env.integrity.remaining.Store(total)
 	if len(k.queue) == 0 {
 		return
 	}
@@ -173,13 +173,13 @@ func (k *scrubber) step() int64 {
 		k.queue = k.queue[1:]
 	}
 	k.passBytes += r.bytes
-	k.store.integrity.scrubbed.Add(r.bytes)
-	k.store.integrity.remaining.Add(-r.bytes)
+	k.store.env.integrity.scrubbed.Add(r.bytes)
+	k.store.env.integrity.remaining.Add(-r.bytes)
 	return r.bytes
 }
 
 func (k *scrubber) reportProgress(now time.Time) {
-	counters := &k.store.integrity
+	counters := &k.store.env.integrity
 	logger := k.store.opts.Logger
 	switch {
 	case len(k.queue) == 0:

@@ -63,16 +63,19 @@ func (f *setAsideFiles) remove(path string) {
 // SetAsideFiles returns the sorted paths of the files that hold truncated committed records, and of those
 // for which IsLossFile is true. It performs no I/O, so it lists a deleted file for up to 5 s. The caller must
 // not modify the result.
-func (s *Store) SetAsideFiles() []string { return s.setAside.list() }
+func (s *Store) SetAsideFiles() []string { return s.env.aside.reported.list() }
 
-// noteSetAsideFile registers path if it is a file with set-aside or diverged records.
-func (s *Store) noteSetAsideFile(path string) {
+// setAsideIndex lists the files with removed records, and the loss reports, in the directories of a store.
+type setAsideIndex struct{ reported, diverged setAsideFiles }
+
+// add registers path if it is a file with set-aside or diverged records.
+func (x *setAsideIndex) add(path string) {
 	add := func(paths []string) []string { return append(paths, path) }
 	switch {
 	case strings.HasSuffix(path, setAsideSuffix), IsLossFile(path):
-		s.setAside.update(add)
+		x.reported.update(add)
 	case strings.HasSuffix(path, divergedSuffix):
-		s.diverged.update(add)
+		x.diverged.update(add)
 	}
 }
 
@@ -85,7 +88,7 @@ func (s *Store) forgetDeletedSetAsideFiles(time.Time) {
 		}
 		s.scheduler.runInDir(dir, path, func() {
 			if _, err := s.opts.FS.Stat(path); errors.Is(err, fs.ErrNotExist) {
-				s.setAside.remove(path)
+				s.env.aside.reported.remove(path)
 			}
 		})
 	}
@@ -94,7 +97,7 @@ func (s *Store) forgetDeletedSetAsideFiles(time.Time) {
 // deleteDivergedFiles is a periodic task that deletes the diverged records that have expired or occupy a
 // full disk.
 func (s *Store) deleteDivergedFiles(time.Time) {
-	for _, path := range s.diverged.list() {
+	for _, path := range s.env.aside.diverged.list() {
 		dir := s.dirContaining(path)
 		stamp := strings.TrimPrefix(filepath.Ext(strings.TrimSuffix(path, divergedSuffix)), ".")
 		seconds, err := strconv.ParseInt(stamp, 10, 64)
@@ -106,7 +109,7 @@ func (s *Store) deleteDivergedFiles(time.Time) {
 			if err := s.retry.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 				dir.logger.Warn("failed to delete diverged records", "file", path, "error", err)
 			}
-			s.diverged.remove(path)
+			s.env.aside.diverged.remove(path)
 		})
 	}
 }
@@ -157,7 +160,7 @@ func (l *Log) truncateAndKeep(offset int64, suffix string) error {
 	}
 	for _, s := range segments[1:] {
 		if s.log.isRemoved() {
-			l.scheduler.store.noteSetAsideFile(s.setAsidePath)
+			l.env.aside.add(s.setAsidePath)
 		}
 		s.setAsidePath = ""
 	}
@@ -240,7 +243,7 @@ func (l *Log) copyAside(f vfs.File, start, size int64, path string) error {
 		return fmt.Errorf("%w: setting aside committed records of %s needs %d bytes",
 			ErrDiskFull, l.tp, size-start)
 	}
-	fsys := l.scheduler.store.retry.FS
+	fsys := l.env.retry.FS
 	out, err := fsys.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o644)
 	if err == nil {
 		buf := make([]byte, min(ioChunkSize, size-start))
@@ -259,7 +262,7 @@ func (l *Log) copyAside(f vfs.File, start, size int64, path string) error {
 	case err != nil:
 		return l.handleIOError("setting aside committed records of", err)
 	}
-	l.scheduler.store.noteSetAsideFile(path)
+	l.env.aside.add(path)
 	return nil
 }
 

@@ -72,7 +72,7 @@ func TestDivergedRecordsExpireAcrossRestart(t *testing.T) {
 	require.NoError(t, s.partition(0).TruncateAndKeepDiverged(0))
 	s.reopen()
 	require.Empty(t, s.SetAsideFiles())
-	files := s.diverged.list()
+	files := s.env.aside.diverged.list()
 	require.Len(t, files, 1)
 
 	s.clock.Advance(divergedRetention - time.Second)
@@ -94,7 +94,7 @@ func TestDivergedRecordsDoNotOccupyFullDisk(t *testing.T) {
 	require.Len(t, readAll(t, w.l), 1)
 	w.l.logDir().markFull()
 	w.s.deleteDivergedFiles(time.Time{})
-	require.Empty(t, w.s.diverged.list())
+	require.Empty(t, w.s.env.aside.diverged.list())
 }
 
 func TestTruncateCorruptLogKeepsEveryRemovedByte(t *testing.T) {

@@ -150,10 +150,7 @@ type Store struct {
 	scheduler *scheduler
 	cleaner   *cleaner
 	scrubber  scrubber
-	integrity integrityCounters
-	setAside  setAsideFiles
-	diverged  setAsideFiles
-	hooks     atomic.Pointer[ReplicaHooks]
+	env       *logEnv
 	// retentionStarted is set by the first retention check.
 	retentionStarted atomic.Bool
 	// logStartDirty is set while the log start offset checkpoint is out of date.
@@ -222,6 +219,17 @@ func Open(ctx context.Context, o Options) (*Store, error) {
 		missing:         map[TopicPartition]*logDir{},
 	}
 	evicting.store, retry.store, s.scheduler = s, s, newScheduler(s)
+	s.env = &logEnv{
+		retry:            retry,
+		isClockTrusted:   o.IsClockTrusted,
+		writeCheckpoint:  s.writeCheckpoint,
+		scheduleFlush:    s.scheduler.scheduleFlush,
+		scheduleDeletion: s.scheduler.scheduleDeletion,
+		onLogStartChange: func() {
+			s.logStartDirty.Store(true)
+			s.scheduler.wake()
+		},
+	}
 	if err := s.open(ctx); err != nil {
 		s.unlockDirs()
 		return nil, err

@@ -10,11 +10,6 @@ import (
 	"minikafka/internal/lib/vfs"
 )
 
-// checkpointRecoveryPoints synchronously writes a directory's recovery point checkpoint.
-func (b *scheduler) checkpointRecoveryPoints(d *logDir) error {
-	return b.store.checkpoint(d, recoveryPointFile)
-}
-
 // checkpoint writes the named checkpoint file of a directory if its content has changed. An error
 // takes the directory offline.
 func (s *Store) checkpoint(d *logDir, name string) error {

@@ -51,7 +51,7 @@ func (s *Store) discoverLogs(d *logDir) error {
 	for _, e := range entries {
 		path := filepath.Join(d.path, e.Name())
 		if !e.IsDir() || e.Name() == metadataLogDir || !isDataEntry(e) {
-			s.noteSetAsideFile(path)
+			s.env.aside.add(path)
 			continue
 		}
 		tp, suffix, err := parseDirName(e.Name())
@@ -139,7 +139,7 @@ func (l *Log) loadTopicID() error {
 	case errors.Is(err, fs.ErrNotExist):
 		l.topicIDMissing = true
 		return nil
-	case errors.Is(err, errMalformedFile), vfs.IsUnreadable(err) && l.confinesReadErrors():
+	case errors.Is(err, errMalformedFile), vfs.IsUnreadable(err) && l.env.confinesReadErrors():
 		l.logger.Warn("failed to parse topic ID in partition.metadata", "error", err)
 		l.topicIDMissing = true
 		l.topicIDUnreadable = vfs.IsUnreadable(err)
@@ -180,7 +180,7 @@ func (l *Log) setTopicID(id UUID) error {
 func (s *Store) newLog(tp TopicPartition, path string, d *logDir, c Config) *Log {
 	tp.Topic = strings.Clone(tp.Topic) // Clone the topic name, which may alias a request buffer.
 	l := newLog(tp, path, d, s.opts.FS, s.files, s.opts.Clock, s.opts.Logger, c)
-	l.scheduler = s.scheduler
+	l.env = s.env
 	l.producers.limit = s.producerLimit
 	l.producers.partition = tp
 	l.endUnconfirmed.Store(d.wasEndUnconfirmed(tp))

@@ -99,7 +99,7 @@ func (l *Log) truncateToLocked(offset int64) error {
 // removeLogEndEvidence durably deletes the files that would make an interrupted truncation to offset look
 // like a loss. The metadata log has no manifest, and the controller checks its producer snapshots instead.
 func (l *Log) removeLogEndEvidence(offset int64) error {
-	if l.scheduler != nil {
+	if !l.env.standalone {
 		return l.removeManifest()
 	}
 	snapshots, err := l.listSnapshots()
@@ -198,10 +198,10 @@ func (l *Log) resetTo(base, logStart int64) error {
 // checkpointResetHighWatermark writes the high watermark checkpoint of a log that is resetting. It does not wait
 // for disk space, which the reset frees. On a full disk, a kill during the reset is therefore reported as a loss.
 func (l *Log) checkpointResetHighWatermark() error {
-	if l.scheduler == nil || l.logDir().checkpointedOffset(highWatermarkFile, l.tp) == 0 {
+	if l.logDir().checkpointedOffset(highWatermarkFile, l.tp) == 0 {
 		return nil
 	}
-	if err := l.scheduler.store.writeCheckpoint(l.logDir(), highWatermarkFile, true); !isExhaustion(err) {
+	if err := l.env.writeCheckpoint(l.logDir(), highWatermarkFile, true); !isExhaustion(err) {
 		return err
 	}
 	return nil
@@ -214,26 +214,19 @@ func (l *Log) lowerCheckpoints(recovery, cleaned, logStart int64) error {
 	l.flushedStart.Store(min(l.flushedStart.Load(), logStart))
 	if l.logStart.Load() > logStart {
 		l.logStart.Store(logStart)
-		if l.scheduler != nil {
-			if err := l.scheduler.store.checkpoint(l.logDir(), logStartFile); err != nil {
-				return err
-			}
+		if err := l.env.writeCheckpoint(l.logDir(), logStartFile, false); err != nil {
+			return err
 		}
 	}
 	if l.cleanedTo.Load() > cleaned {
 		l.cleanedTo.Store(cleaned)
-		if l.scheduler != nil {
-			if err := l.scheduler.store.checkpoint(l.logDir(), cleanerFile); err != nil {
-				return err
-			}
+		if err := l.env.writeCheckpoint(l.logDir(), cleanerFile, false); err != nil {
+			return err
 		}
 	}
 	if l.recoveryPoint.Load() <= recovery {
 		return nil
 	}
 	l.recoveryPoint.Store(recovery)
-	if l.scheduler == nil {
-		return nil
-	}
-	return l.scheduler.checkpointRecoveryPoints(l.logDir())
+	return l.env.writeCheckpoint(l.logDir(), recoveryPointFile, false)
 }

@@ -398,7 +398,7 @@ func (l *Log) verifyChunk(offset int64) (verifyResult, error) {
 // verifyReplayed verifies the batches in [from, to), from which producer state was just rebuilt.
 // The caller must hold appendMu or be loading the log.
 func (l *Log) verifyReplayed(segments segmentList, from, to int64) error {
-	if from >= to || l.scheduler == nil {
+	if from >= to || l.env.standalone {
 		return nil
 	}
 	for _, s := range segments.startingAt(from).below(to) {
