@@ -229,7 +229,7 @@ func TestInterruptedTruncationIsNotReportedAsLoss(t *testing.T) {
 	o.FS = vfs.Faulty(fsys, vfs.FailNth(vfs.OpRemove, ".snapshot", 1, true, syscall.EIO))
 	log, err := openMetadataLog(t.Context(), o, logDir)
 	require.NoError(t, err)
-	require.Error(t, log.TruncateTo(inspection.entries[len(inspection.entries)-1].baseOffset))
+	require.Error(t, log.Truncate(inspection.entries[len(inspection.entries)-1].baseOffset, logstore.Discard))
 	require.NoError(t, log.Close())
 	_, err = Inspect(testOptions(t, fsys))
 	require.NoError(t, err)

@@ -442,7 +442,7 @@ func (ob *Observer) truncate(epoch int32, end int64) error {
 			end, max(committed, ob.knownCommitted)))
 	}
 	ob.o.Logger.Info("truncating the local metadata log", "offset", end)
-	if err := ob.log.TruncateTo(end); err != nil {
+	if err := ob.log.Truncate(end, logstore.Discard); err != nil {
 		return fmt.Errorf("truncating the local metadata log: %w", err)
 	}
 	return nil

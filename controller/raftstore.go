@@ -26,7 +26,7 @@ type metadataLog interface {
 	EndOffsetForEpoch(epoch int32) (foundEpoch int32, endOffset int64)
 	SetHighWatermark(hw int64)
 	IncrementLogStartOffset(offset int64) error
-	TruncateTo(offset int64) error
+	Truncate(offset int64, d logstore.Disposal) error
 	TruncateFullyAndStartAt(offset int64) error
 	Close() error
 }
@@ -173,7 +173,7 @@ func (s *raftStore) append(entries []*raftpb.Entry, epoch int32) error {
 	first := entries[0].GetIndex()
 	if last, _ := s.LastIndex(); first <= last {
 		truncateOffset := s.entryMeta(first).baseOffset
-		if err := s.log.TruncateTo(truncateOffset); err != nil {
+		if err := s.log.Truncate(truncateOffset, logstore.Discard); err != nil {
 			return fmt.Errorf("truncating the metadata log to %d: %w", truncateOffset, err)
 		}
 		s.entries = s.entries[:first-s.snapIndex-1]

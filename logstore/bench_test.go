@@ -107,7 +107,7 @@ func BenchmarkRead(b *testing.B) {
 			b.ReportAllocs()
 			offset := int64(0)
 			for b.Loop() {
-				r, err := l.Read(offset%end, end, size, true)
+				r, err := l.Read(ReadOptions{Offset: offset % end, UpTo: end, MaxBytes: size, MinOneBatch: true})
 				if err != nil {
 					b.Fatal(err)
 				}

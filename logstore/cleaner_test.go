@@ -62,7 +62,7 @@ func TestCompactionWithConcurrentReadsAndWrites(t *testing.T) {
 			end := l.LogEndOffset()
 			_, err := l.Append(keyedBatch(t, "k0", "k0 lost"), 0, OriginClient, -1)
 			require.NoError(t, err)
-			require.NoError(t, l.TruncateTo(end))
+			require.NoError(t, l.Truncate(end, Discard))
 		}
 	}
 	l.SetHighWatermark(l.LogEndOffset())

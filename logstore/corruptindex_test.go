@@ -70,7 +70,7 @@ func TestTruncationRebuildsCorruptIndexes(t *testing.T) {
 					writeTestFile(t, mem, path, data)
 				}
 				to := l.segments()[2].base - 2
-				require.NoError(t, l.TruncateTo(to))
+				require.NoError(t, l.Truncate(to, Discard))
 				require.Equal(t, to, l.LogEndOffset())
 				list, err := l.abortedTxns(second.base, fixedUpperBound(to))
 				require.NoError(t, err)
@@ -129,7 +129,7 @@ func TestTruncationIOErrorTakesDirOffline(t *testing.T) {
 	// Truncation removes an epoch that has no records, but is in the checkpoint file.
 	require.NoError(t, assignEpoch(l.epochs, 5, l.LogEndOffset()))
 	failingPath = epochsFile
-	require.ErrorIs(t, l.TruncateTo(l.LogEndOffset()), ErrStorage)
+	require.ErrorIs(t, l.Truncate(l.LogEndOffset(), Discard), ErrStorage)
 	require.ErrorIs(t, l.logDir().checkOnline(), ErrStorage)
 	failingPath = ""
 }
@@ -183,7 +183,7 @@ func TestCorruptBatchDuringTruncationKeepsDirOnline(t *testing.T) {
 	require.NoError(t, err)
 	data[16] = 99 // Corrupt the magic byte of the first batch.
 	writeTestFile(t, mem, path, data)
-	require.ErrorIs(t, l.TruncateTo(l.LogEndOffset()-1), ErrStorage)
+	require.ErrorIs(t, l.Truncate(l.LogEndOffset()-1, Discard), ErrStorage)
 	var corrupt *CorruptError
 	require.ErrorAs(t, l.CheckOnline(), &corrupt)
 	require.NoError(t, l.logDir().checkOnline())

@@ -302,18 +302,18 @@ func (l *Log) treatsGapsAsLoss() bool {
 // nextCorruption returns the first unreadable range of s after position, or nil. position is the
 // start of the read's first batch, or -1 if none was found. It returns ErrCorruptRecords if the
 // read starts in such a range.
-func (l *Log) nextCorruption(s *segment, w *readParams, position int64) (*Corruption, error) {
+func (l *Log) nextCorruption(s *segment, w *ReadOptions, position int64) (*Corruption, error) {
 	ranges := l.corruption.list()
 	for i := range ranges {
 		c := &ranges[i]
-		unreadable := c.kind == corruptBatches || c.kind == missingRecords || c.kind == corruptEpoch && w.forReplica ||
-			c.kind == unconfirmedOffset || c.kind == suspectedGap && l.treatsGapsAsLoss()
+		unreadable := c.kind == corruptBatches || c.kind == missingRecords || c.kind == unconfirmedOffset ||
+			c.kind == corruptEpoch && w.Verify == VerifyForReplica || c.kind == suspectedGap && l.treatsGapsAsLoss()
 		switch {
 		case !unreadable || c.segment != s:
-		case w.offset < c.EndOffset && (w.offset >= c.Offset || position < 0 || position >= c.Position),
+		case w.Offset < c.EndOffset && (w.Offset >= c.Offset || position < 0 || position >= c.Position),
 			c.Position <= position && position < c.endPosition:
 			return nil, fmt.Errorf("%w: %w", ErrCorruptRecords, c)
-		case w.offset < c.Offset:
+		case w.Offset < c.Offset:
 			return c, nil
 		}
 	}

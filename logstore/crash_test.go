@@ -151,7 +151,7 @@ func (d *opDriver) truncate(to int64) error {
 	for len(d.m.ends) > 0 && d.m.ends[len(d.m.ends)-1] > boundary {
 		d.m.ends = d.m.ends[:len(d.m.ends)-1]
 	}
-	return d.l.TruncateTo(boundary)
+	return d.l.Truncate(boundary, Discard)
 }
 
 // truncateBelowStart simulates a follower after an unclean election, whose new leader ends below
@@ -163,7 +163,7 @@ func (d *opDriver) truncateBelowStart() error {
 	}
 	to := below[d.r.IntN(len(below))]
 	d.m.end, d.m.flushed, d.m.ends = 0, 0, nil
-	err := d.l.TruncateTo(to)
+	err := d.l.Truncate(to, Discard)
 	d.m.start, d.m.end = to, to
 	return err
 }

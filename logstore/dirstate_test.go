@@ -210,7 +210,7 @@ func TestResourceExhaustionNeverTakesDirOffline(t *testing.T) {
 				require.NoError(t, w.l.Flush())
 				require.NoError(t, w.s.checkpointAll(recoveryPointFile))
 				w.s.cleaner.cleanDirtiest()
-				require.NoError(t, w.l.TruncateTo(w.l.LogEndOffset()-1))
+				require.NoError(t, w.l.Truncate(w.l.LogEndOffset()-1, Discard))
 				require.NoError(t, w.l.CheckOnline(), "operation %d", nth)
 				if armed.Store(false); seen.Load() < nth {
 					require.Greater(t, nth, int32(1))

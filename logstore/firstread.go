@@ -31,12 +31,12 @@ func (l *Log) needsFirstVerification(offset int64, r ReadResult) bool {
 
 // isEmptyReadSuspect reports whether a read that returned no records should have returned loaded ones. A
 // corrupt base offset can hide a batch, and the reader would wait for it until the scrubber finds it.
-func (l *Log) isEmptyReadSuspect(w readParams) bool {
-	if !w.minOne || w.offset >= min(w.upTo, l.leo.Load()) || l.env.standalone {
+func (l *Log) isEmptyReadSuspect(w ReadOptions) bool {
+	if !w.MinOneBatch || w.Offset >= min(w.UpTo, l.leo.Load()) || l.env.standalone {
 		return false
 	}
 	segments := l.segments()
-	return segments[segments.floor(w.offset)].loadedSize > 0
+	return segments[segments.floor(w.Offset)].loadedSize > 0
 }
 
 // noteVerified records that r, which was read at offset, has been verified. A segment keeps one

@@ -105,7 +105,7 @@ func TestRecoveryAfterTruncationInsideOffsetGap(t *testing.T) {
 			require.NoError(t, err)
 		}
 		require.NoError(t, l.Flush())
-		require.NoError(t, l.TruncateTo(50))
+		require.NoError(t, l.Truncate(50, Discard))
 		require.EqualValues(t, 2, l.LogEndOffset())
 		require.EqualValues(t, 2, l.recoveryPoint.Load(), "the remaining records are flushed")
 
@@ -229,7 +229,7 @@ func TestRecoveryAfterTruncationBelowLogStart(t *testing.T) {
 			l.SetHighWatermark(10)
 			require.NoError(t, l.IncrementLogStartOffset(8))
 			require.NoError(t, s.checkpointAll(logStartFile))
-			require.NoError(t, l.TruncateTo(2)) // The new leader's log ends at offset 2.
+			require.NoError(t, l.Truncate(2, Discard)) // The new leader's log ends at offset 2.
 			replicate(2, 2+appended, 2)
 			require.NoError(t, l.Flush())
 
@@ -282,7 +282,7 @@ func TestTruncationIntoCompactedRangeResetsLog(t *testing.T) {
 		leader = append(leader, slices.Clone(b))
 	}
 	w.clean()
-	require.NoError(t, w.l.TruncateTo(50))
+	require.NoError(t, w.l.Truncate(50, Discard))
 	for _, b := range leader {
 		if b.BaseOffset() >= w.l.LogEndOffset() {
 			_, err := w.l.Append(b, 1, OriginReplication, -1)

@@ -119,7 +119,7 @@ func (s *Store) truncateUnconfirmedTail(future *Log) {
 	current := s.logs[future.tp]
 	s.mu.RUnlock()
 	if tail := future.unconfirmedTail; tail.Start < tail.End && current != nil && current.checkOnline() == nil {
-		_ = future.TruncateTo(tail.Start) // An error takes the log or its directory offline, which is logged.
+		_ = future.Truncate(tail.Start, Discard) // An error takes the log or its directory offline, which is logged.
 	}
 }
 

@@ -113,7 +113,7 @@ func (m *moveHarness) checkRecovery(fs *vfs.Mem, minOffset int64) {
 			require.NoError(m.t, err)
 		}
 		if next.LogEndOffset() > l.LogEndOffset() {
-			require.NoError(m.t, next.TruncateTo(l.LogEndOffset()))
+			require.NoError(m.t, next.Truncate(l.LogEndOffset(), Discard))
 		}
 		end, from := l.LogEndOffset(), l.Dir()
 		catchUpFuture(m.t, l, next)

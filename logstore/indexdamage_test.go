@@ -127,7 +127,9 @@ func indexDamages(data []byte, fields ...int) map[string][]byte {
 // transactions that start after the records: consumers ignore them, and they depend on the index's density.
 func describeReads(l *Log) (answers []any) {
 	for offset := l.LogStartOffset(); offset < l.LogEndOffset(); offset++ {
-		r, err := l.ReadCommitted(offset, l.LogEndOffset(), 250, true)
+		r, err := l.Read(ReadOptions{
+			Offset: offset, UpTo: l.LogEndOffset(), MaxBytes: 250, MinOneBatch: true, Committed: true,
+		})
 		if r.Records == nil {
 			answers = append(answers, offset, err)
 			continue
@@ -179,7 +181,7 @@ func (x *indexFixture) indexUses(t *testing.T) map[string]func(s *Store, l *Log)
 		},
 		"truncate": func(_ *Store, l *Log) (answers []any) {
 			for _, base := range []int64{x.bases[2], x.bases[1]} {
-				answers = append(append(answers, l.TruncateTo(base+10)), describeLog(l)...)
+				answers = append(append(answers, l.Truncate(base+10, Discard)), describeLog(l)...)
 			}
 			return answers
 		},
@@ -274,7 +276,7 @@ func TestAbortedTxnLookupReadsOneBatchHeader(t *testing.T) {
 	s, err := testStore(t, counter, Options{DefaultConfig: x.config, ManualScheduling: true})
 	require.NoError(t, err)
 	l := s.Log(crashTP)
-	r, err := l.Read(x.bases[2], l.LogEndOffset(), 250, true)
+	r, err := l.Read(ReadOptions{Offset: x.bases[2], UpTo: l.LogEndOffset(), MaxBytes: 250, MinOneBatch: true})
 	require.NoError(t, err)
 	before := counter.bytes.Load()
 	list, err := l.abortedTxnsForRead(x.bases[2], r)

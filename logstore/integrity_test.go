@@ -93,7 +93,9 @@ func (w *integrityLog) scrub() time.Duration {
 // replicate returns the batches that a follower can copy, and the error that stops it.
 func (w *integrityLog) replicate() (copied []byte, err error) {
 	for len(copied) < len(w.all) {
-		r, err := w.l.ReadForReplica(int64(len(copied)/w.batchSize*2), math.MaxInt64, int32(w.batchSize), true)
+		r, err := w.l.Read(ReadOptions{
+			Offset: int64(len(copied) / w.batchSize * 2), UpTo: math.MaxInt64, MaxBytes: int32(w.batchSize), MinOneBatch: true, Verify: VerifyForReplica,
+		})
 		if err != nil {
 			return copied, err
 		}
@@ -185,12 +187,12 @@ func TestLastCopyServesRecordsAroundCorruption(t *testing.T) {
 	w.scrub()
 	w.restart()
 	for offset, batches := range map[int64]int{0: 1, 4: 2, 8: 4} {
-		r, err := w.l.Read(offset, 24, 1<<20, true)
+		r, err := w.l.Read(ReadOptions{Offset: offset, UpTo: 24, MaxBytes: 1 << 20, MinOneBatch: true})
 		require.NoError(t, err)
 		require.Equal(t, batches*w.batchSize, r.Records.Size())
 		r.Records.Release()
 	}
-	_, err := w.l.Read(3, 24, 1<<20, true)
+	_, err := w.l.Read(ReadOptions{Offset: 3, UpTo: 24, MaxBytes: 1 << 20, MinOneBatch: true})
 	require.ErrorIs(t, err, ErrCorruptRecords)
 
 	require.NoError(t, w.l.IncrementLogStartOffset(12))
@@ -202,7 +204,7 @@ func TestLastCopyServesRecordsAroundCorruption(t *testing.T) {
 
 // requireBatchAt requires that a read at offset, the start of a batch, returns that batch.
 func (w *integrityLog) requireBatchAt(offset int64, where string) {
-	r, err := w.l.Read(offset, 24, int32(w.batchSize), true)
+	r, err := w.l.Read(ReadOptions{Offset: offset, UpTo: 24, MaxBytes: int32(w.batchSize), MinOneBatch: true})
 	require.NoError(w.t, err, where)
 	require.NotNil(w.t, r.Records, where)
 	defer r.Records.Release()
@@ -239,7 +241,7 @@ func TestFirstReadReportsBatchHiddenByRaisedOffset(t *testing.T) {
 	w := newIntegrityLog(t, Config{})
 	w.flip(5, 6, 1)
 	w.restart()
-	_, err := w.l.Read(10, 24, 1<<20, true)
+	_, err := w.l.Read(ReadOptions{Offset: 10, UpTo: 24, MaxBytes: 1 << 20, MinOneBatch: true})
 	require.ErrorIs(t, err, ErrCorruptRecords)
 }
 
@@ -374,7 +376,7 @@ func TestScrubberRebuildsTxnIndexWithWrongProducerID(t *testing.T) {
 	w.open()
 	w.scrub()
 	w.restart()
-	r, err := w.l.ReadCommitted(24, 26, 1<<20, true)
+	r, err := w.l.Read(ReadOptions{Offset: 24, UpTo: 26, MaxBytes: 1 << 20, MinOneBatch: true, Committed: true})
 	require.NoError(t, err)
 	r.Records.Release()
 	require.Equal(t, []AbortedTxn{{ProducerID: 7, FirstOffset: 24}}, r.Aborted)
@@ -435,7 +437,7 @@ func TestRecoveryReportsCorruptionOutsideChecksum(t *testing.T) {
 func TestProducerStateReplayVerifiesChecksums(t *testing.T) {
 	w := newIntegrityLog(t, Config{})
 	w.flip(9, 50, 1) // The producer ID.
-	require.NoError(t, w.l.TruncateTo(22))
+	require.NoError(t, w.l.Truncate(22, Discard))
 	require.NotNil(t, w.l.Condition().Corruption)
 	repairable, err := w.l.Repair(w.all[9*w.batchSize:])
 	require.NoError(t, err)

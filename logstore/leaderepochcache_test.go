@@ -117,7 +117,7 @@ func TestTruncatingEpochWithoutRecordsDoesNotSync(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, l.AssignEpoch(1, l.LogEndOffset()))
 	syncs = 0
-	require.NoError(t, l.TruncateTo(l.LogEndOffset()))
+	require.NoError(t, l.Truncate(l.LogEndOffset(), Discard))
 	require.Zero(t, l.LatestEpoch())
 	require.Zero(t, syncs)
 	require.NoError(t, s.Close(1))
@@ -212,7 +212,7 @@ func TestAdvancingLogStartDoesNotWriteEpochCheckpoint(t *testing.T) {
 	require.NoError(t, l.IncrementLogStartOffset(5))
 	want := epochEntries{{2, 5}, {3, 6}}
 	require.Equal(t, want, l.epochs.entries())
-	require.NoError(t, l.TruncateTo(8)) // Every new follower truncates to its log end offset.
+	require.NoError(t, l.Truncate(8, Discard)) // Every new follower truncates to its log end offset.
 	require.NoError(t, s.checkpointAll(recoveryPointFile, logStartFile, highWatermarkFile))
 	killed, l := open(mem.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepAll}))
 	require.Equal(t, want, l.epochs.entries())

@@ -70,7 +70,7 @@ type Log struct {
 
 	lastLookup atomic.Pointer[cachedLookup] // Result of the last timestamp lookup.
 
-	// hasTailReader is set by the first ReadTail. Appends skip the tail cache until then.
+	// hasTailReader is set by the first tailing read. Appends skip the tail cache until then.
 	hasTailReader atomic.Bool
 
 	dirDirty atomic.Bool // dirDirty is set while the partition directory has unsynced entries.

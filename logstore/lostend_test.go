@@ -101,7 +101,7 @@ func TestLossReportSurvivesPowerFailure(t *testing.T) {
 
 // lastBaseOffset returns the base offset of the last batch that a read from offset 16 returns.
 func (w *integrityLog) lastBaseOffset() int64 {
-	r, err := w.l.Read(16, math.MaxInt64, 1<<20, true)
+	r, err := w.l.Read(ReadOptions{Offset: 16, UpTo: math.MaxInt64, MaxBytes: 1 << 20, MinOneBatch: true})
 	require.NoError(w.t, err)
 	defer r.Records.Release()
 	data, err := r.Records.AppendTo(nil)
@@ -120,7 +120,7 @@ func (w *integrityLog) requireWithheld(baseOffset int64) {
 		require.ErrorIs(w.t, w.l.Condition().Corruption.Cause, errUnconfirmedOffset)
 		require.EqualValues(w.t, 20, w.lastBaseOffset())
 		for _, offset := range []int64{22, baseOffset} {
-			_, err := w.l.Read(offset, math.MaxInt64, 1<<20, true)
+			_, err := w.l.Read(ReadOptions{Offset: offset, UpTo: math.MaxInt64, MaxBytes: 1 << 20, MinOneBatch: true})
 			require.ErrorIs(w.t, err, ErrCorruptRecords)
 		}
 	}
@@ -161,12 +161,14 @@ func TestSoleReplicaWithholdsUncheckpointedLastBatchAfterGap(t *testing.T) {
 		w.l.SetRedundancy(Redundancy{IsSoleReplica: true})
 		require.EqualValues(t, 20, w.lastBaseOffset())
 		for _, offset := range []int64{22, 256 + 22} {
-			_, err := w.l.Read(offset, math.MaxInt64, 1<<20, true)
+			_, err := w.l.Read(ReadOptions{Offset: offset, UpTo: math.MaxInt64, MaxBytes: 1 << 20, MinOneBatch: true})
 			require.ErrorIs(t, err, ErrCorruptRecords)
 		}
 		appended, err := w.l.Append(testBatch(t, 2, 2000, "v"), 3, OriginClient, -1)
 		require.NoError(t, err)
-		r, err := w.l.Read(appended.FirstOffset, math.MaxInt64, 1<<20, true)
+		r, err := w.l.Read(ReadOptions{
+			Offset: appended.FirstOffset, UpTo: math.MaxInt64, MaxBytes: 1 << 20, MinOneBatch: true,
+		})
 		require.NoError(t, err)
 		r.Records.Release()
 	}
@@ -186,7 +188,7 @@ func TestSoleReplicaKeepsCopiedGapBeforeLastBatch(t *testing.T) {
 	} {
 		w := newIntegrityLog(t, c.config)
 		w.redundancy = Redundancy{IsSoleReplica: true, IsCopy: c.isCopy}
-		require.NoError(t, w.l.TruncateTo(22))
+		require.NoError(t, w.l.Truncate(22, Discard))
 		require.NoError(t, w.s.checkpointAll(highWatermarkFile))
 		batch := w.all[11*w.batchSize:]
 		binary.BigEndian.PutUint64(batch, 30)

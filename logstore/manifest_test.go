@@ -28,7 +28,7 @@ func TestManifestRevealsLostSegments(t *testing.T) {
 				start()
 				require.NoError(t, w.l.AcceptSuspectedGaps())
 				require.Zero(t, w.l.LogStartOffset())
-				_, err := w.l.Read(base, 24, 1<<20, true)
+				_, err := w.l.Read(ReadOptions{Offset: base, UpTo: 24, MaxBytes: 1 << 20, MinOneBatch: true})
 				require.ErrorIs(t, err, ErrCorruptRecords)
 				require.Equal(t, 8-base, w.l.Condition().MissingPrefixEnd)
 			}
@@ -45,7 +45,7 @@ func TestSoleReplicaWithoutManifestReportsUnexplainedGap(t *testing.T) {
 	w.removeManifest()
 	w.open()
 	w.l.SetRedundancy(Redundancy{IsSoleReplica: true})
-	_, err := w.l.Read(8, 24, 1<<20, true)
+	_, err := w.l.Read(ReadOptions{Offset: 8, UpTo: 24, MaxBytes: 1 << 20, MinOneBatch: true})
 	require.ErrorIs(t, err, ErrCorruptRecords)
 	require.NoError(t, w.l.AcceptSuspectedGaps())
 	require.NotNil(t, w.l.Condition().Corruption)
@@ -69,16 +69,16 @@ func TestManifestRaisesNoFalseAlarmAfterKill(t *testing.T) {
 			require.NoError(t, w.l.DeleteOldSegments())
 		},
 		"compaction": func(w *integrityLog) { w.s.cleaner.cleanAll() },
-		"truncation": func(w *integrityLog) { require.NoError(t, w.l.TruncateTo(10)) },
+		"truncation": func(w *integrityLog) { require.NoError(t, w.l.Truncate(10, Discard)) },
 		"truncation with a new manifest": func(w *integrityLog) {
-			require.NoError(t, w.l.TruncateTo(10))
+			require.NoError(t, w.l.Truncate(10, Discard))
 			w.l.refreshManifest()
 		},
 		"reset":                func(w *integrityLog) { require.NoError(t, w.l.TruncateFullyAndStartAt(100)) },
 		"reset inside a batch": restartInsideBatch,
 		"truncation of the batch with the log start offset": func(w *integrityLog) {
 			restartInsideBatch(w)
-			require.NoError(t, w.l.TruncateTo(w.l.LogStartOffset()))
+			require.NoError(t, w.l.Truncate(w.l.LogStartOffset(), Discard))
 			require.NoError(t, w.s.checkpointAll(highWatermarkFile))
 			w.l.refreshManifest()
 		},
@@ -127,7 +127,7 @@ func TestResetKeepsHighWatermarkUntilRecordsAreSetAside(t *testing.T) {
 	require.NoError(t, err)
 	l := s.Log(crashTP)
 	l.cleanedTo.Store(16)
-	require.NoError(t, l.TruncateAndSetAside(2))
+	require.NoError(t, l.Truncate(2, SetAside))
 	require.NoError(t, s.Close(1))
 
 	require.NotEmpty(t, kills)
@@ -168,7 +168,7 @@ func TestFirstReadAfterRestartDetectsChangedBaseOffset(t *testing.T) {
 	w := newStoppedLog(t, Config{})
 	w.flip(5, 7, 1)
 	w.open()
-	_, err := w.l.Read(10, 24, 1<<20, true)
+	_, err := w.l.Read(ReadOptions{Offset: 10, UpTo: 24, MaxBytes: 1 << 20, MinOneBatch: true})
 	require.ErrorIs(t, err, ErrCorruptRecords)
 }
 
@@ -210,7 +210,7 @@ func TestFirstReadDetectsBaseOffsetChangedInsideCompactionGap(t *testing.T) {
 		writeTestFile(t, w.fs, path, data)
 		w.openStore(w.fs)
 		w.l.SetRedundancy(Redundancy{HasCompletePeer: hasPeer})
-		_, err = w.l.Read(0, 4, 1<<20, true)
+		_, err = w.l.Read(ReadOptions{UpTo: 4, MaxBytes: 1 << 20, MinOneBatch: true})
 		if hasPeer {
 			require.ErrorIs(t, err, ErrCorruptRecords)
 		} else {

@@ -169,7 +169,7 @@ func TestProducerLimitKeepsEntriesAcrossRestartAndTruncation(t *testing.T) {
 	s.reopen()
 	s.advance(time.Minute)
 	s.requireDeduplicated(0, 0, admitted)
-	require.NoError(t, s.partition(0).TruncateTo(admitted-1))
+	require.NoError(t, s.partition(0).Truncate(admitted-1, Discard))
 	s.advance(time.Minute)
 	s.requireDeduplicated(0, 0, admitted-1)
 	require.Equal(t, (admitted-1)*producerEntryBytes, s.producerLimit.account.Used())

@@ -50,7 +50,7 @@ func TestOldestTxnAgeIgnoresRecordTimestampsAndLaterWrites(t *testing.T) {
 		require.NoError(t, err)
 		c.Advance(time.Second)
 	}
-	require.NoError(t, l.TruncateTo(0))
+	require.NoError(t, l.Truncate(0, Discard))
 	require.Zero(t, l.OldestTxnAge())
 	require.NoError(t, s.Close(1))
 }

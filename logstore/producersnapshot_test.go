@@ -129,7 +129,7 @@ func TestRecoveryReadsOnlyRecentProducerSnapshots(t *testing.T) {
 	require.EqualValues(t, 50, l.LogEndOffset())
 	require.LessOrEqual(t, read, 3)
 
-	require.NoError(t, l.TruncateTo(20))
+	require.NoError(t, l.Truncate(20, Discard))
 	require.EqualValues(t, 19, l.producers.byID[7].lastBatch().LastSequence)
 	_, err = l.fs.ReadFile(corrupt)
 	require.ErrorIs(t, err, fs.ErrNotExist)

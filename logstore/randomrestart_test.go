@@ -43,7 +43,7 @@ func (w *restartHarness) applyRandomOp() {
 		err = w.l.Flush()
 	case 3: // Compacted records are committed, so truncation never reaches them.
 		minOffset := max(start, w.l.cleanedTo.Load())
-		err = w.l.TruncateTo(minOffset + w.r.Int64N(end-minOffset+1))
+		err = w.l.Truncate(minOffset+w.r.Int64N(end-minOffset+1), Discard)
 		w.syncProducers()
 	case 4:
 		segments := w.l.segments()

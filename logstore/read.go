@@ -95,44 +95,70 @@ type ReadResult struct {
 	Records *Slice
 	// FirstOffset is the base offset of the first batch.
 	FirstOffset int64
-	// Aborted lists the aborted transactions that the consumer must skip. Only ReadCommitted sets
-	// it.
+	// Aborted lists the aborted transactions that the consumer must skip. It requires
+	// ReadOptions.Committed.
 	Aborted []AbortedTxn
 
 	segment *segment // The segment that Records refers to.
 }
 
-// Read returns up to maxBytes of raw batches, starting with the batch that contains offset and
-// limited to base offsets below upTo. The last batch may be partial. A first batch larger than
-// maxBytes is returned in full if minOne is set, and not at all otherwise. Read returns
-// ErrOffsetOutOfRange if offset is outside the log, and ErrCorruptRecords if it is in a range that
-// is known to be corrupt.
-func (l *Log) Read(offset, upTo int64, maxBytes int32, minOne bool) (ReadResult, error) {
-	return l.readOrVerify(readParams{offset: offset, upTo: upTo, maxBytes: int64(maxBytes), minOne: minOne})
+// Verification selects the batches whose checksums and offsets a read verifies. The read returns the batches
+// that precede a corrupt one, and ErrCorruptRecords if the first batch is corrupt.
+type Verification int8
+
+// The verifications of a read.
+const (
+	VerifyLoaded     Verification = iota // The batches of earlier processes, once; see firstread.go.
+	VerifyAll                            // All batches.
+	VerifyForReplica                     // Like VerifyAll, and a corrupt leader epoch also makes a batch unreadable.
+)
+
+// ReadOptions selects up to MaxBytes of batches, starting with the batch that contains Offset and limited to
+// base offsets below UpTo.
+type ReadOptions struct {
+	Offset, UpTo int64
+	MaxBytes     int32
+	// MinOneBatch returns a first batch larger than MaxBytes in full. Otherwise it is not returned at all.
+	MinOneBatch bool
+	// Committed adds the aborted transactions that overlap the records.
+	Committed bool
+	// Tailing is for a reader that follows the end of the log. With VerifyLoaded, it may get recently appended
+	// batches from the tail cache, without accessing the file.
+	Tailing bool
+	Verify  Verification
 }
 
-// ReadTail is like Read for a reader that follows the end of the log. It may return recently appended
-// batches from the tail cache, without accessing the file.
-func (l *Log) ReadTail(offset, upTo int64, maxBytes int32, minOne bool) (ReadResult, error) {
-	return l.readOrVerify(l.tailReadParams(offset, upTo, maxBytes, minOne))
-}
-
-// tailReadParams returns the parameters of a tail read, and makes later appends fill the tail cache.
-func (l *Log) tailReadParams(offset, upTo int64, maxBytes int32, minOne bool) readParams {
-	if !l.hasTailReader.Load() {
+// Read returns raw batches, of which the last may be partial. It returns ErrOffsetOutOfRange if the offset is
+// outside the log, and ErrCorruptRecords if it is in a range that is known to be corrupt.
+func (l *Log) Read(w ReadOptions) (ReadResult, error) {
+	if w.Tailing && w.Verify == VerifyLoaded && !l.hasTailReader.Load() {
 		l.hasTailReader.Store(true)
 	}
-	return readParams{offset: offset, upTo: upTo, maxBytes: int64(maxBytes), minOne: minOne, useTailCache: true}
+	for {
+		r, err := l.readOrVerify(w)
+		if err != nil || r.Records == nil || !w.Committed {
+			return r, err
+		}
+		if r.Aborted, err = l.abortedTxnsForRead(w.Offset, r); err == nil {
+			return r, nil
+		}
+		r.Records.Release()
+		if !errors.Is(err, errSegmentRemoved) {
+			return ReadResult{}, err
+		}
+	}
 }
 
 // readOrVerify reads, and repeats the read with verification if it meets corrupt or unverified bytes.
-func (l *Log) readOrVerify(w readParams) (ReadResult, error) {
+func (l *Log) readOrVerify(w ReadOptions) (ReadResult, error) {
+	if w.Verify != VerifyLoaded {
+		return l.readVerified(w)
+	}
 	r, err := l.read(w)
-	w.useTailCache = false // Verification concerns the file.
 	if err != nil && !l.env.standalone && errors.Is(err, protocol.ErrCorrupt) {
 		return l.readVerified(w) // Locate the corruption, so that it can be repaired.
 	}
-	if l.needsFirstVerification(w.offset, r) {
+	if l.needsFirstVerification(w.Offset, r) {
 		r.Records.Release()
 		return l.readVerified(w)
 	}
@@ -142,7 +168,7 @@ func (l *Log) readOrVerify(w readParams) (ReadResult, error) {
 	return r, err
 }
 
-func (l *Log) read(w readParams) (ReadResult, error) {
+func (l *Log) read(w ReadOptions) (ReadResult, error) {
 	for {
 		r, err := l.tryRead(w)
 		if !errors.Is(err, errSegmentRemoved) {
@@ -163,28 +189,20 @@ func (l *Log) awaitTruncation() {
 	}
 }
 
-// readParams holds the arguments of Read.
-type readParams struct {
-	offset, upTo, maxBytes int64
-	minOne                 bool
-	forReplica             bool // Batches with a corrupt leader epoch are unreadable too.
-	useTailCache           bool
-}
-
-func (l *Log) tryRead(w readParams) (ReadResult, error) {
+func (l *Log) tryRead(w ReadOptions) (ReadResult, error) {
 	if err := l.checkOnline(); err != nil {
 		return ReadResult{}, err
 	}
 	end := l.leo.Load()
-	if w.offset < l.logStart.Load() || w.offset > end {
+	if w.Offset < l.logStart.Load() || w.Offset > end {
 		return ReadResult{}, ErrOffsetOutOfRange
 	}
-	if w.offset >= min(w.upTo, end) {
+	if w.Offset >= min(w.UpTo, end) {
 		return ReadResult{}, nil
 	}
 	segments := l.segments()
-	for i := segments.floor(w.offset); i < len(segments); i++ {
-		belowLimit := i+1 < len(segments) && segments[i+1].base <= w.upTo
+	for i := segments.floor(w.Offset); i < len(segments); i++ {
+		belowLimit := i+1 < len(segments) && segments[i+1].base <= w.UpTo
 		r, found, err := l.readSegment(segments[i], w, belowLimit)
 		if err != nil || found {
 			return r, err
@@ -195,10 +213,10 @@ func (l *Log) tryRead(w readParams) (ReadResult, error) {
 
 // readSegment reads from one segment. found is false if it has no batch at or after the offset.
 // belowLimit means that the entire segment is below upTo.
-func (l *Log) readSegment(s *segment, w readParams, belowLimit bool) (r ReadResult, found bool, err error) {
+func (l *Log) readSegment(s *segment, w ReadOptions, belowLimit bool) (r ReadResult, found bool, err error) {
 	truncationSeq := l.truncationSeq.Load()
 	size, end := l.visibleBounds(s)
-	belowLimit = belowLimit || w.upTo >= end
+	belowLimit = belowLimit || w.UpTo >= end
 	f, err := s.log.acquire(false)
 	if err != nil {
 		return r, false, l.handleReadError(err)
@@ -208,7 +226,7 @@ func (l *Log) readSegment(s *segment, w readParams, belowLimit bool) (r ReadResu
 			s.log.release()
 		}
 	}()
-	first, found, cached, err := s.findBatchToRead(f, w.offset, size, w.useTailCache)
+	first, found, cached, err := s.findBatchToRead(f, w.Offset, size, w.Tailing)
 	if !found {
 		first.position = -1
 	}
@@ -219,20 +237,20 @@ func (l *Log) readSegment(s *segment, w readParams, belowLimit bool) (r ReadResu
 	if err != nil || !found {
 		return r, false, l.handleRacingReadError(truncationSeq, err)
 	}
-	if first.baseOffset >= w.upTo {
+	if first.baseOffset >= w.UpTo {
 		return r, true, nil
 	}
 	limit := size
-	if next != nil && next.Offset <= w.upTo {
+	if next != nil && next.Offset <= w.UpTo {
 		limit = min(size, next.Position)
 	} else if !belowLimit {
-		if limit, err = s.positionAt(f, w.upTo, size, cached); err != nil {
+		if limit, err = s.positionAt(f, w.UpTo, size, cached); err != nil {
 			return r, false, l.handleRacingReadError(truncationSeq, err)
 		}
 	}
-	n := min(limit-first.position, w.maxBytes)
+	n := min(limit-first.position, int64(w.MaxBytes))
 	if n < first.size {
-		if !w.minOne {
+		if !w.MinOneBatch {
 			return r, true, nil
 		}
 		n = first.size
@@ -356,7 +374,7 @@ func (l *Log) Batches(from, upTo int64, fn func(b protocol.Batch) error) error {
 	var buf []byte
 	for from < upTo {
 		truncationSeq := l.truncationSeq.Load()
-		r, err := l.Read(from, upTo, chunk, true)
+		r, err := l.Read(ReadOptions{Offset: from, UpTo: upTo, MaxBytes: chunk, MinOneBatch: true})
 		if err != nil {
 			return err
 		}

@@ -1,7 +1,6 @@
 package logstore
 
 import (
-	"errors"
 	"math"
 	"slices"
 
@@ -13,32 +12,6 @@ import (
 
 // AbortedTxn is an entry in the aborted transactions list of a read_committed fetch response.
 type AbortedTxn struct{ ProducerID, FirstOffset int64 }
-
-// ReadCommitted is like Read but also returns the aborted transactions that overlap the records.
-func (l *Log) ReadCommitted(offset, upTo int64, maxBytes int32, minOne bool) (ReadResult, error) {
-	return l.readCommitted(readParams{offset: offset, upTo: upTo, maxBytes: int64(maxBytes), minOne: minOne})
-}
-
-// ReadCommittedTail is to ReadCommitted what ReadTail is to Read.
-func (l *Log) ReadCommittedTail(offset, upTo int64, maxBytes int32, minOne bool) (ReadResult, error) {
-	return l.readCommitted(l.tailReadParams(offset, upTo, maxBytes, minOne))
-}
-
-func (l *Log) readCommitted(w readParams) (ReadResult, error) {
-	for {
-		r, err := l.readOrVerify(w)
-		if err != nil || r.Records == nil {
-			return r, err
-		}
-		if r.Aborted, err = l.abortedTxnsForRead(w.offset, r); err == nil {
-			return r, nil
-		}
-		r.Records.Release()
-		if !errors.Is(err, errSegmentRemoved) {
-			return ReadResult{}, err
-		}
-	}
-}
 
 // abortedTxnsForRead returns the aborted transactions that overlap r, which was read starting at
 // offset from. Only the end position of r is known, so as in Kafka the range extends to the next

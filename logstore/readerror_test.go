@@ -23,9 +23,14 @@ import (
 // directory stays online.
 func TestReadErrorTakesTheDirectoryOffline(t *testing.T) {
 	for name, read := range map[string]func(l *Log) error{
-		"Read": func(l *Log) error { _, err := l.Read(3, 20, 1000, true); return err },
+		"Read": func(l *Log) error {
+			_, err := l.Read(ReadOptions{
+				Offset: 3, UpTo: 20, MaxBytes: 1000, MinOneBatch: true,
+			})
+			return err
+		},
 		"Slice.AppendTo": func(l *Log) error {
-			r, err := l.Read(3, 20, 1000, true)
+			r, err := l.Read(ReadOptions{Offset: 3, UpTo: 20, MaxBytes: 1000, MinOneBatch: true})
 			if err != nil {
 				return err
 			}
@@ -37,7 +42,7 @@ func TestReadErrorTakesTheDirectoryOffline(t *testing.T) {
 		},
 		"sendfile": func(l *Log) error {
 			readFaultSwitch(l).Store(false)
-			r, err := l.Read(3, 20, 1000, true)
+			r, err := l.Read(ReadOptions{Offset: 3, UpTo: 20, MaxBytes: 1000, MinOneBatch: true})
 			require.NoError(t, err)
 			defer r.Records.Release()
 			r.Records.ReadFailed(syscall.EPIPE)
@@ -48,7 +53,7 @@ func TestReadErrorTakesTheDirectoryOffline(t *testing.T) {
 		"Batches":            func(l *Log) error { return l.Batches(0, 20, func(protocol.Batch) error { return nil }) },
 		"OffsetForTimestamp": func(l *Log) error { _, err := l.OffsetForTimestamp(1005, 20, nil); return err },
 		"MaxTimestamp":       func(l *Log) error { _, err := l.MaxTimestamp(nil); return err },
-		"TruncateTo":         func(l *Log) error { return l.TruncateTo(5) },
+		"TruncateTo":         func(l *Log) error { return l.Truncate(5, Discard) },
 		"compaction": func(l *Log) error {
 			c, err := l.cleanableRange(time.Now())
 			if err == nil {
@@ -92,7 +97,7 @@ func TestReadErrorTakesTheDirectoryOffline(t *testing.T) {
 			require.ErrorIs(t, read(logs["/d"]), ErrStorage)
 			require.Equal(t, "/d", <-failed)
 			fs.failReads.Store(false)
-			_, err = logs["/d"].Read(0, 20, 1000, true)
+			_, err = logs["/d"].Read(ReadOptions{UpTo: 20, MaxBytes: 1000, MinOneBatch: true})
 			require.ErrorIs(t, err, ErrStorage, "the directory must stay offline")
 			_, err = logs["/d"].Append(testBatch(t, 1, 1000, "v"), 0, OriginClient, -1)
 			require.ErrorIs(t, err, ErrStorage)
@@ -135,7 +140,7 @@ func TestIndexSearchToleratesConcurrentTruncation(t *testing.T) {
 	l.appendMu.Lock()
 	require.NoError(t, l.roll(l.LogEndOffset()))
 	l.appendMu.Unlock()
-	r, err := l.Read(1500, 1600, 1000, true)
+	r, err := l.Read(ReadOptions{Offset: 1500, UpTo: 1600, MaxBytes: 1000, MinOneBatch: true})
 	require.NoError(t, err)
 	require.EqualValues(t, 1500, r.FirstOffset)
 	r.Records.Release()
@@ -149,7 +154,7 @@ func TestReadErrorTakesOnlyTheLogOfflineOnBrokerWithReplicatedLogs(t *testing.T)
 		OnCorruptionChange: func(*Log) {},
 		HostsReplicatedLog: func() bool { return true },
 	})
-	_, err := w.l.Read(0, 1, 1000, true)
+	_, err := w.l.Read(ReadOptions{UpTo: 1, MaxBytes: 1000, MinOneBatch: true})
 	require.ErrorIs(t, err, ErrStorage)
 	require.True(t, w.l.Condition().IsCorrupt)
 	require.Equal(t, DirOK, w.l.DirState())

@@ -116,7 +116,7 @@ func TestReadCopiesRecordsAtOpenFileLimit(t *testing.T) {
 		require.NoError(t, err)
 		_, err = l.Append(testBatch(t, 1, 1000, "value"), 0, OriginClient, -1)
 		require.NoError(t, err)
-		r, err := l.Read(0, 1, 1<<20, true)
+		r, err := l.Read(ReadOptions{UpTo: 1, MaxBytes: 1 << 20, MinOneBatch: true})
 		require.NoError(t, err)
 		held = append(held, r.Records)
 		require.LessOrEqual(t, s.files.open, 2)

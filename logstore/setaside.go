@@ -114,20 +114,13 @@ func (s *Store) deleteDivergedFiles(time.Time) {
 	}
 }
 
-// TruncateAndSetAside is like TruncateTo, but keeps the records at and above offset in files that
-// Store.SetAsideFiles lists. It returns ErrDiskFull, and truncates nothing, if there is no space for them.
-func (l *Log) TruncateAndSetAside(offset int64) error {
-	return l.truncateAndKeep(offset, setAsideSuffix)
-}
-
-// TruncateAndKeepDiverged is like TruncateTo, but keeps the records at and above offset for seven days, as
-// long as the disk has space for them.
-func (l *Log) TruncateAndKeepDiverged(offset int64) error {
+// truncateAndKeepDiverged implements KeepDiverged.
+func (l *Log) truncateAndKeepDiverged(offset int64) error {
 	suffix := fmt.Sprintf(".%d%s", l.clock.Now().Unix(), divergedSuffix)
 	switch err := l.truncateAndKeep(offset, suffix); {
 	case errors.Is(err, ErrDiskFull):
 		l.logger.Warn("no disk space to keep diverged records that are not known to be committed", "offset", offset)
-		return l.TruncateTo(offset)
+		return l.Truncate(offset, Discard)
 	case err != nil:
 		return err
 	}

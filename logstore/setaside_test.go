@@ -18,7 +18,7 @@ func TestTruncateAndSetAsideKeepsRecordsAcrossPowerFailure(t *testing.T) {
 		for _, cleanedTo := range []int64{-1, 16} { // A truncation into the compacted range empties the log.
 			w := newIntegrityLog(t, Config{})
 			w.l.cleanedTo.Store(cleanedTo)
-			require.NoError(t, w.l.TruncateAndSetAside(offset))
+			require.NoError(t, w.l.Truncate(offset, SetAside))
 			require.LessOrEqual(t, w.l.LogEndOffset(), offset)
 			files := w.s.SetAsideFiles()
 			w.fs = w.fs.CrashClone(vfs.CrashOptions{})
@@ -46,7 +46,7 @@ func TestTruncateAndSetAsideKeepsLogOnFullDisk(t *testing.T) {
 		}
 		return nil
 	})
-	require.ErrorIs(t, w.l.TruncateAndSetAside(1), ErrDiskFull)
+	require.ErrorIs(t, w.l.Truncate(1, SetAside), ErrDiskFull)
 	require.Len(t, readAll(t, w.l), 2)
 	require.Empty(t, w.s.SetAsideFiles())
 }
@@ -60,7 +60,7 @@ func TestTruncateAndSetAsideDoesNotUseUpDiskReserve(t *testing.T) {
 	w := newDirtyLog(t, nil, "a", "b")
 	require.NoError(t, w.s.Close(1))
 	w.openStore(withoutSpace{w.fs})
-	require.ErrorIs(t, w.l.TruncateAndSetAside(1), ErrDiskFull)
+	require.ErrorIs(t, w.l.Truncate(1, SetAside), ErrDiskFull)
 	require.Len(t, readAll(t, w.l), 2)
 	require.Empty(t, w.s.SetAsideFiles())
 }
@@ -69,7 +69,7 @@ func TestDivergedRecordsExpireAcrossRestart(t *testing.T) {
 	s := newLimitedStore(t)
 	_, err := s.produce(0, 1, 0)
 	require.NoError(t, err)
-	require.NoError(t, s.partition(0).TruncateAndKeepDiverged(0))
+	require.NoError(t, s.partition(0).Truncate(0, KeepDiverged))
 	s.reopen()
 	require.Empty(t, s.SetAsideFiles())
 	files := s.env.aside.diverged.list()
@@ -87,10 +87,10 @@ func TestDivergedRecordsExpireAcrossRestart(t *testing.T) {
 
 func TestDivergedRecordsDoNotOccupyFullDisk(t *testing.T) {
 	w := newDirtyLog(t, nil, "a", "b", "c")
-	require.NoError(t, w.l.TruncateAndKeepDiverged(2))
+	require.NoError(t, w.l.Truncate(2, KeepDiverged))
 	require.NoError(t, w.s.Close(1))
 	w.openStore(withoutSpace{w.fs})
-	require.NoError(t, w.l.TruncateAndKeepDiverged(1))
+	require.NoError(t, w.l.Truncate(1, KeepDiverged))
 	require.Len(t, readAll(t, w.l), 1)
 	w.l.logDir().markFull()
 	w.s.deleteDivergedFiles(time.Time{})

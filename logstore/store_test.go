@@ -66,7 +66,7 @@ func checkRandomRead(t *testing.T, l *Log, r *rand.Rand) {
 	}
 	offset := start + r.Int64N(end-start)
 	upTo := offset + 1 + r.Int64N(end-offset)
-	res, err := l.Read(offset, upTo, int32(r.IntN(3000)), true)
+	res, err := l.Read(ReadOptions{Offset: offset, UpTo: upTo, MaxBytes: int32(r.IntN(3000)), MinOneBatch: true})
 	if errors.Is(err, ErrOffsetOutOfRange) && offset < l.LogStartOffset() {
 		return // Retention deleted the offset concurrently.
 	}
@@ -140,7 +140,7 @@ func TestFailedWriteTakesDirOfflineAndIsNotVisible(t *testing.T) {
 		_, err = l.Append(testBatch(t, 2, 1, "c"), 0, OriginClient, -1)
 		require.ErrorIs(t, err, ErrStorage)
 		require.ErrorIs(t, l.Flush(), ErrStorage)
-		_, err = l.Read(0, 2, 1000, true)
+		_, err = l.Read(ReadOptions{UpTo: 2, MaxBytes: 1000, MinOneBatch: true})
 		require.ErrorIs(t, err, ErrStorage)
 		if op == vfs.OpWrite {
 			require.EqualValues(t, 2, l.LogEndOffset())
@@ -174,7 +174,7 @@ func TestDeletedPartitionCanBeRecreatedImmediately(t *testing.T) {
 	l.SetHighWatermark(10)
 	require.NoError(t, l.IncrementLogStartOffset(7))
 	require.NoError(t, s.checkpointAll(recoveryPointFile, logStartFile, highWatermarkFile))
-	r, err := l.Read(8, 10, 1000, true)
+	r, err := l.Read(ReadOptions{Offset: 8, UpTo: 10, MaxBytes: 1000, MinOneBatch: true})
 	require.NoError(t, err)
 	require.NoError(t, s.Delete(crashTP))
 	_, err = r.Records.AppendTo(nil)
@@ -294,7 +294,7 @@ func TestFollowerAppendValidation(t *testing.T) {
 	bad[70] ^= 1
 	_, err = l.Append(bad, 2, OriginReplication, -1)
 	require.ErrorIs(t, err, protocol.ErrCorrupt)
-	require.NoError(t, l.TruncateTo(2))
+	require.NoError(t, l.Truncate(2, Discard))
 	_, err = l.Append(batchAt(2, 3), 3, OriginReplication, -1)
 	require.NoError(t, err)
 	require.EqualValues(t, 3, l.LatestEpoch())
@@ -329,7 +329,7 @@ func TestStandaloneLogAppendTruncateAndRecover(t *testing.T) {
 	first := l.segments()[0].base
 	require.Greater(t, first, int64(30), "segments below the log start offset must be deleted immediately")
 	require.LessOrEqual(t, first, int64(40))
-	require.NoError(t, l.TruncateTo(56))
+	require.NoError(t, l.Truncate(56, Discard))
 	require.Len(t, readAll(t, l), 8)
 
 	mem = mem.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepNone})

@@ -45,7 +45,7 @@ func TestReadTailDoesNotReadTheFile(t *testing.T) {
 		}
 		return nil
 	}), 1<<30)
-	r, err := l.ReadTail(0, 0, 1<<20, true)
+	r, err := l.Read(ReadOptions{UpTo: 0, MaxBytes: 1 << 20, MinOneBatch: true, Tailing: true})
 	require.Empty(t, copyRecords(t, r, err))
 	var batches [][]byte
 	for range 3 {
@@ -55,7 +55,7 @@ func TestReadTailDoesNotReadTheFile(t *testing.T) {
 		batches = append(batches, b)
 	}
 	before := reads.Load()
-	r, err = l.ReadTail(3, 4, 1<<20, true) // As for a consumer, the limit is below the log end.
+	r, err = l.Read(ReadOptions{Offset: 3, UpTo: 4, MaxBytes: 1 << 20, MinOneBatch: true, Tailing: true}) // As for a consumer, the limit is below the log end.
 	require.Equal(t, batches[1], copyRecords(t, r, err))
 	require.Equal(t, before, reads.Load())
 }
@@ -72,16 +72,18 @@ func TestReadTailEqualsReadAcrossEvictionsRollsAndTruncations(t *testing.T) {
 		_, err := l.Append(testBatch(t, 1+rng.IntN(3), 1000, strings.Repeat("v", size)), 0, OriginClient, -1)
 		require.NoError(t, err)
 		if rng.IntN(40) == 0 {
-			require.NoError(t, l.TruncateTo(max(0, l.LogEndOffset()-rng.Int64N(8))))
+			require.NoError(t, l.Truncate(max(0, l.LogEndOffset()-rng.Int64N(8)), Discard))
 		}
 		lag := []int64{4, 80, 3000}[rng.IntN(3)]
 		offset := max(0, l.LogEndOffset()-rng.Int64N(lag))
 		upTo := min(l.LogEndOffset(), offset+rng.Int64N(lag))
 		maxBytes := rng.Int32N(3 * maxTailBatchBytes)
 		minOne := rng.IntN(2) == 0
-		want, err := l.Read(offset, upTo, maxBytes, minOne)
+		want, err := l.Read(ReadOptions{Offset: offset, UpTo: upTo, MaxBytes: maxBytes, MinOneBatch: minOne})
 		wantBytes := copyRecords(t, want, err)
-		got, err := l.ReadTail(offset, upTo, maxBytes, minOne)
+		got, err := l.Read(ReadOptions{
+			Offset: offset, UpTo: upTo, MaxBytes: maxBytes, MinOneBatch: minOne, Tailing: true,
+		})
 		require.Equal(t, wantBytes, copyRecords(t, got, err), "append %d", i)
 		require.Equal(t, want.FirstOffset, got.FirstOffset)
 	}
@@ -89,12 +91,12 @@ func TestReadTailEqualsReadAcrossEvictionsRollsAndTruncations(t *testing.T) {
 
 func TestSliceFromTheTailCacheSurvivesEviction(t *testing.T) {
 	l := openLogOn(t, vfs.NewMem(), 1<<30)
-	r, err := l.ReadTail(0, 0, 1<<20, true)
+	r, err := l.Read(ReadOptions{UpTo: 0, MaxBytes: 1 << 20, MinOneBatch: true, Tailing: true})
 	require.Empty(t, copyRecords(t, r, err))
 	first := testBatch(t, 1, 1000, strings.Repeat("a", 3000))
 	_, err = l.Append(first, 0, OriginClient, -1)
 	require.NoError(t, err)
-	r, readErr := l.ReadTail(0, 1, 1<<20, true)
+	r, readErr := l.Read(ReadOptions{UpTo: 1, MaxBytes: 1 << 20, MinOneBatch: true, Tailing: true})
 	other := &segment{}
 	for range tailCacheBytes/len(first) + 1 { // Another log overwrites the bytes, but not the entry.
 		l.files.tail.add(other, testBatch(t, 1, 1000, strings.Repeat("b", 3000)))

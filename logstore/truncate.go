@@ -2,9 +2,29 @@ package logstore
 
 import "slices"
 
-// TruncateTo removes all records at or above offset. The new log end offset may be lower than
+// Disposal selects what a truncation does with the records that it removes (setaside.go).
+type Disposal int8
+
+// The disposals of truncated records.
+const (
+	Discard Disposal = iota
+	// SetAside keeps the records in files that Store.SetAsideFiles lists. If there is no space for them,
+	// Truncate returns ErrDiskFull and truncates nothing.
+	SetAside
+	// KeepDiverged keeps the records for seven days, as long as the disk has space for them.
+	KeepDiverged
+)
+
+// Truncate removes all records at or above offset. The new log end offset may be lower than
 // offset. Truncating into the compacted range empties the log.
-func (l *Log) TruncateTo(offset int64) error {
+func (l *Log) Truncate(offset int64, d Disposal) error {
+	switch d {
+	case SetAside:
+		return l.truncateAndKeep(offset, setAsideSuffix)
+	case KeepDiverged:
+		return l.truncateAndKeepDiverged(offset)
+	case Discard:
+	}
 	if l.dropUnsavedEpochs(offset) {
 		return nil
 	}
@@ -25,7 +45,7 @@ func (l *Log) dropUnsavedEpochs(offset int64) bool {
 	return offset >= end && l.checkOnline() == nil && l.epochs.truncateFromEndInMemory(end)
 }
 
-// truncateToLocked implements TruncateTo. The caller must hold flushMu and appendMu.
+// truncateToLocked implements Discard. The caller must hold flushMu and appendMu.
 func (l *Log) truncateToLocked(offset int64) error {
 	if err := l.checkOnline(); err != nil {
 		return err

@@ -209,7 +209,7 @@ func TestReplicatedMarkerInvalidatesTxnVerification(t *testing.T) {
 	}
 	since, _, err := l.VerificationPoint(7, 0)
 	require.NoError(t, err)
-	require.NoError(t, l.TruncateTo(1))
+	require.NoError(t, l.Truncate(1, Discard))
 	marker := protocol.Batch(protocol.AppendMarker(nil, 7, 0, protocol.Marker{}, 1000))
 	marker.SetBaseOffset(1)
 	_, err = l.Append(marker, 1, OriginReplication, -1)
@@ -331,7 +331,9 @@ func TestReadCommittedListsAbortedTxnsUpToNextIndexEntry(t *testing.T) {
 		t.Helper()
 		segments, reported := l.segments(), 0
 		for from := range l.LogEndOffset() {
-			read, err := l.Read(from, l.LogEndOffset(), 200+int32(from%7)*200, true)
+			read, err := l.Read(ReadOptions{
+				Offset: from, UpTo: l.LogEndOffset(), MaxBytes: 200 + int32(from%7)*200, MinOneBatch: true,
+			})
 			require.NoError(t, err)
 			// Compute the expected bound from the index file, segment bases and log end offset.
 			i := segments.floor(from)
@@ -402,7 +404,9 @@ func TestReadCommittedDuringSegmentDeletion(t *testing.T) {
 				}
 			}
 			l.SetHighWatermark(l.LogEndOffset())
-			r, err := l.ReadCommitted(0, l.LastStableOffset(), 1000, true)
+			r, err := l.Read(ReadOptions{
+				UpTo: l.LastStableOffset(), MaxBytes: 1000, MinOneBatch: true, Committed: true,
+			})
 			require.True(t, removed)
 			if err == nil {
 				r.Records.Release()

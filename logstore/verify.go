@@ -295,42 +295,26 @@ func (l *Log) verifySegment(segments segmentList, i int, from, maxBytes int64) (
 	return r, nil
 }
 
-// ReadVerified is like Read, but verifies the batches first. It returns the batches that precede a
-// corrupt one, and ErrCorruptRecords if the first batch is corrupt. The result is a file range.
-func (l *Log) ReadVerified(offset, upTo int64, maxBytes int32, minOne bool) (ReadResult, error) {
-	return l.readVerified(readParams{offset: offset, upTo: upTo, maxBytes: int64(maxBytes), minOne: minOne})
-}
-
-// ReadForReplica is like ReadVerified, but also withholds batches with a corrupt leader epoch.
-func (l *Log) ReadForReplica(offset, upTo int64, maxBytes int32, minOne bool) (ReadResult, error) {
-	return l.readVerified(readParams{
-		offset:     offset,
-		upTo:       upTo,
-		maxBytes:   int64(maxBytes),
-		minOne:     minOne,
-		forReplica: true,
-	})
-}
-
-func (l *Log) readVerified(w readParams) (ReadResult, error) {
+func (l *Log) readVerified(w ReadOptions) (ReadResult, error) {
+	w.Tailing = false // Verification concerns the file.
 	if err := l.checkOnline(); err != nil {
 		return ReadResult{}, err // A log that failed to load has no segments.
 	}
 	for {
 		known := l.corruption.ranges.Load()
 		segments := l.segments()
-		first := segments[segments.floor(w.offset)]
+		first := segments[segments.floor(w.Offset)]
 		skipped := first.deletedCorruption.Load()
 		r, readErr := l.read(w)
 		// An empty result may be due to corrupt offsets, unless the size limit explains it.
 		empty := readErr == nil && r.Records == nil
 		if readErr != nil && !errors.Is(readErr, protocol.ErrCorrupt) ||
-			empty && (!w.minOne || w.offset >= min(w.upTo, l.leo.Load())) {
+			empty && (!w.MinOneBatch || w.Offset >= min(w.UpTo, l.leo.Load())) {
 			return r, readErr
 		}
-		err := l.verifyRead(w.offset, r)
+		err := l.verifyRead(w.Offset, r)
 		if err == nil && l.corruption.ranges.Load() == known && first.deletedCorruption.Load() == skipped {
-			noteVerified(w.offset, r)
+			noteVerified(w.Offset, r)
 			return r, readErr
 		}
 		if r.Records != nil {

@@ -292,7 +292,9 @@ func (m *Manager) readChunkFromCurrentLog(
 	if futureView.endOffset == log.LogEndOffset() {
 		return actionAppend, 0, errFutureLogCaughtUp
 	}
-	r, err := log.ReadForReplica(futureView.endOffset, log.LogEndOffset(), logCopyChunkBytes, true)
+	r, err := log.Read(logstore.ReadOptions{
+		Offset: futureView.endOffset, UpTo: log.LogEndOffset(), MaxBytes: logCopyChunkBytes, MinOneBatch: true, Verify: logstore.VerifyForReplica,
+	})
 	if err != nil || r.Records == nil {
 		return actionAppend, 0, err
 	}
@@ -306,7 +308,7 @@ func (m *Manager) writeChunkToFutureLog(
 ) error {
 	switch action {
 	case actionTruncate:
-		return future.TruncateTo(offset)
+		return future.Truncate(offset, logstore.Discard)
 	case actionTruncateFully:
 		return future.TruncateFullyAndStartAt(offset)
 	case actionAppend, actionListOffsets, actionBackOff, actionStopFetching:

@@ -3,6 +3,8 @@ package replication
 import (
 	"fmt"
 	"log/slog"
+
+	"minikafka/logstore"
 )
 
 // A follower truncates its log when the leader reports a diverging epoch (see checkDivergence for
@@ -78,16 +80,17 @@ func (p *Partition) truncateAsFollower(requested fetchPosition, offset int64, fu
 
 // truncateLocked truncates the log and lowers the high watermark. The caller holds diskMu.
 func (p *Partition) truncateLocked(offset int64, fully bool) error {
-	truncateLog := p.log.TruncateTo
+	disposal := logstore.Discard
+	truncateLog := func(offset int64) error { return p.log.Truncate(offset, disposal) }
 	switch {
 	case fully:
 		truncateLog = p.log.TruncateFullyAndStartAt
 	case p.role.Load().mirror != nil: // A mirror truncates on purpose, to match its source.
 	case max(offset, p.log.LogStartOffset()) < p.highWatermark.Load():
 		// This may be the last copy of these records.
-		truncateLog = p.log.TruncateAndSetAside
+		disposal = logstore.SetAside
 	case max(offset, p.log.LogStartOffset()) < p.loadedEnd:
-		truncateLog = p.log.TruncateAndKeepDiverged
+		disposal = logstore.KeepDiverged
 	}
 	if err := truncateLog(offset); err != nil {
 		return fmt.Errorf("truncating follower log %v to offset %d: %w", p.tp, offset, err)

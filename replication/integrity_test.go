@@ -82,7 +82,9 @@ func TestCorruptFollowerIsReplacedOnlyIfLeaderCannotRepairIt(t *testing.T) {
 	}
 	respond := func(code int16, batches []byte) error {
 		n.flipBit(65)
-		_, err := p.log.ReadVerified(0, 2, 1<<20, true)
+		_, err := p.log.Read(logstore.ReadOptions{
+			UpTo: 2, MaxBytes: 1 << 20, MinOneBatch: true, Verify: logstore.VerifyAll,
+		})
 		require.ErrorIs(t, err, logstore.ErrCorruptRecords)
 		require.False(t, p.mustResign(), "a corrupt replica must keep fetching")
 		position, resp := p.currentFetchPosition(0), kmsg.NewFetchResponseTopicPartition()
@@ -115,7 +117,9 @@ func TestCorruptFollowerKeepsReplicatingWhileNoPeerIsHealthy(t *testing.T) {
 		p := n.Partition("t", 0)
 		require.NoError(t, p.appendAsFollower(p.currentFetchPosition(0), fetchedBatch(t, 0), 1, 0))
 		n.flipBit(65)
-		_, err := p.log.ReadVerified(0, 1, 1<<20, true)
+		_, err := p.log.Read(logstore.ReadOptions{
+			UpTo: 1, MaxBytes: 1 << 20, MinOneBatch: true, Verify: logstore.VerifyAll,
+		})
 		require.ErrorIs(t, err, logstore.ErrCorruptRecords)
 		assign := func(dirs ...metadata.UUID) {
 			n.apply(&metadata.PartitionChangeRecord{TopicID: metadata.UUID{1}, Directories: dirs})
@@ -152,7 +156,7 @@ func TestRepairFetchDoesNotStartBelowLogStartOffset(t *testing.T) {
 	protocol.Batch(batch).SetLeaderEpoch(0)
 	require.NoError(t, p.appendAsFollower(p.currentFetchPosition(0), batch, 2, 0))
 	n.flipBit(65)
-	_, err = p.log.ReadVerified(0, 2, 1<<20, true)
+	_, err = p.log.Read(logstore.ReadOptions{UpTo: 2, MaxBytes: 1 << 20, MinOneBatch: true, Verify: logstore.VerifyAll})
 	require.ErrorIs(t, err, logstore.ErrCorruptRecords)
 	require.NoError(t, p.log.IncrementLogStartOffset(1))
 	require.Zero(t, p.log.Condition().Corruption.Offset)

@@ -167,7 +167,7 @@ func (m *Manager) restoreStray(p *Partition, c logstore.Config, r logstore.Redun
 	if log == nil || log == replaced || validEnd == 0 || log.LogEndOffset() <= validEnd || log.Condition().IsCorrupt {
 		return nil
 	}
-	return log.TruncateAndSetAside(validEnd)
+	return log.Truncate(validEnd, logstore.SetAside)
 }
 
 // reportLostEnd reports the records that a log that was just opened has lost, unless a mirror copies them again.

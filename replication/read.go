@@ -137,18 +137,14 @@ func (p *Partition) Read(r ReadRequest) (ReadResult, error) {
 
 // readLog reads the records of r below end.
 func (p *Partition) readLog(r *ReadRequest, end int64) (logstore.ReadResult, error) {
-	read := p.log.Read
-	switch {
-	case r.Isolation == ReadLogEnd && p.mustVerifyRead(r.Offset):
-		read = p.log.ReadForReplica
-	case r.Isolation == ReadCommitted && r.Tailing:
-		read = p.log.ReadCommittedTail
-	case r.Isolation == ReadCommitted:
-		read = p.log.ReadCommitted
-	case r.Tailing:
-		read = p.log.ReadTail
+	o := logstore.ReadOptions{
+		Offset: r.Offset, UpTo: end, MaxBytes: r.MaxBytes, MinOneBatch: r.MinOneBatch,
+		Committed: r.Isolation == ReadCommitted, Tailing: r.Tailing,
 	}
-	return read(r.Offset, end, r.MaxBytes, r.MinOneBatch)
+	if r.Isolation == ReadLogEnd && p.mustVerifyRead(r.Offset) {
+		o.Verify = logstore.VerifyForReplica
+	}
+	return p.log.Read(o)
 }
 
 // PreferredReplica returns the follower from which a consumer should read offset (KIP-392), among

@@ -313,7 +313,9 @@ func TestLastEligibleReplicaYieldsAndKeepsUnreadableLog(t *testing.T) {
 		log := n.Partition("t", 0).Log()
 		fails = true
 		if !failsAtStart {
-			_, err := log.ReadVerified(0, 4, 1<<20, true)
+			_, err := log.Read(logstore.ReadOptions{
+				UpTo: 4, MaxBytes: 1 << 20, MinOneBatch: true, Verify: logstore.VerifyAll,
+			})
 			require.ErrorIs(t, err, logstore.ErrStorage)
 		}
 		require.Equal(t, []metadata.UUID{metadata.LostDirectory}, n.assigned)

@@ -99,7 +99,7 @@ func checkRecordsSurviveReadErrors(t *testing.T, disk *vfs.Mem, state metadata.P
 	require.NoError(t, n.store.Close(1))
 
 	log := n.startWithUnreadableFiles(disk, nil).Log()
-	r, err := log.ReadVerified(0, 4, 1<<20, true)
+	r, err := log.Read(logstore.ReadOptions{UpTo: 4, MaxBytes: 1 << 20, MinOneBatch: true, Verify: logstore.VerifyAll})
 	require.NoError(t, err, "unreadable: %v", unreadable)
 	data, err := r.Records.AppendTo(nil)
 	r.Records.Release()

@@ -105,7 +105,9 @@ func (p *partition) prepare(replicas *replication.Manager) (cut int64, aborted [
 
 // readLastBatch returns the local batch that ends at log.end, or nil if there is none.
 func (p *partition) readLastBatch(log logRange) (last protocol.Batch, err error) {
-	read, err := p.replica.Log().Read(log.end-1, log.end, 1, true)
+	read, err := p.replica.Log().Read(logstore.ReadOptions{
+		Offset: log.end - 1, UpTo: log.end, MaxBytes: 1, MinOneBatch: true,
+	})
 	if err != nil || read.Records == nil {
 		return nil, err
 	}

@@ -83,7 +83,9 @@ func (l *coordinatorLog) CheckProducer(batch []byte, r coordinator.ProducerRules
 
 func (l *coordinatorLog) Read(offset int64, maxBytes int32) ([]byte, error) {
 	log := l.p.Log()
-	result, err := log.ReadVerified(offset, log.LogEndOffset(), maxBytes, true)
+	result, err := log.Read(logstore.ReadOptions{
+		Offset: offset, UpTo: log.LogEndOffset(), MaxBytes: maxBytes, MinOneBatch: true, Verify: logstore.VerifyAll,
+	})
 	if err != nil || result.Records == nil {
 		return nil, err
 	}

@@ -8,7 +8,7 @@ var mutants = []mutant{ //nolint:gochecknoglobals // immutable table
 		defect: "a new follower truncates to its high watermark instead of by leader epoch (KIP-101)",
 		pkg:    "replication",
 		old:    "\tcase !next.isLeader:\n",
-		new:    "\tcase !next.isLeader && mutantEnabled:\n\t\tp.isr = nil\n\t\tif p.log != nil {\n\t\t\t_ = p.log.TruncateTo(p.highWatermark.Load())\n\t\t}\n\tcase !next.isLeader:\n",
+		new:    "\tcase !next.isLeader && mutantEnabled:\n\t\tp.isr = nil\n\t\tif p.log != nil {\n\t\t\t_ = p.log.Truncate(p.highWatermark.Load(), logstore.Discard)\n\t\t}\n\tcase !next.isLeader:\n",
 	},
 	{
 		name:   "divergence",
