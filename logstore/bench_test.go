@@ -141,7 +141,7 @@ func BenchmarkRestart(b *testing.B) {
 					require.NoError(b, s.Close(1))
 				} else {
 					s.scheduler.stop()
-					s.unlockDirs()
+					s.dirs.unlock()
 				}
 				closed := time.Since(start)
 				b.StartTimer()
@@ -181,7 +181,7 @@ func BenchmarkStartAfterKill(b *testing.B) {
 					b.StopTimer()
 					s.cleaner.stop()
 					s.scheduler.stop()
-					s.unlockDirs()
+					s.dirs.unlock()
 					if power {
 						require.NoError(b, o.FS.Remove(filepath.Join(o.Dirs[0], runningMarkerFile)))
 					}
@@ -197,7 +197,7 @@ func BenchmarkStartAfterKill(b *testing.B) {
 		}
 		s.cleaner.stop()
 		s.scheduler.stop()
-		s.unlockDirs()
+		s.dirs.unlock()
 		require.NoError(b, o.FS.RemoveAll(o.Dirs[0]))
 	}
 }
@@ -223,7 +223,7 @@ func BenchmarkCleanShutdown(b *testing.B) {
 			b.Fatal(failed)
 		}
 		b.StopTimer()
-		s.unlockDirs()
+		s.dirs.unlock()
 		b.StartTimer()
 	}
 }

@@ -4,11 +4,14 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"log/slog"
 	"math"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"minikafka/internal/lib/loggers"
 )
 
 // CleanerConfig holds the broker's log.cleaner.* configs. They can be updated at runtime.
@@ -73,7 +76,7 @@ func (s *Store) SetCleanerConfig(c CleanerConfig) { s.cleaner.setConfig(c) }
 // skips until restart because compaction failed (Kafka's uncleanable-partitions-count).
 func (s *Store) UncleanablePartitions() map[string]int {
 	counts := map[string]int{}
-	for _, d := range s.dirs[:len(s.opts.Dirs)] {
+	for _, d := range s.logDirs {
 		counts[d.path] = 0
 	}
 	for _, l := range s.Logs() {
@@ -300,3 +303,6 @@ func (k *cleaner) throttle(n int) error {
 		return errCompactionAborted
 	}
 }
+
+// cleanerLogger returns the logger for the compaction of l.
+func (l *Log) cleanerLogger() *slog.Logger { return l.logger.With(loggers.Key, loggers.LogCleaner) }

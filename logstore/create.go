@@ -121,7 +121,7 @@ func (s *Store) SetPreferredDir(tp TopicPartition, dir string) {
 	if len(s.preferredDirs) < maxPreferredDirs {
 		// Clone the topic name, which may alias a request buffer.
 		tp.Topic = strings.Clone(tp.Topic)
-		s.preferredDirs[tp] = s.dirByPath(dir)
+		s.preferredDirs[tp] = s.logDirs.byPath(dir)
 	}
 }
 
@@ -129,7 +129,7 @@ func (s *Store) SetPreferredDir(tp TopicPartition, dir string) {
 // matches every directory. Paths are compared in absolute form. It returns the IDs of the cordoned
 // directories.
 func (s *Store) Cordon(paths []string) (ids []UUID) {
-	for _, d := range s.dirs[:len(s.opts.Dirs)] {
+	for _, d := range s.logDirs {
 		cordoned := slices.ContainsFunc(paths, func(path string) bool {
 			return path == "*" || path != "" && absolutePath(path) == absolutePath(d.path)
 		})
@@ -170,7 +170,7 @@ func (s *Store) leastLoadedDir() (*logDir, error) {
 	s.mu.RUnlock()
 	var best *logDir
 	var err error
-	for _, d := range s.dirs[:len(s.opts.Dirs)] {
+	for _, d := range s.logDirs {
 		if d.cordoned.Load() {
 			count[d] += math.MaxInt32
 		}

@@ -225,15 +225,15 @@ func (s *Store) CheckDirs(interval, timeout time.Duration) {
 			s.probes.Go(func() {
 				defer h.probingBuffered.Store(false)
 				// Only the duration matters. The next durable probe reports any error.
-				_ = s.writeProbe(d, 1, nil)
+				_ = d.writeProbe(1, nil)
 			})
 		}
 		if d.failed.Load() == nil && h.probing.CompareAndSwap(false, true) {
 			h.probed = true
 			if s.opts.ManualScheduling {
-				s.probeDir(d)
+				d.probe()
 			} else {
-				s.probes.Go(func() { s.probeDir(d) })
+				s.probes.Go(func() { d.probe() })
 			}
 		}
 		d.reportState(s.opts.Clock.Now(), timeout)
@@ -274,8 +274,8 @@ func (d *logDir) reportState(now time.Time, timeout time.Duration) {
 	}
 }
 
-// probeDir checks the free space of a directory and performs one durable write in it.
-func (s *Store) probeDir(d *logDir) {
+// probe checks the free space of a directory and performs one durable write in it.
+func (d *logDir) probe() {
 	defer d.health.probing.Store(false)
 	h, size := &d.health, 1
 	free, credit, err := d.reclaimBytes(0)
@@ -288,10 +288,10 @@ func (s *Store) probeDir(d *logDir) {
 	case !h.full.Load() && (!h.hasBallast.Load() || h.usesReserveFiles.Load()):
 		size = ballastBytes
 	}
-	err = s.writeProbe(d, size, &h.syncing)
+	err = d.writeProbe(size, &h.syncing)
 	if err == nil && size >= ballastBytes {
 		// A lack of inodes does not show in the free space either.
-		err = s.restoreReserveFiles(d, recovering)
+		err = d.restoreReserveFiles(recovering)
 	}
 	switch {
 	case vfs.IsDiskFull(err):
@@ -309,10 +309,10 @@ func (s *Store) probeDir(d *logDir) {
 
 // writeProbe durably writes size bytes and then limits the file to ballastBytes. syncing is set
 // during the fsync. If it is nil, the write is not synced.
-func (s *Store) writeProbe(d *logDir, size int, syncing *atomic.Bool) error {
-	monotonic := clock.WithoutOffset(s.opts.Clock)
+func (d *logDir) writeProbe(size int, syncing *atomic.Bool) error {
+	monotonic := clock.WithoutOffset(d.clock)
 	start := monotonic.Now()
-	f, err := s.retry.FS.OpenFile(filepath.Join(d.path, probeFile), os.O_WRONLY|os.O_CREATE, 0o644)
+	f, err := d.directFS.OpenFile(filepath.Join(d.path, probeFile), os.O_WRONLY|os.O_CREATE, 0o644)
 	if err != nil {
 		return err
 	}
@@ -343,11 +343,11 @@ func (d *logDir) markFull() {
 }
 
 // removeProbe deletes the probe file at shutdown.
-func (s *Store) removeProbe(d *logDir) {
+func (d *logDir) removeProbe() {
 	if !d.health.probed || d.checkOnline() != nil {
 		return
 	}
-	if err := s.retry.Remove(filepath.Join(d.path, probeFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := d.directFS.Remove(filepath.Join(d.path, probeFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		d.logger.Warn("failed to remove the probe file", "dir", d.path, "error", err)
 	}
 }

@@ -270,7 +270,7 @@ func TestDirWithOverdueWriteIsPreferredToStalledDir(t *testing.T) {
 		require.NoError(t, err)
 		assert.Equal(t, overdue.path, l.Dir(), "directory of a new log")
 	}
-	closedFirst, _ := s.splitDirsByStall()
+	closedFirst, _ := s.logDirs.splitByStall()
 	assert.True(t, slices.Equal([]*logDir{overdue}, closedFirst), "only the overdue directory is closed first")
 	require.NoError(t, s.Close(1))
 }

@@ -88,7 +88,7 @@ func (b *scheduler) runScrubber() {
 
 // forEachDir calls f for each log directory, as the periodic task name; see runInDir.
 func (s *Store) forEachDir(name string, f func(*logDir)) {
-	for _, d := range s.dirs[:len(s.opts.Dirs)] {
+	for _, d := range s.logDirs {
 		s.scheduler.runInDir(d, name, func() { f(d) })
 	}
 }
@@ -122,7 +122,7 @@ func (d *logDir) delaysWrites() bool {
 // the other directories as clean. Close then waits for the rest.
 func (s *Store) StopUnlessStalled(stops ...func()) func() {
 	return func() {
-		responsive, stalled := s.splitDirsByStall()
+		responsive, stalled := s.logDirs.splitByStall()
 		for _, stop := range stops {
 			if len(responsive) == 0 || len(stalled) == 0 {
 				stop()
@@ -141,21 +141,4 @@ func (s *Store) StopUnlessStalled(stops ...func()) func() {
 			timer.Stop()
 		}
 	}
-}
-
-// splitDirsByStall divides the log directories by logDir.mayBlock. If that holds for all of them and some
-// are in DirStalled, the others count as responsive, because one late fsync is common on a healthy disk.
-func (s *Store) splitDirsByStall() (responsive, stalled []*logDir) {
-	dirs := s.dirs[:len(s.opts.Dirs)]
-	isStalled := func(d *logDir) bool { return d.state() == DirStalled }
-	isPrompt := func(d *logDir) bool { return !d.mayBlock() }
-	toleratesOverdue := slices.ContainsFunc(dirs, isStalled) && !slices.ContainsFunc(dirs, isPrompt)
-	for _, d := range dirs {
-		if isStalled(d) || d.mayBlock() && !toleratesOverdue {
-			stalled = append(stalled, d)
-		} else {
-			responsive = append(responsive, d)
-		}
-	}
-	return responsive, stalled
 }

@@ -80,30 +80,17 @@ func (s *Store) MarkReplicaLost(tp TopicPartition) error {
 // DiskUsage describes the log directory with the given path. It returns an error if the directory is
 // unknown, offline, stalled or unreadable.
 func (s *Store) DiskUsage(path string) (diskusage.Dir, error) {
-	d, err := s.responsiveDir(path)
+	d, err := s.logDirs.responsive(path)
 	if err != nil {
 		return diskusage.Dir{}, err
 	}
-	return s.listInactiveLogs(d, endScanTime)
-}
-
-func (s *Store) responsiveDir(path string) (*logDir, error) {
-	for _, d := range s.dirs[:len(s.opts.Dirs)] {
-		switch {
-		case d.path != path:
-		case d.state() >= DirStalled:
-			return nil, fmt.Errorf("%w: log directory %s is stalled or offline", ErrStorage, path)
-		default:
-			return d, nil
-		}
-	}
-	return nil, fmt.Errorf("%s is not a log directory", path)
+	return d.listInactiveLogs(endScanTime)
 }
 
 // StrayTotals returns a recent summary for each log directory that has been listed. It does not block
 // on a stalled disk.
 func (s *Store) StrayTotals() (totals []StrayTotal) {
-	dirs := s.dirs[:len(s.opts.Dirs)]
+	dirs := s.logDirs
 	listed := make(chan struct{}, len(dirs))
 	pending := 0
 	for _, d := range dirs {
@@ -114,7 +101,7 @@ func (s *Store) StrayTotals() (totals []StrayTotal) {
 		}
 		pending++
 		go func() {
-			_, _ = s.listInactiveLogs(d, 0) // The previous totals remain after an error.
+			_, _ = d.listInactiveLogs(0) // The previous totals remain after an error.
 			d.inactive.refreshing.Store(false)
 			listed <- struct{}{}
 		}()
@@ -138,23 +125,23 @@ func (s *Store) StrayTotals() (totals []StrayTotal) {
 
 // listInactiveLogs reads d and updates its totals. It searches for the ends of reassigned logs for at
 // most scanTime.
-func (s *Store) listInactiveLogs(d *logDir, scanTime time.Duration) (diskusage.Dir, error) {
+func (d *logDir) listInactiveLogs(scanTime time.Duration) (diskusage.Dir, error) {
 	d.inactive.mu.Lock()
 	defer d.inactive.mu.Unlock()
-	start := s.opts.Clock.Now()
-	entries, err := s.opts.FS.ReadDir(d.path)
+	start := d.clock.Now()
+	entries, err := d.fs.ReadDir(d.path)
 	if err != nil {
 		return diskusage.Dir{}, err
 	}
-	usage := diskusage.Dir{Volume: vfs.VolumeID(s.opts.FS, d.path), RetainedBytes: d.retained.bytes.Load()}
+	usage := diskusage.Dir{Volume: vfs.VolumeID(d.fs, d.path), RetainedBytes: d.retained.bytes.Load()}
 	total := &StrayTotal{Path: d.path}
-	if capacity, _, err := s.opts.FS.Space(d.path); err == nil {
+	if capacity, _, err := d.fs.Space(d.path); err == nil {
 		total.VolumeBytes = capacity
 		usage.ReservedBytes = min(diskReserveBytes, capacity/diskReserveDivisor)
 	}
 	logs := map[string]*inactiveLog{}
 	for _, e := range entries {
-		l := s.describeInactiveLog(d, e)
+		l := d.describeInactiveLog(e)
 		if l == nil {
 			continue
 		}
@@ -164,7 +151,7 @@ func (s *Store) listInactiveLogs(d *logDir, scanTime time.Duration) (diskusage.D
 			continue
 		}
 		if l.Reassigned && l.End == nil && !l.unreadable && scanTime > 0 {
-			l.unreadable = s.scanEnd(l, start.Add(scanTime)) != nil
+			l.unreadable = d.scanEnd(l, start.Add(scanTime)) != nil
 		}
 		usage.Strays = append(usage.Strays, l.StrayLog)
 		total.Logs++
@@ -173,7 +160,7 @@ func (s *Store) listInactiveLogs(d *logDir, scanTime time.Duration) (diskusage.D
 		}
 		total.Bytes += l.Bytes
 	}
-	now := s.opts.Clock.Now()
+	now := d.clock.Now()
 	total.expires = now.Add(min(max(strayTotalsCostFactor*now.Sub(start), minStrayTotalsAge), maxStrayTotalsAge))
 	d.inactive.logs = logs
 	d.inactive.totals.Store(total)
@@ -182,7 +169,7 @@ func (s *Store) listInactiveLogs(d *logDir, scanTime time.Duration) (diskusage.D
 
 // describeInactiveLog returns nil unless e is a stray log, or a deleted log that is not retained. The caller
 // holds d.inactive.mu.
-func (s *Store) describeInactiveLog(d *logDir, e fs.DirEntry) *inactiveLog {
+func (d *logDir) describeInactiveLog(e fs.DirEntry) *inactiveLog {
 	name := e.Name()
 	if !e.IsDir() || isRetainedDirName(name) ||
 		!strings.HasSuffix(name, strayDirSuffix) && !strings.HasSuffix(name, deleteDirSuffix) {
@@ -202,10 +189,10 @@ func (s *Store) describeInactiveLog(d *logDir, e fs.DirEntry) *inactiveLog {
 		ReplicaLost: strings.HasSuffix(name, replicaLostDirSuffix),
 	}
 	path := filepath.Join(d.path, name)
-	if id, err := readPartitionMetadata(s.opts.FS, path); err == nil {
+	if id, err := readPartitionMetadata(d.fs, path); err == nil {
 		l.TopicID = id
 	}
-	files, err := s.opts.FS.ReadDir(path)
+	files, err := d.fs.ReadDir(path)
 	l.unreadable = err != nil
 	for _, f := range files {
 		info, err := f.Info()
@@ -218,7 +205,7 @@ func (s *Store) describeInactiveLog(d *logDir, e fs.DirEntry) *inactiveLog {
 			l.segments = append(l.segments, filepath.Join(path, f.Name()))
 		}
 	}
-	data, _ := s.opts.FS.ReadFile(filepath.Join(path, manifestFile)) // Without it, all segments are read.
+	data, _ := d.fs.ReadFile(filepath.Join(path, manifestFile)) // Without it, all segments are read.
 	if m := parseManifest(data); m != nil {
 		l.skipSegmentsIn(m, path)
 	}
@@ -238,9 +225,9 @@ func (l *inactiveLog) skipSegmentsIn(m *manifest, dir string) {
 }
 
 // scanEnd sets l.End, unless deadline passes first. It returns an error if the end cannot be determined.
-func (s *Store) scanEnd(l *inactiveLog, deadline time.Time) error {
+func (d *logDir) scanEnd(l *inactiveLog, deadline time.Time) error {
 	for len(l.segments) > 0 {
-		if err := s.scanNextSegment(l, deadline); !errors.Is(err, io.EOF) {
+		if err := d.scanNextSegment(l, deadline); !errors.Is(err, io.EOF) {
 			return err
 		}
 		l.segments, l.position = l.segments[1:], 0
@@ -250,8 +237,8 @@ func (s *Store) scanEnd(l *inactiveLog, deadline time.Time) error {
 }
 
 // scanNextSegment continues in the first of l.segments. It returns io.EOF at its end, and nil at the deadline.
-func (s *Store) scanNextSegment(l *inactiveLog, deadline time.Time) error {
-	f, err := s.opts.FS.OpenFile(l.segments[0], os.O_RDONLY, 0)
+func (d *logDir) scanNextSegment(l *inactiveLog, deadline time.Time) error {
+	f, err := d.fs.OpenFile(l.segments[0], os.O_RDONLY, 0)
 	if err != nil {
 		return err
 	}
@@ -262,7 +249,7 @@ func (s *Store) scanNextSegment(l *inactiveLog, deadline time.Time) error {
 	}
 	scanner := scanHeaders(f, l.position, size)
 	defer scanner.release()
-	for s.opts.Clock.Now().Before(deadline) {
+	for d.clock.Now().Before(deadline) {
 		h, err := scanner.next()
 		// A torn batch could also be a corrupt length that hides later records, so it is an error.
 		if err != nil {
@@ -290,7 +277,7 @@ func (l *inactiveLog) addTimestamp(timestamp int64) {
 // DeleteStray deletes the stray log at path, in the background. It returns nil if the log no longer
 // exists, and an error for a path that does not name a stray log of this store.
 func (s *Store) DeleteStray(path string) error {
-	d, err := s.responsiveDir(filepath.Dir(path))
+	d, err := s.logDirs.responsive(filepath.Dir(path))
 	if err != nil {
 		return err
 	}

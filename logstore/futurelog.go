@@ -137,8 +137,8 @@ func (s *Store) FutureDir(tp TopicPartition) string {
 // CreateFuture creates an empty future log for l in dir. Compaction of l is paused until the move
 // ends, because otherwise a record could be copied without its tombstone.
 func (s *Store) CreateFuture(l *Log, dir string) (*Log, error) {
-	d := s.dirByPath(dir)
-	if err := s.checkNameIsFree(d, l.tp); err != nil {
+	d := s.logDirs.byPath(dir)
+	if err := d.checkNameIsFree(l.tp); err != nil {
 		return nil, err
 	}
 	if err := s.clearStaleCheckpoints(d, l.tp); err != nil {
@@ -162,16 +162,6 @@ func (s *Store) CreateFuture(l *Log, dir string) (*Log, error) {
 	return next, nil
 }
 
-// dirByPath returns the log directory with the given path, or nil.
-func (s *Store) dirByPath(path string) *logDir {
-	for _, d := range s.dirs[:len(s.opts.Dirs)] {
-		if d.path == path {
-			return d
-		}
-	}
-	return nil
-}
-
 // PromoteFuture makes the future log the current log of a partition that has no current log.
 // If the partition's name refers to another entry, it keeps the future log and returns ErrUnusableName.
 // Create then fails too, because an empty log would hide the records.
@@ -180,7 +170,7 @@ func (s *Store) PromoteFuture(tp TopicPartition) error {
 	if f == nil {
 		return nil
 	}
-	if err := s.checkNameIsFree(f.logDir, tp); err != nil {
+	if err := f.logDir.checkNameIsFree(tp); err != nil {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		f.promoteErr = fmt.Errorf("%w; the records are in %s", err, f.path)
@@ -271,7 +261,7 @@ func (s *Store) PrepareMove(tp TopicPartition) error {
 	if l == nil || f == nil || f.log == nil {
 		return fmt.Errorf("moving %s: %w", tp, fs.ErrNotExist)
 	}
-	if err := s.checkNameIsFree(f.logDir, tp); err != nil {
+	if err := f.logDir.checkNameIsFree(tp); err != nil {
 		return err
 	}
 	next := f.log

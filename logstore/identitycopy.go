@@ -21,8 +21,8 @@ func (m metaProperties) encodeCopy() []byte {
 }
 
 // readIdentityCopy returns the copy of meta.properties in d, and false if there is no intact one.
-func (s *Store) readIdentityCopy(d *logDir) (metaProperties, bool) {
-	data, err := s.opts.FS.ReadFile(filepath.Join(d.path, metaPropertiesCopyFile))
+func (d *logDir) readIdentityCopy() (metaProperties, bool) {
+	data, err := d.fs.ReadFile(filepath.Join(d.path, metaPropertiesCopyFile))
 	if err != nil {
 		return metaProperties{}, false
 	}
@@ -50,7 +50,7 @@ func (s *Store) saveIdentityCopy(d *logDir) {
 		return
 	}
 	m := metaProperties{ClusterID: s.clusterID, NodeID: s.opts.NodeID, DirectoryID: d.id}
-	if saved, ok := s.readIdentityCopy(d); ok && saved == m {
+	if saved, ok := d.readIdentityCopy(); ok && saved == m {
 		return
 	}
 	if err := WriteAtomic(s.retry.FS, filepath.Join(d.path, metaPropertiesCopyFile), m.encodeCopy()); err != nil {
@@ -60,9 +60,9 @@ func (s *Store) saveIdentityCopy(d *logDir) {
 
 // readIdentity sets the identity in d.scan from meta.properties or, if that is damaged, from its
 // copy. It returns the errors of readMetaProperties.
-func (s *Store) readIdentity(d *logDir) (err error) {
+func (s *dirIdentity) readIdentity(d *logDir) (err error) {
 	d.scan.metaProperties, err = readMetaProperties(s.opts.FS, d.path)
-	saved, ok := s.readIdentityCopy(d)
+	saved, ok := d.readIdentityCopy()
 	if !ok || saved.NodeID != s.opts.NodeID || s.opts.ClusterID != "" && saved.ClusterID != s.opts.ClusterID {
 		return err
 	}

@@ -26,7 +26,7 @@ type Registration struct {
 // created.
 func (s *Store) StartIncarnation(next UUID, previous Registration) (recordsLost bool) {
 	intact := s.PreviousBrokerEpoch() == previous.Epoch
-	for _, d := range s.dirs[:len(s.opts.Dirs)] {
+	for _, d := range s.logDirs {
 		if d.checkOnline() != nil {
 			continue
 		}

@@ -3,9 +3,13 @@ package logstore
 import (
 	"fmt"
 	"log/slog"
+	"path/filepath"
+	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 
+	"minikafka/internal/lib/clock"
 	"minikafka/internal/lib/vfs"
 )
 
@@ -14,6 +18,8 @@ import (
 type logDir struct {
 	fs        vfs.FS // fs is nil for a log opened with OpenLog, which skips disk space checks.
 	store     *Store // store is nil for such a log too.
+	directFS  vfs.FS // directFS is like fs, but fails instead of waiting for space or file descriptors.
+	clock     clock.Clock
 	path      string
 	volume    string // The vfs.VolumeID of path if the store has several directories. It is immutable.
 	id        UUID
@@ -74,4 +80,84 @@ func (d *logDir) markOffline(cause error) {
 	if d.onFailure != nil {
 		go d.onFailure(d.path, cause)
 	}
+}
+
+// dirList is an immutable list of directories.
+type dirList []*logDir
+
+// byPath returns the log directory with the given path, or nil.
+func (dirs dirList) byPath(path string) *logDir {
+	for _, d := range dirs {
+		if d.path == path {
+			return d
+		}
+	}
+	return nil
+}
+
+// containing returns the innermost directory that contains path, or nil.
+func (dirs dirList) containing(path string) (found *logDir) {
+	for _, d := range dirs {
+		if (path == d.path || strings.HasPrefix(path, d.path+string(filepath.Separator))) &&
+			(found == nil || len(d.path) > len(found.path)) {
+			found = d
+		}
+	}
+	return found
+}
+
+// anyFull reports whether a directory is full. Deleted files are then removed without delay.
+func (dirs dirList) anyFull() bool {
+	for _, d := range dirs {
+		if d.health.full.Load() {
+			return true
+		}
+	}
+	return false
+}
+
+// splitByStall divides the log directories by logDir.mayBlock. If that holds for all of them and some
+// are in DirStalled, the others count as responsive, because one late fsync is common on a healthy disk.
+func (dirs dirList) splitByStall() (responsive, stalled []*logDir) {
+	isStalled := func(d *logDir) bool { return d.state() == DirStalled }
+	isPrompt := func(d *logDir) bool { return !d.mayBlock() }
+	toleratesOverdue := slices.ContainsFunc(dirs, isStalled) && !slices.ContainsFunc(dirs, isPrompt)
+	for _, d := range dirs {
+		if isStalled(d) || d.mayBlock() && !toleratesOverdue {
+			stalled = append(stalled, d)
+		} else {
+			responsive = append(responsive, d)
+		}
+	}
+	return responsive, stalled
+}
+
+func (dirs dirList) responsive(path string) (*logDir, error) {
+	for _, d := range dirs {
+		switch {
+		case d.path != path:
+		case d.state() >= DirStalled:
+			return nil, fmt.Errorf("%w: log directory %s is stalled or offline", ErrStorage, path)
+		default:
+			return d, nil
+		}
+	}
+	return nil, fmt.Errorf("%s is not a log directory", path)
+}
+
+func (dirs dirList) unlock() {
+	for _, d := range dirs {
+		if d.lock != nil {
+			_ = d.lock.Close()
+			d.lock = nil
+		}
+	}
+}
+
+func (dirs dirList) paths() []string {
+	paths := make([]string, len(dirs))
+	for i, d := range dirs {
+		paths[i] = d.path
+	}
+	return paths
 }

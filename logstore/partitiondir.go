@@ -108,10 +108,10 @@ func checkExactName(fsys vfs.FS, path string) error {
 // checkNameIsFree returns an ErrStorage and ErrUnusableName if a log cannot be renamed to the
 // partition's name in d, because that name refers to another entry. It leaves I/O errors to the
 // rename.
-func (s *Store) checkNameIsFree(d *logDir, tp TopicPartition) error {
+func (d *logDir) checkNameIsFree(tp TopicPartition) error {
 	path := filepath.Join(d.path, tp.dirName())
-	if _, err := s.opts.FS.Stat(path); err == nil {
-		if err := checkExactName(s.opts.FS, path); errors.Is(err, ErrUnusableName) {
+	if _, err := d.fs.Stat(path); err == nil {
+		if err := checkExactName(d.fs, path); errors.Is(err, ErrUnusableName) {
 			return fmt.Errorf("%w: %w", ErrStorage, err)
 		}
 	}
@@ -122,12 +122,12 @@ func (s *Store) checkNameIsFree(d *logDir, tp TopicPartition) error {
 // name. It returns nil if that is uncertain. It never creates the partition's directory, because
 // after a crash an empty directory would replace a lost log.
 func (s *Store) CheckName(tp TopicPartition) (err error) {
-	for _, d := range s.dirs[:len(s.opts.Dirs)] {
+	for _, d := range s.logDirs {
 		if d.checkOnline() != nil {
 			return nil //nolint:nilerr // The answer is uncertain.
 		}
-		if err = s.checkNameIsFree(d, tp); err == nil {
-			err = s.probeName(d, tp)
+		if err = d.checkNameIsFree(tp); err == nil {
+			err = d.probeName(tp)
 		}
 		if err == nil {
 			return nil
@@ -138,8 +138,8 @@ func (s *Store) CheckName(tp TopicPartition) (err error) {
 
 // probeName returns an ErrStorage and ErrUnusableName if d rejects the partition's name inside a
 // temporary directory.
-func (s *Store) probeName(d *logDir, tp TopicPartition) error {
-	fsys := s.retry.FS // A diagnosis must not wait for disk space.
+func (d *logDir) probeName(tp TopicPartition) error {
+	fsys := d.directFS // A diagnosis must not wait for disk space.
 	parent := temporaryDirPath(d.path)
 	path := filepath.Join(parent, tp.dirName())
 	if fsys.Mkdir(parent, 0o755) != nil {

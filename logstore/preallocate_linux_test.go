@@ -31,7 +31,7 @@ func TestRecoverySkipsPreallocatedSpace(t *testing.T) {
 	require.EqualValues(t, 1<<30, fileSize(t, vfs.OS(), path))
 	s.cleaner.stop() // Simulate a process kill.
 	s.scheduler.stop()
-	s.unlockDirs()
+	s.dirs.unlock()
 
 	before := bytesRead(t)
 	s = open()

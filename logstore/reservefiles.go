@@ -36,13 +36,13 @@ func (d *logDir) isEssentialWrite(path string) bool {
 }
 
 // releaseReserveFile deletes one reserve file for a write to path, and reports whether it did.
-func (s *Store) releaseReserveFile(d *logDir, path string) bool {
+func (d *logDir) releaseReserveFile(path string) bool {
 	keep := essentialReserveFiles
 	if d.isEssentialWrite(path) {
 		keep = 0
 	}
 	for i := reserveFiles - 1; i >= keep; i-- {
-		if s.retry.Remove(d.reservePath(i)) == nil {
+		if d.directFS.Remove(d.reservePath(i)) == nil {
 			d.health.usesReserveFiles.Store(true)
 			return true
 		}
@@ -53,8 +53,8 @@ func (s *Store) releaseReserveFile(d *logDir, path string) bool {
 // restoreReserveFiles creates the missing reserve files. If withHeadroom is set, it fails unless as many
 // inodes remain free. After an error it deletes the files that it has created, so that it does not
 // compete with the operations that wait for space.
-func (s *Store) restoreReserveFiles(d *logDir, withHeadroom bool) (err error) {
-	fsys := s.retry.FS
+func (d *logDir) restoreReserveFiles(withHeadroom bool) (err error) {
+	fsys := d.directFS
 	count := reserveFiles
 	if withHeadroom {
 		count *= 2
@@ -79,14 +79,4 @@ func (s *Store) restoreReserveFiles(d *logDir, withHeadroom bool) (err error) {
 		d.health.usesReserveFiles.Store(false)
 	}
 	return err
-}
-
-// anyDirFull reports whether a directory is full. Deleted files are then removed without delay.
-func (s *Store) anyDirFull() bool {
-	for _, d := range s.dirs {
-		if d.health.full.Load() {
-			return true
-		}
-	}
-	return false
 }

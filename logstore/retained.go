@@ -179,7 +179,7 @@ func (s *Store) Retain(tp TopicPartition, record deletedtopic.Log, expiresAt tim
 }
 
 // HasSpace reports whether no directory is full.
-func (s *Store) HasSpace() bool { return !s.anyDirFull() }
+func (s *Store) HasSpace() bool { return !s.dirs.anyFull() }
 
 // isRetainedDirName reports whether a directory that has deleteDirSuffix was renamed by Retain.
 func isRetainedDirName(name string) bool { return strings.HasSuffix(name, retainedDirSuffix) }
@@ -191,7 +191,7 @@ func (s *Store) indexRetained() {
 	for _, d := range s.dirs {
 		d.store = s
 	}
-	for _, d := range s.dirs[:len(s.opts.Dirs)] {
+	for _, d := range s.logDirs {
 		for _, e := range d.scan.entries {
 			if !e.IsDir() || !isRetainedDirName(e.Name()) {
 				continue
@@ -411,7 +411,7 @@ func removeDirContents(fsys vfs.FS, dir string) error {
 
 // retainingDirs returns the loaded directories that retain logs, and a text for each that cannot be read.
 func (s *Store) retainingDirs() (dirs []*logDir, omissions []string) {
-	for _, d := range s.dirs[:len(s.opts.Dirs)] {
+	for _, d := range s.logDirs {
 		if state := d.state(); state == DirFailed || state == DirStalled && d.retained.count.Load() > 0 {
 			omissions = append(omissions, fmt.Sprintf("log directory %s is %s", d.path, state))
 		} else if d.retained.count.Load() > 0 {

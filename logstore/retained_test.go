@@ -222,7 +222,7 @@ func TestMissingLogIsDetectedBesideRetainedLog(t *testing.T) {
 	l := s.fill("a", 1)
 	require.NoError(t, s.checkpoint(s.dirs[0], highWatermarkFile))
 	s.retain(l)
-	s.unlockDirs() // The process is killed while the checkpoint still lists the deleted log.
+	s.dirs.unlock() // The process is killed while the checkpoint still lists the deleted log.
 	s.start()
 	require.Empty(t, s.MissingLogs())
 	s.advance(0)
@@ -629,7 +629,7 @@ func TestEvictedLogIsNotMissingAfterKill(t *testing.T) {
 	disk.free = func(int64) int64 { return 1 << 20 }
 	s.maintainRetained(s.dirs[0])
 	s.requireRetained()
-	s.unlockDirs()
+	s.dirs.unlock()
 	s.start()
 	require.Empty(t, s.MissingLogs())
 }
@@ -644,7 +644,7 @@ func TestLogThatAWriteEvictsIsNotMissingAfterKill(t *testing.T) {
 	s.evictBytes(s.dirs[0], 0, diskFull)
 	require.Zero(t, disk.used("/d"))
 	disk.free = nil
-	s.unlockDirs()
+	s.dirs.unlock()
 	s.start()
 	require.Empty(t, s.MissingLogs())
 	s.advance(0)

@@ -301,7 +301,7 @@ func (e *evictingFS) evictFor(path string, err error) bool {
 	if strings.HasSuffix(path, cleanedSuffix) || filepath.Base(path) == deletionRecordFile {
 		cause = lowOnSpace // These writes may fail, so they evict no held log.
 	}
-	target := e.store.dirContaining(path)
+	target := e.store.dirs.containing(path)
 	return target != nil && slices.ContainsFunc(e.store.dirs, func(d *logDir) bool {
 		if !d.retainsOnVolumeOf(target) {
 			return false

@@ -51,17 +51,6 @@ func isExhaustion(err error) bool {
 	return err != nil && (vfs.IsDiskFull(err) || vfs.IsTooManyOpenFiles(err))
 }
 
-// dirContaining returns the innermost directory of the store that contains path, or nil.
-func (s *Store) dirContaining(path string) (found *logDir) {
-	for _, d := range s.dirs {
-		if (path == d.path || strings.HasPrefix(path, d.path+string(filepath.Separator))) &&
-			(found == nil || len(d.path) > len(found.path)) {
-			found = d
-		}
-	}
-	return found
-}
-
 // do runs op on path until it succeeds or fails with an error that retryable rejects.
 func (r *retryFS) do(path string, retryable func(error) bool, op func() error) error {
 	err := op()
@@ -69,12 +58,12 @@ func (r *retryFS) do(path string, retryable func(error) bool, op func() error) e
 		filepath.Base(path) == runningMarkerFile {
 		return err
 	}
-	d := r.store.dirContaining(path)
+	d := r.store.dirs.containing(path)
 	if d == nil {
 		return err
 	}
 	if !r.enabled.Load() { // Startup and shutdown do not wait, but use the reserve files.
-		for vfs.IsDiskFull(err) && r.store.releaseReserveFile(d, path) {
+		for vfs.IsDiskFull(err) && d.releaseReserveFile(path) {
 			err = op()
 		}
 		return err
@@ -103,7 +92,7 @@ func (r *retryFS) reclaim(d *logDir, path string, err error) bool {
 	}
 	d.markFull()
 	d.health.hasBallast.Store(false)
-	return r.Remove(filepath.Join(d.path, probeFile)) == nil || r.store.releaseReserveFile(d, path)
+	return r.Remove(filepath.Join(d.path, probeFile)) == nil || d.releaseReserveFile(path)
 }
 
 func (r *retryFS) OpenFile(name string, flag int, perm fs.FileMode) (f vfs.File, err error) {

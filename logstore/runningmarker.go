@@ -26,21 +26,21 @@ const runningMarkerFile = ".running"
 
 // readRunningMarker reports whether all writes of the previous process survived, and returns its
 // broker epoch or -1. It removes a stale marker.
-func (s *Store) readRunningMarker(d *logDir) (intact bool, epoch int64, err error) {
+func (d *logDir) readRunningMarker() (intact bool, epoch int64, err error) {
 	path := filepath.Join(d.path, runningMarkerFile)
-	data, err := s.opts.FS.ReadFile(path)
+	data, err := d.fs.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return false, -1, nil
 	}
 	if vfs.IsUnreadable(err) {
-		return false, -1, s.opts.FS.Remove(path)
+		return false, -1, d.fs.Remove(path)
 	}
 	if err != nil {
 		return false, -1, err
 	}
 	bootMountID, epochLine, _ := strings.Cut(string(data), "\n")
-	if bootMountID == "" || bootMountID != s.opts.FS.BootMountID(path) {
-		return false, -1, s.opts.FS.Remove(path)
+	if bootMountID == "" || bootMountID != d.fs.BootMountID(path) {
+		return false, -1, d.fs.Remove(path)
 	}
 	if epoch, err = strconv.ParseInt(epochLine, 10, 64); err != nil {
 		epoch = -1

@@ -243,7 +243,7 @@ func (b *scheduler) flushRolledSegments() {
 // returns the next due time, or zero if none is pending. Any goroutine may call it.
 func (b *scheduler) runDueDeletions() (next time.Time) {
 	now := b.clock.Now()
-	needsSpace := b.store.anyDirFull()
+	needsSpace := b.store.dirs.anyFull()
 	var due []delayedDeletion
 	b.mu.Lock()
 	pending := b.pendingDeletions[:0]

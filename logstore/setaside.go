@@ -82,7 +82,7 @@ func (x *setAsideIndex) add(path string) {
 // forgetDeletedSetAsideFiles is a periodic task that notices the files that an operator has deleted.
 func (s *Store) forgetDeletedSetAsideFiles(time.Time) {
 	for _, path := range s.SetAsideFiles() {
-		dir := s.dirContaining(path)
+		dir := s.dirs.containing(path)
 		if !dir.acceptsPeriodicWrites() {
 			continue
 		}
@@ -98,7 +98,7 @@ func (s *Store) forgetDeletedSetAsideFiles(time.Time) {
 // full disk.
 func (s *Store) deleteDivergedFiles(time.Time) {
 	for _, path := range s.env.aside.diverged.list() {
-		dir := s.dirContaining(path)
+		dir := s.dirs.containing(path)
 		stamp := strings.TrimPrefix(filepath.Ext(strings.TrimSuffix(path, divergedSuffix)), ".")
 		seconds, err := strconv.ParseInt(stamp, 10, 64)
 		isExpired := s.opts.Clock.Now().Sub(time.Unix(seconds, 0)) >= divergedRetention && s.opts.IsClockTrusted()

@@ -141,7 +141,8 @@ type Store struct {
 	opts Options
 	// dirs holds the log directories in Options.Dirs order, followed by the metadata directory if
 	// it is separate.
-	dirs      []*logDir
+	dirs      dirList
+	logDirs   dirList // The prefix of dirs that holds partitions.
 	files     *fileCache
 	retry     *retryFS // retry wraps the caller's file system and replaces it in opts.
 	probes    sync.WaitGroup
@@ -218,6 +219,8 @@ func Open(ctx context.Context, o Options) (*Store, error) {
 		strayPaths:      map[TopicPartition][]string{},
 		missing:         map[TopicPartition]*logDir{},
 	}
+	s.dirs = newDirs(&o, evicting)
+	s.logDirs = s.dirs[:len(o.Dirs)]
 	evicting.store, retry.store, s.scheduler = s, s, newScheduler(s)
 	s.env = &logEnv{
 		retry:            retry,
@@ -231,7 +234,7 @@ func Open(ctx context.Context, o Options) (*Store, error) {
 		},
 	}
 	if err := s.open(ctx); err != nil {
-		s.unlockDirs()
+		s.dirs.unlock()
 		return nil, err
 	}
 	s.scrubber.store, s.scrubber.due = s, o.Clock.Now().Add(min(scrubStartDelay, o.Scrub.Interval))
@@ -245,9 +248,11 @@ func Open(ctx context.Context, o Options) (*Store, error) {
 }
 
 func (s *Store) open(ctx context.Context) error {
-	if err := s.verifyAndFormatDirs(ctx); err != nil {
+	identity := &dirIdentity{opts: &s.opts, dirs: s.dirs}
+	if err := identity.verifyAndFormatDirs(ctx, s.indexRetained); err != nil {
 		return err
 	}
+	s.clusterID = identity.clusterID
 	for _, d := range s.dirs {
 		if len(s.dirs) > 1 && d.checkOnline() == nil {
 			d.volume = vfs.VolumeID(s.opts.FS, d.path)
@@ -277,15 +282,6 @@ func (s *Store) open(ctx context.Context) error {
 	return fmt.Errorf("every log directory is offline: %w", s.dirs[0].checkOnline())
 }
 
-func (s *Store) unlockDirs() {
-	for _, d := range s.dirs {
-		if d.lock != nil {
-			_ = d.lock.Close()
-			d.lock = nil
-		}
-	}
-}
-
 // ClusterID returns the ID of the cluster that the directories belong to.
 func (s *Store) ClusterID() string { return s.clusterID }
 
@@ -293,12 +289,12 @@ func (s *Store) ClusterID() string { return s.clusterID }
 func (s *Store) MetadataDir() string { return s.opts.MetadataDir }
 
 // MetadataDirID returns the directory.id of MetadataDir.
-func (s *Store) MetadataDirID() UUID { return s.metadataDir().id }
+func (s *Store) MetadataDirID() UUID { return s.dirs.byPath(s.opts.MetadataDir).id }
 
 // Dirs lists the log directories.
 func (s *Store) Dirs() []DirInfo {
 	infos := make([]DirInfo, 0, len(s.opts.Dirs))
-	for _, d := range s.dirs[:len(s.opts.Dirs)] {
+	for _, d := range s.logDirs {
 		info := DirInfo{
 			Path:        d.path,
 			ID:          d.id,
@@ -322,7 +318,7 @@ func (s *Store) Dirs() []DirInfo {
 // after a clean shutdown or a process kill without a reboot. Otherwise it returns -1.
 func (s *Store) PreviousBrokerEpoch() int64 {
 	epoch := s.dirs[0].prevBrokerEpoch
-	for _, d := range s.dirs[:len(s.opts.Dirs)] {
+	for _, d := range s.logDirs {
 		if d.prevBrokerEpoch != epoch {
 			return -1
 		}
@@ -356,4 +352,20 @@ func (s *Store) Logs() []*Log {
 		logs = append(logs, l)
 	}
 	return logs
+}
+
+// newDirs returns the directories for Store.dirs.
+func newDirs(o *Options, directFS vfs.FS) (dirs dirList) {
+	paths := slices.Clone(o.Dirs)
+	if o.MetadataDir != "" && !slices.Contains(paths, o.MetadataDir) {
+		paths = append(paths, o.MetadataDir)
+	}
+	for _, path := range paths {
+		dirs = append(dirs, &logDir{
+			fs: o.FS, directFS: directFS, clock: o.Clock, logger: o.Logger, onFailure: o.OnDirFailure,
+			path: path, flushes: flushQueue{manual: o.ManualFlushes}, prevBrokerEpoch: -1,
+			checkpoints: map[string]map[TopicPartition]int64{}, deletedOrStray: map[TopicPartition]bool{},
+		})
+	}
+	return dirs
 }

@@ -112,7 +112,7 @@ func (l *Log) addCheckpointEntry(name string, offsets map[TopicPartition]int64) 
 // clearStaleCheckpoints removes tp from the checkpoint files before its log is created or restored,
 // so that it does not inherit the offsets of a deleted log.
 func (s *Store) clearStaleCheckpoints(d *logDir, tp TopicPartition) error {
-	for _, name := range []string{recoveryPointFile, logStartFile, highWatermarkFile, cleanerFile} {
+	for _, name := range CheckpointFiles() {
 		d.checkpointMu.Lock()
 		_, known := d.checkpoints[name][tp]
 		d.checkpointMu.Unlock()
@@ -185,7 +185,7 @@ func (s *Store) removeExpiredProducers(now time.Time) {
 // deleteOldSegmentsOnFullDisks is a periodic task that applies retention ahead of its interval while a
 // directory is full. It does not shorten the initial delay.
 func (s *Store) deleteOldSegmentsOnFullDisks(time.Time) {
-	if s.retentionStarted.Load() && s.anyDirFull() {
+	if s.retentionStarted.Load() && s.dirs.anyFull() {
 		s.deleteOldSegments()
 	}
 }

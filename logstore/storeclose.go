@@ -23,21 +23,21 @@ func (s *Store) close(brokerEpoch int64) error {
 	s.SetRetries(false)
 	s.StopUnlessStalled(s.cleaner.stop, s.scheduler.stop, s.probes.Wait)()
 	// The process is likely to be killed while it waits for a stalled directory, so that one comes last.
-	responsive, stalled := s.splitDirsByStall()
+	responsive, stalled := s.logDirs.splitByStall()
 	errs := s.closeDirs(responsive, brokerEpoch)
 	s.stopping.Wait()
 	errs = errors.Join(errs, s.closeDirs(stalled, brokerEpoch))
 	for _, d := range s.dirs[len(s.opts.Dirs):] {
-		s.removeProbe(d)
+		d.removeProbe()
 	}
-	s.unlockDirs()
+	s.dirs.unlock()
 	return errs
 }
 
 // closeDirs closes the logs of the given log directories, and writes their checkpoints and markers.
 func (s *Store) closeDirs(dirs []*logDir, brokerEpoch int64) error {
 	for _, d := range dirs {
-		s.removeProbe(d)
+		d.removeProbe()
 	}
 	hasOfflineLogs := s.dirsWithOfflineLogs()
 	failed := s.closeLogs(dirs)

@@ -159,5 +159,5 @@ func TestTruncatedEpochCheckpointIsMalformed(t *testing.T) {
 
 // checkpointAll writes the named checkpoints of every log directory.
 func (s *Store) checkpointAll(names ...string) error {
-	return s.checkpointDirs(s.dirs[:len(s.opts.Dirs)], names...)
+	return s.checkpointDirs(s.logDirs, names...)
 }

@@ -13,11 +13,6 @@ import (
 	"minikafka/internal/lib/vfs"
 )
 
-// dirCheckpoints holds the contents of a log directory's checkpoint files.
-type dirCheckpoints struct {
-	recoveryPoints, logStarts, highWatermarks, cleaned map[TopicPartition]int64
-}
-
 // discoverLogs registers the logs in a directory with their checkpointed state. An I/O error takes
 // the directory offline. A returned error must abort startup.
 func (s *Store) discoverLogs(d *logDir) error {
@@ -32,7 +27,7 @@ func (s *Store) discoverLogs(d *logDir) error {
 	d.hadCleanShutdown = clean
 	d.prevBrokerEpoch = marker.BrokerEpoch
 	d.unconfirmedLogs = marker.UnconfirmedLogs
-	intact, markerEpoch, err := s.readRunningMarker(d)
+	intact, markerEpoch, err := d.readRunningMarker()
 	if err != nil {
 		d.markOffline(err)
 		return nil
@@ -40,9 +35,8 @@ func (s *Store) discoverLogs(d *logDir) error {
 	if d.writesIntact = intact; intact && !clean {
 		d.prevBrokerEpoch = markerEpoch
 	}
-	s.logUncleanShutdown(d)
-	checkpoints, err := s.readCheckpoints(d)
-	if err != nil {
+	d.logUncleanShutdown()
+	if err := d.readCheckpoints(); err != nil {
 		d.markOffline(err)
 		return nil
 	}
@@ -66,7 +60,7 @@ func (s *Store) discoverLogs(d *logDir) error {
 		case suffix == strayDirSuffix:
 			s.discoverStray(d, tp, path)
 		case suffix == "":
-			found := &unloadedLog{logDir: d, checkpointState: checkpoints.forPartition(tp, d)}
+			found := &unloadedLog{logDir: d, checkpointState: d.startupState(tp)}
 			if other := s.unloaded[tp]; other != nil {
 				if found, err = s.resolveDuplicateLogs(tp, found, other); err != nil {
 					return err
@@ -78,7 +72,7 @@ func (s *Store) discoverLogs(d *logDir) error {
 				s.opts.Logger.Warn("ignoring duplicate future log", "dir", path, "other", other.path)
 				continue
 			}
-			s.futures[tp] = newFutureLog(d, path, checkpoints.forPartition(tp, d))
+			s.futures[tp] = newFutureLog(d, path, d.startupState(tp))
 		}
 	}
 	return nil
@@ -95,39 +89,34 @@ func (s *Store) restoreCleanShutdownMarkers() (err error) {
 	return err
 }
 
-// forPartition returns the checkpointed state of one log.
-func (c *dirCheckpoints) forPartition(tp TopicPartition, d *logDir) checkpointState {
-	cleanedTo, compacted := c.cleaned[tp]
+// startupState returns the checkpointed state of one log. It must be called before the store is in use.
+func (d *logDir) startupState(tp TopicPartition) checkpointState {
+	cleanedTo, compacted := d.checkpoints[cleanerFile][tp]
 	if !compacted {
 		cleanedTo = -1
 	}
 	return checkpointState{
-		recoveryPoint: c.recoveryPoints[tp], logStart: c.logStarts[tp], highWatermark: c.highWatermarks[tp],
-		cleanShutdown: d.hadCleanShutdown, writesIntact: d.writesIntact, compacted: compacted, cleanedTo: cleanedTo,
+		recoveryPoint: d.checkpoints[recoveryPointFile][tp], logStart: d.checkpoints[logStartFile][tp],
+		highWatermark: d.checkpoints[highWatermarkFile][tp], compacted: compacted, cleanedTo: cleanedTo,
+		cleanShutdown: d.hadCleanShutdown, writesIntact: d.writesIntact,
 	}
 }
 
-// readCheckpoints reads a directory's checkpoint files. A malformed or unreadable file is treated as
-// empty.
-func (s *Store) readCheckpoints(d *logDir) (dirCheckpoints, error) {
-	var c dirCheckpoints
-	for name, into := range map[string]*map[TopicPartition]int64{
-		recoveryPointFile: &c.recoveryPoints, logStartFile: &c.logStarts, highWatermarkFile: &c.highWatermarks,
-		cleanerFile: &c.cleaned,
-	} {
+// readCheckpoints reads the directory's checkpoint files. A malformed or unreadable file is treated as empty.
+func (d *logDir) readCheckpoints() error {
+	for _, name := range CheckpointFiles() {
 		path := filepath.Join(d.path, name)
-		offsets, err := readOffsets(s.opts.FS, path)
+		offsets, err := readOffsets(d.fs, path)
 		if errors.Is(err, errMalformedCheckpoint) || vfs.IsUnreadable(err) {
-			s.opts.Logger.Warn("ignoring malformed checkpoint file", "file", path, "error", err)
+			d.logger.Warn("ignoring malformed checkpoint file", "file", path, "error", err)
 			offsets, err = map[TopicPartition]int64{}, nil
 		}
 		if err != nil {
-			return c, err
+			return err
 		}
-		*into = offsets
 		d.checkpoints[name] = offsets
 	}
-	return c, nil
+	return nil
 }
 
 // loadTopicID reads partition.metadata and leaves the topic ID zero if the file is missing or torn.
@@ -307,4 +296,22 @@ func (s *Store) unregisterLog(tp TopicPartition) (*Log, removedLog) {
 	}
 	delete(s.unloaded, tp)
 	return nil, removedLog{logDir: u.logDir}
+}
+
+// logUncleanShutdown warns if d was in use and has no clean shutdown marker. It must be called
+// before d.scan is consumed.
+func (d *logDir) logUncleanShutdown() {
+	if d.hadCleanShutdown {
+		return
+	}
+	isPartitionDir := func(e fs.DirEntry) bool {
+		_, _, err := parseDirName(e.Name())
+		return err == nil && e.IsDir() && e.Name() != metadataLogDir
+	}
+	if d.writesIntact {
+		d.logger.Warn("unclean shutdown detected: the process was killed or crashed; recovering logs",
+			"dir", d.path)
+	} else if slices.ContainsFunc(d.scan.entries, isPartitionDir) {
+		d.logger.Warn("unclean shutdown detected: unflushed writes may be lost; recovering logs", "dir", d.path)
+	}
 }

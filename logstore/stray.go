@@ -140,7 +140,7 @@ func (s *Store) restoreStray(tp TopicPartition, topicID UUID, strays []strayLog)
 	if err := best.logDir.checkOnline(); err != nil {
 		return err
 	}
-	if err := s.checkNameIsFree(best.logDir, tp); err != nil {
+	if err := best.logDir.checkNameIsFree(tp); err != nil {
 		return err
 	}
 	if l != nil {
@@ -200,7 +200,7 @@ func (s *Store) largestStray(strays []strayLog, topicID UUID) (best *strayLog, e
 // cannot cause this: a log's directory is durable before it is checkpointed, and a deleted log's
 // directory remains until its checkpoint entry is removed.
 func (s *Store) detectMissingLogs() {
-	for _, d := range s.dirs[:len(s.opts.Dirs)] {
+	for _, d := range s.logDirs {
 		for tp := range d.checkpoints[highWatermarkFile] {
 			if d.checkOnline() == nil && s.unloaded[tp] == nil && s.futures[tp] == nil && !d.deletedOrStray[tp] {
 				s.missing[tp] = d

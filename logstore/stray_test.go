@@ -305,7 +305,7 @@ func TestRestoreStrayFailsIfDirIsOffline(t *testing.T) {
 	s, err := testStore(t, newFSWithStrayLog(t), Options{Dirs: []string{"/d", "/other"}, ClusterID: "c"})
 	require.NoError(t, err)
 	require.NoError(t, s.MarkStray(crashTP))
-	s.dirByPath("/d").markOffline(syscall.EIO)
+	s.logDirs.byPath("/d").markOffline(syscall.EIO)
 	require.ErrorIs(t, s.RestoreStray(crashTP, UUID{1}), ErrStorage)
 	require.NoError(t, s.RestoreStray(crashTP, UUID{3}), "no stray log has this topic ID")
 	_ = s.Close(1)
@@ -321,7 +321,7 @@ func TestRestoreStrayFailsIfDiskIsUnmounted(t *testing.T) {
 		require.NoError(t, s.MarkStray(crashTP))
 		require.NoError(t, mem.RemoveAll(s.strays[crashTP][0].path))
 		if failed {
-			s.dirByPath("/d").markOffline(fs.ErrNotExist)
+			s.logDirs.byPath("/d").markOffline(fs.ErrNotExist)
 			require.ErrorIs(t, s.RestoreStray(crashTP, UUID{1}), ErrStorage)
 		} else {
 			require.NoError(t, s.RestoreStray(crashTP, UUID{1}))

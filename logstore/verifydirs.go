@@ -20,22 +20,20 @@ const bootstrapFile = "bootstrap.checkpoint"
 
 const lockFile = ".lock"
 
+// dirIdentity establishes which cluster and node the directories belong to, and where the metadata log is.
+// Only Open uses it, so it needs no lock.
+type dirIdentity struct {
+	opts      *Options // findMetadataLog sets MetadataDir.
+	dirs      dirList
+	clusterID string
+}
+
 // verifyAndFormatDirs verifies that the directories belong to this node, locks them, and formats
 // new ones (compare Kafka's MetaPropertiesEnsemble). All checks precede all writes, so a
 // misconfigured startup changes nothing. Empty directories are locked last because they may be
-// mount points of unmounted disks.
-func (s *Store) verifyAndFormatDirs(ctx context.Context) error {
-	paths := slices.Clone(s.opts.Dirs)
-	if s.opts.MetadataDir != "" && !slices.Contains(paths, s.opts.MetadataDir) {
-		paths = append(paths, s.opts.MetadataDir)
-	}
-	for _, path := range paths {
-		d := &logDir{
-			flushes: flushQueue{manual: s.opts.ManualFlushes},
-			fs:      s.opts.FS, path: path, logger: s.opts.Logger, onFailure: s.opts.OnDirFailure, prevBrokerEpoch: -1,
-			checkpoints: map[string]map[TopicPartition]int64{}, deletedOrStray: map[TopicPartition]bool{},
-		}
-		s.dirs = append(s.dirs, d)
+// mount points of unmounted disks. beforeWrites is called between the checks and the writes.
+func (s *dirIdentity) verifyAndFormatDirs(ctx context.Context, beforeWrites func()) error {
+	for _, d := range s.dirs {
 		if err := s.scanDir(d); err != nil {
 			return err
 		}
@@ -55,10 +53,10 @@ func (s *Store) verifyAndFormatDirs(ctx context.Context) error {
 			return err
 		}
 	}
-	s.indexRetained()
+	beforeWrites()
 	for _, d := range s.dirs {
 		if d.scan.empty {
-			if err := s.createAndLockDir(d); err != nil {
+			if err := d.createAndLock(); err != nil {
 				return err
 			}
 		}
@@ -78,7 +76,7 @@ func (s *Store) verifyAndFormatDirs(ctx context.Context) error {
 // partialFormatError explains how to undo a format that failed in some directories. Otherwise a
 // retry would reject the others as already formatted. It advises emptying only directories that
 // were empty before.
-func (s *Store) partialFormatError() (err error) {
+func (s *dirIdentity) partialFormatError() (err error) {
 	var empty []string
 	for _, d := range s.dirs {
 		if !slices.ContainsFunc(d.scan.entries, isDataEntry) {
@@ -105,7 +103,7 @@ func (s *Store) partialFormatError() (err error) {
 }
 
 // checkRequiredDirs returns the errors of all offline directories if Options.RequireAllDirs is set.
-func (s *Store) checkRequiredDirs() (err error) {
+func (s *dirIdentity) checkRequiredDirs() (err error) {
 	if !s.opts.RequireAllDirs {
 		return nil
 	}
@@ -132,7 +130,7 @@ type dirScan struct {
 }
 
 // scanDir locks a non-empty directory and records its contents in d.scan.
-func (s *Store) scanDir(d *logDir) error {
+func (s *dirIdentity) scanDir(d *logDir) error {
 	if _, err := s.opts.FS.Stat(filepath.Join(d.path, lockFile)); err != nil {
 		entries, err := s.opts.FS.ReadDir(d.path)
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -148,7 +146,7 @@ func (s *Store) scanDir(d *logDir) error {
 	if _, err := readMetaProperties(s.opts.FS, d.path); errors.Is(err, errZooKeeperMode) {
 		return err
 	}
-	if err := s.lockDir(d); err != nil || d.checkOnline() != nil {
+	if err := d.acquireLock(); err != nil || d.checkOnline() != nil {
 		return err
 	}
 	entries, err := s.opts.FS.ReadDir(d.path)
@@ -161,7 +159,7 @@ func (s *Store) scanDir(d *logDir) error {
 		_, _, notPartition := parseDirName(e.Name())
 		switch {
 		case e.Name() == metadataLogDir:
-			err = s.scanMetadataLogDir(d)
+			err = d.scanMetadataLogDir()
 		case e.Name() == bootstrapFile:
 			d.scan.hasBootstrapFile = true
 		case e.IsDir() && notPartition == nil:
@@ -183,8 +181,8 @@ func (s *Store) scanDir(d *logDir) error {
 	return nil
 }
 
-func (s *Store) scanMetadataLogDir(d *logDir) error {
-	entries, err := s.opts.FS.ReadDir(filepath.Join(d.path, metadataLogDir))
+func (d *logDir) scanMetadataLogDir() error {
+	entries, err := d.fs.ReadDir(filepath.Join(d.path, metadataLogDir))
 	for _, e := range entries {
 		switch filepath.Ext(e.Name()) {
 		case logSuffix:
@@ -197,9 +195,9 @@ func (s *Store) scanMetadataLogDir(d *logDir) error {
 	return err
 }
 
-// lockDir acquires the directory's lock file. It must precede any other change to the directory.
-func (s *Store) lockDir(d *logDir) error {
-	lock, err := s.opts.FS.Lock(filepath.Join(d.path, lockFile))
+// acquireLock acquires the directory's lock file. It must precede any other change to the directory.
+func (d *logDir) acquireLock() error {
+	lock, err := d.fs.Lock(filepath.Join(d.path, lockFile))
 	switch {
 	case errors.Is(err, vfs.ErrLocked):
 		return fmt.Errorf("log directory %s is in use: %w", d.path, err)
@@ -215,7 +213,7 @@ func (s *Store) lockDir(d *logDir) error {
 
 // verifyMetaProperties checks cluster, node and directory IDs for consistency across the
 // directories and with the configuration.
-func (s *Store) verifyMetaProperties() error {
+func (s *dirIdentity) verifyMetaProperties() error {
 	s.clusterID = s.opts.ClusterID
 	ids := map[UUID]string{}
 	for _, d := range s.dirs {
@@ -258,7 +256,7 @@ func (s *Store) verifyMetaProperties() error {
 // findMetadataLog selects the metadata log's directory. Without metadata.log.dir it can be any of
 // log.dirs, regardless of order. A new metadata log is allowed only if no directory has data from
 // an existing cluster.
-func (s *Store) findMetadataLog() error {
+func (s *dirIdentity) findMetadataLog() error {
 	var metadataDirs []string
 	for _, d := range s.dirs {
 		if d.scan.hasMetadataLog {
@@ -284,7 +282,7 @@ func (s *Store) findMetadataLog() error {
 	return s.checkNoExistingCluster()
 }
 
-func (s *Store) checkNoExistingCluster() error {
+func (s *dirIdentity) checkNoExistingCluster() error {
 	if s.opts.Metadata == nil {
 		return nil
 	}
@@ -308,34 +306,24 @@ func (s *Store) checkNoExistingCluster() error {
 			"start that controller first and then start this node again. "+
 			"Otherwise mount or restore the directory that held the log, and list it in metadata.log.dir or log.dirs. "+
 			"Empty the directories only to discard their records and create a new cluster",
-			metadataLogDir, strings.Join(s.dirPaths(), ", "), evidence)
+			metadataLogDir, strings.Join(s.dirs.paths(), ", "), evidence)
 	}
 	return nil
 }
 
 // canRefetchMetadata reports whether a missing metadata log may be replaced by an empty one. An
 // unreadable directory might still hold it.
-func (s *Store) canRefetchMetadata() bool {
+func (s *dirIdentity) canRefetchMetadata() bool {
 	offline := slices.ContainsFunc(s.dirs, func(d *logDir) bool { return d.checkOnline() != nil })
 	return !offline && s.opts.CanRefetchMetadata != nil && s.opts.CanRefetchMetadata(s.clusterID)
 }
 
-func (s *Store) dirPaths() []string {
-	paths := make([]string, len(s.dirs))
-	for i, d := range s.dirs {
-		paths[i] = d.path
-	}
-	return paths
-}
-
-func (s *Store) metadataDir() *logDir {
-	return s.dirs[slices.Index(s.dirPaths(), s.opts.MetadataDir)]
-}
+func (s *dirIdentity) metadataDir() *logDir { return s.dirs.byPath(s.opts.MetadataDir) }
 
 // checkMissingDirs rejects a new log directory while a directory registered in the metadata log is
 // missing, because the new one may be the mount point of an unmounted disk. Unreadable directories
 // do not count as missing.
-func (s *Store) checkMissingDirs(known []UUID) error {
+func (s *dirIdentity) checkMissingDirs(known []UUID) error {
 	var newDir *logDir
 	unreadable := 0
 	for _, d := range s.dirs[:len(s.opts.Dirs)] {
@@ -358,43 +346,16 @@ func (s *Store) checkMissingDirs(known []UUID) error {
 		newDir.path)
 }
 
-// CheckStaleDirs returns an error if a directory that contains logs is not in known, the
-// directories of the broker's previous registration, while one of those is missing. Such logs may
-// be stale: while their disk was unmounted, newer records may have been written to a directory at
-// its mount point. An operator overrides the check by removing directory.id from meta.properties.
-func (s *Store) CheckStaleDirs(known []UUID) error {
-	stale, unreadable := (*logDir)(nil), 0
-	missing := slices.Clone(known)
-	for _, d := range s.dirs[:len(s.opts.Dirs)] {
-		dirID := d.scan.DirectoryID
-		switch {
-		case d.checkOnline() != nil:
-			unreadable++
-		case d.scan.partition != "" && dirID != UUID{} && !slices.Contains(known, dirID):
-			stale = d
-		}
-		missing = slices.DeleteFunc(missing, func(id UUID) bool { return id == d.id })
-	}
-	if stale == nil || len(missing) <= unreadable {
-		return nil
-	}
-	return fmt.Errorf("log directory %s has logs but was not used in this broker's previous run, and a directory from that run is missing "+
-		"(directory.id=%s in its %s) and may have newer records. Mount it or correct log.dirs. To continue without it, empty %s if other brokers "+
-		"have its records, or remove the directory.id line from %s", stale.path, formatUUID(missing[0]),
-		metaPropertiesFile, stale.path,
-		filepath.Join(stale.path, metaPropertiesFile))
-}
-
-// createAndLockDir creates and locks a directory that was empty or missing during the scan.
-func (s *Store) createAndLockDir(d *logDir) error {
-	if err := s.opts.FS.MkdirAll(d.path, 0o755); err != nil {
+// createAndLock creates and locks a directory that was empty or missing during the scan.
+func (d *logDir) createAndLock() error {
+	if err := d.fs.MkdirAll(d.path, 0o755); err != nil {
 		d.markOffline(err)
 		return nil
 	}
-	if err := s.lockDir(d); err != nil || d.checkOnline() != nil {
+	if err := d.acquireLock(); err != nil || d.checkOnline() != nil {
 		return err
 	}
-	entries, err := s.opts.FS.ReadDir(d.path)
+	entries, err := d.fs.ReadDir(d.path)
 	if err != nil {
 		d.markOffline(err)
 	}
@@ -411,7 +372,7 @@ func isDataEntry(e fs.DirEntry) bool { return e.Name() != lockFile && e.Name() !
 
 // format writes meta.properties in each directory that lacks the file or a directory ID. The
 // metadata log is created first, because startup fails if meta.properties exists without it.
-func (s *Store) format() error {
+func (s *dirIdentity) format() error {
 	if s.clusterID == "" && s.opts.NewClusterID != nil {
 		id, err := s.opts.NewClusterID()
 		if err != nil {
@@ -456,10 +417,37 @@ func (s *Store) format() error {
 
 // syncAncestors fsyncs the parent directories of a new log directory. Errors are only logged,
 // because the broker cannot have created a parent that it may not open.
-func (s *Store) syncAncestors(path string) {
+func (s *dirIdentity) syncAncestors(path string) {
 	for parent := filepath.Dir(path); parent != path; path, parent = parent, filepath.Dir(parent) {
 		if err := s.opts.FS.SyncDir(parent); err != nil {
 			s.opts.Logger.Debug("failed to sync parent directory", "dir", parent, "error", err)
 		}
 	}
+}
+
+// CheckStaleDirs returns an error if a directory that contains logs is not in known, the
+// directories of the broker's previous registration, while one of those is missing. Such logs may
+// be stale: while their disk was unmounted, newer records may have been written to a directory at
+// its mount point. An operator overrides the check by removing directory.id from meta.properties.
+func (s *Store) CheckStaleDirs(known []UUID) error {
+	stale, unreadable := (*logDir)(nil), 0
+	missing := slices.Clone(known)
+	for _, d := range s.logDirs {
+		dirID := d.scan.DirectoryID
+		switch {
+		case d.checkOnline() != nil:
+			unreadable++
+		case d.scan.partition != "" && dirID != UUID{} && !slices.Contains(known, dirID):
+			stale = d
+		}
+		missing = slices.DeleteFunc(missing, func(id UUID) bool { return id == d.id })
+	}
+	if stale == nil || len(missing) <= unreadable {
+		return nil
+	}
+	return fmt.Errorf("log directory %s has logs but was not used in this broker's previous run, and a directory from that run is missing "+
+		"(directory.id=%s in its %s) and may have newer records. Mount it or correct log.dirs. To continue without it, empty %s if other brokers "+
+		"have its records, or remove the directory.id line from %s", stale.path, formatUUID(missing[0]),
+		metaPropertiesFile, stale.path,
+		filepath.Join(stale.path, metaPropertiesFile))
 }
