@@ -61,7 +61,7 @@ func (h *Handlers) describeRetainedLogs(ctx context.Context, req *deletedtopic.R
 	ctx, cancel := context.WithTimeout(ctx, undeleteWait)
 	defer cancel()
 	image, isDone := h.Partitions.AwaitDeletions(ctx)
-	resp := h.Store.ListRetained(req)
+	resp := h.Store.Retained().List(req)
 	period, _ := h.Config().DeletedTopicRetention("", nil)
 	resp.MetadataOffset, resp.IsRetaining = image.Offset, period > 0
 	resp.IsPending = !isDone || image.TopicByID(metadata.UUID(req.ID)) != nil
@@ -102,7 +102,7 @@ func serveRetainedRemoval(c *extensionCall, req deletedtopic.Request) (*deletedt
 	if !isPrivileged && slices.ContainsFunc(result.Logs, func(l deletedtopic.Log) bool { return l.IsHeld }) {
 		err = logstore.ErrHeld
 	} else if !req.DryRun && result.Next == nil {
-		err = c.h.Store.RemoveRetained(req.Name, req.ID, !isPrivileged)
+		err = c.h.Store.Retained().Remove(req.Name, req.ID, !isPrivileged)
 	}
 	if errors.Is(err, logstore.ErrHeld) {
 		return undeleteError(kerr.ClusterAuthorizationFailed,
@@ -190,7 +190,7 @@ func serveUndelete(c *extensionCall, req deletedtopic.Request) (*deletedtopic.Re
 }
 
 func (h *Handlers) holdRetainedLogs(id deletedtopic.ID, period time.Duration) *deletedtopic.Response {
-	if err := h.Store.HoldRetained(id, period); err != nil {
+	if err := h.Store.Retained().Hold(id, period); err != nil {
 		h.Logger.Warn("failed to record the hold of a deleted topic; it may expire if the broker restarts",
 			"topicID", id.String(), "error", err)
 	}
@@ -198,7 +198,7 @@ func (h *Handlers) holdRetainedLogs(id deletedtopic.ID, period time.Duration) *d
 }
 
 func (h *Handlers) readRetainedLog(req *deletedtopic.Request, tags *kmsg.Tags) *deletedtopic.Response {
-	result, batches, err := h.Store.ReadRetained(req.ID, req.Read)
+	result, batches, err := h.Store.Retained().Read(req.ID, req.Read)
 	switch {
 	case errors.Is(err, logstore.ErrNotRetained):
 		result = deletedtopic.ReadResult{

@@ -299,15 +299,15 @@ func (s *Store) DeleteStray(path string) error {
 	if err != nil {
 		return fmt.Errorf("failed to delete stray log %s: %w", path, err)
 	}
-	s.mu.Lock()
-	s.strays[tp] = slices.DeleteFunc(slices.Clone(s.strays[tp]), func(l strayLog) bool { return l.path == path })
-	s.mu.Unlock()
+	s.strays.updateCandidates(tp, func(logs []strayLog) []strayLog {
+		return slices.DeleteFunc(logs, func(l strayLog) bool { return l.path == path })
+	})
 	if t := d.inactive.totals.Load(); t != nil {
 		expired := *t
 		expired.expires = time.Time{}
 		d.inactive.totals.Store(&expired)
 	}
-	s.scheduler.scheduleDeletion(d, 0, deleted, s.dirDeletionTask(d, tp, deleted))
+	s.scheduleDirDeletion(d, tp, deleted, 0)
 	s.opts.Logger.Info("deleting stray log", "stray", path)
 	return nil
 }

@@ -25,7 +25,8 @@
 //
 //	Log.flushMu (held across fdatasync) → Log.appendMu → segment.indexMu, fileCache.mu
 //	Store.createMu → Store.checkpointMu → Store.mu
-//	any of these → retainedLogs.evictMu → retainedLogs.loadMu → retainedLogs.mu
+//	any of these → retainedIndex.evictMu → retainedIndex.loadMu → retainedIndex.mu
+//	any of these → StrayLogs.mu, setAsideFiles.mu
 //
 // Readers take only indexMu and fileCache.mu, for in-memory work. A reader that races with a
 // truncation waits for it to finish.

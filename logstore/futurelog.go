@@ -217,7 +217,7 @@ func (s *Store) DeleteFuture(tp TopicPartition) error {
 		return err
 	}
 	path := filepath.Join(f.logDir.path, name)
-	s.scheduler.scheduleDeletion(f.logDir, 0, path, s.dirDeletionTask(f.logDir, tp, path))
+	s.scheduleDirDeletion(f.logDir, tp, path, 0)
 	return nil
 }
 
@@ -345,7 +345,7 @@ func (s *Store) ReplaceCurrentWithFuture(tp TopicPartition) error {
 	} else {
 		deleted = from.get() // The name may have been shortened.
 		delay := l.config.Load().FileDeleteDelay
-		s.scheduler.scheduleDeletion(source, delay, deleted, s.dirDeletionTask(source, tp, deleted))
+		s.scheduleDirDeletion(source, tp, deleted, delay)
 	}
 	if err := removeFutureMarker(l); err != nil {
 		return l.handleIOError("moving", err)

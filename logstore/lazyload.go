@@ -209,3 +209,15 @@ func (s *Store) hasUnloadedLogs(d *logDir) bool {
 	}
 	return false
 }
+
+// StoredTopicID returns the topic ID in the directory of a log that is not loaded, or zero if it is unknown.
+func (s *Store) StoredTopicID(tp TopicPartition) UUID {
+	s.mu.RLock()
+	u := s.unloaded[tp]
+	s.mu.RUnlock()
+	if u == nil {
+		return UUID{}
+	}
+	id, _ := readPartitionMetadata(s.opts.FS, filepath.Join(u.logDir.path, tp.dirName()))
+	return id
+}

@@ -16,9 +16,9 @@ import (
 // logDir is one directory in log.dirs. The first I/O error takes it and all its logs offline until
 // restart.
 type logDir struct {
-	fs        vfs.FS // fs is nil for a log opened with OpenLog, which skips disk space checks.
-	store     *Store // store is nil for such a log too.
-	directFS  vfs.FS // directFS is like fs, but fails instead of waiting for space or file descriptors.
+	fs        vfs.FS        // fs is nil for a log opened with OpenLog, which skips disk space checks.
+	evictor   *RetainedLogs // evictor is nil for such a log too.
+	directFS  vfs.FS        // directFS is like fs, but fails instead of waiting for space or file descriptors.
 	clock     clock.Clock
 	path      string
 	volume    string // The vfs.VolumeID of path if the store has several directories. It is immutable.
@@ -51,7 +51,7 @@ type logDir struct {
 	renamed          unsyncedRenames
 	busyRenameLogged sync.Once
 	inactive         inactiveLogs
-	retained         retainedLogs
+	retained         retainedIndex
 	deletionPermits  deletionPermits
 
 	deletedOrStray map[TopicPartition]bool // Partitions with a deleted or stray log at startup.

@@ -189,7 +189,7 @@ func TestDuplicateLogWithLongNameBecomesStray(t *testing.T) {
 		}
 		return nil
 	}), "/a", "/b")
-	id, err := readPartitionMetadata(mem, s.strays[tp][0].path)
+	id, err := readPartitionMetadata(mem, s.strays.candidates[tp][0].path)
 	require.NoError(t, err)
 	require.ElementsMatch(t, []UUID{{1}, {2}}, []UUID{id, s.Log(tp).TopicID()})
 }

@@ -57,7 +57,7 @@ func TestReadErrorTakesTheDirectoryOffline(t *testing.T) {
 		"compaction": func(l *Log) error {
 			c, err := l.cleanableRange(time.Now())
 			if err == nil {
-				_, err = l.logDir().store.cleaner.clean(&c)
+				_, err = newCleaner(&Store{opts: Options{Clock: l.clock}}, CleanerConfig{Disabled: true}).clean(&c)
 			}
 			if err != nil {
 				err = l.handleCompactionError(err)

@@ -14,6 +14,7 @@ import (
 	"time"
 	"unique"
 
+	"minikafka/internal/lib/clock"
 	"minikafka/internal/lib/vfs"
 	"minikafka/internal/spec/deletedtopic"
 )
@@ -38,10 +39,10 @@ const (
 // ErrNotRetained means that a log has expired or was evicted or removed, or that the broker never had it.
 var ErrNotRetained = errors.New("the broker does not retain this log")
 
-// ErrHeld means that RemoveRetained has kept logs because an undelete holds them.
+// ErrHeld means that RetainedLogs.Remove has kept logs because an undelete holds them.
 var ErrHeld = errors.New("an undelete holds the topic")
 
-// retainedLog is the index entry of a retained log. The mutable fields are guarded by retainedLogs.mu.
+// retainedLog is the index entry of a retained log. The mutable fields are guarded by retainedIndex.mu.
 type retainedLog struct {
 	name  string // The name of its directory.
 	topic unique.Handle[string]
@@ -77,8 +78,8 @@ func compareByAge(a, b *retainedLog) int {
 	return cmp.Or(cmp.Compare(a.deletedAtMs, b.deletedAtMs), compareLogKeys(a.key, b.key))
 }
 
-// retainedLogs is the index of a log directory's retained logs.
-type retainedLogs struct {
+// retainedIndex is the index of a log directory's retained logs.
+type retainedIndex struct {
 	// loadMu is held while the records of unloaded are read. Acquire it after evictMu and before mu.
 	loadMu   sync.Mutex
 	unloaded []string // The names of the directories that startup has found.
@@ -95,7 +96,7 @@ type retainedLogs struct {
 	evictions    atomic.Int64
 }
 
-func (r *retainedLogs) add(logs ...*retainedLog) {
+func (r *retainedIndex) add(logs ...*retainedLog) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, l := range logs {
@@ -107,7 +108,7 @@ func (r *retainedLogs) add(logs ...*retainedLog) {
 }
 
 // removeFunc removes the logs that match from the index and returns them.
-func (r *retainedLogs) removeFunc(match func(*retainedLog) bool) (removed []*retainedLog) {
+func (r *retainedIndex) removeFunc(match func(*retainedLog) bool) (removed []*retainedLog) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.logs = slices.DeleteFunc(r.logs, func(l *retainedLog) bool {
@@ -126,7 +127,7 @@ func (r *retainedLogs) removeFunc(match func(*retainedLog) bool) (removed []*ret
 }
 
 // updateFunc calls update with each log, and returns copies of the logs for which it returns true.
-func (r *retainedLogs) updateFunc(update func(*retainedLog) bool) (selected []retainedLog) {
+func (r *retainedIndex) updateFunc(update func(*retainedLog) bool) (selected []retainedLog) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, l := range r.logs {
@@ -138,11 +139,35 @@ func (r *retainedLogs) updateFunc(update func(*retainedLog) bool) (selected []re
 }
 
 // scheduleBy makes maintainRetained run no later than t.
-func (r *retainedLogs) scheduleBy(t time.Time) {
+func (r *retainedIndex) scheduleBy(t time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.due = earlierDeadline(r.due, t)
 }
+
+// RetainedLogs maintains the retained logs of a store. Its fields are immutable. The mutable state is in the
+// retainedIndex of each directory, under the locks of that index.
+type RetainedLogs struct {
+	dirs, logDirs  dirList // As in Store.
+	clock          clock.Clock
+	isClockTrusted func() bool
+	defaultPeriod  *time.Duration // Options.DeletedTopicRetention.
+
+	// These are the methods of Store and scheduler with the same names.
+	writeCheckpoint     func(d *logDir, name string, optional bool) error
+	scheduleDirDeletion func(d *logDir, tp TopicPartition, path string, delay time.Duration)
+	runOnQueue          func(key dirQueueKey, name string, run func())
+	wake                func()
+	isStopping          func() bool
+
+	// maxCreditWait, maxRetainedLogs and countInodes decide the eviction. Tests override them.
+	maxCreditWait   time.Duration
+	maxRetainedLogs int64
+	countInodes     func(vfs.FS, string) (total, free int64)
+}
+
+// Retained returns the logs of deleted topics.
+func (s *Store) Retained() *RetainedLogs { return s.retained }
 
 // Retain is like Delete for a loaded log of a deleted topic, but keeps its files until expiresAt. record needs
 // no log offsets except the high watermark. A log that cannot be retained is deleted at once, and that is logged.
@@ -178,19 +203,13 @@ func (s *Store) Retain(tp TopicPartition, record deletedtopic.Log, expiresAt tim
 	return err
 }
 
-// HasSpace reports whether no directory is full.
-func (s *Store) HasSpace() bool { return !s.dirs.anyFull() }
-
 // isRetainedDirName reports whether a directory that has deleteDirSuffix was renamed by Retain.
 func isRetainedDirName(name string) bool { return strings.HasSuffix(name, retainedDirSuffix) }
 
 // indexRetained registers the retained logs without reading them, and restores the headroom of their directories.
 // It precedes the first write of a startup, so that formatting a directory finds space even on a volume that is not
 // known to be shared.
-func (s *Store) indexRetained() {
-	for _, d := range s.dirs {
-		d.store = s
-	}
+func (s *RetainedLogs) indexRetained() {
 	for _, d := range s.logDirs {
 		for _, e := range d.scan.entries {
 			if !e.IsDir() || !isRetainedDirName(e.Name()) {
@@ -203,28 +222,28 @@ func (s *Store) indexRetained() {
 		}
 		if d.retained.count.Load() > 0 && d.checkOnline() == nil {
 			s.restoreHeadroom(d)
-			d.retained.scheduleBy(s.opts.Clock.Now())
+			d.retained.scheduleBy(s.clock.Now())
 		}
 	}
 }
 
 // discoverRetained reads the record of a retained log at startup if the high watermark checkpoint has an entry that
 // may belong either to it or to a newer log with the same name.
-func (s *Store) discoverRetained(d *logDir, tp TopicPartition, name string) {
+func (s *RetainedLogs) discoverRetained(d *logDir, tp TopicPartition, name string) {
 	if _, isCheckpointed := d.checkpoints[highWatermarkFile][tp]; !isCheckpointed || d.deletedOrStray[tp] {
 		return
 	}
-	if _, err := s.opts.FS.Stat(filepath.Join(d.path, name)); errors.Is(err, fs.ErrNotExist) {
+	if _, err := d.fs.Stat(filepath.Join(d.path, name)); errors.Is(err, fs.ErrNotExist) {
 		return // This startup has evicted it, so it was settled; see removeRetainedFiles.
 	}
-	if _, err := s.opts.FS.Stat(filepath.Join(d.path, tp.dirName())); err != nil {
-		record, err := s.readDeletionRecord(filepath.Join(d.path, name))
+	if _, err := d.fs.Stat(filepath.Join(d.path, tp.dirName())); err != nil {
+		record, err := readDeletionRecord(d.fs, filepath.Join(d.path, name))
 		d.deletedOrStray[tp] = err != nil || !record.isSettled
 	}
 }
 
 // loadRetained reads the records of the logs that startup has found in d.
-func (s *Store) loadRetained(d *logDir) {
+func (s *RetainedLogs) loadRetained(d *logDir) {
 	r := &d.retained
 	r.loadMu.Lock()
 	defer r.loadMu.Unlock()
@@ -241,29 +260,29 @@ func (s *Store) loadRetained(d *logDir) {
 }
 
 // loadRetainedLog returns nil, and schedules the directory's removal, if it has no record.
-func (s *Store) loadRetainedLog(d *logDir, name string) *retainedLog {
-	path, now := filepath.Join(d.path, name), s.opts.Clock.Now().Round(0)
+func (s *RetainedLogs) loadRetainedLog(d *logDir, name string) *retainedLog {
+	path, now := filepath.Join(d.path, name), s.clock.Now().Round(0)
 	tp, _, _ := parseDirName(name) // indexRetained has parsed it.
 	l := &retainedLog{name: name, key: deletedtopic.LogKey{Partition: tp.Partition}, usesWallClock: true}
-	record, err := s.readDeletionRecord(path)
+	record, err := readDeletionRecord(d.fs, path)
 	if errors.Is(err, fs.ErrNotExist) {
-		s.scheduler.scheduleDeletion(d, 0, path, s.dirDeletionTask(d, tp, path))
+		s.scheduleDirDeletion(d, tp, path, 0)
 		return nil
 	}
 	if err != nil {
 		period := unreadableRetention
 		// The record of a short period is not synced, so a power failure can corrupt it. Other errors may end.
-		if limit := s.opts.DeletedTopicRetention; limit != nil && errors.Is(err, errChecksum) {
+		if limit := s.defaultPeriod; limit != nil && errors.Is(err, errChecksum) {
 			period = min(period, *limit)
 		}
 		d.logger.Warn("failed to read the record of a deleted log; its files are kept but cannot be restored",
 			"dir", path, "retention", period, "error", err)
 		record = &deletionRecord{}
 		record.Topic = deletedtopic.Topic{Name: tp.Topic, RetentionMs: period.Milliseconds()}
-		if info, err := s.opts.FS.Stat(path); err == nil {
+		if info, err := d.fs.Stat(path); err == nil {
 			record.Topic.DeletedAtMs = info.ModTime().UnixMilli()
 		}
-		record.Replica.Bytes, _ = s.logSizeOnDisk(path) // The size is unknown if the directory is unreadable too.
+		record.Replica.Bytes, _ = logSizeOnDisk(d.fs, path) // The size is unknown if the directory is unreadable too.
 	}
 	l.topic, l.key.ID, l.bytes = unique.Make(record.Topic.Name), record.Topic.ID, record.Replica.Bytes
 	// A stored time can be in the future if the clock was wrong. It then counts from now.
@@ -275,10 +294,10 @@ func (s *Store) loadRetainedLog(d *logDir, name string) *retainedLog {
 }
 
 // reloadUnreadable replaces the entries whose records could not be read and that match, if they can be read now.
-func (s *Store) reloadUnreadable(d *logDir, match func(*retainedLog) bool) {
+func (s *RetainedLogs) reloadUnreadable(d *logDir, match func(*retainedLog) bool) {
 	isUnreadable := func(l *retainedLog) bool { return l.key.ID == deletedtopic.ID{} && match(l) }
 	for _, old := range d.retained.updateFunc(isUnreadable) {
-		if _, err := s.readDeletionRecord(filepath.Join(d.path, old.name)); err != nil {
+		if _, err := readDeletionRecord(d.fs, filepath.Join(d.path, old.name)); err != nil {
 			continue
 		}
 		l := s.loadRetainedLog(d, old.name)
@@ -290,7 +309,7 @@ func (s *Store) reloadUnreadable(d *logDir, match func(*retainedLog) bool) {
 
 // runDueRetainedMaintenance starts maintainRetained for each directory where it is due. It returns the next due
 // time, or zero if no directory retains a log.
-func (s *Store) runDueRetainedMaintenance(now time.Time) (next time.Time) {
+func (s *RetainedLogs) runDueRetainedMaintenance(now time.Time) (next time.Time) {
 	for _, d := range s.dirs {
 		r := &d.retained
 		r.mu.Lock()
@@ -300,7 +319,7 @@ func (s *Store) runDueRetainedMaintenance(now time.Time) (next time.Time) {
 		}
 		r.mu.Unlock()
 		if isDue {
-			s.scheduler.runOnQueue(dirQueueKey{dir: d, deletions: true}, "retained", func() { s.maintainRetained(d) })
+			s.runOnQueue(dirQueueKey{dir: d, deletions: true}, "retained", func() { s.maintainRetained(d) })
 		}
 		r.mu.Lock()
 		next = earlierDeadline(next, r.due)
@@ -310,16 +329,16 @@ func (s *Store) runDueRetainedMaintenance(now time.Time) (next time.Time) {
 }
 
 // maintainRetained removes the expired logs of d, evicts logs if space is short, and schedules its next run.
-func (s *Store) maintainRetained(d *logDir) {
+func (s *RetainedLogs) maintainRetained(d *logDir) {
 	if d.checkOnline() != nil {
 		return
 	}
 	s.loadRetained(d)
 	s.settleRetained(d) // A log must leave the checkpoint before its directory is removed; see detectMissingLogs.
 	s.restoreHeadroom(d)
-	now := s.opts.Clock.Now()
+	now := s.clock.Now()
 	s.reloadUnreadable(d, func(l *retainedLog) bool { return !l.deadline().After(now) })
-	isClockTrusted := s.opts.IsClockTrusted()
+	isClockTrusted := s.isClockTrusted()
 	next := now.Add(retainedCheckInterval)
 	expired := d.retained.removeFunc(func(l *retainedLog) bool {
 		if l.deadline().After(now) {
@@ -329,20 +348,20 @@ func (s *Store) maintainRetained(d *logDir) {
 		return isClockTrusted || !l.usesWallClock
 	})
 	for _, l := range expired {
-		if s.scheduler.isStopping() {
+		if s.isStopping() {
 			return // The next startup finds the rest expired.
 		}
 		_ = s.removeRetainedFiles(d, l) // The error is logged.
 	}
 	if d.retained.count.Load() > 0 {
 		d.retained.scheduleBy(next)
-		s.scheduler.wake()
+		s.wake()
 	}
 }
 
 // settleRetained removes the new retained logs of d from the high watermark checkpoint, and notes that in their
 // records. An entry for their partitions then belongs to a newer log, whose loss detectMissingLogs must report.
-func (s *Store) settleRetained(d *logDir) {
+func (s *RetainedLogs) settleRetained(d *logDir) {
 	unsettled := d.retained.updateFunc(func(l *retainedLog) bool { return !l.isSettled })
 	if len(unsettled) == 0 || d.health.full.Load() || !d.acceptsPeriodicWrites() {
 		return
@@ -364,11 +383,11 @@ func (s *Store) settleRetained(d *logDir) {
 	})
 }
 
-// updateTrailers is like retainedLogs.updateFunc, and writes the trailers of the selected logs that are settled.
-func (s *Store) updateTrailers(d *logDir, update func(*retainedLog) bool) (err error) {
+// updateTrailers is like retainedIndex.updateFunc, and writes the trailers of the selected logs that are settled.
+func (s *RetainedLogs) updateTrailers(d *logDir, update func(*retainedLog) bool) (err error) {
 	for _, l := range d.retained.updateFunc(update) {
 		if l.isSettled && l.key.ID != (deletedtopic.ID{}) {
-			err = cmp.Or(err, s.writeDeletionTrailer(filepath.Join(d.path, l.name), l.heldUntil))
+			err = cmp.Or(err, writeDeletionTrailer(d.directFS, filepath.Join(d.path, l.name), l.heldUntil))
 		}
 	}
 	return err
@@ -380,8 +399,8 @@ func (s *Store) updateTrailers(d *logDir, update func(*retainedLog) bool) (err e
 // The directory of a log that is not settled remains, empty, until a task has updated the checkpoint. After a kill
 // it explains the log's checkpoint entry, which would otherwise mean that a log is missing. This function cannot
 // write the checkpoint, because its caller may be doing so.
-func (s *Store) removeRetainedFiles(d *logDir, l *retainedLog) (err error) {
-	path, fsys := filepath.Join(d.path, l.name), s.retry.FS
+func (s *RetainedLogs) removeRetainedFiles(d *logDir, l *retainedLog) (err error) {
+	path, fsys := filepath.Join(d.path, l.name), d.directFS
 	_ = fsys.Remove(filepath.Join(path, deletionRecordFile)) // A persistent error recurs below.
 	if l.isSettled {
 		err = fsys.RemoveAll(path)
@@ -393,7 +412,7 @@ func (s *Store) removeRetainedFiles(d *logDir, l *retainedLog) (err error) {
 	}
 	if err != nil || !l.isSettled {
 		tp, _, _ := parseDirName(l.name) // Only valid names are indexed.
-		s.scheduler.scheduleDeletion(d, 0, path, s.dirDeletionTask(d, tp, path))
+		s.scheduleDirDeletion(d, tp, path, 0)
 	}
 	return err
 }
@@ -410,7 +429,7 @@ func removeDirContents(fsys vfs.FS, dir string) error {
 }
 
 // retainingDirs returns the loaded directories that retain logs, and a text for each that cannot be read.
-func (s *Store) retainingDirs() (dirs []*logDir, omissions []string) {
+func (s *RetainedLogs) retainingDirs() (dirs []*logDir, omissions []string) {
 	for _, d := range s.logDirs {
 		if state := d.state(); state == DirFailed || state == DirStalled && d.retained.count.Load() > 0 {
 			omissions = append(omissions, fmt.Sprintf("log directory %s is %s", d.path, state))
@@ -422,9 +441,9 @@ func (s *Store) retainingDirs() (dirs []*logDir, omissions []string) {
 	return dirs, omissions
 }
 
-// ListRetained returns a page of the retained logs that match the request's Name, ID and After, with their
+// List returns a page of the retained logs that match the request's Name, ID and After, with their
 // configs. It sets the response's Logs, Next and Omissions.
-func (s *Store) ListRetained(req *deletedtopic.Request) *deletedtopic.Response {
+func (s *RetainedLogs) List(req *deletedtopic.Request) *deletedtopic.Response {
 	type located struct {
 		retainedLog
 		dir *logDir
@@ -445,10 +464,10 @@ func (s *Store) ListRetained(req *deletedtopic.Request) *deletedtopic.Response {
 		found = found[:deletedtopic.MaxLogsPerResponse]
 		resp.Next = &found[len(found)-1].key
 	}
-	now := s.opts.Clock.Now()
+	now := s.clock.Now()
 	for i := range found {
 		l, path := &found[i], filepath.Join(found[i].dir.path, found[i].name)
-		switch record, err := s.readDeletionRecord(path); {
+		switch record, err := readDeletionRecord(l.dir.fs, path); {
 		case errors.Is(err, fs.ErrNotExist): // It has just expired, or an operator has removed it.
 		case err != nil:
 			resp.Omissions = append(resp.Omissions, fmt.Sprintf("failed to read the record of %s: %v", path, err))
@@ -461,13 +480,13 @@ func (s *Store) ListRetained(req *deletedtopic.Request) *deletedtopic.Response {
 	return resp
 }
 
-// RemoveRetained deletes the retained logs of the topics with the given name. A non-zero id selects one of them.
+// Remove deletes the retained logs of the topics with the given name. A non-zero id selects one of them.
 // If sparesHeld is set, it keeps the held logs, and returns ErrHeld if there are any.
-func (s *Store) RemoveRetained(name string, id deletedtopic.ID, sparesHeld bool) (err error) {
-	dirs, _ := s.retainingDirs() // ListRetained reports the others.
+func (s *RetainedLogs) Remove(name string, id deletedtopic.ID, sparesHeld bool) (err error) {
+	dirs, _ := s.retainingDirs() // List reports the others.
 	for _, d := range dirs {
 		s.settleRetained(d)
-		now := s.opts.Clock.Now()
+		now := s.clock.Now()
 		removed := d.retained.removeFunc(func(l *retainedLog) bool {
 			if sparesHeld && l.matches(name, id) && l.heldUntil.After(now) {
 				err = ErrHeld
@@ -479,7 +498,7 @@ func (s *Store) RemoveRetained(name string, id deletedtopic.ID, sparesHeld bool)
 			err = cmp.Or(err, s.removeRetainedFiles(d, l))
 		}
 		if len(removed) > 0 {
-			err = cmp.Or(err, s.opts.FS.SyncDir(d.path))
+			err = cmp.Or(err, d.fs.SyncDir(d.path))
 			d.logger.Info("removed the logs of a deleted topic on request",
 				"topic", name, "dir", d.path, "logs", len(removed))
 		}
@@ -487,11 +506,11 @@ func (s *Store) RemoveRetained(name string, id deletedtopic.ID, sparesHeld bool)
 	return err
 }
 
-// HoldRetained keeps a deleted topic's logs from expiring for the given period, which replaces that of an
+// Hold keeps a deleted topic's logs from expiring for the given period, which replaces that of an
 // earlier call. After an error, the hold lasts only until the broker restarts.
-func (s *Store) HoldRetained(id deletedtopic.ID, period time.Duration) (err error) {
+func (s *RetainedLogs) Hold(id deletedtopic.ID, period time.Duration) (err error) {
 	dirs, _ := s.retainingDirs()
-	until := s.opts.Clock.Now().Add(period)
+	until := s.clock.Now().Add(period)
 	for _, d := range dirs {
 		s.settleRetained(d)
 		err = cmp.Or(err, s.updateTrailers(d, func(l *retainedLog) bool {
@@ -510,24 +529,12 @@ type RetainedTotals struct {
 	Evictions   int64 // The number of logs that were removed before they expired, for lack of space or inodes.
 }
 
-// RetainedTotals performs no I/O.
-func (s *Store) RetainedTotals() (t RetainedTotals) {
+// Totals performs no I/O.
+func (s *RetainedLogs) Totals() (t RetainedTotals) {
 	for _, d := range s.dirs {
 		t.Logs += d.retained.count.Load()
 		t.Bytes += d.retained.bytes.Load()
 		t.Evictions += d.retained.evictions.Load()
 	}
 	return t
-}
-
-// StoredTopicID returns the topic ID in the directory of a log that is not loaded, or zero if it is unknown.
-func (s *Store) StoredTopicID(tp TopicPartition) UUID {
-	s.mu.RLock()
-	u := s.unloaded[tp]
-	s.mu.RUnlock()
-	if u == nil {
-		return UUID{}
-	}
-	id, _ := readPartitionMetadata(s.opts.FS, filepath.Join(u.logDir.path, tp.dirName()))
-	return id
 }

@@ -121,7 +121,7 @@ func (s *retainedStore) retain(l *Log) int64 {
 func (s *retainedStore) requireRetained(want ...string) {
 	s.t.Helper()
 	var listed, onDisk []string
-	for _, l := range s.ListRetained(&deletedtopic.Request{}).Logs {
+	for _, l := range s.Retained().List(&deletedtopic.Request{}).Logs {
 		listed = append(listed, l.Topic.Name)
 	}
 	for _, name := range s.retainedDirs() {
@@ -132,7 +132,7 @@ func (s *retainedStore) requireRetained(want ...string) {
 	}
 	require.ElementsMatch(s.t, want, listed)
 	require.ElementsMatch(s.t, want, onDisk)
-	require.EqualValues(s.t, len(want), s.RetainedTotals().Logs)
+	require.EqualValues(s.t, len(want), s.Retained().Totals().Logs)
 }
 
 func (s *retainedStore) retainedDirs() (names []string) {
@@ -150,7 +150,7 @@ func (s *retainedStore) retainedDirs() (names []string) {
 func (s *retainedStore) readAll(topic string, from, end int64) (data []byte, next int64, damage string) {
 	rng := deletedtopic.ReadRange{From: deletedtopic.Cursor{Offset: from}, End: end}
 	for rng.From.Offset < end && damage == "" {
-		result, batches, err := s.ReadRetained(retainedID(topic), rng)
+		result, batches, err := s.Retained().Read(retainedID(topic), rng)
 		require.NoError(s.t, err)
 		require.True(s.t, result.Next.Offset > rng.From.Offset || result.Damage != "")
 		data, rng.From, damage = append(data, batches...), result.Next, result.Damage
@@ -164,7 +164,7 @@ func TestRetainedLogExpiresOnTimeAcrossRestarts(t *testing.T) {
 	s.retain(s.fill("held", 4))
 	require.Zero(t, s.files.open, "a retained log has no open file")
 	s.advance(40 * time.Minute)
-	require.NoError(t, s.HoldRetained(retainedID("held"), time.Hour))
+	require.NoError(t, s.Retained().Hold(retainedID("held"), time.Hour))
 	s.restart()
 	require.Len(t, s.dirs[0].retained.unloaded, 2, "startup reads no record")
 	s.advance(19 * time.Minute)
@@ -208,7 +208,7 @@ func TestRetainedLogWithDamagedRecordIsKeptAndReported(t *testing.T) {
 	require.NoError(t, overwriteFile(s.fs, path, []byte("{}\n"), false))
 	s.restart()
 	s.advance(0)
-	resp := s.ListRetained(&deletedtopic.Request{Name: "a"})
+	resp := s.Retained().List(&deletedtopic.Request{Name: "a"})
 	require.Empty(t, resp.Logs)
 	require.Len(t, resp.Omissions, 1)
 	s.advance(2 * time.Hour)
@@ -267,11 +267,11 @@ func TestRetainedLogsAreEvictedOldestFirstAndHeldLast(t *testing.T) {
 			require.NoError(s.t, s.opts.FS.Mkdir("/d/new", 0o755))
 		},
 		"few inodes": func(s *retainedStore, _ *boundedFS, _ *inodeLimitFS, _ int64) {
-			s.countInodes = func(vfs.FS, string) (int64, int64) { return 20 * 100, int64(102 - len(s.retainedDirs())) }
+			s.retained.countInodes = func(vfs.FS, string) (int64, int64) { return 20 * 100, int64(102 - len(s.retainedDirs())) }
 			s.advance(retainedCheckInterval)
 		},
 		"too many logs": func(s *retainedStore, _ *boundedFS, _ *inodeLimitFS, _ int64) {
-			s.maxRetainedLogs = 2
+			s.retained.maxRetainedLogs = 2
 			s.advance(retainedCheckInterval)
 		},
 	} {
@@ -289,12 +289,12 @@ func TestRetainedLogsAreEvictedOldestFirstAndHeldLast(t *testing.T) {
 				size = s.retain(s.fill(topic, 3))
 			}
 			s.fill("live", 0)
-			require.NoError(t, s.HoldRetained(retainedID("held"), time.Hour))
+			require.NoError(t, s.Retained().Hold(retainedID("held"), time.Hour))
 			require.Equal(t, 1<<39+4*size, s.Dirs()[0].UsableBytes, "retained logs count as free")
 			shortage(s, disk, inodes, 2*size)
 			s.requireRetained("held", "latest")
 			require.Equal(t, DirOK, s.dirs[0].state())
-			require.EqualValues(t, 2, s.RetainedTotals().Evictions)
+			require.EqualValues(t, 2, s.Retained().Totals().Evictions)
 		})
 	}
 }
@@ -304,7 +304,7 @@ func TestHeldLogIsEvictedOnlyForWriteThatWouldFail(t *testing.T) {
 	s := newRetainedStore(t, disk)
 	s.retain(s.fill("held", 3))
 	live := s.fill("live", 0)
-	require.NoError(t, s.HoldRetained(retainedID("held"), time.Hour))
+	require.NoError(t, s.Retained().Hold(retainedID("held"), time.Hour))
 	disk.free = func(int64) int64 { return 1 }
 	s.advance(flushCheckInterval)
 	require.Error(t, s.dirs[0].checkCompactionSpace(100))
@@ -312,7 +312,7 @@ func TestHeldLogIsEvictedOnlyForWriteThatWouldFail(t *testing.T) {
 	_, err := live.Append(testBatch(t, 1, 1000, "v"), 0, OriginClient, -1)
 	require.NoError(t, err, "the eviction made room")
 	s.requireRetained()
-	_, _, err = s.ReadRetained(retainedID("held"), deletedtopic.ReadRange{End: 1})
+	_, _, err = s.Retained().Read(retainedID("held"), deletedtopic.ReadRange{End: 1})
 	require.ErrorIs(t, err, ErrNotRetained)
 
 	s.clock.Advance(creditPeriod) // The disk stays full despite the eviction.
@@ -343,7 +343,7 @@ func TestSpaceThatIsReportedLateEvictsNoMoreAndFailsNoWrite(t *testing.T) {
 func TestShortLivedTopicsAndFutileWorkDoNotEvictLargeTopic(t *testing.T) {
 	disk := &boundedFS{FS: vfs.NewMem()}
 	s := newRetainedStore(t, disk)
-	s.maxRetainedLogs = 2
+	s.retained.maxRetainedLogs = 2
 	size := s.retain(s.fill("large", 3))
 	for _, topic := range []string{"a", "b", "c"} {
 		s.retain(s.fill(topic, 1))
@@ -364,7 +364,7 @@ func TestMassDeletionIsBoundedAndSurvivesLackOfFileDescriptors(t *testing.T) {
 			return nil
 		}
 		if attempts[name]++; attempts[name] == 1 {
-			assert.LessOrEqual(t, len(attempts)-int(s.RetainedTotals().Logs), maxConcurrentDeletions)
+			assert.LessOrEqual(t, len(attempts)-int(s.Retained().Totals().Logs), maxConcurrentDeletions)
 			return &fs.PathError{Op: "open", Path: name, Err: syscall.EMFILE}
 		}
 		return nil
@@ -378,7 +378,7 @@ func TestMassDeletionIsBoundedAndSurvivesLackOfFileDescriptors(t *testing.T) {
 		deletions.Go(func() { s.retain(l) })
 	}
 	deletions.Wait()
-	require.Len(t, s.ListRetained(&deletedtopic.Request{}).Logs, topics)
+	require.Len(t, s.Retained().List(&deletedtopic.Request{}).Logs, topics)
 }
 
 // slowRenameFS delays the renames of deleted logs, and records whether too many of them overlapped.
@@ -438,7 +438,7 @@ func TestRecordThatWasUnreadableAtStartupIsReadAgain(t *testing.T) {
 	isFailing = true
 	s.advance(0)
 	isFailing = false
-	require.Len(t, s.ListRetained(&deletedtopic.Request{ID: retainedID("a")}).Logs, 1)
+	require.Len(t, s.Retained().List(&deletedtopic.Request{ID: retainedID("a")}).Logs, 1)
 }
 
 func TestRetainedListingIsPaged(t *testing.T) {
@@ -447,8 +447,8 @@ func TestRetainedListingIsPaged(t *testing.T) {
 	for i := range logs {
 		s.retain(s.fill(fmt.Sprint("t", i), 0))
 	}
-	first := s.ListRetained(&deletedtopic.Request{})
-	second := s.ListRetained(&deletedtopic.Request{After: first.Next})
+	first := s.Retained().List(&deletedtopic.Request{})
+	second := s.Retained().List(&deletedtopic.Request{After: first.Next})
 	require.Len(t, first.Logs, deletedtopic.MaxLogsPerResponse)
 	require.Len(t, second.Logs, 5)
 	require.Nil(t, second.Next)
@@ -590,7 +590,7 @@ func TestStartupEvictsBeforeItFormatsADirectory(t *testing.T) {
 func TestCreditThatNeverArrivesLeavesTheReserve(t *testing.T) {
 	disk := &boundedFS{FS: vfs.NewMem()}
 	s := newRetainedStore(t, disk)
-	s.maxCreditWait = exhaustionBackoff
+	s.retained.maxCreditWait = exhaustionBackoff
 	s.retain(s.fill("a", 1))
 	s.retain(s.fill("b", 1))
 	for _, l := range s.dirs[0].retained.logs {
@@ -612,7 +612,7 @@ func TestShutdownLeavesExpiryAndEvictionToTheNextStart(t *testing.T) {
 	s.scheduler.stop()
 	s.clock.Advance(2 * time.Hour)
 	disk.free = func(int64) int64 { return 1 << 20 }
-	s.maintainRetained(s.dirs[0])
+	s.retained.maintainRetained(s.dirs[0])
 	require.Len(t, s.retainedDirs(), 1)
 	disk.free = nil
 	s.restart()
@@ -627,7 +627,7 @@ func TestEvictedLogIsNotMissingAfterKill(t *testing.T) {
 	require.NoError(t, s.checkpoint(s.dirs[0], highWatermarkFile))
 	s.retain(l)
 	disk.free = func(int64) int64 { return 1 << 20 }
-	s.maintainRetained(s.dirs[0])
+	s.retained.maintainRetained(s.dirs[0])
 	s.requireRetained()
 	s.dirs.unlock()
 	s.start()
@@ -641,7 +641,7 @@ func TestLogThatAWriteEvictsIsNotMissingAfterKill(t *testing.T) {
 	require.NoError(t, s.checkpoint(s.dirs[0], highWatermarkFile))
 	s.retain(l)
 	disk.free = func(used int64) int64 { return -used }
-	s.evictBytes(s.dirs[0], 0, diskFull)
+	s.retained.evictBytes(s.dirs[0], 0, diskFull)
 	require.Zero(t, disk.used("/d"))
 	disk.free = nil
 	s.dirs.unlock()
@@ -656,7 +656,7 @@ func TestEvictionAtStartupDoesNotHideMissingLog(t *testing.T) {
 	disk := &boundedFS{FS: vfs.NewMem()}
 	s := newRetainedStore(t, disk)
 	s.retain(s.fill("a", 1))
-	s.maintainRetained(s.dirs[0])
+	s.retained.maintainRetained(s.dirs[0])
 	s.fill("a", 1)
 	require.NoError(t, s.Close(1))
 	require.NoError(t, disk.RemoveAll("/d/a-0"))
@@ -676,7 +676,7 @@ func TestFailedRemovalOfRetainedLogIsRetried(t *testing.T) {
 	}))
 	s.retain(s.fill("a", 1))
 	fails.Store(true)
-	require.ErrorIs(t, s.RemoveRetained("a", deletedtopic.ID{}, false), syscall.EMFILE)
+	require.ErrorIs(t, s.Retained().Remove("a", deletedtopic.ID{}, false), syscall.EMFILE)
 	fails.Store(false)
 	s.advance(0)
 	require.Empty(t, s.retainedDirs())
@@ -689,7 +689,7 @@ func TestCorruptRecordDoesNotExtendAShortPeriod(t *testing.T) {
 	s.retain(s.fill("a", 1))
 	require.NoError(t, overwriteFile(s.fs, filepath.Join("/d", s.retainedDirs()[0], deletionRecordFile), nil, false))
 	s.restart()
-	s.opts.DeletedTopicRetention = new(5 * time.Second)
+	s.retained.defaultPeriod = new(5 * time.Second)
 	s.advance(0)
 	require.Len(t, s.retainedDirs(), 1)
 	s.advance(10 * time.Second)

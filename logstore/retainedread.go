@@ -23,7 +23,7 @@ const (
 	maxSegmentsPerRead = 64
 )
 
-// retainedReader holds the state of one ReadRetained call.
+// retainedReader holds the state of one RetainedLogs.Read call.
 type retainedReader struct {
 	fs       vfs.FS
 	dir      string
@@ -36,9 +36,9 @@ type retainedReader struct {
 	isFull  bool
 }
 
-// ReadRetained verifies the next batches of a range of a retained log, and returns them unless the range is
+// Read verifies the next batches of a range of a retained log, and returns them unless the range is
 // VerifyOnly. Corruption and read errors are reported in the result. It returns ErrNotRetained or an ErrStorage.
-func (s *Store) ReadRetained(
+func (s *RetainedLogs) Read(
 	id deletedtopic.ID, rng deletedtopic.ReadRange,
 ) (deletedtopic.ReadResult, []byte, error) {
 	dirs, omissions := s.retainingDirs()
@@ -49,10 +49,10 @@ func (s *Store) ReadRetained(
 		if len(found) == 0 {
 			continue
 		}
-		r := &retainedReader{fs: s.opts.FS, dir: filepath.Join(d.path, found[0].name), rng: rng}
+		r := &retainedReader{fs: d.fs, dir: filepath.Join(d.path, found[0].name), rng: rng}
 		r.result.Next = rng.From
 		var err error
-		if r.record, err = s.readDeletionRecord(r.dir); err == nil {
+		if r.record, err = readDeletionRecord(d.fs, r.dir); err == nil {
 			err = r.read()
 		}
 		switch {

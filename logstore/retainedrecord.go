@@ -82,7 +82,7 @@ func (r *retryFS) writeDeletionRecord(dir string, data []byte, sync bool) error 
 		if !vfs.IsTooManyOpenFiles(err) || attempt >= minAttempts && !r.enabled.Load() {
 			return err
 		}
-		if !r.store.files.closeIdle() {
+		if !r.files.closeIdle() {
 			time.Sleep(exhaustionBackoff)
 		}
 	}
@@ -142,8 +142,8 @@ func (l *Log) listSegmentFiles() (segments []retainedSegment) {
 }
 
 // readDeletionRecord reads the record of the retained log in dir.
-func (s *Store) readDeletionRecord(dir string) (*deletionRecord, error) {
-	data, err := s.opts.FS.ReadFile(filepath.Join(dir, deletionRecordFile))
+func readDeletionRecord(fsys vfs.FS, dir string) (*deletionRecord, error) {
+	data, err := fsys.ReadFile(filepath.Join(dir, deletionRecordFile))
 	if err != nil {
 		return nil, err
 	}
@@ -158,12 +158,12 @@ func (s *Store) readDeletionRecord(dir string) (*deletionRecord, error) {
 }
 
 // writeDeletionTrailer replaces the trailer of the record in dir. It does nothing if the log has been removed.
-func (s *Store) writeDeletionTrailer(dir string, heldUntil time.Time) error {
+func writeDeletionTrailer(fsys vfs.FS, dir string, heldUntil time.Time) error {
 	path := filepath.Join(dir, deletionRecordFile)
-	data, err := s.retry.FS.ReadFile(path)
+	data, err := fsys.ReadFile(path)
 	if err == nil {
 		position := bytes.IndexByte(data, '\n') + len("\n00000000\n")
-		f, openErr := s.retry.FS.OpenFile(path, os.O_WRONLY, 0)
+		f, openErr := fsys.OpenFile(path, os.O_WRONLY, 0)
 		if err = openErr; err == nil {
 			_, err = f.WriteAt(fmt.Appendf(nil, trailerFormat, max(heldUntil.UnixMilli(), 0)), int64(position))
 			err = errors.Join(err, f.Close())

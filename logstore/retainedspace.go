@@ -98,7 +98,7 @@ func (c *evictionCredit) cancel() {
 
 // chooseVictim returns the index of the log to evict, or -1. It prefers logs that are not held, then the topics
 // with the lowest entry in topicBytes, which may be nil, and then the oldest. The caller holds r.mu.
-func (r *retainedLogs) chooseVictim(cause evictionCause, topicBytes map[deletedtopic.ID]int64, now time.Time) int {
+func (r *retainedIndex) chooseVictim(cause evictionCause, topicBytes map[deletedtopic.ID]int64, now time.Time) int {
 	victim := -1
 	for i, l := range r.logs {
 		switch {
@@ -117,11 +117,11 @@ func (r *retainedLogs) chooseVictim(cause evictionCause, topicBytes map[deletedt
 
 // evictOne removes the log that chooseVictim selects, and reports whether there was one. The caller holds
 // d.retained.evictMu.
-func (s *Store) evictOne(d *logDir, cause evictionCause, topicBytes map[deletedtopic.ID]int64) bool {
+func (s *RetainedLogs) evictOne(d *logDir, cause evictionCause, topicBytes map[deletedtopic.ID]int64) bool {
 	s.loadRetained(d)
 	r := &d.retained
 	r.mu.Lock()
-	i := r.chooseVictim(cause, topicBytes, s.opts.Clock.Now())
+	i := r.chooseVictim(cause, topicBytes, s.clock.Now())
 	if i < 0 {
 		r.mu.Unlock()
 		return false
@@ -136,7 +136,7 @@ func (s *Store) evictOne(d *logDir, cause evictionCause, topicBytes map[deletedt
 	}
 	_, usable, spaceErr := d.fs.Space(d.path)
 	if s.removeRetainedFiles(d, l) == nil && spaceErr == nil {
-		r.credit.add(l.bytes, usable, s.opts.Clock.Now())
+		r.credit.add(l.bytes, usable, s.clock.Now())
 		_, _ = d.availableBytes() // Most file systems report the space at once, which cancels the credit.
 	}
 	r.bytes.Add(-l.bytes)
@@ -146,17 +146,17 @@ func (s *Store) evictOne(d *logDir, cause evictionCause, topicBytes map[deletedt
 }
 
 // evictWhile evicts logs of d for as long as isShort is true.
-func (s *Store) evictWhile(d *logDir, cause evictionCause, topicBytes map[deletedtopic.ID]int64, isShort func() bool) {
+func (s *RetainedLogs) evictWhile(d *logDir, cause evictionCause, topicBytes map[deletedtopic.ID]int64, isShort func() bool) {
 	for more := true; more; {
 		d.retained.evictMu.Lock()
 		// Only the evictions that a write needs may delay a shutdown.
-		more = (cause == diskFull || !s.scheduler.isStopping()) && isShort() && s.evictOne(d, cause, topicBytes)
+		more = (cause == diskFull || !s.isStopping()) && isShort() && s.evictOne(d, cause, topicBytes)
 		d.retained.evictMu.Unlock()
 	}
 }
 
 // evictBytes evicts logs of d until at least the given number of bytes is available beyond the disk reserve.
-func (s *Store) evictBytes(d *logDir, bytes int64, cause evictionCause) {
+func (s *RetainedLogs) evictBytes(d *logDir, bytes int64, cause evictionCause) {
 	s.evictWhile(d, cause, nil, func() bool {
 		free, credit, err := d.measureSpace()
 		return err == nil && free+credit < bytes
@@ -165,7 +165,7 @@ func (s *Store) evictBytes(d *logDir, bytes int64, cause evictionCause) {
 
 // evictSmallest is like evictWhile for a shortage that does not depend on the logs' sizes. It evicts the smallest
 // topics first, so that a client that creates and deletes topics in a loop displaces its own.
-func (s *Store) evictSmallest(d *logDir, cause evictionCause, isShort func() bool) {
+func (s *RetainedLogs) evictSmallest(d *logDir, cause evictionCause, isShort func() bool) {
 	if !isShort() {
 		return
 	}
@@ -179,14 +179,14 @@ func (s *Store) evictSmallest(d *logDir, cause evictionCause, isShort func() boo
 }
 
 // restoreHeadroom evicts logs of d until it has its headroom.
-func (s *Store) restoreHeadroom(d *logDir) {
+func (s *RetainedLogs) restoreHeadroom(d *logDir) {
 	if total, _, err := d.fs.Space(d.path); err == nil {
 		s.evictBytes(d, deletedtopic.HeadroomBytes(total), lowOnSpace)
 	}
-	s.evictWhile(d, diskFull, nil, func() bool { return d.health.full.Load() && !s.scheduler.isStopping() })
+	s.evictWhile(d, diskFull, nil, func() bool { return d.health.full.Load() && !s.isStopping() })
 	s.evictSmallest(d, tooManyLogs, func() bool { return d.retained.count.Load() > s.maxRetainedLogs })
 	s.evictSmallest(d, lowOnInodes, func() bool {
-		total, free := s.countInodes(s.opts.FS, d.path)
+		total, free := s.countInodes(d.fs, d.path)
 		return free < min(headroomInodes, total/headroomDivisor)
 	})
 }
@@ -202,12 +202,9 @@ func (d *logDir) sharesVolumeWith(other *logDir) bool {
 
 // unreportedBytes returns the eviction credits of the directories on d's volume, which reports the given usable bytes.
 func (d *logDir) unreportedBytes(usable int64) (sum int64) {
-	if d.store == nil {
-		return 0
-	}
-	for _, other := range d.store.dirs {
+	for _, other := range d.evictor.dirs {
 		if credit := &other.retained.credit; credit.bytes.Load() > 0 && other.sharesVolumeWith(d) {
-			sum += credit.update(usable, d.store.opts.Clock.Now())
+			sum += credit.update(usable, d.clock.Now())
 		}
 	}
 	return sum
@@ -221,14 +218,14 @@ func (d *logDir) reclaimBytes(needed int64) (free, credit int64, err error) {
 	const maxPasses = 8
 	for pass := 0; ; pass++ {
 		free, credit, err = d.measureSpace()
-		if err != nil || free+credit >= needed || d.store == nil || pass == maxPasses {
+		if err != nil || free+credit >= needed || pass == maxPasses {
 			return free, credit, err
 		}
 		hasRetainedLogs := false
-		for _, other := range d.store.dirs {
+		for _, other := range d.evictor.dirs {
 			if other.retainsOnVolumeOf(d) {
 				hasRetainedLogs = true
-				d.store.evictBytes(other, needed, diskFull)
+				d.evictor.evictBytes(other, needed, diskFull)
 			}
 		}
 		if !hasRetainedLogs {
@@ -249,15 +246,15 @@ func (d *logDir) reclaimForWrite(needed int64, mayWait bool) (int64, error) {
 			return usable, err
 		}
 		// Each eviction gets the whole time, but the append must not wait that long for each of many logs.
-		if n := d.store.RetainedTotals().Evictions; n != evictions && total < creditPeriod {
+		if n := d.evictor.Totals().Evictions; n != evictions && total < creditPeriod {
 			evictions, waited = n, 0
 		}
-		if waited += exhaustionBackoff; waited <= d.store.maxCreditWait {
+		if waited += exhaustionBackoff; waited <= d.evictor.maxCreditWait {
 			time.Sleep(exhaustionBackoff)
 			total += exhaustionBackoff
 			continue
 		}
-		for _, other := range d.store.dirs {
+		for _, other := range d.evictor.dirs {
 			if other.sharesVolumeWith(d) {
 				other.retained.credit.cancel()
 			}
@@ -272,7 +269,7 @@ func (d *logDir) reclaimBytesIfSufficient(needed int64) (int64, error) {
 	if err != nil || free >= needed || d.retained.count.Load() == 0 {
 		return free, err
 	}
-	evictable, now := int64(0), d.store.opts.Clock.Now()
+	evictable, now := int64(0), d.clock.Now()
 	d.retained.updateFunc(func(l *retainedLog) bool {
 		if !l.heldUntil.After(now) {
 			evictable += l.bytes
@@ -280,7 +277,7 @@ func (d *logDir) reclaimBytesIfSufficient(needed int64) (int64, error) {
 		return false
 	})
 	if free+evictable >= needed {
-		d.store.evictBytes(d, needed, lowOnSpace)
+		d.evictor.evictBytes(d, needed, lowOnSpace)
 	}
 	return d.availableBytes()
 }
@@ -289,7 +286,7 @@ func (d *logDir) reclaimBytesIfSufficient(needed int64) (int64, error) {
 // covers the shortages that the free space does not show, such as a quota or a lack of inodes.
 type evictingFS struct {
 	vfs.FS
-	store *Store
+	evictor *RetainedLogs
 }
 
 // evictFor reports whether an operation on path that returned err should be repeated, because space was freed.
@@ -301,15 +298,15 @@ func (e *evictingFS) evictFor(path string, err error) bool {
 	if strings.HasSuffix(path, cleanedSuffix) || filepath.Base(path) == deletionRecordFile {
 		cause = lowOnSpace // These writes may fail, so they evict no held log.
 	}
-	target := e.store.dirs.containing(path)
-	return target != nil && slices.ContainsFunc(e.store.dirs, func(d *logDir) bool {
+	target := e.evictor.dirs.containing(path)
+	return target != nil && slices.ContainsFunc(e.evictor.dirs, func(d *logDir) bool {
 		if !d.retainsOnVolumeOf(target) {
 			return false
 		}
 		evictions := d.retained.evictions.Load()
 		d.retained.evictMu.Lock()
 		defer d.retained.evictMu.Unlock()
-		return d.retained.evictions.Load() != evictions || d.awaitCredit() || e.store.evictOne(d, cause, nil)
+		return d.retained.evictions.Load() != evictions || d.awaitCredit() || e.evictor.evictOne(d, cause, nil)
 	})
 }
 
@@ -319,7 +316,7 @@ func (d *logDir) awaitCredit() bool {
 	if credit.bytes.Load() < minAwaitedCredit {
 		return false
 	}
-	for range d.store.maxCreditWait / exhaustionBackoff {
+	for range d.evictor.maxCreditWait / exhaustionBackoff {
 		time.Sleep(exhaustionBackoff)
 		if _, err := d.availableBytes(); err == nil && credit.bytes.Load() < minAwaitedCredit {
 			return true

@@ -24,7 +24,8 @@ const exhaustionBackoff = 50 * time.Millisecond
 // space: appends to partition logs, compaction output and periodic checkpoints.
 type retryFS struct {
 	vfs.FS
-	store   *Store
+	dirs    dirList
+	files   *fileCache
 	enabled atomic.Bool
 	// abandoned holds the directory names of the logs that are about to be deleted, as keys.
 	abandoned sync.Map
@@ -58,7 +59,7 @@ func (r *retryFS) do(path string, retryable func(error) bool, op func() error) e
 		filepath.Base(path) == runningMarkerFile {
 		return err
 	}
-	d := r.store.dirs.containing(path)
+	d := r.dirs.containing(path)
 	if d == nil {
 		return err
 	}
@@ -88,7 +89,7 @@ func (r *retryFS) do(path string, retryable func(error) bool, op func() error) e
 // reclaim tries to release the resource that an operation on path lacks, and reports whether it did.
 func (r *retryFS) reclaim(d *logDir, path string, err error) bool {
 	if !vfs.IsDiskFull(err) {
-		return r.store.files.closeIdle()
+		return r.files.closeIdle()
 	}
 	d.markFull()
 	d.health.hasBallast.Store(false)

@@ -181,7 +181,7 @@ func (b *scheduler) runDueTasks() (next time.Time) {
 		b.store.saveIdentityCopies()
 	}
 	b.flushRolledSegments()
-	next = b.store.runDueRetainedMaintenance(b.clock.Now())
+	next = b.store.retained.runDueRetainedMaintenance(b.clock.Now())
 	next = earlierDeadline(next, b.runDueDeletions())
 	if b.store.logStartDirty.Swap(false) {
 		b.store.saveManifests(b.clock.Now())

@@ -150,6 +150,8 @@ type Store struct {
 	clusterID string
 	scheduler *scheduler
 	cleaner   *cleaner
+	strays    *StrayLogs
+	retained  *RetainedLogs
 	scrubber  scrubber
 	env       *logEnv
 	// retentionStarted is set by the first retention check.
@@ -164,10 +166,6 @@ type Store struct {
 	// syncFSThreshold is the number of unflushed logs above which shutdown syncs the entire file
 	// system. Tests override it.
 	syncFSThreshold int
-	// maxCreditWait, maxRetainedLogs and countInodes decide the eviction of retained logs. Tests override them.
-	maxCreditWait   time.Duration
-	maxRetainedLogs int64
-	countInodes     func(vfs.FS, string) (total, free int64)
 	closeOnce       sync.Once
 	closeErr        error
 
@@ -184,10 +182,7 @@ type Store struct {
 	futures       map[TopicPartition]*futureLog
 	// Logs not loaded yet. A partition is never in both logs and unloaded.
 	unloaded map[TopicPartition]*unloadedLog
-	strays   map[TopicPartition][]strayLog
-	// strayPaths holds the stray logs for StrayEnd, including those that RestoreStray no longer considers.
-	strayPaths map[TopicPartition][]string
-	missing    map[TopicPartition]*logDir // Last known directory of each missing log.
+	missing  map[TopicPartition]*logDir // Last known directory of each missing log.
 }
 
 // Open locks the directories, formats empty ones, and loads and recovers every log, unless
@@ -206,22 +201,29 @@ func Open(ctx context.Context, o Options) (*Store, error) {
 		opts:            o,
 		files:           newFileCache(o.FS, o.OpenFiles),
 		syncFSThreshold: syncFSThreshold,
-		maxCreditWait:   maxCreditWait,
-		maxRetainedLogs: maxRetainedLogs,
-		countInodes:     vfs.Inodes,
 		producerLimit:   newProducerLimit(&o),
 		logs:            map[TopicPartition]*Log{},
 		unloaded:        map[TopicPartition]*unloadedLog{},
 		futures:         map[TopicPartition]*futureLog{},
 		creating:        map[TopicPartition]*logDir{},
 		preferredDirs:   map[TopicPartition]*logDir{},
-		strays:          map[TopicPartition][]strayLog{},
-		strayPaths:      map[TopicPartition][]string{},
+		strays:          newStrayLogs(&o, evicting),
 		missing:         map[TopicPartition]*logDir{},
 	}
 	s.dirs = newDirs(&o, evicting)
 	s.logDirs = s.dirs[:len(o.Dirs)]
-	evicting.store, retry.store, s.scheduler = s, s, newScheduler(s)
+	retry.dirs, retry.files, s.scheduler = s.dirs, s.files, newScheduler(s)
+	s.retained = &RetainedLogs{
+		dirs: s.dirs, logDirs: s.logDirs,
+		clock: o.Clock, isClockTrusted: o.IsClockTrusted, defaultPeriod: o.DeletedTopicRetention,
+		writeCheckpoint: s.writeCheckpoint, scheduleDirDeletion: s.scheduleDirDeletion,
+		runOnQueue: s.scheduler.runOnQueue, wake: s.scheduler.wake, isStopping: s.scheduler.isStopping,
+		maxCreditWait: maxCreditWait, maxRetainedLogs: maxRetainedLogs, countInodes: vfs.Inodes,
+	}
+	evicting.evictor = s.retained
+	for _, d := range s.dirs {
+		d.evictor = s.retained
+	}
 	s.env = &logEnv{
 		retry:            retry,
 		isClockTrusted:   o.IsClockTrusted,
@@ -249,7 +251,7 @@ func Open(ctx context.Context, o Options) (*Store, error) {
 
 func (s *Store) open(ctx context.Context) error {
 	identity := &dirIdentity{opts: &s.opts, dirs: s.dirs}
-	if err := identity.verifyAndFormatDirs(ctx, s.indexRetained); err != nil {
+	if err := identity.verifyAndFormatDirs(ctx, s.retained.indexRetained); err != nil {
 		return err
 	}
 	s.clusterID = identity.clusterID
@@ -369,3 +371,6 @@ func newDirs(o *Options, directFS vfs.FS) (dirs dirList) {
 	}
 	return dirs
 }
+
+// HasSpace reports whether no directory is full.
+func (s *Store) HasSpace() bool { return !s.dirs.anyFull() }

@@ -53,12 +53,12 @@ func (s *Store) discoverLogs(d *logDir) error {
 		case err != nil:
 			s.opts.Logger.Warn("ignoring directory with an invalid partition name", "dir", path)
 		case suffix == deleteDirSuffix && isRetainedDirName(e.Name()):
-			s.discoverRetained(d, tp, e.Name())
+			s.retained.discoverRetained(d, tp, e.Name())
 		case suffix == deleteDirSuffix:
 			d.deletedOrStray[tp] = true
-			s.scheduler.scheduleDeletion(d, 0, path, s.dirDeletionTask(d, tp, path))
+			s.scheduleDirDeletion(d, tp, path, 0)
 		case suffix == strayDirSuffix:
-			s.discoverStray(d, tp, path)
+			s.strays.discoverStray(d, tp, path)
 		case suffix == "":
 			found := &unloadedLog{logDir: d, checkpointState: d.startupState(tp)}
 			if other := s.unloaded[tp]; other != nil {
@@ -202,8 +202,7 @@ func (s *Store) deleteWithin(tp TopicPartition, maxDelay time.Duration) error {
 	removed, err := s.removeLog(tp, deleteDirSuffix)
 	if removed.logDir != nil {
 		delay := s.scheduler.logDeletionDelay(min(removed.delay, maxDelay))
-		task := s.dirDeletionTask(removed.logDir, tp, removed.path)
-		s.scheduler.scheduleDeletion(removed.logDir, delay, removed.path, task)
+		s.scheduleDirDeletion(removed.logDir, tp, removed.path, delay)
 	}
 	return err
 }
@@ -225,12 +224,15 @@ func (s *Store) removeLog(tp TopicPartition, suffix string) (removedLog, error) 
 func (s *Store) MarkStray(tp TopicPartition) error { return s.markStray(tp, strayDirSuffix) }
 
 func (s *Store) markStray(tp TopicPartition, suffix string) error {
+	var c Condition
 	s.mu.RLock()
-	l := s.logs[tp]
+	if l := s.logs[tp]; l != nil {
+		c = l.Condition()
+	}
 	s.mu.RUnlock()
 	removed, err := s.removeAndRename(tp, suffix)
 	if err == nil && removed.logDir != nil {
-		s.recordStray(tp, l, removed.path)
+		s.strays.recordStray(removed.logDir, tp, removed.path, c)
 	}
 	return err
 }

@@ -7,6 +7,9 @@ import (
 	"maps"
 	"path/filepath"
 	"slices"
+	"time"
+
+	"minikafka/internal/lib/vfs"
 )
 
 // strayLog is a log renamed to <topic>-<partition>.<32 hex>-stray, for example because the broker
@@ -37,7 +40,7 @@ func (s *Store) markDuplicateStray(tp TopicPartition, first, second *unloadedLog
 	var ids [2]UUID
 	var sizes [2]int64
 	for i, u := range []*unloadedLog{first, second} {
-		if ids[i], sizes[i], err = s.readTopicIDAndSize(filepath.Join(u.logDir.path, tp.dirName())); err != nil {
+		if ids[i], sizes[i], err = readTopicIDAndSize(s.opts.FS, filepath.Join(u.logDir.path, tp.dirName())); err != nil {
 			return nil, fmt.Errorf("%s is in two log directories, %s and %s, and one cannot be read: %w",
 				tp, first.logDir.path, second.logDir.path, err)
 		}
@@ -72,26 +75,28 @@ func (s *Store) markDuplicateStray(tp TopicPartition, first, second *unloadedLog
 	}
 	s.opts.Logger.Warn("partition exists in two log directories; marking one log as stray",
 		"partition", tp.String(), "kept", current.logDir.path, "stray", stray)
-	s.strays[tp] = append(s.strays[tp], strayLog{duplicate.logDir, stray, false, duplicate.checkpointState})
+	s.strays.updateCandidates(tp, func(logs []strayLog) []strayLog {
+		return append(logs, strayLog{duplicate.logDir, stray, false, duplicate.checkpointState})
+	})
 	return current, nil
 }
 
 // readTopicIDAndSize returns the topic ID and size of an unloaded log. The ID is zero if it was
 // lost in a power failure before the first flush.
-func (s *Store) readTopicIDAndSize(dir string) (id UUID, size int64, err error) {
-	id, err = readPartitionMetadata(s.opts.FS, dir)
+func readTopicIDAndSize(fsys vfs.FS, dir string) (id UUID, size int64, err error) {
+	id, err = readPartitionMetadata(fsys, dir)
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, errMalformedFile) {
 		id, err = UUID{}, nil
 	}
 	if err == nil {
-		size, err = s.logSizeOnDisk(dir)
+		size, err = logSizeOnDisk(fsys, dir)
 	}
 	return id, size, err
 }
 
 // logSizeOnDisk returns the total size of the .log files in dir.
-func (s *Store) logSizeOnDisk(dir string) (size int64, err error) {
-	entries, err := s.opts.FS.ReadDir(dir)
+func logSizeOnDisk(fsys vfs.FS, dir string) (size int64, err error) {
+	entries, err := fsys.ReadDir(dir)
 	for _, e := range entries {
 		if _, suffix, ok := parseSegmentFileName(e.Name()); !ok || suffix != logSuffix {
 			continue
@@ -108,9 +113,7 @@ func (s *Store) logSizeOnDisk(dir string) (size int64, err error) {
 // RestoreStray restores a stray log with the given topic ID if the partition's current log is
 // missing or empty.
 func (s *Store) RestoreStray(tp TopicPartition, topicID UUID) error {
-	s.mu.RLock()
-	strays := s.strays[tp]
-	s.mu.RUnlock()
+	strays := s.strays.candidatesOf(tp)
 	if len(strays) == 0 {
 		return nil
 	}
@@ -119,9 +122,7 @@ func (s *Store) RestoreStray(tp TopicPartition, topicID UUID) error {
 	if err := s.restoreStray(tp, topicID, strays); err != nil {
 		return err // Keep the strays so that the next call checks them again.
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	delete(s.strays, tp)
+	s.strays.updateCandidates(tp, func([]strayLog) []strayLog { return nil })
 	return nil
 }
 
@@ -133,7 +134,7 @@ func (s *Store) restoreStray(tp TopicPartition, topicID UUID, strays []strayLog)
 	if l != nil && (l.checkOnline() != nil || l.LogEndOffset() > 0) {
 		return nil
 	}
-	best, err := s.largestStray(strays, topicID)
+	best, err := s.strays.largestStray(strays, topicID)
 	if best == nil {
 		return err
 	}
@@ -175,10 +176,10 @@ func (s *Store) restoreStray(tp TopicPartition, topicID UUID, strays []strayLog)
 
 // largestStray returns the largest stray log with the given topic ID, or nil. An unreadable stray
 // log is an error because it could be the largest.
-func (s *Store) largestStray(strays []strayLog, topicID UUID) (best *strayLog, err error) {
+func (s *StrayLogs) largestStray(strays []strayLog, topicID UUID) (best *strayLog, err error) {
 	var maxSize int64
 	for i := range strays {
-		id, size, err := s.readTopicIDAndSize(strays[i].path)
+		id, size, err := readTopicIDAndSize(s.fs, strays[i].path)
 		// Operators can delete stray logs at any time.
 		removed := errors.Is(err, fs.ErrNotExist) && strays[i].logDir.checkOnline() == nil
 		if err != nil && !removed {
@@ -187,7 +188,7 @@ func (s *Store) largestStray(strays []strayLog, topicID UUID) (best *strayLog, e
 				ErrStorage, strays[i].path, err)
 		}
 		if id == (UUID{}) && size > 0 {
-			s.opts.Logger.Warn("not restoring stray log because it has no topic ID", "stray", strays[i].path)
+			s.logger.Warn("not restoring stray log because it has no topic ID", "stray", strays[i].path)
 		}
 		if id == topicID && size > maxSize {
 			best, maxSize = &strays[i], size
@@ -246,10 +247,10 @@ func (s *Store) PartitionDirID(tp TopicPartition) (id UUID, found bool) {
 	return id, false
 }
 
-// dirDeletionTask returns a function that removes a deleted log's directory. It updates the high
+// scheduleDirDeletion removes a deleted log's directory after delay. It updates the high
 // watermark checkpoint first, so that the next startup does not report the log as missing.
-func (s *Store) dirDeletionTask(d *logDir, tp TopicPartition, path string) func() error {
-	return func() error {
+func (s *Store) scheduleDirDeletion(d *logDir, tp TopicPartition, path string, delay time.Duration) {
+	s.scheduler.scheduleDeletion(d, delay, path, func() error {
 		if d.health.full.Load() { // The holder of checkpointMu may be waiting for this space.
 			return s.opts.FS.RemoveAll(path)
 		}
@@ -263,5 +264,5 @@ func (s *Store) dirDeletionTask(d *logDir, tp TopicPartition, path string) func(
 			}
 		}
 		return s.opts.FS.RemoveAll(path)
-	}
+	})
 }

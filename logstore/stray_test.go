@@ -229,7 +229,7 @@ func TestRetiredStrayIsIgnoredAfterRestartUnlessItBelongsToAnotherTopic(t *testi
 		require.NoError(t, l.Flush())
 		require.NoError(t, s.MarkReassigned(crashTP))
 		require.NoError(t, mem.SyncDir("/d"))
-		s.RetireStrays(crashTP, retiredBy)
+		s.Strays().Retire(crashTP, retiredBy)
 		after := mem.CrashClone(vfs.CrashOptions{})
 		require.NoError(t, s.Close(1))
 
@@ -251,12 +251,12 @@ func TestUnreadableStrayIsNotSuperseded(t *testing.T) {
 		return nil
 	}), Options{Dirs: []string{"/d"}, ClusterID: "c"})
 	require.NoError(t, err)
-	s.RetireStrays(crashTP, UUID{2})
+	s.Strays().Retire(crashTP, UUID{2})
 	require.NoError(t, s.Close(1))
 
 	s, err = testStore(t, mem, Options{Dirs: []string{"/d"}, ClusterID: "c"})
 	require.NoError(t, err)
-	require.Positive(t, s.StrayEnd(crashTP, UUID{1}))
+	require.Positive(t, s.Strays().End(crashTP, UUID{1}))
 	require.NoError(t, s.Close(1))
 }
 
@@ -319,7 +319,7 @@ func TestRestoreStrayFailsIfDiskIsUnmounted(t *testing.T) {
 		s, err := testStore(t, mem, Options{Dirs: []string{"/d", "/other"}, ClusterID: "c"})
 		require.NoError(t, err)
 		require.NoError(t, s.MarkStray(crashTP))
-		require.NoError(t, mem.RemoveAll(s.strays[crashTP][0].path))
+		require.NoError(t, mem.RemoveAll(s.strays.candidates[crashTP][0].path))
 		if failed {
 			s.logDirs.byPath("/d").markOffline(fs.ErrNotExist)
 			require.ErrorIs(t, s.RestoreStray(crashTP, UUID{1}), ErrStorage)

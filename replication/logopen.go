@@ -184,7 +184,7 @@ func (m *Manager) openPartition(p *Partition) {
 			m.o.Logger.Error("failed to open log", "topic", p.tp.Topic, "partition", p.tp.Partition, "error", err)
 		}
 		p.rebuilding.Store(u.refetch)
-		p.strayEnd.Store(m.o.Store.StrayEnd(p.tp, logstore.UUID(p.topicID)))
+		p.strayEnd.Store(m.o.Store.Strays().End(p.tp, logstore.UUID(p.topicID)))
 		p.hasStray.Store(p.strayEnd.Load() > 0)
 		p.lostEnd = m.newLostEndCheck(p)
 		p.powerLoss = m.newPowerLossCheck(p)

@@ -150,7 +150,7 @@ func (m *Manager) retireStraysIfInSync(p *Partition, state *metadata.Partition) 
 	}
 	isSuperseded := len(state.ISR) > 1 || len(state.Replicas) == 1 && p.log.LogEndOffset() > 0
 	if isSuperseded && p.hasStray.Swap(false) {
-		m.reportInBackground(func() { m.o.Store.RetireStrays(p.tp, logstore.UUID(p.topicID)) })
+		m.reportInBackground(func() { m.o.Store.Strays().Retire(p.tp, logstore.UUID(p.topicID)) })
 	}
 }
 
@@ -159,7 +159,7 @@ func (m *Manager) retireStraysIfInSync(p *Partition, state *metadata.Partition) 
 func (m *Manager) restoreStray(p *Partition, c logstore.Config, r logstore.Redundancy) error {
 	store := m.o.Store
 	replaced := store.LoadReplica(p.tp, c, r)
-	validEnd := store.StrayEnd(p.tp, logstore.UUID(p.topicID))
+	validEnd := store.Strays().End(p.tp, logstore.UUID(p.topicID))
 	if err := store.RestoreStray(p.tp, logstore.UUID(p.topicID)); err != nil {
 		return err
 	}

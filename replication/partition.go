@@ -50,7 +50,7 @@ type Partition struct {
 	powerLoss *powerLossCheck
 	// lostEnd is nil unless the log failed to load without a peer. It is immutable once the log is open.
 	lostEnd *lostEndCheck
-	// strayEnd is logstore.Store.StrayEnd until the replica is in the ISR, and then 0. See lostend.go.
+	// strayEnd is logstore.StrayLogs.End until the replica is in the ISR, and then 0. See lostend.go.
 	strayEnd atomic.Int64
 	// committedAsLeader is the high watermark at the end of this replica's last leadership, or nil. See fulldisk.go.
 	committedAsLeader atomic.Pointer[CommittedEnd]

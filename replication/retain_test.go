@@ -29,7 +29,7 @@ func TestNewPartitionIsRetainedWheneverItsLogIsCreated(t *testing.T) {
 		close(earlier)
 		_, isDone := n.AwaitDeletions(t.Context())
 		require.True(t, isDone)
-		logs := n.store.ListRetained(&deletedtopic.Request{}).Logs
+		logs := n.store.Retained().List(&deletedtopic.Request{}).Logs
 		require.Len(t, logs, 1, opened)
 		require.Equal(t, []int32{1}, logs[0].Replica.Assignment.Eligible, opened)
 		require.Empty(t, logs[0].Replica.Fault, opened)
