@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+
+	"minikafka/internal/lib/vfs"
 )
 
 // segmentSuffixes lists the suffixes of a segment's log and index files.
@@ -183,8 +185,7 @@ func (l *Log) deleteGroupSnapshots(group segmentList) error {
 
 // recoverSwapFiles rolls back an interrupted compaction that left .cleaned files and completes one
 // that left only .swap files. It reports whether it changed the directory.
-func (l *Log) recoverSwapFiles(entries []fs.DirEntry) (changed bool, err error) {
-	dir := l.path().get()
+func recoverSwapFiles(fsys vfs.FS, dir string, entries []fs.DirEntry) (changed bool, err error) {
 	minCleanedBase := int64(-1) // Swaps at or above the lowest .cleaned base offset are incomplete.
 	var cleaned, swaps []string
 	for _, e := range entries {
@@ -205,9 +206,9 @@ func (l *Log) recoverSwapFiles(entries []fs.DirEntry) (changed bool, err error) 
 	}
 	for _, name := range swaps {
 		if base, _, _ := parseSegmentFileName(name); minCleanedBase >= 0 && base >= minCleanedBase {
-			err = l.fs.Remove(filepath.Join(dir, name))
+			err = fsys.Remove(filepath.Join(dir, name))
 		} else {
-			err = l.completeSwap(dir, name, entries)
+			err = completeSwap(fsys, dir, name, entries)
 		}
 		if err != nil {
 			return true, err
@@ -216,12 +217,12 @@ func (l *Log) recoverSwapFiles(entries []fs.DirEntry) (changed bool, err error) 
 	// Only the .cleaned files mark a swap as incomplete, so the removal of its .swap files must be
 	// durable first. Otherwise a second crash could install new indexes over the old segment.
 	if len(swaps) > 0 && len(cleaned) > 0 {
-		if err := l.fs.SyncDir(dir); err != nil {
+		if err := fsys.SyncDir(dir); err != nil {
 			return true, err
 		}
 	}
 	for _, name := range cleaned {
-		if err := l.fs.Remove(filepath.Join(dir, name)); err != nil {
+		if err := fsys.Remove(filepath.Join(dir, name)); err != nil {
 			return true, err
 		}
 	}
@@ -230,10 +231,10 @@ func (l *Log) recoverSwapFiles(entries []fs.DirEntry) (changed bool, err error) 
 
 // completeSwap removes the .swap suffix from a file. For a .log file it first deletes the replaced
 // segments.
-func (l *Log) completeSwap(dir, name string, entries []fs.DirEntry) error {
+func completeSwap(fsys vfs.FS, dir, name string, entries []fs.DirEntry) error {
 	base, suffix, _ := parseSegmentFileName(name)
 	if suffix == logSuffix+swapSuffix {
-		end, err := l.readFileEndOffset(filepath.Join(dir, name), base)
+		end, err := readFileEndOffset(fsys, filepath.Join(dir, name), base)
 		if err != nil {
 			return err
 		}
@@ -244,21 +245,21 @@ func (l *Log) completeSwap(dir, name string, entries []fs.DirEntry) error {
 			if !ok || !replaced || other < base || other >= end {
 				continue
 			}
-			if err := l.fs.Remove(filepath.Join(dir, e.Name())); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			if err := fsys.Remove(filepath.Join(dir, e.Name())); err != nil && !errors.Is(err, fs.ErrNotExist) {
 				return err
 			}
 		}
 		// The old segments must not reappear after the .swap suffix is removed.
-		if err := l.fs.SyncDir(dir); err != nil {
+		if err := fsys.SyncDir(dir); err != nil {
 			return err
 		}
 	}
-	return l.fs.Rename(filepath.Join(dir, name), filepath.Join(dir, strings.TrimSuffix(name, swapSuffix)))
+	return fsys.Rename(filepath.Join(dir, name), filepath.Join(dir, strings.TrimSuffix(name, swapSuffix)))
 }
 
 // readFileEndOffset returns the offset after the last batch of a segment file.
-func (l *Log) readFileEndOffset(path string, base int64) (int64, error) {
-	f, err := l.fs.OpenFile(path, os.O_RDONLY, 0)
+func readFileEndOffset(fsys vfs.FS, path string, base int64) (int64, error) {
+	f, err := fsys.OpenFile(path, os.O_RDONLY, 0)
 	if err != nil {
 		return 0, err
 	}

@@ -195,7 +195,7 @@ var errCorruptBeforeRestart = errors.New("corruption was found before the last r
 
 // restoreCorruption restores the ranges in data, the contents of corruptionFile. Corrupt batches
 // are verified again, because a repair or an operator may have replaced them.
-func (l *Log) restoreCorruption(data []byte) error {
+func (l *logLoader) restoreCorruption(data []byte) error {
 	entries, err := parseCheckpoint(data, 5)
 	if err != nil {
 		l.logger.Warn("ignoring malformed corruption checkpoint", "error", err)

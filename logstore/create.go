@@ -48,7 +48,7 @@ func (s *Store) CreateReplica(tp TopicPartition, topicID UUID, c Config, r Redun
 // create creates the partition directory, or loads the log if the directory already exists.
 func (l *Log) create(r Redundancy) error {
 	dir := l.path().get()
-	created, err := l.makeDir()
+	created, err := makeDir(l.fs, dir, l.topicID)
 	if err == nil && l.topicID != (UUID{}) {
 		text := "version: 0\ntopic_id: " + formatUUID(l.topicID)
 		err = writeInPlace(l.fs, filepath.Join(dir, partitionMetadataFile), []byte(text), false)

@@ -80,7 +80,7 @@ func (l *logLoader) fastRecoverActiveSegment(f vfs.File) (end int64, truncated, 
 
 // loadNewestSnapshot restores producer state from the newest valid snapshot above offset. It
 // returns the snapshot's offset, or -1 if there is none.
-func (l *Log) loadNewestSnapshot(offset int64) (snapshotOffset int64, err error) {
+func (l *logLoader) loadNewestSnapshot(offset int64) (snapshotOffset int64, err error) {
 	offsets, err := l.listSnapshots()
 	if err != nil {
 		return -1, err
@@ -108,7 +108,7 @@ func (l *Log) loadNewestSnapshot(offset int64) (snapshotOffset int64, err error)
 // restoreSegmentState restores a segment's size and indexes as of snapshotOffset and returns the
 // point where verification starts. It returns errIndexMismatch if the log does not match the
 // snapshot or index.
-func (l *Log) restoreSegmentState(f vfs.File, s *segment, snapshotOffset int64) (from segmentTail, err error) {
+func (l *logLoader) restoreSegmentState(f vfs.File, s *segment, snapshotOffset int64) (from segmentTail, err error) {
 	if err := s.loadIndexes(l.config.Load().SegmentIndexBytes); err != nil {
 		return from, err
 	}
@@ -163,7 +163,7 @@ func (s *segment) lastBatchBelow(f vfs.File, offset int64) (last batchHeader, er
 // recoverEpochs adds the segment's leader epochs that are missing from the checkpoint file. last is
 // the epoch of its last batch. Epochs are monotonic, so each is found by binary search on the
 // offset index.
-func (l *Log) recoverEpochs(f vfs.File, s *segment, last int32) error {
+func (l *logLoader) recoverEpochs(f vfs.File, s *segment, last int32) error {
 	for known := l.epochs.entries().latest(); known < last; known = l.epochs.entries().latest() {
 		position, err := s.searchEpochPosition(f, known)
 		if err != nil {

@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+
+	"minikafka/internal/lib/vfs"
 )
 
 // futureLog is the destination replica of a move between log directories (AlterReplicaLogDirs),
@@ -279,7 +281,7 @@ func (s *Store) PrepareMove(tp TopicPartition) error {
 			return err
 		}
 	}
-	err := writeFutureMarker(next)
+	err := writeFutureMarker(next.fs, next.path().get())
 	// A missing future log means that the move was canceled.
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return next.handleIOError("moving", err)
@@ -287,21 +289,20 @@ func (s *Store) PrepareMove(tp TopicPartition) error {
 	return err
 }
 
-func writeFutureMarker(next *Log) error {
-	path := filepath.Join(next.path().get(), futureMarkerFile)
-	if _, err := next.fs.Stat(path); err == nil {
+func writeFutureMarker(fsys vfs.FS, dir string) error {
+	path := filepath.Join(dir, futureMarkerFile)
+	if _, err := fsys.Stat(path); err == nil {
 		return nil
 	}
-	return errors.Join(writeInPlace(next.fs, path, nil, false), next.fs.SyncDir(next.path().get()))
+	return errors.Join(writeInPlace(fsys, path, nil, false), fsys.SyncDir(dir))
 }
 
-func removeFutureMarker(l *Log) error {
-	dir := l.path().get()
-	err := l.fs.Remove(filepath.Join(dir, futureMarkerFile))
+func removeFutureMarker(fsys vfs.FS, dir string) error {
+	err := fsys.Remove(filepath.Join(dir, futureMarkerFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	return errors.Join(err, l.fs.SyncDir(dir))
+	return errors.Join(err, fsys.SyncDir(dir))
 }
 
 // ReplaceCurrentWithFuture completes a move by switching the log to the files of its caught-up
@@ -347,7 +348,7 @@ func (s *Store) ReplaceCurrentWithFuture(tp TopicPartition) error {
 		delay := l.config.Load().FileDeleteDelay
 		s.scheduleDirDeletion(source, tp, deleted, delay)
 	}
-	if err := removeFutureMarker(l); err != nil {
+	if err := removeFutureMarker(l.fs, l.path().get()); err != nil {
 		return l.handleIOError("moving", err)
 	}
 	l.logger.Info("moved log to another log directory", "from", source.path, "to", l.Dir())

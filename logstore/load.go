@@ -42,11 +42,12 @@ type logLoader struct {
 // load opens the partition directory and recovers the segments that may be torn
 // (docs/internals/storage-format.md). If it returns a *CorruptError, no records were removed.
 func (l *Log) load(was checkpointState, r Redundancy) error {
-	files, err := l.scanSegmentFiles()
+	loader := &logLoader{Log: l, checkpoint: was, replicas: r}
+	files, err := loader.scanSegmentFiles()
 	if err != nil {
 		return err
 	}
-	loader := &logLoader{Log: l, checkpoint: was, replicas: r, onDisk: files, loaded: l.openSegments(files)}
+	loader.onDisk, loader.loaded = files, loader.openSegments(files)
 	if err := loader.load(); err != nil {
 		return err
 	}
@@ -54,7 +55,7 @@ func (l *Log) load(was checkpointState, r Redundancy) error {
 	if err := loader.verifyLogEnd(); err != nil || files.corruption == nil {
 		return err
 	}
-	return l.restoreCorruption(files.corruption)
+	return loader.restoreCorruption(files.corruption)
 }
 
 func (l *logLoader) load() error {
@@ -135,7 +136,7 @@ func (l *logLoader) publishSegments(end int64) {
 }
 
 // replaceWithEmptySegment deletes the segments and creates an empty one at base.
-func (l *Log) replaceWithEmptySegment(segments segmentList, base int64) (segmentList, error) {
+func (l *logLoader) replaceWithEmptySegment(segments segmentList, base int64) (segmentList, error) {
 	if err := l.removeManifest(); err != nil {
 		return nil, err
 	}
@@ -164,7 +165,7 @@ type segmentFiles struct {
 
 // scanSegmentFiles lists the partition directory. It also recovers interrupted compactions and
 // removes .deleted files and orphaned indexes.
-func (l *Log) scanSegmentFiles() (segmentFiles, error) {
+func (l *logLoader) scanSegmentFiles() (segmentFiles, error) {
 	dir := l.path().get()
 	files := segmentFiles{
 		logs: map[int64]int64{}, indexed: map[int64]bool{},
@@ -174,7 +175,7 @@ func (l *Log) scanSegmentFiles() (segmentFiles, error) {
 	if err != nil {
 		return files, err
 	}
-	swapped, err := l.recoverSwapFiles(entries)
+	swapped, err := recoverSwapFiles(l.fs, dir, entries)
 	if err != nil {
 		return files, err
 	}
@@ -188,7 +189,7 @@ func (l *Log) scanSegmentFiles() (segmentFiles, error) {
 		base, suffix, ok := parseSegmentFileName(e.Name())
 		switch {
 		case e.Name() == futureMarkerFile:
-			err = removeFutureMarker(l)
+			err = removeFutureMarker(l.fs, l.path().get())
 		case e.Name() == corruptionFile:
 			files.corruption, err = l.fs.ReadFile(filepath.Join(dir, corruptionFile))
 		case e.Name() == manifestFile:
@@ -225,7 +226,7 @@ func (l *Log) scanSegmentFiles() (segmentFiles, error) {
 }
 
 // scanTxnIndex adds a transaction index to files, or forces its rebuild if it is corrupt.
-func (l *Log) scanTxnIndex(files *segmentFiles, path string, base int64) error {
+func (l *logLoader) scanTxnIndex(files *segmentFiles, path string, base int64) error {
 	x, err := loadTxnIndex(l.fs, path, base)
 	if errors.Is(err, errCorruptIndex) {
 		l.logger.Warn("rebuilding corrupt transaction index", "error", err)
@@ -239,7 +240,7 @@ func (l *Log) scanTxnIndex(files *segmentFiles, path string, base int64) error {
 }
 
 // removeOrphanedIndexes removes index files that have no .log file and returns their base offsets.
-func (l *Log) removeOrphanedIndexes(indexFiles []string, files segmentFiles) (bases []int64, err error) {
+func (l *logLoader) removeOrphanedIndexes(indexFiles []string, files segmentFiles) (bases []int64, err error) {
 	for _, name := range indexFiles {
 		base, _, _ := parseSegmentFileName(name)
 		if _, ok := files.logs[base]; ok {
@@ -265,7 +266,7 @@ func parseSegmentFileName(name string) (base int64, suffix string, ok bool) {
 }
 
 // openSegments returns a segment for each .log file, sorted by base offset.
-func (l *Log) openSegments(files segmentFiles) segmentList {
+func (l *logLoader) openSegments(files segmentFiles) segmentList {
 	segments := make(segmentList, 0, len(files.logs))
 	for base, size := range files.logs {
 		s := newSegment(l.files, l.path(), base, l.clock.Now(), l.config.Load())
@@ -280,7 +281,7 @@ func (l *Log) openSegments(files segmentFiles) segmentList {
 
 // loadEpochCache reads leader-epoch-checkpoint and reports whether the cache must be rebuilt from
 // the batches.
-func (l *Log) loadEpochCache() (rebuild bool, err error) {
+func (l *logLoader) loadEpochCache() (rebuild bool, err error) {
 	path := filepath.Join(l.path().get(), epochsFile)
 	l.epochs, err = loadEpochs(l.fs, path)
 	if errors.Is(err, errMalformedCheckpoint) || vfs.IsUnreadable(err) {
@@ -294,9 +295,9 @@ func (l *Log) loadEpochCache() (rebuild bool, err error) {
 
 // rebuildEpochs rebuilds the leader epoch cache from all batch headers. It discards the epochs
 // found during recovery, which cover only the recovered segments.
-func (l *Log) rebuildEpochs() error {
+func (l *logLoader) rebuildEpochs() error {
 	var e epochEntries
-	err := l.eachHeader(l.logStart.Load(), func(h *batchHeader) error {
+	err := l.segments().eachHeader(l.logStart.Load(), func(h *batchHeader) error {
 		if h.epoch >= 0 && h.epoch != e.latest() {
 			e = e.assign(h.epoch, h.baseOffset)
 		}
@@ -308,7 +309,7 @@ func (l *Log) rebuildEpochs() error {
 
 // trimEpochs truncates the leader epoch cache to the log's offset range and persists the epochs
 // found during recovery.
-func (l *Log) trimEpochs() error {
+func (l *logLoader) trimEpochs() error {
 	var err error
 	switch end := l.leo.Load(); {
 	case l.epochs.exists:
@@ -335,7 +336,7 @@ func (l *Log) trimEpochs() error {
 }
 
 // recoverEpoch adds the leader epoch of a recovered batch to the cache. trimEpochs persists it.
-func (l *Log) recoverEpoch(h *batchHeader) {
+func (l *logLoader) recoverEpoch(h *batchHeader) {
 	if h.epoch > l.epochs.entries().latest() {
 		l.epochs.assignInMemory(h.epoch, h.baseOffset)
 	}

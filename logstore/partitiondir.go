@@ -31,17 +31,16 @@ func unusableNameError(path, reason string) error {
 	return fmt.Errorf("%w %s: %s", ErrUnusableName, filepath.Base(path), reason)
 }
 
-// makeDir creates the log's directory and reports whether it is new. An existing directory is
+// makeDir creates a log's directory and reports whether it is new. An existing directory is
 // accepted if it can belong to this log, for example because an operator has just restored it.
-func (l *Log) makeDir() (created bool, err error) {
-	path := l.path().get()
-	err = l.fs.Mkdir(path, 0o755)
+func makeDir(fsys vfs.FS, path string, topicID UUID) (created bool, err error) {
+	err = fsys.Mkdir(path, 0o755)
 	switch {
 	case err == nil:
 		return true, nil
 	case errors.Is(err, fs.ErrExist):
-		return false, l.checkOwnsDir(path)
-	case vfs.IsDiskFailure(err), isExhaustion(err), !canCreateOtherDir(l.fs, filepath.Dir(path)):
+		return false, checkOwnsDir(fsys, topicID, path)
+	case vfs.IsDiskFailure(err), isExhaustion(err), !canCreateOtherDir(fsys, filepath.Dir(path)):
 		return false, err
 	}
 	return false, rejectedNameError(path, err)
@@ -68,18 +67,18 @@ func temporaryDirPath(parent string) string {
 }
 
 // checkOwnsDir returns ErrUnusableName if the existing entry at path belongs to something else.
-func (l *Log) checkOwnsDir(path string) error {
-	if err := checkExactName(l.fs, path); err != nil {
+func checkOwnsDir(fsys vfs.FS, topicID UUID, path string) error {
+	if err := checkExactName(fsys, path); err != nil {
 		return err
 	}
-	if info, err := l.fs.Stat(path); errors.Is(err, fs.ErrNotExist) || err == nil && !info.IsDir() {
+	if info, err := fsys.Stat(path); errors.Is(err, fs.ErrNotExist) || err == nil && !info.IsDir() {
 		return unusableNameError(path, "a file or broken symbolic link has this name")
 	}
-	id, err := readPartitionMetadata(l.fs, path)
+	id, err := readPartitionMetadata(fsys, path)
 	switch {
 	case errors.Is(err, fs.ErrNotExist), errors.Is(err, errMalformedFile):
 		return nil
-	case err == nil && id != l.topicID && l.topicID != UUID{}:
+	case err == nil && id != topicID && topicID != UUID{}:
 		return unusableNameError(path, "it exists and belongs to the topic with ID "+formatUUID(id))
 	}
 	return err

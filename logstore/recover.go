@@ -96,7 +96,7 @@ func (l *logLoader) recoverSegments() (end int64, err error) {
 
 // openFlushedSegment opens a segment that needs no recovery. opened is false if its indexes must be
 // rebuilt. newEnd is the log end offset for the active segment, and end for any other.
-func (l *Log) openFlushedSegment(s *segment, active bool, end int64) (newEnd int64, opened bool, err error) {
+func (l *logLoader) openFlushedSegment(s *segment, active bool, end int64) (newEnd int64, opened bool, err error) {
 	if !active {
 		s.synced.Store(s.size.Load())
 		return end, true, nil
@@ -347,7 +347,7 @@ func (l *logLoader) recoverProducersTo(base int64) error {
 }
 
 // recoverBatch applies a valid batch to the leader epoch cache and the producer state.
-func (l *Log) recoverBatch(s *segment, h *batchHeader, b protocol.Batch) error {
+func (l *logLoader) recoverBatch(s *segment, h *batchHeader, b protocol.Batch) error {
 	if h.magic != 2 {
 		return nil
 	}

@@ -120,7 +120,7 @@ func (l *logLoader) checkSafeToTruncate(i int, t segmentTail) error {
 		if found {
 			break
 		}
-		if found, err = l.containsValidBatch(later, t); err != nil {
+		if found, err = later.containsValidBatch(t); err != nil {
 			return err
 		}
 	}
@@ -131,7 +131,7 @@ func (l *logLoader) checkSafeToTruncate(i int, t segmentTail) error {
 	return nil
 }
 
-func (l *Log) containsValidBatch(s *segment, t segmentTail) (bool, error) {
+func (s *segment) containsValidBatch(t segmentTail) (bool, error) {
 	f, err := s.log.acquire(false)
 	if err != nil {
 		return false, err

@@ -98,7 +98,7 @@ func (l *Log) describeReplica(r *deletedtopic.Replica) (segments []retainedSegme
 		// Loading may have stopped at any segment. The records below the high watermark are worth reading anyway.
 		r.Fault = "its log was offline: " + err.Error()
 		r.LogEnd = max(r.LogEnd, r.HighWatermark)
-		segments = l.listSegmentFiles()
+		segments = listSegmentFiles(l.fs, l.path().get())
 	} else if l.Condition().HasLostEnd {
 		r.Fault = "it had lost the end of its log"
 	}
@@ -129,8 +129,8 @@ func (l *Log) describeReplica(r *deletedtopic.Replica) (segments []retainedSegme
 }
 
 // listSegmentFiles returns the segments whose files can be listed.
-func (l *Log) listSegmentFiles() (segments []retainedSegment) {
-	entries, _ := l.fs.ReadDir(l.path().get()) // Reads of the retained log report the missing segments.
+func listSegmentFiles(fsys vfs.FS, dir string) (segments []retainedSegment) {
+	entries, _ := fsys.ReadDir(dir) // Reads of the retained log report the missing segments.
 	for _, e := range entries {
 		if base, suffix, ok := parseSegmentFileName(e.Name()); ok && suffix == logSuffix {
 			if info, err := e.Info(); err == nil {

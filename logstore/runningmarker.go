@@ -172,7 +172,10 @@ func (l *Log) saveRecoveryState(minGrowth int64) error {
 		err = writeInPlace(l.fs, l.snapshotPath(state.end), state.producers, false)
 	}
 	if err == nil && l.recoverySnapshot != state.end {
-		err = l.deleteSnapshots([]int64{l.recoverySnapshot}, l.isSegmentBaseOffset)
+		// Producer snapshots at the base offset of a segment must be kept.
+		segments = l.segments()
+		isBase := func(offset int64) bool { return segments[segments.floor(offset)].base == offset }
+		err = l.deleteSnapshots([]int64{l.recoverySnapshot}, isBase)
 	}
 	if err != nil {
 		return l.handleIOError("writing the indexes of", err)
@@ -180,13 +183,6 @@ func (l *Log) saveRecoveryState(minGrowth int64) error {
 	l.recoverySnapshot = state.end
 	state.segment.savedSize.Store(state.size)
 	return nil
-}
-
-// isSegmentBaseOffset reports whether a segment starts at offset. Producer snapshots at such
-// offsets must be kept.
-func (l *Log) isSegmentBaseOffset(offset int64) bool {
-	segments := l.segments()
-	return segments[segments.floor(offset)].base == offset
 }
 
 // recoveryState is a consistent capture of the active segment's new index entries and the producer

@@ -238,10 +238,9 @@ func checksumOK(b []byte) bool {
 }
 
 // eachHeader calls fn for every batch header, starting with the segment that contains offset.
-func (l *Log) eachHeader(offset int64, fn func(h *batchHeader) error) error {
-	segments := l.segments()
-	for _, s := range segments[segments.floor(offset):] {
-		if err := s.eachHeader(fn); err != nil {
+func (s segmentList) eachHeader(offset int64, fn func(h *batchHeader) error) error {
+	for _, segment := range s.startingAt(offset) {
+		if err := segment.eachHeader(fn); err != nil {
 			return err
 		}
 	}
