@@ -109,10 +109,10 @@ func (l *Log) append(batches []byte, leaderEpoch int32, opts AppendOptions) (inf
 	}
 	if opts.Origin == OriginReplication {
 		if batches, err = l.prepareReplicated(batches, leaderEpoch); err == nil && opts.Contiguous {
-			err = l.checkContiguous(batches)
+			err = checkContiguous(batches, l.leo.Load(), l.EpochAt(l.leo.Load()-1))
 		}
 	} else {
-		err = l.assignOffsets(batches, leaderEpoch)
+		err = l.prepared.assignOffsets(batches, l.leo.Load(), leaderEpoch)
 	}
 	if err != nil || len(batches) == 0 {
 		info.FirstOffset, info.LastOffset = l.leo.Load(), l.leo.Load()-1
@@ -123,8 +123,8 @@ func (l *Log) append(batches []byte, leaderEpoch int32, opts AppendOptions) (inf
 	if opts.Origin <= OriginCoordinator && len(batches) > int(config.SegmentBytes) {
 		return info, fmt.Errorf("%w: batch size is %d bytes", ErrRecordListTooBig, len(batches))
 	}
-	dup, duplicate, err := l.checkProducers(p.bytes, opts)
-	if !duplicate && opts.Origin == OriginClient && l.DirFull() && l.skipsSequence(p.bytes, err) {
+	dup, duplicate, err := l.producers.checkBatches(p.bytes, opts)
+	if !duplicate && opts.Origin == OriginClient && l.DirFull() && l.producers.skipsSequence(p.bytes, err) {
 		return info, fmt.Errorf("%w: %s", ErrDiskFull, l.logDir().path)
 	}
 	if err != nil {
@@ -153,10 +153,9 @@ func (l *Log) append(batches []byte, leaderEpoch int32, opts AppendOptions) (inf
 	return info, nil
 }
 
-// assignOffsets sets the base offset and leader epoch of each batch. The CRC covers neither field.
-func (l *Log) assignOffsets(batches []byte, leaderEpoch int32) error {
-	next := l.leo.Load()
-	p := &l.prepared
+// assignOffsets sets the base offset and leader epoch of each batch, starting at offset next. The CRC
+// covers neither field.
+func (p *preparedAppend) assignOffsets(batches []byte, next int64, leaderEpoch int32) error {
 	*p = preparedAppend{bytes: batches, firstOffset: next, maxTimestamp: -1}
 	for pos := 0; pos < len(batches); {
 		h, err := parseHeader(batches[pos:], int64(pos))
@@ -224,10 +223,8 @@ func (l *Log) prepareReplicated(batches []byte, leaderEpoch int32) ([]byte, erro
 }
 
 // checkContiguous checks the offsets and leader epochs of validated batches, which their checksums
-// do not cover.
-func (l *Log) checkContiguous(batches []byte) error {
-	next := l.leo.Load()
-	epoch := l.EpochAt(next - 1)
+// do not cover. They must start at offset next and in at least the given epoch.
+func checkContiguous(batches []byte, next int64, epoch int32) error {
 	for len(batches) > 0 {
 		h, err := parseHeader(batches, 0)
 		if err != nil {

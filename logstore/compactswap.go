@@ -142,8 +142,10 @@ func (l *Log) replaceSegments(c *cleanedSegment, group segmentList, truncationSe
 	if err := l.removeSegments(slices.Clone(group), l.config.Load().FileDeleteDelay); err != nil {
 		return err
 	}
-	if err := l.deleteGroupSnapshots(group); err != nil {
-		return failed(err)
+	for _, merged := range group[1:] {
+		if err := l.snapshots().remove([]int64{merged.base}, nil); err != nil {
+			return failed(err)
+		}
 	}
 	// Removal of the old segments must be durable before the .swap suffix is removed.
 	if err := l.fs.SyncDir(l.path().get()); err != nil {
@@ -172,15 +174,6 @@ func (l *Log) swapIn(s *segment, group segmentList) {
 	next := make(segmentList, 0, len(old)-len(group)+1)
 	next = append(append(append(next, old[:i]...), s), old[i+len(group):]...)
 	l.segmentList.Store(&next)
-}
-
-// deleteGroupSnapshots deletes the producer snapshots at the base offsets of the merged segments.
-func (l *Log) deleteGroupSnapshots(group segmentList) error {
-	bases := make([]int64, 0, len(group))
-	for _, g := range group[1:] {
-		bases = append(bases, g.base)
-	}
-	return l.deleteSnapshots(bases, func(int64) bool { return false })
 }
 
 // recoverSwapFiles rolls back an interrupted compaction that left .cleaned files and completes one

@@ -10,6 +10,8 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+
+	"minikafka/internal/lib/vfs"
 )
 
 // A log with known corruption stays online, because it may be the last copy of its other records.
@@ -167,7 +169,7 @@ func (l *Log) updateCorruption(update func([]Corruption) []Corruption) {
 		return
 	}
 	slices.SortStableFunc(ranges, func(a, b Corruption) int { return cmp.Compare(a.Offset, b.Offset) })
-	if err := l.writeCorruptionFile(ranges); err != nil {
+	if err := writeCorruptionFile(l.fs, l.path().get(), ranges); err != nil {
 		l.logger.Warn("failed to update the corruption checkpoint", "error", err)
 	}
 	if len(ranges) == 0 {
@@ -179,16 +181,16 @@ func (l *Log) updateCorruption(update func([]Corruption) []Corruption) {
 	l.env.notifyCorruptionChange(l)
 }
 
-func (l *Log) writeCorruptionFile(ranges []Corruption) error {
-	path := filepath.Join(l.path().get(), corruptionFile)
+func writeCorruptionFile(fsys vfs.FS, dir string, ranges []Corruption) error {
+	path := filepath.Join(dir, corruptionFile)
 	if len(ranges) == 0 {
-		return l.fs.Remove(path)
+		return fsys.Remove(path)
 	}
 	lines := make([]string, len(ranges))
 	for i, c := range ranges {
 		lines[i] = fmt.Sprint(c.kind, c.segment.base, c.Position, c.Offset, c.EndOffset)
 	}
-	return WriteAtomic(l.fs, path, formatCheckpoint(lines))
+	return WriteAtomic(fsys, path, formatCheckpoint(lines))
 }
 
 var errCorruptBeforeRestart = errors.New("corruption was found before the last restart")
@@ -224,7 +226,7 @@ func (l *logLoader) restoreCorruption(data []byte) error {
 	if l.corruption.first() != nil {
 		return nil //nolint:nilerr // a corrupt log opens, and reports its state through Corruption
 	}
-	if err := l.writeCorruptionFile(nil); !errors.Is(err, fs.ErrNotExist) {
+	if err := writeCorruptionFile(l.fs, l.path().get(), nil); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	return nil
@@ -274,18 +276,12 @@ func (l *Log) AcceptSuspectedGaps() error {
 	l.logger.Warn("accepting an offset gap because the partition has no other replica; records may have been lost",
 		"offset", gaps[0].Offset, "endOffset", gaps[0].EndOffset)
 	loss := "has lost the offsets " + strings.Join(offsets, ", ") + ", unless compaction has removed them"
-	l.writeLossFile(gaps[0].Offset, loss, errOffsetGap)
+	l.lossReports().write(gaps[0].Offset, loss, errOffsetGap)
 	return l.acceptGapsLocked(isGap)
 }
 
-// acceptGaps durably marks the log as compacted and forgets the ranges that isGap selects.
-func (l *Log) acceptGaps(isGap func(Corruption) bool) error {
-	l.appendMu.Lock()
-	defer l.appendMu.Unlock()
-	return l.acceptGapsLocked(isGap)
-}
-
-// acceptGapsLocked is like acceptGaps, but the caller holds appendMu.
+// acceptGapsLocked durably marks the log as compacted and forgets the ranges that isGap selects. The caller
+// holds appendMu.
 func (l *Log) acceptGapsLocked(isGap func(Corruption) bool) error {
 	if err := l.allowOffsetGaps(); err != nil {
 		return err
@@ -294,27 +290,22 @@ func (l *Log) acceptGapsLocked(isGap func(Corruption) bool) error {
 	return nil
 }
 
-// treatsGapsAsLoss reports whether neither compaction nor another replica can explain a gap.
-func (l *Log) treatsGapsAsLoss() bool {
-	return !l.config.Load().CleanupCompact && l.redundancy.Load().IsSoleReplica
-}
-
-// nextCorruption returns the first unreadable range of s after position, or nil. position is the
+// next returns the first unreadable range of s after position, or nil. position is the
 // start of the read's first batch, or -1 if none was found. It returns ErrCorruptRecords if the
-// read starts in such a range.
-func (l *Log) nextCorruption(s *segment, w *ReadOptions, position int64) (*Corruption, error) {
-	ranges := l.corruption.list()
+// read starts in such a range. gapsAreLoss means that neither compaction nor another replica can explain a gap.
+func (c *corruptRanges) next(s *segment, w *ReadOptions, position int64, gapsAreLoss bool) (*Corruption, error) {
+	ranges := c.list()
 	for i := range ranges {
-		c := &ranges[i]
-		unreadable := c.kind == corruptBatches || c.kind == missingRecords || c.kind == unconfirmedOffset ||
-			c.kind == corruptEpoch && w.Verify == VerifyForReplica || c.kind == suspectedGap && l.treatsGapsAsLoss()
+		r := &ranges[i]
+		unreadable := r.kind == corruptBatches || r.kind == missingRecords || r.kind == unconfirmedOffset ||
+			r.kind == corruptEpoch && w.Verify == VerifyForReplica || r.kind == suspectedGap && gapsAreLoss
 		switch {
-		case !unreadable || c.segment != s:
-		case w.Offset < c.EndOffset && (w.Offset >= c.Offset || position < 0 || position >= c.Position),
-			c.Position <= position && position < c.endPosition:
-			return nil, fmt.Errorf("%w: %w", ErrCorruptRecords, c)
-		case w.Offset < c.Offset:
-			return c, nil
+		case !unreadable || r.segment != s:
+		case w.Offset < r.EndOffset && (w.Offset >= r.Offset || position < 0 || position >= r.Position),
+			r.Position <= position && position < r.endPosition:
+			return nil, fmt.Errorf("%w: %w", ErrCorruptRecords, r)
+		case w.Offset < r.Offset:
+			return r, nil
 		}
 	}
 	return nil, nil

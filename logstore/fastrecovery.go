@@ -81,7 +81,7 @@ func (l *logLoader) fastRecoverActiveSegment(f vfs.File) (end int64, truncated, 
 // loadNewestSnapshot restores producer state from the newest valid snapshot above offset. It
 // returns the snapshot's offset, or -1 if there is none.
 func (l *logLoader) loadNewestSnapshot(offset int64) (snapshotOffset int64, err error) {
-	offsets, err := l.listSnapshots()
+	offsets, err := l.snapshots().list()
 	if err != nil {
 		return -1, err
 	}
@@ -89,7 +89,7 @@ func (l *logLoader) loadNewestSnapshot(offset int64) (snapshotOffset int64, err 
 		if snapshotOffset <= offset {
 			break
 		}
-		data, err := l.fs.ReadFile(l.snapshotPath(snapshotOffset))
+		data, err := l.fs.ReadFile(l.snapshots().path(snapshotOffset))
 		if err == nil {
 			err = l.producers.restore(data, l.clock.Now().UnixMilli())
 		}

@@ -9,24 +9,23 @@ type verifiedRange struct{ fromOffset, toPosition int64 }
 
 // needsFirstVerification reports whether r, which was read at offset, depends on loaded bytes that
 // have not been verified.
-func (l *Log) needsFirstVerification(offset int64, r ReadResult) bool {
+func (s segmentList) needsFirstVerification(offset int64, r ReadResult) bool {
 	if r.Records == nil {
 		return false
 	}
-	s := r.segment
-	if offset < s.base {
+	seg := r.segment
+	if offset < seg.base {
 		// The read skipped the end of another segment, as it would after a lowered base offset.
-		segments := l.segments()
-		return s.loadedSize > 0 || segments[segments.floor(offset)].loadedSize > 0
+		return seg.loadedSize > 0 || s[s.floor(offset)].loadedSize > 0
 	}
-	if r.Records.position >= s.loadedSize {
+	if r.Records.position >= seg.loadedSize {
 		return false
 	}
-	if c := s.deletedCorruption.Load(); c != nil && r.Records.position < c.endPosition {
+	if c := seg.deletedCorruption.Load(); c != nil && r.Records.position < c.endPosition {
 		return true // Another reader has verified the segment since r was read.
 	}
-	v := s.verified.Load()
-	return v == nil || offset < v.fromOffset || min(r.Records.endPosition(), s.loadedSize) > v.toPosition
+	v := seg.verified.Load()
+	return v == nil || offset < v.fromOffset || min(r.Records.endPosition(), seg.loadedSize) > v.toPosition
 }
 
 // isEmptyReadSuspect reports whether a read that returned no records should have returned loaded ones. A

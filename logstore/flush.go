@@ -12,11 +12,6 @@ func (l *Log) Flush() error {
 	if target := l.leo.Load(); l.recoveryPoint.Load() >= target {
 		return l.checkOnline()
 	}
-	return l.flushAll()
-}
-
-// flushAll syncs the log up to the current log end offset.
-func (l *Log) flushAll() error {
 	l.flushMu.Lock()
 	defer l.flushMu.Unlock()
 	if err := l.checkOnline(); err != nil {
@@ -61,7 +56,9 @@ func (l *Log) flushSegments(segments segmentList, end int64) error {
 			if errors.Is(err, errSegmentRemoved) {
 				continue
 			}
-			l.dropUnflushedPages(s)
+			if l.isDurable() {
+				s.dropUnflushedPages()
+			}
 			return l.handleIOError("flushing", err)
 		}
 	}
@@ -127,11 +124,8 @@ func (l *Log) saveLogStart() error {
 
 // dropUnflushedPages evicts a segment from the page cache after a failed sync. Linux marks the pages that
 // it could not write as clean, so a restarted process would read them and take its own sync for a success.
-// Only flush.messages=1 guarantees that these pages hold no acknowledged record, so other logs keep them.
-func (l *Log) dropUnflushedPages(s *segment) {
-	if !l.isDurable() {
-		return
-	}
+// Only flush.messages=1 guarantees that these pages hold no acknowledged record, so other logs must keep them.
+func (s *segment) dropUnflushedPages() {
 	if f, err := s.log.acquire(false); err == nil {
 		f.DropCache(0, math.MaxInt64)
 		s.log.release()

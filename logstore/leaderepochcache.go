@@ -64,11 +64,17 @@ func (e epochEntries) endOffsetFor(requested int32, logEndOffset int64) (epoch i
 
 // epochForOffset returns the leader epoch of offset, or -1 if offset precedes the first entry.
 func (e epochEntries) epochForOffset(offset int64) int32 {
+	epoch, _ := e.startAt(offset)
+	return epoch
+}
+
+// startAt is like epochForOffset, and also returns that epoch's start offset, or 0.
+func (e epochEntries) startAt(offset int64) (epoch int32, startOffset int64) {
 	i := sort.Search(len(e), func(i int) bool { return e[i].StartOffset > offset })
 	if i == 0 {
-		return -1
+		return -1, 0
 	}
-	return e[i-1].Epoch
+	return e[i-1].Epoch, e[i-1].StartOffset
 }
 
 // truncateFromEnd drops entries that start at or after end.

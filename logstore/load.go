@@ -352,7 +352,7 @@ func (l *logLoader) loadProducerState() error {
 	newest := int64(-1)
 	if !l.checkpoint.cleanShutdown { // Recovery may have written new snapshots.
 		var err error
-		if snapshots, err = l.listSnapshots(); err != nil {
+		if snapshots, err = l.snapshots().list(); err != nil {
 			return err
 		}
 	}
@@ -363,11 +363,11 @@ func (l *logLoader) loadProducerState() error {
 	}
 	retained := snapshots[:0:0]
 	recoveredFrom := l.loaded[l.loaded.floor(l.checkpoint.recoveryPoint)].base
-	err := l.deleteSnapshots(snapshots, func(offset int64) bool {
+	err := l.snapshots().remove(snapshots, func(offset int64) bool {
 		keep := offset <= end &&
 			(offset == newest && offset > l.loaded.active().base || l.loaded[l.loaded.floor(offset)].base == offset)
 		if keep && !l.checkpoint.cleanShutdown && offset >= recoveredFrom {
-			data, err := l.fs.ReadFile(l.snapshotPath(offset))
+			data, err := l.fs.ReadFile(l.snapshots().path(offset))
 			if err == nil {
 				_, err = parseSnapshot(data)
 			}

@@ -74,7 +74,7 @@ func (l *Log) truncateAtLoadFailure() error {
 	if err != nil {
 		return err
 	}
-	l.writeLossReport(corrupt.Offset, corrupt) // The next steps erase the evidence.
+	l.lossReports().reportEnd(corrupt.Offset, corrupt) // The next steps erase the evidence.
 	if err := l.removeManifest(); err != nil {
 		return err
 	}

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io/fs"
 	"log/slog"
-	"slices"
 	"sort"
 	"sync"
 	"sync/atomic"
@@ -192,9 +191,6 @@ func (l *Log) SetConfig(c Config) {
 // Config returns the current configuration.
 func (l *Log) Config() Config { return *l.config.Load() }
 
-// CopyConfigFrom applies the current configuration of another log.
-func (l *Log) CopyConfigFrom(other *Log) { l.config.Store(other.config.Load()) }
-
 // LogStartOffset returns the first readable offset.
 func (l *Log) LogStartOffset() int64 { return l.logStart.Load() }
 
@@ -241,12 +237,7 @@ func (l *Log) EpochAt(offset int64) int32 { return l.epochs.entries().epochForOf
 
 // EpochStartAt returns the leader epoch of offset and that epoch's start offset, or (-1, 0) if unknown.
 func (l *Log) EpochStartAt(offset int64) (epoch int32, startOffset int64) {
-	for _, e := range slices.Backward(l.epochs.entries()) {
-		if e.StartOffset <= offset {
-			return e.Epoch, e.StartOffset
-		}
-	}
-	return -1, 0
+	return l.epochs.entries().startAt(offset)
 }
 
 // assignEpochs adds new leader epochs in the batches to the cache. The next flush persists them.

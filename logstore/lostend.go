@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"log/slog"
 	"path/filepath"
 	"strings"
 )
@@ -40,7 +41,7 @@ func (l *Log) InheritLoss(failed *Log) {
 func (l *Log) ReportLostEnd(leaderEpoch int32) {
 	if loss := l.lostEnd.Load(); loss != nil && loss.report == "" {
 		reported := *loss
-		reported.report = l.writeLossReport(loss.offset, loss.cause)
+		reported.report = l.lossReports().reportEnd(loss.offset, loss.cause)
 		reported.leaderEpoch = leaderEpoch
 		l.lostEnd.Store(&reported)
 	}
@@ -63,37 +64,50 @@ func (l *Log) ReportPowerLoss(logEnd int64, lastEpoch int32) {
 	cause := fmt.Errorf("the log was committed up to offset %d before a power failure", committed)
 	l.logger.Error("committed records are lost on all replicas; continuing without them",
 		"offset", lostFrom, "error", cause)
-	l.writeLossReport(lostFrom, cause)
+	l.lossReports().reportEnd(lostFrom, cause)
 }
 
-// writeLossReport durably records that the offsets from offset onward are lost, and returns the report's path.
-func (l *Log) writeLossReport(offset int64, cause error) (path string) {
+// lossReports writes the loss reports of one log. It has no mutable state; index has its own lock.
+type lossReports struct {
+	dir     *logDir
+	tp      TopicPartition
+	topicID UUID
+	logger  *slog.Logger
+	index   *setAsideIndex
+}
+
+func (l *Log) lossReports() lossReports {
+	return lossReports{l.logDir(), l.tp, l.topicID, l.logger, &l.env.aside}
+}
+
+// reportEnd durably records that the offsets from offset onward are lost, and returns the report's path.
+func (r lossReports) reportEnd(offset int64, cause error) (path string) {
 	loss := fmt.Sprintf("has lost its records from offset %d onward, and reuses these offsets", offset)
-	return l.writeLossFile(offset, loss, cause)
+	return r.write(offset, loss, cause)
 }
 
-// writeLossFile writes a loss report that starts at offset. loss completes the sentence "The partition ...". It
+// write writes a loss report that starts at offset. loss completes the sentence "The partition ...". It
 // only logs an error, because the partition must also open on a full disk.
-func (l *Log) writeLossFile(offset int64, loss string, cause error) (path string) {
-	path = l.setAsideStem(offset) + lossSuffix
+func (r lossReports) write(offset int64, loss string, cause error) (path string) {
+	path = setAsideStem(r.dir, r.tp, r.topicID, offset) + lossSuffix
 	text := fmt.Appendf(nil, "Partition %s %s.\nFound on this replica: %v\nDelete this file to acknowledge the loss.\n",
-		l.tp, loss, cause)
-	fsys := l.env.retry.FS
+		r.tp, loss, cause)
+	fsys := r.dir.directFS
 	if err := WriteAtomic(fsys, path, text); err != nil {
 		// The name has the partition and the offset, and an empty file needs no data block.
 		_ = fsys.Rename(path+".tmp", path)
-		l.logger.Error("failed to write a loss report; health may not show the loss",
-			"file", path, "error", errors.Join(err, fsys.SyncDir(l.Dir())))
+		r.logger.Error("failed to write a loss report; health may not show the loss",
+			"file", path, "error", errors.Join(err, fsys.SyncDir(r.dir.path)))
 	}
-	l.env.aside.add(path)
+	r.index.add(path)
 	return path
 }
 
 // setAsideStem returns the common start of the paths of the files about the records from base onward.
-func (l *Log) setAsideStem(base int64) string {
+func setAsideStem(d *logDir, tp TopicPartition, topicID UUID, base int64) string {
 	const maxTopicLength = 160 // Keeps the name within maxFileNameLength.
-	tp := TopicPartition{l.tp.Topic[:min(len(l.tp.Topic), maxTopicLength)], l.tp.Partition}
-	return filepath.Join(l.Dir(), fmt.Sprintf("%020d.%s.%s", base, tp, formatUUID(l.topicID)))
+	tp.Topic = tp.Topic[:min(len(tp.Topic), maxTopicLength)]
+	return filepath.Join(d.path, fmt.Sprintf("%020d.%s.%s", base, tp, formatUUID(topicID)))
 }
 
 // resolveLostEnd corrects the loss report when the log has regained records from another replica, so that it
@@ -106,14 +120,14 @@ func (l *Log) resolveLostEnd() {
 	committed := min(l.highWatermark.Load(), loss.endOffset)
 	next := *loss
 	if loss.report != "" {
-		next.offset = l.regainedEnd(loss, committed)
+		next.offset = loss.regainedEnd(l.epochs.entries(), committed)
 	}
 	if next.offset > loss.offset {
 		l.logger.Info("recovered lost records from another replica", "offset", loss.offset, "endOffset", next.offset)
 		if next.offset < loss.endOffset {
-			next.report = l.writeLossReport(next.offset, loss.cause)
+			next.report = l.lossReports().reportEnd(next.offset, loss.cause)
 		}
-		l.removeLossReport(loss.report)
+		l.lossReports().remove(loss.report)
 	}
 	if committed == loss.endOffset {
 		l.lostEnd.CompareAndSwap(loss, nil)
@@ -124,9 +138,9 @@ func (l *Log) resolveLostEnd() {
 
 // regainedEnd returns the offset, at most end, up to which the log has the lost records again. Records of later
 // leader epochs only reuse their offsets.
-func (l *Log) regainedEnd(loss *lostEnd, end int64) int64 {
+func (loss *lostEnd) regainedEnd(epochs epochEntries, end int64) int64 {
 	for end > loss.offset {
-		epoch, start := l.EpochStartAt(end - 1)
+		epoch, start := epochs.startAt(end - 1)
 		if epoch < 0 || start >= end {
 			break
 		}
@@ -138,10 +152,10 @@ func (l *Log) regainedEnd(loss *lostEnd, end int64) int64 {
 	return loss.offset
 }
 
-func (l *Log) removeLossReport(path string) {
-	if err := l.fs.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		l.logger.Warn("failed to delete a loss report", "file", path, "error", err)
+func (r lossReports) remove(path string) {
+	if err := r.dir.fs.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		r.logger.Warn("failed to delete a loss report", "file", path, "error", err)
 		return
 	}
-	l.env.aside.reported.remove(path)
+	r.index.reported.remove(path)
 }

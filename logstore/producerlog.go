@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"minikafka/internal/lib/vfs"
 	"minikafka/protocol"
 )
 
@@ -19,7 +20,7 @@ import (
 func (l *Log) CheckProducers(opts AppendOptions, batches []byte) error {
 	l.appendMu.Lock()
 	defer l.appendMu.Unlock()
-	_, _, err := l.checkProducers(batches, opts)
+	_, _, err := l.producers.checkBatches(batches, opts)
 	return err
 }
 
@@ -43,25 +44,24 @@ func (l *Log) VerificationPoint(producerID int64, epoch int16) (since int64, ong
 }
 
 // skipsSequence reports whether a client's batch follows one that the log does not have. checkErr is
-// the result of checkProducers.
+// the result of checkBatches.
 //
 // On a full disk the likely cause is that the previous batch was just rejected. Both must get the same
 // retriable error: OUT_OF_ORDER_SEQUENCE_NUMBER makes librdkafka bump its epoch and write duplicates,
 // and accepting an unknown producer's second batch would leave no way to append its first.
-func (l *Log) skipsSequence(batches []byte, checkErr error) bool {
+func (s *producerState) skipsSequence(batches []byte, checkErr error) bool {
 	if checkErr != nil {
 		return errors.Is(checkErr, ErrOutOfOrderSeq)
 	}
 	b := protocol.Batch(batches)
-	return b.HasProducerID() && b.BaseSequence() > 0 && l.producers.byID[b.ProducerID()] == nil
+	return b.HasProducerID() && b.BaseSequence() > 0 && s.byID[b.ProducerID()] == nil
 }
 
-// checkProducers validates batches against the producer state. A duplicate is reported without an
-// error.
-func (l *Log) checkProducers(batches []byte, opts AppendOptions) (dup batchMetadata, duplicate bool, err error) {
-	l.producers.isInSync = opts.Origin != OriginReplication || opts.InSync
+// checkBatches validates batches against the producer state. If ok is true, they are a retry of dup.
+func (s *producerState) checkBatches(batches []byte, opts AppendOptions) (dup batchMetadata, ok bool, err error) {
+	s.isInSync = opts.Origin != OriginReplication || opts.InSync
 	if opts.CanRetry {
-		return dup, false, l.producers.admitReplicated(batches)
+		return dup, false, s.admitReplicated(batches)
 	}
 	if opts.Origin == OriginReplication || opts.Origin == OriginRaft {
 		return dup, false, nil
@@ -76,11 +76,11 @@ func (l *Log) checkProducers(batches []byte, opts AppendOptions) (dup batchMetad
 			continue
 		}
 		if opts.Origin == OriginClient {
-			if dup, ok := l.producers.findDuplicate(b); ok {
+			if dup, ok := s.findDuplicate(b); ok {
 				return dup, true, nil
 			}
 		}
-		if err := l.producers.validateBatch(b, opts); err != nil {
+		if err := s.validateBatch(b, opts); err != nil {
 			return dup, false, err
 		}
 	}
@@ -204,8 +204,16 @@ func (l *Log) ActiveProducers() []ActiveProducer {
 	return l.producers.activeProducers()
 }
 
-func (l *Log) snapshotPath(offset int64) string {
-	return filepath.Join(l.path().get(), segmentFileName(offset, snapshotSuffix))
+// snapshotFiles accesses the producer snapshots in a partition directory. It has no mutable state.
+type snapshotFiles struct {
+	fs  vfs.FS
+	dir string
+}
+
+func (l *Log) snapshots() snapshotFiles { return snapshotFiles{l.fs, l.path().get()} }
+
+func (f snapshotFiles) path(offset int64) string {
+	return filepath.Join(f.dir, segmentFileName(offset, snapshotSuffix))
 }
 
 // snapshotProducers writes a producer snapshot for offset, the log end offset. It does not sync: a
@@ -214,16 +222,16 @@ func (l *Log) snapshotProducers(offset int64) error {
 	if offset == l.lastSnapshot {
 		return nil
 	}
-	if err := l.producers.writeSnapshot(l.fs, l.snapshotPath(offset), false); err != nil {
+	if err := l.producers.writeSnapshot(l.fs, l.snapshots().path(offset), false); err != nil {
 		return err
 	}
 	l.lastSnapshot = offset
 	return nil
 }
 
-// listSnapshots returns the offsets of the producer snapshot files in ascending order.
-func (l *Log) listSnapshots() ([]int64, error) {
-	entries, err := l.fs.ReadDir(l.path().get())
+// list returns the offsets of the producer snapshot files in ascending order.
+func (f snapshotFiles) list() ([]int64, error) {
+	entries, err := f.fs.ReadDir(f.dir)
 	if err != nil {
 		return nil, err
 	}
@@ -237,13 +245,13 @@ func (l *Log) listSnapshots() ([]int64, error) {
 	return offsets, nil
 }
 
-// deleteSnapshots deletes the producer snapshots for which keep returns false.
-func (l *Log) deleteSnapshots(offsets []int64, keep func(offset int64) bool) error {
+// remove deletes the snapshots at offsets, except those for which keep, which may be nil, returns true.
+func (f snapshotFiles) remove(offsets []int64, keep func(offset int64) bool) error {
 	for _, offset := range offsets {
-		if keep(offset) {
+		if keep != nil && keep(offset) {
 			continue
 		}
-		if err := l.fs.Remove(l.snapshotPath(offset)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if err := f.fs.Remove(f.path(offset)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 	}
@@ -280,7 +288,7 @@ func (l *Log) rebuildProducerState(
 		if snapshotOffset > offset || snapshotOffset <= start {
 			continue
 		}
-		data, err := l.fs.ReadFile(l.snapshotPath(snapshotOffset))
+		data, err := l.fs.ReadFile(l.snapshots().path(snapshotOffset))
 		if err == nil {
 			err = state.restore(data, nowMs)
 		}
@@ -300,7 +308,7 @@ func (l *Log) rebuildProducerState(
 		} else {
 			l.logger.Warn("deleting corrupt producer snapshot", "snapshot", snapshotOffset, "error", err)
 		}
-		if err := l.fs.Remove(l.snapshotPath(snapshotOffset)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if err := l.fs.Remove(l.snapshots().path(snapshotOffset)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return -1, err
 		}
 	}
@@ -318,9 +326,9 @@ func (l *Log) rebuildProducerState(
 // reloadProducers rebuilds producer state after a truncation and deletes snapshots beyond the log
 // end offset.
 func (l *Log) reloadProducers() error {
-	offsets, err := l.listSnapshots()
+	offsets, err := l.snapshots().list()
 	if err == nil {
-		err = l.deleteSnapshots(offsets, func(snapshotOffset int64) bool { return snapshotOffset <= l.leo.Load() })
+		err = l.snapshots().remove(offsets, func(snapshotOffset int64) bool { return snapshotOffset <= l.leo.Load() })
 	}
 	if n := len(offsets); err == nil && n > 0 && offsets[n-1] > l.leo.Load() {
 		// Deleted snapshots must not reappear after their offsets are reused.
@@ -336,9 +344,9 @@ func (l *Log) reloadProducers() error {
 
 // clearProducers deletes all producer state and snapshots after a full truncation.
 func (l *Log) clearProducers() error {
-	offsets, err := l.listSnapshots()
+	offsets, err := l.snapshots().list()
 	if err == nil {
-		err = l.deleteSnapshots(offsets, func(int64) bool { return false })
+		err = l.snapshots().remove(offsets, nil)
 	}
 	if err != nil {
 		return l.handleIOError("clearing the producer state of", err)

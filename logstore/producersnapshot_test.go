@@ -83,9 +83,9 @@ func TestInvalidProducerSnapshotFallsBackToLogReplay(t *testing.T) {
 				_, err := l.Append(idempotentBatch(t, 7, seq), 0, OriginClient, -1)
 				require.NoError(t, err)
 			}
-			offsets, err := l.listSnapshots()
+			offsets, err := l.snapshots().list()
 			require.NoError(t, err)
-			newest := l.snapshotPath(offsets[len(offsets)-1])
+			newest := l.snapshots().path(offsets[len(offsets)-1])
 			writeTestFile(t, mem, newest, c.data)
 			logged.Reset()
 
@@ -113,7 +113,7 @@ func TestRecoveryReadsOnlyRecentProducerSnapshots(t *testing.T) {
 	}
 	require.NoError(t, l.Flush())
 	require.NoError(t, s.checkpointAll(recoveryPointFile))
-	corrupt := l.snapshotPath(20)
+	corrupt := l.snapshots().path(20)
 	writeTestFile(t, mem, corrupt, []byte{0, 1, 2})
 
 	read := 0

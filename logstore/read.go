@@ -158,7 +158,7 @@ func (l *Log) readOrVerify(w ReadOptions) (ReadResult, error) {
 	if err != nil && !l.env.standalone && errors.Is(err, protocol.ErrCorrupt) {
 		return l.readVerified(w) // Locate the corruption, so that it can be repaired.
 	}
-	if l.needsFirstVerification(w.Offset, r) {
+	if l.segments().needsFirstVerification(w.Offset, r) {
 		r.Records.Release()
 		return l.readVerified(w)
 	}
@@ -230,7 +230,8 @@ func (l *Log) readSegment(s *segment, w ReadOptions, belowLimit bool) (r ReadRes
 	if !found {
 		first.position = -1
 	}
-	next, corrupt := l.nextCorruption(s, &w, first.position)
+	gapsAreLoss := l.redundancy.Load().IsSoleReplica && !l.config.Load().CleanupCompact
+	next, corrupt := l.corruption.next(s, &w, first.position, gapsAreLoss)
 	if corrupt != nil {
 		return r, false, corrupt
 	}

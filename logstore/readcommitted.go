@@ -157,7 +157,7 @@ func (l *Log) verifyTxnIndex(s *segment) (x *txnIndex, differs bool, err error) 
 
 // rebuildTxnIndex builds a segment's transaction index by replaying its batches.
 func (l *Log) rebuildTxnIndex(s *segment) (*txnIndex, error) {
-	snapshots, err := l.listSnapshots()
+	snapshots, err := l.snapshots().list()
 	if err != nil {
 		return nil, err
 	}

@@ -331,7 +331,7 @@ func (l *logLoader) verifyFrom(from segmentTail, i int) (end int64, truncated bo
 // and rewrites the snapshot there because it may be torn.
 func (l *logLoader) recoverProducersTo(base int64) error {
 	if l.producerStateOffset != base || base == 0 {
-		offsets, err := l.listSnapshots()
+		offsets, err := l.snapshots().list()
 		if err != nil {
 			return err
 		}

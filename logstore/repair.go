@@ -62,7 +62,7 @@ func (l *Log) Repair(batches []byte) (repairable bool, err error) {
 	l.logger.Info("repaired corrupt records from another replica",
 		"file", c.File, "position", c.Position, "offset", c.Offset, "bytes", written)
 	l.env.integrity.repairs.Add(1)
-	l.replaceRange(c, r.corrupt)
+	l.updateCorruption(func(ranges []Corruption) []Corruption { return c.replaceIn(ranges, r.corrupt) })
 	return true, nil
 }
 
@@ -79,22 +79,21 @@ func (l *Log) compareGap(gap Corruption, batches []byte) (repairable bool, err e
 		return false, nil
 	}
 	l.logger.Info("accepting an offset gap that the leader has too", "offset", gap.Offset, "endOffset", gap.EndOffset)
-	return true, l.acceptGaps(func(c Corruption) bool { return isSameRange(c, gap) })
+	l.appendMu.Lock()
+	defer l.appendMu.Unlock()
+	return true, l.acceptGapsLocked(func(c Corruption) bool { return isSameRange(c, gap) })
 }
 
-// replaceRange replaces a repaired range by the corruption that remains in or next to it.
-func (l *Log) replaceRange(repaired Corruption, remaining []Corruption) {
-	l.updateCorruption(func(ranges []Corruption) []Corruption {
-		ranges = slices.DeleteFunc(ranges, func(c Corruption) bool {
-			return c.segment == repaired.segment && c.Position == repaired.Position
-		})
-		for _, c := range remaining {
-			if c.truncationSeq = repaired.truncationSeq; !slices.ContainsFunc(ranges, c.isCoveredBy) {
-				ranges = append(ranges, c)
-			}
+// replaceIn replaces the repaired range c in ranges by the corruption that remains in or next to it.
+func (c *Corruption) replaceIn(ranges, remaining []Corruption) []Corruption {
+	isRepaired := func(r Corruption) bool { return r.segment == c.segment && r.Position == c.Position }
+	ranges = slices.DeleteFunc(ranges, isRepaired)
+	for _, r := range remaining {
+		if r.truncationSeq = c.truncationSeq; !slices.ContainsFunc(ranges, r.isCoveredBy) {
+			ranges = append(ranges, r)
 		}
-		return ranges
-	})
+	}
+	return ranges
 }
 
 // overwriteRange writes and syncs the batches that belong in c, and returns their size.

@@ -106,7 +106,7 @@ func (l *Log) deleteOldSegments() error {
 		if s.base == 0 {
 			continue // There is no producer snapshot at offset 0.
 		}
-		if err := l.deleteSnapshots([]int64{s.base}, func(int64) bool { return false }); err != nil {
+		if err := l.snapshots().remove([]int64{s.base}, nil); err != nil {
 			return l.handleIOError("deleting a producer snapshot of", err)
 		}
 	}

@@ -169,13 +169,13 @@ func (l *Log) saveRecoveryState(minGrowth int64) error {
 		writeAt(l.fs, state.segment.filePath(timeIndexSuffix), state.times, state.timesPos),
 	)
 	if err == nil {
-		err = writeInPlace(l.fs, l.snapshotPath(state.end), state.producers, false)
+		err = writeInPlace(l.fs, l.snapshots().path(state.end), state.producers, false)
 	}
 	if err == nil && l.recoverySnapshot != state.end {
 		// Producer snapshots at the base offset of a segment must be kept.
 		segments = l.segments()
 		isBase := func(offset int64) bool { return segments[segments.floor(offset)].base == offset }
-		err = l.deleteSnapshots([]int64{l.recoverySnapshot}, isBase)
+		err = l.snapshots().remove([]int64{l.recoverySnapshot}, isBase)
 	}
 	if err != nil {
 		return l.handleIOError("writing the indexes of", err)

@@ -164,7 +164,7 @@ func (l *Log) truncateAndKeep(offset int64, suffix string) error {
 // source. It returns an existing file only if that holds a prefix of these bytes, so a repeated attempt
 // overwrites its own file and no other.
 func (l *Log) setAsidePath(base int64, suffix, source string, start int64) (string, error) {
-	stem := fmt.Sprintf("%s.%d", l.setAsideStem(base), l.EpochAt(l.leo.Load()-1))
+	stem := fmt.Sprintf("%s.%d", setAsideStem(l.logDir(), l.tp, l.topicID, base), l.EpochAt(l.leo.Load()-1))
 	path := stem + suffix
 	for n := 2; ; n++ {
 		switch info, err := l.fs.Stat(path); {

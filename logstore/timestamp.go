@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"sync/atomic"
 
 	"minikafka/internal/lib/vfs"
 	"minikafka/protocol"
@@ -20,8 +21,11 @@ func noOffset() TimestampedOffset {
 	return TimestampedOffset{Offset: -1, Timestamp: -1, LeaderEpoch: -1}
 }
 
-// lookupLimits bounds the decompression done by a timestamp lookup.
-type lookupLimits struct {
+// timestampSearch holds the state of one lookup by timestamp. Only its goroutine uses it.
+type timestampSearch struct {
+	segments             segmentList // The segments from the log start offset onward.
+	start, truncationSeq int64       // As in Log when the search began.
+	cache                *atomic.Pointer[cachedLookup]
 	// maxRecordBytes limits the decompressed size of one record.
 	maxRecordBytes int32
 	budget         *protocol.DecompressionBudget // Decompression budget of the request. May be nil.
@@ -30,8 +34,25 @@ type lookupLimits struct {
 	exhausted bool
 }
 
-func (l *Log) newLookupLimits(budget *protocol.DecompressionBudget) lookupLimits {
-	return lookupLimits{l.config.Load().maxStoredRecordBytes(), budget, budget.Exhausted()}
+// searchTimestamps calls find, and repeats it if the segments change meanwhile.
+func (l *Log) searchTimestamps(
+	budget *protocol.DecompressionBudget, find func(timestampSearch) (TimestampedOffset, error),
+) (TimestampedOffset, error) {
+	q := timestampSearch{
+		cache: &l.lastLookup, maxRecordBytes: l.config.Load().maxStoredRecordBytes(),
+		budget: budget, exhausted: budget.Exhausted(),
+	}
+	for {
+		if err := l.checkOnline(); err != nil {
+			return noOffset(), err
+		}
+		q.truncationSeq, q.start = l.truncationSeq.Load(), l.logStart.Load()
+		q.segments = l.segments().startingAt(q.start)
+		found, err := find(q)
+		if err = l.handleRacingReadError(q.truncationSeq, err); !errors.Is(err, errSegmentRemoved) {
+			return found, err
+		}
+	}
 }
 
 // cachedLookup caches a result of findRecordInBatch. When a client retries after ErrLookupLimit,
@@ -46,36 +67,24 @@ type cachedLookup struct {
 // upTo. It returns ErrLookupLimit if the request's decompression budget, which may be nil, is
 // exhausted.
 func (l *Log) OffsetForTimestamp(ts, upTo int64, budget *protocol.DecompressionBudget) (TimestampedOffset, error) {
-	limits := l.newLookupLimits(budget)
-	for {
-		found, err := l.lookupTimestamp(ts, upTo, limits)
-		if !errors.Is(err, errSegmentRemoved) {
-			return found, err
-		}
-	}
+	return l.searchTimestamps(budget, func(q timestampSearch) (TimestampedOffset, error) { return q.find(ts, upTo) })
 }
 
-func (l *Log) lookupTimestamp(ts, upTo int64, limits lookupLimits) (TimestampedOffset, error) {
-	if err := l.checkOnline(); err != nil {
-		return noOffset(), err
-	}
-	truncationSeq := l.truncationSeq.Load()
-	start := l.logStart.Load()
-	segments := l.segments()
-	for _, s := range segments[segments.floor(start):] {
+func (q timestampSearch) find(ts, upTo int64) (TimestampedOffset, error) {
+	for _, s := range q.segments {
 		if s.base >= upTo {
 			break
 		}
 		largest, err := s.largestTimestamp()
 		if err != nil {
-			return noOffset(), l.handleRacingReadError(truncationSeq, err)
+			return noOffset(), err
 		}
 		if largest < ts {
 			continue
 		}
-		found, err := l.lookupInSegment(s, ts, start, limits)
+		found, err := q.lookupInSegment(s, ts)
 		if err != nil {
-			return noOffset(), l.handleRacingReadError(truncationSeq, err)
+			return noOffset(), err
 		}
 		switch {
 		case found.Offset < 0: // The matching records are below the log start offset.
@@ -89,19 +98,19 @@ func (l *Log) lookupTimestamp(ts, upTo int64, limits lookupLimits) (TimestampedO
 }
 
 // lookupInSegment finds a timestamp using the time index, the offset index, and then a batch scan.
-func (l *Log) lookupInSegment(s *segment, ts, start int64, limits lookupLimits) (TimestampedOffset, error) {
+func (q timestampSearch) lookupInSegment(s *segment, ts int64) (TimestampedOffset, error) {
 	f, err := s.log.acquire(false)
 	if err != nil {
 		return noOffset(), err
 	}
 	defer s.log.release()
-	position, err := s.lookupTimeIndex(f, ts, start)
+	position, err := s.lookupTimeIndex(f, ts, q.start)
 	if err != nil {
 		return noOffset(), err
 	}
 	size := s.size.Load()
 	if position == 0 {
-		first, found, err := s.findBatch(f, start, size)
+		first, found, err := s.findBatch(f, q.start, size)
 		if err != nil || !found {
 			return noOffset(), err
 		}
@@ -117,52 +126,50 @@ func (l *Log) lookupInSegment(s *segment, ts, start int64, limits lookupLimits) 
 		if err != nil {
 			return noOffset(), err
 		}
-		if h.maxTimestamp < ts || h.lastOffset < start {
+		if h.maxTimestamp < ts || h.lastOffset < q.start {
 			continue
 		}
-		found, err := l.findRecordInBatch(f, &h, ts, start, limits)
+		found, err := q.findRecordInBatch(f, &h, ts)
 		if err != nil || found.Offset >= 0 {
 			return found, err
 		}
 	}
 }
 
-// findRecordInBatch returns the first record in a batch with timestamp >= ts and offset >= start.
-func (l *Log) findRecordInBatch(
-	f vfs.File, h *batchHeader, ts, start int64, limits lookupLimits,
-) (TimestampedOffset, error) {
+// findRecordInBatch returns the first record in a batch with timestamp >= ts and offset >= q.start.
+func (q timestampSearch) findRecordInBatch(f vfs.File, h *batchHeader, ts int64) (TimestampedOffset, error) {
 	if h.magic != 2 { // A legacy message set is represented by its last offset.
 		return TimestampedOffset{h.lastOffset, h.maxTimestamp, -1}, nil
 	}
-	found := &cachedLookup{*h, ts, start, l.truncationSeq.Load(), noOffset()}
-	last := l.lastLookup.Load()
-	if last != nil && last.batch == found.batch && last.ts == ts && last.start == start &&
+	found := &cachedLookup{*h, ts, q.start, q.truncationSeq, noOffset()}
+	last := q.cache.Load()
+	if last != nil && last.batch == found.batch && last.ts == ts && last.start == q.start &&
 		last.truncationSeq == found.truncationSeq {
 		return last.TimestampedOffset, nil
 	}
-	err := eachRecord(f, h, limits, func(r TimestampedOffset) bool {
-		if r.Timestamp >= ts && r.Offset >= start {
+	err := q.eachRecord(f, h, func(r TimestampedOffset) bool {
+		if r.Timestamp >= ts && r.Offset >= q.start {
 			found.TimestampedOffset = r
 			return false
 		}
 		return true
 	})
 	if err == nil {
-		l.lastLookup.Store(found)
+		q.cache.Store(found)
 	}
 	return found.TimestampedOffset, err
 }
 
 // eachRecord calls fn with the records of a batch until it returns false.
-func eachRecord(f vfs.File, h *batchHeader, limits lookupLimits, fn func(r TimestampedOffset) bool) error {
+func (q timestampSearch) eachRecord(f vfs.File, h *batchHeader, fn func(r TimestampedOffset) bool) error {
 	b := protocol.Batch(make([]byte, h.size))
 	if err := readFull(f, b, h.position); err != nil {
 		return err
 	}
-	if limits.exhausted && b.Codec() != protocol.CodecNone {
+	if q.exhausted && b.Codec() != protocol.CodecNone {
 		return ErrLookupLimit
 	}
-	it := b.IterateSkippingPayloads(limits.maxRecordBytes, limits.budget)
+	it := b.IterateSkippingPayloads(q.maxRecordBytes, q.budget)
 	defer it.Close()
 	var r protocol.Record
 	for it.Next(&r) {
@@ -185,28 +192,16 @@ func eachRecord(f vfs.File, h *batchHeader, limits lookupLimits, fn func(r Times
 // MaxTimestamp returns the first record with the largest timestamp. See OffsetForTimestamp for
 // budget.
 func (l *Log) MaxTimestamp(budget *protocol.DecompressionBudget) (TimestampedOffset, error) {
-	limits := l.newLookupLimits(budget)
-	for {
-		found, err := l.lookupMaxTimestamp(limits)
-		if !errors.Is(err, errSegmentRemoved) {
-			return found, err
-		}
-	}
+	return l.searchTimestamps(budget, timestampSearch.findMax)
 }
 
-func (l *Log) lookupMaxTimestamp(limits lookupLimits) (TimestampedOffset, error) {
-	truncationSeq := l.truncationSeq.Load()
-	if err := l.checkOnline(); err != nil {
-		return noOffset(), err
-	}
-	start := l.logStart.Load()
-	segments := l.segments()
+func (q timestampSearch) findMax() (TimestampedOffset, error) {
 	var maxSegment *segment
 	maxTimestamp := int64(-1)
-	for _, s := range segments[segments.floor(start):] {
-		largest, err := s.largestTimestampFrom(start, limits)
+	for _, s := range q.segments {
+		largest, err := q.largestTimestampIn(s)
 		if err != nil {
-			return noOffset(), l.handleRacingReadError(truncationSeq, err)
+			return noOffset(), err
 		}
 		if largest > maxTimestamp {
 			maxSegment, maxTimestamp = s, largest
@@ -215,18 +210,14 @@ func (l *Log) lookupMaxTimestamp(limits lookupLimits) (TimestampedOffset, error)
 	if maxSegment == nil {
 		return noOffset(), nil
 	}
-	found, err := l.lookupInSegment(maxSegment, maxTimestamp, start, limits)
-	if err != nil {
-		return noOffset(), l.handleRacingReadError(truncationSeq, err)
-	}
-	return found, nil
+	return q.lookupInSegment(maxSegment, maxTimestamp)
 }
 
-// largestTimestampFrom returns the largest timestamp at or after offset start, or -1 if there is
+// largestTimestampIn returns the largest timestamp at or after q.start, or -1 if there is
 // none. Unlike largestTimestamp, it excludes records below the log start offset.
-func (s *segment) largestTimestampFrom(start int64, limits lookupLimits) (int64, error) {
+func (q timestampSearch) largestTimestampIn(s *segment) (int64, error) {
 	largest, err := s.largestTimestamp()
-	if err != nil || start <= s.base {
+	if err != nil || q.start <= s.base {
 		return largest, err
 	}
 	f, err := s.log.acquire(false)
@@ -235,18 +226,18 @@ func (s *segment) largestTimestampFrom(start int64, limits lookupLimits) (int64,
 	}
 	defer s.log.release()
 	// The largest timestamp is usually near the end, which avoids scanning every batch header.
-	if position, err := s.lookupTimeIndex(f, largest, start); err != nil || position > 0 {
+	if position, err := s.lookupTimeIndex(f, largest, q.start); err != nil || position > 0 {
 		return largest, err
 	}
 	newest := int64(-1)
 	err = s.eachHeader(func(h *batchHeader) error {
 		switch {
-		case h.lastOffset < start || h.maxTimestamp <= newest:
-		case h.baseOffset >= start || h.magic != 2:
+		case h.lastOffset < q.start || h.maxTimestamp <= newest:
+		case h.baseOffset >= q.start || h.magic != 2:
 			newest = h.maxTimestamp
 		default:
-			return eachRecord(f, h, limits, func(r TimestampedOffset) bool {
-				if r.Offset >= start {
+			return q.eachRecord(f, h, func(r TimestampedOffset) bool {
+				if r.Offset >= q.start {
 					newest = max(newest, r.Timestamp)
 				}
 				return true

@@ -122,10 +122,10 @@ func (l *Log) removeLogEndEvidence(offset int64) error {
 	if !l.env.standalone {
 		return l.removeManifest()
 	}
-	snapshots, err := l.listSnapshots()
+	snapshots, err := l.snapshots().list()
 	if n := len(snapshots); err == nil && n > 0 && snapshots[n-1] > offset {
 		l.lastSnapshot = -1
-		if err = l.deleteSnapshots(snapshots, func(at int64) bool { return at <= offset }); err == nil {
+		if err = l.snapshots().remove(snapshots, func(at int64) bool { return at <= offset }); err == nil {
 			err = l.fs.SyncDir(l.path().get())
 		}
 	}

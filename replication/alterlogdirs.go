@@ -162,7 +162,7 @@ func (m *Manager) advanceLogDirMove(move *logDirMove) (finished bool) {
 	if future.Dir() == move.p.log.Dir() {
 		return m.markFutureLogStray(move.p, future)
 	}
-	future.CopyConfigFrom(move.p.log) // Retention configs may have changed since the move started.
+	future.SetConfig(move.p.log.Config()) // Retention configs may have changed since the move started.
 	err := m.copyChunk(move, future)
 	if errors.Is(err, errFutureLogCaughtUp) {
 		err = m.o.Store.PrepareMove(move.p.tp)
