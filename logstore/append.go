@@ -265,10 +265,7 @@ func (l *Log) resetToBatchBase(batches []byte) error {
 	if err != nil {
 		return err
 	}
-	l.flushMu.Lock()
-	defer l.flushMu.Unlock()
-	l.appendMu.Lock()
-	defer l.appendMu.Unlock()
+	defer l.lockWrites()()
 	if err := l.checkOnline(); err != nil || !errors.Is(l.checkFirstReplicatedBatch(&h), errLogStartInsideBatch) {
 		// If the log changed concurrently, skip the reset: the caller's retry validates the batch
 		// again.

@@ -35,21 +35,27 @@ const (
 // errMalformedCheckpoint means that a checkpoint file cannot be parsed.
 var errMalformedCheckpoint = errors.New("malformed checkpoint file")
 
+// parseFile reads and parses a small file. It adds the path to an error of parse.
+func parseFile[T any](fsys vfs.FS, path string, parse func([]byte) (T, error)) (value T, err error) {
+	data, err := fsys.ReadFile(path)
+	if err != nil {
+		return value, err
+	}
+	parsed, err := parse(data)
+	if err != nil {
+		return value, fmt.Errorf("%s: %w", path, err)
+	}
+	return parsed, nil
+}
+
 // readOffsets reads an offset checkpoint file. A missing or empty file has no entries. On
 // errMalformedCheckpoint the caller logs a warning and treats the file as empty.
 func readOffsets(fsys vfs.FS, path string) (map[TopicPartition]int64, error) {
-	data, err := fsys.ReadFile(path)
+	offsets, err := parseFile(fsys, path, parseOffsets)
 	if errors.Is(err, fs.ErrNotExist) {
 		return map[TopicPartition]int64{}, nil
 	}
-	if err != nil {
-		return nil, err
-	}
-	offsets, err := parseOffsets(data)
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w", path, err)
-	}
-	return offsets, nil
+	return offsets, err
 }
 
 func parseOffsets(data []byte) (map[TopicPartition]int64, error) {
@@ -159,11 +165,18 @@ func writeAt(fsys vfs.FS, path string, data []byte, position int64) error {
 // overwriteFile replaces a file's content without truncating it first. If the process is killed
 // while writing a grown index, the existing entries stay intact.
 func overwriteFile(fsys vfs.FS, path string, data []byte, sync bool) error {
+	return replaceContent(fsys, path, data, sync, false)
+}
+
+func replaceContent(fsys vfs.FS, path string, data []byte, sync, truncateFirst bool) error {
 	f, err := fsys.OpenFile(path, os.O_WRONLY|os.O_CREATE, 0o644)
 	if err != nil {
 		return err
 	}
 	size, err := f.Size()
+	if err == nil && size > 0 && truncateFirst {
+		size, err = 0, f.Truncate(0)
+	}
 	if err == nil && len(data) > 0 {
 		_, err = f.WriteAt(data, 0)
 	}
@@ -179,19 +192,5 @@ func overwriteFile(fsys vfs.FS, path string, data []byte, sync bool) error {
 // writeInPlace truncates and rewrites a file. It skips truncation for a new or empty file, because
 // ext4 flushes truncated files on close, which slows shutdown with thousands of logs.
 func writeInPlace(fsys vfs.FS, path string, data []byte, sync bool) error {
-	f, err := fsys.OpenFile(path, os.O_WRONLY|os.O_CREATE, 0o644)
-	if err != nil {
-		return err
-	}
-	size, err := f.Size()
-	if err == nil && size > 0 {
-		err = f.Truncate(0)
-	}
-	if err == nil && len(data) > 0 {
-		_, err = f.WriteAt(data, 0)
-	}
-	if err == nil && sync {
-		err = f.Sync()
-	}
-	return errors.Join(err, f.Close())
+	return replaceContent(fsys, path, data, sync, true)
 }

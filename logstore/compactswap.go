@@ -50,12 +50,7 @@ func (c *cleanedSegment) finalize() error {
 	if err := s.timeIndex.maybeAppend(s.maxTimestamp.Load(), s.maxTimestampOffset, true); err != nil {
 		return err
 	}
-	fsys := s.log.cache.fs
-	if err := errors.Join(
-		s.offsetIndex.write(fsys, s.filePath(indexSuffix+cleanedSuffix), true),
-		s.timeIndex.write(fsys, s.filePath(timeIndexSuffix+cleanedSuffix), true),
-		s.txnIndex.sync(),
-	); err != nil {
+	if err := errors.Join(s.writeIndexFiles(s, cleanedSuffix, true), s.txnIndex.sync()); err != nil {
 		return err
 	}
 	return s.sync(false)

@@ -20,16 +20,8 @@ func (p *deletionPermits) acquire() (release func()) {
 	return func() { <-p.running }
 }
 
-// acquireDeletionPermit acquires a permit of the directory that holds a log, which need not be loaded.
-func (s *Store) acquireDeletionPermit(tp TopicPartition) (release func()) {
-	var d *logDir
-	s.mu.RLock()
-	if l := s.logs[tp]; l != nil {
-		d = l.logDir()
-	} else if u := s.unloaded[tp]; u != nil {
-		d = u.logDir
-	}
-	s.mu.RUnlock()
+// acquireDeletionPermit acquires a permit of d, which may be nil.
+func acquireDeletionPermit(d *logDir) (release func()) {
 	// A deletion in an offline directory fails without I/O, so it must not wait for deletions that hang there.
 	if d == nil || d.checkOnline() != nil {
 		return func() {}

@@ -117,9 +117,7 @@ func (s *Store) truncateUnconfirmedTail(future *Log) {
 	if future == nil {
 		return
 	}
-	s.mu.RLock()
-	current := s.logs[future.tp]
-	s.mu.RUnlock()
+	current, _ := s.lookup(future.tp)
 	if tail := future.unconfirmedTail; tail.Start < tail.End && current != nil && current.checkOnline() == nil {
 		_ = future.Truncate(tail.Start, Discard) // An error takes the log or its directory offline, which is logged.
 	}
@@ -156,10 +154,7 @@ func (s *Store) CreateFuture(l *Log, dir string) (*Log, error) {
 	s.mu.Lock()
 	s.futures[l.tp] = f
 	s.mu.Unlock()
-	l.flushMu.Lock()
-	defer l.flushMu.Unlock()
-	l.appendMu.Lock()
-	defer l.appendMu.Unlock()
+	defer l.lockWrites()()
 	l.beginTruncation()() // Abort any compaction in progress.
 	return next, nil
 }
@@ -318,10 +313,7 @@ func (s *Store) ReplaceCurrentWithFuture(tp TopicPartition) error {
 	l, next := s.Log(tp), s.lookupFuture(tp).log
 	source := l.logDir()
 	deleted := filepath.Join(source.path, tp.suffixedDirName(deleteDirSuffix))
-	l.flushMu.Lock()
-	defer l.flushMu.Unlock()
-	l.appendMu.Lock()
-	defer l.appendMu.Unlock()
+	defer l.lockWrites()()
 	if err := l.checkOnline(); err != nil {
 		return err
 	}
@@ -357,10 +349,7 @@ func (s *Store) ReplaceCurrentWithFuture(tp TopicPartition) error {
 
 // rename renames the partition directory within its log directory. The log must have no readers.
 func (l *Log) rename(name string) error {
-	l.flushMu.Lock()
-	defer l.flushMu.Unlock()
-	l.appendMu.Lock()
-	defer l.appendMu.Unlock()
+	defer l.lockWrites()()
 	return l.renameDir(l.location.Load(), filepath.Join(l.logDir().path, name))
 }
 
@@ -377,10 +366,7 @@ func (l *Log) renameDir(location *logLocation, to string) error {
 // watermark of l, which are at least as complete. The caller must hold flushMu and appendMu.
 func (l *Log) adoptFutureLog(next *Log) {
 	defer l.beginTruncation()()
-	next.flushMu.Lock()
-	defer next.flushMu.Unlock()
-	next.appendMu.Lock()
-	defer next.appendMu.Unlock()
+	defer next.lockWrites()()
 	next.offline.CompareAndSwap(nil, &offlineError{errClosed})
 	next.producers.setAccounted(0)
 	old, segments := l.segments(), next.segments()

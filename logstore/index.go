@@ -32,6 +32,35 @@ const (
 // errCorruptIndex means that an index file is invalid and must be rebuilt.
 var errCorruptIndex = errors.New("corrupt index file")
 
+// sparseIndex holds the entries of an offset or time index.
+type sparseIndex[E interface{ appendTo([]byte) []byte }] struct {
+	base       int64
+	entries    []E
+	maxEntries int
+	written    int // Number of entries already written to the file.
+}
+
+// write writes the index file and optionally syncs it. The write need not be atomic, because a torn
+// index is rebuilt from the log.
+func (x *sparseIndex[E]) write(fsys vfs.FS, path string, sync bool) error {
+	x.written = 0
+	data, _ := x.takeUnwritten()
+	return overwriteFile(fsys, path, data, sync)
+}
+
+// takeUnwritten returns the encoded entries that are not in the file yet and their file position.
+// The caller must write them.
+func (x *sparseIndex[E]) takeUnwritten() (b []byte, position int64) {
+	var zero E
+	size, from := len(zero.appendTo(nil)), min(x.written, len(x.entries))
+	b = make([]byte, 0, (len(x.entries)-from)*size)
+	for _, e := range x.entries[from:] {
+		b = e.appendTo(b)
+	}
+	x.written = len(x.entries)
+	return b, int64(from * size)
+}
+
 type offsetEntry struct {
 	relativeOffset int32 // Last offset of the batch, relative to the segment's base offset.
 	position       int32 // Byte position of the batch in the .log file.
@@ -40,17 +69,14 @@ type offsetEntry struct {
 // offsetIndex maps offsets to file positions. It is not safe for concurrent use. segment.indexMu
 // guards it.
 type offsetIndex struct {
-	base       int64
-	entries    []offsetEntry
-	maxEntries int
-	written    int // Number of entries already written to the file.
+	sparseIndex[offsetEntry]
 	// loadedPosition is the position in the last entry that was read from the file, or -1.
 	loadedPosition int32
 }
 
 // newOffsetIndex returns an empty offset index. maxBytes is segment.index.bytes.
 func newOffsetIndex(base int64, maxBytes int32) *offsetIndex {
-	return &offsetIndex{base: base, maxEntries: int(maxBytes) / offsetEntrySize, loadedPosition: -1}
+	return &offsetIndex{sparseIndex[offsetEntry]{base: base, maxEntries: int(maxBytes) / offsetEntrySize}, -1}
 }
 
 // parseOffsetIndex decodes an .index file. It ignores trailing zero entries, because Kafka
@@ -77,6 +103,11 @@ func parseOffsetIndex(base int64, maxBytes int32, data []byte) (*offsetIndex, er
 	x.written = len(x.entries)
 	x.loadedPosition = last.position
 	return x, nil
+}
+
+func (e offsetEntry) appendTo(b []byte) []byte {
+	b = binary.BigEndian.AppendUint32(b, uint32(e.relativeOffset))
+	return binary.BigEndian.AppendUint32(b, uint32(e.position))
 }
 
 func decodeOffsetEntry(b []byte) offsetEntry {
@@ -159,34 +190,8 @@ func (x *offsetIndex) upperBound(position int64) offsetEntry {
 
 // truncateTo drops entries with offset >= offset.
 func (x *offsetIndex) truncateTo(offset int64) {
-	x.entries = x.entries[:sort.Search(len(x.entries), func(
-		i int) bool {
-		return x.base+int64(x.entries[i].relativeOffset) >= offset
-	})]
-}
-
-// write writes the index file and optionally syncs it. The write need not be atomic, because a torn
-// index is rebuilt from the log.
-func (x *offsetIndex) write(fsys vfs.FS, path string, sync bool) error {
-	x.written = len(x.entries)
-	return overwriteFile(fsys, path, encodeOffsetEntries(x.entries), sync)
-}
-
-// takeUnwritten returns the encoded entries that are not in the file yet and their file position.
-// The caller must write them.
-func (x *offsetIndex) takeUnwritten() (b []byte, position int64) {
-	from := min(x.written, len(x.entries))
-	x.written = len(x.entries)
-	return encodeOffsetEntries(x.entries[from:]), int64(from) * offsetEntrySize
-}
-
-func encodeOffsetEntries(entries []offsetEntry) []byte {
-	data := make([]byte, 0, len(entries)*offsetEntrySize)
-	for _, e := range entries {
-		data = binary.BigEndian.AppendUint32(data, uint32(e.relativeOffset))
-		data = binary.BigEndian.AppendUint32(data, uint32(e.position))
-	}
-	return data
+	isRemoved := func(i int) bool { return x.base+int64(x.entries[i].relativeOffset) >= offset }
+	x.entries = x.entries[:sort.Search(len(x.entries), isRemoved)]
 }
 
 type timeEntry struct {
@@ -196,15 +201,12 @@ type timeEntry struct {
 
 // timeIndex maps timestamps to offsets. Not safe for concurrent use.
 type timeIndex struct {
-	base       int64
-	entries    []timeEntry
-	maxEntries int
-	written    int // Number of entries already written to the file.
+	sparseIndex[timeEntry]
 }
 
 // newTimeIndex returns an empty time index. maxBytes is segment.index.bytes.
 func newTimeIndex(base int64, maxBytes int32) *timeIndex {
-	return &timeIndex{base: base, maxEntries: int(maxBytes) / timeEntrySize}
+	return &timeIndex{sparseIndex[timeEntry]{base: base, maxEntries: int(maxBytes) / timeEntrySize}}
 }
 
 // parseTimeIndex decodes a .timeindex file, with the same rules as parseOffsetIndex.
@@ -227,6 +229,11 @@ func parseTimeIndex(base int64, maxBytes int32, data []byte) (*timeIndex, error)
 	}
 	x.written = len(x.entries)
 	return x, nil
+}
+
+func (e timeEntry) appendTo(b []byte) []byte {
+	b = binary.BigEndian.AppendUint64(b, uint64(e.timestamp))
+	return binary.BigEndian.AppendUint32(b, uint32(e.relativeOffset))
 }
 
 func decodeTimeEntry(b []byte) timeEntry {
@@ -292,33 +299,8 @@ func (x *timeIndex) lookup(target int64) (timestamp, offset int64) {
 
 // truncateTo drops entries with offset >= offset.
 func (x *timeIndex) truncateTo(offset int64) {
-	x.entries = x.entries[:sort.Search(len(x.entries), func(
-		i int) bool {
-		return x.base+int64(x.entries[i].relativeOffset) >= offset
-	})]
-}
-
-// write writes the index file and optionally syncs it.
-func (x *timeIndex) write(fsys vfs.FS, path string, sync bool) error {
-	x.written = len(x.entries)
-	return overwriteFile(fsys, path, encodeTimeEntries(x.entries), sync)
-}
-
-// takeUnwritten returns the encoded entries that are not in the file yet and their file position.
-// The caller must write them.
-func (x *timeIndex) takeUnwritten() (b []byte, position int64) {
-	from := min(x.written, len(x.entries))
-	x.written = len(x.entries)
-	return encodeTimeEntries(x.entries[from:]), int64(from) * timeEntrySize
-}
-
-func encodeTimeEntries(entries []timeEntry) []byte {
-	data := make([]byte, 0, len(entries)*timeEntrySize)
-	for _, e := range entries {
-		data = binary.BigEndian.AppendUint64(data, uint64(e.timestamp))
-		data = binary.BigEndian.AppendUint32(data, uint32(e.relativeOffset))
-	}
-	return data
+	isRemoved := func(i int) bool { return x.base+int64(x.entries[i].relativeOffset) >= offset }
+	x.entries = x.entries[:sort.Search(len(x.entries), isRemoved)]
 }
 
 // noEntry is the result of an offset index search that matches no entry.

@@ -67,7 +67,7 @@ func InspectTimeIndex(fsys vfs.FS, path string) ([]InspectedTimeEntry, error) {
 }
 
 // InspectedAbortedTxn is an entry of a .txnindex.
-type InspectedAbortedTxn struct{ ProducerID, FirstOffset, LastOffset, LastStableOffset int64 }
+type InspectedAbortedTxn = txnIndexEntry
 
 // InspectTxnIndex reads a .txnindex file.
 func InspectTxnIndex(fsys vfs.FS, path string) ([]InspectedAbortedTxn, error) {
@@ -76,11 +76,7 @@ func InspectTxnIndex(fsys vfs.FS, path string) ([]InspectedAbortedTxn, error) {
 	if err != nil {
 		return nil, wrapCorruptFile(err)
 	}
-	entries := make([]InspectedAbortedTxn, 0, len(x.entries))
-	for _, e := range x.entries {
-		entries = append(entries, InspectedAbortedTxn(e))
-	}
-	return entries, nil
+	return x.entries, nil
 }
 
 // InspectedProducer is an entry of a producer snapshot. If HasBatch is false, the sequence numbers

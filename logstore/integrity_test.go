@@ -348,7 +348,7 @@ func TestCompactedLogSurvivesLostCleanerCheckpoint(t *testing.T) {
 func TestScrubberRebuildsTimeIndexWithLowMaxTimestamp(t *testing.T) {
 	w := newIntegrityLog(t, Config{})
 	require.NoError(t, w.s.Close(1))
-	w.edit(segmentFileName(0, timeIndexSuffix), func([]byte) []byte { return encodeTimeEntries([]timeEntry{{5, 7}}) })
+	w.edit(segmentFileName(0, timeIndexSuffix), func([]byte) []byte { return timeEntry{5, 7}.appendTo(nil) })
 	w.open()
 	w.scrub()
 	largest, err := w.l.segments()[0].largestTimestamp()

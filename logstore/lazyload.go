@@ -22,16 +22,13 @@ type unloadedLog struct {
 
 // Unloaded reports whether the partition's log exists on disk but is not loaded yet.
 func (s *Store) Unloaded(tp TopicPartition) bool {
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	return s.unloaded[tp] != nil
+	_, u := s.lookup(tp)
+	return u != nil
 }
 
 // checkLoadable returns an error if the partition has an unloaded log in an offline directory.
 func (s *Store) checkLoadable(tp TopicPartition) error {
-	s.mu.RLock()
-	u := s.unloaded[tp]
-	s.mu.RUnlock()
+	_, u := s.lookup(tp)
 	if u == nil {
 		return nil
 	}
@@ -41,9 +38,7 @@ func (s *Store) checkLoadable(tp TopicPartition) error {
 // StoredLeaderEpoch returns the last epoch in the leader-epoch-checkpoint of an unloaded log, without loading the log.
 // It returns -1 if there is none or it cannot be read. After a crash, the log may have a later epoch.
 func (s *Store) StoredLeaderEpoch(tp TopicPartition) int32 {
-	s.mu.RLock()
-	u := s.unloaded[tp]
-	s.mu.RUnlock()
+	_, u := s.lookup(tp)
 	if u == nil {
 		return -1
 	}
@@ -111,9 +106,8 @@ func (s *Store) loadOnce(tp TopicPartition, u *unloadedLog, c Config, r Redundan
 		delete(s.unloaded, tp)
 		s.logs[l.tp] = l
 	})
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	return s.logs[tp]
+	l, _ := s.lookup(tp)
+	return l
 }
 
 func (s *Store) loadLog(
@@ -143,8 +137,7 @@ func (s *Store) loadLog(
 		l.offline.Store(&offlineError{err})
 		d.invalidateRunningMarker()
 		l.closeFiles()
-		l.epochs = &epochCache{}
-		l.epochs.value.Store(&epochEntries{})
+		l.epochs = newEpochCache(nil, "")
 		l.recoveryPoint.Store(c.recoveryPoint)
 		l.logStart.Store(c.logStart)
 		l.highWatermark.Store(c.highWatermark)
@@ -212,9 +205,7 @@ func (s *Store) hasUnloadedLogs(d *logDir) bool {
 
 // StoredTopicID returns the topic ID in the directory of a log that is not loaded, or zero if it is unknown.
 func (s *Store) StoredTopicID(tp TopicPartition) UUID {
-	s.mu.RLock()
-	u := s.unloaded[tp]
-	s.mu.RUnlock()
+	_, u := s.lookup(tp)
 	if u == nil {
 		return UUID{}
 	}

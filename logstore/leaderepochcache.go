@@ -155,19 +155,14 @@ func newEpochCache(fsys vfs.FS, path string) *epochCache {
 // invalid file gives errMalformedCheckpoint.
 func loadEpochs(fsys vfs.FS, path string) (*epochCache, error) {
 	c := newEpochCache(fsys, path)
-	data, err := fsys.ReadFile(path)
+	e, err := parseFile(fsys, path, parseEpochs)
 	if errors.Is(err, fs.ErrNotExist) {
 		return c, nil
 	}
 	if err != nil {
 		return nil, err
 	}
-	c.exists = true
-	e, err := parseEpochs(data)
-	c.saved = e
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w", path, err)
-	}
+	c.saved, c.exists = e, true
 	c.value.Store(&e)
 	return c, nil
 }

@@ -22,9 +22,7 @@ type loadFailure struct {
 // lists a loss report and the files with the removed bytes. It does nothing if the log has no such offset, and
 // returns ErrDiskFull if there is no space for the files.
 func (s *Store) TruncateCorruptLog(tp TopicPartition) error {
-	s.mu.RLock()
-	l := s.logs[tp]
-	s.mu.RUnlock()
+	l, _ := s.lookup(tp)
 	if l == nil || l.loadFailure == nil {
 		return nil
 	}
@@ -53,10 +51,7 @@ func (s *Store) TruncateCorruptLog(tp TopicPartition) error {
 // truncateAtLoadFailure changes the files of a log that is not loaded. The recovery point is lowered last,
 // so after a crash the log fails to load in the same way or is already valid.
 func (l *Log) truncateAtLoadFailure() error {
-	l.flushMu.Lock()
-	defer l.flushMu.Unlock()
-	l.appendMu.Lock()
-	defer l.appendMu.Unlock()
+	defer l.lockWrites()()
 	corrupt := l.loadFailure.err
 	base, _, _ := parseSegmentFileName(filepath.Base(corrupt.File))
 	f, err := l.fs.OpenFile(corrupt.File, os.O_RDWR, 0)

@@ -109,6 +109,16 @@ func (l *Log) logDir() *logDir { return l.location.Load().logDir }
 // path returns the path of the partition directory.
 func (l *Log) path() *dirPath { return &l.location.Load().dirPath }
 
+// lockWrites acquires flushMu and appendMu, which excludes every change to the log's records until unlock.
+func (l *Log) lockWrites() (unlock func()) {
+	l.flushMu.Lock()
+	l.appendMu.Lock()
+	return func() {
+		l.appendMu.Unlock()
+		l.flushMu.Unlock()
+	}
+}
+
 // segmentList is an immutable, non-empty list of segments sorted by base offset.
 type segmentList []*segment
 

@@ -206,10 +206,7 @@ func (l *Log) refreshManifest() {
 // RestoreTopicID rewrites a lost or damaged partition.metadata if the manifest shows that the log
 // belongs to the topic with the given ID, and reports whether it did.
 func (l *Log) RestoreTopicID(id UUID) (bool, error) {
-	l.flushMu.Lock()
-	defer l.flushMu.Unlock()
-	l.appendMu.Lock()
-	defer l.appendMu.Unlock()
+	defer l.lockWrites()()
 	if l.checkOnline() != nil || l.manifest.topicID != formatUUID(id) {
 		return false, nil
 	}

@@ -157,7 +157,7 @@ func TestManifestOverridesDamagedSmallFiles(t *testing.T) {
 
 func TestManifestKeepsRetentionFromTrustingDamagedTimeIndex(t *testing.T) {
 	w := newStoppedLog(t, Config{})
-	w.edit(segmentFileName(0, timeIndexSuffix), func([]byte) []byte { return encodeTimeEntries([]timeEntry{{5, 7}}) })
+	w.edit(segmentFileName(0, timeIndexSuffix), func([]byte) []byte { return timeEntry{5, 7}.appendTo(nil) })
 	w.open()
 	ts, err := w.l.segments()[0].largestTimestamp()
 	require.NoError(t, err)

@@ -39,9 +39,9 @@ func OpenLog(ctx context.Context, o LogOptions) (*Log, error) {
 	if err := o.FS.MkdirAll(o.Dir, 0o755); err != nil {
 		return nil, err
 	}
-	disk := &logDir{path: filepath.Dir(o.Dir), logger: o.Logger}
-	l := newLog(o.TopicPartition, o.Dir, disk, o.FS, newFileCache(o.FS, 0), o.Clock, o.Logger, o.Config)
-	l.env, l.topicID = newStandaloneEnv(), o.TopicID
+	disk := &logDir{path: filepath.Dir(o.Dir), logger: o.Logger, clock: o.Clock}
+	l := newLog(o.TopicPartition, o.Dir, disk, newFileCache(o.FS, 0), newStandaloneEnv(), o.Config)
+	l.topicID = o.TopicID
 	if err := l.load(checkpointState{cleanShutdown: !o.Recover}, Redundancy{}); err != nil {
 		l.closeFiles()
 		return nil, fmt.Errorf("opening %s: %w", o.Dir, err)
@@ -49,19 +49,10 @@ func OpenLog(ctx context.Context, o LogOptions) (*Log, error) {
 	return l, nil
 }
 
-func newLog(
-	tp TopicPartition,
-	dir string,
-	disk *logDir,
-	fs vfs.FS,
-	files *fileCache,
-	c clock.Clock,
-	logger *slog.Logger,
-	config Config,
-) *Log {
+func newLog(tp TopicPartition, dir string, disk *logDir, files *fileCache, env *logEnv, config Config) *Log {
 	l := &Log{
-		tp: tp, fs: fs, files: files, clock: c,
-		logger: logger.With("topic", tp.Topic, "partition", tp.Partition),
+		tp: tp, fs: files.fs, files: files, clock: disk.clock, env: env,
+		logger: disk.logger.With("topic", tp.Topic, "partition", tp.Partition),
 	}
 	location := &logLocation{logDir: disk}
 	location.set(dir)
@@ -88,10 +79,7 @@ func (l *Log) Close() error {
 		return nil // The log is offline or already closed.
 	}
 	err := l.Flush()
-	l.flushMu.Lock()
-	defer l.flushMu.Unlock()
-	l.appendMu.Lock()
-	defer l.appendMu.Unlock()
+	defer l.lockWrites()()
 	if err == nil {
 		err = l.writeShutdownState(true)
 	}
@@ -103,10 +91,7 @@ func (l *Log) Close() error {
 // closeWithoutSync is like Close, but the caller must sync the file system afterwards. It returns
 // false if the log is offline or already closed.
 func (l *Log) closeWithoutSync() (bool, error) {
-	l.flushMu.Lock()
-	defer l.flushMu.Unlock()
-	l.appendMu.Lock()
-	defer l.appendMu.Unlock()
+	defer l.lockWrites()()
 	if l.checkOnline() != nil {
 		l.closeFiles()
 		return false, nil
@@ -157,10 +142,7 @@ func (l *Log) closeFiles() {
 // closeAndRename closes a deleted or stray log and renames its directory. Active readers keep their
 // open files.
 func (l *Log) closeAndRename(dir string) error {
-	l.flushMu.Lock()
-	defer l.flushMu.Unlock()
-	l.appendMu.Lock()
-	defer l.appendMu.Unlock()
+	defer l.lockWrites()()
 	l.offline.CompareAndSwap(nil, &offlineError{errClosed})
 	l.closeFiles()
 	dir, err := l.renameWhenIdle(l.location.Load(), dir)

@@ -43,16 +43,8 @@ type metaProperties struct {
 // readMetaProperties reads meta.properties in dir. It returns fs.ErrNotExist if the file is
 // missing, errZooKeeperMode for version 0, and errMalformedFile for invalid fields.
 func readMetaProperties(fsys vfs.FS, dir string) (metaProperties, error) {
-	path := filepath.Join(dir, metaPropertiesFile)
-	data, err := fsys.ReadFile(path)
-	if err != nil {
-		return metaProperties{}, err
-	}
-	m, err := parseMetaProperties(string(data))
-	if err != nil {
-		return metaProperties{}, fmt.Errorf("%s: %w", path, err)
-	}
-	return m, nil
+	parse := func(data []byte) (metaProperties, error) { return parseMetaProperties(string(data)) }
+	return parseFile(fsys, filepath.Join(dir, metaPropertiesFile), parse)
 }
 
 func parseMetaProperties(text string) (metaProperties, error) {
@@ -191,16 +183,8 @@ var metadataSeparator = regexp.MustCompile(`:\s+`)
 // readPartitionMetadata returns the topic ID from partition.metadata in dir. It returns
 // fs.ErrNotExist if the file is missing, and errMalformedFile if it is invalid or the ID is zero.
 func readPartitionMetadata(fsys vfs.FS, dir string) (UUID, error) {
-	path := filepath.Join(dir, partitionMetadataFile)
-	data, err := fsys.ReadFile(path)
-	if err != nil {
-		return UUID{}, err
-	}
-	id, err := parsePartitionMetadata(string(data))
-	if err != nil {
-		return UUID{}, fmt.Errorf("%s: %w", path, err)
-	}
-	return id, nil
+	parse := func(data []byte) (UUID, error) { return parsePartitionMetadata(string(data)) }
+	return parseFile(fsys, filepath.Join(dir, partitionMetadataFile), parse)
 }
 
 func parsePartitionMetadata(text string) (UUID, error) {

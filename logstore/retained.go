@@ -173,9 +173,7 @@ func (s *Store) Retained() *RetainedLogs { return s.retained }
 // no log offsets except the high watermark. A log that cannot be retained is deleted at once, and that is logged.
 // Unless maySync is set, a power failure soon afterwards may also delete it.
 func (s *Store) Retain(tp TopicPartition, record deletedtopic.Log, expiresAt time.Time, maySync bool) error {
-	s.mu.RLock()
-	l := s.logs[tp]
-	s.mu.RUnlock()
+	l, _ := s.lookup(tp)
 	if l == nil {
 		return s.Delete(tp)
 	}

@@ -48,10 +48,7 @@ type retainedSegment struct {
 
 // closeAndRecordDeletion closes the log, completes record.Replica and writes the deletion record.
 func (l *Log) closeAndRecordDeletion(record *deletedtopic.Log, maySync bool) error {
-	l.flushMu.Lock()
-	defer l.flushMu.Unlock()
-	l.appendMu.Lock()
-	defer l.appendMu.Unlock()
+	defer l.lockWrites()()
 	d := l.logDir()
 	if err := d.checkOnline(); err != nil {
 		return err

@@ -66,19 +66,11 @@ func (s *segment) firstBatchTimestamp() (int64, error) {
 	if s.firstTimestamp != timestampUnknown {
 		return s.firstTimestamp, nil
 	}
-	f, err := s.log.acquire(false)
-	if err != nil {
-		return 0, err
+	ts, err := s.readFirstTimestamp()
+	if err == nil {
+		s.firstTimestamp = ts
 	}
-	defer s.log.release()
-	scan := scanHeaders(f, 0, s.size.Load())
-	defer scan.release()
-	h, err := scan.next()
-	if err != nil {
-		return 0, err
-	}
-	s.firstTimestamp = h.maxTimestamp
-	return h.maxTimestamp, nil
+	return ts, err
 }
 
 // roll creates a new active segment at base. The caller must hold appendMu.
@@ -111,7 +103,7 @@ func (l *Log) roll(base int64) error {
 // createSegment creates an empty segment, first removing any files left at that base offset by a
 // crash or truncation.
 func (l *Log) createSegment(base int64) (*segment, error) {
-	for _, suffix := range []string{logSuffix, indexSuffix, timeIndexSuffix, txnIndexSuffix} {
+	for _, suffix := range segmentSuffixes {
 		err := l.fs.Remove(filepath.Join(l.path().get(), segmentFileName(base, suffix)))
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return nil, err

@@ -256,10 +256,17 @@ func (s *segment) eachHeader(fn func(h *batchHeader) error) error {
 		return err
 	}
 	defer s.log.release()
-	scan := scanHeaders(f, 0, s.size.Load())
+	return eachHeaderIn(f, 0, s.size.Load(), fn)
+}
+
+// eachHeaderIn calls fn for each batch header in [position, end), and stops at the first error.
+func eachHeaderIn(f vfs.File, position, end int64, fn func(h *batchHeader) error) error {
+	scan := scanHeaders(f, position, end)
 	defer scan.release()
+	var h batchHeader // It escapes, so it is allocated only once.
 	for {
-		h, err := scan.next()
+		var err error
+		h, err = scan.next()
 		if errors.Is(err, io.EOF) {
 			return nil
 		}

@@ -250,9 +250,7 @@ func (b *scheduler) runDueDeletions() (next time.Time) {
 	for _, r := range b.pendingDeletions {
 		if r.due.After(now) && !needsSpace {
 			pending = append(pending, r)
-			if next.IsZero() || r.due.Before(next) {
-				next = r.due
-			}
+			next = earlierDeadline(next, r.due)
 		} else {
 			due = append(due, r)
 		}

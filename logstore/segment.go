@@ -2,6 +2,7 @@ package logstore
 
 import (
 	"errors"
+	"io"
 	"io/fs"
 	"math/rand/v2"
 	"os"
@@ -242,16 +243,11 @@ func syncFile(fsys vfs.FS, path string) error {
 // batchBaseOffset returns the base offset of the batch that contains offset, or offset if there is
 // none.
 func (s *segment) batchBaseOffset(offset int64) (int64, error) {
-	f, err := s.log.acquire(false)
-	if err != nil {
-		return 0, err
+	h, err := s.headerAt(offset)
+	if errors.Is(err, io.EOF) {
+		return offset, nil
 	}
-	defer s.log.release()
-	h, found, err := s.findBatch(f, offset, s.size.Load())
-	if err != nil || !found {
-		return offset, err
-	}
-	return min(h.baseOffset, offset), nil
+	return min(h.baseOffset, offset), err
 }
 
 // truncate removes the batch that contains offset and all later batches, and returns the new end
@@ -310,7 +306,7 @@ func (s *segment) renameDeleted() error {
 // remove deletes the .deleted files. Readers that have the .log open can still read it.
 func (s *segment) remove(fsys vfs.FS) error {
 	var errs error
-	for _, suffix := range []string{logSuffix, indexSuffix, timeIndexSuffix, txnIndexSuffix} {
+	for _, suffix := range segmentSuffixes {
 		if err := fsys.Remove(s.filePath(suffix) + deletedSuffix); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			errs = errors.Join(errs, err)
 		}

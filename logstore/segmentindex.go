@@ -14,10 +14,14 @@ import (
 // writeIndexes writes the in-memory offset and time indexes to their files.
 func (s *segment) writeIndexes(sync bool) error {
 	s.indexesDirty = true
-	fsys := s.log.cache.fs
+	return s.writeIndexFiles(s, "", sync)
+}
+
+// writeIndexFiles writes the in-memory offset and time indexes under the file names of owner, followed by suffix.
+func (s *segment) writeIndexFiles(owner *segment, suffix string, sync bool) error {
 	return errors.Join(
-		s.offsetIndex.write(fsys, s.filePath(indexSuffix), sync),
-		s.timeIndex.write(fsys, s.filePath(timeIndexSuffix), sync),
+		s.offsetIndex.write(owner.log.cache.fs, owner.filePath(indexSuffix+suffix), sync),
+		s.timeIndex.write(owner.log.cache.fs, owner.filePath(timeIndexSuffix+suffix), sync),
 	)
 }
 
@@ -171,40 +175,24 @@ func upperBoundInFile(fsys vfs.FS, path string, position int64) (offsetEntry, er
 // rebuildIndexes rebuilds an inactive segment's index files from its batches. It writes nothing if
 // the segment has become active and has in-memory indexes.
 func (s *segment) rebuildIndexes(f vfs.File, size int64) error {
-	offsets := newOffsetIndex(s.base, math.MaxInt32)
-	times := newTimeIndex(s.base, math.MaxInt32)
-	maxTimestamp := int64(-1)
-	maxTimestampOffset := int64(0)
-	bytesSinceIndex := int64(0)
-	scan := scanHeaders(f, 0, size)
-	defer scan.release()
-	for next := s.base; ; {
-		h, err := scan.next()
-		if errors.Is(err, io.EOF) {
-			break
-		}
-		if err != nil {
-			return err
-		}
+	built := &segment{
+		base:        s.base,
+		offsetIndex: newOffsetIndex(s.base, math.MaxInt32),
+		timeIndex:   newTimeIndex(s.base, math.MaxInt32),
+	}
+	built.maxTimestamp.Store(-1)
+	next := s.base
+	err := eachHeaderIn(f, 0, size, func(h *batchHeader) error {
 		if h.baseOffset < next { // An index entry would make the corrupt offset look valid.
 			return fmt.Errorf("%w: offset %d follows offset %d", errInvalidBatch, h.baseOffset, next-1)
 		}
 		next = h.lastOffset + 1
-		if h.maxTimestamp > maxTimestamp {
-			maxTimestamp = h.maxTimestamp
-			maxTimestampOffset = h.lastOffset
-		}
-		if bytesSinceIndex > rebuildIndexInterval {
-			if err := errors.Join(
-				offsets.append(h.lastOffset, h.position), times.maybeAppend(maxTimestamp, maxTimestampOffset, false),
-			); err != nil {
-				return err
-			}
-			bytesSinceIndex = 0
-		}
-		bytesSinceIndex += h.size
+		return built.indexBatch(h, rebuildIndexInterval)
+	})
+	if err != nil {
+		return err
 	}
-	if err := times.maybeAppend(maxTimestamp, maxTimestampOffset, true); err != nil {
+	if err := built.timeIndex.maybeAppend(built.maxTimestamp.Load(), built.maxTimestampOffset, true); err != nil {
 		return err
 	}
 	s.indexMu.Lock()
@@ -215,10 +203,7 @@ func (s *segment) rebuildIndexes(f vfs.File, size int64) error {
 	if s.log.isRemoved() { // The file names may now belong to the replacement segment.
 		return errSegmentRemoved
 	}
-	fsys := s.log.cache.fs
-	return errors.Join(
-		offsets.write(fsys, s.filePath(indexSuffix), true), times.write(fsys, s.filePath(timeIndexSuffix), true),
-	)
+	return built.writeIndexFiles(s, "", true)
 }
 
 // rebuildIndexInterval is the entry spacing in rebuilt indexes, Kafka's default
@@ -323,20 +308,16 @@ func (s *segment) scanLargestTimestamp(f vfs.File, timestamp, offset int64) (_, 
 	if timestamp = max(timestamp, -1); timestamp >= 0 {
 		position, err = s.verifyTimeEntry(f, timestamp, offset)
 	}
-	if timestamp == s.maxTimestamp.Load() { // The manifest, or the state before a truncation, confirms it.
+	// The manifest, or the state before a truncation, may confirm the entry as the last.
+	if err != nil || timestamp == s.maxTimestamp.Load() {
 		return timestamp, offset, err
 	}
-	scan := scanHeaders(f, position, s.size.Load())
-	defer scan.release()
-	for err == nil {
-		var h batchHeader
-		if h, err = scan.next(); err == nil && h.maxTimestamp > timestamp {
+	err = eachHeaderIn(f, position, s.size.Load(), func(h *batchHeader) error {
+		if h.maxTimestamp > timestamp {
 			timestamp, offset = h.maxTimestamp, h.lastOffset
 		}
-	}
-	if errors.Is(err, io.EOF) {
-		err = nil
-	}
+		return nil
+	})
 	return timestamp, offset, err
 }
 
@@ -374,25 +355,20 @@ func (s *segment) rescanTail(f vfs.File) (end int64, err error) {
 		return 0, errIndexMismatch
 	}
 	end = s.base
-	scan := scanHeaders(f, position, size)
-	defer scan.release()
-	for {
-		h, err := scan.next()
-		if errors.Is(err, io.EOF) {
-			break
-		}
-		if err != nil {
-			return 0, err
-		}
+	err = eachHeaderIn(f, position, size, func(h *batchHeader) error {
 		isIndexed := len(s.offsetIndex.entries) > 0 && h.position == position
 		if isIndexed && h.lastOffset != offset || h.baseOffset < end {
-			return 0, errIndexMismatch
+			return errIndexMismatch
 		}
 		s.bytesSinceIndex += h.size
 		if h.maxTimestamp > ts {
 			ts, tsOffset = h.maxTimestamp, h.lastOffset
 		}
 		end = h.lastOffset + 1
+		return nil
+	})
+	if err != nil {
+		return 0, err
 	}
 	s.maxTimestampOffset = tsOffset
 	s.maxTimestamp.Store(ts)

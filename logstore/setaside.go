@@ -131,10 +131,7 @@ func (l *Log) truncateAndKeepDiverged(offset int64) error {
 
 // truncateAndKeep truncates the log, and moves the records to files whose names end in suffix.
 func (l *Log) truncateAndKeep(offset int64, suffix string) error {
-	l.flushMu.Lock()
-	defer l.flushMu.Unlock()
-	l.appendMu.Lock()
-	defer l.appendMu.Unlock()
+	defer l.lockWrites()()
 	if l.checkOnline() != nil || offset >= l.leo.Load() {
 		return l.truncateToLocked(offset)
 	}

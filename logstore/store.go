@@ -336,13 +336,18 @@ func (s *Store) Log(tp TopicPartition) *Log {
 
 // LoadReplica is like Log but uses the topic configuration c and the redundancy r if the log has to be loaded.
 func (s *Store) LoadReplica(tp TopicPartition, c Config, r Redundancy) *Log {
-	s.mu.RLock()
-	l, u := s.logs[tp], s.unloaded[tp]
-	s.mu.RUnlock()
+	l, u := s.lookup(tp)
 	if l != nil || u == nil {
 		return l
 	}
 	return s.loadOnce(tp, u, c, r)
+}
+
+// lookup returns the partition's log in its loaded or unloaded form. At least one result is nil.
+func (s *Store) lookup(tp TopicPartition) (*Log, *unloadedLog) {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return s.logs[tp], s.unloaded[tp]
 }
 
 // Logs lists the logs that are loaded.

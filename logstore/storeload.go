@@ -141,10 +141,7 @@ func (l *Log) loadTopicID() error {
 // AdoptTopicID sets the topic ID from cluster metadata if partition.metadata was missing or torn,
 // and reports whether it did.
 func (l *Log) AdoptTopicID(id UUID) (bool, error) {
-	l.flushMu.Lock()
-	defer l.flushMu.Unlock()
-	l.appendMu.Lock()
-	defer l.appendMu.Unlock()
+	defer l.lockWrites()()
 	if l.checkOnline() != nil || !l.topicIDMissing {
 		return false, nil
 	}
@@ -168,8 +165,7 @@ func (l *Log) setTopicID(id UUID) error {
 
 func (s *Store) newLog(tp TopicPartition, path string, d *logDir, c Config) *Log {
 	tp.Topic = strings.Clone(tp.Topic) // Clone the topic name, which may alias a request buffer.
-	l := newLog(tp, path, d, s.opts.FS, s.files, s.opts.Clock, s.opts.Logger, c)
-	l.env = s.env
+	l := newLog(tp, path, d, s.files, s.env, c)
 	l.producers.limit = s.producerLimit
 	l.producers.partition = tp
 	l.endUnconfirmed.Store(d.wasEndUnconfirmed(tp))
@@ -188,13 +184,13 @@ func (d *logDir) wasEndUnconfirmed(tp TopicPartition) bool {
 // Delete renames the log's directory immediately, so that the partition can be recreated, and
 // deletes the files in the background.
 func (s *Store) Delete(tp TopicPartition) error {
-	defer s.acquireDeletionPermit(tp)()
+	defer acquireDeletionPermit(s.dirOf(tp))()
 	return s.deleteWithin(tp, math.MaxInt64)
 }
 
 // DeleteNow is like Delete, but does not wait for file.delete.delay.ms.
 func (s *Store) DeleteNow(tp TopicPartition) error {
-	defer s.acquireDeletionPermit(tp)()
+	defer acquireDeletionPermit(s.dirOf(tp))()
 	return s.deleteWithin(tp, 0)
 }
 
@@ -280,9 +276,7 @@ func (s *Store) removeAndRename(tp TopicPartition, suffix string) (removedLog, e
 // unregisterLog removes a log from the store without loading it, which could be slow. The returned
 // Log is nil if it was not loaded.
 func (s *Store) unregisterLog(tp TopicPartition) (*Log, removedLog) {
-	s.mu.RLock()
-	u := s.unloaded[tp]
-	s.mu.RUnlock()
+	_, u := s.lookup(tp)
 	neverLoaded := false
 	if u != nil {
 		u.once.Do(func() { neverLoaded = true })

@@ -236,15 +236,21 @@ func (s *Store) ClearMissing(tp TopicPartition) {
 
 // PartitionDirID returns the directory ID of a partition's log without loading it.
 func (s *Store) PartitionDirID(tp TopicPartition) (id UUID, found bool) {
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	if l := s.logs[tp]; l != nil {
-		return l.logDir().id, true
-	}
-	if u := s.unloaded[tp]; u != nil {
-		return u.logDir.id, true
+	if d := s.dirOf(tp); d != nil {
+		return d.id, true
 	}
 	return id, false
+}
+
+// dirOf returns the directory of a partition's log, which need not be loaded, or nil if there is no log.
+func (s *Store) dirOf(tp TopicPartition) *logDir {
+	switch l, u := s.lookup(tp); {
+	case l != nil:
+		return l.logDir()
+	case u != nil:
+		return u.logDir
+	}
+	return nil
 }
 
 // scheduleDirDeletion removes a deleted log's directory after delay. It updates the high

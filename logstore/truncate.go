@@ -28,10 +28,7 @@ func (l *Log) Truncate(offset int64, d Disposal) error {
 	if l.dropUnsavedEpochs(offset) {
 		return nil
 	}
-	l.flushMu.Lock()
-	defer l.flushMu.Unlock()
-	l.appendMu.Lock()
-	defer l.appendMu.Unlock()
+	defer l.lockWrites()()
 	return l.truncateToLocked(offset)
 }
 
@@ -163,10 +160,7 @@ func (l *Log) beginTruncation() (done func()) {
 
 // TruncateFullyAndStartAt deletes all records and restarts the log at offset.
 func (l *Log) TruncateFullyAndStartAt(offset int64) error {
-	l.flushMu.Lock()
-	defer l.flushMu.Unlock()
-	l.appendMu.Lock()
-	defer l.appendMu.Unlock()
+	defer l.lockWrites()()
 	if err := l.checkOnline(); err != nil {
 		return err
 	}

@@ -73,22 +73,15 @@ type txnIndex struct {
 // loadTxnIndex reads a segment's transaction index. A missing file is an empty index. On
 // errCorruptIndex the caller must recover the segment.
 func loadTxnIndex(fsys vfs.FS, path string, base int64) (*txnIndex, error) {
-	x := &txnIndex{fs: fsys, path: path}
-	data, err := fsys.ReadFile(path)
-	if errors.Is(err, fs.ErrNotExist) {
-		return x, nil
-	}
+	parse := func(data []byte) ([]txnIndexEntry, error) { return parseTxnIndex(base, data) }
+	entries, err := parseFile(fsys, path, parse)
 	if vfs.IsUnreadable(err) { // If the disk has failed, so does the rebuild.
 		return nil, fmt.Errorf("%w: %w", errCorruptIndex, err)
 	}
-	if err != nil {
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
-	x.entries, err = parseTxnIndex(base, data)
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w", path, err)
-	}
-	return x, nil
+	return &txnIndex{fs: fsys, path: path, entries: entries}, nil
 }
 
 // append adds an entry and writes it to the file without syncing. The file is synced before the
