@@ -1,6 +1,7 @@
 package logstore
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 
@@ -161,7 +162,7 @@ func (p *preparedAppend) assignOffsets(batches []byte, next int64, leaderEpoch i
 		h, err := parseHeader(batches[pos:], int64(pos))
 		if err != nil || h.magic != 2 || h.endPosition() > int64(len(batches)) {
 			return fmt.Errorf("%w: invalid batch at byte %d of %d: %w",
-				protocol.ErrCorrupt, pos, len(batches), errorOrPartialBatch(err))
+				protocol.ErrCorrupt, pos, len(batches), cmp.Or(err, errPartialBatch))
 		}
 		b := protocol.Batch(batches[pos:])
 		b.SetBaseOffset(next)
@@ -172,13 +173,6 @@ func (p *preparedAppend) assignOffsets(batches []byte, next int64, leaderEpoch i
 	}
 	p.nextOffset = next
 	return nil
-}
-
-func errorOrPartialBatch(err error) error {
-	if err == nil {
-		return errPartialBatch
-	}
-	return err
 }
 
 // prepareReplicated validates batches fetched by a follower and returns the prefix to append. It

@@ -3,7 +3,6 @@ package logstore
 import (
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -118,7 +117,8 @@ func (l *Log) replaceSegments(c *cleanedSegment, group segmentList, truncationSe
 	if err := l.checkOnline(); err != nil {
 		return err
 	}
-	if l.truncationSeq.Load() != truncationSeq || !slices.Contains(l.segments(), group[0]) || l.corruption.first() != nil {
+	hasChanged := l.truncationSeq.Load() != truncationSeq || !slices.Contains(l.segments(), group[0])
+	if hasChanged || l.corruption.first() != nil {
 		return errCompactionAborted
 	}
 	if err := l.removeManifest(); err != nil {
@@ -256,17 +256,13 @@ func readFileEndOffset(fsys vfs.FS, path string, base int64) (int64, error) {
 	if err != nil {
 		return 0, err
 	}
-	scan := scanHeaders(f, 0, size)
-	defer scan.release()
-	end := base
-	for {
-		h, err := scan.next()
-		if errors.Is(err, io.EOF) {
-			return end, nil
-		}
-		if err != nil {
-			return 0, fmt.Errorf("reading batch header in %s at position %d: %w", path, scan.position, err)
-		}
-		end = h.lastOffset + 1
+	end, position := base, int64(0)
+	err = eachHeaderIn(f, 0, size, func(h *batchHeader) error {
+		end, position = h.lastOffset+1, h.endPosition()
+		return nil
+	})
+	if err != nil {
+		return 0, fmt.Errorf("reading batch header in %s at position %d: %w", path, position, err)
 	}
+	return end, nil
 }

@@ -321,7 +321,9 @@ func (s *Store) ReplaceCurrentWithFuture(tp TopicPartition) error {
 		return fmt.Errorf("moving %s: %w: future log ends at %d, current log at %d",
 			tp, errFutureNotCaughtUp, next.leo.Load(), l.leo.Load())
 	}
-	if err := next.rename(tp.dirName()); err != nil {
+	unlock := next.lockWrites() // The future log has no readers.
+	err := next.renameDir(next.location.Load(), filepath.Join(next.Dir(), tp.dirName()))
+	if unlock(); err != nil {
 		return next.handleIOError("moving", err)
 	}
 	from := l.location.Load()
@@ -345,12 +347,6 @@ func (s *Store) ReplaceCurrentWithFuture(tp TopicPartition) error {
 	}
 	l.logger.Info("moved log to another log directory", "from", source.path, "to", l.Dir())
 	return nil
-}
-
-// rename renames the partition directory within its log directory. The log must have no readers.
-func (l *Log) rename(name string) error {
-	defer l.lockWrites()()
-	return l.renameDir(l.location.Load(), filepath.Join(l.logDir().path, name))
 }
 
 func (l *Log) renameDir(location *logLocation, to string) error {

@@ -415,7 +415,7 @@ func TestRepeatedCrashDuringMoveLeavesOneCurrentLog(t *testing.T) {
 	require.NoError(t, err)
 	catchUpFuture(t, l, next)
 	require.NoError(t, s.PrepareMove(movedTP))
-	require.NoError(t, next.rename(movedTP.dirName()))
+	require.NoError(t, next.renameDir(next.location.Load(), filepath.Join(next.Dir(), movedTP.dirName())))
 	mem = mem.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepNone})
 
 	s, err = openTwoDirStore(t, mem)

@@ -94,7 +94,8 @@ func (w *integrityLog) scrub() time.Duration {
 func (w *integrityLog) replicate() (copied []byte, err error) {
 	for len(copied) < len(w.all) {
 		r, err := w.l.Read(ReadOptions{
-			Offset: int64(len(copied) / w.batchSize * 2), UpTo: math.MaxInt64, MaxBytes: int32(w.batchSize), MinOneBatch: true, Verify: VerifyForReplica,
+			Offset: int64(len(copied) / w.batchSize * 2), UpTo: math.MaxInt64, MaxBytes: int32(w.batchSize),
+			MinOneBatch: true, Verify: VerifyForReplica,
 		})
 		if err != nil {
 			return copied, err

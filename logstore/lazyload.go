@@ -54,13 +54,7 @@ func (s *Store) Partitions() []TopicPartition {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	list := make([]TopicPartition, 0, len(s.logs)+len(s.unloaded))
-	for tp := range s.logs {
-		list = append(list, tp)
-	}
-	for tp := range s.unloaded {
-		list = append(list, tp)
-	}
-	return list
+	return slices.AppendSeq(slices.AppendSeq(list, maps.Keys(s.logs)), maps.Keys(s.unloaded))
 }
 
 func (s *Store) unloadedPartitions() []TopicPartition {

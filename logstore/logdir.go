@@ -3,6 +3,7 @@ package logstore
 import (
 	"fmt"
 	"log/slog"
+	"maps"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -108,12 +109,7 @@ func (dirs dirList) containing(path string) (found *logDir) {
 
 // anyFull reports whether a directory is full. Deleted files are then removed without delay.
 func (dirs dirList) anyFull() bool {
-	for _, d := range dirs {
-		if d.health.full.Load() {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(dirs, func(d *logDir) bool { return d.health.full.Load() })
 }
 
 // splitByStall divides the log directories by logDir.mayBlock. If that holds for all of them and some
@@ -160,4 +156,85 @@ func (dirs dirList) paths() []string {
 		paths[i] = d.path
 	}
 	return paths
+}
+
+// maxConcurrentDeletions limits the threads and files that a mass deletion uses in one directory. Each deleted
+// topic has its own goroutine, and the runtime never releases the threads that blocked in a system call.
+const maxConcurrentDeletions = 8
+
+// deletionPermits is the semaphore of one directory, so that a stalled directory delays only its own logs. The zero
+// value is ready to use.
+type deletionPermits struct {
+	init    sync.Once
+	running chan struct{}
+}
+
+// acquire blocks until fewer than maxConcurrentDeletions permits are held.
+func (p *deletionPermits) acquire() (release func()) {
+	p.init.Do(func() { p.running = make(chan struct{}, maxConcurrentDeletions) })
+	p.running <- struct{}{}
+	return func() { <-p.running }
+}
+
+// acquireDeletionPermit acquires a permit of d, which may be nil.
+func acquireDeletionPermit(d *logDir) (release func()) {
+	// A deletion in an offline directory fails without I/O, so it must not wait for deletions that hang there.
+	if d == nil || d.checkOnline() != nil {
+		return func() {}
+	}
+	return d.deletionPermits.acquire()
+}
+
+// Deleting a log renames its directory without syncing. The rename must be synced before the
+// partition is recreated in another log directory. Otherwise a power failure could leave two logs
+// that are indistinguishable if their topic IDs are lost.
+
+// maxUnsyncedRenames is the number of tracked renames that forces a sync, to bound memory.
+const maxUnsyncedRenames = 10_000
+
+// unsyncedRenames tracks the logs in a log directory that were deleted or marked stray since the
+// last syncRenames.
+type unsyncedRenames struct {
+	mu    sync.Mutex
+	count int64
+	// logs maps each renamed partition to the sequence number (count) of its rename.
+	logs map[TopicPartition]int64
+}
+
+func (r *unsyncedRenames) contains(tp TopicPartition) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.logs[tp] > 0
+}
+
+func (d *logDir) trackRename(tp TopicPartition) {
+	r := &d.renamed
+	r.mu.Lock()
+	if r.logs == nil {
+		r.logs = map[TopicPartition]int64{}
+	}
+	r.count++
+	r.logs[tp] = r.count
+	full := len(r.logs) >= maxUnsyncedRenames
+	r.mu.Unlock()
+	if full {
+		d.syncRenames()
+	}
+}
+
+// syncRenames fsyncs the log directory without holding a lock, so other logs can be created
+// concurrently. An error takes the directory offline.
+func (d *logDir) syncRenames() {
+	r := &d.renamed
+	r.mu.Lock()
+	synced := r.count
+	r.mu.Unlock()
+	if d.checkOnline() == nil {
+		if err := d.fs.SyncDir(d.path); err != nil {
+			d.markOffline(fmt.Errorf("syncing renames of deleted logs: %w", err))
+		}
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	maps.DeleteFunc(r.logs, func(_ TopicPartition, count int64) bool { return count <= synced })
 }

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"io"
 	"math"
+	"sort"
 	"time"
 )
 
@@ -103,11 +104,7 @@ func (s segmentList) startingAt(offset int64) segmentList { return s[s.floor(off
 
 // below returns the segments whose base offset is below end.
 func (s segmentList) below(end int64) segmentList {
-	n := 0
-	for n < len(s) && s[n].base < end {
-		n++
-	}
-	return s[:n]
+	return s[:sort.Search(len(s), func(i int) bool { return s[i].base >= end })]
 }
 
 // earliestBatchTimestamp returns the minimum first-batch timestamp of the inactive segments.

@@ -88,7 +88,8 @@ func TestLossReportOmitsRegainedRecords(t *testing.T) {
 
 func TestPowerFailureOfOneOfSeveralReplicasIsNoLoss(t *testing.T) {
 	require.False(t, newShortenedLog(t, Redundancy{IsReplicated: true}, true).l.Condition().HasLostEnd)
-	require.False(t, newShortenedLog(t, Redundancy{}, true).l.Condition().HasLostEnd, "the replicas of a future log are unknown")
+	require.False(t, newShortenedLog(t, Redundancy{}, true).l.Condition().HasLostEnd,
+		"the replicas of a future log are unknown")
 }
 
 func TestLossReportSurvivesPowerFailure(t *testing.T) {

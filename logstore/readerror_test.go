@@ -53,7 +53,7 @@ func TestReadErrorTakesTheDirectoryOffline(t *testing.T) {
 		"Batches":            func(l *Log) error { return l.Batches(0, 20, func(protocol.Batch) error { return nil }) },
 		"OffsetForTimestamp": func(l *Log) error { _, err := l.OffsetForTimestamp(1005, 20, nil); return err },
 		"MaxTimestamp":       func(l *Log) error { _, err := l.MaxTimestamp(nil); return err },
-		"TruncateTo":         func(l *Log) error { return l.Truncate(5, Discard) },
+		"Truncate":           func(l *Log) error { return l.Truncate(5, Discard) },
 		"compaction": func(l *Log) error {
 			c, err := l.cleanableRange(time.Now())
 			if err == nil {
@@ -169,7 +169,7 @@ func TestNoMethodPanicsOnLogThatFailedToLoad(t *testing.T) {
 	require.NoError(t, err)
 	l := s.Log(crashTP)
 	require.Error(t, l.CheckOnline())
-	needsPointer := []string{"CopyConfigFrom", "InheritLoss", "RequestFlush", "RestoreCopy"}
+	needsPointer := []string{"InheritLoss", "RequestFlush", "RestoreCopy"}
 	for method, fn := range reflect.ValueOf(l).Methods() {
 		if slices.Contains(needsPointer, method.Name) || method.Name == "Close" {
 			continue

@@ -206,10 +206,8 @@ func isZeroFilled(f vfs.File, position, end int64) (bool, error) {
 		if err != nil {
 			return false, err
 		}
-		for _, x := range b {
-			if x != 0 {
-				return false, nil
-			}
+		if !allZero(b) {
+			return false, nil
 		}
 		r.position += int64(len(b))
 	}

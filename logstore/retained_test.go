@@ -267,7 +267,9 @@ func TestRetainedLogsAreEvictedOldestFirstAndHeldLast(t *testing.T) {
 			require.NoError(s.t, s.opts.FS.Mkdir("/d/new", 0o755))
 		},
 		"few inodes": func(s *retainedStore, _ *boundedFS, _ *inodeLimitFS, _ int64) {
-			s.retained.countInodes = func(vfs.FS, string) (int64, int64) { return 20 * 100, int64(102 - len(s.retainedDirs())) }
+			s.retained.countInodes = func(vfs.FS, string) (int64, int64) {
+				return 20 * 100, int64(102 - len(s.retainedDirs()))
+			}
 			s.advance(retainedCheckInterval)
 		},
 		"too many logs": func(s *retainedStore, _ *boundedFS, _ *inodeLimitFS, _ int64) {

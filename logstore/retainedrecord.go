@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -160,11 +159,7 @@ func writeDeletionTrailer(fsys vfs.FS, dir string, heldUntil time.Time) error {
 	data, err := fsys.ReadFile(path)
 	if err == nil {
 		position := bytes.IndexByte(data, '\n') + len("\n00000000\n")
-		f, openErr := fsys.OpenFile(path, os.O_WRONLY, 0)
-		if err = openErr; err == nil {
-			_, err = f.WriteAt(fmt.Appendf(nil, trailerFormat, max(heldUntil.UnixMilli(), 0)), int64(position))
-			err = errors.Join(err, f.Close())
-		}
+		err = writeAt(fsys, path, fmt.Appendf(nil, trailerFormat, max(heldUntil.UnixMilli(), 0)), int64(position))
 	}
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil

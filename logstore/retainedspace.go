@@ -146,7 +146,9 @@ func (s *RetainedLogs) evictOne(d *logDir, cause evictionCause, topicBytes map[d
 }
 
 // evictWhile evicts logs of d for as long as isShort is true.
-func (s *RetainedLogs) evictWhile(d *logDir, cause evictionCause, topicBytes map[deletedtopic.ID]int64, isShort func() bool) {
+func (s *RetainedLogs) evictWhile(
+	d *logDir, cause evictionCause, topicBytes map[deletedtopic.ID]int64, isShort func() bool,
+) {
 	for more := true; more; {
 		d.retained.evictMu.Lock()
 		// Only the evictions that a write needs may delay a shutdown.

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"path/filepath"
 	"runtime"
 	"slices"
@@ -354,11 +355,7 @@ func (s *Store) lookup(tp TopicPartition) (*Log, *unloadedLog) {
 func (s *Store) Logs() []*Log {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	logs := make([]*Log, 0, len(s.logs))
-	for _, l := range s.logs {
-		logs = append(logs, l)
-	}
-	return logs
+	return slices.AppendSeq(make([]*Log, 0, len(s.logs)), maps.Values(s.logs))
 }
 
 // newDirs returns the directories for Store.dirs.

@@ -55,7 +55,8 @@ func TestReadTailDoesNotReadTheFile(t *testing.T) {
 		batches = append(batches, b)
 	}
 	before := reads.Load()
-	r, err = l.Read(ReadOptions{Offset: 3, UpTo: 4, MaxBytes: 1 << 20, MinOneBatch: true, Tailing: true}) // As for a consumer, the limit is below the log end.
+	// As for a consumer, the limit is below the log end.
+	r, err = l.Read(ReadOptions{Offset: 3, UpTo: 4, MaxBytes: 1 << 20, MinOneBatch: true, Tailing: true})
 	require.Equal(t, batches[1], copyRecords(t, r, err))
 	require.Equal(t, before, reads.Load())
 }

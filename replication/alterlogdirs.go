@@ -293,7 +293,8 @@ func (m *Manager) readChunkFromCurrentLog(
 		return actionAppend, 0, errFutureLogCaughtUp
 	}
 	r, err := log.Read(logstore.ReadOptions{
-		Offset: futureView.endOffset, UpTo: log.LogEndOffset(), MaxBytes: logCopyChunkBytes, MinOneBatch: true, Verify: logstore.VerifyForReplica,
+		Offset: futureView.endOffset, UpTo: log.LogEndOffset(), MaxBytes: logCopyChunkBytes,
+		MinOneBatch: true, Verify: logstore.VerifyForReplica,
 	})
 	if err != nil || r.Records == nil {
 		return actionAppend, 0, err

@@ -195,7 +195,8 @@ func (m *Manager) openPartition(p *Partition) {
 	}
 	m.requestEpochRaise(p)
 	// If the last complete peer was lost during the load, the report causes the update that repeats it.
-	if (err != nil || p.log != nil && p.log.Condition().IsCorrupt) && m.canRecoverFromPeers(state) || p.reliesOnPeer() ||
+	hasFailed := err != nil || p.log != nil && p.log.Condition().IsCorrupt
+	if hasFailed && m.canRecoverFromPeers(state) || p.reliesOnPeer() ||
 		p.mustRestoreStray(state, m.o.NodeID) {
 		m.scheduleLostLogReport(p)
 	} else if p.log != nil && p.log.Condition().Corruption != nil {

@@ -8,7 +8,7 @@ import "minikafka/internal/server/metadata"
 //
 // The check only reports. It has no effect on elections, which compare the logs in any case.
 
-// powerLossCheck is the state of a replica for which logstore.Log.EndsBelowCheckpoint is true. It is guarded by
+// powerLossCheck is the state of a replica for which Condition.EndsBelowCheckpoint is true. It is guarded by
 // Partition.mu.
 type powerLossCheck struct {
 	// lastEpoch is the leader epoch in which the log was opened. The missing records are from no later epoch.

@@ -90,7 +90,7 @@ var brokerMutants = []mutant{ //nolint:gochecknoglobals // immutable table
 	{
 		breaks: "logs are fully verified after a power failure or a restore from backup",
 		pkg:    "logstore",
-		old:    "if bootMountID == \"\" || bootMountID != s.opts.FS.BootMountID(path) {",
+		old:    "if bootMountID == \"\" || bootMountID != d.fs.BootMountID(path) {",
 		new:    "if bootMountID == \"\" {",
 		test:   "TestFastRecoveryReadsOnlyLogTail",
 	},
