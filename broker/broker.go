@@ -290,7 +290,7 @@ func (b *Broker) start(ctx context.Context) error {
 	if err := b.startTasks(ctx); err != nil {
 		return err
 	}
-	b.store.ConfirmIdentity()
+	b.store.SaveIdentity()
 	b.printStartupLines()
 	return nil
 }

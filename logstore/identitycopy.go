@@ -30,9 +30,9 @@ func (d *logDir) readIdentityCopy() (metaProperties, bool) {
 	return m, err == nil && string(m.encodeCopy()) == string(data)
 }
 
-// ConfirmIdentity writes the copies of meta.properties in the background. SetBrokerEpoch does so too, but
+// SaveIdentity writes the copies of meta.properties in the background. SetBrokerEpoch does so too, but
 // a dedicated controller never calls it.
-func (s *Store) ConfirmIdentity() {
+func (s *Store) SaveIdentity() {
 	s.brokerEpochDirty.Store(true)
 	s.scheduler.wake()
 }

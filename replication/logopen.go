@@ -345,7 +345,7 @@ func (m *Manager) createLog(
 		p.reportLostEnd(state, r)
 	}
 	if copied := m.initialLogFor(p.tp); copied != nil && err == nil {
-		err = log.RestoreCopy(copied)
+		err = log.Populate(copied)
 		p.highWatermark.Store(log.HighWatermark())
 	}
 	return err
@@ -353,11 +353,11 @@ func (m *Manager) createLog(
 
 // SetInitialLogs sets the log copies from which logs created from now on are restored before their
 // first use. With nil, new logs start empty again.
-func (m *Manager) SetInitialLogs(copies map[logstore.TopicPartition]*logstore.Copy) {
+func (m *Manager) SetInitialLogs(copies map[logstore.TopicPartition]*logstore.Contents) {
 	m.initialLogs.Store(&copies)
 }
 
-func (m *Manager) initialLogFor(tp logstore.TopicPartition) *logstore.Copy {
+func (m *Manager) initialLogFor(tp logstore.TopicPartition) *logstore.Contents {
 	if copies := m.initialLogs.Load(); copies != nil {
 		return (*copies)[tp]
 	}

@@ -99,7 +99,7 @@ type Manager struct {
 	unreachable atomic.Pointer[[]int32] // See UnreachableBrokers.
 
 	// initialLogs holds the copies that new logs are restored from; see SetInitialLogs.
-	initialLogs    atomic.Pointer[map[logstore.TopicPartition]*logstore.Copy]
+	initialLogs    atomic.Pointer[map[logstore.TopicPartition]*logstore.Contents]
 	deletions      pendingDeletions
 	removedStats   Stats // Stats of removed topics; guarded by mu.
 	mover          logDirMover

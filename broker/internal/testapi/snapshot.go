@@ -26,7 +26,7 @@ import (
 // of all committed offsets (see docs/guides/fault-injection.md).
 type snapshot struct {
 	topics       []kmsg.CreateTopicsRequestTopic
-	logs         map[logstore.TopicPartition]*logstore.Copy
+	logs         map[logstore.TopicPartition]*logstore.Contents
 	offsets      []groupcoord.CommittedOffset
 	schemas      []byte // Nil if the schema registry has no topic.
 	clockHistory clock.OffsetHistory
@@ -100,7 +100,7 @@ func (a *API) takeSnapshot(ctx context.Context, maxBytes int64) (*snapshot, erro
 	if err := a.checkSingleBroker(image); err != nil {
 		return nil, err
 	}
-	s := &snapshot{logs: map[logstore.TopicPartition]*logstore.Copy{}, bytes: snapshotOverheadBytes}
+	s := &snapshot{logs: map[logstore.TopicPartition]*logstore.Contents{}, bytes: snapshotOverheadBytes}
 	if offsetClock, ok := a.opts.Clock.(*clock.OffsetClock); ok {
 		s.clockHistory = offsetClock.History()
 	}
@@ -133,7 +133,7 @@ func (a *API) takeSnapshot(ctx context.Context, maxBytes int64) (*snapshot, erro
 			s.bytes, maxBytes))
 	}
 	for i, p := range partitions {
-		if s.logs[p.TopicPartition()], err = p.Log().Copy(lastStableOffsets[i]); err != nil {
+		if s.logs[p.TopicPartition()], err = p.Log().Contents(lastStableOffsets[i]); err != nil {
 			return nil, fmt.Errorf("copying %s: %w", p.TopicPartition(), err)
 		}
 	}
@@ -236,7 +236,7 @@ func (a *API) committedOffsets(ctx context.Context) ([]groupcoord.CommittedOffse
 }
 
 // initialLogs returns the logs of the restored partitions, including those with the committed offsets.
-func (s *snapshot) initialLogs(now time.Time) (map[logstore.TopicPartition]*logstore.Copy, error) {
+func (s *snapshot) initialLogs(now time.Time) (map[logstore.TopicPartition]*logstore.Contents, error) {
 	copies := maps.Clone(s.logs)
 	for _, t := range s.topics {
 		if t.Topic != groupcoord.Topic {
@@ -247,7 +247,7 @@ func (s *snapshot) initialLogs(now time.Time) (map[logstore.TopicPartition]*logs
 			return nil, err
 		}
 		for partition, records := range batches {
-			copies[logstore.TopicPartition{Topic: t.Topic, Partition: partition}] = &logstore.Copy{Batches: records}
+			copies[logstore.TopicPartition{Topic: t.Topic, Partition: partition}] = &logstore.Contents{Batches: records}
 		}
 	}
 	return copies, nil
@@ -276,7 +276,7 @@ func (a *API) restore(ctx context.Context, s *snapshot) error {
 		}
 		if hasRegistryTopic(a.node.Cluster.Image()) { // It was not deleted.
 			created = slices.DeleteFunc(created, isSchemas)
-			maps.DeleteFunc(copies, func(tp logstore.TopicPartition, _ *logstore.Copy) bool {
+			maps.DeleteFunc(copies, func(tp logstore.TopicPartition, _ *logstore.Contents) bool {
 				return tp.Topic == topics.Schemas
 			})
 		}

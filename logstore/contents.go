@@ -6,22 +6,22 @@ import (
 	"minikafka/protocol"
 )
 
-// Copy is an in-memory copy of a log's batches, used to populate a new log.
-type Copy struct {
+// Contents holds an in-memory copy of a log's batches, used to populate a new log.
+type Contents struct {
 	Start int64
 	// Batches holds chunks of batches in append order. Their leader epoch is 0, the initial epoch
 	// of a new partition.
 	Batches [][]byte
 }
 
-// copyChunkBytes is the maximum size of a chunk in a Copy, similar to a follower fetch.
+// copyChunkBytes is the maximum size of a chunk in Contents, similar to a follower fetch.
 const copyChunkBytes = 1 << 20
 
-// Copy returns a copy of the batches below offset end. No transaction may be open at that offset.
-func (l *Log) Copy(end int64) (*Copy, error) {
+// Contents returns a copy of the batches below offset end. No transaction may be open at that offset.
+func (l *Log) Contents(end int64) (*Contents, error) {
 	maxChunk := min(copyChunkBytes, int(l.config.Load().SegmentBytes))
 	for {
-		c := &Copy{Start: l.LogStartOffset()}
+		c := &Contents{Start: l.LogStartOffset()}
 		err := l.Batches(c.Start, end, func(b protocol.Batch) error {
 			last := len(c.Batches) - 1
 			if last < 0 || len(c.Batches[last])+len(b) > maxChunk {
@@ -42,9 +42,9 @@ func (l *Log) Copy(end int64) (*Copy, error) {
 	}
 }
 
-// RestoreCopy populates a newly created log from c, preserving offsets and timestamps. It clears
+// Populate fills a newly created log from c, preserving offsets and timestamps. It clears
 // the producer state, so the original producers can continue with any sequence number.
-func (l *Log) RestoreCopy(c *Copy) error {
+func (l *Log) Populate(c *Contents) error {
 	if c.Start > 0 {
 		if err := l.TruncateFullyAndStartAt(c.Start); err != nil {
 			return err
