@@ -1,9 +1,14 @@
 package logstore
 
 import (
+	"cmp"
+	"flag"
+	"fmt"
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -18,4 +23,192 @@ func TestStorageFormatDocReferencesExistingFiles(t *testing.T) {
 		_, err := os.Stat(filepath.Join("..", string(name[1])))
 		require.NoError(t, err)
 	}
+}
+
+//go:generate go test -count=1 -vet=off -run AreCurrent . -update
+
+var update = flag.Bool("update", false, "regenerate the private files in docs/internals/storage-format.md")
+
+// privateFile describes a kind of file or directory that Apache Kafka does not write. version and checksum are
+// empty if the format has none.
+type privateFile struct {
+	constant, path, content             string // constant has the name, or part of it, in the source.
+	version, checksum, deletedBy, kafka string
+}
+
+// privateFiles lists the private files of packages logstore and controller. Each kind is a permanent cost, so
+// extend an existing file instead of adding one.
+var privateFiles = []privateFile{
+	{
+		"metaPropertiesCopyFile", "meta.properties.copy",
+		"Copy of `meta.properties`, used if the original is damaged",
+		"1", "CRC-32C", "Never", "Ignores it",
+	},
+	{
+		"incarnationFile", ".incarnation",
+		"The last two broker incarnations, which reveal a restored directory",
+		"", "", "Never", "Ignores it",
+	},
+	{
+		"runningMarkerFile", ".running",
+		"Boot and mount identity and broker epoch, for [fast recovery](#fast-recovery)",
+		"", "", "Startup if it is stale; any failure", "Ignores it",
+	},
+	{
+		"probeFile", ".probe",
+		"Written periodically to detect a stalled disk",
+		"", "", "Shutdown; a full disk", "Ignores it",
+	},
+	{
+		"reserveFilePrefix", ".reserve-NN",
+		"Space and inodes for a full disk",
+		"", "", "A full disk", "Ignores it",
+	},
+	{
+		"setAsideSuffix", "*.truncated.log",
+		"Committed records that a follower had to truncate",
+		"Segment", "Per batch", "An operator", "Ignores it",
+	},
+	{
+		"divergedSuffix", "*.diverged.log",
+		"Truncated records that may have been committed",
+		"Segment", "Per batch", "After 7 days; a full disk", "Ignores it",
+	},
+	{
+		"lossSuffix", "*.lost",
+		"A text that reports the lost end of a log, or an unexplained offset gap",
+		"", "", "An operator; a repair", "Ignores it",
+	},
+	{
+		"lossSuffix", "*.invalid.lost",
+		"Invalid bytes that were removed from a log",
+		"", "", "An operator", "Ignores it",
+	},
+	{
+		"reassignedDirSuffix", "*0000a5519ed00000-stray/",
+		"A stray log whose replica was reassigned",
+		"", "", "An operator", "Treats it as a stray log",
+	},
+	{
+		"replicaLostDirSuffix", "*0000000010570000-stray/",
+		"A stray log whose replica the cluster metadata has lost",
+		"", "", "An operator", "Treats it as a stray log",
+	},
+	{
+		"retainedDirSuffix", "*00000000de1e7ed0-delete/",
+		"The [retained log](#deleted-topics) of a deleted topic",
+		"", "", "Expiry; eviction", "Deletes it",
+	},
+	{
+		"manifestFile", "<partition>/00000000000000000000.manifest.deleted",
+		"Summary of the other files ([ADR 0031](../adr/0031-fault-model.md))",
+		"", "CRC-32C", "Each removal of records, which then rewrites it", "Deletes it",
+	},
+	{
+		"corruptionFile", "<partition>/corruption-checkpoint",
+		"The known corrupt ranges",
+		"0", "", "A repair; deletion of the records", "Ignores it",
+	},
+	{
+		"futureMarkerFile", "<partition>/.copy",
+		"Empty. Marks a future log that is being renamed",
+		"", "", "The end of the move; the next load", "Ignores it",
+	},
+	{
+		"deletionRecordFile", "*-delete/00000000000000000000.deletion.deleted",
+		"The topic and segments of a retained log",
+		"", "CRC-32C", "Expiry; eviction", "Deletes it",
+	},
+	{
+		"validEndFile", "*-stray/00000000000000000000.valid-end.deleted",
+		"The offset up to which a log that failed to load is valid. Without it, the log may have any record",
+		"", "", "Restoring or superseding the log", "Ignores it",
+	},
+	{
+		"supersededFile", "*-stray/00000000000000000000.superseded.deleted",
+		"Empty. Another log has replaced the stray log, which is never restored",
+		"", "", "With the log", "Ignores it",
+	},
+	{
+		"raftIndexSuffix", "<metadata>/*.raft",
+		"The raft index of a snapshot",
+		"JSON field", "Complement", "With the snapshot", "Ignores it",
+	},
+	{
+		"highWatermarkFile", "<metadata>/high-watermark",
+		"An observer's high watermark",
+		"", "", "Never", "Ignores it",
+	},
+	{
+		"unsyncedOffsetFile", "<metadata>/unsynced-offset",
+		"The offset from which a voter appends without syncing",
+		"", "", "The next sync", "Ignores it",
+	},
+	{
+		"recoveringMarker", "<metadata>/voter-recovering",
+		"Empty. The voter has lost state and must not vote",
+		"", "", "Catching up", "Ignores it",
+	},
+	{
+		"rejoiningMarker", "<metadata>/voter-rejoining",
+		"Empty. The node may add itself to the voter set",
+		"", "", "Joining", "Ignores it",
+	},
+	{
+		"", "<metadata>.*.damaged/",
+		"A quarantined metadata log",
+		"", "", "An operator", "Rejects it in `log.dirs`",
+	},
+}
+
+// kafkaFileConstants lists the constants that name Apache Kafka's files.
+const kafkaFileConstants = `bootstrapFile checkpointSuffix cleanedSuffix cleanerFile cleanShutdownFile deletedSuffix
+	deleteDirSuffix epochsFile futureDirSuffix highWatermarkFile indexSuffix lockFile logStartFile logSuffix
+	metaPropertiesFile partitionMetadataFile quorumStateFileName recoveryPointFile snapshotSuffix strayDirSuffix
+	swapSuffix timeIndexSuffix txnIndexSuffix`
+
+func TestEveryFileNameConstantIsListed(t *testing.T) {
+	listed := strings.Fields(kafkaFileConstants)
+	for _, f := range privateFiles {
+		if f.constant != "" {
+			listed = append(listed, f.constant)
+		}
+	}
+	constant := regexp.MustCompile(`(?m)^(?:const |\t)(\w+(?:File|FileName|FilePrefix|Suffix|Marker)) += .*"`)
+	var declared []string
+	for _, pattern := range []string{"*.go", "../controller/*.go"} {
+		paths, err := filepath.Glob(pattern)
+		require.NoError(t, err)
+		for _, path := range slices.DeleteFunc(paths, func(p string) bool { return strings.HasSuffix(p, "_test.go") }) {
+			source, err := os.ReadFile(path)
+			require.NoError(t, err)
+			for _, match := range constant.FindAllSubmatch(source, -1) {
+				declared = append(declared, string(match[1]))
+			}
+		}
+	}
+	slices.Sort(listed)
+	require.ElementsMatch(t, slices.Compact(listed), slices.Compact(slices.Sorted(slices.Values(declared))),
+		"update privateFiles or kafkaFileConstants")
+}
+
+func TestPrivateFileDocsAreCurrent(t *testing.T) {
+	const path = "../docs/internals/storage-format.md"
+	const begin, end = "<!-- Generated from logstore/formatdoc_test.go; do not edit. -->\n", "<!-- End. -->\n"
+	table := "\n| Path | Content | Version | Checksum | Deleted by | Apache Kafka |\n|---|---|---|---|---|---|\n"
+	for _, f := range privateFiles {
+		table += fmt.Sprintf("| `%s` | %s | %s | %s | %s | %s |\n",
+			f.path, f.content, cmp.Or(f.version, "None"), cmp.Or(f.checksum, "None"), f.deletedBy, f.kafka)
+	}
+	text, err := os.ReadFile(path)
+	require.NoError(t, err)
+	before, rest, _ := strings.Cut(string(text), begin)
+	_, after, found := strings.Cut(rest, end)
+	require.True(t, found, "%s lacks the comments around the table", path)
+	want := before + begin + table + "\n" + end + after
+	if *update {
+		require.NoError(t, os.WriteFile(path, []byte(want), 0o600))
+		return
+	}
+	require.Equal(t, want, string(text), "run go generate ./logstore")
 }
