@@ -21,6 +21,13 @@
 //
 // The logs of deleted topics are kept for a period, so that they can be restored (retained.go).
 //
+// # Owners
+//
+// Log and Store delegate to types that hold neither of them, and devtools/archtest limits their methods.
+// A log reaches its store only through logEnv, and reports its damage to replication as a [Condition].
+// dirIdentity verifies the directories at startup, logDir owns the files of one of them, and [RetainedLogs]
+// and [StrayLogs] own the logs that no partition uses.
+//
 // # Lock order
 //
 //	Log.flushMu (held across fdatasync) → Log.appendMu → segment.indexMu, fileCache.mu

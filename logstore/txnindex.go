@@ -158,9 +158,5 @@ func (x *txnIndex) sync() error {
 	if len(x.entries) == 0 {
 		return nil
 	}
-	f, err := x.fs.OpenFile(x.path, os.O_RDWR, 0)
-	if err != nil {
-		return err
-	}
-	return errors.Join(f.Sync(), f.Close())
+	return syncFile(x.fs, x.path)
 }

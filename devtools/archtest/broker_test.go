@@ -1,6 +1,7 @@
 package archtest
 
 import (
+	"cmp"
 	"go/ast"
 	"go/types"
 	"regexp"
@@ -31,26 +32,36 @@ func TestBrokerOnlyWiresComponents(t *testing.T) {
 	sources := productSources(t, "broker")
 	require.LessOrEqual(t, len(sources), maxBrokerFiles, "too many files in broker; "+fix)
 
-	// A function that takes a Broker is a method in all but name, and a type that holds one can reach
-	// as much as a method can.
-	isBroker := func(f *ast.Field) bool { return strings.TrimPrefix(types.ExprString(f.Type), "*") == "Broker" }
-	methods := 0
+	methods, holders := countMethods(t, sources, "Broker")
+	require.Empty(t, holders, "a type holds a Broker; "+fix)
+	require.LessOrEqual(t, methods, maxBrokerMethods, "too many methods on Broker; "+fix)
+}
+
+// countMethods returns the number of methods of a type, and the names of the structs that hold it. A function
+// that takes the type is a method in all but name, and a struct that holds it can reach as much as a method can.
+// holders has the file's path for an anonymous struct.
+func countMethods(t *testing.T, sources []Source, typeName string) (methods int, holders []string) {
+	t.Helper()
+	hasType := func(f *ast.Field) bool { return strings.TrimPrefix(types.ExprString(f.Type), "*") == typeName }
 	for _, s := range sources {
-		ast.Inspect(s.file, func(n ast.Node) bool {
-			switch n := n.(type) {
+		names := map[ast.Expr]string{}
+		for node := range ast.Preorder(s.file) {
+			switch n := node.(type) {
 			case *ast.FuncDecl:
-				if strings.HasPrefix(FuncName(n), "Broker.") || slices.ContainsFunc(n.Type.Params.List, isBroker) {
+				if strings.HasPrefix(FuncName(n), typeName+".") || slices.ContainsFunc(n.Type.Params.List, hasType) {
 					methods++
 				}
+			case *ast.TypeSpec:
+				names[n.Type] = n.Name.Name
 			case *ast.StructType:
-				require.False(t, slices.ContainsFunc(n.Fields.List, isBroker), "%s: a type holds a Broker; %s", s.Path,
-					fix)
+				if slices.ContainsFunc(n.Fields.List, hasType) {
+					holders = append(holders, cmp.Or(names[n], s.Path))
+				}
 			}
-			return true
-		})
+		}
 	}
 	require.Positive(t, methods)
-	require.LessOrEqual(t, methods, maxBrokerMethods, "too many methods on Broker; "+fix)
+	return methods, holders
 }
 
 func TestBrokerHasOneTaskHook(t *testing.T) {
