@@ -180,6 +180,7 @@ func New(o Options) (*Broker, error) {
 		Memory:         b.memory,
 		Image:          func() *metadata.Image { return (*b.credentialSource.Load())() },
 		DelayListening: !b.isSoleController(),
+		Published:      o.Published,
 		Listen:         o.Listen,
 		Dial:           o.Dial,
 		Clock:          o.Clock,
@@ -514,6 +515,9 @@ type Endpoint struct {
 
 // Address returns the endpoint as host:port.
 func (e Endpoint) Address() string { return net.JoinHostPort(e.Host, strconv.Itoa(int(e.Port))) }
+
+// PublishedAddress is the address at which clients reach a listener through a container's published port.
+type PublishedAddress = network.PublishedAddress
 
 // Endpoints returns the advertised endpoints of the broker listeners. It is valid after Start.
 func (b *Broker) Endpoints() []Endpoint { return convertEndpoints(b.network.Broker.Endpoints()) }

@@ -18,6 +18,10 @@ func (b *Broker) VerifyClientCertificate(listener string, chain []*x509.Certific
 	return b.network.VerifyClientCertificate(listener, chain)
 }
 
+// AcceptsConnectionsFrom reports whether max.connections.per.ip and its overrides allow an IP address
+// any connection.
+func (b *Broker) AcceptsConnectionsFrom(ip string) bool { return b.network.AcceptsConnectionsFrom(ip) }
+
 // ClientTLSConfig returns a new TLS configuration for connecting to the named listener at host,
 // with the keystore and truststore that the node has last accepted for it.
 func (b *Broker) ClientTLSConfig(listener, host string) (*tls.Config, error) {

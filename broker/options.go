@@ -69,6 +69,9 @@ type Options struct {
 	LogOutputStatus func() (dropped int64, blocked time.Duration)
 	// Dial opens connections to other nodes. It defaults to TCP.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
+	// Published holds, by listener name, the address to advertise to clients on a container's host and inside
+	// the container. It applies to a single broker without advertised.listeners, and may be nil.
+	Published map[string]PublishedAddress
 	// Announce, if not nil, receives Apache Kafka's startup lines, such as "Kafka Server started".
 	Announce io.Writer
 	// HTTPDefault is the HTTP server's host:port if minikafka.http.listeners is not set; empty

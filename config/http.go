@@ -30,6 +30,11 @@ var (
 		"Whether local clients can use the console without a login on a node that has TLS, SASL or an authorizer. "+
 			"They act as User:ANONYMOUS on a PLAINTEXT listener. Clients of a sidecar or a port forward count as local.",
 		hiddenUnlessSet)
+	HTTPAnonymousWriteEnable = boolKey(extensionPrefix+"http.anonymous.write.enable", false,
+		"Whether other hosts, including a container's host, can make changes in the console without a login, "+
+			"if they could make them as Kafka clients. It cannot be combined with TLS, SASL or an authorizer. "+
+			"In the container image, MINIKAFKA_CONSOLE_WRITE also sets it.",
+		hiddenUnlessSet)
 	HTTPConsoleReadOnly = boolKey(extensionPrefix+"http.console.read.only", false,
 		"Whether the console and its API reject all changes, including those of logged-in users.",
 		hiddenUnlessSet)

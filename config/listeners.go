@@ -178,14 +178,20 @@ func qualifyHostName(name, hosts string) string {
 	return name
 }
 
-// UnadvertisedControllerHost returns the host that a controller announces for a listener that
-// advertised.listeners omits. A dynamic quorum stores it as the voter's address, so it must not be a
-// wildcard or localhost. Other quorums do not connect to it.
-func UnadvertisedControllerHost(v *Values, l Listener) string {
-	if isWildcard := l.Host == "" || l.Host == "0.0.0.0" || l.Host == "::"; isWildcard && ExpectsDynamicQuorum(v) {
-		return CanonicalHostName()
+// UnadvertisedControllerAddress returns the address that a controller announces for a listener that
+// advertised.listeners omits. A dynamic quorum stores it as the voter's address, and brokers with
+// controller.quorum.bootstrap.servers connect to it, so a wildcard must not become localhost if they may be remote.
+func UnadvertisedControllerAddress(v *Values, l Listener) (host string, port int32) {
+	isWildcard := l.Host == "" || l.Host == "0.0.0.0" || l.Host == "::"
+	if isWildcard && ExpectsDynamicQuorum(v) {
+		return CanonicalHostName(), l.Port
 	}
-	return cmp.Or(l.Host, "localhost")
+	voters, _ := QuorumVoters(v) // Validated with the config.
+	self := slices.IndexFunc(voters, func(voter Voter) bool { return voter.ID == Get(v, NodeID) })
+	if isWildcard && self >= 0 && l.Name == ControllerListener(v) {
+		return voters[self].Host, int32(voters[self].Port)
+	}
+	return cmp.Or(l.Host, "localhost"), l.Port
 }
 
 var listenerEntryPattern = regexp.MustCompile(`^(.*)://\[?([0-9a-zA-Z\-%._:]*)\]?:(-?[0-9]+)$`)

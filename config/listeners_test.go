@@ -32,6 +32,23 @@ func TestHostNameIsQualifiedFromHostsFile(t *testing.T) {
 func TestDynamicVoterOnWildcardAddressAnnouncesHostName(t *testing.T) {
 	v := New(map[string]string{"process.roles": "controller", "controller.quorum.bootstrap.servers": "a:1,b:1,c:1"})
 	for host, want := range map[string]string{"": CanonicalHostName(), "0.0.0.0": CanonicalHostName(), "a": "a"} {
-		require.Equal(t, want, UnadvertisedControllerHost(v, Listener{Host: host}))
+		got, _ := UnadvertisedControllerAddress(v, Listener{Host: host})
+		require.Equal(t, want, got)
+	}
+}
+
+func TestStaticVoterOnWildcardAddressAnnouncesItsVoterAddress(t *testing.T) {
+	v := New(map[string]string{
+		"process.roles": "controller", "node.id": "2", "controller.quorum.voters": "1@a:1,2@b:2",
+		"controller.listener.names": "FIRST,SECOND",
+	})
+	for l, want := range map[Listener][]any{
+		{Name: "FIRST", Port: 3}:                  {"b", int32(2)},
+		{Name: "FIRST", Host: "0.0.0.0", Port: 3}: {"b", int32(2)},
+		{Name: "FIRST", Host: "c", Port: 3}:       {"c", int32(3)},
+		{Name: "SECOND", Port: 4}:                 {"localhost", int32(4)},
+	} {
+		host, port := UnadvertisedControllerAddress(v, l)
+		require.Equal(t, want, []any{host, port}, l)
 	}
 }

@@ -317,7 +317,7 @@ func syncNodeIDAlias(props map[string]string) error {
 var nonConfigEnvVars = []string{
 	"KAFKA_VERSION", "KAFKA_HEAP_OPTS", "KAFKA_LOG4J_OPTS", "KAFKA_OPTS", "KAFKA_JMX_OPTS",
 	"KAFKA_JVM_PERFORMANCE_OPTS", "KAFKA_GC_LOG_OPTS", "KAFKA_LOG4J_ROOT_LOGLEVEL", "KAFKA_LOG4J_LOGGERS",
-	"KAFKA_TOOLS_LOG4J_LOGLEVEL", "KAFKA_JMX_HOSTNAME",
+	"KAFKA_TOOLS_LOG4J_LOGLEVEL", "KAFKA_JMX_HOSTNAME", "KAFKA_HOME",
 	// Third-party Kafka images read these variables to create topics and set the cluster ID.
 	"KAFKA_CREATE_TOPICS", "KAFKA_KRAFT_CLUSTER_ID",
 }

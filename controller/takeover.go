@@ -280,10 +280,11 @@ func configuredEndpoints(v *config.Values) ([]metadata.Endpoint, error) {
 	listeners, err := config.ControllerListeners(v)
 	endpoints := make([]metadata.Endpoint, len(listeners))
 	for i, l := range listeners {
+		host, port := config.UnadvertisedControllerAddress(v, l)
 		endpoints[i] = metadata.Endpoint{
 			Name: l.Name,
-			Host: cmp.Or(l.AdvertisedHost, config.UnadvertisedControllerHost(v, l)),
-			Port: uint16(cmp.Or(l.AdvertisedPort, l.Port)),
+			Host: cmp.Or(l.AdvertisedHost, host),
+			Port: uint16(cmp.Or(l.AdvertisedPort, port)),
 		}
 	}
 	return endpoints, err

@@ -32,6 +32,15 @@ func newAccessPolicy(v *config.Values, secured func() bool) (*accessPolicy, erro
 		return nil, fmt.Errorf("%s must not be empty or combined with %s=true",
 			config.HTTPMetricsToken.Name(), config.HTTPMetricsAnonymousEnable.Name())
 	}
+	if config.Get(v, config.HTTPAnonymousWriteEnable) {
+		const conflict = "%s=true (MINIKAFKA_CONSOLE_WRITE in a container) cannot be combined with %s; remove it"
+		switch name := config.HTTPAnonymousWriteEnable.Name(); {
+		case config.Get(v, config.HTTPConsoleReadOnly):
+			return nil, fmt.Errorf(conflict, name, config.HTTPConsoleReadOnly.Name()+"=true")
+		case config.IsSecured(v):
+			return nil, fmt.Errorf(conflict+" and log in to the console", name, "TLS, SASL or an authorizer")
+		}
+	}
 	for _, text := range config.Get(v, config.HTTPTrustedProxies) {
 		prefix, err := netip.ParsePrefix(text)
 		if ip, ipErr := netip.ParseAddr(text); ipErr == nil {

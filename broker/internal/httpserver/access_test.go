@@ -102,3 +102,13 @@ func TestForwardingHeadersCountOnlyFromTrustedProxies(t *testing.T) {
 	_, err := loadPolicy(t, "minikafka.http.trusted.proxies=proxy.example.org")
 	require.ErrorContains(t, err, "not an IP address")
 }
+
+func TestAccessPolicyRejectsAnonymousWritesThatCannotApply(t *testing.T) {
+	const write = "minikafka.http.anonymous.write.enable=true"
+	for _, other := range []string{
+		secured, "listeners=PLAINTEXT://:1,SASL_PLAINTEXT://:2", "minikafka.http.console.read.only=true",
+	} {
+		_, err := loadPolicy(t, write, other)
+		require.ErrorContains(t, err, write, other)
+	}
+}

@@ -20,9 +20,18 @@ import (
 // container's published port. Such a client usually runs on the container's host, where the
 // loopback address works if the port is published under the same number.
 
+// PublishedAddress is the address at which clients reach a listener through a container's published port.
+type PublishedAddress struct {
+	Host string
+	Port uint16
+}
+
 // newAutoAdvertiser returns a function that picks the address to advertise on a connection. It
-// returns nil if the listener advertises its registered endpoint.
-func newAutoAdvertiser(l config.Listener, nodeID int32) func(net.Conn) *handlers.AutoAdvertisedAddress {
+// returns nil if the listener advertises its registered endpoint. Unless published is zero, it replaces
+// the loopback address.
+func newAutoAdvertiser(
+	l config.Listener, nodeID int32, published PublishedAddress,
+) func(net.Conn) *handlers.AutoAdvertisedAddress {
 	if !l.AutoAdvertise {
 		return nil
 	}
@@ -30,21 +39,29 @@ func newAutoAdvertiser(l config.Listener, nodeID int32) func(net.Conn) *handlers
 		own     netip.Addr
 		network netip.Prefix
 	}
+	isPublished := published != PublishedAddress{}
 	container := sync.OnceValue(inContainer)
 	last := new(atomic.Pointer[cachedSubnet])
 	network := func(localAddr netip.Addr) netip.Prefix {
-		if !container() {
+		if !isPublished && !container() {
 			return netip.Prefix{}
 		}
 		cached := last.Load()
 		// One cache entry suffices: the local address rarely varies.
 		if cached == nil || cached.own != localAddr {
-			cached = &cachedSubnet{localAddr, containerSubnet(localAddr)}
+			cached = &cachedSubnet{localAddr, containerSubnet(localAddr, isPublished)}
 			last.Store(cached)
 		}
 		return cached.network
 	}
-	return func(nc net.Conn) *handlers.AutoAdvertisedAddress { return advertisedAddress(nodeID, nc, network) }
+	return func(nc net.Conn) *handlers.AutoAdvertisedAddress {
+		a := advertisedAddress(nodeID, nc, network)
+		// Rootless engines relay a published port from inside the container, so local clients get this address too.
+		if isPublished && a != nil && (a.Host == "127.0.0.1" || a.Host == "localhost") {
+			a.Host, a.Port = published.Host, published.Port
+		}
+		return a
+	}
 }
 
 func advertisedAddress(
@@ -91,14 +108,15 @@ func inContainer() bool {
 }
 
 // containerSubnet returns the subnet of a container's local address. It returns the zero prefix
-// with host networking (--network host), where no ports are published.
-func containerSubnet(localAddr netip.Addr) netip.Prefix {
+// with host networking (--network host), where no ports are published. isPublished rules that out.
+func containerSubnet(localAddr netip.Addr, isPublished bool) netip.Prefix {
 	interfaces, _ := net.Interfaces() // On error, behave as outside a container.
 	for _, i := range interfaces {
 		addresses, _ := i.Addrs()
 		for _, a := range addresses {
 			p, err := netip.ParsePrefix(a.String())
-			if err == nil && p.Addr().Unmap() == localAddr && isContainerInterface(os.DirFS("/sys/class/net"), i.Name) {
+			isLocal := err == nil && p.Addr().Unmap() == localAddr
+			if isLocal && (isPublished || isContainerInterface(os.DirFS("/sys/class/net"), i.Name)) {
 				return p
 			}
 		}

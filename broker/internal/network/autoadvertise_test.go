@@ -1,12 +1,16 @@
 package network
 
 import (
+	"fmt"
+	"net"
 	"net/netip"
 	"strings"
 	"testing"
 	"testing/fstest"
 
 	"github.com/stretchr/testify/require"
+
+	"minikafka/config"
 )
 
 func TestAdvertisedHostIsReachableByClient(t *testing.T) {
@@ -60,5 +64,31 @@ func TestIsContainerInterfaceDetectsHostNetworking(t *testing.T) {
 			links[name] = &fstest.MapFile{Data: []byte(content + "\n")}
 		}
 		require.Equal(t, c.container, isContainerInterface(links, c.name), c.desc)
+	}
+}
+
+type addressedConn struct {
+	net.Conn
+	local, remote string
+}
+
+func (c addressedConn) LocalAddr() net.Addr {
+	return net.TCPAddrFromAddrPort(netip.MustParseAddrPort(c.local))
+}
+
+func (c addressedConn) RemoteAddr() net.Addr {
+	return net.TCPAddrFromAddrPort(netip.MustParseAddrPort(c.remote))
+}
+
+func TestPublishedAddressReplacesOnlyLoopbackAddress(t *testing.T) {
+	advertise := newAutoAdvertiser(config.Listener{AutoAdvertise: true}, 1, PublishedAddress{"published", 29092})
+	for nc, want := range map[addressedConn]string{
+		{local: "127.0.0.1:9092", remote: "127.0.0.1:1"}:       "published 29092",
+		{local: "[::1]:9092", remote: "[::1]:1"}:               "published 29092",
+		{local: "198.51.100.2:9092", remote: "198.51.100.2:1"}: "published 29092",
+		{local: "198.51.100.2:9092", remote: "198.51.100.3:1"}: "198.51.100.2 9092",
+	} {
+		a := advertise(nc)
+		require.Equal(t, want, fmt.Sprint(a.Host, " ", a.Port), nc)
 	}
 }

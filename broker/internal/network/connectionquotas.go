@@ -117,3 +117,7 @@ func (s *Server) configuredConnectionQuotas() *connectionQuotas {
 	q.reserve = reserve
 	return q
 }
+
+// AcceptsConnectionsFrom reports whether max.connections.per.ip and its overrides allow an IP address
+// any connection. It is valid after Bind.
+func (s *Server) AcceptsConnectionsFrom(ip string) bool { return s.connQuotas.maxPerIP(ip) > 0 }

@@ -40,7 +40,9 @@ type Options struct {
 	// DelayListening makes broker listeners with a fixed port refuse connections from Bind until
 	// ResumeListening.
 	DelayListening bool
-	Listen         func(network, address string) (net.Listener, error)
+	// Published holds the addresses of a container's published ports by listener name. It may be nil.
+	Published map[string]PublishedAddress
+	Listen    func(network, address string) (net.Listener, error)
 	// Dial opens the underlying connections of the dialers that NewDialer returns.
 	Dial   DialFunc
 	Clock  clock.Clock
@@ -152,7 +154,7 @@ func (s *Server) openListener(l config.Listener, address string, group *Listener
 	acceptor := newListener(l.Name, sockets, group, s.connQuotas)
 	acceptor.configured, acceptor.openedWith, acceptor.limits = l, v, s.newListenerLimits(l.Name)
 	acceptor.security = sec
-	acceptor.autoAdvertise = newAutoAdvertiser(l, s.opts.NodeID)
+	acceptor.autoAdvertise = newAutoAdvertiser(l, s.opts.NodeID, s.opts.Published[l.Name])
 	acceptor.buffers = configuredSocketBuffers(s.opts.StaticConfig)
 	acceptor.clusterInternal = group == s.Controller || l.Name == interBrokerListener && len(brokerListeners) > 1
 	if l.Port != 0 && group == s.Broker && s.opts.DelayListening && !group.resumed {
@@ -165,7 +167,7 @@ func (s *Server) openListener(l config.Listener, address string, group *Listener
 		}
 	}
 	if allowsUnauthenticatedRemoteAccess(l, sec, sockets[0], config.ClientAuth(v, l)) {
-		s.opts.Logger.Warn("listener accepts unauthenticated clients from other hosts; bind it to 127.0.0.1 or see docs/operations/security.md",
+		s.opts.Logger.Warn("listener accepts unauthenticated clients from other hosts; bind it to 127.0.0.1 (in a container: publish it there), or see docs/operations/security.md",
 			"listener", l.Name, "address", acceptor.addr().String(), "protocol", l.Protocol.String())
 	}
 	return acceptor, nil
@@ -187,8 +189,7 @@ func (s *Server) bindGroup(configured []config.Listener, group *ListenerGroup) e
 			if group != s.Controller {
 				continue
 			}
-			host = config.UnadvertisedControllerHost(s.opts.StaticConfig, l)
-			port = l.Port
+			host, port = config.UnadvertisedControllerAddress(s.opts.StaticConfig, l)
 		}
 		if tcp, ok := acceptor.addr().(*net.TCPAddr); ok && port == 0 {
 			port = int32(tcp.Port)

@@ -10,6 +10,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"net/netip"
 	"slices"
 	"strconv"
 	"strings"
@@ -25,10 +26,12 @@ import (
 
 // consoleHandler returns a constructor for the web console's HTTP handler. The console connects to
 // this node's listeners as an ordinary Kafka client. registry comes from consoleRegistry.
-func consoleHandler(v *config.Values, log *slog.Logger, registry *schema.Client) func(*broker.Broker) http.Handler {
+// inContainer selects the advice in errors.
+func consoleHandler(
+	v *config.Values, log *slog.Logger, registry *schema.Client, inContainer bool,
+) func(*broker.Broker) http.Handler {
 	return func(b *broker.Broker) http.Handler {
 		l, err := consoleListener(v)
-		login := consoleLogin(v, b, log)
 		var readOnly error
 		if config.Get(v, config.HTTPConsoleReadOnly) {
 			readOnly = fmt.Errorf("the console is read-only, because %s is true", config.HTTPConsoleReadOnly.Name())
@@ -43,19 +46,12 @@ func consoleHandler(v *config.Values, log *slog.Logger, registry *schema.Client)
 				return cmp.Or(err, authorizeAnonymous(v, b.IsSecured(), b.BoundAddress(l.Name), r))
 			},
 			AuthorizeWrite: func(r *http.Request) error {
-				switch {
-				case broker.IsLocalRequest(r):
-					return nil
-				case login != nil:
-					return errors.New("log in to make changes")
-				}
-				return errors.New(
-					"console login is not available; changes are allowed only from the broker host, via localhost")
+				return authorizeAnonymousWrite(v, b.AcceptsConnectionsFrom, inContainer, r)
 			},
 			Broker:      func() string { return boundAddress(b, l) },
 			Connections: func() []web.Connection { return consoleConnections(b) },
 			Dial:        consoleDialer(b, l),
-			Login:       login,
+			Login:       consoleLogin(v, b, log),
 		})
 	}
 }
@@ -298,6 +294,31 @@ func authorizeAnonymous(v *config.Values, secured bool, listenerAddr net.Addr, r
 	return nil
 }
 
+// authorizeAnonymousWrite returns an error unless r, which authorizeAnonymous has admitted, may make changes.
+// A remote request has thus reached a node without authentication or ACLs, on the address of a Kafka listener.
+// acceptsFrom is broker.Broker.AcceptsConnectionsFrom.
+func authorizeAnonymousWrite(v *config.Values, acceptsFrom func(string) bool, inContainer bool, r *http.Request) error {
+	optIn := config.HTTPAnonymousWriteEnable.Name() + "=true"
+	client, err := netip.ParseAddrPort(r.RemoteAddr)
+	switch isAllowed := config.Get(v, config.HTTPAnonymousWriteEnable); {
+	case broker.IsLocalRequest(r):
+		return nil
+	case !isAllowed && inContainer:
+		return fmt.Errorf("the console is read-only outside its container; to allow changes without a login, "+
+			"start the container with -e %s=true, which sets %s", consoleWriteEnv, optIn)
+	case !isAllowed:
+		return fmt.Errorf("the console is read-only except on the broker host, via localhost; to allow changes "+
+			"without a login, start the broker with --override %s or add that to its config file", optIn)
+	case err != nil || !acceptsFrom(client.Addr().Unmap().WithZone("").String()):
+		return fmt.Errorf("the console is read-only, because %s allows no Kafka connections from %s",
+			config.MaxConnectionsPerIP.Name(), client.Addr())
+	case strings.Contains(r.Pattern, " /api/v1/schema") && config.Get(v, config.HTTPConsoleRegistryURL) != "":
+		// The console would lend the caller its own credentials and its network access.
+		return fmt.Errorf("%s does not cover the external schema registry; send the change to that registry", optIn)
+	}
+	return nil
+}
+
 // consoleNode is the part of a started broker.Broker that determines who can read from the console.
 type consoleNode interface {
 	HTTPAddress() string
@@ -330,8 +351,9 @@ func warnIfConsoleIsExposed(log *slog.Logger, v *config.Values, b consoleNode) {
 		}
 		if admitsRemoteClients(b.IsSecured(), bound, ip) {
 			log.Warn("console lets unauthenticated clients on other hosts read records; set "+
-				config.HTTPListeners.Name()+" to an address on 127.0.0.1 or see docs/operations/security.md",
-				"address", address)
+				config.HTTPListeners.Name()+" to an address on 127.0.0.1 (in a container: publish it there), "+
+				"or see docs/operations/security.md",
+				"allowsChanges", config.Get(v, config.HTTPAnonymousWriteEnable), "address", address)
 		}
 	}
 }

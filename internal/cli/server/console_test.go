@@ -123,7 +123,8 @@ func TestConsoleIsServedOnHTTPListener(t *testing.T) {
 		Overrides: []string{"listeners=PLAINTEXT://127.0.0.1:0", "minikafka.http.listeners=127.0.0.1:0"},
 	})
 	require.NoError(t, err)
-	b, err := broker.New(broker.Options{Config: v, HTTP: consoleHandler(v, slog.New(slog.DiscardHandler), nil)})
+	console := consoleHandler(v, slog.New(slog.DiscardHandler), nil, false)
+	b, err := broker.New(broker.Options{Config: v, HTTP: console})
 	require.NoError(t, err)
 	require.NoError(t, b.Start(t.Context()))
 	t.Cleanup(func() { require.NoError(t, b.Stop(context.WithoutCancel(t.Context()))) })
@@ -180,7 +181,8 @@ func TestConsoleLoginAuthenticatesAgainstSASLListener(t *testing.T) {
 		"minikafka.http.remote.console.enable=true",
 		`listener.name.sasl_ssl.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required user_alice="secret";`}})
 	require.NoError(t, err)
-	b, err := broker.New(broker.Options{Config: v, HTTP: consoleHandler(v, slog.New(slog.DiscardHandler), nil)})
+	console := consoleHandler(v, slog.New(slog.DiscardHandler), nil, false)
+	b, err := broker.New(broker.Options{Config: v, HTTP: console})
 	require.NoError(t, err)
 	require.NoError(t, b.Start(t.Context()))
 	t.Cleanup(func() { require.NoError(t, b.Stop(context.WithoutCancel(t.Context()))) })
@@ -255,7 +257,7 @@ func TestLocalConsoleOfSecuredNodeFollowsAccessConfigs(t *testing.T) {
 		require.NoError(t, err)
 		b, err := broker.New(broker.Options{
 			Config: v,
-			HTTP:   consoleHandler(v, slog.New(slog.DiscardHandler), nil),
+			HTTP:   consoleHandler(v, slog.New(slog.DiscardHandler), nil, false),
 			Users:  []string{"SCRAM-SHA-256=[name=alice,password=pw]"},
 		})
 		require.NoError(t, err)

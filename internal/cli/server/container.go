@@ -41,7 +41,8 @@ func containerCommand(version string) *cobra.Command {
 		Use:     "container [VARIABLE=VALUE…]",
 		Short:   "Run a broker in a container",
 		Example: "minikafka container KAFKA_NUM_PARTITIONS=3",
-		Long:    "Run a broker configured by a mounted server.properties, KAFKA_* variables and arguments, in rising precedence.",
+		Long: `Run a broker configured by a mounted server.properties, KAFKA_* variables and arguments, in rising
+precedence. The image's --help lists further variables, such as MINIKAFKA_HOST_PORT.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			for _, a := range args {
 				if !strings.Contains(a, "=") {
@@ -110,7 +111,12 @@ func (s *serverFlags) translateImageEnv(sources *config.Sources) error {
 	if err := e.translate(context.Background(), sources.File, sources.Overrides); err != nil {
 		return err
 	}
-	s.environ = e.environ()
+	if sources.Needed == nil { // The health check also runs on hosts, whose variables may be unrelated.
+		if err := e.checkVariableNames(); err != nil {
+			return err
+		}
+	}
+	s.environ, s.published = e.environ(), e.published
 	s.users, s.knownUsers = append(s.users, e.users...), e.knownUsers
 	sources.Environ, sources.Overrides = s.environ, append(slices.Clone(sources.Overrides), e.overrides()...)
 	if props, _ := config.ParseProperties(sources.File); len(props) == 0 {

@@ -63,6 +63,9 @@ func withDevMode(cmd *cobra.Command, version string) *cobra.Command {
 		s.flags.Lookup(removed).Hidden = true
 	}
 	cmd.RunE = func(cmd *cobra.Command, _ []string) (err error) {
+		if s.inContainer = runsInImage(); s.inContainer && !s.flags.Changed("data-dir") {
+			s.dataDir = containerDataDir
+		}
 		base, err := s.readBaseConfig()
 		if err != nil {
 			return err
@@ -104,6 +107,10 @@ func (s *devFlags) readBaseConfig() (*config.Values, error) {
 	}
 	base := s.serverFlags
 	base.defaults = map[string]string{"listeners": "PLAINTEXT://localhost:9092"} // Leaves advertised.listeners unset.
+	if s.inContainer {
+		// A published port does not reach the container's loopback interface.
+		base.defaults = map[string]string{"listeners": "PLAINTEXT://:9092", config.HTTPListeners.Name(): ":8080"}
+	}
 	v, warnings, err := base.readConfig(nil, append(perNodeConfigs(),
 		"listeners", "advertised.listeners", protocolMapConfig, "controller.quorum.voters", "zookeeper.connect",
 		"controller.quorum.bootstrap.servers", config.HTTPListeners.Name(), config.SchemaRegistryListeners.Name())...)

@@ -34,6 +34,7 @@ const healthProbeTimeout = 2 * time.Second
 func healthCommand() *cobra.Command {
 	var s serverFlags
 	var wait time.Duration
+	var allowNoBroker bool
 	cmd := &cobra.Command{
 		Use:   "health",
 		Short: "Check that the local broker or a cluster is healthy",
@@ -45,36 +46,52 @@ such as --config describes the local broker. "minikafka doctor" also looks for r
 		Example: "minikafka health --wait 10s\nminikafka health --bootstrap-server other:9092",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := s.inheritContainerConfig(cmd.Flags(), procDir); err != nil {
-				return err
+			err := s.checkHealth(cmd, wait)
+			if err != nil && allowNoBroker && !expectsBroker(procDir) {
+				cmd.Println("this container runs no broker")
+				return nil
 			}
-			if err := s.prepareContainer(cmd.Flags(), nil); err != nil {
-				return err
-			}
-			v, err := s.readHealthConfig()
-			if err != nil {
-				return err
-			}
-			l, err := healthCheckListener(v)
-			if err != nil {
-				return err
-			}
-			for deadline := time.Now().Add(wait); ; time.Sleep(20 * time.Millisecond) {
-				if err = probeListener(cmd.Context(), l); err == nil {
-					err = checkAppliedInLogDirs(v)
-				}
-				if err == nil {
-					warnIfGroupsCannotWork(cmd, v, l)
-				}
-				if err == nil || time.Now().After(deadline) {
-					return err
-				}
-			}
+			return err
 		},
 	}
 	s.register(cmd)
 	cmd.Flags().DurationVar(&wait, "wait", 0, "how long to retry until the broker is healthy")
+	cmd.Flags().BoolVar(&allowNoBroker, "allow-no-broker", false,
+		"succeed in a container that runs no broker and whose command starts none")
 	return cli.WithClusterHealth(cmd, runsInImage())
+}
+
+// checkHealth returns an error if the broker is not healthy within wait.
+func (s *serverFlags) checkHealth(cmd *cobra.Command, wait time.Duration) error {
+	if err := s.inheritContainerConfig(cmd.Flags(), procDir); err != nil {
+		return err
+	}
+	if err := s.prepareContainer(cmd.Flags(), nil); err != nil {
+		return err
+	}
+	v, err := s.readHealthConfig()
+	if err != nil {
+		return err
+	}
+	l, err := healthCheckListener(v)
+	if err != nil {
+		return err
+	}
+	for deadline := time.Now().Add(wait); ; time.Sleep(20 * time.Millisecond) {
+		err = probeListener(cmd.Context(), l)
+		if err == nil && s.describesDevMode {
+			return nil // v lacks the directories and the security configs that this mode derives.
+		}
+		if err == nil {
+			err = checkAppliedInLogDirs(v)
+		}
+		if err == nil {
+			warnIfGroupsCannotWork(cmd, v, l)
+		}
+		if err == nil || time.Now().After(deadline) {
+			return err
+		}
+	}
 }
 
 // readHealthConfig resolves only the configs that the health check reads, because a node stays
@@ -111,7 +128,10 @@ func checkAppliedInLogDirs(v *config.Values) error {
 // procfs. A health check process does not otherwise see those arguments, or variables that a startup
 // script exported.
 func (s *serverFlags) inheritContainerConfig(flags *pflag.FlagSet, proc string) error {
-	found := slices.DeleteFunc(findBrokerProcesses(proc), func(p brokerProcess) bool { return p.serverArgs() == nil })
+	found := findBrokerProcesses(proc)
+	if len(found) > 1 || !runsInImage() {
+		found = slices.DeleteFunc(found, func(p brokerProcess) bool { return p.serverArgs() == nil })
+	}
 	if !runsInImage() { // On a host, the flags may describe another broker than the running one.
 		found = slices.DeleteFunc(found, func(p brokerProcess) bool { return p.args[0] != "container" })
 	}
@@ -122,7 +142,11 @@ func (s *serverFlags) inheritContainerConfig(flags *pflag.FlagSet, proc string) 
 	if environ == nil {
 		return nil // The broker process belongs to another user.
 	}
-	if err := flags.Parse(found[0].serverArgs()); err != nil {
+	args := found[0].serverArgs()
+	if s.describesDevMode = args == nil; s.describesDevMode {
+		args, flags.ParseErrorsAllowlist.UnknownFlags = found[0].args, true
+	}
+	if err := flags.Parse(args); err != nil {
 		return err
 	}
 	s.environ = append(environ, flags.Args()...)

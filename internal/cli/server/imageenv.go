@@ -13,6 +13,7 @@ import (
 	"strconv"
 	"strings"
 
+	"minikafka/broker"
 	"minikafka/config"
 )
 
@@ -29,6 +30,7 @@ type imageEnv struct {
 	users    []string          // SCRAM users of a new cluster, in --add-scram syntax
 	// knownUsers is the value for broker.Options. It is set only if Bitnami's variables list SCRAM clients.
 	knownUsers []string
+	published  map[string]broker.PublishedAddress // See broker.Options.Published.
 }
 
 // serviceLinkPattern matches the variables that Kubernetes injects for a Service named kafka*.
@@ -37,11 +39,12 @@ var serviceLinkPattern = regexp.MustCompile(
 
 // scriptVariablePattern matches variables that configure only the JVM or an image's scripts.
 var scriptVariablePattern = regexp.MustCompile(
-	`^KAFKA_(ENABLE_KRAFT|KRAFT_(ENABLED|MODE|VERSION)|HOME|JMX_\w+|JVM_OPTS|` +
+	`^KAFKA_(ENABLE_KRAFT|KRAFT_(ENABLED|MODE|VERSION)|JMX_\w+|JVM_OPTS|` +
 		`(VOLUME|BASE|CONF|DATA)_DIR|CLIENT_(LISTENER_NAME|SASL_MECHANISM)|ZOOKEEPER_(USER|PASSWORD|PROTOCOL|TLS_\w+))=`)
 
 func newImageEnv(root string, environ []string) *imageEnv {
 	e := &imageEnv{root: root, vars: map[string]string{}, derived: map[string]string{}}
+	e.published = map[string]broker.PublishedAddress{}
 	for _, kv := range environ {
 		if !serviceLinkPattern.MatchString(kv) && !scriptVariablePattern.MatchString(kv) {
 			name, value, _ := strings.Cut(kv, "=")
@@ -117,6 +120,9 @@ func (e *imageEnv) translate(ctx context.Context, file []byte, overrides []strin
 	e.translateDebeziumNode()
 	e.translateLegacyAddress()
 	e.translateLegacyConfigs()
+	if err := e.translateOwnVariables(); err != nil {
+		return err
+	}
 	e.applyListenerDefaults()
 	return e.translateBitnami()
 }

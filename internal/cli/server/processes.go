@@ -3,6 +3,7 @@ package server
 import (
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -62,6 +63,25 @@ func isBrokerCommandLine(name string, args []string) bool {
 	return len(args) == 0 ||
 		strings.HasPrefix(args[0], "-") ||
 		slices.Contains([]string{"server", "container", "dev"}, args[0])
+}
+
+// brokerStartPattern matches the commands that start a broker in the image.
+var brokerStartPattern = regexp.MustCompile(`/docker/(run|launch)\b|(^|\s|kafka)/run\.sh|start-kafka\.sh|` +
+	`kafka-server-start|redpanda\s+start|minikafka\s+(container|server|dev)\b`)
+
+// expectsBroker reports whether a broker runs in this container, or the container's command starts one, directly
+// or in a script that it names. That broker may not have started yet, or may have exited.
+func expectsBroker(proc string) bool {
+	const maxScriptBytes = 64 << 10
+	args := readNULSeparated(filepath.Join(proc, "1", "cmdline"))
+	command := strings.Join(args, " ")
+	for _, path := range strings.Fields(command) {
+		if info, err := os.Stat(path); err == nil && info.Mode().IsRegular() && info.Size() < maxScriptBytes {
+			script, _ := os.ReadFile(path)
+			command += "\n" + string(script)
+		}
+	}
+	return args == nil || brokerStartPattern.MatchString(command) || len(findBrokerProcesses(proc)) > 0
 }
 
 // readNULSeparated reads a file of NUL-terminated strings, such as /proc/<pid>/cmdline. It returns

@@ -73,3 +73,26 @@ func TestHealthCheckUsesRunningBrokerConfig(t *testing.T) {
 	)
 	require.Equal(t, 8, port(), "the listener must come from the broker's environment")
 }
+
+func TestBrokerIsExpectedIfContainerCommandStartsOne(t *testing.T) {
+	dir := t.TempDir()
+	starting := writeFile(t, dir, "start.sh", "/etc/confluent/docker/run &\nsleep infinity")
+	creating := writeFile(t, dir, "run.sh", "kafka-topics --create\nsleep infinity")
+	for command, want := range map[string]bool{
+		"sleep infinity": false,
+		"sh -c minikafka topic create t; sleep 99": false,
+		"bash " + creating:                         false,
+		"bash " + starting:                         true,
+		"sh -c sleep 9; /etc/kafka/docker/run":     true,
+		"sh -c /entrypoint.sh /run.sh & wait":      true,
+		"sh -c minikafka container & sleep 99":     true,
+	} {
+		proc := t.TempDir()
+		writeFakeProcess(t, proc, "self", "pid:[1]", nil, "minikafka", "health")
+		require.True(t, expectsBroker(proc), "an unreadable command may start a broker")
+		writeFakeProcess(t, proc, "1", "pid:[1]", nil, strings.SplitN(command, " ", 3)...)
+		require.Equal(t, want, expectsBroker(proc), command)
+		writeFakeProcess(t, proc, "999999999", "pid:[1]", nil, "minikafka", "container")
+		require.True(t, expectsBroker(proc), command)
+	}
+}

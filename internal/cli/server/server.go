@@ -69,7 +69,10 @@ type serverFlags struct {
 	mounts              []mount // the container's mounts; nil outside a container
 	// redpanda is nil unless the container's deployment was written for Redpanda's image.
 	redpanda   *redpanda.Node
-	knownUsers []string // See broker.Options.KnownUsers.
+	knownUsers []string                           // See broker.Options.KnownUsers.
+	published  map[string]broker.PublishedAddress // See broker.Options.Published.
+	// describesDevMode is true if inheritContainerConfig has copied the flags of the development mode.
+	describesDevMode bool
 
 	output serverOutput // Set by startOutput.
 }
@@ -153,11 +156,12 @@ func (s *serverFlags) brokerOptions(
 		Config:          values,
 		ClusterID:       s.clusterID(values),
 		KnownUsers:      s.knownUsers,
+		Published:       s.published,
 		Logger:          log,
 		LogLevel:        level,
 		LogOutputStatus: s.output.stderr.Status,
 		HTTPDefault:     s.defaultHTTP,
-		HTTP:            s.withRedpandaAdminAPI(consoleHandler(values, log, registry)),
+		HTTP:            s.withRedpandaAdminAPI(consoleHandler(values, log, registry, s.inContainer)),
 
 		SchemaRegistryDefault: s.defaultRegistry,
 		// The error is already logged. Exit now: a later flush or response could falsely report

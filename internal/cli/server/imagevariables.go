@@ -1,0 +1,134 @@
+package server
+
+import (
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"minikafka/broker"
+	"minikafka/config"
+)
+
+// The image's own variables, which docs/guides/docker.md and docker/scripts/help describe.
+const (
+	consoleWriteEnv   = "MINIKAFKA_CONSOLE_WRITE"
+	schemaRegistryEnv = "MINIKAFKA_SCHEMA_REGISTRY"
+	hostPortEnv       = "MINIKAFKA_HOST_PORT"
+	gatewayPortEnv    = "MINIKAFKA_GATEWAY_PORT"
+	expireMembersEnv  = "MINIKAFKA_EXPIRE_DISCONNECTED_MEMBERS"
+)
+
+// otherVariablePattern matches the MINIKAFKA_* variables that are not translated: those of the other commands,
+// those of tests, and those that Kubernetes and `docker run --link` inject for a service named minikafka*.
+var otherVariablePattern = regexp.MustCompile(
+	`^MINIKAFKA_((APPLY|CONFIG|FEATURES|REDPANDA_ARGS|BROKERS|COMMAND_CONFIG|PROFILE|BACKUP_URL|LOCK_TOKEN|` +
+		`SCHEMA_REGISTRY_(URL|TOKEN|USER_INFO)|TEST_\w+)=|` +
+		`(\w+_)?(SERVICE_(HOST|PORT\w*)=|PORT=(tcp|udp)://|PORT_\d+_(TCP|UDP)|NAME=/|ENV_))`)
+
+// checkVariableNames rejects a MINIKAFKA_* variable that nothing reads. Unlike for KAFKA_* variables, no
+// deployment for another image depends on tolerance.
+func (e *imageEnv) checkVariableNames() error {
+	known := []string{consoleWriteEnv, schemaRegistryEnv, hostPortEnv, gatewayPortEnv, expireMembersEnv}
+	for _, name := range slices.Sorted(maps.Keys(e.vars)) {
+		isRead := slices.Contains(known, name) ||
+			otherVariablePattern.MatchString(name+"="+e.vars[name]) ||
+			strings.Contains(e.references, ":"+name+"}")
+		if strings.HasPrefix(name, "MINIKAFKA_") && !isRead {
+			return fmt.Errorf("unknown variable %s: use %s or %s; a minikafka.* config needs the prefix KAFKA_",
+				name, strings.Join(known, ", "), applyEnv)
+		}
+	}
+	return nil
+}
+
+// translateOwnVariables converts the image's own variables to configs. An empty variable counts as unset.
+// An explicit config may choose another address or time, but must agree on whether the feature is on.
+func (e *imageEnv) translateOwnVariables() error {
+	for _, v := range []struct{ variable, config, ifTrue, ifFalse string }{
+		{consoleWriteEnv, config.HTTPAnonymousWriteEnable.Name(), "true", "false"},
+		{schemaRegistryEnv, config.SchemaRegistryListeners.Name(), ":8081", ""},
+		{expireMembersEnv, config.GroupDisconnectTimeoutMs.Name(), "1000", "0"},
+	} {
+		text := strings.ToLower(e.vars[v.variable])
+		if text == "" {
+			continue
+		}
+		value, isValid := map[string]string{"true": v.ifTrue, "false": v.ifFalse}[text]
+		if !isValid {
+			return fmt.Errorf("invalid %s=%s: must be true or false", v.variable, text)
+		}
+		if other, isSet := e.explicit[v.config]; !isSet {
+			e.derived[v.config] = value
+		} else if strings.EqualFold(other, v.ifFalse) != (text == "false") {
+			return fmt.Errorf("%s=%s contradicts %s=%s; remove one of them", v.variable, text, v.config, other)
+		}
+	}
+	if strings.EqualFold(e.vars[expireMembersEnv], "true") {
+		for name, value := range expireMembersDefaults() {
+			e.setDefault(name, value)
+		}
+	}
+	return e.translatePublishedPorts()
+}
+
+// expireMembersDefaults turns off the delays that would follow the removal of a disconnected member.
+func expireMembersDefaults() map[string]string {
+	return map[string]string{
+		"group.consumer.assignment.interval.ms":    "0",
+		"group.streams.assignment.interval.ms":     "0",
+		"group.streams.initial.rebalance.delay.ms": "0",
+	}
+}
+
+// translatePublishedPorts adds a listener for each port variable, and records the addresses to advertise.
+//
+// The listener for the host's port makes the advertised address work inside the container too. Clients of
+// host.docker.internal need their own, because they arrive from the same address as those on the host.
+func (e *imageEnv) translatePublishedPorts() error {
+	const defaultPort = 9092
+	usedPorts := []uint64{8080, 8081, defaultPort}
+	listeners, protocols := "PLAINTEXT://:9092", "PLAINTEXT:PLAINTEXT"
+	for _, p := range []struct{ variable, listener, host string }{
+		{hostPortEnv, "HOST", "127.0.0.1"}, {gatewayPortEnv, "GATEWAY", "host.docker.internal"},
+	} {
+		text := e.vars[p.variable]
+		if text == "" {
+			continue
+		}
+		port, err := strconv.ParseUint(text, 10, 16)
+		if err != nil || port == 0 {
+			return fmt.Errorf("invalid %s=%s: must be a port from 1 to 65535", p.variable, text)
+		}
+		for _, name := range []string{
+			"advertised.listeners", "listeners", protocolMapConfig,
+			"controller.quorum.voters", "controller.quorum.bootstrap.servers",
+		} {
+			if e.get(name) != "" {
+				return fmt.Errorf("%s cannot be combined with %s=%s; it applies only to the image's default "+
+					"command and listener", p.variable, name, e.get(name))
+			}
+		}
+		address := broker.PublishedAddress{Host: p.host, Port: uint16(port)}
+		if p.variable == hostPortEnv {
+			e.published["PLAINTEXT"] = address
+			if port == defaultPort {
+				continue
+			}
+		}
+		if slices.Contains(usedPorts, port) {
+			return fmt.Errorf("invalid %s=%s: the container already uses this port; choose another", p.variable, text)
+		}
+		usedPorts = append(usedPorts, port)
+		e.published[p.listener] = address
+		listeners += fmt.Sprintf(",%s://:%d", p.listener, port)
+		protocols += "," + p.listener + ":PLAINTEXT"
+	}
+	if len(e.published) > 0 {
+		e.derived["listeners"] = listeners
+		e.derived[protocolMapConfig] = protocols
+	}
+	return nil
+}
