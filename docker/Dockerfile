@@ -6,13 +6,17 @@
 # builds the same image with podman and no registry: docker/build.sh prepares the "files" stage on
 # the host. The version is "dev" unless you pass --build-arg VERSION="$(packaging/version.sh)". This
 # build uses Debian's current packages; `make dist` builds the reproducible images of a release.
-FROM --platform=$BUILDPLATFORM golang:1.26 AS build
-ARG TARGETARCH
-ARG VERSION=dev
+# To download the Go modules from a mirror, pass --build-arg GOPROXY=URL.
+
+# Only BuildKit sets BUILDPLATFORM and TARGETARCH. Without them, the build is for the host's architecture.
+FROM --platform=${BUILDPLATFORM:-linux} golang:1.26 AS build
+ARG GOPROXY
 WORKDIR /src
 COPY go.mod go.sum ./
 RUN go mod download
 COPY . .
+ARG TARGETARCH
+ARG VERSION=dev
 RUN GOARCH=$TARGETARCH make build BIN=/minikafka VERSION="$VERSION"
 RUN GOARCH=$TARGETARCH packaging/licenses.sh program /licenses
 
@@ -28,20 +32,10 @@ FROM scratch AS files
 COPY --from=layout /files /
 
 FROM scratch
+# Both trees are copied to /, because COPY would not keep the mode of a destination that it creates. The second
+# returns shared parent directories, such as /etc, to root.
+COPY --from=files --chown=1000:0 /user/ /
 COPY --from=files /root/ /
-COPY --from=files --chown=1000:0 /user/home /home/appuser
-COPY --from=files --chown=1000:0 /user/kafka /opt/kafka
-COPY --from=files --chown=1000:0 /user/etc-kafka /etc/kafka
-COPY --from=files --chown=1000:0 /user/etc-confluent /etc/confluent
-COPY --from=files --chown=1000:0 /user/data /var/lib/kafka
-COPY --from=files --chown=1000:0 /user/shared /mnt/shared
-# Users of other images mount their volumes here (see internal/cli/server/datadir.go). The directories must
-# exist because a new volume inherits its owner.
-COPY --from=files --chown=1000:0 /user/bitnami /bitnami
-COPY --from=files --chown=1000:0 /user/debezium /kafka
-COPY --from=files --chown=1000:0 /user/data /var/lib/redpanda
-COPY --from=files --chown=1000:0 /user/etc-redpanda /etc/redpanda
-COPY --from=files --chown=1000:0 /user/tmp /tmp
 ARG VERSION=dev
 ARG REVISION=unknown
 ARG PROJECT_URL=
@@ -52,10 +46,11 @@ AND GPL-2.0-only AND GPL-3.0-or-later AND LGPL-2.1-or-later AND MPL-2.0" \
       org.opencontainers.image.version="$VERSION" \
       org.opencontainers.image.revision="$REVISION" \
       org.opencontainers.image.source="$PROJECT_URL"
-ENV PATH=/usr/bin:/bin:/usr/sbin:/sbin:/opt/kafka/bin
-USER appuser
+ENV PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin:/opt/kafka/bin KAFKA_HOME=/opt/kafka
+# Kubernetes cannot verify runAsNonRoot for a user name.
+USER 1000
 WORKDIR /home/appuser
 EXPOSE 9092
 VOLUME /etc/kafka/secrets /var/lib/kafka/data /mnt/shared/config
-HEALTHCHECK --interval=10s --timeout=5s --start-period=30s CMD ["minikafka", "health"]
+HEALTHCHECK --interval=10s --timeout=5s --start-period=30s CMD ["minikafka", "health", "--allow-no-broker"]
 CMD ["/etc/kafka/docker/run"]

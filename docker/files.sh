@@ -1,6 +1,7 @@
 #!/bin/sh
 # Usage: files.sh DEST MINIKAFKA BUSYBOX BASH
-# Lays out the image's file system: DEST/root is owned by root and DEST/user by the broker user.
+# Lays out the image's file system: DEST/root is owned by root and DEST/user by the broker user. A directory
+# that is in both belongs to root.
 # Paths match the Apache Kafka, Confluent and Bitnami images. Set EMULATOR to run binaries of another
 # architecture. DEBIAN_ROOT is the tree in which the packages of BUSYBOX and BASH are unpacked, by
 # default the host's. LICENSES is the output of `packaging/licenses.sh program`, for hosts without Go.
@@ -11,8 +12,8 @@ here=$(cd "$(dirname "$0")" && pwd)
 dest=$1 minikafka=$2 busybox=$3 bash=$4
 root=$dest/root user=$dest/user
 mkdir -p "$root/bin" "$root/sbin" "$root/usr/bin" "$root/usr/sbin" "$root/usr/lib/minikafka" "$root/etc" "$root/opt" \
-  "$root/var/lib" "$root/mnt" "$root/home" "$root/root"
-mkdir "$root/tmp"
+  "$root/var/lib" "$root/var/log" "$root/mnt" "$root/home" "$root/root" "$root/tmp" "$root/var/tmp" \
+  "$root/usr/local/bin" "$root/usr/local/sbin"
 install -m 755 "$minikafka" "$root/usr/bin/minikafka"
 install -m 755 "$busybox" "$root/bin/busybox"
 install -m 755 "$bash" "$root/usr/lib/minikafka/bash"
@@ -27,26 +28,29 @@ ln -s /usr/bin/minikafka "$root/bin/bash"
 printf 'root:x:0:0:root:/root:/bin/sh\nappuser:x:1000:1000::/home/appuser:/bin/bash\n' >"$root/etc/passwd"
 printf 'root:x:0:\nappuser:x:1000:\n' >"$root/etc/group"
 
-# These become /home/appuser, /opt/kafka, /etc/kafka, /etc/confluent, /var/lib/kafka and /mnt/shared.
-mkdir -p "$user/home" "$user/kafka/bin" "$user/kafka/config" "$user/etc-kafka/secrets" \
-  "$user/etc-confluent/docker" "$user/data/data" "$user/shared/config"
-for script in run ensure configure launch bash-config; do
-  cp -p "$here/scripts/$script" "$user/etc-confluent/docker/"
+home=$user/home/appuser kafka=$user/opt/kafka confluent=$user/etc/confluent/docker
+mkdir -p "$home" "$kafka/bin" "$kafka/config/kraft" "$kafka/config/certs" "$kafka/logs" "$confluent" \
+  "$user/etc/kafka/secrets" "$user/etc/kafka/kraft" "$user/mnt/shared/config" "$user/var/log/kafka" "$user/usr/logs"
+# Users of other images mount their volumes here (see internal/cli/server/datadir.go). The directories must
+# exist because a new volume inherits its owner.
+for dir in var/lib/kafka/data var/lib/redpanda/data opt/kafka/data bitnami/kafka/data kafka/data \
+  tmp/kraft-combined-logs tmp/kafka-logs; do
+  mkdir -p "$user/$dir"
 done
-ln -s /etc/confluent/docker "$user/etc-kafka/docker"
-ln -s bash-config "$user/etc-confluent/docker/configureDefaults"
-mkdir -p "$user/kafka/config/kraft" "$user/kafka/config/certs" "$user/kafka/logs" "$user/kafka/data" \
-  "$user/etc-kafka/kraft" \
-  "$user/bitnami/kafka/data" "$user/tmp/kraft-combined-logs" "$user/tmp/kafka-logs"
-for file in etc-kafka/kafka etc-kafka/server etc-kafka/kraft/server kafka/config/server kafka/config/kraft/server; do
-  cp "$here/scripts/kafka.properties" "$user/$file.properties"
+install -m 755 "$here/scripts/run" "$here/scripts/ensure" "$here/scripts/configure" "$here/scripts/launch" "$confluent/"
+install -m 644 "$here/scripts/bash-config" "$confluent/"
+ln -s /etc/confluent/docker "$user/etc/kafka/docker"
+ln -s bash-config "$confluent/configureDefaults"
+for file in etc/kafka/kafka etc/kafka/server etc/kafka/kraft/server \
+  opt/kafka/config/server opt/kafka/config/kraft/server; do
+  install -m 644 "$here/scripts/kafka.properties" "$user/$file.properties"
 done
-touch "$user/kafka/config/producer.properties" "$user/kafka/config/consumer.properties"
+touch "$kafka/config/producer.properties" "$kafka/config/consumer.properties"
 # The working directory is the home directory in Confluent's image and / in the others.
-ln -s /opt "$user/home/opt"
+ln -s /opt "$home/opt"
 ${EMULATOR:-} "$minikafka" tools | while read -r tool; do
   ln -s minikafka "$root/usr/bin/$tool"
-  ln -s /usr/bin/minikafka "$user/kafka/bin/$tool.sh"
+  ln -s /usr/bin/minikafka "$kafka/bin/$tool.sh"
 done
 
 # The host's own bundle may contain private CAs, which the image must not trust.
@@ -66,7 +70,7 @@ install -m 755 "$here/compat/needs-java" "$root/usr/lib/minikafka/"
 for name in kafka-run-class zookeeper-server-start zookeeper-shell \
   connect-distributed connect-standalone connect-mirror-maker; do
   ln -s /usr/lib/minikafka/needs-java "$root/usr/bin/$name"
-  ln -s /usr/lib/minikafka/needs-java "$user/kafka/bin/$name.sh"
+  ln -s /usr/lib/minikafka/needs-java "$kafka/bin/$name.sh"
 done
 ln -s /usr/lib/minikafka/needs-java "$root/usr/bin/keytool"
 
@@ -81,11 +85,14 @@ for name in entrypoint.sh __cacert_entrypoint.sh; do ln -s /opt/bitnami/scripts/
 for name in run.sh usr/bin/start-kafka.sh; do ln -s /opt/bitnami/scripts/kafka/run.sh "$root/$name"; done
 
 # Strimzi's image runs in /opt/kafka and Debezium's in /kafka, so their users call bin/kafka-*.sh.
-mkdir -p "$user/debezium/data"
-for dir in home debezium; do ln -s /opt/kafka/bin /opt/kafka/config "$user/$dir/"; done
+for dir in "$home" "$user/kafka"; do ln -s /opt/kafka/bin /opt/kafka/config "$dir/"; done
+
+# The image has no entry point, so `docker run IMAGE --help` looks for a program named --help.
+install -m 755 "$here/scripts/help" "$root/usr/bin/"
+for name in --help -h --version; do ln -s help "$root/usr/bin/$name"; done
 
 # Redpanda's image has rpk as its entry point; see internal/cli/redpanda/rpk.go.
-mkdir -p "$user/etc-redpanda" "$root/opt/redpanda/bin"
+mkdir -p "$user/etc/redpanda" "$root/opt/redpanda/bin"
 for name in curl rpk redpanda start topic cluster 'redpanda start' 'rpk redpanda start'; do
   ln -s minikafka "$root/usr/bin/$name"
 done
@@ -98,5 +105,5 @@ for program in "$root"/usr/bin/* "$root"/bin/*; do
   [ -e "$root/usr/bin/$name" ] || [ -L "$root/usr/bin/$name" ] || ln -s "/bin/$name" "$root/usr/bin/$name"
 done
 chmod -R u=rwX,go=rX,a-s "$dest" # independent of the checkout's umask
-chmod 1777 "$root/tmp"
+chmod 1777 "$root/tmp" "$root/var/tmp"
 chmod -R g=u "$user" # allow running as any UID with group 0

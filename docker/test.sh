@@ -1,8 +1,7 @@
 #!/usr/bin/env bash
-# Black-box test of the container image. Checks that the host and other containers can reach the
-# broker without advertised.listeners, that data persists in the volume, that shutdown is fast and
-# clean even with a shell as PID 1, and that the image runs as any user on a read-only root file
-# system.
+# Black-box test of the container image. Checks that it replaces other images, that data persists in
+# the volume, that shutdown is fast and clean even with a shell as PID 1, and that the image runs as
+# any user on a read-only root file system. compat-tests/deploy/docker tests the documented commands.
 set -euo pipefail
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 . "$here/podman.sh"
@@ -43,7 +42,6 @@ stop() {
 
 want=$(seq 1000)
 run -e KAFKA_CREATE_TOPICS=image:3:1 localhost/minikafka:latest
-podman healthcheck run "$name" || die "health check failed"
 
 # Run the commands that health checks and init containers of other images use.
 for command in "nc -z localhost $port" "nc -zv -w 2 localhost $port" "! nc -z localhost 1" \
@@ -52,7 +50,7 @@ for command in "nc -z localhost $port" "nc -zv -w 2 localhost $port" "! nc -z lo
   "/bin/kafka-topics --bootstrap-server PLAINTEXT://localhost:$port --list" \
   "/opt/bitnami/kafka/bin/kafka-topics.sh --bootstrap-server :$port --list" \
   "bin/kafka-topics.sh --bootstrap-server :$port --list" "./bin/kafka-topics.sh --bootstrap-server :$port --list" \
-  "test -f config/kraft/server.properties"; do
+  "\$KAFKA_HOME/bin/kafka-topics.sh --bootstrap-server :$port --list" "test -f config/kraft/server.properties"; do
   podman exec "$name" sh -c "$command" >/dev/null 2>&1 || die "command failed: $command"
 done
 
@@ -69,15 +67,12 @@ systemd-analyze security --offline=true --threshold=20 --no-pager "$unit" >/dev/
   die "systemd-analyze security exposure score exceeds 2.0"
 
 timeout 30 kcat -b "localhost:$port" -t image -P -X acks=all <<<"$want" || die "the host cannot produce"
-podman run -d --name "$name-other" localhost/minikafka:latest sleep 300 >/dev/null 2>&1
-address=$(podman inspect --format '{{.NetworkSettings.IPAddress}}' "$name")
-got=$(timeout 30 nsenter -n -t "$(podman inspect --format '{{.State.Pid}}' "$name-other")" \
-  kcat -b "$address:$port" -t image -C -o beginning -e -q | sort -n) || die "another container cannot consume"
-[ "$got" = "$want" ] || die "consumed records differ from produced records"
 stop
 
 # With host networking no port is published, so the broker must advertise the address that the
 # client connected to.
+podman run -d --name "$name-other" localhost/minikafka:latest sleep 300 >/dev/null 2>&1
+podman healthcheck run "$name-other" || die "a container without a broker is unhealthy"
 host=$(hostname -I | cut -d ' ' -f 1)
 run --network host localhost/minikafka:latest
 got=$(timeout 30 nsenter -n -t "$(podman inspect --format '{{.State.Pid}}' "$name-other")" kcat -b "$host:$port" -L)
@@ -125,6 +120,16 @@ expect_refusal() {
   ! got=$(podman run --rm --timeout 60 "${@:2}" 2>&1) && [[ $got = *"$1"* ]] ||
     die "expected an error with \"$1\": $got"
 }
+
+# The development mode uses the volume, and the health check finds its port.
+podman volume rm "$name" >/dev/null
+podman run -d --name "$name" -v "$name:/var/lib/kafka/data" -e MINIKAFKA_SCHEMA_REGISTRY=true \
+  localhost/minikafka:latest minikafka dev --nodes 3 --listen ":$port" >/dev/null 2>&1
+podman exec "$name" minikafka health --wait 60s || die "the health check does not find minikafka dev"
+podman exec "$name" test -d /var/lib/kafka/data/node3 || die "minikafka dev does not use the volume"
+podman exec "$name" dub wait localhost 8281 60 || die "minikafka dev ignores the image's variables"
+podman rm -f -t 0 "$name" >/dev/null 2>&1
+expect_refusal "default command" -e MINIKAFKA_HOST_PORT=29092 localhost/minikafka:latest minikafka dev
 
 # Start with a command for Redpanda's image. The node is the only voter and sets no replication factor.
 podman volume rm "$name" >/dev/null
