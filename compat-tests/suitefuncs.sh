@@ -58,6 +58,19 @@ need_root() {
     need command -v mkfs.ext4 -- e2fsprogs && need command -v losetup -- mount
 }
 
+# need_podman installs what docker/build.sh needs, and container DNS. The sandbox cannot download anything.
+need_podman() {
+  local package
+  for package in podman runc iptables netavark aardvark-dns busybox-static bash-static ca-certificates jq; do
+    need dpkg --status $package -- --no-install-recommends $package || return
+  done
+  go mod download
+}
+
+need_docker() {
+  need command -v debootstrap -- debootstrap && compat-tests/deploy/docker/setup
+}
+
 need_kubernetes() {
   need command -v jq -- jq && need command -v openssl -- openssl || return
   [ -x "$cache/kubernetes/bin/kubectl" ] ||

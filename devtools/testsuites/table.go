@@ -507,6 +507,7 @@ func clientSuites() []suite {
 // productSuites returns the suites of the console, the image and the packages.
 func productSuites() []suite {
 	const (
+		dockerDocs   = `compat_test -tags docker -exec "$PWD/compat-tests/harness/sandbox" ./deploy/docker `
 		chart        = `compat_test -tags helm ./deploy/helm `
 		chartMatches = `with_helm go test -count=1 -vet=off ./internal/cli/server ` +
 			`-run TestKubernetesManifestsMatchChart -helm`
@@ -538,6 +539,15 @@ func productSuites() []suite {
 		name: "image", doc: "The container image",
 		full:  `BINARY=$MINIKAFKA_TEST_BINARY docker/test.sh`,
 		short: sameAsFull,
+	}, {
+		name: "docker", doc: "The documentation's docker commands work with podman", needs: "podman kcat root",
+		full:  dockerDocs + `-run TestDocumentedCommands`,
+		short: sameAsFull,
+	}, {
+		name: "docker-engine", doc: "The documentation's docker commands and builds work with Docker Engine",
+		needs:   "docker podman kcat root",
+		full:    dockerDocs + `-docker "$cache/docker"`,
+		notInCI: largeDownloads,
 	}, {
 		name:  "helm",
 		doc:   "The Helm chart is valid and matches generate k8s; its pods lose nothing in rolling updates",
