@@ -66,7 +66,7 @@ podman exec "$name" minikafka generate systemd >"$unit"
 systemd-analyze security --offline=true --threshold=20 --no-pager "$unit" >/dev/null ||
   die "systemd-analyze security exposure score exceeds 2.0"
 
-timeout 30 kcat -b "localhost:$port" -t image -P -X acks=all <<<"$want" || die "the host cannot produce"
+timeout 30 kcat -b "127.0.0.1:$port" -t image -P -X acks=all <<<"$want" || die "the host cannot produce"
 stop
 
 # With host networking no port is published, so the broker must advertise the address that the
@@ -81,7 +81,7 @@ stop
 
 # Restart on the same volume, with a shell as PID 1.
 run localhost/minikafka:latest sh -c '/etc/confluent/docker/run; true'
-got=$(timeout 30 kcat -b "localhost:$port" -t image -C -o beginning -e -q | sort -n)
+got=$(timeout 30 kcat -b "127.0.0.1:$port" -t image -C -o beginning -e -q | sort -n)
 [ "$got" = "$want" ] || die "records were lost when the container was recreated"
 stop
 
@@ -110,7 +110,7 @@ volume=/bitnami run -e "KAFKA_CFG_LISTENERS=SASL_PLAINTEXT://:$port" \
   -e KAFKA_CLIENT_USERS=alice -e KAFKA_CLIENT_PASSWORDS=secret localhost/minikafka:latest /entrypoint.sh /run.sh
 podman exec "$name" test -e /bitnami/kafka/data/meta.properties || die "the volume at /bitnami received no data"
 # SCRAM needs librdkafka 2.6.1, which is newer than Debian's.
-timeout 30 kcat -b "localhost:$port" -X security.protocol=sasl_plaintext -X sasl.mechanism=PLAIN \
+timeout 30 kcat -b "127.0.0.1:$port" -X security.protocol=sasl_plaintext -X sasl.mechanism=PLAIN \
   -X sasl.username=alice -X sasl.password=secret -L >/dev/null ||
   die "the user in KAFKA_CLIENT_USERS cannot authenticate"
 stop
@@ -136,7 +136,7 @@ podman volume rm "$name" >/dev/null
 podman run -d --name "$name" -p "127.0.0.1:$port:$port" -v "$name:/var/lib/redpanda/data" localhost/minikafka:latest \
   'redpanda start' '--smp 1' '--mode dev-container' '--node-id 1' '--advertise-rpc-addr localhost:33145' \
   "--kafka-addr in://0.0.0.0:19092,out://0.0.0.0:$port" \
-  "--advertise-kafka-addr in://localhost:19092,out://localhost:$port" >/dev/null 2>&1
+  "--advertise-kafka-addr in://localhost:19092,out://127.0.0.1:$port" >/dev/null 2>&1
 podman exec "$name" minikafka health --wait 60s || die "redpanda start did not become ready"
 for command in "until curl -sf http://localhost:9644/v1/status/ready; do sleep 0.1; done" \
   "rpk cluster health --exit-when-healthy | grep -E 'Healthy:.+true'" "rpk topic create image -p 2" \
@@ -144,9 +144,9 @@ for command in "until curl -sf http://localhost:9644/v1/status/ready; do sleep 0
   "test -e /var/lib/redpanda/data/meta.properties"; do
   timeout 60 podman exec "$name" sh -c "$command" >/dev/null 2>&1 || die "command failed: $command"
 done
-timeout 60 kcat -b "localhost:$port" -t image -P -X acks=all <<<"$want" ||
+timeout 60 kcat -b "127.0.0.1:$port" -t image -P -X acks=all <<<"$want" ||
   die "the host cannot produce after redpanda start"
-got=$(timeout 60 kcat -b "localhost:$port" -G group -X auto.offset.reset=earliest -e -q image | sort -n)
+got=$(timeout 60 kcat -b "127.0.0.1:$port" -G group -X auto.offset.reset=earliest -e -q image | sort -n)
 [ "$got" = "$want" ] || die "a consumer group does not work on the only voter"
 podman exec "$name" sh -c 'cd /var/lib/redpanda/data && mkdir -p redpanda/controller'
 stop
