@@ -213,12 +213,7 @@ func (s *devFlags) nodeFlags(id int, addresses *devAddresses) *serverFlags {
 	node.overrides = slices.Concat(s.overrides, addresses.overrides[id-1])
 	if s.expireMembers {
 		node.overrides = slices.Insert(node.overrides, 0, config.GroupDisconnectTimeoutMs.Name()+"=1000")
-		// These delays would follow the removal of the previous member.
-		node.defaults = map[string]string{
-			"group.consumer.assignment.interval.ms":    "0",
-			"group.streams.assignment.interval.ms":     "0",
-			"group.streams.initial.rebalance.delay.ms": "0",
-		}
+		node.defaults = expireMembersDefaults()
 		maps.Copy(node.defaults, s.defaults)
 	}
 	if id < s.nodes { // One node is enough to apply a state file.
