@@ -60,6 +60,14 @@ func (m *manifest) encode() []byte {
 	return fmt.Appendf(line, "\n%08x\n", crc32.Checksum(line, castagnoli))
 }
 
+// startWithinSegments returns the log start offset if the segments' names do not imply it, and otherwise 0.
+func (m *manifest) startWithinSegments() int64 {
+	if m.LogStart > m.Segments[0].Base {
+		return m.LogStart
+	}
+	return 0
+}
+
 // parseManifest returns nil if data is not an intact manifest.
 func parseManifest(data []byte) *manifest {
 	line, sum, _ := bytes.Cut(data, []byte("\n"))
@@ -90,9 +98,10 @@ func (c *epochCache) savedChecksum() uint32 {
 type manifestState struct {
 	// current is false if the log may have changed in a way that the file does not reflect.
 	current atomic.Bool
-	// exists and checksum, which covers the entire file, are guarded by Log.flushMu.
-	exists   bool
-	checksum uint32
+	// exists, checksum and syncedStart are guarded by Log.flushMu.
+	exists      bool
+	checksum    uint32 // Covers the entire file.
+	syncedStart int64  // The file's manifest.startWithinSegments.
 	// topicID is the topic ID in the manifest that was loaded, or "". It is immutable.
 	topicID string
 }
@@ -114,6 +123,7 @@ func (l *Log) removeManifest() error {
 		return l.handleIOError("deleting the manifest of", err)
 	}
 	l.manifest.exists = false
+	l.manifest.syncedStart = 0
 	return nil
 }
 
@@ -181,8 +191,10 @@ func (l *Log) writeManifest(m *manifest) error {
 	}
 	l.manifest.exists = true
 	l.manifest.checksum = sum
-	// The manifest's log start offset overrides the checkpoint's, so it must be as durable.
-	sync := m.LogStart > m.Segments[0].Base
+	// The manifest's log start offset overrides the checkpoint's, so a new one must be as durable.
+	start := m.startWithinSegments()
+	sync := start > 0 && start != l.manifest.syncedStart
+	l.manifest.syncedStart = start
 	return overwriteFile(l.env.retry.FS, l.manifestPath(), data, sync)
 }
 

@@ -229,3 +229,33 @@ func TestManifestHasNameOfDeletedSegmentFile(t *testing.T) {
 	require.True(t, ok)
 	require.True(t, strings.HasSuffix(suffix, deletedSuffix))
 }
+
+// The active segment's timestamp changes the manifest after most appends.
+func TestManifestIsSyncedOnlyForNewLogStart(t *testing.T) {
+	syncs := 0
+	disk := vfs.Faulty(vfs.NewMem(), func(op vfs.Op, name string, _ int) error {
+		if op == vfs.OpSync && strings.HasSuffix(name, manifestFile) {
+			syncs++
+		}
+		return nil
+	})
+	s, err := testStore(t, disk, Options{ManualScheduling: true})
+	require.NoError(t, err)
+	l, err := s.Create(crashTP, UUID{1}, Config{})
+	require.NoError(t, err)
+	for i, start := range []int64{0, 1, 1, 1, 2, 2} {
+		if i == 3 {
+			require.NoError(t, s.Close(1))
+			s, err = testStore(t, disk, Options{ManualScheduling: true})
+			require.NoError(t, err)
+			l = s.Log(crashTP)
+		}
+		_, err := l.Append(fixtureBatch(t, i, 0), 0, OriginCoordinator, -1)
+		require.NoError(t, err)
+		l.SetHighWatermark(l.LogEndOffset())
+		require.NoError(t, l.IncrementLogStartOffset(start))
+		require.NoError(t, l.saveRecoveryState(1))
+		require.EqualValues(t, start, syncs, "append %d", i)
+	}
+	require.NoError(t, s.Close(1))
+}

@@ -30,6 +30,7 @@ func (l *logLoader) applyManifest() {
 		return
 	}
 	l.manifest.topicID = m.TopicID
+	l.manifest.syncedStart = m.startWithinSegments()
 	if l.checkpoint.logStart > m.LogStart {
 		l.logger.Warn("ignoring a checkpointed log start offset that the log manifest does not confirm",
 			"file", logStartFile, "checkpointed", l.checkpoint.logStart, "logStartOffset", m.LogStart)
