@@ -30,13 +30,13 @@
 //
 // # Lock order
 //
-//	Log.flushMu (held across fdatasync) → Log.appendMu → segment.indexMu, fileCache.mu
+//	Log.flushMu (held across fdatasync) → Log.appendMu → segment.txnVerifyMu → segment.indexMu, fileCache.mu
 //	Store.createMu → Store.checkpointMu → Store.mu
 //	any of these → retainedIndex.evictMu → retainedIndex.loadMu → retainedIndex.mu
 //	any of these → StrayLogs.mu, setAsideFiles.mu
 //
 // Readers take only indexMu and fileCache.mu, for in-memory work. A reader that races with a
-// truncation waits for it to finish.
+// truncation waits for it to finish, and one that needs an unverified transaction index takes txnVerifyMu.
 //
 // # Invariants
 //

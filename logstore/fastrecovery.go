@@ -66,6 +66,8 @@ func (l *logLoader) fastRecoverActiveSegment(f vfs.File) (end int64, truncated, 
 	from.size = size
 	entries := s.txnIndex.entries
 	s.txnIndex.entries = slices.Clone(txnEntriesBelow(entries, snapshotOffset))
+	// The manifest is written before the snapshot, and the later entries are rebuilt from the batches.
+	l.onDisk.txnsVerified[s.base] = l.manifestCoversTxns(s.base, len(s.txnIndex.entries))
 	s.txnIndex.deferWrites = true
 	if end, truncated, err = l.verifyFrom(from, len(l.loaded)-1); err != nil {
 		return 0, false, false, err

@@ -269,20 +269,60 @@ func TestUnverifiedTxnIndexOutranksCorruptBatches(t *testing.T) {
 	require.NoError(t, s.Close(1))
 }
 
-// After a clean restart, the manifest vouches for the transaction indexes, and the upper bound costs one header.
+// After a restart, the manifest vouches for the transaction indexes, and the upper bound costs one header.
 func TestAbortedTxnLookupReadsOneBatchHeader(t *testing.T) {
 	x := newIndexFixture(t)
-	counter := &readCountingFS{FS: x.stops["clean"]}
-	s, err := testStore(t, counter, Options{DefaultConfig: x.config, ManualScheduling: true})
+	for _, stop := range []string{"clean", "kill"} {
+		counter := &readCountingFS{FS: x.stops[stop]}
+		s, err := testStore(t, counter, Options{DefaultConfig: x.config, ManualScheduling: true})
+		require.NoError(t, err)
+		l := s.Log(crashTP)
+		r, err := l.Read(ReadOptions{Offset: x.bases[2], UpTo: l.LogEndOffset(), MaxBytes: 250, MinOneBatch: true})
+		require.NoError(t, err)
+		before := counter.bytes.Load()
+		list, err := l.abortedTxnsForRead(x.bases[2], r)
+		require.NoError(t, err)
+		require.NotEmpty(t, list)
+		require.EqualValues(t, headerSize, counter.bytes.Load()-before, stop)
+		r.Records.Release()
+		require.NoError(t, s.Close(1))
+	}
+}
+
+// A directory from Apache Kafka has no manifest, and may have no abort that ends the search.
+func TestReadVerifiesOnlyTxnIndexesThatItsTransactionsReach(t *testing.T) {
+	x, disk := &indexFixture{config: Config{RetentionBytes: -1, RetentionMs: -1}}, vfs.NewMem()
+	s := x.open(t, disk)
+	l, err := s.Create(crashTP, UUID{1}, x.config)
 	require.NoError(t, err)
-	l := s.Log(crashTP)
-	r, err := l.Read(ReadOptions{Offset: x.bases[2], UpTo: l.LogEndOffset(), MaxBytes: 250, MinOneBatch: true})
-	require.NoError(t, err)
-	before := counter.bytes.Load()
-	list, err := l.abortedTxnsForRead(x.bases[2], r)
-	require.NoError(t, err)
-	require.NotEmpty(t, list)
-	require.EqualValues(t, headerSize, counter.bytes.Load()-before)
-	r.Records.Release()
+	const data1, data2, commit2, abort1 = 0, 1, 5, 2 // Arguments of fixtureBatch.
+	for _, batches := range [][]int{{data2, commit2}, {data1}, {data2, commit2}, {abort1}, {data2, commit2}} {
+		require.NoError(t, l.roll(l.LogEndOffset()))
+		for _, i := range batches {
+			_, err := l.Append(fixtureBatch(t, 0, i), 0, OriginCoordinator, -1)
+			require.NoError(t, err)
+		}
+	}
+	require.NoError(t, s.Close(1))
+	require.NoError(t, disk.Remove(l.manifestPath()))
+	s = x.open(t, disk)
+	l = s.Log(crashTP)
+	read := func(offset int64) (aborted []AbortedTxn, verified int) {
+		r, err := l.Read(ReadOptions{Offset: offset, UpTo: l.LogEndOffset(), MaxBytes: 1 << 20, Committed: true})
+		require.NoError(t, err)
+		r.Records.Release()
+		for _, segment := range l.segments() {
+			if _, ok := segment.verifiedTxnEntries(); ok {
+				verified++
+			}
+		}
+		return r.Aborted, verified
+	}
+	aborted, verified := read(0)
+	require.Empty(t, aborted)
+	require.Equal(t, 1, verified)
+	aborted, verified = read(2)
+	require.Equal(t, []AbortedTxn{{ProducerID: 1, FirstOffset: 2}}, aborted)
+	require.Equal(t, 4, verified)
 	require.NoError(t, s.Close(1))
 }

@@ -52,6 +52,14 @@ func (l *logLoader) applyManifest() {
 	}
 }
 
+// manifestCoversTxns reports whether the manifest has a checksum for the first n entries of a segment's
+// transaction index. applyManifest has compared it with them.
+func (l *logLoader) manifestCoversTxns(base int64, n int) bool {
+	return l.expected != nil && slices.ContainsFunc(l.expected.Segments, func(s manifestSegment) bool {
+		return s.Base == base && s.TxnEntries >= n && !s.TxnUnverified
+	})
+}
+
 // installTxnIndexes runs after recovery, and keeps the transaction indexes that it has rebuilt or that the
 // manifest describes entirely. The others are verified on first use, unless the log has no trace of a
 // transaction, because that reads all batch headers of the segment.

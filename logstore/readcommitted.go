@@ -52,18 +52,15 @@ func (l *Log) abortedTxns(from int64, upTo func() (int64, error)) ([]AbortedTxn,
 }
 
 // collectTxnIndexEntries returns the transaction index entries that overlap [from, upTo). It calls
-// upTo only if there are candidates. Entries with a marker below from are skipped: their last
+// upTo only if there may be candidates. Entries with a marker below from are skipped: their last
 // stable offset is at most from, so they cannot end the search.
 func (l *Log) collectTxnIndexEntries(
 	segments segmentList, from int64, upTo func() (int64, error),
 ) (list []txnIndexEntry, err error) {
 	end := int64(-1)
-	for _, s := range segments[segments.floor(from):] {
-		txns, err := l.segmentTxnEntries(s)
-		if err != nil {
-			return nil, err
-		}
-		if txns = txns[len(txnEntriesBelow(txns, from)):]; len(txns) == 0 {
+	for _, s := range segments.startingAt(from) {
+		txns, isVerified := s.verifiedTxnEntries()
+		if isVerified && len(txnEntriesBelow(txns, from)) == len(txns) {
 			continue
 		}
 		if end < 0 {
@@ -71,26 +68,44 @@ func (l *Log) collectTxnIndexEntries(
 				return nil, err
 			}
 		}
+		if !isVerified {
+			// Without later aborts, nothing else would keep one read from verifying the rest of the log.
+			if s.base >= end && l.stableOffsetAtBase(s) >= end {
+				break
+			}
+			if err := l.ensureTxnIndex(s); err != nil {
+				return nil, err
+			}
+			txns, _ = s.verifiedTxnEntries()
+		}
 		var complete bool
-		if list, complete = collectAborted(list, txns, end); complete {
+		if list, complete = collectAborted(list, txns[len(txnEntriesBelow(txns, from)):], end); complete {
 			break
 		}
 	}
 	return list, nil
 }
 
-// segmentTxnEntries returns the entries of a segment's transaction index. The slice is safe to read
-// without a lock because existing entries are never modified.
-func (l *Log) segmentTxnEntries(s *segment) ([]txnIndexEntry, error) {
-	if entries, ok := s.verifiedTxnEntries(); ok {
-		return entries, nil
+// stableOffsetAtBase returns the first offset of the earliest transaction that is open at the segment's base
+// offset, or else that base offset. It returns 0 after an error, which ensureTxnIndex then also meets.
+func (l *Log) stableOffsetAtBase(s *segment) int64 {
+	if offset := s.stableAtBase.Load(); offset > 0 {
+		return offset
 	}
-	err := l.ensureTxnIndex(s)
-	entries, _ := s.verifiedTxnEntries()
-	return entries, err
+	state, err := l.producersAt(s.base)
+	if err != nil {
+		return 0
+	}
+	offset := s.base
+	if len(state.open) > 0 {
+		offset = state.open[0].FirstOffset
+	}
+	s.stableAtBase.Store(offset)
+	return offset
 }
 
-// verifiedTxnEntries is like Log.segmentTxnEntries, but returns false instead of verifying the file.
+// verifiedTxnEntries returns the entries of the segment's transaction index, or false if they need
+// Log.ensureTxnIndex. The slice is safe to read without a lock because existing entries are never modified.
 func (s *segment) verifiedTxnEntries() (entries []txnIndexEntry, ok bool) {
 	s.indexMu.RLock()
 	defer s.indexMu.RUnlock()
@@ -103,6 +118,8 @@ func (s *segment) verifiedTxnEntries() (entries []txnIndexEntry, ok bool) {
 // ensureTxnIndex sets s.txnIndex if it is nil. The segment then has either no aborted transactions or an
 // unverified file, which is rewritten if it differs from the batches.
 func (l *Log) ensureTxnIndex(s *segment) (err error) {
+	s.txnVerifyMu.Lock()
+	defer s.txnVerifyMu.Unlock()
 	s.indexMu.RLock()
 	loaded := s.txnIndex != nil
 	s.indexMu.RUnlock()
@@ -116,7 +133,7 @@ func (l *Log) ensureTxnIndex(s *segment) (err error) {
 	s.indexMu.Lock()
 	defer s.indexMu.Unlock()
 	switch {
-	case s.txnIndex != nil: // Another goroutine loaded the index and may have changed the segment.
+	case s.txnIndex != nil: // The scrubber has rebuilt the index.
 		return nil
 	case s.log.isRemoved():
 		// The segment was removed, so the index file was missing or belongs to its replacement.
@@ -155,14 +172,21 @@ func (l *Log) verifyTxnIndex(s *segment) (x *txnIndex, differs bool, err error) 
 	return x, differs, err
 }
 
-// rebuildTxnIndex builds a segment's transaction index by replaying its batches.
-func (l *Log) rebuildTxnIndex(s *segment) (*txnIndex, error) {
+// producersAt returns the producer state as of offset, which usually needs only a snapshot.
+func (l *Log) producersAt(offset int64) (*producerState, error) {
 	snapshots, err := l.snapshots().list()
 	if err != nil {
 		return nil, err
 	}
 	state := newProducerState(l.config.Load().ProducerIDExpiration)
-	if _, err := l.rebuildProducerState(state, l.segments(), snapshots, s.base); err != nil {
+	_, err = l.rebuildProducerState(state, l.segments(), snapshots, offset)
+	return state, err
+}
+
+// rebuildTxnIndex builds a segment's transaction index by replaying its batches.
+func (l *Log) rebuildTxnIndex(s *segment) (*txnIndex, error) {
+	state, err := l.producersAt(s.base)
+	if err != nil {
 		return nil, err
 	}
 	x := &txnIndex{fs: l.fs, path: s.filePath(txnIndexSuffix)}

@@ -161,7 +161,8 @@ func (l *Log) saveRecoveryState(minGrowth int64) error {
 	if err != nil || state.segment == nil {
 		return err
 	}
-	if err := l.saveManifest(); err != nil { // See manifestSegment.MaxTimestamp.
+	// Fast recovery verifies the time and transaction indexes below the snapshot with the manifest.
+	if err := l.saveManifest(); err != nil {
 		return err
 	}
 	err = errors.Join(

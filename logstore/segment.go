@@ -71,6 +71,10 @@ type segment struct {
 	// txnFileUnverified is set if loading could not verify the .txnindex file; see ensureTxnIndex. It is
 	// immutable once the log is loaded.
 	txnFileUnverified bool
+	// txnVerifyMu makes concurrent users share one verification of that file. Acquire it before indexMu.
+	txnVerifyMu sync.Mutex
+	// stableAtBase caches Log.stableOffsetAtBase, or is 0.
+	stableAtBase atomic.Int64
 
 	// loadedSize is the size of the .log file when the log was loaded, and verified is the part of
 	// these bytes that reads have verified. See firstread.go.
