@@ -53,7 +53,7 @@ serve east $EAST; serve west $WEST; minikafka produce orders tea -b $EAST; expor
 `
 
 const (
-	createMirror = startSites + "minikafka mirror create dr --from $EAST; until minikafka mirror describe dr --max-rpo 1m; do sleep 0.1; done\n"
+	createMirror = startSites + "minikafka mirror create dr --from $EAST; until minikafka mirror show dr --max-rpo 1m; do sleep 0.1; done\n"
 	failOver     = createMirror + "minikafka mirror failover dr\n"
 )
 

@@ -76,6 +76,14 @@ func (c *Cluster) ACLs(ctx context.Context) ([]ACL, error) {
 	return acls, nil
 }
 
+// MatchesResource reports whether the ACL's pattern includes a resource.
+func (r *ACL) MatchesResource(resourceType, name string) bool {
+	if r.PatternType == "prefixed" {
+		return r.ResourceType == resourceType && strings.HasPrefix(name, r.ResourceName)
+	}
+	return r.ResourceType == resourceType && (r.ResourceName == name || r.ResourceName == "*")
+}
+
 // ToCreation validates the ACL, fills in its defaults and converts it to the wire format. It
 // rejects filter values such as "any", so the result identifies exactly one ACL.
 func (r *ACL) ToCreation() (kmsg.CreateACLsRequestCreation, error) {

@@ -55,7 +55,7 @@ type LogDir struct {
 // Overview returns a cluster summary built from the metadata, the health report and every broker's
 // log directories. Brokers lists only the unfenced brokers.
 func (c *Cluster) Overview(ctx context.Context) (*Overview, error) {
-	_, m, err := c.requestFirstSeed(ctx, kmsg.NewPtrMetadataRequest())
+	_, m, err := c.requestFirstSeed(ctx, true)
 	if err != nil {
 		return nil, err
 	}
@@ -194,17 +194,29 @@ func (c *Cluster) Broker(ctx context.Context, id int32) (*BrokerDetail, error) {
 	return v, nil
 }
 
+// RegisteredBrokers reports for each registered broker whether it is unfenced.
+func RegisteredBrokers(ctx context.Context, from kmsg.Requestor) (map[int32]bool, error) {
+	req := kmsg.NewPtrDescribeClusterRequest()
+	req.IncludeFencedBrokers = true
+	resp, err := kclient.Send(ctx, from, req)
+	if err != nil {
+		return nil, err
+	}
+	brokers := map[int32]bool{}
+	for _, b := range resp.Brokers {
+		brokers[b.NodeID] = !b.IsFenced
+	}
+	return brokers, kclient.ResponseError(resp.ErrorCode, resp.ErrorMessage)
+}
+
 // MissingBrokerError returns the error for a broker that the cluster metadata does not list:
 // ErrUnavailable if it is registered, and otherwise ErrNotFound.
 func (c *Cluster) MissingBrokerError(ctx context.Context, id int32) error {
-	req := kmsg.NewPtrDescribeClusterRequest()
-	req.IncludeFencedBrokers = true
-	resp, err := kclient.Send(ctx, c.raw, req)
-	switch {
-	case err != nil:
-		return err
-	case slices.ContainsFunc(resp.Brokers, func(b kmsg.DescribeClusterResponseBroker) bool { return b.NodeID == id }):
+	brokers, err := RegisteredBrokers(ctx, c.raw)
+	if _, isRegistered := brokers[id]; isRegistered {
 		return Errorf(ErrUnavailable, "broker %d is down; run minikafka cluster health", id)
+	} else if err != nil {
+		return err
 	}
 	// Brokers before Apache Kafka 4.0 do not list fenced brokers (KIP-1073).
 	return Errorf(ErrNotFound, "broker %d does not exist or is offline", id)

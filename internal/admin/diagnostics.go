@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -80,7 +81,7 @@ func (c *Cluster) diagnoseReadOnly(ctx context.Context, t kadm.TopicDetail) []Fi
 			problem,
 			fmt.Sprintf("It is the copy of topic %s in mirror %s (state %s).",
 				spec.SourceTopic, spec.Mirror, spec.State),
-			"Produce to the source cluster, which minikafka mirror describe " + spec.Mirror + " shows.",
+			"Produce to the source cluster, which minikafka mirror show " + spec.Mirror + " shows.",
 		}}
 	}
 	cause := "Its restore started at " + time.UnixMilli(spec.Restore.StartedMs).UTC().Format(time.RFC3339) +
@@ -119,6 +120,7 @@ func (c *Cluster) diagnosePartitions(
 		}
 	}
 	exempt := sync.OnceValue(func() map[partitionKey][]int32 { return c.exemptReplicas(ctx) })
+	problems := sync.OnceValue(func() []health.Problem { return c.HealthProblems(ctx) })
 	open := kadm.TopicsSet{}
 	for _, t := range topics.Sorted() {
 		for _, p := range t.Partitions.Sorted() {
@@ -130,7 +132,7 @@ func (c *Cluster) diagnosePartitions(
 			if p.Leader >= 0 && len(p.ISR) < state.EffectiveMinISR() {
 				state.Exempt = len(exempt()[partitionKey{t.Topic, p.Partition}])
 			}
-			if f := diagnoseReplicas(p, m.Brokers.NodeIDs(), state.EffectiveMinISR()); f != nil {
+			if f := diagnoseReplicas(p, m.Brokers.NodeIDs(), state.EffectiveMinISR(), problems); f != nil {
 				findings = append(findings, *f)
 			}
 			if e := stats[t.Topic][p.Partition]; e.lastStableOffset >= 0 && e.lastStableOffset < e.highWatermark {
@@ -180,15 +182,16 @@ func (c *Cluster) exemptReplicas(ctx context.Context) map[partitionKey][]int32 {
 }
 
 // diagnoseReplicas returns a finding if p is offline or its ISR is smaller than minISR, and nil
-// otherwise.
-func diagnoseReplicas(p kadm.PartitionDetail, liveBrokers []int32, minISR int) *Finding {
-	offline := subtractIDs(p.Replicas, liveBrokers)
+// otherwise. It calls problems only if the metadata does not show the cause.
+func diagnoseReplicas(p kadm.PartitionDetail, live []int32, minISR int, problems func() []health.Problem) *Finding {
+	offline := subtractIDs(p.Replicas, live)
 	name := fmt.Sprintf("%s-%d", p.Topic, p.Partition)
+	leaderless := name + " has no leader: produce and fetch requests fail"
 	minISR = (&health.Partition{Replicas: p.Replicas, MinISR: minISR}).EffectiveMinISR()
 	switch {
 	case p.Leader < 0 && len(offline) > 0:
 		return &Finding{
-			name + " has no leader: produce and fetch requests fail",
+			leaderless,
 			fmt.Sprintf("Replicas: %s. Offline brokers: %s.",
 				humanize.IDs(p.Replicas, ", "), humanize.IDs(offline, ", ")),
 			"Restart broker " + humanize.IDs(offline, " or ") +
@@ -197,15 +200,8 @@ func diagnoseReplicas(p kadm.PartitionDetail, liveBrokers []int32, minISR int) *
 				"acknowledged records.",
 		}
 	case p.Leader < 0:
-		return &Finding{
-			name + " has no leader: produce and fetch requests fail",
-			"All replica brokers are online, but none is eligible to lead. Each either cannot use its log, or is not " +
-				"known to have all records, as after a disk or the metadata was restored from an old copy.",
-			"If minikafka cluster health reports a full or failed disk or a faulty log on broker " +
-				humanize.IDs(p.Replicas, " or ") + ", correct that. Otherwise run " +
-				fmt.Sprintf("kafka-leader-election --election-type unclean --topic %s --partition %d",
-					p.Topic, p.Partition) + ", which discards any records that the elected replica lacks.",
-		}
+		cause, remedy := explainIneligibility(p, problems())
+		return &Finding{leaderless, "All replicas are online, but none is eligible to lead: " + cause + ".", remedy}
 	case len(p.ISR) < minISR:
 		remedy := "All replica brokers are online. minikafka health shows why their replication lags."
 		if len(offline) > 0 {
@@ -219,6 +215,25 @@ func diagnoseReplicas(p kadm.PartitionDetail, liveBrokers []int32, minISR int) *
 		}
 	}
 	return nil
+}
+
+// explainIneligibility returns why the running replicas of p cannot lead, as a clause, and the remedy.
+func explainIneligibility(p kadm.PartitionDetail, problems []health.Problem) (cause, remedy string) {
+	cause = "none is known to have all records, as after a disk or the metadata was restored from an old copy"
+	remedy = fmt.Sprintf("Run kafka-leader-election --election-type unclean --topic %s --partition %d, "+
+		"which discards any records that the elected replica lacks.", p.Topic, p.Partition)
+	for _, problem := range problems {
+		isOnReplica := problem.Node != nil && slices.Contains(p.Replicas, *problem.Node)
+		isListComplete := len(problem.Examples) > 0 && len(problem.Examples) == problem.Partitions
+		isUnrelated := isListComplete && !slices.Contains(problem.Examples, fmt.Sprintf("%s-%d", p.Topic, p.Partition))
+		if problem.Code == health.NoQuorum || isOnReplica && problem.IsStorageFault() && !isUnrelated {
+			return problem.Message, problem.Remedy
+		} else if problem.Severity == health.Unknown {
+			cause = "the cause is unknown (" + problem.Message + ")"
+			remedy = "Run minikafka cluster health as a principal with Describe on the cluster."
+		}
+	}
+	return cause, remedy
 }
 
 // diagnoseOpenTransactions returns a finding for each open transaction that keeps the last stable

@@ -48,14 +48,19 @@ func (gaps Gaps) Messages() []string {
 	messages := []string{}
 	for g, all := range subjects {
 		slices.SortFunc(all, topics.CompareUserFirst)
-		names := strings.Join(all[:min(len(all), maxGapSubjects)], ", ")
-		if more := len(all) - maxGapSubjects; more > 0 {
-			names += fmt.Sprintf(" and %d more", more)
-		}
+		names := ListNames(all, maxGapSubjects)
 		messages = append(messages, fmt.Sprintf("failed to %s %s: %s", g.Action, names, g.Cause))
 	}
 	slices.Sort(messages)
 	return messages
+}
+
+// ListNames joins up to limit names with commas, and counts the rest.
+func ListNames(names []string, limit int) string {
+	if len(names) <= limit {
+		return strings.Join(names, ", ")
+	}
+	return fmt.Sprintf("%s and %d more", strings.Join(names[:limit], ", "), len(names)-limit)
 }
 
 // OmitEntries reports whether entries may be missing from a list.

@@ -164,11 +164,9 @@ func fetchConsumerOffsets(
 func visitConsumerOffsets(group string, fetched kadm.OffsetResponses, visit func(CommittedOffset)) (err error) {
 	fetched.Each(func(o kadm.OffsetResponse) {
 		switch {
-		case errors.Is(o.Err, kerr.UnknownTopicOrPartition), errors.Is(o.Err, kerr.UnknownTopicID),
-			IsAuthorizationError(o.Err):
-		case o.Err != nil:
+		case isOutage(o.Err):
 			err = fmt.Errorf("failed to fetch the offset of group %s in %s-%d: %w", group, o.Topic, o.Partition, o.Err)
-		case o.At >= 0:
+		case o.Err == nil && o.At >= 0:
 			visit(CommittedOffset{
 				Group: group, Topic: o.Topic, Partition: o.Partition,
 				Offset: o.At, LeaderEpoch: o.LeaderEpoch, Metadata: o.Metadata,

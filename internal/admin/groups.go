@@ -86,10 +86,11 @@ func newGroup(g *kmsg.ListGroupsResponseGroup, coordinator int32) Group {
 }
 
 // FindGroup returns the named group, with MemberCount and Lag set to -1. It needs only the group's own
-// coordinator. It returns ErrNotFound if the group does not exist, and ErrUnavailable if that is unknown.
+// coordinator. It returns ErrNotFound if the group does not exist, ErrUnavailable if that is unknown, and
+// GROUP_AUTHORIZATION_FAILED if the principal may not describe it.
 func (c *Cluster) FindGroup(ctx context.Context, name string) (Group, error) {
 	g, err := c.findGroupOnCoordinator(ctx, name)
-	if err != nil {
+	if err != nil && !IsAuthorizationError(err) { // A listing silently omits the groups that are denied.
 		// The full listing finds a group that has just moved, and its gaps explain an outage.
 		g, err = c.findGroupOnAnyBroker(ctx, name)
 	}
@@ -230,7 +231,8 @@ type GroupDetail struct {
 	// which Members omits.
 	Disconnected []groupmember.Disconnected `json:"disconnectedMembers,omitzero"`
 
-	topology *streamsTopology // nil unless a streams group was described
+	topology         *streamsTopology // nil unless a streams group was described
+	subscribedTopics []string         // Set only for a share group.
 	// describeErr is the reason why some of the members or committed offsets are missing.
 	describeErr error
 }

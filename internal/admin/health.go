@@ -41,6 +41,15 @@ func (c *Cluster) Health(ctx context.Context) (*health.Report, error) {
 	return health.Evaluate(s), nil
 }
 
+// HealthProblems returns the problems of Health. A failed check is a problem of the severity health.Unknown.
+func (c *Cluster) HealthProblems(ctx context.Context) []health.Problem {
+	r, err := c.Health(ctx)
+	if err != nil {
+		return []health.Problem{{Code: health.StaleData, Severity: health.Unknown, Message: ErrorMessage(err)}}
+	}
+	return r.Problems
+}
+
 // CheckRestart reports whether a node can be stopped; see health.CheckRestart. It returns
 // ErrNotFound if the cluster has no such node. The check of a voter takes a few seconds if the
 // quorum has dedicated controllers; see health.RecheckDelay.
@@ -80,9 +89,7 @@ type brokerView struct {
 
 // healthSnapshot queries every broker and merges the results.
 func (c *Cluster) healthSnapshot(ctx context.Context) (*health.Snapshot, error) {
-	req := kmsg.NewPtrMetadataRequest()
-	req.Topics = []kmsg.MetadataRequestTopic{}
-	seed, m, err := c.requestFirstSeed(ctx, req)
+	seed, m, err := c.requestFirstSeed(ctx, false)
 	if err != nil {
 		return nil, err
 	}
@@ -114,9 +121,7 @@ func (c *Cluster) healthSnapshot(ctx context.Context) (*health.Snapshot, error) 
 
 // SharedAddresses returns the addresses that several brokers advertise to this client.
 func (c *Cluster) SharedAddresses(ctx context.Context) ([]health.SharedAddress, error) {
-	req := kmsg.NewPtrMetadataRequest()
-	req.Topics = []kmsg.MetadataRequestTopic{}
-	_, m, err := c.requestFirstSeed(ctx, req)
+	_, m, err := c.requestFirstSeed(ctx, false)
 	if err != nil {
 		return nil, err
 	}
@@ -199,9 +204,7 @@ func (c *Cluster) PreferResponsiveSeed(ctx context.Context, addresses []string) 
 	if len(addresses) < 2 {
 		return nil
 	}
-	req := kmsg.NewPtrMetadataRequest()
-	req.Topics = []kmsg.MetadataRequestTopic{}
-	seed, _, err := c.requestFirstSeed(ctx, req)
+	seed, _, err := c.requestFirstSeed(ctx, false)
 	if err != nil {
 		return err
 	}
@@ -212,11 +215,13 @@ func (c *Cluster) PreferResponsiveSeed(ctx context.Context, addresses []string) 
 	return c.raw.UpdateSeedBrokers(slices.Concat(addresses[i:], addresses[:i])...)
 }
 
-// requestFirstSeed returns the first response of any bootstrap server, so that one unresponsive
-// server does not block the caller.
-func (c *Cluster) requestFirstSeed(
-	ctx context.Context, req *kmsg.MetadataRequest,
-) (*kgo.Broker, *kmsg.MetadataResponse, error) {
+// requestFirstSeed returns the first Metadata response of any bootstrap server, so that one
+// unresponsive server does not block the caller.
+func (c *Cluster) requestFirstSeed(ctx context.Context, allTopics bool) (*kgo.Broker, *kmsg.MetadataResponse, error) {
+	req := kmsg.NewPtrMetadataRequest()
+	if !allTopics {
+		req.Topics = []kmsg.MetadataRequestTopic{}
+	}
 	type result struct {
 		seed *kgo.Broker
 		resp *kmsg.MetadataResponse
@@ -394,12 +399,9 @@ func (c *Cluster) standardSnapshot(ctx context.Context, seed *kgo.Broker) *healt
 // that host a replica or that DescribeCluster lists (KIP-1073).
 func standardBrokers(ctx context.Context, seed *kgo.Broker, m *kmsg.MetadataResponse) (brokers []health.Broker) {
 	fenced := map[int32]bool{}
-	req := kmsg.NewPtrDescribeClusterRequest()
-	req.IncludeFencedBrokers = true
-	if resp, err := kclient.Send(ctx, seed, req); err == nil {
-		for _, b := range resp.Brokers {
-			fenced[b.NodeID] = true
-		}
+	registered, _ := RegisteredBrokers(ctx, seed) // The replicas name most of them too.
+	for id := range registered {
+		fenced[id] = true
 	}
 	for i := range m.Topics {
 		for j := range m.Topics[i].Partitions {

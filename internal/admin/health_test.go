@@ -3,6 +3,7 @@ package admin
 import (
 	"fmt"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -28,9 +29,9 @@ func newHealthClient(t *testing.T, seeds ...string) *Cluster {
 
 func TestDiagnoseReplicasCapsMinISRAtReplicationFactor(t *testing.T) {
 	p := kadm.PartitionDetail{Topic: "t", Leader: 1, Replicas: []int32{1}, ISR: []int32{1}}
-	require.Nil(t, diagnoseReplicas(p, []int32{1, 2}, 2))
+	require.Nil(t, diagnoseReplicas(p, []int32{1, 2}, 2, nil))
 	p.Replicas = []int32{1, 2}
-	require.NotNil(t, diagnoseReplicas(p, []int32{1, 2}, 2))
+	require.NotNil(t, diagnoseReplicas(p, []int32{1, 2}, 2, nil))
 }
 
 func TestHealthFromStandardAPIsMatchesNodeSnapshots(t *testing.T) {
@@ -269,10 +270,27 @@ func TestHealthReportsOffsetsTopicUntilItHasConfiguredReplicas(t *testing.T) {
 	awaitHealth(t, c, health.Healthy, "")
 }
 
-func TestDiagnoseReplicasNamesBothCausesOfLeaderlessPartitionOnLiveBrokers(t *testing.T) {
+func TestDiagnoseReplicasNamesCauseOfLeaderlessPartitionOnLiveBrokers(t *testing.T) {
 	p := kadm.PartitionDetail{Topic: "t", Partition: 4, Leader: -1, Replicas: []int32{1, 2}}
-	finding := fmt.Sprint(*diagnoseReplicas(p, []int32{1, 2}, 2))
-	require.Contains(t, finding, "none is eligible to lead")
-	require.Contains(t, finding, "full or failed disk")
-	require.Contains(t, finding, "--election-type unclean --topic t --partition 4")
+	const election = "--election-type unclean --topic t --partition 4"
+	corrupt := func(node int32, partition string) health.Problem {
+		return health.Problem{
+			Code: health.CorruptReplica, Node: &node, Message: "corrupt", Partitions: 1, Examples: []string{partition},
+		}
+	}
+	for _, test := range []struct {
+		problem health.Problem
+		want    string
+	}{
+		{health.Problem{Code: health.DiskFull, Node: new(int32(2)), Message: "full", Remedy: "Free."}, "full. Free."},
+		{corrupt(1, "t-4"), "none is eligible to lead: corrupt."},
+		{corrupt(1, "t-3"), election},
+		{corrupt(3, "t-4"), election},
+		{health.Problem{Code: health.StaleData, Severity: health.Unknown}, "the cause is unknown"},
+	} {
+		problems := func() []health.Problem { return []health.Problem{test.problem} }
+		finding := fmt.Sprint(*diagnoseReplicas(p, []int32{1, 2}, 2, problems))
+		require.Contains(t, finding, test.want)
+		require.Equal(t, test.want == election, strings.Contains(finding, "unclean"), finding)
+	}
 }

@@ -86,53 +86,45 @@ func (c *Cluster) Events(ctx context.Context) (*Events, error) {
 func (c *Cluster) queryHistory(
 	ctx context.Context, only *int32, q history.Query,
 ) (results []*history.Result, warnings []string, unresponsive bool, err error) {
-	req := kmsg.NewPtrDescribeClusterRequest()
-	req.IncludeFencedBrokers = true
-	resp, err := kclient.Send(ctx, c.raw, req)
+	isUnfenced, err := RegisteredBrokers(ctx, c.raw)
 	if err != nil {
 		return nil, nil, false, err
 	}
-	brokers := slices.DeleteFunc(resp.Brokers, func(b kmsg.DescribeClusterResponseBroker) bool {
-		return only != nil && b.NodeID != *only
-	})
+	brokers := slices.Sorted(maps.Keys(isUnfenced))
+	brokers = slices.DeleteFunc(brokers, func(id int32) bool { return only != nil && id != *only })
 	if only != nil && len(brokers) == 0 {
 		return nil, nil, false, Errorf(ErrNotFound, "broker %d is not registered", *only)
 	}
-	var unfenced []int32
-	for _, b := range brokers {
-		if !b.IsFenced {
-			unfenced = append(unfenced, b.NodeID)
-		}
-	}
+	unfenced := slices.DeleteFunc(slices.Clone(brokers), func(id int32) bool { return !isUnfenced[id] })
 	all, errs := kclient.EachBroker(ctx, c.raw, unfenced, historyTimeout,
 		func(ctx context.Context, _ int32, broker kmsg.Requestor) (*history.Result, error) {
 			return requestHistory(ctx, broker, q)
 		})
 	warnings = []string{}
-	for _, b := range brokers {
+	for _, id := range brokers {
 		var reason string
 		switch {
-		case IsAuthorizationError(errs[b.NodeID]):
+		case IsAuthorizationError(errs[id]):
 			return nil, nil, false,
-				fmt.Errorf("the history requires DESCRIBE on the cluster: %w", errs[b.NodeID])
-		case errs[b.NodeID] != nil:
-			reason = ErrorMessage(errs[b.NodeID])
-		case b.IsFenced:
+				fmt.Errorf("the history requires DESCRIBE on the cluster: %w", errs[id])
+		case errs[id] != nil:
+			reason = ErrorMessage(errs[id])
+		case !isUnfenced[id]:
 			reason = "it is fenced"
-		case all[b.NodeID] == nil:
+		case all[id] == nil:
 			reason = "it does not support the history"
-		case all[b.NodeID].IntervalMs == 0:
+		case all[id].IntervalMs == 0:
 			reason = "it has " + config.HistoryEnable.Name() + "=false"
 		default:
-			results = append(results, all[b.NodeID])
-			if startsLate(all[b.NodeID], slices.Collect(maps.Values(all))) {
+			results = append(results, all[id])
+			if startsLate(all[id], slices.Collect(maps.Values(all))) {
 				warnings = append(warnings,
 					fmt.Sprintf("The history of broker %d starts at %s, so earlier values omit that broker.",
-						b.NodeID, time.UnixMilli(all[b.NodeID].Times[0]).UTC().Format("15:04:05 MST")))
+						id, time.UnixMilli(all[id].Times[0]).UTC().Format("15:04:05 MST")))
 			}
 			continue
 		}
-		warnings = append(warnings, fmt.Sprintf("The history of broker %d is missing: %s.", b.NodeID, reason))
+		warnings = append(warnings, fmt.Sprintf("The history of broker %d is missing: %s.", id, reason))
 	}
 	return results, warnings, len(errs) > 0, nil
 }

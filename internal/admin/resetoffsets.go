@@ -3,6 +3,7 @@ package admin
 import (
 	"cmp"
 	"context"
+	"errors"
 	"maps"
 	"slices"
 
@@ -105,7 +106,7 @@ func (c *Cluster) findGroupToReset(ctx context.Context, name string, reset Offse
 	}
 	g, err := c.Group(ctx, name)
 	switch {
-	case reset.Create && IsNotFound(err):
+	case reset.Create && errors.Is(err, ErrNotFound):
 		return &GroupDetail{Group: Group{Name: name}}, nil
 	case err != nil:
 		return nil, err
@@ -155,6 +156,9 @@ func (v *GroupDetail) planOffsetDeletion(topic string, partitions []int32) (chan
 	for _, o := range v.Offsets {
 		if o.Member != "" && (o.Topic == topic || v.Type == ShareGroupType) {
 			return nil, Errorf(ErrRejected, "group %s is consuming topic %s; stop its consumers first", v.Name, o.Topic)
+		}
+		if o.Topic == topic && o.IsUnavailable() && v.Type != ShareGroupType {
+			return nil, Errorf(ErrUnavailable, "the group's offset in %s-%d is unavailable", topic, o.Partition)
 		}
 		hasOffset := o.Committed >= 0 || v.Type == ShareGroupType
 		if o.Topic == topic && hasOffset && (len(partitions) == 0 || slices.Contains(partitions, o.Partition)) {

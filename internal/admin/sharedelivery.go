@@ -11,8 +11,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/internal/kclient"
+	"minikafka/internal/spec/health"
 	"minikafka/internal/spec/privatetag"
 	"minikafka/internal/spec/sharestats"
+	"minikafka/internal/spec/topics"
 )
 
 // ShareDelivery describes the delivery of records to a share group.
@@ -132,14 +134,26 @@ func (c *Cluster) diagnoseShareGroup(ctx context.Context, g *GroupDetail) ([]Fin
 	}
 	// Offsets includes the assigned partitions.
 	if len(g.Offsets) == 0 && len(d.Partitions) == 0 {
-		return []Finding{{
-			"No partitions are assigned",
-			"The subscribed topics do not exist, or the group's state cannot be stored in __share_group_state, which needs 3 brokers by default.",
-			fmt.Sprintf("Check the topic names and the log of broker %d. On a smaller cluster, lower share.coordinator.state.topic.replication.factor "+
-				"and share.coordinator.state.topic.min.isr, and restart the brokers.", g.Coordinator),
-		}}, nil
+		return c.diagnoseUnassigned(ctx, g.subscribedTopics)
 	}
 	return diagnoseShareDelivery(d.Partitions), nil
+}
+
+// diagnoseUnassigned explains why the members of a share group have no partitions.
+func (c *Cluster) diagnoseUnassigned(ctx context.Context, subscribed []string) ([]Finding, error) {
+	const problem = "No partitions are assigned"
+	existing, err := c.ListTopicsWithInternal(ctx)
+	if !slices.ContainsFunc(subscribed, existing.Has) {
+		cause := "The subscribed topics do not exist: " + joinFirstTen(subscribed) + "."
+		return []Finding{{problem, cause, "Create the topics, or correct their names in the consumers."}}, err
+	}
+	for _, p := range c.HealthProblems(ctx) {
+		if p.Code == health.InternalTopicMissing && strings.Contains(p.Message, topics.ShareGroupState) {
+			return []Finding{{problem, "The group's state cannot be stored: " + p.Message, p.Remedy}}, nil
+		}
+	}
+	cause := "The group's state is not stored in " + topics.ShareGroupState + " yet."
+	return []Finding{{problem, cause, "If this persists, run minikafka cluster health."}}, nil
 }
 
 // diagnoseShareDelivery returns one finding per condition, which names up to 10 partitions.

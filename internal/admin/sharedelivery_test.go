@@ -131,7 +131,11 @@ func TestDiagnoseShareGroupReportsMissingStateTopic(t *testing.T) {
 		require.NoError(c, err)
 		require.Len(c, findings, 1)
 		require.Equal(c, "No partitions are assigned", findings[0].Problem)
+		require.Contains(c, findings[0].Cause, "cannot create the internal topic __share_group_state")
 	}, time.Minute, 10*time.Millisecond)
+	findings, err := cluster.diagnoseUnassigned(t.Context(), []string{"qeue"})
+	require.NoError(t, err)
+	require.Equal(t, "The subscribed topics do not exist: qeue.", findings[0].Cause)
 }
 
 func scrapeLines(t *testing.T, b *testcluster.Broker) []string {

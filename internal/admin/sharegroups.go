@@ -40,6 +40,7 @@ func (c *Cluster) fillShareGroups(ctx context.Context, groups ...*GroupDetail) e
 		v.State = g.GroupState
 		v.Assignor = g.Assignor
 		v.MemberCount = len(g.Members)
+		v.subscribedTopics = g.SubscribedTopics()
 		for _, m := range g.Members {
 			v.Members = append(v.Members, Member{
 				m.MemberID, nil, m.ClientID, m.ClientHost, sortedTopicPartitions(m.Assignment), nil, nil,

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -236,9 +235,5 @@ func (t *streamsTopology) unevenPartitionCounts(s *subtopology) (list []string) 
 }
 
 func joinFirstTen(names []string) string {
-	names = slices.Compact(slices.Sorted(slices.Values(names)))
-	if len(names) > 10 {
-		names = append(names[:10], fmt.Sprintf("and %d more", len(names)-10))
-	}
-	return strings.Join(names, ", ")
+	return ListNames(slices.Compact(slices.Sorted(slices.Values(names))), 10)
 }

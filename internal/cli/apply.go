@@ -194,7 +194,7 @@ func applyCommand() *cobra.Command {
 		}
 		if isTerminal(s.stderr) || watch {
 			f.opts.OnLockWait = func() {
-				_, _ = fmt.Fprintf(s.stderr, "waiting for lock %s; see minikafka lock describe %[1]s\n", apply.LockName)
+				_, _ = fmt.Fprintf(s.stderr, "waiting for lock %s; see minikafka lock show %[1]s\n", apply.LockName)
 			}
 		}
 		// Stopping on a signal releases the lock at once instead of after its TTL.

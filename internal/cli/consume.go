@@ -220,13 +220,16 @@ func parsePosition(text string) (string, error) {
 }
 
 func (c *consumeCmd) run() error {
-	if err := c.loadTopics(); err != nil {
+	err := c.loadTopics()
+	c.requireAccess("topic", "read", slices.Sorted(maps.Keys(c.topics))...)
+	if err != nil {
 		return err
 	}
 	if c.share.group != "" {
 		return c.consumeAsShareMember()
 	}
 	if c.group != "" {
+		c.requireAccess("group", "read", c.group)
 		var stop func()
 		// Catch signals so that the printed offsets are committed before exit.
 		c.ctx, stop = c.interruptible()
@@ -311,7 +314,9 @@ func (c *consumeCmd) initOffsets() (endOffsets map[string]map[int32]int64, err e
 		}
 	}
 	if c.group != "" {
-		err = c.withTimeout(requestTimeout, c.seekToCommitted)
+		if err = c.withTimeout(requestTimeout, c.seekToCommitted); err == nil {
+			err = c.commitOffsets() // A group that cannot commit must fail before any record is printed.
+		}
 	}
 	return endOffsets, err
 }
@@ -350,10 +355,10 @@ func errNoPartition(t kadm.TopicDetail, p int32) error {
 }
 
 // seekToCommitted moves the starting offsets to the group's committed offsets. It fails if the
-// group has members.
+// group has members or an offset is unavailable.
 func (c *consumeCmd) seekToCommitted() error {
 	g, err := c.Group(c.ctx, c.group)
-	if admin.IsNotFound(err) { // A new group has no committed offsets.
+	if errors.Is(err, admin.ErrNotFound) { // A new group has no committed offsets.
 		return nil
 	}
 	if err != nil {
@@ -367,7 +372,10 @@ func (c *consumeCmd) seekToCommitted() error {
 			c.group, pluralize(len(g.Members), "member"))
 	}
 	for _, o := range g.Offsets {
-		if _, ok := c.offsets[o.Topic][o.Partition]; ok && o.Committed >= 0 {
+		if _, ok := c.offsets[o.Topic][o.Partition]; ok && o.IsUnavailable() {
+			return exitErrorf(exitUnavailable, "the offset of group %s in %s-%d is unavailable; try again",
+				c.group, o.Topic, o.Partition)
+		} else if ok && o.Committed >= 0 {
 			c.offsets[o.Topic][o.Partition] = max(o.Committed, o.LogStartOffset)
 		}
 	}

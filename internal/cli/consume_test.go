@@ -98,5 +98,5 @@ func TestFencingTokenCannotBeChangedAsOffset(t *testing.T) {
 	} {
 		assert.Regexp(t, `(?s)fencing token.*status`, s.run("", strings.Fields(line)...), line)
 	}
-	require.Contains(t, s.run("", "lock", "describe", "job", "-o", "json"), `"token": 1,`)
+	require.Contains(t, s.run("", "lock", "show", "job", "-o", "json"), `"token": 1,`)
 }

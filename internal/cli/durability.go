@@ -62,12 +62,8 @@ func (s *session) checkDurability(brokers []int32) checkResult {
 	if len(names) == 0 {
 		return checkResult{true, "durable mode is on" + scope, ""}
 	}
-	examples := strings.Join(names[:min(len(names), maxExamples)], ", ")
-	if len(names) > maxExamples {
-		examples += fmt.Sprintf(" and %d more", len(names)-maxExamples)
-	}
 	return checkResult{true, fmt.Sprintf("durable mode is on, but %s turns it off for %s: %s",
-		topicFlushKey, pluralize(len(names), "topic"), examples),
+		topicFlushKey, pluralize(len(names), "topic"), admin.ListNames(names, maxExamples)),
 		"A power failure can lose their acknowledged records. Unless that is intended, run: " +
 			"minikafka topic alter TOPIC -c flush.messages=1"}
 }

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"strings"
 	"syscall"
 
@@ -174,6 +175,57 @@ func (s *session) advertisedAddressRemedy(id int32, err error) string {
 	return "Set the broker's advertised.listeners to an address that responds to this host."
 }
 
+const clusterResource = "kafka-cluster" // The name of the cluster in ACLs.
+
+// requireAccess records for accessRemedy that the command needs an operation on the named resources.
+func (s *session) requireAccess(resourceType, operation string, names ...string) {
+	for _, name := range names {
+		s.required = append(s.required, admin.ACL{Operation: operation, ResourceType: resourceType, ResourceName: name})
+	}
+}
+
+// accessRemedy returns the fix for an authorization error. It can confirm or rule out a Deny ACL only if the principal
+// is known and may list the ACLs.
+func (s *session) accessRemedy(denial *kerr.Error) string {
+	kind := strings.ReplaceAll(strings.ToLower(strings.TrimSuffix(denial.Message, "_AUTHORIZATION_FAILED")), "_", "-")
+	if kind == "cluster" && slices.ContainsFunc(s.required, func(r admin.ACL) bool { return r.Operation == "write" }) {
+		kind = "topic" // InitProducerId returns the cluster's error if the principal may write to no topic.
+	}
+	required := slices.DeleteFunc(slices.Clone(s.required), func(r admin.ACL) bool { return r.ResourceType != kind })
+	principal, _ := s.props.Identity()
+	user := cmp.Or(strings.TrimPrefix(principal, "User:"), "USER")
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(s.ctx), retryTimeout) // consume has canceled s.ctx.
+	defer cancel()
+	acls, err := s.ACLs(ctx)
+	mayBeDenied := err != nil || principal == ""
+	for _, acl := range acls {
+		if acl.PermissionType != "deny" || acl.Principal != principal && acl.Principal != "User:*" {
+			continue
+		}
+		applies := slices.ContainsFunc(required, func(r admin.ACL) bool {
+			// A client cannot use a topic or a group that it may not describe.
+			isNeeded := slices.Contains([]string{r.Operation, "all"}, acl.Operation) ||
+				acl.Operation == "describe" && kind != "cluster"
+			return isNeeded && acl.MatchesResource(kind, r.ResourceName)
+		})
+		if applies && acl.Host == "*" {
+			return fmt.Sprintf("A Deny ACL forbids %s on %s %s for %s, and overrides any Allow. Remove it with "+
+				"minikafka acl delete", acl.Operation, kind, acl.ResourceName, acl.Principal)
+		}
+		mayBeDenied = mayBeDenied || applies || len(required) == 0 && acl.ResourceType == kind
+	}
+	var lines []string
+	for _, r := range required {
+		resource := strings.TrimSuffix("--"+kind+" "+r.ResourceName, " "+clusterResource)
+		lines = append(lines, "Grant access with: minikafka acl allow "+user+" "+r.Operation+" "+resource)
+	}
+	remedy := cmp.Or(strings.Join(lines, "\n"), "Grant access to the "+kind+" with an ACL (minikafka acl allow)")
+	if mayBeDenied {
+		remedy += "\nA Deny ACL would override that; an administrator can check with: minikafka acl list " + user
+	}
+	return remedy
+}
+
 // annotateError adds an exit code and, for well-known failures, a suggested fix to a command's
 // error.
 func (s *session) annotateError(err error) error {
@@ -183,8 +235,8 @@ func (s *session) annotateError(err error) error {
 		return err
 	case admin.IsNotFound(err):
 		return &exitError{exitNotFound, err}
-	case admin.IsAuthorizationError(err):
-		return fmt.Errorf("%w\nGrant access with an ACL (minikafka acl allow)", err)
+	case admin.IsAuthorizationError(err) && errors.As(err, &code):
+		return fmt.Errorf("%w\n%s", err, s.accessRemedy(code))
 	case errors.Is(err, kerr.MessageTooLarge):
 		return fmt.Errorf("%w\nRaise the limit with: minikafka topic alter TOPIC -c max.message.bytes=SIZE", err)
 	case errors.As(err, &code) && !kclient.IsRetriable(err):

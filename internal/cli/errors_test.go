@@ -9,7 +9,9 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 )
 
@@ -43,4 +45,55 @@ func TestConnectionAdviceNamesActualCause(t *testing.T) {
 	large := strings.Repeat("x", 2e6)
 	require.Contains(t, super.run(large, "produce", "a"), "-c max.message.bytes=SIZE")
 	require.Contains(t, super.run(large, "produce", "a", "-X", "max.request.size=1000"), "client's max.request.size")
+}
+
+func TestAccessAdviceNamesOperationOrDeny(t *testing.T) {
+	t.Parallel()
+	super, asAlice := startWithACLs(t)
+	super.runLine("produce orders tea")
+	for _, step := range []struct{ change, command, want string }{
+		{"", "produce orders x", `\nGrant access with: minikafka acl allow alice write --topic orders\nstatus 1`},
+		{"", "log-level set warn", `with: minikafka acl allow alice alter-configs --cluster\nstatus 1`},
+		{"", "group delete billing", `\nGrant access to the group with an ACL \(minikafka acl allow\)\nstatus 1`},
+		{
+			"acl allow alice read --topic orders", "consume orders -g billing",
+			`^[^{]*\nGrant access with: minikafka acl allow alice read --group billing\nstatus 1`,
+		},
+		{
+			"acl deny alice write --topic ord --prefix", "produce orders x",
+			`\nA Deny ACL forbids write on topic ord for User:alice, [^\n]*\nstatus 1`,
+		},
+		{"acl delete alice --group *", "group show billing", `^[^\n]*GROUP_AUTHORIZATION_FAILED`},
+		{"acl delete alice --cluster", "consume orders -g billing", `^[^{]*--group billing\nA Deny ACL would`},
+		{"acl allow alice read --group billing", "consume orders -g billing", `^{.*"tea".*}\n$`},
+	} {
+		if step.change != "" {
+			require.NotContains(t, super.runLine(step.change), "status")
+		}
+		require.EventuallyWithT(t, func(c *assert.CollectT) { require.Regexp(c, step.want, asAlice(step.command)) },
+			time.Minute, 20*time.Millisecond, step.command)
+	}
+}
+
+func TestDefaultBrokerAdviceAndListings(t *testing.T) {
+	t.Parallel()
+	s := startBrokerAndCLI(t)
+	require.Contains(t, s.runLine("schema list"), "with: minikafka --schema-registry\n")
+	require.Contains(t, s.runLine("topic undelete orders"), "minikafka.deleted.topic.retention.ms is 0")
+	s.runLine("produce orders tea")
+	s.runLine("consume orders -g billing")
+	require.NotContains(t, s.runLine("group reset minikafka.lock.job --create --topic orders --to earliest"), "status")
+	require.Regexp(t, `^GROUP .*\nbilling .*\n$`, s.runLine("group list"))
+}
+
+func TestLogLevelChangeReportsBrokerThatIsDown(t *testing.T) {
+	t.Parallel()
+	c := starter().StartWithSingleController(t, 2)
+	c.StopNode(2)
+	s := newTestCLI(t, c.Node(1).Addr)
+	require.EventuallyWithT(t, func(c *assert.CollectT) {
+		require.Regexp(c, `(?s)^Changed root on broker 1.*failed to change broker 2: it is down.*status 3`,
+			s.runLine("log-level set warn"))
+	}, time.Minute, 50*time.Millisecond)
+	require.Equal(t, "Changed root on broker 1.\n", s.runLine("log-level set warn --broker 1"))
 }

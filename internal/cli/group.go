@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"minikafka/internal/admin"
+	"minikafka/lock"
 )
 
 func groupCommand() *cobra.Command {
@@ -29,7 +30,7 @@ func groupListCommand() *cobra.Command {
 			return err
 		}
 		groups = slices.DeleteFunc(groups, func(g admin.Group) bool {
-			return !strings.Contains(g.Name, strings.Join(args, ""))
+			return !strings.Contains(g.Name, strings.Join(args, "")) || strings.HasPrefix(g.Name, lock.GroupPrefix)
 		})
 		return s.printResult(groups, func() {
 			if len(groups) == 0 && s.isComplete() {

@@ -147,7 +147,7 @@ func (c *lockRunCmd) acquireUnlessSignaled() (held *lock.Lock, err error) {
 		case <-done:
 			return held, err
 		case <-notice:
-			c.printHint("waiting for lock %s; see minikafka lock describe %[1]s", c.options.Name)
+			c.printHint("waiting for lock %s; see minikafka lock show %[1]s", c.options.Name)
 		case sig := <-c.signals:
 			cancel()
 			if <-done; held != nil {

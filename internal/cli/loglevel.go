@@ -3,6 +3,7 @@ package cli
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -24,6 +25,7 @@ func logLevelListCommand() *cobra.Command {
 		Example: "minikafka log-level list",
 	}
 	return withBrokerSelection(cmd, func(s *session, brokers []int32, args []string) error {
+		s.requireAccess("cluster", "describe-configs", clusterResource)
 		all := []admin.LogLevel{}
 		for _, id := range brokers {
 			levels, err := s.LogLevels(s.ctx, id)
@@ -72,6 +74,7 @@ func logLevelUnsetCommand() *cobra.Command {
 }
 
 func (s *session) changeLogLevels(brokers []int32, change admin.ConfigChange) error {
+	s.requireAccess("cluster", "alter-configs", clusterResource)
 	changed, errs, message := []int32{}, []error{}, ""
 	for _, id := range brokers {
 		if err := s.ChangeLogLevels(s.ctx, id, change); err != nil {
@@ -90,11 +93,19 @@ func withBrokerSelection(
 ) *cobra.Command {
 	selected := cmd.Flags().Int32Slice("broker", nil, "broker IDs (default: all running brokers)")
 	return adminCommand(cmd, func(s *session, args []string) error {
-		m, err := s.BrokerMetadata(s.ctx)
+		registered, err := admin.RegisteredBrokers(s.ctx, s.client)
 		if err != nil {
 			return err
 		}
-		running := m.Brokers.NodeIDs()
+		var running []int32
+		for _, id := range slices.Sorted(maps.Keys(registered)) {
+			if registered[id] {
+				running = append(running, id)
+			} else if cmd.Name() != "list" && len(*selected) == 0 {
+				broker := fmt.Sprint("broker ", id)
+				s.RecordGaps(admin.Gap{Action: "change", Subject: broker, Cause: "it is down", OmitsEntries: true})
+			}
+		}
 		for _, id := range *selected {
 			if !slices.Contains(running, id) {
 				return fmt.Errorf("%w; running brokers: %s",

@@ -217,7 +217,7 @@ func mirrorCreateCommand() *cobra.Command {
 			return err
 		}
 		return s.printDefineResult(
-			result, "Created mirror %s of cluster %s. Follow its progress with: minikafka mirror describe %[1]s\n",
+			result, "Created mirror %s of cluster %s. Follow its progress with: minikafka mirror show %[1]s\n",
 		)
 	})
 }
@@ -319,6 +319,7 @@ func mirrorDeleteCommand() *cobra.Command {
 		kept := pluralize(len(result.Topics), "topic")
 		s.printDryRun("Dry run: deleting mirror %s would keep %s, but not the cut offsets that a failback needs.",
 			result.Name, kept)
-		return s.printChange(result, fmt.Sprintf("Deleted mirror %s and kept %s.\n", result.Name, kept))
+		return s.printChange(result, fmt.Sprintf("Deleted mirror %s and kept %s. A failback is no longer possible; "+
+			"delete any topics that are frozen in the old source.\n", result.Name, kept))
 	})
 }

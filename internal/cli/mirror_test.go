@@ -24,18 +24,18 @@ func TestMirrorCommandsReportErrorsWithExitCodes(t *testing.T) {
 		{[]string{"create", "dr", "--from", source.Addr, "--rate", "fast"}, `invalid --rate fast.*\nstatus 2`},
 		{[]string{"create", "dr", "--from", source.Addr, "--topics", "("}, `invalid regular expression.*\nstatus 2`},
 		{[]string{"create", "dr", "--from", source.Addr, "--prefix", "a b"}, `invalid prefix.*\nstatus 2`},
-		{[]string{"describe", "dr"}, `mirror "dr" does not exist.*\nstatus 4`},
+		{[]string{"show", "dr"}, `mirror "dr" does not exist.*\nstatus 4`},
 		{[]string{"create", "dr", "--from", source.Addr}, `orders +orders +1\n(.*\n)+Created mirror dr`},
 		{[]string{"alter", "dr", "--rate", "50MB"}, `^Changed mirror dr`},
 		{
-			[]string{"describe", "dr", "--max-rpo", "1m"},
+			[]string{"show", "dr", "--max-rpo", "1m"},
 			`Rate limit: +50.0 MB/s(.*\n)+.*initial copy: orders\nstatus 5`,
 		},
 		{[]string{"failover", "dr", "--topic", "order"}, `mirror dr has no topic "order".*\nstatus 4`},
 		{[]string{"resync", "dr", "--topic", "orders"}, `set either --save DIR or --discard.*\nstatus 2`},
 		{[]string{"delete", "dr"}, `still has read-only topics: orders.*\nstatus 1`},
 		{[]string{"failover", "dr"}, `orders +0 +0 (.*\n)+Failed over 1 topic`},
-		{[]string{"delete", "dr"}, `^Deleted mirror dr and kept 1 topic`},
+		{[]string{"delete", "dr"}, `^Deleted mirror dr and kept 1 topic. A failback is no longer possible`},
 		{[]string{"list", "-o", "json"}, `^\[\]\n$`},
 	} {
 		require.Regexp(t, step.want, c.run("", append([]string{"mirror"}, step.args...)...), step.args)
@@ -64,7 +64,7 @@ func TestMirrorNeedsSourceCredentialsAndNeverPrintsThem(t *testing.T) {
 	require.Regexp(t, `authentication to the source .* failed with SASL_AUTHENTICATION_FAILED.*\nstatus 1`,
 		create("wrong"))
 	require.Contains(t, create("hunter2"), "Created mirror dr")
-	require.NotContains(t, c.run("", "mirror", "describe", "dr", "-o", "json"), "hunter2")
+	require.NotContains(t, c.run("", "mirror", "show", "dr", "-o", "json"), "hunter2")
 	require.Contains(t, c.run("", "mirror", "alter", "dr", "--from", "attacker:9092"),
 		"a new address needs --source-config")
 	require.Contains(t, c.run("", "mirror", "promote", "dr"), "set --source-config")
@@ -81,9 +81,32 @@ func TestTopicCommandsMarkReadOnlyTopics(t *testing.T) {
 		require.Regexp(t, `\nlocal .* ok\norders .* ok, read-only \(mirroring\)\n$`, c.runLine("topic list"))
 	}, time.Minute, 200*time.Millisecond)
 	require.Regexp(t, `"mirrorState": ?"mirroring"`, c.runLine("topic list -o json"))
-	require.Regexp(t, `orders is read-only.*\n.*mirror dr.*\n.*mirror describe dr`, c.runLine("topic show orders"))
+	require.Regexp(t, `orders is read-only.*\n.*mirror dr.*\n.*mirror show dr`, c.runLine("topic show orders"))
 	require.NotContains(t, c.runLine("topic show local"), "read-only")
 
 	require.Contains(t, c.runLine("mirror failover dr"), "Failed over 1 topic")
 	require.NotContains(t, c.runLine("topic list")+c.runLine("topic show orders"), "read-only")
+}
+
+func TestMirrorShowReportsWhySyncTaskCannotStart(t *testing.T) {
+	t.Parallel()
+	source := startBroker(t)
+	source.CreateTopic("orders", 1)
+	c := startBrokerAndCLI(t, "offsets.topic.replication.factor=3")
+	require.Contains(t, c.runLine("mirror create dr --from "+source.Addr), "Created mirror dr")
+	require.EventuallyWithT(t, func(t *assert.CollectT) {
+		require.Regexp(t, `awaiting checkpoint\n\nError: .*cannot create topic`, c.runLine("mirror show dr"))
+	}, time.Minute, 200*time.Millisecond)
+}
+
+func TestPromoteSaysHowToContinueWithFrozenSource(t *testing.T) {
+	t.Parallel()
+	source := startBroker(t)
+	source.CreateTopic("orders", 1)
+	c := startBrokerAndCLI(t)
+	require.Contains(t, c.runLine("mirror create dr --from "+source.Addr), "Created mirror dr")
+	require.Regexp(t, `stay frozen.* with --reverse`, c.runLine("mirror promote dr"))
+	reversed := c.runLine("mirror promote dr --reverse")
+	require.Contains(t, reversed, "The old source now mirrors this cluster")
+	require.NotContains(t, reversed, "stay frozen")
 }

@@ -63,7 +63,7 @@ func mirrorSummary(d *mirror.Description) [][]string {
 	} else if !d.CheckpointTime.IsZero() {
 		rpo = "invalid"
 	} else if len(d.InitialCopyTopics) > 0 {
-		rpo = "none until the initial copy of a topic is complete"
+		rpo = "none until the first checkpoint, which follows the initial copy of a topic"
 	}
 	rows := [][]string{
 		{"Mirror:", d.Name},
@@ -101,7 +101,9 @@ func (s *session) printMirror(d *mirror.Description, withPartitions bool) {
 	for i := range d.Topics {
 		t := &d.Topics[i]
 		progress := "complete"
-		if t.InitialCopy {
+		if t.InitialCopy && t.Progress == 1 {
+			progress = "awaiting checkpoint"
+		} else if t.InitialCopy {
 			progress = fmt.Sprintf("%d%%", int(100*t.Progress))
 		}
 		topics = append(topics, []string{
@@ -179,7 +181,10 @@ func (s *session) printSwitchResult(r *mirror.SwitchResult, verb string) error {
 			s.printf("%s %s of mirror %s. Restart the producers and consumers with this cluster's address.\n",
 				verb, n, r.Name)
 		}
-		if r.Reverse != nil {
+		if r.IsSourceFrozen {
+			s.printf("The source topics stay frozen and reject records. To make them mirror this cluster, repeat " +
+				"this command with --reverse. If you no longer need them, delete them.\n")
+		} else if r.Reverse != nil {
 			s.printWarnings(r.Reverse.Warnings)
 			s.printf("The old source now mirrors this cluster.\n")
 		}
@@ -226,6 +231,6 @@ func (s *session) printRejoinResult(r *mirror.RejoinResult, discard bool) {
 		s.printf("Saved %s.\n", records)
 	}
 	s.printf(
-		"The topics are read-only and follow their source. See their progress with: minikafka mirror describe %s\n",
+		"The topics are read-only and follow their source. See their progress with: minikafka mirror show %s\n",
 		r.Name)
 }

@@ -171,7 +171,7 @@ func resyncCommand() *cobra.Command {
 			return err
 		}
 		if len(opts.Topics) == 0 {
-			return usageError("%s: --topic is required; see minikafka mirror describe %s", cmd.CommandPath(), args[0])
+			return usageError("%s: --topic is required; see minikafka mirror show %s", cmd.CommandPath(), args[0])
 		}
 		result, err := a.Resync(s.ctx, args[0], opts)
 		if err != nil {

@@ -245,7 +245,10 @@ func (p *produceCmd) topicOpts(s *session, topic string) (opts []kgo.Opt, missin
 	if err == nil && int(p.partition) >= len(t.Partitions) {
 		return nil, false, errNoPartition(t, p.partition)
 	}
-	missing = admin.IsNotFound(err)
+	s.requireAccess("topic", "write", topic)
+	if missing = admin.IsNotFound(err); missing {
+		s.requireAccess("topic", "create", topic)
+	}
 	if p.keepPartitions && err != nil { // An auto-created topic may have too few partitions.
 		return nil, false, fmt.Errorf("--keep-partitions needs a topic with the partitions of the source: %w", err)
 	}

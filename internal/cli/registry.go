@@ -101,7 +101,7 @@ func annotateRegistryError(err error) error {
 	case err == nil, errors.As(err, new(*exitError)):
 		return err
 	case errors.Is(err, schema.ErrNoRegistry):
-		return exitErrorf(exitUnavailable, "%w\nStart a development broker with --schema-registry. "+
+		return exitErrorf(exitUnavailable, "%w\nStart a development broker with: minikafka --schema-registry\n"+
 			"Or select an external registry with --%s URL", err, registryFlag)
 	case errors.Is(err, admin.ErrUnavailable):
 		return &exitError{exitUnavailable, err}

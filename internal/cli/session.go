@@ -56,7 +56,8 @@ type session struct {
 	reportOutages atomic.Bool
 	// registryErr is the error of resolving the properties of the schema registry, or nil.
 	registryErr error
-	noticeMu    sync.Mutex // Serializes printAsyncNotice.
+	required    []admin.ACL // The operations that the command needs, without a principal; see requireAccess.
+	noticeMu    sync.Mutex  // Serializes printAsyncNotice.
 }
 
 // unreachableBroker records a failed connection to a broker's advertised address.

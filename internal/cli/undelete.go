@@ -15,6 +15,7 @@ import (
 	"minikafka/internal/admin"
 	"minikafka/internal/admin/undelete"
 	"minikafka/internal/lib/humanize"
+	"minikafka/internal/spec/topics"
 )
 
 // undeleteHintTimeout bounds the lookup for the hint after a deletion.
@@ -144,9 +145,12 @@ func (s *session) printUndeleteHint(ids map[string]string) {
 	var kept []*undelete.DeletedTopic
 	var lost []string
 	s.lookUpDeletedTopics(func(ctx context.Context) { kept, lost = undelete.ListJustDeleted(ctx, s.client, ids) })
-	if len(lost) > 0 {
-		s.printNotice("The brokers have not kept the data of %s, so it cannot be undeleted: a disk was "+
-			"full, or the topic is internal or had file.delete.delay.ms=0.", strings.Join(lost, ", "))
+	for _, name := range lost {
+		cause := "it had file.delete.delay.ms=0, or a disk was full" // Its configs are gone, and so is its disk usage.
+		if !topics.AllowsMirrorState(name) {
+			cause = "it is an internal topic"
+		}
+		s.printNotice("The brokers have not kept the data of %s, so it cannot be undeleted: %s.", name, cause)
 	}
 	if len(kept) == 0 {
 		return
@@ -199,6 +203,7 @@ func (c *topicDeleteCmd) run(s *session, names []string) error {
 	case c.deleted:
 		return s.explainUndeleteError(c.removeDeleted(s, names))
 	}
+	s.requireAccess("topic", "delete", names...)
 	ids := map[string]string{}
 	err := s.withTimeout(requestTimeout, func() error { return c.deleteTopics(s, names, ids) })
 	if !c.immediate {

@@ -354,7 +354,7 @@ func (m *Manager) logProblem(p *partition) {
 	switch {
 	case failure != "":
 		level = slog.LevelError
-		message = "mirroring failed; the local records remain readable; `minikafka mirror describe` shows the remedy"
+		message = "mirroring failed; the local records remain readable; `minikafka mirror show` shows the remedy"
 	case retrying:
 		level = slog.LevelWarn
 		message = "mirroring is interrupted; retrying"

@@ -47,7 +47,7 @@ func TestLockExamplesContendWithCLI(t *testing.T) {
 				Holder  *struct{}
 				Waiters []struct{}
 			}
-			out, _ := exec.Command(binary, "lock", "describe", "nightly", "-b", addr, "-o", "json").Output()
+			out, _ := exec.Command(binary, "lock", "show", "nightly", "-b", addr, "-o", "json").Output()
 			return json.Unmarshal(out, &status) == nil && status.Holder != nil && len(status.Waiters) == n
 		}, 2*time.Minute, 300*time.Millisecond)
 	}

@@ -159,7 +159,7 @@ func (r *soakRun) startFeatures() {
 		}),
 		"mirror metrics": r.scrapeStep(r.mirror, nil),
 		"mirror checkpoints": func(ctx context.Context) error {
-			_, err := r.mirror.command(ctx, "mirror", "describe", mirrorName, "--max-rpo", "1m")
+			_, err := r.mirror.command(ctx, "mirror", "show", mirrorName, "--max-rpo", "1m")
 			return err
 		},
 		"state file": revisionStep(r.writeState, "max.message.bytes",
@@ -252,7 +252,7 @@ func (r *soakRun) verifyCopies() {
 	require.NoError(r.t, replaceFile(r.statePath(), stateFile(len(r.Nodes), -time.Second, firstRevision)))
 	r.awaitCommand("diff", "-f", r.statePath())
 	restored := r.restoreBackup(r.backupURL(), r.awaitNextBackup())
-	r.mirror.awaitCommand("mirror", "describe", mirrorName, "--max-rpo", "10s")
+	r.mirror.awaitCommand("mirror", "show", mirrorName, "--max-rpo", "10s")
 
 	topics := slices.Concat(sequenceTopics, txncheckTopics, []string{schemasTopic})
 	source := r.mustReadLogs(topics...)

@@ -52,7 +52,7 @@ func TestDocumentedACLsOnSecuredCluster(t *testing.T) {
 		"Write ACL on topic",
 	}
 	require.Len(t, grants, len(missing))
-	alice.awaitOutput("needs the Describe ACL on topic", "lock", "describe", "nightly")
+	alice.awaitOutput("needs the Describe ACL on topic", "lock", "show", "nightly")
 	for i, grant := range grants {
 		alice.awaitOutput("(?s)needs the "+missing[i]+".*status 1$", "lock", "run", "nightly", "--", "true")
 		operator.awaitOutput("status 0$", strings.Fields(grant[1])...)
@@ -63,8 +63,8 @@ func TestDocumentedACLsOnSecuredCluster(t *testing.T) {
 	alice.awaitOutput(
 		`(?s)nightly +minikafka-\S+-\d+ on .*is held by.*is held with token.*Revoked the lock.*status 76$`,
 		"lock", "run", "nightly", "--ttl", "1m", "--", "sh", "-c",
-		`trap '' TERM; "$0" lock list && "$0" lock describe nightly && "$0" lock check nightly $MINIKAFKA_LOCK_TOKEN &&
+		`trap '' TERM; "$0" lock list && "$0" lock show nightly && "$0" lock check nightly $MINIKAFKA_LOCK_TOKEN &&
 		"$0" lock break nightly && trap - TERM && exec sleep 2`, binary)
 	alice.awaitOutput("needs the Read ACL on group minikafka.lock.other", "lock", "run", "other", "--", "true")
-	alice.awaitOutput("needs the Describe ACL on group minikafka.lock.other", "lock", "describe", "other")
+	alice.awaitOutput("needs the Describe ACL on group minikafka.lock.other", "lock", "show", "other")
 }

@@ -72,7 +72,7 @@ func (c cli) awaitWaiters(n int) {
 			Holder  *struct{}
 			Waiters []struct{}
 		}
-		out, _ := c.command("lock", "describe", "job", "-o", "json").Output()
+		out, _ := c.command("lock", "show", "job", "-o", "json").Output()
 		return json.Unmarshal(out, &status) == nil && status.Holder != nil && len(status.Waiters) == n
 	}, testTimeout, pollInterval)
 }
@@ -147,7 +147,7 @@ func caughtSignals(t *testing.T, pid int) (mask uint64) {
 func TestRunForwardsSignalsAndReleasesLock(t *testing.T) {
 	t.Parallel()
 	c := newCLI(t, brokerproc.Start(t).Addr)
-	follower := startProcess(t, c.command("lock", "describe", "job", "--follow"))
+	follower := startProcess(t, c.command("lock", "show", "job", "--follow"))
 	require.Equal(t, "Lock job is free.", follower.readLine())
 	holder := c.startScript(`trap '' TERM; sleep 600 & trap 'exit 9' TERM; echo $!; wait`, "--value", "a:80")
 	descendant := holder.readLine()

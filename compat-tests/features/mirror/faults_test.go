@@ -248,7 +248,7 @@ func TestRPOGrowsWhileSourceIsUnreachable(t *testing.T) {
 	time.Sleep(time.Until(killedAt.Add(outage)))
 	require.GreaterOrEqual(t, *destination.describe().RPOSeconds, outage.Seconds())
 	destination.awaitMetric("minikafka_mirror_rpo_seconds", outage.Seconds(), (outage + testTimeout).Seconds())
-	out, status := destination.RunCLI("mirror", "describe", mirrorName, "--max-rpo", "20s")
+	out, status := destination.RunCLI("mirror", "show", mirrorName, "--max-rpo", "20s")
 	require.Equal(t, 5, status, out)
 	require.Equal(t, []string{"before"}, valuesOf(destination.read("orders", readCommitted)))
 

@@ -191,7 +191,7 @@ func awaitCopyAs(source, destination *site, topic, localTopic string) {
 				err = compareRecords(want, got)
 			}
 			if err != nil {
-				out, _ := destination.RunCLI("mirror", "describe", mirrorName)
+				out, _ := destination.RunCLI("mirror", "show", mirrorName)
 				return fmt.Errorf("topic %s at isolation level %d: %w\n%s", localTopic, level, err, out)
 			}
 		}

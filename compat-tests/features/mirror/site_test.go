@@ -149,7 +149,7 @@ func (s *site) mirror(args ...string) string {
 	return out
 }
 
-// description holds the fields of `mirror describe -o json` that tests check.
+// description holds the fields of `mirror show -o json` that tests check.
 type description struct {
 	RPOSeconds *float64 // Nil before the first checkpoint.
 	BlockedBy  string
@@ -158,7 +158,7 @@ type description struct {
 func (s *site) describe() (d description) {
 	s.t.Helper()
 	eventually(s.t, func(context.Context) error {
-		out, _ := s.RunCLI("mirror", "describe", mirrorName, "-o", "json")
+		out, _ := s.RunCLI("mirror", "show", mirrorName, "-o", "json")
 		if err := json.NewDecoder(strings.NewReader(out)).Decode(&d); err != nil {
 			return fmt.Errorf("%w:\n%s", err, out)
 		}
@@ -171,19 +171,19 @@ func (s *site) describe() (d description) {
 func (s *site) awaitRPO(maxRPO time.Duration) {
 	s.t.Helper()
 	eventually(s.t, func(context.Context) error {
-		if out, status := s.RunCLI("mirror", "describe", mirrorName, "--max-rpo", maxRPO.String()); status != 0 {
+		if out, status := s.RunCLI("mirror", "show", mirrorName, "--max-rpo", maxRPO.String()); status != 0 {
 			return fmt.Errorf("exit status %d:\n%.3000s", status, out)
 		}
 		return nil
 	})
 }
 
-// awaitDescription waits until the output of `mirror describe` matches pattern.
+// awaitDescription waits until the output of `mirror show` matches pattern.
 func (s *site) awaitDescription(pattern string) {
 	s.t.Helper()
 	eventually(s.t, func(context.Context) error {
-		if out, _ := s.RunCLI("mirror", "describe", mirrorName); !regexp.MustCompile(pattern).MatchString(out) {
-			return fmt.Errorf("mirror describe does not print %q:\n%s", pattern, out)
+		if out, _ := s.RunCLI("mirror", "show", mirrorName); !regexp.MustCompile(pattern).MatchString(out) {
+			return fmt.Errorf("mirror show does not print %q:\n%s", pattern, out)
 		}
 		return nil
 	})
@@ -295,7 +295,7 @@ func (s *site) awaitCommittedOffset(group, topic string, want int64) {
 	s.t.Helper()
 	eventually(s.t, func(context.Context) error {
 		if got := s.committedOffsets(group, topic)[0]; got < want {
-			out, _ := s.RunCLI("mirror", "describe", mirrorName)
+			out, _ := s.RunCLI("mirror", "show", mirrorName)
 			return fmt.Errorf("group %s is at offset %d of %s, want %d\n%s", group, got, topic, want, out)
 		}
 		return nil

@@ -3,7 +3,6 @@ package apply
 import (
 	"maps"
 	"slices"
-	"strings"
 
 	"minikafka/config"
 	"minikafka/internal/admin"
@@ -40,13 +39,6 @@ func recoveryPermissions() []permission {
 	}
 }
 
-func (p permission) matchesResource(acl admin.ACL) bool {
-	if acl.PatternType == "prefixed" {
-		return acl.ResourceType == p.resourceType && strings.HasPrefix(p.name, acl.ResourceName)
-	}
-	return acl.ResourceType == p.resourceType && (acl.ResourceName == p.name || acl.ResourceName == "*")
-}
-
 // matchesOperation follows Kafka's StandardAuthorizer, in which only allow ACLs imply operations.
 func (p permission) matchesOperation(acl admin.ACL) bool {
 	implied := p.operation == "describe" &&
@@ -63,7 +55,7 @@ type aclMatch struct {
 
 func matchACLs(acls []admin.ACL, principal string, p permission) (m aclMatch) {
 	for _, acl := range acls {
-		if !p.matchesResource(acl) {
+		if !acl.MatchesResource(p.resourceType, p.name) {
 			continue
 		}
 		m.resourceHasACLs = true
@@ -114,7 +106,7 @@ func (t *aclTransition) revokes(principal string, p permission) bool {
 func (t *aclTransition) candidates(p permission) (principals []string) {
 	for _, acls := range [][]admin.ACL{t.before, t.after} {
 		for _, acl := range acls {
-			if acl.PermissionType == "allow" && p.matchesResource(acl) && p.matchesOperation(acl) {
+			if acl.PermissionType == "allow" && acl.MatchesResource(p.resourceType, p.name) && p.matchesOperation(acl) {
 				principals = append(principals, acl.Principal)
 			}
 		}
@@ -136,7 +128,7 @@ func callerPermissions(spec *Spec, changes []*Change, mayAllowEveryone bool) []p
 			continue
 		}
 		i := slices.IndexFunc(listed, func(r resource) bool {
-			return permission{"", r.kind.singular(), r.name}.matchesResource(c.acl)
+			return c.acl.MatchesResource(r.kind.singular(), r.name)
 		})
 		if i < 0 || checked[listed[i]] {
 			continue
@@ -230,7 +222,7 @@ func checkLockout(found *problems, spec *Spec, changes []*Change, state *snapsho
 			if i := slices.IndexFunc(permissions, func(p permission) bool { return t.revokes(principal, p) }); i >= 0 {
 				p := permissions[i]
 				cause := changes[max(0, slices.IndexFunc(changes, func(c *Change) bool {
-					return p.matchesResource(c.acl)
+					return c.acl.MatchesResource(p.resourceType, p.name)
 				}))]
 				found.addf(cause.pos, "the ACL changes would take %s on %s %s from %s, which %s; %s",
 					p.operation, p.resourceType, p.name, principal, role, lockoutRemedy)

@@ -63,11 +63,7 @@ const (
 const maxListedNames = 50
 
 func listNames(names []string) string {
-	names = slices.Sorted(slices.Values(names))
-	if more := len(names) - maxListedNames; more > 0 {
-		return fmt.Sprintf("%s and %d more", strings.Join(names[:maxListedNames], ", "), more)
-	}
-	return strings.Join(names, ", ")
+	return admin.ListNames(slices.Sorted(slices.Values(names)), maxListedNames)
 }
 
 // compileExclude returns the expression of Selection.Exclude, or nil if it is empty.

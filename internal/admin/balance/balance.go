@@ -29,6 +29,7 @@ import (
 	"minikafka/internal/admin"
 	"minikafka/internal/admin/balance/planner"
 	"minikafka/internal/kclient"
+	"minikafka/internal/spec/topics"
 )
 
 // LockName is the lock that the executor holds.
@@ -75,7 +76,7 @@ func (s Settings) policy(scope planner.Scope) (policy planner.Policy, err error)
 	}
 	if scope == planner.ScopeAll && s.Topics != "" {
 		if policy.Topics, err = regexp.Compile("^(?:" + s.Topics + ")$"); err != nil {
-			return policy, newError(admin.ErrInvalidArgument, "invalid topic pattern %q: %v", s.Topics, err)
+			return policy, admin.Errorf(admin.ErrInvalidArgument, "invalid topic pattern %q: %v", s.Topics, err)
 		}
 	}
 	return policy, nil
@@ -87,19 +88,14 @@ func checkNames(snapshot planner.Snapshot, policy planner.Policy, pattern string
 		!slices.ContainsFunc(snapshot.Partitions, func(p planner.Partition) bool {
 			return policy.Topics.MatchString(p.Topic)
 		}) {
-		return newError(admin.ErrNotFound, "no topic matches %q; the pattern must match the whole name", pattern)
+		return admin.Errorf(admin.ErrNotFound, "no topic matches %q; the pattern must match the whole name", pattern)
 	}
 	for _, rack := range policy.LeaderRacks {
 		if !slices.ContainsFunc(snapshot.Brokers, func(b planner.Broker) bool { return b.Rack == rack }) {
-			return newError(admin.ErrNotFound, "no broker is in leader rack %q; check broker.rack", rack)
+			return admin.Errorf(admin.ErrNotFound, "no broker is in leader rack %q; check broker.rack", rack)
 		}
 	}
 	return nil
-}
-
-// newError returns an error that wraps category and has the given message.
-func newError(category error, format string, args ...any) error {
-	return admin.Errorf(category, format, args...)
 }
 
 // BlockedError reports a request that cannot be completed.
@@ -112,13 +108,20 @@ type BlockedError struct {
 func (e *BlockedError) Error() string {
 	const maxLines = 10
 	lines := []string{e.Summary}
-	for _, b := range e.Blocked[:min(len(e.Blocked), maxLines)] {
+	for _, b := range userTopicsFirst(e.Blocked)[:min(len(e.Blocked), maxLines)] {
 		lines = append(lines, "  "+newBlocked(b).String())
 	}
 	if n := len(e.Blocked) - maxLines; n > 0 {
 		lines = append(lines, fmt.Sprintf("  and %d more", n))
 	}
 	return strings.Join(append(lines, e.remedies()...), "\n")
+}
+
+// userTopicsFirst returns a copy of blocked that is sorted by topic, with the internal topics last.
+func userTopicsFirst(blocked []planner.Blocked) []planner.Blocked {
+	return slices.SortedStableFunc(slices.Values(blocked), func(a, b planner.Blocked) int {
+		return topics.CompareUserFirst(a.Topic, b.Topic)
+	})
 }
 
 // remedies returns one line for each kind of obstacle. Obstacles reach a command as text, through the

@@ -371,3 +371,12 @@ func TestStatusIgnoresThrottleOfRemovedBroker(t *testing.T) {
 		require.NoError(t, b.store.Delete(t.Context(), key))
 	}
 }
+
+func TestBlockedErrorNamesUserTopicsFirst(t *testing.T) {
+	err := &BlockedError{Summary: "blocked"}
+	for p := range int32(50) {
+		err.Blocked = append(err.Blocked, planner.Blocked{Topic: "__consumer_offsets", Partition: p, Reason: "why"})
+	}
+	err.Blocked = append(err.Blocked, planner.Blocked{Topic: "orders", Reason: "why"})
+	require.ErrorContains(t, err, "blocked\n  orders-0: why\n  __consumer_offsets-0: why\n")
+}

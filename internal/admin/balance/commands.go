@@ -209,13 +209,13 @@ func (b *Balancer) Recommission(ctx context.Context, ids ...int32) error {
 		case broker == nil:
 			return unknownBroker(o, id)
 		case isCordoned(broker):
-			return newError(
+			return admin.Errorf(
 				admin.ErrRejected,
 				"broker %d is cordoned, but not being decommissioned; use: minikafka broker uncordon %[1]d",
 				id,
 			)
 		default:
-			return newError(admin.ErrRejected, "broker %d is not being decommissioned", id)
+			return admin.Errorf(admin.ErrRejected, "broker %d is not being decommissioned", id)
 		}
 	}
 	if err := b.StopDrain(ctx, ids...); err != nil {

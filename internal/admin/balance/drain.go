@@ -137,7 +137,7 @@ func shrinkSystemTopics(o *observation, plan *planner.Plan) {
 }
 
 func unknownBroker(o *observation, id int32) error {
-	return newError(
+	return admin.Errorf(
 		admin.ErrNotFound,
 		"broker %d is not registered; the cluster has %s",
 		id,
@@ -221,7 +221,7 @@ func (b *Balancer) Uncordon(ctx context.Context, ids ...int32) error {
 	}
 	for _, id := range ids {
 		if j.drains[id] != nil {
-			return newError(
+			return admin.Errorf(
 				admin.ErrRejected,
 				"broker %d is being decommissioned; stop that with: minikafka broker recommission %[1]d",
 				id,
@@ -241,7 +241,7 @@ func (b *Balancer) changeCordons(ctx context.Context, ids []int32, value *string
 		if o.broker(id) == nil {
 			return unknownBroker(o, id)
 		} else if !o.isLive(id) {
-			return newError(
+			return admin.Errorf(
 				admin.ErrRejected,
 				"broker %d is not running, and only a running broker can change %s",
 				id,
@@ -417,7 +417,7 @@ func (b *Balancer) Unregister(ctx context.Context, id int32) error {
 		return err
 	}
 	if fenced, registered := o.fenced[id]; registered && !fenced || o.replicaCounts()[id] > 0 {
-		return newError(admin.ErrRejected, "cannot unregister broker %d: it is running or has replicas", id)
+		return admin.Errorf(admin.ErrRejected, "cannot unregister broker %d: it is running or has replicas", id)
 	}
 	if err := b.checkNoTopicIsHidden(ctx, id); err != nil {
 		return err

@@ -471,7 +471,7 @@ func (r *round) writeReport(ctx context.Context) error {
 	p.Notes = r.plan.Notes
 	r.mayRecover = r.mayRecover || p.Waiting == "" || r.plan.AwaitedSpace != ""
 	p.Blocked, p.BlockedCount = nil, len(r.plan.Blocked)
-	for _, b := range r.plan.Blocked[:min(p.BlockedCount, maxReported)] {
+	for _, b := range userTopicsFirst(r.plan.Blocked)[:min(p.BlockedCount, maxReported)] {
 		p.Blocked = append(p.Blocked, newBlocked(b))
 	}
 	r.reportMoves()

@@ -106,7 +106,8 @@ func (b *Balancer) CheckReplicationFactor(
 		return change, planner.Plan{}, err
 	}
 	if n := len(snapshot.Brokers); factor < 1 || factor > n {
-		err := newError(admin.ErrInvalidArgument, "replication factor must be between 1 and the broker count (%d)", n)
+		err := admin.Errorf(admin.ErrInvalidArgument,
+			"replication factor must be between 1 and the broker count (%d)", n)
 		if factor > n {
 			err = fmt.Errorf("%w; add a broker first", err)
 		}
@@ -116,7 +117,7 @@ func (b *Balancer) CheckReplicationFactor(
 	plan := Settings{AllowWriteOutage: b.AllowWriteOutage}.planReplicationFactor(snapshot.Apply(nil), topic, factor)
 	if len(plan.Blocked) > 0 {
 		blocked := &BlockedError{"no partition was changed, because some are blocked", plan.Blocked}
-		return change, plan, newError(admin.ErrRejected, "%v", blocked)
+		return change, plan, admin.Errorf(admin.ErrRejected, "%v", blocked)
 	}
 	return change, plan, nil
 }
@@ -137,7 +138,7 @@ func (b *Balancer) snapshotWithTopic(ctx context.Context, change FactorChange) (
 		}
 	}
 	return planner.Snapshot{},
-		newError(admin.ErrNotFound, "topic %s was deleted or is not yet known to all brokers", change.Topic)
+		admin.Errorf(admin.ErrNotFound, "topic %s was deleted or is not yet known to all brokers", change.Topic)
 }
 
 // RequestReplicationFactor calls CheckReplicationFactor, CheckFactorChanges and StartFactorChanges.
@@ -196,7 +197,7 @@ func (b *Balancer) CheckFactorChanges(ctx context.Context, changes ...FactorChan
 	}
 	configs, err := b.brokerConfigs(ctx, o.source)
 	if factor, _ := strconv.Atoi(configs[config.OffsetsTopicReplicationFactor.Name()]); factor > len(o.Brokers) {
-		return newError(admin.ErrRejected,
+		return admin.Errorf(admin.ErrRejected,
 			"the balancer's lock needs topic %s, which cannot be created: %s is %d, but the broker count is %d",
 			topics.ConsumerOffsets, config.OffsetsTopicReplicationFactor.Name(), factor, len(o.Brokers))
 	}

@@ -53,7 +53,7 @@ func (b *Balancer) checkPermissions(ctx context.Context, topics []string) error 
 	if len(missing) == 0 {
 		return nil
 	}
-	return newError(code, "to move replicas, the principal also needs these ACLs: %s", strings.Join(missing, "; "))
+	return admin.Errorf(code, "to move replicas, the principal also needs these ACLs: %s", strings.Join(missing, "; "))
 }
 
 // missingTopicACLs returns the ACLs that the principal lacks on the topics, and on the state and
@@ -162,7 +162,7 @@ func (b *Balancer) checkNoTopicIsHidden(ctx context.Context, id int32) error {
 	}
 	denied, err := findDeniedTopic(ctx, b.client, slices.Sorted(maps.Keys(probes)))
 	if denied != "" {
-		return newError(kerr.TopicAuthorizationFailed,
+		return admin.Errorf(kerr.TopicAuthorizationFailed,
 			"cannot confirm that the stopped broker %d has no replicas: the principal needs the Describe ACL on every "+
 				"topic, and lacks it on %s", id, probes[denied])
 	}

@@ -341,7 +341,7 @@ func checkHiddenTopics(ctx context.Context, source kmsg.Requestor, o *observatio
 	}
 	denied, err := findDeniedTopic(ctx, source, slices.Sorted(maps.Keys(names)))
 	if denied != "" {
-		return newError(kerr.TopicAuthorizationFailed,
+		return admin.Errorf(kerr.TopicAuthorizationFailed,
 			"the principal needs the Describe ACL on every topic, and lacks it on %s", denied)
 	}
 	return err

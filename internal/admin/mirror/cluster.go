@@ -104,6 +104,7 @@ type snapshot struct {
 	clusterID string
 	addresses []string // HOST:PORT of the unfenced brokers, sorted.
 	topics    map[string]*topic
+	denied    []string // The topics that are omitted because the principal may not describe their configs.
 }
 
 func (s *snapshot) sortedTopics() []*topic {
@@ -121,7 +122,7 @@ func (s *snapshot) selectTopics(mirror string, names []string) ([]*topic, error)
 	for _, name := range names {
 		if t := s.topics[name]; t == nil || t.spec.Mirror != mirror {
 			return nil, admin.Errorf(admin.ErrNotFound,
-				"mirror %s has no topic %q; see minikafka mirror describe %[1]s",
+				"mirror %s has no topic %q; see minikafka mirror show %[1]s",
 				mirror, name)
 		}
 	}
@@ -167,13 +168,6 @@ func omitAbsentTopic(name string, err error) error {
 	return fmt.Errorf("failed to describe topic %s: %w", name, err)
 }
 
-func deref(s *string) string {
-	if s == nil {
-		return ""
-	}
-	return *s
-}
-
 // readSnapshot is like readMetadata, but also reads the mirror states. It omits the topics whose
 // configs the principal may not describe.
 func (c *cluster) readSnapshot(ctx context.Context, names []string) (*snapshot, error) {
@@ -189,6 +183,7 @@ func (c *cluster) readSnapshot(ctx context.Context, names []string) (*snapshot, 
 		switch r := configs[name]; {
 		case admin.IsAuthorizationError(r.err):
 			delete(s.topics, name)
+			s.denied = append(s.denied, name)
 		case r.err != nil: // Another broker's metadata can be behind, or the topic was just deleted.
 			return nil, fmt.Errorf("failed to describe topic %s: %w", name, r.err)
 		default:
@@ -376,7 +371,7 @@ func (c *cluster) writeDefinition(
 	if !validateOnly {
 		c.awaitVisible(ctx, func(ctx context.Context, broker kmsg.Requestor) (bool, error) {
 			values, err := describeDefaults(ctx, broker, mirrorspec.MirrorKey(name))
-			return values[mirrorspec.MirrorKey(name)] == deref(changes[mirrorspec.MirrorKey(name)]), err
+			return values[mirrorspec.MirrorKey(name)] == *cmp.Or(changes[mirrorspec.MirrorKey(name)], new("")), err
 		})
 	}
 	return nil

@@ -144,7 +144,7 @@ func (a *Admin) Alter(
 		}
 		if !isSameSelection {
 			result.Warnings = append(result.Warnings,
-				"the source was not checked, because --source-config is not set; see minikafka mirror describe "+name)
+				"the source was not checked, because --source-config is not set; see minikafka mirror show "+name)
 		}
 		return result, a.local.writeDefinition(ctx, name, &def, nil, dryRun)
 	}

@@ -7,10 +7,13 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"minikafka/internal/admin"
+	"minikafka/internal/spec/health"
 	"minikafka/internal/spec/mirrorspec"
 )
 
@@ -149,13 +152,29 @@ func (a *Admin) describe(
 	if err != nil {
 		return nil, err
 	}
+	problems := sync.OnceValue(func() []health.Problem { return admin.NewCluster(a.local.client).HealthProblems(ctx) })
 	for _, name := range slices.Sorted(maps.Keys(definitions)) {
 		state, stateErr := a.peekSyncState(ctx, name)
 		d := newDescription(name, new(definitions[name]), local.mirrorTopics(name), reports, state)
 		d.Errors = append(d.Errors, errorMessages([]error{stateErr, reports.checkVisible(name, local)})...)
+		if time.Since(state.status.Time) > sampleInterval+overdueCheckpointAge {
+			d.addHealth(problems())
+		}
 		list = append(list, d)
 	}
 	return list, nil
+}
+
+// addHealth adds the causes that only the cluster's health has, because the sync task cannot store its status.
+func (d *Description) addHealth(problems []health.Problem) {
+	for i, p := range problems {
+		cause, isOwn := strings.CutPrefix(p.Message, "mirror "+d.Name+" is degraded: ")
+		if isOwn && !slices.Contains(d.Errors, cause) {
+			d.Errors = append(d.Errors, cause)
+		} else if !isOwn && i == 0 && strings.HasPrefix(d.BlockedBy, "the sync task") {
+			d.BlockedBy += "; this cluster reports: " + p.Message
+		}
+	}
 }
 
 func newDescription(
@@ -279,8 +298,7 @@ func (s *syncStatus) cause(isPaused bool, now time.Time) string {
 	case now.Sub(s.WatermarksTime) < overdueCheckpointAge:
 		return "the next listing of the source's topics, which is less frequent for a large source"
 	}
-	return "the sync task, which last reported at " + s.Time.UTC().Format(time.RFC3339) +
-		"; its broker, or a broker that it needs, may be down or have a full disk"
+	return "the sync task, which last reported at " + s.Time.UTC().Format(time.RFC3339)
 }
 
 // addLag returns the sum of two lags, which is unknown if either is.

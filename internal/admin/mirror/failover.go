@@ -29,6 +29,7 @@ type SwitchResult struct {
 	IdleGroupsTime time.Time      `json:"idleGroupsTime,omitzero"`
 	Topics         []StoppedTopic `json:"topics"`
 	Warnings       []string       `json:"warnings"`
+	IsSourceFrozen bool           `json:"sourceFrozen,omitempty"` // True if Promote leaves the source topics frozen.
 	// Reverse is the result of the failback that PromoteOptions.Reverse requests.
 	Reverse *RejoinResult `json:"reverse,omitempty"`
 }

@@ -12,7 +12,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -132,13 +131,7 @@ func retryPolicy() kclient.Policy {
 
 func isPermanent(err error) bool { return retryPolicy().IsPermanent(err) }
 
-// listNames joins the first few names and counts the rest.
-func listNames(names []string) string {
-	if len(names) <= maxListedNames {
-		return strings.Join(names, ", ")
-	}
-	return fmt.Sprintf("%s and %d more", strings.Join(names[:maxListedNames], ", "), len(names)-maxListedNames)
-}
+func listNames(names []string) string { return admin.ListNames(names, maxListedNames) }
 
 // topicPartition names a partition.
 type topicPartition struct {

@@ -174,6 +174,7 @@ func (a *Admin) Promote(ctx context.Context, name string, opts PromoteOptions) (
 	case opts.Reverse:
 		result.Reverse, err = p.reverse(ctx, drained)
 	case final != nil:
+		result.IsSourceFrozen = true
 		// The source is no longer needed, so only a confirmed change is an error.
 		if err := p.checkStillFrozen(ctx); errors.Is(err, admin.ErrRejected) {
 			return result, fmt.Errorf("the topics are promoted, but %w; minikafka mirror failback --dry-run counts its records that were not copied", err)
@@ -398,9 +399,9 @@ func (p *promotion) checkFreezable(ctx context.Context, copies []*topic) error {
 
 // sourceTopics returns the source topics of the copies, with their mirror states.
 func (p *promotion) sourceTopics(ctx context.Context, copies []*topic) (sources []*topic, err error) {
-	remote, err := p.snapshot(ctx, p.source, sourceNames(copies))
+	remote, err := p.sourceSnapshot(ctx, copies)
 	if err != nil {
-		return nil, explainSourceError(p.def, err)
+		return nil, err
 	}
 	for _, t := range copies {
 		s := remote.topics[t.spec.SourceTopic]
@@ -442,7 +443,7 @@ func (p *promotion) checkComplete(ctx context.Context, local *snapshot, isSynced
 	}
 	if isSynced && len(plan.missing) > 0 {
 		plan.problems = append(plan.problems, admin.Errorf(admin.ErrRejected,
-			"source topic %s has no copy yet; see minikafka mirror describe %s",
+			"source topic %s has no copy yet; see minikafka mirror show %s",
 			plan.missing[0].source.name, p.name))
 	}
 	unfollowed, err := p.compareUnfollowed(ctx, slices.Concat(plan.unfollowed, plan.withheld))
@@ -710,7 +711,7 @@ func (p *promotion) checkStillQuiet(ctx context.Context, copies []*topic, final 
 	}
 	for _, t := range copies {
 		if !slices.Equal(c.watermarks[t.name], final.watermarks[t.name]) {
-			return admin.Errorf(admin.ErrRejected, "the topics are promoted, but source topic %s has received records that were not copied; minikafka mirror describe %s shows the cut offsets",
+			return admin.Errorf(admin.ErrRejected, "the topics are promoted, but source topic %s has received records that were not copied; minikafka mirror show %s shows the cut offsets",
 				t.spec.SourceTopic, p.name)
 		}
 	}

@@ -435,9 +435,9 @@ func (a *Admin) Resync(ctx context.Context, name string, opts RejoinOptions) (*R
 func (l *link) resync(
 	ctx context.Context, local *snapshot, topics []*topic, opts RejoinOptions,
 ) (*RejoinResult, error) {
-	remote, err := l.snapshot(ctx, l.source, sourceNames(topics))
+	remote, err := l.sourceSnapshot(ctx, topics)
 	if err != nil {
-		return nil, explainSourceError(l.def, err)
+		return nil, err
 	}
 	reports, err := l.local.readReports(ctx)
 	if err != nil {
@@ -449,8 +449,7 @@ func (l *link) resync(
 		switch {
 		case s == nil && !t.spec.State.IsCopy():
 			return nil, admin.Errorf(admin.ErrRejected,
-				"source topic %s does not exist, or the source principal lacks the DescribeConfigs ACL on it; "+
-					"keep the local topic as it is, or delete it", t.spec.SourceTopic)
+				"source topic %s does not exist; keep the local topic as it is, or delete it", t.spec.SourceTopic)
 		case s == nil:
 			return nil, l.missingSourceError(t)
 		case s.spec.State.IsCopy() && s.isCopyOf(t):

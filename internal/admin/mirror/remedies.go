@@ -1,6 +1,7 @@
 package mirror
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -45,10 +46,20 @@ func stoppingError(t *topic) error {
 
 // missingSourceError rejects a command that needs the source topic of the copy t.
 func (l *link) missingSourceError(t *topic) error {
-	return admin.Errorf(admin.ErrRejected,
-		"source topic %s does not exist, or the source principal lacks the DescribeConfigs ACL on it\n"+
-			"If the topic exists, grant that ACL. %s",
+	return admin.Errorf(admin.ErrRejected, "source topic %s does not exist\n%s",
 		t.spec.SourceTopic, remedy(mirrorspec.SourceDeleted, l.name, t.name))
+}
+
+// sourceSnapshot returns the source topics of the copies. It omits only those that do not exist.
+func (l *link) sourceSnapshot(ctx context.Context, copies []*topic) (*snapshot, error) {
+	remote, err := l.snapshot(ctx, l.source, sourceNames(copies))
+	if err != nil {
+		return nil, explainSourceError(l.def, err)
+	} else if len(remote.denied) > 0 {
+		return nil, admin.Errorf(admin.ErrRejected,
+			"the source principal needs the DescribeConfigs ACL on source topic %s", slices.Min(remote.denied))
+	}
+	return remote, nil
 }
 
 // checkSourceTopic returns ErrRejected unless the copy t can take over from the source topic s, which may be nil.

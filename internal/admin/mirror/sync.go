@@ -395,7 +395,7 @@ func (s *syncer) explainWait(
 	blockedBy string, topics []*topic, reports leaderReports, isSourceSlow, hasSourceFailed bool,
 ) string {
 	if blockedBy == "" && isSourceSlow {
-		blockedBy = "the source to return its group offsets and high watermarks; one of its brokers may be down"
+		blockedBy = "the source to return its group offsets and high watermarks; check it with minikafka cluster health"
 	}
 	unavailable := slices.DeleteFunc(slices.Clone(topics), func(t *topic) bool { return !reports.isUnavailable(t) })
 	if len(unavailable) == 0 || len(unavailable) == len(topics) || blockedBy == "" && !hasSourceFailed {
@@ -685,8 +685,7 @@ func (sum *summary) problem(limit time.Duration, now time.Time, withErrors bool)
 	case !sum.checkpointTime.IsZero() && now.Sub(sum.checkpointTime) > limit:
 		reasons = append(reasons, fmt.Sprintf("the RPO exceeds %v", limit))
 		if withErrors = true; sum.blockedBy != "" || len(sum.errors) == 0 {
-			reasons = append(reasons,
-				"waiting for "+cmp.Or(sum.blockedBy, "a request to this cluster; one of its brokers may be down"))
+			reasons = append(reasons, "waiting for "+cmp.Or(sum.blockedBy, "a request to this cluster"))
 		}
 	}
 	if sum.firstFailure != "" {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -334,7 +335,7 @@ func TestHealthAndDescriptionNameCauseOfEveryMissingCheckpoint(t *testing.T) {
 	first := summary{blockedBy: "a marker", blockedFor: 2 * time.Minute}
 	require.EqualError(t, first.problem(time.Minute, now, false), "no checkpoint has completed; waiting for a marker")
 	stalled := summary{checkpointTime: now.Add(-2 * time.Minute)}
-	require.ErrorContains(t, stalled.problem(time.Minute, now, false), "one of its brokers may be down")
+	require.ErrorContains(t, stalled.problem(time.Minute, now, false), "waiting for a request to this cluster")
 
 	topics := []*topic{{name: "orders", leaders: []int32{1}, spec: mirrorspec.Topic{State: mirrorspec.Mirroring}}}
 	state := &syncState{status: syncStatus{Time: now, BlockedBy: "a marker"}}
@@ -358,4 +359,24 @@ func TestTopicWhoseCopyIsNotCreatedIsReportedAsUncopied(t *testing.T) {
 	plan := topicPlan{missing: []topicPair{{source: output, local: output}}}
 	require.Equal(t, []string{"the copy of source topic output is not created yet"}, plan.uncopied(new(snapshot)))
 	require.Empty(t, plan.uncopied(&snapshot{topics: map[string]*topic{"output": output}}))
+}
+
+func TestCommandsTellDeniedSourceTopicFromMissingOne(t *testing.T) {
+	t.Parallel()
+	east := startSite(t, "allow.everyone.if.no.acl.found=true",
+		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer")
+	east.CreateTopic("orders", 1)
+	_, err := east.adm.CreateACLs(east.ctx, kadm.NewACLs().Topics("orders").Allow("User:*").
+		Operations(kadm.OpDescribe).ResourcePatternType(kadm.ACLPatternLiteral))
+	require.NoError(t, err)
+	p := &promotion{link: east.newLink(testMirror, new(mirrorspec.Mirror), east.local)}
+	check := func(name string) error {
+		_, err := p.sourceTopics(east.ctx, []*topic{{name: name, spec: mirrorspec.Topic{SourceTopic: name}}})
+		return err
+	}
+	east.eventually(func(c *assert.CollectT) {
+		require.EqualError(c, check("orders"),
+			"the source principal needs the DescribeConfigs ACL on source topic orders")
+	})
+	require.ErrorContains(t, check("absent"), "source topic absent does not exist\n")
 }

@@ -136,7 +136,7 @@ func (l *link) copyAgain(ctx context.Context, local *snapshot, names []string, d
 	}
 	for _, name := range names {
 		if missing[name].local == nil {
-			return admin.Errorf(admin.ErrNotFound, "mirror %s has no topic %q; see minikafka mirror describe %[1]s",
+			return admin.Errorf(admin.ErrNotFound, "mirror %s has no topic %q; see minikafka mirror show %[1]s",
 				l.name, name)
 		}
 	}

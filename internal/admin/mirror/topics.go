@@ -421,9 +421,7 @@ func configChanges(source, local resourceConfigs) map[string]*string {
 func (l *link) topicDefaults(
 	ctx context.Context,
 ) (configs resourceConfigs, replicationFactor, brokers int16, err error) {
-	describe := kmsg.NewPtrDescribeClusterRequest()
-	describe.IncludeFencedBrokers = true
-	described, err := kclient.Send(ctx, l.local.client, describe)
+	registered, err := admin.RegisteredBrokers(ctx, l.local.client)
 	if err != nil {
 		return configs, 0, 0, err
 	}
@@ -444,9 +442,9 @@ func (l *link) topicDefaults(
 	}
 	configs.values = map[string]string{}
 	for _, c := range r.Configs {
-		configs.values[c.Name] = deref(c.Value)
+		configs.values[c.Name] = *cmp.Or(c.Value, new(""))
 	}
-	return configs, r.ReplicationFactor, int16(min(len(described.Brokers), math.MaxInt16)), nil
+	return configs, r.ReplicationFactor, int16(min(len(registered), math.MaxInt16)), nil
 }
 
 // sendCreateTopics returns one result for each topic.

@@ -166,7 +166,7 @@ func runsTask(m lock.Member) bool { return strings.HasPrefix(m.ClientID, clientI
 // of the lock's group that do not run the task. It is empty if another standby has just won the lock.
 func notRunningError(name string, others []lock.Member) error {
 	if len(others) == 0 {
-		return fmt.Errorf("%w: %w that has no token; see minikafka lock describe %s",
+		return fmt.Errorf("%w: %w that has no token; see minikafka lock show %s",
 			errNotRunning, lock.ErrHeld, name)
 	}
 	return fmt.Errorf("%w: %w, client %q on %s; stop that client, which is a member of group %s",

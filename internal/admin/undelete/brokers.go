@@ -103,21 +103,6 @@ type inventory struct {
 	isRetaining bool
 }
 
-// registeredBrokers reports for each registered broker whether it is unfenced.
-func registeredBrokers(ctx context.Context, client *kgo.Client) (map[int32]bool, error) {
-	req := kmsg.NewPtrDescribeClusterRequest()
-	req.IncludeFencedBrokers = true
-	resp, err := kclient.Send(ctx, client, req)
-	if err != nil {
-		return nil, err
-	}
-	brokers := map[int32]bool{}
-	for _, b := range resp.Brokers {
-		brokers[b.NodeID] = !b.IsFenced
-	}
-	return brokers, kclient.ResponseError(resp.ErrorCode, resp.ErrorMessage)
-}
-
 // unfenced returns the sorted IDs of the unfenced brokers in the result of registeredBrokers.
 func unfenced(brokers map[int32]bool) []int32 {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(brokers)), func(id int32) bool { return !brokers[id] })
@@ -126,7 +111,7 @@ func unfenced(brokers map[int32]bool) []int32 {
 // collect sends a request that returns logs to every unfenced broker. It repeats the request until each has
 // processed the deletions that any of them knew at first, or until catchUpTimeout has passed.
 func collect(ctx context.Context, client *kgo.Client, req deletedtopic.Request) (*inventory, error) {
-	brokers, err := registeredBrokers(ctx, client)
+	brokers, err := admin.RegisteredBrokers(ctx, client)
 	if err != nil {
 		return nil, err
 	}

@@ -333,6 +333,9 @@ func choose(inv *inventory, name, id string) (*DeletedTopic, error) {
 	case len(all) > 0:
 		return nil, admin.Errorf(admin.ErrNotFound, "no deleted topic %s has the ID %s; choose one of:%s",
 			name, id, choices.String())
+	case !inv.isRetaining:
+		return nil, admin.Errorf(admin.ErrNotFound, "no broker has a deleted topic %q, because "+
+			"minikafka.deleted.topic.retention.ms is 0; see minikafka backup list", name)
 	}
 	return nil, admin.Errorf(admin.ErrNotFound, "no broker has a deleted topic %q: it was not deleted, its retention "+
 		"has ended, or its files were removed on request or to free disk space; see minikafka topic list --deleted "+

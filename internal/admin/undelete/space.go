@@ -139,7 +139,7 @@ func (v *volume) holds(r replica) bool {
 func describeDirs(
 	ctx context.Context, client *kgo.Client, targets ...kmsg.DescribeLogDirsRequestTopic,
 ) (dirs []logDir, _ error) {
-	brokers, err := registeredBrokers(ctx, client)
+	brokers, err := admin.RegisteredBrokers(ctx, client)
 	if err != nil {
 		return nil, err
 	}

@@ -222,7 +222,7 @@ func (s *Source) startHold(ctx context.Context) {
 
 // broadcast sends req to every unfenced broker, and returns the responses of those that succeed.
 func broadcast(ctx context.Context, client *kgo.Client, req deletedtopic.Request) map[int32]*deletedtopic.Response {
-	brokers, _ := registeredBrokers(ctx, client) // The callers repeat the request, or do not depend on it.
+	brokers, _ := admin.RegisteredBrokers(ctx, client) // The callers repeat the request, or do not depend on it.
 	responses, _ := kclient.EachBroker(ctx, client, unfenced(brokers), brokerTimeout,
 		func(ctx context.Context, _ int32, broker kmsg.Requestor) (*deletedtopic.Response, error) {
 			return sendPaged(ctx, broker, req)

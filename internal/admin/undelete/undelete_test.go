@@ -110,7 +110,7 @@ func (s *site) delete(topic string) string {
 	resp, err := s.admin.DeleteTopic(s.ctx, topic)
 	require.NoError(s, err)
 	s.eventually(func(c *assert.CollectT) {
-		brokers, err := registeredBrokers(s.ctx, s.client)
+		brokers, err := admin.RegisteredBrokers(s.ctx, s.client)
 		require.NoError(c, err)
 		hasTopic, _ := kclient.EachBroker(s.ctx, s.client, unfenced(brokers), testTimeout, // A killed broker fails.
 			func(ctx context.Context, _ int32, broker kmsg.Requestor) (bool, error) {

@@ -54,7 +54,7 @@ func (a *adminClient) describeGroup(name string) (*consumerGroup, error) {
 	for _, m := range r.Members {
 		g.members = append(g.members, groupMember{
 			id:       m.MemberID,
-			instance: stringOrEmpty(m.InstanceID),
+			instance: *cmp.Or(m.InstanceID, new("")),
 			host:     m.ClientHost,
 			client:   m.ClientID,
 			epoch:    fmt.Sprint(m.MemberEpoch),
@@ -63,13 +63,6 @@ func (a *adminClient) describeGroup(name string) (*consumerGroup, error) {
 		})
 	}
 	return g, nil
-}
-
-func stringOrEmpty(s *string) string {
-	if s == nil {
-		return ""
-	}
-	return *s
 }
 
 func assignedPartitions(a kmsg.Assignment) []topicPartition {
@@ -103,7 +96,7 @@ func (a *adminClient) describeClassicGroup(name string) (*consumerGroup, error) 
 	for _, m := range r.Members {
 		member := groupMember{
 			id:       m.MemberID,
-			instance: stringOrEmpty(m.InstanceID),
+			instance: *cmp.Or(m.InstanceID, new("")),
 			host:     m.ClientHost,
 			client:   m.ClientID,
 			epoch:    missingColumnValue,

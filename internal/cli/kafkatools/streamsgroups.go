@@ -202,7 +202,7 @@ func printStreamsState(l *commandLine, a *adminClient, g *streamsGroup) error {
 	l.printColumns([][]string{
 		{"GROUP", "COORDINATOR (ID)", "ASSIGNOR", "STATE", "GROUP-EPOCH", "TARGET-ASSIGNMENT-EPOCH", "#MEMBERS"},
 		{
-			g.Group, strings.Replace(coordinator, "  ", " ", 1), stringOrEmpty(g.AssignorName), g.State,
+			g.Group, strings.Replace(coordinator, "  ", " ", 1), *cmp.Or(g.AssignorName, new("")), g.State,
 			fmt.Sprint(g.Epoch), fmt.Sprint(g.AssignmentEpoch), fmt.Sprint(len(g.Members)),
 		},
 	}, 15, 25, 15, 25, l.verboseWidth(15), l.verboseWidth(25))

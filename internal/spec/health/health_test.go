@@ -462,3 +462,34 @@ func TestPartitionSetNamesUserTopicsFirst(t *testing.T) {
 	set.Add("Billing", 0)
 	require.Equal(t, []string{"Billing-0", "orders-0", "__consumer_offsets-0"}, set.Examples[:3])
 }
+
+func TestRemedyFitsCause(t *testing.T) {
+	one := PartitionSet{1, []string{"t-0"}}
+	for want, change := range map[string]func(*Snapshot){
+		"Run kafka-leader-election": func(s *Snapshot) { s.Partitions.Offline = one },
+		"First correct this problem: disk of": func(s *Snapshot) {
+			s.Partitions.Offline = one
+			s.Nodes[0].Dirs = []Dir{{Fault: DiskFull}}
+		},
+		"Delete the topic and choose another name": func(s *Snapshot) {
+			s.Nodes[0].UnavailableLogs, s.Nodes[0].LogError = one, "cannot create directory t-0: name is too long"
+		},
+		"Correct the cause and restart": func(s *Snapshot) { s.Nodes[0].UnavailableLogs = one },
+		"connection to the controllers": func(s *Snapshot) { s.Nodes[0].Stale = "behind" },
+		"Describe on the cluster":       func(s *Snapshot) { s.Quorum = Quorum{Error: "CLUSTER_AUTHORIZATION_FAILED"} },
+		"deleted the mirror, delete":    func(s *Snapshot) { s.Partitions.Frozen = one },
+	} {
+		s := threeNodes()
+		change(s)
+		problems := Evaluate(s).Problems
+		require.Contains(t, problems[len(problems)-1].Remedy, want)
+	}
+}
+
+func TestMirrorErrorOfSeveralNodesIsReportedOnce(t *testing.T) {
+	s := threeNodes()
+	for i := range s.Nodes {
+		s.Nodes[i].FailingTasks = []TaskFailure{{"mirror.dr", "no lock"}}
+	}
+	require.Len(t, Evaluate(s).Problems, 1)
+}

@@ -109,11 +109,7 @@ func codeTable() []codeInfo {
 			ClockUntrusted,
 			"Check the host's time synchronization. Deletion resumes once the clock is steady and agrees with its peers.",
 		},
-		{
-			LogUnavailable,
-			"If the file system cannot store the topic's name, delete the topic and choose another name. " +
-				"Otherwise correct the cause and restart the node.",
-		},
+		{LogUnavailable, "Correct the cause and restart the node."},
 		{ConfigNotApplied, "Find \"dynamic\" in the node's error log, then correct the config or delete it with `minikafka config unset`."},
 		{ConfigReloadFailing, "Find \"failed to reload\" in the node's log, then restore the store or correct the value. The node may not start until then."},
 		{
@@ -130,19 +126,13 @@ func codeTable() []codeInfo {
 				"minikafka cluster balance.",
 		},
 		{TooFewReplicas, "Run minikafka cluster balance, which adds the missing replicas of internal topics."},
-		{
-			ReplicationFailing,
-			"Check the follower's log, and its name resolution, network and credentials for the leader.",
-		},
+		{ReplicationFailing, "Correct the cause; the follower's log has the full error. It retries by itself."},
 		{SlowCommits, "Check the disks, the network and the load of the partitions' replicas."},
 		{HangingTransaction, "Find it with kafka-transactions find-hanging, and end it with kafka-transactions abort."},
 		{LogOutputBlocked, "Check the reader of the node's standard error, such as journald or the log driver."},
 		{TaskFailing, "Correct the cause; the node's log has the full error. The task retries by itself."},
-		{MirrorDegraded, "Run minikafka mirror describe NAME, which shows the cause and the next step."},
-		{
-			StaleData,
-			"Check the node's connection to the controllers, and that the principal has Describe on the cluster.",
-		},
+		{MirrorDegraded, "Run minikafka mirror show NAME, which shows the cause and the next step."},
+		{StaleData, "Check the node's connection to the controllers."},
 		{LogsLoading, "Wait for the broker to open its logs; its /startupz shows the progress."},
 		{QuorumAtRisk, "Restore the missing controllers before you stop another one."},
 		{PartitionsOffline, "Start the brokers that host these partitions; minikafka topic show TOPIC lists them."},
@@ -155,8 +145,8 @@ func codeTable() []codeInfo {
 		},
 		{
 			TopicFrozen,
-			"If another cluster has taken over, run minikafka mirror failback or delete the topic; " +
-				"otherwise run minikafka mirror unfreeze.",
+			"If another cluster has taken over and still has its mirror, run minikafka mirror failback. If it has " +
+				"deleted the mirror, delete the topic. If none has taken over, run minikafka mirror unfreeze.",
 		},
 		{RegistryUnavailable, "Start the brokers that host the topic _schemas; minikafka topic show _schemas lists them."},
 		{RegistryDegraded, "Find \"schema registry\" in the log of the leader of the topic _schemas."},
@@ -262,7 +252,16 @@ func Evaluate(s *Snapshot) *Report {
 	return r
 }
 
+// IsStorageFault reports whether the problem can keep a running broker from using a log.
+func (p *Problem) IsStorageFault() bool {
+	codes := []Code{DiskStalled, DiskFailed, DiskFull, CorruptReplica, LogUnavailable, LogsLoading}
+	return slices.Contains(codes, p.Code)
+}
+
 func (r *Report) add(p Problem) {
+	if p.Code == StaleData && strings.Contains(p.Message, "_AUTHORIZATION_FAILED") {
+		p.Remedy = "Grant the principal Describe on the cluster, and DescribeConfigs on the topics."
+	}
 	for _, c := range codeTable() {
 		if c.code == p.Code && p.Remedy == "" {
 			p.Remedy = c.remedy
@@ -281,15 +280,18 @@ func (r *Report) add(p Problem) {
 	r.Problems = append(r.Problems, p)
 }
 
-// offlineProblem returns the severity and remedy for the partitions without a leader. The brokers must have been
-// checked.
+// offlineProblem returns the severity and remedy for the partitions without a leader. The brokers and the nodes
+// must have been checked.
 func (r *Report) offlineProblem(s *Snapshot) Problem {
 	p := Problem{Code: PartitionsOffline, Severity: Unhealthy}
 	isUnreachable := func(n Node) bool { return n.Unreachable != "" }
 	if len(r.DownBrokers) == 0 && s.Quorum.HasLeader() && !slices.ContainsFunc(s.Nodes, isUnreachable) {
-		p.Remedy = "All registered brokers are running, but no replica is eligible to lead. First correct any disk " +
-			"or log problem in this report. If there is none, as after a restore of old metadata, run " +
-			"kafka-leader-election --election-type unclean, which discards any records that the elected replica lacks."
+		p.Remedy = "All registered brokers are running, but no replica is eligible to lead, as after a restore of " +
+			"old metadata. Run kafka-leader-election --election-type unclean, which discards any records that the " +
+			"elected replica lacks."
+		if i := slices.IndexFunc(r.Problems, func(other Problem) bool { return other.IsStorageFault() }); i >= 0 {
+			p.Remedy = "All registered brokers are running. First correct this problem: " + r.Problems[i].Message + "."
+		}
 	}
 	return p
 }
@@ -636,12 +638,11 @@ func (r *Report) checkNode(s *Snapshot, n *Node) {
 	r.checkLimits(n)
 	for _, t := range n.FailingTasks {
 		if mirror, ok := strings.CutPrefix(t.Name, MirrorTaskPrefix); ok {
-			r.add(Problem{
-				Code:     MirrorDegraded,
-				Severity: Degraded,
-				Node:     &n.ID,
-				Message:  fmt.Sprintf("mirror %s is degraded: %s", mirror, t.Error),
-			})
+			// Every broker that waits for the task's lock can report the same error. Package mirror parses this.
+			message := fmt.Sprintf("mirror %s is degraded: %s", mirror, t.Error)
+			if !slices.ContainsFunc(r.Problems, func(other Problem) bool { return other.Message == message }) {
+				r.add(Problem{Code: MirrorDegraded, Severity: Degraded, Node: &n.ID, Message: message})
+			}
 			continue
 		}
 		r.add(Problem{
@@ -670,6 +671,9 @@ func (r *Report) checkNode(s *Snapshot, n *Node) {
 	unavailable := Problem{Code: LogUnavailable, Severity: Degraded, Node: &n.ID}
 	if n.UnavailableLeaders > 0 {
 		unavailable.Severity = Unhealthy
+	}
+	if strings.Contains(n.LogError, "cannot create directory") { // The text of logstore.ErrUnusableName.
+		unavailable.Remedy = "The file system cannot store the topic's name. Delete the topic and choose another name."
 	}
 	r.addPartitions(
 		unavailable, n.UnavailableLogs, "broker %[2]d cannot open the log of %[1]s: %[3]s", n.ID, n.LogError,

@@ -203,14 +203,14 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "A failover of mirror {{ $labels.mirror }} would lose the last {{ $value | humanizeDuration }}."
-          description: minikafka mirror describe shows what blocks the checkpoint.
+          description: minikafka mirror show shows what blocks the checkpoint.
       - alert: KafkaMirrorPartitionsFailed
         expr: max by (job, mirror) (minikafka_mirror_failed_partitions) > 0
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "Partitions of mirror {{ $labels.mirror }} have stopped copying."
-          description: The local records are intact. minikafka mirror describe shows the cause and the next step.
+          description: The local records are intact. minikafka mirror show shows the cause and the next step.
       - alert: KafkaMirrorSkippedOffsets
         expr: sum by (job, mirror) (increase(minikafka_mirror_skipped_offsets_total[15m])) > 0
         labels: {severity: warning}
@@ -223,7 +223,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: A mirror is behind, or cannot copy a topic, a config, an ACL or group offsets.
-          description: minikafka cluster health names the mirror, and minikafka mirror describe shows the errors.
+          description: minikafka cluster health names the mirror, and minikafka mirror show shows the errors.
       - alert: KafkaBalancerBlocked
         expr: minikafka_balance_blocked_partitions > 0
         for: 15m
