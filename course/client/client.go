@@ -99,9 +99,10 @@ func FetchRequest(tp queue.TopicPartition, offset int64, maxWait time.Duration) 
 }
 
 // Produce sends the messages as one batch and returns the first offset. The partition's error code
-// becomes the error. See ProduceRequest and batch.Encode.
+// becomes the error. See ProduceRequest and batch.Encode. A response without the partition is wire.ErrMalformed.
 //
 // Produce 把消息作为一个批次发送，返回第一个 offset；分区的错误码要转成 error。参见 ProduceRequest 和 batch.Encode。
+// 响应里没有这个分区时返回 wire.ErrMalformed。
 //
 //course:task
 func (c *Client) Produce(ctx context.Context, tp queue.TopicPartition, messages []queue.Message) (int64, error) {
@@ -119,9 +120,10 @@ func (c *Client) Produce(ctx context.Context, tp queue.TopicPartition, messages 
 
 // Fetch sends one FetchRequest and returns the messages from offset on, possibly none. A broker may
 // return a whole batch that starts before offset. The partition's error code becomes the error.
+// A response without the partition is wire.ErrMalformed.
 //
 // Fetch 发送一次 FetchRequest，返回从 offset 开始的消息（可能为空）。注意 Broker 可能返回一个起点早于 offset 的
-// 完整批次。分区的错误码要转成 error。
+// 完整批次。分区的错误码要转成 error。响应里没有这个分区时返回 wire.ErrMalformed。
 //
 //course:task
 func (c *Client) Fetch(

@@ -37,9 +37,11 @@ type Agent struct {
 // registers again only after ErrStaleBrokerEpoch, in this call or the next. It then applies the new
 // records and publishes the image, but never one whose Version is below the broker's epoch: such an
 // image predates the registration and may still name this broker as a leader.
+// It requests each record only once, and returns any other error of a.Controller.
 //
 // Sync 会被周期性调用。还没注册就注册，否则发心跳；只有收到 queue.ErrStaleBrokerEpoch 才重新注册（本次或下次调用均可）。
 // 然后应用新记录并发布 Image，但不能发布 Version 小于本 Broker epoch 的 Image：它早于这次注册，可能还把本 Broker 当作 Leader。
+// 每条记录只请求一次；a.Controller 的其他错误要原样返回。
 //
 //course:task
 func (a *Agent) Sync(ctx context.Context) error {

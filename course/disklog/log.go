@@ -49,11 +49,13 @@ type Log struct {
 //     does not have the expected base offset.
 //   - If an earlier segment is corrupt or missing, it returns ErrCorruptMessage and deletes nothing.
 //   - Index files may be missing or corrupt.
+//   - After an error, it leaves no file open.
 //
 // Open 打开 dir 中的日志；不存在则创建目录和空日志。
 //   - 最后一段里，遇到第一个不完整、CRC 不符或起始 offset 不连续的批次，就从那里截断。
 //   - 更早的段损坏或中间缺了一段时，返回 queue.ErrCorruptMessage，不删除任何数据。
 //   - 索引文件可能丢失或损坏。
+//   - 出错时不能留下没关闭的文件。
 //
 //course:task
 func Open(dir string, config Config) (*Log, error) {
@@ -105,9 +107,11 @@ func (l *Log) Offsets() (start, end int64) {
 // Append implements queue.Log. It writes the messages as one batch (batch.Encode), and hands it to
 // the operating system before returning. If the batch would make a non-empty active segment exceed
 // SegmentBytes, it first flushes that segment, writes its index file and starts a new segment.
+// If a file operation fails, as it does after Close, it returns the error and stores nothing.
 //
 // Append 实现 queue.Log：把消息编码成一个批次（batch.Encode），返回前必须已交给操作系统。如果这个批次会让非空的
 // 活跃段超过 SegmentBytes，就先把该段刷盘、写出索引文件，再滚动出新段。
+// 文件操作失败时（例如 Close 之后）返回该错误，什么也不存。
 //
 //course:task
 func (l *Log) Append(messages []queue.Message) (int64, error) {
@@ -193,9 +197,10 @@ func (l *Log) Locate(offset, maxBytes int64) (Region, error) {
 	return OpenRegion(s.file.Name(), position, size)
 }
 
-// Close flushes the log, writes the index file of every segment and closes the files.
+// Close flushes the log, writes the index file of every segment and closes the files. It returns
+// an error if any of that fails.
 //
-// Close 刷盘，确保每一段都有最新的索引文件，然后关闭文件。
+// Close 刷盘，确保每一段都有最新的索引文件，然后关闭文件。任何一步失败都要返回错误。
 //
 //course:task
 func (l *Log) Close() error {

@@ -37,11 +37,15 @@ func NewConsumer(session *Session) *Consumer { return &Consumer{session: session
 //   - After every join it resumes from the committed offsets, or from the start of a partition that
 //     has none.
 //   - It commits nothing, and a busy partition does not starve the others.
+//   - While it waits, it notices a new message within a few seconds, without a busy loop.
+//   - It returns any other error of a request. The next Poll then completes an interrupted join.
 //
 // Poll 从分到的某个分区取一批消息（1 到 limit 条）；没有消息就等待，直到 ctx 结束。
 //   - 每次调用以及等待期间都要发心跳，必要时（NeedsRejoin）重新加入组。
 //   - 每次加入之后，从已提交的 offset 继续；没提交过的分区从起始 offset 开始。
 //   - 它不提交 offset；繁忙的分区不能饿死其他分区。
+//   - 等待期间要在几秒之内发现新消息，但不能空转。
+//   - 请求遇到其他错误时直接返回；如果加入的过程因此中断，下一次 Poll 要把它完成。
 //
 //course:task
 func (c *Consumer) Poll(ctx context.Context, limit int) (Batch, error) {

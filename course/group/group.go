@@ -121,6 +121,7 @@ func NewMemberID() string { return "member-" + rand.Text()[:12] }
 //     second Join or Sync while the first waits, the first also gets that error.
 //   - As soon as all members have a waiting Join, the generation increases by 1, the group enters
 //     CompletingRebalance, and all get results with the same leader and a protocol that all support.
+//   - A known member's request replaces its protocols and timeouts. The generation never starts over.
 //
 // Join 添加或更新成员，并发起 Rebalance（已处于 PreparingRebalance 则不必重新发起）。
 //   - ID 非空却不是本组成员：ErrUnknownMemberID；与其他成员没有共同的 Protocol：ErrInconsistentProtocol。
@@ -129,6 +130,7 @@ func NewMemberID() string { return "member-" + rand.Text()[:12] }
 //     先前挂起的那个也以此错误结束。
 //   - 所有成员的 Join 一到齐，Generation 加 1，进入 CompletingRebalance，并给每个成员返回结果：
 //     Leader 相同，Protocol 是大家都支持的一种。
+//   - 已有成员的请求会替换它原来的 Protocols 和超时时间。Generation 永远不会从头计数。
 //
 //course:task
 func (g *Group) Join(now time.Time, req JoinRequest) <-chan JoinResult {
@@ -156,10 +158,11 @@ func (g *Group) Join(now time.Time, req JoinRequest) <-chan JoinResult {
 
 // Sync returns the member's assignment. In CompletingRebalance it waits for the leader's Sync, which
 // carries the assignments by member ID and makes the group Stable. In Stable it responds at once.
-// Its errors are those of Heartbeat.
+// Its errors are those of Heartbeat. Only that one Sync sets assignments; a member that it omits gets none.
 //
 // Sync 返回该成员的分配结果。CompletingRebalance 时要等 Leader 的 Sync：它带来按成员 ID 索引的 assignments，
 // 并使组进入 Stable。Stable 时立即返回。错误与 Heartbeat 相同。
+// 只有 Leader 的这一次 Sync 能设置分配结果，其中没有提到的成员什么也分不到。
 //
 //course:task
 func (g *Group) Sync(now time.Time, id string, generation int32, assignments map[string][]byte) <-chan SyncResult {

@@ -60,8 +60,10 @@ func (tp TopicPartition) String() string { return fmt.Sprintf("%s-%d", tp.Topic,
 type Log interface {
 	// Append gives the messages consecutive offsets, stores them and returns the first offset.
 	// It does not modify its argument, and the caller may reuse that memory afterwards.
+	// Without messages, it stores nothing and returns the log end offset.
 	//
 	// Append 为消息分配连续的 offset 并保存，返回第一个 offset。它不修改入参；返回后调用方可以复用入参的内存。
+	// 没有消息时什么也不存，返回 LEO。
 	Append(messages []Message) (base int64, err error)
 
 	// Read returns between 1 and limit messages, starting at offset, or none if offset is the log

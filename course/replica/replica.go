@@ -206,7 +206,7 @@ func (r *Replica) Read(offset int64, limit int) ([]queue.Message, error) {
 }
 
 // HandleFetch serves a follower on the leader. It returns ErrNotLeader, or ErrFencedLeaderEpoch if
-// the request is from another epoch.
+// the request is from another epoch. A broker that is not in Replicas also gets ErrNotLeader.
 //   - The logs diverge if FindEpochEnd for req.LastEpoch finds another epoch or ends before
 //     req.Offset. The response then has only that result.
 //   - Otherwise req.Offset is the follower's progress, and the response has up to 1 MiB of batches
@@ -215,6 +215,7 @@ func (r *Replica) Read(offset int64, limit int) ([]queue.Message, error) {
 //     of its previous fetch if req.Offset reaches what was the log end offset then.
 //
 // HandleFetch 在 Leader 上处理 Follower 的拉取。不是 Leader 返回 queue.ErrNotLeader；epoch 不同返回 queue.ErrFencedLeaderEpoch。
+// 不在 Replicas 里的 Broker 来拉取，也返回 queue.ErrNotLeader。
 //   - 用 req.LastEpoch 调用 FindEpochEnd：得到的 epoch 不同，或其结束位置小于 req.Offset，说明日志已分叉，响应里只带这个结果。
 //   - 否则 req.Offset 就是该 Follower 的进度，响应里带最多 1 MiB 的批次（disklog.Log.ReadBatches）。
 //   - req.Offset 等于当前 LEO，算作“此刻已追上”；达到它上一次拉取时的 LEO，算作“上一次拉取时已追上”。

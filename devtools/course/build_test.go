@@ -25,7 +25,6 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"minikafka/devtools/overlay"
 	"minikafka/internal/testutil/testport"
 )
 
@@ -132,22 +131,6 @@ func TestSkeletonsFailAndSolutionsPass(t *testing.T) {
 				require.NoError(t, stages()[number-1].install(source, to, true, io.Discard))
 			}
 			requireGo(t, to.dir, "test", "./...")
-		})
-	}
-}
-
-func TestWrongSolutionsGetSpecificFeedback(t *testing.T) {
-	for _, w := range wrongSolutions() {
-		t.Run(fmt.Sprint(w.stage, "/", w.feedback), func(t *testing.T) {
-			sources := overlay.New(courseDir)
-			require.NoError(t, sources.Replace(w.pkg, w.old, w.replacement))
-			binary := filepath.Join(t.TempDir(), "checks")
-			require.NoError(t, sources.BuildTest(stages()[w.stage-1].checks(), binary))
-			// A stall of the machine can hide a missing wait in one run.
-			out, err := exec.Command(binary, "-test.run", w.test, "-test.count=5", "-test.failfast").CombinedOutput()
-			assert.Error(t, err)
-			assert.Contains(t, string(out), w.feedback)
-			assert.Regexp(t, `\p{Han}`, string(out))
 		})
 	}
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"go/token"
 	"io"
 	"io/fs"
 	"os"
@@ -15,7 +16,6 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"minikafka/devtools/overlay"
 	"minikafka/devtools/skeleton"
 )
 
@@ -322,13 +322,17 @@ func TestRunRejectsInvalidArguments(t *testing.T) {
 	assert.ErrorContains(t, run([]string{"1", "~", ""}, io.Discard), home+" holds another project")
 }
 
-func TestWrongSolutionsMatchCurrentSource(t *testing.T) {
-	counts := map[int]int{}
-	for _, w := range wrongSolutions() {
-		counts[w.stage]++
-		assert.NoError(t, overlay.New(courseDir).Replace(w.pkg, w.old, w.replacement))
-	}
-	for _, s := range stages() {
-		assert.GreaterOrEqual(t, counts[s.number], 3, "stage %d", s.number)
+// The checks recognize the calls of a task by this table.
+func TestEveryExportedTaskHasConsequence(t *testing.T) {
+	files := contents(t, source)
+	for name := range files {
+		if path.Ext(name) != ".go" {
+			continue
+		}
+		for function, isTask := range declared(t, name) {
+			if method := function[strings.IndexByte(function, '.')+1:]; isTask && token.IsExported(method) {
+				assert.Regexp(t, `[" ]`+method+`[" ]`, files["checks/check/consequences.go"])
+			}
+		}
 	}
 }

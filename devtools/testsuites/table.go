@@ -64,11 +64,15 @@ func tierSuites() []suite {
 		// course-full includes it.
 		release: partOfOtherSuite,
 	}, {
-		name: "course-full", doc: "The course's checks reject skeletons and wrong solutions; its programs work",
+		name: "course-full", doc: "The course's checks reject the skeletons, and its programs work",
 		needs: "binary cc kcat", load: cpuBound,
 		full: `go test -count=1 -timeout 30m -tags course ./devtools/course && ` +
 			`CGO_ENABLED=1 go test -C course -race ./... && CGO_ENABLED=1 go run -C course -race ./cmd/orders && ` +
 			`go test -C course -bench . -benchtime 10x ./checks/stage06`,
+		notInCI: validatesTests,
+	}, {
+		name: "course-mutants", doc: "The course's checks reject and explain mutants of the tasks", load: cpuBound,
+		full:    `go run ./devtools/mutate/course`,
 		notInCI: validatesTests,
 	}, {
 		name: "sim", doc: "Deterministic simulation of one cluster and of two sites", load: background,

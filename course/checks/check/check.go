@@ -1,32 +1,46 @@
-// Package check has the assertions of the course. Each failure explains its consequence in English
-// and in Chinese. You can use the package in your own tests.
+// Package check has the assertions of the course. Each failure names the call and the expected result,
+// and explains the consequence in English and in Chinese. You can use the package in your own tests.
 //
-// 本课程的断言。失败时用中英文说明后果。你自己的测试也可以用。
+// 本课程的断言。失败时指出调用和期望的结果，并用中英文说明后果。你自己的测试也可以用。
 package check
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
 	"minikafka/course/queue"
 )
 
-// Timeout bounds every wait. It is long so that a busy computer does not fail a correct solution.
-//
-// Timeout 是所有等待的上限。设得长，是为了不让繁忙的机器误判正确的解法。
-const Timeout = 60 * time.Second
-
 // True fails the test unless ok. The details are printed after the explanation.
 //
 // True 在 ok 为 false 时让测试失败，details 打印在说明之后。
 func True(t testing.TB, ok bool, en, zh string, details ...any) {
 	t.Helper()
-	if !ok {
-		t.Fatalf("\n%s\n%s\n%s", en, zh, fmt.Sprintln(details...))
+	progress.Add(1)
+	if ok {
+		return
 	}
+	c := traceCalls(callers())
+	text := fmt.Sprintln(details...)
+	if c.condition != "" {
+		text = "want/期望: " + c.condition + "\ngot/实际: " + cmp.Or(strings.TrimSpace(text), "false") + "\n"
+	}
+	fail(t, explain(en, zh, c, text))
+}
+
+func fail(t testing.TB, explanation string) {
+	t.Helper()
+	firstFailure.CompareAndSwap(nil, new("--- FAIL: "+t.Name()+explanation))
+	t.Fatal(explanation)
+}
+
+func explain(en, zh string, c *trace, details string) string {
+	return fmt.Sprintf("\n%s\n%s\n%s%s", en, zh, c, details)
 }
 
 // Equal fails the test unless got and want print the same, so nil and empty slices are equal.
@@ -45,29 +59,37 @@ func Is(t testing.TB, err, want error, en, zh string) {
 	True(t, errors.Is(err, want), en, zh, "got/实际:", err, "want/期望:", want)
 }
 
-// OK fails the test if err is not nil.
+// OK fails the test if err is not nil. It names the call that returned err, and the consequence.
 //
-// OK 在 err 不为 nil 时让测试失败。
+// OK 在 err 不为 nil 时让测试失败，并指出返回 err 的调用及其后果。
 func OK(t testing.TB, err error) {
 	t.Helper()
-	Is(t, err, nil, "A valid call failed.", "合法的调用返回了错误。")
+	progress.Add(1)
+	if err == nil {
+		return
+	}
+	c := traceCalls(callers())
+	en, zh := consequence(c.name)
+	fail(t, explain(c.name+" must succeed here, or "+en+".", c.name+" 在这里应当成功，否则"+zh+"。", c,
+		fmt.Sprintln("got/实际:", err, "want/期望:", nil)))
 }
 
-// Eventually fails the test unless condition becomes true within Timeout.
+// Eventually fails the test unless condition becomes true within Limit.
 //
-// Eventually 等待 condition 成立，超过 Timeout 则测试失败。
+// Eventually 等待 condition 成立，超过 Limit 则测试失败。
 func Eventually(t testing.TB, condition func() bool, en, zh string) {
 	t.Helper()
-	for deadline := time.Now().Add(Timeout); !condition(); time.Sleep(20 * time.Millisecond) {
-		True(t, time.Now().Before(deadline), en, zh)
+	for start := time.Now(); !condition(); time.Sleep(20 * time.Millisecond) {
+		inTime := time.Since(start) < Limit()
+		True(t, inTime, en, zh, "waited/已等待:", time.Since(start).Round(time.Second))
 	}
 }
 
-// Context returns a context that is done after Timeout or at the end of the test.
+// Context returns a context that is done after Limit or at the end of the test.
 //
-// Context 返回的 context 在 Timeout 之后或测试结束时取消。
+// Context 返回的 context 在 Limit 之后或测试结束时取消。
 func Context(t testing.TB) context.Context {
-	ctx, cancel := context.WithTimeout(t.Context(), Timeout)
+	ctx, cancel := context.WithTimeout(t.Context(), Limit())
 	t.Cleanup(cancel)
 	return ctx
 }

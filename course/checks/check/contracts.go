@@ -3,6 +3,7 @@ package check
 import (
 	"context"
 	"fmt"
+	"math"
 	"sync"
 	"testing"
 	"time"
@@ -35,10 +36,25 @@ func LogContract(t *testing.T, log queue.Log) {
 			"offset 越界却不报错，消费者永远发现不了自己的位置有问题。")
 	}
 
+	Equal(t, Append(t, log), 4, "An Append without messages must store nothing and return the log end offset.",
+		"没有消息的 Append 应当什么也不存，并返回 LEO。")
+
 	reused := Messages("kept")
+	reused[0].Key = []byte("key")
+	reused[0].Headers = []queue.Header{{Key: "trace", Value: []byte("1")}}
 	_, err = log.Append(reused)
 	OK(t, err)
+	Equal(t, reused[0].Offset, 0, "Append must not modify its argument, which the caller may still be reading.",
+		"Append 不能修改入参，调用方可能还在读它。")
 	copy(reused[0].Value, "lost")
+	copy(reused[0].Key, "bad")
+	copy(reused[0].Headers[0].Value, "2")
+	messages, err = log.Read(4, math.MaxInt)
+	OK(t, err)
+	Equal(t, len(messages), 1, "A limit beyond the end of the log is valid. Can offset+limit overflow?",
+		"limit 可以超出日志末尾。offset+limit 会不会溢出？")
+	Equal(t, fmt.Sprintf("%s %s", messages[0].Key, messages[0].Headers), "key [{trace 1}]",
+		"A stored key or header changed when the producer reused its buffer.", "生产者复用缓冲区之后，已保存的 key 或消息头被改掉了。")
 	Equal(t, Entries(ReadAll(t, log)[4:]), "[4:kept]", "A stored message changed when the producer reused its buffer.",
 		"生产者复用缓冲区之后，已保存的消息被改掉了。")
 
@@ -74,6 +90,7 @@ func ClientContract(t *testing.T, producer queue.Producer, newConsumer func(queu
 	Is(t, err, queue.ErrUnknownTopicOrPartition, "A message to an unknown topic would be lost silently.",
 		"发往不存在的 Topic 的消息会悄悄丢失。")
 	tp := queue.TopicPartition{Topic: "orders", Partition: (&queue.KeyHash{}).Partition([]byte("alice"), 3)}
+	start := time.Now()
 	for i, value := range []string{"a", "b", "c"} {
 		partition, offset, err := send(value)
 		OK(t, err)
@@ -91,8 +108,9 @@ func ClientContract(t *testing.T, producer queue.Producer, newConsumer func(queu
 		got = append(got, messages...)
 	}
 	Equal(t, Entries(got), "[0:a 1:b 2:c]", "The consumer skipped or repeated messages.", "消费者漏读或重复读了消息。")
-	True(t, got[0].Timestamp > 0, "Without a timestamp, retention would treat the message as expired.",
-		"消息没有时间戳，会被保留策略当成早已过期。")
+	True(t, time.UnixMilli(got[0].Timestamp).Sub(start).Abs() < time.Hour,
+		"Send must set the current time in Unix milliseconds, or retention deletes the message at once or never.",
+		"Send 应填入当前的毫秒时间戳，否则保留策略会立刻删掉这条消息，或者永远不删。", got[0].Timestamp)
 
 	short, cancel := context.WithTimeout(ctx, 50*time.Millisecond)
 	defer cancel()
@@ -109,7 +127,73 @@ func ClientContract(t *testing.T, producer queue.Producer, newConsumer func(queu
 	got, err = consumer.Poll(ctx, 1)
 	OK(t, err)
 	Equal(t, Entries(got), "[1:b]", "Consuming must not remove messages.", "消费不应删除消息，回退之后应能重读。")
+	_, offset, err := producer.Send(ctx, "orders", queue.Message{Key: []byte("alice"), Timestamp: 1})
+	OK(t, err)
+	consumer.SeekTo(offset)
+	got, err = consumer.Poll(ctx, 1)
+	OK(t, err)
+	True(t, len(got) == 1 && got[0].Timestamp == 1,
+		"Send must keep the application's timestamp, or event times are lost.",
+		"Send 应保留应用填写的时间戳，否则事件的真实时间就丢了。", got)
 	consumer.SeekTo(99)
 	_, err = consumer.Poll(ctx, 1)
 	Is(t, err, queue.ErrOffsetOutOfRange, "Poll must report the broker's error.", "Poll 应把 Broker 的错误返回给调用方。")
+}
+
+// TrimmedLog is a log whose oldest messages have been deleted.
+//
+// TrimmedLog 是最早的消息已被清理的日志。
+type TrimmedLog struct {
+	queue.MemoryLog
+	Start int64
+}
+
+// Offsets implements queue.Log.
+//
+// Offsets 实现 queue.Log。
+func (l *TrimmedLog) Offsets() (start, end int64) {
+	_, end = l.MemoryLog.Offsets()
+	return l.Start, end
+}
+
+// Read implements queue.Log.
+//
+// Read 实现 queue.Log。
+func (l *TrimmedLog) Read(offset int64, limit int) ([]queue.Message, error) {
+	if offset < l.Start {
+		return nil, queue.ErrOffsetOutOfRange
+	}
+	return l.MemoryLog.Read(offset, limit)
+}
+
+// Concurrently calls f in n goroutines that start together, and waits for them.
+//
+// Concurrently 在 n 个同时起步的 goroutine 里调用 f，并等待它们结束。
+func Concurrently(n int, f func(worker int)) {
+	start := make(chan struct{})
+	var wg sync.WaitGroup
+	for worker := range n {
+		wg.Go(func() {
+			<-start
+			f(worker)
+		})
+	}
+	close(start)
+	wg.Wait()
+}
+
+// brokenLog has lost its disk.
+//
+// brokenLog 模拟磁盘已损坏的日志。
+type brokenLog struct{ queue.MemoryLog }
+
+func (*brokenLog) Append([]queue.Message) (int64, error) { return 0, queue.ErrCorruptMessage }
+
+// BrokenOrders returns a broker with a topic "orders" on which Append returns ErrCorruptMessage.
+//
+// BrokenOrders 返回的 Broker 有一个 Topic "orders"，向它 Append 总是返回 ErrCorruptMessage。
+func BrokenOrders(t testing.TB) *queue.Broker {
+	broker := queue.NewBroker(func(queue.TopicPartition) (queue.Log, error) { return &brokenLog{}, nil })
+	OK(t, broker.CreateTopic("orders", 1))
+	return broker
 }

@@ -46,6 +46,7 @@ const Attempts = 4
 //
 // Start 启动各节点，并创建 Topic "orders"，它的三个分区的优先副本各在一个节点上。
 func Start(t *testing.T, run func(context.Context, cluster.Options) error) *Cluster {
+	check.AllowSlowSteps(13 * time.Second) // A failover takes about 5 s; 一次故障转移大约要 5 秒
 	for attempt := 1; ; attempt++ {
 		c := start(t, run)
 		preferred := map[int32]bool{}
@@ -107,10 +108,12 @@ func (c *Cluster) Restart(id int32) {
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
 	go func() { done <- c.run(ctx, o) }()
-	c.stop[id] = sync.OnceFunc(func() {
+	wait := sync.OnceValue(func() error { return <-done })
+	c.stop[id] = func() {
 		cancel()
-		check.OK(c.t, <-done)
-	})
+		check.Is(c.t, wait(), nil, "A node must run until it is stopped and then return nil, or it cannot restart.",
+			"节点应一直运行到被停止，然后返回 nil，否则它无法正常重启。")
+	}
 	c.t.Cleanup(c.stop[id])
 }
 

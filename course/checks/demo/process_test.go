@@ -53,6 +53,7 @@ func TestMain(m *testing.M) {
 		panic(err)
 	}
 	defer os.RemoveAll(bin)
+	check.AllowSlowSteps(time.Minute)
 	m.Run()
 }
 

@@ -4,6 +4,7 @@
 package grouptest
 
 import (
+	"path/filepath"
 	"testing"
 
 	"minikafka/course/checks/check"
@@ -33,4 +34,18 @@ func Start(t *testing.T, broker *queue.Broker, path string) (*nettest.Server, *g
 // Session 返回订阅 "orders" 的 Session，它独占一条连接。
 func Session(t *testing.T, s *nettest.Server, name string) *group.Session {
 	return &group.Session{Client: nettest.Client(t, s.Address), Group: name, Topic: "orders"}
+}
+
+// Direct is like Start, without a network.
+//
+// Direct 与 Start 类似，但不经过网络。
+func Direct(t *testing.T, broker *queue.Broker) (*nettest.Direct, *group.Coordinator) {
+	store, err := group.OpenOffsetStore(filepath.Join(t.TempDir(), "offsets"))
+	check.OK(t, err)
+	t.Cleanup(func() { store.Close() })
+	direct := nettest.NewDirect(broker)
+	coordinator := group.NewSingleCoordinator("localhost:9092", store)
+	coordinator.Register(direct.Router)
+	go coordinator.Run(t.Context())
+	return direct, coordinator
 }

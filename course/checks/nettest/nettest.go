@@ -35,16 +35,19 @@ func Serve(t testing.TB, listener net.Listener, dispatch wire.Dispatcher) (stop 
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
 	go func() { done <- wire.Serve(ctx, listener, dispatch) }()
-	stop = sync.OnceFunc(func() {
+	shutDown := func() {
 		cancel()
 		select {
 		case err := <-done:
-			check.OK(t, err)
-		case <-time.After(check.Timeout):
+			check.Is(t, err, nil, "Serve must return nil once ctx is done, or every shutdown looks like a failure.",
+				"ctx 结束后 Serve 应返回 nil，否则每次正常退出都像是故障。")
+		case <-time.After(check.Limit()):
 			check.True(t, false, "Serve did not return, so the broker cannot shut down. Is a connection still open?",
 				"Serve 没有返回，Broker 无法退出。是不是还有连接没关？")
 		}
-	})
+	}
+	var once sync.Once // sync.OnceFunc would turn a failed check into a panic; sync.OnceFunc 会把检查失败变成 panic
+	stop = func() { once.Do(shutDown) }
 	t.Cleanup(stop)
 	return stop
 }

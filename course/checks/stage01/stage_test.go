@@ -117,3 +117,60 @@ func TestClientsDoNotMissWakeup(t *testing.T) {
 			"消息恰好在“读完”和“开始等待”之间到达，消费者错过了唤醒。", err)
 	})
 }
+
+func TestClientsReportFailedAppend(t *testing.T) {
+	_, _, err := queue.NewProducer(check.BrokenOrders(t), &queue.KeyHash{}).Send(t.Context(), "orders", queue.Message{})
+	check.Is(t, err, queue.ErrCorruptMessage, "Send must return the log's error, or the message is lost silently.",
+		"Send 应返回日志的错误，否则消息会悄悄丢失。")
+}
+
+func TestPartitionersUnderLoad(t *testing.T) {
+	var hash queue.KeyHash
+	check.Equal(t, hash.Partition([]byte{}, 7), hash.Partition([]byte{}, 7),
+		"Only a nil key rotates. An empty key is a key, and its messages must stay in order.",
+		"只有 key 为 nil 才轮流发送。空 key 也是 key，它的消息同样要保序。")
+	var robin queue.RoundRobin
+	var counts [4]atomic.Int32
+	check.Concurrently(4, func(int) {
+		for range 10_000 {
+			counts[robin.Partition(nil, 4)].Add(1)
+		}
+	})
+	for p := range counts {
+		check.Equal(t, counts[p].Load(), 10_000, "Concurrent producers must still use each partition in turn.",
+			"多个生产者并发调用时，也应轮流使用各分区，否则负载不均。")
+	}
+}
+
+func TestLogUnderLoad(t *testing.T) {
+	var log queue.MemoryLog
+	messages := make([]queue.Message, 5000)
+	var bases [4][5]int64
+	check.Concurrently(4, func(worker int) {
+		for i := range 5 {
+			bases[worker][i], _ = log.Append(messages)
+			_, end := log.Offsets()
+			_, _ = log.Read(end-1, 1)
+		}
+	})
+	_, end := log.Offsets()
+	distinct := slices.Compact(slices.Sorted(slices.Values(slices.Concat(
+		bases[0][:], bases[1][:], bases[2][:], bases[3][:]))))
+	check.Equal(t, fmt.Sprint(end, len(distinct)), "100000 20",
+		"Concurrent appends lost messages or got the same offset. Is the whole Append under one lock?",
+		"并发追加丢了消息，或拿到了相同的 offset。整个 Append 都在同一把锁里吗？")
+}
+
+func TestBrokerUnderLoad(t *testing.T) {
+	broker := queue.NewMemoryBroker()
+	check.Concurrently(4, func(worker int) {
+		for i := range 100 {
+			name := fmt.Sprint(worker, "-", i)
+			_ = broker.CreateTopic(name, 1)
+			clear(broker.Topics())
+			_, _ = broker.Log(queue.TopicPartition{Topic: name})
+		}
+	})
+	check.Equal(t, len(broker.Topics()), 400, "Topics were lost. Is the map locked, and does Topics return a new one?",
+		"有 Topic 丢失了。map 加锁了吗？Topics 返回的是新的 map 吗？")
+}

@@ -2,12 +2,15 @@ package stage02
 
 import (
 	"bytes"
+	"compress/gzip"
 	"context"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
 	"net"
 	"os"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -53,6 +56,22 @@ func TestFraming(t *testing.T) {
 	}
 }
 
+func TestFramingLimits(t *testing.T) {
+	for _, size := range []int{0, 1, wire.MaxFrameBytes} {
+		frame := make([]byte, 4+size)
+		binary.BigEndian.PutUint32(frame, uint32(size))
+		payload, err := wire.ReadFrame(bytes.NewReader(frame))
+		check.Equal(t, []any{len(payload), err}, []any{size, nil},
+			"Every size from 0 to MaxFrameBytes is valid. Rejecting one disconnects a correct client.",
+			"从 0 到 MaxFrameBytes 的长度都合法，拒绝它会断开正常的客户端。")
+	}
+	_, closed := io.Pipe()
+	closed.Close()
+	check.Is(t, wire.WriteFrame(closed, []byte("a")), io.ErrClosedPipe,
+		"A failed write must be reported, or the caller waits for the response to a request that was never sent.",
+		"写入失败时应当报错，否则调用方会去等一个根本没发出的请求的响应。")
+}
+
 func TestDecoding(t *testing.T) {
 	header := []byte("\x00\x03\x00\x04\x00\x00\x00\x07\x00\x04kcat")
 	h, body, err := wire.ParseHeader(append(header, 42))
@@ -62,13 +81,17 @@ func TestDecoding(t *testing.T) {
 	h, _, err = wire.ParseHeader([]byte("\x00\x03\x00\x04\x00\x00\x00\x07\xff\xff"))
 	check.True(t, err == nil && h.ClientID == "", "A null client ID is valid.", "client ID 可以是 null。", err)
 
-	malformed := func(err error) {
+	h, _, err = wire.ParseHeader([]byte("\x00\x03\x00\x04\x00\x00\x00\x07\x00\x00"))
+	check.True(t, err == nil && h.ClientID == "", "An empty client ID is valid.", "client ID 可以是空串。", err)
+	malformed := func(input []byte, err error) {
 		t.Helper()
-		check.Is(t, err, wire.ErrMalformed, "Invalid input must be rejected.", "不合法的输入必须被拒绝。")
+		check.Is(t, err, wire.ErrMalformed,
+			fmt.Sprintf("The invalid input %q must be rejected, or the broker executes a damaged request.", input),
+			fmt.Sprintf("不合法的输入 %q 必须被拒绝，否则 Broker 会执行残缺的请求。", input))
 	}
 	for n := range header {
 		_, _, err := wire.ParseHeader(header[:n:n])
-		malformed(err)
+		malformed(header[:n], err)
 	}
 	for version := int16(1); version <= 5; version++ {
 		for _, topics := range [][]kmsg.MetadataRequestTopic{nil, {}, {{Topic: new("a")}, {Topic: new("orders")}}} {
@@ -84,13 +107,13 @@ func TestDecoding(t *testing.T) {
 			check.Equal(t, got.AppendTo(nil), body, "The topic names are wrong.", "Topic 名解码有误。")
 			for n := range body {
 				_, err := wire.ParseMetadataRequest(version, body[:n:n])
-				malformed(err)
+				malformed(body[:n], err)
 			}
 		}
 	}
-	for _, body := range []string{"\x00\x10\x00\x00", "\x00\x00\x00\x01\xff\xfe"} {
+	for _, body := range []string{"\x00\x10\x00\x00", "\x00\x00\x00\x01\xff\xfe", "\xff\xff\xff\xfe"} {
 		_, err := wire.ParseMetadataRequest(1, []byte(body))
-		malformed(err)
+		malformed([]byte(body), err)
 	}
 }
 
@@ -160,6 +183,60 @@ func TestServerWaitsForHandlers(t *testing.T) {
 		"还有请求在处理，Serve 就返回了。调用方随后会关闭 Handler 正在写的日志。")
 }
 
+// pipeListener returns the connections in accepted, and fails once that is closed.
+//
+// pipeListener 返回 accepted 里的连接；它被关闭后，Accept 就会失败。
+type pipeListener struct {
+	net.Listener
+	accepted chan net.Conn
+	closed   atomic.Bool
+}
+
+func (l *pipeListener) Accept() (net.Conn, error) {
+	if conn, ok := <-l.accepted; ok {
+		return conn, nil
+	}
+	return nil, nettest.ErrInjected
+}
+
+func (l *pipeListener) Close() error {
+	l.closed.Store(true)
+	return nil
+}
+
+type failingReply struct{}
+
+func (failingReply) WriteTo(io.Writer) (int64, error) { return 0, nettest.ErrInjected }
+
+func TestServerHandlesErrors(t *testing.T) {
+	listener := &pipeListener{Listener: nettest.Listen(t), accepted: make(chan net.Conn, 2)}
+	defer listener.Listener.Close()
+	var clients [2]net.Conn
+	for i := range clients {
+		var server net.Conn
+		clients[i], server = net.Pipe()
+		check.OK(t, clients[i].SetDeadline(time.Now().Add(check.Timeout)))
+		listener.accepted <- server
+	}
+	done := make(chan error, 1)
+	go func() {
+		done <- wire.Serve(t.Context(), listener,
+			func(context.Context, []byte) (io.WriterTo, error) { return failingReply{}, nil })
+	}()
+	_, _ = io.WriteString(clients[0], "\x00\x00\x00\x01a")
+	_, err := io.ReadAll(clients[0])
+	check.Is(t, err, nil, "A failed write must close the connection, or the client gets the wrong response next.",
+		"写入失败后应关闭连接，否则客户端接下来会收到错位的响应。")
+	close(listener.accepted)
+	_, err = io.ReadAll(clients[1])
+	check.Is(t, err, nil, "When Accept fails, Serve must close its connections, or it never returns.",
+		"Accept 失败时 Serve 应关闭所有连接，否则它永远不会返回。")
+	check.Is(t, <-done, nettest.ErrInjected, "Serve must return the error of Accept, or the broker stops silently.",
+		"Serve 应返回 Accept 的错误，否则 Broker 会无声无息地退出。")
+	check.Eventually(t, listener.closed.Load, "Serve must close the listener, or clients connect and get no response.",
+		"Serve 应关闭 listener，否则客户端连得上，却得不到响应。")
+}
+
 func TestConn(t *testing.T) {
 	ctx := check.Context(t)
 	release := make(chan struct{})
@@ -210,27 +287,68 @@ func TestConn(t *testing.T) {
 	check.Is(t, echo(ctx, "b"), nil, "The client must reconnect after a failure.", "失败之后，下一次调用应重新连接。")
 }
 
-// direct sends requests to a router without a network.
-//
-// direct 不经过网络，把请求直接交给 Router。
-type direct struct{ router *wire.Router }
-
-func newDirect(broker *queue.Broker) direct {
-	router := wire.NewRouter()
-	api.NewSingle(broker, "localhost:9092").Register(router)
-	return direct{router}
+type countingListener struct {
+	net.Listener
+	accepted atomic.Int32
 }
 
-func (d direct) RoundTrip(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
-	reply, err := d.router.Dispatch(ctx, wire.EncodeRequest(req, 1))
-	if reply == nil {
-		return nil, err
+func (l *countingListener) Accept() (net.Conn, error) {
+	conn, err := l.Listener.Accept()
+	if err == nil {
+		l.accepted.Add(1)
 	}
-	var frame bytes.Buffer
-	if _, err := reply.WriteTo(&frame); err != nil {
-		return nil, err
+	return conn, err
+}
+
+func TestConnIsReused(t *testing.T) {
+	var ids sync.Map
+	router := wire.NewRouter()
+	router.Middleware = func(next wire.Handler) wire.Handler {
+		return func(ctx context.Context, h wire.Header, req kmsg.Request) (kmsg.Response, error) {
+			if _, repeated := ids.LoadOrStore(h.CorrelationID, true); repeated {
+				return &kmsg.ApiVersionsResponse{ErrorCode: queue.Code(queue.ErrInvalidRequest)}, nil
+			}
+			return next(ctx, h, req)
+		}
 	}
-	return wire.DecodeResponse(req, 1, frame.Bytes()[4:])
+	listener := &countingListener{Listener: nettest.Listen(t)}
+	stop := nettest.Serve(t, listener, router.Dispatch)
+	conn := nettest.Client(t, listener.Addr().String())
+	for range 3 {
+		ctx, cancel := context.WithCancel(check.Context(t))
+		resp, err := conn.RoundTrip(ctx, &kmsg.ApiVersionsRequest{})
+		cancel()
+		check.Is(t, err, nil, "Canceling the ctx of a finished call must not break the next call.",
+			"取消一次已完成的调用的 ctx，不能影响下一次调用。")
+		check.Equal(t, resp.(*kmsg.ApiVersionsResponse).ErrorCode, 0,
+			"Each request needs a new correlation ID, or a late response passes for the current one.",
+			"每个请求都要用新的 correlation ID，否则迟到的响应会被当成当前请求的。")
+		time.Sleep(5 * time.Millisecond)
+	}
+	check.Equal(t, listener.accepted.Load(), 1, "Calls must share one connection, or each pays for a TCP handshake.",
+		"多次调用应共用一条连接，否则每次都要重新握手。")
+	stop()
+	_, err := nettest.Client(t, "127.0.0.1:0").RoundTrip(check.Context(t), &kmsg.ApiVersionsRequest{})
+	check.True(t, err != nil, "A failed connection attempt is an error, or the caller uses a nil response.",
+		"连接不上时应当报错，否则调用方会拿到 nil 响应。")
+}
+
+func TestConnWaitingCallRespectsContext(t *testing.T) {
+	started := make(chan bool, 2)
+	listener := nettest.Listen(t)
+	nettest.Serve(t, listener, func(context.Context, []byte) (io.WriterTo, error) {
+		started <- true
+		return nil, nil
+	})
+	conn := nettest.Client(t, listener.Addr().String())
+	go func() { _, _ = conn.RoundTrip(t.Context(), &kmsg.ApiVersionsRequest{}) }()
+	<-started
+	short, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
+	defer cancel()
+	_, err := conn.RoundTrip(short, &kmsg.ApiVersionsRequest{})
+	check.Is(t, err, context.DeadlineExceeded,
+		"A call that waits for another must return ctx.Err(), or one slow request blocks all callers.",
+		"排在别的调用之后等待时，也要响应 ctx 并返回 ctx.Err()，否则一个慢请求会卡住所有调用方。")
 }
 
 func TestHandlersProduce(t *testing.T) {
@@ -238,7 +356,7 @@ func TestHandlersProduce(t *testing.T) {
 	valid := batch.Encode(0, check.Messages("a", "b"))
 	req := client.ProduceRequest(orders, valid)
 	req.Acks = 0
-	resp, err := newDirect(broker).RoundTrip(t.Context(), req)
+	resp, err := nettest.NewDirect(broker).RoundTrip(t.Context(), req)
 	check.True(t, resp == nil && err == nil, "With acks=0 the client reads no response, so one would desynchronize it.",
 		"acks=0 时客户端不读响应，多发一个响应会让后续响应全部错位。", err)
 
@@ -246,8 +364,11 @@ func TestHandlersProduce(t *testing.T) {
 	req.Topics[0].Partitions = []kmsg.ProduceRequestTopicPartition{
 		{Partition: 9, Records: valid}, {Partition: 1, Records: valid[:len(valid)-1]}, {Partition: 0, Records: valid},
 	}
-	resp, err = newDirect(broker).RoundTrip(t.Context(), req)
+	resp, err = nettest.NewDirect(broker).RoundTrip(t.Context(), req)
 	check.OK(t, err)
+	check.Equal(t, resp.(*kmsg.ProduceResponse).Topics[0].Topic, "orders",
+		"The response must name each topic, or a client cannot match it and sends the messages again.",
+		"响应里要带上 Topic 名，否则客户端对不上号，会重发消息。")
 	codes := map[int32]int16{}
 	for _, p := range resp.(*kmsg.ProduceResponse).Topics[0].Partitions {
 		codes[p.Partition] = p.ErrorCode
@@ -259,7 +380,7 @@ func TestHandlersProduce(t *testing.T) {
 
 func TestHandlersProduceAcceptsOneBatch(t *testing.T) {
 	req := client.ProduceRequest(orders, bytes.Repeat(batch.Encode(0, check.Messages("a")), 2))
-	resp, err := newDirect(nettest.Orders(t)).RoundTrip(t.Context(), req)
+	resp, err := nettest.NewDirect(nettest.Orders(t)).RoundTrip(t.Context(), req)
 	check.OK(t, err)
 	check.Is(t, queue.ErrorFor(resp.(*kmsg.ProduceResponse).Topics[0].Partitions[0].ErrorCode), queue.ErrInvalidRecord,
 		"Many small compressed batches could exhaust the broker's memory. Use appendRecords.",
@@ -274,7 +395,8 @@ func TestHandlersFetch(t *testing.T) {
 			defer time.AfterFunc(time.Second, func() {
 				_, _ = broker.Append(queue.TopicPartition{Topic: "orders", Partition: appendTo}, check.Messages("a"))
 			}).Stop()
-			_, err := newDirect(broker).RoundTrip(check.Context(t), client.FetchRequest(orders, 0, 5*time.Second))
+			transport := nettest.NewDirect(broker)
+			_, err := transport.RoundTrip(check.Context(t), client.FetchRequest(orders, 0, 5*time.Second))
 			check.OK(t, err)
 			return time.Since(start)
 		}
@@ -283,6 +405,38 @@ func TestHandlersFetch(t *testing.T) {
 			"没有消息时应恰好等待 MaxWaitMillis，不受其他分区写入的影响。")
 		check.Equal(t, elapsed(0), "1s", "A new message must end the wait.", "新消息到达时应立即响应。")
 		check.Equal(t, elapsed(1), "0s", "Existing messages must be returned without waiting.", "已有消息时不应等待。")
+		short, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		_, err := nettest.NewDirect(broker).RoundTrip(short, client.FetchRequest(orders, 1, time.Hour))
+		check.Is(t, err, context.DeadlineExceeded, "A waiting fetch must return ctx.Err(), or it delays the shutdown.",
+			"等待中的 fetch 应返回 ctx.Err()，否则会拖住 Broker 的退出。")
+	})
+}
+
+// racingPartitions appends a message as soon as the first Read has computed its result.
+//
+// racingPartitions 在第一次 Read 算出结果之后，立刻追加一条消息。
+type racingPartitions struct {
+	api.Partitions
+	once sync.Once
+}
+
+func (p *racingPartitions) Read(tp queue.TopicPartition, offset int64, limit int) ([]queue.Message, error) {
+	defer p.once.Do(func() { _, _ = p.Append(context.Background(), tp, check.Messages("a"), 1) })
+	return p.Partitions.Read(tp, offset, limit)
+}
+
+func TestHandlersFetchDoesNotMissWakeup(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		handlers := api.NewSingle(nettest.Orders(t), "localhost:9092")
+		handlers.Partitions = &racingPartitions{Partitions: handlers.Partitions}
+		transport := &nettest.Direct{Router: wire.NewRouter()}
+		handlers.Register(transport.Router)
+		start := time.Now()
+		_, err := transport.RoundTrip(t.Context(), client.FetchRequest(orders, 0, 5*time.Second))
+		check.Equal(t, fmt.Sprint(time.Since(start), err), "0s <nil>",
+			"A message arrived between the read and the wait, and fetch missed the wakeup. Call Changed first.",
+			"消息恰好在“读完”和“开始等待”之间到达，fetch 错过了唤醒。应先调用 Changed。")
 	})
 }
 
@@ -307,8 +461,103 @@ func TestClientsSkipStartOfBatch(t *testing.T) {
 		}}
 		return &kmsg.FetchResponse{Topics: []kmsg.FetchResponseTopic{{Topic: "orders", Partitions: partitions}}}, nil
 	})
-	messages, err := client.New(direct{router}).Fetch(t.Context(), orders, 5, 0)
+	messages, err := client.New(&nettest.Direct{Router: router}).Fetch(t.Context(), orders, 5, 0)
 	check.OK(t, err)
 	check.Equal(t, check.Entries(messages), "[5:c]", "Messages before the requested offset would be processed twice.",
 		"请求的 offset 之前的消息会被重复处理。")
+}
+
+// fixedResponse is a wire.RoundTripper for a faulty broker.
+//
+// fixedResponse 是一个模拟异常 Broker 的 wire.RoundTripper。
+type fixedResponse struct {
+	resp kmsg.Response
+	err  error
+}
+
+func (f fixedResponse) RoundTrip(context.Context, kmsg.Request) (kmsg.Response, error) {
+	return f.resp, f.err
+}
+
+func TestClientsReportErrors(t *testing.T) {
+	fetched := func(partitions ...kmsg.FetchResponseTopicPartition) fixedResponse {
+		topics := []kmsg.FetchResponseTopic{{Topic: "orders", Partitions: partitions}}
+		return fixedResponse{resp: &kmsg.FetchResponse{Topics: topics}}
+	}
+	valid := batch.Encode(0, check.Messages("a"))
+	corrupt := bytes.Clone(valid)
+	corrupt[len(corrupt)-2] ^= 1
+	for _, c := range []struct {
+		transport fixedResponse
+		want      error
+	}{
+		{fixedResponse{err: nettest.ErrInjected}, nettest.ErrInjected},
+		{fixedResponse{resp: &kmsg.FetchResponse{}}, wire.ErrMalformed},
+		{fetched(), wire.ErrMalformed},
+		{fetched(kmsg.FetchResponseTopicPartition{RecordBatches: corrupt}), queue.ErrCorruptMessage},
+		{fetched(kmsg.FetchResponseTopicPartition{RecordBatches: valid}), nil}, // Before the offset; 早于 offset
+	} {
+		messages, err := client.New(c.transport).Fetch(t.Context(), orders, 1, 0)
+		check.Is(t, err, c.want, "Fetch must tell a failure from an empty result, or the consumer waits forever.",
+			"Fetch 必须区分失败和没有消息，否则消费者会一直等下去。")
+		check.Equal(t, len(messages), 0, "Messages before the requested offset would be processed twice.",
+			"请求的 offset 之前的消息会被重复处理。")
+	}
+	for transport, want := range map[fixedResponse]error{
+		{err: nettest.ErrInjected}: nettest.ErrInjected, {resp: &kmsg.ProduceResponse{}}: wire.ErrMalformed,
+	} {
+		_, err := client.New(transport).Produce(t.Context(), orders, check.Messages("a"))
+		check.Is(t, err, want, "Produce must fail without an acknowledgment, or the message is lost silently.",
+			"没有得到确认时 Produce 应当报错，否则消息会悄悄丢失。")
+	}
+	producer := client.NewProducer(client.New(nettest.NewDirect(check.BrokenOrders(t))), &queue.KeyHash{})
+	_, _, err := producer.Send(t.Context(), "orders", queue.Message{})
+	check.Is(t, err, queue.ErrCorruptMessage, "Send must return the broker's error, or the message is lost silently.",
+		"Send 应返回 Broker 的错误，否则消息会悄悄丢失。")
+}
+
+func TestClientsUseLongPolling(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		transport := nettest.NewDirect(nettest.Orders(t))
+		transport.Fault = nettest.LimitRate(200)
+		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+		defer cancel()
+		_, err := client.NewConsumer(client.New(transport), orders).Poll(ctx, 1)
+		check.Is(t, err, context.DeadlineExceeded,
+			"Poll must repeat Fetch, with a maxWait, until ctx is done. A busy loop overloads the broker.",
+			"Poll 应带着 maxWait 反复 Fetch，直到 ctx 结束。空转会压垮 Broker。")
+	})
+}
+
+func TestDecompressionIsBounded(t *testing.T) {
+	var bomb bytes.Buffer
+	w := gzip.NewWriter(&bomb)
+	_, err := w.Write(make([]byte, 2*batch.MaxDecompressedBytes))
+	check.OK(t, err)
+	check.OK(t, w.Close())
+	// Only a decoder that reads past the limit reaches the invalid bytes.
+	// 只有超过上限还继续解压，才会读到末尾的无效字节。
+	_, err = batch.Decompress(batch.Gzip, append(bomb.Bytes(), "invalid bytes"...))
+	check.Is(t, err, queue.ErrMessageTooLarge,
+		"Decompress must stop at the limit, or a small request expands until the broker runs out of memory.",
+		"Decompress 必须在上限处停下，否则很小的请求就能耗尽 Broker 的内存（解压炸弹）。")
+	for codec := batch.Gzip; codec <= batch.Zstd; codec++ {
+		_, err := batch.Decompress(codec, []byte("invalid bytes"))
+		check.Is(t, err, queue.ErrCorruptMessage,
+			fmt.Sprintf("Decompress(%d) must reject invalid data, or it would be stored.", codec),
+			fmt.Sprintf("Decompress(%d) 必须拒绝不合法的数据，否则它会被存下来。", codec))
+	}
+}
+
+func TestDialRejectsOtherBrokers(t *testing.T) {
+	router := wire.NewRouter()
+	wire.Handle(router, 1, 5, func(context.Context, *kmsg.MetadataRequest) (kmsg.Response, error) {
+		return &kmsg.MetadataResponse{ClusterID: new("another")}, nil
+	})
+	listener := nettest.Listen(t)
+	nettest.Serve(t, listener, router.Dispatch)
+	_, err := client.Dial(check.Context(t), listener.Addr().String())
+	check.True(t, strings.Contains(fmt.Sprint(err), "not your broker"),
+		"Dial must reject another Kafka broker, or a demonstration succeeds without your code.",
+		"Dial 必须拒绝别的 Kafka，否则演示没用到你的代码也能成功。", err)
 }

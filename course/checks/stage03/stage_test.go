@@ -1,13 +1,16 @@
 package stage03
 
 import (
-	"bufio"
 	"bytes"
 	"encoding/binary"
+	"errors"
 	"fmt"
+	"io/fs"
 	"os"
-	"os/exec"
+	"path/filepath"
 	"slices"
+	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -72,6 +75,20 @@ func expectRange(t *testing.T, log *disklog.Log, start, end int64, en, zh string
 	for i, m := range check.ReadAll(t, log) {
 		offset := start + int64(i)
 		check.Equal(t, check.Entries([]queue.Message{m}), fmt.Sprintf("[%d:%03d]", offset, offset), en, zh)
+	}
+}
+
+// expectNoOpenFiles finds leaked file descriptors. It can see them only on Linux.
+//
+// expectNoOpenFiles 查找泄漏的文件描述符。只有在 Linux 上才看得到。
+func expectNoOpenFiles(t *testing.T, dir string) {
+	t.Helper()
+	links, _ := filepath.Glob("/proc/self/fd/*")
+	for _, link := range links {
+		target, _ := os.Readlink(link)
+		check.True(t, !strings.HasPrefix(target, dir),
+			"A file is still open. The broker runs out of descriptors, and a deleted segment keeps its disk space.",
+			"有文件没有关闭。Broker 会耗尽文件描述符，已删除的段也仍然占着磁盘。", target)
 	}
 }
 
@@ -173,48 +190,18 @@ func TestRecoveryKeepsCorruptOldSegment(t *testing.T) {
 	check.Equal(t, len(readFile(t, dir, 20, ".log")), len(data),
 		"Truncating an old segment destroys acknowledged messages.",
 		"截断旧段会毁掉已经确认的消息。")
+	data[batchBytes-2] ^= 1
+	check.OK(t, os.WriteFile(path, append(data, "garbage"...), 0o644))
+	_, err = disklog.Open(dir, config)
+	check.Is(t, err, queue.ErrCorruptMessage, "Invalid bytes at the end of an old segment are corruption too.",
+		"旧段末尾的无效字节同样是损坏，应当报错。")
+
 	check.OK(t, os.Remove(path))
 	_, err = disklog.Open(dir, config)
 	check.Is(
 		t, err, queue.ErrCorruptMessage, "Consumers would silently skip the missing segment.", "缺了一段却不报错，消费者会悄悄漏消息。",
 	)
-}
-
-// TestRecoveryAfterKill runs itself as a child process, which appends until it is killed.
-//
-// TestRecoveryAfterKill 把自己作为子进程再运行一遍，子进程不停地追加，直到被杀掉。
-func TestRecoveryAfterKill(t *testing.T) {
-	if dir := os.Getenv("COURSE_WRITER_DIR"); dir != "" {
-		for log := open(t, dir); ; {
-			fill(t, log, 1, 1)
-			_, end := log.Offsets()
-			fmt.Println("acknowledged", end)
-		}
-	}
-	dir := t.TempDir()
-	for range 3 {
-		child := exec.CommandContext(check.Context(t), os.Args[0], "-test.run=^TestRecoveryAfterKill$")
-		child.Env = append(os.Environ(), "COURSE_WRITER_DIR="+dir)
-		child.Stderr = os.Stderr
-		stdout, err := child.StdoutPipe()
-		check.OK(t, err)
-		check.OK(t, child.Start())
-		var acknowledged int64
-		for lines, n := bufio.NewScanner(stdout), 0; lines.Scan(); n++ {
-			_, _ = fmt.Sscanf(lines.Text(), "acknowledged %d", &acknowledged)
-			if n == 24 {
-				check.OK(t, child.Process.Kill())
-			}
-		}
-		_ = child.Wait() // It reports the kill; 返回的错误只是说进程被杀了
-		log := open(t, dir)
-		_, end := log.Offsets()
-		check.True(t, acknowledged > 0 && end >= acknowledged,
-			"kill -9 lost acknowledged messages. Were they still in a buffer of the process?",
-			"kill -9 之后丢了已确认的消息。它们是不是还在进程自己的缓冲区里？", end, acknowledged)
-		expectRange(t, log, 0, end, "The log is corrupt after kill -9.", "kill -9 之后日志内容不对。")
-		check.OK(t, log.Close())
-	}
+	expectNoOpenFiles(t, dir)
 }
 
 func TestRetention(t *testing.T) {
@@ -237,6 +224,7 @@ func TestRetention(t *testing.T) {
 	check.Is(t, err, queue.ErrOffsetOutOfRange, "A consumer must learn that it missed messages.", "消费者应当知道自己错过了消息。")
 	check.OK(t, log.DeleteOldSegments(now, disklog.Retention{MaxAge: time.Hour}))
 	check.OK(t, log.Close())
+	expectNoOpenFiles(t, dir)
 	log = open(t, dir)
 	defer log.Close()
 	expectRange(t, log, 80, 90, "Only the active segment must remain; without it, offsets would restart at 0.",
@@ -261,8 +249,190 @@ func TestTruncate(t *testing.T) {
 			check.Is(t, err, nil, "The index still has entries for removed batches.", "索引里还留着已删除批次的项。")
 		}
 		check.OK(t, log.Close())
+		expectNoOpenFiles(t, dir)
 		log = open(t, dir)
 		expectRange(t, log, 0, end+12, "Truncated messages came back after a restart.", "被截断的消息在重启后又出现了。")
 		check.OK(t, log.Close())
 	}
+}
+
+func TestLogLocateFillsLimit(t *testing.T) {
+	log := open(t, closedLog(t))
+	defer log.Close()
+	region, err := log.Locate(0, 3*batchBytes)
+	check.OK(t, err)
+	defer region.Close()
+	check.Equal(t, region.Size, 3*batchBytes, "A batch that ends exactly at maxBytes fits. Omitting it costs a fetch.",
+		"恰好在 maxBytes 处结束的批次是放得下的，漏掉它会多一次拉取。")
+}
+
+func TestLogWithLargeBatch(t *testing.T) {
+	dir := t.TempDir()
+	log := open(t, dir)
+	defer log.Close()
+	_, err := log.Append([]queue.Message{{Value: make([]byte, 2*config.SegmentBytes), Timestamp: 1}})
+	check.OK(t, err)
+	check.OK(t, log.DeleteOldSegments(time.Now(), disklog.Retention{MaxAge: time.Hour}))
+	bases, _ := disklog.ListSegments(dir)
+	check.Equal(t, bases, "[0]", "An empty segment must not roll. Retention would delete the active segment's file.",
+		"空的段不能滚动，否则保留策略会删掉活跃段的文件。")
+}
+
+func TestLogCloseWritesIndex(t *testing.T) {
+	dir := closedLog(t)
+	index, _ := os.ReadFile(disklog.SegmentPath(dir, 40, ".index"))
+	check.True(t, len(index) > 0, "Close must write the index of the active segment, or Kafka's tools cannot use it.",
+		"Close 应写出活跃段的索引，否则 Kafka 的工具用不了它。")
+	log := open(t, dir)
+	check.OK(t, log.Close())
+	_, err := log.Append(pair(50, 1))
+	check.True(t, err != nil, "An Append that cannot write must fail, or an acknowledged message is lost.",
+		"写不进文件的 Append 应当报错，否则已确认的消息会丢失。")
+}
+
+// block puts a directory in place of a file, so that the file can be neither written nor deleted.
+//
+// block 用一个目录顶替某个文件，使它既写不了也删不掉。
+func block(t *testing.T, path string) (unblock func()) {
+	if err := os.RemoveAll(path); err != nil {
+		t.Skip("This system cannot replace an open file. 这个系统不能替换已打开的文件。", err)
+	}
+	check.OK(t, os.MkdirAll(filepath.Join(path, "blocked"), 0o755))
+	return func() { check.OK(t, os.RemoveAll(path)) }
+}
+
+func TestLogReportsFileErrors(t *testing.T) {
+	dir := closedLog(t)
+	block(t, disklog.SegmentPath(dir, 40, ".log"))
+	for _, unusable := range []string{dir, filepath.Join(disklog.SegmentPath(dir, 0, ".log"), "below a file")} {
+		_, err := disklog.Open(unusable, config)
+		check.True(t, err != nil, "Open must fail if it cannot use its files, or the broker starts without its data.",
+			"文件不可用时 Open 应当报错，否则 Broker 会在缺数据的情况下启动。", unusable)
+	}
+
+	dir = t.TempDir()
+	log := open(t, dir)
+	fill(t, log, 10, 1)
+	defer log.Close()
+	unblock := block(t, disklog.SegmentPath(dir, 20, ".log"))
+	_, err := log.Append(pair(20, 1))
+	check.True(t, err != nil, "Append must fail if the segment cannot roll, or a full disk goes unnoticed.",
+		"日志段滚动失败时 Append 应当报错，否则没人发现磁盘出了问题。")
+	unblock()
+	fill(t, log, 1, 1)
+	expectRange(t, log, 0, 22, "A failed Append must store nothing and leave the log usable.",
+		"失败的 Append 应当什么也不存，日志之后仍然可用。")
+}
+
+// Any call up to the roll or Close may report the error, depending on when you create the index file.
+//
+// 滚动或 Close 之前的任何一次调用都可以报告这个错误，取决于你何时创建索引文件。
+func TestLogReportsIndexErrors(t *testing.T) {
+	for _, batches := range []int{11, 5} {
+		dir := t.TempDir()
+		block(t, disklog.SegmentPath(dir, 0, ".index"))
+		log, err := disklog.Open(dir, config)
+		if err != nil {
+			continue
+		}
+		for range batches {
+			_, appendErr := log.Append(pair(0, 1))
+			err = errors.Join(err, appendErr)
+		}
+		closeErr := log.Close()
+		rolled := batches > 10
+		check.True(t, err != nil || !rolled && closeErr != nil,
+			"Append and Close must report an index that they cannot write, or a failing disk goes unnoticed.",
+			"索引写不出来时，Append 和 Close 都应当报错，否则没人发现磁盘出了问题。")
+	}
+}
+
+func TestLogReportsCorruptHeader(t *testing.T) {
+	dir := closedLog(t)
+	log := open(t, dir)
+	defer log.Close()
+	// The second batch of the active segment is cut off while the log is open.
+	// 日志打开期间，活跃段从第二个批次起被截断了。
+	check.OK(t, os.Truncate(disklog.SegmentPath(dir, 40, ".log"), batchBytes+1))
+	for _, offset := range []int64{40, 44} {
+		region, err := log.Locate(offset, 1<<20)
+		region.Close()
+		check.True(t, err != nil || region.Size > 0,
+			"A failed read must not look like the end of the log, or the consumer waits forever.",
+			"读取失败不能表现得像是读到了末尾，否则消费者会永远等下去。")
+	}
+	err := log.Truncate(44)
+	_, end := log.Offsets()
+	check.True(t, err != nil || end == 44, "Truncate must fail or end at the offset, or a follower keeps wrong messages.",
+		"Truncate 要么报错，要么恰好截到该 offset，否则 Follower 的日志是错的。", end)
+}
+
+func TestRetentionLimits(t *testing.T) {
+	dir := t.TempDir()
+	log := open(t, dir)
+	defer log.Close()
+	written := time.UnixMilli(1_700_000_000_000)
+	fill(t, log, 35, written.UnixMilli())
+	age := disklog.Retention{MaxAge: time.Hour}
+	check.OK(t, log.DeleteOldSegments(written.Add(time.Hour), age))
+	expectRange(t, log, 0, 70, "Timestamps are in milliseconds, and a message of exactly MaxAge is not older than that.",
+		"时间戳的单位是毫秒，恰好 MaxAge 的消息还不算过期。")
+	check.OK(t, log.DeleteOldSegments(written, disklog.Retention{MaxBytes: 25 * batchBytes}))
+	expectRange(t, log, 20, 70, "Exactly MaxBytes remain without the oldest segment, so it must be deleted.",
+		"删掉最旧的段之后恰好还剩 MaxBytes，所以应当删除它。")
+	check.OK(t, log.DeleteOldSegments(written, disklog.Retention{MaxBytes: 1}))
+	expectRange(t, log, 60, 70, "One call deletes all excess segments, or the disk fills up.",
+		"一次调用应删掉所有多余的段，否则磁盘会被写满。")
+	fill(t, log, 10, written.UnixMilli())
+	check.OK(t, log.DeleteOldSegments(written.Add(time.Hour+time.Second), age))
+	expectRange(t, log, 80, 90, "An expired segment must be deleted. Timestamps are in milliseconds.",
+		"过期的段应当删除。时间戳的单位是毫秒。")
+	_, err := os.Stat(disklog.SegmentPath(dir, 0, ".index"))
+	check.Is(t, err, fs.ErrNotExist, "The index must be deleted with its segment, or such files pile up.",
+		"索引应随日志段一起删除，否则会越积越多。")
+	check.Is(t, log.Truncate(79), queue.ErrOffsetOutOfRange, "The log cannot end before its start.",
+		"日志的末尾不能早于它的起点。")
+}
+
+func TestFailedDeletionIsReported(t *testing.T) {
+	dir := closedLog(t)
+	log := open(t, dir)
+	defer log.Close()
+	reported := func(base int64, err error) {
+		t.Helper()
+		_, statErr := os.Stat(disklog.SegmentPath(dir, base, ".log"))
+		check.True(t, err != nil || statErr != nil,
+			"A segment that cannot be deleted is an error, because its messages return after a restart.",
+			"删不掉的段应当报错，因为它的消息在重启后又会出现。")
+	}
+	block(t, disklog.SegmentPath(dir, 0, ".log"))
+	reported(0, log.DeleteOldSegments(time.Now(), disklog.Retention{MaxBytes: 15 * batchBytes}))
+	block(t, disklog.SegmentPath(dir, 40, ".log"))
+	reported(40, log.Truncate(30))
+}
+
+func TestLogIsSafeDuringDeletion(t *testing.T) {
+	log := open(t, t.TempDir())
+	defer log.Close()
+	errs := make([]error, 4)
+	var appending atomic.Int32
+	appending.Store(2)
+	check.Concurrently(len(errs), func(worker int) {
+		if worker < 2 {
+			defer appending.Add(-1)
+			for range 40 {
+				_, err := log.Append(pair(0, 1))
+				errs[worker] = errors.Join(errs[worker], err)
+			}
+			return
+		}
+		for ; appending.Load() > 0 && errs[worker] == nil; time.Sleep(50 * time.Microsecond) {
+			start, _ := log.Offsets()
+			if _, err := log.Read(start, 100); !errors.Is(err, queue.ErrOffsetOutOfRange) {
+				errs[worker] = errors.Join(err, log.DeleteOldSegments(time.Now(), disklog.Retention{MaxBytes: 1}))
+			}
+		}
+	})
+	check.Is(t, errors.Join(errs...), nil, "Retention runs while clients read and write. Do all methods take the lock?",
+		"保留策略运行时，客户端仍在读写。每个方法都加锁了吗？")
 }

@@ -48,6 +48,8 @@ func TestPlace(t *testing.T) {
 			}
 		}
 	}
+	check.Equal(t, ids, "[11 5 42 7 30 2 19]", "Place must not reorder its argument, which the caller still uses.",
+		"Place 不能改变入参的顺序，调用方还在用它。")
 	a, err := placement.Place(ids[:4], 24, 2)
 	check.OK(t, err)
 	pairs := map[string]bool{}
@@ -92,6 +94,22 @@ func TestReassign(t *testing.T) {
 	check.Is(t, err, queue.ErrInvalidReplicationFactor, "Three replicas need three brokers.", "三个副本需要三个 Broker。")
 }
 
+func TestReassignWithFewBrokers(t *testing.T) {
+	for _, c := range []struct {
+		current placement.Assignment
+		brokers []int32
+	}{
+		{placement.Assignment{{1, 2}, {2, 3}, {3, 1}}, []int32{1, 2}},
+		{placement.Assignment{{1}, {2}, {3}}, []int32{4}},
+		{placement.Assignment{{1}, {1}, {1}, {1}}, []int32{1, 2}},
+	} {
+		target, err := placement.Reassign(c.current, c.brokers)
+		check.OK(t, err)
+		all, _ := load(t, target, c.brokers, len(c.current), len(c.current[0]))
+		check.True(t, spread(all) <= 1, "The brokers are not balanced.", "各 Broker 的副本数不均衡。", all)
+	}
+}
+
 func TestPlan(t *testing.T) {
 	current := placement.Assignment{{1, 2}, {2, 3}, {1}, {3, 1}}
 	target := placement.Assignment{{1, 4}, {4, 5}, {2}, {1, 3}}
@@ -134,4 +152,56 @@ func TestHashing(t *testing.T) {
 	check.True(t, slices.Min(counts) > keys/7 && slices.Max(counts) < keys*2/7,
 		"With 200 virtual nodes, each of five brokers should own about a fifth of the keys.",
 		"有 200 个虚拟节点时，五个 Broker 应各分到约五分之一的 key。", counts)
+}
+
+// movedReplicas returns the number of replicas in target that must be copied to a new broker.
+//
+// movedReplicas 返回 target 中需要复制到新 Broker 的副本数。
+func movedReplicas(current, target placement.Assignment) (moved int) {
+	for p, replicas := range target {
+		for _, id := range replicas {
+			if !slices.Contains(current[p], id) {
+				moved++
+			}
+		}
+	}
+	return moved
+}
+
+// With -v, this prints how much each method moves when a fifth broker joins, and how even the result is.
+//
+// 加上 -v 运行，可以看到第五台 Broker 加入时，各方案要迁移多少数据，结果是否均匀。
+func TestMovement(t *testing.T) {
+	const partitions = 1000
+	four := []int32{1, 2, 3, 4}
+	five := []int32{1, 2, 3, 4, 5}
+	assign := func(owner func(key string) int32) (a placement.Assignment) {
+		for p := range partitions {
+			a = append(a, []int32{owner(fmt.Sprint("orders-", p))})
+		}
+		return a
+	}
+	report := func(method string, before, after placement.Assignment, low, high int) {
+		load := map[int32]int{}
+		for _, replicas := range after {
+			load[replicas[0]]++
+		}
+		percent := 100 * movedReplicas(before, after) / partitions
+		t.Logf("%-10s moved %2d%%, partitions by broker: %v", method, percent, load)
+		check.True(t, percent >= low && percent <= high,
+			fmt.Sprintf("%s must move %d%% to %d%% to a fifth broker, or it is another method.", method, low, high),
+			fmt.Sprintf("加入第五台 Broker 时，%s 应迁移 %d%% 到 %d%%，否则实现的就不是这种方案。", method, low, high), percent)
+	}
+	report("Modulo",
+		assign(func(key string) int32 { return placement.Modulo(key, four) }),
+		assign(func(key string) int32 { return placement.Modulo(key, five) }), 70, 84)
+	for _, ring := range []struct{ points, low, high int }{{1, 0, 100}, {10, 1, 60}, {200, 14, 28}} {
+		report(fmt.Sprint("Ring x", ring.points), assign(placement.NewRing(four, ring.points).Owner),
+			assign(placement.NewRing(five, ring.points).Owner), ring.low, ring.high)
+	}
+	before, err := placement.Place(four, partitions, 1)
+	check.OK(t, err)
+	after, err := placement.Reassign(before, five)
+	check.OK(t, err)
+	report("Reassign", before, after, 20, 25)
 }

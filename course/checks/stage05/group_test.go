@@ -28,8 +28,9 @@ func request(id string, protocols ...string) group.JoinRequest {
 
 func ready[R any](t *testing.T, pending <-chan R) R {
 	t.Helper()
-	check.True(t, len(pending) == 1, "A response is due now. Without it, the member waits forever.",
-		"此时应当已有响应，否则这个成员会一直等下去。")
+	check.Equal(t, len(pending), 1,
+		"The channel of a Join or Sync must hold its response by now. Without it, the member waits forever.",
+		"此时 Join 或 Sync 返回的 channel 里应当已有响应，否则这个成员会一直等下去。")
 	return <-pending
 }
 
@@ -192,4 +193,139 @@ func TestGroupFencesCommits(t *testing.T) {
 	check.Is(
 		t, g.CheckCommit(a, 3), queue.ErrRebalanceInProgress, "The member owns no partitions yet.", "该成员此时还没有分到分区。",
 	)
+}
+
+func TestGroupStaysStable(t *testing.T) {
+	g, a, b := stablePair(t)
+	for s := int64(5); s <= 200; s += 5 {
+		check.OK(t, g.Heartbeat(at(s), a, 2))
+		check.OK(t, g.Heartbeat(at(s), b, 2))
+		g.Tick(at(s))
+		expectState(t, g, group.Stable, 2,
+			"RebalanceTimeout does not apply to a Stable group. Healthy members would be removed again and again.",
+			"RebalanceTimeout 不适用于 Stable 的组，否则健康的成员会被反复移除。")
+	}
+}
+
+func TestGroupRejoinUpdatesMember(t *testing.T) {
+	g, a, b := stablePair(t)
+	changed := request(b)
+	changed.Protocols[0].Metadata = []byte("new topics")
+	changed.SessionTimeout = 30 * time.Second
+	pending := g.Join(at(0), changed)
+	results := []group.JoinResult{ready(t, g.Join(at(0), request(a))), ready(t, pending)}
+	check.Equal(t, string(results[0].Members[b])+string(results[1].Members[b]), "new topics",
+		"The leader must get the subscription of the latest Join, or a newly subscribed topic is never assigned.",
+		"Leader 应拿到最近一次 Join 的订阅信息，否则新订阅的 Topic 永远分不到。")
+	g.Tick(at(11))
+	check.Is(t, g.Heartbeat(at(11), b, 3), queue.ErrRebalanceInProgress,
+		"Each member has the SessionTimeout of its latest Join. Otherwise a slow member is removed too early.",
+		"每个成员的 SessionTimeout 以它最近一次 Join 为准，否则较慢的成员会被过早移除。")
+	result := ready(t, g.Join(at(11), request(b, "sticky")))
+	check.Equal(t, []any{result.Err, result.Protocol}, "[<nil> sticky]",
+		"A member's old protocols do not count against its new ones, or it could never change its assignor.",
+		"成员原来的 Protocol 不能妨碍它换用新的，否则它永远换不了分配策略。")
+}
+
+func TestGroupAssignmentComesFromLeadersFirstSync(t *testing.T) {
+	g, leader, follower := joinedPair(t)
+	pending := g.Sync(at(0), follower, 2, map[string][]byte{follower: []byte("all")})
+	check.Equal(t, len(pending), 0, "Only the leader assigns, or two members own one partition.",
+		"只有 Leader 能分配分区，否则两个成员会消费同一个分区。")
+	assigned := map[string][]byte{leader: []byte("p0"), follower: []byte("p1")}
+	g.Sync(at(0), leader, 2, assigned)
+	again := ready(t, g.Sync(at(0), leader, 2, map[string][]byte{leader: []byte("p0 p1")}))
+	check.Equal(t, string(again.Assignment), "p0",
+		"In Stable, a repeated Sync must not change the assignment, which the other members already use.",
+		"Stable 状态下重复的 Sync 不能改变分配结果，其他成员已经在按它消费了。")
+
+	g.Join(at(0), request(leader))
+	leader = ready(t, g.Join(at(0), request(follower))).LeaderID
+	check.Equal(t, string(ready(t, g.Sync(at(0), leader, 3, nil)).Assignment), "",
+		"A member that the leader omits gets nothing. Its old partitions may belong to another member now.",
+		"Leader 没有提到的成员什么也分不到，它原来的分区可能已经属于别人了。")
+}
+
+func TestGroupRejectsStaleMembers(t *testing.T) {
+	g, leader, follower := joinedPair(t)
+	for _, generation := range []int32{1, 3} {
+		check.Is(t, ready(t, g.Sync(at(0), leader, generation, nil)).Err, queue.ErrIllegalGeneration,
+			"An assignment for another generation would omit members or include departed ones.",
+			"别的 Generation 的分配方案会漏掉成员，或包含已离开的成员。")
+	}
+	check.Is(t, ready(t, g.Sync(at(0), "ghost", 1, nil)).Err, queue.ErrUnknownMemberID,
+		"The ID is checked first, because only this error makes a client drop its ID.",
+		"应先检查 ID，因为只有这个错误才会让客户端丢掉旧 ID。")
+	check.OK(t, ready(t, g.Sync(at(0), leader, 2, nil)).Err)
+	check.OK(t, g.Heartbeat(at(9), leader, 2))
+	_ = g.Heartbeat(at(9), follower, 1)
+	g.Tick(at(11))
+	expectState(t, g, group.PreparingRebalance, 1,
+		"A heartbeat of an old generation must not renew the session, or a stale member keeps its partitions.",
+		"旧 Generation 的心跳不能续期，否则过期的成员会一直占着分区。")
+}
+
+func TestGroupSessionRestartsWithSyncResponse(t *testing.T) {
+	g, leader, follower := joinedPair(t)
+	g.Sync(at(0), follower, 2, nil)
+	check.OK(t, g.Heartbeat(at(9), leader, 2))
+	g.Sync(at(18), leader, 2, nil)
+	g.Tick(at(20))
+	expectState(t, g, group.Stable, 2,
+		"The session restarts with the Sync response, or a slow leader gets the waiting members removed.",
+		"会话应从 Sync 响应时重新计时，否则 Leader 一慢，等它的成员就会被移除。")
+}
+
+func TestGroupUsesLargestRebalanceTimeout(t *testing.T) {
+	for slow := range 2 {
+		g, a, b := stablePair(t)
+		requests := []group.JoinRequest{request(a), request(b)}
+		requests[slow].RebalanceTimeout = 100 * time.Second
+		g.Join(at(0), requests[0])
+		g.Join(at(50), requests[1]) // CompletingRebalance starts now; 此时进入 CompletingRebalance
+		for _, c := range []struct {
+			second  int64
+			state   group.State
+			members int
+		}{{149, group.CompletingRebalance, 2}, {151, group.Empty, 0}} {
+			_ = g.Heartbeat(at(c.second), a, 3)
+			_ = g.Heartbeat(at(c.second), b, 3)
+			g.Tick(at(c.second))
+			expectState(t, g, c.state, c.members,
+				"Each phase lasts up to the largest RebalanceTimeout, or the slowest member is always removed.",
+				"每个阶段都以最大的 RebalanceTimeout 为限，否则最慢的成员总会被移除。")
+		}
+	}
+}
+
+func TestGroupBecomesEmptyAndIsReused(t *testing.T) {
+	g, old, _ := stablePair(t)
+	g.Tick(at(11))
+	expectState(t, g, group.Empty, 0, "One Tick removes all expired members, or new ones must wait for them.",
+		"一次 Tick 应移除所有超时的成员，否则新成员还得等它们。")
+	check.OK(t, g.CheckCommit("", -1))
+	for _, m := range []group.Membership{{MemberID: old, Generation: -1}, {MemberID: old, Generation: 2}, {}} {
+		check.Is(t, g.CheckCommit(m.MemberID, m.Generation), queue.ErrUnknownMemberID,
+			"An Empty group accepts only an empty ID with generation -1, or a removed member undoes a reset.",
+			"Empty 的组只接受空 ID 加 Generation -1，否则已被移除的成员会覆盖管理工具的修改。")
+	}
+	result := ready(t, g.Join(at(12), request("")))
+	check.True(t, result.Err == nil && result.Generation > 2 && result.MemberID != old,
+		"Generations and IDs must never repeat, or a removed member's requests are accepted again.",
+		"Generation 和 ID 都不能重复，否则已被移除的成员的请求又会被接受。", result)
+}
+
+func TestGroupLeaveEndsWaitingSync(t *testing.T) {
+	g, leader, follower := joinedPair(t)
+	pending := g.Sync(at(0), follower, 2, nil)
+	check.OK(t, g.Leave(at(0), leader))
+	check.Is(t, ready(t, pending).Err, queue.ErrRebalanceInProgress,
+		"The leader has left without an assignment, so the follower must rejoin instead of waiting.",
+		"Leader 没给出分配方案就离开了，Follower 应重新加入，而不是继续等。")
+	g, _, follower = joinedPair(t)
+	pending = g.Sync(at(0), follower, 2, nil)
+	check.OK(t, g.Leave(at(0), follower))
+	check.Is(t, ready(t, pending).Err, queue.ErrUnknownMemberID,
+		"The Sync of a member that has left must end, or its connection stays blocked.",
+		"已离开的成员挂起的 Sync 应当结束，否则它的连接会一直被占着。")
 }

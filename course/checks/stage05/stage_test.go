@@ -7,14 +7,15 @@ import (
 	"path/filepath"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
-	"github.com/IBM/sarama"
-	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/course/checks/check"
 	"minikafka/course/checks/grouptest"
 	"minikafka/course/checks/nettest"
+	"minikafka/course/client"
 	"minikafka/course/group"
 	"minikafka/course/queue"
 )
@@ -73,6 +74,50 @@ func TestOffsetStore(t *testing.T) {
 	}
 }
 
+func TestOffsetStoreReportsErrors(t *testing.T) {
+	path := offsetsFile(t)
+	store, err := group.OpenOffsetStore(path)
+	check.OK(t, err)
+	check.OK(t, store.Commit("a", group.Offsets{orders(0): 1}))
+	check.OK(t, store.Close())
+	err = store.Commit("a", group.Offsets{orders(0): 2})
+	check.True(t, err != nil && store.All()["a"][orders(0)] == 1,
+		"A Commit that cannot write must fail and change nothing, or a restart loses an acknowledged commit.",
+		"写不进文件的 Commit 应当报错且不生效，否则重启后会丢掉已确认的提交。", err)
+	for _, unusable := range []string{filepath.Join(path, "below a file"), filepath.Join(path+"-missing", "offsets")} {
+		store, err := group.OpenOffsetStore(unusable)
+		check.True(t, err != nil || store != nil && store.Commit("a", group.Offsets{orders(0): 1}) == nil,
+			"OpenOffsetStore must fail unless it can use the file, or the broker starts and rejects every commit.",
+			"文件不可用时 OpenOffsetStore 应当报错，否则 Broker 能启动，却拒绝所有提交。", unusable)
+	}
+}
+
+func TestOffsetStoreIsSafeForConcurrentUse(t *testing.T) {
+	path := offsetsFile(t)
+	store, err := group.OpenOffsetStore(path)
+	check.OK(t, err)
+	check.Concurrently(8, func(worker int) {
+		offsets := group.Offsets{}
+		for p := range int32(100) {
+			offsets[orders(p)] = 1
+		}
+		for i := range 3 {
+			_ = store.Commit(fmt.Sprint(worker, "-", i), offsets)
+			store.All()
+		}
+	})
+	check.OK(t, store.Close())
+	store, err = group.OpenOffsetStore(path)
+	check.OK(t, err)
+	defer store.Close()
+	stored := 0
+	for _, offsets := range store.All() {
+		stored += len(offsets)
+	}
+	check.Equal(t, stored, 2400, "Concurrent commits overwrote each other, so groups lose their progress.",
+		"并发的提交相互覆盖了，各个组会丢掉进度。")
+}
+
 // poll reads n messages and returns the last batch. Poll may return fewer messages than its limit.
 //
 // poll 读取 n 条消息，返回最后一批。Poll 返回的条数可以少于 limit。
@@ -115,7 +160,7 @@ func TestConsumerServesAllPartitions(t *testing.T) {
 	s, _ := grouptest.Start(t, broker, offsetsFile(t))
 	c := group.NewConsumer(grouptest.Session(t, s, "billing"))
 	seen := map[int32]bool{}
-	for polls := 0; len(seen) < 3; polls++ {
+	for polls := 0; len(seen) < 3 || polls < 20; polls++ {
 		check.True(t, polls < 100, "A busy partition starves the others.", "繁忙的分区饿死了其他分区。", seen)
 		for p := range int32(3) {
 			produce(t, broker, p, "a")
@@ -155,76 +200,105 @@ func TestConsumerStaleAckIsRejected(t *testing.T) {
 		"旧 Generation 的批次被确认了，这可能让新主人提交的 offset 倒退。")
 }
 
-// runGroup checks that two members of a real client share a topic and commit its offsets.
+// assignedSession returns a session whose member gets the given partitions.
 //
-// runGroup 检查真实客户端的两个成员能否分摊一个 Topic，并提交 offset。
-func runGroup(t *testing.T, member func(ctx context.Context, address string)) {
-	broker := nettest.Orders(t)
-	s, coordinator := grouptest.Start(t, broker, offsetsFile(t))
-	ctx, cancel := context.WithCancel(t.Context())
-	var wg sync.WaitGroup
-	defer wg.Wait()
-	defer cancel()
-	for range 2 {
-		wg.Go(func() { member(ctx, s.Address) })
+// assignedSession 返回一个会话，它的成员会分到指定的分区。
+func assignedSession(transport *nettest.Direct, partitions ...int32) *group.Session {
+	assign := func(owned map[string][]int32, _ int32) map[string][]int32 {
+		for id := range owned {
+			owned[id] = partitions
+		}
+		return owned
 	}
-	check.Eventually(t, func() bool {
-		d := coordinator.Describe("billing")
-		return d.State == group.Stable && d.Members == 2
-	}, "Two real clients did not form a stable group.", "两个真实客户端没能组成稳定的组。")
-	for p := range int32(3) {
-		produce(t, broker, p, "a", "b")
+	return &group.Session{
+		Client: client.New(transport), Group: "billing", Topic: "orders",
+		Assignor: &group.Assignor{Name: "fixed", Assign: assign},
 	}
-	check.Eventually(t, func() bool {
-		offsets := coordinator.Committed()["billing"]
-		return offsets[orders(0)] == 2 && offsets[orders(1)] == 2 && offsets[orders(2)] == 2
-	}, "The group did not consume and commit all partitions.", "这个组没有消费并提交所有分区。")
 }
 
-func TestRealClientFranz(t *testing.T) {
-	runGroup(t, func(ctx context.Context, address string) {
-		c := nettest.Franz(t, address, kgo.ConsumerGroup("billing"), kgo.ConsumeTopics("orders"),
-			kgo.HeartbeatInterval(100*time.Millisecond), kgo.DisableAutoCommit())
-		var processed []*kgo.Record
-		for ctx.Err() == nil {
-			short, cancel := context.WithTimeout(ctx, 100*time.Millisecond)
-			processed = append(processed, c.PollFetches(short).Records()...)
-			cancel()
-			if c.CommitRecords(ctx, processed...) == nil { // A commit can fail during a rebalance; Rebalance 期间提交可能失败
-				processed = nil
-			}
-		}
+// trimmedOrders has messages a to d in each partition, but retention has deleted a from partition 1.
+//
+// trimmedOrders 的每个分区都有消息 a 到 d，但分区 1 的 a 已被保留策略删除。
+func trimmedOrders(t *testing.T) *queue.Broker {
+	broker := queue.NewBroker(func(tp queue.TopicPartition) (queue.Log, error) {
+		return &check.TrimmedLog{Start: int64(tp.Partition % 2)}, nil
 	})
-}
-
-type markAll struct{}
-
-func (markAll) Setup(sarama.ConsumerGroupSession) error   { return nil }
-func (markAll) Cleanup(sarama.ConsumerGroupSession) error { return nil }
-func (markAll) ConsumeClaim(session sarama.ConsumerGroupSession, claim sarama.ConsumerGroupClaim) error {
-	for m := range claim.Messages() {
-		session.MarkMessage(m, "")
+	check.OK(t, broker.CreateTopic("orders", 3))
+	for p := range int32(3) {
+		produce(t, broker, p, "a", "b", "c", "d")
 	}
-	return nil
+	return broker
 }
 
-func TestRealClientSarama(t *testing.T) {
-	runGroup(t, func(ctx context.Context, address string) {
-		config := sarama.NewConfig()
-		config.Consumer.Offsets.Initial = sarama.OffsetOldest
-		config.Consumer.Offsets.AutoCommit.Interval = 100 * time.Millisecond
-		config.Consumer.Group.Heartbeat.Interval = 100 * time.Millisecond
-		config.Consumer.Group.Session.Timeout = check.Timeout
-		c, err := sarama.NewConsumerGroup([]string{address}, "billing", config)
-		if err != nil {
-			t.Error(err)
-			return
-		}
-		defer c.Close()
-		for queue.Sleep(ctx, 10*time.Millisecond) {
-			if err := c.Consume(ctx, []string{"orders"}, markAll{}); err != nil {
-				t.Log(err)
+func TestConsumerStartsAtLogStart(t *testing.T) {
+	transport, coordinator := grouptest.Direct(t, trimmedOrders(t))
+	c := group.NewConsumer(assignedSession(transport, 1))
+	poll(t, c, 1, "[1:b]", "Without a commit, Poll starts at the partition's start offset. Offset 0 may be deleted.",
+		"没有提交过时，应从该分区的起始 offset 开始，offset 0 可能已被删除。")
+	b := poll(t, c, 2, "[2:c 3:d]", "Poll must rejoin only if necessary, or it repeats unacknowledged messages.",
+		"Poll 只应在必要时重新加入，否则会重复返回还没确认的消息。")
+	check.OK(t, c.Ack(check.Context(t), b))
+	check.Equal(t, coordinator.Committed()["billing"], "map[orders-1:4]",
+		"Ack must commit the offset after the batch, for its partition only, or messages are skipped or repeated.",
+		"Ack 只应为该批次的分区提交它之后的那个 offset，否则会漏掉或重复消息。")
+}
+
+func TestConsumerWaits(t *testing.T) {
+	for _, assigned := range [][]int32{nil, {1}} {
+		synctest.Test(t, func(t *testing.T) {
+			broker := nettest.Orders(t)
+			produce(t, broker, 0, "not assigned")
+			transport, coordinator := grouptest.Direct(t, broker)
+			transport.Fault = nettest.LimitRate(5000)
+			c := group.NewConsumer(assignedSession(transport, assigned...))
+			const longerThanSession = 35*time.Second + time.Microsecond
+			ctx, cancel := context.WithTimeout(t.Context(), longerThanSession)
+			defer cancel()
+			_, err := c.Poll(ctx, 1)
+			check.Is(t, err, context.DeadlineExceeded,
+				"Without a message in its own partitions, Poll must wait until ctx is done. A busy loop wastes the CPU.",
+				"自己的分区里没有消息时，Poll 应一直等到 ctx 结束，而且不能空转，空转会耗尽 CPU。")
+			check.Equal(t, coordinator.Describe("billing"), "{Stable 1 1}",
+				"Poll must send heartbeats while it waits, or an idle group rebalances again and again.",
+				"Poll 等待期间也要发心跳，否则空闲的组会反复 Rebalance。")
+			if assigned == nil {
+				return
 			}
-		}
+			time.AfterFunc(time.Second, func() { _, _ = broker.Append(orders(1), check.Messages("a")) })
+			poll(t, c, 1, "[0:a]", "A waiting Poll must notice a new message within seconds, or delivery is late.",
+				"等待中的 Poll 应在几秒之内发现新消息，否则投递会严重延迟。")
+		})
+	}
+}
+
+func TestConsumerSurvivesFailedRequest(t *testing.T) {
+	nettest.FailEachRequest(func(fault func(kmsg.Request) error, failed func() string) {
+		synctest.Test(t, func(t *testing.T) {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			defer cancel()
+			transport, _ := grouptest.Direct(t, trimmedOrders(t))
+			session := assignedSession(transport, 0)
+			c := group.NewConsumer(session)
+			poll(t, c, 1, "[0:a]", "A new group starts at the beginning.", "新的组应从头开始。")
+			// The member loses its membership, and gets partition 1 when it joins again.
+			// 成员失去了资格，重新加入后会分到分区 1。
+			check.OK(t, session.Leave(ctx))
+			session.Assignor = assignedSession(transport, 1).Assignor
+			transport.Fault = fault
+			b, err := c.Poll(ctx, 1)
+			if failed() != "" {
+				check.Is(t, err, nettest.ErrInjected,
+					"Poll must return the error of a failed "+failed()+", or no one learns of an outage.",
+					failed()+" 失败时 Poll 应返回该错误，否则应用永远不知道出了故障。")
+				b, err = c.Poll(ctx, 1)
+			}
+			check.Equal(t, []any{b.Partition, check.Entries(b.Messages), err}, "[1 [1:b] <nil>]",
+				"After a failed "+failed()+", the next Poll must finish the join, or it reads from wrong positions.",
+				failed()+" 失败之后，下一次 Poll 应完成加入的过程，否则会从错误的位置读。")
+			transport.Fault = func(kmsg.Request) error { return nettest.ErrInjected }
+			check.Is(t, c.Ack(ctx, b), nettest.ErrInjected,
+				"Ack must report a failed commit, or progress is lost silently.",
+				"提交失败时 Ack 应当报错，否则进度会悄悄丢失。")
+		})
 	})
 }

@@ -8,13 +8,12 @@ import (
 	"io"
 	"os"
 	"path/filepath"
-	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/course/api"
@@ -81,6 +80,36 @@ func TestBatcherKeepsOrderWhenSendIsSlow(t *testing.T) {
 		"后面的批次超过了发得慢的批次，或者 Close 没有等它发完。")
 }
 
+func TestBatcherIsSafeForConcurrentUse(t *testing.T) {
+	var log queue.MemoryLog
+	var sending, overlaps atomic.Int32
+	started := make(chan bool, 100)
+	b := perf.NewBatcher(func(messages []queue.Message) (int64, error) {
+		if sending.Add(1) > 1 {
+			overlaps.Add(1)
+		}
+		defer sending.Add(-1)
+		started <- true
+		time.Sleep(5 * time.Millisecond)
+		return log.Append(messages)
+	}, 2, time.Millisecond)
+	check.Concurrently(4, func(int) { <-b.Add(queue.Message{}) })
+	// Add and Close arrive while the linger timer sends a batch.
+	// linger 定时器正在发送批次时，Add 和 Close 到来了。
+	for _, next := range []func(){func() { <-b.Add(queue.Message{}) }, b.Close} {
+		for len(started) > 0 {
+			<-started
+		}
+		b.Add(queue.Message{})
+		<-started
+		next()
+	}
+	_, end := log.Offsets()
+	check.Equal(t, fmt.Sprint(end, " sent, ", overlaps.Load(), " overlapping"), "7 sent, 0 overlapping",
+		"Batches must be sent once and one at a time, or messages are duplicated, lost or reordered.",
+		"每个批次只能发一次，且同一时刻只能发一个，否则消息会重复、丢失或乱序。")
+}
+
 func TestCompression(t *testing.T) {
 	text := bytes.Repeat([]byte("order shipped "), 1000)
 	for _, codec := range []batch.Codec{batch.Gzip, batch.Zstd} {
@@ -131,6 +160,17 @@ func TestZeroCopy(t *testing.T) {
 		"数据仍会经过用户态。看看 net.TCPConn.ReadFrom 认得哪种 Reader。")
 	_, err = send(8, 5)
 	check.True(t, err != nil, "A short frame would desynchronize the connection.", "帧少了字节却不报错，连接上的后续数据会全部错位。")
+
+	region, err := disklog.OpenRegion(path, 1, 2)
+	check.OK(t, err)
+	s = &socket{}
+	check.OK(t, errors.Join(perf.SendRegion(s, region), perf.SendRegion(s, region)))
+	check.Equal(t, s.received.String(), "1212", "Position counts from the start of the file, which must stay open.",
+		"Position 是从文件开头算起的，而且文件不能被关闭。")
+	region.Close()
+	check.True(t, perf.SendRegion(s, region) != nil,
+		"A file error must be reported, or the client waits for the bytes.",
+		"文件出错时应当报错，否则客户端会一直等这些字节。")
 }
 
 // slowConn takes a second to fail.
@@ -196,18 +236,6 @@ func diskBroker(t testing.TB) *queue.Broker {
 
 func fast(s *nettest.Server) {
 	perf.RegisterFetch(s.Router, s.Handlers.Partitions)
-}
-
-func TestRealClient(t *testing.T) {
-	s := nettest.Start(t, diskBroker(t), fast)
-	c := nettest.Franz(t, s.Address, kgo.ConsumeTopics("orders"), kgo.RecordPartitioner(kgo.RoundRobinPartitioner()))
-	value := strings.Repeat("compressible ", 100)
-	for range 6 {
-		check.OK(t, c.ProduceSync(check.Context(t), &kgo.Record{Topic: "orders", Value: []byte(value)}).FirstErr())
-	}
-	for _, r := range nettest.Consume(t, c, 6) {
-		check.True(t, string(r.Value) == value, "franz-go received a different record.", "franz-go 收到的消息与发出的不一致。")
-	}
 }
 
 // uncommitted has a high watermark of 1, like a leader whose followers are behind.

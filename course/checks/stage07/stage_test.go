@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
@@ -18,6 +19,7 @@ import (
 	"minikafka/course/checks/check"
 	"minikafka/course/checks/grouptest"
 	"minikafka/course/checks/nettest"
+	"minikafka/course/client"
 	"minikafka/course/group"
 	"minikafka/course/ops"
 	"minikafka/course/queue"
@@ -50,7 +52,8 @@ func TestConfig(t *testing.T) {
 	check.Equal(t, c, "{127.0.0.1:8080 DEBUG 5s}", "The environment overrides the file, which overrides the defaults.",
 		"优先级应为：环境变量高于文件，文件高于默认值。")
 	for _, line := range []string{
-		"stuck.aftr=5s", "stuck.after=5", "stuck.after=-1s", "log.level=loud", "http.address=80", "log.level",
+		"stuck.aftr=5s", "stuck.after=5", "stuck.after=-1s", "stuck.after=0s", "log.level=loud", "http.address=80",
+		"log.level",
 	} {
 		_, err := ops.LoadConfig(line, noEnv)
 		key, _, _ := strings.Cut(line, "=")
@@ -58,6 +61,22 @@ func TestConfig(t *testing.T) {
 			"The operator would believe that this setting is in effect. Return an error with the key.",
 			"运维人员会误以为这项配置已经生效。应当报错，并指出是哪个 key。", line, err)
 	}
+}
+
+func TestConfigSources(t *testing.T) {
+	c, err := ops.LoadConfig("http.address=a:1\nlog.level=error\nstuck.after=1ns", func(string) string { return "" })
+	check.Equal(t, fmt.Sprint(c, err), "{a:1 ERROR 1ns} <nil>", "Each key of the file must take effect.",
+		"文件里的每个 key 都应生效。")
+	env := map[string]string{"BROKER_HTTP_ADDRESS": "b:2", "BROKER_STUCK_AFTER": "2h"}
+	getenv := func(name string) string { return env[name] }
+	c, err = ops.LoadConfig("", getenv)
+	check.Equal(t, fmt.Sprint(c, err), "{b:2 INFO 2h0m0s} <nil>",
+		"Each variable must take effect, also without a file.",
+		"每个环境变量都应生效，没有配置文件时也一样。")
+	env["BROKER_STUCK_AFTER"] = "soon"
+	_, err = ops.LoadConfig("", getenv)
+	check.True(t, err != nil, "An invalid variable is an error, or the operator believes that it is in effect.",
+		"环境变量不合法时应当报错，否则运维人员会误以为它已生效。")
 }
 
 func TestMetrics(t *testing.T) {
@@ -97,6 +116,22 @@ func TestMetricsOfRequests(t *testing.T) {
 		"The log must show whose request failed and why.", "日志要能看出是谁的请求失败了、为什么。")
 }
 
+func TestMetricsMeasureHandler(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var m ops.Metrics
+		handler := ops.Instrument(&m, slog.New(slog.DiscardHandler))(
+			func(context.Context, wire.Header, kmsg.Request) (kmsg.Response, error) {
+				time.Sleep(2 * time.Second)
+				return nil, nil
+			})
+		time.Sleep(time.Hour)
+		_, _ = handler(t.Context(), wire.Header{}, &kmsg.ProduceRequest{})
+		contains(t, m.Text(), []string{`request_seconds_sum{api="Produce"} 2` + "\n"},
+			"The histogram must hold the time of the handler, or slow requests go unnoticed.",
+			"直方图记录的应是 Handler 的耗时，否则没人发现请求变慢了。")
+	})
+}
+
 func TestLag(t *testing.T) {
 	tracker := ops.LagTracker{StuckAfter: time.Minute}
 	for i, step := range []struct {
@@ -118,6 +153,15 @@ func TestLag(t *testing.T) {
 	}
 }
 
+func TestLagOfNewGroup(t *testing.T) {
+	tracker := ops.LagTracker{StuckAfter: time.Minute}
+	for i, want := range []bool{false, false, true} {
+		progress := tracker.Update(time.Unix(1000+30*int64(i), 0), []ops.Sample{{End: 1}})
+		check.Equal(t, progress[0].Stuck, want, "One message of lag at offset 0 is stuck after StuckAfter, not sooner.",
+			"停在 offset 0、只积压一条消息，也应在满 StuckAfter 时才算卡住，否则会漏报或误报。")
+	}
+}
+
 func TestHTTPHealth(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		probes := map[string]ops.Probe{"network": func(context.Context) error { return nil }}
@@ -135,17 +179,39 @@ func TestHTTPHealth(t *testing.T) {
 	})
 }
 
+func TestHTTPHealthIsCurrent(t *testing.T) {
+	var failure error
+	probes := map[string]ops.Probe{"disk": func(context.Context) error { return failure }}
+	handler := ops.HealthHandler(probes, time.Hour)
+	var codes []int
+	for _, failure = range []error{nil, errors.New("full"), nil} {
+		code, _ := get(handler, "/")
+		codes = append(codes, code)
+	}
+	check.Equal(t, codes, "[200 503 200]", "Each request must run the probes anew, or the result is out of date.",
+		"每个请求都要重新运行探针，否则结果是过时的。")
+}
+
 func TestHTTPStatusPage(t *testing.T) {
 	var page strings.Builder
 	check.OK(t, ops.WriteStatus(&page, []ops.Progress{{
-		GroupPartition: ops.GroupPartition{Group: "<script>evil"},
-		Lag:            4711,
+		GroupPartition: ops.GroupPartition{
+			Group: "<script>evil", TopicPartition: queue.TopicPartition{Topic: "orders", Partition: 815},
+		},
+		Lag: 4711,
 	}}))
-	contains(t, page.String(), []string{"evil", "4711"}, "The page omits a group or its lag.", "页面上缺少组名或积压。")
+	contains(t, page.String(), []string{"evil", "orders", "815", "4711"},
+		"The page must show group, topic, partition and lag, or the operator cannot find the problem.",
+		"页面上应有组名、Topic、分区和积压，否则运维人员找不到问题在哪。")
 	check.True(t, !strings.Contains(page.String(), "<script>evil"),
 		"Any client could run scripts in the operator's browser.",
 		"任何客户端都能在运维人员的浏览器里执行脚本（XSS）。")
 	check.True(t, !strings.Contains(page.String(), "STUCK"), "The group is not stuck.", "这个组并没有卡住。")
+	_, closed := io.Pipe()
+	closed.Close()
+	check.True(t, ops.WriteStatus(closed, nil) != nil,
+		"A failed write must be reported, or half a page looks complete.",
+		"写入失败时应当报错，否则半个页面会被当成完整的。")
 }
 
 func TestStuckConsumerIsFound(t *testing.T) {
@@ -178,4 +244,73 @@ func TestStuckConsumerIsFound(t *testing.T) {
 	}, "The metrics must identify the stuck group and partition.", "从指标中应能看出哪个组卡在哪个分区。")
 	_, page := get(monitor.Handler(), "/")
 	contains(t, page, []string{"billing", "orders", "STUCK"}, "The page must show the stuck group.", "状态页应标出卡住的组。")
+}
+
+func TestManageHandler(t *testing.T) {
+	for _, c := range []struct{ method, site, form, want, en, zh string }{
+		{"POST", "same-origin", "action=create&argument=a", "303 [a]", "the page cannot manage anything", "网页什么也管理不了"},
+		{"POST", "", "action=create&argument=bad", "400 [bad]", "a failure looks like a success", "失败会被当成成功"},
+		{"POST", "", "action=typo", "404 []", "a typo goes unnoticed", "写错了名字也没人发现"},
+		{"GET", "", "action=create&argument=a", "405 []", "opening a link changes the broker", "点开一个链接就会改动 Broker"},
+		{"POST", "cross-site", "action=create", "403 []", "any website can manage the broker", "任何网站都能操作 Broker（CSRF）"},
+	} {
+		var ran []string
+		handler := ops.ManageHandler(map[string]ops.Action{"create": {Run: func(_ context.Context, name string) error {
+			ran = append(ran, name)
+			if name == "bad" {
+				return errors.New("<b>invalid name")
+			}
+			return nil
+		}}})
+		r := httptest.NewRequest(c.method, "/manage?"+c.form, strings.NewReader(c.form))
+		r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
+		r.Header.Set("Sec-Fetch-Site", c.site)
+		w := httptest.NewRecorder()
+		handler.ServeHTTP(w, r)
+		call := fmt.Sprintf("ManageHandler(%s %s, Sec-Fetch-Site: %q)", c.method, c.form, c.site)
+		check.Equal(t, fmt.Sprint(w.Code, ran), c.want, call+" must have this status and these runs, or "+c.en+".",
+			call+" 的状态码或执行过的操作不对，"+c.zh+"。")
+		plain := strings.HasPrefix(w.Header().Get("Content-Type"), "text/plain")
+		check.True(t, w.Code != 400 || plain && strings.Contains(w.Body.String(), "invalid name"),
+			call+" must return the error as text/plain, or the operator cannot read it safely.",
+			call+" 应以 text/plain 返回错误，否则运维人员看不到原因，或者页面会被注入。")
+		check.True(t, w.Code == 303 || w.Header().Get("Location") == "",
+			call+" must return after an error, or the response is also a redirect.", call+" 出错之后应当返回，不能再重定向。")
+		check.True(t, w.Code != 303 || w.Header().Get("Location") == "/",
+			call+" must redirect to /, or the operator does not see the result.", call+" 应重定向到 /，否则运维人员看不到结果。")
+	}
+}
+
+func TestManageResetOffset(t *testing.T) {
+	ctx := check.Context(t)
+	s, coordinator := grouptest.Start(t, nettest.Orders(t), filepath.Join(t.TempDir(), "offsets"))
+	tp := queue.TopicPartition{Topic: "orders", Partition: 1}
+	_, err := s.Broker.Append(tp, check.Messages("a", "poison"))
+	check.OK(t, err)
+	session := grouptest.Session(t, s, "billing")
+	for _, offset := range []int64{0, 2} {
+		err := ops.ResetOffset(ctx, session, 1, offset)
+		got := coordinator.Committed()["billing"]
+		check.Equal(t, fmt.Sprint(got, err), fmt.Sprintf("map[orders-1:%d] <nil>", offset),
+			"ResetOffset must commit both ends of the log, or a group cannot start over or skip the last message.",
+			"ResetOffset 应能提交日志的两端，否则无法从头重来，或跳过最后一条消息。")
+	}
+	for _, offset := range []int64{-1, 3} {
+		check.Is(t, ops.ResetOffset(ctx, session, 1, offset), queue.ErrOffsetOutOfRange,
+			"ResetOffset must reject an offset outside the log, or every Fetch of the group fails.",
+			"ResetOffset 必须拒绝日志范围之外的 offset，否则这个组的每次 Fetch 都会失败。")
+	}
+	_, err = session.Join(ctx)
+	check.OK(t, err)
+	check.Is(t, ops.ResetOffset(ctx, session, 1, 0), queue.ErrUnknownMemberID,
+		"ResetOffset must fail while the group has members, because their next commit would undo it.",
+		"组里还有成员时 ResetOffset 必须失败，因为它们的下一次提交会把这次修改覆盖掉。")
+}
+
+func TestManageResetOffsetOfUnknownPartition(t *testing.T) {
+	transport, _ := grouptest.Direct(t, nettest.Orders(t))
+	session := &group.Session{Client: client.New(transport), Group: "billing", Topic: "orders"}
+	check.Is(t, ops.ResetOffset(check.Context(t), session, 7, 0), queue.ErrUnknownTopicOrPartition,
+		"ResetOffset must report a mistyped partition, or the operator believes that the group has moved.",
+		"分区号写错时 ResetOffset 应当报错，否则运维人员会误以为已经改好了。")
 }

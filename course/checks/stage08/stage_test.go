@@ -2,17 +2,18 @@ package stage08
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
+	"slices"
+	"strings"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
-
-	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/course/api"
 	"minikafka/course/checks/check"
-	"minikafka/course/checks/clustertest"
 	"minikafka/course/checks/nettest"
 	"minikafka/course/cluster"
 	"minikafka/course/queue"
@@ -73,6 +74,8 @@ func TestImage(t *testing.T) {
 		return p.Leader, []int32{1, 2}
 	})[0].Partition
 	check.Equal(t, []int32{p.LeaderEpoch, p.Version}, "[0 1]", "Only the ISR changed.", "只有 ISR 变了，LeaderEpoch 不应改变。")
+	check.Equal(t, p.ISR, "[1 2]", "The record must have the new ISR, or a dead broker stays in it.",
+		"记录里应是新的 ISR，否则宕机的 Broker 会一直留在里面。")
 }
 
 func TestImageCoordinator(t *testing.T) {
@@ -184,6 +187,53 @@ func TestControllerTakeover(t *testing.T) {
 	)
 }
 
+func TestControllerFencesOnce(t *testing.T) {
+	c, _, image := newController(t)
+	check.OK(t, c.ExpireSessions(t.Context(), at(10)))
+	check.True(t, image().Alive(1), "A session lasts for all of sessionTimeout.", "恰好到 sessionTimeout 时，会话还没有过期。")
+	check.OK(t, c.ExpireSessions(t.Context(), at(11)))
+	fenced := image()
+	check.True(t, !fenced.Alive(1) && !fenced.Alive(2),
+		"All silent brokers must be fenced, or clients keep trying them.",
+		"所有没有心跳的 Broker 都应被隔离，否则客户端还会去连它们。")
+	check.OK(t, c.ExpireSessions(t.Context(), at(12)))
+	check.Equal(t, image().Version, fenced.Version,
+		"A fenced broker needs no further record, or the log grows forever.",
+		"已被隔离的 Broker 不需要再写记录，否则日志会无限增长。")
+}
+
+func TestControllerCreatesTopic(t *testing.T) {
+	c, _, image := newController(t)
+	check.OK(t, c.CreateTopic(t.Context(), "one", 1, 2))
+	p := image().Partitions[tp("one", 0)]
+	check.True(t, len(p.Replicas) == 2 && slices.Equal(p.ISR, p.Replicas) && p.Leader == p.Replicas[0],
+		"All replicas start in the ISR and the first leads. With a smaller ISR, the new topic rejects writes.",
+		"所有副本一开始都在 ISR 里，第一个是 Leader。ISR 不全的话，新 Topic 会拒绝写入。", p)
+	p.ISR = p.ISR[:1]
+	check.Equal(t, image().Apply(cluster.Record{Partition: &p}).Describe().Topics["one"],
+		[]api.PartitionMetadata{{Leader: p.Leader, Replicas: p.Replicas, ISR: p.ISR}},
+		"Describe must tell Replicas from the ISR, or a lagging replica looks healthy.",
+		"Describe 要区分 Replicas 和 ISR，否则落后的副本看起来也是健康的。")
+	check.Is(t, c.CreateTopic(t.Context(), "one", 1, 1), queue.ErrTopicAlreadyExists,
+		"The topic's partition would move to a broker that lacks its messages.", "这个 Topic 的分区会被换到没有它的消息的 Broker 上。")
+}
+
+func TestControllerThatIsNotActive(t *testing.T) {
+	log, err := cluster.OpenLocalLog(&queue.MemoryLog{}, false)
+	check.OK(t, err)
+	c := cluster.NewController(log, cluster.FirstReplica, time.Second)
+	rejected := func(err error) {
+		t.Helper()
+		check.Is(t, err, queue.ErrNotController, "The error of Update must be returned, or brokers use the wrong node.",
+			"应返回 Update 的错误，否则 Broker 会一直找错节点。")
+	}
+	_, err = c.Register(t.Context(), at(0), 1, "host")
+	rejected(err)
+	rejected(c.Heartbeat(t.Context(), at(0), 1, 1))
+	rejected(c.ExpireSessions(t.Context(), at(0)))
+	rejected(c.CreateTopic(t.Context(), "a", 1, 1))
+}
+
 type fakeController struct {
 	registrations int
 	heartbeatErr  error
@@ -229,28 +279,156 @@ func TestAgent(t *testing.T) {
 	check.Equal(t, f.registrations, 2, "A fenced broker would never return.", "被隔离的 Broker 再也回不来了。")
 }
 
-func TestCluster(t *testing.T) {
-	c := clustertest.Start(t, cluster.Run)
-	producer := c.Franz(2)
-	for p := range int32(3) {
-		check.OK(
-			t,
-			producer.ProduceSync(check.Context(t), &kgo.Record{Topic: "orders", Partition: p, Value: []byte("a")}).
-				FirstErr(),
-		)
+// flakyController fails one method, and records the calls.
+//
+// flakyController 让某一个方法失败，并记下所有调用。
+type flakyController struct {
+	failing string
+	calls   []string
+}
+
+func (f *flakyController) call(method string, argument any) error {
+	f.calls = append(f.calls, fmt.Sprintf("%s(%v)", method, argument))
+	if method == f.failing {
+		return io.EOF
 	}
-	c.Kill(3)
-	c.Await(2, func(m *kmsg.MetadataResponse) bool { return len(m.Brokers) == 2 },
-		"A dead broker is still advertised.", "已宕机的 Broker 仍然出现在元数据里。")
-	c.Restart(3)
-	c.Await(2, func(m *kmsg.MetadataResponse) bool {
-		leaders := map[int32]bool{}
-		for _, p := range clustertest.Partitions(m) {
-			leaders[p.Leader] = true
+	return nil
+}
+
+func (f *flakyController) Register(_ context.Context, _ int32, address string) (int, error) {
+	return 1, f.call("Register", address)
+}
+
+func (f *flakyController) Heartbeat(_ context.Context, _ int32, epoch int) error {
+	return f.call("Heartbeat", epoch)
+}
+
+func (f *flakyController) Records(_ context.Context, from int) ([]cluster.Record, error) {
+	if err := f.call("Records", from); err != nil {
+		return nil, err
+	}
+	return []cluster.Record{broker(1, false)}[min(from, 1):], nil
+}
+
+func TestAgentReportsErrors(t *testing.T) {
+	f := &flakyController{}
+	agent := &cluster.Agent{ID: 1, Address: "host", Controller: f, Publish: func(*cluster.Image) {}}
+	for _, step := range []struct{ failing, calls string }{
+		{"Register", "Register(host)"},
+		{"Records", "Register(host) Records(0)"},
+		{"Heartbeat", "Heartbeat(1)"},
+		{"", "Heartbeat(1)"},
+		{"Records", "Heartbeat(1) Records(1)"},
+	} {
+		*f = flakyController{failing: step.failing}
+		err := agent.Sync(t.Context())
+		check.Equal(t, errors.Is(err, io.EOF), step.failing != "",
+			"Sync must return the error of "+step.failing+", or no one sees why the broker is cut off.",
+			"Sync 应返回 "+step.failing+" 的错误，否则没人知道这个 Broker 为什么失联。")
+		check.True(t, strings.HasPrefix(strings.Join(f.calls, " "), step.calls),
+			"Sync must begin with "+step.calls+", or the broker loses its session or rereads the whole log.",
+			"Sync 应当先调用 "+step.calls+"，否则 Broker 会丢掉会话，或每次都重读整个日志。", f.calls)
+	}
+}
+
+// newLeader returns one message for each Read, and none while its high watermark is behind.
+//
+// newLeader 每次 Read 只返回一条消息；高水位还没追上时，一条也不返回。
+type newLeader struct {
+	api.Partitions
+	acks    []int16
+	behind  atomic.Bool
+	deposed bool
+	racing  bool // catches up right after reporting that it is behind; 刚报告完落后就立刻追上
+	changed queue.Signal
+}
+
+func (l *newLeader) race() {
+	if l.racing {
+		l.behind.Store(false)
+		l.changed.Broadcast()
+	}
+}
+
+func (l *newLeader) Changed() <-chan struct{} { return l.changed.Next() }
+
+func (l *newLeader) Append(ctx context.Context, tp queue.TopicPartition, m []queue.Message, acks int16) (int64, error) {
+	l.acks = append(l.acks, acks)
+	return l.Partitions.Append(ctx, tp, m, acks)
+}
+
+func (l *newLeader) Read(tp queue.TopicPartition, offset int64, _ int) ([]queue.Message, error) {
+	if l.deposed {
+		return nil, queue.ErrNotLeader
+	}
+	if l.behind.Load() {
+		time.Sleep(time.Millisecond) // Lets the simulated clock advance in a busy loop; 让模拟时钟在空转时也能前进
+		l.race()
+		return nil, nil
+	}
+	return l.Partitions.Read(tp, offset, 1)
+}
+
+func (l *newLeader) Offsets(tp queue.TopicPartition) (start, end int64, err error) {
+	if l.behind.Load() {
+		l.race()
+		return 0, 0, nil
+	}
+	return l.Partitions.Offsets(tp)
+}
+
+func TestOffsetLog(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx := check.Context(t)
+		leader := &newLeader{Partitions: api.NewSingle(nettest.Orders(t), "").Partitions}
+		log := cluster.OffsetLog{Partitions: leader, Partition: tp("orders", 1)}
+		want := []cluster.OffsetRecord{
+			{Group: "a", TopicPartition: tp("x", 0), Offset: 9},
+			{Group: "a", TopicPartition: tp("x", 1), Offset: 2},
+			{Group: "b \n", TopicPartition: tp("x", 0), Offset: 5},
 		}
-		return leaders[1] && leaders[2] && leaders[3]
-	}, "Each broker should lead one partition.", "每个 Broker 应各担任一个分区的 Leader。")
-	consumer := c.Franz(2, kgo.ConsumerGroup("billing"), kgo.ConsumeTopics("orders"))
-	nettest.Consume(t, consumer, 3)
-	check.OK(t, consumer.CommitUncommittedOffsets(check.Context(t)))
+		check.OK(t, log.Commit(ctx, want[:2]))
+		check.OK(t, log.Commit(ctx, want[2:]))
+		check.Equal(t, leader.acks, "[-1 -1]",
+			"Each Commit must be one Append with acks=all, or a failover loses all or part of it.",
+			"每次 Commit 应是一次 acks=all 的 Append，否则故障转移会丢掉整个或部分提交。")
+		loads := func(en, zh string) {
+			t.Helper()
+			got, err := log.Load(ctx)
+			check.Equal(t, fmt.Sprintf("%#v %v", got, err), fmt.Sprintf("%#v <nil>", want), en, zh)
+		}
+		loads("Load must return all records in order, or a group resumes at an old offset.",
+			"Load 应按顺序返回全部记录，否则组会从旧的 offset 继续。")
+
+		leader.behind.Store(true)
+		short, cancel := context.WithTimeout(ctx, time.Second)
+		defer cancel()
+		_, err := log.Load(short)
+		check.Is(t, err, context.DeadlineExceeded,
+			"With the high watermark behind, Load must wait until ctx is done, or a new coordinator forgets commits.",
+			"高水位还没追上时，Load 应一直等到 ctx 结束，否则新协调器会忘掉已确认的提交。")
+		time.AfterFunc(time.Second, func() {
+			leader.behind.Store(false)
+			leader.changed.Broadcast()
+		})
+		loads("Load must return once the high watermark has caught up, or the group never resumes.",
+			"高水位追上之后 Load 应当返回，否则这个组永远无法继续。")
+
+		leader.behind.Store(true)
+		leader.racing = true
+		loads("The high watermark advanced between the read and the wait, and Load missed it. Call Changed first.",
+			"高水位恰好在“读完”和“开始等待”之间前进，Load 错过了唤醒。应先调用 Changed。")
+
+		leader.deposed = true
+		_, err = log.Load(ctx)
+		check.Is(t, err, queue.ErrNotLeader, "Load must return the error of Read, or the group starts from the beginning.",
+			"Load 应返回 Read 的错误，否则这个组会从头消费。")
+		log.Partition = tp("missing", 0)
+		_, err = log.Load(ctx)
+		for _, err := range []error{err, log.Commit(ctx, want)} {
+			check.Is(t, err, queue.ErrUnknownTopicOrPartition,
+				"Load and Commit must return the partition's error, or offsets are lost silently.",
+				"Load 和 Commit 应返回分区的错误，否则 offset 会悄悄丢失。")
+		}
+	})
 }

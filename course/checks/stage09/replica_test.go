@@ -2,7 +2,9 @@ package stage09
 
 import (
 	"fmt"
+	"os"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -30,6 +32,9 @@ func TestControllerElect(t *testing.T) {
 		"Only the ISR has all acknowledged messages. Wait for it, and remember who is in it.",
 		"只有 ISR 成员拥有全部已确认的消息。应当等它们回来，并且记住它们是谁。")
 	check.Equal(t, p.ISR, "[2 3]", "Elect modified the image.", "Elect 修改了 Image 里的切片。")
+	p.ISR = []int32{3, 1, 2}
+	check.Equal(t, fmt.Sprint(replica.Elect(p, aliveOnly(1, 2, 3))), "3 [3 1 2]",
+		"The ISR keeps its order, or every election writes a needless record.", "ISR 应保持原来的顺序，否则每次选举都会多写一条记录。")
 }
 
 func TestControllerAlterISR(t *testing.T) {
@@ -59,6 +64,24 @@ func TestControllerAlterISR(t *testing.T) {
 	check.Equal(t, im.Apply(records...).Partitions[p.TopicPartition].Version, 9,
 		"Only a new Version ends the proposal. Without one, the leader waits for broker 3 and acknowledges nothing.",
 		"只有新的 Version 才能结束提案。否则 Leader 会一直等 Broker 3，任何写入都得不到确认。")
+}
+
+func TestControllerAlterISROfUnknownPartition(t *testing.T) {
+	records, err := replica.AlterISR(&cluster.Image{}, cluster.Partition{ISR: []int32{1}})
+	check.True(t, err != nil && len(records) == 0, "A proposal must not create a partition that has no replicas.",
+		"提案不能凭空建出一个没有副本的分区。", records)
+}
+
+type brokenLog struct{ queue.MemoryLog }
+
+func (*brokenLog) Read(int64, int) ([]queue.Message, error) { return nil, queue.ErrCorruptMessage }
+
+func TestEpochEndReportsReadError(t *testing.T) {
+	log := &brokenLog{}
+	check.Append(t, log, "a")
+	_, err := replica.FindEpochEnd(log, 1)
+	check.Is(t, err, queue.ErrCorruptMessage, "A failed read is not an empty log. The follower would truncate it all.",
+		"读取失败不等于日志为空，否则 Follower 会把日志全部截掉。")
 }
 
 type countingLog struct {
@@ -104,12 +127,14 @@ type scenario struct {
 	state cluster.Partition
 	r     [4]*replica.Replica
 	logs  [4]*disklog.Log
+	dirs  [4]string
 }
 
 func newScenario(t *testing.T, isr ...int32) *scenario {
 	s := &scenario{t: t, now: time.Unix(1000, 0), state: cluster.Partition{Replicas: []int32{1, 2, 3}}}
 	for id := int32(1); id <= 3; id++ {
-		log, err := disklog.Open(t.TempDir(), disklog.DefaultConfig())
+		s.dirs[id] = t.TempDir()
+		log, err := disklog.Open(s.dirs[id], disklog.Config{SegmentBytes: 8 << 20, IndexIntervalBytes: 4 << 10})
 		check.OK(t, err)
 		t.Cleanup(func() { log.Close() })
 		s.logs[id] = log
@@ -319,6 +344,12 @@ func TestReplicaHighWatermarkAfterReelection(t *testing.T) {
 	check.Equal(t, s.leader().HighWatermark(), 0,
 		"Broker 2 lacks message a. Its progress from an earlier leader epoch is void, because it has truncated since.",
 		"Broker 2 没有消息 a。它后来截断过日志，之前的 leader epoch 里记下的进度已经作废。")
+	s.fetch(2, 2)
+	_, err := s.leader().Committed(old.LeaderEpoch, 1)
+	check.Is(t, err, queue.ErrNotLeader,
+		"Broker 1 leads again, but offset 0 now holds another message. The lost one would be acknowledged.",
+		"Broker 1 又成了 Leader，但 offset 0 上已是另一条消息，丢失的那条会被确认。")
+
 	s.r[2].SetState(s.now, old)
 	check.Equal(t, s.r[2].State().Version, s.state.Version,
 		"An older state would make the replica follow a deposed leader.", "采用更旧的状态，副本会去跟随已被罢免的 Leader。")
@@ -335,4 +366,116 @@ func TestReplicaHighWatermarkOfLaggingFollower(t *testing.T) {
 	check.Equal(t, s.r[3].HighWatermark(), 1,
 		"A high watermark beyond the log end offset marks messages as committed that this replica lacks.",
 		"高水位超过了自己的 LEO，等于把自己还没有的消息算作已提交。")
+}
+
+func TestReplicaRoles(t *testing.T) {
+	s := newScenario(t, 1, 2)
+	check.Equal(t, s.proposal(), "none", "A follower that has never fetched must not join, even if the log is empty.",
+		"即使日志为空，从没来拉取过的 Follower 也不能加入 ISR，它可能根本连不上。")
+	req, _ := s.request(3)
+	_, err := s.r[2].HandleFetch(s.now, req)
+	check.Is(t, err, queue.ErrNotLeader, "Only the leader serves fetches, or followers copy an outdated log.",
+		"只有 Leader 能处理拉取，否则 Follower 会复制过时的日志。")
+	req.Follower = 9
+	_, err = s.leader().HandleFetch(s.now, req)
+	check.Is(t, err, queue.ErrNotLeader, "A broker outside Replicas must be rejected. One fetches after a reassignment.",
+		"应拒绝不在 Replicas 里的 Broker，副本迁走之后它还可能来拉取。")
+	_, ok := s.r[2].ProposeISR(s.now.Add(time.Hour), aliveOnly(1, 2, 3))
+	check.Equal(t, ok, false, "A follower must propose nothing, or it removes the leader from the ISR.",
+		"Follower 不能发起提案，否则会把 Leader 移出 ISR。")
+	_, err = s.leader().Read(5, 1)
+	check.Is(t, err, queue.ErrOffsetOutOfRange, "A consumer beyond the log end offset would wait forever.",
+		"位置超过 LEO 的消费者会永远等下去。")
+
+	s.fetch(3)
+	s.publish(1, 2)
+	check.Equal(t, s.proposal(), "[1 2 3]", "Within an epoch, a new state must keep the progress, or joins are late.",
+		"同一个 epoch 内，新状态不应清掉 Follower 的进度，否则它加入 ISR 会被推迟。")
+	s.now = s.now.Add(time.Hour)
+	check.Equal(t, s.proposal(), "[1 2 3]",
+		"A pending proposal must not change. The controller may have accepted it, so its members still count.",
+		"未决的提案不能改变。Controller 可能已经接受了它，其中的成员仍要计入高水位。")
+}
+
+func TestReplicaLag(t *testing.T) {
+	s := newScenario(t, 1, 2, 3)
+	s.append("a")
+	s.fetch(2)
+	s.now = s.now.Add(replica.MaxLag)
+	check.Equal(t, s.proposal(), "none", "A follower gets all of MaxLag, even if its first fetch is behind.",
+		"即使第一次拉取时落后，Follower 也有完整的 MaxLag 可用，否则每次选举都会收缩 ISR。")
+	s.fetch(3, 3)
+	s.now = s.now.Add(replica.MaxLag)
+	check.Equal(t, s.proposal(), "[1 3]", "Broker 2 must leave, or it blocks all writes. Broker 3 is at the end.",
+		"Broker 2 应被移出，否则它会挡住所有写入；Broker 3 已在末尾。")
+
+	s = newScenario(t, 1, 2, 3)
+	s.append("a")
+	s.fetch(2)
+	for range 3 {
+		s.now = s.now.Add(2 * time.Second)
+		s.fetch(2)
+		s.request(3) // Broker 3 never stores the response; Broker 3 始终没能写入响应
+	}
+	s.request(3)
+	s.now = s.now.Add(2 * time.Second)
+	check.Equal(t, s.proposal(), "[1 2]",
+		"A fetch at the end has caught up now, and one that makes no progress has not. Broker 3 blocks all writes.",
+		"在末尾的拉取算作此刻已追上，没有进展的拉取则不算。Broker 3 会挡住所有写入。")
+}
+
+func TestReplicaFetchSize(t *testing.T) {
+	s := newScenario(t, 1, 2)
+	for range 3 {
+		s.append(strings.Repeat("x", 400<<10))
+	}
+	_, resp := s.request(2)
+	check.Equal(t, len(resp.Batches), 2,
+		"A response has the batches that fit in 1 MiB. With fewer a follower is slow, and with more it times out.",
+		"响应应包含 1 MiB 放得下的批次。再少 Follower 会追得很慢，再多请求会超时。")
+}
+
+func TestReplicaFollowerKeepsHighWatermark(t *testing.T) {
+	s := newScenario(t, 1, 2)
+	s.append("a")
+	s.fetch(2, 2)
+	req, resp := s.request(2)
+	resp.HighWatermark = 0 // As from a leader that has just restarted; 模拟刚重启的 Leader
+	check.OK(t, s.r[2].ApplyFetch(req, resp))
+	check.Equal(t, s.r[2].HighWatermark(), 1, "The high watermark only advances, or committed messages disappear.",
+		"高水位只能前进，否则已提交的消息又会变得不可见。")
+}
+
+func TestReplicaReportsDiskErrors(t *testing.T) {
+	s := newScenario(t, 1, 2, 3)
+	s.append("a")
+	s.fetch(2)
+	for range 3 {
+		s.append(strings.Repeat("x", 2000))
+	}
+	req, resp := s.request(2)
+	corrupt := func(id int32, bytesFromEnd int) {
+		path := disklog.SegmentPath(s.dirs[id], 0, ".log")
+		data, err := os.ReadFile(path)
+		check.OK(t, err)
+		data[len(data)-bytesFromEnd] ^= 1
+		check.OK(t, os.WriteFile(path, data, 0o644))
+	}
+	for _, bytesFromEnd := range []int{3000, 2} { // A middle batch, then the last; 先是中间的批次，再是最后一个
+		corrupt(1, bytesFromEnd)
+		_, err := s.leader().HandleFetch(s.now, req)
+		check.Is(t, err, queue.ErrCorruptMessage,
+			"A leader that cannot read must say so, or followers truncate or stall.",
+			"Leader 读不了日志时应当报错，否则 Follower 会误截断或停滞。")
+	}
+	corrupt(2, 2)
+	err := s.r[2].ApplyFetch(req, replica.FetchResponse{Diverging: &replica.EpochEnd{Epoch: 1, Offset: 1}})
+	check.Is(t, err, queue.ErrCorruptMessage, "A follower that cannot read its log must not guess where to truncate.",
+		"Follower 读不了自己的日志时应当报错，不能猜一个位置去截断。")
+	check.OK(t, s.logs[2].Close())
+	if _, err := s.logs[2].Append(check.Messages("a")); err != nil {
+		check.True(t, s.r[2].ApplyFetch(req, resp) != nil,
+			"A failed append must be reported, or no one sees why it lags.",
+			"追加失败时应当报错，否则没人知道这个副本为什么落后。")
+	}
 }

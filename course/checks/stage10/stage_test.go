@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"sync"
 	"testing"
@@ -113,12 +114,13 @@ func TestLockRace(t *testing.T) {
 		"另一个申请抢先一步写入了日志，结果双方都以为自己赢了。")
 }
 
-// newLeader reports a stale high watermark of 1 in the first ListOffsets response after a Produce.
+// newLeader reports a stale high watermark in the first ListOffsets response after a Produce.
 //
-// newLeader 在 Produce 之后的第一个 ListOffsets 响应里，返回偏低的高水位 1。
+// newLeader 在 Produce 之后的第一个 ListOffsets 响应里，返回偏低的高水位。
 type newLeader struct {
 	wire.RoundTripper
-	stale bool
+	highWatermark int64
+	stale         bool
 }
 
 func (n *newLeader) RoundTrip(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
@@ -128,7 +130,7 @@ func (n *newLeader) RoundTrip(ctx context.Context, req kmsg.Request) (kmsg.Respo
 		n.stale = true
 	case *kmsg.ListOffsetsResponse:
 		if p := &resp.Topics[0].Partitions[0]; n.stale {
-			p.Offset = min(p.Offset, 1)
+			p.Offset = min(p.Offset, n.highWatermark)
 			n.stale = false
 		}
 	}
@@ -136,6 +138,12 @@ func (n *newLeader) RoundTrip(ctx context.Context, req kmsg.Request) (kmsg.Respo
 }
 
 func TestLockWithStaleHighWatermark(t *testing.T) {
+	for _, highWatermark := range []int64{1, 2} {
+		acquireWithStaleHighWatermark(t, highWatermark)
+	}
+}
+
+func acquireWithStaleHighWatermark(t *testing.T, highWatermark int64) {
 	ctx := check.Context(t)
 	s := nettest.Start(t, nettest.Orders(t))
 	a := &coord.Lock{Log: connect(t, s), Owner: "a"}
@@ -143,7 +151,7 @@ func TestLockWithStaleHighWatermark(t *testing.T) {
 	check.OK(t, err)
 	_, err = (&coord.Lock{Log: connect(t, s), Owner: "b"}).Acquire(ctx, at(11), ttl)
 	check.OK(t, err)
-	a.Log.Client = client.New(&newLeader{RoundTripper: a.Log.Client})
+	a.Log.Client = client.New(&newLeader{RoundTripper: a.Log.Client, highWatermark: highWatermark})
 	_, err = a.Acquire(ctx, at(12), ttl)
 	check.True(t, err != nil, "The replay ended before this claim and missed that the lock has another owner.",
 		"还没重放到自己的申请就下了结论，没发现锁已经易主。")
@@ -171,30 +179,17 @@ func TestConfig(t *testing.T) {
 	check.Equal(t, w.Current(), "map[rate:1]", "A tombstone restores the default.", "墓碑消息应恢复默认值。")
 	check.Equal(t, before, "map[burst:9 rate:5]", "A reader would see half of an update.", "读者会看到改了一半的配置。")
 	check.Equal(t, rejected, "[rate]", "Each invalid value is reported once.", "每个不合法的值应恰好报告一次。")
-}
-
-// trimmedLog is a log whose oldest messages have been deleted.
-//
-// trimmedLog 是最早的消息已被清理的日志。
-type trimmedLog struct {
-	queue.MemoryLog
-	start int64
-}
-
-func (l *trimmedLog) Offsets() (start, end int64) {
-	_, end = l.MemoryLog.Offsets()
-	return l.start, end
-}
-
-func (l *trimmedLog) Read(offset int64, limit int) ([]queue.Message, error) {
-	if offset < l.start {
-		return nil, queue.ErrOffsetOutOfRange
+	produce(t, s, set("burst", "2"))
+	for range 2 {
+		check.OK(t, w.Sync(check.Context(t)))
+		check.Equal(t, w.Current(), "map[burst:2 rate:1]",
+			"Sync must keep the other settings, or each change resets them.",
+			"Sync 应保留其他配置项，否则每次变更都会把它们清掉。")
 	}
-	return l.MemoryLog.Read(offset, limit)
 }
 
 func trimmedBroker(t *testing.T, start int64, values ...string) *queue.Broker {
-	log := &trimmedLog{start: start}
+	log := &check.TrimmedLog{Start: start}
 	check.Append(t, log, values...)
 	broker := queue.NewBroker(func(queue.TopicPartition) (queue.Log, error) { return log, nil })
 	check.OK(t, broker.CreateTopic("orders", 1))
@@ -292,4 +287,252 @@ func TestMirrorFailover(t *testing.T) {
 		t, check.Entries(b.Messages), "[1:b]", "The group must resume at its first unprocessed message.",
 		"这个组应从第一条未处理的消息继续。",
 	)
+}
+
+func TestLockLease(t *testing.T) {
+	ctx := check.Context(t)
+	partition := coord.Partition{Client: client.New(nettest.NewDirect(nettest.Orders(t))), TopicPartition: orders}
+	a := &coord.Lock{Log: partition, Owner: "a"}
+	b := &coord.Lock{Log: partition, Owner: "b"}
+	first, err := a.Acquire(ctx, at(0), ttl)
+	check.OK(t, err)
+	second, err := a.Acquire(ctx, at(11), ttl)
+	check.True(t, err == nil && second > first, "A lease that has expired is a new one, and needs a larger token.",
+		"过期之后再获取就是新的租约，token 必须更大。", err)
+	_, err = b.Acquire(ctx, at(20), ttl)
+	check.Is(t, err, coord.ErrHeld, "Two owners hold the lock at once.", "两个竞争者同时持有了锁。")
+	_, err = b.Acquire(ctx, at(22), ttl)
+	check.Is(t, err, nil, "A rejected claim must not extend the lease, or the lock is never free.",
+		"被拒绝的申请不能延长租约，否则锁永远空不出来。")
+	check.OK(t, b.Release(ctx))
+	third, err := b.Acquire(ctx, at(23), ttl)
+	check.OK(t, err)
+	check.OK(t, b.Release(ctx))
+	fourth, err := b.Acquire(ctx, at(23), ttl)
+	check.True(t, err == nil && fourth > third, "After Release, the same owner also needs a larger token.",
+		"释放之后，同一个持有者再获取也要拿到更大的 token。", err)
+}
+
+func TestMirrorIgnoresOtherHeaders(t *testing.T) {
+	ctx := check.Context(t)
+	east := nettest.Start(t, trimmedBroker(t, 10, slices.Repeat([]string{"a"}, 12)...))
+	west := nettest.Start(t, nettest.Orders(t))
+	mirror := coord.Mirror{Source: connect(t, east), Target: connect(t, west)}
+	check.OK(t, mirror.Copy(ctx))
+	produce(t, west, queue.Message{Headers: []queue.Header{{Key: "trace", Value: []byte("3")}}})
+	copies, err := mirror.Target.ReadFrom(ctx, 1)
+	check.OK(t, err)
+	check.Equal(t, fmt.Sprintf("%s", copies[0].Headers), "[{source-offset 11}]",
+		"The header must be decimal, or other tools translate offsets wrongly.", "消息头应是十进制，否则别的工具会换算错。")
+	for committed, want := range map[int64]int64{11: 1, 12: 2} {
+		got, err := mirror.Translate(ctx, committed)
+		check.Equal(t, []any{got, err}, []any{want, nil},
+			"Only SourceOffsetHeader marks a copy. Otherwise the group skips or repeats messages.",
+			"只有带 SourceOffsetHeader 的消息才是副本，否则这个组会漏掉或重复消息。")
+	}
+	produce(t, west, queue.Message{Headers: []queue.Header{{Key: coord.SourceOffsetHeader, Value: []byte("x")}}})
+	got, err := mirror.Translate(ctx, 12)
+	check.True(t, err != nil || got == 2, "An invalid header must not count as a copy, or the mirror starts over.",
+		"不合法的消息头不能算作副本，否则镜像会从头再来。", got)
+}
+
+func TestConfigCenter(t *testing.T) {
+	ctx := check.Context(t)
+	s := nettest.Start(t, nettest.Orders(t))
+	check.OK(t, s.Broker.CreateTopic(coord.ConfigTopic, 1))
+	operator := coord.BrokerConfig(nettest.Client(t, s.Address))
+	other := coord.BrokerConfig(nettest.Client(t, s.Address))
+	for _, c := range [][2]string{{"max.message.bytes=5", "5"}, {"max.message.bytes=", "1048576"}} {
+		err := operator.Set(ctx, c[0])
+		check.OK(t, other.Sync(ctx))
+		check.Equal(t, []any{other.Current()[coord.MaxMessageBytes], err}, []any{c[1], nil},
+			"After Set("+c[0]+"), another watcher must get this value, or the brokers disagree.",
+			"Set("+c[0]+") 之后，别的跟踪者应得到这个值，否则各 Broker 的配置不一致。")
+	}
+	for _, change := range []string{"max.message.bytes=big", "max.mesage.bytes=", "max.message.bytes"} {
+		err := operator.Set(ctx, change)
+		_, end, _ := s.Broker.Offsets(operator.Log.TopicPartition)
+		check.True(t, err != nil && end == 2,
+			"Set("+change+") must fail and publish nothing, or the operator believes that it is in effect.",
+			"Set("+change+") 应报错且不发布，否则运维人员会误以为它已生效。", err, end)
+	}
+}
+
+func TestAssignSticky(t *testing.T) {
+	type owned = map[string][]int32
+	for _, c := range []struct {
+		owned      owned
+		partitions int32
+		stay       int
+	}{
+		{owned{"a": nil, "b": nil}, 3, 0},
+		{owned{"a": nil, "b": {0, 1, 2}, "c": {3, 4, 5}}, 6, 4},
+		{owned{"a": {0, 5}, "c": {2, 3}}, 6, 4},
+		{owned{"a": {4}, "b": {3}, "c": {0, 1, 2}}, 5, 4},
+		{owned{"a": nil, "b": nil, "c": {0}}, 1, 1},
+		{owned{"a": {0, 1}, "b": {1, 2, 9}}, 4, 3},
+		{owned{"a": {-1, 0}, "b": {4, 1}}, 4, 2},
+	} {
+		call := fmt.Sprintf("AssignSticky(%v, %d)", c.owned, c.partitions)
+		got := coord.AssignSticky(c.owned, c.partitions)
+		check.Equal(t, fmt.Sprintf("AssignSticky(%v, %d)", c.owned, c.partitions), call,
+			"AssignSticky must not modify owned, or the caller cannot tell what has moved.",
+			"AssignSticky 不能修改 owned，否则调用方无从知道哪些分区迁移了。")
+		var all, want []int32
+		var counts []int
+		stayed := 0
+		for id, before := range c.owned {
+			all = append(all, got[id]...)
+			counts = append(counts, len(got[id]))
+			for _, p := range got[id] {
+				if slices.Contains(before, p) {
+					stayed++
+				}
+			}
+		}
+		for p := range c.partitions {
+			want = append(want, p)
+		}
+		slices.Sort(all)
+		check.Equal(t, all, want, call+" must assign each partition once, or it is consumed twice or never.",
+			call+" 应把每个分区恰好分配一次，否则会重复消费或无人消费。")
+		check.True(t, slices.Max(counts)-slices.Min(counts) <= 1,
+			call+" must return counts that differ by at most 1, or a new member takes no load.",
+			call+" 分给各成员的个数相差不能超过 1，否则新成员分担不了负载。", got)
+		check.Equal(t, stayed, c.stay, call+" must leave this many partitions in place, or members lose their state.",
+			call+" 应让这么多分区留在原处，否则成员会白白丢掉本地状态。")
+	}
+}
+
+func TestAssignStickyInGroup(t *testing.T) {
+	s, _ := grouptest.Start(t, nettest.Orders(t), filepath.Join(t.TempDir(), "offsets"))
+	session := grouptest.Session(t, s, "billing")
+	var claims [][]int32
+	assign := func(owned map[string][]int32, partitions int32) map[string][]int32 {
+		claims = append(claims, slices.Sorted(slices.Values(owned[session.Membership.MemberID])))
+		return coord.AssignSticky(owned, partitions)
+	}
+	session.Assignor = &group.Assignor{Name: "course-sticky", Assign: assign}
+	for range 2 {
+		_, err := session.Join(check.Context(t))
+		check.OK(t, err)
+	}
+	check.Equal(t, claims, "[[] [0 1 2]]", "Join must report the owned partitions, or no assignment is sticky.",
+		"Join 应上报原有的分区，否则分配不可能有粘性。")
+}
+
+func TestScaler(t *testing.T) {
+	scaler := coord.Scaler{LagPerMember: 100, Cooldown: time.Minute}
+	for _, c := range []struct {
+		second, lag int64
+		want        int
+		en, zh      string
+	}{
+		{0, 0, 1, "no one reads the next message", "下一条消息没人读"},
+		{1, 100, 1, "a member is wasted", "会多开一个成员"},
+		{2, 101, 2, "the lag keeps growing", "积压会继续增长"},
+		{3, 9000, 4, "members have no partition", "多出来的成员分不到分区"},
+		{50, 400, 4, "the lag keeps growing", "积压会继续增长"},
+		{109, 0, 4, "every short pause causes two rebalances", "每次短暂的空闲都会引起两次 Rebalance"},
+		{110, 150, 2, "the group never shrinks", "这个组永远不会缩容"},
+		{111, 0, 2, "the group rebalances again at once", "刚缩容完又要 Rebalance"},
+	} {
+		call := fmt.Sprintf("Members(second %d, lag %d, 4 partitions)", c.second, c.lag)
+		check.Equal(t, scaler.Members(at(c.second), c.lag, 4), c.want, call+" must return this count, or "+c.en+".",
+			call+" 返回的成员数不对，"+c.zh+"。")
+	}
+}
+
+func TestMirrorSyncGroup(t *testing.T) {
+	ctx := check.Context(t)
+	east, _ := grouptest.Start(t, trimmedBroker(t, 2, "-", "-", "a", "b", "c"), filepath.Join(t.TempDir(), "east"))
+	west, coordinator := grouptest.Start(t, nettest.Orders(t), filepath.Join(t.TempDir(), "west"))
+	mirror := coord.Mirror{Source: connect(t, east), Target: connect(t, west)}
+	check.OK(t, mirror.Copy(ctx))
+	syncs := func(want, en, zh string) {
+		t.Helper()
+		err := mirror.SyncGroup(ctx, "billing")
+		check.Equal(t, fmt.Sprint(coordinator.Committed()["billing"], err), want+" <nil>", en, zh)
+	}
+	commit := func(s *nettest.Server, offset int64) {
+		check.OK(t, grouptest.Session(t, s, "billing").Commit(ctx, group.NoMembership, map[int32]int64{0: offset}))
+	}
+	syncs("map[]", "Without a source offset, SyncGroup must commit nothing, or it invents a position.",
+		"源上没有 offset 时 SyncGroup 不应提交，否则就是凭空捏造进度。")
+	commit(east, 3)
+	syncs("map[orders-0:1]", "SyncGroup must commit the translated offset, or a failover skips or repeats messages.",
+		"SyncGroup 应提交换算后的 offset，否则故障转移会漏掉或重复消息。")
+	commit(east, 4)
+	syncs("map[orders-0:2]", "SyncGroup must follow the source, or a failover repeats more and more messages.",
+		"SyncGroup 应跟上源的进度，否则故障转移时重复的消息会越来越多。")
+	commit(west, 3)
+	syncs("map[orders-0:3]", "SyncGroup must not lower the offset, or a group that has failed over repeats messages.",
+		"SyncGroup 不能让 offset 倒退，否则已经切换过去的组会重复消费。")
+}
+
+// A call may retry a failed request. It must not report success without its effect.
+//
+// 调用可以重试失败的请求，但不能在没有生效的情况下报告成功。
+func TestFailedRequestIsNotSuccess(t *testing.T) {
+	ctx := t.Context()
+	nettest.FailEachRequest(func(fault func(kmsg.Request) error, failed func() string) {
+		east, _ := grouptest.Direct(t, trimmedBroker(t, 2, "-", "-", "a", "b"))
+		west, coordinator := grouptest.Direct(t, nettest.Orders(t))
+		on := func(transport *nettest.Direct, p int32) coord.Partition {
+			tp := queue.TopicPartition{Topic: "orders", Partition: p}
+			return coord.Partition{Client: client.New(transport), TopicPartition: tp}
+		}
+		// retry repeats a call that has reported the injected failure.
+		// 调用报告了注入的故障时，retry 会再调用一次。
+		retry := func(call func() error) {
+			t.Helper()
+			before := failed()
+			err := call()
+			if err != nil && before != failed() {
+				err = call()
+			}
+			check.OK(t, err)
+		}
+		effect := func(got, want any) {
+			t.Helper()
+			check.Equal(t, got, want,
+				"A call that returns nil must have its effect. Was the error of a failed "+failed()+" ignored?",
+				"返回 nil 的调用必须已经生效。是不是忽略了 "+failed()+" 的错误？")
+		}
+		session := &group.Session{Client: client.New(east), Group: "billing", Topic: "orders"}
+		check.OK(t, session.Commit(ctx, group.NoMembership, map[int32]int64{0: 3}))
+		// The assertions use transports without faults.
+		// 断言使用不会出故障的连接。
+		healthy := &nettest.Direct{Router: west.Router}
+		east.Fault = fault
+		west.Fault = fault
+
+		mirror := coord.Mirror{Source: on(east, 0), Target: on(west, 0)}
+		for range 2 {
+			retry(func() error { return mirror.Copy(ctx) })
+			copies, _ := on(healthy, 0).ReadFrom(ctx, 0)
+			effect(check.Entries(copies), "[0:a 1:b]")
+		}
+		retry(func() error { return mirror.SyncGroup(ctx, "billing") })
+		effect(coordinator.Committed()["billing"], "map[orders-0:1]")
+		session.Client = client.New(healthy)
+		check.OK(t, session.Commit(ctx, group.NoMembership, map[int32]int64{0: 2}))
+		retry(func() error { return mirror.SyncGroup(ctx, "billing") })
+		effect(coordinator.Committed()["billing"], "map[orders-0:2]")
+
+		watcher := coord.BrokerConfig(nil)
+		watcher.Log = on(west, 1)
+		retry(func() error { return watcher.Set(ctx, coord.MaxMessageBytes+"=5") })
+		retry(func() error { return watcher.Sync(ctx) })
+		effect(watcher.Current()[coord.MaxMessageBytes], "5")
+
+		lock := &coord.Lock{Log: on(west, 2), Owner: "a"}
+		other := &coord.Lock{Log: on(healthy, 2), Owner: "b"}
+		retry(func() error { _, err := lock.Acquire(ctx, at(0), ttl); return err })
+		_, err := other.Acquire(ctx, at(1), ttl)
+		effect(errors.Is(err, coord.ErrHeld), true)
+		retry(func() error { return lock.Release(ctx) })
+		_, err = other.Acquire(ctx, at(2), ttl)
+		effect(err, nil)
+	})
 }

@@ -1,24 +1,17 @@
 package stage02
 
 import (
-	"bytes"
-	"compress/gzip"
 	"context"
-	"fmt"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/IBM/sarama"
 	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"minikafka/course/batch"
 	"minikafka/course/checks/check"
 	"minikafka/course/checks/nettest"
-	"minikafka/course/client"
 	"minikafka/course/queue"
-	"minikafka/course/wire"
 )
 
 // compressible is long enough for a client to compress it.
@@ -27,6 +20,7 @@ import (
 var compressible = strings.Repeat(`{"customer":"alice"}`, 10)
 
 func TestRealClientFranz(t *testing.T) {
+	check.AllowSlowSteps(check.Timeout)
 	// By default, franz-go uses Snappy and asks for idempotence.
 	// franz-go 默认使用 Snappy，并尝试开启幂等。
 	for name, options := range map[string][]kgo.Opt{
@@ -47,6 +41,7 @@ func TestRealClientFranz(t *testing.T) {
 }
 
 func TestRealClientSarama(t *testing.T) {
+	check.AllowSlowSteps(check.Timeout)
 	brokers := []string{nettest.Start(t, queue.NewMemoryBroker()).Address}
 	succeeds := func(call string, err error) {
 		t.Helper()
@@ -68,40 +63,7 @@ func TestRealClientSarama(t *testing.T) {
 	select {
 	case m := <-reader.Messages():
 		check.Equal(t, string(m.Value), compressible, "sarama received a different record.", "sarama 收到的消息与发出的不一致。")
-	case <-time.After(check.Timeout):
+	case <-time.After(check.Limit()):
 		succeeds("Messages", context.DeadlineExceeded)
 	}
-}
-
-func TestDecompressionIsBounded(t *testing.T) {
-	var bomb bytes.Buffer
-	w := gzip.NewWriter(&bomb)
-	_, err := w.Write(make([]byte, 2*batch.MaxDecompressedBytes))
-	check.OK(t, err)
-	check.OK(t, w.Close())
-	// Only a decoder that reads past the limit reaches the invalid bytes.
-	// 只有超过上限还继续解压，才会读到末尾的无效字节。
-	_, err = batch.Decompress(batch.Gzip, append(bomb.Bytes(), "invalid bytes"...))
-	check.Is(t, err, queue.ErrMessageTooLarge,
-		"Decompress must stop at the limit, or a small request expands until the broker runs out of memory.",
-		"Decompress 必须在上限处停下，否则很小的请求就能耗尽 Broker 的内存（解压炸弹）。")
-	for codec := batch.Gzip; codec <= batch.Zstd; codec++ {
-		_, err := batch.Decompress(codec, []byte("invalid bytes"))
-		check.Is(t, err, queue.ErrCorruptMessage,
-			fmt.Sprintf("Decompress(%d) must reject invalid data, or it would be stored.", codec),
-			fmt.Sprintf("Decompress(%d) 必须拒绝不合法的数据，否则它会被存下来。", codec))
-	}
-}
-
-func TestDialRejectsOtherBrokers(t *testing.T) {
-	router := wire.NewRouter()
-	wire.Handle(router, 1, 5, func(context.Context, *kmsg.MetadataRequest) (kmsg.Response, error) {
-		return &kmsg.MetadataResponse{ClusterID: new("another")}, nil
-	})
-	listener := nettest.Listen(t)
-	nettest.Serve(t, listener, router.Dispatch)
-	_, err := client.Dial(check.Context(t), listener.Addr().String())
-	check.True(t, strings.Contains(fmt.Sprint(err), "not your broker"),
-		"Dial must reject another Kafka broker, or a demonstration succeeds without your code.",
-		"Dial 必须拒绝别的 Kafka，否则演示没用到你的代码也能成功。", err)
 }

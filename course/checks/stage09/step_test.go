@@ -36,7 +36,11 @@ func TestExecuteStep(t *testing.T) {
 		p := cluster.Partition{Replicas: c.replicas, ISR: c.isr, Leader: c.leader, LeaderEpoch: 5, Version: 7}
 		before := fmt.Sprint("Replicas ", p.Replicas, " ISR ", p.ISR)
 		call := fmt.Sprintf("ExecuteStep(%s Leader %d, %+v)", before, p.Leader, c.step)
+		p.Replicas = slices.Grow(p.Replicas, 1)
 		next, done := replica.ExecuteStep(p, c.step)
+		check.Equal(t, p.Replicas[:len(p.Replicas)+1][len(p.Replicas)], 0,
+			call+" must not append to p.Replicas in place, because older images share that array.",
+			call+" 不能就地向 p.Replicas 追加，旧的 Image 也在用这个数组。")
 		check.Equal(t, fmt.Sprint(next.Replicas, next.ISR, next.LeaderEpoch, next.Version, done), c.want,
 			call+" must return this Replicas, ISR, LeaderEpoch, Version and done, or "+c.en+".",
 			call+" 返回的 Replicas、ISR、LeaderEpoch、Version 或 done 不对，"+c.zh+"。")

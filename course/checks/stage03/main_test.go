@@ -1,0 +1,9 @@
+package stage03
+
+import (
+	"testing"
+
+	"minikafka/course/checks/check"
+)
+
+func TestMain(m *testing.M) { check.Main(m) }

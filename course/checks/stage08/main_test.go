@@ -1,0 +1,9 @@
+package stage08
+
+import (
+	"testing"
+
+	"minikafka/course/checks/check"
+)
+
+func TestMain(m *testing.M) { check.Main(m) }
