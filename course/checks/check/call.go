@@ -207,6 +207,8 @@ func callsTask(c *ast.CallExpr) bool {
 	switch callee(c) {
 	case "Load":
 		return len(c.Args) > 0
+	case "Write":
+		return len(c.Args) == 2
 	case "Get":
 		return len(c.Args) == 0
 	case "Add":

@@ -9,6 +9,7 @@ import (
 	"runtime"
 	"runtime/debug"
 	"runtime/metrics"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -42,6 +43,10 @@ func Main(m *testing.M) {
 	}
 	_ = flag.Set("test.failfast", "true")
 	flag.Parse()
+	race := debug.BuildSetting{Key: "-race", Value: "true"}
+	if build, ok := debug.ReadBuildInfo(); ok && slices.Contains(build.Settings, race) {
+		AllowSlowSteps(2 * Timeout) // The race detector slows down every step; 竞态检测会拖慢每一步
+	}
 	if flag.Lookup("test.bench").Value.String() == "" {
 		go watch(flag.Lookup("test.failfast").Value.String() == "true")
 	}

@@ -531,8 +531,9 @@ func TestClientsUseLongPolling(t *testing.T) {
 
 func TestDecompressionIsBounded(t *testing.T) {
 	var bomb bytes.Buffer
-	w := gzip.NewWriter(&bomb)
-	_, err := w.Write(make([]byte, 2*batch.MaxDecompressedBytes))
+	w, err := gzip.NewWriterLevel(&bomb, gzip.BestSpeed)
+	check.OK(t, err)
+	_, err = w.Write(make([]byte, 2*batch.MaxDecompressedBytes))
 	check.OK(t, err)
 	check.OK(t, w.Close())
 	// Only a decoder that reads past the limit reaches the invalid bytes.

@@ -35,13 +35,13 @@ func stages() []stage {
 	return []stage{
 		{1, []string{"queue"}, 91},
 		{2, []string{"wire", "api", "client"}, 92},
-		{3, []string{"disklog"}, 82},
+		{3, []string{"disklog"}, 84},
 		{4, []string{"placement"}, 93},
 		{5, []string{"group"}, 91},
 		{6, []string{"perf"}, 91},
 		{7, []string{"ops"}, 96},
 		{8, []string{"cluster"}, 92},
-		{9, []string{"replica"}, 94},
+		{9, []string{"replica"}, 96},
 		{10, []string{"coord"}, 90},
 	}
 }
