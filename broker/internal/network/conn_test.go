@@ -455,6 +455,19 @@ func TestSlowAndIdleConnectionsTimeOut(t *testing.T) {
 	require.Greater(t, time.Since(start), 2*time.Second)
 }
 
+func TestShortIdleTimeoutAppliesToNewConnection(t *testing.T) {
+	t.Parallel()
+	require.Equal(t, time.Second, newConnTimeouts(time.Second).firstByte)
+	h := startServer(t, emptyResponseHandler, func(s *ListenerGroup, _ *connectionQuotas) {
+		s.timeouts.firstByte, s.timeouts.idle = time.Hour, 50*time.Millisecond
+	})
+	nc := h.dial()
+	_, err := nc.Write(encodeRequest(1, metadataRequest()))
+	require.NoError(t, err)
+	readResponse(t, nc)
+	requireClosed(t, nc)
+}
+
 // connections.max.idle.ms=-1 disables the idle timeout.
 func TestNegativeMaxIdleDisablesIdleTimeout(t *testing.T) {
 	h := startServer(t, emptyResponseHandler, func(s *ListenerGroup, _ *connectionQuotas) {

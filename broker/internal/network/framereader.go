@@ -332,7 +332,8 @@ func (f *frameReader) setDeadline() error {
 		if !f.started {
 			timeout = f.firstByteTimeout
 		}
-		if f.deadline.Sub(now) > timeout/8*7 {
+		// A later deadline belongs to a longer timeout that no longer applies, such as the one for the first byte.
+		if remaining := f.deadline.Sub(now); remaining > timeout/8*7 && remaining <= timeout {
 			return nil
 		}
 	}

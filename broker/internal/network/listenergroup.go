@@ -234,7 +234,7 @@ type connTimeouts struct {
 // disables the idle and first-byte timeouts.
 func newConnTimeouts(idle time.Duration) connTimeouts {
 	l := connTimeouts{
-		firstByte: firstByteTimeout,
+		firstByte: min(firstByteTimeout, idle),
 		idle:      idle,
 		frame:     frameTimeout,
 		write:     writeTimeout,
