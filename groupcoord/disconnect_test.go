@@ -2,6 +2,7 @@ package groupcoord
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -106,4 +107,14 @@ func TestConnectionForgetsMembersThatHaveLeft(t *testing.T) {
 	require.Len(t, s.m.connections[7], 1)
 	s.m.ConnectionClosed(s.now, 3, 7, false)
 	require.Empty(t, s.m.connections)
+}
+
+func TestConnectionTracksLimitedNumberAndSizeOfMembers(t *testing.T) {
+	s := newMachineHarness()
+	s.appendRecords(joinAsConsumer(s, Client{Connection: 7}, strings.Repeat("g", maxTrackedIDBytes), nil))
+	require.Empty(t, s.m.connections)
+	for i := range maxTrackedMembers + 1 {
+		s.appendRecords(joinAsConsumer(s, Client{Connection: 7}, fmt.Sprint("g", i), nil))
+	}
+	require.Len(t, s.m.connections[7], maxTrackedMembers)
 }

@@ -16,8 +16,14 @@ import (
 // ConnectionID identifies a client connection to this broker. The zero value is an unknown connection.
 type ConnectionID uint64
 
-// maxTrackedClientIDBytes keeps a memberConnection within the fixed memory estimate of its member.
-const maxTrackedClientIDBytes = 160
+const (
+	// maxTrackedClientIDBytes keeps a memberConnection within the fixed memory estimate of its member.
+	maxTrackedClientIDBytes = 160
+	// A connection retains the IDs of members that have left, outside the memory budget. These limits bound
+	// their number in each shard, and the length of a group ID plus a member ID.
+	maxTrackedMembers = 16
+	maxTrackedIDBytes = 512
+)
 
 // memberConnection describes the connection that carried a member's last JoinGroup, SyncGroup or
 // heartbeat request.
@@ -45,9 +51,9 @@ func (m *Machine) findConnection(key timerKey) *memberConnection {
 }
 
 // trackConnection records that a member's request arrived on c's connection, which cancels its
-// disconnect timeout. It ignores an unknown member.
+// disconnect timeout. It ignores an unknown member. A member above the limits is never disconnected.
 func (m *Machine) trackConnection(c Client, group, member string) {
-	if c.Connection == 0 {
+	if c.Connection == 0 || len(group)+len(member) > maxTrackedIDBytes {
 		return
 	}
 	key := timerKey{disconnectTimer, group, member}
@@ -55,12 +61,13 @@ func (m *Machine) trackConnection(c Client, group, member string) {
 	if connection == nil || connection.id == c.Connection {
 		return
 	}
-	keys := m.connections[c.Connection]
-	if len(keys) == cap(keys) { // Before the list grows, drop the members that have left or moved.
-		keys = slices.DeleteFunc(keys, func(k timerKey) bool {
-			other := m.findConnection(k)
-			return other == nil || other.id != c.Connection
-		})
+	keys := slices.DeleteFunc(m.connections[c.Connection], func(k timerKey) bool {
+		other := m.findConnection(k)
+		return other == nil || other.id != c.Connection // The member has left or moved.
+	})
+	if len(keys) == maxTrackedMembers {
+		*connection = memberConnection{}
+		return
 	}
 	m.connections[c.Connection] = append(keys, key)
 	clientID := strings.Clone(c.ID[:min(len(c.ID), maxTrackedClientIDBytes)])
