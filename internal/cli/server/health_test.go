@@ -2,14 +2,20 @@ package server
 
 import (
 	"crypto/tls"
+	"log/slog"
+	"maps"
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"os"
+	"path/filepath"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"minikafka/broker"
 	"minikafka/config"
 )
 
@@ -74,4 +80,40 @@ func TestHealthNamesLogDirectoryThatLacksApplyStatus(t *testing.T) {
 	require.ErrorContains(t, checkAppliedInLogDirs(v), "has not been applied yet")
 	writeFile(t, dir, applyStatusFile, "applied\n")
 	require.NoError(t, checkAppliedInLogDirs(v))
+}
+
+func TestGroupCheckDoesNotFailAuthentication(t *testing.T) {
+	t.Parallel()
+	v := config.New(config.DevDefaults(t.TempDir())) // What the health check assumes without flags.
+	check := func(properties map[string]string) (log string, problem error) {
+		props := config.DevDefaults(t.TempDir())
+		maps.Copy(props, properties)
+		props["listeners"], props["offsets.topic.replication.factor"] = "PLAINTEXT://127.0.0.1:0", "3"
+		delete(props, "advertised.listeners")
+		path := filepath.Join(t.TempDir(), "log")
+		file, err := os.Create(path)
+		require.NoError(t, err)
+		defer func() { _ = file.Close() }()
+		b, err := broker.New(broker.Options{Config: config.New(props), Logger: slog.New(slog.NewTextHandler(file, nil))})
+		require.NoError(t, err)
+		require.NoError(t, b.Start(t.Context()))
+		l := config.Listener{Host: "127.0.0.1", Port: int32(b.Endpoints()[0].Port), Protocol: config.Plaintext}
+		require.Eventually(t, func() bool { // The check reports nothing if the broker is busy.
+			problem = checkGroupsCanWork(t.Context(), v, l)
+			return problem != nil || properties != nil
+		}, time.Minute, 10*time.Millisecond)
+		require.NoError(t, b.Stop(t.Context()))
+		text, err := os.ReadFile(path)
+		require.NoError(t, err)
+		return string(text), problem
+	}
+	_, problem := check(nil)
+	require.ErrorContains(t, problem, "cannot create __consumer_offsets")
+
+	dev := devFlags{logins: []string{"alice:secret"}}
+	_, err := dev.requireLogin(v)
+	require.NoError(t, err)
+	log, problem := check(dev.defaults)
+	require.NoError(t, problem)
+	require.NotContains(t, log, "before SASL handshake")
 }
