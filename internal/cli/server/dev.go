@@ -162,7 +162,7 @@ func (s *devFlags) runCluster(ctx context.Context, out io.Writer, base *config.V
 	if err == nil {
 		_, _ = fmt.Fprintln(s.output.stdout, "Mini Kafka has stopped.")
 	}
-	return withErrorHint([]string{s.dataDir}, s.nodes, err)
+	return withErrorHint([]string{s.dataDir}, err)
 }
 
 // newCluster returns the nodes, which are not started. It logs the config warnings that they share.

@@ -122,7 +122,7 @@ func (s *devFlags) reserveAddresses(ports *portReservations, base *config.Values
 	for i := range listeners {
 		first, _ := base.Raw("listeners")
 		if listeners[i], err = ports.reserveList(first, i, false); err != nil {
-			return nil, withErrorHint(nil, s.nodes, err)
+			return nil, withErrorHint(nil, err)
 		}
 	}
 	a := &devAddresses{overrides: make([][]string, s.nodes)}

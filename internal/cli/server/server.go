@@ -133,7 +133,7 @@ func (s *serverFlags) run(ctx context.Context, out io.Writer, withBanner bool) e
 			s.printBanner([]*broker.Broker{b}, dirs, nil, "")
 		}
 	})
-	return withErrorHint(dirs, 1, err)
+	return withErrorHint(dirs, err)
 }
 
 // brokerOptions returns the options of a node with the given configs. log is controlled by level.
@@ -248,11 +248,10 @@ func awaitSecondInterrupt(first os.Signal, signals <-chan os.Signal) {
 	}
 }
 
-// withErrorHint appends a suggested fix to permission and address-in-use errors. nodes is the
-// number of nodes in this process.
+// withErrorHint appends a suggested fix to permission and address-in-use errors.
 //
 //nolint:lll // multi-line string literal
-func withErrorHint(logDirs []string, nodes int, err error) error {
+func withErrorHint(logDirs []string, err error) error {
 	var denied *fs.PathError
 	if errors.As(err, &denied) && errors.Is(denied, fs.ErrPermission) {
 		for _, dir := range logDirs {
@@ -265,37 +264,11 @@ Alternatively, run the broker as the directory's owner (--user 1001 for a volume
 		}
 	}
 	if loopback.IsAddrInUse(err) {
-		occupied := 0
-		if op := new(net.OpError); errors.As(err, &op) {
-			if address, ok := op.Addr.(*net.TCPAddr); ok {
-				occupied = address.Port
-			}
-		}
 		return fmt.Errorf(`%w
-Another process, possibly Kafka or minikafka, is listening on this address. Stop it, or choose another address:
-  %s`, err, suggestPorts(nodes, occupied))
+Another process, possibly Kafka or minikafka, is listening on this address. Stop it, or choose another address,
+such as --listen localhost:9192, or --listen localhost:0 for any free port. A second broker needs its own --data-dir`, err)
 	}
 	return err
-}
-
-// suggestPorts returns a command line that starts the nodes on ports that are free and differ from occupied.
-// The ports are untested if it finds none.
-func suggestPorts(nodes, occupied int) string {
-	const first, step, last = 9192, 100, 19192
-	port := first
-	for offset := 0; offset < nodes && port < last; offset++ {
-		var probe portReservations
-		_, err := probe.reserve(loopback.Host, port+offset)
-		probe.close()
-		if err != nil || port+offset == occupied {
-			port, offset = port+step, -1
-		}
-	}
-	command := fmt.Sprintf("minikafka --listen localhost:%d --data-dir minikafka-data-%[1]d", port)
-	if nodes > 1 {
-		command += fmt.Sprint(" --nodes ", nodes)
-	}
-	return command
 }
 
 // clusterID returns the cluster ID from the environment for formatting new log directories. It

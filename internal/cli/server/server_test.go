@@ -9,7 +9,6 @@ import (
 	"net"
 	"os"
 	"path/filepath"
-	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -98,7 +97,7 @@ func TestRepeatedSIGTERMShutsDownGracefully(t *testing.T) {
 
 func TestLogDirPermissionErrorIncludesHint(t *testing.T) {
 	denied := func(path string) string {
-		return withErrorHint([]string{"/disk1", "/disk2/data"}, 1,
+		return withErrorHint([]string{"/disk1", "/disk2/data"},
 			fmt.Errorf("start: %w", &fs.PathError{
 				Op:   "open",
 				Path: path,
@@ -121,21 +120,11 @@ func TestAddressInUseErrorIncludesHint(t *testing.T) {
 	cmd.SetArgs([]string{"--data-dir", dir, "--listen", ln.Addr().String()})
 	err = cmd.Execute()
 	require.ErrorContains(t, err, ln.Addr().String())
-	require.Regexp(t, `minikafka --listen localhost:9\d{3} `, err.Error())
+	require.ErrorContains(t, err, "--listen localhost:0")
+	require.NotContains(t, err.Error(), "minikafka-data", "another directory would hide the user's data")
 	require.NoDirExists(t, dir)
 	cmd.SetArgs([]string{"--listen", "9093"})
 	require.ErrorContains(t, cmd.Execute(), "--listen: address 9093: missing port in address")
-}
-
-func TestPortHintsAvoidOccupiedPorts(t *testing.T) {
-	for _, occupied := range []int{9192, 9194} {
-		require.NotContains(t, suggestPorts(3, occupied), "9192")
-	}
-	var ports portReservations
-	defer ports.close()
-	first := strings.Fields(suggestPorts(1, 0))[2]
-	_, _ = ports.reserveList(first, 0, false) // On error, another process has taken the port.
-	require.NotContains(t, suggestPorts(1, 0), first)
 }
 
 func TestDevRejectsEmptyDataDir(t *testing.T) {
