@@ -203,7 +203,7 @@ func diagnoseReplicas(p kadm.PartitionDetail, live []int32, minISR int, problems
 		cause, remedy := explainIneligibility(p, problems())
 		return &Finding{leaderless, "All replicas are online, but none is eligible to lead: " + cause + ".", remedy}
 	case len(p.ISR) < minISR:
-		remedy := "All replica brokers are online. minikafka health shows why their replication lags."
+		remedy := "All replica brokers are online. minikafka cluster health shows why their replication lags."
 		if len(offline) > 0 {
 			remedy = "Restart broker " + humanize.IDs(offline, " and ") + "."
 		}
