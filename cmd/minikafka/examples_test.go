@@ -270,9 +270,6 @@ func runExample(t *testing.T, binary, example string, c exampleContext) {
 	if strings.HasPrefix(command, "minikafka broker decommission") { // The host's disk may be nearly full.
 		command += " --max-disk 100"
 	}
-	if strings.HasPrefix(command, "minikafka dev ") {
-		command, c.until = command+" --listen localhost:0", "Press Ctrl-C"
-	}
 	if c.until != "" {
 		command = "exec " + command
 	}
