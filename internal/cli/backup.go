@@ -239,23 +239,21 @@ func backupVerifyCommand() *cobra.Command {
 }
 
 func backupDeleteCommand() *cobra.Command {
-	var opts backup.DeleteOptions
 	cmd := &cobra.Command{
 		Use:     "delete ID… --url URL",
 		Short:   "Delete backups, and the records that no other backup needs",
 		Example: "minikafka backup delete 41 42 --url /mnt/backups --dry-run",
 	}
-	cmd.Flags().BoolVar(&opts.DryRun, "dry-run", false, "show what would be deleted and change nothing")
-	cmd.Flags().BoolVar(&opts.Force, "force", false, "also delete a backup that may still be running")
-	return storeCommand(cmd, func(s *session, repository *backup.Repository, args []string) error {
-		d, err := repository.Delete(s.ctx, args, opts)
+	force := cmd.Flags().Bool("force", false, "also delete a backup that may still be running")
+	return storeCommand(withDryRun(cmd), func(s *session, repository *backup.Repository, args []string) error {
+		d, err := repository.Delete(s.ctx, args, backup.DeleteOptions{DryRun: s.DryRun, Force: *force})
 		if err != nil {
 			return err
 		}
 		return s.printResult(struct {
 			DryRun bool `json:"dryRun"`
 			*backup.Deletion
-		}{opts.DryRun, d}, func() { s.printDeletion(d, opts.DryRun) })
+		}{s.DryRun, d}, func() { s.printDeletion(d) })
 	})
 }
 
@@ -277,7 +275,7 @@ func backupAdoptCommand() *cobra.Command {
 			URL    string `json:"url"`
 			Series string `json:"series"`
 			Due    int    `json:"due"`
-		}{s.DryRun, status.URL, status.Origin.Series, status.Unadopted}, func() { s.printAdoption(status, s.DryRun) })
+		}{s.DryRun, status.URL, status.Origin.Series, status.Unadopted}, func() { s.printAdoption(status) })
 	})
 }
 

@@ -83,13 +83,9 @@ func formatBackupState(state backup.State, b *backup.Summary) string {
 	return string(state)
 }
 
-func (s *session) printAdoption(status *backup.Status, dryRun bool) {
-	verb := "Adopted"
-	if dryRun {
-		verb = "Dry run: would adopt"
-	}
+func (s *session) printAdoption(status *backup.Status) {
 	s.printf("%s series %s in %s. Backups that then expire with the next backup: %d.\n",
-		verb, status.Origin.Series, status.URL, status.Unadopted)
+		s.outcome("Adopted", "Dry run: would adopt"), status.Origin.Series, status.URL, status.Unadopted)
 }
 
 func (s *session) printBackups(repository *backup.Repository, entries []*backup.Entry) {
@@ -174,16 +170,12 @@ func (s *session) printVerification(v *backup.Verification) {
 	}
 }
 
-func (s *session) printDeletion(d *backup.Deletion, dryRun bool) {
-	deleted, freed := "Deleted", "Freed"
-	if dryRun {
-		deleted, freed = "Would delete", "Dry run: would free"
-	}
+func (s *session) printDeletion(d *backup.Deletion) {
 	for _, id := range d.Backups {
-		s.printf("%s backup %s.\n", deleted, id)
+		s.printf("%s backup %s.\n", s.outcome("Deleted", "Would delete"), id)
 	}
 	s.printf("%s %s in %s. Complete backups left: %d.\n",
-		freed, humanize.Bytes(d.Bytes), pluralize(d.Objects, "object"), d.Remaining)
+		s.outcome("Freed", "Dry run: would free"), humanize.Bytes(d.Bytes), pluralize(d.Objects, "object"), d.Remaining)
 }
 
 // printRestoredBackup names the backup of a restore, and what the operator must recreate.

@@ -290,10 +290,7 @@ minikafka group remove-member billing worker-1 --dry-run`,
 			return err
 		}
 		return s.printResult(removed, func() {
-			verb := "Removed"
-			if removal.DryRun {
-				verb = "Would remove"
-			}
+			verb := s.outcome("Removed", "Would remove")
 			for _, m := range removed {
 				s.printf("%s member %s (client %s on %s).\n", verb, m.ID, m.ClientID, strings.TrimPrefix(m.Host, "/"))
 			}

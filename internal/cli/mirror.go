@@ -130,13 +130,13 @@ func parseFromFlag(from string) ([]string, error) {
 type definitionFlags struct {
 	flags                               *pflag.FlagSet
 	from, topics, exclude, groups, rate string
-	acls, dryRun                        bool
+	acls                                bool
 	maxRPO, deleteDelay                 time.Duration
 	sourceConfig                        *string
 }
 
 func addDefinitionFlags(cmd *cobra.Command) *definitionFlags {
-	f := cmd.Flags()
+	f := withDryRun(cmd).Flags()
 	o := &definitionFlags{flags: f, sourceConfig: addSourceConfigFlag(cmd)}
 	f.StringVar(&o.from, "from", "", "comma-separated host:port list of brokers in the source cluster")
 	f.StringVar(&o.topics, "topics", "",
@@ -149,7 +149,6 @@ func addDefinitionFlags(cmd *cobra.Command) *definitionFlags {
 	f.DurationVar(&o.maxRPO, "max-rpo", mirror.DefaultMaxRPO, "RPO above which the cluster's health is degraded")
 	f.DurationVar(&o.deleteDelay, "delete-delay", 0,
 		"time for which the copies keep the records that the source has deleted, such as 6h")
-	f.BoolVar(&o.dryRun, "dry-run", false, "check both clusters and list the topics without changing anything")
 	return o
 }
 
@@ -212,7 +211,7 @@ func mirrorCreateCommand() *cobra.Command {
 		}
 		def := mirrorspec.Mirror{Prefix: *prefix}
 		apply(&def)
-		result, err := a.Create(s.ctx, args[0], def, secret, o.dryRun)
+		result, err := a.Create(s.ctx, args[0], def, secret, s.DryRun)
 		if err != nil {
 			return err
 		}
@@ -240,7 +239,7 @@ func mirrorAlterCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		result, err := a.Alter(s.ctx, args[0], apply, secret, o.dryRun)
+		result, err := a.Alter(s.ctx, args[0], apply, secret, s.DryRun)
 		if err != nil {
 			return err
 		}

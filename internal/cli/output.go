@@ -44,6 +44,14 @@ func (s *session) printChange(result any, message string) error {
 	})
 }
 
+// outcome returns done, or planned if this is a dry run.
+func (s *session) outcome(done, planned string) string {
+	if s.DryRun {
+		return planned
+	}
+	return done
+}
+
 // printDryRun prints a line about the effect of a change if this is a dry run. With JSON or YAML output, it
 // writes to standard error.
 func (s *session) printDryRun(format string, args ...any) {

@@ -202,10 +202,7 @@ func (s *session) printRestoreSummary(r *restore.Report) {
 	for _, t := range r.Topics {
 		count[t.Action]++
 	}
-	verb := "Restored"
-	if s.DryRun {
-		verb = "Dry run: would restore"
-	}
+	verb := s.outcome("Restored", "Dry run: would restore")
 	groups := " and the offsets of " + pluralize(len(r.Groups), "group")
 	if count[restore.Resume] > 0 && len(r.Groups) == 0 {
 		groups = "; group offsets were handled by the first run"

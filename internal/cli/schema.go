@@ -322,8 +322,8 @@ func schemaCheckCommand() *cobra.Command {
 
 // schemaDeleteCmd holds the flags of schema delete.
 type schemaDeleteCmd struct {
-	version                          string
-	permanent, allowDataLoss, dryRun bool
+	version                  string
+	permanent, allowDataLoss bool
 }
 
 func schemaDeleteCommand() *cobra.Command {
@@ -342,12 +342,11 @@ After a permanent deletion they cannot, unless another subject has the same sche
 	f.StringVar(&c.version, "version", "", "delete only this version, or latest")
 	f.BoolVar(&c.permanent, "permanent", false, "delete permanently; requires --allow-data-loss")
 	f.BoolVar(&c.allowDataLoss, "allow-data-loss", false, "accept that records with these schemas become undecodable")
-	f.BoolVar(&c.dryRun, "dry-run", false, "show the versions that would be deleted, and change nothing")
-	return registryCommand(cmd, func(s *session, registry *schema.Client, args []string) error {
+	return registryCommand(withDryRun(cmd), func(s *session, registry *schema.Client, args []string) error {
 		switch {
 		case f.Changed("version") && c.version == "": // An unset shell variable must not select all versions.
 			return usageError("--version must not be empty")
-		case c.permanent && !c.allowDataLoss && !c.dryRun:
+		case c.permanent && !c.allowDataLoss && !s.DryRun:
 			return usageError("after --permanent, the records with these schemas cannot be decoded; add --allow-data-loss")
 		}
 		return c.run(s, registry, args[0])
@@ -378,20 +377,20 @@ func (c *schemaDeleteCmd) run(s *session, registry *schema.Client, subject strin
 			}
 		}
 	}
-	if hasLive && !c.dryRun { // The API requires a soft deletion before a permanent one.
+	if hasLive && !s.DryRun { // The API requires a soft deletion before a permanent one.
 		err = registry.Delete(s.ctx, subject, version, false)
 	}
-	if err == nil && c.permanent && !c.dryRun {
+	if err == nil && c.permanent && !s.DryRun {
 		err = registry.Delete(s.ctx, subject, version, true)
 	}
 	if err != nil {
 		return err
 	}
-	result := map[string]any{"subject": subject, "versions": numbers, "permanent": c.permanent, "dryRun": c.dryRun}
-	verb := map[[2]bool]string{
-		{false, false}: "Soft-deleted", {true, false}: "Permanently deleted",
-		{false, true}: "Would soft-delete", {true, true}: "Would permanently delete",
-	}[[2]bool{c.permanent, c.dryRun}]
+	result := map[string]any{"subject": subject, "versions": numbers, "permanent": c.permanent, "dryRun": s.DryRun}
+	verb := s.outcome("Soft-deleted", "Would soft-delete")
+	if c.permanent {
+		verb = s.outcome("Permanently deleted", "Would permanently delete")
+	}
 	return s.printResult(result, func() {
 		s.printf("%s %s of %s: %s.\n", verb, pluralize(len(names), "version"), subject, strings.Join(names, ", "))
 	})

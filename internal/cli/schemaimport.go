@@ -26,7 +26,7 @@ const importLockedAdvice = "The destination remains in the mode IMPORT and rejec
 // schemaImportCmd holds the flags of schema import.
 type schemaImportCmd struct {
 	from, fromConfig, fromFile, toContext, mode string
-	dryRun, recoverIDs                          bool
+	recoverIDs                                  bool
 }
 
 func schemaImportCommand() *cobra.Command {
@@ -59,8 +59,7 @@ destination lacks. If a subject's versions differ, they go to the subject SUBJEC
 		"copy only the schemas whose IDs the destination lacks, even if its subjects have other versions")
 	f.StringVar(&c.fromFile, "from-file", "",
 		"with --recover-ids, records of _schemas as JSON lines, as mirror failback --save and consume write them")
-	f.BoolVar(&c.dryRun, "dry-run", false, "check for conflicts and count the changes, but change nothing")
-	cmd = registryCommand(cmd, func(s *session, registry *schema.Client, _ []string) error {
+	cmd = registryCommand(withDryRun(cmd), func(s *session, registry *schema.Client, _ []string) error {
 		return c.run(s, registry)
 	})
 	cmd.ValidArgsFunction = cobra.NoFileCompletions
@@ -139,7 +138,7 @@ func (c *schemaImportCmd) run(s *session, destination *schema.Client) (err error
 	} else if err != nil {
 		return fmt.Errorf("%w\nNothing was changed", err)
 	}
-	if !c.dryRun {
+	if !s.DryRun {
 		if err := plan.Run(ctx, c.mode, progress); err != nil {
 			if ctx.Err() != nil {
 				err = fmt.Errorf("interrupted: %w", err)
@@ -155,7 +154,7 @@ func (c *schemaImportCmd) run(s *session, destination *schema.Client) (err error
 
 func (c *schemaImportCmd) printSummary(s *session, plan *schema.Import) {
 	format := "Copied %d of the source's %s, soft-deleted %d and set %s.\n"
-	if c.dryRun {
+	if s.DryRun {
 		format = "Would copy %d of the source's %s, soft-delete %d and set %s. There are no conflicts.\n"
 	}
 	s.printf(format, plan.Created, pluralize(plan.Versions, "version"), plan.Deleted,

@@ -89,8 +89,8 @@ func (s *session) printStrayLogs(logs []balance.StrayLog) {
 
 // strayDeleteCmd holds the flags of broker stray delete.
 type strayDeleteCmd struct {
-	names                 []string
-	dryRun, allowDataLoss bool
+	names         []string
+	allowDataLoss bool
 }
 
 // strayDeletion is the output of broker stray delete.
@@ -110,9 +110,8 @@ acknowledged records, and are deleted only with --allow-data-loss and the IDs of
 		Example: "minikafka broker stray delete --dry-run\nminikafka broker stray delete 4 --allow-data-loss",
 	}
 	cmd.Flags().StringSliceVar(&c.names, "name", nil, "delete only the logs with these directory names or paths")
-	cmd.Flags().BoolVar(&c.dryRun, "dry-run", false, "show the logs that would be deleted, and change nothing")
 	cmd.Flags().BoolVar(&c.allowDataLoss, "allow-data-loss", false, "also delete the logs that are not redundant")
-	return withOutputFlag(cmd, func(s *session, args []string) error {
+	return withOutputFlag(withDryRun(cmd), func(s *session, args []string) error {
 		if c.allowDataLoss && len(args) == 0 {
 			return usageError("--allow-data-loss requires the IDs of the brokers")
 		}
@@ -126,7 +125,8 @@ func (c *strayDeleteCmd) run(s *session, args []string) error {
 		return err
 	}
 	result, err := c.selectLogs(logs)
-	if err == nil && !c.dryRun {
+	result.DryRun = s.DryRun
+	if err == nil && !s.DryRun {
 		err = balance.DeleteStrayLogs(s.ctx, s.client, result.Deleted)
 	}
 	if err != nil {
@@ -136,11 +136,7 @@ func (c *strayDeleteCmd) run(s *session, args []string) error {
 		if len(result.Deleted)+len(result.Kept) > 0 {
 			s.printStrayLogs(slices.Concat(result.Deleted, result.Kept))
 		}
-		verb := "Deleted"
-		if c.dryRun {
-			verb = "Would delete"
-		}
-		s.printf("%s %s.\n", verb, describeStrayLogs(result.Deleted))
+		s.printf("%s %s.\n", s.outcome("Deleted", "Would delete"), describeStrayLogs(result.Deleted))
 		if len(result.Kept) > 0 {
 			s.printf("Keeping %s. To delete them, give their broker's ID and --allow-data-loss.\n",
 				describeStrayLogs(result.Kept))
@@ -150,7 +146,7 @@ func (c *strayDeleteCmd) run(s *session, args []string) error {
 
 // selectLogs divides the logs that the flags select into those to delete and those to keep.
 func (c *strayDeleteCmd) selectLogs(logs []balance.StrayLog) (strayDeletion, error) {
-	result := strayDeletion{Deleted: []balance.StrayLog{}, Kept: []balance.StrayLog{}, DryRun: c.dryRun}
+	result := strayDeletion{Deleted: []balance.StrayLog{}, Kept: []balance.StrayLog{}}
 	unmatched := slices.Clone(c.names)
 	for i := range logs {
 		l := &logs[i]

@@ -278,10 +278,7 @@ func (c *topicDeleteCmd) removeDeleted(s *session, names []string) error {
 		removed, errs = append(removed, found...), append(errs, err)
 	}
 	return cmp.Or(s.printResult(removed, func() {
-		verb := "Removed"
-		if s.DryRun {
-			verb = "Would remove"
-		}
+		verb := s.outcome("Removed", "Would remove")
 		for _, t := range removed {
 			s.printf("%s the files of topic %s (ID %s, %s), which was deleted at %s.\n",
 				verb, t.Name, t.ID, humanize.Bytes(t.Bytes), t.DeletedAt.Local().Format(time.RFC3339))
