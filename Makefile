@@ -79,6 +79,8 @@ test-full: build ## Run every test that needs only Go, against the release binar
 race: ## Run the unit tests with the race detector; needs a C compiler [ALL=1 SHORT=1 PACKAGES=]
 	CGO_ENABLED=1 $(TEST) -p 2 -vet=off -race $(if $(ALL),-timeout 90m) $(if $(SHORT),-short) $(PACKAGES)
 
+lint: export GOGC ?= 400
+lint: export GOMEMLIMIT ?= 4GiB
 lint: ## Run golangci-lint, which includes go vet
 	$(GOLANGCI) run --build-tags prometheus,course ./...
 	cd compat-tests && $(GOLANGCI) run --build-tags $(TEST_TAGS) ./...

@@ -34,20 +34,21 @@ cleanup() {
 trap cleanup EXIT
 
 # Prerequisites. Each need_NAME function installs something, or fails. They run before the first
-# suite, because apt-get cannot run concurrently.
+# suite, because apt-get cannot run concurrently. A higher GOGC shortens compilation and does not change its output.
 
-need_binary() { [ "$MINIKAFKA_TEST_BINARY" != "$PWD/bin/minikafka" ] || make build; }
+need_binary() { [ "$MINIKAFKA_TEST_BINARY" != "$PWD/bin/minikafka" ] || GOGC=400 make build; }
 need_cc() { need cc --version -- gcc; }
 need_kcat() { need command -v kcat -- kcat; }
 need_promtool() { need command -v promtool -- prometheus; }
 need_browser() { need command -v npm -- npm && need command -v chromium -- chromium; }
 need_langs() { compat-tests/clients/langs/setup; }
-need_schemas() { compat-tests/clients/schemas/setup; }
+need_schemas() { GOFLAGS=$development_goflags compat-tests/clients/schemas/setup; }
 need_configcenters() { compat-tests/features/configcenters/install; }
 
 need_kafka() {
   need command -v javac -- openjdk-17-jdk-headless &&
-    compat-tests/apache-kafka fetch && TOOLS_VERSION=4.4.0 compat-tests/apache-kafka fetch
+    compat-tests/apache-kafka fetch && TOOLS_VERSION=4.4.0 compat-tests/apache-kafka fetch &&
+    compat-tests/apache-kafka archive $kafka_port
 }
 
 need_kafkatests() { compat-tests/conformance/kafkatests/setup; }

@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"sync"
 )
 
@@ -39,16 +40,22 @@ func CompatTestsDir() string {
 }
 
 // KafkaJava returns a command that runs an Apache Kafka main class. jars is a cache subdirectory
-// populated by `apache-kafka fetch`. KAFKA_TIER sets the highest JIT tier.
+// populated by `apache-kafka fetch`. KAFKA_TIER sets the highest JIT tier. Without it, the JVM
+// uses the class archive of `apache-kafka archive`, if there is one.
 func KafkaJava(jars, heap, class string, args ...string) *exec.Cmd {
 	cache := os.Getenv("KAFKA_CACHE")
 	if cache == "" {
 		cache = filepath.Join(CompatTestsDir(), ".cache")
 	}
-	return exec.Command("java", append([]string{
+	var sharing []string
+	archive := filepath.Join(cache, jars, "classes.jsa")
+	if _, err := os.Stat(archive); err == nil && os.Getenv("KAFKA_TIER") == "" {
+		sharing = []string{"-XX:SharedArchiveFile=" + archive, "-Xlog:cds*=off"}
+	}
+	return exec.Command("java", slices.Concat(sharing, []string{
 		"-Xmx" + heap, "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=" + cmp.Or(os.Getenv("KAFKA_TIER"), "1"),
 		"-Dlog4j2.configurationFile=" + filepath.Join(CompatTestsDir(), "harness", "kafka", "log4j2.properties"),
 		"-Dkafka.log.level=" + cmp.Or(os.Getenv("KAFKA_LOG_LEVEL"), "warn"),
 		"-cp", filepath.Join(cache, jars, "*"), class,
-	}, args...)...)
+	}, args)...)
 }
