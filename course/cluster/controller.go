@@ -110,11 +110,11 @@ func (c *Controller) Heartbeat(ctx context.Context, now time.Time, id int32, epo
 	})
 }
 
-// ExpireSessions fences the live brokers without contact for more than c.sessionTimeout, and runs
-// the elections. For a broker that has not contacted this controller yet, the session starts now.
+// ExpireSessions fences the live brokers without contact for more than c.sessionTimeout, and then runs
+// the elections once. For a broker that has not contacted this controller yet, the session starts now.
 //
-// ExpireSessions 隔离超过 c.sessionTimeout 没有联系的存活 Broker，并重新选举。对于还没联系过本 Controller 的 Broker，
-// 会话从 now 开始计时。
+// ExpireSessions 隔离超过 c.sessionTimeout 没有联系的存活 Broker，然后统一选举一次。
+// 对于还没联系过本 Controller 的 Broker，会话从 now 开始计时。
 //
 //course:task
 func (c *Controller) ExpireSessions(ctx context.Context, now time.Time) error {

@@ -34,9 +34,9 @@ func (p Partition) Offsets(ctx context.Context) (start, end int64, err error) {
 	return p.Client.Offsets(ctx, p.TopicPartition)
 }
 
-// ReadFrom returns the messages from offset up to at least the end of the log at the time of the call.
+// ReadFrom returns the messages from offset up to at least the high watermark at the time of the call.
 //
-// ReadFrom 返回从 offset 起的消息，至少读到调用那一刻的日志末尾。
+// ReadFrom 返回从 offset 起的消息，至少读到调用那一刻可读的末尾（高水位）。
 func (p Partition) ReadFrom(ctx context.Context, offset int64) (all []queue.Message, err error) {
 	end, err := p.Client.ListOffset(ctx, p.TopicPartition, api.Latest)
 	if err == nil && offset > end {

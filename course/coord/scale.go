@@ -15,11 +15,11 @@ type Scaler struct {
 
 // Members returns the number of members to run. The need is lag divided by LagPerMember, rounded
 // up, at least 1 and at most partitions. The result rises to the need at once. Every change causes a
-// rebalance, so it falls to the need only when Cooldown has passed since the last call whose need
-// was not below the result.
+// rebalance, so it falls to the need only when Cooldown has passed since the last call that
+// returned its own need.
 //
 // Members 返回应运行的成员数。需求量是 lag 除以 LagPerMember 后向上取整，最少为 1，最多为 partitions。需求变大时立即扩容。
-// 每次变动都会引起 Rebalance，所以只有距“需求量不低于当时成员数”的最近一次调用已满 Cooldown，才缩容到需求量。
+// 每次变动都会引起 Rebalance，所以只有距上一次“返回值等于需求量”的调用已满 Cooldown，才缩容到需求量。
 //
 //course:task
 func (s *Scaler) Members(now time.Time, lag int64, partitions int32) int {

@@ -9,11 +9,11 @@ import (
 // SyncGroup copies a group's position in the mirrored partition from the source cluster to the
 // target cluster, with Translate and group.NoMembership. It does nothing if the source has no
 // committed offset, and never moves the target's offset backwards: the group may have failed over.
-// If the group has members in the target, it may return the coordinator's error.
+// It returns the error of any step, such as a commit that is rejected because the group has members.
 //
 // SyncGroup 把一个组在被镜像分区上的进度，从源集群同步到目标集群，要用到 Translate 和 group.NoMembership。
 // 源上没有已提交的 offset 就什么也不做。这个组可能已经切换过去了，所以不能让目标上的 offset 倒退。
-// 该组在目标上有成员时，可以返回协调器的错误。
+// 各步的错误都要返回，比如该组在目标上有成员，提交被协调器拒绝。
 //
 //course:task
 func (m Mirror) SyncGroup(ctx context.Context, name string) error {

@@ -26,7 +26,7 @@ type Config struct {
 // is unset. An unknown key, an invalid value or a line without = is an error that names the key.
 //
 // LoadConfig 依次应用默认值、properties 文件内容和环境变量，后者覆盖前者。文件由 key=value 行、空行和以 # 开头的
-// 注释组成，key 和 value 两侧的空白忽略。log.level 对应环境变量 BROKER_LOG_LEVEL，依此类推；值为空视为未设置。
+// 注释组成，key 和 value 两侧的空白忽略。log.level 对应环境变量 BROKER_LOG_LEVEL，依此类推；空的环境变量视为未设置。
 // 未知的 key、不合法的值、没有 = 的行都要报错，错误信息里要有这个 key。
 //
 //course:task

@@ -23,10 +23,10 @@ var ErrMalformed = errors.New("malformed frame")
 
 // ReadFrame reads one frame, a big-endian int32 size followed by that many bytes, and returns the
 // payload. It reads nothing beyond the frame. A negative size or one above MaxFrameBytes is
-// ErrMalformed. It returns io.EOF if r ends before the frame, and an error if r ends inside it.
+// ErrMalformed. It returns io.EOF if r ends before the frame, and io.ErrUnexpectedEOF if r ends inside it.
 //
 // ReadFrame 读取一帧（大端 int32 长度，后跟这么多字节）并返回其内容，不能多读。长度为负或超过 MaxFrameBytes 时
-// 返回 ErrMalformed。r 在帧开始之前结束，返回 io.EOF；在帧中间结束，也要返回错误。
+// 返回 ErrMalformed。r 在帧开始之前结束，返回 io.EOF；在帧中间结束，返回 io.ErrUnexpectedEOF。
 //
 //course:task
 func ReadFrame(r io.Reader) ([]byte, error) {
@@ -39,10 +39,11 @@ func ReadFrame(r io.Reader) ([]byte, error) {
 		return nil, fmt.Errorf("%w: size %d", ErrMalformed, size)
 	}
 	payload := make([]byte, size)
-	if _, err := io.ReadFull(r, payload); err != nil {
-		return nil, err
+	_, err := io.ReadFull(r, payload)
+	if errors.Is(err, io.EOF) {
+		return nil, io.ErrUnexpectedEOF
 	}
-	return payload, nil
+	return payload, err
 }
 
 // WriteFrame writes payload as one frame.

@@ -62,6 +62,13 @@ func stopped(ctx context.Context, err error) bool {
 	return ctx.Err() != nil
 }
 
+// pollLimit returns the number of messages that take 100 ms to process. Poll fetches what exceeds
+// its limit again, so a small limit is slow. A batch that takes long delays heartbeats and Ctrl-C.
+//
+// pollLimit 返回 100 毫秒能处理的消息数。超出 limit 的消息，Poll 下次还要重新拉取，所以 limit 太小就很慢；
+// 而一批处理得太久，又会耽误心跳和 Ctrl-C。
+func pollLimit() int { return max(1, int(100*time.Millisecond/max(*delay, time.Microsecond))) }
+
 func process(partition int32, messages []queue.Message) {
 	for _, m := range messages {
 		time.Sleep(*delay)
@@ -80,7 +87,7 @@ func readAll(ctx context.Context, partitions int32) {
 			consumer.SeekTo(start)
 			for !stopped(ctx, err) {
 				var messages []queue.Message
-				messages, err = consumer.Poll(ctx, 10)
+				messages, err = consumer.Poll(ctx, pollLimit())
 				process(p, messages)
 			}
 		})

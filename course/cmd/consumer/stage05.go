@@ -32,7 +32,7 @@ func runMember(ctx context.Context, _ int32) {
 	defer cancel()
 	context.AfterFunc(ctx, func() { time.AfterFunc(5*time.Second, cancel) })
 	for {
-		b, err := consumer.Poll(ctx, 10)
+		b, err := consumer.Poll(ctx, pollLimit())
 		if err == nil {
 			process(b.Partition, b.Messages)
 			err = consumer.Ack(closing, b)
