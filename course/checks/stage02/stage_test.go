@@ -47,8 +47,12 @@ func TestFraming(t *testing.T) {
 		_, err := wire.ReadFrame(r)
 		check.Is(t, err, io.EOF, "A stream that ends between frames is a normal close.", "在两帧之间结束属于正常关闭。")
 	}
-	_, err := wire.ReadFrame(bytes.NewBufferString("\x00\x00\x00\x05he"))
-	check.True(t, err != nil, "Half a request would be executed.", "半个请求会被当成完整请求执行。")
+	for _, partial := range []string{"\x00\x00\x00\x05he", "\x00\x00\x00\x05", "\x00\x00"} {
+		_, err := wire.ReadFrame(bytes.NewBufferString(partial))
+		check.Is(t, err, io.ErrUnexpectedEOF,
+			fmt.Sprintf("%q ends inside a frame. It must pass neither for a request nor for a normal close.", partial),
+			fmt.Sprintf("%q 在一帧中间就结束了，既不能当成完整的请求，也不能当成正常关闭。", partial))
+	}
 	for _, prefix := range []string{"\x01\x00\x00\x01", "GET ", "\xff\xff\xff\xff"} {
 		_, err := wire.ReadFrame(bytes.NewBufferString(prefix))
 		check.Is(t, err, wire.ErrMalformed, "Four bytes from any client could exhaust the broker's memory.",

@@ -266,7 +266,7 @@ func TestLogLocateFillsLimit(t *testing.T) {
 		"恰好在 maxBytes 处结束的批次是放得下的，漏掉它会多一次拉取。")
 }
 
-func TestLogWithLargeBatch(t *testing.T) {
+func TestRetentionKeepsLargeActiveBatch(t *testing.T) {
 	dir := t.TempDir()
 	log := open(t, dir)
 	defer log.Close()
@@ -347,7 +347,7 @@ func TestLogReportsIndexErrors(t *testing.T) {
 	}
 }
 
-func TestLogReportsCorruptHeader(t *testing.T) {
+func TestTruncateAndLocateReportCorruptHeader(t *testing.T) {
 	dir := closedLog(t)
 	log := open(t, dir)
 	defer log.Close()
@@ -390,7 +390,15 @@ func TestRetentionLimits(t *testing.T) {
 	_, err := os.Stat(disklog.SegmentPath(dir, 0, ".index"))
 	check.Is(t, err, fs.ErrNotExist, "The index must be deleted with its segment, or such files pile up.",
 		"索引应随日志段一起删除，否则会越积越多。")
-	check.Is(t, log.Truncate(79), queue.ErrOffsetOutOfRange, "The log cannot end before its start.",
+}
+
+func TestTruncateBeforeStart(t *testing.T) {
+	dir := closedLog(t)
+	check.OK(t, os.Remove(disklog.SegmentPath(dir, 0, ".log")))
+	check.OK(t, os.Remove(disklog.SegmentPath(dir, 0, ".index")))
+	log := open(t, dir)
+	defer log.Close()
+	check.Is(t, log.Truncate(19), queue.ErrOffsetOutOfRange, "The log cannot end before its start.",
 		"日志的末尾不能早于它的起点。")
 }
 
@@ -411,7 +419,7 @@ func TestFailedDeletionIsReported(t *testing.T) {
 	reported(40, log.Truncate(30))
 }
 
-func TestLogIsSafeDuringDeletion(t *testing.T) {
+func TestRetentionIsSafeForConcurrentUse(t *testing.T) {
 	log := open(t, t.TempDir())
 	defer log.Close()
 	errs := make([]error, 4)

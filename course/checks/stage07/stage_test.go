@@ -209,7 +209,7 @@ func TestHTTPStatusPage(t *testing.T) {
 	check.True(t, !strings.Contains(page.String(), "STUCK"), "The group is not stuck.", "这个组并没有卡住。")
 	_, closed := io.Pipe()
 	closed.Close()
-	check.True(t, ops.WriteStatus(closed, nil) != nil,
+	check.True(t, ops.WriteStatus(closed, []ops.Progress{{Lag: 1}}) != nil,
 		"A failed write must be reported, or half a page looks complete.",
 		"写入失败时应当报错，否则半个页面会被当成完整的。")
 }

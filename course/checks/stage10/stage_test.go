@@ -372,6 +372,7 @@ func TestAssignSticky(t *testing.T) {
 		{owned{"a": nil, "b": nil, "c": {0}}, 1, 1},
 		{owned{"a": {0, 1}, "b": {1, 2, 9}}, 4, 3},
 		{owned{"a": {-1, 0}, "b": {4, 1}}, 4, 2},
+		{owned{"a": {0, 8, 9}, "b": {1, 2}}, 3, 3},
 	} {
 		call := fmt.Sprintf("AssignSticky(%v, %d)", c.owned, c.partitions)
 		got := coord.AssignSticky(c.owned, c.partitions)
