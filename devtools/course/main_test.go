@@ -157,6 +157,14 @@ func TestGenerateUpdatesOnlyUnmodifiedSuppliedFiles(t *testing.T) {
 	assert.Equal(t, 1, strings.Count(out.String(), "merge queue/signal.go.new"))
 }
 
+func TestGenerateLeavesFileWithLearnersHelpers(t *testing.T) {
+	dir := generated(t, 3)
+	require.NoError(t, os.WriteFile(filepath.Join(dir, "disklog/segment.go"), []byte("mine"), 0o600))
+	want := contents(t, os.DirFS(dir))
+	addStage(t, dir, 3)
+	assert.Equal(t, want, contents(t, os.DirFS(dir)))
+}
+
 func TestGenerateUpdatesDirectoryWithoutSums(t *testing.T) {
 	dir := generated(t, 2)
 	const firstGitignore = "# Written by the commands in the course's texts. 课文中的命令生成的文件。\n" +

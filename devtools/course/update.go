@@ -88,7 +88,7 @@ func record(source fs.FS, to target) error {
 
 // update brings the installed stages up to date without losing any of the learner's work. It adds new
 // files, and replaces or deletes supplied files that the learner has not modified. It never changes a
-// file with tasks, and files that the learner has renamed or deleted do not return.
+// file with tasks or their helpers, and files that the learner has renamed or deleted do not return.
 func update(source fs.FS, to target, out io.Writer) error {
 	sums, err := to.readSums()
 	if err != nil {
@@ -127,7 +127,8 @@ func (s stage) updateFile(source fs.FS, name string, to target, sums []string) (
 	if err != nil {
 		return "", err
 	}
-	if sums != nil && bytes.Contains(reference, []byte(taskMarker)) {
+	learnerEdits := bytes.Contains(reference, []byte(taskMarker)) || bytes.Contains(reference, []byte(solutionMarker))
+	if sums != nil && learnerEdits {
 		return "", nil
 	}
 	data, err := s.render(source, name, to, false)
