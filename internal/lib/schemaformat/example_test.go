@@ -126,6 +126,14 @@ func TestExampleWorkIsBounded(t *testing.T) {
 		return sequence(40, level, "\n") + "message M40 {}"
 	}
 	jsonLevel := `"d%[1]d":{"type":"object","properties":{"a":{"$ref":"#/$defs/d%[2]d"},"b":{"$ref":"#/$defs/d%[2]d"}}}`
+	longEnum := `{"type":"enum","name":"E","symbols":["` + strings.Repeat("A", 1000) + `"]}`
+	longEnums := `{"name":"e","type":` + longEnum + `},{"name":"f","type":` + avroDiamond(40, `"E"`, "") + `}`
+	deepFixed := `{"type":"fixed","name":"F","size":2000000}`
+	for i := range 50 {
+		deepFixed = fmt.Sprintf(`{"type":"record","name":"R%d","fields":[{"name":"f","type":%s}]}`, i, deepFixed)
+	}
+	manyNames := `{"allOf":[` + strings.Repeat(`{"$ref":"#/$defs/d"},`, 500) + `true],` +
+		`"$defs":{"d":{"type":"object","required":[` + sequence(20_000, `"p%[1]d"`, ",") + `]}}}`
 	for i, c := range []struct {
 		typ        Type
 		text       string
@@ -134,10 +142,13 @@ func TestExampleWorkIsBounded(t *testing.T) {
 		{Avro, avroField(`"R"`), false},
 		{Avro, avroDiamond(40, `"int"`, ""), false},
 		{Avro, `{"type":"fixed","name":"F","size":2000000000}`, false},
+		{Avro, avroRecord(longEnums), false},
+		{Avro, deepFixed, false},
 		{Protobuf, `message A { required A a = 1; }`, false},
 		{Protobuf, protoDiamond("required"), false},
 		{Protobuf, protoDiamond("optional"), true},
 		{JSON, `false`, false},
+		{JSON, manyNames, false},
 		{JSON, `{"type":"array","minItems":1e9}`, false},
 		{JSON, `{"type":"object","required":["a"],"properties":{"a":{"$ref":"#"}}}`, false},
 		{JSON, jsonDiamond(40, "anyOf", `false`), false},

@@ -19,6 +19,8 @@ func (s *Schema) Example(string) ([]byte, error) {
 	return nil, base.ErrNoExample
 }
 
+const zeroByte = `\u0000` // in a JSON string
+
 type exampleGenerator struct {
 	defaults converter // checks default values, which may be invalid
 	cost     int
@@ -27,7 +29,7 @@ type exampleGenerator struct {
 // generate returns a value of n as JSON, or "" if it would contain itself or exceed a limit.
 // It omits the fields with a valid default, which Encode fills in.
 func (g *exampleGenerator) generate(n *node, enclosing []*node) string {
-	g.cost += base.ExampleValueCost + len(n.name) + min(n.size, base.MaxExampleCost)
+	g.cost += base.ExampleValueCost + len(n.name) + len(zeroByte)*min(n.size, base.MaxExampleCost)
 	if g.cost > base.MaxExampleCost || len(enclosing) > base.MaxExampleDepth || slices.Contains(enclosing, n) {
 		return ""
 	}
@@ -43,11 +45,12 @@ func (g *exampleGenerator) generate(n *node, enclosing []*node) string {
 	case n.kind == "map" && hasRoom:
 		return "{" + g.generateMember("key", n.element, enclosing) + "}"
 	case len(n.symbols) > 0:
+		g.cost += len(n.symbols[0])
 		return string(jsontree.AppendString(nil, n.symbols[0]))
 	case n.kind == "string" && logical == "uuid":
 		return `"` + formatUUID(make([]byte, 16)) + `"`
 	case n.kind == "fixed" || n.kind == "string" || n.kind == "bytes" && !n.logical.isDecimal():
-		return `"` + strings.Repeat(`\u0000`, n.size) + `"`
+		return `"` + strings.Repeat(zeroByte, n.size) + `"`
 	}
 	return cmp.Or(map[string]string{"array": "[]", "map": "{}", "null": "null", "boolean": "false"}[n.kind], "0")
 }

@@ -31,7 +31,7 @@ type exampleGenerator struct {
 // find returns a value that satisfies all schemas and whose canonical form is not in taken, or nil.
 func (g *exampleGenerator) find(schemas []*node, taken []string) (found *jsontree.Value) {
 	g.search(schemas, nil, func(proposed *jsontree.Value, leaves []*node) bool {
-		if proposed == nil || g.abort != nil {
+		if proposed == nil || !g.spend(len(taken)) {
 			return false
 		}
 		value := new(*proposed) // The caller sets its Key, and a default belongs to the schema.
@@ -141,9 +141,14 @@ func scalarLiterals(leaves []*node) []string {
 }
 
 // generateObject returns an object with the required properties and, if isFull, the optional ones.
+// It returns nil if no steps are left.
 func (g *exampleGenerator) generateObject(leaves []*node, isFull bool) *jsontree.Value {
+	const minMemberBytes = len(`"":0,`)
 	var names []string
 	for _, n := range leaves {
+		if !g.spend(minMemberBytes * (len(n.properties.names) + len(n.required))) {
+			return nil
+		}
 		if isFull {
 			names = append(names, n.properties.names...)
 		}

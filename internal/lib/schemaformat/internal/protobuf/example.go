@@ -42,10 +42,11 @@ func fillField(m protoreflect.Message, field fieldDescriptor, enclosing []messag
 	*cost += base.ExampleValueCost + len(field.Name()) + len(field.Default().String())
 	message := cmp.Or(field.MapValue(), field).Message()
 	isUnwanted := *cost > base.FullExampleCost || slices.Contains(enclosing, message)
-	isOneofSet := field.ContainingOneof() != nil && m.WhichOneof(field.ContainingOneof()) != nil
 	value := m.NewField(field)
-	switch {
-	case isOneofSet || isUnwanted && field.Cardinality() != protoreflect.Required:
+	switch oneof := field.ContainingOneof(); {
+	case isUnwanted && field.Cardinality() != protoreflect.Required:
+		return
+	case oneof != nil && m.WhichOneof(oneof) != nil: // This scans the oneof, so it comes second.
 		return
 	case field.IsMap():
 		value = value.Map().NewValue()
