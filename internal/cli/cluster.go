@@ -209,7 +209,7 @@ func (s *session) checkAdvertisedAddress(b admin.Broker) checkResult {
 }
 
 // A disk needs minFreeDiskRatio of its size or ampleFreeDiskBytes free, whichever is less. Below that, one more
-// segment per partition could fill it.
+// segment per partition could fill it. The console's cluster.tsx has the same limits.
 const (
 	minFreeDiskRatio   = 0.1
 	ampleFreeDiskBytes = 20e9

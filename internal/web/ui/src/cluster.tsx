@@ -132,6 +132,9 @@ function ClusterTiles({ of: c }: { of: Cluster }) {
 
 const logSize = (b: Broker) => (b.logDirs.length ? sumKnown(b.logDirs.map(d => d.bytes)) : -1)
 
+// minFreeBytes is the free space that `minikafka doctor` requires; see checkLogDir in internal/cli.
+const minFreeBytes = (totalBytes: number) => Math.min(totalBytes * 0.1, 20e9)
+
 const DiskUsage = ({ of: d }: { of: LogDir }) => (
   <div title={d.path} class="nowrap">
     {d.error ? (
@@ -141,7 +144,7 @@ const DiskUsage = ({ of: d }: { of: LogDir }) => (
         <meter
           min={0}
           max={d.total}
-          high={d.total * 0.85}
+          high={d.total - minFreeBytes(d.total)}
           value={d.total - d.usable}
           aria-label={`Disk usage of ${d.path}`}
         />{' '}

@@ -12,6 +12,12 @@ export default async function (t) {
   await t.press(page, 'Broker 2', 'link')
   await page.getByRole('heading', { name: 'Log directories' }).waitFor()
   await t.check(page, 'broker')
+  const disk = await page
+    .getByRole('meter', { name: 'Disk usage' })
+    .first()
+    .evaluate(m => ({ size: m.max, warnsBelow: m.max - m.high }))
+  const doctorMinimum = Math.min(disk.size / 10, 20e9)
+  assert.ok(Math.abs(disk.warnsBelow - doctorMinimum) < 1, JSON.stringify(disk))
 
   const expectLimits = want =>
     t.eventually(async () =>
