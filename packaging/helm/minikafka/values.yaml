@@ -182,7 +182,7 @@ serviceAccountName: ""
 priorityClassName: ""
 podLabels: {}
 podAnnotations: {}
-# Set both to null where the platform assigns IDs, as OpenShift does. Elsewhere, pods do not start without runAsUser.
+# Set both to null where the platform assigns IDs, as OpenShift does.
 podSecurityContext:
   runAsUser: 1000
   fsGroup: 1000
