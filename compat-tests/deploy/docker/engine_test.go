@@ -25,8 +25,10 @@ var dockerDir = flag.String("docker", "", "directory that the setup script has f
 const commandTimeout = 10 * time.Minute
 
 // podmanConfig gives podman the bridge address of Docker. See also docker/podman.sh.
+// With cgroup v2, the sandbox has no controller that could limit the number of processes.
 const podmanConfig = `[containers]
 default_ulimits = ["nofile=20000:20000", "nproc=32768:32768"]
+pids_limit = 0
 [network]
 network_backend = "netavark"
 default_subnet = "172.17.0.0/16"
