@@ -181,6 +181,7 @@ func New(o Options) (*Broker, error) {
 		Image:          func() *metadata.Image { return (*b.credentialSource.Load())() },
 		DelayListening: !b.isSoleController(),
 		Published:      o.Published,
+		IsOpenByChoice: o.IsOpenByChoice,
 		Listen:         o.Listen,
 		Dial:           o.Dial,
 		Clock:          o.Clock,

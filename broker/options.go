@@ -72,6 +72,9 @@ type Options struct {
 	// Published holds, by listener name, the address to advertise to clients on a container's host and inside
 	// the container. It applies to a single broker without advertised.listeners, and may be nil.
 	Published map[string]PublishedAddress
+	// IsOpenByChoice means that the user has asked for access without authentication from other hosts. A broker
+	// listener that allows it is then logged as information instead of a warning.
+	IsOpenByChoice bool
 	// Announce, if not nil, receives Apache Kafka's startup lines, such as "Kafka Server started".
 	Announce io.Writer
 	// HTTPDefault is the HTTP server's host:port if minikafka.http.listeners is not set; empty

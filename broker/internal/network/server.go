@@ -42,7 +42,9 @@ type Options struct {
 	DelayListening bool
 	// Published holds the addresses of a container's published ports by listener name. It may be nil.
 	Published map[string]PublishedAddress
-	Listen    func(network, address string) (net.Listener, error)
+	// IsOpenByChoice lowers the warning about an unauthenticated broker listener to information.
+	IsOpenByChoice bool
+	Listen         func(network, address string) (net.Listener, error)
 	// Dial opens the underlying connections of the dialers that NewDialer returns.
 	Dial   DialFunc
 	Clock  clock.Clock
@@ -167,7 +169,12 @@ func (s *Server) openListener(l config.Listener, address string, group *Listener
 		}
 	}
 	if allowsUnauthenticatedRemoteAccess(l, sec, sockets[0], config.ClientAuth(v, l)) {
-		s.opts.Logger.Warn("listener accepts unauthenticated clients from other hosts; bind it to 127.0.0.1 (in a container: publish it there), or see docs/operations/security.md",
+		report := s.opts.Logger.Warn
+		if s.opts.IsOpenByChoice && group == s.Broker {
+			report = s.opts.Logger.Info
+		}
+		report("listener accepts unauthenticated clients from other hosts; bind it to 127.0.0.1 "+
+			"(in a container: publish it there), or see docs/operations/security.md",
 			"listener", l.Name, "address", acceptor.addr().String(), "protocol", l.Protocol.String())
 	}
 	return acceptor, nil

@@ -327,7 +327,12 @@ type consoleNode interface {
 }
 
 // warnIfConsoleIsExposed logs the HTTP addresses on which authorizeAnonymous admits other hosts.
-func warnIfConsoleIsExposed(log *slog.Logger, v *config.Values, b consoleNode) {
+// o holds the options of b.
+func warnIfConsoleIsExposed(log *slog.Logger, o *broker.Options, b consoleNode) {
+	v, report := o.Config, log.Warn
+	if o.IsOpenByChoice {
+		report = log.Info
+	}
 	l, err := consoleListener(v)
 	if err != nil || b.HTTPAddress() == "" {
 		return
@@ -350,7 +355,7 @@ func warnIfConsoleIsExposed(log *slog.Logger, v *config.Values, b consoleNode) {
 			ip = bound.IP
 		}
 		if admitsRemoteClients(b.IsSecured(), bound, ip) {
-			log.Warn("console lets unauthenticated clients on other hosts read records; set "+
+			report("console lets unauthenticated clients on other hosts read records; set "+
 				config.HTTPListeners.Name()+" to an address on 127.0.0.1 (in a container: publish it there), "+
 				"or see docs/operations/security.md",
 				"allowsChanges", config.Get(v, config.HTTPAnonymousWriteEnable), "address", address)

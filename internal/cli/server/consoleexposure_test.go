@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"minikafka/broker"
 	"minikafka/config"
 )
 
@@ -39,7 +40,8 @@ func TestConsoleWarningNamesExposedAddresses(t *testing.T) {
 		props := config.DevDefaults("/d")
 		props[config.HTTPListeners.Name()] = c.listeners
 		var out strings.Builder
-		warnIfConsoleIsExposed(slog.New(slog.NewTextHandler(&out, nil)), config.New(props), c.node)
+		log := slog.New(slog.NewTextHandler(&out, nil))
+		warnIfConsoleIsExposed(log, &broker.Options{Config: config.New(props)}, c.node)
 		require.Regexp(t, c.want, out.String(), c.node)
 	}
 }

@@ -28,10 +28,37 @@ var otherVariablePattern = regexp.MustCompile(
 		`SCHEMA_REGISTRY_(URL|TOKEN|USER_INFO)|TEST_\w+)=|` +
 		`(\w+_)?(SERVICE_(HOST|PORT\w*)=|PORT=(tcp|udp)://|PORT_\d+_(TCP|UDP)|NAME=/|ENV_))`)
 
+// ownVariables returns the config that replaces each of the image's own variables where they do not apply.
+func ownVariables() map[string]string {
+	return map[string]string{
+		consoleWriteEnv:   config.HTTPAnonymousWriteEnable.Name(),
+		schemaRegistryEnv: config.SchemaRegistryListeners.Name(),
+		expireMembersEnv:  config.GroupDisconnectTimeoutMs.Name(),
+		hostPortEnv:       "advertised.listeners",
+		gatewayPortEnv:    "advertised.listeners",
+	}
+}
+
+// isOwnValue reports whether one of the image's own variables is set, and not by Kubernetes for a service.
+func isOwnValue(name, value string) bool {
+	return value != "" && !otherVariablePattern.MatchString(name+"="+value)
+}
+
+// checkOwnVariablesApply rejects the image's own variables for a command that does not translate them.
+func (s *serverFlags) checkOwnVariablesApply() error {
+	for name, replacement := range ownVariables() {
+		if !s.inContainer && isOwnValue(name, lookupEnv(s.environ, name)) {
+			return fmt.Errorf("%s applies only to the image's default command, or to minikafka dev in the image; "+
+				"remove it, and set the config %s", name, replacement)
+		}
+	}
+	return nil
+}
+
 // checkVariableNames rejects a MINIKAFKA_* variable that nothing reads. Unlike for KAFKA_* variables, no
 // deployment for another image depends on tolerance.
 func (e *imageEnv) checkVariableNames() error {
-	known := []string{consoleWriteEnv, schemaRegistryEnv, hostPortEnv, gatewayPortEnv, expireMembersEnv}
+	known := slices.Sorted(maps.Keys(ownVariables()))
 	for _, name := range slices.Sorted(maps.Keys(e.vars)) {
 		isRead := slices.Contains(known, name) ||
 			otherVariablePattern.MatchString(name+"="+e.vars[name]) ||
@@ -47,12 +74,10 @@ func (e *imageEnv) checkVariableNames() error {
 // translateOwnVariables converts the image's own variables to configs. An empty variable counts as unset.
 // An explicit config may choose another address or time, but must agree on whether the feature is on.
 func (e *imageEnv) translateOwnVariables() error {
-	for _, v := range []struct{ variable, config, ifTrue, ifFalse string }{
-		{consoleWriteEnv, config.HTTPAnonymousWriteEnable.Name(), "true", "false"},
-		{schemaRegistryEnv, config.SchemaRegistryListeners.Name(), ":8081", ""},
-		{expireMembersEnv, config.GroupDisconnectTimeoutMs.Name(), "1000", "0"},
+	for _, v := range []struct{ variable, ifTrue, ifFalse string }{
+		{consoleWriteEnv, "true", "false"}, {schemaRegistryEnv, ":8081", ""}, {expireMembersEnv, "1000", "0"},
 	} {
-		text := strings.ToLower(e.vars[v.variable])
+		name, text := ownVariables()[v.variable], strings.ToLower(e.vars[v.variable])
 		if text == "" {
 			continue
 		}
@@ -60,10 +85,10 @@ func (e *imageEnv) translateOwnVariables() error {
 		if !isValid {
 			return fmt.Errorf("invalid %s=%s: must be true or false", v.variable, text)
 		}
-		if other, isSet := e.explicit[v.config]; !isSet {
-			e.derived[v.config] = value
+		if other, isSet := e.explicit[name]; !isSet {
+			e.derived[name] = value
 		} else if strings.EqualFold(other, v.ifFalse) != (text == "false") {
-			return fmt.Errorf("%s=%s contradicts %s=%s; remove one of them", v.variable, text, v.config, other)
+			return fmt.Errorf("%s=%s contradicts %s=%s; remove one of them", v.variable, text, name, other)
 		}
 	}
 	if strings.EqualFold(e.vars[expireMembersEnv], "true") {
@@ -95,7 +120,7 @@ func (e *imageEnv) translatePublishedPorts() error {
 		{hostPortEnv, "HOST", "127.0.0.1"}, {gatewayPortEnv, "GATEWAY", "host.docker.internal"},
 	} {
 		text := e.vars[p.variable]
-		if text == "" {
+		if !isOwnValue(p.variable, text) {
 			continue
 		}
 		port, err := strconv.ParseUint(text, 10, 16)

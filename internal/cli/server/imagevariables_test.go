@@ -1,6 +1,9 @@
 package server
 
 import (
+	"context"
+	"io"
+	"log/slog"
 	"os"
 	"strings"
 	"testing"
@@ -74,7 +77,47 @@ func TestMisspelledAndContradictoryVariablesAreRejected(t *testing.T) {
 func TestVariablesOfOtherProgramsAreAccepted(t *testing.T) {
 	_, _, err := readContainerConfig("MINIKAFKA_BROKERS=h:1 MINIKAFKA_SCHEMA_REGISTRY_URL=http://h " +
 		"MINIKAFKA_PORT=tcp://10.0.0.1:1 MINIKAFKA_0_EXTERNAL_SERVICE_PORT_KAFKA=1 MINIKAFKA_PORT_1_TCP_ADDR=a " +
+		"MINIKAFKA_GATEWAY_PORT=tcp://10.0.0.1:1 " +
 		"MINIKAFKA_RACK=a KAFKA_BROKER_RACK=${env:MINIKAFKA_RACK} KAFKA_CONFIG_PROVIDERS=env " +
 		"KAFKA_CONFIG_PROVIDERS_ENV_CLASS=org.apache.kafka.common.config.provider.EnvVarConfigProvider")
 	require.NoError(t, err)
+}
+
+func TestServerRejectsOwnVariables(t *testing.T) {
+	for name, replacement := range ownVariables() {
+		s := &serverFlags{environ: []string{name + "=1"}}
+		_, err := s.brokerOptions(t.Context(), config.New(config.DevDefaults(t.TempDir())), nil, nil)
+		require.Regexp(t, "^"+name+" applies only to .* "+replacement+"$", err)
+	}
+	s := &serverFlags{environ: []string{"MINIKAFKA_CONSOLE_WRITE=", "MINIKAFKA_GATEWAY_PORT=tcp://10.0.0.1:1"}}
+	require.NoError(t, s.checkOwnVariablesApply())
+}
+
+func TestOnlyConsoleWriteVariableLowersExposureWarnings(t *testing.T) {
+	for variable, level := range map[string]string{
+		"MINIKAFKA_CONSOLE_WRITE=true":                     "INFO",
+		"MINIKAFKA_CONSOLE_WRITE=false":                    "WARN",
+		"KAFKA_MINIKAFKA_HTTP_ANONYMOUS_WRITE_ENABLE=true": "WARN",
+	} {
+		out, err := os.CreateTemp(t.TempDir(), "log")
+		require.NoError(t, err)
+		log := slog.New(slog.NewTextHandler(out, nil))
+		s := &serverFlags{dataDir: t.TempDir(), environ: []string{variable}, listen: ":0", http: ":0"}
+		s.applyContainerDefaults()
+		s.startOutput(io.Discard)
+		v, _, err := s.readConfig(nil)
+		require.NoError(t, err)
+		o, err := s.brokerOptions(t.Context(), v, log, new(slog.LevelVar))
+		require.NoError(t, err)
+		b, err := broker.New(o)
+		require.NoError(t, err)
+		require.NoError(t, b.Start(t.Context()))
+		warnIfConsoleIsExposed(log, &o, b)
+		require.NoError(t, b.Stop(context.WithoutCancel(t.Context())))
+		require.NoError(t, out.Close())
+		text, err := os.ReadFile(out.Name())
+		require.NoError(t, err)
+		require.Contains(t, string(text), level+` msg="listener accepts unauthenticated`, variable)
+		require.Contains(t, string(text), level+` msg="console lets unauthenticated`, variable)
+	}
 }

@@ -128,7 +128,7 @@ func (s *serverFlags) run(ctx context.Context, out io.Writer, withBanner bool) e
 	dirs := config.Get(values, config.LogDirs)
 	err = runBroker(ctx, options, func(b *broker.Broker) {
 		log.Info("serving", "cluster", b.ClusterID(), "endpoints", listenerAddresses(b), "version", s.version)
-		warnIfConsoleIsExposed(log, values, b)
+		warnIfConsoleIsExposed(log, &options, b)
 		if withBanner {
 			s.printBanner([]*broker.Broker{b}, dirs, nil, "")
 		}
@@ -140,7 +140,7 @@ func (s *serverFlags) run(ctx context.Context, out io.Writer, withBanner bool) e
 func (s *serverFlags) brokerOptions(
 	ctx context.Context, values *config.Values, log *slog.Logger, level *slog.LevelVar,
 ) (o broker.Options, err error) {
-	if err := s.checkNoRedpandaData(values); err != nil {
+	if err := cmp.Or(s.checkOwnVariablesApply(), s.checkNoRedpandaData(values)); err != nil {
 		return o, err
 	}
 	for _, dir := range config.Get(values, config.LogDirs) {
@@ -157,6 +157,7 @@ func (s *serverFlags) brokerOptions(
 		ClusterID:       s.clusterID(values),
 		KnownUsers:      s.knownUsers,
 		Published:       s.published,
+		IsOpenByChoice:  strings.EqualFold(lookupEnv(s.environ, consoleWriteEnv), "true"),
 		Logger:          log,
 		LogLevel:        level,
 		LogOutputStatus: s.output.stderr.Status,
