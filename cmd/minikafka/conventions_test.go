@@ -2,7 +2,6 @@ package main
 
 import (
 	"io"
-	"net"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -178,7 +177,7 @@ func TestHealthChecksLocalBrokerUnlessClusterIsSelected(t *testing.T) {
 	requireHealth("--listen "+addr, "^$")
 
 	_, err := runCommandLine(t, "health --listen 127.0.0.1:1")
-	require.ErrorAs(t, err, new(*net.OpError))
+	require.EqualError(t, err, "failed to connect to 127.0.0.1:1: connect: connection refused\n"+cli.NoBrokerRemedy)
 	require.Equal(t, 1, cli.ExitCode(err))
 	_, err = runCommandLine(t, "health -b 127.0.0.1:1")
 	require.Equal(t, 3, cli.ExitCode(err))

@@ -281,9 +281,18 @@ func (c *Cluster) DeleteInactiveGroup(ctx context.Context, name string) (err err
 		_, err = c.DeleteGroup(ctx, name)
 	}
 	if errors.Is(err, kerr.NonEmptyGroup) {
-		return Errorf(ErrRejected, "group %s has active members; stop them first", name)
+		if g, err := c.Group(ctx, name); err == nil && len(g.Disconnected) > 0 && IsApplicationGroup(name) {
+			return disconnectedMembersError(g)
+		}
+		return Errorf(ErrRejected, "group %s has active members; stop them first (see minikafka group show %[1]s)", name)
 	}
 	return err
+}
+
+// disconnectedMembersError rejects a change that needs g to be empty.
+func disconnectedMembersError(g *GroupDetail) error {
+	return Errorf(ErrRejected, "group %s has disconnected members; wait for their sessions to expire, or run: %s",
+		g.Name, removeMemberCommand(g, "--disconnected"))
 }
 
 // fillMembers sets the state, assignor and members of classic, consumer and streams groups,

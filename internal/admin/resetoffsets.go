@@ -111,8 +111,7 @@ func (c *Cluster) findGroupToReset(ctx context.Context, name string, reset Offse
 	case err != nil:
 		return nil, err
 	case len(g.Disconnected) > 0 && IsApplicationGroup(name):
-		return nil, Errorf(ErrRejected, "group %s has disconnected members; wait for their sessions to expire, or run: %s",
-			g.Name, removeMemberCommand(g, "--disconnected"))
+		return nil, disconnectedMembersError(g)
 	case len(g.Members) > 0:
 		return nil, Errorf(ErrRejected, "group %s has %d active member(s); stop them before resetting offsets",
 			g.Name, len(g.Members))

@@ -7,6 +7,7 @@ package cli
 import (
 	"cmp"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -81,7 +82,7 @@ func applyConventions(cmd *cobra.Command) {
 }
 
 // Execute runs the command of root that args select. If args follow the habits of another tool, its
-// usage error names the equivalent command.
+// usage error names the equivalent command, or its help if that command would reject a flag.
 func Execute(root *cobra.Command, args []string) error {
 	root.SetArgs(args)
 	cmd, err := root.ExecuteC()
@@ -95,10 +96,24 @@ func Execute(root *cobra.Command, args []string) error {
 	if ExitCode(err) != exitUsage {
 		return err
 	}
-	if equivalent := translateHabits(args); equivalent != "" {
-		return fmt.Errorf("%w\nThe equivalent command is: minikafka %s", err, equivalent)
+	equivalent := translateHabits(args)
+	if slices.Index(args, "stop") == 0 {
+		return fmt.Errorf("%w\nStop a broker with Ctrl-C or SIGTERM. For a container, use docker stop", err)
 	}
-	return err
+	if equivalent == "" {
+		return err
+	}
+	cmd, flags, _ := root.Find(regexp.MustCompile(`(?:\\'|'[^']*'|\S)+`).FindAllString(equivalent, -1)) // Shell words.
+	checkValue := func(f *pflag.Flag, value string) error {
+		if f.Name == "command-property" {
+			return setProperty(map[string]string{}, strings.Trim(value, "'"))
+		}
+		return nil // The value may be a placeholder.
+	}
+	if cmd.Flags().ParseAll(flags, checkValue) != nil {
+		return fmt.Errorf("%w\nFor the options of the closest command, see %s --help", err, cmd.CommandPath())
+	}
+	return fmt.Errorf("%w\nThe equivalent command is: minikafka %s", err, equivalent)
 }
 
 // Environment variables and the default address, used when the connection flags are not set.

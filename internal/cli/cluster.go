@@ -141,7 +141,7 @@ func (s *session) runChecks() ([]checkResult, error) {
 	if err != nil {
 		return nil, err
 	}
-	results := checkHealth(&o.Health)
+	results := checkHealth(&o.Health, o.InternalPartitions)
 	var reachable []int32
 	for _, b := range o.Brokers {
 		address := s.checkAdvertisedAddress(b)
@@ -230,13 +230,13 @@ func checkLogDir(b admin.Broker, d admin.LogDir) checkResult {
 }
 
 // checkHealth returns one failed check for each problem in r, or one passed check, and a warning
-// for each notice.
-func checkHealth(r *health.Report) (results []checkResult) {
+// for each notice. internal is the number of partitions in r that belong to internal topics.
+func checkHealth(r *health.Report, internal int) (results []checkResult) {
 	for i := range r.Problems {
 		results = append(results, checkResult{false, r.Problems[i].Detail(), r.Problems[i].Remedy})
 	}
 	if len(results) == 0 {
-		results = []checkResult{{true, "cluster is healthy: " + r.Summary, ""}}
+		results = []checkResult{{true, fmt.Sprintf("cluster is healthy: %s (%d internal)", r.Summary, internal), ""}}
 	}
 	for i := range r.Notices {
 		results = append(results, checkResult{true, r.Notices[i].Detail(), r.Notices[i].Remedy})

@@ -104,6 +104,10 @@ func (s *session) bootstrapError(err error) error {
 		s.servers, connectErrorCause(err), s.bootstrapRemedy(err))
 }
 
+// NoBrokerRemedy is the fix for a refused connection to the first broker.
+const NoBrokerRemedy = "Start a broker with: minikafka\nOr set its address with --bootstrap-server host:port or " +
+	brokersEnvVar
+
 const noListenerRemedy = "No Kafka listener responds there. Set --bootstrap-server to the address of a running broker"
 
 // bootstrapRemedy returns the fix for a failed connection to the bootstrap servers.
@@ -120,7 +124,7 @@ func (s *session) bootstrapRemedy(err error) string {
 	case errors.As(err, new(*net.DNSError)):
 		return "Correct the host name in --bootstrap-server"
 	case errors.Is(err, syscall.ECONNREFUSED):
-		return "Start a broker with: minikafka\nOr set its address with --bootstrap-server host:port or " + brokersEnvVar
+		return NoBrokerRemedy
 	case isNetworkError && op.Op == "dial":
 		return "The host is unreachable. Correct --bootstrap-server, or open the network path to it"
 	case errors.Is(err, context.DeadlineExceeded):
@@ -166,7 +170,12 @@ func (s *session) advertisedAddressRemedy(id int32, err error) string {
 	m, seedErr := kclient.Send(ctx, s.client.SeedBrokers()[0], kmsg.NewPtrDescribeClusterRequest())
 	switch {
 	case seedErr == nil && len(m.Brokers) == 1 && m.Brokers[0].NodeID == id:
-		return "The broker responds at " + s.seeds()[0] + ". Set its advertised.listeners to that address."
+		remedy := "The broker responds at " + s.seeds()[0] + ". Set its advertised.listeners to that address."
+		if _, port, _ := net.SplitHostPort(s.seeds()[0]); port != fmt.Sprint(m.Brokers[0].Port) {
+			// There, advertised.listeners would also move the listener away from the published port.
+			remedy += " In Mini Kafka's container image, set MINIKAFKA_HOST_PORT=" + port + " instead."
+		}
+		return remedy
 	case errors.As(err, new(*net.DNSError)):
 		return "Set the broker's advertised.listeners to a name that this host can resolve."
 	case errors.Is(err, syscall.ECONNREFUSED):

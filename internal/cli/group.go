@@ -2,7 +2,6 @@ package cli
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -163,6 +162,8 @@ minikafka group reset reports --create --to latest --topic orders`,
 			return usageError("invalid --shift-by 0: must be positive or negative")
 		case len(reset.Topics) == 0 && (reset.Create || len(reset.Partitions) > 0):
 			return usageError("--partition and --create require --topic")
+		case !isShift && !f.Changed("to"):
+			return usageError("%s: missing --to or --shift-by, such as --to earliest", cmd.CommandPath())
 		case !isShift:
 			if reset.To, err = parsePosition(*to); err != nil {
 				return usageError("invalid --to %w", err)
@@ -250,9 +251,6 @@ func groupDeleteCommand() *cobra.Command {
 	}), func(s *session, args []string) error {
 		return s.applyToEach("Deleted group %s.\n", args, func(name string) error {
 			err := s.DeleteInactiveGroup(s.ctx, name)
-			if errors.Is(err, admin.ErrRejected) {
-				return fmt.Errorf("%w (see minikafka group show %s)", err, name)
-			}
 			if err == nil && s.DryRun {
 				g, err := s.Group(s.ctx, name)
 				if err != nil {

@@ -85,10 +85,12 @@ func TestDisconnectedMemberIsDiagnosedAndRemoved(t *testing.T) {
 		command, _, _ = strings.Cut(command, "\n")
 		require.Regexp(t, `^Would remove member app-`, s.runLine(command+" --dry-run"))
 		require.Contains(t, s.runLine("group reset --to earliest "+group), command)
+		require.Contains(t, s.runLine("group delete "+group), command+"\n")
 		require.Regexp(t, `^Removed member app-\S+ \(client app on 127.0.0.1\).\n$`, s.runLine(command))
 		require.Contains(t, s.runLine("group show "+group), "is Empty: 0 members")
 	}
 
+	require.Regexp(t, `healthy: 1 broker, \d+ partitions \(\d+ internal\)`, s.runLine("doctor"))
 	require.NotContains(t, joinAndDisconnect("static"), "--expire-disconnected-members")
 	require.Regexp(t, `has no member "worker-2"; its members: worker-1-.*\nstatus 4`,
 		s.runLine("group remove-member static worker-1 worker-2"))

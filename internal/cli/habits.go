@@ -15,13 +15,14 @@ var habits = [][2]string{
 	{`^(topic|group|schema|user|acl|quota|broker|config|transaction|lock|mirror|backup|profile)s `, `$1 `},
 	{`^(acl|quota|user|log-level) (show|describe|get) `, `$1 list `},
 	{`^(cluster )?(status|ping) `, `health `},
+	{`^start `, `dev `},
 	// Kafka's tools.
 	{`^(topic|group) (-.* )?--(list|describe|create|alter|delete) `, `$1 $3 $2`},
 	{`^group (describe|delete) …--group[ =](\S+) `, `group $1 $3 $2`},
 	// kcat.
 	{`^(-.* )?-P `, `produce $1`},
 	{`^(-.* )?-G (\S+) (.*)`, `consume $1$3--group $2 --follow `},
-	{`^(-.* )?-L …-t `, `topic show $1$2-t `},
+	{`^(-.* )?-[LQ] …-t ([^: ]+)\S* `, `topic show $3 $1$2`},
 	{`^(-.* )?-L `, `cluster info $1`},
 	{`^((?:-.* )?-[Ct] .*)`, `consume $1--follow `},
 	{`^consume …-e …--follow `, `consume $1$2`},
@@ -30,6 +31,7 @@ var habits = [][2]string{
 	// rpk.
 	{`^topic produce `, `produce `},
 	{`^topic consume (.*)`, `consume $1--follow `},
+	{`^topic (?:describe|show) …(?:-[acps]|--print-[a-z]+) `, `topic show $1`},
 	{`^topic add-partitions …(?:(?:-n|--num)[ =]\d+ …)?$`, `topic alter $1$2--partitions NEW-TOTAL `},
 	{`^topic alter-config `, `topic alter `},
 	{`^topic alter …(?:-s|--set)[ =]`, `topic alter $1--config `},
@@ -47,6 +49,11 @@ var habits = [][2]string{
 	{`^schema config …--level\b`, `schema config $1--compatibility`},
 	{`^schema check-compatibility `, `schema check `},
 	{`^schema …--schema[ =]`, `schema $1`},
+	{ // rpk's defaults precede the other flags, which can then override them.
+		`^((?:[^-]\S* )+)…-X ?user=`,
+		`$1-X security.protocol=SASL_PLAINTEXT -X sasl.mechanism=SCRAM-SHA-256 $2-X sasl.username=`,
+	},
+	{` -X ?pass=`, ` -X sasl.password=`},
 	// All of them.
 	{`^(produce|consume|topic [a-z]+) …(?:-t|--topic)[ =](\S+) `, `$1 $3 $2`},
 	{`^consume …-o ?(beginning|start|end|-?\d+|@\S+) `, `consume $1--offset $2 `},

@@ -24,6 +24,10 @@ func TestHabitsNameEquivalentCommand(t *testing.T) {
 		"topics list":    "topic list",
 		"user describe":  "user list",
 		"cluster status": "health",
+		"start":          "dev",
+
+		"topic list -X user=a -X pass=b": "topic list -X security.protocol=SASL_PLAINTEXT " +
+			"-X sasl.mechanism=SCRAM-SHA-256 -X sasl.username=a -X sasl.password=HIDDEN",
 
 		"topic --bootstrap-server h --list":                "topic list --bootstrap-server h",
 		"topics --create --topic a --partitions 3":         "topic create a --partitions 3",
@@ -38,6 +42,8 @@ func TestHabitsNameEquivalentCommand(t *testing.T) {
 		"-L -b h":                                          "cluster info -b h",
 		"-b h -L -t a":                                     "topic show a -b h",
 		"-L -X sasl.password=secret":                       "cluster info -X sasl.password=HIDDEN",
+		"-Q -b h -t a:0:-1":                                "topic show a -b h",
+		"topic describe a -p -a":                           "topic show a",
 		"topic produce a -k 1":                             "produce a -k 1",
 		"topic consume a -o start --num 2":                 "consume a --offset start --count 2 --follow",
 		"topic add-partitions a --num 3 -b h":              "topic alter a -b h --partitions NEW-TOTAL",
@@ -59,7 +65,7 @@ func TestHabitsNameEquivalentCommand(t *testing.T) {
 	} {
 		output := s.run("", splitWords(typed)...)
 		require.Contains(t, output, "\nThe equivalent command is: minikafka "+want+"\nstatus 2\n")
-		if want == "health" { // Package server defines it.
+		if want == "health" || want == "dev" { // Package server defines them.
 			continue
 		}
 		cmd, args, err := s.newRootCommand().Find(splitWords(strings.ReplaceAll(want, "NEW-TOTAL", "3")))
@@ -83,4 +89,18 @@ func TestHabitsLeaveValidCommandLinesAlone(t *testing.T) {
 	}
 	check(newTestCLI(t, "").newRootCommand())
 	require.Empty(t, translateHabits(splitWords("-b h lock run nightly -- make -C dir")))
+}
+
+func TestHabitsWithoutEquivalentGiveOtherAdvice(t *testing.T) {
+	s := newTestCLI(t, "127.0.0.1:1")
+	for typed, want := range map[string]string{
+		"acl user create bob -p pw":                "see minikafka user create --help",
+		"-C -t a -Z":                               "see minikafka consume --help",
+		"topic list -X user=a -X tls.enabled=true": "see minikafka topic list --help",
+		"stop": "For a container, use docker stop",
+	} {
+		output := s.run("", splitWords(typed)...)
+		require.Contains(t, output, want+"\nstatus 2\n")
+		require.NotContains(t, output, "equivalent")
+	}
 }

@@ -451,6 +451,9 @@ minikafka topic trim orders --before 1 --partition 0`,
 	partitions := f.Int32SliceP("partition", "p", nil, "trim only these partitions, such as 0,3")
 	withGuards := addForceFlag(cmd, "trim it", forceInternalUsage)
 	return withCompletion(adminCommand(withDryRun(cmd), withGuards(func(s *session, args []string) error {
+		if !f.Changed("before") {
+			return usageError("%s: missing --before, such as --before @7d", cmd.CommandPath())
+		}
 		plan, err := s.planTrim(args[0], *partitions, *before)
 		if err != nil {
 			return err

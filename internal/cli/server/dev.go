@@ -287,8 +287,11 @@ func (s *devFlags) printDevBanner(brokers []*broker.Broker, dirs []string, contr
 			" -X sasl.password=PASSWORD"
 	}
 	if control != "" {
-		url := "http://" + strings.Replace(control, "localhost", "127.0.0.1", 1)
-		s.notes = append(s.notes, "To simulate an outage: curl -X POST "+url+"/nodes/1/stop (or start)")
+		curl := "curl -X POST http://" + strings.Replace(control, "localhost", "127.0.0.1", 1)
+		if s.inContainer { // The control API listens only on the container's loopback interface.
+			curl = "docker exec CONTAINER " + curl
+		}
+		s.notes = append(s.notes, "To simulate an outage: "+curl+"/nodes/1/stop (or start)")
 	}
 	if s.hasNodeDirs {
 		dirs = []string{s.dataDir}

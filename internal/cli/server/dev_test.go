@@ -24,6 +24,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
 	"minikafka/internal/kclient"
+	"minikafka/internal/lib/vfs"
 	"minikafka/internal/testutil/testtier"
 )
 
@@ -240,7 +241,7 @@ func TestDevLayoutFollowsExistingData(t *testing.T) {
 		{nil, "", single},
 		{nil, "--nodes=3", nodeSubdir(single, 3)},
 		{[]string{single}, "--nodes=1", single},
-		{[]string{single}, "--nodes=3", `minikafka dev --data-dir "minikafka-data"`},
+		{[]string{single}, "--nodes=3", `To start another cluster, add --data-dir "minikafka-data-3-nodes"`},
 		{cluster(single, 1), "", nodeSubdir(single, 1)},
 		{cluster(single, 3), "", nodeSubdir(single, 3)},
 		{cluster(single, 3), "--nodes=4", nodeSubdir(single, 4)},
@@ -280,4 +281,23 @@ func TestServerRejectsDataOfDevCluster(t *testing.T) {
 	cmd := RootCommand("dev")
 	cmd.SetArgs([]string{"server", "--data-dir", dir, "--feature=invalid"}) // The feature prevents a start.
 	require.ErrorContains(t, cmd.Execute(), "minikafka dev --data-dir")
+}
+
+func TestDevBannerInContainerUsesDockerExec(t *testing.T) {
+	var out strings.Builder
+	s := devFlags{serverFlags: serverFlags{inContainer: true}}
+	s.startOutput(&out)
+	s.printDevBanner(nil, nil, "localhost:8079")
+	s.output.flush(time.Minute)
+	require.Contains(t, out.String(), "docker exec CONTAINER curl -X POST http://127.0.0.1:8079/nodes/1/stop")
+}
+
+func TestDevNamesFlagForLockedDataDir(t *testing.T) {
+	dir := t.TempDir()
+	lock, err := vfs.OS().Lock(filepath.Join(dir, ".lock"))
+	require.NoError(t, err)
+	defer func() { _ = lock.Close() }()
+	cmd := RootCommand("dev")
+	cmd.SetArgs([]string{"--data-dir", dir, "--listen=127.0.0.1:0", "--http=none"})
+	require.ErrorContains(t, cmd.Execute(), "choose another --data-dir")
 }

@@ -107,10 +107,9 @@ func (s *devFlags) checkStoredNodes(stored int) error {
 	}
 	changesQuorum := stored > 0 && devVoterCount(stored) != devVoterCount(s.nodes)
 	if isSingle && s.nodes > 1 || changesQuorum || s.nodes < stored {
-		return fmt.Errorf(`--nodes %[1]d does not fit the %[2]d-node cluster in %[3]s. To serve that data:
-  minikafka dev --data-dir %[3]q
-To start another cluster:
-  minikafka dev --nodes %[1]d --data-dir %[4]q`, s.nodes, max(stored, 1), s.dataDir, separate)
+		return fmt.Errorf(`--nodes %[1]d does not fit the %[2]d-node cluster in %[3]s.
+To serve that data, remove --nodes. To start another cluster, add --data-dir %[4]q`,
+			s.nodes, max(stored, 1), s.dataDir, separate)
 	}
 	return nil
 }

@@ -21,6 +21,7 @@ import (
 	"minikafka/broker/brokertasks"
 	"minikafka/config"
 	"minikafka/internal/cli"
+	"minikafka/internal/lib/logguard"
 	"minikafka/internal/spec/health"
 	"minikafka/internal/spec/privatetag"
 	"minikafka/internal/spec/topics"
@@ -80,14 +81,14 @@ func (s *serverFlags) checkHealth(cmd *cobra.Command, wait time.Duration) error 
 	}
 	for deadline := time.Now().Add(wait); ; time.Sleep(20 * time.Millisecond) {
 		err = probeListener(cmd.Context(), l)
-		if err == nil && s.describesDevMode {
-			return nil // v lacks the directories and the security configs that this mode derives.
+		// In the development mode, v lacks the directories and the security configs that the mode derives.
+		if err == nil && !s.describesDevMode {
+			if err = checkAppliedInLogDirs(v); err == nil {
+				warnIfGroupsCannotWork(cmd, v, l)
+			}
 		}
-		if err == nil {
-			err = checkAppliedInLogDirs(v)
-		}
-		if err == nil {
-			warnIfGroupsCannotWork(cmd, v, l)
+		if out := cmd.OutOrStdout(); err == nil && logguard.IsTerminal(out) { // Scripts rely on empty output.
+			_, _ = fmt.Fprintf(out, "The broker is up. For a full check: minikafka health -b %s\n", dialAddress(l))
 		}
 		if err == nil || time.Now().After(deadline) {
 			return err
@@ -247,6 +248,9 @@ func probeListener(ctx context.Context, l config.Listener) error {
 	// The broker closes the connection after the alert, so the request may fail with a reset instead.
 	if certificateRequested && (errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)) {
 		return nil
+	}
+	if op, ok := errors.AsType[*net.OpError](err); ok && errors.Is(err, syscall.ECONNREFUSED) {
+		return fmt.Errorf("failed to connect to %s: %w\n%s", client.Address, op.Err, cli.NoBrokerRemedy)
 	}
 	if err != nil {
 		return err

@@ -25,6 +25,7 @@ import (
 	"minikafka/config"
 	"minikafka/internal/cli/redpanda"
 	"minikafka/internal/lib/loopback"
+	"minikafka/internal/lib/vfs"
 )
 
 // shutdownTimeout is the time limit for a graceful shutdown.
@@ -249,7 +250,7 @@ func awaitSecondInterrupt(first os.Signal, signals <-chan os.Signal) {
 	}
 }
 
-// withErrorHint appends a suggested fix to permission and address-in-use errors.
+// withErrorHint appends a suggested fix to permission, lock and address-in-use errors.
 //
 //nolint:lll // multi-line string literal
 func withErrorHint(logDirs []string, err error) error {
@@ -263,6 +264,9 @@ The broker runs as user %[2]d, which lacks write permission. To fix this, run as
 Alternatively, run the broker as the directory's owner (--user 1001 for a volume of Bitnami's image, 101 for Redpanda's)`, err, os.Getuid(), dir)
 			}
 		}
+	}
+	if errors.Is(err, vfs.ErrLocked) {
+		return fmt.Errorf("%w\nAnother broker uses this directory. Stop it, or choose another --data-dir", err)
 	}
 	if loopback.IsAddrInUse(err) {
 		return fmt.Errorf(`%w
