@@ -277,7 +277,8 @@ func (b *Broker) start(ctx context.Context) error {
 			return err
 		}
 		if !b.opts.DeferTopics {
-			b.topicCreator().Create(ctx, b.opts.Topics, b.lifecycle.Load().Done())
+			creator := initialtopics.Creator{Request: b.cluster.Request, Logger: b.opts.Logger}
+			creator.Create(ctx, b.opts.Topics, b.lifecycle.Load().Done())
 		}
 	}
 	b.startDirMonitor()
@@ -591,14 +592,11 @@ func (b *Broker) AwaitBrokers(ctx context.Context, n int) error {
 	}
 }
 
-func (b *Broker) topicCreator() initialtopics.Creator {
-	return initialtopics.Creator{Request: b.cluster.Request, Logger: b.opts.Logger}
-}
-
 // CreateTopics creates those of Options.Topics that do not exist, and blocks until this node's metadata has all
 // of them. It logs a warning for an existing topic with another partition count. It is valid after Start.
 func (b *Broker) CreateTopics(ctx context.Context) error {
-	return b.topicCreator().CreateAndAwait(ctx, b.opts.Topics, b.cluster.Image)
+	creator := initialtopics.Creator{Request: b.cluster.Request, Logger: b.opts.Logger}
+	return creator.CreateAndAwait(ctx, b.opts.Topics, b.cluster.Image)
 }
 
 // Stop shuts the node down cleanly. It moves partition leaderships to other brokers, completes

@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"minikafka/broker/internal/httpserver"
+	"minikafka/broker/internal/initialtopics"
 	"minikafka/broker/internal/metrics"
 	"minikafka/broker/internal/network"
 	"minikafka/broker/internal/nodehealth"
@@ -111,10 +112,13 @@ func (b *Broker) metricSources() metrics.Sources {
 
 func (b *Broker) newTestAPI() *testapi.API {
 	return testapi.New(testapi.Options{
-		Faults:              b.opts.Faults,
-		Clock:               b.opts.Clock,
-		MaxSnapshotBytes:    int64(network.MaxRequestMemory(b.opts.Config)),
-		CreateInitialTopics: func(ctx context.Context) { b.topicCreator().TryCreate(ctx, b.opts.Topics) },
+		Faults:           b.opts.Faults,
+		Clock:            b.opts.Clock,
+		MaxSnapshotBytes: int64(network.MaxRequestMemory(b.opts.Config)),
+		CreateInitialTopics: func(ctx context.Context) {
+			creator := initialtopics.Creator{Request: b.cluster.Request, Logger: b.opts.Logger}
+			creator.TryCreate(ctx, b.opts.Topics)
+		},
 		Node: func() (testapi.Node, error) {
 			if current := b.progress.Phase(); current != nodehealth.PhaseRunning {
 				return testapi.Node{}, errors.New("node is in phase " + current.String())
