@@ -121,11 +121,13 @@ func TestIrreversibleCommandsHaveDryRun(t *testing.T) {
 			"", "consume", "container", "dev", "lock run", "perf consume", "perf produce", "produce", "server",
 		},
 		"only adds": {
-			"acl allow", "acl deny", "backup create", "migrate controller", "schema register", "secrets", "topic create",
+			"acl allow", "acl deny", "backup create", "migrate controller", "schema register", "secrets",
+			"topic create",
 		},
 		"another command reverts it": {
-			"broker cordon", "broker recommission", "broker uncordon", "cluster balance cancel", "cluster balance pause",
-			"cluster balance resume", "log-level set", "log-level unset", "mirror pause", "mirror resume",
+			"broker cordon", "broker recommission", "broker uncordon", "cluster balance cancel",
+			"cluster balance pause", "cluster balance resume", "log-level set", "log-level unset",
+			"mirror pause", "mirror resume",
 			"profile create", "profile use", "schema config", "schema mode", "user create",
 		},
 	}

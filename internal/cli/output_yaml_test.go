@@ -6,8 +6,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
-
 	"go.yaml.in/yaml/v3"
+
 	"minikafka/internal/admin"
 )
 

@@ -40,7 +40,7 @@ func consoleHandler(
 			Logger:        log,
 			ReadOnly:      readOnly,
 			Registry:      registry,
-			NodeID:        int32(config.Get(v, config.NodeID)),
+			NodeID:        config.Get(v, config.NodeID),
 			HasAuthorizer: config.Get(v, config.AuthorizerClassName) != "",
 			AuthorizeRead: func(r *http.Request) error {
 				return cmp.Or(err, authorizeAnonymous(v, b.IsSecured(), b.BoundAddress(l.Name), r))

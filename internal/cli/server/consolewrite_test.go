@@ -44,7 +44,7 @@ func startConsoleBehindProxy(t *testing.T, properties ...string) func(from, requ
 		r.Host = r.Header.Get("Host")
 		resp, err := http.DefaultClient.Do(r)
 		require.NoError(t, err)
-		defer resp.Body.Close()
+		defer func() { _ = resp.Body.Close() }()
 		text, err := io.ReadAll(resp.Body)
 		require.NoError(t, err)
 		return fmt.Sprint(resp.StatusCode, " ", string(text))

@@ -25,11 +25,12 @@ const (
 	// MaxRecordValues limits the JSON values in the input of Encode.
 	MaxRecordValues = 500_000
 
-	// The cost of an example is about its length in bytes, plus ExampleValueCost for each value that is tried.
-	// Optional values are added up to FullExampleCost, and required ones up to MaxExampleCost.
+	// ExampleValueCost is the cost of each value that is tried for an example. Each byte of output costs about 1.
 	ExampleValueCost = 32
-	FullExampleCost  = 256 << 10
-	MaxExampleCost   = 2 << 20
+	// FullExampleCost is the cost up to which optional values are added to an example.
+	FullExampleCost = 256 << 10
+	// MaxExampleCost is the cost up to which required values are added.
+	MaxExampleCost = 2 << 20
 	// MaxExampleDepth limits the nesting of an example.
 	MaxExampleDepth = 64
 )
