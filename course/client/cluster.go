@@ -50,7 +50,7 @@ func Dial(ctx context.Context, addresses string) (_ *Cluster, err error) {
 			continue
 		}
 		if id := resp.(*kmsg.MetadataResponse).ClusterID; id == nil || *id != api.ClusterID {
-			return nil, fmt.Errorf("%s is not your broker; stop the other one or choose another port", address)
+			return nil, fmt.Errorf("%s is not your broker; pass -brokers with the address of yours", address)
 		}
 		return c, nil
 	}

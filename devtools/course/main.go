@@ -30,6 +30,10 @@ const (
 const restartHint = "This stage is already in the directory. For a new skeleton, choose another DIR.\n" +
 	"目录里已经有这个阶段。想拿到全新的骨架，请换一个 DIR。\n"
 
+const solvedHint = "The directory holds the reference solution of this stage, so it has no tasks left. " +
+	"To write it yourself, choose another DIR.\n" +
+	"目录里的这个阶段是参考实现，没有留给你的任务。想自己写，请换一个 DIR。\n"
+
 // files returns the slash-separated names of the stage's files, with its checks last.
 func (s stage) files(source fs.FS) (names []string, err error) {
 	for _, root := range append(s.paths, s.checks()) {
@@ -113,6 +117,30 @@ func (s stage) install(source fs.FS, to target, solved bool, out io.Writer) erro
 	return err
 }
 
+// isReference reports whether the stage's files with tasks equal the reference solution, with comments in any
+// language. It returns false if a file cannot be read.
+func (s stage) isReference(source fs.FS, to target) bool {
+	names, err := s.files(source)
+	if err != nil {
+		return false
+	}
+	for _, name := range names {
+		original, err := fs.ReadFile(source, name)
+		if err == nil && !bytes.Contains(original, []byte(taskMarker)) {
+			continue
+		}
+		installed, err := fs.ReadFile(os.DirFS(to.dir), name)
+		matches := func(comments string) bool {
+			solution, err := s.render(source, name, target{module: to.module, comments: comments}, true)
+			return err == nil && bytes.Equal(installed, solution)
+		}
+		if err != nil || !slices.ContainsFunc([]string{"", "en", "zh"}, matches) {
+			return false
+		}
+	}
+	return true
+}
+
 // generate adds the skeleton of stage s, and the solutions of its missing prerequisites. It first
 // updates the supplied files of the installed stages, on which the new files rely.
 func generate(source fs.FS, s stage, to target, out io.Writer) error {
@@ -125,8 +153,11 @@ func generate(source fs.FS, s stage, to target, out io.Writer) error {
 		}
 	}
 	if to.has(s) {
-		// The stage may have arrived solved, as a prerequisite of another.
-		if _, err := io.WriteString(out, restartHint); err != nil {
+		hint := restartHint
+		if s.isReference(source, to) {
+			hint = solvedHint // The stage arrived as a prerequisite of another.
+		}
+		if _, err := io.WriteString(out, hint); err != nil {
 			return err
 		}
 	}

@@ -246,8 +246,11 @@ func TestGenerateRevealsNoSolutionInRoadmapOrder(t *testing.T) {
 
 func TestGenerateExplainsHowToRestartStage(t *testing.T) {
 	dir := generated(t, 2) // Stage 1 arrives solved.
-	for number, hint := range map[int]bool{1: true, 3: false} {
-		assert.Equal(t, hint, strings.Contains(addStage(t, dir, number), restartHint), "stage %d", number)
+	for number, want := range map[int]string{1: solvedHint, 2: restartHint, 3: ""} {
+		out := addStage(t, dir, number)
+		for _, hint := range []string{solvedHint, restartHint} {
+			assert.Equal(t, hint == want, strings.Contains(out, hint), "stage %d: %s", number, out)
+		}
 	}
 }
 

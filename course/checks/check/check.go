@@ -16,9 +16,14 @@ import (
 	"minikafka/course/queue"
 )
 
-// True fails the test unless ok. The details are printed after the explanation.
+// Want is the expected result in words. As the first detail of True, it replaces the condition's source.
 //
-// True 在 ok 为 false 时让测试失败，details 打印在说明之后。
+// Want 是用文字描述的期望结果。把它作为 True 的第一个 detail，就不再打印条件的源码。
+type Want string
+
+// True fails the test unless ok. The details are printed as the actual result.
+//
+// True 在 ok 为 false 时让测试失败，details 作为实际结果打印出来。
 func True(t testing.TB, ok bool, en, zh string, details ...any) {
 	t.Helper()
 	progress.Add(1)
@@ -26,12 +31,49 @@ func True(t testing.TB, ok bool, en, zh string, details ...any) {
 		return
 	}
 	c := traceCalls(callers())
+	want := describe(c.condition)
+	if len(details) > 0 {
+		if words, isWant := details[0].(Want); isWant {
+			want, details = string(words), details[1:]
+		}
+	}
 	text := fmt.Sprintln(details...)
-	if c.condition != "" {
-		text = "want/期望: " + c.condition + "\ngot/实际: " + cmp.Or(strings.TrimSpace(text), "false") + "\n"
+	if want != "" {
+		got := cmp.Or(strings.TrimSpace(text), "not so / 并非如此")
+		text = "want/期望: " + want + "\ngot/实际: " + got + "\n"
 	}
 	fail(t, explain(en, zh, c, text))
 }
+
+// describe puts the most common conditions into words.
+//
+// describe 把最常见的几种条件换成文字。
+func describe(condition string) string {
+	switch {
+	case condition == "false":
+		return "this does not happen / 不出现这种情况"
+	case condition == "err == nil":
+		return "no error / 不报错"
+	case strings.HasSuffix(condition, " != nil") && !strings.ContainsAny(condition, "&|"):
+		return "an error / 返回错误"
+	}
+	return condition
+}
+
+// Arguments sets the values that a failure shows below its calls, until ClearArguments or the end of the test.
+// Use it in the loop over a table, but not in a parallel test.
+//
+// Arguments 设置失败时显示在调用下方的实参，到 ClearArguments 或测试结束为止。用在遍历用例的循环里，不能用于并行的测试。
+func Arguments(t testing.TB, format string, values ...any) {
+	if arguments.Swap(new("with/实参: "+fmt.Sprintf(format, values...)+"\n")) == nil {
+		t.Cleanup(ClearArguments)
+	}
+}
+
+// ClearArguments ends the effect of Arguments.
+//
+// ClearArguments 清除 Arguments 设置的实参。
+func ClearArguments() { arguments.Store(nil) }
 
 func fail(t testing.TB, explanation string) {
 	t.Helper()
@@ -40,6 +82,9 @@ func fail(t testing.TB, explanation string) {
 }
 
 func explain(en, zh string, c *trace, details string) string {
+	if values := arguments.Load(); values != nil {
+		details = *values + details
+	}
 	return fmt.Sprintf("\n%s\n%s\n%s%s", en, zh, c, details)
 }
 

@@ -20,24 +20,31 @@ func LogContract(t *testing.T, log queue.Log) {
 		"Append 应返回第一条消息的 offset，否则生产者拿到的位置是错的。")
 	for range 2 {
 		Equal(t, Entries(ReadAll(t, log)), "[0:a 1:b 2:c 3:d]",
-			"Every reader must get every message, with consecutive offsets.", "每个读者都应读到全部消息，且 offset 连续。")
+			"Every reader must get every message, with consecutive offsets, or consumers skip or repeat messages.",
+			"每个读者都应读到全部消息，且 offset 连续，否则消费者会漏读或重复读。")
 	}
 	messages, err := log.Read(1, 1)
 	OK(t, err)
-	Equal(t, Entries(messages), "[1:b]", "Read must start at the offset and respect the limit.",
-		"Read 应从指定的 offset 开始，且不超过 limit 条。")
+	Equal(t, Entries(messages), "[1:b]",
+		"Read must start at the offset and respect the limit, or consumers get messages that they did not ask for.",
+		"Read 应从指定的 offset 开始，且不超过 limit 条，否则消费者会收到没有请求的消息。")
 	messages, err = log.Read(4, 1)
 	True(t, err == nil && len(messages) == 0,
-		"Reading at the log end offset is not an error: every consumer that has caught up does it.",
-		"在 LEO 处读取不是错误，应返回空：追上进度的消费者都会这样读。", err)
+		"Reading at the log end offset is not an error: every consumer that has caught up does it. "+
+			"All of them would fail.", "在 LEO 处读取不是错误，应返回空：追上进度的消费者都会这样读。报错会让它们全部失败。",
+		Want("no messages and no error / 没有消息，也不报错"), messages, err)
 	for _, offset := range []int64{-1, 5} {
+		Arguments(t, "offset=%d", offset)
 		_, err = log.Read(offset, 1)
 		Is(t, err, queue.ErrOffsetOutOfRange, "A consumer at an invalid offset would never find out.",
 			"offset 越界却不报错，消费者永远发现不了自己的位置有问题。")
 	}
+	ClearArguments()
 
-	Equal(t, Append(t, log), 4, "An Append without messages must store nothing and return the log end offset.",
-		"没有消息的 Append 应当什么也不存，并返回 LEO。")
+	Equal(t, Append(t, log), 4,
+		"An Append without messages must store nothing and return the log end offset, or consumers find "+
+			"a gap in the offsets.",
+		"没有消息的 Append 应当什么也不存，并返回 LEO，否则消费者会遇到 offset 空洞。")
 
 	reused := Messages("kept")
 	reused[0].Key = []byte("key")
@@ -51,12 +58,16 @@ func LogContract(t *testing.T, log queue.Log) {
 	copy(reused[0].Headers[0].Value, "2")
 	messages, err = log.Read(4, math.MaxInt)
 	OK(t, err)
-	Equal(t, len(messages), 1, "A limit beyond the end of the log is valid. Can offset+limit overflow?",
-		"limit 可以超出日志末尾。offset+limit 会不会溢出？")
+	Equal(t, len(messages), 1,
+		"A limit beyond the end of the log is valid. A consumer with a large limit would get nothing. "+
+			"Can offset+limit overflow?",
+		"limit 可以超出日志末尾。处理不当，limit 很大的消费者就读不到消息。offset+limit 会不会溢出？")
 	Equal(t, fmt.Sprintf("%s %s", messages[0].Key, messages[0].Headers), "key [{trace 1}]",
-		"A stored key or header changed when the producer reused its buffer.", "生产者复用缓冲区之后，已保存的 key 或消息头被改掉了。")
-	Equal(t, Entries(ReadAll(t, log)[4:]), "[4:kept]", "A stored message changed when the producer reused its buffer.",
-		"生产者复用缓冲区之后，已保存的消息被改掉了。")
+		"A stored key or header changed when the producer reused its buffer. Consumers get wrong data.",
+		"生产者复用缓冲区之后，已保存的 key 或消息头被改掉了。消费者会读到错误的数据。")
+	Equal(t, Entries(ReadAll(t, log)[4:]), "[4:kept]",
+		"A stored message changed when the producer reused its buffer. Consumers get wrong data.",
+		"生产者复用缓冲区之后，已保存的消息被改掉了。消费者会读到错误的数据。")
 
 	var wg sync.WaitGroup
 	for writer := range 8 {
@@ -73,7 +84,10 @@ func LogContract(t *testing.T, log queue.Log) {
 	Equal(t, len(all), 805, "Concurrent appends lost messages.", "并发追加丢了消息。")
 	for i := 5; i < len(all); i += 2 {
 		True(t, all[i].Offset == int64(i) && string(all[i].Value) == string(all[i+1].Value),
-			"Concurrent appends were interleaved or got the same offset.", "并发追加的消息相互穿插，或拿到了相同的 offset。")
+			"Concurrent appends were interleaved or got the same offset. "+
+				"Producers are told the offsets of other messages.",
+			"并发追加的消息相互穿插，或拿到了相同的 offset。生产者拿到的 offset 会指向别人的消息。",
+			Want("consecutive offsets, each batch in one piece / offset 连续，同一批消息相邻"), Entries(all[i:i+2]))
 	}
 }
 
@@ -95,7 +109,8 @@ func ClientContract(t *testing.T, producer queue.Producer, newConsumer func(queu
 		partition, offset, err := send(value)
 		OK(t, err)
 		Equal(t, fmt.Sprint(partition, offset), fmt.Sprint(tp.Partition, i),
-			"Send must use the partitioner and return the partition and offset.", "Send 应使用分区器，并返回分区号和 offset。")
+			"Send must use the partitioner and return the partition and offset, or a key loses its order "+
+				"and the caller its position.", "Send 应使用分区器，并返回分区号和 offset，否则同一个 key 无法保序，调用方也不知道消息在哪。")
 	}
 
 	consumer := newConsumer(tp)
@@ -103,41 +118,48 @@ func ClientContract(t *testing.T, producer queue.Producer, newConsumer func(queu
 	for len(got) < 3 {
 		messages, err := consumer.Poll(ctx, 2)
 		OK(t, err)
-		True(t, len(messages) == 1 || len(messages) == 2, "Poll must return between 1 and limit messages.",
-			"Poll 应返回 1 到 limit 条消息。", len(messages))
+		True(t, len(messages) == 1 || len(messages) == 2,
+			"Poll must return between 1 and limit messages, or the caller spins or is overloaded.",
+			"Poll 应返回 1 到 limit 条消息，否则调用方会空转或过载。",
+			Want("1 or 2 messages / 1 或 2 条消息"), len(messages))
 		got = append(got, messages...)
 	}
 	Equal(t, Entries(got), "[0:a 1:b 2:c]", "The consumer skipped or repeated messages.", "消费者漏读或重复读了消息。")
 	True(t, time.UnixMilli(got[0].Timestamp).Sub(start).Abs() < time.Hour,
 		"Send must set the current time in Unix milliseconds, or retention deletes the message at once or never.",
-		"Send 应填入当前的毫秒时间戳，否则保留策略会立刻删掉这条消息，或者永远不删。", got[0].Timestamp)
+		"Send 应填入当前的毫秒时间戳，否则保留策略会立刻删掉这条消息，或者永远不删。",
+		Want("the current time in Unix milliseconds / 当前的毫秒时间戳"), got[0].Timestamp)
 
 	short, cancel := context.WithTimeout(ctx, 50*time.Millisecond)
 	defer cancel()
 	_, err = consumer.Poll(short, 1)
-	Is(t, err, context.DeadlineExceeded, "At the end of the log, Poll must wait until ctx is done.",
-		"读到末尾时，Poll 应一直等到 ctx 结束，并返回 ctx.Err()。")
+	Is(t, err, context.DeadlineExceeded,
+		"At the end of the log, Poll must wait until ctx is done, or idle consumers spin.",
+		"读到末尾时，Poll 应一直等到 ctx 结束，并返回 ctx.Err()，否则空闲的消费者会空转。")
 
 	time.AfterFunc(50*time.Millisecond, func() { _, _, _ = send("d") })
 	got, err = consumer.Poll(ctx, 5)
 	OK(t, err)
-	Equal(t, Entries(got), "[3:d]", "A waiting consumer must receive a new message.", "等待中的消费者应收到新消息。")
+	Equal(t, Entries(got), "[3:d]",
+		"A waiting consumer must receive a new message, or delivery stops.", "等待中的消费者应收到新消息，否则投递会停下。")
 
 	consumer.SeekTo(1)
 	got, err = consumer.Poll(ctx, 1)
 	OK(t, err)
-	Equal(t, Entries(got), "[1:b]", "Consuming must not remove messages.", "消费不应删除消息，回退之后应能重读。")
+	Equal(t, Entries(got), "[1:b]",
+		"Consuming must not remove messages, or no one can read them again.", "消费不应删除消息，回退之后应能重读，否则其他消费者就读不到了。")
 	_, offset, err := producer.Send(ctx, "orders", queue.Message{Key: []byte("alice"), Timestamp: 1})
 	OK(t, err)
 	consumer.SeekTo(offset)
 	got, err = consumer.Poll(ctx, 1)
 	OK(t, err)
 	True(t, len(got) == 1 && got[0].Timestamp == 1,
-		"Send must keep the application's timestamp, or event times are lost.",
-		"Send 应保留应用填写的时间戳，否则事件的真实时间就丢了。", got)
+		"Send must keep the application's timestamp, or event times are lost.", "Send 应保留应用填写的时间戳，否则事件的真实时间就丢了。",
+		Want("one message with Timestamp 1 / 一条 Timestamp 为 1 的消息"), got)
 	consumer.SeekTo(99)
 	_, err = consumer.Poll(ctx, 1)
-	Is(t, err, queue.ErrOffsetOutOfRange, "Poll must report the broker's error.", "Poll 应把 Broker 的错误返回给调用方。")
+	Is(t, err, queue.ErrOffsetOutOfRange,
+		"Poll must report the broker's error, or the consumer waits forever.", "Poll 应把 Broker 的错误返回给调用方，否则消费者会永远等下去。")
 }
 
 // TrimmedLog is a log whose oldest messages have been deleted.

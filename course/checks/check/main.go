@@ -27,6 +27,7 @@ const (
 var (
 	progress     atomic.Int64 // counts assertions; 已执行的断言数
 	firstFailure atomic.Pointer[string]
+	arguments    atomic.Pointer[string] // set by Arguments; 由 Arguments 设置
 )
 
 // Main runs the tests of a stage up to the first failure, or with -failfast=false all of them.

@@ -58,7 +58,8 @@ func Start(t *testing.T, run func(context.Context, cluster.Options) error) *Clus
 		}
 		// A broker may have been fenced for a moment while the topic was created.
 		// 创建 Topic 的那一刻，可能恰好有 Broker 被短暂隔离。
-		check.True(t, attempt < Attempts, "Each broker should lead one partition.", "每个 Broker 应各担任一个分区的 Leader。")
+		check.True(t, attempt < Attempts, "Each broker should lead one partition, or a partition is unavailable.",
+			"每个 Broker 应各担任一个分区的 Leader，否则有分区不可用。", check.Want("three different leaders / 三个不同的 Leader"))
 		for id := int32(1); id <= 3; id++ {
 			c.Kill(id)
 		}
@@ -73,11 +74,12 @@ func start(t *testing.T, run func(context.Context, cluster.Options) error) *Clus
 		c.Restart(id)
 	}
 	c.Await(1, func(m *kmsg.MetadataResponse) bool { return len(m.Brokers) == 3 },
-		"Not all three brokers registered.", "三个 Broker 没有全部注册成功。")
+		"Not all three brokers registered, so the cluster cannot form.", "三个 Broker 没有全部注册成功，集群无法组成。")
 	create := &kmsg.MetadataRequest{Version: 1, Topics: []kmsg.MetadataRequestTopic{{Topic: new("orders")}}}
 	for id := int32(1); id <= 3; id++ {
 		check.Eventually(t, func() bool { return len(Partitions(c.metadata(id, create))) == 3 },
-			"A new topic did not reach every broker.", "新建的 Topic 没有同步到每个 Broker。")
+			"A new topic did not reach every broker, so some clients cannot find it.",
+			"新建的 Topic 没有同步到每个 Broker，有的客户端会找不到它。")
 	}
 	return c
 }

@@ -42,6 +42,7 @@ func TestConsumerFetchesBacklogOnce(t *testing.T) {
 		consumer.kill()
 		check.True(t, log.read.Load() <= 2*backlog,
 			"Poll must return all that it has fetched, up to limit, or a backlog is fetched again and again.",
-			"Poll 应在 limit 之内返回拉到的全部消息，否则积压的数据会被反复拉取。", log.read.Load())
+			"Poll 应在 limit 之内返回拉到的全部消息，否则积压的数据会被反复拉取。",
+			check.Want("at most twice the backlog read / 读取量不超过积压的两倍"), log.read.Load())
 	}
 }

@@ -122,9 +122,11 @@ func TestSecondDataCenter(t *testing.T) {
 	source := east.startBroker("-offsets offsets.log -config broker.properties")
 	check.True(t, strings.Contains(east.run("broker -listen "+east.address(1), ""), "did NOT start"),
 		"broker must fail on a busy port, or a demonstration uses another broker.",
-		"端口被占用时 broker 必须报错，否则演示会连上别的 Broker。")
+		"端口被占用时 broker 必须报错，否则演示会连上别的 Broker。", check.Want("did NOT start"))
 	check.True(t, strings.Contains(east.manage("create-topic", "orders"), "orders-2"),
-		"create-topic must add the topic to the page, or the page manages nothing.", "create-topic 之后网页上应出现这个 Topic。")
+		"create-topic must add the topic to the page, or the page manages nothing.",
+		"create-topic 之后网页上应出现这个 Topic，否则网页什么也管理不了。",
+		check.Want("a page with orders-2 / 网页上有 orders-2"))
 	east.run("producer -brokers "+east.address(1), "a\nb\nc\nd\n")
 	east.manage("reset-offset", "billing orders 0 1")
 

@@ -64,7 +64,8 @@ func newPrograms(t *testing.T) *programs {
 		}
 	}
 	out, err := build()
-	check.True(t, err == nil, "go build must compile the three commands.", "go build 应能编译这三个命令。", string(out))
+	check.True(t, err == nil, "go build must compile the three commands, or the demo cannot run.",
+		"go build 应能编译这三个命令，否则演示无法运行。", string(out))
 	p := &programs{t: t, dir: t.TempDir()}
 	// The ports are below those that the operating system assigns, so they stay free.
 	// 这些端口低于操作系统自动分配的范围，所以不会被抢走。

@@ -42,8 +42,10 @@ func Serve(t testing.TB, listener net.Listener, dispatch wire.Dispatcher) (stop 
 			check.Is(t, err, nil, "Serve must return nil once ctx is done, or every shutdown looks like a failure.",
 				"ctx 结束后 Serve 应返回 nil，否则每次正常退出都像是故障。")
 		case <-time.After(check.Limit()):
-			check.True(t, false, "Serve did not return, so the broker cannot shut down. Is a connection still open?",
-				"Serve 没有返回，Broker 无法退出。是不是还有连接没关？")
+			check.True(t, false,
+				"Serve did not return, so the broker cannot shut down. Is a connection still open?",
+				"Serve 没有返回，Broker 无法退出。是不是还有连接没关？",
+				check.Want("Serve returns after ctx is done / ctx 结束后 Serve 返回"), "still running / 仍在运行")
 		}
 	}
 	var once sync.Once // sync.OnceFunc would turn a failed check into a panic; sync.OnceFunc 会把检查失败变成 panic
@@ -114,7 +116,8 @@ func Consume(t testing.TB, c *kgo.Client, n int) (records []*kgo.Record) {
 	ctx := check.Context(t)
 	for len(records) < n {
 		fetches := c.PollFetches(ctx)
-		check.Is(t, fetches.Err(), nil, "franz-go did not receive all records.", "franz-go 没能收到全部消息。")
+		check.Is(t, fetches.Err(), nil,
+			"franz-go did not receive all records. Applications would miss messages.", "franz-go 没能收到全部消息。应用会漏掉消息。")
 		records = append(records, fetches.Records()...)
 	}
 	return records

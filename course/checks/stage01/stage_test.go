@@ -18,6 +18,7 @@ func TestLog(t *testing.T) { check.LogContract(t, &queue.MemoryLog{}) }
 
 func TestPartitioners(t *testing.T) {
 	for _, p := range []queue.Partitioner{&queue.RoundRobin{}, &queue.KeyHash{}} {
+		check.Arguments(t, "partitioner=%T", p)
 		counts := map[int32]int{}
 		for range 30 {
 			counts[p.Partition(nil, 3)]++
@@ -25,18 +26,25 @@ func TestPartitioners(t *testing.T) {
 		check.Equal(t, counts, "map[0:10 1:10 2:10]", "Messages without a key must rotate, or one partition is hot.",
 			"没有 key 的消息应轮流发往各分区，否则会出现热点分区。")
 	}
+	check.ClearArguments()
 	counts := make([]int, 7)
 	for i := range 7000 {
 		key := fmt.Append(nil, "customer-", i)
+		check.Arguments(t, "key=%s", key)
 		p := (&queue.KeyHash{}).Partition(key, 7)
-		check.True(t, p >= 0 && p < 7, "The partition does not exist. Can the hash be negative?",
-			"选出的分区不存在。哈希值会不会是负数？", p)
+		check.True(t, p >= 0 && p < 7,
+			"The partition does not exist. Every Send to it fails. Can the hash be negative?",
+			"选出的分区不存在。发往它的消息都会失败。哈希值会不会是负数？",
+			check.Want("a partition from 0 to 6 / 0 到 6 的分区号"), p)
 		check.Equal(t, (&queue.KeyHash{}).Partition(key, 7), p,
 			"Two producers sent one key to different partitions, which breaks its order.",
 			"两个生产者把同一个 key 发到了不同分区，顺序无法保证。")
 		counts[p]++
 	}
-	check.True(t, slices.Min(counts) > 700, "Keys are spread unevenly.", "key 分布不均，会造成数据倾斜。", counts)
+	check.ClearArguments()
+	check.True(t, slices.Min(counts) > 700,
+		"Keys are spread unevenly. One partition becomes hot.", "key 分布不均，会造成数据倾斜。",
+		check.Want("over 700 of 7000 keys in each partition / 7000 个 key 中每个分区多于 700 个"), counts)
 }
 
 func TestBroker(t *testing.T) {
@@ -61,22 +69,31 @@ func TestBroker(t *testing.T) {
 		"同一个 Topic 被创建了多次，先前的日志连同消息都会被覆盖。")
 	check.Is(t, broker.CreateTopic("../etc", 1), queue.ErrInvalidTopic, "The name could escape the data directory.",
 		"这样的名称能逃出数据目录。")
-	check.True(t, broker.CreateTopic("broken", 2) != nil, "The error of openLog was dropped.", "openLog 的错误被吞掉了。")
-	check.Equal(t, broker.Topics(), "map[orders:2]", "Topics must list exactly the topics that were created in full.",
-		"Topics 应当只列出完整创建成功的 Topic。")
+	check.True(t, broker.CreateTopic("broken", 2) != nil,
+		"The error of openLog was dropped. A topic without storage looks usable.",
+		"openLog 的错误被吞掉了。没有存储的 Topic 会被当成可用的。")
+	check.Equal(t, broker.Topics(), "map[orders:2]",
+		"Topics must list exactly the topics that were created in full, or clients write to missing partitions.",
+		"Topics 应当只列出完整创建成功的 Topic，否则客户端会写入不存在的分区。")
 
 	for _, tp := range []queue.TopicPartition{
 		{Topic: "x"},
 		{Topic: "orders", Partition: 2},
 		{Topic: "orders", Partition: -1},
 	} {
+		check.Arguments(t, "tp=%v", tp)
 		_, err := broker.Log(tp)
-		check.Is(t, err, queue.ErrUnknownTopicOrPartition, "The partition does not exist.", "这个分区不存在。")
+		check.Is(t, err, queue.ErrUnknownTopicOrPartition,
+			"The partition does not exist. Without the error, a client cannot find its mistake.",
+			"这个分区不存在。不报这个错，客户端就发现不了问题。")
 	}
+	check.ClearArguments()
 	for p := range int32(2) {
 		base, err := broker.Append(queue.TopicPartition{Topic: "orders", Partition: p}, check.Messages("a"))
 		check.OK(t, err)
-		check.Equal(t, base, 0, "Each partition has its own offsets.", "每个分区的 offset 各自独立。")
+		check.Equal(t, base, 0,
+			"Each partition has its own offsets. Shared offsets leave gaps that consumers take for lost messages.",
+			"每个分区的 offset 各自独立。共用 offset 会留下空洞，消费者会以为丢了消息。")
 	}
 }
 
@@ -113,8 +130,9 @@ func TestClientsDoNotMissWakeup(t *testing.T) {
 		start := time.Now()
 		_, err := queue.NewConsumer(broker, tp).Poll(check.Context(t), 1)
 		check.True(t, err == nil && time.Since(start) == 0,
-			"A message arrived between the read and the wait, and the consumer missed the wakeup.",
-			"消息恰好在“读完”和“开始等待”之间到达，消费者错过了唤醒。", err)
+			"A message arrived between the read and the wait, and the consumer missed the wakeup. "+
+				"It is not delivered until the next one arrives.", "消息恰好在“读完”和“开始等待”之间到达，消费者错过了唤醒。这条消息要等下一条到来才会被投递。",
+			check.Want("no wait and no error / 不等待，也不报错"), "waited/等待了", time.Since(start), "error/错误:", err)
 	})
 }
 
@@ -137,7 +155,8 @@ func TestPartitionersUnderLoad(t *testing.T) {
 		}
 	})
 	for p := range counts {
-		check.Equal(t, counts[p].Load(), 10_000, "Concurrent producers must still use each partition in turn.",
+		check.Equal(t, counts[p].Load(), 10_000,
+			"Concurrent producers must still use each partition in turn, or the load is uneven.",
 			"多个生产者并发调用时，也应轮流使用各分区，否则负载不均。")
 	}
 }
@@ -171,6 +190,7 @@ func TestBrokerUnderLoad(t *testing.T) {
 			_, _ = broker.Log(queue.TopicPartition{Topic: name})
 		}
 	})
-	check.Equal(t, len(broker.Topics()), 400, "Topics were lost. Is the map locked, and does Topics return a new one?",
-		"有 Topic 丢失了。map 加锁了吗？Topics 返回的是新的 map 吗？")
+	check.Equal(t, len(broker.Topics()), 400,
+		"Topics were lost. Their messages become unreachable. Is the map locked, and does Topics return a new one?",
+		"有 Topic 丢失了。其中的消息再也读不到。map 加锁了吗？Topics 返回的是新的 map 吗？")
 }

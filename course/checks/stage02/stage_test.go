@@ -36,24 +36,29 @@ func TestFraming(t *testing.T) {
 	check.OK(t, wire.WriteFrame(&stream, []byte("hello")))
 	check.OK(t, wire.WriteFrame(&stream, []byte("go")))
 	check.Equal(t, stream.Bytes(), []byte("\x00\x00\x00\x05hello\x00\x00\x00\x02go"),
-		"A frame is a big-endian size that excludes itself, then the payload.", "一帧是大端的长度（不含自身）加内容。")
+		"A frame is a big-endian size that excludes itself, then the payload. No Kafka client can read another format.",
+		"一帧是大端的长度（不含自身）加内容。换一种格式，Kafka 客户端就读不懂。")
 	for _, r := range []io.Reader{bytes.NewReader(stream.Bytes()), iotest.OneByteReader(&stream)} {
 		for _, want := range []string{"hello", "go"} {
 			got, err := wire.ReadFrame(r)
 			check.True(t, err == nil && string(got) == want,
-				"TCP is a byte stream: one Read may return part of a frame, or several frames.",
-				"TCP 是字节流：一次 Read 可能只有半帧（半包），也可能有好几帧（粘包）。", got, err)
+				"TCP is a byte stream: one Read may return part of a frame, or several frames. "+
+					"Ignoring that corrupts requests.", "TCP 是字节流：一次 Read 可能只有半帧（半包），也可能有好几帧（粘包）。不处理就会读到残缺的请求。",
+				check.Want("the frames hello and go, one for each call / 每次一帧，依次是 hello 和 go"), got, err)
 		}
 		_, err := wire.ReadFrame(r)
-		check.Is(t, err, io.EOF, "A stream that ends between frames is a normal close.", "在两帧之间结束属于正常关闭。")
+		check.Is(t, err, io.EOF,
+			"A stream that ends between frames is a normal close. Otherwise every disconnect looks like a failure.",
+			"在两帧之间结束属于正常关闭，否则每次断开都像是故障。")
 	}
 	for _, partial := range []string{"\x00\x00\x00\x05he", "\x00\x00\x00\x05", "\x00\x00"} {
 		_, err := wire.ReadFrame(bytes.NewBufferString(partial))
 		check.Is(t, err, io.ErrUnexpectedEOF,
-			fmt.Sprintf("%q ends inside a frame. It must pass neither for a request nor for a normal close.", partial),
-			fmt.Sprintf("%q 在一帧中间就结束了，既不能当成完整的请求，也不能当成正常关闭。", partial))
+			fmt.Sprintf("%q ends inside a frame. If it passes for a request or a normal close, data is lost.", partial),
+			fmt.Sprintf("%q 在一帧中间就结束了，既不能当成完整的请求，也不能当成正常关闭，否则数据会悄悄丢失。", partial))
 	}
 	for _, prefix := range []string{"\x01\x00\x00\x01", "GET ", "\xff\xff\xff\xff"} {
+		check.Arguments(t, "prefix=%q", prefix)
 		_, err := wire.ReadFrame(bytes.NewBufferString(prefix))
 		check.Is(t, err, wire.ErrMalformed, "Four bytes from any client could exhaust the broker's memory.",
 			"任何客户端只要发 4 个字节，就能耗尽 Broker 的内存。")
@@ -62,6 +67,7 @@ func TestFraming(t *testing.T) {
 
 func TestFramingLimits(t *testing.T) {
 	for _, size := range []int{0, 1, wire.MaxFrameBytes} {
+		check.Arguments(t, "size=%d", size)
 		frame := make([]byte, 4+size)
 		binary.BigEndian.PutUint32(frame, uint32(size))
 		payload, err := wire.ReadFrame(bytes.NewReader(frame))
@@ -69,6 +75,7 @@ func TestFramingLimits(t *testing.T) {
 			"Every size from 0 to MaxFrameBytes is valid. Rejecting one disconnects a correct client.",
 			"从 0 到 MaxFrameBytes 的长度都合法，拒绝它会断开正常的客户端。")
 	}
+	check.ClearArguments()
 	_, closed := io.Pipe()
 	closed.Close()
 	check.Is(t, wire.WriteFrame(closed, []byte("a")), io.ErrClosedPipe,
@@ -81,12 +88,16 @@ func TestDecoding(t *testing.T) {
 	h, body, err := wire.ParseHeader(append(header, 42))
 	check.OK(t, err)
 	check.Equal(t, fmt.Sprintf("%v %d", h, body), "{3 4 7 kcat} [42]",
-		"The header was decoded incorrectly.", "请求头解码有误。")
+		"The header was decoded incorrectly. The request would reach the wrong handler.", "请求头解码有误。请求会被交给错误的 Handler。")
 	h, _, err = wire.ParseHeader([]byte("\x00\x03\x00\x04\x00\x00\x00\x07\xff\xff"))
-	check.True(t, err == nil && h.ClientID == "", "A null client ID is valid.", "client ID 可以是 null。", err)
+	check.True(t, err == nil && h.ClientID == "",
+		"A null client ID is valid. Rejecting it disconnects a correct client.", "client ID 可以是 null。拒绝它会断开正常的客户端。",
+		check.Want("an empty ClientID and no error / ClientID 为空，不报错"), h, err)
 
 	h, _, err = wire.ParseHeader([]byte("\x00\x03\x00\x04\x00\x00\x00\x07\x00\x00"))
-	check.True(t, err == nil && h.ClientID == "", "An empty client ID is valid.", "client ID 可以是空串。", err)
+	check.True(t, err == nil && h.ClientID == "",
+		"An empty client ID is valid. Rejecting it disconnects a correct client.", "client ID 可以是空串。拒绝它会断开正常的客户端。",
+		check.Want("an empty ClientID and no error / ClientID 为空，不报错"), h, err)
 	malformed := func(input []byte, err error) {
 		t.Helper()
 		check.Is(t, err, wire.ErrMalformed,
@@ -101,20 +112,26 @@ func TestDecoding(t *testing.T) {
 		for _, topics := range [][]kmsg.MetadataRequestTopic{nil, {}, {{Topic: new("a")}, {Topic: new("orders")}}} {
 			want := kmsg.MetadataRequest{Version: version, Topics: topics, AllowAutoTopicCreation: version != 4}
 			body := want.AppendTo(nil)
+			check.Arguments(t, "version=%d body=%q", version, body)
 			got, err := wire.ParseMetadataRequest(version, body)
 			check.OK(t, err)
 			check.Equal(t, got.Topics == nil, topics == nil,
-				"A null array asks for all topics, and an empty array for none.", "null 数组表示全部 Topic，空数组表示一个也不要。")
-			check.Equal(t, got.AllowAutoTopicCreation, version != 4, "AllowAutoTopicCreation is wrong.",
-				"AllowAutoTopicCreation 不对：v4 之前恒为 true，之后取决于最后一个字节。")
+				"A null array asks for all topics, and an empty array for none. "+
+					"Confusing them gives clients the wrong topics.",
+				"null 数组表示全部 Topic，空数组表示一个也不要。混淆两者，客户端会拿到错误的 Topic 列表。")
+			check.Equal(t, got.AllowAutoTopicCreation, version != 4,
+				"AllowAutoTopicCreation is wrong. Topics would be created against the client's wish, or not at all.",
+				"AllowAutoTopicCreation 不对：v4 之前恒为 true，之后取决于最后一个字节。弄错了，Topic 会被误建或建不出来。")
 			got.Version = version
-			check.Equal(t, got.AppendTo(nil), body, "The topic names are wrong.", "Topic 名解码有误。")
+			check.Equal(t, got.AppendTo(nil), body,
+				"The topic names are wrong. Clients cannot find their topics.", "Topic 名解码有误。客户端会找不到自己的 Topic。")
 			for n := range body {
 				_, err := wire.ParseMetadataRequest(version, body[:n:n])
 				malformed(body[:n], err)
 			}
 		}
 	}
+	check.ClearArguments()
 	for _, body := range []string{"\x00\x10\x00\x00", "\x00\x00\x00\x01\xff\xfe", "\xff\xff\xff\xfe"} {
 		_, err := wire.ParseMetadataRequest(1, []byte(body))
 		malformed([]byte(body), err)
@@ -150,16 +167,23 @@ func TestServer(t *testing.T) {
 		return err != nil && !errors.Is(err, os.ErrDeadlineExceeded)
 	}
 	idle := dial()
-	check.True(t, closed(dial("bad")), "A failed request must close its connection, even while another is idle.",
-		"请求处理失败时应关闭该连接，而且不能被另一条空闲连接挡住。")
+	check.True(t, closed(dial("bad")),
+		"A failed request must close its connection, even while another is idle. Otherwise its client waits forever.",
+		"请求处理失败时应关闭该连接，而且不能被另一条空闲连接挡住，否则客户端会永远等下去。",
+		check.Want("a closed connection / 连接已关闭"), "still open / 仍未关闭")
 	conn := dial("slow", "silent", "fast")
 	for _, want := range []string{"slow", "fast"} {
 		got, err := wire.ReadFrame(conn)
 		check.OK(t, err)
-		check.Equal(t, string(got), want, "Clients match responses to requests by their order.", "客户端靠顺序对应请求和响应。")
+		check.Equal(t, string(got), want,
+			"Clients match responses to requests by their order. Reordering gives a caller the wrong response.",
+			"客户端靠顺序对应请求和响应。顺序一乱，调用方就会拿到别人的响应。")
 	}
 	stop()
-	check.True(t, closed(idle), "Shutdown must close all connections.", "退出时应关闭所有连接。")
+	check.True(t, closed(idle),
+		"Shutdown must close all connections, or clients wait for a broker that is gone.",
+		"退出时应关闭所有连接，否则客户端会一直等已经退出的 Broker。",
+		check.Want("a closed connection / 连接已关闭"), "still open / 仍未关闭")
 }
 
 func TestServerWaitsForHandlers(t *testing.T) {
@@ -179,12 +203,15 @@ func TestServerWaitsForHandlers(t *testing.T) {
 	select {
 	case <-started:
 	case <-time.After(check.Timeout):
-		check.True(t, false, "The request did not reach dispatch.", "请求没有交给 dispatch。")
+		check.True(t, false,
+			"The request did not reach dispatch. Its client waits forever.", "请求没有交给 dispatch。客户端会永远等下去。",
+			check.Want("a call of dispatch / 调用 dispatch"), "no call / 没有调用")
 	}
 	stop()
 	check.True(t, finished.Load(),
 		"Serve returned during a request. Its caller would close the logs that the handler is writing.",
-		"还有请求在处理，Serve 就返回了。调用方随后会关闭 Handler 正在写的日志。")
+		"还有请求在处理，Serve 就返回了。调用方随后会关闭 Handler 正在写的日志。",
+		check.Want("Serve returns after the handler / Serve 晚于 Handler 返回"))
 }
 
 // pipeListener returns the connections in accepted, and fails once that is closed.
@@ -276,19 +303,26 @@ func TestConn(t *testing.T) {
 		wg.Go(func() { errs[i] = echo(ctx, fmt.Sprint(i)) })
 	}
 	wg.Wait()
-	check.Is(t, errors.Join(errs...), nil, "Concurrent calls interfered with each other.", "并发调用相互干扰了。")
+	check.Is(t, errors.Join(errs...), nil,
+		"Concurrent calls interfered with each other. A caller can get the response to another request.",
+		"并发调用相互干扰了。调用方可能拿到别人的响应。")
 
 	short, cancel := context.WithTimeout(ctx, 100*time.Millisecond)
 	defer cancel()
 	unblock := time.AfterFunc(check.Timeout, func() { release <- struct{}{} })
 	check.Is(t, echo(short, "slow"), context.DeadlineExceeded, "A slow broker would block the caller.",
 		"ctx 结束时应返回 ctx.Err()，否则 Broker 一慢，调用方就被卡死。")
-	check.True(t, unblock.Stop(), "RoundTrip must not wait for the response after ctx is done.", "ctx 结束后不应继续等待响应。")
+	check.True(t, unblock.Stop(),
+		"RoundTrip must not wait for the response after ctx is done, or a slow broker blocks the caller.",
+		"ctx 结束后不应继续等待响应，否则 Broker 一慢，调用方就被卡住。",
+		check.Want("a return as soon as ctx is done / ctx 一结束就返回"))
 	close(release)
 	check.Is(t, echo(ctx, "a"), nil, "The late response to a canceled call broke the next call.",
 		"被取消的请求的响应迟到了，干扰了下一次调用。")
-	check.True(t, echo(ctx, "bad") != nil, "A closed connection is an error.", "连接被关闭时应返回错误。")
-	check.Is(t, echo(ctx, "b"), nil, "The client must reconnect after a failure.", "失败之后，下一次调用应重新连接。")
+	check.True(t, echo(ctx, "bad") != nil,
+		"A closed connection is an error. Otherwise a lost request looks successful.", "连接被关闭时应返回错误，否则丢失的请求会被当成成功。")
+	check.Is(t, echo(ctx, "b"), nil, "The client must reconnect after a failure, or one failure disables it for good.",
+		"失败之后，下一次调用应重新连接，否则一次故障就会让客户端永久失效。")
 }
 
 type countingListener struct {
@@ -361,8 +395,9 @@ func TestHandlersProduce(t *testing.T) {
 	req := client.ProduceRequest(orders, valid)
 	req.Acks = 0
 	resp, err := nettest.NewDirect(broker).RoundTrip(t.Context(), req)
-	check.True(t, resp == nil && err == nil, "With acks=0 the client reads no response, so one would desynchronize it.",
-		"acks=0 时客户端不读响应，多发一个响应会让后续响应全部错位。", err)
+	check.True(t, resp == nil && err == nil,
+		"With acks=0 the client reads no response, so one would desynchronize it.", "acks=0 时客户端不读响应，多发一个响应会让后续响应全部错位。",
+		check.Want("no response and no error / 没有响应，也不报错"), resp, err)
 
 	req.Acks = 1
 	req.Topics[0].Partitions = []kmsg.ProduceRequestTopicPartition{
@@ -376,10 +411,14 @@ func TestHandlersProduce(t *testing.T) {
 	codes := map[int32]int16{}
 	for _, p := range resp.(*kmsg.ProduceResponse).Topics[0].Partitions {
 		codes[p.Partition] = p.ErrorCode
-		check.True(t, p.ErrorCode != 0 || p.BaseOffset == 2, "BaseOffset is wrong. Was the acks=0 batch appended?",
-			"BaseOffset 不对。acks=0 的那个批次写入了吗？", p.BaseOffset)
+		check.True(t, p.ErrorCode != 0 || p.BaseOffset == 2,
+			"BaseOffset is wrong. Producers would report wrong positions. Was the acks=0 batch appended?",
+			"BaseOffset 不对。生产者拿到的位置会是错的。acks=0 的那个批次写入了吗？",
+			check.Want("BaseOffset 2 / BaseOffset 为 2"), p.BaseOffset)
 	}
-	check.Equal(t, codes, "map[0:0 1:2 9:3]", "Each partition needs its own error code.", "每个分区要有各自的错误码。")
+	check.Equal(t, codes, "map[0:0 1:2 9:3]",
+		"Each partition needs its own error code, or producers lose rejected messages and resend stored ones.",
+		"每个分区要有各自的错误码，否则生产者会丢掉被拒绝的消息，或重发已写入的消息。")
 }
 
 func TestHandlersProduceAcceptsOneBatch(t *testing.T) {
@@ -405,10 +444,14 @@ func TestHandlersFetch(t *testing.T) {
 			return time.Since(start)
 		}
 		check.Equal(t, elapsed(1), "5s",
-			"An empty fetch must wait exactly MaxWaitMillis, whatever other partitions do.",
-			"没有消息时应恰好等待 MaxWaitMillis，不受其他分区写入的影响。")
-		check.Equal(t, elapsed(0), "1s", "A new message must end the wait.", "新消息到达时应立即响应。")
-		check.Equal(t, elapsed(1), "0s", "Existing messages must be returned without waiting.", "已有消息时不应等待。")
+			"An empty fetch must wait exactly MaxWaitMillis, whatever other partitions do. "+
+				"With less, consumers spin; with more, they time out.",
+			"没有消息时应恰好等待 MaxWaitMillis，不受其他分区写入的影响。等得太短，消费者会空转；等得太久，请求会超时。")
+		check.Equal(t, elapsed(0), "1s", "A new message must end the wait, or delivery is late by up to MaxWaitMillis.",
+			"新消息到达时应立即响应，否则投递最多会晚 MaxWaitMillis。")
+		check.Equal(t, elapsed(1), "0s",
+			"Existing messages must be returned without waiting, or a consumer with a backlog catches up slowly.",
+			"已有消息时不应等待，否则有积压的消费者会追得很慢。")
 		short, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		_, err := nettest.NewDirect(broker).RoundTrip(short, client.FetchRequest(orders, 1, time.Hour))
@@ -439,8 +482,9 @@ func TestHandlersFetchDoesNotMissWakeup(t *testing.T) {
 		start := time.Now()
 		_, err := transport.RoundTrip(t.Context(), client.FetchRequest(orders, 0, 5*time.Second))
 		check.Equal(t, fmt.Sprint(time.Since(start), err), "0s <nil>",
-			"A message arrived between the read and the wait, and fetch missed the wakeup. Call Changed first.",
-			"消息恰好在“读完”和“开始等待”之间到达，fetch 错过了唤醒。应先调用 Changed。")
+			"A message arrived between the read and the wait, and fetch missed the wakeup. Call Changed first. "+
+				"Otherwise delivery is late by MaxWaitMillis.",
+			"消息恰好在“读完”和“开始等待”之间到达，fetch 错过了唤醒。应先调用 Changed，否则投递会晚 MaxWaitMillis。")
 	})
 }
 
@@ -449,8 +493,9 @@ func TestClients(t *testing.T) {
 	_, err := nettest.Client(t, s.Address).Produce(
 		check.Context(t), queue.TopicPartition{Topic: "x"}, check.Messages("a"),
 	)
-	check.Is(t, err, queue.ErrUnknownTopicOrPartition, "A rejected write was reported as successful.",
-		"被 Broker 拒绝的写入被当成了成功。")
+	check.Is(t, err, queue.ErrUnknownTopicOrPartition,
+		"A rejected write was reported as successful. The message is lost silently.",
+		"被 Broker 拒绝的写入被当成了成功。消息会悄悄丢失。")
 	check.ClientContract(t, client.NewProducer(nettest.Client(t, s.Address), &queue.KeyHash{}),
 		func(tp queue.TopicPartition) queue.Consumer {
 			return client.NewConsumer(nettest.Client(t, s.Address), tp)
@@ -501,19 +546,23 @@ func TestClientsReportErrors(t *testing.T) {
 		{fetched(kmsg.FetchResponseTopicPartition{RecordBatches: corrupt}), queue.ErrCorruptMessage},
 		{fetched(kmsg.FetchResponseTopicPartition{RecordBatches: valid}), nil}, // Before the offset; 早于 offset
 	} {
+		check.Arguments(t, "response=%+v err=%v", c.transport.resp, c.transport.err)
 		messages, err := client.New(c.transport).Fetch(t.Context(), orders, 1, 0)
 		check.Is(t, err, c.want, "Fetch must tell a failure from an empty result, or the consumer waits forever.",
 			"Fetch 必须区分失败和没有消息，否则消费者会一直等下去。")
 		check.Equal(t, len(messages), 0, "Messages before the requested offset would be processed twice.",
 			"请求的 offset 之前的消息会被重复处理。")
 	}
+	check.ClearArguments()
 	for transport, want := range map[fixedResponse]error{
 		{err: nettest.ErrInjected}: nettest.ErrInjected, {resp: &kmsg.ProduceResponse{}}: wire.ErrMalformed,
 	} {
+		check.Arguments(t, "response=%+v err=%v", transport.resp, transport.err)
 		_, err := client.New(transport).Produce(t.Context(), orders, check.Messages("a"))
 		check.Is(t, err, want, "Produce must fail without an acknowledgment, or the message is lost silently.",
 			"没有得到确认时 Produce 应当报错，否则消息会悄悄丢失。")
 	}
+	check.ClearArguments()
 	producer := client.NewProducer(client.New(nettest.NewDirect(check.BrokenOrders(t))), &queue.KeyHash{})
 	_, _, err := producer.Send(t.Context(), "orders", queue.Message{})
 	check.Is(t, err, queue.ErrCorruptMessage, "Send must return the broker's error, or the message is lost silently.",
@@ -564,5 +613,6 @@ func TestDialRejectsOtherBrokers(t *testing.T) {
 	_, err := client.Dial(check.Context(t), listener.Addr().String())
 	check.True(t, strings.Contains(fmt.Sprint(err), "not your broker"),
 		"Dial must reject another Kafka broker, or a demonstration succeeds without your code.",
-		"Dial 必须拒绝别的 Kafka，否则演示没用到你的代码也能成功。", err)
+		"Dial 必须拒绝别的 Kafka，否则演示没用到你的代码也能成功。",
+		check.Want("an error with 'not your broker' / 含有 not your broker 的错误"), err)
 }

@@ -36,7 +36,8 @@ func TestRealClientFranz(t *testing.T) {
 			"franz-go 的 ProduceSync 应当成功，否则应用无法写入。配置："+name)
 		got := nettest.Consume(t, nettest.Franz(t, s.Address, kgo.ConsumeTopics("orders")), 1)[0]
 		check.Equal(t, []any{got.Value, got.Headers}, []any{sent.Value, sent.Headers},
-			"franz-go received a different record.", "franz-go 收到的消息与发出的不一致。")
+			"franz-go received a different record. Applications would process wrong data.",
+			"franz-go 收到的消息与发出的不一致。应用会处理错误的数据。")
 	}
 }
 
@@ -62,7 +63,9 @@ func TestRealClientSarama(t *testing.T) {
 	defer reader.Close()
 	select {
 	case m := <-reader.Messages():
-		check.Equal(t, string(m.Value), compressible, "sarama received a different record.", "sarama 收到的消息与发出的不一致。")
+		check.Equal(t, string(m.Value), compressible,
+			"sarama received a different record. Applications would process wrong data.",
+			"sarama 收到的消息与发出的不一致。应用会处理错误的数据。")
 	case <-time.After(check.Limit()):
 		succeeds("Messages", context.DeadlineExceeded)
 	}

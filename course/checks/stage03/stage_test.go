@@ -88,17 +88,22 @@ func expectNoOpenFiles(t *testing.T, dir string) {
 		target, _ := os.Readlink(link)
 		check.True(t, !strings.HasPrefix(target, dir),
 			"A file is still open. The broker runs out of descriptors, and a deleted segment keeps its disk space.",
-			"有文件没有关闭。Broker 会耗尽文件描述符，已删除的段也仍然占着磁盘。", target)
+			"有文件没有关闭。Broker 会耗尽文件描述符，已删除的段也仍然占着磁盘。",
+			check.Want("no open file / 没有未关闭的文件"), target)
 	}
 }
 
 func TestIndex(t *testing.T) {
 	index := disklog.Index{{Offset: 10, Position: 100}, {Offset: 20, Position: 200}}
 	for offset, want := range map[int64]int64{0: 0, 9: 0, 10: 100, 19: 100, 20: 200, 99: 200} {
+		check.Arguments(t, "index=%v offset=%d", index, offset)
 		check.Equal(t, index.Lookup(offset), want, "A scan that starts too late skips messages; too early is slow.",
 			"扫描起点太靠后会漏消息，太靠前则白白多读。")
 	}
-	check.Equal(t, disklog.Index{}.Lookup(5), 0, "An empty index is valid.", "索引可以为空。")
+	check.ClearArguments()
+	check.Equal(t, disklog.Index{}.Lookup(5), 0,
+		"An empty index is valid. Lookup must return 0, or a new segment is unreadable.",
+		"索引可以为空。此时 Lookup 应返回 0，否则新的段读不了。")
 }
 
 func TestLogContract(t *testing.T) {
@@ -115,15 +120,20 @@ func TestLogFiles(t *testing.T) {
 	check.Equal(t, bases, "[0 20 40]", "Segments must roll at SegmentBytes, or retention has nothing to delete.",
 		"日志段应在达到 SegmentBytes 时滚动，否则保留策略无段可删。")
 	data := readFile(t, dir, 20, ".log")
-	check.True(t, bytes.HasPrefix(data, batch.Encode(20, pair(20, 1))), "Kafka's tools could not read this segment.",
-		"Kafka 的工具读不了这个日志段：文件里应当只有一个接一个的批次。")
+	check.True(t, bytes.HasPrefix(data, batch.Encode(20, pair(20, 1))),
+		"Kafka's tools could not read this segment.", "Kafka 的工具读不了这个日志段：文件里应当只有一个接一个的批次。",
+		check.Want("a file that starts with the batch at offset 20 / 文件以 offset 20 的批次开头"))
 	index := readFile(t, dir, 20, ".index")
-	check.True(t, len(index) >= 2*8 && len(index) <= 4*8, "The index must have about one entry per IndexIntervalBytes.",
-		"稀疏索引应当大约每 IndexIntervalBytes 一项。", len(index)/8)
+	check.True(t, len(index) >= 2*8 && len(index) <= 4*8,
+		"The index must have about one entry per IndexIntervalBytes. With fewer, reads are slow; more waste memory.",
+		"稀疏索引应当大约每 IndexIntervalBytes 一项。太少则读得慢，太多则浪费内存。",
+		check.Want("2 to 4 entries / 2 到 4 项"), len(index)/8)
 	for entry := range slices.Chunk(index, 8) {
 		h, err := batch.Verify(data[min(len(data), int(binary.BigEndian.Uint32(entry[4:]))):])
 		check.True(t, err == nil && h.LastOffset == 20+int64(binary.BigEndian.Uint32(entry)),
-			"An index entry must hold the last offset and the position of one batch.", "索引项应是某个批次的最后一个 offset 和它的起始位置。")
+			"An index entry must hold the last offset and the position of one batch, or reads start at "+
+				"the wrong place.", "索引项应是某个批次的最后一个 offset 和它的起始位置，否则读取会从错误的位置开始。",
+			check.Want("the last offset and position of a batch / 某个批次的最后一个 offset 和起始位置"), entry, err)
 	}
 }
 
@@ -141,7 +151,8 @@ func TestLogLocate(t *testing.T) {
 		"The first batch must be returned even if it is too large, or the consumer is stuck forever.",
 		"第一个批次即使超限也要返回，否则消费者会永远卡在这里。")
 	check.Equal(t, locate(20, 3*batchBytes-1), fmt.Sprint(0, 2*batchBytes, nil),
-		"A region has as many whole batches as fit.", "Region 应包含放得下的所有完整批次。")
+		"A region has as many whole batches as fit. Fewer cost extra fetches, and more exceed the client's limit.",
+		"Region 应包含放得下的所有完整批次。少了要多拉取几次，多了会超出客户端的上限。")
 	file, err := os.OpenFile(disklog.SegmentPath(dir, 0, ".log"), os.O_WRONLY, 0)
 	check.OK(t, err)
 	defer file.Close()
@@ -168,12 +179,15 @@ func TestRecoveryTruncatesTornWrite(t *testing.T) {
 			check.OK(t, os.WriteFile(disklog.SegmentPath(dir, 20, ".index"), []byte("not an index...."), 0o644))
 			log := open(t, dir)
 			defer log.Close()
-			expectRange(t, log, 0, 50, "Recovery must keep exactly the valid batches.", "恢复之后应当恰好保留所有有效批次。")
+			expectRange(t, log, 0, 50, "Recovery must keep exactly the valid batches, or messages are lost or corrupt.",
+				"恢复之后应当恰好保留所有有效批次，否则消息会丢失或损坏。")
 			check.Equal(t, len(readFile(t, dir, 40, ".log")), len(intact),
 				"The invalid bytes are still in the file, where they would corrupt a closed segment.",
 				"无效字节还留在文件里，等这一段滚动之后就成了损坏的旧段。")
 			fill(t, log, 10, 1)
-			expectRange(t, log, 0, 70, "Appends must continue after the last valid batch.", "恢复后应从最后一个有效批次之后继续写。")
+			expectRange(t, log, 0, 70,
+				"Appends must continue after the last valid batch, or new messages are unreadable.",
+				"恢复后应从最后一个有效批次之后继续写，否则新消息会读不出来。")
 		})
 	}
 }
@@ -185,16 +199,18 @@ func TestRecoveryKeepsCorruptOldSegment(t *testing.T) {
 	path := disklog.SegmentPath(dir, 20, ".log")
 	check.OK(t, os.WriteFile(path, data, 0o644))
 	_, err := disklog.Open(dir, config)
-	check.Is(t, err, queue.ErrCorruptMessage, "A crash cannot corrupt an old segment, so report it.",
-		"崩溃不会损坏旧段，这种情况应当报错。")
+	check.Is(t, err, queue.ErrCorruptMessage,
+		"A crash cannot corrupt an old segment, so report it. Otherwise messages are lost silently.",
+		"崩溃不会损坏旧段，这种情况应当报错，否则消息会悄悄丢失。")
 	check.Equal(t, len(readFile(t, dir, 20, ".log")), len(data),
 		"Truncating an old segment destroys acknowledged messages.",
 		"截断旧段会毁掉已经确认的消息。")
 	data[batchBytes-2] ^= 1
 	check.OK(t, os.WriteFile(path, append(data, "garbage"...), 0o644))
 	_, err = disklog.Open(dir, config)
-	check.Is(t, err, queue.ErrCorruptMessage, "Invalid bytes at the end of an old segment are corruption too.",
-		"旧段末尾的无效字节同样是损坏，应当报错。")
+	check.Is(t, err, queue.ErrCorruptMessage,
+		"Invalid bytes at the end of an old segment are corruption too. Unreported, a failing disk goes unnoticed.",
+		"旧段末尾的无效字节同样是损坏，应当报错，否则没人发现磁盘出了问题。")
 
 	check.OK(t, os.Remove(path))
 	_, err = disklog.Open(dir, config)
@@ -214,14 +230,19 @@ func TestRetention(t *testing.T) {
 	check.OK(t, log.Close())
 	log = open(t, dir)
 	check.OK(t, log.DeleteOldSegments(now, disklog.Retention{}))
-	expectRange(t, log, 0, 90, "Without limits, nothing may be deleted.", "没有限制时不能删除任何数据。")
+	expectRange(t, log, 0, 90,
+		"Without limits, nothing may be deleted, or consumers lose messages that were to be kept.",
+		"没有限制时不能删除任何数据，否则本应保留的消息会丢失。")
 	check.OK(t, log.DeleteOldSegments(now, disklog.Retention{MaxAge: time.Hour}))
-	expectRange(t, log, 20, 90, "Deletion must stop at the first segment with an unexpired message.",
-		"遇到第一个含有未过期消息的段，删除就应停止。")
+	expectRange(t, log, 20, 90,
+		"Deletion must stop at the first segment with an unexpired message, or messages are lost before their time.",
+		"遇到第一个含有未过期消息的段，删除就应停止，否则消息还没过期就丢了。")
 	check.OK(t, log.DeleteOldSegments(now, disklog.Retention{MaxBytes: 16 * batchBytes}))
-	expectRange(t, log, 40, 90, "The log must keep at least MaxBytes.", "按大小删除之后，日志不能小于 MaxBytes。")
+	expectRange(t, log, 40, 90, "The log must keep at least MaxBytes, or messages are deleted too early.",
+		"按大小删除之后，日志不能小于 MaxBytes，否则消息会被过早删除。")
 	_, err := log.Read(39, 1)
-	check.Is(t, err, queue.ErrOffsetOutOfRange, "A consumer must learn that it missed messages.", "消费者应当知道自己错过了消息。")
+	check.Is(t, err, queue.ErrOffsetOutOfRange,
+		"A consumer must learn that it missed messages, or the loss goes unnoticed.", "消费者应当知道自己错过了消息，否则没人发现消息丢了。")
 	check.OK(t, log.DeleteOldSegments(now, disklog.Retention{MaxAge: time.Hour}))
 	check.OK(t, log.Close())
 	expectNoOpenFiles(t, dir)
@@ -233,11 +254,15 @@ func TestRetention(t *testing.T) {
 
 func TestTruncate(t *testing.T) {
 	for offset, end := range map[int64]int64{99: 50, 50: 50, 45: 44, 40: 40, 23: 22, 0: 0} {
+		check.Arguments(t, "offset=%d", offset)
 		dir := closedLog(t)
 		log := open(t, dir)
 		check.OK(t, log.Truncate(offset))
 		expectRange(
-			t, log, 0, end, "Truncate removes whole batches from the offset on.", "Truncate 应从该 offset 所在批次起整批删除。",
+			t, log, 0, end,
+			"Truncate removes whole batches from the offset on. "+
+				"Otherwise a follower's log differs from its leader's.",
+			"Truncate 应从该 offset 所在批次起整批删除，否则 Follower 的日志会与 Leader 不一致。",
 		)
 		// Batches of another size make stale index entries point into the middle of a batch.
 		// 换一种大小的批次，残留的索引项就会指到批次中间。
@@ -246,12 +271,15 @@ func TestTruncate(t *testing.T) {
 		}
 		for i := range int64(12) {
 			_, err := log.Read(end+i, 1)
-			check.Is(t, err, nil, "The index still has entries for removed batches.", "索引里还留着已删除批次的项。")
+			check.Is(t, err, nil, "The index still has entries for removed batches. Reads of new messages fail.",
+				"索引里还留着已删除批次的项。新消息会因此读不出来。")
 		}
 		check.OK(t, log.Close())
 		expectNoOpenFiles(t, dir)
 		log = open(t, dir)
-		expectRange(t, log, 0, end+12, "Truncated messages came back after a restart.", "被截断的消息在重启后又出现了。")
+		expectRange(t, log, 0, end+12,
+			"Truncated messages came back after a restart. The follower would differ from its leader.",
+			"被截断的消息在重启后又出现了。Follower 会与 Leader 不一致。")
 		check.OK(t, log.Close())
 	}
 }
@@ -281,8 +309,10 @@ func TestRetentionKeepsLargeActiveBatch(t *testing.T) {
 func TestLogCloseWritesIndex(t *testing.T) {
 	dir := closedLog(t)
 	index, _ := os.ReadFile(disklog.SegmentPath(dir, 40, ".index"))
-	check.True(t, len(index) > 0, "Close must write the index of the active segment, or Kafka's tools cannot use it.",
-		"Close 应写出活跃段的索引，否则 Kafka 的工具用不了它。")
+	check.True(t, len(index) > 0,
+		"Close must write the index of the active segment, or Kafka's tools cannot use it.",
+		"Close 应写出活跃段的索引，否则 Kafka 的工具用不了它。",
+		check.Want("an index file with entries / 非空的索引文件"))
 	log := open(t, dir)
 	check.OK(t, log.Close())
 	_, err := log.Append(pair(50, 1))
@@ -320,8 +350,9 @@ func TestLogReportsFileErrors(t *testing.T) {
 		"日志段滚动失败时 Append 应当报错，否则没人发现磁盘出了问题。")
 	unblock()
 	fill(t, log, 1, 1)
-	expectRange(t, log, 0, 22, "A failed Append must store nothing and leave the log usable.",
-		"失败的 Append 应当什么也不存，日志之后仍然可用。")
+	expectRange(t, log, 0, 22,
+		"A failed Append must store nothing and leave the log usable, or a retry fails or duplicates messages.",
+		"失败的 Append 应当什么也不存，日志之后仍然可用，否则重试会失败或产生重复消息。")
 }
 
 // Any call up to the roll or Close may report the error, depending on when you create the index file.
@@ -329,6 +360,7 @@ func TestLogReportsFileErrors(t *testing.T) {
 // 滚动或 Close 之前的任何一次调用都可以报告这个错误，取决于你何时创建索引文件。
 func TestLogReportsIndexErrors(t *testing.T) {
 	for _, batches := range []int{11, 5} {
+		check.Arguments(t, "batches=%d", batches)
 		dir := t.TempDir()
 		block(t, disklog.SegmentPath(dir, 0, ".index"))
 		log, err := disklog.Open(dir, config)
@@ -343,7 +375,8 @@ func TestLogReportsIndexErrors(t *testing.T) {
 		rolled := batches > 10
 		check.True(t, err != nil || !rolled && closeErr != nil,
 			"Append and Close must report an index that they cannot write, or a failing disk goes unnoticed.",
-			"索引写不出来时，Append 和 Close 都应当报错，否则没人发现磁盘出了问题。")
+			"索引写不出来时，Append 和 Close 都应当报错，否则没人发现磁盘出了问题。",
+			check.Want("an error / 返回错误"))
 	}
 }
 
@@ -355,16 +388,21 @@ func TestTruncateAndLocateReportCorruptHeader(t *testing.T) {
 	// 日志打开期间，活跃段从第二个批次起被截断了。
 	check.OK(t, os.Truncate(disklog.SegmentPath(dir, 40, ".log"), batchBytes+1))
 	for _, offset := range []int64{40, 44} {
+		check.Arguments(t, "offset=%d", offset)
 		region, err := log.Locate(offset, 1<<20)
 		region.Close()
 		check.True(t, err != nil || region.Size > 0,
 			"A failed read must not look like the end of the log, or the consumer waits forever.",
-			"读取失败不能表现得像是读到了末尾，否则消费者会永远等下去。")
+			"读取失败不能表现得像是读到了末尾，否则消费者会永远等下去。",
+			check.Want("an error or some data / 返回错误或数据"))
 	}
+	check.ClearArguments()
 	err := log.Truncate(44)
 	_, end := log.Offsets()
-	check.True(t, err != nil || end == 44, "Truncate must fail or end at the offset, or a follower keeps wrong messages.",
-		"Truncate 要么报错，要么恰好截到该 offset，否则 Follower 的日志是错的。", end)
+	check.True(t, err != nil || end == 44,
+		"Truncate must fail or end at the offset, or a follower keeps wrong messages.",
+		"Truncate 要么报错，要么恰好截到该 offset，否则 Follower 的日志是错的。",
+		check.Want("an error, or log end offset 44 / 返回错误，或 LEO 为 44"), end)
 }
 
 func TestRetentionLimits(t *testing.T) {
@@ -375,18 +413,23 @@ func TestRetentionLimits(t *testing.T) {
 	fill(t, log, 35, written.UnixMilli())
 	age := disklog.Retention{MaxAge: time.Hour}
 	check.OK(t, log.DeleteOldSegments(written.Add(time.Hour), age))
-	expectRange(t, log, 0, 70, "Timestamps are in milliseconds, and a message of exactly MaxAge is not older than that.",
-		"时间戳的单位是毫秒，恰好 MaxAge 的消息还不算过期。")
+	expectRange(t, log, 0, 70,
+		"Timestamps are in milliseconds, and a message of exactly MaxAge is not older than that. "+
+			"Otherwise messages are deleted too early.",
+		"时间戳的单位是毫秒，恰好 MaxAge 的消息还不算过期，否则消息会被过早删除。")
 	check.OK(t, log.DeleteOldSegments(written, disklog.Retention{MaxBytes: 25 * batchBytes}))
-	expectRange(t, log, 20, 70, "Exactly MaxBytes remain without the oldest segment, so it must be deleted.",
-		"删掉最旧的段之后恰好还剩 MaxBytes，所以应当删除它。")
+	expectRange(t, log, 20, 70,
+		"Exactly MaxBytes remain without the oldest segment, so it must be deleted. "+
+			"Otherwise the log uses more disk than configured.",
+		"删掉最旧的段之后恰好还剩 MaxBytes，所以应当删除它，否则日志占用的磁盘会超出配置。")
 	check.OK(t, log.DeleteOldSegments(written, disklog.Retention{MaxBytes: 1}))
 	expectRange(t, log, 60, 70, "One call deletes all excess segments, or the disk fills up.",
 		"一次调用应删掉所有多余的段，否则磁盘会被写满。")
 	fill(t, log, 10, written.UnixMilli())
 	check.OK(t, log.DeleteOldSegments(written.Add(time.Hour+time.Second), age))
-	expectRange(t, log, 80, 90, "An expired segment must be deleted. Timestamps are in milliseconds.",
-		"过期的段应当删除。时间戳的单位是毫秒。")
+	expectRange(t, log, 80, 90,
+		"An expired segment must be deleted. Timestamps are in milliseconds. Otherwise the disk fills up.",
+		"过期的段应当删除。时间戳的单位是毫秒。不删除的话，磁盘会被写满。")
 	_, err := os.Stat(disklog.SegmentPath(dir, 0, ".index"))
 	check.Is(t, err, fs.ErrNotExist, "The index must be deleted with its segment, or such files pile up.",
 		"索引应随日志段一起删除，否则会越积越多。")
@@ -398,8 +441,9 @@ func TestTruncateBeforeStart(t *testing.T) {
 	check.OK(t, os.Remove(disklog.SegmentPath(dir, 0, ".index")))
 	log := open(t, dir)
 	defer log.Close()
-	check.Is(t, log.Truncate(19), queue.ErrOffsetOutOfRange, "The log cannot end before its start.",
-		"日志的末尾不能早于它的起点。")
+	check.Is(t, log.Truncate(19), queue.ErrOffsetOutOfRange,
+		"The log cannot end before its start. Without an error, the follower continues at a wrong offset.",
+		"日志的末尾不能早于它的起点。不报错的话，Follower 会从错误的 offset 继续。")
 }
 
 func TestFailedDeletionIsReported(t *testing.T) {
@@ -411,7 +455,8 @@ func TestFailedDeletionIsReported(t *testing.T) {
 		_, statErr := os.Stat(disklog.SegmentPath(dir, base, ".log"))
 		check.True(t, err != nil || statErr != nil,
 			"A segment that cannot be deleted is an error, because its messages return after a restart.",
-			"删不掉的段应当报错，因为它的消息在重启后又会出现。")
+			"删不掉的段应当报错，因为它的消息在重启后又会出现。",
+			check.Want("an error, or a deleted segment / 返回错误，或该段已删除"))
 	}
 	block(t, disklog.SegmentPath(dir, 0, ".log"))
 	reported(0, log.DeleteOldSegments(time.Now(), disklog.Retention{MaxBytes: 15 * batchBytes}))
@@ -441,6 +486,7 @@ func TestRetentionIsSafeForConcurrentUse(t *testing.T) {
 			}
 		}
 	})
-	check.Is(t, errors.Join(errs...), nil, "Retention runs while clients read and write. Do all methods take the lock?",
-		"保留策略运行时，客户端仍在读写。每个方法都加锁了吗？")
+	check.Is(t, errors.Join(errs...), nil,
+		"Retention runs while clients read and write. A race makes their requests fail. Do all methods take the lock?",
+		"保留策略运行时，客户端仍在读写。竞态会让它们的请求失败。每个方法都加锁了吗？")
 }

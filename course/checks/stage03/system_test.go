@@ -42,8 +42,11 @@ func TestRecoveryAfterKill(t *testing.T) {
 		_, end := log.Offsets()
 		check.True(t, acknowledged > 0 && end >= acknowledged,
 			"kill -9 lost acknowledged messages. Were they still in a buffer of the process?",
-			"kill -9 之后丢了已确认的消息。它们是不是还在进程自己的缓冲区里？", end, acknowledged)
-		expectRange(t, log, 0, end, "The log is corrupt after kill -9.", "kill -9 之后日志内容不对。")
+			"kill -9 之后丢了已确认的消息。它们是不是还在进程自己的缓冲区里？",
+			check.Want("a log end offset of at least the acknowledged one / LEO 不小于已确认的位置"), "end", end,
+			"acknowledged", acknowledged)
+		expectRange(t, log, 0, end,
+			"The log is corrupt after kill -9. Consumers would get wrong messages.", "kill -9 之后日志内容不对。消费者会读到错误的消息。")
 		check.OK(t, log.Close())
 	}
 }

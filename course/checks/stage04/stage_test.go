@@ -17,16 +17,20 @@ var ids = []int32{11, 5, 42, 7, 30, 2, 19}
 // load 校验分配方案，并返回各 Broker 的副本数和 Leader 数。
 func load(t *testing.T, a placement.Assignment, brokers []int32, partitions, replicas int) (all, leaders []int) {
 	t.Helper()
-	check.Equal(t, len(a), partitions, "Every partition needs replicas.", "每个分区都要有副本。")
+	check.Equal(t, len(a), partitions,
+		"Every partition needs replicas, or its messages have nowhere to go.", "每个分区都要有副本，否则它的消息无处可存。")
 	all = make([]int, len(brokers))
 	leaders = make([]int, len(brokers))
 	for _, list := range a {
 		check.True(t, len(list) == replicas && len(slices.Compact(slices.Sorted(slices.Values(list)))) == replicas,
 			"A partition needs all its replicas on different brokers, or one failure destroys several copies.",
-			"副本数要够，且必须在不同 Broker 上，否则一次故障会同时毁掉多份。", list)
+			"副本数要够，且必须在不同 Broker 上，否则一次故障会同时毁掉多份。",
+			check.Want("the requested number of distinct brokers / 数量足够且互不相同的 Broker"), list)
 		for _, id := range list {
-			check.True(t, slices.Contains(brokers, id), "A replica is on a broker that does not exist.",
-				"副本被放到了不存在的 Broker 上。", id)
+			check.True(t, slices.Contains(brokers, id),
+				"A replica is on a broker that does not exist. That copy would never be made.",
+				"副本被放到了不存在的 Broker 上。这份副本永远建不起来。",
+				check.Want("one of the given brokers / 给定的 Broker 之一"), id)
 			all[slices.Index(brokers, id)]++
 		}
 		leaders[slices.Index(brokers, list[0])]++
@@ -40,14 +44,17 @@ func TestPlace(t *testing.T) {
 	for n := 1; n <= len(ids); n++ {
 		for replicas := 1; replicas <= min(n, 3); replicas++ {
 			for partitions := 1; partitions <= 30; partitions++ {
+				check.Arguments(t, "brokers=%v partitions=%d replicas=%d", ids[:n], partitions, replicas)
 				a, err := placement.Place(ids[:n], partitions, replicas)
 				check.OK(t, err)
 				all, leaders := load(t, a, ids[:n], partitions, replicas)
 				check.True(t, spread(leaders) <= 1 && spread(all) <= replicas,
-					"One broker would get more than its share of traffic or data.", "流量或数据会向某个 Broker 倾斜。", a)
+					"One broker would get more than its share of traffic or data.", "流量或数据会向某个 Broker 倾斜。",
+					check.Want("even leader and replica counts / Leader 数和副本数均衡"), a)
 			}
 		}
 	}
+	check.ClearArguments()
 	check.Equal(t, ids, "[11 5 42 7 30 2 19]", "Place must not reorder its argument, which the caller still uses.",
 		"Place 不能改变入参的顺序，调用方还在用它。")
 	a, err := placement.Place(ids[:4], 24, 2)
@@ -56,16 +63,21 @@ func TestPlace(t *testing.T) {
 	for _, list := range a {
 		pairs[fmt.Sprint(list)] = true
 	}
-	check.Equal(t, len(pairs), 12, "When a broker fails, its leaderships must spread over all the others.",
-		"一个 Broker 宕机后，它的 Leader 应分散到其余所有 Broker，而不是压到同一个上。")
+	check.Equal(t, len(pairs), 12,
+		"When a broker fails, its leaderships must spread over all the others, or one of them is overloaded.",
+		"一个 Broker 宕机后，它的 Leader 应分散到其余所有 Broker，而不是压到同一个上，否则那个 Broker 会过载。")
 	for _, replicas := range []int{0, 3} {
+		check.Arguments(t, "brokers=%v replicas=%d", ids[:2], replicas)
 		_, err = placement.Place(ids[:2], 1, replicas)
-		check.Is(t, err, queue.ErrInvalidReplicationFactor, "The request cannot be met.", "这个副本数无法满足。")
+		check.Is(t, err, queue.ErrInvalidReplicationFactor,
+			"The request cannot be met. Without an error, the topic has fewer copies than its owner expects.",
+			"这个副本数无法满足。不报错的话，用户会误以为副本是够的。")
 	}
 }
 
 func TestReassign(t *testing.T) {
 	for _, brokers := range [][]int32{ids[:5], ids[:6], ids[:7], ids[1:5], ids[1:6]} {
+		check.Arguments(t, "60 partitions, 3 replicas, from %v to brokers=%v", ids[:5], brokers)
 		current, err := placement.Place(ids[:5], 60, 3)
 		check.OK(t, err)
 		before := fmt.Sprint(current)
@@ -74,7 +86,9 @@ func TestReassign(t *testing.T) {
 		check.Equal(t, current, before, "Reassign modified its input, so no plan can be computed from it.",
 			"Reassign 修改了入参，之后就算不出迁移计划了。")
 		all, _ := load(t, target, brokers, 60, 3)
-		check.True(t, spread(all) <= 1, "The brokers are not balanced.", "各 Broker 的副本数不均衡。", all)
+		check.True(t, spread(all) <= 1,
+			"The brokers are not balanced. One of them fills its disk first.", "各 Broker 的副本数不均衡。其中一台的磁盘会先被写满。",
+			check.Want("replica counts that differ by at most 1 / 副本数至多差 1"), all)
 		necessary := 0
 		for i, id := range brokers {
 			had := 0
@@ -87,11 +101,15 @@ func TestReassign(t *testing.T) {
 		}
 		moved := movedReplicas(current, target)
 		check.True(t, moved <= necessary+necessary/4,
-			"Each unnecessary move copies a whole partition over the network.",
-			"每一次多余的迁移，都要通过网络复制整个分区（允许比最优多 25%）。", moved, necessary)
+			"Each unnecessary move copies a whole partition over the network.", "每一次多余的迁移，都要通过网络复制整个分区（允许比最优多 25%）。",
+			check.Want("at most 25% more moves than necessary / 迁移数至多比必需的多 25%"),
+			"moved", moved, "necessary", necessary)
 	}
+	check.ClearArguments()
 	_, err := placement.Reassign(placement.Assignment{{1, 2, 3}}, []int32{1, 2})
-	check.Is(t, err, queue.ErrInvalidReplicationFactor, "Three replicas need three brokers.", "三个副本需要三个 Broker。")
+	check.Is(t, err, queue.ErrInvalidReplicationFactor,
+		"Three replicas need three brokers. Without an error, a partition silently loses a copy.",
+		"三个副本需要三个 Broker。不报错的话，分区会悄悄少一份副本。")
 }
 
 func TestReassignWithFewBrokers(t *testing.T) {
@@ -103,10 +121,13 @@ func TestReassignWithFewBrokers(t *testing.T) {
 		{placement.Assignment{{1}, {2}, {3}}, []int32{4}},
 		{placement.Assignment{{1}, {1}, {1}, {1}}, []int32{1, 2}},
 	} {
+		check.Arguments(t, "current=%v brokers=%v", c.current, c.brokers)
 		target, err := placement.Reassign(c.current, c.brokers)
 		check.OK(t, err)
 		all, _ := load(t, target, c.brokers, len(c.current), len(c.current[0]))
-		check.True(t, spread(all) <= 1, "The brokers are not balanced.", "各 Broker 的副本数不均衡。", all)
+		check.True(t, spread(all) <= 1,
+			"The brokers are not balanced. One of them fills its disk first.", "各 Broker 的副本数不均衡。其中一台的磁盘会先被写满。",
+			check.Want("replica counts that differ by at most 1 / 副本数至多差 1"), all)
 	}
 }
 
@@ -122,13 +143,16 @@ func TestPlan(t *testing.T) {
 		}
 		check.True(t, len(state[s.Partition]) >= len(current[s.Partition]),
 			"A replica was removed before its replacement existed, which can lose the only copy.",
-			"新副本还没建好就删了旧副本，唯一的一份数据可能就此丢失。", s)
+			"新副本还没建好就删了旧副本，唯一的一份数据可能就此丢失。",
+			check.Want("each addition before its removal / 先添加，后删除"), s)
 	}
 	for _, list := range state {
 		slices.Sort(list)
 	}
-	check.Equal(t, state, target, "The plan does not reach the target.", "执行完计划没有得到目标方案。")
-	check.Equal(t, len(steps), 8, "Replicas that stay must not be copied again.", "不需要迁移的副本不应重新复制。")
+	check.Equal(t, state, target, "The plan does not reach the target. Replicas would stay on the wrong brokers.",
+		"执行完计划没有得到目标方案。副本会留在错误的 Broker 上。")
+	check.Equal(t, len(steps), 8, "Replicas that stay must not be copied again, or the move wastes network and disk.",
+		"不需要迁移的副本不应重新复制，否则迁移会浪费网络和磁盘。")
 }
 
 func TestHashing(t *testing.T) {
@@ -139,19 +163,26 @@ func TestHashing(t *testing.T) {
 	counts := make([]int, 5)
 	for i := range keys {
 		key := fmt.Sprint("orders-", i)
-		check.Equal(t, placement.Modulo(key, ids), ids[placement.Hash(key)%7], "Modulo must return a broker ID.",
-			"Modulo 应返回 Broker ID，而不是下标。")
+		check.Arguments(t, "key=%s ids=%v", key, ids)
+		check.Equal(t, placement.Modulo(key, ids), ids[placement.Hash(key)%7],
+			"Modulo must return a broker ID, or keys go to brokers that do not exist.",
+			"Modulo 应返回 Broker ID，而不是下标，否则 key 会被分给不存在的 Broker。")
 		owner := after.Owner(key)
 		check.True(t, owner == before.Owner(key) || owner == 5,
-			"A key moved between two old brokers, which consistent hashing exists to avoid.",
-			"有 key 在两个旧 Broker 之间迁移了，一致性哈希正是为了避免这一点。", key)
-		check.True(t, small.Owner(key) > 0 && owner > 0, "Keys after the last point belong to the first.",
-			"最后一个虚拟节点之后的 key 应绕回第一个。")
+			"A key moved between two old brokers, which consistent hashing exists to avoid. "+
+				"Its data would be copied needlessly.", "有 key 在两个旧 Broker 之间迁移了，一致性哈希正是为了避免这一点。它的数据会被白白复制一遍。",
+			check.Want("the old owner or broker 5 / 原来的 Broker 或 Broker 5"), owner)
+		check.True(t, small.Owner(key) > 0 && owner > 0,
+			"Keys after the last point belong to the first. Otherwise they have no broker.",
+			"最后一个虚拟节点之后的 key 应绕回第一个，否则它们分不到 Broker。",
+			check.Want("a broker of the ring / 环上的某个 Broker"))
 		counts[owner-1]++
 	}
+	check.ClearArguments()
 	check.True(t, slices.Min(counts) > keys/7 && slices.Max(counts) < keys*2/7,
-		"With 200 virtual nodes, each of five brokers should own about a fifth of the keys.",
-		"有 200 个虚拟节点时，五个 Broker 应各分到约五分之一的 key。", counts)
+		"With 200 virtual nodes, each of five brokers should own about a fifth of the keys, or one is overloaded.",
+		"有 200 个虚拟节点时，五个 Broker 应各分到约五分之一的 key，否则其中一个会过载。",
+		check.Want("1429 to 2856 keys for each broker / 每个 Broker 1429 到 2856 个 key"), counts)
 }
 
 // movedReplicas returns the number of replicas in target that must be copied to a new broker.
@@ -190,7 +221,8 @@ func TestMovement(t *testing.T) {
 		t.Logf("%-10s moved %2d%%, partitions by broker: %v", method, percent, load)
 		check.True(t, percent >= low && percent <= high,
 			fmt.Sprintf("%s must move %d%% to %d%% to a fifth broker, or it is another method.", method, low, high),
-			fmt.Sprintf("加入第五台 Broker 时，%s 应迁移 %d%% 到 %d%%，否则实现的就不是这种方案。", method, low, high), percent)
+			fmt.Sprintf("加入第五台 Broker 时，%s 应迁移 %d%% 到 %d%%，否则实现的就不是这种方案。", method, low, high),
+			check.Want("a percentage in that range / 上述范围内的百分比"), percent)
 	}
 	report("Modulo",
 		assign(func(key string) int32 { return placement.Modulo(key, four) }),

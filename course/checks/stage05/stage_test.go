@@ -33,7 +33,8 @@ func TestAssignRange(t *testing.T) {
 	check.Equal(t, group.AssignRange([]string{"c", "a", "b"}, 8), "map[a:[0 1 2] b:[3 4 5] c:[6 7]]",
 		"Each partition needs exactly one owner, or it is consumed twice or never.", "每个分区恰好属于一个成员，否则会重复消费或无人消费。")
 	few := group.AssignRange([]string{"a", "b"}, 1)
-	check.Equal(t, fmt.Sprint(few["a"], few["b"]), "[0] []", "Surplus members stay idle.", "多出来的成员分不到分区。")
+	check.Equal(t, fmt.Sprint(few["a"], few["b"]), "[0] []",
+		"Surplus members stay idle. Otherwise a partition is consumed twice.", "多出来的成员分不到分区，否则同一个分区会被重复消费。")
 }
 
 func TestOffsetStore(t *testing.T) {
@@ -54,22 +55,27 @@ func TestOffsetStore(t *testing.T) {
 	check.OK(t, store.Commit("a", group.Offsets{orders(0): 5}))
 	store.All()["a"][orders(0)] = 99
 	want := map[string]group.Offsets{"a": {orders(0): 5, orders(1): 2}, "b \n": {orders(0): 7}}
-	check.Equal(t, store.All(), want, "Groups are independent, the last commit counts, and All returns a copy.",
-		"各组互不影响，以最后一次提交为准，而且 All 返回的是拷贝。")
+	check.Equal(t, store.All(), want,
+		"Groups are independent, the last commit counts, and All returns a copy. "+
+			"Otherwise a group resumes at a wrong offset.",
+		"各组互不影响，以最后一次提交为准，而且 All 返回的是拷贝，否则组会从错误的 offset 继续。")
 	intact := len(read())
 	check.OK(t, store.Commit("a", group.Offsets{orders(0): 100, orders(1): 100}))
 	data := read()
 	check.OK(t, store.Close())
 
 	for _, size := range []int{intact, intact + 1, (intact + len(data)) / 2, len(data) - 2} {
+		check.Arguments(t, "file cut to %d of %d bytes", size, len(data))
 		check.OK(t, os.WriteFile(path, data[:size], 0o644))
 		store = open()
-		check.Equal(t, store.All(), want, "A restart must restore all complete commits and nothing else.",
-			"重启后应恢复所有完整的提交，残缺的那次整个作废。")
+		check.Equal(t, store.All(), want,
+			"A restart must restore all complete commits and nothing else, or groups skip or repeat messages.",
+			"重启后应恢复所有完整的提交，残缺的那次整个作废，否则各个组会漏掉或重复消息。")
 		check.OK(t, store.Commit("c", group.Offsets{orders(0): 1}))
 		check.OK(t, store.Close())
 		store = open()
-		check.Equal(t, store.All()["c"][orders(0)], 1, "A commit that follows a torn write was lost.", "残缺记录之后的新提交丢失了。")
+		check.Equal(t, store.All()["c"][orders(0)], 1,
+			"A commit that follows a torn write was lost. The group would repeat messages.", "残缺记录之后的新提交丢失了。这个组会重复消费。")
 		check.OK(t, store.Close())
 	}
 }
@@ -83,12 +89,14 @@ func TestOffsetStoreReportsErrors(t *testing.T) {
 	err = store.Commit("a", group.Offsets{orders(0): 2})
 	check.True(t, err != nil && store.All()["a"][orders(0)] == 1,
 		"A Commit that cannot write must fail and change nothing, or a restart loses an acknowledged commit.",
-		"写不进文件的 Commit 应当报错且不生效，否则重启后会丢掉已确认的提交。", err)
+		"写不进文件的 Commit 应当报错且不生效，否则重启后会丢掉已确认的提交。",
+		check.Want("an error, and still offset 1 / 返回错误，offset 仍为 1"), err)
 	for _, unusable := range []string{filepath.Join(path, "below a file"), filepath.Join(path+"-missing", "offsets")} {
 		store, err := group.OpenOffsetStore(unusable)
 		check.True(t, err != nil || store != nil && store.Commit("a", group.Offsets{orders(0): 1}) == nil,
 			"OpenOffsetStore must fail unless it can use the file, or the broker starts and rejects every commit.",
-			"文件不可用时 OpenOffsetStore 应当报错，否则 Broker 能启动，却拒绝所有提交。", unusable)
+			"文件不可用时 OpenOffsetStore 应当报错，否则 Broker 能启动，却拒绝所有提交。",
+			check.Want("an error, or a store that can commit / 返回错误，或能正常提交"), unusable)
 	}
 }
 
@@ -128,7 +136,9 @@ func poll(t *testing.T, c *group.Consumer, n int, want string, en, zh string) (l
 		b, err := c.Poll(check.Context(t), n-len(messages))
 		check.Is(t, err, nil, en, zh)
 		check.True(t, len(b.Messages) > 0 && len(b.Messages) <= n-len(messages),
-			"Poll must return between 1 and limit messages.", "Poll 应返回 1 到 limit 条消息。", len(b.Messages))
+			"Poll must return between 1 and limit messages, or the caller spins or is overloaded.",
+			"Poll 应返回 1 到 limit 条消息，否则调用方会空转或过载。",
+			check.Want("1 to limit messages / 1 到 limit 条消息"), len(b.Messages))
 		messages = append(messages, b.Messages...)
 		last = b
 	}
@@ -142,17 +152,21 @@ func TestConsumerResumesAfterRestart(t *testing.T) {
 	path := offsetsFile(t)
 	s, _ := grouptest.Start(t, broker, path)
 	c := group.NewConsumer(grouptest.Session(t, s, "billing"))
-	b := poll(t, c, 2, "[0:a 1:b]", "A new group starts at the beginning.", "新的组应从头开始。")
+	b := poll(t, c, 2, "[0:a 1:b]",
+		"A new group starts at the beginning. Otherwise it misses the existing messages.", "新的组应从头开始，否则它会漏掉已有的消息。")
 	check.OK(t, c.Ack(check.Context(t), b))
-	poll(t, c, 2, "[2:c 3:d]", "Poll must continue after the last batch.", "Poll 应接着上一批继续。")
+	poll(t, c, 2, "[2:c 3:d]",
+		"Poll must continue after the last batch, or messages are skipped or repeated.", "Poll 应接着上一批继续，否则消息会被漏掉或重复。")
 	s.Stop()
 
 	s, _ = grouptest.Start(t, broker, path)
 	poll(t, group.NewConsumer(grouptest.Session(t, s, "billing")), 1, "[2:c]",
-		"The group must resume at the first unacknowledged message. Commit the next offset, and only in Ack.",
-		"应从第一条未确认的消息继续。提交的是“下一条”的 offset，而且只在 Ack 中提交。")
+		"The group must resume at the first unacknowledged message. Commit the next offset, and only in Ack. "+
+			"Otherwise a restart duplicates or loses messages.",
+		"应从第一条未确认的消息继续。提交的是“下一条”的 offset，而且只在 Ack 中提交，否则重启之后消息会重复或丢失。")
 	c = group.NewConsumer(grouptest.Session(t, s, "shipping"))
-	poll(t, c, 1, "[0:a]", "Another group must get all messages.", "另一个组应收到全部消息。")
+	poll(t, c, 1, "[0:a]", "Another group must get all messages, or one application takes messages from another.",
+		"另一个组应收到全部消息，否则一个应用会抢走另一个应用的消息。")
 }
 
 func TestConsumerServesAllPartitions(t *testing.T) {
@@ -161,7 +175,9 @@ func TestConsumerServesAllPartitions(t *testing.T) {
 	c := group.NewConsumer(grouptest.Session(t, s, "billing"))
 	seen := map[int32]bool{}
 	for polls := 0; len(seen) < 3 || polls < 20; polls++ {
-		check.True(t, polls < 100, "A busy partition starves the others.", "繁忙的分区饿死了其他分区。", seen)
+		check.True(t, polls < 100,
+			"A busy partition starves the others. Their messages are never processed.", "繁忙的分区饿死了其他分区。那些分区的消息永远得不到处理。",
+			check.Want("all 3 partitions within 100 polls / 100 次 Poll 之内读到全部 3 个分区"), seen)
 		for p := range int32(3) {
 			produce(t, broker, p, "a")
 		}
@@ -178,7 +194,8 @@ func TestConsumerStaleAckIsRejected(t *testing.T) {
 	s, coordinator := grouptest.Start(t, broker, offsetsFile(t))
 	session := grouptest.Session(t, s, "billing")
 	c := group.NewConsumer(session)
-	stale := poll(t, c, 1, "[0:a]", "A new group starts at the beginning.", "新的组应从头开始。")
+	stale := poll(t, c, 1, "[0:a]",
+		"A new group starts at the beginning. Otherwise it misses the existing messages.", "新的组应从头开始，否则它会漏掉已有的消息。")
 
 	// A second member comes and goes while the batch is being processed.
 	// 这一批还在处理，第二个成员加入又离开了。
@@ -186,15 +203,17 @@ func TestConsumerStaleAckIsRejected(t *testing.T) {
 	var wg sync.WaitGroup
 	wg.Go(func() { _, _ = other.Join(ctx) })
 	check.Eventually(
-		t, func() bool { return coordinator.Describe("billing").Members == 2 }, "No second member.", "第二个成员没能加入。",
+		t, func() bool { return coordinator.Describe("billing").Members == 2 },
+		"No second member. The group cannot share its load.", "第二个成员没能加入。这个组无法分担负载。",
 	)
 	_, err := session.Join(ctx)
 	check.OK(t, err)
 	wg.Wait()
 	check.OK(t, other.Leave(ctx))
 
-	poll(t, c, 2, "[0:a 1:b]", "After a rebalance, Poll must rejoin and return to the committed offset.",
-		"Rebalance 之后，Poll 应重新加入组，并回到已提交的 offset。")
+	poll(t, c, 2, "[0:a 1:b]",
+		"After a rebalance, Poll must rejoin and return to the committed offset, or unacknowledged messages are lost.",
+		"Rebalance 之后，Poll 应重新加入组，并回到已提交的 offset，否则未确认的消息会丢失。")
 	check.Is(t, c.Ack(ctx, stale), queue.ErrIllegalGeneration,
 		"A batch from an old generation was acknowledged. It could move the offset of the new owner backwards.",
 		"旧 Generation 的批次被确认了，这可能让新主人提交的 offset 倒退。")
@@ -233,8 +252,10 @@ func trimmedOrders(t *testing.T) *queue.Broker {
 func TestConsumerStartsAtLogStart(t *testing.T) {
 	transport, coordinator := grouptest.Direct(t, trimmedOrders(t))
 	c := group.NewConsumer(assignedSession(transport, 1))
-	poll(t, c, 1, "[1:b]", "Without a commit, Poll starts at the partition's start offset. Offset 0 may be deleted.",
-		"没有提交过时，应从该分区的起始 offset 开始，offset 0 可能已被删除。")
+	poll(t, c, 1, "[1:b]",
+		"Without a commit, Poll starts at the partition's start offset. Offset 0 may be deleted. "+
+			"Every fetch from there would fail.",
+		"没有提交过时，应从该分区的起始 offset 开始，offset 0 可能已被删除。从那里拉取会一直失败。")
 	b := poll(t, c, 2, "[2:c 3:d]", "Poll must rejoin only if necessary, or it repeats unacknowledged messages.",
 		"Poll 只应在必要时重新加入，否则会重复返回还没确认的消息。")
 	check.OK(t, c.Ack(check.Context(t), b))
@@ -245,6 +266,7 @@ func TestConsumerStartsAtLogStart(t *testing.T) {
 
 func TestConsumerWaits(t *testing.T) {
 	for _, assigned := range [][]int32{nil, {1}} {
+		check.Arguments(t, "assigned=%v", assigned)
 		synctest.Test(t, func(t *testing.T) {
 			broker := nettest.Orders(t)
 			produce(t, broker, 0, "not assigned")
@@ -279,7 +301,8 @@ func TestConsumerSurvivesFailedRequest(t *testing.T) {
 			transport, _ := grouptest.Direct(t, trimmedOrders(t))
 			session := assignedSession(transport, 0)
 			c := group.NewConsumer(session)
-			poll(t, c, 1, "[0:a]", "A new group starts at the beginning.", "新的组应从头开始。")
+			poll(t, c, 1, "[0:a]", "A new group starts at the beginning. Otherwise it misses the existing messages.",
+				"新的组应从头开始，否则它会漏掉已有的消息。")
 			// The member loses its membership, and gets partition 1 when it joins again.
 			// 成员失去了资格，重新加入后会分到分区 1。
 			check.OK(t, session.Leave(ctx))

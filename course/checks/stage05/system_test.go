@@ -33,14 +33,16 @@ func runGroup(t *testing.T, member func(ctx context.Context, address string)) {
 	check.Eventually(t, func() bool {
 		d := coordinator.Describe("billing")
 		return d.State == group.Stable && d.Members == 2
-	}, "Two real clients did not form a stable group.", "两个真实客户端没能组成稳定的组。")
+	}, "Two real clients did not form a stable group. Applications could not share a topic.",
+		"两个真实客户端没能组成稳定的组。应用将无法分摊一个 Topic。")
 	for p := range int32(3) {
 		produce(t, broker, p, "a", "b")
 	}
 	check.Eventually(t, func() bool {
 		offsets := coordinator.Committed()["billing"]
 		return offsets[orders(0)] == 2 && offsets[orders(1)] == 2 && offsets[orders(2)] == 2
-	}, "The group did not consume and commit all partitions.", "这个组没有消费并提交所有分区。")
+	}, "The group did not consume and commit all partitions. Messages stay unprocessed, or repeat after a restart.",
+		"这个组没有消费并提交所有分区。消息会无人处理，或在重启后重复。")
 }
 
 func TestRealClientFranz(t *testing.T) {

@@ -54,7 +54,9 @@ func TestBatcher(t *testing.T) {
 		for i, pending := range results {
 			r := <-pending
 			check.True(t, i < 6 && r == perf.Result{Offset: int64(i)} || i >= 6 && errors.Is(r.Err, queue.ErrNotLeader),
-				"Each message needs its own offset, or the error of its batch.", "每条消息应得到自己的 offset，或所在批次的错误。", i, r)
+				"Each message needs its own offset, or the error of its batch. Otherwise a lost message looks stored.",
+				"每条消息应得到自己的 offset，或所在批次的错误，否则丢失的消息会被当成已写入。",
+				check.Want("offsets 0 to 5, then ErrNotLeader twice / offset 0 到 5，然后两次 ErrNotLeader"), i, r)
 		}
 		check.Is(t, (<-b.Add(queue.Message{})).Err, perf.ErrClosed, "The message would never be sent.", "这条消息永远不会被发出。")
 	})
@@ -76,8 +78,8 @@ func TestBatcherKeepsOrderWhenSendIsSlow(t *testing.T) {
 	}
 	b.Close()
 	check.Equal(t, check.Entries(check.ReadAll(t, &log)), "[0:a 1:b 2:c]",
-		"A later batch overtook a slow one, or Close did not wait for it.",
-		"后面的批次超过了发得慢的批次，或者 Close 没有等它发完。")
+		"A later batch overtook a slow one, or Close did not wait for it. Messages are reordered or lost.",
+		"后面的批次超过了发得慢的批次，或者 Close 没有等它发完。消息会乱序或丢失。")
 }
 
 func TestBatcherIsSafeForConcurrentUse(t *testing.T) {
@@ -113,12 +115,17 @@ func TestBatcherIsSafeForConcurrentUse(t *testing.T) {
 func TestCompression(t *testing.T) {
 	text := bytes.Repeat([]byte("order shipped "), 1000)
 	for _, codec := range []batch.Codec{batch.Gzip, batch.Zstd} {
+		check.Arguments(t, "codec=%v", codec)
 		small, err := perf.Compress(codec, text)
 		check.OK(t, err)
 		got, err := batch.Decompress(codec, small)
 		check.True(t, err == nil && bytes.Equal(got, text) && len(small) < len(text)/10,
-			"The data must shrink and come back unchanged. Was the writer closed?", "数据应当变小且能还原。Writer 关闭了吗？", err)
+			"The data must shrink and come back unchanged. Otherwise consumers cannot read it, or nothing is saved. "+
+				"Was the writer closed?", "数据应当变小且能还原，否则消费者读不了，或者省不下空间。Writer 关闭了吗？",
+			check.Want("under a tenth of the size, and reversible / 压缩到十分之一以下，且能还原"),
+			len(small), "of", len(text), "bytes", err)
 	}
+	check.ClearArguments()
 	_, err := perf.Compress(batch.Snappy, text)
 	check.Is(t, err, queue.ErrUnsupportedCompression,
 		"Compress(Snappy) must fail, or a batch would be labeled with a codec that it does not use.",
@@ -154,10 +161,12 @@ func TestZeroCopy(t *testing.T) {
 	}
 	s, err := send(2, 5)
 	check.OK(t, err)
-	check.Equal(t, s.received.String(), "23456", "Exactly the region must be sent.", "应当恰好发送 region 中的字节。")
+	check.Equal(t, s.received.String(), "23456",
+		"Exactly the region must be sent, or the client reads a corrupt response.", "应当恰好发送 region 中的字节，否则客户端会读到损坏的响应。")
 	check.True(t, s.sendfile,
 		"The bytes would be copied through user space. See which readers net.TCPConn.ReadFrom recognizes.",
-		"数据仍会经过用户态。看看 net.TCPConn.ReadFrom 认得哪种 Reader。")
+		"数据仍会经过用户态。看看 net.TCPConn.ReadFrom 认得哪种 Reader。",
+		check.Want("an io.LimitedReader of an os.File / 包着 os.File 的 io.LimitedReader"))
 	_, err = send(8, 5)
 	check.True(t, err != nil, "A short frame would desynchronize the connection.", "帧少了字节却不报错，连接上的后续数据会全部错位。")
 
@@ -165,8 +174,9 @@ func TestZeroCopy(t *testing.T) {
 	check.OK(t, err)
 	s = &socket{}
 	check.OK(t, errors.Join(perf.SendRegion(s, region), perf.SendRegion(s, region)))
-	check.Equal(t, s.received.String(), "1212", "Position counts from the start of the file, which must stay open.",
-		"Position 是从文件开头算起的，而且文件不能被关闭。")
+	check.Equal(t, s.received.String(), "1212",
+		"Position counts from the start of the file, which must stay open. Otherwise consumers get the wrong bytes.",
+		"Position 是从文件开头算起的，而且文件不能被关闭，否则消费者会收到错误的字节。")
 	region.Close()
 	check.True(t, perf.SendRegion(s, region) != nil,
 		"A file error must be reported, or the client waits for the bytes.",
@@ -198,9 +208,12 @@ func TestPoolOfConnections(t *testing.T) {
 		_, err := pool.RoundTrip(short, nil)
 		wg.Wait()
 		check.Equal(t, time.Since(start), "3s",
-			"Two connections serve two requests at a time, and are returned after errors too.",
+			"Two connections serve two requests at a time, and are returned after errors too. "+
+				"Otherwise requests queue, or the pool runs empty.",
 			"两条连接应同时处理两个请求；出错之后也要归还，否则连接池会被耗尽。")
-		check.Is(t, err, context.DeadlineExceeded, "Waiting for a connection must respect ctx.", "等待连接时也要响应 ctx。")
+		check.Is(t, err, context.DeadlineExceeded,
+			"Waiting for a connection must respect ctx, or a busy pool blocks every caller.",
+			"等待连接时也要响应 ctx，否则连接池一忙，所有调用方都会被卡住。")
 	})
 }
 
@@ -216,10 +229,14 @@ func TestPoolOfBuffers(t *testing.T) {
 		b.Write(make([]byte, 5000))
 		pool.Put(b)
 	}
-	check.True(t, reused > 20, "Buffers are not reused.", "缓冲区没有被复用。")
+	check.True(t, reused > 20,
+		"Buffers are not reused. Each request adds work for the garbage collector.", "缓冲区没有被复用。每个请求都会加重 GC 的负担。",
+		check.Want("over 20 of 100 buffers reused / 100 次中复用多于 20 次"), reused)
 	pool.Get()
 	pool.Put(bytes.NewBuffer(make([]byte, 0, 2*perf.MaxPooledBytes)))
-	check.True(t, pool.Get().Cap() <= perf.MaxPooledBytes, "One large request would pin its memory.", "一次大请求的内存会被长期占住。")
+	check.True(t, pool.Get().Cap() <= perf.MaxPooledBytes,
+		"One large request would pin its memory.", "一次大请求的内存会被长期占住。",
+		check.Want("no pooled buffer above MaxPooledBytes / 池中没有超过 MaxPooledBytes 的缓冲区"))
 }
 
 func diskBroker(t testing.TB) *queue.Broker {
@@ -254,6 +271,7 @@ func TestZeroCopyStopsAtHighWatermark(t *testing.T) {
 		check.OK(t, err)
 	}
 	for offset, want := range []string{"[0:a]", "[]"} {
+		check.Arguments(t, "offset=%d", offset)
 		messages, err := nettest.Client(t, s.Address).Fetch(check.Context(t), orders, int64(offset), 0)
 		check.Equal(t, fmt.Sprint(check.Entries(messages), err), want+" <nil>",
 			"A zero-copy Fetch must end at the high watermark, or consumers read messages that an election can remove.",

@@ -19,6 +19,9 @@ func TestRealClient(t *testing.T) {
 		check.OK(t, c.ProduceSync(check.Context(t), &kgo.Record{Topic: "orders", Value: []byte(value)}).FirstErr())
 	}
 	for _, r := range nettest.Consume(t, c, 6) {
-		check.True(t, string(r.Value) == value, "franz-go received a different record.", "franz-go 收到的消息与发出的不一致。")
+		check.True(t, string(r.Value) == value,
+			"franz-go received a different record. Applications would process wrong data.",
+			"franz-go 收到的消息与发出的不一致。应用会处理错误的数据。",
+			check.Want("the value that was sent / 发出的内容"), string(r.Value))
 	}
 }

@@ -35,7 +35,9 @@ func get(handler http.Handler, path string) (int, string) {
 func contains(t *testing.T, text string, parts []string, en, zh string) {
 	t.Helper()
 	for _, part := range parts {
-		check.True(t, strings.Contains(text, part), en, zh, "missing/缺少:", part, "\n"+text)
+		check.True(t, strings.Contains(text, part),
+			en, zh,
+			check.Want("a text with the missing part / 含有所缺内容的文本"), "missing/缺少:", part, "\n"+text)
 	}
 }
 
@@ -43,14 +45,17 @@ func TestConfig(t *testing.T) {
 	noEnv := func(string) string { return "" }
 	c, err := ops.LoadConfig("", noEnv)
 	check.OK(t, err)
-	check.Equal(t, c, "{127.0.0.1:8080 INFO 1m0s}", "The defaults are wrong.", "默认值不对。")
+	check.Equal(t, c, "{127.0.0.1:8080 INFO 1m0s}",
+		"The defaults are wrong. An unconfigured broker would not behave as documented.", "默认值不对。未配置的 Broker 会与文档不符。")
 	env := map[string]string{"BROKER_LOG_LEVEL": "debug"}
 	c, err = ops.LoadConfig("# comment\n\n stuck.after = 5s \r\nlog.level=warn", func(name string) string {
 		return env[name]
 	})
 	check.OK(t, err)
-	check.Equal(t, c, "{127.0.0.1:8080 DEBUG 5s}", "The environment overrides the file, which overrides the defaults.",
-		"优先级应为：环境变量高于文件，文件高于默认值。")
+	check.Equal(t, c, "{127.0.0.1:8080 DEBUG 5s}",
+		"The environment overrides the file, which overrides the defaults. "+
+			"Otherwise an operator's override is ignored.",
+		"优先级应为：环境变量高于文件，文件高于默认值，否则运维人员的修改会被忽略。")
 	for _, line := range []string{
 		"stuck.aftr=5s", "stuck.after=5", "stuck.after=-1s", "stuck.after=0s", "log.level=loud", "http.address=80",
 		"log.level",
@@ -59,20 +64,22 @@ func TestConfig(t *testing.T) {
 		key, _, _ := strings.Cut(line, "=")
 		check.True(t, err != nil && strings.Contains(err.Error(), key),
 			"The operator would believe that this setting is in effect. Return an error with the key.",
-			"运维人员会误以为这项配置已经生效。应当报错，并指出是哪个 key。", line, err)
+			"运维人员会误以为这项配置已经生效。应当报错，并指出是哪个 key。",
+			check.Want("an error that names the key / 指出 key 的错误"), line, err)
 	}
 }
 
 func TestConfigSources(t *testing.T) {
 	c, err := ops.LoadConfig("http.address=a:1\nlog.level=error\nstuck.after=1ns", func(string) string { return "" })
-	check.Equal(t, fmt.Sprint(c, err), "{a:1 ERROR 1ns} <nil>", "Each key of the file must take effect.",
-		"文件里的每个 key 都应生效。")
+	check.Equal(t, fmt.Sprint(c, err), "{a:1 ERROR 1ns} <nil>",
+		"Each key of the file must take effect, or the operator's setting is ignored silently.",
+		"文件里的每个 key 都应生效，否则配置会被悄悄忽略。")
 	env := map[string]string{"BROKER_HTTP_ADDRESS": "b:2", "BROKER_STUCK_AFTER": "2h"}
 	getenv := func(name string) string { return env[name] }
 	c, err = ops.LoadConfig("", getenv)
 	check.Equal(t, fmt.Sprint(c, err), "{b:2 INFO 2h0m0s} <nil>",
-		"Each variable must take effect, also without a file.",
-		"每个环境变量都应生效，没有配置文件时也一样。")
+		"Each variable must take effect, also without a file. Otherwise it is ignored silently.",
+		"每个环境变量都应生效，没有配置文件时也一样，否则它会被悄悄忽略。")
 	env["BROKER_STUCK_AFTER"] = "soon"
 	_, err = ops.LoadConfig("", getenv)
 	check.True(t, err != nil, "An invalid variable is an error, or the operator believes that it is in effect.",
@@ -93,7 +100,8 @@ func TestMetrics(t *testing.T) {
 		want = append(want, fmt.Sprintf(`t_bucket{api="Fetch",le=%q} %d`, le, count))
 	}
 	contains(t, m.Text(), want, "Buckets are cumulative, or percentiles come out wrong.", "直方图的桶是累计的，否则算出的分位数是错的。")
-	check.Equal(t, len(labels), 1, "Observe modified its argument.", "Observe 修改了入参。")
+	check.Equal(t, len(labels), 1, "Observe modified its argument. The caller's next series would get wrong labels.",
+		"Observe 修改了入参。调用方的下一个序列会带上错误的标签。")
 }
 
 func TestMetricsOfRequests(t *testing.T) {
@@ -105,15 +113,16 @@ func TestMetricsOfRequests(t *testing.T) {
 			return &kmsg.FetchResponse{}, want
 		})
 		resp, err := handler(t.Context(), wire.Header{APIKey: 1, ClientID: "shop"}, &kmsg.FetchRequest{})
-		check.True(
-			t, errors.Is(err, want) && (resp != nil || err != nil), "The result must pass through.", "中间件应原样返回结果。",
-		)
+		check.True(t, errors.Is(err, want) && (resp != nil || err != nil),
+			"The result must pass through, or clients lose responses and errors.", "中间件应原样返回结果，否则客户端会收不到响应或错误。",
+			check.Want("the handler's response and error / Handler 的响应和错误"), resp, err)
 	}
 	contains(t, m.Text(), []string{`request_seconds_count{api="Fetch"} 2`},
 		"Failed requests count too, and client IDs as labels would create unlimited series.",
 		"失败的请求也要统计；也不要用 client ID 做标签，那会产生无限多的序列。")
 	contains(t, logs.String(), []string{"level=DEBUG", "level=WARN", "api=Fetch", "clientId=shop", "error=broken"},
-		"The log must show whose request failed and why.", "日志要能看出是谁的请求失败了、为什么。")
+		"The log must show whose request failed and why, or the operator cannot find the cause.",
+		"日志要能看出是谁的请求失败了、为什么，否则运维人员查不出原因。")
 }
 
 func TestMetricsMeasureHandler(t *testing.T) {
@@ -138,16 +147,24 @@ func TestLag(t *testing.T) {
 		second, committed, start, end int64
 		want, en, zh                  string
 	}{
-		{0, 5, 0, 5, "0 false", "The group has caught up.", "该组已经追上。"},
+		{0, 5, 0, 5, "0 false", "The group has caught up. Reporting lag would be a false alert.", "该组已经追上。此时报告积压就是误报。"},
 		{100, 5, 0, 5, "0 false", "An idle topic would raise an alert.", "Topic 没有新消息也会触发告警。"},
-		{200, 5, 0, 9, "4 false", "Time without lag does not count.", "没有积压的那段时间不应计入。"},
-		{260, 5, 0, 20, "15 true", "The group has made no progress for a minute.", "该组已经一分钟没有进展。"},
-		{400, 6, 0, 90, "84 false", "A slow consumer is not stuck.", "消费得慢不等于卡住。"},
-		{410, 6, 80, 90, "10 false", "Deleted messages are not lag.", "已被删除的消息不算积压。"},
-		{420, 95, 80, 90, "0 false", "Lag is never negative.", "积压不能为负。"},
+		{200, 5, 0, 9, "4 false",
+			"Time without lag does not count. Otherwise the first message after a pause raises an alert.",
+			"没有积压的那段时间不应计入，否则空闲之后的第一条消息就会触发告警。"},
+		{260, 5, 0, 20, "15 true",
+			"The group has made no progress for a minute. Unless it is reported, no one notices the outage.",
+			"该组已经一分钟没有进展。不报告的话，没人发现故障。"},
+		{400, 6, 0, 90, "84 false",
+			"A slow consumer is not stuck. Reporting it would be a false alert.", "消费得慢不等于卡住。把它算作卡住就是误报。"},
+		{410, 6, 80, 90, "10 false",
+			"Deleted messages are not lag. Counting them overstates the backlog.", "已被删除的消息不算积压。算上它们会夸大积压。"},
+		{420, 95, 80, 90, "0 false",
+			"Lag is never negative. A negative value hides other lag in a sum.", "积压不能为负。负值会在求和时掩盖别的积压。"},
 	} {
 		other := ops.Sample{GroupPartition: ops.GroupPartition{Group: "other"}, Committed: int64(i), End: 99}
 		sample := ops.Sample{Committed: step.committed, Start: step.start, End: step.end}
+		check.Arguments(t, "second=%d sample=%+v", step.second, sample)
 		p := tracker.Update(time.Unix(step.second, 0), []ops.Sample{other, sample})[1]
 		check.Equal(t, fmt.Sprint(p.Lag, p.Stuck), step.want, step.en, step.zh)
 	}
@@ -156,8 +173,11 @@ func TestLag(t *testing.T) {
 func TestLagOfNewGroup(t *testing.T) {
 	tracker := ops.LagTracker{StuckAfter: time.Minute}
 	for i, want := range []bool{false, false, true} {
+		check.Arguments(t, "i=%d", i)
 		progress := tracker.Update(time.Unix(1000+30*int64(i), 0), []ops.Sample{{End: 1}})
-		check.Equal(t, progress[0].Stuck, want, "One message of lag at offset 0 is stuck after StuckAfter, not sooner.",
+		check.Equal(t, progress[0].Stuck, want,
+			"One message of lag at offset 0 is stuck after StuckAfter, not sooner. "+
+				"Otherwise alerts are missed or false.",
 			"停在 offset 0、只积压一条消息，也应在满 StuckAfter 时才算卡住，否则会漏报或误报。")
 	}
 }
@@ -166,16 +186,20 @@ func TestHTTPHealth(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		probes := map[string]ops.Probe{"network": func(context.Context) error { return nil }}
 		code, _ := get(ops.HealthHandler(probes, time.Second), "/")
-		check.Equal(t, code, 200, "All probes succeeded.", "所有探针都成功了。")
+		check.Equal(t, code, 200, "All probes succeeded. Another status would get a healthy broker restarted.",
+			"所有探针都成功了。返回别的状态码，健康的 Broker 会被重启。")
 		probes["space"] = func(context.Context) error { return errors.New("full") }
 		probes["disk"] = func(context.Context) error { time.Sleep(time.Minute); return nil }
 		start := time.Now()
 		code, body := get(ops.HealthHandler(probes, time.Second), "/")
 		elapsed := time.Since(start)
 		time.Sleep(time.Hour) // Lets the stalled probe finish. The clock is simulated; 等卡住的探针结束，时钟是模拟的
-		check.True(t, code == 503 && elapsed <= time.Second, "A stalled disk must fail the health check, not stall it.",
-			"磁盘卡住时，健康检查应当报告失败，而不是跟着卡住。", code, elapsed)
-		contains(t, body, []string{"disk", "space", "full"}, "The response must say what failed.", "响应应说明哪里出了问题。")
+		check.True(t, code == 503 && elapsed <= time.Second,
+			"A stalled disk must fail the health check, not stall it. Otherwise the broken broker is not reported.",
+			"磁盘卡住时，健康检查应当报告失败，而不是跟着卡住，否则故障不会被报告。",
+			check.Want("status 503 within 1s / 1 秒之内返回 503"), code, elapsed)
+		contains(t, body, []string{"disk", "space", "full"},
+			"The response must say what failed, or the operator has to guess.", "响应应说明哪里出了问题，否则运维人员只能靠猜。")
 	})
 }
 
@@ -204,9 +228,11 @@ func TestHTTPStatusPage(t *testing.T) {
 		"The page must show group, topic, partition and lag, or the operator cannot find the problem.",
 		"页面上应有组名、Topic、分区和积压，否则运维人员找不到问题在哪。")
 	check.True(t, !strings.Contains(page.String(), "<script>evil"),
-		"Any client could run scripts in the operator's browser.",
-		"任何客户端都能在运维人员的浏览器里执行脚本（XSS）。")
-	check.True(t, !strings.Contains(page.String(), "STUCK"), "The group is not stuck.", "这个组并没有卡住。")
+		"Any client could run scripts in the operator's browser.", "任何客户端都能在运维人员的浏览器里执行脚本（XSS）。",
+		check.Want("an escaped group name / 转义后的组名"))
+	check.True(t, !strings.Contains(page.String(), "STUCK"),
+		"The group is not stuck. The page would raise a false alert.", "这个组并没有卡住。页面这样显示就是误报。",
+		check.Want("a page without STUCK / 页面上没有 STUCK"))
 	_, closed := io.Pipe()
 	closed.Close()
 	check.True(t, ops.WriteStatus(closed, []ops.Progress{{Lag: 1}}) != nil,
@@ -241,9 +267,11 @@ func TestStuckConsumerIsFound(t *testing.T) {
 		`consumer_lag{group="billing",partition="1",topic="orders"} 2`,
 		`consumer_stuck{group="billing",partition="1",topic="orders"} 1`,
 		`consumer_stuck{group="shipping",partition="1",topic="orders"} 0`,
-	}, "The metrics must identify the stuck group and partition.", "从指标中应能看出哪个组卡在哪个分区。")
+	}, "The metrics must identify the stuck group and partition, or no alert can name them.",
+		"从指标中应能看出哪个组卡在哪个分区，否则告警无法指出问题所在。")
 	_, page := get(monitor.Handler(), "/")
-	contains(t, page, []string{"billing", "orders", "STUCK"}, "The page must show the stuck group.", "状态页应标出卡住的组。")
+	contains(t, page, []string{"billing", "orders", "STUCK"},
+		"The page must show the stuck group, or the operator misses it.", "状态页应标出卡住的组，否则运维人员发现不了它。")
 }
 
 func TestManageHandler(t *testing.T) {
@@ -273,11 +301,14 @@ func TestManageHandler(t *testing.T) {
 		plain := strings.HasPrefix(w.Header().Get("Content-Type"), "text/plain")
 		check.True(t, w.Code != 400 || plain && strings.Contains(w.Body.String(), "invalid name"),
 			call+" must return the error as text/plain, or the operator cannot read it safely.",
-			call+" 应以 text/plain 返回错误，否则运维人员看不到原因，或者页面会被注入。")
+			call+" 应以 text/plain 返回错误，否则运维人员看不到原因，或者页面会被注入。",
+			check.Want("the error as text/plain / text/plain 格式的错误"), w.Header(), w.Body)
 		check.True(t, w.Code == 303 || w.Header().Get("Location") == "",
-			call+" must return after an error, or the response is also a redirect.", call+" 出错之后应当返回，不能再重定向。")
+			call+" must return after an error, or the response is also a redirect.", call+" 出错之后应当返回，否则响应里还会带上重定向。",
+			check.Want("no Location header / 没有 Location 头"), w.Header())
 		check.True(t, w.Code != 303 || w.Header().Get("Location") == "/",
-			call+" must redirect to /, or the operator does not see the result.", call+" 应重定向到 /，否则运维人员看不到结果。")
+			call+" must redirect to /, or the operator does not see the result.", call+" 应重定向到 /，否则运维人员看不到结果。",
+			check.Want("Location: / / 重定向到 /"), w.Header())
 	}
 }
 
@@ -289,17 +320,21 @@ func TestManageResetOffset(t *testing.T) {
 	check.OK(t, err)
 	session := grouptest.Session(t, s, "billing")
 	for _, offset := range []int64{0, 2} {
+		check.Arguments(t, "offset=%d", offset)
 		err := ops.ResetOffset(ctx, session, 1, offset)
 		got := coordinator.Committed()["billing"]
 		check.Equal(t, fmt.Sprint(got, err), fmt.Sprintf("map[orders-1:%d] <nil>", offset),
 			"ResetOffset must commit both ends of the log, or a group cannot start over or skip the last message.",
 			"ResetOffset 应能提交日志的两端，否则无法从头重来，或跳过最后一条消息。")
 	}
+	check.ClearArguments()
 	for _, offset := range []int64{-1, 3} {
+		check.Arguments(t, "offset=%d", offset)
 		check.Is(t, ops.ResetOffset(ctx, session, 1, offset), queue.ErrOffsetOutOfRange,
 			"ResetOffset must reject an offset outside the log, or every Fetch of the group fails.",
 			"ResetOffset 必须拒绝日志范围之外的 offset，否则这个组的每次 Fetch 都会失败。")
 	}
+	check.ClearArguments()
 	_, err = session.Join(ctx)
 	check.OK(t, err)
 	check.Is(t, ops.ResetOffset(ctx, session, 1, 0), queue.ErrUnknownMemberID,

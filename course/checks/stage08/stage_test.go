@@ -42,38 +42,43 @@ func partition(topic string, p, leader int32) cluster.Record {
 func TestImage(t *testing.T) {
 	old := new(cluster.Image).Apply(broker(1, false), broker(2, false), partition("a", 1, 2), partition("a", 0, 1))
 	im := old.Apply(broker(2, true))
-	check.True(
-		t,
-		old.Version == 4 && im.Version == 5,
-		"Version counts records; brokers fetch from it.",
-		"Version 是记录条数，Broker 靠它续传。",
-	)
-	check.True(
-		t,
-		old.Alive(2),
+	check.True(t, old.Version == 4 && im.Version == 5,
+		"Version counts records; brokers fetch from it. A wrong count skips or repeats records.",
+		"Version 是记录条数，Broker 靠它续传。数错了就会漏掉或重复记录。",
+		check.Want("versions 4 and 5 / Version 依次为 4 和 5"), old.Version, im.Version)
+	check.True(t, old.Alive(2),
 		"Apply modified an image that request handlers are reading.",
 		"Apply 修改了旧 Image，而别的 goroutine 可能正在读它。",
-	)
+		check.Want("broker 2 alive in the old image / 旧 Image 里 Broker 2 仍存活"))
 	check.Equal(t, im.Describe(), "{map[1:host:1] map[a:[{1 [1] [1]} {2 [2] [2]}]]}",
-		"Clients need the live brokers, and the partitions in order.", "客户端需要的是存活的 Broker，以及按分区号排列的分区。")
+		"Clients need the live brokers, and the partitions in order. Otherwise they send to the wrong broker.",
+		"客户端需要的是存活的 Broker，以及按分区号排列的分区，否则请求会发错 Broker。")
 	check.OK(t, im.CheckLeader(1, tp("a", 0)))
 	check.Is(t, im.CheckLeader(1, tp("a", 1)), queue.ErrNotLeader,
 		"Two brokers would keep separate logs for one partition.",
 		"两个 Broker 会各自为同一个分区写一份日志。")
 	check.Is(
-		t, im.CheckLeader(1, tp("a", 2)), queue.ErrUnknownTopicOrPartition, "There is no such partition.", "这个分区不存在。",
+		t, im.CheckLeader(1, tp("a", 2)), queue.ErrUnknownTopicOrPartition,
+		"There is no such partition. Another error makes the client look for a leader forever.",
+		"这个分区不存在。返回别的错误，客户端会一直找 Leader。",
 	)
 
 	records := im.Elections(cluster.FirstReplica)
-	check.Equal(t, len(records), 1, "Only changed partitions get a record.", "只有发生变化的分区才产生记录。")
+	check.Equal(t, len(records), 1,
+		"Only changed partitions get a record. Otherwise the metadata log grows needlessly.",
+		"只有发生变化的分区才产生记录，否则元数据日志会白白增长。")
 	p := records[0].Partition
 	check.Equal(
-		t, []int32{p.Leader, p.LeaderEpoch, p.Version}, "[-1 1 1]", "The leader changed.", "Leader 变了，两个计数都应加 1。",
+		t, []int32{p.Leader, p.LeaderEpoch, p.Version}, "[-1 1 1]",
+		"The leader changed. Both counters must grow, or the old leader is not fenced.",
+		"Leader 变了，两个计数都应加 1，否则旧 Leader 不会被拦下。",
 	)
 	p = im.Elections(func(p cluster.Partition, _ func(int32) bool) (int32, []int32) {
 		return p.Leader, []int32{1, 2}
 	})[0].Partition
-	check.Equal(t, []int32{p.LeaderEpoch, p.Version}, "[0 1]", "Only the ISR changed.", "只有 ISR 变了，LeaderEpoch 不应改变。")
+	check.Equal(t, []int32{p.LeaderEpoch, p.Version}, "[0 1]",
+		"Only the ISR changed. A new LeaderEpoch would reject valid requests.",
+		"只有 ISR 变了，LeaderEpoch 不应改变，否则正常的请求会被拒绝。")
 	check.Equal(t, p.ISR, "[1 2]", "The record must have the new ISR, or a dead broker stays in it.",
 		"记录里应是新的 ISR，否则宕机的 Broker 会一直留在里面。")
 }
@@ -81,11 +86,14 @@ func TestImage(t *testing.T) {
 func TestImageCoordinator(t *testing.T) {
 	im := new(cluster.Image).Apply(broker(1, false), broker(2, false))
 	_, err := im.Coordinator("g")
-	check.Is(t, err, queue.ErrCoordinatorNotAvailable, "The offsets topic does not exist yet.", "OffsetsTopic 还不存在。")
+	check.Is(t, err, queue.ErrCoordinatorNotAvailable,
+		"The offsets topic does not exist yet. Only this error makes clients retry.",
+		"OffsetsTopic 还不存在。只有返回这个错误，客户端才会重试。")
 	im = im.Apply(partition(cluster.OffsetsTopic, 0, 1), partition(cluster.OffsetsTopic, 1, 2))
 	changed := im.Apply(broker(3, false), broker(2, true), partition(cluster.OffsetsTopic, 1, api.NoLeader))
 	counts := map[int32]int{}
 	for i := range 100 {
+		check.Arguments(t, "group=group-%d", i)
 		before, err := im.Coordinator(fmt.Sprint("group-", i))
 		check.OK(t, err)
 		counts[before.ID]++
@@ -93,15 +101,18 @@ func TestImageCoordinator(t *testing.T) {
 			"Coordinator must return the leader of OffsetsPartition. No other broker can store the group's commits.",
 			"Coordinator 应返回 OffsetsPartition 的 Leader，别的 Broker 无法保存这个组的提交。")
 		after, err := changed.Coordinator(fmt.Sprint("group-", i))
-		check.True(t,
-			before.ID == 1 && after == before ||
-				before.ID == 2 && queue.Code(err) == queue.Code(queue.ErrCoordinatorNotAvailable),
-			"A group moved to a broker that does not have its offsets.", "组被换到了一个没有它的 offset 的 Broker 上。", before,
-			after, err)
+		check.True(t, before.ID == 1 && after == before ||
+			before.ID == 2 && queue.Code(err) == queue.Code(queue.ErrCoordinatorNotAvailable),
+			"A group moved to a broker that does not have its offsets. It would start over.",
+			"组被换到了一个没有它的 offset 的 Broker 上。它会从头消费。",
+			check.Want("the same coordinator, or ErrCoordinatorNotAvailable for broker 2 / 协调器不变，Broker 2 上的组则不可用"),
+			before, after, err)
 	}
-	check.True(
-		t, counts[1] > 20 && counts[2] > 20, "Groups must spread over the brokers.", "各个组应分散到不同的 Broker。", counts,
-	)
+	check.ClearArguments()
+	check.True(t, counts[1] > 20 && counts[2] > 20,
+		"Groups must spread over the brokers, or one broker handles all commits.",
+		"各个组应分散到不同的 Broker，否则所有提交都会压到一个 Broker 上。",
+		check.Want("over 20 of 100 groups on each broker / 100 个组中每个 Broker 多于 20 个"), counts)
 }
 
 // newController returns a controller with brokers 1 and 2, registered at time 0.
@@ -133,22 +144,27 @@ func TestControllerSessions(t *testing.T) {
 	c, _, image := newController(t)
 	start := image()
 	check.Equal(
-		t, partitionOn(start, 2).ISR, "[2]", "Each broker should have one partition.", "每个 Broker 应各有一个分区，且在 ISR 中。",
+		t, partitionOn(start, 2).ISR, "[2]",
+		"Each broker should have one partition, or the load is uneven.", "每个 Broker 应各有一个分区，且在 ISR 中，否则负载会不均。",
 	)
 	check.OK(t, c.Heartbeat(ctx, at(8), 1, start.Brokers[1].Epoch))
 	check.OK(t, c.ExpireSessions(ctx, at(9)))
-	check.Equal(t, image().Version, start.Version, "Nothing changed, so the log must not grow.", "没有变化，日志就不应增长。")
+	check.Equal(t, image().Version, start.Version,
+		"Nothing changed, so the log must not grow. Otherwise heartbeats fill the disk.", "没有变化，日志就不应增长，否则心跳会把磁盘写满。")
 	check.OK(t, c.ExpireSessions(ctx, at(11)))
 	check.True(t, image().Alive(1) && !image().Alive(2) && partitionOn(image(), 2).Leader == api.NoLeader,
-		"Exactly the silent broker must be fenced and lose its leaderships.", "应当只隔离没有心跳的 Broker，并撤销它的 Leader 身份。")
+		"Exactly the silent broker must be fenced and lose its leaderships, or clients use a dead broker "+
+			"or lose a healthy one.", "应当只隔离没有心跳的 Broker，并撤销它的 Leader 身份，否则客户端会去连已宕机的 Broker，或用不了健康的。",
+		check.Want("broker 1 alive, broker 2 fenced and not a leader / Broker 1 存活，Broker 2 被隔离且不是 Leader"))
 	check.Is(t, c.Heartbeat(ctx, at(12), 2, start.Brokers[2].Epoch), queue.ErrStaleBrokerEpoch,
-		"A fenced broker must learn that it has to register again.", "被隔离的 Broker 应当得知自己需要重新注册。")
+		"A fenced broker must learn that it has to register again, or it never returns.",
+		"被隔离的 Broker 应当得知自己需要重新注册，否则它再也回不来。")
 	check.Is(
 		t,
 		c.CreateTopic(ctx, "b", 1, 2),
 		queue.ErrInvalidReplicationFactor,
-		"Only one broker is alive.",
-		"只有一个 Broker 存活。",
+		"Only one broker is alive. Without an error, the topic lacks a copy from the start.",
+		"只有一个 Broker 存活。不报错的话，Topic 一开始就缺副本。",
 	)
 	check.Is(
 		t,
@@ -157,45 +173,60 @@ func TestControllerSessions(t *testing.T) {
 		"The topic would be replaced.",
 		"已有的 Topic 会被覆盖。",
 	)
-	check.Is(t, c.CreateTopic(ctx, "..", 1, 1), queue.ErrInvalidTopic, "The name is invalid.", "名称不合法。")
+	check.Is(t, c.CreateTopic(ctx, "..", 1, 1), queue.ErrInvalidTopic,
+		"The name is invalid. It could escape the data directory.", "名称不合法。它能逃出数据目录。")
 
 	for _, id := range []int32{2, 1} { // Broker 1 restarts before its session expires; Broker 1 在会话过期之前就重启了
+		check.Arguments(t, "id=%d", id)
 		epoch, err := c.Register(ctx, at(30), id, "new")
 		check.OK(t, err)
 		im := image()
 		check.Equal(t, []any{epoch, im.Brokers[id]},
 			[]any{im.Version, cluster.Broker{ID: id, Address: "new", Epoch: im.Version}},
-			"The epoch is the Version after the registration.", "epoch 应等于注册完成后的 Version。")
+			"The epoch is the Version after the registration. Otherwise the broker can lead with stale metadata.",
+			"epoch 应等于注册完成后的 Version，否则 Broker 可能凭旧元数据当 Leader。")
 		check.Equal(t, []int32{partitionOn(im, id).Leader, partitionOn(im, id).LeaderEpoch}, []int32{id, 2},
-			"A restarted broker has lost its memory, so it must lose and regain its leaderships.",
-			"重启过的 Broker 已丢失内存状态，必须先失去 Leader 身份，再重新当选。")
+			"A restarted broker has lost its memory, so it must lose and regain its leaderships. "+
+				"Otherwise followers do not notice the restart.",
+			"重启过的 Broker 已丢失内存状态，必须先失去 Leader 身份，再重新当选，否则 Follower 察觉不到这次重启。")
 		check.Is(t, c.Heartbeat(ctx, at(30), id, start.Brokers[id].Epoch), queue.ErrStaleBrokerEpoch,
 			"A delayed heartbeat of the old process would keep the new session alive.", "旧进程迟到的心跳会为新会话续期。")
 	}
+	check.ClearArguments()
 	check.OK(t, c.ExpireSessions(ctx, at(35)))
-	check.True(t, image().Alive(2), "Registration starts a session.", "注册时应开始新的会话。")
+	check.True(t, image().Alive(2),
+		"Registration starts a session. Otherwise the broker is fenced again at once.",
+		"注册时应开始新的会话，否则 Broker 会立刻又被隔离。",
+		check.Want("broker 2 alive / Broker 2 存活"))
 }
 
 func TestControllerTakeover(t *testing.T) {
 	_, log, image := newController(t)
 	c := cluster.NewController(log, cluster.FirstReplica, 10*time.Second)
 	check.OK(t, c.ExpireSessions(t.Context(), at(100)))
-	check.True(t, image().Alive(1), "A new controller would fence the whole cluster.", "新上任的 Controller 会把整个集群都隔离掉。")
+	check.True(t, image().Alive(1),
+		"A new controller would fence the whole cluster.",
+		"新上任的 Controller 会把整个集群都隔离掉。",
+		check.Want("broker 1 alive / Broker 1 存活"))
 	check.OK(t, c.ExpireSessions(t.Context(), at(111)))
-	check.True(
-		t, !image().Alive(1), "A broker that died during the takeover is never fenced.", "在切换期间宕机的 Broker 永远不会被隔离。",
-	)
+	check.True(t, !image().Alive(1),
+		"A broker that died during the takeover is never fenced.",
+		"在切换期间宕机的 Broker 永远不会被隔离。",
+		check.Want("broker 1 fenced / Broker 1 被隔离"))
 }
 
 func TestControllerFencesOnce(t *testing.T) {
 	c, _, image := newController(t)
 	check.OK(t, c.ExpireSessions(t.Context(), at(10)))
-	check.True(t, image().Alive(1), "A session lasts for all of sessionTimeout.", "恰好到 sessionTimeout 时，会话还没有过期。")
+	check.True(t, image().Alive(1),
+		"A session lasts for all of sessionTimeout. Ending it early fences a healthy broker.",
+		"恰好到 sessionTimeout 时，会话还没有过期。提前结束会隔离健康的 Broker。",
+		check.Want("broker 1 alive / Broker 1 存活"))
 	check.OK(t, c.ExpireSessions(t.Context(), at(11)))
 	fenced := image()
 	check.True(t, !fenced.Alive(1) && !fenced.Alive(2),
-		"All silent brokers must be fenced, or clients keep trying them.",
-		"所有没有心跳的 Broker 都应被隔离，否则客户端还会去连它们。")
+		"All silent brokers must be fenced, or clients keep trying them.", "所有没有心跳的 Broker 都应被隔离，否则客户端还会去连它们。",
+		check.Want("both brokers fenced / 两个 Broker 都被隔离"))
 	check.OK(t, c.ExpireSessions(t.Context(), at(12)))
 	check.Equal(t, image().Version, fenced.Version,
 		"A fenced broker needs no further record, or the log grows forever.",
@@ -208,7 +239,8 @@ func TestControllerCreatesTopic(t *testing.T) {
 	p := image().Partitions[tp("one", 0)]
 	check.True(t, len(p.Replicas) == 2 && slices.Equal(p.ISR, p.Replicas) && p.Leader == p.Replicas[0],
 		"All replicas start in the ISR and the first leads. With a smaller ISR, the new topic rejects writes.",
-		"所有副本一开始都在 ISR 里，第一个是 Leader。ISR 不全的话，新 Topic 会拒绝写入。", p)
+		"所有副本一开始都在 ISR 里，第一个是 Leader。ISR 不全的话，新 Topic 会拒绝写入。",
+		check.Want("2 replicas in the ISR, led by the first / 2 个副本都在 ISR 里，第一个是 Leader"), p)
 	p.ISR = p.ISR[:1]
 	check.Equal(t, image().Apply(cluster.Record{Partition: &p}).Describe().Topics["one"],
 		[]api.PartitionMetadata{{Leader: p.Leader, Replicas: p.Replicas, ISR: p.ISR}},
@@ -259,15 +291,14 @@ func TestAgent(t *testing.T) {
 		_ = agent.Sync(t.Context())
 	}
 	syncTwice()
-	check.True(
-		t,
-		published == nil,
-		"The broker would lead with metadata from before its registration.",
-		"Broker 会凭注册之前的旧元数据当 Leader。",
-	)
+	check.True(t, published == nil,
+		"The broker would lead with metadata from before its registration.", "Broker 会凭注册之前的旧元数据当 Leader。",
+		check.Want("no call of Publish yet / 暂不调用 Publish"))
 	f.records = append(f.records, broker(1, false))
 	syncTwice()
-	check.True(t, published != nil && published.Version == 2, "Each record must be applied once.", "每条记录应恰好应用一次。")
+	check.True(t, published != nil && published.Version == 2,
+		"Each record must be applied once, or brokers disagree about the metadata.", "每条记录应恰好应用一次，否则各 Broker 的元数据会不一致。",
+		check.Want("a published image of Version 2 / 发布 Version 为 2 的 Image"))
 	f.heartbeatErr = io.EOF
 	syncTwice()
 	check.Equal(
@@ -327,7 +358,8 @@ func TestAgentReportsErrors(t *testing.T) {
 			"Sync 应返回 "+step.failing+" 的错误，否则没人知道这个 Broker 为什么失联。")
 		check.True(t, strings.HasPrefix(strings.Join(f.calls, " "), step.calls),
 			"Sync must begin with "+step.calls+", or the broker loses its session or rereads the whole log.",
-			"Sync 应当先调用 "+step.calls+"，否则 Broker 会丢掉会话，或每次都重读整个日志。", f.calls)
+			"Sync 应当先调用 "+step.calls+"，否则 Broker 会丢掉会话，或每次都重读整个日志。",
+			check.Want("these calls first / 先做上述调用"), f.calls)
 	}
 }
 
@@ -416,8 +448,9 @@ func TestOffsetLog(t *testing.T) {
 
 		leader.behind.Store(true)
 		leader.racing = true
-		loads("The high watermark advanced between the read and the wait, and Load missed it. Call Changed first.",
-			"高水位恰好在“读完”和“开始等待”之间前进，Load 错过了唤醒。应先调用 Changed。")
+		loads("The high watermark advanced between the read and the wait, and Load missed it. "+
+			"Call Changed first, or the group stays stopped.",
+			"高水位恰好在“读完”和“开始等待”之间前进，Load 错过了唤醒。应先调用 Changed，否则这个组会一直停着。")
 
 		leader.deposed = true
 		_, err = log.Load(ctx)

@@ -24,7 +24,7 @@ func TestCluster(t *testing.T) {
 	}
 	c.Kill(3)
 	c.Await(2, func(m *kmsg.MetadataResponse) bool { return len(m.Brokers) == 2 },
-		"A dead broker is still advertised.", "已宕机的 Broker 仍然出现在元数据里。")
+		"A dead broker is still advertised. Clients keep trying it.", "已宕机的 Broker 仍然出现在元数据里。客户端还会去连它。")
 	c.Restart(3)
 	c.Await(2, func(m *kmsg.MetadataResponse) bool {
 		leaders := map[int32]bool{}
@@ -32,7 +32,7 @@ func TestCluster(t *testing.T) {
 			leaders[p.Leader] = true
 		}
 		return leaders[1] && leaders[2] && leaders[3]
-	}, "Each broker should lead one partition.", "每个 Broker 应各担任一个分区的 Leader。")
+	}, "Each broker should lead one partition, or a partition is unavailable.", "每个 Broker 应各担任一个分区的 Leader，否则有分区不可用。")
 	consumer := c.Franz(2, kgo.ConsumerGroup("billing"), kgo.ConsumeTopics("orders"))
 	nettest.Consume(t, consumer, 3)
 	check.OK(t, consumer.CommitUncommittedOffsets(check.Context(t)))

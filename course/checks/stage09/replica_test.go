@@ -22,16 +22,20 @@ func aliveOnly(ids ...int32) func(int32) bool {
 func TestControllerElect(t *testing.T) {
 	p := cluster.Partition{Replicas: []int32{1, 2, 3}, ISR: []int32{2, 3}, Leader: 3}
 	check.Equal(
-		t, fmt.Sprint(replica.Elect(p, aliveOnly(1, 2, 3))), "3 [2 3]", "A healthy leader stays.", "健康的 Leader 应当留任。",
+		t, fmt.Sprint(replica.Elect(p, aliveOnly(1, 2, 3))), "3 [2 3]",
+		"A healthy leader stays. A needless election interrupts clients.", "健康的 Leader 应当留任。多余的选举会打断客户端。",
 	)
 	check.Equal(
-		t, fmt.Sprint(replica.Elect(p, aliveOnly(1, 2))), "2 [2]", "The leader must come from the ISR.",
-		"Leader 必须来自 ISR。",
+		t, fmt.Sprint(replica.Elect(p, aliveOnly(1, 2))), "2 [2]",
+		"The leader must come from the ISR, or acknowledged messages are lost.",
+		"Leader 必须来自 ISR，否则已确认的消息会丢失。",
 	)
 	check.Equal(t, fmt.Sprint(replica.Elect(p, aliveOnly(1))), "-1 [2 3]",
-		"Only the ISR has all acknowledged messages. Wait for it, and remember who is in it.",
-		"只有 ISR 成员拥有全部已确认的消息。应当等它们回来，并且记住它们是谁。")
-	check.Equal(t, p.ISR, "[2 3]", "Elect modified the image.", "Elect 修改了 Image 里的切片。")
+		"Only the ISR has all acknowledged messages. Wait for it, and remember who is in it. "+
+			"Electing another replica loses messages.",
+		"只有 ISR 成员拥有全部已确认的消息。应当等它们回来，并且记住它们是谁。选别的副本会丢消息。")
+	check.Equal(t, p.ISR, "[2 3]", "Elect modified the image. Other goroutines would read a wrong ISR.",
+		"Elect 修改了 Image 里的切片。别的 goroutine 会读到错误的 ISR。")
 	p.ISR = []int32{3, 1, 2}
 	check.Equal(t, fmt.Sprint(replica.Elect(p, aliveOnly(1, 2, 3))), "3 [3 1 2]",
 		"The ISR keeps its order, or every election writes a needless record.", "ISR 应保持原来的顺序，否则每次选举都会多写一条记录。")
@@ -50,8 +54,8 @@ func TestControllerAlterISR(t *testing.T) {
 		t,
 		fmt.Sprint(got.ISR, got.LeaderEpoch, got.Version),
 		"[1 2] 4 8",
-		"Only live brokers may join.",
-		"只有存活的 Broker 才能加入 ISR。",
+		"Only live brokers may join. Otherwise writes wait for a dead one.",
+		"只有存活的 Broker 才能加入 ISR，否则写入会一直等已宕机的 Broker。",
 	)
 	_, err = replica.AlterISR(im, p)
 	check.Is(t, err, queue.ErrInvalidUpdateVersion,
@@ -68,8 +72,10 @@ func TestControllerAlterISR(t *testing.T) {
 
 func TestControllerAlterISROfUnknownPartition(t *testing.T) {
 	records, err := replica.AlterISR(&cluster.Image{}, cluster.Partition{ISR: []int32{1}})
-	check.True(t, err != nil && len(records) == 0, "A proposal must not create a partition that has no replicas.",
-		"提案不能凭空建出一个没有副本的分区。", records)
+	check.True(t, err != nil && len(records) == 0,
+		"A proposal must not create a partition that has no replicas. Clients could never use it.",
+		"提案不能凭空建出一个没有副本的分区。客户端永远用不了这样的分区。",
+		check.Want("an error and no records / 返回错误，没有记录"), records)
 }
 
 type brokenLog struct{ queue.MemoryLog }
@@ -109,13 +115,19 @@ func TestEpochEnd(t *testing.T) {
 		5:  "{5 3000}",
 		9:  "{5 3000}",
 	} {
+		check.Arguments(t, "epoch=%d, log: 1000 messages each of epochs 1, 2, 5", epoch)
 		end, err := replica.FindEpochEnd(log, epoch)
 		check.OK(t, err)
 		check.Equal(t, end, want, "Followers would truncate at the wrong offset.", "Follower 会在错误的位置截断。")
 	}
-	check.True(t, log.read < 1000, "The search reads too much of the log.", "查找时读的消息太多了。", log.read)
+	check.ClearArguments()
+	check.True(t, log.read < 1000,
+		"The search reads too much of the log. Every follower's fetch would be slow.", "查找时读的消息太多了。Follower 的每次拉取都会变慢。",
+		check.Want("under 1000 messages read / 读取少于 1000 条消息"), log.read)
 	end, err := replica.FindEpochEnd(&queue.MemoryLog{}, 3)
-	check.Equal(t, fmt.Sprint(end, err), "{-1 0} <nil>", "The log is empty.", "日志为空。")
+	check.Equal(t, fmt.Sprint(end, err), "{-1 0} <nil>",
+		"The log is empty. Another result makes a follower keep messages that the leader lacks.",
+		"日志为空。返回别的结果，Follower 会留着 Leader 没有的消息。")
 }
 
 // scenario drives replicas 1, 2 and 3 of one partition by hand.
@@ -192,7 +204,9 @@ func (s *scenario) proposal() string {
 		return "none"
 	}
 	check.Equal(
-		s.t, p.Version, s.state.Version, "A proposal carries the Version that it is based on.", "提案应带上它所依据的 Version。",
+		s.t, p.Version, s.state.Version,
+		"A proposal carries the Version that it is based on. Otherwise the controller cannot reject a stale one.",
+		"提案应带上它所依据的 Version，否则 Controller 无法拒绝过时的提案。",
 	)
 	return fmt.Sprint(slices.Sorted(slices.Values(p.ISR)))
 }
@@ -202,9 +216,11 @@ func (s *scenario) entries(id int32) []string { return check.Entries(check.ReadA
 func TestReplicaHighWatermark(t *testing.T) {
 	s := newScenario(t, 1, 2, 3)
 	_, err := s.r[2].Append(check.Messages("x"))
-	check.Is(t, err, queue.ErrNotLeader, "Only the leader accepts writes.", "只有 Leader 能接受写入。")
+	check.Is(t, err, queue.ErrNotLeader,
+		"Only the leader accepts writes. Otherwise the logs diverge.", "只有 Leader 能接受写入，否则各份日志会分叉。")
 	_, err = s.r[2].Read(0, 1)
-	check.Is(t, err, queue.ErrNotLeader, "Only the leader serves consumers.", "只有 Leader 能供消费者读取。")
+	check.Is(t, err, queue.ErrNotLeader,
+		"Only the leader serves consumers. Otherwise they read outdated data.", "只有 Leader 能供消费者读取，否则消费者会读到过时的数据。")
 	s.append("a", "b")
 	s.fetch(2, 2, 3) // The leader learns what a follower has only from its next fetch; Leader 要到下一次拉取才知道 Follower 的进度
 	visible := func() string {
@@ -217,42 +233,61 @@ func TestReplicaHighWatermark(t *testing.T) {
 		"Broker 3 还没确认收到这些消息。它一旦当选，已被读到或已确认的消息就可能丢失。")
 	s.fetch(3)
 	s.append("c")
-	check.Equal(t, visible(), "[0:a 1:b] <nil> true <nil>", "The whole ISR has the first batch.", "ISR 全体都有第一个批次了。")
-	check.Equal(t, s.r[3].HighWatermark(), 2, "Followers track the high watermark.", "Follower 也要跟进高水位。")
+	check.Equal(t, visible(), "[0:a 1:b] <nil> true <nil>",
+		"The whole ISR has the first batch. Unless it is committed, producers and consumers wait forever.",
+		"ISR 全体都有第一个批次了。不提交它，生产者和消费者会永远等下去。")
+	check.Equal(t, s.r[3].HighWatermark(), 2,
+		"Followers track the high watermark. Otherwise committed messages are hidden after an election.",
+		"Follower 也要跟进高水位，否则选举之后，已提交的消息会暂时不可见。")
 	s.fetch(2, 2)
 	s.publish(1, 2)
 	check.Equal(
-		t, s.leader().HighWatermark(), 3, "The leader must stop waiting for a removed follower.", "不应再等待已被移出 ISR 的副本。",
+		t, s.leader().HighWatermark(), 3,
+		"The leader must stop waiting for a removed follower, or writes are never acknowledged.",
+		"不应再等待已被移出 ISR 的副本，否则写入永远得不到确认。",
 	)
 	s.append("d")
 	s.publish(1)
 	_, err = s.leader().Append(check.Messages("e"))
-	check.Is(t, err, queue.ErrNotEnoughReplicas, "The message would have only one copy.", "这条消息只会有一份。")
-	check.Equal(t, s.leader().HighWatermark(), 3, "Message d has only one copy.", "消息 d 只有一份，不能算已提交。")
+	check.Is(t, err, queue.ErrNotEnoughReplicas,
+		"The message would have only one copy. One failure would lose it.", "这条消息只会有一份。一次故障就会丢掉它。")
+	check.Equal(t, s.leader().HighWatermark(), 3,
+		"Message d has only one copy. If it counts as committed, one failure loses an acknowledged message.",
+		"消息 d 只有一份，不能算已提交，否则一次故障就会丢掉已确认的消息。")
 }
 
 func TestReplicaISR(t *testing.T) {
 	s := newScenario(t, 1, 2, 3)
-	check.Equal(t, s.proposal(), "none", "Followers get MaxLag to start fetching.", "应给 Follower 留出 MaxLag 的时间。")
+	check.Equal(t, s.proposal(), "none",
+		"Followers get MaxLag to start fetching. Otherwise every election shrinks the ISR.",
+		"应给 Follower 留出 MaxLag 的时间，否则每次选举都会收缩 ISR。")
 	for range 5 {
 		s.now = s.now.Add(time.Second)
 		s.append("m")
 		s.fetch(2)
 	}
 	check.Equal(t, s.proposal(), "[1 2]",
-		"Broker 3 is silent. Broker 2 keeps up, although it never sees the current end.",
-		"Broker 3 一直没来拉取；Broker 2 虽然总差一步，但跟得上，不应被移出。")
+		"Broker 3 is silent. Broker 2 keeps up, although it never sees the current end. "+
+			"Keeping 3 blocks writes; removing 2 loses a copy.",
+		"Broker 3 一直没来拉取；Broker 2 虽然总差一步，但跟得上，不应被移出。留着 3 会挡住写入，移出 2 会少一份副本。")
 	s.fetch(2)
-	check.Equal(t, s.leader().HighWatermark(), 0, "Until the controller agrees, broker 3 can still be elected.",
-		"Controller 同意之前，Broker 3 仍可能当选，所以还得等它。")
+	check.Equal(t, s.leader().HighWatermark(), 0,
+		"Until the controller agrees, broker 3 can still be elected. Committing without it can lose messages.",
+		"Controller 同意之前，Broker 3 仍可能当选，所以还得等它。不等它就提交，可能丢消息。")
 	s.publish(1, 2)
 	s.fetch(3)
-	check.Equal(t, s.proposal(), "none", "Broker 3 lacks committed messages.", "Broker 3 还缺少已提交的消息。")
+	check.Equal(t, s.proposal(), "none",
+		"Broker 3 lacks committed messages. In the ISR, it could be elected and lose them.",
+		"Broker 3 还缺少已提交的消息。让它加入 ISR，它一旦当选就会丢掉这些消息。")
 	s.fetch(3)
 	_, proposed := s.leader().ProposeISR(s.now, aliveOnly(1, 2))
-	check.True(t, !proposed, "The controller would not add a fenced broker, and writes wait for each proposal.",
-		"Controller 不会让被隔离的 Broker 加入 ISR，而提案未决期间写入都得等它。")
-	check.Equal(t, s.proposal(), "[1 2 3]", "Broker 3 has caught up.", "Broker 3 已经追上。")
+	check.True(t, !proposed,
+		"The controller would not add a fenced broker, and writes wait for each proposal.",
+		"Controller 不会让被隔离的 Broker 加入 ISR，而提案未决期间写入都得等它。",
+		check.Want("no proposal / 没有提案"))
+	check.Equal(t, s.proposal(), "[1 2 3]",
+		"Broker 3 has caught up. Unless it rejoins, the partition tolerates fewer failures.",
+		"Broker 3 已经追上。不让它回到 ISR，分区能承受的故障就更少。")
 	s.append("n")
 	s.fetch(2, 2)
 	s.leader().SetState(s.now, s.state) // The same Version again changes nothing; Version 相同，不应有任何效果
@@ -262,7 +297,9 @@ func TestReplicaISR(t *testing.T) {
 	s.publish(1, 2, 3)
 	s.fetch(3, 3)
 	s.publish(1, 2)
-	check.Equal(t, s.proposal(), "none", "A removed follower must fetch again before it returns.", "被移出的副本要重新拉取之后才能回来。")
+	check.Equal(t, s.proposal(), "none",
+		"A removed follower must fetch again before it returns, or a dead broker rejoins and blocks writes.",
+		"被移出的副本要重新拉取之后才能回来，否则已宕机的 Broker 会回到 ISR 并挡住写入。")
 }
 
 func TestReplicaNewLeader(t *testing.T) {
@@ -276,10 +313,11 @@ func TestReplicaNewLeader(t *testing.T) {
 	s.request(2)
 	s.publish(2, 1)
 	s.request(3)
-	check.Equal(t, s.leader().HighWatermark(), 1, "The high watermark never decreases.", "高水位不能回退。")
+	check.Equal(t, s.leader().HighWatermark(), 1,
+		"The high watermark never decreases. Otherwise committed messages disappear.", "高水位不能回退，否则已提交的消息又会变得不可见。")
 	check.Equal(t, s.proposal(), "none",
-		"A new leader's high watermark may be stale: broker 3 lacks committed message b.",
-		"新 Leader 的高水位可能偏低：Broker 3 其实还缺已提交的消息 b。")
+		"A new leader's high watermark may be stale: broker 3 lacks committed message b. Its election would lose b.",
+		"新 Leader 的高水位可能偏低：Broker 3 其实还缺已提交的消息 b。它一旦当选，b 就丢了。")
 }
 
 func TestReplicaDivergence(t *testing.T) {
@@ -290,19 +328,28 @@ func TestReplicaDivergence(t *testing.T) {
 	staleReq, staleResp := s.request(3)
 	s.publish(2, 3)
 	check.OK(t, s.r[3].ApplyFetch(staleReq, staleResp))
-	check.Equal(t, s.entries(3), "[0:a]", "A late response from the old leader was applied.", "旧 Leader 迟到的响应被写入了日志。")
+	check.Equal(t, s.entries(3), "[0:a]",
+		"A late response from the old leader was applied. The log now differs from the new leader's.",
+		"旧 Leader 迟到的响应被写入了日志。这份日志从此与新 Leader 不一致。")
 	_, err := s.leader().HandleFetch(s.now, staleReq)
-	check.Is(t, err, queue.ErrFencedLeaderEpoch, "The request is from another epoch.", "这个请求来自别的任期。")
+	check.Is(t, err, queue.ErrFencedLeaderEpoch,
+		"The request is from another epoch. Counting it could commit messages that the follower lacks.",
+		"这个请求来自别的任期。采信它，可能会提交 Follower 没有的消息。")
 	s.append("b", "c")
 	s.fetch(3, 3, 1, 1, 1)
 	check.Equal(t, s.entries(1), "[0:a 1:b 2:c]",
-		"The logs have the same length but different messages. The old leader must truncate.",
-		"两份日志长度相同、内容却不同，旧 Leader 必须截断。")
+		"The logs have the same length but different messages. The old leader must truncate. "+
+			"Otherwise consumers see other messages after an election.",
+		"两份日志长度相同、内容却不同，旧 Leader 必须截断，否则选举之后消费者会读到不同的消息。")
 	batches, err := s.logs[1].ReadBatches(0, 1<<20)
-	check.True(t, err == nil && len(batches) == 2, "Batch boundaries must be the leader's.", "批次边界应与 Leader 一致。")
+	check.True(t, err == nil && len(batches) == 2,
+		"Batch boundaries must be the leader's, or a later truncation removes committed messages.",
+		"批次边界应与 Leader 一致，否则之后的截断会删掉已提交的消息。",
+		check.Want("2 batches / 2 个批次"), len(batches), err)
 	committed, err := s.r[1].Committed(1, 3)
 	check.True(t, !committed && queue.Code(err) == queue.Code(queue.ErrNotLeader),
-		"The old leader acknowledged messages that it has truncated.", "旧 Leader 确认了已被自己截断的消息。", committed, err)
+		"The old leader acknowledged messages that it has truncated.", "旧 Leader 确认了已被自己截断的消息。",
+		check.Want("false and ErrNotLeader / false 和 ErrNotLeader"), committed, err)
 }
 
 func TestReplicaDivergenceAcrossEpochs(t *testing.T) {
@@ -316,8 +363,9 @@ func TestReplicaDivergenceAcrossEpochs(t *testing.T) {
 	s.append("c")
 	s.fetch(2, 2, 2)
 	check.Equal(t, s.entries(2), "[0:a 1:b 2:c]",
-		"The leader never saw the follower's last epoch. Both ends of the common epoch matter.",
-		"Leader 没见过 Follower 最后的那个 epoch。共同的 epoch 在两边的结束位置都要考虑。")
+		"The leader never saw the follower's last epoch. Both ends of the common epoch matter. "+
+			"Otherwise the follower keeps a wrong message.",
+		"Leader 没见过 Follower 最后的那个 epoch。共同的 epoch 在两边的结束位置都要考虑，否则 Follower 会留着错误的消息。")
 }
 
 func TestReplicaDivergedFollowerConfirmsNothing(t *testing.T) {
@@ -370,16 +418,20 @@ func TestReplicaHighWatermarkOfLaggingFollower(t *testing.T) {
 
 func TestReplicaRoles(t *testing.T) {
 	s := newScenario(t, 1, 2)
-	check.Equal(t, s.proposal(), "none", "A follower that has never fetched must not join, even if the log is empty.",
-		"即使日志为空，从没来拉取过的 Follower 也不能加入 ISR，它可能根本连不上。")
+	check.Equal(t, s.proposal(), "none",
+		"A follower that has never fetched must not join, even if the log is empty. "+
+			"If it is unreachable, it blocks writes.",
+		"即使日志为空，从没来拉取过的 Follower 也不能加入 ISR，它可能根本连不上。那样它会挡住写入。")
 	req, _ := s.request(3)
 	_, err := s.r[2].HandleFetch(s.now, req)
 	check.Is(t, err, queue.ErrNotLeader, "Only the leader serves fetches, or followers copy an outdated log.",
 		"只有 Leader 能处理拉取，否则 Follower 会复制过时的日志。")
 	req.Follower = 9
 	_, err = s.leader().HandleFetch(s.now, req)
-	check.Is(t, err, queue.ErrNotLeader, "A broker outside Replicas must be rejected. One fetches after a reassignment.",
-		"应拒绝不在 Replicas 里的 Broker，副本迁走之后它还可能来拉取。")
+	check.Is(t, err, queue.ErrNotLeader,
+		"A broker outside Replicas must be rejected. One fetches after a reassignment. "+
+			"It would keep copying a partition that it has lost.",
+		"应拒绝不在 Replicas 里的 Broker，副本迁走之后它还可能来拉取。不拒绝的话，它会继续复制已不属于它的分区。")
 	_, ok := s.r[2].ProposeISR(s.now.Add(time.Hour), aliveOnly(1, 2, 3))
 	check.Equal(t, ok, false, "A follower must propose nothing, or it removes the leader from the ISR.",
 		"Follower 不能发起提案，否则会把 Leader 移出 ISR。")
@@ -393,8 +445,9 @@ func TestReplicaRoles(t *testing.T) {
 		"同一个 epoch 内，新状态不应清掉 Follower 的进度，否则它加入 ISR 会被推迟。")
 	s.now = s.now.Add(time.Hour)
 	check.Equal(t, s.proposal(), "[1 2 3]",
-		"A pending proposal must not change. The controller may have accepted it, so its members still count.",
-		"未决的提案不能改变。Controller 可能已经接受了它，其中的成员仍要计入高水位。")
+		"A pending proposal must not change. The controller may have accepted it, so its members still count. "+
+			"Ignoring one can lose acknowledged messages.",
+		"未决的提案不能改变。Controller 可能已经接受了它，其中的成员仍要计入高水位。漏掉一个就可能丢失已确认的消息。")
 }
 
 func TestReplicaLag(t *testing.T) {
@@ -462,12 +515,14 @@ func TestReplicaReportsDiskErrors(t *testing.T) {
 		check.OK(t, os.WriteFile(path, data, 0o644))
 	}
 	for _, bytesFromEnd := range []int{3000, 2} { // A middle batch, then the last; 先是中间的批次，再是最后一个
+		check.Arguments(t, "bytesFromEnd=%d", bytesFromEnd)
 		corrupt(1, bytesFromEnd)
 		_, err := s.leader().HandleFetch(s.now, req)
 		check.Is(t, err, queue.ErrCorruptMessage,
 			"A leader that cannot read must say so, or followers truncate or stall.",
 			"Leader 读不了日志时应当报错，否则 Follower 会误截断或停滞。")
 	}
+	check.ClearArguments()
 	corrupt(2, 2)
 	err := s.r[2].ApplyFetch(req, replica.FetchResponse{Diverging: &replica.EpochEnd{Epoch: 1, Offset: 1}})
 	check.Is(t, err, queue.ErrCorruptMessage, "A follower that cannot read its log must not guess where to truncate.",

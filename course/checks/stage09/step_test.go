@@ -47,7 +47,9 @@ func TestExecuteStep(t *testing.T) {
 		deposed := p.Leader == 1 && !slices.Contains(next.Replicas, 1)
 		check.True(t, deposed && slices.Contains(next.ISR, next.Leader) || !deposed && next.Leader == p.Leader,
 			call+" must replace only a removed leader, and from the ISR, or acknowledged messages are lost.",
-			call+" 只应换掉被删除的 Leader，且接任者必须来自 ISR，否则已确认的消息会丢失。", next.Leader)
+			call+" 只应换掉被删除的 Leader，且接任者必须来自 ISR，否则已确认的消息会丢失。",
+			check.Want("the same leader, or one from the ISR if it was removed / Leader 不变，被删除时由 ISR 成员接任"),
+			next.Leader)
 		check.Equal(t, fmt.Sprint("Replicas ", p.Replicas, " ISR ", p.ISR), before,
 			call+" must not modify p, which other goroutines read in the image.",
 			call+" 不能修改 p，别的 goroutine 正在读这份 Image。")

@@ -54,7 +54,7 @@ func (f *faultTest) write(value string, nodes ...int32) (leader int32) {
 		nodes = append(nodes[1:], leader)
 		time.Sleep(50 * time.Millisecond)
 		return f.tryWrite(leader, value, 5*time.Second)
-	}, "The partition did not become writable.", "分区一直没有恢复可写。")
+	}, "The partition did not become writable. Producers cannot store messages.", "分区一直没有恢复可写。生产者的消息存不进去。")
 	return leader
 }
 
@@ -63,7 +63,7 @@ func (f *faultTest) awaitFullISR(node int32) {
 	f.Await(node, func(m *kmsg.MetadataResponse) bool {
 		partitions := clustertest.Partitions(m)
 		return len(partitions) > 0 && len(partitions[0].ISR) == 3
-	}, "A replica did not rejoin the ISR.", "有副本没能重新加入 ISR。")
+	}, "A replica did not rejoin the ISR. The partition tolerates fewer failures.", "有副本没能重新加入 ISR。分区能承受的故障变少了。")
 }
 
 func (f *faultTest) verify(node int32) {
@@ -77,9 +77,9 @@ func (f *faultTest) verify(node int32) {
 		}
 	}
 	for _, entry := range f.acknowledged {
-		check.True(
-			f.t, slices.Contains(entries, entry), "An acknowledged message was lost.", "已确认的消息丢失了。", entry, entries,
-		)
+		check.True(f.t, slices.Contains(entries, entry),
+			"An acknowledged message was lost.", "已确认的消息丢失了。",
+			check.Want("the first entry among the others / 第一项出现在后面的列表里"), entry, entries)
 	}
 }
 
@@ -101,12 +101,13 @@ func (f *faultTest) failOver(node int32, inject, heal func(int32)) {
 		inject(node)
 		m := f.Await(others(node)[0], func(m *kmsg.MetadataResponse) bool {
 			return !slices.ContainsFunc(m.Brokers, isNode)
-		}, "The failed broker was not fenced.", "发生故障的 Broker 没有被隔离。")
+		}, "The failed broker was not fenced. Its partitions get no new leader.", "发生故障的 Broker 没有被隔离。它的分区选不出新 Leader。")
 		if !slices.Equal(clustertest.Partitions(m)[0].ISR, []int32{node}) {
 			return
 		}
-		check.True(f.t, attempt < clustertest.Attempts, "Healthy followers left the ISR, so none can take over.",
-			"健康的 Follower 被移出了 ISR，没有副本能接任。")
+		check.True(f.t, attempt < clustertest.Attempts,
+			"Healthy followers left the ISR, so none can take over.", "健康的 Follower 被移出了 ISR，没有副本能接任。",
+			check.Want("healthy followers in the ISR / 健康的 Follower 留在 ISR 里"))
 		heal(node)
 	}
 }
@@ -129,7 +130,9 @@ func TestClusterSurvivesPartitionedLeader(t *testing.T) {
 	f.failOver(old, func(node int32) {
 		f.Isolate(node)
 		check.True(t, !f.tryWrite(node, "split brain", 300*time.Millisecond),
-			"An isolated leader acknowledged a write.", "与集群失联的 Leader 确认了写入（脑裂）。")
+			"An isolated leader acknowledged a write. The new leader lacks it, so it is lost.",
+			"与集群失联的 Leader 确认了写入（脑裂）。新 Leader 没有这条消息，它会丢失。",
+			check.Want("a rejected write / 写入被拒绝"))
 	}, func(int32) { f.Isolate(0) })
 	current := f.write("during", others(old)...)
 	f.Isolate(0)

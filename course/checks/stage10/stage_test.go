@@ -49,31 +49,39 @@ func TestLockFencesPausedHolder(t *testing.T) {
 	check.OK(t, err)
 	check.OK(t, store.Write(first, "a1"))
 	renewed, err := a.Acquire(ctx, at(8), ttl)
-	check.True(t, err == nil && renewed == first, "Renewal keeps the token.", "续期不应改变 token。", err)
-	check.Is(t, store.Write(first, "a2"), nil, "A holder writes many times with one token.", "持有者会用同一个 token 写很多次。")
+	check.True(t, err == nil && renewed == first,
+		"Renewal keeps the token. Otherwise the holder's writes in progress are rejected.",
+		"续期不应改变 token，否则持有者正在进行的写入会被拒绝。",
+		check.Want("the same token / 相同的 token"), first, "then", renewed, err)
+	check.Is(t, store.Write(first, "a2"), nil,
+		"A holder writes many times with one token. Rejecting an equal token stops the rightful holder.",
+		"持有者会用同一个 token 写很多次。拒绝相等的 token 会挡住合法的持有者。")
 	_, err = b.Acquire(ctx, at(15), ttl)
-	check.Is(t, err, coord.ErrHeld, "Two owners hold the lock at once.", "两个竞争者同时持有了锁。")
+	check.Is(t, err, coord.ErrHeld,
+		"Two owners hold the lock at once. They would overwrite each other's data.", "两个竞争者同时持有了锁。它们会互相覆盖数据。")
 
 	// Owner a pauses, as in a long garbage collection, and does not notice that its lease expires.
 	// 持有者 a 暂停了（比如长时间的 GC），没察觉租约已经过期。
 	second, err := b.Acquire(ctx, at(19), ttl)
-	check.True(
-		t, err == nil && second > first, "An expired lease must pass on with a larger token.", "租约过期后应能易主，且 token 更大。",
-		err,
-	)
+	check.True(t, err == nil && second > first,
+		"An expired lease must pass on with a larger token, or a crashed holder blocks the lock or is not fenced.",
+		"租约过期后应能易主，且 token 更大，否则崩溃的持有者会一直占着锁，或者拦不住它。",
+		check.Want("a larger token / 更大的 token"), first, "then", second, err)
 	check.OK(t, store.Write(second, "b1"))
 	check.Is(t, store.Write(first, "a3"), coord.ErrFenced, "The paused holder overwrote the new holder's data.",
 		"暂停后醒来的旧持有者覆盖了新持有者的数据。")
-	check.Equal(t, store.Value(), "b1", "A rejected write took effect.", "被拒绝的写入生效了。")
+	check.Equal(t, store.Value(), "b1",
+		"A rejected write took effect. The new holder's data is lost.", "被拒绝的写入生效了。新持有者的数据丢了。")
 	check.OK(t, a.Release(ctx))
 	_, err = a.Acquire(ctx, at(20), ttl)
-	check.Is(t, err, coord.ErrHeld, "The old holder released the lease of the new one.", "旧持有者释放了别人的锁。")
+	check.Is(t, err, coord.ErrHeld,
+		"The old holder released the lease of the new one. Two owners can now work at once.", "旧持有者释放了别人的锁。两个竞争者会同时工作。")
 	check.OK(t, b.Release(ctx))
 	third, err := (&coord.Lock{Log: connect(t, s), Owner: "c"}).Acquire(ctx, at(21), ttl)
-	check.True(
-		t, err == nil && third > second, "A released lock is free, and tokens keep growing.",
-		"释放之后应能立即获取，且 token 继续增大。", err,
-	)
+	check.True(t, err == nil && third > second,
+		"A released lock is free, and tokens keep growing. Otherwise the next owner waits or is fenced.",
+		"释放之后应能立即获取，且 token 继续增大，否则下一个持有者要白等，或被拦下。",
+		check.Want("a larger token / 更大的 token"), second, "then", third, err)
 }
 
 // interceptor runs a function in place of the first Produce request.
@@ -139,6 +147,7 @@ func (n *newLeader) RoundTrip(ctx context.Context, req kmsg.Request) (kmsg.Respo
 
 func TestLockWithStaleHighWatermark(t *testing.T) {
 	for _, highWatermark := range []int64{1, 2} {
+		check.Arguments(t, "highWatermark=%d", highWatermark)
 		acquireWithStaleHighWatermark(t, highWatermark)
 	}
 }
@@ -153,8 +162,9 @@ func acquireWithStaleHighWatermark(t *testing.T, highWatermark int64) {
 	check.OK(t, err)
 	a.Log.Client = client.New(&newLeader{RoundTripper: a.Log.Client, highWatermark: highWatermark})
 	_, err = a.Acquire(ctx, at(12), ttl)
-	check.True(t, err != nil, "The replay ended before this claim and missed that the lock has another owner.",
-		"还没重放到自己的申请就下了结论，没发现锁已经易主。")
+	check.True(t, err != nil,
+		"The replay ended before this claim and missed that the lock has another owner. Two owners would work at once.",
+		"还没重放到自己的申请就下了结论，没发现锁已经易主。两个竞争者会同时工作。")
 }
 
 func TestConfig(t *testing.T) {
@@ -171,14 +181,18 @@ func TestConfig(t *testing.T) {
 	check.OK(t, w.Sync(check.Context(t)))
 	before := w.Current()
 	check.Equal(
-		t, before, "map[burst:9 rate:5]", "An invalid value must neither apply nor block later ones.",
-		"不合法的值既不能生效，也不能挡住后面的变更。",
+		t, before, "map[burst:9 rate:5]",
+		"An invalid value must neither apply nor block later ones. Otherwise one typo breaks the configuration.",
+		"不合法的值既不能生效，也不能挡住后面的变更，否则一处笔误就会毁掉配置。",
 	)
 	produce(t, s, queue.Message{Key: []byte("rate")}, queue.Message{Key: []byte("burst")})
 	check.OK(t, w.Sync(check.Context(t)))
-	check.Equal(t, w.Current(), "map[rate:1]", "A tombstone restores the default.", "墓碑消息应恢复默认值。")
+	check.Equal(t, w.Current(), "map[rate:1]",
+		"A tombstone restores the default. Otherwise a setting can never be undone.", "墓碑消息应恢复默认值，否则配置永远无法撤销。")
 	check.Equal(t, before, "map[burst:9 rate:5]", "A reader would see half of an update.", "读者会看到改了一半的配置。")
-	check.Equal(t, rejected, "[rate]", "Each invalid value is reported once.", "每个不合法的值应恰好报告一次。")
+	check.Equal(t, rejected, "[rate]",
+		"Each invalid value is reported once. Otherwise the operator misses it or is flooded.",
+		"每个不合法的值应恰好报告一次，否则运维人员要么不知道，要么被刷屏。")
 	produce(t, s, set("burst", "2"))
 	for range 2 {
 		check.OK(t, w.Sync(check.Context(t)))
@@ -208,22 +222,27 @@ func TestMirrorCopy(t *testing.T) {
 	check.OK(t, mirror.Copy(ctx))
 	produce(t, west, check.Messages("local")...)
 	produce(t, east, check.Messages("c")...)
-	check.Is(t, mirror.Copy(ctx), nil, "The target's own messages are not copies.", "目标自己的消息不是镜像来的，不能用来推算进度。")
+	check.Is(t, mirror.Copy(ctx), nil,
+		"The target's own messages are not copies. Counting them makes the mirror skip messages.",
+		"目标自己的消息不是镜像来的，不能用来推算进度，否则镜像会漏掉消息。")
 	copies, err := mirror.Target.ReadFrom(ctx, 0)
 	check.OK(t, err)
 	check.Equal(
 		t,
 		check.Entries(copies),
 		"[0:a 1:b 2:local 3:c]",
-		"Each source message must be copied exactly once.",
-		"每条源消息应恰好复制一次。",
+		"Each source message must be copied exactly once, or a failover loses or repeats messages.",
+		"每条源消息应恰好复制一次，否则故障转移会丢失或重复消息。",
 	)
-	check.Equal(t, fmt.Sprintf("%s", copies[3].Headers), "[{source-offset 4}]", "The header is wrong.", "消息头不对。")
+	check.Equal(t, fmt.Sprintf("%s", copies[3].Headers),
+		"[{source-offset 4}]", "The header is wrong. Offsets would be translated wrongly.", "消息头不对。offset 会被换算错。")
 	for committed, want := range map[int64]int64{0: 0, 3: 1, 4: 3, 9: 4} {
+		check.Arguments(t, "committed=%d", committed)
 		got, err := mirror.Translate(ctx, committed)
 		check.OK(t, err)
 		check.Equal(t, got, want, "After a failover, the group would skip or repeat messages.", "故障转移之后，这个组会漏掉或重复消费消息。")
 	}
+	check.ClearArguments()
 	mirror.Source = connect(t, nettest.Start(t, trimmedBroker(t, 6, "-", "-", "-", "-", "-", "-", "e")))
 	check.Is(
 		t,
@@ -249,14 +268,18 @@ func TestMirrorCopiesWholeMessage(t *testing.T) {
 	check.OK(t, mirror.Copy(ctx))
 	copies, err := mirror.Target.ReadFrom(ctx, 0)
 	check.OK(t, err)
-	check.Equal(t, len(copies), 1, "Each source message must be copied exactly once.", "每条源消息应恰好复制一次。")
+	check.Equal(t, len(copies), 1,
+		"Each source message must be copied exactly once, or a failover loses or repeats messages.",
+		"每条源消息应恰好复制一次，否则故障转移会丢失或重复消息。")
 	check.Equal(t, fmt.Sprintf("%s %d %s", copies[0].Key, copies[0].Timestamp, copies[0].Headers),
 		"alice 7 [{source-offset 50} {source-offset 0}]",
-		"After a failover, consumers need the original key, timestamp and headers.",
-		"故障转移之后，消费者仍然需要原来的 key、时间戳和消息头。")
+		"After a failover, consumers need the original key, timestamp and headers, or they process different data.",
+		"故障转移之后，消费者仍然需要原来的 key、时间戳和消息头，否则它们处理的数据就变了。")
 	resume, err := mirror.Translate(ctx, 1)
 	check.OK(t, err)
-	check.Equal(t, resume, 1, "Only the last header holds an offset of this source.", "只有最后一个消息头记录的才是这个源的 offset。")
+	check.Equal(t, resume, 1,
+		"Only the last header holds an offset of this source. Using another makes the group skip or repeat messages.",
+		"只有最后一个消息头记录的才是这个源的 offset。用错了，这个组会漏掉或重复消息。")
 }
 
 func TestMirrorFailover(t *testing.T) {
@@ -278,14 +301,16 @@ func TestMirrorFailover(t *testing.T) {
 	east.Stop()
 
 	offset, err := mirror.Translate(ctx, checkpoint[0])
-	check.Is(t, err, nil, "A failover must work without the source.", "故障转移不能依赖已经宕机的源集群。")
+	check.Is(t, err, nil, "A failover must work without the source, or it fails just when it is needed.",
+		"故障转移不能依赖已经宕机的源集群，否则最需要它的时候它却用不了。")
 	session := grouptest.Session(t, west, "billing")
 	check.OK(t, session.Commit(ctx, group.NoMembership, map[int32]int64{0: offset}))
 	b, err = group.NewConsumer(session).Poll(ctx, 1)
 	check.OK(t, err)
 	check.Equal(
-		t, check.Entries(b.Messages), "[1:b]", "The group must resume at its first unprocessed message.",
-		"这个组应从第一条未处理的消息继续。",
+		t, check.Entries(b.Messages), "[1:b]",
+		"The group must resume at its first unprocessed message, or it skips or repeats messages.",
+		"这个组应从第一条未处理的消息继续，否则它会漏掉或重复消息。",
 	)
 }
 
@@ -297,10 +322,13 @@ func TestLockLease(t *testing.T) {
 	first, err := a.Acquire(ctx, at(0), ttl)
 	check.OK(t, err)
 	second, err := a.Acquire(ctx, at(11), ttl)
-	check.True(t, err == nil && second > first, "A lease that has expired is a new one, and needs a larger token.",
-		"过期之后再获取就是新的租约，token 必须更大。", err)
+	check.True(t, err == nil && second > first,
+		"A lease that has expired is a new one, and needs a larger token. "+
+			"Otherwise late writes of the old lease are accepted.", "过期之后再获取就是新的租约，token 必须更大，否则旧租约迟到的写入会被接受。",
+		check.Want("a larger token / 更大的 token"), first, "then", second, err)
 	_, err = b.Acquire(ctx, at(20), ttl)
-	check.Is(t, err, coord.ErrHeld, "Two owners hold the lock at once.", "两个竞争者同时持有了锁。")
+	check.Is(t, err, coord.ErrHeld,
+		"Two owners hold the lock at once. They would overwrite each other's data.", "两个竞争者同时持有了锁。它们会互相覆盖数据。")
 	_, err = b.Acquire(ctx, at(22), ttl)
 	check.Is(t, err, nil, "A rejected claim must not extend the lease, or the lock is never free.",
 		"被拒绝的申请不能延长租约，否则锁永远空不出来。")
@@ -309,8 +337,10 @@ func TestLockLease(t *testing.T) {
 	check.OK(t, err)
 	check.OK(t, b.Release(ctx))
 	fourth, err := b.Acquire(ctx, at(23), ttl)
-	check.True(t, err == nil && fourth > third, "After Release, the same owner also needs a larger token.",
-		"释放之后，同一个持有者再获取也要拿到更大的 token。", err)
+	check.True(t, err == nil && fourth > third,
+		"After Release, the same owner also needs a larger token, or late writes of the old lease are accepted.",
+		"释放之后，同一个持有者再获取也要拿到更大的 token，否则旧租约迟到的写入会被接受。",
+		check.Want("a larger token / 更大的 token"), third, "then", fourth, err)
 }
 
 func TestMirrorIgnoresOtherHeaders(t *testing.T) {
@@ -325,15 +355,18 @@ func TestMirrorIgnoresOtherHeaders(t *testing.T) {
 	check.Equal(t, fmt.Sprintf("%s", copies[0].Headers), "[{source-offset 11}]",
 		"The header must be decimal, or other tools translate offsets wrongly.", "消息头应是十进制，否则别的工具会换算错。")
 	for committed, want := range map[int64]int64{11: 1, 12: 2} {
+		check.Arguments(t, "committed=%d", committed)
 		got, err := mirror.Translate(ctx, committed)
 		check.Equal(t, []any{got, err}, []any{want, nil},
 			"Only SourceOffsetHeader marks a copy. Otherwise the group skips or repeats messages.",
 			"只有带 SourceOffsetHeader 的消息才是副本，否则这个组会漏掉或重复消息。")
 	}
+	check.ClearArguments()
 	produce(t, west, queue.Message{Headers: []queue.Header{{Key: coord.SourceOffsetHeader, Value: []byte("x")}}})
 	got, err := mirror.Translate(ctx, 12)
-	check.True(t, err != nil || got == 2, "An invalid header must not count as a copy, or the mirror starts over.",
-		"不合法的消息头不能算作副本，否则镜像会从头再来。", got)
+	check.True(t, err != nil || got == 2,
+		"An invalid header must not count as a copy, or the mirror starts over.", "不合法的消息头不能算作副本，否则镜像会从头再来。",
+		check.Want("an error, or offset 2 / 返回错误，或 offset 2"), got)
 }
 
 func TestConfigCenter(t *testing.T) {
@@ -354,7 +387,8 @@ func TestConfigCenter(t *testing.T) {
 		_, end, _ := s.Broker.Offsets(operator.Log.TopicPartition)
 		check.True(t, err != nil && end == 2,
 			"Set("+change+") must fail and publish nothing, or the operator believes that it is in effect.",
-			"Set("+change+") 应报错且不发布，否则运维人员会误以为它已生效。", err, end)
+			"Set("+change+") 应报错且不发布，否则运维人员会误以为它已生效。",
+			check.Want("an error, and still log end offset 2 / 返回错误，LEO 仍为 2"), err, end)
 	}
 }
 
@@ -375,6 +409,7 @@ func TestAssignSticky(t *testing.T) {
 		{owned{"a": {0, 8, 9}, "b": {1, 2}}, 3, 3},
 	} {
 		call := fmt.Sprintf("AssignSticky(%v, %d)", c.owned, c.partitions)
+		check.Arguments(t, "owned=%v partitions=%d", c.owned, c.partitions)
 		got := coord.AssignSticky(c.owned, c.partitions)
 		check.Equal(t, fmt.Sprintf("AssignSticky(%v, %d)", c.owned, c.partitions), call,
 			"AssignSticky must not modify owned, or the caller cannot tell what has moved.",
@@ -399,7 +434,8 @@ func TestAssignSticky(t *testing.T) {
 			call+" 应把每个分区恰好分配一次，否则会重复消费或无人消费。")
 		check.True(t, slices.Max(counts)-slices.Min(counts) <= 1,
 			call+" must return counts that differ by at most 1, or a new member takes no load.",
-			call+" 分给各成员的个数相差不能超过 1，否则新成员分担不了负载。", got)
+			call+" 分给各成员的个数相差不能超过 1，否则新成员分担不了负载。",
+			check.Want("counts that differ by at most 1 / 个数至多差 1"), got)
 		check.Equal(t, stayed, c.stay, call+" must leave this many partitions in place, or members lose their state.",
 			call+" 应让这么多分区留在原处，否则成员会白白丢掉本地状态。")
 	}
@@ -497,8 +533,9 @@ func TestFailedRequestIsNotSuccess(t *testing.T) {
 		effect := func(got, want any) {
 			t.Helper()
 			check.Equal(t, got, want,
-				"A call that returns nil must have its effect. Was the error of a failed "+failed()+" ignored?",
-				"返回 nil 的调用必须已经生效。是不是忽略了 "+failed()+" 的错误？")
+				"A call that returns nil must have its effect, or data is lost. "+
+					"Was the error of a failed "+failed()+" ignored?",
+				"返回 nil 的调用必须已经生效，否则数据会丢失。是不是忽略了 "+failed()+" 的错误？")
 		}
 		session := &group.Session{Client: client.New(east), Group: "billing", Topic: "orders"}
 		check.OK(t, session.Commit(ctx, group.NoMembership, map[int32]int64{0: 3}))
