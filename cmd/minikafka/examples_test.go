@@ -84,6 +84,7 @@ var exampleContexts = []exampleContext{
 	{pattern: `^minikafka config unset`, script: "minikafka config set log.retention.ms=7d"},
 	{pattern: `^minikafka consume .*(--follow|--group)`, until: "tea"},
 	{pattern: `^minikafka consume .*--offset 100`, script: "seq 300 | minikafka produce orders"},
+	{pattern: `^minikafka group remove-member billing worker-1`, prepare: joinAsStaticMember},
 	{pattern: `^minikafka group`, script: "minikafka consume orders --group billing -n 1"},
 	{pattern: `^minikafka lock (break|check|show nightly)`, script: holdLock},
 	{
@@ -175,6 +176,14 @@ func beginTransaction(t *testing.T, addr string) {
 	t.Cleanup(client.Close)
 	require.NoError(t, client.BeginTransaction())
 	require.NoError(t, client.ProduceSync(t.Context(), kgo.StringRecord("open")).FirstErr())
+}
+
+func joinAsStaticMember(t *testing.T, addr string) {
+	client, err := kgo.NewClient(
+		kgo.SeedBrokers(addr), kgo.ConsumerGroup("billing"), kgo.InstanceID("worker-1"), kgo.ConsumeTopics("orders"))
+	require.NoError(t, err)
+	t.Cleanup(client.Close)
+	require.NoError(t, client.PollFetches(t.Context()).Err())
 }
 
 func helpExamples(cmd *cobra.Command) (examples []string) {
