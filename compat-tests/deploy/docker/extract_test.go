@@ -46,7 +46,7 @@ func classify(command string) commandKind {
 		{`^docker run --rm ` + image + ` --help$`, printsHelp},
 		{`^(docker (exec|run --rm) .* consume |kcat .* -C )`, consumes},
 		{`^echo hello \| (docker (exec|run --rm) -i .* produce |kcat .* -P$)`, plain},
-		{`^docker (tag|rm|network create|exec \S+ minikafka health) `, plain},
+		{`^docker (tag|rm|network create|exec \S+ (minikafka health|curl -f)) `, plain},
 		{`^minikafka generate compose .*>compose\.yaml$`, plain},
 	} {
 		if regexp.MustCompile(c.pattern).MatchString(command) {
