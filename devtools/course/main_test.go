@@ -157,6 +157,18 @@ func TestGenerateUpdatesOnlyUnmodifiedSuppliedFiles(t *testing.T) {
 	assert.Equal(t, 1, strings.Count(out.String(), "merge queue/signal.go.new"))
 }
 
+func TestGenerateReportsLearnersFileWithNameOfNewFile(t *testing.T) {
+	const name = "cmd/producer/main.go" // It is not in unrecorded.sum.
+	dir := generated(t, 2)
+	supplied := contents(t, os.DirFS(dir))[name]
+	require.NoError(t, os.Remove(filepath.Join(dir, sumFile)))
+	require.NoError(t, os.WriteFile(filepath.Join(dir, name), []byte("mine"), 0o600))
+	assert.Contains(t, addStage(t, dir, 2), "merge "+name+".new")
+	got := contents(t, os.DirFS(dir))
+	assert.Equal(t, "mine", got[name])
+	assert.Equal(t, supplied, got[name+".new"])
+}
+
 func TestGenerateLeavesFileWithLearnersHelpers(t *testing.T) {
 	dir := generated(t, 3)
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "disklog/segment.go"), []byte("mine"), 0o600))

@@ -139,10 +139,13 @@ func (s stage) updateFile(source fs.FS, name string, to target, sums []string) (
 	path := filepath.Join(to.dir, name)
 	if sums == nil {
 		created, err := skeleton.Create(path, data)
-		if !created {
+		if created {
+			return fmt.Sprintf("added %s / 已添加\n", name), nil
+		}
+		// A learner's own file of this name is treated like a modified one.
+		if err != nil || learnerEdits {
 			return "", err
 		}
-		return fmt.Sprintf("added %s / 已添加\n", name), nil
 	}
 	if slices.Contains(sums, to.checksum(data)) {
 		return "", nil
