@@ -70,7 +70,7 @@ func newPrograms(t *testing.T) *programs {
 	// The ports are below those that the operating system assigns, so they stay free.
 	// 这些端口低于操作系统自动分配的范围，所以不会被抢走。
 	for p.port == 0 || !p.reservePorts() {
-		p.port = 10_000 + 200*rand.IntN(40)
+		p.port = 10_000 + 200*rand.IntN(20)
 	}
 	config := fmt.Appendf(nil, "http.address=127.0.0.1:%d", p.port+webPorts)
 	check.OK(t, os.WriteFile(filepath.Join(p.dir, "broker.properties"), config, 0o644))
