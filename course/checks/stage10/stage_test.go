@@ -402,6 +402,7 @@ func TestAssignSticky(t *testing.T) {
 		{owned{"a": nil, "b": nil}, 3, 0},
 		{owned{"a": nil, "b": {0, 1, 2}, "c": {3, 4, 5}}, 6, 4},
 		{owned{"a": {0, 5}, "c": {2, 3}}, 6, 4},
+		{owned{"a": {0, 1}, "b": {2, 3}, "c": nil}, 4, 3},
 		{owned{"a": {4}, "b": {3}, "c": {0, 1, 2}}, 5, 4},
 		{owned{"a": nil, "b": nil, "c": {0}}, 1, 1},
 		{owned{"a": {0, 1}, "b": {1, 2, 9}}, 4, 3},
