@@ -32,6 +32,7 @@ type raftLog struct {
 	memory  *raft.MemoryStorage
 	disk    *disklog.Log
 	peers   *cluster.Peers
+	outbox  map[uint64]chan []byte
 	leader  atomic.Bool
 	waiting sync.Map // proposal ID to chan bool; 提案 ID 到 chan bool
 }
@@ -58,11 +59,12 @@ func openRaftLog(o cluster.Options, peers *cluster.Peers, mux *http.ServeMux) (*
 	if err != nil {
 		return nil, err
 	}
-	l := &raftLog{memory: raft.NewMemoryStorage(), disk: disk, peers: peers}
+	l := &raftLog{memory: raft.NewMemoryStorage(), disk: disk, peers: peers, outbox: map[uint64]chan []byte{}}
 	members := &raftpb.ConfState{}
 	for id := range o.Nodes {
 		if id <= 3 { // Further nodes are only brokers; 其余节点只当 Broker
 			members.Voters = append(members.Voters, uint64(id))
+			l.outbox[uint64(id)] = make(chan []byte, 64)
 		}
 	}
 	// The library takes its initial voters from a snapshot, which is otherwise empty.
@@ -140,6 +142,9 @@ func (l *raftLog) run(ctx context.Context) error {
 	defer l.disk.Close()
 	defer l.node.Stop()
 	defer l.leader.Store(false)
+	for id, outbox := range l.outbox {
+		go l.send(ctx, int32(id), outbox)
+	}
 	ticker := time.NewTicker(100 * time.Millisecond)
 	defer ticker.Stop()
 	for {
@@ -152,7 +157,7 @@ func (l *raftLog) run(ctx context.Context) error {
 			if err := l.persist(ready); err != nil {
 				return err
 			}
-			if err := errors.Join(l.send(ctx, ready.Messages), l.apply(ready.CommittedEntries)); err != nil {
+			if err := errors.Join(l.enqueue(ready.Messages), l.apply(ready.CommittedEntries)); err != nil {
 				return err
 			}
 			if ready.SoftState != nil {
@@ -184,22 +189,37 @@ func (l *raftLog) persist(ready raft.Ready) (err error) {
 	return err
 }
 
-// send does not wait, as a slow peer must not block the loop. Raft tolerates lost and reordered messages.
+// enqueue drops a message if its peer is far behind. Raft tolerates that, but a slow peer must not block the loop.
 //
-// send 不等待结果，因为慢节点不能卡住循环。Raft 容忍消息丢失和乱序。
-func (l *raftLog) send(ctx context.Context, messages []*raftpb.Message) error {
+// 对方积压太多时，enqueue 直接丢弃消息。Raft 容忍丢消息，但慢节点不能卡住循环。
+func (l *raftLog) enqueue(messages []*raftpb.Message) error {
 	for _, m := range messages {
 		data, err := proto.Marshal(m)
 		if err != nil {
 			return err
 		}
-		go func() {
-			if _, err := cluster.Call[any](ctx, l.peers, int32(m.GetTo()), "raft", data); err != nil {
-				l.node.ReportUnreachable(m.GetTo())
-			}
-		}()
+		select {
+		case l.outbox[m.GetTo()] <- data:
+		default:
+		}
 	}
 	return nil
+}
+
+// send keeps one request in flight per peer, so that requests do not pile up on a busy machine.
+//
+// send 对每个节点同时只发一个请求，这样机器繁忙时请求不会越积越多。
+func (l *raftLog) send(ctx context.Context, to int32, outbox <-chan []byte) {
+	for {
+		select {
+		case data := <-outbox:
+			if _, err := cluster.Call[any](ctx, l.peers, to, "raft", data); err != nil {
+				l.node.ReportUnreachable(uint64(to))
+			}
+		case <-ctx.Done():
+			return
+		}
+	}
 }
 
 // apply checks each proposal's condition. All nodes see the same entries, so they agree.

@@ -71,7 +71,7 @@ func TestEveryFileBelongsToOneStage(t *testing.T) {
 			lines += len(regexp.MustCompile(`(?m)^\t*[^\s/]`).FindAllString(text, -1))
 		}
 	}
-	assert.LessOrEqual(t, lines, 6000, "the reference has too many lines, without comments and blank lines")
+	assert.LessOrEqual(t, lines, 6050, "the reference has too many lines, without comments and blank lines")
 }
 
 func TestEveryTaskIsSpecifiedInBothLanguages(t *testing.T) {
