@@ -18,9 +18,9 @@ export const xss =
 
 // tabTo presses Tab or Shift+Tab until target has the focus, and fails if it is not reachable.
 async function tabTo(target) {
-  const element = await target.elementHandle()
   for (let presses = 0; presses < 200; presses++) {
-    const key = await element.evaluate(inner => {
+    // The locator is resolved each time, because an editor replaces its text area when it has loaded.
+    const key = await target.evaluate(inner => {
       const e = inner.getRootNode().host ?? inner // An editor is in a shadow root.
       return e === document.activeElement
         ? ''
@@ -46,6 +46,7 @@ async function findField(scope, label) {
   const field = scope
     .getByLabel(label, { exact: true })
     .and(scope.locator('input, select, textarea:visible, .cm-content'))
+  await field.waitFor()
   await field.page().waitForFunction(() => !document.querySelector('div[aria-busy=true]'))
   return field
 }
