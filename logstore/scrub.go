@@ -207,8 +207,8 @@ func (l *Log) repairIndexes(offset int64, r *verifyResult) {
 	}
 	indexed, _, indexErr := s.floorTimeEntry(math.MaxInt64)
 	largest, err := s.largestTimestamp()
-	// An entry with the timestamp 0 can look like padding.
-	coversBatches := max(indexed, 0) == max(largest, 0) && largest >= r.maxTimestamp
+	// Only an index that ends too early is rebuilt. An entry with the timestamp 0 can look like padding.
+	coversBatches := min(max(indexed, 0), largest) >= r.maxTimestamp
 	if err != nil || indexErr != nil || !r.badIndex && coversBatches {
 		return
 	}
