@@ -71,7 +71,8 @@ func TestDryRunChecksAndChangesNothing(t *testing.T) {
 		"topic delete nothing", "topic delete __consumer_offsets", "topic purge nothing", "topic purge table",
 		"topic trim table --before 1", "topic alter orders -p 1", "topic alter orders -c retention.ms=never",
 		"group delete nothing", "acl delete bob --topic orders", "user delete bob",
-		"quota set producer_byte_rate=-1 --user alice", "config set log.retention.ms=never", "transaction abort nothing",
+		"quota set producer_byte_rate=-1 --user alice", "config set log.retention.ms=never",
+		"transaction abort nothing",
 		"transaction abort-hanging open -p 0 --start-offset 0",
 	} {
 		dryRun := run(command + " --dry-run")
