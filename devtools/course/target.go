@@ -22,7 +22,7 @@ type target struct {
 // and one that is missing or has only the files of a new repository.
 func openTarget(dir, comments string) (target, error) {
 	to := target{dir: dir, module: referenceModule, comments: comments}
-	goMod, err := os.ReadFile(filepath.Join(dir, "go.mod")) //nolint:gosec // the learner chooses the directory
+	goMod, err := os.ReadFile(filepath.Join(dir, "go.mod"))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return to, err
 	}

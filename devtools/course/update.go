@@ -112,7 +112,6 @@ func update(source fs.FS, to target, out io.Writer) error {
 		if missing == nil || err != nil || !slices.Contains(sums[name], to.checksum(current)) {
 			continue
 		}
-		//nolint:gosec // fs.ReadFile has rejected a name outside the directory
 		if err := os.Remove(filepath.Join(to.dir, name)); err != nil {
 			return err
 		}
@@ -157,10 +156,9 @@ func (s stage) updateFile(source fs.FS, name string, to target, sums []string) (
 	case err != nil:
 		return "", err
 	case slices.Contains(sums, to.checksum(current)):
-		//nolint:gosec // the learner chooses the directory
 		return fmt.Sprintf("updated %s / 已更新\n", name), os.WriteFile(path, data, 0o600)
 	default:
 		line := fmt.Sprintf("kept your %s; merge %[1]s.new into it / 你改过它，请把 .new 文件合并进去\n", name)
-		return line, os.WriteFile(path+".new", data, 0o600) //nolint:gosec // the learner chooses the directory
+		return line, os.WriteFile(path+".new", data, 0o600)
 	}
 }

@@ -36,7 +36,7 @@ func (s *devFlags) nodeDir(id int) string {
 }
 
 func fileExists(path string) bool {
-	_, err := os.Stat(path) //nolint:gosec // the user chooses the data directory
+	_, err := os.Stat(path)
 	return err == nil
 }
 

@@ -94,8 +94,8 @@ func TestGroupCheckDoesNotFailAuthentication(t *testing.T) {
 		file, err := os.Create(path)
 		require.NoError(t, err)
 		defer func() { _ = file.Close() }()
-		log := slog.New(slog.NewTextHandler(file, nil))
-		b, err := broker.New(broker.Options{Config: config.New(props), Logger: log})
+		logger := slog.New(slog.NewTextHandler(file, nil))
+		b, err := broker.New(broker.Options{Config: config.New(props), Logger: logger})
 		require.NoError(t, err)
 		require.NoError(t, b.Start(t.Context()))
 		l := config.Listener{Host: "127.0.0.1", Port: int32(b.Endpoints()[0].Port), Protocol: config.Plaintext}

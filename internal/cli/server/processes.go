@@ -76,7 +76,6 @@ func expectsBroker(proc string) bool {
 	args := readNULSeparated(filepath.Join(proc, "1", "cmdline"))
 	command := strings.Join(args, " ")
 	for _, path := range strings.Fields(command) {
-		//nolint:gosec // the path is a script of one of the container's own processes
 		if info, err := os.Stat(path); err == nil && info.Mode().IsRegular() && info.Size() < maxScriptBytes {
 			script, _ := os.ReadFile(path)
 			command += "\n" + string(script)
