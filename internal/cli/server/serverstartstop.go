@@ -55,10 +55,9 @@ func startDaemon(args []string) error {
 	if os.Getenv("LOG_DIR") == "" && runsInImage() {
 		dir = "/opt/kafka/logs"
 	}
-	if err := os.MkdirAll(dir, 0o750); err != nil { //nolint:gosec // the operator chooses LOG_DIR
+	if err := os.MkdirAll(dir, 0o750); err != nil {
 		return fmt.Errorf("-daemon: %w; set LOG_DIR to a writable directory", err)
 	}
-	//nolint:gosec // as above
 	out, err := os.OpenFile(filepath.Join(dir, "kafkaServer.out"), os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
 	if err != nil {
 		return fmt.Errorf("-daemon: %w; set LOG_DIR to a writable directory", err)

@@ -29,7 +29,7 @@ func (p Properties) jaasLogin() (security.JAASEntry, error) {
 		}
 		return login, nil
 	}
-	text, err := os.ReadFile(path) //nolint:gosec // the user names the file
+	text, err := os.ReadFile(path)
 	if err != nil {
 		return security.JAASEntry{}, fmt.Errorf("KAFKA_OPTS: java.security.auth.login.config: %w", err)
 	}
