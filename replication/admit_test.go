@@ -1,0 +1,138 @@
+package replication
+
+import (
+	"errors"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"minikafka/internal/lib/vfs"
+	"minikafka/internal/server/metadata"
+	"minikafka/internal/spec/mirrorspec"
+	"minikafka/logstore"
+)
+
+// admissionOperations returns the columns of TestAdmission. Each is valid for a log with the offsets 0 to 3.
+func admissionOperations(t *testing.T) []func(n *killedNode, p *Partition, epoch int32) error {
+	produce := func(acks int16) func(*killedNode, *Partition, int32) error {
+		return func(_ *killedNode, p *Partition, _ int32) error {
+			_, err := p.Append(AppendRequest{Batch: testBatch(t, 1), Acks: acks, ProduceVersion: 9})
+			return err
+		}
+	}
+	read := func(r ReadRequest) func(*killedNode, *Partition, int32) error {
+		return func(_ *killedNode, p *Partition, epoch int32) error {
+			r.CurrentLeaderEpoch, r.LastFetchedEpoch, r.OffsetsOnly = epoch, -1, true
+			_, err := p.Read(r)
+			return err
+		}
+	}
+	return []func(*killedNode, *Partition, int32) error{
+		produce(1),
+		produce(-1),
+		read(ReadRequest{}),
+		read(ReadRequest{AnyReplica: true}),
+		read(ReadRequest{Offset: 99}),
+		read(ReadRequest{Isolation: ReadLogEnd}),
+		func(n *killedNode, p *Partition, _ int32) error { return n.CheckConfirmed(p) },
+		func(_ *killedNode, p *Partition, epoch int32) error {
+			_, err := p.ConfirmedEndOffsetForEpoch(epoch, 0)
+			return err
+		},
+		func(_ *killedNode, p *Partition, epoch int32) error { return p.CheckWritable(epoch) },
+		func(_ *killedNode, p *Partition, _ int32) error {
+			_, err := p.DeleteRecords(-1)
+			return err
+		},
+		func(_ *killedNode, p *Partition, epoch int32) error {
+			batch := fetchedBatch(t, 50)
+			batch[15] = byte(epoch)
+			return p.AppendCopied(batch, epoch)
+		},
+		func(_ *killedNode, p *Partition, epoch int32) error { return p.RestartCopy(60, epoch) },
+	}
+}
+
+func admissionResult(err error) string {
+	if err == nil {
+		return "ok"
+	}
+	for _, known := range []struct {
+		err  error
+		name string
+	}{
+		{errAwaitingPeer, "wait"}, {errDirStalled, "stall"}, {ErrNotLeader, "other"}, {ErrFencedLeaderEpoch, "fence"},
+		{ErrNotEnoughReplicas, "isr"}, {ErrReadOnly, "ro"}, {logstore.ErrOffsetOutOfRange, "range"},
+		{logstore.ErrStorage, "disk"},
+	} {
+		if errors.Is(err, known.err) {
+			return known.name
+		}
+	}
+	return err.Error()
+}
+
+func TestAdmission(t *testing.T) {
+	const want = `
+		state            acks1 all   read  any   past  copy  conf  epoch write del   mirr  start
+		leader           ok    ok    ok    ok    range ok    ok    ok    ok    ok    fence fence
+		follower         other other other ok    other other ok    other other other other other
+		offline          disk  disk  disk  disk  disk  disk  ok    disk  disk  disk  disk  disk
+		under-isr        ok    isr   ok    ok    range ok    ok    ok    isr   ok    fence fence
+		waiting          wait  wait  ok    ok    wait  wait  wait  wait  ok    ok    fence fence
+		waiting,under    wait  isr   ok    ok    wait  wait  wait  wait  isr   ok    fence fence
+		draining         stall stall ok    ok    range ok    ok    ok    ok    ok    fence fence
+		frozen           ro    ro    ok    ok    range ok    ok    ok    ok    ro    fence fence
+		copy             ro    ro    ok    ok    range ok    ok    ok    ok    ro    ok    ok
+		copy,under       ro    ro    ok    ok    range ok    ok    ok    isr   ro    ok    ok
+		copy,waiting     ro    ro    ok    ok    wait  wait  wait  wait  ok    ro    ok    ok
+		copy,draining    stall stall ok    ok    range ok    ok    ok    ok    ro    ok    ok`
+	for _, line := range strings.Split(want, "\n")[2:] {
+		row := strings.Fields(line)
+		n := startInState(t, row[0])
+		p := n.Partition("t", 0)
+		got := []string{row[0]}
+		for _, operation := range admissionOperations(t) {
+			got = append(got, admissionResult(operation(n, p, p.role.Load().leaderEpoch)))
+		}
+		assert.Equal(t, strings.Join(row, " "), strings.Join(got, " "))
+	}
+}
+
+// startInState returns a node whose replica has each property that state names.
+func startInState(t *testing.T, state string) *killedNode {
+	t.Helper()
+	has := func(property string) bool { return strings.Contains(state, property) }
+	var elr []int32
+	if has("waiting") {
+		elr = []int32{2}
+	}
+	n := startKilledNode(t, func(*vfs.Mem) {}, elr...)
+	if has("under") {
+		n.apply(&metadata.ConfigRecord{
+			ResourceType: metadata.ResourceTopic, ResourceName: "t", Name: "min.insync.replicas", Value: new("2"),
+		})
+	}
+	if has("follower") {
+		n.elect(2)
+	}
+	p := n.Partition("t", 0)
+	require.EqualValues(t, 4, p.log.LogEndOffset())
+	role := *p.role.Load()
+	switch {
+	case has("frozen"):
+		role.mirror = &mirrorspec.Topic{State: mirrorspec.Frozen}
+	case has("copy"):
+		role.mirror = &mirrorspec.Topic{State: mirrorspec.Paused}
+	}
+	if has("draining") {
+		p.drainStart.Store(new(p.now().Add(1 << 50)))
+	}
+	p.role.Store(&role)
+	if has("offline") {
+		p.markOffline(errLogLost)
+	}
+	return n
+}
