@@ -129,6 +129,7 @@ func startInState(t *testing.T, state string) *killedNode {
 	}
 	if has("draining") {
 		p.drainStart.Store(new(p.now().Add(1 << 50)))
+		t.Cleanup(func() { p.drainStart.Store(nil) })
 	}
 	p.role.Store(&role)
 	if has("offline") {

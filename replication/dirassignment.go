@@ -7,6 +7,7 @@ import (
 
 	"minikafka/internal/server/metadata"
 	"minikafka/logstore"
+	"minikafka/replication/internal/recovery"
 )
 
 // The metadata log records each replica's log directory (KIP-858). At startup this distinguishes a
@@ -117,6 +118,9 @@ func (m *Manager) assignToLostDirectory(p *Partition) {
 
 // revertLostDirectory reports the real directory of p in the background.
 func (m *Manager) revertLostDirectory(p *Partition) {
+	if p.log != nil {
+		p.shadow.oldSent.Store(uint32(recovery.RealDirectory))
+	}
 	p.reverted.Store(true)
 	m.resignationsDirty.Store(true)
 	m.reportInBackground(func() { m.reportDirAssignments([]*Partition{p}) })
@@ -154,6 +158,9 @@ func (p *Partition) hasYielded(self int32) bool {
 // scheduleLostLogReport calls reportLogLost in the background unless a directory is offline.
 // Another replica must have all committed records.
 func (m *Manager) scheduleLostLogReport(p *Partition) {
+	if !m.anyDirOffline() {
+		p.shadow.oldSent.Store(uint32(recovery.LostDirectory))
+	}
 	m.resignationsDirty.Store(true)
 	m.reportInBackground(func() {
 		if !m.anyDirOffline() {

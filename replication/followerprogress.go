@@ -28,6 +28,7 @@ func (p *Partition) UpdateFollowerState(f FollowerFetch, currentLeaderEpoch int3
 	if err := role.checkLeader(currentLeaderEpoch); err != nil {
 		if currentLeaderEpoch == role.leaderEpoch {
 			p.checkLostEnd(f)
+			p.shadowStepLocked(p.peerFetched(f))
 		}
 		return err
 	}

@@ -5,12 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/logstore"
+	"minikafka/replication/internal/recovery"
 )
 
 // A replica with corrupt records resigns. As a follower it then fetches from the first corrupt
@@ -92,6 +94,9 @@ func (m *Manager) partitionOf(log *logstore.Log) *Partition {
 // onCorruptionChange implements logstore.ReplicaHooks.OnCorruptionChange.
 func (m *Manager) onCorruptionChange(log *logstore.Log) {
 	p := m.partitionOf(log)
+	if p != nil {
+		p.shadowStep(recovery.LogChanged{})
+	}
 	switch {
 	case p == nil: // openPartition checks the log once it is open.
 	case !log.Condition().IsCorrupt:
@@ -200,12 +205,20 @@ func (p *Partition) repairAsFollower(requested fetchPosition, resp *kmsg.FetchRe
 	} else if now := p.now(); !p.repairFailure.Load().applies(requested.leaderEpoch, now) {
 		p.repairFailure.Store(&repairFailure{leaderEpoch: requested.leaderEpoch, since: now})
 	}
+	event, discards := recovery.RepairFetched{LeaderEpoch: requested.leaderEpoch}, false
+	compare := sync.OnceFunc(func() {
+		if p.shadowStep(event).Actions.Has(recovery.DiscardLog) != discards {
+			p.disagree("discard", discards, !discards)
+		}
+	})
+	defer compare()
 	switch err := kerr.ErrorForCode(resp.ErrorCode); {
 	case corruption == nil:
 		return nil
 	case errors.Is(err, kerr.OffsetOutOfRange): // The leader does not have these records.
 	case err != nil:
 		if errors.Is(err, kerr.KafkaStorageError) {
+			event.Result = recovery.LeaderFailed
 			p.blockRepairWithoutHealthyPeer()
 		}
 		return err
@@ -219,10 +232,13 @@ func (p *Partition) repairAsFollower(requested fetchPosition, resp *kmsg.FetchRe
 			return err
 		}
 	}
+	event.Result = recovery.Irreparable
 	// An ISR member keeps its log online, because the leader may be resigning at the same time.
 	if p.role.Load().inISR || p.blockRepairWithoutHealthyPeer() {
 		return errRepairPending
 	}
+	discards = true
+	compare()
 	p.log.MarkCorrupt(corruption)
 	return p.log.CheckOnline()
 }
@@ -290,6 +306,7 @@ func (p *Partition) appendFetched(leaderEpoch int32, batches []byte, highWaterma
 		}
 		p.tombstoneRisk = riskAbsent
 		p.rebuilding.Store(true)
+		p.shadowStep(recovery.Emptied{})
 		return nil
 	}
 	// The leader verifies a read from the high watermark or above only if the fetch is repeated. So

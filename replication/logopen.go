@@ -9,6 +9,7 @@ import (
 	"minikafka/config"
 	"minikafka/internal/server/metadata"
 	"minikafka/logstore"
+	"minikafka/replication/internal/recovery"
 )
 
 // pendingOpen holds the state of a partition whose log is not loaded or created yet.
@@ -56,6 +57,7 @@ func (m *Manager) applyReplicaUpdate(w *replicaUpdate, c leadershipChangeOptions
 	}
 	if w.partition == nil {
 		p = &Partition{
+			manager:        m,
 			tp:             w.tp,
 			topicID:        w.topic.id,
 			config:         &w.topic.config,
@@ -65,6 +67,7 @@ func (m *Manager) applyReplicaUpdate(w *replicaUpdate, c leadershipChangeOptions
 			alterPartition: m.alterPartition,
 			throttles:      m.throttles,
 		}
+		p.shadow.metadata = w.state
 		p.pendingOpen.Store(&pendingOpen{
 			oldLogDeleted: m.deletions.doneChan(w.tp),
 			expectLog:     w.expectLog,
@@ -96,6 +99,7 @@ func (p *Partition) applyState(state *metadata.Partition, c leadershipChangeOpti
 	defer p.mu.Unlock()
 	if u := p.pendingOpen.Load(); u != nil {
 		u.state, u.roleOpts = state, c
+		p.shadow.metadata = state
 		return true
 	}
 	if p.mustReopen(state, c.nodeID) {
@@ -234,9 +238,15 @@ func (m *Manager) mustRepeatOpen(p *Partition, u *pendingOpen, err error) bool {
 func (m *Manager) finishOpen(p *Partition, u *pendingOpen, check *tailCheck, err error) *metadata.Partition {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	opened := recovery.Opened{
+		PlannedFor: u.loadState, Failed: err != nil, IsNew: !u.expectLog, WasReplaced: u.refetch,
+		SkippedStray: p.skippedStray, StrayEnd: p.strayEnd.Load(),
+	}
+	p.compareReopen(u.state, opened, m.mustRepeatOpen(p, u, err), false)
 	if m.mustRepeatOpen(p, u, err) {
 		return nil
 	}
+	p.shadow.opened, p.shadow.hadPowerLoss = &opened, p.powerLoss != nil
 	if err != nil && !p.isOffline() {
 		p.markOfflineLocked(err)
 	}

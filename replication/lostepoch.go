@@ -9,6 +9,7 @@ import (
 
 	"minikafka/internal/server/metadata"
 	"minikafka/internal/spec/privatetag"
+	"minikafka/replication/internal/recovery"
 )
 
 // A log has a higher leader epoch than its partition if the controllers have lost leader changes. As a leader, the
@@ -49,6 +50,11 @@ func (r *replicaRole) lostEpochError(self int32) error {
 // leader lacks. divergingEpoch is from the leader's response.
 func (p *Partition) checkLeaderHasLostEpoch(position fetchPosition, divergingEpoch int32) error {
 	lost := p.lastLostEpoch.Load()
+	discards := lost != 0 && position.lastEpoch == lost && divergingEpoch < lost && !p.role.Load().isLeader
+	event := recovery.Truncated{LastEpoch: position.lastEpoch, DivergingEpoch: divergingEpoch}
+	if p.shadowStep(event).Actions.Has(recovery.DiscardLog) != discards {
+		p.disagree("discard after truncation", discards, !discards)
+	}
 	if lost == 0 || position.lastEpoch != lost || divergingEpoch >= lost {
 		return nil
 	}
@@ -95,6 +101,9 @@ func (p *Partition) handleEpochRaiseResult(code int16) (resolved bool) {
 	case code != kerr.InvalidRequest.Code:
 		return false
 	case role.leader == p.alterPartition.nodeID:
+		if !p.shadowStepAs(&role, recovery.EpochRaiseRejected{}).Actions.Has(recovery.TakeOffline) {
+			p.disagree("offline", true, false)
+		}
 		err := fmt.Errorf("%w: %w; make a Mini Kafka controller active and restart this broker",
 			ErrNotLeader, role.lostEpochError(role.leader))
 		p.logger.Error("taking partition offline", "topic", p.tp.Topic, "partition", p.tp.Partition, "error", err)
@@ -103,6 +112,7 @@ func (p *Partition) handleEpochRaiseResult(code int16) (resolved bool) {
 		// If the leader serves, it lacks the epoch, and this log is replaced.
 		role.lostEpoch = 0
 		p.role.Store(&role)
+		p.shadowStepLocked(recovery.EpochRaiseRejected{})
 	}
 	return true
 }

@@ -17,6 +17,7 @@ import (
 	"minikafka/internal/server/metadata"
 	"minikafka/internal/spec/mirrorspec"
 	"minikafka/logstore"
+	"minikafka/replication/internal/recovery"
 )
 
 // Options holds the dependencies of a Manager.
@@ -180,6 +181,7 @@ func (m *Manager) Close() {
 	m.background.Wait()
 	m.fetchers.wg.Wait()
 	m.fetchers.o.events.Flush()
+	m.compareAtClose()
 }
 
 // Apply implements metadata.Subscriber. It creates, reconfigures and deletes partitions and changes
@@ -408,6 +410,9 @@ func (m *Manager) planReplicaUpdate(
 	}
 	if existing != nil && existing.pendingOpen.Load() == nil {
 		lost = m.mustRefetchLog(existing, state) || isLossShared || existing.mustReopen(state, m.o.NodeID)
+		existing.mu.Lock()
+		existing.compareReopen(state, recovery.MetadataChanged{}, lost, isLossShared)
+		existing.mu.Unlock()
 		if lost {
 			m.retirePartition(existing)
 			existing = nil

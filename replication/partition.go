@@ -41,9 +41,11 @@ type Partition struct {
 	// diskMu is held during log writes, which can block indefinitely. Leader appends share it.
 	// Opening the log, starting a leader epoch and follower writes hold it exclusively, so they
 	// wait for all appends of the previous epoch.
-	diskMu sync.RWMutex
-	mu     sync.RWMutex
-	isr    *isrTracker // Nil unless this broker is the leader.
+	diskMu  sync.RWMutex
+	mu      sync.RWMutex
+	manager *Manager
+	shadow  shadow
+	isr     *isrTracker // Nil unless this broker is the leader.
 	// tailCheck is nil unless the log may have lost records without a trace.
 	tailCheck *tailCheck
 	// powerLoss is nil unless the log has lost committed records that another replica may still have.

@@ -49,7 +49,9 @@ func (p *Partition) applyStateLocked(state *metadata.Partition, c leadershipChan
 		}
 	}
 	next.awaitsPeer = p.updateTailCheck(old, next, state, c.nodeID)
+	hadPowerLoss := p.powerLoss != nil
 	p.updatePowerLossCheck(old, next, state)
+	defer p.shadowApply(state, hadPowerLoss && p.powerLoss == nil && !next.isCopy() && !next.isTruncating())
 	p.lostEnd.reset(state, c.nodeID)
 	p.applyLostEpoch(next, state)
 	p.updateCommittedAsLeader(old, next)

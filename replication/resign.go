@@ -262,7 +262,7 @@ func (m *Manager) ReconcileResignations(image *metadata.Image) (assignments []Di
 // unhealthy directories.
 func (m *Manager) reconcileReplica(
 	p *Partition, state *metadata.Partition, dirs map[logstore.UUID]replicaCondition,
-) (metadata.UUID, bool) {
+) (reported metadata.UUID, isDue bool) {
 	dirID, exists := m.o.Store.PartitionDirID(p.tp)
 	condition := dirs[dirID]
 	if !exists {
@@ -273,6 +273,7 @@ func (m *Manager) reconcileReplica(
 			}
 		}
 	}
+	defer func(dir replicaCondition) { p.shadowTick(state, dir, reported, isDue) }(condition)
 	m.reconcileFetching(p, state)
 	if directory, ok := m.reconcileLostDirectory(p, state); ok {
 		m.resignationsDirty.Store(true)

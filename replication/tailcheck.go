@@ -6,6 +6,7 @@ import (
 
 	"minikafka/internal/server/metadata"
 	"minikafka/logstore"
+	"minikafka/replication/internal/recovery"
 )
 
 // A broker that was killed keeps its place in the ELR, because the page cache survives. If its log has
@@ -79,6 +80,7 @@ func (m *Manager) newTailCheck(p *Partition, u *pendingOpen) *tailCheck {
 // effect if the successor is only in the ELR, or if there is none. applyReplicaUpdate reverts the assignment.
 func (m *Manager) yieldFunc(p *Partition) func() {
 	return func() {
+		p.shadow.oldSent.Store(uint32(recovery.LostDirectory))
 		m.resignationsDirty.Store(true)
 		m.reportInBackground(func() { m.assignToLostDirectory(p) })
 	}
@@ -122,6 +124,9 @@ func (c *tailCheck) applyState(state *metadata.Partition, self int32) (waits boo
 // follower must neither replicate nor truncate yet. The caller holds mu.
 func (p *Partition) checkTail(f FollowerFetch) error {
 	c := p.tailCheck
+	if c != nil || p.shadow.status.ComparesLogs {
+		defer p.shadowStepLocked(p.peerFetched(f))
+	}
 	switch {
 	case c == nil:
 	case c.yielded:
@@ -192,6 +197,7 @@ func (p *Partition) isComparisonDue(peers []int32) bool {
 // checkTailWait runs with each progress check of a leader. It ends the wait if a comparison is due and cannot come,
 // and otherwise logs the wait once in each leader epoch. The caller holds mu.
 func (p *Partition) checkTailWait(selfRepairEnabled, controllerIgnoresLogs bool) {
+	defer p.shadowStepLocked(recovery.ProgressChecked{ControllerIgnoresLogs: controllerIgnoresLogs})
 	c := p.tailCheck
 	if !p.role.Load().awaitsPeer || c.yielded {
 		return

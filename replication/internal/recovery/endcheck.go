@@ -1,0 +1,191 @@
+package recovery
+
+import (
+	"math"
+	"slices"
+)
+
+// A broker that was killed keeps its place in the ELR, because the page cache survives. If its log has
+// nevertheless lost its last records, or is an older version, no local file need show that: checkpoints
+// lag by seconds, and can be as old as the log. Only another replica has the evidence (ADR 0031).
+//
+// So when such a replica is elected and another one has all committed records, it waits for a fetch
+// from that peer before it accepts writes, admits other followers, or reports where its log ends:
+//
+//   - If the peer's log extends no further, this log is complete.
+//   - Otherwise it gives up leadership, and the controller elects the peer. That is a clean election
+//     even if the additional records were never committed, so no proof of a loss is needed.
+//
+// The wait has no limit, because nothing else can show that the log is complete: a replica outside the ELR
+// may be as short. It is no outage that Apache Kafka would not have, whose controller removes a killed
+// broker from the ELR and then waits for the same peer.
+//
+// No replica is provably complete if the last peer leaves the ELR during the wait, if the topic or an operator
+// asks for an unclean election, or if the last eligible log has provably lost its end. The leader then still
+// serves nothing, and the controller compares the logs of the replicas (controller/fsm/comparison.go).
+// That wait has no limit either: the controller may be unreachable, or may have elected another replica in metadata
+// that this broker has not applied yet. The leader continues by itself only if self-repair is turned off, or if
+// heartbeat responses show that the active controller compares no logs (ProgressChecked).
+//
+// A clean shutdown proves nothing about an earlier kill, so the check continues after it
+// (logstore.Condition.EndUnconfirmed).
+
+const (
+	// warnAfterChecks is the number of progress checks after which a wait is logged. A shorter one is an ordinary
+	// part of restarting several brokers.
+	warnAfterChecks = 10
+	// MaxComparisonChecks is the number of progress checks for which a leader waits for a comparison although the
+	// active controller compares no logs. Meanwhile a peer may return, or another controller may become active.
+	MaxComparisonChecks = 10
+)
+
+// UnknownRetained is the value of PeerFetched.Retained if the number is unknown or too large.
+const UnknownRetained = math.MaxInt32
+
+// PeerFetched means that a follower has told where its log ends, in the current leader epoch.
+type PeerFetched struct {
+	Replica   int32
+	Offset    int64
+	LastEpoch int32 // Leader epoch of the record before Offset, or -1.
+	// Retained is the number of offsets from Offset onward that the follower may have in a stray or corrupt log.
+	Retained int32
+
+	// The other fields describe the local log, and are set only if IsLeading is.
+	IsLeading bool
+	// ElectedEnd is the end of the log when this replica was elected, and ElectedEpoch that of its last record.
+	ElectedEnd   int64
+	ElectedEpoch int32
+	IsPrefix     bool // The follower's log is a prefix of the local one.
+}
+
+// ProgressChecked is sent to a leader about once a second while Status.AwaitsPeer is true.
+type ProgressChecked struct {
+	// ControllerIgnoresLogs is true if the active controller is known not to compare logs.
+	ControllerIgnoresLogs bool
+}
+
+// endCheck holds the details of an End other than Confirmed.
+type endCheck struct {
+	// needsComparison is true if the replica must not lead even without peers, until it is elected uncleanly.
+	needsComparison bool
+	checks          int32 // The number of progress checks for which it has waited in this leader epoch.
+	// ignoredChecks is the number of those checks at which a comparison was due and could not come.
+	ignoredChecks int32
+	longer        []int32 // The replicas for which NoticeLongerIneligible was given.
+}
+
+// IsComparisonDue reports whether the controller should compare the logs if the leader waits.
+func (f *Facts) IsComparisonDue() bool { return !f.hasCompletePeer() || f.AllowsUncleanElection }
+
+func (s *step) awaitsPeer() bool {
+	return s.End == AwaitingPeer || s.End == AwaitingComparison || s.End == Yielded
+}
+
+func (s *step) startEndCheck(isNew bool) {
+	switch log := &s.f.Log; {
+	case !log.EndUnconfirmed && !log.HasLostEnd:
+	case isNew || !s.f.SelfRepair:
+		s.confirmEnd()
+	default:
+		s.End, s.endCheck.needsComparison = Unconfirmed, log.HasLostEnd
+	}
+}
+
+func (s *step) confirmEnd() {
+	s.End, s.endCheck = Confirmed, endCheck{}
+	s.do(ConfirmEnd)
+}
+
+// updateEnd applies new metadata.
+func (s *step) updateEnd() {
+	f, c := &s.f, &s.endCheck
+	if s.End == Confirmed {
+		return
+	}
+	hasCaughtUp := !f.isLeader() && f.inISR() && !s.wasInISR
+	if hasCaughtUp || f.isSoleReplica() {
+		s.confirmEnd()
+		return
+	}
+	isNewEpoch := f.Partition.LeaderEpoch != s.leaderEpoch
+	if isNewEpoch {
+		c.checks, c.ignoredChecks = 0, 0
+	}
+	if f.isLeader() {
+		// A restarted replica is elected as the only ISR member. Any other has since been admitted by it.
+		isAlone := len(f.Partition.ISR) == 1
+		c.needsComparison = isAlone && (f.hasCompletePeer() || c.needsComparison && !f.wasElectedUncleanly())
+	}
+	switch {
+	case s.End == Yielded && !isNewEpoch:
+	case !f.isLeader() || !c.needsComparison:
+		s.End = Unconfirmed
+	case f.hasCompletePeer():
+		s.End = AwaitingPeer
+	default:
+		s.End = AwaitingComparison
+	}
+}
+
+func (e PeerFetched) applyTo(s *step) {
+	switch {
+	case !e.IsLeading:
+		s.compareWithLastCopy(e)
+	case s.End == Confirmed, s.End == Yielded:
+	case s.End == Unconfirmed && !s.f.hasCompletePeer():
+		s.confirmEnd()
+	case e.Replica == s.f.Self || !isEligible(s.f.Partition, e.Replica):
+		if s.lacksRecordsOf(e) && !slices.Contains(s.endCheck.longer, e.Replica) {
+			s.endCheck.longer = with(s.endCheck.longer, e.Replica)
+			s.notice(NoticeLongerIneligible)
+		}
+	case s.lacksRecordsOf(e), e.mayRetainMore(), s.hasUncommittedGap(e):
+		s.End = Yielded
+		s.notice(NoticeYielding)
+		s.out.Directory = LostDirectory
+	default:
+		s.confirmEnd()
+	}
+}
+
+// lacksRecordsOf reports whether a follower's log continues beyond the records that this leader had when it was
+// elected. A longer log that ends in an older epoch has only records that a later leader has replaced.
+func (s *step) lacksRecordsOf(e PeerFetched) bool {
+	isFromLostRange := e.LastEpoch >= e.ElectedEpoch && e.LastEpoch < s.f.Partition.LeaderEpoch
+	return e.Offset > e.ElectedEnd && isFromLostRange && !e.IsPrefix
+}
+
+// mayRetainMore is like lacksRecordsOf for a follower that fetches from its first corrupt record. The fetch does not
+// tell in which epoch that log ends. Yielding is safe in either case, because an eligible replica has all committed
+// records.
+func (e PeerFetched) mayRetainMore() bool {
+	return e.Retained > 0 && e.Retained != UnknownRetained && e.Offset > e.ElectedEnd-int64(e.Retained)
+}
+
+// hasUncommittedGap reports whether the last batch follows an offset gap although a complete peer lacks that batch.
+// Compaction leaves gaps only before committed batches, so its base offset has changed.
+func (s *step) hasUncommittedGap(e PeerFetched) bool {
+	return s.f.Log.TailStart <= e.Offset && e.Offset < s.f.Log.TailEnd && !s.f.MayEndWithGap
+}
+
+// applyTo ends the wait if a comparison is due and cannot come, and otherwise logs it once in each leader epoch.
+func (e ProgressChecked) applyTo(s *step) {
+	if s.End != AwaitingPeer && s.End != AwaitingComparison {
+		return
+	}
+	c, isDue := &s.endCheck, s.f.IsComparisonDue()
+	c.checks++
+	if isDue && e.ControllerIgnoresLogs {
+		c.ignoredChecks++
+	}
+	switch {
+	case !s.f.SelfRepair || c.ignoredChecks > MaxComparisonChecks:
+		s.notice(NoticeLeadingUnconfirmed)
+		s.confirmEnd()
+	case c.checks != warnAfterChecks:
+	case !isDue:
+		s.notice(NoticeAwaitingPeer)
+	case !e.ControllerIgnoresLogs:
+		s.notice(NoticeAwaitingComparison)
+	}
+}

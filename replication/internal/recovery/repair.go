@@ -1,0 +1,84 @@
+package recovery
+
+import "time"
+
+// A replica with corrupt records resigns. As a follower it then fetches from the first corrupt
+// offset instead of its log end offset, and overwrites the corrupt batches. If that is impossible,
+// its log is marked stray and replicated again. The last in-sync replica keeps leading. If that
+// replica has a fault too and cannot supply the records, no replica is better off: the follower
+// keeps its log and rejoins the ISR as a degraded replica. See ADR 0014.
+
+// A leader that cannot supply records resigns within seconds if a peer can take over. If it keeps
+// failing for repairFailureTimeout, the ISR has no healthy replica, even if the metadata shows one: a
+// recalled replica does not report its fault. The repair is tried again after repairRetryInterval.
+const (
+	repairFailureTimeout = 10 * time.Second
+	repairRetryInterval  = 10 * time.Minute
+)
+
+// RepairResult classifies the response to a fetch from the first corrupt offset.
+type RepairResult uint8
+
+// The values of RepairFetched.Result.
+const (
+	RepairContinues RepairResult = iota // Records were repaired, or a later fetch may repair them.
+	LeaderFailed                        // The leader responded with a storage error.
+	Irreparable                         // The leader lacks the records, or has others.
+)
+
+// RepairFetched means that the leader of LeaderEpoch has responded to a fetch from the first corrupt offset.
+type RepairFetched struct {
+	LeaderEpoch int32
+	Result      RepairResult
+}
+
+// repairFailure records since when a leader has responded to repair fetches with a storage error.
+type repairFailure struct {
+	leaderEpoch int32
+	since       time.Time // Zero unless the last repair fetch failed.
+}
+
+// applies reports whether the failure is recent and concerns the leader of leaderEpoch.
+func (r repairFailure) applies(leaderEpoch int32, now time.Time) bool {
+	return !r.since.IsZero() && r.leaderEpoch == leaderEpoch && now.Sub(r.since) < repairRetryInterval
+}
+
+func (e RepairFetched) applyTo(s *step) {
+	if e.Result != LeaderFailed {
+		s.repair = repairFailure{}
+	} else if !s.repair.applies(e.LeaderEpoch, s.f.Now) {
+		s.repair = repairFailure{leaderEpoch: e.LeaderEpoch, since: s.f.Now}
+	}
+	switch {
+	case e.Result == RepairContinues:
+	case e.Result == Irreparable && s.f.inISR():
+		// An ISR member keeps its log online, because the leader may be resigning at the same time.
+	case !s.canPeerRepair():
+		if s.Log == Repairing {
+			s.Log = RepairBlocked
+			s.notice(NoticeRepairBlocked)
+		}
+	case e.Result == Irreparable:
+		s.do(DiscardLog)
+	}
+}
+
+// canPeerRepair reports whether another ISR member has reported no fault, and the leader does not keep failing.
+func (s *step) canPeerRepair() bool {
+	keepsFailing := s.repair.applies(s.f.Partition.LeaderEpoch, s.f.Now) &&
+		s.f.Now.Sub(s.repair.since) >= repairFailureTimeout
+	return s.f.hasHealthyPeer() && !keepsFailing
+}
+
+func (s *step) resumeRepair() {
+	if s.Log == RepairBlocked && s.canPeerRepair() {
+		s.Log = Repairing
+		s.do(RefreshFetcher)
+	}
+}
+
+func (s *step) acceptGapsIfSoleReplica() {
+	if s.f.Log.HasCorruptRange && s.f.isSoleReplica() {
+		s.do(AcceptGaps)
+	}
+}
