@@ -320,7 +320,7 @@ func (b *Broker) startBrokerRole(ctx context.Context) error {
 		ClockSkew:   b.clockCheck.Skew,
 		Logger:      b.logger(loggers.ReplicaManager),
 		Config:      b.currentConfig.Load,
-		AssignDirs:  b.dirAssignments.OnDirsAssigned,
+		AssignDirs:  b.dirAssignments.Enqueue,
 		Controller:  b.cluster,
 		BrokerEpoch: b.brokerEpoch,
 		Listener:    b.interBrokerListener,
@@ -339,6 +339,7 @@ func (b *Broker) startBrokerRole(ctx context.Context) error {
 		ReplicaHistory:  b.replicaHistory,
 		MissedDeletions: b.missedDeletions,
 	})
+	b.stops.components.Push(b.dirAssignments.Close)
 	b.stops.components.Push(b.store.StopUnlessStalled(b.partitions.Close))
 	b.health.SetPartitions(b.partitions)
 	b.progress.SetPhase(nodehealth.PhaseLoadingPartitions)

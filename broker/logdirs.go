@@ -69,7 +69,7 @@ func (b *Broker) startDirMonitor() {
 	b.stops.diskHandling.Push(logdirs.StartMonitor(logdirs.MonitorOptions{
 		NodeID: b.nodeID, Config: b.opts.Config, Standalone: b.standalone,
 		Store: b.store, Image: b.cluster.Image, Controller: local,
-		Lifecycle: b.lifecycle.Load(), Partitions: b.partitions, Assignments: b.dirAssignments,
+		Lifecycle: b.lifecycle.Load(), Partitions: b.partitions,
 		CloseConnections: b.network.Broker.CloseConnections, Fatal: b.handleFatalError,
 		Listener: b.interBrokerListener, Dial: b.dialBroker, Clock: b.opts.Clock, Logger: b.opts.Logger,
 		SelfRepair: func() bool { return config.Get(b.currentConfig.Load(), config.SelfRepairEnable) },

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -128,8 +129,7 @@ func startInState(t *testing.T, state string) *killedNode {
 		role.mirror = &mirrorspec.Topic{State: mirrorspec.Paused}
 	}
 	if has("draining") {
-		p.drainStart.Store(new(p.now().Add(1 << 50)))
-		t.Cleanup(func() { p.drainStart.Store(nil) })
+		role.recovery.DrainUntil = p.now().Add(time.Hour)
 	}
 	p.role.Store(&role)
 	if has("offline") {

@@ -178,7 +178,7 @@ func (m *Manager) advanceLogDirMove(move *logDirMove) (finished bool) {
 		}
 		if err == nil {
 			move.p.requestStartFlush() // The target directory has no checkpoint of the log start offset yet.
-			m.runInBackground(func() { m.reportDirAssignments([]*Partition{move.p}) })
+			m.reportDirAssignments([]*Partition{move.p})
 			return true
 		}
 	}

@@ -177,7 +177,7 @@ func (a *alterPartitionManager) applyResponse(
 func (p *Partition) pendingISRProposal() (q kmsg.AlterPartitionRequestTopicPartition, proposal int, ok bool) {
 	p.mu.RLock()
 	defer p.mu.RUnlock()
-	if role := p.role.Load(); role.lostEpoch > 0 {
+	if role := p.role.Load(); role.recovery.LostEpoch > 0 {
 		return newEpochRaise(p.tp.Partition, role), epochRaiseProposal, true
 	}
 	if p.isr == nil || p.isr.state == isrCommitted {

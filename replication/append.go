@@ -2,6 +2,7 @@ package replication
 
 import (
 	"errors"
+	"fmt"
 	"math"
 
 	"minikafka/internal/lib/clock"
@@ -33,6 +34,15 @@ func (p *Partition) Append(r AppendRequest) (AppendResult, error) {
 	}
 }
 
+// errDirStalled fails appends that would block on a stalled disk.
+var errDirStalled = fmt.Errorf("%w: writes to the disk have stalled", logstore.ErrStorage)
+
+// isDraining reports whether appends must be rejected because the leader is about to yield.
+func (p *Partition) isDraining() bool {
+	until := p.role.Load().recovery.DrainUntil
+	return !until.IsZero() && p.now().Before(until)
+}
+
 // errEpochNotStarted signals that startLeaderEpoch must run before the append is retried.
 var errEpochNotStarted = errors.New("leader epoch start offset is not assigned yet")
 
@@ -61,8 +71,8 @@ func (p *Partition) validateBatch(r AppendRequest) validatedBatch {
 	o.Decompression = r.Decompression
 	now := p.clock.Now()
 	var skewMs int64
-	if p.clockSkew != nil {
-		skewMs = p.clockSkew(now).Milliseconds()
+	if p.manager.o.ClockSkew != nil {
+		skewMs = p.manager.o.ClockSkew(now).Milliseconds()
 	}
 	// If this broker's clock disagrees with the others', either may be right. A timestamp is valid if it is
 	// between the two, and the append time is the later one, so that no replica deletes the records early.
@@ -118,7 +128,7 @@ func (p *Partition) appendToLog(role *replicaRole, r AppendRequest, v validatedB
 	if r.Acks == -1 && !role.soleReplica && p.underMinISR() {
 		return result, ErrNotEnoughReplicas
 	}
-	if role.awaitsPeer {
+	if role.recovery.AwaitsPeer {
 		return result, errAwaitingPeer
 	}
 	if v.err != nil {

@@ -3,7 +3,14 @@ package replication
 import (
 	"errors"
 	"fmt"
+	"slices"
+
+	"minikafka/logstore"
+	"minikafka/replication/internal/recovery"
 )
+
+var errAwaitingPeer = fmt.Errorf(
+	"%w: no eligible replica has confirmed the end of the log since the unclean shutdown", ErrNotLeader)
 
 // errUnconfirmed means that another broker may have become the leader without this one knowing.
 var errUnconfirmed = fmt.Errorf(
@@ -15,7 +22,7 @@ var errUnconfirmed = fmt.Errorf(
 // the fetches or polls of all in-sync followers. It returns nil for a sole replica and for a follower. It
 // also fails while the leader waits for a peer to confirm the end of its log.
 func (m *Manager) CheckConfirmed(p *Partition) error {
-	if !p.NeedsLogOpen() && p.role.Load().awaitsPeer {
+	if !p.NeedsLogOpen() && p.role.Load().recovery.AwaitsPeer {
 		return errAwaitingPeer
 	}
 	if p.NeedsLogOpen() || p.role.Load().soleReplica || m.o.MayBeFenced == nil || !m.o.MayBeFenced() {
@@ -45,3 +52,40 @@ func (p *Partition) RecordFollowerPoll(replica, leaderEpoch int32) {
 // IsAwaitingPeer reports whether err means that the leader waits, without a time limit, for a peer to
 // confirm the end of its log. In Apache Kafka, such a partition has no leader.
 func IsAwaitingPeer(err error) bool { return errors.Is(err, errAwaitingPeer) }
+
+// ConfirmLogEnd compares the log of a leader that waits for a peer with that of a follower that cannot fetch.
+// It records no progress. The caller must have authorized the follower and checked its broker epoch.
+func (p *Partition) ConfirmLogEnd(f FollowerFetch, currentLeaderEpoch int32) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if role := p.role.Load(); role.recovery.AwaitsPeer && role.isLeader && role.leaderEpoch == currentLeaderEpoch {
+		p.reconcileLocked(p.peerFetched(f), nil)
+	}
+}
+
+// AwaitingPeer returns the partitions that this broker leads but cannot serve because their logs may be
+// incomplete, and the sorted IDs of the eligible replicas for which they wait.
+func (m *Manager) AwaitingPeer() (list []logstore.TopicPartition, peers []int32) {
+	m.forEachReplicatedLeader(func(p *Partition) {
+		if p.role.Load().recovery.AwaitsPeer {
+			list = append(list, p.tp)
+			peers = append(peers, recovery.CompletePeers(p.state.Load(), m.o.NodeID)...)
+		}
+	})
+	slices.Sort(peers)
+	return list, slices.Compact(peers)
+}
+
+// AwaitedPeers returns the eligible replicas for which this leader waits. waits is false if it serves or is
+// about to yield. A leader that waits without peers waits for the controller to compare the logs.
+func (p *Partition) AwaitedPeers() (peers []int32, waits bool) {
+	if p.NeedsLogOpen() || !p.role.Load().recovery.AwaitsPeer {
+		return nil, false
+	}
+	p.mu.RLock()
+	defer p.mu.RUnlock()
+	if !p.recovery.End.IsWaiting() {
+		return nil, false
+	}
+	return recovery.CompletePeers(p.state.Load(), p.manager.o.NodeID), true
+}

@@ -7,7 +7,6 @@ import (
 
 	"minikafka/internal/server/metadata"
 	"minikafka/logstore"
-	"minikafka/replication/internal/recovery"
 )
 
 // The metadata log records each replica's log directory (KIP-858). At startup this distinguishes a
@@ -20,6 +19,8 @@ type DirAssignment struct {
 	Topic     metadata.UUID
 	Partition int32
 	Directory metadata.UUID
+	// IsRepeated is true if the next CheckReplicas decides again, so a failed request must not be retried.
+	IsRepeated bool
 }
 
 // isDirAssigned reports whether directory is a log directory ID or LostDirectory, as opposed to the
@@ -59,122 +60,12 @@ func (m *Manager) explainLostLog(p *Partition, state *metadata.Partition, lost e
 	return cmp.Or(m.o.Store.CheckName(p.tp), lost)
 }
 
-// isOutOfSyncFollower reports whether another broker leads and this replica is in neither the ISR
-// nor the ELR.
-func (m *Manager) isOutOfSyncFollower(state *metadata.Partition) bool {
-	return state.Leader != metadata.NoLeader && state.Leader != m.o.NodeID &&
-		!slices.Contains(state.ISR, m.o.NodeID) && !slices.Contains(state.ELR, m.o.NodeID)
-}
-
-// canRefetchLog reports whether a lost log may be recreated and replicated from the leader. As in
-// Kafka, logs are not recreated while a directory is offline, because it may hold them.
-func (m *Manager) canRefetchLog(state *metadata.Partition) bool {
-	return m.isOutOfSyncFollower(state) && !m.anyDirOffline()
-}
-
 // errLogLost fails requests to a Partition that is being replaced because its log is unusable.
 var errLogLost = fmt.Errorf("%w: log was lost and is being replicated again", logstore.ErrStorage)
-
-// isLogLost reports whether an opened partition's log is missing or corrupt.
-func (p *Partition) isLogLost() bool { return p.log == nil || p.log.Condition().IsCorrupt }
-
-// reliesOnPeer reports whether the log failed to load while another replica had all committed records.
-func (p *Partition) reliesOnPeer() bool { return p.log != nil && p.log.Condition().ReliesOnPeer }
 
 // isLogUnusable reports whether the log has failed. It is false for an unopened log.
 func (p *Partition) isLogUnusable() bool {
 	return !p.NeedsLogOpen() && (p.log == nil || p.log.CheckOnline() != nil)
-}
-
-// canRecoverFromPeers reports whether another replica has all committed records and no directory,
-// which might hold the log, is offline. Otherwise only an operator may decide to discard records.
-func (m *Manager) canRecoverFromPeers(state *metadata.Partition) bool {
-	return hasCompletePeer(state, m.o.NodeID) && !m.anyDirOffline()
-}
-
-// hasCompletePeer reports whether a replica other than self has all committed records.
-func hasCompletePeer(state *metadata.Partition, self int32) bool {
-	other := func(id int32) bool { return id != self }
-	return slices.ContainsFunc(state.ISR, other) || slices.ContainsFunc(state.ELR, other)
-}
-
-// reportLogLost assigns the replica to LostDirectory, so the controller removes it from leadership
-// and the ISR. planReplicaUpdate then recreates the log.
-func (m *Manager) reportLogLost(p *Partition) {
-	m.o.Logger.Warn("local log is lost; recovering from other replicas",
-		"topic", p.tp.Topic, "partition", p.tp.Partition)
-	m.assignToLostDirectory(p)
-}
-
-func (m *Manager) assignToLostDirectory(p *Partition) {
-	if m.o.AssignDirs != nil {
-		m.o.AssignDirs(m.closing, []DirAssignment{{
-			Topic:     p.topicID,
-			Partition: p.tp.Partition,
-			Directory: metadata.LostDirectory,
-		}})
-	}
-}
-
-// revertLostDirectory reports the real directory of p in the background.
-func (m *Manager) revertLostDirectory(p *Partition) {
-	if p.log != nil {
-		p.shadow.oldSent.Store(uint32(recovery.RealDirectory))
-	}
-	p.reverted.Store(true)
-	m.resignationsDirty.Store(true)
-	m.reportInBackground(func() { m.reportDirAssignments([]*Partition{p}) })
-}
-
-// reconcileLostDirectory returns the directory that p must report again to give up leadership or its log, or to
-// become electable afterwards. Background reports are unordered, and a later one replaces a queued one. If the
-// remaining one changes nothing, no metadata update follows, and the partition would stay offline.
-func (m *Manager) reconcileLostDirectory(p *Partition, state *metadata.Partition) (metadata.UUID, bool) {
-	switch self := m.o.NodeID; {
-	case p.NeedsLogOpen() || p.log == nil:
-	case p.role.Load().partitionEpoch != state.PartitionEpoch:
-		m.resignationsDirty.Store(true) // An update is being applied.
-	case p.mustRevertLostDirectory(state, self):
-		return metadata.UUID(p.log.DirID()), true
-	case state.ReplicaDirectory(self) == metadata.LostDirectory:
-	case state.Leader == self && p.hasYielded(self),
-		(p.reliesOnPeer() || p.mustRestoreStray(state, self)) && !m.anyDirOffline():
-		return metadata.LostDirectory, true
-	case p.reverted.Swap(false):
-		p.resignation.returning = true // Apache Kafka's controller needs another assignment; see decideResignation.
-	}
-	return metadata.UUID{}, false
-}
-
-// hasYielded reports whether this leader has called its yield function for a reason that still holds.
-func (p *Partition) hasYielded(self int32) bool {
-	p.mu.RLock()
-	defer p.mu.RUnlock()
-	return p.tailCheck != nil && p.tailCheck.yielded ||
-		p.lostEnd != nil && p.lostEnd.isShared.Load() ||
-		p.leadsWithUnreadableLog(self)
-}
-
-// scheduleLostLogReport calls reportLogLost in the background unless a directory is offline.
-// Another replica must have all committed records.
-func (m *Manager) scheduleLostLogReport(p *Partition) {
-	if !m.anyDirOffline() {
-		p.shadow.oldSent.Store(uint32(recovery.LostDirectory))
-	}
-	m.resignationsDirty.Store(true)
-	m.reportInBackground(func() {
-		if !m.anyDirOffline() {
-			m.reportLogLost(p)
-		}
-	})
-}
-
-// reportInBackground runs report, which calls Options.AssignDirs, in the background. In a
-// simulation it runs report directly, so AssignDirs must only queue the assignments.
-func (m *Manager) reportInBackground(report func()) {
-	if !m.runInBackground(report) && m.simulated {
-		report()
-	}
 }
 
 // anyDirOffline performs no I/O.
@@ -238,6 +129,6 @@ func (m *Manager) reportDirAssignments(partitions []*Partition) {
 		}
 	}
 	if len(assignments) > 0 && m.o.AssignDirs != nil {
-		m.o.AssignDirs(m.closing, assignments)
+		m.o.AssignDirs(assignments)
 	}
 }

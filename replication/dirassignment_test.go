@@ -16,7 +16,7 @@ func (n *killedNode) requireRepeatedReport(directory metadata.UUID) {
 	n.t.Helper()
 	want := []DirAssignment{{Topic: metadata.UUID{1}, Directory: directory}}
 	for range 2 {
-		require.Equal(n.t, want, n.ReconcileResignations(n.replay.Image()))
+		require.Equal(n.t, want, n.checkReplicas())
 	}
 }
 
@@ -27,7 +27,7 @@ func TestLeaderYieldsAndReturnsAlthoughItsReportsAreLost(t *testing.T) {
 			t.Helper()
 			n := startKilledNode(t, func(disk *vfs.Mem) { resizeSegment(t, disk, len(testBatch(t, 2))+20) })
 			require.ErrorIs(t, n.fetch(2, 0), logstore.ErrStorage)
-			require.Empty(t, n.ReconcileResignations(n.replay.Image()))
+			require.Empty(t, n.checkReplicas())
 			require.ErrorIs(t, n.fetch(3, 0), logstore.ErrStorage)
 			return n
 		},
@@ -35,7 +35,7 @@ func TestLeaderYieldsAndReturnsAlthoughItsReportsAreLost(t *testing.T) {
 			t.Helper()
 			n := startKilledNode(t, func(disk *vfs.Mem) { loseLastBatch(t, disk) }, 2)
 			require.ErrorIs(t, n.produce(), errAwaitingPeer)
-			require.Empty(t, n.ReconcileResignations(n.replay.Image()))
+			require.Empty(t, n.checkReplicas())
 			require.ErrorIs(t, n.fetch(2, 4), errAwaitingPeer)
 			return n
 		},
@@ -46,7 +46,6 @@ func TestLeaderYieldsAndReturnsAlthoughItsReportsAreLost(t *testing.T) {
 
 			n.loseLeadership()
 			directory := metadata.UUID(n.Partition("t", 0).Log().DirID())
-			stale := n.replay.Image()
 			n.requireRepeatedReport(directory)
 
 			// Apache Kafka's controller elects the replica only when it repeats the assignment.
@@ -56,23 +55,22 @@ func TestLeaderYieldsAndReturnsAlthoughItsReportsAreLost(t *testing.T) {
 			n.requireRepeatedReport(directory)
 
 			n.apply(electionRecord(1, 1))
-			require.Empty(t, n.ReconcileResignations(stale))
-			require.Empty(t, n.ReconcileResignations(n.replay.Image()))
-			require.False(t, n.resignationsDirty.Load())
+			require.Empty(t, n.checkReplicas())
+			require.False(t, n.needsTick.Load())
 		})
 	}
 }
 
 func TestReplicaWithCorruptLogRepeatsItsReport(t *testing.T) {
 	n := startKilledNode(t, func(disk *vfs.Mem) { resizeSegment(t, disk, len(testBatch(t, 2))+20) }, 2)
-	require.True(t, n.Partition("t", 0).reliesOnPeer())
+	require.True(t, n.Partition("t", 0).Log().Condition().ReliesOnPeer)
 	n.requireRepeatedReport(metadata.LostDirectory)
 
 	n.apply(&metadata.PartitionChangeRecord{
 		TopicID: metadata.UUID{1}, Leader: new(metadata.NoLeader), ISR: []int32{},
 		EligibleLeaderReplicas: []int32{2}, Directories: []metadata.UUID{metadata.LostDirectory, {}, {}},
 	})
-	require.Empty(t, n.ReconcileResignations(n.replay.Image()))
+	require.Empty(t, n.checkReplicas())
 }
 
 func TestLeaderWithUnreadableLogRepeatsItsReport(t *testing.T) {

@@ -25,7 +25,11 @@ func (b *fetchBuilder) addPartition(p *fetcherPartition, position fetchPosition)
 	q.LastFetchedEpoch = p.position.lastEpoch
 	q.LogStartOffset = p.logStart
 	q.PartitionMaxBytes = p.maxBytes
-	setRetainedRecords(&q, p.p.retainedEnd(position))
+	retainedEnd := p.p.role.Load().recovery.StrayEnd
+	if position.repair {
+		retainedEnd = max(retainedEnd, p.p.log.LogEndOffset())
+	}
+	setRetainedRecords(&q, retainedEnd)
 	i, ok := b.topics[p.key.topic]
 	if !ok {
 		i = len(b.req.Topics)

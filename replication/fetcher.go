@@ -408,9 +408,7 @@ func (f *fetcher) nextFetchPosition(p *fetcherPartition, now time.Time) (positio
 func (f *fetcher) maybeDelayFetch(p *fetcherPartition, now time.Time) bool {
 	switch throttledUntil := p.p.followerThrottledUntil(f.o.nodeID); {
 	case !p.readyToFetch(now):
-	case p.p.mustResign(): // Fetching would put the replica back in the ISR.
-		p.retryAt = now.Add(maxFetchBackoff)
-	case p.p.role.Load().lostEpoch > 0: // The leader could not tell where the logs diverge.
+	case !p.p.mayFetch():
 		p.retryAt = now.Add(maxFetchBackoff)
 	case throttledUntil.After(now):
 		p.retryAt = minTime(throttledUntil, now.Add(throttledFetchBackoff))

@@ -164,6 +164,24 @@ func (s *fetcherManager) removeLocked(p *Partition, id fetcherID) {
 	}
 }
 
+// refreshPartition makes p's fetcher check again whether it may fetch p. An idle partition would
+// otherwise stay in the fetch session, and the leader would add it to the ISR again.
+func (s *fetcherManager) refreshPartition(p *Partition) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	a, ok := s.assignments[p]
+	f := s.running[a.fetcherID]
+	if !ok || f == nil {
+		return
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if entry := f.partitions[partitionKey{p.topicID, p.tp.Partition}]; entry != nil {
+		f.markDirty(entry)
+		f.interruptFetch()
+	}
+}
+
 // leaderAddress returns the host:port of leader's inter-broker listener, or "" if it has none.
 func (s *fetcherManager) leaderAddress(leader *metadata.Broker) string {
 	e, ok := leader.Endpoint(s.listener)

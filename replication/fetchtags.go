@@ -1,21 +1,17 @@
 package replication
 
 import (
-	"math"
-
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/internal/spec/privatetag"
+	"minikafka/replication/internal/recovery"
 )
 
 // This file encodes the private tags with which a follower describes its log to the leader.
 
-// unknownRetained is the value of FollowerFetch.Retained if the number is unknown or too large.
-const unknownRetained = math.MaxInt32
-
 // setRetainedRecords adds privatetag.RetainedRecords to q if the follower may have records up to end.
 func setRetainedRecords(q *kmsg.FetchRequestTopicPartition, end int64) {
-	if n := min(end-q.FetchOffset, unknownRetained); n > 0 {
+	if n := min(end-q.FetchOffset, recovery.UnknownRetained); n > 0 {
 		privatetag.RetainedRecords.Set(&q.UnknownTags, uint32(n))
 	}
 }
@@ -28,9 +24,9 @@ func ParseRetainedRecords(q *kmsg.FetchRequestTopicPartition) int32 {
 	}
 	n, _, err := privatetag.RetainedRecords.Get(&q.UnknownTags)
 	if err != nil {
-		return unknownRetained
+		return recovery.UnknownRetained
 	}
-	return int32(min(n, unknownRetained))
+	return int32(min(n, recovery.UnknownRetained))
 }
 
 // setReplicaLogEnd adds privatetag.ReplicaLogEnd to q.

@@ -25,15 +25,16 @@ func (p *Partition) UpdateFollowerState(f FollowerFetch, currentLeaderEpoch int3
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	role := p.role.Load()
-	if err := role.checkLeader(currentLeaderEpoch); err != nil {
-		if currentLeaderEpoch == role.leaderEpoch {
-			p.checkLostEnd(f)
-			p.shadowStepLocked(p.peerFetched(f))
-		}
+	err := role.checkLeader(currentLeaderEpoch)
+	// A leader whose log has failed to load compares it too.
+	if role.recovery.ComparesLogs && (err == nil || currentLeaderEpoch == role.leaderEpoch) {
+		p.reconcileLocked(p.peerFetched(f), nil)
+	}
+	if err != nil {
 		return err
 	}
-	if err := p.checkTail(f); err != nil {
-		return err
+	if p.role.Load().recovery.AwaitsPeer {
+		return errAwaitingPeer // The follower must neither replicate nor truncate yet.
 	}
 	if !p.isFollowerLogPrefix(f) {
 		// A diverged follower's offset does not count as progress. Read reports the divergence.
@@ -59,8 +60,8 @@ func (p *Partition) UpdateFollowerState(f FollowerFetch, currentLeaderEpoch int3
 		return ErrNotLeader
 	}
 	if proposal != nil {
-		p.alterPartition.changes.Expands.Add(1)
-		p.alterPartition.enqueue(p)
+		p.manager.alterPartition.changes.Expands.Add(1)
+		p.manager.alterPartition.enqueue(p)
 	}
 	p.publishHighWatermark(p.isr.highWatermark, f.Actions)
 	if p.isr.lowWatermark(math.MaxInt64) > before {

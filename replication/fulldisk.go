@@ -12,7 +12,7 @@ import (
 // A follower on a full disk does not fetch, so no fetch response carries the leader's log start offset
 // to it. It polls that offset instead, so that DeleteRecords and the leader's retention free its disk.
 //
-// The poll also reports where the follower's log ends, because a killed leader waits for that (tailcheck.go).
+// The poll also reports where the follower's log ends, because a killed leader waits for that (ADR 0031).
 // Unlike a fetch, it cannot make the follower join the ISR, whichever broker leads.
 //
 // A former leader also reports its last high watermark. If all disks are full, the leadership passes to a replica that
@@ -53,7 +53,7 @@ func (f *fetcher) pollLogStarts(ctx context.Context) {
 func (l *outOfRangePartitions) buildPollRequest() *kmsg.ListOffsetsRequest {
 	req := l.buildRequest(earliestTimestamp)
 	for i, p := range l.partitions {
-		if p.p.isLogUnusable() || p.p.role.Load().lostEpoch > 0 {
+		if p.p.isLogUnusable() || p.p.role.Load().recovery.LostEpoch > 0 {
 			continue
 		}
 		setReplicaLogEnd(&req.Topics[i].Partitions[0], FollowerFetch{
@@ -79,9 +79,9 @@ type CommittedEnd struct {
 // A leader that still awaits a peer has only a checkpointed high watermark.
 func (p *Partition) updateCommittedAsLeader(old, next *replicaRole) {
 	switch {
-	case next.lostEpoch > 0: // Other records may have the same leader epochs; see lostepoch.go.
+	case next.recovery.LostEpoch > 0: // Other records may have the same leader epochs; see ADR 0046.
 		p.committedAsLeader.Store(nil)
-	case old != nil && old.isLeader && old.epochStarted && !next.isLeader && !old.awaitsPeer:
+	case old != nil && old.isLeader && old.epochStarted && !next.isLeader && !old.recovery.AwaitsPeer:
 		end := p.highWatermark.Load()
 		p.committedAsLeader.Store(&CommittedEnd{TopicID: p.topicID, Offset: end, LastEpoch: p.log.EpochAt(end - 1)})
 	}
@@ -98,7 +98,7 @@ func (p *Partition) AdoptHighWatermark(c CommittedEnd, currentLeaderEpoch int32)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	role := p.role.Load()
-	if c.TopicID != p.topicID || role.checkLeader(currentLeaderEpoch) != nil || role.awaitsPeer || p.isr == nil {
+	if c.TopicID != p.topicID || role.checkLeader(currentLeaderEpoch) != nil || role.recovery.AwaitsPeer || p.isr == nil {
 		return
 	}
 	// A mirror also truncates committed records.

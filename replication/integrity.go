@@ -5,8 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -14,12 +12,6 @@ import (
 	"minikafka/logstore"
 	"minikafka/replication/internal/recovery"
 )
-
-// A replica with corrupt records resigns. As a follower it then fetches from the first corrupt
-// offset instead of its log end offset, and overwrites the corrupt batches. If that is impossible,
-// its log is marked stray and replicated again. The last in-sync replica keeps leading. If that
-// replica has a fault too and cannot supply the records, no replica is better off: the follower
-// keeps its log and rejoins the ISR as a degraded replica. See ADR 0014.
 
 // IntegrityState classifies an IntegrityProblem.
 type IntegrityState string
@@ -48,17 +40,16 @@ type IntegrityProblem struct {
 // IntegrityProblems returns the corrupt, rebuilding and uncleanable replicas, sorted by topic and
 // partition. It performs no I/O.
 func (m *Manager) IntegrityProblems() (problems []IntegrityProblem) {
-	m.mu.RLock()
-	defer m.mu.RUnlock()
-	for _, t := range m.topics {
+	for _, t := range m.hostedTopics() {
 		for _, p := range *t.partitions.Load() {
 			if p == nil || p.NeedsLogOpen() || p.log == nil {
 				continue
 			}
 			if state, detail := p.integrityState(); state != "" {
-				problems = append(problems, IntegrityProblem{
-					p.tp, state, !p.role.Load().hasPeer, detail, p.lostEnd.longerReplica(),
-				})
+				p.mu.RLock()
+				longer := p.recovery.LongerReplica()
+				p.mu.RUnlock()
+				problems = append(problems, IntegrityProblem{p.tp, state, !p.role.Load().hasPeer, detail, longer})
 			}
 		}
 	}
@@ -74,7 +65,7 @@ func (p *Partition) integrityState() (state IntegrityState, detail string) {
 		return ReplicaCorrupt, p.log.CheckOnline().Error()
 	case c != nil:
 		return ReplicaCorrupt, c.Error()
-	case p.rebuilding.Load():
+	case p.role.Load().recovery.IsRebuilding:
 		return ReplicaRebuilding, fmt.Sprintf("%d records behind the leader", p.Lag())
 	case p.log.Uncleanable():
 		return ReplicaUncleanable, "compaction failed; see the broker log"
@@ -89,56 +80,6 @@ func (m *Manager) partitionOf(log *logstore.Log) *Partition {
 		return p
 	}
 	return nil
-}
-
-// onCorruptionChange implements logstore.ReplicaHooks.OnCorruptionChange.
-func (m *Manager) onCorruptionChange(log *logstore.Log) {
-	p := m.partitionOf(log)
-	if p != nil {
-		p.shadowStep(recovery.LogChanged{})
-	}
-	switch {
-	case p == nil: // openPartition checks the log once it is open.
-	case !log.Condition().IsCorrupt:
-		m.resignIfCorrupt(p)
-	case p.role.Load().hasPeer:
-		m.scheduleLostLogReport(p)
-	default:
-		m.yieldIfUnreadable(p)
-	}
-}
-
-// yieldIfUnreadable gives up the leadership of a last eligible replica that cannot read its log, because a leader
-// prevents an unclean election. The replica keeps its files and stays eligible, so it leads again after a restart
-// with a readable disk. A leader with a lost end stays, to compare the fetch offsets (lostend.go).
-func (m *Manager) yieldIfUnreadable(p *Partition) {
-	if p.leadsWithUnreadableLog(m.o.NodeID) {
-		m.o.Logger.Error("the last eligible log is unreadable; giving up leadership until a restart",
-			"topic", p.tp.Topic, "partition", p.tp.Partition)
-		m.yieldFunc(p)()
-	}
-}
-
-// leadsWithUnreadableLog is the condition of yieldIfUnreadable.
-func (p *Partition) leadsWithUnreadableLog(self int32) bool {
-	if p.NeedsLogOpen() || p.log == nil || p.lostEnd != nil || !p.log.Condition().IsUnreadable {
-		return false
-	}
-	r := p.role.Load()
-	return r.leader == self && !r.hasPeer && !r.soleReplica // isLeader is false if the epoch has failed to start.
-}
-
-// resignIfCorrupt makes p resign while its log has corrupt records, and return afterwards.
-func (m *Manager) resignIfCorrupt(p *Partition) {
-	var cause error
-	if c := p.log.Condition().Corruption; c != nil {
-		cause = c
-	}
-	m.Resign(p, cause)
-	m.fetchers.refreshPartition(p) // The fetch position has changed.
-	if cause != nil && p.role.Load().soleReplica {
-		m.runInBackground(func() { _ = p.log.AcceptSuspectedGaps() }) // The store logs its errors.
-	}
 }
 
 // isFullyReplicated implements logstore.ReplicaHooks.IsFullyReplicated. A tombstone expires
@@ -163,31 +104,6 @@ func (p *Partition) ConsumerLogStart() int64 {
 	return p.log.LogStartOffset()
 }
 
-// A leader that cannot supply records resigns within seconds if a peer can take over. If it keeps
-// failing for repairFailureTimeout, the ISR has no healthy replica, even if the metadata shows one: a
-// recalled replica does not report its fault. The repair is tried again after repairRetryInterval.
-const (
-	repairFailureTimeout = 10 * time.Second
-	repairRetryInterval  = 10 * time.Minute
-)
-
-// repairFailure records since when a leader has responded to repair fetches with a storage error.
-type repairFailure struct {
-	leaderEpoch int32
-	since       time.Time
-}
-
-// applies reports whether f, which may be nil, is recent and concerns the leader of leaderEpoch.
-func (f *repairFailure) applies(leaderEpoch int32, now time.Time) bool {
-	return f != nil && f.leaderEpoch == leaderEpoch && now.Sub(f.since) < repairRetryInterval
-}
-
-// leaderCannotRepair reports whether the current leader has persistently failed to supply records.
-func (p *Partition) leaderCannotRepair() bool {
-	f, now := p.repairFailure.Load(), p.now()
-	return f.applies(p.role.Load().leaderEpoch, now) && now.Sub(f.since) >= repairFailureTimeout
-}
-
 // errRepairPending delays the next fetch of a corrupt replica that cannot be repaired yet.
 var errRepairPending = errors.New("waiting for the leader to send the records that are corrupt on this replica")
 
@@ -200,61 +116,37 @@ func (p *Partition) repairAsFollower(requested fetchPosition, resp *kmsg.FetchRe
 		return err
 	}
 	corruption := p.log.Condition().Corruption
-	if resp.ErrorCode != kerr.KafkaStorageError.Code {
-		p.repairFailure.Store(nil)
-	} else if now := p.now(); !p.repairFailure.Load().applies(requested.leaderEpoch, now) {
-		p.repairFailure.Store(&repairFailure{leaderEpoch: requested.leaderEpoch, since: now})
-	}
-	event, discards := recovery.RepairFetched{LeaderEpoch: requested.leaderEpoch}, false
-	compare := sync.OnceFunc(func() {
-		if p.shadowStep(event).Actions.Has(recovery.DiscardLog) != discards {
-			p.disagree("discard", discards, !discards)
-		}
-	})
-	defer compare()
-	switch err := kerr.ErrorForCode(resp.ErrorCode); {
-	case corruption == nil:
+	if corruption == nil {
 		return nil
+	}
+	result, err := repairLog(p.log, requested.logEndOffset, resp)
+	event := recovery.RepairFetched{LeaderEpoch: requested.leaderEpoch, Result: result}
+	if p.reconcile(event).Has(recovery.DiscardLog) {
+		p.log.MarkCorrupt(corruption)
+		return p.log.CheckOnline()
+	}
+	return err
+}
+
+// repairLog overwrites corrupt records with those of a response to a fetch from offset. An error delays the next fetch.
+func repairLog(log *logstore.Log, offset int64, resp *kmsg.FetchResponseTopicPartition) (recovery.RepairResult, error) {
+	switch err := kerr.ErrorForCode(resp.ErrorCode); {
 	case errors.Is(err, kerr.OffsetOutOfRange): // The leader does not have these records.
+	case errors.Is(err, kerr.KafkaStorageError):
+		return recovery.LeaderFailed, err
 	case err != nil:
-		if errors.Is(err, kerr.KafkaStorageError) {
-			event.Result = recovery.LeaderFailed
-			p.blockRepairWithoutHealthyPeer()
-		}
-		return err
-	case resp.DivergingEpoch.Epoch >= 0, len(resp.RecordBatches) == 0 && requested.logEndOffset >= resp.HighWatermark:
+		return recovery.RepairContinues, err
+	case resp.DivergingEpoch.Epoch >= 0, len(resp.RecordBatches) == 0 && offset >= resp.HighWatermark:
 	default:
-		repairable, err := p.log.Repair(resp.RecordBatches)
+		repairable, err := log.Repair(resp.RecordBatches)
 		if err == nil && len(resp.RecordBatches) == 0 {
 			err = errRepairPending
 		}
 		if repairable {
-			return err
+			return recovery.RepairContinues, err
 		}
 	}
-	event.Result = recovery.Irreparable
-	// An ISR member keeps its log online, because the leader may be resigning at the same time.
-	if p.role.Load().inISR || p.blockRepairWithoutHealthyPeer() {
-		return errRepairPending
-	}
-	discards = true
-	compare()
-	p.log.MarkCorrupt(corruption)
-	return p.log.CheckOnline()
-}
-
-// blockRepairWithoutHealthyPeer suspends a failed repair if every other ISR member has reported a
-// fault or the leader keeps failing, and reports whether it did. ReconcileResignations resumes the
-// repair.
-func (p *Partition) blockRepairWithoutHealthyPeer() bool {
-	if p.role.Load().hasHealthyPeer && !p.leaderCannotRepair() {
-		return false
-	}
-	if !p.repairBlocked.Swap(true) {
-		p.logger.Warn("failed to repair corrupt records because no replica is healthy; replicating without the repair",
-			"topic", p.tp.Topic, "partition", p.tp.Partition)
-	}
-	return true
+	return recovery.Irreparable, errRepairPending
 }
 
 // tombstoneRisk records whether a compacted follower log may hold records whose tombstones or abort
@@ -305,8 +197,7 @@ func (p *Partition) appendFetched(leaderEpoch int32, batches []byte, highWaterma
 			return err
 		}
 		p.tombstoneRisk = riskAbsent
-		p.rebuilding.Store(true)
-		p.shadowStep(recovery.Emptied{})
+		p.reconcile(recovery.Emptied{})
 		return nil
 	}
 	// The leader verifies a read from the high watermark or above only if the fetch is repeated. So

@@ -11,6 +11,7 @@ import (
 	"minikafka/internal/server/metadata"
 	"minikafka/logstore"
 	"minikafka/protocol"
+	"minikafka/replication/internal/recovery"
 )
 
 // flipBit corrupts one byte of the first segment of partition t-0.
@@ -60,7 +61,7 @@ func TestLeaderVerifiesUncommittedRecordsAfterRepeatedFetch(t *testing.T) {
 	require.Len(t, problems, 1)
 	require.Equal(t, ReplicaCorrupt, problems[0].State)
 	require.False(t, problems[0].LastCopy)
-	assignments := n.ReconcileResignations(n.replay.Image())
+	assignments := n.checkReplicas()
 	require.Len(t, assignments, 1)
 	require.Equal(t, metadata.ResignedDirectory, assignments[0].Directory)
 }
@@ -86,7 +87,7 @@ func TestCorruptFollowerIsReplacedOnlyIfLeaderCannotRepairIt(t *testing.T) {
 			UpTo: 2, MaxBytes: 1 << 20, MinOneBatch: true, Verify: logstore.VerifyAll,
 		})
 		require.ErrorIs(t, err, logstore.ErrCorruptRecords)
-		require.False(t, p.mustResign(), "a corrupt replica must keep fetching")
+		require.True(t, p.mayFetch(), "a corrupt replica must keep fetching")
 		position, resp := p.currentFetchPosition(0), kmsg.NewFetchResponseTopicPartition()
 		require.Equal(t, fetchPosition{lastEpoch: -1, repair: true}, position)
 		resp.ErrorCode, resp.RecordBatches, resp.HighWatermark = code, batches, 2
@@ -96,7 +97,7 @@ func TestCorruptFollowerIsReplacedOnlyIfLeaderCannotRepairIt(t *testing.T) {
 	require.ErrorIs(t, respond(0, nil), errRepairPending)
 	require.NoError(t, respond(0, fetchedBatch(t, 0)))
 	require.Empty(t, n.IntegrityProblems())
-	require.False(t, p.resignRequested.Load())
+	require.Equal(t, recovery.Intact, p.recovery.Log)
 	require.EqualValues(t, 2, p.currentFetchPosition(0).logEndOffset)
 
 	require.ErrorIs(t, respond(kerr.OffsetOutOfRange.Code, nil), errRepairPending)
@@ -131,14 +132,14 @@ func TestCorruptFollowerKeepsReplicatingWhileNoPeerIsHealthy(t *testing.T) {
 		require.Error(t, p.repairAsFollower(p.currentFetchPosition(0), &resp))
 		require.NoError(t, p.log.CheckOnline())
 		want := []DirAssignment{{Topic: metadata.UUID{1}, Directory: metadata.DegradedDirectory}}
-		require.Equal(t, want, n.ReconcileResignations(n.replay.Image()))
+		require.Equal(t, want, n.checkReplicas())
 		assign(metadata.DegradedDirectory, metadata.DegradedDirectory)
-		require.False(t, p.mustResign())
+		require.True(t, p.mayFetch())
 		require.Equal(t, fetchPosition{logEndOffset: 1}, p.currentFetchPosition(0))
 		require.Len(t, n.IntegrityProblems(), 1)
 
 		assign(metadata.DegradedDirectory, metadata.UUID{2})
-		n.ReconcileResignations(n.replay.Image())
+		n.checkReplicas()
 		require.True(t, p.currentFetchPosition(0).repair, "the leader has recovered")
 	}
 }

@@ -23,13 +23,13 @@ type pendingOpen struct {
 	isMissing bool
 	// lostLog is the last eligible log, if it has lost its topic ID and its records and is replaced.
 	lostLog *logstore.Log
-	// isLossShared is true if the log must be truncated first; see lostend.go.
+	// isLossShared is true if the log must be truncated first; see recovery.TruncateSharedLoss.
 	isLossShared bool
+	// skippedStray is recovery.OpenPlan.SkipsStray, once an attempt has reached the stray log.
+	skippedStray bool
 	// loadState is the partition metadata with which the last attempt to open the log began.
 	loadState *metadata.Partition
-	// state is the latest partition metadata, applied with roleOpts once the log is open. Both are
-	// guarded by Partition.mu.
-	state    *metadata.Partition
+	// roleOpts are applied with Partition.state once the log is open. They are guarded by Partition.mu.
 	roleOpts leadershipChangeOptions
 }
 
@@ -42,82 +42,49 @@ func (p *Partition) IsInitialized() bool {
 // applyReplicaUpdate applies a partition's new role, or defers it until the log is opened. It does
 // no disk I/O.
 func (m *Manager) applyReplicaUpdate(w *replicaUpdate, c leadershipChangeOptions) {
-	if isFaultMarker(w.state.ReplicaDirectory(m.o.NodeID)) {
-		m.resignationsDirty.Store(true)
-	}
 	if len(w.state.Replicas) > 1 {
 		m.hostsReplicatedLog.Store(true)
 	}
-	p := w.partition
-	// The log may have been opened after the update was planned.
-	if p != nil && (!p.applyState(w.state, c) || m.mustRefetchLog(p, w.state)) {
-		m.retirePartition(p)
-		w.partition = nil
-		w.expectLog = true
-	}
-	if w.partition == nil {
-		p = &Partition{
-			manager:        m,
-			tp:             w.tp,
-			topicID:        w.topic.id,
-			config:         &w.topic.config,
-			clock:          m.o.Clock,
-			clockSkew:      m.o.ClockSkew,
-			logger:         m.o.Logger,
-			alterPartition: m.alterPartition,
-			throttles:      m.throttles,
+	var actions recovery.Action
+	if p := w.partition; p != nil {
+		if actions = p.applyState(w.state, c); !actions.Has(recovery.Reopen) {
+			if !p.NeedsLogOpen() && p.role.Load().needsEpochStart() {
+				m.runInBackground(func() { m.startLeaderEpoch(p) })
+			}
+			return
 		}
-		p.shadow.metadata = w.state
-		p.pendingOpen.Store(&pendingOpen{
-			oldLogDeleted: m.deletions.doneChan(w.tp),
-			expectLog:     w.expectLog,
-			isLossShared:  w.isLossShared,
-			state:         w.state,
-			roleOpts:      c,
-		})
-		*w.slot = p
-		return
+		m.fetchers.removePartition(p)
+		w.partition, w.expectLog = nil, true
 	}
-	if !p.NeedsLogOpen() && p.role.Load().needsEpochStart() {
-		m.runInBackground(func() { m.startLeaderEpoch(p) })
+	p := &Partition{
+		tp: w.tp, topicID: w.topic.id, config: &w.topic.config, manager: m, clock: m.o.Clock, logger: m.o.Logger,
 	}
-	if !p.NeedsLogOpen() {
-		m.requestEpochRaise(p)
-	}
-	if p.mustRevertLostDirectory(w.state, m.o.NodeID) {
-		// The replica has given up leadership, or its log was replaced before the report took effect.
-		m.revertLostDirectory(p)
-	}
-	m.yieldIfUnreadable(p)
-	m.retireStraysIfInSync(p, w.state)
+	p.pendingOpen.Store(&pendingOpen{
+		oldLogDeleted: m.deletions.doneChan(w.tp),
+		expectLog:     w.expectLog,
+		isLossShared:  actions.Has(recovery.TruncateSharedLoss),
+	})
+	p.applyState(w.state, c)
+	*w.slot = p
 }
 
-// applyState applies state, or stores it until the log is open. It does neither and returns false if the log must be
-// opened again.
-func (p *Partition) applyState(state *metadata.Partition, c leadershipChangeOptions) bool {
+// applyState applies state, or stores it until the log is open. If the result has recovery.Reopen, it has taken the
+// partition out of service instead, and a new one must open the log. In-flight requests may still reference this one.
+func (p *Partition) applyState(state *metadata.Partition, c leadershipChangeOptions) recovery.Action {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	p.state.Store(state)
+	change := &c
 	if u := p.pendingOpen.Load(); u != nil {
-		u.state, u.roleOpts = state, c
-		p.shadow.metadata = state
-		return true
+		u.roleOpts, change = c, nil
+	} else if p.role.Load().reflects(state) {
+		change = nil
 	}
-	if p.mustReopen(state, c.nodeID) {
-		return false
+	actions := p.reconcileLocked(recovery.MetadataChanged{}, change)
+	if actions.Has(recovery.Reopen) {
+		p.markOfflineLocked(errLogLost)
 	}
-	p.applyStateLocked(state, c)
-	return true
-}
-
-// mustReopen reports whether a log was opened in reliance on another replica, and state needs its own records. If
-// all replicas have the same damage, each relies on the others, and the last must do without.
-func (p *Partition) mustReopen(state *metadata.Partition, self int32) bool {
-	return p.reliesOnPeer() && !hasCompletePeer(state, self) || p.mustRestoreStray(state, self)
-}
-
-// mustRefetchLog reports whether p has been opened without a usable log, and state allows it to replace that log.
-func (m *Manager) mustRefetchLog(p *Partition, state *metadata.Partition) bool {
-	return !p.NeedsLogOpen() && p.isLogLost() && m.canRefetchLog(state)
+	return actions
 }
 
 // startLeaderEpoch starts p's leader epoch, waiting for appends of the previous epoch. On failure
@@ -177,86 +144,41 @@ func (m *Manager) openPartition(p *Partition) {
 	if u.isLossShared && !p.isOffline() {
 		m.truncateSharedLoss(p)
 	}
-	var state *metadata.Partition
-	var err error
 	// A leader does not skip its stray log, so a second attempt succeeds unless the state changes again.
-	for state == nil {
-		if err = m.openLog(p, u); err != nil && u.isMissing {
+	for isOpen := false; !isOpen; {
+		err := m.openLog(p, u)
+		if err != nil && u.isMissing {
 			m.o.Logger.Warn("log is missing; the replica is offline until it is replicated again",
 				"topic", p.tp.Topic, "partition", p.tp.Partition)
 		} else if err != nil {
 			m.o.Logger.Error("failed to open log", "topic", p.tp.Topic, "partition", p.tp.Partition, "error", err)
 		}
-		p.rebuilding.Store(u.refetch)
-		p.strayEnd.Store(m.o.Store.Strays().End(p.tp, logstore.UUID(p.topicID)))
-		p.hasStray.Store(p.strayEnd.Load() > 0)
-		p.lostEnd = m.newLostEndCheck(p)
-		p.powerLoss = m.newPowerLossCheck(p)
-		state = m.finishOpen(p, u, m.newTailCheck(p, u), err)
+		isOpen = p.finishOpen(u, err)
 	}
 	if err := p.startLeaderEpochLocked(); err != nil {
 		m.handleEpochStartError(p, err)
 	}
-	m.requestEpochRaise(p)
-	// If the last complete peer was lost during the load, the report causes the update that repeats it.
-	hasFailed := err != nil || p.log != nil && p.log.Condition().IsCorrupt
-	if hasFailed && m.canRecoverFromPeers(state) || p.reliesOnPeer() ||
-		p.mustRestoreStray(state, m.o.NodeID) {
-		m.scheduleLostLogReport(p)
-	} else if p.log != nil && p.log.Condition().Corruption != nil {
-		m.resignIfCorrupt(p)
-	}
-	m.yieldIfUnreadable(p)
-	m.retireStraysIfInSync(p, state)
-	// The last replica may have reported its log lost before it loaded it again without a peer. No further
-	// metadata update need follow, and it cannot be elected until it reports its directory.
-	if u.refetch || p.mustRevertLostDirectory(state, m.o.NodeID) {
-		m.revertLostDirectory(p)
-	}
 }
 
-// mustRepeatOpen reports whether the partition's state has changed during an attempt to open the log, in a way that
-// makes the result obsolete. err is the error of that attempt. The caller holds p.mu.
-func (m *Manager) mustRepeatOpen(p *Partition, u *pendingOpen, err error) bool {
-	self := m.o.NodeID
-	switch {
-	case p.isOffline():
-		return false
-	case p.isLogLost() && !m.isOutOfSyncFollower(u.loadState) && m.isOutOfSyncFollower(u.state):
-		return true // If the log is already reported as lost, no further update would replace it.
-	case err != nil:
-		return false
-	case p.reliesOnPeer() && hasCompletePeer(u.loadState, self) && !hasCompletePeer(u.state, self):
-		return true // A comparison of the logs would ignore this one.
-	}
-	// A replica that was elected uncleanly while it replaced its log must not lead with the empty replacement.
-	return u.state.Leader == self && p.mustRestoreStray(u.state, self)
-}
-
-// finishOpen applies the latest role and topic config after the log was opened. It returns nil, and applies
-// nothing, if the caller must open the log again.
-func (m *Manager) finishOpen(p *Partition, u *pendingOpen, check *tailCheck, err error) *metadata.Partition {
-	p.mu.Lock()
-	defer p.mu.Unlock()
+// finishOpen applies the latest role and topic config after an attempt to open the log, which ended with err. It
+// returns false, and applies no role, if the caller must open the log again.
+func (p *Partition) finishOpen(u *pendingOpen, err error) bool {
 	opened := recovery.Opened{
 		PlannedFor: u.loadState, Failed: err != nil, IsNew: !u.expectLog, WasReplaced: u.refetch,
-		SkippedStray: p.skippedStray, StrayEnd: p.strayEnd.Load(),
+		SkippedStray: u.skippedStray, StrayEnd: p.manager.o.Store.Strays().End(p.tp, logstore.UUID(p.topicID)),
 	}
-	p.compareReopen(u.state, opened, m.mustRepeatOpen(p, u, err), false)
-	if m.mustRepeatOpen(p, u, err) {
-		return nil
-	}
-	p.shadow.opened, p.shadow.hadPowerLoss = &opened, p.powerLoss != nil
-	if err != nil && !p.isOffline() {
-		p.markOfflineLocked(err)
-	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
 	if p.log != nil {
 		p.applyConfigLocked()
 	}
-	p.tailCheck = check
-	p.applyStateLocked(u.state, u.roleOpts)
+	c := u.roleOpts
+	c.openErr = err
+	if p.reconcileLocked(opened, &c).Has(recovery.Reopen) {
+		return false
+	}
 	p.pendingOpen.Store(nil)
-	return u.state
+	return true
 }
 
 // isOffline reports whether the partition is permanently out of service. It may be called before
@@ -275,12 +197,12 @@ func (m *Manager) openLog(p *Partition, u *pendingOpen) error {
 		return nil
 	}
 	p.mu.RLock()
-	state, c := u.state, p.config.Load().log
+	state, c := p.state.Load(), p.config.Load().log
 	r := logstore.Redundancy{IsCopy: u.roleOpts.mirror != nil && u.roleOpts.mirror.State.IsCopy()}
 	p.mu.RUnlock()
 	r.IsReplicated = len(state.Replicas) > 1
 	r.IsSoleReplica = !r.IsReplicated
-	if r.HasCompletePeer = hasCompletePeer(state, m.o.NodeID); !r.HasCompletePeer {
+	if r.HasCompletePeer = recovery.HasCompletePeer(state, m.o.NodeID); !r.HasCompletePeer {
 		m.o.Store.UnloadIfReliesOnPeer(p.tp)
 	}
 	u.loadState = state
@@ -293,7 +215,7 @@ func (m *Manager) openLog(p *Partition, u *pendingOpen) error {
 			return err
 		}
 	}
-	if log != nil && log.Condition().IsCorrupt && m.canRefetchLog(state) {
+	if log != nil && log.Condition().IsCorrupt && m.planOpen(state).MayReplace {
 		m.o.Logger.Warn("log is corrupt; marking it stray and replicating it again from the leader",
 			"topic", p.tp.Topic, "partition", p.tp.Partition, "leader", state.Leader)
 		if err := m.o.Store.MarkStray(p.tp); err != nil {
@@ -301,9 +223,7 @@ func (m *Manager) openLog(p *Partition, u *pendingOpen) error {
 		}
 		u.refetch = true
 	}
-	// An out-of-sync follower must not restore a stray log: in a compacted topic it could resurrect
-	// keys whose tombstones have been removed.
-	if p.skippedStray = m.isOutOfSyncFollower(state); !p.skippedStray {
+	if u.skippedStray = m.planOpen(state).SkipsStray; !u.skippedStray {
 		if err := m.restoreStray(p, c, r); err != nil {
 			return err
 		}
@@ -316,6 +236,47 @@ func (m *Manager) openLog(p *Partition, u *pendingOpen) error {
 		return p.flushIfSoleReplica(state)
 	}
 	return m.createLog(p, u, state, c, r)
+}
+
+// planOpen is called for each decision, because a directory can fail while a log is loaded.
+func (m *Manager) planOpen(state *metadata.Partition) recovery.OpenPlan {
+	return recovery.PlanOpen(state, m.o.NodeID, m.anyDirOffline())
+}
+
+// truncateSharedLoss truncates p's log before it is opened. After an error the log fails to load again, and
+// the comparison is repeated.
+func (m *Manager) truncateSharedLoss(p *Partition) {
+	if err := m.o.Store.TruncateCorruptLog(p.tp); err != nil {
+		m.o.Logger.Error("failed to truncate a log whose end is lost on all replicas; the partition stays offline",
+			"topic", p.tp.Topic, "partition", p.tp.Partition, "error", err)
+	}
+}
+
+// restoreStray replaces a missing or empty log with its stray log, if there is one. That log loads without the
+// checkpoints that revealed its damage, so the records beyond its valid end are set aside.
+func (m *Manager) restoreStray(p *Partition, c logstore.Config, r logstore.Redundancy) error {
+	store := m.o.Store
+	replaced := store.LoadReplica(p.tp, c, r)
+	validEnd := store.Strays().End(p.tp, logstore.UUID(p.topicID))
+	if err := store.RestoreStray(p.tp, logstore.UUID(p.topicID)); err != nil {
+		return err
+	}
+	log := store.LoadReplica(p.tp, c, r)
+	if log == nil || log == replaced || validEnd == 0 || log.LogEndOffset() <= validEnd || log.Condition().IsCorrupt {
+		return nil
+	}
+	return log.Truncate(validEnd, logstore.SetAside)
+}
+
+// reportLostEnd reports the records that a log that was just opened has lost, unless a mirror copies them again.
+func (p *Partition) reportLostEnd(state *metadata.Partition, r logstore.Redundancy) {
+	switch {
+	case r.IsCopy:
+	case p.log.CheckOnline() == nil && state.HasLostEpoch(p.log.LatestEpoch()):
+		p.log.ReportLostEnd(p.log.LatestEpoch() + 1)
+	default:
+		p.log.ReportLostEnd(state.LeaderEpoch)
+	}
 }
 
 // mustKeepFailedLog reports whether a log that lacks the partition's topic ID must stay offline under its name.
@@ -337,8 +298,8 @@ func (m *Manager) createLog(
 ) error {
 	if u.expectLog && !u.refetch {
 		if err := m.checkLogNotLost(p, state); err != nil {
-			if !m.canRefetchLog(state) {
-				u.isMissing = m.canRecoverFromPeers(state) &&
+			if !m.planOpen(state).MayReplace {
+				u.isMissing = m.planOpen(state).RecoversFromPeer &&
 					state.ReplicaDirectory(m.o.NodeID) != metadata.LostDirectory
 				return m.explainLostLog(p, state, err)
 			}
@@ -384,7 +345,7 @@ func (m *Manager) resolveTopicIDMismatch(
 	if restored, err := log.RestoreTopicID(p.topicID); restored || err != nil {
 		return err
 	}
-	if log.LogEndOffset() == 0 || !m.canRefetchLog(state) {
+	if log.LogEndOffset() == 0 || !m.planOpen(state).MayReplace {
 		if adopted, err := log.AdoptTopicID(p.topicID); adopted || err != nil {
 			return err
 		}

@@ -17,7 +17,6 @@ import (
 	"minikafka/internal/server/metadata"
 	"minikafka/internal/spec/mirrorspec"
 	"minikafka/logstore"
-	"minikafka/replication/internal/recovery"
 )
 
 // Options holds the dependencies of a Manager.
@@ -30,8 +29,9 @@ type Options struct {
 	// ClockSkew returns the amount by which Clock, whose reading is now, is known to be ahead of the other
 	// brokers' clocks. It may be nil.
 	ClockSkew func(now time.Time) time.Duration
-	// AssignDirs reports to the controller the log directories of created, moved or lost replicas.
-	AssignDirs func(context.Context, []DirAssignment)
+	// AssignDirs queues directory assignments for the controller. Each replaces any that is queued for its replica.
+	// It must neither block nor call the Manager. It may be nil.
+	AssignDirs func([]DirAssignment)
 	// LostTopicLogs holds the logs whose topics had disappeared from this node's metadata log at startup. If
 	// the quorum lacks such a topic too, its log is reported as a loss and not as a missed deletion.
 	// Unlike ReplicaHistory, it remains evidence if the node then receives the leader's snapshot.
@@ -89,10 +89,9 @@ type Manager struct {
 	// appliedRegistration is this broker's registration in the last image that Apply has finished, or nil.
 	appliedRegistration atomic.Pointer[metadata.Broker]
 
-	// resignationsDirty is set while a replica may have to resign or return although all
-	// directories are healthy.
-	resignationsDirty atomic.Bool
-	postponedShrinks  int // Consecutive ISR checks skipped; only maybeShrinkISRs accesses it.
+	// needsTick is set while a replica needs CheckReplicas although all directories are healthy.
+	needsTick        atomic.Bool
+	postponedShrinks int // Consecutive ISR checks skipped; only maybeShrinkISRs accesses it.
 
 	// hostsReplicatedLog is set once a local replica's partition has had other replicas.
 	hostsReplicatedLog atomic.Bool
@@ -181,7 +180,6 @@ func (m *Manager) Close() {
 	m.background.Wait()
 	m.fetchers.wg.Wait()
 	m.fetchers.o.events.Flush()
-	m.compareAtClose()
 }
 
 // Apply implements metadata.Subscriber. It creates, reconfigures and deletes partitions and changes
@@ -295,8 +293,6 @@ type replicaUpdate struct {
 	// expectLog is true if the log should already exist: the replica was assigned at startup or its
 	// log was lost.
 	expectLog bool
-	// isLossShared is true if the log must be truncated before it is opened; see lostend.go.
-	isLossShared bool
 
 	tp     logstore.TopicPartition
 	state  *metadata.Partition
@@ -328,7 +324,7 @@ func (m *Manager) applyTopics(image *metadata.Image, delta *metadata.Delta, valu
 		}
 	}
 	for i := range updates {
-		updates[i].expectLog = updates[i].expectLog || first
+		updates[i].expectLog = first
 	}
 	c := leadershipChangeOptions{
 		nodeID: m.o.NodeID,
@@ -398,8 +394,6 @@ func (m *Manager) planReplicaUpdate(
 ) []replicaUpdate {
 	state := &t.Partitions[id]
 	existing := *slot
-	lost := false
-	isLossShared := existing.mustTruncateSharedLoss(state, m.o.NodeID)
 	if !m.hasReplica(t, id) {
 		if existing != nil {
 			// The partition was reassigned to other brokers.
@@ -408,30 +402,16 @@ func (m *Manager) planReplicaUpdate(
 		}
 		return updates
 	}
-	if existing != nil && existing.pendingOpen.Load() == nil {
-		lost = m.mustRefetchLog(existing, state) || isLossShared || existing.mustReopen(state, m.o.NodeID)
-		existing.mu.Lock()
-		existing.compareReopen(state, recovery.MetadataChanged{}, lost, isLossShared)
-		existing.mu.Unlock()
-		if lost {
-			m.retirePartition(existing)
-			existing = nil
-		} else if r := existing.role.Load(); r.partitionEpoch == state.PartitionEpoch &&
-			r.leaderEpoch == state.LeaderEpoch {
+	if existing != nil && !existing.NeedsLogOpen() {
+		if r := existing.role.Load(); r.reflects(state) && r.recovery.IsSettled {
+			existing.state.Store(state) // The previous one would keep all partitions of an old image in memory.
 			return updates
 		}
 	}
 	return append(updates, replicaUpdate{
-		partition: existing, expectLog: lost, tp: logstore.TopicPartition{Topic: t.Name, Partition: id},
-		state: state, topic: hosted, slot: slot, isLossShared: isLossShared,
+		partition: existing, tp: logstore.TopicPartition{Topic: t.Name, Partition: id},
+		state: state, topic: hosted, slot: slot,
 	})
-}
-
-// retirePartition takes a partition out of service before a new one opens its log again. In-flight requests may
-// still reference it.
-func (m *Manager) retirePartition(p *Partition) {
-	m.fetchers.removePartition(p)
-	p.markOffline(errLogLost)
 }
 
 // applyConfigs applies topic and broker config changes to the affected topics.

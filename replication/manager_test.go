@@ -25,9 +25,10 @@ type testNode struct {
 	disk  vfs.FS // fs, possibly wrapped for fault injection.
 	store *logstore.Store
 	*Manager
-	replay *metadata.Replayer
-	offset int64
-	values *atomic.Pointer[config.Values] // Background goroutines read the config.
+	replay   *metadata.Replayer
+	offset   int64
+	values   *atomic.Pointer[config.Values] // Background goroutines read the config.
+	repeated []DirAssignment                // See checkReplicas.
 }
 
 func newTestNode(t testing.TB) *testNode {
@@ -58,9 +59,23 @@ func (n *testNode) start() {
 	n.store = store
 	n.Manager = NewManager(Options{
 		Store: store, NodeID: 1, Clock: clock.Real(), Logger: slog.New(slog.DiscardHandler),
-		Config: n.values.Load,
+		Config: n.values.Load, AssignDirs: n.recordRepeated,
 	})
 	n.t.Cleanup(n.Close)
+}
+
+func (n *testNode) recordRepeated(list []DirAssignment) {
+	if a := list[0]; a.IsRepeated {
+		a.IsRepeated = false
+		n.repeated = append(n.repeated, a)
+	}
+}
+
+// checkReplicas returns the directory assignments of one periodic check.
+func (n *testNode) checkReplicas() []DirAssignment {
+	n.repeated = nil
+	n.CheckReplicas()
+	return n.repeated
 }
 
 // useManualClock keeps the Manager's timers, such as logCreationDelay, from expiring on a stalled host.

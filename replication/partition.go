@@ -11,6 +11,7 @@ import (
 	"minikafka/internal/spec/mirrorspec"
 	"minikafka/logstore"
 	"minikafka/protocol"
+	"minikafka/replication/internal/recovery"
 )
 
 // Partition is a partition replica on this broker.
@@ -19,16 +20,16 @@ import (
 // stalled disk cannot block metadata updates. Log writes hold diskMu and check the role after
 // acquiring it. The lock order is diskMu, mu, publishMu.
 type Partition struct {
-	tp             logstore.TopicPartition
-	topicID        metadata.UUID
-	config         *atomic.Pointer[topicConfig] // Shared by the topic's partitions.
-	log            *logstore.Log                // Nil if the log could not be opened.
-	clock          clock.Clock
-	clockSkew      func(time.Time) time.Duration // See Options.ClockSkew.
-	logger         *slog.Logger
-	alterPartition *alterPartitionManager // Sends ISR changes to the controller.
-	throttles      *throttles             // Broker-wide replication throttles.
-	role           atomic.Pointer[replicaRole]
+	tp      logstore.TopicPartition
+	topicID metadata.UUID
+	config  *atomic.Pointer[topicConfig] // Shared by the topic's partitions.
+	log     *logstore.Log                // Nil if the log could not be opened.
+	manager *Manager
+	clock   clock.Clock
+	logger  *slog.Logger
+	// state is the partition's latest metadata. It is stored under mu, unless only its address changes.
+	state atomic.Pointer[metadata.Partition]
+	role  atomic.Pointer[replicaRole]
 
 	// highWatermark never decreases within a leader epoch. It is stored under publishMu together
 	// with the log's copy, so both are updated in the same order.
@@ -41,45 +42,17 @@ type Partition struct {
 	// diskMu is held during log writes, which can block indefinitely. Leader appends share it.
 	// Opening the log, starting a leader epoch and follower writes hold it exclusively, so they
 	// wait for all appends of the previous epoch.
-	diskMu  sync.RWMutex
-	mu      sync.RWMutex
-	manager *Manager
-	shadow  shadow
-	isr     *isrTracker // Nil unless this broker is the leader.
-	// tailCheck is nil unless the log may have lost records without a trace.
-	tailCheck *tailCheck
-	// powerLoss is nil unless the log has lost committed records that another replica may still have.
-	powerLoss *powerLossCheck
-	// lostEnd is nil unless the log failed to load without a peer. It is immutable once the log is open.
-	lostEnd *lostEndCheck
-	// strayEnd is logstore.StrayLogs.End until the replica is in the ISR, and then 0. See lostend.go.
-	strayEnd atomic.Int64
+	diskMu sync.RWMutex
+	mu     sync.RWMutex
+	isr    *isrTracker // Nil unless this broker is the leader.
+	// recovery is guarded by mu, and changed only by reconcileLocked.
+	recovery recovery.State
 	// committedAsLeader is the high watermark at the end of this replica's last leadership, or nil. See fulldisk.go.
 	committedAsLeader atomic.Pointer[CommittedEnd]
-	// reverted is set by Manager.revertLostDirectory, and cleared once the metadata has the real directory.
-	reverted atomic.Bool
-	// lastLostEpoch is the last nonzero replicaRole.lostEpoch, or 0.
-	lastLostEpoch atomic.Int32
-	// hasStray is true from the opening of a log that has a stray log until retireStraysIfInSync retires it.
-	hasStray atomic.Bool
-	// skippedStray is true if the log was opened by an out-of-sync follower, which restores no stray log. It is
-	// immutable once the log is open.
-	skippedStray bool
 	// loadedEnd is the offset after the records that predate this process. Any of them may be committed,
 	// because the checkpointed high watermark lags. It is guarded by diskMu.
 	loadedEnd int64
 
-	resignRequested atomic.Bool        // See Manager.Resign.
-	resignation     resignationHistory // Owned by Manager.ReconcileResignations.
-	// drainStart is the time at which the leader began to drain, or nil. See drainBeforeYield.
-	drainStart atomic.Pointer[time.Time]
-	// repairBlocked is true if the log is corrupt and no ISR member is fit to repair it. The replica
-	// then fetches from its log end offset again.
-	repairBlocked atomic.Bool
-	repairFailure atomic.Pointer[repairFailure] // Nil unless the last repair fetch failed.
-
-	// rebuilding is true from the replacement of the log until the replica rejoins the ISR.
-	rebuilding atomic.Bool
 	// repeatedFetch is one more than the last offset at which a follower failed to make progress.
 	repeatedFetch atomic.Int64
 	// tombstoneRisk and lastAppendFailed belong to appendFetched and are guarded by diskMu.
@@ -109,12 +82,8 @@ type replicaRole struct {
 	hasPeer     bool // hasPeer is true if another replica is in the ISR or ELR.
 	// hasHealthyPeer is true if another ISR member has reported no fault.
 	hasHealthyPeer bool
-	inISR          bool
-	resigned       bool // See metadata.Partition.HasResigned.
-	// awaitsPeer is true if this leader must not rely on the end of its log yet. See tailcheck.go.
-	awaitsPeer bool
-	// lostEpoch is the log's last leader epoch if that exceeds leaderEpoch, and otherwise 0. See lostepoch.go.
-	lostEpoch int32
+	// recovery is the status of the last recovery decision.
+	recovery recovery.Status
 	// mirror is the topic's mirror state in this leader epoch, or nil if the topic is writable.
 	mirror *mirrorspec.Topic
 	// offlineErr is set if the partition was deleted or its log is unavailable.
@@ -135,6 +104,11 @@ func (r *replicaRole) checkLeader(currentLeaderEpoch int32) error {
 		return ErrNotLeader
 	}
 	return nil
+}
+
+// reflects reports whether the role was derived from state.
+func (r *replicaRole) reflects(state *metadata.Partition) bool {
+	return r.partitionEpoch == state.PartitionEpoch && r.leaderEpoch == state.LeaderEpoch
 }
 
 // hasLedSince reports whether this broker has led continuously since leaderEpoch, so that records

@@ -21,7 +21,7 @@ type fetchPosition struct {
 }
 
 func (p *Partition) currentFetchPosition(leaderEpoch int32) fetchPosition {
-	if c := p.log.Condition().Corruption; c != nil && !p.repairBlocked.Load() {
+	if c := p.log.Condition().Corruption; c != nil && p.role.Load().recovery.FetchesCorruptRange {
 		// A leader rejects an offset below the log start offset without reading its copy. The follower would
 		// then discard its log even if that copy is corrupt too.
 		offset := max(c.Offset, p.log.LogStartOffset())
@@ -33,6 +33,13 @@ func (p *Partition) currentFetchPosition(leaderEpoch int32) fetchPosition {
 		}
 	}
 	return fetchPosition{leaderEpoch: leaderEpoch, lastEpoch: p.log.LatestEpoch(), logEndOffset: p.log.LogEndOffset()}
+}
+
+// mayFetch reports whether recovery lets the follower fetch, given the current condition of its directory.
+func (p *Partition) mayFetch() bool {
+	l := p.log
+	dir := dirCondition(l.DirState(), l.WritesBlocked(), l.DirFull(), l.WritesSlow())
+	return dir < p.role.Load().recovery.StopsFetchingAt
 }
 
 // logIsIdle reports whether diskMu is free, meaning that no log write is in progress. A write that

@@ -1,59 +1,45 @@
 package replication
 
 import (
+	"cmp"
 	"fmt"
-	"slices"
 	"time"
 
 	"minikafka/internal/server/metadata"
 	"minikafka/internal/spec/mirrorspec"
 	"minikafka/logstore"
+	"minikafka/replication/internal/recovery"
 )
 
 // leadershipChangeOptions holds the broker-wide parameters for making a replica leader or follower.
 type leadershipChangeOptions struct {
-	nodeID int32
-	maxLag time.Duration
-	image  *metadata.Image   // Determines which replicas may join an ISR.
-	mirror *mirrorspec.Topic // The topic's mirror state, or nil if it is writable.
+	nodeID  int32
+	maxLag  time.Duration
+	image   *metadata.Image   // Determines which replicas may join an ISR.
+	mirror  *mirrorspec.Topic // The topic's mirror state, or nil if it is writable.
+	openErr error             // The reason why the log could not be opened, or nil.
 }
 
 // applyStateLocked makes the partition a leader or follower according to state. It does no disk
 // I/O: a new leader must still call startLeaderEpoch. The caller holds mu.
-func (p *Partition) applyStateLocked(state *metadata.Partition, c leadershipChangeOptions) {
+func (p *Partition) applyStateLocked(state *metadata.Partition, c leadershipChangeOptions, status recovery.Status) {
 	defer p.watchers.wake(nil)
 	old := p.role.Load()
 	next := &replicaRole{
 		leader: state.Leader, leaderEpoch: state.LeaderEpoch, partitionEpoch: state.PartitionEpoch,
-		isLeader: state.Leader == c.nodeID, leaderSinceEpoch: state.LeaderEpoch,
-		soleReplica: len(state.Replicas) == 1 && slices.Equal(state.ISR, state.Replicas),
-		fullISR:     len(state.ISR) >= len(state.Replicas), hasPeer: hasCompletePeer(state, c.nodeID),
-		mirror: c.mirror,
-
-		inISR:          slices.Contains(state.ISR, c.nodeID),
-		hasHealthyPeer: state.HealthyPeers(c.nodeID) > 0,
-		resigned:       state.HasResigned(c.nodeID),
-	}
-	if next.inISR {
-		p.strayEnd.Store(0)
-	}
-	if next.inISR && p.rebuilding.Swap(false) {
-		p.logger.Info("rebuilt replica rejoined the ISR", "topic", p.tp.Topic, "partition", p.tp.Partition)
+		isLeader: state.Leader == c.nodeID && status.LostEpoch == 0, leaderSinceEpoch: state.LeaderEpoch,
+		soleReplica: recovery.IsSoleReplica(state), fullISR: len(state.ISR) >= len(state.Replicas),
+		hasPeer: recovery.HasCompletePeer(state, c.nodeID), hasHealthyPeer: state.HealthyPeers(c.nodeID) > 0,
+		recovery: status, mirror: c.mirror, offlineErr: c.openErr,
 	}
 	if old != nil {
-		next.offlineErr = old.offlineErr
+		next.offlineErr = cmp.Or(old.offlineErr, c.openErr)
 		// Leadership was uninterrupted if the epoch grew by at most one, because another leader
 		// would have had an epoch of its own. A truncation discards records like another leader.
 		if old.isLeader && state.LeaderEpoch-old.leaderEpoch <= 1 && !next.isTruncating() {
 			next.leaderSinceEpoch = old.leaderSinceEpoch
 		}
 	}
-	next.awaitsPeer = p.updateTailCheck(old, next, state, c.nodeID)
-	hadPowerLoss := p.powerLoss != nil
-	p.updatePowerLossCheck(old, next, state)
-	defer p.shadowApply(state, hadPowerLoss && p.powerLoss == nil && !next.isCopy() && !next.isTruncating())
-	p.lostEnd.reset(state, c.nodeID)
-	p.applyLostEpoch(next, state)
 	p.updateCommittedAsLeader(old, next)
 	switch {
 	case next.offlineErr != nil:
@@ -173,7 +159,7 @@ func (p *Partition) markOfflineLocked(reason error) {
 	if old := p.role.Load(); old != nil {
 		next = *old
 	}
-	next.offlineErr, next.isLeader, next.lostEpoch = reason, false, 0
+	next.offlineErr, next.isLeader, next.recovery.LostEpoch = reason, false, 0
 	p.role.Store(&next)
 	p.isr = nil
 	p.watchers.wake(nil)

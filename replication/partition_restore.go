@@ -150,7 +150,7 @@ func (w *restoreWriter) write() error {
 	switch role := p.role.Load(); {
 	case !role.soleReplica && p.underMinISR():
 		return ErrNotEnoughReplicas
-	case role.awaitsPeer:
+	case role.recovery.AwaitsPeer:
 		return errAwaitingPeer
 	}
 	if err := w.establishStart(); err != nil {

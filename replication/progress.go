@@ -10,6 +10,7 @@ import (
 	"minikafka/internal/lib/clock"
 	"minikafka/internal/server/metadata"
 	"minikafka/logstore"
+	"minikafka/replication/internal/recovery"
 )
 
 // This file runs the periodic checks of ADR 0032. They perform no disk I/O.
@@ -83,7 +84,9 @@ func (m *Manager) checkFollowers() {
 			p.isr.checkSoleProgress(p.highWatermark.Load(), p.needsFlush())
 			return
 		}
-		p.checkTailWait(enabled, controllerIgnoresLogs)
+		if p.role.Load().recovery.AwaitsPeer {
+			p.reconcileLocked(recovery.ProgressChecked{ControllerIgnoresLogs: controllerIgnoresLogs}, nil)
+		}
 		p.isr.flushLatency = 0
 		if p.flushesByCount() {
 			p.isr.flushLatency = time.Duration(p.flushLatency.Load())
@@ -146,7 +149,7 @@ func (m *Manager) logPositions(image *metadata.Image) []metadata.LogPosition {
 }
 
 // leaderWaits reports whether this broker leads a partition but does not serve it, and whether the controller should
-// end that wait with a comparison of the logs; see tailcheck.go.
+// end that wait with a comparison of the logs.
 func (m *Manager) leaderWaits(t *metadata.Topic, partition int32) (waits, awaitsComparison bool) {
 	if state := &t.Partitions[partition]; state.Leader != m.o.NodeID || len(state.ISR) == len(state.Replicas) {
 		return false, false
@@ -156,7 +159,7 @@ func (m *Manager) leaderWaits(t *metadata.Topic, partition int32) (waits, awaits
 		return false, false
 	}
 	peers, waits := p.AwaitedPeers()
-	return waits, waits && p.isComparisonDue(peers)
+	return waits, waits && recovery.IsComparisonDue(len(peers) > 0, p.config.Load().allowsUncleanElection)
 }
 
 // logPosition returns the end of a local log. ok is false if there is no replica, or its log is not
@@ -169,7 +172,13 @@ func (m *Manager) logPosition(t *metadata.Topic, partition int32) (position meta
 	if m.simulated {
 		m.openPartition(p) // Otherwise OpenAll does.
 	}
-	if p.NeedsLogOpen() || !p.logIsIdle() || p.mustRestoreStray(&t.Partitions[partition], m.o.NodeID) {
+	if p.NeedsLogOpen() || !p.logIsIdle() {
+		return position, false
+	}
+	p.mu.RLock()
+	mayReport := p.recovery.MayReportPosition(p.facts(&t.Partitions[partition], p.log, nil))
+	p.mu.RUnlock()
+	if !mayReport {
 		return position, false
 	}
 	position = metadata.LogPosition{

@@ -115,7 +115,7 @@ func (p *Partition) markDeleted(reason error) (role finalRole) {
 	defer p.mu.Unlock()
 	if u := p.pendingOpen.Load(); u != nil {
 		role.isNew, role.isUnopened = !u.expectLog, u.expectLog
-	} else if r := p.role.Load(); p.isr != nil && r.epochStarted && !r.awaitsPeer {
+	} else if r := p.role.Load(); p.isr != nil && r.epochStarted && !r.recovery.AwaitsPeer {
 		role.leadership = &deletedtopic.Epoch{Epoch: r.leaderEpoch, Start: p.isr.epochStart}
 	}
 	p.markOfflineLocked(reason)
@@ -141,7 +141,7 @@ func (m *Manager) retainLog(p *Partition, role finalRole, r *topicRetention) err
 	}
 	record := r.newRecord(p.tp.Partition)
 	record.Replica.Leadership = role.leadership
-	if p.rebuilding.Load() {
+	if p.role.Load().recovery.IsRebuilding {
 		record.Replica.Fault = "it was replacing its log"
 	}
 	return m.retainLoadedLog(log, record, r, role.isUnopened || !role.isNew && log != p.log)

@@ -1,7 +1,6 @@
 package replication
 
 import (
-	"context"
 	"errors"
 	"log/slog"
 	"os"
@@ -17,13 +16,14 @@ import (
 	"minikafka/internal/lib/vfs"
 	"minikafka/internal/server/metadata"
 	"minikafka/logstore"
+	"minikafka/replication/internal/recovery"
 )
 
 // killedNode is replica 1 of the replicas 1, 2 and 3. It has written four records in two batches as the
 // leader of epoch 0, and has been killed. It runs no goroutines.
 type killedNode struct {
 	*testNode
-	assigned []metadata.UUID // The directories that it has reported since its restart.
+	assigned []metadata.UUID // The directories that it has reported since its restart, except in checkReplicas.
 }
 
 // startKilledNode calls damage while the node is down. elr is the ELR when it is elected again.
@@ -60,8 +60,11 @@ func (n *killedNode) restartOn(disk vfs.FS) {
 	n.simulated = true
 	n.fetchers.simulated = true
 	n.o.BrokerEpoch = func() int64 { return 1 }
-	n.o.AssignDirs = func(_ context.Context, list []DirAssignment) {
-		n.assigned = append(n.assigned, list[0].Directory)
+	n.o.AssignDirs = func(list []DirAssignment) {
+		n.recordRepeated(list)
+		if !list[0].IsRepeated {
+			n.assigned = append(n.assigned, list[0].Directory)
+		}
 	}
 }
 
@@ -181,6 +184,9 @@ func TestKilledLeaderWaitsAcrossCleanRestartsUntilConfirmed(t *testing.T) {
 	require.NoError(t, n.produce())
 }
 
+// leaderRecovering is the LeaderRecoveryState after an unclean election.
+const leaderRecovering = 1
+
 // electUncleanly applies the result of a comparison that replica 1 has won.
 func (n *killedNode) electUncleanly() {
 	election := electionRecord(1, 1)
@@ -211,11 +217,11 @@ func TestKilledLeaderWaitsForComparisonIfNoPeerConfirmsItsLog(t *testing.T) {
 					require.Len(t, n.logPositions(n.lastImage), 1, name)
 				}
 			}
-			requireWait(10*maxComparisonChecks, false) // The metadata lags, or no controller responds.
+			requireWait(10*recovery.MaxComparisonChecks, false) // The metadata lags, or no controller responds.
 			require.Equal(t, 1, strings.Count(log.String(), "until the controller compares the logs"), name)
-			requireWait(maxComparisonChecks, true)
+			requireWait(recovery.MaxComparisonChecks, true)
 			if controllerReacts {
-				requireWait(10*maxComparisonChecks, false) // Another controller has become active.
+				requireWait(10*recovery.MaxComparisonChecks, false) // Another controller has become active.
 				n.electUncleanly()
 			} else {
 				n.checkFollowers()

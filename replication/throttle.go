@@ -120,13 +120,13 @@ func (s throttledReplicas) contains(partition, broker int32) bool {
 // isLeaderThrottled reports whether this broker's replica is in
 // leader.replication.throttled.replicas. Reassignment tools list all source replicas there.
 func (p *Partition) isLeaderThrottled() bool {
-	return p.config.Load().throttledLeaders.contains(p.tp.Partition, p.alterPartition.nodeID)
+	return p.config.Load().throttledLeaders.contains(p.tp.Partition, p.manager.alterPartition.nodeID)
 }
 
 // ShouldThrottleFollower reports whether a fetch by follower must omit records: the leader's
 // throttle is exceeded and the follower is not in sync.
 func (p *Partition) ShouldThrottleFollower(follower int32) bool {
-	if !p.isLeaderThrottled() || p.throttles.leader.throttledUntil().IsZero() {
+	if !p.isLeaderThrottled() || p.manager.throttles.leader.throttledUntil().IsZero() {
 		return false
 	}
 	p.mu.RLock()
@@ -138,7 +138,7 @@ func (p *Partition) ShouldThrottleFollower(follower int32) bool {
 func (p *Partition) RecordReplicationBytesOut(bytes int) {
 	p.AddStat(ReplicaBytesOut, int64(bytes))
 	if p.isLeaderThrottled() {
-		p.throttles.leader.recordBytes(bytes)
+		p.manager.throttles.leader.recordBytes(bytes)
 	}
 }
 
@@ -147,13 +147,13 @@ func (p *Partition) followerThrottledUntil(nodeID int32) time.Time {
 	if p.Lag() <= 0 || !p.config.Load().throttledFollowers.contains(p.tp.Partition, nodeID) {
 		return time.Time{}
 	}
-	return p.throttles.follower.throttledUntil()
+	return p.manager.throttles.follower.throttledUntil()
 }
 
 // recordFetchedBytes charges bytes fetched from the leader to the follower throttle.
 func (p *Partition) recordFetchedBytes(nodeID int32, bytes int) {
 	if p.config.Load().throttledFollowers.contains(p.tp.Partition, nodeID) {
-		p.throttles.follower.recordBytes(bytes)
+		p.manager.throttles.follower.recordBytes(bytes)
 	}
 }
 

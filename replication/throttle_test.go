@@ -74,8 +74,8 @@ func TestThrottledFollowerFetchesAsSoonAsRateAllows(t *testing.T) {
 	})...)
 	f, p := n.fetcherFrom(2), n.Partition("t", 0)
 	now := clock.NewManual(time.Unix(1_800_000_000, 0))
-	p.throttles.follower.clock = now
-	p.throttles.follower.limit = func() int64 { return 1000 }
+	p.manager.throttles.follower.clock = now
+	p.manager.throttles.follower.limit = func() int64 { return 1000 }
 	p.lag.Store(1)
 	for bytes, want := range map[int]time.Duration{10: 10 * time.Millisecond, 1000: throttledFetchBackoff} {
 		now.Advance(maxThrottleDebt)

@@ -31,6 +31,9 @@ const brokerListener = "PLAINTEXT"
 
 // brokerNode is a simulated broker: its host and its current process.
 type brokerNode struct {
+	// repeatedAssignments collects the result of one CheckReplicas, which is sent in one request.
+	repeatedAssignments []replication.DirAssignment
+
 	*host
 	scenario *scenario
 	config   *config.Values
@@ -129,7 +132,9 @@ const storeTaskInterval = 5 * time.Second
 func (b *brokerNode) runStoreTasks() {
 	b.store.RunDueTasks()
 	if b.replicas != nil {
-		b.sendDirAssignments(b.replicas.ReconcileResignations(b.observer.Image()), false)
+		b.replicas.CheckReplicas()
+		b.sendDirAssignments(b.repeatedAssignments, false)
+		b.repeatedAssignments = nil
 	}
 	b.process.schedule(storeTaskInterval, b.runStoreTasks)
 }
@@ -140,6 +145,9 @@ func (b *brokerNode) sendDirAssignments(assignments []replication.DirAssignment,
 	if len(assignments) == 0 {
 		return
 	}
+	slices.SortFunc(assignments, func(x, y replication.DirAssignment) int {
+		return cmp.Or(bytes.Compare(x.Topic[:], y.Topic[:]), cmp.Compare(x.Partition, y.Partition))
+	})
 	req := kmsg.NewPtrAssignReplicasToDirsRequest()
 	req.BrokerID, req.BrokerEpoch = b.id, brokerEpoch(b.observer.Image(), b.id)
 	privatetag.KnowsDegraded.Set(&req.UnknownTags)
@@ -214,10 +222,11 @@ func (b *brokerNode) startReplication() {
 		Store: b.store, NodeID: b.id, Clock: b.clock, Logger: slog.New(slog.DiscardHandler), Config: values,
 		BrokerEpoch: b.lifecycle.Epoch, Listener: brokerListener, OnReport: b.lifecycle.SetReport,
 		ControllerIgnoresLogs: b.lifecycle.ControllerIgnoresLogs,
-		AssignDirs: func(_ context.Context, assignments []replication.DirAssignment) {
-			slices.SortFunc(assignments, func(x, y replication.DirAssignment) int {
-				return cmp.Or(bytes.Compare(x.Topic[:], y.Topic[:]), cmp.Compare(x.Partition, y.Partition))
-			})
+		AssignDirs: func(assignments []replication.DirAssignment) {
+			if assignments[0].IsRepeated {
+				b.repeatedAssignments = append(b.repeatedAssignments, assignments...)
+				return
+			}
 			b.sendDirAssignments(assignments, true)
 		},
 	})

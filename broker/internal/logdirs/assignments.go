@@ -3,6 +3,7 @@ package logdirs
 import (
 	"context"
 	"log/slog"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -33,13 +34,38 @@ type AssignmentOptions struct {
 // AssignmentsManager reports the log directories of local replicas to the controller (KIP-858), like
 // Apache Kafka's class of the same name. Its methods are safe for concurrent use.
 type AssignmentsManager struct {
-	opts    AssignmentOptions
-	pending pendingDirAssignments
+	opts   AssignmentOptions
+	ctx    context.Context //nolint:containedctx // canceled by Close
+	cancel context.CancelFunc
+	sender sync.WaitGroup
+	wake   chan struct{} // Ends the sender's backoff; capacity 1.
+
+	mu sync.Mutex
+	// pending holds each replica's latest assignment that has not been sent yet.
+	pending   map[replicaID]replication.DirAssignment
+	isSending bool
 }
 
-// NewAssignmentsManager returns an AssignmentsManager. It has no goroutine of its own.
+type replicaID struct {
+	topic     metadata.UUID
+	partition int32
+}
+
+// NewAssignmentsManager returns an AssignmentsManager. It has a goroutine only while assignments are pending.
 func NewAssignmentsManager(opts AssignmentOptions) *AssignmentsManager {
-	return &AssignmentsManager{opts: opts}
+	m := &AssignmentsManager{
+		opts: opts, wake: make(chan struct{}, 1), pending: map[replicaID]replication.DirAssignment{},
+	}
+	m.ctx, m.cancel = context.WithCancel(context.Background())
+	return m
+}
+
+// Close drops the pending assignments and waits for the sender.
+func (m *AssignmentsManager) Close() {
+	m.mu.Lock()
+	m.cancel()
+	m.mu.Unlock()
+	m.sender.Wait()
 }
 
 // Send reports assignments to the controller, without retrying.
@@ -81,83 +107,91 @@ func (m *AssignmentsManager) sendBatch(
 	return kerr.ErrorForCode(resp.(*kmsg.AssignReplicasToDirsResponse).ErrorCode)
 }
 
-// pendingDirAssignments holds the directory assignments that the controller has not acknowledged
-// yet. The zero value is ready to use.
-type pendingDirAssignments struct {
-	mu sync.Mutex
-	// dirs maps each partition to the ID of its latest log directory. The keys leave their
-	// Directory field unset.
-	dirs    map[replication.DirAssignment]metadata.UUID
-	sending bool // A goroutine is sending the pending assignments.
-}
-
-// add queues directory assignments. It returns true if no goroutine is sending them to the
-// controller, in which case the caller must do so.
-func (d *pendingDirAssignments) add(assignments []replication.DirAssignment) bool {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if d.dirs == nil {
-		d.dirs = map[replication.DirAssignment]metadata.UUID{}
-	}
-	for _, p := range assignments {
-		d.dirs[replication.DirAssignment{Topic: p.Topic, Partition: p.Partition}] = p.Directory
-	}
-	mustSend := !d.sending
-	d.sending = true
-	return mustSend
-}
-
-// nextBatch returns all pending directory assignments. If there are none, it clears the sending
-// flag and the calling goroutine must stop sending.
-func (d *pendingDirAssignments) nextBatch() (assignments []replication.DirAssignment) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	for p, directory := range d.dirs {
-		p.Directory = directory
-		assignments = append(assignments, p)
-	}
-	d.sending = len(assignments) > 0
-	return assignments
-}
-
-// acknowledge removes the given assignments, unless the replica has since moved to another
-// directory.
-func (d *pendingDirAssignments) acknowledge(assignments []replication.DirAssignment) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	for _, p := range assignments {
-		if key := (replication.DirAssignment{Topic: p.Topic, Partition: p.Partition}); d.dirs[key] == p.Directory {
-			delete(d.dirs, key)
-		}
-	}
-}
-
-// dirAssignmentBackoff is the delay before a failed AssignReplicasToDirs request is retried.
+// dirAssignmentBackoff is the longest delay before a failed AssignReplicasToDirs request is retried.
 const dirAssignmentBackoff = 5 * time.Second
 
-// OnDirsAssigned reports the directories of new logs, or the loss of a log, to the controller. It
-// retries until ctx is done, because on a directory failure the controller moves leadership only
-// for the partitions it knows to be in that directory.
-func (m *AssignmentsManager) OnDirsAssigned(ctx context.Context, assignments []replication.DirAssignment) {
-	if !m.pending.add(assignments) {
-		return
+// Enqueue implements replication.Options.AssignDirs. One goroutine sends the assignments, so those of a replica are not
+// reordered. It retries until Close, because on a directory failure the controller moves leadership only for the
+// partitions that it knows to be in that directory.
+func (m *AssignmentsManager) Enqueue(assignments []replication.DirAssignment) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, a := range assignments {
+		m.pending[replicaID{a.Topic, a.Partition}] = a
 	}
-	for assignments = m.pending.nextBatch(); len(assignments) > 0; assignments = m.pending.nextBatch() {
-		err := m.Send(ctx, m.opts.BrokerEpoch(), assignments)
+	select {
+	case m.wake <- struct{}{}:
+	default:
+	}
+	if !m.isSending && m.ctx.Err() == nil {
+		m.isSending = true
+		m.sender.Go(m.sendPending)
+	}
+}
+
+func (m *AssignmentsManager) sendPending() {
+	for batch := m.takePending(); len(batch) > 0; batch = m.takePending() {
+		err := m.Send(m.ctx, m.opts.BrokerEpoch(), batch)
 		switch {
-		case err == nil:
-			m.pending.acknowledge(assignments)
-			continue
-		case ctx.Err() != nil:
+		case m.ctx.Err() != nil:
 			return
+		case err == nil:
+			m.logAvailability(batch)
+			continue
 		}
 		m.opts.Logger.Warn("failed to report log directory assignments to the controller; retrying",
-			"logs", len(assignments), "error", err)
+			"logs", len(batch), "error", err)
+		m.requeue(batch)
 		timer := m.opts.Clock.NewTimer(dirAssignmentBackoff)
 		select {
 		case <-timer.C():
-		case <-ctx.Done():
+		case <-m.wake:
+		case <-m.ctx.Done():
 		}
 		timer.Stop()
+	}
+}
+
+// takePending removes and returns the pending assignments. If there are none, the caller must stop sending.
+func (m *AssignmentsManager) takePending() []replication.DirAssignment {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	batch := slices.Collect(maps.Values(m.pending))
+	clear(m.pending)
+	select {
+	case <-m.wake:
+	default:
+	}
+	m.isSending = len(batch) > 0
+	return batch
+}
+
+// requeue restores the assignments of a failed request that have not been replaced and will not be repeated.
+func (m *AssignmentsManager) requeue(batch []replication.DirAssignment) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, a := range batch {
+		id := replicaID{a.Topic, a.Partition}
+		if _, isReplaced := m.pending[id]; !isReplaced && !a.IsRepeated {
+			m.pending[id] = a
+		}
+	}
+}
+
+// logAvailability logs the replicas of a successful request that a periodic check has resigned or returned.
+func (m *AssignmentsManager) logAvailability(batch []replication.DirAssignment) {
+	resigned, returned := 0, 0
+	unavailable := []metadata.UUID{metadata.ResignedDirectory, metadata.DegradedDirectory, metadata.LostDirectory}
+	for _, a := range batch {
+		switch {
+		case !a.IsRepeated:
+		case slices.Contains(unavailable, a.Directory):
+			resigned++
+		default:
+			returned++
+		}
+	}
+	if resigned+returned > 0 {
+		m.opts.Logger.Info("reported replica availability to the controller", "resigned", resigned, "returned", returned)
 	}
 }

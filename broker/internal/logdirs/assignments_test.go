@@ -47,13 +47,17 @@ func TestDirAssignmentIsRetriedWithLatestDirectory(t *testing.T) {
 			Request: controller.Request, BrokerEpoch: func() int64 { return -1 },
 			Clock: clock.Real(), Logger: slog.New(slog.DiscardHandler),
 		})
-		controller.onFirstRequest = func() { m.OnDirsAssigned(t.Context(), assignment(7, metadata.UUID{1})) }
-		m.OnDirsAssigned(t.Context(), assignment(7, metadata.LostDirectory))
+		defer m.Close()
+		controller.onFirstRequest = func() { m.Enqueue(assignment(7, metadata.UUID{1})) }
+		repeated := replication.DirAssignment{Topic: metadata.UUID{9}, IsRepeated: true} // It may be stale at a retry.
+		m.Enqueue(append(assignment(7, metadata.LostDirectory), repeated))
+		m.sender.Wait()
 		require.Len(t, controller.requests, 3)
 		last := controller.requests[2].Directories
 		require.Len(t, last, 1)
 		require.Equal(t, [16]byte{1}, last[0].ID)
-		m.OnDirsAssigned(t.Context(), assignment(8, metadata.UUID{1}))
+		m.Enqueue(assignment(8, metadata.UUID{1}))
+		m.sender.Wait()
 		require.Len(t, controller.requests, 4)
 		require.Equal(t, [16]byte{8}, controller.requests[3].Directories[0].Topics[0].TopicID)
 	})

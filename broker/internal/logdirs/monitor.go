@@ -41,10 +41,9 @@ type MonitorOptions struct {
 	Image      func() *metadata.Image
 	// Controller is nil on a broker-only node.
 	Controller *controller.Controller
-	// Lifecycle, Partitions and Assignments are nil on a dedicated controller.
-	Lifecycle   *lifecycle.Manager
-	Partitions  *replication.Manager
-	Assignments *AssignmentsManager
+	// Lifecycle and Partitions are nil on a dedicated controller.
+	Lifecycle  *lifecycle.Manager
+	Partitions *replication.Manager
 	// Listener is the inter-broker listener, and Dial opens an authenticated connection to it.
 	Listener string
 	Dial     func(ctx context.Context, network, address string) (net.Conn, error)
@@ -73,10 +72,10 @@ func StartMonitor(opts MonitorOptions) (stop func()) {
 	timeout := config.Get(m.opts.Config, config.LogDirFailureTimeoutMs)
 	interval := min(max(timeout/10, minDirCheckInterval), maxDirCheckInterval)
 	ctx, cancel := context.WithCancel(context.Background())
-	// Sending has its own goroutine, so that an unreachable controller does not delay the checks.
+	// Acting has its own goroutine, so that unreachable peers do not delay the checks.
 	checked := make(chan struct{}, 1)
 	checksDone := make(chan struct{})
-	sendsDone := make(chan struct{})
+	actionsDone := make(chan struct{})
 	go func() {
 		defer close(checksDone)
 		defer close(checked)
@@ -106,12 +105,12 @@ func StartMonitor(opts MonitorOptions) (stop func()) {
 		}
 	}()
 	go func() {
-		defer close(sendsDone)
+		defer close(actionsDone)
 		for range checked {
 			switch l := m.opts.Lifecycle; {
 			case l == nil:
 			case !m.wantsFence.Load():
-				m.sendResignations(ctx)
+				m.opts.Partitions.CheckReplicas()
 			case !l.MetadataStalled() && m.isFencedAccordingToPeers(ctx):
 				l.SetFenced()
 			}
@@ -120,7 +119,7 @@ func StartMonitor(opts MonitorOptions) (stop func()) {
 	return func() {
 		cancel()
 		<-checksDone
-		<-sendsDone
+		<-actionsDone
 	}
 }
 
@@ -233,28 +232,4 @@ func (m *monitor) isFencedAccordingToPeers(ctx context.Context) bool {
 	}
 	requests.Wait()
 	return fenced.Load()
-}
-
-// sendResignations reports resigning and returning replicas to the controller. The next check
-// repeats a failed request.
-func (m *monitor) sendResignations(ctx context.Context) {
-	assignments := m.opts.Partitions.ReconcileResignations(m.opts.Image())
-	if len(assignments) == 0 {
-		return
-	}
-	err := m.opts.Assignments.Send(ctx, m.opts.Lifecycle.Epoch(), assignments)
-	switch {
-	case ctx.Err() != nil:
-	case err != nil:
-		m.opts.Logger.Warn("failed to report resigning or returning replicas to the controller; retrying",
-			"replicas", len(assignments), "error", err)
-	default:
-		total := len(assignments)
-		returned := len(slices.DeleteFunc(assignments, func(a replication.DirAssignment) bool {
-			return a.Directory == metadata.ResignedDirectory || a.Directory == metadata.DegradedDirectory ||
-				a.Directory == metadata.LostDirectory
-		}))
-		m.opts.Logger.Info("reported replica availability to the controller",
-			"resigned", total-returned, "returned", returned)
-	}
 }

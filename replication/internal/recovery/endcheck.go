@@ -75,11 +75,14 @@ type endCheck struct {
 }
 
 // IsComparisonDue reports whether the controller should compare the logs if the leader waits.
-func (f *Facts) IsComparisonDue() bool { return !f.hasCompletePeer() || f.AllowsUncleanElection }
-
-func (s *step) awaitsPeer() bool {
-	return s.End == AwaitingPeer || s.End == AwaitingComparison || s.End == Yielded
+func IsComparisonDue(hasCompletePeer, allowsUncleanElection bool) bool {
+	return !hasCompletePeer || allowsUncleanElection
 }
+
+// IsWaiting reports whether the leader waits for a peer or for the controller.
+func (e EndState) IsWaiting() bool { return e == AwaitingPeer || e == AwaitingComparison }
+
+func (s *step) awaitsPeer() bool { return s.End.IsWaiting() || s.End == Yielded }
 
 func (s *step) startEndCheck(isNew bool) {
 	switch log := &s.f.Log; {
@@ -170,10 +173,10 @@ func (s *step) hasUncommittedGap(e PeerFetched) bool {
 
 // applyTo ends the wait if a comparison is due and cannot come, and otherwise logs it once in each leader epoch.
 func (e ProgressChecked) applyTo(s *step) {
-	if s.End != AwaitingPeer && s.End != AwaitingComparison {
+	if !s.End.IsWaiting() {
 		return
 	}
-	c, isDue := &s.endCheck, s.f.IsComparisonDue()
+	c, isDue := &s.endCheck, IsComparisonDue(s.f.hasCompletePeer(), s.f.AllowsUncleanElection)
 	c.checks++
 	if isDue && e.ControllerIgnoresLogs {
 		c.ignoredChecks++

@@ -264,7 +264,7 @@ func (LogChanged) applyTo(s *step) {
 	switch {
 	case !s.f.Log.IsCorrupt:
 		s.do(RefreshFetcher | ScheduleTick)
-		s.acceptGapsIfSoleReplica()
+		s.handleCorruptRange()
 	case s.f.hasCompletePeer():
 		s.reportLoss()
 	default:
@@ -285,6 +285,5 @@ func (s *step) updateLog() {
 	case s.Log != Repairing && s.Log != RepairBlocked:
 		s.Log = Repairing
 		s.notice(NoticeResigning)
-		s.do(ScheduleTick)
 	}
 }

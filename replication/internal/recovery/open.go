@@ -12,8 +12,6 @@ import (
 
 // OpenPlan tells what a replica may do while it opens its log.
 type OpenPlan struct {
-	// HasCompletePeer is true if doubtful records take the log offline instead of being truncated.
-	HasCompletePeer bool
 	// MayReplace is true if a missing or corrupt log is replaced with an empty one and fetched again.
 	MayReplace bool
 	// RecoversFromPeer is true if such a log is replaced now or later. Otherwise only an operator may discard records.
@@ -27,7 +25,6 @@ type OpenPlan struct {
 func PlanOpen(p *metadata.Partition, self int32, anyDirOffline bool) OpenPlan {
 	hasPeer, isOutOfSync := HasCompletePeer(p, self), isOutOfSyncFollower(p, self)
 	return OpenPlan{
-		HasCompletePeer:  hasPeer,
 		MayReplace:       isOutOfSync && !anyDirOffline,
 		RecoversFromPeer: hasPeer && !anyDirOffline,
 		SkipsStray:       isOutOfSync,
@@ -77,7 +74,7 @@ func (e Opened) applyTo(s *step) {
 	if hasFailed && s.f.hasCompletePeer() || s.f.Log.ReliesOnPeer || s.mustRestoreStray() {
 		s.reportLoss()
 	} else {
-		s.acceptGapsIfSoleReplica()
+		s.handleCorruptRange()
 	}
 	s.yieldIfUnreadable()
 	// The last replica may have reported its log lost before it loaded it again without a peer. No further

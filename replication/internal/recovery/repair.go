@@ -77,8 +77,13 @@ func (s *step) resumeRepair() {
 	}
 }
 
-func (s *step) acceptGapsIfSoleReplica() {
-	if s.f.Log.HasCorruptRange && s.f.isSoleReplica() {
+// handleCorruptRange makes the next Tick decide whether the replica resigns.
+func (s *step) handleCorruptRange() {
+	if !s.f.Log.HasCorruptRange {
+		return
+	}
+	s.do(ScheduleTick)
+	if s.f.isSoleReplica() {
 		s.do(AcceptGaps)
 	}
 }

@@ -1,0 +1,324 @@
+package recovery
+
+import (
+	"math"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"minikafka/internal/server/metadata"
+)
+
+// newPartition returns a partition with the replicas 1, 2 and 3. Each digit of isr and elr is a replica, and the first
+// ISR member leads. dirs has one letter for each replica: Lost, Resigned, Degraded, or - for a real directory.
+func newPartition(isr, elr, dirs string) *metadata.Partition {
+	ids := func(digits string) (list []int32) {
+		for _, digit := range digits {
+			list = append(list, digit-'0')
+		}
+		return list
+	}
+	p := &metadata.Partition{Replicas: ids("123"[:len(dirs)]), Leader: metadata.NoLeader, ISR: ids(isr), ELR: ids(elr)}
+	if isr != "" {
+		p.Leader = p.ISR[0]
+	} else if elr == "" {
+		p.LastKnownELR = []int32{2}
+	}
+	p.LeaderEpoch = p.Leader + 5
+	for _, d := range dirs {
+		p.Directories = append(p.Directories, map[rune]metadata.UUID{
+			'-': {1}, 'R': metadata.ResignedDirectory, 'D': metadata.DegradedDirectory, 'L': metadata.LostDirectory,
+		}[d])
+	}
+	return p
+}
+
+func uncleanlyElected() *metadata.Partition {
+	p := newPartition("1", "", "---")
+	p.LeaderRecoveryState = leaderRecovering
+	return p
+}
+
+func intactLog() LogFacts { return LogFacts{Exists: true, IsOnline: true, End: 10} }
+
+func logWith(change func(*LogFacts)) LogFacts {
+	log := intactLog()
+	change(&log)
+	return log
+}
+
+func killedLog() LogFacts    { return logWith(func(l *LogFacts) { l.EndUnconfirmed = true }) }
+func emptyLog() LogFacts     { return logWith(func(l *LogFacts) { l.End = 0 }) }
+func repairingLog() LogFacts { return logWith(func(l *LogFacts) { l.HasCorruptRange = true }) }
+
+// failedLog returns a log that failed to load at offset 5.
+func failedLog(reliesOnPeer bool) LogFacts {
+	return LogFacts{Exists: true, IsCorrupt: true, HasValidEnd: true, ValidEnd: 5, ReliesOnPeer: reliesOnPeer}
+}
+
+// replica is replica 1, with its last decision.
+type replica struct {
+	State
+	Decision
+	facts Facts
+}
+
+func newReplica(p *metadata.Partition, log LogFacts) *replica {
+	return &replica{facts: Facts{Self: 1, Partition: p, Log: log, Now: time.Unix(1, 0), SelfRepair: true, MinISR: 2}}
+}
+
+func open(p *metadata.Partition, log LogFacts) *replica {
+	return newReplica(p, log).send(Opened{PlannedFor: p})
+}
+
+func (r *replica) send(e Event) *replica {
+	r.State, r.Decision = Step(r.State, r.facts, e)
+	return r
+}
+
+func (r *replica) apply(p *metadata.Partition) *replica {
+	p.PartitionEpoch = r.facts.Partition.PartitionEpoch + 1
+	r.facts.Partition = p
+	return r.send(MetadataChanged{})
+}
+
+func (r *replica) changeLog(log LogFacts) *replica {
+	r.facts.Log = log
+	return r.send(LogChanged{})
+}
+
+func (r *replica) advance(d time.Duration) *replica {
+	r.facts.Now = r.facts.Now.Add(d)
+	return r
+}
+
+// fetchFrom returns a fetch from a leader that was elected with 10 records.
+func fetchFrom(replica int32, offset int64) PeerFetched {
+	return PeerFetched{Replica: replica, Offset: offset, IsLeading: true, ElectedEnd: 10, IsPrefix: offset <= 10}
+}
+
+func waitingLeader() *replica { return open(newPartition("1", "2", "---"), killedLog()) }
+
+func TestHealthyReplicaDoesNothing(t *testing.T) {
+	want := Decision{Status: Status{IsSettled: true, StopsFetchingAt: ReadOnly}}
+	r := open(newPartition("123", "", "---"), intactLog())
+	require.Equal(t, want, r.Decision)
+	require.Equal(t, want, r.apply(newPartition("21", "", "---")).Decision)
+	require.Equal(t, want, r.send(Tick{}).Decision)
+}
+
+func TestEndCheckRules(t *testing.T) {
+	require.Equal(t, AwaitingPeer, waitingLeader().End)
+	require.True(t, waitingLeader().ComparesLogs)
+	require.False(t, open(newPartition("1", "", "---"), killedLog()).AwaitsPeer, "no peer could confirm it")
+	require.False(t, open(newPartition("12", "", "---"), killedLog()).AwaitsPeer, "it has admitted a follower")
+	require.Equal(t, Confirmed, open(newPartition("1", "", "-"), killedLog()).End)
+	p := newPartition("1", "2", "---")
+	require.Equal(t, Confirmed, newReplica(p, killedLog()).send(Opened{PlannedFor: p, IsNew: true}).End)
+
+	follower := open(newPartition("21", "", "---"), killedLog())
+	require.Equal(t, Unconfirmed, follower.apply(newPartition("213", "", "---")).End, "the ISR may predate the kill")
+	follower.apply(newPartition("2", "", "---")).apply(newPartition("21", "", "---"))
+	require.True(t, follower.Actions.Has(ConfirmEnd))
+
+	require.Equal(t, Confirmed, waitingLeader().send(fetchFrom(2, 10)).End)
+	require.Equal(t, AwaitingPeer, waitingLeader().send(fetchFrom(3, 10)).End, "replica 3 may be as short")
+	replaced := fetchFrom(2, 11)
+	replaced.ElectedEpoch = 1
+	require.Equal(t, Confirmed, waitingLeader().send(replaced).End, "a later leader has replaced that record")
+	repairing := fetchFrom(2, 3)
+	repairing.Retained = 8
+	require.Equal(t, Yielded, waitingLeader().send(repairing).End)
+	gap := waitingLeader()
+	gap.facts.Log.TailStart, gap.facts.Log.TailEnd = 4, 10
+	require.Equal(t, Yielded, gap.send(fetchFrom(2, 4)).End)
+
+	r := waitingLeader().send(fetchFrom(2, 11))
+	require.Equal(t, LostDirectory, r.Directory)
+	require.True(t, r.send(fetchFrom(2, 10)).AwaitsPeer)
+	require.Equal(t, LostDirectory, r.apply(newPartition("1", "23", "---")).send(Tick{}).Directory)
+	require.Equal(t, Unconfirmed, r.apply(newPartition("2", "", "L--")).End)
+	require.Equal(t, RealDirectory, r.Directory)
+}
+
+func TestComparisonRules(t *testing.T) {
+	r := waitingLeader().apply(newPartition("1", "", "---"))
+	require.Equal(t, AwaitingComparison, r.send(fetchFrom(3, 10)).End)
+	require.False(t, r.apply(uncleanlyElected()).AwaitsPeer)
+
+	short := logWith(func(l *LogFacts) { l.HasLostEnd = true })
+	r = open(newPartition("1", "", "---"), short)
+	withPeer := waitingLeader()
+	for range 3 * MaxComparisonChecks {
+		require.True(t, r.send(ProgressChecked{}).AwaitsPeer)
+		require.True(t, withPeer.send(ProgressChecked{ControllerIgnoresLogs: true}).AwaitsPeer)
+	}
+	for range MaxComparisonChecks {
+		require.True(t, r.send(ProgressChecked{ControllerIgnoresLogs: true}).AwaitsPeer)
+	}
+	require.False(t, r.send(ProgressChecked{ControllerIgnoresLogs: true}).AwaitsPeer)
+	withPeer.facts.SelfRepair = false
+	require.False(t, withPeer.send(ProgressChecked{}).AwaitsPeer)
+}
+
+func TestLostLogRules(t *testing.T) {
+	r := open(newPartition("213", "", "---"), intactLog()).changeLog(LogFacts{Exists: true, IsCorrupt: true})
+	require.Equal(t, LostDirectory, r.Directory)
+	require.True(t, r.Actions.Has(ScheduleTick))
+	require.Equal(t, LostDirectory, r.send(Tick{}).Directory)
+	require.False(t, r.apply(newPartition("2", "1", "L--")).Actions.Has(Reopen), "an empty log could be elected")
+	require.Equal(t, NoAssignment, r.send(Tick{}).Directory)
+	r.facts.AnyDirOffline = true
+	require.False(t, r.apply(newPartition("2", "", "L--")).Actions.Has(Reopen))
+	r.facts.AnyDirOffline = false
+	require.Equal(t, Reopen, r.send(MetadataChanged{}).Actions)
+
+	p := newPartition("21", "", "---")
+	r = newReplica(p, LogFacts{})
+	require.Equal(t, LostDirectory, r.send(Opened{PlannedFor: p, Failed: true}).Directory)
+	r = newReplica(p, LogFacts{})
+	r.facts.AnyDirOffline = true
+	require.Equal(t, NoAssignment, r.send(Opened{PlannedFor: p, Failed: true}).Directory, "it may have the log")
+
+	r = open(newPartition("1", "2", "---"), failedLog(true))
+	require.Equal(t, Reopen, r.apply(newPartition("1", "", "---")).Actions)
+}
+
+func TestOpenIsRepeatedIfItsPlanIsObsolete(t *testing.T) {
+	reopens := func(plannedFor, p *metadata.Partition, log LogFacts) bool {
+		e := Opened{PlannedFor: plannedFor, SkippedStray: true, StrayEnd: 5}
+		return newReplica(p, log).send(e).Actions.Has(Reopen)
+	}
+	eligible, outOfSync := newPartition("1", "2", "---"), newPartition("2", "", "L--")
+	require.False(t, reopens(eligible, eligible, failedLog(true)))
+	require.True(t, reopens(eligible, outOfSync, failedLog(true)))
+	require.True(t, reopens(eligible, newPartition("1", "", "---"), failedLog(true)))
+	require.True(t, reopens(outOfSync, uncleanlyElected(), emptyLog()))
+}
+
+func TestStrayLogRules(t *testing.T) {
+	rebuild := func(log LogFacts, strayEnd int64) *replica {
+		p := newPartition("2", "", "---")
+		return newReplica(p, log).send(Opened{PlannedFor: p, WasReplaced: true, SkippedStray: true, StrayEnd: strayEnd})
+	}
+	r := rebuild(emptyLog(), 5)
+	require.Equal(t, RealDirectory, r.Directory)
+	require.Equal(t, Status{StrayEnd: 5, IsRebuilding: true, StopsFetchingAt: ReadOnly}, r.Status)
+	r.facts.Partition = newPartition("", "", "---")
+	require.False(t, r.MayReportPosition(r.facts))
+	require.Equal(t, Reopen, r.send(MetadataChanged{}).Actions)
+	require.False(t, rebuild(intactLog(), 5).apply(uncleanlyElected()).Actions.Has(Reopen), "it has later records")
+	require.False(t, rebuild(emptyLog(), math.MaxInt64).apply(uncleanlyElected()).Actions.Has(Reopen))
+
+	r = rebuild(intactLog(), 5).apply(newPartition("1", "", "---"))
+	require.False(t, r.Actions.Has(RetireStrays), "no other replica has confirmed the log")
+	require.False(t, r.IsRebuilding)
+	require.True(t, r.apply(newPartition("12", "", "---")).Actions.Has(RetireStrays))
+	require.True(t, r.send(Emptied{}).IsRebuilding)
+}
+
+func TestLastCopyRules(t *testing.T) {
+	compare := func(fetches ...PeerFetched) *replica {
+		r := open(newPartition("1", "", "---"), failedLog(false))
+		for _, f := range fetches {
+			r.send(f)
+		}
+		return r
+	}
+	short := PeerFetched{Replica: 2, Offset: 5}
+	require.Equal(t, LastCopyCorrupt, compare(short).Log)
+	require.Equal(t, new(int32(3)), compare(short, PeerFetched{Replica: 3, Offset: 6}).LongerReplica())
+	require.Equal(t, LastCopyCorrupt, compare(short, PeerFetched{Replica: 3, Retained: 6}).Log)
+
+	r := compare(short, PeerFetched{Replica: 3})
+	require.Equal(t, LostDirectory, r.Directory)
+	require.Equal(t, LostDirectory, r.send(Tick{}).Directory)
+	require.Equal(t, Reopen|TruncateSharedLoss, r.apply(newPartition("", "1", "L--")).Actions)
+	r = compare(short, PeerFetched{Replica: 3}).apply(newPartition("1", "", "---"))
+	require.Equal(t, LastCopyCorrupt, r.Log, "the fetches are obsolete")
+	require.Equal(t, RealDirectory, r.apply(newPartition("", "1", "L--")).Directory, "only a leader receives fetches")
+
+	r = open(newPartition("1", "", "---"), LogFacts{Exists: true, IsCorrupt: true, IsUnreadable: true})
+	require.Equal(t, LostDirectory, r.Directory)
+	require.Equal(t, NoAssignment, r.apply(newPartition("", "1", "L--")).Directory)
+}
+
+func TestRepairRules(t *testing.T) {
+	irreparable := RepairFetched{Result: Irreparable}
+	r := open(newPartition("21", "", "---"), intactLog()).changeLog(repairingLog())
+	require.True(t, r.FetchesCorruptRange)
+	require.False(t, r.send(irreparable).Actions.Has(DiscardLog), "an ISR member may be elected")
+	require.Equal(t, ResignedDirectory, r.send(Tick{}).Directory)
+	require.False(t, r.apply(newPartition("2", "", "RD-")).send(irreparable).Actions.Has(DiscardLog))
+	require.False(t, r.FetchesCorruptRange)
+	require.Equal(t, DegradedDirectory, r.send(Tick{}).Directory)
+	require.Equal(t, Repairing, r.apply(newPartition("2", "", "D--")).send(Tick{}).Log)
+	require.True(t, r.send(irreparable).Actions.Has(DiscardLog))
+	require.True(t, open(newPartition("1", "", "-"), repairingLog()).Actions.Has(AcceptGaps))
+}
+
+// A recalled leader reports its real directory, so its followers see a healthy peer.
+func TestRepairIsSuspendedWhenHealthyLookingLeaderKeepsFailing(t *testing.T) {
+	p := newPartition("2", "", "R--")
+	for name, c := range map[string]struct {
+		leaderEpoch int32
+		age         time.Duration
+		want        LogState
+	}{
+		"persistent failure": {p.LeaderEpoch, repairFailureTimeout, RepairBlocked},
+		"recent failure":     {p.LeaderEpoch, repairFailureTimeout - 1, Repairing},
+		"previous leader":    {p.LeaderEpoch - 1, repairFailureTimeout, Repairing},
+		"due for a retry":    {p.LeaderEpoch, repairRetryInterval, Repairing},
+	} {
+		r := open(p, repairingLog()).send(RepairFetched{c.leaderEpoch, LeaderFailed})
+		require.Equal(t, c.want, r.advance(c.age).send(RepairFetched{p.LeaderEpoch, LeaderFailed}).Log, name)
+	}
+}
+
+func TestLostEpochRules(t *testing.T) {
+	log := logWith(func(l *LogFacts) { l.LatestEpoch = 20 })
+	require.Zero(t, open(newPartition("", "", "---"), log).LostEpoch, "a raise would interrupt the comparison")
+	r := open(newPartition("12", "", "---"), log)
+	require.True(t, r.Actions.Has(RaiseEpoch))
+	require.True(t, r.send(EpochRaiseRejected{}).Actions.Has(TakeOffline))
+
+	r = open(newPartition("21", "", "---"), log)
+	require.Equal(t, Healthy, r.StopsFetchingAt)
+	require.Zero(t, r.send(EpochRaiseRejected{}).LostEpoch)
+	require.False(t, r.send(Truncated{LastEpoch: 20, DivergingEpoch: 20}).Actions.Has(DiscardLog))
+	require.True(t, r.send(Truncated{LastEpoch: 20, DivergingEpoch: 7}).Actions.Has(DiscardLog))
+}
+
+func TestPowerLossRules(t *testing.T) {
+	log := logWith(func(l *LogFacts) { l.EndsBelowCheckpoint, l.EndUnconfirmed = true, true })
+	r := open(newPartition("21", "", "---"), log)
+	require.False(t, r.Actions.Has(ReportPowerLoss), "the ISR may predate the power failure")
+	require.False(t, r.apply(newPartition("1", "2", "---")).Actions.Has(ReportPowerLoss), "the peer may have more")
+	mirror := *r
+	mirror.facts.IgnoresPowerLoss = true
+	require.False(t, mirror.apply(uncleanlyElected()).Actions.Has(ReportPowerLoss))
+	require.True(t, r.apply(uncleanlyElected()).Actions.Has(ReportPowerLoss))
+}
+
+func TestResignationRules(t *testing.T) {
+	stalled := Tick{Dir: Degraded, IsDirStalled: true}
+	r := open(newPartition("123", "", "---"), intactLog()).send(stalled)
+	require.Equal(t, r.facts.Now.Add(drainTimeout), r.DrainUntil)
+	require.Equal(t, NoAssignment, r.send(stalled).Directory, "the followers lack records")
+	require.Equal(t, DegradedDirectory, r.advance(maxDrainWait).send(stalled).Directory)
+	require.Equal(t, Degraded, r.apply(newPartition("23", "", "D--")).StopsFetchingAt)
+	require.True(t, r.send(stalled).Actions.Has(RefreshFetcher))
+	require.Zero(t, r.DrainUntil)
+	require.Equal(t, RealDirectory, r.apply(newPartition("2", "", "D--")).send(stalled).Directory)
+	require.Equal(t, NoAssignment, r.apply(newPartition("21", "", "---")).send(stalled).Directory, "it was recalled")
+
+	r = open(newPartition("123", "", "---"), intactLog())
+	r.facts.SelfRepair = false
+	require.Equal(t, NoAssignment, r.send(Tick{Dir: ReadOnly}).Directory)
+
+	// Apache Kafka's controller elects a replica only when it repeats its assignment.
+	r = open(newPartition("", "1", "L--"), intactLog())
+	require.Equal(t, RealDirectory, r.send(Tick{}).Directory)
+	require.Equal(t, RealDirectory, r.apply(newPartition("", "1", "---")).send(Tick{}).Directory)
+}
