@@ -124,9 +124,9 @@ func startInState(t *testing.T, state string) *killedNode {
 	role := *p.role.Load()
 	switch {
 	case has("frozen"):
-		role.mirror = &mirrorspec.Topic{State: mirrorspec.Frozen}
+		role.mode.mirror = &mirrorspec.Topic{State: mirrorspec.Frozen}
 	case has("copy"):
-		role.mirror = &mirrorspec.Topic{State: mirrorspec.Paused}
+		role.mode.mirror = &mirrorspec.Topic{State: mirrorspec.Paused}
 	}
 	if has("draining") {
 		role.recovery.DrainUntil = p.now().Add(time.Hour)

@@ -96,7 +96,7 @@ func (p *Partition) appendAsLeader(r AppendRequest, v validatedBatch) (result Ap
 	p.diskMu.RLock()
 	defer p.diskMu.RUnlock()
 	role := p.role.Load()
-	if role.mirror != nil {
+	if role.mode.rejectsWrites() {
 		if handled, err := role.interceptReadOnlyAppend(&r); handled {
 			noOffsets := logstore.AppendInfo{FirstOffset: -1, LastOffset: -1}
 			return AppendResult{AppendInfo: noOffsets, LeaderEpoch: role.leaderEpoch}, err

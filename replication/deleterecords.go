@@ -11,8 +11,8 @@ func (p *Partition) DeleteRecords(offset int64) (logStart int64, err error) {
 	if err := role.checkLeader(-1); err != nil {
 		return -1, err
 	}
-	if role.mirror != nil {
-		return -1, role.readOnlyError()
+	if role.mode.rejectsWrites() {
+		return -1, role.mode.readOnlyError()
 	}
 	if !p.config.Load().deletable {
 		return -1, ErrPolicyViolation

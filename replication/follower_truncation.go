@@ -85,7 +85,7 @@ func (p *Partition) truncateLocked(offset int64, fully bool) error {
 	switch {
 	case fully:
 		truncateLog = p.log.TruncateFullyAndStartAt
-	case p.role.Load().mirror != nil: // A mirror truncates on purpose, to match its source.
+	case p.role.Load().mode.mayTruncateCommitted():
 	case max(offset, p.log.LogStartOffset()) < p.highWatermark.Load():
 		// This may be the last copy of these records.
 		disposal = logstore.SetAside

@@ -101,8 +101,7 @@ func (p *Partition) AdoptHighWatermark(c CommittedEnd, currentLeaderEpoch int32)
 	if c.TopicID != p.topicID || role.checkLeader(currentLeaderEpoch) != nil || role.recovery.AwaitsPeer || p.isr == nil {
 		return
 	}
-	// A mirror also truncates committed records.
-	if role.mirror != nil || c.LastEpoch < 0 || p.log.EpochAt(c.Offset-1) != c.LastEpoch {
+	if role.mode.mayTruncateCommitted() || c.LastEpoch < 0 || p.log.EpochAt(c.Offset-1) != c.LastEpoch {
 		return
 	}
 	if p.isr.adoptHighWatermark(c.Offset) {

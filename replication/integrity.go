@@ -208,7 +208,7 @@ func (p *Partition) appendFetched(leaderEpoch int32, batches []byte, highWaterma
 		InSync:     end >= highWatermark,
 		CanRetry:   true,
 	}
-	if p.role.Load().isCopy() {
+	if p.role.Load().mode.isCopy() {
 		opts.Contiguous = false // The leader appends the gaps of a compacted source.
 	}
 	_, err = p.log.AppendWithOptions(opts, batches, leaderEpoch, -1)

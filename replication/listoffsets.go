@@ -30,7 +30,7 @@ type ListOffsetsRequest struct {
 // ListOffset returns the offset for a real or sentinel timestamp. Offset is -1 if no record
 // matches.
 func (p *Partition) ListOffset(r ListOffsetsRequest) (logstore.TimestampedOffset, error) {
-	if start, end, ok := p.role.Load().restoredBounds(p.tp.Partition); ok && r.Isolation != ReadLogEnd {
+	if start, end, ok := p.role.Load().mode.expectedBounds(p.tp.Partition); ok && r.Isolation != ReadLogEnd {
 		return p.listRestoredOffset(r, start, end)
 	}
 	return p.listOffset(r)
@@ -88,7 +88,7 @@ func (p *Partition) listOffset(r ListOffsetsRequest) (logstore.TimestampedOffset
 // append can block. The first record and its epoch do not depend on it, unless a mirror is about to truncate.
 func (p *Partition) dependsOnEpochStart(role *replicaRole, timestamp int64) bool {
 	isEarliest := timestamp == TimestampEarliest || timestamp == TimestampEarliestLocal
-	return !isEarliest || role.mirror != nil || p.ConsumerLogStart() >= p.log.LogEndOffset()
+	return !isEarliest || role.mode.mayTruncateCommitted() || p.ConsumerLogStart() >= p.log.LogEndOffset()
 }
 
 // filterVisibleOffset returns found if it is below end, the read limit of the client's isolation

@@ -7,7 +7,6 @@ import (
 
 	"minikafka/config"
 	"minikafka/internal/server/metadata"
-	"minikafka/internal/spec/mirrorspec"
 	"minikafka/logstore"
 	"minikafka/protocol"
 )
@@ -33,10 +32,10 @@ func topicConfigInImage(image *metadata.Image, topic string, defaults *config.Va
 		Type: metadata.ResourceTopic,
 		Name: topic,
 	})))
-	if mirror, _ := MirrorState(image, topic); mirror != nil && mirror.State.IsCopy() {
+	if mode := topicModeInImage(image, topic); mode.isCopy() {
 		// A copy follows the source's log start offset, and keeps its records if the source is lost.
 		c.log.RetentionMs, c.log.RetentionBytes = -1, -1
-		if mirror.State == mirrorspec.Restoring {
+		if mode.isRestoring() {
 			// The delete horizons of restored tombstones and markers may have passed. The cleaner would remove
 			// them before a consumer that follows the restore has read them.
 			c.log.MinCompactionLagMs = math.MaxInt64

@@ -198,7 +198,7 @@ func (m *Manager) openLog(p *Partition, u *pendingOpen) error {
 	}
 	p.mu.RLock()
 	state, c := p.state.Load(), p.config.Load().log
-	r := logstore.Redundancy{IsCopy: u.roleOpts.mirror != nil && u.roleOpts.mirror.State.IsCopy()}
+	r := logstore.Redundancy{IsCopy: u.roleOpts.mode.isCopy()}
 	p.mu.RUnlock()
 	r.IsReplicated = len(state.Replicas) > 1
 	r.IsSoleReplica = !r.IsReplicated

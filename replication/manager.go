@@ -15,7 +15,6 @@ import (
 	"minikafka/config"
 	"minikafka/internal/lib/clock"
 	"minikafka/internal/server/metadata"
-	"minikafka/internal/spec/mirrorspec"
 	"minikafka/logstore"
 )
 
@@ -294,11 +293,11 @@ type replicaUpdate struct {
 	// log was lost.
 	expectLog bool
 
-	tp     logstore.TopicPartition
-	state  *metadata.Partition
-	topic  *hostedTopic
-	slot   **Partition
-	mirror *mirrorspec.Topic // The topic's mirror state, or nil if it is writable.
+	tp    logstore.TopicPartition
+	state *metadata.Partition
+	topic *hostedTopic
+	slot  **Partition
+	mode  topicMode
 }
 
 func (m *Manager) applyTopics(image *metadata.Image, delta *metadata.Delta, values *config.Values, first bool) {
@@ -318,9 +317,9 @@ func (m *Manager) applyTopics(image *metadata.Image, delta *metadata.Delta, valu
 		for i := range t.Partitions {
 			updates = m.planReplicaUpdate(updates, hosted, t, int32(i), &list[i])
 		}
-		mirror, _ := MirrorState(image, t.Name) // The mirror manager reports an invalid state.
+		mode := topicModeInImage(image, t.Name)
 		for i := planned; i < len(updates); i++ {
-			updates[i].mirror = mirror
+			updates[i].mode = mode
 		}
 	}
 	for i := range updates {
@@ -332,7 +331,7 @@ func (m *Manager) applyTopics(image *metadata.Image, delta *metadata.Delta, valu
 		image:  image,
 	}
 	for i := range updates {
-		c.mirror = updates[i].mirror
+		c.mode = updates[i].mode
 		m.applyReplicaUpdate(&updates[i], c)
 	}
 	m.mu.Lock()

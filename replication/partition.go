@@ -8,7 +8,6 @@ import (
 
 	"minikafka/internal/lib/clock"
 	"minikafka/internal/server/metadata"
-	"minikafka/internal/spec/mirrorspec"
 	"minikafka/logstore"
 	"minikafka/protocol"
 	"minikafka/replication/internal/recovery"
@@ -84,8 +83,7 @@ type replicaRole struct {
 	hasHealthyPeer bool
 	// recovery is the status of the last recovery decision.
 	recovery recovery.Status
-	// mirror is the topic's mirror state in this leader epoch, or nil if the topic is writable.
-	mirror *mirrorspec.Topic
+	mode     topicMode
 	// offlineErr is set if the partition was deleted or its log is unavailable.
 	offlineErr error
 }

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"minikafka/internal/server/metadata"
-	"minikafka/internal/spec/mirrorspec"
 	"minikafka/logstore"
 	"minikafka/replication/internal/recovery"
 )
@@ -15,9 +14,9 @@ import (
 type leadershipChangeOptions struct {
 	nodeID  int32
 	maxLag  time.Duration
-	image   *metadata.Image   // Determines which replicas may join an ISR.
-	mirror  *mirrorspec.Topic // The topic's mirror state, or nil if it is writable.
-	openErr error             // The reason why the log could not be opened, or nil.
+	image   *metadata.Image // Determines which replicas may join an ISR.
+	mode    topicMode
+	openErr error // The reason why the log could not be opened, or nil.
 }
 
 // applyStateLocked makes the partition a leader or follower according to state. It does no disk
@@ -30,13 +29,13 @@ func (p *Partition) applyStateLocked(state *metadata.Partition, c leadershipChan
 		isLeader: state.Leader == c.nodeID && status.LostEpoch == 0, leaderSinceEpoch: state.LeaderEpoch,
 		soleReplica: recovery.IsSoleReplica(state), fullISR: len(state.ISR) >= len(state.Replicas),
 		hasPeer: recovery.HasCompletePeer(state, c.nodeID), hasHealthyPeer: state.HealthyPeers(c.nodeID) > 0,
-		recovery: status, mirror: c.mirror, offlineErr: c.openErr,
+		recovery: status, mode: c.mode, offlineErr: c.openErr,
 	}
 	if old != nil {
 		next.offlineErr = cmp.Or(old.offlineErr, c.openErr)
 		// Leadership was uninterrupted if the epoch grew by at most one, because another leader
 		// would have had an epoch of its own. A truncation discards records like another leader.
-		if old.isLeader && state.LeaderEpoch-old.leaderEpoch <= 1 && !next.isTruncating() {
+		if old.isLeader && state.LeaderEpoch-old.leaderEpoch <= 1 && !next.mode.isTruncating() {
 			next.leaderSinceEpoch = old.leaderSinceEpoch
 		}
 	}
@@ -59,7 +58,7 @@ func (p *Partition) applyStateLocked(state *metadata.Partition, c leadershipChan
 	if p.log != nil {
 		p.log.SetRedundancy(logstore.Redundancy{
 			IsSoleReplica: next.soleReplica, IsReplicated: len(state.Replicas) > 1,
-			HasCompletePeer: next.hasPeer, IsCopy: next.isCopy(),
+			HasCompletePeer: next.hasPeer, IsCopy: next.mode.isCopy(),
 		})
 	}
 }
@@ -109,7 +108,7 @@ func (p *Partition) startLeaderEpochLocked() error {
 		return nil // The role changed concurrently; a newer leader epoch is started separately.
 	}
 	current.epochStarted = true
-	if current.isTruncating() {
+	if current.mode.isTruncating() {
 		p.isr.forgetProgressAbove(logEnd)
 	}
 	flushed := p.log.AcknowledgeableEnd()

@@ -1,55 +1,11 @@
 package replication
 
 import (
-	"fmt"
-
-	"minikafka/internal/server/metadata"
-	"minikafka/internal/spec/mirrorspec"
 	"minikafka/logstore"
 	"minikafka/protocol"
 )
 
-// This file enforces the mirror state of a topic and holds the Partition methods that package
-// mirror uses (ADR 0025). The state is part of the replica's role, because it changes only together
-// with the leader epoch. A write that names its leader epoch therefore cannot reach another state.
-
-// MirrorState returns the mirror state of a topic, or nil if the topic is writable. If the state is
-// invalid, for example because a newer version wrote it, MirrorState returns Paused and an error.
-func MirrorState(image *metadata.Image, topic string) (*mirrorspec.Topic, error) {
-	configs := image.Configs(metadata.Resource{Type: metadata.ResourceTopic, Name: topic})
-	if configs[mirrorspec.TopicKey] == "" {
-		return nil, nil
-	}
-	t, err := mirrorspec.ParseTopic(configs)
-	switch {
-	case err != nil:
-		return &mirrorspec.Topic{State: mirrorspec.Paused}, err
-	case !t.State.ReadOnly():
-		return nil, nil
-	}
-	return &t, nil
-}
-
-func (r *replicaRole) isCopy() bool { return r.mirror != nil && r.mirror.State.IsCopy() }
-
-func (r *replicaRole) isTruncating() bool {
-	return r.mirror != nil && r.mirror.State == mirrorspec.Truncating
-}
-
-// readOnlyError returns ErrReadOnly with the reason and the fix. r.mirror must not be nil.
-func (r *replicaRole) readOnlyError() error {
-	if r.mirror.State == mirrorspec.Restoring {
-		return fmt.Errorf("%w: it is being restored; wait for the restore, or see `minikafka topic show`", ErrReadOnly)
-	}
-	if !r.isCopy() {
-		return fmt.Errorf(
-			"%w: it is frozen for a switch-over; write to the other cluster, or run `minikafka mirror unfreeze`",
-			ErrReadOnly)
-	}
-	return fmt.Errorf(
-		"%w: it belongs to mirror %s (state %s); write to the source cluster, or promote or fail over the mirror",
-		ErrReadOnly, r.mirror.Mirror, r.mirror.State)
-}
+// This file holds the writes to a topic that is a copy: a mirror (ADR 0025) or a restore (ADR 0040).
 
 // interceptReadOnlyAppend reports whether an append to a read-only topic must not reach the log, and
 // its result if so. A transaction marker for a copy succeeds without being written: it would take
@@ -59,24 +15,21 @@ func (r *replicaRole) interceptReadOnlyAppend(req *AppendRequest) (handled bool,
 		return true, err
 	}
 	if b, _, err := protocol.NextBatch(req.Batch); err == nil && req.Internal && b.IsControl() {
-		return r.isCopy(), nil
+		return r.mode.isCopy(), nil
 	}
-	return true, r.readOnlyError()
+	return true, r.mode.readOnlyError()
 }
 
 // truncateToCut performs the truncation of the state Truncating. Every leader repeats it before it
 // starts its epoch, and the followers then truncate as they do after any election. The caller holds
 // diskMu exclusively.
 func (p *Partition) truncateToCut(role *replicaRole) error {
-	if !role.isTruncating() {
-		return nil
-	}
-	cut := role.mirror.Cut(p.tp.Partition)
-	if cut == mirrorspec.NoCut || cut >= p.log.LogEndOffset() {
+	cut, ok := role.mode.cut(p.tp.Partition)
+	if !ok || cut >= p.log.LogEndOffset() {
 		return nil
 	}
 	p.logger.Warn("truncating log to resume mirroring", "topic", p.tp.Topic, "partition", p.tp.Partition,
-		"mirror", role.mirror.Mirror, "to", cut, "logEndOffset", p.log.LogEndOffset())
+		"mirror", role.mode.mirror.Mirror, "to", cut, "logEndOffset", p.log.LogEndOffset())
 	return p.truncateLocked(cut, false)
 }
 
@@ -91,7 +44,7 @@ func (p *Partition) writeCopy(leaderEpoch int32, write func() error) error {
 	if err := role.checkLeader(leaderEpoch); err != nil {
 		return err
 	}
-	if !role.isCopy() {
+	if !role.mode.isCopy() {
 		return ErrFencedLeaderEpoch
 	}
 	return write()
@@ -162,7 +115,7 @@ func (p *Partition) ReleaseCopied(offset int64) error {
 	if err := role.checkLeader(-1); err != nil {
 		return err
 	}
-	if role.isCopy() {
+	if role.mode.isCopy() {
 		p.copyRelease.Store(&copyRelease{role.leaderEpoch, max(offset, p.ReleasedOffset(role.leaderEpoch))})
 	}
 	return nil

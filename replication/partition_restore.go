@@ -36,14 +36,6 @@ type RestoreRequest struct {
 	Decompression *protocol.DecompressionBudget
 }
 
-// restoredBounds returns the log start and end offsets after the restore, if one is in progress.
-func (r *replicaRole) restoredBounds(partition int32) (start, end int64, ok bool) {
-	if r.mirror == nil {
-		return 0, 0, false
-	}
-	return r.mirror.Restore.Bounds(partition)
-}
-
 // AppendRestored validates the batches of a restore and appends them if they continue the log. It returns the
 // log end offset, which the caller must report only once CheckCommitted confirms it in leaderEpoch. It fails
 // with ErrReadOnly if the topic is not being restored, and otherwise like Append. A final request without
@@ -53,15 +45,15 @@ func (p *Partition) AppendRestored(r RestoreRequest) (logEnd int64, leaderEpoch 
 	if err := role.checkLeader(-1); err != nil {
 		return 0, 0, err
 	}
-	start, end, ok := role.restoredBounds(p.tp.Partition)
-	if !ok || role.mirror.Restore.StartedMs != r.StartedMs {
+	start, end, ok := role.mode.expectedBounds(p.tp.Partition)
+	if !ok || role.mode.mirror.Restore.StartedMs != r.StartedMs {
 		return 0, 0, errNotRestoring
 	}
 	if p.log.WritesBlocked() || p.isDraining() {
 		return 0, 0, errDirStalled
 	}
 	w := restoreWriter{
-		RestoreRequest: r, p: p, spec: role.mirror, leaderEpoch: role.leaderEpoch, start: start, end: end,
+		RestoreRequest: r, p: p, spec: role.mode.mirror, leaderEpoch: role.leaderEpoch, start: start, end: end,
 		isCompacted: p.config.Load().log.CleanupCompact,
 	}
 	if err := w.localize(); err != nil { // This holds no lock, because decompression is slow.
@@ -93,7 +85,7 @@ type restoreWriter struct {
 	p           *Partition
 	spec        *mirrorspec.Topic
 	leaderEpoch int32
-	start, end  int64 // See restoredBounds.
+	start, end  int64 // See topicMode.expectedBounds.
 	isCompacted bool
 }
 
@@ -236,7 +228,7 @@ func (p *Partition) SkipOffsets(offset int64) (logEnd int64, leaderEpoch int32, 
 
 // ExpectedLogEnd returns the log end offset, or the higher one that a restore in progress will reach.
 func (p *Partition) ExpectedLogEnd() int64 {
-	_, restoredEnd, _ := p.role.Load().restoredBounds(p.tp.Partition)
+	_, restoredEnd, _ := p.role.Load().mode.expectedBounds(p.tp.Partition)
 	_, _, _, logEnd := p.Offsets()
 	return max(logEnd, restoredEnd)
 }
@@ -244,7 +236,7 @@ func (p *Partition) ExpectedLogEnd() int64 {
 // awaitsRestoredOffset reports whether err means only that the restore has not reached a consumer's offset yet.
 // The consumer must wait, because OFFSET_OUT_OF_RANGE would reset its position.
 func (p *Partition) awaitsRestoredOffset(r *ReadRequest, err error) bool {
-	start, end, ok := p.role.Load().restoredBounds(p.tp.Partition)
+	start, end, ok := p.role.Load().mode.expectedBounds(p.tp.Partition)
 	return ok && r.Isolation != ReadLogEnd && start <= r.Offset && r.Offset <= end &&
 		errors.Is(err, logstore.ErrOffsetOutOfRange)
 }

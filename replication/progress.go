@@ -267,7 +267,7 @@ func (m *Manager) HangingTransactions() (list []logstore.TopicPartition) {
 			if p == nil || p.NeedsLogOpen() || p.log == nil {
 				continue
 			}
-			if role := p.role.Load(); role.isLeader && role.mirror == nil && p.log.OldestTxnAge() > limit {
+			if role := p.role.Load(); role.isLeader && !role.mode.rejectsWrites() && p.log.OldestTxnAge() > limit {
 				list = append(list, p.tp)
 			}
 		}

@@ -180,14 +180,14 @@ func (p *Partition) facts(state *metadata.Partition, log *logstore.Log, change *
 		role = *current
 	}
 	if change != nil {
-		role.mirror = change.mirror
+		role.mode = change.mode
 	}
 	m, c := p.manager, p.config.Load()
 	return recovery.Facts{
 		Self: m.o.NodeID, Partition: state, Log: logFacts(log), Now: p.now(),
 		IsOffline: role.offlineErr != nil, AnyDirOffline: m.anyDirOffline(),
 		SelfRepair: m.selfRepairEnabled(), MinISR: int(c.minInsync), AllowsUncleanElection: c.allowsUncleanElection,
-		MayEndWithGap: role.mirror != nil, IgnoresPowerLoss: role.isCopy(),
+		MayEndWithGap: role.mode.rejectsWrites(), IgnoresPowerLoss: role.mode.isCopy(),
 	}
 }
 
