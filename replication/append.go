@@ -2,7 +2,6 @@ package replication
 
 import (
 	"errors"
-	"fmt"
 	"math"
 
 	"minikafka/internal/lib/clock"
@@ -16,11 +15,8 @@ import (
 func (p *Partition) Append(r AppendRequest) (AppendResult, error) {
 	p.AddStat(ProduceRequests, 1)
 	role := p.role.Load()
-	if err := role.checkLeader(r.requiredLeaderEpoch()); err != nil {
+	if err := p.admit(opBeginWrite, role, r.requiredLeaderEpoch()); err != nil {
 		return AppendResult{LeaderEpoch: role.leaderEpoch}, err
-	}
-	if p.log.WritesBlocked() || p.isDraining() {
-		return AppendResult{LeaderEpoch: role.leaderEpoch}, errDirStalled
 	}
 	v := p.validateBatch(r)
 	for {
@@ -34,24 +30,18 @@ func (p *Partition) Append(r AppendRequest) (AppendResult, error) {
 	}
 }
 
-// errDirStalled fails appends that would block on a stalled disk.
-var errDirStalled = fmt.Errorf("%w: writes to the disk have stalled", logstore.ErrStorage)
-
-// isDraining reports whether appends must be rejected because the leader is about to yield.
-func (p *Partition) isDraining() bool {
-	until := p.role.Load().recovery.DrainUntil
-	return !until.IsZero() && p.now().Before(until)
-}
-
-// errEpochNotStarted signals that startLeaderEpoch must run before the append is retried.
-var errEpochNotStarted = errors.New("leader epoch start offset is not assigned yet")
-
 // requiredLeaderEpoch returns the leader epoch that the append requires, or -1 for any epoch.
 func (r *AppendRequest) requiredLeaderEpoch() int32 {
 	if r.LeaderEpoch == nil {
 		return -1
 	}
 	return *r.LeaderEpoch
+}
+
+// isMarker reports whether the batch is a coordinator's transaction marker.
+func (r *AppendRequest) isMarker() bool {
+	b, _, err := protocol.NextBatch(r.Batch)
+	return err == nil && r.Internal && b.IsControl()
 }
 
 // validatedBatch holds a batch that is ready to append, or its validation error.
@@ -96,11 +86,22 @@ func (p *Partition) appendAsLeader(r AppendRequest, v validatedBatch) (result Ap
 	p.diskMu.RLock()
 	defer p.diskMu.RUnlock()
 	role := p.role.Load()
-	if role.mode.rejectsWrites() {
-		if handled, err := role.interceptReadOnlyAppend(&r); handled {
+	op := opAppend
+	if role.mode.rejectsWrites() && r.isMarker() {
+		if role.mode.isCopy() {
+			// The marker would take the offset of a source record, and a coordinator retries a rejected one forever.
 			noOffsets := logstore.AppendInfo{FirstOffset: -1, LastOffset: -1}
-			return AppendResult{AppendInfo: noOffsets, LeaderEpoch: role.leaderEpoch}, err
+			result = AppendResult{AppendInfo: noOffsets, LeaderEpoch: role.leaderEpoch}
+			return result, role.checkLeader(r.requiredLeaderEpoch())
 		}
+		op = opAppendMarker
+	}
+	if r.Acks == -1 {
+		op |= needsMinISR
+	}
+	// As in Apache Kafka, these errors take precedence over validation errors.
+	if err := p.admit(op, role, r.requiredLeaderEpoch()); err != nil {
+		return AppendResult{LeaderEpoch: role.leaderEpoch}, err
 	}
 	if result, err = p.appendToLog(role, r, v); err != nil {
 		return result, err
@@ -115,22 +116,9 @@ func (p *Partition) appendAsLeader(r AppendRequest, v validatedBatch) (result Ap
 	return result, nil
 }
 
-// appendToLog writes a validated batch. As in Apache Kafka, leadership errors take precedence over
-// validation errors.
+// appendToLog writes an admitted batch, unless it is invalid.
 func (p *Partition) appendToLog(role *replicaRole, r AppendRequest, v validatedBatch) (AppendResult, error) {
 	result := AppendResult{LeaderEpoch: role.leaderEpoch}
-	if err := role.checkLeader(r.requiredLeaderEpoch()); err != nil {
-		return result, err
-	}
-	if role.needsEpochStart() {
-		return result, errEpochNotStarted
-	}
-	if r.Acks == -1 && !role.soleReplica && p.underMinISR() {
-		return result, ErrNotEnoughReplicas
-	}
-	if role.recovery.AwaitsPeer {
-		return result, errAwaitingPeer
-	}
 	if v.err != nil {
 		return result, v.err
 	}

@@ -9,9 +9,6 @@ import (
 	"minikafka/replication/internal/recovery"
 )
 
-var errAwaitingPeer = fmt.Errorf(
-	"%w: no eligible replica has confirmed the end of the log since the unclean shutdown", ErrNotLeader)
-
 // errUnconfirmed means that another broker may have become the leader without this one knowing.
 var errUnconfirmed = fmt.Errorf(
 	"%w: neither the controller nor the in-sync followers have confirmed the leadership recently",
@@ -22,10 +19,14 @@ var errUnconfirmed = fmt.Errorf(
 // the fetches or polls of all in-sync followers. It returns nil for a sole replica and for a follower. It
 // also fails while the leader waits for a peer to confirm the end of its log.
 func (m *Manager) CheckConfirmed(p *Partition) error {
-	if !p.NeedsLogOpen() && p.role.Load().recovery.AwaitsPeer {
-		return errAwaitingPeer
+	if p.NeedsLogOpen() {
+		return nil
 	}
-	if p.NeedsLogOpen() || p.role.Load().soleReplica || m.o.MayBeFenced == nil || !m.o.MayBeFenced() {
+	role := p.role.Load()
+	if err := p.admit(opRevealEnd, role, -1); err != nil {
+		return err
+	}
+	if role.soleReplica || m.o.MayBeFenced == nil || !m.o.MayBeFenced() {
 		return nil
 	}
 	p.mu.RLock()

@@ -4,14 +4,7 @@ package replication
 
 // CheckWritable returns nil if an acks=all write in leaderEpoch would be accepted now.
 func (p *Partition) CheckWritable(leaderEpoch int32) error {
-	role := p.role.Load()
-	if err := role.checkLeader(leaderEpoch); err != nil || role.soleReplica {
-		return err
-	}
-	if p.underMinISR() {
-		return ErrNotEnoughReplicas
-	}
-	return nil
+	return p.admit(opCheckWritable, p.role.Load(), leaderEpoch)
 }
 
 // HighWatermarkInEpoch returns the high watermark, or -1 if this broker no longer leads in

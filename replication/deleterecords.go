@@ -7,12 +7,8 @@ import "minikafka/logstore"
 func (p *Partition) DeleteRecords(offset int64) (logStart int64, err error) {
 	p.diskMu.RLock()
 	defer p.diskMu.RUnlock()
-	role := p.role.Load()
-	if err := role.checkLeader(-1); err != nil {
+	if err := p.admit(opDeleteRecords, p.role.Load(), -1); err != nil {
 		return -1, err
-	}
-	if role.mode.rejectsWrites() {
-		return -1, role.mode.readOnlyError()
 	}
 	if !p.config.Load().deletable {
 		return -1, ErrPolicyViolation

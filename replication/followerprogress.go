@@ -33,8 +33,8 @@ func (p *Partition) UpdateFollowerState(f FollowerFetch, currentLeaderEpoch int3
 	if err != nil {
 		return err
 	}
-	if p.role.Load().recovery.AwaitsPeer {
-		return errAwaitingPeer // The follower must neither replicate nor truncate yet.
+	if err := p.admit(opRevealEnd, p.role.Load(), -1); err != nil {
+		return err // The follower must neither replicate nor truncate yet.
 	}
 	if !p.isFollowerLogPrefix(f) {
 		// A diverged follower's offset does not count as progress. Read reports the divergence.

@@ -7,19 +7,6 @@ import (
 
 // This file holds the writes to a topic that is a copy: a mirror (ADR 0025) or a restore (ADR 0040).
 
-// interceptReadOnlyAppend reports whether an append to a read-only topic must not reach the log, and
-// its result if so. A transaction marker for a copy succeeds without being written: it would take
-// the offset of a source record, and a coordinator retries a rejected marker forever.
-func (r *replicaRole) interceptReadOnlyAppend(req *AppendRequest) (handled bool, err error) {
-	if err := r.checkLeader(req.requiredLeaderEpoch()); err != nil {
-		return true, err
-	}
-	if b, _, err := protocol.NextBatch(req.Batch); err == nil && req.Internal && b.IsControl() {
-		return r.mode.isCopy(), nil
-	}
-	return true, r.mode.readOnlyError()
-}
-
 // truncateToCut performs the truncation of the state Truncating. Every leader repeats it before it
 // starts its epoch, and the followers then truncate as they do after any election. The caller holds
 // diskMu exclusively.
@@ -33,19 +20,15 @@ func (p *Partition) truncateToCut(role *replicaRole) error {
 	return p.truncateLocked(cut, false)
 }
 
-// writeCopy calls write with diskMu held if this replica leads a copy in leaderEpoch.
-func (p *Partition) writeCopy(leaderEpoch int32, write func() error) error {
+// writeCopy calls write with diskMu held if op is admitted in leaderEpoch.
+func (p *Partition) writeCopy(op operation, leaderEpoch int32, write func() error) error {
 	p.diskMu.Lock()
 	defer p.diskMu.Unlock()
 	if err := p.startLeaderEpochLocked(); err != nil {
 		return err
 	}
-	role := p.role.Load()
-	if err := role.checkLeader(leaderEpoch); err != nil {
+	if err := p.admit(op, p.role.Load(), leaderEpoch); err != nil {
 		return err
-	}
-	if !role.mode.isCopy() {
-		return ErrFencedLeaderEpoch
 	}
 	return write()
 }
@@ -53,7 +36,7 @@ func (p *Partition) writeCopy(leaderEpoch int32, write func() error) error {
 // AppendCopied appends complete source batches, keeping their offsets. They must carry leaderEpoch
 // and local producer IDs. It returns the errors of CheckEpoch or a logstore error.
 func (p *Partition) AppendCopied(batches []byte, leaderEpoch int32) error {
-	return p.writeCopy(leaderEpoch, func() error { return p.appendCopiedLocked(batches, leaderEpoch) })
+	return p.writeCopy(opCopy, leaderEpoch, func() error { return p.appendCopiedLocked(batches, leaderEpoch) })
 }
 
 func (p *Partition) appendCopiedLocked(batches []byte, leaderEpoch int32) error {
@@ -71,7 +54,7 @@ func (p *Partition) appendCopiedLocked(batches []byte, leaderEpoch int32) error 
 // RestartCopy empties the log and restarts it at offset, which must be above the log end offset. The
 // followers do the same when their fetches are out of range.
 func (p *Partition) RestartCopy(offset int64, leaderEpoch int32) error {
-	return p.writeCopy(leaderEpoch, func() error { return p.restartLocked(offset, leaderEpoch) })
+	return p.writeCopy(opCopy, leaderEpoch, func() error { return p.restartLocked(offset, leaderEpoch) })
 }
 
 func (p *Partition) restartLocked(offset int64, leaderEpoch int32) error {
@@ -96,7 +79,7 @@ func (p *Partition) AdvanceCopyStart(offset int64, leaderEpoch int32) error {
 	if offset = min(offset, p.highWatermark.Load()); offset <= p.log.LogStartOffset() {
 		return nil
 	}
-	return p.writeCopy(leaderEpoch, func() error {
+	return p.writeCopy(opCopy, leaderEpoch, func() error {
 		defer p.watchers.wake(nil)
 		return p.log.IncrementLogStartOffset(offset)
 	})
@@ -133,7 +116,7 @@ func (p *Partition) ReleasedOffset(leaderEpoch int32) int64 {
 // The markers keep the producer's epochs, so they are also valid when a failback copies them to the
 // source.
 func (p *Partition) AbortCopiedTransactions(timestampMs int64, leaderEpoch int32) error {
-	return p.writeCopy(leaderEpoch, func() error { return p.abortTransactionsLocked(timestampMs, leaderEpoch) })
+	return p.writeCopy(opCopy, leaderEpoch, func() error { return p.abortTransactionsLocked(timestampMs, leaderEpoch) })
 }
 
 func (p *Partition) abortTransactionsLocked(timestampMs int64, leaderEpoch int32) error {

@@ -49,8 +49,8 @@ func (p *Partition) AppendRestored(r RestoreRequest) (logEnd int64, leaderEpoch 
 	if !ok || role.mode.mirror.Restore.StartedMs != r.StartedMs {
 		return 0, 0, errNotRestoring
 	}
-	if p.log.WritesBlocked() || p.isDraining() {
-		return 0, 0, errDirStalled
+	if err := p.admit(opBeginWrite, role, -1); err != nil {
+		return 0, 0, err
 	}
 	w := restoreWriter{
 		RestoreRequest: r, p: p, spec: role.mode.mirror, leaderEpoch: role.leaderEpoch, start: start, end: end,
@@ -59,7 +59,7 @@ func (p *Partition) AppendRestored(r RestoreRequest) (logEnd int64, leaderEpoch 
 	if err := w.localize(); err != nil { // This holds no lock, because decompression is slow.
 		return 0, 0, err
 	}
-	err = p.writeCopy(role.leaderEpoch, func() error {
+	err = p.writeCopy(opRestore, role.leaderEpoch, func() error {
 		err := w.write()
 		logEnd = p.log.LogEndOffset()
 		return err
@@ -139,12 +139,6 @@ func (w *restoreWriter) localize() error {
 // write applies the request. The caller holds diskMu exclusively.
 func (w *restoreWriter) write() error {
 	p := w.p
-	switch role := p.role.Load(); {
-	case !role.soleReplica && p.underMinISR():
-		return ErrNotEnoughReplicas
-	case role.recovery.AwaitsPeer:
-		return errAwaitingPeer
-	}
 	if err := w.establishStart(); err != nil {
 		return err
 	}

@@ -94,8 +94,10 @@ func (p *Partition) Read(r ReadRequest) (ReadResult, error) {
 	}
 	// A consumer's offset may be valid on the next leader. A follower must neither append nor truncate yet, and
 	// it has bypassed the comparison if this broker has not applied its registration.
-	if role.recovery.AwaitsPeer && (r.Offset > p.log.LogEndOffset() || r.Isolation == ReadLogEnd) {
-		return ReadResult{}, errAwaitingPeer
+	if r.Isolation == ReadLogEnd || r.Offset > p.log.LogEndOffset() {
+		if err := p.admit(opRevealEnd, role, -1); err != nil {
+			return ReadResult{}, err
+		}
 	}
 	// Capture the offsets before reading: the returned last stable offset must not exceed the range
 	// that the aborted transaction list covers.
@@ -176,8 +178,8 @@ func (p *Partition) checkDivergence(r ReadRequest, result *ReadResult) (bool, er
 // ConfirmedEndOffsetForEpoch is like EndOffsetForEpoch, but fails while the leader waits for a peer that may have
 // more records. The records of epoch and of earlier epochs at or above the result are therefore lost.
 func (p *Partition) ConfirmedEndOffsetForEpoch(currentLeaderEpoch, epoch int32) (endOffset int64, err error) {
-	if p.role.Load().recovery.AwaitsPeer {
-		return -1, errAwaitingPeer
+	if err := p.admit(opRevealEnd, p.role.Load(), -1); err != nil {
+		return -1, err
 	}
 	_, endOffset, err = p.EndOffsetForEpoch(currentLeaderEpoch, epoch)
 	return endOffset, err

@@ -211,8 +211,8 @@ var brokerMutants = []mutant{ //nolint:gochecknoglobals // immutable table
 	{
 		breaks: "acks=all is rejected below min.insync.replicas",
 		pkg:    "replication",
-		old:    "if r.Acks == -1 && !role.soleReplica && p.underMinISR() {",
-		new:    "if r.Acks == 1 && !role.soleReplica && p.underMinISR() {",
+		old:    "if r.Acks == -1 {",
+		new:    "if r.Acks == 1 {",
 		test:   "TestHighWatermarkWaitsForFollowers",
 	},
 	{
