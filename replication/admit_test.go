@@ -50,9 +50,9 @@ func admissionOperations(t *testing.T) []func(n *killedNode, p *Partition, epoch
 		func(_ *killedNode, p *Partition, epoch int32) error {
 			batch := fetchedBatch(t, 50)
 			batch[15] = byte(epoch)
-			return p.AppendCopied(batch, epoch)
+			return p.CopyWriter(epoch).Append(batch)
 		},
-		func(_ *killedNode, p *Partition, epoch int32) error { return p.RestartCopy(60, epoch) },
+		func(_ *killedNode, p *Partition, epoch int32) error { return p.CopyWriter(epoch).RestartAt(60) },
 	}
 }
 

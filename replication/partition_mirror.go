@@ -20,52 +20,65 @@ func (p *Partition) truncateToCut(role *replicaRole) error {
 	return p.truncateLocked(cut, false)
 }
 
-// writeCopy calls write with diskMu held if op is admitted in leaderEpoch.
-func (p *Partition) writeCopy(op operation, leaderEpoch int32, write func() error) error {
+// CopyWriter writes to the leader of a copy in one leader epoch. Its writes return the errors of Partition.CheckEpoch
+// or a logstore error.
+type CopyWriter struct {
+	p           *Partition
+	leaderEpoch int32
+}
+
+// CopyWriter returns the writer for leaderEpoch.
+func (p *Partition) CopyWriter(leaderEpoch int32) CopyWriter { return CopyWriter{p, leaderEpoch} }
+
+// withLock calls write with diskMu held if op is admitted.
+func (w CopyWriter) withLock(op operation, write func() error) error {
+	p := w.p
 	p.diskMu.Lock()
 	defer p.diskMu.Unlock()
 	if err := p.startLeaderEpochLocked(); err != nil {
 		return err
 	}
-	if err := p.admit(op, p.role.Load(), leaderEpoch); err != nil {
+	if err := p.admit(op, p.role.Load(), w.leaderEpoch); err != nil {
 		return err
 	}
 	return write()
 }
 
-// AppendCopied appends complete source batches, keeping their offsets. They must carry leaderEpoch
-// and local producer IDs. It returns the errors of CheckEpoch or a logstore error.
-func (p *Partition) AppendCopied(batches []byte, leaderEpoch int32) error {
-	return p.writeCopy(opCopy, leaderEpoch, func() error { return p.appendCopiedLocked(batches, leaderEpoch) })
+// Append appends complete source batches, keeping their offsets. They must carry the writer's leader epoch
+// and local producer IDs.
+func (w CopyWriter) Append(batches []byte) error {
+	return w.withLock(opCopy, func() error { return w.appendLocked(batches) })
 }
 
-func (p *Partition) appendCopiedLocked(batches []byte, leaderEpoch int32) error {
+func (w CopyWriter) appendLocked(batches []byte) error {
+	p := w.p
 	opts := logstore.AppendOptions{Origin: logstore.OriginReplication, CanRetry: true}
-	info, err := p.log.AppendWithOptions(opts, batches, leaderEpoch, -1)
+	info, err := p.log.AppendWithOptions(opts, batches, w.leaderEpoch, -1)
 	if err != nil {
 		return err
 	}
 	p.AddStat(MessagesIn, info.LastOffset-info.FirstOffset+1)
 	p.AddStat(BytesIn, int64(len(batches)))
-	p.onLeaderAppend(info.LastOffset+1, leaderEpoch, nil)
+	p.onLeaderAppend(info.LastOffset+1, w.leaderEpoch, nil)
 	return nil
 }
 
-// RestartCopy empties the log and restarts it at offset, which must be above the log end offset. The
+// RestartAt empties the log and restarts it at offset, which must be above the log end offset. The
 // followers do the same when their fetches are out of range.
-func (p *Partition) RestartCopy(offset int64, leaderEpoch int32) error {
-	return p.writeCopy(opCopy, leaderEpoch, func() error { return p.restartLocked(offset, leaderEpoch) })
+func (w CopyWriter) RestartAt(offset int64) error {
+	return w.withLock(opCopy, func() error { return w.restartLocked(offset) })
 }
 
-func (p *Partition) restartLocked(offset int64, leaderEpoch int32) error {
+func (w CopyWriter) restartLocked(offset int64) error {
+	p := w.p
 	if err := p.truncateLocked(offset, true); err != nil {
 		return err
 	}
-	if err := p.log.AssignEpoch(leaderEpoch, offset); err != nil {
+	if err := p.log.AssignEpoch(w.leaderEpoch, offset); err != nil {
 		return err
 	}
 	p.withLeaderLock(func(p *Partition) {
-		if p.isr.leaderEpoch == leaderEpoch {
+		if p.isr.leaderEpoch == w.leaderEpoch {
 			p.isr.restartAt(offset)
 		}
 	})
@@ -73,13 +86,14 @@ func (p *Partition) restartLocked(offset int64, leaderEpoch int32) error {
 	return nil
 }
 
-// AdvanceCopyStart raises the log start offset to the source's, or to the high watermark if that is
+// AdvanceStart raises the log start offset to the source's, or to the high watermark if that is
 // lower.
-func (p *Partition) AdvanceCopyStart(offset int64, leaderEpoch int32) error {
+func (w CopyWriter) AdvanceStart(offset int64) error {
+	p := w.p
 	if offset = min(offset, p.highWatermark.Load()); offset <= p.log.LogStartOffset() {
 		return nil
 	}
-	return p.writeCopy(opCopy, leaderEpoch, func() error {
+	return w.withLock(opCopy, func() error {
 		defer p.watchers.wake(nil)
 		return p.log.IncrementLogStartOffset(offset)
 	})
@@ -112,35 +126,37 @@ func (p *Partition) ReleasedOffset(leaderEpoch int32) int64 {
 	return 0
 }
 
-// AbortCopiedTransactions appends an abort marker with the given timestamp for each open transaction.
+// AbortTransactions appends an abort marker with the given timestamp for each open transaction.
 // The markers keep the producer's epochs, so they are also valid when a failback copies them to the
 // source.
-func (p *Partition) AbortCopiedTransactions(timestampMs int64, leaderEpoch int32) error {
-	return p.writeCopy(opCopy, leaderEpoch, func() error { return p.abortTransactionsLocked(timestampMs, leaderEpoch) })
+func (w CopyWriter) AbortTransactions(timestampMs int64) error {
+	return w.withLock(opCopy, func() error { return w.abortTransactionsLocked(timestampMs) })
 }
 
-func (p *Partition) abortTransactionsLocked(timestampMs int64, leaderEpoch int32) error {
+func (w CopyWriter) abortTransactionsLocked(timestampMs int64) error {
+	p := w.p
 	for _, producer := range p.log.ActiveProducers() {
 		if producer.CurrentTxnStartOffset < 0 {
 			continue
 		}
 		abort := protocol.Marker{CoordinatorEpoch: max(producer.CoordinatorEpoch, 0)}
 		marker := protocol.AppendMarker(nil, producer.ProducerID, producer.Epoch, abort, timestampMs)
-		info, err := p.log.Append(marker, leaderEpoch, logstore.OriginCoordinator, -1)
+		info, err := p.log.Append(marker, w.leaderEpoch, logstore.OriginCoordinator, -1)
 		if err != nil {
 			return err
 		}
-		p.onLeaderAppend(info.LastOffset+1, leaderEpoch, nil)
+		p.onLeaderAppend(info.LastOffset+1, w.leaderEpoch, nil)
 	}
 	return nil
 }
 
-// IsSettledAt reports whether this replica leads in leaderEpoch, its log ends at logEnd, at least
+// IsSettledAt reports whether this replica leads in the writer's epoch, its log ends at logEnd, at least
 // min.insync.replicas are in sync, and each has exactly that log.
-func (p *Partition) IsSettledAt(logEnd int64, leaderEpoch int32) bool {
+func (w CopyWriter) IsSettledAt(logEnd int64) bool {
+	p := w.p
 	p.mu.RLock()
 	defer p.mu.RUnlock()
 	role := p.role.Load()
-	return role.checkLeader(leaderEpoch) == nil && role.epochStarted && p.log.LogEndOffset() == logEnd &&
+	return role.checkLeader(w.leaderEpoch) == nil && role.epochStarted && p.log.LogEndOffset() == logEnd &&
 		!p.log.NeedsFlush(logEnd) && p.isr.isSettled(logEnd)
 }

@@ -53,13 +53,13 @@ func (p *Partition) AppendRestored(r RestoreRequest) (logEnd int64, leaderEpoch 
 		return 0, 0, err
 	}
 	w := restoreWriter{
-		RestoreRequest: r, p: p, spec: role.mode.mirror, leaderEpoch: role.leaderEpoch, start: start, end: end,
+		RestoreRequest: r, CopyWriter: p.CopyWriter(role.leaderEpoch), spec: role.mode.mirror, start: start, end: end,
 		isCompacted: p.config.Load().log.CleanupCompact,
 	}
 	if err := w.localize(); err != nil { // This holds no lock, because decompression is slow.
 		return 0, 0, err
 	}
-	err = p.writeCopy(opRestore, role.leaderEpoch, func() error {
+	err = w.withLock(opRestore, func() error {
 		err := w.write()
 		logEnd = p.log.LogEndOffset()
 		return err
@@ -70,7 +70,7 @@ func (p *Partition) AppendRestored(r RestoreRequest) (logEnd int64, leaderEpoch 
 	case err != nil || !w.Final || logEnd < end:
 	case len(w.Batches) > 0:
 		p.requestFlush() // The request that confirms the end then rarely waits.
-	case start > 0 && logEnd == start && !p.IsSettledAt(logEnd, role.leaderEpoch):
+	case start > 0 && logEnd == start && !w.IsSettledAt(logEnd):
 		err = errStartNotReplicated
 	default:
 		// The change that completes the restore is durable, so the records must be too.
@@ -82,9 +82,8 @@ func (p *Partition) AppendRestored(r RestoreRequest) (logEnd int64, leaderEpoch 
 // restoreWriter applies one RestoreRequest in one leader epoch.
 type restoreWriter struct {
 	RestoreRequest
-	p           *Partition
+	CopyWriter
 	spec        *mirrorspec.Topic
-	leaderEpoch int32
 	start, end  int64 // See topicMode.expectedBounds.
 	isCompacted bool
 }
@@ -155,7 +154,7 @@ func (w *restoreWriter) write() error {
 	if !w.Final || p.log.LogEndOffset() < w.end {
 		return nil
 	}
-	return p.abortTransactionsLocked(w.spec.SinceMs, w.leaderEpoch)
+	return w.abortTransactionsLocked(w.spec.SinceMs)
 }
 
 // establishStart moves the log to its start offset. Every request does so, because a new leader may not have
@@ -164,7 +163,7 @@ func (w *restoreWriter) establishStart() error {
 	if w.p.log.LogEndOffset() >= w.start {
 		return nil
 	}
-	return w.p.restartLocked(w.start, w.leaderEpoch)
+	return w.restartLocked(w.start)
 }
 
 // appendBatches appends the batches in as few writes as possible. A write ends at a gap that must be filled, and
@@ -186,7 +185,7 @@ func (w *restoreWriter) appendBatches() error {
 			}
 			size, next = size+b.Size(), b.NextOffset()
 		}
-		if err := w.p.appendCopiedLocked(rest[:size], w.leaderEpoch); err != nil {
+		if err := w.appendLocked(rest[:size]); err != nil {
 			return err
 		}
 		rest = rest[size:]
@@ -198,7 +197,7 @@ func (w *restoreWriter) appendBatches() error {
 func (w *restoreWriter) fillTo(offset int64) error {
 	for end := w.p.log.LogEndOffset(); end < offset; end = w.p.log.LogEndOffset() {
 		filler := protocol.AppendFiller(nil, end, min(offset-end, protocol.MaxFillerOffsets), w.leaderEpoch)
-		if err := w.p.appendCopiedLocked(filler, w.leaderEpoch); err != nil {
+		if err := w.appendLocked(filler); err != nil {
 			return err
 		}
 	}

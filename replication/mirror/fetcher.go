@@ -338,7 +338,7 @@ func (f *fetcher) handlePartitionResponse(
 	lastEpoch := int32(-1)
 	if p.restartAt >= 0 {
 		p.producerIDs = nil
-		if err = p.replica.RestartCopy(p.restartAt, p.leaderEpoch); err == nil && !p.firstCopy {
+		if err = p.writer().RestartAt(p.restartAt); err == nil && !p.firstCopy {
 			skipped = p.restartAt - p.log.end
 			m.logSkipped(p.partition, p.log.end, p.restartAt)
 		}
@@ -349,7 +349,7 @@ func (f *fetcher) handlePartitionResponse(
 	if err == nil {
 		// The append must be recorded even if this fails. The next response repeats the attempt, and the
 		// log reports its own storage errors.
-		_ = p.replica.AdvanceCopyStart(logStart, p.leaderEpoch)
+		_ = p.writer().AdvanceStart(logStart)
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()

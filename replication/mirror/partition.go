@@ -74,6 +74,8 @@ func (p *partition) awaitsFollowers() bool {
 	return p.uncommittedBytes >= maxUncommittedBytes
 }
 
+func (p *partition) writer() replication.CopyWriter { return p.replica.CopyWriter(p.leaderEpoch) }
+
 // prepare opens the log and starts the leader epoch. In the state Stopping it also aborts the open
 // transactions and returns the cut and the source's IDs of their producers.
 func (p *partition) prepare(replicas *replication.Manager) (cut int64, aborted []int64, err error) {
@@ -81,7 +83,7 @@ func (p *partition) prepare(replicas *replication.Manager) (cut int64, aborted [
 	if err := p.replica.CheckEpoch(p.leaderEpoch); err != nil || p.spec.State != mirrorspec.Stopping {
 		return mirrorspec.NoCut, nil, err
 	}
-	if err := p.replica.AbortCopiedTransactions(p.spec.SinceMs, p.leaderEpoch); err != nil {
+	if err := p.writer().AbortTransactions(p.spec.SinceMs); err != nil {
 		return mirrorspec.NoCut, nil, err
 	}
 	// An earlier leader may have written some of the markers. Their timestamp identifies them.
@@ -238,7 +240,7 @@ func (p *partition) appendRecords(records []byte) (size int, lastEpoch int32, er
 	}
 	batches, lastEpoch, err := localize(records, p.producerIDs, p.leaderEpoch)
 	if err == nil && len(batches) > 0 {
-		err = p.replica.AppendCopied(batches, p.leaderEpoch)
+		err = p.writer().Append(batches)
 	}
 	if err != nil {
 		p.producerIDs = nil
@@ -314,7 +316,7 @@ func (p *partition) status(now time.Time) (s mirrorspec.PartitionStatus, ok bool
 	switch state := p.spec.State; {
 	case !p.prepared, state == mirrorspec.Mirroring, state == mirrorspec.Paused:
 	case state == mirrorspec.Truncating || s.LastStableOffset == s.LogEndOffset:
-		s.Settled = p.replica.IsSettledAt(s.LogEndOffset, p.leaderEpoch)
+		s.Settled = p.writer().IsSettledAt(s.LogEndOffset)
 	}
 	if s.Settled && p.spec.State == mirrorspec.Stopping {
 		s.Cut = p.cut
