@@ -38,10 +38,11 @@ const (
 	opAppend = needsLeader | needsWritableTopic | needsStartedEpoch | needsConfirmedEnd
 	// opAppendMarker lets the open transactions of a frozen topic complete.
 	opAppendMarker  = opAppend &^ needsWritableTopic
-	opCheckWritable = needsLeader | needsMinISR
-	opDeleteRecords = needsLeader | needsWritableTopic
-	opCopy          = needsLeader | needsCopy
-	opRestore       = opCopy | needsMinISR | needsConfirmedEnd
+	opCheckWritable = needsLeader | needsMinISR | needsConfirmedEnd
+	// opDeleteRecords skips opBeginWrite: writes also block while they wait for space, which a deletion frees.
+	opDeleteRecords = needsLeader | needsWritableTopic | needsConfirmedEnd
+	opCopy          = needsLeader | needsCopy | needsConfirmedEnd
+	opRestore       = opCopy | needsMinISR
 	// opRevealEnd is any response from which a client or a follower could infer the end of the log.
 	opRevealEnd = needsConfirmedEnd
 )

@@ -82,14 +82,14 @@ func TestAdmission(t *testing.T) {
 		follower         other other other ok    other other ok    other other other other other
 		offline          disk  disk  disk  disk  disk  disk  ok    disk  disk  disk  disk  disk
 		under-isr        ok    isr   ok    ok    range ok    ok    ok    isr   ok    fence fence
-		waiting          wait  wait  ok    ok    wait  wait  wait  wait  ok    ok    fence fence
-		waiting,under    wait  isr   ok    ok    wait  wait  wait  wait  isr   ok    fence fence
-		draining         stall stall ok    ok    range ok    ok    ok    ok    ok    fence fence
+		waiting          wait  wait  ok    ok    wait  wait  wait  wait  wait  wait  fence fence
+		waiting,under    wait  isr   ok    ok    wait  wait  wait  wait  isr   wait  fence fence
+		draining         stall stall ok    ok    range ok    ok    ok    ok    ok    stall stall
 		frozen           ro    ro    ok    ok    range ok    ok    ok    ok    ro    fence fence
 		copy             ro    ro    ok    ok    range ok    ok    ok    ok    ro    ok    ok
 		copy,under       ro    ro    ok    ok    range ok    ok    ok    isr   ro    ok    ok
-		copy,waiting     ro    ro    ok    ok    wait  wait  wait  wait  ok    ro    ok    ok
-		copy,draining    stall stall ok    ok    range ok    ok    ok    ok    ro    ok    ok`
+		copy,waiting     ro    ro    ok    ok    wait  wait  wait  wait  wait  ro    wait  wait
+		copy,draining    stall stall ok    ok    range ok    ok    ok    ok    ro    stall stall`
 	for _, line := range strings.Split(want, "\n")[2:] {
 		row := strings.Fields(line)
 		n := startInState(t, row[0])

@@ -20,8 +20,8 @@ func (p *Partition) truncateToCut(role *replicaRole) error {
 	return p.truncateLocked(cut, false)
 }
 
-// CopyWriter writes to the leader of a copy in one leader epoch. Its writes return the errors of Partition.CheckEpoch
-// or a logstore error.
+// CopyWriter writes to the leader of a copy in one leader epoch. Its writes return the errors of Partition.CheckEpoch,
+// an ErrNotLeader while the leader waits for a peer, or a logstore error.
 type CopyWriter struct {
 	p           *Partition
 	leaderEpoch int32
@@ -33,6 +33,9 @@ func (p *Partition) CopyWriter(leaderEpoch int32) CopyWriter { return CopyWriter
 // withLock calls write with diskMu held if op is admitted.
 func (w CopyWriter) withLock(op operation, write func() error) error {
 	p := w.p
+	if err := p.admit(opBeginWrite, p.role.Load(), w.leaderEpoch); err != nil {
+		return err
+	}
 	p.diskMu.Lock()
 	defer p.diskMu.Unlock()
 	if err := p.startLeaderEpochLocked(); err != nil {
