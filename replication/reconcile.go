@@ -84,7 +84,9 @@ func (p *Partition) startActions(d *recovery.Decision, event recovery.Event) {
 	}
 	if id, ok := m.directoryID(p.tp, d.Directory); ok && m.o.AssignDirs != nil {
 		_, isTick := event.(recovery.Tick)
-		m.o.AssignDirs([]DirAssignment{{Topic: p.topicID, Partition: p.tp.Partition, Directory: id, IsRepeated: isTick}})
+		m.o.AssignDirs([]DirAssignment{
+			{Topic: p.topicID, Partition: p.tp.Partition, Directory: id, IsRepeated: isTick},
+		})
 	}
 }
 
@@ -127,7 +129,8 @@ func (m *Manager) onCorruptionChange(log *logstore.Log) {
 }
 
 // CheckReplicas resigns unfit replicas, returns recovered ones, and repeats each directory assignment that the metadata
-// does not reflect yet. It must be called periodically. It performs no I/O, and is cheap while all replicas are healthy.
+// does not reflect yet. It must be called periodically. It performs no I/O, and is cheap while all replicas are
+// healthy.
 func (m *Manager) CheckReplicas() {
 	unhealthy := map[logstore.UUID]recovery.Tick{}
 	var uncreated recovery.Tick // The creation of a log may be blocked by any directory that is still in use.
@@ -174,7 +177,9 @@ func dirCondition(state logstore.DirState, writesBlocked, full, slow bool) recov
 }
 
 // facts returns the input of recovery.Step. log is nil if it is missing or not open yet. change may be nil.
-func (p *Partition) facts(state *metadata.Partition, log *logstore.Log, change *leadershipChangeOptions) recovery.Facts {
+func (p *Partition) facts(
+	state *metadata.Partition, log *logstore.Log, change *leadershipChangeOptions,
+) recovery.Facts {
 	var role replicaRole
 	if current := p.role.Load(); current != nil {
 		role = *current
@@ -230,7 +235,8 @@ func logNotices(
 		case recovery.NoticeResigning:
 			logger.Warn("resigning replica", "error", log.Condition().Corruption)
 		case recovery.NoticeRepairBlocked:
-			logger.Warn("failed to repair corrupt records because no replica is healthy; replicating without the repair")
+			logger.Warn(
+				"failed to repair corrupt records because no replica is healthy; replicating without the repair")
 		case recovery.NoticeLogLost:
 			logger.Warn("local log is lost; recovering from other replicas")
 		case recovery.NoticeRebuilt:
@@ -253,7 +259,8 @@ func logNotices(
 				"data is lost", peers...)
 		case recovery.NoticeAwaitingComparison:
 			logger.Warn("partition is offline until the controller compares the logs of its replicas; check that this "+
-				"broker receives metadata, and that the controller has the same unclean.leader.election.enable", peers...)
+				"broker receives metadata, and that the controller has the same unclean.leader.election.enable",
+				peers...)
 		case recovery.NoticeLeadingUnconfirmed:
 			logger.Warn(
 				"no eligible replica has confirmed the end of the log after an unclean shutdown; leading without it",

@@ -192,6 +192,7 @@ func (m *AssignmentsManager) logAvailability(batch []replication.DirAssignment) 
 		}
 	}
 	if resigned+returned > 0 {
-		m.opts.Logger.Info("reported replica availability to the controller", "resigned", resigned, "returned", returned)
+		m.opts.Logger.Info("reported replica availability to the controller",
+			"resigned", resigned, "returned", returned)
 	}
 }
