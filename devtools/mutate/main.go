@@ -34,7 +34,8 @@ type mutant struct {
 }
 
 func allMutants() []mutant {
-	return slices.Concat(brokerMutants, coordinatorMutants, quorumMutants, lockMutants, mirrorMutants, ruleMutants)
+	return slices.Concat(
+		brokerMutants, coordinatorMutants, quorumMutants, lockMutants, mirrorMutants, recoveryMutants, ruleMutants)
 }
 
 func (m mutant) testDir() string { return cmp.Or(m.testPkg, m.pkg) }
