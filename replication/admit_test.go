@@ -137,3 +137,19 @@ func startInState(t *testing.T, state string) *killedNode {
 	}
 	return n
 }
+
+func TestRequestsToHealthyReplicaSkipRecovery(t *testing.T) {
+	n := newTestNode(t)
+	n.simulated = true
+	n.apply(replicatedTopic(1, 1, 2)...)
+	p := n.Partition("t", 0)
+	mustAppend(t, p, 1)
+	// A call of recovery.Step allocates, and so would an error.
+	require.Zero(t, testing.AllocsPerRun(100, func() {
+		_ = p.admit(opBeginWrite|opAppend|needsMinISR, p.role.Load(), 0)
+		_ = p.UpdateFollowerState(FollowerFetch{Replica: 2, Offset: 1, Eligible: true}, 0)
+		_ = p.mayFetch()
+		_ = p.currentFetchPosition(0)
+	}))
+	require.EqualValues(t, 1, p.highWatermark.Load())
+}
