@@ -8,7 +8,7 @@ import (
 )
 
 // A leader that was killed does not serve until an ELR member has confirmed the end of its log
-// (replication/tailcheck.go), and reports its log while it waits. If the wait must end without that
+// (recovery.AwaitingPeer), and reports its log while it waits. If the wait must end without that
 // confirmation, no replica is provably complete. The controller then compares the logs of the
 // replicas before any of them truncates (ADR 0031):
 //

@@ -258,7 +258,7 @@ func (c *partitionChange) recoverLeader(old *metadata.Partition) int32 {
 }
 
 // chooseLeaderWithLog is chooseLeader, but passes over the replicas that lack a usable log. One of those leads
-// only if no other replica can and none has reported a usable log (replication/lostend.go).
+// only if no other replica can and none has reported a usable log (see recovery.LastCopyCorrupt).
 func (c *partitionChange) chooseLeaderWithLog(old *metadata.Partition, isLogReported bool) int32 {
 	restricted := *c
 	restricted.isAvailable = func(id int32) bool { return c.isAvailable(id) && !c.lacksLog(id) }
