@@ -162,6 +162,9 @@ var (
 	SelfRepairEnable = boolKey("minikafka.self.repair.enable", true,
 		"Whether nodes move leadership and ISR membership away from replicas that are slow, unreachable, corrupt or on a faulty disk, elect the longest log after a power loss, and suspend time-based deletion while their clock is wrong. If false, such faults are still reported.",
 		clusterWide, hiddenUnlessSet)
+	SoleReplicaStrictEnable = boolKey("minikafka.sole.replica.strict.enable", false,
+		"Whether a partition with one replica stays offline after it has lost records, so that an operator can restore its files first. If false, it continues with its intact records and reports the loss.",
+		clusterWide, hiddenUnlessSet)
 	LogInitialTaskDelayMs = durationKey("log.initial.task.delay.ms", 30000,
 		"Delay between startup and the first log retention check. Internal in Apache Kafka.", atLeast(0),
 		hiddenUnlessSet)
