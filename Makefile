@@ -41,7 +41,7 @@ TEST_TAGS = $(shell grep -rh --include='*.go' --exclude-dir=.cache '^//go:build 
 # The suites are listed in devtools/testsuites/table.go. Unlike go run, exec lets SIGTERM reach the runner.
 RUN_SUITES = $(GO) build -o bin/testsuites ./devtools/testsuites && exec bin/testsuites $(if $(SHORT),-short)
 
-.PHONY: help goflags all build run test test-full race lint fuzz gen chart web sim mutate course
+.PHONY: help goflags all build build-dev run test test-full race lint fuzz gen chart web sim mutate course
 .PHONY: compat chaos release-check endurance bench image dist dist-verify vulncheck publish
 
 help: ## List the targets
@@ -55,8 +55,10 @@ all: build lint test ## Build, lint and run the quick tests
 build: ## Build the release binary, bin/minikafka
 	$(GO) build -trimpath -pgo=$(PGO) $(LDFLAGS) -o $(BIN) ./cmd/minikafka
 
-run: ## Build bin/minikafka without PGO and start it on localhost:9092, with its data in ./minikafka-data
+build-dev: ## Build bin/minikafka quickly, without PGO
 	$(GO) build -v $(LDFLAGS) -o $(BIN) ./cmd/minikafka
+
+run: build-dev ## Build bin/minikafka without PGO and start it on localhost:9092, with its data in ./minikafka-data
 	$(BIN)
 
 # go test reports packages in the order of its arguments, so those that compile quickly come first.
@@ -64,8 +66,7 @@ run: ## Build bin/minikafka without PGO and start it on localhost:9092, with its
 # compat-tests need -count=1 because Go's test cache does not track the binary.
 test: BIN := bin/minikafka-test
 test: PACKAGES := ./internal/spec/... ./internal/lib/... ./...
-test: ## Run the quick unit tests, then a real client against the binary [PACKAGES=]
-	$(GO) build -v $(LDFLAGS) -o $(BIN) ./cmd/minikafka
+test: build-dev ## Run the quick unit tests, then a real client against the binary [PACKAGES=]
 	GOGC=400 $(TEST) -short -vet=off $(PACKAGES)
 	cd compat-tests && $(WITH_BIN) $(TEST) -vet=off -count=1 ./clients/franzgo
 

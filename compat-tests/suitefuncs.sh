@@ -36,7 +36,7 @@ trap cleanup EXIT
 # Prerequisites. Each need_NAME function installs something, or fails. They run before the first
 # suite, because apt-get cannot run concurrently. A higher GOGC shortens compilation and does not change its output.
 
-need_binary() { [ "$MINIKAFKA_TEST_BINARY" != "$PWD/bin/minikafka" ] || GOGC=400 make build; }
+need_binary() { [ "$MINIKAFKA_TEST_BINARY" != "$PWD/bin/minikafka" ] || GOGC=400 make "${SUITE_BUILD:-build}"; }
 need_cc() { need cc --version -- gcc; }
 need_kcat() { need command -v kcat -- kcat; }
 need_promtool() { need command -v promtool -- prometheus; }

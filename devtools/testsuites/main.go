@@ -150,7 +150,7 @@ func selectSuites(all []suite, mode string, names []string, short bool) ([]suite
 // the commands of the table, so those modes remove the variables that would change what is tested.
 func environment(env []string, mode string) []string {
 	// A nested make must not inherit the command line variables of the make that started this program.
-	removed := []string{"MAKEFLAGS=", "MFLAGS=", "MAKELEVEL="}
+	removed := []string{"MAKEFLAGS=", "MFLAGS=", "MAKELEVEL=", "SUITE_BUILD="}
 	if mode == ciMode || isResumable(mode) {
 		removed = append(removed, "ARGS=", "SHORT=", "MINIKAFKA_")
 		for _, s := range allSuites() {
@@ -159,9 +159,14 @@ func environment(env []string, mode string) []string {
 			}
 		}
 	}
-	return slices.DeleteFunc(slices.Clone(env), func(variable string) bool {
+	env = slices.DeleteFunc(slices.Clone(env), func(variable string) bool {
 		return slices.ContainsFunc(removed, func(prefix string) bool { return strings.HasPrefix(variable, prefix) })
 	})
+	if mode == ciMode {
+		// A release build shares no compiled package with the tests, and would take three minutes of CI's time.
+		env = append(env, "SUITE_BUILD=build-dev")
+	}
+	return env
 }
 
 // list prints each suite with its parameters and, in a resumable mode, its recorded result.

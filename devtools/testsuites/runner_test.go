@@ -177,6 +177,12 @@ func TestResumableModesIgnoreParametersInEnvironment(t *testing.T) {
 	require.Contains(t, environment(env, chaosGroup), "FAULTS=1")
 }
 
+func TestOnlyCITestsDevelopmentBuild(t *testing.T) {
+	env := []string{"SUITE_BUILD=build-dev"}
+	require.Equal(t, env, environment(nil, ciMode))
+	require.Empty(t, environment(env, releaseMode))
+}
+
 func TestTreeIDChangesWithEveryEdit(t *testing.T) {
 	dir := t.TempDir()
 	git := func(args ...string) {

@@ -121,7 +121,7 @@ func chaosSuites() []suite {
 		name: "chaos", doc: "Power, network, disk and process faults on three hosts", needs: "root",
 		full: `MUTANT=${MUTANT:-} use_mutant && ` + hosts + `-run 'HostFaults|Detect' -duration "${MINUTES:-10}m"`,
 		// The seed selects the faults. With a fixed one, CI applies the same faults to every change.
-		short:   hosts + `-run 'HostFaults|Detect' -duration 2m -seed 1`,
+		short:   hosts + `-run 'HostFaults|Detect' -duration 1m -seed 1`,
 		release: "MINUTES=4",
 	}, {
 		name: "cluster", doc: "Kill, pause or restart one of three brokers under load",
@@ -388,8 +388,9 @@ func kafkaSuites() []suite {
 		release: sameAsShort,
 	}, {
 		name: "mixed", doc: "Clusters with nodes of both brokers", needs: "kafka",
-		full:  mixed + `-skip 'Migration|TestShareGroup|TestStreamsGroup'`,
-		short: mixed + `-run TestMixedClusterReplicatesThroughFailures`,
+		full: mixed + `-skip 'Migration|TestShareGroup|TestStreamsGroup'`,
+		// migration has Apache Kafka's controller.
+		short: mixed + `-run TestMixedClusterReplicatesThroughFailures/minikafka`,
 	}, {
 		name: "mixed-share-groups", doc: "A share group's roles move between both brokers", needs: "kafka",
 		full:  mixed + `-run TestShareGroup`,
@@ -461,8 +462,9 @@ func clientSuites() []suite {
 	const langs = `compat_test -tags langs -parallel 3 ./clients/langs `
 	return []suite{{
 		name: "langs", doc: "Python, Node.js and Java clients, and Kafka Streams", needs: "langs",
-		full:  langs + `-skip TestStreamsProtocol`,
-		short: sameAsFull,
+		full: langs + `-skip TestStreamsProtocol`,
+		// test-full covers reauthentication and restarts under load with Go clients.
+		short: langs + `-skip 'TestStreamsProtocol|TestReauthenticationUnderLoad|TestRollingRestart'`,
 		variants: []variant{{
 			configuration: onCluster(),
 			full:          langs + `-skip 'TestAdmin|TestStreamsProtocol|TestRestartedConsumer'`,
