@@ -13,6 +13,7 @@ import (
 
 	"minikafka/broker/internal/clockcheck"
 	"minikafka/broker/internal/clusterid"
+	"minikafka/broker/internal/components"
 	"minikafka/broker/internal/dynamicconfig"
 	"minikafka/broker/internal/eventlog"
 	"minikafka/broker/internal/httpserver"
@@ -37,7 +38,7 @@ import (
 	"minikafka/internal/lib/vfs"
 	"minikafka/internal/server/lifecycle"
 	"minikafka/internal/server/metadata"
-	"minikafka/internal/server/schemaregistry"
+	"minikafka/internal/server/registryapi"
 	"minikafka/internal/server/security"
 	"minikafka/internal/server/sharecoord"
 	"minikafka/internal/server/sharecoord/sharefetch"
@@ -85,7 +86,7 @@ type Broker struct {
 	shareCoordinator *sharecoord.Service
 	sharePersister   *interbroker.SharePersister
 	offsetLister     *interbroker.OffsetLister
-	registry         *schemaregistry.Service
+	registry         registryapi.Service // Nil without Options.SchemaRegistry.
 	registryClient   *interbroker.RegistryClient
 	memory           *membudget.Pool // Nil if the process has no memory limit.
 
@@ -148,7 +149,10 @@ func New(o Options) (*Broker, error) {
 	b.quotas.ReportUntrackedTo(b.memory.Account(membudget.QuotaUsage))
 	b.currentConfig = dynamicconfig.NewManager(dynamicconfig.Options{
 		NodeID: b.nodeID, Config: o.Config, CheckStartup: CheckConfig, OnChange: b.reconfigure, Logger: o.Logger,
-		RejectTaskConfigs: o.Tasks == nil && config.IsBroker(o.Config),
+		Components: components.Linked{
+			Tasks: o.Tasks != nil, SchemaRegistry: o.SchemaRegistry != nil,
+			Metrics: o.Metrics != nil, Console: o.HTTP != nil,
+		},
 	})
 	b.reloader = dynamicconfig.NewReloader(b.currentConfig, o.Clock)
 	b.tasks = tasks.NewRunner(tasks.Options{Desired: b.desiredTasks, Config: b.currentConfig.Load, Logger: o.Logger})
@@ -189,8 +193,10 @@ func New(o Options) (*Broker, error) {
 	})
 	b.currentConfig.SetNetwork(b.network)
 	b.health.AddCheck(b.network.CheckHealth)
-	b.registry = b.newSchemaRegistry()
-	b.health.AddCheck(b.registry.CheckHealth)
+	if o.SchemaRegistry != nil {
+		b.registry = b.newSchemaRegistry()
+		b.health.AddCheck(b.registry.CheckHealth)
+	}
 	if config.Get(o.Config, config.HTTPTestAPIEnable) {
 		o.Logger.Warn("test API is enabled; any client of the HTTP port (on a secured node, any local client) can inject faults and delete all topics",
 			"config", config.HTTPTestAPIEnable.Name())
@@ -376,8 +382,10 @@ func (b *Broker) startBrokerRole(ctx context.Context) error {
 		b.offsetLister.Apply(image, delta)
 	})
 	b.startShareFetch(peers)
-	b.registryClient = interbroker.NewRegistryClient(peers)
-	b.stops.components.Push(b.store.StopUnlessStalled(b.registry.Close, b.registryClient.Close))
+	if b.registry != nil {
+		b.registryClient = interbroker.NewRegistryClient(peers)
+		b.stops.components.Push(b.store.StopUnlessStalled(b.registry.Close, b.registryClient.Close))
+	}
 	if err := b.registerAndUnfence(ctx, current); err != nil {
 		return err
 	}
@@ -387,7 +395,9 @@ func (b *Broker) startBrokerRole(ctx context.Context) error {
 	b.cluster.Subscribe("groups", b.groups.Apply)
 	b.cluster.Subscribe("transactions", b.transactions.Apply)
 	b.cluster.Subscribe("mirrors", b.mirrors.Apply)
-	b.cluster.Subscribe("schema registry", b.registry.Apply)
+	if b.registry != nil {
+		b.cluster.Subscribe("schema registry", b.registry.Apply)
+	}
 	h := &handlers.Handlers{
 		NodeID:            b.nodeID,
 		ClusterID:         b.store.ClusterID(),
@@ -430,7 +440,9 @@ func (b *Broker) startBrokerRole(ctx context.Context) error {
 	h.ShareFetch = b.shareFetch
 	b.cluster.Subscribe("telemetry", b.telemetry.Apply)
 	b.handlers, h.Telemetry = h, b.telemetry
-	b.registry.Start()
+	if b.registry != nil {
+		b.registry.Start()
+	}
 	b.network.Broker.Serve(network.Dispatch{
 		Lookup: handlers.Lookup, Serve: b.opts.Faults.Wrap(h.Serve, b.nodeID, b.cluster.Image),
 		ResponseMemory: h.EstimateResponseBytes, AwaitElection: b.partitions.AwaitElection,

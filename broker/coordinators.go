@@ -15,7 +15,7 @@ import (
 	"minikafka/internal/lib/membudget"
 	"minikafka/internal/server/coordinator"
 	"minikafka/internal/server/metadata"
-	"minikafka/internal/server/schemaregistry"
+	"minikafka/internal/server/registryapi"
 	"minikafka/internal/server/txncoord"
 	"minikafka/internal/spec/mirrorspec"
 	"minikafka/internal/spec/registryspec"
@@ -75,8 +75,8 @@ func (b *Broker) newTxnCoordinator(
 }
 
 // newSchemaRegistry returns the schema registry. It uses the other components only once they have started.
-func (b *Broker) newSchemaRegistry() *schemaregistry.Service {
-	return schemaregistry.NewService(schemaregistry.Options{
+func (b *Broker) newSchemaRegistry() registryapi.Service {
+	return b.opts.SchemaRegistry(registryapi.Options{
 		NodeID: b.nodeID, Clock: b.opts.Clock, Logger: b.opts.Logger, Authorizer: b.authorizer, Audit: b.audit,
 		Memory: b.memory, Config: b.currentConfig.Load,
 		Image:           func() *metadata.Image { return b.cluster.Image() },

@@ -1,13 +1,19 @@
 // Package broker is the embeddable Kafka broker. It only wires components together, and starts and
 // stops them in order.
 //
-//	tasks, err := brokertasks.New(ctx, values) // values come from config.Load
-//	b, err := broker.New(broker.Options{Config: values, Tasks: tasks})
+//	b, err := broker.New(broker.Options{Config: values}) // values come from config.Load
 //	if err := b.Start(ctx); err != nil { … }
 //	defer b.Stop(ctx)
 //
-// Options.Tasks is optional. Without it, the broker rejects the configs of state files, balancing
-// and mirroring. docs/compatibility-policy.md lists the supported Go API.
+// This package links only the core. Each optional component is one import and one line before New:
+//
+//	o.SchemaRegistry = brokerregistry.New
+//	o.Metrics = brokermetrics.New                   // /metrics and client telemetry
+//	o.HTTP, err = brokerconsole.New(values, logger) // the web console
+//	o.Tasks, err = brokertasks.New(ctx, values)     // state files, balancing, backups and mirroring
+//
+// A config of a missing component fails with the import to add. docs/compatibility-policy.md lists the
+// supported Go API.
 //
 // # Subsystems
 //
@@ -34,6 +40,7 @@
 //	internal/interbroker     requests that coordinators send to other brokers
 //	internal/coordinatorlog  a partition as the log of a coordinator
 //	internal/dynamicconfig   current configuration: dynamic configs and provider reloads
+//	internal/components      configs that need an optional component
 //	internal/tasks           runner of background tasks
 //	internal/nodehealth      startup phase, health probes and health snapshots
 //	internal/logdirs         reaction to disk faults, and directory assignments

@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"sync"
 
+	"minikafka/broker/internal/components"
 	"minikafka/broker/internal/httpserver"
 	"minikafka/broker/internal/initialtopics"
 	"minikafka/broker/internal/metrics"
@@ -23,7 +24,11 @@ import (
 func (b *Broker) startHTTP() (err error) {
 	mux := http.NewServeMux()
 	b.health.Mount(mux)
-	mux.Handle("GET /metrics", metrics.Handler(b.opts.Logger, b.metricSources))
+	metricsHandler := components.NotFound(components.AddMetrics)
+	if b.opts.Metrics != nil {
+		metricsHandler = b.opts.Metrics(b.opts.Logger, b.metricSources)
+	}
+	mux.Handle("GET /metrics", metricsHandler)
 	b.testAPI.Mount(mux)
 	if b.opts.HTTP != nil {
 		// Build the handler on first use: most brokers never need it, and it would slow startup.
@@ -39,7 +44,7 @@ func (b *Broker) startHTTP() (err error) {
 	}
 	b.http, err = httpserver.Listen(opts, mux)
 	b.stops.components.PushContext(func(context.Context) error { return b.http.Close() })
-	if err != nil || !config.IsBroker(b.opts.Config) {
+	if err != nil || b.registry == nil || !config.IsBroker(b.opts.Config) {
 		return err
 	}
 	opts.DefaultAddress = b.opts.SchemaRegistryDefault
@@ -105,7 +110,9 @@ func (b *Broker) metricSources() metrics.Sources {
 		s.ListOffsets = b.offsetLister.ListOffsets
 		s.ShareState = b.shareCoordinator
 		s.ShareFetch = b.shareFetch
-		s.SchemaRegistry = b.registry.Stats()
+		if b.registry != nil {
+			s.SchemaRegistry = b.registry.Stats()
+		}
 	}
 	return s
 }

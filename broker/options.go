@@ -11,7 +11,9 @@ import (
 	"net/http"
 	"time"
 
+	"minikafka/broker/internal/components"
 	"minikafka/broker/internal/initialtopics"
+	"minikafka/broker/internal/metrics"
 	"minikafka/broker/internal/network"
 	"minikafka/broker/internal/testapi"
 	"minikafka/config"
@@ -21,10 +23,14 @@ import (
 	"minikafka/internal/lib/logguard"
 	"minikafka/internal/lib/vfs"
 	"minikafka/internal/server/metadata"
+	"minikafka/internal/server/registryapi"
 	"minikafka/internal/server/security"
 )
 
 // Options configures a Broker. Only Config is required.
+//
+// Tasks, SchemaRegistry, Metrics and HTTP add the optional components. If one of them is nil, Start and requests
+// that alter configs reject the configs of that component.
 type Options struct {
 	// Config is the node's static configuration, as returned by config.Load.
 	Config *config.Values
@@ -83,18 +89,21 @@ type Options struct {
 	// SchemaRegistryDefault is like HTTPDefault for minikafka.schema.registry.listeners. A registry that only
 	// this default enables does not take over the topic of another one until a client changes a schema.
 	SchemaRegistryDefault string
+	// SchemaRegistry is brokerregistry.New, or nil for a broker without a schema registry.
+	SchemaRegistry SchemaRegistryFunc
+	// Metrics is brokermetrics.New, or nil for a node without /metrics and client telemetry.
+	Metrics MetricsFunc
 	// HTTP, if not nil, returns the handler for all paths other than the built-in health, metrics,
 	// pprof and test API endpoints. It is called on the first such request, which may arrive before
 	// Start has returned; methods that are valid only after Start must not be used then. Stop
-	// cancels the handler's request contexts first.
+	// cancels the handler's request contexts first. brokerconsole.New returns the value for the console.
 	HTTP func(*Broker) http.Handler
 	// Tasks returns the background tasks that a configuration enables. It is called at the end of
 	// Start and after each config change, except on a dedicated controller. A task starts when its
 	// name appears, restarts when its Revision changes and stops when the name disappears.
 	//
-	// brokertasks.New returns the hook for minikafka.apply.source, minikafka.balance.mode and mirrors;
-	// a hook with other tasks should include its result. If Tasks is nil, Start and requests that
-	// alter configs reject these features.
+	// brokertasks.New returns the hook for minikafka.apply.source, minikafka.balance.mode, backups and mirrors;
+	// a hook with other tasks should include its result.
 	Tasks TaskHook
 	// Faults, if not nil, holds rules that inject faults into requests. Brokers that share it share
 	// the rules, including those that are added over HTTP.
@@ -116,6 +125,12 @@ type Options struct {
 	initialVoters []metadata.KRaftVoter
 }
 
+// SchemaRegistryFunc is the type of brokerregistry.New.
+type SchemaRegistryFunc func(registryapi.Options) registryapi.Service
+
+// MetricsFunc is the type of brokermetrics.New.
+type MetricsFunc func(*slog.Logger, func() metrics.Sources) http.Handler
+
 // Topic describes a topic that the broker creates at startup if it does not exist.
 type Topic = initialtopics.Topic
 
@@ -131,6 +146,9 @@ func (o Options) validate() (Options, error) {
 	}
 	if err := cmp.Or(o.Config.CheckResolved(), o.Config.CheckSupported()); err != nil {
 		return o, fmt.Errorf("broker: %w", err)
+	}
+	if o.SchemaRegistryDefault != "" && o.SchemaRegistry == nil {
+		return o, components.MissingError{Name: "Options.SchemaRegistryDefault", Fix: components.AddSchemaRegistry}
 	}
 	for _, user := range o.Users {
 		credential, err := security.ParseScramUser(user)

@@ -3,6 +3,7 @@ package broker
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -25,6 +26,11 @@ func (b *Broker) registerAndUnfence(ctx context.Context, current incarnation.Inc
 	}
 	rack := config.Get(b.opts.Config, config.BrokerRack)
 	req := current.RegistrationRequest(b.nodeID, rack, b.network.Broker.Endpoints())
+	if b.registry == nil { // Other brokers must not expect this one to run the registry.
+		req.Features = slices.DeleteFunc(req.Features, func(f kmsg.BrokerRegistrationRequestFeature) bool {
+			return f.Name == metadata.SchemaRegistryFeature
+		})
+	}
 	if b.registryHTTP != nil {
 		req.Features = append(req.Features, kmsg.BrokerRegistrationRequestFeature{
 			Name: metadata.SchemaRegistryListenerFeature, MaxSupportedVersion: 1,

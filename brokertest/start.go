@@ -7,25 +7,58 @@
 // [StartCluster] and its variants start a [Cluster], which supports killing nodes and partitioning
 // the network. Both types can create and seed topics and inject faults. See examples/unittest.
 //
-// The brokers run the same background tasks as the minikafka command, so minikafka.apply.source and
-// minikafka.balance.mode take effect. [StartMirror] mirrors one cluster to another.
+// The brokers have only the core, so that a test links and starts quickly. [Options] adds the schema registry,
+// metrics, the console and background tasks. See docs/guides/go-tests.md.
 package brokertest
 
 import (
+	"context"
+	"log/slog"
+	"net/http"
 	"testing"
 
-	"minikafka/broker/brokertasks"
+	"minikafka/broker"
+	"minikafka/config"
 	"minikafka/internal/testutil/testcluster"
 )
 
 // ControllerID is the node ID of the controller started by [StartWithDedicatedController].
 const ControllerID = testcluster.ControllerID
 
-// WithSchemaRegistry is a property that serves the schema registry on a free port of each broker. Its URL is
-// [broker.Broker.SchemaRegistryURL], and changes when the broker restarts.
-const WithSchemaRegistry = "minikafka.schema.registry.listeners=127.0.0.1:0"
+// Options holds the settings that are not broker configs. The functions of this package use the
+// zero Options:
+//
+//	b := brokertest.Options{SchemaRegistry: brokerregistry.New}.Start(t)
+//
+// Each component is a package below minikafka/broker. Its ports are free ones, and change when a node restarts.
+type Options struct {
+	// SchemaRegistry is brokerregistry.New to serve the schema registry at Broker.SchemaRegistryURL.
+	SchemaRegistry broker.SchemaRegistryFunc
+	// Metrics is brokermetrics.New to serve /metrics at Broker.HTTPAddress.
+	Metrics broker.MetricsFunc
+	// HTTP is brokerconsole.New to serve the console at Broker.HTTPAddress.
+	HTTP func(*config.Values, *slog.Logger) (func(*broker.Broker) http.Handler, error)
+	// Tasks is brokertasks.New to run state files, balancing, backups and mirrors.
+	Tasks func(context.Context, *config.Values) (broker.TaskHook, error)
+	// Fsync makes the brokers flush files to disk. Only a power failure of the test's host needs that;
+	// Cluster.KillNode loses no data without it.
+	Fsync bool
+}
 
-func starter() testcluster.Starter { return testcluster.Starter{NewTasks: brokertasks.New} }
+func (o Options) starter() testcluster.Starter {
+	const freePort = "127.0.0.1:0"
+	defaults := map[string]string{}
+	if o.SchemaRegistry != nil {
+		defaults[config.SchemaRegistryListeners.Name()] = freePort
+	}
+	if o.Metrics != nil || o.HTTP != nil {
+		defaults[config.HTTPListeners.Name()] = freePort
+	}
+	return testcluster.Starter{
+		SchemaRegistry: o.SchemaRegistry, Metrics: o.Metrics, NewHTTP: o.HTTP, NewTasks: o.Tasks,
+		Defaults: defaults, SkipFsync: !o.Fsync,
+	}
+}
 
 // Start starts a broker with an empty data directory and returns once it accepts requests. The
 // properties, each "name=value", override the development defaults (config.DevDefaults). It fails
@@ -33,14 +66,26 @@ func starter() testcluster.Starter { return testcluster.Starter{NewTasks: broker
 // once, unless minikafka.deleted.topic.retention.ms or log.segment.delete.delay.ms is set.
 func Start(t testing.TB, properties ...string) *Broker {
 	t.Helper()
-	return newBroker(t, starter().Start(t, properties...))
+	return Options{}.Start(t, properties...)
+}
+
+// Start is like the function [Start].
+func (o Options) Start(t testing.TB, properties ...string) *Broker {
+	t.Helper()
+	return newBroker(t, o.starter().Start(t, properties...))
 }
 
 // StartIn is like [Start] but uses dir as the data directory, which may contain the data of an
 // earlier broker.
 func StartIn(t testing.TB, dir string, properties ...string) *Broker {
 	t.Helper()
-	return newBroker(t, starter().StartIn(t, dir, properties...))
+	return Options{}.StartIn(t, dir, properties...)
+}
+
+// StartIn is like the function [StartIn].
+func (o Options) StartIn(t testing.TB, dir string, properties ...string) *Broker {
+	t.Helper()
+	return newBroker(t, o.starter().StartIn(t, dir, properties...))
 }
 
 // StartCluster starts a cluster of n brokers with node IDs 1 to n, whose topics have up to three
@@ -49,33 +94,39 @@ func StartIn(t testing.TB, dir string, properties ...string) *Broker {
 // and "{dir}" in it expands to the node's data directory.
 func StartCluster(t testing.TB, n int, properties ...string) *Cluster {
 	t.Helper()
-	return newCluster(t, starter().StartCluster(t, n, properties...))
+	return Options{}.StartCluster(t, n, properties...)
+}
+
+// StartCluster is like the function [StartCluster].
+func (o Options) StartCluster(t testing.TB, n int, properties ...string) *Cluster {
+	t.Helper()
+	return newCluster(t, o.starter().StartCluster(t, n, properties...))
 }
 
 // StartWithSingleController starts n brokers, of which node 1 is also the only controller. No
 // leaders are elected while it is down. Unlike in [StartCluster], topics have one replica by default.
 func StartWithSingleController(t testing.TB, n int, properties ...string) *Cluster {
 	t.Helper()
-	return newCluster(t, starter().StartWithSingleController(t, n, properties...))
+	return newCluster(t, Options{}.starter().StartWithSingleController(t, n, properties...))
 }
 
 // StartWithDedicatedController is like [StartWithSingleController] but runs the controller on a
 // separate node, [ControllerID].
 func StartWithDedicatedController(t testing.TB, n int, properties ...string) *Cluster {
 	t.Helper()
-	return newCluster(t, starter().StartWithDedicatedController(t, n, properties...))
+	return newCluster(t, Options{}.starter().StartWithDedicatedController(t, n, properties...))
 }
 
 // StartStaticQuorum is like [StartWithSingleController] but every node is a voting controller
 // (controller.quorum.voters). The quorum is available while a majority of the nodes is running.
 func StartStaticQuorum(t testing.TB, n int, properties ...string) *Cluster {
 	t.Helper()
-	return newCluster(t, starter().StartStaticQuorum(t, n, properties...))
+	return newCluster(t, Options{}.starter().StartStaticQuorum(t, n, properties...))
 }
 
 // StartDynamicQuorum starts node 1 as the only voter of a dynamic quorum (KIP-853). Nodes 2 to n
 // can be started later; their controllers are observers until they are added as voters.
 func StartDynamicQuorum(t testing.TB, n int, properties ...string) *Cluster {
 	t.Helper()
-	return newCluster(t, starter().StartDynamicQuorum(t, n, properties...))
+	return newCluster(t, Options{}.starter().StartDynamicQuorum(t, n, properties...))
 }

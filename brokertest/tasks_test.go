@@ -13,10 +13,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"minikafka/broker/brokertasks"
 	"minikafka/brokertest"
+	"minikafka/brokertest/mirrortest"
 )
 
 // These tests use only the supported API, as docs/guides/go-tests.md describes it.
+
+var withTasks = brokertest.Options{Tasks: brokertasks.New}
 
 func connectTo(t *testing.T, addrs []string, opts ...kgo.Opt) *kgo.Client {
 	t.Helper()
@@ -28,7 +32,7 @@ func connectTo(t *testing.T, addrs []string, opts ...kgo.Opt) *kgo.Client {
 
 func TestBalanceModeGivesNewBrokerItsShare(t *testing.T) {
 	t.Parallel()
-	cluster := brokertest.StartCluster(t, 2, "default.replication.factor=1", "offsets.topic.num.partitions=1",
+	cluster := withTasks.StartCluster(t, 2, "default.replication.factor=1", "offsets.topic.num.partitions=1",
 		"minikafka.balance.mode=full", "minikafka.balance.interval.ms=100", "minikafka.balance.moves=10",
 		"minikafka.balance.max.disk.percent=100")
 	cluster.CreateTopic("orders", 12)
@@ -54,20 +58,20 @@ func TestBalanceModeGivesNewBrokerItsShare(t *testing.T) {
 
 func TestMirrorSwitchOverResumesGroupAtCommittedOffset(t *testing.T) {
 	t.Parallel()
-	for name, switchOver := range map[string]func(*brokertest.Cluster, *brokertest.Mirror){
-		"failover": func(east *brokertest.Cluster, mirror *brokertest.Mirror) {
+	for name, switchOver := range map[string]func(*brokertest.Cluster, *mirrortest.Mirror){
+		"failover": func(east *brokertest.Cluster, mirror *mirrortest.Mirror) {
 			mirror.AwaitCheckpoint()
 			east.KillNode(1)
 			mirror.Failover()
 		},
-		"promote": func(_ *brokertest.Cluster, mirror *brokertest.Mirror) { mirror.Promote() },
+		"promote": func(_ *brokertest.Cluster, mirror *mirrortest.Mirror) { mirror.Promote() },
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			east := brokertest.StartCluster(t, 1, "offsets.topic.num.partitions=1")
-			west := brokertest.StartCluster(t, 1, "offsets.topic.num.partitions=1")
+			east := withTasks.StartCluster(t, 1, "offsets.topic.num.partitions=1")
+			west := withTasks.StartCluster(t, 1, "offsets.topic.num.partitions=1")
 			east.CreateTopic("orders", 1)
-			mirror := brokertest.StartMirror(t, "dr", east.Addrs(), west.Addrs())
+			mirror := mirrortest.Start(t, "dr", east.Addrs(), west.Addrs())
 
 			east.Seed("orders", "billed", "also billed", "pending")
 			billed := kadm.Offsets{"orders": {0: {Topic: "orders", At: 2, LeaderEpoch: -1}}}
@@ -89,7 +93,7 @@ func TestStartReturnsOnceStateFileIsApplied(t *testing.T) {
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "state.yaml")
 	require.NoError(t, os.WriteFile(file, []byte("version: 1\ntopics: {orders: {partitions: 3}}"), 0o600))
-	b := brokertest.Start(t, "minikafka.apply.source="+file)
+	b := withTasks.Start(t, "minikafka.apply.source="+file)
 	topics, err := kadm.NewClient(connectTo(t, []string{b.Addr})).ListTopics(t.Context(), "orders")
 	require.NoError(t, err)
 	require.Len(t, topics["orders"].Partitions, 3)

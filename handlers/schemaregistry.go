@@ -55,6 +55,9 @@ func authorizeRegistryCall(c *extensionCall) *apiError {
 }
 
 func serveRegistryCall(c *extensionCall, call registryspec.Request) (registryspec.Response, bool) {
+	if c.h.SchemaRegistry == nil { // Only other brokers link the registry.
+		return registryspec.Response{}, false
+	}
 	if !call.Forwarded {
 		client := c.r.client()
 		call.Principal, call.Host = client.Principal, client.Host

@@ -23,6 +23,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/kversion"
 
+	"minikafka/broker/brokermetrics"
 	"minikafka/internal/kclient"
 	"minikafka/internal/testutil/testcluster"
 	"minikafka/internal/testutil/testtier"
@@ -544,7 +545,9 @@ func TestListOmitsLocksThatThePrincipalMayNotDescribe(t *testing.T) {
 
 func TestBrokerReportsLockMetricsInsteadOfLag(t *testing.T) {
 	t.Parallel()
-	b := testcluster.WithoutTasksOrFsync().Start(t, "minikafka.http.listeners=127.0.0.1:0")
+	starter := testcluster.WithoutTasksOrFsync()
+	starter.Metrics = brokermetrics.New
+	b := starter.Start(t, "minikafka.http.listeners=127.0.0.1:0")
 	f := newFixture(t, b.Addr)
 	require.NoError(t, f.acquire().Release())
 	held := f.acquire()

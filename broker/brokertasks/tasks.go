@@ -1,13 +1,15 @@
 // Package brokertasks implements the broker features that run as background tasks: state files
 // (minikafka.apply.source), balancing (minikafka.balance.mode), scheduled backups (minikafka.backup.url)
-// and the sync tasks of mirrors. The minikafka command and package brokertest use it, and so can a
+// and the sync tasks of mirrors. The minikafka command uses it, and so can a test or a
 // program that embeds a broker:
 //
 //	tasks, err := brokertasks.New(ctx, values)
 //	b, err := broker.New(broker.Options{Config: values, Tasks: tasks})
 //
+//	brokertest.Options{Tasks: brokertasks.New}
+//
 // The tasks are Kafka clients. They are separate from package broker so that a program that does
-// not need them does not link a client library.
+// not need them does not link an S3 client and the schema libraries.
 package brokertasks
 
 import (

@@ -26,7 +26,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/broker/brokerregistry"
+	"minikafka/broker/brokertasks"
 	"minikafka/brokertest"
+	"minikafka/brokertest/mirrortest"
 	"minikafka/internal/admin"
 	"minikafka/internal/admin/schema"
 	"minikafka/internal/cli"
@@ -436,9 +439,10 @@ func TestReadsDuringOutageAreCorrectMarkedOrFail(t *testing.T) {
 }
 
 func (o *outage) verifyReads(t *testing.T, stateFile string) {
-	cluster := brokertest.StartCluster(t, 3, "minikafka.history.interval.ms=500", "auto.leader.rebalance.enable=false",
+	options := brokertest.Options{SchemaRegistry: brokerregistry.New, Tasks: brokertasks.New}
+	cluster := options.StartCluster(t, 3, "minikafka.history.interval.ms=500", "auto.leader.rebalance.enable=false",
 		"offsets.topic.num.partitions=1", "transaction.state.log.num.partitions=1",
-		"share.coordinator.state.topic.num.partitions=1", "super.users=User:ANONYMOUS", brokertest.WithSchemaRegistry,
+		"share.coordinator.state.topic.num.partitions=1", "super.users=User:ANONYMOUS",
 		fmt.Sprint("offsets.topic.replication.factor=", len(o.coordinatorReplicas)),
 		fmt.Sprint("transaction.state.log.replication.factor=", len(o.coordinatorReplicas)),
 		fmt.Sprint("share.coordinator.state.topic.replication.factor=", len(o.shareReplicas)),
@@ -449,7 +453,7 @@ func (o *outage) verifyReads(t *testing.T, stateFile string) {
 		lock.Options{Name: "nightly", TTL: 2 * time.Minute, ClientOptions: []kgo.Opt{kgo.SeedBrokers(addr)}})
 	require.NoError(t, err)
 	defer func() { _ = held.Release() }() // The coordinator may be offline.
-	brokertest.StartMirror(t, "dr", []string{brokertest.Start(t).Addr}, cluster.Addrs())
+	mirrortest.Start(t, "dr", []string{brokertest.Start(t).Addr}, cluster.Addrs())
 	reads := expandProbes(addr, map[string]string{"$STATE": stateFile, "$TOKEN": fmt.Sprint(held.Token())})
 	healthy := make([]string, len(reads))
 	runReads(t, reads, 2, func(i int, r *readResult) bool {

@@ -22,7 +22,9 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"minikafka/brokertest"
+	"minikafka/broker/brokerregistry"
+	"minikafka/broker/brokertasks"
+	"minikafka/internal/testutil/testcluster"
 	"minikafka/internal/testutil/testport"
 	"minikafka/internal/testutil/testtier"
 )
@@ -107,10 +109,10 @@ var exampleContexts = []exampleContext{
 	},
 	{pattern: `--keep-partitions`, script: "minikafka topic create copy"},
 	{pattern: `^minikafka quota unset`, script: "minikafka quota set producer_byte_rate=1MB --user alice"},
-	{pattern: `^minikafka schema (import|check)`, properties: []string{brokertest.WithSchemaRegistry}},
+	{pattern: `^minikafka schema (import|check)`, properties: []string{testcluster.WithSchemaRegistry}},
 	{
 		pattern:    `^minikafka schema|--schema |--decode`,
-		properties: []string{brokertest.WithSchemaRegistry},
+		properties: []string{testcluster.WithSchemaRegistry},
 		script: `minikafka schema register customer customer.proto
 minikafka schema register orders-value order.avsc
 sed s/int/long/ order.avsc | minikafka schema register orders-value -`,
@@ -230,17 +232,18 @@ func startExampleCluster(t *testing.T, script string, c exampleContext) (env []s
 	if strings.Contains(script, "$EAST") {
 		return []string{"EAST=" + testport.Addr(t), "WEST=" + testport.Addr(t)}
 	}
-	cluster := brokertest.StartCluster(t, cmp.Or(c.nodes, 1), c.properties...)
+	starter := testcluster.Starter{NewTasks: brokertasks.New, SchemaRegistry: brokerregistry.New, SkipFsync: true}
+	cluster := starter.StartCluster(t, cmp.Or(c.nodes, 1), c.properties...)
 	cluster.CreateTopic("orders", 1)
 	cluster.Seed("orders", "tea")
 	if c.prepare != nil {
 		c.prepare(t, cluster.Addrs()[0])
 	}
 	if strings.Contains(script, "$REGISTRY") {
-		env = append(env, "REGISTRY="+brokertest.Start(t, brokertest.WithSchemaRegistry).SchemaRegistryURL())
+		env = append(env, "REGISTRY="+starter.Start(t, testcluster.WithSchemaRegistry).SchemaRegistryURL())
 	}
 	if strings.Contains(script, "$OTHER") {
-		other := brokertest.Start(t)
+		other := starter.Start(t)
 		other.CreateTopic("payments", 1)
 		env = append(env, "OTHER="+other.Addr)
 	}

@@ -12,6 +12,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"minikafka/broker/brokerregistry"
+	"minikafka/broker/brokertasks"
 	"minikafka/brokertest"
 	"minikafka/internal/testutil/testtier"
 )
@@ -30,8 +32,9 @@ func TestSchemaRegistryGuideRuns(t *testing.T) {
 	for _, file := range savedFile.FindAllSubmatch(guide, -1) {
 		require.NoError(t, os.WriteFile(filepath.Join(dir, string(file[1])), file[2], 0o600))
 	}
-	first := brokertest.Start(t, brokertest.WithSchemaRegistry)
-	second := brokertest.Start(t, brokertest.WithSchemaRegistry)
+	options := brokertest.Options{SchemaRegistry: brokerregistry.New, Tasks: brokertasks.New}
+	first := options.Start(t)
+	second := options.Start(t)
 	urls := strings.NewReplacer(
 		"http://old-registry:8081", first.SchemaRegistryURL(), "http://new-registry:8081", second.SchemaRegistryURL(),
 	)

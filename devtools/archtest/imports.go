@@ -40,7 +40,7 @@ const (
 	// clientSide code reaches a node only through the Kafka protocol.
 	clientSide = definitions + "protocol config internal/kclient/... lock internal/admin/... "
 	node       = components + definitions + "handlers internal/kclient/... "
-	embedding  = "broker broker/brokertasks "
+	embedding  = "broker broker/brokerconsole broker/brokermetrics broker/brokerregistry broker/brokertasks "
 )
 
 // importRule lists what some packages may import from this module, in addition to the libraries and
@@ -70,10 +70,11 @@ func importRules() []importRule {
 		{"internal/server/sharecoord", nodeBase + coordinator + undeleteSpec},
 		{"internal/server/sharecoord/sharefetch", nodeBase + "internal/server/sharecoord logstore replication"},
 		{"groupcoord/...", nodeBase + coordinator + undeleteSpec + "internal/server/sharecoord"},
-		{"internal/server/schemaregistry",
+		{"internal/server/schemaregistry internal/server/registryapi",
 			nodeBase + coordinator + mirrorSpec + registrySpec + "controller/fsm internal/server/security"},
 		{"handlers", node},
 		{"broker broker/internal/...", node},
+		{"broker/brokerregistry broker/brokermetrics", "internal/server/... broker/internal/metrics"},
 
 		// Clients. They configure TLS and SASL with the same code as a listener.
 		{"internal/kclient/properties", definitions + "config internal/server/security"},
@@ -84,6 +85,7 @@ func importRules() []importRule {
 
 		// Packages that combine a node with clients.
 		{"broker/brokertasks", clientSide + "broker internal/server/security"},
+		{"broker/brokerconsole", clientSide + "broker internal/server/security internal/web"},
 		{"internal/cli/server internal/cli/dumplog",
 			components + clientSide + embedding + "internal/cli/... internal/web"},
 		{"internal/cli/...", clientSide + "internal/server/security"},
@@ -91,7 +93,7 @@ func importRules() []importRule {
 
 		// No other rule allows internal/testutil, so the binary cannot link it.
 		{"internal/testutil/...", clientSide + "broker"},
-		{"brokertest", clientSide + embedding + "internal/testutil/..."},
+		{"brokertest/...", clientSide + "broker internal/testutil/..."},
 		{"broker/integration/...", ""}, // These packages have only tests.
 	}
 }
@@ -131,10 +133,10 @@ func ImportViolations(sources []Source) []string {
 // restrictedLibraries maps an import path prefix to the packages that may import it.
 func restrictedLibraries() map[string]packageSet {
 	const kafkaClients = "internal/kclient/... internal/admin/... internal/cli/... internal/web lock " +
-		"brokertest internal/testutil/..."
+		"brokertest/... internal/testutil/..."
 	return map[string]packageSet{
 		"go.etcd.io/raft/v3":                 "controller",
-		"github.com/prometheus/":             "broker/internal/metrics",
+		"github.com/prometheus/":             "broker/brokermetrics",
 		"github.com/spf13/cobra":             "cmd/minikafka internal/cli/...",
 		"go.yaml.in/yaml/v3":                 "internal/admin/apply internal/cli/...",
 		"github.com/HdrHistogram/":           "internal/cli/kafkatools",
@@ -168,6 +170,36 @@ func LibraryViolations(sources []Source) []string {
 	}
 	return violations
 }
+
+// coreModules returns the modules that packages broker and brokertest may link. A user's test compiles and links
+// each of them, so a feature that needs another module belongs in an optional component (ADR 0056).
+// The list includes the dependencies of these modules, and has a limit of 20.
+func coreModules() []string {
+	return []string{
+		Module,
+		"github.com/go-jose/go-jose/v4",
+		"github.com/klauspost/compress",
+		"github.com/pavlo-v-chernykh/keystore-go/v4",
+		"github.com/pierrec/lz4/v4",
+		"github.com/twmb/franz-go",
+		"github.com/twmb/franz-go/pkg/kadm",
+		"github.com/twmb/franz-go/pkg/kmsg",
+		"github.com/xdg-go/scram",
+		"github.com/xdg-go/stringprep",
+		"github.com/youmark/pkcs8",
+		"go.etcd.io/raft/v3",
+		"golang.org/x/crypto",
+		"golang.org/x/sync",
+		"golang.org/x/sys",
+		"golang.org/x/text",
+		"google.golang.org/protobuf",
+		"software.sslmate.com/src/go-pkcs12",
+	}
+}
+
+// optionalPackages are the packages of the optional components, which broker and brokertest must not link.
+const optionalPackages packageSet = "internal/admin/... internal/cli/... internal/web internal/lib/objstore " +
+	"internal/lib/schemaformat/... internal/server/schemaregistry"
 
 // RecompilationViolations returns the test imports that make Go compile packages a second time. In-package
 // tests are compiled into their package, so Go recompiles each dependency of the tests that imports it.

@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/broker/brokermetrics"
 	"minikafka/internal/spec/health"
 	"minikafka/internal/spec/sharestats"
 	"minikafka/internal/testutil/testcluster"
@@ -24,7 +25,9 @@ import (
 // the third expire once.
 func TestShareDeliveryAppearsInMetricsDiagnosticsAndHealth(t *testing.T) {
 	t.Parallel()
-	b := testcluster.WithoutTasksOrFsync().Start(t, "minikafka.http.listeners=127.0.0.1:0",
+	starter := testcluster.WithoutTasksOrFsync()
+	starter.Metrics = brokermetrics.New
+	b := starter.Start(t, "minikafka.http.listeners=127.0.0.1:0",
 		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
 		"allow.everyone.if.no.acl.found=true")
 	b.CreateTopic("queue", 1)

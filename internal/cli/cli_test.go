@@ -21,6 +21,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"minikafka/broker/brokerregistry"
 	"minikafka/broker/brokertasks"
 	"minikafka/brokertest"
 	"minikafka/internal/testutil/testcluster"
@@ -35,7 +36,7 @@ type testCLI struct {
 
 // starter starts brokers that run the background tasks and skip fsync.
 func starter() testcluster.Starter {
-	return testcluster.Starter{NewTasks: brokertasks.New, SkipFsync: true}
+	return testcluster.Starter{NewTasks: brokertasks.New, SchemaRegistry: brokerregistry.New, SkipFsync: true}
 }
 
 // startBroker starts a broker whose coordinators' topics have 3 partitions instead of 50.

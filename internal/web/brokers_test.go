@@ -3,13 +3,14 @@ package web
 import (
 	"testing"
 
+	"minikafka/broker/brokerregistry"
 	"minikafka/broker/brokertasks"
 	"minikafka/internal/testutil/testcluster"
 )
 
 // Starter starts brokers that run the background tasks and skip fsync. It is exported for package web_test.
 func Starter() testcluster.Starter {
-	return testcluster.Starter{NewTasks: brokertasks.New, SkipFsync: true}
+	return testcluster.Starter{NewTasks: brokertasks.New, SchemaRegistry: brokerregistry.New, SkipFsync: true}
 }
 
 // StartBroker starts a broker whose coordinators' topics have 3 partitions instead of 50.

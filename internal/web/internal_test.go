@@ -27,7 +27,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"minikafka/brokertest"
+	"minikafka/broker/brokerregistry"
 	"minikafka/internal/admin"
 	"minikafka/internal/admin/balance/planner"
 	"minikafka/internal/admin/mirror"
@@ -168,9 +168,11 @@ func TestAPIResponsesMatchDocumentedExamples(t *testing.T) {
 	doc, err := os.ReadFile("../../docs/guides/console.md")
 	require.NoError(t, err)
 	// Without the sync task, the unreachable source of the mirror below adds no error to the responses.
-	b := testcluster.WithoutTasksOrFsync().Start(t,
+	starter := testcluster.WithoutTasksOrFsync()
+	starter.SchemaRegistry = brokerregistry.New
+	b := starter.Start(t,
 		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS",
-		"minikafka.history.interval.ms=100", "minikafka.balance.max.disk.percent=100", brokertest.WithSchemaRegistry)
+		"minikafka.history.interval.ms=100", "minikafka.balance.max.disk.percent=100", testcluster.WithSchemaRegistry)
 	client, err := kgo.NewClient(
 		kgo.SeedBrokers(b.Addr), kgo.ConsumerGroup("billing"), kgo.ConsumeTopics("orders"), kgo.ClientID("billing-1"),
 	)

@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"minikafka/brokertest"
+	"minikafka/internal/testutil/testcluster"
 )
 
 // resend copies a record of the topic "from" to the topic "to" with the given JSON members, and returns the copy.
@@ -78,7 +78,7 @@ func TestResendKeepsBytesThatWereNotEdited(t *testing.T) {
 
 func TestResendEncodesEditedValueWithOriginalSchema(t *testing.T) {
 	t.Parallel()
-	s := startConsole(t, brokertest.WithSchemaRegistry)
+	s := startConsole(t, testcluster.WithSchemaRegistry)
 	s.createTopic("from", 1)
 	s.createTopic("to", 1)
 	const messages = `syntax = "proto3"; message A { string s = 1; } message B { int64 n = 1; %s }`

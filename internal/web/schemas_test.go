@@ -13,9 +13,9 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"minikafka/brokertest"
 	"minikafka/internal/admin/schema"
 	"minikafka/internal/kclient/properties"
+	"minikafka/internal/testutil/testcluster"
 	"minikafka/internal/web"
 )
 
@@ -27,7 +27,7 @@ const (
 
 // startExternalRegistry returns a registry that is unavailable while isDown is true.
 func startExternalRegistry(t *testing.T) (_ *schema.Client, isDown *atomic.Bool) {
-	target, err := url.Parse(web.StartBroker(t, brokertest.WithSchemaRegistry).SchemaRegistryURL())
+	target, err := url.Parse(web.StartBroker(t, testcluster.WithSchemaRegistry).SchemaRegistryURL())
 	require.NoError(t, err)
 	isDown = new(atomic.Bool)
 	proxy := &httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) { r.SetURL(target) }}

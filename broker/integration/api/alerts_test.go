@@ -32,6 +32,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/broker"
+	"minikafka/broker/brokermetrics"
+	"minikafka/broker/brokerregistry"
 	"minikafka/internal/lib/vfs"
 	"minikafka/internal/spec/health"
 	"minikafka/internal/testutil/testclient"
@@ -45,7 +47,9 @@ import (
 // condition of every rule in docs/alerts.yml. Run it with `make compat NAME=alerts`.
 func TestEachPrometheusAlertRuleFires(t *testing.T) {
 	const web = "minikafka.http.listeners=127.0.0.1:0"
-	nodes := testcluster.WithoutTasks().StartStaticQuorum(t, 3, web, "minikafka.log.scrub.interval.ms=1000",
+	starter := testcluster.WithoutTasks()
+	starter.SchemaRegistry, starter.Metrics = brokerregistry.New, brokermetrics.New
+	nodes := starter.StartStaticQuorum(t, 3, web, "minikafka.log.scrub.interval.ms=1000",
 		"transaction.partition.verification.enable=false", "transaction.max.timeout.ms=1000",
 		"minikafka.schema.registry.listeners=127.0.0.1:0", "log.cleaner.backoff.ms=200")
 	mem := vfs.NewMem()

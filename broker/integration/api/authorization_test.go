@@ -17,12 +17,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/broker"
-	"minikafka/brokertest"
 	"minikafka/config"
 	"minikafka/handlers"
 	"minikafka/internal/lib/vfs"
 	"minikafka/internal/server/security"
 	"minikafka/internal/spec/mirrorspec"
+	"minikafka/internal/testutil/testcluster"
 	"minikafka/protocol"
 )
 
@@ -298,7 +298,7 @@ func startPrepared(t *testing.T) (*pipeListener, *protocol.Client) {
 	m := startWithAuthorizer(
 		t,
 		"allow.everyone.if.no.acl.found=true",
-		brokertest.WithSchemaRegistry,
+		testcluster.WithSchemaRegistry,
 	)
 	admin := m.client(administrator)
 	t.Cleanup(admin.Close)

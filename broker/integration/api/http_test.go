@@ -15,6 +15,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"minikafka/broker"
+	"minikafka/broker/brokermetrics"
+	"minikafka/broker/brokerregistry"
 	"minikafka/config"
 	"minikafka/internal/lib/vfs"
 	"minikafka/internal/testutil/testtier"
@@ -30,6 +32,7 @@ func newHTTPBroker(t *testing.T, o broker.Options, properties ...string) *broker
 	})
 	require.NoError(t, err)
 	o.Config, o.FS = values, vfs.NewMem()
+	o.SchemaRegistry, o.Metrics = brokerregistry.New, brokermetrics.New
 	if o.HTTP == nil {
 		o.HTTP = func(*broker.Broker) http.Handler {
 			return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {

@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/broker"
+	"minikafka/broker/brokermetrics"
 	"minikafka/internal/lib/vfs"
 	"minikafka/internal/testutil/testclient"
 	"minikafka/internal/testutil/testcluster"
@@ -44,7 +45,8 @@ func TestHealthIsUnknownUntilLogsAreOpen(t *testing.T) {
 
 	release := sync.OnceFunc(func() { close(disk.release) })
 	defer release()
-	b, err = testcluster.TryStart(t, broker.Options{FS: disk}, "log.dirs=/d", "minikafka.http.listeners=127.0.0.1:0")
+	b, err = testcluster.TryStart(t, broker.Options{FS: disk, Metrics: brokermetrics.New},
+		"log.dirs=/d", "minikafka.http.listeners=127.0.0.1:0")
 	require.NoError(t, err)
 	awaitMetrics := func(lines ...string) {
 		require.EventuallyWithT(t, func(c *assert.CollectT) {

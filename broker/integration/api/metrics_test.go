@@ -23,7 +23,6 @@ import (
 
 	"minikafka/broker"
 	"minikafka/broker/internal/metrics"
-	"minikafka/brokertest"
 	"minikafka/internal/testutil/testclient"
 	"minikafka/internal/testutil/testcluster"
 	"minikafka/internal/testutil/testtier"
@@ -180,7 +179,7 @@ func scrapeOptionalFeatures(t *testing.T) (m map[string]float64) {
 	values := configMap{t, t.TempDir()}
 	values.update("n", "3")
 	b := starter().Start(t, values.properties(
-		"num.partitions=${dir:DIR:n}", "minikafka.http.listeners=127.0.0.1:0", brokertest.WithSchemaRegistry,
+		"num.partitions=${dir:DIR:n}", "minikafka.http.listeners=127.0.0.1:0", testcluster.WithSchemaRegistry,
 	)...)
 	// The registry responds with a server error if the creation of its topic outlasts the request's retries.
 	require.EventuallyWithT(t, func(c *assert.CollectT) {

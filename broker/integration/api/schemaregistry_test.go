@@ -15,7 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/broker"
-	"minikafka/brokertest"
+	"minikafka/broker/brokerregistry"
 	"minikafka/internal/lib/vfs"
 	"minikafka/internal/testutil/testclient"
 	"minikafka/internal/testutil/testcluster"
@@ -25,7 +25,7 @@ import (
 // pose as a remote client behind a proxy.
 func registryProperties(extra ...string) []string {
 	return append([]string{
-		brokertest.WithSchemaRegistry, "minikafka.http.trusted.proxies=127.0.0.1", "super.users=User:admin",
+		testcluster.WithSchemaRegistry, "minikafka.http.trusted.proxies=127.0.0.1", "super.users=User:admin",
 		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
 	}, extra...)
 }
@@ -154,16 +154,21 @@ func TestOnlyAConfiguredRegistryPortMustBeFree(t *testing.T) {
 	taken, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	defer func() { _ = taken.Close() }()
-	b, err := testcluster.TryStart(t, broker.Options{FS: vfs.NewMem(), SchemaRegistryDefault: taken.Addr().String()})
+	b, err := testcluster.TryStart(t, broker.Options{
+		FS: vfs.NewMem(), SchemaRegistry: brokerregistry.New, SchemaRegistryDefault: taken.Addr().String(),
+	})
 	require.NoError(t, err)
 	require.Empty(t, b.SchemaRegistryURL())
-	_, err = testcluster.TryStartOnFS(t, vfs.NewMem(), "minikafka.schema.registry.listeners="+taken.Addr().String())
+	_, err = testcluster.TryStart(t, broker.Options{FS: vfs.NewMem(), SchemaRegistry: brokerregistry.New},
+		"minikafka.schema.registry.listeners="+taken.Addr().String())
 	require.ErrorContains(t, err, "minikafka.schema.registry.listeners")
 }
 
 func TestDefaultRegistryLeavesTheTopicToAnotherOneUntilItIsUsed(t *testing.T) {
 	t.Parallel()
-	b, err := testcluster.TryStart(t, broker.Options{FS: vfs.NewMem(), SchemaRegistryDefault: "127.0.0.1:0"})
+	b, err := testcluster.TryStart(t, broker.Options{
+		FS: vfs.NewMem(), SchemaRegistry: brokerregistry.New, SchemaRegistryDefault: "127.0.0.1:0",
+	})
 	require.NoError(t, err)
 	c := testclient.New(t, b.Endpoints()[0].Address())
 	_, err = kadm.NewClient(c).CreateTopic(t.Context(), 1, 1,

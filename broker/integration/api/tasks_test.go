@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"minikafka/broker"
+	"minikafka/broker/brokermetrics"
 	"minikafka/broker/internal/metrics"
 	"minikafka/config"
 	"minikafka/internal/spec/health"
@@ -71,7 +72,7 @@ func TestDynamicTasksFollowConfig(t *testing.T) {
 
 func TestBrokerWithoutTaskHookRejectsConfigsOfTasks(t *testing.T) {
 	t.Parallel()
-	const rejected = "needs a background task"
+	const rejected = `import "minikafka/broker/brokertasks"`
 	for _, property := range []string{"minikafka.apply.source=state.yaml", "minikafka.balance.mode=repair"} {
 		require.ErrorContains(t, newHTTPBroker(t, broker.Options{}, property).Start(t.Context()), rejected, property)
 	}
@@ -89,7 +90,7 @@ func TestBrokerWithoutTaskHookReportsStoredConfigsOfTasks(t *testing.T) {
 	properties["minikafka.http.listeners"] = "127.0.0.1:0"
 	delete(properties, "advertised.listeners")
 	start := func(hook broker.TaskHook) (*broker.Broker, *kadm.Client) {
-		b, err := broker.New(broker.Options{Config: config.New(properties), Tasks: hook})
+		b, err := broker.New(broker.Options{Config: config.New(properties), Tasks: hook, Metrics: brokermetrics.New})
 		require.NoError(t, err)
 		require.NoError(t, b.Start(t.Context()))
 		t.Cleanup(func() { require.NoError(t, b.Stop(context.Background())) })

@@ -1,11 +1,16 @@
 package faults
 
 import (
+	"minikafka/broker/brokermetrics"
+	"minikafka/broker/brokerregistry"
 	"minikafka/broker/brokertasks"
 	"minikafka/internal/testutil/testcluster"
 )
 
-// starter starts the same nodes as package brokertest, without the cost of fsyncs and large internal topics.
+// starter starts nodes with all components but the console, without the cost of fsyncs and large internal topics.
 func starter() testcluster.Starter {
-	return testcluster.Starter{NewTasks: brokertasks.New, SkipFsync: true, InternalPartitions: 3}
+	return testcluster.Starter{
+		NewTasks: brokertasks.New, SchemaRegistry: brokerregistry.New, Metrics: brokermetrics.New,
+		SkipFsync: true, InternalPartitions: 3,
+	}
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/broker/brokermetrics"
 	"minikafka/internal/spec/health"
 	"minikafka/internal/spec/topics"
 	"minikafka/internal/testutil/storagematrix"
@@ -39,7 +40,7 @@ func startStorageTest(t *testing.T, properties ...string) *storageTest {
 	testtier.Slow(t)
 	t.Parallel()
 	starter := testcluster.WithoutTasksOrFsync()
-	starter.SkewableClocks = true
+	starter.SkewableClocks, starter.Metrics = true, brokermetrics.New
 	c := starter.StartWithDedicatedController(t, 3,
 		append(properties, longSessions, "log.retention.check.interval.ms=100", "log.dir.failure.timeout.ms=10000")...)
 	client, err := kgo.NewClient(kgo.SeedBrokers(c.Addrs()...), kgo.MetadataMinAge(50*time.Millisecond),

@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"minikafka/broker/brokerregistry"
 	"minikafka/internal/testutil/storagematrix"
 	"minikafka/internal/testutil/testcluster"
 	"minikafka/internal/testutil/testtier"
@@ -56,6 +57,7 @@ type storageCluster struct {
 func startStorageCluster(t *testing.T, voters bool, properties []string) storagematrix.Cluster {
 	t.Helper()
 	starter := testcluster.WithoutTasksOrFsync() // A kill loses no write, so an fsync would only cost time.
+	starter.SchemaRegistry = brokerregistry.New
 	c := &storageCluster{t: t, first: map[int]*testcluster.Broker{}, running: map[int]bool{}}
 	if voters {
 		c.nodes = starter.StartStaticQuorum(t, 3, properties...)

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/broker"
+	"minikafka/broker/brokermetrics"
 	"minikafka/internal/lib/vfs"
 	"minikafka/internal/testutil/testclient"
 	"minikafka/internal/testutil/testcluster"
@@ -21,7 +22,8 @@ import (
 func TestRejectedDirectoryNameFailsOnlyItsTopic(t *testing.T) {
 	t.Parallel()
 	disk := vfs.Faulty(vfs.NewMem(), vfs.FailNth(vfs.OpMkdir, "aux.events", 1, true, syscall.EINVAL))
-	b, err := testcluster.TryStart(t, broker.Options{FS: disk}, "log.dirs=/d", "minikafka.http.listeners=127.0.0.1:0")
+	b, err := testcluster.TryStart(t, broker.Options{FS: disk, Metrics: brokermetrics.New},
+		"log.dirs=/d", "minikafka.http.listeners=127.0.0.1:0")
 	require.NoError(t, err)
 	get := func(path string) (status int, body string) {
 		req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+b.HTTPAddress()+path, nil)

@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"minikafka/broker/brokerregistry"
 	"minikafka/internal/spec/topics"
 	"minikafka/internal/testutil/testcluster"
 	"minikafka/internal/testutil/testport"
@@ -83,7 +84,9 @@ func BenchmarkLoad50000Versions(b *testing.B) {
 	producer.Close()
 	require.NoError(b, seeding.Stop(context.Background()))
 	for b.Loop() {
-		node := testcluster.WithoutTasks().StartIn(b, dir, enabled)
+		starter := testcluster.WithoutTasks()
+		starter.SchemaRegistry = brokerregistry.New
+		node := starter.StartIn(b, dir, enabled)
 		newClient(b, node).ok(fmt.Sprint("GET /schemas/ids/", versions), "")
 		b.StopTimer()
 		require.NoError(b, node.Stop(context.Background()))

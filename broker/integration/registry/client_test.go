@@ -16,6 +16,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/broker/brokermetrics"
+	"minikafka/broker/brokerregistry"
 	"minikafka/internal/kclient"
 	"minikafka/internal/spec/health"
 	"minikafka/internal/spec/privatetag"
@@ -33,6 +35,7 @@ const (
 
 func starter() testcluster.Starter {
 	s := testcluster.WithoutTasksOrFsync()
+	s.SchemaRegistry, s.Metrics = brokerregistry.New, brokermetrics.New
 	s.InternalPartitions = 3
 	return s
 }

@@ -12,7 +12,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"minikafka/broker/brokerregistry"
+	"minikafka/broker/brokertasks"
 	"minikafka/brokertest"
+	"minikafka/brokertest/mirrortest"
 	"minikafka/internal/admin/backup"
 	"minikafka/internal/admin/mirror"
 	"minikafka/internal/admin/restore"
@@ -295,11 +298,12 @@ func TestMirrorCopyIsReadOnlyUntilFailoverAndThenSkipsIDs(t *testing.T) {
 	connect := func(b *brokertest.Broker) client {
 		return client{t: t, url: b.SchemaRegistryURL(), http: http.DefaultClient}
 	}
-	east, west := brokertest.Start(t, brokertest.WithSchemaRegistry), brokertest.Start(t, brokertest.WithSchemaRegistry)
+	options := brokertest.Options{SchemaRegistry: brokerregistry.New, Tasks: brokertasks.New}
+	east, west := options.Start(t), options.Start(t)
 	source, copied := connect(east), connect(west)
 	source.register("s1", numbered(1))
 	copied.expect("GET /subjects", "", `[]`)
-	m := brokertest.StartMirror(t, "dr", []string{east.Addr}, []string{west.Addr})
+	m := mirrortest.Start(t, "dr", []string{east.Addr}, []string{west.Addr})
 	require.Equal(t, record("R1"), copied.ok("GET /schemas/ids/1/schema", ""))
 	source.register("s2", numbered(2))
 	require.Equal(t, record("R2"), copied.ok("GET /schemas/ids/2/schema", ""),
@@ -323,7 +327,7 @@ func TestMirrorCopyIsReadOnlyUntilFailoverAndThenSkipsIDs(t *testing.T) {
 	admin, err := mirror.NewAdmin(newKafkaClient(t, east.Addr, kgo.ClientID("test")))
 	require.NoError(t, err)
 	defer admin.Close()
-	north := brokertest.Start(t, brokertest.WithSchemaRegistry)
+	north := options.Start(t)
 	connect(north).register("s1", numbered(9))
 	_, err = admin.Create(t.Context(), "other", mirrorspec.Mirror{BootstrapServers: []string{north.Addr}}, nil, false)
 	require.ErrorContains(t, err, "the destination has its own topic _schemas")
@@ -439,7 +443,7 @@ func TestHealthReportsALeaderThatCannotBeReplaced(t *testing.T) {
 func TestBalancerRestoresTheReplicasOfTheTopic(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
-	cluster := brokertest.StartCluster(t, 3, brokertest.WithSchemaRegistry)
+	cluster := brokertest.Options{SchemaRegistry: brokerregistry.New}.StartCluster(t, 3)
 	kafka := newKafkaClient(t, cluster.Node(1).Addr)
 	admin := kadm.NewClient(kafka)
 	_, err := admin.CreateTopic(t.Context(), 1, 1, map[string]*string{"cleanup.policy": new("compact")}, topics.Schemas)

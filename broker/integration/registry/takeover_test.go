@@ -19,6 +19,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/broker"
+	"minikafka/broker/brokermetrics"
+	"minikafka/broker/brokerregistry"
 	"minikafka/config"
 	"minikafka/internal/kclient"
 	"minikafka/internal/spec/health"
@@ -117,10 +119,11 @@ func TestDisabledRegistryOpensNoPortAndLeavesTheTopicOrdinary(t *testing.T) {
 	values, _, err := config.Load(config.Sources{Defaults: properties})
 	require.NoError(t, err)
 	var ports atomic.Int32
-	b, err := broker.New(broker.Options{Config: values, Listen: func(network, address string) (net.Listener, error) {
+	listen := func(network, address string) (net.Listener, error) {
 		ports.Add(1)
 		return net.Listen(network, address)
-	}})
+	}
+	b, err := broker.New(broker.Options{Config: values, Listen: listen, SchemaRegistry: brokerregistry.New})
 	require.NoError(t, err)
 	require.NoError(t, b.Start(t.Context()))
 	defer func() { require.NoError(t, b.Stop(context.Background())) }()
@@ -471,7 +474,10 @@ func TestTestAPIRestoresSnapshotFromBeforeImplicitRegistryOwnedItsTopic(t *testi
 	delete(properties, "advertised.listeners")
 	values, _, err := config.Load(config.Sources{Defaults: properties})
 	require.NoError(t, err)
-	b, err := broker.New(broker.Options{Config: values, SchemaRegistryDefault: "127.0.0.1:0"})
+	b, err := broker.New(broker.Options{
+		Config: values, SchemaRegistryDefault: "127.0.0.1:0",
+		SchemaRegistry: brokerregistry.New, Metrics: brokermetrics.New,
+	})
 	require.NoError(t, err)
 	require.NoError(t, b.Start(t.Context()))
 	defer func() { require.NoError(t, b.Stop(context.Background())) }()

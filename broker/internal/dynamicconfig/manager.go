@@ -14,6 +14,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"minikafka/broker/internal/components"
 	"minikafka/broker/internal/network"
 	"minikafka/broker/internal/tasks"
 	"minikafka/config"
@@ -26,8 +27,8 @@ type Options struct {
 	NodeID int32
 	// Config is the node's static configuration.
 	Config *config.Values
-	// RejectTaskConfigs is true on a broker that has no task hook. See tasks.Config.RequiringTasks.
-	RejectTaskConfigs bool
+	// Components holds the optional components of the node. The configs of the others are rejected.
+	Components components.Linked
 	// CheckStartup returns the error with which a node would fail to start with a static configuration.
 	CheckStartup func(*config.Values) error
 	// OnChange is called after each change, once Load returns the new configuration. The calls do not
@@ -77,19 +78,10 @@ func (m *Manager) CheckHealth(n *health.Node) { n.UnappliedConfigs = int(m.Unapp
 
 // CheckStatic returns an error if the static configuration enables a feature that cannot run.
 func (m *Manager) CheckStatic() error {
-	if names := m.configsLackingTasks(tasks.Config{Values: m.opts.Config}); len(names) > 0 {
-		return tasks.NoHookError(names[0])
+	if missing := m.opts.Components.Missing(tasks.Config{Values: m.opts.Config}); len(missing) > 0 {
+		return missing[0]
 	}
 	return nil
-}
-
-// configsLackingTasks returns the configs of c that have no effect because the broker has no task
-// hook.
-func (m *Manager) configsLackingTasks(c tasks.Config) []string {
-	if !m.opts.RejectTaskConfigs {
-		return nil
-	}
-	return c.RequiringTasks()
 }
 
 // Apply is a metadata.Subscriber that applies changes to dynamic broker configs.
@@ -129,18 +121,18 @@ func (m *Manager) applyConfig(v *config.Values) {
 	for _, err := range failed {
 		m.opts.Logger.Error("failed to open listener; correct or delete the dynamic listeners config", "error", err)
 	}
-	// Another broker, or an earlier process with a task hook, may have accepted these configs.
-	lackingTasks := m.configsLackingTasks(m.TaskConfig())
-	for _, name := range lackingTasks {
-		m.opts.Logger.Error("ignoring stored dynamic config", "name", name, "reason", tasks.NoHookError(name))
+	// Another broker, or an earlier process with more components, may have accepted these configs.
+	missing := m.opts.Components.Missing(m.TaskConfig())
+	for _, err := range missing {
+		m.opts.Logger.Error("ignoring stored dynamic config", "name", err.Name, "reason", err)
 	}
-	m.unapplied.Store(int64(len(v.IgnoredDynamic()) + len(failed) + len(lackingTasks)))
+	m.unapplied.Store(int64(len(v.IgnoredDynamic()) + len(failed) + len(missing)))
 }
 
 // Validate checks a proposed configuration against this node's files, ports and peers.
 // touched names the configs in the request.
 func (m *Manager) Validate(next *config.Values, touched []string, image *metadata.Image) error {
-	if err := m.checkTaskConfigs(next, touched, image); err != nil {
+	if err := m.checkComponents(next, touched, image); err != nil {
 		return err
 	}
 	if slices.Contains(touched, config.CordonedLogDirs.Name()) {
@@ -175,9 +167,9 @@ func (m *Manager) Validate(next *config.Values, touched []string, image *metadat
 	})
 }
 
-// checkTaskConfigs returns an error if a request enables a feature for which the broker has no task.
+// checkComponents returns an error if a request enables a feature of a component that is not linked.
 // A stored mirror can still be changed and deleted, so that an operator can remove it.
-func (m *Manager) checkTaskConfigs(next *config.Values, touched []string, image *metadata.Image) error {
+func (m *Manager) checkComponents(next *config.Values, touched []string, image *metadata.Image) error {
 	stored := image.Configs(metadata.Resource{Type: metadata.ResourceBroker})
 	added := map[string]string{}
 	for _, name := range touched {
@@ -185,9 +177,9 @@ func (m *Manager) checkTaskConfigs(next *config.Values, touched []string, image 
 			added[name] = ""
 		}
 	}
-	for _, name := range m.configsLackingTasks(tasks.NewConfig(next, added)) {
-		if slices.Contains(touched, name) {
-			return tasks.NoHookError(name)
+	for _, err := range m.opts.Components.Missing(tasks.NewConfig(next, added)) {
+		if slices.Contains(touched, err.Name) {
+			return err
 		}
 	}
 	return nil

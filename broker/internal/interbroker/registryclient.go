@@ -12,7 +12,7 @@ import (
 
 	"minikafka/internal/kclient"
 	"minikafka/internal/lib/limit"
-	"minikafka/internal/server/schemaregistry"
+	"minikafka/internal/server/registryapi"
 	"minikafka/internal/spec/registryspec"
 	"minikafka/protocol"
 )
@@ -53,7 +53,7 @@ func NewRegistryClient(opts Options) *RegistryClient {
 	}
 }
 
-// Forward implements schemaregistry.Options.Forward. It does not retry.
+// Forward implements registryapi.Options.Forward. It does not retry.
 func (c *RegistryClient) Forward(
 	ctx context.Context, broker int32, req *registryspec.Request,
 ) (*registryspec.Response, error) {
@@ -63,18 +63,18 @@ func (c *RegistryClient) Forward(
 	}
 	releaseSlot, err := slots.Acquire(ctx, req.Host)
 	if err != nil {
-		return nil, schemaregistry.ErrBusy
+		return nil, registryapi.ErrBusy
 	}
 	defer releaseSlot()
 	// The peer may have closed an idle connection, and a deletion cannot be repeated after an unknown outcome.
 	conn, err := c.acquire(broker, req.Method != "DELETE")
 	if err != nil {
-		return nil, fmt.Errorf("%w: %w", schemaregistry.ErrNotSent, err)
+		return nil, fmt.Errorf("%w: %w", registryapi.ErrNotSent, err)
 	}
 	resp, err := conn.Do(ctx, kclient.NewRegistryCall(req))
 	switch {
 	case err != nil && !conn.isConnected:
-		return nil, fmt.Errorf("%w: %w", schemaregistry.ErrNotSent, err)
+		return nil, fmt.Errorf("%w: %w", registryapi.ErrNotSent, err)
 	case err != nil:
 		return nil, err
 	}

@@ -11,11 +11,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/collectors"
-	dto "github.com/prometheus/client_model/go"
-	"github.com/prometheus/common/expfmt"
-
 	"minikafka/broker/internal/network"
 	"minikafka/controller"
 	"minikafka/groupcoord"
@@ -23,7 +18,7 @@ import (
 	"minikafka/internal/lib/membudget"
 	"minikafka/internal/server/lifecycle"
 	"minikafka/internal/server/metadata"
-	"minikafka/internal/server/schemaregistry"
+	"minikafka/internal/server/registryapi"
 	"minikafka/internal/server/sharecoord"
 	"minikafka/internal/server/sharecoord/sharefetch"
 	"minikafka/internal/server/telemetry"
@@ -48,8 +43,8 @@ type Sources struct {
 	Groups         *groupcoord.Service
 	ShareState     *sharecoord.Service
 	ShareFetch     *sharefetch.Manager
-	SchemaRegistry *schemaregistry.Stats // Nil if the registry is disabled.
-	ListOffsets    ListOffsetsFunc       // Set if Groups is.
+	SchemaRegistry *registryapi.Stats // Nil if the registry is disabled.
+	ListOffsets    ListOffsetsFunc    // Set if Groups is.
 	// QuorumLeader returns the active controller, or -1, and its epoch. It is set if Image is.
 	QuorumLeader func() (id, epoch int32)
 	// UnappliedConfigs counts the stored dynamic configs and listeners that are not in effect.
@@ -82,13 +77,12 @@ type exporter struct {
 	warnTooManyPartitions, warnTooManyGroups sync.Once
 }
 
-// Handler returns the /metrics handler, which also exports Go runtime and process metrics. It calls
-// sources on every scrape, because the HTTP server starts before most components exist.
-func Handler(log *slog.Logger, sources func() Sources) http.Handler {
+// Handler returns the /metrics handler. It calls sources on every scrape, because the HTTP server starts before
+// most components exist. process returns the Go runtime and process metrics in the text format.
+func Handler(log *slog.Logger, sources func() Sources, process func() (text []byte, cpuSeconds float64)) http.Handler {
 	e := &exporter{sources: sources, log: log}
 	e.samples.last.takenAt = time.Now()
 	e.samples.next.takenAt = e.samples.last.takenAt
-	process := sync.OnceValue(newProcessRegistry)
 	limiter := limit.NewKeyed(maxConcurrentScrapes, maxConcurrentScrapes-1)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		ctx, cancel := context.WithTimeout(r.Context(), scrapeTimeout)
@@ -101,35 +95,10 @@ func Handler(log *slog.Logger, sources func() Sources) http.Handler {
 		}
 		defer release()
 		_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(scrapeTimeout))
-		w.Header().Set("Content-Type", string(expfmt.NewFormat(expfmt.TypeTextPlain)))
-		families, err := process().Gather()
-		if err != nil {
-			log.Warn("failed to gather some process metrics", "error", err)
-		}
-		if e.newScrape(ctx, w, cpuSeconds(families)).writeMetrics() != nil {
-			return
-		}
-		for _, f := range families {
-			if _, err := expfmt.MetricFamilyToText(w, f); err != nil {
-				return
-			}
+		w.Header().Set("Content-Type", "text/plain; version=0.0.4; charset=utf-8")
+		processText, cpuSeconds := process()
+		if e.newScrape(ctx, w, cpuSeconds).writeMetrics() == nil {
+			_, _ = w.Write(processText) // The client may have disconnected.
 		}
 	})
-}
-
-// newProcessRegistry returns a registry with the Go runtime and process collectors. It is not
-// called until the first scrape.
-func newProcessRegistry() *prometheus.Registry {
-	r := prometheus.NewRegistry()
-	r.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
-	return r
-}
-
-func cpuSeconds(process []*dto.MetricFamily) float64 {
-	for _, f := range process {
-		if f.GetName() == "process_cpu_seconds_total" {
-			return f.GetMetric()[0].GetCounter().GetValue()
-		}
-	}
-	return 0
 }

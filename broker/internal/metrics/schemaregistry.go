@@ -1,11 +1,11 @@
 package metrics
 
-import "minikafka/internal/server/schemaregistry"
+import "minikafka/internal/server/registryapi"
 
 // registryMetrics returns the metrics of the schema registry. They have no series while it is disabled.
 func registryMetrics() []metric {
 	const prefix = "minikafka_schema_registry_"
-	leaderGauge := func(name, help string, value func(*schemaregistry.Stats) int) metric {
+	leaderGauge := func(name, help string, value func(*registryapi.Stats) int) metric {
 		help += " Only the leader of the topic _schemas exports it."
 		return metric{prefix + name, gauge, "", help, func(s *scrape) {
 			if r := s.SchemaRegistry; r != nil && r.IsLeader {
@@ -15,11 +15,11 @@ func registryMetrics() []metric {
 	}
 	return []metric{
 		leaderGauge("subjects", "Subjects in the schema registry, including soft-deleted ones.",
-			func(r *schemaregistry.Stats) int { return r.Subjects }),
+			func(r *registryapi.Stats) int { return r.Subjects }),
 		leaderGauge("versions", "Versions in the schema registry, including soft-deleted ones.",
-			func(r *schemaregistry.Stats) int { return r.Versions }),
+			func(r *registryapi.Stats) int { return r.Versions }),
 		leaderGauge("skipped_records", "Records that the schema registry cannot decode or whose type is unknown.",
-			func(r *schemaregistry.Stats) int { return r.SkippedRecords }),
+			func(r *registryapi.Stats) int { return r.SkippedRecords }),
 		{
 			prefix + "requests_total", counter, "status",
 			"Requests of clients to this broker's schema registry, by the class of the HTTP status: 2xx, 4xx or 5xx.",

@@ -1,7 +1,6 @@
 package tasks
 
 import (
-	"fmt"
 	"maps"
 	"slices"
 
@@ -35,28 +34,4 @@ func NewConfig(v *config.Values, clusterConfigs map[string]string) Config {
 		}
 	}
 	return c
-}
-
-// RequiringTasks returns the names of the configs that enable a feature which only a task
-// implements. A broker without a task hook rejects them, because they would have no effect.
-func (c Config) RequiringTasks() (names []string) {
-	if len(config.Get(c.Values, config.ApplySource)) > 0 {
-		names = append(names, config.ApplySource.Name())
-	}
-	if config.Get(c.Values, config.BalanceMode) != "off" {
-		names = append(names, config.BalanceMode.Name())
-	}
-	if config.Get(c.Values, config.BackupURL) != "" {
-		names = append(names, config.BackupURL.Name())
-	}
-	for _, m := range c.Mirrors {
-		names = append(names, mirrorspec.MirrorKey(m.Name))
-	}
-	return names
-}
-
-// NoHookError returns the error for a config of RequiringTasks on a broker without a task hook.
-func NoHookError(name string) error {
-	return fmt.Errorf("%s needs a background task, but this broker is embedded without tasks; "+
-		"set broker.Options.Tasks to the result of brokertasks.New", name)
 }

@@ -116,7 +116,7 @@ func (a *API) takeSnapshot(ctx context.Context, maxBytes int64) (*snapshot, erro
 		s.bytes += int64(s.offsets[i].Size())
 	}
 	// The registry may take over a topic that it does not protect yet, so the snapshot then has both forms.
-	if image.HasSchemaRegistry() && image.TopicByName(topics.Schemas) != nil {
+	if a.node.Registry != nil && image.HasSchemaRegistry() && image.TopicByName(topics.Schemas) != nil {
 		if s.schemas, err = a.node.Registry.Export(ctx); err != nil {
 			return nil, fmt.Errorf("copying the schemas: %w", err)
 		}

@@ -28,7 +28,7 @@ import (
 	"minikafka/handlers"
 	"minikafka/internal/lib/clock"
 	"minikafka/internal/server/metadata"
-	"minikafka/internal/server/schemaregistry"
+	"minikafka/internal/server/registryapi"
 	"minikafka/internal/spec/topics"
 	"minikafka/replication"
 )
@@ -57,7 +57,7 @@ type Node struct {
 	Partitions *replication.Manager
 	Groups     *groupcoord.Service
 	Handlers   *handlers.Handlers
-	Registry   *schemaregistry.Service
+	Registry   registryapi.Service // Nil if the broker does not link the schema registry.
 }
 
 // API implements the test endpoints. A nil *API represents a disabled test API.
@@ -216,6 +216,8 @@ func (a *API) replaceSchemas(ctx context.Context, state []byte) error {
 		return nil
 	case a.node.Handlers == nil:
 		return conflictError("a dedicated controller cannot delete the schemas; send the request to a broker")
+	case a.node.Registry == nil:
+		return conflictError("this broker does not link the schema registry; send the request to another broker")
 	}
 	if err := a.node.Registry.Replace(ctx, state); err != nil {
 		return fmt.Errorf("replacing the schemas: %w", err)

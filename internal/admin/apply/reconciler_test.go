@@ -20,6 +20,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
+	"minikafka/broker/brokerregistry"
 	"minikafka/config"
 	"minikafka/internal/admin"
 	"minikafka/internal/admin/balance"
@@ -95,7 +96,9 @@ func TestRerunCompletesInterruptedRound(t *testing.T) {
 	testtier.Slow(t)
 	testtier.NoRace(t)
 	t.Parallel()
-	cluster := testcluster.WithoutTasksOrFsync().StartWithSingleController(t, 2, append(withAuthorizer,
+	starter := testcluster.WithoutTasksOrFsync()
+	starter.SchemaRegistry = brokerregistry.New
+	cluster := starter.StartWithSingleController(t, 2, append(withAuthorizer,
 		"offsets.topic.replication.factor=1", "offsets.topic.num.partitions=1",
 		"minikafka.schema.registry.listeners=127.0.0.1:0",
 	)...)

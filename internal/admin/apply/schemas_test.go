@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"minikafka/broker/brokerregistry"
 	"minikafka/config"
 	"minikafka/internal/admin/schema"
 	"minikafka/internal/testutil/testcluster"
@@ -33,7 +34,9 @@ type schemaCluster struct {
 
 func startSchemaCluster(t *testing.T) *schemaCluster {
 	// The registry rejects a write whose fsyncs take a few seconds. Only the nodes of a cluster can skip them.
-	nodes := testcluster.WithoutTasksOrFsync().StartCluster(t, 1, "minikafka.schema.registry.listeners=127.0.0.1:0")
+	starter := testcluster.WithoutTasksOrFsync()
+	starter.SchemaRegistry = brokerregistry.New
+	nodes := starter.StartCluster(t, 1, "minikafka.schema.registry.listeners=127.0.0.1:0")
 	return &schemaCluster{t, newClient(t, nodes.Node(1).Addr), t.TempDir()}
 }
 

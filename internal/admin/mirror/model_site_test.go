@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/broker/brokerregistry"
 	"minikafka/internal/admin"
 	"minikafka/internal/spec/mirrorspec"
 	"minikafka/internal/testutil/testcluster"
@@ -86,6 +87,7 @@ func (v *topicView) has(value string) bool {
 
 func (m *model) startSite(name string, nodes int) *modelSite {
 	starter := testcluster.WithoutTasksOrFsync()
+	starter.SchemaRegistry = brokerregistry.New
 	s := &modelSite{m: m, name: name, running: nodes, backups: map[string]string{}, siteHistory: newSiteHistory()}
 	registry := "minikafka.schema.registry.listeners="
 	if m.hasSchemas {

@@ -14,13 +14,16 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"minikafka/broker/brokerregistry"
 	"minikafka/internal/admin"
 	"minikafka/internal/testutil/testcluster"
 )
 
 // startRegistry returns a client of a new broker's built-in registry, and the registry's URL.
 func startRegistry(t *testing.T) (*Client, string) {
-	b := testcluster.WithoutTasksOrFsync().Start(t, "minikafka.schema.registry.listeners=127.0.0.1:0")
+	starter := testcluster.WithoutTasksOrFsync()
+	starter.SchemaRegistry = brokerregistry.New
+	b := starter.Start(t, "minikafka.schema.registry.listeners=127.0.0.1:0")
 	kafka, err := kgo.NewClient(kgo.SeedBrokers(b.Addr))
 	require.NoError(t, err)
 	t.Cleanup(kafka.Close)

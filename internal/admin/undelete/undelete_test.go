@@ -19,6 +19,7 @@ import (
 
 	"minikafka/broker/brokertasks"
 	"minikafka/brokertest"
+	"minikafka/brokertest/mirrortest"
 	"minikafka/internal/admin"
 	"minikafka/internal/admin/mirror"
 	"minikafka/internal/admin/restore"
@@ -665,7 +666,7 @@ func TestUndeleteOfMirroredTopic(t *testing.T) {
 		east.create(topic, nil, []int32{1})
 		east.produce(topic, 0, "a b")
 	}
-	brokertest.StartMirror(t, "dr", east.seeds, west.seeds).AwaitCheckpoint()
+	mirrortest.Start(t, "dr", east.seeds, west.seeds).AwaitCheckpoint()
 
 	west.delete("copy")
 	_, plan := west.mustUndelete(Options{Name: "copy", Restore: restore.Options{As: "writable"}})

@@ -211,5 +211,5 @@ func TestBrokerWithoutStateFileRunsNoTask(t *testing.T) {
 	require.NoError(t, err)
 	embedded, err := broker.New(broker.Options{Config: v})
 	require.NoError(t, err)
-	require.ErrorContains(t, embedded.Start(t.Context()), "minikafka.apply.source needs a background task")
+	require.ErrorContains(t, embedded.Start(t.Context()), "minikafka.apply.source needs a component")
 }

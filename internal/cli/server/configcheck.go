@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"minikafka/broker"
+	"minikafka/broker/brokerconsole"
 	"minikafka/broker/brokertasks"
 	"minikafka/config"
 	"minikafka/internal/server/security"
@@ -63,7 +64,7 @@ func (s *serverFlags) checkConfig(out io.Writer, strict bool) error {
 		err = brokertasks.CheckBackupConfig(values)
 	}
 	if err == nil {
-		_, err = consoleRegistry(values)
+		_, err = brokerconsole.New(values, nil)
 	}
 	if err == nil {
 		err = brokertasks.CheckApplySource(context.Background(), values)

@@ -16,6 +16,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"minikafka/broker"
+	"minikafka/broker/brokerconsole"
 	"minikafka/config"
 	"minikafka/internal/server/security"
 )
@@ -154,7 +155,7 @@ func (s *devFlags) runCluster(ctx context.Context, out io.Writer, base *config.V
 	if err == nil {
 		err = serveUntilSignal(ctx, c, notifyStopSignals(), log, s.output.exit, func() {
 			brokers := c.brokers()
-			warnIfConsoleIsExposed(log, &c.nodes[0].options, brokers[0])
+			brokerconsole.WarnIfExposed(log, &c.nodes[0].options, brokers[0])
 			c.serveControl(controlCtx, &ports, addresses.control, log)
 			s.printDevBanner(brokers, config.Get(c.nodes[0].options.Config, config.LogDirs), addresses.control)
 		})

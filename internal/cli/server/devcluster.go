@@ -17,7 +17,6 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 
 	"minikafka/broker"
-	"minikafka/config"
 	"minikafka/internal/admin"
 	"minikafka/internal/lib/loopback"
 )
@@ -123,7 +122,7 @@ func (c *devCluster) storePasswords(ctx context.Context) error {
 	for name, password := range c.passwords {
 		// The advertised address may be unreachable from here.
 		dial := func(ctx context.Context, network, _ string) (net.Conn, error) {
-			address := boundAddress(c.nodes[0].broker, config.Listener{Name: "PLAINTEXT"})
+			address := c.nodes[0].broker.BoundAddress("PLAINTEXT").String()
 			return new(net.Dialer).DialContext(ctx, network, address)
 		}
 		client, err := kgo.NewClient(kgo.Dialer(dial), kgo.SASL(plain.Auth{User: name, Pass: password}.AsMechanism()))

@@ -9,12 +9,13 @@ import (
 	"strings"
 
 	"minikafka/broker"
+	"minikafka/broker/brokerconsole"
 	"minikafka/config"
 )
 
 // The image's own variables, which docs/guides/docker.md and docker/scripts/help describe.
 const (
-	consoleWriteEnv   = "MINIKAFKA_CONSOLE_WRITE"
+	consoleWriteEnv   = brokerconsole.WriteEnv
 	schemaRegistryEnv = "MINIKAFKA_SCHEMA_REGISTRY"
 	hostPortEnv       = "MINIKAFKA_HOST_PORT"
 	gatewayPortEnv    = "MINIKAFKA_GATEWAY_PORT"

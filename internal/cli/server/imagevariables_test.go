@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"minikafka/broker"
+	"minikafka/broker/brokerconsole"
 	"minikafka/config"
 )
 
@@ -112,7 +113,7 @@ func TestOnlyConsoleWriteVariableLowersExposureWarnings(t *testing.T) {
 		b, err := broker.New(o)
 		require.NoError(t, err)
 		require.NoError(t, b.Start(t.Context()))
-		warnIfConsoleIsExposed(log, &o, b)
+		brokerconsole.WarnIfExposed(log, &o, b)
 		require.NoError(t, b.Stop(context.WithoutCancel(t.Context())))
 		require.NoError(t, out.Close())
 		text, err := os.ReadFile(out.Name())

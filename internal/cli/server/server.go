@@ -21,6 +21,9 @@ import (
 	"github.com/spf13/pflag"
 
 	"minikafka/broker"
+	"minikafka/broker/brokerconsole"
+	"minikafka/broker/brokermetrics"
+	"minikafka/broker/brokerregistry"
 	"minikafka/broker/brokertasks"
 	"minikafka/config"
 	"minikafka/internal/cli/redpanda"
@@ -129,7 +132,7 @@ func (s *serverFlags) run(ctx context.Context, out io.Writer, withBanner bool) e
 	dirs := config.Get(values, config.LogDirs)
 	err = runBroker(ctx, options, func(b *broker.Broker) {
 		log.Info("serving", "cluster", b.ClusterID(), "endpoints", listenerAddresses(b), "version", s.version)
-		warnIfConsoleIsExposed(log, &options, b)
+		brokerconsole.WarnIfExposed(log, &options, b)
 		if withBanner {
 			s.printBanner([]*broker.Broker{b}, dirs, nil, "")
 		}
@@ -149,10 +152,6 @@ func (s *serverFlags) brokerOptions(
 			return o, fmt.Errorf("%s has the data of a development cluster; run: minikafka dev --data-dir %[1]q", dir)
 		}
 	}
-	registry, err := consoleRegistry(values)
-	if err != nil {
-		return o, err
-	}
 	o = broker.Options{
 		Config:          values,
 		ClusterID:       s.clusterID(values),
@@ -163,7 +162,6 @@ func (s *serverFlags) brokerOptions(
 		LogLevel:        level,
 		LogOutputStatus: s.output.stderr.Status,
 		HTTPDefault:     s.defaultHTTP,
-		HTTP:            s.withRedpandaAdminAPI(consoleHandler(values, log, registry, s.inContainer)),
 
 		SchemaRegistryDefault: s.defaultRegistry,
 		// The error is already logged. Exit now: a later flush or response could falsely report
@@ -171,12 +169,29 @@ func (s *serverFlags) brokerOptions(
 		Fatal: s.output.exit,
 	}
 	var errs [5]error
-	o.Tasks, errs[0] = brokertasks.New(ctx, values)
+	errs[0] = s.addComponents(ctx, &o)
 	o.Features, errs[1] = s.featureLevels()
 	o.Topics, errs[2] = parseInitialTopics(createTopicsEnv, lookupEnv(s.environ, createTopicsEnv))
 	o.Users, errs[3] = s.initialSCRAMUsers()
 	o.InitialControllers, o.Standalone, errs[4] = s.parseStorageFormatArgs()
 	return o, cmp.Or(errs[:]...)
+}
+
+// addComponents adds all optional components to o, whose Config and Logger must be set.
+func (s *serverFlags) addComponents(ctx context.Context, o *broker.Options) error {
+	newConsole := brokerconsole.New
+	if s.inContainer {
+		newConsole = brokerconsole.NewInContainer
+	}
+	console, err := newConsole(o.Config, o.Logger)
+	if err != nil {
+		return err
+	}
+	o.HTTP = s.withRedpandaAdminAPI(console)
+	o.SchemaRegistry = brokerregistry.New
+	o.Metrics = brokermetrics.New
+	o.Tasks, err = brokertasks.New(ctx, o.Config)
+	return err
 }
 
 // runBroker runs a node until a signal arrives. It starts the node again if it had to guess the

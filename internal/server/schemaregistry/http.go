@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"strconv"
 
+	"minikafka/internal/server/registryapi"
 	"minikafka/internal/server/security"
 	"minikafka/internal/spec/registryspec"
 )
@@ -19,11 +20,8 @@ const (
 	bodyCopies = 4
 )
 
-// Authenticator returns the client of an HTTP request, or an error that is safe to send to it.
-type Authenticator func(*http.Request) (security.Client, error)
-
 // Handler returns the handler of the REST API.
-func (s *Service) Handler(authenticate Authenticator) http.Handler {
+func (s *Service) Handler(authenticate registryapi.Authenticator) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		req, release, err := s.readRequest(r, authenticate)
 		if err != nil {
@@ -40,7 +38,7 @@ func (s *Service) Handler(authenticate Authenticator) http.Handler {
 
 // readRequest authenticates r and only then reads its body. release frees the body's memory.
 func (s *Service) readRequest(
-	r *http.Request, authenticate Authenticator,
+	r *http.Request, authenticate registryapi.Authenticator,
 ) (req *registryspec.Request, release func(), err error) {
 	if err := s.awaitStart(r.Context()); err != nil {
 		return nil, nil, err

@@ -18,6 +18,7 @@ import (
 	"minikafka/internal/lib/membudget"
 	"minikafka/internal/server/coordinator"
 	"minikafka/internal/server/metadata"
+	"minikafka/internal/server/registryapi"
 	"minikafka/internal/spec/health"
 	"minikafka/internal/spec/mirrorspec"
 	"minikafka/internal/spec/registryspec"
@@ -53,7 +54,7 @@ type leadership struct {
 	isOwner atomic.Bool
 	// hasClaim is true if the log had a claim of this topic at the last measurement.
 	hasClaim atomic.Bool
-	stats    atomic.Pointer[Stats]
+	stats    atomic.Pointer[stateStats]
 	fault    atomic.Pointer[health.RegistryFault]
 	cancel   context.CancelFunc
 	monitor  sync.WaitGroup
@@ -136,8 +137,10 @@ func (l *leadership) measure(m *Machine) {
 		l.measured = m.nextOffset
 		l.memory.Set(m.memBytes, nil)
 		l.hasClaim.Store(m.claim.TopicID == m.origin.topicID)
-		l.stats.Store(&Stats{
-			Subjects: len(m.subjects), Versions: m.versionCount, SkippedRecords: m.skipped + len(m.unreadable),
+		l.stats.Store(&stateStats{
+			Stats: registryapi.Stats{
+				Subjects: len(m.subjects), Versions: m.versionCount, SkippedRecords: m.skipped + len(m.unreadable),
+			},
 			bytes: m.memBytes, hasUnreadable: len(m.unreadable) > 0,
 			hasLostSchemas: !l.mirror.State.IsCopy() && m.hasLostSchemas(), // A copy may still receive them.
 		})

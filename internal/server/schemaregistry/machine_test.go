@@ -21,6 +21,7 @@ import (
 	"minikafka/internal/lib/membudget"
 	"minikafka/internal/server/coordinator"
 	"minikafka/internal/server/metadata"
+	"minikafka/internal/server/registryapi"
 	"minikafka/internal/spec/mirrorspec"
 	"minikafka/internal/spec/registryspec"
 	"minikafka/internal/spec/topics"
@@ -234,7 +235,7 @@ func startService(t testing.TB, log *coordinator.MemLog, budget membudget.Budget
 	}, metadata.Position{})
 	require.NoError(t, err)
 	logger := slog.New(slog.DiscardHandler)
-	s := NewService(Options{
+	s := NewService(registryapi.Options{
 		NodeID: 1, Clock: clock.Real(), Logger: logger, Memory: membudget.NewPool(budget, logger),
 		Config: func() *config.Values { return values }, Image: func() *metadata.Image { return image },
 		ConfirmMetadata: func() bool { return true }, OpenLog: func(int32) coordinator.Log { return log },

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"log/slog"
 	"net/http"
 	"os"
 	"runtime"
@@ -13,16 +12,12 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kmsg"
-
-	"minikafka/config"
-	"minikafka/internal/lib/clock"
 	"minikafka/internal/lib/limit"
 	"minikafka/internal/lib/membudget"
 	"minikafka/internal/lib/schemaformat"
 	"minikafka/internal/server/coordinator"
 	"minikafka/internal/server/metadata"
-	"minikafka/internal/server/security"
+	"minikafka/internal/server/registryapi"
 	"minikafka/internal/spec/mirrorspec"
 	"minikafka/internal/spec/registryspec"
 	"minikafka/internal/spec/topics"
@@ -44,50 +39,10 @@ const (
 	outageHoldoff = time.Second
 )
 
-// Errors of Options.Forward.
-var (
-	// ErrNotSent marks the errors after which the other broker cannot have the request.
-	ErrNotSent = errors.New("request was not sent")
-	// ErrBusy means that the request was not sent for lack of a connection. It says nothing about the other broker.
-	ErrBusy = errors.New("all connections are busy")
-)
-
-// Options holds the dependencies of a Service. The functions are called only after Start or Apply.
-type Options struct {
-	NodeID int32
-	Clock  clock.Clock
-	Logger *slog.Logger
-	// Authorizer is nil if authorization is disabled.
-	Authorizer *security.Authorizer
-	Audit      *security.AuditLogger
-	Memory     *membudget.Pool // Nil if the node has no memory limit.
-	Config     func() *config.Values
-	Image      func() *metadata.Image
-	// ConfirmMetadata reports whether Image includes every change from before the call. It may block.
-	ConfirmMetadata func() bool
-	// OpenLog returns the log of the registry's partition, or nil if it is unavailable.
-	OpenLog func(leaderEpoch int32) coordinator.Log
-	// CreateTopic creates the registry's topic. It returns nil if the topic exists.
-	CreateTopic func(ctx context.Context) error
-	// Controller sends a request to the active controller.
-	Controller func(ctx context.Context, req kmsg.Request) (kmsg.Response, error)
-	// Forward sends a request to the Service of another broker.
-	Forward func(ctx context.Context, broker int32, req *registryspec.Request) (*registryspec.Response, error)
-	// HasMembers reports whether a classic group, of which this broker is the coordinator, has members.
-	HasMembers func(ctx context.Context, group string) (bool, error)
-	// HasMembersOn is like HasMembers for a coordinator that cannot run the registry.
-	HasMembersOn func(ctx context.Context, broker int32, group string) (bool, error)
-	// MirrorStatus returns the status of the copies that this broker leads.
-	MirrorStatus func() mirrorspec.Status
-	// IsImplicit is true if the registry is enabled by a default instead of by the operator. It then leaves
-	// a topic of another registry writable until a client changes something through this one.
-	IsImplicit bool
-}
-
 // Service is the schema registry of one broker. It is safe for concurrent use. It has no goroutine unless the
 // registry is enabled and the broker leads its topic.
 type Service struct {
-	o       Options
+	o       registryapi.Options
 	started chan struct{}
 	shards  *coordinator.Shards[*leadership, *Machine]
 	// applied is the image of the last Apply. topicID is the ID of the registry's topic in it. It and
@@ -111,7 +66,7 @@ type Service struct {
 }
 
 // NewService returns a Service. Requests wait until Start is called.
-func NewService(o Options) *Service {
+func NewService(o registryapi.Options) *Service {
 	s := &Service{o: o, started: make(chan struct{}), limits: newMemoryLimits(o.Memory.Budget())}
 	s.shards = coordinator.NewShards[*leadership](coordinator.ShardsOptions[*leadership]{
 		Partitions: 1, Start: s.startLeadership,
@@ -348,7 +303,7 @@ func (c *call) doubtAbsence(ctx context.Context, resp *registryspec.Response) *r
 	if !isAbsence || c.route.method != http.MethodGet || c.flag("deleted") {
 		return resp
 	}
-	stats := &Stats{hasLostSchemas: c.service.hasLostTopic(c.service.o.Image())}
+	stats := &stateStats{hasLostSchemas: c.service.hasLostTopic(c.service.o.Image())}
 	if c.leadership != nil {
 		stats = cmp.Or(c.leadership.stats.Load(), stats)
 	}
@@ -403,7 +358,7 @@ func (s *Service) forward(ctx context.Context, broker int32, req *registryspec.R
 			s.unreachable.Store(nil)
 		}
 		return resp
-	case errors.Is(err, ErrBusy):
+	case errors.Is(err, registryapi.ErrBusy):
 		return errorResponse(retriableError(codeTimeout, "Failed to forward the request to broker %d: %v", broker, err))
 	}
 	cause, _, _ := strings.Cut(err.Error(), "\n")
@@ -413,7 +368,7 @@ func (s *Service) forward(ctx context.Context, broker int32, req *registryspec.R
 	resp = errorResponse(retriableError(codeForwarding,
 		"Failed to forward the request to broker %d: %s. Retry, and run minikafka cluster health if this persists.",
 		broker, cause))
-	resp.MayHaveWritten = !errors.Is(err, ErrNotSent) && !errors.Is(err, registryspec.ErrDisabled)
+	resp.MayHaveWritten = !errors.Is(err, registryapi.ErrNotSent) && !errors.Is(err, registryspec.ErrDisabled)
 	return resp
 }
 

@@ -14,6 +14,7 @@ import (
 	"minikafka/config"
 	"minikafka/internal/lib/clock"
 	"minikafka/internal/server/metadata"
+	"minikafka/internal/server/registryapi"
 	"minikafka/internal/spec/registryspec"
 	"minikafka/internal/spec/topics"
 )
@@ -40,7 +41,7 @@ func TestFirstWriteAwaitsLeaderAfterSlowTopicCreation(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			start, image, values := time.Now(), metadata.Empty(""), config.New(nil)
-			s := NewService(Options{
+			s := NewService(registryapi.Options{
 				NodeID: 1, Clock: clock.Real(), Logger: slog.New(slog.DiscardHandler),
 				Config: func() *config.Values { return values }, Image: func() *metadata.Image { return image },
 				ConfirmMetadata: func() bool { return true },

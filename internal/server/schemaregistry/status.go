@@ -13,6 +13,7 @@ import (
 
 	"minikafka/config"
 	"minikafka/internal/server/metadata"
+	"minikafka/internal/server/registryapi"
 	"minikafka/internal/spec/health"
 	"minikafka/internal/spec/registryspec"
 	"minikafka/internal/spec/topics"
@@ -28,16 +29,9 @@ const (
 	forwardFailureTTL = 30 * time.Second
 )
 
-// Stats holds the metrics of a Service.
-type Stats struct {
-	// IsLeader is true if this broker has loaded the registry. Subjects, Versions and SkippedRecords are valid
-	// only then. They include what is soft-deleted.
-	IsLeader                           bool
-	Subjects, Versions, SkippedRecords int
-	// Succeeded, Rejected and Failed count the requests of clients with a 2xx, 4xx and 5xx status.
-	Succeeded, Rejected, Failed int64
-	// CachedResponses counts the requests that succeeded from the cache because the leader did not respond.
-	CachedResponses int64
+// stateStats describes the state that a leader has loaded.
+type stateStats struct {
+	registryapi.Stats
 
 	bytes int // The estimated memory of the state.
 	// Either of these means that the state is known to be incomplete.
@@ -58,13 +52,13 @@ func (c *counters) countResponse(status int) {
 }
 
 // Stats returns the broker's metrics, or nil if the registry is disabled.
-func (s *Service) Stats() *Stats {
+func (s *Service) Stats() *registryapi.Stats {
 	if !s.isStarted() || !s.o.Image().HasSchemaRegistry() {
 		return nil
 	}
-	var stats Stats
+	var stats registryapi.Stats
 	if l, ok := s.shards.ForPartition(0); ok && l.stats.Load() != nil {
-		stats = *l.stats.Load()
+		stats = l.stats.Load().Stats
 		stats.IsLeader = true
 	}
 	c := &s.counters

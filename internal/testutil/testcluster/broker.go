@@ -1,8 +1,8 @@
 // Package testcluster runs brokers and clusters inside a Go test. It implements package brokertest,
 // which most tests should use.
 //
-// brokertest links the background tasks, so the in-package tests of what those tasks import (admin,
-// its subpackages and lock) cannot import it. They start their brokers with [WithoutTasks], which
+// It links no optional component. The in-package tests of what the background tasks import (admin, its
+// subpackages and lock) cannot import brokertasks. They start their brokers with [WithoutTasks], which
 // also keeps a task from competing with the code under test.
 package testcluster
 
@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"net/http"
 	"sync"
 	"testing"
 	"time"
@@ -27,10 +28,19 @@ const (
 	stopTimeout  = time.Minute
 )
 
-// Starter starts brokers and clusters.
+// WithSchemaRegistry is a property that serves the schema registry on a free port of each broker.
+const WithSchemaRegistry = "minikafka.schema.registry.listeners=127.0.0.1:0"
+
+// Starter starts brokers and clusters. The functions that add components may be nil.
 type Starter struct {
 	// NewTasks returns broker.Options.Tasks for a node with the given static configuration.
 	NewTasks func(context.Context, *config.Values) (broker.TaskHook, error)
+	// NewHTTP is like NewTasks for broker.Options.HTTP.
+	NewHTTP        func(*config.Values, *slog.Logger) (func(*broker.Broker) http.Handler, error)
+	SchemaRegistry broker.SchemaRegistryFunc
+	Metrics        broker.MetricsFunc
+	// Defaults holds configs that the properties of a test override.
+	Defaults map[string]string
 	// SkipFsync makes the fsyncs of all nodes return immediately, so that a busy disk of the test
 	// machine adds no fault of its own.
 	SkipFsync bool
@@ -154,6 +164,7 @@ func (s Starter) tryStart(
 	t testing.TB, defaults map[string]string, properties []string, o broker.Options,
 ) (*Broker, error) {
 	defaults = maps.Clone(defaults)
+	maps.Copy(defaults, s.Defaults)
 	defaults[config.DeletedTopicRetentionMs.Name()] = "0"
 	if s.InternalPartitions > 0 {
 		for _, topic := range []string{"offsets.topic", "transaction.state.log", "share.coordinator.state.topic"} {
@@ -169,8 +180,14 @@ func (s Starter) tryStart(
 			return nil, fmt.Errorf("unknown property %s: %s", f.Name, f.Reason)
 		}
 	}
-	o.Config = values
-	if o.Tasks, err = s.NewTasks(t.Context(), values); err != nil {
+	o.Config, o.SchemaRegistry, o.Metrics = values, s.SchemaRegistry, s.Metrics
+	if s.NewTasks != nil {
+		o.Tasks, err = s.NewTasks(t.Context(), values)
+	}
+	if s.NewHTTP != nil && err == nil {
+		o.HTTP, err = s.NewHTTP(values, o.Logger)
+	}
+	if err != nil {
 		return nil, err
 	}
 	b, err := broker.New(o)

@@ -1,4 +1,4 @@
-package server
+package brokerconsole
 
 import (
 	"log/slog"
@@ -41,7 +41,7 @@ func TestConsoleWarningNamesExposedAddresses(t *testing.T) {
 		props[config.HTTPListeners.Name()] = c.listeners
 		var out strings.Builder
 		log := slog.New(slog.NewTextHandler(&out, nil))
-		warnIfConsoleIsExposed(log, &broker.Options{Config: config.New(props)}, c.node)
+		WarnIfExposed(log, &broker.Options{Config: config.New(props)}, c.node)
 		require.Regexp(t, c.want, out.String(), c.node)
 	}
 }

@@ -1,4 +1,4 @@
-package server
+package brokerconsole
 
 import (
 	"context"
@@ -25,6 +25,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"minikafka/broker"
+	"minikafka/broker/brokermetrics"
 	"minikafka/config"
 	"minikafka/internal/server/security"
 )
@@ -256,9 +257,10 @@ func TestLocalConsoleOfSecuredNodeFollowsAccessConfigs(t *testing.T) {
 		)})
 		require.NoError(t, err)
 		b, err := broker.New(broker.Options{
-			Config: v,
-			HTTP:   consoleHandler(v, slog.New(slog.DiscardHandler), nil, false),
-			Users:  []string{"SCRAM-SHA-256=[name=alice,password=pw]"},
+			Metrics: brokermetrics.New,
+			Config:  v,
+			HTTP:    consoleHandler(v, slog.New(slog.DiscardHandler), nil, false),
+			Users:   []string{"SCRAM-SHA-256=[name=alice,password=pw]"},
 		})
 		require.NoError(t, err)
 		require.NoError(t, b.Start(t.Context()))

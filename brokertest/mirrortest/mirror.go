@@ -1,4 +1,5 @@
-package brokertest
+// Package mirrortest mirrors one cluster of package brokertest to another.
+package mirrortest
 
 import (
 	"context"
@@ -28,11 +29,11 @@ type Mirror struct {
 	admin *mirror.Admin
 }
 
-// StartMirror creates a mirror of all topics and groups. source and destination list the host:port
+// Start creates a mirror of all topics and groups. source and destination list the host:port
 // of PLAINTEXT listeners, such as Cluster.Addrs. The existing topics are created on the destination
 // before it returns, and later ones within ten seconds. They are read-only there until Failover or
-// Promote.
-func StartMirror(t testing.TB, name string, source, destination []string) *Mirror {
+// Promote. The destination needs brokertest.Options.Tasks.
+func Start(t testing.TB, name string, source, destination []string) *Mirror {
 	t.Helper()
 	m := &Mirror{t: t, name: name}
 	m.run("creating", func(ctx context.Context) error {
@@ -111,6 +112,6 @@ func (m *Mirror) run(action string, fn func(context.Context) error) {
 	ctx, cancel := context.WithTimeout(m.t.Context(), mirrorTimeout)
 	defer cancel()
 	if err := fn(ctx); err != nil {
-		m.t.Fatalf("brokertest: %s mirror %s: %v", action, m.name, err)
+		m.t.Fatalf("mirrortest: %s mirror %s: %v", action, m.name, err)
 	}
 }

@@ -1,4 +1,8 @@
-package server
+// Package brokerconsole links the web console into an embedded broker or a test:
+//
+//	options.HTTP, err = brokerconsole.New(values, logger)
+//	brokertest.Options{HTTP: brokerconsole.New}
+package brokerconsole
 
 import (
 	"cmp"
@@ -23,6 +27,22 @@ import (
 	"minikafka/internal/server/security"
 	"minikafka/internal/web"
 )
+
+// WriteEnv is the variable with which the container image sets minikafka.http.anonymous.write.enable.
+const WriteEnv = "MINIKAFKA_CONSOLE_WRITE"
+
+// New returns the value for broker.Options.HTTP of the node whose static configuration is v. It returns an
+// error if the configs of the console's external schema registry are invalid.
+func New(v *config.Values, log *slog.Logger) (func(*broker.Broker) http.Handler, error) {
+	registry, err := consoleRegistry(v)
+	return consoleHandler(v, log, registry, false), err
+}
+
+// NewInContainer is like New, but the console's errors give advice for the container image.
+func NewInContainer(v *config.Values, log *slog.Logger) (func(*broker.Broker) http.Handler, error) {
+	registry, err := consoleRegistry(v)
+	return consoleHandler(v, log, registry, true), err
+}
 
 // consoleHandler returns a constructor for the web console's HTTP handler. The console connects to
 // this node's listeners as an ordinary Kafka client. registry comes from consoleRegistry.
@@ -305,7 +325,7 @@ func authorizeAnonymousWrite(v *config.Values, acceptsFrom func(string) bool, in
 		return nil
 	case !isAllowed && inContainer:
 		return fmt.Errorf("the console is read-only outside its container; to allow changes without a login, "+
-			"start the container with -e %s=true, which sets %s", consoleWriteEnv, optIn)
+			"start the container with -e %s=true, which sets %s", WriteEnv, optIn)
 	case !isAllowed:
 		return fmt.Errorf("the console is read-only except on the broker host, via localhost; to allow changes "+
 			"without a login, start the broker with --override %s or add that to its config file", optIn)
@@ -326,9 +346,9 @@ type consoleNode interface {
 	IsSecured() bool
 }
 
-// warnIfConsoleIsExposed logs the HTTP addresses on which authorizeAnonymous admits other hosts.
-// o holds the options of b.
-func warnIfConsoleIsExposed(log *slog.Logger, o *broker.Options, b consoleNode) {
+// WarnIfExposed logs the HTTP addresses on which the console admits other hosts without a login.
+// b is a started *broker.Broker, and o holds its options.
+func WarnIfExposed(log *slog.Logger, o *broker.Options, b consoleNode) {
 	v, report := o.Config, log.Warn
 	if o.IsOpenByChoice {
 		report = log.Info
