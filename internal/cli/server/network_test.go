@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"minikafka/broker"
+	"minikafka/broker/brokermetrics"
 	"minikafka/config"
 	"minikafka/internal/kclient/properties"
 	"minikafka/internal/server/security"
@@ -61,6 +62,7 @@ func (h *containerNetwork) start(
 		Dial:               h.dial,
 		Listen:             h.listen(name, published),
 		HTTPDefault:        s.defaultHTTP,
+		Metrics:            brokermetrics.New,
 	})
 	if err != nil {
 		return nil, err
