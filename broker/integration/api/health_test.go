@@ -4,6 +4,8 @@ import (
 	"context"
 	"encoding/json"
 	"net/http"
+	"os"
+	"path/filepath"
 	"testing"
 	"time"
 
@@ -80,6 +82,37 @@ func TestReadinessWaitsForCatchUpOnlyAfterStartup(t *testing.T) {
 	require.Equal(t, []string{"replicas are catching up after startup"}, h.Reasons)
 	nodes.HealNetwork()
 	require.Eventually(t, func() bool { return b.Health().Ready }, 20*time.Second, 5*time.Millisecond)
+}
+
+func TestFailedLogDirDoesNotDelayReadiness(t *testing.T) {
+	t.Parallel()
+	for _, when := range []string{"before startup", "while catching up"} {
+		t.Run(when, func(t *testing.T) {
+			t.Parallel()
+			nodes := starter().StartWithSingleController(t, 2, "log.dirs={dir}/a,{dir}/b")
+			c := testclient.ForCluster(t, nodes)
+			dir := filepath.Join(nodes.Node(2).Dir, "b")
+			createTopicWithMinISR(t, c, "unreplicated", "1", 2)
+			testclient.ProduceRange(t, c, "unreplicated", 0, 1)
+			createTopicWithMinISR(t, c, "t", "1", 1, 2)
+			testclient.ProduceRange(t, c, "t", 0, 1)
+			nodes.StopNode(2)
+			require.DirExists(t, filepath.Join(dir, "t-0"))
+
+			if when == "before startup" {
+				require.NoError(t, os.RemoveAll(dir))
+				require.NoError(t, os.WriteFile(dir, nil, 0o644)) // It cannot be listed.
+				nodes.StartNode(2)
+			} else {
+				nodes.BlockBrokerPort(1)
+				require.False(t, nodes.StartNode(2).Health().Ready)
+				nodes.FailDisk(2, dir)
+			}
+			require.Eventually(t, func() bool { return nodes.Node(2).Health().Ready },
+				testclient.Timeout, 5*time.Millisecond)
+			nodes.KillNode(2) // A clean shutdown would report the failed directory.
+		})
+	}
 }
 
 // createTopicWithMinISR creates a single-partition topic on the given replicas.

@@ -102,12 +102,7 @@ func (m *Monitor) unavailabilityReasons() (reasons []string) {
 		reasons = append(reasons, "broker is fenced")
 	}
 	if !m.caughtUp.Load() {
-		// A replica whose name cannot be stored never catches up, and must not fail the other topics.
-		unusable := map[logstore.TopicPartition]bool{}
-		for _, l := range m.node.Partitions.UnavailableLogs() {
-			unusable[l.TopicPartition] = errors.Is(l.Err, logstore.ErrUnusableName)
-		}
-		m.caughtUp.CompareAndSwap(false, !m.hasOutOfSyncReplica(image, unusable))
+		m.caughtUp.CompareAndSwap(false, !m.hasOutOfSyncReplica(image, m.stuckReplicas()))
 	}
 	if !m.caughtUp.Load() {
 		reasons = append(reasons, "replicas are catching up after startup")
@@ -119,6 +114,28 @@ func (m *Monitor) unavailabilityReasons() (reasons []string) {
 		reasons = append(reasons, fmt.Sprintf("controller is unreachable and partitions cannot commit writes: %d", n))
 	}
 	return reasons
+}
+
+// stuckReplicas returns the replicas that cannot catch up before a restart, and so must not keep clients
+// from the other partitions. They have a name that cannot be stored or are in a failed directory.
+func (m *Monitor) stuckReplicas() map[logstore.TopicPartition]bool {
+	failed := map[logstore.UUID]bool{}
+	for _, d := range m.node.Store.DirStatuses() {
+		if d.State == logstore.DirFailed {
+			failed[d.ID] = true
+		}
+	}
+	stuck := map[logstore.TopicPartition]bool{}
+	for _, l := range m.node.Partitions.UnavailableLogs() {
+		// While any directory is offline, no missing log is created again.
+		stuck[l.TopicPartition] = len(failed) > 0 || errors.Is(l.Err, logstore.ErrUnusableName)
+	}
+	for _, tp := range m.node.Store.Partitions() {
+		if dirID, _ := m.node.Store.PartitionDirID(tp); failed[dirID] {
+			stuck[tp] = true
+		}
+	}
+	return stuck
 }
 
 // storageFault describes a disk fault that affects the whole broker, or returns "". One faulty
