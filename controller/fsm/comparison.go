@@ -121,7 +121,7 @@ func (c *partitionChange) startComparison() *metadata.PartitionChangeRecord {
 func (c *partitionChange) deferUncleanElection(old *metadata.Partition) bool {
 	candidate := c.target.Leader
 	if c.evidence == nil || !c.elrEnabled || c.election != electUnclean || !c.uncleanLeader || c.hasComparedLogs ||
-		candidate == old.Leader || old.NeedsUncleanRecovery() && old.LastKnownELR[0] == candidate {
+		candidate == old.Leader || old.NeedsUncleanRecovery() && slices.Contains(old.LastKnownELR, candidate) {
 		return false
 	}
 	peers := c.runningPeers(candidate)

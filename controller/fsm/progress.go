@@ -190,6 +190,9 @@ func (c *partitionChange) chooseLeaderFromEvidence(old *metadata.Partition) int3
 		return c.chooseLeader(old)
 	}
 	if c.elrEnabled && c.target.NeedsUncleanRecovery() {
+		if len(c.target.LastKnownELR) == 0 {
+			return c.recoverWithoutLastLeader(old)
+		}
 		return c.recoverLeader(old)
 	}
 	candidates := c.target.ISR
@@ -224,6 +227,7 @@ func (c *partitionChange) recoverLeader(old *metadata.Partition) int32 {
 	comparison, isComparison := c.evidence.comparison(c.topic, c.partition)
 	wasRequested := isComparison && old.LeaderRecoveryState == LeaderRecovering
 	isLost := c.lacksLog(lastLeader)
+	ok = ok && slices.Contains(c.target.Replicas, lastLeader)
 	if !ok || isLost && c.election != electUnclean && !wasRequested {
 		return c.chooseLeader(old)
 	}
@@ -257,6 +261,26 @@ func (c *partitionChange) recoverLeader(old *metadata.Partition) int32 {
 	return leader
 }
 
+// recoverWithoutLastLeader elects the longest log of a partition whose last leader has returned with an older
+// disk. That log may end in records that were since replaced, so the others need not extend it.
+//
+// Every replica must have reported a log. A missing log, or an empty one beside records, suggests a disk that
+// is not mounted and may have records that the others lack. Only an unclean election continues without it.
+func (c *partitionChange) recoverWithoutLastLeader(old *metadata.Partition) int32 {
+	replicas := c.target.Replicas
+	logs, _, _ := c.reportedLogs(old.LeaderEpoch)
+	if len(logs) < len(replicas) {
+		return c.chooseLeader(old)
+	}
+	leader := c.longestLog(replicas, logs)
+	hasEmptyLog := slices.ContainsFunc(replicas, func(id int32) bool { return logs[id].EndOffset == 0 })
+	if hasEmptyLog && logs[leader].EndOffset > 0 || !c.isAvailable(leader) {
+		return c.chooseLeader(old)
+	}
+	c.uncleanLeader, c.hasComparedLogs = true, true
+	return leader
+}
+
 // chooseLeaderWithLog is chooseLeader, but passes over the replicas that lack a usable log. One of those leads
 // only if no other replica can and none has reported a usable log (see recovery.LastCopyCorrupt).
 func (c *partitionChange) chooseLeaderWithLog(old *metadata.Partition, isLogReported bool) int32 {
@@ -277,7 +301,7 @@ func (c *partitionChange) longestLog(candidates []int32, logs map[int32]metadata
 		switch {
 		case !c.isAvailable(id):
 			return 0
-		case id != c.target.LastKnownELR[0]:
+		case !slices.Contains(c.target.LastKnownELR, id):
 			return 1
 		}
 		return 2
@@ -292,10 +316,8 @@ func (c *partitionChange) longestLog(candidates []int32, logs map[int32]metadata
 }
 
 // reportedLogs returns the usable logs that the replicas have reported in leaderEpoch. complete is false
-// if a replica that may have a log has not reported. ok is false if a broker sends no reports or the last
-// known leader is no replica.
+// if a replica that may have a log has not reported. ok is false if a broker sends no reports.
 func (c *partitionChange) reportedLogs(leaderEpoch int32) (logs map[int32]metadata.LogPosition, complete, ok bool) {
-	lastLeader := c.target.LastKnownELR[0]
 	logs = map[int32]metadata.LogPosition{}
 	complete = true
 	for _, id := range c.target.Replicas {
@@ -312,7 +334,7 @@ func (c *partitionChange) reportedLogs(leaderEpoch int32) (logs map[int32]metada
 			complete = false
 		}
 	}
-	return logs, complete, slices.Contains(c.target.Replicas, lastLeader)
+	return logs, complete, true
 }
 
 // lacksLog reports whether a replica cannot have a log, or has reported an unusable one in this leader epoch.

@@ -170,6 +170,35 @@ func newPowerLossScenario(t *testing.T) progressScenario {
 	return s
 }
 
+func TestRolledBackLastLeaderHasNoPrecedence(t *testing.T) {
+	for name, c := range map[string]struct {
+		logs map[int32]metadata.EpochRange
+		want int32
+	}{
+		"its log has diverged": {
+			map[int32]metadata.EpochRange{1: {Epoch: 2, End: 8}, 2: {Epoch: 2, End: 7}, 3: {Epoch: 1, End: 9}}, 1,
+		},
+		"its log is the longest": {map[int32]metadata.EpochRange{1: {End: 5}, 2: {End: 5}, 3: {End: 6}}, 3},
+		"all logs are empty":     {map[int32]metadata.EpochRange{1: {}, 2: {}, 3: {}}, 1},
+		"its log is empty":       {map[int32]metadata.EpochRange{1: {End: 5}, 2: {End: 5}, 3: {}}, metadata.NoLeader},
+		"its log is missing": {
+			map[int32]metadata.EpochRange{1: {End: 5}, 2: {End: 5}, 3: {End: -1}}, metadata.NoLeader,
+		},
+		"a replica is down": {map[int32]metadata.EpochRange{1: {End: 5}, 3: {End: 5}}, metadata.NoLeader},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newProgressScenario(t, "1/2/3")
+			s.run("disconnect 1", "disconnect 2", "disconnect 3", "register 1", "register 2", "register 3 rolled-back")
+			require.Empty(t, s.partition().LastKnownELR)
+			for id, log := range c.logs {
+				require.Equal(t, metadata.NoLeader, s.partition().Leader)
+				s.reportLog(id, log.Epoch, log.End)
+			}
+			require.Equal(t, c.want, s.partition().Leader)
+		})
+	}
+}
+
 func TestUncleanRecoveryElectsByLastEpochThenEndOffset(t *testing.T) {
 	// log takes the leader epoch and end offset of each epoch, in order.
 	log := func(values ...int64) metadata.LogPosition {

@@ -51,6 +51,7 @@ const EpochRecordsLost = -2
 
 // revokeLastKnownLeader returns the records that prevent a broker's election as the last known
 // leader of replicated partitions. The other replicas would truncate their logs to match its log.
+// recoverWithoutLastLeader compares the logs instead.
 // The records must follow those of removeFromISRs, which may make it the last known leader.
 func revokeLastKnownLeader(v View, id int32) (records []metadata.Record) {
 	for t := range sortedTopics(v.Image) {

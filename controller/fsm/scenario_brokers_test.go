@@ -35,6 +35,9 @@ func (s *scenario) registerBroker(d *datadriven.TestData) []metadata.Record {
 	if b := s.image.Broker(id); b != nil && d.HasArg("clean") {
 		req.PreviousBrokerEpoch = b.Epoch
 	}
+	if d.HasArg("rolled-back") {
+		req.PreviousBrokerEpoch = EpochRecordsLost
+	}
 	if d.HasArg("rack") {
 		rack := argValue(d, "rack")
 		req.Rack = &rack

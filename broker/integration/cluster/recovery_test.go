@@ -122,8 +122,35 @@ func TestRolledBackLastLeaderIsNotElected(t *testing.T) {
 	require.NoError(t, os.CopyFS(dir, os.DirFS(backup)))
 	c.StartNode(1)
 	c.StartNode(2)
-	testclient.AwaitPartition(t, c, 2, "a", "partition has no leader",
-		func(p kmsg.MetadataResponseTopicPartition) bool {
-			return p.Leader == -1
-		})
+	testclient.AwaitPartition(t, c, 2, "a", "the longer log is elected",
+		func(p kmsg.MetadataResponseTopicPartition) bool { return p.Leader == 2 })
+	require.Equal(t, []string{"x", "y"}, testclient.ConsumeValues(t, c, "a", 2))
+}
+
+// `rm -r dir/*` keeps the dot files, which then describe a later run than the restored metadata.
+func TestClusterContinuesAfterRestoreWithoutDotFiles(t *testing.T) {
+	t.Parallel()
+	c := starter().StartStaticQuorum(t, 3)
+	testclient.CreateAssignedTopic(t, testclient.ManualPartitioning(t, c), "a", nil, []int32{1, 2, 3})
+	testclient.ProduceValues(t, testclient.ManualPartitioning(t, c), "a", "x")
+	backups := map[string]string{c.Node(1).Dir: t.TempDir(), c.Node(2).Dir: t.TempDir(), c.Node(3).Dir: t.TempDir()}
+	c.StopAll()
+	for dir, backup := range backups {
+		require.NoError(t, os.CopyFS(backup, os.DirFS(dir)))
+	}
+	for range 2 { // The incarnation record covers two runs.
+		c.StartNodes(1, 2, 3)
+		c.StopAll()
+	}
+	for dir, backup := range backups {
+		current, _ := filepath.Glob(filepath.Join(dir, "[^.]*"))
+		dotFiles, _ := filepath.Glob(filepath.Join(backup, ".*"))
+		for _, path := range append(current, dotFiles...) {
+			require.NoError(t, os.RemoveAll(path))
+		}
+		require.NoError(t, os.CopyFS(dir, os.DirFS(backup)))
+	}
+	c.StartNodes(1, 2, 3)
+	testclient.AwaitPartition(t, c, 1, "a", "all replicas are in sync", testclient.FullyReplicated)
+	require.Equal(t, []string{"x"}, testclient.ConsumeValues(t, c, "a", 1))
 }

@@ -37,8 +37,8 @@ func Start(store *logstore.Store, last *metadata.Broker, standalone bool, log *s
 	}
 	if i.recordsLost = i.store.StartIncarnation(i.id, previous); i.recordsLost {
 		log.Warn("a log directory or the cluster metadata was wiped or restored from an old copy; this broker's " +
-			"replicas will not lead until they have caught up. A partition without another eligible replica stays " +
-			"offline until an unclean election; see docs/operations/recovery.md")
+			"replicas may lack acknowledged records. A replicated partition without another eligible replica stays " +
+			"offline until the logs of all its replicas are compared; see docs/operations/recovery.md")
 	}
 	return i
 }

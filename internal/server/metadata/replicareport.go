@@ -54,9 +54,9 @@ func (p *LogPosition) Extends(other *LogPosition) bool {
 
 // NeedsUncleanRecovery reports whether no replica of a replicated partition is certain to have all
 // committed records, because each member of the ISR and ELR has shut down uncleanly or could not confirm
-// the end of its log.
+// the end of its log. LastKnownELR is empty if the disk of the last leader was wiped or rolled back.
 func (p *Partition) NeedsUncleanRecovery() bool {
-	return len(p.ISR) == 0 && len(p.ELR) == 0 && len(p.LastKnownELR) == 1 && len(p.Replicas) > 1
+	return len(p.ISR) == 0 && len(p.ELR) == 0 && len(p.LastKnownELR) <= 1 && len(p.Replicas) > 1
 }
 
 // Encode returns the three lists in order, each as a big-endian uint32 count and fixed-size
