@@ -85,20 +85,14 @@ type metadataLogFormatter struct {
 	inspected *controller.Inspection
 }
 
-func (m *metadataLogFormatter) Verify(ctx context.Context, dir, clusterID string) (known []logstore.UUID, err error) {
+func (m *metadataLogFormatter) Verify(ctx context.Context, dir, clusterID string) (err error) {
 	o := m.options(dir)
 	if m.formatOnly {
 		m.inspected, err = controller.Inspect(o)
 	} else {
 		m.inspected, err = controller.InspectOrReplace(ctx, o, clusterID)
 	}
-	if err != nil {
-		return nil, err
-	}
-	for _, id := range m.inspected.LogDirectories {
-		known = append(known, logstore.UUID(id))
-	}
-	return known, nil
+	return err
 }
 
 func (m *metadataLogFormatter) Format(dir string, id logstore.UUID) error {

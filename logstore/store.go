@@ -84,10 +84,9 @@ type Options struct {
 
 // MetadataLog lets Open verify and format the metadata log, which another package manages.
 type MetadataLog interface {
-	// Verify checks the metadata directory before anything is modified, and returns the IDs of the
-	// log directories registered for this node. An error makes Open fail. clusterID is empty if it is
-	// not known yet.
-	Verify(ctx context.Context, dir, clusterID string) ([]UUID, error)
+	// Verify checks the metadata directory before anything is modified. An error makes Open fail.
+	// clusterID is empty if it is not known yet.
+	Verify(ctx context.Context, dir, clusterID string) error
 	// Format writes the bootstrap metadata of a new cluster unless it already exists. id is the
 	// directory ID.
 	Format(dir string, id UUID) error

@@ -45,11 +45,7 @@ func (s *dirIdentity) verifyAndFormatDirs(ctx context.Context, beforeWrites func
 		return err
 	}
 	if s.opts.Metadata != nil {
-		known, err := s.opts.Metadata.Verify(ctx, s.opts.MetadataDir, s.clusterID)
-		if err != nil {
-			return err
-		}
-		if err := s.checkMissingDirs(known); err != nil {
+		if err := s.opts.Metadata.Verify(ctx, s.opts.MetadataDir, s.clusterID); err != nil {
 			return err
 		}
 	}
@@ -319,32 +315,6 @@ func (s *dirIdentity) canRefetchMetadata() bool {
 }
 
 func (s *dirIdentity) metadataDir() *logDir { return s.dirs.byPath(s.opts.MetadataDir) }
-
-// checkMissingDirs rejects a new log directory while a directory registered in the metadata log is
-// missing, because the new one may be the mount point of an unmounted disk. Unreadable directories
-// do not count as missing.
-func (s *dirIdentity) checkMissingDirs(known []UUID) error {
-	var newDir *logDir
-	unreadable := 0
-	for _, d := range s.dirs[:len(s.opts.Dirs)] {
-		switch {
-		case d.checkOnline() != nil:
-			unreadable++
-		case !d.scan.formatted:
-			newDir = d
-		}
-	}
-	missing := slices.DeleteFunc(slices.Clone(known), func(id UUID) bool {
-		return slices.ContainsFunc(s.dirs, func(d *logDir) bool { return d.scan.formatted && d.scan.DirectoryID == id })
-	})
-	if newDir == nil || len(missing) <= unreadable {
-		return nil
-	}
-	return fmt.Errorf("log directory %s is new, but a registered directory is missing (directory.id=%s in its %s); nothing was changed. "+
-		"Mount it or correct log.dirs. To continue without its records, copy %s to %s and remove the directory.id line from the copy",
-		newDir.path, formatUUID(missing[0]), metaPropertiesFile, filepath.Join(s.opts.MetadataDir, metaPropertiesFile),
-		newDir.path)
-}
 
 // createAndLock creates and locks a directory that was empty or missing during the scan.
 func (d *logDir) createAndLock() error {

@@ -30,8 +30,8 @@ func TestPartialFormatErrorListsDirsToClean(t *testing.T) {
 // noopMetadataLog is a MetadataLog that accepts every directory.
 type noopMetadataLog struct{}
 
-func (noopMetadataLog) Verify(context.Context, string, string) ([]UUID, error) { return nil, nil }
-func (noopMetadataLog) Format(string, UUID) error                              { return nil }
+func (noopMetadataLog) Verify(context.Context, string, string) error { return nil }
+func (noopMetadataLog) Format(string, UUID) error                    { return nil }
 
 func TestMissingMetadataLogErrorFirstAdvisesStartingAnotherController(t *testing.T) {
 	mem := vfs.NewMem()
