@@ -308,9 +308,6 @@ func (b *Broker) start(ctx context.Context) error {
 // broker listeners.
 func (b *Broker) startBrokerRole(ctx context.Context) error {
 	lastRegistration := b.cluster.Image().Broker(b.nodeID)
-	if err := logdirs.CheckStale(b.store, lastRegistration); err != nil {
-		return err
-	}
 	current := incarnation.Start(b.store, lastRegistration, b.standalone, b.opts.Logger)
 	b.dirAssignments = logdirs.NewAssignmentsManager(logdirs.AssignmentOptions{
 		NodeID:      b.nodeID,

@@ -19,7 +19,9 @@ import (
 func (b *Broker) registerAndUnfence(ctx context.Context, current incarnation.Incarnation) error {
 	// Report directory assignments first: registering overwrites the previous list of directories.
 	last := b.cluster.Image().Broker(b.nodeID)
-	if last != nil {
+	// An earlier disk is an exception, because the broker may still be running with its replacement.
+	reportsFirst := last != nil && !current.HasLostRecords()
+	if reportsFirst {
 		if err := b.reportMismatchedDirs(ctx, last); err != nil {
 			return err
 		}
@@ -53,10 +55,14 @@ func (b *Broker) registerAndUnfence(ctx context.Context, current incarnation.Inc
 	); err != nil {
 		return err
 	}
-	if last == nil {
+	if !reportsFirst {
 		// An unregistered broker keeps its replicas, but has had no epoch with which to report them.
 		// A replica that is assigned to a directory outside the registration cannot join the ISR.
-		if err := b.reportMismatchedDirs(ctx, &metadata.Broker{Epoch: l.Epoch()}); err != nil {
+		registration := &metadata.Broker{Epoch: l.Epoch()}
+		if last != nil {
+			registration.Directories = last.Directories
+		}
+		if err := b.reportMismatchedDirs(ctx, registration); err != nil {
 			return err
 		}
 	}

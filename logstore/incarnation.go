@@ -21,11 +21,14 @@ type Registration struct {
 }
 
 // StartIncarnation durably records the incarnation ID with which the broker is about to register.
-// It reports whether a directory of the previous registration has no record of that registration,
-// which means that it was wiped or restored from an older copy. It must be called before any log is
-// created.
+// It reports whether the records of the previous run may be lost: a directory of that registration has
+// no record of it, so it was wiped or restored from an older copy, or an earlier disk has taken the
+// place of such a directory. It must be called before any log is created.
 func (s *Store) StartIncarnation(next UUID, previous Registration) (recordsLost bool) {
 	intact := s.PreviousBrokerEpoch() == previous.Epoch
+	isDirMissing := slices.ContainsFunc(previous.Dirs, func(id UUID) bool {
+		return !slices.ContainsFunc(s.logDirs, func(d *logDir) bool { return d.id == id })
+	})
 	for _, d := range s.logDirs {
 		if d.checkOnline() != nil {
 			continue
@@ -36,7 +39,10 @@ func (s *Store) StartIncarnation(next UUID, previous Registration) (recordsLost 
 		stale := err == nil && !slices.Contains(strings.Fields(string(data)), formatUUID(previous.Incarnation))
 		// Apache Kafka does not write the file.
 		wiped := errors.Is(err, fs.ErrNotExist) && d.scan.partition == ""
-		if (stale || wiped) && !intact && slices.Contains(previous.Dirs, d.id) {
+		isRolledBack := (stale || wiped) && slices.Contains(previous.Dirs, d.id)
+		// Unless another directory is missing, this one has only been offline, and no log has replaced its logs.
+		hasReturned := stale && isDirMissing
+		if (isRolledBack || hasReturned) && !intact {
 			recordsLost = true
 		} else {
 			content += formatUUID(previous.Incarnation) + "\n"

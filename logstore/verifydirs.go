@@ -394,30 +394,3 @@ func (s *dirIdentity) syncAncestors(path string) {
 		}
 	}
 }
-
-// CheckStaleDirs returns an error if a directory that contains logs is not in known, the
-// directories of the broker's previous registration, while one of those is missing. Such logs may
-// be stale: while their disk was unmounted, newer records may have been written to a directory at
-// its mount point. An operator overrides the check by removing directory.id from meta.properties.
-func (s *Store) CheckStaleDirs(known []UUID) error {
-	stale, unreadable := (*logDir)(nil), 0
-	missing := slices.Clone(known)
-	for _, d := range s.logDirs {
-		dirID := d.scan.DirectoryID
-		switch {
-		case d.checkOnline() != nil:
-			unreadable++
-		case d.scan.partition != "" && dirID != UUID{} && !slices.Contains(known, dirID):
-			stale = d
-		}
-		missing = slices.DeleteFunc(missing, func(id UUID) bool { return id == d.id })
-	}
-	if stale == nil || len(missing) <= unreadable {
-		return nil
-	}
-	return fmt.Errorf("log directory %s has logs but was not used in this broker's previous run, and a directory from that run is missing "+
-		"(directory.id=%s in its %s) and may have newer records. Mount it or correct log.dirs. To continue without it, empty %s if other brokers "+
-		"have its records, or remove the directory.id line from %s", stale.path, formatUUID(missing[0]),
-		metaPropertiesFile, stale.path,
-		filepath.Join(stale.path, metaPropertiesFile))
-}

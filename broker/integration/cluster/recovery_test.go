@@ -1,8 +1,11 @@
 package cluster
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
+	"strconv"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -12,6 +15,7 @@ import (
 	"minikafka/config"
 	"minikafka/internal/testutil/testclient"
 	"minikafka/internal/testutil/testcluster"
+	"minikafka/internal/testutil/testtier"
 )
 
 // Node 1 generates the cluster ID of a static quorum and is the standalone node of a dynamic one.
@@ -153,4 +157,48 @@ func TestClusterContinuesAfterRestoreWithoutDotFiles(t *testing.T) {
 	c.StartNodes(1, 2, 3)
 	testclient.AwaitPartition(t, c, 1, "a", "all replicas are in sync", testclient.FullyReplicated)
 	require.Equal(t, []string{"x"}, testclient.ConsumeValues(t, c, "a", 1))
+}
+
+// Node 1 alternates between its volume and the directory at the volume's mount point.
+func TestNodeRejoinsAfterVolumeIsMountedLate(t *testing.T) {
+	t.Parallel()
+	for name, layout := range map[string]struct{ volume, properties string }{
+		"only directory":        {"a", "log.dirs={dir}/a"},
+		"first of several":      {"a", "log.dirs={dir}/a,{dir}/b"},
+		"second of several":     {"b", "log.dirs={dir}/a,{dir}/b"},
+		"metadata directory":    {"m", "log.dirs={dir}/a metadata.log.dir={dir}/m"},
+		"only a data directory": {"a", "log.dirs={dir}/a metadata.log.dir={dir}/m"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			if name != "only directory" {
+				testtier.Slow(t)
+			}
+			c := starter().StartStaticQuorum(t, 3, strings.Fields(layout.properties)...)
+			client := testclient.ManualPartitioning(t, c)
+			topics := []string{"t1", "t2"} // Each log directory gets a partition.
+			for _, topic := range topics {
+				testclient.CreateAssignedTopic(t, client, topic, nil, []int32{1, 2, 3})
+				testclient.ProduceValues(t, client, topic, "first")
+			}
+			path := filepath.Join(c.Node(1).Dir, layout.volume)
+			hidden, spare := t.TempDir(), filepath.Join(t.TempDir(), "spare")
+			want := []string{"first"}
+			for round, stop := range []func(int){c.StopNode, c.KillNode, c.KillNode, c.StopNode} {
+				stop(1)
+				require.NoError(t, errors.Join(os.Rename(path, spare), os.Rename(hidden, path), os.Rename(spare, hidden)))
+				c.StartNode(1)
+				want = append(want, strconv.Itoa(round))
+				for _, topic := range topics {
+					testclient.AwaitPartition(t, c, 1, topic, "all replicas are in sync", testclient.FullyReplicated)
+					testclient.ProduceValues(t, testclient.ManualPartitioning(t, c), topic, want[len(want)-1])
+				}
+			}
+			c.StopNode(2) // The quorum needs the vote of node 1, which also becomes the leader of the partitions.
+			for _, topic := range topics {
+				testclient.AwaitPartition(t, c, 1, topic, "node 2 leaves the ISR", testclient.Excludes(2))
+				require.Equal(t, want, testclient.ConsumeValues(t, c, topic, len(want)))
+			}
+		})
+	}
 }

@@ -82,9 +82,9 @@ func TestBrokerReplicatesLostLogsAgain(t *testing.T) {
 }
 
 // While a disk is unmounted, its partitions are replicated again into the bare mount point, and
-// that broker becomes the only one with the newest records. Remounting the old disk would hide
-// them, so startup must fail.
-func TestRemountedStaleDiskFailsStartup(t *testing.T) {
+// that broker becomes the only one with the newest records. The old disk then must not lead
+// on its own.
+func TestRemountedStaleDiskIsNotElected(t *testing.T) {
 	t.Parallel()
 	nodes := starter().StartWithDedicatedController(t, 2, "log.dirs={dir}/a,{dir}/b")
 	c := testclient.ForCluster(t, nodes)
@@ -109,7 +109,15 @@ func TestRemountedStaleDiskFailsStartup(t *testing.T) {
 	nodes.StopNode(1)
 
 	require.NoError(t, errors.Join(os.Rename(disk, newer), os.Rename(old, disk)))
-	require.ErrorContains(t, nodes.TryStartNode(1), disk+" has logs")
+	nodes.StartNode(1)
+	stale, _ := filepath.Glob(filepath.Join(disk, "t?-0"))
+	require.NotEmpty(t, stale)
+	for _, path := range stale {
+		name := strings.TrimSuffix(filepath.Base(path), "-0")
+		testclient.AwaitPartition(t, nodes, 1, name, "the partition has no leader",
+			func(p kmsg.MetadataResponseTopicPartition) bool { return p.Leader == -1 })
+	}
+	nodes.StopNode(1)
 	require.NoError(t, errors.Join(os.Rename(disk, old), os.Rename(newer, disk)))
 	nodes.StartNode(1)
 	nodes.StartNode(2)

@@ -25,7 +25,7 @@ type Incarnation struct {
 // if this node is the only controller.
 func Start(store *logstore.Store, last *metadata.Broker, standalone bool, log *slog.Logger) Incarnation {
 	i := Incarnation{id: protocol.NewUUID(), store: store}
-	if standalone {
+	if standalone && len(store.DirStatuses()) == 1 {
 		return i // The metadata was rolled back together with the logs, if at all.
 	}
 	var previous logstore.Registration
@@ -42,6 +42,9 @@ func Start(store *logstore.Store, last *metadata.Broker, standalone bool, log *s
 	}
 	return i
 }
+
+// HasLostRecords reports whether a log directory is older than the broker's previous run.
+func (i Incarnation) HasLostRecords() bool { return i.recordsLost }
 
 // RegistrationRequest returns the BrokerRegistration request. rack may be empty.
 func (i Incarnation) RegistrationRequest(
