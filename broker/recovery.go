@@ -40,7 +40,7 @@ func (b *Broker) canRefetchMetadata(ctx context.Context, clusterID string) bool 
 	}
 	o := b.controllerOptions("")
 	o.ClusterID = clusterID
-	return controller.PeerHasLog(ctx, o)
+	return controller.AwaitPeerLog(ctx, o)
 }
 
 // WrongClusterIDError is returned by Start if a static voter with empty directories and no

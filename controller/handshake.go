@@ -171,8 +171,14 @@ func FindClusterID(ctx context.Context, o Options) string {
 	return ""
 }
 
-// PeerHasLog reports whether another configured controller of cluster o.ClusterID responds and has
-// a metadata log. A controller with an empty log then joins that quorum and creates no new one.
-func PeerHasLog(ctx context.Context, o Options) bool {
-	return slices.ContainsFunc(o.probePeers(ctx, nil), func(other peerHandshake) bool { return other.EndOffset > 0 })
+// peerStartWait limits how long a controller without a metadata log waits for peers that start with it.
+const peerStartWait = 15 * time.Second
+
+// AwaitPeerLog reports whether another configured controller of cluster o.ClusterID responds within
+// peerStartWait and has a metadata log. A controller with an empty log then joins that quorum and
+// creates no new one.
+func AwaitPeerLog(ctx context.Context, o Options) bool {
+	return len(o.peerAddresses(nil)) > 0 && awaitPeers(ctx, o, peerStartWait, func(peers []peerHandshake) bool {
+		return slices.ContainsFunc(peers, func(other peerHandshake) bool { return other.EndOffset > 0 })
+	})
 }

@@ -135,8 +135,16 @@ func awaitReplacement(ctx context.Context, o Options) bool {
 	if o.Inspected != nil {
 		local = o.Inspected.logPosition()
 	}
-	for deadline := time.Now().Add(replacementWait); ; {
-		if canReplaceLog(local, o.probePeers(ctx, nil), o.votesWithEmptyLog()) {
+	return awaitPeers(ctx, o, replacementWait, func(peers []peerHandshake) bool {
+		return canReplaceLog(local, peers, o.votesWithEmptyLog())
+	})
+}
+
+// awaitPeers probes the other controllers until isSufficient accepts their responses, at least once and
+// for up to timeout. It reports whether it did.
+func awaitPeers(ctx context.Context, o Options, timeout time.Duration, isSufficient func([]peerHandshake) bool) bool {
+	for deadline := time.Now().Add(timeout); ; {
+		if isSufficient(o.probePeers(ctx, nil)) {
 			return true
 		}
 		if !time.Now().Before(deadline) {

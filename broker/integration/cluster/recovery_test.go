@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -62,6 +63,23 @@ func TestControllerRefetchesLostMetadataLog(t *testing.T) {
 	c.StopNode(2)
 	require.NoError(t, os.RemoveAll(filepath.Join(dir, "__cluster_metadata-0")))
 	c.StartNode(2)
+	require.Equal(t, []string{"x"}, testclient.ConsumeValues(t, c, "a", 1))
+}
+
+// Node 2 has found no peer by the time that the others start.
+func TestControllerWithoutMetadataLogWaitsForPeers(t *testing.T) {
+	testtier.Slow(t)
+	t.Parallel()
+	c := starter().StartStaticQuorum(t, 3)
+	client := testclient.ManualPartitioning(t, c)
+	testclient.CreateAssignedTopic(t, client, "a", nil, []int32{2})
+	testclient.ProduceValues(t, client, "a", "x")
+	dir := c.Node(2).Dir
+	c.StopAll()
+	require.NoError(t, os.RemoveAll(filepath.Join(dir, "__cluster_metadata-0")))
+	unblock := c.BlockOutbound(2)
+	time.AfterFunc(3*time.Second, unblock) // A probe times out after 2 s.
+	c.StartNodes(1, 2, 3)
 	require.Equal(t, []string{"x"}, testclient.ConsumeValues(t, c, "a", 1))
 }
 
