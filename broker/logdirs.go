@@ -54,7 +54,7 @@ func (b *Broker) openStore(ctx context.Context) (err error) {
 		RequireAllDirs:                  b.opts.formatOnly,
 		Lazy:                            true,
 		Metadata:                        formatter,
-		CanRefetchMetadata:              func(clusterID string) bool { return b.canRefetchMetadata(ctx, clusterID) },
+		MayReplaceMetadata:              func(clusterID string) bool { return b.mayReplaceMetadata(ctx, clusterID) },
 		MetadataDirID:                   logstore.UUID(controller.VoterDirectoryID(b.opts.initialVoters, b.nodeID)),
 	})
 	if b.store != nil {

@@ -33,8 +33,12 @@ func RecoverQuorum(ctx context.Context, o Options, apply bool) (*RecoveryPlan, e
 	return controller.RecoverQuorum(ctx, b.controllerOptions(""), dirs, apply)
 }
 
-// canRefetchMetadata reports whether the other configured controllers can supply the metadata log.
-func (b *Broker) canRefetchMetadata(ctx context.Context, clusterID string) bool {
+// mayReplaceMetadata implements logstore.Options.MayReplaceMetadata. Either another controller can supply
+// the log, or there is none and the operator accepts the loss by formatting the directory.
+func (b *Broker) mayReplaceMetadata(ctx context.Context, clusterID string) bool {
+	if b.opts.formatOnly && b.isSoleController() {
+		return true
+	}
 	if b.opts.formatOnly && b.initControllerDialer() != nil {
 		return false
 	}

@@ -74,9 +74,9 @@ type Options struct {
 	OnDirFailure func(dir string, cause error)
 	// Metadata verifies and formats the metadata log. It is nil if the node stores none.
 	Metadata MetadataLog
-	// CanRefetchMetadata, if not nil, reports whether a running quorum can supply the metadata log
-	// of the given cluster. Otherwise Open fails if that log is missing beside existing data.
-	CanRefetchMetadata func(clusterID string) bool
+	// MayReplaceMetadata, if not nil, reports whether an empty log may replace the missing metadata
+	// log of the given cluster. Otherwise Open fails if that log is missing beside existing data.
+	MayReplaceMetadata func(clusterID string) bool
 	// MetadataDirID is the directory.id for an unformatted metadata directory. Zero means a random
 	// ID.
 	MetadataDirID UUID

@@ -294,24 +294,25 @@ func (s *dirIdentity) checkNoExistingCluster() error {
 		default:
 			continue
 		}
-		if s.canRefetchMetadata() {
+		if s.mayReplaceMetadata() {
 			return nil
 		}
 		return fmt.Errorf("the metadata log (%s) is in none of %s, but %s; nothing was changed. "+
 			"If another controller has the metadata, as after `storage recover-quorum`, keep these directories, "+
 			"start that controller first and then start this node again. "+
 			"Otherwise mount or restore the directory that held the log, and list it in metadata.log.dir or log.dirs. "+
-			"Empty the directories only to discard their records and create a new cluster",
-			metadataLogDir, strings.Join(s.dirs.paths(), ", "), evidence)
+			"If the only controller has lost that disk, `minikafka storage format --ignore-formatted --cluster-id %s` "+
+			"starts over without topics, and keeps their records as stray logs",
+			metadataLogDir, strings.Join(s.dirs.paths(), ", "), evidence, s.clusterID)
 	}
 	return nil
 }
 
-// canRefetchMetadata reports whether a missing metadata log may be replaced by an empty one. An
+// mayReplaceMetadata reports whether a missing metadata log may be replaced by an empty one. An
 // unreadable directory might still hold it.
-func (s *dirIdentity) canRefetchMetadata() bool {
+func (s *dirIdentity) mayReplaceMetadata() bool {
 	offline := slices.ContainsFunc(s.dirs, func(d *logDir) bool { return d.checkOnline() != nil })
-	return !offline && s.opts.CanRefetchMetadata != nil && s.opts.CanRefetchMetadata(s.clusterID)
+	return !offline && s.opts.MayReplaceMetadata != nil && s.opts.MayReplaceMetadata(s.clusterID)
 }
 
 func (s *dirIdentity) metadataDir() *logDir { return s.dirs.byPath(s.opts.MetadataDir) }

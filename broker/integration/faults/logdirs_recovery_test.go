@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -17,6 +18,7 @@ import (
 	"minikafka/broker"
 	"minikafka/config"
 	"minikafka/internal/lib/vfs"
+	"minikafka/internal/testutil/storagematrix"
 	"minikafka/internal/testutil/testclient"
 	"minikafka/internal/testutil/testcluster"
 	"minikafka/internal/testutil/testtier"
@@ -209,6 +211,33 @@ func TestChangingLogDirsLosesNoRecords(t *testing.T) {
 	}
 }
 
+// Deployment scripts format at every start, so the metadata disk may only be unmounted.
+func TestFormattingLostMetadataDirKeepsAndReportsLogs(t *testing.T) {
+	properties := []string{"log.dirs=/a", "metadata.log.dir=/m"}
+	disk := diskAfterShutdown(t, false, properties...)
+	require.NoError(t, disk.Rename("/m", "/unmounted"))
+	_, err := testcluster.TryStartOnFS(t, disk, properties...)
+	require.ErrorContains(t, err, "storage format --ignore-formatted")
+
+	values, _, err := config.Load(config.Sources{Defaults: config.DevDefaults("/unused"), Overrides: properties})
+	require.NoError(t, err)
+	require.NoError(t, broker.Format(t.Context(), broker.Options{FS: disk, Config: values}))
+	b, err := testcluster.TryStartOnFS(t, disk, properties...)
+	require.NoError(t, err)
+	require.Eventually(t, func() bool {
+		report, err := storagematrix.Health(t.Context(), b.Endpoints()[0].Address())
+		return err == nil && strings.Contains(fmt.Sprint(report.Problems), "missing from the metadata")
+	}, testclient.Timeout, 20*time.Millisecond)
+	testclient.CreateTopic(t, testclient.New(t, b.Endpoints()[0].Address()), "t", testPartitions)
+	produceToAllPartitions(t, b, "t", "new")
+	produceToAllPartitions(t, b, "t", "new")
+	require.NoError(t, b.Stop(t.Context()))
+
+	require.NoError(t, disk.RemoveAll("/m"))
+	require.NoError(t, disk.Rename("/unmounted", "/m"))
+	require.Equal(t, uniformCounts(1), recordCountsAfterRestart(t, disk, properties...))
+}
+
 // crashPoints runs use and returns, with descriptions, the disk state after a crash before each
 // modifying operation.
 func crashPoints(t *testing.T, disk *vfs.Mem, use func(vfs.FS)) (clones []*vfs.Mem, before []string) {
@@ -331,9 +360,9 @@ func partitionDirsIn(t *testing.T, disk vfs.FS, dir string) (paths []string, par
 }
 
 // recordCountsAfterRestart starts a broker, returns the record counts of topic "t" and stops it.
-func recordCountsAfterRestart(t *testing.T, disk vfs.FS, dirs string) [testPartitions]int {
+func recordCountsAfterRestart(t *testing.T, disk vfs.FS, properties ...string) [testPartitions]int {
 	t.Helper()
-	b, err := testcluster.TryStartOnFS(t, disk, dirs)
+	b, err := testcluster.TryStartOnFS(t, disk, properties...)
 	require.NoError(t, err)
 	defer func() { require.NoError(t, b.Stop(t.Context())) }()
 	return recordCounts(t, b, "t")

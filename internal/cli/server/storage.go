@@ -133,17 +133,21 @@ func storageInfoCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			dirs := slices.Clone(config.Get(values, config.LogDirs))
-			if dir, _ := values.Raw("metadata.log.dir"); dir != "" {
-				dirs = append(dirs, dir)
-			}
-			slices.Sort(dirs)
-			return printStorageInfo(cmd.OutOrStdout(), slices.Compact(dirs))
+			return printStorageInfo(cmd.OutOrStdout(), slices.Sorted(slices.Values(storageDirs(values))))
 		},
 	}
 	cmd.Flags().StringVarP(&s.config, "config", "c", "", "path to server.properties; KAFKA_* variables take precedence")
 	_ = cmd.MarkFlagRequired("config")
 	return cmd
+}
+
+// storageDirs returns log.dirs and metadata.log.dir, without duplicates.
+func storageDirs(values *config.Values) []string {
+	dirs := slices.Clone(config.Get(values, config.LogDirs))
+	if dir, _ := values.Raw("metadata.log.dir"); dir != "" && !slices.Contains(dirs, dir) {
+		dirs = append(dirs, dir)
+	}
+	return dirs
 }
 
 // printStorageInfo prints the report of Kafka's StorageTool. It returns an error with an empty
@@ -203,7 +207,7 @@ func (f *formatFlags) run(cmd *cobra.Command) error {
 		return err
 	}
 	var unformatted []string
-	for _, dir := range config.Get(values, config.LogDirs) {
+	for _, dir := range storageDirs(values) {
 		switch {
 		case !isFormatted(dir):
 			unformatted = append(unformatted, dir)
