@@ -200,7 +200,7 @@ func (c *Controller) maintainMembership() {
 	}()
 	for round := 1; ; round++ {
 		interval := membershipCheckInterval
-		if c.replica.rejoining.isSet() {
+		if c.replica.voter.isRejoining() {
 			interval = tickInterval
 		}
 		timer := c.o.Clock.NewTimer(interval)
@@ -227,18 +227,18 @@ func (c *Controller) maintainMembership() {
 	}
 }
 
-// finishRejoin removes the rejoining marker once this node is in the committed voter set, so that
+// finishRejoin ends the state voterRejoining once this node is in the committed voter set, so that
 // it does not undo a later removal by an operator.
 func (c *Controller) finishRejoin() error {
 	r := c.replica
 	if !r.caughtUp.Load() ||
-		!r.rejoining.isSet() ||
+		!r.voter.isRejoining() ||
 		r.members.Load().byRaftID(r.peers.self) == nil ||
 		voterSet(c.Image().Voters).byRaftID(r.peers.self) == nil {
 		return nil
 	}
 	c.o.Logger.Info("this controller has joined the quorum as a voter", "directory.id", c.o.DirectoryID.String())
-	return r.rejoining.store(false)
+	return r.voter.store(voterNormal)
 }
 
 // nextMembershipRequest returns the UpdateRaftVoter, RemoveRaftVoter or AddRaftVoter request that
@@ -261,7 +261,7 @@ func (c *Controller) nextMembershipRequest() kmsg.Request {
 		}
 		req.KRaftVersionFeature.MaxSupportedVersion = self.KRaftVersionFeature.MaxSupportedVersion
 		return req
-	case known != nil || !autoJoin && !c.replica.rejoining.isSet() || !c.replica.caughtUp.Load():
+	case known != nil || !autoJoin && !c.replica.voter.isRejoining() || !c.replica.caughtUp.Load():
 		return nil
 	case members.byNodeID(self.VoterID) != nil:
 		// The voter set has this node ID with another directory ID.

@@ -62,7 +62,7 @@ func (r *replica) withLogPosition(self peerHandshake) peerHandshake {
 		self.LastEpoch = max(r.log.LatestEpoch(), r.snapshots.latest.Load().Epoch)
 	}
 	// A recovering voter runs no election timer, so it never forgets a leader.
-	self.HasLeader = r.leader.Load().id >= 0 && !r.recovering.isSet()
+	self.HasLeader = r.leader.Load().id >= 0 && !r.voter.isRecovering()
 	return self
 }
 

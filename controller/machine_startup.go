@@ -83,7 +83,7 @@ type startupState struct {
 	stateEpoch int32
 	// staleQuorumState is true if stateEpoch is below the log's last epoch.
 	staleQuorumState bool
-	// recovering and rejoining are true if the marker files of the same names exist.
+	// recovering and rejoining give the durable voterState.
 	recovering, rejoining bool
 }
 
@@ -117,7 +117,7 @@ type startupAction struct {
 	kind startupActionKind
 	// voters is the voter set so far. It is nil if the node does not know it.
 	voters voterSet
-	// rejoining is the required state of the rejoining marker.
+	// rejoining is true if the node must be in the state voterRejoining, unless it is recovering.
 	rejoining bool
 	startupWrites
 
@@ -129,7 +129,7 @@ type startupAction struct {
 
 // startupWrites lists the changes that must be durable before an action takes effect.
 type startupWrites struct {
-	// recoveryReason, if not empty, requests the recovering marker.
+	// recoveryReason, if not empty, requests the state voterRecovering.
 	recoveryReason string
 	// storeVoters requests that the bootstrap snapshot be rewritten with the action's voter set.
 	storeVoters bool

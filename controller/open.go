@@ -107,9 +107,7 @@ func prepareController(ctx context.Context, o Options) (c *Controller, inspectio
 	c = newController(o, dir, inspection, log)
 	c.staticVoters = configured
 	c.replica.disk = disk
-	if err := errors.Join(
-		c.replica.recovering.load(disk, dir, recoveringMarker), c.replica.rejoining.load(disk, dir, rejoiningMarker),
-	); err != nil {
+	if err := c.replica.voter.load(disk, dir); err != nil {
 		return nil, nil, errors.Join(fmt.Errorf("opening the metadata log: %w", err), log.Close())
 	}
 	c.bootstrap = fsm.BootstrapTransaction(bootstrap, config.Get(o.Config, config.MinInsyncReplicas))

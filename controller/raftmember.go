@@ -110,7 +110,7 @@ func (r *replica) tick() error {
 	r.tickQueued.Store(false)
 	r.disk.recordProgress()
 	for range r.electionTimer.raftTicks(r.o, *r.leader.Load(), r.quorum.stateWriteLatency) {
-		if !r.recovering.isSet() { // A follower's clock serves only to start elections.
+		if !r.voter.isRecovering() { // A follower's clock serves only to start elections.
 			r.quorum.node.Tick()
 		}
 	}
@@ -177,7 +177,7 @@ func (r *replica) stepMessage(m *raftpb.Message) error {
 			"type", m.GetType(), "term", m.GetTerm(), "commit", m.GetCommit())
 		return nil
 	}
-	if r.recovering.isSet() && !r.admitDuringRecovery(m) {
+	if r.voter.isRecovering() && !r.admitDuringRecovery(m) {
 		return nil
 	}
 	if err := r.checkHistory(m); err != nil {
@@ -272,7 +272,7 @@ func (r *replica) onVoterExit(id uint64) error {
 
 // campaignStaggered makes the remaining voters campaign one tick apart, to avoid a split vote.
 func (r *replica) campaignStaggered() {
-	if r.recovering.isSet() {
+	if r.voter.isRecovering() {
 		return
 	}
 	survivors := slices.DeleteFunc(r.quorum.members.raftIDs(), func(id uint64) bool { return id == r.exitedLeader })
@@ -448,7 +448,7 @@ func (r *replica) onSnapshotFetched(m *raftpb.Message, id snapshotID, content []
 	r.fetchingSnapshot = false
 	index := m.GetSnapshot().GetMetadata().GetIndex()
 	switch {
-	case r.recovering.isSet() && !r.admitDuringRecovery(m):
+	case r.voter.isRecovering() && !r.admitDuringRecovery(m):
 		return nil // Recovery started during the download.
 	case cause != nil:
 		r.o.Logger.Warn("failed to fetch metadata snapshot", "snapshot", id.name(), "error", cause)

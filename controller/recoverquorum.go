@@ -89,8 +89,8 @@ func recoverQuorum(ctx context.Context, o Options, apply bool) (*RecoveryPlan, e
 		return nil, fmt.Errorf("%s holds no cluster metadata: run this command on a controller that still has its disk",
 			dir)
 	}
-	var recovering markerFile
-	if err := recovering.load(o.FS, dir, recoveringMarker); err != nil {
+	var state voterState
+	if err := state.load(o.FS, dir); err != nil {
 		return nil, err
 	}
 	plan := &RecoveryPlan{
@@ -102,7 +102,7 @@ func recoverQuorum(ctx context.Context, o Options, apply bool) (*RecoveryPlan, e
 		LastChange:    time.UnixMilli(image.Timestamp),
 		RemovedVoters: voters.without(o.NodeID).nodeIDs(),
 		Damage:        damage,
-		Needed:        voters != nil && (!inspection.isSoleVoter(o) || len(damage) > 0) || recovering.isSet(),
+		Needed:        voters != nil && (!inspection.isSoleVoter(o) || len(damage) > 0) || state.isRecovering(),
 	}
 	plan.classifyPartitions(image)
 	if !plan.Needed {
@@ -120,7 +120,7 @@ func recoverQuorum(ctx context.Context, o Options, apply bool) (*RecoveryPlan, e
 	if err != nil {
 		return plan, fmt.Errorf("writing the new voter set: %w", err)
 	}
-	return plan, recovering.store(false)
+	return plan, state.store(voterNormal)
 }
 
 // acceptDamage returns the damage that prevents a normal start but not a recovery, for RecoveryPlan.Damage.

@@ -38,8 +38,7 @@ type replica struct {
 	electionStart time.Time
 
 	identities identityState
-	// recovering and rejoining mirror the marker files of the same names.
-	recovering, rejoining markerFile
+	voter      voterState
 	// caughtUp is true once a multi-voter controller's log has reached a leader's commit index.
 	caughtUp atomic.Bool
 

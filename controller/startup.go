@@ -55,7 +55,7 @@ func (c *Controller) joinQuorum(ctx context.Context, inspection *Inspection) err
 	}
 	// Regain the vote before the node reports ready, or a rolling replacement could move on to the
 	// next node too early.
-	c.pollUntil(ctx, 2*c.o.commitTimeout(), func() bool { return !c.replica.rejoining.isSet() })
+	c.pollUntil(ctx, 2*c.o.commitTimeout(), func() bool { return !c.replica.voter.isRejoining() })
 	if members := *c.replica.members.Load(); members.byRaftID(c.replica.peers.self) == nil {
 		c.o.Logger.Warn(
 			"this controller is a non-voting observer; run `kafka-metadata-quorum add-controller` to make it a voter",
@@ -104,8 +104,8 @@ func (c *Controller) newQuorumStartup(inspection *Inspection, incarnation string
 		soleVoter:        inspection.isSoleVoter(o),
 		stateEpoch:       inspection.state.leaderEpoch,
 		staleQuorumState: inspection.checkQuorumState(o) != nil,
-		recovering:       r.recovering.isSet(),
-		rejoining:        r.rejoining.isSet(),
+		recovering:       r.voter.isRecovering(),
+		rejoining:        r.voter.isRejoining(),
 	})
 	return s
 }
@@ -216,7 +216,7 @@ func (s *quorumStartup) warnIfUnexpectedNodeID(address string, id int32) {
 	}
 }
 
-// persist makes the latest action's writes durable. The markers precede the voter set, because a node
+// persist makes the latest action's writes durable. The voterState precedes the voter set, because a node
 // that restarts with a stored voter set does not repeat the step that requested them.
 func (s *quorumStartup) persist() error {
 	r, action := s.c.replica, s.action
@@ -229,8 +229,14 @@ func (s *quorumStartup) persist() error {
 			return err
 		}
 	}
-	if err := r.rejoining.store(action.rejoining); err != nil {
-		return err
+	if !r.voter.isRecovering() { // A recovering non-voter rejoins in any case, once it has caught up.
+		next := voterNormal
+		if action.rejoining {
+			next = voterRejoining
+		}
+		if err := r.voter.store(next); err != nil {
+			return err
+		}
 	}
 	if !action.storeVoters {
 		return nil

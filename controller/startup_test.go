@@ -80,7 +80,7 @@ type startupOutcome struct {
 	// unserved is true if the listeners were never opened.
 	unserved bool
 	voters   string // voter set with which raft started
-	// recovering and rejoining are true if the marker files of the same names exist.
+	// recovering and rejoining give the durable voterState.
 	recovering, rejoining bool
 }
 
@@ -92,7 +92,7 @@ type startupCase struct {
 
 	voters               string // voter set on the disk
 	logEpoch, stateEpoch int32  // 0 if the log or the quorum-state file is missing
-	marker               string
+	state                int32  // The initial voterState.
 
 	peers []startupPeer
 
@@ -131,7 +131,7 @@ func TestStartupDecision(t *testing.T) {
 			want: startupOutcome{voters: all}, wantStored: all,
 		},
 		"static: adopting a voter set ends an earlier rejoin": {
-			static: true, marker: rejoiningMarker, peers: peers{{node: "2b", voters: all}},
+			static: true, state: voterRejoining, peers: peers{{node: "2b", voters: all}},
 			want: startupOutcome{voters: all}, wantStored: all,
 		},
 		"static: lost log with the old directory ID": {
@@ -189,11 +189,11 @@ func TestStartupDecision(t *testing.T) {
 			want: startupOutcome{voters: all},
 		},
 		"restart: recovery continues without waiting for peers": {
-			voters: all, marker: recoveringMarker,
+			voters: all, state: voterRecovering,
 			want: startupOutcome{voters: all, recovering: true},
 		},
 		"restart: rejoin continues": {
-			node: "1x", voters: all, logEpoch: 3, stateEpoch: 3, marker: rejoiningMarker,
+			node: "1x", voters: all, logEpoch: 3, stateEpoch: 3, state: voterRejoining,
 			want: startupOutcome{voters: all, rejoining: true},
 		},
 
@@ -313,7 +313,7 @@ func TestStartupDecision(t *testing.T) {
 			want:  startupOutcome{voters: "1a"},
 		},
 		"sole voter: recovery continues": {
-			voters: "1a", logEpoch: 1, stateEpoch: 1, marker: recoveringMarker,
+			voters: "1a", logEpoch: 1, stateEpoch: 1, state: voterRecovering,
 			peers: peers{{node: "2b", voters: "2b 3c", epoch: 3, hasLeader: true}},
 			want:  startupOutcome{voters: "1a", recovering: true},
 		},
@@ -368,8 +368,9 @@ func (c startupCase) newHost(t *testing.T) *testHost {
 		state := quorumState{version: 1, leaderEpoch: c.stateEpoch, leaderID: -1, votedID: -1}
 		require.NoError(t, state.write(h.disk, logDir))
 	}
-	if c.marker != "" {
-		writeFile(t, h.disk, filepath.Join(logDir, c.marker), nil)
+	if c.state != voterNormal {
+		content := map[int32]string{voterRecovering: "", voterRejoining: "rejoining\n"}[c.state]
+		writeFile(t, h.disk, filepath.Join(logDir, "voter-recovering"), []byte(content))
 	}
 	return h
 }
@@ -395,13 +396,11 @@ func (c startupCase) run(t *testing.T) {
 		openErr = <-opened
 	}
 	disk := h.disk.CrashClone(vfs.CrashOptions{}) // Only synced writes count.
-	exists := func(marker string) bool {
-		_, err := disk.Stat(filepath.Join(logDir, marker))
-		return err == nil
-	}
+	var state voterState
+	require.NoError(t, state.load(disk, logDir))
 	got := startupOutcome{
 		refused: openErr != nil, unserved: h.controller.Load() == nil,
-		recovering: exists(recoveringMarker), rejoining: exists(rejoiningMarker),
+		recovering: state.isRecovering(), rejoining: state.isRejoining(),
 	}
 	if !got.refused && !got.unserved {
 		members := h.controller.Load().replica.members.Load()

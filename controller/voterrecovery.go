@@ -24,45 +24,62 @@ import (
 //     that excludes it. It could otherwise help a deposed leader to commit.
 //  2. It replicates the log up to that index. Only then does it vote or campaign again.
 
-// Marker files in the metadata partition's directory.
+// voterStateFile exists in the metadata partition's directory until a controller has regained its vote. It
+// holds rejoiningContent in the state voterRejoining. Any other content means voterRecovering, the safe state.
 const (
-	// recoveringMarker exists until a voter that lost state has caught up.
-	recoveringMarker = "voter-recovering"
-	// rejoiningMarker exists while a non-voter is entitled to add itself to the voter set.
-	rejoiningMarker = "voter-rejoining"
+	voterStateFile   = "voter-recovering"
+	rejoiningContent = "rejoining\n"
 )
 
-// markerFile is a durable flag. isSet may be called concurrently with store.
-type markerFile struct {
-	fs     vfs.FS
-	path   string
-	exists atomic.Bool
+// The steps by which a controller regains its vote.
+const (
+	voterNormal int32 = iota
+	// voterRecovering lasts until a voter that lost state has caught up.
+	voterRecovering
+	// voterRejoining lasts while a non-voter is entitled to add itself to the voter set.
+	voterRejoining
+)
+
+// voterState mirrors voterStateFile. It may be read concurrently with store.
+type voterState struct {
+	fs    vfs.FS
+	path  string
+	value atomic.Int32
 }
 
-func (m *markerFile) load(fsys vfs.FS, dir, name string) error {
-	m.fs, m.path = fsys, filepath.Join(dir, name)
-	_, err := fsys.Stat(m.path)
-	if m.exists.Store(err == nil); errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
-	return err
-}
-
-func (m *markerFile) isSet() bool { return m.exists.Load() }
-
-func (m *markerFile) store(value bool) (err error) {
-	switch {
-	case value == m.isSet():
-		return nil
-	case value:
-		err = logstore.WriteAtomic(m.fs, m.path, nil)
+func (s *voterState) load(fsys vfs.FS, dir string) error {
+	s.fs, s.path = fsys, filepath.Join(dir, voterStateFile)
+	switch content, err := fsys.ReadFile(s.path); {
+	case errors.Is(err, fs.ErrNotExist):
+	case err != nil && !vfs.IsUnreadable(err):
+		return err
+	case string(content) == rejoiningContent:
+		s.value.Store(voterRejoining)
 	default:
-		err = errors.Join(m.fs.Remove(m.path), m.fs.SyncDir(filepath.Dir(m.path)))
+		s.value.Store(voterRecovering)
+	}
+	return nil
+}
+
+func (s *voterState) isRecovering() bool { return s.value.Load() == voterRecovering }
+
+func (s *voterState) isRejoining() bool { return s.value.Load() == voterRejoining }
+
+func (s *voterState) store(value int32) (err error) {
+	switch value {
+	case s.value.Load():
+		return nil
+	case voterRecovering:
+		err = logstore.WriteAtomic(s.fs, s.path, nil)
+	case voterRejoining:
+		err = logstore.WriteAtomic(s.fs, s.path, []byte(rejoiningContent))
+	default:
+		err = errors.Join(s.fs.Remove(s.path), s.fs.SyncDir(filepath.Dir(s.path)))
 	}
 	if err != nil {
-		return fmt.Errorf("updating %s: %w", m.path, err)
+		return fmt.Errorf("updating %s: %w", s.path, err)
 	}
-	m.exists.Store(value)
+	s.value.Store(value)
 	return nil
 }
 
@@ -76,7 +93,7 @@ func (r *replica) suspendVote(reason string) error {
 	if r.raftMember != nil {
 		r.readIndex = 0 // This node's own acknowledgment may have confirmed it.
 	}
-	return r.recovering.store(true)
+	return r.voter.store(voterRecovering)
 }
 
 // detectRollback starts recovery if, during startup, a heartbeat shows that this node acknowledged
@@ -92,7 +109,7 @@ func (r *replica) detectRollback(m *raftpb.Message) error {
 	if lost || q.store.lastTerm() != m.GetTerm() {
 		m.Commit = nil // The local log may end in entries that the leader has since replaced.
 	}
-	if !lost || q.members.byRaftID(q.id) == nil || r.recovering.isSet() || !q.members.needsRecovery() {
+	if !lost || q.members.byRaftID(q.id) == nil || r.voter.isRecovering() || !q.members.needsRecovery() {
 		return nil
 	}
 	return r.suspendVote("the disk was wiped or restored from an old copy")
@@ -118,7 +135,7 @@ func (r *replica) admitDuringRecovery(m *raftpb.Message) bool {
 // startupReadPrefix returns the start of the context of this process's ReadIndex requests. It
 // distinguishes their responses from those meant for an earlier process or sent before recovery.
 func (r *replica) startupReadPrefix() []byte {
-	return fmt.Appendf(nil, "%s %t", r.peers.incarnation, r.recovering.isSet())
+	return fmt.Appendf(nil, "%s %t", r.peers.incarnation, r.voter.isRecovering())
 }
 
 // logPositionBytes is the size of the last index and term that end a startup ReadIndex context.
@@ -207,16 +224,16 @@ func (q *quorum) resetProgressIfRolledBack(m *raftpb.Message) {
 // decides whether a non-voter has lost its vote involuntarily and should rejoin.
 func (r *replica) finishCatchUp() error {
 	q := r.quorum
-	if q.members.byRaftID(q.id) == nil &&
-		(r.recovering.isSet() || r.hasVoterAddress(q.members) || r.wasForcedOut()) {
-		if err := r.rejoining.store(true); err != nil {
-			return err
-		}
+	next := voterNormal
+	hasLostVote := q.members.byRaftID(q.id) == nil &&
+		(r.voter.isRecovering() || r.hasVoterAddress(q.members) || r.wasForcedOut())
+	if hasLostVote || r.voter.isRejoining() {
+		next = voterRejoining
 	}
-	if r.recovering.isSet() {
+	if r.voter.isRecovering() {
 		r.o.Logger.Info("metadata log caught up; voting is no longer suspended", "offset", r.log.LogEndOffset())
 	}
-	err := r.recovering.store(false)
+	err := r.voter.store(next)
 	r.caughtUp.Store(err == nil)
 	return err
 }

@@ -145,14 +145,9 @@ var privateFiles = []privateFile{
 		"", "", "The next sync", "Ignores it",
 	},
 	{
-		"recoveringMarker", "<metadata>/voter-recovering",
-		"Empty. The voter has lost state and must not vote",
-		"", "", "Catching up", "Ignores it",
-	},
-	{
-		"rejoiningMarker", "<metadata>/voter-rejoining",
-		"Empty. The node may add itself to the voter set",
-		"", "", "Joining", "Ignores it",
+		"voterStateFile", "<metadata>/voter-recovering",
+		"Empty if the voter has lost state and must not vote. `rejoining` if the node may add itself to the voter set",
+		"", "", "Regaining the vote", "Ignores it",
 	},
 	{
 		"", "<metadata>.*.damaged/",
