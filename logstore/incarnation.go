@@ -54,3 +54,15 @@ func (s *Store) StartIncarnation(next UUID, previous Registration) (recordsLost 
 	}
 	return recordsLost
 }
+
+// ranSeparately reports whether two directories were last used by different incarnations of the broker. It
+// returns false if that is unknown.
+func ranSeparately(a, b *logDir) bool {
+	last := func(d *logDir) string {
+		data, _ := d.fs.ReadFile(filepath.Join(d.path, incarnationFile))
+		incarnation, _, _ := strings.Cut(string(data), "\n")
+		return incarnation
+	}
+	first, second := last(a), last(b)
+	return first != "" && second != "" && first != second
+}

@@ -38,9 +38,8 @@ func (s *Store) resolveDuplicateLogs(tp TopicPartition, first, second *unloadedL
 }
 
 // markDuplicateStray keeps one of two logs of a partition and marks the other as stray. Either they
-// have different topic IDs, or one is empty because it was created while the other's directory was
-// unavailable. It fails if both have records of the same topic, or if a log with records has no
-// topic ID.
+// have different topic IDs, or one was created while the other's directory was unavailable. It fails
+// if both have records of the same topic otherwise, or if a log with records has no topic ID.
 func (s *Store) markDuplicateStray(tp TopicPartition, first, second *unloadedLog) (current *unloadedLog, err error) {
 	var ids [2]UUID
 	var sizes [2]int64
@@ -52,7 +51,9 @@ func (s *Store) markDuplicateStray(tp TopicPartition, first, second *unloadedLog
 		}
 	}
 	idLost := [2]bool{ids[0] == UUID{}, ids[1] == UUID{}}
-	if sizes[0] > 0 && sizes[1] > 0 && (ids[0] == ids[1] || idLost[0] || idLost[1]) {
+	// A replica that was fetched again while its directory was away is no copy of the operator's.
+	isCopy := ids[0] == ids[1] && !ranSeparately(first.logDir, second.logDir)
+	if sizes[0] > 0 && sizes[1] > 0 && (isCopy || idLost[0] || idLost[1]) {
 		return nil, fmt.Errorf("%s is in two log directories, %s and %s: remove the one that is a copy",
 			tp, first.logDir.path, second.logDir.path)
 	}

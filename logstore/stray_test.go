@@ -120,6 +120,38 @@ func TestDuplicateLogErrorKeepsCleanShutdownMarkers(t *testing.T) {
 	}
 }
 
+// While /a was not mounted, its replica was fetched again into /b.
+func TestRefetchedLogReplacesLogOfReturningDir(t *testing.T) {
+	for name, ranTogether := range map[string]bool{"refetched": false, "copied by hand": true} {
+		mem, dirs := vfs.NewMem(), []string{"/a", "/b"}
+		for i, dir := range dirs {
+			s, err := testStore(t, mem, Options{Dirs: []string{dir}, ClusterID: "c"})
+			require.NoError(t, err)
+			incarnation := UUID{byte(1 + i)}
+			if ranTogether {
+				incarnation = UUID{1}
+			}
+			s.StartIncarnation(incarnation, Registration{})
+			l, err := s.Create(crashTP, UUID{1}, Config{})
+			require.NoError(t, err)
+			for range 1 + i {
+				_, err = l.Append(testBatch(t, 1, 1, "v"), 0, OriginClient, -1)
+				require.NoError(t, err)
+			}
+			require.NoError(t, s.Close(1))
+		}
+		s, err := testStore(t, mem, Options{Dirs: dirs, ClusterID: "c"})
+		if ranTogether {
+			require.ErrorContains(t, err, "is in two log directories", name)
+			continue
+		}
+		require.NoError(t, err, name)
+		require.EqualValues(t, 2, s.Log(crashTP).LogEndOffset())
+		require.Len(t, s.strays.candidatesOf(crashTP), 1, "the other log must be kept")
+		require.NoError(t, s.Close(1))
+	}
+}
+
 // A power failure can lose a new log's topic ID. If that log has records, their topic is unknown
 // and startup must fail.
 func TestDuplicateLogWithoutTopicIDMarkedStrayOnlyIfEmpty(t *testing.T) {
