@@ -67,10 +67,15 @@ func (ob *Observer) UnresponsiveVoters(ctx context.Context) []int32 {
 // VoterAddresses returns the host:port of each voter's controller listener, by node ID.
 func (ob *Observer) VoterAddresses() map[int32]string {
 	voters := voterSet(ob.Image().Voters).withStaticAddresses(ob.o.Config)
+	addresses := voters.addressesByID()
 	if len(voters) == 0 { // kraft.version 0 keeps the voters only in the config.
-		voters, _ = configuredVoters(ob.o.Config) // The config was validated at startup.
+		// The config was validated at startup. The voters have no endpoints, because this node has no such listener.
+		configured, _ := configuredVoters(ob.o.Config)
+		for _, v := range configured {
+			addresses[v.VoterID] = ob.o.staticAddress(v.VoterID)
+		}
 	}
-	return voters.addressesByID()
+	return addresses
 }
 
 // UnresponsiveVoters is like [Observer.UnresponsiveVoters]. It never includes this node.

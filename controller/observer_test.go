@@ -3,6 +3,7 @@ package controller
 import (
 	"context"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"io"
 	"io/fs"
@@ -133,6 +134,18 @@ func requireObserverCatchesUp(t *testing.T, c *Controller, ob *Observer) {
 		time.Millisecond)
 	require.Equal(t, imageRecords(c.Image()), imageRecords(ob.Image()))
 	require.Equal(t, c.Image().QuorumRecords(), ob.Image().QuorumRecords())
+}
+
+func TestBrokerWithoutControllerListenerKnowsAddressesOfStaticVoters(t *testing.T) {
+	w := &pipeServer{t: t}
+	c := openController(t, testOptions(t, newDataDir(t)))
+	w.setController(c)
+	ob := startObserver(t, w, newDataDir(t), map[string]string{
+		"process.roles": "broker", "listeners": "PLAINTEXT://:9092", "controller.listener.names": "CONTROLLER",
+		"controller.quorum.voters": "1@controller:9093",
+	})
+	require.Equal(t, map[int32]string{1: "controller:9093"}, ob.VoterAddresses())
+	require.NoError(t, errors.Join(ob.Close(), c.Close()))
 }
 
 func TestObserverReplicatesMetadataAcrossRestarts(t *testing.T) {
