@@ -2,12 +2,14 @@ package handlers
 
 import (
 	"errors"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/internal/spec/diskusage"
 	"minikafka/internal/spec/privatetag"
+	"minikafka/logstore"
 )
 
 // diskUsageByDir returns the usage of each readable log directory, if req asks for it.
@@ -26,7 +28,11 @@ func (h *Handlers) diskUsageByDir(req *kmsg.DescribeLogDirsRequest) map[string]d
 
 func serveStrayDeletion(c *extensionCall, paths []string) (failure string, _ bool) {
 	for _, path := range paths {
-		if err := c.h.Store.DeleteStray(path); err != nil {
+		remove := c.h.Store.DeleteStray
+		if strings.HasPrefix(path, logstore.LossRefPrefix) {
+			remove = c.h.Store.DeleteLossFile
+		}
+		if err := remove(path); err != nil {
 			return err.Error(), true
 		}
 	}

@@ -84,7 +84,17 @@ func (s *Store) DiskUsage(path string) (diskusage.Dir, error) {
 	if err != nil {
 		return diskusage.Dir{}, err
 	}
-	return d.listInactiveLogs(endScanTime)
+	usage, err := d.listInactiveLogs(endScanTime)
+	usage.LossFiles = []diskusage.LossFile{}
+	for _, file := range s.SetAsideFiles() {
+		if filepath.Dir(file) != d.path {
+			continue
+		}
+		if f, exists := d.describeLossFile(file); exists {
+			usage.LossFiles = append(usage.LossFiles, f)
+		}
+	}
+	return usage, err
 }
 
 // StrayTotals returns a recent summary for each log directory that has been listed. It does not block

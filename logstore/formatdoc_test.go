@@ -66,7 +66,7 @@ var privateFiles = []privateFile{
 	},
 	{
 		"setAsideSuffix", "*.truncated.log",
-		"Committed records that a follower had to truncate",
+		"Committed records or invalid bytes that a log had to remove",
 		"Segment", "Per batch", "An operator", "Ignores it",
 	},
 	{
@@ -78,11 +78,6 @@ var privateFiles = []privateFile{
 		"lossSuffix", "*.lost",
 		"A text that reports the lost end of a log, or an unexplained offset gap",
 		"", "", "An operator; a repair", "Ignores it",
-	},
-	{
-		"lossSuffix", "*.invalid.lost",
-		"Invalid bytes that were removed from a log",
-		"", "", "An operator", "Ignores it",
 	},
 	{
 		"reassignedDirSuffix", "*0000a5519ed00000-stray/",

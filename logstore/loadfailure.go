@@ -62,7 +62,7 @@ func (l *Log) truncateAtLoadFailure() error {
 	info, err := l.fs.Stat(corrupt.File)
 	if err == nil && info.Size() > corrupt.Position {
 		var aside string
-		if aside, err = l.corruptSetAsidePath(base, corrupt.File, corrupt.Position); err == nil {
+		if aside, err = l.setAsidePath(base, setAsideSuffix, corrupt.File, corrupt.Position); err == nil {
 			err = l.copyAside(f, corrupt.Position, info.Size(), aside)
 		}
 	}
@@ -82,25 +82,6 @@ func (l *Log) truncateAtLoadFailure() error {
 	return l.lowerCheckpoints(base, corrupt.Offset, l.logStart.Load())
 }
 
-// corruptSetAsidePath is setAsidePath for a part of a corrupt segment. The suffix shows whether that part has
-// a valid batch, which an operator could produce again.
-func (l *Log) corruptSetAsidePath(base int64, source string, start int64) (string, error) {
-	info, err := l.fs.Stat(source)
-	if err != nil {
-		return "", err
-	}
-	f, err := l.fs.OpenFile(source, os.O_RDONLY, 0)
-	if err != nil {
-		return "", err
-	}
-	defer func() { _ = f.Close() }() // The file is only read.
-	suffix := setAsideSuffix
-	if found, err := validBatchAfter(f, start-1, info.Size(), base, -1); err == nil && !found {
-		suffix = ".invalid" + lossSuffix
-	}
-	return l.setAsidePath(base, suffix, source, start)
-}
-
 // setAsideSegmentsAfter durably sets aside the segments of an unloaded log whose base offsets exceed base,
 // and deletes their other files.
 func (l *Log) setAsideSegmentsAfter(base int64) error {
@@ -115,7 +96,7 @@ func (l *Log) setAsideSegmentsAfter(base int64) error {
 		case !ok || offset <= base:
 		case suffix == logSuffix:
 			var aside string
-			if aside, err = l.corruptSetAsidePath(offset, path, 0); err != nil {
+			if aside, err = l.setAsidePath(offset, setAsideSuffix, path, 0); err != nil {
 				return err
 			}
 			if err = errors.Join(syncFile(l.fs, path), l.fs.Rename(path, aside)); err == nil {

@@ -46,6 +46,8 @@ type logDir struct {
 	markerMu     sync.Mutex // markerMu serializes writes of the .running file.
 	// markerDisabled is set if the .running file must not be written again until restart.
 	markerDisabled bool
+	// lossMu keeps an acknowledgment from deleting a loss report that is being replaced.
+	lossMu sync.Mutex
 	// cordoned is set if new logs should be placed in other directories.
 	cordoned atomic.Bool
 

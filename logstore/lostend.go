@@ -10,14 +10,17 @@ import (
 )
 
 // A log that continues without committed records leaves a loss report in its log directory: a text file that
-// SetAsideFiles lists until an operator deletes it. Without the file, the next checkpoint would erase the only
+// SetAsideFiles lists until an operator acknowledges it. Without the file, the next checkpoint would erase the only
 // evidence of the loss.
 
-// lossSuffix ends the name of a loss report, and of a set-aside file that has no valid batch.
+// lossSuffix ends the name of a loss report.
 const lossSuffix = ".lost"
 
-// IsLossFile reports whether a path from Store.SetAsideFiles documents a loss and has no records.
-func IsLossFile(path string) bool { return strings.HasSuffix(path, lossSuffix) }
+// IsLossFile reports whether a path from Store.SetAsideFiles is a loss report. Earlier versions gave the suffix
+// .invalid.lost to removed data without a valid batch.
+func IsLossFile(path string) bool {
+	return strings.HasSuffix(path, lossSuffix) && !strings.HasSuffix(path, ".invalid"+lossSuffix)
+}
 
 // lostEnd describes the records that a log has lost at its end. It is immutable.
 type lostEnd struct {
@@ -90,8 +93,10 @@ func (r lossReports) reportEnd(offset int64, cause error) (path string) {
 // only logs an error, because the partition must also open on a full disk.
 func (r lossReports) write(offset int64, loss string, cause error) (path string) {
 	path = setAsideStem(r.dir, r.tp, r.topicID, offset) + lossSuffix
-	text := fmt.Appendf(nil, "Partition %s %s.\nFound on this replica: %v\nDelete this file to acknowledge the loss.\n",
+	text := fmt.Appendf(nil, "Partition %s %s.\nFound on this replica: %v\nSee minikafka cluster losses.\n",
 		r.tp, loss, cause)
+	r.dir.lossMu.Lock()
+	defer r.dir.lossMu.Unlock()
 	fsys := r.dir.directFS
 	if err := WriteAtomic(fsys, path, text); err != nil {
 		// The name has the partition and the offset, and an empty file needs no data block.

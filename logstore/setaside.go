@@ -17,8 +17,9 @@ import (
 )
 
 // Committed records that a follower must truncate may be the last copy, so they are set aside as
-// segment files in the log directory itself, where Apache Kafka ignores them. Only an operator deletes
-// these files. Entire segments are renamed, so a truncation needs space for at most one segment.
+// segment files in the log directory itself, where Apache Kafka ignores them. A loss report accompanies
+// them, and only an operator deletes them. Entire segments are renamed, so a truncation needs space for at most
+// one segment.
 //
 // A restarted replica cannot tell whether the records above its checkpointed high watermark were
 // committed. After an ordinary crash the leader lacks them because they were not. After an unclean
@@ -72,7 +73,7 @@ type setAsideIndex struct{ reported, diverged setAsideFiles }
 func (x *setAsideIndex) add(path string) {
 	add := func(paths []string) []string { return append(paths, path) }
 	switch {
-	case strings.HasSuffix(path, setAsideSuffix), IsLossFile(path):
+	case strings.HasSuffix(path, setAsideSuffix), strings.HasSuffix(path, lossSuffix):
 		x.reported.update(add)
 	case strings.HasSuffix(path, divergedSuffix):
 		x.diverged.update(add)
@@ -138,6 +139,9 @@ func (l *Log) truncateAndKeep(offset int64, suffix string) error {
 	segments := l.segments().startingAt(offset)
 	if err := l.copyTail(segments[0], offset, suffix); err != nil {
 		return err
+	}
+	if suffix == setAsideSuffix {
+		l.lossReports().reportEnd(offset, fmt.Errorf("it had to truncate a log that ended at offset %d", l.leo.Load()))
 	}
 	var err error
 	for _, s := range segments[1:] {

@@ -28,9 +28,12 @@ func TestTruncateAndSetAsideKeepsRecordsAcrossPowerFailure(t *testing.T) {
 			for _, path := range files {
 				data, err := w.fs.ReadFile(path)
 				require.NoError(t, err)
-				setAside = append(setAside, data...)
+				if !IsLossFile(path) {
+					setAside = append(setAside, data...)
+				}
 				require.NoError(t, w.fs.Remove(path))
 			}
+			require.True(t, slices.ContainsFunc(files, IsLossFile))
 			require.Equal(t, w.all[int(offset)/2*w.batchSize:], setAside)
 			w.s.forgetDeletedSetAsideFiles(time.Time{})
 			require.Empty(t, w.s.SetAsideFiles())

@@ -8,8 +8,8 @@ type Disposal int8
 // The disposals of truncated records.
 const (
 	Discard Disposal = iota
-	// SetAside keeps the records in files that Store.SetAsideFiles lists. If there is no space for them,
-	// Truncate returns ErrDiskFull and truncates nothing.
+	// SetAside keeps the records in files that Store.SetAsideFiles lists, and writes a loss report. If there is no
+	// space for them, Truncate returns ErrDiskFull and truncates nothing.
 	SetAside
 	// KeepDiverged keeps the records for seven days, as long as the disk has space for them.
 	KeepDiverged

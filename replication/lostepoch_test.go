@@ -96,7 +96,7 @@ func TestFollowerReplacesLogIfLeaderLacksLostEpoch(t *testing.T) {
 		f.addPartition(p, 1009)
 		f.applyResponse(divergingResponse(requireNextFetch(t, f, 1009), divergingEpoch, 0))
 		require.Equal(t, isReplaced, p.log.Condition().IsCorrupt)
-		require.Len(t, n.store.SetAsideFiles(), 1, "the committed record that the leader lacks is kept and reported")
+		require.Len(t, n.store.SetAsideFiles(), 2, "the committed record that the leader lacks is kept and reported")
 	}
 }
 

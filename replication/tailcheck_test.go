@@ -537,9 +537,7 @@ func TestLastReplicaContinuesWithoutFlushedRecordsOnlyIfNoReplicaHasThem(t *test
 		n.apply(election)
 		require.EqualValues(t, 2, mustAppend(t, n.Partition("t", 0), 1).FirstOffset)
 		require.Len(t, n.store.SetAsideFiles(), 1+min(partialBytes, 1))
-		for _, path := range n.store.SetAsideFiles() {
-			require.True(t, logstore.IsLossFile(path), "%s has no records", path)
-		}
+		require.True(t, slices.ContainsFunc(n.store.SetAsideFiles(), logstore.IsLossFile))
 		require.NoError(t, n.fetch(3, 2))
 	}
 }

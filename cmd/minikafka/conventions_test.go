@@ -109,8 +109,9 @@ func TestIrreversibleCommandsHaveDryRun(t *testing.T) {
 	withoutDryRun := map[string][]string{
 		"reads": {
 			"acl list", "backup list", "backup show", "backup verify", "broker stray list", "cluster balance status",
-			"cluster check-restart", "cluster health", "cluster info", "cluster quorum", "config check", "config show",
-			"diff", "doctor", "dump-log", "export", "generate", "group list", "group show", "health", "lock check",
+			"cluster check-restart", "cluster health", "cluster info", "cluster losses", "cluster quorum",
+			"config check", "config show", "diff", "doctor", "dump-log", "export", "generate", "group list",
+			"group show", "health", "lock check",
 			"lock list", "lock show", "log-level list", "migrate check", "migrate plan", "mirror list", "mirror show",
 			"mirror verify", "profile list", "profile show", "quota list", "schema check", "schema diff", "schema list",
 			"schema show", "storage feature-dependencies", "storage info", "storage random-uuid",

@@ -102,6 +102,8 @@ func probes() []probe {
 	const groupData = partition | coordinators
 	return []probe{
 		{command: "acl list", path: "acls", text: `(User:alice)`, json: `(User:alice)`},
+		{command: "cluster losses", text: `(No losses)`, json: `^(\[\])$`, needs: allBrokers},
+		{path: "losses", json: `("total":0)`, needs: allBrokers},
 		{command: "broker stray list", text: `(No stray logs)`, json: `^(\[\])$`, needs: allBrokers},
 		{
 			command: "cluster balance --dry-run --max-disk 100",
@@ -218,7 +220,7 @@ func probes() []probe {
 // With a bootstrap server, health runs cluster health, which has a probe.
 const nonReadCommands = `^(acl (allow|delete|deny)|apply|backup (adopt|create|delete|list|restore|show|verify)|` +
 	`broker (cordon|decommission|recommission|stray delete|uncordon)|` +
-	`cluster (autoscale|balance (cancel|pause|resume))|config (set|unset)|` +
+	`cluster (autoscale|balance (cancel|pause|resume)|losses acknowledge)|config (set|unset)|` +
 	`group (delete|delete-offsets|remove-member|reset)|` +
 	`health|lock (break|run)|log-level (set|unset)|migrate .*|perf .*|produce|profile create|quota (set|unset)|` +
 	`mirror (alter|create|delete|failback|failover|pause|promote|resume|resync|unfreeze|verify)|` +

@@ -19,7 +19,7 @@ import (
 func clusterCommand() *cobra.Command {
 	return parentCommand("cluster", "Show the brokers and the quorum, and balance partitions",
 		clusterInfoCommand(), clusterHealthCommand(), clusterCheckRestartCommand(), clusterQuorumCommand(),
-		clusterBalanceCommand(), clusterAutoscaleCommand())
+		clusterLossesCommand(), clusterBalanceCommand(), clusterAutoscaleCommand())
 }
 
 func clusterInfoCommand() *cobra.Command {

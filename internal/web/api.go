@@ -25,6 +25,7 @@ func (c *Console) queryRoutes() map[string]handlerFunc {
 	return map[string]handlerFunc{
 		"GET /api/v1/cluster":                    handleOverview,
 		"GET /api/v1/quorum":                     handleDescribeQuorum,
+		"GET /api/v1/losses":                     handleListLosses,
 		"GET /api/v1/brokers/{broker}":           handleDescribeBroker,
 		"GET /api/v1/brokers/{broker}/configs":   handleBrokerConfigs,
 		"GET /api/v1/topic-configs":              handleTopicConfigDefinitions,

@@ -64,6 +64,8 @@ func apiTypes() map[string]any {
 		"List<T>":              listResponse[typeParameter]{},
 		"Lock":                 lock.Status{},
 		"LockMember":           elementOf(lock.Status{}.Waiters),
+		"Loss":                 admin.Loss{},
+		"LossAcknowledgment":   admin.LossAcknowledgment{},
 		"Message":              recordView{},
 		"MessageHeader":        headerView{},
 		"Messages":             messagesResponse{},

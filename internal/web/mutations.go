@@ -25,6 +25,7 @@ func (c *Console) mutationRoutes() map[string]handlerFunc {
 		"POST /api/v1/topics/{topic}/delete-records": handleDeleteRecords,
 		"PATCH /api/v1/brokers/{broker}/configs":     handleChangeBrokerConfigs,
 		"POST /api/v1/balance/control":               handleBalanceControl,
+		"POST /api/v1/losses/acknowledge":            handleAcknowledgeLosses,
 		"POST /api/v1/elections":                     handleElectLeaders,
 		"POST /api/v1/transactions/abort":            handleAbortTransaction,
 		"POST /api/v1/transactions/hanging/abort":    handleAbortHangingTransaction,
@@ -120,4 +121,17 @@ func handleRemoveMembers(ctx context.Context, c *clusterClient, r *http.Request)
 func handleDeleteGroup(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {
 	name := r.PathValue("group")
 	return resourceNameResponse{name}, c.DeleteInactiveGroup(ctx, name)
+}
+
+func handleAcknowledgeLosses(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {
+	var req struct {
+		IDs []string `json:"ids"`
+	}
+	if err := decodeJSONBody(r, &req); err != nil {
+		return nil, err
+	}
+	if len(req.IDs) == 0 { // An empty list would select the losses that the caller has not seen.
+		return nil, httpErrorf(http.StatusBadRequest, "ids must name at least one loss")
+	}
+	return c.AcknowledgeLosses(ctx, req.IDs, false)
 }

@@ -188,3 +188,8 @@ func handleGroupDiagnostics(ctx context.Context, c *clusterClient, r *http.Reque
 	all, err := c.DiagnoseGroup(ctx, g)
 	return newDiagnosticsResponse(all), err
 }
+
+func handleListLosses(ctx context.Context, c *clusterClient, _ *http.Request) (any, error) {
+	losses, err := c.Losses(ctx)
+	return listResponse[admin.Loss]{Items: losses, Total: len(losses)}, err
+}

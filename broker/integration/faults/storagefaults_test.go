@@ -238,7 +238,10 @@ func TestFollowerSetsAsideCommittedRecordsThatLeaderLacks(t *testing.T) {
 	require.NoError(t, err)
 	require.NotEmpty(t, setAside)
 	require.Equal(t, before, append(after, setAside...))
-	require.NoError(t, os.Remove(path))
+	reports, err := filepath.Glob(filepath.Join(s.Node(1).Dir, "*.lost"))
+	require.NoError(t, err)
+	require.Len(t, reports, 1)
+	require.NoError(t, os.Remove(reports[0])) // Deleting the report by hand also acknowledges the loss.
 	s.Clock().Advance(5 * time.Second)
 	s.awaitProblem(1, health.RecordsSetAside, false)
 }

@@ -236,7 +236,7 @@ func (m *Monitor) localHealth(image *metadata.Image) health.Node {
 		n.ProducerLimit = producers.Problem
 	}
 	n.UntrustedPeers = m.refreshTrust().failed
-	m.addSetAsideFiles(&n)
+	m.addLosses(&n)
 	m.addDirFaults(&n, image)
 	if m.node.Partitions == nil { // A dedicated controller has no replicas.
 		return n
@@ -332,15 +332,13 @@ func findReplicaShortages(v *config.Values, image *metadata.Image) (shortages []
 	return shortages
 }
 
-// addSetAsideFiles adds the files that hold truncated records or report lost ones.
-func (m *Monitor) addSetAsideFiles(n *health.Node) {
+// addLosses adds the partitions that have loss reports.
+func (m *Monitor) addLosses(n *health.Node) {
+	isAdded := map[logstore.TopicPartition]bool{}
 	for _, path := range m.node.Store.SetAsideFiles() {
-		if logstore.IsLossFile(path) {
-			n.LossFiles++
-			n.LossFile = path
-		} else {
-			n.SetAsideFiles++
-			n.SetAsideFile = cmp.Or(n.SetAsideFile, path)
+		if tp, _ := logstore.ParseSetAsidePath(path); logstore.IsLossFile(path) && !isAdded[tp] {
+			isAdded[tp] = true
+			n.Losses.Add(tp.Topic, tp.Partition)
 		}
 	}
 }

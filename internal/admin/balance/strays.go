@@ -3,7 +3,6 @@ package balance
 import (
 	"context"
 	"errors"
-	"fmt"
 	"maps"
 	"slices"
 	"strconv"
@@ -14,16 +13,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/internal/admin"
 	"minikafka/internal/admin/balance/planner"
 	"minikafka/internal/kclient"
 	"minikafka/internal/spec/diskusage"
-	"minikafka/internal/spec/privatetag"
 )
 
 // This file decides which stray logs are redundant, and deletes stray logs (ADR 0033).
-
-// maxDeletionsPerRequest keeps a request below the broker's size limit for privatetag.DeleteStrayLogs.
-const maxDeletionsPerRequest = 100
 
 // batchCheckInterval is the time for which a collector reuses the result of checkLastBatch.
 const batchCheckInterval = time.Minute
@@ -84,32 +80,7 @@ func DeleteStrayLogs(ctx context.Context, client *kgo.Client, logs []StrayLog) e
 	for i := range logs {
 		paths[logs[i].Broker] = append(paths[logs[i].Broker], logs[i].Path())
 	}
-	var errs []error
-	for _, id := range slices.Sorted(maps.Keys(paths)) {
-		for batch := range slices.Chunk(paths[id], maxDeletionsPerRequest) {
-			if err := deleteStrayLogs(ctx, toBroker(client, id), batch); err != nil {
-				errs = append(errs, fmt.Errorf("failed to delete stray logs of broker %d: %w", id, err))
-				break
-			}
-		}
-	}
-	return errors.Join(errs...)
-}
-
-func deleteStrayLogs(ctx context.Context, broker kmsg.Requestor, paths []string) error {
-	req := kmsg.NewPtrAlterReplicaLogDirsRequest()
-	privatetag.DeleteStrayLogs.Request().Set(&req.UnknownTags, paths)
-	resp, err := kclient.Send(ctx, broker, req)
-	if err != nil {
-		return err
-	}
-	switch failure, ok, _ := privatetag.DeleteStrayLogs.Response().Get(&resp.UnknownTags); {
-	case !ok:
-		return errors.New("the broker does not support that")
-	case failure != "":
-		return errors.New(failure)
-	}
-	return nil
+	return admin.DeleteSetAside(ctx, client, paths)
 }
 
 // findRedundantStrays classifies the observation's stray logs. Missing evidence keeps a log.

@@ -3,6 +3,8 @@
 // must remain stable.
 package diskusage
 
+import "time"
+
 // Dir describes the disk space of a log directory that no replica accounts for.
 type Dir struct {
 	// Volume identifies the file system among those of all hosts, or is empty if that is unknown.
@@ -15,6 +17,24 @@ type Dir struct {
 	// demand, so the response counts them as usable bytes.
 	RetainedBytes int64      `json:"retainedBytes,omitempty"`
 	Strays        []StrayLog `json:"strays,omitempty"` // Sorted by name.
+	// LossFiles is nil only if the broker does not list them.
+	LossFiles []LossFile `json:"lossFiles"`
+}
+
+// LossFile is the report of a loss that has not been acknowledged, or a file with data that a log had to remove.
+type LossFile struct {
+	// Ref names this version of the file in privatetag.DeleteStrayLogs.
+	Ref string `json:"ref,omitempty"`
+	// Topic is shortened to 160 bytes. Offset is the first lost offset, or a lower bound for a file with data.
+	Topic     string    `json:"topic"`
+	Partition int32     `json:"partition"`
+	Offset    int64     `json:"offset"`
+	Time      time.Time `json:"time"` // When the file was last written.
+	// Description completes the sentence "The partition ...". Cause is the evidence, or empty.
+	Description string `json:"description"`
+	Cause       string `json:"cause,omitempty"`
+	// HasData is true for a file with removed records or invalid bytes, and false for a report.
+	HasData bool `json:"hasData"`
 }
 
 // StrayLog is a log that the broker has set aside and does not serve.

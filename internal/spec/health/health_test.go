@@ -137,8 +137,8 @@ func TestEvaluateReportsCausesFirst(t *testing.T) {
 			Unhealthy, "broker 1 has a corrupt replica of 1 partition", []Code{CorruptReplica},
 		},
 		"records set aside": {
-			withISR(1, 2, 3), func(s *Snapshot) { s.Nodes[0].SetAsideFiles = 2 },
-			Degraded, "broker 1 has truncated committed records and keeps them in 2 files", []Code{RecordsSetAside},
+			withISR(1, 2, 3), func(s *Snapshot) { s.Nodes[0].Losses = one },
+			Degraded, "broker 1 has lost committed records of 1 partition", []Code{RecordsSetAside},
 		},
 		"broker of a lost cluster": {
 			withISR(1, 2, 3), func(s *Snapshot) { s.Nodes[0].ForeignBrokers = []int32{100} },
@@ -419,13 +419,16 @@ func TestCorruptLastCopyNamesLongerReplica(t *testing.T) {
 	require.Contains(t, Evaluate(s).Problems[0].Remedy, "t-0 on broker 2 may have records")
 }
 
-func TestLossFileIsReportedWithoutAdviceToReadIt(t *testing.T) {
+func TestLossesOfBrokerAreOneProblemThatNamesTheCommand(t *testing.T) {
 	s := threeNodes(withISR(1, 2, 3))
-	s.Nodes[0].LossFiles = 1
+	for partition := range int32(45) {
+		s.Nodes[0].Losses.Add("t", partition)
+	}
 	r := Evaluate(s)
 	require.Equal(t, Degraded, r.Status)
-	require.Contains(t, r.Summary, "has lost committed records")
-	require.NotContains(t, r.Problems[0].Remedy, "dump-log")
+	require.Len(t, r.Problems, 1)
+	require.Equal(t, "broker 1 has lost committed records of 45 partitions", r.Summary)
+	require.Contains(t, r.Problems[0].Remedy, "minikafka cluster losses acknowledge")
 }
 
 func TestRemedyOfLimitsDependsOnCause(t *testing.T) {

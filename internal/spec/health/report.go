@@ -102,7 +102,8 @@ func codeTable() []codeInfo {
 		{CorruptReplica, "Check the disk. The replica is rebuilt when an intact replica is available."},
 		{
 			RecordsSetAside,
-			"Read the files with minikafka dump-log, produce the records again if needed, and delete the files.",
+			"Run minikafka cluster losses, which shows what was lost. Resend the records that you need, and then " +
+				"run minikafka cluster losses acknowledge.",
 		},
 		{CompactionFailed, "Find \"compaction failed\" in the broker's log, correct the cause and restart the broker."},
 		{
@@ -496,22 +497,10 @@ func (r *Report) checkConfig(s *Snapshot, n *Node) {
 	}
 }
 
-// checkDataLoss reports the records that a node has kept from being lost, and the threats to others.
+// checkDataLoss reports the records that a node has lost, and the threats to others.
 func (r *Report) checkDataLoss(n *Node) {
-	if n.SetAsideFiles > 0 {
-		message := fmt.Sprintf("broker %d has truncated committed records and keeps them in %s, such as %s",
-			n.ID, pluralize(n.SetAsideFiles, "file"), n.SetAsideFile)
-		r.add(Problem{Code: RecordsSetAside, Severity: Degraded, Node: &n.ID, Message: message})
-	}
-	if n.LossFiles > 0 {
-		r.add(Problem{
-			Code: RecordsSetAside, Severity: Degraded, Node: &n.ID,
-			Message: fmt.Sprintf("broker %d has lost committed records; see %s, such as %s",
-				n.ID, pluralize(n.LossFiles, "file"), n.LossFile),
-			Remedy: "The *.lost files name the partitions, offsets and evidence, but hold no records. Resend the " +
-				"records from their source if needed, and delete the files to acknowledge the loss.",
-		})
-	}
+	r.addPartitions(Problem{Code: RecordsSetAside, Severity: Degraded, Node: &n.ID}, n.Losses,
+		"broker %[2]d has lost committed records of %[1]s", n.ID)
 	for _, id := range n.ForeignBrokers {
 		r.add(Problem{
 			Code: BrokerDown, Severity: Degraded,

@@ -99,14 +99,8 @@ type Node struct {
 	LongerReplica string `json:"longerReplica,omitempty"`
 	// Uncleanable holds the local replicas whose compaction has failed and is not retried.
 	Uncleanable PartitionSet `json:"uncleanable,omitzero"`
-	// SetAsideFiles counts the files with committed records that the node had to truncate, and
-	// SetAsideFile is the path of one of them.
-	SetAsideFiles int    `json:"setAsideFiles,omitempty"`
-	SetAsideFile  string `json:"setAsideFile,omitempty"`
-	// LossFiles counts the files that report the loss of committed records, and LossFile is the path of one
-	// of them.
-	LossFiles int    `json:"lossFiles,omitempty"`
-	LossFile  string `json:"lossFile,omitempty"`
+	// Losses holds the partitions for which the node has a loss report that has not been acknowledged.
+	Losses PartitionSet `json:"losses,omitzero"`
 	// ForeignBrokers lists the running brokers that have metadata which this node, the only controller, lacks.
 	ForeignBrokers []int32 `json:"foreignBrokers,omitempty"`
 	// ClockFault completes the sentence "The clock ..." if the clock has jumped or disagrees with the

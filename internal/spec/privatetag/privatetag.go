@@ -49,8 +49,8 @@ const (
 	// WallClock is a field of ApiVersions. The response is the node's time in Unix ms.
 	WallClock Call[Empty, int64] = 10_230
 
-	// DeleteStrayLogs is a field of AlterReplicaLogDirs. The request lists the paths of stray logs. The response
-	// is the first error, or empty if all were deleted.
+	// DeleteStrayLogs is a field of AlterReplicaLogDirs. The request lists the paths of stray logs and values of
+	// diskusage.LossFile.Ref. The response is the first error, or empty if all were deleted.
 	DeleteStrayLogs Call[[]string, string] = 10_241
 
 	// SchemaRegistryCall is a field of DescribeCluster. The response has it if the schema registry is enabled.

@@ -418,6 +418,27 @@ export type LogDir = {
   cordoned?: boolean
 }
 
+export type Loss = {
+  // admin.Loss
+  ref?: string
+  topic: string
+  partition: number
+  offset: number
+  time: string
+  description: string
+  cause?: string
+  hasData: boolean
+  id: string
+  brokers: number[]
+}
+
+export type LossAcknowledgment = {
+  // admin.LossAcknowledgment
+  acknowledged: Loss[]
+  kept: Loss[]
+  dryRun: boolean
+}
+
 export type Member = {
   // admin.Member
   id: string

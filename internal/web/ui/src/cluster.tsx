@@ -22,6 +22,7 @@ import {
 } from './components'
 import { ConfigTable } from './configs'
 import { History, RecentEvents } from './history'
+import { Losses } from './losses'
 import { link } from './router'
 import { DataTable } from './table'
 import { ElectLeaders } from './topicactions'
@@ -51,6 +52,7 @@ export function Overview() {
         <>
           <Problems of={c} />
           <ClusterTiles of={c} />
+          {c.health.problems.some(p => p.code === 'records_set_aside') && <Losses />}
         </>
       )}
       <History />

@@ -84,8 +84,8 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} has lost or set aside committed records."
-          description: minikafka cluster health names the files that report or hold them. Delete these to acknowledge the loss.
+          summary: "{{ $labels.instance }} has lost committed records."
+          description: minikafka cluster losses shows what was lost, and minikafka cluster losses acknowledge ends this alert.
       - alert: KafkaUncleanLeaderElection
         expr: sum by (job) (increase(kafka_controller_controllerstats_uncleanleaderelections_total[15m])) > 0
         labels: {severity: warning}
