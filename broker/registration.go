@@ -20,9 +20,9 @@ func (b *Broker) registerAndUnfence(ctx context.Context, current incarnation.Inc
 	// Report directory assignments first: registering overwrites the previous list of directories.
 	last := b.cluster.Image().Broker(b.nodeID)
 	// An earlier disk is an exception, because the broker may still be running with its replacement.
-	reportsFirst := last != nil && !current.HasLostRecords()
+	reportsFirst := last != nil && !current.HasOldLogs()
 	if reportsFirst {
-		if err := b.reportMismatchedDirs(ctx, last); err != nil {
+		if err := b.reportMismatchedDirs(ctx, current, last); err != nil {
 			return err
 		}
 	}
@@ -62,7 +62,7 @@ func (b *Broker) registerAndUnfence(ctx context.Context, current incarnation.Inc
 		if last != nil {
 			registration.Directories = last.Directories
 		}
-		if err := b.reportMismatchedDirs(ctx, registration); err != nil {
+		if err := b.reportMismatchedDirs(ctx, current, registration); err != nil {
 			return err
 		}
 	}
@@ -77,8 +77,12 @@ func (b *Broker) registerAndUnfence(ctx context.Context, current incarnation.Inc
 
 // reportMismatchedDirs reports the replicas whose log directory differs from the metadata.
 // registration supplies the broker epoch and the directories that the broker had.
-func (b *Broker) reportMismatchedDirs(ctx context.Context, registration *metadata.Broker) error {
-	assignments := b.partitions.MismatchedDirAssignments(registration, b.cluster.Image())
+func (b *Broker) reportMismatchedDirs(
+	ctx context.Context, current incarnation.Incarnation, registration *metadata.Broker,
+) error {
+	image := b.cluster.Image()
+	assignments := append(b.partitions.MismatchedDirAssignments(registration, image),
+		current.LostReplicas(b.nodeID, image)...)
 	if err := b.dirAssignments.Send(ctx, registration.Epoch, assignments); err != nil {
 		return fmt.Errorf("failed to report log directory assignments: %w", err)
 	}

@@ -24,7 +24,7 @@ import (
 // probeNodeID is the sender's node ID in a handshake that only queries the receiver's identity.
 const probeNodeID = -1
 
-// EpochRecordsLost is the PreviousBrokerEpoch of a broker whose disk was wiped or rolled back.
+// EpochRecordsLost is the PreviousBrokerEpoch of a broker whose disk was rolled back.
 const EpochRecordsLost = fsm.EpochRecordsLost
 
 // identityState records which peer and broker processes this controller has verified.

@@ -21,10 +21,12 @@ type Registration struct {
 }
 
 // StartIncarnation durably records the incarnation ID with which the broker is about to register.
-// It reports whether the records of the previous run may be lost: a directory of that registration has
-// no record of it, so it was wiped or restored from an older copy, or an earlier disk has taken the
-// place of such a directory. It must be called before any log is created.
-func (s *Store) StartIncarnation(next UUID, previous Registration) (recordsLost bool) {
+// It must be called before any log is created.
+//
+// outdated lists the directories of the previous registration that have no record of it, because they were
+// wiped or restored from an older copy. hasOldLogs is true if a directory was restored, or if an earlier
+// disk has taken the place of a registered one.
+func (s *Store) StartIncarnation(next UUID, previous Registration) (outdated []UUID, hasOldLogs bool) {
 	intact := s.PreviousBrokerEpoch() == previous.Epoch
 	isDirMissing := slices.ContainsFunc(previous.Dirs, func(id UUID) bool {
 		return !slices.ContainsFunc(s.logDirs, func(d *logDir) bool { return d.id == id })
@@ -39,12 +41,14 @@ func (s *Store) StartIncarnation(next UUID, previous Registration) (recordsLost 
 		stale := err == nil && !slices.Contains(strings.Fields(string(data)), formatUUID(previous.Incarnation))
 		// Apache Kafka does not write the file.
 		wiped := errors.Is(err, fs.ErrNotExist) && d.scan.partition == ""
-		isRolledBack := (stale || wiped) && slices.Contains(previous.Dirs, d.id)
-		// Unless another directory is missing, this one has only been offline, and no log has replaced its logs.
-		hasReturned := stale && isDirMissing
-		if (isRolledBack || hasReturned) && !intact {
-			recordsLost = true
-		} else {
+		isOutdated := !intact && (stale || wiped) && slices.Contains(previous.Dirs, d.id)
+		if isOutdated {
+			outdated = append(outdated, d.id)
+		}
+		// Unless another directory is missing, an unregistered one has only been offline and kept its replicas.
+		hasReturned := !intact && stale && isDirMissing
+		hasOldLogs = hasOldLogs || isOutdated && stale || hasReturned
+		if !isOutdated && !hasReturned {
 			content += formatUUID(previous.Incarnation) + "\n"
 		}
 		if err := WriteAtomic(s.opts.FS, path, []byte(content)); err != nil {
@@ -52,7 +56,7 @@ func (s *Store) StartIncarnation(next UUID, previous Registration) (recordsLost 
 				"dir", d.path, "error", errors.Join(err, s.opts.FS.RemoveAll(path)))
 		}
 	}
-	return recordsLost
+	return outdated, hasOldLogs
 }
 
 // ranSeparately reports whether two directories were last used by different incarnations of the broker. It

@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"time"
 
@@ -264,17 +265,19 @@ func (c *partitionChange) recoverLeader(old *metadata.Partition) int32 {
 // recoverWithoutLastLeader elects the longest log of a partition whose last leader has returned with an older
 // disk. That log may end in records that were since replaced, so the others need not extend it.
 //
-// Every replica must have reported a log. A missing log, or an empty one beside records, suggests a disk that
-// is not mounted and may have records that the others lack. Only an unclean election continues without it.
+// It waits until all brokers are active. A returning broker reports its directories before it is unfenced,
+// and until then its replicas seem to have no log.
 func (c *partitionChange) recoverWithoutLastLeader(old *metadata.Partition) int32 {
-	replicas := c.target.Replicas
-	logs, _, _ := c.reportedLogs(old.LeaderEpoch)
-	if len(logs) < len(replicas) {
+	isInactive := func(id int32) bool {
+		b := c.evidence.image.Broker(id)
+		return b != nil && !b.Active()
+	}
+	logs, complete, _ := c.reportedLogs(old.LeaderEpoch)
+	if !complete || len(logs) == 0 || slices.ContainsFunc(c.target.Replicas, isInactive) {
 		return c.chooseLeader(old)
 	}
-	leader := c.longestLog(replicas, logs)
-	hasEmptyLog := slices.ContainsFunc(replicas, func(id int32) bool { return logs[id].EndOffset == 0 })
-	if hasEmptyLog && logs[leader].EndOffset > 0 || !c.isAvailable(leader) {
+	leader := c.longestLog(slices.Sorted(maps.Keys(logs)), logs)
+	if !c.isAvailable(leader) {
 		return c.chooseLeader(old)
 	}
 	c.uncleanLeader, c.hasComparedLogs = true, true

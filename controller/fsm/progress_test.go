@@ -180,11 +180,9 @@ func TestRolledBackLastLeaderHasNoPrecedence(t *testing.T) {
 		},
 		"its log is the longest": {map[int32]metadata.EpochRange{1: {End: 5}, 2: {End: 5}, 3: {End: 6}}, 3},
 		"all logs are empty":     {map[int32]metadata.EpochRange{1: {}, 2: {}, 3: {}}, 1},
-		"its log is empty":       {map[int32]metadata.EpochRange{1: {End: 5}, 2: {End: 5}, 3: {}}, metadata.NoLeader},
-		"its log is missing": {
-			map[int32]metadata.EpochRange{1: {End: 5}, 2: {End: 5}, 3: {End: -1}}, metadata.NoLeader,
-		},
-		"a replica is down": {map[int32]metadata.EpochRange{1: {End: 5}, 3: {End: 5}}, metadata.NoLeader},
+		"its log is empty":       {map[int32]metadata.EpochRange{1: {End: 5}, 2: {End: 6}, 3: {}}, 2},
+		"its log is missing":     {map[int32]metadata.EpochRange{1: {End: 5}, 2: {End: 6}, 3: {End: -1}}, 2},
+		"a replica is down":      {map[int32]metadata.EpochRange{1: {End: 5}, 3: {End: 5}}, metadata.NoLeader},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newProgressScenario(t, "1/2/3")
@@ -197,6 +195,18 @@ func TestRolledBackLastLeaderHasNoPrecedence(t *testing.T) {
 			require.Equal(t, c.want, s.partition().Leader)
 		})
 	}
+}
+
+func TestComparisonWaitsUntilReturningDiskIsReported(t *testing.T) {
+	s := newProgressScenario(t, "1/2/3")
+	s.run("disconnect 1", "disconnect 2", "disconnect 3", "register 1", "register 2")
+	s.run("register 3 rolled-back dirs=(200)")
+	s.reportLog(1, 0, 5)
+	s.reportLog(2, 0, 5)
+	require.Equal(t, metadata.NoLeader, s.partition().Leader)
+	s.assignReplica(3, metadata.UUID{15: 200})
+	s.reportLog(3, 0, 6)
+	require.EqualValues(t, 3, s.partition().Leader)
 }
 
 func TestUncleanRecoveryElectsByLastEpochThenEndOffset(t *testing.T) {

@@ -45,7 +45,7 @@ func (m *Machine) registerBroker(
 	return append(records, b.Registration()), resp
 }
 
-// EpochRecordsLost is the PreviousBrokerEpoch of a broker that knows that its disk was wiped or
+// EpochRecordsLost is the PreviousBrokerEpoch of a broker that knows that its disk was
 // rolled back. Apache Kafka treats it like -1, as an unclean shutdown.
 const EpochRecordsLost = -2
 

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -200,11 +201,11 @@ func TestNodeRejoinsAfterVolumeIsMountedLate(t *testing.T) {
 				testclient.ProduceValues(t, client, topic, "first")
 			}
 			path := filepath.Join(c.Node(1).Dir, layout.volume)
-			hidden, spare := t.TempDir(), filepath.Join(t.TempDir(), "spare")
+			hidden := t.TempDir()
 			want := []string{"first"}
 			for round, stop := range []func(int){c.StopNode, c.KillNode, c.KillNode, c.StopNode} {
 				stop(1)
-				require.NoError(t, errors.Join(os.Rename(path, spare), os.Rename(hidden, path), os.Rename(spare, hidden)))
+				swapDirs(t, path, hidden)
 				c.StartNode(1)
 				want = append(want, strconv.Itoa(round))
 				for _, topic := range topics {
@@ -219,4 +220,37 @@ func TestNodeRejoinsAfterVolumeIsMountedLate(t *testing.T) {
 			}
 		})
 	}
+}
+
+func swapDirs(t *testing.T, a, b string) {
+	t.Helper()
+	spare := filepath.Join(t.TempDir(), "spare")
+	require.NoError(t, errors.Join(os.Rename(a, spare), os.Rename(b, a), os.Rename(spare, b)))
+}
+
+// With --initial-controllers, the directory at the mount point gets the ID of the volume.
+func TestPartitionWaitsForUnmountedVolumeWithSameDirectoryID(t *testing.T) {
+	t.Parallel()
+	c := starter().StartWithDedicatedController(t, 2)
+	configs := map[string]string{"min.insync.replicas": "1"}
+	testclient.CreateAssignedTopic(t, testclient.ManualPartitioning(t, c), "a", configs, []int32{1, 2})
+	testclient.ProduceValues(t, testclient.ManualPartitioning(t, c), "a", "x")
+	c.StopNode(2)
+	testclient.ProduceValues(t, testclient.ManualPartitioning(t, c), "a", "y")
+	dir, hidden := c.Node(1).Dir, t.TempDir()
+	c.StopNode(1)
+	require.NoError(t, os.Link(filepath.Join(dir, "meta.properties"), filepath.Join(hidden, "meta.properties")))
+	swapDirs(t, dir, hidden)
+	c.StartNodes(1, 2)
+	testclient.AwaitPartition(t, c, 2, "a", "the replica is offline, and no other leads",
+		func(p kmsg.MetadataResponseTopicPartition) bool {
+			return p.Leader == -1 && slices.Equal(p.OfflineReplicas, []int32{1})
+		})
+
+	c.StopNode(1)
+	swapDirs(t, dir, hidden)
+	c.StartNode(1)
+	testclient.AwaitPartition(t, c, 2, "a", "both replicas are in sync",
+		func(p kmsg.MetadataResponseTopicPartition) bool { return len(p.ISR) == 2 })
+	require.Equal(t, []string{"x", "y"}, testclient.ConsumeValues(t, c, "a", 2))
 }

@@ -4,6 +4,7 @@ package incarnation
 
 import (
 	"log/slog"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -11,13 +12,16 @@ import (
 	"minikafka/internal/server/metadata"
 	"minikafka/logstore"
 	"minikafka/protocol"
+	"minikafka/replication"
 )
 
 // Incarnation is one run of a broker.
 type Incarnation struct {
-	id          [16]byte
-	store       *logstore.Store
-	recordsLost bool // A log directory was wiped or rolled back since the last registration.
+	id    [16]byte
+	store *logstore.Store
+	// outdatedDirs and hasOldLogs are the results of logstore.Store.StartIncarnation.
+	outdatedDirs []logstore.UUID
+	hasOldLogs   bool
 }
 
 // Start chooses the incarnation ID and detects a wiped or rolled-back disk. It must run
@@ -35,16 +39,34 @@ func Start(store *logstore.Store, last *metadata.Broker, standalone bool, log *s
 			previous.Dirs = append(previous.Dirs, logstore.UUID(id))
 		}
 	}
-	if i.recordsLost = i.store.StartIncarnation(i.id, previous); i.recordsLost {
+	i.outdatedDirs, i.hasOldLogs = i.store.StartIncarnation(i.id, previous)
+	if i.hasOldLogs || len(i.outdatedDirs) > 0 {
 		log.Warn("a log directory or the cluster metadata was wiped or restored from an old copy; this broker's " +
 			"replicas may lack acknowledged records. A replicated partition without another eligible replica stays " +
-			"offline until the logs of all its replicas are compared; see docs/operations/recovery.md")
+			"offline until all its logs can be compared; see docs/operations/recovery.md")
 	}
 	return i
 }
 
-// HasLostRecords reports whether a log directory is older than the broker's previous run.
-func (i Incarnation) HasLostRecords() bool { return i.recordsLost }
+// HasOldLogs reports whether a log directory has logs from before the broker's previous run.
+func (i Incarnation) HasOldLogs() bool { return i.hasOldLogs }
+
+// LostReplicas returns assignments to LostDirectory for the broker's replicas that a wiped or restored
+// directory lacks. It has kept its ID, so they would otherwise count as new and start empty.
+func (i Incarnation) LostReplicas(nodeID int32, image *metadata.Image) (lost []replication.DirAssignment) {
+	for t := range image.Topics() {
+		for index := range int32(len(t.Partitions)) {
+			if !slices.Contains(i.outdatedDirs, logstore.UUID(t.Partitions[index].ReplicaDirectory(nodeID))) {
+				continue
+			}
+			if _, found := i.store.PartitionDirID(logstore.TopicPartition{Topic: t.Name, Partition: index}); !found {
+				lost = append(lost,
+					replication.DirAssignment{Topic: t.ID, Partition: index, Directory: metadata.LostDirectory})
+			}
+		}
+	}
+	return lost
+}
 
 // RegistrationRequest returns the BrokerRegistration request. rack may be empty.
 func (i Incarnation) RegistrationRequest(
@@ -54,7 +76,7 @@ func (i Incarnation) RegistrationRequest(
 	req.Version, req.BrokerID, req.ClusterID = 4, nodeID, i.store.ClusterID()
 	req.PreviousBrokerEpoch = i.store.PreviousBrokerEpoch()
 	req.IncarnationID = i.id
-	if i.recordsLost {
+	if i.hasOldLogs {
 		req.PreviousBrokerEpoch = controller.EpochRecordsLost
 	}
 	if rack != "" {
