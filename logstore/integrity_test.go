@@ -357,7 +357,7 @@ func TestScrubberRebuildsTimeIndexWithLowMaxTimestamp(t *testing.T) {
 	require.EqualValues(t, 1004, largest)
 }
 
-func TestScrubberRebuildsTxnIndexWithWrongProducerID(t *testing.T) {
+func TestTxnIndexWithWrongProducerIDIsRebuilt(t *testing.T) {
 	w := newIntegrityLog(t, Config{})
 	var builder protocol.Builder
 	builder.Reset(protocol.BuilderOptions{ProducerID: 7, Transactional: true})

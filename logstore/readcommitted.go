@@ -133,8 +133,6 @@ func (l *Log) ensureTxnIndex(s *segment) (err error) {
 	s.indexMu.Lock()
 	defer s.indexMu.Unlock()
 	switch {
-	case s.txnIndex != nil: // The scrubber has rebuilt the index.
-		return nil
 	case s.log.isRemoved():
 		// The segment was removed, so the index file was missing or belongs to its replacement.
 		return errSegmentRemoved

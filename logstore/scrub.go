@@ -67,9 +67,8 @@ type scrubber struct {
 
 // scrubTarget is the remaining offset range of one log in a pass.
 type scrubTarget struct {
-	log        *Log
-	next, end  int64
-	hasMarkers bool // hasMarkers is set if the current segment has transaction markers.
+	log       *Log
+	next, end int64
 	// wrapEnd is the offset at which the pass has started, if the records below it are still to be read. Otherwise
 	// it is 0.
 	wrapEnd int64
@@ -160,10 +159,6 @@ func (k *scrubber) step() int64 {
 	default:
 		t.next = max(r.next, offset+1)
 		t.log.repairIndexes(offset, &r)
-		if t.hasMarkers = t.hasMarkers || r.hasMarkers; t.hasMarkers && r.atEnd {
-			t.hasMarkers = false
-			t.log.repairTxnIndex(offset)
-		}
 	}
 	switch {
 	case t.next < t.end:
@@ -226,44 +221,6 @@ func (l *Log) repairIndexes(offset int64, r *verifyResult) {
 		s.maxTimestamp.Store(timestampUnknown)
 	}
 	l.logger.Warn("rebuilding segment indexes that do not match the batches", "file", f.Name(), "error", err)
-}
-
-// repairTxnIndex rewrites the transaction index of the inactive segment that contains offset if it
-// differs from the segment's markers. The index has no checksum, and a wrong entry would expose
-// aborted records. Compacted logs are skipped, because their transactions cannot be replayed.
-func (l *Log) repairTxnIndex(offset int64) {
-	truncationSeq := l.truncationSeq.Load()
-	segments := l.segments()
-	s := segments[segments.floor(offset)]
-	if s == segments.active() || s.base < l.logStart.Load() || l.corruption.first() != nil || l.cleanedTo.Load() >= 0 ||
-		l.config.Load().CleanupCompact {
-		return
-	}
-	if segments.hasCompactionTraces(segments.floor(offset)) { // The cleaner checkpoint was lost.
-		return
-	}
-	want, err := l.rebuildTxnIndex(s)
-	if err != nil {
-		return
-	}
-	l.flushMu.Lock() // Exclude truncation, retention and segment swaps.
-	defer l.flushMu.Unlock()
-	if l.truncationSeq.Load() != truncationSeq || !slices.Contains(l.segments(), s) || l.checkOnline() != nil {
-		return
-	}
-	// Offsets below the log start offset cannot be replayed, and do not affect readers.
-	start := l.logStart.Load()
-	isDeleted := func(e txnIndexEntry) bool { return min(e.FirstOffset, e.LastStableOffset) < start }
-	stored, err := loadTxnIndex(l.fs, want.path, s.base)
-	if err == nil &&
-		(slices.Equal(stored.entries, want.entries) || start > 0 && slices.ContainsFunc(stored.entries, isDeleted)) {
-		return
-	}
-	s.indexMu.Lock()
-	defer s.indexMu.Unlock()
-	s.txnIndex = want
-	l.logger.Warn("rebuilding transaction index that does not match the batches",
-		"file", want.path, "error", want.rewrite())
 }
 
 // forgetDeletedCorruption is a periodic task that drops the corrupt ranges of deleted records.

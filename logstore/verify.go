@@ -49,7 +49,6 @@ type verifyResult struct {
 	atEnd        bool        // atEnd is set if the scan reached the end of the segment.
 	badIndex     bool        // badIndex is set if the offset index entry did not match the log.
 	last         batchHeader // The last valid batch.
-	hasMarkers   bool        // hasMarkers is set if the scan saw a control batch.
 	gapStart     int64       // Start of the offset gap that precedes last, or -1 if there is none.
 }
 
@@ -96,9 +95,6 @@ func (v *segmentVerifier) scan(position, next, from, maxBytes int64, checkAll bo
 	for position < v.size {
 		h, err := v.readHeader(position)
 		bad := Corruption{Position: position, Offset: r.next}
-		if err == nil && h.magic == 2 && protocol.Batch(v.window[position-v.windowPos:]).IsControl() {
-			r.hasMarkers = true
-		}
 		switch {
 		case err != nil:
 		case h.baseOffset < r.next:
