@@ -207,7 +207,7 @@ func (c *epochCache) persistWith(end int64, replace func(fsys vfs.FS, path strin
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	e := c.entries().truncateFromEnd(end)
-	if saved := c.savedEntriesFrom(e); len(saved) >= len(e) && slices.Equal(e, saved[:len(e)]) {
+	if slices.Equal(e, c.savedEntriesFrom(e).truncateFromEnd(end)) {
 		return nil
 	}
 	write := func() error { return writeInPlace(c.fs, c.path, e.format(), false) }
