@@ -75,6 +75,10 @@ func assignDirectory(
 	isAvailable := func(id int32) bool { return v.Image.IsReplicaAvailable(&moved, id) }
 	c := newPartitionChange(v, t, partition, isAvailable)
 	c.target.Directories = moved.Directories
+	hasLog := func(directory metadata.UUID) bool { return directory != metadata.LostDirectory }
+	if len(p.ISR)+len(p.ELR)+len(p.LastKnownELR) == 0 && !slices.ContainsFunc(p.Directories, hasLog) {
+		c.election = electUnclean // Every replica has reported its log as lost, so there is no copy to wait for.
+	}
 	if !isAvailable(b.ID) || directory == metadata.DegradedDirectory && spare {
 		c.removeFromISR(b.ID)
 		if directory == metadata.LostDirectory &&
