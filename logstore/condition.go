@@ -25,8 +25,8 @@ type Condition struct {
 	// ReliesOnPeer is true if the log failed to load while Redundancy.HasCompletePeer was set. Without that
 	// setting it may load, at the cost of its last records.
 	ReliesOnPeer bool
-	// HasValidEnd is true if the log failed to load with a *CorruptError. ValidEnd is then the offset at
-	// which Store.TruncateCorruptLog would truncate it.
+	// HasValidEnd is true if the log failed to load with a *CorruptError. ValidEnd is then the offset up to
+	// which it is valid.
 	HasValidEnd bool
 	ValidEnd    int64
 
@@ -36,7 +36,7 @@ type Condition struct {
 	// EndUnconfirmed is true if the log may have lost its last records without a trace: its directory was
 	// shut down uncleanly, and ConfirmEnd has not been called since. A clean shutdown preserves it.
 	EndUnconfirmed bool
-	// EndsBelowCheckpoint is true if the log of a replicated partition was loaded after a power failure with
+	// EndsBelowCheckpoint is true if the log was loaded after a power failure with
 	// an end below its checkpointed high watermark, and ReportPowerLoss has not been called since. It is
 	// false for a log that has failed, whose end offset is no evidence.
 	EndsBelowCheckpoint bool
@@ -53,7 +53,7 @@ func (l *Log) Condition() Condition {
 	c := Condition{
 		Corruption:          l.corruption.first(),
 		MissingPrefixEnd:    l.corruption.skipMissing(l.logStart.Load()),
-		ReliesOnPeer:        l.retryLoad != nil,
+		ReliesOnPeer:        l.loadFailure != nil && l.loadFailure.reliesOnPeer,
 		HasLostEnd:          l.lostEnd.Load() != nil,
 		EndUnconfirmed:      l.endUnconfirmed.Load(),
 		EndsBelowCheckpoint: l.checkpointedEnd.Load() > 0 && l.checkOnline() == nil,
@@ -64,7 +64,7 @@ func (l *Log) Condition() Condition {
 		c.IsCorrupt = errors.As(o.cause, &corrupt) || isContentError(o.cause)
 		c.IsUnreadable = l.topicIDUnreadable || vfs.IsUnreadable(o.cause)
 	}
-	if l.loadFailure != nil {
+	if l.loadFailure != nil && l.loadFailure.err != nil {
 		c.HasValidEnd, c.ValidEnd = true, l.loadFailure.err.Offset
 	}
 	return c
@@ -83,6 +83,8 @@ type Redundancy struct {
 	HasCompletePeer bool
 	// IsCopy is true if the log is a mirror, which copies the offset gaps of its source.
 	IsCopy bool
+	// MaySalvage is true if a load that finds damage continues with the intact records; see salvage.go.
+	MaySalvage bool
 }
 
 // SetRedundancy sets the redundancy that reads and the scrubber assume. It is unknown until the first call,

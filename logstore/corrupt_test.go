@@ -245,7 +245,6 @@ func TestManualRepairOfCorruptLogPreservesValidPrefix(t *testing.T) {
 	require.ErrorAs(t, s.Log(crashTP).checkOnline(), &corrupt)
 	require.NoError(t, s.Close(1))
 	require.EqualValues(t, ends[1], corrupt.Position)
-	require.Contains(t, corrupt.Remedy(), "truncate -s ")
 
 	writeTestFile(t, mem, corrupt.File, data[:corrupt.Position])
 	require.NoError(t, mem.Remove("/d/"+recoveryPointFile))

@@ -26,12 +26,11 @@ const corruptionFile = "corruption-checkpoint"
 type corruptionKind int8
 
 const (
-	corruptBatches    corruptionKind = iota // Batches have an invalid checksum, length or offset.
-	corruptEpoch                            // Batches are valid except for their leader epoch.
-	missingRecords                          // An index or the manifest lists records that no segment has.
-	suspectedGap                            // Records are missing, unless compaction removed them.
-	staleState                              // Readable, but producer state, epochs or offsets may be wrong.
-	unconfirmedOffset                       // A batch of the only replica follows a gap, and may have a wrong offset.
+	corruptBatches corruptionKind = iota // Batches have an invalid checksum, length or offset.
+	corruptEpoch                         // Batches are valid except for their leader epoch.
+	missingRecords                       // An index or the manifest lists records that no segment has.
+	suspectedGap                         // Records are missing, unless compaction removed them.
+	staleState                           // Readable, but producer state, epochs or offsets may be wrong.
 )
 
 // Corruption describes a corrupt range of a log.
@@ -50,12 +49,17 @@ type Corruption struct {
 
 // Error describes the location and cause of the corruption.
 func (c *Corruption) Error() string {
+	if c.isGap() {
+		return fmt.Sprintf("offsets %d to %d are missing next to %s: %v", c.Offset, c.EndOffset-1, c.File, c.Cause)
+	}
 	return fmt.Sprintf("%s is corrupt at position %d (offsets %d to %d): %v",
 		c.File, c.Position, c.Offset, c.EndOffset-1, c.Cause)
 }
 
 // isRepairable reports whether overwriting the range's bytes can repair it.
 func (c *Corruption) isRepairable() bool { return c.kind == corruptBatches || c.kind == corruptEpoch }
+
+func (c *Corruption) isGap() bool { return c.kind == missingRecords || c.kind == suspectedGap }
 
 func newOffsetGap(s *segment, offset, end int64) Corruption {
 	c := newStaleState(s, offset, end, errOffsetGap)
@@ -137,7 +141,11 @@ func (l *Log) recordCorruption(truncationSeq int64, found ...Corruption) {
 			}
 			ranges = append(ranges, c)
 			l.env.integrity.corruptions.Add(1)
-			l.logger.Error("found corrupt records; see docs/operations/data-integrity.md",
+			event := "found corrupt records"
+			if c.isGap() {
+				event = "records are missing"
+			}
+			l.logger.Error(event+"; see docs/operations/data-integrity.md",
 				"file", c.File, "position", c.Position,
 				"offset", c.Offset, "endOffset", c.EndOffset, "error", c.Cause)
 		}
@@ -149,7 +157,7 @@ func (c *Corruption) isCoveredBy(other Corruption) bool {
 	if c.segment != other.segment || c.kind != other.kind {
 		return false
 	}
-	if c.kind == missingRecords || c.kind == unconfirmedOffset { // A segment can have several such ranges.
+	if c.kind == missingRecords { // A segment can have several such ranges.
 		return other.Offset <= c.Offset && c.Offset < other.EndOffset || c.EndOffset == other.EndOffset
 	}
 	return !c.isRepairable() || other.Position <= c.Position && c.Position < other.endPosition
@@ -193,7 +201,7 @@ func writeCorruptionFile(fsys vfs.FS, dir string, ranges []Corruption) error {
 	return WriteAtomic(fsys, path, formatCheckpoint(lines))
 }
 
-var errCorruptBeforeRestart = errors.New("corruption was found before the last restart")
+var errCorruptBeforeRestart = errors.New("found before the last restart")
 
 // restoreCorruption restores the ranges in data, the contents of corruptionFile. Corrupt batches
 // are verified again, because a repair or an operator may have replaced them.
@@ -212,11 +220,6 @@ func (l *logLoader) restoreCorruption(data []byte) error {
 			continue
 		}
 		c := newStaleState(segments[i], offset, end, errCorruptBeforeRestart)
-		if kind == unconfirmedOffset { // The range starts within the segment; see verifyLogEnd.
-			c.Cause = errUnconfirmedOffset
-			c.Position = min(position, c.Position)
-			c.endPosition = c.Position
-		}
 		if c.kind = kind; !c.isRepairable() {
 			l.recordCorruption(0, c)
 		} else if _, err := l.verifySegment(segments, i, offset, ioChunkSize); err != nil {
@@ -252,34 +255,6 @@ func (l *Log) forgetDeletedCorruption() {
 	})
 }
 
-// AcceptSuspectedGaps treats the unexplained offset gaps of a compacted topic as valid. It is for
-// partitions with one replica, where no other copy can confirm or fill them. It first writes a loss
-// report that lists them. In any other topic such gaps stay reported and are unreadable.
-func (l *Log) AcceptSuspectedGaps() error {
-	if !l.config.Load().CleanupCompact {
-		return nil
-	}
-	isGap := func(c Corruption) bool { return c.kind == suspectedGap }
-	if !slices.ContainsFunc(l.corruption.list(), isGap) {
-		return nil
-	}
-	l.appendMu.Lock() // Concurrent calls would write the same report.
-	defer l.appendMu.Unlock()
-	gaps := slices.DeleteFunc(slices.Clone(l.corruption.list()), func(c Corruption) bool { return !isGap(c) })
-	if len(gaps) == 0 {
-		return nil
-	}
-	offsets := make([]string, len(gaps))
-	for i, gap := range gaps {
-		offsets[i] = fmt.Sprintf("%d to %d", gap.Offset, gap.EndOffset-1)
-	}
-	l.logger.Warn("accepting an offset gap because the partition has no other replica; records may have been lost",
-		"offset", gaps[0].Offset, "endOffset", gaps[0].EndOffset)
-	loss := "has lost the offsets " + strings.Join(offsets, ", ") + ", unless compaction has removed them"
-	l.lossReports().write(gaps[0].Offset, loss, errOffsetGap)
-	return l.acceptGapsLocked(isGap)
-}
-
 // acceptGapsLocked durably marks the log as compacted and forgets the ranges that isGap selects. The caller
 // holds appendMu.
 func (l *Log) acceptGapsLocked(isGap func(Corruption) bool) error {
@@ -297,7 +272,7 @@ func (c *corruptRanges) next(s *segment, w *ReadOptions, position int64, gapsAre
 	ranges := c.list()
 	for i := range ranges {
 		r := &ranges[i]
-		unreadable := r.kind == corruptBatches || r.kind == missingRecords || r.kind == unconfirmedOffset ||
+		unreadable := r.kind == corruptBatches || r.kind == missingRecords ||
 			r.kind == corruptEpoch && w.Verify == VerifyForReplica || r.kind == suspectedGap && gapsAreLoss
 		switch {
 		case !unreadable || r.segment != s:

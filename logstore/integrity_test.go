@@ -399,7 +399,7 @@ func TestRecoverySuspectsHoleInCompactedLog(t *testing.T) {
 	require.False(t, repairable)
 
 	require.Empty(t, w.s.SetAsideFiles())
-	require.NoError(t, w.l.AcceptSuspectedGaps())
+	w.redundancy = salvaging()
 	w.restart()
 	w.scrub()
 	require.Nil(t, w.l.Condition().Corruption)

@@ -1,7 +1,6 @@
 package logstore
 
 import (
-	"errors"
 	"fmt"
 	"math"
 )
@@ -12,12 +11,8 @@ import (
 // It proves none: the checkpoints are outside the partition directory, which an operator may have replaced with
 // a newer copy. The batch is therefore never rewritten.
 
-var errUnconfirmedOffset = errors.New("the batch follows an unexplained offset gap, so its base offset may be " +
-	"corrupt; to serve it at that offset, stop the broker cleanly and delete the partition's " + corruptionFile)
-
 // verifyLogEnd checks the base offset of the last batch after loading, unless a checkpoint covers the log end
-// offset. It returns a *CorruptError if the batch must be replaced from or compared with other replicas. If
-// there are none, it makes the batch unreadable.
+// offset. It returns a *CorruptError if the batch must not be served at its offset.
 func (l *logLoader) verifyLogEnd() error {
 	s, end := l.loaded.active(), l.leo.Load()
 	checkpointed := max(l.checkpoint.highWatermark, l.checkpoint.recoveryPoint)
@@ -38,20 +33,14 @@ func (l *logLoader) verifyLogEnd() error {
 	isSuspect := r.last.position > 0 && neverCompacted && !l.isFuture()
 	switch {
 	case l.replicas.HasCompletePeer && (wasRaised || isSuspect && l.lostNoWrites()),
-		l.replicas.IsReplicated && wasRaised && l.lostNoWrites():
+		l.replicas.IsReplicated && wasRaised && l.lostNoWrites(),
+		l.replicas.IsSoleReplica && wasRaised && (isEndKnown || !l.replicas.IsCopy), // A mirror may have truncated.
+		l.replicas.IsSoleReplica && neverCompacted && !l.replicas.IsCopy:
 		// As the leader, this replica would serve the batch at its wrong offset and replicate it.
 		return &CorruptError{
 			File: s.filePath(logSuffix), Position: r.last.position, Offset: r.gapStart, Cause: errInvalidBatch,
 			Reason: fmt.Sprintf("the last batch has the unexpected base offset %d", r.last.baseOffset),
 		}
-	case l.replicas.IsSoleReplica && wasRaised && (isEndKnown || !l.replicas.IsCopy), // A mirror may have truncated.
-		l.replicas.IsSoleReplica && neverCompacted && !l.replicas.IsCopy:
-		// No peer can confirm the offset, so the range includes the batch, and reads end before it.
-		c := newStaleState(s, r.gapStart, end, errUnconfirmedOffset)
-		c.kind = unconfirmedOffset
-		c.Position = r.last.position
-		c.endPosition = r.last.position
-		l.recordCorruption(0, c)
 	case isSuspect:
 		l.recordCorruption(0, newOffsetGap(s, r.gapStart, r.last.baseOffset))
 	}

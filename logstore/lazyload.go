@@ -20,6 +20,13 @@ type unloadedLog struct {
 	once sync.Once
 }
 
+// loadFailure describes a load that failed because of the log's contents.
+type loadFailure struct {
+	err          *CorruptError // Nil if the valid part of the log is unknown.
+	state        checkpointState
+	reliesOnPeer bool // See Condition.ReliesOnPeer.
+}
+
 // Unloaded reports whether the partition's log exists on disk but is not loaded yet.
 func (s *Store) Unloaded(tp TopicPartition) bool {
 	_, u := s.lookup(tp)
@@ -115,9 +122,18 @@ func (s *Store) loadLog(
 	c.compacted = c.compacted || config.CleanupCompact && c.recoveryPoint == 0
 	l := s.newLog(tp, filepath.Join(d.path, name), d, config)
 	l.cleanedTo.Store(c.cleanedTo)
+	loader := &logLoader{Log: l, checkpoint: c, replicas: r}
 	err := l.loadTopicID()
 	if err == nil {
-		err = l.load(c, r)
+		err = loader.open()
+	}
+	isDamaged := isContentError(err) || errors.Is(err, errOffsetGap) || err == nil && l.corruption.first() != nil
+	if r.MaySalvage && isDamaged && l.epochs != nil {
+		if err = loader.salvage(err); err == nil || errors.Is(err, ErrDiskFull) {
+			l.closeFiles()
+			r.MaySalvage = false
+			return s.loadLog(d, tp, name, loader.checkpoint, config, r)
+		}
 	}
 	if (r.HasCompletePeer || l.env.confinesReadErrors()) && vfs.IsUnreadable(err) {
 		err = fmt.Errorf("%w: %w", errUnrepairable, err)
@@ -125,9 +141,7 @@ func (s *Store) loadLog(
 	var corrupt *CorruptError
 	switch {
 	case errors.As(err, &corrupt), isContentError(err):
-		if r.HasCompletePeer {
-			l.retryLoad = &c
-		}
+		l.loadFailure = &loadFailure{err: corrupt, state: c, reliesOnPeer: r.HasCompletePeer}
 		l.offline.Store(&offlineError{err})
 		d.invalidateRunningMarker()
 		l.closeFiles()
@@ -135,14 +149,7 @@ func (s *Store) loadLog(
 		l.recoveryPoint.Store(c.recoveryPoint)
 		l.logStart.Store(c.logStart)
 		l.highWatermark.Store(c.highWatermark)
-		if corrupt == nil {
-			l.logger.Error("failed to load corrupt log; the partition stays offline", "error", err)
-			break
-		}
-		l.loadFailure = &loadFailure{err: corrupt, state: c}
-		l.logger.Error("the log is corrupt and stays offline; nothing was changed",
-			"file", corrupt.File, "position", corrupt.Position,
-			"error", corrupt, "remedy", corrupt.Remedy())
+		l.logger.Error("failed to load log; it stays offline", "error", err)
 	case err != nil:
 		l.closeFiles()
 		d.markOffline(fmt.Errorf("loading %s: %w", tp, err))
@@ -151,13 +158,30 @@ func (s *Store) loadLog(
 	return l
 }
 
-// UnloadIfReliesOnPeer makes the next use of a log for which ReliesOnPeer is true load it again.
-func (s *Store) UnloadIfReliesOnPeer(tp TopicPartition) {
+// UnloadForRetry makes the next use of a damaged log load it again, if the result can be better with r.
+func (s *Store) UnloadForRetry(tp TopicPartition, r Redundancy) {
+	l, _ := s.lookup(tp)
+	if l == nil {
+		return
+	}
+	c := l.Condition()
+	canSalvage := r.MaySalvage && (c.IsCorrupt || c.Corruption != nil) && !c.IsUnreadable
+	if !canSalvage && (!c.ReliesOnPeer || r.HasCompletePeer) || l.Close() != nil {
+		return
+	}
+	state := checkpointState{
+		recoveryPoint: l.recoveryPoint.Load(), logStart: l.logStart.Load(), highWatermark: l.highWatermark.Load(),
+		cleanShutdown: !c.IsCorrupt, writesIntact: true,
+		compacted: l.cleanedTo.Load() >= 0, cleanedTo: l.cleanedTo.Load(),
+	}
+	if l.loadFailure != nil {
+		state = l.loadFailure.state
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if l := s.logs[tp]; l != nil && l.Condition().ReliesOnPeer {
+	if s.logs[tp] == l {
 		delete(s.logs, tp)
-		s.unloaded[l.tp] = &unloadedLog{logDir: l.logDir(), checkpointState: *l.retryLoad}
+		s.unloaded[l.tp] = &unloadedLog{logDir: l.logDir(), checkpointState: state}
 	}
 }
 

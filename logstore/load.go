@@ -42,20 +42,23 @@ type logLoader struct {
 // load opens the partition directory and recovers the segments that may be torn
 // (docs/internals/storage-format.md). If it returns a *CorruptError, no records were removed.
 func (l *Log) load(was checkpointState, r Redundancy) error {
-	loader := &logLoader{Log: l, checkpoint: was, replicas: r}
-	files, err := loader.scanSegmentFiles()
+	return (&logLoader{Log: l, checkpoint: was, replicas: r}).open()
+}
+
+func (l *logLoader) open() error {
+	files, err := l.scanSegmentFiles()
 	if err != nil {
 		return err
 	}
-	loader.onDisk, loader.loaded = files, loader.openSegments(files)
-	if err := loader.load(); err != nil {
+	l.onDisk, l.loaded = files, l.openSegments(files)
+	if err := l.load(); err != nil {
 		return err
 	}
-	loader.installTxnIndexes()
-	if err := loader.verifyLogEnd(); err != nil || files.corruption == nil {
+	l.installTxnIndexes()
+	if err := l.verifyLogEnd(); err != nil || files.corruption == nil {
 		return err
 	}
-	return loader.restoreCorruption(files.corruption)
+	return l.restoreCorruption(files.corruption)
 }
 
 func (l *logLoader) load() error {

@@ -54,10 +54,7 @@ type Log struct {
 	orphanedIndexBases []int64
 	// unconfirmedTail is Condition.UnconfirmedTail. It is immutable once the log is loaded.
 	unconfirmedTail OffsetRange
-	// retryLoad is the state with which to load the log again if it failed to load while
-	// Redundancy.HasCompletePeer was set. It is nil otherwise, and immutable.
-	retryLoad *checkpointState
-	// loadFailure is nil unless the log failed to load with a *CorruptError. It is immutable.
+	// loadFailure is nil unless the log failed to load. It is immutable.
 	loadFailure *loadFailure
 
 	// truncationSeq is a sequence lock: it is incremented before and after each truncation, so it

@@ -79,14 +79,46 @@ type lossReports struct {
 	index   *setAsideIndex
 }
 
-func (l *Log) lossReports() lossReports {
-	return lossReports{l.logDir(), l.tp, l.topicID, l.logger, &l.env.aside}
+func (l *Log) lossReports() lossReports { return l.env.lossReports(l.logDir(), l.tp, l.topicID) }
+
+func (e *logEnv) lossReports(d *logDir, tp TopicPartition, topicID UUID) lossReports {
+	return lossReports{d, tp, topicID, d.logger.With("topic", tp.Topic, "partition", tp.Partition), &e.aside}
+}
+
+const lostWhileReplaced = "serves its earlier log again, and has lost any records written while that log was missing"
+
+// ReportReturnedLog reports that the partition's log has taken the place of one in the directory with the ID replaced.
+// It does nothing if no broker has used the log's directory, into which an operator has then moved the log.
+func (s *Store) ReportReturnedLog(tp TopicPartition, topicID, replaced UUID) {
+	d := s.dirOf(tp)
+	if d.scan.formatted && (d.hadCleanShutdown || d.writesIntact || d.checkpointedOffset(highWatermarkFile, tp) > 0) {
+		cause := fmt.Errorf("the log directory with directory.id=%s has had the log meanwhile", formatUUID(replaced))
+		s.env.lossReports(d, tp, topicID).write(0, lostWhileReplaced, cause)
+	}
+}
+
+// StartAfterLoss reports that a log that was just created replaces a lost one, and makes it start at the offset end.
+// end is 0 if it is unknown.
+func (l *Log) StartAfterLoss(end int64, cause error) error {
+	if end == 0 {
+		l.logger.Error("log is lost; continuing with an empty one", "error", cause)
+		l.lossReports().reportEnd(0, cause)
+		return nil
+	}
+	l.lossReports().reportRange(0, end, cause)
+	return errors.Join(l.TruncateFullyAndStartAt(end), l.Flush())
 }
 
 // reportEnd durably records that the offsets from offset onward are lost, and returns the report's path.
 func (r lossReports) reportEnd(offset int64, cause error) (path string) {
 	loss := fmt.Sprintf("has lost its records from offset %d onward, and reuses these offsets", offset)
 	return r.write(offset, loss, cause)
+}
+
+// reportRange durably records that the offsets [start, end) are lost.
+func (r lossReports) reportRange(start, end int64, cause error) {
+	r.logger.Error("records are lost; continuing without them", "offset", start, "endOffset", end, "error", cause)
+	r.write(start, fmt.Sprintf("has lost the offsets %d to %d", start, end-1), cause)
 }
 
 // write writes a loss report that starts at offset. loss completes the sentence "The partition ...". It

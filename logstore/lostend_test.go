@@ -30,9 +30,10 @@ func newShortenedLog(t *testing.T, r Redundancy, powerFailure bool) *integrityLo
 }
 
 func TestLostEndIsReportedUntilAcknowledged(t *testing.T) {
-	for powerFailure, cause := range map[bool]string{false: "is corrupt", true: "ends at offset 22"} {
+	for powerFailure, cause := range map[bool]string{false: "records are missing", true: "before a power failure"} {
 		w := newShortenedLog(t, Redundancy{IsSoleReplica: true}, powerFailure)
 		w.l.ReportLostEnd(4)
+		w.l.ReportPowerLoss(22, 3)
 		_, err := w.l.Append(testBatch(t, 2, 2000, "v"), 4, OriginClient, -1)
 		require.NoError(t, err)
 		w.l.SetHighWatermark(24)
@@ -110,34 +111,25 @@ func (w *integrityLog) lastBaseOffset() int64 {
 	return int64(binary.BigEndian.Uint64(data[len(data)-w.batchSize:]))
 }
 
-// requireWithheld checks that the last batch is unchanged, unreadable and reported until an operator accepts it.
-func (w *integrityLog) requireWithheld(baseOffset int64) {
+// requireWithheld checks that the last batch fails the load, and that a salvage sets it aside.
+func (w *integrityLog) requireWithheld() {
 	w.t.Helper()
 	for _, start := range []func(){w.open, w.restart} {
 		start()
-		w.scrub()
-		require.NoError(w.t, w.l.AcceptSuspectedGaps())
-		require.NotNil(w.t, w.l.Condition().Corruption)
-		require.ErrorIs(w.t, w.l.Condition().Corruption.Cause, errUnconfirmedOffset)
-		require.EqualValues(w.t, 20, w.lastBaseOffset())
-		for _, offset := range []int64{22, baseOffset} {
-			_, err := w.l.Read(ReadOptions{Offset: offset, UpTo: math.MaxInt64, MaxBytes: 1 << 20, MinOneBatch: true})
-			require.ErrorIs(w.t, err, ErrCorruptRecords)
-		}
+		require.ErrorContains(w.t, w.l.CheckOnline(), "unexpected base offset")
 	}
-	require.NoError(w.t, w.s.Close(1))
-	require.NoError(w.t, w.fs.Remove("/d/crash-0/"+corruptionFile))
-	w.open()
-	w.scrub()
-	require.Nil(w.t, w.l.Condition().Corruption)
-	require.Equal(w.t, baseOffset, w.lastBaseOffset())
+	w.redundancy.MaySalvage = true
+	w.restart()
+	require.Equal(w.t, w.all[:11*w.batchSize], w.intactBatches())
+	require.GreaterOrEqual(w.t, w.l.LogEndOffset(), int64(24))
+	require.Len(w.t, w.setAsideBytes(), w.batchSize)
 }
 
 // The same files result if the partition directory is replaced with a newer copy whose last batch follows a gap.
 func TestSoleReplicaWithholdsLastBatchThatContradictsCheckpoint(t *testing.T) {
 	for _, compact := range []bool{false, true} {
 		for _, clean := range []bool{false, true} {
-			for position, raise := range map[int]int64{6: 256, 7: 1} {
+			for _, position := range []int{6, 7} {
 				w := newIntegrityLog(t, Config{CleanupCompact: compact})
 				w.redundancy = Redundancy{IsSoleReplica: true}
 				require.NoError(t, w.s.checkpointAll(highWatermarkFile))
@@ -146,7 +138,7 @@ func TestSoleReplicaWithholdsLastBatchThatContradictsCheckpoint(t *testing.T) {
 				}
 				w.kill()
 				w.flip(11, position, 1)
-				w.requireWithheld(22 + raise)
+				w.requireWithheld()
 			}
 		}
 	}
@@ -157,22 +149,7 @@ func TestSoleReplicaWithholdsUncheckpointedLastBatchAfterGap(t *testing.T) {
 	w.redundancy = Redundancy{IsSoleReplica: true}
 	w.kill()
 	w.flip(11, 6, 1)
-	for _, start := range []func(){w.open, w.restart} {
-		start()
-		w.l.SetRedundancy(Redundancy{IsSoleReplica: true})
-		require.EqualValues(t, 20, w.lastBaseOffset())
-		for _, offset := range []int64{22, 256 + 22} {
-			_, err := w.l.Read(ReadOptions{Offset: offset, UpTo: math.MaxInt64, MaxBytes: 1 << 20, MinOneBatch: true})
-			require.ErrorIs(t, err, ErrCorruptRecords)
-		}
-		appended, err := w.l.Append(testBatch(t, 2, 2000, "v"), 3, OriginClient, -1)
-		require.NoError(t, err)
-		r, err := w.l.Read(ReadOptions{
-			Offset: appended.FirstOffset, UpTo: math.MaxInt64, MaxBytes: 1 << 20, MinOneBatch: true,
-		})
-		require.NoError(t, err)
-		r.Records.Release()
-	}
+	w.requireWithheld()
 }
 
 func TestSoleReplicaKeepsCopiedGapBeforeLastBatch(t *testing.T) {
@@ -201,7 +178,7 @@ func TestSoleReplicaKeepsCopiedGapBeforeLastBatch(t *testing.T) {
 		}
 		if w.kill(); c.raise {
 			w.flip(11, 6, 1)
-			w.requireWithheld(256 + 30)
+			w.requireWithheld()
 			continue
 		}
 		w.open()

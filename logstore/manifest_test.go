@@ -26,7 +26,6 @@ func TestManifestRevealsLostSegments(t *testing.T) {
 			w.removeFiles(base, logSuffix, indexSuffix, timeIndexSuffix)
 			for _, start := range []func(){w.open, w.restart} {
 				start()
-				require.NoError(t, w.l.AcceptSuspectedGaps())
 				require.Zero(t, w.l.LogStartOffset())
 				_, err := w.l.Read(ReadOptions{Offset: base, UpTo: 24, MaxBytes: 1 << 20, MinOneBatch: true})
 				require.ErrorIs(t, err, ErrCorruptRecords)
@@ -47,7 +46,6 @@ func TestSoleReplicaWithoutManifestReportsUnexplainedGap(t *testing.T) {
 	w.l.SetRedundancy(Redundancy{IsSoleReplica: true})
 	_, err := w.l.Read(ReadOptions{Offset: 8, UpTo: 24, MaxBytes: 1 << 20, MinOneBatch: true})
 	require.ErrorIs(t, err, ErrCorruptRecords)
-	require.NoError(t, w.l.AcceptSuspectedGaps())
 	require.NotNil(t, w.l.Condition().Corruption)
 }
 

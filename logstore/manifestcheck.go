@@ -90,6 +90,9 @@ func (l *logLoader) checkLogEnd(end int64) error {
 	if l.env.standalone {
 		return nil
 	}
+	if r := l.replicas; r.MaySalvage && !r.IsCopy && max(end, l.checkpoint.logStart) < l.assignedEnd() {
+		return &CorruptError{Offset: end, Cause: errEndMissing} // The next steps would erase the evidence.
+	}
 	if l.notePowerLoss(end); l.expected == nil {
 		// The next manifest counts as a new one, before which the high watermark checkpoint is lowered.
 		return l.removeManifest()
@@ -108,7 +111,7 @@ func (l *logLoader) checkLogEnd(end int64) error {
 	}
 	if l.lostNoWrites() {
 		err := l.handleLostEnd(end, &CorruptError{
-			File: active.filePath(logSuffix), Position: active.size.Load(), Offset: end, Cause: errPartialBatch,
+			File: active.filePath(logSuffix), Position: active.size.Load(), Offset: end, Cause: errEndMissing,
 			Reason: reason,
 		})
 		if err != nil {
@@ -133,17 +136,9 @@ func (l *logLoader) checkEmptiedDir() error {
 // notePowerLoss records that the log has lost committed records while unflushed writes may have been
 // lost. It needs no manifest, which a power failure may have removed too.
 func (l *logLoader) notePowerLoss(end int64) {
-	committed := l.checkpoint.highWatermark
-	if l.lostNoWrites() || max(end, l.checkpoint.logStart) >= committed {
-		return
-	}
-	if !l.replicas.IsSoleReplica {
+	if committed := l.checkpoint.highWatermark; !l.lostNoWrites() && max(end, l.checkpoint.logStart) < committed {
 		l.checkpointedEnd.Store(committed) // Another replica may have the records.
-		return
 	}
-	cause := fmt.Errorf("the log ends at offset %d, but was committed up to offset %d", end, committed)
-	l.logger.Error("the end of the log is lost, and the partition has no other replica", "error", cause)
-	l.lostEnd.Store(&lostEnd{offset: end, endOffset: committed, cause: cause})
 }
 
 // handleLostEnd returns loss if another replica can supply the records, and otherwise only records it.

@@ -87,7 +87,7 @@ func (l *logLoader) recoverSegments() (end int64, err error) {
 	if end < l.checkpoint.recoveryPoint && l.checkpoint.recoveryPoint > l.checkpoint.logStart {
 		s := l.loaded.active()
 		return 0, &CorruptError{
-			File: s.filePath(logSuffix), Position: s.size.Load(), Offset: end, Cause: errPartialBatch,
+			File: s.filePath(logSuffix), Position: s.size.Load(), Offset: end, Cause: errEndMissing,
 			Reason: fmt.Sprintf("the log was flushed up to offset %d", l.checkpoint.recoveryPoint),
 		}
 	}
@@ -295,7 +295,7 @@ func (l *logLoader) verifyFrom(from segmentTail, i int) (end int64, truncated bo
 			break
 		}
 		if h.magic == 2 && h.epoch < epoch {
-			cause := fmt.Errorf("%w: leader epoch %d follows leader epoch %d", errInvalidBatch, h.epoch, epoch)
+			cause := fmt.Errorf("%w %d follows leader epoch %d", errEpoch, h.epoch, epoch)
 			l.recordCorruption(0, newStaleState(s, h.baseOffset, h.lastOffset+1, cause))
 		}
 		if err := s.indexBatch(&h, config.IndexIntervalBytes); err != nil {

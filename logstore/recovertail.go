@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"path/filepath"
 
 	"minikafka/internal/lib/vfs"
 	"minikafka/protocol"
@@ -22,22 +21,15 @@ type CorruptError struct {
 
 // Error describes the location and cause of the corruption.
 func (e *CorruptError) Error() string {
+	if errors.Is(e.Cause, errEndMissing) || errors.Is(e.Cause, errOffsetGap) {
+		return fmt.Sprintf("records are missing after %s, from offset %d: %s", e.File, e.Offset, e.Reason)
+	}
 	return fmt.Sprintf("%s is corrupt at position %d (offset %d): %v; %s",
 		e.File, e.Position, e.Offset, e.Cause, e.Reason)
 }
 
 // Unwrap returns the underlying cause.
 func (e *CorruptError) Unwrap() error { return e.Cause }
-
-// Remedy returns manual repair steps for an operator who has no other replica. They discard
-// records, so the broker applies them only if all replicas share the fault (Store.TruncateCorruptLog).
-func (e *CorruptError) Remedy() string {
-	return fmt.Sprintf(
-		"to discard all records from offset %d onward: stop the broker, delete the files of later segments in %s, "+
-			"run truncate -s %d %s, delete %s in the log directory, and start", e.Offset, filepath.Dir(e.File),
-		e.Position,
-		e.File, recoveryPointFile)
-}
 
 // segmentTail describes the end of a segment's valid prefix.
 type segmentTail struct {
@@ -62,7 +54,7 @@ func (l *logLoader) isTornTail(i int, t segmentTail) (bool, error) {
 			return false, err
 		}
 	}
-	if l.checkpoint.writesIntact && l.replicas.HasCompletePeer {
+	if l.checkpoint.writesIntact && (l.replicas.HasCompletePeer || l.replicas.MaySalvage) {
 		// The broker keeps its place in the ISR after a kill, so it must not drop complete writes.
 		if interrupted, err := l.isInterruptedWrite(t); err != nil || !interrupted {
 			return false, cmp.Or[error](err, &CorruptError{
@@ -140,20 +132,28 @@ func (s *segment) containsValidBatch(t segmentTail) (bool, error) {
 	return validBatchAfter(f, -1, s.size.Load(), t.offset, t.epoch)
 }
 
-var errOffsetGap = errors.New("offset gap before the next segment")
+var (
+	errOffsetGap  = errors.New("offset gap before the next segment")
+	errEndMissing = fmt.Errorf("%w at the end of the log", errPartialBatch)
+)
 
-// validBatchAfter reports whether a valid batch with a base offset >= expected follows the corrupt
-// batch at position, which rules out a torn tail. The corrupt batch's length is unreliable, so
-// every byte position is tried, with cheap header checks first. The number of checksummed bytes is
-// bounded, and the result is conservatively true if the bound is reached.
+// validBatchAfter reports whether nextValidBatch finds a batch, which rules out a torn tail.
 func validBatchAfter(f vfs.File, position, end, expected int64, epoch int32) (bool, error) {
+	next, err := nextValidBatch(f, position, end, expected, epoch)
+	return next >= 0, err
+}
+
+// nextValidBatch returns the position of the first valid batch with a base offset >= expected after the corrupt
+// batch at position, or -1. The corrupt batch's length is unreliable, so every byte position is tried, with cheap
+// header checks first. The number of checksummed bytes is bounded. Beyond the bound, a plausible header suffices.
+func nextValidBatch(f vfs.File, position, end, expected int64, epoch int32) (int64, error) {
 	checksumBudget := 4*(end-position) + 64<<20
 	r := batchReader{f: f, end: end}
 	verifier := batchReader{f: f, end: end}
 	for pos := position + 1; pos+headerSize <= end; {
 		data, err := f.NextData(pos)
 		if err != nil {
-			return false, err
+			return -1, err
 		}
 		// Skip sparse holes, such as the unused end of a preallocated file.
 		if pos = max(pos, data-headerSize); pos+headerSize > end {
@@ -163,7 +163,7 @@ func validBatchAfter(f vfs.File, position, end, expected int64, epoch int32) (bo
 		n := min(ioChunkSize, end-pos)
 		window, err := r.peek(n)
 		if err != nil {
-			return false, err
+			return -1, err
 		}
 		next := pos + n - headerSize + 1
 		for i := 0; i+headerSize <= len(window); i++ {
@@ -176,18 +176,18 @@ func validBatchAfter(f vfs.File, position, end, expected int64, epoch int32) (bo
 				continue
 			}
 			if checksumBudget -= h.size; checksumBudget < 0 {
-				return true, nil
+				return h.position, nil
 			}
 			verifier.position = h.position
 			if _, _, err := verifier.next(); err == nil {
-				return true, nil
+				return h.position, nil
 			} else if !errors.Is(err, errChecksum) {
-				return false, err
+				return -1, err
 			}
 		}
 		pos = next
 	}
-	return false, nil
+	return -1, nil
 }
 
 // isZeroFilled reports whether the file contains only zeros in [position, end), as unused

@@ -28,6 +28,7 @@ const (
 var (
 	errPartialBatch = errors.New("an expected record batch is incomplete or missing")
 	errInvalidBatch = errors.New("invalid record batch header")
+	errEpoch        = fmt.Errorf("%w: leader epoch", errInvalidBatch)
 )
 
 // batchHeader holds the position and header fields of a stored batch.
@@ -156,6 +157,15 @@ func (s *headerScanner) peek() ([]byte, error) {
 	}
 	s.bufPos, s.filled = s.position, n
 	return s.buf[:n], nil
+}
+
+// readHeaderAt returns the header of the batch at position, which need not be complete.
+func readHeaderAt(f vfs.File, position int64) (batchHeader, error) {
+	b := make([]byte, headerSize)
+	if err := readFull(f, b, position); err != nil {
+		return batchHeader{}, err
+	}
+	return parseHeader(b, position)
 }
 
 // readFull reads len(b) bytes at position.

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"maps"
 	"math"
+	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -27,20 +28,15 @@ type strayLog struct {
 	checkpointState
 }
 
-// resolveDuplicateLogs selects the current log of a partition that exists in two log directories.
-func (s *Store) resolveDuplicateLogs(tp TopicPartition, first, second *unloadedLog) (*unloadedLog, error) {
+// resolveDuplicateLogs selects the current log of a partition that exists in two log directories. Unless a move was
+// interrupted, it marks the other as stray. Either they have different topic IDs, or one was created while the other's
+// directory was unavailable. It fails if one is a copy of the other, or if a log with records has no topic ID.
+func (s *Store) resolveDuplicateLogs(tp TopicPartition, first, second *unloadedLog) (current *unloadedLog, err error) {
 	if future := s.recoverInterruptedMove(tp, first, second); future == first {
 		return second, nil
 	} else if future == second {
 		return first, nil
 	}
-	return s.markDuplicateStray(tp, first, second)
-}
-
-// markDuplicateStray keeps one of two logs of a partition and marks the other as stray. Either they
-// have different topic IDs, or one was created while the other's directory was unavailable. It fails
-// if both have records of the same topic otherwise, or if a log with records has no topic ID.
-func (s *Store) markDuplicateStray(tp TopicPartition, first, second *unloadedLog) (current *unloadedLog, err error) {
 	var ids [2]UUID
 	var sizes [2]int64
 	for i, u := range []*unloadedLog{first, second} {
@@ -60,8 +56,10 @@ func (s *Store) markDuplicateStray(tp TopicPartition, first, second *unloadedLog
 	current = first
 	duplicate := second
 	currentIDLost := idLost[0]
-	// Keep the larger log or, if both logs are empty, the log that has a topic ID.
-	if sizes[1] > sizes[0] || sizes[0] == 0 && idLost[0] {
+	// Keep the log of an earlier disk, or else the larger log or, if both are empty, the one that has a topic ID.
+	a, b := readFirstHeader(first.logDir, tp), readFirstHeader(second.logDir, tp)
+	hasReturned := ids[0] == ids[1] && (a.wasReplacedBy(b) || b.wasReplacedBy(a))
+	if hasReturned && b.wasReplacedBy(a) || !hasReturned && (sizes[1] > sizes[0] || sizes[0] == 0 && idLost[0]) {
 		current = second
 		duplicate = first
 		currentIDLost = idLost[1]
@@ -82,10 +80,34 @@ func (s *Store) markDuplicateStray(tp TopicPartition, first, second *unloadedLog
 	}
 	s.opts.Logger.Warn("partition exists in two log directories; marking one log as stray",
 		"partition", tp.String(), "kept", current.logDir.path, "stray", stray)
+	if reports := s.env.lossReports(duplicate.logDir, tp, ids[0]); hasReturned {
+		reports.write(0, lostWhileReplaced, fmt.Errorf("these records are kept in %s", stray))
+	} else if ids[0] == ids[1] && min(sizes[0], sizes[1]) == 0 { // The empty log has reported a loss that is undone.
+		reports.remove(setAsideStem(duplicate.logDir, tp, ids[0], 0) + lossSuffix)
+	}
 	s.strays.updateCandidates(tp, func(logs []strayLog) []strayLog {
 		return append(logs, strayLog{duplicate.logDir, stray, false, duplicate.checkpointState})
 	})
 	return current, nil
+}
+
+// wasReplacedBy reports whether the log whose first batch is next has started again without the log whose first batch
+// is h. Of two copies of one log, none has a higher leader epoch at the same or a lower offset.
+func (h *batchHeader) wasReplacedBy(next batchHeader) bool {
+	return h.magic == 2 && next.magic == 2 && next.baseOffset <= h.baseOffset && next.epoch > h.epoch
+}
+
+// readFirstHeader returns the first batch header of an unloaded log, or the zero value after an error.
+func readFirstHeader(d *logDir, tp TopicPartition) (h batchHeader) {
+	dir := filepath.Join(d.path, tp.dirName())
+	entries, _ := d.fs.ReadDir(dir)
+	if i := slices.IndexFunc(entries, func(e fs.DirEntry) bool { return filepath.Ext(e.Name()) == logSuffix }); i >= 0 {
+		if f, err := d.fs.OpenFile(filepath.Join(dir, entries[i].Name()), os.O_RDONLY, 0); err == nil {
+			h, _ = readHeaderAt(f, 0)
+			_ = f.Close() // The file is only read.
+		}
+	}
+	return h
 }
 
 // readTopicIDAndSize returns the topic ID and size of an unloaded log. The ID is zero if it was
@@ -224,14 +246,20 @@ func (s *Store) MissingLogs() []TopicPartition {
 	return slices.Collect(maps.Keys(s.missing))
 }
 
-// MissingLogPath returns the expected path of a missing log, or "" if the log is not missing.
-func (s *Store) MissingLogPath(tp TopicPartition) string {
+// MissingLog returns the expected path of a missing log, or "" if the log is not missing, and its checkpointed end
+// offset. That is 0 if it is unknown, and -1 if the log is known to have had no offsets.
+func (s *Store) MissingLog(tp TopicPartition) (path string, end int64) {
 	s.mu.RLock()
-	defer s.mu.RUnlock()
-	if d := s.missing[tp]; d != nil {
-		return filepath.Join(d.path, tp.dirName())
+	d := s.missing[tp]
+	s.mu.RUnlock()
+	if d == nil {
+		return "", 0
 	}
-	return ""
+	end = max(d.checkpointedOffset(highWatermarkFile, tp), d.checkpointedOffset(recoveryPointFile, tp))
+	if end == 0 && d.hadCleanShutdown {
+		end = -1
+	}
+	return filepath.Join(d.path, tp.dirName()), end
 }
 
 // ClearMissing stops tracking a missing log, for example because its partition was deleted.

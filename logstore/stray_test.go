@@ -294,7 +294,7 @@ func TestUnreadableStrayIsNotSuperseded(t *testing.T) {
 
 func TestRestoredStrayOfSoleReplicaReportsNoCompactionGap(t *testing.T) {
 	w := newIntegrityLog(t, Config{CleanupCompact: true})
-	w.redundancy = Redundancy{IsSoleReplica: true}
+	w.redundancy = salvaging()
 	w.s.cleaner.cleanAll()
 	want := readAll(t, w.l)
 	require.NoError(t, w.s.MarkStray(crashTP))
@@ -303,7 +303,7 @@ func TestRestoredStrayOfSoleReplicaReportsNoCompactionGap(t *testing.T) {
 	w.l = w.s.LoadReplica(crashTP, w.config, w.redundancy)
 	for range 2 {
 		w.scrub()
-		require.NoError(t, w.l.AcceptSuspectedGaps())
+		require.Nil(t, w.l.Condition().Corruption)
 		require.Empty(t, w.s.SetAsideFiles())
 		require.Equal(t, want, readAll(t, w.l))
 		w.restart()

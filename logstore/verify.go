@@ -18,8 +18,8 @@ import (
 // leader epoch. A wrong length fails the checksum, a wrong offset overlaps an adjacent batch or
 // segment, and a wrong epoch contradicts the leader epoch cache. See ADR 0014.
 
-// Positions of the checksum of a v2 batch, and of the first byte that it covers.
-const crcPosition, crcDataPosition = 17, 21
+// Positions of the checksum of a v2 batch, of the first byte that it covers, and of the last offset delta.
+const crcPosition, crcDataPosition, lastOffsetDeltaPosition = 17, 21, 23
 
 const verifyBufferSize = 128 << 10
 
@@ -185,8 +185,7 @@ func (v *segmentVerifier) checkBatch(h *batchHeader) (corruptionKind, error) {
 			errInvalidBatch, h.lastOffset, v.endOffset)
 	}
 	if want := v.epochs.epochForOffset(h.baseOffset); h.magic == 2 && want >= 0 && h.epoch != want && h.epoch != -1 {
-		return corruptEpoch, fmt.Errorf("%w: leader epoch is %d, but %s has %d",
-			errInvalidBatch, h.epoch, epochsFile, want)
+		return corruptEpoch, fmt.Errorf("%w is %d, but %s has %d", errEpoch, h.epoch, epochsFile, want)
 	}
 	return corruptBatches, nil
 }
@@ -217,8 +216,7 @@ func (v *segmentVerifier) checkChecksum(h *batchHeader) error {
 	return nil
 }
 
-// findRangeEnd sets the end of a corrupt range to the next valid batch that it can locate, through
-// the corrupt batch's length or the offset index, or else to the end of the segment.
+// findRangeEnd sets the end of a corrupt range to the next valid batch, or else to the end of the segment.
 func (v *segmentVerifier) findRangeEnd(c *Corruption) error {
 	c.segment, c.File = v.segment, v.segment.filePath(logSuffix)
 	candidate, searched := int64(-1), c.Position
@@ -228,7 +226,10 @@ func (v *segmentVerifier) findRangeEnd(c *Corruption) error {
 	for {
 		h, err := v.readHeader(candidate)
 		if err == nil {
-			_, err = v.checkBatch(&h)
+			if _, err = v.checkBatch(&h); errors.Is(err, errInvalidBatch) { // The checksum has confirmed its length.
+				searched, candidate = candidate, h.endPosition()
+				continue
+			}
 		}
 		if err == nil && h.baseOffset > c.Offset {
 			c.endPosition = candidate
@@ -238,8 +239,7 @@ func (v *segmentVerifier) findRangeEnd(c *Corruption) error {
 		if err != nil && !isContentError(err) {
 			return err
 		}
-		e, _, err := v.segment.upperBound(searched + 1)
-		if candidate = int64(e.position); err != nil || e == noEntry {
+		if candidate, err = nextValidBatch(v.f, searched, v.size, c.Offset+1, -1); candidate < 0 {
 			c.endPosition = v.size
 			c.EndOffset = max(v.endOffset, c.Offset+1)
 			return err

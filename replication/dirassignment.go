@@ -2,6 +2,7 @@ package replication
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -11,8 +12,8 @@ import (
 
 // The metadata log records each replica's log directory (KIP-858). At startup this distinguishes a
 // log that was never created from a log whose directory is missing. The former is created. The
-// latter stays offline until the directory returns or another replica can supply the records. Kafka
-// creates an empty log in both cases and so loses the records.
+// latter is a loss, and recovery.PlanOpen decides whether it is replaced. Kafka silently creates an
+// empty log in both cases.
 
 // DirAssignment maps a local replica to the ID of its log directory.
 type DirAssignment struct {
@@ -29,25 +30,19 @@ func isDirAssigned(directory metadata.UUID) bool {
 	return directory != metadata.UnassignedDirectory && directory != metadata.MigratingDirectory
 }
 
-// checkLogNotLost returns an error if a missing log existed before and so must not be recreated
-// empty.
-func (m *Manager) checkLogNotLost(p *Partition, state *metadata.Partition) error {
-	name := p.tp.String()
-	if path := m.o.Store.MissingLogPath(p.tp); path != "" {
-		return fmt.Errorf(
-			"%w: log is missing: restore %s, or create an empty directory there to continue without its records",
-			logstore.ErrStorage, path)
-	}
-	directory := state.ReplicaDirectory(m.o.NodeID)
-	if !isDirAssigned(directory) || slices.Contains(m.onlineDirIDs(), directory) {
+// checkLogNotLost returns an error if a missing log existed before. path is from Store.MissingLog.
+func (m *Manager) checkLogNotLost(path string, state *metadata.Partition) error {
+	switch directory := state.ReplicaDirectory(m.o.NodeID); {
+	case path != "":
+		return fmt.Errorf("log is missing: %s does not exist", path)
+	case !isDirAssigned(directory) || slices.Contains(m.onlineDirIDs(), directory):
 		return nil
+	case directory == metadata.LostDirectory:
+		return errors.New("log is missing: it is in none of the online log directories")
+	default:
+		return fmt.Errorf("log is missing: its log directory, with directory.id=%s, is offline or not in log.dirs",
+			directory)
 	}
-	location := "a log directory that is"
-	if directory != metadata.LostDirectory {
-		location = "the log directory with directory.id=" + directory.String() + " in its meta.properties, which is"
-	}
-	return fmt.Errorf("%w: the log is in %s offline or not in log.dirs; to continue without its records, create an empty directory %s in one of log.dirs",
-		logstore.ErrStorage, location, name)
 }
 
 // explainLostLog returns the reason why a replica has no log, given the error of checkLogNotLost. A
@@ -88,7 +83,7 @@ func (m *Manager) onlineDirIDs() (ids []metadata.UUID) {
 // MismatchedDirAssignments returns the local replicas whose actual directory differs from the
 // metadata. last is this broker's previous registration. An unassigned replica without a log is
 // reported as lost if a directory of that registration is missing; otherwise its log was never
-// created.
+// created. It writes a loss report for each unreplicated log of an earlier disk that has returned.
 func (m *Manager) MismatchedDirAssignments(last *metadata.Broker, image *metadata.Image) (assignments []DirAssignment) {
 	online := m.onlineDirIDs()
 	dirMissing := slices.ContainsFunc(last.Directories, func(id metadata.UUID) bool {
@@ -100,13 +95,17 @@ func (m *Manager) MismatchedDirAssignments(last *metadata.Broker, image *metadat
 				continue
 			}
 			assigned := t.Partitions[i].ReplicaDirectory(m.o.NodeID)
-			dirID, found := m.o.Store.PartitionDirID(logstore.TopicPartition{Topic: t.Name, Partition: int32(i)})
+			tp := logstore.TopicPartition{Topic: t.Name, Partition: int32(i)}
+			dirID, found := m.o.Store.PartitionDirID(tp)
 			actual := metadata.UUID(dirID)
-			if !found {
-				if isDirAssigned(assigned) || !dirMissing {
-					continue
-				}
+			wasReplaced := slices.Contains(last.Directories, assigned) && !slices.Contains(online, assigned)
+			switch {
+			case !found && (isDirAssigned(assigned) || !dirMissing):
+				continue
+			case !found:
 				actual = metadata.LostDirectory
+			case wasReplaced && !slices.Contains(last.Directories, actual) && len(t.Partitions[i].Replicas) == 1:
+				m.o.Store.ReportReturnedLog(tp, logstore.UUID(t.ID), logstore.UUID(assigned))
 			}
 			if actual != assigned {
 				assignments = append(assignments, DirAssignment{Topic: t.ID, Partition: int32(i), Directory: actual})

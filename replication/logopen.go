@@ -2,6 +2,7 @@ package replication
 
 import (
 	"context"
+	"fmt"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -19,12 +20,11 @@ type pendingOpen struct {
 	expectLog     bool
 	// The log was lost or corrupt and is replicated again from the leader.
 	refetch bool
-	// isMissing is true if the log is missing, and is replicated again once the replica has left the ISR and ELR.
-	isMissing bool
+	// isMissing and triedSalvage are the fields of recovery.Opened for the last attempt.
+	isMissing, triedSalvage bool
 	// lostLog is the last eligible log, if it has lost its topic ID and its records and is replaced.
-	lostLog *logstore.Log
-	// isLossShared is true if the log must be truncated first; see recovery.TruncateSharedLoss.
-	isLossShared bool
+	lostLog     *logstore.Log
+	mustSalvage bool // See recovery.SalvageLog.
 	// skippedStray is recovery.OpenPlan.SkipsStray, once an attempt has reached the stray log.
 	skippedStray bool
 	// loadState is the partition metadata with which the last attempt to open the log began.
@@ -62,7 +62,7 @@ func (m *Manager) applyReplicaUpdate(w *replicaUpdate, c leadershipChangeOptions
 	p.pendingOpen.Store(&pendingOpen{
 		oldLogDeleted: m.deletions.doneChan(w.tp),
 		expectLog:     w.expectLog,
-		isLossShared:  actions.Has(recovery.TruncateSharedLoss),
+		mustSalvage:   actions.Has(recovery.SalvageLog),
 	})
 	p.applyState(w.state, c)
 	*w.slot = p
@@ -141,13 +141,11 @@ func (m *Manager) openPartition(p *Partition) {
 	if u == nil {
 		return
 	}
-	if u.isLossShared && !p.isOffline() {
-		m.truncateSharedLoss(p)
-	}
 	// A leader does not skip its stray log, so a second attempt succeeds unless the state changes again.
 	for isOpen := false; !isOpen; {
 		err := m.openLog(p, u)
-		if err != nil && u.isMissing {
+		if err != nil && u.isMissing && m.planOpen(u.loadState).RecoversFromPeer &&
+			u.loadState.ReplicaDirectory(m.o.NodeID) != metadata.LostDirectory {
 			m.o.Logger.Warn("log is missing; the replica is offline until it is replicated again",
 				"topic", p.tp.Topic, "partition", p.tp.Partition)
 		} else if err != nil {
@@ -165,6 +163,7 @@ func (m *Manager) openPartition(p *Partition) {
 func (p *Partition) finishOpen(u *pendingOpen, err error) bool {
 	opened := recovery.Opened{
 		PlannedFor: u.loadState, Failed: err != nil, IsNew: !u.expectLog, WasReplaced: u.refetch,
+		IsMissing: u.isMissing, TriedSalvage: u.triedSalvage,
 		SkippedStray: u.skippedStray, StrayEnd: p.manager.o.Store.Strays().End(p.tp, logstore.UUID(p.topicID)),
 	}
 	p.mu.Lock()
@@ -202,10 +201,10 @@ func (m *Manager) openLog(p *Partition, u *pendingOpen) error {
 	p.mu.RUnlock()
 	r.IsReplicated = len(state.Replicas) > 1
 	r.IsSoleReplica = !r.IsReplicated
-	if r.HasCompletePeer = recovery.HasCompletePeer(state, m.o.NodeID); !r.HasCompletePeer {
-		m.o.Store.UnloadIfReliesOnPeer(p.tp)
-	}
-	u.loadState = state
+	r.HasCompletePeer = recovery.HasCompletePeer(state, m.o.NodeID)
+	r.MaySalvage = m.planOpen(state).MaySalvage || u.mustSalvage && !r.HasCompletePeer
+	m.o.Store.UnloadForRetry(p.tp, r)
+	u.loadState, u.isMissing, u.triedSalvage = state, false, r.MaySalvage
 	log := m.o.Store.LoadReplica(p.tp, c, r)
 	if log != nil && metadata.UUID(log.TopicID()) != p.topicID && !mustKeepFailedLog(log, r) {
 		if !r.HasCompletePeer && log.Condition().IsCorrupt && log.TopicID() == (logstore.UUID{}) {
@@ -240,17 +239,10 @@ func (m *Manager) openLog(p *Partition, u *pendingOpen) error {
 
 // planOpen is called for each decision, because a directory can fail while a log is loaded.
 func (m *Manager) planOpen(state *metadata.Partition) recovery.OpenPlan {
-	return recovery.PlanOpen(state, m.o.NodeID, m.anyDirOffline())
+	return recovery.PlanOpen(state, m.o.NodeID, m.anyDirOffline(), isStrict(m.o.Config()))
 }
 
-// truncateSharedLoss truncates p's log before it is opened. After an error the log fails to load again, and
-// the comparison is repeated.
-func (m *Manager) truncateSharedLoss(p *Partition) {
-	if err := m.o.Store.TruncateCorruptLog(p.tp); err != nil {
-		m.o.Logger.Error("failed to truncate a log whose end is lost on all replicas; the partition stays offline",
-			"topic", p.tp.Topic, "partition", p.tp.Partition, "error", err)
-	}
-}
+func isStrict(v *config.Values) bool { return config.Get(v, config.SoleReplicaStrictEnable) }
 
 // restoreStray replaces a missing or empty log with its stray log, if there is one. That log loads without the
 // checkpoints that revealed its damage, so the records beyond its valid end are set aside.
@@ -292,25 +284,34 @@ func mustKeepFailedLog(log *logstore.Log, r logstore.Redundancy) bool {
 	return log.Condition().ReliesOnPeer
 }
 
-// createLog creates the log of a new replica, or of one that may fetch its lost log again.
+// createLog creates the log of a new replica, or of one that may replace its lost log.
 func (m *Manager) createLog(
 	p *Partition, u *pendingOpen, state *metadata.Partition, c logstore.Config, r logstore.Redundancy,
 ) error {
+	var lost error
+	plan := m.planOpen(state)
+	path, end := m.o.Store.MissingLog(p.tp)
 	if u.expectLog && !u.refetch {
-		if err := m.checkLogNotLost(p, state); err != nil {
-			if !m.planOpen(state).MayReplace {
-				u.isMissing = m.planOpen(state).RecoversFromPeer &&
-					state.ReplicaDirectory(m.o.NodeID) != metadata.LostDirectory
-				return m.explainLostLog(p, state, err)
-			}
+		lost = m.checkLogNotLost(path, state)
+	}
+	if lost != nil {
+		if u.isMissing = !plan.MayReplace && !plan.MayStartEmpty; u.isMissing {
+			return m.explainLostLog(p, state, fmt.Errorf("%w: %w", logstore.ErrStorage, lost))
+		}
+		if plan.MayReplace {
 			m.o.Logger.Warn("log is missing; replicating it again from the leader",
 				"topic", p.tp.Topic, "partition", p.tp.Partition, "leader", state.Leader)
-			m.o.Store.ClearMissing(p.tp)
-			u.refetch = true
 		}
+		m.o.Store.ClearMissing(p.tp)
+		u.refetch = true
 	}
 	log, err := m.o.Store.CreateReplica(p.tp, p.topicID, c, r)
 	p.log = log
+	// An operator may have just restored the log, and a mirror copies its records again.
+	if lost != nil && plan.MayStartEmpty && err == nil && log.LogEndOffset() == 0 && end >= 0 && !r.IsCopy {
+		err = log.StartAfterLoss(end, lost)
+		p.highWatermark.Store(log.HighWatermark())
+	}
 	if u.lostLog != nil && err == nil {
 		log.InheritLoss(u.lostLog)
 		p.reportLostEnd(state, r)

@@ -447,16 +447,23 @@ func (m *Manager) hostedTopics() map[string]*hostedTopic {
 
 func (m *Manager) reconfigureTopics(image *metadata.Image, affected map[string]*hostedTopic, values *config.Values) {
 	flushChanged := false
+	unsettled := map[metadata.UUID]*metadata.Topic{} // A config may end the wait of one of their replicas.
 	for name, t := range affected {
 		c := topicConfigInImage(image, name, values)
 		if old := t.config.Swap(c); old.log.FlushMessages != c.log.FlushMessages {
 			flushChanged = true
 		}
 		for _, p := range *t.partitions.Load() {
-			if p != nil {
-				p.reconfigure()
+			if p == nil {
+				continue
+			}
+			if p.reconfigure(); !p.NeedsLogOpen() && !p.role.Load().recovery.IsSettled {
+				unsettled[t.id] = image.TopicByID(t.id)
 			}
 		}
+	}
+	if len(unsettled) > 0 {
+		m.applyTopics(image, &metadata.Delta{Topics: unsettled}, values, false)
 	}
 	if flushChanged {
 		m.startProgressChecks()

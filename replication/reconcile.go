@@ -75,9 +75,6 @@ func (p *Partition) startActions(d *recovery.Decision, event recovery.Event) {
 	if d.Actions.Has(recovery.RetireStrays) {
 		m.runAction(func() { m.o.Store.Strays().Retire(p.tp, logstore.UUID(p.topicID)) })
 	}
-	if d.Actions.Has(recovery.AcceptGaps) {
-		m.runInBackground(func() { _ = p.log.AcceptSuspectedGaps() }) // The store logs its errors.
-	}
 	if d.Actions.Has(recovery.ReportPowerLoss) {
 		logEnd, lastEpoch := p.log.LogEndOffset(), d.PowerLossEpoch
 		m.runAction(func() { p.log.ReportPowerLoss(logEnd, lastEpoch) })
@@ -190,7 +187,7 @@ func (p *Partition) facts(
 	m, c := p.manager, p.config.Load()
 	return recovery.Facts{
 		Self: m.o.NodeID, Partition: state, Log: logFacts(log), Now: p.now(),
-		IsOffline: role.offlineErr != nil, AnyDirOffline: m.anyDirOffline(),
+		IsOffline: role.offlineErr != nil, AnyDirOffline: m.anyDirOffline(), IsStrict: isStrict(m.o.Config()),
 		SelfRepair: m.selfRepairEnabled(), MinISR: int(c.minInsync), AllowsUncleanElection: c.allowsUncleanElection,
 		MayEndWithGap: role.mode.rejectsWrites(), IgnoresPowerLoss: role.mode.isCopy(),
 	}

@@ -406,7 +406,11 @@ func TestLeaderWithoutLogDoesNotRestoreSupersededStrayAfterRestart(t *testing.T)
 		require.NoError(t, n.fs.RemoveAll("/d/t-0"))
 		n.restart(n.fs)
 		n.elect(1)
-		require.ErrorContains(t, n.produce(), "log is missing", "it must not lead with an old or empty log")
+		if len(isr) > 1 {
+			require.ErrorContains(t, n.produce(), "log is missing", "it must not lead with an old or empty log")
+		} else {
+			require.Zero(t, n.Partition("t", 0).Log().SizeBytes(), "the sole replica continues without its records")
+		}
 		require.Len(t, strayDirs(t, n.fs), 1)
 	}
 }
@@ -535,7 +539,7 @@ func TestLastReplicaContinuesWithoutFlushedRecordsOnlyIfNoReplicaHasThem(t *test
 		election := electionRecord(1, 1)
 		election.Directories = []metadata.UUID{directory, {}, {}}
 		n.apply(election)
-		require.EqualValues(t, 2, mustAppend(t, n.Partition("t", 0), 1).FirstOffset)
+		require.EqualValues(t, 4, mustAppend(t, n.Partition("t", 0), 1).FirstOffset, "no offset is reused")
 		require.Len(t, n.store.SetAsideFiles(), 1+min(partialBytes, 1))
 		require.True(t, slices.ContainsFunc(n.store.SetAsideFiles(), logstore.IsLossFile))
 		require.NoError(t, n.fetch(3, 2))

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -53,9 +54,16 @@ func recordCounts(t *testing.T, b *broker.Broker, topic string) (counts [testPar
 		list.Partitions = append(list.Partitions, part)
 	}
 	req.Topics = append(req.Topics, list)
-	resp, err := c.Broker(1).Request(t.Context(), req)
-	require.NoError(t, err)
-	for _, p := range resp.(*kmsg.ListOffsetsResponse).Topics[0].Partitions {
+	var partitions []kmsg.ListOffsetsResponseTopicPartition
+	require.EventuallyWithT(t, func(collect *assert.CollectT) {
+		resp, err := c.Broker(1).Request(t.Context(), req)
+		require.NoError(collect, err)
+		partitions = resp.(*kmsg.ListOffsetsResponse).Topics[0].Partitions
+		for _, p := range partitions { // A log that replaces a lost one has yet to be elected.
+			require.NotEqual(collect, kerr.NotLeaderForPartition.Code, p.ErrorCode)
+		}
+	}, testclient.Timeout, 5*time.Millisecond)
+	for _, p := range partitions {
 		counts[p.Partition] = int(p.Offset)
 		if err := kerr.ErrorForCode(p.ErrorCode); err != nil {
 			require.ErrorIs(t, err, kerr.KafkaStorageError)
@@ -149,7 +157,8 @@ func TestChangingLogDirsLosesNoRecords(t *testing.T) {
 			then:    "log.dirs=/b",
 			wantErr: []string{"/b", "metadata"},
 		},
-		{name: "second directory removed", first: ab, then: "log.dirs=/a", offline: true},
+		{name: "second directory removed", first: ab, then: "log.dirs=/a", isReplaced: true},
+		{name: "second directory removed, strict", first: ab, then: "log.dirs=/a " + strict, offline: true},
 		{
 			name:      "first directory not mounted",
 			first:     ab,
@@ -368,23 +377,23 @@ func recordCountsAfterRestart(t *testing.T, disk vfs.FS, properties ...string) [
 	return recordCounts(t, b, "t")
 }
 
-func TestMissingLogStaysOfflineUntilDirectoryIsRecreated(t *testing.T) {
+func TestMissingLogStaysOfflineInStrictMode(t *testing.T) {
 	for _, dirs := range []string{"log.dirs=/a", "log.dirs=/a,/b"} {
 		disk := diskAfterShutdown(t, false, dirs)
 		paths, partitions := partitionDirsIn(t, disk, "/a")
 		require.NoError(t, disk.Rename(paths[0], "/elsewhere"))
 		want := uniformCounts(1)
 		want[partitions[0]] = -1
-		require.Equal(t, want, recordCountsAfterRestart(t, disk, dirs))
-		require.Equal(t, want, recordCountsAfterRestart(t, disk, dirs), "a second restart must not recreate the log")
+		require.Equal(t, want, recordCountsAfterRestart(t, disk, dirs, strict))
+		require.Equal(t, want, recordCountsAfterRestart(t, disk, dirs, strict), "a second restart must not recreate the log")
 		discarded := disk.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepAll})
 
 		require.NoError(t, disk.Rename("/elsewhere", paths[0]))
-		require.Equal(t, uniformCounts(1), recordCountsAfterRestart(t, disk, dirs))
+		require.Equal(t, uniformCounts(1), recordCountsAfterRestart(t, disk, dirs, strict))
 
 		require.NoError(t, discarded.Mkdir(paths[0], 0o755))
 		want[partitions[0]] = 0
-		require.Equal(t, want, recordCountsAfterRestart(t, discarded, dirs))
+		require.Equal(t, want, recordCountsAfterRestart(t, discarded, dirs, strict))
 	}
 }
 

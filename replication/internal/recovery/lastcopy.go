@@ -10,8 +10,8 @@ import (
 // then leads without serving, and compares the valid part of its log with the fetch offsets of all other
 // replicas, any of which may have committed records (ADR 0031):
 //
-//   - If none has more, all replicas share the fault. The leader sets aside the rest of its log and
-//     continues, as Apache Kafka would. It gives up leadership meanwhile, because coordinators load a
+//   - If none has more, all replicas share the fault. The leader salvages the intact records of its log and
+//     continues. It gives up leadership meanwhile, because coordinators load a
 //     partition only once in each leader epoch.
 //   - While a replica has more or does not fetch, nothing is truncated anywhere, and health reports the
 //     corrupt log. The files are unchanged, so a restart repeats the comparison.
@@ -70,8 +70,8 @@ func (s *step) compareWithLastCopy(e PeerFetched) {
 	}
 }
 
-// mustTruncateSharedLoss reports whether no other replica has more records, and this one has given up leadership.
-func (s *step) mustTruncateSharedLoss() bool {
+// mustSalvageSharedLoss reports whether no other replica has more records, and this one has given up leadership.
+func (s *step) mustSalvageSharedLoss() bool {
 	return s.Log == LossShared && s.f.Partition.Leader == metadata.NoLeader && !s.f.hasCompletePeer()
 }
 

@@ -70,6 +70,7 @@ type Facts struct {
 	// AnyDirOffline is true if a log directory of this broker has failed. It may hold a log that seems to be lost.
 	AnyDirOffline bool
 
+	IsStrict              bool // minikafka.sole.replica.strict.enable
 	SelfRepair            bool // minikafka.self.repair.enable
 	MinISR                int  // The topic's min.insync.replicas.
 	AllowsUncleanElection bool // The topic's unclean.leader.election.enable.
@@ -97,7 +98,7 @@ type LogFacts struct {
 // Event is an input of Step.
 type Event interface{ applyTo(*step) }
 
-// MetadataChanged means that Facts.Partition, or another partition of the topic, has changed.
+// MetadataChanged means that Facts.Partition, another partition of the topic or a config has changed.
 type MetadataChanged struct{}
 
 // LogChanged means that corruption was found or repaired.
@@ -142,19 +143,18 @@ type Action uint16
 
 // The members of an Action.
 const (
-	// Reopen discards this State and opens the log again, according to PlanOpen. Only TruncateSharedLoss can
+	// Reopen discards this State and opens the log again, according to PlanOpen. Only SalvageLog can
 	// accompany it.
-	Reopen             Action = 1 << iota
-	TruncateSharedLoss        // Before Reopen, set aside the invalid end of the log.
-	DiscardLog                // Take the log offline as corrupt, so that it is replaced.
-	ConfirmEnd                // Record in the log that its end is confirmed.
-	RetireStrays              // Never restore the replica's stray logs.
-	AcceptGaps                // Serve the suspected offset gaps, which no other replica can fill.
-	ReportPowerLoss           // Write a loss report if the log still ends below its checkpoint.
-	RaiseEpoch                // Ask the controller to raise the leader epoch above Status.LostEpoch.
-	TakeOffline               // Take the replica out of service, because its leader epoch cannot be raised.
-	RefreshFetcher            // Make the fetcher read the Status again.
-	ScheduleTick              // Send a Tick at the next check, even if all directories are healthy.
+	Reopen          Action = 1 << iota
+	SalvageLog             // With Reopen, continue with the intact records of the log.
+	DiscardLog             // Take the log offline as corrupt, so that it is replaced.
+	ConfirmEnd             // Record in the log that its end is confirmed.
+	RetireStrays           // Never restore the replica's stray logs.
+	ReportPowerLoss        // Write a loss report if the log still ends below its checkpoint.
+	RaiseEpoch             // Ask the controller to raise the leader epoch above Status.LostEpoch.
+	TakeOffline            // Take the replica out of service, because its leader epoch cannot be raised.
+	RefreshFetcher         // Make the fetcher read the Status again.
+	ScheduleTick           // Send a Tick at the next check, even if all directories are healthy.
 )
 
 // Has reports whether a includes member.
@@ -183,7 +183,10 @@ func Step(state State, facts Facts, event Event) (State, Decision) {
 	s := step{State: state, f: facts}
 	event.applyTo(&s)
 	if s.out.Actions.Has(Reopen) {
-		return State{}, Decision{Actions: s.out.Actions & (Reopen | TruncateSharedLoss)}
+		return State{}, Decision{Actions: s.out.Actions & (Reopen | SalvageLog)}
+	}
+	if s.Log != Unopened {
+		s.yieldToContinue()
 	}
 	if s.out.Directory != NoAssignment {
 		s.do(ScheduleTick) // The assignment is repeated until the metadata reflects it.
@@ -228,8 +231,8 @@ func (MetadataChanged) applyTo(s *step) {
 	}
 	switch {
 	case s.Log == Unopened: // Opened applies the latest metadata.
-	case s.mustTruncateSharedLoss():
-		s.do(TruncateSharedLoss | Reopen)
+	case s.mustSalvageSharedLoss(), s.mustReopenToContinue():
+		s.do(SalvageLog | Reopen)
 	case s.mustRefetch(), s.mustLoadWithoutPeer(), s.mustRestoreStray():
 		s.do(Reopen)
 	case p.PartitionEpoch != s.partitionEpoch || p.LeaderEpoch != s.leaderEpoch:
@@ -264,7 +267,6 @@ func (LogChanged) applyTo(s *step) {
 	switch {
 	case !s.f.Log.IsCorrupt:
 		s.do(RefreshFetcher | ScheduleTick)
-		s.handleCorruptRange()
 	case s.f.hasCompletePeer():
 		s.reportLoss()
 	default:

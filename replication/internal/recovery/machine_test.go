@@ -234,7 +234,7 @@ func TestLastCopyRules(t *testing.T) {
 	r := compare(short, PeerFetched{Replica: 3})
 	require.Equal(t, LostDirectory, r.Directory)
 	require.Equal(t, LostDirectory, r.send(Tick{}).Directory)
-	require.Equal(t, Reopen|TruncateSharedLoss, r.apply(newPartition("", "1", "L--")).Actions)
+	require.Equal(t, Reopen|SalvageLog, r.apply(newPartition("", "1", "L--")).Actions)
 	r = compare(short, PeerFetched{Replica: 3}).apply(newPartition("1", "", "---"))
 	require.Equal(t, LastCopyCorrupt, r.Log, "the fetches are obsolete")
 	require.Equal(t, RealDirectory, r.apply(newPartition("", "1", "L--")).Directory, "only a leader receives fetches")
@@ -255,7 +255,55 @@ func TestRepairRules(t *testing.T) {
 	require.Equal(t, DegradedDirectory, r.send(Tick{}).Directory)
 	require.Equal(t, Repairing, r.apply(newPartition("2", "", "D--")).send(Tick{}).Log)
 	require.True(t, r.send(irreparable).Actions.Has(DiscardLog))
-	require.True(t, open(newPartition("1", "", "-"), repairingLog()).Actions.Has(AcceptGaps))
+}
+
+func TestOnlyCopyRules(t *testing.T) {
+	sole := func() *metadata.Partition { return newPartition("1", "", "-") }
+	yielded := func() *metadata.Partition { return newPartition("", "1", "L") }
+	require.Equal(t, OpenPlan{MaySalvage: true, MayStartEmpty: true}, PlanOpen(sole(), 1, false, false))
+	require.Equal(t, OpenPlan{MaySalvage: true}, PlanOpen(sole(), 1, true, false), "the directory may have the log")
+	require.Equal(t, OpenPlan{}, PlanOpen(sole(), 1, false, true))
+	require.Equal(t, OpenPlan{}, PlanOpen(newPartition("1", "", "---"), 1, false, false))
+
+	for _, log := range []LogFacts{repairingLog(), failedLog(false), {}} {
+		r := newReplica(sole(), log)
+		r.facts.IsStrict = true
+		r.send(Opened{PlannedFor: sole(), Failed: !log.Exists, IsMissing: !log.Exists})
+		require.Equal(t, NoAssignment, r.send(Tick{}).Directory)
+		r.facts.IsStrict = false
+		require.Equal(t, LostDirectory, r.send(MetadataChanged{}).Directory)
+		require.Equal(t, LostDirectory, r.send(Tick{}).Directory)
+		require.Equal(t, Reopen|SalvageLog, r.apply(yielded()).Actions)
+	}
+	unreadable := LogFacts{Exists: true, IsCorrupt: true, IsUnreadable: true}
+	require.Equal(t, NoAssignment, open(sole(), unreadable).Directory, "the disk is failing")
+
+	r := newReplica(sole(), repairingLog()).send(Opened{PlannedFor: sole(), TriedSalvage: true})
+	require.Equal(t, NoAssignment, r.Directory, "the salvage has just failed")
+	require.Equal(t, LostDirectory, r.advance(repairRetryInterval).send(Tick{}).Directory)
+	r = newReplica(sole(), failedLog(false)).send(Opened{PlannedFor: sole(), TriedSalvage: true})
+	require.True(t, r.send(Tick{}).Actions.Has(ScheduleTick))
+
+	growing := newPartition("1", "", "--")
+	require.Equal(t, NoAssignment, open(growing, repairingLog()).Directory, "replica 2 may have the records")
+	growing.Adding = []int32{2}
+	require.Equal(t, LostDirectory, open(growing, repairingLog()).Directory)
+}
+
+func TestRulesForLogThatIsMissingOnAllReplicas(t *testing.T) {
+	missing := func(p *metadata.Partition, anyDirOffline bool) *replica {
+		r := newReplica(p, LogFacts{})
+		r.facts.AnyDirOffline = anyDirOffline
+		return r.send(Opened{PlannedFor: newPartition("", "1", "---"), Failed: true, IsMissing: true})
+	}
+	require.Equal(t, NoAssignment, missing(newPartition("1", "", "-LL"), true).Directory)
+	r := missing(newPartition("1", "", "-L-"), false)
+	require.Equal(t, LostDirectory, r.Directory)
+	require.False(t, r.apply(newPartition("", "1", "LL-")).Actions.Has(Reopen), "replica 3 may have records")
+	require.False(t, r.apply(newPartition("", "12", "LLL")).Actions.Has(Reopen), "replica 2 cannot read its log")
+	require.False(t, r.apply(newPartition("", "", "LLL")).Actions.Has(Reopen), "the controller waits for replica 2")
+	require.True(t, r.apply(newPartition("", "1", "LLL")).Actions.Has(Reopen))
+	require.True(t, missing(newPartition("", "1", "LLL"), false).Actions.Has(Reopen), "the plan is obsolete")
 }
 
 // A recalled leader reports its real directory, so its followers see a healthy peer.

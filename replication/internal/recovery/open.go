@@ -2,6 +2,7 @@ package recovery
 
 import (
 	"math"
+	"time"
 
 	"minikafka/internal/server/metadata"
 )
@@ -19,16 +20,26 @@ type OpenPlan struct {
 	// SkipsStray is true if a missing or empty log must not be replaced with its stray log. In a compacted topic,
 	// that could resurrect keys whose tombstones have been removed.
 	SkipsStray bool
+	// MaySalvage is true if a damaged log continues with its intact records, because no other copy exists.
+	MaySalvage bool
+	// MayStartEmpty is true if a missing log is replaced with an empty one that leads, for the same reason.
+	MayStartEmpty bool
 }
 
 // PlanOpen returns the plan for replica self. As in Kafka, no log is recreated while a directory is offline.
-func PlanOpen(p *metadata.Partition, self int32, anyDirOffline bool) OpenPlan {
+func PlanOpen(p *metadata.Partition, self int32, anyDirOffline, isStrict bool) OpenPlan {
 	hasPeer, isOutOfSync := HasCompletePeer(p, self), isOutOfSyncFollower(p, self)
 	return OpenPlan{
 		MayReplace:       isOutOfSync && !anyDirOffline,
 		RecoversFromPeer: hasPeer && !anyDirOffline,
 		SkipsStray:       isOutOfSync,
+		MaySalvage:       !isStrict && len(p.Replicas) == 1,
+		MayStartEmpty:    !isStrict && !anyDirOffline && (len(p.Replicas) == 1 || mayStartEmpty(p, self)),
 	}
+}
+
+func (f *Facts) planOpen() OpenPlan {
+	return PlanOpen(f.Partition, f.Self, f.AnyDirOffline, f.IsStrict)
 }
 
 // Opened means that an attempt to open the log has ended.
@@ -38,7 +49,9 @@ type Opened struct {
 	Failed     bool
 	// IsNew is true if the replica was assigned while this broker was running.
 	IsNew        bool
-	WasReplaced  bool  // See OpenPlan.MayReplace.
+	IsMissing    bool  // The log has existed, and was not replaced.
+	WasReplaced  bool  // See OpenPlan.MayReplace and OpenPlan.MayStartEmpty.
+	TriedSalvage bool  // See OpenPlan.MaySalvage.
 	SkippedStray bool  // See OpenPlan.SkipsStray.
 	StrayEnd     int64 // See logstore.StrayLogs.End.
 }
@@ -52,11 +65,17 @@ type replacement struct {
 	hasStray     bool  // True until RetireStrays.
 	skippedStray bool
 	isRebuilding bool
+	isMissing    bool
+	salvageRetry time.Time // The earliest time at which a failed salvage is repeated, as on a full disk.
 }
 
 func (e Opened) applyTo(s *step) {
 	s.replacement = replacement{
 		strayEnd: e.StrayEnd, hasStray: e.StrayEnd > 0, skippedStray: e.SkippedStray, isRebuilding: e.WasReplaced,
+		isMissing: e.IsMissing,
+	}
+	if e.TriedSalvage && (s.f.Log.IsCorrupt || s.f.Log.HasCorruptRange) {
+		s.replacement.salvageRetry = s.f.Now.Add(repairRetryInterval)
 	}
 	if s.isObsolete(e) {
 		s.do(Reopen)
@@ -73,8 +92,8 @@ func (e Opened) applyTo(s *step) {
 	hasFailed := e.Failed || s.f.Log.IsCorrupt
 	if hasFailed && s.f.hasCompletePeer() || s.f.Log.ReliesOnPeer || s.mustRestoreStray() {
 		s.reportLoss()
-	} else {
-		s.handleCorruptRange()
+	} else if s.f.Log.HasCorruptRange {
+		s.do(ScheduleTick) // It decides whether the replica resigns.
 	}
 	s.yieldIfUnreadable()
 	// The last replica may have reported its log lost before it loaded it again without a peer. No further
@@ -96,7 +115,7 @@ func (s *step) isObsolete(e Opened) bool {
 	case f.Log.isLost() && !isOutOfSyncFollower(e.PlannedFor, f.Self) && isOutOfSyncFollower(f.Partition, f.Self):
 		return true // If the log is already reported as lost, no further update would replace it.
 	case e.Failed:
-		return false
+		return e.IsMissing && f.planOpen().MayStartEmpty
 	case s.mustLoadWithoutPeer() && HasCompletePeer(e.PlannedFor, f.Self):
 		return true // A comparison of the logs would ignore this one.
 	}
@@ -106,7 +125,7 @@ func (s *step) isObsolete(e Opened) bool {
 
 // mustRefetch reports whether the replica has no usable log, and may replace it.
 func (s *step) mustRefetch() bool {
-	return s.f.Log.isLost() && PlanOpen(s.f.Partition, s.f.Self, s.f.AnyDirOffline).MayReplace
+	return s.f.Log.isLost() && s.f.planOpen().MayReplace
 }
 
 // mustLoadWithoutPeer reports whether the log was opened in reliance on a peer that is gone. If all replicas have the

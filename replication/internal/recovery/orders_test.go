@@ -138,7 +138,7 @@ func (m *model) send(b *modelBroker, e Event) {
 	if b.Actions.Has(ConfirmEnd) {
 		b.facts.Log.EndUnconfirmed = false
 	}
-	if b.Actions.Has(TruncateSharedLoss) {
+	if b.Actions.Has(SalvageLog) {
 		m.requireNoLongerCopy(b, "truncates its log")
 		b.isCorrupt = false
 	}
@@ -150,7 +150,7 @@ func (m *model) send(b *modelBroker, e Event) {
 
 func (m *model) open(b *modelBroker) {
 	f := &b.facts
-	plan := PlanOpen(f.Partition, f.Self, false)
+	plan := PlanOpen(f.Partition, f.Self, false, false)
 	e := Opened{PlannedFor: f.Partition, SkippedStray: plan.SkipsStray, WasReplaced: b.isCorrupt && plan.MayReplace}
 	if e.WasReplaced {
 		b.strayEnd, b.end, b.isCorrupt = b.end, 0, false

@@ -76,14 +76,3 @@ func (s *step) resumeRepair() {
 		s.do(RefreshFetcher)
 	}
 }
-
-// handleCorruptRange makes the next Tick decide whether the replica resigns.
-func (s *step) handleCorruptRange() {
-	if !s.f.Log.HasCorruptRange {
-		return
-	}
-	s.do(ScheduleTick)
-	if s.f.isSoleReplica() {
-		s.do(AcceptGaps)
-	}
-}

@@ -65,7 +65,7 @@ func samplePartitions() []*metadata.Partition {
 	return []*metadata.Partition{
 		newPartition("1", "2", "---"), newPartition("1", "", "---"), newPartition("12", "", "---"), uncleanlyElected(),
 		newPartition("21", "", "---"), newPartition("2", "", "---"), newPartition("2", "", "-D-"),
-		newPartition("", "1", "---"), newPartition("1", "", "-"),
+		newPartition("", "1", "---"), newPartition("1", "", "-"), newPartition("", "1", "L"),
 	}
 }
 

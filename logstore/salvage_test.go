@@ -1,0 +1,313 @@
+package logstore
+
+import (
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"minikafka/internal/lib/vfs"
+	"minikafka/protocol"
+)
+
+func salvaging() Redundancy { return Redundancy{IsSoleReplica: true, MaySalvage: true} }
+
+// intactBatches returns the batches that have records, from the log start offset to the end.
+func (w *integrityLog) intactBatches() (batches []byte) {
+	w.t.Helper()
+	next := w.l.LogStartOffset()
+	require.NoError(w.t, w.l.Batches(next, w.l.LogEndOffset(), func(b protocol.Batch) error {
+		if next = b.NextOffset(); b.Count() > 0 {
+			batches = append(batches, b...)
+		}
+		return nil
+	}))
+	require.Equal(w.t, w.l.LogEndOffset(), next, "a consumer must reach the end")
+	return batches
+}
+
+func (w *integrityLog) setAsideBytes() (data []byte) {
+	for _, path := range w.s.SetAsideFiles() {
+		if !IsLossFile(path) {
+			b, err := w.fs.ReadFile(path)
+			require.NoError(w.t, err)
+			data = append(data, b...)
+		}
+	}
+	return data
+}
+
+// stop shuts the store down or kills it, after its periodic tasks have run.
+func (w *integrityLog) stop(isKilled bool) {
+	w.l.refreshManifest()
+	require.NoError(w.t, w.s.checkpointAll(highWatermarkFile))
+	if !isKilled {
+		require.NoError(w.t, w.s.Close(1))
+	}
+	w.kill()
+}
+
+// salvageAfterRead loads the log as a broker does, which loads it again if the scrubber or a read finds damage.
+func (w *integrityLog) salvageAfterRead() {
+	w.t.Helper()
+	w.redundancy = salvaging()
+	w.open()
+	require.NoError(w.t, w.l.CheckOnline())
+	w.scrub()
+	w.s.UnloadForRetry(crashTP, w.redundancy)
+	w.l = w.s.LoadReplica(crashTP, w.config, w.redundancy)
+	require.NoError(w.t, w.l.CheckOnline())
+}
+
+type segmentDamage struct {
+	apply    func(w *integrityLog, base int64)
+	from, to int // The lost batches of the segment.
+}
+
+func segmentDamages() map[string]segmentDamage {
+	edit := func(change func(b []byte, batchSize int) []byte) func(*integrityLog, int64) {
+		return func(w *integrityLog, base int64) {
+			w.edit(segmentFileName(base, logSuffix), func(b []byte) []byte { return change(b, w.batchSize) })
+		}
+	}
+	damages := map[string]segmentDamage{
+		"deleted": {func(w *integrityLog, base int64) { w.removeFiles(base, logSuffix) }, 0, 4},
+		"deleted with indexes": {func(w *integrityLog, base int64) {
+			w.removeFiles(base, logSuffix, indexSuffix, timeIndexSuffix)
+		}, 0, 4},
+		"emptied":       {edit(func([]byte, int) []byte { return nil }), 0, 4},
+		"halved":        {edit(func(b []byte, n int) []byte { return b[:2*n] }), 2, 4},
+		"cut":           {edit(func(b []byte, _ int) []byte { return b[:len(b)-1] }), 3, 4},
+		"cut at start":  {edit(func(b []byte, _ int) []byte { return b[5:] }), 0, 1},
+		"zeroed":        {edit(func(b []byte, _ int) []byte { clear(b); return b }), 0, 4},
+		"zeroed middle": {edit(func(b []byte, n int) []byte { clear(b[n : 2*n+20]); return b }), 1, 3},
+	}
+	for _, batch := range []int{0, 1, 3} {
+		// The base offset, length, leader epoch, magic, last offset delta and a record.
+		for _, position := range []int{1, 6, 10, 15, 16, 24, 65} {
+			d := segmentDamage{from: batch, to: batch + 1}
+			d.apply = edit(func(b []byte, n int) []byte { b[batch*n+position] ^= 1; return b })
+			if position == 15 {
+				d.to = batch // The records are intact.
+			}
+			damages[fmt.Sprintf("flipped byte %d of batch %d", position, batch)] = d
+		}
+	}
+	return damages
+}
+
+func TestSalvageKeepsEveryIntactRecordAndReusesNoOffset(t *testing.T) {
+	for name, d := range segmentDamages() {
+		for variant := range 12 {
+			segment, isKilled, compact := variant%3, variant/3%2 == 1, variant/6 == 1
+			if testing.Short() && compact && strings.HasPrefix(name, "flipped") {
+				continue
+			}
+			t.Run(fmt.Sprint(name, "/", segment, ",killed=", isKilled, ",compact=", compact), func(t *testing.T) {
+				w := newIntegrityLog(t, Config{CleanupCompact: compact})
+				require.NoError(t, w.l.Flush())
+				w.stop(isKilled)
+				d.apply(w, int64(8*segment))
+				w.salvageAfterRead()
+				want := slices.Concat(w.all[:(4*segment+d.from)*w.batchSize], w.all[(4*segment+d.to)*w.batchSize:])
+				files := w.s.SetAsideFiles()
+				require.Equal(t, d.from < d.to, slices.ContainsFunc(files, IsLossFile), files)
+				for _, next := range []func(){func() { w.kill(); w.open() }, w.restart, func() {}} {
+					w.scrub()
+					require.Nil(t, w.l.Condition().Corruption)
+					require.Equal(t, want, w.intactBatches())
+					require.EqualValues(t, 24, w.l.LogEndOffset())
+					require.Equal(t, files, w.s.SetAsideFiles())
+					next()
+				}
+			})
+		}
+	}
+}
+
+func TestSalvageSetsAsideCorruptBytesAndSurvivesPowerFailures(t *testing.T) {
+	w := newStoppedLog(t, Config{})
+	w.flip(5, 65, 1)
+	w.removeFiles(8, indexSuffix)
+	w.removeFiles(16, logSuffix)
+	corrupt := slices.Clone(w.all[5*w.batchSize:][:w.batchSize])
+	corrupt[65] ^= 1
+	w.kill() // It makes the damage durable.
+	var clones []*vfs.Mem
+	s, err := testStore(t, vfs.Faulty(w.fs, func(op vfs.Op, _ string, _ int) error {
+		if op != vfs.OpRead {
+			clones = append(clones,
+				w.fs.CrashClone(vfs.CrashOptions{}), w.fs.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepAll}))
+		}
+		return nil
+	}), Options{ManualScheduling: true, Lazy: true, Cleaner: CleanerConfig{Disabled: true}})
+	require.NoError(t, err)
+	require.NoError(t, s.LoadReplica(crashTP, w.config, salvaging()).CheckOnline())
+	require.NoError(t, s.Close(1))
+	for _, w.fs = range clones {
+		w.salvageAfterRead()
+		require.Equal(t, slices.Concat(w.all[:5*w.batchSize], w.all[6*w.batchSize:8*w.batchSize]), w.intactBatches())
+		require.EqualValues(t, 24, w.l.LogEndOffset())
+		require.Equal(t, corrupt, w.setAsideBytes()[:w.batchSize])
+	}
+}
+
+// Recovery after a kill takes the epoch from the batch, and only the next leader epoch contradicts it.
+func TestSalvageRestoresRaisedLeaderEpoch(t *testing.T) {
+	w := newIntegrityLog(t, Config{})
+	w.stop(true)
+	w.flip(11, 12, 1)
+	w.salvageAfterRead()
+	require.NoError(t, w.l.AssignEpoch(4, 24))
+	w.scrub()
+	w.s.UnloadForRetry(crashTP, w.redundancy)
+	w.l = w.s.LoadReplica(crashTP, w.config, w.redundancy)
+	require.Equal(t, w.all, w.intactBatches())
+	require.Empty(t, w.s.SetAsideFiles())
+}
+
+func TestEmptiedLogStartsAtLastAssignedOffset(t *testing.T) {
+	for _, kept := range []string{highWatermarkFile, recoveryPointFile, snapshotSuffix} {
+		w := newStoppedLog(t, Config{})
+		entries, err := w.fs.ReadDir("/d/crash-0")
+		require.NoError(t, err)
+		paths := []string{"/d/" + highWatermarkFile, "/d/" + recoveryPointFile}
+		for _, e := range entries {
+			paths = append(paths, "/d/crash-0/"+e.Name())
+		}
+		for _, path := range paths {
+			if !strings.HasSuffix(path, kept) {
+				require.NoError(t, w.fs.Remove(path))
+			}
+		}
+		w.salvageAfterRead()
+		w.restart()
+		require.Equal(t, []int64{24, 24}, []int64{w.l.LogStartOffset(), w.l.LogEndOffset()}, kept)
+		require.Len(t, w.s.SetAsideFiles(), 1)
+	}
+}
+
+func TestSegmentThatOnlyFillsHoleDoesNotDelayRetention(t *testing.T) {
+	w := newStoppedLog(t, Config{CleanupDelete: true})
+	w.edit(segmentFileName(8, logSuffix), func([]byte) []byte { return nil })
+	w.salvageAfterRead()
+	w.config.RetentionMs = 3600e9
+	w.l.SetConfig(w.config)
+	require.NoError(t, w.l.DeleteOldSegments())
+	require.EqualValues(t, 24, w.l.LogStartOffset())
+}
+
+// appendScript appends a batch for each letter: a transactional record of producer 1 (a) or 2 (b), producer 1's commit
+// (C) or abort (X), or producer 2's commit (D). A slash rolls the segment.
+func (w *integrityLog) appendScript(script string) {
+	for _, letter := range script {
+		var b []byte
+		switch producer := int64(1 + strings.Count("bD", string(letter))); letter {
+		case '/':
+			require.NoError(w.t, w.l.roll(w.l.LogEndOffset()))
+			continue
+		case 'a', 'b':
+			var builder protocol.Builder
+			builder.Reset(protocol.BuilderOptions{ProducerID: producer, Transactional: true})
+			builder.Append(2000, nil, []byte("v"), nil)
+			b, _ = builder.AppendTo(nil)
+		default:
+			b = protocol.AppendMarker(nil, producer, 0, protocol.Marker{Commit: letter != 'X'}, 2000)
+		}
+		_, err := w.l.Append(b, 3, OriginCoordinator, -1)
+		require.NoError(w.t, err)
+	}
+	w.l.SetHighWatermark(w.l.LogEndOffset())
+	require.NoError(w.t, w.l.Flush())
+}
+
+// committedOffsets returns the offsets that a read_committed consumer receives from offset 24 onward, relative to it.
+func (w *integrityLog) committedOffsets() (offsets []int64) {
+	w.l.SetHighWatermark(w.l.LogEndOffset())
+	for offset := int64(24); offset < w.l.LastStableOffset(); {
+		r, err := w.l.Read(ReadOptions{Offset: offset, UpTo: math.MaxInt64, MinOneBatch: true, Committed: true})
+		require.NoError(w.t, err)
+		data, err := r.Records.AppendTo(nil)
+		require.NoError(w.t, err)
+		r.Records.Release()
+		b := protocol.Batch(data)
+		isAborted := func(txn AbortedTxn) bool { return txn.ProducerID == b.ProducerID() && txn.FirstOffset <= offset }
+		if b.Count() > 0 && !b.IsControl() && !slices.ContainsFunc(r.Aborted, isAborted) {
+			offsets = append(offsets, offset-24)
+		}
+		offset = b.NextOffset()
+	}
+	return offsets
+}
+
+func TestSalvageEndsTransactionsWhoseMarkerMayBeLost(t *testing.T) {
+	flip := func(w *integrityLog, base int64) {
+		w.edit(segmentFileName(base, logSuffix), func(b []byte) []byte { b[62] ^= 1; return b })
+	}
+	deleteLog := func(w *integrityLog, base int64) { w.removeFiles(base, logSuffix) }
+	deleteAll := func(w *integrityLog, base int64) {
+		deleteLog(w, base)
+		for _, suffix := range segmentSuffixes[1:] {
+			_ = w.fs.Remove("/d/crash-0/" + segmentFileName(base, suffix)) // Not every segment has aborts.
+		}
+	}
+	for _, c := range []struct {
+		script string // The second segment is damaged.
+		damage func(*integrityLog, int64)
+		want   []int64
+	}{
+		{"a/XaC", flip, []int64{2}},
+		{"a/CaX", flip, []int64{0}},
+		{"a/aaC", flip, []int64{0, 2}},
+		{"a/aaX", flip, nil},
+		{"ba/XaCD", flip, []int64{0, 3}},
+		{"ba/C/D", flip, []int64{0, 1}},
+		{"a/Xa/aC", deleteLog, []int64{3}},
+		{"a/Ca/aX", deleteLog, []int64{0}},
+		{"a/Xa/aC", deleteAll, []int64{3}},
+		{"a/X", deleteAll, nil},
+	} {
+		for _, isKilled := range []bool{false, true} {
+			w := newIntegrityLog(t, Config{})
+			w.config.SegmentBytes = 1 << 20
+			w.l.SetConfig(w.config)
+			w.appendScript("/" + c.script)
+			w.stop(isKilled)
+			c.damage(w, 24+int64(strings.Index(c.script, "/")))
+			w.salvageAfterRead()
+			for range 2 {
+				if got := w.committedOffsets(); c.script == "ba/C/D" && isKilled {
+					require.Subset(t, c.want, got, "no snapshot need show that producer 1 has committed")
+				} else {
+					require.Equal(t, c.want, got, "%s, killed: %v", c.script, isKilled)
+				}
+				require.Equal(t, w.l.LogEndOffset(), w.l.LastStableOffset(), c.script)
+				w.restart()
+			}
+		}
+	}
+}
+
+func TestProducerContinuesAfterItsLastBatchesAreLost(t *testing.T) {
+	w := newIntegrityLog(t, Config{})
+	produce := func(sequence int32) error {
+		var builder protocol.Builder
+		builder.Reset(protocol.BuilderOptions{ProducerID: 1, BaseSequence: sequence})
+		builder.Append(w.l.clock.Now().UnixMilli(), nil, []byte("v"), nil)
+		b, _ := builder.AppendTo(nil)
+		_, err := w.l.Append(b, 3, OriginClient, -1)
+		return err
+	}
+	require.NoError(t, produce(0))
+	require.NoError(t, w.l.roll(25))
+	require.NoError(t, produce(1))
+	w.l.SetHighWatermark(26)
+	w.stop(true)
+	w.removeFiles(25, logSuffix)
+	w.salvageAfterRead()
+	w.restart()
+	require.NoError(t, produce(2))
+}

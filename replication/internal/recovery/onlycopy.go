@@ -1,0 +1,51 @@
+package recovery
+
+import (
+	"slices"
+
+	"minikafka/internal/server/metadata"
+)
+
+// A replica stays offline only to protect a copy that may exist (ADR 0052). If there is none, it salvages a damaged log
+// or replaces a missing one while it opens it. For damage that is found later, and when Facts.IsStrict is turned off,
+// it acts as in LossShared with no peer to ask: it gives up leadership, and then opens the log again.
+
+// mayStartEmpty reports whether every replica has reported its log as lost, and the controller would elect self.
+func mayStartEmpty(p *metadata.Partition, self int32) bool {
+	hasLog := func(id int32) bool { return p.ReplicaDirectory(id) != metadata.LostDirectory }
+	isElectable := isEligible(p, self) || len(p.LastKnownELR) == 0 || slices.Contains(p.LastKnownELR, self)
+	return !slices.ContainsFunc(p.Replicas, hasLog) && !HasCompletePeer(p, self) && isElectable
+}
+
+// mustYieldToContinue reports whether the replica must be assigned to LostDirectory, so that it can continue without
+// the records that it has lost.
+func (s *step) mustYieldToContinue() bool {
+	switch f := &s.f; {
+	case f.IsStrict || f.Log.IsUnreadable || f.Now.Before(s.replacement.salvageRetry):
+		return false
+	case s.replacement.isMissing:
+		return !f.AnyDirOffline && !f.hasCompletePeer()
+	case f.Log.IsCorrupt:
+		return len(f.Partition.Replicas) == 1
+	}
+	// A replica that a reassignment is adding would stop at the corrupt range.
+	p := s.f.Partition
+	isOnlyCopy := len(p.Replicas)-len(p.Adding) == 1 && !slices.Contains(p.Adding, s.f.Self) && !s.f.hasCompletePeer()
+	return s.f.Log.HasCorruptRange && s.f.Log.IsOnline && isOnlyCopy
+}
+
+// mustReopenToContinue reports whether the replica has yielded, and opening its log again would let it continue.
+func (s *step) mustReopenToContinue() bool {
+	hasYielded := s.mustYieldToContinue() && s.f.directory() == metadata.LostDirectory
+	return hasYielded && (!s.replacement.isMissing || s.f.planOpen().MayStartEmpty)
+}
+
+// yieldToContinue follows every event of an open log.
+func (s *step) yieldToContinue() {
+	if s.f.Now.Before(s.replacement.salvageRetry) {
+		s.do(ScheduleTick)
+	}
+	if s.mustYieldToContinue() && s.f.directory() != metadata.LostDirectory {
+		s.out.Directory = LostDirectory
+	}
+}
