@@ -217,7 +217,7 @@ func (p *Partition) handleAlterPartitionResult(
 		if partResp.LeaderEpoch != p.isr.leaderEpoch {
 			return true // A metadata update will deliver the new leader epoch.
 		}
-		p.isr.commitISR(partResp.ISR, partResp.PartitionEpoch, now)
+		p.isr.acceptProposal(partResp.ISR, partResp.PartitionEpoch, now)
 	case errors.Is(err, kerr.OperationNotAttempted), errors.Is(err, kerr.IneligibleReplica):
 		p.isr.rejectProposal(now)
 	case errors.Is(err, kerr.FencedLeaderEpoch), errors.Is(err, kerr.InvalidUpdateVersion),

@@ -39,11 +39,13 @@ import (
 //   - The high watermark does not advance while the committed ISR is below min.insync.replicas. The
 //     replicas that leave it then keep all committed records, and stay electable as the ELR (KIP-966).
 //     Adding replicas are exempt from that minimum only while the leader knows the ELR to be empty.
+//   - Nor does it advance while there is an ELR. The controller puts each broker that stops there, in case the
+//     others have stopped with it. A running leader proposes its unchanged ISR, which clears the ELR (ADR 0055).
 //
 // The same rules fence a leader that was replaced in a clean election without knowing it. Its
 // successor no longer fetches from it, and the controller rejects its proposals. Either the successor
 // is in its maximal ISR, or the successor came from the ELR and the old leader knows that it is below
-// min.insync.replicas. In both cases it cannot commit anything that the successor lacks.
+// min.insync.replicas or has an ELR. In both cases it cannot commit anything that the successor lacks.
 //
 // The remaining rules provide progress. A member that has not caught up for replica.lag.time.max.ms
 // is proposed for removal. A follower outside the ISR that has caught up within that time holds back
@@ -117,6 +119,8 @@ type isrTracker struct {
 	followers      []followerState // All replicas except the leader.
 	// exempt is metadata.Partition.ExemptReplicas, or 0 while the ELR of the committed ISR is unknown.
 	exempt int
+	// hasELR is true from metadata that has an ELR until the controller changes the ISR on this leader's proposal.
+	hasELR bool
 
 	// logEnd excludes the leader's records that await a flush, so followers can be ahead of it.
 	logEnd, highWatermark int64
@@ -196,6 +200,12 @@ func (s *isrTracker) effectiveMinISR() int {
 // underMinISR reports whether acks=all writes must be rejected.
 func (s *isrTracker) underMinISR() bool { return len(s.committed) < s.effectiveMinISR() }
 
+// mustClearELR reports whether only the ELR keeps the high watermark from advancing.
+func (s *isrTracker) mustClearELR() bool { return s.hasELR && len(s.committed) >= s.effectiveMinISR() }
+
+// mayCommit reports whether the controller can elect no replica outside the maximal ISR cleanly.
+func (s *isrTracker) mayCommit() bool { return !s.underMinISR() && !s.mustClearELR() }
+
 // inMaximalISR reports whether a replica is in the ISR under either outcome of the pending
 // proposal. An added replica counts immediately; a removed one counts until the change is
 // committed.
@@ -207,7 +217,7 @@ func (s *isrTracker) inMaximalISR(id int32) bool {
 // and the eligible, caught-up followers about to join it. It reports whether the high watermark
 // advanced.
 func (s *isrTracker) advanceHighWatermark(now time.Time) bool {
-	if s.underMinISR() || s.epochStart == epochNotStarted {
+	if !s.mayCommit() || s.epochStart == epochNotStarted {
 		return false
 	}
 	hw := s.logEnd

@@ -26,7 +26,7 @@ func (f *followerState) recordContact(now time.Time) {
 // this leader epoch, so that none of them has been elected. It is false without such members, because a
 // replica outside the ISR may have been elected.
 func (s *isrTracker) confirmedByFollowers(now time.Time) bool {
-	return len(s.committed) > 1 && !s.underMinISR() && !slices.ContainsFunc(s.followers, func(f followerState) bool {
+	return len(s.committed) > 1 && s.mayCommit() && !slices.ContainsFunc(s.followers, func(f followerState) bool {
 		return s.inMaximalISR(f.id) &&
 			(now.Sub(f.lastContact) > confirmationWindow || f.lastContact.Sub(f.inContactSince) < confirmationDelay)
 	})

@@ -22,5 +22,5 @@ func (s *isrTracker) isSettled(logEnd int64) bool {
 			return false
 		}
 	}
-	return !s.underMinISR()
+	return s.mayCommit()
 }

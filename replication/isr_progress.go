@@ -59,7 +59,7 @@ func (s *isrTracker) checkProgress(now time.Time, writing bool) (delayed []int32
 		return nil
 	}
 	leaderDelays := writing && sample.writing && s.logEnd == sample.logEnd
-	followersDelay := s.highWatermark < sample.logEnd && !s.underMinISR()
+	followersDelay := s.highWatermark < sample.logEnd && s.mayCommit()
 	s.commitDelay.observe(leaderDelays || followersDelay, sample.hadWork, slowCommitChecks/2)
 	limit := s.slowFollowerChecks()
 	for i := range s.followers {

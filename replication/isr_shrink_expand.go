@@ -67,6 +67,16 @@ func (s *isrTracker) commitISR(members []int32, partitionEpoch int32, now time.T
 	s.advanceHighWatermark(now)
 }
 
+// acceptProposal applies a successful AlterPartition response. The ELR is now empty, or the ISR is too small.
+func (s *isrTracker) acceptProposal(members []int32, partitionEpoch int32, now time.Time) {
+	if partitionEpoch == s.partitionEpoch {
+		s.rejectProposal(now) // The controller has kept the ELR, so it must have a higher min.insync.replicas.
+		return
+	}
+	s.hasELR = false
+	s.commitISR(members, partitionEpoch, now)
+}
+
 // commitMetadata is commitISR for the metadata log, which also determines the exempt replicas. Metadata
 // that is older than the committed ISR cannot raise their number, because its ELR is out of date.
 func (s *isrTracker) commitMetadata(members []int32, exempt int, partitionEpoch int32, now time.Time) {

@@ -30,7 +30,8 @@ func (n *testNode) startLazily(fs vfs.FS, dirs ...string) {
 	n.store = store
 	n.Manager = NewManager(Options{
 		Store: store, NodeID: 1, Clock: clock.Real(), Logger: slog.New(slog.DiscardHandler),
-		Config: n.values.Load,
+		Config:      n.values.Load,
+		BrokerEpoch: func() int64 { return -1 },
 	})
 	n.t.Cleanup(n.Close)
 }

@@ -60,6 +60,7 @@ func (n *testNode) start() {
 	n.Manager = NewManager(Options{
 		Store: store, NodeID: 1, Clock: clock.Real(), Logger: slog.New(slog.DiscardHandler),
 		Config: n.values.Load, AssignDirs: n.recordRepeated,
+		BrokerEpoch: func() int64 { return -1 },
 	})
 	n.t.Cleanup(n.Close)
 }

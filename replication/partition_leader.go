@@ -53,8 +53,10 @@ func (p *Partition) applyStateLocked(state *metadata.Partition, c leadershipChan
 			leaderEpoch: state.LeaderEpoch, partitionEpoch: state.PartitionEpoch, logEnd: p.log.LogEndOffset(),
 			minInsync: p.config.Load().minInsync, maxLag: c.maxLag, eligible: p.isrEligibility(c.image), now: p.now(),
 		})
+		p.isr.hasELR = len(state.ELR) > 0
 	}
 	p.role.Store(next)
+	p.maybeClearELR()
 	if p.log != nil {
 		p.log.SetRedundancy(logstore.Redundancy{
 			IsSoleReplica: next.soleReplica, IsReplicated: len(state.Replicas) > 1,
@@ -71,10 +73,23 @@ func (p *Partition) applyISRUpdate(state *metadata.Partition, c leadershipChange
 		p.isr.highWatermark = max(p.isr.highWatermark, p.highWatermark.Load())
 		p.isr.logEnd = max(p.isr.logEnd, p.isr.highWatermark)
 	}
+	if state.PartitionEpoch >= p.isr.partitionEpoch {
+		p.isr.hasELR = len(state.ELR) > 0
+	}
 	p.isr.setReplicas(state.Replicas)
 	p.isr.setEligible(p.isrEligibility(c.image))
 	p.isr.commitMetadata(state.ISR, state.ExemptReplicas(), state.PartitionEpoch, now)
 	p.publishHighWatermark(p.isr.highWatermark, nil)
+}
+
+// maybeClearELR proposes the unchanged ISR if only the ELR keeps this leader from committing. A leader that awaits
+// a peer needs the ELR, and a broker that has not registered leads only in stale metadata. The caller holds mu.
+func (p *Partition) maybeClearELR() {
+	isDue := p.isr != nil && p.isr.state == isrCommitted && p.isr.mustClearELR()
+	if isDue && !p.role.Load().recovery.AwaitsPeer && p.manager.o.BrokerEpoch() >= 0 {
+		p.isr.propose(isrPendingShrink, p.isr.committed)
+		p.manager.alterPartition.enqueue(p)
+	}
 }
 
 // startLeaderEpoch records the log end offset as the start of a new leader epoch, even if no

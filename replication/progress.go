@@ -87,6 +87,7 @@ func (m *Manager) checkFollowers() {
 		if p.role.Load().recovery.AwaitsPeer {
 			p.reconcileLocked(recovery.ProgressChecked{ControllerIgnoresLogs: controllerIgnoresLogs}, nil)
 		}
+		p.maybeClearELR() // The wait for a peer may have ended, or the controller may have rejected a proposal.
 		p.isr.flushLatency = 0
 		if p.flushesByCount() {
 			p.isr.flushLatency = time.Duration(p.flushLatency.Load())

@@ -111,6 +111,7 @@ func alterISR(
 	c := newPartitionChange(v, t, req.Partition, func(id int32) bool { return v.Image.IsReplicaAvailable(p, id) })
 	c.target.ISR = make([]int32, len(newISR))
 	c.target.LeaderRecoveryState = req.LeaderRecoveryState
+	c.provisionalELR = nil // The leader commits with the new ISR as soon as it has the response.
 	for i, w := range newISR {
 		c.target.ISR[i] = w.BrokerID
 	}

@@ -70,6 +70,19 @@ func (c *partitionChange) dropsAwaitedReplica(old *metadata.Partition) bool {
 	return slices.ContainsFunc(c.uncleanShutdown, func(id int32) bool { return slices.Contains(old.ELR, id) })
 }
 
+// unneededPeers returns the stopped ELR members that must leave the ELR with a leader that has yielded to a running
+// one. Two logs have then been compared, and the successor would otherwise wait for a third. An ELR that is no
+// larger than Apache Kafka's is left as it is.
+func (c *partitionChange) unneededPeers() []int32 {
+	p := &c.topic.Partitions[c.partition]
+	hasYielded := len(p.ISR) == 1 && len(c.target.ISR) == 0
+	isEnlarged := len(p.ELR) >= p.EffectiveMinISR(c.minISR)
+	if c.evidence == nil || !hasYielded || !isEnlarged || !slices.ContainsFunc(p.ELR, c.isRunning) {
+		return nil
+	}
+	return slices.DeleteFunc(slices.Clone(p.ELR), c.isRunning)
+}
+
 // carryOverWait keeps the report of a waiting leader valid in leaderEpoch, which it is about to lead as well.
 // The wait continues there, and an operator must be able to end it before the leader reports again.
 func (e *evidence) carryOverWait(t *metadata.Topic, partition, leaderEpoch int32) {

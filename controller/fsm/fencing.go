@@ -171,6 +171,7 @@ func removeFromISRs(v View, id int32, unclean bool) (records []metadata.Record) 
 			c := newPartitionChange(v, t, int32(i), func(other int32) bool {
 				return other != id && v.Image.IsReplicaAvailable(p, other)
 			}).removeFromISR(id)
+			c.provisionalELR = append(slices.Clone(p.ELR), id)
 			if unclean || e.isLastUnconfirmedReplica(t, int32(i), id) {
 				c.uncleanShutdown = []int32{id}
 			}

@@ -32,9 +32,9 @@ const (
 //
 //   - Every ISR member has all committed records. The leader advances the high watermark only when
 //     the whole ISR has the records, and proposes a new member only when it has caught up.
-//   - Every ELR member has all committed records. A replica enters the ELR only from the ISR and only
-//     if the ISR is then below min.insync.replicas (see Partition.EffectiveMinISR), which stops
-//     the high watermark. The change that brings the ISR back to that size clears the ELR.
+//   - Every ELR member has all committed records. A replica enters the ELR only from the ISR, and only if
+//     the high watermark then stops: because the ISR is below min.insync.replicas (Partition.EffectiveMinISR),
+//     or because the leader first has the ELR cleared (ADR 0055). Any AlterPartition with that many members does.
 //   - A broker that may have lost unflushed records leaves both sets when it registers again.
 //   - LastKnownELR is empty while there is a leader. From the moment the ISR becomes empty it holds the
 //     last leader, unless revokeLastKnownLeader has found that broker's log to be lost.
@@ -69,9 +69,12 @@ type partitionChange struct {
 	// isAvailable reports whether a replica's broker is active and its log directory is online.
 	isAvailable func(id int32) bool
 	election    electionType
-	// uncleanShutdown lists brokers that may have lost unflushed records and must leave the ELR.
+	// uncleanShutdown lists brokers that must leave the ELR, normally because they may have lost records.
 	uncleanShutdown []int32
-	evidence        *evidence
+	// provisionalELR lists the replicas that may be in the ELR even if the ISR is large enough. The remaining
+	// ISR members may have stopped as well, and only a request from the leader shows that they have not.
+	provisionalELR []int32
+	evidence       *evidence
 
 	elrEnabled    bool // eligible.leader.replicas.version > 0
 	minISR        int
@@ -92,6 +95,7 @@ func newPartitionChange(v View, t *metadata.Topic, partition int32, isAvailable 
 		elrEnabled:  elrEnabled(v.Image),
 		minISR:      minISR(v.Image, t.Name),
 	}
+	c.provisionalELR = c.target.ELR
 	if uncleanElectionEnabled(v, t.Name) {
 		c.election = electUnclean
 	}
@@ -196,8 +200,8 @@ func replicaDirectories(p metadata.Partition, replicas []int32) []metadata.UUID 
 	return dirs
 }
 
-// updateELR moves replicas that leave the ISR into the ELR if the ISR is below min.insync.replicas.
-// The high watermark cannot advance in that state, so they still have all committed records.
+// updateELR moves replicas that leave the ISR into the ELR if the high watermark cannot advance without them,
+// so that they still have all committed records.
 func (c *partitionChange) updateELR(old *metadata.Partition) {
 	if !c.elrEnabled {
 		if len(old.ISR) > 0 {
@@ -205,12 +209,15 @@ func (c *partitionChange) updateELR(old *metadata.Partition) {
 		}
 		return
 	}
+	candidates := slices.Concat(old.ELR, old.ISR)
 	if len(c.target.ISR) >= c.target.EffectiveMinISR(c.minISR) {
-		c.target.ELR, c.target.LastKnownELR = nil, nil
-		return
+		c.target.LastKnownELR = nil
+		candidates = slices.DeleteFunc(candidates, func(id int32) bool {
+			return !slices.Contains(c.provisionalELR, id) || !c.leaderClearsELR()
+		})
 	}
 	var eligible []int32
-	for _, id := range append(slices.Clone(old.ELR), old.ISR...) {
+	for _, id := range candidates {
 		if slices.Contains(c.target.Replicas, id) &&
 			!slices.Contains(c.target.ISR, id) &&
 			!slices.Contains(eligible, id) &&
@@ -219,6 +226,13 @@ func (c *partitionChange) updateELR(old *metadata.Partition) {
 		}
 	}
 	c.target.ELR = eligible
+}
+
+// leaderClearsELR reports whether each possible leader in the target ISR commits nothing until it has had the ELR
+// cleared. During a reassignment, an ELR would instead make it reject writes (Partition.ExemptReplicas).
+func (c *partitionChange) leaderClearsELR() bool {
+	ignoresELR := func(id int32) bool { return !c.evidence.image.Broker(id).ClearsELR() }
+	return c.evidence != nil && len(c.target.Adding) == 0 && !slices.ContainsFunc(c.target.ISR, ignoresELR)
 }
 
 func (c *partitionChange) electLeader(old *metadata.Partition) {
@@ -236,7 +250,10 @@ func (c *partitionChange) electLeader(old *metadata.Partition) {
 		// The previous leader no longer has the most recent log, so it must not win a later election.
 		c.target.LastKnownELR = nil
 		// The other ELR members stay eligible only while the high watermark cannot advance.
-		if !c.elrEnabled || len(c.target.ISR) >= c.target.EffectiveMinISR(c.minISR) {
+		// A killed leader waits for one of them. If it may commit alone, it must not depend on one stopped broker.
+		mayCommit := len(c.target.ISR) >= c.target.EffectiveMinISR(c.minISR)
+		keepsPeers := c.leaderClearsELR() && (len(c.target.ELR) > 1 || slices.ContainsFunc(c.target.ELR, c.isRunning))
+		if !c.elrEnabled || mayCommit && !keepsPeers {
 			c.target.ELR = nil
 		}
 	}

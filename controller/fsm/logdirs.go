@@ -85,7 +85,7 @@ func assignDirectory(
 			(len(c.target.ISR) > 0 || slices.ContainsFunc(p.ELR, func(id int32) bool { return id != b.ID })) {
 			// Keep the replica out of the ELR, as after an unclean shutdown: its log is lost and
 			// may come back empty, and other replicas have the records.
-			c.uncleanShutdown = []int32{b.ID}
+			c.uncleanShutdown = append(c.unneededPeers(), b.ID)
 		}
 	}
 	return c.buildRecord(), nil

@@ -21,9 +21,9 @@ func errorName(code int16) string {
 }
 
 // registerBroker registers a new broker incarnation, or the previous one with "again". "clean"
-// reports a clean shutdown.
+// reports a clean shutdown, and "minikafka" adds the features that Apache Kafka lacks.
 //
-//	register ID [again] [clean] [rack=R] [cluster=C] [dirs=(n,m)] [features=(name=max)]
+//	register ID [again] [clean] [minikafka] [rack=R] [cluster=C] [dirs=(n,m)] [features=(name=max)]
 func (s *scenario) registerBroker(d *datadriven.TestData) []metadata.Record {
 	id := int32(mustAtoi(d.CmdArgs[0].Key))
 	req := kmsg.NewPtrBrokerRegistrationRequest()
@@ -53,7 +53,11 @@ func (s *scenario) registerBroker(d *datadriven.TestData) []metadata.Record {
 		}
 	}
 	levels := keyValues(d, "features")
-	for _, f := range metadata.SupportedFeatures() {
+	features := metadata.SupportedFeatures()
+	if d.HasArg("minikafka") {
+		features = metadata.BrokerFeatures()
+	}
+	for _, f := range features {
 		highest := f.Max
 		if level, ok := levels[f.Name]; ok {
 			highest = int16(mustAtoi(level))

@@ -176,7 +176,7 @@ var brokerMutants = []mutant{ //nolint:gochecknoglobals // immutable table
 	{
 		breaks: "the high watermark does not advance below min.insync.replicas",
 		pkg:    "replication",
-		old:    "if s.underMinISR() || s.epochStart == epochNotStarted {",
+		old:    "if !s.mayCommit() || s.epochStart == epochNotStarted {",
 		new:    "if s.epochStart == epochNotStarted {",
 		test:   "TestISRScenarios",
 	},
@@ -226,8 +226,8 @@ var brokerMutants = []mutant{ //nolint:gochecknoglobals // immutable table
 	{
 		breaks:  "a replica that lost its log is not an eligible leader",
 		pkg:     "controller/fsm",
-		old:     "c.uncleanShutdown = []int32{b.ID}",
-		new:     "c.uncleanShutdown = nil",
+		old:     "append(c.unneededPeers(), b.ID)",
+		new:     "c.unneededPeers()",
 		test:    "TestLeaderWithCorruptLogResignsAndRejoinsISR",
 		testPkg: "broker/integration/cluster",
 	},

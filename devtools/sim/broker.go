@@ -17,6 +17,7 @@ import (
 	"minikafka/internal/lib/vfs"
 	"minikafka/internal/server/lifecycle"
 	"minikafka/internal/server/metadata"
+	"minikafka/internal/spec/minisr"
 	"minikafka/internal/spec/privatetag"
 	"minikafka/logstore"
 	"minikafka/protocol"
@@ -59,6 +60,7 @@ type brokerState struct {
 	listening         bool
 	heartbeatInFlight bool // a registration or heartbeat is in flight
 	shuttingDown      bool // controlled shutdown was requested
+	staysDown         bool // the broker does not restart after its shutdown
 	flushScheduled    bool // scheduleFlush has a pending event
 	asyncTasks        []func()
 	pendingProduces   []*produceRequest
@@ -179,6 +181,9 @@ func (b *brokerNode) newRegistrationRequest() kmsg.BrokerRegistrationRequest {
 		Port: uint16(9092 + b.id),
 	}}
 	for _, f := range metadata.BrokerFeatures() {
+		if f.Name == minisr.Feature && b.scenario.seed < minProvisionalELRSeed {
+			f.Max = minisr.ClearsELRVersion - 1
+		}
 		req.Features = append(req.Features, kmsg.BrokerRegistrationRequestFeature{
 			Name:                f.Name,
 			MinSupportedVersion: f.Min,
@@ -393,13 +398,15 @@ func (b *brokerNode) stepLifecycle() (next time.Time) {
 	return next
 }
 
-// beginControlledShutdown asks the controller to move leadership off the broker. The broker exits
-// after five seconds even without a response.
+// controlledShutdownTimeout is the time after which a broker exits even without the controller's approval.
+const controlledShutdownTimeout = 5 * time.Second
+
+// beginControlledShutdown asks the controller to move leadership off the broker.
 func (b *brokerNode) beginControlledShutdown() {
 	b.shuttingDown = true
 	b.process.execute(b.lifecycle.BeginControlledShutdown)
 	if b.process != nil {
-		b.process.schedule(5*time.Second, b.exitAndRestart)
+		b.process.schedule(controlledShutdownTimeout, b.exitAndRestart)
 	}
 }
 
@@ -416,5 +423,7 @@ func (b *brokerNode) exitAndRestart() {
 	b.scenario.tracef("broker %d shut down", b.id)
 	b.kill(vfs.KeepAll)
 	b.scenario.reportBrokerExit(b, epoch)
-	b.scenario.after(b.scenario.randomDuration(30*time.Millisecond, 5*time.Second), b.start)
+	if !b.staysDown {
+		b.scenario.after(b.scenario.randomDuration(30*time.Millisecond, 5*time.Second), b.start)
+	}
 }

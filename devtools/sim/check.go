@@ -191,6 +191,7 @@ func (c *checker) checkCommittedBatches(b *brokerNode, h *trackedReplica, to int
 			c.checkNewBatch(b, h.partitionHistory, batch)
 			h.batches = append(h.batches, got)
 			h.committedEnd = batch.NextOffset()
+			c.checkELR(h.id)
 		}
 		next++
 		return c.violation
@@ -199,6 +200,17 @@ func (c *checker) checkCommittedBatches(b *brokerNode, h *trackedReplica, to int
 		c.failf("broker %d failed to read %v: %v", b.id, h.id, err)
 	}
 	h.verifiedOffset = to
+}
+
+// checkELR verifies that a commit has left no ELR member behind. checkImage would miss that if the next metadata
+// change clears the ELR.
+func (c *checker) checkELR(id partitionID) {
+	image := c.scenario.latestImage
+	if t := image.TopicByID(id.topic); t != nil {
+		for _, member := range t.Partitions[id.partition].ELR {
+			c.checkLeaderCandidate(image, id, member)
+		}
+	}
 }
 
 // checkNewBatch verifies that a newly committed batch has its producer's next sequence number.

@@ -17,6 +17,7 @@
 //	faults.go             fault injection
 //	operationalfaults.go  availability phase: slow, wiped, rolled-back and corrupt disks, duplicate IDs, DNS
 //	startupfaults.go      controller startup phase: a cloned disk, a wiped majority, a new directory ID
+//	killall.go            all brokers stop together, and a majority restarts
 //	healthcheck.go        invariants of the health model
 //	mirror.go             two clusters that mirror each other, and the link between them
 //	mirroroperator.go     state changes of mirror topics: resync, failover, promotion and failback

@@ -81,7 +81,7 @@ func (s *scenario) evaluateHealth() *health.Report {
 				Replicas: p.Replicas,
 				ISR:      p.ISR,
 				Adding:   p.Adding,
-				MinISR:   topicMinISR(t.Name),
+				MinISR:   s.topicMinISR(t.Name),
 				Exempt:   p.ExemptReplicas(),
 				Offline:  s.latestImage.ReplicasInOfflineDirs(p),
 			})

@@ -47,11 +47,11 @@ func topicPartitionCount(topic string) int32 {
 }
 
 // topicMinISR returns the min.insync.replicas of topic.
-func topicMinISR(topic string) int {
+func (s *scenario) topicMinISR(topic string) int {
 	if topic == lossyTopic {
 		return 1
 	}
-	return 2
+	return s.minISR
 }
 
 // DefaultFaultPhase is the virtual time for which `make sim` injects faults in each scenario.
@@ -84,6 +84,10 @@ type scenario struct {
 	outageArmedUntil time.Duration
 	outages          int
 
+	killsAll         bool // See MinKillAllSeed.
+	minISR           int  // The min.insync.replicas of all topics except lossyTopic.
+	majorityRestarts int
+
 	site *site // site is nil unless the cluster is part of a two-site scenario.
 
 	// recovering is the broker that lost data in a power failure and has not rejoined all ISRs, or
@@ -106,6 +110,8 @@ type Result struct {
 	SwitchOvers, Resyncs int
 	// Outages counts the power failures of all nodes in a durable scenario.
 	Outages int
+	// MajorityRestarts counts the rounds in which all brokers stopped together, and one stayed down.
+	MajorityRestarts int
 	// Digest is a hash of all event times, used to verify determinism.
 	Digest uint64
 	// Trace holds the most recent trace lines, oldest first.
@@ -128,11 +134,18 @@ func Run(seed uint64, faultPhase time.Duration) (Result, error) {
 	if s.durable {
 		s.scheduleOutages(faultPhase)
 	}
+	if s.killsAll {
+		s.scheduleKillAll(faultPhase)
+	}
 	s.runUntil(faultPhase)
 	s.healFaults()
 	s.awaitRecovery()
-	s.runAvailabilityPhase()
-	s.runControllerStartupPhase()
+	if s.killsAll {
+		s.runKillAllPhase()
+	} else {
+		s.runAvailabilityPhase()
+		s.runControllerStartupPhase()
+	}
 	return Result{
 		VirtualTime:          s.now,
 		Steps:                s.steps,
@@ -142,6 +155,7 @@ func Run(seed uint64, faultPhase time.Duration) (Result, error) {
 		ShardLoads:           s.checker.shardLoads,
 		ControllerElections:  len(s.checker.activeControllers),
 		Outages:              s.outages,
+		MajorityRestarts:     s.majorityRestarts,
 		Digest:               s.digest,
 		Trace:                s.recentTrace(),
 	}, s.violation
@@ -165,6 +179,10 @@ func (s *scenario) startCluster() {
 // uses lower seeds, because five voters mask defects for longer.
 const minFiveVoterSeed = 1000
 
+// minProvisionalELRSeed is the seed from which brokers register as able to clear the ELR (ADR 0055). Lower seeds have
+// Apache Kafka's ELR rules, as a mixed cluster does. Mutation testing uses them, because a larger ELR masks defects.
+const minProvisionalELRSeed = 1000
+
 func newScenario(seed uint64) *scenario { return newScenarioOn(newScheduler(seed), seed) }
 
 // newScenarioOn returns a cluster that runs on w, which other clusters may share.
@@ -176,6 +194,11 @@ func newScenarioOn(w *scheduler, seed uint64) *scenario {
 		activeProducers: map[partitionID]*producer{},
 		deletedAt:       map[string]time.Duration{},
 		durable:         MinDurableSeed <= seed && seed < MinTwoSiteSeed,
+		killsAll:        seed%MinDurableSeed >= MinKillAllSeed && seed < MinTwoSiteSeed,
+		minISR:          2,
+	}
+	if s.killsAll && seed%5 < 2 {
+		s.minISR = 1
 	}
 	s.checker = &checker{
 		scheduler:         w,
@@ -272,7 +295,7 @@ func (s *scenario) createTopics() {
 		t.Topic = name
 		t.NumPartitions = topicPartitionCount(name)
 		t.ReplicationFactor = replicationFactor
-		minISR := fmt.Sprint(topicMinISR(name))
+		minISR := fmt.Sprint(s.topicMinISR(name))
 		unclean := fmt.Sprint(name == lossyTopic)
 		segment := "60000"
 		t.Configs = []kmsg.CreateTopicsRequestTopicConfig{

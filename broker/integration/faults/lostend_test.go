@@ -51,6 +51,14 @@ func startLostEndTest(t *testing.T) *lostEndTest {
 	}
 	s.KillNode(3)
 	s.awaitPartition("t", 1, 2)
+	s.await(func(ctx context.Context, c *assert.CollectT) { // Broker 3 is eligible until the leader clears the ELR.
+		req := kmsg.NewPtrDescribeTopicPartitionsRequest()
+		req.Topics = []kmsg.DescribeTopicPartitionsRequestTopic{{Topic: "t"}}
+		resp, err := req.RequestWith(ctx, s.client.Broker(1))
+		require.NoError(c, err)
+		require.Len(c, resp.Topics[0].Partitions[0].ISR, 2)
+		require.Empty(c, resp.Topics[0].Partitions[0].EligibleLeaderReplicas)
+	})
 	s.KillNode(2)
 	s.awaitPartition("t", 1, 1)
 	s.KillNode(1)

@@ -304,4 +304,10 @@ func (c *roleCluster) killLeader() {
 	c.awaitLeadersAndISRs(leaderID, followerID)
 	c.connect(noReplicaID)
 	c.awaitTopic(survivingTopic, 1)
+	c.await("an empty ELR of "+survivingTopic, func() bool { // See ADR 0055.
+		req := kmsg.NewPtrDescribeTopicPartitionsRequest()
+		req.Topics = []kmsg.DescribeTopicPartitionsRequestTopic{{Topic: survivingTopic}}
+		resp := c.sendUnrecorded(0, req).(*kmsg.DescribeTopicPartitionsResponse)
+		return len(resp.Topics[0].Partitions[0].EligibleLeaderReplicas) == 0
+	})
 }

@@ -24,6 +24,7 @@ type summary struct {
 	scenarios, steps, faults, acknowledged int
 	elections, responses, shardLoads       int
 	switchOvers, resyncs, outages          int
+	majorityRestarts                       int
 }
 
 func (s *summary) add(r sim.Result) {
@@ -40,6 +41,7 @@ func (s *summary) add(r sim.Result) {
 	s.switchOvers += r.SwitchOvers
 	s.resyncs += r.Resyncs
 	s.outages += r.Outages
+	s.majorityRestarts += r.MajorityRestarts
 }
 
 // progressInterval is the number of scenarios between progress lines.
@@ -101,6 +103,9 @@ func run() error {
 	}
 	if sum.outages > 0 {
 		_, _ = fmt.Fprintf(os.Stdout, "durable mode: %d power failures of all nodes\n", sum.outages)
+	}
+	if sum.majorityRestarts > 0 {
+		_, _ = fmt.Fprintf(os.Stdout, "all brokers stopped together: %d restarts of a majority\n", sum.majorityRestarts)
 	}
 	if *mutantPattern == "" {
 		return nil

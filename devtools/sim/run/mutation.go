@@ -40,6 +40,7 @@ type mutant struct {
 	multiVoter bool   // detectable only with multiple controllers (odd seeds)
 	twoSites   bool   // detectable only in scenarios with mirroring
 	durable    bool   // detectable only in scenarios with log.flush.interval.messages=1
+	killAll    bool   // detectable only in scenarios that stop all brokers together
 	likelySeed int    // seed that last detected it, tried first; a stale value only costs time
 	wantPanic  string // substring of the expected panic message or stack trace, if any
 }
@@ -134,6 +135,9 @@ func (m *mutant) seeds() (seeds []int) {
 		}
 		if m.durable {
 			seed += sim.MinDurableSeed
+		}
+		if m.killAll {
+			seed += sim.MinKillAllSeed
 		}
 		if m.twoSites {
 			seed += sim.MinTwoSiteSeed

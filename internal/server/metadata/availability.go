@@ -111,3 +111,10 @@ func (p *Partition) ExemptReplicas() int {
 func (b *Broker) ExemptsAddingReplicas() bool {
 	return slices.ContainsFunc(b.Features, func(f FeatureRange) bool { return f.Name == minisr.Feature })
 }
+
+// ClearsELR reports whether b, as a leader, has the behavior of minisr.ClearsELRVersion. b may be nil.
+func (b *Broker) ClearsELR() bool {
+	return b != nil && slices.ContainsFunc(b.Features, func(f FeatureRange) bool {
+		return f.Name == minisr.Feature && f.Max >= minisr.ClearsELRVersion
+	})
+}

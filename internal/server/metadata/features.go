@@ -23,7 +23,7 @@ func BrokerFeatures() []FeatureRange {
 	return append(SupportedFeatures(),
 		FeatureRange{Name: mirrorspec.Feature, Max: mirrorspec.FeatureVersion},
 		FeatureRange{Name: SchemaRegistryFeature, Max: 1},
-		FeatureRange{Name: minisr.Feature, Max: 1})
+		FeatureRange{Name: minisr.Feature, Max: minisr.ClearsELRVersion})
 }
 
 // SupportedFeatures returns the feature ranges that can be finalized and that ApiVersions

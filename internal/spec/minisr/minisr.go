@@ -6,6 +6,10 @@ package minisr
 // finalized. Apache Kafka lacks it.
 const Feature = "minikafka.exempt.adding.replicas"
 
+// ClearsELRVersion is the version of Feature from which a leader commits nothing while its partition has an ELR,
+// and asks the controller to clear an ELR that remains although the ISR is large enough (ADR 0055).
+const ClearsELRVersion = 2
+
 // Effective returns the ISR size that acks=all and the high watermark require: configured, the
 // topic's min.insync.replicas, capped at the number of replicas that are not exempt.
 //

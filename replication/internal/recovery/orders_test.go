@@ -19,11 +19,23 @@ import (
 )
 
 // This test runs three state machines against the real controller. All replicas had the committed records when their
-// brokers were killed, in the order 3, 2, 1, so 1 and 2 are in the ELR. A log is modeled by its length, and nothing
-// is produced. The brokers start one after another, and take turns until nothing changes. The test enumerates the
-// faults, the start orders, and each choice of one action that is delayed for as long as any other can proceed.
+// brokers were killed, in the order 3, 2, 1. A log is modeled by its length, and nothing is produced. The brokers start
+// one after another, and take turns until nothing changes. The test enumerates the kinds of kill, the faults, the
+// start orders, and each choice of one action that is delayed for as long as any other can proceed.
 
 const committedRecords = 3
+
+// killKind tells how the controller has learned of the kills.
+type killKind string
+
+const (
+	// The leader cleared the ELR after the first kill, so only 1 and 2 are in it.
+	killedInSequence killKind = "in sequence"
+	// A dedicated controller has fenced all brokers, and all are in the ELR.
+	killedTogether killKind = "together"
+	// The controller was killed as well, so all brokers are still in the ISR.
+	killedWithController killKind = "with the controller"
+)
 
 type fault uint8
 
@@ -46,12 +58,14 @@ type modelBroker struct {
 	isRunning     bool
 	end, strayEnd int64 // The lengths of the valid parts of the log and of the stray log.
 	isCorrupt     bool
+	wasShortened  bool // The initial fault is silentLoss.
 	queued        Directory
 	reported      string // The last heartbeat, and the metadata at that time.
 }
 
 type model struct {
 	t       *testing.T
+	kill    killKind
 	machine *fsm.Machine
 	view    fsm.View
 	brokers [3]modelBroker
@@ -84,7 +98,7 @@ func (m *model) register(id int32, previousEpoch int64) {
 		Version: 4, BrokerID: id, ClusterID: "c", PreviousBrokerEpoch: previousEpoch,
 		IncarnationID: metadata.UUID{byte(m.view.NextOffset), 1}, LogDirs: [][16]byte{{byte(id)}},
 	}
-	for _, f := range metadata.SupportedFeatures() {
+	for _, f := range metadata.BrokerFeatures() {
 		req.Features = append(req.Features, kmsg.BrokerRegistrationRequestFeature{
 			Name: f.Name, MinSupportedVersion: f.Min, MaxSupportedVersion: f.Max,
 		})
@@ -103,11 +117,17 @@ func (m *model) heartbeat(id int32, report metadata.ReplicaReport) bool {
 
 func (m *model) resetSessions() {
 	m.view.Heartbeats = fsm.NewHeartbeatManager(m.view.Image, 99, 9*time.Second, m.view.Now)
+	m.view.Heartbeats.MarkAllDisconnected(99)
 }
 
-func newKilledCluster(t *testing.T) model {
+// fence tells the controller that a broker's process has exited, and reports whether the broker was unfenced.
+func (m *model) fence(id int32) bool {
+	return m.commit(m.machine.HandleBrokerDisconnect(m.view, id, m.brokerEpoch(id), true))
+}
+
+func newKilledCluster(t *testing.T, kill killKind) model {
 	newID := func() metadata.UUID { return metadata.UUID{0xff} }
-	m := model{t: t, machine: fsm.New(99, metadata.VoterSet{}, newID, rand.New(rand.NewPCG(1, 2)))}
+	m := model{t: t, kill: kill, machine: fsm.New(99, metadata.VoterSet{}, newID, rand.New(rand.NewPCG(1, 2)))}
 	m.view = fsm.View{Image: metadata.Empty("c"), Now: time.Unix(1_800_000_000, 0)}
 	m.commit(fsm.BootstrapTransaction(fsm.DefaultFeatures(), 2))
 	m.view.Config = fsm.BrokerConfig(config.New(nil), m.view.Image, 99)
@@ -119,10 +139,18 @@ func newKilledCluster(t *testing.T) model {
 		Topic: "t", NumPartitions: -1, ReplicationFactor: -1,
 		ReplicaAssignment: []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Replicas: []int32{1, 2, 3}}},
 	}}})
-	for id := int32(3); id >= 1; id-- {
-		m.commit(fsm.FenceBroker(m.view, m.view.Image.Broker(id)))
+	if kill == killedWithController {
+		return m
 	}
-	require.ElementsMatch(t, []int32{1, 2}, m.partition().ELR)
+	eligible := []int32{1, 2, 3}
+	m.fence(3)
+	if kill == killedInSequence {
+		eligible = eligible[:2]
+		m.proposeISR(m.partition(), eligible)
+	}
+	m.fence(2)
+	m.fence(1)
+	require.ElementsMatch(t, eligible, m.partition().ELR)
 	return m
 }
 
@@ -168,10 +196,11 @@ func (m *model) open(b *modelBroker) {
 
 func (m *model) start(b *modelBroker) bool {
 	if b.isRunning || b.fault == staysDown {
-		return false
+		return !b.isRunning && m.fence(b.facts.Self)
 	}
 	b.isRunning = true
 	if id := b.facts.Self; b.fault == powerFailure {
+		m.fence(id) // Without its previous epoch, it cannot replace a session.
 		m.register(id, -1)
 	} else {
 		m.register(id, m.brokerEpoch(id))
@@ -261,14 +290,15 @@ func (m *model) fetch(b *modelBroker) bool {
 
 func (m *model) expandISR(leader *modelBroker, follower int32) bool {
 	p := leader.facts.Partition
-	if slices.Contains(p.ISR, follower) {
-		return false
-	}
+	return !slices.Contains(p.ISR, follower) && m.proposeISR(p, with(p.ISR, follower))
+}
+
+func (m *model) proposeISR(p *metadata.Partition, isr []int32) bool {
 	return m.request(&kmsg.AlterPartitionRequest{
 		Version: 2, BrokerID: p.Leader, BrokerEpoch: m.brokerEpoch(p.Leader),
 		Topics: []kmsg.AlterPartitionRequestTopic{{
 			TopicID: m.topicID(), Partitions: []kmsg.AlterPartitionRequestTopicPartition{{
-				LeaderEpoch: p.LeaderEpoch, PartitionEpoch: p.PartitionEpoch, NewISR: with(p.ISR, follower),
+				LeaderEpoch: p.LeaderEpoch, PartitionEpoch: p.PartitionEpoch, NewISR: isr,
 			}},
 		}},
 	})
@@ -282,9 +312,7 @@ func (m *model) fail(format string, args ...any) {
 // requireNoLongerCopy is the first invariant: no action discards the only copy of a committed record. It is called
 // when the log of b becomes the partition's.
 func (m *model) requireNoLongerCopy(b *modelBroker, action string) {
-	// docs/operations/fault-model.md lists this exception: a loss without a trace, and a fault of each eligible peer.
-	isIntact := func(other modelBroker) bool { return other.fault == noFault || other.fault == staysDown }
-	if b.fault == silentLoss && !slices.ContainsFunc(m.brokers[:2], isIntact) {
+	if b.fault == silentLoss && m.mayMissSilentLoss(b) {
 		b.fault = noFault // Its log is now the reference.
 		for i := range m.brokers {
 			other := &m.brokers[i]
@@ -292,10 +320,35 @@ func (m *model) requireNoLongerCopy(b *modelBroker, action string) {
 		}
 	}
 	for i := range m.brokers {
-		if other := &m.brokers[i]; max(other.end, other.strayEnd) > b.end {
+		other := &m.brokers[i]
+		if m.mayIgnoreCorruptLog(b, other) {
+			other.end, other.strayEnd = min(other.end, b.end), min(other.strayEnd, b.end)
+		}
+		if max(other.end, other.strayEnd) > b.end {
 			m.fail("broker %d %s, although broker %d has more committed records", b.facts.Self, action, i+1)
 		}
 	}
+}
+
+// mayIgnoreCorruptLog reports whether the comparison that elected b may have omitted the valid part of other's log.
+// All logs are then damaged, and other has reported its log as lost while b was still in the ISR.
+func (m *model) mayIgnoreCorruptLog(b, other *modelBroker) bool {
+	return m.kill == killedWithController && b.fault == powerFailure && other.fault == corruptEnd &&
+		!slices.ContainsFunc(m.brokers[:], isIntact)
+}
+
+func isIntact(b modelBroker) bool { return b.fault == noFault || b.fault == staysDown }
+
+// mayMissSilentLoss reports whether a second fault can hide the loss of b. docs/operations/fault-model.md lists these
+// exceptions: a fault of each eligible peer, or a damaged log in the peer that is compared with b.
+func (m *model) mayMissSilentLoss(b *modelBroker) bool {
+	if m.kill == killedInSequence {
+		return !slices.ContainsFunc(m.brokers[:2], isIntact)
+	}
+	isDamagedPeer := func(other modelBroker) bool {
+		return other.facts.Self != b.facts.Self && (other.wasShortened || other.fault == corruptEnd)
+	}
+	return !slices.ContainsFunc(m.brokers[:], isIntact) || slices.ContainsFunc(m.brokers[:], isDamagedPeer)
 }
 
 // requireRecoveredOrExplained is the second invariant: the partition recovers, or names what it waits for.
@@ -332,6 +385,7 @@ func (m model) run(faults [3]fault, startOrder []int, delays map[int]turn) (turn
 		b := &m.brokers[i]
 		b.facts = Facts{Self: int32(i + 1), SelfRepair: true, MinISR: 2, Log: LogFacts{EndUnconfirmed: true}}
 		b.fault, b.end, b.isCorrupt = f, committedRecords, f == corruptEnd
+		b.wasShortened = f == silentLoss
 		if f != noFault && f != staysDown {
 			b.end = int64(1 + i%2)
 		}
@@ -365,11 +419,30 @@ func (m model) run(faults [3]fault, startOrder []int, delays map[int]turn) (turn
 			}
 		}
 	}
-	return turns, m.requireRecoveredOrExplained()
+	outcome = m.requireRecoveredOrExplained()
+	if m.kill != killedInSequence && mustRecover(faults) && outcome != "recovered" {
+		m.fail("two eligible replicas run, but %s", outcome)
+	}
+	return turns, outcome
+}
+
+// mustRecover is the third invariant: of three replicas that were killed together, an intact one and any other
+// eligible one suffice.
+func mustRecover(faults [3]fault) bool {
+	counts := map[fault]int{}
+	for _, f := range faults {
+		counts[f]++
+	}
+	return counts[noFault] > 0 && counts[noFault]+counts[silentLoss] > 1
 }
 
 func TestEventOrdersKeepCommittedRecordsAndRecover(t *testing.T) {
-	killed := newKilledCluster(t)
+	for _, kill := range []killKind{killedInSequence, killedTogether, killedWithController} {
+		t.Run(string(kill), func(t *testing.T) { exploreEventOrders(t, newKilledCluster(t, kill)) })
+	}
+}
+
+func exploreEventOrders(t *testing.T, killed model) {
 	startOrders := [][]int{{0, 1, 2}, {0, 2, 1}, {1, 0, 2}, {1, 2, 0}, {2, 0, 1}, {2, 1, 0}}
 	stride := testtier.ShortOr(29, 1) // The quick tier delays a sample of the turns.
 	outcomes, candidates := map[string]int{}, 0
@@ -386,6 +459,10 @@ func TestEventOrdersKeepCommittedRecordsAndRecover(t *testing.T) {
 			}
 		}
 	}
-	require.Len(t, outcomes, 5, "each outcome must occur: %v", outcomes)
+	want := 5
+	if killed.kill != killedInSequence {
+		want-- // A broker that is down is eligible, so no comparison waits for it.
+	}
+	require.Len(t, outcomes, want, "each outcome must occur: %v", outcomes)
 	t.Log(outcomes)
 }
