@@ -2,6 +2,7 @@ package logstore
 
 import (
 	"fmt"
+	"math"
 	"sync/atomic"
 	"time"
 
@@ -33,6 +34,9 @@ type diskSpace struct {
 	full atomic.Bool
 	// reserve is the number of bytes kept free for metadata and coordinator writes.
 	reserve atomic.Int64
+	// forRepair is the number of bytes that repairs may use. They leave the other logs lowDiskSpaceBytes, but at
+	// most 1/nearlyFullDivisor of the file system.
+	forRepair atomic.Int64
 }
 
 // accountWrite deducts a write of n bytes from the directory's free space. If client is set, it
@@ -101,7 +105,24 @@ func (d *logDir) measureSpace() (free, credit int64, _ error) {
 	free, credit = usable-d.space.reserve.Load(), d.unreportedBytes(usable)
 	d.space.low.Store(free < lowDiskSpaceBytes)
 	d.space.nearlyFull.Store(free+credit+d.retained.bytes.Load() < min(nearlyFullBytes, total/nearlyFullDivisor))
+	d.space.forRepair.Store(free + credit + d.retained.bytes.Load() - min(lowDiskSpaceBytes, total/nearlyFullDivisor))
 	return free, credit, nil
+}
+
+// measureRepairSpace updates and returns diskSpace.forRepair. It returns math.MaxInt64 if the free space is unknown.
+func (d *logDir) measureRepairSpace() int64 {
+	if _, err := d.availableBytes(); err != nil {
+		return math.MaxInt64
+	}
+	return d.space.forRepair.Load()
+}
+
+// CheckRepairSpace returns ErrNoRepairSpace unless the disk can spare size bytes for records that the log has lost.
+func (l *Log) CheckRepairSpace(size int64) error {
+	if l.logDir().measureRepairSpace() < size {
+		return fmt.Errorf("%w; free space in %s, or delete its stray logs", ErrNoRepairSpace, l.Dir())
+	}
+	return nil
 }
 
 // DiskNearlyFull reports whether the log's file system was nearly full at the last free space check.

@@ -17,7 +17,9 @@ var (
 	// ErrCorruptRecords means that a read reached records that are corrupt on this replica.
 	ErrCorruptRecords = errors.New("stored records are corrupt")
 	// ErrDiskFull means that only the space reserved for metadata and coordinators is left.
-	ErrDiskFull         = errors.New("the disk is full")
+	ErrDiskFull = errors.New("the disk is full")
+	// ErrNoRepairSpace means that a repair would take the space that the other logs on its disk need.
+	ErrNoRepairSpace    = errors.New("waiting for free disk space to fetch the records again")
 	ErrRecordListTooBig = errors.New("batch is larger than segment.bytes")
 	ErrOutOfOrderSeq    = errors.New("out of order sequence number")
 	ErrProducerEpoch    = errors.New("stale producer epoch")

@@ -182,6 +182,11 @@ func (p *Partition) mayResurrectRecords(batches []byte) (bool, error) {
 // appendFetched appends batches fetched at the log end offset. highWatermark and logStart are the
 // leader's. The caller holds diskMu.
 func (p *Partition) appendFetched(leaderEpoch int32, batches []byte, highWatermark, logStart int64) error {
+	if status := &p.role.Load().recovery; status.IsRebuilding || status.StrayEnd > 0 {
+		if err := p.log.CheckRepairSpace(int64(len(batches))); err != nil {
+			return err
+		}
+	}
 	end := p.log.LogEndOffset()
 	if end >= highWatermark {
 		p.tombstoneRisk = riskAbsent // Compaction does not pass the high watermark.
