@@ -81,6 +81,9 @@ type Redundancy struct {
 	// HasCompletePeer is true if another replica has all committed records, so doubtful records take the
 	// log offline or become unreadable instead of being truncated or served.
 	HasCompletePeer bool
+	// IsOutOfSync is true if the replica cannot be elected before it has caught up with the leader, so a log that
+	// has lost its last segments continues without them.
+	IsOutOfSync bool
 	// IsCopy is true if the log is a mirror, which copies the offset gaps of its source.
 	IsCopy bool
 	// MaySalvage is true if a load that finds damage continues with the intact records; see salvage.go.

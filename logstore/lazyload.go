@@ -166,7 +166,8 @@ func (s *Store) UnloadForRetry(tp TopicPartition, r Redundancy) {
 	}
 	c := l.Condition()
 	canSalvage := r.MaySalvage && (c.IsCorrupt || c.Corruption != nil) && !c.IsUnreadable
-	if !canSalvage && (!c.ReliesOnPeer || r.HasCompletePeer) || l.Close() != nil {
+	mayLoad := c.ReliesOnPeer && (!r.HasCompletePeer || r.IsOutOfSync)
+	if !canSalvage && !mayLoad || l.Close() != nil {
 		return
 	}
 	state := checkpointState{

@@ -34,6 +34,8 @@ type logLoader struct {
 	onDisk     segmentFiles
 	loaded     segmentList
 	expected   *manifest // Nil if the log has no intact manifest.
+	// refetchesEnd is set if the last segments are missing, and the replica fetches them again like new records.
+	refetchesEnd bool
 	// producerStateOffset is the offset up to which producer state has been rebuilt, or <= 0 if
 	// none has.
 	producerStateOffset int64
@@ -63,6 +65,7 @@ func (l *logLoader) open() error {
 
 func (l *logLoader) load() error {
 	l.applyManifest()
+	l.forgetLostSegments()
 	if len(l.loaded) == 0 {
 		if err := l.checkEmptiedDir(); err != nil {
 			return err

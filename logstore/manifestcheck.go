@@ -83,6 +83,22 @@ func (l *logLoader) lostNoWrites() bool {
 	return l.checkpoint.cleanShutdown || l.checkpoint.writesIntact
 }
 
+// forgetLostSegments lets the log of an out-of-sync follower load without its last segments.
+func (l *logLoader) forgetLostSegments() {
+	if l.expected == nil || !l.replicas.IsOutOfSync {
+		return
+	}
+	base := l.checkpoint.logStart
+	if len(l.loaded) > 0 {
+		base = l.loaded.active().base
+	}
+	if l.refetchesEnd = base < l.expected.Segments[len(l.expected.Segments)-1].Base; l.refetchesEnd {
+		l.logger.Warn("the last segments of the log are missing; fetching them again", "after", base)
+		l.checkpoint.recoveryPoint = min(l.checkpoint.recoveryPoint, base)
+		l.cleanedTo.Store(min(l.checkpoint.cleanedTo, base))
+	}
+}
+
 // checkLogEnd runs after recovery, and returns a *CorruptError if the log has lost its last records
 // although no write was lost. The broker then keeps its place in the ISR or ELR, so as the leader it
 // would make the other replicas truncate these records.
@@ -109,7 +125,7 @@ func (l *logLoader) checkLogEnd(end int64) error {
 	default:
 		return nil
 	}
-	if l.lostNoWrites() {
+	if l.lostNoWrites() && !l.refetchesEnd {
 		err := l.handleLostEnd(end, &CorruptError{
 			File: active.filePath(logSuffix), Position: active.size.Load(), Offset: end, Cause: errEndMissing,
 			Reason: reason,

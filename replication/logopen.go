@@ -203,6 +203,7 @@ func (m *Manager) openLog(p *Partition, u *pendingOpen) error {
 	r.IsSoleReplica = !r.IsReplicated
 	r.HasCompletePeer = recovery.HasCompletePeer(state, m.o.NodeID)
 	r.MaySalvage = m.planOpen(state).MaySalvage || u.mustSalvage && !r.HasCompletePeer
+	r.IsOutOfSync = m.planOpen(state).MayReplace
 	m.o.Store.UnloadForRetry(p.tp, r)
 	u.loadState, u.isMissing, u.triedSalvage = state, false, r.MaySalvage
 	log := m.o.Store.LoadReplica(p.tp, c, r)
