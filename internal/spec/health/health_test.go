@@ -134,7 +134,7 @@ func TestEvaluateReportsCausesFirst(t *testing.T) {
 		},
 		"corrupt last copy": {
 			withISR(1, 2, 3), func(s *Snapshot) { s.Nodes[0].Corrupt, s.Nodes[0].CorruptLastCopies = one, 1 },
-			Unhealthy, "broker 1 has a corrupt replica of 1 partition", []Code{CorruptReplica},
+			Unhealthy, "broker 1 has missing or damaged records in 1 partition", []Code{CorruptReplica},
 		},
 		"records set aside": {
 			withISR(1, 2, 3), func(s *Snapshot) { s.Nodes[0].Losses = one },

@@ -654,7 +654,7 @@ func (r *Report) checkNode(s *Snapshot, n *Node) {
 		}
 		r.add(p)
 	}
-	r.addPartitions(corruptionProblem(n), n.Corrupt, "broker %[2]d has a corrupt replica of %[1]s", n.ID)
+	r.addPartitions(corruptionProblem(n), n.Corrupt, "broker %[2]d has missing or damaged records in %[1]s", n.ID)
 	r.addPartitions(Problem{Code: CompactionFailed, Severity: Degraded, Node: &n.ID}, n.Uncleanable,
 		"broker %[2]d has stopped compacting %[1]s after an error", n.ID)
 	unavailable := Problem{Code: LogUnavailable, Severity: Degraded, Node: &n.ID}
