@@ -38,10 +38,10 @@ func TestAcknowledgedRecordsSurvivePowerLoss(t *testing.T) {
 
 // Without flushing (Kafka's default), power loss may drop recent records, but the broker must start
 // and never serve gaps or corrupt data. A sync at a random time simulates kernel writeback. If a
-// newer segment survives while the tail of an older one is lost, the partition stays offline, and
-// the test applies the repair that the log message describes.
+// newer segment survives while the tail of an older one is lost, a strict partition stays offline, and
+// the test truncates it. Otherwise it would continue with a hole.
 func TestPowerLossWithoutFlushLosesASuffix(t *testing.T) {
-	p := newPowerLossTest(t)
+	p := newPowerLossTest(t, "minikafka.sole.replica.strict.enable=true")
 	p.lossy = true
 	p.runCycles(max(*cycles/2, 5))
 	total, acked := p.countRecords()
@@ -171,9 +171,10 @@ func (p *powerLossTest) verifyNewTopics(cl *kgo.Client) {
 // newTopicPartitions is the partition count of the topics created during a cycle.
 const newTopicPartitions = 3
 
-var corruptLogPattern = regexp.MustCompile(`msg="the log is corrupt and stays offline.* file=(\S+) position=(\d+)`)
+var corruptLogPattern = regexp.MustCompile(
+	`it stays offline.* error="(?:records are missing after )?(\S+\.log)(?: is corrupt at position (\d+))?`)
 
-// repairCorruptLogs truncates each offline log as the broker's log message instructs.
+// repairCorruptLogs truncates each offline log at the place in the broker's log message.
 func (p *powerLossTest) repairCorruptLogs() {
 	cl, err := kgo.NewClient(kgo.SeedBrokers(p.broker.Addr))
 	require.NoError(p.t, err)
@@ -197,6 +198,9 @@ func (p *powerLossTest) repairCorruptLogs() {
 			if base, _, _ := strings.Cut(f.Name(), "."); len(base) == 20 && base > filepath.Base(m[1])[:20] {
 				require.NoError(p.t, os.Remove(filepath.Join(filepath.Dir(m[1]), f.Name())))
 			}
+		}
+		if m[2] == "" {
+			continue // The file itself is valid.
 		}
 		size, err := strconv.ParseInt(m[2], 10, 64)
 		require.NoError(p.t, err)
