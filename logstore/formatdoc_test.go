@@ -76,7 +76,7 @@ var privateFiles = []privateFile{
 	},
 	{
 		"lossSuffix", "*.lost",
-		"A text that reports the lost end of a log, or an unexplained offset gap",
+		"A text that reports lost offsets",
 		"", "", "An operator; a repair", "Ignores it",
 	},
 	{

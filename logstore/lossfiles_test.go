@@ -66,10 +66,12 @@ func TestAcknowledgedLostEndIsNotReportedAgainAfterKill(t *testing.T) {
 	for _, powerFailure := range []bool{false, true} {
 		w := newShortenedLog(t, Redundancy{IsSoleReplica: true}, powerFailure)
 		w.l.ReportLostEnd(4)
+		w.l.ReportPowerLoss(22, 3)
 		require.NoError(t, w.s.DeleteLossFile(w.lossFiles()[0].Ref))
 		w.kill()
 		w.open()
 		w.l.ReportLostEnd(5)
+		w.l.ReportPowerLoss(22, 4)
 		require.Empty(t, w.lossFiles())
 	}
 }
