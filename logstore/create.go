@@ -54,7 +54,7 @@ func (l *Log) create(r Redundancy) error {
 		err = writeInPlace(l.fs, filepath.Join(dir, partitionMetadataFile), []byte(text), false)
 	}
 	if err == nil && !created {
-		return l.load(checkpointState{cleanShutdown: true}, r)
+		return (&logLoader{Log: l, checkpoint: checkpointState{cleanShutdown: true}, replicas: r}).open()
 	}
 	if err == nil {
 		err = l.initEmpty()

@@ -41,12 +41,8 @@ type logLoader struct {
 	producerStateOffset int64
 }
 
-// load opens the partition directory and recovers the segments that may be torn
+// open opens the partition directory and recovers the segments that may be torn
 // (docs/internals/storage-format.md). If it returns a *CorruptError, no records were removed.
-func (l *Log) load(was checkpointState, r Redundancy) error {
-	return (&logLoader{Log: l, checkpoint: was, replicas: r}).open()
-}
-
 func (l *logLoader) open() error {
 	files, err := l.scanSegmentFiles()
 	if err != nil {

@@ -117,40 +117,6 @@ func (d *logDir) checkNameIsFree(tp TopicPartition) error {
 	return nil
 }
 
-// CheckName returns an ErrStorage and ErrUnusableName if no log directory can store the partition's
-// name. It returns nil if that is uncertain. It never creates the partition's directory, because
-// after a crash an empty directory would replace a lost log.
-func (s *Store) CheckName(tp TopicPartition) (err error) {
-	for _, d := range s.logDirs {
-		if d.checkOnline() != nil {
-			return nil //nolint:nilerr // The answer is uncertain.
-		}
-		if err = d.checkNameIsFree(tp); err == nil {
-			err = d.probeName(tp)
-		}
-		if err == nil {
-			return nil
-		}
-	}
-	return err
-}
-
-// probeName returns an ErrStorage and ErrUnusableName if d rejects the partition's name inside a
-// temporary directory.
-func (d *logDir) probeName(tp TopicPartition) error {
-	fsys := d.directFS // A diagnosis must not wait for disk space.
-	parent := temporaryDirPath(d.path)
-	path := filepath.Join(parent, tp.dirName())
-	if fsys.Mkdir(parent, 0o755) != nil {
-		return nil // The probe is inconclusive.
-	}
-	defer func() { _ = fsys.RemoveAll(parent) }() // The next startup removes it otherwise.
-	if err := fsys.Mkdir(path, 0o755); err != nil && !vfs.IsDiskFailure(err) && !isExhaustion(err) {
-		return fmt.Errorf("%w: %w", ErrStorage, rejectedNameError(path, err))
-	}
-	return nil
-}
-
 const (
 	busyRenameBackoff = 50 * time.Millisecond
 	// busyRenameAttempts limits the failures while the broker has no file open in the directory. The

@@ -222,22 +222,6 @@ func TestPromoteFutureKeepsBothLogsWhenNamesCollide(t *testing.T) {
 	require.False(t, s.Dirs()[0].Offline)
 }
 
-func TestCheckNameCreatesNoPartitionDirectory(t *testing.T) {
-	mem := vfs.NewMem()
-	rule := vfs.FailNth(vfs.OpMkdir, "aux.events", 1, true, syscall.EINVAL)
-	s := openNameTestStore(t, caseInsensitiveFS{vfs.Faulty(mem, rule)}, "/a")
-	_, err := s.Create(TopicPartition{Topic: "orders"}, UUID{1}, Config{})
-	require.NoError(t, err)
-	before, err := mem.ReadDir("/a")
-	require.NoError(t, err)
-	require.ErrorIs(t, s.CheckName(TopicPartition{Topic: "aux.events"}), ErrUnusableName)
-	require.ErrorIs(t, s.CheckName(TopicPartition{Topic: "Orders"}), ErrUnusableName)
-	require.NoError(t, s.CheckName(TopicPartition{Topic: "payments"}))
-	after, err := mem.ReadDir("/a")
-	require.NoError(t, err)
-	require.Len(t, after, len(before))
-}
-
 // busyFS cannot rename a directory while a file in it is open, like Windows.
 type busyFS struct {
 	vfs.FS

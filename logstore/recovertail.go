@@ -132,10 +132,7 @@ func (s *segment) containsValidBatch(t segmentTail) (bool, error) {
 	return validBatchAfter(f, -1, s.size.Load(), t.offset, t.epoch)
 }
 
-var (
-	errOffsetGap  = errors.New("offset gap before the next segment")
-	errEndMissing = fmt.Errorf("%w at the end of the log", errPartialBatch)
-)
+var errOffsetGap = errors.New("offset gap before the next segment")
 
 // validBatchAfter reports whether nextValidBatch finds a batch, which rules out a torn tail.
 func validBatchAfter(f vfs.File, position, end, expected int64, epoch int32) (bool, error) {

@@ -28,6 +28,7 @@ const (
 var (
 	errPartialBatch = errors.New("an expected record batch is incomplete or missing")
 	errInvalidBatch = errors.New("invalid record batch header")
+	errEndMissing   = fmt.Errorf("%w at the end of the log", errPartialBatch)
 	errEpoch        = fmt.Errorf("%w: leader epoch", errInvalidBatch)
 )
 

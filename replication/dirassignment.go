@@ -1,8 +1,6 @@
 package replication
 
 import (
-	"cmp"
-	"errors"
 	"fmt"
 	"slices"
 
@@ -32,27 +30,13 @@ func isDirAssigned(directory metadata.UUID) bool {
 
 // checkLogNotLost returns an error if a missing log existed before. path is from Store.MissingLog.
 func (m *Manager) checkLogNotLost(path string, state *metadata.Partition) error {
-	switch directory := state.ReplicaDirectory(m.o.NodeID); {
-	case path != "":
+	if path != "" {
 		return fmt.Errorf("log is missing: %s does not exist", path)
-	case !isDirAssigned(directory) || slices.Contains(m.onlineDirIDs(), directory):
-		return nil
-	case directory == metadata.LostDirectory:
-		return errors.New("log is missing: it is in none of the online log directories")
-	default:
-		return fmt.Errorf("log is missing: its log directory, with directory.id=%s, is offline or not in log.dirs",
-			directory)
 	}
-}
-
-// explainLostLog returns the reason why a replica has no log, given the error of checkLogNotLost. A
-// replica whose name the file system rejects is also assigned to LostDirectory, and the metadata does
-// not record why.
-func (m *Manager) explainLostLog(p *Partition, state *metadata.Partition, lost error) error {
-	if state.ReplicaDirectory(m.o.NodeID) != metadata.LostDirectory {
-		return lost
+	if id := state.ReplicaDirectory(m.o.NodeID); isDirAssigned(id) && !slices.Contains(m.onlineDirIDs(), id) {
+		return fmt.Errorf("log is missing: its log directory (directory.id=%s) is lost, offline or not in log.dirs", id)
 	}
-	return cmp.Or(m.o.Store.CheckName(p.tp), lost)
+	return nil
 }
 
 // errLogLost fails requests to a Partition that is being replaced because its log is unusable.

@@ -297,7 +297,7 @@ func (m *Manager) createLog(
 	}
 	if lost != nil {
 		if u.isMissing = !plan.MayReplace && !plan.MayStartEmpty; u.isMissing {
-			return m.explainLostLog(p, state, fmt.Errorf("%w: %w", logstore.ErrStorage, lost))
+			return fmt.Errorf("%w: %w", logstore.ErrStorage, lost)
 		}
 		if plan.MayReplace {
 			m.o.Logger.Warn("log is missing; replicating it again from the leader",
