@@ -198,8 +198,10 @@ func New(o Options) (*Broker, error) {
 		b.health.AddCheck(b.registry.CheckHealth)
 	}
 	if config.Get(o.Config, config.HTTPTestAPIEnable) {
-		o.Logger.Warn("test API is enabled; any client of the HTTP port (on a secured node, any local client) can inject faults and delete all topics",
-			"config", config.HTTPTestAPIEnable.Name())
+		if !o.IsTestFixture {
+			o.Logger.Warn("test API is enabled; any client of the HTTP port (on a secured node, any local client) can inject faults and delete all topics",
+				"config", config.HTTPTestAPIEnable.Name())
+		}
 		b.testAPI = b.newTestAPI()
 	}
 	return b, nil

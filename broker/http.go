@@ -8,7 +8,6 @@ import (
 
 	"minikafka/broker/internal/components"
 	"minikafka/broker/internal/httpserver"
-	"minikafka/broker/internal/initialtopics"
 	"minikafka/broker/internal/metrics"
 	"minikafka/broker/internal/network"
 	"minikafka/broker/internal/nodehealth"
@@ -119,13 +118,11 @@ func (b *Broker) metricSources() metrics.Sources {
 
 func (b *Broker) newTestAPI() *testapi.API {
 	return testapi.New(testapi.Options{
-		Faults:           b.opts.Faults,
-		Clock:            b.opts.Clock,
-		MaxSnapshotBytes: int64(network.MaxRequestMemory(b.opts.Config)),
-		CreateInitialTopics: func(ctx context.Context) {
-			creator := initialtopics.Creator{Request: b.cluster.Request, Logger: b.opts.Logger}
-			creator.TryCreate(ctx, b.opts.Topics)
-		},
+		NodeID:              b.nodeID,
+		Faults:              b.opts.Faults,
+		Clock:               b.opts.Clock,
+		MaxSnapshotBytes:    int64(network.MaxRequestMemory(b.opts.Config)),
+		CreateInitialTopics: b.CreateTopics,
 		Node: func() (testapi.Node, error) {
 			if current := b.progress.Phase(); current != nodehealth.PhaseRunning {
 				return testapi.Node{}, errors.New("node is in phase " + current.String())

@@ -106,8 +106,10 @@ type Options struct {
 	// a hook with other tasks should include its result.
 	Tasks TaskHook
 	// Faults, if not nil, holds rules that inject faults into requests. Brokers that share it share
-	// the rules, including those that are added over HTTP.
+	// the rules, including those that are added over HTTP, and a reset waits for all of them.
 	Faults *Faults
+	// IsTestFixture means that the node exists only for a test, so that the test API needs no warning.
+	IsTestFixture bool
 	// Fatal is called at most once, on an unrecoverable error such as a failed fsync of the
 	// metadata log or the loss of all log directories. It should exit the process. If it is nil,
 	// the broker logs the error and stops.

@@ -40,7 +40,7 @@ type Creator struct {
 // Create creates the topics that do not exist. Topics that need more brokers are retried in the
 // background for a minute, or until stopped is closed.
 func (c Creator) Create(ctx context.Context, topics []Topic, stopped <-chan struct{}) {
-	missing := c.TryCreate(ctx, topics)
+	missing := c.tryCreate(ctx, topics)
 	if len(missing) == 0 {
 		return
 	}
@@ -57,7 +57,7 @@ func (c Creator) Create(ctx context.Context, topics []Topic, stopped <-chan stru
 			case <-stopped:
 				return
 			}
-			missing = c.TryCreate(backgroundCtx, missing)
+			missing = c.tryCreate(backgroundCtx, missing)
 		}
 		for _, t := range missing {
 			c.Logger.Error("failed to create initial topic: replication factor exceeds the number of brokers",
@@ -66,8 +66,8 @@ func (c Creator) Create(ctx context.Context, topics []Topic, stopped <-chan stru
 	}()
 }
 
-// TryCreate creates topics and returns those that need more brokers. It logs other errors.
-func (c Creator) TryCreate(ctx context.Context, topics []Topic) (missing []Topic) {
+// tryCreate creates topics and returns those that need more brokers. It logs other errors.
+func (c Creator) tryCreate(ctx context.Context, topics []Topic) (missing []Topic) {
 	for name, err := range c.create(ctx, topics) {
 		if errors.Is(err, kerr.InvalidReplicationFactor) {
 			missing = append(missing, topics[slices.IndexFunc(topics, func(t Topic) bool { return t.Name == name })])

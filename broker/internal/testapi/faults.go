@@ -89,6 +89,7 @@ type Faults struct {
 	lastID int // ID of the most recently added fault.
 	rules  []*Fault
 	used   atomic.Bool // Set by the first rule, or if the HTTP endpoints are enabled.
+	apis   sync.Map    // Maps a node ID to the *API of the latest broker that uses the rules.
 }
 
 // Add validates and adds a rule, and returns it with its ID.

@@ -15,6 +15,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
 	"sync"
 	"time"
 
@@ -35,14 +36,15 @@ import (
 
 // Options configures the test API.
 type Options struct {
+	NodeID int32
 	// Faults holds the rules that /faults manages.
 	Faults *Faults
 	// Clock is the broker's clock. The /clock endpoint works only if it can be advanced.
 	Clock clock.Clock
 	// MaxSnapshotBytes limits the total size of all snapshots.
 	MaxSnapshotBytes int64
-	// CreateInitialTopics recreates the broker's startup topics after a reset.
-	CreateInitialTopics func(context.Context)
+	// CreateInitialTopics recreates the broker's startup topics after a reset, and waits for its metadata.
+	CreateInitialTopics func(context.Context) error
 	// Node returns the node's components, or an error if the node is starting or stopping.
 	Node func() (Node, error)
 }
@@ -72,7 +74,9 @@ type API struct {
 // New returns an API without snapshots.
 func New(opts Options) *API {
 	opts.Faults.used.Store(true)
-	return &API{opts: opts}
+	a := &API{opts: opts}
+	opts.Faults.apis.Store(opts.NodeID, a)
+	return a
 }
 
 // controllerTimeout is the timeout of CreateTopics and DeleteTopics requests.
@@ -193,14 +197,29 @@ func (a *API) serveExclusive(
 const operationTimeout = time.Minute
 
 // reset removes all faults and topics, then recreates the initial topics. Deleting the internal
-// topics also removes all groups and transactions.
+// topics also removes all groups and transactions. It returns when every running node that shares the
+// faults has applied the changes.
 func (a *API) reset(ctx context.Context) error {
 	a.opts.Faults.clear()
 	if err := a.deleteAllTopics(ctx); err != nil {
 		return err
 	}
-	a.opts.CreateInitialTopics(ctx)
+	for api := range a.runningNodes {
+		if err := api.opts.CreateInitialTopics(ctx); err != nil {
+			return err
+		}
+	}
 	return a.replaceSchemas(ctx, nil)
+}
+
+// runningNodes yields the running nodes that share a's faults, including its own.
+func (a *API) runningNodes(yield func(*API, Node) bool) {
+	for _, value := range a.opts.Faults.apis.Range {
+		api := value.(*API)
+		if node, err := api.opts.Node(); err == nil && !yield(api, node) {
+			return
+		}
+	}
 }
 
 // hasRegistryTopic reports whether the schema registry is enabled and protects its topic. The test API then changes
@@ -248,8 +267,19 @@ func (a *API) deleteAllTopics(ctx context.Context) error {
 			return fmt.Errorf("deleting topic %s: %w", metadata.UUID(t.TopicID), err)
 		}
 	}
-	if a.node.Handlers != nil {
-		a.node.Handlers.ClearDeletedTopics()
+	for api, node := range a.runningNodes {
+		isKnown := func(t kmsg.DeleteTopicsRequestTopic) bool {
+			return node.Cluster.Image().TopicByID(t.TopicID) != nil
+		}
+		for slices.ContainsFunc(req.Topics, isKnown) {
+			if ctx.Err() != nil {
+				return fmt.Errorf("node %d still has the deleted topics: %w", api.opts.NodeID, ctx.Err())
+			}
+			time.Sleep(time.Millisecond)
+		}
+		if node.Handlers != nil {
+			node.Handlers.ClearDeletedTopics()
+		}
 	}
 	return nil
 }

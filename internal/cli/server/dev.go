@@ -18,6 +18,9 @@ import (
 	"minikafka/broker"
 	"minikafka/broker/brokerconsole"
 	"minikafka/config"
+	"minikafka/internal/lib/clock"
+	"minikafka/internal/lib/nosync"
+	"minikafka/internal/lib/vfs"
 	"minikafka/internal/server/security"
 )
 
@@ -28,7 +31,7 @@ const maxDevNodes = 50
 type devFlags struct {
 	serverFlags
 	nodes, registryPort, controlPort int
-	registry, expireMembers          bool
+	registry, expireMembers, fixture bool
 	topics, logins                   []string
 	flags                            *pflag.FlagSet
 
@@ -56,6 +59,8 @@ func withDevMode(cmd *cobra.Command, version string) *cobra.Command {
 		"port on localhost of the HTTP API that stops and starts nodes")
 	own.BoolVar(&s.expireMembers, "expire-disconnected-members", false,
 		"remove a group member one second after its connection closes, so that a restarted consumer resumes at once")
+	own.BoolVar(&s.fixture, "fixture", false,
+		"run for a test: use free ports and a temporary directory, print the addresses as JSON, exit with the parent")
 	s.flags.AddFlagSet(own)
 	for removed, replacement := range map[string]string{"port": "listen", "http-port": "http"} {
 		s.flags.Func(removed, "", func(port string) error {
@@ -64,7 +69,14 @@ func withDevMode(cmd *cobra.Command, version string) *cobra.Command {
 		s.flags.Lookup(removed).Hidden = true
 	}
 	cmd.RunE = func(cmd *cobra.Command, _ []string) (err error) {
-		if s.inContainer = runsInImage(); s.inContainer && !s.flags.Changed("data-dir") {
+		ctx := cmd.Context()
+		if s.fixture {
+			var finish func()
+			if ctx, finish, err = s.startFixture(ctx, cmd.InOrStdin()); err != nil {
+				return err
+			}
+			defer finish()
+		} else if s.inContainer = runsInImage(); s.inContainer && !s.flags.Changed("data-dir") {
 			s.dataDir = containerDataDir
 		}
 		base, err := s.readBaseConfig()
@@ -72,7 +84,7 @@ func withDevMode(cmd *cobra.Command, version string) *cobra.Command {
 			return err
 		}
 		if base != nil {
-			return s.runCluster(cmd.Context(), cmd.OutOrStdout(), base)
+			return s.runCluster(ctx, cmd.OutOrStdout(), base)
 		}
 		own.VisitAll(func(f *pflag.Flag) {
 			if f.Changed {
@@ -85,7 +97,7 @@ func withDevMode(cmd *cobra.Command, version string) *cobra.Command {
 		if !s.flags.Changed("log-level") {
 			s.logLevel = "info"
 		}
-		return s.run(cmd.Context(), cmd.OutOrStdout(), true)
+		return s.run(ctx, cmd.OutOrStdout(), true)
 	}
 	return cmd
 }
@@ -111,6 +123,10 @@ func (s *devFlags) readBaseConfig() (*config.Values, error) {
 	if s.inContainer {
 		// A published port does not reach the container's loopback interface.
 		base.defaults = map[string]string{"listeners": "PLAINTEXT://:9092", config.HTTPListeners.Name(): ":8080"}
+	} else if s.fixture {
+		// These addresses need no name resolution, which is slow or wrong on some CI hosts.
+		base.defaults["listeners"] = "PLAINTEXT://127.0.0.1:0"
+		base.defaults[config.HTTPListeners.Name()] = "127.0.0.1:0"
 	}
 	v, warnings, err := base.readConfig(nil, append(perNodeConfigs(),
 		"listeners", "advertised.listeners", protocolMapConfig, "controller.quorum.voters", "zookeeper.connect",
@@ -130,7 +146,11 @@ func (s *devFlags) readBaseConfig() (*config.Values, error) {
 // runCluster starts the nodes, prints the banner, and serves until a signal arrives or ctx is done.
 func (s *devFlags) runCluster(ctx context.Context, out io.Writer, base *config.Values) error {
 	s.startOutput(out)
-	defer s.output.flush(exitFlushTimeout)
+	flushTimeout := exitFlushTimeout
+	if s.fixture { // A launcher that does not read the log must not delay the cleanup.
+		flushTimeout = fatalFlushTimeout
+	}
+	defer s.output.flush(flushTimeout)
 	log, err := s.newLogger(new(slog.LevelVar))
 	if err != nil {
 		return err
@@ -138,7 +158,7 @@ func (s *devFlags) runCluster(ctx context.Context, out io.Writer, base *config.V
 	if err := s.chooseLayout(base); err != nil {
 		return err
 	}
-	var ports portReservations
+	ports := portReservations{isFixture: s.fixture}
 	defer ports.close()
 	addresses, err := s.reserveAddresses(&ports, base)
 	if err != nil {
@@ -151,17 +171,26 @@ func (s *devFlags) runCluster(ctx context.Context, out io.Writer, base *config.V
 	}
 	controlCtx, stopControl := context.WithCancel(ctx)
 	defer stopControl()
+	isReady := false
 	err = s.createNodeDirs()
 	if err == nil {
 		err = serveUntilSignal(ctx, c, notifyStopSignals(), log, s.output.exit, func() {
 			brokers := c.brokers()
 			brokerconsole.WarnIfExposed(log, &c.nodes[0].options, brokers[0])
 			c.serveControl(controlCtx, &ports, addresses.control, log)
-			s.printDevBanner(brokers, config.Get(c.nodes[0].options.Config, config.LogDirs), addresses.control)
+			isReady = true
+			if s.fixture {
+				s.printReadyLine(brokers, addresses.control)
+			} else {
+				s.printDevBanner(brokers, config.Get(c.nodes[0].options.Config, config.LogDirs), addresses.control)
+			}
 		})
 	}
-	if err == nil {
+	if err == nil && !s.fixture {
 		_, _ = fmt.Fprintln(s.output.stdout, "Mini Kafka has stopped.")
+	} else if err == nil && !isReady {
+		<-ctx.Done() // After a signal, startFixture may not have recorded the cause yet.
+		err = fmt.Errorf("stopped before the broker was ready: %w", context.Cause(ctx))
 	}
 	return withErrorHint([]string{s.dataDir}, err)
 }
@@ -174,11 +203,11 @@ func (s *devFlags) newCluster(
 	if err != nil {
 		return nil, err
 	}
-	c := new(devCluster)
+	c := &devCluster{isTemporary: slices.Equal(config.Get(base, config.LogDirs), []string{s.output.tempDir})}
 	if c.passwords, err = s.requireLogin(base); err != nil {
 		return nil, err
 	}
-	faults := new(broker.Faults)
+	faults, testClock := new(broker.Faults), clock.NewOffsetClock()
 	for id := 1; id <= s.nodes; id++ {
 		node := s.nodeFlags(id, addresses)
 		values, err := node.loadConfig(log)
@@ -200,7 +229,10 @@ func (s *devFlags) newCluster(
 			o.Logger = o.Logger.With("node", id)
 		}
 		if config.Get(values, config.HTTPTestAPIEnable) {
-			o.Faults = faults
+			o.Faults, o.Clock, o.IsTestFixture = faults, testClock, s.fixture
+		}
+		if c.isTemporary {
+			o.FS = nosync.Wrap(vfs.OS())
 		}
 		c.nodes = append(c.nodes, &devNode{id: id, options: o})
 	}
@@ -266,7 +298,7 @@ func (s *devFlags) requireLogin(base *config.Values) (map[string]string, error) 
 			s.users = append(s.users, fmt.Sprintf(`%s=[name="%s",password="%s"]`, mechanism, name, password))
 		}
 	}
-	s.defaults = map[string]string{
+	defaults := map[string]string{
 		// The listener keeps its name, so that --listen and advertised.listeners still apply.
 		protocolMapConfig:                                "PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT",
 		"inter.broker.listener.name":                     "PLAINTEXT",
@@ -274,6 +306,8 @@ func (s *devFlags) requireLogin(base *config.Values) (map[string]string, error) 
 		"sasl.mechanism.inter.broker.protocol":           "PLAIN",
 		"listener.name.plaintext.plain.sasl.jaas.config": plain.String(),
 	}
+	maps.Copy(defaults, s.defaults)
+	s.defaults = defaults
 	return passwords, nil
 }
 

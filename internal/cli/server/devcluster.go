@@ -8,6 +8,8 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"net/http/httputil"
+	"net/url"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -89,6 +91,8 @@ type devCluster struct {
 	nodes []*devNode
 	// passwords maps user names to the SCRAM passwords that Start stores.
 	passwords map[string]string
+	// isTemporary is true if the data is removed after Stop, which therefore needs no controlled shutdown.
+	isTemporary bool
 }
 
 // Start starts all nodes and returns once every broker's metadata lists all brokers and initial topics.
@@ -141,10 +145,17 @@ func (c *devCluster) storePasswords(ctx context.Context) error {
 // the quorum.
 func (c *devCluster) Stop(ctx context.Context) error {
 	for _, n := range c.nodes {
-		// The nodes would warn of each other's absence.
-		if level := n.options.LogLevel; len(c.nodes) > 1 && level.Level() == slog.LevelWarn {
+		// The nodes would warn of each other's absence, or report the interrupted shutdown.
+		if level := n.options.LogLevel; c.isTemporary {
+			level.Set(slog.LevelError + 1)
+		} else if len(c.nodes) > 1 && level.Level() == slog.LevelWarn {
 			level.Set(slog.LevelError)
 		}
+	}
+	ctx, skipWaits := context.WithCancel(ctx)
+	defer skipWaits()
+	if c.isTemporary {
+		skipWaits()
 	}
 	errs := make([]error, len(c.nodes))
 	voters := devVoterCount(len(c.nodes))
@@ -154,6 +165,9 @@ func (c *devCluster) Stop(ctx context.Context) error {
 			wg.Go(func() { errs[n.id-1] = n.stop(ctx) })
 		}
 		wg.Wait()
+	}
+	if c.isTemporary {
+		return nil
 	}
 	return errors.Join(errs...)
 }
@@ -182,7 +196,7 @@ func (c *devCluster) serveControl(ctx context.Context, ports *portReservations, 
 // nodeStartWait is how long a start request waits before it responds that the node is starting.
 const nodeStartWait = 10 * time.Second
 
-// controlHandler serves GET /nodes and POST /nodes/{id}/start and /stop to programs on this host.
+// controlHandler serves GET /nodes, POST /nodes/{id}/start and /stop, and the test API to programs on this host.
 // Nodes are not started after ctx is done.
 func (c *devCluster) controlHandler(ctx context.Context, log *slog.Logger) http.Handler {
 	type status struct {
@@ -195,6 +209,9 @@ func (c *devCluster) controlHandler(ctx context.Context, log *slog.Logger) http.
 		_ = json.NewEncoder(w).Encode(body) // The client may have disconnected.
 	}
 	mux := http.NewServeMux()
+	for _, path := range []string{"/faults", "/faults/", "/clock", "/reset", "/snapshot", "/restore"} {
+		mux.HandleFunc(path, c.forwardToRunningNode)
+	}
 	mux.HandleFunc("GET /nodes", func(w http.ResponseWriter, _ *http.Request) {
 		var all []status
 		for _, n := range c.nodes {
@@ -226,6 +243,22 @@ func (c *devCluster) controlHandler(ctx context.Context, log *slog.Logger) http.
 		}
 		mux.ServeHTTP(w, r)
 	}))
+}
+
+// forwardToRunningNode gives the test API an address that remains valid while some nodes are stopped.
+func (c *devCluster) forwardToRunningNode(w http.ResponseWriter, r *http.Request) {
+	for _, n := range c.nodes {
+		n.mu.Lock()
+		b, isRunning := n.broker, n.currentState() == "running"
+		n.mu.Unlock()
+		if isRunning && b.HTTPAddress() != "" {
+			target := &url.URL{Scheme: "http", Host: b.HTTPAddress()}
+			proxy := httputil.ReverseProxy{Rewrite: func(out *httputil.ProxyRequest) { out.SetURL(target) }}
+			proxy.ServeHTTP(w, r)
+			return
+		}
+	}
+	http.Error(w, "the test API needs a running node with an HTTP listener", http.StatusServiceUnavailable)
 }
 
 // control starts or stops the node and returns the HTTP status of the result.

@@ -28,7 +28,17 @@ func localhostAddress(port int) string { return net.JoinHostPort(loopback.Host, 
 
 // portReservations holds bound sockets until a node uses them, so that no other process takes a chosen port.
 type portReservations struct {
-	sockets sync.Map // Maps the address argument of listen to its net.Listener.
+	sockets   sync.Map // Maps the address argument of listen to its net.Listener.
+	isFixture bool     // Allows only loopback addresses, also at run time, and avoids default ports.
+}
+
+// bind is like net.Listen, and rejects the addresses that a fixture must not use.
+func (r *portReservations) bind(network, address string) (net.Listener, error) {
+	host, _, _ := net.SplitHostPort(address)
+	if r.isFixture && !strings.EqualFold(host, loopback.Host) && !net.ParseIP(host).IsLoopback() {
+		return nil, fmt.Errorf("invalid address %q: --fixture listens only on loopback; use 127.0.0.1", address)
+	}
+	return net.Listen(network, address)
 }
 
 // reserve binds host:port, or a free port if port is 0, and returns the port.
@@ -36,7 +46,7 @@ func (r *portReservations) reserve(host string, port int) (int, error) {
 	if port == 0 {
 		// A starting node stops listening for a while, which releases a port unless it was bound by number.
 		for {
-			probe, err := net.Listen("tcp", net.JoinHostPort(host, "0"))
+			probe, err := r.bind("tcp", net.JoinHostPort(host, "0"))
 			if err != nil {
 				return 0, err
 			}
@@ -47,7 +57,7 @@ func (r *portReservations) reserve(host string, port int) (int, error) {
 		}
 	}
 	address := net.JoinHostPort(host, strconv.Itoa(port))
-	sockets, err := loopback.Listen(net.Listen, address)
+	sockets, err := loopback.Listen(r.bind, address)
 	for _, socket := range sockets {
 		if strings.EqualFold(host, loopback.Host) {
 			address = socket.Addr().String()
@@ -61,6 +71,9 @@ func (r *portReservations) reserve(host string, port int) (int, error) {
 // ports, and returns the resulting list. If isDefault is true, it replaces a busy port with a free one.
 func (r *portReservations) reserveList(list string, offset int, isDefault bool) (string, error) {
 	return mapPorts(list, offset, func(host string, port int) (int, error) {
+		if isDefault && r.isFixture {
+			port = 0
+		}
 		port, err := r.reserve(host, port)
 		if err != nil && isDefault {
 			return r.reserve(host, 0)
@@ -74,7 +87,7 @@ func (r *portReservations) listen(network, address string) (net.Listener, error)
 	if socket, ok := r.sockets.LoadAndDelete(strings.ToLower(address)); ok {
 		return socket.(net.Listener), nil
 	}
-	return net.Listen(network, address)
+	return r.bind(network, address)
 }
 
 // close closes the sockets that no node has used.
@@ -154,6 +167,9 @@ func (s *devFlags) reserveAddresses(ports *portReservations, base *config.Values
 // reserveHTTPAddresses reserves the ports of the consoles, the schema registry and the control API.
 func (s *devFlags) reserveHTTPAddresses(ports *portReservations, base *config.Values, a *devAddresses) error {
 	explain := func(flag string, err error) error {
+		if !loopback.IsAddrInUse(err) {
+			return fmt.Errorf("--%s: %w", flag, err)
+		}
 		return fmt.Errorf("--%s: %w; choose another port, or 0 for any free port", flag, err)
 	}
 	reserve := func(flag string, key config.Key[[]string], first string, isDefault bool) error {

@@ -18,7 +18,10 @@ const (
 )
 
 // serverOutput is the standard output and error of a running node. Writes to them never block.
-type serverOutput struct{ stdout, stderr *loggers.Queue }
+type serverOutput struct {
+	stdout, stderr *loggers.Queue
+	tempDir        string // The directory that --fixture has created and exit must remove, or "".
+}
 
 // startOutput routes the loggers that newLogger returns through a queue. The caller must call flush
 // before the process exits.
@@ -40,6 +43,7 @@ func (o serverOutput) flush(timeout time.Duration) {
 // exit ends the process after a fatal error, which is already logged.
 func (o serverOutput) exit(error) {
 	o.stderr.Flush(fatalFlushTimeout)
+	removeTempDir(o.tempDir)
 	os.Exit(1)
 }
 

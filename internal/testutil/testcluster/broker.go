@@ -18,6 +18,7 @@ import (
 
 	"minikafka/broker"
 	"minikafka/config"
+	"minikafka/internal/lib/nosync"
 	"minikafka/internal/lib/vfs"
 )
 
@@ -95,7 +96,7 @@ func (s Starter) StartIn(t testing.TB, dir string, properties ...string) *Broker
 	clock := newClock()
 	options := broker.Options{Logger: newTestLogger(t), Clock: clock.offsetClock, Faults: new(broker.Faults)}
 	if s.SkipFsync {
-		options.FS = unsyncedFS{vfs.OS()}
+		options.FS = nosync.Wrap(vfs.OS())
 	}
 	b := s.mustStart(t, defaults, properties, options)
 	b.Dir, b.clock = dir, clock

@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"syscall"
 
+	"minikafka/internal/lib/nosync"
 	"minikafka/internal/lib/vfs"
 )
 
@@ -63,7 +64,7 @@ func (p *process) connected() bool { return !p.disconnected.Load() }
 func (p *process) fileSystem(skipFsync bool) vfs.FS {
 	disk := vfs.OS()
 	if skipFsync {
-		disk = unsyncedFS{disk}
+		disk = nosync.Wrap(disk)
 	}
 	faulty := vfs.Faulty(fillableFS{disk, &p.diskFull}, func(op vfs.Op, name string, _ int) error {
 		if op == vfs.OpRead {
@@ -90,35 +91,6 @@ func (p *process) readError(name string) error {
 	}
 	return nil
 }
-
-// unsyncedFS omits every kind of fsync.
-type unsyncedFS struct{ vfs.FS }
-
-func (u unsyncedFS) OpenFile(name string, flag int, perm fs.FileMode) (vfs.File, error) {
-	f, err := u.FS.OpenFile(name, flag, perm)
-	if err != nil {
-		return nil, err
-	}
-	return unsyncedFile{f}, nil
-}
-
-func (u unsyncedFS) Lock(name string) (vfs.Lock, error) {
-	lock, err := u.FS.Lock(name)
-	if err != nil {
-		return nil, err
-	}
-	return unsyncedLock{lock}, nil
-}
-
-func (unsyncedFS) SyncDir(string) error { return nil }
-
-type unsyncedFile struct{ vfs.File }
-
-func (unsyncedFile) Sync() error { return nil }
-
-type unsyncedLock struct{ vfs.Lock }
-
-func (unsyncedLock) SyncFS() error { return nil }
 
 // fillableFS reports no free space while full is set. Otherwise it reports a disk with at least 1 GiB
 // free as at most half full, so that checks of the usage ratio do not depend on the host.
