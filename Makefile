@@ -42,7 +42,7 @@ TEST_TAGS = $(shell grep -rh --include='*.go' --exclude-dir=.cache '^//go:build 
 RUN_SUITES = $(GO) build -o bin/testsuites ./devtools/testsuites && exec bin/testsuites $(if $(SHORT),-short)
 
 .PHONY: help goflags all build build-dev run test test-full race lint fuzz gen chart web sim mutate course
-.PHONY: compat chaos release-check endurance bench image dist dist-verify vulncheck publish
+.PHONY: compat chaos release-check endurance bench image package dist dist-verify vulncheck publish
 
 help: ## List the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  %-14s %s\n", $$1, $$2 }' Makefile
@@ -140,6 +140,9 @@ bench: build ## Run a benchmark, by default against Apache Kafka; needs Java [NA
 
 image: ## Build the container image with podman [ARCH=arm64]
 	docker/build.sh $(ARCH)
+
+package: ## Build the test fixture of one language for this host into bin/packages [NAME=python|node|java BINARY=]
+	@packaging/package.sh $(NAME)
 
 dist: ## Build all release artifacts into bin/dist; see docs/releasing.md [TARGETS=linux/amd64 TAG=v1.2.3]
 	@packaging/build.sh $(TARGETS)

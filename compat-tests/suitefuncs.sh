@@ -42,6 +42,7 @@ need_kcat() { need command -v kcat -- kcat; }
 need_promtool() { need command -v promtool -- prometheus; }
 need_browser() { need command -v npm -- npm && need command -v chromium -- chromium; }
 need_langs() { compat-tests/clients/langs/setup; }
+need_fixtures() { compat-tests/clients/fixtures/setup; }
 need_schemas() { GOFLAGS=$development_goflags compat-tests/clients/schemas/setup; }
 need_configcenters() { compat-tests/features/configcenters/install; }
 

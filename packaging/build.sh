@@ -36,7 +36,7 @@ export SOURCE_DATE_EPOCH PACKAGE_VERSION=$version PROJECT_URL=${PROJECT_URL:-} T
 export DEBIAN_CACHE=${DEBIAN_CACHE:-$PWD/bin/debian}
 # The caller's environment must not change the generated code or the archive formats.
 export CGO_ENABLED=0 GOFLAGS='-trimpath -buildvcs=false' GOWORK=off GOAMD64=v1 GOARM64=v8.0 GOFIPS140=off
-unset GOOS GOARCH GOEXPERIMENT MAKEFLAGS GZIP ZIP ZIPOPT TAR_OPTIONS
+unset GOOS GOARCH GOEXPERIMENT MAKEFLAGS GZIP ZIP ZIPOPT TAR_OPTIONS JUNIT_CLASSPATH
 
 # conda_tool PROGRAM PACKAGE=VERSION installs a conda-forge package once and prints the program's path.
 conda_tool() {
@@ -52,6 +52,8 @@ install_tools() {
   need jq jq
   NFPM=${NFPM:-go run github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.48.0}
   [ -z "${UPGRADE_TEST:-}" ] || return 0
+  need javac openjdk-17-jdk-headless
+  need mvn maven
   HELM=${HELM:-$(conda_tool helm kubernetes-helm=4.2.0)}
   SYFT=${SYFT:-$(conda_tool syft syft=1.44.0)}
   export SYFT
@@ -181,7 +183,16 @@ platform() {
     [ "$1" != linux ] || container_image "$dir" "$2"
     packaging/sbom.sh application "$version" "$dir" >"$out/$name.cdx.json"
   fi
-  rm -r "$dir"
+  programs+=("$dir")
+}
+
+# language_packages builds the Python, Node.js and Java packages of all platforms.
+language_packages() {
+  local name=minikafka_${version}_maven
+  go run ./devtools/packages -version "$version" -out "$work/packages" "${programs[@]}"
+  mv "$work/packages/maven" "$work/$name"
+  write_tar "$work" "$name" >"$out/$name.tar"
+  mv "$work"/packages/* "$out/"
 }
 
 log "version $version"
@@ -205,5 +216,7 @@ go test -vet=off -count=1 -run TestManPages -ldflags "-X minikafka/cmd/minikafka
   -share "$work/share"
 # A host binary generates the systemd unit and configuration for all architectures.
 compile "$work/minikafka"
+programs=()
 for target in "${targets[@]}"; do platform "${target%/*}" "${target#*/}"; done
+[ -n "${UPGRADE_TEST:-}" ] || language_packages
 (cd "$out" && sha256sum -- minikafka[-_][0-9]* >SHA256SUMS && ls -l)

@@ -24,7 +24,7 @@ unpack() {
   rm -rf "$work/files"
   mkdir "$work/files"
   case $1 in
-  *.zip) unzip -q "$1" -d "$work/files" ;;
+  *.zip | *.whl | *.jar) unzip -q "$1" -d "$work/files" ;;
   *) tar -C "$work/files" -xf "$1" ;;
   esac
 }
@@ -59,6 +59,50 @@ check_program() {
   done
   for component in $modules $packages "stdlib@$(go version "$1" | awk '{ print $NF }')"; do
     grep -qxF "$component" "$work/components" || die "$3 lacks $component"
+  done
+}
+
+# check_embedded BINARY DOCS compares the binary and the licenses in a language's package with those of
+# the platform's archive, which check_program verifies.
+check_embedded() {
+  local platform archive
+  platform=$(go version -m "$1" | awk -F = '/\tGOOS=/ { os = $2 } /\tGOARCH=/ { arch = $2 } END { print os "_" arch }')
+  archive=$dist/minikafka_${version}_$platform
+  rm -rf "$work/archive"
+  mkdir "$work/archive"
+  case $platform in
+  windows_*) unzip -q "$archive.zip" -d "$work/archive" ;;
+  *) tar -C "$work/archive" -xf "$archive.tar.gz" ;;
+  esac
+  [ -x "$1" ] && cmp "$1" "$work"/archive/*/minikafka* || die "$file lacks the executable for $platform"
+  cmp "$2/LICENSES.txt" "$work"/archive/*/LICENSES.txt || die "$file lacks the licenses of its binary"
+  check_notices "$2"
+}
+
+check_maven_repository() {
+  local jar group=$work/maven/localhost/minikafka
+  mkdir "$work/maven"
+  tar -C "$work/maven" --strip-components 1 -xf "$file"
+  [ -s "$group/minikafka-junit/$version/minikafka-junit-$version.jar" ] || die "$file lacks minikafka-junit"
+  for jar in "$group"/*/"$version"/*.jar; do
+    expect "the checksum of $jar" "$(<"$jar.sha1")" "$(sha1sum <"$jar" | cut -d ' ' -f 1)"
+    unpack "$jar"
+    case $jar in
+    */minikafka-junit-*) check_notices "$work/files/META-INF" ;;
+    *) check_embedded "$work"/files/minikafka-*/minikafka* "$work/files/META-INF" ;;
+    esac
+  done
+}
+
+check_npm_package() {
+  local package=$work/files/package dependency
+  unpack "$file"
+  expect "the version of $file" "$(jq -r .version "$package/package.json")" "$version"
+  [[ $file = *_npm.tgz ]] || { check_embedded "$package"/minikafka* "$package"; return; }
+  check_notices "$package"
+  check_readme "$package"
+  for dependency in $(jq -r '.optionalDependencies[]' "$package/package.json"); do
+    [[ $dependency = file:* && -e $dist/${dependency#file:} ]] || die "$file depends on the missing $dependency"
   done
 }
 
@@ -125,6 +169,12 @@ for file in "$dist"/minikafka*; do
     expect "the number of license files in $file" "$(rpm -qlp "$file" | grep -cE '/(LICENSE|NOTICE|LICENSES.txt)$')" 3
     ;;
   *.oci.tar) check_image ;;
+  *.whl)
+    unpack "$file"
+    check_embedded "$work"/files/minikafka/*-*/minikafka* "$work"/files/*.dist-info/licenses
+    ;;
+  *_npm.tgz | *_npm_*.tgz) check_npm_package ;;
+  *_maven.tar) check_maven_repository ;;
   *.tgz)
     unpack "$file"
     check_notices "$work/files/minikafka"

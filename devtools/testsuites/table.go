@@ -484,6 +484,11 @@ func clientSuites() []suite {
 		short:   `compat_test -tags schemas ./clients/schemas`,
 		release: sameAsShort,
 	}, {
+		name: "fixtures", doc: "The Python, Node.js and Java packages install, run their examples and clean up",
+		needs: "fixtures",
+		full:  `compat_test -tags fixtures ./clients/fixtures -skip VsEmbeddedKafka`,
+		short: `compat_test -tags fixtures ./clients/fixtures -skip 'VsEmbeddedKafka|SpringBoot' -short`,
+	}, {
 		name: "kcat", doc: "kcat commands", needs: "kcat",
 		full:  `start_broker && compat-tests/clients/kcat/run.sh $broker; stop_broker`,
 		short: sameAsFull,

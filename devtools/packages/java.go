@@ -1,0 +1,148 @@
+package main
+
+import (
+	"crypto/sha1" //nolint:gosec // Maven verifies SHA-1 by default.
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+)
+
+const (
+	// No one can claim this group on Maven Central, which requires proof of a domain.
+	mavenGroup    = "localhost.minikafka"
+	mavenGroupDir = "maven/localhost/minikafka"
+	javaSourceDir = "packaging/java/src/main/java"
+
+	binaryPOM = `<project xmlns="http://maven.apache.org/POM/4.0.0">
+  <modelVersion>4.0.0</modelVersion>
+  <groupId>%s</groupId>
+  <artifactId>%s</artifactId>
+  <version>%s</version>
+  <licenses><license><name>Apache-2.0</name></license></licenses>
+</project>
+`
+	platformProfile = `
+    <profile>
+      <id>%[2]s-%[5]s</id>
+      <activation><os>%[4]s<arch>%[5]s</arch></os></activation>
+      <dependencies>
+        <dependency>
+          <groupId>%[1]s</groupId>
+          <artifactId>%[2]s</artifactId>
+          <version>%[3]s</version>
+          <scope>runtime</scope>
+        </dependency>
+      </dependencies>
+    </profile>`
+	// mavenMetadata lets a project depend on a version range.
+	mavenMetadata = `<metadata>
+  <groupId>%s</groupId>
+  <artifactId>%s</artifactId>
+  <versioning><versions><version>%s</version></versions></versioning>
+</metadata>
+`
+)
+
+// buildJava returns a Maven repository with minikafka-junit, and an artifact with the binary of each program.
+func buildJava(version string, programs []program) (files, error) {
+	sources, err := readFiles(javaSourceDir, "minikafka/junit/*.java")
+	if err != nil {
+		return nil, err
+	}
+	pom, err := os.ReadFile("packaging/java/pom.xml")
+	if err != nil {
+		return nil, err
+	}
+	classes, err := compileJava(sources)
+	if err != nil {
+		return nil, err
+	}
+	repository := files{}
+	// addArtifact adds a jar for each key of jars, which is a suffix of the file name.
+	addArtifact := func(artifact, pom string, licenses files, jars map[string]files) (err error) {
+		dir := mavenGroupDir + "/" + artifact + "/"
+		prefix := dir + version + "/" + artifact + "-" + version
+		repository[dir+"maven-metadata.xml"] = fmt.Appendf(nil, mavenMetadata, mavenGroup, artifact, version)
+		repository[prefix+".pom"] = []byte(pom)
+		for suffix, jar := range jars {
+			jar.add("META-INF/", licenses)
+			jar["META-INF/MANIFEST.MF"] = []byte("Manifest-Version: 1.0\n")
+			if repository[prefix+suffix], err = jar.toZip(); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+
+	profiles := ""
+	for _, p := range programs {
+		artifact := "minikafka-" + p.os + "-" + p.arch
+		err = errors.Join(err, addArtifact(artifact, fmt.Sprintf(binaryPOM, mavenGroup, artifact, version),
+			p.licenses, map[string]files{".jar": {artifact + "/" + p.name: p.binary}}))
+		system := map[string]string{
+			"linux": "<name>linux</name>", "darwin": "<family>mac</family>", "windows": "<family>windows</family>",
+		}[p.os]
+		// JVMs differ in their names for an architecture.
+		for _, arch := range map[string][]string{"amd64": {"amd64", "x86_64"}, "arm64": {"aarch64", "arm64"}}[p.arch] {
+			profiles += fmt.Sprintf(platformProfile, mavenGroup, artifact, version, system, arch)
+		}
+	}
+	junitPOM := strings.NewReplacer(
+		"<version>0</version>", "<version>"+version+"</version>",
+		"<profiles/>", "<profiles>"+profiles+"\n  </profiles>",
+	).Replace(string(pom))
+	err = errors.Join(err, addArtifact("minikafka-junit", junitPOM, programs[0].ownLicenses(),
+		map[string]files{".jar": classes, "-sources.jar": sources}))
+	for name, content := range maps.Clone(repository) {
+		repository[name+".sha1"] = fmt.Appendf(nil, "%x", sha1.Sum(content)) //nolint:gosec // See the import.
+	}
+	return repository, err
+}
+
+// compileJava returns the class files of the sources.
+func compileJava(sources files) (files, error) {
+	work, err := os.MkdirTemp("", "minikafka-java-")
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = os.RemoveAll(work) }()
+	classPath, err := junitClassPath(work)
+	if err != nil {
+		return nil, err
+	}
+	args := []string{"--release", "11", "-g", "-parameters", "-proc:none", "-cp", classPath, "-d", work}
+	for _, name := range sources.names() {
+		args = append(args, filepath.Join(javaSourceDir, name))
+	}
+	if err := runTool("javac", args...); err != nil {
+		return nil, err
+	}
+	return readFiles(work, "minikafka/junit/*.class")
+}
+
+// junitClassPath returns $JUNIT_CLASSPATH, or else downloads JUnit's API with Maven. It writes a file in work.
+func junitClassPath(work string) (string, error) {
+	if classPath := os.Getenv("JUNIT_CLASSPATH"); classPath != "" {
+		return classPath, nil
+	}
+	file := filepath.Join(work, "classpath")
+	err := runTool("mvn", "-q", "-B", "-f", "packaging/java/pom.xml",
+		"org.apache.maven.plugins:maven-dependency-plugin:2.8:build-classpath", "-Dmdep.outputFile="+file)
+	if err != nil {
+		return "", err
+	}
+	classPath, err := os.ReadFile(file)
+	return string(classPath), err
+}
+
+func runTool(name string, args ...string) error {
+	output, err := exec.Command(name, args...).CombinedOutput() //nolint:gosec // The names are constants.
+	if err != nil {
+		return fmt.Errorf("%s failed; the package needs a JDK and Maven: %w\n%s", name, err, output)
+	}
+	return nil
+}

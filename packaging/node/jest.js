@@ -1,0 +1,18 @@
+'use strict'
+
+const { bindToSuite, formatLog } = require('./runner.js')
+
+// Jest tells only a custom environment whether a test has failed, so this reads the state of its runner, jest-circus.
+function hasFailed() {
+  const symbol = Object.getOwnPropertySymbols(globalThis).find((s) => s.description === 'JEST_STATE_SYMBOL')
+  return globalThis[symbol]?.currentlyRunningTest?.errors.length > 0
+}
+
+exports.useKafka = (options) => {
+  const { afterAll, afterEach, beforeAll } = require('@jest/globals') // Jest provides this module itself.
+  const kafka = bindToSuite(options, beforeAll, afterAll)
+  afterEach(async () => {
+    if (hasFailed()) console.error(await formatLog(kafka))
+  })
+  return kafka
+}
