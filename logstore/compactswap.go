@@ -160,14 +160,13 @@ func (l *Log) replaceSegments(c *cleanedSegment, group segmentList, truncationSe
 	return l.saveManifest()
 }
 
-// swapIn publishes a segment list in which s replaces group.
+// swapIn publishes a segment list in which s replaces group, and any other segment with its base offset.
 func (l *Log) swapIn(s *segment, group segmentList) {
 	l.appendMu.Lock()
 	defer l.appendMu.Unlock()
 	old := l.segments()
-	i := slices.Index(old, group[0])
-	next := make(segmentList, 0, len(old)-len(group)+1)
-	next = append(append(append(next, old[:i]...), s), old[i+len(group):]...)
+	isReplaced := func(other *segment) bool { return other.base == s.base || slices.Contains(group, other) }
+	next := slices.Insert(slices.DeleteFunc(slices.Clone(old), isReplaced), len(old.below(s.base)), s)
 	l.segmentList.Store(&next)
 }
 

@@ -16,6 +16,8 @@ type Condition struct {
 	// MissingPrefixEnd is the offset after the lost records at the start of the log, or the log start
 	// offset if none are lost there.
 	MissingPrefixEnd int64
+	// HasMissingRange is Corruption.IsMissing. LacksRepairSpace adds that Log.Repair would return ErrNoRepairSpace.
+	HasMissingRange, LacksRepairSpace bool
 
 	// IsCorrupt is true if the log is offline because of its own contents.
 	IsCorrupt bool
@@ -59,6 +61,8 @@ func (l *Log) Condition() Condition {
 		EndsBelowCheckpoint: l.checkpointedEnd.Load() > 0 && l.checkOnline() == nil,
 		UnconfirmedTail:     l.unconfirmedTail,
 	}
+	c.HasMissingRange = c.Corruption != nil && c.Corruption.IsMissing()
+	c.LacksRepairSpace = c.HasMissingRange && l.logDir().space.forRepair.Load() < 0
 	if o := l.offline.Load(); o != nil {
 		var corrupt *CorruptError
 		c.IsCorrupt = errors.As(o.cause, &corrupt) || isContentError(o.cause)
@@ -84,6 +88,8 @@ type Redundancy struct {
 	// IsOutOfSync is true if the replica cannot be elected before it has caught up with the leader, so a log that
 	// has lost its last segments continues without them.
 	IsOutOfSync bool
+	// HasHealthyPeer is true if another ISR member has reported no fault.
+	HasHealthyPeer bool
 	// IsCopy is true if the log is a mirror, which copies the offset gaps of its source.
 	IsCopy bool
 	// MaySalvage is true if a load that finds damage continues with the intact records; see salvage.go.

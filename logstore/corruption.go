@@ -31,6 +31,7 @@ const (
 	missingRecords                       // An index or the manifest lists records that no segment has.
 	suspectedGap                         // Records are missing, unless compaction removed them.
 	staleState                           // Readable, but producer state, epochs or offsets may be wrong.
+	changedOffsets                       // A base offset in the segment has changed within a compaction gap.
 )
 
 // Corruption describes a corrupt range of a log.
@@ -59,7 +60,21 @@ func (c *Corruption) Error() string {
 // isRepairable reports whether overwriting the range's bytes can repair it.
 func (c *Corruption) isRepairable() bool { return c.kind == corruptBatches || c.kind == corruptEpoch }
 
-func (c *Corruption) isGap() bool { return c.kind == missingRecords || c.kind == suspectedGap }
+// IsMissing reports whether the log lacks the records of the range, as after the deletion of a segment.
+func (c *Corruption) IsMissing() bool { return c.kind == missingRecords }
+
+func (c *Corruption) isGap() bool { return c.IsMissing() || c.kind == suspectedGap }
+
+// FetchOffset returns the offset from which Log.Repair needs another replica's batches.
+func (c *Corruption) FetchOffset() int64 { return max(c.Offset, c.segment.refilledEnd.Load()) }
+
+func newMissingRecords(s *segment, position, offset, end int64) Corruption {
+	c := newStaleState(s, offset, end, errNotAsInManifest)
+	c.kind = missingRecords
+	c.Position = position
+	c.endPosition = position
+	return c
+}
 
 func newOffsetGap(s *segment, offset, end int64) Corruption {
 	c := newStaleState(s, offset, end, errOffsetGap)
@@ -164,7 +179,7 @@ func (c *Corruption) isCoveredBy(other Corruption) bool {
 }
 
 func isSameRange(a, b Corruption) bool {
-	return a.segment == b.segment && a.kind == b.kind && a.Position == b.Position
+	return a.segment == b.segment && a.kind == b.kind && a.Position == b.Position && a.Offset == b.Offset
 }
 
 // updateCorruption calls update with a copy of the ranges, and persists and publishes the result.
@@ -220,6 +235,9 @@ func (l *logLoader) restoreCorruption(data []byte) error {
 			continue
 		}
 		c := newStaleState(segments[i], offset, end, errCorruptBeforeRestart)
+		if kind == missingRecords {
+			c = newMissingRecords(segments[i], min(position, c.Position), offset, end)
+		}
 		if c.kind = kind; !c.isRepairable() {
 			l.recordCorruption(0, c)
 		} else if _, err := l.verifySegment(segments, i, offset, ioChunkSize); err != nil {
@@ -240,6 +258,9 @@ func (l *Log) forgetDeletedCorruption() {
 	if l.corruption.first() == nil || l.checkOnline() != nil {
 		return
 	}
+	l.flushMu.Lock() // A refill replaces the segment of its range.
+	defer l.flushMu.Unlock()
+	l.logDir().measureRepairSpace() // No append needs to follow when an operator has made room.
 	l.updateCorruption(func(ranges []Corruption) []Corruption {
 		return slices.DeleteFunc(ranges, func(c Corruption) bool {
 			belowStart := c.EndOffset <= l.logStart.Load()
@@ -255,16 +276,6 @@ func (l *Log) forgetDeletedCorruption() {
 	})
 }
 
-// acceptGapsLocked durably marks the log as compacted and forgets the ranges that isGap selects. The caller
-// holds appendMu.
-func (l *Log) acceptGapsLocked(isGap func(Corruption) bool) error {
-	if err := l.allowOffsetGaps(); err != nil {
-		return err
-	}
-	l.updateCorruption(func(ranges []Corruption) []Corruption { return slices.DeleteFunc(ranges, isGap) })
-	return nil
-}
-
 // next returns the first unreadable range of s after position, or nil. position is the
 // start of the read's first batch, or -1 if none was found. It returns ErrCorruptRecords if the
 // read starts in such a range. gapsAreLoss means that neither compaction nor another replica can explain a gap.
@@ -272,11 +283,12 @@ func (c *corruptRanges) next(s *segment, w *ReadOptions, position int64, gapsAre
 	ranges := c.list()
 	for i := range ranges {
 		r := &ranges[i]
-		unreadable := r.kind == corruptBatches || r.kind == missingRecords ||
+		unreadable := r.kind == corruptBatches || r.kind == missingRecords || r.kind == changedOffsets ||
 			r.kind == corruptEpoch && w.Verify == VerifyForReplica || r.kind == suspectedGap && gapsAreLoss
+		contains := r.Offset <= w.Offset && w.Offset < r.EndOffset
 		switch {
-		case !unreadable || r.segment != s:
-		case w.Offset < r.EndOffset && (w.Offset >= r.Offset || position < 0 || position >= r.Position),
+		case !unreadable, r.segment != s && (!r.IsMissing() || !contains): // A refill adds its segment first.
+		case contains, w.Offset < r.EndOffset && (position < 0 || position >= r.Position),
 			r.Position <= position && position < r.endPosition:
 			return nil, fmt.Errorf("%w: %w", ErrCorruptRecords, r)
 		case w.Offset < r.Offset:

@@ -78,7 +78,7 @@ func (l *logLoader) load() error {
 	}
 	// Recovery from the first segment sees every leader epoch.
 	epochsRecovered := !l.checkpoint.cleanShutdown && l.loaded.floor(l.checkpoint.recoveryPoint) == 0
-	l.logStart.Store(max(l.checkpoint.logStart, l.loaded[0].base))
+	l.logStart.Store(l.startOffset())
 	end, err := l.recoverSegments()
 	if err != nil {
 		return err
@@ -96,7 +96,6 @@ func (l *logLoader) load() error {
 		epochsRecovered = false
 	}
 	l.publishSegments(end)
-	l.restoreLogStart()
 	if err := l.checkSegments(); err != nil {
 		return err
 	}
@@ -125,7 +124,7 @@ func (l *logLoader) publishSegments(end int64) {
 	}
 	l.segmentList.Store(&l.loaded)
 	l.leo.Store(end)
-	l.logStart.Store(max(l.checkpoint.logStart, l.loaded[0].base))
+	l.logStart.Store(l.startOffset())
 	l.recoveryPoint.Store(min(l.checkpoint.recoveryPoint, end))
 	if l.checkpoint.cleanShutdown {
 		l.recoveryPoint.Store(end)

@@ -159,7 +159,7 @@ func (l *Log) buildManifest() (*manifest, error) {
 		}
 		if s == segments.active() {
 			entry.MaxTimestamp = s.maxTimestamp.Load()
-		} else if segments[i+1].base <= flushed {
+		} else if segments[i+1].base <= flushed && s.refilledEnd.Load() == 0 {
 			var err error
 			entry.Size = s.size.Load()
 			if entry.MaxTimestamp, err = s.largestTimestamp(); err != nil && !isContentError(err) {

@@ -6,6 +6,7 @@ import (
 	"hash/crc32"
 	"io"
 	"slices"
+	"strconv"
 )
 
 // This file compares a log that is being loaded with its manifest (manifest.go). It reads no
@@ -168,24 +169,31 @@ func (l *logLoader) handleLostEnd(end int64, loss error) error {
 	return nil
 }
 
-// restoreLogStart keeps the log start offset below lost first segments. Followers would otherwise
+// startOffset returns the log start offset. It stays below lost first segments. Followers would otherwise
 // adopt the offset of the first remaining segment, and delete their copies.
-func (l *logLoader) restoreLogStart() {
-	m, first := l.expected, l.loaded[0]
-	if m == nil || m.LogStart >= first.base {
-		return
-	}
+func (l *logLoader) startOffset() int64 {
 	// A power failure can bring back segments from before a truncation that was not flushed.
-	if listed := m.Segments[0]; l.lostNoWrites() || listed.Size >= 0 || m.LogStart < listed.Base {
-		l.logStart.Store(m.LogStart)
-		l.recordMissing(first, 0, m.LogStart, first.base)
+	if m := l.expected; m != nil && (l.lostNoWrites() || m.Segments[0].Size >= 0 || m.LogStart < m.Segments[0].Base) {
+		return m.LogStart
 	}
+	first := l.loaded[0].base
+	// A full disk or a power failure can remove the manifest while the segments are still missing.
+	if ranges, _ := parseCheckpoint(l.onDisk.corruption, 5); len(ranges) > 0 {
+		offset, err := strconv.ParseInt(ranges[0][3], 10, 64)
+		if err == nil && ranges[0][0] == fmt.Sprint(missingRecords) {
+			first = min(first, offset)
+		}
+	}
+	return max(l.checkpoint.logStart, first)
 }
 
 // checkSegments records the offsets of the inactive segments that are missing or have changed size.
 func (l *logLoader) checkSegments() error {
 	if l.expected == nil {
 		return nil
+	}
+	if first := l.loaded[0]; l.logStart.Load() < first.base {
+		l.recordCorruption(0, newMissingRecords(first, 0, l.logStart.Load(), first.base))
 	}
 	for _, entry := range l.expected.Segments {
 		i := l.loaded.floor(entry.Base)
@@ -196,7 +204,7 @@ func (l *logLoader) checkSegments() error {
 		next := l.loaded[i+1].base
 		switch {
 		case entry.Base > s.base:
-			l.recordMissing(s, s.size.Load(), entry.Base, next)
+			l.recordCorruption(0, newMissingRecords(s, s.size.Load(), entry.Base, next))
 		case entry.Size >= 0 && entry.Size != s.size.Load():
 			if err := l.recordResizedSegment(s, next); err != nil {
 				return err
@@ -223,20 +231,12 @@ func (l *logLoader) recordResizedSegment(s *segment, next int64) error {
 	case err != nil && !isContentError(err):
 		return err
 	case offset < next:
-		l.recordMissing(s, position, offset, next)
+		l.recordCorruption(0, newMissingRecords(s, position, offset, next))
 	default:
 		// The segment may be a version from before compaction, whose tombstones have since expired.
 		l.recordCorruption(0, newStaleState(s, s.base, next, errNotAsInManifest))
 	}
 	return nil
-}
-
-func (l *logLoader) recordMissing(s *segment, position, offset, end int64) {
-	c := newStaleState(s, offset, end, errNotAsInManifest)
-	c.kind = missingRecords
-	c.Position = position
-	c.endPosition = position
-	l.recordCorruption(0, c)
 }
 
 // epochsContradictLog reports whether the leader epoch checkpoint is damaged. It may also differ

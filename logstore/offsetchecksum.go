@@ -63,7 +63,7 @@ func (l *Log) verifyOffsets(s *segment, end int64) (corrupt []Corruption, err er
 	case sum != want:
 		c := newStaleState(s, s.base, end, errOffsetsChanged)
 		if l.redundancy.Load().HasCompletePeer {
-			c.kind = missingRecords
+			c.kind = changedOffsets
 		} else {
 			s.offsetsVerified.Store(true)
 		}

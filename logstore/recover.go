@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"math"
+	"slices"
 
 	"minikafka/protocol"
 )
@@ -139,6 +140,10 @@ func (l *logLoader) recoverAndCheckGap(i int) (end int64, truncated bool, err er
 // If truncated is set, the later segments have no valid batches and must be deleted.
 func (l *logLoader) checkGap(i int, end int64) (truncated bool, err error) {
 	s, next := l.loaded[i], l.loaded[i+1].base
+	isComplete := func(m manifestSegment) bool { return m.Base == s.base && m.Size == s.size.Load() }
+	if l.expected != nil && slices.ContainsFunc(l.expected.Segments, isComplete) {
+		return false, nil // No write was interrupted, and checkSegments finds the segments that are missing.
+	}
 	// The cleaner flushes the log and checkpoints the recovery point before it creates offset gaps,
 	// so it did not create a gap above a known recovery point. Elsewhere, a missing cleaner
 	// checkpoint entry does not rule out compaction; see offsetgap.go.

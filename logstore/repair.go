@@ -10,14 +10,13 @@ import (
 	"minikafka/protocol"
 )
 
-// Repair overwrites the first corrupt range with the same batches from another replica. batches
-// must have been fetched at the range's offset. All other bytes stay in place, so a repair that is
-// interrupted, or that depends on a replica which is corrupt elsewhere, loses nothing. A suspected
-// offset gap is accepted if the other replica has no records in it either.
+// Repair overwrites the first corrupt range with the same batches from another replica, or stores them in
+// new segments if the range is missing. batches must have been fetched at Corruption.FetchOffset. All
+// other bytes stay in place, so a repair that is interrupted, or that depends on a replica which is corrupt
+// elsewhere, loses nothing. An offset gap is accepted if the other replica has no records in it either.
 //
-// repairable is false if the log must be replaced instead: records are missing, or the other
-// replica's batches differ because of compaction or divergence. After an error, or if batches is
-// empty, the caller must retry.
+// repairable is false if the log must be replaced instead, because the other replica's batches differ
+// after compaction or divergence. After an error, or if batches is empty, the caller must retry.
 func (l *Log) Repair(batches []byte) (repairable bool, err error) {
 	l.flushMu.Lock() // Exclude truncation, retention and segment swaps.
 	defer l.flushMu.Unlock()
@@ -26,20 +25,17 @@ func (l *Log) Repair(batches []byte) (repairable bool, err error) {
 	}
 	ranges := l.corruption.list()
 	segments := l.segments()
-	if len(ranges) == 0 {
+	if _, _, err := protocol.NextBatch(batches); len(ranges) == 0 || errors.Is(err, protocol.ErrShortBatch) {
 		return true, nil
 	}
 	c := ranges[0]
-	if c.kind == suspectedGap {
-		return l.compareGap(c, batches)
+	if c.isGap() {
+		return l.repairGap(c, batches)
 	}
 	i := slices.Index(segments, c.segment)
 	if i < 0 || c.truncationSeq != l.truncationSeq.Load() ||
-		slices.ContainsFunc(ranges, func(c Corruption) bool { return !c.isRepairable() }) {
+		slices.ContainsFunc(ranges, func(c Corruption) bool { return !c.isRepairable() && !c.IsMissing() }) {
 		return false, nil
-	}
-	if _, _, err := protocol.NextBatch(batches); errors.Is(err, protocol.ErrShortBatch) {
-		return true, nil
 	}
 	written, err := l.overwriteRange(&c, batches)
 	if err != nil || written == 0 {
@@ -66,22 +62,113 @@ func (l *Log) Repair(batches []byte) (repairable bool, err error) {
 	return true, nil
 }
 
-// compareGap accepts a suspected gap if batches, which another replica returned for its first
-// offset, start after it. Otherwise that replica has records that this log lacks.
-func (l *Log) compareGap(gap Corruption, batches []byte) (repairable bool, err error) {
-	b, _, err := protocol.NextBatch(batches)
+// repairGap implements Repair for a range that has no bytes in the log. The caller holds flushMu.
+func (l *Log) repairGap(c Corruption, batches []byte) (repairable bool, err error) {
+	segments, space := l.segments(), l.logDir().measureRepairSpace()
+	window := c
+	window.Offset = c.FetchOffset()
+	window.endPosition = c.Position + max(min(space, int64(l.config.Load().SegmentBytes)), 1)
+	patch, next, err := l.selectReplacements(nil, &window, batches)
+	followsValidBytes := c.Offset <= c.segment.base || c.Position == c.segment.size.Load()
+	isBetweenSegments := followsValidBytes && segments[segments.floor(c.EndOffset)].base == c.EndOffset
 	switch {
-	case errors.Is(err, protocol.ErrShortBatch):
-		return true, nil
-	case err != nil:
-		return true, err
-	case b.Magic() != 2 || b.BaseOffset() < gap.EndOffset:
+	case c.EndOffset <= l.logStart.Load():
+		return true, l.moveGap(c, c.segment, c.EndOffset)
+	case err != nil, next == window.Offset:
+		return err != nil, err
+	case c.IsMissing() && !isBetweenSegments, len(patch) > 0 && (!c.IsMissing() || l.mayLackTombstones(patch)):
 		return false, nil
+	case len(patch) > 0 && space < 0:
+		return true, ErrNoRepairSpace
 	}
-	l.logger.Info("accepting an offset gap that the leader has too", "offset", gap.Offset, "endOffset", gap.EndOffset)
-	l.appendMu.Lock()
-	defer l.appendMu.Unlock()
-	return true, l.acceptGapsLocked(func(c Corruption) bool { return isSameRange(c, gap) })
+	if err := l.refill(c, patch, next); err != nil {
+		return true, l.handleIOError("repairing", err)
+	}
+	return true, nil
+}
+
+// mayLackTombstones reports whether the log should rather be replaced than combined with patch, because either
+// may have a record whose tombstone or abort marker has expired in the other.
+func (l *Log) mayLackTombstones(patch protocol.Batch) bool {
+	oldest := patch.MaxTimestamp()
+	if first, err := l.segments()[0].readFirstTimestamp(); err == nil {
+		oldest = min(oldest, first)
+	}
+	config := l.config.Load()
+	isOld := l.toClockTime(oldest) < l.clock.Now().Add(-config.DeleteRetentionMs).UnixMilli()
+	return config.CleanupCompact && isOld && l.redundancy.Load().HasHealthyPeer
+}
+
+// refill stores patch, which has all remaining records of the gap c below offset next. A new segment stays part
+// of the range until it is complete, so it is never read before that, and is written again after a crash.
+func (l *Log) refill(c Corruption, patch protocol.Batch, next int64) (err error) {
+	s, config := c.segment, l.config.Load()
+	if s.refilledEnd.Load() == 0 && (len(patch) > 0 || c.Offset <= s.base) {
+		base := c.Offset
+		if len(patch) > 0 {
+			base = min(base, patch.BaseOffset()) // The log start offset can be inside a batch.
+		}
+		if s, err = l.createSegment(base); err != nil {
+			return err
+		}
+		s.refilledEnd.Store(next)
+		if l.swapIn(s, nil); c.segment.base == base {
+			c.segment.log.close()
+		}
+		if err := l.moveGap(c, s, base); err != nil {
+			return err
+		}
+	}
+	if s.refilledEnd.Load() > 0 {
+		if err := errors.Join(s.write(patch, false), s.indexAppended(patch, config.IndexIntervalBytes)); err != nil {
+			return err
+		}
+		s.refilledEnd.Store(next)
+		if size := s.size.Add(int64(len(patch))); next < c.EndOffset && size < min(int64(config.SegmentBytes), 1<<30) {
+			return nil
+		}
+		if err := l.completeRefill(s, next); err != nil {
+			return err
+		}
+	}
+	if len(patch) == 0 || config.CleanupCompact || l.cleanedTo.Load() >= 0 {
+		l.cleanedTo.Store(l.logStart.Load()) // The log may have offset gaps, and records that later ones supersede.
+		if err := l.env.writeCheckpoint(l.logDir(), cleanerFile, false); err != nil {
+			return err
+		}
+	}
+	l.logger.Info("repaired an offset gap", "offset", c.Offset, "endOffset", next)
+	s.refilledEnd.Store(0)
+	return l.moveGap(c, s, next)
+}
+
+// completeRefill durably writes the indexes of s, and the producer snapshot at its end offset.
+func (l *Log) completeRefill(s *segment, end int64) error {
+	txns, txnErr := l.rebuildTxnIndex(s)
+	producers, err := l.producersAt(end)
+	if err = errors.Join(err, txnErr); err != nil {
+		return err
+	}
+	s.indexMu.Lock()
+	s.txnIndex = txns
+	s.indexMu.Unlock()
+	defer s.unloadIndexes()
+	l.env.integrity.repairs.Add(1)
+	return errors.Join(txns.rewrite(), s.finalize(true), producers.writeSnapshot(l.fs, l.snapshots().path(end), true),
+		l.fs.SyncDir(l.path().get()))
+}
+
+// moveGap makes the gap c start at offset, after the bytes of s. It forgets the gap if nothing remains.
+func (l *Log) moveGap(c Corruption, s *segment, offset int64) error {
+	l.updateCorruption(func(ranges []Corruption) []Corruption {
+		ranges = slices.DeleteFunc(ranges, func(r Corruption) bool { return r.isGap() && r.EndOffset == c.EndOffset })
+		if offset < c.EndOffset {
+			ranges = append(ranges, newMissingRecords(s, s.size.Load(), offset, c.EndOffset))
+		}
+		return ranges
+	})
+	// The old manifest may list the missing segments, so it must not return after a power failure.
+	return errors.Join(l.removeManifest(), l.saveManifest())
 }
 
 // replaceIn replaces the repaired range c in ranges by the corruption that remains in or next to it.
@@ -103,7 +190,7 @@ func (l *Log) overwriteRange(c *Corruption, batches []byte) (written int64, err 
 		return 0, l.handleReadError(err)
 	}
 	defer c.segment.log.release()
-	patch, err := l.selectReplacements(f, c, batches)
+	patch, _, err := l.selectReplacements(f, c, batches)
 	if err != nil || len(patch) == 0 {
 		return 0, err
 	}
@@ -116,27 +203,30 @@ func (l *Log) overwriteRange(c *Corruption, batches []byte) (written int64, err 
 	return int64(len(patch)), nil
 }
 
-// selectReplacements returns the fetched batches that replace the start of c.
-func (l *Log) selectReplacements(f vfs.File, c *Corruption, batches []byte) (patch []byte, err error) {
+// selectReplacements returns the fetched batches that replace the offsets of c below next. f is nil for a gap.
+func (l *Log) selectReplacements(f vfs.File, c *Corruption, batches []byte) (patch []byte, next int64, err error) {
 	compacted := l.cleanedTo.Load() >= 0 || l.config.Load().CleanupCompact
-	for next := c.Offset; c.Position+int64(len(patch)) < c.endPosition; {
+	for next = c.Offset; c.Position+int64(len(patch)) < c.endPosition; {
 		h, err := parseHeader(batches, c.Position+int64(len(patch)))
 		if errors.Is(err, errPartialBatch) || err == nil && h.size > int64(len(batches)) {
 			break
 		}
 		if err != nil || !checksumOK(batches[:h.size]) {
-			return nil, fmt.Errorf("%w: the other replica sent an invalid batch after offset %d",
+			return nil, 0, fmt.Errorf("%w: the other replica sent an invalid batch after offset %d",
 				protocol.ErrCorrupt, next-1)
 		}
 		b := batches[:h.size]
 		batches = batches[h.size:]
 		// Equal offsets and leader epochs imply equal records (KIP-101).
 		epoch := l.EpochAt(h.baseOffset)
-		matches := h.baseOffset >= next && h.lastOffset < c.EndOffset && h.endPosition() <= c.endPosition &&
-			(epoch < 0 || epoch == h.epoch)
+		isInRange := h.lastOffset < c.EndOffset && (epoch < 0 || epoch == h.epoch)
+		matches := isInRange && h.baseOffset >= next && h.endPosition() <= c.endPosition
 		switch {
-		case !compacted && (!matches || h.baseOffset != next):
-			return patch, nil
+		case c.isGap() && h.baseOffset >= c.EndOffset:
+			return patch, c.EndOffset, nil
+		case c.isGap() && isInRange && (h.baseOffset >= next || next <= l.logStart.Load()):
+		case c.isGap(), !compacted && (!matches || h.baseOffset != next):
+			return patch, next, nil
 		case compacted && (!matches || !isSameBatch(f, h.position, b)):
 			// The other replica may still have records that compaction removed here. Copying them
 			// could restore a key whose tombstone has expired.
@@ -145,7 +235,7 @@ func (l *Log) selectReplacements(f vfs.File, c *Corruption, batches []byte) (pat
 		patch = append(patch, b...)
 		next = h.lastOffset + 1
 	}
-	return patch, nil
+	return patch, next, nil
 }
 
 // isSameBatch reports whether the corrupt batch at position is a copy of b: its checksum or the

@@ -142,7 +142,9 @@ func (l *Log) countDeletableSegments() (int, error) {
 		tooOld := false
 		if !belowLogStart && !tooBig && deletesByAge {
 			var err error
-			if tooOld, err = l.isSegmentOlderThan(s, now.Add(-c.RetentionMs)); err != nil {
+			// The log start offset would also pass any missing records that follow s.
+			newest := segments[max(i, segments.floor(l.corruption.skipMissing(end-1)))]
+			if tooOld, err = l.isSegmentOlderThan(newest, now.Add(-c.RetentionMs)); err != nil {
 				return 0, err
 			}
 		}

@@ -86,6 +86,8 @@ type segment struct {
 	// once the loaded bytes have been compared with it. See offsetchecksum.go.
 	offsetsChecksum atomic.Uint32
 	offsetsVerified atomic.Bool
+	// refilledEnd is the end offset of a segment to which Log.refill is still appending, and otherwise 0.
+	refilledEnd atomic.Int64
 	// setAsidePath, if not empty, is where renameDeleted moves the .log file. Guarded by Log.flushMu.
 	setAsidePath string
 

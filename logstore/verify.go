@@ -252,7 +252,7 @@ func (v *segmentVerifier) findRangeEnd(c *Corruption) error {
 // corruption that it finds. It returns errSegmentRemoved if the log changed concurrently.
 func (l *Log) verifySegment(segments segmentList, i int, from, maxBytes int64) (verifyResult, error) {
 	truncationSeq := l.truncationSeq.Load()
-	s := segments[i]
+	s, known := segments[i], l.corruption.first()
 	active := i == len(segments)-1
 	v := segmentVerifier{segment: s}
 	if v.size, v.endOffset = l.visibleBounds(s); !active {
@@ -265,8 +265,9 @@ func (l *Log) verifySegment(segments segmentList, i int, from, maxBytes int64) (
 		changed, err = l.verifyOffsets(s, v.endOffset)
 		r.corrupt = append(r.corrupt, changed...)
 	}
+	mayBeRefilled := known != nil && known.IsMissing() && known.EndOffset == v.endOffset
 	hasGap := err == nil && r.atEnd && !active && r.next < v.endOffset && r.next >= l.logStart.Load() &&
-		l.cleanedTo.Load() < 0
+		l.cleanedTo.Load() < 0 && !mayBeRefilled
 	var gap Corruption
 	var isValidGap bool
 	if hasGap {

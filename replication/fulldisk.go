@@ -40,7 +40,7 @@ func (f *fetcher) pollLogStarts(ctx context.Context) {
 	}
 	l.recordOffsets(earliestTimestamp, resp.(*kmsg.ListOffsetsResponse))
 	for _, p := range partitions {
-		if l.offsets[p].code != 0 || !p.p.log.DirFull() {
+		if l.offsets[p].code != 0 || !p.p.log.DirFull() && !p.p.log.Condition().HasMissingRange {
 			continue
 		}
 		if err := p.p.adoptLogStart(p.leaderEpoch, l.offsets[p].start); err != nil {
@@ -121,7 +121,8 @@ func (f *fetcher) partitionsToPoll() (partitions []*fetcherPartition) {
 	defer f.mu.Unlock()
 	for _, p := range f.delayed {
 		cannotFetch := p.p.log.DirFull() || p.p.needsFlush() || p.p.log.StartNeedsFlush()
-		if !p.removed && cannotFetch && len(partitions) < maxPartitionsPerRequest {
+		isIncomplete := p.p.log.Condition().HasMissingRange // It need not fetch what the leader has deleted.
+		if !p.removed && (cannotFetch || isIncomplete) && len(partitions) < maxPartitionsPerRequest {
 			partitions = append(partitions, p)
 		}
 	}

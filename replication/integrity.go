@@ -131,6 +131,8 @@ func (p *Partition) repairAsFollower(requested fetchPosition, resp *kmsg.FetchRe
 // repairLog overwrites corrupt records with those of a response to a fetch from offset. An error delays the next fetch.
 func repairLog(log *logstore.Log, offset int64, resp *kmsg.FetchResponseTopicPartition) (recovery.RepairResult, error) {
 	switch err := kerr.ErrorForCode(resp.ErrorCode); {
+	case errors.Is(err, kerr.OffsetOutOfRange) && log.Condition().HasMissingRange:
+		return recovery.LeaderFailed, err // The leader has deleted them, and pollLogStarts does the same.
 	case errors.Is(err, kerr.OffsetOutOfRange): // The leader does not have these records.
 	case errors.Is(err, kerr.KafkaStorageError):
 		return recovery.LeaderFailed, err

@@ -24,7 +24,7 @@ func (p *Partition) currentFetchPosition(leaderEpoch int32) fetchPosition {
 	if c := p.log.Condition().Corruption; c != nil && p.role.Load().recovery.FetchesCorruptRange {
 		// A leader rejects an offset below the log start offset without reading its copy. The follower would
 		// then discard its log even if that copy is corrupt too.
-		offset := max(c.Offset, p.log.LogStartOffset())
+		offset := max(c.FetchOffset(), p.log.LogStartOffset())
 		return fetchPosition{
 			leaderEpoch:  leaderEpoch,
 			lastEpoch:    p.log.EpochAt(offset - 1),

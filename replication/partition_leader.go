@@ -60,7 +60,7 @@ func (p *Partition) applyStateLocked(state *metadata.Partition, c leadershipChan
 	if p.log != nil {
 		p.log.SetRedundancy(logstore.Redundancy{
 			IsSoleReplica: next.soleReplica, IsReplicated: len(state.Replicas) > 1,
-			HasCompletePeer: next.hasPeer, IsCopy: next.mode.isCopy(),
+			HasCompletePeer: next.hasPeer, HasHealthyPeer: next.hasHealthyPeer, IsCopy: next.mode.isCopy(),
 		})
 	}
 }

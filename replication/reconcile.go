@@ -201,8 +201,8 @@ func logFacts(log *logstore.Log) recovery.LogFacts {
 	return recovery.LogFacts{
 		Exists: true, IsOnline: log.CheckOnline() == nil,
 		End: log.LogEndOffset(), HighWatermark: log.HighWatermark(), LatestEpoch: log.LatestEpoch(),
-		HasCorruptRange: c.Corruption != nil,
-		IsCorrupt:       c.IsCorrupt, IsUnreadable: c.IsUnreadable, ReliesOnPeer: c.ReliesOnPeer,
+		HasCorruptRange: c.Corruption != nil, LacksRepairSpace: c.LacksRepairSpace,
+		IsCorrupt: c.IsCorrupt, IsUnreadable: c.IsUnreadable, ReliesOnPeer: c.ReliesOnPeer,
 		HasLostEnd: c.HasLostEnd, EndUnconfirmed: c.EndUnconfirmed, EndsBelowCheckpoint: c.EndsBelowCheckpoint,
 		HasValidEnd: c.HasValidEnd, ValidEnd: c.ValidEnd,
 		TailStart: c.UnconfirmedTail.Start, TailEnd: c.UnconfirmedTail.End,
@@ -232,8 +232,8 @@ func logNotices(
 		case recovery.NoticeResigning:
 			logger.Warn("resigning replica", "error", log.Condition().Corruption)
 		case recovery.NoticeRepairBlocked:
-			logger.Warn(
-				"failed to repair corrupt records because no replica is healthy; replicating without the repair")
+			logger.Warn("suspending the repair of the log until a replica is healthy and the disk has space",
+				"lacksSpace", f.Log.LacksRepairSpace)
 		case recovery.NoticeLogLost:
 			logger.Warn("local log is lost; recovering from other replicas")
 		case recovery.NoticeRebuilt:

@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/internal/lib/vfs"
 	"minikafka/internal/server/metadata"
@@ -48,4 +50,40 @@ func TestReplacedLogWaitsForDiskSpace(t *testing.T) {
 	require.Zero(t, n.Partition("t", 0).Log().LogEndOffset())
 	disk.free.Store(1 << 30)
 	require.NoError(t, replicate())
+}
+
+func TestDeletedSegmentWaitsForDiskSpace(t *testing.T) {
+	n, disk := newNodeWithLittleSpace(t)
+	p := n.Partition("t", 0)
+	c := p.log.Config()
+	c.SegmentBytes = int32(len(fetchedBatch(t, 0)))
+	p.log.SetConfig(c)
+	for offset := range int64(2) {
+		require.NoError(t, p.appendAsFollower(p.currentFetchPosition(0), fetchedBatch(t, offset), 2, 0))
+	}
+	n.Close()
+	require.NoError(t, n.store.Close(1))
+	require.NoError(t, n.fs.Remove("/d/t-0/00000000000000000000.log"))
+	n.replay = metadata.NewReplayer(metadata.Empty("c"))
+	n.start()
+	n.apply(replicatedTopic(2, 2)...)
+	p = n.Partition("t", 0)
+	resp := kmsg.NewFetchResponseTopicPartition()
+	resp.ErrorCode = kerr.OffsetOutOfRange.Code
+	require.ErrorIs(t, p.repairAsFollower(p.currentFetchPosition(0), &resp), kerr.OffsetOutOfRange)
+	require.NoError(t, p.log.CheckOnline(), "the leader's retention is no reason to replace the log")
+
+	disk.free.Store(1 << 30)
+	require.NoError(t, p.log.CheckRepairSpace(1))
+	n.checkReplicas()
+	disk.free.Store(500 << 20)
+	resp.ErrorCode, resp.RecordBatches, resp.HighWatermark = 0, fetchedBatch(t, 0), 2
+	require.ErrorIs(t, p.repairAsFollower(p.currentFetchPosition(0), &resp), logstore.ErrNoRepairSpace)
+	require.False(t, p.currentFetchPosition(0).repair, "the replica can rejoin an ISR that needs it")
+
+	disk.free.Store(1 << 30)
+	require.NoError(t, p.log.CheckRepairSpace(1))
+	n.checkReplicas()
+	require.NoError(t, p.repairAsFollower(p.currentFetchPosition(0), &resp))
+	require.Empty(t, n.IntegrityProblems())
 }

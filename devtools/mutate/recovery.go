@@ -257,6 +257,27 @@ var recoveryMutants = []mutant{ //nolint:gochecknoglobals // immutable table
 		test:   "TestRepairRules",
 	},
 	{
+		breaks: "a repair without disk space is suspended",
+		pkg:    recoveryPkg,
+		old:    "e.Result == RepairContinues && !s.f.Log.LacksRepairSpace:",
+		new:    "e.Result == RepairContinues:",
+		test:   "TestRepairWaitsForDiskSpace",
+	},
+	{
+		breaks: "a repair stays suspended until the disk has space",
+		pkg:    recoveryPkg,
+		old:    "!keepsFailing && !s.f.Log.LacksRepairSpace",
+		new:    "!keepsFailing",
+		test:   "TestRepairWaitsForDiskSpace",
+	},
+	{
+		breaks: "the failures of a degraded leader do not delay a later repair",
+		pkg:    recoveryPkg,
+		old:    "e.Result != LeaderFailed || !s.f.hasHealthyPeer()",
+		new:    "e.Result != LeaderFailed",
+		test:   "TestRepairResumesWhenDegradedLeaderRecovers",
+	},
+	{
 		breaks: "a blocked repair is resumed",
 		pkg:    recoveryPkg,
 		old:    "if s.Log == RepairBlocked && s.canPeerRepair() {",

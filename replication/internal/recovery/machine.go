@@ -19,7 +19,7 @@ const (
 	Unopened           LogState = iota // The log has not been loaded or created yet.
 	Intact                             // No damage is known. The directory may have failed.
 	Repairing                          // The log is online, and its corrupt records are fetched again.
-	RepairBlocked                      // No replica can supply the corrupt records.
+	RepairBlocked                      // No replica can supply the records, or the disk has no space for them.
 	Lost                               // The log is missing, or offline because of its contents.
 	LastCopyCorrupt                    // The log failed to load without a complete peer.
 	LossShared                         // No replica has more than the valid part of that log.
@@ -86,7 +86,7 @@ type LogFacts struct {
 	End, HighWatermark int64
 	LatestEpoch        int32
 
-	HasCorruptRange                                 bool
+	HasCorruptRange, LacksRepairSpace               bool
 	IsCorrupt, IsUnreadable, ReliesOnPeer           bool
 	HasLostEnd, EndUnconfirmed, EndsBelowCheckpoint bool
 	HasValidEnd                                     bool

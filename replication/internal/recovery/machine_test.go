@@ -306,6 +306,21 @@ func TestRulesForLogThatIsMissingOnAllReplicas(t *testing.T) {
 	require.True(t, missing(newPartition("", "1", "LLL"), false).Actions.Has(Reopen), "the plan is obsolete")
 }
 
+func TestRepairWaitsForDiskSpace(t *testing.T) {
+	r := open(newPartition("2", "", "R--"), repairingLog())
+	r.facts.Log.LacksRepairSpace = true
+	require.Equal(t, RepairBlocked, r.send(RepairFetched{}).Log)
+	require.Equal(t, RepairBlocked, r.send(Tick{}).Log)
+	r.facts.Log.LacksRepairSpace = false
+	require.Equal(t, Repairing, r.send(Tick{}).Log)
+}
+
+func TestRepairResumesWhenDegradedLeaderRecovers(t *testing.T) {
+	p := newPartition("2", "", "RD-")
+	r := open(p, repairingLog()).send(RepairFetched{p.LeaderEpoch, LeaderFailed}).advance(repairFailureTimeout)
+	require.Equal(t, Repairing, r.apply(newPartition("2", "", "D--")).send(Tick{}).Log)
+}
+
 // A recalled leader reports its real directory, so its followers see a healthy peer.
 func TestRepairIsSuspendedWhenHealthyLookingLeaderKeepsFailing(t *testing.T) {
 	p := newPartition("2", "", "R--")

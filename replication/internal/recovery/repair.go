@@ -3,7 +3,7 @@ package recovery
 import "time"
 
 // A replica with corrupt records resigns. As a follower it then fetches from the first corrupt
-// offset instead of its log end offset, and overwrites the corrupt batches. If that is impossible,
+// offset instead of its log end offset, and overwrites or restores the batches. If that is impossible,
 // its log is marked stray and replicated again. The last in-sync replica keeps leading. If that
 // replica has a fault too and cannot supply the records, no replica is better off: the follower
 // keeps its log and rejoins the ISR as a degraded replica. See ADR 0014.
@@ -44,13 +44,13 @@ func (r repairFailure) applies(leaderEpoch int32, now time.Time) bool {
 }
 
 func (e RepairFetched) applyTo(s *step) {
-	if e.Result != LeaderFailed {
+	if e.Result != LeaderFailed || !s.f.hasHealthyPeer() { // A leader that has reported its fault may recover.
 		s.repair = repairFailure{}
 	} else if !s.repair.applies(e.LeaderEpoch, s.f.Now) {
 		s.repair = repairFailure{leaderEpoch: e.LeaderEpoch, since: s.f.Now}
 	}
 	switch {
-	case e.Result == RepairContinues:
+	case e.Result == RepairContinues && !s.f.Log.LacksRepairSpace:
 	case e.Result == Irreparable && s.f.inISR():
 		// An ISR member keeps its log online, because the leader may be resigning at the same time.
 	case !s.canPeerRepair():
@@ -63,11 +63,12 @@ func (e RepairFetched) applyTo(s *step) {
 	}
 }
 
-// canPeerRepair reports whether another ISR member has reported no fault, and the leader does not keep failing.
+// canPeerRepair reports whether another ISR member has reported no fault, the leader does not keep failing, and the
+// disk has space for the records.
 func (s *step) canPeerRepair() bool {
 	keepsFailing := s.repair.applies(s.f.Partition.LeaderEpoch, s.f.Now) &&
 		s.f.Now.Sub(s.repair.since) >= repairFailureTimeout
-	return s.f.hasHealthyPeer() && !keepsFailing
+	return s.f.hasHealthyPeer() && !keepsFailing && !s.f.Log.LacksRepairSpace
 }
 
 func (s *step) resumeRepair() {

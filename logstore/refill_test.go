@@ -1,0 +1,165 @@
+package logstore
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"minikafka/internal/lib/vfs"
+	"minikafka/protocol"
+)
+
+// refillOnce repairs the first range with one batch.
+func (w *integrityLog) refillOnce() {
+	offset := max(w.l.Condition().Corruption.FetchOffset(), w.l.LogStartOffset())
+	repairable, err := w.l.Repair(w.all[int(offset)/2*w.batchSize:][:w.batchSize])
+	require.NoError(w.t, err)
+	require.True(w.t, repairable)
+}
+
+func (w *integrityLog) requireAllRecords() {
+	require.Nil(w.t, w.l.Condition().Corruption)
+	require.Zero(w.t, w.l.LogStartOffset())
+	copied, err := w.replicate()
+	require.NoError(w.t, err)
+	require.Equal(w.t, w.all, copied)
+}
+
+// newKilledLog returns an integrityLog with a manifest, after a kill that precedes the recovery point checkpoint.
+func newKilledLog(t *testing.T, c Config) *integrityLog {
+	t.Helper()
+	w := newIntegrityLog(t, c)
+	require.NoError(t, w.l.flushInactive())
+	w.l.manifest.current.Store(false)
+	w.l.refreshManifest()
+	w.kill()
+	return w
+}
+
+func TestDeletedSegmentsAreFetchedAgain(t *testing.T) {
+	for _, newLog := range []func(*testing.T, Config) *integrityLog{newStoppedLog, newKilledLog} {
+		for _, deleted := range [][]int64{{0}, {8}, {0, 8}} {
+			for _, suffixes := range [][]string{{logSuffix}, {logSuffix, indexSuffix, timeIndexSuffix}} {
+				w := newLog(t, Config{CleanupCompact: len(suffixes) == 1})
+				for _, base := range deleted {
+					w.removeFiles(base, suffixes...)
+				}
+				w.open()
+				for range 4 * len(deleted) {
+					offset := w.l.Condition().Corruption.FetchOffset()
+					_, err := w.l.Read(ReadOptions{Offset: offset, UpTo: 24, MaxBytes: 1 << 20, MinOneBatch: true})
+					require.ErrorIs(t, err, ErrCorruptRecords)
+					w.scrub()
+					require.Len(t, w.l.corruption.list(), 1)
+					w.refillOnce()
+				}
+				w.requireAllRecords()
+				require.Len(t, w.l.segments(), 3)
+				w.kill()
+				w.open()
+				w.scrub()
+				w.requireAllRecords()
+			}
+		}
+	}
+}
+
+func TestRefillContinuesAfterPowerFailure(t *testing.T) {
+	for _, kept := range []vfs.CrashOptions{{Unsynced: vfs.KeepAll}, {Unsynced: vfs.KeepNone}} {
+		for steps := range 9 {
+			w := newStoppedLog(t, Config{})
+			w.removeFiles(0, logSuffix)
+			w.removeFiles(8, logSuffix)
+			w.open()
+			for range steps {
+				w.refillOnce()
+				w.l.manifest.current.Store(false)
+				w.l.refreshManifest()
+			}
+			w.fs = w.fs.CrashClone(kept)
+			w.open()
+			for w.l.Condition().Corruption != nil {
+				w.refillOnce()
+			}
+			w.requireAllRecords()
+		}
+	}
+}
+
+func TestRefillStartsAtLogStartOffset(t *testing.T) {
+	for _, start := range []int64{3, 8} { // Inside a batch, and beyond the missing records.
+		w := newStoppedLog(t, Config{})
+		w.removeFiles(0, logSuffix)
+		w.open()
+		require.NoError(t, w.l.IncrementLogStartOffset(start))
+		w.restart()
+		for w.l.Condition().Corruption != nil {
+			w.refillOnce()
+		}
+		w.restart()
+		require.Nil(t, w.l.Condition().Corruption)
+		w.requireBatchAt(start/2*2+2, "")
+		require.Equal(t, start, w.l.LogStartOffset())
+	}
+}
+
+func TestRefillRebuildsAbortedTransactions(t *testing.T) {
+	abort := func(producer int64) []byte { return protocol.AppendMarker(nil, producer, 0, protocol.Marker{}, 1000) }
+	for _, deleted := range [][]int64{{0}, {2}, {0, 2}} {
+		w := &integrityLog{t: t, fs: vfs.NewMem(), config: Config{SegmentBytes: 160, RetentionMs: -1}}
+		w.open()
+		l, err := w.s.Create(crashTP, UUID{1}, w.config)
+		require.NoError(t, err)
+		batches := [][]byte{
+			txnBatch(t, 7, 0), txnBatch(t, 8, 0), txnBatch(t, 7, 1), abort(7), txnBatch(t, 8, 1), abort(8),
+		}
+		for _, b := range batches {
+			_, err := l.Append(b, 0, OriginCoordinator, -1)
+			require.NoError(t, err)
+		}
+		require.NoError(t, w.s.Close(1))
+		for _, base := range deleted {
+			w.removeFiles(base, logSuffix)
+		}
+		w.removeFiles(4, indexSuffix) // Recovery rebuilds the last transaction index.
+		w.open()
+		for c := w.l.Condition().Corruption; c != nil; c = w.l.Condition().Corruption {
+			repairable, err := w.l.Repair(batches[c.FetchOffset()])
+			require.NoError(t, err)
+			require.True(t, repairable)
+		}
+		for range 2 {
+			aborted, err := w.l.abortedTxns(0, fixedUpperBound(6))
+			require.NoError(t, err)
+			require.Equal(t, []AbortedTxn{{7, 0}, {8, 1}}, aborted)
+			w.restart()
+		}
+	}
+}
+
+func TestOldCompactedLogIsRefilledOnlyWithoutHealthyPeer(t *testing.T) {
+	w := newStoppedLog(t, Config{CleanupCompact: true, DeleteRetentionMs: time.Hour})
+	w.removeFiles(0, logSuffix)
+	w.open()
+	for _, hasHealthyPeer := range []bool{true, false} {
+		w.l.SetRedundancy(Redundancy{HasHealthyPeer: hasHealthyPeer})
+		repairable, err := w.l.Repair(w.all)
+		require.NoError(t, err)
+		require.Equal(t, !hasHealthyPeer, repairable)
+	}
+	w.requireAllRecords()
+}
+
+func TestRetentionKeepsMissingRecordsThatMayNotHaveExpired(t *testing.T) {
+	w := newIntegrityLog(t, Config{})
+	_, err := w.l.Append(testBatch(t, 2, w.l.clock.Now().UnixMilli(), "v"), 3, OriginClient, -1)
+	require.NoError(t, err)
+	w.l.SetHighWatermark(26)
+	require.NoError(t, w.s.Close(1))
+	w.removeFiles(16, logSuffix)
+	w.config.CleanupDelete, w.config.RetentionMs, w.config.RetentionBytes = true, time.Hour, -1
+	w.open()
+	require.NoError(t, w.l.DeleteOldSegments())
+	require.EqualValues(t, 8, w.l.LogStartOffset())
+}
