@@ -269,7 +269,7 @@ func (l *Log) forgetDeletedCorruption() {
 			}
 			deleted := belowStart || c.Offset >= l.leo.Load() || !slices.Contains(l.segments(), c.segment)
 			if deleted {
-				l.logger.Info("corrupt records were deleted", "offset", c.Offset, "endOffset", c.EndOffset)
+				l.logger.Info("unreadable records were deleted", "offset", c.Offset, "endOffset", c.EndOffset)
 			}
 			return deleted
 		})

@@ -14,8 +14,8 @@ var (
 	// ErrStorage means that a log or its directory is unavailable. It is wrapped together with its
 	// cause.
 	ErrStorage = errors.New("storage error")
-	// ErrCorruptRecords means that a read reached records that are corrupt on this replica.
-	ErrCorruptRecords = errors.New("stored records are corrupt")
+	// ErrCorruptRecords means that a read reached records that are corrupt or missing on this replica.
+	ErrCorruptRecords = errors.New("stored records are unreadable")
 	// ErrDiskFull means that only the space reserved for metadata and coordinators is left.
 	ErrDiskFull = errors.New("the disk is full")
 	// ErrNoRepairSpace means that a repair would take the space that the other logs on its disk need.

@@ -20,6 +20,8 @@ type IntegrityState string
 const (
 	// ReplicaCorrupt means that the log has corrupt records or is offline because of them.
 	ReplicaCorrupt IntegrityState = "corrupt"
+	// ReplicaIncomplete means that segments are missing from the log.
+	ReplicaIncomplete IntegrityState = "incomplete"
 	// ReplicaRebuilding means that the log was replaced and has not rejoined the ISR yet.
 	ReplicaRebuilding IntegrityState = "rebuilding"
 	// ReplicaUncleanable means that compaction has failed and is not being retried.
@@ -37,7 +39,7 @@ type IntegrityProblem struct {
 	LongerReplica *int32
 }
 
-// IntegrityProblems returns the corrupt, rebuilding and uncleanable replicas, sorted by topic and
+// IntegrityProblems returns the replicas that have an IntegrityState, sorted by topic and
 // partition. It performs no I/O.
 func (m *Manager) IntegrityProblems() (problems []IntegrityProblem) {
 	for _, t := range m.hostedTopics() {
@@ -60,11 +62,15 @@ func (m *Manager) IntegrityProblems() (problems []IntegrityProblem) {
 }
 
 func (p *Partition) integrityState() (state IntegrityState, detail string) {
-	switch c := p.log.Condition().Corruption; {
-	case p.log.Condition().IsCorrupt:
+	switch c := p.log.Condition(); {
+	case c.IsCorrupt:
 		return ReplicaCorrupt, p.log.CheckOnline().Error()
-	case c != nil:
-		return ReplicaCorrupt, c.Error()
+	case c.LacksRepairSpace:
+		return ReplicaIncomplete, fmt.Sprintf("%v; %v", c.Corruption, logstore.ErrNoRepairSpace)
+	case c.HasMissingRange:
+		return ReplicaIncomplete, c.Corruption.Error()
+	case c.Corruption != nil:
+		return ReplicaCorrupt, c.Corruption.Error()
 	case p.role.Load().recovery.IsRebuilding:
 		return ReplicaRebuilding, fmt.Sprintf("%d records behind the leader", p.Lag())
 	case p.log.Uncleanable():
@@ -105,7 +111,7 @@ func (p *Partition) ConsumerLogStart() int64 {
 }
 
 // errRepairPending delays the next fetch of a corrupt replica that cannot be repaired yet.
-var errRepairPending = errors.New("waiting for the leader to send the records that are corrupt on this replica")
+var errRepairPending = errors.New("waiting for the leader to send the records that this replica cannot read")
 
 // repairAsFollower applies the response to a fetch from the first corrupt offset.
 func (p *Partition) repairAsFollower(requested fetchPosition, resp *kmsg.FetchResponseTopicPartition) error {

@@ -80,6 +80,8 @@ func TestDeletedSegmentWaitsForDiskSpace(t *testing.T) {
 	resp.ErrorCode, resp.RecordBatches, resp.HighWatermark = 0, fetchedBatch(t, 0), 2
 	require.ErrorIs(t, p.repairAsFollower(p.currentFetchPosition(0), &resp), logstore.ErrNoRepairSpace)
 	require.False(t, p.currentFetchPosition(0).repair, "the replica can rejoin an ISR that needs it")
+	require.Equal(t, ReplicaIncomplete, n.IntegrityProblems()[0].State)
+	require.Regexp(t, "^offsets 0 to 0 are missing next to .*; waiting for free disk", n.IntegrityProblems()[0].Detail)
 
 	disk.free.Store(1 << 30)
 	require.NoError(t, p.log.CheckRepairSpace(1))

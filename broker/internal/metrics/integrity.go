@@ -11,7 +11,8 @@ func (s *scrape) collectIntegrityProblems() {
 		counts[p.State]++
 	}
 	for _, state := range []replication.IntegrityState{
-		replication.ReplicaCorrupt, replication.ReplicaRebuilding, replication.ReplicaUncleanable,
+		replication.ReplicaCorrupt, replication.ReplicaIncomplete,
+		replication.ReplicaRebuilding, replication.ReplicaUncleanable,
 	} {
 		s.writeInt("{"+formatLabel("state", string(state))+"} ", counts[state])
 	}

@@ -180,7 +180,8 @@ func brokerMetrics() []metric {
 		},
 		{
 			"minikafka_replica_integrity_problems", gauge, "state",
-			"Local replicas that are corrupt, rebuilding or uncleanable.", (*scrape).collectIntegrityProblems,
+			"Local replicas that are corrupt, incomplete, rebuilding or uncleanable.",
+			(*scrape).collectIntegrityProblems,
 		},
 		{
 			"minikafka_log_corruptions_total", counter, "", "Corrupt ranges found in stored records.",

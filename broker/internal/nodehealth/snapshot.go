@@ -267,6 +267,10 @@ func (m *Monitor) localHealth(image *metadata.Image) health.Node {
 		if p.State == replication.ReplicaUncleanable {
 			n.Uncleanable.Add(p.Topic, p.Partition)
 		}
+		if p.State == replication.ReplicaIncomplete {
+			n.UnavailableLogs.Add(p.Topic, p.Partition)
+			n.LogError = cmp.Or(n.LogError, p.Detail)
+		}
 		if p.State == replication.ReplicaCorrupt {
 			n.Corrupt.Add(p.Topic, p.Partition)
 			if p.LastCopy {

@@ -40,6 +40,7 @@ func repairMessages() []string {
 		"closed client connections because",
 		"unclean leader election",
 		"found corrupt records",
+		"records are missing",
 		"replicating it again from the leader",
 		"local log is lost",
 		"log is corrupt",

@@ -496,3 +496,13 @@ func TestMirrorErrorOfSeveralNodesIsReportedOnce(t *testing.T) {
 	}
 	require.Len(t, Evaluate(s).Problems, 1)
 }
+
+func TestMissingSegmentsNeedNoRestart(t *testing.T) {
+	s := threeNodes(withISR(1, 2, 3))
+	s.Nodes[0].UnavailableLogs.Add("t", 0)
+	s.Nodes[0].LogError = "offsets 0 to 7 are missing next to /d/t-0/00000000000000000008.log"
+	report := Evaluate(s)
+	require.Equal(t, Degraded, report.Status)
+	require.Contains(t, report.Problems[0].Message, "lacks segments")
+	require.NotContains(t, report.Problems[0].Remedy, "restart")
+}

@@ -664,9 +664,12 @@ func (r *Report) checkNode(s *Snapshot, n *Node) {
 	if strings.Contains(n.LogError, "cannot create directory") { // The text of logstore.ErrUnusableName.
 		unavailable.Remedy = "The file system cannot store the topic's name. Delete the topic and choose another name."
 	}
-	r.addPartitions(
-		unavailable, n.UnavailableLogs, "broker %[2]d cannot open the log of %[1]s: %[3]s", n.ID, n.LogError,
-	)
+	format := "broker %[2]d cannot open the log of %[1]s: %[3]s"
+	if strings.Contains(n.LogError, " are missing next to ") { // The text of logstore.Corruption.
+		format = "broker %[2]d lacks segments of %[1]s: %[3]s"
+		unavailable.Remedy = "Start the other replicas, and free disk space if needed. The broker then repairs the log."
+	}
+	r.addPartitions(unavailable, n.UnavailableLogs, format, n.ID, n.LogError)
 	r.addPartitions(Problem{Code: LogsLoading, Severity: Unknown, Node: &n.ID}, PartitionSet{Count: n.LoadingLogs},
 		"broker %[2]d has not yet opened the log of %[1]s", n.ID)
 	r.addPartitions(Problem{Code: ReplicationFailing, Severity: Degraded, Node: &n.ID}, n.NotReplicating,
