@@ -369,6 +369,9 @@ func (c *fetchCall) readTarget(t *fetchTarget) (replication.ReadResult, error) {
 		return none, replication.ErrNotLeader
 	case c.version >= 13 && t.partition.TopicID() != metadata.UUID(t.key.id):
 		return none, ErrInconsistentTopicID
+	case c.replica >= 0 && isFollowerOf(t.partition, c.replica):
+		t.read.AnyReplica = true // The leader fetches the segments that it lacks.
+		return t.partition.Read(t.read)
 	case c.replica >= 0 && !t.progressReported && c.isBrokerEpochKnown():
 		t.progressReported = true
 		if err := c.reportFollowerProgress(t); err != nil {
@@ -399,6 +402,12 @@ func (c *fetchCall) readTarget(t *fetchTarget) (replication.ReadResult, error) {
 		return none, replication.ErrNotLeader
 	}
 	return result, err
+}
+
+// isFollowerOf reports whether broker is another one, and leads p.
+func isFollowerOf(p *replication.Partition, broker int32) bool {
+	leader, _, isLeader := p.Leader()
+	return !isLeader && leader == broker
 }
 
 // preferredReplica returns the most caught-up follower in the consumer's rack, like Kafka's

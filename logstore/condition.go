@@ -13,9 +13,6 @@ import (
 type Condition struct {
 	// Corruption is the first known corrupt range of an online log, or nil. It must not be modified.
 	Corruption *Corruption
-	// MissingPrefixEnd is the offset after the lost records at the start of the log, or the log start
-	// offset if none are lost there.
-	MissingPrefixEnd int64
 	// HasMissingRange is Corruption.IsMissing. LacksRepairSpace adds that Log.Repair would return ErrNoRepairSpace.
 	HasMissingRange, LacksRepairSpace bool
 
@@ -54,7 +51,6 @@ type OffsetRange struct{ Start, End int64 }
 func (l *Log) Condition() Condition {
 	c := Condition{
 		Corruption:          l.corruption.first(),
-		MissingPrefixEnd:    l.corruption.skipMissing(l.logStart.Load()),
 		ReliesOnPeer:        l.loadFailure != nil && l.loadFailure.reliesOnPeer,
 		HasLostEnd:          l.lostEnd.Load() != nil,
 		EndUnconfirmed:      l.endUnconfirmed.Load(),
@@ -88,7 +84,7 @@ type Redundancy struct {
 	// IsOutOfSync is true if the replica cannot be elected before it has caught up with the leader, so a log that
 	// has lost its last segments continues without them.
 	IsOutOfSync bool
-	// HasHealthyPeer is true if another ISR member has reported no fault.
+	// HasHealthyPeer is true for a follower if another ISR member has reported no fault.
 	HasHealthyPeer bool
 	// IsCopy is true if the log is a mirror, which copies the offset gaps of its source.
 	IsCopy bool

@@ -119,9 +119,9 @@ func (c *corruptRanges) first() *Corruption {
 	return nil
 }
 
-// skipMissing returns the first offset from offset onward that is not in a range of missing records.
-func (c *corruptRanges) skipMissing(offset int64) int64 {
-	for _, r := range c.list() {
+// SkipMissing returns the first offset from offset onward that is not in a range of missing records.
+func (l *Log) SkipMissing(offset int64) int64 {
+	for _, r := range l.corruption.list() {
 		if r.kind == missingRecords && r.Offset <= offset && offset < r.EndOffset {
 			offset = r.EndOffset
 		}

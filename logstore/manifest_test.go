@@ -29,7 +29,7 @@ func TestManifestRevealsLostSegments(t *testing.T) {
 				require.Zero(t, w.l.LogStartOffset())
 				_, err := w.l.Read(ReadOptions{Offset: base, UpTo: 24, MaxBytes: 1 << 20, MinOneBatch: true})
 				require.ErrorIs(t, err, ErrCorruptRecords)
-				require.Equal(t, 8-base, w.l.Condition().MissingPrefixEnd)
+				require.Equal(t, 8-base, w.l.SkipMissing(0))
 			}
 			require.NoError(t, w.l.IncrementLogStartOffset(base+8))
 			w.restart()
@@ -214,7 +214,7 @@ func TestFirstReadDetectsBaseOffsetChangedInsideCompactionGap(t *testing.T) {
 		} else {
 			require.NoError(t, err)
 			require.Len(t, readAll(t, w.l), 3, "the only copy stays readable")
-			require.Zero(t, w.l.Condition().MissingPrefixEnd)
+			require.Zero(t, w.l.SkipMissing(0))
 		}
 		require.ErrorIs(t, w.l.Condition().Corruption.Cause, errOffsetsChanged)
 	}

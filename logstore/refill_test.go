@@ -163,3 +163,24 @@ func TestRetentionKeepsMissingRecordsThatMayNotHaveExpired(t *testing.T) {
 	require.NoError(t, w.l.DeleteOldSegments())
 	require.EqualValues(t, 8, w.l.LogStartOffset())
 }
+
+func TestAcceptedLossIsReportedOnce(t *testing.T) {
+	for base, wantStart := range map[int64]int64{0: 4, 8: 0} {
+		w := newStoppedLog(t, Config{})
+		w.removeFiles(base, logSuffix)
+		w.open()
+		require.NoError(t, w.l.AcceptLoss(base+4))
+		w.refillOnce()
+		require.NoError(t, w.l.AcceptLoss(24))
+		w.kill()
+		w.open()
+		w.scrub()
+		require.Nil(t, w.l.Condition().Corruption)
+		require.Equal(t, wantStart, w.l.LogStartOffset())
+		require.Len(t, w.s.SetAsideFiles(), 2)
+		r, err := w.l.Read(ReadOptions{Offset: max(base, wantStart), UpTo: 24, MaxBytes: 1 << 20, MinOneBatch: true})
+		require.NoError(t, err)
+		require.Equal(t, base+4, r.FirstOffset)
+		r.Records.Release()
+	}
+}

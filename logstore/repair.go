@@ -87,6 +87,29 @@ func (l *Log) repairGap(c Corruption, batches []byte) (repairable bool, err erro
 	return true, nil
 }
 
+// AcceptLoss continues without the offsets below end of the first range, which must be missing on every replica.
+// It first writes a loss report. As in Kafka, the log then starts after lost first segments.
+func (l *Log) AcceptLoss(end int64) error {
+	l.flushMu.Lock()
+	defer l.flushMu.Unlock()
+	c := l.corruption.first()
+	if c == nil || !c.IsMissing() || c.Offset > c.segment.base && c.Position != c.segment.size.Load() {
+		return nil // A segment that ends with an incomplete batch is corrupt.
+	}
+	start := max(c.FetchOffset(), l.logStart.Load())
+	if end = min(end, c.EndOffset); start >= end {
+		return nil
+	}
+	l.lossReports().reportRange(start, end, errNoIntactRecords)
+	if start == l.logStart.Load() {
+		return errors.Join(l.IncrementLogStartOffset(end), l.moveGap(*c, c.segment, end))
+	}
+	if err := l.refill(*c, nil, end); err != nil {
+		return l.handleIOError("repairing", err)
+	}
+	return nil
+}
+
 // mayLackTombstones reports whether the log should rather be replaced than combined with patch, because either
 // may have a record whose tombstone or abort marker has expired in the other.
 func (l *Log) mayLackTombstones(patch protocol.Batch) bool {

@@ -143,7 +143,7 @@ func (l *Log) countDeletableSegments() (int, error) {
 		if !belowLogStart && !tooBig && deletesByAge {
 			var err error
 			// The log start offset would also pass any missing records that follow s.
-			newest := segments[max(i, segments.floor(l.corruption.skipMissing(end-1)))]
+			newest := segments[max(i, segments.floor(l.SkipMissing(end-1)))]
 			if tooOld, err = l.isSegmentOlderThan(newest, now.Add(-c.RetentionMs)); err != nil {
 				return 0, err
 			}

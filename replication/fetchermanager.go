@@ -24,6 +24,8 @@ type fetcherManager struct {
 	o         fetcherOptions
 	listener  string // Value of inter.broker.listener.name.
 	simulated bool   // SimDriver runs the fetchers instead of goroutines.
+	// leaderRepairs has the partitions for which repairFromFollowers is running as its keys.
+	leaderRepairs sync.Map
 
 	mu          sync.Mutex
 	perLeader   uint32 // Value of num.replica.fetchers.

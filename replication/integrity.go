@@ -100,12 +100,12 @@ func (m *Manager) isFullyReplicated(log *logstore.Log) bool {
 	return r.soleReplica || r.fullISR && (m.o.MayBeFenced == nil || !m.o.MayBeFenced())
 }
 
-// ConsumerLogStart returns the first offset that consumers can read. If the first segments are lost
-// and no replica is better off, consumers continue after them, as they would in Kafka. The log start
-// offset stays, so that the loss is still reported and no replica deletes records because of it.
+// ConsumerLogStart returns the first offset that consumers can read. If the only replica has lost its first
+// segments, consumers continue after them, as they would in Kafka. The log start offset stays, so that the
+// loss is still reported.
 func (p *Partition) ConsumerLogStart() int64 {
-	if r := p.role.Load(); r.soleReplica || r.fullISR && !r.hasHealthyPeer {
-		return p.log.Condition().MissingPrefixEnd
+	if p.role.Load().soleReplica {
+		return p.log.SkipMissing(p.log.LogStartOffset())
 	}
 	return p.log.LogStartOffset()
 }

@@ -79,8 +79,6 @@ type replicaRole struct {
 	soleReplica bool
 	fullISR     bool // fullISR is true if every assigned replica is in the ISR.
 	hasPeer     bool // hasPeer is true if another replica is in the ISR or ELR.
-	// hasHealthyPeer is true if another ISR member has reported no fault.
-	hasHealthyPeer bool
 	// recovery is the status of the last recovery decision.
 	recovery recovery.Status
 	mode     topicMode

@@ -28,7 +28,7 @@ func (p *Partition) applyStateLocked(state *metadata.Partition, c leadershipChan
 		leader: state.Leader, leaderEpoch: state.LeaderEpoch, partitionEpoch: state.PartitionEpoch,
 		isLeader: state.Leader == c.nodeID && status.LostEpoch == 0, leaderSinceEpoch: state.LeaderEpoch,
 		soleReplica: recovery.IsSoleReplica(state), fullISR: len(state.ISR) >= len(state.Replicas),
-		hasPeer: recovery.HasCompletePeer(state, c.nodeID), hasHealthyPeer: state.HealthyPeers(c.nodeID) > 0,
+		hasPeer:  recovery.HasCompletePeer(state, c.nodeID),
 		recovery: status, mode: c.mode, offlineErr: c.openErr,
 	}
 	if old != nil {
@@ -60,7 +60,8 @@ func (p *Partition) applyStateLocked(state *metadata.Partition, c leadershipChan
 	if p.log != nil {
 		p.log.SetRedundancy(logstore.Redundancy{
 			IsSoleReplica: next.soleReplica, IsReplicated: len(state.Replicas) > 1,
-			HasCompletePeer: next.hasPeer, HasHealthyPeer: next.hasHealthyPeer, IsCopy: next.mode.isCopy(),
+			HasCompletePeer: next.hasPeer, IsCopy: next.mode.isCopy(),
+			HasHealthyPeer: !next.isLeader && state.HealthyPeers(c.nodeID) > 0,
 		})
 	}
 }

@@ -116,6 +116,10 @@ func (p *Partition) Read(r ReadRequest) (ReadResult, error) {
 			return result, err
 		}
 	}
+	if r.AnyReplica && r.Isolation == ReadLogEnd && p.log.SkipMissing(r.Offset) > r.Offset {
+		result.LogStartOffset = p.log.SkipMissing(r.Offset) // Tell the leader where the records here continue.
+		return result, nil
+	}
 	if r.OffsetsOnly {
 		end = min(end, r.Offset)
 	}

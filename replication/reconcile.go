@@ -75,6 +75,9 @@ func (p *Partition) startActions(d *recovery.Decision, event recovery.Event) {
 	if d.Actions.Has(recovery.RetireStrays) {
 		m.runAction(func() { m.o.Store.Strays().Retire(p.tp, logstore.UUID(p.topicID)) })
 	}
+	if d.Actions.Has(recovery.FetchFromFollowers) {
+		m.runInBackground(func() { repairFromFollowers(p) })
+	}
 	if d.Actions.Has(recovery.ReportPowerLoss) {
 		logEnd, lastEpoch := p.log.LogEndOffset(), d.PowerLossEpoch
 		m.runAction(func() { p.log.ReportPowerLoss(logEnd, lastEpoch) })
@@ -201,7 +204,7 @@ func logFacts(log *logstore.Log) recovery.LogFacts {
 	return recovery.LogFacts{
 		Exists: true, IsOnline: log.CheckOnline() == nil,
 		End: log.LogEndOffset(), HighWatermark: log.HighWatermark(), LatestEpoch: log.LatestEpoch(),
-		HasCorruptRange: c.Corruption != nil, LacksRepairSpace: c.LacksRepairSpace,
+		HasCorruptRange: c.Corruption != nil, HasMissingRange: c.HasMissingRange, LacksRepairSpace: c.LacksRepairSpace,
 		IsCorrupt: c.IsCorrupt, IsUnreadable: c.IsUnreadable, ReliesOnPeer: c.ReliesOnPeer,
 		HasLostEnd: c.HasLostEnd, EndUnconfirmed: c.EndUnconfirmed, EndsBelowCheckpoint: c.EndsBelowCheckpoint,
 		HasValidEnd: c.HasValidEnd, ValidEnd: c.ValidEnd,

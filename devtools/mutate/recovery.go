@@ -278,6 +278,27 @@ var recoveryMutants = []mutant{ //nolint:gochecknoglobals // immutable table
 		test:   "TestRepairResumesWhenDegradedLeaderRecovers",
 	},
 	{
+		breaks: "a leader without a successor repairs missing records",
+		pkg:    recoveryPkg,
+		old:    "s.do(FetchFromFollowers)",
+		new:    "",
+		test:   "TestLeaderFetchesMissingRecordsFromFollowers",
+	},
+	{
+		breaks: "a leader leaves the repair to a successor",
+		pkg:    recoveryPkg,
+		old:    " && s.out.Directory != ResignedDirectory",
+		new:    "",
+		test:   "TestLeaderFetchesMissingRecordsFromFollowers",
+	},
+	{
+		breaks: "a leader repairs what was blocked while it followed",
+		pkg:    recoveryPkg,
+		old:    "(s.Log != RepairBlocked || s.f.isLeader())",
+		new:    "s.Log != RepairBlocked",
+		test:   "TestLeaderFetchesMissingRecordsFromFollowers",
+	},
+	{
 		breaks: "a blocked repair is resumed",
 		pkg:    recoveryPkg,
 		old:    "if s.Log == RepairBlocked && s.canPeerRepair() {",

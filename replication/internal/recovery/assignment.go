@@ -63,6 +63,7 @@ func (e Tick) applyTo(s *step) {
 		h.isReverted, h.returning = false, true // Apache Kafka's controller needs another assignment.
 	}
 	s.resign(e)
+	s.repairAsLeader()
 }
 
 // reportLoss makes the controller remove the replica from the ISR and ELR, so that it can open its log again.

@@ -86,11 +86,11 @@ type LogFacts struct {
 	End, HighWatermark int64
 	LatestEpoch        int32
 
-	HasCorruptRange, LacksRepairSpace               bool
-	IsCorrupt, IsUnreadable, ReliesOnPeer           bool
-	HasLostEnd, EndUnconfirmed, EndsBelowCheckpoint bool
-	HasValidEnd                                     bool
-	ValidEnd                                        int64
+	HasCorruptRange, HasMissingRange, LacksRepairSpace bool
+	IsCorrupt, IsUnreadable, ReliesOnPeer              bool
+	HasLostEnd, EndUnconfirmed, EndsBelowCheckpoint    bool
+	HasValidEnd                                        bool
+	ValidEnd                                           int64
 	// TailStart and TailEnd are the bounds of logstore.Condition.UnconfirmedTail.
 	TailStart, TailEnd int64
 }
@@ -145,16 +145,17 @@ type Action uint16
 const (
 	// Reopen discards this State and opens the log again, according to PlanOpen. Only SalvageLog can
 	// accompany it.
-	Reopen          Action = 1 << iota
-	SalvageLog             // With Reopen, continue with the intact records of the log.
-	DiscardLog             // Take the log offline as corrupt, so that it is replaced.
-	ConfirmEnd             // Record in the log that its end is confirmed.
-	RetireStrays           // Never restore the replica's stray logs.
-	ReportPowerLoss        // Write a loss report if the log still ends below its checkpoint.
-	RaiseEpoch             // Ask the controller to raise the leader epoch above Status.LostEpoch.
-	TakeOffline            // Take the replica out of service, because its leader epoch cannot be raised.
-	RefreshFetcher         // Make the fetcher read the Status again.
-	ScheduleTick           // Send a Tick at the next check, even if all directories are healthy.
+	Reopen             Action = 1 << iota
+	SalvageLog                // With Reopen, continue with the intact records of the log.
+	DiscardLog                // Take the log offline as corrupt, so that it is replaced.
+	ConfirmEnd                // Record in the log that its end is confirmed.
+	RetireStrays              // Never restore the replica's stray logs.
+	FetchFromFollowers        // Fetch the first missing range from them, or continue without it if all lack it.
+	ReportPowerLoss           // Write a loss report if the log still ends below its checkpoint.
+	RaiseEpoch                // Ask the controller to raise the leader epoch above Status.LostEpoch.
+	TakeOffline               // Take the replica out of service, because its leader epoch cannot be raised.
+	RefreshFetcher            // Make the fetcher read the Status again.
+	ScheduleTick              // Send a Tick at the next check, even if all directories are healthy.
 )
 
 // Has reports whether a includes member.
@@ -212,7 +213,7 @@ func (s *step) status() Status {
 		ComparesLogs:        s.End != Confirmed || s.Log == LastCopyCorrupt,
 		IsSettled:           s.Log == Intact && s.replacement.strayEnd == 0,
 		StopsFetchingAt:     s.stopsFetchingAt(),
-		FetchesCorruptRange: s.f.Log.HasCorruptRange && s.Log != RepairBlocked,
+		FetchesCorruptRange: s.f.Log.HasCorruptRange && (s.Log != RepairBlocked || s.f.isLeader()),
 		IsRebuilding:        s.replacement.isRebuilding,
 	}
 	if !s.f.IsOffline {

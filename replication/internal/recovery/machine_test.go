@@ -321,6 +321,23 @@ func TestRepairResumesWhenDegradedLeaderRecovers(t *testing.T) {
 	require.Equal(t, Repairing, r.apply(newPartition("2", "", "D--")).send(Tick{}).Log)
 }
 
+func TestLeaderFetchesMissingRecordsFromFollowers(t *testing.T) {
+	missing := logWith(func(l *LogFacts) { l.HasCorruptRange, l.HasMissingRange = true, true })
+	fetches := func(r *replica) bool { return r.send(Tick{}).Actions.Has(FetchFromFollowers) }
+	alone := newPartition("1", "", "---")
+	require.True(t, fetches(open(alone, missing)))
+	require.False(t, fetches(open(alone, repairingLog())))
+	require.False(t, fetches(open(newPartition("12", "", "---"), missing)), "it has a successor")
+	require.False(t, fetches(open(newPartition("2", "", "---"), missing)))
+	require.False(t, fetches(open(newPartition("1", "", "-"), missing)))
+	r := open(alone, missing)
+	r.facts.SelfRepair = false
+	require.False(t, fetches(r))
+
+	r = open(newPartition("2", "", "RD-"), missing).send(RepairFetched{Result: LeaderFailed})
+	require.True(t, r.apply(newPartition("1", "", "DD-")).FetchesCorruptRange, "its repair was blocked as a follower")
+}
+
 // A recalled leader reports its real directory, so its followers see a healthy peer.
 func TestRepairIsSuspendedWhenHealthyLookingLeaderKeepsFailing(t *testing.T) {
 	p := newPartition("2", "", "R--")

@@ -77,3 +77,11 @@ func (s *step) resumeRepair() {
 		s.do(RefreshFetcher)
 	}
 }
+
+// repairAsLeader makes a leader that cannot leave its missing records to a successor fetch them itself.
+func (s *step) repairAsLeader() {
+	keepsLeading := s.f.isLeader() && s.out.Directory != ResignedDirectory
+	if keepsLeading && s.f.Log.HasMissingRange && len(s.f.Partition.Replicas) > 1 && s.f.SelfRepair {
+		s.do(FetchFromFollowers)
+	}
+}

@@ -1,0 +1,82 @@
+package replication
+
+import (
+	"math"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/internal/server/metadata"
+)
+
+// Followers fetch missing segments from the leader. If the leader lacks segments too and has no successor, it fetches
+// them from its followers, so it collects each record that any replica has. Only the offsets that every replica lacks
+// are lost. It reports these and continues without them, and the followers then copy the gap.
+
+// repairFromFollowers implements recovery.FetchFromFollowers. The next Tick repeats it if it cannot continue.
+func repairFromFollowers(p *Partition) {
+	m := p.manager
+	if _, isRunning := m.fetchers.leaderRepairs.LoadOrStore(p, nil); isRunning {
+		return
+	}
+	defer m.fetchers.leaderRepairs.Delete(p)
+	m.applyMu.Lock()
+	image := m.lastImage
+	m.applyMu.Unlock()
+	for progresses := true; progresses; {
+		position := p.currentFetchPosition(p.role.Load().leaderEpoch)
+		batches, lostEnd := m.fetchers.fetchFromFollowers(p, image, position)
+		p.diskMu.Lock()
+		isUnchanged := position == p.currentFetchPosition(p.role.Load().leaderEpoch)
+		isCurrent := isUnchanged && p.role.Load().isLeader && p.log.Condition().HasMissingRange && position.repair
+		if isCurrent && len(batches) > 0 {
+			_, _ = p.log.Repair(batches) // Health reports the range for as long as it remains.
+		} else if isCurrent && lostEnd > position.logEndOffset {
+			_ = p.log.AcceptLoss(lostEnd) // The store logs its errors.
+		}
+		progresses = isCurrent && position != p.currentFetchPosition(position.leaderEpoch)
+		p.diskMu.Unlock()
+	}
+}
+
+// fetchFromFollowers returns the batches at position from any follower that has them. Otherwise lostEnd is the offset
+// up to which all followers lack them, or -1 if that is unknown.
+func (s *fetcherManager) fetchFromFollowers(
+	p *Partition, image *metadata.Image, position fetchPosition,
+) (batches []byte, lostEnd int64) {
+	lostEnd = math.MaxInt64
+	for _, id := range p.state.Load().Replicas {
+		if id == s.o.nodeID {
+			continue
+		}
+		switch resp := s.fetchOnce(p, image.Broker(id), position); {
+		case resp == nil, resp.ErrorCode != 0, resp.DivergingEpoch.Epoch >= 0:
+			lostEnd = -1
+		case len(resp.RecordBatches) > 0:
+			return resp.RecordBatches, -1
+		case resp.LogStartOffset > position.logEndOffset: // See Partition.Read. Otherwise the log ends there.
+			lostEnd = min(lostEnd, resp.LogStartOffset)
+		}
+	}
+	return nil, lostEnd
+}
+
+// fetchOnce fetches p from source, which may be nil, without a fetch session. It returns nil if the request fails.
+func (s *fetcherManager) fetchOnce(
+	p *Partition, source *metadata.Broker, position fetchPosition,
+) *kmsg.FetchResponseTopicPartition {
+	if source == nil || source.Fenced {
+		return nil
+	}
+	f := newFetcher(&s.o, fetcherID{leader: source.ID}, s.leaderAddress(source))
+	defer f.close()
+	b := fetchBuilder{f: f, topics: map[metadata.UUID]int{}, req: kmsg.NewPtrFetchRequest()}
+	b.req.Version, b.req.ReplicaState.ID, b.req.ReplicaState.Epoch = 18, s.o.nodeID, s.o.brokerEpoch()
+	key := partitionKey{p.topicID, p.tp.Partition}
+	state := partitionFetchState{leaderEpoch: position.leaderEpoch}
+	b.addPartition(&fetcherPartition{p: p, key: key, partitionFetchState: state}, position)
+	resp, err := f.client.Do(s.ctx, b.req)
+	if r, ok := resp.(*kmsg.FetchResponse); ok && err == nil && len(r.Topics) == 1 && len(r.Topics[0].Partitions) == 1 {
+		return &r.Topics[0].Partitions[0]
+	}
+	return nil
+}
