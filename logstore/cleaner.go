@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"io/fs"
 	"log/slog"
 	"math"
 	"slices"
@@ -234,7 +235,7 @@ func (l *Log) handleCompactionError(err error) error {
 	case errors.Is(err, errCompactionAborted), errors.Is(err, errSegmentRemoved), errors.Is(err, ErrStorage),
 		isContentError(err):
 		return err
-	case isExhaustion(err):
+	case isExhaustion(err), errors.Is(err, fs.ErrNotExist) && l.recordDeletedSegments():
 		// Only temporary files were being written, so compaction can be retried.
 		return fmt.Errorf("%w: %w", errCompactionAborted, err)
 	}

@@ -168,6 +168,27 @@ func (l *Log) recordCorruption(truncationSeq int64, found ...Corruption) {
 	})
 }
 
+// recordDeletedSegments records the inactive segments whose files were deleted while they were closed as missing,
+// and reports whether the log has such a range. Each gets an empty file, so that no other operation fails on it.
+func (l *Log) recordDeletedSegments() bool {
+	segments := l.segments()
+	for i := 0; i < len(segments)-1 && !l.env.standalone; i++ {
+		s := segments[i]
+		_, err := s.log.acquire(false)
+		if errors.Is(err, fs.ErrNotExist) {
+			if _, err = s.log.acquire(true); err == nil { // It fails if the entire directory is gone.
+				l.recordCorruption(l.truncationSeq.Load(), newMissingRecords(s, 0, s.base, segments[i+1].base))
+				s.size.Store(0)
+				s.offsetsChecksum.Store(0)
+			}
+		}
+		if err == nil {
+			s.log.release()
+		}
+	}
+	return slices.ContainsFunc(l.corruption.list(), func(c Corruption) bool { return c.IsMissing() })
+}
+
 func (c *Corruption) isCoveredBy(other Corruption) bool {
 	if c.segment != other.segment || c.kind != other.kind {
 		return false

@@ -294,6 +294,8 @@ func (l *Log) handleReadError(err error) error {
 		return err
 	case isContentError(err):
 		return fmt.Errorf("%w: %s: %w", protocol.ErrCorrupt, l.tp, err)
+	case errors.Is(err, fs.ErrNotExist) && l.recordDeletedSegments():
+		return fmt.Errorf("%w: %s: %w", ErrCorruptRecords, l.tp, err)
 	case vfs.IsTooManyOpenFiles(err):
 		l.logger.Error("failed to read log: too many open files; raise the limit (ulimit -n)", "error", err)
 		return fmt.Errorf("%w: reading %s: %w", ErrStorage, l.tp, err)

@@ -184,3 +184,26 @@ func TestAcceptedLossIsReportedOnce(t *testing.T) {
 		r.Records.Release()
 	}
 }
+
+func TestSegmentsDeletedWhileRunningAreFetchedAgain(t *testing.T) {
+	for _, compact := range []bool{false, true} {
+		w := newStoppedLog(t, Config{CleanupCompact: compact})
+		w.open()
+		w.l.files.closeIdleIn(w.l.path())
+		w.removeFiles(0, logSuffix)
+		w.removeFiles(8, logSuffix, indexSuffix, timeIndexSuffix)
+		if compact {
+			w.s.cleaner.cleanAll()
+		}
+		_, err := w.replicate()
+		require.ErrorIs(t, err, ErrCorruptRecords)
+		require.NoError(t, w.l.CheckOnline())
+		for range 8 {
+			w.scrub()
+			w.refillOnce()
+		}
+		w.requireAllRecords()
+		w.restart()
+		w.requireAllRecords()
+	}
+}
