@@ -117,7 +117,8 @@ const (
 	// minForwardTimeout limits one attempt to forward a client request, unless a commit may take
 	// longer. All attempts together get twice as long.
 	minForwardTimeout = 30 * time.Second
-	// channelRetryBackoff is the delay before a controller request is retried.
+	// channelRetryBackoff is the maximum delay before a controller request is retried. The first delays are
+	// shorter, because a new leader rejects requests until it has committed its first batch.
 	channelRetryBackoff = 50 * time.Millisecond
 	// deposedLeaderGracePeriod is how long a request to the previous leader may continue after a
 	// leader change.
@@ -165,7 +166,7 @@ func (f *forwarder) request(ctx context.Context, req kmsg.Request) (kmsg.Respons
 	}
 	ctx, cancel := context.WithTimeout(ctx, totalTimeout)
 	defer cancel()
-	for {
+	for backoff := time.Millisecond; ; backoff = min(2*backoff, channelRetryBackoff) {
 		address, changed := f.leader.get()
 		attemptCtx, cancel := context.WithTimeout(ctx, attemptTimeout)
 		go f.cancelOnLeaderChange(attemptCtx, cancel, changed)
@@ -174,7 +175,7 @@ func (f *forwarder) request(ctx context.Context, req kmsg.Request) (kmsg.Respons
 		if err == nil || errors.Is(err, errNonRetriable) {
 			return resp, err
 		}
-		timer := f.o.Clock.NewTimer(channelRetryBackoff)
+		timer := f.o.Clock.NewTimer(backoff)
 		select {
 		case <-changed:
 		case <-timer.C():

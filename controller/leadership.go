@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"sync"
 	"time"
 
@@ -169,9 +170,19 @@ func (c *Controller) Resign(ctx context.Context) {
 	// batch now, because closing the listeners would stop replication and then block on those
 	// writes.
 	c.pollUntil(ctx, c.o.electionTimeout(), func() bool {
-		return c.replica.leader.Load().id != c.o.NodeID && !c.loader.applied.hasPendingWrites()
+		isReplaced := c.replica.leader.Load().id != c.o.NodeID && !c.loader.applied.hasPendingWrites()
+		return isReplaced || c.areOtherVotersFenced()
 	})
 	c.loader.applied.expireWrites(math.MaxInt64)
+}
+
+// areOtherVotersFenced reports whether every other voter is also a fenced broker, as when a whole cluster stops.
+// No successor may then remain. Voters that do remain elect one when they detect this node's exit.
+func (c *Controller) areOtherVotersFenced() bool {
+	return !slices.ContainsFunc(c.replica.members.Load().nodeIDs(), func(id int32) bool {
+		b := c.Image().Broker(id)
+		return id != c.o.NodeID && (b == nil || !b.Fenced)
+	})
 }
 
 // ResignIfDiskHung transfers leadership if a write to the metadata directory has been outstanding
@@ -262,6 +273,10 @@ func (c *Controller) HandlePeerMessage(conn context.Context, request []byte) ([]
 }
 
 func (c *Controller) handleRaftMessages(conn context.Context, content []byte) error {
+	if c.replica.knownPeers.Load() == nil && c.o.syncRequest == nil {
+		// Voters that start together would otherwise drop the first campaign, and wait a tick for the next.
+		c.pollUntil(conn, tickInterval, func() bool { return c.replica.knownPeers.Load() != nil })
+	}
 	known := c.replica.knownPeers.Load()
 	if known == nil {
 		return nil // Raft has not started yet; the sender will retransmit.

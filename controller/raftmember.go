@@ -331,6 +331,9 @@ func (r *replica) onLeaderChange(previous, current leaderAndEpoch) {
 	if current.id >= 0 && current.id != previous.id {
 		r.exitedLeader = raft.None
 		r.o.Logger.Info("active controller changed", "controller", current.id, "leaderEpoch", current.epoch)
+		if r.catchUpOffset != nil && r.readIndex == 0 { // Raft has dropped the requests without a leader.
+			r.enqueue(func() error { r.requestStartupReadIndex(); return r.processReady() })
+		}
 	}
 	// Deactivate first: a node that leads two epochs in a row needs a new activeController, because
 	// the old one's last batch may have been dropped.

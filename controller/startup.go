@@ -15,7 +15,7 @@ import (
 // decisions and explains them.
 
 const (
-	// bootstrapRetryInterval is the delay between handshake rounds while startup waits for peers.
+	// bootstrapRetryInterval is the maximum delay between handshake rounds while startup waits for peers.
 	bootstrapRetryInterval = 20 * time.Millisecond
 	// bootstrapLogInterval is the interval at which a waiting node logs the missing peers.
 	bootstrapLogInterval = 5 * time.Second
@@ -119,7 +119,7 @@ func (s *quorumStartup) run(ctx context.Context) (voterSet, error) {
 		}
 	}()
 	lastLog := time.Now()
-	for {
+	for backoff := time.Millisecond; ; backoff = min(2*backoff, bootstrapRetryInterval) {
 		if done, err := s.advance(ctx); done || err != nil {
 			return s.action.voters, err
 		}
@@ -128,7 +128,7 @@ func (s *quorumStartup) run(ctx context.Context) (voterSet, error) {
 			s.c.o.Logger.Info(s.action.message, "missing", s.action.missing)
 		}
 		select {
-		case <-time.After(bootstrapRetryInterval):
+		case <-time.After(backoff):
 		case <-ctx.Done():
 			return nil, s.wrapError(fmt.Errorf("no response from controllers %v: %w", s.action.missing, ctx.Err()))
 		}

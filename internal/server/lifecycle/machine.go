@@ -35,7 +35,7 @@ const (
 	// Registration can fail until the session of the broker's previous incarnation expires.
 	retryBackoff              = 100 * time.Millisecond
 	catchUpHeartbeatInterval  = 10 * time.Millisecond
-	shutdownHeartbeatInterval = 20 * time.Millisecond
+	shutdownHeartbeatInterval = 20 * time.Millisecond // The maximum of Machine.shutdownBackoff.
 	// shutdownControllerTimeout is how long controlled shutdown retries an unreachable controller.
 	// When a whole cluster is stopped, the controller may exit first, and process supervisors often
 	// send SIGKILL after ten seconds.
@@ -60,6 +60,9 @@ type Machine struct {
 	// after a successful request.
 	unreachableSince time.Time
 	shutdownAborted  bool
+	// shutdownBackoff is the delay before the next heartbeat of a controlled shutdown. It starts at zero,
+	// because the controller can approve as soon as the other brokers have the new leaders.
+	shutdownBackoff time.Duration
 	// unregistered is set if an operator has unregistered the broker. As in Apache Kafka, the
 	// broker does not register again until it restarts.
 	unregistered    bool
@@ -282,7 +285,8 @@ func (m *Machine) handleHeartbeatResponse(now time.Time, r *kmsg.BrokerHeartbeat
 	case r.ShouldShutdown:
 		m.state = BrokerShuttingDown
 	case m.stopping:
-		m.state, m.due = BrokerControlledShutdown, now.Add(min(shutdownHeartbeatInterval, m.interval))
+		m.state, m.due = BrokerControlledShutdown, now.Add(min(m.shutdownBackoff, m.interval))
+		m.shutdownBackoff = min(2*m.shutdownBackoff+time.Millisecond, shutdownHeartbeatInterval)
 	case !r.IsFenced:
 		m.state = BrokerRunning
 	case m.ready && !m.caughtUp:
