@@ -190,6 +190,8 @@ func New(o Options) (*Broker, error) {
 		Dial:           o.Dial,
 		Clock:          o.Clock,
 		Logger:         b.logger(loggers.Network),
+
+		TrustedPrincipal: o.TrustedPrincipal,
 	})
 	b.currentConfig.SetNetwork(b.network)
 	b.health.AddCheck(b.network.CheckHealth)

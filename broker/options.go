@@ -75,6 +75,10 @@ type Options struct {
 	LogOutputStatus func() (dropped int64, blocked time.Duration)
 	// Dial opens connections to other nodes. It defaults to TCP.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
+	// TrustedPrincipal, if not nil, is called for each connection that a broker listener accepts. If it returns a
+	// principal, such as "User:admin", the connection acts as that principal without TLS and SASL. It is meant for
+	// connections that the program itself has opened, and must return "" for all others.
+	TrustedPrincipal func(net.Conn) string
 	// Published holds, by listener name, the address to advertise to clients on a container's host and inside
 	// the container. It applies to a single broker without advertised.listeners, and may be nil.
 	Published map[string]PublishedAddress

@@ -4,8 +4,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kgo"
-
 	"minikafka/broker"
 	"minikafka/internal/testutil/testcluster"
 )
@@ -27,8 +25,16 @@ type Broker struct {
 }
 
 func newBroker(t testing.TB, node *testcluster.Broker) *Broker {
-	return &Broker{Broker: node.Broker, Addr: node.Addr, Dir: node.Dir, fixtures: fixtures{t, node}, node: node}
+	return &Broker{
+		Broker: node.Broker, Addr: node.Addr, Dir: node.Dir, fixtures: newFixtures(t, node.Fixtures), node: node,
+	}
 }
+
+// For returns the same broker with methods that fail t. A test needs it for a broker of [Main] or of its parent.
+func (b *Broker) For(t testing.TB) *Broker { return newBroker(t, b.node) }
+
+// Addrs returns Addr as a list, like [Cluster.Addrs].
+func (b *Broker) Addrs() []string { return []string{b.Addr} }
 
 // Clock returns the broker's clock.
 func (b *Broker) Clock() *Clock { return &Clock{b.node.Clock()} }
@@ -47,42 +53,3 @@ func (c *Clock) Advance(d time.Duration) { c.clock.Advance(d) }
 
 // Fault is a fault injection rule; see docs/guides/fault-injection.md.
 type Fault = broker.Fault
-
-// fixtures provides the test setup methods of both Broker and Cluster.
-type fixtures struct {
-	t     testing.TB
-	setup interface {
-		CreateTopic(name string, partitions int32, configs ...string)
-		Seed(topic string, values ...string)
-		SeedRecords(records ...*kgo.Record)
-		InjectFault(fault Fault) (remove func())
-	}
-}
-
-// CreateTopic creates a topic with the default replication factor. Each config has the form
-// "name=value". It fails the test on error, and needs a PLAINTEXT first listener.
-func (f fixtures) CreateTopic(name string, partitions int32, configs ...string) {
-	f.t.Helper()
-	f.setup.CreateTopic(name, partitions, configs...)
-}
-
-// Seed produces one record without a key for each value. See SeedRecords.
-func (f fixtures) Seed(topic string, values ...string) {
-	f.t.Helper()
-	f.setup.Seed(topic, values...)
-}
-
-// SeedRecords produces records with acks=all and sets their Partition and Offset. They are
-// partitioned by key, as by the Java client. A missing topic is created. It fails the test on
-// error, and needs a PLAINTEXT first listener.
-func (f fixtures) SeedRecords(records ...*kgo.Record) {
-	f.t.Helper()
-	f.setup.SeedRecords(records...)
-}
-
-// InjectFault adds a rule to every node, or only to fault.Node, and returns a function that removes
-// it. Its Times are counted across all nodes. It fails the test if the rule is invalid.
-func (f fixtures) InjectFault(fault Fault) (remove func()) {
-	f.t.Helper()
-	return f.setup.InjectFault(fault)
-}

@@ -15,8 +15,11 @@ type Cluster struct {
 }
 
 func newCluster(t testing.TB, cluster *testcluster.Cluster) *Cluster {
-	return &Cluster{fixtures: fixtures{t, cluster}, cluster: cluster}
+	return &Cluster{fixtures: newFixtures(t, cluster.Fixtures), cluster: cluster}
 }
+
+// For returns the same cluster with setup methods that fail t, like [Broker.For].
+func (c *Cluster) For(t testing.TB) *Cluster { return newCluster(t, c.cluster) }
 
 // ChangeControllerAddress assigns a new controller listener port to a stopped node. It takes effect
 // when the node restarts.

@@ -16,6 +16,7 @@ import (
 	"log/slog"
 	"net/http"
 	"testing"
+	"time"
 
 	"minikafka/broker"
 	"minikafka/config"
@@ -43,6 +44,8 @@ type Options struct {
 	// Fsync makes the brokers flush files to disk. Only a power failure of the test's host needs that;
 	// Cluster.KillNode loses no data without it.
 	Fsync bool
+	// Timeout limits each setup method and each wait, such as AwaitRecords. The default is a minute.
+	Timeout time.Duration
 }
 
 func (o Options) starter() testcluster.Starter {
@@ -56,7 +59,7 @@ func (o Options) starter() testcluster.Starter {
 	}
 	return testcluster.Starter{
 		SchemaRegistry: o.SchemaRegistry, Metrics: o.Metrics, NewHTTP: o.HTTP, NewTasks: o.Tasks,
-		Defaults: defaults, SkipFsync: !o.Fsync,
+		Defaults: defaults, SkipFsync: !o.Fsync, Timeout: o.Timeout, IsBrokertest: true,
 	}
 }
 

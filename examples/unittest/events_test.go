@@ -35,7 +35,7 @@ func TestPublishPreservesOrder(t *testing.T) {
 }
 
 func TestEventsSurviveLeaderFailover(t *testing.T) {
-	cluster := brokertest.StartWithDedicatedController(t, 3) // Three brokers and one controller.
+	cluster := brokertest.StartCluster(t, 3)
 	client := connect(t, 3, cluster.Addrs()...)
 	requireNoError(t, publish(t.Context(), client, "before"))
 	topics, err := kadm.NewClient(client).ListTopics(t.Context(), events)

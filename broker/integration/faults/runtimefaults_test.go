@@ -176,22 +176,22 @@ func diskFaults() []runtimeFault {
 }
 
 func resourceFaults() []runtimeFault {
-	exhaust := func(r testcluster.Resource) func(*testcluster.Cluster, int) func() {
-		return func(c *testcluster.Cluster, id int) func() { return c.Exhaust(id, r) }
+	exhaust := func(r resource) func(*testcluster.Cluster, int) func() {
+		return func(c *testcluster.Cluster, id int) func() { return exhaustResource(c, id, r) }
 	}
 	return []runtimeFault{{
 		name:    "no-inodes",
-		inject:  exhaust(testcluster.Inodes),
+		inject:  exhaust(inodes),
 		handled: leftISRs(matrixPartitions),
 		codes:   []health.Code{health.DiskFull, health.DiskStalled},
 	}, {
 		name:       "no-descriptors",
-		inject:     exhaust(testcluster.Descriptors),
+		inject:     exhaust(descriptors),
 		codes:      []health.Code{health.NodeUnreachable, health.BrokerDown},
 		unreported: []target{onAll}, // No node accepts the connection of the health check.
 	}, {
 		name:       "no-connections",
-		inject:     exhaust(testcluster.Connections),
+		inject:     exhaust(connections),
 		codes:      []health.Code{health.NodeUnreachable},
 		unreported: []target{onAll},
 	}}
@@ -249,8 +249,8 @@ func clockFaults() []runtimeFault {
 	const month = 30 * 24 * time.Hour // It exceeds the default retention.
 	jump := func(d time.Duration) func(*testcluster.Cluster, int) func() {
 		return func(c *testcluster.Cluster, id int) func() {
-			c.SkewClock(id, d)
-			return func() { c.SkewClock(id, 0) }
+			skewClock(c, id, d)
+			return func() { skewClock(c, id, 0) }
 		}
 	}
 	properties := []string{"log.retention.check.interval.ms=1000", "log.initial.task.delay.ms=0"}
@@ -662,11 +662,12 @@ func newMatrixCluster(
 	t *testing.T, start func(testcluster.Starter, testing.TB, int, ...string) *testcluster.Cluster,
 	properties ...string,
 ) *matrixCluster {
-	starter := testcluster.WithoutTasksOrFsync()
-	starter.SkewableClocks = true
 	properties = append(properties, "log.dirs={dir}/data1,{dir}/data2", "metadata.log.dir={dir}/metadata",
 		"min.insync.replicas=2", "log.dir.failure.timeout.ms=8000")
-	c := &matrixCluster{t: t, observer: 1, Cluster: start(starter, t, 3, properties...)}
+	cluster := startOnHosts(t, testcluster.WithoutTasksOrFsync(), func(s testcluster.Starter) *testcluster.Cluster {
+		return start(s, t, 3, properties...)
+	})
+	c := &matrixCluster{t: t, observer: 1, Cluster: cluster}
 	c.seeds = []string{c.Node(1).Addr, c.Node(2).Addr, c.Node(3).Addr}
 	c.client = c.newClient()
 	return c

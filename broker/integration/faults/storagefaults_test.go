@@ -40,9 +40,12 @@ func startStorageTest(t *testing.T, properties ...string) *storageTest {
 	testtier.Slow(t)
 	t.Parallel()
 	starter := testcluster.WithoutTasksOrFsync()
-	starter.SkewableClocks, starter.Metrics = true, brokermetrics.New
-	c := starter.StartWithDedicatedController(t, 3,
-		append(properties, longSessions, "log.retention.check.interval.ms=100", "log.dir.failure.timeout.ms=10000")...)
+	starter.Metrics = brokermetrics.New
+	properties = append(properties,
+		longSessions, "log.retention.check.interval.ms=100", "log.dir.failure.timeout.ms=10000")
+	c := startOnHosts(t, starter, func(s testcluster.Starter) *testcluster.Cluster {
+		return s.StartWithDedicatedController(t, 3, properties...)
+	})
 	client, err := kgo.NewClient(kgo.SeedBrokers(c.Addrs()...), kgo.MetadataMinAge(50*time.Millisecond),
 		kgo.UnknownTopicRetries(-1), kgo.ProducerBatchCompression(kgo.NoCompression()))
 	require.NoError(t, err)
@@ -122,7 +125,7 @@ func TestLeaderWithWrongClockSuspendsOnlyTimeBasedRetention(t *testing.T) {
 	s := startStorageTest(t)
 	restart := func(skew time.Duration) {
 		s.StopNode(1)
-		s.SkewClock(1, skew)
+		skewClock(s.Cluster, 1, skew)
 		s.StartNode(1)
 	}
 	// Each of these topics is created after the previous one was emptied, so at least one complete
@@ -139,7 +142,7 @@ func TestLeaderWithWrongClockSuspendsOnlyTimeBasedRetention(t *testing.T) {
 	}
 	s.createTopic("week")
 	s.awaitPartition("week", 1, 3)
-	s.SkewClock(1, skew)
+	skewClock(s.Cluster, 1, skew)
 	checkRetention("jump")
 	restart(skew)
 	checkRetention("restart")
@@ -159,7 +162,7 @@ func TestDedicatedControllerDistrustsClockThatHasJumped(t *testing.T) {
 		skew     time.Duration
 		problems string
 	}{{30 * 24 * time.Hour, "1"}, {0, "0"}} {
-		s.SkewClock(testcluster.ControllerID, step.skew)
+		skewClock(s.Cluster, testcluster.ControllerID, step.skew)
 		s.await(func(ctx context.Context, c *assert.CollectT) {
 			req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 			require.NoError(c, err)
@@ -175,7 +178,7 @@ func TestDedicatedControllerDistrustsClockThatHasJumped(t *testing.T) {
 
 func TestShiftWallClockKeepsMonotonicReading(t *testing.T) {
 	now := time.Now()
-	shifted := testcluster.ShiftWallClock(now, -time.Hour)
+	shifted := shiftWallClock(now, -time.Hour)
 	require.Zero(t, shifted.Sub(now))
 	require.Equal(t, -time.Hour, shifted.Round(0).Sub(now))
 }
@@ -186,7 +189,7 @@ func TestLeaderWithWrongClockAcceptsRecordsAndDoesNotBackdateThem(t *testing.T) 
 	s.createTopic("created", "message.timestamp.before.max.ms=3600000")
 	s.createTopic("appended", "message.timestamp.type=LogAppendTime")
 	for _, skew := range []time.Duration{-skew, skew} {
-		s.SkewClock(1, skew)
+		skewClock(s.Cluster, 1, skew)
 		s.await(func(ctx context.Context, c *assert.CollectT) {
 			// A comparison with the other brokers can time out on an overloaded machine.
 			require.NoError(c, s.client.ProduceSync(ctx, &kgo.Record{Topic: "created"}).FirstErr())

@@ -11,6 +11,7 @@ import (
 
 	"minikafka/config"
 	"minikafka/handlers"
+	"minikafka/internal/server/security"
 )
 
 // acceptBackoff is the delay after a failed Accept, typically caused by file descriptor exhaustion.
@@ -136,7 +137,14 @@ func (l *listener) admitConn(nc net.Conn) {
 		return
 	}
 	l.buffers.apply(nc, l.group.fallbacks)
-	c := newConn(context.Background(), l.group, l.name, l.security, nc)
+	sec, principal := l.security, security.Anonymous
+	if l.group.trustedPrincipal != nil {
+		if trusted := l.group.trustedPrincipal(nc); trusted != "" {
+			sec, principal = nil, trusted
+		}
+	}
+	c := newConn(context.Background(), l.group, l.name, sec, nc)
+	c.principal = principal
 	if l.autoAdvertise != nil {
 		c.advertised = l.autoAdvertise(nc)
 	}

@@ -82,8 +82,9 @@ type ListenerGroup struct {
 	quotas *security.Quotas
 	// maxConnectionRate returns max.connection.creation.rate. It is set whenever quotas is.
 	maxConnectionRate func() int
-	clock             clock.Clock // clock measures quota throttle times and SASL session expiry.
-	relays            sync.Map    // Maps relayKey to *Relay.
+	trustedPrincipal  func(net.Conn) string // See Options.TrustedPrincipal.
+	clock             clock.Clock           // clock measures quota throttle times and SASL session expiry.
+	relays            sync.Map              // Maps relayKey to *Relay.
 	// Connections rejected by the per-IP rate quota but not yet closed.
 	throttledConns atomic.Int64
 	// These rate-limit the warnings about authentication failures, per-IP connection limits and

@@ -44,7 +44,9 @@ type Options struct {
 	Published map[string]PublishedAddress
 	// IsOpenByChoice lowers the warning about an unauthenticated broker listener to information.
 	IsOpenByChoice bool
-	Listen         func(network, address string) (net.Listener, error)
+	// TrustedPrincipal implements broker.Options.TrustedPrincipal. It may be nil.
+	TrustedPrincipal func(net.Conn) string
+	Listen           func(network, address string) (net.Listener, error)
 	// Dial opens the underlying connections of the dialers that NewDialer returns.
 	Dial   DialFunc
 	Clock  clock.Clock
@@ -71,6 +73,7 @@ func New(opts Options) *Server {
 	s := &Server{opts: opts, Broker: newListenerGroup(opts), Controller: newListenerGroup(opts)}
 	s.Broker.fallbacks = vfs.NewFallbackLog(opts.Logger)
 	s.Controller.fallbacks = s.Broker.fallbacks
+	s.Broker.trustedPrincipal = opts.TrustedPrincipal
 	s.Broker.handshakes, s.Broker.established = newConnBudgets(opts.Memory)
 	s.Broker.interBrokerListener, _ = config.InterBrokerListener(opts.StaticConfig) // Validated with the config.
 	s.Controller.handshakes = s.Broker.handshakes

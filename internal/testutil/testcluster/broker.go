@@ -40,13 +40,18 @@ type Starter struct {
 	NewHTTP        func(*config.Values, *slog.Logger) (func(*broker.Broker) http.Handler, error)
 	SchemaRegistry broker.SchemaRegistryFunc
 	Metrics        broker.MetricsFunc
+	// IsBrokertest selects the behavior for the tests of applications: the setup client is a super user on any
+	// listener, a cluster's ID is known in advance, and the cleanup kills its nodes.
+	IsBrokertest bool
+	// Timeout limits each setup method. The default is a minute.
+	Timeout time.Duration
+	// Customize, if not nil, may change a node's options before each of its starts.
+	Customize func(*broker.Options)
 	// Defaults holds configs that the properties of a test override.
 	Defaults map[string]string
 	// SkipFsync makes the fsyncs of all nodes return immediately, so that a busy disk of the test
 	// machine adds no fault of its own.
 	SkipFsync bool
-	// SkewableClocks makes Cluster.SkewClock affect running nodes from its first call on.
-	SkewableClocks bool
 	// InternalPartitions, if positive, is the default number of partitions of the coordinators' topics.
 	// Creating the 50 partitions of one such topic costs more than starting a broker.
 	InternalPartitions int
@@ -74,7 +79,7 @@ type Broker struct {
 	Addr string
 	Dir  string // data directory
 
-	fixtures
+	Fixtures
 	clock *Clock
 }
 
@@ -94,11 +99,14 @@ func (s Starter) StartIn(t testing.TB, dir string, properties ...string) *Broker
 	defaults["listeners"] = "PLAINTEXT://127.0.0.1:0"
 	delete(defaults, "advertised.listeners")
 	clock := newClock()
-	options := broker.Options{Logger: newTestLogger(t), Clock: clock.offsetClock, Faults: new(broker.Faults)}
+	options := broker.Options{Logger: newTestLogger(t), Clock: clock.offsetClock}
 	if s.SkipFsync {
 		options.FS = nosync.Wrap(vfs.OS())
 	}
-	b := s.mustStart(t, defaults, properties, options)
+	b, err := s.tryStart(s.newFixtures(t), defaults, properties, options)
+	if err != nil {
+		t.Fatalf("brokertest: %v", err)
+	}
 	b.Dir, b.clock = dir, clock
 	t.Cleanup(func() { stopBroker(t, b, "the broker") })
 	return b
@@ -150,19 +158,10 @@ func newTestLogger(t testing.TB) *slog.Logger {
 	return slog.New(slog.NewTextHandler(w, &slog.HandlerOptions{Level: slog.LevelWarn}))
 }
 
-func (s Starter) mustStart(t testing.TB, defaults map[string]string, properties []string, o broker.Options) *Broker {
-	t.Helper()
-	b, err := s.tryStart(t, defaults, properties, o)
-	if err != nil {
-		t.Fatalf("brokertest: %v", err)
-	}
-	return b
-}
-
 // tryStart starts a broker. It returns an error instead of failing the test, so any goroutine may
 // call it.
 func (s Starter) tryStart(
-	t testing.TB, defaults map[string]string, properties []string, o broker.Options,
+	f Fixtures, defaults map[string]string, properties []string, o broker.Options,
 ) (*Broker, error) {
 	defaults = maps.Clone(defaults)
 	maps.Copy(defaults, s.Defaults)
@@ -176,14 +175,23 @@ func (s Starter) tryStart(
 	if err != nil {
 		return nil, err
 	}
-	for _, f := range warnings.Findings {
-		if f.Support == config.Unknown {
-			return nil, fmt.Errorf("unknown property %s: %s", f.Name, f.Reason)
+	for _, w := range warnings.Findings {
+		if w.Support == config.Unknown {
+			return nil, fmt.Errorf("unknown property %s: %s", w.Name, w.Reason)
 		}
 	}
-	o.Config, o.SchemaRegistry, o.Metrics = values, s.SchemaRegistry, s.Metrics
+	if f.dialer != nil {
+		o.TrustedPrincipal = f.dialer.principal
+		if values, err = addSetupSuperUser(values, defaults, properties); err != nil {
+			return nil, err
+		}
+	}
+	o.Config, o.SchemaRegistry, o.Metrics, o.Faults = values, s.SchemaRegistry, s.Metrics, f.faults
+	if s.Customize != nil {
+		s.Customize(&o)
+	}
 	if s.NewTasks != nil {
-		o.Tasks, err = s.NewTasks(t.Context(), values)
+		o.Tasks, err = s.NewTasks(f.T.Context(), values)
 	}
 	if s.NewHTTP != nil && err == nil {
 		o.HTTP, err = s.NewHTTP(values, o.Logger)
@@ -195,17 +203,14 @@ func (s Starter) tryStart(
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithCancel(t.Context())
+	ctx, cancel := context.WithCancel(f.T.Context())
 	defer time.AfterFunc(startTimeout, cancel).Stop() // The context must outlive a successful start.
 	if err := b.Start(ctx); err != nil {
 		return nil, err
 	}
 	addr := append(b.Endpoints(), b.ControllerEndpoints()...)[0].Address()
-	return &Broker{
-		Broker:   b,
-		Addr:     addr,
-		fixtures: fixtures{t, func() []string { return []string{addr} }, o.Faults},
-	}, nil
+	f.addrs = func() []string { return []string{addr} }
+	return &Broker{Broker: b, Addr: addr, Fixtures: f}, nil
 }
 
 // logWriter forwards the broker's log to the test log. It discards lines after the test, when

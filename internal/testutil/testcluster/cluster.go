@@ -2,6 +2,7 @@ package testcluster
 
 import (
 	"context"
+	"encoding/base64"
 	"fmt"
 	"io/fs"
 	"log/slog"
@@ -15,11 +16,13 @@ import (
 
 	"minikafka/broker"
 	"minikafka/config"
+	"minikafka/protocol"
 )
 
 // Cluster implements brokertest.Cluster.
 type Cluster struct {
-	fixtures
+	Fixtures
+	id             string // The cluster ID, or "" if the nodes choose it.
 	starter        Starter
 	logger         *slog.Logger
 	dir            string
@@ -36,7 +39,6 @@ type Cluster struct {
 	network       *network
 	clock         *Clock
 	unreadable    map[int][]fs.FileInfo // See FailReads.
-	skewedClocks  map[int]*skewedClock  // See SkewClock.
 }
 
 // ControllerID is the node ID of the controller started by [Starter.StartWithDedicatedController].
@@ -96,7 +98,7 @@ func (s Starter) StartDynamicQuorum(t testing.TB, n int, properties ...string) *
 
 // reserveControllerPorts reserves controller ports for nodes 1 to n and returns the node IDs.
 func (c *Cluster) reserveControllerPorts(n int) (ids []int) {
-	c.t.Helper()
+	c.T.Helper()
 	c.voters = map[int]string{}
 	for id := 1; id <= n; id++ {
 		c.ChangeControllerAddress(id)
@@ -107,7 +109,7 @@ func (c *Cluster) reserveControllerPorts(n int) (ids []int) {
 
 // ChangeControllerAddress implements brokertest.Cluster.ChangeControllerAddress.
 func (c *Cluster) ChangeControllerAddress(id int) {
-	c.t.Helper()
+	c.T.Helper()
 	c.voters[id] = c.reservePort()
 }
 
@@ -116,10 +118,14 @@ func (s Starter) newCluster(t testing.TB, controller int, properties []string) *
 		starter: s, logger: newTestLogger(t),
 		dir: t.TempDir(), properties: properties, controller: controller,
 		nodes: map[int]*process{}, ports: map[int]string{}, network: newNetwork(), clock: newClock(),
-		unreadable: map[int][]fs.FileInfo{}, skewedClocks: map[int]*skewedClock{},
+		unreadable:   map[int][]fs.FileInfo{},
 		reservations: map[string]func(){},
 	}
-	c.fixtures = fixtures{t, c.Addrs, new(broker.Faults)}
+	c.Fixtures = s.newFixtures(t)
+	c.addrs = c.Addrs
+	if s.IsBrokertest { // Without an ID, the voters first search for an existing cluster until a timeout.
+		c.id = base64.RawURLEncoding.EncodeToString(new(protocol.NewUUID())[:])
+	}
 	t.Cleanup(c.close)
 	if controller != 0 {
 		c.controllerAddr = c.reservePort()
@@ -142,12 +148,12 @@ func (s Starter) startWithSingleController(t testing.TB, controller, n int, prop
 
 // awaitBrokers waits until the metadata on each of the brokers 1 to n lists all n brokers.
 func (c *Cluster) awaitBrokers(n int) {
-	c.t.Helper()
-	ctx, cancel := context.WithTimeout(c.t.Context(), brokerDiscoveryTimeout)
+	c.T.Helper()
+	ctx, cancel := context.WithTimeout(c.T.Context(), brokerDiscoveryTimeout)
 	defer cancel()
 	for id := 1; id <= n; id++ {
 		if err := c.nodes[id].AwaitBrokers(ctx, n); err != nil {
-			c.t.Fatalf("brokertest: %v", err)
+			c.T.Fatalf("brokertest: %v", err)
 		}
 	}
 }
@@ -163,6 +169,15 @@ func (c *Cluster) close() {
 		}
 	}()
 	c.HealNetwork()
+	if c.starter.IsBrokertest { // The data is discarded, and the test may have left no quorum.
+		for _, p := range c.nodes {
+			p.disconnected.Store(true) // No node logs the loss of the others.
+		}
+		for id := range c.nodes {
+			c.KillNode(id)
+		}
+		return
+	}
 	if c.voters != nil {
 		c.StopAll()
 		return
@@ -199,7 +214,7 @@ func (c *Cluster) Clock() *Clock { return c.clock }
 
 // StartNode implements brokertest.Cluster.StartNode.
 func (c *Cluster) StartNode(id int) *Broker {
-	c.t.Helper()
+	c.T.Helper()
 	c.StartNodes(id)
 	return c.nodes[id].Broker
 }
@@ -209,11 +224,11 @@ func (c *Cluster) TryStartNode(id int) error { return c.TryStartNodes(id)[0] }
 
 // StartNodes implements brokertest.Cluster.StartNodes.
 func (c *Cluster) StartNodes(ids ...int) {
-	c.t.Helper()
+	c.T.Helper()
 	errs := c.TryStartNodes(ids...)
 	for i, id := range ids {
 		if errs[i] != nil {
-			c.t.Fatalf("brokertest: node %d: %v", id, errs[i])
+			c.T.Fatalf("brokertest: node %d: %v", id, errs[i])
 		}
 	}
 }
@@ -225,9 +240,6 @@ func (c *Cluster) TryStartNodes(ids ...int) []error {
 	var wg sync.WaitGroup
 	for _, id := range ids {
 		c.assignPorts(id)
-		if c.starter.SkewableClocks && c.skewedClocks[id] == nil {
-			c.SkewClock(id, 0)
-		}
 	}
 	for i, id := range ids {
 		wg.Go(func() { started[i], errs[i] = c.startProcess(id) })
@@ -255,19 +267,18 @@ func (c *Cluster) assignPorts(id int) {
 func (c *Cluster) startProcess(id int) (*process, error) {
 	dir := filepath.Join(c.dir, fmt.Sprint("node", id))
 	p := &process{network: c.network, id: id, unreadable: c.unreadable[id], reservations: maps.Clone(c.reservations)}
-	p.controllerAddr = c.voters[id]
 	properties := make([]string, len(c.properties))
 	for i, p := range c.properties {
 		properties[i] = expandDir(p, dir)
 	}
-	b, err := c.starter.tryStart(c.t, c.nodeProperties(id, dir), properties, broker.Options{
+	b, err := c.starter.tryStart(c.Fixtures, c.nodeProperties(id, dir), properties, broker.Options{
 		Logger:     slog.New(p.muteAfterKill(c.logger.Handler())).With("node", id),
-		Clock:      c.clockOf(id),
+		Clock:      c.clock.offsetClock,
+		ClusterID:  c.id,
 		Standalone: c.dynamicQuorum && id == 1,
 		FS:         p.fileSystem(c.starter.SkipFsync),
 		Listen:     p.listen,
-		Dial:       p.dial,
-		Faults:     c.faults,
+		Dial:       c.network.dialer(id, p.connected),
 	})
 	if err != nil {
 		return nil, err
@@ -329,17 +340,17 @@ func (c *Cluster) nodeProperties(id int, dir string) map[string]string {
 
 // StopNode implements brokertest.Cluster.StopNode.
 func (c *Cluster) StopNode(id int) {
-	c.t.Helper()
-	stopBroker(c.t, c.nodes[id].Broker, fmt.Sprint("node ", id))
+	c.T.Helper()
+	stopBroker(c.T, c.nodes[id].Broker, fmt.Sprint("node ", id))
 	delete(c.nodes, id)
 }
 
 // StopAll implements brokertest.Cluster.StopAll.
 func (c *Cluster) StopAll() {
-	c.t.Helper()
+	c.T.Helper()
 	var wg sync.WaitGroup
 	for id, p := range c.nodes {
-		wg.Go(func() { stopBroker(c.t, p.Broker, fmt.Sprint("node ", id)) })
+		wg.Go(func() { stopBroker(c.T, p.Broker, fmt.Sprint("node ", id)) })
 	}
 	wg.Wait()
 	clear(c.nodes)

@@ -81,3 +81,12 @@ func (f delayedFile) Sync() error {
 	f.delay.Load().wait(f.Name(), true)
 	return f.File.Sync()
 }
+
+// FailDisk makes every write to the files whose path contains part fail with EIO, until the node restarts.
+func (c *Cluster) FailDisk(id int, part string) { c.nodes[id].failedPath.Store(&part) }
+
+// hasFailed reports whether FailDisk applies to a file.
+func (p *process) hasFailed(name string) bool {
+	part := p.failedPath.Load()
+	return part != nil && strings.Contains(name, *part)
+}

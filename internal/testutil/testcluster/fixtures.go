@@ -1,9 +1,13 @@
 package testcluster
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"net"
+	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -12,47 +16,108 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/broker"
+	"minikafka/config"
 )
 
-// fixtureTimeout bounds the creation or seeding of a topic.
-const fixtureTimeout = time.Minute
+// setupPrincipal is the principal of the setup client with Starter.IsBrokertest.
+const setupPrincipal = "User:brokertest-setup"
 
-// fixtures provides the test setup methods of both Broker and Cluster.
-type fixtures struct {
-	t      testing.TB
-	addrs  func() []string
-	faults *broker.Faults
+// Fixtures provides the test setup methods of both Broker and Cluster.
+type Fixtures struct {
+	T       testing.TB // The test that fails on error.
+	timeout time.Duration
+	addrs   func() []string
+	faults  *broker.Faults
+	dialer  *trustedDialer // Nil without Starter.IsBrokertest.
 }
 
-// withClient calls fn with a temporary client and fails the test if it returns an error.
-func (f fixtures) withClient(action string, fn func(context.Context, *kgo.Client) error) {
-	f.t.Helper()
-	client, err := kgo.NewClient(kgo.SeedBrokers(f.addrs()...), kgo.ClientID("brokertest"),
-		kgo.AllowAutoTopicCreation(),
-		kgo.MetadataMinAge(10*time.Millisecond), kgo.ProducerLinger(0), kgo.UnknownTopicRetries(100))
-	if err == nil {
-		defer client.Close()
-		ctx, cancel := context.WithTimeout(f.t.Context(), fixtureTimeout)
-		defer cancel()
-		err = fn(ctx, client)
+func (s Starter) newFixtures(t testing.TB) Fixtures {
+	f := Fixtures{T: t, timeout: cmp.Or(s.Timeout, time.Minute), faults: new(broker.Faults)}
+	if s.IsBrokertest {
+		f.dialer = &trustedDialer{pending: map[string]string{}}
 	}
+	return f
+}
+
+// trustedDialer opens the connections that brokers accept as setupPrincipal, without TLS and SASL.
+type trustedDialer struct {
+	mu      sync.Mutex        // It is held during a dial, because the broker may accept before the dial returns.
+	pending map[string]string // The principal of each connection that is not yet accepted, by its two addresses.
+}
+
+func (d *trustedDialer) dial(ctx context.Context, network, address string) (net.Conn, error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	c, err := (&net.Dialer{Timeout: time.Second}).DialContext(ctx, network, address)
+	if err == nil {
+		d.pending[fmt.Sprint(c.LocalAddr(), c.RemoteAddr())] = setupPrincipal
+	}
+	return c, err
+}
+
+// principal implements broker.Options.TrustedPrincipal.
+func (d *trustedDialer) principal(accepted net.Conn) string {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	key := fmt.Sprint(accepted.RemoteAddr(), accepted.LocalAddr())
+	defer delete(d.pending, key)
+	return d.pending[key]
+}
+
+// addSetupSuperUser adds setupPrincipal to super.users, if v has an authorizer. v was loaded from the other arguments.
+func addSetupSuperUser(v *config.Values, defaults map[string]string, properties []string) (*config.Values, error) {
+	if config.Get(v, config.AuthorizerClassName) == "" {
+		return v, nil
+	}
+	users, _ := v.Static(config.SuperUsers)
+	properties = append(slices.Clone(properties), config.SuperUsers+"="+users+";"+setupPrincipal)
+	v, _, err := config.Load(config.Sources{Defaults: defaults, Overrides: properties})
+	return v, err
+}
+
+// NewClient returns a setup client, which the caller must close.
+func (f Fixtures) NewClient(opts ...kgo.Opt) *kgo.Client {
+	f.T.Helper()
+	defaults := []kgo.Opt{
+		kgo.SeedBrokers(f.addrs()...), kgo.ClientID("brokertest"),
+		kgo.MetadataMinAge(10 * time.Millisecond), kgo.ProducerLinger(0), kgo.UnknownTopicRetries(100),
+	}
+	if f.dialer != nil {
+		defaults = append(defaults, kgo.Dialer(f.dialer.dial))
+	}
+	client, err := kgo.NewClient(append(defaults, opts...)...)
 	if err != nil {
-		f.t.Fatalf("brokertest: %s: %v", action, err)
+		f.T.Fatalf("brokertest: invalid client options: %v", err)
+	}
+	return client
+}
+
+// WithClient calls fn with a temporary setup client and a deadline, and fails the test if it returns an error.
+func (f Fixtures) WithClient(action string, fn func(context.Context, *kgo.Client) error, opts ...kgo.Opt) {
+	f.T.Helper()
+	client := f.NewClient(opts...)
+	defer client.Close()
+	// The test's context is already canceled when its cleanup functions run.
+	ctx, cancel := context.WithTimeoutCause(context.Background(), f.timeout,
+		fmt.Errorf("timed out after %v", f.timeout))
+	defer cancel()
+	if err := fn(ctx, client); err != nil {
+		f.T.Fatalf("brokertest: %s: %v", action, err)
 	}
 }
 
 // CreateTopic implements brokertest.Cluster.CreateTopic.
-func (f fixtures) CreateTopic(name string, partitions int32, configs ...string) {
-	f.t.Helper()
+func (f Fixtures) CreateTopic(name string, partitions int32, configs ...string) {
+	f.T.Helper()
 	values := map[string]*string{}
 	for _, c := range configs {
 		key, value, ok := strings.Cut(c, "=")
 		if !ok {
-			f.t.Fatalf("brokertest: topic config %q is not of the form name=value", c)
+			f.T.Fatalf("brokertest: topic config %q is not of the form name=value", c)
 		}
 		values[key] = &value
 	}
-	f.withClient("creating topic "+name, func(ctx context.Context, client *kgo.Client) error {
+	f.WithClient("creating topic "+name, func(ctx context.Context, client *kgo.Client) error {
 		created, err := kadm.NewClient(client).CreateTopic(ctx, partitions, -1, values, name)
 		if created.ErrMessage != "" {
 			return fmt.Errorf("%w: %s", err, created.ErrMessage)
@@ -75,8 +140,8 @@ func (f fixtures) CreateTopic(name string, partitions int32, configs ...string) 
 }
 
 // Seed implements brokertest.Cluster.Seed.
-func (f fixtures) Seed(topic string, values ...string) {
-	f.t.Helper()
+func (f Fixtures) Seed(topic string, values ...string) {
+	f.T.Helper()
 	records := make([]*kgo.Record, len(values))
 	for i, v := range values {
 		records[i] = &kgo.Record{Topic: topic, Value: []byte(v)}
@@ -85,22 +150,22 @@ func (f fixtures) Seed(topic string, values ...string) {
 }
 
 // SeedRecords implements brokertest.Cluster.SeedRecords.
-func (f fixtures) SeedRecords(records ...*kgo.Record) {
-	f.t.Helper()
-	f.withClient("seeding records", func(ctx context.Context, client *kgo.Client) error {
+func (f Fixtures) SeedRecords(records ...*kgo.Record) {
+	f.T.Helper()
+	f.WithClient("seeding records", func(ctx context.Context, client *kgo.Client) error {
 		return client.ProduceSync(ctx, records...).FirstErr()
-	})
+	}, kgo.AllowAutoTopicCreation())
 }
 
 // Fault is a fault injection rule; see docs/guides/fault-injection.md.
 type Fault = broker.Fault
 
 // InjectFault implements brokertest.Cluster.InjectFault.
-func (f fixtures) InjectFault(fault Fault) (remove func()) {
-	f.t.Helper()
+func (f Fixtures) InjectFault(fault Fault) (remove func()) {
+	f.T.Helper()
 	added, err := f.faults.Add(fault)
 	if err != nil {
-		f.t.Fatalf("brokertest: invalid fault: %v", err)
+		f.T.Fatalf("brokertest: invalid fault: %v", err)
 	}
 	return func() { f.faults.Remove(added.ID) }
 }

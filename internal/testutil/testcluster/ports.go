@@ -9,10 +9,10 @@ import (
 // reservePort returns a free loopback address and reserves it until the cluster is closed. A
 // stopped node must restart on the same port, so the port has to stay free while the node is down.
 func (c *Cluster) reservePort() string {
-	c.t.Helper()
+	c.T.Helper()
 	address, release, err := testport.Reserve()
 	if err != nil {
-		c.t.Fatalf("brokertest: %v", err)
+		c.T.Fatalf("brokertest: %v", err)
 	}
 	c.reservations[address] = release
 	return address

@@ -33,9 +33,6 @@ type process struct {
 	stall        sync.RWMutex // holding the write lock blocks all disk writes
 	delay        atomic.Pointer[activeDelay]
 	failedPath   atomic.Pointer[string] // see Cluster.FailDisk
-	exhausted    exhaustedResources
-	// controllerAddr is the address of the controller listener in a multi-voter quorum, or "".
-	controllerAddr string
 
 	mu      sync.Mutex
 	closers []interface{ Close() error } // listeners and accepted connections
@@ -77,7 +74,7 @@ func (p *process) fileSystem(skipFsync bool) vfs.FS {
 		}
 		return nil
 	})
-	return delayedFS{exhaustibleFS{faulty, &p.exhausted}, &p.delay}
+	return delayedFS{faulty, &p.delay}
 }
 
 func (p *process) readError(name string) error {
@@ -110,13 +107,6 @@ func (f fillableFS) Space(name string) (total, usable int64, err error) {
 	return total, usable, err
 }
 
-func (p *process) dial(ctx context.Context, network, address string) (net.Conn, error) {
-	if p.exhausted[Descriptors].Load() {
-		return nil, &net.OpError{Op: "dial", Net: network, Err: os.NewSyscallError("socket", syscall.EMFILE)}
-	}
-	return p.network.dialer(p.id, p.connected)(ctx, network, address)
-}
-
 func (p *process) listen(network, address string) (net.Listener, error) {
 	l, err := p.bind(network, address)
 	if err != nil {
@@ -146,7 +136,6 @@ func (l *trackingListener) Accept() (net.Conn, error) {
 	c, err := l.Listener.Accept()
 	if err == nil {
 		l.process.closeOnKill(c)
-		l.process.awaitConnectionSlot(l.Addr().String() != l.process.controllerAddr)
 	}
 	return c, err
 }

@@ -1,0 +1,100 @@
+package brokertest
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"minikafka/internal/testutil/testcluster"
+)
+
+// fixtures provides the setup methods of both Broker and Cluster. They act as a super user on the first listener,
+// whatever its security protocol is. They fail the test on error, or after Options.Timeout.
+type fixtures struct {
+	t     testing.TB
+	setup testcluster.Fixtures
+}
+
+func newFixtures(t testing.TB, setup testcluster.Fixtures) fixtures {
+	setup.T = t
+	return fixtures{t, setup}
+}
+
+// Client returns a client for any other setup, which is closed when the test finishes. It is a super user
+// without TLS and SASL, so opts must not configure those.
+func (f fixtures) Client(opts ...kgo.Opt) *kgo.Client {
+	f.t.Helper()
+	client := f.setup.NewClient(opts...)
+	f.t.Cleanup(client.Close)
+	return client
+}
+
+// CreateTopic creates a topic with the default replication factor. Each config has the form "name=value".
+func (f fixtures) CreateTopic(name string, partitions int32, configs ...string) {
+	f.t.Helper()
+	f.setup.CreateTopic(name, partitions, configs...)
+}
+
+// CreateUser sets the password of a user for SCRAM-SHA-256 and SCRAM-SHA-512.
+func (f fixtures) CreateUser(name, password string) {
+	f.t.Helper()
+	for _, mechanism := range []kadm.ScramMechanism{kadm.ScramSha256, kadm.ScramSha512} {
+		f.setup.WithClient("creating user "+name, func(ctx context.Context, client *kgo.Client) error {
+			user := kadm.UpsertSCRAM{User: name, Password: password, Mechanism: mechanism, Iterations: 4096}
+			altered, err := kadm.NewClient(client).AlterUserSCRAMs(ctx, nil, []kadm.UpsertSCRAM{user})
+			return cmp.Or(err, altered.Error())
+		})
+	}
+}
+
+// Allow creates the ACLs with which a principal, such as "User:alice", may perform all operations on the topics,
+// and on every group and transactional ID. For other ACLs, use package kadm with Client.
+func (f fixtures) Allow(principal string, topics ...string) {
+	f.t.Helper()
+	f.setup.WithClient("creating ACLs for "+principal, func(ctx context.Context, client *kgo.Client) error {
+		acls := kadm.NewACLs().Allow(principal).AllowHosts("*").Operations(kadm.OpAll).
+			MaybeTopics(topics...).Groups("*").TransactionalIDs("*").ResourcePatternType(kadm.ACLPatternLiteral)
+		results, err := kadm.NewClient(client).CreateACLs(ctx, acls)
+		if i := slices.IndexFunc(results, func(r kadm.CreateACLsResult) bool { return r.Err != nil }); i >= 0 {
+			return fmt.Errorf("%w: %s", results[i].Err, results[i].ErrMessage)
+		}
+		return err
+	})
+}
+
+// Seed produces one record without a key for each value. See SeedRecords.
+func (f fixtures) Seed(topic string, values ...string) {
+	f.t.Helper()
+	f.setup.Seed(topic, values...)
+}
+
+// SeedRecords produces records with acks=all and sets their Partition and Offset. They are
+// partitioned by key, as by the Java client. A missing topic is created.
+func (f fixtures) SeedRecords(records ...*kgo.Record) {
+	f.t.Helper()
+	f.setup.SeedRecords(records...)
+}
+
+// SeedPartition is like Seed, but produces to one partition.
+func (f fixtures) SeedPartition(topic string, partition int32, values ...string) {
+	f.t.Helper()
+	var records []*kgo.Record
+	for _, v := range values {
+		records = append(records, &kgo.Record{Topic: topic, Partition: partition, Value: []byte(v)})
+	}
+	f.setup.WithClient(fmt.Sprintf("seeding %s-%d", topic, partition), func(ctx context.Context, c *kgo.Client) error {
+		return c.ProduceSync(ctx, records...).FirstErr()
+	}, kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.AllowAutoTopicCreation())
+}
+
+// InjectFault adds a rule to every node, or only to fault.Node, and returns a function that removes
+// it. Its Times are counted across all nodes. It fails the test if the rule is invalid.
+func (f fixtures) InjectFault(fault Fault) (remove func()) {
+	f.t.Helper()
+	return f.setup.InjectFault(fault)
+}
