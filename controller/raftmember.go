@@ -261,7 +261,7 @@ func (r *replica) onVoterExit(id uint64) error {
 	if r.quorum.node.BasicStatus().Lead != id || leader == nil {
 		return nil
 	}
-	r.o.Logger.Warn("active controller exited; starting an election", "controller", leader.VoterID)
+	r.o.Logger.Info("active controller exited; starting an election", "controller", leader.VoterID)
 	if err := r.quorum.node.ForgetLeader(); err != nil {
 		return fmt.Errorf("clearing the raft leader: %w", err)
 	}

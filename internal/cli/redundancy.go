@@ -30,10 +30,10 @@ func (s *session) checkRedundancy(brokers []admin.Broker, report *health.Report)
 		return []checkResult{{true, "failed to check the effect of node failures: " + admin.ErrorMessage(err),
 			"The principal needs Describe on the cluster and DescribeConfigs on the topics."}}
 	}
-	nodes, racks := failureDomains(brokers, voters)
-	if len(nodes) == 1 {
-		return []checkResult{{true, "the cluster has one node; docs/operations/growing.md shows how to add more", ""}}
+	if len(report.LiveBrokers)+len(report.DownBrokers) == 1 {
+		return []checkResult{{true, "the cluster has one broker; docs/operations/growing.md shows how to add more", ""}}
 	}
+	nodes, racks := failureDomains(brokers, voters)
 	allVoters := slices.Clone(voters)
 	for i := range report.Problems {
 		if p := &report.Problems[i]; p.Code == health.ControllerDown || p.Code == health.ControllerNotVoting {

@@ -54,7 +54,7 @@ func TestGrowingGuide(t *testing.T) {
 	c.Await("a commit", func(ctx context.Context) error { return c.admin.CommitAllOffsets(ctx, "g", offsets) })
 	c.mustRun("cluster", "balance", "cancel")
 	c.mustRun("cluster", "balance", "resume")
-	c.awaitDiagnosis(healthy, "the cluster has one node")
+	c.awaitDiagnosis(healthy, "the cluster has one broker")
 	require.NoError(t, nodes[0].Stop())
 
 	commands := guideCommands(t)
