@@ -3,6 +3,7 @@ package handlers
 import (
 	"context"
 	"log/slog"
+	"sync"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -128,6 +129,7 @@ type Handlers struct {
 	deleted       recentlyDeletedTopics
 	auditedReads  auditedReads
 
+	fencingTokenMu   sync.Mutex // Serializes advanceFencingTokens.
 	creationFailures creationFailures
 	memory           *membudget.Pool // Nil if the node has no memory limit.
 }

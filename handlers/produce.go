@@ -202,6 +202,10 @@ func (c *produceCall) appendToPartition(
 		return replication.ErrNotLeader
 	case c.version >= 13 && partition.TopicID() != topic.ID: // The topic was deleted and recreated.
 		return ErrUnknownTopicID
+	case name == topics.Locks:
+		if err := c.h.advanceFencingTokens(partition); err != nil {
+			return err
+		}
 	}
 	if c.decompression == nil && batch.Codec() != protocol.CodecNone {
 		c.decompression = protocol.NewDecompressionBudget(c.request.Size)
