@@ -74,7 +74,10 @@ func inspect(o Options, dir string) (*Inspection, error) {
 	}
 	if len(ids) > 0 {
 		s, err := readSnapshot(o.FS, dir, ids[len(ids)-1])
-		if err != nil {
+		if s != nil && isDamaged(err) && len(o.peerAddresses(metadata.Empty("").WithQuorum(s.controls).Voters)) == 0 {
+			// A sole voter may choose any raft index. ensureRaftIndex rewrites the file.
+			o.Logger.Warn("ignoring the damaged raft index of the latest snapshot", "error", err)
+		} else if err != nil {
 			return nil, err
 		}
 		f.snapshot = *s

@@ -79,7 +79,8 @@ type snapshot struct {
 	hasRaftIndex bool // hasRaftIndex is true if index was read from the snapshot's .raft file.
 }
 
-// readSnapshot reads and validates a snapshot and its raft index.
+// readSnapshot reads and validates a snapshot and its raft index. If only the raft index is damaged, it returns
+// the snapshot with the error.
 func readSnapshot(fsys vfs.FS, dir string, id snapshotID) (*snapshot, error) {
 	s := &snapshot{id: id}
 	complete, err := readCheckpoint(fsys, filepath.Join(dir, id.name()+checkpointSuffix), s)
@@ -96,8 +97,11 @@ func readSnapshot(fsys vfs.FS, dir string, id snapshotID) (*snapshot, error) {
 	s.hasRaftIndex = err == nil
 	// Without a raft index file, use the end offset. It is an upper bound for the index, because
 	// every entry has at least one record.
+	if err != nil {
+		s.index, s.replacesLog = uint64(id.EndOffset), false
+	}
 	if errors.Is(err, fs.ErrNotExist) {
-		s.index, err = uint64(id.EndOffset), nil
+		return s, nil
 	}
 	return s, err
 }
