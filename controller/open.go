@@ -156,12 +156,12 @@ func alignLogWithSnapshot(o Options, log metadataLog, inspection *Inspection) er
 		}
 		return err
 	}
-	if end := log.LogEndOffset(); end != inspection.endOffset {
+	switch end, snapshotEnd := log.LogEndOffset(), inspection.snapshot.id.EndOffset; {
+	case end < snapshotEnd && inspection.endOffset <= snapshotEnd: // Includes a log that has no segment left.
+		return log.TruncateFullyAndStartAt(snapshotEnd)
+	case end != inspection.endOffset:
 		return fmt.Errorf("the log ends at %d after recovery, but its valid batches end at %d",
 			end, inspection.endOffset)
-	}
-	if inspection.endOffset < inspection.snapshot.id.EndOffset {
-		return log.TruncateFullyAndStartAt(inspection.snapshot.id.EndOffset)
 	}
 	return nil
 }
