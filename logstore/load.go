@@ -194,7 +194,9 @@ func (l *logLoader) scanSegmentFiles() (segmentFiles, error) {
 		case e.Name() == corruptionFile:
 			files.corruption, err = l.fs.ReadFile(filepath.Join(dir, corruptionFile))
 		case e.Name() == manifestFile:
-			files.manifest, err = l.fs.ReadFile(l.manifestPath())
+			if files.manifest, err = l.fs.ReadFile(l.manifestPath()); vfs.IsUnreadable(err) {
+				files.manifest, err = []byte{}, nil // It is replaced, like an incomplete one.
+			}
 		case !ok || e.IsDir():
 		case strings.HasSuffix(suffix, deletedSuffix):
 			err = l.fs.Remove(filepath.Join(dir, e.Name()))
