@@ -102,6 +102,7 @@ const (
 	matrixTests     = `go test -count=1 -vet=off -timeout 0 ./broker/integration/faults `
 	storageMatrix   = matrixTests + `-run TestStorageFaultMatrix`
 	processesMatrix = `compat_test -tags storagefaults ./faults/storagefaults -run TestStorageFaultMatrixOfProcesses`
+	comparedMatrix  = `go test -count=1 -vet=off -timeout 0 ./internal/testutil/storagematrix `
 	everyNthCell    = ` -matrix.every "${EVERY:-1}"`
 	durableRuntime  = matrixTests + `-run TestRuntimeFaultMatrix -runtime.durable `
 )
@@ -117,6 +118,7 @@ func chaosSuites() []suite {
 		txnCheck = `compat_test ./faults/txncheck -run TestTransactionGuaranteesUnderFaults `
 		txnKill  = `compat_test ./faults/killtest -run TestTransactionsAreAtomicUnderKill `
 		seed     = ` -seed "${SEED:-0}"`
+		cells    = everyNthCell + ` -parallel 24 -matrix.cells "${CELLS:-.}" -matrix.cover="${COVER:-false}"`
 	)
 	return []suite{{
 		name: "chaos", doc: "Power, network, disk and process faults on three hosts", needs: "root",
@@ -144,12 +146,24 @@ func chaosSuites() []suite {
 		// Each restart replays up to 300,000 metadata records within the startup timeout.
 		assertsRates: true,
 	}, {
-		name: "matrix", doc: "Every kind of file with every kind of damage, on one node and on all",
-		full: `with_matrix_journal storage-matrix ` + storageMatrix + everyNthCell +
-			` -parallel 24 -matrix.cells "${CELLS:-.}" -matrix.cover="${COVER:-false}"`,
-		// The cover damages one node. test-full runs the fixed sample, which has cells that damage all nodes.
+		name: "matrix", doc: "Every kind of file with every kind of damage, with one, two and three replicas",
+		// A pattern selects cells with three replicas, unless it names another topology.
+		full: `if [[ ! "${CELLS:-.}" =~ one-node|two-replicas ]]; then ` +
+			`with_matrix_journal storage-matrix ` + storageMatrix + cells + `; fi && ` +
+			`if [[ "${CELLS:-.}" =~ ^\.$|one-node|two-replicas ]]; then ` +
+			`with_matrix_journal storage-matrix-vs-kafka ` + comparedMatrix + `-run AgainstKafka` + cells + `; fi`,
+		// Of three nodes, the cover damages one. test-full runs the fixed sample, which has cells that damage all.
 		release: "COVER=true",
-		short:   storageMatrix + ` -parallel 6`,
+		short:   storageMatrix + ` -parallel 6 && ` + comparedMatrix + `-run AgainstKafka -parallel 6`,
+	}, {
+		name: "matrix-kafka", doc: "Records Apache Kafka's results for the cells with one and two replicas",
+		needs: "kafka cc",
+		full: `with_matrix_journal storage-matrix-kafka ` + comparedMatrix + `-tags kafka -run TestRecordApacheKafka` +
+			everyNthCell + ` -parallel 12 -matrix.cells "${CELLS:-.}"`,
+		notInCI: validatesTests,
+		release: enduranceOnly,
+		// An overloaded Kafka would be recorded as unavailable.
+		assertsRates: true,
 	}, {
 		name: "storagefaults", doc: "Each kind of file with each damage, against node processes",
 		needs: "root",

@@ -33,8 +33,8 @@ func knownKinds(scope string) []string {
 	case "root":
 		return []string{
 			".incarnation", ".kafka_cleanshutdown", ".lock", ".probe", reserveKind, ".running",
-			"cleaner-offset-checkpoint", "log-start-offset-checkpoint", "meta.properties", "meta.properties.copy",
-			"recovery-point-offset-checkpoint", "replication-offset-checkpoint",
+			"bootstrap.checkpoint", "cleaner-offset-checkpoint", "log-start-offset-checkpoint", "meta.properties",
+			"meta.properties.copy", "recovery-point-offset-checkpoint", "replication-offset-checkpoint",
 		}
 	case "partition":
 		return partition
@@ -45,6 +45,13 @@ func knownKinds(scope string) []string {
 // fileGroup names the files of one kind and segment position, such as "partition/.log/first". The
 // matrix damages a group's file in all partitions at once.
 type fileGroup string
+
+// The groups that an operator deletes to free space.
+const (
+	groupDirectory   fileGroup = "partition/directory"
+	groupAllLogs     fileGroup = "partition/all-logs"
+	groupOldSegments fileGroup = "partition/old-segments" // The two oldest, with their indexes.
+)
 
 // isMetadata reports whether the files are in the metadata log of a voter.
 func (g fileGroup) isMetadata() bool { return strings.HasPrefix(string(g), "metadata/") }
@@ -85,8 +92,18 @@ func listFiles(t *testing.T, dir string, isVoter bool) map[fileGroup][]string {
 			group := fileGroup(strings.TrimSuffix(scope+"/"+kind+"/"+position, "/"))
 			groups[group] = append(groups[group], path)
 		}
+		if scope == "partition" && kind == ".log" {
+			groups[groupAllLogs] = append(groups[groupAllLogs], path)
+		}
 		return nil
 	}))
+	for _, path := range groups["partition/.log/last"] {
+		groups[groupDirectory] = append(groups[groupDirectory], filepath.Dir(path))
+	}
+	for _, path := range slices.Concat(groups["partition/.log/first"], groups["partition/.log/middle"]) {
+		files, _ := fs.Glob(os.DirFS(dir), strings.TrimSuffix(path, "log")+"*index") // The pattern is valid.
+		groups[groupOldSegments] = slices.Concat(groups[groupOldSegments], files, []string{path})
+	}
 	return groups
 }
 
@@ -100,13 +117,10 @@ func isTemporary(name string) bool {
 // for further middle files.
 func segmentPosition(t *testing.T, path string) string {
 	t.Helper()
-	entries, err := os.ReadDir(filepath.Dir(path))
+	names, err := fs.Glob(os.DirFS(filepath.Dir(path)), "*"+filepath.Ext(path))
 	require.NoError(t, err)
-	entries = slices.DeleteFunc(entries, func(e fs.DirEntry) bool {
-		return filepath.Ext(e.Name()) != filepath.Ext(path)
-	})
-	switch slices.IndexFunc(entries, func(e fs.DirEntry) bool { return e.Name() == filepath.Base(path) }) {
-	case len(entries) - 1:
+	switch slices.Index(names, filepath.Base(path)) {
+	case len(names) - 1:
 		return "last"
 	case 0:
 		return "first"
@@ -129,7 +143,10 @@ const (
 	damageReadError = "read-error"
 )
 
-func damages() []damage {
+func (g fileGroup) damages() []damage {
+	if g == groupDirectory || g == groupAllLogs || g == groupOldSegments {
+		return []damage{{name: damageDeleted}}
+	}
 	return []damage{
 		{name: damageDeleted},
 		{"emptied", func(string, []byte, []byte) []byte { return nil }},
@@ -181,7 +198,7 @@ func lastBatchPosition(segment []byte) (last int) {
 func (d damage) apply(t *testing.T, path string, stale []byte) bool {
 	t.Helper()
 	if d.name == damageDeleted {
-		require.NoError(t, os.Remove(path))
+		require.NoError(t, os.RemoveAll(path))
 		return true
 	}
 	data, err := os.ReadFile(filepath.Clean(path))

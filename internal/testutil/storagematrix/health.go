@@ -31,17 +31,16 @@ func Health(ctx context.Context, addr string) (*health.Report, error) {
 	return health.Evaluate(snapshot), nil
 }
 
-// awaitHealthy fails if a node keeps reporting a problem, such as records that it had to set aside.
-func (s *scenario) awaitHealthy() {
-	for _, id := range allNodes() {
-		s.eventually("waiting for a healthy cluster", func(ctx context.Context) error {
-			report, err := Health(ctx, s.cluster.Addr(id))
-			if err == nil && report.Status != health.Healthy {
-				err = fmt.Errorf("node %d reports %+v", id, report.Problems)
-			}
+// checkHealthy fails if a node does not respond or reports a problem, such as records that it had to set aside.
+func (s *scenario) checkHealthy(ctx context.Context) error {
+	for _, id := range s.nodes {
+		if report, err := Health(ctx, s.cluster.Addr(id)); err != nil {
 			return err
-		})
+		} else if report.Status != health.Healthy {
+			return fmt.Errorf("node %d reports %+v", id, report.Problems)
+		}
 	}
+	return nil
 }
 
 // checkHealthNamesUnreadableReplicas runs while the victim is the only broker, so that its damage lasts.

@@ -47,16 +47,19 @@ func (s *scenario) populateInternalTopics(client *kgo.Client) {
 			s.producers[name] = producer{resp.ProducerID, resp.ProducerEpoch}
 			return kerr.ErrorForCode(resp.ErrorCode)
 		})
-		s.eventually("registering a schema", func(ctx context.Context) error {
-			id, err := registerSchema(ctx, client, name)
-			s.schemas[name] = id
-			return err
-		})
+		if !s.isKafka {
+			s.eventually("registering a schema", func(ctx context.Context) (err error) {
+				s.schemas[name], err = registerSchema(ctx, client, name)
+				return err
+			})
+		}
 		s.awaitFullISR()
 	}
 	s.setTopicConfig(admin, topics.ConsumerOffsets, "segment.ms", "86400000")
 	s.setTopicConfig(admin, topics.TransactionState, "segment.ms", "86400000")
-	s.setTopicConfig(admin, topics.Schemas, "segment.ms", "86400000")
+	if !s.isKafka {
+		s.setTopicConfig(admin, topics.Schemas, "segment.ms", "86400000")
+	}
 }
 
 // commitOffset commits committedOffset for a new group.
@@ -71,10 +74,10 @@ func (s *scenario) commitOffset(admin *kadm.Client, group string) {
 
 // coordinatorCheck returns the groups, transactional IDs or schemas whose acknowledged state a coordinator lacks.
 // It fails if the coordinator is unavailable, or with errWrongData.
-type coordinatorCheck func(context.Context, *kadm.Client) (lost []string, err error)
+type coordinatorCheck func(context.Context, *kgo.Client) (lost []string, err error)
 
-func (s *scenario) findLostOffsets(ctx context.Context, admin *kadm.Client) (lost []string, err error) {
-	responses := admin.FetchManyOffsets(ctx, s.groups...)
+func (s *scenario) findLostOffsets(ctx context.Context, client *kgo.Client) (lost []string, err error) {
+	responses := kadm.NewClient(client).FetchManyOffsets(ctx, s.groups...)
 	for _, group := range s.groups {
 		resp := responses[group]
 		if errors.Is(resp.Err, kerr.GroupIDNotFound) {
@@ -92,9 +95,9 @@ func (s *scenario) findLostOffsets(ctx context.Context, admin *kadm.Client) (los
 	return lost, nil
 }
 
-func (s *scenario) findLostProducers(ctx context.Context, admin *kadm.Client) (lost []string, err error) {
+func (s *scenario) findLostProducers(ctx context.Context, client *kgo.Client) (lost []string, err error) {
 	names := slices.Sorted(maps.Keys(s.producers))
-	described, err := admin.DescribeTransactions(ctx, names...)
+	described, err := kadm.NewClient(client).DescribeTransactions(ctx, names...)
 	if err != nil {
 		return nil, err
 	}
@@ -111,17 +114,14 @@ func (s *scenario) findLostProducers(ctx context.Context, admin *kadm.Client) (l
 	return lost, nil
 }
 
-func (s *scenario) coordinatorChecks(client *kgo.Client) []coordinatorCheck {
-	findLostSchemas := func(ctx context.Context, _ *kadm.Client) ([]string, error) {
-		return s.findLostSchemas(ctx, client)
-	}
-	return []coordinatorCheck{s.findLostOffsets, s.findLostProducers, findLostSchemas}
+func (s *scenario) coordinatorChecks() []coordinatorCheck {
+	return []coordinatorCheck{s.findLostOffsets, s.findLostProducers, s.findLostSchemas}
 }
 
 // retry runs the check until the coordinator is available or ctx is done.
-func (check coordinatorCheck) retry(ctx context.Context, admin *kadm.Client) (lost []string, err error) {
+func (check coordinatorCheck) retry(ctx context.Context, client *kgo.Client) (lost []string, err error) {
 	for ; ; time.Sleep(500 * time.Millisecond) {
-		if lost, err = check(ctx, admin); err == nil || errors.Is(err, errWrongData) || ctx.Err() != nil {
+		if lost, err = check(ctx, client); err == nil || errors.Is(err, errWrongData) || ctx.Err() != nil {
 			return lost, err
 		}
 	}
@@ -129,9 +129,8 @@ func (check coordinatorCheck) retry(ctx context.Context, admin *kadm.Client) (lo
 
 // checkInternalTopics fails if a coordinator is unavailable or has lost acknowledged state.
 func (s *scenario) checkInternalTopics(client *kgo.Client) {
-	admin := kadm.NewClient(client)
-	for _, check := range s.coordinatorChecks(client) {
-		lost, err := check.retry(s.context(), admin)
+	for _, check := range s.coordinatorChecks() {
+		lost, err := check.retry(s.context(), client)
 		if len(lost) > 0 || errors.Is(err, errWrongData) {
 			s.outcome = outcomeWrong
 		}

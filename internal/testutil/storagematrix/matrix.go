@@ -1,7 +1,8 @@
 // Package storagematrix runs the storage fault matrix (docs/operations/fault-model.md) against nodes in
 // the test process or in processes of their own. It follows Ganesan et al., "Redundancy Does Not Imply
-// Fault Tolerance" (FAST 2017). Each cell starts three nodes, writes to four kinds of topics, stops one
-// node or all, damages one group of their files and starts them again.
+// Fault Tolerance" (FAST 2017). Each cell starts a cluster, writes to four kinds of topics, stops one
+// node or all, damages one group of their files and starts them again. Run has the cells with three
+// replicas, and this package's tests compare those with fewer replicas with Apache Kafka.
 package storagematrix
 
 import (
@@ -22,7 +23,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Cluster is a running cluster of the brokers 1, 2 and 3, each with one log directory.
+// Cluster is a running cluster of brokers with IDs from 1, each with one log directory.
 type Cluster interface {
 	// Addr and Dir return a broker's host:port and log directory, even while it is stopped.
 	Addr(id int) string
@@ -108,7 +109,18 @@ const (
 	roleAll      role = "all"      // All nodes have the same damage.
 )
 
+// topology describes a cluster in which every broker has a replica of every partition.
+type topology struct {
+	prefix string // Of the names of its cells.
+	nodes  []int
+	scopes []fileGroup // The metadata logs that its brokers can have.
+	roles  []role
+	// isKafka is true for Apache Kafka, which has no schema registry, manifests or reserve files.
+	isKafka bool
+}
+
 type cell struct {
+	topology
 	group  fileGroup
 	damage damage
 	role   role
@@ -120,15 +132,24 @@ func (c cell) String() string {
 	if c.crash {
 		stop = "crash"
 	}
-	return strings.Join([]string{string(c.group), c.damage.name, string(c.role), stop}, "/")
+	return c.prefix + strings.Join([]string{string(c.group), c.damage.name, string(c.role), stop}, "/")
 }
 
 func (c cell) hash() uint32 { return crc32.ChecksumIEEE([]byte(c.String())) }
 
-// Run runs the selected cells as subtests, as many at a time as the flag -test.parallel allows.
+// Run runs the selected cells with three replicas.
 func Run(t *testing.T, o *Options) {
 	t.Helper()
-	cells := discoverCells(t, o)
+	threeReplicas := topology{
+		nodes: []int{victim, 2, 3}, scopes: []fileGroup{"metadata/", "observer/"},
+		roles: []role{roleFollower, roleLeader, roleAll},
+	}
+	runCells(t, o, discoverCells(t, o, threeReplicas), (*scenario).runWithBaseline)
+}
+
+// runCells runs the selected cells as subtests, as many at a time as the flag -test.parallel allows.
+func runCells(t *testing.T, o *Options, cells []cell, run func(*scenario)) {
+	t.Helper()
 	j := openJournal(t, o.Journal)
 	t.Cleanup(func() { writeReport(t, o.Report, len(cells), j.results) })
 	// With t.Parallel, the parent would keep each finished subtest and its cluster in memory.
@@ -137,26 +158,22 @@ func Run(t *testing.T, o *Options) {
 	permits := make(chan struct{}, parallel)
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	for _, c := range slices.DeleteFunc(selectCells(t, o, cells), j.hasPassed) {
+	hasPassed := func(c cell) bool { return slices.Contains(passingOutcomes(), j.results[c.String()]) }
+	for _, c := range slices.DeleteFunc(selectCells(t, o, cells), hasPassed) {
 		permits <- struct{}{}
 		wg.Go(func() {
 			defer func() { <-permits }()
-			t.Run(strings.ReplaceAll(c.String(), "/", ","), func(t *testing.T) { runCell(t, o, c, j) })
+			t.Run(strings.ReplaceAll(c.String(), "/", ","), func(t *testing.T) {
+				s := newScenario(t, o, c)
+				defer func() { j.record(t, c, s.outcome) }()
+				run(s)
+				require.Contains(t, passingOutcomes(), s.outcome)
+				if want := o.Default[c.String()]; want != "" && o.Cells == "" {
+					require.EqualValues(t, want, s.outcome)
+				}
+			})
 		})
 	}
-}
-
-func runCell(t *testing.T, o *Options, c cell, j *journal) {
-	t.Helper()
-	s := newScenario(t, o, c)
-	defer func() { j.record(t, c, s.outcome) }()
-	s.run()
-	if want := o.Default[c.String()]; want != "" && o.Cells == "" {
-		require.EqualValues(t, want, s.outcome)
-	} else if s.outcome == outcomeLost || s.outcome == outcomeReported {
-		s.compareWithoutSelfRepair()
-	}
-	require.Contains(t, passingOutcomes(), s.outcome)
 }
 
 func newScenario(t *testing.T, o *Options, c cell) *scenario {
@@ -171,18 +188,17 @@ func newScenario(t *testing.T, o *Options, c cell) *scenario {
 	}
 }
 
-// discoverCells lists the files of a voter and of a broker after each kind of stop, and returns the full product.
-func discoverCells(t *testing.T, o *Options) (cells []cell) {
+// discoverCells lists the files of the victim in each scope after each kind of stop, and returns the full product.
+func discoverCells(t *testing.T, o *Options, top topology) (cells []cell) {
 	t.Helper()
 	groups := [2]map[fileGroup][]string{{}, {}} // After a clean stop and after a crash.
 	for i, crash := range []bool{false, true} {
-		for _, scope := range []fileGroup{"metadata/", "observer/"} {
-			s := newScenario(t, o, cell{group: scope, role: roleFollower, crash: crash})
+		for _, scope := range top.scopes {
+			s := newScenario(t, o, cell{topology: top, group: scope, role: roleFollower, crash: crash})
 			s.populate()
 			s.stopNodes()
 			maps.Copy(groups[i], listFiles(t, s.cluster.Dir(victim), scope.isMetadata()))
-			s.kill(2)
-			s.kill(3)
+			s.killAll()
 		}
 	}
 	all := maps.Clone(groups[0])
@@ -192,9 +208,9 @@ func discoverCells(t *testing.T, o *Options) (cells []cell) {
 			if strings.HasPrefix(string(group), "root/") && groups[i][group] == nil {
 				continue // Some marker files exist only after one kind of stop.
 			}
-			for _, d := range damages() {
-				for _, r := range []role{roleFollower, roleLeader, roleAll} {
-					cells = append(cells, cell{group: group, damage: d, role: r, crash: crash})
+			for _, d := range group.damages() {
+				for _, r := range top.roles {
+					cells = append(cells, cell{topology: top, group: group, damage: d, role: r, crash: crash})
 				}
 			}
 		}
@@ -212,9 +228,9 @@ func selectCells(t *testing.T, o *Options, cells []cell) []cell {
 	covered := map[string]bool{}
 	var selected []cell
 	for _, c := range cells {
-		key := c.group.kind() + "/" + c.damage.name
+		key := c.prefix + c.group.kind() + "/" + c.damage.name
 		switch {
-		case o.Cover && (covered[key] || c.role == roleAll):
+		case o.Cover && (covered[key] || c.role == roleAll && len(c.nodes) == 3):
 		case !o.Cover && o.Cells == "" && o.Default[c.String()] == "":
 		default:
 			covered[key] = true
@@ -254,12 +270,6 @@ func openJournal(t *testing.T, path string) *journal {
 		j.results[name] = outcome(result)
 	}
 	return j
-}
-
-func (j *journal) hasPassed(c cell) bool {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	return slices.Contains(passingOutcomes(), j.results[c.String()])
 }
 
 func (j *journal) record(t *testing.T, c cell, result outcome) {

@@ -30,7 +30,6 @@ type scenario struct {
 	t       *testing.T
 	opts    *Options
 	cluster Cluster
-	running map[int]bool
 	// stale holds an earlier version of each node's files, by relative path.
 	stale map[int]map[string][]byte
 	// withoutSelfRepair sets minikafka.self.repair.enable=false.
@@ -66,8 +65,6 @@ const (
 
 func userTopics() []string { return []string{plainTopic, compactedTopic, txnTopic, trimmedTopic} }
 
-func allNodes() []int { return []int{victim, 2, 3} }
-
 func (s *scenario) run() {
 	s.populate()
 	s.stopNodes()
@@ -85,12 +82,12 @@ func (s *scenario) run() {
 	s.awaitFullISR()
 	// The damaged node leads, and then only the nodes that have followed it remain.
 	s.outcome = outcomeUnavailable
-	s.electVictim()
+	s.electPreferred(victim)
 	s.checkRecords()
 	s.outcome = outcomeOperator
 	s.awaitFullISR()
-	s.awaitHealthy()
-	s.kill(victim)
+	s.eventually("waiting for a healthy cluster", s.checkHealthy)
+	s.cluster.Kill(victim)
 	s.checkRecords()
 	s.outcome = outcomeCorrect
 }
@@ -114,9 +111,12 @@ func (s *scenario) eventually(description string, step func(context.Context) err
 }
 
 func (s *scenario) newClient(opts ...kgo.Opt) *kgo.Client {
+	var seeds []string
+	for _, id := range s.nodes {
+		seeds = append(seeds, s.cluster.Addr(id))
+	}
 	client, err := kgo.NewClient(append([]kgo.Opt{
-		kgo.SeedBrokers(s.cluster.Addr(victim), s.cluster.Addr(2), s.cluster.Addr(3)),
-		kgo.MetadataMinAge(50 * time.Millisecond), kgo.ProducerLinger(0),
+		kgo.SeedBrokers(seeds...), kgo.MetadataMinAge(50 * time.Millisecond), kgo.ProducerLinger(0),
 		kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.UnknownTopicRetries(-1),
 		kgo.RetryBackoffFn(func(int) time.Duration { return 100 * time.Millisecond }),
 		kgo.RequestRetries(300), // The default of 20 would give a coordinator only 2 s to move.
@@ -136,21 +136,14 @@ func (s *scenario) startCluster() {
 		// would then damage different records. RunPeriodicTasks can advance the clock by minutes.
 		"log.initial.task.delay.ms=86400000",
 		"minikafka.schema.registry.listeners=127.0.0.1:0",
+		fmt.Sprint("minikafka.self.repair.enable=", !s.withoutSelfRepair),
 	}
 	if s.opts.Durable {
 		properties = append(properties, "log.flush.interval.messages=1")
 	}
-	if s.withoutSelfRepair {
-		properties = append(properties, "minikafka.self.repair.enable=false")
-	}
 	// A dedicated controller lets the victim lead alone while the other brokers are down.
 	s.cluster = s.opts.StartCluster(s.t, s.group.isMetadata(), properties)
-	s.running = map[int]bool{1: true, 2: true, 3: true}
-	s.t.Cleanup(func() {
-		for id := range s.running {
-			s.kill(id)
-		}
-	})
+	s.t.Cleanup(s.killAll)
 }
 
 func (s *scenario) createTopics(client *kgo.Client, names ...string) {
@@ -162,9 +155,10 @@ func (s *scenario) createTopics(client *kgo.Client, names ...string) {
 		if name == compactedTopic {
 			configs["cleanup.policy"] = "compact"
 		}
+		replicas := []int32{victim, 2, 3}[:len(s.nodes)]
 		topic := kmsg.CreateTopicsRequestTopic{
 			Topic: name, NumPartitions: -1, ReplicationFactor: -1,
-			ReplicaAssignment: []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Replicas: []int32{victim, 2, 3}}},
+			ReplicaAssignment: []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Replicas: replicas}},
 		}
 		for key, value := range configs {
 			topic.Configs = append(topic.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: key, Value: &value})
@@ -241,7 +235,7 @@ func (s *scenario) compact(admin *kadm.Client) {
 
 func (s *scenario) damagedNodes() []int {
 	if s.role == roleAll {
-		return allNodes()
+		return s.nodes
 	}
 	return []int{victim}
 }
@@ -258,48 +252,47 @@ func (s *scenario) saveStaleFiles() {
 	}
 }
 
-// bumpLeaderEpochs moves the leadership of the user topics away from the victim and back.
+// bumpLeaderEpochs moves the leadership of the user topics away from the victim and back, or restarts a single node.
 func (s *scenario) bumpLeaderEpochs(admin *kadm.Client) {
+	if len(s.nodes) == 1 {
+		s.cluster.Stop(victim)
+		s.start(victim)
+		return
+	}
 	for _, replicas := range [][]int32{{2, victim, 3}, {victim, 2, 3}} {
 		var req kadm.AlterPartitionAssignmentsReq
 		for _, topic := range userTopics() {
-			req.Assign(topic, 0, replicas)
+			req.Assign(topic, 0, replicas[:len(s.nodes)])
 		}
 		resp, err := admin.AlterPartitionAssignments(s.context(), req)
 		require.NoError(s.t, errors.Join(err, resp.Error()))
-		s.electPreferred(admin, replicas[0])
+		s.electPreferred(replicas[0])
 	}
 }
 
-func (s *scenario) electPreferred(admin *kadm.Client, leader int32) {
+func (s *scenario) electPreferred(leader int32) {
+	s.eventually("electing the preferred leader", func(ctx context.Context) error { return s.tryElect(ctx, leader) })
+}
+
+// tryElect requests a preferred election for the user topics, and fails unless they have the given leader.
+func (s *scenario) tryElect(ctx context.Context, leader int32) error {
+	client := s.newClient()
+	defer client.Close()
 	var partitions kadm.TopicsSet
 	for _, topic := range userTopics() {
 		partitions.Add(topic, 0)
 	}
-	s.eventually("electing the preferred leader", func(ctx context.Context) error {
-		if _, err := admin.ElectLeaders(ctx, kadm.ElectPreferredReplica, partitions); err != nil {
-			return err
-		}
-		return s.checkPartitions(ctx, userTopics(), func(p kmsg.MetadataResponseTopicPartition) bool {
-			return p.Leader == leader
-		})
-	})
-}
-
-func (s *scenario) electVictim() {
-	client := s.newClient()
-	defer client.Close()
-	s.electPreferred(kadm.NewClient(client), victim)
-}
-
-// checkPartitions checks the victim's metadata of the topics, or of all topics if names is nil.
-func (s *scenario) checkPartitions(
-	ctx context.Context, names []string, wanted func(kmsg.MetadataResponseTopicPartition) bool,
-) error {
-	client, err := kgo.NewClient(kgo.SeedBrokers(s.cluster.Addr(victim)))
-	if err != nil {
+	if _, err := kadm.NewClient(client).ElectLeaders(ctx, kadm.ElectPreferredReplica, partitions); err != nil {
 		return err
 	}
+	return s.checkPartitions(ctx, userTopics(), func(p partitionMetadata) bool { return p.Leader == leader })
+}
+
+type partitionMetadata = kmsg.MetadataResponseTopicPartition
+
+// checkPartitions checks the victim's metadata of the topics, or of all topics if names is nil.
+func (s *scenario) checkPartitions(ctx context.Context, names []string, wanted func(partitionMetadata) bool) error {
+	client := s.newClient(kgo.SeedBrokers(s.cluster.Addr(victim)))
 	defer client.Close()
 	resp, err := kmsg.NewPtrMetadataRequest().RequestWith(ctx, client.SeedBrokers()[0])
 	if err != nil {
@@ -313,11 +306,11 @@ func (s *scenario) checkPartitions(
 	return nil
 }
 
-func (s *scenario) awaitFullISR() {
-	s.eventually("waiting for all replicas", func(ctx context.Context) error {
-		return s.checkPartitions(ctx, nil, func(p kmsg.MetadataResponseTopicPartition) bool {
-			return len(p.ISR) == 3 && len(p.OfflineReplicas) == 0
-		})
+func (s *scenario) awaitFullISR() { s.eventually("waiting for all replicas", s.checkFullISR) }
+
+func (s *scenario) checkFullISR(ctx context.Context) error {
+	return s.checkPartitions(ctx, nil, func(p partitionMetadata) bool {
+		return len(p.ISR) == len(s.nodes) && len(p.OfflineReplicas) == 0
 	})
 }
 
@@ -338,7 +331,7 @@ func (s *scenario) awaitCheckpoints() {
 
 func (s *scenario) checkCheckpoints(id int) (err error) {
 	const file = "replication-offset-checkpoint"
-	if slices.Contains(s.groups, consumerGroup) {
+	if slices.Contains(s.groups, consumerGroup) && !s.isKafka {
 		_, noManifest := os.Stat(filepath.Join(s.cluster.Dir(id), topics.ConsumerOffsets+"-0", manifestName))
 		_, noReserve := os.Stat(filepath.Join(s.cluster.Dir(id), reserveKind+"-15"))
 		noCheckpoint := s.checkCheckpoint(id, file, topics.ConsumerOffsets, int64(len(s.groups)))
@@ -390,8 +383,7 @@ func (s *scenario) write(client *kgo.Client, timestamp time.Time, names ...strin
 		records = append(records, s.newRecord(topic, timestamp))
 	}
 	// A context does not interrupt an idempotent produce request.
-	stop := context.AfterFunc(s.context(), client.Close)
-	defer stop()
+	defer context.AfterFunc(s.context(), client.Close)()
 	require.NoError(s.t, client.ProduceSync(s.t.Context(), records...).FirstErr())
 	for _, r := range records {
 		s.recordCommitted(r)
@@ -411,8 +403,7 @@ func (s *scenario) recordCommitted(r *kgo.Record) {
 
 func (s *scenario) writeTransaction(client *kgo.Client, timestamp time.Time, commit kgo.TransactionEndTry) {
 	r := s.newRecord(txnTopic, timestamp)
-	stop := context.AfterFunc(s.context(), client.Close)
-	defer stop()
+	defer context.AfterFunc(s.context(), client.Close)()
 	require.NoError(s.t, client.BeginTransaction())
 	require.NoError(s.t, client.ProduceSync(s.t.Context(), r).FirstErr())
 	require.NoError(s.t, client.EndTransaction(s.context(), commit))
@@ -422,24 +413,20 @@ func (s *scenario) writeTransaction(client *kgo.Client, timestamp time.Time, com
 	}
 }
 
-func (s *scenario) kill(id int) {
-	s.cluster.Kill(id)
-	delete(s.running, id)
-}
-
-func (s *scenario) stop(id int) {
-	s.cluster.Stop(id)
-	delete(s.running, id)
+func (s *scenario) killAll() {
+	for _, id := range s.nodes {
+		s.cluster.Kill(id)
+	}
 }
 
 // stopNodes stops the victim, and the other nodes if the cell says so.
 func (s *scenario) stopNodes() {
-	stop := s.stop
+	stop := s.cluster.Stop
 	if s.crash {
-		stop = s.kill
+		stop = s.cluster.Kill
 	}
-	if s.role == roleLeader {
-		s.stop(3)
+	if s.role == roleLeader && len(s.nodes) == 3 {
+		s.cluster.Stop(3)
 	}
 	if s.crash && s.role != roleAll {
 		// No checkpoint has these records. If node 3 has stopped, only node 2 shares them.
@@ -447,13 +434,13 @@ func (s *scenario) stopNodes() {
 		s.write(client, time.Now(), plainTopic, compactedTopic, trimmedTopic)
 		client.Close()
 	}
-	if s.role == roleAll {
+	if s.role == roleAll && len(s.nodes) == 3 {
 		stop(3)
 	}
 	switch {
-	case s.role == roleFollower:
+	case s.role == roleFollower, len(s.nodes) == 1:
 	case s.group.isMetadata():
-		s.kill(2) // A controlled shutdown would need the quorum that it breaks.
+		s.cluster.Kill(2) // A controlled shutdown would need the quorum that it breaks.
 	default:
 		stop(2)
 	}
@@ -467,7 +454,7 @@ func (s *scenario) stopNodes() {
 // writes to the metadata log, and whether the damaged nodes can restart without the stopped ones.
 func (s *scenario) needsMetadataShutdownFiles() bool {
 	scope, file, _ := strings.Cut(s.group.kind(), "/")
-	hasQuorum := scope == "observer" || scope == "metadata" && s.role == roleFollower
+	hasQuorum := scope == "observer" || scope == "metadata" && (s.role == roleFollower || len(s.nodes) == 1)
 	return !s.crash && hasQuorum && slices.Contains([]string{"", ".snapshot", "leader-epoch-checkpoint"}, file)
 }
 
@@ -486,7 +473,7 @@ func (s *scenario) awaitMetadataShutdownFiles() {
 			require.NoError(s.t, ctx.Err(), "the metadata log of node %d has only %v", id, files)
 			s.t.Logf("restarting node %d, whose metadata log has only %v", id, files)
 			s.start(id)
-			s.stop(id)
+			s.cluster.Stop(id)
 		}
 	}
 }
@@ -506,12 +493,7 @@ func (s *scenario) damageFiles() (damaged bool) {
 	return damaged
 }
 
-func (s *scenario) start(ids ...int) {
-	for _, id := range ids {
-		s.running[id] = true
-	}
-	require.NoError(s.t, s.cluster.Start(ids...))
-}
+func (s *scenario) start(ids ...int) { require.NoError(s.t, s.cluster.Start(ids...)) }
 
 // restart starts the stopped nodes. The replica that has missed records returns before the complete one.
 func (s *scenario) restart() {

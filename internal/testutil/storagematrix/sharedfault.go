@@ -11,10 +11,7 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
-
-	"minikafka/internal/spec/health"
 )
 
 // If all nodes have the same damage, no copy may be left. Such a cell requires only that no wrong record
@@ -36,10 +33,7 @@ func slowRetries() []kgo.Opt {
 
 // observeSharedFault starts the damaged nodes and classifies what clients get.
 func (s *scenario) observeSharedFault() outcome {
-	for _, id := range allNodes() {
-		s.running[id] = true
-	}
-	if err := s.cluster.Start(allNodes()...); err != nil {
+	if err := s.cluster.Start(s.nodes...); err != nil {
 		s.t.Logf("startup failed: %v", err)
 		s.missing = math.MaxInt
 		return outcomeReported
@@ -48,12 +42,12 @@ func (s *scenario) observeSharedFault() outcome {
 	client := s.newClient(slowRetries()...)
 	defer client.Close()
 	// The checks run concurrently, because each can take the entire timeout.
-	checks := s.coordinatorChecks(client)
+	checks := s.coordinatorChecks()
 	lost := make([][]string, len(checks))
 	errs := make([]error, len(checks))
 	var wg sync.WaitGroup
 	for i, check := range checks {
-		wg.Go(func() { lost[i], errs[i] = check.retry(ctx, kadm.NewClient(client)) })
+		wg.Go(func() { lost[i], errs[i] = check.retry(ctx, client) })
 	}
 	unread := map[string]int{}
 	available, err := s.readTopics(ctx, userTopics(), firstMarker, unread)
@@ -77,7 +71,7 @@ func (s *scenario) observeSharedFault() outcome {
 	switch {
 	case errors.Is(err, errWrongData):
 		return outcomeWrong
-	case err != nil && s.isReportedHealthy():
+	case err != nil && s.checkHealthy(s.context()) == nil:
 		return outcomeUnreported
 	case err != nil:
 		return outcomeReported
@@ -127,21 +121,15 @@ func (s *scenario) readTopics(
 	return available, err
 }
 
-// isReportedHealthy reports whether every node responds and reports no problem.
-func (s *scenario) isReportedHealthy() bool {
-	return !slices.ContainsFunc(allNodes(), func(id int) bool {
-		ctx, cancel := context.WithTimeout(s.t.Context(), 10*time.Second)
-		defer cancel()
-		report, err := Health(ctx, s.cluster.Addr(id))
-		return err != nil || report.Status != health.Healthy
-	})
-}
-
-// compareWithoutSelfRepair repeats the cell with self-repair turned off, and fails if that is better.
-func (s *scenario) compareWithoutSelfRepair() {
-	for id := range s.running {
-		s.kill(id)
+// runWithBaseline runs the cell. If clients miss data and no outcome is prescribed, it repeats the cell with
+// self-repair turned off, and fails if that is better.
+func (s *scenario) runWithBaseline() {
+	s.run()
+	isPrescribed := s.opts.Default[s.String()] != "" && s.opts.Cells == ""
+	if isPrescribed || s.outcome != outcomeLost && s.outcome != outcomeReported {
+		return
 	}
+	s.killAll()
 	result := s.outcome
 	s.outcome = outcomeSetupFailed
 	baseline := newScenario(s.t, s.opts, s.cell)
