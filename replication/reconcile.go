@@ -244,8 +244,7 @@ func logNotices(
 		case recovery.NoticeUnreadable:
 			logger.Error("the last eligible log is unreadable; giving up leadership until a restart")
 		case recovery.NoticeLongerThanLastCopy:
-			logger.Error("another replica may have records that this corrupt log lacks; the partition stays "+
-				"offline until this log is replaced with that replica's log or stray log",
+			logger.Error("another replica may have records that this corrupt log lacks; see minikafka cluster health",
 				"validEnd", f.Log.ValidEnd, "replica", fetch.Replica)
 		case recovery.NoticeLongerIneligible:
 			logger.Warn("a replica that is not eligible has a longer log after an unclean shutdown", ends...)

@@ -124,9 +124,7 @@ func handleDeleteGroup(ctx context.Context, c *clusterClient, r *http.Request) (
 }
 
 func handleAcknowledgeLosses(ctx context.Context, c *clusterClient, r *http.Request) (any, error) {
-	var req struct {
-		IDs []string `json:"ids"`
-	}
+	var req struct{ IDs []string }
 	if err := decodeJSONBody(r, &req); err != nil {
 		return nil, err
 	}

@@ -116,6 +116,7 @@ func TestOneCommandAcknowledgesPowerLossOnAllBrokers(t *testing.T) {
 
 func TestAcknowledgmentKeepsTruncatedRecordsUnlessAskedToDeleteThem(t *testing.T) {
 	s := startStorageTest(t)
+	s.createTopic("t")
 	s.truncateCommittedRecord()
 	isData := func(l admin.Loss) bool { return l.HasData }
 	require.True(t, slices.ContainsFunc(s.losses(), isData))
@@ -135,7 +136,7 @@ func TestAcknowledgmentKeepsTruncatedRecordsUnlessAskedToDeleteThem(t *testing.T
 
 // truncateCommittedRecord makes broker 1 truncate a committed record of topic t after an unclean election.
 func (s *storageTest) truncateCommittedRecord() {
-	s.createTopic("t", "unclean.leader.election.enable=true")
+	s.run("topic alter t -c unclean.leader.election.enable=true")
 	s.StopNode(3)
 	s.StopNode(2)
 	s.produce("t")

@@ -453,7 +453,7 @@ func TestCorruptLastCopyDoesNotPromiseRebuild(t *testing.T) {
 	s.Nodes[0].Corrupt.Add("t", 0)
 	require.Contains(t, Evaluate(s).Problems[0].Remedy, "is rebuilt when")
 	s.Nodes[0].CorruptLastCopies = 1
-	require.Contains(t, Evaluate(s).Problems[0].Remedy, "restore it from a backup")
+	require.Contains(t, Evaluate(s).Problems[0].Remedy, "continue without them")
 }
 
 func TestPartitionSetNamesUserTopicsFirst(t *testing.T) {
@@ -474,7 +474,7 @@ func TestRemedyFitsCause(t *testing.T) {
 			s.Partitions.Offline = one
 			s.Nodes[0].Dirs = []Dir{{Fault: DiskFull}}
 		},
-		"Delete the topic and choose another name": func(s *Snapshot) {
+		"minikafka topic delete TOPIC": func(s *Snapshot) {
 			s.Nodes[0].UnavailableLogs, s.Nodes[0].LogError = one, "cannot create directory t-0: name is too long"
 		},
 		"Correct the cause and restart": func(s *Snapshot) { s.Nodes[0].UnavailableLogs = one },

@@ -75,6 +75,8 @@ const (
 // MirrorTaskPrefix precedes the name of a mirror in the name of its sync task.
 const MirrorTaskPrefix = "mirror."
 
+const uncleanElection = "kafka-leader-election --election-type unclean --topic TOPIC --partition N"
+
 type codeInfo struct {
 	code   Code
 	remedy string
@@ -85,7 +87,7 @@ func codeTable() []codeInfo {
 	return []codeInfo{
 		{DiskStalled, "Check the disk and the kernel log. The node recovers when the disk responds."},
 		{NoQuorum, "Start a majority of the controllers and check the network between them."},
-		{BrokerDown, "Start the broker. If it was removed permanently, run minikafka broker decommission with its ID."},
+		{BrokerDown, "Start the broker. If it was removed permanently, run minikafka broker decommission ID."},
 		{DiskFailed, "Repair or replace the disk, then restart the node."},
 		{DiskFull, "Add disk space, reduce retention or delete a topic."},
 		{DiskSlow, "Check the disk and its load. The node's replicas return when writes are fast again."},
@@ -99,7 +101,7 @@ func codeTable() []codeInfo {
 		},
 		{ControllerDown, "Start the controller, and check its network and its metadata disk."},
 		{ControllerNotVoting, "Wait for it to catch up. Do not stop another controller until it votes again."},
-		{CorruptReplica, "Check the disk. The replica is rebuilt when an intact replica is available."},
+		{CorruptReplica, "Start the other replicas, and check the disk. It is rebuilt when an intact one runs."},
 		{
 			RecordsSetAside,
 			"Run minikafka cluster losses, which shows what was lost. Resend the records that you need, and then " +
@@ -138,7 +140,7 @@ func codeTable() []codeInfo {
 		{QuorumAtRisk, "Restore the missing controllers before you stop another one."},
 		{PartitionsOffline, "Start the brokers that host these partitions; minikafka topic show TOPIC lists them."},
 		{UnderMinISR, "Bring the out-of-sync replicas back; minikafka topic show TOPIC lists them."},
-		{UnderReplicated, "Wait for the replicas to catch up; minikafka topic show TOPIC lists them."},
+		{UnderReplicated, "Start the brokers, or wait for the replicas; minikafka topic show TOPIC lists them."},
 		{
 			RestoreIncomplete,
 			"Wait for the restore. If it was interrupted, it can also stall the topic's consumers; " +
@@ -288,8 +290,7 @@ func (r *Report) offlineProblem(s *Snapshot) Problem {
 	isUnreachable := func(n Node) bool { return n.Unreachable != "" }
 	if len(r.DownBrokers) == 0 && s.Quorum.HasLeader() && !slices.ContainsFunc(s.Nodes, isUnreachable) {
 		p.Remedy = "All registered brokers are running, but no replica is eligible to lead, as after a restore of " +
-			"old metadata. Run kafka-leader-election --election-type unclean, which discards any records that the " +
-			"elected replica lacks."
+			"old metadata. Run " + uncleanElection + ", which discards any records that the elected replica lacks."
 		if i := slices.IndexFunc(r.Problems, func(other Problem) bool { return other.IsStorageFault() }); i >= 0 {
 			p.Remedy = "All registered brokers are running. First correct this problem: " + r.Problems[i].Message + "."
 		}
@@ -350,9 +351,8 @@ func (r *Report) checkStrayLogs(n *Node) {
 			Message: fmt.Sprintf("broker %d has %s of replicas that are missing from the metadata without a deletion "+
 				"or reassignment", n.ID, pluralize(n.LostTopicLogs, "stray log")),
 			Remedy: "The controllers may have lost metadata: check recent topics, reassignments, configs and ACLs. " +
-				"The logs in minikafka broker stray list may hold the only copy of acknowledged records. " +
-				"Recover them as in docs/operations/runbook.md#stray-logs, then run " +
-				fmt.Sprintf("minikafka broker stray delete %d --allow-data-loss --name NAME.", n.ID),
+				"Run minikafka broker stray list; its logs may hold the only copy of acknowledged records. " +
+				"To give them up, run minikafka broker stray delete ID --allow-data-loss --name NAME.",
 		})
 	}
 	for _, d := range n.StrayLogs {
@@ -662,7 +662,7 @@ func (r *Report) checkNode(s *Snapshot, n *Node) {
 		unavailable.Severity = Unhealthy
 	}
 	if strings.Contains(n.LogError, "cannot create directory") { // The text of logstore.ErrUnusableName.
-		unavailable.Remedy = "The file system cannot store the topic's name. Delete the topic and choose another name."
+		unavailable.Remedy = "The file system cannot store the topic's name. Run minikafka topic delete TOPIC."
 	}
 	format := "broker %[2]d cannot open the log of %[1]s: %[3]s"
 	if strings.Contains(n.LogError, " are missing next to ") { // The text of logstore.Corruption.
@@ -717,12 +717,11 @@ func corruptionProblem(n *Node) Problem {
 		return p
 	}
 	p.Severity = Unhealthy
-	p.Remedy = "Check the disk. A last complete copy is not rebuilt automatically: restore it from a backup, " +
-		"or find \"corrupt\" in the broker's log and see docs/operations/data-integrity.md."
+	p.Remedy = "Start the other replicas, and check the disk. If none has the records, see " +
+		"docs/operations/runbook.md#kafkacorruptreplica for how to continue without them."
 	if n.LongerReplica != "" {
-		p.Remedy = "Do not truncate the log: " + n.LongerReplica + " may have records that it lacks. Replace it " +
-			"with that replica's log or stray log; see KafkaCorruptReplica in docs/operations/runbook.md. " +
-			"The broker's log names the replica for each partition."
+		p.Remedy = n.LongerReplica + " may have records that this log lacks. Stop this broker, run " +
+			uncleanElection + ", and start it again once the partition has a leader."
 	}
 	return p
 }
@@ -737,8 +736,7 @@ func ExplainWait(awaited []int32) (cause, remedy string) {
 	brokers := "broker " + humanize.IDs(awaited, " or ")
 	return "it shut down uncleanly, and waits for the eligible replica on " + brokers + " to confirm its log",
 		"Start " + brokers + ", or repair its disk. Only if that data is lost, start the other replicas and run " +
-			"kafka-leader-election --election-type unclean, which elects the longest running log and can discard " +
-			"acknowledged records."
+			uncleanElection + ", which elects the longest running log and can discard acknowledged records."
 }
 
 // formatTime formats t in the time zone of now, with the date only if it differs from now's.
