@@ -95,8 +95,9 @@ var privateFiles = []privateFile{
 		"", "", "Expiry; eviction", "Deletes it",
 	},
 	{
-		"manifestFile", "<partition>/00000000000000000000.manifest.deleted",
-		"Summary of the other files ([ADR 0031](../adr/0031-fault-model.md))",
+		"manifestFile", "<partition>/09223372036854775807.manifest.deleted",
+		"Summary of the other files ([ADR 0031](../adr/0031-fault-model.md)). " +
+			"Earlier versions name it after offset 0",
 		"", "CRC-32C", "Each removal of records, which then rewrites it", "Deletes it",
 	},
 	{
@@ -158,7 +159,7 @@ const kafkaFileConstants = `bootstrapFile checkpointSuffix cleanedSuffix cleaner
 	swapSuffix timeIndexSuffix txnIndexSuffix`
 
 func TestEveryFileNameConstantIsListed(t *testing.T) {
-	listed := strings.Fields(kafkaFileConstants)
+	listed := append(strings.Fields(kafkaFileConstants), "formerManifestFile") // It shares the row of manifestFile.
 	for _, f := range privateFiles {
 		if f.constant != "" {
 			listed = append(listed, f.constant)

@@ -25,9 +25,13 @@ import (
 //   - It has a segment's size only after that segment is inactive and flushed.
 //   - A missing or invalid manifest proves nothing. It therefore needs no atomic write.
 //
-// Apache Kafka deletes every file with the suffix .deleted when it loads a log. The file has that
-// suffix so that it cannot outlive changes that Kafka makes.
-const manifestFile = "00000000000000000000.manifest" + deletedSuffix
+// The file must not outlive changes that it does not describe. Apache Kafka deletes every file with the suffix
+// .deleted when it loads a log, and earlier versions do so if the name starts with an offset. That offset is the
+// highest possible one, so that an operator who deletes the oldest segments does not delete the manifest too.
+const manifestFile = "09223372036854775807.manifest" + deletedSuffix
+
+// formerManifestFile is the name that earlier versions use. Loading renames it.
+const formerManifestFile = "00000000000000000000.manifest" + deletedSuffix
 
 // manifest is the content of manifestFile: one line of JSON and one with its CRC-32C. The field names
 // are part of the format.

@@ -228,6 +228,30 @@ func TestManifestHasNameOfDeletedSegmentFile(t *testing.T) {
 	require.True(t, strings.HasSuffix(suffix, deletedSuffix))
 }
 
+func TestManifestSurvivesDeletionOfOldestFiles(t *testing.T) {
+	w := newStoppedLog(t, Config{})
+	entries, err := w.fs.ReadDir("/d/crash-0")
+	require.NoError(t, err)
+	for _, e := range entries {
+		if e.Name() < segmentFileName(16, "") {
+			require.NoError(t, w.fs.Remove("/d/crash-0/"+e.Name()))
+		}
+	}
+	w.open()
+	require.EqualValues(t, 16, w.l.SkipMissing(0))
+}
+
+func TestManifestOfEarlierVersionIsRenamed(t *testing.T) {
+	w := newStoppedLog(t, Config{})
+	require.NoError(t, w.fs.Rename("/d/crash-0/"+manifestFile, "/d/crash-0/"+formerManifestFile))
+	writeTestFile(t, w.fs, "/d/crash-0/"+manifestFile, []byte("outdated"))
+	w.removeFiles(0, logSuffix, indexSuffix, timeIndexSuffix)
+	w.open()
+	require.EqualValues(t, 8, w.l.SkipMissing(0))
+	_, err := w.fs.Stat("/d/crash-0/" + formerManifestFile)
+	require.Error(t, err)
+}
+
 // The active segment's timestamp changes the manifest after most appends.
 func TestManifestIsSyncedOnlyForNewLogStart(t *testing.T) {
 	syncs := 0

@@ -84,7 +84,7 @@ func TestCrashDuringTopicCreationLeavesNoStrayLog(t *testing.T) {
 	require.Greater(t, crashes, 60)
 }
 
-const manifestPath = "/d/t-0/00000000000000000000.manifest.deleted"
+const manifestPath = "/d/t-0/09223372036854775807.manifest.deleted"
 
 // A torn partition.metadata file is rewritten and the sole replica's records are kept. A log with
 // another valid topic ID is marked stray, unless its manifest has the right one.

@@ -45,7 +45,7 @@ func startLostEndTest(t *testing.T) *lostEndTest {
 			s.Clock().Advance(5 * time.Second)
 			checkpoint, _ := os.ReadFile(filepath.Join(s.dirs[id], "replication-offset-checkpoint"))
 			require.Contains(c, string(checkpoint), fmt.Sprintf("t 0 %d\n", writtenRecords))
-			require.FileExists(c, filepath.Join(s.dirs[id], "t-0", "00000000000000000000.manifest.deleted"))
+			require.FileExists(c, filepath.Join(s.dirs[id], "t-0", "09223372036854775807.manifest.deleted"))
 			require.FileExists(c, filepath.Join(s.dirs[id], ".running"))
 		})
 	}

@@ -17,7 +17,7 @@ import (
 
 // This file holds the two storage axes of the fault matrix: the files of a node and their damages.
 
-const manifestName = "00000000000000000000.manifest.deleted"
+const manifestName = "09223372036854775807.manifest.deleted"
 
 // reserveKind is the prefix of the reserve files.
 const reserveKind = ".reserve"
