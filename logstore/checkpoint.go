@@ -21,7 +21,7 @@ import (
 // WriteAtomic.
 //
 //	recovery-point-offset-checkpoint     topic partition offset    first unflushed offset
-//	log-start-offset-checkpoint          topic partition offset    if above the first base offset
+//	log-start-offset-checkpoint          topic partition offset    see Log.addCheckpointEntry
 //	replication-offset-checkpoint        topic partition offset    high watermark
 //	cleaner-offset-checkpoint            topic partition offset    first dirty offset
 //	<partition>/leader-epoch-checkpoint  epoch startOffset

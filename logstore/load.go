@@ -17,6 +17,8 @@ type checkpointState struct {
 	recoveryPoint, logStart, highWatermark int64
 	// cleanShutdown is set if the last shutdown was clean.
 	cleanShutdown bool
+	// hasFinalLogStart is set if a clean shutdown has checkpointed logStart, so no retention can have followed.
+	hasFinalLogStart bool
 	// writesIntact is set if even the unsynced writes of the previous process survived (see
 	// runningMarkerFile).
 	writesIntact bool

@@ -176,6 +176,9 @@ func (l *logLoader) startOffset() int64 {
 	if m := l.expected; m != nil && (l.lostNoWrites() || m.Segments[0].Size >= 0 || m.LogStart < m.Segments[0].Base) {
 		return m.LogStart
 	}
+	if l.checkpoint.hasFinalLogStart && l.replicas.IsReplicated {
+		return l.checkpoint.logStart
+	}
 	first := l.loaded[0].base
 	// A full disk or a power failure can remove the manifest while the segments are still missing.
 	if ranges, _ := parseCheckpoint(l.onDisk.corruption, 5); len(ranges) > 0 {
@@ -189,11 +192,11 @@ func (l *logLoader) startOffset() int64 {
 
 // checkSegments records the offsets of the inactive segments that are missing or have changed size.
 func (l *logLoader) checkSegments() error {
-	if l.expected == nil {
-		return nil
-	}
 	if first := l.loaded[0]; l.logStart.Load() < first.base {
 		l.recordCorruption(0, newMissingRecords(first, 0, l.logStart.Load(), first.base))
+	}
+	if l.expected == nil {
+		return nil
 	}
 	for _, entry := range l.expected.Segments {
 		i := l.loaded.floor(entry.Base)

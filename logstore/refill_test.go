@@ -207,3 +207,39 @@ func TestSegmentsDeletedWhileRunningAreFetchedAgain(t *testing.T) {
 		w.requireAllRecords()
 	}
 }
+
+func TestFirstSegmentIsFetchedAgainWithoutManifest(t *testing.T) {
+	stop := func(change func(w *integrityLog)) *integrityLog {
+		w := newIntegrityLog(t, Config{})
+		w.redundancy = Redundancy{IsReplicated: true}
+		w.l.SetRedundancy(w.redundancy)
+		w.restart()
+		w.l.SetRedundancy(w.redundancy)
+		change(w)
+		w.removeManifest()
+		return w
+	}
+	w := stop(func(w *integrityLog) { w.stop(false) })
+	w.removeFiles(0, logSuffix, indexSuffix, timeIndexSuffix)
+	w.open()
+	for range 4 {
+		w.refillOnce()
+	}
+	w.requireAllRecords()
+
+	for _, end := range []string{"stopped", "killed", "stopped by Apache Kafka"} {
+		w = stop(func(w *integrityLog) {
+			c := w.config
+			c.CleanupDelete, c.RetentionBytes = true, int64(8*w.batchSize)
+			w.l.SetConfig(c)
+			require.NoError(t, w.l.DeleteOldSegments())
+			w.stop(end == "killed")
+		})
+		if end == "stopped by Apache Kafka" {
+			writeTestFile(t, w.fs, "/d/"+logStartFile, []byte("0\n0\n"))
+		}
+		w.open()
+		require.Nil(t, w.l.Condition().Corruption, end)
+		require.EqualValues(t, 8, w.l.LogStartOffset(), end)
+	}
+}

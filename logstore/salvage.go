@@ -64,6 +64,7 @@ func (l *logLoader) salvage(loadErr error) error {
 	if err := s.recoverFrom(first); err != nil {
 		return err
 	}
+	l.checkpoint.hasFinalLogStart = false // The log starts after lost first segments.
 	if l.checkpoint.cleanShutdown, l.checkpoint.recoveryPoint = true, s.end; isEmpty {
 		l.checkpoint.logStart = s.end
 	}

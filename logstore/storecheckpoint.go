@@ -103,7 +103,9 @@ func (l *Log) addCheckpointEntry(name string, offsets map[TopicPartition]int64) 
 		if segments := l.segments(); len(segments) > 0 && !l.isDurable() {
 			first = segments[0].base
 		}
-		if start := l.logStart.Load(); start > first {
+		// After a shutdown, the entry shows that no segment was deleted by hand, even without the manifest.
+		isEvidence := l.checkOnline() != nil && l.redundancy.Load().IsReplicated && l.leo.Load() > 0
+		if start := l.logStart.Load(); start > first || isEvidence {
 			offsets[l.tp] = start
 		}
 	}

@@ -95,10 +95,12 @@ func (d *logDir) startupState(tp TopicPartition) checkpointState {
 	if !compacted {
 		cleanedTo = -1
 	}
+	logStart, hasLogStart := d.checkpoints[logStartFile][tp]
 	return checkpointState{
-		recoveryPoint: d.checkpoints[recoveryPointFile][tp], logStart: d.checkpoints[logStartFile][tp],
+		recoveryPoint: d.checkpoints[recoveryPointFile][tp], logStart: logStart,
 		highWatermark: d.checkpoints[highWatermarkFile][tp], compacted: compacted, cleanedTo: cleanedTo,
 		cleanShutdown: d.hadCleanShutdown, writesIntact: d.writesIntact,
+		hasFinalLogStart: hasLogStart && d.hadCleanShutdown,
 	}
 }
 
