@@ -110,15 +110,17 @@ func (p *Partition) Read(r ReadRequest) (ReadResult, error) {
 		result.LastStableOffset = end
 		result.Aborted = []logstore.AbortedTxn{}
 	}
+	if r.AnyReplica && r.Isolation == ReadLogEnd {
+		if next := p.log.SkipMissing(max(r.Offset, result.LogStartOffset)); next > r.Offset {
+			result.LogStartOffset = next // Tell the leader where the records here continue.
+			return result, nil
+		}
+	}
 	if r.LastFetchedEpoch >= 0 {
 		diverged, err := p.checkDivergence(r, &result)
 		if err != nil || diverged {
 			return result, err
 		}
-	}
-	if r.AnyReplica && r.Isolation == ReadLogEnd && p.log.SkipMissing(r.Offset) > r.Offset {
-		result.LogStartOffset = p.log.SkipMissing(r.Offset) // Tell the leader where the records here continue.
-		return result, nil
 	}
 	if r.OffsetsOnly {
 		end = min(end, r.Offset)

@@ -89,3 +89,20 @@ func TestDeletedSegmentWaitsForDiskSpace(t *testing.T) {
 	require.NoError(t, p.repairAsFollower(p.currentFetchPosition(0), &resp))
 	require.Empty(t, n.IntegrityProblems())
 }
+
+func TestFollowerTellsLeaderThatItsRetentionHasDeletedRecords(t *testing.T) {
+	n, _ := newNodeWithLittleSpace(t)
+	p := n.Partition("t", 0)
+	for offset := range int64(3) {
+		require.NoError(t, p.appendAsFollower(p.currentFetchPosition(0), fetchedBatch(t, offset), 3, 0))
+	}
+	require.NoError(t, p.log.IncrementLogStartOffset(2))
+	for _, lastEpoch := range []int32{-1, 0} {
+		result, err := p.Read(ReadRequest{
+			Offset: 1, MaxBytes: 1000, Isolation: ReadLogEnd, AnyReplica: true, LastFetchedEpoch: lastEpoch,
+		})
+		require.NoError(t, err)
+		require.Nil(t, result.Records)
+		require.EqualValues(t, 2, result.LogStartOffset)
+	}
+}
