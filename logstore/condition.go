@@ -15,6 +15,8 @@ type Condition struct {
 	Corruption *Corruption
 	// HasMissingRange is Corruption.IsMissing. LacksRepairSpace adds that Log.Repair would return ErrNoRepairSpace.
 	HasMissingRange, LacksRepairSpace bool
+	// HasSalvageSpace is true if a salvage has failed for lack of disk space, which is now available.
+	HasSalvageSpace bool
 
 	// IsCorrupt is true if the log is offline because of its own contents.
 	IsCorrupt bool
@@ -59,6 +61,7 @@ func (l *Log) Condition() Condition {
 	}
 	c.HasMissingRange = c.Corruption != nil && c.Corruption.IsMissing()
 	c.LacksRepairSpace = c.HasMissingRange && l.logDir().space.forRepair.Load() < 0
+	c.HasSalvageSpace = l.salvageBytes > 0 && l.salvageBytes <= l.logDir().space.forSetAside.Load()
 	if o := l.offline.Load(); o != nil {
 		var corrupt *CorruptError
 		c.IsCorrupt = errors.As(o.cause, &corrupt) || isContentError(o.cause)

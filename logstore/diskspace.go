@@ -36,7 +36,8 @@ type diskSpace struct {
 	reserve atomic.Int64
 	// forRepair is the number of bytes that repairs may use. They leave the other logs lowDiskSpaceBytes, but at
 	// most 1/nearlyFullDivisor of the file system.
-	forRepair atomic.Int64
+	forRepair   atomic.Int64
+	forSetAside atomic.Int64 // The number of bytes that Log.copyAside may use.
 }
 
 // accountWrite deducts a write of n bytes from the directory's free space. If client is set, it
@@ -103,6 +104,7 @@ func (d *logDir) measureSpace() (free, credit int64, _ error) {
 	}
 	d.space.reserve.Store(min(diskReserveBytes, total/diskReserveDivisor))
 	free, credit = usable-d.space.reserve.Load(), d.unreportedBytes(usable)
+	d.space.forSetAside.Store(free + d.space.reserve.Load()/2)
 	d.space.low.Store(free < lowDiskSpaceBytes)
 	d.space.nearlyFull.Store(free+credit+d.retained.bytes.Load() < min(nearlyFullBytes, total/nearlyFullDivisor))
 	d.space.forRepair.Store(free + credit + d.retained.bytes.Load() - min(lowDiskSpaceBytes, total/nearlyFullDivisor))

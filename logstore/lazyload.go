@@ -132,7 +132,11 @@ func (s *Store) loadLog(
 		if err = loader.salvage(err); err == nil || errors.Is(err, ErrDiskFull) {
 			l.closeFiles()
 			r.MaySalvage = false
-			return s.loadLog(d, tp, name, loader.checkpoint, config, r)
+			lacksSpace := err != nil && l.salvageBytes > d.space.forSetAside.Load()
+			if l = s.loadLog(d, tp, name, loader.checkpoint, config, r); l != nil && lacksSpace {
+				l.salvageBytes = loader.salvageBytes
+			}
+			return l
 		}
 	}
 	if (r.HasCompletePeer || l.env.confinesReadErrors()) && vfs.IsUnreadable(err) {

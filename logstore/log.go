@@ -56,6 +56,8 @@ type Log struct {
 	unconfirmedTail OffsetRange
 	// loadFailure is nil unless the log failed to load. It is immutable.
 	loadFailure *loadFailure
+	// salvageBytes is the disk space for lack of which a salvage has failed, or 0. Only loading sets it.
+	salvageBytes int64
 
 	// truncationSeq is a sequence lock: it is incremented before and after each truncation, so it
 	// is odd during one. A read error that overlaps a truncation does not indicate corruption, and

@@ -146,6 +146,7 @@ func (s *salvage) restoreEpochs(f vfs.File, seg *segment) error {
 // removeRange truncates segment i, whose file is f, at c. isTail is true if c ends the log.
 func (s *salvage) removeRange(f vfs.File, i int, c Corruption, isTail bool) error {
 	seg := s.loaded[i]
+	s.salvageBytes = seg.size.Load() - c.Position
 	if size := seg.size.Load(); c.endPosition < size {
 		rest := newSegment(s.files, s.path(), c.EndOffset, s.clock.Now(), s.config.Load())
 		rest.size.Store(size - c.endPosition)

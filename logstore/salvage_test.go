@@ -155,6 +155,33 @@ func TestSalvageSetsAsideCorruptBytesAndSurvivesPowerFailures(t *testing.T) {
 	}
 }
 
+// spaceFS is a 1 MiB file system whose free space is set by the test.
+type spaceFS struct {
+	vfs.FS
+	usable int64
+}
+
+func (d *spaceFS) Space(string) (total, usable int64, err error) { return 1 << 20, d.usable, nil }
+
+func TestFailedSalvageNoticesFreedSpace(t *testing.T) {
+	w := newIntegrityLog(t, Config{})
+	w.stop(true)
+	w.flip(9, 65, 1)
+	disk := &spaceFS{FS: w.fs}
+	s, err := testStore(t, disk, Options{ManualScheduling: true, Lazy: true, Cleaner: CleanerConfig{Disabled: true}})
+	require.NoError(t, err)
+	l := s.LoadReplica(crashTP, w.config, salvaging())
+	require.True(t, l.Condition().IsCorrupt)
+	needed := int64(1<<20/diskReserveDivisor/2 + 3*w.batchSize)
+	for _, disk.usable = range []int64{0, needed - 1, needed} {
+		s.forgetDeletedCorruption(l.clock.Now())
+		require.Equal(t, disk.usable == needed, l.Condition().HasSalvageSpace)
+	}
+	s.UnloadForRetry(crashTP, salvaging())
+	require.Equal(t, Condition{EndUnconfirmed: true}, s.LoadReplica(crashTP, w.config, salvaging()).Condition())
+	require.NoError(t, s.Close(1))
+}
+
 // Recovery after a kill takes the epoch from the batch, and only the next leader epoch contradicts it.
 func TestSalvageRestoresRaisedLeaderEpoch(t *testing.T) {
 	w := newIntegrityLog(t, Config{})

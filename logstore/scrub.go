@@ -226,6 +226,9 @@ func (l *Log) repairIndexes(offset int64, r *verifyResult) {
 // forgetDeletedCorruption is a periodic task that drops the corrupt ranges of deleted records.
 func (s *Store) forgetDeletedCorruption(time.Time) {
 	s.forEachLog("deleted corruption", func(l *Log) {
+		if l.salvageBytes > 0 {
+			l.logDir().measureRepairSpace() // It updates Condition.HasSalvageSpace.
+		}
 		l.forgetDeletedCorruption()
 		l.resolveLostEnd()
 	})

@@ -207,7 +207,7 @@ func logFacts(log *logstore.Log) recovery.LogFacts {
 		HasCorruptRange: c.Corruption != nil, HasMissingRange: c.HasMissingRange, LacksRepairSpace: c.LacksRepairSpace,
 		IsCorrupt: c.IsCorrupt, IsUnreadable: c.IsUnreadable, ReliesOnPeer: c.ReliesOnPeer,
 		HasLostEnd: c.HasLostEnd, EndUnconfirmed: c.EndUnconfirmed, EndsBelowCheckpoint: c.EndsBelowCheckpoint,
-		HasValidEnd: c.HasValidEnd, ValidEnd: c.ValidEnd,
+		HasValidEnd: c.HasValidEnd, ValidEnd: c.ValidEnd, HasSalvageSpace: c.HasSalvageSpace,
 		TailStart: c.UnconfirmedTail.Start, TailEnd: c.UnconfirmedTail.End,
 	}
 }

@@ -231,8 +231,8 @@ var recoveryMutants = []mutant{ //nolint:gochecknoglobals // immutable table
 	{
 		breaks: "a corrupt last copy becomes electable again",
 		pkg:    recoveryPkg,
-		old:    "(f.Log.IsOnline || mustCompare)",
-		new:    "(f.Log.IsOnline || mustCompare && false)",
+		old:    "f.Log.IsOnline || mustCompare)",
+		new:    "f.Log.IsOnline || mustCompare && false)",
 		test:   "TestLastCopyRules",
 	},
 	{
@@ -339,6 +339,20 @@ var recoveryMutants = []mutant{ //nolint:gochecknoglobals // immutable table
 		old:    "if e.TriedSalvage && (",
 		new:    "if false && (",
 		test:   "TestOnlyCopyRules",
+	},
+	{
+		breaks: "a failed salvage is repeated once the disk has space",
+		pkg:    recoveryPkg,
+		old:    " && !f.Log.HasSalvageSpace",
+		new:    "",
+		test:   "TestFailedSalvageIsRepeatedOnceTheDiskHasSpace",
+	},
+	{
+		breaks: "a replica whose salvage has failed can yield again",
+		pkg:    recoveryPkg,
+		old:    "(awaitsSalvage || ",
+		new:    "(awaitsSalvage && false || ",
+		test:   "TestFailedSalvageIsRepeatedOnceTheDiskHasSpace",
 	},
 	{
 		breaks: "a replica that is being added does not prevent a salvage",

@@ -88,7 +88,9 @@ func (s *step) mustReportLostDirectory() bool {
 func (s *step) mustRevertLostDirectory() bool {
 	f := &s.f
 	mustCompare := s.isLastCopyCorrupt() && len(f.Partition.Replicas) > 1 && awaitsElection(f.Partition, f.Self)
-	return f.directory() == metadata.LostDirectory && (f.Log.IsOnline || mustCompare)
+	// Only a metadata change opens the log again, so the next salvage needs another assignment to LostDirectory.
+	awaitsSalvage := !s.replacement.salvageRetry.IsZero() && len(f.Partition.Replicas) == 1
+	return f.directory() == metadata.LostDirectory && (awaitsSalvage || f.Log.IsOnline || mustCompare)
 }
 
 func (s *step) revertLostDirectory() {

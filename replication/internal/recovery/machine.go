@@ -89,7 +89,7 @@ type LogFacts struct {
 	HasCorruptRange, HasMissingRange, LacksRepairSpace bool
 	IsCorrupt, IsUnreadable, ReliesOnPeer              bool
 	HasLostEnd, EndUnconfirmed, EndsBelowCheckpoint    bool
-	HasValidEnd                                        bool
+	HasValidEnd, HasSalvageSpace                       bool
 	ValidEnd                                           int64
 	// TailStart and TailEnd are the bounds of logstore.Condition.UnconfirmedTail.
 	TailStart, TailEnd int64

@@ -290,6 +290,20 @@ func TestOnlyCopyRules(t *testing.T) {
 	require.Equal(t, LostDirectory, open(growing, repairingLog()).Directory)
 }
 
+func TestFailedSalvageIsRepeatedOnceTheDiskHasSpace(t *testing.T) {
+	for _, log := range []LogFacts{repairingLog(), failedLog(false)} {
+		yielded := newPartition("", "1", "L")
+		r := newReplica(yielded, log).send(Opened{PlannedFor: yielded, TriedSalvage: true})
+		require.Equal(t, RealDirectory, r.Directory)
+		r.apply(newPartition("1", "", "-")).send(Tick{})
+		require.NotEqual(t, LostDirectory, r.Directory)
+		require.True(t, r.Actions.Has(ScheduleTick))
+		r.facts.Log.HasSalvageSpace = true
+		require.Equal(t, LostDirectory, r.send(Tick{}).Directory)
+		require.Equal(t, Reopen|SalvageLog, r.apply(newPartition("", "1", "L")).Actions)
+	}
+}
+
 func TestRulesForLogThatIsMissingOnAllReplicas(t *testing.T) {
 	missing := func(p *metadata.Partition, anyDirOffline bool) *replica {
 		r := newReplica(p, LogFacts{})

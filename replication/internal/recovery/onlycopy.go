@@ -21,7 +21,7 @@ func mayStartEmpty(p *metadata.Partition, self int32) bool {
 // the records that it has lost.
 func (s *step) mustYieldToContinue() bool {
 	switch f := &s.f; {
-	case f.IsStrict || f.Log.IsUnreadable || f.Now.Before(s.replacement.salvageRetry):
+	case f.IsStrict || f.Log.IsUnreadable || f.Now.Before(s.replacement.salvageRetry) && !f.Log.HasSalvageSpace:
 		return false
 	case s.replacement.isMissing:
 		return !f.AnyDirOffline && !f.hasCompletePeer()

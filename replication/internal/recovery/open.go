@@ -66,7 +66,7 @@ type replacement struct {
 	skippedStray bool
 	isRebuilding bool
 	isMissing    bool
-	salvageRetry time.Time // The earliest time at which a failed salvage is repeated, as on a full disk.
+	salvageRetry time.Time // When a failed salvage is repeated, unless LogFacts.HasSalvageSpace is set earlier.
 }
 
 func (e Opened) applyTo(s *step) {
