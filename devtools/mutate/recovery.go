@@ -355,6 +355,13 @@ var recoveryMutants = []mutant{ //nolint:gochecknoglobals // immutable table
 		test:   "TestFailedSalvageIsRepeatedOnceTheDiskHasSpace",
 	},
 	{
+		breaks: "a replica that is being added does not prevent an empty log",
+		pkg:    recoveryPkg,
+		old:    "(id == self || !isOnlyCopy(p, self))",
+		new:    "true",
+		test:   "TestRulesForLogThatIsMissingOnAllReplicas",
+	},
+	{
 		breaks: "a replica that is being added does not prevent a salvage",
 		pkg:    recoveryPkg,
 		old:    "len(p.Replicas)-len(p.Adding) == 1",

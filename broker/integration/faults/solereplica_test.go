@@ -275,3 +275,28 @@ func TestPartitionContinuesIfAllReplicasHaveLostTheirLogs(t *testing.T) {
 		})
 	}
 }
+
+func TestSoleReplicaContinuesAfterLossDuringReassignment(t *testing.T) {
+	for _, lost := range []string{"t-0", ""} {
+		t.Run("deleted="+lost, func(t *testing.T) {
+			s := startSoleTest(t, 2)
+			s.fill("t", 1)
+			s.StopNode(2)
+			var req kadm.AlterPartitionAssignmentsReq
+			req.Assign("t", 0, []int32{1, 2})
+			s.await(func(ctx context.Context, c *assert.CollectT) {
+				admin := kadm.NewClient(s.client)
+				_, _ = admin.AlterPartitionAssignments(ctx, req) // The metadata shows the result.
+				m, err := admin.Metadata(ctx, "t")
+				require.NoError(c, err)
+				require.Len(c, m.Topics["t"].Partitions[0].Replicas, 2)
+			})
+			s.StopNode(1)
+			require.NoError(t, os.RemoveAll(filepath.Join(s.dir, lost)))
+			s.StartNodes(1, 2)
+			testclient.AwaitPartition(t, s.Cluster, 1, "t", "both replicas are in sync", testclient.FullyReplicated)
+			testclient.ProduceValues(t, s.client, "t", "new")
+			s.requireRecords("t", "new")
+		})
+	}
+}

@@ -318,6 +318,16 @@ func TestRulesForLogThatIsMissingOnAllReplicas(t *testing.T) {
 	require.False(t, r.apply(newPartition("", "", "LLL")).Actions.Has(Reopen), "the controller waits for replica 2")
 	require.True(t, r.apply(newPartition("", "1", "LLL")).Actions.Has(Reopen))
 	require.True(t, missing(newPartition("", "1", "LLL"), false).Actions.Has(Reopen), "the plan is obsolete")
+
+	growing := func(isr, elr, dirs string) *metadata.Partition {
+		p := newPartition(isr, elr, dirs)
+		p.Adding = []int32{2}
+		return p
+	}
+	r = missing(growing("1", "", "--"), false)
+	require.Equal(t, LostDirectory, r.Directory)
+	require.False(t, r.apply(growing("", "12", "L-")).Actions.Has(Reopen), "replica 2 has caught up")
+	require.True(t, r.apply(growing("", "1", "L-")).Actions.Has(Reopen))
 }
 
 func TestRepairWaitsForDiskSpace(t *testing.T) {

@@ -10,9 +10,16 @@ import (
 // or replaces a missing one while it opens it. For damage that is found later, and when Facts.IsStrict is turned off,
 // it acts as in LossShared with no peer to ask: it gives up leadership, and then opens the log again.
 
-// mayStartEmpty reports whether every replica has reported its log as lost, and the controller would elect self.
+// isOnlyCopy reports whether all other replicas are being added by a reassignment, and none has caught up.
+func isOnlyCopy(p *metadata.Partition, self int32) bool {
+	return len(p.Replicas)-len(p.Adding) == 1 && !slices.Contains(p.Adding, self) && !HasCompletePeer(p, self)
+}
+
+// mayStartEmpty reports whether every replica that counts has reported its log as lost, and self would be elected.
 func mayStartEmpty(p *metadata.Partition, self int32) bool {
-	hasLog := func(id int32) bool { return p.ReplicaDirectory(id) != metadata.LostDirectory }
+	hasLog := func(id int32) bool {
+		return p.ReplicaDirectory(id) != metadata.LostDirectory && (id == self || !isOnlyCopy(p, self))
+	}
 	isElectable := isEligible(p, self) || len(p.LastKnownELR) == 0 || slices.Contains(p.LastKnownELR, self)
 	return !slices.ContainsFunc(p.Replicas, hasLog) && !HasCompletePeer(p, self) && isElectable
 }
@@ -29,9 +36,7 @@ func (s *step) mustYieldToContinue() bool {
 		return len(f.Partition.Replicas) == 1
 	}
 	// A replica that a reassignment is adding would stop at the corrupt range.
-	p := s.f.Partition
-	isOnlyCopy := len(p.Replicas)-len(p.Adding) == 1 && !slices.Contains(p.Adding, s.f.Self) && !s.f.hasCompletePeer()
-	return s.f.Log.HasCorruptRange && s.f.Log.IsOnline && isOnlyCopy
+	return s.f.Log.HasCorruptRange && s.f.Log.IsOnline && isOnlyCopy(s.f.Partition, s.f.Self)
 }
 
 // mustReopenToContinue reports whether the replica has yielded, and opening its log again would let it continue.
