@@ -30,6 +30,8 @@ type salvage struct {
 	final *producerState
 	// knowsAborts is true while the transaction indexes on disk are known to list every aborted transaction.
 	knowsAborts bool
+	// markerOwners holds the producer IDs in the headers of corrupt markers, by offset.
+	markerOwners map[int64]int64
 }
 
 // assignedEnd returns the offset up to which the files of the log show that offsets were assigned.
@@ -48,7 +50,7 @@ func (l *logLoader) assignedEnd() int64 {
 // salvage repairs a log whose load has found corrupt ranges, or has failed with loadErr because of its contents.
 // The log must then be loaded again with l.checkpoint. It returns ErrDiskFull if there is no space for a split.
 func (l *logLoader) salvage(loadErr error) error {
-	s := &salvage{logLoader: l, knowsAborts: l.lostNoWrites()}
+	s := &salvage{logLoader: l, knowsAborts: l.lostNoWrites(), markerOwners: map[int64]int64{}}
 	_, epochStart := l.EpochStartAt(math.MaxInt64)
 	s.end = max(l.assignedEnd(), epochStart)
 	l.segmentList.Store(&l.loaded)
@@ -147,6 +149,9 @@ func (s *salvage) restoreEpochs(f vfs.File, seg *segment) error {
 func (s *salvage) removeRange(f vfs.File, i int, c Corruption, isTail bool) error {
 	seg := s.loaded[i]
 	s.salvageBytes = seg.size.Load() - c.Position
+	if header := make(protocol.Batch, headerSize); readFull(f, header, c.Position) == nil && header.IsControl() {
+		s.markerOwners[c.Offset] = header.ProducerID()
+	}
 	if size := seg.size.Load(); c.endPosition < size {
 		rest := newSegment(s.files, s.path(), c.EndOffset, s.clock.Now(), s.config.Load())
 		rest.size.Store(size - c.endPosition)
@@ -264,7 +269,9 @@ func (s *salvage) fillHole(start, end, maxOffset int64) []byte {
 // the offset after them. Such a transaction would otherwise hang, or share the outcome of its producer's next one. It
 // is committed only if it is known to have ended without an abort.
 func (s *salvage) endTransactions(start, end int64) (batches []byte, next int64) {
-	var markers []protocol.Batch
+	var aborted, ended, others []protocol.Batch // Ordered by evidence, because the hole may be too small for all.
+	owner, hasOwner := s.markerOwners[start]
+	atEnd, err := s.producersAt(end) // Only a snapshot at that offset can show a transaction as ended.
 	aborts := slices.Concat(slices.Collect(maps.Values(s.onDisk.txns))...)
 	hasLaterSnapshot := slices.ContainsFunc(s.onDisk.snapshots, func(offset int64) bool { return offset >= s.holeEnd })
 	for _, txn := range s.producers.open {
@@ -273,15 +280,20 @@ func (s *salvage) endTransactions(start, end int64) (batches []byte, next int64)
 		abort := slices.IndexFunc(aborts, func(e txnIndexEntry) bool {
 			return e.ProducerID == txn.ProducerID && e.FirstOffset < start && e.LastOffset > txn.FirstOffset
 		})
+		isSame := func(t txnMetadata) bool { return t.FirstOffset == txn.FirstOffset }
+		hasEnded := hasOwner && owner == txn.ProducerID || err == nil && !slices.ContainsFunc(atEnd.open, isSame)
 		m := protocol.Marker{Commit: s.knowsAborts && abort < 0 && !staysOpen}
 		switch marker := protocol.AppendMarker(nil, p.ProducerID, p.Epoch, m, p.LastTimestamp); {
 		case txn.FirstOffset >= s.holeEnd, staysOpen && hasLaterSnapshot: // The coordinator ends it.
+		case abort < 0 && hasEnded:
+			ended = append(ended, marker)
 		case abort < 0:
-			markers = append(markers, marker)
-		case aborts[abort].LastOffset < end: // It comes first, because the hole may be too small for all.
-			markers = slices.Insert(markers, 0, protocol.Batch(marker))
+			others = append(others, marker)
+		case aborts[abort].LastOffset < end:
+			aborted = append(aborted, marker)
 		}
 	}
+	markers := slices.Concat(aborted, ended, others)
 	for next = start; next < end && len(markers) > 0; next, markers = next+1, markers[1:] {
 		markers[0].SetBaseOffset(next)
 		markers[0].SetLeaderEpoch(max(s.LatestEpoch(), 0))

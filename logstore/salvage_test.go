@@ -274,6 +274,10 @@ func TestSalvageEndsTransactionsWhoseMarkerMayBeLost(t *testing.T) {
 	flip := func(w *integrityLog, base int64) {
 		w.edit(segmentFileName(base, logSuffix), func(b []byte) []byte { b[62] ^= 1; return b })
 	}
+	flipWithoutIndex := func(w *integrityLog, base int64) {
+		flip(w, base)
+		w.removeFiles(base, txnIndexSuffix)
+	}
 	deleteLog := func(w *integrityLog, base int64) { w.removeFiles(base, logSuffix) }
 	deleteAll := func(w *integrityLog, base int64) {
 		deleteLog(w, base)
@@ -292,6 +296,9 @@ func TestSalvageEndsTransactionsWhoseMarkerMayBeLost(t *testing.T) {
 		{"a/aaX", flip, nil},
 		{"ba/XaCD", flip, []int64{0, 3}},
 		{"ba/C/D", flip, []int64{0, 1}},
+		{"ba/CbaXD", flip, []int64{0, 1, 3}},
+		{"ba/XbaCD", flipWithoutIndex, []int64{0, 3, 4}},
+		{"ba/X/aCD", deleteAll, []int64{0, 3}},
 		{"a/Xa/aC", deleteLog, []int64{3}},
 		{"a/Ca/aX", deleteLog, []int64{0}},
 		{"a/Xa/aC", deleteAll, []int64{3}},
