@@ -100,16 +100,6 @@ func (m *Manager) isFullyReplicated(log *logstore.Log) bool {
 	return r.soleReplica || r.fullISR && (m.o.MayBeFenced == nil || !m.o.MayBeFenced())
 }
 
-// ConsumerLogStart returns the first offset that consumers can read. If the only replica has lost its first
-// segments, consumers continue after them, as they would in Kafka. The log start offset stays, so that the
-// loss is still reported.
-func (p *Partition) ConsumerLogStart() int64 {
-	if p.role.Load().soleReplica {
-		return p.log.SkipMissing(p.log.LogStartOffset())
-	}
-	return p.log.LogStartOffset()
-}
-
 // errRepairPending delays the next fetch of a corrupt replica that cannot be repaired yet.
 var errRepairPending = errors.New("waiting for the leader to send the records that this replica cannot read")
 

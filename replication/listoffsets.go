@@ -63,9 +63,6 @@ func (p *Partition) listOffset(r ListOffsetsRequest) (logstore.TimestampedOffset
 		return logstore.TimestampedOffset{Offset: end, Timestamp: -1, LeaderEpoch: role.leaderEpoch}, nil
 	case r.Timestamp == TimestampEarliest, r.Timestamp == TimestampEarliestLocal:
 		start := p.log.LogStartOffset()
-		if r.Isolation != ReadLogEnd {
-			start = p.ConsumerLogStart()
-		}
 		return logstore.TimestampedOffset{Offset: start, Timestamp: -1, LeaderEpoch: p.log.EpochAt(start)}, nil
 	case r.Timestamp == TimestampLatestTiered, r.Timestamp == TimestampEarliestToUpload:
 		return none, nil // Tiered storage is not supported.
@@ -88,7 +85,7 @@ func (p *Partition) listOffset(r ListOffsetsRequest) (logstore.TimestampedOffset
 // append can block. The first record and its epoch do not depend on it, unless a mirror is about to truncate.
 func (p *Partition) dependsOnEpochStart(role *replicaRole, timestamp int64) bool {
 	isEarliest := timestamp == TimestampEarliest || timestamp == TimestampEarliestLocal
-	return !isEarliest || role.mode.mayTruncateCommitted() || p.ConsumerLogStart() >= p.log.LogEndOffset()
+	return !isEarliest || role.mode.mayTruncateCommitted() || p.log.LogStartOffset() >= p.log.LogEndOffset()
 }
 
 // filterVisibleOffset returns found if it is below end, the read limit of the client's isolation

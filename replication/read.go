@@ -130,9 +130,6 @@ func (p *Partition) Read(r ReadRequest) (ReadResult, error) {
 		if p.awaitsRestoredOffset(&r, err) {
 			return result, nil
 		}
-		if errors.Is(err, logstore.ErrCorruptRecords) && r.Isolation != ReadLogEnd && r.Offset < p.ConsumerLogStart() {
-			err = logstore.ErrOffsetOutOfRange
-		}
 		if !errors.Is(err, logstore.ErrOffsetOutOfRange) {
 			p.AddStat(FailedFetchRequests, 1)
 		}

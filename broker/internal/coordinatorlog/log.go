@@ -97,7 +97,7 @@ func (l *coordinatorLog) LogStartOffset() int64 {
 	if !l.p.IsInitialized() || l.p.Log() == nil {
 		return 0
 	}
-	return l.p.ConsumerLogStart()
+	return l.p.Log().LogStartOffset()
 }
 
 // LogEndOffset returns 1 for an existing log that has not been opened yet, so that the coordinator
