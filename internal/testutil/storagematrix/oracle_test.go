@@ -39,7 +39,7 @@ func TestStorageFaultMatrixAgainstKafka(t *testing.T) {
 		"one-node/metadata/.raft/last/emptied/all/clean":                                "correct",
 		"one-node/partition/.log/last/truncated/all/crash":                              "all copies lost",
 		"one-node/partition/.log/middle/zeroed/all/clean":                               "all copies lost",
-		"one-node/partition/00000000000000000000.manifest.deleted/read-error/all/clean": "correct",
+		"one-node/partition/09223372036854775807.manifest.deleted/read-error/all/clean": "correct",
 		"two-replicas/partition/.log/last/deleted/all/clean":                            "all copies lost",
 		"two-replicas/partition/.log/last/deleted/follower/crash":                       "correct",
 		"two-replicas/partition/directory/deleted/follower/clean":                       "correct",
