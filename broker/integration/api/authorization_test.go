@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/broker"
+	"minikafka/broker/brokerregistry"
 	"minikafka/config"
 	"minikafka/handlers"
 	"minikafka/internal/lib/vfs"
@@ -169,10 +170,11 @@ func startWithAuthorizer(t *testing.T, properties ...string) *pipeListener {
 		"authorizer.class.name="+security.StandardAuthorizer, "share.coordinator.state.topic.num.partitions=1")})
 	require.NoError(t, err)
 	b, err := broker.New(broker.Options{
-		Config: values,
-		FS:     vfs.NewMem(),
-		Tasks:  func(broker.TaskConfig) []broker.Task { return nil },
-		Logger: slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelWarn})),
+		Config:         values,
+		FS:             vfs.NewMem(),
+		Tasks:          func(broker.TaskConfig) []broker.Task { return nil },
+		SchemaRegistry: brokerregistry.New,
+		Logger:         slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelWarn})),
 		Listen: func(network, address string) (net.Listener, error) {
 			if strings.HasSuffix(address, ":0") { // The schema registry.
 				return net.Listen(network, address)
