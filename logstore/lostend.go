@@ -102,7 +102,7 @@ func (s *Store) ReportReturnedLog(tp TopicPartition, topicID, replaced UUID) {
 func (l *Log) StartAfterLoss(end int64, cause error) error {
 	if end == 0 {
 		l.logger.Error("log is lost; continuing with an empty one", "error", cause)
-		l.lossReports().reportEnd(0, cause)
+		l.lossReports().write(0, "has lost its log, which may have had records, and starts again at offset 0", cause)
 		return nil
 	}
 	l.lossReports().reportRange(0, end, cause)
@@ -118,7 +118,11 @@ func (r lossReports) reportEnd(offset int64, cause error) (path string) {
 // reportRange durably records that the offsets [start, end) are lost.
 func (r lossReports) reportRange(start, end int64, cause error) {
 	r.logger.Error("records are lost; continuing without them", "offset", start, "endOffset", end, "error", cause)
-	r.write(start, fmt.Sprintf("has lost the offsets %d to %d", start, end-1), cause)
+	loss := fmt.Sprintf("has lost the offsets %d to %d", start, end-1)
+	if !r.dir.hadCleanShutdown {
+		loss += ", or more" // The evidence of the log's end can be a few seconds old.
+	}
+	r.write(start, loss, cause)
 }
 
 // write writes a loss report that starts at offset. loss completes the sentence "The partition ...". It
