@@ -369,7 +369,7 @@ func (c *fetchCall) readTarget(t *fetchTarget) (replication.ReadResult, error) {
 		return none, replication.ErrNotLeader
 	case c.version >= 13 && t.partition.TopicID() != metadata.UUID(t.key.id):
 		return none, ErrInconsistentTopicID
-	case c.replica >= 0 && isFollowerOf(t.partition, c.replica):
+	case c.replica >= 0 && isFollowerOf(t.partition, c.replica, t.read.CurrentLeaderEpoch):
 		t.read.AnyReplica = true // The leader fetches the segments that it lacks.
 		return t.partition.Read(t.read)
 	case c.replica >= 0 && !t.progressReported && c.isBrokerEpochKnown():
@@ -404,10 +404,11 @@ func (c *fetchCall) readTarget(t *fetchTarget) (replication.ReadResult, error) {
 	return result, err
 }
 
-// isFollowerOf reports whether broker is another one, and leads p.
-func isFollowerOf(p *replication.Partition, broker int32) bool {
-	leader, _, isLeader := p.Leader()
-	return !isLeader && leader == broker
+// isFollowerOf reports whether broker is another one, and leads p in leaderEpoch. The epoch excludes a fetch that
+// broker has sent as a follower, before it was elected.
+func isFollowerOf(p *replication.Partition, broker, leaderEpoch int32) bool {
+	leader, epoch, isLeader := p.Leader()
+	return !isLeader && leader == broker && epoch == leaderEpoch
 }
 
 // preferredReplica returns the most caught-up follower in the consumer's rack, like Kafka's
