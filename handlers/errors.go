@@ -37,6 +37,7 @@ var errorTable = []struct {
 	{logstore.ErrOffsetOutOfRange, kerr.OffsetOutOfRange},
 	{logstore.ErrStorage, kerr.KafkaStorageError},
 	{logstore.ErrDiskFull, kerr.KafkaStorageError},
+	{logstore.ErrNoRepairSpace, kerr.KafkaStorageError},
 	{logstore.ErrUnusableName, kerr.KafkaStorageError},
 	{logstore.ErrCorruptRecords, kerr.KafkaStorageError},
 	{logstore.ErrCorruptFile, kerr.KafkaStorageError},
