@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"minikafka/internal/lib/clock"
 	"minikafka/internal/lib/vfs"
 	"minikafka/protocol"
 )
@@ -71,13 +72,16 @@ func (l *Log) repairGap(c Corruption, batches []byte) (repairable bool, err erro
 	patch, next, err := l.selectReplacements(nil, &window, batches)
 	followsValidBytes := c.Offset <= c.segment.base || c.Position == c.segment.size.Load()
 	isBetweenSegments := followsValidBytes && segments[segments.floor(c.EndOffset)].base == c.EndOffset
+	hasHealthyPeer := l.redundancy.Load().HasHealthyPeer
 	switch {
 	case c.EndOffset <= l.logStart.Load():
 		return true, l.moveGap(c, c.segment, c.EndOffset)
 	case err != nil, next == window.Offset:
 		return err != nil, err
-	case c.IsMissing() && !isBetweenSegments, len(patch) > 0 && (!c.IsMissing() || l.mayLackTombstones(patch)):
+	case c.IsMissing() && !isBetweenSegments, len(patch) > 0 && !c.IsMissing():
 		return false, nil
+	case len(patch) > 0 && hasHealthyPeer && segments.mayLackTombstones(patch, l.config.Load(), l.clock):
+		return false, nil // Replacing the log is safer.
 	case len(patch) > 0 && space < 0:
 		return true, ErrNoRepairSpace
 	}
@@ -110,16 +114,15 @@ func (l *Log) AcceptLoss(end int64) error {
 	return nil
 }
 
-// mayLackTombstones reports whether the log should rather be replaced than combined with patch, because either
-// may have a record whose tombstone or abort marker has expired in the other.
-func (l *Log) mayLackTombstones(patch protocol.Batch) bool {
+// mayLackTombstones reports whether either the segments or patch may have a record whose tombstone or abort marker has
+// expired in the other.
+func (s segmentList) mayLackTombstones(patch protocol.Batch, config *Config, c clock.Clock) bool {
 	oldest := patch.MaxTimestamp()
-	if first, err := l.segments()[0].readFirstTimestamp(); err == nil {
+	if first, err := s[0].readFirstTimestamp(); err == nil {
 		oldest = min(oldest, first)
 	}
-	config := l.config.Load()
-	isOld := l.toClockTime(oldest) < l.clock.Now().Add(-config.DeleteRetentionMs).UnixMilli()
-	return config.CleanupCompact && isOld && l.redundancy.Load().HasHealthyPeer
+	isOld := clock.FromSystemTime(c, oldest) < c.Now().Add(-config.DeleteRetentionMs).UnixMilli()
+	return config.CleanupCompact && isOld
 }
 
 // refill stores patch, which has all remaining records of the gap c below offset next. A new segment stays part
