@@ -40,7 +40,8 @@ func TestGroupInCorruptPartitionIsNotReportedAsMissing(t *testing.T) {
 	require.NoError(t, b.Stop(t.Context()))
 
 	require.NoError(t, os.Truncate(filepath.Join(dir, topics.ConsumerOffsets+"-0", "00000000000000000000.log"), 0))
-	c = newHealthClient(t, testcluster.WithoutTasksOrFsync().StartIn(t, dir, onePartition).Addr)
+	b = testcluster.WithoutTasksOrFsync().StartIn(t, dir, onePartition, "minikafka.sole.replica.strict.enable=true")
+	c = newHealthClient(t, b.Addr)
 	require.EventuallyWithT(t, func(collect *assert.CollectT) {
 		_, err := c.Group(t.Context(), "g")
 		assert.ErrorIs(collect, err, ErrUnavailable)
