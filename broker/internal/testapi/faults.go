@@ -67,7 +67,7 @@ func (f *Fault) validate() error {
 	}
 	switch {
 	case f.API != "" && !known:
-		return fmt.Errorf("unknown API %q", f.API)
+		return fmt.Errorf("unknown API %q; use a name such as Produce or OffsetCommit", f.API)
 	case f.Error != "" && (f.code == 0 || f.code == network.ErrorCodeSlots):
 		return fmt.Errorf("unknown error name %q", f.Error)
 	case f.Disconnect != "" && f.Disconnect != disconnectBefore && f.Disconnect != disconnectAfter:

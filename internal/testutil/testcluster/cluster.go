@@ -3,6 +3,7 @@ package testcluster
 import (
 	"context"
 	"encoding/base64"
+	"errors"
 	"fmt"
 	"io/fs"
 	"log/slog"
@@ -269,6 +270,10 @@ func (c *Cluster) startProcess(id int) (*process, error) {
 	p := &process{network: c.network, id: id, unreadable: c.unreadable[id], reservations: maps.Clone(c.reservations)}
 	properties := make([]string, len(c.properties))
 	for i, p := range c.properties {
+		if c.starter.IsBrokertest && strings.HasPrefix(p, "listeners=") {
+			return nil, errors.New("a cluster sets its own listeners, named PLAINTEXT and CONTROLLER; to secure them, set " +
+				"listener.security.protocol.map=PLAINTEXT:SSL,CONTROLLER:PLAINTEXT and inter.broker.listener.name=PLAINTEXT")
+		}
 		properties[i] = expandDir(p, dir)
 	}
 	b, err := c.starter.tryStart(c.Fixtures, c.nodeProperties(id, dir), properties, broker.Options{

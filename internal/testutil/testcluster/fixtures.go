@@ -153,7 +153,12 @@ func (f Fixtures) Seed(topic string, values ...string) {
 func (f Fixtures) SeedRecords(records ...*kgo.Record) {
 	f.T.Helper()
 	f.WithClient("seeding records", func(ctx context.Context, client *kgo.Client) error {
-		return client.ProduceSync(ctx, records...).FirstErr()
+		for _, result := range client.ProduceSync(ctx, records...) {
+			if result.Err != nil {
+				return fmt.Errorf("topic %q: %w", result.Record.Topic, result.Err)
+			}
+		}
+		return nil
 	}, kgo.AllowAutoTopicCreation())
 }
 
