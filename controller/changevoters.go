@@ -215,15 +215,29 @@ func (c *Controller) maintainMembership() {
 			c.fail(checkNotSuperseded(c.replica.dir, c.localHandshake(), peers))
 		}
 		c.fail(c.finishRejoin())
-		req := c.nextMembershipRequest()
-		if req == nil {
-			continue
+		c.updateMembership(ctx)
+	}
+}
+
+// updateMembership sends the request that this controller needs, if any.
+func (c *Controller) updateMembership(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, c.o.commitTimeout())
+	defer cancel()
+	req := c.nextMembershipRequest()
+	if req == nil {
+		return
+	}
+	resp, err := c.sendToLeader(ctx, req)
+	if err != nil {
+		c.o.Logger.Debug("failed to update this controller's quorum membership", "error", err)
+	}
+	// Follow a removal immediately. If the node stopped now and returned with its former disk, the removal
+	// would look like an operator's.
+	if removal, ok := resp.(*kmsg.RemoveRaftVoterResponse); ok && removal.ErrorCode == 0 {
+		isRemoved := func() bool { return c.replica.members.Load().byNodeID(c.o.NodeID) == nil }
+		if c.pollUntil(ctx, tickInterval, isRemoved); isRemoved() {
+			c.updateMembership(ctx)
 		}
-		attemptCtx, cancel := context.WithTimeout(ctx, c.o.commitTimeout())
-		if _, err := c.sendToLeader(attemptCtx, req); err != nil {
-			c.o.Logger.Debug("failed to update this controller's quorum membership", "error", err)
-		}
-		cancel()
 	}
 }
 
