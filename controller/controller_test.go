@@ -65,7 +65,7 @@ func registerAndUnfence(c *Controller, id int32) (epoch int64, err error) {
 		}
 	}
 	req.Listeners = []kmsg.BrokerRegistrationRequestListener{{Name: "PLAINTEXT", Host: "localhost", Port: 9092}}
-	for _, f := range metadata.SupportedFeatures() {
+	for _, f := range metadata.BrokerFeatures() {
 		req.Features = append(req.Features, kmsg.BrokerRegistrationRequestFeature{
 			Name:                f.Name,
 			MinSupportedVersion: f.Min,
@@ -190,6 +190,42 @@ func TestRestartKeepsCommittedStateAndBumpsEpoch(t *testing.T) {
 	require.NoError(t, c.Close())
 	_, err = registerAndUnfence(c, 1)
 	require.ErrorIs(t, err, ErrClosed)
+}
+
+// A leader cannot commit while it has a provisional ELR, and only a controller can clear that.
+func TestOnlyControllerResignsAfterLeadersHaveClearedTheirELRs(t *testing.T) {
+	c := openController(t, testOptions(t, newDataDir(t)))
+	defer func() { require.NoError(t, c.Close()) }()
+	for id := int32(1); id <= 2; id++ {
+		_, err := registerAndUnfence(c, id)
+		require.NoError(t, err)
+	}
+	create := kmsg.NewPtrCreateTopicsRequest()
+	create.Version, create.TimeoutMillis = 7, 60_000
+	create.Topics = []kmsg.CreateTopicsRequestTopic{{
+		Topic: "t", NumPartitions: -1, ReplicationFactor: -1,
+		ReplicaAssignment: []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Replicas: []int32{2, 1}}},
+	}}
+	_, err := sendRequest[*kmsg.CreateTopicsResponse](c, create)
+	require.NoError(t, err)
+	shutDown := func(id int32) {
+		req := kmsg.NewPtrBrokerHeartbeatRequest()
+		req.Version, req.BrokerID, req.BrokerEpoch, req.WantShutdown = 2, id, c.Image().Broker(id).Epoch, true
+		_, err := sendRequest[*kmsg.BrokerHeartbeatResponse](c, req)
+		require.NoError(t, err)
+	}
+	waits := func(timeout time.Duration) bool {
+		ctx, cancel := context.WithTimeout(t.Context(), timeout)
+		defer cancel()
+		c.Resign(ctx)
+		return ctx.Err() != nil
+	}
+	require.False(t, waits(shutdownLingerTimeout))
+	shutDown(1)
+	require.Equal(t, []int32{1}, c.Image().TopicByName("t").Partitions[0].ELR)
+	require.True(t, waits(20*time.Millisecond))
+	shutDown(2)
+	require.False(t, waits(shutdownLingerTimeout), "no leader is left to wait for")
 }
 
 func TestResponseWaitsForAllSubscribers(t *testing.T) {

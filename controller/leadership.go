@@ -149,8 +149,13 @@ const shutdownLingerTimeout = 2 * time.Second
 
 // Resign transfers leadership before a graceful shutdown, so that peers need not detect a failure.
 // It must be called while the listeners are still open. It first waits briefly for other brokers to
-// finish their controlled shutdown, which needs a quorum.
+// clear provisional ELRs and to finish their controlled shutdown, which both need a quorum.
 func (c *Controller) Resign(ctx context.Context) {
+	// This node's shutdown creates such ELRs. If the quorum ends with it, they would block commits until it returns.
+	c.pollUntil(ctx, shutdownLingerTimeout, func() bool {
+		active, _ := c.Leader()
+		return active < 0 || !fsm.HasProvisionalELR(c.Image(), c.o.NodeID)
+	})
 	if c.IsStandalone() {
 		return
 	}

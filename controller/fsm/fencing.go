@@ -145,15 +145,25 @@ func isBrokerActive(image *metadata.Image, id int32) bool {
 	return b != nil && b.Active()
 }
 
-func leadsAnyPartition(image *metadata.Image, id int32) bool {
+func anyPartition(image *metadata.Image, matches func(topic string, p metadata.Partition) bool) bool {
 	for t := range image.Topics() {
-		for i := range t.Partitions {
-			if t.Partitions[i].Leader == id {
-				return true
-			}
+		if slices.ContainsFunc(t.Partitions, func(p metadata.Partition) bool { return matches(t.Name, p) }) {
+			return true
 		}
 	}
 	return false
+}
+
+func leadsAnyPartition(image *metadata.Image, id int32) bool {
+	return anyPartition(image, func(_ string, p metadata.Partition) bool { return p.Leader == id })
+}
+
+// HasProvisionalELR reports whether a leader other than except cannot commit until its ELR is cleared (ADR 0055).
+func HasProvisionalELR(image *metadata.Image, except int32) bool {
+	return anyPartition(image, func(topic string, p metadata.Partition) bool {
+		hasOtherLeader := p.Leader != metadata.NoLeader && p.Leader != except
+		return hasOtherLeader && len(p.ELR) > 0 && len(p.ISR) >= p.EffectiveMinISR(minISR(image, topic))
+	})
 }
 
 // removeFromISRs returns the records that remove a broker from every ISR and elect new leaders for
