@@ -310,6 +310,9 @@ func (m *Manager) createLog(
 	p.log = log
 	// An operator may have just restored the log, and a mirror copies its records again.
 	if lost != nil && plan.MayStartEmpty && err == nil && log.LogEndOffset() == 0 && end >= 0 && !r.IsCopy {
+		if len(state.Replicas) > 1 { // A replica that returned alone would follow the empty log.
+			lost = fmt.Errorf("%w; if disks are only unmounted, stop all affected nodes, mount, then start them", lost)
+		}
 		err = log.StartAfterLoss(end, lost)
 		p.highWatermark.Store(log.HighWatermark())
 	}

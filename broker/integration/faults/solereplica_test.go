@@ -250,6 +250,31 @@ func TestEarlierDiskIsServedAgain(t *testing.T) {
 	}
 }
 
+func TestVolumesOfAllReplicasAreServedAgainIfMountedTogether(t *testing.T) {
+	s := startSoleTest(t, 3, "log.dirs={dir}/data", "metadata.log.dir={dir}/metadata")
+	s.fill("t", 1, 2, 3)
+	restartAfter := func(change func(volume string)) {
+		for id := 1; id <= 3; id++ {
+			volume := filepath.Join(s.Node(id).Dir, "data")
+			s.StopNode(id)
+			change(volume)
+		}
+		s.StartNodes(1, 2, 3)
+		testclient.AwaitPartition(t, s.Cluster, 1, "t", "all replicas are in sync",
+			func(p kmsg.MetadataResponseTopicPartition) bool { return len(p.ISR) == 3 })
+	}
+	restartAfter(func(volume string) { require.NoError(t, os.Rename(volume, volume+".unmounted")) })
+	testclient.ProduceValues(t, testclient.ManualPartitioning(t, s.Cluster), "t", "meanwhile")
+	output, err := runCommand(t.Context(), s.Node(1).Addr, "cluster losses")
+	require.NoError(t, err)
+	require.Contains(t, output, "stop all affected nodes")
+	restartAfter(func(volume string) {
+		require.NoError(t, os.RemoveAll(volume))
+		require.NoError(t, os.Rename(volume+".unmounted", volume))
+	})
+	s.requireRecords("t", "r0 r1 r2 r3 r4 r5")
+}
+
 func TestPartitionContinuesIfAllReplicasHaveLostTheirLogs(t *testing.T) {
 	for _, lost := range []string{"t-0", ""} {
 		t.Run("deleted="+lost, func(t *testing.T) {
