@@ -83,7 +83,7 @@ func restartWithoutInodes(t *testing.T) (*Store, *inodeLimitFS) {
 
 func TestDirWithoutInodesIsFullAndDeletesRecords(t *testing.T) {
 	s, disk := restartWithoutInodes(t)
-	s.StartIncarnation(UUID{1}, Registration{})
+	s.StartIncarnation(UUID{1}, Registration{}, false)
 	checkDirsAndWait(s)
 	l := s.Log(crashTP)
 	require.Equal(t, DirFull, l.DirState(), "free bytes must not end the fault")

@@ -47,8 +47,10 @@ func (s *Store) resolveDuplicateLogs(tp TopicPartition, first, second *unloadedL
 		}
 	}
 	idLost := [2]bool{ids[0] == UUID{}, ids[1] == UUID{}}
-	// A replica that was fetched again while its directory was away is no copy of the operator's.
-	isCopy := ids[0] == ids[1] && !ranSeparately(first.logDir, second.logDir)
+	a, b := readFirstHeader(first.logDir, tp), readFirstHeader(second.logDir, tp)
+	hasReturned := ids[0] == ids[1] && (a.wasReplacedBy(b) || b.wasReplacedBy(a))
+	// A log that was fetched or started again while its directory was away is no copy of the operator's.
+	isCopy := ids[0] == ids[1] && !hasReturned && !ranSeparately(first.logDir, second.logDir)
 	if sizes[0] > 0 && sizes[1] > 0 && (isCopy || idLost[0] || idLost[1]) {
 		return nil, fmt.Errorf("%s is in two log directories, %s and %s: remove the one that is a copy",
 			tp, first.logDir.path, second.logDir.path)
@@ -57,8 +59,6 @@ func (s *Store) resolveDuplicateLogs(tp TopicPartition, first, second *unloadedL
 	duplicate := second
 	currentIDLost := idLost[0]
 	// Keep the log of an earlier disk, or else the larger log or, if both are empty, the one that has a topic ID.
-	a, b := readFirstHeader(first.logDir, tp), readFirstHeader(second.logDir, tp)
-	hasReturned := ids[0] == ids[1] && (a.wasReplacedBy(b) || b.wasReplacedBy(a))
 	if hasReturned && b.wasReplacedBy(a) || !hasReturned && (sizes[1] > sizes[0] || sizes[0] == 0 && idLost[0]) {
 		current = second
 		duplicate = first

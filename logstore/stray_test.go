@@ -131,7 +131,7 @@ func TestRefetchedLogReplacesLogOfReturningDir(t *testing.T) {
 			if ranTogether {
 				incarnation = UUID{1}
 			}
-			s.StartIncarnation(incarnation, Registration{})
+			s.StartIncarnation(incarnation, Registration{}, false)
 			l, err := s.Create(crashTP, UUID{1}, Config{})
 			require.NoError(t, err)
 			for range 1 + i {

@@ -250,6 +250,28 @@ func TestEarlierDiskIsServedAgain(t *testing.T) {
 	}
 }
 
+func TestSingleNodeServesLogDirThatWasLeftOutOfOneRun(t *testing.T) {
+	t.Parallel()
+	const both = "log.dirs=/a,/b"
+	disk := diskAfterShutdown(t, false, both)
+	_, returned := partitionDirsIn(t, disk, "/b")
+	b, err := testcluster.TryStartOnFS(t, disk, "log.dirs=/a")
+	require.NoError(t, err)
+	produceToAllPartitions(t, b, "t", "meanwhile")
+	produceToAllPartitions(t, b, "t", "meanwhile")
+	require.NoError(t, b.Stop(t.Context()))
+
+	want := uniformCounts(3)
+	for _, p := range returned {
+		want[p] = 1
+	}
+	require.Equal(t, want, recordCountsAfterRestart(t, disk, both))
+	files := fmt.Sprint(readTree(t, disk, "/"))
+	require.Equal(t, len(returned), strings.Count(files, "earlier log"))
+	require.NotContains(t, files, "older copy")
+	require.Equal(t, 2*testPartitions, strings.Count(files, "meanwhile"))
+}
+
 func TestVolumesOfAllReplicasAreServedAgainIfMountedTogether(t *testing.T) {
 	s := startSoleTest(t, 3, "log.dirs={dir}/data", "metadata.log.dir={dir}/metadata")
 	s.fill("t", 1, 2, 3)

@@ -29,9 +29,6 @@ type Incarnation struct {
 // if this node is the only controller.
 func Start(store *logstore.Store, last *metadata.Broker, standalone bool, log *slog.Logger) Incarnation {
 	i := Incarnation{id: protocol.NewUUID(), store: store}
-	if standalone && len(store.DirStatuses()) == 1 {
-		return i // The metadata was rolled back together with the logs, if at all.
-	}
 	var previous logstore.Registration
 	if last != nil {
 		previous = logstore.Registration{Incarnation: logstore.UUID(last.IncarnationID), Epoch: last.Epoch}
@@ -39,7 +36,12 @@ func Start(store *logstore.Store, last *metadata.Broker, standalone bool, log *s
 			previous.Dirs = append(previous.Dirs, logstore.UUID(id))
 		}
 	}
-	i.outdatedDirs, i.hasOldLogs = i.store.StartIncarnation(i.id, previous)
+	if standalone && len(store.DirStatuses()) == 1 {
+		// The record of a run with more directories must stay current, or their return would look like a restore.
+		store.StartIncarnation(i.id, previous, true)
+		return i // The metadata was rolled back together with the logs, if at all.
+	}
+	i.outdatedDirs, i.hasOldLogs = store.StartIncarnation(i.id, previous, false)
 	if i.hasOldLogs || len(i.outdatedDirs) > 0 {
 		log.Warn("a log directory or the cluster metadata was wiped or restored from an old copy; this broker's " +
 			"replicas may lack acknowledged records. A replicated partition without another eligible replica stays " +
