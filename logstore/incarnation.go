@@ -21,14 +21,12 @@ type Registration struct {
 }
 
 // StartIncarnation durably records the incarnation ID with which the broker is about to register.
-// It must be called before any log is created. If onlyUpdate is true, it skips a directory that has no such record.
+// It must be called before any log is created. If ifPresent is true, it skips a directory that has no such record.
 //
 // outdated lists the directories of the previous registration that have no record of it, because they were
 // wiped or restored from an older copy. hasOldLogs is true if a directory was restored, or if an earlier
 // disk has taken the place of a registered one.
-func (s *Store) StartIncarnation(
-	next UUID, previous Registration, onlyUpdate bool,
-) (outdated []UUID, hasOldLogs bool) {
+func (s *Store) StartIncarnation(next UUID, previous Registration, ifPresent bool) (outdated []UUID, hasOldLogs bool) {
 	intact := s.PreviousBrokerEpoch() == previous.Epoch
 	isDirMissing := slices.ContainsFunc(previous.Dirs, func(id UUID) bool {
 		return !slices.ContainsFunc(s.logDirs, func(d *logDir) bool { return d.id == id })
@@ -40,7 +38,7 @@ func (s *Store) StartIncarnation(
 		path := filepath.Join(d.path, incarnationFile)
 		content := formatUUID(next) + "\n"
 		data, err := s.opts.FS.ReadFile(path)
-		if onlyUpdate && errors.Is(err, fs.ErrNotExist) {
+		if ifPresent && errors.Is(err, fs.ErrNotExist) {
 			continue
 		}
 		stale := err == nil && !slices.Contains(strings.Fields(string(data)), formatUUID(previous.Incarnation))

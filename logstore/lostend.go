@@ -88,10 +88,16 @@ func (e *logEnv) lossReports(d *logDir, tp TopicPartition, topicID UUID) lossRep
 const lostWhileReplaced = "serves its earlier log again, and has lost any records written while that log was missing"
 
 // ReportReturnedLog reports that the partition's log has taken the place of one in the directory with the ID replaced.
-// It does nothing if no broker has used the log's directory, into which an operator has then moved the log.
+// If that is the log's own directory, it was restored from a backup. Otherwise ReportReturnedLog does nothing if no
+// broker has used the log's directory, into which an operator has then moved the log.
 func (s *Store) ReportReturnedLog(tp TopicPartition, topicID, replaced UUID) {
 	d := s.dirOf(tp)
-	if d.scan.formatted && (d.hadCleanShutdown || d.writesIntact || d.checkpointedOffset(highWatermarkFile, tp) > 0) {
+	wasUsed := d.hadCleanShutdown || d.writesIntact || d.checkpointedOffset(highWatermarkFile, tp) > 0
+	if d.id == replaced {
+		const loss = "may have lost the records written since a backup, and then reuses their offsets"
+		cause := fmt.Errorf("%s or the cluster metadata was restored from an older copy", d.path)
+		s.env.lossReports(d, tp, topicID).write(0, loss, cause)
+	} else if d.scan.formatted && wasUsed {
 		cause := fmt.Errorf("the log directory with directory.id=%s has had the log meanwhile", formatUUID(replaced))
 		s.env.lossReports(d, tp, topicID).write(0, lostWhileReplaced, cause)
 	}

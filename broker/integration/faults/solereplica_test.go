@@ -16,10 +16,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/internal/lib/vfs"
 	"minikafka/internal/spec/health"
 	"minikafka/internal/testutil/testclient"
 	"minikafka/internal/testutil/testcluster"
 	"minikafka/internal/testutil/testtier"
+	"minikafka/logstore"
 )
 
 const strict = "minikafka.sole.replica.strict.enable=true"
@@ -270,6 +272,32 @@ func TestSingleNodeServesLogDirThatWasLeftOutOfOneRun(t *testing.T) {
 	require.Equal(t, len(returned), strings.Count(files, "earlier log"))
 	require.NotContains(t, files, "older copy")
 	require.Equal(t, 2*testPartitions, strings.Count(files, "meanwhile"))
+}
+
+func TestRestoredBackupReportsPossibleLossOfUnreplicatedLogs(t *testing.T) {
+	t.Parallel()
+	properties := []string{"log.dirs=/a", "metadata.log.dir=/m"}
+	latest := diskAfterShutdown(t, false, properties...)
+	backup := readTree(t, latest, "/")
+	b, err := testcluster.TryStartOnFS(t, latest, properties...)
+	require.NoError(t, err)
+	produceToAllPartitions(t, b, "t", "second")
+	require.NoError(t, b.Stop(t.Context()))
+
+	for restored, wantReports := range map[string]int{"/a": testPartitions, "/m": 0, "/a /m": 0} {
+		disk := latest.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepAll})
+		for _, dir := range strings.Fields(restored) {
+			require.NoError(t, disk.RemoveAll(dir))
+			for path, content := range backup {
+				if strings.HasPrefix(path, dir+"/") && !strings.HasSuffix(path, "/") {
+					require.NoError(t, disk.MkdirAll(filepath.Dir(path), 0o755))
+					require.NoError(t, logstore.WriteAtomic(disk, path, []byte(content)))
+				}
+			}
+		}
+		require.NotContains(t, recordCountsAfterRestart(t, disk, properties...), -1, restored)
+		require.Equal(t, wantReports, strings.Count(fmt.Sprint(readTree(t, disk, "/a")), "may have lost"), restored)
+	}
 }
 
 func TestVolumesOfAllReplicasAreServedAgainIfMountedTogether(t *testing.T) {

@@ -20,8 +20,9 @@ type Incarnation struct {
 	id    [16]byte
 	store *logstore.Store
 	// outdatedDirs and hasOldLogs are the results of logstore.Store.StartIncarnation.
-	outdatedDirs []logstore.UUID
-	hasOldLogs   bool
+	outdatedDirs   []logstore.UUID
+	hasOldLogs     bool
+	hasOldMetadata bool // The logs are known to be from a later run than the metadata.
 }
 
 // Start chooses the incarnation ID and detects a wiped or rolled-back disk. It must run
@@ -36,12 +37,11 @@ func Start(store *logstore.Store, last *metadata.Broker, standalone bool, log *s
 			previous.Dirs = append(previous.Dirs, logstore.UUID(id))
 		}
 	}
-	if standalone && len(store.DirStatuses()) == 1 {
-		// The record of a run with more directories must stay current, or their return would look like a restore.
-		store.StartIncarnation(i.id, previous, true)
-		return i // The metadata was rolled back together with the logs, if at all.
-	}
-	i.outdatedDirs, i.hasOldLogs = store.StartIncarnation(i.id, previous, false)
+	// A self-contained node's metadata is rolled back only together with its logs, so it needs no record of the
+	// incarnation. One from a run with more directories must stay current, or their return would look like a restore.
+	isSelfContained := standalone && len(store.DirStatuses()) == 1
+	i.outdatedDirs, i.hasOldLogs = store.StartIncarnation(i.id, previous, isSelfContained)
+	i.hasOldMetadata = store.PreviousBrokerEpoch() > previous.Epoch
 	if i.hasOldLogs || len(i.outdatedDirs) > 0 {
 		log.Warn("a log directory or the cluster metadata was wiped or restored from an old copy; this broker's " +
 			"replicas may lack acknowledged records. A replicated partition without another eligible replica stays " +
@@ -54,16 +54,21 @@ func Start(store *logstore.Store, last *metadata.Broker, standalone bool, log *s
 func (i Incarnation) HasOldLogs() bool { return i.hasOldLogs }
 
 // LostReplicas returns assignments to LostDirectory for the broker's replicas that a wiped or restored
-// directory lacks. It has kept its ID, so they would otherwise count as new and start empty.
+// directory lacks. It has kept its ID, so they would otherwise count as new and start empty. It writes a loss report
+// for each unreplicated log that a restored directory has.
 func (i Incarnation) LostReplicas(nodeID int32, image *metadata.Image) (lost []replication.DirAssignment) {
 	for t := range image.Topics() {
 		for index := range int32(len(t.Partitions)) {
-			if !slices.Contains(i.outdatedDirs, logstore.UUID(t.Partitions[index].ReplicaDirectory(nodeID))) {
+			dir := logstore.UUID(t.Partitions[index].ReplicaDirectory(nodeID))
+			if !slices.Contains(i.outdatedDirs, dir) {
 				continue
 			}
-			if _, found := i.store.PartitionDirID(logstore.TopicPartition{Topic: t.Name, Partition: index}); !found {
+			tp := logstore.TopicPartition{Topic: t.Name, Partition: index}
+			if _, found := i.store.PartitionDirID(tp); !found {
 				lost = append(lost,
 					replication.DirAssignment{Topic: t.ID, Partition: index, Directory: metadata.LostDirectory})
+			} else if i.hasOldLogs && !i.hasOldMetadata && len(t.Partitions[index].Replicas) == 1 {
+				i.store.ReportReturnedLog(tp, logstore.UUID(t.ID), dir)
 			}
 		}
 	}
