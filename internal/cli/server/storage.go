@@ -194,6 +194,20 @@ func printStorageInfo(out io.Writer, dirs []string) error {
 	return nil
 }
 
+// warnIfMetadataLogIsNew prints a warning if a controller has a formatted directory but no metadata log.
+func warnIfMetadataLogIsNew(cmd *cobra.Command, values *config.Values) {
+	hasLog := func(dir string) bool {
+		_, err := os.Stat(filepath.Join(dir, "__cluster_metadata-0"))
+		return err == nil
+	}
+	dirs := storageDirs(values)
+	if config.IsController(values) && slices.ContainsFunc(dirs, isFormatted) && !slices.ContainsFunc(dirs, hasLog) {
+		cmd.PrintErrln("Warning: some directories are formatted, but none has the metadata log. Unless another " +
+			"controller has it, formatting creates a new cluster without the topics, users and ACLs. " +
+			"If the metadata volume is only not mounted, mount it before you start the node.")
+	}
+}
+
 func (f *formatFlags) run(cmd *cobra.Command) error {
 	values, err := f.server.loadStorageConfig(cmd)
 	if err != nil {
@@ -224,6 +238,7 @@ func (f *formatFlags) run(cmd *cobra.Command) error {
 	if err != nil {
 		return err
 	}
+	warnIfMetadataLogIsNew(cmd, values)
 	verb := "Formatting"
 	if f.dryRun { // Formatting a temporary directory makes the same checks.
 		verb = "Would format"
