@@ -104,7 +104,8 @@ type LossAcknowledgment struct {
 
 // AcknowledgeLosses acknowledges the losses with the given IDs, topics or partitions ("orders-0"), or all if there
 // are no names. It deletes the selected files with data only if deleteData is true. If a name selects nothing, it
-// changes nothing and returns ErrNotFound. It needs Alter on the cluster, and supports DryRun.
+// changes nothing and returns ErrNotFound, and if a name selects both a topic and a partition, ErrInvalidArgument.
+// It needs Alter on the cluster, and supports DryRun.
 func (c *Cluster) AcknowledgeLosses(ctx context.Context, names []string, deleteData bool) (*LossAcknowledgment, error) {
 	losses, err := c.Losses(ctx)
 	if err = cmp.Or(err, c.CheckAlterCluster(ctx)); err != nil {
@@ -114,7 +115,13 @@ func (c *Cluster) AcknowledgeLosses(ctx context.Context, names []string, deleteD
 	unmatched := slices.Clone(names)
 	refs := map[int32][]string{}
 	for _, l := range losses {
-		aliases := []string{l.ID, l.Topic, fmt.Sprintf("%s-%d", l.Topic, l.Partition)}
+		partition := fmt.Sprintf("%s-%d", l.Topic, l.Partition)
+		isNamesake := func(other Loss) bool { return other.Topic == partition }
+		if slices.Contains(names, partition) && slices.ContainsFunc(losses, isNamesake) {
+			return nil, Errorf(ErrInvalidArgument,
+				"%s is both a topic and a partition of %s; select the losses by ID", partition, l.Topic)
+		}
+		aliases := []string{l.ID, l.Topic, partition}
 		matches := func(name string) bool { return slices.Contains(aliases, name) }
 		unmatched = slices.DeleteFunc(unmatched, matches)
 		switch {

@@ -147,6 +147,23 @@ func (s *storageTest) truncateCommittedRecord() {
 	s.awaitPartition("t", 3, 3)
 }
 
+func TestAcknowledgmentRejectsNameOfBothTopicAndPartition(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	report := func(partition string) string {
+		return filepath.Join(dir, "00000000000000000004."+partition+".AQAAAAAAAAAAAAAAAAAAAA.lost")
+	}
+	require.NoError(t, os.WriteFile(report("t-0"), nil, 0o600))
+	require.NoError(t, os.WriteFile(report("t-0-1"), nil, 0o600))
+	b := testcluster.WithoutTasksOrFsync().StartIn(t, dir)
+	_, err := runCommand(t.Context(), b.Addr, "cluster losses acknowledge t-0 --delete-data")
+	require.ErrorIs(t, err, admin.ErrInvalidArgument)
+	require.FileExists(t, report("t-0-1"))
+	_, err = runCommand(t.Context(), b.Addr, "cluster losses acknowledge t-0-1")
+	require.NoError(t, err)
+	require.FileExists(t, report("t-0"))
+}
+
 func TestListingLossesNeedsDescribeAndAcknowledgingNeedsAlter(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
