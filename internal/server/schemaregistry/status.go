@@ -148,7 +148,7 @@ func recoveryAdvice(hasTopic bool) string {
 func lossFault(hasTopic bool) *health.RegistryFault {
 	return &health.RegistryFault{
 		Message: "has lost schemas whose IDs it had issued",
-		Remedy:  recoveryAdvice(hasTopic) + " To accept the loss, send POST " + acceptLossPath + " to the registry.",
+		Remedy:  recoveryAdvice(hasTopic) + " To accept the loss, run curl -X POST $REGISTRY" + acceptLossPath + ".",
 	}
 }
 
