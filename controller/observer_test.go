@@ -138,7 +138,10 @@ func requireObserverCatchesUp(t *testing.T, c *Controller, ob *Observer) {
 
 func TestBrokerWithoutControllerListenerKnowsAddressesOfStaticVoters(t *testing.T) {
 	w := &pipeServer{t: t}
-	c := openController(t, testOptions(t, newDataDir(t)))
+	o := testOptions(t, newDataDir(t))
+	o.Config = config.New(map[string]string{"controller.quorum.voters": "1@controller:9093"})
+	c := openController(t, o)
+	require.Empty(t, c.Image().Voters, "kraft.version 0 keeps the voters only in the config")
 	w.setController(c)
 	ob := startObserver(t, w, newDataDir(t), map[string]string{
 		"process.roles": "broker", "listeners": "PLAINTEXT://:9092", "controller.listener.names": "CONTROLLER",

@@ -119,9 +119,9 @@ var brokerMutants = []mutant{ //nolint:gochecknoglobals // immutable table
 	{
 		breaks:  "a remounted stale disk does not hide newer records",
 		pkg:     "logstore",
-		old:     "if stale == nil || len(missing) <= unreadable {",
-		new:     "if stale == nil || len(missing) >= unreadable {",
-		test:    "TestRemountedStaleDiskFailsStartup",
+		old:     "hasReturned := !intact && stale && isDirMissing",
+		new:     "hasReturned := !intact && stale && isDirMissing && false",
+		test:    "TestRemountedStaleDiskIsNotElected",
 		testPkg: "broker/integration/cluster",
 	},
 	{
