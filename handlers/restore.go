@@ -93,15 +93,15 @@ func (c *produceCall) appendRestored(req *kmsg.ProduceRequest) error {
 	return err
 }
 
-// advanceFencingTokens moves the log end offset of the lock topic, which is the next token, up to the clock. Records
-// can only be lost between leader epochs, so no token repeats even if a loss has left no evidence (ADR 0021).
+// advanceFencingTokens moves the log end offset of the lock topic, which is the next token, up to the clock. No token
+// then repeats even if a loss has left no evidence, as when the topic is lost together with the metadata (ADR 0021).
 func (h *Handlers) advanceFencingTokens(partition *replication.Partition) error {
 	// Concurrent skips would add up, and move the tokens ahead of the clock.
 	h.fencingTokenMu.Lock()
 	defer h.fencingTokenMu.Unlock()
 	token := fsm.ClockFloor(h.Clock.Now())
-	logEnd, leaderEpoch, err := partition.SkipOffsets(0)
-	for err == nil && leaderEpoch > 0 && logEnd < token {
+	logEnd, _, err := partition.SkipOffsets(0)
+	for err == nil && logEnd < token {
 		logEnd, _, err = partition.SkipOffsets(token)
 	}
 	return err

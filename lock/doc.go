@@ -24,5 +24,5 @@
 //     coordinator that is isolated from its replicas still accepts them.
 //  5. The holder considers the lock lost 2/3 of the TTL after it sent the last successful commit.
 //
-// Tokens survive deletion of the group. They restart at 0 if Topic is deleted and created again.
+// Tokens survive deletion of the group. On Apache Kafka, they restart at 0 if Topic is deleted and created again.
 package lock

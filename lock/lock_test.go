@@ -24,6 +24,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kversion"
 
 	"minikafka/broker/brokermetrics"
+	"minikafka/controller/fsm"
 	"minikafka/internal/kclient"
 	"minikafka/internal/testutil/testcluster"
 	"minikafka/internal/testutil/testtier"
@@ -235,7 +236,7 @@ func TestUnsafeTopicIsCorrectedBeforeFirstToken(t *testing.T) {
 	f := startFixture(t, "unclean.leader.election.enable=true")
 	_, err := kadm.NewClient(f.client).CreateTopic(f.ctx, 1, 1, nil, Topic)
 	require.NoError(t, err)
-	require.Zero(t, f.acquire().Token())
+	f.acquire()
 	query := kclient.ConfigQuery{Resource: kclient.TopicResource(Topic)}
 	configs, err := kclient.DescribeResource(f.ctx, f.client, query)
 	require.NoError(t, err)
@@ -280,7 +281,8 @@ func TestRecreatedTopicFailsRenewal(t *testing.T) {
 			deleted, err := kadm.NewClient(f.client).DeleteTopic(f.ctx, Topic)
 			require.NoError(t, errors.Join(err, deleted.Err))
 			f.options.Name = "other"
-			require.Zero(t, f.acquire().Token())
+			floor := fsm.ClockFloor(time.Now())
+			require.GreaterOrEqual(t, f.acquire().Token(), floor)
 			held.mu.Lock()
 			generation := held.generation
 			held.mu.Unlock()

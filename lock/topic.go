@@ -43,7 +43,7 @@ func describeTopic(ctx context.Context, from kmsg.Requestor) (topicInfo, error) 
 	}
 	if len(t.Partitions) != 1 {
 		// Other clients' assignors would move partition 0 to balance the group.
-		return topicInfo{}, fmt.Errorf("%w: it has %d partitions but must have 1; delete it, which resets all tokens",
+		return topicInfo{}, fmt.Errorf("%w: it has %d partitions but must have 1; delete it, which can reset tokens",
 			errInvalidTopic, len(t.Partitions))
 	}
 	return topicInfo{t.TopicID, t.Partitions[0].Leader}, nil

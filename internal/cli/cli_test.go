@@ -134,6 +134,8 @@ func TestCommandScripts(t *testing.T) {
 				{regexp.MustCompile(regexp.QuoteMeta(s.broker)), "BROKER"},
 				{regexp.MustCompile(`\d{4}-\d\d-\d\dT[\d:.]+Z`), "TIME"},
 				{regexp.MustCompile(`\bid (\S{22})\b`), "id ID"},
+				{regexp.MustCompile(`(token"?:? )\d{9,}`), "${1}N"},
+				{regexp.MustCompile(`TOKEN +(WAITERS.*\n.*none +)\d{9,}`), "TOKEN  ${1}N    "},
 			}
 			datadriven.RunTest(t, file, func(t *testing.T, d *datadriven.TestData) string {
 				line, input, _ := strings.Cut(d.Input, "\n")

@@ -89,6 +89,8 @@ func TestFencingTokenCannotBeChangedAsOffset(t *testing.T) {
 	for range 2 {
 		require.Empty(t, s.run("", "lock", "run", "job", "--ttl", "5m", "--", "true"))
 	}
+	before := s.run("", "lock", "show", "job", "-o", "json")
+	require.Regexp(t, `"token": [1-9]`, before)
 	for _, line := range []string{
 		"group reset minikafka.lock.job --to 0",
 		"group reset minikafka.lock.job --shift-by -1",
@@ -98,5 +100,5 @@ func TestFencingTokenCannotBeChangedAsOffset(t *testing.T) {
 	} {
 		assert.Regexp(t, `(?s)fencing token.*status`, s.run("", strings.Fields(line)...), line)
 	}
-	require.Contains(t, s.run("", "lock", "show", "job", "-o", "json"), `"token": 1,`)
+	require.Equal(t, before, s.run("", "lock", "show", "job", "-o", "json"))
 }

@@ -88,9 +88,12 @@ func TestLossOfOnlyReplicaRepeatsNoFencingTokenOrSchemaID(t *testing.T) {
 			})
 		},
 		"corrupt logs after a kill": func(s *issuerTest) {
-			const segment = "00000000000000000000.log"
 			s.restartAfter(s.KillNode, func() {
-				s.eachLog(func(dir string) { corruptText(s.t, filepath.Join(dir, segment), "after-") })
+				s.eachLog(func(dir string) {
+					segments, err := filepath.Glob(filepath.Join(dir, "*.log"))
+					require.NoError(s.t, err)
+					corruptText(s.t, segments[len(segments)-1], "after-")
+				})
 			})
 		},
 		"restored backup": func(s *issuerTest) {
@@ -119,10 +122,24 @@ func TestLossOfOnlyReplicaRepeatsNoFencingTokenOrSchemaID(t *testing.T) {
 			s := &issuerTest{storageTest: &storageTest{Cluster: c, t: t}, dir: c.Node(1).Dir, token: -1}
 			s.issue()
 			s.issue()
-			require.EqualValues(t, 1, s.token, "tokens count from 0 until the first restart")
 			lose(s)
 			s.issue()
 			require.LessOrEqual(t, s.token, fsm.ClockFloor(time.Now())+1)
 		})
+	}
+}
+
+// The only disk also has the metadata, so the next run creates the lock topic again.
+func TestSingleNodeWithNewDiskRepeatsNoFencingToken(t *testing.T) {
+	t.Parallel()
+	token := int64(-1)
+	for range 2 {
+		b := testcluster.WithoutTasksOrFsync().Start(t)
+		seeds := kgo.SeedBrokers(b.Addr)
+		held, err := lock.Acquire(t.Context(), lock.Options{Name: "job", ClientOptions: []kgo.Opt{seeds}})
+		require.NoError(t, err)
+		require.NoError(t, held.Release())
+		require.Greater(t, held.Token(), token)
+		token = held.Token()
 	}
 }

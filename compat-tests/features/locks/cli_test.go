@@ -149,11 +149,12 @@ func TestRunForwardsSignalsAndReleasesLock(t *testing.T) {
 	c := newCLI(t, brokerproc.Start(t).Addr)
 	follower := startProcess(t, c.command("lock", "show", "job", "--follow"))
 	require.Equal(t, "Lock job is free.", follower.readLine())
-	holder := c.startScript(`trap '' TERM; sleep 600 & trap 'exit 9' TERM; echo $!; wait`, "--value", "a:80")
-	descendant := holder.readLine()
-	require.Regexp(t, `^Lock job is held by minikafka-\S+-\d+ on 127.0.0.1 with token 0 and value "a:80"\.$`,
+	holder := c.startScript(`trap '' TERM; sleep 600 & trap 'exit 9' TERM; echo $! $MINIKAFKA_LOCK_TOKEN; wait`,
+		"--value", "a:80")
+	descendant, token, _ := strings.Cut(holder.readLine(), " ")
+	require.Regexp(t, `^Lock job is held by minikafka-\S+-\d+ on 127.0.0.1 with token `+token+` and value "a:80"\.$`,
 		follower.readLine())
-	require.Equal(t, "Lock job is held with token 0.\nstatus 0", c.run("lock", "check", "job", "0"))
+	require.Equal(t, "Lock job is held with token "+token+".\nstatus 0", c.run("lock", "check", "job", token))
 	for _, wait := range []string{"0", "100ms"} {
 		require.Regexp(t, "held by another contender\nstatus 75",
 			c.run("lock", "run", "job", "--wait", wait, "--", "true"))
@@ -165,11 +166,11 @@ func TestRunForwardsSignalsAndReleasesLock(t *testing.T) {
 	require.Equal(t, 128+int(syscall.SIGTERM), interrupted.exitStatus())
 	c.awaitWaiters(0)
 
-	successor := c.startScript("echo $MINIKAFKA_LOCK_TOKEN")
+	successor := c.startScript("echo $((MINIKAFKA_LOCK_TOKEN > " + token + "))")
 	require.NoError(t, holder.Process.Signal(syscall.SIGTERM))
 	require.Equal(t, 9, holder.exitStatus())
 	awaitExit(t, descendant)
-	require.Equal(t, "1", successor.readLine())
+	require.Equal(t, "1", successor.readLine(), "the successor's token must be higher")
 }
 
 func TestProcessGroupDiesWithLockRun(t *testing.T) {
@@ -191,11 +192,12 @@ func TestProcessGroupDiesWithLockRun(t *testing.T) {
 func TestBreakTerminatesThenKillsCommand(t *testing.T) {
 	t.Parallel()
 	c := newCLI(t, brokerproc.Start(t).Addr)
-	holder := c.startScript(`trap 'echo terminated' TERM; echo $$; while :; do sleep 1; done`, "--ttl", "40s")
-	pid := holder.readLine()
-	require.Regexp(t, "token 0.\nDry run: the lock was not revoked.\nstatus 0",
+	holder := c.startScript(`trap 'echo terminated' TERM; echo $$ $MINIKAFKA_LOCK_TOKEN; while :; do sleep 1; done`,
+		"--ttl", "40s")
+	pid, token, _ := strings.Cut(holder.readLine(), " ")
+	require.Regexp(t, "token "+token+".\nDry run: the lock was not revoked.\nstatus 0",
 		c.run("lock", "break", "job", "--dry-run"))
-	require.Regexp(t, "held with token 0, not 7\nstatus 5", c.run("lock", "break", "job", "--token", "7"))
+	require.Regexp(t, "held with token "+token+", not 7\nstatus 5", c.run("lock", "break", "job", "--token", "7"))
 	require.Regexp(t, "Revoked the lock.\nstatus 0", c.run("lock", "break", "job"))
 	require.Equal(t, "terminated", holder.readLine())
 	require.Equal(t, 76, holder.exitStatus())

@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/controller/fsm"
 	"minikafka/internal/admin"
 	"minikafka/internal/spec/mirrorspec"
 	"minikafka/internal/testutil/testcluster"
@@ -488,7 +489,8 @@ func TestFencingTokensContinueAboveTheSource(t *testing.T) {
 	t.Parallel()
 	s, _ := startBroker(t, "group.initial.rebalance.delay.ms=0")
 	source := newTestSource()
-	source.LockOffset, source.Time = 5<<30, time.Now().Add(-time.Hour)
+	// The saved tokens are ahead of the clock, which the broker would follow anyway.
+	source.LockOffset, source.Time = fsm.ClockFloor(time.Now())+5<<30, time.Now().Add(-time.Hour)
 	acquire := func() int64 {
 		held, err := lock.Acquire(s.ctx, lock.Options{Name: "job",
 			ClientOptions: []kgo.Opt{kgo.SeedBrokers(s.addrs...)}})
