@@ -21,6 +21,7 @@ print_licenses() {
       for file in "$dir"/LICEN[CS]E* "$dir"/COPYING* "$dir"/NOTICE* "$dir"/PATENTS*; do
         [ ! -f "$file" ] || echo "${file#"$top"/}"
       done
+      [ "$dir" != "${dir%/*}" ] || break
       dir=${dir%/*}
     done
   done | sort -u)
@@ -31,18 +32,33 @@ print_licenses() {
   done
 }
 
+# go_license_dir prints the directory of Go's license. Homebrew keeps the file above GOROOT. Debian and
+# Fedora move it elsewhere, but the vendored module has the same text.
+go_license_dir() {
+  goroot=$(go env GOROOT | tr '\134' /)
+  for dir in "$goroot" "$goroot/.." "$goroot/src/vendor/golang.org/x/crypto"; do
+    if grep -qs 'The Go Authors' "$dir/LICENSE"; then
+      echo "$dir"
+      return
+    fi
+  done
+  # Some distributions remove the vendored licenses too. Every golang.org/x module has the same text.
+  go list -C "$source" -m -f '{{.Dir}}' golang.org/x/sys | tr '\134' /
+}
+
 program() {
   mkdir -p "$1"
   cp "$source/LICENSE" "$source/NOTICE" "$1/"
   packages=$(CGO_ENABLED=0 go list -C "$source" -buildvcs=false -deps \
     -f '{{if and .Module (not .Module.Main)}}{{.Module.Path}}@{{.Module.Version}}|{{.Module.Dir}}|{{.Dir}}{{end}}' \
     ./cmd/minikafka)
+  packages=$(printf '%s\n' "$packages" | tr '\134' /) # On Windows, Go prints backslashes (octal 134).
   # Split at newlines only, because directory names may contain spaces.
   IFS='
 '
   {
     echo "Mini Kafka contains Go's standard library, these Go modules, and the console's npm packages."
-    print_licenses Go "$(go env GOROOT)"
+    print_licenses Go "$(go_license_dir)"
     for module in $(echo "$packages" | cut -d '|' -f 1,2 | sort -u); do
       # shellcheck disable=SC2046 # one argument per line
       print_licenses "${module%|*}" "${module#*|}" $(echo "$packages" | grep -F "$module|" | cut -d '|' -f 3)
