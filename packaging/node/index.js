@@ -4,11 +4,30 @@
 
 const { spawn } = require('node:child_process')
 const { createInterface } = require('node:readline')
-const { clearTimeout, setTimeout } = require('node:timers') // A test may replace the global timers with fakes.
+// A test may replace the global timers with fakes.
+const { clearInterval, clearTimeout, setInterval, setTimeout } = require('node:timers')
 
 const MAX_LOG_LINES = 1000
 // This limit only detects hangs. It exceeds the broker's own limits for a request and for a shutdown.
 const TIMEOUT_MS = 90_000
+const RUNNER_POLL_MS = 200
+
+// The workers of node --test, Jest and Vitest are child processes that continue after their runner is killed.
+const { NODE_TEST_CONTEXT, JEST_WORKER_ID, VITEST } = process.env
+const isTestWorker = Boolean(NODE_TEST_CONTEXT || ((JEST_WORKER_ID || VITEST) && process.connected))
+const runnerPid = process.ppid
+
+// Kills this worker if its runner has exited, so that its brokers clean up. Stopping only the brokers would leave
+// their clients retrying forever.
+function exitIfOrphaned() {
+  let hasExited = process.ppid !== runnerPid
+  try {
+    process.kill(runnerPid, 0) // On Windows and in Jest, process.ppid never changes.
+  } catch (error) {
+    hasExited ||= error.code === 'ESRCH'
+  }
+  if (hasExited) process.kill(process.pid, 'SIGKILL') // Jest and Vitest replace process.exit.
+}
 
 function binaryPath() {
   const platform = `${process.platform}-${process.arch}`
@@ -74,6 +93,10 @@ class MiniKafka {
       child.on('error', (error) => resolve(error.message))
       child.on('close', (code, signal) => resolve(signal ?? `exit status ${code}`))
     }))
+    if (isTestWorker) {
+      const poll = setInterval(exitIfOrphaned, RUNNER_POLL_MS).unref()
+      exited.then(() => clearInterval(poll))
+    }
     let timer
     const result = await Promise.race([
       new Promise((resolve) => createInterface({ input: child.stdout }).once('line', (line) => resolve({ line }))),
