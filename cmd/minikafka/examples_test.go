@@ -29,6 +29,9 @@ import (
 	"minikafka/internal/testutil/testtier"
 )
 
+// withSchemaRegistry is a property that serves the schema registry on a free port of each broker.
+const withSchemaRegistry = "minikafka.schema.registry.listeners=127.0.0.1:0"
+
 // exampleContext describes the situation that the help examples matching pattern assume, beyond a
 // broker with topic orders and the files in exampleFiles.
 type exampleContext struct {
@@ -109,10 +112,10 @@ var exampleContexts = []exampleContext{
 	},
 	{pattern: `--keep-partitions`, script: "minikafka topic create copy"},
 	{pattern: `^minikafka quota unset`, script: "minikafka quota set producer_byte_rate=1MB --user alice"},
-	{pattern: `^minikafka schema (import|check)`, properties: []string{testcluster.WithSchemaRegistry}},
+	{pattern: `^minikafka schema (import|check)`, properties: []string{withSchemaRegistry}},
 	{
 		pattern:    `^minikafka schema|--schema |--decode`,
-		properties: []string{testcluster.WithSchemaRegistry},
+		properties: []string{withSchemaRegistry},
 		script: `minikafka schema register customer customer.proto
 minikafka schema register orders-value order.avsc
 sed s/int/long/ order.avsc | minikafka schema register orders-value -`,
@@ -240,7 +243,7 @@ func startExampleCluster(t *testing.T, script string, c exampleContext) (env []s
 		c.prepare(t, cluster.Addrs()[0])
 	}
 	if strings.Contains(script, "$REGISTRY") {
-		env = append(env, "REGISTRY="+starter.Start(t, testcluster.WithSchemaRegistry).SchemaRegistryURL())
+		env = append(env, "REGISTRY="+starter.Start(t, withSchemaRegistry).SchemaRegistryURL())
 	}
 	if strings.Contains(script, "$OTHER") {
 		other := starter.Start(t)

@@ -18,14 +18,16 @@ import (
 
 	"minikafka/internal/admin/schema"
 	"minikafka/internal/kclient/properties"
-	"minikafka/internal/testutil/testcluster"
 )
+
+// withSchemaRegistry is a property that serves the schema registry on a free port of each broker.
+const withSchemaRegistry = "minikafka.schema.registry.listeners=127.0.0.1:0"
 
 const orderSchema = `{"type":"record","name":"Order","fields":[{"name":"total","type":"int"}]}`
 
 func TestRecordsRoundTripInEachFormat(t *testing.T) {
 	t.Parallel()
-	s := startBrokerAndCLI(t, testcluster.WithSchemaRegistry)
+	s := startBrokerAndCLI(t, withSchemaRegistry)
 	s.run(`"long"`, "schema", "register", "id", "-")
 	s.run(`syntax = "proto3"; message Money { int32 total = 1; }`, "schema", "register", "money", "-")
 	for topic, c := range map[string]struct {
@@ -68,7 +70,7 @@ func TestRecordsRoundTripInEachFormat(t *testing.T) {
 
 func TestSchemaCommandsExitWithDocumentedStatus(t *testing.T) {
 	t.Parallel()
-	s := startBrokerAndCLI(t, testcluster.WithSchemaRegistry)
+	s := startBrokerAndCLI(t, withSchemaRegistry)
 	s.run(orderSchema, "schema", "register", "orders-value", "-")
 	for _, c := range [][3]string{
 		{orderSchema, "schema register orders-value -", `^The schema is already registered as orders-value version 1`},
@@ -112,7 +114,7 @@ func TestBrokersRegisterSchemasOfStateFileAtStartup(t *testing.T) {
 	} {
 		require.NoError(t, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600))
 	}
-	cluster := starter().StartCluster(t, 3, testcluster.WithSchemaRegistry, "minikafka.apply.source="+dir)
+	cluster := starter().StartCluster(t, 3, withSchemaRegistry, "minikafka.apply.source="+dir)
 	s := newTestCLI(t, cluster.Node(2).Addr)
 	require.Contains(t, s.run("", "schema", "show", "orders-value"), "level FULL.\nVersions: 1\n")
 	require.Equal(t, "No differences.\n", s.run("", "diff", "-f", dir))
@@ -127,7 +129,7 @@ func (w noticeWriter) Write(p []byte) (int, error) {
 }
 
 func TestConsumeNeverSkipsRecordsDuringRegistryOutage(t *testing.T) {
-	target, err := url.Parse(startBroker(t, testcluster.WithSchemaRegistry).SchemaRegistryURL())
+	target, err := url.Parse(startBroker(t, withSchemaRegistry).SchemaRegistryURL())
 	require.NoError(t, err)
 	var isDown atomic.Bool
 	proxy := &httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) { r.SetURL(target) }}
@@ -229,7 +231,7 @@ func TestUnusableRegistrySettingsAffectOnlySchemas(t *testing.T) {
 
 func TestSchemasTopicIsInternalOnlyWithRegistry(t *testing.T) {
 	t.Parallel()
-	s := startBrokerAndCLI(t, testcluster.WithSchemaRegistry)
+	s := startBrokerAndCLI(t, withSchemaRegistry)
 	require.Contains(t, s.run("", "topic", "create", "_schemas"), "is internal")
 	s.run(orderSchema, "schema", "register", "o", "-")
 	require.NotContains(t, s.run("", "topic", "list"), "_schemas")
@@ -250,7 +252,7 @@ func TestSchemasTopicIsInternalOnlyWithRegistry(t *testing.T) {
 
 func TestImportRecoversLostIDsOfDivergedRegistry(t *testing.T) {
 	t.Parallel()
-	source := startBroker(t, testcluster.WithSchemaRegistry)
+	source := startBroker(t, withSchemaRegistry)
 	run := func(b, stdin, command string) string {
 		return newTestCLI(t, b).run(stdin, strings.Fields(command)...)
 	}
@@ -264,7 +266,7 @@ func TestImportRecoversLostIDsOfDivergedRegistry(t *testing.T) {
 	require.NoError(t, os.WriteFile(file, []byte(run(source.Addr, "", "consume _schemas")), 0o600))
 	for _, from := range []string{"--from " + source.SchemaRegistryURL(), "--from-file " + file} {
 		// As after a failover, a producer has registered a lost schema again under a much higher ID.
-		b := startBroker(t, testcluster.WithSchemaRegistry)
+		b := startBroker(t, withSchemaRegistry)
 		run(b.Addr, `"int"`, "schema register common -")
 		run(b.Addr, "", "schema mode late --set IMPORT")
 		body := `{"id":1000,"version":1,"schema":` + strconv.Quote(orderSchema) + `}`
@@ -293,7 +295,7 @@ func TestImportRecoversLostIDsOfDivergedRegistry(t *testing.T) {
 
 func TestExportOfUnparsableInheritedSchemaHasNoDifferences(t *testing.T) {
 	t.Parallel()
-	s := startBrokerAndCLI(t, testcluster.WithSchemaRegistry)
+	s := startBrokerAndCLI(t, withSchemaRegistry)
 	const state = "version: 1\nschemas: {bad: {versions: [{version: 1, type: avro, schema: '\"nosuchtype\"'}]}}"
 	require.Regexp(t, `(?s)nosuchtype.*status 1`, s.run(state, "diff", "-f", "-"), "this registry lacks it")
 	inherited := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

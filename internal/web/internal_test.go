@@ -37,6 +37,9 @@ import (
 	"minikafka/protocol"
 )
 
+// withSchemaRegistry is a property that serves the schema registry on a free port of each broker.
+const withSchemaRegistry = "minikafka.schema.registry.listeners=127.0.0.1:0"
+
 // newTestBatch wraps encoded records in a batch header. It does not set the CRC.
 func newTestBatch(codec int16, count int32, records []byte) protocol.Batch {
 	length := int32(protocol.BatchHeaderSize - protocol.LogOverhead + len(records))
@@ -172,7 +175,7 @@ func TestAPIResponsesMatchDocumentedExamples(t *testing.T) {
 	starter.SchemaRegistry = brokerregistry.New
 	b := starter.Start(t,
 		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS",
-		"minikafka.history.interval.ms=100", "minikafka.balance.max.disk.percent=100", testcluster.WithSchemaRegistry)
+		"minikafka.history.interval.ms=100", "minikafka.balance.max.disk.percent=100", withSchemaRegistry)
 	client, err := kgo.NewClient(
 		kgo.SeedBrokers(b.Addr), kgo.ConsumerGroup("billing"), kgo.ConsumeTopics("orders"), kgo.ClientID("billing-1"),
 	)

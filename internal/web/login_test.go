@@ -21,7 +21,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 
-	"minikafka/internal/testutil/testcluster"
 	"minikafka/internal/web"
 )
 
@@ -32,7 +31,7 @@ func startSecuredConsole(t *testing.T, adjust ...func(*web.Options)) (_ *testCon
 	b := web.StartBroker(t, "listeners=SASL_PLAINTEXT://127.0.0.1:0", "security.inter.broker.protocol=SASL_PLAINTEXT",
 		"sasl.mechanism.inter.broker.protocol=PLAIN",
 		"sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256,SCRAM-SHA-512", "super.users=User:node;User:admin",
-		"connection.failed.authentication.delay.ms=150", testcluster.WithSchemaRegistry,
+		"connection.failed.authentication.delay.ms=150", withSchemaRegistry,
 		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
 		"listener.name.sasl_plaintext.plain.sasl.jaas.config="+
 			`org.apache.kafka.common.security.plain.PlainLoginModule required username="node" password="n" user_node="n" user_admin="root";`)

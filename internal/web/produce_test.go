@@ -9,8 +9,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kgo"
-
-	"minikafka/internal/testutil/testcluster"
 )
 
 // resend copies a record of the topic "from" to the topic "to" with the given JSON members, and returns the copy.
@@ -78,7 +76,7 @@ func TestResendKeepsBytesThatWereNotEdited(t *testing.T) {
 
 func TestResendEncodesEditedValueWithOriginalSchema(t *testing.T) {
 	t.Parallel()
-	s := startConsole(t, testcluster.WithSchemaRegistry)
+	s := startConsole(t, withSchemaRegistry)
 	s.createTopic("from", 1)
 	s.createTopic("to", 1)
 	const messages = `syntax = "proto3"; message A { string s = 1; } message B { int64 n = 1; %s }`

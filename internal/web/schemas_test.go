@@ -15,9 +15,11 @@ import (
 
 	"minikafka/internal/admin/schema"
 	"minikafka/internal/kclient/properties"
-	"minikafka/internal/testutil/testcluster"
 	"minikafka/internal/web"
 )
+
+// withSchemaRegistry is a property that serves the schema registry on a free port of each broker.
+const withSchemaRegistry = "minikafka.schema.registry.listeners=127.0.0.1:0"
 
 const (
 	orderSchema = `{"type":"record","name":"Order","fields":[{"name":"total","type":"int"}]}`
@@ -27,7 +29,7 @@ const (
 
 // startExternalRegistry returns a registry that is unavailable while isDown is true.
 func startExternalRegistry(t *testing.T) (_ *schema.Client, isDown *atomic.Bool) {
-	target, err := url.Parse(web.StartBroker(t, testcluster.WithSchemaRegistry).SchemaRegistryURL())
+	target, err := url.Parse(web.StartBroker(t, withSchemaRegistry).SchemaRegistryURL())
 	require.NoError(t, err)
 	isDown = new(atomic.Bool)
 	proxy := &httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) { r.SetURL(target) }}

@@ -23,7 +23,6 @@ import (
 	"minikafka/internal/lib/vfs"
 	"minikafka/internal/server/security"
 	"minikafka/internal/spec/mirrorspec"
-	"minikafka/internal/testutil/testcluster"
 	"minikafka/protocol"
 )
 
@@ -300,7 +299,7 @@ func startPrepared(t *testing.T) (*pipeListener, *protocol.Client) {
 	m := startWithAuthorizer(
 		t,
 		"allow.everyone.if.no.acl.found=true",
-		testcluster.WithSchemaRegistry,
+		withSchemaRegistry,
 	)
 	admin := m.client(administrator)
 	t.Cleanup(admin.Close)

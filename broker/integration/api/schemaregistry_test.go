@@ -21,11 +21,14 @@ import (
 	"minikafka/internal/testutil/testcluster"
 )
 
+// withSchemaRegistry is a property that serves the schema registry on a free port of each broker.
+const withSchemaRegistry = "minikafka.schema.registry.listeners=127.0.0.1:0"
+
 // registryProperties make the registry deny every request with a message that names the principal, and let a test
 // pose as a remote client behind a proxy.
 func registryProperties(extra ...string) []string {
 	return append([]string{
-		testcluster.WithSchemaRegistry, "minikafka.http.trusted.proxies=127.0.0.1", "super.users=User:admin",
+		withSchemaRegistry, "minikafka.http.trusted.proxies=127.0.0.1", "super.users=User:admin",
 		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
 	}, extra...)
 }

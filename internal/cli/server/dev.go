@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"encoding/base64"
 	"fmt"
 	"io"
 	"log/slog"
@@ -20,8 +21,8 @@ import (
 	"minikafka/config"
 	"minikafka/internal/lib/clock"
 	"minikafka/internal/lib/nosync"
-	"minikafka/internal/lib/vfs"
 	"minikafka/internal/server/security"
+	"minikafka/protocol"
 )
 
 // maxDevNodes keeps a mistyped --nodes from exhausting the host.
@@ -208,6 +209,7 @@ func (s *devFlags) newCluster(
 		return nil, err
 	}
 	faults, testClock := new(broker.Faults), clock.NewOffsetClock()
+	clusterID := protocol.NewUUID()
 	for id := 1; id <= s.nodes; id++ {
 		node := s.nodeFlags(id, addresses)
 		values, err := node.loadConfig(log)
@@ -232,7 +234,8 @@ func (s *devFlags) newCluster(
 			o.Faults, o.Clock, o.IsTestFixture = faults, testClock, s.fixture
 		}
 		if c.isTemporary {
-			o.FS = nosync.Wrap(vfs.OS())
+			// Without an ID, the voters first search for an existing cluster until a timeout.
+			o.FS, o.ClusterID = nosync.OS(), base64.RawURLEncoding.EncodeToString(clusterID[:])
 		}
 		c.nodes = append(c.nodes, &devNode{id: id, options: o})
 	}

@@ -7,8 +7,8 @@ import (
 	"minikafka/internal/lib/vfs"
 )
 
-// Wrap returns a file system that passes all calls to base, except that its syncs return immediately.
-func Wrap(base vfs.FS) vfs.FS { return unsyncedFS{base} }
+// OS returns the operating system's file system, except that its syncs return immediately.
+func OS() vfs.FS { return unsyncedFS{vfs.OSWithoutSyncProbe()} }
 
 type unsyncedFS struct{ vfs.FS }
 

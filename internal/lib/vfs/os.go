@@ -17,6 +17,9 @@ func OS() FS { return OSWithFallbackLog(nil) }
 // OSWithFallbackLog is like OS, and reports unsupported system calls to fallbacks.
 func OSWithFallbackLog(fallbacks *FallbackLog) FS { return osFS{&osSupport{fallbacks: fallbacks}} }
 
+// OSWithoutSyncProbe is like OS, for a caller that never syncs. Its Lock does not verify that syncs work.
+func OSWithoutSyncProbe() FS { return osFS{&osSupport{skipsProbe: true}} }
+
 type osFS struct{ *osSupport }
 
 // osSupport records the system calls that the host lacks.
@@ -24,7 +27,8 @@ type osFS struct{ *osSupport }
 // Only Lock selects how to sync, before anything is written. A later error from a sync is always
 // returned: the kernel may have dropped the dirty pages, and a second call would then succeed.
 type osSupport struct {
-	fallbacks *FallbackLog
+	fallbacks  *FallbackLog
+	skipsProbe bool
 	syncSupport
 }
 
@@ -105,6 +109,8 @@ func (l osLock) acquire() error {
 		return unsupportedFSError("file locking", "two brokers could write to the same files", err)
 	} else if err != nil {
 		return &fs.PathError{Op: "lock", Path: l.Name(), Err: err}
+	} else if l.fs.skipsProbe {
+		return nil
 	}
 	err := l.probeSync()
 	switch {

@@ -29,9 +29,6 @@ const (
 	stopTimeout  = time.Minute
 )
 
-// WithSchemaRegistry is a property that serves the schema registry on a free port of each broker.
-const WithSchemaRegistry = "minikafka.schema.registry.listeners=127.0.0.1:0"
-
 // Starter starts brokers and clusters. The functions that add components may be nil.
 type Starter struct {
 	// NewTasks returns broker.Options.Tasks for a node with the given static configuration.
@@ -101,7 +98,7 @@ func (s Starter) StartIn(t testing.TB, dir string, properties ...string) *Broker
 	clock := newClock()
 	options := broker.Options{Logger: newTestLogger(t), Clock: clock.offsetClock}
 	if s.SkipFsync {
-		options.FS = nosync.Wrap(vfs.OS())
+		options.FS = nosync.OS()
 	}
 	b, err := s.tryStart(s.newFixtures(t), defaults, properties, options)
 	if err != nil {

@@ -61,7 +61,7 @@ func (p *process) connected() bool { return !p.disconnected.Load() }
 func (p *process) fileSystem(skipFsync bool) vfs.FS {
 	disk := vfs.OS()
 	if skipFsync {
-		disk = nosync.Wrap(disk)
+		disk = nosync.OS()
 	}
 	faulty := vfs.Faulty(fillableFS{disk, &p.diskFull}, func(op vfs.Op, name string, _ int) error {
 		if op == vfs.OpRead {
