@@ -18,7 +18,7 @@ func newCluster(t testing.TB, cluster *testcluster.Cluster) *Cluster {
 	return &Cluster{fixtures: newFixtures(t, cluster.Fixtures), cluster: cluster}
 }
 
-// For returns the same cluster with setup methods that fail t, like [Broker.For].
+// For returns the same cluster with setup and start methods that fail t, like [Broker.For].
 func (c *Cluster) For(t testing.TB) *Cluster { return newCluster(t, c.cluster) }
 
 // ChangeControllerAddress assigns a new controller listener port to a stopped node. It takes effect
@@ -40,7 +40,8 @@ func (c *Cluster) Clock() *Clock { return &Clock{c.cluster.Clock()} }
 // StartNode starts a node. A restarted node keeps its data directory and ports.
 func (c *Cluster) StartNode(id int) *Broker {
 	c.t.Helper()
-	return newBroker(c.t, c.cluster.StartNode(id))
+	c.StartNodes(id)
+	return c.Node(id)
 }
 
 // TryStartNode is like [Cluster.StartNode] but returns an error instead of failing the test.
@@ -49,7 +50,11 @@ func (c *Cluster) TryStartNode(id int) error { return c.cluster.TryStartNode(id)
 // StartNodes starts the nodes concurrently and returns when all of them have started.
 func (c *Cluster) StartNodes(ids ...int) {
 	c.t.Helper()
-	c.cluster.StartNodes(ids...)
+	for i, err := range c.cluster.TryStartNodes(ids...) {
+		if err != nil {
+			c.t.Fatalf("brokertest: node %d: %v", ids[i], err)
+		}
+	}
 }
 
 // StopNode stops a node with a controlled shutdown, which first moves partition leadership to other

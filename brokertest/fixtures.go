@@ -6,9 +6,11 @@ import (
 	"fmt"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/internal/testutil/testcluster"
 )
@@ -26,7 +28,7 @@ func newFixtures(t testing.TB, setup testcluster.Fixtures) fixtures {
 }
 
 // Client returns a client for any other setup, which is closed when the test finishes. It is a super user
-// without TLS and SASL, so opts must not configure those.
+// without TLS and SASL, so opts must not configure those. Unlike the setup methods, it meets injected faults.
 func (f fixtures) Client(opts ...kgo.Opt) *kgo.Client {
 	f.t.Helper()
 	client := f.setup.NewClient(opts...)
@@ -47,7 +49,7 @@ func (f fixtures) CreateUser(name, password string) {
 		f.setup.WithClient("creating user "+name, func(ctx context.Context, client *kgo.Client) error {
 			user := kadm.UpsertSCRAM{User: name, Password: password, Mechanism: mechanism, Iterations: 4096}
 			altered, err := kadm.NewClient(client).AlterUserSCRAMs(ctx, nil, []kadm.UpsertSCRAM{user})
-			return cmp.Or(err, altered.Error())
+			return cmp.Or(err, altered.Error(), awaitMetadata(ctx, client))
 		})
 	}
 }
@@ -63,8 +65,25 @@ func (f fixtures) Allow(principal string, topics ...string) {
 		if i := slices.IndexFunc(results, func(r kadm.CreateACLsResult) bool { return r.Err != nil }); i >= 0 {
 			return fmt.Errorf("%w: %s", results[i].Err, results[i].ErrMessage)
 		}
-		return err
+		return cmp.Or(err, awaitMetadata(ctx, client))
 	})
+}
+
+// awaitMetadata waits until every broker has applied the changes that any broker had applied before the call.
+func awaitMetadata(ctx context.Context, client *kgo.Client) error {
+	req := kmsg.NewPtrApiVersionsRequest()
+	req.ClientSoftwareName, req.ClientSoftwareVersion = "brokertest", "1"
+	var highest int64 // A broker reports its metadata offset as the features' epoch. The first pass finds the highest.
+	for brokers := slices.Repeat(client.SeedBrokers(), 2); len(brokers) > 0; {
+		if resp, err := req.RequestWith(ctx, brokers[0]); err != nil {
+			return err
+		} else if resp.FinalizedFeaturesEpoch >= highest {
+			highest, brokers = resp.FinalizedFeaturesEpoch, brokers[1:]
+		} else {
+			time.Sleep(time.Millisecond)
+		}
+	}
+	return nil
 }
 
 // Seed produces one record without a key for each value. See SeedRecords.

@@ -12,7 +12,7 @@ import (
 
 // Main calls setup, runs the tests of m, and stops the brokers that setup has started with t. It returns the exit
 // code. The tests use a shared broker through [Broker.For], and a shared cluster through [Cluster.For].
-// t supports Cleanup, Context, TempDir, Helper, Log, Errorf, Fatal and Fatalf.
+// t supports Cleanup, Context, TempDir, Helper, Name, and the Log, Error, Fail and Fatal methods.
 func Main(m interface{ Run() int }, setup func(t testing.TB)) (code int) {
 	ctx, cancel := context.WithCancel(context.Background())
 	t := &mainTB{ctx: ctx}
@@ -46,19 +46,25 @@ type mainTB struct {
 	failed   atomic.Bool
 }
 
-func (t *mainTB) Helper()                  {}
-func (t *mainTB) Context() context.Context { return t.ctx }
-func (t *mainTB) Cleanup(f func())         { t.cleanups = append(t.cleanups, f) }
-func (t *mainTB) Log(args ...any) {
-	_, _ = fmt.Fprintln(os.Stderr, strings.TrimSpace(fmt.Sprint(args...)))
-}
-func (t *mainTB) Fatal(args ...any)                 { panic(fatalMessage(fmt.Sprint(args...))) }
+func (t *mainTB) Helper()                           {}
+func (t *mainTB) Context() context.Context          { return t.ctx }
+func (t *mainTB) Cleanup(f func())                  { t.cleanups = append(t.cleanups, f) }
+func (t *mainTB) Name() string                      { return "TestMain" }
+func (t *mainTB) Fail()                             { t.failed.Store(true) }
+func (t *mainTB) Failed() bool                      { return t.failed.Load() }
+func (t *mainTB) FailNow()                          { t.Fatal("brokertest: FailNow was called in TestMain") }
+func (t *mainTB) Log(args ...any)                   { _, _ = fmt.Fprintln(os.Stderr, formatLine(args)) }
+func (t *mainTB) Logf(format string, args ...any)   { t.Log(fmt.Sprintf(format, args...)) }
+func (t *mainTB) Error(args ...any)                 { t.Errorf("%s", formatLine(args)) }
+func (t *mainTB) Fatal(args ...any)                 { panic(fatalMessage(formatLine(args))) }
 func (t *mainTB) Fatalf(format string, args ...any) { t.Fatal(fmt.Sprintf(format, args...)) }
 
 func (t *mainTB) Errorf(format string, args ...any) {
-	t.failed.Store(true)
-	t.Log(fmt.Sprintf(format, args...))
+	t.Fail()
+	t.Logf(format, args...)
 }
+
+func formatLine(args []any) string { return strings.TrimSpace(fmt.Sprintln(args...)) }
 
 func (t *mainTB) TempDir() string {
 	dir, err := os.MkdirTemp("", "brokertest") //nolint:usetesting // It implements testing.TB.TempDir.

@@ -6,6 +6,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/pem"
+	"fmt"
 	"math/big"
 	"net"
 	"os"
@@ -17,9 +18,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
 	"minikafka/brokertest"
+	"minikafka/internal/testutil/testtier"
 )
 
 // securedProperties returns the configs of a SASL_SSL listener with an authorizer, and a client's TLS configuration.
@@ -145,4 +148,59 @@ func TestMainStopsBrokerAndReturnsExitCode(t *testing.T) {
 		brokertest.Start(t, "num.partition=3")
 	}))
 	require.NoDirExists(t, b.Dir)
+}
+
+func TestMainSetupLogsAndFails(t *testing.T) {
+	t.Parallel()
+	run := runFunc(func() int { return 0 })
+	require.Zero(t, brokertest.Main(run, func(t testing.TB) { t.Logf("%s has failed: %t", t.Name(), t.Failed()) }))
+	require.Equal(t, 1, brokertest.Main(run, func(t testing.TB) { t.Error("expected", "failure") }))
+	require.Equal(t, 1, brokertest.Main(run, func(t testing.TB) { require.NoError(t, os.ErrClosed, "expected") }))
+}
+
+func TestSetupMethodsLeaveFaultsToApplication(t *testing.T) {
+	t.Parallel()
+	b := brokertest.Start(t)
+	b.InjectFault(brokertest.Fault{API: "Produce", Error: "INVALID_RECORD", Times: 1})
+	b.InjectFault(brokertest.Fault{API: "Fetch", Error: "TOPIC_AUTHORIZATION_FAILED", Times: 1})
+	b.Seed("orders", "tea")
+	b.AwaitRecords("orders", 1)
+
+	produced := b.Client().ProduceSync(t.Context(), &kgo.Record{Topic: "orders"})
+	require.ErrorIs(t, produced.FirstErr(), kerr.InvalidRecord)
+	fetched := b.Client(kgo.ConsumeTopics("orders")).PollFetches(t.Context())
+	require.ErrorIs(t, fetched.Err(), kerr.TopicAuthorizationFailed)
+}
+
+func TestAllowWaitsForLaggingBroker(t *testing.T) {
+	testtier.Slow(t)
+	t.Parallel()
+	c := brokertest.StartWithSingleController(t, 3,
+		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS")
+	// A request through the partitioned node waits in any case, so each of two nodes lags once.
+	for _, id := range []int{2, 3} {
+		principal := fmt.Sprint("User:", id)
+		c.PartitionNetwork(1, id)
+		time.AfterFunc(time.Second, c.HealNetwork) // The controller itself waits for 500 ms.
+		c.Allow(principal, "orders")
+
+		req := kmsg.NewPtrDescribeACLsRequest()
+		req.ResourceType, req.ResourcePatternType = kmsg.ACLResourceTypeTopic, kmsg.ACLResourcePatternTypeAny
+		req.Principal, req.Operation, req.PermissionType = &principal, kmsg.ACLOperationAny, kmsg.ACLPermissionTypeAny
+		resp, err := req.RequestWith(t.Context(), c.Node(id).Client().SeedBrokers()[0])
+		require.NoError(t, err)
+		require.Len(t, resp.Resources, 1)
+	}
+}
+
+func TestFailedNodeStartFailsTestOfFor(t *testing.T) {
+	t.Parallel()
+	c := brokertest.StartCluster(t, 1)
+	dir := c.Node(1).Dir
+	c.KillNode(1)
+	require.NoError(t, os.RemoveAll(dir))
+	require.NoError(t, os.WriteFile(dir, nil, 0o600))
+	r := fatalRecorder{t, make(chan string)}
+	go c.For(r).StartNode(1)
+	require.Contains(t, <-r.message, "brokertest: node 1: ")
 }

@@ -12,6 +12,7 @@ import (
 	"minikafka/internal/admin/mirror"
 	"minikafka/internal/kclient"
 	"minikafka/internal/spec/mirrorspec"
+	"minikafka/internal/testutil/testcluster"
 )
 
 const (
@@ -37,7 +38,8 @@ func Start(t testing.TB, name string, source, destination []string) *Mirror {
 	t.Helper()
 	m := &Mirror{t: t, name: name}
 	m.run("creating", func(ctx context.Context) error {
-		client, err := kgo.NewClient(kgo.SeedBrokers(destination...), kgo.MetadataMinAge(10*time.Millisecond))
+		client, err := kgo.NewClient(kgo.SeedBrokers(destination...), kgo.MetadataMinAge(10*time.Millisecond),
+			kgo.ClientID(testcluster.SetupClientID))
 		if err != nil {
 			return err
 		}

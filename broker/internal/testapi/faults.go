@@ -85,6 +85,9 @@ func (f *Fault) validate() error {
 // Faults holds the fault injection rules of one or more brokers in a process. The zero value has no
 // rules. It is safe for concurrent use.
 type Faults struct {
+	// ExemptClientID, unless empty, is a client ID that no rule matches. It must be set before the first use.
+	ExemptClientID string
+
 	mu     sync.Mutex
 	lastID int // ID of the most recently added fault.
 	rules  []*Fault
@@ -179,7 +182,7 @@ func (f *Faults) matchFault(
 ) *Fault {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if len(f.rules) == 0 {
+	if len(f.rules) == 0 || r.ClientID != "" && r.ClientID == f.ExemptClientID {
 		return nil
 	}
 	resources := extractResources(body, topicName)

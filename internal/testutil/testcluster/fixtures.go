@@ -22,6 +22,9 @@ import (
 // setupPrincipal is the principal of the setup client with Starter.IsBrokertest.
 const setupPrincipal = "User:brokertest-setup"
 
+// SetupClientID is the client ID of the setup methods. Injected faults do not apply to it.
+const SetupClientID = "brokertest-setup"
+
 // Fixtures provides the test setup methods of both Broker and Cluster.
 type Fixtures struct {
 	T       testing.TB // The test that fails on error.
@@ -32,7 +35,7 @@ type Fixtures struct {
 }
 
 func (s Starter) newFixtures(t testing.TB) Fixtures {
-	f := Fixtures{T: t, timeout: cmp.Or(s.Timeout, time.Minute), faults: new(broker.Faults)}
+	f := Fixtures{T: t, timeout: cmp.Or(s.Timeout, time.Minute), faults: &broker.Faults{ExemptClientID: SetupClientID}}
 	if s.IsBrokertest {
 		f.dialer = &trustedDialer{pending: map[string]string{}}
 	}
@@ -95,7 +98,7 @@ func (f Fixtures) NewClient(opts ...kgo.Opt) *kgo.Client {
 // WithClient calls fn with a temporary setup client and a deadline, and fails the test if it returns an error.
 func (f Fixtures) WithClient(action string, fn func(context.Context, *kgo.Client) error, opts ...kgo.Opt) {
 	f.T.Helper()
-	client := f.NewClient(opts...)
+	client := f.NewClient(append(opts, kgo.ClientID(SetupClientID))...)
 	defer client.Close()
 	// The test's context is already canceled when its cleanup functions run.
 	ctx, cancel := context.WithTimeoutCause(context.Background(), f.timeout,
