@@ -129,6 +129,16 @@ func (l *Log) SkipMissing(offset int64) int64 {
 	return offset
 }
 
+// LostRanges returns the known ranges of l whose records are missing or invalid, in offset order.
+func LostRanges(l *Log) (lost []OffsetRange) {
+	for _, c := range l.corruption.list() {
+		if c.IsMissing() || c.kind == corruptBatches {
+			lost = append(lost, OffsetRange{Start: c.FetchOffset(), End: c.EndOffset})
+		}
+	}
+	return lost
+}
+
 // Uncleanable reports whether compaction has failed and is not being retried.
 func (l *Log) Uncleanable() bool { return l.uncleanable.Load() }
 

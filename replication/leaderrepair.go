@@ -2,15 +2,19 @@ package replication
 
 import (
 	"math"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/internal/server/metadata"
+	"minikafka/logstore"
+	"minikafka/replication/internal/recovery"
 )
 
 // Followers fetch missing segments from the leader. If the leader lacks segments too and has no successor, it fetches
 // them from its followers, so it collects each record that any replica has. Only the offsets that every replica lacks
-// are lost. It reports these and continues without them, and the followers then copy the gap.
+// are lost. It reports these and continues without them, and the followers then copy the gap. If corrupt bytes
+// remain and every follower lacks all of the damaged ranges, the leader salvages its log (recovery.LossConfirmed).
 
 // repairFromFollowers implements recovery.FetchFromFollowers. The next Tick repeats it if it cannot continue.
 func repairFromFollowers(p *Partition) {
@@ -22,7 +26,7 @@ func repairFromFollowers(p *Partition) {
 	m.applyMu.Lock()
 	image := m.lastImage
 	m.applyMu.Unlock()
-	for progresses := true; progresses; {
+	for progresses := p.log.Condition().HasMissingRange; progresses; {
 		position := p.currentFetchPosition(p.role.Load().leaderEpoch)
 		batches, lostEnd := m.fetchers.fetchFromFollowers(p, image, position)
 		p.diskMu.Lock()
@@ -36,6 +40,27 @@ func repairFromFollowers(p *Partition) {
 		progresses = isCurrent && position != p.currentFetchPosition(position.leaderEpoch)
 		p.diskMu.Unlock()
 	}
+	leaderEpoch, lost := p.role.Load().leaderEpoch, logstore.LostRanges(p.log)
+	mayHaveCopy := func(r logstore.OffsetRange) bool {
+		start := max(r.Start, p.log.LogStartOffset())
+		position := fetchPosition{leaderEpoch: leaderEpoch, lastEpoch: p.log.EpochAt(start - 1), logEndOffset: start}
+		_, lostEnd := m.fetchers.fetchFromFollowers(p, image, position)
+		return lostEnd < r.End
+	}
+	if len(lost) > 0 && !slices.ContainsFunc(lost, mayHaveCopy) && slices.Equal(lost, logstore.LostRanges(p.log)) {
+		p.reconcile(recovery.LossConfirmed{LeaderEpoch: leaderEpoch})
+	}
+}
+
+// skipLostRanges returns the first offset from offset onward that log has neither deleted nor lost.
+func skipLostRanges(log *logstore.Log, offset int64) int64 {
+	offset = max(offset, log.LogStartOffset())
+	for _, r := range logstore.LostRanges(log) {
+		if r.Start <= offset && offset < r.End {
+			offset = r.End
+		}
+	}
+	return offset
 }
 
 // fetchFromFollowers returns the batches at position from any follower that has them. Otherwise lostEnd is the offset
@@ -53,8 +78,10 @@ func (s *fetcherManager) fetchFromFollowers(
 			lostEnd = -1
 		case len(resp.RecordBatches) > 0:
 			return resp.RecordBatches, -1
-		case resp.LogStartOffset > position.logEndOffset: // See Partition.Read. Otherwise the log ends there.
+		case resp.LogStartOffset > position.logEndOffset: // See Partition.Read.
 			lostEnd = min(lostEnd, resp.LogStartOffset)
+		case resp.HighWatermark > position.logEndOffset: // The response is throttled. Otherwise the log ends there.
+			lostEnd = -1
 		}
 	}
 	return nil, lostEnd

@@ -25,6 +25,7 @@ type pendingOpen struct {
 	// lostLog is the last eligible log, if it has lost its topic ID and its records and is replaced.
 	lostLog     *logstore.Log
 	mustSalvage bool // See recovery.SalvageLog.
+	hadPeer     bool // A complete peer existed when the salvage was decided, so it lacks the records too.
 	// skippedStray is recovery.OpenPlan.SkipsStray, once an attempt has reached the stray log.
 	skippedStray bool
 	// loadState is the partition metadata with which the last attempt to open the log began.
@@ -63,6 +64,7 @@ func (m *Manager) applyReplicaUpdate(w *replicaUpdate, c leadershipChangeOptions
 		oldLogDeleted: m.deletions.doneChan(w.tp),
 		expectLog:     w.expectLog,
 		mustSalvage:   actions.Has(recovery.SalvageLog),
+		hadPeer:       recovery.HasCompletePeer(w.state, m.o.NodeID),
 	})
 	p.applyState(w.state, c)
 	*w.slot = p
@@ -202,7 +204,7 @@ func (m *Manager) openLog(p *Partition, u *pendingOpen) error {
 	r.IsReplicated = len(state.Replicas) > 1
 	r.IsSoleReplica = !r.IsReplicated
 	r.HasCompletePeer = recovery.HasCompletePeer(state, m.o.NodeID)
-	r.MaySalvage = m.planOpen(state).MaySalvage || u.mustSalvage && !r.HasCompletePeer
+	r.MaySalvage = m.planOpen(state).MaySalvage || u.mustSalvage && (u.hadPeer || !r.HasCompletePeer)
 	r.IsOutOfSync = m.planOpen(state).MayReplace
 	m.o.Store.UnloadForRetry(p.tp, r)
 	u.loadState, u.isMissing, u.triedSalvage = state, false, r.MaySalvage

@@ -204,7 +204,7 @@ func logFacts(log *logstore.Log) recovery.LogFacts {
 	return recovery.LogFacts{
 		Exists: true, IsOnline: log.CheckOnline() == nil,
 		End: log.LogEndOffset(), HighWatermark: log.HighWatermark(), LatestEpoch: log.LatestEpoch(),
-		HasCorruptRange: c.Corruption != nil, HasMissingRange: c.HasMissingRange, LacksRepairSpace: c.LacksRepairSpace,
+		HasCorruptRange: c.Corruption != nil, LacksRepairSpace: c.LacksRepairSpace,
 		IsCorrupt: c.IsCorrupt, IsUnreadable: c.IsUnreadable, ReliesOnPeer: c.ReliesOnPeer,
 		HasLostEnd: c.HasLostEnd, EndUnconfirmed: c.EndUnconfirmed, EndsBelowCheckpoint: c.EndsBelowCheckpoint,
 		HasValidEnd: c.HasValidEnd, ValidEnd: c.ValidEnd, HasSalvageSpace: c.HasSalvageSpace,

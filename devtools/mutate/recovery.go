@@ -285,6 +285,27 @@ var recoveryMutants = []mutant{ //nolint:gochecknoglobals // immutable table
 		test:   "TestLeaderFetchesMissingRecordsFromFollowers",
 	},
 	{
+		breaks: "a leader salvages the ranges that all followers lack",
+		pkg:    recoveryPkg,
+		old:    "(s.isLossConfirmed || isOnlyCopy(",
+		new:    "(isOnlyCopy(",
+		test:   "TestLeaderSalvagesRangesThatAllFollowersLack",
+	},
+	{
+		breaks: "a confirmation of a loss ends when the partition or the damage changes",
+		pkg:    recoveryPkg,
+		old:    "s.isLossConfirmed = false",
+		new:    "",
+		test:   "TestLeaderSalvagesRangesThatAllFollowersLack",
+	},
+	{
+		breaks: "only the current leader can confirm a loss",
+		pkg:    recoveryPkg,
+		old:    "s.isLossConfirmed = s.f.isLeader() && e.LeaderEpoch == s.f.Partition.LeaderEpoch",
+		new:    "s.isLossConfirmed = true",
+		test:   "TestLeaderSalvagesRangesThatAllFollowersLack",
+	},
+	{
 		breaks: "a leader leaves the repair to a successor",
 		pkg:    recoveryPkg,
 		old:    " && s.out.Directory != ResignedDirectory",

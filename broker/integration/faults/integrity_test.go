@@ -111,3 +111,26 @@ func TestReplicasCorruptInDifferentPlacesRepairEachOther(t *testing.T) {
 		})
 	require.Equal(t, values, testclient.ConsumeValues(t, c, "t", len(values)))
 }
+
+// The leader must not give up the record while a replica that may have it is down.
+func TestReplicasContinueWithoutRecordThatIsCorruptOnAllOfThem(t *testing.T) {
+	testtier.Slow(t)
+	t.Parallel()
+	c := starter().StartWithDedicatedController(t, 3, "log.dir.failure.timeout.ms=5000")
+	client := testclient.ManualPartitioning(t, c)
+	values := []string{"record-1", "record-2", "record-3"}
+	for topic, replicas := range map[string][]int32{"shared": {1, 2}, "copied": {1, 2, 3}} {
+		testclient.CreateAssignedTopic(t, client, topic, nil, replicas)
+		testclient.ProduceValues(t, client, topic, values...)
+		testclient.AwaitPartition(t, c, 1, topic, "all replicas are in sync", testclient.FullyReplicated)
+		corruptText(t, firstSegment(c, 1, topic+"-0"), values[1])
+		corruptText(t, firstSegment(c, 2, topic+"-0"), values[1])
+	}
+	c.StopNode(3)
+	c.Clock().Advance(time.Minute) // Start the first scrub pass.
+	require.Equal(t, []string{values[0], values[2]}, testclient.ConsumeValues(t, c, "shared", 2))
+	testclient.AwaitPartition(t, c, 1, "shared", "both replicas are in sync", testclient.FullyReplicated)
+
+	c.StartNode(3)
+	require.Equal(t, values, testclient.ConsumeValues(t, c, "copied", len(values)))
+}

@@ -204,8 +204,9 @@ func logRemedies() []remedyCase {
 			},
 		},
 		{
-			name: "range corrupt on all replicas", code: health.CorruptReplica, properties: []string{scrubOften},
-			steps: []string{"minikafka topic trim TOPIC --before OFFSET"},
+			name: "range corrupt on all replicas", code: health.CorruptReplica,
+			properties: []string{strict, scrubOften},
+			steps:      []string{"minikafka topic trim TOPIC --before OFFSET"},
 			produce: func(s *remedyTest) {
 				s.corrupt(1, 2, 3)
 				s.arguments = []string{"OFFSET", "3"}

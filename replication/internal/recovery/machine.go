@@ -48,6 +48,8 @@ type State struct {
 	// wasInISR and the epochs are from the last metadata that was applied to the open log.
 	wasInISR                    bool
 	leaderEpoch, partitionEpoch int32
+	// isLossConfirmed is true from LossConfirmed until the partition or the damage changes.
+	isLossConfirmed bool
 
 	endCheck    endCheck
 	lastCopy    lastCopyCheck
@@ -86,11 +88,11 @@ type LogFacts struct {
 	End, HighWatermark int64
 	LatestEpoch        int32
 
-	HasCorruptRange, HasMissingRange, LacksRepairSpace bool
-	IsCorrupt, IsUnreadable, ReliesOnPeer              bool
-	HasLostEnd, EndUnconfirmed, EndsBelowCheckpoint    bool
-	HasValidEnd, HasSalvageSpace                       bool
-	ValidEnd                                           int64
+	HasCorruptRange, LacksRepairSpace               bool
+	IsCorrupt, IsUnreadable, ReliesOnPeer           bool
+	HasLostEnd, EndUnconfirmed, EndsBelowCheckpoint bool
+	HasValidEnd, HasSalvageSpace                    bool
+	ValidEnd                                        int64
 	// TailStart and TailEnd are the bounds of logstore.Condition.UnconfirmedTail.
 	TailStart, TailEnd int64
 }
@@ -150,7 +152,7 @@ const (
 	DiscardLog                // Take the log offline as corrupt, so that it is replaced.
 	ConfirmEnd                // Record in the log that its end is confirmed.
 	RetireStrays              // Never restore the replica's stray logs.
-	FetchFromFollowers        // Fetch the first missing range from them, or continue without it if all lack it.
+	FetchFromFollowers        // Fetch missing records from them, and find out which damaged ranges all lack.
 	ReportPowerLoss           // Write a loss report if the log still ends below its checkpoint.
 	RaiseEpoch                // Ask the controller to raise the leader epoch above Status.LostEpoch.
 	TakeOffline               // Take the replica out of service, because its leader epoch cannot be raised.
@@ -277,6 +279,7 @@ func (LogChanged) applyTo(s *step) {
 
 // updateLog makes Log agree with the facts.
 func (s *step) updateLog() {
+	s.isLossConfirmed = false
 	switch log := &s.f.Log; {
 	case s.isLastCopyCorrupt(): // Only Reopen ends these states.
 	case log.IsUnreadable && s.f.isLeader() && !s.f.hasCompletePeer() && !s.f.isSoleReplica():

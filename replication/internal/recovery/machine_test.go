@@ -346,11 +346,11 @@ func TestRepairResumesWhenDegradedLeaderRecovers(t *testing.T) {
 }
 
 func TestLeaderFetchesMissingRecordsFromFollowers(t *testing.T) {
-	missing := logWith(func(l *LogFacts) { l.HasCorruptRange, l.HasMissingRange = true, true })
+	missing := repairingLog()
 	fetches := func(r *replica) bool { return r.send(Tick{}).Actions.Has(FetchFromFollowers) }
 	alone := newPartition("1", "", "---")
 	require.True(t, fetches(open(alone, missing)))
-	require.False(t, fetches(open(alone, repairingLog())))
+	require.False(t, fetches(open(alone, intactLog())))
 	require.False(t, fetches(open(newPartition("12", "", "---"), missing)), "it has a successor")
 	require.False(t, fetches(open(newPartition("2", "", "---"), missing)))
 	require.False(t, fetches(open(newPartition("1", "", "-"), missing)))
@@ -360,6 +360,24 @@ func TestLeaderFetchesMissingRecordsFromFollowers(t *testing.T) {
 
 	r = open(newPartition("2", "", "RD-"), missing).send(RepairFetched{Result: LeaderFailed})
 	require.True(t, r.apply(newPartition("1", "", "DD-")).FetchesCorruptRange, "its repair was blocked as a follower")
+}
+
+func TestLeaderSalvagesRangesThatAllFollowersLack(t *testing.T) {
+	p := newPartition("12", "", "DD")
+	confirmed := func() *replica { return open(p, repairingLog()).send(LossConfirmed{p.LeaderEpoch}) }
+	require.Equal(t, LostDirectory, confirmed().Directory)
+	require.Equal(t, LostDirectory, confirmed().send(Tick{}).Directory)
+	require.Equal(t, Reopen|SalvageLog, confirmed().apply(newPartition("2", "", "LD")).Actions)
+	require.Equal(t, Reopen|SalvageLog, confirmed().apply(newPartition("", "1", "LD")).Actions)
+
+	require.NotEqual(t, LostDirectory, confirmed().changeLog(repairingLog()).Directory, "the damage is new")
+	require.NotEqual(t, LostDirectory, confirmed().apply(newPartition("12", "", "DD-")).Directory, "replica 3 is new")
+	require.Equal(t, NoAssignment, open(p, repairingLog()).send(LossConfirmed{p.LeaderEpoch - 1}).Directory)
+	following := newPartition("21", "", "DD")
+	require.Equal(t, NoAssignment, open(following, repairingLog()).send(LossConfirmed{following.LeaderEpoch}).Directory)
+	r := open(p, repairingLog())
+	r.facts.IsStrict = true
+	require.Equal(t, NoAssignment, r.send(LossConfirmed{p.LeaderEpoch}).Directory)
 }
 
 // A recalled leader reports its real directory, so its followers see a healthy peer.

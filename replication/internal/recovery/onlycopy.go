@@ -10,6 +10,14 @@ import (
 // or replaces a missing one while it opens it. For damage that is found later, and when Facts.IsStrict is turned off,
 // it acts as in LossShared with no peer to ask: it gives up leadership, and then opens the log again.
 
+// LossConfirmed means that every follower has shown the leader of LeaderEpoch that it lacks all offsets of the leader's
+// damaged ranges. The leader then acts as the only copy, and the followers repair their logs from its salvaged one.
+type LossConfirmed struct{ LeaderEpoch int32 }
+
+func (e LossConfirmed) applyTo(s *step) {
+	s.isLossConfirmed = s.f.isLeader() && e.LeaderEpoch == s.f.Partition.LeaderEpoch
+}
+
 // isOnlyCopy reports whether all other replicas are being added by a reassignment, and none has caught up.
 func isOnlyCopy(p *metadata.Partition, self int32) bool {
 	return len(p.Replicas)-len(p.Adding) == 1 && !slices.Contains(p.Adding, self) && !HasCompletePeer(p, self)
@@ -36,7 +44,7 @@ func (s *step) mustYieldToContinue() bool {
 		return len(f.Partition.Replicas) == 1
 	}
 	// A replica that a reassignment is adding would stop at the corrupt range.
-	return s.f.Log.HasCorruptRange && s.f.Log.IsOnline && isOnlyCopy(s.f.Partition, s.f.Self)
+	return s.f.Log.HasCorruptRange && s.f.Log.IsOnline && (s.isLossConfirmed || isOnlyCopy(s.f.Partition, s.f.Self))
 }
 
 // mustReopenToContinue reports whether the replica has yielded, and opening its log again would let it continue.

@@ -78,10 +78,10 @@ func (s *step) resumeRepair() {
 	}
 }
 
-// repairAsLeader makes a leader that cannot leave its missing records to a successor fetch them itself.
+// repairAsLeader makes a leader that cannot leave its repair to a successor ask its followers for the records.
 func (s *step) repairAsLeader() {
 	keepsLeading := s.f.isLeader() && s.out.Directory != ResignedDirectory
-	if keepsLeading && s.f.Log.HasMissingRange && len(s.f.Partition.Replicas) > 1 && s.f.SelfRepair {
+	if keepsLeading && s.f.Log.HasCorruptRange && len(s.f.Partition.Replicas) > 1 && s.f.SelfRepair {
 		s.do(FetchFromFollowers)
 	}
 }
