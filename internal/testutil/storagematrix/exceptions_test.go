@@ -41,7 +41,7 @@ var exceptions = []exception{{
 		"Kafka accepts writes, but its consumers stop at the segment",
 	protects: "The segment, which may be readable again after a repair of the disk",
 }, {
-	cells:   `one-node/partition/.log/((first|last)/flip-(start|end)|middle/flip-end)/all/.*`,
+	cells:   `(one-node|two-replicas)/partition/.log/((first|last)/flip-(start|end)|middle/flip-end)/all/.*`,
 	defects: `(groups|transactions|txn):lost`,
 	behavior: "A batch of an internal topic, or a transaction marker, has a wrong base offset. " +
 		"It is set aside and reported as lost. Kafka applies it at the wrong offset",
