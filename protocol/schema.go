@@ -60,11 +60,7 @@ type layoutField struct {
 // requestLayouts holds the request layout of each version of an API. It is zero for unknown API
 // keys.
 type requestLayouts struct {
-	name     string
-	min, max int16 // Supported version range.
-	flexible int16 // First version with tagged fields and request header v2.
-	// large is set if the request has an array or bytes field, which raises its frame size limit.
-	large   bool
+	*requestSchema
 	layouts []*layout // layouts[v-min] is the request layout of version v.
 }
 

@@ -2,2187 +2,923 @@
 
 package protocol
 
-// requests holds the request layouts of Kafka 4.4's broker and controller APIs, by API key.
-var requests = [...]requestLayouts{
-	0:  {name: "Produce", min: 3, max: 13, flexible: 9, large: true, layouts: []*layout{&layout2, &layout2, &layout2, &layout2, &layout2, &layout2, &layout5, &layout5, &layout5, &layout5, &layout7}},
-	1:  {name: "Fetch", min: 4, max: 18, flexible: 12, large: true, layouts: []*layout{&layout10, &layout13, &layout13, &layout16, &layout16, &layout19, &layout19, &layout20, &layout24, &layout27, &layout27, &layout29, &layout29, &layout32, &layout35}},
-	2:  {name: "ListOffsets", min: 1, max: 11, flexible: 6, large: true, layouts: []*layout{&layout38, &layout39, &layout39, &layout42, &layout42, &layout45, &layout45, &layout45, &layout45, &layout46, &layout46}},
-	3:  {name: "Metadata", min: 0, max: 13, flexible: 9, large: true, layouts: []*layout{&layout48, &layout49, &layout49, &layout49, &layout50, &layout50, &layout50, &layout50, &layout51, &layout53, &layout55, &layout56, &layout56, &layout56}},
-	8:  {name: "OffsetCommit", min: 1, max: 10, flexible: 8, large: true, layouts: []*layout{&layout59, &layout62, &layout62, &layout62, &layout63, &layout66, &layout67, &layout70, &layout70, &layout72}},
-	9:  {name: "OffsetFetch", min: 1, max: 10, flexible: 6, large: true, layouts: []*layout{&layout74, &layout75, &layout75, &layout75, &layout75, &layout77, &layout78, &layout80, &layout82, &layout85}},
-	10: {name: "FindCoordinator", min: 0, max: 6, flexible: 3, large: true, layouts: []*layout{&layout86, &layout87, &layout87, &layout88, &layout90, &layout90, &layout90}},
-	11: {name: "JoinGroup", min: 0, max: 9, flexible: 6, large: true, layouts: []*layout{&layout92, &layout93, &layout93, &layout93, &layout93, &layout94, &layout96, &layout96, &layout97, &layout97}},
-	12: {name: "Heartbeat", min: 0, max: 4, flexible: 4, large: false, layouts: []*layout{&layout98, &layout98, &layout98, &layout99, &layout100}},
-	13: {name: "LeaveGroup", min: 0, max: 5, flexible: 4, large: true, layouts: []*layout{&layout101, &layout101, &layout101, &layout103, &layout105, &layout107}},
-	14: {name: "SyncGroup", min: 0, max: 5, flexible: 4, large: true, layouts: []*layout{&layout109, &layout109, &layout109, &layout110, &layout112, &layout113}},
-	15: {name: "DescribeGroups", min: 0, max: 6, flexible: 5, large: true, layouts: []*layout{&layout115, &layout115, &layout115, &layout116, &layout116, &layout117, &layout117}},
-	16: {name: "ListGroups", min: 0, max: 5, flexible: 3, large: true, layouts: []*layout{&layout118, &layout118, &layout118, &layout119, &layout120, &layout121}},
-	17: {name: "SaslHandshake", min: 0, max: 1, flexible: 2, large: false, layouts: []*layout{&layout122, &layout122}},
-	18: {name: "ApiVersions", min: 0, max: 5, flexible: 3, large: false, layouts: []*layout{&layout118, &layout118, &layout118, &layout123, &layout123, &layout124}},
-	19: {name: "CreateTopics", min: 2, max: 7, flexible: 5, large: true, layouts: []*layout{&layout128, &layout128, &layout128, &layout132, &layout132, &layout132}},
-	20: {name: "DeleteTopics", min: 1, max: 6, flexible: 4, large: true, layouts: []*layout{&layout133, &layout133, &layout133, &layout134, &layout134, &layout136}},
-	21: {name: "DeleteRecords", min: 0, max: 2, flexible: 2, large: true, layouts: []*layout{&layout138, &layout138, &layout141}},
-	22: {name: "InitProducerId", min: 0, max: 6, flexible: 2, large: false, layouts: []*layout{&layout142, &layout142, &layout143, &layout144, &layout144, &layout144, &layout145}},
-	23: {name: "OffsetForLeaderEpoch", min: 2, max: 4, flexible: 4, large: true, layouts: []*layout{&layout148, &layout149, &layout152}},
-	24: {name: "AddPartitionsToTxn", min: 0, max: 5, flexible: 3, large: true, layouts: []*layout{&layout154, &layout154, &layout154, &layout156, &layout158, &layout158}},
-	25: {name: "AddOffsetsToTxn", min: 0, max: 4, flexible: 3, large: false, layouts: []*layout{&layout159, &layout159, &layout159, &layout160, &layout160}},
-	26: {name: "EndTxn", min: 0, max: 5, flexible: 3, large: false, layouts: []*layout{&layout161, &layout161, &layout161, &layout162, &layout162, &layout162}},
-	27: {name: "WriteTxnMarkers", min: 1, max: 2, flexible: 1, large: true, layouts: []*layout{&layout164, &layout166}},
-	28: {name: "TxnOffsetCommit", min: 0, max: 6, flexible: 3, large: true, layouts: []*layout{&layout168, &layout168, &layout170, &layout172, &layout172, &layout172, &layout174}},
-	29: {name: "DescribeAcls", min: 1, max: 3, flexible: 2, large: false, layouts: []*layout{&layout175, &layout176, &layout176}},
-	30: {name: "CreateAcls", min: 1, max: 3, flexible: 2, large: true, layouts: []*layout{&layout178, &layout180, &layout180}},
-	31: {name: "DeleteAcls", min: 1, max: 3, flexible: 2, large: true, layouts: []*layout{&layout181, &layout182, &layout182}},
-	32: {name: "DescribeConfigs", min: 0, max: 4, flexible: 4, large: true, layouts: []*layout{&layout184, &layout185, &layout185, &layout186, &layout188}},
-	33: {name: "AlterConfigs", min: 0, max: 2, flexible: 2, large: true, layouts: []*layout{&layout190, &layout190, &layout192}},
-	34: {name: "AlterReplicaLogDirs", min: 1, max: 2, flexible: 2, large: true, layouts: []*layout{&layout194, &layout196}},
-	35: {name: "DescribeLogDirs", min: 1, max: 5, flexible: 2, large: true, layouts: []*layout{&layout197, &layout198, &layout198, &layout198, &layout198}},
-	36: {name: "SaslAuthenticate", min: 0, max: 2, flexible: 2, large: true, layouts: []*layout{&layout199, &layout199, &layout200}},
-	37: {name: "CreatePartitions", min: 0, max: 3, flexible: 2, large: true, layouts: []*layout{&layout203, &layout203, &layout206, &layout206}},
-	38: {name: "CreateDelegationToken", min: 1, max: 3, flexible: 2, large: true, layouts: []*layout{&layout208, &layout210, &layout211}},
-	39: {name: "RenewDelegationToken", min: 1, max: 2, flexible: 2, large: true, layouts: []*layout{&layout212, &layout213}},
-	40: {name: "ExpireDelegationToken", min: 1, max: 2, flexible: 2, large: true, layouts: []*layout{&layout214, &layout215}},
-	41: {name: "DescribeDelegationToken", min: 1, max: 3, flexible: 2, large: true, layouts: []*layout{&layout216, &layout217, &layout217}},
-	42: {name: "DeleteGroups", min: 0, max: 3, flexible: 2, large: true, layouts: []*layout{&layout218, &layout218, &layout219, &layout219}},
-	43: {name: "ElectLeaders", min: 0, max: 2, flexible: 2, large: true, layouts: []*layout{&layout220, &layout221, &layout222}},
-	44: {name: "IncrementalAlterConfigs", min: 0, max: 1, flexible: 1, large: true, layouts: []*layout{&layout225, &layout228}},
-	45: {name: "AlterPartitionReassignments", min: 0, max: 1, flexible: 0, large: true, layouts: []*layout{&layout231, &layout232}},
-	46: {name: "ListPartitionReassignments", min: 0, max: 0, flexible: 0, large: true, layouts: []*layout{&layout233}},
-	47: {name: "OffsetDelete", min: 0, max: 0, flexible: 1, large: true, layouts: []*layout{&layout236}},
-	48: {name: "DescribeClientQuotas", min: 0, max: 1, flexible: 1, large: true, layouts: []*layout{&layout238, &layout240}},
-	49: {name: "AlterClientQuotas", min: 0, max: 1, flexible: 1, large: true, layouts: []*layout{&layout244, &layout248}},
-	50: {name: "DescribeUserScramCredentials", min: 0, max: 0, flexible: 0, large: true, layouts: []*layout{&layout249}},
-	51: {name: "AlterUserScramCredentials", min: 0, max: 0, flexible: 0, large: true, layouts: []*layout{&layout252}},
-	52: {name: "Vote", min: 0, max: 2, flexible: 0, large: true, layouts: []*layout{&layout255, &layout258, &layout261}},
-	53: {name: "BeginQuorumEpoch", min: 0, max: 1, flexible: 1, large: true, layouts: []*layout{&layout263, &layout267}},
-	54: {name: "EndQuorumEpoch", min: 0, max: 1, flexible: 1, large: true, layouts: []*layout{&layout270, &layout274}},
-	55: {name: "DescribeQuorum", min: 0, max: 2, flexible: 0, large: true, layouts: []*layout{&layout277, &layout277, &layout277}},
-	56: {name: "AlterPartition", min: 2, max: 3, flexible: 2, large: true, layouts: []*layout{&layout280, &layout284}},
-	57: {name: "UpdateFeatures", min: 0, max: 2, flexible: 0, large: true, layouts: []*layout{&layout286, &layout287, &layout287}},
-	58: {name: "Envelope", min: 0, max: 0, flexible: 0, large: true, layouts: []*layout{&layout288}},
-	59: {name: "FetchSnapshot", min: 0, max: 1, flexible: 0, large: true, layouts: []*layout{&layout292, &layout295}},
-	60: {name: "DescribeCluster", min: 0, max: 2, flexible: 0, large: false, layouts: []*layout{&layout296, &layout297, &layout298}},
-	61: {name: "DescribeProducers", min: 0, max: 0, flexible: 0, large: true, layouts: []*layout{&layout299}},
-	62: {name: "BrokerRegistration", min: 0, max: 4, flexible: 0, large: true, layouts: []*layout{&layout302, &layout303, &layout305, &layout306, &layout306}},
-	63: {name: "BrokerHeartbeat", min: 0, max: 2, flexible: 0, large: true, layouts: []*layout{&layout307, &layout308, &layout309}},
-	64: {name: "UnregisterBroker", min: 0, max: 0, flexible: 0, large: false, layouts: []*layout{&layout310}},
-	65: {name: "DescribeTransactions", min: 0, max: 0, flexible: 0, large: true, layouts: []*layout{&layout311}},
-	66: {name: "ListTransactions", min: 0, max: 2, flexible: 0, large: true, layouts: []*layout{&layout313, &layout314, &layout315}},
-	67: {name: "AllocateProducerIds", min: 0, max: 0, flexible: 0, large: false, layouts: []*layout{&layout281}},
-	68: {name: "ConsumerGroupHeartbeat", min: 0, max: 1, flexible: 0, large: true, layouts: []*layout{&layout316, &layout317}},
-	69: {name: "ConsumerGroupDescribe", min: 0, max: 1, flexible: 0, large: true, layouts: []*layout{&layout318, &layout318}},
-	70: {name: "ControllerRegistration", min: 0, max: 0, flexible: 0, large: true, layouts: []*layout{&layout319}},
-	71: {name: "GetTelemetrySubscriptions", min: 0, max: 0, flexible: 0, large: false, layouts: []*layout{&layout320}},
-	72: {name: "PushTelemetry", min: 0, max: 0, flexible: 0, large: true, layouts: []*layout{&layout321}},
-	73: {name: "AssignReplicasToDirs", min: 0, max: 0, flexible: 0, large: true, layouts: []*layout{&layout324}},
-	74: {name: "ListConfigResources", min: 0, max: 1, flexible: 0, large: true, layouts: []*layout{&layout119, &layout326}},
-	75: {name: "DescribeTopicPartitions", min: 0, max: 0, flexible: 0, large: true, layouts: []*layout{&layout328}},
-	76: {name: "ShareGroupHeartbeat", min: 1, max: 1, flexible: 1, large: true, layouts: []*layout{&layout329}},
-	77: {name: "ShareGroupDescribe", min: 1, max: 1, flexible: 1, large: true, layouts: []*layout{&layout318}},
-	78: {name: "ShareFetch", min: 1, max: 2, flexible: 1, large: true, layouts: []*layout{&layout333, &layout334}},
-	79: {name: "ShareAcknowledge", min: 1, max: 2, flexible: 1, large: true, layouts: []*layout{&layout335, &layout336}},
-	80: {name: "AddRaftVoter", min: 0, max: 1, flexible: 0, large: true, layouts: []*layout{&layout337, &layout338}},
-	81: {name: "RemoveRaftVoter", min: 0, max: 0, flexible: 0, large: false, layouts: []*layout{&layout339}},
-	82: {name: "UpdateRaftVoter", min: 0, max: 0, flexible: 0, large: true, layouts: []*layout{&layout341}},
-	83: {name: "InitializeShareGroupState", min: 0, max: 0, flexible: 0, large: true, layouts: []*layout{&layout344}},
-	84: {name: "ReadShareGroupState", min: 0, max: 0, flexible: 0, large: true, layouts: []*layout{&layout347}},
-	85: {name: "WriteShareGroupState", min: 0, max: 1, flexible: 0, large: true, layouts: []*layout{&layout351, &layout354}},
-	86: {name: "DeleteShareGroupState", min: 0, max: 0, flexible: 0, large: true, layouts: []*layout{&layout357}},
-	87: {name: "ReadShareGroupStateSummary", min: 0, max: 1, flexible: 0, large: true, layouts: []*layout{&layout347, &layout347}},
-	88: {name: "StreamsGroupHeartbeat", min: 0, max: 1, flexible: 0, large: true, layouts: []*layout{&layout367, &layout367}},
-	89: {name: "StreamsGroupDescribe", min: 0, max: 1, flexible: 0, large: true, layouts: []*layout{&layout318, &layout368}},
-	90: {name: "DescribeShareGroupOffsets", min: 0, max: 1, flexible: 0, large: true, layouts: []*layout{&layout371, &layout371}},
-	91: {name: "AlterShareGroupOffsets", min: 0, max: 0, flexible: 0, large: true, layouts: []*layout{&layout373}},
-	92: {name: "DeleteShareGroupOffsets", min: 0, max: 0, flexible: 0, large: true, layouts: []*layout{&layout375}},
-	93: {name: "StreamsGroupTopologyDescriptionUpdate", min: 0, max: 0, flexible: 0, large: true, layouts: []*layout{&layout380}},
-	94: {name: "UnregisterController", min: 0, max: 0, flexible: 0, large: false, layouts: []*layout{&layout381}},
+// requestSchemas describes the requests of Kafka 4.4's broker and controller APIs, by API key.
+var requestSchemas = [...]requestSchema{
+	0: {name: "Produce", min: 3, max: 13, flexible: 9, large: true, fields: []fieldSchema{
+		{name: "transactional_id", kind: kindString, nullable: true},
+		{name: "acks", kind: kindFixed, size: 6},
+		{name: "topic_data", kind: kindArray, elem: kindStruct, memory: 90, fields: []fieldSchema{
+			{name: "topic_id", kind: kindFixed, size: 16, since: 13},
+			{name: "name", kind: kindString, removed: 13},
+			{name: "partition_data", kind: kindArray, elem: kindStruct, memory: 63, fields: []fieldSchema{
+				{name: "index", kind: kindFixed, size: 4},
+				{name: "records", kind: kindBytes, nullable: true},
+			}},
+		}},
+	}},
+	1: {name: "Fetch", min: 4, max: 18, flexible: 12, large: true, fields: []fieldSchema{
+		{name: "replica_id", kind: kindFixed, size: 4, removed: 15},
+		{name: "max_wait_ms", kind: kindFixed, size: 13},
+		{name: "session_id", kind: kindFixed, size: 8, since: 7},
+		{name: "topics", kind: kindArray, elem: kindStruct, memory: 90, fields: []fieldSchema{
+			{name: "topic_id", kind: kindFixed, size: 16, since: 13},
+			{name: "topic", kind: kindString, removed: 13},
+			{name: "partitions", kind: kindArray, elem: kindStruct, memory: 108, fields: []fieldSchema{
+				{name: "partition", kind: kindFixed, size: 4},
+				{name: "current_leader_epoch", kind: kindFixed, size: 4, since: 9},
+				{name: "fetch_offset", kind: kindFixed, size: 8},
+				{name: "last_fetched_epoch", kind: kindFixed, size: 4, since: 12},
+				{name: "log_start_offset", kind: kindFixed, size: 8, since: 5},
+				{name: "partition_max_bytes", kind: kindFixed, size: 4},
+				{name: "replica_directory_id", kind: kindFixed, size: 16, tagged: true, tag: 0, since: 17},
+				{name: "high_watermark", kind: kindFixed, size: 8, tagged: true, tag: 1, since: 18},
+			}},
+		}},
+		{name: "forgotten_topics_data", kind: kindArray, elem: kindStruct, memory: 90, since: 7, fields: []fieldSchema{
+			{name: "topic_id", kind: kindFixed, size: 16, since: 13},
+			{name: "topic", kind: kindString, removed: 13},
+			{name: "partitions", kind: kindArray, elem: kindFixed, size: 4, memory: 5},
+		}},
+		{name: "rack_id", kind: kindString, since: 11},
+		{name: "cluster_id", kind: kindString, tagged: true, tag: 0, since: 12, nullable: true},
+		{name: "replica_state", kind: kindStruct, tagged: true, tag: 1, since: 15, fields: []fieldSchema{
+			{name: "replica_id", kind: kindFixed, size: 12},
+		}},
+	}},
+	2: {name: "ListOffsets", min: 1, max: 11, flexible: 6, large: true, fields: []fieldSchema{
+		{name: "replica_id", kind: kindFixed, size: 4},
+		{name: "isolation_level", kind: kindFixed, size: 1, since: 2},
+		{name: "topics", kind: kindArray, elem: kindStruct, memory: 72, fields: []fieldSchema{
+			{name: "name", kind: kindString},
+			{name: "partitions", kind: kindArray, elem: kindStruct, memory: 54, fields: []fieldSchema{
+				{name: "partition_index", kind: kindFixed, size: 4},
+				{name: "current_leader_epoch", kind: kindFixed, size: 4, since: 4},
+				{name: "timestamp", kind: kindFixed, size: 8},
+			}},
+		}},
+		{name: "timeout_ms", kind: kindFixed, size: 4, since: 10},
+	}},
+	3: {name: "Metadata", min: 0, max: 13, flexible: 9, large: true, fields: []fieldSchema{
+		{name: "topics", kind: kindArray, elem: kindStruct, memory: 63, nullable: true, nullableSince: 1, fields: []fieldSchema{
+			{name: "topic_id", kind: kindFixed, size: 16, since: 10},
+			{name: "name", kind: kindString, nullable: true, nullableSince: 10},
+		}},
+		{name: "allow_auto_topic_creation", kind: kindFixed, size: 1, since: 4},
+		{name: "include_cluster_authorized_operations", kind: kindFixed, size: 1, since: 8, removed: 11},
+		{name: "include_topic_authorized_operations", kind: kindFixed, size: 1, since: 8},
+	}},
+	8: {name: "OffsetCommit", min: 1, max: 10, flexible: 8, large: true, fields: []fieldSchema{
+		{name: "group_id", kind: kindString},
+		{name: "generation_id_or_member_epoch", kind: kindFixed, size: 4},
+		{name: "member_id", kind: kindString},
+		{name: "group_instance_id", kind: kindString, since: 7, nullable: true},
+		{name: "retention_time_ms", kind: kindFixed, size: 8, since: 2, removed: 5},
+		{name: "topics", kind: kindArray, elem: kindStruct, memory: 90, fields: []fieldSchema{
+			{name: "topic_id", kind: kindFixed, size: 16, since: 10},
+			{name: "name", kind: kindString, removed: 10},
+			{name: "partitions", kind: kindArray, elem: kindStruct, memory: 81, fields: []fieldSchema{
+				{name: "partition_index", kind: kindFixed, size: 12},
+				{name: "committed_leader_epoch", kind: kindFixed, size: 4, since: 6},
+				{name: "commit_timestamp", kind: kindFixed, size: 8, removed: 2},
+				{name: "committed_metadata", kind: kindString, nullable: true},
+			}},
+		}},
+	}},
+	9: {name: "OffsetFetch", min: 1, max: 10, flexible: 6, large: true, fields: []fieldSchema{
+		{name: "groups", kind: kindArray, elem: kindStruct, memory: 99, since: 8, fields: []fieldSchema{
+			{name: "group_id", kind: kindString},
+			{name: "member_id", kind: kindString, since: 9, nullable: true},
+			{name: "member_epoch", kind: kindFixed, size: 4, since: 9},
+			{name: "topics", kind: kindArray, elem: kindStruct, memory: 90, nullable: true, fields: []fieldSchema{
+				{name: "topic_id", kind: kindFixed, size: 16, since: 10},
+				{name: "name", kind: kindString, removed: 10},
+				{name: "partition_indexes", kind: kindArray, elem: kindFixed, size: 4, memory: 5},
+			}},
+		}},
+		{name: "group_id", kind: kindString, removed: 8},
+		{name: "topics", kind: kindArray, elem: kindStruct, memory: 72, removed: 8, nullable: true, nullableSince: 2, fields: []fieldSchema{
+			{name: "name", kind: kindString},
+			{name: "partition_indexes", kind: kindArray, elem: kindFixed, size: 4, memory: 5},
+		}},
+		{name: "require_stable", kind: kindFixed, size: 1, since: 7},
+	}},
+	10: {name: "FindCoordinator", min: 0, max: 6, flexible: 3, large: true, fields: []fieldSchema{
+		{name: "key", kind: kindString, removed: 4},
+		{name: "key_type", kind: kindFixed, size: 1, since: 1},
+		{name: "coordinator_keys", kind: kindArray, elem: kindString, memory: 18, since: 4},
+	}},
+	11: {name: "JoinGroup", min: 0, max: 9, flexible: 6, large: true, fields: []fieldSchema{
+		{name: "group_id", kind: kindString},
+		{name: "session_timeout_ms", kind: kindFixed, size: 4},
+		{name: "rebalance_timeout_ms", kind: kindFixed, size: 4, since: 1},
+		{name: "member_id", kind: kindString},
+		{name: "group_instance_id", kind: kindString, since: 5, nullable: true},
+		{name: "protocol_type", kind: kindString},
+		{name: "protocols", kind: kindArray, elem: kindStruct, memory: 72, fields: []fieldSchema{
+			{name: "name", kind: kindString},
+			{name: "metadata", kind: kindBytes},
+		}},
+		{name: "reason", kind: kindString, since: 8, nullable: true},
+	}},
+	12: {name: "Heartbeat", min: 0, max: 4, flexible: 4, large: false, fields: []fieldSchema{
+		{name: "group_id", kind: kindString},
+		{name: "generation_id", kind: kindFixed, size: 4},
+		{name: "member_id", kind: kindString},
+		{name: "group_instance_id", kind: kindString, since: 3, nullable: true},
+	}},
+	13: {name: "LeaveGroup", min: 0, max: 5, flexible: 4, large: true, fields: []fieldSchema{
+		{name: "group_id", kind: kindString},
+		{name: "members", kind: kindArray, elem: kindStruct, memory: 81, since: 3, fields: []fieldSchema{
+			{name: "member_id", kind: kindString},
+			{name: "group_instance_id", kind: kindString, nullable: true},
+			{name: "reason", kind: kindString, since: 5, nullable: true},
+		}},
+		{name: "member_id", kind: kindString, removed: 3},
+	}},
+	14: {name: "SyncGroup", min: 0, max: 5, flexible: 4, large: true, fields: []fieldSchema{
+		{name: "group_id", kind: kindString},
+		{name: "generation_id", kind: kindFixed, size: 4},
+		{name: "member_id", kind: kindString},
+		{name: "group_instance_id", kind: kindString, since: 3, nullable: true},
+		{name: "protocol_type", kind: kindString, since: 5, nullable: true},
+		{name: "protocol_name", kind: kindString, since: 5, nullable: true},
+		{name: "assignments", kind: kindArray, elem: kindStruct, memory: 72, fields: []fieldSchema{
+			{name: "member_id", kind: kindString},
+			{name: "assignment", kind: kindBytes},
+		}},
+	}},
+	15: {name: "DescribeGroups", min: 0, max: 6, flexible: 5, large: true, fields: []fieldSchema{
+		{name: "groups", kind: kindArray, elem: kindString, memory: 18},
+		{name: "include_authorized_operations", kind: kindFixed, size: 1, since: 3},
+	}},
+	16: {name: "ListGroups", min: 0, max: 5, flexible: 3, large: true, fields: []fieldSchema{
+		{name: "states_filter", kind: kindArray, elem: kindString, memory: 18, since: 4},
+		{name: "types_filter", kind: kindArray, elem: kindString, memory: 18, since: 5},
+	}},
+	17: {name: "SaslHandshake", min: 0, max: 1, flexible: 2, large: false, fields: []fieldSchema{
+		{name: "mechanism", kind: kindString},
+	}},
+	18: {name: "ApiVersions", min: 0, max: 5, flexible: 3, large: false, fields: []fieldSchema{
+		{name: "client_software_name", kind: kindString, since: 3},
+		{name: "client_software_version", kind: kindString, since: 3},
+		{name: "cluster_id", kind: kindString, since: 5, nullable: true},
+		{name: "node_id", kind: kindFixed, size: 4, since: 5},
+	}},
+	19: {name: "CreateTopics", min: 2, max: 7, flexible: 5, large: true, fields: []fieldSchema{
+		{name: "topics", kind: kindArray, elem: kindStruct, memory: 117, fields: []fieldSchema{
+			{name: "name", kind: kindString},
+			{name: "num_partitions", kind: kindFixed, size: 6},
+			{name: "assignments", kind: kindArray, elem: kindStruct, memory: 63, fields: []fieldSchema{
+				{name: "partition_index", kind: kindFixed, size: 4},
+				{name: "broker_ids", kind: kindArray, elem: kindFixed, size: 4, memory: 5},
+			}},
+			{name: "configs", kind: kindArray, elem: kindStruct, memory: 63, fields: []fieldSchema{
+				{name: "name", kind: kindString},
+				{name: "value", kind: kindString, nullable: true},
+			}},
+		}},
+		{name: "timeout_ms", kind: kindFixed, size: 5},
+	}},
+	20: {name: "DeleteTopics", min: 1, max: 6, flexible: 4, large: true, fields: []fieldSchema{
+		{name: "topics", kind: kindArray, elem: kindStruct, memory: 63, since: 6, fields: []fieldSchema{
+			{name: "name", kind: kindString, nullable: true},
+			{name: "topic_id", kind: kindFixed, size: 16},
+		}},
+		{name: "topic_names", kind: kindArray, elem: kindString, memory: 18, removed: 6},
+		{name: "timeout_ms", kind: kindFixed, size: 4},
+	}},
+	21: {name: "DeleteRecords", min: 0, max: 2, flexible: 2, large: true, fields: []fieldSchema{
+		{name: "topics", kind: kindArray, elem: kindStruct, memory: 72, fields: []fieldSchema{
+			{name: "name", kind: kindString},
+			{name: "partitions", kind: kindArray, elem: kindStruct, memory: 45, fields: []fieldSchema{
+				{name: "partition_index", kind: kindFixed, size: 12},
+			}},
+		}},
+		{name: "timeout_ms", kind: kindFixed, size: 4},
+	}},
+	22: {name: "InitProducerId", min: 0, max: 6, flexible: 2, large: false, fields: []fieldSchema{
+		{name: "transactional_id", kind: kindString, nullable: true},
+		{name: "transaction_timeout_ms", kind: kindFixed, size: 4},
+		{name: "producer_id", kind: kindFixed, size: 10, since: 3},
+		{name: "enable2_pc", kind: kindFixed, size: 2, since: 6},
+	}},
+	23: {name: "OffsetForLeaderEpoch", min: 2, max: 4, flexible: 4, large: true, fields: []fieldSchema{
+		{name: "replica_id", kind: kindFixed, size: 4, since: 3},
+		{name: "topics", kind: kindArray, elem: kindStruct, memory: 72, fields: []fieldSchema{
+			{name: "topic", kind: kindString},
+			{name: "partitions", kind: kindArray, elem: kindStruct, memory: 54, fields: []fieldSchema{
+				{name: "partition", kind: kindFixed, size: 12},
+			}},
+		}},
+	}},
+	24: {name: "AddPartitionsToTxn", min: 0, max: 5, flexible: 3, large: true, fields: []fieldSchema{
+		{name: "transactions", kind: kindArray, elem: kindStruct, memory: 99, since: 4, fields: []fieldSchema{
+			{name: "transactional_id", kind: kindString},
+			{name: "producer_id", kind: kindFixed, size: 11},
+			{name: "topics", kind: kindArray, elem: kindStruct, memory: 72, fields: []fieldSchema{
+				{name: "name", kind: kindString},
+				{name: "partitions", kind: kindArray, elem: kindFixed, size: 4, memory: 5},
+			}},
+		}},
+		{name: "v3_and_below_transactional_id", kind: kindString, removed: 4},
+		{name: "v3_and_below_producer_id", kind: kindFixed, size: 10, removed: 4},
+		{name: "v3_and_below_topics", kind: kindArray, elem: kindStruct, memory: 72, removed: 4, fields: []fieldSchema{
+			{name: "name", kind: kindString},
+			{name: "partitions", kind: kindArray, elem: kindFixed, size: 4, memory: 5},
+		}},
+	}},
+	25: {name: "AddOffsetsToTxn", min: 0, max: 4, flexible: 3, large: false, fields: []fieldSchema{
+		{name: "transactional_id", kind: kindString},
+		{name: "producer_id", kind: kindFixed, size: 10},
+		{name: "group_id", kind: kindString},
+	}},
+	26: {name: "EndTxn", min: 0, max: 5, flexible: 3, large: false, fields: []fieldSchema{
+		{name: "transactional_id", kind: kindString},
+		{name: "producer_id", kind: kindFixed, size: 11},
+	}},
+	27: {name: "WriteTxnMarkers", min: 1, max: 2, flexible: 1, large: true, fields: []fieldSchema{
+		{name: "markers", kind: kindArray, elem: kindStruct, memory: 99, fields: []fieldSchema{
+			{name: "producer_id", kind: kindFixed, size: 11},
+			{name: "topics", kind: kindArray, elem: kindStruct, memory: 72, fields: []fieldSchema{
+				{name: "name", kind: kindString},
+				{name: "partition_indexes", kind: kindArray, elem: kindFixed, size: 4, memory: 5},
+			}},
+			{name: "coordinator_epoch", kind: kindFixed, size: 4},
+			{name: "transaction_version", kind: kindFixed, size: 1, since: 2},
+		}},
+	}},
+	28: {name: "TxnOffsetCommit", min: 0, max: 6, flexible: 3, large: true, fields: []fieldSchema{
+		{name: "transactional_id", kind: kindString},
+		{name: "group_id", kind: kindString},
+		{name: "producer_id", kind: kindFixed, size: 10},
+		{name: "generation_id_or_member_epoch", kind: kindFixed, size: 4, since: 3},
+		{name: "member_id", kind: kindString, since: 3},
+		{name: "group_instance_id", kind: kindString, since: 3, nullable: true},
+		{name: "topics", kind: kindArray, elem: kindStruct, memory: 90, fields: []fieldSchema{
+			{name: "topic_id", kind: kindFixed, size: 16, since: 6},
+			{name: "name", kind: kindString, removed: 6},
+			{name: "partitions", kind: kindArray, elem: kindStruct, memory: 72, fields: []fieldSchema{
+				{name: "partition_index", kind: kindFixed, size: 12},
+				{name: "committed_leader_epoch", kind: kindFixed, size: 4, since: 2},
+				{name: "committed_metadata", kind: kindString, nullable: true},
+			}},
+		}},
+	}},
+	29: {name: "DescribeAcls", min: 1, max: 3, flexible: 2, large: false, fields: []fieldSchema{
+		{name: "resource_type_filter", kind: kindFixed, size: 1},
+		{name: "resource_name_filter", kind: kindString, nullable: true},
+		{name: "pattern_type_filter", kind: kindFixed, size: 1},
+		{name: "principal_filter", kind: kindString, nullable: true},
+		{name: "host_filter", kind: kindString, nullable: true},
+		{name: "operation", kind: kindFixed, size: 2},
+	}},
+	30: {name: "CreateAcls", min: 1, max: 3, flexible: 2, large: true, fields: []fieldSchema{
+		{name: "creations", kind: kindArray, elem: kindStruct, memory: 117, fields: []fieldSchema{
+			{name: "resource_type", kind: kindFixed, size: 1},
+			{name: "resource_name", kind: kindString},
+			{name: "resource_pattern_type", kind: kindFixed, size: 1},
+			{name: "principal", kind: kindString},
+			{name: "host", kind: kindString},
+			{name: "operation", kind: kindFixed, size: 2},
+		}},
+	}},
+	31: {name: "DeleteAcls", min: 1, max: 3, flexible: 2, large: true, fields: []fieldSchema{
+		{name: "filters", kind: kindArray, elem: kindStruct, memory: 117, fields: []fieldSchema{
+			{name: "resource_type_filter", kind: kindFixed, size: 1},
+			{name: "resource_name_filter", kind: kindString, nullable: true},
+			{name: "pattern_type_filter", kind: kindFixed, size: 1},
+			{name: "principal_filter", kind: kindString, nullable: true},
+			{name: "host_filter", kind: kindString, nullable: true},
+			{name: "operation", kind: kindFixed, size: 2},
+		}},
+	}},
+	32: {name: "DescribeConfigs", min: 0, max: 4, flexible: 4, large: true, fields: []fieldSchema{
+		{name: "resources", kind: kindArray, elem: kindStruct, memory: 81, fields: []fieldSchema{
+			{name: "resource_type", kind: kindFixed, size: 1},
+			{name: "resource_name", kind: kindString},
+			{name: "configuration_keys", kind: kindArray, elem: kindString, memory: 18, nullable: true},
+		}},
+		{name: "include_synonyms", kind: kindFixed, size: 1, since: 1},
+		{name: "include_documentation", kind: kindFixed, size: 1, since: 3},
+	}},
+	33: {name: "AlterConfigs", min: 0, max: 2, flexible: 2, large: true, fields: []fieldSchema{
+		{name: "resources", kind: kindArray, elem: kindStruct, memory: 81, fields: []fieldSchema{
+			{name: "resource_type", kind: kindFixed, size: 1},
+			{name: "resource_name", kind: kindString},
+			{name: "configs", kind: kindArray, elem: kindStruct, memory: 63, fields: []fieldSchema{
+				{name: "name", kind: kindString},
+				{name: "value", kind: kindString, nullable: true},
+			}},
+		}},
+		{name: "validate_only", kind: kindFixed, size: 1},
+	}},
+	34: {name: "AlterReplicaLogDirs", min: 1, max: 2, flexible: 2, large: true, fields: []fieldSchema{
+		{name: "dirs", kind: kindArray, elem: kindStruct, memory: 72, fields: []fieldSchema{
+			{name: "path", kind: kindString},
+			{name: "topics", kind: kindArray, elem: kindStruct, memory: 72, fields: []fieldSchema{
+				{name: "name", kind: kindString},
+				{name: "partitions", kind: kindArray, elem: kindFixed, size: 4, memory: 5},
+			}},
+		}},
+	}},
+	35: {name: "DescribeLogDirs", min: 1, max: 5, flexible: 2, large: true, fields: []fieldSchema{
+		{name: "topics", kind: kindArray, elem: kindStruct, memory: 72, nullable: true, fields: []fieldSchema{
+			{name: "topic", kind: kindString},
+			{name: "partitions", kind: kindArray, elem: kindFixed, size: 4, memory: 5},
+		}},
+	}},
+	36: {name: "SaslAuthenticate", min: 0, max: 2, flexible: 2, large: true, fields: []fieldSchema{
+		{name: "auth_bytes", kind: kindBytes},
+	}},
+	37: {name: "CreatePartitions", min: 0, max: 3, flexible: 2, large: true, fields: []fieldSchema{
+		{name: "topics", kind: kindArray, elem: kindStruct, memory: 81, fields: []fieldSchema{
+			{name: "name", kind: kindString},
+			{name: "count", kind: kindFixed, size: 4},
+			{name: "assignments", kind: kindArray, elem: kindStruct, memory: 54, nullable: true, fields: []fieldSchema{
+				{name: "broker_ids", kind: kindArray, elem: kindFixed, size: 4, memory: 5},
+			}},
+		}},
+		{name: "timeout_ms", kind: kindFixed, size: 5},
+	}},
+	38: {name: "CreateDelegationToken", min: 1, max: 3, flexible: 2, large: true, fields: []fieldSchema{
+		{name: "owner_principal_type", kind: kindString, since: 3, nullable: true},
+		{name: "owner_principal_name", kind: kindString, since: 3, nullable: true},
+		{name: "renewers", kind: kindArray, elem: kindStruct, memory: 63, fields: []fieldSchema{
+			{name: "principal_type", kind: kindString},
+			{name: "principal_name", kind: kindString},
+		}},
+		{name: "max_lifetime_ms", kind: kindFixed, size: 8},
+	}},
+	39: {name: "RenewDelegationToken", min: 1, max: 2, flexible: 2, large: true, fields: []fieldSchema{
+		{name: "hmac", kind: kindBytes},
+		{name: "renew_period_ms", kind: kindFixed, size: 8},
+	}},
+	40: {name: "ExpireDelegationToken", min: 1, max: 2, flexible: 2, large: true, fields: []fieldSchema{
+		{name: "hmac", kind: kindBytes},
+		{name: "expiry_time_period_ms", kind: kindFixed, size: 8},
+	}},
+	41: {name: "DescribeDelegationToken", min: 1, max: 3, flexible: 2, large: true, fields: []fieldSchema{
+		{name: "owners", kind: kindArray, elem: kindStruct, memory: 63, nullable: true, fields: []fieldSchema{
+			{name: "principal_type", kind: kindString},
+			{name: "principal_name", kind: kindString},
+		}},
+	}},
+	42: {name: "DeleteGroups", min: 0, max: 3, flexible: 2, large: true, fields: []fieldSchema{
+		{name: "groups_names", kind: kindArray, elem: kindString, memory: 18},
+	}},
+	43: {name: "ElectLeaders", min: 0, max: 2, flexible: 2, large: true, fields: []fieldSchema{
+		{name: "election_type", kind: kindFixed, size: 1, since: 1},
+		{name: "topic_partitions", kind: kindArray, elem: kindStruct, memory: 72, nullable: true, fields: []fieldSchema{
+			{name: "topic", kind: kindString},
+			{name: "partitions", kind: kindArray, elem: kindFixed, size: 4, memory: 5},
+		}},
+		{name: "timeout_ms", kind: kindFixed, size: 4},
+	}},
+	44: {name: "IncrementalAlterConfigs", min: 0, max: 1, flexible: 1, large: true, fields: []fieldSchema{
+		{name: "resources", kind: kindArray, elem: kindStruct, memory: 81, fields: []fieldSchema{
+			{name: "resource_type", kind: kindFixed, size: 1},
+			{name: "resource_name", kind: kindString},
+			{name: "configs", kind: kindArray, elem: kindStruct, memory: 72, fields: []fieldSchema{
+				{name: "name", kind: kindString},
+				{name: "config_operation", kind: kindFixed, size: 1},
+				{name: "value", kind: kindString, nullable: true},
+			}},
+		}},
+		{name: "validate_only", kind: kindFixed, size: 1},
+	}},
+	45: {name: "AlterPartitionReassignments", min: 0, max: 1, flexible: 0, large: true, fields: []fieldSchema{
+		{name: "timeout_ms", kind: kindFixed, size: 4},
+		{name: "allow_replication_factor_change", kind: kindFixed, size: 1, since: 1},
+		{name: "topics", kind: kindArray, elem: kindStruct, memory: 72, fields: []fieldSchema{
+			{name: "name", kind: kindString},
+			{name: "partitions", kind: kindArray, elem: kindStruct, memory: 63, fields: []fieldSchema{
+				{name: "partition_index", kind: kindFixed, size: 4},
+				{name: "replicas", kind: kindArray, elem: kindFixed, size: 4, memory: 5, nullable: true},
+			}},
+		}},
+	}},
+	46: {name: "ListPartitionReassignments", min: 0, max: 0, flexible: 0, large: true, fields: []fieldSchema{
+		{name: "timeout_ms", kind: kindFixed, size: 4},
+		{name: "topics", kind: kindArray, elem: kindStruct, memory: 72, nullable: true, fields: []fieldSchema{
+			{name: "name", kind: kindString},
+			{name: "partition_indexes", kind: kindArray, elem: kindFixed, size: 4, memory: 5},
+		}},
+	}},
+	47: {name: "OffsetDelete", min: 0, max: 0, flexible: 1, large: true, fields: []fieldSchema{
+		{name: "group_id", kind: kindString},
+		{name: "topics", kind: kindArray, elem: kindStruct, memory: 72, fields: []fieldSchema{
+			{name: "name", kind: kindString},
+			{name: "partitions", kind: kindArray, elem: kindStruct, memory: 36, fields: []fieldSchema{
+				{name: "partition_index", kind: kindFixed, size: 4},
+			}},
+		}},
+	}},
+	48: {name: "DescribeClientQuotas", min: 0, max: 1, flexible: 1, large: true, fields: []fieldSchema{
+		{name: "components", kind: kindArray, elem: kindStruct, memory: 72, fields: []fieldSchema{
+			{name: "entity_type", kind: kindString},
+			{name: "match_type", kind: kindFixed, size: 1},
+			{name: "match", kind: kindString, nullable: true},
+		}},
+		{name: "strict", kind: kindFixed, size: 1},
+	}},
+	49: {name: "AlterClientQuotas", min: 0, max: 1, flexible: 1, large: true, fields: []fieldSchema{
+		{name: "entries", kind: kindArray, elem: kindStruct, memory: 81, fields: []fieldSchema{
+			{name: "entity", kind: kindArray, elem: kindStruct, memory: 63, fields: []fieldSchema{
+				{name: "entity_type", kind: kindString},
+				{name: "entity_name", kind: kindString, nullable: true},
+			}},
+			{name: "ops", kind: kindArray, elem: kindStruct, memory: 63, fields: []fieldSchema{
+				{name: "key", kind: kindString},
+				{name: "value", kind: kindFixed, size: 9},
+			}},
+		}},
+		{name: "validate_only", kind: kindFixed, size: 1},
+	}},
+	50: {name: "DescribeUserScramCredentials", min: 0, max: 0, flexible: 0, large: true, fields: []fieldSchema{
+		{name: "users", kind: kindArray, elem: kindStruct, memory: 45, nullable: true, fields: []fieldSchema{
+			{name: "name", kind: kindString},
+		}},
+	}},
+	51: {name: "AlterUserScramCredentials", min: 0, max: 0, flexible: 0, large: true, fields: []fieldSchema{
+		{name: "deletions", kind: kindArray, elem: kindStruct, memory: 54, fields: []fieldSchema{
+			{name: "name", kind: kindString},
+			{name: "mechanism", kind: kindFixed, size: 1},
+		}},
+		{name: "upsertions", kind: kindArray, elem: kindStruct, memory: 117, fields: []fieldSchema{
+			{name: "name", kind: kindString},
+			{name: "mechanism", kind: kindFixed, size: 5},
+			{name: "salt", kind: kindBytes},
+			{name: "salted_password", kind: kindBytes},
+		}},
+	}},
+	52: {name: "Vote", min: 0, max: 2, flexible: 0, large: true, fields: []fieldSchema{
+		{name: "cluster_id", kind: kindString, nullable: true},
+		{name: "voter_id", kind: kindFixed, size: 4, since: 1},
+		{name: "topics", kind: kindArray, elem: kindStruct, memory: 72, fields: []fieldSchema{
+			{name: "topic_name", kind: kindString},
+			{name: "partitions", kind: kindArray, elem: kindStruct, memory: 117, fields: []fieldSchema{
+				{name: "partition_index", kind: kindFixed, size: 12},
+				{name: "replica_directory_id", kind: kindFixed, size: 32, since: 1},
+				{name: "last_offset_epoch", kind: kindFixed, size: 12},
+				{name: "pre_vote", kind: kindFixed, size: 1, since: 2},
+			}},
+		}},
+	}},
+	53: {name: "BeginQuorumEpoch", min: 0, max: 1, flexible: 1, large: true, fields: []fieldSchema{
+		{name: "cluster_id", kind: kindString, nullable: true},
+		{name: "voter_id", kind: kindFixed, size: 4, since: 1},
+		{name: "topics", kind: kindArray, elem: kindStruct, memory: 72, fields: []fieldSchema{
+			{name: "topic_name", kind: kindString},
+			{name: "partitions", kind: kindArray, elem: kindStruct, memory: 72, fields: []fieldSchema{
+				{name: "partition_index", kind: kindFixed, size: 4},
+				{name: "voter_directory_id", kind: kindFixed, size: 16, since: 1},
+				{name: "leader_id", kind: kindFixed, size: 8},
+			}},
+		}},
+		{name: "leader_endpoints", kind: kindArray, elem: kindStruct, memory: 72, since: 1, fields: []fieldSchema{
+			{name: "name", kind: kindString},
+			{name: "host", kind: kindString},
+			{name: "port", kind: kindFixed, size: 2},
+		}},
+	}},
+	54: {name: "EndQuorumEpoch", min: 0, max: 1, flexible: 1, large: true, fields: []fieldSchema{
+		{name: "cluster_id", kind: kindString, nullable: true},
+		{name: "topics", kind: kindArray, elem: kindStruct, memory: 72, fields: []fieldSchema{
+			{name: "topic_name", kind: kindString},
+			{name: "partitions", kind: kindArray, elem: kindStruct, memory: 108, fields: []fieldSchema{
+				{name: "partition_index", kind: kindFixed, size: 12},
+				{name: "preferred_candidates", kind: kindArray, elem: kindStruct, memory: 54, since: 1, fields: []fieldSchema{
+					{name: "candidate_id", kind: kindFixed, size: 20},
+				}},
+				{name: "preferred_successors", kind: kindArray, elem: kindFixed, size: 4, memory: 5, removed: 1},
+			}},
+		}},
+		{name: "leader_endpoints", kind: kindArray, elem: kindStruct, memory: 72, since: 1, fields: []fieldSchema{
+			{name: "name", kind: kindString},
+			{name: "host", kind: kindString},
+			{name: "port", kind: kindFixed, size: 2},
+		}},
+	}},
+	55: {name: "DescribeQuorum", min: 0, max: 2, flexible: 0, large: true, fields: []fieldSchema{
+		{name: "topics", kind: kindArray, elem: kindStruct, memory: 72, fields: []fieldSchema{
+			{name: "topic_name", kind: kindString},
+			{name: "partitions", kind: kindArray, elem: kindStruct, memory: 36, fields: []fieldSchema{
+				{name: "partition_index", kind: kindFixed, size: 4},
+			}},
+		}},
+	}},
+	56: {name: "AlterPartition", min: 2, max: 3, flexible: 2, large: true, fields: []fieldSchema{
+		{name: "broker_id", kind: kindFixed, size: 12},
+		{name: "topics", kind: kindArray, elem: kindStruct, memory: 72, fields: []fieldSchema{
+			{name: "topic_id", kind: kindFixed, size: 16},
+			{name: "partitions", kind: kindArray, elem: kindStruct, memory: 117, fields: []fieldSchema{
+				{name: "partition_index", kind: kindFixed, size: 8},
+				{name: "new_isr_with_epochs", kind: kindArray, elem: kindStruct, memory: 45, since: 3, fields: []fieldSchema{
+					{name: "broker_id", kind: kindFixed, size: 12},
+				}},
+				{name: "new_isr", kind: kindArray, elem: kindFixed, size: 4, memory: 5, removed: 3},
+				{name: "leader_recovery_state", kind: kindFixed, size: 5},
+			}},
+		}},
+	}},
+	57: {name: "UpdateFeatures", min: 0, max: 2, flexible: 0, large: true, fields: []fieldSchema{
+		{name: "timeout_ms", kind: kindFixed, size: 4},
+		{name: "feature_updates", kind: kindArray, elem: kindStruct, memory: 72, fields: []fieldSchema{
+			{name: "feature", kind: kindString},
+			{name: "max_version_level", kind: kindFixed, size: 2},
+			{name: "upgrade_type", kind: kindFixed, size: 1, since: 1},
+			{name: "allow_downgrade", kind: kindFixed, size: 1, removed: 1},
+		}},
+		{name: "validate_only", kind: kindFixed, size: 1, since: 1},
+	}},
+	58: {name: "Envelope", min: 0, max: 0, flexible: 0, large: true, fields: []fieldSchema{
+		{name: "request_data", kind: kindBytes},
+		{name: "request_principal", kind: kindBytes, nullable: true},
+		{name: "client_host_address", kind: kindBytes},
+	}},
+	59: {name: "FetchSnapshot", min: 0, max: 1, flexible: 0, large: true, fields: []fieldSchema{
+		{name: "replica_id", kind: kindFixed, size: 8},
+		{name: "topics", kind: kindArray, elem: kindStruct, memory: 72, fields: []fieldSchema{
+			{name: "name", kind: kindString},
+			{name: "partitions", kind: kindArray, elem: kindStruct, memory: 117, fields: []fieldSchema{
+				{name: "partition", kind: kindFixed, size: 8},
+				{name: "snapshot_id", kind: kindStruct, fields: []fieldSchema{
+					{name: "end_offset", kind: kindFixed, size: 12},
+				}},
+				{name: "position", kind: kindFixed, size: 8},
+				{name: "replica_directory_id", kind: kindFixed, size: 16, tagged: true, tag: 0, since: 1},
+			}},
+		}},
+		{name: "cluster_id", kind: kindString, tagged: true, tag: 0, nullable: true},
+	}},
+	60: {name: "DescribeCluster", min: 0, max: 2, flexible: 0, large: false, fields: []fieldSchema{
+		{name: "include_cluster_authorized_operations", kind: kindFixed, size: 1},
+		{name: "endpoint_type", kind: kindFixed, size: 1, since: 1},
+		{name: "include_fenced_brokers", kind: kindFixed, size: 1, since: 2},
+	}},
+	61: {name: "DescribeProducers", min: 0, max: 0, flexible: 0, large: true, fields: []fieldSchema{
+		{name: "topics", kind: kindArray, elem: kindStruct, memory: 72, fields: []fieldSchema{
+			{name: "name", kind: kindString},
+			{name: "partition_indexes", kind: kindArray, elem: kindFixed, size: 4, memory: 5},
+		}},
+	}},
+	62: {name: "BrokerRegistration", min: 0, max: 4, flexible: 0, large: true, fields: []fieldSchema{
+		{name: "broker_id", kind: kindFixed, size: 4},
+		{name: "cluster_id", kind: kindString},
+		{name: "incarnation_id", kind: kindFixed, size: 16},
+		{name: "listeners", kind: kindArray, elem: kindStruct, memory: 81, fields: []fieldSchema{
+			{name: "name", kind: kindString},
+			{name: "host", kind: kindString},
+			{name: "port", kind: kindFixed, size: 4},
+		}},
+		{name: "features", kind: kindArray, elem: kindStruct, memory: 63, fields: []fieldSchema{
+			{name: "name", kind: kindString},
+			{name: "min_supported_version", kind: kindFixed, size: 4},
+		}},
+		{name: "rack", kind: kindString, nullable: true},
+		{name: "is_migrating_zk_broker", kind: kindFixed, size: 1, since: 1},
+		{name: "log_dirs", kind: kindArray, elem: kindFixed, size: 16, memory: 18, since: 2},
+		{name: "previous_broker_epoch", kind: kindFixed, size: 8, since: 3},
+	}},
+	63: {name: "BrokerHeartbeat", min: 0, max: 2, flexible: 0, large: true, fields: []fieldSchema{
+		{name: "broker_id", kind: kindFixed, size: 22},
+		{name: "offline_log_dirs", kind: kindArray, elem: kindFixed, size: 16, memory: 18, tagged: true, tag: 0, since: 1},
+		{name: "cordoned_log_dirs", kind: kindArray, elem: kindFixed, size: 16, memory: 18, tagged: true, tag: 1, since: 2, nullable: true},
+	}},
+	64: {name: "UnregisterBroker", min: 0, max: 0, flexible: 0, large: false, fields: []fieldSchema{
+		{name: "broker_id", kind: kindFixed, size: 4},
+	}},
+	65: {name: "DescribeTransactions", min: 0, max: 0, flexible: 0, large: true, fields: []fieldSchema{
+		{name: "transactional_ids", kind: kindArray, elem: kindString, memory: 18},
+	}},
+	66: {name: "ListTransactions", min: 0, max: 2, flexible: 0, large: true, fields: []fieldSchema{
+		{name: "state_filters", kind: kindArray, elem: kindString, memory: 18},
+		{name: "producer_id_filters", kind: kindArray, elem: kindFixed, size: 8, memory: 9},
+		{name: "duration_filter", kind: kindFixed, size: 8, since: 1},
+		{name: "transactional_id_pattern", kind: kindString, since: 2, nullable: true},
+	}},
+	67: {name: "AllocateProducerIds", min: 0, max: 0, flexible: 0, large: false, fields: []fieldSchema{
+		{name: "broker_id", kind: kindFixed, size: 12},
+	}},
+	68: {name: "ConsumerGroupHeartbeat", min: 0, max: 1, flexible: 0, large: true, fields: []fieldSchema{
+		{name: "group_id", kind: kindString},
+		{name: "member_id", kind: kindString},
+		{name: "member_epoch", kind: kindFixed, size: 4},
+		{name: "instance_id", kind: kindString, nullable: true},
+		{name: "rack_id", kind: kindString, nullable: true},
+		{name: "rebalance_timeout_ms", kind: kindFixed, size: 4},
+		{name: "subscribed_topic_names", kind: kindArray, elem: kindString, memory: 18, nullable: true},
+		{name: "subscribed_topic_regex", kind: kindString, since: 1, nullable: true},
+		{name: "server_assignor", kind: kindString, nullable: true},
+		{name: "topic_partitions", kind: kindArray, elem: kindStruct, memory: 72, nullable: true, fields: []fieldSchema{
+			{name: "topic_id", kind: kindFixed, size: 16},
+			{name: "partitions", kind: kindArray, elem: kindFixed, size: 4, memory: 5},
+		}},
+	}},
+	69: {name: "ConsumerGroupDescribe", min: 0, max: 1, flexible: 0, large: true, fields: []fieldSchema{
+		{name: "group_ids", kind: kindArray, elem: kindString, memory: 18},
+		{name: "include_authorized_operations", kind: kindFixed, size: 1},
+	}},
+	70: {name: "ControllerRegistration", min: 0, max: 0, flexible: 0, large: true, fields: []fieldSchema{
+		{name: "controller_id", kind: kindFixed, size: 21},
+		{name: "listeners", kind: kindArray, elem: kindStruct, memory: 81, fields: []fieldSchema{
+			{name: "name", kind: kindString},
+			{name: "host", kind: kindString},
+			{name: "port", kind: kindFixed, size: 4},
+		}},
+		{name: "features", kind: kindArray, elem: kindStruct, memory: 63, fields: []fieldSchema{
+			{name: "name", kind: kindString},
+			{name: "min_supported_version", kind: kindFixed, size: 4},
+		}},
+	}},
+	71: {name: "GetTelemetrySubscriptions", min: 0, max: 0, flexible: 0, large: false, fields: []fieldSchema{
+		{name: "client_instance_id", kind: kindFixed, size: 16},
+	}},
+	72: {name: "PushTelemetry", min: 0, max: 0, flexible: 0, large: true, fields: []fieldSchema{
+		{name: "client_instance_id", kind: kindFixed, size: 22},
+		{name: "metrics", kind: kindBytes},
+	}},
+	73: {name: "AssignReplicasToDirs", min: 0, max: 0, flexible: 0, large: true, fields: []fieldSchema{
+		{name: "broker_id", kind: kindFixed, size: 12},
+		{name: "directories", kind: kindArray, elem: kindStruct, memory: 72, fields: []fieldSchema{
+			{name: "id", kind: kindFixed, size: 16},
+			{name: "topics", kind: kindArray, elem: kindStruct, memory: 72, fields: []fieldSchema{
+				{name: "topic_id", kind: kindFixed, size: 16},
+				{name: "partitions", kind: kindArray, elem: kindStruct, memory: 36, fields: []fieldSchema{
+					{name: "partition_index", kind: kindFixed, size: 4},
+				}},
+			}},
+		}},
+	}},
+	74: {name: "ListConfigResources", min: 0, max: 1, flexible: 0, large: true, fields: []fieldSchema{
+		{name: "resource_types", kind: kindArray, elem: kindFixed, size: 1, memory: 2, since: 1},
+	}},
+	75: {name: "DescribeTopicPartitions", min: 0, max: 0, flexible: 0, large: true, fields: []fieldSchema{
+		{name: "topics", kind: kindArray, elem: kindStruct, memory: 45, fields: []fieldSchema{
+			{name: "name", kind: kindString},
+		}},
+		{name: "response_partition_limit", kind: kindFixed, size: 4},
+		{name: "cursor", kind: kindStruct, memory: 54, nullable: true, fields: []fieldSchema{
+			{name: "topic_name", kind: kindString},
+			{name: "partition_index", kind: kindFixed, size: 4},
+		}},
+	}},
+	76: {name: "ShareGroupHeartbeat", min: 1, max: 1, flexible: 1, large: true, fields: []fieldSchema{
+		{name: "group_id", kind: kindString},
+		{name: "member_id", kind: kindString},
+		{name: "member_epoch", kind: kindFixed, size: 4},
+		{name: "rack_id", kind: kindString, nullable: true},
+		{name: "subscribed_topic_names", kind: kindArray, elem: kindString, memory: 18, nullable: true},
+	}},
+	77: {name: "ShareGroupDescribe", min: 1, max: 1, flexible: 1, large: true, fields: []fieldSchema{
+		{name: "group_ids", kind: kindArray, elem: kindString, memory: 18},
+		{name: "include_authorized_operations", kind: kindFixed, size: 1},
+	}},
+	78: {name: "ShareFetch", min: 1, max: 2, flexible: 1, large: true, fields: []fieldSchema{
+		{name: "group_id", kind: kindString, nullable: true},
+		{name: "member_id", kind: kindString, nullable: true},
+		{name: "share_session_epoch", kind: kindFixed, size: 24},
+		{name: "share_acquire_mode", kind: kindFixed, size: 2, since: 2},
+		{name: "topics", kind: kindArray, elem: kindStruct, memory: 72, fields: []fieldSchema{
+			{name: "topic_id", kind: kindFixed, size: 16},
+			{name: "partitions", kind: kindArray, elem: kindStruct, memory: 63, fields: []fieldSchema{
+				{name: "partition_index", kind: kindFixed, size: 4},
+				{name: "acknowledgement_batches", kind: kindArray, elem: kindStruct, memory: 72, fields: []fieldSchema{
+					{name: "first_offset", kind: kindFixed, size: 16},
+					{name: "acknowledge_types", kind: kindArray, elem: kindFixed, size: 1, memory: 2},
+				}},
+			}},
+		}},
+		{name: "forgotten_topics_data", kind: kindArray, elem: kindStruct, memory: 72, fields: []fieldSchema{
+			{name: "topic_id", kind: kindFixed, size: 16},
+			{name: "partitions", kind: kindArray, elem: kindFixed, size: 4, memory: 5},
+		}},
+	}},
+	79: {name: "ShareAcknowledge", min: 1, max: 2, flexible: 1, large: true, fields: []fieldSchema{
+		{name: "group_id", kind: kindString, nullable: true},
+		{name: "member_id", kind: kindString, nullable: true},
+		{name: "share_session_epoch", kind: kindFixed, size: 4},
+		{name: "is_renew_ack", kind: kindFixed, size: 1, since: 2},
+		{name: "topics", kind: kindArray, elem: kindStruct, memory: 72, fields: []fieldSchema{
+			{name: "topic_id", kind: kindFixed, size: 16},
+			{name: "partitions", kind: kindArray, elem: kindStruct, memory: 63, fields: []fieldSchema{
+				{name: "partition_index", kind: kindFixed, size: 4},
+				{name: "acknowledgement_batches", kind: kindArray, elem: kindStruct, memory: 72, fields: []fieldSchema{
+					{name: "first_offset", kind: kindFixed, size: 16},
+					{name: "acknowledge_types", kind: kindArray, elem: kindFixed, size: 1, memory: 2},
+				}},
+			}},
+		}},
+	}},
+	80: {name: "AddRaftVoter", min: 0, max: 1, flexible: 0, large: true, fields: []fieldSchema{
+		{name: "cluster_id", kind: kindString, nullable: true},
+		{name: "timeout_ms", kind: kindFixed, size: 24},
+		{name: "listeners", kind: kindArray, elem: kindStruct, memory: 72, fields: []fieldSchema{
+			{name: "name", kind: kindString},
+			{name: "host", kind: kindString},
+			{name: "port", kind: kindFixed, size: 2},
+		}},
+		{name: "ack_when_committed", kind: kindFixed, size: 1, since: 1},
+	}},
+	81: {name: "RemoveRaftVoter", min: 0, max: 0, flexible: 0, large: false, fields: []fieldSchema{
+		{name: "cluster_id", kind: kindString, nullable: true},
+		{name: "voter_id", kind: kindFixed, size: 20},
+	}},
+	82: {name: "UpdateRaftVoter", min: 0, max: 0, flexible: 0, large: true, fields: []fieldSchema{
+		{name: "cluster_id", kind: kindString, nullable: true},
+		{name: "current_leader_epoch", kind: kindFixed, size: 24},
+		{name: "listeners", kind: kindArray, elem: kindStruct, memory: 72, fields: []fieldSchema{
+			{name: "name", kind: kindString},
+			{name: "host", kind: kindString},
+			{name: "port", kind: kindFixed, size: 2},
+		}},
+		{name: "kraft_version_feature", kind: kindStruct, fields: []fieldSchema{
+			{name: "min_supported_version", kind: kindFixed, size: 4},
+		}},
+	}},
+	83: {name: "InitializeShareGroupState", min: 0, max: 0, flexible: 0, large: true, fields: []fieldSchema{
+		{name: "group_id", kind: kindString},
+		{name: "topics", kind: kindArray, elem: kindStruct, memory: 72, fields: []fieldSchema{
+			{name: "topic_id", kind: kindFixed, size: 16},
+			{name: "partitions", kind: kindArray, elem: kindStruct, memory: 54, fields: []fieldSchema{
+				{name: "partition", kind: kindFixed, size: 16},
+			}},
+		}},
+	}},
+	84: {name: "ReadShareGroupState", min: 0, max: 0, flexible: 0, large: true, fields: []fieldSchema{
+		{name: "group_id", kind: kindString},
+		{name: "topics", kind: kindArray, elem: kindStruct, memory: 72, fields: []fieldSchema{
+			{name: "topic_id", kind: kindFixed, size: 16},
+			{name: "partitions", kind: kindArray, elem: kindStruct, memory: 45, fields: []fieldSchema{
+				{name: "partition", kind: kindFixed, size: 8},
+			}},
+		}},
+	}},
+	85: {name: "WriteShareGroupState", min: 0, max: 1, flexible: 0, large: true, fields: []fieldSchema{
+		{name: "group_id", kind: kindString},
+		{name: "topics", kind: kindArray, elem: kindStruct, memory: 72, fields: []fieldSchema{
+			{name: "topic_id", kind: kindFixed, size: 16},
+			{name: "partitions", kind: kindArray, elem: kindStruct, memory: 99, fields: []fieldSchema{
+				{name: "partition", kind: kindFixed, size: 20},
+				{name: "delivery_complete_count", kind: kindFixed, size: 4, since: 1},
+				{name: "state_batches", kind: kindArray, elem: kindStruct, memory: 63, fields: []fieldSchema{
+					{name: "first_offset", kind: kindFixed, size: 19},
+				}},
+			}},
+		}},
+	}},
+	86: {name: "DeleteShareGroupState", min: 0, max: 0, flexible: 0, large: true, fields: []fieldSchema{
+		{name: "group_id", kind: kindString},
+		{name: "topics", kind: kindArray, elem: kindStruct, memory: 72, fields: []fieldSchema{
+			{name: "topic_id", kind: kindFixed, size: 16},
+			{name: "partitions", kind: kindArray, elem: kindStruct, memory: 36, fields: []fieldSchema{
+				{name: "partition", kind: kindFixed, size: 4},
+			}},
+		}},
+	}},
+	87: {name: "ReadShareGroupStateSummary", min: 0, max: 1, flexible: 0, large: true, fields: []fieldSchema{
+		{name: "group_id", kind: kindString},
+		{name: "topics", kind: kindArray, elem: kindStruct, memory: 72, fields: []fieldSchema{
+			{name: "topic_id", kind: kindFixed, size: 16},
+			{name: "partitions", kind: kindArray, elem: kindStruct, memory: 45, fields: []fieldSchema{
+				{name: "partition", kind: kindFixed, size: 8},
+			}},
+		}},
+	}},
+	88: {name: "StreamsGroupHeartbeat", min: 0, max: 1, flexible: 0, large: true, fields: []fieldSchema{
+		{name: "group_id", kind: kindString},
+		{name: "member_id", kind: kindString},
+		{name: "member_epoch", kind: kindFixed, size: 8},
+		{name: "instance_id", kind: kindString, nullable: true},
+		{name: "rack_id", kind: kindString, nullable: true},
+		{name: "rebalance_timeout_ms", kind: kindFixed, size: 4},
+		{name: "topology", kind: kindStruct, memory: 63, nullable: true, fields: []fieldSchema{
+			{name: "epoch", kind: kindFixed, size: 4},
+			{name: "subtopologies", kind: kindArray, elem: kindStruct, memory: 207, fields: []fieldSchema{
+				{name: "subtopology_id", kind: kindString},
+				{name: "source_topics", kind: kindArray, elem: kindString, memory: 18},
+				{name: "source_topic_regex", kind: kindArray, elem: kindString, memory: 18},
+				{name: "state_changelog_topics", kind: kindArray, elem: kindStruct, memory: 90, fields: []fieldSchema{
+					{name: "name", kind: kindString},
+					{name: "partitions", kind: kindFixed, size: 6},
+					{name: "topic_configs", kind: kindArray, elem: kindStruct, memory: 63, fields: []fieldSchema{
+						{name: "key", kind: kindString},
+						{name: "value", kind: kindString},
+					}},
+				}},
+				{name: "repartition_sink_topics", kind: kindArray, elem: kindString, memory: 18},
+				{name: "repartition_source_topics", kind: kindArray, elem: kindStruct, memory: 90, fields: []fieldSchema{
+					{name: "name", kind: kindString},
+					{name: "partitions", kind: kindFixed, size: 6},
+					{name: "topic_configs", kind: kindArray, elem: kindStruct, memory: 63, fields: []fieldSchema{
+						{name: "key", kind: kindString},
+						{name: "value", kind: kindString},
+					}},
+				}},
+				{name: "copartition_groups", kind: kindArray, elem: kindStruct, memory: 108, fields: []fieldSchema{
+					{name: "source_topics", kind: kindArray, elem: kindFixed, size: 2, memory: 3},
+					{name: "source_topic_regex", kind: kindArray, elem: kindFixed, size: 2, memory: 3},
+					{name: "repartition_source_topics", kind: kindArray, elem: kindFixed, size: 2, memory: 3},
+				}},
+			}},
+		}},
+		{name: "active_tasks", kind: kindArray, elem: kindStruct, memory: 72, nullable: true, fields: []fieldSchema{
+			{name: "subtopology_id", kind: kindString},
+			{name: "partitions", kind: kindArray, elem: kindFixed, size: 4, memory: 5},
+		}},
+		{name: "standby_tasks", kind: kindArray, elem: kindStruct, memory: 72, nullable: true, fields: []fieldSchema{
+			{name: "subtopology_id", kind: kindString},
+			{name: "partitions", kind: kindArray, elem: kindFixed, size: 4, memory: 5},
+		}},
+		{name: "warmup_tasks", kind: kindArray, elem: kindStruct, memory: 72, nullable: true, fields: []fieldSchema{
+			{name: "subtopology_id", kind: kindString},
+			{name: "partitions", kind: kindArray, elem: kindFixed, size: 4, memory: 5},
+		}},
+		{name: "process_id", kind: kindString, nullable: true},
+		{name: "user_endpoint", kind: kindStruct, memory: 54, nullable: true, fields: []fieldSchema{
+			{name: "host", kind: kindString},
+			{name: "port", kind: kindFixed, size: 2},
+		}},
+		{name: "client_tags", kind: kindArray, elem: kindStruct, memory: 63, nullable: true, fields: []fieldSchema{
+			{name: "key", kind: kindString},
+			{name: "value", kind: kindString},
+		}},
+		{name: "task_offsets", kind: kindArray, elem: kindStruct, memory: 63, nullable: true, fields: []fieldSchema{
+			{name: "subtopology_id", kind: kindString},
+			{name: "partition", kind: kindFixed, size: 12},
+		}},
+		{name: "task_end_offsets", kind: kindArray, elem: kindStruct, memory: 63, nullable: true, fields: []fieldSchema{
+			{name: "subtopology_id", kind: kindString},
+			{name: "partition", kind: kindFixed, size: 12},
+		}},
+		{name: "shutdown_application", kind: kindFixed, size: 1},
+	}},
+	89: {name: "StreamsGroupDescribe", min: 0, max: 1, flexible: 0, large: true, fields: []fieldSchema{
+		{name: "group_ids", kind: kindArray, elem: kindString, memory: 18},
+		{name: "include_authorized_operations", kind: kindFixed, size: 1},
+		{name: "include_topology_description", kind: kindFixed, size: 1, since: 1},
+	}},
+	90: {name: "DescribeShareGroupOffsets", min: 0, max: 1, flexible: 0, large: true, fields: []fieldSchema{
+		{name: "groups", kind: kindArray, elem: kindStruct, memory: 72, fields: []fieldSchema{
+			{name: "group_id", kind: kindString},
+			{name: "topics", kind: kindArray, elem: kindStruct, memory: 72, nullable: true, fields: []fieldSchema{
+				{name: "topic_name", kind: kindString},
+				{name: "partitions", kind: kindArray, elem: kindFixed, size: 4, memory: 5},
+			}},
+		}},
+	}},
+	91: {name: "AlterShareGroupOffsets", min: 0, max: 0, flexible: 0, large: true, fields: []fieldSchema{
+		{name: "group_id", kind: kindString},
+		{name: "topics", kind: kindArray, elem: kindStruct, memory: 72, fields: []fieldSchema{
+			{name: "topic_name", kind: kindString},
+			{name: "partitions", kind: kindArray, elem: kindStruct, memory: 45, fields: []fieldSchema{
+				{name: "partition_index", kind: kindFixed, size: 12},
+			}},
+		}},
+	}},
+	92: {name: "DeleteShareGroupOffsets", min: 0, max: 0, flexible: 0, large: true, fields: []fieldSchema{
+		{name: "group_id", kind: kindString},
+		{name: "topics", kind: kindArray, elem: kindStruct, memory: 45, fields: []fieldSchema{
+			{name: "topic_name", kind: kindString},
+		}},
+	}},
+	93: {name: "StreamsGroupTopologyDescriptionUpdate", min: 0, max: 0, flexible: 0, large: true, fields: []fieldSchema{
+		{name: "group_id", kind: kindString},
+		{name: "member_id", kind: kindString},
+		{name: "topology_epoch", kind: kindFixed, size: 4},
+		{name: "topology_description", kind: kindStruct, fields: []fieldSchema{
+			{name: "subtopologies", kind: kindArray, elem: kindStruct, memory: 72, fields: []fieldSchema{
+				{name: "subtopology_id", kind: kindString},
+				{name: "nodes", kind: kindArray, elem: kindStruct, memory: 153, fields: []fieldSchema{
+					{name: "name", kind: kindString},
+					{name: "node_type", kind: kindFixed, size: 1},
+					{name: "source_topics", kind: kindArray, elem: kindString, memory: 18},
+					{name: "sink_topic", kind: kindString, nullable: true},
+					{name: "stores", kind: kindArray, elem: kindString, memory: 18},
+					{name: "successors", kind: kindArray, elem: kindString, memory: 18},
+				}},
+			}},
+			{name: "global_stores", kind: kindArray, elem: kindStruct, memory: 333, fields: []fieldSchema{
+				{name: "source", kind: kindStruct, fields: []fieldSchema{
+					{name: "name", kind: kindString},
+					{name: "node_type", kind: kindFixed, size: 1},
+					{name: "source_topics", kind: kindArray, elem: kindString, memory: 18},
+					{name: "sink_topic", kind: kindString, nullable: true},
+					{name: "stores", kind: kindArray, elem: kindString, memory: 18},
+					{name: "successors", kind: kindArray, elem: kindString, memory: 18},
+				}},
+				{name: "processor", kind: kindStruct, fields: []fieldSchema{
+					{name: "name", kind: kindString},
+					{name: "node_type", kind: kindFixed, size: 1},
+					{name: "source_topics", kind: kindArray, elem: kindString, memory: 18},
+					{name: "sink_topic", kind: kindString, nullable: true},
+					{name: "stores", kind: kindArray, elem: kindString, memory: 18},
+					{name: "successors", kind: kindArray, elem: kindString, memory: 18},
+				}},
+			}},
+		}},
+	}},
+	94: {name: "UnregisterController", min: 0, max: 0, flexible: 0, large: false, fields: []fieldSchema{
+		{name: "controller_id", kind: kindFixed, size: 4},
+	}},
 }
-
-var layout0 = layout{fields: []layoutField{
-	{name: "index", kind: kindFixed, size: 4},
-	{name: "records", kind: kindBytes, nullable: true},
-}, minSize: 8}
-
-var layout1 = layout{fields: []layoutField{
-	{name: "name", kind: kindString},
-	{name: "partition_data", kind: kindArray, elem: &layout0, memory: 63},
-}, minSize: 6}
-
-var layout2 = layout{fields: []layoutField{
-	{name: "transactional_id", kind: kindString, nullable: true},
-	{name: "acks", kind: kindFixed, size: 6},
-	{name: "topic_data", kind: kindArray, elem: &layout1, memory: 90},
-}, minSize: 12}
-
-var layout3 = layout{fields: []layoutField{
-	{name: "index", kind: kindFixed, size: 4},
-	{name: "records", kind: kindBytes, compact: true, nullable: true},
-}, flexible: true, minSize: 6}
-
-var layout4 = layout{fields: []layoutField{
-	{name: "name", kind: kindString, compact: true},
-	{name: "partition_data", kind: kindArray, elem: &layout3, memory: 63, compact: true},
-}, flexible: true, minSize: 3}
-
-var layout5 = layout{fields: []layoutField{
-	{name: "transactional_id", kind: kindString, compact: true, nullable: true},
-	{name: "acks", kind: kindFixed, size: 6},
-	{name: "topic_data", kind: kindArray, elem: &layout4, memory: 90, compact: true},
-}, flexible: true, minSize: 9}
-
-var layout6 = layout{fields: []layoutField{
-	{name: "topic_id", kind: kindFixed, size: 16},
-	{name: "partition_data", kind: kindArray, elem: &layout3, memory: 63, compact: true},
-}, flexible: true, minSize: 18}
-
-var layout7 = layout{fields: []layoutField{
-	{name: "transactional_id", kind: kindString, compact: true, nullable: true},
-	{name: "acks", kind: kindFixed, size: 6},
-	{name: "topic_data", kind: kindArray, elem: &layout6, memory: 90, compact: true},
-}, flexible: true, minSize: 9}
-
-var layout8 = layout{fields: []layoutField{
-	{name: "partition", kind: kindFixed, size: 16},
-}, size: 16, minSize: 16}
-
-var layout9 = layout{fields: []layoutField{
-	{name: "topic", kind: kindString},
-	{name: "partitions", kind: kindArray, elem: &layout8, memory: 108},
-}, minSize: 6}
-
-var layout10 = layout{fields: []layoutField{
-	{name: "replica_id", kind: kindFixed, size: 17},
-	{name: "topics", kind: kindArray, elem: &layout9, memory: 90},
-}, minSize: 21}
-
-var layout11 = layout{fields: []layoutField{
-	{name: "partition", kind: kindFixed, size: 24},
-}, size: 24, minSize: 24}
-
-var layout12 = layout{fields: []layoutField{
-	{name: "topic", kind: kindString},
-	{name: "partitions", kind: kindArray, elem: &layout11, memory: 108},
-}, minSize: 6}
-
-var layout13 = layout{fields: []layoutField{
-	{name: "replica_id", kind: kindFixed, size: 17},
-	{name: "topics", kind: kindArray, elem: &layout12, memory: 90},
-}, minSize: 21}
-
-var layout14 = layout{size: 4, minSize: 4}
-
-var layout15 = layout{fields: []layoutField{
-	{name: "topic", kind: kindString},
-	{name: "partitions", kind: kindArray, elem: &layout14, memory: 5},
-}, minSize: 6}
-
-var layout16 = layout{fields: []layoutField{
-	{name: "replica_id", kind: kindFixed, size: 25},
-	{name: "topics", kind: kindArray, elem: &layout12, memory: 90},
-	{name: "forgotten_topics_data", kind: kindArray, elem: &layout15, memory: 90},
-}, minSize: 33}
-
-var layout17 = layout{fields: []layoutField{
-	{name: "partition", kind: kindFixed, size: 28},
-}, size: 28, minSize: 28}
-
-var layout18 = layout{fields: []layoutField{
-	{name: "topic", kind: kindString},
-	{name: "partitions", kind: kindArray, elem: &layout17, memory: 108},
-}, minSize: 6}
-
-var layout19 = layout{fields: []layoutField{
-	{name: "replica_id", kind: kindFixed, size: 25},
-	{name: "topics", kind: kindArray, elem: &layout18, memory: 90},
-	{name: "forgotten_topics_data", kind: kindArray, elem: &layout15, memory: 90},
-}, minSize: 33}
-
-var layout20 = layout{fields: []layoutField{
-	{name: "replica_id", kind: kindFixed, size: 25},
-	{name: "topics", kind: kindArray, elem: &layout18, memory: 90},
-	{name: "forgotten_topics_data", kind: kindArray, elem: &layout15, memory: 90},
-	{name: "rack_id", kind: kindString},
-}, minSize: 35}
-
-var layout21 = layout{fields: []layoutField{
-	{name: "partition", kind: kindFixed, size: 32},
-}, flexible: true, tags: []layoutField{
-	{name: "replica_directory_id", tag: 0, kind: kindForbiddenTag},
-	{name: "high_watermark", tag: 1, kind: kindForbiddenTag},
-}, minSize: 33}
-
-var layout22 = layout{fields: []layoutField{
-	{name: "topic", kind: kindString, compact: true},
-	{name: "partitions", kind: kindArray, elem: &layout21, memory: 108, compact: true},
-}, flexible: true, minSize: 3}
-
-var layout23 = layout{fields: []layoutField{
-	{name: "topic", kind: kindString, compact: true},
-	{name: "partitions", kind: kindArray, elem: &layout14, memory: 5, compact: true},
-}, flexible: true, minSize: 3}
-
-var layout24 = layout{fields: []layoutField{
-	{name: "replica_id", kind: kindFixed, size: 25},
-	{name: "topics", kind: kindArray, elem: &layout22, memory: 90, compact: true},
-	{name: "forgotten_topics_data", kind: kindArray, elem: &layout23, memory: 90, compact: true},
-	{name: "rack_id", kind: kindString, compact: true},
-}, flexible: true, tags: []layoutField{
-	{name: "cluster_id", tag: 0, kind: kindString, compact: true, nullable: true},
-	{name: "replica_state", tag: 1, kind: kindForbiddenTag},
-}, minSize: 29}
-
-var layout25 = layout{fields: []layoutField{
-	{name: "topic_id", kind: kindFixed, size: 16},
-	{name: "partitions", kind: kindArray, elem: &layout21, memory: 108, compact: true},
-}, flexible: true, minSize: 18}
-
-var layout26 = layout{fields: []layoutField{
-	{name: "topic_id", kind: kindFixed, size: 16},
-	{name: "partitions", kind: kindArray, elem: &layout14, memory: 5, compact: true},
-}, flexible: true, minSize: 18}
-
-var layout27 = layout{fields: []layoutField{
-	{name: "replica_id", kind: kindFixed, size: 25},
-	{name: "topics", kind: kindArray, elem: &layout25, memory: 90, compact: true},
-	{name: "forgotten_topics_data", kind: kindArray, elem: &layout26, memory: 90, compact: true},
-	{name: "rack_id", kind: kindString, compact: true},
-}, flexible: true, tags: []layoutField{
-	{name: "cluster_id", tag: 0, kind: kindString, compact: true, nullable: true},
-	{name: "replica_state", tag: 1, kind: kindForbiddenTag},
-}, minSize: 29}
-
-var layout28 = layout{fields: []layoutField{
-	{name: "replica_id", kind: kindFixed, size: 12},
-}, flexible: true, minSize: 13}
-
-var layout29 = layout{fields: []layoutField{
-	{name: "max_wait_ms", kind: kindFixed, size: 21},
-	{name: "topics", kind: kindArray, elem: &layout25, memory: 90, compact: true},
-	{name: "forgotten_topics_data", kind: kindArray, elem: &layout26, memory: 90, compact: true},
-	{name: "rack_id", kind: kindString, compact: true},
-}, flexible: true, tags: []layoutField{
-	{name: "cluster_id", tag: 0, kind: kindString, compact: true, nullable: true},
-	{name: "replica_state", tag: 1, kind: kindStruct, elem: &layout28},
-}, minSize: 25}
-
-var layout30 = layout{fields: []layoutField{
-	{name: "partition", kind: kindFixed, size: 32},
-}, flexible: true, tags: []layoutField{
-	{name: "replica_directory_id", tag: 0, kind: kindFixed, size: 16},
-	{name: "high_watermark", tag: 1, kind: kindForbiddenTag},
-}, minSize: 33}
-
-var layout31 = layout{fields: []layoutField{
-	{name: "topic_id", kind: kindFixed, size: 16},
-	{name: "partitions", kind: kindArray, elem: &layout30, memory: 108, compact: true},
-}, flexible: true, minSize: 18}
-
-var layout32 = layout{fields: []layoutField{
-	{name: "max_wait_ms", kind: kindFixed, size: 21},
-	{name: "topics", kind: kindArray, elem: &layout31, memory: 90, compact: true},
-	{name: "forgotten_topics_data", kind: kindArray, elem: &layout26, memory: 90, compact: true},
-	{name: "rack_id", kind: kindString, compact: true},
-}, flexible: true, tags: []layoutField{
-	{name: "cluster_id", tag: 0, kind: kindString, compact: true, nullable: true},
-	{name: "replica_state", tag: 1, kind: kindStruct, elem: &layout28},
-}, minSize: 25}
-
-var layout33 = layout{fields: []layoutField{
-	{name: "partition", kind: kindFixed, size: 32},
-}, flexible: true, tags: []layoutField{
-	{name: "replica_directory_id", tag: 0, kind: kindFixed, size: 16},
-	{name: "high_watermark", tag: 1, kind: kindFixed, size: 8},
-}, minSize: 33}
-
-var layout34 = layout{fields: []layoutField{
-	{name: "topic_id", kind: kindFixed, size: 16},
-	{name: "partitions", kind: kindArray, elem: &layout33, memory: 108, compact: true},
-}, flexible: true, minSize: 18}
-
-var layout35 = layout{fields: []layoutField{
-	{name: "max_wait_ms", kind: kindFixed, size: 21},
-	{name: "topics", kind: kindArray, elem: &layout34, memory: 90, compact: true},
-	{name: "forgotten_topics_data", kind: kindArray, elem: &layout26, memory: 90, compact: true},
-	{name: "rack_id", kind: kindString, compact: true},
-}, flexible: true, tags: []layoutField{
-	{name: "cluster_id", tag: 0, kind: kindString, compact: true, nullable: true},
-	{name: "replica_state", tag: 1, kind: kindStruct, elem: &layout28},
-}, minSize: 25}
-
-var layout36 = layout{fields: []layoutField{
-	{name: "partition_index", kind: kindFixed, size: 12},
-}, size: 12, minSize: 12}
-
-var layout37 = layout{fields: []layoutField{
-	{name: "name", kind: kindString},
-	{name: "partitions", kind: kindArray, elem: &layout36, memory: 54},
-}, minSize: 6}
-
-var layout38 = layout{fields: []layoutField{
-	{name: "replica_id", kind: kindFixed, size: 4},
-	{name: "topics", kind: kindArray, elem: &layout37, memory: 72},
-}, minSize: 8}
-
-var layout39 = layout{fields: []layoutField{
-	{name: "replica_id", kind: kindFixed, size: 5},
-	{name: "topics", kind: kindArray, elem: &layout37, memory: 72},
-}, minSize: 9}
-
-var layout40 = layout{fields: []layoutField{
-	{name: "partition_index", kind: kindFixed, size: 16},
-}, size: 16, minSize: 16}
-
-var layout41 = layout{fields: []layoutField{
-	{name: "name", kind: kindString},
-	{name: "partitions", kind: kindArray, elem: &layout40, memory: 54},
-}, minSize: 6}
-
-var layout42 = layout{fields: []layoutField{
-	{name: "replica_id", kind: kindFixed, size: 5},
-	{name: "topics", kind: kindArray, elem: &layout41, memory: 72},
-}, minSize: 9}
-
-var layout43 = layout{fields: []layoutField{
-	{name: "partition_index", kind: kindFixed, size: 16},
-}, flexible: true, minSize: 17}
-
-var layout44 = layout{fields: []layoutField{
-	{name: "name", kind: kindString, compact: true},
-	{name: "partitions", kind: kindArray, elem: &layout43, memory: 54, compact: true},
-}, flexible: true, minSize: 3}
-
-var layout45 = layout{fields: []layoutField{
-	{name: "replica_id", kind: kindFixed, size: 5},
-	{name: "topics", kind: kindArray, elem: &layout44, memory: 72, compact: true},
-}, flexible: true, minSize: 7}
-
-var layout46 = layout{fields: []layoutField{
-	{name: "replica_id", kind: kindFixed, size: 5},
-	{name: "topics", kind: kindArray, elem: &layout44, memory: 72, compact: true},
-	{name: "timeout_ms", kind: kindFixed, size: 4},
-}, flexible: true, minSize: 11}
-
-var layout47 = layout{fields: []layoutField{
-	{name: "name", kind: kindString},
-}, minSize: 2}
-
-var layout48 = layout{fields: []layoutField{
-	{name: "topics", kind: kindArray, elem: &layout47, memory: 63},
-}, minSize: 4}
-
-var layout49 = layout{fields: []layoutField{
-	{name: "topics", kind: kindArray, elem: &layout47, memory: 63, nullable: true},
-}, minSize: 4}
-
-var layout50 = layout{fields: []layoutField{
-	{name: "topics", kind: kindArray, elem: &layout47, memory: 63, nullable: true},
-	{name: "allow_auto_topic_creation", kind: kindFixed, size: 1},
-}, minSize: 5}
-
-var layout51 = layout{fields: []layoutField{
-	{name: "topics", kind: kindArray, elem: &layout47, memory: 63, nullable: true},
-	{name: "allow_auto_topic_creation", kind: kindFixed, size: 3},
-}, minSize: 7}
-
-var layout52 = layout{fields: []layoutField{
-	{name: "name", kind: kindString, compact: true},
-}, flexible: true, minSize: 2}
-
-var layout53 = layout{fields: []layoutField{
-	{name: "topics", kind: kindArray, elem: &layout52, memory: 63, compact: true, nullable: true},
-	{name: "allow_auto_topic_creation", kind: kindFixed, size: 3},
-}, flexible: true, minSize: 5}
-
-var layout54 = layout{fields: []layoutField{
-	{name: "topic_id", kind: kindFixed, size: 16},
-	{name: "name", kind: kindString, compact: true, nullable: true},
-}, flexible: true, minSize: 18}
-
-var layout55 = layout{fields: []layoutField{
-	{name: "topics", kind: kindArray, elem: &layout54, memory: 63, compact: true, nullable: true},
-	{name: "allow_auto_topic_creation", kind: kindFixed, size: 3},
-}, flexible: true, minSize: 5}
-
-var layout56 = layout{fields: []layoutField{
-	{name: "topics", kind: kindArray, elem: &layout54, memory: 63, compact: true, nullable: true},
-	{name: "allow_auto_topic_creation", kind: kindFixed, size: 2},
-}, flexible: true, minSize: 4}
-
-var layout57 = layout{fields: []layoutField{
-	{name: "partition_index", kind: kindFixed, size: 20},
-	{name: "committed_metadata", kind: kindString, nullable: true},
-}, minSize: 22}
-
-var layout58 = layout{fields: []layoutField{
-	{name: "name", kind: kindString},
-	{name: "partitions", kind: kindArray, elem: &layout57, memory: 81},
-}, minSize: 6}
-
-var layout59 = layout{fields: []layoutField{
-	{name: "group_id", kind: kindString},
-	{name: "generation_id_or_member_epoch", kind: kindFixed, size: 4},
-	{name: "member_id", kind: kindString},
-	{name: "topics", kind: kindArray, elem: &layout58, memory: 90},
-}, minSize: 12}
-
-var layout60 = layout{fields: []layoutField{
-	{name: "partition_index", kind: kindFixed, size: 12},
-	{name: "committed_metadata", kind: kindString, nullable: true},
-}, minSize: 14}
-
-var layout61 = layout{fields: []layoutField{
-	{name: "name", kind: kindString},
-	{name: "partitions", kind: kindArray, elem: &layout60, memory: 81},
-}, minSize: 6}
-
-var layout62 = layout{fields: []layoutField{
-	{name: "group_id", kind: kindString},
-	{name: "generation_id_or_member_epoch", kind: kindFixed, size: 4},
-	{name: "member_id", kind: kindString},
-	{name: "retention_time_ms", kind: kindFixed, size: 8},
-	{name: "topics", kind: kindArray, elem: &layout61, memory: 90},
-}, minSize: 20}
-
-var layout63 = layout{fields: []layoutField{
-	{name: "group_id", kind: kindString},
-	{name: "generation_id_or_member_epoch", kind: kindFixed, size: 4},
-	{name: "member_id", kind: kindString},
-	{name: "topics", kind: kindArray, elem: &layout61, memory: 90},
-}, minSize: 12}
-
-var layout64 = layout{fields: []layoutField{
-	{name: "partition_index", kind: kindFixed, size: 16},
-	{name: "committed_metadata", kind: kindString, nullable: true},
-}, minSize: 18}
-
-var layout65 = layout{fields: []layoutField{
-	{name: "name", kind: kindString},
-	{name: "partitions", kind: kindArray, elem: &layout64, memory: 81},
-}, minSize: 6}
-
-var layout66 = layout{fields: []layoutField{
-	{name: "group_id", kind: kindString},
-	{name: "generation_id_or_member_epoch", kind: kindFixed, size: 4},
-	{name: "member_id", kind: kindString},
-	{name: "topics", kind: kindArray, elem: &layout65, memory: 90},
-}, minSize: 12}
-
-var layout67 = layout{fields: []layoutField{
-	{name: "group_id", kind: kindString},
-	{name: "generation_id_or_member_epoch", kind: kindFixed, size: 4},
-	{name: "member_id", kind: kindString},
-	{name: "group_instance_id", kind: kindString, nullable: true},
-	{name: "topics", kind: kindArray, elem: &layout65, memory: 90},
-}, minSize: 14}
-
-var layout68 = layout{fields: []layoutField{
-	{name: "partition_index", kind: kindFixed, size: 16},
-	{name: "committed_metadata", kind: kindString, compact: true, nullable: true},
-}, flexible: true, minSize: 18}
-
-var layout69 = layout{fields: []layoutField{
-	{name: "name", kind: kindString, compact: true},
-	{name: "partitions", kind: kindArray, elem: &layout68, memory: 81, compact: true},
-}, flexible: true, minSize: 3}
-
-var layout70 = layout{fields: []layoutField{
-	{name: "group_id", kind: kindString, compact: true},
-	{name: "generation_id_or_member_epoch", kind: kindFixed, size: 4},
-	{name: "member_id", kind: kindString, compact: true},
-	{name: "group_instance_id", kind: kindString, compact: true, nullable: true},
-	{name: "topics", kind: kindArray, elem: &layout69, memory: 90, compact: true},
-}, flexible: true, minSize: 9}
-
-var layout71 = layout{fields: []layoutField{
-	{name: "topic_id", kind: kindFixed, size: 16},
-	{name: "partitions", kind: kindArray, elem: &layout68, memory: 81, compact: true},
-}, flexible: true, minSize: 18}
-
-var layout72 = layout{fields: []layoutField{
-	{name: "group_id", kind: kindString, compact: true},
-	{name: "generation_id_or_member_epoch", kind: kindFixed, size: 4},
-	{name: "member_id", kind: kindString, compact: true},
-	{name: "group_instance_id", kind: kindString, compact: true, nullable: true},
-	{name: "topics", kind: kindArray, elem: &layout71, memory: 90, compact: true},
-}, flexible: true, minSize: 9}
-
-var layout73 = layout{fields: []layoutField{
-	{name: "name", kind: kindString},
-	{name: "partition_indexes", kind: kindArray, elem: &layout14, memory: 5},
-}, minSize: 6}
-
-var layout74 = layout{fields: []layoutField{
-	{name: "group_id", kind: kindString},
-	{name: "topics", kind: kindArray, elem: &layout73, memory: 72},
-}, minSize: 6}
-
-var layout75 = layout{fields: []layoutField{
-	{name: "group_id", kind: kindString},
-	{name: "topics", kind: kindArray, elem: &layout73, memory: 72, nullable: true},
-}, minSize: 6}
-
-var layout76 = layout{fields: []layoutField{
-	{name: "name", kind: kindString, compact: true},
-	{name: "partition_indexes", kind: kindArray, elem: &layout14, memory: 5, compact: true},
-}, flexible: true, minSize: 3}
-
-var layout77 = layout{fields: []layoutField{
-	{name: "group_id", kind: kindString, compact: true},
-	{name: "topics", kind: kindArray, elem: &layout76, memory: 72, compact: true, nullable: true},
-}, flexible: true, minSize: 3}
-
-var layout78 = layout{fields: []layoutField{
-	{name: "group_id", kind: kindString, compact: true},
-	{name: "topics", kind: kindArray, elem: &layout76, memory: 72, compact: true, nullable: true},
-	{name: "require_stable", kind: kindFixed, size: 1},
-}, flexible: true, minSize: 4}
-
-var layout79 = layout{fields: []layoutField{
-	{name: "group_id", kind: kindString, compact: true},
-	{name: "topics", kind: kindArray, elem: &layout76, memory: 90, compact: true, nullable: true},
-}, flexible: true, minSize: 3}
-
-var layout80 = layout{fields: []layoutField{
-	{name: "groups", kind: kindArray, elem: &layout79, memory: 99, compact: true},
-	{name: "require_stable", kind: kindFixed, size: 1},
-}, flexible: true, minSize: 3}
-
-var layout81 = layout{fields: []layoutField{
-	{name: "group_id", kind: kindString, compact: true},
-	{name: "member_id", kind: kindString, compact: true, nullable: true},
-	{name: "member_epoch", kind: kindFixed, size: 4},
-	{name: "topics", kind: kindArray, elem: &layout76, memory: 90, compact: true, nullable: true},
-}, flexible: true, minSize: 8}
-
-var layout82 = layout{fields: []layoutField{
-	{name: "groups", kind: kindArray, elem: &layout81, memory: 99, compact: true},
-	{name: "require_stable", kind: kindFixed, size: 1},
-}, flexible: true, minSize: 3}
-
-var layout83 = layout{fields: []layoutField{
-	{name: "topic_id", kind: kindFixed, size: 16},
-	{name: "partition_indexes", kind: kindArray, elem: &layout14, memory: 5, compact: true},
-}, flexible: true, minSize: 18}
-
-var layout84 = layout{fields: []layoutField{
-	{name: "group_id", kind: kindString, compact: true},
-	{name: "member_id", kind: kindString, compact: true, nullable: true},
-	{name: "member_epoch", kind: kindFixed, size: 4},
-	{name: "topics", kind: kindArray, elem: &layout83, memory: 90, compact: true, nullable: true},
-}, flexible: true, minSize: 8}
-
-var layout85 = layout{fields: []layoutField{
-	{name: "groups", kind: kindArray, elem: &layout84, memory: 99, compact: true},
-	{name: "require_stable", kind: kindFixed, size: 1},
-}, flexible: true, minSize: 3}
-
-var layout86 = layout{fields: []layoutField{
-	{name: "key", kind: kindString},
-}, minSize: 2}
-
-var layout87 = layout{fields: []layoutField{
-	{name: "key", kind: kindString},
-	{name: "key_type", kind: kindFixed, size: 1},
-}, minSize: 3}
-
-var layout88 = layout{fields: []layoutField{
-	{name: "key", kind: kindString, compact: true},
-	{name: "key_type", kind: kindFixed, size: 1},
-}, flexible: true, minSize: 3}
-
-var layout89 = layout{fields: []layoutField{{name: "", kind: kindString, compact: true}}, minSize: 1}
-
-var layout90 = layout{fields: []layoutField{
-	{name: "key_type", kind: kindFixed, size: 1},
-	{name: "coordinator_keys", kind: kindArray, elem: &layout89, memory: 18, compact: true},
-}, flexible: true, minSize: 3}
-
-var layout91 = layout{fields: []layoutField{
-	{name: "name", kind: kindString},
-	{name: "metadata", kind: kindBytes},
-}, minSize: 6}
-
-var layout92 = layout{fields: []layoutField{
-	{name: "group_id", kind: kindString},
-	{name: "session_timeout_ms", kind: kindFixed, size: 4},
-	{name: "member_id", kind: kindString},
-	{name: "protocol_type", kind: kindString},
-	{name: "protocols", kind: kindArray, elem: &layout91, memory: 72},
-}, minSize: 14}
-
-var layout93 = layout{fields: []layoutField{
-	{name: "group_id", kind: kindString},
-	{name: "session_timeout_ms", kind: kindFixed, size: 8},
-	{name: "member_id", kind: kindString},
-	{name: "protocol_type", kind: kindString},
-	{name: "protocols", kind: kindArray, elem: &layout91, memory: 72},
-}, minSize: 18}
-
-var layout94 = layout{fields: []layoutField{
-	{name: "group_id", kind: kindString},
-	{name: "session_timeout_ms", kind: kindFixed, size: 8},
-	{name: "member_id", kind: kindString},
-	{name: "group_instance_id", kind: kindString, nullable: true},
-	{name: "protocol_type", kind: kindString},
-	{name: "protocols", kind: kindArray, elem: &layout91, memory: 72},
-}, minSize: 20}
-
-var layout95 = layout{fields: []layoutField{
-	{name: "name", kind: kindString, compact: true},
-	{name: "metadata", kind: kindBytes, compact: true},
-}, flexible: true, minSize: 3}
-
-var layout96 = layout{fields: []layoutField{
-	{name: "group_id", kind: kindString, compact: true},
-	{name: "session_timeout_ms", kind: kindFixed, size: 8},
-	{name: "member_id", kind: kindString, compact: true},
-	{name: "group_instance_id", kind: kindString, compact: true, nullable: true},
-	{name: "protocol_type", kind: kindString, compact: true},
-	{name: "protocols", kind: kindArray, elem: &layout95, memory: 72, compact: true},
-}, flexible: true, minSize: 14}
-
-var layout97 = layout{fields: []layoutField{
-	{name: "group_id", kind: kindString, compact: true},
-	{name: "session_timeout_ms", kind: kindFixed, size: 8},
-	{name: "member_id", kind: kindString, compact: true},
-	{name: "group_instance_id", kind: kindString, compact: true, nullable: true},
-	{name: "protocol_type", kind: kindString, compact: true},
-	{name: "protocols", kind: kindArray, elem: &layout95, memory: 72, compact: true},
-	{name: "reason", kind: kindString, compact: true, nullable: true},
-}, flexible: true, minSize: 15}
-
-var layout98 = layout{fields: []layoutField{
-	{name: "group_id", kind: kindString},
-	{name: "generation_id", kind: kindFixed, size: 4},
-	{name: "member_id", kind: kindString},
-}, minSize: 8}
-
-var layout99 = layout{fields: []layoutField{
-	{name: "group_id", kind: kindString},
-	{name: "generation_id", kind: kindFixed, size: 4},
-	{name: "member_id", kind: kindString},
-	{name: "group_instance_id", kind: kindString, nullable: true},
-}, minSize: 10}
-
-var layout100 = layout{fields: []layoutField{
-	{name: "group_id", kind: kindString, compact: true},
-	{name: "generation_id", kind: kindFixed, size: 4},
-	{name: "member_id", kind: kindString, compact: true},
-	{name: "group_instance_id", kind: kindString, compact: true, nullable: true},
-}, flexible: true, minSize: 8}
-
-var layout101 = layout{fields: []layoutField{
-	{name: "group_id", kind: kindString},
-	{name: "member_id", kind: kindString},
-}, minSize: 4}
-
-var layout102 = layout{fields: []layoutField{
-	{name: "member_id", kind: kindString},
-	{name: "group_instance_id", kind: kindString, nullable: true},
-}, minSize: 4}
-
-var layout103 = layout{fields: []layoutField{
-	{name: "group_id", kind: kindString},
-	{name: "members", kind: kindArray, elem: &layout102, memory: 81},
-}, minSize: 6}
-
-var layout104 = layout{fields: []layoutField{
-	{name: "member_id", kind: kindString, compact: true},
-	{name: "group_instance_id", kind: kindString, compact: true, nullable: true},
-}, flexible: true, minSize: 3}
-
-var layout105 = layout{fields: []layoutField{
-	{name: "group_id", kind: kindString, compact: true},
-	{name: "members", kind: kindArray, elem: &layout104, memory: 81, compact: true},
-}, flexible: true, minSize: 3}
-
-var layout106 = layout{fields: []layoutField{
-	{name: "member_id", kind: kindString, compact: true},
-	{name: "group_instance_id", kind: kindString, compact: true, nullable: true},
-	{name: "reason", kind: kindString, compact: true, nullable: true},
-}, flexible: true, minSize: 4}
-
-var layout107 = layout{fields: []layoutField{
-	{name: "group_id", kind: kindString, compact: true},
-	{name: "members", kind: kindArray, elem: &layout106, memory: 81, compact: true},
-}, flexible: true, minSize: 3}
-
-var layout108 = layout{fields: []layoutField{
-	{name: "member_id", kind: kindString},
-	{name: "assignment", kind: kindBytes},
-}, minSize: 6}
-
-var layout109 = layout{fields: []layoutField{
-	{name: "group_id", kind: kindString},
-	{name: "generation_id", kind: kindFixed, size: 4},
-	{name: "member_id", kind: kindString},
-	{name: "assignments", kind: kindArray, elem: &layout108, memory: 72},
-}, minSize: 12}
-
-var layout110 = layout{fields: []layoutField{
-	{name: "group_id", kind: kindString},
-	{name: "generation_id", kind: kindFixed, size: 4},
-	{name: "member_id", kind: kindString},
-	{name: "group_instance_id", kind: kindString, nullable: true},
-	{name: "assignments", kind: kindArray, elem: &layout108, memory: 72},
-}, minSize: 14}
-
-var layout111 = layout{fields: []layoutField{
-	{name: "member_id", kind: kindString, compact: true},
-	{name: "assignment", kind: kindBytes, compact: true},
-}, flexible: true, minSize: 3}
-
-var layout112 = layout{fields: []layoutField{
-	{name: "group_id", kind: kindString, compact: true},
-	{name: "generation_id", kind: kindFixed, size: 4},
-	{name: "member_id", kind: kindString, compact: true},
-	{name: "group_instance_id", kind: kindString, compact: true, nullable: true},
-	{name: "assignments", kind: kindArray, elem: &layout111, memory: 72, compact: true},
-}, flexible: true, minSize: 9}
-
-var layout113 = layout{fields: []layoutField{
-	{name: "group_id", kind: kindString, compact: true},
-	{name: "generation_id", kind: kindFixed, size: 4},
-	{name: "member_id", kind: kindString, compact: true},
-	{name: "group_instance_id", kind: kindString, compact: true, nullable: true},
-	{name: "protocol_type", kind: kindString, compact: true, nullable: true},
-	{name: "protocol_name", kind: kindString, compact: true, nullable: true},
-	{name: "assignments", kind: kindArray, elem: &layout111, memory: 72, compact: true},
-}, flexible: true, minSize: 11}
-
-var layout114 = layout{fields: []layoutField{{name: "", kind: kindString}}, minSize: 2}
-
-var layout115 = layout{fields: []layoutField{
-	{name: "groups", kind: kindArray, elem: &layout114, memory: 18},
-}, minSize: 4}
-
-var layout116 = layout{fields: []layoutField{
-	{name: "groups", kind: kindArray, elem: &layout114, memory: 18},
-	{name: "include_authorized_operations", kind: kindFixed, size: 1},
-}, minSize: 5}
-
-var layout117 = layout{fields: []layoutField{
-	{name: "groups", kind: kindArray, elem: &layout89, memory: 18, compact: true},
-	{name: "include_authorized_operations", kind: kindFixed, size: 1},
-}, flexible: true, minSize: 3}
-
-var layout118 = layout{minSize: 0}
-
-var layout119 = layout{flexible: true, minSize: 1}
-
-var layout120 = layout{fields: []layoutField{
-	{name: "states_filter", kind: kindArray, elem: &layout89, memory: 18, compact: true},
-}, flexible: true, minSize: 2}
-
-var layout121 = layout{fields: []layoutField{
-	{name: "states_filter", kind: kindArray, elem: &layout89, memory: 18, compact: true},
-	{name: "types_filter", kind: kindArray, elem: &layout89, memory: 18, compact: true},
-}, flexible: true, minSize: 3}
-
-var layout122 = layout{fields: []layoutField{
-	{name: "mechanism", kind: kindString},
-}, minSize: 2}
-
-var layout123 = layout{fields: []layoutField{
-	{name: "client_software_name", kind: kindString, compact: true},
-	{name: "client_software_version", kind: kindString, compact: true},
-}, flexible: true, minSize: 3}
-
-var layout124 = layout{fields: []layoutField{
-	{name: "client_software_name", kind: kindString, compact: true},
-	{name: "client_software_version", kind: kindString, compact: true},
-	{name: "cluster_id", kind: kindString, compact: true, nullable: true},
-	{name: "node_id", kind: kindFixed, size: 4},
-}, flexible: true, minSize: 8}
-
-var layout125 = layout{fields: []layoutField{
-	{name: "partition_index", kind: kindFixed, size: 4},
-	{name: "broker_ids", kind: kindArray, elem: &layout14, memory: 5},
-}, minSize: 8}
-
-var layout126 = layout{fields: []layoutField{
-	{name: "name", kind: kindString},
-	{name: "value", kind: kindString, nullable: true},
-}, minSize: 4}
-
-var layout127 = layout{fields: []layoutField{
-	{name: "name", kind: kindString},
-	{name: "num_partitions", kind: kindFixed, size: 6},
-	{name: "assignments", kind: kindArray, elem: &layout125, memory: 63},
-	{name: "configs", kind: kindArray, elem: &layout126, memory: 63},
-}, minSize: 16}
-
-var layout128 = layout{fields: []layoutField{
-	{name: "topics", kind: kindArray, elem: &layout127, memory: 117},
-	{name: "timeout_ms", kind: kindFixed, size: 5},
-}, minSize: 9}
-
-var layout129 = layout{fields: []layoutField{
-	{name: "partition_index", kind: kindFixed, size: 4},
-	{name: "broker_ids", kind: kindArray, elem: &layout14, memory: 5, compact: true},
-}, flexible: true, minSize: 6}
-
-var layout130 = layout{fields: []layoutField{
-	{name: "name", kind: kindString, compact: true},
-	{name: "value", kind: kindString, compact: true, nullable: true},
-}, flexible: true, minSize: 3}
-
-var layout131 = layout{fields: []layoutField{
-	{name: "name", kind: kindString, compact: true},
-	{name: "num_partitions", kind: kindFixed, size: 6},
-	{name: "assignments", kind: kindArray, elem: &layout129, memory: 63, compact: true},
-	{name: "configs", kind: kindArray, elem: &layout130, memory: 63, compact: true},
-}, flexible: true, minSize: 10}
-
-var layout132 = layout{fields: []layoutField{
-	{name: "topics", kind: kindArray, elem: &layout131, memory: 117, compact: true},
-	{name: "timeout_ms", kind: kindFixed, size: 5},
-}, flexible: true, minSize: 7}
-
-var layout133 = layout{fields: []layoutField{
-	{name: "topic_names", kind: kindArray, elem: &layout114, memory: 18},
-	{name: "timeout_ms", kind: kindFixed, size: 4},
-}, minSize: 8}
-
-var layout134 = layout{fields: []layoutField{
-	{name: "topic_names", kind: kindArray, elem: &layout89, memory: 18, compact: true},
-	{name: "timeout_ms", kind: kindFixed, size: 4},
-}, flexible: true, minSize: 6}
-
-var layout135 = layout{fields: []layoutField{
-	{name: "name", kind: kindString, compact: true, nullable: true},
-	{name: "topic_id", kind: kindFixed, size: 16},
-}, flexible: true, minSize: 18}
-
-var layout136 = layout{fields: []layoutField{
-	{name: "topics", kind: kindArray, elem: &layout135, memory: 63, compact: true},
-	{name: "timeout_ms", kind: kindFixed, size: 4},
-}, flexible: true, minSize: 6}
-
-var layout137 = layout{fields: []layoutField{
-	{name: "name", kind: kindString},
-	{name: "partitions", kind: kindArray, elem: &layout36, memory: 45},
-}, minSize: 6}
-
-var layout138 = layout{fields: []layoutField{
-	{name: "topics", kind: kindArray, elem: &layout137, memory: 72},
-	{name: "timeout_ms", kind: kindFixed, size: 4},
-}, minSize: 8}
-
-var layout139 = layout{fields: []layoutField{
-	{name: "partition_index", kind: kindFixed, size: 12},
-}, flexible: true, minSize: 13}
-
-var layout140 = layout{fields: []layoutField{
-	{name: "name", kind: kindString, compact: true},
-	{name: "partitions", kind: kindArray, elem: &layout139, memory: 45, compact: true},
-}, flexible: true, minSize: 3}
-
-var layout141 = layout{fields: []layoutField{
-	{name: "topics", kind: kindArray, elem: &layout140, memory: 72, compact: true},
-	{name: "timeout_ms", kind: kindFixed, size: 4},
-}, flexible: true, minSize: 6}
-
-var layout142 = layout{fields: []layoutField{
-	{name: "transactional_id", kind: kindString, nullable: true},
-	{name: "transaction_timeout_ms", kind: kindFixed, size: 4},
-}, minSize: 6}
-
-var layout143 = layout{fields: []layoutField{
-	{name: "transactional_id", kind: kindString, compact: true, nullable: true},
-	{name: "transaction_timeout_ms", kind: kindFixed, size: 4},
-}, flexible: true, minSize: 6}
-
-var layout144 = layout{fields: []layoutField{
-	{name: "transactional_id", kind: kindString, compact: true, nullable: true},
-	{name: "transaction_timeout_ms", kind: kindFixed, size: 14},
-}, flexible: true, minSize: 16}
-
-var layout145 = layout{fields: []layoutField{
-	{name: "transactional_id", kind: kindString, compact: true, nullable: true},
-	{name: "transaction_timeout_ms", kind: kindFixed, size: 16},
-}, flexible: true, minSize: 18}
-
-var layout146 = layout{fields: []layoutField{
-	{name: "partition", kind: kindFixed, size: 12},
-}, size: 12, minSize: 12}
-
-var layout147 = layout{fields: []layoutField{
-	{name: "topic", kind: kindString},
-	{name: "partitions", kind: kindArray, elem: &layout146, memory: 54},
-}, minSize: 6}
-
-var layout148 = layout{fields: []layoutField{
-	{name: "topics", kind: kindArray, elem: &layout147, memory: 72},
-}, minSize: 4}
-
-var layout149 = layout{fields: []layoutField{
-	{name: "replica_id", kind: kindFixed, size: 4},
-	{name: "topics", kind: kindArray, elem: &layout147, memory: 72},
-}, minSize: 8}
-
-var layout150 = layout{fields: []layoutField{
-	{name: "partition", kind: kindFixed, size: 12},
-}, flexible: true, minSize: 13}
-
-var layout151 = layout{fields: []layoutField{
-	{name: "topic", kind: kindString, compact: true},
-	{name: "partitions", kind: kindArray, elem: &layout150, memory: 54, compact: true},
-}, flexible: true, minSize: 3}
-
-var layout152 = layout{fields: []layoutField{
-	{name: "replica_id", kind: kindFixed, size: 4},
-	{name: "topics", kind: kindArray, elem: &layout151, memory: 72, compact: true},
-}, flexible: true, minSize: 6}
-
-var layout153 = layout{fields: []layoutField{
-	{name: "name", kind: kindString},
-	{name: "partitions", kind: kindArray, elem: &layout14, memory: 5},
-}, minSize: 6}
-
-var layout154 = layout{fields: []layoutField{
-	{name: "v3_and_below_transactional_id", kind: kindString},
-	{name: "v3_and_below_producer_id", kind: kindFixed, size: 10},
-	{name: "v3_and_below_topics", kind: kindArray, elem: &layout153, memory: 72},
-}, minSize: 16}
-
-var layout155 = layout{fields: []layoutField{
-	{name: "name", kind: kindString, compact: true},
-	{name: "partitions", kind: kindArray, elem: &layout14, memory: 5, compact: true},
-}, flexible: true, minSize: 3}
-
-var layout156 = layout{fields: []layoutField{
-	{name: "v3_and_below_transactional_id", kind: kindString, compact: true},
-	{name: "v3_and_below_producer_id", kind: kindFixed, size: 10},
-	{name: "v3_and_below_topics", kind: kindArray, elem: &layout155, memory: 72, compact: true},
-}, flexible: true, minSize: 13}
-
-var layout157 = layout{fields: []layoutField{
-	{name: "transactional_id", kind: kindString, compact: true},
-	{name: "producer_id", kind: kindFixed, size: 11},
-	{name: "topics", kind: kindArray, elem: &layout155, memory: 72, compact: true},
-}, flexible: true, minSize: 14}
-
-var layout158 = layout{fields: []layoutField{
-	{name: "transactions", kind: kindArray, elem: &layout157, memory: 99, compact: true},
-}, flexible: true, minSize: 2}
-
-var layout159 = layout{fields: []layoutField{
-	{name: "transactional_id", kind: kindString},
-	{name: "producer_id", kind: kindFixed, size: 10},
-	{name: "group_id", kind: kindString},
-}, minSize: 14}
-
-var layout160 = layout{fields: []layoutField{
-	{name: "transactional_id", kind: kindString, compact: true},
-	{name: "producer_id", kind: kindFixed, size: 10},
-	{name: "group_id", kind: kindString, compact: true},
-}, flexible: true, minSize: 13}
-
-var layout161 = layout{fields: []layoutField{
-	{name: "transactional_id", kind: kindString},
-	{name: "producer_id", kind: kindFixed, size: 11},
-}, minSize: 13}
-
-var layout162 = layout{fields: []layoutField{
-	{name: "transactional_id", kind: kindString, compact: true},
-	{name: "producer_id", kind: kindFixed, size: 11},
-}, flexible: true, minSize: 13}
-
-var layout163 = layout{fields: []layoutField{
-	{name: "producer_id", kind: kindFixed, size: 11},
-	{name: "topics", kind: kindArray, elem: &layout76, memory: 72, compact: true},
-	{name: "coordinator_epoch", kind: kindFixed, size: 4},
-}, flexible: true, minSize: 17}
-
-var layout164 = layout{fields: []layoutField{
-	{name: "markers", kind: kindArray, elem: &layout163, memory: 99, compact: true},
-}, flexible: true, minSize: 2}
-
-var layout165 = layout{fields: []layoutField{
-	{name: "producer_id", kind: kindFixed, size: 11},
-	{name: "topics", kind: kindArray, elem: &layout76, memory: 72, compact: true},
-	{name: "coordinator_epoch", kind: kindFixed, size: 5},
-}, flexible: true, minSize: 18}
-
-var layout166 = layout{fields: []layoutField{
-	{name: "markers", kind: kindArray, elem: &layout165, memory: 99, compact: true},
-}, flexible: true, minSize: 2}
-
-var layout167 = layout{fields: []layoutField{
-	{name: "name", kind: kindString},
-	{name: "partitions", kind: kindArray, elem: &layout60, memory: 72},
-}, minSize: 6}
-
-var layout168 = layout{fields: []layoutField{
-	{name: "transactional_id", kind: kindString},
-	{name: "group_id", kind: kindString},
-	{name: "producer_id", kind: kindFixed, size: 10},
-	{name: "topics", kind: kindArray, elem: &layout167, memory: 90},
-}, minSize: 18}
-
-var layout169 = layout{fields: []layoutField{
-	{name: "name", kind: kindString},
-	{name: "partitions", kind: kindArray, elem: &layout64, memory: 72},
-}, minSize: 6}
-
-var layout170 = layout{fields: []layoutField{
-	{name: "transactional_id", kind: kindString},
-	{name: "group_id", kind: kindString},
-	{name: "producer_id", kind: kindFixed, size: 10},
-	{name: "topics", kind: kindArray, elem: &layout169, memory: 90},
-}, minSize: 18}
-
-var layout171 = layout{fields: []layoutField{
-	{name: "name", kind: kindString, compact: true},
-	{name: "partitions", kind: kindArray, elem: &layout68, memory: 72, compact: true},
-}, flexible: true, minSize: 3}
-
-var layout172 = layout{fields: []layoutField{
-	{name: "transactional_id", kind: kindString, compact: true},
-	{name: "group_id", kind: kindString, compact: true},
-	{name: "producer_id", kind: kindFixed, size: 14},
-	{name: "member_id", kind: kindString, compact: true},
-	{name: "group_instance_id", kind: kindString, compact: true, nullable: true},
-	{name: "topics", kind: kindArray, elem: &layout171, memory: 90, compact: true},
-}, flexible: true, minSize: 20}
-
-var layout173 = layout{fields: []layoutField{
-	{name: "topic_id", kind: kindFixed, size: 16},
-	{name: "partitions", kind: kindArray, elem: &layout68, memory: 72, compact: true},
-}, flexible: true, minSize: 18}
-
-var layout174 = layout{fields: []layoutField{
-	{name: "transactional_id", kind: kindString, compact: true},
-	{name: "group_id", kind: kindString, compact: true},
-	{name: "producer_id", kind: kindFixed, size: 14},
-	{name: "member_id", kind: kindString, compact: true},
-	{name: "group_instance_id", kind: kindString, compact: true, nullable: true},
-	{name: "topics", kind: kindArray, elem: &layout173, memory: 90, compact: true},
-}, flexible: true, minSize: 20}
-
-var layout175 = layout{fields: []layoutField{
-	{name: "resource_type_filter", kind: kindFixed, size: 1},
-	{name: "resource_name_filter", kind: kindString, nullable: true},
-	{name: "pattern_type_filter", kind: kindFixed, size: 1},
-	{name: "principal_filter", kind: kindString, nullable: true},
-	{name: "host_filter", kind: kindString, nullable: true},
-	{name: "operation", kind: kindFixed, size: 2},
-}, minSize: 10}
-
-var layout176 = layout{fields: []layoutField{
-	{name: "resource_type_filter", kind: kindFixed, size: 1},
-	{name: "resource_name_filter", kind: kindString, compact: true, nullable: true},
-	{name: "pattern_type_filter", kind: kindFixed, size: 1},
-	{name: "principal_filter", kind: kindString, compact: true, nullable: true},
-	{name: "host_filter", kind: kindString, compact: true, nullable: true},
-	{name: "operation", kind: kindFixed, size: 2},
-}, flexible: true, minSize: 8}
-
-var layout177 = layout{fields: []layoutField{
-	{name: "resource_type", kind: kindFixed, size: 1},
-	{name: "resource_name", kind: kindString},
-	{name: "resource_pattern_type", kind: kindFixed, size: 1},
-	{name: "principal", kind: kindString},
-	{name: "host", kind: kindString},
-	{name: "operation", kind: kindFixed, size: 2},
-}, minSize: 10}
-
-var layout178 = layout{fields: []layoutField{
-	{name: "creations", kind: kindArray, elem: &layout177, memory: 117},
-}, minSize: 4}
-
-var layout179 = layout{fields: []layoutField{
-	{name: "resource_type", kind: kindFixed, size: 1},
-	{name: "resource_name", kind: kindString, compact: true},
-	{name: "resource_pattern_type", kind: kindFixed, size: 1},
-	{name: "principal", kind: kindString, compact: true},
-	{name: "host", kind: kindString, compact: true},
-	{name: "operation", kind: kindFixed, size: 2},
-}, flexible: true, minSize: 8}
-
-var layout180 = layout{fields: []layoutField{
-	{name: "creations", kind: kindArray, elem: &layout179, memory: 117, compact: true},
-}, flexible: true, minSize: 2}
-
-var layout181 = layout{fields: []layoutField{
-	{name: "filters", kind: kindArray, elem: &layout175, memory: 117},
-}, minSize: 4}
-
-var layout182 = layout{fields: []layoutField{
-	{name: "filters", kind: kindArray, elem: &layout176, memory: 117, compact: true},
-}, flexible: true, minSize: 2}
-
-var layout183 = layout{fields: []layoutField{
-	{name: "resource_type", kind: kindFixed, size: 1},
-	{name: "resource_name", kind: kindString},
-	{name: "configuration_keys", kind: kindArray, elem: &layout114, memory: 18, nullable: true},
-}, minSize: 7}
-
-var layout184 = layout{fields: []layoutField{
-	{name: "resources", kind: kindArray, elem: &layout183, memory: 81},
-}, minSize: 4}
-
-var layout185 = layout{fields: []layoutField{
-	{name: "resources", kind: kindArray, elem: &layout183, memory: 81},
-	{name: "include_synonyms", kind: kindFixed, size: 1},
-}, minSize: 5}
-
-var layout186 = layout{fields: []layoutField{
-	{name: "resources", kind: kindArray, elem: &layout183, memory: 81},
-	{name: "include_synonyms", kind: kindFixed, size: 2},
-}, minSize: 6}
-
-var layout187 = layout{fields: []layoutField{
-	{name: "resource_type", kind: kindFixed, size: 1},
-	{name: "resource_name", kind: kindString, compact: true},
-	{name: "configuration_keys", kind: kindArray, elem: &layout89, memory: 18, compact: true, nullable: true},
-}, flexible: true, minSize: 4}
-
-var layout188 = layout{fields: []layoutField{
-	{name: "resources", kind: kindArray, elem: &layout187, memory: 81, compact: true},
-	{name: "include_synonyms", kind: kindFixed, size: 2},
-}, flexible: true, minSize: 4}
-
-var layout189 = layout{fields: []layoutField{
-	{name: "resource_type", kind: kindFixed, size: 1},
-	{name: "resource_name", kind: kindString},
-	{name: "configs", kind: kindArray, elem: &layout126, memory: 63},
-}, minSize: 7}
-
-var layout190 = layout{fields: []layoutField{
-	{name: "resources", kind: kindArray, elem: &layout189, memory: 81},
-	{name: "validate_only", kind: kindFixed, size: 1},
-}, minSize: 5}
-
-var layout191 = layout{fields: []layoutField{
-	{name: "resource_type", kind: kindFixed, size: 1},
-	{name: "resource_name", kind: kindString, compact: true},
-	{name: "configs", kind: kindArray, elem: &layout130, memory: 63, compact: true},
-}, flexible: true, minSize: 4}
-
-var layout192 = layout{fields: []layoutField{
-	{name: "resources", kind: kindArray, elem: &layout191, memory: 81, compact: true},
-	{name: "validate_only", kind: kindFixed, size: 1},
-}, flexible: true, minSize: 3}
-
-var layout193 = layout{fields: []layoutField{
-	{name: "path", kind: kindString},
-	{name: "topics", kind: kindArray, elem: &layout153, memory: 72},
-}, minSize: 6}
-
-var layout194 = layout{fields: []layoutField{
-	{name: "dirs", kind: kindArray, elem: &layout193, memory: 72},
-}, minSize: 4}
-
-var layout195 = layout{fields: []layoutField{
-	{name: "path", kind: kindString, compact: true},
-	{name: "topics", kind: kindArray, elem: &layout155, memory: 72, compact: true},
-}, flexible: true, minSize: 3}
-
-var layout196 = layout{fields: []layoutField{
-	{name: "dirs", kind: kindArray, elem: &layout195, memory: 72, compact: true},
-}, flexible: true, minSize: 2}
-
-var layout197 = layout{fields: []layoutField{
-	{name: "topics", kind: kindArray, elem: &layout15, memory: 72, nullable: true},
-}, minSize: 4}
-
-var layout198 = layout{fields: []layoutField{
-	{name: "topics", kind: kindArray, elem: &layout23, memory: 72, compact: true, nullable: true},
-}, flexible: true, minSize: 2}
-
-var layout199 = layout{fields: []layoutField{
-	{name: "auth_bytes", kind: kindBytes},
-}, minSize: 4}
-
-var layout200 = layout{fields: []layoutField{
-	{name: "auth_bytes", kind: kindBytes, compact: true},
-}, flexible: true, minSize: 2}
-
-var layout201 = layout{fields: []layoutField{
-	{name: "broker_ids", kind: kindArray, elem: &layout14, memory: 5},
-}, minSize: 4}
-
-var layout202 = layout{fields: []layoutField{
-	{name: "name", kind: kindString},
-	{name: "count", kind: kindFixed, size: 4},
-	{name: "assignments", kind: kindArray, elem: &layout201, memory: 54, nullable: true},
-}, minSize: 10}
-
-var layout203 = layout{fields: []layoutField{
-	{name: "topics", kind: kindArray, elem: &layout202, memory: 81},
-	{name: "timeout_ms", kind: kindFixed, size: 5},
-}, minSize: 9}
-
-var layout204 = layout{fields: []layoutField{
-	{name: "broker_ids", kind: kindArray, elem: &layout14, memory: 5, compact: true},
-}, flexible: true, minSize: 2}
-
-var layout205 = layout{fields: []layoutField{
-	{name: "name", kind: kindString, compact: true},
-	{name: "count", kind: kindFixed, size: 4},
-	{name: "assignments", kind: kindArray, elem: &layout204, memory: 54, compact: true, nullable: true},
-}, flexible: true, minSize: 7}
-
-var layout206 = layout{fields: []layoutField{
-	{name: "topics", kind: kindArray, elem: &layout205, memory: 81, compact: true},
-	{name: "timeout_ms", kind: kindFixed, size: 5},
-}, flexible: true, minSize: 7}
-
-var layout207 = layout{fields: []layoutField{
-	{name: "principal_type", kind: kindString},
-	{name: "principal_name", kind: kindString},
-}, minSize: 4}
-
-var layout208 = layout{fields: []layoutField{
-	{name: "renewers", kind: kindArray, elem: &layout207, memory: 63},
-	{name: "max_lifetime_ms", kind: kindFixed, size: 8},
-}, minSize: 12}
-
-var layout209 = layout{fields: []layoutField{
-	{name: "principal_type", kind: kindString, compact: true},
-	{name: "principal_name", kind: kindString, compact: true},
-}, flexible: true, minSize: 3}
-
-var layout210 = layout{fields: []layoutField{
-	{name: "renewers", kind: kindArray, elem: &layout209, memory: 63, compact: true},
-	{name: "max_lifetime_ms", kind: kindFixed, size: 8},
-}, flexible: true, minSize: 10}
-
-var layout211 = layout{fields: []layoutField{
-	{name: "owner_principal_type", kind: kindString, compact: true, nullable: true},
-	{name: "owner_principal_name", kind: kindString, compact: true, nullable: true},
-	{name: "renewers", kind: kindArray, elem: &layout209, memory: 63, compact: true},
-	{name: "max_lifetime_ms", kind: kindFixed, size: 8},
-}, flexible: true, minSize: 12}
-
-var layout212 = layout{fields: []layoutField{
-	{name: "hmac", kind: kindBytes},
-	{name: "renew_period_ms", kind: kindFixed, size: 8},
-}, minSize: 12}
-
-var layout213 = layout{fields: []layoutField{
-	{name: "hmac", kind: kindBytes, compact: true},
-	{name: "renew_period_ms", kind: kindFixed, size: 8},
-}, flexible: true, minSize: 10}
-
-var layout214 = layout{fields: []layoutField{
-	{name: "hmac", kind: kindBytes},
-	{name: "expiry_time_period_ms", kind: kindFixed, size: 8},
-}, minSize: 12}
-
-var layout215 = layout{fields: []layoutField{
-	{name: "hmac", kind: kindBytes, compact: true},
-	{name: "expiry_time_period_ms", kind: kindFixed, size: 8},
-}, flexible: true, minSize: 10}
-
-var layout216 = layout{fields: []layoutField{
-	{name: "owners", kind: kindArray, elem: &layout207, memory: 63, nullable: true},
-}, minSize: 4}
-
-var layout217 = layout{fields: []layoutField{
-	{name: "owners", kind: kindArray, elem: &layout209, memory: 63, compact: true, nullable: true},
-}, flexible: true, minSize: 2}
-
-var layout218 = layout{fields: []layoutField{
-	{name: "groups_names", kind: kindArray, elem: &layout114, memory: 18},
-}, minSize: 4}
-
-var layout219 = layout{fields: []layoutField{
-	{name: "groups_names", kind: kindArray, elem: &layout89, memory: 18, compact: true},
-}, flexible: true, minSize: 2}
-
-var layout220 = layout{fields: []layoutField{
-	{name: "topic_partitions", kind: kindArray, elem: &layout15, memory: 72, nullable: true},
-	{name: "timeout_ms", kind: kindFixed, size: 4},
-}, minSize: 8}
-
-var layout221 = layout{fields: []layoutField{
-	{name: "election_type", kind: kindFixed, size: 1},
-	{name: "topic_partitions", kind: kindArray, elem: &layout15, memory: 72, nullable: true},
-	{name: "timeout_ms", kind: kindFixed, size: 4},
-}, minSize: 9}
-
-var layout222 = layout{fields: []layoutField{
-	{name: "election_type", kind: kindFixed, size: 1},
-	{name: "topic_partitions", kind: kindArray, elem: &layout23, memory: 72, compact: true, nullable: true},
-	{name: "timeout_ms", kind: kindFixed, size: 4},
-}, flexible: true, minSize: 7}
-
-var layout223 = layout{fields: []layoutField{
-	{name: "name", kind: kindString},
-	{name: "config_operation", kind: kindFixed, size: 1},
-	{name: "value", kind: kindString, nullable: true},
-}, minSize: 5}
-
-var layout224 = layout{fields: []layoutField{
-	{name: "resource_type", kind: kindFixed, size: 1},
-	{name: "resource_name", kind: kindString},
-	{name: "configs", kind: kindArray, elem: &layout223, memory: 72},
-}, minSize: 7}
-
-var layout225 = layout{fields: []layoutField{
-	{name: "resources", kind: kindArray, elem: &layout224, memory: 81},
-	{name: "validate_only", kind: kindFixed, size: 1},
-}, minSize: 5}
-
-var layout226 = layout{fields: []layoutField{
-	{name: "name", kind: kindString, compact: true},
-	{name: "config_operation", kind: kindFixed, size: 1},
-	{name: "value", kind: kindString, compact: true, nullable: true},
-}, flexible: true, minSize: 4}
-
-var layout227 = layout{fields: []layoutField{
-	{name: "resource_type", kind: kindFixed, size: 1},
-	{name: "resource_name", kind: kindString, compact: true},
-	{name: "configs", kind: kindArray, elem: &layout226, memory: 72, compact: true},
-}, flexible: true, minSize: 4}
-
-var layout228 = layout{fields: []layoutField{
-	{name: "resources", kind: kindArray, elem: &layout227, memory: 81, compact: true},
-	{name: "validate_only", kind: kindFixed, size: 1},
-}, flexible: true, minSize: 3}
-
-var layout229 = layout{fields: []layoutField{
-	{name: "partition_index", kind: kindFixed, size: 4},
-	{name: "replicas", kind: kindArray, elem: &layout14, memory: 5, compact: true, nullable: true},
-}, flexible: true, minSize: 6}
-
-var layout230 = layout{fields: []layoutField{
-	{name: "name", kind: kindString, compact: true},
-	{name: "partitions", kind: kindArray, elem: &layout229, memory: 63, compact: true},
-}, flexible: true, minSize: 3}
-
-var layout231 = layout{fields: []layoutField{
-	{name: "timeout_ms", kind: kindFixed, size: 4},
-	{name: "topics", kind: kindArray, elem: &layout230, memory: 72, compact: true},
-}, flexible: true, minSize: 6}
-
-var layout232 = layout{fields: []layoutField{
-	{name: "timeout_ms", kind: kindFixed, size: 5},
-	{name: "topics", kind: kindArray, elem: &layout230, memory: 72, compact: true},
-}, flexible: true, minSize: 7}
-
-var layout233 = layout{fields: []layoutField{
-	{name: "timeout_ms", kind: kindFixed, size: 4},
-	{name: "topics", kind: kindArray, elem: &layout76, memory: 72, compact: true, nullable: true},
-}, flexible: true, minSize: 6}
-
-var layout234 = layout{fields: []layoutField{
-	{name: "partition_index", kind: kindFixed, size: 4},
-}, size: 4, minSize: 4}
-
-var layout235 = layout{fields: []layoutField{
-	{name: "name", kind: kindString},
-	{name: "partitions", kind: kindArray, elem: &layout234, memory: 36},
-}, minSize: 6}
-
-var layout236 = layout{fields: []layoutField{
-	{name: "group_id", kind: kindString},
-	{name: "topics", kind: kindArray, elem: &layout235, memory: 72},
-}, minSize: 6}
-
-var layout237 = layout{fields: []layoutField{
-	{name: "entity_type", kind: kindString},
-	{name: "match_type", kind: kindFixed, size: 1},
-	{name: "match", kind: kindString, nullable: true},
-}, minSize: 5}
-
-var layout238 = layout{fields: []layoutField{
-	{name: "components", kind: kindArray, elem: &layout237, memory: 72},
-	{name: "strict", kind: kindFixed, size: 1},
-}, minSize: 5}
-
-var layout239 = layout{fields: []layoutField{
-	{name: "entity_type", kind: kindString, compact: true},
-	{name: "match_type", kind: kindFixed, size: 1},
-	{name: "match", kind: kindString, compact: true, nullable: true},
-}, flexible: true, minSize: 4}
-
-var layout240 = layout{fields: []layoutField{
-	{name: "components", kind: kindArray, elem: &layout239, memory: 72, compact: true},
-	{name: "strict", kind: kindFixed, size: 1},
-}, flexible: true, minSize: 3}
-
-var layout241 = layout{fields: []layoutField{
-	{name: "entity_type", kind: kindString},
-	{name: "entity_name", kind: kindString, nullable: true},
-}, minSize: 4}
-
-var layout242 = layout{fields: []layoutField{
-	{name: "key", kind: kindString},
-	{name: "value", kind: kindFixed, size: 9},
-}, minSize: 11}
-
-var layout243 = layout{fields: []layoutField{
-	{name: "entity", kind: kindArray, elem: &layout241, memory: 63},
-	{name: "ops", kind: kindArray, elem: &layout242, memory: 63},
-}, minSize: 8}
-
-var layout244 = layout{fields: []layoutField{
-	{name: "entries", kind: kindArray, elem: &layout243, memory: 81},
-	{name: "validate_only", kind: kindFixed, size: 1},
-}, minSize: 5}
-
-var layout245 = layout{fields: []layoutField{
-	{name: "entity_type", kind: kindString, compact: true},
-	{name: "entity_name", kind: kindString, compact: true, nullable: true},
-}, flexible: true, minSize: 3}
-
-var layout246 = layout{fields: []layoutField{
-	{name: "key", kind: kindString, compact: true},
-	{name: "value", kind: kindFixed, size: 9},
-}, flexible: true, minSize: 11}
-
-var layout247 = layout{fields: []layoutField{
-	{name: "entity", kind: kindArray, elem: &layout245, memory: 63, compact: true},
-	{name: "ops", kind: kindArray, elem: &layout246, memory: 63, compact: true},
-}, flexible: true, minSize: 3}
-
-var layout248 = layout{fields: []layoutField{
-	{name: "entries", kind: kindArray, elem: &layout247, memory: 81, compact: true},
-	{name: "validate_only", kind: kindFixed, size: 1},
-}, flexible: true, minSize: 3}
-
-var layout249 = layout{fields: []layoutField{
-	{name: "users", kind: kindArray, elem: &layout52, memory: 45, compact: true, nullable: true},
-}, flexible: true, minSize: 2}
-
-var layout250 = layout{fields: []layoutField{
-	{name: "name", kind: kindString, compact: true},
-	{name: "mechanism", kind: kindFixed, size: 1},
-}, flexible: true, minSize: 3}
-
-var layout251 = layout{fields: []layoutField{
-	{name: "name", kind: kindString, compact: true},
-	{name: "mechanism", kind: kindFixed, size: 5},
-	{name: "salt", kind: kindBytes, compact: true},
-	{name: "salted_password", kind: kindBytes, compact: true},
-}, flexible: true, minSize: 9}
-
-var layout252 = layout{fields: []layoutField{
-	{name: "deletions", kind: kindArray, elem: &layout250, memory: 54, compact: true},
-	{name: "upsertions", kind: kindArray, elem: &layout251, memory: 117, compact: true},
-}, flexible: true, minSize: 3}
-
-var layout253 = layout{fields: []layoutField{
-	{name: "partition_index", kind: kindFixed, size: 24},
-}, flexible: true, minSize: 25}
-
-var layout254 = layout{fields: []layoutField{
-	{name: "topic_name", kind: kindString, compact: true},
-	{name: "partitions", kind: kindArray, elem: &layout253, memory: 117, compact: true},
-}, flexible: true, minSize: 3}
-
-var layout255 = layout{fields: []layoutField{
-	{name: "cluster_id", kind: kindString, compact: true, nullable: true},
-	{name: "topics", kind: kindArray, elem: &layout254, memory: 72, compact: true},
-}, flexible: true, minSize: 3}
-
-var layout256 = layout{fields: []layoutField{
-	{name: "partition_index", kind: kindFixed, size: 56},
-}, flexible: true, minSize: 57}
-
-var layout257 = layout{fields: []layoutField{
-	{name: "topic_name", kind: kindString, compact: true},
-	{name: "partitions", kind: kindArray, elem: &layout256, memory: 117, compact: true},
-}, flexible: true, minSize: 3}
-
-var layout258 = layout{fields: []layoutField{
-	{name: "cluster_id", kind: kindString, compact: true, nullable: true},
-	{name: "voter_id", kind: kindFixed, size: 4},
-	{name: "topics", kind: kindArray, elem: &layout257, memory: 72, compact: true},
-}, flexible: true, minSize: 7}
-
-var layout259 = layout{fields: []layoutField{
-	{name: "partition_index", kind: kindFixed, size: 57},
-}, flexible: true, minSize: 58}
-
-var layout260 = layout{fields: []layoutField{
-	{name: "topic_name", kind: kindString, compact: true},
-	{name: "partitions", kind: kindArray, elem: &layout259, memory: 117, compact: true},
-}, flexible: true, minSize: 3}
-
-var layout261 = layout{fields: []layoutField{
-	{name: "cluster_id", kind: kindString, compact: true, nullable: true},
-	{name: "voter_id", kind: kindFixed, size: 4},
-	{name: "topics", kind: kindArray, elem: &layout260, memory: 72, compact: true},
-}, flexible: true, minSize: 7}
-
-var layout262 = layout{fields: []layoutField{
-	{name: "topic_name", kind: kindString},
-	{name: "partitions", kind: kindArray, elem: &layout36, memory: 72},
-}, minSize: 6}
-
-var layout263 = layout{fields: []layoutField{
-	{name: "cluster_id", kind: kindString, nullable: true},
-	{name: "topics", kind: kindArray, elem: &layout262, memory: 72},
-}, minSize: 6}
-
-var layout264 = layout{fields: []layoutField{
-	{name: "partition_index", kind: kindFixed, size: 28},
-}, flexible: true, minSize: 29}
-
-var layout265 = layout{fields: []layoutField{
-	{name: "topic_name", kind: kindString, compact: true},
-	{name: "partitions", kind: kindArray, elem: &layout264, memory: 72, compact: true},
-}, flexible: true, minSize: 3}
-
-var layout266 = layout{fields: []layoutField{
-	{name: "name", kind: kindString, compact: true},
-	{name: "host", kind: kindString, compact: true},
-	{name: "port", kind: kindFixed, size: 2},
-}, flexible: true, minSize: 5}
-
-var layout267 = layout{fields: []layoutField{
-	{name: "cluster_id", kind: kindString, compact: true, nullable: true},
-	{name: "voter_id", kind: kindFixed, size: 4},
-	{name: "topics", kind: kindArray, elem: &layout265, memory: 72, compact: true},
-	{name: "leader_endpoints", kind: kindArray, elem: &layout266, memory: 72, compact: true},
-}, flexible: true, minSize: 8}
-
-var layout268 = layout{fields: []layoutField{
-	{name: "partition_index", kind: kindFixed, size: 12},
-	{name: "preferred_successors", kind: kindArray, elem: &layout14, memory: 5},
-}, minSize: 16}
-
-var layout269 = layout{fields: []layoutField{
-	{name: "topic_name", kind: kindString},
-	{name: "partitions", kind: kindArray, elem: &layout268, memory: 108},
-}, minSize: 6}
-
-var layout270 = layout{fields: []layoutField{
-	{name: "cluster_id", kind: kindString, nullable: true},
-	{name: "topics", kind: kindArray, elem: &layout269, memory: 72},
-}, minSize: 6}
-
-var layout271 = layout{fields: []layoutField{
-	{name: "candidate_id", kind: kindFixed, size: 20},
-}, flexible: true, minSize: 21}
-
-var layout272 = layout{fields: []layoutField{
-	{name: "partition_index", kind: kindFixed, size: 12},
-	{name: "preferred_candidates", kind: kindArray, elem: &layout271, memory: 54, compact: true},
-}, flexible: true, minSize: 14}
-
-var layout273 = layout{fields: []layoutField{
-	{name: "topic_name", kind: kindString, compact: true},
-	{name: "partitions", kind: kindArray, elem: &layout272, memory: 108, compact: true},
-}, flexible: true, minSize: 3}
-
-var layout274 = layout{fields: []layoutField{
-	{name: "cluster_id", kind: kindString, compact: true, nullable: true},
-	{name: "topics", kind: kindArray, elem: &layout273, memory: 72, compact: true},
-	{name: "leader_endpoints", kind: kindArray, elem: &layout266, memory: 72, compact: true},
-}, flexible: true, minSize: 4}
-
-var layout275 = layout{fields: []layoutField{
-	{name: "partition_index", kind: kindFixed, size: 4},
-}, flexible: true, minSize: 5}
-
-var layout276 = layout{fields: []layoutField{
-	{name: "topic_name", kind: kindString, compact: true},
-	{name: "partitions", kind: kindArray, elem: &layout275, memory: 36, compact: true},
-}, flexible: true, minSize: 3}
-
-var layout277 = layout{fields: []layoutField{
-	{name: "topics", kind: kindArray, elem: &layout276, memory: 72, compact: true},
-}, flexible: true, minSize: 2}
-
-var layout278 = layout{fields: []layoutField{
-	{name: "partition_index", kind: kindFixed, size: 8},
-	{name: "new_isr", kind: kindArray, elem: &layout14, memory: 5, compact: true},
-	{name: "leader_recovery_state", kind: kindFixed, size: 5},
-}, flexible: true, minSize: 15}
-
-var layout279 = layout{fields: []layoutField{
-	{name: "topic_id", kind: kindFixed, size: 16},
-	{name: "partitions", kind: kindArray, elem: &layout278, memory: 117, compact: true},
-}, flexible: true, minSize: 18}
-
-var layout280 = layout{fields: []layoutField{
-	{name: "broker_id", kind: kindFixed, size: 12},
-	{name: "topics", kind: kindArray, elem: &layout279, memory: 72, compact: true},
-}, flexible: true, minSize: 14}
-
-var layout281 = layout{fields: []layoutField{
-	{name: "broker_id", kind: kindFixed, size: 12},
-}, flexible: true, minSize: 13}
-
-var layout282 = layout{fields: []layoutField{
-	{name: "partition_index", kind: kindFixed, size: 8},
-	{name: "new_isr_with_epochs", kind: kindArray, elem: &layout281, memory: 45, compact: true},
-	{name: "leader_recovery_state", kind: kindFixed, size: 5},
-}, flexible: true, minSize: 15}
-
-var layout283 = layout{fields: []layoutField{
-	{name: "topic_id", kind: kindFixed, size: 16},
-	{name: "partitions", kind: kindArray, elem: &layout282, memory: 117, compact: true},
-}, flexible: true, minSize: 18}
-
-var layout284 = layout{fields: []layoutField{
-	{name: "broker_id", kind: kindFixed, size: 12},
-	{name: "topics", kind: kindArray, elem: &layout283, memory: 72, compact: true},
-}, flexible: true, minSize: 14}
-
-var layout285 = layout{fields: []layoutField{
-	{name: "feature", kind: kindString, compact: true},
-	{name: "max_version_level", kind: kindFixed, size: 3},
-}, flexible: true, minSize: 5}
-
-var layout286 = layout{fields: []layoutField{
-	{name: "timeout_ms", kind: kindFixed, size: 4},
-	{name: "feature_updates", kind: kindArray, elem: &layout285, memory: 72, compact: true},
-}, flexible: true, minSize: 6}
-
-var layout287 = layout{fields: []layoutField{
-	{name: "timeout_ms", kind: kindFixed, size: 4},
-	{name: "feature_updates", kind: kindArray, elem: &layout285, memory: 72, compact: true},
-	{name: "validate_only", kind: kindFixed, size: 1},
-}, flexible: true, minSize: 7}
-
-var layout288 = layout{fields: []layoutField{
-	{name: "request_data", kind: kindBytes, compact: true},
-	{name: "request_principal", kind: kindBytes, compact: true, nullable: true},
-	{name: "client_host_address", kind: kindBytes, compact: true},
-}, flexible: true, minSize: 4}
-
-var layout289 = layout{fields: []layoutField{
-	{name: "end_offset", kind: kindFixed, size: 12},
-}, flexible: true, minSize: 13}
-
-var layout290 = layout{fields: []layoutField{
-	{name: "partition", kind: kindFixed, size: 8},
-	{name: "snapshot_id", kind: kindStruct, elem: &layout289},
-	{name: "position", kind: kindFixed, size: 8},
-}, flexible: true, tags: []layoutField{
-	{name: "replica_directory_id", tag: 0, kind: kindForbiddenTag},
-}, minSize: 30}
-
-var layout291 = layout{fields: []layoutField{
-	{name: "name", kind: kindString, compact: true},
-	{name: "partitions", kind: kindArray, elem: &layout290, memory: 117, compact: true},
-}, flexible: true, minSize: 3}
-
-var layout292 = layout{fields: []layoutField{
-	{name: "replica_id", kind: kindFixed, size: 8},
-	{name: "topics", kind: kindArray, elem: &layout291, memory: 72, compact: true},
-}, flexible: true, tags: []layoutField{
-	{name: "cluster_id", tag: 0, kind: kindString, compact: true, nullable: true},
-}, minSize: 10}
-
-var layout293 = layout{fields: []layoutField{
-	{name: "partition", kind: kindFixed, size: 8},
-	{name: "snapshot_id", kind: kindStruct, elem: &layout289},
-	{name: "position", kind: kindFixed, size: 8},
-}, flexible: true, tags: []layoutField{
-	{name: "replica_directory_id", tag: 0, kind: kindFixed, size: 16},
-}, minSize: 30}
-
-var layout294 = layout{fields: []layoutField{
-	{name: "name", kind: kindString, compact: true},
-	{name: "partitions", kind: kindArray, elem: &layout293, memory: 117, compact: true},
-}, flexible: true, minSize: 3}
-
-var layout295 = layout{fields: []layoutField{
-	{name: "replica_id", kind: kindFixed, size: 8},
-	{name: "topics", kind: kindArray, elem: &layout294, memory: 72, compact: true},
-}, flexible: true, tags: []layoutField{
-	{name: "cluster_id", tag: 0, kind: kindString, compact: true, nullable: true},
-}, minSize: 10}
-
-var layout296 = layout{fields: []layoutField{
-	{name: "include_cluster_authorized_operations", kind: kindFixed, size: 1},
-}, flexible: true, minSize: 2}
-
-var layout297 = layout{fields: []layoutField{
-	{name: "include_cluster_authorized_operations", kind: kindFixed, size: 2},
-}, flexible: true, minSize: 3}
-
-var layout298 = layout{fields: []layoutField{
-	{name: "include_cluster_authorized_operations", kind: kindFixed, size: 3},
-}, flexible: true, minSize: 4}
-
-var layout299 = layout{fields: []layoutField{
-	{name: "topics", kind: kindArray, elem: &layout76, memory: 72, compact: true},
-}, flexible: true, minSize: 2}
-
-var layout300 = layout{fields: []layoutField{
-	{name: "name", kind: kindString, compact: true},
-	{name: "host", kind: kindString, compact: true},
-	{name: "port", kind: kindFixed, size: 4},
-}, flexible: true, minSize: 7}
-
-var layout301 = layout{fields: []layoutField{
-	{name: "name", kind: kindString, compact: true},
-	{name: "min_supported_version", kind: kindFixed, size: 4},
-}, flexible: true, minSize: 6}
-
-var layout302 = layout{fields: []layoutField{
-	{name: "broker_id", kind: kindFixed, size: 4},
-	{name: "cluster_id", kind: kindString, compact: true},
-	{name: "incarnation_id", kind: kindFixed, size: 16},
-	{name: "listeners", kind: kindArray, elem: &layout300, memory: 81, compact: true},
-	{name: "features", kind: kindArray, elem: &layout301, memory: 63, compact: true},
-	{name: "rack", kind: kindString, compact: true, nullable: true},
-}, flexible: true, minSize: 25}
-
-var layout303 = layout{fields: []layoutField{
-	{name: "broker_id", kind: kindFixed, size: 4},
-	{name: "cluster_id", kind: kindString, compact: true},
-	{name: "incarnation_id", kind: kindFixed, size: 16},
-	{name: "listeners", kind: kindArray, elem: &layout300, memory: 81, compact: true},
-	{name: "features", kind: kindArray, elem: &layout301, memory: 63, compact: true},
-	{name: "rack", kind: kindString, compact: true, nullable: true},
-	{name: "is_migrating_zk_broker", kind: kindFixed, size: 1},
-}, flexible: true, minSize: 26}
-
-var layout304 = layout{size: 16, minSize: 16}
-
-var layout305 = layout{fields: []layoutField{
-	{name: "broker_id", kind: kindFixed, size: 4},
-	{name: "cluster_id", kind: kindString, compact: true},
-	{name: "incarnation_id", kind: kindFixed, size: 16},
-	{name: "listeners", kind: kindArray, elem: &layout300, memory: 81, compact: true},
-	{name: "features", kind: kindArray, elem: &layout301, memory: 63, compact: true},
-	{name: "rack", kind: kindString, compact: true, nullable: true},
-	{name: "is_migrating_zk_broker", kind: kindFixed, size: 1},
-	{name: "log_dirs", kind: kindArray, elem: &layout304, memory: 18, compact: true},
-}, flexible: true, minSize: 27}
-
-var layout306 = layout{fields: []layoutField{
-	{name: "broker_id", kind: kindFixed, size: 4},
-	{name: "cluster_id", kind: kindString, compact: true},
-	{name: "incarnation_id", kind: kindFixed, size: 16},
-	{name: "listeners", kind: kindArray, elem: &layout300, memory: 81, compact: true},
-	{name: "features", kind: kindArray, elem: &layout301, memory: 63, compact: true},
-	{name: "rack", kind: kindString, compact: true, nullable: true},
-	{name: "is_migrating_zk_broker", kind: kindFixed, size: 1},
-	{name: "log_dirs", kind: kindArray, elem: &layout304, memory: 18, compact: true},
-	{name: "previous_broker_epoch", kind: kindFixed, size: 8},
-}, flexible: true, minSize: 35}
-
-var layout307 = layout{fields: []layoutField{
-	{name: "broker_id", kind: kindFixed, size: 22},
-}, flexible: true, tags: []layoutField{
-	{name: "offline_log_dirs", tag: 0, kind: kindForbiddenTag},
-	{name: "cordoned_log_dirs", tag: 1, kind: kindForbiddenTag},
-}, minSize: 23}
-
-var layout308 = layout{fields: []layoutField{
-	{name: "broker_id", kind: kindFixed, size: 22},
-}, flexible: true, tags: []layoutField{
-	{name: "offline_log_dirs", tag: 0, kind: kindArray, elem: &layout304, memory: 18, compact: true},
-	{name: "cordoned_log_dirs", tag: 1, kind: kindForbiddenTag},
-}, minSize: 23}
-
-var layout309 = layout{fields: []layoutField{
-	{name: "broker_id", kind: kindFixed, size: 22},
-}, flexible: true, tags: []layoutField{
-	{name: "offline_log_dirs", tag: 0, kind: kindArray, elem: &layout304, memory: 18, compact: true},
-	{name: "cordoned_log_dirs", tag: 1, kind: kindArray, elem: &layout304, memory: 18, compact: true, nullable: true},
-}, minSize: 23}
-
-var layout310 = layout{fields: []layoutField{
-	{name: "broker_id", kind: kindFixed, size: 4},
-}, flexible: true, minSize: 5}
-
-var layout311 = layout{fields: []layoutField{
-	{name: "transactional_ids", kind: kindArray, elem: &layout89, memory: 18, compact: true},
-}, flexible: true, minSize: 2}
-
-var layout312 = layout{size: 8, minSize: 8}
-
-var layout313 = layout{fields: []layoutField{
-	{name: "state_filters", kind: kindArray, elem: &layout89, memory: 18, compact: true},
-	{name: "producer_id_filters", kind: kindArray, elem: &layout312, memory: 9, compact: true},
-}, flexible: true, minSize: 3}
-
-var layout314 = layout{fields: []layoutField{
-	{name: "state_filters", kind: kindArray, elem: &layout89, memory: 18, compact: true},
-	{name: "producer_id_filters", kind: kindArray, elem: &layout312, memory: 9, compact: true},
-	{name: "duration_filter", kind: kindFixed, size: 8},
-}, flexible: true, minSize: 11}
-
-var layout315 = layout{fields: []layoutField{
-	{name: "state_filters", kind: kindArray, elem: &layout89, memory: 18, compact: true},
-	{name: "producer_id_filters", kind: kindArray, elem: &layout312, memory: 9, compact: true},
-	{name: "duration_filter", kind: kindFixed, size: 8},
-	{name: "transactional_id_pattern", kind: kindString, compact: true, nullable: true},
-}, flexible: true, minSize: 12}
-
-var layout316 = layout{fields: []layoutField{
-	{name: "group_id", kind: kindString, compact: true},
-	{name: "member_id", kind: kindString, compact: true},
-	{name: "member_epoch", kind: kindFixed, size: 4},
-	{name: "instance_id", kind: kindString, compact: true, nullable: true},
-	{name: "rack_id", kind: kindString, compact: true, nullable: true},
-	{name: "rebalance_timeout_ms", kind: kindFixed, size: 4},
-	{name: "subscribed_topic_names", kind: kindArray, elem: &layout89, memory: 18, compact: true, nullable: true},
-	{name: "server_assignor", kind: kindString, compact: true, nullable: true},
-	{name: "topic_partitions", kind: kindArray, elem: &layout26, memory: 72, compact: true, nullable: true},
-}, flexible: true, minSize: 16}
-
-var layout317 = layout{fields: []layoutField{
-	{name: "group_id", kind: kindString, compact: true},
-	{name: "member_id", kind: kindString, compact: true},
-	{name: "member_epoch", kind: kindFixed, size: 4},
-	{name: "instance_id", kind: kindString, compact: true, nullable: true},
-	{name: "rack_id", kind: kindString, compact: true, nullable: true},
-	{name: "rebalance_timeout_ms", kind: kindFixed, size: 4},
-	{name: "subscribed_topic_names", kind: kindArray, elem: &layout89, memory: 18, compact: true, nullable: true},
-	{name: "subscribed_topic_regex", kind: kindString, compact: true, nullable: true},
-	{name: "server_assignor", kind: kindString, compact: true, nullable: true},
-	{name: "topic_partitions", kind: kindArray, elem: &layout26, memory: 72, compact: true, nullable: true},
-}, flexible: true, minSize: 17}
-
-var layout318 = layout{fields: []layoutField{
-	{name: "group_ids", kind: kindArray, elem: &layout89, memory: 18, compact: true},
-	{name: "include_authorized_operations", kind: kindFixed, size: 1},
-}, flexible: true, minSize: 3}
-
-var layout319 = layout{fields: []layoutField{
-	{name: "controller_id", kind: kindFixed, size: 21},
-	{name: "listeners", kind: kindArray, elem: &layout300, memory: 81, compact: true},
-	{name: "features", kind: kindArray, elem: &layout301, memory: 63, compact: true},
-}, flexible: true, minSize: 24}
-
-var layout320 = layout{fields: []layoutField{
-	{name: "client_instance_id", kind: kindFixed, size: 16},
-}, flexible: true, minSize: 17}
-
-var layout321 = layout{fields: []layoutField{
-	{name: "client_instance_id", kind: kindFixed, size: 22},
-	{name: "metrics", kind: kindBytes, compact: true},
-}, flexible: true, minSize: 24}
-
-var layout322 = layout{fields: []layoutField{
-	{name: "topic_id", kind: kindFixed, size: 16},
-	{name: "partitions", kind: kindArray, elem: &layout275, memory: 36, compact: true},
-}, flexible: true, minSize: 18}
-
-var layout323 = layout{fields: []layoutField{
-	{name: "id", kind: kindFixed, size: 16},
-	{name: "topics", kind: kindArray, elem: &layout322, memory: 72, compact: true},
-}, flexible: true, minSize: 18}
-
-var layout324 = layout{fields: []layoutField{
-	{name: "broker_id", kind: kindFixed, size: 12},
-	{name: "directories", kind: kindArray, elem: &layout323, memory: 72, compact: true},
-}, flexible: true, minSize: 14}
-
-var layout325 = layout{size: 1, minSize: 1}
-
-var layout326 = layout{fields: []layoutField{
-	{name: "resource_types", kind: kindArray, elem: &layout325, memory: 2, compact: true},
-}, flexible: true, minSize: 2}
-
-var layout327 = layout{fields: []layoutField{
-	{name: "topic_name", kind: kindString, compact: true},
-	{name: "partition_index", kind: kindFixed, size: 4},
-}, flexible: true, minSize: 6}
-
-var layout328 = layout{fields: []layoutField{
-	{name: "topics", kind: kindArray, elem: &layout52, memory: 45, compact: true},
-	{name: "response_partition_limit", kind: kindFixed, size: 4},
-	{name: "cursor", kind: kindStruct, elem: &layout327, memory: 54, nullable: true},
-}, flexible: true, minSize: 7}
-
-var layout329 = layout{fields: []layoutField{
-	{name: "group_id", kind: kindString, compact: true},
-	{name: "member_id", kind: kindString, compact: true},
-	{name: "member_epoch", kind: kindFixed, size: 4},
-	{name: "rack_id", kind: kindString, compact: true, nullable: true},
-	{name: "subscribed_topic_names", kind: kindArray, elem: &layout89, memory: 18, compact: true, nullable: true},
-}, flexible: true, minSize: 9}
-
-var layout330 = layout{fields: []layoutField{
-	{name: "first_offset", kind: kindFixed, size: 16},
-	{name: "acknowledge_types", kind: kindArray, elem: &layout325, memory: 2, compact: true},
-}, flexible: true, minSize: 18}
-
-var layout331 = layout{fields: []layoutField{
-	{name: "partition_index", kind: kindFixed, size: 4},
-	{name: "acknowledgement_batches", kind: kindArray, elem: &layout330, memory: 72, compact: true},
-}, flexible: true, minSize: 6}
-
-var layout332 = layout{fields: []layoutField{
-	{name: "topic_id", kind: kindFixed, size: 16},
-	{name: "partitions", kind: kindArray, elem: &layout331, memory: 63, compact: true},
-}, flexible: true, minSize: 18}
-
-var layout333 = layout{fields: []layoutField{
-	{name: "group_id", kind: kindString, compact: true, nullable: true},
-	{name: "member_id", kind: kindString, compact: true, nullable: true},
-	{name: "share_session_epoch", kind: kindFixed, size: 24},
-	{name: "topics", kind: kindArray, elem: &layout332, memory: 72, compact: true},
-	{name: "forgotten_topics_data", kind: kindArray, elem: &layout26, memory: 72, compact: true},
-}, flexible: true, minSize: 29}
-
-var layout334 = layout{fields: []layoutField{
-	{name: "group_id", kind: kindString, compact: true, nullable: true},
-	{name: "member_id", kind: kindString, compact: true, nullable: true},
-	{name: "share_session_epoch", kind: kindFixed, size: 26},
-	{name: "topics", kind: kindArray, elem: &layout332, memory: 72, compact: true},
-	{name: "forgotten_topics_data", kind: kindArray, elem: &layout26, memory: 72, compact: true},
-}, flexible: true, minSize: 31}
-
-var layout335 = layout{fields: []layoutField{
-	{name: "group_id", kind: kindString, compact: true, nullable: true},
-	{name: "member_id", kind: kindString, compact: true, nullable: true},
-	{name: "share_session_epoch", kind: kindFixed, size: 4},
-	{name: "topics", kind: kindArray, elem: &layout332, memory: 72, compact: true},
-}, flexible: true, minSize: 8}
-
-var layout336 = layout{fields: []layoutField{
-	{name: "group_id", kind: kindString, compact: true, nullable: true},
-	{name: "member_id", kind: kindString, compact: true, nullable: true},
-	{name: "share_session_epoch", kind: kindFixed, size: 5},
-	{name: "topics", kind: kindArray, elem: &layout332, memory: 72, compact: true},
-}, flexible: true, minSize: 9}
-
-var layout337 = layout{fields: []layoutField{
-	{name: "cluster_id", kind: kindString, compact: true, nullable: true},
-	{name: "timeout_ms", kind: kindFixed, size: 24},
-	{name: "listeners", kind: kindArray, elem: &layout266, memory: 72, compact: true},
-}, flexible: true, minSize: 27}
-
-var layout338 = layout{fields: []layoutField{
-	{name: "cluster_id", kind: kindString, compact: true, nullable: true},
-	{name: "timeout_ms", kind: kindFixed, size: 24},
-	{name: "listeners", kind: kindArray, elem: &layout266, memory: 72, compact: true},
-	{name: "ack_when_committed", kind: kindFixed, size: 1},
-}, flexible: true, minSize: 28}
-
-var layout339 = layout{fields: []layoutField{
-	{name: "cluster_id", kind: kindString, compact: true, nullable: true},
-	{name: "voter_id", kind: kindFixed, size: 20},
-}, flexible: true, minSize: 22}
-
-var layout340 = layout{fields: []layoutField{
-	{name: "min_supported_version", kind: kindFixed, size: 4},
-}, flexible: true, minSize: 5}
-
-var layout341 = layout{fields: []layoutField{
-	{name: "cluster_id", kind: kindString, compact: true, nullable: true},
-	{name: "current_leader_epoch", kind: kindFixed, size: 24},
-	{name: "listeners", kind: kindArray, elem: &layout266, memory: 72, compact: true},
-	{name: "kraft_version_feature", kind: kindStruct, elem: &layout340},
-}, flexible: true, minSize: 32}
-
-var layout342 = layout{fields: []layoutField{
-	{name: "partition", kind: kindFixed, size: 16},
-}, flexible: true, minSize: 17}
-
-var layout343 = layout{fields: []layoutField{
-	{name: "topic_id", kind: kindFixed, size: 16},
-	{name: "partitions", kind: kindArray, elem: &layout342, memory: 54, compact: true},
-}, flexible: true, minSize: 18}
-
-var layout344 = layout{fields: []layoutField{
-	{name: "group_id", kind: kindString, compact: true},
-	{name: "topics", kind: kindArray, elem: &layout343, memory: 72, compact: true},
-}, flexible: true, minSize: 3}
-
-var layout345 = layout{fields: []layoutField{
-	{name: "partition", kind: kindFixed, size: 8},
-}, flexible: true, minSize: 9}
-
-var layout346 = layout{fields: []layoutField{
-	{name: "topic_id", kind: kindFixed, size: 16},
-	{name: "partitions", kind: kindArray, elem: &layout345, memory: 45, compact: true},
-}, flexible: true, minSize: 18}
-
-var layout347 = layout{fields: []layoutField{
-	{name: "group_id", kind: kindString, compact: true},
-	{name: "topics", kind: kindArray, elem: &layout346, memory: 72, compact: true},
-}, flexible: true, minSize: 3}
-
-var layout348 = layout{fields: []layoutField{
-	{name: "first_offset", kind: kindFixed, size: 19},
-}, flexible: true, minSize: 20}
-
-var layout349 = layout{fields: []layoutField{
-	{name: "partition", kind: kindFixed, size: 20},
-	{name: "state_batches", kind: kindArray, elem: &layout348, memory: 63, compact: true},
-}, flexible: true, minSize: 22}
-
-var layout350 = layout{fields: []layoutField{
-	{name: "topic_id", kind: kindFixed, size: 16},
-	{name: "partitions", kind: kindArray, elem: &layout349, memory: 99, compact: true},
-}, flexible: true, minSize: 18}
-
-var layout351 = layout{fields: []layoutField{
-	{name: "group_id", kind: kindString, compact: true},
-	{name: "topics", kind: kindArray, elem: &layout350, memory: 72, compact: true},
-}, flexible: true, minSize: 3}
-
-var layout352 = layout{fields: []layoutField{
-	{name: "partition", kind: kindFixed, size: 24},
-	{name: "state_batches", kind: kindArray, elem: &layout348, memory: 63, compact: true},
-}, flexible: true, minSize: 26}
-
-var layout353 = layout{fields: []layoutField{
-	{name: "topic_id", kind: kindFixed, size: 16},
-	{name: "partitions", kind: kindArray, elem: &layout352, memory: 99, compact: true},
-}, flexible: true, minSize: 18}
-
-var layout354 = layout{fields: []layoutField{
-	{name: "group_id", kind: kindString, compact: true},
-	{name: "topics", kind: kindArray, elem: &layout353, memory: 72, compact: true},
-}, flexible: true, minSize: 3}
-
-var layout355 = layout{fields: []layoutField{
-	{name: "partition", kind: kindFixed, size: 4},
-}, flexible: true, minSize: 5}
-
-var layout356 = layout{fields: []layoutField{
-	{name: "topic_id", kind: kindFixed, size: 16},
-	{name: "partitions", kind: kindArray, elem: &layout355, memory: 36, compact: true},
-}, flexible: true, minSize: 18}
-
-var layout357 = layout{fields: []layoutField{
-	{name: "group_id", kind: kindString, compact: true},
-	{name: "topics", kind: kindArray, elem: &layout356, memory: 72, compact: true},
-}, flexible: true, minSize: 3}
-
-var layout358 = layout{fields: []layoutField{
-	{name: "key", kind: kindString, compact: true},
-	{name: "value", kind: kindString, compact: true},
-}, flexible: true, minSize: 3}
-
-var layout359 = layout{fields: []layoutField{
-	{name: "name", kind: kindString, compact: true},
-	{name: "partitions", kind: kindFixed, size: 6},
-	{name: "topic_configs", kind: kindArray, elem: &layout358, memory: 63, compact: true},
-}, flexible: true, minSize: 9}
-
-var layout360 = layout{size: 2, minSize: 2}
-
-var layout361 = layout{fields: []layoutField{
-	{name: "source_topics", kind: kindArray, elem: &layout360, memory: 3, compact: true},
-	{name: "source_topic_regex", kind: kindArray, elem: &layout360, memory: 3, compact: true},
-	{name: "repartition_source_topics", kind: kindArray, elem: &layout360, memory: 3, compact: true},
-}, flexible: true, minSize: 4}
-
-var layout362 = layout{fields: []layoutField{
-	{name: "subtopology_id", kind: kindString, compact: true},
-	{name: "source_topics", kind: kindArray, elem: &layout89, memory: 18, compact: true},
-	{name: "source_topic_regex", kind: kindArray, elem: &layout89, memory: 18, compact: true},
-	{name: "state_changelog_topics", kind: kindArray, elem: &layout359, memory: 90, compact: true},
-	{name: "repartition_sink_topics", kind: kindArray, elem: &layout89, memory: 18, compact: true},
-	{name: "repartition_source_topics", kind: kindArray, elem: &layout359, memory: 90, compact: true},
-	{name: "copartition_groups", kind: kindArray, elem: &layout361, memory: 108, compact: true},
-}, flexible: true, minSize: 8}
-
-var layout363 = layout{fields: []layoutField{
-	{name: "epoch", kind: kindFixed, size: 4},
-	{name: "subtopologies", kind: kindArray, elem: &layout362, memory: 207, compact: true},
-}, flexible: true, minSize: 6}
-
-var layout364 = layout{fields: []layoutField{
-	{name: "subtopology_id", kind: kindString, compact: true},
-	{name: "partitions", kind: kindArray, elem: &layout14, memory: 5, compact: true},
-}, flexible: true, minSize: 3}
-
-var layout365 = layout{fields: []layoutField{
-	{name: "host", kind: kindString, compact: true},
-	{name: "port", kind: kindFixed, size: 2},
-}, flexible: true, minSize: 4}
-
-var layout366 = layout{fields: []layoutField{
-	{name: "subtopology_id", kind: kindString, compact: true},
-	{name: "partition", kind: kindFixed, size: 12},
-}, flexible: true, minSize: 14}
-
-var layout367 = layout{fields: []layoutField{
-	{name: "group_id", kind: kindString, compact: true},
-	{name: "member_id", kind: kindString, compact: true},
-	{name: "member_epoch", kind: kindFixed, size: 8},
-	{name: "instance_id", kind: kindString, compact: true, nullable: true},
-	{name: "rack_id", kind: kindString, compact: true, nullable: true},
-	{name: "rebalance_timeout_ms", kind: kindFixed, size: 4},
-	{name: "topology", kind: kindStruct, elem: &layout363, memory: 63, nullable: true},
-	{name: "active_tasks", kind: kindArray, elem: &layout364, memory: 72, compact: true, nullable: true},
-	{name: "standby_tasks", kind: kindArray, elem: &layout364, memory: 72, compact: true, nullable: true},
-	{name: "warmup_tasks", kind: kindArray, elem: &layout364, memory: 72, compact: true, nullable: true},
-	{name: "process_id", kind: kindString, compact: true, nullable: true},
-	{name: "user_endpoint", kind: kindStruct, elem: &layout365, memory: 54, nullable: true},
-	{name: "client_tags", kind: kindArray, elem: &layout358, memory: 63, compact: true, nullable: true},
-	{name: "task_offsets", kind: kindArray, elem: &layout366, memory: 63, compact: true, nullable: true},
-	{name: "task_end_offsets", kind: kindArray, elem: &layout366, memory: 63, compact: true, nullable: true},
-	{name: "shutdown_application", kind: kindFixed, size: 1},
-}, flexible: true, minSize: 27}
-
-var layout368 = layout{fields: []layoutField{
-	{name: "group_ids", kind: kindArray, elem: &layout89, memory: 18, compact: true},
-	{name: "include_authorized_operations", kind: kindFixed, size: 2},
-}, flexible: true, minSize: 4}
-
-var layout369 = layout{fields: []layoutField{
-	{name: "topic_name", kind: kindString, compact: true},
-	{name: "partitions", kind: kindArray, elem: &layout14, memory: 5, compact: true},
-}, flexible: true, minSize: 3}
-
-var layout370 = layout{fields: []layoutField{
-	{name: "group_id", kind: kindString, compact: true},
-	{name: "topics", kind: kindArray, elem: &layout369, memory: 72, compact: true, nullable: true},
-}, flexible: true, minSize: 3}
-
-var layout371 = layout{fields: []layoutField{
-	{name: "groups", kind: kindArray, elem: &layout370, memory: 72, compact: true},
-}, flexible: true, minSize: 2}
-
-var layout372 = layout{fields: []layoutField{
-	{name: "topic_name", kind: kindString, compact: true},
-	{name: "partitions", kind: kindArray, elem: &layout139, memory: 45, compact: true},
-}, flexible: true, minSize: 3}
-
-var layout373 = layout{fields: []layoutField{
-	{name: "group_id", kind: kindString, compact: true},
-	{name: "topics", kind: kindArray, elem: &layout372, memory: 72, compact: true},
-}, flexible: true, minSize: 3}
-
-var layout374 = layout{fields: []layoutField{
-	{name: "topic_name", kind: kindString, compact: true},
-}, flexible: true, minSize: 2}
-
-var layout375 = layout{fields: []layoutField{
-	{name: "group_id", kind: kindString, compact: true},
-	{name: "topics", kind: kindArray, elem: &layout374, memory: 45, compact: true},
-}, flexible: true, minSize: 3}
-
-var layout376 = layout{fields: []layoutField{
-	{name: "name", kind: kindString, compact: true},
-	{name: "node_type", kind: kindFixed, size: 1},
-	{name: "source_topics", kind: kindArray, elem: &layout89, memory: 18, compact: true},
-	{name: "sink_topic", kind: kindString, compact: true, nullable: true},
-	{name: "stores", kind: kindArray, elem: &layout89, memory: 18, compact: true},
-	{name: "successors", kind: kindArray, elem: &layout89, memory: 18, compact: true},
-}, flexible: true, minSize: 7}
-
-var layout377 = layout{fields: []layoutField{
-	{name: "subtopology_id", kind: kindString, compact: true},
-	{name: "nodes", kind: kindArray, elem: &layout376, memory: 153, compact: true},
-}, flexible: true, minSize: 3}
-
-var layout378 = layout{fields: []layoutField{
-	{name: "source", kind: kindStruct, elem: &layout376},
-	{name: "processor", kind: kindStruct, elem: &layout376},
-}, flexible: true, minSize: 15}
-
-var layout379 = layout{fields: []layoutField{
-	{name: "subtopologies", kind: kindArray, elem: &layout377, memory: 72, compact: true},
-	{name: "global_stores", kind: kindArray, elem: &layout378, memory: 333, compact: true},
-}, flexible: true, minSize: 3}
-
-var layout380 = layout{fields: []layoutField{
-	{name: "group_id", kind: kindString, compact: true},
-	{name: "member_id", kind: kindString, compact: true},
-	{name: "topology_epoch", kind: kindFixed, size: 4},
-	{name: "topology_description", kind: kindStruct, elem: &layout379},
-}, flexible: true, minSize: 10}
-
-var layout381 = layout{fields: []layoutField{
-	{name: "controller_id", kind: kindFixed, size: 4},
-}, flexible: true, minSize: 5}

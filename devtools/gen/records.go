@@ -114,6 +114,11 @@ var structNames = map[string]string{
 	"subtopologyValue.state_changelog_topics":                                   "internalTopicValue",
 }
 
+// structNamer returns the name of the struct in a field, or "" if it has none.
+type structNamer func(owner, field string) string
+
+func recordStructName(owner, field string) string { return structNames[owner+"."+field] }
+
 // mergeMessage merges all versions of a record into one struct and returns it with the set of
 // versions.
 func mergeMessage(m *schemadef.Message) (*mergedStruct, versionSet, error) {
@@ -123,12 +128,12 @@ func mergeMessage(m *schemadef.Message) (*mergedStruct, versionSet, error) {
 		byVersion[v] = m.LayoutAt("record", v)
 		all[v] = true
 	}
-	s, err := mergeLayouts(m.Name, byVersion)
+	s, err := mergeLayouts(m.Name, byVersion, recordStructName)
 	return s, all, err
 }
 
 // mergeLayouts merges the layouts of all versions, preserving the wire order of the fields.
-func mergeLayouts(name string, byVersion map[int16]*schemadef.Layout) (*mergedStruct, error) {
+func mergeLayouts(name string, byVersion map[int16]*schemadef.Layout, nameOf structNamer) (*mergedStruct, error) {
 	s := &mergedStruct{name: name, flexible: versionSet{}}
 	versions := make([]int16, 0, len(byVersion))
 	for v := range byVersion {
@@ -157,7 +162,7 @@ func mergeLayouts(name string, byVersion map[int16]*schemadef.Layout) (*mergedSt
 		}
 	}
 	for _, f := range s.fields {
-		if err := f.mergeStruct(name); err != nil {
+		if err := f.mergeStruct(name, nameOf); err != nil {
 			return nil, err
 		}
 	}
@@ -166,7 +171,7 @@ func mergeLayouts(name string, byVersion map[int16]*schemadef.Layout) (*mergedSt
 }
 
 // mergeStruct merges the nested layouts of a field that is a struct or an array of structs.
-func (f *mergedField) mergeStruct(owner string) error {
+func (f *mergedField) mergeStruct(owner string, nameOf structNamer) error {
 	byVersion := map[int16]*schemadef.Layout{}
 	for v, t := range f.types {
 		if t.Kind == "array" {
@@ -179,12 +184,12 @@ func (f *mergedField) mergeStruct(owner string) error {
 	if len(byVersion) == 0 {
 		return nil
 	}
-	name, ok := structNames[owner+"."+f.name]
-	if !ok {
+	name := nameOf(owner, f.name)
+	if name == "" {
 		return fmt.Errorf("no Go name for the struct %s.%s", owner, f.name)
 	}
 	var err error
-	f.nested, err = mergeLayouts(name, byVersion)
+	f.nested, err = mergeLayouts(name, byVersion, nameOf)
 	return err
 }
 

@@ -9,59 +9,50 @@ import (
 	"minikafka/internal/lib/schemadef"
 )
 
-// schemaTableWriter generates protocol/schema_gen.go. Identical layouts are emitted once.
-type schemaTableWriter struct {
-	codeWriter
-	names map[string]string      // layout literal to the name of its variable
-	paths map[string]*structInfo // keyed by API name and dotted field path
-}
-
-// structInfo aggregates the fields of one request struct across all versions.
-type structInfo struct {
-	// Go size in bytes by field name; kmsg's struct has the fields of all versions.
-	goSizes map[string]int
-	// Tagged fields of all versions. Kafka rejects a tag in versions that predate it, but kmsg
-	// would decode it.
-	tags     map[int]schemadef.Field
-	flexible bool
-}
-
 // generateRequestTables returns the source of protocol/schema_gen.go.
 func generateRequestTables(all []*schemadef.Message) (string, error) {
-	t := &schemaTableWriter{names: map[string]string{}, paths: map[string]*structInfo{}}
-	var rows strings.Builder
+	c := &codeWriter{}
+	c.linef("%s\npackage protocol\n", generatedHeader)
+	c.linef("// requestSchemas describes the requests of Kafka 4.4's broker and controller APIs, by API key.")
+	c.linef("var requestSchemas = [...]requestSchema{")
 	for _, m := range all {
 		if m.MaxVersion < m.MinVersion {
 			continue // The API was removed from Kafka.
 		}
-		for _, l := range m.Layouts["request"] {
-			t.collectStructInfo(m.Name, l.Layout)
+		if err := c.emitRequestSchema(m); err != nil {
+			return "", err
 		}
-		row := fmt.Sprintf("%d: {name: %q, min: %d, max: %d, ", m.Key, m.Name, m.MinVersion, m.MaxVersion)
-		large := false
-		var versions []string
-		first := int16(0)
-		for v := m.MinVersion; v <= m.MaxVersion; v++ {
-			l := m.LayoutAt("request", v)
-			if l == nil {
-				return "", fmt.Errorf("%s has no layout for version %d", m.Name, v)
-			}
-			name, err := t.emitLayout(m.Name, l)
-			if err != nil {
-				return "", fmt.Errorf("%s version %d: %w", m.Name, v, err)
-			}
-			versions = append(versions, "&"+name)
-			large = large || hasUnboundedSize(l)
-			if !l.Flexible {
-				first = v + 1
-			}
-		}
-		fmt.Fprintf(&rows, "%sflexible: %d, large: %t, layouts: []*layout{%s}},\n",
-			row, max(first, m.MinVersion), large, strings.Join(versions, ", "))
 	}
-	return generatedHeader + "\npackage protocol\n\n" +
-		"// requests holds the request layouts of Kafka 4.4's broker and controller APIs, by API key.\n" +
-		"var requests = [...]requestLayouts{\n" + rows.String() + "}\n\n" + t.String(), nil
+	c.linef("}")
+	return c.String(), nil
+}
+
+// emitRequestSchema emits the protocol.requestSchema of an API.
+func (c *codeWriter) emitRequestSchema(m *schemadef.Message) error {
+	byVersion, versions := map[int16]*schemadef.Layout{}, versionSet{}
+	large, flexible := false, m.MinVersion
+	for v := m.MinVersion; v <= m.MaxVersion; v++ {
+		l := m.LayoutAt("request", v)
+		if l == nil {
+			return fmt.Errorf("%s has no layout for version %d", m.Name, v)
+		}
+		byVersion[v], versions[v] = l, true
+		large = large || hasUnboundedSize(l)
+		if !l.Flexible {
+			flexible = v + 1
+		}
+	}
+	s, err := mergeLayouts(m.Name, byVersion, func(owner, field string) string { return owner + "." + field })
+	if err != nil {
+		return err
+	}
+	fields, err := structSchema(s, versions, flexible)
+	if err != nil {
+		return err
+	}
+	c.linef("%d: {name: %q, min: %d, max: %d, flexible: %d, large: %t, fields: %s},",
+		m.Key, m.Name, m.MinVersion, m.MaxVersion, flexible, large, fields)
+	return nil
 }
 
 // hasUnboundedSize reports whether a layout contains an array, bytes or records field.
@@ -74,198 +65,143 @@ func hasUnboundedSize(l *schemadef.Layout) bool {
 	})
 }
 
-// collectStructInfo records the field sizes and tags of a layout and its nested structs in t.paths.
-func (t *schemaTableWriter) collectStructInfo(path string, l *schemadef.Layout) {
-	p := t.paths[path]
-	if p == nil {
-		p = &structInfo{goSizes: map[string]int{}, tags: map[int]schemadef.Field{}}
-		t.paths[path] = p
+// structSchema returns the []fieldSchema literal of a struct that exists in the given versions.
+// flexible is the API's first flexible version.
+func structSchema(s *mergedStruct, versions versionSet, flexible int16) (string, error) {
+	for _, f := range s.fields {
+		if err := checkRequestField(f, flexible); err != nil {
+			return "", fmt.Errorf("%s.%s: %w", s.name, f.name, err)
+		}
 	}
-	p.flexible = p.flexible || l.Flexible
-	for _, f := range slices.Concat(l.Fields, l.Tags) {
-		s := f.Type
-		if s.Kind == "array" {
-			s = s.Elem
+	var b strings.Builder
+	b.WriteString("[]fieldSchema{\n")
+	for i := 0; i < len(s.fields); i++ {
+		f := s.fields[i]
+		size := fixedSizes[f.typ.Kind]
+		for ; i+1 < len(s.fields) && isValidatedTogether(f, s.fields[i+1]); i++ {
+			size += fixedSizes[s.fields[i+1].typ.Kind]
 		}
-		if s.Layout != nil {
-			t.collectStructInfo(path+"."+f.Name, s.Layout)
+		fmt.Fprintf(&b, "{name: %q, %s%s", f.name, typeAttributes(f, size), versionAttributes(f, versions))
+		if f.nested != nil {
+			fields, err := structSchema(f.nested, f.present, flexible)
+			if err != nil {
+				return "", err
+			}
+			b.WriteString(", fields: " + fields)
 		}
-		if f.Tag >= 0 {
-			p.tags[f.Tag] = f
-		}
-		p.goSizes[f.Name] = max(p.goSizes[f.Name], t.goSize(path+"."+f.Name, f.Type))
+		b.WriteString("},\n")
 	}
+	return b.String() + "}", nil
 }
 
-// goSize returns the size of kmsg's Go type in bytes, with each field padded to a word.
-func (t *schemaTableWriter) goSize(path string, s *schemadef.Type) int {
+// isValidatedTogether reports whether two untagged fields have constant sizes and the same versions.
+func isValidatedTogether(a, b *mergedField) bool {
+	areFixed := fixedSizes[a.typ.Kind] > 0 && fixedSizes[b.typ.Kind] > 0
+	return areFixed && a.tag < 0 && b.tag < 0 && maps.Equal(a.present, b.present)
+}
+
+// checkRequestField returns an error if a protocol.fieldSchema cannot describe all versions of f.
+func checkRequestField(f *mergedField, flexible int16) error {
+	first, last := f.present.bounds()
+	if int(last-first)+1 != len(f.present) {
+		return fmt.Errorf("versions %d to %d have a gap", first, last)
+	}
+	for v := first; v <= last; v++ {
+		t := f.types[v]
+		hasLength := fixedSizes[t.Kind] == 0 && t.Kind != "struct"
+		switch {
+		case t.Kind != f.typ.Kind || t.Elem != nil && t.Elem.Kind != f.typ.Elem.Kind:
+			return fmt.Errorf("version %d has another type than version %d", v, last)
+		case t.Nullable && v < last && !f.types[v+1].Nullable:
+			return fmt.Errorf("version %d is nullable, but the next version is not", v)
+		case hasLength && t.Compact != (v >= flexible):
+			return fmt.Errorf("version %d must be compact exactly if it is flexible", v)
+		case t.Elem != nil && (t.Elem.Nullable || t.Elem.Elem != nil):
+			return fmt.Errorf("version %d has nullable elements or nested arrays", v)
+		}
+	}
+	return nil
+}
+
+// typeAttributes returns the fieldSchema attributes for the encoding of f. size is the number of
+// bytes of a fixed-size field.
+func typeAttributes(f *mergedField, size int) string {
+	attributes := "kind: " + fieldKind(f.typ)
+	switch elem := f.typ.Elem; {
+	case size > 0:
+		attributes += fmt.Sprintf(", size: %d", size)
+	case elem != nil && fixedSizes[elem.Kind] > 0:
+		size = fixedSizes[elem.Kind]
+		attributes += fmt.Sprintf(", elem: kindFixed, size: %d, memory: %d", size, allocationSize(size))
+	case elem != nil:
+		attributes += fmt.Sprintf(", elem: %s, memory: %d", fieldKind(elem), allocationSize(goSize(elem, f.nested)))
+	case f.nested != nil && f.nullable():
+		attributes += fmt.Sprintf(", memory: %d", allocationSize(structSize(f.nested)))
+	}
+	if f.tag >= 0 {
+		attributes += fmt.Sprintf(", tagged: true, tag: %d", f.tag)
+	}
+	return attributes
+}
+
+// versionAttributes returns the fieldSchema attributes for the versions in which f exists and is
+// nullable. It omits the bounds that f shares with its struct.
+func versionAttributes(f *mergedField, structVersions versionSet) (attributes string) {
+	first, last := f.present.bounds()
+	structFirst, structLast := structVersions.bounds()
+	if first > structFirst {
+		attributes += fmt.Sprintf(", since: %d", first)
+	}
+	if last < structLast {
+		attributes += fmt.Sprintf(", removed: %d", last+1)
+	}
+	if !f.nullable() {
+		return attributes
+	}
+	attributes += ", nullable: true"
+	firstNullable := first
+	for !f.types[firstNullable].Nullable {
+		firstNullable++
+	}
+	if firstNullable > first {
+		attributes += fmt.Sprintf(", nullableSince: %d", firstNullable)
+	}
+	return attributes
+}
+
+// fieldKind returns the name of the protocol.fieldKind of a type.
+func fieldKind(t *schemadef.Type) string {
 	switch {
-	case s.Kind == "array" || s.Kind == "bytes" || s.Kind == "records":
+	case fixedSizes[t.Kind] > 0:
+		return "kindFixed"
+	case t.Kind == "records":
+		return "kindBytes"
+	}
+	return "kind" + goName(t.Kind)
+}
+
+// goSize returns the size of kmsg's Go type in bytes, with each field padded to a word. nested
+// describes t if it is a struct.
+func goSize(t *schemadef.Type, nested *mergedStruct) int {
+	switch {
+	case t.Kind == "array" || t.Kind == "bytes" || t.Kind == "records":
 		return 24
-	case s.Kind == "string" || s.Kind == "uuid":
+	case t.Kind == "string" || t.Kind == "uuid":
 		return 16
-	case s.Layout != nil && !s.Nullable:
-		return t.structSize(path)
+	case t.Kind == "struct" && !t.Nullable:
+		return structSize(nested)
 	}
 	return 8
 }
 
-// structSize returns the size in bytes of the kmsg struct at path, including an allowance for
-// fields of removed versions.
-func (t *schemaTableWriter) structSize(path string) int {
+// structSize returns the size in bytes of a kmsg struct, which has the fields of all versions.
+func structSize(s *mergedStruct) int {
 	n := 8 + 16 // UnknownTags plus fields of removed versions
-	for _, size := range t.paths[path].goSizes {
-		n += size
+	for _, f := range s.fields {
+		n += goSize(f.typ, f.nested)
 	}
 	return n
 }
 
 // allocationSize adds one eighth to size to account for the Go allocator's size classes.
 func allocationSize(size int) int { return (size*9 + 7) / 8 }
-
-// emitLayout emits the table entry for a layout and returns its variable name.
-func (t *schemaTableWriter) emitLayout(path string, l *schemadef.Layout) (string, error) {
-	var fields []string
-	for i := 0; i < len(l.Fields); i++ {
-		run := 0 // total bytes of consecutive fixed-size fields, which are validated together
-		j := i
-		for ; j < len(l.Fields) && fixedSizes[l.Fields[j].Type.Kind] > 0; j++ {
-			run += fixedSizes[l.Fields[j].Type.Kind]
-		}
-		if run > 0 {
-			fields = append(fields, fmt.Sprintf("{name: %q, kind: kindFixed, size: %d}", l.Fields[i].Name, run))
-			i = j - 1
-			continue
-		}
-		text, err := t.fieldLiteral(path, l.Fields[i])
-		if err != nil {
-			return "", err
-		}
-		fields = append(fields, text)
-	}
-	var b strings.Builder
-	fmt.Fprintf(&b, "layout{")
-	if len(fields) > 0 {
-		fmt.Fprintf(&b, "fields: []layoutField{\n%s,\n}, ", strings.Join(fields, ",\n"))
-	}
-	if l.Flexible {
-		b.WriteString("flexible: true, ")
-		p := t.paths[path]
-		var tags []string
-		for _, n := range slices.Sorted(maps.Keys(p.tags)) {
-			if !slices.ContainsFunc(l.Tags, func(f schemadef.Field) bool { return f.Tag == n }) {
-				tags = append(tags, fmt.Sprintf("{name: %q, tag: %d, kind: kindForbiddenTag}", p.tags[n].Name, n))
-				continue
-			}
-			text, err := t.fieldLiteral(path, p.tags[n])
-			if err != nil {
-				return "", err
-			}
-			tags = append(tags, text)
-		}
-		if len(tags) > 0 {
-			fmt.Fprintf(&b, "tags: []layoutField{\n%s,\n}, ", strings.Join(tags, ",\n"))
-		}
-	}
-	if size := fixedLayoutSize(l); size > 0 {
-		fmt.Fprintf(&b, "size: %d, ", size)
-	}
-	fmt.Fprintf(&b, "minSize: %d}", minWireSize(&schemadef.Type{Kind: "struct", Layout: l}))
-	return t.internLayout(b.String()), nil
-}
-
-// fixedLayoutSize returns the encoded size of a struct in bytes, or 0 if the size varies.
-func fixedLayoutSize(l *schemadef.Layout) int {
-	n := 0
-	for _, f := range l.Fields {
-		size := fixedSizes[f.Type.Kind]
-		if size == 0 {
-			return 0
-		}
-		n += size
-	}
-	if l.Flexible {
-		return 0
-	}
-	return n
-}
-
-// internLayout returns the name of the variable that holds a layout literal, emitting the variable
-// on first use.
-func (t *schemaTableWriter) internLayout(text string) string {
-	name, ok := t.names[text]
-	if !ok {
-		name = fmt.Sprintf("layout%d", len(t.names))
-		t.names[text] = name
-		t.linef("var %s = %s\n", name, text)
-	}
-	return name
-}
-
-// fieldLiteral returns the Go literal for a variable-size or tagged field.
-func (t *schemaTableWriter) fieldLiteral(path string, f schemadef.Field) (string, error) {
-	path += "." + f.Name
-	var b strings.Builder
-	fmt.Fprintf(&b, "{name: %q, ", f.Name)
-	if f.Tag >= 0 {
-		fmt.Fprintf(&b, "tag: %d, ", f.Tag)
-	}
-	s := f.Type
-	switch {
-	case fixedSizes[s.Kind] > 0:
-		fmt.Fprintf(&b, "kind: kindFixed, size: %d", fixedSizes[s.Kind])
-	case s.Kind == "string":
-		b.WriteString("kind: kindString")
-	case s.Kind == "bytes" || s.Kind == "records":
-		b.WriteString("kind: kindBytes")
-	case s.Kind == "array":
-		elem, memory, err := t.emitElementLayout(path, s.Elem)
-		if err != nil {
-			return "", err
-		}
-		fmt.Fprintf(&b, "kind: kindArray, elem: &%s, memory: %d", elem, memory)
-	case s.Layout != nil:
-		elem, err := t.emitLayout(path, s.Layout)
-		if err != nil {
-			return "", err
-		}
-		fmt.Fprintf(&b, "kind: kindStruct, elem: &%s", elem)
-		if s.Nullable {
-			fmt.Fprintf(&b, ", memory: %d", allocationSize(t.structSize(path)))
-		}
-	default:
-		return "", fmt.Errorf("%s: unsupported type %q", f.Name, s.Kind)
-	}
-	if s.Compact {
-		b.WriteString(", compact: true")
-	}
-	if s.Nullable {
-		b.WriteString(", nullable: true")
-	}
-	b.WriteString("}")
-	return b.String(), nil
-}
-
-// emitElementLayout emits the layout of an array element and returns its variable name and the
-// decoded size of one element in bytes.
-func (t *schemaTableWriter) emitElementLayout(path string, s *schemadef.Type) (name string, memory int, err error) {
-	if s.Layout != nil {
-		if s.Nullable {
-			return "", 0, fmt.Errorf("%s: arrays of nullable structs are not supported", path)
-		}
-		name, err = t.emitLayout(path, s.Layout)
-		return name, allocationSize(t.structSize(path)), err
-	}
-	if s.Elem != nil {
-		return "", 0, fmt.Errorf("%s: nested arrays are not supported", path)
-	}
-	if size := fixedSizes[s.Kind]; size > 0 {
-		return t.internLayout(fmt.Sprintf("layout{size: %d, minSize: %d}", size, size)), allocationSize(size), nil
-	}
-	literal, err := t.fieldLiteral(path, schemadef.Field{Name: "", Tag: -1, Type: s})
-	if err != nil {
-		return "", 0, err
-	}
-	text := fmt.Sprintf("layout{fields: []layoutField{%s}, minSize: %d}", literal, minWireSize(s))
-	return t.internLayout(text), allocationSize(t.goSize(path, s)), nil
-}
