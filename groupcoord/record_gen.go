@@ -2,11 +2,7 @@
 
 package groupcoord
 
-import (
-	"encoding/binary"
-
-	"minikafka/protocol"
-)
+import "minikafka/protocol"
 
 // Group record types, stored in the first int16 of the record key.
 const (
@@ -37,16 +33,12 @@ type consumerGroupValue struct {
 }
 
 func (x *consumerGroupValue) encode(dst []byte, v int16) []byte {
-	dst = binary.BigEndian.AppendUint32(dst, uint32(x.Epoch))
+	dst = protocol.AppendInt32(dst, x.Epoch)
 	var tags protocol.TaggedFields
 	if x.MetadataHash != 0 {
-		tags.Add(0, func(dst []byte) []byte {
-			dst = binary.BigEndian.AppendUint64(dst, uint64(x.MetadataHash))
-			return dst
-		})
+		tags.Add(0, protocol.AppendInt64(nil, x.MetadataHash))
 	}
-	dst = tags.AppendTo(dst)
-	return dst
+	return tags.AppendTo(dst)
 }
 
 func (x *consumerGroupValue) decode(r *protocol.FieldReader, v int16) {
@@ -79,24 +71,13 @@ func (x *consumerMemberValue) encode(dst []byte, v int16) []byte {
 	dst = protocol.AppendCompactNullableString(dst, x.RackID)
 	dst = protocol.AppendCompactString(dst, x.ClientID)
 	dst = protocol.AppendCompactString(dst, x.ClientHost)
-	dst = protocol.AppendCompactCount(dst, len(x.SubscribedTopicNames), false)
-	for _, e := range x.SubscribedTopicNames {
-		dst = protocol.AppendCompactString(dst, e)
-	}
+	dst = protocol.AppendCompactArray(dst, x.SubscribedTopicNames, false, protocol.AppendCompactString)
 	dst = protocol.AppendCompactNullableString(dst, x.SubscribedTopicRegex)
-	dst = binary.BigEndian.AppendUint32(dst, uint32(x.RebalanceTimeoutMs))
+	dst = protocol.AppendInt32(dst, x.RebalanceTimeoutMs)
 	dst = protocol.AppendCompactNullableString(dst, x.ServerAssignor)
 	var tags protocol.TaggedFields
-	tags.Add(0, func(dst []byte) []byte {
-		if x.ClassicMemberMetadata == nil {
-			dst = append(dst, 0) // null
-		} else {
-			dst = x.ClassicMemberMetadata.encode(append(dst, 1), v)
-		}
-		return dst
-	})
-	dst = tags.AppendTo(dst)
-	return dst
+	tags.Add(0, protocol.AppendNullableStruct(nil, x.ClassicMemberMetadata, v, (*classicMemberValue).encode))
+	return tags.AppendTo(dst)
 }
 
 func (x *consumerMemberValue) decode(r *protocol.FieldReader, v int16) {
@@ -104,12 +85,7 @@ func (x *consumerMemberValue) decode(r *protocol.FieldReader, v int16) {
 	x.RackID = r.CompactNullableString()
 	x.ClientID = r.CompactString()
 	x.ClientHost = r.CompactString()
-	if n, null := r.CompactCount(1, false); !null {
-		x.SubscribedTopicNames = make([]string, n)
-		for i := range x.SubscribedTopicNames {
-			x.SubscribedTopicNames[i] = r.CompactString()
-		}
-	}
+	x.SubscribedTopicNames = protocol.ReadCompactArray(r, 1, false, (*protocol.FieldReader).CompactString)
 	x.SubscribedTopicRegex = r.CompactNullableString()
 	x.RebalanceTimeoutMs = r.Int32()
 	x.ServerAssignor = r.CompactNullableString()
@@ -133,23 +109,14 @@ type classicMemberValue struct {
 }
 
 func (x *classicMemberValue) encode(dst []byte, v int16) []byte {
-	dst = binary.BigEndian.AppendUint32(dst, uint32(x.SessionTimeoutMs))
-	dst = protocol.AppendCompactCount(dst, len(x.SupportedProtocols), false)
-	for i := range x.SupportedProtocols {
-		dst = x.SupportedProtocols[i].encode(dst, v)
-	}
-	dst = append(dst, 0) // no tags
-	return dst
+	dst = protocol.AppendInt32(dst, x.SessionTimeoutMs)
+	dst = protocol.AppendCompactStructs(dst, x.SupportedProtocols, false, v, (*classicProtocolValue).encode)
+	return append(dst, 0) // no tags
 }
 
 func (x *classicMemberValue) decode(r *protocol.FieldReader, v int16) {
 	x.SessionTimeoutMs = r.Int32()
-	if n, null := r.CompactCount(3, false); !null {
-		x.SupportedProtocols = make([]classicProtocolValue, n)
-		for i := range x.SupportedProtocols {
-			x.SupportedProtocols[i].decode(r, v)
-		}
-	}
+	x.SupportedProtocols = protocol.ReadCompactStructs(r, 3, false, v, (*classicProtocolValue).decode)
 	r.SkipTags()
 }
 
@@ -162,8 +129,7 @@ type classicProtocolValue struct {
 func (x *classicProtocolValue) encode(dst []byte, v int16) []byte {
 	dst = protocol.AppendCompactString(dst, x.Name)
 	dst = protocol.AppendCompactBytes(dst, x.Metadata)
-	dst = append(dst, 0) // no tags
-	return dst
+	return append(dst, 0) // no tags
 }
 
 func (x *classicProtocolValue) decode(r *protocol.FieldReader, v int16) {
@@ -179,16 +145,12 @@ type consumerTargetValue struct {
 }
 
 func (x *consumerTargetValue) encode(dst []byte, v int16) []byte {
-	dst = binary.BigEndian.AppendUint32(dst, uint32(x.AssignmentEpoch))
+	dst = protocol.AppendInt32(dst, x.AssignmentEpoch)
 	var tags protocol.TaggedFields
 	if x.AssignmentTimestamp != 0 {
-		tags.Add(0, func(dst []byte) []byte {
-			dst = binary.BigEndian.AppendUint64(dst, uint64(x.AssignmentTimestamp))
-			return dst
-		})
+		tags.Add(0, protocol.AppendInt64(nil, x.AssignmentTimestamp))
 	}
-	dst = tags.AppendTo(dst)
-	return dst
+	return tags.AppendTo(dst)
 }
 
 func (x *consumerTargetValue) decode(r *protocol.FieldReader, v int16) {
@@ -209,21 +171,12 @@ type consumerTargetMemberValue struct {
 }
 
 func (x *consumerTargetMemberValue) encode(dst []byte, v int16) []byte {
-	dst = protocol.AppendCompactCount(dst, len(x.TopicPartitions), false)
-	for i := range x.TopicPartitions {
-		dst = x.TopicPartitions[i].encode(dst, v)
-	}
-	dst = append(dst, 0) // no tags
-	return dst
+	dst = protocol.AppendCompactStructs(dst, x.TopicPartitions, false, v, (*targetPartitions).encode)
+	return append(dst, 0) // no tags
 }
 
 func (x *consumerTargetMemberValue) decode(r *protocol.FieldReader, v int16) {
-	if n, null := r.CompactCount(18, false); !null {
-		x.TopicPartitions = make([]targetPartitions, n)
-		for i := range x.TopicPartitions {
-			x.TopicPartitions[i].decode(r, v)
-		}
-	}
+	x.TopicPartitions = protocol.ReadCompactStructs(r, 18, false, v, (*targetPartitions).decode)
 	r.SkipTags()
 }
 
@@ -234,23 +187,14 @@ type targetPartitions struct {
 }
 
 func (x *targetPartitions) encode(dst []byte, v int16) []byte {
-	dst = append(dst, x.TopicID[:]...)
-	dst = protocol.AppendCompactCount(dst, len(x.Partitions), false)
-	for _, e := range x.Partitions {
-		dst = binary.BigEndian.AppendUint32(dst, uint32(e))
-	}
-	dst = append(dst, 0) // no tags
-	return dst
+	dst = protocol.AppendUUID(dst, x.TopicID)
+	dst = protocol.AppendCompactArray(dst, x.Partitions, false, protocol.AppendInt32)
+	return append(dst, 0) // no tags
 }
 
 func (x *targetPartitions) decode(r *protocol.FieldReader, v int16) {
 	x.TopicID = r.UUID()
-	if n, null := r.CompactCount(4, false); !null {
-		x.Partitions = make([]int32, n)
-		for i := range x.Partitions {
-			x.Partitions[i] = r.Int32()
-		}
-	}
+	x.Partitions = protocol.ReadCompactArray(r, 4, false, (*protocol.FieldReader).Int32)
 	r.SkipTags()
 }
 
@@ -264,37 +208,20 @@ type consumerCurrentValue struct {
 }
 
 func (x *consumerCurrentValue) encode(dst []byte, v int16) []byte {
-	dst = binary.BigEndian.AppendUint32(dst, uint32(x.MemberEpoch))
-	dst = binary.BigEndian.AppendUint32(dst, uint32(x.PreviousMemberEpoch))
-	dst = append(dst, byte(x.State))
-	dst = protocol.AppendCompactCount(dst, len(x.AssignedPartitions), false)
-	for i := range x.AssignedPartitions {
-		dst = x.AssignedPartitions[i].encode(dst, v)
-	}
-	dst = protocol.AppendCompactCount(dst, len(x.PartitionsPendingRevocation), false)
-	for i := range x.PartitionsPendingRevocation {
-		dst = x.PartitionsPendingRevocation[i].encode(dst, v)
-	}
-	dst = append(dst, 0) // no tags
-	return dst
+	dst = protocol.AppendInt32(dst, x.MemberEpoch)
+	dst = protocol.AppendInt32(dst, x.PreviousMemberEpoch)
+	dst = protocol.AppendInt8(dst, x.State)
+	dst = protocol.AppendCompactStructs(dst, x.AssignedPartitions, false, v, (*currentPartitions).encode)
+	dst = protocol.AppendCompactStructs(dst, x.PartitionsPendingRevocation, false, v, (*currentPartitions).encode)
+	return append(dst, 0) // no tags
 }
 
 func (x *consumerCurrentValue) decode(r *protocol.FieldReader, v int16) {
 	x.MemberEpoch = r.Int32()
 	x.PreviousMemberEpoch = r.Int32()
 	x.State = r.Int8()
-	if n, null := r.CompactCount(18, false); !null {
-		x.AssignedPartitions = make([]currentPartitions, n)
-		for i := range x.AssignedPartitions {
-			x.AssignedPartitions[i].decode(r, v)
-		}
-	}
-	if n, null := r.CompactCount(18, false); !null {
-		x.PartitionsPendingRevocation = make([]currentPartitions, n)
-		for i := range x.PartitionsPendingRevocation {
-			x.PartitionsPendingRevocation[i].decode(r, v)
-		}
-	}
+	x.AssignedPartitions = protocol.ReadCompactStructs(r, 18, false, v, (*currentPartitions).decode)
+	x.PartitionsPendingRevocation = protocol.ReadCompactStructs(r, 18, false, v, (*currentPartitions).decode)
 	r.SkipTags()
 }
 
@@ -306,42 +233,22 @@ type currentPartitions struct {
 }
 
 func (x *currentPartitions) encode(dst []byte, v int16) []byte {
-	dst = append(dst, x.TopicID[:]...)
-	dst = protocol.AppendCompactCount(dst, len(x.Partitions), false)
-	for _, e := range x.Partitions {
-		dst = binary.BigEndian.AppendUint32(dst, uint32(e))
-	}
+	dst = protocol.AppendUUID(dst, x.TopicID)
+	dst = protocol.AppendCompactArray(dst, x.Partitions, false, protocol.AppendInt32)
 	var tags protocol.TaggedFields
 	if x.AssignmentEpochs != nil {
-		tags.Add(0, func(dst []byte) []byte {
-			dst = protocol.AppendCompactCount(dst, len(x.AssignmentEpochs), x.AssignmentEpochs == nil)
-			for _, e := range x.AssignmentEpochs {
-				dst = binary.BigEndian.AppendUint32(dst, uint32(e))
-			}
-			return dst
-		})
+		tags.Add(0, protocol.AppendCompactArray(nil, x.AssignmentEpochs, true, protocol.AppendInt32))
 	}
-	dst = tags.AppendTo(dst)
-	return dst
+	return tags.AppendTo(dst)
 }
 
 func (x *currentPartitions) decode(r *protocol.FieldReader, v int16) {
 	x.TopicID = r.UUID()
-	if n, null := r.CompactCount(4, false); !null {
-		x.Partitions = make([]int32, n)
-		for i := range x.Partitions {
-			x.Partitions[i] = r.Int32()
-		}
-	}
+	x.Partitions = protocol.ReadCompactArray(r, 4, false, (*protocol.FieldReader).Int32)
 	for tag, r := range r.Tags() {
 		switch {
 		case tag == 0:
-			if n, null := r.CompactCount(4, true); !null {
-				x.AssignmentEpochs = make([]int32, n)
-				for i := range x.AssignmentEpochs {
-					x.AssignmentEpochs[i] = r.Int32()
-				}
-			}
+			x.AssignmentEpochs = protocol.ReadCompactArray(r, 4, true, (*protocol.FieldReader).Int32)
 		default:
 			r.Skip()
 		}
@@ -356,23 +263,14 @@ type consumerRegexValue struct {
 }
 
 func (x *consumerRegexValue) encode(dst []byte, v int16) []byte {
-	dst = protocol.AppendCompactCount(dst, len(x.Topics), false)
-	for _, e := range x.Topics {
-		dst = protocol.AppendCompactString(dst, e)
-	}
-	dst = binary.BigEndian.AppendUint64(dst, uint64(x.Version))
-	dst = binary.BigEndian.AppendUint64(dst, uint64(x.Timestamp))
-	dst = append(dst, 0) // no tags
-	return dst
+	dst = protocol.AppendCompactArray(dst, x.Topics, false, protocol.AppendCompactString)
+	dst = protocol.AppendInt64(dst, x.Version)
+	dst = protocol.AppendInt64(dst, x.Timestamp)
+	return append(dst, 0) // no tags
 }
 
 func (x *consumerRegexValue) decode(r *protocol.FieldReader, v int16) {
-	if n, null := r.CompactCount(1, false); !null {
-		x.Topics = make([]string, n)
-		for i := range x.Topics {
-			x.Topics[i] = r.CompactString()
-		}
-	}
+	x.Topics = protocol.ReadCompactArray(r, 1, false, (*protocol.FieldReader).CompactString)
 	x.Version = r.Int64()
 	x.Timestamp = r.Int64()
 	r.SkipTags()
@@ -390,24 +288,15 @@ func (x *shareMemberValue) encode(dst []byte, v int16) []byte {
 	dst = protocol.AppendCompactNullableString(dst, x.RackID)
 	dst = protocol.AppendCompactString(dst, x.ClientID)
 	dst = protocol.AppendCompactString(dst, x.ClientHost)
-	dst = protocol.AppendCompactCount(dst, len(x.SubscribedTopicNames), false)
-	for _, e := range x.SubscribedTopicNames {
-		dst = protocol.AppendCompactString(dst, e)
-	}
-	dst = append(dst, 0) // no tags
-	return dst
+	dst = protocol.AppendCompactArray(dst, x.SubscribedTopicNames, false, protocol.AppendCompactString)
+	return append(dst, 0) // no tags
 }
 
 func (x *shareMemberValue) decode(r *protocol.FieldReader, v int16) {
 	x.RackID = r.CompactNullableString()
 	x.ClientID = r.CompactString()
 	x.ClientHost = r.CompactString()
-	if n, null := r.CompactCount(1, false); !null {
-		x.SubscribedTopicNames = make([]string, n)
-		for i := range x.SubscribedTopicNames {
-			x.SubscribedTopicNames[i] = r.CompactString()
-		}
-	}
+	x.SubscribedTopicNames = protocol.ReadCompactArray(r, 1, false, (*protocol.FieldReader).CompactString)
 	r.SkipTags()
 }
 
@@ -418,10 +307,9 @@ type shareGroupValue struct {
 }
 
 func (x *shareGroupValue) encode(dst []byte, v int16) []byte {
-	dst = binary.BigEndian.AppendUint32(dst, uint32(x.Epoch))
-	dst = binary.BigEndian.AppendUint64(dst, uint64(x.MetadataHash))
-	dst = append(dst, 0) // no tags
-	return dst
+	dst = protocol.AppendInt32(dst, x.Epoch)
+	dst = protocol.AppendInt64(dst, x.MetadataHash)
+	return append(dst, 0) // no tags
 }
 
 func (x *shareGroupValue) decode(r *protocol.FieldReader, v int16) {
@@ -437,16 +325,12 @@ type shareTargetValue struct {
 }
 
 func (x *shareTargetValue) encode(dst []byte, v int16) []byte {
-	dst = binary.BigEndian.AppendUint32(dst, uint32(x.AssignmentEpoch))
+	dst = protocol.AppendInt32(dst, x.AssignmentEpoch)
 	var tags protocol.TaggedFields
 	if x.AssignmentTimestamp != 0 {
-		tags.Add(0, func(dst []byte) []byte {
-			dst = binary.BigEndian.AppendUint64(dst, uint64(x.AssignmentTimestamp))
-			return dst
-		})
+		tags.Add(0, protocol.AppendInt64(nil, x.AssignmentTimestamp))
 	}
-	dst = tags.AppendTo(dst)
-	return dst
+	return tags.AppendTo(dst)
 }
 
 func (x *shareTargetValue) decode(r *protocol.FieldReader, v int16) {
@@ -467,21 +351,12 @@ type shareTargetMemberValue struct {
 }
 
 func (x *shareTargetMemberValue) encode(dst []byte, v int16) []byte {
-	dst = protocol.AppendCompactCount(dst, len(x.TopicPartitions), false)
-	for i := range x.TopicPartitions {
-		dst = x.TopicPartitions[i].encode(dst, v)
-	}
-	dst = append(dst, 0) // no tags
-	return dst
+	dst = protocol.AppendCompactStructs(dst, x.TopicPartitions, false, v, (*targetPartitions).encode)
+	return append(dst, 0) // no tags
 }
 
 func (x *shareTargetMemberValue) decode(r *protocol.FieldReader, v int16) {
-	if n, null := r.CompactCount(18, false); !null {
-		x.TopicPartitions = make([]targetPartitions, n)
-		for i := range x.TopicPartitions {
-			x.TopicPartitions[i].decode(r, v)
-		}
-	}
+	x.TopicPartitions = protocol.ReadCompactStructs(r, 18, false, v, (*targetPartitions).decode)
 	r.SkipTags()
 }
 
@@ -494,27 +369,18 @@ type shareCurrentValue struct {
 }
 
 func (x *shareCurrentValue) encode(dst []byte, v int16) []byte {
-	dst = binary.BigEndian.AppendUint32(dst, uint32(x.MemberEpoch))
-	dst = binary.BigEndian.AppendUint32(dst, uint32(x.PreviousMemberEpoch))
-	dst = append(dst, byte(x.State))
-	dst = protocol.AppendCompactCount(dst, len(x.AssignedPartitions), false)
-	for i := range x.AssignedPartitions {
-		dst = x.AssignedPartitions[i].encode(dst, v)
-	}
-	dst = append(dst, 0) // no tags
-	return dst
+	dst = protocol.AppendInt32(dst, x.MemberEpoch)
+	dst = protocol.AppendInt32(dst, x.PreviousMemberEpoch)
+	dst = protocol.AppendInt8(dst, x.State)
+	dst = protocol.AppendCompactStructs(dst, x.AssignedPartitions, false, v, (*targetPartitions).encode)
+	return append(dst, 0) // no tags
 }
 
 func (x *shareCurrentValue) decode(r *protocol.FieldReader, v int16) {
 	x.MemberEpoch = r.Int32()
 	x.PreviousMemberEpoch = r.Int32()
 	x.State = r.Int8()
-	if n, null := r.CompactCount(18, false); !null {
-		x.AssignedPartitions = make([]targetPartitions, n)
-		for i := range x.AssignedPartitions {
-			x.AssignedPartitions[i].decode(r, v)
-		}
-	}
+	x.AssignedPartitions = protocol.ReadCompactStructs(r, 18, false, v, (*targetPartitions).decode)
 	r.SkipTags()
 }
 
@@ -526,41 +392,16 @@ type sharePartitionsValue struct {
 }
 
 func (x *sharePartitionsValue) encode(dst []byte, v int16) []byte {
-	dst = protocol.AppendCompactCount(dst, len(x.InitializingTopics), false)
-	for i := range x.InitializingTopics {
-		dst = x.InitializingTopics[i].encode(dst, v)
-	}
-	dst = protocol.AppendCompactCount(dst, len(x.InitializedTopics), false)
-	for i := range x.InitializedTopics {
-		dst = x.InitializedTopics[i].encode(dst, v)
-	}
-	dst = protocol.AppendCompactCount(dst, len(x.DeletingTopics), false)
-	for i := range x.DeletingTopics {
-		dst = x.DeletingTopics[i].encode(dst, v)
-	}
-	dst = append(dst, 0) // no tags
-	return dst
+	dst = protocol.AppendCompactStructs(dst, x.InitializingTopics, false, v, (*shareTopicValue).encode)
+	dst = protocol.AppendCompactStructs(dst, x.InitializedTopics, false, v, (*shareTopicValue).encode)
+	dst = protocol.AppendCompactStructs(dst, x.DeletingTopics, false, v, (*shareDeletingTopicValue).encode)
+	return append(dst, 0) // no tags
 }
 
 func (x *sharePartitionsValue) decode(r *protocol.FieldReader, v int16) {
-	if n, null := r.CompactCount(19, false); !null {
-		x.InitializingTopics = make([]shareTopicValue, n)
-		for i := range x.InitializingTopics {
-			x.InitializingTopics[i].decode(r, v)
-		}
-	}
-	if n, null := r.CompactCount(19, false); !null {
-		x.InitializedTopics = make([]shareTopicValue, n)
-		for i := range x.InitializedTopics {
-			x.InitializedTopics[i].decode(r, v)
-		}
-	}
-	if n, null := r.CompactCount(18, false); !null {
-		x.DeletingTopics = make([]shareDeletingTopicValue, n)
-		for i := range x.DeletingTopics {
-			x.DeletingTopics[i].decode(r, v)
-		}
-	}
+	x.InitializingTopics = protocol.ReadCompactStructs(r, 19, false, v, (*shareTopicValue).decode)
+	x.InitializedTopics = protocol.ReadCompactStructs(r, 19, false, v, (*shareTopicValue).decode)
+	x.DeletingTopics = protocol.ReadCompactStructs(r, 18, false, v, (*shareDeletingTopicValue).decode)
 	r.SkipTags()
 }
 
@@ -572,25 +413,16 @@ type shareTopicValue struct {
 }
 
 func (x *shareTopicValue) encode(dst []byte, v int16) []byte {
-	dst = append(dst, x.TopicID[:]...)
+	dst = protocol.AppendUUID(dst, x.TopicID)
 	dst = protocol.AppendCompactString(dst, x.TopicName)
-	dst = protocol.AppendCompactCount(dst, len(x.Partitions), false)
-	for _, e := range x.Partitions {
-		dst = binary.BigEndian.AppendUint32(dst, uint32(e))
-	}
-	dst = append(dst, 0) // no tags
-	return dst
+	dst = protocol.AppendCompactArray(dst, x.Partitions, false, protocol.AppendInt32)
+	return append(dst, 0) // no tags
 }
 
 func (x *shareTopicValue) decode(r *protocol.FieldReader, v int16) {
 	x.TopicID = r.UUID()
 	x.TopicName = r.CompactString()
-	if n, null := r.CompactCount(4, false); !null {
-		x.Partitions = make([]int32, n)
-		for i := range x.Partitions {
-			x.Partitions[i] = r.Int32()
-		}
-	}
+	x.Partitions = protocol.ReadCompactArray(r, 4, false, (*protocol.FieldReader).Int32)
 	r.SkipTags()
 }
 
@@ -601,10 +433,9 @@ type shareDeletingTopicValue struct {
 }
 
 func (x *shareDeletingTopicValue) encode(dst []byte, v int16) []byte {
-	dst = append(dst, x.TopicID[:]...)
+	dst = protocol.AppendUUID(dst, x.TopicID)
 	dst = protocol.AppendCompactString(dst, x.TopicName)
-	dst = append(dst, 0) // no tags
-	return dst
+	return append(dst, 0) // no tags
 }
 
 func (x *shareDeletingTopicValue) decode(r *protocol.FieldReader, v int16) {
@@ -624,38 +455,22 @@ type streamsGroupValue struct {
 }
 
 func (x *streamsGroupValue) encode(dst []byte, v int16) []byte {
-	dst = binary.BigEndian.AppendUint32(dst, uint32(x.Epoch))
-	dst = binary.BigEndian.AppendUint64(dst, uint64(x.MetadataHash))
+	dst = protocol.AppendInt32(dst, x.Epoch)
+	dst = protocol.AppendInt64(dst, x.MetadataHash)
 	var tags protocol.TaggedFields
 	if x.ValidatedTopologyEpoch != nil && *x.ValidatedTopologyEpoch != -1 {
-		tags.Add(0, func(dst []byte) []byte {
-			dst = binary.BigEndian.AppendUint32(dst, uint32(*x.ValidatedTopologyEpoch))
-			return dst
-		})
+		tags.Add(0, protocol.AppendInt32(nil, *x.ValidatedTopologyEpoch))
 	}
 	if x.LastAssignmentConfigs != nil {
-		tags.Add(1, func(dst []byte) []byte {
-			dst = protocol.AppendCompactCount(dst, len(x.LastAssignmentConfigs), x.LastAssignmentConfigs == nil)
-			for i := range x.LastAssignmentConfigs {
-				dst = x.LastAssignmentConfigs[i].encode(dst, v)
-			}
-			return dst
-		})
+		tags.Add(1, protocol.AppendCompactStructs(nil, x.LastAssignmentConfigs, true, v, (*keyValue).encode))
 	}
 	if x.StoredDescriptionTopologyEpoch != nil && *x.StoredDescriptionTopologyEpoch != -1 {
-		tags.Add(2, func(dst []byte) []byte {
-			dst = binary.BigEndian.AppendUint32(dst, uint32(*x.StoredDescriptionTopologyEpoch))
-			return dst
-		})
+		tags.Add(2, protocol.AppendInt32(nil, *x.StoredDescriptionTopologyEpoch))
 	}
 	if x.FailedDescriptionTopologyEpoch != nil && *x.FailedDescriptionTopologyEpoch != -1 {
-		tags.Add(3, func(dst []byte) []byte {
-			dst = binary.BigEndian.AppendUint32(dst, uint32(*x.FailedDescriptionTopologyEpoch))
-			return dst
-		})
+		tags.Add(3, protocol.AppendInt32(nil, *x.FailedDescriptionTopologyEpoch))
 	}
-	dst = tags.AppendTo(dst)
-	return dst
+	return tags.AppendTo(dst)
 }
 
 func (x *streamsGroupValue) decode(r *protocol.FieldReader, v int16) {
@@ -667,12 +482,7 @@ func (x *streamsGroupValue) decode(r *protocol.FieldReader, v int16) {
 			value := r.Int32()
 			x.ValidatedTopologyEpoch = &value
 		case tag == 1:
-			if n, null := r.CompactCount(3, true); !null {
-				x.LastAssignmentConfigs = make([]keyValue, n)
-				for i := range x.LastAssignmentConfigs {
-					x.LastAssignmentConfigs[i].decode(r, v)
-				}
-			}
+			x.LastAssignmentConfigs = protocol.ReadCompactStructs(r, 3, true, v, (*keyValue).decode)
 		case tag == 2:
 			value := r.Int32()
 			x.StoredDescriptionTopologyEpoch = &value
@@ -694,8 +504,7 @@ type keyValue struct {
 func (x *keyValue) encode(dst []byte, v int16) []byte {
 	dst = protocol.AppendCompactString(dst, x.Key)
 	dst = protocol.AppendCompactString(dst, x.Value)
-	dst = append(dst, 0) // no tags
-	return dst
+	return append(dst, 0) // no tags
 }
 
 func (x *keyValue) decode(r *protocol.FieldReader, v int16) {
@@ -722,20 +531,12 @@ func (x *streamsMemberValue) encode(dst []byte, v int16) []byte {
 	dst = protocol.AppendCompactNullableString(dst, x.RackID)
 	dst = protocol.AppendCompactString(dst, x.ClientID)
 	dst = protocol.AppendCompactString(dst, x.ClientHost)
-	dst = binary.BigEndian.AppendUint32(dst, uint32(x.RebalanceTimeoutMs))
-	dst = binary.BigEndian.AppendUint32(dst, uint32(x.TopologyEpoch))
+	dst = protocol.AppendInt32(dst, x.RebalanceTimeoutMs)
+	dst = protocol.AppendInt32(dst, x.TopologyEpoch)
 	dst = protocol.AppendCompactString(dst, x.ProcessID)
-	if x.UserEndpoint == nil {
-		dst = append(dst, 0) // null
-	} else {
-		dst = x.UserEndpoint.encode(append(dst, 1), v)
-	}
-	dst = protocol.AppendCompactCount(dst, len(x.ClientTags), false)
-	for i := range x.ClientTags {
-		dst = x.ClientTags[i].encode(dst, v)
-	}
-	dst = append(dst, 0) // no tags
-	return dst
+	dst = protocol.AppendNullableStruct(dst, x.UserEndpoint, v, (*endpointValue).encode)
+	dst = protocol.AppendCompactStructs(dst, x.ClientTags, false, v, (*keyValue).encode)
+	return append(dst, 0) // no tags
 }
 
 func (x *streamsMemberValue) decode(r *protocol.FieldReader, v int16) {
@@ -750,12 +551,7 @@ func (x *streamsMemberValue) decode(r *protocol.FieldReader, v int16) {
 		x.UserEndpoint = &endpointValue{}
 		x.UserEndpoint.decode(r, v)
 	}
-	if n, null := r.CompactCount(3, false); !null {
-		x.ClientTags = make([]keyValue, n)
-		for i := range x.ClientTags {
-			x.ClientTags[i].decode(r, v)
-		}
-	}
+	x.ClientTags = protocol.ReadCompactStructs(r, 3, false, v, (*keyValue).decode)
 	r.SkipTags()
 }
 
@@ -767,9 +563,8 @@ type endpointValue struct {
 
 func (x *endpointValue) encode(dst []byte, v int16) []byte {
 	dst = protocol.AppendCompactString(dst, x.Host)
-	dst = binary.BigEndian.AppendUint16(dst, x.Port)
-	dst = append(dst, 0) // no tags
-	return dst
+	dst = protocol.AppendUint16(dst, x.Port)
+	return append(dst, 0) // no tags
 }
 
 func (x *endpointValue) decode(r *protocol.FieldReader, v int16) {
@@ -785,16 +580,12 @@ type streamsTargetValue struct {
 }
 
 func (x *streamsTargetValue) encode(dst []byte, v int16) []byte {
-	dst = binary.BigEndian.AppendUint32(dst, uint32(x.AssignmentEpoch))
+	dst = protocol.AppendInt32(dst, x.AssignmentEpoch)
 	var tags protocol.TaggedFields
 	if x.AssignmentTimestamp != 0 {
-		tags.Add(0, func(dst []byte) []byte {
-			dst = binary.BigEndian.AppendUint64(dst, uint64(x.AssignmentTimestamp))
-			return dst
-		})
+		tags.Add(0, protocol.AppendInt64(nil, x.AssignmentTimestamp))
 	}
-	dst = tags.AppendTo(dst)
-	return dst
+	return tags.AppendTo(dst)
 }
 
 func (x *streamsTargetValue) decode(r *protocol.FieldReader, v int16) {
@@ -817,41 +608,16 @@ type streamsTargetMemberValue struct {
 }
 
 func (x *streamsTargetMemberValue) encode(dst []byte, v int16) []byte {
-	dst = protocol.AppendCompactCount(dst, len(x.ActiveTasks), false)
-	for i := range x.ActiveTasks {
-		dst = x.ActiveTasks[i].encode(dst, v)
-	}
-	dst = protocol.AppendCompactCount(dst, len(x.StandbyTasks), false)
-	for i := range x.StandbyTasks {
-		dst = x.StandbyTasks[i].encode(dst, v)
-	}
-	dst = protocol.AppendCompactCount(dst, len(x.WarmupTasks), false)
-	for i := range x.WarmupTasks {
-		dst = x.WarmupTasks[i].encode(dst, v)
-	}
-	dst = append(dst, 0) // no tags
-	return dst
+	dst = protocol.AppendCompactStructs(dst, x.ActiveTasks, false, v, (*targetTasks).encode)
+	dst = protocol.AppendCompactStructs(dst, x.StandbyTasks, false, v, (*targetTasks).encode)
+	dst = protocol.AppendCompactStructs(dst, x.WarmupTasks, false, v, (*targetTasks).encode)
+	return append(dst, 0) // no tags
 }
 
 func (x *streamsTargetMemberValue) decode(r *protocol.FieldReader, v int16) {
-	if n, null := r.CompactCount(3, false); !null {
-		x.ActiveTasks = make([]targetTasks, n)
-		for i := range x.ActiveTasks {
-			x.ActiveTasks[i].decode(r, v)
-		}
-	}
-	if n, null := r.CompactCount(3, false); !null {
-		x.StandbyTasks = make([]targetTasks, n)
-		for i := range x.StandbyTasks {
-			x.StandbyTasks[i].decode(r, v)
-		}
-	}
-	if n, null := r.CompactCount(3, false); !null {
-		x.WarmupTasks = make([]targetTasks, n)
-		for i := range x.WarmupTasks {
-			x.WarmupTasks[i].decode(r, v)
-		}
-	}
+	x.ActiveTasks = protocol.ReadCompactStructs(r, 3, false, v, (*targetTasks).decode)
+	x.StandbyTasks = protocol.ReadCompactStructs(r, 3, false, v, (*targetTasks).decode)
+	x.WarmupTasks = protocol.ReadCompactStructs(r, 3, false, v, (*targetTasks).decode)
 	r.SkipTags()
 }
 
@@ -863,22 +629,13 @@ type targetTasks struct {
 
 func (x *targetTasks) encode(dst []byte, v int16) []byte {
 	dst = protocol.AppendCompactString(dst, x.SubtopologyID)
-	dst = protocol.AppendCompactCount(dst, len(x.Partitions), false)
-	for _, e := range x.Partitions {
-		dst = binary.BigEndian.AppendUint32(dst, uint32(e))
-	}
-	dst = append(dst, 0) // no tags
-	return dst
+	dst = protocol.AppendCompactArray(dst, x.Partitions, false, protocol.AppendInt32)
+	return append(dst, 0) // no tags
 }
 
 func (x *targetTasks) decode(r *protocol.FieldReader, v int16) {
 	x.SubtopologyID = r.CompactString()
-	if n, null := r.CompactCount(4, false); !null {
-		x.Partitions = make([]int32, n)
-		for i := range x.Partitions {
-			x.Partitions[i] = r.Int32()
-		}
-	}
+	x.Partitions = protocol.ReadCompactArray(r, 4, false, (*protocol.FieldReader).Int32)
 	r.SkipTags()
 }
 
@@ -896,77 +653,28 @@ type streamsCurrentValue struct {
 }
 
 func (x *streamsCurrentValue) encode(dst []byte, v int16) []byte {
-	dst = binary.BigEndian.AppendUint32(dst, uint32(x.MemberEpoch))
-	dst = binary.BigEndian.AppendUint32(dst, uint32(x.PreviousMemberEpoch))
-	dst = append(dst, byte(x.State))
-	dst = protocol.AppendCompactCount(dst, len(x.ActiveTasks), false)
-	for i := range x.ActiveTasks {
-		dst = x.ActiveTasks[i].encode(dst, v)
-	}
-	dst = protocol.AppendCompactCount(dst, len(x.StandbyTasks), false)
-	for i := range x.StandbyTasks {
-		dst = x.StandbyTasks[i].encode(dst, v)
-	}
-	dst = protocol.AppendCompactCount(dst, len(x.WarmupTasks), false)
-	for i := range x.WarmupTasks {
-		dst = x.WarmupTasks[i].encode(dst, v)
-	}
-	dst = protocol.AppendCompactCount(dst, len(x.ActiveTasksPendingRevocation), false)
-	for i := range x.ActiveTasksPendingRevocation {
-		dst = x.ActiveTasksPendingRevocation[i].encode(dst, v)
-	}
-	dst = protocol.AppendCompactCount(dst, len(x.StandbyTasksPendingRevocation), false)
-	for i := range x.StandbyTasksPendingRevocation {
-		dst = x.StandbyTasksPendingRevocation[i].encode(dst, v)
-	}
-	dst = protocol.AppendCompactCount(dst, len(x.WarmupTasksPendingRevocation), false)
-	for i := range x.WarmupTasksPendingRevocation {
-		dst = x.WarmupTasksPendingRevocation[i].encode(dst, v)
-	}
-	dst = append(dst, 0) // no tags
-	return dst
+	dst = protocol.AppendInt32(dst, x.MemberEpoch)
+	dst = protocol.AppendInt32(dst, x.PreviousMemberEpoch)
+	dst = protocol.AppendInt8(dst, x.State)
+	dst = protocol.AppendCompactStructs(dst, x.ActiveTasks, false, v, (*currentTasks).encode)
+	dst = protocol.AppendCompactStructs(dst, x.StandbyTasks, false, v, (*currentTasks).encode)
+	dst = protocol.AppendCompactStructs(dst, x.WarmupTasks, false, v, (*currentTasks).encode)
+	dst = protocol.AppendCompactStructs(dst, x.ActiveTasksPendingRevocation, false, v, (*currentTasks).encode)
+	dst = protocol.AppendCompactStructs(dst, x.StandbyTasksPendingRevocation, false, v, (*currentTasks).encode)
+	dst = protocol.AppendCompactStructs(dst, x.WarmupTasksPendingRevocation, false, v, (*currentTasks).encode)
+	return append(dst, 0) // no tags
 }
 
 func (x *streamsCurrentValue) decode(r *protocol.FieldReader, v int16) {
 	x.MemberEpoch = r.Int32()
 	x.PreviousMemberEpoch = r.Int32()
 	x.State = r.Int8()
-	if n, null := r.CompactCount(3, false); !null {
-		x.ActiveTasks = make([]currentTasks, n)
-		for i := range x.ActiveTasks {
-			x.ActiveTasks[i].decode(r, v)
-		}
-	}
-	if n, null := r.CompactCount(3, false); !null {
-		x.StandbyTasks = make([]currentTasks, n)
-		for i := range x.StandbyTasks {
-			x.StandbyTasks[i].decode(r, v)
-		}
-	}
-	if n, null := r.CompactCount(3, false); !null {
-		x.WarmupTasks = make([]currentTasks, n)
-		for i := range x.WarmupTasks {
-			x.WarmupTasks[i].decode(r, v)
-		}
-	}
-	if n, null := r.CompactCount(3, false); !null {
-		x.ActiveTasksPendingRevocation = make([]currentTasks, n)
-		for i := range x.ActiveTasksPendingRevocation {
-			x.ActiveTasksPendingRevocation[i].decode(r, v)
-		}
-	}
-	if n, null := r.CompactCount(3, false); !null {
-		x.StandbyTasksPendingRevocation = make([]currentTasks, n)
-		for i := range x.StandbyTasksPendingRevocation {
-			x.StandbyTasksPendingRevocation[i].decode(r, v)
-		}
-	}
-	if n, null := r.CompactCount(3, false); !null {
-		x.WarmupTasksPendingRevocation = make([]currentTasks, n)
-		for i := range x.WarmupTasksPendingRevocation {
-			x.WarmupTasksPendingRevocation[i].decode(r, v)
-		}
-	}
+	x.ActiveTasks = protocol.ReadCompactStructs(r, 3, false, v, (*currentTasks).decode)
+	x.StandbyTasks = protocol.ReadCompactStructs(r, 3, false, v, (*currentTasks).decode)
+	x.WarmupTasks = protocol.ReadCompactStructs(r, 3, false, v, (*currentTasks).decode)
+	x.ActiveTasksPendingRevocation = protocol.ReadCompactStructs(r, 3, false, v, (*currentTasks).decode)
+	x.StandbyTasksPendingRevocation = protocol.ReadCompactStructs(r, 3, false, v, (*currentTasks).decode)
+	x.WarmupTasksPendingRevocation = protocol.ReadCompactStructs(r, 3, false, v, (*currentTasks).decode)
 	r.SkipTags()
 }
 
@@ -979,41 +687,21 @@ type currentTasks struct {
 
 func (x *currentTasks) encode(dst []byte, v int16) []byte {
 	dst = protocol.AppendCompactString(dst, x.SubtopologyID)
-	dst = protocol.AppendCompactCount(dst, len(x.Partitions), false)
-	for _, e := range x.Partitions {
-		dst = binary.BigEndian.AppendUint32(dst, uint32(e))
-	}
+	dst = protocol.AppendCompactArray(dst, x.Partitions, false, protocol.AppendInt32)
 	var tags protocol.TaggedFields
 	if x.AssignmentEpochs != nil {
-		tags.Add(0, func(dst []byte) []byte {
-			dst = protocol.AppendCompactCount(dst, len(x.AssignmentEpochs), x.AssignmentEpochs == nil)
-			for _, e := range x.AssignmentEpochs {
-				dst = binary.BigEndian.AppendUint32(dst, uint32(e))
-			}
-			return dst
-		})
+		tags.Add(0, protocol.AppendCompactArray(nil, x.AssignmentEpochs, true, protocol.AppendInt32))
 	}
-	dst = tags.AppendTo(dst)
-	return dst
+	return tags.AppendTo(dst)
 }
 
 func (x *currentTasks) decode(r *protocol.FieldReader, v int16) {
 	x.SubtopologyID = r.CompactString()
-	if n, null := r.CompactCount(4, false); !null {
-		x.Partitions = make([]int32, n)
-		for i := range x.Partitions {
-			x.Partitions[i] = r.Int32()
-		}
-	}
+	x.Partitions = protocol.ReadCompactArray(r, 4, false, (*protocol.FieldReader).Int32)
 	for tag, r := range r.Tags() {
 		switch {
 		case tag == 0:
-			if n, null := r.CompactCount(4, true); !null {
-				x.AssignmentEpochs = make([]int32, n)
-				for i := range x.AssignmentEpochs {
-					x.AssignmentEpochs[i] = r.Int32()
-				}
-			}
+			x.AssignmentEpochs = protocol.ReadCompactArray(r, 4, true, (*protocol.FieldReader).Int32)
 		default:
 			r.Skip()
 		}
@@ -1027,23 +715,14 @@ type streamsTopologyValue struct {
 }
 
 func (x *streamsTopologyValue) encode(dst []byte, v int16) []byte {
-	dst = binary.BigEndian.AppendUint32(dst, uint32(x.Epoch))
-	dst = protocol.AppendCompactCount(dst, len(x.Subtopologies), false)
-	for i := range x.Subtopologies {
-		dst = x.Subtopologies[i].encode(dst, v)
-	}
-	dst = append(dst, 0) // no tags
-	return dst
+	dst = protocol.AppendInt32(dst, x.Epoch)
+	dst = protocol.AppendCompactStructs(dst, x.Subtopologies, false, v, (*subtopologyValue).encode)
+	return append(dst, 0) // no tags
 }
 
 func (x *streamsTopologyValue) decode(r *protocol.FieldReader, v int16) {
 	x.Epoch = r.Int32()
-	if n, null := r.CompactCount(8, false); !null {
-		x.Subtopologies = make([]subtopologyValue, n)
-		for i := range x.Subtopologies {
-			x.Subtopologies[i].decode(r, v)
-		}
-	}
+	x.Subtopologies = protocol.ReadCompactStructs(r, 8, false, v, (*subtopologyValue).decode)
 	r.SkipTags()
 }
 
@@ -1060,72 +739,23 @@ type subtopologyValue struct {
 
 func (x *subtopologyValue) encode(dst []byte, v int16) []byte {
 	dst = protocol.AppendCompactString(dst, x.SubtopologyID)
-	dst = protocol.AppendCompactCount(dst, len(x.SourceTopics), false)
-	for _, e := range x.SourceTopics {
-		dst = protocol.AppendCompactString(dst, e)
-	}
-	dst = protocol.AppendCompactCount(dst, len(x.SourceTopicRegex), false)
-	for _, e := range x.SourceTopicRegex {
-		dst = protocol.AppendCompactString(dst, e)
-	}
-	dst = protocol.AppendCompactCount(dst, len(x.StateChangelogTopics), false)
-	for i := range x.StateChangelogTopics {
-		dst = x.StateChangelogTopics[i].encode(dst, v)
-	}
-	dst = protocol.AppendCompactCount(dst, len(x.RepartitionSinkTopics), false)
-	for _, e := range x.RepartitionSinkTopics {
-		dst = protocol.AppendCompactString(dst, e)
-	}
-	dst = protocol.AppendCompactCount(dst, len(x.RepartitionSourceTopics), false)
-	for i := range x.RepartitionSourceTopics {
-		dst = x.RepartitionSourceTopics[i].encode(dst, v)
-	}
-	dst = protocol.AppendCompactCount(dst, len(x.CopartitionGroups), false)
-	for i := range x.CopartitionGroups {
-		dst = x.CopartitionGroups[i].encode(dst, v)
-	}
-	dst = append(dst, 0) // no tags
-	return dst
+	dst = protocol.AppendCompactArray(dst, x.SourceTopics, false, protocol.AppendCompactString)
+	dst = protocol.AppendCompactArray(dst, x.SourceTopicRegex, false, protocol.AppendCompactString)
+	dst = protocol.AppendCompactStructs(dst, x.StateChangelogTopics, false, v, (*internalTopicValue).encode)
+	dst = protocol.AppendCompactArray(dst, x.RepartitionSinkTopics, false, protocol.AppendCompactString)
+	dst = protocol.AppendCompactStructs(dst, x.RepartitionSourceTopics, false, v, (*internalTopicValue).encode)
+	dst = protocol.AppendCompactStructs(dst, x.CopartitionGroups, false, v, (*copartitionGroupValue).encode)
+	return append(dst, 0) // no tags
 }
 
 func (x *subtopologyValue) decode(r *protocol.FieldReader, v int16) {
 	x.SubtopologyID = r.CompactString()
-	if n, null := r.CompactCount(1, false); !null {
-		x.SourceTopics = make([]string, n)
-		for i := range x.SourceTopics {
-			x.SourceTopics[i] = r.CompactString()
-		}
-	}
-	if n, null := r.CompactCount(1, false); !null {
-		x.SourceTopicRegex = make([]string, n)
-		for i := range x.SourceTopicRegex {
-			x.SourceTopicRegex[i] = r.CompactString()
-		}
-	}
-	if n, null := r.CompactCount(9, false); !null {
-		x.StateChangelogTopics = make([]internalTopicValue, n)
-		for i := range x.StateChangelogTopics {
-			x.StateChangelogTopics[i].decode(r, v)
-		}
-	}
-	if n, null := r.CompactCount(1, false); !null {
-		x.RepartitionSinkTopics = make([]string, n)
-		for i := range x.RepartitionSinkTopics {
-			x.RepartitionSinkTopics[i] = r.CompactString()
-		}
-	}
-	if n, null := r.CompactCount(9, false); !null {
-		x.RepartitionSourceTopics = make([]internalTopicValue, n)
-		for i := range x.RepartitionSourceTopics {
-			x.RepartitionSourceTopics[i].decode(r, v)
-		}
-	}
-	if n, null := r.CompactCount(4, false); !null {
-		x.CopartitionGroups = make([]copartitionGroupValue, n)
-		for i := range x.CopartitionGroups {
-			x.CopartitionGroups[i].decode(r, v)
-		}
-	}
+	x.SourceTopics = protocol.ReadCompactArray(r, 1, false, (*protocol.FieldReader).CompactString)
+	x.SourceTopicRegex = protocol.ReadCompactArray(r, 1, false, (*protocol.FieldReader).CompactString)
+	x.StateChangelogTopics = protocol.ReadCompactStructs(r, 9, false, v, (*internalTopicValue).decode)
+	x.RepartitionSinkTopics = protocol.ReadCompactArray(r, 1, false, (*protocol.FieldReader).CompactString)
+	x.RepartitionSourceTopics = protocol.ReadCompactStructs(r, 9, false, v, (*internalTopicValue).decode)
+	x.CopartitionGroups = protocol.ReadCompactStructs(r, 4, false, v, (*copartitionGroupValue).decode)
 	r.SkipTags()
 }
 
@@ -1139,26 +769,17 @@ type internalTopicValue struct {
 
 func (x *internalTopicValue) encode(dst []byte, v int16) []byte {
 	dst = protocol.AppendCompactString(dst, x.Name)
-	dst = binary.BigEndian.AppendUint32(dst, uint32(x.Partitions))
-	dst = binary.BigEndian.AppendUint16(dst, uint16(x.ReplicationFactor))
-	dst = protocol.AppendCompactCount(dst, len(x.TopicConfigs), false)
-	for i := range x.TopicConfigs {
-		dst = x.TopicConfigs[i].encode(dst, v)
-	}
-	dst = append(dst, 0) // no tags
-	return dst
+	dst = protocol.AppendInt32(dst, x.Partitions)
+	dst = protocol.AppendInt16(dst, x.ReplicationFactor)
+	dst = protocol.AppendCompactStructs(dst, x.TopicConfigs, false, v, (*keyValue).encode)
+	return append(dst, 0) // no tags
 }
 
 func (x *internalTopicValue) decode(r *protocol.FieldReader, v int16) {
 	x.Name = r.CompactString()
 	x.Partitions = r.Int32()
 	x.ReplicationFactor = r.Int16()
-	if n, null := r.CompactCount(3, false); !null {
-		x.TopicConfigs = make([]keyValue, n)
-		for i := range x.TopicConfigs {
-			x.TopicConfigs[i].decode(r, v)
-		}
-	}
+	x.TopicConfigs = protocol.ReadCompactStructs(r, 3, false, v, (*keyValue).decode)
 	r.SkipTags()
 }
 
@@ -1170,40 +791,15 @@ type copartitionGroupValue struct {
 }
 
 func (x *copartitionGroupValue) encode(dst []byte, v int16) []byte {
-	dst = protocol.AppendCompactCount(dst, len(x.SourceTopics), false)
-	for _, e := range x.SourceTopics {
-		dst = binary.BigEndian.AppendUint16(dst, uint16(e))
-	}
-	dst = protocol.AppendCompactCount(dst, len(x.SourceTopicRegex), false)
-	for _, e := range x.SourceTopicRegex {
-		dst = binary.BigEndian.AppendUint16(dst, uint16(e))
-	}
-	dst = protocol.AppendCompactCount(dst, len(x.RepartitionSourceTopics), false)
-	for _, e := range x.RepartitionSourceTopics {
-		dst = binary.BigEndian.AppendUint16(dst, uint16(e))
-	}
-	dst = append(dst, 0) // no tags
-	return dst
+	dst = protocol.AppendCompactArray(dst, x.SourceTopics, false, protocol.AppendInt16)
+	dst = protocol.AppendCompactArray(dst, x.SourceTopicRegex, false, protocol.AppendInt16)
+	dst = protocol.AppendCompactArray(dst, x.RepartitionSourceTopics, false, protocol.AppendInt16)
+	return append(dst, 0) // no tags
 }
 
 func (x *copartitionGroupValue) decode(r *protocol.FieldReader, v int16) {
-	if n, null := r.CompactCount(2, false); !null {
-		x.SourceTopics = make([]int16, n)
-		for i := range x.SourceTopics {
-			x.SourceTopics[i] = r.Int16()
-		}
-	}
-	if n, null := r.CompactCount(2, false); !null {
-		x.SourceTopicRegex = make([]int16, n)
-		for i := range x.SourceTopicRegex {
-			x.SourceTopicRegex[i] = r.Int16()
-		}
-	}
-	if n, null := r.CompactCount(2, false); !null {
-		x.RepartitionSourceTopics = make([]int16, n)
-		for i := range x.RepartitionSourceTopics {
-			x.RepartitionSourceTopics[i] = r.Int16()
-		}
-	}
+	x.SourceTopics = protocol.ReadCompactArray(r, 2, false, (*protocol.FieldReader).Int16)
+	x.SourceTopicRegex = protocol.ReadCompactArray(r, 2, false, (*protocol.FieldReader).Int16)
+	x.RepartitionSourceTopics = protocol.ReadCompactArray(r, 2, false, (*protocol.FieldReader).Int16)
 	r.SkipTags()
 }

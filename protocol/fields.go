@@ -134,6 +134,38 @@ func (r *FieldReader) CompactCount(elementMin int, nullable bool) (n int, null b
 	return int(count), false
 }
 
+// ReadCompactArray reads a compact array whose elements take at least elementMin bytes. It returns
+// nil for a null array.
+func ReadCompactArray[T any](r *FieldReader, elementMin int, nullable bool, read func(*FieldReader) T) []T {
+	n, null := r.CompactCount(elementMin, nullable)
+	if null {
+		return nil
+	}
+	elements := make([]T, n)
+	for i := range elements {
+		elements[i] = read(r)
+	}
+	return elements
+}
+
+// ReadCompactStructs is like ReadCompactArray, for structs of the given version.
+func ReadCompactStructs[T any](
+	r *FieldReader, elementMin int, nullable bool, version int16, decode func(*T, *FieldReader, int16),
+) []T {
+	n, null := r.CompactCount(elementMin, nullable)
+	if null {
+		return nil
+	}
+	elements := make([]T, n)
+	for i := range elements {
+		decode(&elements[i], r, version)
+	}
+	return elements
+}
+
+// ReadUUID reads an array element of a UUID type.
+func ReadUUID[T ~[16]byte](r *FieldReader) T { return r.UUID() }
+
 // stringBytes reads a string of n bytes, enforcing Kafka's limit of math.MaxInt16.
 func (r *FieldReader) stringBytes(n uint64) []byte {
 	if n > math.MaxInt16 {
@@ -242,12 +274,11 @@ type TaggedFields struct {
 	bytes []byte
 }
 
-// Add adds a tagged field. value must append the field's encoding to dst.
-func (t *TaggedFields) Add(tag uint64, value func(dst []byte) []byte) {
-	b := value(nil)
+// Add adds a tagged field with its encoded value.
+func (t *TaggedFields) Add(tag uint64, value []byte) {
 	t.bytes = binary.AppendUvarint(t.bytes, tag)
-	t.bytes = binary.AppendUvarint(t.bytes, uint64(len(b)))
-	t.bytes = append(t.bytes, b...)
+	t.bytes = binary.AppendUvarint(t.bytes, uint64(len(value)))
+	t.bytes = append(t.bytes, value...)
 	t.n++
 }
 
@@ -264,6 +295,24 @@ func AppendBool(dst []byte, v bool) []byte {
 	return append(dst, 0)
 }
 
+// AppendInt8 appends a signed byte.
+func AppendInt8(dst []byte, v int8) []byte { return append(dst, byte(v)) }
+
+// AppendInt16 appends a big-endian int16.
+func AppendInt16(dst []byte, v int16) []byte { return binary.BigEndian.AppendUint16(dst, uint16(v)) }
+
+// AppendUint16 appends a big-endian uint16.
+func AppendUint16(dst []byte, v uint16) []byte { return binary.BigEndian.AppendUint16(dst, v) }
+
+// AppendInt32 appends a big-endian int32.
+func AppendInt32(dst []byte, v int32) []byte { return binary.BigEndian.AppendUint32(dst, uint32(v)) }
+
+// AppendInt64 appends a big-endian int64.
+func AppendInt64(dst []byte, v int64) []byte { return binary.BigEndian.AppendUint64(dst, uint64(v)) }
+
+// AppendUUID appends a 16-byte UUID.
+func AppendUUID[T ~[16]byte](dst []byte, v T) []byte { return append(dst, v[:]...) }
+
 // AppendFloat64 appends a big-endian IEEE 754 double.
 func AppendFloat64(dst []byte, v float64) []byte {
 	return binary.BigEndian.AppendUint64(dst, math.Float64bits(v))
@@ -275,6 +324,34 @@ func AppendCompactCount(dst []byte, n int, null bool) []byte {
 		return append(dst, 0)
 	}
 	return binary.AppendUvarint(dst, uint64(n)+1)
+}
+
+// AppendCompactArray appends a compact array. If nullable is true, a nil slice encodes as null.
+func AppendCompactArray[T any](dst []byte, elements []T, nullable bool, encode func([]byte, T) []byte) []byte {
+	dst = AppendCompactCount(dst, len(elements), nullable && elements == nil)
+	for _, element := range elements {
+		dst = encode(dst, element)
+	}
+	return dst
+}
+
+// AppendCompactStructs is like AppendCompactArray, for structs of the given version.
+func AppendCompactStructs[T any](
+	dst []byte, elements []T, nullable bool, version int16, encode func(*T, []byte, int16) []byte,
+) []byte {
+	dst = AppendCompactCount(dst, len(elements), nullable && elements == nil)
+	for i := range elements {
+		dst = encode(&elements[i], dst, version)
+	}
+	return dst
+}
+
+// AppendNullableStruct appends a presence marker, followed by the struct unless it is nil.
+func AppendNullableStruct[T any](dst []byte, x *T, version int16, encode func(*T, []byte, int16) []byte) []byte {
+	if x == nil {
+		return append(dst, 0)
+	}
+	return encode(x, append(dst, 1), version)
 }
 
 // AppendCompactString appends s as a COMPACT_STRING.

@@ -2,11 +2,7 @@
 
 package metadata
 
-import (
-	"encoding/binary"
-
-	"minikafka/protocol"
-)
+import "minikafka/protocol"
 
 // Control record types, stored in the second int16 of the record key.
 const (
@@ -25,33 +21,16 @@ type LeaderChangeMessage struct {
 }
 
 func (x *LeaderChangeMessage) encode(dst []byte, v int16) []byte {
-	dst = binary.BigEndian.AppendUint32(dst, uint32(x.LeaderID))
-	dst = protocol.AppendCompactCount(dst, len(x.Voters), false)
-	for i := range x.Voters {
-		dst = x.Voters[i].encode(dst, v)
-	}
-	dst = protocol.AppendCompactCount(dst, len(x.GrantingVoters), false)
-	for i := range x.GrantingVoters {
-		dst = x.GrantingVoters[i].encode(dst, v)
-	}
-	dst = append(dst, 0) // no tags
-	return dst
+	dst = protocol.AppendInt32(dst, x.LeaderID)
+	dst = protocol.AppendCompactStructs(dst, x.Voters, false, v, (*LeaderChangeVoter).encode)
+	dst = protocol.AppendCompactStructs(dst, x.GrantingVoters, false, v, (*LeaderChangeVoter).encode)
+	return append(dst, 0) // no tags
 }
 
 func (x *LeaderChangeMessage) decode(r *protocol.FieldReader, v int16) {
 	x.LeaderID = r.Int32()
-	if n, null := r.CompactCount(5, false); !null {
-		x.Voters = make([]LeaderChangeVoter, n)
-		for i := range x.Voters {
-			x.Voters[i].decode(r, v)
-		}
-	}
-	if n, null := r.CompactCount(5, false); !null {
-		x.GrantingVoters = make([]LeaderChangeVoter, n)
-		for i := range x.GrantingVoters {
-			x.GrantingVoters[i].decode(r, v)
-		}
-	}
+	x.Voters = protocol.ReadCompactStructs(r, 5, false, v, (*LeaderChangeVoter).decode)
+	x.GrantingVoters = protocol.ReadCompactStructs(r, 5, false, v, (*LeaderChangeVoter).decode)
 	r.SkipTags()
 }
 
@@ -62,12 +41,11 @@ type LeaderChangeVoter struct {
 }
 
 func (x *LeaderChangeVoter) encode(dst []byte, v int16) []byte {
-	dst = binary.BigEndian.AppendUint32(dst, uint32(x.VoterID))
+	dst = protocol.AppendInt32(dst, x.VoterID)
 	if v == 1 {
-		dst = append(dst, x.VoterDirectoryID[:]...)
+		dst = protocol.AppendUUID(dst, x.VoterDirectoryID)
 	}
-	dst = append(dst, 0) // no tags
-	return dst
+	return append(dst, 0) // no tags
 }
 
 func (x *LeaderChangeVoter) decode(r *protocol.FieldReader, v int16) {
@@ -87,9 +65,8 @@ type SnapshotHeaderRecord struct {
 }
 
 func (x *SnapshotHeaderRecord) encode(dst []byte, v int16) []byte {
-	dst = binary.BigEndian.AppendUint64(dst, uint64(x.LastContainedLogTimestamp))
-	dst = append(dst, 0) // no tags
-	return dst
+	dst = protocol.AppendInt64(dst, x.LastContainedLogTimestamp)
+	return append(dst, 0) // no tags
 }
 
 func (x *SnapshotHeaderRecord) decode(r *protocol.FieldReader, v int16) {
@@ -104,8 +81,7 @@ func (*SnapshotHeaderRecord) ControlType() int16 { return ControlSnapshotHeader 
 type SnapshotFooterRecord struct{}
 
 func (x *SnapshotFooterRecord) encode(dst []byte, v int16) []byte {
-	dst = append(dst, 0) // no tags
-	return dst
+	return append(dst, 0) // no tags
 }
 
 func (x *SnapshotFooterRecord) decode(r *protocol.FieldReader, v int16) {
@@ -121,9 +97,8 @@ type KRaftVersionRecord struct {
 }
 
 func (x *KRaftVersionRecord) encode(dst []byte, v int16) []byte {
-	dst = binary.BigEndian.AppendUint16(dst, uint16(x.KRaftVersion))
-	dst = append(dst, 0) // no tags
-	return dst
+	dst = protocol.AppendInt16(dst, x.KRaftVersion)
+	return append(dst, 0) // no tags
 }
 
 func (x *KRaftVersionRecord) decode(r *protocol.FieldReader, v int16) {
@@ -140,21 +115,12 @@ type VotersRecord struct {
 }
 
 func (x *VotersRecord) encode(dst []byte, v int16) []byte {
-	dst = protocol.AppendCompactCount(dst, len(x.Voters), false)
-	for i := range x.Voters {
-		dst = x.Voters[i].encode(dst, v)
-	}
-	dst = append(dst, 0) // no tags
-	return dst
+	dst = protocol.AppendCompactStructs(dst, x.Voters, false, v, (*KRaftVoter).encode)
+	return append(dst, 0) // no tags
 }
 
 func (x *VotersRecord) decode(r *protocol.FieldReader, v int16) {
-	if n, null := r.CompactCount(27, false); !null {
-		x.Voters = make([]KRaftVoter, n)
-		for i := range x.Voters {
-			x.Voters[i].decode(r, v)
-		}
-	}
+	x.Voters = protocol.ReadCompactStructs(r, 27, false, v, (*KRaftVoter).decode)
 	r.SkipTags()
 }
 
@@ -167,26 +133,17 @@ type KRaftVoter struct {
 }
 
 func (x *KRaftVoter) encode(dst []byte, v int16) []byte {
-	dst = binary.BigEndian.AppendUint32(dst, uint32(x.VoterID))
-	dst = append(dst, x.VoterDirectoryID[:]...)
-	dst = protocol.AppendCompactCount(dst, len(x.Endpoints), false)
-	for i := range x.Endpoints {
-		dst = x.Endpoints[i].encode(dst, v)
-	}
+	dst = protocol.AppendInt32(dst, x.VoterID)
+	dst = protocol.AppendUUID(dst, x.VoterDirectoryID)
+	dst = protocol.AppendCompactStructs(dst, x.Endpoints, false, v, (*KRaftVoterEndpoint).encode)
 	dst = x.KRaftVersionFeature.encode(dst, v)
-	dst = append(dst, 0) // no tags
-	return dst
+	return append(dst, 0) // no tags
 }
 
 func (x *KRaftVoter) decode(r *protocol.FieldReader, v int16) {
 	x.VoterID = r.Int32()
 	x.VoterDirectoryID = r.UUID()
-	if n, null := r.CompactCount(5, false); !null {
-		x.Endpoints = make([]KRaftVoterEndpoint, n)
-		for i := range x.Endpoints {
-			x.Endpoints[i].decode(r, v)
-		}
-	}
+	x.Endpoints = protocol.ReadCompactStructs(r, 5, false, v, (*KRaftVoterEndpoint).decode)
 	x.KRaftVersionFeature.decode(r, v)
 	r.SkipTags()
 }
@@ -201,9 +158,8 @@ type KRaftVoterEndpoint struct {
 func (x *KRaftVoterEndpoint) encode(dst []byte, v int16) []byte {
 	dst = protocol.AppendCompactString(dst, x.Name)
 	dst = protocol.AppendCompactString(dst, x.Host)
-	dst = binary.BigEndian.AppendUint16(dst, x.Port)
-	dst = append(dst, 0) // no tags
-	return dst
+	dst = protocol.AppendUint16(dst, x.Port)
+	return append(dst, 0) // no tags
 }
 
 func (x *KRaftVoterEndpoint) decode(r *protocol.FieldReader, v int16) {
@@ -220,10 +176,9 @@ type KRaftVersionRange struct {
 }
 
 func (x *KRaftVersionRange) encode(dst []byte, v int16) []byte {
-	dst = binary.BigEndian.AppendUint16(dst, uint16(x.MinSupportedVersion))
-	dst = binary.BigEndian.AppendUint16(dst, uint16(x.MaxSupportedVersion))
-	dst = append(dst, 0) // no tags
-	return dst
+	dst = protocol.AppendInt16(dst, x.MinSupportedVersion)
+	dst = protocol.AppendInt16(dst, x.MaxSupportedVersion)
+	return append(dst, 0) // no tags
 }
 
 func (x *KRaftVersionRange) decode(r *protocol.FieldReader, v int16) {

@@ -2,11 +2,7 @@
 
 package metadata
 
-import (
-	"encoding/binary"
-
-	"minikafka/protocol"
-)
+import "minikafka/protocol"
 
 // Record type IDs (API keys) of the metadata log.
 const (
@@ -117,20 +113,14 @@ type RegisterBrokerRecord struct {
 }
 
 func (x *RegisterBrokerRecord) encode(dst []byte, v int16) []byte {
-	dst = binary.BigEndian.AppendUint32(dst, uint32(x.BrokerID))
+	dst = protocol.AppendInt32(dst, x.BrokerID)
 	if v >= 2 {
 		dst = protocol.AppendBool(dst, x.IsMigratingZkBroker)
 	}
-	dst = append(dst, x.IncarnationID[:]...)
-	dst = binary.BigEndian.AppendUint64(dst, uint64(x.BrokerEpoch))
-	dst = protocol.AppendCompactCount(dst, len(x.EndPoints), false)
-	for i := range x.EndPoints {
-		dst = x.EndPoints[i].encode(dst, v)
-	}
-	dst = protocol.AppendCompactCount(dst, len(x.Features), false)
-	for i := range x.Features {
-		dst = x.Features[i].encode(dst, v)
-	}
+	dst = protocol.AppendUUID(dst, x.IncarnationID)
+	dst = protocol.AppendInt64(dst, x.BrokerEpoch)
+	dst = protocol.AppendCompactStructs(dst, x.EndPoints, false, v, (*BrokerEndpoint).encode)
+	dst = protocol.AppendCompactStructs(dst, x.Features, false, v, (*BrokerFeature).encode)
 	dst = protocol.AppendCompactNullableString(dst, x.Rack)
 	dst = protocol.AppendBool(dst, x.Fenced)
 	if v >= 1 {
@@ -138,25 +128,12 @@ func (x *RegisterBrokerRecord) encode(dst []byte, v int16) []byte {
 	}
 	var tags protocol.TaggedFields
 	if v >= 3 && len(x.LogDirs) > 0 {
-		tags.Add(0, func(dst []byte) []byte {
-			dst = protocol.AppendCompactCount(dst, len(x.LogDirs), false)
-			for _, e := range x.LogDirs {
-				dst = append(dst, e[:]...)
-			}
-			return dst
-		})
+		tags.Add(0, protocol.AppendCompactArray(nil, x.LogDirs, false, protocol.AppendUUID))
 	}
 	if v == 4 && x.CordonedLogDirs != nil {
-		tags.Add(1, func(dst []byte) []byte {
-			dst = protocol.AppendCompactCount(dst, len(x.CordonedLogDirs), x.CordonedLogDirs == nil)
-			for _, e := range x.CordonedLogDirs {
-				dst = append(dst, e[:]...)
-			}
-			return dst
-		})
+		tags.Add(1, protocol.AppendCompactArray(nil, x.CordonedLogDirs, true, protocol.AppendUUID))
 	}
-	dst = tags.AppendTo(dst)
-	return dst
+	return tags.AppendTo(dst)
 }
 
 func (x *RegisterBrokerRecord) decode(r *protocol.FieldReader, v int16) {
@@ -166,18 +143,8 @@ func (x *RegisterBrokerRecord) decode(r *protocol.FieldReader, v int16) {
 	}
 	x.IncarnationID = r.UUID()
 	x.BrokerEpoch = r.Int64()
-	if n, null := r.CompactCount(7, false); !null {
-		x.EndPoints = make([]BrokerEndpoint, n)
-		for i := range x.EndPoints {
-			x.EndPoints[i].decode(r, v)
-		}
-	}
-	if n, null := r.CompactCount(6, false); !null {
-		x.Features = make([]BrokerFeature, n)
-		for i := range x.Features {
-			x.Features[i].decode(r, v)
-		}
-	}
+	x.EndPoints = protocol.ReadCompactStructs(r, 7, false, v, (*BrokerEndpoint).decode)
+	x.Features = protocol.ReadCompactStructs(r, 6, false, v, (*BrokerFeature).decode)
 	x.Rack = r.CompactNullableString()
 	x.Fenced = r.Boolean()
 	if v >= 1 {
@@ -186,19 +153,9 @@ func (x *RegisterBrokerRecord) decode(r *protocol.FieldReader, v int16) {
 	for tag, r := range r.Tags() {
 		switch {
 		case tag == 0 && v >= 3:
-			if n, null := r.CompactCount(16, false); !null {
-				x.LogDirs = make([]UUID, n)
-				for i := range x.LogDirs {
-					x.LogDirs[i] = r.UUID()
-				}
-			}
+			x.LogDirs = protocol.ReadCompactArray(r, 16, false, protocol.ReadUUID[UUID])
 		case tag == 1 && v == 4:
-			if n, null := r.CompactCount(16, true); !null {
-				x.CordonedLogDirs = make([]UUID, n)
-				for i := range x.CordonedLogDirs {
-					x.CordonedLogDirs[i] = r.UUID()
-				}
-			}
+			x.CordonedLogDirs = protocol.ReadCompactArray(r, 16, true, protocol.ReadUUID[UUID])
 		default:
 			r.Skip()
 		}
@@ -216,10 +173,9 @@ type BrokerEndpoint struct {
 func (x *BrokerEndpoint) encode(dst []byte, v int16) []byte {
 	dst = protocol.AppendCompactString(dst, x.Name)
 	dst = protocol.AppendCompactString(dst, x.Host)
-	dst = binary.BigEndian.AppendUint16(dst, x.Port)
-	dst = binary.BigEndian.AppendUint16(dst, uint16(x.SecurityProtocol))
-	dst = append(dst, 0) // no tags
-	return dst
+	dst = protocol.AppendUint16(dst, x.Port)
+	dst = protocol.AppendInt16(dst, x.SecurityProtocol)
+	return append(dst, 0) // no tags
 }
 
 func (x *BrokerEndpoint) decode(r *protocol.FieldReader, v int16) {
@@ -239,10 +195,9 @@ type BrokerFeature struct {
 
 func (x *BrokerFeature) encode(dst []byte, v int16) []byte {
 	dst = protocol.AppendCompactString(dst, x.Name)
-	dst = binary.BigEndian.AppendUint16(dst, uint16(x.MinSupportedVersion))
-	dst = binary.BigEndian.AppendUint16(dst, uint16(x.MaxSupportedVersion))
-	dst = append(dst, 0) // no tags
-	return dst
+	dst = protocol.AppendInt16(dst, x.MinSupportedVersion)
+	dst = protocol.AppendInt16(dst, x.MaxSupportedVersion)
+	return append(dst, 0) // no tags
 }
 
 func (x *BrokerFeature) decode(r *protocol.FieldReader, v int16) {
@@ -262,10 +217,9 @@ type UnregisterBrokerRecord struct {
 }
 
 func (x *UnregisterBrokerRecord) encode(dst []byte, v int16) []byte {
-	dst = binary.BigEndian.AppendUint32(dst, uint32(x.BrokerID))
-	dst = binary.BigEndian.AppendUint64(dst, uint64(x.BrokerEpoch))
-	dst = append(dst, 0) // no tags
-	return dst
+	dst = protocol.AppendInt32(dst, x.BrokerID)
+	dst = protocol.AppendInt64(dst, x.BrokerEpoch)
+	return append(dst, 0) // no tags
 }
 
 func (x *UnregisterBrokerRecord) decode(r *protocol.FieldReader, v int16) {
@@ -285,9 +239,8 @@ type TopicRecord struct {
 
 func (x *TopicRecord) encode(dst []byte, v int16) []byte {
 	dst = protocol.AppendCompactString(dst, x.Name)
-	dst = append(dst, x.TopicID[:]...)
-	dst = append(dst, 0) // no tags
-	return dst
+	dst = protocol.AppendUUID(dst, x.TopicID)
+	return append(dst, 0) // no tags
 }
 
 func (x *TopicRecord) decode(r *protocol.FieldReader, v int16) {
@@ -317,118 +270,52 @@ type PartitionRecord struct {
 }
 
 func (x *PartitionRecord) encode(dst []byte, v int16) []byte {
-	dst = binary.BigEndian.AppendUint32(dst, uint32(x.PartitionID))
-	dst = append(dst, x.TopicID[:]...)
-	dst = protocol.AppendCompactCount(dst, len(x.Replicas), false)
-	for _, e := range x.Replicas {
-		dst = binary.BigEndian.AppendUint32(dst, uint32(e))
-	}
-	dst = protocol.AppendCompactCount(dst, len(x.ISR), false)
-	for _, e := range x.ISR {
-		dst = binary.BigEndian.AppendUint32(dst, uint32(e))
-	}
-	dst = protocol.AppendCompactCount(dst, len(x.RemovingReplicas), false)
-	for _, e := range x.RemovingReplicas {
-		dst = binary.BigEndian.AppendUint32(dst, uint32(e))
-	}
-	dst = protocol.AppendCompactCount(dst, len(x.AddingReplicas), false)
-	for _, e := range x.AddingReplicas {
-		dst = binary.BigEndian.AppendUint32(dst, uint32(e))
-	}
-	dst = binary.BigEndian.AppendUint32(dst, uint32(x.Leader))
-	dst = binary.BigEndian.AppendUint32(dst, uint32(x.LeaderEpoch))
-	dst = binary.BigEndian.AppendUint32(dst, uint32(x.PartitionEpoch))
+	dst = protocol.AppendInt32(dst, x.PartitionID)
+	dst = protocol.AppendUUID(dst, x.TopicID)
+	dst = protocol.AppendCompactArray(dst, x.Replicas, false, protocol.AppendInt32)
+	dst = protocol.AppendCompactArray(dst, x.ISR, false, protocol.AppendInt32)
+	dst = protocol.AppendCompactArray(dst, x.RemovingReplicas, false, protocol.AppendInt32)
+	dst = protocol.AppendCompactArray(dst, x.AddingReplicas, false, protocol.AppendInt32)
+	dst = protocol.AppendInt32(dst, x.Leader)
+	dst = protocol.AppendInt32(dst, x.LeaderEpoch)
+	dst = protocol.AppendInt32(dst, x.PartitionEpoch)
 	if v >= 1 {
-		dst = protocol.AppendCompactCount(dst, len(x.Directories), false)
-		for _, e := range x.Directories {
-			dst = append(dst, e[:]...)
-		}
+		dst = protocol.AppendCompactArray(dst, x.Directories, false, protocol.AppendUUID)
 	}
 	var tags protocol.TaggedFields
 	if x.LeaderRecoveryState != 0 {
-		tags.Add(0, func(dst []byte) []byte {
-			dst = append(dst, byte(x.LeaderRecoveryState))
-			return dst
-		})
+		tags.Add(0, protocol.AppendInt8(nil, x.LeaderRecoveryState))
 	}
 	if v == 2 && x.EligibleLeaderReplicas != nil {
-		tags.Add(1, func(dst []byte) []byte {
-			dst = protocol.AppendCompactCount(dst, len(x.EligibleLeaderReplicas), x.EligibleLeaderReplicas == nil)
-			for _, e := range x.EligibleLeaderReplicas {
-				dst = binary.BigEndian.AppendUint32(dst, uint32(e))
-			}
-			return dst
-		})
+		tags.Add(1, protocol.AppendCompactArray(nil, x.EligibleLeaderReplicas, true, protocol.AppendInt32))
 	}
 	if v == 2 && x.LastKnownELR != nil {
-		tags.Add(2, func(dst []byte) []byte {
-			dst = protocol.AppendCompactCount(dst, len(x.LastKnownELR), x.LastKnownELR == nil)
-			for _, e := range x.LastKnownELR {
-				dst = binary.BigEndian.AppendUint32(dst, uint32(e))
-			}
-			return dst
-		})
+		tags.Add(2, protocol.AppendCompactArray(nil, x.LastKnownELR, true, protocol.AppendInt32))
 	}
-	dst = tags.AppendTo(dst)
-	return dst
+	return tags.AppendTo(dst)
 }
 
 func (x *PartitionRecord) decode(r *protocol.FieldReader, v int16) {
 	x.PartitionID = r.Int32()
 	x.TopicID = r.UUID()
-	if n, null := r.CompactCount(4, false); !null {
-		x.Replicas = make([]int32, n)
-		for i := range x.Replicas {
-			x.Replicas[i] = r.Int32()
-		}
-	}
-	if n, null := r.CompactCount(4, false); !null {
-		x.ISR = make([]int32, n)
-		for i := range x.ISR {
-			x.ISR[i] = r.Int32()
-		}
-	}
-	if n, null := r.CompactCount(4, false); !null {
-		x.RemovingReplicas = make([]int32, n)
-		for i := range x.RemovingReplicas {
-			x.RemovingReplicas[i] = r.Int32()
-		}
-	}
-	if n, null := r.CompactCount(4, false); !null {
-		x.AddingReplicas = make([]int32, n)
-		for i := range x.AddingReplicas {
-			x.AddingReplicas[i] = r.Int32()
-		}
-	}
+	x.Replicas = protocol.ReadCompactArray(r, 4, false, (*protocol.FieldReader).Int32)
+	x.ISR = protocol.ReadCompactArray(r, 4, false, (*protocol.FieldReader).Int32)
+	x.RemovingReplicas = protocol.ReadCompactArray(r, 4, false, (*protocol.FieldReader).Int32)
+	x.AddingReplicas = protocol.ReadCompactArray(r, 4, false, (*protocol.FieldReader).Int32)
 	x.Leader = r.Int32()
 	x.LeaderEpoch = r.Int32()
 	x.PartitionEpoch = r.Int32()
 	if v >= 1 {
-		if n, null := r.CompactCount(16, false); !null {
-			x.Directories = make([]UUID, n)
-			for i := range x.Directories {
-				x.Directories[i] = r.UUID()
-			}
-		}
+		x.Directories = protocol.ReadCompactArray(r, 16, false, protocol.ReadUUID[UUID])
 	}
 	for tag, r := range r.Tags() {
 		switch {
 		case tag == 0:
 			x.LeaderRecoveryState = r.Int8()
 		case tag == 1 && v == 2:
-			if n, null := r.CompactCount(4, true); !null {
-				x.EligibleLeaderReplicas = make([]int32, n)
-				for i := range x.EligibleLeaderReplicas {
-					x.EligibleLeaderReplicas[i] = r.Int32()
-				}
-			}
+			x.EligibleLeaderReplicas = protocol.ReadCompactArray(r, 4, true, (*protocol.FieldReader).Int32)
 		case tag == 2 && v == 2:
-			if n, null := r.CompactCount(4, true); !null {
-				x.LastKnownELR = make([]int32, n)
-				for i := range x.LastKnownELR {
-					x.LastKnownELR[i] = r.Int32()
-				}
-			}
+			x.LastKnownELR = protocol.ReadCompactArray(r, 4, true, (*protocol.FieldReader).Int32)
 		default:
 			r.Skip()
 		}
@@ -447,12 +334,11 @@ type ConfigRecord struct {
 }
 
 func (x *ConfigRecord) encode(dst []byte, v int16) []byte {
-	dst = append(dst, byte(x.ResourceType))
+	dst = protocol.AppendInt8(dst, x.ResourceType)
 	dst = protocol.AppendCompactString(dst, x.ResourceName)
 	dst = protocol.AppendCompactString(dst, x.Name)
 	dst = protocol.AppendCompactNullableString(dst, x.Value)
-	dst = append(dst, 0) // no tags
-	return dst
+	return append(dst, 0) // no tags
 }
 
 func (x *ConfigRecord) decode(r *protocol.FieldReader, v int16) {
@@ -482,86 +368,37 @@ type PartitionChangeRecord struct {
 }
 
 func (x *PartitionChangeRecord) encode(dst []byte, v int16) []byte {
-	dst = binary.BigEndian.AppendUint32(dst, uint32(x.PartitionID))
-	dst = append(dst, x.TopicID[:]...)
+	dst = protocol.AppendInt32(dst, x.PartitionID)
+	dst = protocol.AppendUUID(dst, x.TopicID)
 	var tags protocol.TaggedFields
 	if x.ISR != nil {
-		tags.Add(0, func(dst []byte) []byte {
-			dst = protocol.AppendCompactCount(dst, len(x.ISR), x.ISR == nil)
-			for _, e := range x.ISR {
-				dst = binary.BigEndian.AppendUint32(dst, uint32(e))
-			}
-			return dst
-		})
+		tags.Add(0, protocol.AppendCompactArray(nil, x.ISR, true, protocol.AppendInt32))
 	}
 	if x.Leader != nil && *x.Leader != -2 {
-		tags.Add(1, func(dst []byte) []byte {
-			dst = binary.BigEndian.AppendUint32(dst, uint32(*x.Leader))
-			return dst
-		})
+		tags.Add(1, protocol.AppendInt32(nil, *x.Leader))
 	}
 	if x.Replicas != nil {
-		tags.Add(2, func(dst []byte) []byte {
-			dst = protocol.AppendCompactCount(dst, len(x.Replicas), x.Replicas == nil)
-			for _, e := range x.Replicas {
-				dst = binary.BigEndian.AppendUint32(dst, uint32(e))
-			}
-			return dst
-		})
+		tags.Add(2, protocol.AppendCompactArray(nil, x.Replicas, true, protocol.AppendInt32))
 	}
 	if x.RemovingReplicas != nil {
-		tags.Add(3, func(dst []byte) []byte {
-			dst = protocol.AppendCompactCount(dst, len(x.RemovingReplicas), x.RemovingReplicas == nil)
-			for _, e := range x.RemovingReplicas {
-				dst = binary.BigEndian.AppendUint32(dst, uint32(e))
-			}
-			return dst
-		})
+		tags.Add(3, protocol.AppendCompactArray(nil, x.RemovingReplicas, true, protocol.AppendInt32))
 	}
 	if x.AddingReplicas != nil {
-		tags.Add(4, func(dst []byte) []byte {
-			dst = protocol.AppendCompactCount(dst, len(x.AddingReplicas), x.AddingReplicas == nil)
-			for _, e := range x.AddingReplicas {
-				dst = binary.BigEndian.AppendUint32(dst, uint32(e))
-			}
-			return dst
-		})
+		tags.Add(4, protocol.AppendCompactArray(nil, x.AddingReplicas, true, protocol.AppendInt32))
 	}
 	if x.LeaderRecoveryState != nil && *x.LeaderRecoveryState != -1 {
-		tags.Add(5, func(dst []byte) []byte {
-			dst = append(dst, byte(*x.LeaderRecoveryState))
-			return dst
-		})
+		tags.Add(5, protocol.AppendInt8(nil, *x.LeaderRecoveryState))
 	}
 	if v == 2 && x.EligibleLeaderReplicas != nil {
-		tags.Add(6, func(dst []byte) []byte {
-			dst = protocol.AppendCompactCount(dst, len(x.EligibleLeaderReplicas), x.EligibleLeaderReplicas == nil)
-			for _, e := range x.EligibleLeaderReplicas {
-				dst = binary.BigEndian.AppendUint32(dst, uint32(e))
-			}
-			return dst
-		})
+		tags.Add(6, protocol.AppendCompactArray(nil, x.EligibleLeaderReplicas, true, protocol.AppendInt32))
 	}
 	if v == 2 && x.LastKnownELR != nil {
-		tags.Add(7, func(dst []byte) []byte {
-			dst = protocol.AppendCompactCount(dst, len(x.LastKnownELR), x.LastKnownELR == nil)
-			for _, e := range x.LastKnownELR {
-				dst = binary.BigEndian.AppendUint32(dst, uint32(e))
-			}
-			return dst
-		})
+		tags.Add(7, protocol.AppendCompactArray(nil, x.LastKnownELR, true, protocol.AppendInt32))
 	}
 	if v >= 1 && x.Directories != nil {
-		tags.Add(8, func(dst []byte) []byte {
-			dst = protocol.AppendCompactCount(dst, len(x.Directories), x.Directories == nil)
-			for _, e := range x.Directories {
-				dst = append(dst, e[:]...)
-			}
-			return dst
-		})
+		tags.Add(8, protocol.AppendCompactArray(nil, x.Directories, true, protocol.AppendUUID))
 	}
-	dst = tags.AppendTo(dst)
-	return dst
+	return tags.AppendTo(dst)
 }
 
 func (x *PartitionChangeRecord) decode(r *protocol.FieldReader, v int16) {
@@ -570,60 +407,25 @@ func (x *PartitionChangeRecord) decode(r *protocol.FieldReader, v int16) {
 	for tag, r := range r.Tags() {
 		switch {
 		case tag == 0:
-			if n, null := r.CompactCount(4, true); !null {
-				x.ISR = make([]int32, n)
-				for i := range x.ISR {
-					x.ISR[i] = r.Int32()
-				}
-			}
+			x.ISR = protocol.ReadCompactArray(r, 4, true, (*protocol.FieldReader).Int32)
 		case tag == 1:
 			value := r.Int32()
 			x.Leader = &value
 		case tag == 2:
-			if n, null := r.CompactCount(4, true); !null {
-				x.Replicas = make([]int32, n)
-				for i := range x.Replicas {
-					x.Replicas[i] = r.Int32()
-				}
-			}
+			x.Replicas = protocol.ReadCompactArray(r, 4, true, (*protocol.FieldReader).Int32)
 		case tag == 3:
-			if n, null := r.CompactCount(4, true); !null {
-				x.RemovingReplicas = make([]int32, n)
-				for i := range x.RemovingReplicas {
-					x.RemovingReplicas[i] = r.Int32()
-				}
-			}
+			x.RemovingReplicas = protocol.ReadCompactArray(r, 4, true, (*protocol.FieldReader).Int32)
 		case tag == 4:
-			if n, null := r.CompactCount(4, true); !null {
-				x.AddingReplicas = make([]int32, n)
-				for i := range x.AddingReplicas {
-					x.AddingReplicas[i] = r.Int32()
-				}
-			}
+			x.AddingReplicas = protocol.ReadCompactArray(r, 4, true, (*protocol.FieldReader).Int32)
 		case tag == 5:
 			value := r.Int8()
 			x.LeaderRecoveryState = &value
 		case tag == 6 && v == 2:
-			if n, null := r.CompactCount(4, true); !null {
-				x.EligibleLeaderReplicas = make([]int32, n)
-				for i := range x.EligibleLeaderReplicas {
-					x.EligibleLeaderReplicas[i] = r.Int32()
-				}
-			}
+			x.EligibleLeaderReplicas = protocol.ReadCompactArray(r, 4, true, (*protocol.FieldReader).Int32)
 		case tag == 7 && v == 2:
-			if n, null := r.CompactCount(4, true); !null {
-				x.LastKnownELR = make([]int32, n)
-				for i := range x.LastKnownELR {
-					x.LastKnownELR[i] = r.Int32()
-				}
-			}
+			x.LastKnownELR = protocol.ReadCompactArray(r, 4, true, (*protocol.FieldReader).Int32)
 		case tag == 8 && v >= 1:
-			if n, null := r.CompactCount(16, true); !null {
-				x.Directories = make([]UUID, n)
-				for i := range x.Directories {
-					x.Directories[i] = r.UUID()
-				}
-			}
+			x.Directories = protocol.ReadCompactArray(r, 16, true, protocol.ReadUUID[UUID])
 		default:
 			r.Skip()
 		}
@@ -640,10 +442,9 @@ type FenceBrokerRecord struct {
 }
 
 func (x *FenceBrokerRecord) encode(dst []byte, v int16) []byte {
-	dst = binary.BigEndian.AppendUint32(dst, uint32(x.ID))
-	dst = binary.BigEndian.AppendUint64(dst, uint64(x.Epoch))
-	dst = append(dst, 0) // no tags
-	return dst
+	dst = protocol.AppendInt32(dst, x.ID)
+	dst = protocol.AppendInt64(dst, x.Epoch)
+	return append(dst, 0) // no tags
 }
 
 func (x *FenceBrokerRecord) decode(r *protocol.FieldReader, v int16) {
@@ -662,10 +463,9 @@ type UnfenceBrokerRecord struct {
 }
 
 func (x *UnfenceBrokerRecord) encode(dst []byte, v int16) []byte {
-	dst = binary.BigEndian.AppendUint32(dst, uint32(x.ID))
-	dst = binary.BigEndian.AppendUint64(dst, uint64(x.Epoch))
-	dst = append(dst, 0) // no tags
-	return dst
+	dst = protocol.AppendInt32(dst, x.ID)
+	dst = protocol.AppendInt64(dst, x.Epoch)
+	return append(dst, 0) // no tags
 }
 
 func (x *UnfenceBrokerRecord) decode(r *protocol.FieldReader, v int16) {
@@ -683,9 +483,8 @@ type RemoveTopicRecord struct {
 }
 
 func (x *RemoveTopicRecord) encode(dst []byte, v int16) []byte {
-	dst = append(dst, x.TopicID[:]...)
-	dst = append(dst, 0) // no tags
-	return dst
+	dst = protocol.AppendUUID(dst, x.TopicID)
+	return append(dst, 0) // no tags
 }
 
 func (x *RemoveTopicRecord) decode(r *protocol.FieldReader, v int16) {
@@ -710,27 +509,18 @@ type DelegationTokenRecord struct {
 func (x *DelegationTokenRecord) encode(dst []byte, v int16) []byte {
 	dst = protocol.AppendCompactString(dst, x.Owner)
 	dst = protocol.AppendCompactString(dst, x.Requester)
-	dst = protocol.AppendCompactCount(dst, len(x.Renewers), false)
-	for _, e := range x.Renewers {
-		dst = protocol.AppendCompactString(dst, e)
-	}
-	dst = binary.BigEndian.AppendUint64(dst, uint64(x.IssueTimestamp))
-	dst = binary.BigEndian.AppendUint64(dst, uint64(x.MaxTimestamp))
-	dst = binary.BigEndian.AppendUint64(dst, uint64(x.ExpirationTimestamp))
+	dst = protocol.AppendCompactArray(dst, x.Renewers, false, protocol.AppendCompactString)
+	dst = protocol.AppendInt64(dst, x.IssueTimestamp)
+	dst = protocol.AppendInt64(dst, x.MaxTimestamp)
+	dst = protocol.AppendInt64(dst, x.ExpirationTimestamp)
 	dst = protocol.AppendCompactString(dst, x.TokenID)
-	dst = append(dst, 0) // no tags
-	return dst
+	return append(dst, 0) // no tags
 }
 
 func (x *DelegationTokenRecord) decode(r *protocol.FieldReader, v int16) {
 	x.Owner = r.CompactString()
 	x.Requester = r.CompactString()
-	if n, null := r.CompactCount(1, false); !null {
-		x.Renewers = make([]string, n)
-		for i := range x.Renewers {
-			x.Renewers[i] = r.CompactString()
-		}
-	}
+	x.Renewers = protocol.ReadCompactArray(r, 1, false, (*protocol.FieldReader).CompactString)
 	x.IssueTimestamp = r.Int64()
 	x.MaxTimestamp = r.Int64()
 	x.ExpirationTimestamp = r.Int64()
@@ -753,13 +543,12 @@ type UserScramCredentialRecord struct {
 
 func (x *UserScramCredentialRecord) encode(dst []byte, v int16) []byte {
 	dst = protocol.AppendCompactString(dst, x.Name)
-	dst = append(dst, byte(x.Mechanism))
+	dst = protocol.AppendInt8(dst, x.Mechanism)
 	dst = protocol.AppendCompactBytes(dst, x.Salt)
 	dst = protocol.AppendCompactBytes(dst, x.StoredKey)
 	dst = protocol.AppendCompactBytes(dst, x.ServerKey)
-	dst = binary.BigEndian.AppendUint32(dst, uint32(x.Iterations))
-	dst = append(dst, 0) // no tags
-	return dst
+	dst = protocol.AppendInt32(dst, x.Iterations)
+	return append(dst, 0) // no tags
 }
 
 func (x *UserScramCredentialRecord) decode(r *protocol.FieldReader, v int16) {
@@ -783,9 +572,8 @@ type FeatureLevelRecord struct {
 
 func (x *FeatureLevelRecord) encode(dst []byte, v int16) []byte {
 	dst = protocol.AppendCompactString(dst, x.Name)
-	dst = binary.BigEndian.AppendUint16(dst, uint16(x.FeatureLevel))
-	dst = append(dst, 0) // no tags
-	return dst
+	dst = protocol.AppendInt16(dst, x.FeatureLevel)
+	return append(dst, 0) // no tags
 }
 
 func (x *FeatureLevelRecord) decode(r *protocol.FieldReader, v int16) {
@@ -806,24 +594,15 @@ type ClientQuotaRecord struct {
 }
 
 func (x *ClientQuotaRecord) encode(dst []byte, v int16) []byte {
-	dst = protocol.AppendCompactCount(dst, len(x.Entity), false)
-	for i := range x.Entity {
-		dst = x.Entity[i].encode(dst, v)
-	}
+	dst = protocol.AppendCompactStructs(dst, x.Entity, false, v, (*QuotaEntity).encode)
 	dst = protocol.AppendCompactString(dst, x.QuotaKey)
 	dst = protocol.AppendFloat64(dst, x.Value)
 	dst = protocol.AppendBool(dst, x.Remove)
-	dst = append(dst, 0) // no tags
-	return dst
+	return append(dst, 0) // no tags
 }
 
 func (x *ClientQuotaRecord) decode(r *protocol.FieldReader, v int16) {
-	if n, null := r.CompactCount(3, false); !null {
-		x.Entity = make([]QuotaEntity, n)
-		for i := range x.Entity {
-			x.Entity[i].decode(r, v)
-		}
-	}
+	x.Entity = protocol.ReadCompactStructs(r, 3, false, v, (*QuotaEntity).decode)
 	x.QuotaKey = r.CompactString()
 	x.Value = r.Float64()
 	x.Remove = r.Boolean()
@@ -839,8 +618,7 @@ type QuotaEntity struct {
 func (x *QuotaEntity) encode(dst []byte, v int16) []byte {
 	dst = protocol.AppendCompactString(dst, x.EntityType)
 	dst = protocol.AppendCompactNullableString(dst, x.EntityName)
-	dst = append(dst, 0) // no tags
-	return dst
+	return append(dst, 0) // no tags
 }
 
 func (x *QuotaEntity) decode(r *protocol.FieldReader, v int16) {
@@ -860,11 +638,10 @@ type ProducerIdsRecord struct {
 }
 
 func (x *ProducerIdsRecord) encode(dst []byte, v int16) []byte {
-	dst = binary.BigEndian.AppendUint32(dst, uint32(x.BrokerID))
-	dst = binary.BigEndian.AppendUint64(dst, uint64(x.BrokerEpoch))
-	dst = binary.BigEndian.AppendUint64(dst, uint64(x.NextProducerID))
-	dst = append(dst, 0) // no tags
-	return dst
+	dst = protocol.AppendInt32(dst, x.BrokerID)
+	dst = protocol.AppendInt64(dst, x.BrokerEpoch)
+	dst = protocol.AppendInt64(dst, x.NextProducerID)
+	return append(dst, 0) // no tags
 }
 
 func (x *ProducerIdsRecord) decode(r *protocol.FieldReader, v int16) {
@@ -888,41 +665,22 @@ type BrokerRegistrationChangeRecord struct {
 }
 
 func (x *BrokerRegistrationChangeRecord) encode(dst []byte, v int16) []byte {
-	dst = binary.BigEndian.AppendUint32(dst, uint32(x.BrokerID))
-	dst = binary.BigEndian.AppendUint64(dst, uint64(x.BrokerEpoch))
+	dst = protocol.AppendInt32(dst, x.BrokerID)
+	dst = protocol.AppendInt64(dst, x.BrokerEpoch)
 	var tags protocol.TaggedFields
 	if x.Fenced != 0 {
-		tags.Add(0, func(dst []byte) []byte {
-			dst = append(dst, byte(x.Fenced))
-			return dst
-		})
+		tags.Add(0, protocol.AppendInt8(nil, x.Fenced))
 	}
 	if v >= 1 && x.InControlledShutdown != 0 {
-		tags.Add(1, func(dst []byte) []byte {
-			dst = append(dst, byte(x.InControlledShutdown))
-			return dst
-		})
+		tags.Add(1, protocol.AppendInt8(nil, x.InControlledShutdown))
 	}
 	if v >= 2 && len(x.LogDirs) > 0 {
-		tags.Add(2, func(dst []byte) []byte {
-			dst = protocol.AppendCompactCount(dst, len(x.LogDirs), false)
-			for _, e := range x.LogDirs {
-				dst = append(dst, e[:]...)
-			}
-			return dst
-		})
+		tags.Add(2, protocol.AppendCompactArray(nil, x.LogDirs, false, protocol.AppendUUID))
 	}
 	if v == 3 && x.CordonedLogDirs != nil {
-		tags.Add(3, func(dst []byte) []byte {
-			dst = protocol.AppendCompactCount(dst, len(x.CordonedLogDirs), x.CordonedLogDirs == nil)
-			for _, e := range x.CordonedLogDirs {
-				dst = append(dst, e[:]...)
-			}
-			return dst
-		})
+		tags.Add(3, protocol.AppendCompactArray(nil, x.CordonedLogDirs, true, protocol.AppendUUID))
 	}
-	dst = tags.AppendTo(dst)
-	return dst
+	return tags.AppendTo(dst)
 }
 
 func (x *BrokerRegistrationChangeRecord) decode(r *protocol.FieldReader, v int16) {
@@ -935,19 +693,9 @@ func (x *BrokerRegistrationChangeRecord) decode(r *protocol.FieldReader, v int16
 		case tag == 1 && v >= 1:
 			x.InControlledShutdown = r.Int8()
 		case tag == 2 && v >= 2:
-			if n, null := r.CompactCount(16, false); !null {
-				x.LogDirs = make([]UUID, n)
-				for i := range x.LogDirs {
-					x.LogDirs[i] = r.UUID()
-				}
-			}
+			x.LogDirs = protocol.ReadCompactArray(r, 16, false, protocol.ReadUUID[UUID])
 		case tag == 3 && v == 3:
-			if n, null := r.CompactCount(16, true); !null {
-				x.CordonedLogDirs = make([]UUID, n)
-				for i := range x.CordonedLogDirs {
-					x.CordonedLogDirs[i] = r.UUID()
-				}
-			}
+			x.CordonedLogDirs = protocol.ReadCompactArray(r, 16, true, protocol.ReadUUID[UUID])
 		default:
 			r.Skip()
 		}
@@ -970,16 +718,15 @@ type AccessControlEntryRecord struct {
 }
 
 func (x *AccessControlEntryRecord) encode(dst []byte, v int16) []byte {
-	dst = append(dst, x.ID[:]...)
-	dst = append(dst, byte(x.ResourceType))
+	dst = protocol.AppendUUID(dst, x.ID)
+	dst = protocol.AppendInt8(dst, x.ResourceType)
 	dst = protocol.AppendCompactString(dst, x.ResourceName)
-	dst = append(dst, byte(x.PatternType))
+	dst = protocol.AppendInt8(dst, x.PatternType)
 	dst = protocol.AppendCompactString(dst, x.Principal)
 	dst = protocol.AppendCompactString(dst, x.Host)
-	dst = append(dst, byte(x.Operation))
-	dst = append(dst, byte(x.PermissionType))
-	dst = append(dst, 0) // no tags
-	return dst
+	dst = protocol.AppendInt8(dst, x.Operation)
+	dst = protocol.AppendInt8(dst, x.PermissionType)
+	return append(dst, 0) // no tags
 }
 
 func (x *AccessControlEntryRecord) decode(r *protocol.FieldReader, v int16) {
@@ -1003,9 +750,8 @@ type RemoveAccessControlEntryRecord struct {
 }
 
 func (x *RemoveAccessControlEntryRecord) encode(dst []byte, v int16) []byte {
-	dst = append(dst, x.ID[:]...)
-	dst = append(dst, 0) // no tags
-	return dst
+	dst = protocol.AppendUUID(dst, x.ID)
+	return append(dst, 0) // no tags
 }
 
 func (x *RemoveAccessControlEntryRecord) decode(r *protocol.FieldReader, v int16) {
@@ -1020,8 +766,7 @@ func (*RemoveAccessControlEntryRecord) Key() int16 { return KeyRemoveAccessContr
 type NoOpRecord struct{}
 
 func (x *NoOpRecord) encode(dst []byte, v int16) []byte {
-	dst = append(dst, 0) // no tags
-	return dst
+	return append(dst, 0) // no tags
 }
 
 func (x *NoOpRecord) decode(r *protocol.FieldReader, v int16) {
@@ -1037,9 +782,8 @@ type ZkMigrationStateRecord struct {
 }
 
 func (x *ZkMigrationStateRecord) encode(dst []byte, v int16) []byte {
-	dst = append(dst, byte(x.ZkMigrationState))
-	dst = append(dst, 0) // no tags
-	return dst
+	dst = protocol.AppendInt8(dst, x.ZkMigrationState)
+	return append(dst, 0) // no tags
 }
 
 func (x *ZkMigrationStateRecord) decode(r *protocol.FieldReader, v int16) {
@@ -1058,9 +802,8 @@ type RemoveUserScramCredentialRecord struct {
 
 func (x *RemoveUserScramCredentialRecord) encode(dst []byte, v int16) []byte {
 	dst = protocol.AppendCompactString(dst, x.Name)
-	dst = append(dst, byte(x.Mechanism))
-	dst = append(dst, 0) // no tags
-	return dst
+	dst = protocol.AppendInt8(dst, x.Mechanism)
+	return append(dst, 0) // no tags
 }
 
 func (x *RemoveUserScramCredentialRecord) decode(r *protocol.FieldReader, v int16) {
@@ -1080,13 +823,9 @@ type BeginTransactionRecord struct {
 func (x *BeginTransactionRecord) encode(dst []byte, v int16) []byte {
 	var tags protocol.TaggedFields
 	if x.Name != nil {
-		tags.Add(0, func(dst []byte) []byte {
-			dst = protocol.AppendCompactNullableString(dst, x.Name)
-			return dst
-		})
+		tags.Add(0, protocol.AppendCompactNullableString(nil, x.Name))
 	}
-	dst = tags.AppendTo(dst)
-	return dst
+	return tags.AppendTo(dst)
 }
 
 func (x *BeginTransactionRecord) decode(r *protocol.FieldReader, v int16) {
@@ -1107,8 +846,7 @@ func (*BeginTransactionRecord) Key() int16 { return KeyBeginTransaction }
 type EndTransactionRecord struct{}
 
 func (x *EndTransactionRecord) encode(dst []byte, v int16) []byte {
-	dst = append(dst, 0) // no tags
-	return dst
+	return append(dst, 0) // no tags
 }
 
 func (x *EndTransactionRecord) decode(r *protocol.FieldReader, v int16) {
@@ -1126,13 +864,9 @@ type AbortTransactionRecord struct {
 func (x *AbortTransactionRecord) encode(dst []byte, v int16) []byte {
 	var tags protocol.TaggedFields
 	if x.Reason != nil {
-		tags.Add(0, func(dst []byte) []byte {
-			dst = protocol.AppendCompactNullableString(dst, x.Reason)
-			return dst
-		})
+		tags.Add(0, protocol.AppendCompactNullableString(nil, x.Reason))
 	}
-	dst = tags.AppendTo(dst)
-	return dst
+	return tags.AppendTo(dst)
 }
 
 func (x *AbortTransactionRecord) decode(r *protocol.FieldReader, v int16) {
@@ -1156,8 +890,7 @@ type RemoveDelegationTokenRecord struct {
 
 func (x *RemoveDelegationTokenRecord) encode(dst []byte, v int16) []byte {
 	dst = protocol.AppendCompactString(dst, x.TokenID)
-	dst = append(dst, 0) // no tags
-	return dst
+	return append(dst, 0) // no tags
 }
 
 func (x *RemoveDelegationTokenRecord) decode(r *protocol.FieldReader, v int16) {
@@ -1178,37 +911,20 @@ type RegisterControllerRecord struct {
 }
 
 func (x *RegisterControllerRecord) encode(dst []byte, v int16) []byte {
-	dst = binary.BigEndian.AppendUint32(dst, uint32(x.ControllerID))
-	dst = append(dst, x.IncarnationID[:]...)
+	dst = protocol.AppendInt32(dst, x.ControllerID)
+	dst = protocol.AppendUUID(dst, x.IncarnationID)
 	dst = protocol.AppendBool(dst, x.ZkMigrationReady)
-	dst = protocol.AppendCompactCount(dst, len(x.EndPoints), false)
-	for i := range x.EndPoints {
-		dst = x.EndPoints[i].encode(dst, v)
-	}
-	dst = protocol.AppendCompactCount(dst, len(x.Features), false)
-	for i := range x.Features {
-		dst = x.Features[i].encode(dst, v)
-	}
-	dst = append(dst, 0) // no tags
-	return dst
+	dst = protocol.AppendCompactStructs(dst, x.EndPoints, false, v, (*ControllerEndpoint).encode)
+	dst = protocol.AppendCompactStructs(dst, x.Features, false, v, (*ControllerFeature).encode)
+	return append(dst, 0) // no tags
 }
 
 func (x *RegisterControllerRecord) decode(r *protocol.FieldReader, v int16) {
 	x.ControllerID = r.Int32()
 	x.IncarnationID = r.UUID()
 	x.ZkMigrationReady = r.Boolean()
-	if n, null := r.CompactCount(7, false); !null {
-		x.EndPoints = make([]ControllerEndpoint, n)
-		for i := range x.EndPoints {
-			x.EndPoints[i].decode(r, v)
-		}
-	}
-	if n, null := r.CompactCount(6, false); !null {
-		x.Features = make([]ControllerFeature, n)
-		for i := range x.Features {
-			x.Features[i].decode(r, v)
-		}
-	}
+	x.EndPoints = protocol.ReadCompactStructs(r, 7, false, v, (*ControllerEndpoint).decode)
+	x.Features = protocol.ReadCompactStructs(r, 6, false, v, (*ControllerFeature).decode)
 	r.SkipTags()
 }
 
@@ -1223,10 +939,9 @@ type ControllerEndpoint struct {
 func (x *ControllerEndpoint) encode(dst []byte, v int16) []byte {
 	dst = protocol.AppendCompactString(dst, x.Name)
 	dst = protocol.AppendCompactString(dst, x.Host)
-	dst = binary.BigEndian.AppendUint16(dst, x.Port)
-	dst = binary.BigEndian.AppendUint16(dst, uint16(x.SecurityProtocol))
-	dst = append(dst, 0) // no tags
-	return dst
+	dst = protocol.AppendUint16(dst, x.Port)
+	dst = protocol.AppendInt16(dst, x.SecurityProtocol)
+	return append(dst, 0) // no tags
 }
 
 func (x *ControllerEndpoint) decode(r *protocol.FieldReader, v int16) {
@@ -1246,10 +961,9 @@ type ControllerFeature struct {
 
 func (x *ControllerFeature) encode(dst []byte, v int16) []byte {
 	dst = protocol.AppendCompactString(dst, x.Name)
-	dst = binary.BigEndian.AppendUint16(dst, uint16(x.MinSupportedVersion))
-	dst = binary.BigEndian.AppendUint16(dst, uint16(x.MaxSupportedVersion))
-	dst = append(dst, 0) // no tags
-	return dst
+	dst = protocol.AppendInt16(dst, x.MinSupportedVersion)
+	dst = protocol.AppendInt16(dst, x.MaxSupportedVersion)
+	return append(dst, 0) // no tags
 }
 
 func (x *ControllerFeature) decode(r *protocol.FieldReader, v int16) {
@@ -1269,8 +983,7 @@ type ClearElrRecord struct {
 
 func (x *ClearElrRecord) encode(dst []byte, v int16) []byte {
 	dst = protocol.AppendCompactString(dst, x.TopicName)
-	dst = append(dst, 0) // no tags
-	return dst
+	return append(dst, 0) // no tags
 }
 
 func (x *ClearElrRecord) decode(r *protocol.FieldReader, v int16) {
@@ -1287,9 +1000,8 @@ type UnregisterControllerRecord struct {
 }
 
 func (x *UnregisterControllerRecord) encode(dst []byte, v int16) []byte {
-	dst = binary.BigEndian.AppendUint32(dst, uint32(x.ControllerID))
-	dst = append(dst, 0) // no tags
-	return dst
+	dst = protocol.AppendInt32(dst, x.ControllerID)
+	return append(dst, 0) // no tags
 }
 
 func (x *UnregisterControllerRecord) decode(r *protocol.FieldReader, v int16) {
