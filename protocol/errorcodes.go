@@ -1,6 +1,9 @@
 package protocol
 
 import (
+	"reflect"
+	"sync"
+
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
@@ -37,6 +40,66 @@ func EachErrorCode(resp kmsg.Response, version int16, failed func(code int16)) (
 		return successes
 	}
 	return eachErrorCode(resp, version, failed)
+}
+
+// errorCodeField is a struct's ErrorCode field, or an array of structs that contain error codes.
+type errorCodeField struct {
+	index   int              // Index of the field in its struct.
+	element []errorCodeField // Fields of the array's elements, or nil for an ErrorCode field.
+}
+
+// responseErrorCodeFields returns the error code fields of each kmsg response, by its pointer type.
+//
+//nolint:gochecknoglobals // read-only lookup table
+var responseErrorCodeFields = sync.OnceValue(func() map[reflect.Type][]errorCodeField {
+	fields := map[reflect.Type][]errorCodeField{}
+	for key := range int16(kmsg.MaxKey + 1) {
+		if resp := kmsg.ResponseForKey(key); resp != nil {
+			t := reflect.TypeOf(resp)
+			fields[t] = findErrorCodeFields(t.Elem())
+		}
+	}
+	return fields
+})
+
+func findErrorCodeFields(t reflect.Type) (fields []errorCodeField) {
+	for i := range t.NumField() {
+		switch f := t.Field(i); {
+		case f.Name == "ErrorCode":
+			fields = append(fields, errorCodeField{index: i})
+		case f.Type.Kind() == reflect.Slice && f.Type.Elem().Kind() == reflect.Struct:
+			if element := findErrorCodeFields(f.Type.Elem()); element != nil {
+				fields = append(fields, errorCodeField{index: i, element: element})
+			}
+		}
+	}
+	return fields
+}
+
+// reflectErrorCodes implements eachErrorCode for any kmsg response, without allocating.
+// hasTopLevelCode is false if the response's version does not encode its ErrorCode field.
+func reflectErrorCodes(resp kmsg.Response, hasTopLevelCode bool, failed func(code int16)) (successes int) {
+	fields := responseErrorCodeFields()[reflect.TypeOf(resp)]
+	if fields == nil {
+		return 0
+	}
+	return visitErrorCodeFields(reflect.ValueOf(resp).Elem(), fields, hasTopLevelCode, failed)
+}
+
+func visitErrorCodeFields(
+	v reflect.Value, fields []errorCodeField, hasOwnCode bool, failed func(code int16),
+) (successes int) {
+	for _, f := range fields {
+		switch value := v.Field(f.index); {
+		case f.element != nil:
+			for i := range value.Len() {
+				successes += visitErrorCodeFields(value.Index(i), f.element, true, failed)
+			}
+		case hasOwnCode:
+			successes += visitErrorCode(int16(value.Int()), failed)
+		}
+	}
+	return successes
 }
 
 func visitErrorCode(code int16, failed func(code int16)) (successes int) {

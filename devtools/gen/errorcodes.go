@@ -12,23 +12,31 @@ import (
 )
 
 // generateErrorCodes returns the source of protocol/errorcodes_gen.go, which iterates over the
-// error codes of each kmsg response type.
+// error codes of the responses that are too frequent or too large for reflection.
 func generateErrorCodes(all []*schemadef.Message) string {
-	c := &codeWriter{}
-	c.linef("%s\npackage protocol\n", generatedHeader)
-	c.linef("import \"github.com/twmb/franz-go/pkg/kmsg\"\n")
-	c.linef("// eachErrorCode calls failed for each nonzero error code in a response of the given version, and\n// returns the number of zero codes.")
-	c.linef("func eachErrorCode(resp kmsg.Response, version int16, failed func(code int16)) (successes int) {\nswitch r := resp.(type) {")
+	withoutReflection := []kmsg.Key{kmsg.Produce, kmsg.Fetch, kmsg.Metadata, kmsg.ShareFetch, kmsg.ShareAcknowledge}
+	var loops, conditions strings.Builder
 	for _, m := range all {
 		resp := kmsg.ResponseForKey(m.Key)
 		if m.MaxVersion < m.MinVersion || resp == nil {
 			continue
 		}
 		t := reflect.TypeOf(resp).Elem()
-		if loops := errorCodeLoops(t, "r", 0, topLevelErrorCondition(m)); loops != "" {
-			c.linef("case *kmsg.%s:\n%s", t.Name(), loops)
+		_, hasErrorCode := t.FieldByName("ErrorCode")
+		switch condition := topLevelErrorCondition(m); {
+		case slices.Contains(withoutReflection, kmsg.Key(m.Key)):
+			fmt.Fprintf(&loops, "case *kmsg.%s:\n%s", t.Name(), errorCodeLoops(t, "r", 0, condition))
+		case hasErrorCode && condition != "":
+			fmt.Fprintf(&conditions, "case *kmsg.%s:\nhasTopLevelCode := %s\n", t.Name(), condition)
+			conditions.WriteString("return reflectErrorCodes(r, hasTopLevelCode, failed)\n")
 		}
 	}
+	c := &codeWriter{}
+	c.linef("%s\npackage protocol\n", generatedHeader)
+	c.linef("import \"github.com/twmb/franz-go/pkg/kmsg\"\n")
+	c.linef("// eachErrorCode calls failed for each nonzero error code in a response of the given version, and\n// returns the number of zero codes.")
+	c.linef("func eachErrorCode(resp kmsg.Response, version int16, failed func(code int16)) (successes int) {\nswitch r := resp.(type) {")
+	c.linef("%s%sdefault:\nreturn reflectErrorCodes(r, true, failed)", &loops, &conditions)
 	c.linef("}\nreturn successes\n}")
 	return c.String()
 }
