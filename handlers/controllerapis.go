@@ -24,71 +24,36 @@ var ControllerTable = []API{
 	withClusterACL(
 		newAPI(kmsg.Fetch, 17, 18, maxShortListElements, (*Handlers).handleMetadataLogFetch), opClusterAction,
 	),
-	newAPI(kmsg.SASLHandshake, 0, 1, maxShortListElements, (*Handlers).handleSASLHandshake, noACLRequired),
-	newAPI(kmsg.ApiVersions, 0, 5, maxShortListElements, (*Handlers).handleAPIVersions, noACLRequired),
+	sharedAPI(kmsg.SASLHandshake),
+	sharedAPI(kmsg.ApiVersions),
 	newAPI(kmsg.CreateTopics, 2, 7, maxTopics, (*Handlers).handleControllerCreateTopics,
 		requireACLs(resourceCluster, opCreate, opAlterConfigs),
 		requireACLs(resourceTopic, opCreate, opDescribeConfigs)),
-	newAPI(
-		kmsg.DeleteTopics, 1, 6, maxTopics, (*Handlers).handleDeleteTopics, requireACLs(resourceCluster, opDelete),
-		requireACLs(resourceTopic, opDescribe, opDelete),
-	),
-	withClusterACL(newAPI(kmsg.DescribeACLs, 1, 3, maxShortListElements, (*Handlers).handleDescribeACLs), opDescribe),
-	newAPI(kmsg.CreateACLs, 1, 3, maxACLs, (*Handlers).handleCreateACLs, requireACLs(resourceCluster, opAlter)),
-	newAPI(
-		kmsg.DeleteACLs, 1, 3, maxShortListElements, (*Handlers).handleDeleteACLs,
-		requireACLs(resourceCluster, opAlter),
-	),
+	sharedAPI(kmsg.DeleteTopics),
+	sharedAPI(kmsg.DescribeACLs),
+	sharedAPI(kmsg.CreateACLs),
+	sharedAPI(kmsg.DeleteACLs),
 	withMemoryPool(PoolConfigs, newAPI(
 		kmsg.DescribeConfigs, 1, 4, maxTopics, (*Handlers).handleDescribeConfigs, requireConfigACLs(opDescribeConfigs),
 	)),
-	newAPI(kmsg.AlterConfigs, 0, 2, maxTopics, (*Handlers).handleAlterConfigs, requireConfigACLs(opAlterConfigs)),
-	newAPI(kmsg.SASLAuthenticate, 0, 2, maxShortListElements, (*Handlers).handleSASLAuthenticate, noACLRequired),
-	newAPI(
-		kmsg.CreatePartitions, 0, 3, maxTopics, (*Handlers).handleCreatePartitions, requireACLs(resourceTopic, opAlter),
-		requireACLs(resourceCluster, opAlterConfigs),
-	),
-	newAPI(
-		kmsg.CreateDelegationToken, 1, 3, maxShortListElements, (*Handlers).handleCreateDelegationToken,
-		requireACLs(resourceUser, opCreateTokens),
-	),
-	newAPI(
-		kmsg.RenewDelegationToken, 1, 2, maxShortListElements, (*Handlers).handleRenewDelegationToken, noACLRequired,
-	),
-	newAPI(
-		kmsg.ExpireDelegationToken, 1, 2, maxShortListElements, (*Handlers).handleExpireDelegationToken, noACLRequired,
-	),
-	newAPI(
-		kmsg.ElectLeaders, 0, 2, maxPartitions, (*Handlers).handleElectLeaders, requireACLs(resourceCluster, opAlter),
-	),
-	newAPI(
-		kmsg.IncrementalAlterConfigs, 0, 1, maxTopics, (*Handlers).handleIncrementalAlterConfigs,
-		requireConfigACLs(opAlterConfigs),
-	),
-	newAPI(
-		kmsg.AlterPartitionAssignments, 0, 1, maxPartitions, (*Handlers).handleAlterPartitionReassignments,
-		requireACLs(resourceCluster, opAlter),
-	),
-	withClusterACL(
-		newAPI(kmsg.ListPartitionReassignments, 0, 0, maxPartitions, (*Handlers).handleListPartitionReassignments),
-		opDescribe,
-	),
-	newAPI(
-		kmsg.AlterClientQuotas, 0, 1, maxACLs, (*Handlers).handleAlterClientQuotas,
-		requireACLs(resourceCluster, opAlterConfigs),
-	),
-	newAPI(
-		kmsg.AlterUserSCRAMCredentials, 0, 0, maxGroups, (*Handlers).handleAlterUserScramCredentials,
-		requireACLs(resourceCluster, opAlter),
-	),
-	withClusterACL(
-		newAPI(kmsg.DescribeQuorum, 0, 2, maxShortListElements, (*Handlers).handleDescribeQuorum), opDescribe,
-	),
+	sharedAPI(kmsg.AlterConfigs),
+	sharedAPI(kmsg.SASLAuthenticate),
+	sharedAPI(kmsg.CreatePartitions),
+	sharedAPI(kmsg.CreateDelegationToken),
+	sharedAPI(kmsg.RenewDelegationToken),
+	sharedAPI(kmsg.ExpireDelegationToken),
+	sharedAPI(kmsg.ElectLeaders),
+	sharedAPI(kmsg.IncrementalAlterConfigs),
+	sharedAPI(kmsg.AlterPartitionAssignments),
+	sharedAPI(kmsg.ListPartitionReassignments),
+	sharedAPI(kmsg.AlterClientQuotas),
+	sharedAPI(kmsg.AlterUserSCRAMCredentials),
+	sharedAPI(kmsg.DescribeQuorum),
 	withClusterACL(
 		newAPI(kmsg.AlterPartition, 2, 3, maxPartitions, handleControllerRequest[*kmsg.AlterPartitionRequest]),
 		opClusterAction,
 	),
-	withClusterACL(newAPI(kmsg.UpdateFeatures, 0, 2, maxShortListElements, (*Handlers).handleUpdateFeatures), opAlter),
+	sharedAPI(kmsg.UpdateFeatures),
 	withClusterACL(newAPI(kmsg.Envelope, 0, 0, maxShortListElements, (*Handlers).handleEnvelope), opClusterAction),
 	withClusterACL(
 		newAPI(kmsg.FetchSnapshot, 0, 1, maxShortListElements, (*Handlers).handleFetchSnapshot), opClusterAction,
@@ -108,9 +73,7 @@ var ControllerTable = []API{
 	withClusterACL(
 		newAPI(kmsg.BrokerHeartbeat, 0, 2, maxShortListElements, (*Handlers).handleBrokerHeartbeat), opClusterAction,
 	),
-	withClusterACL(
-		newAPI(kmsg.UnregisterBroker, 0, 0, maxShortListElements, (*Handlers).handleUnregisterBroker), opAlter,
-	),
+	sharedAPI(kmsg.UnregisterBroker),
 	withClusterACL(
 		newAPI(
 			kmsg.AllocateProducerIDs, 0, 0, maxShortListElements,
@@ -124,24 +87,20 @@ var ControllerTable = []API{
 		),
 		opClusterAction,
 	),
-	withClusterACL(
-		newAPI(kmsg.AddRaftVoter, 0, 1, maxShortListElements, handleQuorumChange[*kmsg.AddRaftVoterRequest]), opAlter,
-	),
-	withClusterACL(
-		newAPI(kmsg.RemoveRaftVoter, 0, 0, maxShortListElements, handleQuorumChange[*kmsg.RemoveRaftVoterRequest]),
-		opAlter,
-	),
+	sharedAPI(kmsg.AddRaftVoter),
+	sharedAPI(kmsg.RemoveRaftVoter),
 	withClusterACL(
 		newAPI(kmsg.UpdateRaftVoter, 0, 0, maxShortListElements, handleQuorumChange[*kmsg.UpdateRaftVoterRequest]),
 		opClusterAction,
 	),
-	withClusterACL(
-		newAPI(
-			kmsg.UnregisterController, 0, 0, maxShortListElements,
-			handleQuorumChange[*kmsg.UnregisterControllerRequest],
-		),
-		opAlter,
-	),
+	sharedAPI(kmsg.UnregisterController),
+}
+
+// sharedAPI returns the Table entry of an API that both kinds of listener serve with the same
+// versions, limits, ACLs and handler.
+func sharedAPI(key kmsg.Key) API {
+	a, _ := Lookup(key.Int16())
+	return a
 }
 
 // LookupController returns the ControllerTable entry for key, or false if the API is not served.
