@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"net"
-	"reflect"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -140,31 +139,14 @@ func (h *Handlers) handleMetadataLogFetch(_ context.Context, r *Request, req *km
 	return Result{Async: func(ctx context.Context) kmsg.Response { return h.Quorum.Fetch(ctx, &reqCopy, listener) }}
 }
 
-// containsErrorCode reports whether a response has the error code at any nesting level.
-func containsErrorCode(v reflect.Value, code int16) bool {
-	switch v.Kind() { //nolint:exhaustive // other kinds cannot contain an error code
-	case reflect.Pointer:
-		return !v.IsNil() && containsErrorCode(v.Elem(), code)
-	case reflect.Slice:
-		if v.Type().Elem().Kind() != reflect.Struct {
-			return false
-		}
-		for i := range v.Len() {
-			if containsErrorCode(v.Index(i), code) {
-				return true
-			}
-		}
-	case reflect.Struct:
-		if f := v.FieldByName("ErrorCode"); f.IsValid() && f.Int() == int64(code) {
-			return true
-		}
-		for i := range v.NumField() {
-			if containsErrorCode(v.Field(i), code) {
-				return true
-			}
-		}
-	}
-	return false
+// reportsNotController reports whether a response says at any nesting level that this node is not
+// the active controller.
+func reportsNotController(resp kmsg.Response) (found bool) {
+	// The latest version includes a top-level code that the client's version may not encode.
+	protocol.EachErrorCode(resp, resp.MaxVersion(), func(code int16) {
+		found = found || code == kerr.NotController.Code || code == kerr.NotLeaderForPartition.Code
+	})
+	return found
 }
 
 // handleDescribeControllers serves DescribeCluster with endpoint type 2 on a controller (KIP-919).
@@ -299,8 +281,7 @@ func (h *Handlers) handleEnvelope(ctx context.Context, r *Request, req *kmsg.Env
 	if innerResp == nil {
 		return reject(kerr.UnknownServerError)
 	}
-	v := reflect.ValueOf(innerResp)
-	if containsErrorCode(v, kerr.NotController.Code) || containsErrorCode(v, kerr.NotLeaderForPartition.Code) {
+	if reportsNotController(innerResp) {
 		// The broker retries at the new controller while its client waits.
 		return reject(kerr.NotController)
 	}
