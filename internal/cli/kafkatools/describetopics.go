@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/internal/lib/humanize"
 )
 
 // topicDetails holds the cluster state that kafka-topics --describe needs in addition to partition
@@ -206,10 +208,11 @@ func (d topicDetails) printPartition(
 		leader = "none"
 	}
 	l.printf("\tTopic: %s\tPartition: %d\tLeader: %s\tReplicas: %s\tIsr: %s",
-		topic, p.Partition, leader, joinIDs(p.Replicas, ","), joinIDs(p.ISR, ","))
+		topic, p.Partition, leader, humanize.IDs(p.Replicas, ","), humanize.IDs(p.ISR, ","))
 	if move, ok := d.reassignments[topic][p.Partition]; ok {
 		l.printf("\tAdding Replicas: %s\tRemoving Replicas: %s",
-			joinIDs(move.AddingReplicas, ","), joinIDs(move.RemovingReplicas, ","))
+			humanize.IDs(move.AddingReplicas, ","), humanize.IDs(move.RemovingReplicas, ","))
 	}
-	l.printf("\tElr: %s\tLastKnownElr: %s\n", joinIDs(p.EligibleLeaderReplicas, ","), joinIDs(p.LastKnownELR, ","))
+	l.printf("\tElr: %s\tLastKnownElr: %s\n",
+		humanize.IDs(p.EligibleLeaderReplicas, ","), humanize.IDs(p.LastKnownELR, ","))
 }

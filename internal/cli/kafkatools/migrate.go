@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/config"
+	"minikafka/internal/lib/humanize"
 	"minikafka/internal/spec/mirrorspec"
 )
 
@@ -71,7 +72,7 @@ func checkMigration(l *commandLine, a *adminClient, supports func(string, int16)
 		brokers[i] = b.NodeID
 	}
 	f := &migrationChecker{commandLine: l}
-	f.reportOK("cluster %s with brokers %s", cluster.ClusterID, joinIDs(brokers, ", "))
+	f.reportOK("cluster %s with brokers %s", cluster.ClusterID, humanize.IDs(brokers, ", "))
 	for _, check := range []func() error{
 		func() error { return f.checkFeatures(a, supports) },
 		func() error { return f.checkControllers(a, brokers) },
@@ -146,16 +147,16 @@ func (f *migrationChecker) checkControllers(a *adminClient, brokers []int32) err
 	if static {
 		f.reportBlocker("the controllers %s are a static quorum (kraft.version 0): run `kafka-features upgrade --feature kraft.version=1`, and configure "+
 			"all nodes with controller.quorum.bootstrap.servers instead of controller.quorum.voters",
-			joinIDs(voters, ", "))
+			humanize.IDs(voters, ", "))
 	}
 	if len(combined) > 0 {
 		f.reportBlocker("the nodes %s are brokers, too, and would go offline with their controllers: move their replicas to other brokers first (`minikafka migrate plan`), "+
-			"then restart them as dedicated controllers", joinIDs(combined, ", "))
+			"then restart them as dedicated controllers", humanize.IDs(combined, ", "))
 	}
 	if !static && len(combined) == 0 {
 		f.reportOK(
 			"the controllers %s can be replaced. Their configs were not checked; see docs/operations/migration.md for the ones to copy",
-			joinIDs(voters, ", "))
+			humanize.IDs(voters, ", "))
 	}
 	return nil
 }
@@ -425,12 +426,12 @@ func planMigration(l *commandLine, a *adminClient) error {
 			}
 			if state, ok := ongoing[topicPartition{*t.Topic, p.Partition}]; ok {
 				return fmt.Errorf("%s-%d is being reassigned (replicas %s): retry when `kafka-reassign-partitions --list` no longer shows it, and do not stop any broker until then",
-					*t.Topic, p.Partition, joinIDs(state.Replicas, ","))
+					*t.Topic, p.Partition, humanize.IDs(state.Replicas, ","))
 			}
 			if sorted := slices.Sorted(slices.Values(next)); len(slices.Compact(sorted)) < len(next) {
 				return fmt.Errorf(
 					"%s-%d has replicas %s and would have %s: --broker-map puts two replicas on one broker",
-					*t.Topic, p.Partition, joinIDs(p.Replicas, ","), joinIDs(next, ","))
+					*t.Topic, p.Partition, humanize.IDs(p.Replicas, ","), humanize.IDs(next, ","))
 			}
 			plan.Partitions = append(plan.Partitions, partitionAssignment{
 				Topic:     *t.Topic,

@@ -13,6 +13,8 @@ import (
 	"github.com/spf13/pflag"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/internal/lib/humanize"
 )
 
 // ReassignPartitions returns the kafka-reassign-partitions command.
@@ -182,12 +184,12 @@ func listReassignments(l *commandLine, a *adminClient) error {
 	l.printf("Current partition reassignments:\n")
 	for _, p := range sortedPartitions(ongoing) {
 		m := ongoing[p]
-		l.printf("%s: replicas: %s.", p, joinIDs(m.Replicas, ","))
+		l.printf("%s: replicas: %s.", p, humanize.IDs(m.Replicas, ","))
 		if len(m.AddingReplicas) > 0 {
-			l.printf(" adding: %s.", joinIDs(m.AddingReplicas, ","))
+			l.printf(" adding: %s.", humanize.IDs(m.AddingReplicas, ","))
 		}
 		if len(m.RemovingReplicas) > 0 {
-			l.printf(" removing: %s.", joinIDs(m.RemovingReplicas, ","))
+			l.printf(" removing: %s.", humanize.IDs(m.RemovingReplicas, ","))
 		}
 		l.printf("\n")
 	}
@@ -200,10 +202,11 @@ func sortedPartitions[V any](partitions map[topicPartition]V) []topicPartition {
 	})
 }
 
-func formatPartitions(partitions []topicPartition) string {
-	text := make([]string, len(partitions))
-	for i, p := range partitions {
-		text[i] = p.String()
+// joinWithCommas formats a list of partitions or replicas.
+func joinWithCommas[T fmt.Stringer](list []T) string {
+	text := make([]string, len(list))
+	for i, element := range list {
+		text[i] = element.String()
 	}
 	return strings.Join(text, ",")
 }
@@ -252,7 +255,7 @@ func executeReassignment(l *commandLine, a *adminClient) error {
 		return cmp.Or(err, fmt.Errorf("Error reassigning partition(s):\n%s", failures))
 	}
 	l.printf("Successfully started partition reassignment%s for %s\n",
-		pluralSuffix(len(targets)), formatPartitions(sortedPartitions(targets)))
+		pluralSuffix(len(targets)), joinWithCommas(sortedPartitions(targets)))
 	return l.startLogDirMoves(a, plan.targetLogDirs())
 }
 
@@ -317,7 +320,7 @@ func verifyReassignment(l *commandLine, a *adminClient) error {
 			l.printf("Reassignment of partition %s is completed.\n", p)
 		} else {
 			l.printf("There is no active reassignment of partition %s, but replica set is %s rather than %s.\n",
-				p, joinIDs(current[p], ","), joinIDs(targets[p], ","))
+				p, humanize.IDs(current[p], ","), humanize.IDs(targets[p], ","))
 		}
 	}
 	text, inProgress, err := a.logDirMoveStatus(plan.targetLogDirs())
@@ -354,7 +357,7 @@ func cancelReassignment(l *commandLine, a *adminClient) error {
 				pluralSuffix(strings.Count(failures, "\n")+1), failures))
 		}
 		l.printf("Successfully cancelled partition reassignment%s for: %s\n",
-			pluralSuffix(len(cancellations)), formatPartitions(sortedPartitions(cancellations)))
+			pluralSuffix(len(cancellations)), joinWithCommas(sortedPartitions(cancellations)))
 	}
 	sourceDirs, err := a.logDirMoveSources(plan.targetLogDirs())
 	if err != nil {
@@ -390,7 +393,7 @@ func (l *commandLine) startLogDirMoves(a *adminClient, targetDirs map[partitionR
 		}
 		if len(targetDirs) > 0 && (time.Now().After(deadline) || !waitBackoff(a.ctx)) {
 			return fmt.Errorf("Timed out before log directory move%s could be started for: %s",
-				pluralSuffix(len(targetDirs)), formatReplicas(sortedReplicas(targetDirs)))
+				pluralSuffix(len(targetDirs)), joinWithCommas(sortedReplicas(targetDirs)))
 		}
 	}
 	return nil

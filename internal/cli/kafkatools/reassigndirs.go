@@ -8,6 +8,8 @@ import (
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/internal/lib/humanize"
 )
 
 // replicaDirState holds a replica's current log directory and, during a move, its future log
@@ -232,7 +234,7 @@ func clearThrottles(l *commandLine, a *adminClient, plan *reassignmentPlan) erro
 			changes = append(changes, configChange{kmsg.ConfigResourceTypeBroker, strconv.Itoa(int(id)), name, nil})
 		}
 	}
-	l.printf("Clearing broker-level throttles on broker%s %s\n", pluralSuffix(len(all)), joinIDs(all, ","))
+	l.printf("Clearing broker-level throttles on broker%s %s\n", pluralSuffix(len(all)), humanize.IDs(all, ","))
 	if err := a.applyConfigChanges(changes); err != nil {
 		return err
 	}

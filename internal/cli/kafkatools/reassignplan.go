@@ -13,6 +13,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/internal/lib/humanize"
 )
 
 // anyLogDir is the log_dirs value that lets the broker choose the directory.
@@ -51,14 +53,6 @@ func sortedReplicas(replicas map[partitionReplica]string) []partitionReplica {
 	})
 }
 
-func formatReplicas(replicas []partitionReplica) string {
-	text := make([]string, len(replicas))
-	for i, r := range replicas {
-		text[i] = r.String()
-	}
-	return strings.Join(text, ",")
-}
-
 // readVersionedJSON decodes a JSON file and requires its version field, which defaults to 1, to be
 // 1. version must point into the destination struct.
 func readVersionedJSON(file string, into any, version *int) error {
@@ -85,7 +79,7 @@ func readReassignment(file string) (*reassignmentPlan, error) {
 		if p.LogDirs != nil && len(p.LogDirs) != len(p.Replicas) {
 			return nil, reassignErrorf(
 				"Size of replicas list [%s] is different from size of log dirs list [%s] for partition %s",
-				joinIDs(p.Replicas, ", "), strings.Join(p.LogDirs, ", "), p.topicPartition())
+				humanize.IDs(p.Replicas, ", "), strings.Join(p.LogDirs, ", "), p.topicPartition())
 		}
 	}
 	return plan, nil
@@ -108,7 +102,7 @@ func (plan *reassignmentPlan) validate() error {
 		case len(duplicates) > 0:
 			return reassignErrorf(
 				"Partition replica lists may not contain duplicate entries: %s contains multiple entries for %s",
-				p.topicPartition(), joinIDs(slices.Sorted(maps.Keys(duplicates)), ","))
+				p.topicPartition(), humanize.IDs(slices.Sorted(maps.Keys(duplicates)), ","))
 		}
 		seen[p.topicPartition()] = true
 	}

@@ -14,6 +14,8 @@ import (
 	"github.com/spf13/pflag"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/internal/lib/humanize"
 )
 
 // Topics returns the kafka-topics command.
@@ -189,19 +191,10 @@ func parseReplicaAssignment(text string) ([][]int32, error) {
 		}
 		all = append(all, brokers)
 		if len(brokers) != len(all[0]) {
-			return nil, fmt.Errorf("Partition %d has different replication factor: [%s]", i, joinIDs(brokers, ", "))
+			return nil, fmt.Errorf("Partition %d has different replication factor: [%s]", i, humanize.IDs(brokers, ", "))
 		}
 	}
 	return all, nil
-}
-
-// joinIDs formats broker IDs with the given separator.
-func joinIDs(list []int32, separator string) string {
-	words := make([]string, len(list))
-	for i, id := range list {
-		words[i] = strconv.Itoa(int(id))
-	}
-	return strings.Join(words, separator)
 }
 
 // compileTopicPattern compiles a Kafka topic filter: a regular expression that must match the
