@@ -36,7 +36,7 @@ func mergeBatches(a, b []StateBatch, start int64) []StateBatch {
 		} else if len(b) > 0 {
 			run.LastOffset = min(run.LastOffset, b[0].LastOffset)
 		}
-		merged = appendBatch(merged, run)
+		merged = AppendBatch(merged, run)
 		if next = run.LastOffset + 1; next < 0 { // The run ends at the maximum offset.
 			return merged
 		}
@@ -60,8 +60,8 @@ func takesPrecedence(a, b StateBatch, from int64) bool {
 	) > 0
 }
 
-// appendBatch appends b, or extends the last batch if b continues it.
-func appendBatch(batches []StateBatch, b StateBatch) []StateBatch {
+// AppendBatch appends b, or extends the last batch if b continues it.
+func AppendBatch(batches []StateBatch, b StateBatch) []StateBatch {
 	if n := len(batches); n > 0 {
 		last := &batches[n-1]
 		if last.LastOffset+1 == b.FirstOffset && last.State == b.State && last.DeliveryCount == b.DeliveryCount {

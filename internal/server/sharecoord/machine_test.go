@@ -130,7 +130,7 @@ func TestStateMatchesPerOffsetModel(t *testing.T) {
 			var want []StateBatch
 			for _, b := range model.offsets[model.start:] {
 				if b != nil {
-					want = appendBatch(want, *b)
+					want = AppendBatch(want, *b)
 				}
 			}
 			got := h.mustSend(Read, testKey(p), State{})

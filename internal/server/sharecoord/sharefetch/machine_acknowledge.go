@@ -196,7 +196,7 @@ func (m *machine) beginWrite() (w sharecoord.State, ok bool) {
 			continue
 		}
 		r.write = writeInFlight
-		w.Batches = appendStateBatch(w.Batches, sharecoord.StateBatch{
+		w.Batches = sharecoord.AppendBatch(w.Batches, sharecoord.StateBatch{
 			FirstOffset:   r.first,
 			LastOffset:    r.last,
 			State:         r.next,
@@ -205,18 +205,6 @@ func (m *machine) beginWrite() (w sharecoord.State, ok bool) {
 	}
 	w.DeliveryCompleteCount = int32(min(complete, math.MaxInt32))
 	return w, true
-}
-
-// appendStateBatch appends b, or extends the last batch if b continues it.
-func appendStateBatch(batches []sharecoord.StateBatch, b sharecoord.StateBatch) []sharecoord.StateBatch {
-	if n := len(batches); n > 0 {
-		last := &batches[n-1]
-		if last.LastOffset+1 == b.FirstOffset && last.State == b.State && last.DeliveryCount == b.DeliveryCount {
-			last.LastOffset = b.LastOffset
-			return batches
-		}
-	}
-	return append(batches, b)
 }
 
 // finishWrite commits or rolls back the transitions of the write in flight. After a failure, the

@@ -292,7 +292,7 @@ func (x *model) changeLeader() {
 	for offset := range int64(len(x.offsets)) {
 		x.offsets[offset].holder, x.offsets[offset].count = "", 0
 		if b, ok := x.persisted[offset]; ok && offset >= x.start {
-			batches = appendStateBatch(batches, b)
+			batches = sharecoord.AppendBatch(batches, b)
 		}
 	}
 	var err error
