@@ -129,9 +129,6 @@ func (r *Definition) Sensitive() bool { return r.Type == PasswordText }
 // Key is a typed handle to a config. Pass it to Get to read the effective value.
 type Key[T any] struct{ def *Definition }
 
-// Definition returns the key's config definition.
-func (k Key[T]) Definition() *Definition { return k.def }
-
 // Name returns the broker config name, or the topic config name for a topic-only config.
 func (k Key[T]) Name() string { return k.def.Name }
 

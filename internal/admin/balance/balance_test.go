@@ -96,7 +96,6 @@ func TestDecommissionSurvivesCrashAfterEveryStep(t *testing.T) {
 
 	b := c.newBalancer()
 	require.ErrorIs(t, b.Uncordon(t.Context(), 4), admin.ErrRejected)
-	require.ErrorIs(t, b.Unregister(t.Context(), 4), admin.ErrRejected)
 	c.StopNode(5)
 	c.eventually(func(t *assert.CollectT) {
 		require.NoError(t, b.Decommission(c.t.Context(), settings, nil, 5))

@@ -409,22 +409,6 @@ func (r *round) unregisterDrained(ctx context.Context) error {
 	return nil
 }
 
-// Unregister removes a broker's registration. It returns admin.ErrRejected unless the broker is
-// fenced and has no replicas, and nil if it is not registered.
-func (b *Balancer) Unregister(ctx context.Context, id int32) error {
-	o, err := b.collector.collect(ctx)
-	if err != nil {
-		return err
-	}
-	if fenced, registered := o.fenced[id]; registered && !fenced || o.replicaCounts()[id] > 0 {
-		return admin.Errorf(admin.ErrRejected, "cannot unregister broker %d: it is running or has replicas", id)
-	}
-	if err := b.checkNoTopicIsHidden(ctx, id); err != nil {
-		return err
-	}
-	return unregister(ctx, toBroker(b.client, o.source), id)
-}
-
 func unregister(ctx context.Context, to kmsg.Requestor, id int32) error {
 	req := kmsg.NewPtrUnregisterBrokerRequest()
 	req.BrokerID = id
