@@ -123,8 +123,8 @@ func (s *Store) truncateUnconfirmedTail(future *Log) {
 	}
 }
 
-// isFuture reports whether l is a future log.
-func (l *Log) isFuture() bool { return strings.HasSuffix(l.path().get(), futureDirSuffix) }
+// isFuture reports whether d is the directory of a future log.
+func (d *dirPath) isFuture() bool { return strings.HasSuffix(d.get(), futureDirSuffix) }
 
 // FutureDir returns the log directory of the partition's future log, or "" if there is none.
 func (s *Store) FutureDir(tp TopicPartition) string {

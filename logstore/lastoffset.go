@@ -30,7 +30,7 @@ func (l *logLoader) verifyLogEnd() error {
 	isEndKnown := l.checkpoint.cleanShutdown && l.checkpoint.highWatermark == l.checkpoint.recoveryPoint
 	wasRaised := want == r.gapStart || want > r.gapStart && isEndKnown
 	neverCompacted := !l.checkpoint.compacted && !l.config.Load().CleanupCompact
-	isSuspect := r.last.position > 0 && neverCompacted && !l.isFuture()
+	isSuspect := r.last.position > 0 && neverCompacted && !l.path().isFuture()
 	switch {
 	case l.replicas.HasCompletePeer && (wasRaised || isSuspect && l.lostNoWrites()),
 		l.replicas.IsReplicated && wasRaised && l.lostNoWrites(),

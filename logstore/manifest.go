@@ -135,7 +135,7 @@ func (l *Log) removeManifest() error {
 func (l *Log) saveManifest() error {
 	// A standalone log is the metadata log, which is read entirely at startup. A future log
 	// gets its manifest when it becomes the current log.
-	if l.env.standalone || l.checkOnline() != nil || l.leo.Load() == 0 || l.isFuture() {
+	if l.env.standalone || l.checkOnline() != nil || l.leo.Load() == 0 || l.path().isFuture() {
 		return nil //nolint:nilerr // A failed log keeps its last manifest.
 	}
 	l.manifest.current.Store(true)

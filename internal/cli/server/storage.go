@@ -16,6 +16,7 @@ import (
 	"minikafka/broker"
 	"minikafka/config"
 	"minikafka/internal/cli/kafkatools"
+	"minikafka/internal/spec/topics"
 	"minikafka/protocol"
 )
 
@@ -197,7 +198,7 @@ func printStorageInfo(out io.Writer, dirs []string) error {
 // warnIfMetadataLogIsNew prints a warning if a controller has a formatted directory but no metadata log.
 func warnIfMetadataLogIsNew(cmd *cobra.Command, values *config.Values) {
 	hasLog := func(dir string) bool {
-		_, err := os.Stat(filepath.Join(dir, "__cluster_metadata-0"))
+		_, err := os.Stat(filepath.Join(dir, topics.ClusterMetadataDir))
 		return err == nil
 	}
 	dirs := storageDirs(values)
