@@ -26,10 +26,10 @@ func TestFetchFromLostLogReturnsStorageError(t *testing.T) {
 	n.apply(&metadata.TopicRecord{Name: "u", TopicID: metadata.UUID{8}},
 		&metadata.PartitionRecord{
 			TopicID:     metadata.UUID{8},
-			Replicas:    []int32{1},
-			ISR:         []int32{1},
+			Replicas:    []int32{1, 2},
+			ISR:         []int32{1, 2},
 			Leader:      1,
-			Directories: []metadata.UUID{{9}},
+			Directories: []metadata.UUID{{9}, {2}},
 		})
 	req := fetchRequest(0, 60000)
 	req.Topics[0].Topic = "u"

@@ -131,6 +131,7 @@ func TestUncleanElectionIntervalElectsOfflinePartition(t *testing.T) {
 	nodes := starter().StartWithSingleController(t, 3, "unclean.leader.election.interval.ms=50")
 	testclient.CreateAssignedTopic(t, testclient.ManualPartitioning(t, nodes), "t", nil, []int32{2, 3})
 	nodes.StopNode(3)
+	testclient.ProduceValues(t, testclient.ManualPartitioning(t, nodes), "t", "v") // Node 3 is then not eligible.
 	nodes.StopNode(2)
 	nodes.StartNode(3)
 	testclient.AwaitPartition(t, nodes, 1, "t", "the partition is offline",

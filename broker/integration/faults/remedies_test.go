@@ -384,7 +384,11 @@ func (s *remedyTest) follow(steps []string, code health.Code, remedy string) {
 			continue
 		}
 		require.Contains(s.t, commands, step)
-		s.run(arguments.Replace(strings.TrimPrefix(step, "minikafka ")))
+		command := arguments.Replace(strings.TrimPrefix(step, "minikafka "))
+		// The controller learns that a leader waits with its next heartbeat, and elects nobody until then.
+		s.await(func(_ context.Context, collect *assert.CollectT) {
+			require.NotContains(collect, s.run(command), "Valid replica already elected")
+		})
 	}
 }
 
