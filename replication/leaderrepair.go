@@ -52,9 +52,8 @@ func repairFromFollowers(p *Partition) {
 	}
 }
 
-// skipLostRanges returns the first offset from offset onward that log has neither deleted nor lost.
+// skipLostRanges returns the first offset from offset onward that is not in a lost range of log.
 func skipLostRanges(log *logstore.Log, offset int64) int64 {
-	offset = max(offset, log.LogStartOffset())
 	for _, r := range logstore.LostRanges(log) {
 		if r.Start <= offset && offset < r.End {
 			offset = r.End

@@ -114,7 +114,7 @@ func (p *Partition) Read(r ReadRequest) (ReadResult, error) {
 		if r.Offset >= end && r.Offset < role.recovery.StrayEnd {
 			return ReadResult{}, logstore.ErrStorage // The leader must not give up records that a stray log may have.
 		}
-		if next := skipLostRanges(p.log, r.Offset); next > r.Offset {
+		if next := skipLostRanges(p.log, max(r.Offset, result.LogStartOffset)); next > r.Offset {
 			result.LogStartOffset = next // Tell the leader where the records here continue.
 			return result, nil
 		}

@@ -231,8 +231,8 @@ var recoveryMutants = []mutant{ //nolint:gochecknoglobals // immutable table
 	{
 		breaks: "a corrupt last copy becomes electable again",
 		pkg:    recoveryPkg,
-		old:    "f.Log.IsOnline || mustCompare)",
-		new:    "f.Log.IsOnline || mustCompare && false)",
+		old:    " || mustCompare)",
+		new:    " || mustCompare && false)",
 		test:   "TestLastCopyRules",
 	},
 	{
@@ -287,23 +287,37 @@ var recoveryMutants = []mutant{ //nolint:gochecknoglobals // immutable table
 	{
 		breaks: "a leader salvages the ranges that all followers lack",
 		pkg:    recoveryPkg,
-		old:    "(s.isLossConfirmed || isOnlyCopy(",
+		old:    "(s.isLossShared || isOnlyCopy(",
 		new:    "(isOnlyCopy(",
 		test:   "TestLeaderSalvagesRangesThatAllFollowersLack",
 	},
 	{
 		breaks: "a confirmation of a loss ends when the partition or the damage changes",
 		pkg:    recoveryPkg,
-		old:    "s.isLossConfirmed = false",
+		old:    "s.isLossShared = false",
 		new:    "",
 		test:   "TestLeaderSalvagesRangesThatAllFollowersLack",
 	},
 	{
 		breaks: "only the current leader can confirm a loss",
 		pkg:    recoveryPkg,
-		old:    "s.isLossConfirmed = s.f.isLeader() && e.LeaderEpoch == s.f.Partition.LeaderEpoch",
-		new:    "s.isLossConfirmed = true",
+		old:    "s.isLossShared = s.f.isLeader() && e.LeaderEpoch == s.f.Partition.LeaderEpoch",
+		new:    "s.isLossShared = true",
 		test:   "TestLeaderSalvagesRangesThatAllFollowersLack",
+	},
+	{
+		breaks: "an empty replacement lets the last eligible replica start empty",
+		pkg:    recoveryPkg,
+		old:    "(s.mustYieldToContinue() || s.blocksEmptyStart())",
+		new:    "s.mustYieldToContinue()",
+		test:   "TestEmptyReplacementDoesNotDelayEmptyStart",
+	},
+	{
+		breaks: "a replacement with records is not reported as lost",
+		pkg:    recoveryPkg,
+		old:    "!s.replacement.hasStray && s.f.Log.End == 0",
+		new:    "true",
+		test:   "TestEmptyReplacementDoesNotDelayEmptyStart",
 	},
 	{
 		breaks: "a leader leaves the repair to a successor",

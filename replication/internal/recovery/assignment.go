@@ -90,7 +90,8 @@ func (s *step) mustRevertLostDirectory() bool {
 	mustCompare := s.isLastCopyCorrupt() && len(f.Partition.Replicas) > 1 && awaitsElection(f.Partition, f.Self)
 	// Only a metadata change opens the log again, so the next salvage needs another assignment to LostDirectory.
 	awaitsSalvage := !s.replacement.salvageRetry.IsZero() && len(f.Partition.Replicas) == 1
-	return f.directory() == metadata.LostDirectory && (awaitsSalvage || f.Log.IsOnline || mustCompare)
+	isLost := f.directory() == metadata.LostDirectory
+	return isLost && (awaitsSalvage || f.Log.IsOnline && !s.blocksEmptyStart() || mustCompare)
 }
 
 func (s *step) revertLostDirectory() {

@@ -48,16 +48,15 @@ type State struct {
 	// wasInISR and the epochs are from the last metadata that was applied to the open log.
 	wasInISR                    bool
 	leaderEpoch, partitionEpoch int32
-	// isLossConfirmed is true from LossConfirmed until the partition or the damage changes.
-	isLossConfirmed bool
 
-	endCheck    endCheck
-	lastCopy    lastCopyCheck
-	replacement replacement
-	repair      repairFailure
-	lostEpoch   lostEpoch
-	powerLoss   powerLossCheck
-	assignment  assignmentHistory
+	endCheck     endCheck
+	lastCopy     lastCopyCheck
+	replacement  replacement
+	repair       repairFailure
+	lostEpoch    lostEpoch
+	powerLoss    powerLossCheck
+	assignment   assignmentHistory
+	isLossShared bool // True from LossConfirmed until the partition or the damage changes.
 }
 
 // Facts is what a replica knows at the time of an event.
@@ -279,7 +278,7 @@ func (LogChanged) applyTo(s *step) {
 
 // updateLog makes Log agree with the facts.
 func (s *step) updateLog() {
-	s.isLossConfirmed = false
+	s.isLossShared = false
 	switch log := &s.f.Log; {
 	case s.isLastCopyCorrupt(): // Only Reopen ends these states.
 	case log.IsUnreadable && s.f.isLeader() && !s.f.hasCompletePeer() && !s.f.isSoleReplica():

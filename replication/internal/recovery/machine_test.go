@@ -330,6 +330,24 @@ func TestRulesForLogThatIsMissingOnAllReplicas(t *testing.T) {
 	require.True(t, r.apply(growing("", "1", "L-")).Actions.Has(Reopen))
 }
 
+// The follower has replaced its missing log before the leader reported that its own is missing too.
+func TestEmptyReplacementDoesNotDelayEmptyStart(t *testing.T) {
+	rebuild := func(log LogFacts, strayEnd int64) *replica {
+		p := newPartition("2", "", "--")
+		return newReplica(p, log).send(Opened{PlannedFor: p, WasReplaced: true, StrayEnd: strayEnd})
+	}
+	leaderLost := func() *metadata.Partition { return newPartition("", "2", "-L") }
+	r := rebuild(emptyLog(), 0)
+	require.Equal(t, NoAssignment, r.apply(newPartition("", "2", "--")).Directory, "replica 2 has only stopped")
+	require.Equal(t, LostDirectory, r.apply(leaderLost()).Directory)
+	require.Equal(t, NoAssignment, r.apply(newPartition("", "2", "LL")).Directory)
+	require.Equal(t, NoAssignment, r.send(Tick{}).Directory)
+	require.Equal(t, RealDirectory, r.apply(newPartition("2", "", "L-")).Directory)
+
+	require.Equal(t, NoAssignment, rebuild(intactLog(), 0).apply(leaderLost()).Directory, "it has fetched records")
+	require.Equal(t, NoAssignment, rebuild(emptyLog(), 5).apply(leaderLost()).Directory, "its stray log has records")
+}
+
 func TestRepairWaitsForDiskSpace(t *testing.T) {
 	r := open(newPartition("2", "", "R--"), repairingLog())
 	r.facts.Log.LacksRepairSpace = true

@@ -15,7 +15,7 @@ import (
 type LossConfirmed struct{ LeaderEpoch int32 }
 
 func (e LossConfirmed) applyTo(s *step) {
-	s.isLossConfirmed = s.f.isLeader() && e.LeaderEpoch == s.f.Partition.LeaderEpoch
+	s.isLossShared = s.f.isLeader() && e.LeaderEpoch == s.f.Partition.LeaderEpoch
 }
 
 // isOnlyCopy reports whether all other replicas are being added by a reassignment, and none has caught up.
@@ -32,6 +32,14 @@ func mayStartEmpty(p *metadata.Partition, self int32) bool {
 	return !slices.ContainsFunc(p.Replicas, hasLog) && !HasCompletePeer(p, self) && isElectable
 }
 
+// blocksEmptyStart reports whether the replica has replaced a missing log with one that is still empty, and all
+// eligible peers have since reported theirs as lost. It must do the same, or mayStartEmpty would wait for it.
+func (s *step) blocksEmptyStart() bool {
+	hasLog := func(id int32) bool { return s.f.Partition.ReplicaDirectory(id) != metadata.LostDirectory }
+	isEmpty := s.replacement.isRebuilding && !s.replacement.hasStray && s.f.Log.End == 0 && !s.f.IsStrict
+	return isEmpty && s.f.hasCompletePeer() && !slices.ContainsFunc(CompletePeers(s.f.Partition, s.f.Self), hasLog)
+}
+
 // mustYieldToContinue reports whether the replica must be assigned to LostDirectory, so that it can continue without
 // the records that it has lost.
 func (s *step) mustYieldToContinue() bool {
@@ -44,7 +52,7 @@ func (s *step) mustYieldToContinue() bool {
 		return len(f.Partition.Replicas) == 1
 	}
 	// A replica that a reassignment is adding would stop at the corrupt range.
-	return s.f.Log.HasCorruptRange && s.f.Log.IsOnline && (s.isLossConfirmed || isOnlyCopy(s.f.Partition, s.f.Self))
+	return s.f.Log.HasCorruptRange && s.f.Log.IsOnline && (s.isLossShared || isOnlyCopy(s.f.Partition, s.f.Self))
 }
 
 // mustReopenToContinue reports whether the replica has yielded, and opening its log again would let it continue.
@@ -58,7 +66,7 @@ func (s *step) yieldToContinue() {
 	if s.f.Now.Before(s.replacement.salvageRetry) {
 		s.do(ScheduleTick)
 	}
-	if s.mustYieldToContinue() && s.f.directory() != metadata.LostDirectory {
+	if (s.mustYieldToContinue() || s.blocksEmptyStart()) && s.f.directory() != metadata.LostDirectory {
 		s.out.Directory = LostDirectory
 	}
 }
