@@ -47,20 +47,30 @@ var exceptions = []exception{{
 		"It is set aside and reported as lost. Kafka applies it at the wrong offset",
 	protects: "The batch that is set aside, and the records at the offsets that it claims",
 }, {
-	cells:   `one-node/partition/.log/(first|middle|last)/shortened/all/.*`,
+	cells: `one-node/partition/.log/(first|middle|last)/shortened/all/.*|` +
+		`two-replicas/partition/.log/last/shortened/all/clean`,
 	defects: `txn:lost`,
 	behavior: "A commit marker is lost, and the transaction counts as aborted. " +
 		"Kafka applies the producer's next marker, whether it commits or aborts",
 	protects: "None is at risk: the records stay in the log for `read_uncommitted`. " +
 		"Delivering them could expose an aborted transaction",
 }, {
-	cells: `two-replicas/partition/(.log/last/(deleted|emptied|flip-end|shortened|stale|truncated|zeroed)|` +
+	cells: `two-replicas/partition/(.log/last/(deleted|emptied|flip-(start|end)|shortened|stale|truncated|zeroed)|` +
 		`(directory|all-logs)/deleted)/leader/.*`,
 	dependsOnTiming: true, // After a kill, a comparison of the logs can elect the other replica.
 	defects:         `.*:(down|stalls|lost)`,
 	behavior: "The last eligible of two replicas has lost flushed records, and the other one has more. " +
 		"The partition stays offline until an operator [repairs it](runbook.md#kafkacorruptreplica)",
 	protects: "The other replica's log, which Kafka truncates",
+}, {
+	cells:           `two-replicas/partition/.log/(first|middle)/read-error/(leader|all)/.*`,
+	dependsOnTiming: true, // The other replica may rejoin the ISR before the segment is read.
+	defects:         `.*:(down|stalls|lost)`,
+	behavior: "The last eligible of two replicas cannot read an old segment (`EIO`). " +
+		"The partition stays offline until a restart or an unclean election. " +
+		"Kafka accepts writes, but its consumers stop at the segment",
+	protects: "The log, which may be readable again after a repair of the disk, " +
+		"and is the only one known to have all committed records",
 }}
 
 func matchesWhole(pattern, text string) bool {
