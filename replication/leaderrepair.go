@@ -13,8 +13,7 @@ import (
 
 // Followers fetch missing segments from the leader. If the leader lacks segments too and has no successor, it fetches
 // them from its followers, so it collects each record that any replica has. Only the offsets that every replica lacks
-// are lost. It reports these and continues without them, and the followers then copy the gap. If corrupt bytes
-// remain and every follower lacks all of the damaged ranges, the leader salvages its log (recovery.LossConfirmed).
+// are lost. It reports these and continues without them, after recovery.LossConfirmed if corrupt bytes remain.
 
 // repairFromFollowers implements recovery.FetchFromFollowers. The next Tick repeats it if it cannot continue.
 func repairFromFollowers(p *Partition) {

@@ -292,10 +292,17 @@ var recoveryMutants = []mutant{ //nolint:gochecknoglobals // immutable table
 		test:   "TestLeaderSalvagesRangesThatAllFollowersLack",
 	},
 	{
-		breaks: "a confirmation of a loss ends when the partition or the damage changes",
+		breaks: "a confirmation of a loss ends when the damage changes",
 		pkg:    recoveryPkg,
 		old:    "s.isLossShared = false",
 		new:    "",
+		test:   "TestLeaderSalvagesRangesThatAllFollowersLack",
+	},
+	{
+		breaks: "a confirmation of a loss lasts for its leader epoch",
+		pkg:    recoveryPkg,
+		old:    "s.isLossShared && s.f.Partition.LeaderEpoch == s.leaderEpoch",
+		new:    "false",
 		test:   "TestLeaderSalvagesRangesThatAllFollowersLack",
 	},
 	{

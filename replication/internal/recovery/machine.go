@@ -56,7 +56,7 @@ type State struct {
 	lostEpoch    lostEpoch
 	powerLoss    powerLossCheck
 	assignment   assignmentHistory
-	isLossShared bool // True from LossConfirmed until the partition or the damage changes.
+	isLossShared bool // True from LossConfirmed until the leader epoch or the damage changes.
 }
 
 // Facts is what a replica knows at the time of an event.
@@ -248,6 +248,7 @@ func (MetadataChanged) applyTo(s *step) {
 
 // applyMetadata updates each variable of an open log for new metadata.
 func (s *step) applyMetadata() {
+	s.isLossShared = s.isLossShared && s.f.Partition.LeaderEpoch == s.leaderEpoch
 	s.updateLog()
 	s.updateReplacement()
 	s.updateEnd()
@@ -265,6 +266,7 @@ func (LogChanged) applyTo(s *step) {
 	if s.Log == Unopened {
 		return
 	}
+	s.isLossShared = false
 	s.updateLog()
 	switch {
 	case !s.f.Log.IsCorrupt:
@@ -278,7 +280,6 @@ func (LogChanged) applyTo(s *step) {
 
 // updateLog makes Log agree with the facts.
 func (s *step) updateLog() {
-	s.isLossShared = false
 	switch log := &s.f.Log; {
 	case s.isLastCopyCorrupt(): // Only Reopen ends these states.
 	case log.IsUnreadable && s.f.isLeader() && !s.f.hasCompletePeer() && !s.f.isSoleReplica():
