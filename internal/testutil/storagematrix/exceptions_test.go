@@ -73,6 +73,10 @@ var exceptions = []exception{{
 		"and is the only one known to have all committed records",
 }}
 
+// cellsWithoutEvidence matches the cells that damage the last batch of a killed leader that has no eligible peer. No
+// checkpoint covers that batch, so they may have the defects that Apache Kafka has, without a report.
+const cellsWithoutEvidence = `two-replicas/partition/.log/last/(flip-end|shortened)/leader/crash`
+
 func matchesWhole(pattern, text string) bool {
 	return regexp.MustCompile("^(" + pattern + ")$").MatchString(text)
 }

@@ -84,6 +84,8 @@ func (s *scenario) compareWithKafka(kafka observation) observation {
 	s.t.Logf("Mini Kafka: %s\nApache Kafka: %s\nexcess: %s", seen, kafka, excess)
 	e := findException(s.String())
 	switch {
+	case matchesWhole(cellsWithoutEvidence, s.String()) && len(seen) > 0 && isSubset(seen, kafka):
+		s.outcome = outcomeLost
 	case seen.hasKind(defectWrong):
 		s.outcome = outcomeWrong
 	case e != nil && !e.dependsOnTiming && len(excess) == 0:
@@ -100,6 +102,16 @@ func (s *scenario) compareWithKafka(kafka observation) observation {
 		s.outcome = outcomeLost
 	}
 	return excess
+}
+
+// isSubset reports whether Apache Kafka has each of the defects in seen.
+func isSubset(seen, kafka observation) bool {
+	for d := range seen {
+		if !kafka[d] {
+			return false
+		}
+	}
+	return true
 }
 
 // excessDefects returns the defects in seen that Apache Kafka's result does not excuse. It excuses the same defect, and
