@@ -443,7 +443,7 @@ func TestHealthReportsALeaderThatCannotBeReplaced(t *testing.T) {
 func TestBalancerRestoresTheReplicasOfTheTopic(t *testing.T) {
 	testtier.Slow(t)
 	t.Parallel()
-	cluster := brokertest.Options{SchemaRegistry: brokerregistry.New}.StartCluster(t, 3)
+	cluster := brokertest.Options{SchemaRegistry: brokerregistry.New, Tasks: brokertasks.New}.StartCluster(t, 3)
 	kafka := newKafkaClient(t, cluster.Node(1).Addr)
 	admin := kadm.NewClient(kafka)
 	_, err := admin.CreateTopic(t.Context(), 1, 1, map[string]*string{"cleanup.policy": new("compact")}, topics.Schemas)

@@ -408,7 +408,7 @@ func TestTakeoverRecordsIDsWithoutAChange(t *testing.T) {
 	require.NotContains(t, configs.Values(), config.SchemaRegistryIDsKey)
 }
 
-func TestCorruptRecordIsNeverSkipped(t *testing.T) {
+func TestStrictRegistryNeverSkipsCorruptRecord(t *testing.T) {
 	testtier.Slow(t) // The requests wait for their timeouts.
 	n := startNode(t, enabled)
 	require.Equal(t, 1, n.register("s", numbered(1)))
@@ -422,7 +422,7 @@ func TestCorruptRecordIsNeverSkipped(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, os.WriteFile(path, []byte(strings.Replace(string(data), "R1", "R9", 1)), 0o600))
 
-	n.start(enabled)
+	n.start(enabled, "minikafka.sole.replica.strict.enable=true")
 	responses := make(chan response)
 	requests := []string{"GET /subjects", "GET /schemas/ids/1", "POST /subjects/v/versions"}
 	for _, request := range requests {
