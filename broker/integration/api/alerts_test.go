@@ -74,6 +74,7 @@ func TestEachPrometheusAlertRuleFires(t *testing.T) {
 	disks, err := testcluster.TryStart(t,
 		broker.Options{
 			Tasks:           fixedTasks(tasks...),
+			Metrics:         brokermetrics.New,
 			LogOutputStatus: func() (int64, time.Duration) { return 0, time.Duration(outputBlocked.Load()) },
 			FS: vfs.Faulty(mem, func(_ vfs.Op, path string, _ int) error {
 				if broken.Load() && strings.HasPrefix(path, "/b/") {
