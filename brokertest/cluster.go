@@ -50,9 +50,10 @@ func (c *Cluster) TryStartNode(id int) error { return c.cluster.TryStartNode(id)
 // StartNodes starts the nodes concurrently and returns when all of them have started.
 func (c *Cluster) StartNodes(ids ...int) {
 	c.t.Helper()
-	for i, err := range c.cluster.TryStartNodes(ids...) {
-		if err != nil {
-			c.t.Fatalf("brokertest: node %d: %v", ids[i], err)
+	errs := c.cluster.TryStartNodes(ids...)
+	for i, id := range ids {
+		if errs[i] != nil {
+			c.t.Fatalf("brokertest: node %d: %v", id, errs[i])
 		}
 	}
 }

@@ -67,7 +67,7 @@ func (t *mainTB) Errorf(format string, args ...any) {
 func formatLine(args []any) string { return strings.TrimSpace(fmt.Sprintln(args...)) }
 
 func (t *mainTB) TempDir() string {
-	dir, err := os.MkdirTemp("", "brokertest") //nolint:usetesting // It implements testing.TB.TempDir.
+	dir, err := os.MkdirTemp("", "brokertest")
 	if err != nil {
 		t.Fatal(err)
 	}

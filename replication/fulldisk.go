@@ -98,7 +98,8 @@ func (p *Partition) AdoptHighWatermark(c CommittedEnd, currentLeaderEpoch int32)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	role := p.role.Load()
-	if c.TopicID != p.topicID || p.admit(needsLeader|needsConfirmedEnd, role, currentLeaderEpoch) != nil || p.isr == nil {
+	isServing := p.admit(needsLeader|needsConfirmedEnd, role, currentLeaderEpoch) == nil && p.isr != nil
+	if c.TopicID != p.topicID || !isServing {
 		return
 	}
 	if role.mode.mayTruncateCommitted() || c.LastEpoch < 0 || p.log.EpochAt(c.Offset-1) != c.LastEpoch {

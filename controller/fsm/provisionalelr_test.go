@@ -79,11 +79,13 @@ func TestProvisionalELRLastsUntilLeaderClearsIt(t *testing.T) {
 		event func(progressScenario)
 		want  []int32
 	}{
-		"restart":              {func(s progressScenario) { s.restart(3) }, []int32{3}},
-		"directory assignment": {func(s progressScenario) { s.assignReplica(3, metadata.UnassignedDirectory) }, []int32{3}},
-		"AlterPartition":       {func(s progressScenario) { s.run("isr t-0 by=1 members=(1,2)") }, nil},
-		"power failure":        {func(s progressScenario) { s.run("register 3 minikafka") }, nil},
-		"lost log":             {func(s progressScenario) { s.assignReplica(3, metadata.LostDirectory) }, nil},
+		"restart": {func(s progressScenario) { s.restart(3) }, []int32{3}},
+		"directory assignment": {
+			func(s progressScenario) { s.assignReplica(3, metadata.UnassignedDirectory) }, []int32{3},
+		},
+		"AlterPartition": {func(s progressScenario) { s.run("isr t-0 by=1 members=(1,2)") }, nil},
+		"power failure":  {func(s progressScenario) { s.run("register 3 minikafka") }, nil},
+		"lost log":       {func(s progressScenario) { s.assignReplica(3, metadata.LostDirectory) }, nil},
 		"reassignment": {func(s progressScenario) {
 			s.restart(4)
 			s.run("reassign t-0 to=(1,2,4)")

@@ -195,6 +195,6 @@ func (c *skewedClock) Now() time.Time {
 func shiftWallClock(now time.Time, d time.Duration) time.Time {
 	// Package time can only shift both readings. The monotonic one is the second word of a Time.
 	shifted := now.Add(d)
-	(*[2]int64)(unsafe.Pointer(&shifted))[1] -= int64(d) //nolint:gosec // A test checks the layout.
+	(*[2]int64)(unsafe.Pointer(&shifted))[1] -= int64(d) // A test checks the layout.
 	return shifted
 }

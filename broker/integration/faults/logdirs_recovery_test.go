@@ -385,7 +385,7 @@ func TestMissingLogStaysOfflineInStrictMode(t *testing.T) {
 		want := uniformCounts(1)
 		want[partitions[0]] = -1
 		require.Equal(t, want, recordCountsAfterRestart(t, disk, dirs, strict))
-		require.Equal(t, want, recordCountsAfterRestart(t, disk, dirs, strict), "a second restart must not recreate the log")
+		require.Equal(t, want, recordCountsAfterRestart(t, disk, dirs, strict), "after a second restart")
 		discarded := disk.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepAll})
 
 		require.NoError(t, disk.Rename("/elsewhere", paths[0]))

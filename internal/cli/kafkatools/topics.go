@@ -191,7 +191,8 @@ func parseReplicaAssignment(text string) ([][]int32, error) {
 		}
 		all = append(all, brokers)
 		if len(brokers) != len(all[0]) {
-			return nil, fmt.Errorf("Partition %d has different replication factor: [%s]", i, humanize.IDs(brokers, ", "))
+			return nil, fmt.Errorf("Partition %d has different replication factor: [%s]",
+				i, humanize.IDs(brokers, ", "))
 		}
 	}
 	return all, nil

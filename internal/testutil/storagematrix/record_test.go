@@ -202,7 +202,7 @@ type kafkaNode struct {
 func newKafkaCluster(t *testing.T, host *nodeHost, top topology, properties []string) *kafkaCluster {
 	t.Helper()
 	c := &kafkaCluster{t: t, host: host, brokers: top.nodes, properties: properties, nodes: map[int]*kafkaNode{}}
-	root, err := os.MkdirTemp(host.dir, "cluster") // The path of t.TempDir has commas, which separate log.dirs.
+	root, err := os.MkdirTemp(host.dir, "cluster") //nolint:usetesting // The path of t.TempDir has commas.
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, os.RemoveAll(root)) })
 	ids, controller := top.nodes, victim

@@ -227,7 +227,7 @@ func (m *model) assignDirectory(b *modelBroker) bool {
 		return false
 	case RealDirectory:
 		directory = metadata.UUID{byte(id)}
-	default:
+	case DegradedDirectory, ResignedDirectory, LostDirectory:
 		require.Equal(m.t, LostDirectory, queued)
 	}
 	b.queued = NoAssignment
