@@ -18,6 +18,8 @@ type Registration struct {
 	Incarnation UUID
 	Epoch       int64
 	Dirs        []UUID
+	// IsApacheKafka is true if the broker was Apache Kafka, which leaves incarnationFile as it is.
+	IsApacheKafka bool
 }
 
 // StartIncarnation durably records the incarnation ID with which the broker is about to register.
@@ -41,7 +43,8 @@ func (s *Store) StartIncarnation(next UUID, previous Registration, ifPresent boo
 		if ifPresent && errors.Is(err, fs.ErrNotExist) {
 			continue
 		}
-		stale := err == nil && !slices.Contains(strings.Fields(string(data)), formatUUID(previous.Incarnation))
+		hasPrevious := slices.Contains(strings.Fields(string(data)), formatUUID(previous.Incarnation))
+		stale := err == nil && !hasPrevious && !previous.IsApacheKafka
 		// Apache Kafka does not write the file.
 		wiped := errors.Is(err, fs.ErrNotExist) && d.scan.partition == ""
 		isOutdated := !intact && (stale || wiped) && slices.Contains(previous.Dirs, d.id)

@@ -120,6 +120,18 @@ func TestDuplicateLogErrorKeepsCleanShutdownMarkers(t *testing.T) {
 	}
 }
 
+func TestRunOfApacheKafkaDoesNotLookLikeRestore(t *testing.T) {
+	for _, isApacheKafka := range []bool{false, true} {
+		s, err := testStore(t, vfs.NewMem(), Options{Dirs: []string{"/a"}, ClusterID: "c"})
+		require.NoError(t, err)
+		s.StartIncarnation(UUID{1}, Registration{}, false)
+		killed := Registration{Incarnation: UUID{2}, Epoch: 7, Dirs: []UUID{s.logDirs[0].id}}
+		killed.IsApacheKafka = isApacheKafka
+		_, hasOldLogs := s.StartIncarnation(UUID{3}, killed, false)
+		require.Equal(t, !isApacheKafka, hasOldLogs)
+	}
+}
+
 // While /a was not mounted, its replica was fetched again into /b.
 func TestRefetchedLogReplacesLogOfReturningDir(t *testing.T) {
 	for name, ranTogether := range map[string]bool{"refetched": false, "copied by hand": true} {

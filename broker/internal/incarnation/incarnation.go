@@ -33,6 +33,7 @@ func Start(store *logstore.Store, last *metadata.Broker, standalone bool, log *s
 	var previous logstore.Registration
 	if last != nil {
 		previous = logstore.Registration{Incarnation: logstore.UUID(last.IncarnationID), Epoch: last.Epoch}
+		previous.IsApacheKafka = !last.ExemptsAddingReplicas() // Only Mini Kafka registers that feature.
 		for _, id := range last.Directories {
 			previous.Dirs = append(previous.Dirs, logstore.UUID(id))
 		}
