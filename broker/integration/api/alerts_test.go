@@ -51,7 +51,8 @@ func TestEachPrometheusAlertRuleFires(t *testing.T) {
 	starter.SchemaRegistry, starter.Metrics = brokerregistry.New, brokermetrics.New
 	nodes := starter.StartStaticQuorum(t, 3, web, "minikafka.log.scrub.interval.ms=1000",
 		"transaction.partition.verification.enable=false", "transaction.max.timeout.ms=1000",
-		"minikafka.schema.registry.listeners=127.0.0.1:0", "log.cleaner.backoff.ms=200")
+		"minikafka.schema.registry.listeners=127.0.0.1:0", "log.cleaner.backoff.ms=200",
+		"minikafka.sole.replica.strict.enable=true") // A corrupt replica must stay corrupt.
 	mem := vfs.NewMem()
 	const lossReport = "/a/00000000000000000000.t-0.lost"
 	require.NoError(t, mem.Mkdir("/a", 0o755))
