@@ -1,6 +1,6 @@
 // Command testsuites runs the suites of table.go. It must be started in the repository root.
 //
-//	testsuites [FLAG...] ci [NAME...]             short forms, two at a time (.ci/run)
+//	testsuites [FLAG...] ci [NAME...]             short forms, three at a time (.ci/run)
 //	testsuites [FLAG...] release-check [NAME...]  full forms, some of them reduced; resumable
 //	testsuites [FLAG...] endurance [NAME...]      the full forms that release-check reduces or omits; resumable
 //	testsuites [FLAG...] compat [NAME...]         the named full forms, or the group's short forms
@@ -68,7 +68,7 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	r := &runner{out: out, dir: filepath.Join("bin", "suite-logs"), jobs: 1, timeout: fullTimeout}
 	r.short = mode == ciMode || !isResumable(mode) && (*short || len(names) == 0)
 	if r.short {
-		r.jobs = 2
+		r.jobs = 3
 		r.timeout = shortTimeout
 	}
 	if isResumable(mode) {
