@@ -225,7 +225,7 @@ var recoveryMutants = []mutant{ //nolint:gochecknoglobals // immutable table
 		breaks: "the last copy is truncated only without a leader",
 		pkg:    recoveryPkg,
 		old:    " && s.f.Partition.Leader == metadata.NoLeader && !s.f.has",
-		new:    " && !s.f.has",
+		new:    " && s.f.Partition.Leader >= metadata.NoLeader && !s.f.has",
 		test:   "TestLastCopyRules",
 	},
 	{
