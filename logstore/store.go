@@ -75,7 +75,7 @@ type Options struct {
 	// Metadata verifies and formats the metadata log. It is nil if the node stores none.
 	Metadata MetadataLog
 	// MayReplaceMetadata, if not nil, reports whether an empty log may replace the missing metadata
-	// log of the given cluster. Otherwise Open fails if that log is missing beside existing data.
+	// log of the given cluster. Otherwise Open fails if that log is missing while other data exists.
 	MayReplaceMetadata func(clusterID string) bool
 	// MetadataDirID is the directory.id for an unformatted metadata directory. Zero means a random
 	// ID.

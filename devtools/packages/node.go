@@ -14,7 +14,7 @@ func buildNode(version string, programs []program) (files, error) {
 	}
 	results := files{}
 	pack := func(archive string, manifest map[string]any, contents ...files) (err error) {
-		// Nobody owns the names yet; see docs/releasing.md.
+		// The names are not registered yet; see docs/releasing.md.
 		maps.Copy(manifest, map[string]any{"version": version, "license": "Apache-2.0", "private": true})
 		all := files{}
 		for _, content := range contents {

@@ -385,7 +385,7 @@ func (s *remedyTest) follow(steps []string, code health.Code, remedy string) {
 		}
 		require.Contains(s.t, commands, step)
 		command := arguments.Replace(strings.TrimPrefix(step, "minikafka "))
-		// The controller learns that a leader waits with its next heartbeat, and elects nobody until then.
+		// The controller learns that a leader waits with its next heartbeat, and elects no replica until then.
 		s.await(func(_ context.Context, collect *assert.CollectT) {
 			require.NotContains(collect, s.run(command), "Valid replica already elected")
 		})

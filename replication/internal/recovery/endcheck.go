@@ -42,7 +42,7 @@ const (
 // UnknownRetained is the value of PeerFetched.Retained if the number is unknown or too large.
 const UnknownRetained = math.MaxInt32
 
-// PeerFetched means that a follower has told where its log ends, in the current leader epoch.
+// PeerFetched means that a follower has reported its log end offset, in the current leader epoch.
 type PeerFetched struct {
 	Replica   int32
 	Offset    int64
