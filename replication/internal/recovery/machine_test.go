@@ -390,7 +390,7 @@ func TestLeaderSalvagesRangesThatAllFollowersLack(t *testing.T) {
 
 	require.NotEqual(t, LostDirectory, confirmed().changeLog(repairingLog()).Directory, "the damage is new")
 	require.NotEqual(t, LostDirectory, confirmed().apply(newPartition("21", "", "DD")).Directory, "the epoch has ended")
-	require.Equal(t, LostDirectory, confirmed().apply(newPartition("1", "", "DD")).Directory, "yielding would have no effect")
+	require.Equal(t, LostDirectory, confirmed().apply(newPartition("1", "", "DD")).Directory, "it has no effect")
 	require.Equal(t, NoAssignment, open(p, repairingLog()).send(LossConfirmed{p.LeaderEpoch - 1}).Directory)
 	following := newPartition("21", "", "DD")
 	require.Equal(t, NoAssignment, open(following, repairingLog()).send(LossConfirmed{following.LeaderEpoch}).Directory)
