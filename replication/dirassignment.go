@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 
@@ -30,11 +31,14 @@ func isDirAssigned(directory metadata.UUID) bool {
 
 // checkLogNotLost returns an error if a missing log existed before. path is from Store.MissingLog.
 func (m *Manager) checkLogNotLost(path string, state *metadata.Partition) error {
-	if path != "" {
+	switch id := state.ReplicaDirectory(m.o.NodeID); {
+	case path != "":
 		return fmt.Errorf("log is missing: %s does not exist", path)
-	}
-	if id := state.ReplicaDirectory(m.o.NodeID); isDirAssigned(id) && !slices.Contains(m.onlineDirIDs(), id) {
-		return fmt.Errorf("log is missing: its log directory (directory.id=%s) is lost, offline or not in log.dirs", id)
+	case id == metadata.LostDirectory:
+		// The report does not record a cause, which need not be the log directory.
+		return errors.New("log is missing: this broker has reported it as lost")
+	case isDirAssigned(id) && !slices.Contains(m.onlineDirIDs(), id):
+		return fmt.Errorf("log is missing: its log directory (directory.id=%s) is offline or not in log.dirs", id)
 	}
 	return nil
 }
