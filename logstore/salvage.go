@@ -271,20 +271,23 @@ func (s *salvage) fillHole(start, end, maxOffset int64) []byte {
 func (s *salvage) endTransactions(start, end int64) (batches []byte, next int64) {
 	var aborted, ended, others []protocol.Batch // Ordered by evidence, because the hole may be too small for all.
 	owner, hasOwner := s.markerOwners[start]
-	atEnd, err := s.producersAt(end) // Only a snapshot at that offset can show a transaction as ended.
+	// Only a snapshot at the end of the hole shows whether a transaction has ended in it.
+	atEnd := newProducerState(s.config.Load().ProducerIDExpiration)
+	snapshot, err := s.rebuildProducerState(atEnd, s.segments(), s.onDisk.snapshots, end)
 	aborts := slices.Concat(slices.Collect(maps.Values(s.onDisk.txns))...)
 	hasLaterSnapshot := slices.ContainsFunc(s.onDisk.snapshots, func(offset int64) bool { return offset >= s.holeEnd })
 	for _, txn := range s.producers.open {
-		p, final := s.producers.byID[txn.ProducerID], s.final.byID[txn.ProducerID]
-		staysOpen := final != nil && final.TxnFirstOffset >= 0 && final.TxnFirstOffset < s.holeEnd
+		// A transaction that starts later is the producer's next one. An earlier hole can hide the real start.
+		isSame := func(t txnMetadata) bool { return t.ProducerID == txn.ProducerID && t.FirstOffset <= txn.FirstOffset }
+		staysOpen, isOpenAtEnd := slices.ContainsFunc(s.final.open, isSame), slices.ContainsFunc(atEnd.open, isSame)
 		abort := slices.IndexFunc(aborts, func(e txnIndexEntry) bool {
 			return e.ProducerID == txn.ProducerID && e.FirstOffset < start && e.LastOffset > txn.FirstOffset
 		})
-		isSame := func(t txnMetadata) bool { return t.FirstOffset == txn.FirstOffset }
-		hasEnded := hasOwner && owner == txn.ProducerID || err == nil && !slices.ContainsFunc(atEnd.open, isSame)
-		m := protocol.Marker{Commit: s.knowsAborts && abort < 0 && !staysOpen}
+		hasEnded := hasOwner && owner == txn.ProducerID || err == nil && !isOpenAtEnd
+		p, m := s.producers.byID[txn.ProducerID], protocol.Marker{Commit: s.knowsAborts && abort < 0 && !staysOpen}
 		switch marker := protocol.AppendMarker(nil, p.ProducerID, p.Epoch, m, p.LastTimestamp); {
 		case txn.FirstOffset >= s.holeEnd, staysOpen && hasLaterSnapshot: // The coordinator ends it.
+		case isOpenAtEnd && snapshot == end && err == nil: // Its marker follows the hole.
 		case abort < 0 && hasEnded:
 			ended = append(ended, marker)
 		case abort < 0:

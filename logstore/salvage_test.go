@@ -7,9 +7,11 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"minikafka/internal/lib/vfs"
+	"minikafka/internal/testutil/testtier"
 	"minikafka/protocol"
 )
 
@@ -270,20 +272,36 @@ func (w *integrityLog) committedOffsets() (offsets []int64) {
 	return offsets
 }
 
-func TestSalvageEndsTransactionsWhoseMarkerMayBeLost(t *testing.T) {
-	flip := func(w *integrityLog, base int64) {
-		w.edit(segmentFileName(base, logSuffix), func(b []byte) []byte { b[62] ^= 1; return b })
+func flipFirstBatch(w *integrityLog, base int64) {
+	w.edit(segmentFileName(base, logSuffix), func(b []byte) []byte { b[62] ^= 1; return b })
+}
+
+func deleteLogFile(w *integrityLog, base int64) { w.removeFiles(base, logSuffix) }
+
+func deleteSegmentFiles(w *integrityLog, base int64) {
+	deleteLogFile(w, base)
+	for _, suffix := range segmentSuffixes[1:] {
+		_ = w.fs.Remove("/d/crash-0/" + segmentFileName(base, suffix)) // Not every segment has aborts.
 	}
+}
+
+// salvageScript appends script, stops the log, damages the script's second segment, and salvages the log.
+func salvageScript(t *testing.T, script string, isKilled bool, damage func(*integrityLog, int64)) *integrityLog {
+	w := newIntegrityLog(t, Config{})
+	w.config.SegmentBytes = 1 << 20
+	w.l.SetConfig(w.config)
+	w.appendScript("/" + script)
+	w.stop(isKilled)
+	damage(w, 24+int64(strings.Index(script, "/")))
+	w.salvageAfterRead()
+	return w
+}
+
+func TestSalvageEndsTransactionsWhoseMarkerMayBeLost(t *testing.T) {
+	flip, deleteLog, deleteAll := flipFirstBatch, deleteLogFile, deleteSegmentFiles
 	flipWithoutIndex := func(w *integrityLog, base int64) {
 		flip(w, base)
 		w.removeFiles(base, txnIndexSuffix)
-	}
-	deleteLog := func(w *integrityLog, base int64) { w.removeFiles(base, logSuffix) }
-	deleteAll := func(w *integrityLog, base int64) {
-		deleteLog(w, base)
-		for _, suffix := range segmentSuffixes[1:] {
-			_ = w.fs.Remove("/d/crash-0/" + segmentFileName(base, suffix)) // Not every segment has aborts.
-		}
 	}
 	for _, c := range []struct {
 		script string // The second segment is damaged.
@@ -303,15 +321,10 @@ func TestSalvageEndsTransactionsWhoseMarkerMayBeLost(t *testing.T) {
 		{"a/Ca/aX", deleteLog, []int64{0}},
 		{"a/Xa/aC", deleteAll, []int64{3}},
 		{"a/X", deleteAll, nil},
+		{"a/a/aC", deleteAll, []int64{0, 2}},
 	} {
 		for _, isKilled := range []bool{false, true} {
-			w := newIntegrityLog(t, Config{})
-			w.config.SegmentBytes = 1 << 20
-			w.l.SetConfig(w.config)
-			w.appendScript("/" + c.script)
-			w.stop(isKilled)
-			c.damage(w, 24+int64(strings.Index(c.script, "/")))
-			w.salvageAfterRead()
+			w := salvageScript(t, c.script, isKilled, c.damage)
 			for range 2 {
 				if got := w.committedOffsets(); c.script == "ba/C/D" && isKilled {
 					require.Subset(t, c.want, got, "no snapshot need show that producer 1 has committed")
@@ -320,6 +333,76 @@ func TestSalvageEndsTransactionsWhoseMarkerMayBeLost(t *testing.T) {
 				}
 				require.Equal(t, w.l.LogEndOffset(), w.l.LastStableOffset(), c.script)
 				w.restart()
+			}
+		}
+	}
+}
+
+// markerOf returns the index of the marker that ends the transaction of the record at index i of script, or -1.
+func markerOf(script string, i int) int {
+	markers := map[byte]string{'a': "CX", 'b': "D"}[script[i]]
+	if distance := strings.IndexAny(script[i:], markers); distance >= 0 {
+		return i + distance
+	}
+	return -1
+}
+
+// extendScripts returns each script followed by each valid sequence of n letters. A marker needs an open transaction.
+func extendScripts(scripts []string, n int) (extended []string) {
+	if n == 0 {
+		return scripts
+	}
+	for _, script := range scripts {
+		extended = append(extended, script+"a", script+"b")
+		if i := strings.LastIndex(script, "a"); i >= 0 && markerOf(script, i) < 0 {
+			extended = append(extended, script+"C", script+"X")
+		}
+		if i := strings.LastIndex(script, "b"); i >= 0 && markerOf(script, i) < 0 {
+			extended = append(extended, script+"D")
+		}
+	}
+	return extendScripts(extended, n-1)
+}
+
+// Each script has a damaged second segment. Its open transactions are committed after the salvage.
+func TestSalvageKeepsTheOutcomeOfTransactions(t *testing.T) {
+	testtier.Slow(t)
+	t.Parallel()
+	var scripts []string
+	for n := 1; n <= 2; n++ {
+		for _, script := range extendScripts([]string{"a/", "ba/"}, n) {
+			scripts = append(append(scripts, script), extendScripts([]string{script + "/"}, 1)...)
+		}
+	}
+	for _, script := range scripts {
+		letters, segments := strings.ReplaceAll(script, "/", ""), strings.Split(script, "/")
+		for name, damage := range map[string]func(*integrityLog, int64){
+			"flip": flipFirstBatch, "log deleted": deleteLogFile, "segment deleted": deleteSegmentFiles,
+		} {
+			lostStart, lostEnd := len(segments[0]), len(segments[0])+len(segments[1])
+			if name == "flip" {
+				lostEnd = lostStart + 1
+			}
+			isLost := func(i int) bool { return i >= lostStart && i < lostEnd }
+			for _, isKilled := range []bool{false, true} {
+				w := salvageScript(t, script, isKilled, damage)
+				w.appendScript("aCbD")
+				delivered := w.committedOffsets()
+				require.Equal(t, w.l.LogEndOffset(), w.l.LastStableOffset(), script)
+				for i := range letters {
+					if !strings.Contains("ab", letters[i:i+1]) || isLost(i) {
+						continue
+					}
+					what := fmt.Sprintf("record %d of %s, %s, killed: %v", i, script, name, isKilled)
+					// After a kill, only the snapshots of closed segments show which transactions are open.
+					hasSnapshot := !isKilled || len(segments) > 2
+					switch marker := markerOf(letters, i); {
+					case marker >= 0 && letters[marker] == 'X':
+						assert.NotContains(t, delivered, int64(i), what)
+					case !isLost(marker) && hasSnapshot:
+						assert.Contains(t, delivered, int64(i), what)
+					}
+				}
 			}
 		}
 	}
