@@ -5,6 +5,8 @@ package langs
 import (
 	"context"
 	"fmt"
+	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -116,12 +118,19 @@ func runGroupScenario(t *testing.T, c clientProgram, mayRedeliver bool, extra ..
 		}, testTimeout, 20*time.Millisecond, phase)
 		t.Logf("%6.2f s: %s", time.Since(startTime).Seconds(), phase)
 	}
+	awaitLastRound := func() {
+		if strings.Contains(strings.ToLower(fmt.Sprint(extra)), "cooperative") {
+			awaitBalancedGroup(t, cl, name, 2)
+		}
+	}
 	a := join("a")
 	awaitProgress("one member", a)
 	b, d := join("b"), join("d")
 	awaitProgress("three members", a, b, d)
+	awaitLastRound()
 	s.killAndRestartCoordinator(t, name)
 	awaitProgress("the coordinator was killed", a, b, d)
+	awaitLastRound()
 	s.restartCoordinator(t, name)
 	awaitProgress("the coordinator was stopped", a, b, d)
 	b.kill()
@@ -136,6 +145,23 @@ func runGroupScenario(t *testing.T, c clientProgram, mayRedeliver bool, extra ..
 	requireCommitted(t, cl, name)
 	d.stop()
 	t.Logf("%6.2f s: %d records", time.Since(startTime).Seconds(), total)
+}
+
+// awaitBalancedGroup waits until a classic group is stable and each member has the given number of partitions.
+// Cooperative members consume between the rounds of a rebalance, so progress does not show that it has ended. If
+// the coordinator restarts between JoinGroup and SyncGroup, it has not stored the new generation. As with Apache
+// Kafka, members may then lose their partitions together with their uncommitted offsets.
+func awaitBalancedGroup(t *testing.T, cl *kgo.Client, group string, partitions int) {
+	t.Helper()
+	isUnbalanced := func(m kadm.DescribedGroupMember) bool {
+		assigned, ok := m.Assigned.AsConsumer()
+		return !ok || len(assigned.Topics) != 1 || len(assigned.Topics[0].Partitions) != partitions
+	}
+	require.Eventually(t, func() bool {
+		groups, err := kadm.NewClient(cl).DescribeGroups(t.Context(), group)
+		g := groups[group]
+		return err == nil && g.State == "Stable" && !slices.ContainsFunc(g.Members, isUnbalanced)
+	}, testTimeout, 20*time.Millisecond, "the group is balanced")
 }
 
 // processedRecords counts the records that were committed or were delivered to a killed member. A
