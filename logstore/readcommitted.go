@@ -1,6 +1,8 @@
 package logstore
 
 import (
+	"cmp"
+	"fmt"
 	"math"
 	"slices"
 
@@ -40,6 +42,16 @@ func (l *Log) abortedTxns(from int64, upTo func() (int64, error)) ([]AbortedTxn,
 	if err := l.checkOnline(); err != nil {
 		return nil, err
 	}
+	if undecided, err := l.corruption.firstUndecided(from, l.producersAt); undecided < math.MaxInt64 {
+		end, boundErr := upTo()
+		if err = cmp.Or(err, boundErr); err != nil {
+			return nil, l.handleReadError(err)
+		}
+		if undecided < end {
+			return nil, fmt.Errorf("%w: %s: the marker of the transaction at offset %d may be missing",
+				ErrCorruptRecords, l.tp, undecided)
+		}
+	}
 	entries, err := l.collectTxnIndexEntries(l.segments(), from, upTo)
 	if err != nil {
 		return nil, l.handleReadError(err)
@@ -49,6 +61,26 @@ func (l *Log) abortedTxns(from int64, upTo func() (int64, error)) ([]AbortedTxn,
 		list[i] = AbortedTxn{e.ProducerID, e.FirstOffset}
 	}
 	return list, nil
+}
+
+// firstUndecided returns the first offset of the earliest transaction that may have ended in a missing range after
+// offset from, or math.MaxInt64. Its outcome is unknown until the log is repaired or salvaged.
+// With an error it returns 0, because any transaction may be affected.
+func (c *corruptRanges) firstUndecided(from int64, producersAt func(int64) (*producerState, error)) (int64, error) {
+	first := int64(math.MaxInt64)
+	for _, r := range c.list() {
+		if !r.IsMissing() || r.Offset <= from {
+			continue
+		}
+		state, err := producersAt(r.Offset)
+		if err != nil {
+			return 0, err
+		}
+		if len(state.open) > 0 {
+			first = min(first, state.open[0].FirstOffset)
+		}
+	}
+	return first, nil
 }
 
 // collectTxnIndexEntries returns the transaction index entries that overlap [from, upTo). It calls

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 
 	"minikafka/internal/lib/clock"
@@ -93,7 +94,8 @@ func (l *Log) repairGap(c Corruption, batches []byte) (repairable bool, err erro
 
 // AcceptLoss continues without the offsets below end of the first range, which must be missing on every replica.
 // It first writes a loss report. As in Kafka, the log then starts after lost first segments.
-func (l *Log) AcceptLoss(end int64) error {
+// If the caller can salvage the log instead, it does nothing where a transaction's marker may be lost.
+func (l *Log) AcceptLoss(end int64, canSalvage bool) error {
 	l.flushMu.Lock()
 	defer l.flushMu.Unlock()
 	c := l.corruption.first()
@@ -103,6 +105,9 @@ func (l *Log) AcceptLoss(end int64) error {
 	start := max(c.FetchOffset(), l.logStart.Load())
 	if end = min(end, c.EndOffset); start >= end {
 		return nil
+	}
+	if undecided, _ := l.corruption.firstUndecided(-1, l.producersAt); canSalvage && undecided < math.MaxInt64 {
+		return nil // The salvage also handles an error.
 	}
 	l.lossReports().reportRange(start, end, errNoIntactRecords)
 	if start == l.logStart.Load() {

@@ -13,7 +13,8 @@ import (
 
 // Followers fetch missing segments from the leader. If the leader lacks segments too and has no successor, it fetches
 // them from its followers, so it collects each record that any replica has. Only the offsets that every replica lacks
-// are lost. It reports these and continues without them, after recovery.LossConfirmed if corrupt bytes remain.
+// are lost. It reports these and continues without them. If corrupt bytes remain or a transaction's marker may be lost,
+// it does so with the salvage that follows recovery.LossConfirmed.
 
 // repairFromFollowers implements recovery.FetchFromFollowers. The next Tick repeats it if it cannot continue.
 func repairFromFollowers(p *Partition) {
@@ -28,27 +29,34 @@ func repairFromFollowers(p *Partition) {
 	for progresses := p.log.Condition().HasMissingRange; progresses; {
 		position := p.currentFetchPosition(p.role.Load().leaderEpoch)
 		batches, lostEnd := m.fetchers.fetchFromFollowers(p, image, position)
+		isLost := lostEnd > position.logEndOffset
+		canSalvage := isLost && !isStrict(m.o.Config()) && isLossShared(p, image, position.leaderEpoch)
 		p.diskMu.Lock()
 		isUnchanged := position == p.currentFetchPosition(p.role.Load().leaderEpoch)
 		isCurrent := isUnchanged && p.role.Load().isLeader && p.log.Condition().HasMissingRange && position.repair
 		if isCurrent && len(batches) > 0 {
 			_, _ = p.log.Repair(batches) // Health reports the range for as long as it remains.
-		} else if isCurrent && lostEnd > position.logEndOffset {
-			_ = p.log.AcceptLoss(lostEnd) // The store logs its errors.
+		} else if isCurrent && isLost {
+			_ = p.log.AcceptLoss(lostEnd, canSalvage) // The store logs its errors.
 		}
 		progresses = isCurrent && position != p.currentFetchPosition(position.leaderEpoch)
 		p.diskMu.Unlock()
 	}
-	leaderEpoch, lost := p.role.Load().leaderEpoch, logstore.LostRanges(p.log)
+	if leaderEpoch := p.role.Load().leaderEpoch; isLossShared(p, image, leaderEpoch) {
+		p.reconcile(recovery.LossConfirmed{LeaderEpoch: leaderEpoch})
+	}
+}
+
+// isLossShared reports whether the log has lost ranges, of which no follower has any part.
+func isLossShared(p *Partition, image *metadata.Image, leaderEpoch int32) bool {
+	lost := logstore.LostRanges(p.log)
 	mayHaveCopy := func(r logstore.OffsetRange) bool {
 		start := max(r.Start, p.log.LogStartOffset())
 		position := fetchPosition{leaderEpoch: leaderEpoch, lastEpoch: p.log.EpochAt(start - 1), logEndOffset: start}
-		_, lostEnd := m.fetchers.fetchFromFollowers(p, image, position)
+		_, lostEnd := p.manager.fetchers.fetchFromFollowers(p, image, position)
 		return lostEnd < r.End
 	}
-	if len(lost) > 0 && !slices.ContainsFunc(lost, mayHaveCopy) && slices.Equal(lost, logstore.LostRanges(p.log)) {
-		p.reconcile(recovery.LossConfirmed{LeaderEpoch: leaderEpoch})
-	}
+	return len(lost) > 0 && !slices.ContainsFunc(lost, mayHaveCopy) && slices.Equal(lost, logstore.LostRanges(p.log))
 }
 
 // skipLostRanges returns the first offset from offset onward that is not in a lost range of log.

@@ -1,6 +1,7 @@
 package faults
 
 import (
+	"context"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -69,4 +70,56 @@ func TestReplicasCollectTheSegmentsThatAnyOfThemHas(t *testing.T) {
 		require.Len(t, glob("*."+name+"-0.*.lost"), len(topic.lost), name)
 	}
 	require.Empty(t, glob("*-stray"))
+}
+
+func TestAbortedRecordsStayHiddenAfterAllReplicasLoseTheMarker(t *testing.T) {
+	testtier.Slow(t)
+	t.Parallel()
+	c := starter().StartWithDedicatedController(t, 3, "min.insync.replicas=2")
+	uncompressed := kgo.ProducerBatchCompression(kgo.NoCompression())
+	client := testclient.ManualPartitioning(t, c, uncompressed)
+	testclient.CreateAssignedTopic(t, client, "t", map[string]string{"segment.bytes": "1048576"}, []int32{1, 2, 3})
+	padding := strings.Repeat(" ", 600<<10) // Each record starts a segment.
+	producer := testclient.ManualPartitioning(t, c, uncompressed, kgo.TransactionalID("id"))
+	for _, end := range []kgo.TransactionEndTry{kgo.TryAbort, kgo.TryCommit} {
+		require.NoError(t, producer.BeginTransaction())
+		testclient.ProduceValues(t, producer, "t", fmt.Sprint(end, padding), fmt.Sprint(end, padding))
+		require.NoError(t, producer.EndTransaction(t.Context(), end))
+	}
+	requireOnlyCommitted := func() {
+		readCommitted := kgo.FetchIsolationLevel(kgo.ReadCommitted())
+		consumer := testclient.ManualPartitioning(t, c, kgo.ConsumeTopics("t"), readCommitted)
+		ctx, cancel := context.WithTimeout(t.Context(), testclient.Timeout)
+		defer cancel()
+		var offsets []int64
+		for len(offsets) < 2 && ctx.Err() == nil {
+			consumer.PollFetches(ctx).EachRecord(func(r *kgo.Record) { offsets = append(offsets, r.Offset) })
+		}
+		require.Equal(t, []int64{3, 4}, offsets)
+	}
+	requireOnlyCommitted()
+	testclient.AwaitPartition(t, c, 1, "t", "all replicas are in sync", testclient.FullyReplicated)
+
+	var dirs []string
+	for id := 1; id <= 3; id++ {
+		dirs = append(dirs, filepath.Join(c.Node(id).Dir, "t-0"))
+		c.StopNode(id)
+		for _, suffix := range []string{"log", "index", "timeindex", "txnindex"} {
+			require.NoError(t, os.Remove(filepath.Join(dirs[id-1], fmt.Sprintf("%020d.%s", 1, suffix))))
+		}
+	}
+	c.StartNodes(1, 2, 3)
+	requireOnlyCommitted()
+	require.EventuallyWithT(t, func(t *assert.CollectT) {
+		for _, dir := range dirs {
+			assert.NoFileExists(t, filepath.Join(dir, "corruption-checkpoint"))
+		}
+	}, testclient.Timeout, 20*time.Millisecond)
+	// The followers have copied the marker.
+	for id := 1; id <= 2; id++ {
+		testclient.AwaitPartition(t, c, 3, "t", "all replicas are in sync", testclient.FullyReplicated)
+		c.StopNode(id)
+		requireOnlyCommitted()
+		c.StartNodes(id)
+	}
 }
