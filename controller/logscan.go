@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"minikafka/internal/lib/vfs"
 	"minikafka/logstore"
@@ -145,4 +146,33 @@ func (s *segmentScan) scanBatches(f vfs.File) (position int64, err error) {
 		s.corruption = fmt.Errorf("%w: incomplete batch", protocol.ErrCorrupt)
 	}
 	return position, err
+}
+
+// splitAt copies the batches from offset on into a new segment, unless one starts there, and returns the paths of the
+// earlier segments. The scan must have found corruption below offset. It returns nil if the batch at offset is lost.
+func (s *segmentScan) splitAt(offset int64) (earlier []string, err error) {
+	bases, err := segmentBaseOffsets(s.fsys, s.dir)
+	n, isSplit := slices.BinarySearch(bases, offset)
+	for _, base := range bases[:n] {
+		earlier = append(earlier, segmentPath(s.dir, base))
+	}
+	if isSplit || n == 0 {
+		return earlier, err
+	}
+	tail, err := s.fsys.ReadFile(earlier[n-1])
+	if s.lastSegment == bases[n-1] { // Skip the corrupt batch, which may have a valid checksum and any base offset.
+		tail = tail[min(int(s.lastPosition)+1, len(tail)):]
+	}
+	for len(tail) > 0 {
+		b, _ := checkBatch(tail) // b is nil if no valid batch starts at this byte.
+		if b != nil && b.BaseOffset() >= offset {
+			break
+		}
+		tail = tail[max(len(b), 1):]
+	}
+	hasGap := len(tail) > 0 && protocol.Batch(tail).BaseOffset() > offset || len(tail) == 0 && n < len(bases)
+	if err != nil || hasGap {
+		return nil, err
+	}
+	return earlier, logstore.WriteAtomic(s.fsys, segmentPath(s.dir, offset), tail)
 }

@@ -61,7 +61,7 @@ func Open(ctx context.Context, o Options) (*Controller, error) {
 }
 
 // prepareController opens the log and builds the controller. It does not start raft, which needs
-// the voter set.
+// the voter set. If the inspected log fails to open, it returns the inspection with the error.
 func prepareController(ctx context.Context, o Options) (c *Controller, inspection *Inspection, err error) {
 	if inspection = o.Inspected; inspection == nil {
 		if inspection, err = Inspect(o); err != nil {
@@ -83,11 +83,8 @@ func prepareController(ctx context.Context, o Options) (c *Controller, inspectio
 		return nil, nil, fmt.Errorf("formatting the metadata log: %w", err)
 	}
 	log, err := inspection.openLog(ctx, o, dir)
-	if isDamaged(err) && !inspection.isSoleVoter(o) {
-		err = replaceableLogError{err}
-	}
 	if err != nil {
-		return nil, nil, fmt.Errorf("opening the metadata log: %w", err)
+		return nil, inspection, fmt.Errorf("opening the metadata log: %w", err)
 	}
 	bootstrap, err := inspection.bootstrapRecords(o)
 	if err != nil {

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"time"
 
 	"minikafka/internal/lib/vfs"
@@ -30,12 +29,12 @@ const (
 )
 
 // InspectOrReplace is like Inspect, but quarantines a corrupt metadata log that the other
-// controllers of the cluster can supply again. Otherwise it changes nothing.
+// controllers of the cluster can supply again, or the only controller's redundant files. Otherwise it changes nothing.
 func InspectOrReplace(ctx context.Context, o Options, clusterID string) (*Inspection, error) {
-	if len(o.peerAddresses(nil)) == 0 {
-		return Inspect(o)
-	}
 	f, err := inspectAndCheck(o)
+	if err == nil && len(o.peerAddresses(nil)) == 0 {
+		return f, nil
+	}
 	probe := o
 	probe.ClusterID = clusterID
 	probe.Inspected = f
@@ -66,17 +65,12 @@ func InspectOrReplace(ctx context.Context, o Options, clusterID string) (*Inspec
 	return Inspect(o)
 }
 
-// replaceableLogError reports damage that a controller found while it opened its log, unless it is the
-// only voter.
-type replaceableLogError struct{ error }
-
-func (e replaceableLogError) Unwrap() error { return e.error }
-
 // prepareOrReplace is like prepareController, but treats damage as InspectOrReplace does. Opening the
 // log reads files that the inspection skips, such as the segments that the snapshot covers.
 func prepareOrReplace(ctx context.Context, o Options) (*Controller, *Inspection, error) {
 	c, inspection, err := prepareController(ctx, o)
-	if _, ok := errors.AsType[replaceableLogError](err); !ok || len(o.peerAddresses(nil)) == 0 {
+	isReplaceable := inspection != nil && !inspection.isSoleVoter(o)
+	if !isDamaged(err) || !isReplaceable && len(o.peerAddresses(nil)) > 0 {
 		return c, inspection, err
 	}
 	if err := quarantineIfReplaceable(ctx, o, err); err != nil {
@@ -87,8 +81,11 @@ func prepareOrReplace(ctx context.Context, o Options) (*Controller, *Inspection,
 }
 
 // quarantineIfReplaceable quarantines a damaged log once another controller can replace it. If none can
-// within replacementWait, it returns damage and changes nothing.
+// within replacementWait, it returns damage and changes nothing. Without peers, it calls quarantineRedundantFiles.
 func quarantineIfReplaceable(ctx context.Context, o Options, damage error) error {
+	if len(o.peerAddresses(nil)) == 0 {
+		return quarantineRedundantFiles(o, damage)
+	}
 	cause := damage
 	if shrunk, ok := errors.AsType[shrunkLogError](damage); ok {
 		cause = shrunk.error // The remedy discards metadata, so it applies only if the log cannot be replaced.
@@ -183,9 +180,41 @@ func canReplaceLog(local peerHandshake, peers []peerHandshake, votesWithEmptyLog
 
 // quarantineLog renames the metadata partition's directory, which is never deleted automatically.
 func quarantineLog(o Options, cause error) error {
-	dir := filepath.Join(o.Dir, metadataLogName)
-	quarantineDir := dir + "." + strconv.FormatInt(o.Clock.Now().UnixMilli(), 10) + ".damaged"
+	dir, quarantineDir := filepath.Join(o.Dir, metadataLogName), newQuarantinePath(o)
 	o.Logger.Warn("local metadata log is corrupt; quarantining it and fetching it again",
 		"quarantineDir", quarantineDir, "error", cause)
 	return errors.Join(o.FS.Rename(dir, quarantineDir), o.FS.SyncDir(o.Dir))
+}
+
+func newQuarantinePath(o Options) string {
+	return filepath.Join(o.Dir, fmt.Sprintf("%s.%d.damaged", metadataLogName, o.Clock.Now().UnixMilli()))
+}
+
+// quarantineRedundantFiles quarantines a corrupt snapshot if the log has all of its records, or the segments below
+// an intact snapshot if they are corrupt. Otherwise it returns damage and changes nothing.
+func quarantineRedundantFiles(o Options, damage error) error {
+	dir, quarantineDir := filepath.Join(o.Dir, metadataLogName), newQuarantinePath(o)
+	ids, err := listSnapshots(o.FS, dir)
+	if len(ids) == 0 || ids[len(ids)-1].EndOffset == 0 || vfs.IsUnreadable(damage) {
+		return errors.Join(damage, err)
+	}
+	id := ids[len(ids)-1]
+	scan := segmentScan{fsys: o.FS, dir: dir, visit: func(protocol.Batch) error { return nil }}
+	start, scanErr := scan.run()
+	var paths []string
+	if s, _ := readSnapshot(o.FS, dir, id); s == nil && scanErr == nil && start == 0 && scan.end >= id.EndOffset {
+		paths = []string{filepath.Join(dir, id.name()+checkpointSuffix)}
+	} else if s != nil && errors.Is(scanErr, protocol.ErrCorrupt) && scan.end < id.EndOffset {
+		paths, err = scan.splitAt(id.EndOffset)
+	}
+	if len(paths) == 0 || err != nil {
+		return errors.Join(damage, err)
+	}
+	o.Logger.Warn("metadata files are corrupt; quarantining them and continuing, because other files have their "+
+		"records. Check the disk", "files", paths, "quarantineDir", quarantineDir)
+	err = errors.Join(o.FS.MkdirAll(quarantineDir, 0o755), o.FS.SyncDir(o.Dir))
+	for _, path := range paths {
+		err = errors.Join(err, o.FS.Rename(path, filepath.Join(quarantineDir, filepath.Base(path))))
+	}
+	return errors.Join(err, o.FS.SyncDir(quarantineDir), o.FS.SyncDir(dir))
 }

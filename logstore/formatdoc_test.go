@@ -147,7 +147,7 @@ var privateFiles = []privateFile{
 	},
 	{
 		"", "<metadata>.*.damaged/",
-		"A quarantined metadata log",
+		"A quarantined metadata log, or its corrupt files",
 		"", "", "An operator", "Rejects it in `log.dirs`",
 	},
 }

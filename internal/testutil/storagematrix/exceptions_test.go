@@ -22,18 +22,14 @@ type exception struct {
 }
 
 var exceptions = []exception{{
-	cells:           `one-node/metadata/.log/last/(deleted|emptied|shortened|stale|truncated|zeroed)/all/clean`,
+	cells: `one-node/metadata/.log/last/((deleted|emptied|shortened|stale|truncated|zeroed)/all/clean|` +
+		`flip-end/all/.*)`,
 	dependsOnTiming: true, // The latest snapshot may cover the whole log.
 	defects:         `node:exits`,
-	behavior: "The only controller's metadata log has lost synced records that no snapshot covers. " +
+	behavior: "Synced records of the only controller's metadata log are lost or corrupt, and no snapshot covers them. " +
 		"The node exits without a change",
-	protects: "A backup of the metadata log, and the logs of the topics that the lost records created",
-}, {
-	cells:   `one-node/metadata/(.log/last/flip-(start|middle|end)|.checkpoint/last/shortened)/all/.*`,
-	defects: `node:exits`,
-	behavior: "The only controller's metadata log has an invalid batch, or its snapshot is incomplete. " +
-		"The node exits without a change",
-	protects: "The intact metadata in the damaged file, of which there is no other copy",
+	protects: "A backup of the metadata log, the intact records after the damage, " +
+		"and the logs of the topics that the affected records created",
 }, {
 	cells:   `one-node/partition/.log/(first|middle)/read-error/all/.*`,
 	defects: `.*:(down|stalls|lost)`,

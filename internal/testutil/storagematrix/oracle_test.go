@@ -36,6 +36,7 @@ func TestStorageFaultMatrixAgainstKafka(t *testing.T) {
 	// CI runs these cells, none of which waits for a timeout.
 	o.Default = map[string]string{
 		"one-node/metadata/.log/last/deleted/all/crash":                                 "correct",
+		"one-node/metadata/.log/last/flip-start/all/clean":                              "correct",
 		"one-node/metadata/.raft/last/emptied/all/clean":                                "correct",
 		"one-node/partition/.log/last/truncated/all/crash":                              "all copies lost",
 		"one-node/partition/.log/middle/zeroed/all/clean":                               "all copies lost",
