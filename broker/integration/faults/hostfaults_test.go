@@ -37,6 +37,8 @@ type exhaustedResources [resourceCount]atomic.Bool
 type host struct {
 	clock     skewedClock
 	exhausted exhaustedResources
+	// capacity is the size of the disk in bytes, of which only segments use any, or 0 for that of the real disk.
+	capacity atomic.Int64
 }
 
 // hostsByCluster maps each running *testcluster.Cluster of startOnHosts to a function that returns a node's host.
@@ -78,7 +80,7 @@ func exhaustResource(c *testcluster.Cluster, id int, r resource) (release func()
 func (h *host) wrapOptions(o *broker.Options) {
 	dial, listen := o.Dial, o.Listen
 	brokerListeners, _ := config.Listeners(o.Config) // The node reports invalid listeners.
-	o.Clock, o.FS = &h.clock, exhaustibleFS{o.FS, &h.exhausted}
+	o.Clock, o.FS = &h.clock, exhaustibleFS{o.FS, &h.exhausted, &h.capacity}
 	o.Dial = func(ctx context.Context, network, address string) (net.Conn, error) {
 		if h.exhausted[descriptors].Load() {
 			return nil, &net.OpError{Op: "dial", Net: network, Err: os.NewSyscallError("socket", syscall.EMFILE)}
@@ -123,6 +125,25 @@ func (l *exhaustibleListener) Close() error {
 type exhaustibleFS struct {
 	vfs.FS
 	exhausted *exhaustedResources
+	capacity  *atomic.Int64
+}
+
+func (e exhaustibleFS) Space(dir string) (total, usable int64, err error) {
+	if total = e.capacity.Load(); total == 0 {
+		return e.FS.Space(dir)
+	}
+	return total, max(total-segmentBytes(dir), 0), nil
+}
+
+// segmentBytes returns the size of the segments in a log directory, including those that await their deletion.
+func segmentBytes(dir string) (size int64) {
+	paths, _ := fs.Glob(os.DirFS(dir), "*/*.log*") // The pattern is valid.
+	for _, path := range paths {
+		if info, err := fs.Stat(os.DirFS(dir), path); err == nil {
+			size += info.Size()
+		}
+	}
+	return size
 }
 
 // check returns the error of an operation on name that may open it or create it.

@@ -51,14 +51,7 @@ func startLostEndTest(t *testing.T) *lostEndTest {
 	}
 	s.KillNode(3)
 	s.awaitPartition("t", 1, 2)
-	s.await(func(ctx context.Context, c *assert.CollectT) { // Broker 3 is eligible until the leader clears the ELR.
-		req := kmsg.NewPtrDescribeTopicPartitionsRequest()
-		req.Topics = []kmsg.DescribeTopicPartitionsRequestTopic{{Topic: "t"}}
-		resp, err := req.RequestWith(ctx, s.client.Broker(1))
-		require.NoError(c, err)
-		require.Len(c, resp.Topics[0].Partitions[0].ISR, 2)
-		require.Empty(c, resp.Topics[0].Partitions[0].EligibleLeaderReplicas)
-	})
+	s.awaitISRWithoutELR("t", 2)
 	s.KillNode(2)
 	s.awaitPartition("t", 1, 1)
 	s.KillNode(1)
@@ -69,6 +62,18 @@ func startLostEndTest(t *testing.T) *lostEndTest {
 		require.True(c, slices.ContainsFunc(problems, isOffline), "%+v", problems)
 	})
 	return s
+}
+
+// awaitISRWithoutELR waits until the leader has cleared the ELR, in which a stopped follower stays at first.
+func (s *storageTest) awaitISRWithoutELR(topic string, isrSize int) {
+	s.await(func(ctx context.Context, c *assert.CollectT) {
+		req := kmsg.NewPtrDescribeTopicPartitionsRequest()
+		req.Topics = []kmsg.DescribeTopicPartitionsRequestTopic{{Topic: topic}}
+		resp, err := req.RequestWith(ctx, s.client.Broker(1))
+		require.NoError(c, err)
+		require.Len(c, resp.Topics[0].Partitions[0].ISR, isrSize)
+		require.Empty(c, resp.Topics[0].Partitions[0].EligibleLeaderReplicas)
+	})
 }
 
 // keepRecords shortens a log. Unless isProvable is set, it also deletes the checkpoint that reveals the loss.

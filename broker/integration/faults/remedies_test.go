@@ -4,6 +4,9 @@ import (
 	"context"
 	"encoding/binary"
 	"encoding/json"
+	"go/ast"
+	"go/parser"
+	"go/token"
 	"hash/crc32"
 	"os"
 	"path/filepath"
@@ -11,6 +14,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -48,6 +52,15 @@ const (
 	electUncleanly  = "kafka-leader-election --election-type unclean --topic TOPIC --partition N"
 	scrubOften      = "minikafka.log.scrub.interval.ms=1000"
 	continueWithout = "minikafka config set minikafka.sole.replica.strict.enable=false"
+	electByConfig   = "set `unclean.leader.election.enable=true` on the topic"
+	startOthers     = "Start the other replicas"
+	restartNode     = "Repair or replace the disk, then restart the node"
+	putFilesBack    = "stop the broker, put the missing files back"
+	redundantMark   = "0000a5519ed00000"
+	twoDirs         = "log.dirs={dir}/a,{dir}/b"
+	ownMetadataDir  = "metadata.log.dir={dir}/metadata"
+	// largeRecordBytes is the size of a record of createLargeTopic.
+	largeRecordBytes = 600 << 10
 )
 
 // stop stops brokers, and makes the action with the given words start them.
@@ -56,6 +69,14 @@ func (s *remedyTest) stop(action string, ids ...int) {
 		s.StopNode(id)
 	}
 	s.actions[action] = func() { s.StartNodes(ids...) }
+}
+
+// stopLeaderLast stops all brokers, so that only broker 1 is eligible to lead a topic.
+func (s *remedyTest) stopLeaderLast(topic string) {
+	s.StopNode(3)
+	s.StopNode(2)
+	s.awaitISRWithoutELR(topic, 1)
+	s.StopNode(1)
 }
 
 // replaceDisk starts a stopped broker with an empty disk.
@@ -85,6 +106,7 @@ func (s *remedyTest) awaitEligibleReplica() {
 	s.StartNode(3)
 	s.awaitWait()
 	s.actions["Start broker 2"] = func() { s.StartNode(2) }
+	s.actions[electByConfig] = func() { s.run("topic alter t -c unclean.leader.election.enable=true") }
 }
 
 func (s *remedyTest) loseEligibleReplica() {
@@ -92,14 +114,218 @@ func (s *remedyTest) loseEligibleReplica() {
 	s.arguments, s.finish = []string{"ID", "2"}, func() { s.replaceDisk(2) }
 }
 
-// addStrayLog gives broker 3 a copy of its log as a stray log, whose name has the given mark.
-func (s *remedyTest) addStrayLog(mark string) {
-	name := "t-0.0123456789abcdef" + mark + "-stray"
+// addStrayLog gives broker 3 a copy of broker 1's log of a topic as a stray log, whose name has the given mark.
+func (s *remedyTest) addStrayLog(topic, mark string) {
+	name := topic + "-0.0123456789abcdef" + mark + "-stray"
 	s.StopNode(3)
-	require.NoError(s.t, os.CopyFS(filepath.Join(s.dirs[3], name), os.DirFS(filepath.Join(s.dirs[3], "t-0"))))
+	require.NoError(s.t, os.CopyFS(filepath.Join(s.dirs[3], name), os.DirFS(filepath.Join(s.dirs[1], topic+"-0"))))
 	s.StartNode(3)
 	s.awaitPartition("t", 1, 3)
 	s.arguments = []string{"ID", "3", "NAME", name}
+}
+
+// createLargeTopic creates the topic large with four segments of one record each, and selects it for commands.
+func (s *remedyTest) createLargeTopic(replicas ...int32) {
+	testclient.CreateAssignedTopic(s.t, s.client, "large", map[string]string{"segment.bytes": "1048576"}, replicas)
+	for _, text := range []string{"first", "second", "third", "fourth"} {
+		testclient.ProduceValues(s.t, s.client, "large", text+strings.Repeat(" ", largeRecordBytes))
+	}
+	s.awaitPartition("large", replicas[0], len(replicas))
+	s.arguments = []string{"TOPIC", "large"}
+}
+
+// limitDisk leaves a broker's disk the given number of free bytes, and returns a function that grows the disk.
+func (s *remedyTest) limitDisk(id int, free int64) (grow func()) {
+	capacity := &hostOf(s.Cluster, id).capacity
+	capacity.Store(segmentBytes(s.dirs[id]) + free)
+	return func() { capacity.Store(0) }
+}
+
+// fillDisk fills the disk of broker 3 with the topic large.
+func (s *remedyTest) fillDisk() {
+	s.createLargeTopic(1, 2, 3)
+	s.actions["Add disk space"] = s.limitDisk(3, 0)
+	s.arguments = append(s.arguments, "MS", "1")
+}
+
+// failDirectory fails the log directory of broker 3 that has the given topic.
+func (s *remedyTest) failDirectory(topic string, isReplaced bool) {
+	logs, _ := filepath.Glob(filepath.Join(s.dirs[3], "*", topic+"-0"))
+	require.Len(s.t, logs, 1)
+	s.FailDisk(3, filepath.Dir(logs[0])+"/")
+	s.actions[restartNode] = func() {
+		s.KillNode(3) // A clean shutdown returns the directory's error, which would fail the test.
+		s.awaitProblem(1, health.BrokerDown, true)
+		if isReplaced {
+			require.NoError(s.t, os.RemoveAll(filepath.Dir(logs[0])))
+		}
+		s.StartNode(3)
+	}
+}
+
+// removeFile moves a file or directory out of a stopped broker's log directory, and starts the broker.
+func (s *remedyTest) removeFile(id int, name string) {
+	path, backup := filepath.Join(s.dirs[id], name), filepath.Join(s.t.TempDir(), "backup")
+	require.NoError(s.t, os.Rename(path, backup))
+	s.StartNode(id)
+	s.actions[putFilesBack] = func() {
+		s.StopNode(id)
+		require.NoError(s.t, os.Rename(backup, path))
+		require.NoError(s.t, os.RemoveAll(filepath.Join(s.dirs[id], "large-0", "corruption-checkpoint")))
+		s.StartNode(id)
+	}
+}
+
+// removeFromLastCopy removes a file of the topic large from broker 1, which stops after any other replica.
+func (s *remedyTest) removeFromLastCopy(name string, replicas ...int32) {
+	s.createLargeTopic(replicas...)
+	if len(replicas) > 1 {
+		s.stopLeaderLast("large")
+		s.actions[startOthers] = func() { s.StartNodes(2, 3) }
+	} else {
+		s.StopNode(1)
+	}
+	s.removeFile(1, name)
+}
+
+// makeLastCopyUnreadable makes reads of topic t fail on broker 1, which is the only eligible replica.
+func (s *remedyTest) makeLastCopyUnreadable() {
+	segment := s.firstSegment(1, "t")
+	s.stopLeaderLast("t")
+	info, err := os.Stat(segment)
+	require.NoError(s.t, err)
+	require.NoError(s.t, os.Remove(strings.TrimSuffix(segment, "log")+"index")) // The load must read the segment.
+	s.FailReads(1, info)
+	s.StartNodes(1, 2, 3)
+	s.actions["Repair the disk and restart the broker"] = func() {
+		s.StopNode(1)
+		require.NoError(s.t, os.Chtimes(segment, time.Time{}, info.ModTime().Add(time.Second))) // See FailReads.
+		s.StartNode(1)
+	}
+}
+
+// corruptSegmentWithBackup damages the first segment of the topic sole, of which the operator has a copy.
+func (s *remedyTest) corruptSegmentWithBackup() {
+	s.createSoleTopic(nil)
+	segment := s.firstSegment(1, "sole")
+	backup, err := os.ReadFile(segment)
+	require.NoError(s.t, err)
+	corruptText(s.t, segment, "first")
+	s.actions["Restore the segment"] = func() {
+		s.StopNode(1)
+		require.NoError(s.t, os.WriteFile(segment, backup, 0o600))
+		for _, name := range []string{
+			"00000000000000000000.index", "corruption-checkpoint", "09223372036854775807.manifest.deleted",
+		} {
+			require.NoError(s.t, os.Remove(filepath.Join(filepath.Dir(segment), name)))
+		}
+		s.StartNode(1)
+	}
+}
+
+func diskRemedies() []remedyCase {
+	return []remedyCase{
+		{
+			name: "repaired directory", code: health.DiskFailed, properties: []string{twoDirs, ownMetadataDir},
+			produce: func(s *remedyTest) { s.failDirectory("t", false) }, steps: []string{restartNode},
+		},
+		{
+			name: "replaced directory", code: health.DiskFailed, properties: []string{twoDirs, ownMetadataDir},
+			produce: func(s *remedyTest) { s.failDirectory("t", true) }, steps: []string{restartNode},
+		},
+		{
+			name: "replaced directory of only replica", code: health.DiskFailed,
+			properties: []string{twoDirs, ownMetadataDir}, steps: []string{restartNode},
+			produce: func(s *remedyTest) {
+				s.createLargeTopic(3)
+				s.failDirectory("large", true)
+			},
+		},
+		{
+			name: "stalled disk", code: health.DiskStalled, steps: []string{"when the disk responds"},
+			produce: func(s *remedyTest) {
+				resume := s.StallDisk(3)
+				s.t.Cleanup(resume)
+				s.actions["when the disk responds"] = resume
+			},
+		},
+		{
+			name: "full disk grows", code: health.DiskFull,
+			produce: (*remedyTest).fillDisk, steps: []string{"Add disk space"},
+		},
+		{
+			name: "full disk with old records", code: health.DiskFull,
+			produce: (*remedyTest).fillDisk, steps: []string{"minikafka topic alter TOPIC -c retention.ms=MS"},
+		},
+		{
+			name: "full disk with unused topic", code: health.DiskFull,
+			produce: (*remedyTest).fillDisk, steps: []string{"minikafka topic delete TOPIC"},
+		},
+		{
+			name: "full disk with stray log", code: health.DiskFull, steps: []string{"minikafka broker stray delete"},
+			produce: func(s *remedyTest) {
+				s.createLargeTopic(1, 2)
+				s.addStrayLog("large", redundantMark)
+				s.limitDisk(3, 0)
+			},
+		},
+		{
+			name: "full disk and a new broker", code: health.DiskFull, steps: []string{"minikafka cluster balance"},
+			produce: func(s *remedyTest) {
+				s.createLargeTopic(3)
+				s.StartNode(4)
+				hostOf(s.Cluster, 4).capacity.Store(1 << 30)
+				s.limitDisk(3, 0)
+			},
+		},
+	}
+}
+
+func missingFileRemedies() []remedyCase {
+	const log, segment = "large-0", "large-0/00000000000000000001.log"
+	return []remedyCase{
+		{
+			name: "last copy lacks a segment", code: health.LogUnavailable, steps: []string{startOthers},
+			produce: func(s *remedyTest) { s.removeFromLastCopy(segment, 1, 2, 3) },
+		},
+		{
+			name: "last copy is missing", code: health.LogUnavailable,
+			steps: []string{"Start the partition's other replicas", electUncleanly},
+			produce: func(s *remedyTest) {
+				s.removeFromLastCopy(log, 1, 2, 3)
+				s.actions["Start the partition's other replicas"] = s.actions[startOthers]
+			},
+		},
+		{
+			name: "no space for a missing segment", code: health.LogUnavailable, steps: []string{"free disk space"},
+			produce: func(s *remedyTest) {
+				s.createLargeTopic(1, 2, 3)
+				s.StopNode(3)
+				s.actions["free disk space"] = s.limitDisk(3, -largeRecordBytes/2) // Half of the segment fits.
+				s.removeFile(3, segment)
+				s.await(func(ctx context.Context, c *assert.CollectT) {
+					output, _ := runCommand(ctx, s.Addrs()[0], "cluster health") // It fails unless all is healthy.
+					require.Contains(c, output, "waiting for free disk space")
+				})
+			},
+		},
+		{
+			name: "strict only replica lacks a segment", code: health.LogUnavailable, properties: []string{strict},
+			produce: func(s *remedyTest) { s.removeFromLastCopy(segment, 1) }, steps: []string{continueWithout},
+		},
+		{
+			name: "segment of strict only replica returns", code: health.LogUnavailable, properties: []string{strict},
+			produce: func(s *remedyTest) { s.removeFromLastCopy(segment, 1) }, steps: []string{putFilesBack},
+		},
+		{
+			name: "strict only replica is missing", code: health.LogUnavailable, properties: []string{strict},
+			produce: func(s *remedyTest) { s.removeFromLastCopy(log, 1) }, steps: []string{continueWithout},
+		},
+		{
+			name: "log of strict only replica returns", code: health.LogUnavailable, properties: []string{strict},
+			produce: func(s *remedyTest) { s.removeFromLastCopy(log, 1) }, steps: []string{putFilesBack},
+		},
+	}
 }
 
 func brokerRemedies() []remedyCase {
@@ -115,24 +341,6 @@ func brokerRemedies() []remedyCase {
 				s.StopNode(3)
 				s.arguments = []string{"ID", "3 --max-disk 100"} // The test's disk may be nearly full.
 			},
-		},
-		{
-			name: "failed directory", code: health.DiskFailed,
-			properties: []string{"log.dirs={dir}/a,{dir}/b", "metadata.log.dir={dir}/metadata"},
-			steps:      []string{"Repair or replace the disk, then restart the node"},
-			produce: func(s *remedyTest) {
-				s.FailDisk(3, "t-0")
-				s.produce("t")
-				s.actions["Repair or replace the disk, then restart the node"] = func() {
-					s.KillNode(3) // A clean shutdown returns the directory's error, which would fail the test.
-					s.awaitProblem(1, health.BrokerDown, true)
-					s.StartNode(3)
-				}
-			},
-		},
-		{
-			name: "full disk", code: health.DiskFull, steps: []string{"Add disk space"},
-			produce: func(s *remedyTest) { s.actions["Add disk space"] = s.FillDisk(3) },
 		},
 		{
 			name: "internal topic with one replica", code: health.TooFewReplicas,
@@ -161,6 +369,26 @@ func partitionRemedies() []remedyCase {
 			},
 		},
 		{
+			name: "writes before followers return", code: health.UnderMinISR,
+			steps: []string{"Lowering the topic's `min.insync.replicas`", "Bring the out-of-sync replicas back"},
+			produce: func(s *remedyTest) {
+				s.run("topic alter t -c min.insync.replicas=2")
+				s.stop("Bring the out-of-sync replicas back", 2, 3)
+				s.actions["Lowering the topic's `min.insync.replicas`"] = func() {
+					s.run("topic alter t -c min.insync.replicas=1")
+					s.produce("t")
+				}
+			},
+		},
+		{
+			name: "last in-sync replica lost", code: health.PartitionsOffline, steps: []string{electUncleanly},
+			produce: func(s *remedyTest) {
+				s.stopLeaderLast("t")
+				s.StartNodes(2, 3)
+				s.finish = func() { s.replaceDisk(1) }
+			},
+		},
+		{
 			name: "only replica down", code: health.PartitionsOffline, steps: []string{showTopic, startReplicas},
 			produce: func(s *remedyTest) {
 				s.createSoleTopic(nil)
@@ -171,9 +399,7 @@ func partitionRemedies() []remedyCase {
 			name: "no eligible replica", code: health.PartitionsOffline, steps: []string{electUncleanly},
 			properties: []string{"minikafka.self.repair.enable=false"},
 			produce: func(s *remedyTest) {
-				for id := 3; id >= 1; id-- {
-					s.StopNode(id)
-				}
+				s.stopLeaderLast("t")
 				s.StartNodes(2, 3)
 				s.replaceDisk(1)
 			},
@@ -187,6 +413,18 @@ func partitionRemedies() []remedyCase {
 			produce: (*remedyTest).loseEligibleReplica, steps: []string{electUncleanly},
 		},
 		{
+			name: "eligible replica lost, election by config", code: health.PartitionsOffline, hasEligibleReplica: true,
+			produce: (*remedyTest).loseEligibleReplica, steps: []string{electByConfig},
+		},
+		{
+			name: "comparison waits for a replica", code: health.PartitionsOffline, hasEligibleReplica: true,
+			steps: []string{"kafka-cluster unregister --id ID", "any other replica that is down"},
+			produce: func(s *remedyTest) {
+				s.loseEligibleReplica()
+				s.stop("any other replica that is down", 3)
+			},
+		},
+		{
 			name: "eligible broker lost", code: health.PartitionsOffline, hasEligibleReplica: true,
 			produce: (*remedyTest).loseEligibleReplica, steps: []string{"kafka-cluster unregister --id ID"},
 		},
@@ -197,9 +435,9 @@ func logRemedies() []remedyCase {
 	return []remedyCase{
 		{
 			name: "corrupt last copy", code: health.CorruptReplica, properties: []string{scrubOften},
-			steps: []string{"Start the other replicas"},
+			steps: []string{startOthers},
 			produce: func(s *remedyTest) {
-				s.stop("Start the other replicas", 2, 3)
+				s.stop(startOthers, 2, 3)
 				s.corrupt(1)
 			},
 		},
@@ -225,9 +463,7 @@ func logRemedies() []remedyCase {
 					})
 					s.StartNode(1)
 				}
-				for id := 3; id >= 1; id-- {
-					s.StopNode(id)
-				}
+				s.stopLeaderLast("t")
 				s.keepRecords(1, 2, true)
 				s.StartNodes(1, 2, 3)
 				s.await(func(ctx context.Context, c *assert.CollectT) {
@@ -246,14 +482,27 @@ func logRemedies() []remedyCase {
 			},
 		},
 		{
-			name: "strict only replica is missing", code: health.LogUnavailable, properties: []string{strict},
-			steps: []string{continueWithout},
+			name: "corrupt segment has a backup", code: health.CorruptReplica, properties: []string{strict, scrubOften},
+			produce: (*remedyTest).corruptSegmentWithBackup, steps: []string{"Restore the segment"},
+		},
+		{
+			name: "no space to salvage only replica", code: health.CorruptReplica, properties: []string{scrubOften},
+			steps: []string{"free the disk space"},
 			produce: func(s *remedyTest) {
 				s.createSoleTopic(nil)
-				s.StopNode(1)
-				require.NoError(s.t, os.RemoveAll(filepath.Join(s.dirs[1], "sole-0")))
-				s.StartNode(1)
+				testclient.ProduceValues(s.t, s.client, "sole", strings.Repeat(" ", largeRecordBytes))
+				s.actions["free the disk space"] = s.limitDisk(1, largeRecordBytes/2)
+				corruptText(s.t, s.firstSegment(1, "sole"), "second")
+				s.awaitProblem(2, health.PartitionsOffline, true)
 			},
+		},
+		{
+			name: "unreadable last copy is repaired", code: health.CorruptReplica,
+			produce: (*remedyTest).makeLastCopyUnreadable, steps: []string{"Repair the disk and restart the broker"},
+		},
+		{
+			name: "unreadable last copy is given up", code: health.CorruptReplica,
+			produce: (*remedyTest).makeLastCopyUnreadable, steps: []string{electUncleanly},
 		},
 		{
 			name: "unusable name", code: health.LogUnavailable, steps: []string{"minikafka topic delete TOPIC"},
@@ -276,12 +525,12 @@ func logRemedies() []remedyCase {
 		},
 		{
 			name: "redundant stray log", code: health.StrayLogsFound,
-			produce: func(s *remedyTest) { s.addStrayLog("0000a5519ed00000") },
+			produce: func(s *remedyTest) { s.addStrayLog("t", redundantMark) },
 			steps:   []string{"minikafka broker stray list", "minikafka broker stray delete"},
 		},
 		{
 			name: "stray log after lost metadata", code: health.StrayLogsFound,
-			produce: func(s *remedyTest) { s.addStrayLog("0000000010570000") },
+			produce: func(s *remedyTest) { s.addStrayLog("t", "0000000010570000") },
 			steps: []string{
 				"minikafka broker stray list", "minikafka broker stray delete ID --allow-data-loss --name NAME",
 			},
@@ -317,7 +566,7 @@ func (s *remedyTest) failCompaction() {
 }
 
 func remedyCases() []remedyCase {
-	return slices.Concat(brokerRemedies(), partitionRemedies(), logRemedies())
+	return slices.Concat(brokerRemedies(), diskRemedies(), partitionRemedies(), missingFileRemedies(), logRemedies())
 }
 
 var (
@@ -371,15 +620,17 @@ func (s *remedyTest) remedies(
 	return report.Status, text
 }
 
-// follow performs steps, which must be in the remedy or in the runbook's section for its code.
+// follow performs steps, which must be in the remedy, the runbook's section for its code or the page on data integrity.
 func (s *remedyTest) follow(steps []string, code health.Code, remedy string) {
 	section, commands := runbookSection(s.t, code), findCommands(healthCommand, remedy)
 	requireTested(s.t, commands)
+	integrityPage, err := os.ReadFile("../../../docs/operations/data-integrity.md")
+	require.NoError(s.t, err)
 	commands = append(commands, findCommands(runbookCommand, section)...)
 	arguments := strings.NewReplacer(append(s.arguments, "TOPIC", "t", "--partition N", "--partition 0")...)
 	for _, step := range steps {
 		if action := s.actions[step]; action != nil {
-			require.Contains(s.t, remedy+section, step)
+			require.Contains(s.t, remedy+section+string(integrityPage), step)
 			action()
 			continue
 		}
@@ -387,7 +638,11 @@ func (s *remedyTest) follow(steps []string, code health.Code, remedy string) {
 		command := arguments.Replace(strings.TrimPrefix(step, "minikafka "))
 		// The controller learns that a leader waits with its next heartbeat, and elects no replica until then.
 		s.await(func(_ context.Context, collect *assert.CollectT) {
-			require.NotContains(collect, s.run(command), "Valid replica already elected")
+			ctx, cancel := context.WithTimeout(s.t.Context(), time.Minute) // A balance outlasts the context of await.
+			defer cancel()
+			output, err := runCommand(ctx, s.Addrs()[0], command)
+			require.NoError(collect, err, output)
+			require.NotContains(collect, output, "Valid replica already elected")
 		})
 	}
 }
@@ -416,7 +671,10 @@ func TestEachRemedyForReplicaEndsWithHealthyCluster(t *testing.T) {
 			})
 			s.follow(c.steps, c.code, remedy)
 			if s.finish != nil {
-				s.awaitEnd(2)
+				s.await(func(ctx context.Context, collect *assert.CollectT) {
+					_, remedy := s.remedies(ctx, collect, c.code)
+					require.Empty(collect, remedy)
+				})
 				s.finish()
 			}
 			// A remedy that gives up records leaves their loss to be acknowledged.
@@ -437,7 +695,7 @@ func TestEachRemedyForReplicaEndsWithHealthyCluster(t *testing.T) {
 func TestEveryReplicaProblemHasTestedRemedies(t *testing.T) {
 	otherCodes := []health.Code{
 		// These end by themselves or with their cause, and have no remedy of their own.
-		health.DiskStalled, health.DiskSlow, health.SlowCommits, health.PeerUnreachable, health.LogsLoading,
+		health.DiskSlow, health.SlowCommits, health.PeerUnreachable, health.LogsLoading,
 		health.ClockUntrusted, health.LogOutputBlocked, health.NodeUnreachable, health.StaleData,
 		health.ReplicationFailing,
 		// These concern no replica.
@@ -452,5 +710,63 @@ func TestEveryReplicaProblemHasTestedRemedies(t *testing.T) {
 		if isTested {
 			requireTested(t, findCommands(runbookCommand, runbookSection(t, code)))
 		}
+	}
+}
+
+// joinLiterals returns the concatenation of the string literals below a node, as they are written in the source.
+func joinLiterals(node ast.Node) (text string) {
+	for n := range ast.Preorder(node) {
+		if literal, ok := n.(*ast.BasicLit); ok && literal.Kind == token.STRING {
+			text += strings.Trim(literal.Value, `"`)
+		}
+	}
+	return text
+}
+
+// findSentences returns the string expressions below a node that end with a period, which in package health only
+// remedies do.
+func findSentences(node ast.Node) (sentences []string) {
+	ast.Inspect(node, func(n ast.Node) bool {
+		switch n.(type) {
+		case *ast.BasicLit, *ast.BinaryExpr:
+			if text := joinLiterals(n); strings.HasSuffix(text, ".") {
+				sentences = append(sentences, text)
+			}
+			return false
+		}
+		return true
+	})
+	return sentences
+}
+
+// A finding can replace the remedy of its code, which TestEveryReplicaProblemHasTestedRemedies does not notice.
+func TestEverySpecificRemedyOfHealthHasTestedStep(t *testing.T) {
+	otherFunctions := []string{
+		// It has the remedies of the codes.
+		"codeTable",
+		// These concern no replica.
+		"add", "checkControllers", "checkConfig", "checkLimits", "describe", "checkReloads",
+	}
+	known := []string{
+		"First correct this problem", "when its stalled disk responds", // These refer to another problem.
+		"stop the controller and restore the disk", "truststore", // These concern no replica.
+		"Start all replicas", "Start , or repair its disk", // The cases with hasEligibleReplica follow these.
+		"but no replica is eligible to lead", // The case "no eligible replica" runs its command.
+	}
+	for _, c := range remedyCases() {
+		known = append(known, c.steps...)
+	}
+	file, err := parser.ParseFile(token.NewFileSet(), "../../../internal/spec/health/report.go", nil, 0)
+	require.NoError(t, err)
+	var remedies []string
+	for _, declaration := range file.Decls {
+		if f, ok := declaration.(*ast.FuncDecl); ok && !slices.Contains(otherFunctions, f.Name.Name) {
+			remedies = append(remedies, findSentences(f)...)
+		}
+	}
+	require.NotEmpty(t, remedies)
+	for _, remedy := range remedies {
+		isTested := slices.ContainsFunc(known, func(step string) bool { return strings.Contains(remedy, step) })
+		assert.True(t, isTested, "add a remedyCase that follows %q", remedy)
 	}
 }

@@ -112,7 +112,7 @@ func codeTable() []codeInfo {
 			ClockUntrusted,
 			"Check the host's time synchronization. Deletion resumes once the clock is steady and agrees with its peers.",
 		},
-		{LogUnavailable, "Correct the cause and restart the node."},
+		{LogUnavailable, "Correct the cause and restart the node; see docs/operations/runbook.md#kafkalogunavailable."},
 		{ConfigNotApplied, "Find \"dynamic\" in the node's error log, then correct the config or delete it with `minikafka config unset`."},
 		{ConfigReloadFailing, "Find \"failed to reload\" in the node's log, then restore the store or correct the value. The node may not start until then."},
 		{
@@ -667,7 +667,8 @@ func (r *Report) checkNode(s *Snapshot, n *Node) {
 	format := "broker %[2]d cannot open the log of %[1]s: %[3]s"
 	if strings.Contains(n.LogError, " are missing next to ") { // The text of logstore.Corruption.
 		format = "broker %[2]d lacks segments of %[1]s: %[3]s"
-		unavailable.Remedy = "Start the other replicas, and free disk space if needed. The broker then repairs the log."
+		unavailable.Remedy = "Start the other replicas, and free disk space if needed. The broker then repairs " +
+			"the log. For a partition with one replica, see docs/operations/runbook.md#kafkalogunavailable."
 	}
 	r.addPartitions(unavailable, n.UnavailableLogs, format, n.ID, n.LogError)
 	r.addPartitions(Problem{Code: LogsLoading, Severity: Unknown, Node: &n.ID}, PartitionSet{Count: n.LoadingLogs},
