@@ -58,6 +58,7 @@ var errorTable = []struct {
 	{replication.ErrNotEnoughReplicasAfterAppend, kerr.NotEnoughReplicasAfterAppend},
 	{replication.ErrPolicyViolation, kerr.PolicyViolation},
 	{replication.ErrReadOnly, kerr.PolicyViolation},
+	{replication.ErrRestoring, kerr.NotEnoughReplicas}, // See ErrProducerLimit.
 	{replication.ErrOffsetNotAvailable, kerr.OffsetNotAvailable},
 	{replication.ErrUnsupportedTimestamp, kerr.UnsupportedVersion},
 

@@ -5,6 +5,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/internal/server/metadata"
+	"minikafka/internal/spec/mirrorspec"
 	"minikafka/replication"
 )
 
@@ -27,6 +29,8 @@ func (h *Handlers) handleOffsetForLeaderEpoch(
 		if !replica {
 			topic, topicErr = r.authorizedTopic(opDescribe, image, from.Topic)
 		}
+		// An invalid state is not that of a restore.
+		state, _ := mirrorspec.ParseTopic(image.Configs(metadata.Resource{Type: metadata.ResourceTopic, Name: from.Topic}))
 		for p := range from.Partitions {
 			requested := &from.Partitions[p]
 			entry := &to.Partitions[p]
@@ -37,6 +41,11 @@ func (h *Handlers) handleOffsetForLeaderEpoch(
 			err := checkPartitionExists(topic, topicErr, requested.Partition)
 			if err == nil {
 				entry.LeaderEpoch, entry.EndOffset, err = h.endOffsetForEpoch(from.Topic, requested, &check)
+			}
+			// A consumer may have its epoch from the topic's deleted predecessor. Restored records have other epochs,
+			// which it would take for a truncation, and it would reset its position.
+			if end := restoredEnd(&state, entry.Partition); err == nil && req.ReplicaID < 0 && entry.EndOffset < end {
+				entry.LeaderEpoch, entry.EndOffset = requested.LeaderEpoch, end
 			}
 			entry.ErrorCode = h.errorCodeFor(err, kmsg.OffsetForLeaderEpoch, req.Version)
 		}

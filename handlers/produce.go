@@ -226,7 +226,7 @@ func (c *produceCall) appendToPartition(
 		r.Verification = verified.verification
 		r.TransactionV2 = c.version >= produceImplicitAddVersion
 	}
-	result, err := partition.Append(r)
+	result, err := c.appendInSequence(partition, r, batch.BaseSequence())
 	if err != nil {
 		if errorIncludesLogStart(err) {
 			entry.LogStartOffset, _, _, _ = partition.Offsets()
@@ -301,8 +301,9 @@ func (c *produceCall) failPartition(to *kmsg.ProduceResponseTopicPartition, err 
 		c.firstErr = err
 	}
 	to.ErrorCode = c.h.errorCodeFor(err, kmsg.Produce, c.version)
-	if errors.Is(err, replication.ErrReadOnly) || errors.Is(err, logstore.ErrUnusableName) ||
-		errors.Is(err, logstore.ErrProducerLimit) || errors.Is(err, errRegistryTopic) {
+	if errors.Is(err, replication.ErrReadOnly) || errors.Is(err, replication.ErrRestoring) ||
+		errors.Is(err, logstore.ErrUnusableName) || errors.Is(err, logstore.ErrProducerLimit) ||
+		errors.Is(err, errRegistryTopic) {
 		to.ErrorMessage = kmsg.StringPtr(err.Error())
 	}
 	var records *protocol.RecordErrors

@@ -11,14 +11,17 @@ import (
 	"minikafka/controller/fsm"
 	"minikafka/groupcoord"
 	"minikafka/internal/server/metadata"
+	"minikafka/internal/spec/mirrorspec"
 	"minikafka/internal/spec/privatetag"
 	"minikafka/internal/spec/topics"
+	"minikafka/logstore"
 	"minikafka/protocol"
 	"minikafka/replication"
 )
 
 // This file implements the private tags with which a client restores a topic (ADR 0040). Each needs the ACLs of
 // its API and also AlterConfigs on the cluster, because it bypasses checks that bind other clients.
+// It also keeps the producers and consumers that run during a restore in order.
 
 // handleRestoreAppend serves a Produce request with privatetag.RestoreAppend. It responds as to acks=all.
 func (h *Handlers) handleRestoreAppend(r *Request, req *kmsg.ProduceRequest) Result {
@@ -105,6 +108,55 @@ func (h *Handlers) advanceFencingTokens(partition *replication.Partition) error 
 		logEnd, _, err = partition.SkipOffsets(token)
 	}
 	return err
+}
+
+// retryOrderTimeout limits the time for which batches wait for the retry of an earlier one, which the producer may have
+// abandoned. It exceeds the clients' default backoffs.
+const retryOrderTimeout = 30 * time.Second
+
+// PendingRetries holds, for each partition, the first batch of a connection that a restore has rejected.
+type PendingRetries map[logstore.TopicPartition]pendingRetry
+
+type pendingRetry struct {
+	sequence  int32
+	expiresAt time.Time
+}
+
+// appendInSequence is Partition.Append, but also rejects the batches that follow one that a restore has rejected,
+// until that one is retried. A restored log accepts any first sequence number. If the restore ended between two
+// pipelined requests, the earlier batch would otherwise be out of order, which is fatal for librdkafka.
+func (c *produceCall) appendInSequence(
+	p *replication.Partition, r replication.AppendRequest, sequence int32,
+) (replication.AppendResult, error) {
+	retries := c.request.PendingRetries
+	if retries == nil {
+		return p.Append(r)
+	}
+	first, isPending := (*retries)[p.TopicPartition()]
+	if isPending && sequence > first.sequence && c.h.Clock.Now().Before(first.expiresAt) {
+		return replication.AppendResult{}, replication.ErrRestoring
+	}
+	result, err := p.Append(r)
+	if errors.Is(err, replication.ErrRestoring) {
+		if *retries == nil {
+			*retries = PendingRetries{}
+		}
+		(*retries)[p.TopicPartition()] = pendingRetry{sequence, c.h.Clock.Now().Add(retryOrderTimeout)}
+	} else if isPending && err == nil {
+		delete(*retries, p.TopicPartition())
+	}
+	return result, err
+}
+
+// restoredEnd returns the offset up to which a restore has filled or will fill a partition, or mirrorspec.NoCut.
+func restoredEnd(state *mirrorspec.Topic, partition int32) int64 {
+	if _, end, ok := state.Restore.Bounds(partition); ok {
+		return end
+	}
+	if state.Restore == nil { // The cuts are those of a mirror.
+		return mirrorspec.NoCut
+	}
+	return state.Cut(partition)
 }
 
 // awaitsRestoredOffsets reports whether the offsets of a topic's groups are still to be restored.

@@ -29,6 +29,8 @@ type Request struct {
 	Software        *ClientSoftware
 	// GroupConnection is the group coordinator's state for the request's connection. It may be nil.
 	GroupConnection *groupcoord.Connection
+	// PendingRetries belongs to the request's connection. It may be nil.
+	PendingRetries *PendingRetries
 	// Actions collects the delayed operations that the request unblocks; the connection completes
 	// them after responding. If nil, they complete asynchronously.
 	Actions *replication.ActionQueue

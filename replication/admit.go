@@ -21,8 +21,9 @@ type operation uint8
 
 // The requirements, in the order in which admit checks them.
 const (
-	needsLeader operation = 1 << iota
-	needsDisk             // Writes do not block, and the leader is not about to yield because of its disk.
+	needsLeader          operation = 1 << iota
+	needsDisk                      // Writes do not block, and the leader is not about to yield because of its disk.
+	needsCompleteRestore           // Unlike the error of needsWritableTopic, this one is retriable.
 	needsWritableTopic
 	needsCopy
 	needsStartedEpoch
@@ -35,9 +36,9 @@ const (
 	// opBeginWrite precedes validation and the wait for diskMu. The write is admitted again under that lock.
 	opBeginWrite = needsLeader | needsDisk
 
-	opAppend = needsLeader | needsWritableTopic | needsStartedEpoch | needsConfirmedEnd
+	opAppend = needsLeader | needsCompleteRestore | needsWritableTopic | needsStartedEpoch | needsConfirmedEnd
 	// opAppendMarker lets the open transactions of a frozen topic complete.
-	opAppendMarker  = opAppend &^ needsWritableTopic
+	opAppendMarker  = opAppend &^ (needsCompleteRestore | needsWritableTopic)
 	opCheckWritable = needsLeader | needsMinISR | needsConfirmedEnd
 	// opDeleteRecords skips opBeginWrite: writes also block while they wait for space, which a deletion frees.
 	opDeleteRecords = needsLeader | needsWritableTopic | needsConfirmedEnd
@@ -59,6 +60,8 @@ func (p *Partition) admit(op operation, role *replicaRole, leaderEpoch int32) er
 	switch {
 	case op&needsDisk != 0 && (p.log.WritesBlocked() || !drainUntil.IsZero() && p.now().Before(*drainUntil)):
 		return errDirStalled
+	case op&needsCompleteRestore != 0 && role.mode.awaitsRestore():
+		return ErrRestoring
 	case op&needsWritableTopic != 0 && role.mode.rejectsWrites():
 		return role.mode.readOnlyError()
 	case op&needsCopy != 0 && !role.mode.isCopy():

@@ -66,7 +66,7 @@ func admissionResult(err error) string {
 	}{
 		{errAwaitingPeer, "wait"}, {errDirStalled, "stall"}, {ErrNotLeader, "other"}, {ErrFencedLeaderEpoch, "fence"},
 		{ErrNotEnoughReplicas, "isr"}, {ErrReadOnly, "ro"}, {logstore.ErrOffsetOutOfRange, "range"},
-		{logstore.ErrStorage, "disk"},
+		{logstore.ErrStorage, "disk"}, {ErrRestoring, "retry"},
 	} {
 		if errors.Is(err, known.err) {
 			return known.name
@@ -86,7 +86,9 @@ func TestAdmission(t *testing.T) {
 		waiting,under    wait  isr   ok    ok    wait  wait  wait  wait  isr   wait  fence fence
 		draining         stall stall ok    ok    range ok    ok    ok    ok    ok    stall stall
 		frozen           ro    ro    ok    ok    range ok    ok    ok    ok    ro    fence fence
+		replaced         retry retry ok    ok    range ok    ok    ok    ok    ro    fence fence
 		copy             ro    ro    ok    ok    range ok    ok    ok    ok    ro    ok    ok
+		restoring        retry retry ok    ok    range ok    ok    ok    ok    ro    ok    ok
 		copy,under       ro    ro    ok    ok    range ok    ok    ok    isr   ro    ok    ok
 		copy,waiting     ro    ro    ok    ok    wait  wait  wait  wait  wait  ro    wait  wait
 		copy,draining    stall stall ok    ok    range ok    ok    ok    ok    ro    stall stall`
@@ -125,6 +127,10 @@ func startInState(t *testing.T, state string) *killedNode {
 	switch {
 	case has("frozen"):
 		role.mode.mirror = &mirrorspec.Topic{State: mirrorspec.Frozen}
+	case has("replaced"):
+		role.mode.mirror = &mirrorspec.Topic{State: mirrorspec.Frozen, FrozenFor: mirrorspec.FrozenForRestore}
+	case has("restoring"):
+		role.mode.mirror = &mirrorspec.Topic{State: mirrorspec.Restoring}
 	case has("copy"):
 		role.mode.mirror = &mirrorspec.Topic{State: mirrorspec.Paused}
 	}

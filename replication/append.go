@@ -11,7 +11,7 @@ import (
 
 // Append validates a batch and appends it to the leader's log. If flush.messages is reached, it
 // requests a flush but does not wait for it. It fails with ErrNotLeader, ErrNotEnoughReplicas,
-// ErrReadOnly, *protocol.RecordErrors, or another protocol or logstore error.
+// ErrRestoring, ErrReadOnly, *protocol.RecordErrors, or another protocol or logstore error.
 func (p *Partition) Append(r AppendRequest) (AppendResult, error) {
 	p.AddStat(ProduceRequests, 1)
 	role := p.role.Load()

@@ -13,6 +13,8 @@ var (
 	ErrPolicyViolation              = errors.New("records of a compacted topic cannot be deleted")
 	// ErrReadOnly means that the topic's mirror state rejects writes.
 	ErrReadOnly = errors.New("topic is read-only")
+	// ErrRestoring means that the topic accepts records only once its restore is complete.
+	ErrRestoring = errors.New("topic is being restored; retry when that is complete, or see `minikafka topic show`")
 	// ErrOffsetNotAvailable means that a new leader's high watermark has not yet reached the start
 	// offset of its leader epoch.
 	ErrOffsetNotAvailable = errors.New("high watermark is below the leader epoch start offset")

@@ -53,6 +53,11 @@ func (t topicMode) isRestoring() bool {
 	return t.mirror != nil && t.mirror.State == mirrorspec.Restoring
 }
 
+// awaitsRestore reports whether the topic is being restored, or is about to be replaced by a restored one.
+func (t topicMode) awaitsRestore() bool {
+	return t.isRestoring() || t.mirror != nil && t.mirror.FrozenFor == mirrorspec.FrozenForRestore
+}
+
 // cut returns the offset to which a new leader truncates its log. ok is false if it keeps all records.
 func (t topicMode) cut(partition int32) (offset int64, ok bool) {
 	if !t.isTruncating() {
@@ -72,7 +77,7 @@ func (t topicMode) expectedBounds(partition int32) (start, end int64, ok bool) {
 
 // readOnlyError returns ErrReadOnly with the reason and the fix. rejectsWrites must be true.
 func (t topicMode) readOnlyError() error {
-	if t.isRestoring() {
+	if t.awaitsRestore() {
 		return fmt.Errorf("%w: it is being restored; wait for the restore, or see `minikafka topic show`", ErrReadOnly)
 	}
 	if !t.isCopy() {

@@ -104,8 +104,11 @@ func (m *Machine) createTopic(
 	}
 	id := m.newID()
 	records := append([]metadata.Record{&metadata.TopicRecord{Name: t.Topic, TopicID: id}}, configRecords...)
+	leaderEpoch := initialLeaderEpoch(configs)
 	for p, replicas := range assignments {
-		records = append(records, newPartitionRecord(v.Image, id, int32(p), replicas))
+		record := newPartitionRecord(v.Image, id, int32(p), replicas)
+		record.LeaderEpoch = leaderEpoch
+		records = append(records, record)
 	}
 	result.TopicID = id
 	result.NumPartitions = int32(len(assignments))

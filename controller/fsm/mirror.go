@@ -228,6 +228,14 @@ func validateRestoredPartitions(topic string, configs map[string]string, partiti
 	return nil
 }
 
+// initialLeaderEpoch returns the leader epoch of the partitions of a new topic with the given valid configs.
+func initialLeaderEpoch(configs map[string]string) int32 {
+	if t, _ := mirrorspec.ParseTopic(configs); t.Restore != nil {
+		return t.Restore.InitialLeaderEpoch
+	}
+	return 0
+}
+
 // parseMirrorState parses the requested mirror configs of a topic. configs has no other keys.
 func parseMirrorState(topic string, configs map[string]string) (mirrorspec.Topic, *apiError) {
 	t, err := mirrorspec.ParseTopic(configs)

@@ -90,7 +90,7 @@ func (c *Cluster) diagnoseReadOnly(ctx context.Context, t kadm.TopicDetail) []Fi
 		cause += " Consumers cannot fetch their committed offsets until those are restored."
 	}
 	return []Finding{{
-		t.Topic + " is being restored: produce requests fail", cause,
+		t.Topic + " is being restored: producers retry until they time out", cause,
 		"Wait for the restore; " + spec.Restore.Remedy(t.Topic) + ".",
 	}}
 }

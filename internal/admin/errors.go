@@ -139,11 +139,11 @@ func (c *Cluster) ProduceError(ctx context.Context, topic string, err error) err
 		fallback = Errorf(err, "the topic belongs to the built-in schema registry; "+
 			"change schemas with minikafka schema, or add saved records with minikafka schema import --recover-ids")
 	}
-	return cmp.Or(c.checkWritable(ctx, topic), fallback)
+	return cmp.Or(c.CheckWritable(ctx, topic), fallback)
 }
 
-// checkWritable returns POLICY_VIOLATION with its cause if a mirror or a restore makes a topic read-only.
-func (c *Cluster) checkWritable(ctx context.Context, topic string) error {
+// CheckWritable returns POLICY_VIOLATION with its cause if a mirror or a restore makes a topic read-only.
+func (c *Cluster) CheckWritable(ctx context.Context, topic string) error {
 	t, _ := c.FindTopic(ctx, topic) // On error, there is no finding.
 	if findings := c.diagnoseReadOnly(ctx, t); len(findings) > 0 {
 		return Errorf(kerr.PolicyViolation, "the topic is read-only. %s %s", findings[0].Cause, findings[0].Remedy)

@@ -78,7 +78,7 @@ func (c *Cluster) checkRecordsDeletable(ctx context.Context, topic string) error
 		return Errorf(kerr.PolicyViolation, "records cannot be deleted while cleanup.policy is only compact; "+
 			"change it with: minikafka topic alter %s -c cleanup.policy=compact,delete", topic)
 	}
-	return c.checkWritable(ctx, topic)
+	return c.CheckWritable(ctx, topic)
 }
 
 // Election is the outcome of a leader election on several partitions. Partitions that needed no

@@ -215,7 +215,7 @@ func (p *produceCmd) findUnavailableLog(ctx context.Context, s *session, topic s
 	return nil
 }
 
-// explainFailure appends the remedy to err if a size limit or an unavailable log has caused it.
+// explainFailure appends the remedy to err if a size limit, a restore or an unavailable log has caused it.
 func (p *produceCmd) explainFailure(ctx context.Context, s *session, topic string, err error) error {
 	if own, _ := strconv.Atoi(s.props["max.request.size"]); own > 0 && errors.Is(err, kerr.MessageTooLarge) {
 		if limit, _ := s.MaxMessageBytes(ctx, topic); own < int(limit) {
@@ -228,6 +228,11 @@ func (p *produceCmd) explainFailure(ctx context.Context, s *session, topic strin
 	}
 	if !slices.ContainsFunc(causes, func(cause error) bool { return errors.Is(err, cause) }) {
 		return err
+	}
+	lookupCtx, cancel := context.WithTimeout(ctx, retryTimeout)
+	defer cancel()
+	if cause := s.CheckWritable(lookupCtx, topic); cause != nil {
+		return exitErrorf(exitFailure, "%w: %w", err, cause)
 	}
 	l := p.findUnavailableLog(ctx, s, topic)
 	if l == nil {

@@ -210,6 +210,9 @@ func choosePartition(t kadm.TopicDetail, record *kgo.Record) int32 {
 // produce sends a record to its Partition and sets its offset. It uses a new Kafka client, because
 // the caller's client may have cached the topic before it was grown or created again.
 func (c *clusterClient) produce(ctx context.Context, record *kgo.Record) error {
+	if err := c.CheckWritable(ctx, record.Topic); err != nil { // The client would retry until a restore ends.
+		return err
+	}
 	producer, err := kgo.NewClient(
 		append(slices.Clone(c.raw.Opts()), kgo.RecordPartitioner(kgo.ManualPartitioner()))...,
 	)

@@ -39,6 +39,8 @@ type conn struct {
 	software   handlers.ClientSoftware
 	advertised *handlers.AutoAdvertisedAddress
 	groupState groupcoord.Connection
+
+	pendingRetries handlers.PendingRetries
 	// pastApiVersions is true once the client has sent a request other than ApiVersions.
 	pastApiVersions bool
 	// bootstrapped is true once a request other than ApiVersions, SASL or Metadata has been
@@ -426,6 +428,7 @@ func (c *conn) decodeAndServe(api handlers.API, h protocol.Header, body []byte, 
 		Unauthenticated: c.sasl != nil && !c.sasl.authenticated,
 		Software:        &c.software,
 		GroupConnection: &c.groupState,
+		PendingRetries:  &c.pendingRetries,
 		Actions:         &c.delayedActions,
 		Size:            c.frames.frameLen - frameSizeBytes,
 		NetworkTime:     networkTime,

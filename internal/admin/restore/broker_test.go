@@ -35,6 +35,101 @@ func (s *site) append(t *topicRestore, from int64, batches []byte) (int64, error
 	return t.target.send(s.ctx, 0, &chunk{from: from, batches: slices.Clone(batches)})
 }
 
+// produceSequence sends one record of an idempotent producer to partition 0 on broker 1, without retries. All calls
+// use one connection.
+func (s *site) produceSequence(topic string, sequence int32) error {
+	m, err := (&cluster{client: s.client}).readMetadata(s.ctx, topic)
+	require.NoError(s.t, err)
+	l := newTestLog(0)
+	l.sequences[7] = sequence
+	req := kmsg.NewPtrProduceRequest()
+	req.Topics = []kmsg.ProduceRequestTopic{{
+		Topic: topic, TopicID: m.ID,
+		Partitions: []kmsg.ProduceRequestTopicPartition{{Records: l.batch(7, false, protocol.CodecNone, 1, 1).data}},
+	}}
+	resp, err := req.RequestWith(s.ctx, s.client.Broker(1))
+	require.NoError(s.t, err)
+	return kerr.ErrorForCode(resp.Topics[0].Partitions[0].ErrorCode)
+}
+
+func TestPipelinedBatchWaitsForRetryOfBatchThatRestoreRejected(t *testing.T) {
+	t.Parallel()
+	s, b := startBroker(t)
+	source := newTestSource().add("retried", "", mixedLog(0, 12, 300)).add("abandoned", "", mixedLog(0, 12, 300))
+	s.interrupt(source, Options{}, 10<<10)
+	for _, topic := range []string{"retried", "abandoned"} {
+		require.ErrorIs(t, s.produceSequence(topic, 5), kerr.NotEnoughReplicas)
+	}
+	s.restore(source, Options{})
+
+	require.ErrorIs(t, s.produceSequence("retried", 6), kerr.NotEnoughReplicas)
+	s.eventually(func(c *assert.CollectT) { require.NoError(c, s.produceSequence("retried", 5)) })
+	require.NoError(t, s.produceSequence("retried", 6))
+
+	require.ErrorIs(t, s.produceSequence("abandoned", 6), kerr.NotEnoughReplicas)
+	b.Clock().Advance(time.Minute)
+	s.eventually(func(c *assert.CollectT) { require.NoError(c, s.produceSequence("abandoned", 6)) })
+}
+
+func TestRunningProducersAppendOnceAfterRestoredRecords(t *testing.T) {
+	t.Parallel()
+	s, _ := startBroker(t)
+	logs := []*testLog{mixedLog(0, 12, 300), mixedLog(0, 12, 300)}
+	source := newTestSource().add("orders", "", logs...)
+	s.interrupt(source, Options{}, 10<<10)
+	producers := []*kgo.Client{s.newClient(), s.newClient(kgo.TransactionalID("txn"))}
+	require.NoError(t, producers[1].BeginTransaction())
+	results := make(chan error, 4)
+	for i, producer := range producers {
+		for _, value := range []string{"buffered", "new"} {
+			record := &kgo.Record{Topic: "orders", Partition: int32(i), Value: []byte(value)}
+			producer.Produce(s.ctx, record, func(_ *kgo.Record, err error) { results <- err })
+		}
+	}
+	s.eventually(func(c *assert.CollectT) { // The transaction has the partition once its first batch is rejected.
+		described, err := s.adm.DescribeTransactions(s.ctx, "txn")
+		require.NoError(c, err)
+		require.Contains(c, described["txn"].Topics, "orders")
+	})
+	s.restore(source, Options{})
+	for range cap(results) {
+		require.NoError(t, <-results)
+	}
+	require.NoError(t, producers[1].EndTransaction(s.ctx, kgo.TryCommit))
+	for i, l := range logs {
+		consumer := s.newClient(kgo.FetchIsolationLevel(kgo.ReadCommitted()),
+			kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{"orders": {int32(i): kgo.NewOffset().AtStart()}}))
+		records := s.poll(consumer, isNew)
+		require.Equal(t, l.want(l.next), records[:len(records)-2])
+		require.Contains(t, records[len(records)-2], "=buffered")
+	}
+}
+
+func TestEpochOfDeletedTopicIsNoTruncationOfRestoredRecords(t *testing.T) {
+	t.Parallel()
+	s, _ := startBroker(t)
+	l := mixedLog(0, 12, 300)
+	// The commit of the offsets ends epoch 0 before any record is restored.
+	source := newTestSource().add("orders", "", l).commit("billing", "orders", 1)
+	requireEnds := func() {
+		for _, epoch := range []int32{0, 77} {
+			s.eventually(func(c *assert.CollectT) {
+				var req kadm.OffsetForLeaderEpochRequest
+				req.Add("orders", 0, epoch)
+				ends, err := s.adm.OffsetForLeaderEpoch(s.ctx, req)
+				require.NoError(c, err)
+				require.Equal(c, epoch, ends["orders"][0].LeaderEpoch)
+				require.Equal(c, l.next, ends["orders"][0].EndOffset)
+			})
+		}
+	}
+	s.interrupt(source, Options{}, 10<<10)
+	requireEnds()
+	s.restore(source, Options{})
+	s.produceNew("orders", 0)
+	requireEnds()
+}
+
 func TestBrokerRejectsInvalidBatchesAndAppendsNone(t *testing.T) {
 	t.Parallel()
 	s, _ := startBroker(t)

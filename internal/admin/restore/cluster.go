@@ -196,8 +196,8 @@ func (c *cluster) usableBytes(ctx context.Context, brokers []int32) (total int64
 	return total, len(errs) == 0
 }
 
-// awaitWritable waits until each responsive broker knows that the topics are writable. Producers do not retry
-// the error of a read-only topic.
+// awaitWritable waits until each responsive broker knows that the topics are writable, so that the next
+// command does not find them incomplete.
 func (c *cluster) awaitWritable(ctx context.Context, topics []*TopicPlan) {
 	var queries []kclient.ConfigQuery
 	for _, t := range topics {

@@ -163,7 +163,7 @@ func compareRestoreOrder(a, b string) int {
 }
 
 func (p *Plan) newTopicRestore(source *Topic) (*topicRestore, error) {
-	identity := fmt.Sprintf("%q %q %v", p.contents.ID, source.Name, source.ID)
+	identity := fmt.Sprintf("%q %q %v", cmp.Or(source.DataID, p.contents.ID), source.Name, source.ID)
 	if !p.opts.Until.IsZero() {
 		identity += fmt.Sprint(" ", p.opts.Until.UnixMilli())
 	}
@@ -190,8 +190,9 @@ func (p *Plan) newTopicRestore(source *Topic) (*topicRestore, error) {
 func (p *Plan) newState(t *topicRestore) mirrorspec.Topic {
 	now := time.Now().UnixMilli()
 	r := &mirrorspec.Restore{ID: t.id, StartedMs: now, AwaitsOffsets: len(t.offsets) > 0, OmitsOffsets: t.omitsOffsets}
-	if command := strings.TrimSpace(p.contents.Command + " " + p.opts.Flags); p.contents.Command != "" &&
-		mirrorspec.IsRestoreText(command) {
+	r.InitialLeaderEpoch = t.source.NextLeaderEpoch
+	base := cmp.Or(t.source.Command, p.contents.Command)
+	if command := strings.TrimSpace(base + " " + p.opts.Flags); base != "" && mirrorspec.IsRestoreText(command) {
 		r.Command = command
 	}
 	for _, partition := range t.Partitions {
@@ -273,8 +274,8 @@ func (p *Plan) inspectExisting(ctx context.Context, t *topicRestore) error {
 	case t.Name == topics.Schemas:
 		t.conflictf("exists, and a restore never overwrites a topic; %s", registryspec.ConflictAdvice)
 	default:
-		t.conflictf("exists, and a restore never overwrites a topic; restore it under another name with --as, " +
-			"or delete it first")
+		t.conflictf("exists, and a restore never overwrites a topic; %s",
+			cmp.Or(t.source.ExistsRemedy, "restore it under another name with --as, or delete it first"))
 	}
 	return nil
 }

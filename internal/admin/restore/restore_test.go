@@ -143,8 +143,7 @@ func TestIncompleteTopicIsReadOnlyAndReported(t *testing.T) {
 	opts := Options{AllowDataLoss: true, Flags: "--allow-data-loss"}
 	s.interrupt(source, opts, 10<<10)
 
-	err := s.client.ProduceSync(s.ctx, &kgo.Record{Topic: "orders", Key: []byte("k")}).FirstErr()
-	require.ErrorIs(t, err, kerr.PolicyViolation)
+	require.ErrorIs(t, s.produceSequence("orders", 0), kerr.NotEnoughReplicas)
 	var offsets kadm.Offsets
 	offsets.AddOffset("orders", 0, 103, -1)
 	deleted, err := s.adm.DeleteRecords(s.ctx, offsets)

@@ -300,7 +300,9 @@ func (p *Plan) completeTopic(ctx context.Context, t *topicRestore) error {
 			return p.ignoreIfComplete(ctx, t, err)
 		}
 	}
-	return p.changeState(ctx, t, t.spec.WithState(mirrorspec.Stopped, time.Now()))
+	next := t.spec.WithState(mirrorspec.Stopped, time.Now())
+	next.Cuts = t.spec.Restore.Ends // Leaders need them for OffsetForLeaderEpoch.
+	return p.changeState(ctx, t, next)
 }
 
 // minFencingToken returns a token above all that the source's cluster, or a cluster restored from any of its

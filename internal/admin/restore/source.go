@@ -73,6 +73,14 @@ type Topic struct {
 	// decide which records are kept, such as cleanup.policy, are set on the topic if the cluster's differ.
 	Defaults   map[string]string
 	Partitions []Partition // Indexed by partition.
+
+	// DataID and Command, if not empty, replace Contents.ID and Contents.Command for a topic that can also be
+	// restored from a Source with other topics.
+	DataID, Command string
+	// NextLeaderEpoch exceeds the leader epochs that the topic's clients have seen. It is 0 if they are unknown.
+	NextLeaderEpoch int32
+	// ExistsRemedy, if not empty, tells the operator how to proceed if the name is in use.
+	ExistsRemedy string
 }
 
 // Partition describes the log of a partition in a Source.

@@ -15,6 +15,10 @@ const (
 	MaxRestoreTextBytes = 512
 	// MaxRestoredOffset limits the offsets of a restored log, so that appends cannot overflow them.
 	MaxRestoredOffset = 1 << 62
+	// maxInitialLeaderEpoch limits Restore.InitialLeaderEpoch, so that elections cannot overflow it.
+	maxInitialLeaderEpoch = 1 << 30
+	// FrozenForRestore is Topic.FrozenFor of an empty topic that a restore is about to replace.
+	FrozenForRestore = "restore"
 )
 
 // Restore describes the restore that created a topic (ADR 0040). A topic has one in Restoring, and in the
@@ -31,6 +35,9 @@ type Restore struct {
 	// set only in Restoring. Markers that abort open transactions follow the end.
 	Starts []int64 `json:"starts,omitempty"`
 	Ends   []int64 `json:"ends,omitempty"`
+	// InitialLeaderEpoch is the leader epoch with which the partitions are created. Running clients may ignore
+	// metadata with lower epochs than those of a deleted topic with the same name.
+	InitialLeaderEpoch int32 `json:"initialLeaderEpoch,omitempty"`
 	// AwaitsOffsets is true until the offsets of the groups are restored. Coordinators meanwhile delay
 	// OffsetFetch requests for the topic, so that no consumer falls back to auto.offset.reset.
 	AwaitsOffsets bool `json:"awaitsOffsets,omitempty"`
@@ -87,6 +94,8 @@ func (t Topic) validateRestore() error {
 	case r.ID == "" || !IsRestoreText(r.ID) || !IsRestoreText(r.Command):
 		return fmt.Errorf("a restore's id and command must be at most %d printable ASCII characters",
 			MaxRestoreTextBytes)
+	case r.InitialLeaderEpoch < 0 || r.InitialLeaderEpoch > maxInitialLeaderEpoch:
+		return fmt.Errorf("invalid initial leader epoch %d", r.InitialLeaderEpoch)
 	case len(r.Starts) != len(r.Ends), (t.State == Restoring) != (len(r.Ends) > 0),
 		t.State == Stopped && r.AwaitsOffsets:
 		return errors.New("a restore has a start and an end for each partition until it is complete, and none " +
