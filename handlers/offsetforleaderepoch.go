@@ -29,8 +29,8 @@ func (h *Handlers) handleOffsetForLeaderEpoch(
 		if !replica {
 			topic, topicErr = r.authorizedTopic(opDescribe, image, from.Topic)
 		}
-		// An invalid state is not that of a restore.
-		state, _ := mirrorspec.ParseTopic(image.Configs(metadata.Resource{Type: metadata.ResourceTopic, Name: from.Topic}))
+		configs := image.Configs(metadata.Resource{Type: metadata.ResourceTopic, Name: from.Topic})
+		state, _ := mirrorspec.ParseTopic(configs) // An invalid state is not that of a restore.
 		for p := range from.Partitions {
 			requested := &from.Partitions[p]
 			entry := &to.Partitions[p]

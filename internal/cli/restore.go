@@ -151,6 +151,14 @@ func (s *session) runRestore(source restore.Source, opts restore.Options) error 
 		s.warnAll(plan.Warnings[planned:])
 		if err == nil {
 			s.printRestoreSummary(&plan.Report)
+		} else if plan.Err() == nil {
+			for _, t := range plan.Topics {
+				if t.Restored {
+					s.printf("Restored topic %s.\n", t.Name)
+				} else if t.Action != restore.Skip {
+					s.printf("Topic %s is not restored.\n", t.Name)
+				}
+			}
 		}
 	})
 	return cmp.Or(err, printErr)

@@ -24,13 +24,14 @@ var undeleteHintTimeout = 2 * time.Second //nolint:gochecknoglobals // tests of 
 func topicUndeleteCommand() *cobra.Command {
 	var o undelete.Options
 	cmd := &cobra.Command{
-		Use:   "undelete TOPIC",
-		Short: "Restore a deleted topic with its records, configs and group offsets",
-		Long: `Restore a deleted topic with its records, configs and group offsets.
+		Use:   "undelete TOPIC…",
+		Short: "Restore deleted topics with their records, configs and group offsets",
+		Long: `Restore deleted topics with their records, configs and group offsets.
 
 Brokers keep a deleted topic for minikafka.deleted.topic.retention.ms, one hour by default, unless they need its disk
-space. This command copies its committed records to a new topic, at their original offsets. The topic is read-only
-until the copy is complete. After an interruption, run the same command again.`,
+space. This command copies its committed records to a new topic, at their original offsets. Producers retry
+until the copy is complete. All topics are checked before any is created. After an interruption, run the same command
+again. If a client has created the topic again, see docs/operations/undelete.md#merge-with-a-recreated-topic.`,
 		Example: `minikafka topic undelete orders
 minikafka topic undelete orders --as orders-restored --dry-run`,
 	}
@@ -46,7 +47,7 @@ minikafka topic undelete orders --as orders-restored --dry-run`,
 		if o.Restore, err = flags.options(); err != nil {
 			return err
 		}
-		o.Name, o.DryRun, o.OnVerified = args[0], s.DryRun, s.verificationPrinter()
+		o.Names, o.DryRun, o.OnVerified = args, s.DryRun, s.verificationPrinter()
 		source, err := undelete.Prepare(s.ctx, s.client, o)
 		if err == nil {
 			s.warnAll(source.Warnings)

@@ -41,6 +41,9 @@ func TestDeleteAndUndeleteCommands(t *testing.T) {
 		{"consume orders", `"offset":0,.*"value":"tea"`},
 		{"topic delete orders other", `topic list --deleted\n$`},
 		{"topic undelete orders", `(?s)deleted 2 times.*--id=.*--id=.*status 2`},
+		{"topic undelete other orders --as x", `apply to one topic, but 2 are named\nstatus 2`},
+		{"topic undelete typo other orders", `(?s)deleted 2 times.*no broker has a deleted topic "typo".*status 2`},
+		{"topic show other", `status 4`},
 		{"topic delete orders --dry-run", `does not exist.*\nstatus 4`},
 		{"topic delete orders --id x", `applies only to --deleted\nstatus 2`},
 		{"topic delete orders --immediate", `use --deleted\nstatus 4`},
@@ -88,7 +91,8 @@ func TestCommandsAccountForIncompleteUndelete(t *testing.T) {
 	interrupt := func(as string) {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
-		source, err := undelete.Prepare(ctx, client, undelete.Options{Name: "orders", Restore: restore.Options{
+		names := []string{"orders"}
+		source, err := undelete.Prepare(ctx, client, undelete.Options{Names: names, Restore: restore.Options{
 			As: as,
 			OnProgress: func(p restore.Progress) {
 				if p.Phase == restore.Copying {
@@ -106,6 +110,7 @@ func TestCommandsAccountForIncompleteUndelete(t *testing.T) {
 	interrupt("resumed")
 	for _, step := range [][2]string{
 		{"topic list resumed", `restore incomplete\n$`},
+		{"produce resumed tea -X delivery.timeout.ms=1000", `Its restore started at .* is not complete`},
 		{"topic purge resumed", `Its restore started at .* is not complete`},
 		{"topic delete orders --deleted", `is the source of topic abandoned.*\nstatus 1`},
 		{"topic delete abandoned", `repeat that restore to get all records\n$`},

@@ -84,7 +84,7 @@ func (t *DeletedTopic) offsetRequest(operation deletedtopic.Operation) deletedto
 }
 
 // fetchGroups sets s.groups, and returns the reasons why they may be incomplete.
-func (s *Source) fetchGroups(ctx context.Context) (problems []string, _ error) {
+func (s *topicSource) fetchGroups(ctx context.Context) (problems []string, _ error) {
 	consumers := &coordinatorOffsets{topic: topics.ConsumerOffsets, shards: map[int32]deletedtopic.ShardOffsets{}}
 	shares := &coordinatorOffsets{topic: topics.ShareGroupState, isShare: true, shards: maps.Clone(consumers.shards)}
 	req := s.topic.offsetRequest(deletedtopic.FetchOffsets)

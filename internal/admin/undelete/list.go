@@ -310,9 +310,13 @@ func namePartitions(partitions []int) string {
 func choose(inv *inventory, name, id string) (*DeletedTopic, error) {
 	all := inv.deletedTopics()
 	found := slices.DeleteFunc(slices.Clone(all), func(t *DeletedTopic) bool { return id != "" && t.ID != id })
-	if len(found) > 1 && slices.ContainsFunc(found, func(t *DeletedTopic) bool { return !t.definition.WasRestoring }) {
-		// Abandoning an undelete must not make its repetition ambiguous.
-		found = slices.DeleteFunc(found, func(t *DeletedTopic) bool { return t.definition.WasRestoring })
+	// An undelete that was abandoned, or that has replaced an empty topic, must not make its repetition ambiguous.
+	relevant := slices.DeleteFunc(slices.Clone(found), func(t *DeletedTopic) bool {
+		hadRecords := slices.ContainsFunc(t.plans, func(p partitionPlan) bool { return p.end > 0 })
+		return t.definition.WasRestoring || t.Complete && !hadRecords
+	})
+	if len(relevant) > 0 {
+		found = relevant
 	}
 	if len(found) == 1 {
 		return found[0], nil

@@ -23,7 +23,7 @@ var errUnreadable = errors.New("no retained replica can supply the records")
 
 // partitionReader reads a partition from its sources. It changes the source whenever one fails.
 type partitionReader struct {
-	*Source
+	*topicSource
 	partition  int32
 	plan       *partitionPlan
 	verifyOnly bool
@@ -123,15 +123,15 @@ func (r *partitionReader) describeDamage() string {
 	return strings.Join(reasons, "; ")
 }
 
-func (s *Source) newReader(partition int32, offset int64) *partitionReader {
+func (s *topicSource) newReader(partition int32, offset int64) *partitionReader {
 	return &partitionReader{
-		Source: s, partition: partition, plan: &s.topic.plans[partition],
+		topicSource: s, partition: partition, plan: &s.topic.plans[partition],
 		cursor: deletedtopic.Cursor{Offset: offset}, broker: -1, damage: map[int32]string{},
 	}
 }
 
 // verify has the brokers verify every planned batch. It shortens the plans to what can be read, and sets their sizes.
-func (s *Source) verify(ctx context.Context, onProgress func(bytes, totalBytes int64)) error {
+func (s *topicSource) verify(ctx context.Context, onProgress func(bytes, totalBytes int64)) error {
 	var mu sync.Mutex
 	var verified int64
 	report := func(bytes int64) {
@@ -152,7 +152,7 @@ func (s *Source) verify(ctx context.Context, onProgress func(bytes, totalBytes i
 }
 
 // verifyPartition replaces a partition's plan with the one among it and its alternatives that restores the most.
-func (s *Source) verifyPartition(ctx context.Context, partition int32, report func(bytes int64)) (err error) {
+func (s *topicSource) verifyPartition(ctx context.Context, partition int32, report func(bytes int64)) (err error) {
 	planned := s.topic.plans[partition]
 	var best *partitionPlan
 	for i, p := range append([]partitionPlan{planned}, planned.alternatives...) {
@@ -176,7 +176,7 @@ func (s *Source) verifyPartition(ctx context.Context, partition int32, report fu
 
 // verifyPlan shortens the reader's plan to what can be read, and sets its size.
 func (r *partitionReader) verifyPlan(ctx context.Context, report func(bytes int64)) error {
-	s, p, partition := r.Source, r.plan, r.partition
+	s, p, partition := r.topicSource, r.plan, r.partition
 	for p.bytes = 0; r.cursor.Offset < p.end; {
 		size, _, err := r.next(ctx)
 		if errors.Is(err, errUnreadable) {
@@ -196,7 +196,7 @@ func (r *partitionReader) verifyPlan(ctx context.Context, report func(bytes int6
 }
 
 // describeUnreported returns a clause that names the eligible replicas of a partition that were not found, or "".
-func (s *Source) describeUnreported(partition int32) (text string) {
+func (s *topicSource) describeUnreported(partition int32) (text string) {
 	var eligible, found []int32
 	for _, r := range s.topic.replicas {
 		if r.Replica.Partition != partition {
@@ -234,15 +234,16 @@ func (b *batchStream) Read(p []byte) (n int, err error) {
 func (*batchStream) Close() error { return nil }
 
 // Open implements restore.Source.
-func (s *Source) Open(ctx context.Context, _ string, partition int32, offset int64) (io.ReadCloser, error) {
-	r := s.newReader(partition, max(offset, s.topic.plans[partition].start))
+func (s *Source) Open(ctx context.Context, topic string, partition int32, offset int64) (io.ReadCloser, error) {
+	t := s.topicNamed(topic)
+	r := t.newReader(partition, max(offset, t.topic.plans[partition].start))
 	return &batchStream{next: func() ([]byte, error) {
 		if r.cursor.Offset >= r.plan.end {
 			return nil, io.EOF
 		}
 		_, batches, err := r.next(ctx)
 		if err != nil { // The error of a closed connection must not look like the end of the stream.
-			return nil, fmt.Errorf("deleted partition %s-%d: %s", s.topic.Name, partition, admin.ErrorMessage(err))
+			return nil, fmt.Errorf("deleted partition %s-%d: %s", topic, partition, admin.ErrorMessage(err))
 		}
 		return batches, nil
 	}}, nil

@@ -54,25 +54,33 @@ type volume struct {
 // evictsOthers reports whether the copy may evict deleted topics that are not its source.
 func (v *volume) evictsOthers() bool { return v.otherBytes > 0 && v.neededBytes > v.spareBytes }
 
-// checkSpace returns errNoSpace if the copy may evict its source or another deleted topic.
-func (s *Source) checkSpace(ctx context.Context, dryRun bool) error {
-	target := kmsg.DescribeLogDirsRequestTopic{Topic: s.targetName()}
+// checkSpace returns errNoSpace if the copies of the given topics may evict their sources or another deleted topic.
+func (s *Source) checkSpace(ctx context.Context, topics []*topicSource, dryRun bool) error {
+	var targets []kmsg.DescribeLogDirsRequestTopic
 	var sizes []int64
-	for i, p := range s.topic.plans {
-		target.Partitions, sizes = append(target.Partitions, int32(i)), append(sizes, withOverhead(p.bytes))
+	var sources []replica
+	var names, ids []string
+	replicationFactor := 1
+	for _, t := range topics {
+		target := kmsg.DescribeLogDirsRequestTopic{Topic: t.targetName()}
+		for i, p := range t.topic.plans {
+			target.Partitions, sizes = append(target.Partitions, int32(i)), append(sizes, withOverhead(p.bytes))
+		}
+		targets, sources = append(targets, target), append(sources, t.topic.replicas...)
+		names, ids = append(names, t.topic.Name), append(ids, t.topic.ID)
+		replicationFactor = max(replicationFactor, int(cmp.Or(s.Options.ReplicationFactor, t.topic.ReplicationFactor)))
 	}
-	dirs, err := describeDirs(ctx, s.client, target)
+	dirs, err := describeDirs(ctx, s.client, targets...)
 	if err != nil {
 		return err
 	}
-	replicationFactor := int(cmp.Or(s.Options.ReplicationFactor, s.topic.ReplicationFactor))
-	volumes := estimateVolumes(dirs, s.topic.replicas, sizes, replicationFactor)
+	volumes := estimateVolumes(dirs, sources, sizes, replicationFactor)
 	var problem string
 	if v := findFullVolume(volumes); v != nil {
 		problem = fmt.Sprintf("may need %s in %s on broker %d, which has %s besides the deleted topic; a full disk "+
 			"would evict the deleted topic before it is restored", humanize.Bytes(v.neededBytes), v.dirs[0].path,
 			v.dirs[0].broker, humanize.Bytes(max(v.availableBytes, 0)))
-	} else if problem = describeEviction(ctx, s.client, volumes, s.topic.ID); problem == "" {
+	} else if problem = describeEviction(ctx, s.client, volumes, ids...); problem == "" {
 		return nil
 	}
 	held := " The deleted topic is kept for at least an hour after each attempt."
@@ -81,7 +89,7 @@ func (s *Source) checkSpace(ctx context.Context, dryRun bool) error {
 	}
 	return admin.Errorf(errNoSpace, "the copy of topic %s %s.\nNothing was restored. Free or add disk space, add a "+
 		"broker, lower --replication-factor, or accept the risk with --skip-space-check.%s",
-		s.topic.Name, problem, held)
+		strings.Join(names, ", "), problem, held)
 }
 
 // EvictionWarnings returns a warning if a planned restore from another source may evict deleted topics. It returns
@@ -100,7 +108,7 @@ func EvictionWarnings(ctx context.Context, client *kgo.Client, plan *restore.Rep
 	}
 	dirs, _ := describeDirs(ctx, client)
 	volumes := estimateVolumes(dirs, nil, sizes, replicationFactor)
-	if problem := describeEviction(ctx, client, volumes, ""); problem != "" {
+	if problem := describeEviction(ctx, client, volumes); problem != "" {
 		return []string{"the restore " + problem}
 	}
 	return nil
@@ -108,9 +116,9 @@ func EvictionWarnings(ctx context.Context, client *kgo.Client, plan *restore.Rep
 
 func withOverhead(bytes int64) int64 { return bytes + bytes/overheadDivisor }
 
-// describeEviction returns the end of a sentence that names the deleted topics, except the one with sourceID, that a
+// describeEviction returns the end of a sentence that names the deleted topics, except those with sourceIDs, that a
 // copy may evict. It returns "" if there are none.
-func describeEviction(ctx context.Context, client *kgo.Client, volumes []*volume, sourceID string) string {
+func describeEviction(ctx context.Context, client *kgo.Client, volumes []*volume, sourceIDs ...string) string {
 	i := slices.IndexFunc(volumes, (*volume).evictsOthers)
 	if i < 0 {
 		return ""
@@ -119,7 +127,7 @@ func describeEviction(ctx context.Context, client *kgo.Client, volumes []*volume
 	deleted, _, _ := List(ctx, client, "") // The listing only supplies the names.
 	var names []string
 	for _, t := range deleted {
-		if t.ID != sourceID && slices.ContainsFunc(t.replicas, v.holds) {
+		if !slices.Contains(sourceIDs, t.ID) && slices.ContainsFunc(t.replicas, v.holds) {
 			names = append(names, t.Name)
 		}
 	}

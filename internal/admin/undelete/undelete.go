@@ -28,10 +28,10 @@ const (
 	defaultTimeout = 5 * time.Minute
 )
 
-// Options selects a deleted topic and the conditions of its restore.
+// Options selects deleted topics and the conditions of their restore.
 type Options struct {
-	Name string
-	// ID selects one of several deletions of Name.
+	Names []string
+	// ID selects one of several deletions of a name. It requires exactly one entry in Names.
 	ID string
 	// AllowIncomplete permits a restore although committed records or offsets may be missing.
 	AllowIncomplete bool
@@ -42,144 +42,201 @@ type Options struct {
 	// Restore holds the options for restore.NewPlan. Prepare sets Topics and BeforeCreate, and AllowDataLoss
 	// unless Configs changes the retention.
 	Restore restore.Options
-	// OnVerified, if not nil, is called serially with the progress of the verification. totalBytes is an estimate.
+	// OnVerified, if not nil, is called serially with the progress of each topic's verification. totalBytes is an
+	// estimate.
 	OnVerified func(bytes, totalBytes int64)
 }
 
-// Source is a restore.Source for one deleted topic.
+// Source is a restore.Source for deleted topics.
 type Source struct {
 	// Options holds the options for restore.NewPlan.
 	Options restore.Options
-	// Warnings lists the differences between the deleted topic and what is restored.
+	// Warnings lists the differences between the deleted topics and what is restored.
 	Warnings []string
 
+	client *kgo.Client
+	topics []*topicSource // In the order of Options.Topics.
+}
+
+// topicSource provides the data of one deleted topic.
+type topicSource struct {
+	options *restore.Options
 	client  *kgo.Client
 	topic   *DeletedTopic
 	groups  []restore.Group
 	timeout time.Duration
 	resumed *mirrorspec.Restore // The state of an interrupted undelete of this topic, or nil.
+	// isTaken is true if the plan will report a conflict or an earlier undelete, so that nothing needs to be read.
+	isTaken bool
+	// groupProblems lists the reasons why groups may be incomplete.
+	groupProblems, warnings []string
 
+	wasHeld  bool   // An earlier command is holding the logs.
 	stopHold func() // Nil unless the source is holding the logs.
 
 	mu     sync.Mutex
 	failed map[int32]bool // The brokers whose last read failed.
 }
 
-// Prepare finds a deleted topic, holds its logs, verifies its records and checks that their copy fits on the disks.
-// The caller must call Close unless it fails. It fails with admin.ErrNotFound, with admin.ErrInvalidArgument if the
-// name has several deletions, and with admin.ErrRejected if the topic is incomplete or too large.
+// Prepare finds deleted topics, holds their logs, verifies their records and checks that the copies fit on the disks.
+// The caller must call Close unless it fails. It fails with admin.ErrNotFound, with admin.ErrInvalidArgument if a
+// name has several deletions, and with admin.ErrRejected if a topic is incomplete or the topics are too large.
 //
 // The principal needs Alter on the cluster, in addition to the ACLs of restore.NewPlan.
 func Prepare(ctx context.Context, client *kgo.Client, o Options) (*Source, error) {
-	if _, err := parseID(o.ID); err != nil || o.Name == "" {
-		return nil, cmp.Or(err, admin.Errorf(admin.ErrInvalidArgument, "the topic name is empty"))
-	}
-	inv, err := collect(ctx, client, deletedtopic.Request{Operation: deletedtopic.List, Name: o.Name})
-	if err != nil {
-		return nil, err
-	}
-	listed, err := choose(inv, o.Name, o.ID)
-	if err != nil {
-		return nil, err
-	}
-	s := &Source{
-		Options: o.Restore, client: client, topic: listed, timeout: cmp.Or(o.Restore.Timeout, defaultTimeout),
-		failed: map[int32]bool{},
-	}
-	s.Options.Topics = []string{o.Name}
+	s := &Source{Options: o.Restore, client: client}
+	s.Options.Topics = slices.Compact(slices.Sorted(slices.Values(o.Names)))
+	s.Options.BeforeCreate = s.rejectUninspectedTopics
 	// Most topics have records that retention is about to delete, as it would have without the deletion.
 	s.Options.AllowDataLoss = s.Options.AllowDataLoss || !changesRetention(s.Options.Configs)
-	if isTaken, err := s.inspectTarget(ctx); err != nil || isTaken {
-		// The plan reports a conflict or an earlier undelete, so nothing needs to be read.
-		s.Options.BeforeCreate = rejectPendingTopics
-		return s, err
+	if err := s.findTopics(ctx, o.ID); err != nil {
+		return nil, err
 	}
-	if err := s.inspect(ctx, o); err != nil {
-		// An earlier hold protects an interrupted undelete, and an operator needs time to add disk space.
-		wasHeld := slices.ContainsFunc(listed.replicas, func(r replica) bool { return r.IsHeld })
-		s.Close(ctx, !wasHeld && !errors.Is(err, errNoSpace))
+	if err := s.inspectTopics(ctx, o); err != nil {
+		for _, t := range s.topics {
+			// An earlier hold protects an interrupted undelete, and an operator needs time to add disk space.
+			t.endHold(ctx, !t.wasHeld && !errors.Is(err, errNoSpace))
+		}
 		return nil, err
 	}
 	return s, nil
+}
+
+// findTopics sets s.topics. Its error covers every name that does not select exactly one deletion.
+func (s *Source) findTopics(ctx context.Context, id string) error {
+	names := s.Options.Topics
+	switch _, err := parseID(id); {
+	case err != nil:
+		return err
+	case len(names) == 0 || names[0] == "":
+		return admin.Errorf(admin.ErrInvalidArgument, "the topic name is empty")
+	case len(names) > 1 && (id != "" || s.Options.As != ""):
+		return admin.Errorf(admin.ErrInvalidArgument, "--id and --as apply to one topic, but %d are named", len(names))
+	}
+	var errs []error
+	for _, name := range names {
+		inv, err := collect(ctx, s.client, deletedtopic.Request{Operation: deletedtopic.List, Name: name})
+		if err != nil {
+			return err
+		}
+		t := &topicSource{
+			options: &s.Options, client: s.client, timeout: cmp.Or(s.Options.Timeout, defaultTimeout),
+			failed: map[int32]bool{},
+		}
+		if t.topic, err = choose(inv, name, id); err == nil {
+			t.wasHeld = slices.ContainsFunc(t.topic.replicas, func(r replica) bool { return r.IsHeld })
+			err = t.inspectTarget(ctx)
+		}
+		s.topics, errs = append(s.topics, t), append(errs, err)
+	}
+	return errors.Join(errs...)
+}
+
+// inspectTopics decides whether the topics may be restored, and sets s.Warnings.
+func (s *Source) inspectTopics(ctx context.Context, o Options) error {
+	pending := slices.DeleteFunc(slices.Clone(s.topics), func(t *topicSource) bool { return t.isTaken })
+	// All topics are held before any is read, so that none expires meanwhile.
+	for _, step := range []func(*topicSource, context.Context, Options) error{
+		(*topicSource).inspectDefinition, (*topicSource).inspectRecords,
+	} {
+		var errs []error
+		for _, t := range pending {
+			errs = append(errs, step(t, ctx, o))
+		}
+		if err := errors.Join(errs...); err != nil {
+			return cmp.Or(ctx.Err(), err)
+		}
+	}
+	for _, t := range pending {
+		for _, warning := range slices.Concat(t.topic.Problems, t.groupProblems, t.topic.Notes, t.warnings) {
+			if len(s.topics) > 1 {
+				warning = "topic " + t.topic.Name + ": " + warning
+			}
+			s.Warnings = append(s.Warnings, warning)
+		}
+	}
+	if o.SkipSpaceCheck || len(pending) == 0 {
+		return nil
+	}
+	return s.checkSpace(ctx, pending, o.DryRun)
 }
 
 func changesRetention(configs map[string]string) bool {
 	return configs["retention.ms"] != "" || configs["retention.bytes"] != "" || configs["cleanup.policy"] != ""
 }
 
-func (s *Source) targetName() string { return cmp.Or(s.Options.As, s.topic.Name) }
+func (s *topicSource) targetName() string { return cmp.Or(s.options.As, s.topic.Name) }
 
-// inspectTarget sets s.resumed, and reports whether a topic that is not being restored has the target's name.
-func (s *Source) inspectTarget(ctx context.Context) (isTaken bool, _ error) {
+// inspectTarget sets s.resumed and s.isTaken.
+func (s *topicSource) inspectTarget(ctx context.Context) error {
 	configs, err := kclient.DescribeResource(ctx, s.client, kclient.ConfigQuery{
 		Resource: kclient.TopicResource(s.targetName()), Keys: []string{mirrorspec.TopicKey},
 	})
 	if errors.Is(err, kerr.UnknownTopicOrPartition) || kclient.IsRejection(err) {
-		return false, nil // The plan explains an invalid name or a missing ACL.
+		return nil // The plan explains an invalid name or a missing ACL.
 	}
 	if err != nil {
-		return false, err
+		return err
 	}
 	state, _ := mirrorspec.ParseTopic(configs.Values()) // An invalid state is not that of a restore.
 	if state.State == mirrorspec.Restoring && state.SourceTopicID == mirrorspec.TopicID(s.topic.definition.ID) {
 		s.resumed = state.Restore
 	}
-	return state.State != mirrorspec.Restoring, nil
+	s.isTaken = state.State != mirrorspec.Restoring
+	return nil
 }
 
-// rejectPendingTopics keeps a source that was not inspected from being copied.
-func rejectPendingTopics(_ context.Context, p *restore.Plan) error {
-	if t := p.Topics[0]; t.Action != restore.Complete {
-		return admin.Errorf(admin.ErrUnavailable, "topic %s has just been deleted; run the command again", t.Name)
+// rejectUninspectedTopics keeps a topic that was not inspected from being copied.
+func (s *Source) rejectUninspectedTopics(_ context.Context, p *restore.Plan) error {
+	for _, t := range p.Topics {
+		if s.topicNamed(t.SourceName).isTaken && t.Action != restore.Complete {
+			return admin.Errorf(admin.ErrUnavailable, "topic %s has just been deleted; run the command again", t.Name)
+		}
 	}
 	return nil
 }
 
-// inspect reads the topic's definition, offsets and records, and decides whether it may be restored.
-func (s *Source) inspect(ctx context.Context, o Options) error {
-	listed := s.topic
-	inv, err := collect(ctx, s.client, deletedtopic.Request{Operation: deletedtopic.Describe, ID: listed.definition.ID})
+func (s *Source) topicNamed(name string) *topicSource {
+	return s.topics[slices.Index(s.Options.Topics, name)]
+}
+
+// inspectDefinition reads the topic's definition and offsets, holds its logs, and fails if it is incomplete.
+func (s *topicSource) inspectDefinition(ctx context.Context, o Options) error {
+	inv, err := collect(ctx, s.client, deletedtopic.Request{Operation: deletedtopic.Describe, ID: s.topic.definition.ID})
 	if err != nil {
 		return err
 	}
-	if s.topic, err = choose(inv, listed.Name, listed.ID); err != nil {
-		s.topic = listed
+	if s.topic, err = choose(inv, s.topic.Name, s.topic.ID); err != nil {
 		return err
 	}
 	if !o.DryRun {
 		s.startHold(ctx)
 	}
 	s.topic.adoptBounds(s.resumed, inv.incompleteBrokers())
-	var groupProblems []string
-	if !s.Options.SkipGroups && (s.resumed == nil || s.resumed.AwaitsOffsets) {
-		if groupProblems, err = s.fetchGroups(ctx); err != nil {
+	if !s.options.SkipGroups && (s.resumed == nil || s.resumed.AwaitsOffsets) {
+		if s.groupProblems, err = s.fetchGroups(ctx); err != nil {
 			return err
 		}
 	}
-	if err := s.checkComplete(o, groupProblems); err != nil { // Fail before the records are read, if possible.
-		return err
-	}
-	if err := s.verify(ctx, o.OnVerified); err != nil {
-		return err
-	}
-	if err := s.checkComplete(o, groupProblems); err != nil {
-		return err
-	}
-	s.Warnings = slices.Concat(s.topic.Problems, groupProblems, s.topic.Notes)
 	for _, id := range inv.incompleteBrokers() {
 		if errors.Is(inv.failures[id], errUnsupported) {
-			s.Warnings = append(s.Warnings, fmt.Sprintf(
+			s.warnings = append(s.warnings, fmt.Sprintf(
 				"broker %d does not retain deleted topics, so the offsets of its groups are lost", id))
 		}
 	}
-	if o.SkipSpaceCheck {
-		return nil
-	}
-	return s.checkSpace(ctx, o.DryRun)
+	return s.checkComplete(o)
 }
 
-func (s *Source) checkComplete(o Options, groupProblems []string) error {
-	problems := slices.Concat(s.topic.Problems, groupProblems)
+// inspectRecords verifies the topic's records, and fails if that shows it to be incomplete.
+func (s *topicSource) inspectRecords(ctx context.Context, o Options) error {
+	if err := s.verify(ctx, o.OnVerified); err != nil {
+		return err
+	}
+	return s.checkComplete(o)
+}
+
+func (s *topicSource) checkComplete(o Options) error {
+	problems := slices.Concat(s.topic.Problems, s.groupProblems)
 	if len(problems) == 0 || o.AllowIncomplete {
 		return nil
 	}
@@ -204,7 +261,7 @@ func describeUncommitted(p *partitionPlan) string {
 }
 
 // startHold holds the logs and offsets, and renews the hold until Close.
-func (s *Source) startHold(ctx context.Context) {
+func (s *topicSource) startHold(ctx context.Context) {
 	hold := s.topic.offsetRequest(deletedtopic.Hold)
 	broadcast(ctx, s.client, hold)
 	ctx, cancel := context.WithCancel(ctx)
@@ -230,9 +287,16 @@ func broadcast(ctx context.Context, client *kgo.Client, req deletedtopic.Request
 	return responses
 }
 
-// Close stops renewing the hold. If release is true, the logs then expire as if they had never been held. Otherwise
+// Close stops renewing the holds. If release is true, the logs then expire as if they had never been held. Otherwise
 // they are kept for deletedtopic.HoldPeriod, so that the restore can be resumed.
 func (s *Source) Close(ctx context.Context, release bool) {
+	for _, t := range s.topics {
+		t.endHold(ctx, release)
+	}
+}
+
+// endHold implements Source.Close for one topic.
+func (s *topicSource) endHold(ctx context.Context, release bool) {
 	if s.stopHold == nil {
 		return
 	}
@@ -245,12 +309,35 @@ func (s *Source) Close(ctx context.Context, release bool) {
 
 // Describe implements restore.Source.
 func (s *Source) Describe(context.Context) (*restore.Contents, error) {
+	c := &restore.Contents{ID: "the deleted topics", IsFinal: true}
+	for _, t := range s.topics {
+		c.Topics, c.IsFinal = append(c.Topics, t.describe()), c.IsFinal && t.topic.Complete
+		if c.Time.IsZero() || t.topic.DeletedAt.Before(c.Time) {
+			c.Time = t.topic.DeletedAt
+		}
+		for _, g := range t.groups {
+			isSame := func(other restore.Group) bool { return other.Name == g.Name && other.IsShare == g.IsShare }
+			if i := slices.IndexFunc(c.Groups, isSame); i >= 0 {
+				c.Groups[i].Offsets = slices.Concat(c.Groups[i].Offsets, g.Offsets)
+			} else {
+				c.Groups = append(c.Groups, g)
+			}
+		}
+	}
+	return c, nil
+}
+
+func (s *topicSource) describe() restore.Topic {
 	t := s.topic
 	topic := restore.Topic{
 		Name: t.Name, ID: mirrorspec.TopicID(t.definition.ID), ReplicationFactor: t.ReplicationFactor,
-		Configs: t.definition.Configs,
+		Configs: t.definition.Configs, DataID: "deleted topic " + t.ID, Command: t.command(true),
 	}
-	id := "deleted topic " + t.ID
+	for _, r := range t.replicas {
+		if a := r.Replica.Assignment; a != nil {
+			topic.NextLeaderEpoch = max(topic.NextLeaderEpoch, a.LeaderEpoch+1)
+		}
+	}
 	var soleSources []int32
 	for _, p := range t.plans {
 		topic.Partitions = append(topic.Partitions, restore.Partition{Start: p.start, End: p.end, Bytes: p.bytes})
@@ -259,14 +346,15 @@ func (s *Source) Describe(context.Context) (*restore.Contents, error) {
 		}
 	}
 	if soleSources != nil { // A restore of a compacted partition must not be resumed from another replica.
-		id += fmt.Sprintf(" from replicas %08x", crc32.ChecksumIEEE(fmt.Append(nil, soleSources)))
+		topic.DataID += fmt.Sprintf(" from replicas %08x", crc32.ChecksumIEEE(fmt.Append(nil, soleSources)))
 	}
-	command := t.command(true)
 	if !t.Complete {
-		command += " --allow-incomplete"
+		topic.Command += " --allow-incomplete"
 	}
-	return &restore.Contents{
-		ID: id, Command: command, Time: t.DeletedAt, IsFinal: t.Complete,
-		Topics: []restore.Topic{topic}, Groups: s.groups,
-	}, nil
+	if s.targetName() == t.Name {
+		topic.ExistsRemedy = fmt.Sprintf("to keep the records of both, follow "+
+			"docs/operations/undelete.md#merge-with-a-recreated-topic, which starts with: %s --as %s-old",
+			topic.Command, t.Name)
+	}
+	return topic
 }

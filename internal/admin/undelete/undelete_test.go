@@ -282,9 +282,9 @@ func TestUndeleteRestoresRecordsConfigsAndOffsetsAfterRestartAndNameReuse(t *tes
 	require.True(t, after[0].Complete)
 	require.WithinDuration(t, before[0].ExpiresAt, after[0].ExpiresAt, 10*time.Second)
 
-	_, _, err = s.undelete(Options{Name: "orders"})
+	_, _, err = s.undelete(Options{Names: []string{"orders"}})
 	require.ErrorContains(t, err, "never overwrites")
-	o := Options{Name: "orders", Restore: restore.Options{As: "old"}}
+	o := Options{Names: []string{"orders"}, Restore: restore.Options{As: "old"}}
 	source, plan := s.mustUndelete(o)
 	require.Empty(t, source.Warnings)
 	require.Equal(t, map[string]string{"retention.ms": "123456789"}, plan.Topics[0].Configs)
@@ -293,7 +293,7 @@ func TestUndeleteRestoresRecordsConfigsAndOffsetsAfterRestartAndNameReuse(t *tes
 	require.Empty(t, s.read("old", 1))
 	require.Equal(t, "0=new", s.read("orders", 0))
 	require.Equal(t, []string{"old=3 note", "orders=1 note"}, s.committed("billing"))
-	require.Contains(t, source.groups, restore.Group{
+	require.Contains(t, source.topics[0].groups, restore.Group{
 		Name: "workers", IsShare: true, Offsets: []restore.GroupOffset{{Topic: "orders", Offset: 2}},
 	})
 	require.Len(t, plan.Groups, 2)
@@ -301,10 +301,10 @@ func TestUndeleteRestoresRecordsConfigsAndOffsetsAfterRestartAndNameReuse(t *tes
 	require.Equal(t, restore.Complete, plan.Topics[0].Action)
 
 	second := s.delete("orders")
-	_, _, err = s.undelete(Options{Name: "orders"})
+	_, _, err = s.undelete(Options{Names: []string{"orders"}})
 	require.ErrorIs(t, err, admin.ErrInvalidArgument)
 	require.ErrorContains(t, err, "--id="+id)
-	s.mustUndelete(Options{Name: "orders", ID: second})
+	s.mustUndelete(Options{Names: []string{"orders"}, ID: second})
 	require.Equal(t, "0=new", s.read("orders", 0))
 	require.NotEqual(t, second, s.delete("orders"), "the restored topic must have a new ID")
 }
@@ -337,7 +337,7 @@ func TestUndeleteWithBrokerDown(t *testing.T) {
 				cluster.KillNode(c.duringUndelete)
 			}
 			s = connect(t, cluster.Addrs()...)
-			s.mustUndelete(Options{Name: "t"})
+			s.mustUndelete(Options{Names: []string{"t"}})
 			for partition := range int32(3) {
 				require.Equal(t, "0=a 1=b 2=c", s.read("t", partition))
 			}
@@ -358,12 +358,12 @@ func TestStaleReplicaNeedsFlagUntilCompleteOneReturns(t *testing.T) {
 	s = connect(t, cluster.Addrs()...)
 	s.delete("t")
 	s.create("t", nil, []int32{3}) // The brokers that return find the name in use.
-	_, _, err := s.undelete(Options{Name: "t"})
+	_, _, err := s.undelete(Options{Names: []string{"t"}})
 	require.ErrorIs(t, err, admin.ErrUnavailable, "a topic on stopped brokers is not reported as unknown")
 
 	cluster.StartNode(2)
 	require.False(t, s.awaitListed(1)[0].Complete)
-	o := Options{Name: "t", Restore: restore.Options{As: "partial"}}
+	o := Options{Names: []string{"t"}, Restore: restore.Options{As: "partial"}}
 	_, _, err = s.undelete(o)
 	require.ErrorIs(t, err, admin.ErrRejected)
 	require.ErrorContains(t, err, "broker 2 may be behind, because it was not in sync; start or repair broker 1")
@@ -374,7 +374,7 @@ func TestStaleReplicaNeedsFlagUntilCompleteOneReturns(t *testing.T) {
 
 	cluster.StartNode(1)
 	require.True(t, s.awaitListed(0)[0].Complete)
-	s.mustUndelete(Options{Name: "t", Restore: restore.Options{As: "complete"}})
+	s.mustUndelete(Options{Names: []string{"t"}, Restore: restore.Options{As: "complete"}})
 	require.Equal(t, "0=a 1=b 2=c", s.read("complete", 0))
 	require.Empty(t, glob(t, cluster.Node(1).Dir, "*-stray"))
 }
@@ -388,7 +388,7 @@ func TestUndeleteOmitsUncommittedRecords(t *testing.T) {
 	s.awaitISR("t", 1)
 	s.produce("t", 0, "uncommitted", kgo.RequiredAcks(kgo.LeaderAck()), kgo.DisableIdempotentWrite())
 	s.delete("t")
-	source, _ := s.mustUndelete(Options{Name: "t"})
+	source, _ := s.mustUndelete(Options{Names: []string{"t"}})
 	require.Equal(t, []string{"partition 0: offsets 1 to 1 are omitted, because they were never committed"},
 		source.Warnings)
 	require.Equal(t, "0=a", s.read("t", 0))
@@ -404,7 +404,7 @@ func TestUnknownGroupOffsetsNeedFlag(t *testing.T) {
 	s.commit("g", "t", 2)
 	cluster.StopNode(2)
 	s.delete("t")
-	_, _, err := s.undelete(Options{Name: "t", Restore: restore.Options{Timeout: time.Millisecond}})
+	_, _, err := s.undelete(Options{Names: []string{"t"}, Restore: restore.Options{Timeout: time.Millisecond}})
 	require.ErrorContains(t, err, "the offsets of some groups are unknown")
 	require.ErrorContains(t, err, "--skip-groups")
 
@@ -412,7 +412,7 @@ func TestUnknownGroupOffsetsNeedFlag(t *testing.T) {
 	cluster.StartNode(2)
 	s.create("t", nil, []int32{1})
 	s.commit("g", "t", 0)
-	s.mustUndelete(Options{Name: "t", Restore: restore.Options{As: "old"}})
+	s.mustUndelete(Options{Names: []string{"t"}, Restore: restore.Options{As: "old"}})
 	require.Equal(t, []string{"old=2 note", "t=0 note"}, s.committed("g"))
 }
 
@@ -435,14 +435,14 @@ func TestUndeleteReadsAroundCorruption(t *testing.T) {
 	s.awaitListed(0)
 	corruptValue(t, cluster, 1, "second")
 	corruptValue(t, cluster, 2, "third")
-	s.mustUndelete(Options{Name: "t", Restore: restore.Options{As: "merged"}})
+	s.mustUndelete(Options{Names: []string{"t"}, Restore: restore.Options{As: "merged"}})
 	require.Equal(t, "0=first 1=second 2=third", s.read("merged", 0))
 
 	corruptValue(t, cluster, 2, "second")
-	_, _, err := s.undelete(Options{Name: "t"})
+	_, _, err := s.undelete(Options{Names: []string{"t"}})
 	require.ErrorContains(t, err, "partition 0: offsets 1 to 2 cannot be read")
 	require.Empty(t, glob(t, cluster.Node(1).Dir, "t-0"), "nothing may be created")
-	s.mustUndelete(Options{Name: "t", AllowIncomplete: true})
+	s.mustUndelete(Options{Names: []string{"t"}, AllowIncomplete: true})
 	require.Equal(t, "0=first", s.read("t", 0))
 }
 
@@ -454,11 +454,11 @@ func TestCompactedPartitionIsReadFromOneReplica(t *testing.T) {
 	s.delete("t")
 	s.awaitListed(0)
 	corruptValue(t, cluster, 1, "second")
-	source, _ := s.mustUndelete(Options{Name: "t", Restore: restore.Options{As: "intact"}})
-	require.Len(t, source.topic.plans[0].sources, 1)
+	source, _ := s.mustUndelete(Options{Names: []string{"t"}, Restore: restore.Options{As: "intact"}})
+	require.Len(t, source.topics[0].topic.plans[0].sources, 1)
 	require.Equal(t, "0=first 1=second 2=third", s.read("intact", 0))
 	corruptValue(t, cluster, 2, "third")
-	_, _, err := s.undelete(Options{Name: "t"})
+	_, _, err := s.undelete(Options{Names: []string{"t"}})
 	require.ErrorContains(t, err, "partition 0: offsets 2 to 2 cannot be read")
 }
 
@@ -474,7 +474,7 @@ func TestHoldOutlastsRetentionAndInterruptedUndeleteResumes(t *testing.T) {
 	}
 	ctx, interrupt := context.WithCancel(s.ctx)
 	defer interrupt()
-	source, err := Prepare(ctx, s.client, Options{Name: "held", Restore: restore.Options{
+	source, err := Prepare(ctx, s.client, Options{Names: []string{"held"}, Restore: restore.Options{
 		OnProgress: func(p restore.Progress) {
 			if p.Phase == restore.Copying {
 				interrupt()
@@ -489,11 +489,11 @@ func TestHoldOutlastsRetentionAndInterruptedUndeleteResumes(t *testing.T) {
 
 	b.Clock().Advance(30 * time.Minute)
 	s.eventually(func(c *assert.CollectT) { require.Empty(c, glob(c, b.Dir, "expired-*")) })
-	_, _, err = s.undelete(Options{Name: "expired"})
+	_, _, err = s.undelete(Options{Names: []string{"expired"}})
 	require.ErrorIs(t, err, admin.ErrNotFound)
-	source, _ = s.mustUndelete(Options{Name: "held", DryRun: true, Restore: restore.Options{As: "other"}})
-	require.Len(t, source.groups, 1)
-	_, plan = s.mustUndelete(Options{Name: "held"})
+	source, _ = s.mustUndelete(Options{Names: []string{"held"}, DryRun: true, Restore: restore.Options{As: "other"}})
+	require.Len(t, source.topics[0].groups, 1)
+	_, plan = s.mustUndelete(Options{Names: []string{"held"}})
 	require.Equal(t, restore.Resume, plan.Topics[0].Action)
 	require.Equal(t, "0=a 1=b", s.read("held", 0))
 	s.eventually(func(c *assert.CollectT) { require.Empty(c, glob(c, b.Dir, "*-delete")) })
@@ -607,7 +607,7 @@ func TestEachOperationNeedsItsACL(t *testing.T) {
 		_, _, err = parseResponse(&described.UnknownTags)
 		require.ErrorIs(t, err, kerr.InvalidRequest)
 	}
-	_, _, err = s.undelete(Options{Name: "t"})
+	_, _, err = s.undelete(Options{Names: []string{"t"}})
 	require.ErrorContains(t, err, "Alter ACL on the cluster")
 	require.Len(t, s.awaitListed(0), 1)
 }
@@ -619,7 +619,7 @@ func TestOwnerOfNameRemovesOnlyKnownDeletionThatIsNotHeld(t *testing.T) {
 	s := connect(t, b.Addr)
 	s.create("t", nil, []int32{1})
 	id := s.delete("t")
-	source, err := Prepare(s.ctx, s.client, Options{Name: "t"})
+	source, err := Prepare(s.ctx, s.client, Options{Names: []string{"t"}})
 	require.NoError(t, err)
 	_, err = s.admin.CreateACLs(s.ctx, kadm.NewACLs().Clusters().Allow("User:*").Operations(kadm.OpAlter).
 		ResourcePatternType(kadm.ACLPatternLiteral))
@@ -628,7 +628,7 @@ func TestOwnerOfNameRemovesOnlyKnownDeletionThatIsNotHeld(t *testing.T) {
 		_, _, err = Remove(s.ctx, s.client, "t", id, false)
 		require.ErrorContains(t, err, want)
 	}
-	topicID := source.topic.definition.ID
+	topicID := source.topics[0].topic.definition.ID
 	_, _, err = send(s.ctx, kclient.Broker(s.client, 1), deletedtopic.Request{
 		Operation: deletedtopic.Remove, Name: "t", ID: topicID, After: &deletedtopic.LogKey{ID: topicID, Partition: 1},
 	})
@@ -669,12 +669,12 @@ func TestUndeleteOfMirroredTopic(t *testing.T) {
 	mirrortest.Start(t, "dr", east.seeds, west.seeds).AwaitCheckpoint()
 
 	west.delete("copy")
-	_, plan := west.mustUndelete(Options{Name: "copy", Restore: restore.Options{As: "writable"}})
+	_, plan := west.mustUndelete(Options{Names: []string{"copy"}, Restore: restore.Options{As: "writable"}})
 	require.Empty(t, plan.Topics[0].Configs, "the mirror state must not be restored")
 	require.Equal(t, "0=a 1=b", west.read("writable", 0))
 
 	east.delete("source")
-	east.mustUndelete(Options{Name: "source"})
+	east.mustUndelete(Options{Names: []string{"source"}})
 	require.Equal(t, "0=a 1=b", east.read("source", 0))
 	mirrors := mirror.NewSharedAdmin(west.client)
 	west.eventually(func(c *assert.CollectT) {
@@ -716,7 +716,7 @@ func TestSoleReplicaThatMissedDeletion(t *testing.T) {
 			cluster.StartNode(2)
 			listed := s.awaitListed(0)[0]
 			require.Equal(t, isProvable, listed.Complete, "%v", listed.Problems)
-			_, plan := s.mustUndelete(Options{Name: "t", AllowIncomplete: !isProvable})
+			_, plan := s.mustUndelete(Options{Names: []string{"t"}, AllowIncomplete: !isProvable})
 			require.Equal(t, "-1", plan.Topics[0].Configs["retention.ms"])
 			require.Equal(t, "0=a 1=b", s.read("t", 0))
 		})
@@ -740,7 +740,7 @@ func TestUndeleteOfTopicThatWasBeingMoved(t *testing.T) {
 	s.delete("t")
 	cluster.StartNode(2)
 	s.awaitListed(0)
-	_, plan := s.mustUndelete(Options{Name: "t"})
+	_, plan := s.mustUndelete(Options{Names: []string{"t"}})
 	require.EqualValues(t, 1, plan.Topics[0].ReplicationFactor)
 	require.Equal(t, "0=a 1=b", s.read("t", 0))
 	require.Empty(t, glob(t, dir, "*/*-future"))
@@ -753,9 +753,9 @@ func TestRetentionThatWouldHaveAppliedAnywayNeedsNoFlag(t *testing.T) {
 	s.produce("t", 0, "a b")
 	s.delete("t")
 	changed := restore.Options{Configs: map[string]string{"retention.bytes": "2"}}
-	_, _, err := s.undelete(Options{Name: "t", Restore: changed})
+	_, _, err := s.undelete(Options{Names: []string{"t"}, Restore: changed})
 	require.ErrorContains(t, err, "--allow-data-loss")
-	s.mustUndelete(Options{Name: "t"})
+	s.mustUndelete(Options{Names: []string{"t"}})
 }
 
 func TestRestoredTopicIsNotReportedAsLostMetadata(t *testing.T) {
@@ -769,7 +769,7 @@ func TestRestoredTopicIsNotReportedAsLostMetadata(t *testing.T) {
 	s.delete("t")
 	cluster.StartNode(2)
 	s.awaitListed(0)
-	s.mustUndelete(Options{Name: "t"})
+	s.mustUndelete(Options{Names: []string{"t"}})
 	for _, id := range []int{1, 2} {
 		cluster.StopNode(id)
 		cluster.StartNode(id)
@@ -778,4 +778,68 @@ func TestRestoredTopicIsNotReportedAsLostMetadata(t *testing.T) {
 	for _, dir := range dirs {
 		require.Empty(t, glob(t, dir, "*-stray"))
 	}
+}
+
+func TestUndeleteOfSeveralTopicsChecksAllFirstAndResumes(t *testing.T) {
+	t.Parallel()
+	s := connect(t, starter().Start(t, retainHour, fewOffsetPartitions).Addr)
+	ids := map[string]string{}
+	for _, topic := range []string{"a", "b", "c", "taken"} {
+		s.create(topic, nil, []int32{1})
+		s.produce(topic, 0, topic+"1 "+topic+"2")
+		s.commit("g", topic, 1)
+		ids[topic] = s.delete(topic)
+	}
+	s.create("taken", nil, []int32{1})
+	s.produce("taken", 0, "new")
+	_, _, err := s.undelete(Options{Names: []string{"a", "taken"}})
+	require.ErrorContains(t, err, "#merge-with-a-recreated-topic, which starts with: "+
+		"minikafka topic undelete taken --id="+ids["taken"]+" --as taken-old")
+	existing, err := s.admin.ListTopics(s.ctx)
+	require.NoError(t, err)
+	require.Equal(t, []string{"taken"}, existing.Names())
+
+	ctx, interrupt := context.WithCancel(s.ctx)
+	defer interrupt()
+	source, err := Prepare(ctx, s.client, Options{Names: []string{"b", "a", "b"}, Restore: restore.Options{
+		OnProgress: func(p restore.Progress) {
+			if p.Phase == restore.Copying {
+				interrupt()
+			}
+		},
+	}})
+	require.NoError(t, err)
+	plan, err := restore.NewPlan(ctx, s.client, source, source.Options)
+	require.NoError(t, err)
+	require.Equal(t, []*restore.GroupPlan{{Name: "g", Offsets: 2}}, plan.Groups)
+	require.ErrorIs(t, plan.Run(ctx), context.Canceled)
+	source.Close(ctx, false)
+
+	s.mustUndelete(Options{Names: []string{"a"}})
+	_, plan = s.mustUndelete(Options{Names: []string{"a", "b", "c"}})
+	for i, action := range []restore.Action{restore.Complete, restore.Resume, restore.Create} {
+		topic := plan.Topics[i].Name
+		require.Equal(t, action, plan.Topics[i].Action, topic)
+		require.Equal(t, "0="+topic+"1 1="+topic+"2", s.read(topic, 0))
+	}
+	require.Equal(t, []string{"a=1 note", "b=1 note", "c=1 note"}, s.committed("g"))
+}
+
+// librdkafka ignores metadata with a lower leader epoch than it has seen, and its consumers then stall.
+func TestUndeletedTopicHasHigherLeaderEpochsThanDeletedOne(t *testing.T) {
+	t.Parallel()
+	s := connect(t, starter().Start(t, retainHour, fewOffsetPartitions).Addr)
+	leaderEpoch := func() int32 {
+		found, err := kadm.NewClient(s.newClient()).ListTopics(s.ctx, "t")
+		require.NoError(t, err)
+		return found["t"].Partitions[0].LeaderEpoch
+	}
+	s.create("t", nil, []int32{1})
+	s.produce("t", 0, "a")
+	for range 2 { // The second round starts with an epoch above 0.
+		before := leaderEpoch()
+		s.mustUndelete(Options{Names: []string{"t"}, ID: s.delete("t")})
+		require.Greater(t, leaderEpoch(), before)
+	}
+	require.Equal(t, "0=a", s.read("t", 0))
 }
