@@ -62,8 +62,12 @@ func renderChart(t *testing.T, values string) string {
 	cmd.Stderr = &stderr
 	out, err := cmd.Output()
 	require.NoError(t, err, "%s: %s", values, &stderr)
+	// kubectl chooses the namespace of a generated manifest, and Helm does not manage its objects.
+	release := regexp.MustCompile(
+		`(?m)^(  namespace|    app.kubernetes.io/(managed-by|version)|    helm.sh/chart): .*\n`)
 	// Versions of helm differ in the blank lines between documents.
-	return regexp.MustCompile(`(?m)^(# Source: .*)?\n`).ReplaceAllString(string(out), "")
+	separators := regexp.MustCompile(`(?m)^(# Source: .*)?\n`)
+	return separators.ReplaceAllString(release.ReplaceAllString(string(out), ""), "")
 }
 
 // Without -helm, the test needs only Go.

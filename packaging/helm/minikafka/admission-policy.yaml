@@ -9,8 +9,6 @@ spec:
   matchConstraints:
     resourceRules:
       - {apiGroups: [apps], apiVersions: [v1], resources: [statefulsets], operations: [UPDATE]}
-    objectSelector:
-      matchLabels: {app.kubernetes.io/name: minikafka}
   matchConditions:
     - name: from-chart
       expression: "[oldObject, object].all(o, o.metadata.?annotations['minikafka/brokers'].hasValue())"

@@ -1,7 +1,24 @@
 # values.schema.json rejects unknown keys, and templates/_validate.tpl rejects contradictions.
 
-# Prefix of all object names, of at most 44 characters. The default is derived from the release name.
+# Values that a parent chart shares with its subcharts. Other keys are ignored.
+global:
+  # Replaces the registry in image.repository.
+  imageRegistry: ""
+  # Secrets in addition to image.pullSecrets, each as NAME or {name: NAME}.
+  imagePullSecrets: []
+
+# None of these three can change after the installation.
+# Replaces "minikafka" in the default prefix RELEASE-minikafka, and in the label app.kubernetes.io/name.
+nameOverride: ""
+# Prefix of all object names. A prefix of more than 44 characters is shortened.
 fullnameOverride: ""
+# Namespace of all objects. It must exist. The default is the release's namespace.
+namespaceOverride: ""
+
+# Labels of all objects and pods, except for the claims. A change restarts the pods one at a time.
+commonLabels: {}
+# Annotations of all objects, except for pods and claims.
+commonAnnotations: {}
 
 image:
   # This name is local. Push the image to a registry that the cluster can pull from, and set its name here.
@@ -16,6 +33,11 @@ image:
 
 # ID of a new cluster, from `minikafka storage random-uuid`. By default the cluster generates one. It cannot change.
 clusterId: ""
+
+persistence:
+  # If false, the data is in emptyDir volumes, and the values of storage are ignored. A single node then loses
+  # everything when its pod is replaced, and a node of a cluster copies its data from the others. It cannot change.
+  enabled: true
 
 # The voters of the controller quorum, with node IDs from 0.
 controllers:
@@ -110,20 +132,22 @@ sasl:
 # Access from outside the Kubernetes cluster, through one Service per broker and one for bootstrapping.
 # In host and annotations, {id} stands for the node ID, or for "bootstrap".
 external:
-  # NodePort, LoadBalancer, or "" for no external access.
+  # NodePort, LoadBalancer, ClusterIP for `kubectl port-forward`, or "" for no external access.
   type: ""
-  # The host that a broker advertises, such as kafka-{id}.example.com. With NodePort, the default is its node's IP.
+  # The host that a broker advertises, such as kafka-{id}.example.com.
+  # The default is its node's IP address with NodePort, and localhost with ClusterIP.
   host: ""
   annotations: {}
   # Overrides by node ID, such as "0": {host: 203.0.113.10, annotations: {}}.
   brokers: {}
-  # NodePort: the port for bootstrapping. Node N gets the port 1 + N higher, and node 100 + N the port 6 + N higher.
+  # NodePort and ClusterIP: the port for bootstrapping.
+  # Node N gets the port 1 + N higher, and node 100 + N the port 6 + N higher.
   firstNodePort: 30092
   # LoadBalancer: the CIDR ranges that may connect. Empty allows all.
   sourceRanges: []
   # Cluster or Local. Local preserves the clients' addresses for ACLs and connection limits.
   trafficPolicy: Cluster
-  # Allows external access without TLS or without SASL.
+  # Allows NodePort and LoadBalancer without TLS or without SASL.
   allowInsecure: false
 
 # Allows only this cluster's pods to reach the replication and controller ports. The lists hold NetworkPolicy peers.
@@ -176,6 +200,12 @@ backup:
 extraSecrets: []
 # Environment variables of the nodes, in Kubernetes syntax. Use config for broker configs.
 extraEnv: []
+# Additions to the nodes' pods, in Kubernetes syntax. The containers may mount the volume "data".
+extraContainers: []
+extraInitContainers: []
+extraVolumes: []
+# Mounts of the container "kafka".
+extraVolumeMounts: []
 
 # An existing ServiceAccount for the nodes, such as one with access to the backup bucket.
 serviceAccountName: ""

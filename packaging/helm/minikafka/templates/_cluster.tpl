@@ -2,6 +2,8 @@
 minikafka.describe takes (list $ $c), and fills the empty dict $c with the facts that several templates need:
 
   name               prefix of all object names
+  namespace          namespace of all objects
+  isPersistent       whether the nodes have claims instead of emptyDir volumes
   domain             DNS suffix of the pods; it ends with $(NAMESPACE).svc, so it is valid only in an env value
   protocol           security protocol of all listeners
   credentialsSecret  the Secret with metrics-token and client.properties, or ""
@@ -11,7 +13,10 @@ minikafka.describe takes (list $ $c), and fills the empty dict $c with the facts
   endpoints          the external Services: id, name, pod, host, port and annotations; the first is for bootstrapping
   addressConfigMap   the ConfigMap with the external addresses, if there are endpoints
   stateConfigMap     the ConfigMap with the state file, or ""
-  identity           annotations of the volumes; _upgrade.tpl rejects a change of them
+  identity           annotations of the claims, or else of the StatefulSets; _upgrade.tpl rejects a change of them
+
+`helm upgrade --reuse-values` omits the defaults of values that the previous chart lacked. So a value that
+values.schema.json does not require may be missing.
 */}}
 {{- define "minikafka.describe" -}}
 {{- $ := first . -}}
@@ -19,6 +24,8 @@ minikafka.describe takes (list $ $c), and fills the empty dict $c with the facts
 {{- $v := $.Values -}}
 {{- $name := include "minikafka.name" $ -}}
 {{- $_ := set $c "name" $name -}}
+{{- $_ = set $c "namespace" (include "minikafka.namespace" $) -}}
+{{- $_ = set $c "isPersistent" (dig "enabled" true (default dict $v.persistence)) -}}
 {{- $_ = set $c "domain" (printf "%s-nodes.$(NAMESPACE).svc" $name) -}}
 {{- $_ = set $c "protocol" (print (ternary "SASL_" "" $v.sasl.enabled) (ternary "SSL" "PLAINTEXT" $v.tls.enabled)) -}}
 {{- $tlsCredentials := ternary $v.tls.existingSecret "" (eq $v.tls.format "minikafka") -}}
@@ -64,10 +71,11 @@ port depends only on the node ID, so that scaling does not change the addresses 
       "offset" (add (ternary 1 6 $pool.isController) $i)) -}}
   {{- end -}}
 {{- end -}}
+{{- $host := $external.host | default (ternary "localhost" "" (eq $external.type "ClusterIP")) -}}
 {{- range $e := $endpoints -}}
   {{- $own := get $external.brokers $e.id | default dict -}}
-  {{- $_ := set $e "host" ($own.host | default $external.host | replace "{id}" $e.id) -}}
-  {{- $_ = set $e "port" (ternary (add $external.firstNodePort $e.offset) 9094 (eq $external.type "NodePort")) -}}
+  {{- $_ := set $e "host" ($own.host | default $host | replace "{id}" $e.id) -}}
+  {{- $_ = set $e "port" (ternary 9094 (add $external.firstNodePort $e.offset) (eq $external.type "LoadBalancer")) -}}
   {{- $_ = set $e "annotations" dict -}}
   {{- range $key, $value := merge dict ($own.annotations | default dict) $external.annotations -}}
     {{- $_ = set $e.annotations $key (replace "{id}" $e.id $value) -}}
@@ -82,26 +90,64 @@ port depends only on the node ID, so that scaling does not change the addresses 
 
 {{/*
 minikafka.name returns the prefix of all object names. The limit of 44 characters leaves room for "-brokers" and for
-the revision hash that Kubernetes appends in a label. A hash keeps truncated names distinct.
+the revision hash that Kubernetes appends in a label of at most 63. A hash keeps truncated names distinct.
 */}}
 {{- define "minikafka.name" -}}
-{{- $name := ternary .Release.Name (print .Release.Name "-minikafka") (contains "minikafka" .Release.Name) -}}
+{{- $app := default "minikafka" .Values.nameOverride -}}
+{{- $name := ternary .Release.Name (print .Release.Name "-" $app) (contains $app .Release.Name) -}}
+{{- $name = default $name .Values.fullnameOverride -}}
 {{- if gt (len $name) 44 -}}
   {{- $name = printf "%s-%s" (trunc 35 $name | trimSuffix "-") (sha256sum $name | trunc 8) -}}
 {{- end -}}
-{{- default $name .Values.fullnameOverride -}}
+{{- $name -}}
 {{- end -}}
 
-{{/* minikafka.labels omits the chart's version, so that a new version restarts only pods that have changed. */}}
+{{- define "minikafka.namespace" -}}
+{{- default .Release.Namespace .Values.namespaceOverride -}}
+{{- end -}}
+
+{{/*
+minikafka.labels takes (list $ LABELS), and returns the labels of a pod, in which LABELS override commonLabels. It
+omits the chart's version, so that a new version restarts only pods that have changed.
+*/}}
 {{- define "minikafka.labels" -}}
-app.kubernetes.io/name: minikafka
-app.kubernetes.io/instance: {{ .Release.Name | quote }}
+{{- $ := first . -}}
+{{- $labels := dict "app.kubernetes.io/instance" $.Release.Name
+  "app.kubernetes.io/name" (default "minikafka" $.Values.nameOverride | include "minikafka.labelValue") -}}
+{{- merge $labels (default dict (last .)) (default dict $.Values.commonLabels) | toYaml -}}
+{{- end -}}
+
+{{/* minikafka.labelValue takes a name or a version, and returns it as a valid label value. */}}
+{{- define "minikafka.labelValue" -}}
+{{- replace "+" "_" . | trunc 63 | trimAll "-_." -}}
+{{- end -}}
+
+{{/*
+minikafka.metadata takes (list $ LABELS ANNOTATIONS), and returns the metadata of an object, except for its name. The
+arguments override commonLabels and commonAnnotations. Selectors and claim templates are immutable, and must not use it.
+*/}}
+{{- define "minikafka.metadata" -}}
+{{- $ := first . -}}
+{{- $labels := merge (include "minikafka.labels" (initial .) | fromYaml) (dict
+  "app.kubernetes.io/managed-by" $.Release.Service
+  "app.kubernetes.io/version" (include "minikafka.labelValue" $.Chart.AppVersion)
+  "helm.sh/chart" (print $.Chart.Name "-" $.Chart.Version | include "minikafka.labelValue")) -}}
+namespace: {{ include "minikafka.namespace" $ | quote }}
+labels: {{- toYaml $labels | nindent 2 }}
+{{- with merge dict (last .) (default dict $.Values.commonAnnotations) }}
+annotations: {{- toYaml . | nindent 2 }}
+{{- end }}
 {{- end -}}
 
 {{- define "minikafka.image" -}}
 {{- $image := .Values.image -}}
-{{- $tagged := print $image.repository ":" (default .Chart.AppVersion $image.tag) -}}
-image: {{ ternary $tagged (print $image.repository "@" $image.digest) (empty $image.digest) }}
+{{- $repository := $image.repository -}}
+{{- with (.Values.global).imageRegistry -}}
+  {{- /* As in Docker, the first component is a registry if it is localhost, or has a dot or a port. */ -}}
+  {{- $repository = print (trimSuffix "/" .) "/" (regexReplaceAll `^(localhost|[^/]*[.:][^/]*)/` $repository "") -}}
+{{- end -}}
+{{- $tagged := print $repository ":" (default .Chart.AppVersion $image.tag) -}}
+image: {{ ternary $tagged (print $repository "@" $image.digest) (empty $image.digest) }}
 imagePullPolicy: {{ $image.pullPolicy }}
 {{- end -}}
 
@@ -117,7 +163,15 @@ securityContext:
   {{- end }}
   fsGroupChangePolicy: OnRootMismatch # keeps private files private across restarts
   seccompProfile: {type: RuntimeDefault}
-{{- with .Values.image.pullSecrets }}
+{{- $pullSecrets := list }}
+{{- range concat (default list (.Values.global).imagePullSecrets) .Values.image.pullSecrets }}
+  {{- if kindIs "map" . }}
+    {{- $pullSecrets = append $pullSecrets .name }}
+  {{- else }}
+    {{- $pullSecrets = append $pullSecrets . }}
+  {{- end }}
+{{- end }}
+{{- with uniq $pullSecrets }}
 imagePullSecrets:
   {{- range . }}
   - name: {{ quote . }}
@@ -135,7 +189,8 @@ securityContext:
   capabilities: {drop: [ALL]}
 {{- end -}}
 
-{{/* minikafka.storage returns the storage values of a pool as the text of an annotation. */}}
+{{/* minikafka.storage takes (list $c $pool), and returns the pool's storage values as the text of an annotation. */}}
 {{- define "minikafka.storage" -}}
-{{- .values.storage.size }} of class {{ default "(default)" .values.storage.className -}}
+{{- $storage := (last .).values.storage -}}
+{{- ternary (print $storage.size " of class " (default "(default)" $storage.className)) "emptyDir" (first .).isPersistent -}}
 {{- end -}}

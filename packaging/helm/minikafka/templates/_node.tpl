@@ -19,9 +19,9 @@
 {{- $v := (first .).Values -}}
 {{- $c := index . 1 -}}
 {{- $pool := last . -}}
-- {name: POD, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
-- {name: NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
-- {name: KAFKA_NODE_ID, valueFrom: {fieldRef: {fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']"}}}
+- {name: POD, valueFrom: {fieldRef: {apiVersion: v1, fieldPath: metadata.name}}}
+- {name: NAMESPACE, valueFrom: {fieldRef: {apiVersion: v1, fieldPath: metadata.namespace}}}
+- {name: KAFKA_NODE_ID, valueFrom: {fieldRef: {apiVersion: v1, fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']"}}}
 {{- with $v.clusterId }}
 - {name: CLUSTER_ID, value: {{ quote . }}}
 {{- end }}
@@ -97,7 +97,7 @@
   {{- $address := "${dir:/etc/kafka/external:$(POD)}" -}}
   {{- if not (last $c.endpoints).host -}}
     {{- $address = print "$(HOST_IP):" $address }}
-- {name: HOST_IP, valueFrom: {fieldRef: {fieldPath: status.hostIP}}}
+- {name: HOST_IP, valueFrom: {fieldRef: {apiVersion: v1, fieldPath: status.hostIP}}}
   {{- end -}}
   {{- $bound = append $bound "EXTERNAL://:9094" -}}
   {{- $advertised = append $advertised (print "EXTERNAL://" $address) -}}
@@ -140,7 +140,7 @@
 {{- $v := (first .).Values -}}
 {{- $c := index . 1 -}}
 {{- if $v.rack.enabled }}
-- {name: KAFKA_BROKER_RACK, valueFrom: {fieldRef: {fieldPath: "metadata.labels['{{ $v.rack.podLabel }}']"}}}
+- {name: KAFKA_BROKER_RACK, valueFrom: {fieldRef: {apiVersion: v1, fieldPath: "metadata.labels['{{ $v.rack.podLabel }}']"}}}
 {{- end }}
 {{- if $v.schemaRegistry.enabled }}
 - {name: KAFKA_MINIKAFKA_SCHEMA_REGISTRY_LISTENERS, value: "{{ if $v.tls.enabled }}https://{{ end }}:8081"}

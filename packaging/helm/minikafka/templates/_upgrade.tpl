@@ -1,7 +1,7 @@
 {{/*
 minikafka.checkUpgrade takes (list $ $c), and fails if the values do not fit the existing StatefulSets, or the
 volumes that an uninstalled release has left. `lookup` finds nothing under `helm template`. The API server then still
-rejects a change of the role or of $c.identity, because both are in immutable fields of the StatefulSets.
+rejects a change of the role or of the claims' $c.identity, because both are in immutable fields of the StatefulSets.
 */}}
 {{- define "minikafka.checkUpgrade" -}}
 {{- $ := first . -}}
@@ -13,17 +13,21 @@ rejects a change of the role or of $c.identity, because both are in immutable fi
 {{- /* Each element has the name, the role, the highest node ID and the identity of a StatefulSet or a volume. */ -}}
 {{- $existing := list -}}
 
-{{- range (lookup "apps/v1" "StatefulSet" $.Release.Namespace "").items -}}
+{{- range (lookup "apps/v1" "StatefulSet" $c.namespace "").items -}}
   {{- $storage := dig "metadata" "annotations" "minikafka/storage" "" . -}}
   {{- $app := dig "spec" "selector" "matchLabels" "app" "" . -}}
   {{- if and $storage (eq $app $c.name) -}}
     {{- $role := .spec.selector.matchLabels.role -}}
+    {{- $wasPersistent := not (empty .spec.volumeClaimTemplates) -}}
+    {{- $rules = concat $rules (list (ne $wasPersistent $c.isPersistent)
+      (printf "persistence.enabled cannot change from %t in a running cluster: run `helm uninstall`, and install a new cluster" $wasPersistent)) -}}
     {{- $existing = append $existing (dict "name" (print "StatefulSet " .metadata.name) "role" $role
-      "lastID" (sub .spec.replicas 1) "identity" (first .spec.volumeClaimTemplates).metadata.annotations) -}}
+      "lastID" (sub .spec.replicas 1) "identity" (first (default (list .) .spec.volumeClaimTemplates)).metadata.annotations) -}}
     {{- $set := . -}}
     {{- range $pool := $c.pools -}}
       {{- $rules = concat $rules (list
-        (and (eq $pool.name $set.metadata.name) (ne $storage (include "minikafka.storage" $pool)))
+        (and $wasPersistent $c.isPersistent (eq $pool.name $set.metadata.name)
+          (ne $storage (include "minikafka.storage" (list $c $pool))))
         (printf "the storage of StatefulSet %s is %s, and Kubernetes cannot change it: resize the claims, and delete the StatefulSet with --cascade=orphan. %s"
           $pool.name $storage $guide)) -}}
     {{- end -}}
@@ -42,12 +46,21 @@ rejects a change of the role or of $c.identity, because both are in immutable fi
   {{- else if and $storage (eq (dig "metadata" "labels" "app.kubernetes.io/instance" "" .) $.Release.Name) -}}
     {{- /* A parent chart may include this chart several times, under aliases. */ -}}
     {{- $rules = concat $rules (list (eq (dig "metadata" "annotations" "minikafka/chart" "" .) $.Chart.Name)
-      (printf "the name would change from %s to %s, which replaces the cluster with an empty one: restore fullnameOverride" $app $c.name)) -}}
+      (printf "the name would change from %s to %s, which replaces the cluster with an empty one: restore nameOverride and fullnameOverride" $app $c.name)) -}}
   {{- end -}}
 {{- end -}}
 
-{{- range (lookup "v1" "PersistentVolumeClaim" $.Release.Namespace "").items -}}
-  {{- if and (eq (dig "metadata" "labels" "app" "" .) $c.name) (dig "metadata" "annotations" "minikafka/cluster-id" "" .) -}}
+{{- /* Only a move out of the release's namespace can be detected without access to all namespaces. */ -}}
+{{- if and $.Release.IsUpgrade (ne $c.namespace $.Release.Namespace) -}}
+  {{- $owner := dig "metadata" "annotations" dict (lookup "apps/v1" "StatefulSet" $.Release.Namespace $c.name) -}}
+  {{- $rules = concat $rules (list (eq (get $owner "meta.helm.sh/release-name") $.Release.Name)
+    (printf "the namespace would change from %s to %s, which replaces the cluster with an empty one: remove namespaceOverride"
+      $.Release.Namespace $c.namespace)) -}}
+{{- end -}}
+
+{{- range (lookup "v1" "PersistentVolumeClaim" $c.namespace "").items -}}
+  {{- $isUsed := and $c.isPersistent (eq (dig "metadata" "labels" "app" "" .) $c.name) -}}
+  {{- if and $isUsed (dig "metadata" "annotations" "minikafka/cluster-id" "" .) -}}
     {{- $existing = append $existing (dict "name" (print "volume " .metadata.name) "role" .metadata.labels.role
       "lastID" (regexFind "[0-9]+$" .metadata.name | atoi) "identity" .metadata.annotations) -}}
   {{- end -}}
@@ -69,7 +82,7 @@ rejects a change of the role or of $c.identity, because both are in immutable fi
 {{- end -}}
 
 {{- if and $v.backup.existingClaim (or (gt $c.minBrokers 1) $v.autoscaler.enabled) -}}
-  {{- with lookup "v1" "PersistentVolumeClaim" $.Release.Namespace $v.backup.existingClaim -}}
+  {{- with lookup "v1" "PersistentVolumeClaim" $c.namespace $v.backup.existingClaim -}}
     {{- $rules = concat $rules (list (not (has "ReadWriteMany" .spec.accessModes))
       "backup.existingClaim must be ReadWriteMany, because all brokers share it") -}}
   {{- end -}}

@@ -7,6 +7,7 @@
 {{- $secured := ne $c.protocol "PLAINTEXT" -}}
 {{- $external := $v.external -}}
 {{- $isNodePort := eq $external.type "NodePort" -}}
+{{- $isExposed := has $external.type (list "NodePort" "LoadBalancer") -}}
 {{- $endpoints := rest $c.endpoints -}}
 {{- $ids := list -}}
 {{- $hosts := list -}}
@@ -22,6 +23,11 @@
 
   (and $v.controllers.dedicated (lt $c.minBrokers 1) (not $v.autoscaler.enabled))
   "controllers.dedicated leaves the cluster without brokers: set brokers.replicas"
+
+  (and (not $c.isPersistent) (eq $voters 1) (gt $c.maxNodes 1))
+  "persistence.enabled=false would lose the brokers' metadata whenever the only controller's pod is replaced: set controllers.replicas to 3"
+  (and (not $c.isPersistent) $v.controllers.dedicated (eq $c.minBrokers 1))
+  "persistence.enabled=false would leave partitions without a replica whenever the only broker's pod is replaced: set brokers.replicas to 3"
 
   (and $v.autoscaler.enabled (or $v.controllers.dedicated (lt $voters 3)))
   "autoscaler.enabled needs 3 or 5 controllers.replicas, without controllers.dedicated"
@@ -46,7 +52,7 @@
   (and $v.schemaRegistry.enabled $v.sasl.enabled (not $v.tls.enabled))
   "schemaRegistry.enabled with sasl.enabled needs tls.enabled: the registry accepts passwords only over HTTPS"
 
-  (and $external.type (ne $c.protocol "SASL_SSL") (not $external.allowInsecure))
+  (and $isExposed (ne $c.protocol "SASL_SSL") (not $external.allowInsecure))
   "external.type would expose the cluster without encryption or authentication: set tls.enabled and sasl.enabled, or external.allowInsecure"
   (and (not $external.type) (or $external.host $external.brokers $external.annotations))
   "external.host, external.brokers and external.annotations have no effect without external.type"
@@ -54,8 +60,10 @@
   "external.sourceRanges restricts access only with external.type=LoadBalancer"
   (and (has "" $hosts) (or (not $isNodePort) $v.tls.enabled (compact $hosts)))
   "a broker has no external host: set external.host, such as kafka-{id}.example.com; only NodePort without TLS can use the nodes' IP addresses"
-  (and (not $isNodePort) (ne (len (uniq (compact $hosts))) (len (compact $hosts))))
+  (and (eq $external.type "LoadBalancer") (ne (len (uniq (compact $hosts))) (len (compact $hosts))))
   "each broker has its own load balancer, and needs its own host: put {id} into external.host"
+  (and (eq $external.type "ClusterIP") (eq $external.trafficPolicy "Local"))
+  "external.trafficPolicy has no effect with external.type=ClusterIP"
   (and $isNodePort (compact $hosts) (eq $external.trafficPolicy "Local"))
   "external.trafficPolicy=Local opens a node port only on the broker's node, which a fixed external.host cannot follow"
 
@@ -109,9 +117,27 @@
   {{- $rules = concat $rules (list (regexMatch "^(KAFKA_.*|CLUSTER_ID|STORAGE_FORMAT_ARGS|MINIKAFKA_APPLY|POD|NAMESPACE|HOST_IP)$" .name)
     (printf "extraEnv must not set %s: use config or the chart's other values" .name)) -}}
 {{- end -}}
-{{- range $key, $_ := $v.podLabels -}}
-  {{- $rules = concat $rules (list (regexMatch `^(app|role|minikafka/.*|app\.kubernetes\.io/(name|instance))$` $key)
-    (printf "podLabels must not set %s, which the chart sets" $key)) -}}
+{{- $ownLabels := `^(app|role|minikafka/.*|app\.kubernetes\.io/(name|instance))$` -}}
+{{- range $value, $pattern := dict "podLabels" $ownLabels "commonLabels" $ownLabels "commonAnnotations" `^minikafka/` -}}
+  {{- range $key, $_ := default dict (get $v $value) -}}
+    {{- $rules = concat $rules (list (regexMatch $pattern $key)
+      (printf "%s must not set %s, which the chart sets: use another key" $value $key)) -}}
+  {{- end -}}
+{{- end -}}
+{{- /* The API server accepts a StatefulSet with these mistakes, and then creates no pods or ignores the volume. */ -}}
+{{- range concat (default list $v.extraContainers) (default list $v.extraInitContainers) -}}
+  {{- $rules = concat $rules (list (has .name (list "kafka" "check-volume" "check-rack"))
+    (printf "the chart has its own container %s: rename the one in extraContainers or extraInitContainers" .name)) -}}
+{{- end -}}
+{{- $mountable := list "data" -}}
+{{- range $v.extraVolumes -}}
+  {{- $mountable = append $mountable .name -}}
+  {{- $rules = concat $rules (list (regexMatch `^(data|secrets|external|state|backups|extra-[0-9]+)$` .name)
+    (printf "the chart has its own volume %s: rename the one in extraVolumes" .name)) -}}
+{{- end -}}
+{{- range $v.extraVolumeMounts -}}
+  {{- $rules = concat $rules (list (not (has .name $mountable))
+    (printf "extraVolumeMounts refers to the unknown volume %s: add it to extraVolumes" .name)) -}}
 {{- end -}}
 {{- $rules = concat $rules (include "minikafka.configRules" (list $v $c) | fromJsonArray) -}}
 {{- include "minikafka.enforce" $rules -}}

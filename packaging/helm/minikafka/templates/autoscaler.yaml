@@ -7,13 +7,13 @@ apiVersion: v1
 kind: ServiceAccount
 metadata:
   name: {{ $name }}
-  labels: {{- include "minikafka.labels" . | nindent 4 }}
+  {{- include "minikafka.metadata" (list $ dict dict) | nindent 2 }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
   name: {{ $name }}
-  labels: {{- include "minikafka.labels" . | nindent 4 }}
+  {{- include "minikafka.metadata" (list $ dict dict) | nindent 2 }}
 rules:
   - {apiGroups: [apps], resources: [statefulsets/scale], resourceNames: [{{ $c.name }}-brokers], verbs: [get, patch]}
 ---
@@ -21,7 +21,7 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
   name: {{ $name }}
-  labels: {{- include "minikafka.labels" . | nindent 4 }}
+  {{- include "minikafka.metadata" (list $ dict dict) | nindent 2 }}
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ $name }}}
 subjects:
   - {kind: ServiceAccount, name: {{ $name }}}
@@ -30,15 +30,13 @@ apiVersion: apps/v1
 kind: Deployment
 metadata:
   name: {{ $name }}
-  labels: {{- include "minikafka.labels" . | nindent 4 }}
+  {{- include "minikafka.metadata" (list $ dict dict) | nindent 2 }}
 spec:
   selector:
     matchLabels: {app: {{ $name }}}
   template:
     metadata:
-      labels:
-        app: {{ $name }}
-        {{- include "minikafka.labels" . | nindent 8 }}
+      labels: {{- include "minikafka.labels" (list $ (dict "app" $name)) | nindent 8 }}
     spec:
       serviceAccountName: {{ $name }}
       {{- include "minikafka.podSettings" . | nindent 6 }}
@@ -47,7 +45,7 @@ spec:
           {{- include "minikafka.image" . | nindent 10 }}
           {{- include "minikafka.containerSecurity" . | nindent 10 }}
           env:
-            - {name: NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
+            - {name: NAMESPACE, valueFrom: {fieldRef: {apiVersion: v1, fieldPath: metadata.namespace}}}
           ports: [{name: http, containerPort: 8080}]
           resources: {{- toYaml $v.autoscaler.resources | nindent 12 }}
           command: [minikafka, cluster, autoscale]

@@ -6,7 +6,7 @@ apiVersion: v1
 kind: ConfigMap
 metadata:
   name: {{ $c.addressConfigMap }}
-  labels: {{- include "minikafka.labels" . | nindent 4 }}
+  {{- include "minikafka.metadata" (list $ dict dict) | nindent 2 }}
 data: # each pod's advertised address, or only its port if it advertises its node's IP address
   {{- range rest $c.endpoints }}
   {{ .pod }}: "{{ with .host }}{{ contains ":" . | ternary (printf "[%s]" .) . }}:{{ end }}{{ .port }}"
@@ -18,13 +18,12 @@ apiVersion: v1
 kind: Service
 metadata:
   name: {{ .name }}
-  labels: {{- include "minikafka.labels" $ | nindent 4 }}
-  {{- with .annotations }}
-  annotations: {{- toYaml . | nindent 4 }}
-  {{- end }}
+  {{- include "minikafka.metadata" (list $ dict .annotations) | nindent 2 }}
 spec:
   type: {{ $external.type }}
+  {{- if ne $external.type "ClusterIP" }}
   externalTrafficPolicy: {{ $external.trafficPolicy }}
+  {{- end }}
   {{- with $external.sourceRanges }}
   loadBalancerSourceRanges: {{ toJson . }}
   {{- end }}
@@ -36,7 +35,8 @@ spec:
   {{- end }}
   ports:
     - name: external
-      port: 9094
+      port: {{ ternary .port 9094 (eq $external.type "ClusterIP") }}
+      targetPort: 9094
       {{- if eq $external.type "NodePort" }}
       nodePort: {{ .port }}
       {{- end }}

@@ -1,14 +1,13 @@
 {{- $c := dict -}}
 {{- include "minikafka.describe" (list $ $c) -}}
 {{- $v := .Values -}}
-{{- $job := printf "%s/%s" .Release.Namespace $c.name -}}
-{{- $labels := merge (include "minikafka.labels" . | fromYaml) $v.metrics.labels -}}
+{{- $job := printf "%s/%s" $c.namespace $c.name -}}
 {{- with $v.metrics.monitor }}
 apiVersion: monitoring.coreos.com/v1
 kind: {{ . }}
 metadata:
   name: {{ quote $c.name }}
-  labels: {{- toYaml $labels | nindent 4 }}
+  {{- include "minikafka.metadata" (list $ $v.metrics.labels dict) | nindent 2 }}
 spec:
   selector:
     matchLabels: { {{- ternary "app" "minikafka/nodes-of" (eq . "PodMonitor") }}: {{ quote $c.name }}}
@@ -24,7 +23,7 @@ spec:
       {{- if $v.tls.enabled }}
       scheme: https
       tlsConfig:
-        serverName: {{ $c.name }}.{{ $.Release.Namespace }}.svc
+        serverName: {{ $c.name }}.{{ $c.namespace }}.svc
         ca:
           secret: {name: {{ quote $v.tls.existingSecret }}, key: {{ ternary "ca.pem" "ca.crt" (eq $v.tls.format "minikafka") }}}
       {{- end }}
@@ -35,7 +34,7 @@ spec:
 {{- range $groups }}
   {{- range .rules }}
     {{- $_ := set . "expr" (printf "(%s) and on (job) up{job=%q}" .expr $job) }}
-    {{- $_ = set .labels "namespace" $.Release.Namespace }}
+    {{- $_ = set .labels "namespace" $c.namespace }}
   {{- end }}
 {{- end }}
 ---
@@ -43,7 +42,7 @@ apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
 metadata:
   name: {{ quote $c.name }}
-  labels: {{- toYaml $labels | nindent 4 }}
+  {{- include "minikafka.metadata" (list $ $v.metrics.labels dict) | nindent 2 }}
 spec:
   groups: {{- toYaml $groups | nindent 4 }}
 {{- end }}

@@ -5,7 +5,7 @@ apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
   name: {{ quote $c.name }}
-  labels: {{- include "minikafka.labels" . | nindent 4 }}
+  {{- include "minikafka.metadata" (list $ dict dict) | nindent 2 }}
 spec:
   maxUnavailable: 1
   selector:

@@ -4,7 +4,7 @@ apiVersion: v1
 kind: Service
 metadata:
   name: {{ quote $c.name }} # for clients
-  labels: {{- include "minikafka.labels" . | nindent 4 }}
+  {{- include "minikafka.metadata" (list $ dict dict) | nindent 2 }}
 spec:
   selector: {app: {{ quote $c.name }}, minikafka/broker: "true"}
   ports:
@@ -17,9 +17,7 @@ apiVersion: v1
 kind: Service
 metadata:
   name: {{ $c.name }}-nodes # gives each pod a DNS name
-  labels:
-    minikafka/nodes-of: {{ quote $c.name }}
-    {{- include "minikafka.labels" . | nindent 4 }}
+  {{- include "minikafka.metadata" (list $ (dict "minikafka/nodes-of" $c.name) dict) | nindent 2 }}
 spec:
   clusterIP: None
   publishNotReadyAddresses: true # nodes have to find each other before they are ready
@@ -38,7 +36,7 @@ apiVersion: v1
 kind: Service
 metadata:
   name: {{ $c.name }}-ready # its name stops resolving when the whole cluster stops, which ends the preStop hooks
-  labels: {{- include "minikafka.labels" . | nindent 4 }}
+  {{- include "minikafka.metadata" (list $ dict dict) | nindent 2 }}
 spec:
   clusterIP: None
   selector: {app: {{ quote $c.name }}}

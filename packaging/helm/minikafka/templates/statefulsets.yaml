@@ -7,23 +7,21 @@
 {{- $node := list $ $c $pool }}
 {{- $volumes := include "minikafka.volumes" $node | fromJsonArray }}
 {{- $autoscaled := and $v.autoscaler.enabled (not $pool.isController) }}
+{{- $annotations := dict "minikafka/chart" $.Chart.Name "minikafka/storage" (include "minikafka.storage" (list $c $pool)) }}
+{{- /* admission-policy.yaml reads the next two. The autoscaler's StatefulSet starts with one pod. */}}
+{{- $_ := set $annotations "minikafka/brokers" (ternary 1 (int $v.brokers.replicas) $v.autoscaler.enabled | toString) }}
+{{- with $v.brokers.decommissioned }}
+  {{- $_ = set $annotations "minikafka/decommissioned" (toStrings . | uniq | join ",") }}
+{{- end }}
+{{- if $autoscaled }}{{ $_ = set $annotations "minikafka/autoscaled" "true" }}{{ end }}
+{{- if not $c.isPersistent }}{{ $annotations = merge $annotations $c.identity }}{{ end }}
+{{- $labels := merge (dict "app" $c.name "role" $pool.role "minikafka/broker" (toString $pool.isBroker)) $v.podLabels }}
 ---
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: {{ $pool.name }}
-  labels: {{- include "minikafka.labels" $ | nindent 4 }}
-  annotations:
-    minikafka/chart: {{ $.Chart.Name | quote }}
-    minikafka/storage: {{ include "minikafka.storage" $pool | quote }}
-    {{- /* admission-policy.yaml reads the next two. The autoscaler's StatefulSet starts with one pod. */}}
-    minikafka/brokers: "{{ ternary 1 (int $v.brokers.replicas) $v.autoscaler.enabled }}"
-    {{- with $v.brokers.decommissioned }}
-    minikafka/decommissioned: {{ toStrings . | uniq | join "," | quote }}
-    {{- end }}
-    {{- if $autoscaled }}
-    minikafka/autoscaled: "true"
-    {{- end }}
+  {{- include "minikafka.metadata" (list $ dict $annotations) | nindent 2 }}
 spec:
   {{- if $autoscaled }}
   # Do not set replicas or add a HorizontalPodAutoscaler: either can delete a broker that has data.
@@ -35,17 +33,14 @@ spec:
   {{- end }}
   serviceName: {{ $c.name }}-nodes
   podManagementPolicy: Parallel # all voters must be running to bootstrap the quorum
-  minReadySeconds: {{ int $v.restart.minReadySeconds }}
+  {{- with int $v.restart.minReadySeconds }}{{/* The API server omits zero and false, which tools report as drift. */}}
+  minReadySeconds: {{ . }}
+  {{- end }}
   selector:
     matchLabels: {app: {{ quote $c.name }}, role: {{ $pool.role }}}
   template:
     metadata:
-      labels:
-        app: {{ quote $c.name }}
-        role: {{ $pool.role }}
-        minikafka/broker: "{{ $pool.isBroker }}"
-        {{- include "minikafka.labels" $ | nindent 8 }}
-        {{- with $v.podLabels }}{{ toYaml . | nindent 8 }}{{ end }}
+      labels: {{- include "minikafka.labels" (list $ $labels) | nindent 8 }}
       {{- with $v.podAnnotations }}
       annotations: {{- toYaml . | nindent 8 }}
       {{- end }}
@@ -60,8 +55,9 @@ spec:
       {{- with include "minikafka.placement" $node }}{{ nindent 6 . }}{{ end }}
       {{- $checksVolume := and $pool.isController (eq $pool.replicas 1) (gt $c.maxNodes 1) }}
       {{- $checksRack := and $v.rack.enabled $pool.isBroker }}
-      {{- if or $checksVolume $checksRack }}
+      {{- if or $v.extraInitContainers $checksVolume $checksRack }}
       initContainers:
+        {{- with $v.extraInitContainers }}{{ toYaml . | nindent 8 }}{{ end }}
       {{- end }}
       {{- if $checksVolume }}
         - name: check-volume # keeps the only controller from replacing a lost volume with an empty cluster
@@ -84,7 +80,7 @@ spec:
           {{- include "minikafka.containerSecurity" $ | nindent 10 }}
           resources: {{- toYaml $pool.values.resources | nindent 12 }}
           env:
-            - {name: RACK, valueFrom: {fieldRef: {fieldPath: "metadata.labels['{{ $v.rack.podLabel }}']"}}}
+            - {name: RACK, valueFrom: {fieldRef: {apiVersion: v1, fieldPath: "metadata.labels['{{ $v.rack.podLabel }}']"}}}
           terminationMessagePolicy: FallbackToLogsOnError
           command:
             - sh
@@ -144,16 +140,26 @@ spec:
           volumeMounts:
             - {name: data, mountPath: /var/lib/kafka/data}
             {{- range $volumes }}
-            - {name: {{ .name }}, mountPath: {{ .mountPath }}, readOnly: {{ not .persistentVolumeClaim }}}
+            - {name: {{ .name }}, mountPath: {{ .mountPath }}{{ if not .persistentVolumeClaim }}, readOnly: true{{ end }}}
             {{- end }}
-      {{- with $volumes }}
+            {{- with $v.extraVolumeMounts }}{{ toYaml . | nindent 12 }}{{ end }}
+        {{- with $v.extraContainers }}{{ toYaml . | nindent 8 }}{{ end }}
+      {{- if or $volumes $v.extraVolumes (not $c.isPersistent) }}
       volumes:
-        {{- range . }}
+        {{- if not $c.isPersistent }}
+        - {name: data, emptyDir: {}}
+        {{- end }}
+        {{- range $volumes }}
         - {{ omit . "mountPath" | toYaml | nindent 10 | trim }}
         {{- end }}
+        {{- with $v.extraVolumes }}{{ toYaml . | nindent 8 }}{{ end }}
       {{- end }}
+  {{- if $c.isPersistent }}
+  {{- /* The template has every default that the API server adds, because tools compare this list as a whole. */}}
   volumeClaimTemplates: # the claims outlive the StatefulSet
-    - metadata:
+    - apiVersion: v1
+      kind: PersistentVolumeClaim
+      metadata:
         name: data
         annotations: {{- toYaml $c.identity | nindent 10 }}
       spec:
@@ -163,4 +169,7 @@ spec:
         {{- end }}
         resources:
           requests: {storage: {{ $pool.values.storage.size }}}
+        volumeMode: Filesystem
+      status: {phase: Pending}
+  {{- end }}
 {{- end }}
