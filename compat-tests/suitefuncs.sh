@@ -80,6 +80,8 @@ need_kubernetes() {
       etcd=3.4 kubernetes-server=1.34 kubernetes-client=1.34
 }
 
+need_kubelet() { compat-tests/deploy/helm/setup; }
+
 # The version is that of packaging/build.sh. Another one may render the chart differently.
 need_helm() {
   [ -x "$cache/helm/bin/helm" ] || micromamba create -y -q -p "$cache/helm" -c conda-forge kubernetes-helm=4.2.0
@@ -131,20 +133,11 @@ check_generated() {
   before=$(git diff) && make "$1" && { [ "$(git diff)" = "$before" ] || git diff --exit-code; }
 }
 
-# with_kubernetes COMMAND...: runs a command with etcd and the Kubernetes control plane in PATH.
-with_kubernetes() { PATH=$PATH:$cache/kubernetes/bin "$@"; }
+# with_kubernetes COMMAND...: runs a command with etcd and the programs of Kubernetes in PATH.
+with_kubernetes() { PATH=$cache/kubernetes/bin:$PATH "$@"; }
 
 # with_helm COMMAND...: runs a command with helm in PATH.
 with_helm() { PATH=$PATH:$cache/helm/bin "$@"; }
-
-# with_test_image COMMAND...: runs a command that can use podman, with an image of the test binary
-# whose name is in MINIKAFKA_TEST_IMAGE. Concurrent suites rebuild localhost/minikafka:latest.
-with_test_image() (
-  export MINIKAFKA_TEST_IMAGE=localhost/minikafka-test:$$
-  . docker/podman.sh
-  trap 'podman rmi -f "$MINIKAFKA_TEST_IMAGE" >/dev/null; cleanup_podman' EXIT
-  BINARY=$MINIKAFKA_TEST_BINARY IMAGE=$MINIKAFKA_TEST_IMAGE docker/build.sh && "$@"
-)
 
 # with_actionlint COMMAND...: runs a command with actionlint in PATH.
 with_actionlint() { PATH=$cache/actionlint/bin:$PATH "$@"; }

@@ -533,7 +533,8 @@ func clientSuites() []suite {
 // productSuites returns the suites of the console, the image and the packages.
 func productSuites() []suite {
 	const (
-		dockerDocs   = `compat_test -tags docker -exec "$PWD/compat-tests/harness/sandbox" ./deploy/docker `
+		inSandbox    = `-exec "$PWD/compat-tests/harness/sandbox" `
+		dockerDocs   = `compat_test -tags docker ` + inSandbox + `./deploy/docker `
 		chart        = `compat_test -tags helm ./deploy/helm `
 		chartMatches = `with_helm go test -count=1 -vet=off ./internal/cli/server ` +
 			`-run TestKubernetesManifestsMatchChart -helm`
@@ -575,15 +576,13 @@ func productSuites() []suite {
 		full:    dockerDocs + `-docker "$cache/docker"`,
 		notInCI: largeDownloads,
 	}, {
-		name:  "helm",
-		doc:   "The Helm chart is valid and matches generate k8s; its pods lose nothing in rolling updates",
-		needs: "helm promtool root",
-		full:  chartMatches + ` && with_test_image with_helm ` + chart + `-exec "$in_network_namespace" -parallel 4`,
-		short: chartMatches + ` && with_helm ` + chart + `-run TestChart`,
+		name: "helm", doc: "The Helm chart is valid and matches generate k8s", needs: "helm promtool",
+		full:  chartMatches + ` && with_helm ` + chart + `-run TestChart`,
+		short: sameAsFull,
 	}, {
-		name: "kubernetes", doc: "A real API server accepts the chart and the generated manifests",
-		needs:   "kubernetes helm",
-		full:    `with_kubernetes with_helm docker/kubernetes.sh "$MINIKAFKA_TEST_BINARY"`,
+		name: "kubernetes", doc: "The chart's installations, upgrades and faults under a real kubelet",
+		needs:   "kubernetes kubelet helm podman kcat root",
+		full:    `with_kubernetes with_helm ` + chart + inSandbox + `-run TestCluster -parallel 4`,
 		notInCI: largeDownloads,
 	}, {
 		name: "testcontainers", doc: "The image with Testcontainers and Compose",

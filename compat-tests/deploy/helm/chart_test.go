@@ -92,6 +92,15 @@ func TestChartRejectsInvalidValues(t *testing.T) {
 		{"brokers.replicas=2,brokers.decommissioned={101}", "still runs"},
 		{"extraEnv[0].name=KAFKA_LISTENERS", "extraEnv must not set KAFKA_LISTENERS"},
 		{"podLabels.app=x", "podLabels must not set app"},
+		{"commonLabels.role=x", "commonLabels must not set role"},
+		{"commonAnnotations.minikafka/brokers=x", "commonAnnotations must not set minikafka/brokers"},
+		{"extraContainers[0].name=kafka", "its own container kafka"},
+		{"extraVolumes[0].name=data", "its own volume data"},
+		{"extraVolumeMounts[0].name=a", "add it to extraVolumes"},
+		{"global.imageRegistry=https://registry.example.com", "imageRegistry"},
+		{"persistence.enabled=false,brokers.replicas=2", "set controllers.replicas to 3"},
+		{three + "persistence.enabled=false,controllers.dedicated=true,brokers.replicas=1", "set brokers.replicas to"},
+		{"external.type=ClusterIP,external.trafficPolicy=Local", "no effect with external.type=ClusterIP"},
 		{`config.controller\.quorum\.voters=x`, "config must not set controller.quorum.voters"},
 		{sasl + `config.authorizer\.class\.name=`, "config must not set authorizer.class.name"},
 		{`config.listener\.name\.client\.ssl\.client\.auth=required`, "without tls.enabled"},
@@ -116,16 +125,23 @@ func TestChartAcceptsReferencesToSecrets(t *testing.T) {
 		"listener.name.client.oauthbearer.sasl.jaas.config": "M required;"}`)
 }
 
-func TestChartNamesAreValidForLongReleaseNames(t *testing.T) {
+func TestChartNamesAreValidForLongNames(t *testing.T) {
 	seen := map[string]bool{}
 	for _, last := range []string{"a", "b"} {
-		release := strings.Repeat("x", 52) + last // Helm's limit is 53 characters.
-		for _, o := range render(t, release, valuesFlag("combined"), "--set", "brokers.replicas=1") {
+		long := strings.Repeat("x", 70) + last
+		for _, o := range slices.Concat(
+			renderAllKinds(t, long[len(long)-53:]), // Helm's limit.
+			renderAllKinds(t, "shop", "--set", "nameOverride="+long),
+			renderAllKinds(t, "shop", "--set", "fullnameOverride="+long),
+		) {
 			limit := 63
 			if o.Kind == "StatefulSet" {
 				limit -= len("-0123456789") // The label controller-revision-hash.
 			}
 			assert.LessOrEqual(t, len(o.Metadata.Name), limit, o.Metadata.Name)
+			for _, value := range o.Metadata.Labels {
+				assert.LessOrEqual(t, len(value), 63, value)
+			}
 			assert.False(t, seen[o.Kind+o.Metadata.Name], "two releases have %s %s", o.Kind, o.Metadata.Name)
 			seen[o.Kind+o.Metadata.Name] = true
 		}
@@ -159,7 +175,7 @@ func TestChartChecksVolumeOfOnlyControllerWithBrokers(t *testing.T) {
 	} {
 		var names []string
 		for _, set := range ofKind(render(t, "shop", "--set", values), "StatefulSet") {
-			for _, c := range specOf[statefulSetSpec](t, set).Template.Spec.InitContainers {
+			for _, c := range specOf[workloadSpec](t, set).Template.Spec.InitContainers {
 				names = append(names, c.Name)
 			}
 		}
@@ -171,7 +187,7 @@ func TestChartStopsBrokersAndControllersInDifferentTurns(t *testing.T) {
 	sets := ofKind(render(t, "shop", "--set", "controllers.dedicated=true,brokers.replicas=3"), "StatefulSet")
 	require.Len(t, sets, 2)
 	for i, turn := range []string{"--turn=0", "--turn=1"} {
-		hook := specOf[statefulSetSpec](t, sets[i]).Template.Spec.Containers[0].Lifecycle.PreStop
+		hook := specOf[workloadSpec](t, sets[i]).Template.Spec.Containers[0].Lifecycle.PreStop
 		assert.Contains(t, hook.Exec.Command, turn)
 	}
 }
@@ -189,8 +205,9 @@ func TestChartNetworkPolicyOpensOnlyTheExternalPortToEverybody(t *testing.T) {
 		From  []any
 		Ports []struct{ Port int }
 	}
-	for values, want := range map[string][]int{"combined": {9094}, "autoscaled": nil} {
-		policy := ofKind(render(t, "shop", valuesFlag(values)), "NetworkPolicy")[0]
+	for values, want := range map[string][]int{"combined": {9094}, "autoscaled": nil, "ephemeral": nil} {
+		objects := render(t, "shop", valuesFlag(values), "--set", "networkPolicy.enabled=true")
+		policy := ofKind(objects, "NetworkPolicy")[0]
 		var open []int
 		for _, r := range specOf[struct{ Ingress []rule }](t, policy).Ingress {
 			if len(r.From) == 0 {

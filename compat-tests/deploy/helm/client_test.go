@@ -6,13 +6,16 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"log"
 	"net/http"
 	"os"
+	"os/exec"
 	"strconv"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -22,7 +25,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 )
 
-// The test binary is also the client program in a container.
+// The test binary is also the client program.
 func TestMain(m *testing.M) {
 	if os.Getenv("CLIENT_BOOTSTRAP") != "" {
 		log.Fatal(runClientProgram())
@@ -60,7 +63,7 @@ func runClientProgram() error {
 		}
 		fmt.Fprint(w, count)
 	})
-	return http.ListenAndServe(":8000", nil)
+	return http.ListenAndServe(os.Getenv("CLIENT_LISTEN"), nil)
 }
 
 func tlsConfig(ca, serverName string) *tls.Config {
@@ -75,7 +78,7 @@ func produceUntil(client *kgo.Client, stop <-chan struct{}) (count int64) {
 		select {
 		case <-stop:
 			return count
-		case <-time.After(50 * time.Millisecond):
+		case <-time.After(100 * time.Millisecond):
 		}
 		record := kgo.StringRecord(strconv.FormatInt(count, 10))
 		if err := client.ProduceSync(context.Background(), record).FirstErr(); err != nil {
@@ -109,40 +112,71 @@ func startConsumer(options []kgo.Opt, topic, group string) *atomic.Int64 {
 	return count
 }
 
-// clientPair holds a client in another namespace, and one outside Kubernetes.
-type clientPair [2]*pod
+// clientProgram is a running client program.
+type clientProgram struct{ name, address string }
+
+// clientPair holds a client in a pod of another namespace, and one outside Kubernetes.
+type clientPair [2]clientProgram
+
+var externalClientCount atomic.Int32
 
 // startClients starts both clients. They use TLS and SASL if the cluster has credentials.
 func (c *cluster) startClients(externalBootstrap string) clientPair {
 	binary, err := os.Executable()
 	require.NoError(c.t, err)
-	bootstraps := [2]string{clusterName + "." + namespace + ".svc:9092", externalBootstrap}
-	var clients clientPair
-	for i, kind := range []string{"internal", "external"} {
-		p := &pod{name: kind + "-client", namespace: "apps", subdomain: "clients", isExternal: kind == "external"}
-		p.spec.Containers = []container{{
-			Command:      []string{"/client"},
-			VolumeMounts: []volumeMount{{Name: "client", MountPath: "/client", ReadOnly: true}},
-			Env: []envVar{
-				{Name: "CLIENT_BOOTSTRAP", Value: bootstraps[i]},
-				{Name: "CLIENT_TOPIC", Value: "shop." + kind},
-				{Name: "CLIENT_CA", Value: c.secrets["credentials"]["ca.pem"]},
-				{Name: "CLIENT_PASSWORD", Value: c.secrets["passwords"]["app"]},
-			},
-		}}
-		c.preparePod(c.t, p)
-		c.startContainer(c.t, p, map[string]string{"client": binary})
-		clients[i] = p
+	environment := func(bootstrap, topic, address string) map[string]string {
+		return map[string]string{
+			"CLIENT_BOOTSTRAP": bootstrap, "CLIENT_TOPIC": topic, "CLIENT_LISTEN": address,
+			"CLIENT_CA": c.secrets["credentials"]["ca.pem"], "CLIENT_PASSWORD": c.secrets["passwords"]["app"],
+		}
 	}
+	address := fmt.Sprint("127.0.0.1:", 8000+externalClientCount.Add(1))
+	external := exec.Command(binary)
+	for name, value := range environment(externalBootstrap, "shop.external", address) {
+		external.Env = append(external.Env, name+"="+value)
+	}
+	var log strings.Builder
+	external.Stderr = &log
+	c.t.Cleanup(func() { c.t.Logf("log of the external client:\n%s", &log) })
+	startProcess(c.t, external)
+
+	ip := c.startClientPod(binary, environment(c.serviceName()+":9092", "shop.internal", ":8000"))
+	clients := clientPair{{"the internal client", ip + ":8000"}, {"the external client", address}}
 	clients.awaitProgress(c.t)
 	return clients
 }
 
+// startClientPod runs a program in the namespace default, and returns the pod's IP address.
+func (c *cluster) startClientPod(binary string, environment map[string]string) string {
+	var variables []map[string]string
+	for name, value := range environment {
+		variables = append(variables, map[string]string{"name": name, "value": value})
+	}
+	env, err := json.Marshal(variables)
+	require.NoError(c.t, err)
+	manifest := fmt.Sprintf(`
+apiVersion: v1
+kind: Pod
+metadata: {name: client-of-%s}
+spec:
+  restartPolicy: Never
+  volumes: [{name: client, hostPath: {path: %s}}]
+  containers:
+    - {name: client, image: %q, command: [/client], env: %s, volumeMounts: [{name: client, mountPath: /client}]}
+`, c.namespace, binary, testImage, env)
+	pipe(c.t, manifest, "create")
+	c.t.Cleanup(func() {
+		c.t.Logf("log of the internal client:\n%s", run(c.t, "kubectl", "logs", "client-of-"+c.namespace))
+		pipe(c.t, manifest, "delete", "--now", "--wait=false")
+	})
+	return pipe(c.t, manifest, "wait", "--for=condition=Ready", "--timeout", waitTimeout.String(),
+		"--output=jsonpath={.status.podIP}")
+}
+
 // requestCount returns the number with which the client program responds, or 0 if it does not.
-func requestCount(t *testing.T, p *pod, path string) int {
-	require.True(t, p.running(), "%s has exited", p.name)
+func requestCount(p clientProgram, path string) int {
 	client := http.Client{Timeout: waitTimeout, Transport: &http.Transport{DisableKeepAlives: true}}
-	resp, err := client.Get("http://" + p.ip + ":8000" + path)
+	resp, err := client.Get("http://" + p.address + path)
 	if err != nil {
 		return 0
 	}
@@ -156,8 +190,8 @@ func requestCount(t *testing.T, p *pod, path string) int {
 func (clients clientPair) awaitProgress(t *testing.T) {
 	t.Helper()
 	for _, p := range clients {
-		want := requestCount(t, p, "/progress") + 20
-		await(t, "the progress of "+p.name, func() bool { return requestCount(t, p, "/progress") >= want })
+		want := requestCount(p, "/progress") + 20
+		await(t, "the progress of "+p.name, func() bool { return requestCount(p, "/progress") >= want })
 	}
 }
 
@@ -167,7 +201,7 @@ func (clients clientPair) requireNoLoss(t *testing.T) int {
 	clients.awaitProgress(t)
 	var counts []int
 	for _, p := range clients {
-		count := requestCount(t, p, "/verify")
+		count := requestCount(p, "/verify")
 		require.Positive(t, count, "%s has not consumed all acknowledged records", p.name)
 		t.Logf("%s consumed all %d acknowledged records", p.name, count)
 		counts = append(counts, count)

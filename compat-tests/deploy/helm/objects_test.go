@@ -29,89 +29,34 @@ type object struct {
 }
 
 type metadata struct {
-	Name                string
-	Labels, Annotations map[string]string
+	Name, Namespace, UID string
+	Labels, Annotations  map[string]string
 }
 
-type serviceSpec struct {
-	Type, ClusterIP          string
-	PublishNotReadyAddresses bool
-	Selector                 map[string]string
-	Ports                    []struct{ Port, NodePort int }
-}
-
-type statefulSetSpec struct {
-	Replicas    int
-	Ordinals    struct{ Start int }
-	ServiceName string
-	Template    struct {
+// workloadSpec is the spec of a StatefulSet or a Deployment.
+type workloadSpec struct {
+	Selector json.RawMessage
+	Template struct {
 		Metadata metadata
 		Spec     podSpec
 	}
-	VolumeClaimTemplates []struct{ Metadata metadata }
+	VolumeClaimTemplates json.RawMessage
 }
 
 type podSpec struct {
-	SecurityContext struct{ RunAsUser, FSGroup int }
-	InitContainers  []container
-	Containers      []container
-	Volumes         []volume
+	InitContainers, Containers []container
+	ImagePullSecrets, Volumes  []struct{ Name string }
 }
 
 type container struct {
-	Name          string
-	Command, Args []string
-	Env           []envVar
-	Ports         []struct {
+	Name, Image string
+	Ports       []struct {
 		Name          string
 		ContainerPort int
 	}
-	SecurityContext struct {
-		AllowPrivilegeEscalation, ReadOnlyRootFilesystem bool
-		Capabilities                                     struct{ Drop []string }
-	}
-	Resources struct{ Limits struct{ Memory string } }
 	Lifecycle struct {
 		PreStop struct{ Exec struct{ Command []string } }
 	}
-	LivenessProbe, ReadinessProbe probe
-	VolumeMounts                  []volumeMount
-}
-
-type envVar struct {
-	Name, Value string
-	ValueFrom   struct {
-		FieldRef     struct{ FieldPath string }
-		SecretKeyRef secretKey
-	}
-}
-
-type secretKey struct{ Name, Key string }
-
-type probe struct{ HTTPGet struct{ Path, Port string } }
-
-type volumeMount struct {
-	Name, MountPath string
-	ReadOnly        bool
-}
-
-type volume struct {
-	Name   string
-	Secret *struct {
-		SecretName  string
-		DefaultMode uint32
-	}
-	Projected *struct {
-		DefaultMode uint32
-		Sources     []struct {
-			Secret struct {
-				Name  string
-				Items []struct{ Key, Path string }
-			}
-		}
-	}
-	ConfigMap             *struct{ Name string }
-	PersistentVolumeClaim *struct{ ClaimName string }
 }
 
 func specOf[T any](t *testing.T, o object) (spec T) {
@@ -132,18 +77,27 @@ func ofKind(objects []object, kind string) (found []object) {
 // run runs a program and returns its standard output.
 func run(t *testing.T, name string, args ...string) string {
 	t.Helper()
+	return output(t, exec.Command(name, args...))
+}
+
+func output(t *testing.T, cmd *exec.Cmd) string {
+	t.Helper()
 	var stderr bytes.Buffer
-	cmd := exec.Command(name, args...)
 	cmd.Stderr = &stderr
 	out, err := cmd.Output()
-	require.NoError(t, err, "%s %v: %s%s", name, args, out, &stderr)
+	require.NoError(t, err, "%v: %s%s", cmd.Args, out, &stderr)
 	return string(out)
 }
 
 // render returns the chart's objects for the release name and further arguments of helm template.
-func render(t *testing.T, release string, args ...string) (objects []object) {
+func render(t *testing.T, release string, args ...string) []object {
 	t.Helper()
-	text := run(t, "helm", append([]string{"template", release, chartDir, "--namespace", namespace}, args...)...)
+	args = append([]string{"template", release, chartDir, "--namespace", namespace}, args...)
+	return parseManifest(t, run(t, "helm", args...))
+}
+
+func parseManifest(t *testing.T, text string) (objects []object) {
+	t.Helper()
 	for decoder := yaml.NewDecoder(strings.NewReader(text)); ; {
 		var document map[string]any
 		err := decoder.Decode(&document)

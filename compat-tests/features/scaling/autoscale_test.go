@@ -107,7 +107,7 @@ func TestAutoscaleWithKubernetes(t *testing.T) {
 	)
 	binary, err := brokerproc.Binary()
 	require.NoError(t, err)
-	// docker/kubernetes.sh applies the variants with TLS and SASL.
+	// deploy/helm/apiserver.sh applies the variants with TLS and SASL.
 	manifest, err := exec.Command(binary, strings.Fields("generate k8s --nodes 3 --autoscale 3:5")...).Output()
 	require.NoError(t, err)
 	k.run(manifest, "apply", "--validate=strict", "--warnings-as-errors", "-f", "-")

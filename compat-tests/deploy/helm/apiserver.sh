@@ -1,73 +1,22 @@
 #!/usr/bin/env bash
-# Usage: kubernetes.sh MINIKAFKA
-# Installs the Helm chart and applies `minikafka generate k8s` on a real Kubernetes control plane, in
-# namespaces that enforce the restricted Pod Security profile. Its controllers create the pods and
-# claims, but no kubelet runs them. The script also checks that unsafe upgrades and rollbacks are rejected.
-# It needs helm, etcd and Kubernetes in PATH:
-#   micromamba create -p DIR -c conda-forge etcd kubernetes-server kubernetes-client kubernetes-helm
+# Usage: apiserver.sh MINIKAFKA
+# Installs the Helm chart and applies `minikafka generate k8s` in the cluster of start-cluster, in namespaces that
+# enforce the restricted Pod Security profile. The controllers create the pods and claims, but no pod is scheduled.
+# The script also checks that unsafe upgrades and rollbacks are rejected.
 set -euo pipefail
-minikafka=$1 port=${PORT:-24380} work=$(mktemp -d) pids=()
-chart=$(dirname "$0")/../packaging/helm/minikafka
-trap 'kill -9 "${pids[@]}" 2>/dev/null || true; wait 2>/dev/null; rm -rf "$work"' EXIT
+minikafka=$1 work=$(mktemp -d)
+chart=$(dirname "$0")/../../../packaging/helm/minikafka
+trap 'rm -rf "$work"' EXIT
 die() { echo "kubernetes: $*" >&2; exit 1; }
-for program in etcd kube-apiserver kube-controller-manager kubectl helm openssl jq; do
-  command -v $program >/dev/null || die "$program is not in PATH; see the comment in $0"
-done
-
-openssl genrsa -out "$work/accounts.key" 2048 2>/dev/null
-token=$(openssl rand -hex 16)
-echo "$token,admin,1,system:masters" >"$work/tokens"
-etcd --data-dir "$work/etcd" --unsafe-no-fsync --listen-client-urls "http://127.0.0.1:$((port + 1))" \
-  --advertise-client-urls "http://127.0.0.1:$((port + 1))" --listen-peer-urls "http://127.0.0.1:$((port + 2))" \
-  >"$work/etcd.log" 2>&1 &
-pids+=($!)
-kube-apiserver --etcd-servers "http://127.0.0.1:$((port + 1))" --bind-address 127.0.0.1 --secure-port "$port" \
-  --cert-dir "$work/certs" --advertise-address 192.0.2.1 --endpoint-reconciler-type none \
-  --service-cluster-ip-range 10.96.0.0/16 --token-auth-file "$work/tokens" \
-  --authorization-mode RBAC --service-account-issuer test --service-account-key-file "$work/accounts.key" \
-  --service-account-signing-key-file "$work/accounts.key" >"$work/apiserver.log" 2>&1 &
-pids+=($!)
-export KUBECONFIG=$work/config KUBECACHEDIR=$work/cache HELM_CACHE_HOME=$work/helm
-cat >"$KUBECONFIG" <<CONFIG
-current-context: test
-clusters: [{name: test, cluster: {server: "https://127.0.0.1:$port", insecure-skip-tls-verify: true}}]
-users: [{name: test, user: {token: "$token"}}]
-contexts: [{name: test, context: {cluster: test, user: test}}]
-CONFIG
-chmod 600 "$KUBECONFIG"
 
 # await WHAT COMMAND... repeats a command until it succeeds.
 await() {
   local deadline=$((SECONDS + 240))
   until "${@:2}" >/dev/null 2>&1; do
-    [ $SECONDS -lt $deadline ] && kill -0 "${pids[@]}" || { tail "$work"/*.log; die "timed out waiting for $1"; }
+    [ $SECONDS -lt $deadline ] || die "timed out waiting for $1"
     sleep 1
   done
 }
-await kube-apiserver kubectl get --raw /readyz
-kube-controller-manager --kubeconfig "$KUBECONFIG" --leader-elect=false --secure-port 0 \
-  --controllers statefulset,deployment,replicaset,serviceaccount,disruption,garbagecollector \
-  >"$work/controllers.log" 2>&1 &
-pids+=($!)
-
-# These definitions stand in for those of the Prometheus Operator, and accept any content.
-for kind in PodMonitor ServiceMonitor PrometheusRule; do
-  kubectl create -f - >/dev/null <<CRD
-apiVersion: apiextensions.k8s.io/v1
-kind: CustomResourceDefinition
-metadata: {name: ${kind,,}s.monitoring.coreos.com}
-spec:
-  group: monitoring.coreos.com
-  scope: Namespaced
-  names: {kind: $kind, plural: ${kind,,}s}
-  versions:
-    - name: v1
-      served: true
-      storage: true
-      schema: {openAPIV3Schema: {type: object, x-kubernetes-preserve-unknown-fields: true}}
-CRD
-done
-kubectl wait --for condition=established crd --all >/dev/null
 
 # use_namespace NAME creates the namespace that the following functions use.
 use_namespace() {
@@ -75,6 +24,7 @@ use_namespace() {
   echo "kubernetes: $namespace"
   kubectl create namespace "$namespace" >/dev/null
   kubectl label namespace "$namespace" pod-security.kubernetes.io/{enforce,warn}=restricted >/dev/null
+  kubectl annotate namespace "$namespace" scheduler.alpha.kubernetes.io/node-selector=missing=label >/dev/null
   await "the service account" k get serviceaccount default
 }
 k() { kubectl -n "$namespace" "$@"; }
@@ -92,9 +42,7 @@ rejects() {
   [[ $output = *"$1"* ]] || die "${*:2}: expected \"$1\" in: $output"
 }
 
-# The policy is in force from here on, so the remaining steps also show that it rejects no valid change.
 use_namespace rollbacks
-kubectl apply --validate=strict --warnings-as-errors -f "$chart/admission-policy.yaml" >/dev/null
 for values in brokers.replicas=0 brokers.replicas=1 brokers.replicas=3; do install --set $values; done
 expect_pods 4
 shrink() { render --set "$1" | apply --dry-run=server --server-side --force-conflicts; }
@@ -119,6 +67,8 @@ for security in "" --tls --sasl "--tls --sasl"; do
     "$minikafka" generate k8s $options $security | apply || die "rejected: generate k8s $options $security"
   done
   expect_pods 7
+  # shellcheck disable=SC2086
+  "$minikafka" generate k8s $options $security | k diff -f - || die "drift: generate k8s $options $security"
 done
 rejects "violates PodSecurity" k run unrestricted --image localhost/minikafka
 
@@ -128,12 +78,32 @@ for values in single:1 combined:3 dedicated:6 autoscaled:7; do
   use_namespace "${values%:*}"
   render -f "$chart/ci/$namespace-values.yaml" | apply --dry-run=server || die "rejected: $namespace-values.yaml"
   install -f "$chart/ci/$namespace-values.yaml"
+  render -f "$chart/ci/$namespace-values.yaml" | k diff --server-side -f - || die "drift: $namespace-values.yaml"
   installed=$(helm get manifest -n "$namespace" "$release")
   install --reuse-values
   [ "$(helm get manifest -n "$namespace" "$release")" = "$installed" ] || die "--reuse-values has changed the objects"
   expect_pods "${values#*:}"
 done
 unset release
+
+# Without claims, the StatefulSets hold the identity. The admission policy does not depend on the name.
+use_namespace emptydir
+current=persistence.enabled=false,nameOverride=events,controllers.replicas=3,brokers.replicas=1
+install --set $current
+expect_pods 4
+rejects "persistence.enabled cannot change" install --set $current,persistence.enabled=true
+rejects "existing cluster uses PLAINTEXT" install --set $current,tls.enabled=true,tls.existingSecret=s
+rejects "would stop brokers" shrink $current,brokers.replicas=0
+rejects "restore nameOverride" install --set $current,nameOverride=other
+rejects "remove namespaceOverride" install --set $current,namespaceOverride=rollbacks
+
+# The checks apply to the namespace of the objects.
+use_namespace override
+overridden() { namespace=default install --set "namespaceOverride=override,$1"; }
+overridden controllers.replicas=3
+overridden controllers.replicas=3,commonLabels.team=streaming,commonAnnotations.owner=streaming
+expect_pods 3
+rejects "controllers.replicas cannot shrink" overridden controllers.replicas=1
 
 use_namespace upgrades
 install --set controllers.replicas=1
@@ -161,6 +131,7 @@ rejects_identity_changes() {
 }
 rejects_identity_changes
 rejects "replaces the cluster with an empty one" install --set $current,fullnameOverride=other
+rejects "persistence.enabled cannot change" install --set $current,persistence.enabled=false
 rejects "resize the claims" install --set $current,brokers.storage.size=20Gi
 rejects "would stop broker 101" install --set $current,brokers.replicas=1
 rejects "would stop broker 100" install --set "$current,brokers.replicas=0,brokers.decommissioned={101}"
