@@ -15,6 +15,7 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/broker/brokertasks"
@@ -207,7 +208,7 @@ func TestScheduleWritesNothingToUnmountedDirectory(t *testing.T) {
 	report := runSchedule(t, client, objstore.Faulty(openDir(t, mount),
 		func(_ context.Context, call *objstore.Call, run func() error) error {
 			switch {
-			case call.Op == objstore.OpCreate && strings.HasSuffix(call.Key, "/summary"):
+			case call.Op == objstore.OpPut && strings.HasSuffix(call.Key, "/summary"):
 				completed.Add(1)
 			case call.Op == objstore.OpList && call.Key == "backups" && completed.Load() == 1 && listings.Add(1) == 2:
 				assert.NoError(t, errors.Join(os.Remove(mount), os.Symlink(unmounted, mount)))
@@ -223,6 +224,43 @@ func TestScheduleWritesNothingToUnmountedDirectory(t *testing.T) {
 	_, err = backup.NewRepository(openDir(t, mount)).Create(t.Context(), client, backup.CreateOptions{})
 	require.NoError(t, err)
 	awaitBackups(t, client, 2)
+}
+
+func TestScheduleReportsGapUntilNextBackup(t *testing.T) {
+	t.Parallel()
+	b := testcluster.WithoutTasksOrFsync().Start(t, scheduleConfigs("")...)
+	b.CreateTopic("queue", 1)
+	b.Seed("queue", "a", "b")
+	client := connect(t, b.Addr)
+	offsets := func(at int64) (offsets kadm.Offsets) {
+		offsets.AddOffset("queue", 0, at, -1)
+		return offsets
+	}
+	eventually(t, func(c *assert.CollectT) {
+		require.NoError(c, kadm.NewClient(client).CommitAllOffsets(t.Context(), "shop", offsets(0)))
+	})
+	isReported := make(chan struct{})
+	report := runSchedule(t, client, objstore.Faulty(openDir(t, t.TempDir()),
+		func(ctx context.Context, call *objstore.Call, run func() error) error {
+			switch {
+			case !strings.HasSuffix(call.Key, "/running") || call.Op != objstore.OpPut:
+			case strings.HasPrefix(call.Key, "backups/000001-"):
+				_, err := kadm.NewClient(client).DeleteRecords(ctx, offsets(1))
+				assert.NoError(t, err)
+			default:
+				select {
+				case <-isReported:
+				case <-ctx.Done():
+				}
+			}
+			return run()
+		}))
+	eventually(t, func(c *assert.CollectT) { require.ErrorContains(c, report(), "has gaps: group shop would skip") })
+	status, _, err := backup.ReadStatus(t.Context(), client)
+	require.NoError(t, err)
+	require.True(t, status.Recent[0].HasGaps)
+	close(isReported)
+	eventually(t, func(c *assert.CollectT) { require.NoError(c, report()) })
 }
 
 // A restart from the same disks at the same addresses is all that a clone can observe of itself.

@@ -33,7 +33,9 @@ func backupCommand() *cobra.Command {
 		backupCreateCommand(), backupListCommand(), backupShowCommand(), backupVerifyCommand(), backupDeleteCommand(),
 		backupRestoreCommand(), backupAdoptCommand())
 	cmd.Long = cmd.Short + ". --url is a directory, or s3://BUCKET/PREFIX with the optional parameters " +
-		"?endpoint=http://HOST:PORT&region=REGION. Credentials come from AWS_ACCESS_KEY_ID and " +
+		"?endpoint=http://HOST:PORT&region=REGION, and for server-side encryption sse=AES256 or " +
+		"sse=aws:kms&sse-kms-key-id=KEY. AWS_CA_BUNDLE names a file with private CAs. " +
+		"Credentials come from AWS_ACCESS_KEY_ID and " +
 		"AWS_SECRET_ACCESS_KEY, the shared credentials file (AWS_PROFILE), a web identity, or the role of the " +
 		"container or instance. " +
 		"A backup is named by its ID, the number at the start of its ID, or latest."
@@ -119,7 +121,9 @@ func backupCreateCommand() *cobra.Command {
 		Use:   "create --url URL",
 		Short: "Back up the records, configs, ACLs, quotas and group offsets of a running cluster",
 		Long: "Back up the records, configs, ACLs, quotas and group offsets of a running cluster. The command copies " +
-			"only the records that the store does not have yet, so it also resumes an interrupted backup.",
+			"only the records that the store does not have yet, so it also resumes an interrupted backup. " +
+			"It exits with status 5 if the backup is stored but has gaps, as when records that a group has not " +
+			"consumed are deleted before they are copied.",
 		Example: "minikafka backup create --url /mnt/backups\n" +
 			"minikafka backup create --url 's3://backups/prod?endpoint=http://s3.internal:8333' --rate 50MB",
 	}
@@ -149,9 +153,19 @@ func backupCreateCommand() *cobra.Command {
 		} else if err != nil {
 			return err
 		}
-		defer s.printBackupWarnings(details)
-		return s.printResult(details, func() { s.printCreatedBackup(details) })
+		defer s.printBackupWarnings(details.AllGaps(), details.Warnings)
+		err = s.printResult(details, func() { s.printCreatedBackup(details) })
+		isAllowed := opts.AllowIncomplete && len(details.RecordGaps) == 0
+		if err == nil && details.State == backup.HasGaps && !isAllowed {
+			return gapsError(details.ID)
+		}
+		return err
 	})
+}
+
+func gapsError(id backup.ID) error {
+	return exitErrorf(exitMismatch, "backup %s is in the state %s; it can be restored, but lacks what the warnings "+
+		"name, so make another one", id, backup.HasGaps)
 }
 
 func backupListCommand() *cobra.Command {
@@ -194,7 +208,7 @@ func backupShowCommand() *cobra.Command {
 			return err
 		}
 		details := b.Details()
-		defer s.printBackupWarnings(details)
+		defer s.printBackupWarnings(details.AllGaps(), details.Warnings)
 		if !stateFile {
 			return s.printResult(details, func() { s.printBackup(details) })
 		}
@@ -210,7 +224,7 @@ func backupVerifyCommand() *cobra.Command {
 	var rate string
 	cmd := &cobra.Command{
 		Use:     "verify [ID|latest] --url URL",
-		Short:   "Read every object of a backup; exit with status 5 if one is damaged",
+		Short:   "Read every object of a backup; exit with status 5 if it is damaged or has gaps",
 		Example: "minikafka backup verify latest --url /mnt/backups",
 	}
 	cmd.Flags().StringVar(&rate, "rate", "", rateUsage)
@@ -224,11 +238,12 @@ func backupVerifyCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		for _, warning := range v.Warnings {
-			s.printNotice("warning: %s", warning)
-		}
-		if err := s.printResult(v, func() { s.printVerification(v) }); err != nil || len(v.Damaged) == 0 {
+		s.printBackupWarnings(v.Gaps, v.Warnings)
+		switch err := s.printResult(v, func() { s.printVerification(v) }); {
+		case err != nil || len(v.Damaged)+len(v.Gaps) == 0:
 			return err
+		case len(v.Damaged) == 0:
+			return gapsError(v.ID)
 		}
 		fix := "the next backup copies the affected records again"
 		if v.Unmarked != "" {

@@ -6,10 +6,12 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"minikafka/internal/admin/backup"
+	"minikafka/internal/testutil/testcluster"
 )
 
 // runLine executes a command line without quoted arguments.
@@ -60,6 +62,31 @@ func TestBackupRestoresClusterWithACLsQuotasAndOffsets(t *testing.T) {
 		s.run(state, "diff", "-f", "-"))
 	require.Regexp(t, `orders +0 +2 `, s.runLine("group show billing"))
 	require.Equal(t, "a\nb\nc\n", s.runLine("consume orders -o value"))
+}
+
+func TestBackupCommandsReportGaps(t *testing.T) {
+	b := startBroker(t)
+	s, dir := newTestCLI(t, b.Addr), t.TempDir()
+	t.Setenv(backupURLEnvVar, dir)
+	s.runLine("produce orders a b c")
+	s.runLine("group reset billing --topic orders --to 1 --create")
+	resume := b.InjectFault(testcluster.Fault{API: "Fetch", Error: "KAFKA_STORAGE_ERROR"})
+	created := make(chan string, 1)
+	go func() { created <- s.runLine("backup create") }()
+	require.Eventually(t, func() bool {
+		running, err := filepath.Glob(filepath.Join(dir, "backups/*/running"))
+		return err == nil && len(running) > 0
+	}, time.Minute, 10*time.Millisecond)
+	s.runLine("topic trim orders --before 2")
+	resume()
+	const gap = "group billing would skip offsets 1 to 1 of partition orders-0"
+	require.Regexp(t, "^Created backup(?s:.*)"+gap+".*\n.*has-gaps.*\nstatus 5", <-created)
+	require.Regexp(t, "^Backup .* has gaps(?s:.*)"+gap+".*\n.*has-gaps.*\nstatus 5", s.runLine("backup verify"))
+	require.Regexp(t, `\n000001-\S+ +has-gaps `, s.runLine("backup list"))
+	require.Contains(t, s.runLine("backup list -o yaml"), `state: "has-gaps"`)
+	restored := s.runLine("backup restore latest --topic orders --as copy")
+	require.Regexp(t, "Restored 1 topic(?s:.*)the backup has gaps: "+gap, restored)
+	require.NotContains(t, restored, "\nstatus")
 }
 
 func TestBackupCommandsReportDamageAndMistakes(t *testing.T) {

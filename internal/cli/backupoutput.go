@@ -39,11 +39,11 @@ func (s *session) backupProgressPrinter(verb, noun string) func(backup.Progress)
 	}
 }
 
-func (s *session) printBackupWarnings(d *backup.Details) {
-	for _, gap := range d.AllGaps() {
-		s.printNotice("warning: the backup is incomplete: %s", gap)
+func (s *session) printBackupWarnings(gaps, warnings []string) {
+	for _, gap := range gaps {
+		s.printNotice("warning: the backup has gaps: %s", gap)
 	}
-	for _, warning := range d.Warnings {
+	for _, warning := range warnings {
 		s.printNotice("warning: %s", warning)
 	}
 }
@@ -76,13 +76,6 @@ func formatBackupKind(b *backup.Summary) string {
 	return kind
 }
 
-func formatBackupState(state backup.State, b *backup.Summary) string {
-	if state == backup.Complete && len(b.AllGaps()) > 0 {
-		return "has-gaps"
-	}
-	return string(state)
-}
-
 func (s *session) printAdoption(status *backup.Status) {
 	s.printf("%s series %s in %s. Backups that then expire with the next backup: %d.\n",
 		s.outcome("Adopted", "Dry run: would adopt"), status.Origin.Series, status.URL, status.Unadopted)
@@ -95,7 +88,7 @@ func (s *session) printBackups(repository *backup.Repository, entries []*backup.
 	}
 	rows := [][]string{{"ID", "STATE", "STARTED", "TOPICS", "SIZE", "COPIED", "CLUSTER", "KIND"}}
 	for _, e := range entries {
-		row := []string{string(e.ID), formatBackupState(e.State, &e.Summary), "?", "?", "?", "?", "?", "?"}
+		row := []string{string(e.ID), string(e.State), "?", "?", "?", "?", "?", "?"}
 		if !e.Start.IsZero() {
 			row[2], row[6], row[7] = formatBackupTime(e.Start), e.ClusterID, formatBackupKind(&e.Summary)
 			if e.State != backup.Incomplete {
@@ -120,7 +113,7 @@ func (s *session) printBackup(d *backup.Details) {
 	}
 	s.printTable(
 		[]string{"Backup:", string(d.ID)},
-		[]string{"State:", formatBackupState(d.State, &d.Summary)},
+		[]string{"State:", string(d.State)},
 		[]string{"Kind:", formatBackupKind(&d.Summary)},
 		[]string{"Cluster:", d.ClusterID},
 		[]string{"Started:", formatBackupTime(d.Start)},
@@ -164,7 +157,10 @@ func (s *session) printVerification(v *backup.Verification) {
 		}
 		s.printf(".\n")
 	}
-	if len(v.Damaged) == 0 {
+	if len(v.Damaged) == 0 && len(v.Gaps) > 0 {
+		s.printf("Backup %s has gaps, and no damage: verified %s (%s).\n",
+			v.ID, pluralize(v.Objects, "object"), humanize.Bytes(v.Bytes))
+	} else if len(v.Damaged) == 0 {
 		s.printf("Backup %s is intact: verified %s (%s).\n",
 			v.ID, pluralize(v.Objects, "object"), humanize.Bytes(v.Bytes))
 	}
@@ -187,7 +183,7 @@ func (s *session) printRestoredBackup(d *backup.Details, isWholeBackup bool) {
 		}
 		s.printf("\n")
 	}
-	s.printBackupWarnings(d)
+	s.printBackupWarnings(d.AllGaps(), d.Warnings)
 }
 
 func (s *session) printStateRestore(state *backup.StateRestore) {

@@ -97,6 +97,22 @@ func (c *command) wait() error {
 	return nil
 }
 
+// requireOnlyExpectedGaps requires that a command succeeds, or fails only because the copy of markerTopic has taken
+// longer than its delete.retention.ms of 1 ms.
+func requireOnlyExpectedGaps(t *testing.T, c *command) {
+	t.Helper()
+	err := c.wait()
+	if err == nil {
+		return
+	}
+	require.ErrorContains(t, err, "is in the state has-gaps")
+	for line := range strings.Lines(c.output.String()) {
+		if strings.HasPrefix(line, "warning: the backup has gaps: ") {
+			require.Contains(t, line, "copying compacted partition "+markerTopic+"-")
+		}
+	}
+}
+
 func (s *site) mustRunCLI(args ...string) string {
 	s.t.Helper()
 	out, status := s.RunCLI(args...)
@@ -189,7 +205,7 @@ func backUpAndErase(t *testing.T, url string) (*ledger, guarantee, int64) {
 		backup := s.startCLI("backup", "create", "--url", url, "--rate", fmt.Sprint(logBytes()/2))
 		time.Sleep(rand.N(500 * time.Millisecond)) // Any moment is valid.
 		s.restartNode()
-		require.NoError(t, backup.wait())
+		requireOnlyExpectedGaps(t, backup)
 		s.awaitCommits(l, 100)
 	}
 	require.Len(t, g.positions, partitions)
@@ -295,7 +311,7 @@ func (s *site) awaitCompaction() {
 // restoreUnderKills restores the latest backup. It kills a broker during each attempt, and the command during all
 // but the last. It returns a member of the group that has joined after the first attempt.
 func (s *site) restoreUnderKills(url string, bytes int64) (consumer *kgo.Client) {
-	s.mustRunCLI("backup", "verify", "latest", "--url", url)
+	requireOnlyExpectedGaps(s.t, s.startCLI("backup", "verify", "latest", "--url", url))
 	s.mustRunCLI("backup", "restore", "latest", "--url", url, "--dry-run")
 	restored := func() (total int64) {
 		for _, node := range s.Nodes {

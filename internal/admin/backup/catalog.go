@@ -22,6 +22,8 @@ type State string
 const (
 	// Complete means that the backup has its summary and its index. Only Verify reads all its objects.
 	Complete State = "complete"
+	// HasGaps replaces Complete in results if Summary.AllGaps is not empty. Such a backup can be restored.
+	HasGaps State = "has-gaps"
 	// Expired is like Complete, but the schedule will delete the backup soon.
 	Expired State = "expired"
 	// Incomplete means that the backup is running or was interrupted.
@@ -171,7 +173,7 @@ func (r *Repository) readSummary(ctx context.Context, e *Entry) error {
 		return nil
 	case Incomplete:
 		name = runningObject
-	case Complete, Expired, Damaged:
+	case Complete, HasGaps, Expired, Damaged:
 	}
 	x, err := r.readDocument(ctx, e.ID, name, false)
 	switch {
@@ -196,6 +198,9 @@ func (r *Repository) readSummary(ctx context.Context, e *Entry) error {
 // List returns the backups, oldest first.
 func (r *Repository) List(ctx context.Context) ([]*Entry, error) {
 	c, err := r.readCatalog(ctx)
+	for _, e := range c {
+		e.State = e.reportedState(e.State)
+	}
 	return c.filter((*Entry).isListed), err
 }
 

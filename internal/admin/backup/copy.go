@@ -42,6 +42,10 @@ type partitionCopy struct {
 
 	// start is the log start offset, and end the offset that the copy must reach.
 	start, end int64
+	// from, if it is above start, is the base offset of the first batch to copy. The extents can then have a hole.
+	from int64
+	// reusedBytes is the size of the extents of earlier backups.
+	reusedBytes int64
 	// wasOvertaken is true if the copy had to start again after the log had lost records that it had when it began.
 	wasOvertaken bool
 	next         int64    // The first offset that is not copied yet.
@@ -76,7 +80,7 @@ const (
 
 var errLogChanged = errors.New("compaction or an election changed batches that were already copied")
 
-// run copies the partition. candidates are the extents that earlier backups have of it.
+// run copies the partition. candidates are the extents that earlier backups or phases have of it.
 func (c *partitionCopy) run(ctx context.Context, candidates []extent) error {
 	c.start, c.end = c.stored.Start, c.stored.End
 	for failures := 0; ; {
@@ -124,13 +128,16 @@ func (c *partitionCopy) updateBounds(ctx context.Context) error {
 func (c *partitionCopy) attempt(ctx context.Context, candidates []extent) error {
 	*c = partitionCopy{
 		job: c.job, reader: c.reader, writer: c.writer, stored: c.stored,
-		start: c.start, end: c.end, next: c.start, covered: c.start, open: map[int64]int64{},
-		wasOvertaken: c.wasOvertaken,
+		start: c.start, end: c.end, from: c.from, open: map[int64]int64{}, wasOvertaken: c.wasOvertaken,
 	}
-	c.job.setExtents(c.stored, nil)
+	c.next = max(c.start, min(c.from, c.end))
+	c.covered = c.next
 	if err := c.selectReusable(ctx, candidates); err != nil {
 		return err
 	}
+	// All reusable extents are stored now, so that the progress of an interrupted backup has them.
+	c.job.setExtents(c.stored, slices.Clone(c.reusable))
+	c.reusable = slices.DeleteFunc(c.reusable, func(e extent) bool { return e.To <= c.next })
 	for c.next < c.end {
 		if len(c.reusable) > 0 && c.reusable[0].From <= c.next {
 			c.reuseExtent()
@@ -181,8 +188,9 @@ func (c *partitionCopy) reuseExtent() {
 	e := c.reusable[0]
 	c.reusable = c.reusable[1:]
 	c.writer.sealExtent(c.open)
-	c.job.appendExtent(c.stored, e)
-	c.job.reusedBytes.Add(e.Size)
+	if e.Pack.owner() != c.job.ID {
+		c.reusedBytes += e.Size
+	}
 	c.next = e.To
 	c.covered = e.To
 	clear(c.open)
@@ -336,16 +344,8 @@ func (c *partitionCopy) awaitMarkers(ctx context.Context) error {
 	return nil
 }
 
-// finish stores the offsets of the copy, and reports how it differs from the log at the start of the backup.
+// finish stores the offsets of the copy, and reports a gap if it may have missed a tombstone.
 func (c *partitionCopy) finish() {
-	if c.start > c.stored.Start {
-		report := c.job.warnf // Retention routinely deletes the oldest records before a partition has its turn.
-		if c.wasOvertaken {
-			report = c.job.addRecordGap
-		}
-		report("offsets %d to %d of partition %s were deleted before they were copied; "+
-			"raise the backup's rate or the topic's retention", c.stored.Start, c.start-1, c.reader)
-	}
 	retentionMs, err := strconv.ParseInt(c.reader.topic.config("delete.retention.ms"), 10, 64)
 	if err == nil && c.gapDelay > 0 && c.gapDelay.Milliseconds() >= retentionMs {
 		c.job.addRecordGap("copying compacted partition %s took longer than its delete.retention.ms, "+

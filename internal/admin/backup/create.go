@@ -17,7 +17,6 @@ import (
 	"minikafka/internal/admin"
 	"minikafka/internal/lib/objstore"
 	"minikafka/internal/spec/mirrorspec"
-	"minikafka/internal/spec/topics"
 )
 
 const (
@@ -104,7 +103,7 @@ type job struct {
 }
 
 // Create backs up the cluster of client. If it fails or is interrupted, earlier backups are unaffected, and the
-// next call reuses the records that this one has stored.
+// next call reuses the records that this one has stored. A backup in the state HasGaps is not an error.
 func (r *Repository) Create(ctx context.Context, client *kgo.Client, opts CreateOptions) (*Details, error) {
 	j, err := r.newJob(client, opts)
 	if err != nil {
@@ -159,6 +158,7 @@ func (r *Repository) newJob(client *kgo.Client, opts CreateOptions) (*job, error
 	j.snapshot = snapshot{
 		index:   &index{Summary: Summary{Selection: opts.Selection, Full: opts.Full, Session: opts.session}},
 		exclude: exclude, omittedTopics: map[string][]string{}, omitsOffline: opts.omitsOffline,
+		starts: map[partitionKey]int64{},
 		cluster: &cluster{
 			client: client, timeout: cmp.Or(opts.Timeout, defaultTimeout),
 			onRetry: func(err error) { j.retrying.Store(&err) }, onFetch: opts.onFetch,
@@ -210,11 +210,7 @@ func (j *job) prepare(ctx context.Context) error {
 	if err := cmp.Or(j.read(ctx), j.checkGaps()); err != nil {
 		return err
 	}
-	j.markerDeadline = time.Now().Add(cmp.Or(j.opts.markerWait, defaultMarkerWait))
 	j.Incarnation = findIncarnation(c, &j.Summary, len(j.cluster.view.Load().Topics) > len(j.InternalTopicIDs))
-	for _, t := range j.Topics {
-		j.totalPartitions.Add(int32(len(t.Partitions)))
-	}
 	if j.opts.onStart != nil {
 		if j.Origin, err = j.opts.onStart(ctx, c, j.ID); err != nil {
 			return err
@@ -224,7 +220,7 @@ func (j *job) prepare(ctx context.Context) error {
 		return err
 	}
 	j.running = &index{Summary: j.Summary, Uses: j.Uses}
-	if err = writeDocument(ctx, j.repository.store.Create, runningObject, j.running); err != nil {
+	if err = j.repository.writeDocument(ctx, runningObject, j.running); err != nil {
 		return err
 	}
 	stopHeartbeats := runPeriodically(heartbeatInterval, j.writeHeartbeat)
@@ -267,81 +263,6 @@ func findIncarnation(c catalog, own *Summary, hasUserTopics bool) (next int) {
 	return next
 }
 
-// copyRecords copies the topics in three phases, which share no pack. Compacted topics are copied again by each
-// backup, so their packs must not hold other records. The schemas are last, and are read up to their end at that
-// time, so that they include the schema of every copied record.
-func (j *job) copyRecords() error {
-	for range j.opts.workers {
-		client, err := newFetchClient(j.cluster.client)
-		if err != nil {
-			return err
-		}
-		defer client.Close() //nolint:gocritic // all phases use the clients
-		j.clients = append(j.clients, client)
-	}
-	var phases [3][]*topic
-	for _, t := range j.Topics {
-		switch {
-		case t.Name == topics.Schemas:
-			phases[2] = append(phases[2], t)
-		case t.isCompacted():
-			phases[1] = append(phases[1], t)
-		default:
-			phases[0] = append(phases[0], t)
-		}
-	}
-	j.copyTopics(phases[0])
-	j.copyTopics(phases[1])
-	for _, t := range phases[2] {
-		bounds, err := j.cluster.readTopicBounds(j.ctx, t)
-		j.mu.Lock()
-		copy(t.Partitions, bounds)
-		j.mu.Unlock()
-		j.handleTopicError(t, err)
-	}
-	j.copyTopics(phases[2])
-	j.uploads.Wait()
-	return context.Cause(j.ctx)
-}
-
-func (j *job) copyTopics(list []*topic) {
-	type task struct {
-		topic     *topic
-		partition int
-	}
-	tasks := make(chan task)
-	var workers sync.WaitGroup
-	for _, client := range j.clients {
-		workers.Go(func() {
-			writer := &packWriter{job: j}
-			defer writer.flush()
-			for t := range tasks {
-				j.handleTopicError(t.topic, j.copyPartition(client, writer, t.topic, t.partition))
-				j.donePartitions.Add(1)
-			}
-		})
-	}
-	for _, t := range list {
-		for p := 0; p < len(t.Partitions) && j.ctx.Err() == nil; p++ {
-			tasks <- task{t, p}
-		}
-	}
-	close(tasks)
-	workers.Wait()
-}
-
-func (j *job) copyPartition(client *fetchClient, writer *packWriter, t *topic, p int) error {
-	j.mu.Lock()
-	isDropped := j.dropped[t]
-	j.mu.Unlock()
-	if isDropped {
-		return nil
-	}
-	reader := newPartitionReader(j.cluster, client, t, int32(p))
-	c := partitionCopy{job: j, reader: reader, writer: writer, stored: &t.Partitions[p]}
-	return c.run(j.ctx, cmp.Or(j.reuse.candidates[partitionKey{t.Name, t.ID, p}], new(candidate)).extents)
-}
-
 // handleTopicError drops a topic that was deleted or may not be read. Any other error fails the backup.
 func (j *job) handleTopicError(t *topic, err error) {
 	j.mu.Lock()
@@ -371,11 +292,12 @@ func (j *job) setExtents(p *partition, extents []extent) {
 	p.Extents = extents
 }
 
-func (j *job) appendExtent(p *partition, e extent) {
+func (j *job) insertExtent(p *partition, e extent) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.countExtents(1)
-	p.Extents = append(p.Extents, e)
+	i, _ := slices.BinarySearchFunc(p.Extents, e, func(a, b extent) int { return cmp.Compare(a.From, b.From) })
+	p.Extents = slices.Insert(p.Extents, i, e)
 }
 
 func (j *job) warnf(format string, args ...any) {
@@ -390,9 +312,11 @@ func (j *job) addRecordGap(format string, args ...any) {
 func (j *job) appendMessage(list *[]string, message string) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	if len(*list) < maxWarnings {
+	switch {
+	case slices.Contains(*list, message): // Several phases can copy a partition.
+	case len(*list) < maxWarnings:
 		*list = append(*list, message)
-	} else if len(*list) == maxWarnings {
+	case len(*list) == maxWarnings:
 		*list = append(*list, "further messages are omitted")
 	}
 }
@@ -441,11 +365,10 @@ func (j *job) commit(ctx context.Context) error {
 	if err := cmp.Or(j.checkNotDeleted(ctx), j.finishIndex(listing)); err != nil {
 		return err
 	}
-	store := j.repository.store
-	if err := writeDocument(ctx, store.Create, indexObject, j.index); err != nil {
+	if err := j.repository.writeDocument(ctx, indexObject, j.index); err != nil {
 		return err
 	}
-	if err := writeDocument(ctx, store.Create, summaryObject, &index{Summary: j.Summary}); err != nil {
+	if err := j.repository.writeDocument(ctx, summaryObject, &index{Summary: j.Summary}); err != nil {
 		return err
 	}
 	if err := j.checkNotDeleted(ctx); err != nil {
@@ -453,7 +376,7 @@ func (j *job) commit(ctx context.Context) error {
 	}
 	// The summary takes precedence over these documents, so the backup is complete even if they remain.
 	for _, name := range []string{progressObject, runningObject} {
-		if err := store.Delete(ctx, j.ID.key(name)); err != nil {
+		if err := j.repository.store.Delete(ctx, j.ID.key(name)); err != nil {
 			j.Warnings = append(j.Warnings, err.Error())
 			break
 		}

@@ -54,7 +54,7 @@ type Deletion struct {
 	// Objects and Bytes count the packs that no remaining backup needs.
 	Objects int   `json:"objects"`
 	Bytes   int64 `json:"bytes"`
-	// Remaining is the number of complete backups afterwards.
+	// Remaining is the number of backups without gaps afterwards.
 	Remaining int `json:"remaining"`
 }
 
@@ -90,7 +90,8 @@ type sweep struct {
 }
 
 func (s *sweep) result() *Deletion {
-	d := &Deletion{Backups: []ID{}, Objects: len(s.packs), Remaining: len(s.kept.filter((*Entry).isRestorable))}
+	complete := s.kept.filter(func(e *Entry) bool { return e.isRestorable() && len(e.AllGaps()) == 0 })
+	d := &Deletion{Backups: []ID{}, Objects: len(s.packs), Remaining: len(complete)}
 	for _, e := range s.doomed {
 		if e.isListed() {
 			d.Backups = append(d.Backups, e.ID)
@@ -244,6 +245,7 @@ func (r *Repository) readNeeded(ctx context.Context, e *Entry, refs *references)
 	} else if err != nil {
 		return err
 	}
+	e.Summary = x.Summary
 	for name := range x.Packs {
 		refs.packs[name] = true
 	}

@@ -91,16 +91,6 @@ func (s *memStore) Put(ctx context.Context, key string, data []byte) error {
 	})
 }
 
-func (s *memStore) Create(ctx context.Context, key string, data []byte) error {
-	return s.locked(ctx, func() error {
-		if o, ok := s.objects[key]; ok && !bytes.Equal(o.data, data) {
-			return objstore.ErrExist
-		}
-		s.objects[key] = memObject{append([]byte{}, data...), time.Now()}
-		return nil
-	})
-}
-
 func (s *memStore) Get(ctx context.Context, key string, offset, length int64) (data []byte, err error) {
 	err = s.locked(ctx, func() error {
 		o, ok := s.objects[key]

@@ -71,6 +71,14 @@ type Summary struct {
 // AllGaps returns Gaps and RecordGaps. A backup has the guarantees of docs/operations/backup.md only if it has none.
 func (s *Summary) AllGaps() []string { return slices.Concat(s.Gaps, s.RecordGaps) }
 
+// reportedState returns HasGaps in place of Complete if the backup has gaps.
+func (s *Summary) reportedState(state State) State {
+	if state == Complete && len(s.AllGaps()) > 0 {
+		return HasGaps
+	}
+	return state
+}
+
 // Origin identifies the schedule that made a backup. It is zero for a manual backup.
 type Origin struct {
 	// Series is a random name that one cluster keeps in its state. A cluster expires only its own series.
@@ -353,13 +361,11 @@ func (r *Repository) readDocument(ctx context.Context, id ID, name string, withE
 	return decodeDocument(id, name, data, withExtents)
 }
 
-// writeDocument stores x with write, which is the store's Put or Create.
-func writeDocument(
-	ctx context.Context, write func(context.Context, string, []byte) error, name string, x *index,
-) error {
+// writeDocument stores x as a document of its backup.
+func (r *Repository) writeDocument(ctx context.Context, name string, x *index) error {
 	data, err := encodeDocument(name, x)
 	if err != nil {
 		return err
 	}
-	return write(ctx, x.ID.key(name), data)
+	return r.store.Put(ctx, x.ID.key(name), data)
 }

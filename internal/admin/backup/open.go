@@ -159,7 +159,7 @@ type GroupDetails struct {
 func newDetails(x *index, state State) *Details {
 	const documents = 2 // The index and the summary.
 	d := &Details{
-		Summary: x.Summary, State: state, Topics: []TopicDetails{}, Groups: []GroupDetails{},
+		Summary: x.Summary, State: x.reportedState(state), Topics: []TopicDetails{}, Groups: []GroupDetails{},
 		Resources: append([]apply.Kind{}, slices.Sorted(maps.Keys(x.State))...), Objects: len(x.Packs) + documents,
 		Omitted: append([]string{}, x.Omitted...), Warnings: append([]string{}, x.Warnings...),
 	}

@@ -92,7 +92,7 @@ func (w *packWriter) sealExtent(open map[int64]int64) {
 	e.Checksum = xxhash.Sum64(w.buffer[e.Position:])
 	e.LastBatch = xxhash.Sum64(w.buffer[w.lastBatch:])
 	e.OpenProducers = slices.Sorted(maps.Keys(open))
-	w.job.appendExtent(w.partition, e)
+	w.job.insertExtent(w.partition, e)
 	w.partition = nil
 }
 

@@ -32,7 +32,7 @@ func (j *job) newSaver() func() {
 }
 
 func (j *job) writeHeartbeat() {
-	_ = writeDocument(j.ctx, j.repository.store.Put, runningObject, j.running) // The next one may succeed.
+	_ = j.repository.writeDocument(j.ctx, runningObject, j.running) // The next one may succeed.
 }
 
 // saveProgress writes the extents whose packs are stored. For a partition that has fewer than an interrupted
@@ -57,7 +57,7 @@ func (j *job) saveProgress(ctx context.Context) error {
 	}
 	x.eachExtent(func(_ *topic, e *extent) { x.Packs[e.Pack], _ = j.lookupPack(e.Pack) })
 	j.mu.Unlock()
-	return writeDocument(ctx, j.repository.store.Put, progressObject, x)
+	return j.repository.writeDocument(ctx, progressObject, x)
 }
 
 // stop saves the progress of a failed backup and marks it as stopped, as far as the store allows. Without the

@@ -80,8 +80,8 @@ func (r *partitionReader) findLeader(m *admin.ClusterView) error {
 
 // fetched is a fetch response with complete, verified v2 batches.
 type fetched struct {
-	batches       []protocol.Batch
-	highWatermark int64
+	batches                         []protocol.Batch
+	highWatermark, lastStableOffset int64
 }
 
 // fetch returns up to maxBytes of batches from offset on, and at least one if there is any below the high
@@ -172,7 +172,7 @@ func (r *partitionReader) fetchOnce(ctx context.Context, offset int64, maxBytes 
 			return fetched{}, err
 		}
 		batches, err := splitBatches(p.RecordBatches)
-		result := fetched{batches, p.HighWatermark}
+		result := fetched{batches, p.HighWatermark, p.LastStableOffset}
 		if r.cluster.onFetch != nil {
 			r.cluster.onFetch(offset, &result)
 		}
@@ -216,6 +216,21 @@ func splitBatches(data []byte) (batches []protocol.Batch, err error) {
 		return nil, errCorrupt
 	}
 	return batches, nil
+}
+
+// findStableBatch returns the base offset of the batch that contains offset. It returns 0 if the log has no such
+// batch, or if a transaction is open that started before it.
+func (r *partitionReader) findStableBatch(ctx context.Context, offset int64) (int64, error) {
+	result, err := r.fetch(ctx, offset, 1)
+	if errors.Is(err, kerr.OffsetOutOfRange) {
+		return 0, nil
+	} else if err != nil || len(result.batches) == 0 {
+		return 0, err
+	}
+	if base := result.batches[0].BaseOffset(); base <= min(offset, result.lastStableOffset) {
+		return base, nil
+	}
+	return 0, nil
 }
 
 // batchEndingAt returns the batch whose next offset is end, or nil if the log has none.

@@ -266,11 +266,12 @@ func (e *executor) runRound(ctx context.Context) error {
 		return e.recordFailure(ctx, err)
 	}
 	e.env.Logger.Info("backup completed", "id", details.ID, "topics", details.TopicCount, "bytes", details.Bytes,
-		"copiedBytes", details.CopiedBytes, "durationMs", details.DurationMs)
+		"copiedBytes", details.CopiedBytes, "durationMs", details.DurationMs, "state", details.State)
 	s := e.status
 	s.Failures, s.FailedAt, s.Error = 0, time.Time{}, ""
 	s.Recent = slices.Insert(s.Recent[:min(len(s.Recent), maxRecentBackups-1)], 0, RecentBackup{
 		details.ID, details.Start, details.DurationMs, details.TopicCount, details.Bytes, details.CopiedBytes,
+		details.State == HasGaps,
 	})
 	s.RecentURL = e.Repository.URL()
 	gaps := details.AllGaps()

@@ -25,20 +25,25 @@ import (
 
 // A snapshot reads everything except the records, in this order:
 //
-//  1. The group offsets.
-//  2. The transactions, until each one that was committing has its markers.
-//  3. The topics and their high watermarks.
+//  1. The log start offsets, which tell the records that existed when the backup began.
+//  2. The group offsets.
+//  3. The transactions, until each one that was committing has its markers.
+//  4. The topics, and the high watermarks of the changelogs of Kafka Streams, followed by step 3 again.
+//  5. The other high watermarks.
 //
 // So a record that was committed before the backup started is below its partition's high watermark, with its
-// marker. The same holds for the output that a group had committed before its offsets. A transaction that is still
-// open at a high watermark was therefore not committed at the start, and the backup need not wait for it.
+// marker. The same holds for the output that a group had committed before its offsets, or with the state in its
+// changelogs. A transaction that is still open at a high watermark was therefore not committed at the start, and the
+// backup need not wait for it.
 type snapshot struct {
 	*index
 	cluster *cluster
 	exclude *regexp.Regexp // Nil if no topic is excluded.
 	// versions holds the highest version of each API that the brokers support.
 	versions map[kmsg.Key]int16
-	// knownProducers holds the producer IDs that step 2 has seen. The principal may not be allowed to see others.
+	// starts holds the first result of step 1 for each partition.
+	starts map[partitionKey]int64
+	// knownProducers holds the producer IDs that step 3 has seen. The principal may not be allowed to see others.
 	knownProducers map[int64]bool
 	// hasHiddenTransactions is true if the principal may not describe every transactional ID.
 	hasHiddenTransactions bool
@@ -63,7 +68,7 @@ const (
 const maxListedNames = 50
 
 func listNames(names []string) string {
-	return admin.ListNames(slices.Sorted(slices.Values(names)), maxListedNames)
+	return admin.ListNames(slices.Compact(slices.Sorted(slices.Values(names))), maxListedNames)
 }
 
 // compileExclude returns the expression of Selection.Exclude, or nil if it is empty.
@@ -82,9 +87,10 @@ func (s *snapshot) omitTopic(name, reason string) {
 }
 
 func (s *snapshot) addGap(action, subject, missingACL string) {
-	s.gaps = append(s.gaps, admin.Gap{
-		Action: action, Subject: subject, Cause: "the principal needs " + missingACL, OmitsEntries: true,
-	})
+	gap := admin.Gap{Action: action, Subject: subject, Cause: "the principal needs " + missingACL, OmitsEntries: true}
+	if !slices.Contains(s.gaps, gap) {
+		s.gaps = append(s.gaps, gap)
+	}
 }
 
 func (s *snapshot) isWholeCluster() bool { return len(s.Only) == 0 }
@@ -100,13 +106,23 @@ func (s *snapshot) omissionReason(name string) string {
 	return ""
 }
 
-// read fills the index. Each step is safe to repeat, because it changes the snapshot only when it succeeds.
+// read fills the index.
 func (s *snapshot) read(ctx context.Context) error {
+	if err := s.readOffsets(ctx); err != nil {
+		return err
+	}
+	return s.exportState(ctx)
+}
+
+// readOffsets reads the groups and the topics. Each step is safe to repeat, because it changes the snapshot only when
+// it succeeds.
+func (s *snapshot) readOffsets(ctx context.Context) error {
 	for _, step := range []struct {
 		action string
 		run    func(context.Context) error
 	}{
 		{"list the topics", s.selectTopics},
+		{"read the log start offsets", s.readStarts},
 		{"read the group offsets", s.readGroups},
 		{"wait for the transactions that are committing", s.awaitCommits},
 		// The output of a group can be in a topic that was created meanwhile.
@@ -119,7 +135,7 @@ func (s *snapshot) read(ctx context.Context) error {
 			return fmt.Errorf("failed to %s: %w", step.action, admin.WithoutShardDetails(err))
 		}
 	}
-	return s.exportState(ctx)
+	return nil
 }
 
 func (s *snapshot) selectTopics(ctx context.Context) error {
@@ -246,6 +262,35 @@ func outageError(gaps admin.Gaps) error {
 	return admin.Errorf(kerr.CoordinatorNotAvailable, "%s", strings.Join(gaps.Messages(), "; "))
 }
 
+// readStarts adds the partitions that s.starts lacks. It leaves a topic with an offline partition to describeTopics.
+func (s *snapshot) readStarts(ctx context.Context) error {
+	m, err := s.cluster.readMetadata(ctx)
+	if err != nil {
+		return err
+	}
+	online := map[string]*admin.TopicView{}
+	for _, t := range s.Topics {
+		if found := t.findIn(m); found != nil && slices.Min(found.Leaders) >= 0 {
+			online[t.Name] = found
+		}
+	}
+	starts, err := s.cluster.listOffsets(ctx, online, earliestOffset)
+	if admin.IsAuthorizationError(err) { // An ACL has just changed, or the client has cached an earlier denial.
+		return admin.Errorf(kerr.OffsetNotAvailable, "%v", err)
+	} else if err != nil {
+		return err
+	}
+	for name, offsets := range starts {
+		for p, start := range offsets {
+			key := partitionKey{name, online[name].ID, p}
+			if _, ok := s.starts[key]; !ok {
+				s.starts[key] = start
+			}
+		}
+	}
+	return nil
+}
+
 func (s *snapshot) readGroups(ctx context.Context) error {
 	// A listing omits the groups of an unavailable coordinator, so there must be none before or after it.
 	coordinators := admin.NewCluster(s.cluster.client)
@@ -368,7 +413,7 @@ func (s *snapshot) describeTopics(ctx context.Context) error {
 		return err
 	}
 	readable := slices.DeleteFunc(existing, func(t *topic) bool { return denied[t.Name] || restoring[t.Name] })
-	bounds, err := s.cluster.readBounds(ctx, m, readable)
+	bounds, err := s.readBounds(ctx, m, readable)
 	if err != nil {
 		return err
 	}
@@ -386,6 +431,37 @@ func (s *snapshot) describeTopics(ctx context.Context) error {
 		return t.Partitions == nil
 	})
 	return nil
+}
+
+// readBounds is like cluster.readBounds, but reads the changelogs first, and returns the log start offsets of s.starts.
+func (s *snapshot) readBounds(
+	ctx context.Context, m *admin.ClusterView, list []*topic,
+) (map[string][]partition, error) {
+	isChangelog := func(t *topic) bool { return s.findStreamsGroup(t, changelogSuffix) != "" }
+	changelogs := slices.DeleteFunc(slices.Clone(list), func(t *topic) bool { return !isChangelog(t) })
+	var earlier map[string][]partition
+	if len(changelogs) > 0 {
+		var err error
+		if earlier, err = s.cluster.readBounds(ctx, m, changelogs); err != nil {
+			return nil, err
+		}
+		if err := s.awaitCommits(ctx); err != nil {
+			return nil, err
+		}
+	}
+	bounds, err := s.cluster.readBounds(ctx, m, slices.DeleteFunc(slices.Clone(list), isChangelog))
+	if err != nil {
+		return nil, err
+	}
+	maps.Copy(bounds, earlier)
+	for _, t := range list {
+		for p, b := range bounds[t.Name] {
+			if start, ok := s.starts[partitionKey{t.Name, t.ID, p}]; ok {
+				bounds[t.Name][p].Start = min(start, b.Start)
+			}
+		}
+	}
+	return bounds, nil
 }
 
 // configsPerRequest bounds the memory of a response, which has about 40 entries for each topic.

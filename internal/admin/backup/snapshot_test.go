@@ -35,7 +35,7 @@ func startSecured(t *testing.T, properties ...string) (f *fixture, alice *kgo.Cl
 		"offsets.topic.num.partitions=1",
 	}, properties...)...)
 	newClient := func(opts ...kgo.Opt) *kgo.Client {
-		client, err := kgo.NewClient(opts...)
+		client, err := kgo.NewClient(append(opts, kgo.MetadataMinAge(pollInterval))...)
 		require.NoError(t, err)
 		t.Cleanup(client.Close)
 		return client

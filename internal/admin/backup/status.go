@@ -62,7 +62,7 @@ type Status struct {
 	Unadopted int    `json:"unadopted,omitempty"`
 }
 
-// RecentBackup describes a complete backup of a schedule.
+// RecentBackup describes a backup that a schedule has completed.
 type RecentBackup struct {
 	ID          ID        `json:"id"`
 	Start       time.Time `json:"start"`
@@ -70,6 +70,7 @@ type RecentBackup struct {
 	TopicCount  int       `json:"topicCount"`
 	Bytes       int64     `json:"bytes"`
 	CopiedBytes int64     `json:"copiedBytes"`
+	HasGaps     bool      `json:"hasGaps"`
 }
 
 // ReadStatus returns the status of a cluster's scheduled backups, and whether a schedule has ever run. It needs

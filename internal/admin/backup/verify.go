@@ -29,7 +29,9 @@ type Verification struct {
 	Damaged []*Damage `json:"damaged"` // Sorted by key.
 	// Unmarked is not empty if later backups could not be told to check the damaged packs. It holds the reason.
 	Unmarked string `json:"unmarked,omitempty"`
-	// Warnings holds the gaps of the backup, and the reasons why Latest may not be the expected backup.
+	// Gaps holds the result of Summary.AllGaps.
+	Gaps []string `json:"gaps,omitempty"`
+	// Warnings holds the reasons why Latest may not be the expected backup.
 	Warnings []string `json:"warnings,omitempty"`
 }
 
@@ -40,9 +42,9 @@ func (r *Repository) Verify(ctx context.Context, name string, opts VerifyOptions
 	if err != nil {
 		return nil, err
 	}
-	v := &Verification{ID: e.ID, Damaged: []*Damage{}, Warnings: e.AllGaps()}
+	v := &Verification{ID: e.ID, Damaged: []*Damage{}, Gaps: e.AllGaps()}
 	if name == Latest {
-		v.Warnings = append(v.Warnings, c.latestWarnings(e)...)
+		v.Warnings = c.latestWarnings(e)
 	}
 	var x *index
 	for _, document := range []string{summaryObject, indexObject} {

@@ -1,7 +1,6 @@
 package objstore
 
 import (
-	"bytes"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -36,12 +35,10 @@ type dir struct {
 	slots chan struct{}
 	// hasWritten is true after the first write. A root that is missing from then on was unmounted or deleted.
 	hasWritten atomic.Bool
-	// link creates a hard link, which is the only portable way to publish a file unless its name exists.
-	link func(from, to string) error
 }
 
 func newDir(fsys vfs.FS, root string, opts Options) *dir {
-	return &dir{fs: fsys, root: root, opts: opts, slots: make(chan struct{}, maxDirOperations), link: os.Link}
+	return &dir{fs: fsys, root: root, opts: opts, slots: make(chan struct{}, maxDirOperations)}
 }
 
 func (d *dir) URL() string { return d.root }
@@ -95,34 +92,10 @@ func explainFileError(err error) error {
 }
 
 func (d *dir) Put(ctx context.Context, key string, data []byte) error {
-	return d.write(ctx, key, data, d.fs.Rename)
-}
-
-func (d *dir) Create(ctx context.Context, key string, data []byte) error {
-	return d.write(ctx, key, data, func(temporary, path string) error {
-		err := d.link(temporary, path)
-		if err != nil && !errors.Is(err, fs.ErrExist) {
-			// The file system has no hard links. Two concurrent calls can then both succeed.
-			if _, err = d.fs.Stat(path); errors.Is(err, fs.ErrNotExist) {
-				return d.fs.Rename(temporary, path)
-			}
-		} else if err == nil {
-			return ignoreNotExist(d.fs.Remove(temporary))
-		}
-		existing, err := d.read(path, 0, int64(len(data))+1)
-		if err == nil && !bytes.Equal(existing, data) {
-			err = ErrExist
-		}
-		return errors.Join(err, ignoreNotExist(d.fs.Remove(temporary)))
-	})
-}
-
-// write stores data in a temporary file, and calls publish to give it its name.
-func (d *dir) write(ctx context.Context, key string, data []byte, publish func(temporary, path string) error) error {
 	_, err := runOnPath(ctx, d, "write", key, int64(len(data)), func(path string) (none struct{}, err error) {
 		temporary := path + "." + rand.Text()[:8] + ".tmp"
 		if err = d.writeFile(temporary, data); err == nil {
-			err = publish(temporary, path)
+			err = d.fs.Rename(temporary, path)
 		}
 		if err != nil {
 			_ = d.fs.Remove(temporary) // A listing shows it if this fails.

@@ -8,7 +8,6 @@ type Op string
 // The operations.
 const (
 	OpPut    Op = "put"
-	OpCreate Op = "create"
 	OpGet    Op = "get"
 	OpList   Op = "list"
 	OpDelete Op = "delete"
@@ -41,10 +40,6 @@ func (f *faulty) URL() string { return f.inner.URL() }
 
 func (f *faulty) Put(ctx context.Context, key string, data []byte) error {
 	return f.rule(ctx, &Call{OpPut, key, len(data)}, func() error { return f.inner.Put(ctx, key, data) })
-}
-
-func (f *faulty) Create(ctx context.Context, key string, data []byte) error {
-	return f.rule(ctx, &Call{OpCreate, key, len(data)}, func() error { return f.inner.Create(ctx, key, data) })
 }
 
 func (f *faulty) Get(ctx context.Context, key string, offset, length int64) (data []byte, err error) {

@@ -17,7 +17,6 @@ import (
 // Error categories, for use with errors.Is.
 var (
 	ErrNotExist   = errors.New("object does not exist")
-	ErrExist      = errors.New("object already exists")
 	ErrFull       = errors.New("the store is full")
 	ErrDenied     = errors.New("access denied")
 	ErrInvalidURL = errors.New("invalid store URL")
@@ -32,8 +31,6 @@ var (
 type Store interface {
 	// Put creates or replaces an object.
 	Put(ctx context.Context, key string, data []byte) error
-	// Create is like Put, but returns ErrExist if the key has an object with other contents.
-	Create(ctx context.Context, key string, data []byte) error
 	// Get returns up to length bytes from offset on, and fewer only at the end of the object. length must be
 	// positive. It returns ErrNotExist if there is no such object.
 	Get(ctx context.Context, key string, offset, length int64) ([]byte, error)
@@ -77,9 +74,9 @@ func (o *Options) timeout(size int64) time.Duration {
 // Open returns the store at location, without accessing it. The forms of location are:
 //
 //	PATH, file:///PATH
-//	s3://BUCKET[/PREFIX][?endpoint=http[s]://HOST[:PORT]&region=REGION]
+//	s3://BUCKET[/PREFIX][?endpoint=http[s]://HOST[:PORT]&region=REGION&sse=AES256|aws:kms&sse-kms-key-id=KEY]
 //
-// An error wraps ErrInvalidURL. It does not quote location, which may contain a password by mistake.
+// An error about location wraps ErrInvalidURL. It does not quote location, which may contain a password by mistake.
 func Open(location string, opts Options) (Store, error) {
 	scheme, rest, hasScheme := strings.Cut(location, ":")
 	switch {

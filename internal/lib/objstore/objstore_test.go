@@ -1,10 +1,13 @@
 package objstore
 
 import (
+	"encoding/pem"
 	"errors"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"os"
+	"path/filepath"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -24,6 +27,8 @@ func TestOpenRejectsInvalidURLsWithoutQuotingThem(t *testing.T) {
 		"s3://bucket?secret=hunter2":              "only parameters",
 		"s3://bucket?endpoint=http://a/hunter2":   "endpoint must have the form",
 		"s3://bucket?endpoint=host:9000":          "endpoint must have the form",
+		"s3://bucket?sse=hunter2":                 "sse=AES256",
+		"s3://bucket?sse-kms-key-id=hunter2":      "sse=aws:kms",
 		"s3://host:9000/bucket":                   "no valid bucket name",
 		"s3:///a":                                 "no valid bucket name",
 		"s3:/bucket":                              "s3://BUCKET/PREFIX",
@@ -40,9 +45,7 @@ func TestOpenRejectsInvalidURLsWithoutQuotingThem(t *testing.T) {
 }
 
 func newMemDir(fsys vfs.FS, opts Options) *dir {
-	d := newDir(fsys, "/backups/store", opts)
-	d.link = func(string, string) error { return errors.ErrUnsupported }
-	return d
+	return newDir(fsys, "/backups/store", opts)
 }
 
 func TestDirectoryWritesSurvivePowerLoss(t *testing.T) {
@@ -63,14 +66,10 @@ func TestDirectoryWritesSurvivePowerLoss(t *testing.T) {
 	previous := "none"
 	for _, next := range []string{"created", "replaced", "none"} {
 		crashes = nil
-		switch next {
-		case "created":
-			require.NoError(t, d.Create(t.Context(), "a/b/c", []byte(next)))
-			require.ErrorIs(t, d.Create(t.Context(), "a/b/c", []byte("other")), ErrExist)
-		case "replaced":
-			require.NoError(t, d.Put(t.Context(), "a/b/c", []byte(next)))
-		default:
+		if next == "none" {
 			require.NoError(t, d.Delete(t.Context(), "a/b/c"))
+		} else {
+			require.NoError(t, d.Put(t.Context(), "a/b/c", []byte(next)))
 		}
 		for _, crashed := range crashes {
 			require.Contains(t, []string{previous, next}, read(crashed))
@@ -134,6 +133,58 @@ func TestS3ErrorsNameTheFixAndNoCredential(t *testing.T) {
 			require.NotErrorIs(t, err, ErrNotExist, c.code)
 		}
 	}
+}
+
+func TestS3RequestsEncryptionAndNoCondition(t *testing.T) {
+	headers := make(chan http.Header, 1)
+	plain := openTestServer(t, 0, func(w http.ResponseWriter, r *http.Request) {
+		if r.Header.Get("X-Amz-Server-Side-Encryption") == "" {
+			w.WriteHeader(http.StatusForbidden)
+			_, _ = fmt.Fprint(w, "<Error><Code>AccessDenied</Code></Error>")
+			return
+		}
+		headers <- r.Header
+	})
+	require.ErrorContains(t, plain.Put(t.Context(), "a", nil), "sse=AES256")
+	for parameters, want := range map[string][2]string{
+		"&sse=AES256":  {"AES256", ""},
+		"&sse=aws:kms": {"aws:kms", ""},
+		"&sse=aws:kms&sse-kms-key-id=arn:aws:kms:r:1:key/k": {"aws:kms", "arn:aws:kms:r:1:key/k"},
+	} {
+		s, err := Open(plain.URL()+parameters, Options{AccessKeyID: "id", SecretAccessKey: "key"})
+		require.NoError(t, err)
+		require.NoError(t, s.Put(t.Context(), "a", nil))
+		h := <-headers
+		require.Equal(t, want[0], h.Get("X-Amz-Server-Side-Encryption"))
+		require.Equal(t, want[1], h.Get("X-Amz-Server-Side-Encryption-Aws-Kms-Key-Id"))
+		require.Empty(t, h.Get("If-None-Match"))
+	}
+}
+
+func TestS3TrustsPrivateCAOnlyIfVariableNamesIt(t *testing.T) {
+	server := httptest.NewTLSServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+	defer server.Close()
+	bundle := filepath.Join(t.TempDir(), "ca.pem")
+	open := func() (Store, error) {
+		return Open("s3://bucket?region=r&endpoint="+server.URL, Options{AccessKeyID: "id", SecretAccessKey: "key"})
+	}
+	t.Setenv("AWS_CA_BUNDLE", bundle)
+	_, err := open()
+	require.ErrorContains(t, err, "failed to read AWS_CA_BUNDLE")
+	require.NoError(t, os.WriteFile(bundle, []byte("text"), 0o600))
+	_, err = open()
+	require.ErrorContains(t, err, "has no certificate")
+	certificate := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw})
+	require.NoError(t, os.WriteFile(bundle, certificate, 0o600))
+	s, err := open()
+	require.NoError(t, err)
+	require.NoError(t, s.Put(t.Context(), "a", nil))
+
+	t.Setenv("AWS_CA_BUNDLE", "")
+	s, err = open()
+	require.NoError(t, err)
+	_, err = http.Get(server.URL) //nolint:bodyclose // it fails as a Put does, which would retry for ten seconds
+	require.ErrorContains(t, s.(*s3).explainError(err), "set AWS_CA_BUNDLE or SSL_CERT_FILE")
 }
 
 func TestS3OperationsHaveDeadlines(t *testing.T) {

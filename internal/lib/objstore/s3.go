@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"encoding/base64"
 	"encoding/binary"
 	"errors"
@@ -20,6 +22,7 @@ import (
 
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
+	"github.com/minio/minio-go/v7/pkg/encrypt"
 	"github.com/minio/minio-go/v7/pkg/s3utils"
 )
 
@@ -31,30 +34,32 @@ const (
 	maxReadAttempts = 3
 	// credentialsTimeout bounds a request to the instance metadata service, which is unreachable outside AWS.
 	credentialsTimeout = 5 * time.Second
+	encryptionHint     = "the parameter sse=AES256, or sse=aws:kms with an optional sse-kms-key-id=KEY"
 )
 
 // s3 is a Store whose objects are in a bucket.
 type s3 struct {
-	client   *minio.Client
-	bucket   string
-	prefix   string // Empty, or ends with a slash.
-	endpoint string
-	url      string
-	opts     Options
+	client     *minio.Client
+	bucket     string
+	prefix     string // Empty, or ends with a slash.
+	endpoint   string
+	url        string
+	opts       Options
+	encryption encrypt.ServerSide // Nil selects the default of the bucket.
 }
 
 func openS3(u *url.URL, opts Options) (Store, error) {
 	query, err := url.ParseQuery(u.RawQuery)
 	for name, values := range query {
-		if name != "endpoint" && name != "region" || len(values) > 1 {
+		if !slices.Contains([]string{"endpoint", "region", "sse", "sse-kms-key-id"}, name) || len(values) > 1 {
 			err = ErrInvalidURL
 		}
 	}
 	s := &s3{bucket: u.Host, opts: opts}
 	switch {
 	case err != nil:
-		return nil, invalidURL("its only parameters are endpoint and region; for credentials, set " +
-			opts.credentialsHint())
+		return nil, invalidURL("its only parameters are endpoint, region, sse and sse-kms-key-id; " +
+			"for credentials, set " + opts.credentialsHint())
 	case s3utils.CheckValidBucketName(s.bucket) != nil || u.Port() != "":
 		return nil, invalidURL("it has no valid bucket name; use s3://BUCKET/PREFIX?endpoint=http://HOST:PORT")
 	case (opts.AccessKeyID == "") != (opts.SecretAccessKey == ""):
@@ -70,17 +75,59 @@ func openS3(u *url.URL, opts Options) (Store, error) {
 		endpoint.String() != endpoint.Scheme+"://"+endpoint.Host {
 		return nil, invalidURL("the endpoint must have the form http://HOST:PORT or https://HOST:PORT")
 	}
+	if s.encryption, err = parseEncryption(query); err != nil {
+		return nil, err
+	}
+	transport, err := newTransport(endpoint.Scheme == "https")
+	if err != nil {
+		return nil, err
+	}
 	s.url = u.String()
 	s.client, err = minio.New(endpoint.Host, &minio.Options{
 		Creds:      newCredentials(opts),
 		Secure:     endpoint.Scheme == "https",
 		Region:     cmp.Or(query.Get("region"), os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION")),
 		MaxRetries: maxS3Attempts,
+		Transport:  transport,
 	})
 	if err != nil {
 		return nil, invalidURL(err.Error())
 	}
 	return s, nil
+}
+
+// parseEncryption returns the encryption that the parameters of a URL request, or nil. They have the names and the
+// values of the AWS CLI's options.
+func parseEncryption(query url.Values) (none encrypt.ServerSide, _ error) {
+	switch mode, key := query.Get("sse"), query.Get("sse-kms-key-id"); {
+	case mode == "aws:kms":
+		return encrypt.NewSSEKMS(key, nil)
+	case mode == "AES256" && key == "":
+		return encrypt.NewSSE(), nil
+	case mode == "" && key == "":
+		return none, nil
+	}
+	return nil, invalidURL("server-side encryption needs " + encryptionHint)
+}
+
+// newTransport returns the client's default transport, which trusts the CAs of the system and of SSL_CERT_FILE, with
+// the CAs of AWS_CA_BUNDLE in addition.
+func newTransport(isSecure bool) (*http.Transport, error) {
+	transport, err := minio.DefaultTransport(isSecure)
+	path := os.Getenv("AWS_CA_BUNDLE")
+	if err != nil || !isSecure || path == "" {
+		return transport, err
+	}
+	bundle, err := os.ReadFile(path)
+	if err != nil {
+		return nil, fmt.Errorf("failed to read AWS_CA_BUNDLE: %w", err)
+	}
+	system, _ := x509.SystemCertPool() // The bundle suffices on a system without CAs.
+	transport.TLSClientConfig.RootCAs = cmp.Or(transport.TLSClientConfig.RootCAs, system, x509.NewCertPool())
+	if !transport.TLSClientConfig.RootCAs.AppendCertsFromPEM(bundle) {
+		return nil, fmt.Errorf("invalid AWS_CA_BUNDLE: %s has no certificate in the PEM format", path)
+	}
+	return transport, nil
 }
 
 // newCredentials returns the credentials in opts, or else those of the environment, the shared credentials file,
@@ -140,6 +187,10 @@ func (s *s3) explainError(err error) error {
 	if err == nil {
 		return nil
 	}
+	if rejected, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
+		return fmt.Errorf("the certificate of %s is not trusted: %w; check the endpoint in the URL, and for a private "+
+			"CA, set AWS_CA_BUNDLE or SSL_CERT_FILE to its PEM file", s.endpoint, rejected.Err)
+	}
 	resp, ok := errors.AsType[minio.ErrorResponse](err)
 	if !ok {
 		if request, ok := errors.AsType[*url.Error](err); ok {
@@ -150,8 +201,6 @@ func (s *s3) explainError(err error) error {
 	switch resp.Code {
 	case "NoSuchKey":
 		return ErrNotExist
-	case "PreconditionFailed":
-		return ErrExist
 	case "NoSuchBucket":
 		return fmt.Errorf("bucket %s does not exist at %s; create it, or correct the URL", s.bucket, s.endpoint)
 	case "InvalidAccessKeyId", "SignatureDoesNotMatch", "ExpiredToken", "InvalidToken":
@@ -183,35 +232,25 @@ func causeOf(request *url.Error) string {
 }
 
 func (s *s3) Put(ctx context.Context, key string, data []byte) error {
-	return s.write(ctx, key, data, false)
-}
-
-func (s *s3) Create(ctx context.Context, key string, data []byte) error {
-	err := s.write(ctx, key, data, true)
-	if errors.Is(err, ErrExist) {
-		// A retry after a lost response conflicts with its own first attempt.
-		if existing, getErr := s.Get(ctx, key, 0, int64(len(data))+1); getErr == nil && bytes.Equal(existing, data) {
-			return nil
-		}
-	}
-	return err
-}
-
-func (s *s3) write(ctx context.Context, key string, data []byte, isConditional bool) error {
 	// The server verifies the CRC-32C, which costs far less than a signed SHA-256 of the body.
 	crc := binary.BigEndian.AppendUint32(nil, crc32.Checksum(data, crc32.MakeTable(crc32.Castagnoli)))
 	opts := minio.PutObjectOptions{
 		DisableMultipart:     true,
 		DisableContentSha256: true,
 		UserMetadata:         map[string]string{"X-Amz-Checksum-Crc32c": base64.StdEncoding.EncodeToString(crc)},
+		ServerSideEncryption: s.encryption,
 	}
-	if isConditional {
-		opts.SetMatchETagExcept("*")
-	}
-	return s.run(ctx, "write", key, int64(len(data)), func(ctx context.Context, name string) error {
+	var resp minio.ErrorResponse
+	err := s.run(ctx, "write", key, int64(len(data)), func(ctx context.Context, name string) error {
 		_, err := s.client.PutObject(ctx, s.bucket, name, bytes.NewReader(data), int64(len(data)), opts)
+		resp = minio.ToErrorResponse(err)
 		return err
 	})
+	// A bucket policy that requires encryption gives the same response as a missing permission.
+	if resp.Code == "AccessDenied" || strings.Contains(strings.ToLower(resp.Code+resp.Message), "encrypt") {
+		return fmt.Errorf("%w; if the bucket requires server-side encryption, the URL needs %s", err, encryptionHint)
+	}
+	return err
 }
 
 func (s *s3) Get(ctx context.Context, key string, offset, length int64) (data []byte, err error) {

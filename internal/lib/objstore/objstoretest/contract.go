@@ -4,10 +4,8 @@ package objstoretest
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"sync"
-	"sync/atomic"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
@@ -19,12 +17,11 @@ import (
 // Run tests the contract of objstore.Store. open returns an empty store.
 func Run(t *testing.T, open func(*testing.T) objstore.Store) {
 	for name, test := range map[string]func(*testing.T, objstore.Store){
-		"ranges":             testRanges,
-		"conditional writes": testConditionalWrites,
-		"atomic writes":      testAtomicWrites,
-		"listing":            testListing,
-		"invalid keys":       testInvalidKeys,
-		"cancellation":       testCancellation,
+		"ranges":        testRanges,
+		"atomic writes": testAtomicWrites,
+		"listing":       testListing,
+		"invalid keys":  testInvalidKeys,
+		"cancellation":  testCancellation,
 	} {
 		t.Run(name, func(t *testing.T) { test(t, open(t)) })
 	}
@@ -46,30 +43,6 @@ func testRanges(t *testing.T, s objstore.Store) {
 	}
 	_, err = s.Get(t.Context(), "a/b", 0, 1)
 	require.ErrorIs(t, err, objstore.ErrNotExist)
-}
-
-func testConditionalWrites(t *testing.T, s objstore.Store) {
-	const contenders = 4
-	var winner, wins atomic.Int32
-	var wg sync.WaitGroup
-	for i := range int32(contenders) {
-		wg.Go(func() {
-			if err := s.Create(t.Context(), "a/b", []byte{byte(i)}); !errors.Is(err, objstore.ErrExist) {
-				assert.NoError(t, err)
-				winner.Store(i)
-				wins.Add(1)
-			}
-		})
-	}
-	wg.Wait()
-	require.EqualValues(t, 1, wins.Load())
-	data, err := s.Get(t.Context(), "a/b", 0, 10)
-	require.NoError(t, err)
-	require.Equal(t, []byte{byte(winner.Load())}, data)
-	require.NoError(t, s.Create(t.Context(), "a/b", data), "the winner may repeat its write")
-	require.Equal(t, []string{"a/b"}, listKeys(t, s, "a"))
-	require.NoError(t, s.Delete(t.Context(), "a/b"))
-	require.NoError(t, s.Create(t.Context(), "a/b", []byte("new")))
 }
 
 func testAtomicWrites(t *testing.T, s objstore.Store) {
@@ -125,7 +98,7 @@ func listKeys(t *testing.T, s objstore.Store, dir string) (keys []string) {
 func callAll(ctx context.Context, s objstore.Store, key string) []error {
 	_, getErr := s.Get(ctx, key, 0, 1)
 	_, listErr := s.List(ctx, key)
-	return []error{getErr, listErr, s.Put(ctx, key, nil), s.Create(ctx, key, nil), s.Delete(ctx, key)}
+	return []error{getErr, listErr, s.Put(ctx, key, nil), s.Delete(ctx, key)}
 }
 
 func testInvalidKeys(t *testing.T, s objstore.Store) {

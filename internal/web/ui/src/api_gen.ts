@@ -651,6 +651,7 @@ export type RecentBackup = {
   topicCount: number
   bytes: number
   copiedBytes: number
+  hasGaps: boolean
 }
 
 export type RegisteredSchema = {

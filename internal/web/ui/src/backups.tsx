@@ -56,6 +56,12 @@ const Schedule = ({ of }: { of: BackupStatus }) => (
       columns={[
         { title: 'ID', class: 'wrap', value: b => b.id },
         {
+          title: 'State',
+          value: b => (b.hasGaps ? 'Has gaps' : 'Complete'),
+          render: b =>
+            b.hasGaps ? <Badge kind="bad">Has gaps</Badge> : <Badge kind="good">Complete</Badge>,
+        },
+        {
           title: 'Started',
           class: 'nowrap',
           value: b => b.start,
