@@ -303,6 +303,11 @@ func featureSuites() []suite {
 			{configuration: fromKafka(), full: disaster + `-kills "${KILLS:-2}" -kafka`, release: "KILLS=1"},
 		},
 	}, {
+		name: "backup-streams", doc: "A Kafka Streams application loses no output after a restore", needs: "langs",
+		full:    `compat_test -tags langs ./clients/langs -run TestBackup -backups "${BACKUPS:-20}"`,
+		notInCI: variantOfSuite,
+		release: "BACKUPS=4",
+	}, {
 		name: "backups3", doc: "Backups in SeaweedFS: kills before each write, wrong credentials, memory",
 		needs:   "s3 root",
 		full:    s3 + `-megabytes 1000`,
@@ -477,18 +482,19 @@ func clientSuites() []suite {
 	const langs = `compat_test -tags langs -parallel 3 ./clients/langs `
 	return []suite{{
 		name: "langs", doc: "Python, Node.js and Java clients, and Kafka Streams", needs: "langs",
-		full: langs + `-skip TestStreamsProtocol`,
+		full: langs + `-skip 'TestStreamsProtocol|TestBackup'`,
 		// test-full covers reauthentication and restarts under load with Go clients.
-		short: langs + `-skip 'TestStreamsProtocol|TestReauthenticationUnderLoad|TestRollingRestart'`,
+		short: langs + `-skip 'TestStreamsProtocol|TestBackup|TestReauthenticationUnderLoad|TestRollingRestart'`,
 		variants: []variant{{
 			configuration: onCluster(),
-			full:          langs + `-skip 'TestAdmin|TestStreamsProtocol|TestRestartedConsumer'`,
+			full:          langs + `-skip 'TestAdmin|TestStreamsProtocol|TestBackup|TestRestartedConsumer'`,
 		}, {
 			configuration: onKafka(), notInCI: validatesTests, release: enduranceOnly,
 			full: `fresh_kafka group.min.session.timeout.ms=1000 group.consumer.min.session.timeout.ms=1000 ` +
 				`group.consumer.session.timeout.ms=5000 group.consumer.min.heartbeat.interval.ms=100 ` +
 				`group.consumer.heartbeat.interval.ms=500 && MINIKAFKA_TEST_BOOTSTRAP=$kafka ` +
-				langs + `-skip 'TestStreams|TestClientsFollow|TestAdmin|TestFaultInjectionExamples|TestRestartedConsumer'`,
+				langs + `-skip 'TestStreams|TestBackup|TestClientsFollow|TestAdmin|` +
+				`TestFaultInjectionExamples|TestRestartedConsumer'`,
 		}},
 	}, {
 		name:    "schemas",

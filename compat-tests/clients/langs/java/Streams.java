@@ -25,7 +25,8 @@ import org.apache.kafka.streams.state.KeyValueStore;
  * Runs a word count (PREFIX-lines to PREFIX-counts) and a stream-stream join (PREFIX-left and
  * PREFIX-right to PREFIX-joined) with exactly_once_v2. Every count update is written, so a
  * read_committed consumer must see consecutive counts for each word. The argument endpoint selects
- * group.protocol=streams. Any input line other than "leave" prints the interactive query routes.
+ * group.protocol=streams, and fetchWaitMs makes each fetch wait that long for more records.
+ * Any input line other than "leave" prints the interactive query routes.
  */
 public final class Streams {
     public static void main(String[] argv) throws Exception {
@@ -42,6 +43,9 @@ public final class Streams {
         config.putAll(Map.of("default.key.serde", Serdes.StringSerde.class, "default.value.serde", Serdes.StringSerde.class));
         if (args.containsKey("endpoint")) {
             config.putAll(Map.of("group.protocol", "streams", "application.server", args.get("endpoint")));
+        }
+        if (args.containsKey("fetchWaitMs")) {
+            config.putAll(Map.of("main.consumer.fetch.min.bytes", 1 << 20, "main.consumer.fetch.max.wait.ms", args.get("fetchWaitMs")));
         }
         KafkaStreams streams = new KafkaStreams(topology(args.get("prefix")).build(), config);
         streams.setStateListener((now, before) -> Worker.emit("state", now));
