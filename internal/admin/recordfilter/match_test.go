@@ -47,3 +47,20 @@ func TestTextMatchesBytesOfKeyWithoutSchema(t *testing.T) {
 	matches, _ := f.Match(r, nil)
 	require.True(t, matches)
 }
+
+func TestFieldConditionsCompareTimesAsInstants(t *testing.T) {
+	value := []byte(`{"at":"2030-01-31T10:00:00.5Z","local":"2030-01-31T10:00:00","day":"2030-01-31",` +
+		`"time":"10:00:00.25","span":"10.500s","text":"later"}`)
+	for field, want := range map[string]bool{
+		"at=2030-01-31T10:00:00.500Z": true, "at!=2030-01-31T10:00:00.500Z": false, "at>2030-01-31T10:00:00Z": true,
+		"at>2030-01-31T11:00:00+02:00": true, "at<2030-01-31T09:30-01:00": true, "at<2030-01-31 10:01": true,
+		"at>2030-01-31": true, "at<2030-02": true, "local=2030-01-31T10:00:00.000": true, "day=2030-01-31": true,
+		"day>2030-01-31": false, "time=10:00:00.250": true, "time>9:30": true, "span>9s": true, "span=10.5s": true,
+		"text>2030-01-31": true, "text=2030-01-31": false,
+	} {
+		f, err := New(Conditions{Fields: []string{field}})
+		require.NoError(t, err)
+		matches, _ := f.Match(&admin.Record{Value: value}, nil)
+		require.Equal(t, want, matches, field)
+	}
+}

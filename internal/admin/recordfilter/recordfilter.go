@@ -9,6 +9,7 @@ import (
 	"math/big"
 	"strconv"
 	"strings"
+	"time"
 	"unicode/utf8"
 
 	"minikafka/internal/admin"
@@ -185,12 +186,18 @@ func fieldCondition(field string) (condition, error) {
 	}
 	number := parseJSONNumber(operand)
 	operand = jsonText([]byte(operand))
+	instant, isTime := parseTime(operand)
 	return func(r *admin.Record) (bool, error) {
 		value := lookupJSON(content(r.Value, &r.DecodedValue), segments)
 		if value == nil {
 			return false, r.DecodedValue.Err
 		}
 		text := jsonText(value)
+		if isTime {
+			if t, ok := parseTime(text); ok {
+				return accepted[t.Compare(instant)+1], nil
+			}
+		}
 		if number == nil {
 			return accepted[strings.Compare(text, operand)+1], nil
 		}
@@ -260,4 +267,22 @@ func parseJSONNumber(text string) *big.Float {
 	}
 	n, _, _ := big.ParseFloat(text, 10, precision, big.ToNearestEven)
 	return n
+}
+
+// parseTime parses a timestamp, a date or a time of day in ISO 8601, or a Protobuf duration such as "1.5s". Their
+// texts have varying decimals and offsets, so they do not sort in time order. A value without an offset is in UTC.
+func parseTime(text string) (_ time.Time, ok bool) {
+	if d, err := time.ParseDuration(text); err == nil && strings.HasSuffix(text, "s") {
+		return time.Time{}.Add(d), true
+	}
+	text = strings.Replace(text, " ", "T", 1)
+	for _, layout := range []string{
+		time.RFC3339, "2006-01-02T15:04:05", "2006-01-02T15:04Z07:00", "2006-01-02T15:04", time.DateOnly,
+		time.TimeOnly, "15:04",
+	} {
+		if t, err := time.Parse(layout, text); err == nil { // It also accepts decimals after the seconds.
+			return t, true
+		}
+	}
+	return time.Time{}, false
 }
