@@ -29,8 +29,7 @@ type javaVerdict struct {
 }
 
 func startAvroOracle(t *testing.T) func(reader, writer string, sample bool) javaVerdict {
-	java := startWorker(t, "java", "-Xmx200m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Dfile.encoding=UTF-8",
-		"-Dslf4j.internal.verbosity=ERROR", "-cp", installed("java/classes")+":"+installed("java/jars/*"), "AvroOracle")
+	java := startJava(t, "java", "AvroOracle")
 	return func(reader, writer string, sample bool) (verdict javaVerdict) {
 		java.call(t, map[string]any{"reader": reader, "writer": writer, "sample": sample}, &verdict)
 		return verdict
@@ -159,6 +158,7 @@ func TestGeneratedAvroPairsMatchJava(t *testing.T) {
 	for _, outcome := range []string{
 		"invalid", "compatible", "TYPE_MISMATCH", "NAME_MISMATCH", "FIXED_SIZE_MISMATCH", "MISSING_ENUM_SYMBOLS",
 		"MISSING_UNION_BRANCH", "READER_FIELD_MISSING_DEFAULT_VALUE", "AMBIGUOUS_FIELD_ALIAS",
+		"READER_FIELD_INVALID_DEFAULT_VALUE",
 	} {
 		assert.Positive(t, outcomes[outcome], "the generator never reached %s", outcome)
 	}

@@ -53,6 +53,13 @@ func startWorker(t *testing.T, program string, args ...string) *worker {
 	return &worker{cmd, in, bufio.NewReader(out)}
 }
 
+// startJava runs a class from one of the directories that the setup script has installed.
+func startJava(t *testing.T, dir, class string) *worker {
+	t.Helper()
+	return startWorker(t, "java", "-Xmx200m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Dfile.encoding=UTF-8",
+		"-Dslf4j.internal.verbosity=ERROR", "-cp", installed(dir+"/classes")+":"+installed(dir+"/jars/*"), class)
+}
+
 func (w *worker) call(t *testing.T, request, response any) {
 	t.Helper()
 	watchdog := time.AfterFunc(callTimeout, func() { _ = w.cmd.Process.Kill() })

@@ -116,6 +116,30 @@ func TestAvroCompatibilityRules(t *testing.T) {
 	})
 }
 
+func TestAvroReaderNeedsUsableDefault(t *testing.T) {
+	const inner = `{"type":"record","name":"I","fields":[{"name":"a","type":"int"}]}`
+	writer := mustParse(t, Avro, avroRecord(""))
+	for _, c := range []struct{ typ, usable, unusable string }{
+		{`"string"`, `""`, `null`},
+		{`"int"`, `0`, `"0"`},
+		{`"boolean"`, `false`, `"false"`},
+		{`["null","long"]`, `1`, `"null"`},
+		{`{"type":"array","items":"int"}`, `[1]`, `["x"]`},
+		{`{"type":"enum","name":"E","symbols":["A"]}`, `"A"`, `"B"`},
+		{inner, `{"a":1}`, `{}`},
+		{`["null","R"]`, `null`, `{}`}, // It would contain itself without end.
+		{avroDecimal, `"\u0000"`, `0`},
+		{avroTimestamp, `0`, `"2030-01-31T09:30:00Z"`},
+	} {
+		withDefault := func(value string) *Schema { return mustParse(t, Avro, avroField(c.typ+`,"default":`+value)) }
+		require.Empty(t, CanRead(withDefault(c.usable), writer), c.typ)
+		found := CanRead(withDefault(c.unusable), writer)
+		require.Len(t, found, 1, c.typ)
+		require.Equal(t, "READER_FIELD_INVALID_DEFAULT_VALUE", found[0].Rule)
+		require.Empty(t, CanRead(withDefault(c.unusable), withDefault(c.usable)), "the reader needs no default")
+	}
+}
+
 const (
 	avroDecimal   = `{"type":"bytes","logicalType":"decimal","precision":20,"scale":2}`
 	avroTimestamp = `{"type":"long","logicalType":"timestamp-millis"}`

@@ -6,6 +6,7 @@
 package schemaformat
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
@@ -40,6 +41,7 @@ type Schema struct {
 	parsed      parsedSchema
 	printed     base.Printed
 	key         string
+	equivalence string
 	memoryBytes int64
 	standalone  bool // the schema has no references
 }
@@ -87,9 +89,15 @@ func parse(src *Source, strict bool) (_ *Schema, err error) {
 	if n := max(len(s.printed.Text), len(s.printed.Normalized)); strict && n > MaxSchemaBytes {
 		return nil, base.TooLargef("its printed form has %d bytes, and the limit is %d", n, MaxSchemaBytes)
 	}
-	sum := sha256.Sum256([]byte(string(s.typ) + "\n" + s.printed.Identity))
-	s.key, s.printed.Identity = hex.EncodeToString(sum[:]), ""
+	s.key = s.hash(s.printed.Identity)
+	s.equivalence = s.hash(cmp.Or(s.printed.Inlined, s.printed.Normalized))
+	s.printed.Identity, s.printed.Inlined = "", ""
 	return s, nil
+}
+
+func (s *Schema) hash(form string) string {
+	sum := sha256.Sum256([]byte(string(s.typ) + "\n" + form))
+	return hex.EncodeToString(sum[:])
 }
 
 // Type returns the schema's type.
@@ -106,6 +114,16 @@ func (s *Schema) Normalized() string { return s.printed.Normalized }
 // Key returns the identity of the parsed form as 64 hexadecimal digits. A .proto file and its
 // descriptor have the same key. The key does not cover the contents of references.
 func (s *Schema) Key() string { return s.key }
+
+// EquivalenceKey is like Key, but also equal for schemas that have the same Normalized form, and for Avro schemas
+// that differ only in whether they define a type or reference it.
+func (s *Schema) EquivalenceKey() string { return s.equivalence }
+
+// IsOptionalReference reports whether two schemas with one EquivalenceKey are equivalent although only one has a
+// reference of this name. The key covers the contents of Avro references, and some Protobuf files are built in.
+func IsOptionalReference(typ Type, name string) bool {
+	return typ == Avro || typ == Protobuf && protobuf.IsBuiltIn(name)
+}
 
 // MemoryBytes returns an upper estimate of the memory that the schema retains, with its references.
 func (s *Schema) MemoryBytes() int64 { return s.memoryBytes }

@@ -70,7 +70,7 @@ import "google/protobuf/descriptor.proto";
 message M {
   required string s = 1 [default = "a\"b", (weight) = 1.5, (weight) = inf];
   optional bytes b = 2 [default = "\000\377"];
-  optional float f = 3 [default = 1e+10];
+  optional float f = 3 [default = 1e10];
   optional E e = 4 [default = B];
   repeated int32 p = 5 [packed = true];
   oneof o {
@@ -191,6 +191,22 @@ func TestProtobufKeepsUndeclaredOptions(t *testing.T) {
 	plain, err := s.Format("ignore_extensions")
 	require.NoError(t, err)
 	require.NotContains(t, plain, "level")
+}
+
+// Square Wire, the parser of Confluent's Java clients, reads a number or a name as one word without a plus sign.
+func TestProtobufOptionsKeepNumbersAndNamesTogether(t *testing.T) {
+	for value, want := range map[string]string{
+		`{min:-90, max:90}`:           `{ min : -90 , max : 90 }`,
+		`{min : - 90 , max : 90}`:     `{ min : -90 , max : 90 }`,
+		`{a:[-1.5e-3,-inf] b{c:-.5}}`: `{ a : [ -1.5e-3 , -inf ] b { c : -.5 } }`,
+		`{[a.b]:1. c:"x - 1 . \" y"}`: `{ [ a.b ] : 1. c : "x - 1 . \" y" }`,
+		`{[a.com/b.C]{}}`:             `{ [ a.com/b.C ] { } }`,
+		`-2500000.5`:                  `-2.5000005e06`,
+	} {
+		s := mustParse(t, Protobuf, `syntax = "proto3"; message M { double a = 1 [(acme.range) = `+value+`]; }`)
+		require.Contains(t, s.Text(), "[(acme.range) = "+want+"];")
+		require.Equal(t, s.Text(), mustParse(t, Protobuf, s.Text()).Text())
+	}
 }
 
 func TestProtobufBuiltInImportsCompile(t *testing.T) {

@@ -5,6 +5,8 @@ import java.io.BufferedReader;
 import java.io.ByteArrayOutputStream;
 import java.io.InputStreamReader;
 import java.nio.charset.StandardCharsets;
+import java.util.HashSet;
+import java.util.Set;
 import org.apache.avro.AvroRuntimeException;
 import org.apache.avro.Schema;
 import org.apache.avro.SchemaCompatibility;
@@ -12,6 +14,7 @@ import org.apache.avro.generic.GenericDatumWriter;
 import org.apache.avro.io.Encoder;
 import org.apache.avro.io.EncoderFactory;
 import org.apache.avro.util.RandomData;
+import org.apache.avro.util.internal.Accessor;
 
 /** Reads one {"reader", "writer", "sample"} per line, and prints Apache Avro's view of it. */
 public class AvroOracle {
@@ -24,6 +27,7 @@ public class AvroOracle {
             Schema reader = parse(request, "reader", response);
             Schema writer = parse(request, "writer", response);
             if (reader != null && writer != null) {
+                removeInvalidDefaults(reader, new HashSet<>());
                 response.put("compatible", compatible(reader, writer));
             }
             if (writer != null && request.path("sample").asBoolean()) {
@@ -33,7 +37,7 @@ public class AvroOracle {
         }
     }
 
-    /** Confluent's registry does not validate defaults either. */
+    /** Defaults are not validated, as in Confluent's registry up to 8.1. */
     static Schema parse(JsonNode request, String role, ObjectNode response) {
         try {
             Schema schema = new Schema.Parser().setValidateDefaults(false).parse(request.get(role).asText());
@@ -42,6 +46,33 @@ public class AvroOracle {
         } catch (RuntimeException e) {
             response.put(role + "Error", e.toString());
             return null;
+        }
+    }
+
+    /** SchemaCompatibility counts any default, but a reader fails on one that Java considers invalid. */
+    static void removeInvalidDefaults(Schema schema, Set<String> visited) throws Exception {
+        switch (schema.getType()) {
+            case ARRAY -> removeInvalidDefaults(schema.getElementType(), visited);
+            case MAP -> removeInvalidDefaults(schema.getValueType(), visited);
+            case UNION -> {
+                for (Schema branch : schema.getTypes()) {
+                    removeInvalidDefaults(branch, visited);
+                }
+            }
+            case RECORD -> {
+                if (!visited.add(schema.getFullName())) {
+                    return;
+                }
+                for (Schema.Field field : schema.getFields()) {
+                    if (field.hasDefaultValue() && !field.schema().isValidDefault(Accessor.defaultValue(field))) {
+                        var member = Schema.Field.class.getDeclaredField("defaultValue");
+                        member.setAccessible(true);
+                        member.set(field, null);
+                    }
+                    removeInvalidDefaults(field.schema(), visited);
+                }
+            }
+            default -> { }
         }
     }
 

@@ -8,14 +8,18 @@ import (
 )
 
 // CanRead applies the schema resolution rules of the Avro specification. The verdicts and the rule
-// names are those of org.apache.avro.SchemaCompatibility, which ignores logical types.
+// names are those of org.apache.avro.SchemaCompatibility, which ignores logical types. Unlike that class,
+// it also checks each default that the reader needs, because reading fails if one does not match its type.
 func CanRead(reader, writer *Schema) []base.Incompatibility {
-	var c checker
+	c := checker{defaults: converter{budget: base.MaxRecordBytes, inDefault: true, standardOnly: true}}
 	c.Checker = base.NewChecker(c.compare)
 	return c.Run(func() base.Problems { return c.Check(reader.root, writer.root, nil) })
 }
 
-type checker struct{ *base.Checker[*node] }
+type checker struct {
+	*base.Checker[*node]
+	defaults converter // Its budget covers all defaults of the comparison.
+}
 
 func (c *checker) compare(r, w *node, path *base.Path) base.Problems {
 	switch {
@@ -133,9 +137,21 @@ func (c *checker) compareFields(r, w *node, path *base.Path) base.Problems {
 			problems.Add(c.Problemf("READER_FIELD_MISSING_DEFAULT_VALUE", fieldPath, "the writer does not write "+
 				`this field, and the reader has no default value for it; add a "default" to the field %q, `+
 				`or if it was renamed, list the writer's name in its "aliases"`, f.name))
+		default:
+			problems.Add(c.checkDefault(f, fieldPath))
 		}
 	}
 	return problems
+}
+
+func (c *checker) checkDefault(f *field, path *base.Path) base.Problems {
+	_, err := c.defaults.convert(f.typ, f.defaultValue, nil)
+	if err == nil {
+		return nil
+	}
+	return c.Problemf("READER_FIELD_INVALID_DEFAULT_VALUE", path, "the writer does not write this field, and the "+
+		`reader cannot use its default value (%v); give the field %q a "default" of its type, or for the default `+
+		`null, a union that starts with "null"`, err, f.name)
 }
 
 // matchingFields returns the fields of the record w that have the name or an alias of f.

@@ -44,6 +44,8 @@ type converter struct {
 	depth  int
 	// inDefault is set within a default value, which is always in Avro's standard encoding.
 	inDefault bool
+	// standardOnly rejects the readable forms of logical types, which other implementations do not know.
+	standardOnly bool
 	// loss grows with each number that is rounded, and more for a float than for a double.
 	loss int
 }
@@ -97,7 +99,7 @@ func (c *converter) convertScalar(n *node, v *jsontree.Value, path *base.Path) (
 			return nil, path.Errorf("%s is not a symbol of %s, such as %q", v, n, n.symbols[:min(len(n.symbols), 10)])
 		}
 		return v.Text, nil
-	case n.logical.layout != "" && v.Kind == jsontree.String:
+	case n.logical.layout != "" && v.Kind == jsontree.String && !c.standardOnly:
 		return n.logical.parseTime(v, path)
 	case (n.kind == "int" || n.kind == "long") && v.Kind == jsontree.Number:
 		return convertInteger(n, v, path)
@@ -155,14 +157,14 @@ func isRounded(literal string, value float64, bits int) bool {
 
 func (c *converter) convertBytes(n *node, v *jsontree.Value, path *base.Path) (any, error) {
 	switch {
-	case n.logical.isDecimal() && v.Kind == jsontree.Number:
+	case n.logical.isDecimal() && v.Kind == jsontree.Number && !c.standardOnly:
 		return c.convertDecimal(n, v, path)
-	case n.logical.name == "duration" && v.Kind == jsontree.Object:
+	case n.logical.name == "duration" && v.Kind == jsontree.Object && !c.standardOnly:
 		return parseDuration(v, path)
 	case v.Kind != jsontree.String:
 		return nil, typeMismatch(n, v, path)
 	}
-	if data, ok := parseUUID(v.Text); ok && n.logical.name == "uuid" {
+	if data, ok := parseUUID(v.Text); ok && n.logical.name == "uuid" && !c.standardOnly {
 		return data, nil
 	}
 	data := make([]byte, 0, len(v.Text))

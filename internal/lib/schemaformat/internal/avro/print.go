@@ -17,7 +17,14 @@ func (s *Schema) Print() (base.Printed, error) {
 		return base.Printed{}, err
 	}
 	normalized, err := s.print(printer{external: s.imported, sorted: true})
-	return base.Printed{Text: text, Normalized: normalized, Identity: text}, err
+	printed := base.Printed{Text: text, Normalized: normalized, Identity: text}
+	if len(s.imported) > 0 {
+		// An inlined form that exceeds the limits cannot be registered, so nothing has to equal it.
+		if inlined, err := s.print(printer{sorted: true}); err == nil {
+			printed.Inlined = inlined
+		}
+	}
+	return printed, err
 }
 
 // Format supports "resolved", which includes the definitions of referenced types.

@@ -103,8 +103,9 @@ func (f File) WrapError(err error) error {
 	return fmt.Errorf("in reference %s: %w", Quote(f.Name), err)
 }
 
-// Printed holds the printed forms of a schema. Identity is hashed to form its key.
-type Printed struct{ Text, Normalized, Identity string }
+// Printed holds the printed forms of a schema. Identity is hashed to form its key. Inlined is Normalized with
+// the definitions of its references, or "" if the schema has no such form.
+type Printed struct{ Text, Normalized, Identity, Inlined string }
 
 // Abbreviate returns s, or about limit bytes from its start and end if it is longer.
 func Abbreviate(s string, limit int) string {

@@ -28,6 +28,12 @@ func embeddedFile(path string) (string, bool) {
 	return string(text), err == nil
 }
 
+// IsBuiltIn reports whether a schema can import path without a reference.
+func IsBuiltIn(path string) bool {
+	_, isEmbedded := embeddedFile(path)
+	return isEmbedded || wellKnownFile(path) != nil
+}
+
 // wellKnownFile returns a file that the Protobuf runtime provides, or nil.
 func wellKnownFile(path string) protoreflect.FileDescriptor {
 	for _, file := range []protoreflect.FileDescriptor{

@@ -203,7 +203,8 @@ func formatFloat(value float64, bits int) string {
 	case value == 0 && math.Signbit(value):
 		return "-0.0"
 	}
-	return strconv.FormatFloat(value, 'g', -1, bits)
+	// Square Wire, the parser of Confluent's Java clients, ends a number at a plus sign.
+	return strings.Replace(strconv.FormatFloat(value, 'g', -1, bits), "e+", "e", 1)
 }
 
 func formatUninterpreted(option *descriptorpb.UninterpretedOption) string {
@@ -224,11 +225,33 @@ func formatUninterpreted(option *descriptorpb.UninterpretedOption) string {
 	case option.DoubleValue != nil:
 		value = formatFloat(option.GetDoubleValue(), 64)
 	case option.AggregateValue != nil:
-		value = "{ " + option.GetAggregateValue() + " }"
+		value = "{ " + joinTokens(option.GetAggregateValue()) + " }"
 	case option.IdentifierValue == nil:
 		value = quote(string(option.GetStringValue()), false)
 	}
 	return strings.Join(parts, ".") + " = " + value
+}
+
+// joinTokens removes the spaces that the compiler puts within negative numbers and qualified names, as in "- 90"
+// and "[ a . b ]". Square Wire cannot parse those.
+func joinTokens(aggregate string) string {
+	var out []byte
+	isJoined := true // Whether the next token follows without a space.
+	for rest := aggregate; rest != ""; {
+		length := 0
+		for length < len(rest) && rest[length] != ' ' {
+			length += tokenLength(rest[length:]) // A string may contain spaces.
+		}
+		token := rest[:length]
+		rest = strings.TrimLeft(rest[length:], " ")
+		isSeparator := token == "." || token == "/"
+		if !isJoined && !isSeparator {
+			out = append(out, ' ')
+		}
+		out = append(out, token...)
+		isJoined = isSeparator || token == "-"
+	}
+	return string(out)
 }
 
 // quote returns a string literal. Unprintable bytes, and if binary all bytes beyond ASCII, are octal.
