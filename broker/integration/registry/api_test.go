@@ -177,6 +177,11 @@ func TestConfigsInheritFromContextAndRegistry(t *testing.T) {
 	c.expect("GET /config/s", "", `{"compatibilityLevel":"FULL","normalize":true}`)
 	c.ok("PUT /config/s", `{"compatibility":"FORWARD"}`)
 	c.expect("DELETE /config/s", "", `{"compatibilityLevel":"FORWARD","normalize":true}`)
+	c.ok("PUT /config/s", `{"normalize":true,"validateNewSchemas":false}`)
+	c.ok("PUT /config/s", `{"normalize":null}`)
+	c.expect("GET /config/s", "", `{"compatibilityLevel":"FULL","validateNewSchemas":false}`)
+	c.ok("PUT /config/s", `{"validateNewSchemas":null}`)
+	c.fails(40408, "GET /config/s", "")
 	c.expect("DELETE /config", "", `{"compatibilityLevel":"FULL"}`)
 	c.expect("GET /config", "", `{"compatibilityLevel":"BACKWARD"}`)
 
@@ -349,11 +354,66 @@ func TestModesRestrictChanges(t *testing.T) {
 func TestInvalidNewSchemaNeedsValidationOff(t *testing.T) {
 	c := start(t)
 	invalidDefault := request(record("R", `{"name":"a","type":"int","default":"x"}`, `{"name":"b-c","type":"int"}`))
-	c.fails(42201, "POST /subjects/s/versions", invalidDefault)
+	for _, route := range []string{"POST /subjects/s/versions", "POST /compatibility/subjects/s/versions"} {
+		require.Contains(t, c.fails(42201, route, invalidDefault),
+			"validateNewSchemas: minikafka schema config s --validate-new-schemas false")
+	}
 	c.ok("PUT /config/s", `{"validateNewSchemas":false}`)
 	id := c.register("s", invalidDefault)
 	c.ok("DELETE /config/s", "")
 	require.Equal(t, id, c.register("s", invalidDefault), "a stored schema stays usable")
+	c.ok("POST /compatibility/subjects/s/versions", strings.ReplaceAll(invalidDefault, ",", ", "))
+}
+
+func TestOldClientsGetOnlyOriginalMembers(t *testing.T) {
+	current := start(t)
+	old := current
+	old.prepare = func(r *http.Request) { r.Header.Del(registryspec.AcceptUnknownHeader) }
+	old.expect("GET /schemas", "", `[]`)
+	old.expect("POST /subjects/s/versions", request(`"int"`), `{"id":1}`)
+	const version = `{"subject":"s","version":1,"id":1,"schema":"\"int\""}`
+	old.expect("POST /subjects/s", request(`"int"`), version)
+	old.expect("GET /subjects/s/versions/latest", "", version)
+	old.expect("GET /schemas", "", "["+version+"]")
+	old.expect("GET /schemas/ids/1", "", `{"schema":"\"int\""}`)
+	old.expect("GET /schemas/ids/1/schema", "", `"int"`)
+	require.NotEmpty(t, decodeVersion(current.ok("GET /schemas/ids/1", "")).GUID)
+	old.ok("DELETE /subjects/s", "")
+	old.expect("GET /subjects/s/versions/1?deleted=true", "", version)
+
+	old.expect("POST /subjects/j/versions", request(`{}`, asJSON), `{"id":2}`)
+	old.expect("GET /schemas/ids/2", "", `{"schemaType":"JSON","schema":"{}"}`)
+	const rules = `"ruleSet":{"domainRules":[{"name":"encrypt"}]}`
+	current.register("r", request(`"int"`, rules))
+	old.expect("POST /subjects/r/versions", request(`"int"`), request(`"int"`, `"id":3,"version":1`, rules))
+}
+
+func TestRejectionsAreJSONAndNameTheirSetting(t *testing.T) {
+	c := start(t)
+	c.register("s", request(`"int"`))
+	for _, tc := range []struct {
+		globalMode, request, body string
+		code                      int
+		want                      string
+	}{
+		{"READWRITE", "POST /subjects/s/versions", numbered(1), 409, "schema config s --compatibility NONE"},
+		{"READWRITE", "PUT /mode", `{"mode":"IMPORT"}`, 42205, "schema mode --set IMPORT --force"},
+		{"READWRITE", "POST /subjects/a%20b/versions", request(`"int"`, `"id":7`), 42205, "mode 'a b' --set IMPORT"},
+		{"IMPORT", "POST /subjects/t/versions", numbered(1), 42205, "schema mode --set READWRITE"},
+		{"READONLY", "POST /subjects/t/versions", numbered(1), 42205, "schema mode --set READWRITE"},
+		{"READONLY", "DELETE /subjects/s", "", 42205, "schema mode --set READWRITE"},
+		{"READWRITE", "PUT /config/:.frozen:t", `{"normalize":true}`, 42205, "schema mode :.frozen: --set READWRITE"},
+		{"READONLY_OVERRIDE", "PUT /config/:.frozen:t", `{"normalize":true}`, 42205, "schema mode --set READWRITE"},
+	} {
+		c.ok("PUT /mode/:.frozen:", `{"mode":"READONLY"}`)
+		c.ok("PUT /mode?force=true", `{"mode":"`+tc.globalMode+`"}`)
+		assert.Contains(t, c.fails(tc.code, tc.request, tc.body), tc.want)
+	}
+	c.prepare = func(r *http.Request) { r.Host = "schemas.example.com:8081" }
+	require.Regexp(t, `^{"error_code":421,"message":".*schemas.example.com.*minikafka.http.allowed.hosts"}`,
+		c.fails(421, "GET /subjects", ""))
+	c.prepare = func(r *http.Request) { r.Header.Set("Sec-Fetch-Site", "cross-site") }
+	require.Contains(t, c.fails(403, "GET /subjects", ""), `{"error_code":403,`)
 }
 
 func TestHostileSchemasAreRejectedWithoutIO(t *testing.T) {

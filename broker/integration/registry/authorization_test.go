@@ -197,6 +197,7 @@ func TestACLsCannotBeEvaded(t *testing.T) {
 	writer.ok("GET /subjects/shared/versions/1", "")
 	writer.ok(fmt.Sprint("GET /schemas/ids/", shared), "")
 	writer.expect(fmt.Sprintf("GET /schemas/ids/%d/subjects", shared), "", `[]`)
+	admin.register("shared", request(record("Shared", optionalField)))
 	writer.fails(40301, "GET /subjects/shared/versions/latest", "")
 	require.Equal(t, id, writer.register("t-key", using("Shared")))
 	writer.fails(40301, "POST /subjects/t/versions", using("Shared"))
@@ -239,6 +240,54 @@ func TestACLsCannotBeEvaded(t *testing.T) {
 	require.Equal(t, http.StatusOK, admin.try(fmt.Sprint("GET /schemas/ids/", secret), "").status)
 	require.Equal(t, http.StatusOK, writer.try(fmt.Sprint("GET /schemas/ids/", shared), "").status)
 	require.NotEqual(t, http.StatusOK, writer.try(fmt.Sprint("GET /schemas/ids/", secret), "").status)
+}
+
+func TestProducerFindsOnlyTheImportsOfItsSchemas(t *testing.T) {
+	s := startSecuredCluster(t)
+	admin := s.as(s.leader, "admin")
+	file := func(text string, members ...string) string {
+		return request(`syntax = "proto3"; `+text, append(members, asProtobuf)...)
+	}
+	money := func(fields string) string {
+		return file(`import "unit.proto"; message Money { Unit unit = 1; `+fields+`}`,
+			referenceTo("unit.proto", "unit.proto", 1))
+	}
+	order := func(fields string, version int) string {
+		return file(`import "money.proto"; message Order { Money total = 1; `+fields+`}`,
+			referenceTo("money.proto", "money.proto", version))
+	}
+	imports := map[string]string{"unit.proto": file(`message Unit {}`), "money.proto": money("")}
+	ids := map[string]int{"unit.proto": admin.register("unit.proto", imports["unit.proto"])}
+	ids["money.proto"] = admin.register("money.proto", imports["money.proto"])
+	writer, reader := s.as(3-s.leader, "write"), s.as(3-s.leader, "describe")
+	denial := writer.fails(40301, "POST /subjects/money.proto", money(""))
+	admin.register("t-key", order("", 1))
+
+	for path, c := range s.paths("write") {
+		for subject, body := range imports {
+			want := versionBody{ID: ids[subject], Version: 1}
+			assert.Equal(t, want, idAndVersion(c.ok("POST /subjects/"+subject, body)), path)
+			assert.Equal(t, want, idAndVersion(c.ok("POST /subjects/"+subject+"/versions", body)), path)
+			assert.Equal(t, want, idAndVersion(c.ok("GET /subjects/"+subject+"/versions/latest", "")), path)
+		}
+	}
+	reader.ok("POST /subjects/money.proto", money(""))
+	reader.fails(40301, "POST /subjects/money.proto/versions", money(""))
+	s.as(s.leader, "nobody").fails(40301, "POST /subjects/money.proto", money(""))
+
+	// The response does not show whether the subject has another schema.
+	admin.register("money.proto", money("int64 secret = 2;"))
+	for _, guess := range []string{money("int64 secret = 2;"), money("int64 wrong = 2;")} {
+		require.Equal(t, denial, writer.fails(40301, "POST /subjects/money.proto?deleted=true", guess))
+		writer.fails(40301, "POST /subjects/money.proto/versions", guess)
+		writer.fails(40301, "POST /compatibility/subjects/money.proto/versions/1", guess)
+	}
+	writer.fails(40301, "GET /subjects/money.proto/versions/latest", "")
+	admin.expect("GET /subjects/money.proto/versions", "", `[1,2]`)
+
+	// A new version can keep its subject's references, but not add one.
+	writer.register("t-key", order("string note = 2;", 1))
+	writer.fails(40301, "POST /subjects/t-key/versions", order("string note = 2;", 2))
 }
 
 func TestNodesNeedNoFurtherACL(t *testing.T) {

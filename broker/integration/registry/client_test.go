@@ -86,6 +86,7 @@ func (c client) try(request, body string) response {
 		return response{body: err.Error()}
 	}
 	req.Header.Set("Content-Type", registryspec.ContentType)
+	req.Header.Set(registryspec.AcceptUnknownHeader, "true")
 	if c.prepare != nil {
 		c.prepare(req)
 	}

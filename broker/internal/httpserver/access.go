@@ -57,7 +57,7 @@ func newAccessPolicy(v *config.Values, secured func() bool) (*accessPolicy, erro
 // protect returns a handler that enforces the policy on mux. A route that it does not know is
 // restricted to local clients on a secured node.
 func (p *accessPolicy) protect(mux *http.ServeMux) http.Handler {
-	return p.resolving(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	return p.resolving(http.Error, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		_, pattern := mux.Handler(r)
 		switch unrestricted := !p.secured() || IsLocalRequest(r); {
 		case pattern == "GET /metrics" && !p.mayReadMetrics(r):
@@ -80,11 +80,11 @@ func (p *accessPolicy) protect(mux *http.ServeMux) http.Handler {
 }
 
 // resolving returns a handler that passes the result of resolveClient to next.
-func (p *accessPolicy) resolving(next http.Handler) http.Handler {
+func (p *accessPolicy) resolving(writeError errorWriter, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		r, err := p.resolveClient(r)
 		if err != nil {
-			http.Error(w, err.Error(), http.StatusBadRequest)
+			writeError(w, err.Error(), http.StatusBadRequest)
 			return
 		}
 		next.ServeHTTP(w, r)

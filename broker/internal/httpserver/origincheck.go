@@ -16,7 +16,7 @@ import (
 // rejectCrossOrigin rejects cross-origin browser requests, including GET: a page that cannot read
 // the response can still load the broker. Top-level navigation is allowed, except to /api/ and
 // /debug/. Frames are not, since they load without user action.
-func rejectCrossOrigin(next http.Handler) http.Handler {
+func rejectCrossOrigin(writeError errorWriter, next http.Handler) http.Handler {
 	protection := http.NewCrossOriginProtection()
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		checked := r
@@ -26,7 +26,7 @@ func rejectCrossOrigin(next http.Handler) http.Handler {
 			checked.Method = http.MethodPost     // CrossOriginProtection always allows GET.
 		}
 		if err := protection.Check(checked); err != nil {
-			http.Error(w, err.Error(), http.StatusForbidden)
+			writeError(w, err.Error(), http.StatusForbidden)
 			return
 		}
 		w.Header().Set("X-Content-Type-Options", "nosniff")
@@ -37,7 +37,7 @@ func rejectCrossOrigin(next http.Handler) http.Handler {
 
 // requireAllowedHost rejects requests whose Host header is not a name of this broker. This prevents
 // DNS rebinding, where a remote page points its own name at the broker to become same-origin.
-func requireAllowedHost(opts Options, next http.Handler) http.Handler {
+func requireAllowedHost(opts Options, writeError errorWriter, next http.Handler) http.Handler {
 	names := slices.Clone(config.Get(opts.Config, config.HTTPAllowedHosts))
 	for _, address := range slices.Concat(
 		config.Get(opts.Config, config.HTTPListeners), config.Get(opts.Config, config.SchemaRegistryListeners),
@@ -54,7 +54,7 @@ func requireAllowedHost(opts Options, next http.Handler) http.Handler {
 		host := hostname(r.Host)
 		if !isRebindingSafeHost(host) &&
 			!slices.ContainsFunc(names, func(allowed string) bool { return strings.EqualFold(allowed, host) }) {
-			http.Error(
+			writeError(
 				w,
 				fmt.Sprintf("host %q is not allowed; if it is a name of this broker, add it to %s",
 					host, config.HTTPAllowedHosts.Name()),

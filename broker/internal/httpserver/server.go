@@ -70,6 +70,7 @@ func Listen(opts Options, mux *http.ServeMux) (*Server, error) {
 	mountPprof(mux)
 	return listen(opts, service{
 		key: config.HTTPListeners, protect: func(p *accessPolicy) http.Handler { return p.protect(mux) },
+		writeError:  http.Error,
 		bindWarning: "failed to bind default HTTP address; running without HTTP server (choose another address with --http)",
 	})
 }
@@ -78,7 +79,9 @@ func Listen(opts Options, mux *http.ServeMux) (*Server, error) {
 // whose RemoteAddr, URL.Scheme and TLS describe the original client.
 func ListenRegistry(opts Options, api http.Handler) (*Server, error) {
 	return listen(opts, service{
-		key: config.SchemaRegistryListeners, protect: func(p *accessPolicy) http.Handler { return p.resolving(api) },
+		key:        config.SchemaRegistryListeners,
+		protect:    func(p *accessPolicy) http.Handler { return p.resolving(writeRegistryError, api) },
+		writeError: writeRegistryError,
 		bindWarning: "failed to bind the schema registry's default address; this node does not serve it, " +
 			"and serializers that use this address reach another process (set " +
 			config.SchemaRegistryListeners.Name() + ")",
@@ -86,10 +89,19 @@ func ListenRegistry(opts Options, api http.Handler) (*Server, error) {
 	})
 }
 
+// errorWriter sends an error response, like http.Error.
+type errorWriter func(w http.ResponseWriter, message string, status int)
+
+// writeRegistryError sends the error object of the registry's REST API. Serializers display no other body.
+func writeRegistryError(w http.ResponseWriter, message string, status int) {
+	WriteJSON(w, status, map[string]any{"error_code": status, "message": message})
+}
+
 // service describes one of a node's HTTP servers.
 type service struct {
 	key          config.Key[[]string] // Lists the addresses.
 	protect      func(*accessPolicy) http.Handler
+	writeError   errorWriter
 	bindWarning  string
 	writeTimeout time.Duration // Zero allows streaming responses.
 }
@@ -117,7 +129,7 @@ func listen(opts Options, svc service) (*Server, error) {
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	s := &Server{configured: addresses[0], cancel: cancel, server: &http.Server{
-		Handler:     requireAllowedHost(opts, rejectCrossOrigin(svc.protect(policy))),
+		Handler:     requireAllowedHost(opts, svc.writeError, rejectCrossOrigin(svc.writeError, svc.protect(policy))),
 		ConnState:   endHandshakeLimit,
 		ReadTimeout: readTimeout, WriteTimeout: svc.writeTimeout, IdleTimeout: idleTimeout,
 		MaxHeaderBytes: MaxHeaderBytes,

@@ -149,7 +149,8 @@ func (a *HTTPAuthenticator) checkAnonymous(c httpClient, all, reachable []*liste
 	if isSecured {
 		return errors.New("send the password, token or client certificate that you use as a Kafka client")
 	}
-	return errors.New("the broker does not serve Kafka clients on this address; connect from its host via localhost")
+	return errors.New("the broker does not serve Kafka clients on this address; " +
+		"connect from its host via localhost, or add the address to the config listeners")
 }
 
 // verifyCertificate returns the principal of the client's certificate, or "" if no listener derives one from it.
@@ -180,7 +181,9 @@ func (a *HTTPAuthenticator) verifyCertificate(c httpClient, reachable []*listene
 // verifyHeader returns the principal of a password or a bearer token.
 func (a *HTTPAuthenticator) verifyHeader(r *http.Request, c httpClient, reachable []*listener) (string, error) {
 	if !c.isLocal && r.URL.Scheme != "https" {
-		return "", errors.New("credentials from another host are accepted only over HTTPS")
+		return "", fmt.Errorf("credentials from another host are accepted only over HTTPS; "+
+			"use an https:// address in %s, or add the proxy that terminates TLS to %s",
+			config.SchemaRegistryListeners.Name(), config.HTTPTrustedProxies.Name())
 	}
 	listeners := slices.DeleteFunc(slices.Clone(reachable), func(l *listener) bool {
 		return !l.usesSASL() || l.requiresClientCertificate() && l.verifyChain(c.chain) != nil

@@ -71,6 +71,14 @@ func (c *call) decodeConfigRequest() (*configRequest, map[string]json.RawMessage
 		return nil, nil, err
 	}
 	_ = json.Unmarshal(marshal(r), &changes) // It is an object.
+	for _, name := range []string{"compatibility", "alias", "compatibilityGroup", "normalize", "validateNewSchemas"} {
+		if string(all[name]) == "null" { // As in Confluent's registry, that removes the field.
+			changes[name] = all[name]
+		}
+	}
+	if len(changes) == 0 { // The request most likely misspells the level's field.
+		return nil, nil, invalidLevel()
+	}
 	if level, ok := changes["compatibility"]; ok {
 		changes["compatibilityLevel"] = level
 		delete(changes, "compatibility")
@@ -78,18 +86,20 @@ func (c *call) decodeConfigRequest() (*configRequest, map[string]json.RawMessage
 	return r, changes, nil
 }
 
+func invalidLevel() error {
+	return newError(codeInvalidLevel, "Invalid compatibility level. Set the field compatibility to NONE, BACKWARD, "+
+		"FORWARD, FULL, BACKWARD_TRANSITIVE, FORWARD_TRANSITIVE or FULL_TRANSITIVE.")
+}
+
 // validate also converts the level to upper case.
 func (r *configRequest) validate(scope string) error {
-	isValidLevel := *r != configRequest{} // An empty request most likely misspells the level's field.
 	if r.Compatibility != nil {
 		*r.Compatibility = strings.ToUpper(*r.Compatibility)
-		_, _, _, isValidLevel = parseLevel(*r.Compatibility)
+		if _, _, _, ok := parseLevel(*r.Compatibility); !ok {
+			return invalidLevel()
+		}
 	}
 	switch {
-	case !isValidLevel:
-		return newError(codeInvalidLevel,
-			"Invalid compatibility level. Set the field compatibility to NONE, BACKWARD, "+
-				"FORWARD, FULL, BACKWARD_TRANSITIVE, FORWARD_TRANSITIVE or FULL_TRANSITIVE.")
 	case r.CompatibilityGroup != nil && len(*r.CompatibilityGroup) > maxSubjectBytes:
 		return newError(codeTooLarge, "The compatibility group exceeds %d bytes.", maxSubjectBytes)
 	case r.Alias == nil || *r.Alias == "":
@@ -119,7 +129,7 @@ func (c *call) updateConfig(ctx context.Context) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	c.audit("Changed schema config", "subject", scope, "changes", string(marshal(r)))
+	c.audit("Changed schema config", "subject", scope, "changes", string(marshal(changes)))
 	return r, nil
 }
 
@@ -135,7 +145,7 @@ func (c *call) deleteConfig(ctx context.Context) (any, error) {
 			return nil, subjectNotFound(scope)
 		}
 		previous = m.describeConfig(scope, false)
-		return m.tombstones(recordKey{Type: keyConfig, Subject: scope}), m.checkMutable(scope)
+		return m.tombstones(recordKey{Type: keyConfig, Subject: scope}), m.settingsOf(scope).checkMutable(scope)
 	})
 	if err != nil {
 		return nil, err

@@ -133,8 +133,8 @@ func (c *call) readRequestedVersion(ctx context.Context) (*version, error) {
 		var referenced *version
 		key, includeDeleted := versionKey{c.subject, c.number}, c.flag("deleted")
 		err := c.read(ctx, func(m *Machine) error {
-			v := m.version(key)
-			if v != nil && (includeDeleted || !v.deleted) && m.findReadableSubject([]*version{v}, c.mayRead) != "" {
+			v, _ := m.findVersion(key, includeDeleted) // A caller without the ACL must not learn why it is absent.
+			if v != nil && m.findReadableSubject([]*version{v}, c.mayRead) != "" {
 				referenced = v
 			}
 			return nil

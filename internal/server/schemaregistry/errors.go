@@ -3,6 +3,8 @@ package schemaregistry
 import (
 	"errors"
 	"fmt"
+	"regexp"
+	"strings"
 
 	"minikafka/internal/spec/registryspec"
 )
@@ -57,7 +59,8 @@ func newError(code int, format string, args ...any) *apiError {
 	const maxMessageBytes = 16 << 10 // Messages quote the request.
 	message := fmt.Sprintf(format, args...)
 	if len(message) > maxMessageBytes {
-		message = message[:maxMessageBytes] + "..."
+		// The end has the advice.
+		message = message[:maxMessageBytes/2] + "..." + message[len(message)-maxMessageBytes/2:]
 	}
 	return &apiError{Code: code, Message: message}
 }
@@ -85,6 +88,14 @@ func errorResponse(err error) *registryspec.Response {
 		status /= 10
 	}
 	return &registryspec.Response{Status: status, Retriable: e.retriable, Body: marshal(e)}
+}
+
+// settingCommand returns the command line that changes the config or the mode of a scope, for error messages.
+func settingCommand(setting, scope, flags string) string {
+	if needsQuotes, _ := regexp.MatchString(`[^\w.:/-]`, scope); needsQuotes { // The pattern is valid.
+		scope = "'" + strings.ReplaceAll(scope, "'", `'\''`) + "'"
+	}
+	return strings.TrimSpace("minikafka schema "+setting+" "+scope) + " " + flags
 }
 
 func subjectNotFound(subject string) error {

@@ -3,10 +3,12 @@ package schemaregistry
 import (
 	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
 	"io"
 	"net/http"
 	"strconv"
+	"strings"
 
 	"minikafka/internal/server/registryapi"
 	"minikafka/internal/server/security"
@@ -31,9 +33,48 @@ func (s *Service) Handler(authenticate registryapi.Authenticator) http.Handler {
 			return
 		}
 		resp := s.Serve(r.Context(), req)
+		if resp.Status == http.StatusOK && !strings.EqualFold(r.Header.Get(registryspec.AcceptUnknownHeader), "true") {
+			resp = s.omitNewMembers(req, resp)
+		}
 		release()
 		s.writeResponse(w, resp)
 	})
+}
+
+// originalVersion holds the members of a schema or a version that a client gets without AcceptUnknownHeader.
+type originalVersion struct {
+	Subject string `json:"subject,omitempty"`
+	Version int32  `json:"version,omitempty"`
+	ID      *int32 `json:"id,omitempty"`
+	schemaBody
+}
+
+// omitNewMembers converts a successful response for clients that fail on unknown members, such as Confluent's
+// Java client up to 6.0. Forwarded and cached responses are complete, so that they suit every client.
+// Metadata and rules always remain: clients that predate the header must still run the rules, such as encryption.
+func (s *Service) omitNewMembers(req *registryspec.Request, resp *registryspec.Response) *registryspec.Response {
+	c, err := s.newCall(req)
+	if err != nil || !c.route.hasSchemas {
+		return resp
+	}
+	// The leader has encoded the body, so decoding cannot fail.
+	var result any
+	if c.route.isList {
+		var versions []originalVersion
+		_ = json.Unmarshal(resp.Body, &versions)
+		for i := range versions {
+			versions[i].GUID = ""
+		}
+		result = versions
+	} else {
+		var v originalVersion
+		_ = json.Unmarshal(resp.Body, &v)
+		v.GUID = ""
+		if result = v; c.route.api == apiRegister && v.Metadata == nil && v.RuleSet == nil {
+			result = map[string]*int32{"id": v.ID}
+		}
+	}
+	return &registryspec.Response{Status: resp.Status, Body: marshal(result)}
 }
 
 // readRequest authenticates r and only then reads its body. release frees the body's memory.

@@ -146,10 +146,36 @@ func (m *Machine) findReadableSubject(versions []*version, mayRead func(subject 
 	return ""
 }
 
+// referencedVersions returns the versions of subject that a schema of an allowed subject references, directly or not.
+func (m *Machine) referencedVersions(subject string, isAllowed func(subject string) bool) []*version {
+	return slices.DeleteFunc(slices.Clone(m.subjects[subject]), func(v *version) bool {
+		return m.findReadableSubject(m.referrers[v.versionKey], isAllowed) == ""
+	})
+}
+
 // settings holds the config and the mode that apply to a scope.
 type settings struct {
 	mode, level, compatibilityGroup string
 	normalize, validateNewSchemas   bool
+	modeScope                       string // The scope that sets mode.
+}
+
+// readWriteCommand returns the command line that changes the mode to READWRITE.
+func (s settings) readWriteCommand() string {
+	return settingCommand("mode", s.modeScope, "--set "+modeReadWrite)
+}
+
+// checkMutable returns an error unless the mode allows changes to scope, to which s applies.
+func (s settings) checkMutable(scope string) error {
+	if s.mode == modeReadWrite || s.mode == modeImport {
+		return nil
+	}
+	name := "Subject " + scope
+	if scope == globalScope {
+		name = "The registry"
+	}
+	return newError(codeNotPermitted, "%s is in read-only mode (%s). To allow changes, run: %s",
+		name, s.mode, s.readWriteCommand())
 }
 
 // settingsOf takes each value from the most specific scope that sets it.
@@ -157,8 +183,8 @@ func (m *Machine) settingsOf(scope string) settings {
 	s := settings{mode: modeReadWrite, level: defaultLevel, validateNewSchemas: true}
 	scopes := enclosingScopes(scope)
 	for _, scope := range slices.Backward(scopes[:]) {
-		if s.mode != modeReadOnlyOverride {
-			s.mode = cmp.Or(m.modes[scope], s.mode)
+		if s.mode != modeReadOnlyOverride && m.modes[scope] != "" {
+			s.mode, s.modeScope = m.modes[scope], scope
 		}
 		if c := m.configs[scope]; c != nil {
 			s.level = cmp.Or(c.Level, s.level)

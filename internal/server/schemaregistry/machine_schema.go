@@ -47,15 +47,22 @@ func newDigest(parts ...string) digest {
 }
 
 // schema is the content that an ID stands for. The versions with that ID share it. It is immutable, except
-// for parsedKey.
+// for keys.
 type schema struct {
 	schemaBody
 	// references, metadata and ruleSet are canonical forms of those fields, or empty.
 	references, metadata, ruleSet string
 	// textIdentity is equal for schemas with the same type, text, references, metadata and rules.
 	textIdentity digest
-	// parsedKey is the hash of schemaformat.Schema.Key. It is nil until the text has been parsed.
-	parsedKey atomic.Pointer[digest]
+	// keys is nil until the text has been parsed.
+	keys atomic.Pointer[parsedKeys]
+}
+
+// parsedKeys holds the hashes of Key and EquivalenceKey of a schemaformat.Schema.
+type parsedKeys struct{ equal, equivalent digest }
+
+func newParsedKeys(parsed *schemaformat.Schema) *parsedKeys {
+	return &parsedKeys{newDigest(parsed.Key()), newDigest(parsed.EquivalenceKey())}
 }
 
 // newSchema computes the canonical forms, and the GUID unless b has one.
@@ -93,11 +100,30 @@ func (s *schema) identity(form string) digest {
 
 // parsedIdentity is like textIdentity for the parsed form. ok is false if the text has not been parsed.
 func (s *schema) parsedIdentity() (_ digest, ok bool) {
-	key := s.parsedKey.Load()
-	if key == nil {
+	keys := s.keys.Load()
+	if keys == nil {
 		return digest{}, false
 	}
-	return s.identity(string(key[:])), true
+	return s.identity(string(keys.equal[:])), true
+}
+
+// hasEquivalentReferences reports whether one schema has all references of the other, and the rest are optional.
+// Replacing a reference is always a change, because it changes which version is protected from deletion.
+func hasEquivalentReferences(a, b *schema) bool {
+	if len(a.References) < len(b.References) {
+		a, b = b, a
+	}
+	rest := map[reference]bool{}
+	for _, r := range b.References {
+		rest[r] = true
+	}
+	for _, r := range a.References {
+		if !rest[r] && !schemaformat.IsOptionalReference(a.formatType(), r.Name) {
+			return false
+		}
+		delete(rest, r)
+	}
+	return len(rest) == 0
 }
 
 func (s *schema) computeGUID() string {

@@ -26,18 +26,6 @@ func (m *Machine) tombstones(keys ...recordKey) (records []coordinator.Record) {
 	return records
 }
 
-// checkMutable returns an error unless the mode of scope allows changes.
-func (m *Machine) checkMutable(scope string) error {
-	switch mode := m.settingsOf(scope).mode; {
-	case mode == modeReadWrite, mode == modeImport:
-		return nil
-	case scope == globalScope:
-		return newError(codeNotPermitted, "The registry is in read-only mode (%s).", mode)
-	default:
-		return newError(codeNotPermitted, "Subject %s is in read-only mode (%s).", scope, mode)
-	}
-}
-
 // basis is the state on which the checks of a registration depend.
 type basis struct {
 	settings
@@ -191,7 +179,7 @@ func (m *Machine) deleteSubject(subject string, permanent bool) ([]*version, []c
 // checkDeletable returns an error if the versions, which have one subject and are sorted, are read-only or
 // still needed. A soft-deleted referrer prevents only permanent deletion: its ID must remain decodable.
 func (m *Machine) checkDeletable(doomed []*version, permanent bool) error {
-	if err := m.checkMutable(doomed[0].subject); err != nil {
+	if err := m.settingsOf(doomed[0].subject).checkMutable(doomed[0].subject); err != nil {
 		return err
 	}
 	for _, v := range doomed {
@@ -235,9 +223,9 @@ func (m *Machine) settingsTombstones(scope string) []coordinator.Record {
 	return m.tombstones(recordKey{Type: keyConfig, Subject: scope}, recordKey{Type: keyMode, Subject: scope})
 }
 
-// updateConfig returns the record that changes the given fields of a scope's config.
+// updateConfig returns the records that change the given fields of a scope's config. Null removes a field.
 func (m *Machine) updateConfig(scope string, changes map[string]json.RawMessage) ([]coordinator.Record, error) {
-	if err := m.checkMutable(scope); err != nil {
+	if err := m.settingsOf(scope).checkMutable(scope); err != nil {
 		return nil, err
 	}
 	fields := map[string]json.RawMessage{}
@@ -245,6 +233,10 @@ func (m *Machine) updateConfig(scope string, changes map[string]json.RawMessage)
 		maps.Copy(fields, old.fields)
 	}
 	maps.Copy(fields, changes)
+	maps.DeleteFunc(fields, func(_ string, value json.RawMessage) bool { return string(value) == "null" })
+	if len(fields) == 0 {
+		return m.tombstones(recordKey{Type: keyConfig, Subject: scope}), nil
+	}
 	return []coordinator.Record{configRecord(scope, fields)}, nil
 }
 
@@ -254,7 +246,8 @@ func (m *Machine) setMode(scope, mode string, force bool) ([]coordinator.Record,
 		for subject, versions := range m.subjects {
 			if isInScope(subject, scope) && latestVersion(versions, false) != nil {
 				return nil, newError(codeNotPermitted,
-					"Cannot import since found existing subjects. Set force=true to import nevertheless.")
+					"Cannot import since found existing subjects. To import nevertheless, set force=true or run: %s",
+					settingCommand("mode", scope, "--set IMPORT --force"))
 			}
 		}
 	}

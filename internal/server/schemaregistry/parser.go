@@ -81,7 +81,7 @@ func (c *call) resolveSource(ctx context.Context, subject string, body schemaBod
 	return resolved, nil
 }
 
-// parseStored returns the parsed schema of v, and sets its parsedKey unless the error is temporary.
+// parseStored returns the parsed schema of v, and sets its keys unless the error is temporary.
 func (c *call) parseStored(ctx context.Context, v *version) (parsed *schemaformat.Schema, err error) {
 	if parsed = c.service.parsed.get(v.schema); parsed != nil {
 		return parsed, nil
@@ -92,7 +92,7 @@ func (c *call) parseStored(ctx context.Context, v *version) (parsed *schemaforma
 	}
 	switch {
 	case isUnparsable(err):
-		v.schema.parsedKey.CompareAndSwap(nil, new(newDigest("unparsable", v.schema.Text)))
+		v.schema.keys.CompareAndSwap(nil, &parsedKeys{equal: newDigest("unparsable", v.schema.Text)})
 		return nil, newError(codeInvalidSchema,
 			"Stored version %d of subject '%s' cannot be parsed: %v", v.number, v.subject, err)
 	case err != nil:
@@ -101,19 +101,19 @@ func (c *call) parseStored(ctx context.Context, v *version) (parsed *schemaforma
 		}
 		return nil, err
 	}
-	v.schema.parsedKey.CompareAndSwap(nil, new(newDigest(parsed.Key())))
+	v.schema.keys.CompareAndSwap(nil, newParsedKeys(parsed))
 	c.service.parsed.put(v.schema, parsed, parsed.MemoryBytes())
 	return parsed, nil
 }
 
-// parsedKeyOf returns the parsedKey of v's schema. A schema that cannot be parsed equals no other.
-func (c *call) parsedKeyOf(ctx context.Context, v *version) (digest, error) {
-	if v.schema.parsedKey.Load() == nil {
+// parsedKeysOf returns the keys of v's schema. A schema that cannot be parsed equals no other.
+func (c *call) parsedKeysOf(ctx context.Context, v *version) (*parsedKeys, error) {
+	if v.schema.keys.Load() == nil {
 		if _, err := c.parseStored(ctx, v); err != nil && !isUnparsable(err) {
-			return digest{}, err
+			return nil, err
 		}
 	}
-	return *v.schema.parsedKey.Load(), nil
+	return v.schema.keys.Load(), nil
 }
 
 // indexContext parses the stored schemas that could be equal to s, unless one is already known to be.
@@ -135,7 +135,7 @@ func (c *call) indexContext(ctx context.Context, name string, s *schema) error {
 			if i > 0 && time.Now().After(deadline) {
 				break
 			}
-			if _, err := c.parsedKeyOf(ctx, v); err != nil {
+			if _, err := c.parsedKeysOf(ctx, v); err != nil {
 				return err
 			}
 		}

@@ -32,6 +32,8 @@ type schemaRequest struct {
 	schemaBody
 	ID      *int32 `json:"id"`
 	Version int32  `json:"version"`
+	// visible, if not nil, lists the only versions of the subject that the request may match.
+	visible []*version
 }
 
 // candidate is a requested schema, prepared against one state of its subject.
@@ -53,6 +55,9 @@ func (c *call) decodeSchemaRequest() (*schemaRequest, error) {
 	}
 	if r.GUID = strings.ToLower(r.GUID); len(r.GUID) != guidLength {
 		r.GUID = ""
+	}
+	if c.route.api != apiRegister {
+		r.ID, r.Version = nil, 0
 	}
 	if r.ID != nil && *r.ID < 0 {
 		r.ID = nil
@@ -143,7 +148,7 @@ func (c *call) prepare(ctx context.Context, r *schemaRequest) (*candidate, error
 		body.Text = r.Text
 	}
 	n.schema = newSchema(body)
-	n.schema.parsedKey.Store(new(newDigest(n.parsed.Key())))
+	n.schema.keys.Store(newParsedKeys(n.parsed))
 	return n, nil
 }
 
@@ -177,48 +182,49 @@ func (c *call) parseCandidate(ctx context.Context, n *candidate, body *schemaBod
 func findStoredText(r *schemaRequest, versions []*version) *version {
 	requested := newSchema(r.schemaBody)
 	for _, v := range slices.Backward(versions) {
-		if v.schema.Text == r.Text && r.hasAttributesOf(requested, v.schema) {
+		if v.schema.Text == r.Text && v.schema.references == requested.references &&
+			r.hasAttributesOf(requested, v.schema) {
 			return v
 		}
 	}
 	return nil
 }
 
-// hasAttributesOf reports whether the requested schema and a stored one differ at most in their text. A request
-// without metadata or rules matches any, because serializers send only the schema.
+// hasAttributesOf reports whether the requested schema and a stored one have the same type, metadata and rules.
+// A request without metadata or rules matches any, because serializers send only the schema.
 func (r *schemaRequest) hasAttributesOf(requested, stored *schema) bool {
-	return requested.Type == stored.Type && requested.references == stored.references &&
+	return requested.Type == stored.Type &&
 		(r.Metadata == nil || requested.metadata == stored.metadata) &&
 		(r.RuleSet == nil || requested.ruleSet == stored.ruleSet)
 }
 
-// findEqual returns the newest of the versions whose parsed form is that of n, or nil.
-func (c *call) findEqual(ctx context.Context, n *candidate, versions []*version) (*version, error) {
+// findParsed returns the newest of the versions that have the parsed form and the references of n. If there is
+// none, it returns the newest equivalent version, or nil. A subject can have both, from an import or from another
+// registry, and the clients of each must keep their ID.
+func (c *call) findParsed(ctx context.Context, n *candidate, versions []*version) (equivalent *version, _ error) {
+	requested := n.schema.keys.Load()
 	for _, v := range slices.Backward(versions) {
-		if !n.request.hasAttributesOf(n.schema, v.schema) {
+		hasSameReferences := v.schema.references == n.schema.references
+		if !n.request.hasAttributesOf(n.schema, v.schema) ||
+			!hasSameReferences && !hasEquivalentReferences(n.schema, v.schema) {
 			continue
 		}
-		isEqual, err := c.hasEqualText(ctx, n, v)
-		if err != nil || isEqual {
-			return v, err
+		if hasSameReferences && v.schema.Text == n.schema.Text {
+			return v, nil
+		}
+		stored, err := c.parsedKeysOf(ctx, v)
+		if err != nil {
+			return nil, err
+		}
+		isEquivalent := stored.equivalent == requested.equivalent
+		if hasSameReferences && (stored.equal == requested.equal || isEquivalent && n.normalize) {
+			return v, nil
+		}
+		if isEquivalent && equivalent == nil && n.request.ID == nil { // An import reproduces its source exactly.
+			equivalent = v
 		}
 	}
-	return nil, nil
-}
-
-func (c *call) hasEqualText(ctx context.Context, n *candidate, v *version) (bool, error) {
-	if v.schema.Text == n.schema.Text {
-		return true, nil
-	}
-	key, err := c.parsedKeyOf(ctx, v)
-	if isEqual := key == *n.schema.parsedKey.Load(); err != nil || isEqual || !n.normalize {
-		return isEqual, err
-	}
-	parsed, err := c.parseStored(ctx, v)
-	if isUnparsable(err) {
-		return false, nil
-	}
-	return err == nil && parsed.Normalized() == n.schema.Text, err
+	return equivalent, nil
 }
 
 // find returns the version of the subject that has the requested schema. If there is none, it returns the
@@ -235,18 +241,60 @@ func (c *call) find(ctx context.Context, r *schemaRequest, includeDeleted bool) 
 	if err != nil {
 		return nil, nil, err
 	}
-	v, err := c.findEqual(ctx, n, r.selectVersions(n.basis, includeDeleted))
+	v, err := c.findParsed(ctx, n, r.selectVersions(n.basis, includeDeleted))
 	return v, n, err
 }
 
 // selectVersions returns the versions that can satisfy the request.
 func (r *schemaRequest) selectVersions(b *basis, includeDeleted bool) []*version {
-	return slices.DeleteFunc(filterVersions(b.versions, includeDeleted), func(v *version) bool {
+	versions := b.versions
+	if r.visible != nil {
+		versions = r.visible
+	}
+	return slices.DeleteFunc(filterVersions(versions, includeDeleted), func(v *version) bool {
 		return r.ID != nil && v.id != *r.ID || r.Version > 0 && v.number != r.Version
 	})
 }
 
+// findReferenced serves a caller who lacks op on the subject, but has it on a schema that references versions of
+// the subject: Protobuf serializers look up or register each import. It returns the one of those versions that has
+// the requested schema, which the caller could also GET. It returns nil in all other cases, so that the caller
+// cannot probe the subject's other versions.
+func (c *call) findReferenced(ctx context.Context, op kmsg.ACLOperation, includeDeleted bool) (*version, error) {
+	isAllowed := func(subject string) bool { return c.isAllowed(op, subject) }
+	if isAllowed(c.subject) {
+		return nil, nil
+	}
+	var visible []*version
+	subject := c.subject
+	err := c.read(ctx, func(m *Machine) error {
+		visible = m.referencedVersions(subject, isAllowed)
+		return nil
+	})
+	if err != nil || len(visible) == 0 {
+		return nil, err
+	}
+	r, err := c.decodeSchemaRequest()
+	if err != nil {
+		return nil, err
+	}
+	r.visible = visible
+	v, _, err := c.find(ctx, r, includeDeleted)
+	return v, err
+}
+
 func (c *call) lookUpSchema(ctx context.Context) (any, error) {
+	v, err := c.findReferenced(ctx, kmsg.ACLOperationDescribe, c.flag("deleted"))
+	if err == nil && v == nil {
+		v, err = c.authorizeAndLookUp(ctx)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return c.describeVersion(ctx, v)
+}
+
+func (c *call) authorizeAndLookUp(ctx context.Context) (*version, error) {
 	if err := c.authorizeSubject(ctx, kmsg.ACLOperationDescribe); err != nil {
 		return nil, err
 	}
@@ -254,21 +302,30 @@ func (c *call) lookUpSchema(ctx context.Context) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	r.ID, r.Version = nil, 0
 	if _, err := c.readVersion(ctx, latestNumber); err != nil {
 		return nil, err
 	}
 	v, _, err := c.find(ctx, r, c.flag("deleted"))
-	if err != nil {
-		return nil, err
+	if err == nil && v == nil {
+		err = newError(codeSchemaNotFound, "Schema not found")
 	}
-	if v == nil {
-		return nil, newError(codeSchemaNotFound, "Schema not found")
-	}
-	return c.describeVersion(ctx, v)
+	return v, err
 }
 
 func (c *call) registerSchema(ctx context.Context) (any, error) {
+	v, err := c.findReferenced(ctx, kmsg.ACLOperationWrite, false)
+	if err == nil && v == nil {
+		v, err = c.authorizeAndRegister(ctx)
+	}
+	if err != nil {
+		return nil, err
+	}
+	body, err := c.render(ctx, v)
+	c.cacheable = &registryspec.Cacheable{Context: contextOf(v.subject), ID: v.id, Subject: v.subject}
+	return versionResponse{ID: v.id, Version: v.number, schemaBody: body}, err
+}
+
+func (c *call) authorizeAndRegister(ctx context.Context) (*version, error) {
 	if err := c.authorizeSubject(ctx, kmsg.ACLOperationWrite); err != nil {
 		return nil, err
 	}
@@ -280,12 +337,7 @@ func (c *call) registerSchema(ctx context.Context) (any, error) {
 	for errors.Is(err, errStaleBasis) { // Another change has succeeded, and ctx limits the attempts.
 		v, err = c.register(ctx, r)
 	}
-	if err != nil {
-		return nil, err
-	}
-	body, err := c.render(ctx, v)
-	c.cacheable = &registryspec.Cacheable{Context: contextOf(v.subject), ID: v.id, Subject: v.subject}
-	return versionResponse{ID: v.id, Version: v.number, schemaBody: body}, err
+	return v, err
 }
 
 // register returns the version that has the requested schema, and adds it if necessary.
@@ -335,7 +387,7 @@ func (c *call) checkNewVersion(ctx context.Context, n *candidate) error {
 	if err := n.checkMode(c.subject); err != nil {
 		return err
 	}
-	if err := c.checkTargets(n); err != nil {
+	if err := c.checkTargets(ctx, n); err != nil {
 		return err
 	}
 	if n.basis.mode == modeImport {
@@ -348,8 +400,8 @@ func (c *call) checkNewVersion(ctx context.Context, n *candidate) error {
 		}
 		return c.parseOwnerOfID(ctx, *n.request.ID)
 	}
-	if n.strictErr != nil && n.basis.validateNewSchemas {
-		return n.strictErr
+	if err := n.checkValid(c.subject); err != nil {
+		return err
 	}
 	messages, err := c.findIncompatibilities(ctx, n, n.predecessors())
 	if err != nil {
@@ -357,17 +409,27 @@ func (c *call) checkNewVersion(ctx context.Context, n *candidate) error {
 	}
 	if len(messages) > 0 {
 		return newError(codeIncompatible,
-			"Schema being registered is incompatible with an earlier schema for subject %q, details: [%s]",
-			c.subject, strings.Join(messages, "; "))
+			"Schema being registered is incompatible with an earlier schema for subject %q, details: [%s]. "+
+				"To skip this check, change the config compatibility: %s",
+			c.subject, strings.Join(messages, "; "), settingCommand("config", c.subject, "--compatibility NONE"))
 	}
 	return c.indexContext(ctx, contextOf(c.subject), n.schema)
+}
+
+// checkValid returns an error if n has a defect that the subject's config forbids in a new version.
+func (n *candidate) checkValid(subject string) error {
+	if n.strictErr == nil || !n.basis.validateNewSchemas {
+		return nil
+	}
+	return newError(codeInvalidSchema, "%v. To accept this schema, turn off the config validateNewSchemas: %s",
+		n.strictErr, settingCommand("config", subject, "--validate-new-schemas false"))
 }
 
 // checkMode returns an error unless the subject's mode accepts the request.
 func (n *candidate) checkMode(subject string) error {
 	mode, id := n.basis.mode, n.request.ID
-	if mode != modeReadWrite && mode != modeImport {
-		return newError(codeNotPermitted, "Subject %s is in read-only mode (%s).", subject, mode)
+	if err := n.basis.checkMutable(subject); err != nil {
+		return err
 	}
 	// Another registry can have one text under several IDs, and an import of its versions must keep them all.
 	importsVersion := mode == modeImport && n.request.Version > 0
@@ -377,20 +439,39 @@ func (n *candidate) checkMode(subject string) error {
 	}
 	switch {
 	case mode == modeImport && id == nil:
-		return newError(codeNotPermitted, "Subject %s is not in read-write mode; an import needs an id.", subject)
+		return newError(codeNotPermitted,
+			"Subject %s is not in read-write mode; an import needs an id. Once the import is complete, run: %s",
+			subject, n.basis.readWriteCommand())
 	case mode == modeReadWrite && id != nil:
 		return newError(codeNotPermitted,
-			"Subject %s is not in import mode, which a request with an id needs.", subject)
+			"Subject %s is not in import mode, which a request with an id needs. To allow the request, run: %s",
+			subject, settingCommand("mode", subject, "--set IMPORT"))
 	}
 	return nil
 }
 
 // checkTargets returns an error unless the caller may add references to the targets of n. That makes them
-// readable for the readers of n, so it is not sufficient to reach them through another reference.
-func (c *call) checkTargets(n *candidate) error {
+// readable for the readers of n, so it is not sufficient to reach them through a reference of another subject.
+// A target that the subject already references is readable for those readers.
+func (c *call) checkTargets(ctx context.Context, n *candidate) error {
+	isReferenced, subject := map[*version]bool{}, c.subject
+	isOwnSubject := func(name string) bool { return name == subject }
+	err := c.read(ctx, func(m *Machine) error {
+		for _, target := range n.basis.targets {
+			if !isReferenced[target] && !c.mayRead(target.subject) {
+				isReferenced[target] = m.findReadableSubject([]*version{target}, isOwnSubject) != ""
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
 	for i, target := range n.basis.targets {
-		if err := c.authorize(kmsg.ACLOperationDescribe, target.subject); err != nil {
-			return err
+		if !isReferenced[target] {
+			if err := c.authorize(kmsg.ACLOperationDescribe, target.subject); err != nil {
+				return err
+			}
 		}
 		if target.deleted && n.basis.mode != modeImport {
 			return missingReference(n.request.References[i])
@@ -410,7 +491,7 @@ func (c *call) parseOwnerOfID(ctx context.Context, id int32) error {
 		return nil
 	})
 	if err == nil && owner != nil {
-		_, err = c.parsedKeyOf(ctx, owner)
+		_, err = c.parsedKeysOf(ctx, owner)
 	}
 	return err
 }
@@ -441,7 +522,8 @@ func (c *call) findIncompatibilities(ctx context.Context, n *candidate, versions
 	level := n.basis.level
 	backward, forward, _, ok := parseLevel(level)
 	if !ok {
-		return nil, newError(codeInvalidLevel, "The stored compatibility level %q is unknown; set another.", level)
+		return nil, newError(codeInvalidLevel, "The stored compatibility level %q is unknown; set another: %s",
+			level, settingCommand("config", c.subject, "--compatibility "+defaultLevel))
 	}
 	if !backward && !forward {
 		return nil, nil
@@ -502,10 +584,12 @@ func (c *call) testCompatibility(ctx context.Context) (any, error) {
 			return nil, err
 		}
 	}
-	r.ID = nil
 	n, err := c.prepare(ctx, r)
-	if err == nil && n.basis.validateNewSchemas && findStoredText(r, n.basis.versions) == nil {
-		err = n.strictErr
+	if err == nil && n.strictErr != nil { // A stored schema stays usable.
+		var stored *version
+		if stored, err = c.findParsed(ctx, n, n.basis.versions); err == nil && stored == nil {
+			err = n.checkValid(c.subject)
+		}
 	}
 	if err != nil {
 		return nil, err

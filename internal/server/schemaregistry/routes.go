@@ -43,6 +43,8 @@ type route struct {
 	cached cacheUse
 	// isList is true if the response can grow with the whole registry.
 	isList bool
+	// hasSchemas is true if the response has schema objects, whose members depend on the client.
+	hasSchemas bool
 	// isLocal is true if any broker can respond without the leader.
 	isLocal bool
 	// isInternal is true for requests between brokers, which have no principal.
@@ -58,21 +60,24 @@ var routes = sync.OnceValue(func() []route {
 	const get, post, put, del = http.MethodGet, http.MethodPost, http.MethodPut, http.MethodDelete
 	const versionPath = "/subjects/{subject}/versions/{version}"
 	table := []route{
-		{method: get, path: "/schemas/ids/{id}", handle: (*call).getSchemaByID, cached: cachedBody},
+		{method: get, path: "/schemas/ids/{id}", handle: (*call).getSchemaByID, cached: cachedBody, hasSchemas: true},
 		{method: get, path: "/schemas/ids/{id}/schema", handle: (*call).getSchemaTextByID, cached: cachedText},
 		{method: get, path: "/schemas/ids/{id}/subjects", handle: (*call).listSubjectsOfID, isList: true},
 		{method: get, path: "/schemas/ids/{id}/versions", handle: (*call).listVersionsOfID, isList: true},
 		{method: get, path: "/schemas/guids/{guid}", handle: (*call).getSchemaByGUID},
-		{method: get, path: "/schemas", handle: (*call).listSchemas, isList: true},
+		{method: get, path: "/schemas", handle: (*call).listSchemas, isList: true, hasSchemas: true},
 		{method: get, path: "/schemas/types", handle: (*call).listTypes, isLocal: true},
 
 		{method: get, path: "/subjects", handle: (*call).listSubjects, isList: true},
-		{method: post, path: "/subjects/{subject}", handle: (*call).lookUpSchema},
+		{method: post, path: "/subjects/{subject}", handle: (*call).lookUpSchema, hasSchemas: true},
 		{method: del, path: "/subjects/{subject}", api: apiDelete, handle: (*call).deleteSubject},
-		{method: get, path: "/subjects/{subject}/metadata", handle: (*call).getVersionByMetadata},
+		{method: get, path: "/subjects/{subject}/metadata", handle: (*call).getVersionByMetadata, hasSchemas: true},
 		{method: get, path: "/subjects/{subject}/versions", handle: (*call).listVersions},
-		{method: post, path: "/subjects/{subject}/versions", api: apiRegister, handle: (*call).registerSchema},
-		{method: get, path: versionPath, handle: (*call).getVersion},
+		{
+			method: post, path: "/subjects/{subject}/versions", api: apiRegister, handle: (*call).registerSchema,
+			hasSchemas: true,
+		},
+		{method: get, path: versionPath, handle: (*call).getVersion, hasSchemas: true},
 		{method: del, path: versionPath, api: apiDelete, handle: (*call).deleteVersion},
 		{method: get, path: versionPath + "/schema", handle: (*call).getVersionText},
 		{method: get, path: versionPath + "/referencedby", handle: (*call).listReferrers},

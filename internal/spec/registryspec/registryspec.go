@@ -19,6 +19,8 @@ const (
 	MaxFrameBytes = MaxBodyBytes + 1<<20
 	// ContentType is the media type of the REST API.
 	ContentType = "application/vnd.schemaregistry.v1+json"
+	// AcceptUnknownHeader is the HTTP header with which a client, by the value "true", accepts unknown members.
+	AcceptUnknownHeader = "Confluent-Accept-Unknown-Properties"
 	// BaseURL is a base URL for use with kclient.RegistryTransport, which ignores the scheme and the host.
 	BaseURL = "http://built-in-registry"
 	// ConflictAdvice follows the report that a mirror or a restore has found the registry's topic in its destination.
