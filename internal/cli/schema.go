@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"slices"
 	"strconv"
@@ -209,8 +210,7 @@ func (d *schemaFileFlags) register(f *pflag.FlagSet) {
 	f.StringVar(&d.typeName, "type", "", "avro, protobuf or json (default: inferred from the file's name and content)")
 	f.StringArrayVar(&d.references, "reference", nil,
 		"NAME=SUBJECT[@VERSION]: the subject of an Avro type, a Protobuf import or a JSON Schema $ref (repeatable)")
-	f.BoolVar(&d.normalize, "normalize", false,
-		"normalize the schema, so that the order of its members does not matter")
+	f.BoolVar(&d.normalize, "normalize", false, "store the schema in normalized form, with its members sorted")
 }
 
 // read returns the schema of subject in file, which is "-" for standard input.
@@ -246,7 +246,7 @@ func schemaRegisterCommand() *cobra.Command {
 		Long: "Add a schema to a subject, unless the subject already has it. FILE is - for standard input.\n" +
 			"Serializers look for the schemas of a topic under the subjects TOPIC-key and TOPIC-value.",
 		Example: "minikafka schema register orders-value order.avsc\n" +
-			"minikafka schema register payments-value order.proto --reference customer.proto=customer@1",
+			"minikafka schema register payments-value order.proto --reference customer.proto=customer.proto@1",
 	}
 	var flags schemaFileFlags
 	flags.register(cmd.Flags())
@@ -424,51 +424,133 @@ func (c *schemaDeleteCmd) selectVersions(
 }
 
 func schemaConfigCommand() *cobra.Command {
-	return settingCommand(&cobra.Command{
+	cmd := &cobra.Command{
 		Use:   "config [SUBJECT]",
-		Short: "Show or set the compatibility level of a subject, or the registry's default",
+		Short: "Show or set the compatibility level and the other configs of a subject, or the registry's defaults",
 		Example: "minikafka schema config\nminikafka schema config orders-value --compatibility FULL_TRANSITIVE\n" +
+			"minikafka schema config orders-value --validate-new-schemas false\n" +
 			"minikafka schema config orders-value --unset",
-	}, schema.Compatibility(), "compatibility", "compatibility")
+	}
+	c := settingCmd{hasOptions: true, flags: []settingFlag{
+		{"compatibility", "the new compatibility level", schema.Compatibility()},
+		{"normalize", "whether to store new schemas in normalized form", schema.Option("normalize")},
+		{
+			"validate-new-schemas", "whether to reject new schemas with defects such as invalid Avro names",
+			schema.Option("validateNewSchemas"),
+		},
+		{
+			"compatibility-group", "check a schema only against the versions with its value of this metadata property",
+			schema.Option("compatibilityGroup"),
+		},
+		{"alias", "the subject for which SUBJECT stands", schema.Option("alias")},
+	}}
+	return c.register(cmd)
 }
 
 func schemaModeCommand() *cobra.Command {
-	return settingCommand(&cobra.Command{
+	cmd := &cobra.Command{
 		Use:     "mode [SUBJECT]",
 		Short:   "Show or set whether a subject, or the whole registry, accepts changes",
 		Example: "minikafka schema mode\nminikafka schema mode --set READONLY",
-	}, schema.Mode(), "set", "mode")
+	}
+	c := &settingCmd{flags: []settingFlag{{"set", "the new mode", schema.Mode()}}}
+	cmd.Flags().BoolVar(&c.force, "force", false, "allow the mode IMPORT although there are schemas")
+	return c.register(cmd)
 }
 
-// settingCommand makes cmd show a setting, or change it with a flag. field names it in JSON output.
-func settingCommand(cmd *cobra.Command, setting schema.Setting, flag, field string) *cobra.Command {
-	text := cmd.Flags().String(flag, "", "the new "+setting.Name+": "+strings.Join(setting.Values, ", "))
-	unset := cmd.Flags().Bool("unset", false, "remove the subject's own "+setting.Name+", so that it inherits one")
-	// The error is ignored because the flag exists.
-	_ = cmd.RegisterFlagCompletionFunc(flag, cobra.FixedCompletions(setting.Values, cobra.ShellCompDirectiveNoFileComp))
-	return registryCommand(cmd, func(s *session, registry *schema.Client, args []string) (err error) {
-		scope, isSet, value := strings.Join(args, ""), cmd.Flags().Changed(flag), ""
-		switch {
-		case len(args) == 1 && scope == "": // An unset shell variable must not select the whole registry.
+// settingFlag is a flag that sets a config or the mode.
+type settingFlag struct {
+	name, usage string
+	setting     schema.Setting
+}
+
+// settingCmd holds the flags of schema config or schema mode. The first setting is always shown.
+type settingCmd struct {
+	flags      []settingFlag
+	hasOptions bool // Whether to show the other members of the config too.
+	unset      []string
+	force      bool
+}
+
+// settingChange is a new value of a setting, or its removal if value is empty.
+type settingChange struct {
+	setting schema.Setting
+	value   string
+}
+
+func (c *settingCmd) register(cmd *cobra.Command) *cobra.Command {
+	f := cmd.Flags()
+	for _, flag := range c.flags {
+		f.String(flag.name, "", strings.TrimSuffix(flag.usage+": "+strings.Join(flag.setting.Values, ", "), ": "))
+		complete := cobra.FixedCompletions(flag.setting.Values, cobra.ShellCompDirectiveNoFileComp)
+		_ = cmd.RegisterFlagCompletionFunc(flag.name, complete) // The flag exists.
+	}
+	f.StringSliceVar(&c.unset, "unset", nil, "remove these settings, so that they are inherited")
+	f.Lookup("unset").NoOptDefVal = c.flags[0].setting.Field
+	return registryCommand(cmd, func(s *session, registry *schema.Client, args []string) error {
+		scope := strings.Join(args, "")
+		if len(args) == 1 && scope == "" { // An unset shell variable must not select the whole registry.
 			return usageError("the subject must not be empty")
-		case *unset && (isSet || scope == schema.Global):
-			return usageError("--unset needs a subject, and cannot be combined with --%s", flag)
-		case isSet:
-			value, err = setting.Parse(*text)
 		}
-		if err == nil && (isSet || *unset) {
-			err = registry.Set(s.ctx, setting, scope, value, false)
-		}
+		changes, err := c.parseChanges(f, scope)
 		if err != nil {
 			return err
 		}
-		value, inherited, err := registry.Effective(s.ctx, setting, scope)
-		if err != nil {
-			return err
+		for _, change := range changes {
+			if err := registry.Set(s.ctx, change.setting, scope, change.value, c.force); err != nil {
+				return err
+			}
 		}
-		return s.printResult(map[string]any{"subject": scope, field: value, "inherited": inherited}, func() {
-			s.printf("The %s of %s is %s%s.\n",
-				setting.Name, cmp.Or(scope, "the registry"), cmp.Or(value, "unknown"), formatInherited(inherited))
+		return c.show(s, registry, scope)
+	})
+}
+
+// parseChanges validates all flags, so that a mistake in one changes nothing.
+func (c *settingCmd) parseChanges(f *pflag.FlagSet, scope string) (changes []settingChange, _ error) {
+	for _, name := range c.unset {
+		i := slices.IndexFunc(c.flags, func(flag settingFlag) bool {
+			return name == flag.name || name == flag.setting.Field
 		})
+		switch {
+		case i < 0:
+			return nil, usageError("--unset: unknown setting %q; use a name such as %s", name, c.flags[0].setting.Field)
+		case f.Changed(c.flags[i].name):
+			return nil, usageError("--unset cannot be combined with --%s", c.flags[i].name)
+		case i == 0 && scope == schema.Global:
+			return nil, usageError("--unset needs a subject")
+		}
+		changes = append(changes, settingChange{setting: c.flags[i].setting})
+	}
+	for _, flag := range c.flags {
+		if !f.Changed(flag.name) {
+			continue
+		}
+		value, err := flag.setting.Parse(f.Lookup(flag.name).Value.String())
+		if err != nil {
+			return nil, err
+		}
+		changes = append(changes, settingChange{flag.setting, value})
+	}
+	return changes, nil
+}
+
+func (c *settingCmd) show(s *session, registry *schema.Client, scope string) error {
+	setting, owner := c.flags[0].setting, cmp.Or(scope, "the registry")
+	value, inherited, err := registry.Effective(s.ctx, setting, scope)
+	var options map[string]any
+	if err == nil && c.hasOptions {
+		options, err = registry.Options(s.ctx, scope)
+	}
+	if err != nil {
+		return err
+	}
+	result := map[string]any{}
+	maps.Copy(result, options)
+	maps.Copy(result, map[string]any{"subject": scope, setting.Field: value, "inherited": inherited})
+	return s.printResult(result, func() {
+		s.printf("The %s of %s is %s%s.\n", setting.Name, owner, cmp.Or(value, "unknown"), formatInherited(inherited))
+		for _, name := range slices.Sorted(maps.Keys(options)) {
+			s.printf("The config %s of %s is %v.\n", name, owner, options[name])
+		}
 	})
 }

@@ -72,6 +72,7 @@ func TestSchemaCommandsExitWithDocumentedStatus(t *testing.T) {
 	t.Parallel()
 	s := startBrokerAndCLI(t, withSchemaRegistry)
 	s.run(orderSchema, "schema", "register", "orders-value", "-")
+	const hyphenated = `{"type":"record","name":"shop-db.Value","fields":[]}`
 	for _, c := range [][3]string{
 		{orderSchema, "schema register orders-value -", `^The schema is already registered as orders-value version 1`},
 		{orderSchema, "schema check new - -o yaml", `(?s)^compatible: true.*first: true\n$`},
@@ -87,6 +88,22 @@ func TestSchemaCommandsExitWithDocumentedStatus(t *testing.T) {
 		{"", "schema config --compatibility sideways", `status 2`},
 		{"", "schema config --unset", `status 2`},
 		{"", "schema config orders-value", `is BACKWARD \(inherited\)`},
+		{hyphenated, "schema register db -", `config db --validate-new-schemas false\nstatus 1`},
+		{"", "schema config db --validate-new-schemas false --normalize maybe", `true, false\nstatus 2`},
+		{"", "schema config db", `^The compatibility level of db is BACKWARD \(inherited\).\n$`},
+		{"", "schema config db --validate-new-schemas false", `\nThe config validateNewSchemas of db is false.\n$`},
+		{hyphenated, "schema check db -", `^The schema is valid`},
+		{"", "schema config db --unset=validate-new-schemas", `\(inherited\).\n$`},
+		{"", "schema config --normalize TRUE --compatibility-group major", `Group of the registry is major.\n.*true`},
+		{"", "schema config db --alias orders-value -o json", `(?s)"alias": "orders-value".*"normalize": true`},
+		{"", "schema show db", `schema 1 \(AVRO\)`},
+		{"", "schema config --unset=normalize,compatibilityGroup", `^The compatibility level .* BACKWARD.\n$`},
+		{"", "schema config db --unset=alias --alias x", `status 2`},
+		{"", "schema config db --unset=nothing", `status 2`},
+		{"", "schema config db --alias=", `status 2`},
+		{"", "schema mode orders-value --set import", `mode orders-value --set IMPORT --force\nstatus 1`},
+		{"", "schema mode orders-value --set IMPORT --force", `is IMPORT.\n$`},
+		{"", "schema mode orders-value --unset", `is READWRITE \(inherited\)`},
 		{"", "schema delete orders-value --version=", `status 2`},
 		{"", "schema delete orders-value --permanent", `--allow-data-loss\nstatus 2`},
 		{"", "schema delete orders-value --dry-run", `^Would soft-delete 1 version`},

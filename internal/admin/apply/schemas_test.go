@@ -119,6 +119,17 @@ schemas:
 	require.Contains(t, c.apply(Options{}, fmt.Sprintf(state, "")), "its mode is READONLY")
 }
 
+func TestSchemasFollowTheRegistrysValidation(t *testing.T) {
+	t.Parallel()
+	c := startSchemaCluster(t)
+	const state = `{version: 1, schemas: {s: {schema: '{"type":"record","name":"shop-db.Value","fields":[]}'}}}`
+	require.Contains(t, c.apply(Options{}, state), "minikafka schema config s --validate-new-schemas false")
+	option := schema.Option("validateNewSchemas")
+	require.NoError(t, schema.BuiltIn(c.client).Set(t.Context(), option, schema.Global, "false", false))
+	require.Contains(t, c.apply(Options{}, state), "create schema s")
+	require.Empty(t, c.apply(Options{}, state))
+}
+
 func TestSchemasSectionNeedsRegistry(t *testing.T) {
 	t.Parallel()
 	c := &schemaCluster{t, newClient(t, startBroker(t).Addr), t.TempDir()}

@@ -197,7 +197,7 @@ func (r *schemaReader) readReference(
 // checkRegistration returns the reason why the registry would reject a missing entry. def is nil if the entry
 // refers to another missing one.
 func (r *schemaReader) checkRegistration(ctx context.Context, v *versionSpec, def *schema.Definition) error {
-	parsed, err := schemaformat.Parse(r.sources[v])
+	parsed, err := r.registry.ParseNewSource(ctx, v.subject, r.sources[v])
 	if err != nil {
 		return err
 	}

@@ -69,6 +69,11 @@ func newClient(urls []string, name string, transport http.RoundTripper, opts ...
 		// A redirect could lead the credentials to another port or to a cleartext connection.
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}
+	acceptUnknown := func(r *http.Request) error {
+		r.Header.Set(registryspec.AcceptUnknownHeader, "true")
+		return nil
+	}
+	opts = append(opts, sr.PreReq(acceptUnknown))
 	// NewClient fails only without a URL or an HTTP client.
 	rest, _ := sr.NewClient(append(opts, sr.URLs(urls...), sr.HTTPClient(httpClient), sr.UserAgent("minikafka"))...)
 	return &Client{rest: rest, name: name}

@@ -187,11 +187,28 @@ func (c *Client) ParseNew(ctx context.Context, subject string, def *Definition) 
 	if err != nil {
 		return nil, err
 	}
-	parsed, err := c.budget.parse(schemaformat.Parse, source)
-	if err != nil {
-		return nil, admin.Errorf(admin.ErrRejected, "%v", err)
+	return c.ParseNewSource(ctx, subject, source)
+}
+
+// ParseNewSource is like ParseNew for a schema whose references are loaded. Like the registry, it ignores
+// defects such as invalid names if the subject's config validateNewSchemas is false.
+func (c *Client) ParseNewSource(
+	ctx context.Context, subject string, source *schemaformat.Source,
+) (*schemaformat.Schema, error) {
+	parsed, strictErr := c.budget.parse(schemaformat.Parse, source)
+	if strictErr == nil {
+		return parsed, nil
 	}
-	return parsed, nil
+	parsed, err := c.budget.parse(schemaformat.ParseStored, source)
+	if err != nil || !errors.Is(strictErr, schemaformat.ErrInvalid) {
+		return nil, admin.Errorf(admin.ErrRejected, "%v", strictErr)
+	}
+	options, err := c.Options(ctx, subject)
+	if isOn, isSet := options[validateNewSchemas].(bool); err == nil && (isOn || !isSet) {
+		return nil, admin.Errorf(admin.ErrRejected, "%v; to accept this schema, turn off the config %s: "+
+			"minikafka schema config %s --validate-new-schemas false", strictErr, validateNewSchemas, subject)
+	}
+	return parsed, err
 }
 
 // Pretty returns the schema's text for display, with one JSON member per line and no final newline.

@@ -485,7 +485,7 @@ func (p *Import) writeConfigs(ctx context.Context, progress Progress) error {
 		changes := p.configChanges(scope)
 		for _, name := range slices.Sorted(maps.Keys(changes)) {
 			r := level.request(http.MethodPut, scope)
-			r.body = fields{strings.Replace(name, level.readField, level.writeField, 1): changes[name]}
+			r.body = fields{strings.Replace(name, level.readField, level.Field, 1): changes[name]}
 			err := retry(ctx, func(ctx context.Context) error { return p.to.send(ctx, r, nil) })
 			err = wrapf(err, "failed to set %s for %s", name, describeScope(scope))
 			if errors.Is(err, admin.ErrRejected) {
@@ -509,7 +509,9 @@ func (c *Client) importVersion(ctx context.Context, v *Version) error {
 		Version int `json:"version"`
 		ID      int `json:"id"`
 		*Definition
-	}{v.Version, v.ID, &v.Definition}
+		// Records can name their schema by GUID, and registries compute it differently.
+		GUID string `json:"guid,omitempty"`
+	}{v.Version, v.ID, &v.Definition, v.guid}
 	r := request{method: http.MethodPost, path: []string{"subjects", v.Subject, "versions"}, body: body}
 	r.query = map[string][]string{"normalize": {"false"}}
 	return c.send(ctx, r, nil)

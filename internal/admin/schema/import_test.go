@@ -91,6 +91,21 @@ func requireMode(t *testing.T, c *Client, scope, want string) {
 	require.Equal(t, want, mode, "the mode of %q", scope)
 }
 
+func TestImportKeepsGUIDs(t *testing.T) {
+	t.Parallel()
+	source, _ := startRegistry(t)
+	require.NoError(t, source.Set(t.Context(), Mode(), Global, Importing, false))
+	v := &Version{Subject: "s", Version: 1, ID: 7, Definition: Definition{Text: `"int"`}, guid: testGUID}
+	require.NoError(t, source.importVersion(t.Context(), v))
+	destination, _ := startRegistry(t)
+	plan, err := PlanImport(t.Context(), source, destination, "", ignoreProgress)
+	require.NoError(t, err)
+	require.NoError(t, plan.Run(t.Context(), "", ignoreProgress))
+	found, err := destination.byGUID(t.Context(), testGUID, "s")
+	require.NoError(t, err)
+	require.Equal(t, v.Text, found.Text)
+}
+
 func TestImportResumesAfterInterruptionAtEveryWrite(t *testing.T) {
 	t.Parallel()
 	source, _ := startRegistry(t)

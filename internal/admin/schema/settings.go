@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"net/http"
-	"slices"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -27,37 +26,57 @@ const (
 // Setting describes a value that a subject can set, or inherit from its context or from the registry.
 type Setting struct {
 	Name   string   // For messages.
-	Values []string // The valid values.
+	Values []string // The valid values, or nil if any text is valid.
+	Field  string   // The member of a request that changes it.
 
-	endpoint, readField, writeField string
+	endpoint, readField string
+	isBool              bool
 }
 
 // Compatibility returns the setting for the compatibility level.
 func Compatibility() Setting {
 	return Setting{
-		Name: "compatibility level", endpoint: "config", readField: "compatibilityLevel", writeField: "compatibility",
+		Name: "compatibility level", endpoint: "config", readField: "compatibilityLevel", Field: "compatibility",
 		Values: []string{
 			"BACKWARD", "BACKWARD_TRANSITIVE", "FORWARD", "FORWARD_TRANSITIVE", "FULL", "FULL_TRANSITIVE", "NONE",
 		},
 	}
 }
 
+const validateNewSchemas = "validateNewSchemas"
+
+// Option returns the setting for a member of the config other than the compatibility level.
+func Option(field string) Setting {
+	s := Setting{Name: "config " + field, Field: field, endpoint: "config", readField: field}
+	if s.isBool = field == "normalize" || field == validateNewSchemas; s.isBool {
+		s.Values = []string{"true", "false"}
+	}
+	return s
+}
+
 // Mode returns the setting that controls which writes the registry accepts.
 func Mode() Setting {
 	return Setting{
-		Name: "mode", endpoint: "mode", readField: "mode", writeField: "mode",
+		Name: "mode", endpoint: "mode", readField: "mode", Field: "mode",
 		Values: []string{ReadWrite, ReadOnly, ReadOnlyOverride, Importing},
 	}
 }
 
 // Parse returns the valid value that equals text, ignoring case and the difference between '-' and '_'.
 func (s Setting) Parse(text string) (string, error) {
-	value := strings.ToUpper(strings.ReplaceAll(text, "-", "_"))
-	if !slices.Contains(s.Values, value) {
-		return "", admin.Errorf(admin.ErrInvalidArgument, "invalid %s %q: must be one of %s",
-			s.Name, text, strings.Join(s.Values, ", "))
+	if s.Values == nil && text != "" {
+		return text, nil
 	}
-	return value, nil
+	for _, value := range s.Values {
+		if strings.EqualFold(value, strings.ReplaceAll(text, "-", "_")) {
+			return value, nil
+		}
+	}
+	if s.Values == nil {
+		return "", admin.Errorf(admin.ErrInvalidArgument, "the %s must not be empty", s.Name)
+	}
+	return "", admin.Errorf(admin.ErrInvalidArgument, "invalid %s %q: must be one of %s",
+		s.Name, text, strings.Join(s.Values, ", "))
 }
 
 func (s Setting) request(method, scope string) request {
@@ -128,24 +147,43 @@ func (c *Client) Effective(ctx context.Context, s Setting, scope string) (value 
 	return value, true, err
 }
 
+// Options returns the members of the config that applies to scope, except for the compatibility level.
+func (c *Client) Options(ctx context.Context, scope string) (map[string]any, error) {
+	if err := c.guard.check(ctx, kmsg.ACLOperationDescribe, scope); err != nil {
+		return nil, err
+	}
+	r, options := Compatibility().request(http.MethodGet, scope), map[string]any{}
+	r.query = flags("defaultToGlobal")
+	err := ignoreNotFound(c.send(ctx, r, &options))
+	delete(options, Compatibility().readField)
+	return options, err
+}
+
 // Set sets the value of scope. An empty value makes scope inherit it again. force allows the mode IMPORT
 // for a scope that has schemas.
 func (c *Client) Set(ctx context.Context, s Setting, scope, value string, force bool) error {
 	if err := c.guard.check(ctx, kmsg.ACLOperationAlterConfigs, scope); err != nil {
 		return err
 	}
-	if value == "" {
+	var member any = value
+	switch {
+	case value == "" && (s.Field == Compatibility().Field || s.Field == Mode().Field):
 		return c.unset(ctx, s, scope)
+	case value == "":
+		member = nil
+	case s.isBool:
+		member = value == "true"
 	}
 	r := s.request(http.MethodPut, scope)
-	r.body = map[string]string{s.writeField: value}
+	r.body = map[string]any{s.Field: member}
 	if force {
 		r.query = flags("force")
 	}
 	return c.send(ctx, r, nil)
 }
 
-// unset removes one field. The API can only delete a whole config, so the other fields are written again.
+// unset removes the level or the mode. Older registries can only delete a whole config, so the other fields are
+// written again.
 func (c *Client) unset(ctx context.Context, s Setting, scope string) error {
 	others, err := c.readFields(ctx, s, scope)
 	if err != nil || others[s.readField] == nil {

@@ -30,6 +30,8 @@ type Version struct {
 	ID      int    `json:"id"`
 	Definition
 	Deleted bool `json:"deleted,omitempty"` // True if the version is soft-deleted.
+
+	guid string // Empty if the registry does not report it.
 }
 
 // SubjectVersion names a version of a subject.
@@ -220,7 +222,11 @@ func (c *Client) readVersion(ctx context.Context, name SubjectVersion) (*Version
 // receiveVersion sends a request whose response is a schema.
 func (c *Client) receiveVersion(ctx context.Context, r request) (*Version, error) {
 	v := new(Version)
-	if err := c.send(ctx, r, v); err != nil {
+	body := struct {
+		*Version
+		GUID *string `json:"guid"`
+	}{v, &v.guid}
+	if err := c.send(ctx, r, &body); err != nil {
 		return nil, err
 	}
 	if v.Text == "" {
