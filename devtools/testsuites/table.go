@@ -498,7 +498,7 @@ func clientSuites() []suite {
 		}},
 	}, {
 		name:    "schemas",
-		doc:     "Confluent's serializers, franz-go and reference implementations of the schema formats",
+		doc:     "Confluent's clients, franz-go and reference implementations of the schema formats",
 		needs:   "schemas",
 		full:    `compat_test -tags schemas ./clients/schemas -avro.pairs 100000`,
 		short:   `compat_test -tags schemas ./clients/schemas`,

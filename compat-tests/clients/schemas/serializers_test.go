@@ -34,13 +34,15 @@ const (
 		"tags": {"type": "array", "items": {"type": "string"}}}, "additionalProperties": false}`
 )
 
-// fixtures returns a request without and with a reference for each format, by name.
-func fixtures(t *testing.T, r *registry) map[string]serdeRequest {
+// fixtures returns a request without and with a reference for each format, by name,
+// and the referenced schemas by subject.
+func fixtures(t *testing.T) (_ map[string]serdeRequest, referenced map[string]schemaInfo) {
+	referenced = map[string]schemaInfo{}
 	refer := func(typ schemaformat.Type, name, text string) []reference {
-		r.register(t, name, schemaInfo{Type: typ, Schema: text})
+		referenced[name] = schemaInfo{Type: typ, Schema: text}
 		return []reference{{Name: name, Subject: name, Version: 1}}
 	}
-	return map[string]serdeRequest{
+	requests := map[string]serdeRequest{
 		"avro": {Type: schemaformat.Avro, Schema: fmt.Sprintf(avroOrderWith, avroCustomer)},
 		"avro-reference": {
 			Type: schemaformat.Avro, Schema: fmt.Sprintf(avroOrderWith, `"shop.Customer"`),
@@ -64,6 +66,13 @@ func fixtures(t *testing.T, r *registry) map[string]serdeRequest {
 			References: refer(schemaformat.Protobuf, "customer.proto", readTestdata(t, "customer.proto")),
 		},
 	}
+	for name, request := range requests {
+		if request.Value == nil {
+			request.Value = []byte(order)
+			requests[name] = request
+		}
+	}
+	return requests, referenced
 }
 
 // library is a client library. If derivesSchema is set, it infers Avro and JSON schemas from values.
@@ -92,11 +101,12 @@ func TestSerializersExchangeRecords(t *testing.T) {
 		{"go", startWorker(t, installed("golang/worker"), "confluent"), true},
 		{"franz-go", startWorker(t, installed("golang/worker"), "franz"), false},
 	}}
-	for name, request := range fixtures(t, e.registry) {
+	requests, referenced := fixtures(t)
+	for subject, schema := range referenced {
+		e.register(t, subject, schema)
+	}
+	for name, request := range requests {
 		request.URL = e.url
-		if request.Value == nil {
-			request.Value = []byte(order)
-		}
 		for _, writer := range e.libraries {
 			t.Run(name+"/"+writer.name, func(t *testing.T) {
 				request.Topic = name + "." + writer.name

@@ -11,7 +11,9 @@ import (
 type confluent struct{}
 
 func (confluent) serialize(req request, value any) ([]byte, error) {
-	client, err := schemaregistry.NewClient(schemaregistry.NewConfig(req.URL))
+	clientConfig := schemaregistry.NewConfig(req.URL)
+	clientConfig.BasicAuthCredentialsSource = "URL"
+	client, err := schemaregistry.NewClient(clientConfig)
 	if err != nil {
 		return nil, err
 	}
