@@ -7,7 +7,6 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -152,20 +151,19 @@ func (a *Admin) describe(
 	if err != nil {
 		return nil, err
 	}
-	problems := sync.OnceValue(func() []health.Problem { return admin.NewCluster(a.local.client).HealthProblems(ctx) })
+	problems := admin.NewCluster(a.local.client).HealthProblems(ctx)
 	for _, name := range slices.Sorted(maps.Keys(definitions)) {
 		state, stateErr := a.peekSyncState(ctx, name)
 		d := newDescription(name, new(definitions[name]), local.mirrorTopics(name), reports, state)
 		d.Errors = append(d.Errors, errorMessages([]error{stateErr, reports.checkVisible(name, local)})...)
-		if time.Since(state.status.Time) > sampleInterval+overdueCheckpointAge {
-			d.addHealth(problems())
-		}
+		d.addHealth(problems)
 		list = append(list, d)
 	}
 	return list, nil
 }
 
-// addHealth adds the causes that only the cluster's health has, because the sync task cannot store its status.
+// addHealth adds the causes for which health refers to this description. The stored status lacks those of a task
+// that cannot write it, and those of the brokers that wait for the task's lock.
 func (d *Description) addHealth(problems []health.Problem) {
 	for i, p := range problems {
 		cause, isOwn := strings.CutPrefix(p.Message, "mirror "+d.Name+" is degraded: ")
