@@ -307,7 +307,7 @@ func backupRestoreCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "restore ID|latest --url URL", Short: "Restore a cluster or single topics from a backup, at their offsets",
 		Long: "Restore a cluster or single topics from a backup, at their offsets. The command never overwrites " +
-			"a topic and never writes to the backup. Without --topic, it first adds the ACLs, group configs " +
+			"records and never writes to the backup. Without --topic, it first adds the ACLs, group configs " +
 			"and cluster-wide broker configs that the cluster lacks, and the quotas last. " +
 			"Run it again to resume an interrupted restore.",
 		Example: "minikafka backup restore latest --url /mnt/backups --dry-run\n" +
@@ -356,7 +356,7 @@ func backupRestoreCommand() *cobra.Command {
 		}
 		s.printStateRestore(state)
 		opts.Topics, opts.SkipExisting = own.topics, own.skipExisting
-		opts.AllowSchemaMismatch = own.allowSchemaMismatch
+		opts.AllowSchemaMismatch, opts.BrokerConfigs = own.allowSchemaMismatch, state.BrokerConfigs
 		opts.BeforeCreate = func(ctx context.Context, _ *restore.Plan) error { return state.RunBeforeRecords(ctx) }
 		opts.Flags = strings.TrimSpace(opts.Flags + own.resumeFlags())
 		s.warnAboutRenamedACLs(opts.As)

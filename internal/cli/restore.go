@@ -47,7 +47,8 @@ func addRestoreFlags(cmd *cobra.Command) *restoreFlags {
 	f.set.StringArrayVar(&f.skippedGroups, "skip-group", nil, "do not restore the offsets of this group (repeatable)")
 	f.set.BoolVar(&f.allowActiveGroups, "allow-active-groups", false,
 		"restore although a group has members, which skip records if they had read beyond the restored ones")
-	f.set.BoolVar(&f.allowDataLoss, "allow-data-loss", false, "restore even if retention will delete restored records")
+	f.set.BoolVar(&f.allowDataLoss, "allow-data-loss", false,
+		"restore even if a retention that --config lowers will delete restored records")
 	f.set.StringVar(&f.rate, "rate", "", rateUsage)
 	f.set.DurationVar(&f.retryTimeout, "retry-timeout", 5*time.Minute,
 		"time for which to wait for an unavailable partition or coordinator")

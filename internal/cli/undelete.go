@@ -42,7 +42,7 @@ minikafka topic undelete orders --as orders-restored --dry-run`,
 		"restore what is available although committed records or group offsets may be missing")
 	f.BoolVar(&o.SkipSpaceCheck, "skip-space-check", false,
 		"copy even if a disk may fill up, which would evict this or other deleted topics")
-	f.Lookup("allow-data-loss").Usage = "restore even if a retention that --config sets will delete restored records"
+
 	return withCompletion(withOutputFlag(cmd, func(s *session, args []string) (err error) {
 		if o.Restore, err = flags.options(); err != nil {
 			return err

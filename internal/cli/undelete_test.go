@@ -34,6 +34,8 @@ func TestDeleteAndUndeleteCommands(t *testing.T) {
 		{"topic list --deleted oth", `STATE\n$`},
 		{"topic list --deleted -o json", `"complete": true`},
 		{"topic undelete orders --id x", `invalid topic ID "x".*\nstatus 2`},
+		{"topic undelete orders --as other --dry-run", `would restore 1 topic`},
+		{"produce other milk", ""},
 		{"topic undelete orders --as other", `never overwrites.*\nstatus 1`},
 		{"topic undelete orders --dry-run", `would restore 1 topic`},
 		{"topic show orders", `status 4`},

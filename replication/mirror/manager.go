@@ -300,7 +300,7 @@ func (m *Manager) prepare(partitions []*partition) {
 			}
 		}
 		m.mu.Unlock()
-		if err == nil && p.spec.State == mirrorspec.Frozen {
+		if err == nil && p.spec.State == mirrorspec.Frozen && p.spec.FrozenFor != mirrorspec.FrozenForRestore {
 			m.events.Log(slog.LevelWarn,
 				"topic is frozen for a switch-over and rejects records; `minikafka mirror unfreeze` makes it writable",
 				p.tp.Topic,

@@ -274,6 +274,9 @@ func (p *planner) planSettings(r resource) {
 	p.addIfNotEmpty(c)
 }
 
+// Settings returns the configs or quotas that c sets. The caller must not modify them.
+func (c *Change) Settings() map[string]string { return c.set }
+
 func (p *planner) addIfNotEmpty(c *Change) {
 	if len(c.set)+len(c.unset) > 0 {
 		p.changes = append(p.changes, c)

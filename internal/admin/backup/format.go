@@ -111,6 +111,8 @@ type index struct {
 	Packs  map[packName]pack `json:"packs,omitempty"`
 	Topics []*topic          `json:"topics,omitempty"`
 	Groups []group           `json:"groups,omitempty"`
+	// TopicDefaults holds the inherited configs that topic.Defaults omits. Early backups lack it.
+	TopicDefaults map[string]string `json:"topicDefaults,omitempty"`
 	// State holds a state file for each kind of resource other than topics and users.
 	State map[apply.Kind]string `json:"state,omitempty"`
 	// LockOffset is the log end offset of topics.Locks.

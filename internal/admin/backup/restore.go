@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -35,8 +36,11 @@ func (b *Backup) Describe(context.Context) (*restore.Contents, error) {
 		LockOffset: x.LockOffset,
 	}
 	for _, t := range x.Topics {
+		defaults := map[string]string{}
+		maps.Copy(defaults, x.TopicDefaults)
+		maps.Copy(defaults, t.Defaults)
 		described := restore.Topic{
-			Name: t.Name, ID: t.ID, ReplicationFactor: t.ReplicationFactor, Configs: t.Configs, Defaults: t.Defaults,
+			Name: t.Name, ID: t.ID, ReplicationFactor: t.ReplicationFactor, Configs: t.Configs, Defaults: defaults,
 		}
 		for i := range t.Partitions {
 			p := &t.Partitions[i]
@@ -161,6 +165,8 @@ type StateRestore struct {
 	Changes []*apply.Change
 	// Kept lists the resources in which the cluster keeps a setting that differs from the backup.
 	Kept []string
+	// BrokerConfigs holds the cluster-wide broker configs among Changes, for restore.Options.
+	BrokerConfigs map[string]string
 
 	reconciler *apply.Reconciler
 	specs      map[apply.Kind]*apply.Spec // Only the kinds with changes.
@@ -186,6 +192,15 @@ type StateOptions struct {
 func (b *Backup) PlanState(
 	ctx context.Context, client *kgo.Client, kinds []apply.Kind, opts StateOptions,
 ) (*StateRestore, error) {
+	if len(kinds) == 0 {
+		return new(StateRestore), nil
+	}
+	replaced, isInUse, err := b.classifyTopics(ctx, client)
+	if err != nil {
+		return nil, err
+	}
+	// A lower default retention cannot delete records from the topics that the restore replaces.
+	opts.AllowDataLoss = opts.AllowDataLoss || replaced > 0 && !isInUse
 	complete := apply.NewReconciler(client, opts.Options)
 	opts.KeepExisting = true
 	s := &StateRestore{reconciler: apply.NewReconciler(client, opts.Options), specs: map[apply.Kind]*apply.Spec{}}
@@ -199,8 +214,9 @@ func (b *Backup) PlanState(
 		case k.kind == apply.ACLs && len(b.index.Only) == 0 && len(b.index.Gaps) > 0:
 			err = errors.New("the backup could not read them, so the restored topics may be unprotected")
 		}
-		if err == nil && k.kind == apply.ACLs && s.specs[k.kind] != nil && !opts.MergeACLs {
-			err = checkNoTopics(ctx, client, len(s.Changes))
+		if err == nil && k.kind == apply.ACLs && s.specs[k.kind] != nil && isInUse && !opts.MergeACLs {
+			err = admin.Errorf(admin.ErrRejected, "the cluster is in use and lacks %d of the backup's ACLs, which may "+
+				"have been revoked; to grant them again, add --merge-acls, at first with --dry-run", len(s.Changes))
 		}
 		if err != nil {
 			return nil, k.restoreError(err)
@@ -209,18 +225,23 @@ func (b *Backup) PlanState(
 	return s, nil
 }
 
-func checkNoTopics(ctx context.Context, client *kgo.Client, missingACLs int) error {
+// classifyTopics counts the unused topics that were created in place of the backup's, and reports whether the
+// cluster has any other user topic.
+func (b *Backup) classifyTopics(ctx context.Context, client *kgo.Client) (replaced int, isInUse bool, _ error) {
 	m, err := admin.ReadMergedClusterView(ctx, client, brokerTimeout)
 	if err != nil {
-		return err
+		return 0, false, err
 	}
-	for name := range m.Topics {
-		if topics.IsMirrored(name) && name != topics.Schemas {
-			return admin.Errorf(admin.ErrRejected, "the cluster is in use and lacks %d of the backup's ACLs, which may "+
-				"have been revoked; to grant them again, add --merge-acls, at first with --dry-run", missingACLs)
+	for name, existing := range m.Topics {
+		if !topics.IsMirrored(name) || name == topics.Schemas {
+			continue
 		}
+		if saved := b.topics[name]; saved == nil || saved.ID == existing.ID || !restore.IsUnused(ctx, client, name) {
+			return replaced, true, nil
+		}
+		replaced++
 	}
-	return nil
+	return replaced, false, nil
 }
 
 func (s *StateRestore) planKind(ctx context.Context, kind apply.Kind, text string, complete *apply.Reconciler) error {
@@ -242,6 +263,9 @@ func (s *StateRestore) planKind(ctx context.Context, kind apply.Kind, text strin
 		}
 		s.Changes = append(s.Changes, changes...)
 		s.specs[kind] = spec
+		if kind == apply.Brokers { // The spec has one resource.
+			s.BrokerConfigs = changes[0].Settings()
+		}
 	}
 	differences, _, err := complete.Diff(ctx, spec)
 	for _, d := range differences {

@@ -473,6 +473,7 @@ func (s *snapshot) readConfigs(
 	ctx context.Context, m *admin.ClusterView, list []*topic,
 ) (denied, restoring map[string]bool, _ error) {
 	denied, restoring = map[string]bool{}, map[string]bool{}
+	s.TopicDefaults = map[string]string{}
 	for chunk := range slices.Chunk(list, configsPerRequest) {
 		configs, states, err := s.describeConfigs(ctx, m, chunk)
 		if err != nil {
@@ -486,7 +487,7 @@ func (s *snapshot) readConfigs(
 			// Apache Kafka hides the value of a state that it does not know, which then does not parse.
 			state, _ := mirrorspec.ParseTopic(states[i].Values())
 			restoring[t.Name] = state.State == mirrorspec.Restoring
-			t.setConfigs(configs[i])
+			s.setConfigs(t, configs[i])
 		}
 	}
 	return denied, restoring, nil
@@ -510,16 +511,17 @@ func (s *snapshot) describeConfigs(
 }
 
 // setConfigs keeps the configs that a restore needs. Sensitive and unknown configs have no value.
-func (t *topic) setConfigs(configs kclient.Configs) {
+func (s *snapshot) setConfigs(t *topic, configs kclient.Configs) {
 	t.Configs, t.Defaults = map[string]string{}, map[string]string{}
 	for i := range configs.Entries {
 		switch c := &configs.Entries[i]; {
 		case c.Value == nil || c.IsSensitive:
-		case mirrorspec.IsTopicKey(c.Name) || strings.Contains(c.Name, ".throttled."):
 		case c.Source == configs.OwnSource():
 			t.Configs[c.Name] = *c.Value
 		case config.DataLossCheck(c.Name) != nil:
 			t.Defaults[c.Name] = *c.Value
+		default:
+			s.TopicDefaults[c.Name] = *c.Value
 		}
 	}
 }

@@ -183,7 +183,8 @@ func TestBackupHasOffsetsAndConfigsButNoTransientState(t *testing.T) {
 	contents, err := f.open(d.ID).Describe(t.Context())
 	require.NoError(t, err)
 	require.Len(t, contents.Topics, 1)
-	require.Equal(t, map[string]string{"max.message.bytes": "12345"}, contents.Topics[0].Configs)
+	require.Equal(t, map[string]string{"max.message.bytes": "12345", "leader.replication.throttled.replicas": "*"},
+		contents.Topics[0].Configs)
 	require.Equal(t, "-1", contents.Topics[0].Defaults["retention.ms"])
 	require.Equal(t, []restore.Group{
 		{Name: "billing", Offsets: []restore.GroupOffset{{Topic: "orders", Offset: 2, Metadata: "note"}}},

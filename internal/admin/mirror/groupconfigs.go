@@ -99,9 +99,12 @@ func (l *link) planGroup(ctx context.Context, plan *groupConfigPlan, name string
 			return err
 		}
 	}
-	overridden := resourceConfigs{values: maps.Clone(want.values), overrides: want.overrides}
-	maps.DeleteFunc(overridden.values, func(key, _ string) bool { return want.overrides[key] == nil })
-	changes := configChanges(overridden, got)
+	changes := map[string]*string{}
+	maps.Copy(changes, want.overrides)
+	maps.DeleteFunc(changes, func(key string, value *string) bool {
+		current, isKnown := got.values[key]
+		return value == nil || !isKnown || current == *value && got.overrides[key] != nil
+	})
 	for _, key := range onlyLocal {
 		if value, ok := written[key]; ok && value == got.values[key] {
 			changes[key] = nil

@@ -17,6 +17,7 @@ import (
 
 	"minikafka/config"
 	"minikafka/internal/admin"
+	"minikafka/internal/admin/topicconfig"
 	"minikafka/internal/kclient"
 	"minikafka/internal/spec/mirrorspec"
 	"minikafka/internal/spec/registryspec"
@@ -386,44 +387,36 @@ func (l *link) applyTopics(ctx context.Context, plan *topicPlan) (errs []error) 
 	return append(errs, l.copyConfigs(ctx, plan.existing)...)
 }
 
-// isCopiedConfig reports whether a topic config follows the source. The others depend on the size,
-// the broker IDs or the storage of a cluster. Of the flush configs, only flush.messages=1 is copied:
-// any other override could be, or later become, less durable than this cluster's default.
-func isCopiedConfig(key, value string) bool {
-	if key == flushMessagesKey {
-		return value == "1"
-	}
-	return key != flushMsKey &&
-		key != "min.insync.replicas" &&
-		key != "unclean.leader.election.enable" &&
-		!strings.HasSuffix(key, ".throttled.replicas") &&
-		!strings.HasPrefix(key, "remote.") &&
-		!strings.HasPrefix(key, "local.retention.") &&
-		!strings.HasPrefix(key, "minikafka.")
-}
-
-// configChanges returns the overrides that give a topic the effective configs of source. Keys that
-// the local cluster does not describe are unknown to it and left out.
-func configChanges(source, local resourceConfigs) map[string]*string {
-	changes := map[string]*string{}
-	for key, value := range source.values {
-		current, known := local.values[key]
-		if known && isCopiedConfig(key, value) &&
-			(current != value || source.overrides[key] != nil && local.overrides[key] == nil) {
+// configChanges returns the changes that give the copy local the effective configs of source, which may hold only
+// some configs. A nil value deletes an override. invalid holds the errors of the values that only the source
+// accepts, such as a segment.bytes below 1 MiB in Apache Kafka 3.
+func configChanges(
+	defaults topicconfig.Defaults, source, local resourceConfigs,
+) (changes map[string]*string, invalid []error) {
+	own := maps.Clone(source.values)
+	maps.DeleteFunc(own, func(key, _ string) bool { return source.overrides[key] == nil })
+	wanted, omitted := defaults.Overrides(topicconfig.Mirror, own, source.values)
+	changes = map[string]*string{}
+	for _, key := range slices.Sorted(maps.Keys(source.values)) {
+		value, isWanted := wanted[key]
+		_, isInvalid := errors.AsType[*config.Error](omitted[key])
+		switch current := local.overrides[key]; {
+		case isInvalid:
+			invalid = append(invalid, omitted[key])
+		case isWanted && (current == nil || *current != value):
 			changes[key] = &value
+		case !isWanted && current != nil && !defaults.KeepsLocalOverride(key, *current):
+			changes[key] = nil
 		}
 	}
-	return changes
+	return changes, invalid
 }
 
-// topicDefaults returns the configs and the replication factor of a new local topic, and the number
-// of registered brokers.
-func (l *link) topicDefaults(
-	ctx context.Context,
-) (configs resourceConfigs, replicationFactor, brokers int16, err error) {
+// replicationLimits returns the replication factor of a new local topic, and the number of registered brokers.
+func (l *link) replicationLimits(ctx context.Context) (replicationFactor, brokers int16, err error) {
 	registered, err := admin.RegisteredBrokers(ctx, l.local.client)
 	if err != nil {
-		return configs, 0, 0, err
+		return 0, 0, err
 	}
 	probe := kmsg.CreateTopicsRequestTopic{
 		Topic:             "minikafka-mirror-defaults-" + l.name,
@@ -432,19 +425,15 @@ func (l *link) topicDefaults(
 	}
 	results, err := l.sendCreateTopics(ctx, []kmsg.CreateTopicsRequestTopic{probe}, true)
 	if err != nil {
-		return configs, 0, 0, err
+		return 0, 0, err
 	}
 	r := &results[0]
 	if err := cmp.Or(
 		kclient.ResponseError(r.ErrorCode, r.ErrorMessage), kclient.ResponseError(r.ConfigErrorCode, nil),
 	); err != nil {
-		return configs, 0, 0, fmt.Errorf("failed to read the defaults of new topics, which needs the Create and DescribeConfigs ACLs on all topics: %w", err)
+		return 0, 0, fmt.Errorf("failed to read the defaults of new topics, which needs the Create and DescribeConfigs ACLs on all topics: %w", err)
 	}
-	configs.values = map[string]string{}
-	for _, c := range r.Configs {
-		configs.values[c.Name] = *cmp.Or(c.Value, new(""))
-	}
-	return configs, r.ReplicationFactor, int16(min(len(registered), math.MaxInt16)), nil
+	return r.ReplicationFactor, int16(min(len(registered), math.MaxInt16)), nil
 }
 
 // sendCreateTopics returns one result for each topic.
@@ -480,7 +469,11 @@ func (l *link) createTopics(ctx context.Context, pairs []topicPair, validateOnly
 	if len(pairs) == 0 {
 		return nil
 	}
-	defaults, defaultReplicas, brokers, err := l.topicDefaults(ctx)
+	defaultReplicas, brokers, err := l.replicationLimits(ctx)
+	if err != nil {
+		return []error{err}
+	}
+	defaults, err := topicconfig.ReadDefaults(ctx, l.local.client, nil)
 	if err != nil {
 		return []error{err}
 	}
@@ -492,8 +485,8 @@ func (l *link) createTopics(ctx context.Context, pairs []topicPair, validateOnly
 			Mirror: l.name, SourceTopic: p.source.name, SourceTopicID: p.source.id, CopyStartMs: now.UnixMilli(),
 			Lineage: l.lineageOfCopy(p.source),
 		}.WithState(mirrorspec.Mirroring, now)
-		configs := configChanges(p.configs, defaults)
-		if dropInvalidConfigs(configs); !validateOnly {
+		configs, _ := configChanges(defaults, p.configs, resourceConfigs{}) // copyConfigs reports the invalid values.
+		if !validateOnly {
 			maps.Copy(configs, stateChanges(mirrorspec.Topic{}, p.local.spec))
 		}
 		topics[p.local.name] = p.local
@@ -526,22 +519,6 @@ func (l *link) createTopics(ctx context.Context, pairs []topicPair, validateOnly
 	if len(created) > 0 {
 		l.progressf("created the mirror topics %s", listNames(topicNames(created)))
 		l.local.awaitStates(ctx, created)
-	}
-	return errs
-}
-
-// dropInvalidConfigs removes the values that only the source accepts, such as a segment.bytes below
-// 1 MiB in Apache Kafka 3, so that they do not block the topic. It returns the reasons.
-func dropInvalidConfigs(changes map[string]*string) (errs []error) {
-	for _, key := range slices.Sorted(maps.Keys(changes)) {
-		def := config.Lookup(config.TopicScope, key)
-		if def == nil { // The destination is newer than this program.
-			continue
-		}
-		if _, err := def.Parse(*changes[key]); err != nil {
-			errs = append(errs, err)
-			delete(changes, key)
-		}
 	}
 	return errs
 }
@@ -579,6 +556,9 @@ func (l *link) addPartitions(ctx context.Context, pairs []topicPair) (errs []err
 
 func (l *link) copyConfigs(ctx context.Context, pairs []topicPair) (errs []error) {
 	pairs = slices.DeleteFunc(slices.Clone(pairs), func(p topicPair) bool { return len(p.configs.values) == 0 })
+	if len(pairs) == 0 {
+		return nil
+	}
 	topics := make([]*topic, len(pairs))
 	for i, p := range pairs {
 		topics[i] = p.local
@@ -587,18 +567,17 @@ func (l *link) copyConfigs(ctx context.Context, pairs []topicPair) (errs []error
 	if err != nil {
 		return []error{err}
 	}
-	changes, err := l.resetWeakFlushConfigs(ctx, current)
+	defaults, err := topicconfig.ReadDefaults(ctx, l.local.client, nil)
 	if err != nil {
-		errs = append(errs, err)
+		return []error{err}
 	}
+	changes := map[string]map[string]*string{}
 	for _, p := range pairs {
-		c := configChanges(p.configs, current[p.local.name])
-		for _, err := range dropInvalidConfigs(c) {
+		c, invalid := configChanges(defaults, p.configs, current[p.local.name])
+		for _, err := range invalid {
 			errs = append(errs, fmt.Errorf("failed to copy a config of topic %s: %w", p.source.name, err))
 		}
-		if changes[p.local.name] != nil {
-			maps.Copy(changes[p.local.name], c)
-		} else if len(c) > 0 {
+		if len(c) > 0 && current[p.local.name].err == nil { // Otherwise the copy has just been deleted.
 			changes[p.local.name] = c
 		}
 	}

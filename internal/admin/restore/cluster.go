@@ -1,6 +1,7 @@
 package restore
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -26,6 +27,8 @@ const (
 	staleMetadataTimeout = 10 * time.Second
 	// maxConcurrentRequests limits the topics that are planned or created at once.
 	maxConcurrentRequests = 8
+	// latestOffset and earliestOffset are the ListOffsets timestamps of the high watermark and the log start offset.
+	latestOffset, earliestOffset = -1, -2
 )
 
 // errUnavailable marks an error that was retried until Options.Timeout.
@@ -129,16 +132,10 @@ func (c *cluster) alterConfigs(ctx context.Context, name string, values map[stri
 	return kclient.AlterResource(ctx, c.client, change)
 }
 
-// createdTopic is the result of createTopic.
-type createdTopic struct {
-	id        mirrorspec.TopicID
-	effective map[string]string // All configs, or nil if the principal may not describe them.
-}
-
-// createTopic creates or validates a topic with the given configs and state.
+// createTopic creates or validates a topic with the given configs and state, and returns its ID.
 func (c *cluster) createTopic(
 	ctx context.Context, t *TopicPlan, configs map[string]string, spec mirrorspec.Topic, validateOnly bool,
-) (created createdTopic, err error) {
+) (id mirrorspec.TopicID, err error) {
 	entry := kmsg.CreateTopicsRequestTopic{
 		Topic: t.Name, NumPartitions: int32(len(t.Partitions)), ReplicationFactor: t.ReplicationFactor,
 	}
@@ -158,18 +155,12 @@ func (c *cluster) createTopic(
 		if len(resp.Topics) != 1 {
 			return fmt.Errorf("%w to CreateTopics", errInvalidResponse)
 		}
-		created = createdTopic{id: resp.Topics[0].TopicID}
-		for _, config := range resp.Topics[0].Configs {
-			if created.effective == nil {
-				created.effective = map[string]string{}
-			}
-			if config.Value != nil {
-				created.effective[config.Name] = *config.Value
-			}
-		}
-		return kclient.ResponseError(resp.Topics[0].ErrorCode, resp.Topics[0].ErrorMessage)
+		r := &resp.Topics[0]
+		id = r.TopicID
+		// ConfigErrorCode shows that the principal lacks DescribeConfigs, with which the restore reads its state.
+		return cmp.Or(kclient.ResponseError(r.ErrorCode, r.ErrorMessage), kclient.ResponseError(r.ConfigErrorCode, nil))
 	})
-	return created, err
+	return id, err
 }
 
 // usableBytes returns the free space of the brokers' log directories. ok is false unless every broker reports it.

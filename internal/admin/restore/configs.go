@@ -13,9 +13,10 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"minikafka/config"
 	"minikafka/internal/admin"
+	"minikafka/internal/admin/topicconfig"
 	"minikafka/internal/lib/humanize"
-	"minikafka/internal/spec/mirrorspec"
 	"minikafka/protocol"
 )
 
@@ -26,160 +27,125 @@ const (
 	minISR         = "min.insync.replicas"
 )
 
-// inheritedConfigs returns the configs whose source defaults are kept, because they decide which records a topic
-// accepts and retains.
-func inheritedConfigs() []string {
-	return []string{
-		cleanupPolicy, retentionMs, retentionBytes, "delete.retention.ms", "min.compaction.lag.ms",
-		"max.message.bytes", "message.timestamp.type",
-	}
-}
-
-// isRestoredConfig reports whether a config is meaningful outside the cluster that held it.
-func isRestoredConfig(key string) bool {
-	return !mirrorspec.IsTopicKey(key) && !strings.HasSuffix(key, ".throttled.replicas")
-}
-
-// defineNewTopic adapts the replication factor and the configs of t until the controller accepts them. It returns
-// the controller's error if it cannot.
+// defineNewTopic sets the replication factor and the configs of t. It returns the controller's error if that
+// rejects them.
 func (p *Plan) defineNewTopic(ctx context.Context, t *topicRestore) error {
-	for key, value := range t.source.Configs {
-		if isRestoredConfig(key) {
-			t.Configs[key] = value
-		}
+	if brokers := p.registeredBrokers; p.opts.ReplicationFactor == 0 && int(t.ReplicationFactor) > brokers {
+		t.warnf("gets the replication factor %d instead of %d, because the cluster has no more brokers",
+			brokers, t.ReplicationFactor)
+		t.ReplicationFactor = int16(brokers)
 	}
-	maps.Copy(t.Configs, p.opts.Configs)
-	err := p.validate(ctx, t, t.Configs)
+	p.planConfigs(t)
+	_, err := p.cluster.createTopic(ctx, t.TopicPlan, t.Configs, p.newState(t), true)
 	if errors.Is(err, kerr.InvalidConfig) {
-		err = p.dropRejectedConfigs(ctx, t)
+		_, err := p.cluster.createTopic(ctx, t.TopicPlan, nil, p.newState(t), true)
+		if errors.Is(err, kerr.InvalidConfig) {
+			return admin.Errorf(admin.ErrRejected,
+				"the cluster does not support restores, which need this version of Mini Kafka on every node: %v", err)
+		}
 	}
-	if err != nil {
-		return err
-	}
-	if t.effective == nil { // Retention could not be checked.
-		return kerr.TopicAuthorizationFailed
-	}
-	if n, _ := strconv.Atoi(t.Configs[minISR]); n > int(t.ReplicationFactor) && p.opts.Configs[minISR] == "" &&
-		t.ReplicationFactor < t.source.ReplicationFactor {
+	return err
+}
+
+// planConfigs sets the configs of a new topic, and names each one that differs from the source's.
+func (p *Plan) planConfigs(t *topicRestore) {
+	var reasons map[string]error
+	t.Configs, reasons = p.defaults.Overrides(topicconfig.Restore, t.source.Configs, t.source.Defaults)
+	isNarrowed := t.ReplicationFactor < t.source.ReplicationFactor
+	if n, _ := strconv.Atoi(t.Configs[minISR]); n > int(t.ReplicationFactor) && isNarrowed {
 		t.Configs[minISR] = strconv.Itoa(int(t.ReplicationFactor))
-		t.warnf("gets %s=%d instead of %d, to match its replication factor", minISR, t.ReplicationFactor, n)
+		reasons[minISR] = errors.New("it has fewer replicas")
+		if _, isOwn := t.source.Configs[minISR]; !isOwn && slices.Contains(p.defaults[minISR], t.Configs[minISR]) {
+			delete(t.Configs, minISR)
+		}
 	}
-	return p.keepSourceDefaults(ctx, t)
+	t.original = p.effectiveConfigs(t.source.Defaults, t.source.Configs)
+	t.requested = t.withoutExpiry(p.opts.Configs)
+	for key, value := range t.requested {
+		t.Configs[key], reasons[key] = value, errors.New("--config sets it")
+	}
+	t.effective = p.effectiveConfigs(t.Configs)
+	for _, key := range slices.Sorted(maps.Keys(t.original)) {
+		_, isOwn := t.source.Configs[key]
+		_, isSet := t.Configs[key]
+		switch value, isKnown := t.effective[key]; {
+		case !isKnown && isOwn:
+			t.warnf("is restored without %s=%s: %v", key, t.original[key], reasons[key])
+		case isKnown && value != t.original[key]:
+			t.warnf("gets %s=%s instead of %s: %v", key, value, t.original[key], reasons[key])
+		case isSet && !isOwn && reasons[key] == nil:
+			t.warnf("gets %s=%s, which was its default; this cluster's default is %s",
+				key, value, strings.Join(p.defaults[key], " or "))
+		}
+	}
 }
 
-// validate asks the controller whether t can be created with configs, and sets t.effective if so. It lowers the
-// source's replication factor as far as necessary. Only the controller knows the brokers that are down.
-func (p *Plan) validate(ctx context.Context, t *topicRestore, configs map[string]string) error {
-	const maxFencedBrokers = 16
-	for wanted := t.ReplicationFactor; ; {
-		created, err := p.cluster.createTopic(ctx, t.TopicPlan, configs, p.newState(t), true)
-		if errors.Is(err, kerr.InvalidReplicationFactor) && p.opts.ReplicationFactor == 0 &&
-			int(t.ReplicationFactor) > len(p.brokers) {
-			t.ReplicationFactor = int16(min(int(t.ReplicationFactor)-1, len(p.brokers)+maxFencedBrokers))
-			continue
-		}
-		if t.ReplicationFactor < wanted {
-			t.warnf("gets the replication factor %d instead of %d, because the cluster has no more brokers",
-				t.ReplicationFactor, wanted)
-		}
-		if err == nil {
-			t.effective = created.effective
-		}
-		return err
+// effectiveConfigs returns the cluster's defaults, replaced by each of the layers in turn.
+func (p *Plan) effectiveConfigs(layers ...map[string]string) map[string]string {
+	configs := map[string]string{}
+	for key, values := range p.defaults {
+		configs[key] = values[0]
 	}
+	for _, layer := range layers {
+		maps.Copy(configs, layer)
+	}
+	return configs
 }
 
-// dropRejectedConfigs removes the source's configs that the cluster rejects. The operator's configs are kept.
-func (p *Plan) dropRejectedConfigs(ctx context.Context, t *topicRestore) error {
-	if err := p.validate(ctx, t, nil); errors.Is(err, kerr.InvalidConfig) {
-		return admin.Errorf(admin.ErrRejected,
-			"the cluster does not support restores, which need this version of Mini Kafka on every node: %v", err)
-	} else if err != nil {
-		return err
-	}
-	wanted := t.Configs
-	t.Configs = map[string]string{}
-	maps.Copy(t.Configs, p.opts.Configs)
-	if err := p.validate(ctx, t, t.Configs); err != nil {
-		return err
-	}
-	for _, key := range slices.Sorted(maps.Keys(wanted)) {
-		if _, err := p.tryConfig(ctx, t, key, wanted[key]); err != nil {
-			return err
+// withoutExpiry returns the configs without those that limit a topic whose records were kept forever. The same
+// configs apply to all topics, and are usually meant to raise the retention of others.
+func (t *topicRestore) withoutExpiry(configs map[string]string) map[string]string {
+	configs = maps.Clone(configs)
+	for _, key := range []string{retentionMs, retentionBytes} {
+		_, isLimited := parseLimit(configs, key)
+		if isLimited && t.original[retentionMs] == "-1" && t.original[key] == "-1" {
+			t.warnf("keeps %s=-1 despite --config, because its records never expired; to limit them, run "+
+				"minikafka topic alter %s -c %[1]s=%[3]s afterwards", key, t.Name, configs[key])
+			delete(configs, key)
 		}
 	}
-	return nil
+	return configs
 }
 
-// tryConfig adds a config to t unless it is set already or the cluster rejects it.
-func (p *Plan) tryConfig(ctx context.Context, t *topicRestore, key, value string) (isAdded bool, err error) {
-	if _, isSet := t.Configs[key]; isSet {
-		return false, nil
-	}
-	t.Configs[key] = value
-	if err = p.validate(ctx, t, t.Configs); errors.Is(err, kerr.InvalidConfig) {
-		delete(t.Configs, key)
-		t.warnf("is restored without %s=%s, which the cluster rejects: %v", key, value, admin.WithoutErrorCode(err))
-		return false, nil
-	}
-	return err == nil, err
-}
-
-// keepSourceDefaults sets the inheritedConfigs in which the two clusters' defaults differ.
-func (p *Plan) keepSourceDefaults(ctx context.Context, t *topicRestore) error {
-	for _, key := range inheritedConfigs() {
-		value, isKnown := t.source.Defaults[key]
-		local := t.effective[key]
-		if !isKnown || value == local {
-			continue
-		}
-		isAdded, err := p.tryConfig(ctx, t, key, value)
-		if err != nil {
-			return err
-		}
-		if isAdded {
-			t.warnf("gets %s=%s, which was its default; this cluster's default is %s", key, value, local)
-		}
-	}
-	return nil
-}
-
-// checkRetention reports the topics from which retention would delete restored records.
+// checkRetention reports the topics from which retention can delete restored records.
 func (p *Plan) checkRetention(ctx context.Context) error {
 	return p.forEachTopic(ctx, MaxOpenPartitions, func(ctx context.Context, t *topicRestore) error {
 		if !t.isPending() || !strings.Contains(t.effective[cleanupPolicy], "delete") {
 			return nil
 		}
-		report := func(key, problem string) {
-			if p.opts.AllowDataLoss {
-				t.warnf("%s, so retention will delete restored records; to keep them, restore it with --config %s=-1",
-					problem, key)
-			} else {
-				t.conflictf("%s, so retention would delete restored records; raise it with --config %s=-1 or "+
-					"another value, or add --allow-data-loss", problem, key)
-			}
-		}
 		largest := slices.MaxFunc(t.Partitions, func(a, b PartitionPlan) int { return cmp.Compare(a.Bytes, b.Bytes) })
-		if limit, ok := t.limit(retentionBytes); ok && largest.Bytes > limit {
-			report(retentionBytes, fmt.Sprintf("has a partition of %s and %s=%d",
-				humanize.Bytes(largest.Bytes), retentionBytes, limit))
+		if maxBytes, ok := parseLimit(t.effective, retentionBytes); ok && largest.Bytes > maxBytes {
+			p.reportExpiry(t, retentionBytes, "a partition of "+humanize.Bytes(largest.Bytes))
 		}
-		limit, ok := t.limit(retentionMs)
+		maxAge, ok := parseLimit(t.effective, retentionMs)
 		if !ok {
 			return nil
 		}
 		oldest, err := p.oldestTimestamp(ctx, t)
-		if err == nil && oldest >= 0 && time.Now().UnixMilli()-oldest > limit {
-			report(retentionMs, fmt.Sprintf("has records from %s and %s=%d",
-				time.UnixMilli(oldest).UTC().Format(time.RFC3339), retentionMs, limit))
+		if err == nil && oldest >= 0 && time.Now().UnixMilli()-oldest > maxAge {
+			p.reportExpiry(t, retentionMs, "records from "+time.UnixMilli(oldest).UTC().Format(time.RFC3339))
 		}
 		return err
 	})
 }
 
-// limit returns the effective value of a retention config. ok is false if it is unlimited.
-func (t *topicRestore) limit(key string) (value int64, ok bool) {
-	value, err := strconv.ParseInt(t.effective[key], 10, 64)
+// reportExpiry reports that t has contents beyond the retention config key. That is a conflict only if the source
+// had a higher limit or none, because it would otherwise have deleted the same records.
+func (p *Plan) reportExpiry(t *topicRestore, key, contents string) {
+	isLowered := config.DataLossCheck(key)(t.original[key], t.effective[key]) ||
+		!strings.Contains(t.original[cleanupPolicy], "delete")
+	if isLowered && !p.opts.AllowDataLoss {
+		t.conflictf("has %s and would get %s=%s, so retention would delete records that the source kept; raise it "+
+			"with --config %[2]s=-1 or another value, or add --allow-data-loss", contents, key, t.effective[key])
+		return
+	}
+	t.warnf("has %s and %s=%s, so retention can delete restored records; to keep them, restore it with "+
+		"--config %[2]s=-1", contents, key, t.effective[key])
+}
+
+// parseLimit returns the value of a retention config. ok is false if it is unlimited or missing.
+func parseLimit(configs map[string]string, key string) (value int64, ok bool) {
+	value, err := strconv.ParseInt(configs[key], 10, 64)
 	return value, err == nil && value >= 0
 }
 

@@ -77,7 +77,7 @@ func (p *Plan) warnAboutOffsets() {
 			})
 		}
 		// The time for which tombstones are kept has been running since the data was captured.
-		limit, ok := t.limit("delete.retention.ms")
+		limit, ok := parseLimit(t.effective, "delete.retention.ms")
 		if ok && strings.Contains(t.effective[cleanupPolicy], "compact") && slices.ContainsFunc(t.offsets, isBehind) &&
 			!p.contents.Time.IsZero() && time.Since(p.contents.Time).Milliseconds() > limit/10 {
 			t.warnf("may lose tombstones to compaction before its groups have read them; restore it with " +

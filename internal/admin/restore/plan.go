@@ -14,11 +14,12 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sync/semaphore"
 
+	"minikafka/config"
 	"minikafka/internal/admin"
+	"minikafka/internal/admin/topicconfig"
 	"minikafka/internal/kclient"
 	"minikafka/internal/lib/humanize"
 	"minikafka/internal/spec/mirrorspec"
@@ -35,8 +36,11 @@ type Plan struct {
 	source   Source
 	contents *Contents
 	opts     Options
-	brokers  []int32
 	topics   []*topicRestore // In the order of Report.Topics.
+
+	brokers           []int32 // The unfenced brokers.
+	registeredBrokers int
+	defaults          topicconfig.Defaults
 
 	largeBatches *semaphore.Weighted
 	chunkBytes   int
@@ -50,8 +54,10 @@ type topicRestore struct {
 	*TopicPlan
 	source *Topic
 	id     string // mirrorspec.Restore.ID.
-	// effective holds the configs that will apply to the topic.
-	effective map[string]string
+	// original and effective hold the configs that applied to the source, and those that will apply to the topic.
+	original, effective map[string]string
+	// requested holds the entries of Options.Configs that apply to the topic.
+	requested map[string]string
 	// offsets holds the groups' clamped offsets, if they are still to be restored.
 	offsets             []Group
 	omitsOffsets        bool // See mirrorspec.Restore.
@@ -95,10 +101,12 @@ func NewPlan(ctx context.Context, client *kgo.Client, source Source, opts Option
 		return nil, err
 	}
 	for _, step := range []func(context.Context) error{
-		p.listBrokers, p.defineTopics, p.applyUntil, p.checkRetention, p.checkCompleteTopics, p.planGroups,
+		p.readBrokers, p.defineTopics, p.applyUntil, p.checkRetention, p.checkCompleteTopics, p.planGroups,
 		p.checkSchemas,
 	} {
-		if err := step(ctx); err != nil {
+		if err := step(ctx); errors.Is(err, kerr.ClusterAuthorizationFailed) {
+			return nil, admin.Errorf(err, "a restore needs the AlterConfigs ACL on the cluster")
+		} else if err != nil {
 			return nil, err
 		}
 	}
@@ -107,9 +115,16 @@ func NewPlan(ctx context.Context, client *kgo.Client, source Source, opts Option
 	return p, nil
 }
 
-func (p *Plan) listBrokers(ctx context.Context) error {
+func (p *Plan) readBrokers(ctx context.Context) error {
 	return p.cluster.retry(ctx, func(ctx context.Context) (err error) {
-		p.brokers, err = p.cluster.brokers(ctx)
+		if p.brokers, err = p.cluster.brokers(ctx); err != nil {
+			return err
+		}
+		if p.defaults, err = topicconfig.ReadDefaults(ctx, p.cluster.client, p.opts.BrokerConfigs); err != nil {
+			return err
+		}
+		registered, err := admin.RegisteredBrokers(ctx, p.cluster.client)
+		p.registeredBrokers = max(len(registered), len(p.brokers))
 		return err
 	})
 }
@@ -228,12 +243,11 @@ func (p *Plan) defineTopics(ctx context.Context) error {
 		// The controller decides whether the topic exists, because a broker may not have seen a deletion yet.
 		err := p.defineNewTopic(ctx, t)
 		if errors.Is(err, kerr.TopicAlreadyExists) {
-			t.warnings, t.Configs = nil, map[string]string{}
 			err = p.inspectExisting(ctx, t)
 		}
 		switch {
 		case errors.Is(err, kerr.ClusterAuthorizationFailed):
-			return admin.Errorf(kerr.ClusterAuthorizationFailed, "a restore needs the AlterConfigs ACL on the cluster")
+			return err
 		case errors.Is(err, kerr.TopicAuthorizationFailed):
 			t.conflictf("needs the Create, Write, DescribeConfigs and AlterConfigs ACLs")
 		case kclient.IsRejection(err):
@@ -247,13 +261,10 @@ func (p *Plan) defineTopics(ctx context.Context) error {
 
 // inspectExisting sets the action of a topic whose name is in use.
 func (p *Plan) inspectExisting(ctx context.Context, t *topicRestore) error {
-	var m *admin.TopicView
+	var e existingTopic
 	var configs kclient.Configs
 	err := p.cluster.retry(ctx, func(ctx context.Context) (err error) {
-		if m, err = p.cluster.readMetadata(ctx, t.Name); err != nil {
-			return err
-		}
-		if t.spec, err = p.cluster.readState(ctx, t.Name, len(m.Leaders)); err != nil {
+		if e, err = p.cluster.readExisting(ctx, t.Name); err != nil {
 			return err
 		}
 		query := kclient.ConfigQuery{Resource: kclient.TopicResource(t.Name)}
@@ -263,12 +274,22 @@ func (p *Plan) inspectExisting(ctx context.Context, t *topicRestore) error {
 	if err != nil {
 		return err
 	}
-	switch r := t.spec.Restore; {
-	case r != nil && r.ID == t.id:
-		t.ReplicationFactor = m.ReplicationFactor
+	r := e.spec.Restore
+	isSameData := r != nil && r.ID == t.id
+	if e.isUnused && !isSameData && !p.opts.SkipExisting {
+		p.planReplacement(t, e, configs)
+		return nil
+	}
+	t.spec = e.spec
+	t.warnings, t.effective, t.Configs = nil, nil, map[string]string{} // They describe a new topic.
+	switch {
+	case isSameData:
+		t.ReplicationFactor = e.ReplicationFactor
 		p.adoptRestore(t, configs)
 	case p.opts.SkipExisting:
-		t.Action = Skip
+		if t.Action = Skip; e.isUnused {
+			t.warnf("is skipped, although it has never had a record; restore it without --skip-existing")
+		}
 	case t.spec.State == mirrorspec.Restoring:
 		t.conflictf("belongs to an incomplete restore of other data or up to another time; %s", r.Remedy(t.Name))
 	case t.Name == topics.Schemas:
@@ -280,6 +301,21 @@ func (p *Plan) inspectExisting(ctx context.Context, t *topicRestore) error {
 	return nil
 }
 
+// planReplacement reports that t replaces an unused topic. The controller validates nothing for a name in use.
+func (p *Plan) planReplacement(t *topicRestore, e existingTopic, configs kclient.Configs) {
+	settings := fmt.Sprintf("partitions=%d, replication factor=%d", len(e.Leaders), e.ReplicationFactor)
+	values := configs.Values()
+	for _, key := range slices.Sorted(maps.Keys(configs.Overrides())) {
+		settings += fmt.Sprintf(", %s=%s", key, values[key])
+	}
+	t.warnf("exists but has never had a record, so it is replaced and loses its settings (%s)", settings)
+	if err := config.New(nil).ValidateTopic(t.Configs); err != nil {
+		t.conflictf("cannot be created: %v", err)
+	} else if int(t.ReplicationFactor) > p.registeredBrokers {
+		t.conflictf("cannot have more replicas than the cluster has brokers; lower --replication-factor")
+	}
+}
+
 // adoptRestore continues from an earlier restore of the same data.
 func (p *Plan) adoptRestore(t *topicRestore, configs kclient.Configs) {
 	for key, value := range configs.Overrides() {
@@ -287,13 +323,19 @@ func (p *Plan) adoptRestore(t *topicRestore, configs kclient.Configs) {
 			t.Configs[key] = *value
 		}
 	}
+	t.requested = t.withoutExpiry(p.opts.Configs)
 	if t.spec.State != mirrorspec.Restoring {
 		t.Action, t.Restored = Complete, true
 		return
 	}
 	t.Action, t.effective = Resume, configs.Values()
-	maps.Copy(t.Configs, p.opts.Configs)
-	maps.Copy(t.effective, p.opts.Configs)
+	for _, key := range slices.Sorted(maps.Keys(t.requested)) {
+		if value := t.requested[key]; value != t.effective[key] {
+			t.warnf("gets %s=%s instead of %s: --config sets it", key, value, t.effective[key])
+		}
+	}
+	maps.Copy(t.Configs, t.requested)
+	maps.Copy(t.effective, t.requested)
 	if rf := p.opts.ReplicationFactor; rf > 0 && rf != t.ReplicationFactor {
 		t.warnf("keeps the replication factor %d with which its restore started", t.ReplicationFactor)
 	}
@@ -427,13 +469,14 @@ func (p *Plan) checkCompleteTopics(ctx context.Context) error {
 		}
 		const message = "was restored from the same data before, but some of the records have been deleted or lost " +
 			"since; restore it under another name with --as, or delete it first"
-		const latest, earliest = -1, -2
 		hasLost := false
 		err := cmp.Or(
-			p.listOffsets(ctx, t, earliest, func(want PartitionPlan, start int64) {
+			p.listOffsets(ctx, t, earliestOffset, func(want PartitionPlan, start int64) {
 				hasLost = hasLost || min(start, want.End) > want.Start
 			}),
-			p.listOffsets(ctx, t, latest, func(want PartitionPlan, end int64) { hasLost = hasLost || end < want.End }))
+			p.listOffsets(ctx, t, latestOffset, func(want PartitionPlan, end int64) {
+				hasLost = hasLost || end < want.End
+			}))
 		report := t.conflictf
 		if hasWork || p.opts.SkipExisting {
 			report = t.warnf
@@ -450,8 +493,8 @@ func (p *Plan) checkCompleteTopics(ctx context.Context) error {
 
 // unappliedOptions returns the settings in Options that a complete topic does not have.
 func (p *Plan) unappliedOptions(t *topicRestore) (settings []string) {
-	for _, key := range slices.Sorted(maps.Keys(p.opts.Configs)) {
-		if value := p.opts.Configs[key]; t.Configs[key] != value {
+	for _, key := range slices.Sorted(maps.Keys(t.requested)) {
+		if value := t.requested[key]; t.Configs[key] != value {
 			settings = append(settings, key+"="+value)
 		}
 	}
@@ -465,26 +508,11 @@ func (p *Plan) unappliedOptions(t *topicRestore) (settings []string) {
 func (p *Plan) listOffsets(
 	ctx context.Context, t *topicRestore, timestamp int64, visit func(PartitionPlan, int64),
 ) error {
-	entry := kmsg.ListOffsetsRequestTopic{Topic: t.Name}
-	for i := range t.Partitions {
-		partition := kmsg.NewListOffsetsRequestTopicPartition()
-		partition.Partition, partition.Timestamp = int32(i), timestamp
-		entry.Partitions = append(entry.Partitions, partition)
-	}
+	epochs := map[string][]int32{t.Name: slices.Repeat([]int32{-1}, len(t.Partitions))}
 	return p.cluster.retry(ctx, func(ctx context.Context) error {
-		req := kmsg.NewPtrListOffsetsRequest()
-		req.Topics = []kmsg.ListOffsetsRequestTopic{entry}
-		resp, err := kclient.Send(ctx, p.cluster.client, req)
-		if err != nil {
-			return err
-		}
-		for _, topic := range resp.Topics {
-			for _, found := range topic.Partitions {
-				err = cmp.Or(err, kclient.ResponseError(found.ErrorCode, nil))
-				if i := int(found.Partition); found.ErrorCode == 0 && i >= 0 && i < len(t.Partitions) {
-					visit(t.Partitions[i], found.Offset)
-				}
-			}
+		offsets, err := kclient.ListOffsets(ctx, p.cluster.client, epochs, timestamp)
+		for i, offset := range offsets[t.Name] {
+			visit(t.Partitions[i], offset)
 		}
 		return err
 	})

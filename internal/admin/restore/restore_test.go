@@ -73,8 +73,7 @@ func TestSoleReplicaReportsNoGapAsLossAfterCrash(t *testing.T) {
 		add("compacted", "cleanup.policy=compact", logs...), Options{})
 	require.Contains(t, p.Warnings,
 		"topic plain gets the replication factor 1 instead of 3, because the cluster has no more brokers")
-	require.Contains(t, p.Warnings, "topic plain gets min.insync.replicas=1 instead of 2, to match its replication "+
-		"factor")
+	require.Contains(t, p.Warnings, "topic plain gets min.insync.replicas=1 instead of 2: it has fewer replicas")
 	c.KillNode(1)
 	c.StartNode(1)
 	s.requireRestored("plain", logs...)
@@ -139,8 +138,8 @@ func TestIncompleteTopicIsReadOnlyAndReported(t *testing.T) {
 	t.Parallel()
 	s, _ := startBroker(t)
 	l := mixedLog(100, 12, 300)
-	source := newTestSource().add("orders", "retention.ms=1000", l)
-	opts := Options{AllowDataLoss: true, Flags: "--allow-data-loss"}
+	source := newTestSource().add("orders", "", l)
+	opts := Options{AllowDataLoss: true, Flags: "--allow-data-loss", Configs: map[string]string{retentionMs: "1000"}}
 	s.interrupt(source, opts, 10<<10)
 
 	require.ErrorIs(t, s.produceSequence("orders", 0), kerr.NotEnoughReplicas)
@@ -358,27 +357,23 @@ func TestPlanReportsEveryConflictAndChangesNothing(t *testing.T) {
 	t.Parallel()
 	s, b := startBroker(t)
 	b.CreateTopic("exists", 1)
+	b.Seed("exists", "x")
 	b.CreateTopic("a.b", 1)
 	l := newTestLog(0).plain(10, 100)
-	source := newTestSource().add("exists", "", l).add("a_b", "", l).add("old", "retention.ms=60000", l).
-		add("large", "retention.bytes=100", l).add("__foreign", "", l).add("huge", "", l).
+	source := newTestSource().add("exists", "", l).add("a_b", "", l).add("old", "", l).
+		add("large", "retention.ms=1000", l).add("__foreign", "", l).add("huge", "", l).
 		add("fine", "message.format.version=2.8 segment.ms=5000 minikafka.mirror={} "+
 			"leader.replication.throttled.replicas=*", l)
 	source.Topics[5].Partitions[0].Bytes = 1 << 60
-	source.Topics[6].Defaults = map[string]string{"cleanup.policy": "compact", "retention.ms": "604800000",
-		"flush.ms": "1"}
+	source.Topics[6].Defaults = map[string]string{"cleanup.policy": "compact", "retention.ms": "604800000"}
 	hookCalls := 0
 	p := s.plan(source, Options{BeforeCreate: func(context.Context, *Plan) error { hookCalls++; return nil }})
 	err := p.Run(s.ctx)
 	require.ErrorIs(t, err, admin.ErrRejected)
-	for _, want := range []string{
-		"topic exists exists", "topic a_b cannot be created", "topic old has records from",
-		"--config retention.bytes=-1",
-		"add disk space",
-	} {
+	for _, want := range []string{"topic exists exists", "topic a_b cannot be created", "add disk space"} {
 		require.ErrorContains(t, err, want)
 	}
-	require.Len(t, p.Conflicts, 5)
+	require.Len(t, p.Conflicts, 3)
 	require.Zero(t, hookCalls)
 	listed, err := s.adm.ListTopics(s.ctx)
 	require.NoError(t, err)
@@ -390,10 +385,12 @@ func TestPlanReportsEveryConflictAndChangesNothing(t *testing.T) {
 	require.Equal(t, map[string]string{"segment.ms": "5000", "cleanup.policy": "compact"}, p.Topics[2].Configs)
 
 	for want, opts := range map[string]Options{
-		"is internal to the cluster": {Topics: []string{"fine"}, As: "__consumer_offsets"},
-		"cannot be created":          {Topics: []string{"fine"}, As: "a b"},
-		"eplication factor":          {Topics: []string{"fine"}, ReplicationFactor: 2},
-		"retention.ms":               {Topics: []string{"fine"}, Configs: map[string]string{"retention.ms": "x"}},
+		"topic old has records from":  {Topics: []string{"old"}, Configs: map[string]string{retentionMs: "60000"}},
+		"--config retention.bytes=-1": {Topics: []string{"large"}, Configs: map[string]string{retentionBytes: "100"}},
+		"is internal to the cluster":  {Topics: []string{"fine"}, As: "__consumer_offsets"},
+		"cannot be created":           {Topics: []string{"fine"}, As: "a b"},
+		"eplication factor":           {Topics: []string{"fine"}, ReplicationFactor: 2},
+		"retention.ms":                {Topics: []string{"fine"}, Configs: map[string]string{"retention.ms": "x"}},
 	} {
 		require.ErrorContains(t, s.plan(source, opts).Err(), want)
 	}
@@ -405,7 +402,7 @@ func TestPlanReportsEveryConflictAndChangesNothing(t *testing.T) {
 	p = s.restore(source, Options{Topics: []string{"exists", "fine", "__foreign"}, SkipExisting: true})
 	require.Equal(t, []Action{Create, Skip, Create}, []Action{p.Topics[0].Action, p.Topics[1].Action,
 		p.Topics[2].Action})
-	require.Equal(t, "0=new", s.produceNew("exists", 0))
+	require.Equal(t, "1=new", s.produceNew("exists", 0))
 }
 
 func TestCompletedRestoreIsNotRepeated(t *testing.T) {
@@ -415,9 +412,10 @@ func TestCompletedRestoreIsNotRepeated(t *testing.T) {
 	source := newTestSource().add("orders", "", l).add("raced", "", l)
 	p := s.plan(source, Options{})
 	b.CreateTopic("raced", 1)
+	b.Seed("raced", "x")
 	p.cluster.missingTopicTimeout = 0
 	require.ErrorIs(t, p.Run(s.ctx), errForeignTopic)
-	require.Equal(t, "0=new", s.produceNew("raced", 0))
+	require.Equal(t, "1=new", s.produceNew("raced", 0))
 
 	opts := Options{Topics: []string{"orders"}}
 	require.Equal(t, Complete, s.restore(source, opts).Topics[0].Action)

@@ -145,16 +145,12 @@ func (r *run) prepareTopics(ctx context.Context, pending []*topicRestore) {
 // createTopic creates t unless a restore of the same data has done so, and sets its state and its target.
 func (p *Plan) createTopic(ctx context.Context, t *topicRestore) error {
 	wanted, planned := p.newState(t), t.spec.Restore
-	var created createdTopic // Zero unless this call has created the topic.
-	if t.Action == Create {
-		var err error
-		created, err = p.cluster.createTopic(ctx, t.TopicPlan, t.Configs, wanted, false)
-		if err != nil && !errors.Is(err, kerr.TopicAlreadyExists) {
-			return err
-		}
+	createdID, err := p.createOrReplace(ctx, t, wanted)
+	if err != nil {
+		return err
 	}
-	isCreated, start := created.id != mirrorspec.TopicID{}, time.Now()
-	err := p.cluster.retry(ctx, func(ctx context.Context) error {
+	isCreated, start := createdID != mirrorspec.TopicID{}, time.Now()
+	err = p.cluster.retry(ctx, func(ctx context.Context) error {
 		m, err := p.cluster.readMetadata(ctx, t.Name)
 		if err != nil {
 			return err
@@ -166,7 +162,7 @@ func (p *Plan) createTopic(ctx context.Context, t *topicRestore) error {
 		isForeign := r == nil || r.ID != t.id || planned != nil && !r.SameAttempt(planned) ||
 			t.spec.State == mirrorspec.Restoring && !r.HasBoundsOf(wanted.Restore)
 		switch {
-		case isCreated && (m.ID != created.id || !r.SameAttempt(wanted.Restore)),
+		case isCreated && (m.ID != createdID || !r.SameAttempt(wanted.Restore)),
 			isForeign && time.Since(start) < p.cluster.missingTopicTimeout:
 			return kerr.UnknownTopicOrPartition // A broker may still have a deleted topic of this name.
 		case isForeign:
@@ -183,13 +179,34 @@ func (p *Plan) createTopic(ctx context.Context, t *topicRestore) error {
 	return p.applyConfigs(ctx, t)
 }
 
+// createOrReplace creates t if that is its action, in place of any topic that has never had a record. It returns
+// the zero ID unless it has created the topic.
+func (p *Plan) createOrReplace(
+	ctx context.Context, t *topicRestore, state mirrorspec.Topic,
+) (none mirrorspec.TopicID, _ error) {
+	const maxAttempts = 30 // A client can create the topic again after each deletion.
+	for attempt := 1; t.Action == Create; attempt++ {
+		id, err := p.cluster.createTopic(ctx, t.TopicPlan, t.Configs, state, false)
+		if !errors.Is(err, kerr.TopicAlreadyExists) {
+			return id, err
+		}
+		if p.opts.SkipExisting || attempt == maxAttempts {
+			break
+		}
+		if isFree, err := p.cluster.deleteIfUnused(ctx, t.Name); err != nil || !isFree {
+			return none, err
+		}
+	}
+	return none, nil
+}
+
 // applyConfigs sets Options.Configs on a topic that an earlier run has created.
 func (p *Plan) applyConfigs(ctx context.Context, t *topicRestore) error {
-	if len(p.opts.Configs) == 0 {
+	if len(t.requested) == 0 {
 		return nil
 	}
 	values := map[string]*string{}
-	for key, value := range p.opts.Configs {
+	for key, value := range t.requested {
 		values[key] = &value
 	}
 	return p.cluster.retry(ctx, func(ctx context.Context) error { return p.cluster.alterConfigs(ctx, t.Name, values) })

@@ -6,10 +6,9 @@ import (
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/internal/admin"
-	"minikafka/internal/kclient"
+	"minikafka/internal/spec/mirrorspec"
 	"minikafka/internal/spec/topics"
 )
 
@@ -45,25 +44,16 @@ func (p *Plan) checkSchemas(ctx context.Context) error {
 // compareSchemas reports whether the cluster may have a registry's topic, and whether that is the topic source, or
 // was restored or mirrored from it.
 func (p *Plan) compareSchemas(ctx context.Context, source *Topic) (exists, isSame bool, err error) {
-	req := kmsg.NewPtrMetadataRequest()
-	req.AllowAutoTopicCreation = false
-	req.Topics = []kmsg.MetadataRequestTopic{{Topic: new(topics.Schemas)}}
-	resp, err := kclient.Send(ctx, p.cluster.client, req)
-	if err != nil {
-		return false, false, err
-	}
-	if len(resp.Topics) != 1 {
-		return false, false, errors.New("invalid Metadata response")
-	}
-	switch own := &resp.Topics[0]; {
-	case own.ErrorCode == kerr.UnknownTopicOrPartition.Code:
+	own, err := p.cluster.readMetadata(ctx, topics.Schemas)
+	if errors.Is(err, kerr.UnknownTopicOrPartition) {
 		return false, false, nil
-	case own.ErrorCode == 0 && own.TopicID == source.ID:
-		return true, true, nil
 	}
-	spec, err := p.cluster.readState(ctx, topics.Schemas, len(resp.Topics[0].Partitions))
+	var spec mirrorspec.Topic
+	if err == nil && own.ID != source.ID {
+		spec, err = p.cluster.readState(ctx, topics.Schemas, len(own.Leaders))
+	}
 	if admin.IsAuthorizationError(err) {
 		return true, false, nil
 	}
-	return true, err == nil && spec.SourceTopicID == source.ID, err
+	return true, err == nil && (own.ID == source.ID || spec.SourceTopicID == source.ID), err
 }

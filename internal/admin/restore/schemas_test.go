@@ -30,6 +30,7 @@ func TestRestoreWithoutSchemasConflictsOnlyWithUnrelatedRegistry(t *testing.T) {
 	source.Topics[1].ID[0]++ // The backup of another cluster.
 	require.Contains(t, strings.Join(s.plan(source, opts).Conflicts, "\n"), "--allow-schema-mismatch")
 	require.Empty(t, s.plan(source, Options{Topics: []string{topics.Schemas}, As: "old"}).Conflicts)
+	require.ErrorContains(t, s.plan(source, Options{}).Err(), "topic _schemas exists", "although it is empty")
 	opts.AllowSchemaMismatch = true
 	require.Contains(t, strings.Join(s.restore(source, opts).Warnings, "\n"), "are not restored")
 }

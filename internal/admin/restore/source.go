@@ -67,10 +67,10 @@ type Topic struct {
 	Name              string
 	ID                mirrorspec.TopicID // Zero if the source cluster had no topic IDs.
 	ReplicationFactor int16
-	// Configs holds the configs that were set on the topic. Mirror states and throttles are ignored.
+	// Configs holds the configs that were set on the topic.
 	Configs map[string]string
-	// Defaults holds the values that the topic inherited from its brokers, if they are known. Those that
-	// decide which records are kept, such as cleanup.policy, are set on the topic if the cluster's differ.
+	// Defaults holds the values that the topic inherited from its brokers. The cluster's default is assumed for a
+	// config that is in neither map.
 	Defaults   map[string]string
 	Partitions []Partition // Indexed by partition.
 
@@ -122,8 +122,11 @@ type Options struct {
 	Until time.Time
 	// ReplicationFactor, if positive, replaces that of the source.
 	ReplicationFactor int16
-	// Configs are set on every restored topic, and replace those of the source.
+	// Configs are set on every restored topic, and replace those of the source. They never limit the retention of a
+	// topic whose records were kept forever.
 	Configs map[string]string
+	// BrokerConfigs holds the cluster-wide broker configs that BeforeCreate sets.
+	BrokerConfigs map[string]string
 	// SkipExisting omits the topics whose names are in use, instead of reporting conflicts.
 	SkipExisting bool
 	// SkipGroups restores no group offsets.
@@ -132,7 +135,7 @@ type Options struct {
 	SkippedGroups []string
 	// AllowActiveGroups permits a restore although members of a group may be beyond the restored records.
 	AllowActiveGroups bool
-	// AllowDataLoss permits a restore although retention will delete some of the restored records.
+	// AllowDataLoss permits a restore although retention will delete records that the source would have kept.
 	AllowDataLoss bool
 	// AllowSchemaMismatch permits a restore without the source's schemas although the cluster has schemas of its own.
 	AllowSchemaMismatch bool

@@ -39,8 +39,7 @@ type Options struct {
 	SkipSpaceCheck bool
 	// DryRun keeps Prepare from holding the logs.
 	DryRun bool
-	// Restore holds the options for restore.NewPlan. Prepare sets Topics and BeforeCreate, and AllowDataLoss
-	// unless Configs changes the retention.
+	// Restore holds the options for restore.NewPlan. Prepare sets Topics and BeforeCreate.
 	Restore restore.Options
 	// OnVerified, if not nil, is called serially with the progress of each topic's verification. totalBytes is an
 	// estimate.
@@ -87,8 +86,6 @@ func Prepare(ctx context.Context, client *kgo.Client, o Options) (*Source, error
 	s := &Source{Options: o.Restore, client: client}
 	s.Options.Topics = slices.Compact(slices.Sorted(slices.Values(o.Names)))
 	s.Options.BeforeCreate = s.rejectUninspectedTopics
-	// Most topics have records that retention is about to delete, as it would have without the deletion.
-	s.Options.AllowDataLoss = s.Options.AllowDataLoss || !changesRetention(s.Options.Configs)
 	if err := s.findTopics(ctx, o.ID); err != nil {
 		return nil, err
 	}
@@ -161,10 +158,6 @@ func (s *Source) inspectTopics(ctx context.Context, o Options) error {
 	return s.checkSpace(ctx, pending, o.DryRun)
 }
 
-func changesRetention(configs map[string]string) bool {
-	return configs["retention.ms"] != "" || configs["retention.bytes"] != "" || configs["cleanup.policy"] != ""
-}
-
 func (s *topicSource) targetName() string { return cmp.Or(s.options.As, s.topic.Name) }
 
 // inspectTarget sets s.resumed and s.isTaken.
@@ -182,7 +175,7 @@ func (s *topicSource) inspectTarget(ctx context.Context) error {
 	if state.State == mirrorspec.Restoring && state.SourceTopicID == mirrorspec.TopicID(s.topic.definition.ID) {
 		s.resumed = state.Restore
 	}
-	s.isTaken = state.State != mirrorspec.Restoring
+	s.isTaken = state.State != mirrorspec.Restoring && !restore.IsUnused(ctx, s.client, s.targetName())
 	return nil
 }
 

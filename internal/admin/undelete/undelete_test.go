@@ -752,7 +752,7 @@ func TestRetentionThatWouldHaveAppliedAnywayNeedsNoFlag(t *testing.T) {
 	s.create("t", map[string]string{"retention.bytes": "1"}, []int32{1})
 	s.produce("t", 0, "a b")
 	s.delete("t")
-	changed := restore.Options{Configs: map[string]string{"retention.bytes": "2"}}
+	changed := restore.Options{Configs: map[string]string{"retention.bytes": "0"}}
 	_, _, err := s.undelete(Options{Names: []string{"t"}, Restore: changed})
 	require.ErrorContains(t, err, "--allow-data-loss")
 	s.mustUndelete(Options{Names: []string{"t"}})

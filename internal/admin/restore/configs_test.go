@@ -1,0 +1,139 @@
+package restore
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kadm"
+
+	"minikafka/internal/admin"
+	"minikafka/internal/kclient"
+	"minikafka/internal/spec/mirrorspec"
+	"minikafka/internal/testutil/testcluster"
+)
+
+func parseConfigs(text string) map[string]string {
+	configs := map[string]string{}
+	for config := range strings.FieldsSeq(text) {
+		key, value, _ := strings.Cut(config, "=")
+		configs[key] = value
+	}
+	return configs
+}
+
+func TestRetentionConflictsOnlyIfTheRestoreLowersIt(t *testing.T) {
+	t.Parallel()
+	s, _ := startBroker(t)
+	l := newTestLog(0).plain(10, 100) // The records are an hour old.
+	const expires, conflict = "can delete restored records", "add --allow-data-loss"
+	for _, c := range []struct{ source, option, want, message string }{
+		{"retention.ms=60000", "", "retention.ms=60000", expires},
+		{"retention.bytes=100", "", "retention.bytes=100", expires},
+		{"retention.ms=60000", "retention.ms=120000", "retention.ms=120000", expires},
+		{"retention.ms=60000", "retention.ms=1000", "retention.ms=1000", conflict},
+		{"", "retention.ms=86400000", "retention.ms=86400000", "instead of 604800000: --config sets it"},
+		{"", "retention.bytes=100", "retention.bytes=100", conflict},
+		{"retention.ms=-1", "retention.ms=1000", "retention.ms=-1", "keeps retention.ms=-1"},
+		{"retention.ms=-1", "retention.bytes=100", "retention.ms=-1", "keeps retention.bytes=-1"},
+		{"cleanup.policy=compact retention.ms=1", "cleanup.policy=delete", "cleanup.policy=delete retention.ms=1",
+			conflict},
+	} {
+		source := newTestSource().add("orders", c.source, l)
+		p := s.plan(source, Options{Configs: parseConfigs(c.option)})
+		require.Equal(t, c.message == conflict, p.Err() != nil, "%+v: %v", c, p.Err())
+		require.Contains(t, strings.Join(append(p.Warnings, p.Conflicts...), "\n"), c.message, "%+v", c)
+		p = s.plan(source, Options{Configs: parseConfigs(c.option), AllowDataLoss: true})
+		require.NoError(t, p.Err())
+		require.Equal(t, parseConfigs(c.want), p.Topics[0].Configs, "%+v", c)
+	}
+}
+
+func TestResumedRestoreKeepsUnlimitedRetention(t *testing.T) {
+	t.Parallel()
+	s, _ := startBroker(t)
+	source := newTestSource().add("ledger", "max.message.bytes=100", mixedLog(0, 12, 300))
+	source.Topics[0].Defaults = parseConfigs("retention.ms=-1")
+	opts := Options{Configs: parseConfigs("retention.ms=1000"), AllowDataLoss: true}
+	s.interrupt(source, opts, 10<<10)
+	s.restore(source, opts)
+	require.Equal(t, Complete, s.restore(source, opts).Topics[0].Action)
+	query := kclient.ConfigQuery{Resource: kclient.TopicResource("ledger")}
+	configs, err := kclient.DescribeResource(s.ctx, s.client, query)
+	require.NoError(t, err)
+	require.Equal(t, "-1", configs.Values()[retentionMs])
+}
+
+func TestTopicWithoutRecordsIsReplaced(t *testing.T) {
+	t.Parallel()
+	s, c := startCluster(t)
+	b, l := c.Node(1), newTestLog(5).plain(10, 1)
+	source := newTestSource().add("orders", "segment.ms=500000", l, l).add("late", "", l).add("frozen", "", l).
+		commit("billing", "orders", 7, 8)
+	b.CreateTopic("orders", 3, "retention.ms=1")
+	b.CreateTopic("frozen", 1)
+	p := s.plan(source, Options{})
+	require.Contains(t, p.Warnings, "topic orders exists but has never had a record, so it is replaced and loses "+
+		"its settings (partitions=3, replication factor=3, retention.ms=1)")
+	require.Error(t, s.plan(source, Options{Topics: []string{"orders"}, ReplicationFactor: 4}).Err())
+	require.Error(t, s.plan(source, Options{Topics: []string{"orders"}, Configs: parseConfigs("a=b")}).Err())
+
+	// A client creates a topic after the plan, and an earlier run was interrupted after a freeze.
+	b.CreateTopic("late", 2)
+	frozen := mirrorspec.Topic{}.WithFreeze(mirrorspec.FrozenForRestore, time.Now())
+	require.NoError(t, p.cluster.writeState(s.ctx, "frozen", mirrorspec.Topic{}, frozen))
+	require.NoError(t, p.Run(s.ctx))
+	s.requireRestored("orders", l, l)
+	s.requireRestored("late", l)
+	s.requireRestored("frozen", l)
+	require.Equal(t, []int64{7, 8}, s.committed("billing", "orders"))
+}
+
+func TestTopicThatHasHadRecordsIsKept(t *testing.T) {
+	t.Parallel()
+	s, b := startBroker(t)
+	source := newTestSource().add("orders", "", newTestLog(0).plain(3, 1))
+	b.CreateTopic("orders", 1)
+	requireWritable := func() {
+		s.eventually(func(c *assert.CollectT) { require.Equal(c, mirrorspec.None, s.state("orders").State) })
+	}
+	skipping := s.plan(source, Options{SkipExisting: true})
+	require.Equal(t, Skip, skipping.Topics[0].Action)
+	require.Contains(t, strings.Join(skipping.Warnings, "\n"), "skipped, although it has never had a record")
+
+	remove := b.InjectFault(testcluster.Fault{API: "DeleteTopics", Error: "TOPIC_AUTHORIZATION_FAILED"})
+	require.ErrorContains(t, s.plan(source, Options{}).Run(s.ctx), "needs the Delete ACL")
+	remove()
+	requireWritable()
+
+	// A record arrives between the check and the freeze.
+	p := s.plan(source, Options{})
+	p.cluster.missingTopicTimeout = 0
+	b.Seed("orders", "first")
+	frozen := mirrorspec.Topic{}.WithFreeze(mirrorspec.FrozenForRestore, time.Now())
+	require.NoError(t, p.cluster.writeState(s.ctx, "orders", mirrorspec.Topic{}, frozen))
+	require.ErrorIs(t, p.Run(s.ctx), errForeignTopic)
+	requireWritable()
+
+	var offsets kadm.Offsets
+	offsets.AddOffset("orders", 0, -1, -1)
+	deleted, err := s.adm.DeleteRecords(s.ctx, offsets)
+	require.NoError(t, err)
+	require.NoError(t, deleted.Error())
+	require.ErrorIs(t, s.plan(source, Options{}).Err(), admin.ErrRejected)
+	require.Equal(t, "1=new", s.produceNew("orders", 0))
+}
+
+func TestDefaultsAreThoseOfTheBrokers(t *testing.T) {
+	t.Parallel()
+	s, _ := startCluster(t)
+	change := admin.ConfigChange{Set: map[string]*string{"log.retention.ms": new("1000")}}
+	require.NoError(t, admin.NewCluster(s.client).ChangeBrokerConfigs(s.ctx, change, 2))
+	source := newTestSource().add("orders", "", newTestLog(0))
+	source.Topics[0].Defaults = parseConfigs("retention.ms=604800000 retention.bytes=-1")
+	s.eventually(func(c *assert.CollectT) {
+		require.Equal(c, parseConfigs("retention.ms=604800000"), s.plan(source, Options{}).Topics[0].Configs)
+	})
+}
