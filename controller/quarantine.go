@@ -199,10 +199,19 @@ func quarantineRedundantFiles(o Options, damage error) error {
 		return errors.Join(damage, err)
 	}
 	id := ids[len(ids)-1]
-	scan := segmentScan{fsys: o.FS, dir: dir, visit: func(protocol.Batch) error { return nil }}
+	var coveredBatches uint64
+	scan := segmentScan{fsys: o.FS, dir: dir, visit: func(b protocol.Batch) error {
+		if b.LastOffset() < id.EndOffset {
+			coveredBatches++
+		}
+		return nil
+	}}
 	start, scanErr := scan.run()
+	// Voters that the config does not name may have joined, so a replay must not change the raft indexes.
+	indexFile, _ := readRaftIndex(o.FS, dir, id)
+	canReplay := scanErr == nil && start == 0 && scan.end >= id.EndOffset && indexFile.Index == coveredBatches
 	var paths []string
-	if s, _ := readSnapshot(o.FS, dir, id); s == nil && scanErr == nil && start == 0 && scan.end >= id.EndOffset {
+	if s, _ := readSnapshot(o.FS, dir, id); s == nil && canReplay {
 		paths = []string{filepath.Join(dir, id.name()+checkpointSuffix)}
 	} else if s != nil && errors.Is(scanErr, protocol.ErrCorrupt) && scan.end < id.EndOffset {
 		paths, err = scan.splitAt(id.EndOffset)

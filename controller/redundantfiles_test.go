@@ -21,6 +21,7 @@ import (
 type snapshottedDir struct {
 	disk     *vfs.Mem
 	topics   []string
+	voters   voterSet
 	snapshot snapshotID
 	log      []byte
 	// starts holds the positions of the batches that the snapshot covers, and covered is their total size.
@@ -41,6 +42,7 @@ func newSnapshottedDir(t *testing.T, laterTopics int) *snapshottedDir {
 			c.waitForSnapshot(t)
 		}
 	}
+	d.voters = c.Image().Voters
 	require.NoError(t, c.Close())
 	d.snapshot = *c.replica.snapshots.latest.Load()
 	var err error
@@ -69,12 +71,13 @@ func (d *snapshottedDir) flip(t *testing.T, path string, positions ...int) (*vfs
 	return disk, data
 }
 
-// requireTopics starts the controller twice, and checks that it has all topics.
+// requireTopics starts the controller twice, and checks that it has all topics and its voter set.
 func (d *snapshottedDir) requireTopics(t *testing.T, disk vfs.FS) {
 	for range 2 {
 		o := testOptions(t, disk)
 		o.Logger = slog.New(slog.DiscardHandler)
 		c := openController(t, o)
+		require.Equal(t, d.voters, voterSet(c.Image().Voters))
 		for _, name := range d.topics {
 			require.NotNil(t, c.Image().TopicByName(name), name)
 		}
@@ -121,6 +124,17 @@ func TestSoleControllerReplaysLogInsteadOfCorruptSnapshot(t *testing.T) {
 		disk, damaged := d.flip(t, path, 200)
 		d.requireTopics(t, disk)
 		require.Equal(t, damaged, readQuarantined(t, disk, path))
+	})
+}
+
+// A voter chooses the raft index of a snapshot from Apache Kafka, and voters that join later adopt it.
+func TestControllerKeepsCorruptSnapshotIfReplayWouldChangeRaftIndex(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := newSnapshottedDir(t, 1)
+		require.NotEqualValues(t, len(d.starts), d.snapshot.EndOffset)
+		disk, _ := d.flip(t, filepath.Join(logDir, d.snapshot.name()+checkpointSuffix), 200)
+		require.NoError(t, raftIndexFile{Index: uint64(d.snapshot.EndOffset)}.write(disk, logDir, d.snapshot))
+		requireOpenFails(t, disk, "CRC mismatch")
 	})
 }
 
