@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"path/filepath"
 	"slices"
@@ -250,7 +251,8 @@ func writeCorruptionFile(fsys vfs.FS, dir string, ranges []Corruption) error {
 var errCorruptBeforeRestart = errors.New("found before the last restart")
 
 // restoreCorruption restores the ranges in data, the contents of corruptionFile. Corrupt batches
-// are verified again, because a repair or an operator may have replaced them.
+// are verified again, because a repair or an operator may have replaced them. A missing range is dropped if its
+// segments were put back.
 func (l *logLoader) restoreCorruption(data []byte) error {
 	entries, err := parseCheckpoint(data, 5)
 	if err != nil {
@@ -267,6 +269,10 @@ func (l *logLoader) restoreCorruption(data []byte) error {
 		}
 		c := newStaleState(segments[i], offset, end, errCorruptBeforeRestart)
 		if kind == missingRecords {
+			// The range's own segment proves nothing, because it can be that of an interrupted refill.
+			if segments.floor(offset) != i && segments.hasAllOffsets(offset, end) {
+				continue
+			}
 			c = newMissingRecords(segments[i], min(position, c.Position), offset, end)
 		}
 		if c.kind = kind; !c.isRepairable() {
@@ -282,6 +288,18 @@ func (l *logLoader) restoreCorruption(data []byte) error {
 		return err
 	}
 	return nil
+}
+
+// hasAllOffsets reports whether readable batches cover the offsets [start, end) without a gap.
+func (s segmentList) hasAllOffsets(start, end int64) bool {
+	_ = s.eachHeader(start, func(h *batchHeader) error { // Any error leaves the remaining offsets uncovered.
+		if start >= end || h.baseOffset > start {
+			return io.EOF
+		}
+		start = max(start, h.lastOffset+1)
+		return nil
+	})
+	return start >= end
 }
 
 // forgetDeletedCorruption drops the ranges whose records were deleted or truncated.

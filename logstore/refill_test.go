@@ -243,3 +243,56 @@ func TestFirstSegmentIsFetchedAgainWithoutManifest(t *testing.T) {
 		require.EqualValues(t, 8, w.l.LogStartOffset(), end)
 	}
 }
+
+// moveAway removes files of a stopped log's segment, and returns a function that puts them back.
+func (w *integrityLog) moveAway(base int64, suffixes ...string) (putBack func()) {
+	files := map[string][]byte{}
+	for _, suffix := range suffixes {
+		path := "/d/crash-0/" + segmentFileName(base, suffix)
+		data, err := w.fs.ReadFile(path)
+		require.NoError(w.t, err)
+		files[path] = data
+	}
+	w.removeFiles(base, suffixes...)
+	return func() {
+		for path, data := range files {
+			writeTestFile(w.t, w.fs, path, data)
+		}
+	}
+}
+
+func TestMissingRangeEndsOnceAllOfItsSegmentsArePutBack(t *testing.T) {
+	for _, deleted := range [][]int64{{0}, {8}, {0, 8}, {8, 0}} {
+		for _, suffixes := range [][]string{{logSuffix}, {logSuffix, indexSuffix, timeIndexSuffix}} {
+			w := newStoppedLog(t, Config{})
+			var restores []func()
+			for _, base := range deleted {
+				restores = append(restores, w.moveAway(base, suffixes...))
+			}
+			for _, putBack := range restores {
+				w.open()
+				// A segment without an index is recovered, which fails at a gap after it.
+				c := w.l.Condition()
+				require.True(t, c.HasMissingRange || c.IsCorrupt && len(suffixes) == 1, "%v %v", deleted, suffixes)
+				require.NoError(t, w.s.Close(1))
+				putBack()
+			}
+			w.open()
+			w.requireAllRecords()
+			w.restart()
+			w.scrub()
+			w.requireAllRecords()
+		}
+	}
+}
+
+func TestMissingRangeRemainsIfIncompleteSegmentIsPutBack(t *testing.T) {
+	w := newStoppedLog(t, Config{})
+	putBack := w.moveAway(8, logSuffix, indexSuffix, timeIndexSuffix)
+	w.open()
+	require.NoError(t, w.s.Close(1))
+	putBack()
+	writeTestFile(t, w.fs, "/d/crash-0/"+segmentFileName(8, logSuffix), w.all[4*w.batchSize:8*w.batchSize-1])
+	w.open()
+	require.True(t, w.l.Condition().HasMissingRange)
+}
