@@ -71,6 +71,15 @@ func (s *remedyTest) stop(action string, ids ...int) {
 	s.actions[action] = func() { s.StartNodes(ids...) }
 }
 
+// restart restarts brokers one at a time, with an additional config.
+func (s *remedyTest) restart(property string, ids ...int) {
+	s.AddProperties(property)
+	for _, id := range ids {
+		s.StopNode(id)
+		s.StartNode(id)
+	}
+}
+
 // stopLeaderLast stops all brokers, so that only broker 1 is eligible to lead a topic.
 func (s *remedyTest) stopLeaderLast(topic string) {
 	s.StopNode(3)
@@ -171,7 +180,6 @@ func (s *remedyTest) removeFile(id int, name string) {
 	s.actions[putFilesBack] = func() {
 		s.StopNode(id)
 		require.NoError(s.t, os.Rename(backup, path))
-		require.NoError(s.t, os.RemoveAll(filepath.Join(s.dirs[id], "large-0", "corruption-checkpoint")))
 		s.StartNode(id)
 	}
 }
@@ -348,6 +356,32 @@ func brokerRemedies() []remedyCase {
 			produce: func(s *remedyTest) {
 				testclient.CreateAssignedTopic(s.t, s.client, "__consumer_offsets", nil, []int32{1})
 				s.arguments = []string{"balance", "balance --max-disk 100"}
+			},
+		},
+		{
+			name: "one replica of internal topic is accepted", code: health.TooFewReplicas,
+			steps: []string{"lower the config"},
+			produce: func(s *remedyTest) {
+				testclient.CreateAssignedTopic(s.t, s.client, "__consumer_offsets", nil, []int32{1})
+				s.actions["lower the config"] = func() { s.restart("offsets.topic.replication.factor=1", 1, 2, 3) }
+			},
+		},
+		{
+			name: "follower cannot reach leader", code: health.ReplicationFailing, steps: []string{"Correct the cause"},
+			properties: []string{"replica.socket.timeout.ms=2000"},
+			produce: func(s *remedyTest) {
+				testclient.CreateAssignedTopic(s.t, s.client, "pair", nil, []int32{1, 3})
+				testclient.ProduceValues(s.t, s.client, "pair", "first")
+				s.PartitionNetwork(1, 3)
+				s.actions["Correct the cause"] = s.HealNetwork
+			},
+		},
+		{
+			name: "shared address", code: health.AddressConflict, steps: []string{"Give each broker its own address"},
+			produce: func(s *remedyTest) {
+				own := "advertised.listeners=PLAINTEXT://" + s.Node(3).Addr
+				s.restart("advertised.listeners=PLAINTEXT://"+s.Node(2).Addr, 3)
+				s.actions["Give each broker its own address"] = func() { s.restart(own, 3) }
 			},
 		},
 	}
@@ -647,6 +681,31 @@ func (s *remedyTest) follow(steps []string, code health.Code, remedy string) {
 	}
 }
 
+// startRemedyTest starts a cluster whose brokers all have the topic t.
+func startRemedyTest(t *testing.T, properties ...string) *remedyTest {
+	s := &remedyTest{actions: map[string]func(){}}
+	s.lostEndTest = &lostEndTest{startStorageTest(t, properties...), map[int]string{}}
+	s.createTopic("t")
+	testclient.ProduceValues(t, s.client, "t", "first")
+	s.awaitPartition("t", 1, 3)
+	for id := 1; id <= 3; id++ {
+		s.dirs[id] = s.Node(id).Dir
+	}
+	return s
+}
+
+// awaitHealthy waits until the cluster is healthy. It acknowledges the losses that a remedy has left.
+func (s *remedyTest) awaitHealthy() {
+	s.await(func(ctx context.Context, collect *assert.CollectT) {
+		status, lossRemedy := s.remedies(ctx, collect, health.RecordsSetAside)
+		for _, command := range findCommands(healthCommand, lossRemedy) {
+			_, err := runCommand(ctx, s.Addrs()[0], strings.TrimPrefix(command, "minikafka "))
+			require.NoError(collect, err)
+		}
+		require.Equal(collect, health.Healthy, status)
+	})
+}
+
 func TestEachRemedyForReplicaEndsWithHealthyCluster(t *testing.T) {
 	t.Parallel()
 	for _, c := range remedyCases() {
@@ -655,13 +714,7 @@ func TestEachRemedyForReplicaEndsWithHealthyCluster(t *testing.T) {
 			if c.hasEligibleReplica {
 				s.lostEndTest = startLostEndTest(t)
 			} else {
-				s.lostEndTest = &lostEndTest{startStorageTest(t, c.properties...), map[int]string{}}
-				s.createTopic("t")
-				testclient.ProduceValues(t, s.client, "t", "first")
-				s.awaitPartition("t", 1, 3)
-				for id := 1; id <= 3; id++ {
-					s.dirs[id] = s.Node(id).Dir
-				}
+				s = startRemedyTest(t, c.properties...)
 			}
 			c.produce(s)
 			var remedy string
@@ -677,15 +730,7 @@ func TestEachRemedyForReplicaEndsWithHealthyCluster(t *testing.T) {
 				})
 				s.finish()
 			}
-			// A remedy that gives up records leaves their loss to be acknowledged.
-			s.await(func(ctx context.Context, collect *assert.CollectT) {
-				status, lossRemedy := s.remedies(ctx, collect, health.RecordsSetAside)
-				for _, command := range findCommands(healthCommand, lossRemedy) {
-					_, err := runCommand(ctx, s.Addrs()[0], strings.TrimPrefix(command, "minikafka "))
-					require.NoError(collect, err)
-				}
-				require.Equal(collect, health.Healthy, status)
-			})
+			s.awaitHealthy()
 			_, remedy = s.remedies(t.Context(), t, c.code)
 			require.Empty(t, remedy)
 		})
@@ -694,13 +739,16 @@ func TestEachRemedyForReplicaEndsWithHealthyCluster(t *testing.T) {
 
 func TestEveryReplicaProblemHasTestedRemedies(t *testing.T) {
 	otherCodes := []health.Code{
+		// TestRuntimeFaultMatrix removes the cause of these, and requires a healthy cluster.
+		health.DiskSlow, health.PeerUnreachable,
+		// TestSingleReplicaDefaultEndsAfterRestartAndBalance follows this remedy with the image's defaults.
+		health.SingleReplicaDefault,
 		// These end by themselves or with their cause, and have no remedy of their own.
-		health.DiskSlow, health.SlowCommits, health.PeerUnreachable, health.LogsLoading,
+		health.SlowCommits, health.LogsLoading,
 		health.ClockUntrusted, health.LogOutputBlocked, health.NodeUnreachable, health.StaleData,
-		health.ReplicationFailing,
 		// These concern no replica.
-		health.NoQuorum, health.QuorumAtRisk, health.ControllerDown, health.ControllerNotVoting, health.AddressConflict,
-		health.ConfigNotApplied, health.ConfigReloadFailing, health.SingleReplicaDefault, health.InternalTopicMissing,
+		health.NoQuorum, health.QuorumAtRisk, health.ControllerDown, health.ControllerNotVoting,
+		health.ConfigNotApplied, health.ConfigReloadFailing, health.InternalTopicMissing,
 		health.ProducerLimit, health.MemoryLimit, health.HangingTransaction, health.TaskFailing, health.MirrorDegraded,
 		health.RegistryUnavailable, health.RegistryDegraded, health.RestoreIncomplete, health.TopicFrozen,
 	}
@@ -749,7 +797,9 @@ func TestEverySpecificRemedyOfHealthHasTestedStep(t *testing.T) {
 	}
 	known := []string{
 		"First correct this problem", "when its stalled disk responds", // These refer to another problem.
-		"stop the controller and restore the disk", "truststore", // These concern no replica.
+		"truststore", // This concerns no replica.
+		// See TestRemediesForBrokersThatCannotJoinEndWithHealthyCluster.
+		"stop the controller and restore the disk",
 		"Start all replicas", "Start , or repair its disk", // The cases with hasEligibleReplica follow these.
 		"but no replica is eligible to lead", // The case "no eligible replica" runs its command.
 	}

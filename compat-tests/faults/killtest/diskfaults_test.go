@@ -216,10 +216,13 @@ func TestFailedFsyncTakesLogDirOfflineImmediately(t *testing.T) {
 	require.Equal(t, 1, strings.Count(string(calls), "fdatasync("), "a failed fdatasync must not be retried:\n%s",
 		calls)
 	require.NoError(t, b.Kill())
+	d.Remount() // The runbook requires this before the restart.
 	require.NoError(t, b.Run())
 	require.GreaterOrEqual(t, countSequentialRecords(t, b, bad), acked)
 	require.EqualValues(t, 20, countSequentialRecords(t, b, good))
 	require.Contains(t, b.Log(), "log directory is offline")
+	output, status := brokerproc.ClusterOf(t, b).RunCLI("cluster", "health", "--wait", "1m")
+	require.Zero(t, status, output)
 }
 
 // As in Apache Kafka, the partitions of an unreadable directory have no leader and are not

@@ -7,27 +7,35 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
+	"github.com/spf13/cobra"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/internal/admin"
+	"minikafka/internal/cli"
 	"minikafka/internal/cli/redpanda"
 	"minikafka/internal/spec/health"
 	"minikafka/internal/testutil/testport"
+	"minikafka/internal/testutil/testtier"
 )
 
-// startContainer runs the container command in the background until the test ends.
-func startContainer(t *testing.T, args ...string) {
+// startContainer runs the container command in the background until stop is called or the test ends.
+func startContainer(t *testing.T, args ...string) (stop func()) {
 	cmd := containerCommand("dev")
 	cmd.SetOut(io.Discard)
 	cmd.SetArgs(append([]string{"--log-level=error", "--data-dir", t.TempDir()}, args...))
-	ctx, stop := context.WithCancel(context.WithoutCancel(t.Context()))
+	ctx, cancel := context.WithCancel(context.WithoutCancel(t.Context()))
 	done := make(chan error)
 	go func() { done <- cmd.ExecuteContext(ctx) }()
-	t.Cleanup(func() { stop(); require.NoError(t, <-done) })
+	stop = sync.OnceFunc(func() { cancel(); require.NoError(t, <-done) })
+	t.Cleanup(stop)
+	return stop
 }
 
 // runImageProgram runs a command line such as "rpk topic list", and returns its output.
@@ -106,6 +114,44 @@ func TestRedpandaClusterServesRpkAndWarnsOfSingleReplicas(t *testing.T) {
 		out, _ := runImageProgram(t, "rpk cluster info --brokers "+second)
 		return strings.Contains(out, "\n0* ")
 	}, time.Minute, 20*time.Millisecond)
+}
+
+func TestSingleReplicaDefaultEndsAfterRestartAndBalance(t *testing.T) {
+	testtier.Slow(t)
+	t.Parallel()
+	kafka, seed := testport.Addr(t), testport.Addr(t)
+	var nodes [][]string
+	for _, flags := range []string{
+		"--kafka-addr " + kafka + " --rpc-addr " + seed,
+		"--kafka-addr " + testport.Addr(t) + " --rpc-addr " + testport.Addr(t) + " --seeds " + seed,
+	} {
+		lines := strings.ReplaceAll(flags+" --schema-registry-addr 127.0.0.1:0", " ", "\n")
+		nodes = append(nodes, []string{"--http=none", "--data-dir", t.TempDir(), redpanda.ArgsEnv + "=" + lines})
+	}
+	stopSeed, stopSecond := startContainer(t, nodes[0]...), startContainer(t, nodes[1]...)
+	awaitProblem(t, kafka, health.SingleReplicaDefault, health.SingleReplicaDefault)
+	client, err := kgo.NewClient(kgo.SeedBrokers(kafka))
+	require.NoError(t, err)
+	defer client.Close()
+	_, err = kadm.NewClient(client).CreateTopic(t.Context(), 1, 1, nil, "__consumer_offsets")
+	require.NoError(t, err)
+
+	stopSecond()
+	stopSeed()
+	for _, args := range nodes {
+		startContainer(t, append(args, "KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR=2",
+			"KAFKA_TRANSACTION_STATE_LOG_REPLICATION_FACTOR=2",
+			"KAFKA_SHARE_COORDINATOR_STATE_TOPIC_REPLICATION_FACTOR=2")...)
+	}
+	awaitProblem(t, kafka, health.TooFewReplicas)
+	require.EventuallyWithT(t, func(c *assert.CollectT) { // A broker that has just started may still load its logs.
+		root := &cobra.Command{Use: "minikafka"}
+		cli.AddCommands(root)
+		root.SetOut(io.Discard)
+		root.SetContext(t.Context())
+		require.NoError(c, cli.Execute(root, strings.Fields("cluster balance --max-disk 100 --bootstrap-server "+kafka)))
+	}, time.Minute, 100*time.Millisecond)
+	awaitProblem(t, kafka)
 }
 
 // The probe must succeed, because the other brokers of a Compose file may start only after that.

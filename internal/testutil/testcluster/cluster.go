@@ -213,6 +213,11 @@ func (c *Cluster) Addrs() (addrs []string) {
 // Clock implements brokertest.Cluster.Clock.
 func (c *Cluster) Clock() *Clock { return c.clock }
 
+// AddProperties overrides configs, given as name=value, for every later start of a node.
+func (c *Cluster) AddProperties(properties ...string) {
+	c.properties = slices.Concat(c.properties, properties)
+}
+
 // StartNode implements brokertest.Cluster.StartNode.
 func (c *Cluster) StartNode(id int) *Broker {
 	c.T.Helper()
