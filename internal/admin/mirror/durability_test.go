@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"minikafka/internal/admin"
+	"minikafka/internal/admin/topicconfig"
 	"minikafka/internal/spec/mirrorspec"
 )
 
@@ -55,4 +56,16 @@ func TestCopyOfDurableTopicIsDurable(t *testing.T) {
 		require.NoError(c, west.syncOnce())
 		require.Equal(c, map[string]string{"flush.messages": "1"}, west.flushOverrides(c, "orders"))
 	})
+}
+
+func TestCopyKeepsOnlyStrongerFlushOverride(t *testing.T) {
+	t.Parallel()
+	const key = "flush.messages"
+	withOverride := func(value string) resourceConfigs {
+		return resourceConfigs{values: map[string]string{key: value}, overrides: map[string]*string{key: &value}}
+	}
+	for local, want := range map[string]map[string]*string{"1": {}, "100": {}, "500": {key: new("100")}} {
+		changes, _ := configChanges(topicconfig.Defaults{key: {"1000"}}, withOverride("100"), withOverride(local))
+		require.Equal(t, want, changes, local)
+	}
 }

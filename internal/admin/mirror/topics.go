@@ -403,9 +403,10 @@ func configChanges(
 		switch current := local.overrides[key]; {
 		case isInvalid:
 			invalid = append(invalid, omitted[key])
+		case current != nil && defaults.KeepsLocalOverride(key, *current, wanted):
 		case isWanted && (current == nil || *current != value):
 			changes[key] = &value
-		case !isWanted && current != nil && !defaults.KeepsLocalOverride(key, *current):
+		case !isWanted && current != nil:
 			changes[key] = nil
 		}
 	}

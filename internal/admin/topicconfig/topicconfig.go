@@ -187,9 +187,13 @@ func (d Defaults) checkCopied(purpose Purpose, key, value string, isOwn bool) er
 	return err
 }
 
-// KeepsLocalOverride reports whether a mirror leaves an override on a copy although its source does not need it.
-func (d Defaults) KeepsLocalOverride(key, value string) bool {
-	e := findException(key)
-	isWeaker := func(local string) bool { return e.isWeaker(local, value) }
-	return e.rules[Mirror] == never || e.rules[Mirror] == unlessWeaker && slices.ContainsFunc(d[key], isWeaker)
+// KeepsLocalOverride reports whether a mirror leaves an override on a copy, instead of applying the result of
+// Overrides, which is wanted.
+func (d Defaults) KeepsLocalOverride(key, value string, wanted map[string]string) bool {
+	e, replacements := findException(key), d[key]
+	if replacement, ok := wanted[key]; ok {
+		replacements = []string{replacement}
+	}
+	isWeaker := func(replacement string) bool { return e.isWeaker(replacement, value) }
+	return e.rules[Mirror] == never || e.rules[Mirror] == unlessWeaker && slices.ContainsFunc(replacements, isWeaker)
 }
