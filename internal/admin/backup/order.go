@@ -245,8 +245,9 @@ func (j *job) replaceSnapshot() error {
 	for _, name := range j.omittedTopics[omittedDeleted] {
 		next.omitTopic(name, omittedDeleted)
 	}
-	j.Topics, j.Groups = next.Topics, next.Groups
-	j.omittedTopics, j.gaps, j.knownProducers = next.omittedTopics, next.gaps, next.knownProducers
+	j.Topics, j.Groups, j.TopicDefaults = next.Topics, next.Groups, next.TopicDefaults
+	j.omittedTopics, j.gaps = next.omittedTopics, next.gaps
+	j.knownProducers, j.hasHiddenTransactions = next.knownProducers, next.hasHiddenTransactions
 	return j.checkGaps()
 }
 

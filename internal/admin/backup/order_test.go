@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"minikafka/internal/admin"
 	"minikafka/internal/lib/objstore"
 	"minikafka/internal/testutil/testcluster"
 )
@@ -109,7 +110,10 @@ func TestApplicationThatOvertakesCopyCausesNewSnapshot(t *testing.T) {
 		f.process(topic, 5, 25)
 		f.deleteTopic("archive")
 		f.CreateTopic("new", 1)
+		change := admin.ConfigChange{Set: map[string]*string{"message.max.bytes": new("2000000")}}
+		require.NoError(t, admin.NewCluster(f.client).ChangeBrokerConfigs(t.Context(), change))
 	})
+	require.Equal(t, "2000000", f.open(d.ID).index.TopicDefaults["max.message.bytes"])
 	f.requireNoLostOutput(d, topic, 30)
 	require.Equal(t, []string{"omitted the topics that were deleted during the backup: archive"}, d.Warnings)
 	require.Contains(t, f.open(d.ID).topics, "new")
@@ -174,4 +178,16 @@ func TestStateIsNeverNewerThanOutput(t *testing.T) {
 	require.Equal(t, Complete, d.State, d.AllGaps())
 	require.Contains(t, f.restoreAndRead(d, changelog), "emitted")
 	require.Contains(t, f.restoreAndRead(d, "output"), "result")
+}
+
+func TestChangelogThatStaysAheadOfLastSnapshotIsGap(t *testing.T) {
+	t.Parallel()
+	changelog := &topic{Name: "shop-seen-changelog", Partitions: []partition{{End: 5}}}
+	j := &job{snapshot: snapshot{index: &index{Topics: []*topic{changelog}, Groups: []group{{Name: "shop"}}}}}
+	task := j.newTasks()[0]
+	j.reportLoss(task)
+	require.Empty(t, j.RecordGaps)
+	task.stored().End = 7
+	j.reportLoss(task)
+	require.Contains(t, strings.Join(j.RecordGaps, "\n"), "newer than its application's output from offset 5 on")
 }
