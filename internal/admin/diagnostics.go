@@ -71,6 +71,11 @@ func (c *Cluster) diagnoseReadOnly(ctx context.Context, t kadm.TopicDetail) []Fi
 	switch {
 	case !isReadOnly:
 		return nil
+	case spec.FrozenFor == mirrorspec.FrozenForRestore:
+		return []Finding{{
+			problem, "A restore or an undelete has frozen it, in order to replace it if it is empty.",
+			"If that command was interrupted, run it again, or run minikafka mirror unfreeze --topic " + t.Topic + ".",
+		}}
 	case spec.State == mirrorspec.Frozen:
 		return []Finding{{
 			problem, "A switch-over to another cluster has frozen it.",

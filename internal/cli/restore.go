@@ -3,7 +3,6 @@ package cli
 import (
 	"cmp"
 	"fmt"
-	"regexp"
 	"runtime/debug"
 	"strings"
 	"sync"
@@ -92,7 +91,6 @@ func (f *restoreFlags) resumeFlags(until time.Time) string {
 	if !until.IsZero() {
 		args = append(args, "--until="+until.UTC().Format("2006-01-02T15:04:05.999Z07:00"))
 	}
-	isPlain := regexp.MustCompile(`^[\w.,=:/@+-]*$`).MatchString
 	for _, name := range []string{
 		"topic", "as", "skip-existing", "replication-factor", "config", "skip-groups", "skip-group", "allow-data-loss",
 		"allow-active-groups", "allow-schema-mismatch",
@@ -106,13 +104,10 @@ func (f *restoreFlags) resumeFlags(until time.Time) string {
 			values = list.GetSlice()
 		}
 		for _, value := range values {
-			if !isPlain(value) {
-				value = "'" + strings.ReplaceAll(value, "'", `'\''`) + "'"
-			}
 			if value == flag.NoOptDefVal && value != "" {
 				args = append(args, "--"+name)
 			} else {
-				args = append(args, "--"+name+"="+value)
+				args = append(args, "--"+name+"="+admin.ShellQuote(value))
 			}
 		}
 	}
@@ -152,14 +147,6 @@ func (s *session) runRestore(source restore.Source, opts restore.Options) error 
 		s.warnAll(plan.Warnings[planned:])
 		if err == nil {
 			s.printRestoreSummary(&plan.Report)
-		} else if plan.Err() == nil {
-			for _, t := range plan.Topics {
-				if t.Restored {
-					s.printf("Restored topic %s.\n", t.Name)
-				} else if t.Action != restore.Skip {
-					s.printf("Topic %s is not restored.\n", t.Name)
-				}
-			}
 		}
 	})
 	return cmp.Or(err, printErr)

@@ -105,7 +105,7 @@ func (s *session) listDeletedTopics(filter string) error {
 				s.printf("\n%s (%s): %s\n", t.Name, t.ID, note)
 			}
 		}
-		if originals := slices.DeleteFunc(deleted, (*undelete.DeletedTopic).IsPartialCopy); len(originals) > 0 {
+		if originals := slices.DeleteFunc(deleted, (*undelete.DeletedTopic).LacksOwnRecords); len(originals) > 0 {
 			_ = s.out.Flush() // Write errors are reported by the final flush.
 			s.printHint("\nRestore one with: %s", originals[len(originals)-1].Command)
 		}

@@ -29,18 +29,14 @@ func (*Damage) Is(target error) bool { return target == restore.ErrDamagedSource
 // Describe implements restore.Source.
 func (b *Backup) Describe(context.Context) (*restore.Contents, error) {
 	x := b.index
-	contents := &restore.Contents{
-		ID:         "backup " + string(x.ID),
-		Command:    fmt.Sprintf("minikafka backup restore %s --url %s", x.ID, admin.ShellQuote(b.repository.URL())),
-		Time:       x.Start,
-		LockOffset: x.LockOffset,
-	}
+	contents := &restore.Contents{ID: "backup " + string(x.ID), Time: x.Start, LockOffset: x.LockOffset}
 	for _, t := range x.Topics {
 		defaults := map[string]string{}
 		maps.Copy(defaults, x.TopicDefaults)
 		maps.Copy(defaults, t.Defaults)
 		described := restore.Topic{
 			Name: t.Name, ID: t.ID, ReplicationFactor: t.ReplicationFactor, Configs: t.Configs, Defaults: defaults,
+			Command: fmt.Sprintf("minikafka backup restore %s --url %s", x.ID, admin.ShellQuote(b.repository.URL())),
 		}
 		for i := range t.Partitions {
 			p := &t.Partitions[i]
@@ -185,6 +181,8 @@ type StateOptions struct {
 	apply.Options
 	// MergeACLs permits adding ACLs to a cluster that has topics, in which they may have been revoked on purpose.
 	MergeACLs bool
+	// SkipExisting is restore.Options.SkipExisting.
+	SkipExisting bool
 }
 
 // PlanState compares the backup's resources of the given kinds with a cluster, and changes nothing. It returns the
@@ -195,12 +193,12 @@ func (b *Backup) PlanState(
 	if len(kinds) == 0 {
 		return new(StateRestore), nil
 	}
-	replaced, isInUse, err := b.classifyTopics(ctx, client)
+	replacesAll, isInUse, err := b.classifyTopics(ctx, client)
 	if err != nil {
 		return nil, err
 	}
 	// A lower default retention cannot delete records from the topics that the restore replaces.
-	opts.AllowDataLoss = opts.AllowDataLoss || replaced > 0 && !isInUse
+	opts.AllowDataLoss = opts.AllowDataLoss || replacesAll && !opts.SkipExisting
 	complete := apply.NewReconciler(client, opts.Options)
 	opts.KeepExisting = true
 	s := &StateRestore{reconciler: apply.NewReconciler(client, opts.Options), specs: map[apply.Kind]*apply.Spec{}}
@@ -225,23 +223,26 @@ func (b *Backup) PlanState(
 	return s, nil
 }
 
-// classifyTopics counts the unused topics that were created in place of the backup's, and reports whether the
-// cluster has any other user topic.
-func (b *Backup) classifyTopics(ctx context.Context, client *kgo.Client) (replaced int, isInUse bool, _ error) {
+// classifyTopics reports whether the cluster has user topics other than unused ones that were created in place of
+// the backup's. replacesAll is true if it has only such unused ones, and no topic with the reserved prefix has records.
+func (b *Backup) classifyTopics(ctx context.Context, client *kgo.Client) (replacesAll, isInUse bool, _ error) {
 	m, err := admin.ReadMergedClusterView(ctx, client, brokerTimeout)
 	if err != nil {
-		return 0, false, err
+		return false, false, err
 	}
+	var replacesAny, hasRecords bool
 	for name, existing := range m.Topics {
-		if !topics.IsMirrored(name) || name == topics.Schemas {
-			continue
+		switch saved := b.topics[name]; {
+		case topics.IsInternal(name), name == topics.Schemas:
+		case topics.HasReservedPrefix(name):
+			hasRecords = hasRecords || !restore.IsUnused(ctx, client, name)
+		case saved == nil || saved.ID == existing.ID || !restore.IsUnused(ctx, client, name):
+			return false, true, nil
+		default:
+			replacesAny = true
 		}
-		if saved := b.topics[name]; saved == nil || saved.ID == existing.ID || !restore.IsUnused(ctx, client, name) {
-			return replaced, true, nil
-		}
-		replaced++
 	}
-	return replaced, false, nil
+	return replacesAny && !hasRecords, false, nil
 }
 
 func (s *StateRestore) planKind(ctx context.Context, kind apply.Kind, text string, complete *apply.Reconciler) error {

@@ -189,7 +189,7 @@ func (c *cluster) usableBytes(ctx context.Context, brokers []int32) (total int64
 
 // awaitWritable waits until each responsive broker knows that the topics are writable, so that the next
 // command does not find them incomplete.
-func (c *cluster) awaitWritable(ctx context.Context, topics []*TopicPlan) {
+func (c *cluster) awaitWritable(ctx context.Context, topics []*topicRestore) {
 	var queries []kclient.ConfigQuery
 	for _, t := range topics {
 		queries = append(queries, stateQuery(t.Name, len(t.Partitions)))

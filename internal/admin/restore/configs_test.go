@@ -1,13 +1,19 @@
 package restore
 
 import (
+	"bytes"
+	"context"
+	"net"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/internal/admin"
 	"minikafka/internal/kclient"
@@ -85,6 +91,11 @@ func TestTopicWithoutRecordsIsReplaced(t *testing.T) {
 	frozen := mirrorspec.Topic{}.WithFreeze(mirrorspec.FrozenForRestore, time.Now())
 	require.NoError(t, p.cluster.writeState(s.ctx, "frozen", mirrorspec.Topic{}, frozen))
 	require.NoError(t, p.Run(s.ctx))
+	s.eventually(func(c *assert.CollectT) {
+		m, err := p.cluster.readMetadata(s.ctx, "late")
+		require.NoError(c, err)
+		require.Greater(c, m.LeaderEpochs[0], int32(1), "the freeze had raised the replaced topic's epoch to 1")
+	})
 	s.requireRestored("orders", l, l)
 	s.requireRestored("late", l)
 	s.requireRestored("frozen", l)
@@ -136,4 +147,80 @@ func TestDefaultsAreThoseOfTheBrokers(t *testing.T) {
 	s.eventually(func(c *assert.CollectT) {
 		require.Equal(c, parseConfigs("retention.ms=604800000"), s.plan(source, Options{}).Topics[0].Configs)
 	})
+}
+
+// observedConn passes the bytes of each read and write to observe, which may change them.
+type observedConn struct {
+	net.Conn
+	observe func(data []byte, isWrite bool)
+}
+
+func (c observedConn) Write(p []byte) (int, error) {
+	c.observe(p, true)
+	return c.Conn.Write(p)
+}
+
+func (c observedConn) Read(p []byte) (int, error) {
+	n, err := c.Conn.Read(p)
+	c.observe(p[:n], false)
+	return n, err
+}
+
+func TestFreezeIsUndoneAlthoughBrokerReportsItLate(t *testing.T) {
+	t.Parallel()
+	s, b := startBroker(t)
+	b.CreateTopic("orders", 1)
+	seed := sync.OnceFunc(func() { b.Seed("orders", "first") })
+	var wasHidden atomic.Bool
+	observe := func(data []byte, isWrite bool) {
+		switch i := bytes.Index(data, []byte(`"frozenFor"`)); {
+		case i >= 0 && isWrite:
+			seed()
+		case i >= 0 && !wasHidden.Swap(true):
+			data[i] = '!' // An invalid state is read as no state.
+		}
+	}
+	client := s.newClient(kgo.Dialer(func(ctx context.Context, network, addr string) (net.Conn, error) {
+		conn, err := new(net.Dialer).DialContext(ctx, network, addr)
+		return observedConn{conn, observe}, err
+	}))
+	c := &cluster{client: client, timeout: testTimeout, progress: new(progressTracker)}
+	isFree, err := c.deleteIfUnused(s.ctx, "orders", new(mirrorspec.Restore))
+	require.NoError(t, err)
+	require.False(t, isFree)
+	require.True(t, wasHidden.Load())
+	s.eventually(func(c *assert.CollectT) { require.Equal(c, mirrorspec.None, s.state("orders").State) })
+	require.Equal(t, "1=new", s.produceNew("orders", 0))
+}
+
+func TestEmptyTopicWithTheSourceIDIsReplacedOnlyIfItLostRecords(t *testing.T) {
+	t.Parallel()
+	s, b := startBroker(t)
+	b.CreateTopic("orders", 1)
+	m, err := (&cluster{client: s.client}).readMetadata(s.ctx, "orders")
+	require.NoError(t, err)
+	for want, l := range map[Action]*testLog{Skip: newTestLog(0), Create: newTestLog(0).plain(1, 1)} {
+		source := newTestSource().add("orders", "", l)
+		source.Topics[0].ID = m.ID
+		require.Equal(t, want, s.plan(source, Options{}).Topics[0].Action)
+	}
+}
+
+func TestMemberInReplacedTopicConflictsOnlyIfItCanSkipRecords(t *testing.T) {
+	t.Parallel()
+	s, b := startBroker(t, "group.initial.rebalance.delay.ms=0")
+	b.CreateTopic("orders", 1)
+	s.newClient(kgo.ConsumerGroup("billing"), kgo.ConsumeTopics("orders"))
+	plan := func(starts ...int64) *Plan {
+		source := newTestSource().commit("billing", "orders", 7, 7).
+			add("orders", "", newTestLog(starts[0]).plain(10, 1), newTestLog(starts[1]).plain(10, 1))
+		source.IsFinal = true
+		return s.plan(source, Options{})
+	}
+	s.eventually(func(c *assert.CollectT) {
+		require.ErrorContains(c, plan(5, 0).Err(), "can skip records; stop those consumers first")
+	})
+	p := plan(0, 5) // No member has a position in the second partition.
+	require.NoError(t, p.Err())
+	require.Contains(t, strings.Join(p.Warnings, "\n"), "repeats records and skips none")
 }

@@ -55,9 +55,10 @@ func (c *cluster) readExisting(ctx context.Context, name string) (e existingTopi
 }
 
 // deleteIfUnused deletes a topic that has never had a record, and reports whether the name may be free. It first
-// freezes the topic, so that no record is acknowledged between the check and the deletion.
-func (c *cluster) deleteIfUnused(ctx context.Context, name string) (isFree bool, err error) {
-	var writableEpochs []int32
+// freezes the topic, so that no record is acknowledged between the check and the deletion. It raises
+// next.InitialLeaderEpoch above the topic's leader epochs.
+func (c *cluster) deleteIfUnused(ctx context.Context, name string, next *mirrorspec.Restore) (isFree bool, err error) {
+	var writable admin.TopicView // The topic before this call tried to freeze it.
 	var rejection error
 	err = c.retry(ctx, func(ctx context.Context) error {
 		e, err := c.readExisting(ctx, name)
@@ -65,18 +66,21 @@ func (c *cluster) deleteIfUnused(ctx context.Context, name string) (isFree bool,
 		case errors.Is(err, kerr.UnknownTopicOrPartition):
 			isFree = true
 			return nil
-		case err != nil, !isFrozen && !e.isUnused:
+		case err != nil, !isFrozen && !e.isUnused && e.ID != writable.ID:
 			return err
-		case !isFrozen:
-			writableEpochs = e.LeaderEpochs
+		case !isFrozen: // A broker may not have applied an earlier freeze, which must not be left behind.
+			if e.ID != writable.ID {
+				writable = *e.TopicView
+			}
 			frozen := e.spec.WithFreeze(mirrorspec.FrozenForRestore, time.Now())
 			if err := c.writeState(ctx, name, e.spec, frozen); err != nil {
 				return err
 			}
 			fallthrough
-		case slices.Equal(e.LeaderEpochs, writableEpochs): // A leader applies the state with its next epoch.
+		case slices.Equal(e.LeaderEpochs, writable.LeaderEpochs): // A leader applies the state with its next epoch.
 			return errors.New("the topic is not frozen yet")
 		case e.isUnused:
+			next.InitialLeaderEpoch = max(next.InitialLeaderEpoch, slices.Max(e.LeaderEpochs)+1)
 			if err = c.deleteTopic(ctx, e.ID); !kclient.IsRejection(err) {
 				isFree = err == nil
 				return err
@@ -87,7 +91,7 @@ func (c *cluster) deleteIfUnused(ctx context.Context, name string) (isFree bool,
 	})
 	if rejection != nil {
 		err = admin.Errorf(admin.ErrRejected, "failed to replace the empty topic, which needs the Delete ACL and "+
-			"delete.topic.enable=true; delete it, or use --as: %v", rejection)
+			"delete.topic.enable=true; allow that, or use --as: %v", rejection)
 	}
 	return isFree, err
 }

@@ -154,7 +154,9 @@ func assignOffsets(g *Group, topics map[string]*topicRestore) *GroupPlan {
 }
 
 func (p *Plan) compareGroup(g *GroupPlan, existing admin.Group) {
-	g.Active = existing.State != "Empty" && existing.State != "Dead"
+	if g.Active = existing.State != "Empty" && existing.State != "Dead"; g.Active && !g.IsShare {
+		p.checkReplacedTopics(g.Name)
+	}
 	switch {
 	case strings.EqualFold(existing.Type, "share") != g.IsShare:
 		p.Conflicts = append(p.Conflicts, fmt.Sprintf(
@@ -170,10 +172,31 @@ func (p *Plan) compareGroup(g *GroupPlan, existing admin.Group) {
 				"them started after the topics were lost", g.Name))
 	case g.Active:
 		p.Warnings = append(p.Warnings, fmt.Sprintf(
-			"group %s has members; they start at the restored offsets, unless one still has a position in a deleted "+
+			"group %s has members; they start at the restored offsets, unless one still has a position in an earlier "+
 				"topic with the same name; if its offsets then exceed the high watermarks, stop the members and run "+
 				"minikafka group reset", g.Name))
 	}
+}
+
+// checkReplacedTopics reports the empty topics in which a running member of a group may have a position. That is
+// always 0, and the member keeps it in the restored topic instead of fetching the restored offset.
+func (p *Plan) checkReplacedTopics(group string) {
+	for _, t := range p.topics {
+		replaced := t.Partitions[:min(t.replacedPartitions, len(t.Partitions))]
+		switch {
+		case len(replaced) == 0 || !t.hasOffsetsOf(group):
+		case slices.ContainsFunc(replaced, func(p PartitionPlan) bool { return p.Start > 0 }):
+			t.conflictf("no longer starts at offset 0, so a member of group %s that has read the empty topic would "+
+				"apply auto.offset.reset and can skip records; stop those consumers first", group)
+		default:
+			t.warnf("is read again from offset 0 by any member of group %s that has read the empty topic, which "+
+				"repeats records and skips none; to keep the restored offsets, stop those consumers first", group)
+		}
+	}
+}
+
+func (t *topicRestore) hasOffsetsOf(group string) bool {
+	return slices.ContainsFunc(t.offsets, func(g Group) bool { return g.Name == group })
 }
 
 // mayBeAhead reports whether a running member of a group may have a position beyond the end of a topic that the
@@ -182,7 +205,7 @@ func (p *Plan) compareGroup(g *GroupPlan, existing admin.Group) {
 func (p *Plan) mayBeAhead(group string) bool {
 	return slices.ContainsFunc(p.topics, func(t *topicRestore) bool {
 		return t.Action == Create && t.Name == t.SourceName && (!p.contents.IsFinal || t.omittedOffsets() > 0) &&
-			slices.ContainsFunc(t.offsets, func(g Group) bool { return g.Name == group })
+			t.hasOffsetsOf(group)
 	})
 }
 

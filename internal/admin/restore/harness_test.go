@@ -151,7 +151,7 @@ type testSource struct {
 
 func newTestSource() *testSource {
 	return &testSource{
-		Contents: Contents{ID: "backup 1", Command: "minikafka backup restore 1", Time: time.Now()},
+		Contents: Contents{ID: "backup 1", Time: time.Now()},
 		logs:     map[string][]*testLog{},
 	}
 }
@@ -159,6 +159,7 @@ func newTestSource() *testSource {
 // add adds a topic with three replicas and "key=value" configs.
 func (s *testSource) add(name, configs string, logs ...*testLog) *testSource {
 	t := Topic{Name: name, ID: mirrorspec.TopicID{15: 1}, ReplicationFactor: 3, Configs: map[string]string{}}
+	t.Command = "minikafka backup restore 1"
 	for _, config := range strings.Fields(configs) {
 		key, value, _ := strings.Cut(config, "=")
 		t.Configs[key] = value

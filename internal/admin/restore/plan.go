@@ -62,6 +62,8 @@ type topicRestore struct {
 	offsets             []Group
 	omitsOffsets        bool // See mirrorspec.Restore.
 	conflicts, warnings []string
+	// replacedPartitions is the partition count of the empty topic that the restore replaces, or 0.
+	replacedPartitions int
 
 	spec   mirrorspec.Topic // The last known state, or the zero state if the topic does not exist.
 	target *target          // Set by Run.
@@ -206,7 +208,7 @@ func (p *Plan) newState(t *topicRestore) mirrorspec.Topic {
 	now := time.Now().UnixMilli()
 	r := &mirrorspec.Restore{ID: t.id, StartedMs: now, AwaitsOffsets: len(t.offsets) > 0, OmitsOffsets: t.omitsOffsets}
 	r.InitialLeaderEpoch = t.source.NextLeaderEpoch
-	base := cmp.Or(t.source.Command, p.contents.Command)
+	base := t.source.Command
 	if command := strings.TrimSpace(base + " " + p.opts.Flags); base != "" && mirrorspec.IsRestoreText(command) {
 		r.Command = command
 	}
@@ -276,7 +278,10 @@ func (p *Plan) inspectExisting(ctx context.Context, t *topicRestore) error {
 	}
 	r := e.spec.Restore
 	isSameData := r != nil && r.ID == t.id
-	if e.isUnused && !isSameData && !p.opts.SkipExisting {
+	// A topic with the source's ID was never deleted, but it has lost its logs if the source has records.
+	hadRecords := slices.ContainsFunc(t.Partitions, func(p PartitionPlan) bool { return p.End > 0 })
+	isIntact := e.isUnused && e.ID == t.source.ID && !hadRecords
+	if e.isUnused && !isSameData && !isIntact && !p.opts.SkipExisting {
 		p.planReplacement(t, e, configs)
 		return nil
 	}
@@ -286,23 +291,24 @@ func (p *Plan) inspectExisting(ctx context.Context, t *topicRestore) error {
 	case isSameData:
 		t.ReplicationFactor = e.ReplicationFactor
 		p.adoptRestore(t, configs)
-	case p.opts.SkipExisting:
-		if t.Action = Skip; e.isUnused {
+	case isIntact, p.opts.SkipExisting:
+		if t.Action = Skip; e.isUnused && !isIntact {
 			t.warnf("is skipped, although it has never had a record; restore it without --skip-existing")
 		}
 	case t.spec.State == mirrorspec.Restoring:
 		t.conflictf("belongs to an incomplete restore of other data or up to another time; %s", r.Remedy(t.Name))
 	case t.Name == topics.Schemas:
-		t.conflictf("exists, and a restore never overwrites a topic; %s", registryspec.ConflictAdvice)
+		t.conflictf("exists, and a restore never overwrites records; %s", registryspec.ConflictAdvice)
 	default:
-		t.conflictf("exists, and a restore never overwrites a topic; %s",
-			cmp.Or(t.source.ExistsRemedy, "restore it under another name with --as, or delete it first"))
+		t.conflictf("exists, and a restore never overwrites records; %s",
+			cmp.Or(t.source.ExistsRemedy, renameRemedy+", or delete it first"))
 	}
 	return nil
 }
 
 // planReplacement reports that t replaces an unused topic. The controller validates nothing for a name in use.
 func (p *Plan) planReplacement(t *topicRestore, e existingTopic, configs kclient.Configs) {
+	t.replacedPartitions = len(e.Leaders)
 	settings := fmt.Sprintf("partitions=%d, replication factor=%d", len(e.Leaders), e.ReplicationFactor)
 	values := configs.Values()
 	for _, key := range slices.Sorted(maps.Keys(configs.Overrides())) {

@@ -14,7 +14,7 @@ const (
 	Create   Action = "create"
 	Resume   Action = "resume"   // An earlier restore of the same data created the topic and did not complete it.
 	Complete Action = "complete" // An earlier restore of the same data completed the topic. It is left as it is.
-	Skip     Action = "skip"     // The name is in use, and Options.SkipExisting is set.
+	Skip     Action = "skip"     // The name is in use and Options.SkipExisting is set, or an empty topic is intact.
 	Conflict Action = "conflict" // Report.Conflicts has the reason.
 )
 

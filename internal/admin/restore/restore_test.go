@@ -414,7 +414,10 @@ func TestCompletedRestoreIsNotRepeated(t *testing.T) {
 	b.CreateTopic("raced", 1)
 	b.Seed("raced", "x")
 	p.cluster.missingTopicTimeout = 0
-	require.ErrorIs(t, p.Run(s.ctx), errForeignTopic)
+	raceErr := p.Run(s.ctx)
+	require.ErrorIs(t, raceErr, errForeignTopic)
+	require.ErrorContains(t, raceErr, "with --as\n1 of 2 topics are restored")
+	require.NotContains(t, raceErr.Error(), "delete")
 	require.Equal(t, "1=new", s.produceNew("raced", 0))
 
 	opts := Options{Topics: []string{"orders"}}

@@ -23,8 +23,9 @@ import (
 // maxFailedTopics is the number of failed topics after which the cause is probably common to all.
 const maxFailedTopics = 10
 
-var errForeignTopic = errors.New("another client has created a topic with this name; " +
-	"stop the clients that create it automatically and delete it, or use --as")
+const renameRemedy = "restore it under another name with --as"
+
+var errForeignTopic = errors.New("another client has created a topic with this name")
 
 // Run performs the restore. It fails with Report.Err before any change if the plan has conflicts. A topic that
 // fails stays read-only, and does not keep the other topics from being restored; TopicPlan.Restored tells them
@@ -49,12 +50,7 @@ func (p *Plan) Run(ctx context.Context) error {
 	// All topics are created first, so that no client creates one of them while the others are copied.
 	r.prepareTopics(runCtx, pending)
 	r.copyTopics(runCtx, pending)
-	var restored []*TopicPlan
-	for _, t := range pending {
-		if t.Restored {
-			restored = append(restored, t.TopicPlan)
-		}
-	}
+	restored := slices.DeleteFunc(slices.Clone(pending), func(t *topicRestore) bool { return !t.Restored })
 	if len(restored) > 0 {
 		p.cluster.awaitWritable(ctx, restored)
 	}
@@ -102,7 +98,7 @@ func (r *run) result(ctx context.Context, pending []*topicRestore, restored int)
 		return nil
 	}
 	errs := []error{ctx.Err()}
-	var stalled []string
+	var stalled, unfinished []string
 	for _, t := range pending {
 		err := r.errs[t]
 		if errors.Is(err, kerr.TopicAuthorizationFailed) && t.target != nil && !t.spec.Restore.AwaitsOffsets {
@@ -110,6 +106,9 @@ func (r *run) result(ctx context.Context, pending []*topicRestore, restored int)
 		}
 		if err != nil {
 			errs = append(errs, fmt.Errorf("failed to restore topic %s: %w", t.Name, err))
+		}
+		if !t.Restored && !errors.Is(err, errForeignTopic) { // A foreign topic must not be deleted.
+			unfinished = append(unfinished, t.Name)
 		}
 		if t.spec.Restore != nil && t.spec.Restore.AwaitsOffsets {
 			stalled = append(stalled, t.Name)
@@ -119,12 +118,15 @@ func (r *run) result(ctx context.Context, pending []*topicRestore, restored int)
 		errs = append(errs, fmt.Errorf("consumers that are assigned one of these topics stall, also in their other "+
 			"topics, until the restore is resumed or the topic is deleted: %s", strings.Join(stalled, ", ")))
 	}
-	err, remedy := errors.Join(errs...), "run the same command again or delete them"
-	if errors.Is(err, ErrDamagedSource) {
+	err := fmt.Errorf("%w\n%d of %d topics are restored", errors.Join(errs...), restored, len(pending))
+	remedy := "run the same command again or delete them"
+	if unfinished == nil {
+		return err
+	} else if errors.Is(err, ErrDamagedSource) {
 		remedy = "delete them and restore them from another backup, or repair this one and run the same command again"
 	}
-	return fmt.Errorf("%w\n%d of %d topics are restored; incomplete topics stay read-only until you %s",
-		err, restored, len(pending), remedy)
+	return fmt.Errorf("%w; not restored: %s; those that the restore has created stay read-only until you %s",
+		err, strings.Join(unfinished, ", "), remedy)
 }
 
 func (r *run) prepareTopics(ctx context.Context, pending []*topicRestore) {
@@ -167,7 +169,7 @@ func (p *Plan) createTopic(ctx context.Context, t *topicRestore) error {
 			return kerr.UnknownTopicOrPartition // A broker may still have a deleted topic of this name.
 		case isForeign:
 			t.spec = mirrorspec.Topic{}
-			return errForeignTopic
+			return fmt.Errorf("%w; %s", errForeignTopic, cmp.Or(t.source.ExistsRemedy, renameRemedy))
 		}
 		t.target = &target{cluster: p.cluster, name: t.Name, id: m.ID, startedMs: t.spec.Restore.StartedMs}
 		t.target.leaders = m.Leaders
@@ -193,7 +195,7 @@ func (p *Plan) createOrReplace(
 		if p.opts.SkipExisting || attempt == maxAttempts {
 			break
 		}
-		if isFree, err := p.cluster.deleteIfUnused(ctx, t.Name); err != nil || !isFree {
+		if isFree, err := p.cluster.deleteIfUnused(ctx, t.Name, state.Restore); err != nil || !isFree {
 			return none, err
 		}
 	}

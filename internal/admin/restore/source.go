@@ -48,9 +48,6 @@ type Contents struct {
 	// ID identifies the data across processes, for example by the ID of a backup or of a deleted topic. A
 	// restore resumes only the topics that it created from a source with the same ID.
 	ID string
-	// Command is the command line that restores from this source, without secrets and without the flags that
-	// correspond to Options. It is stored in the topics, to tell operators how to resume.
-	Command string
 	// Time is the time at which the data was captured.
 	Time   time.Time
 	Topics []Topic
@@ -74,9 +71,11 @@ type Topic struct {
 	Defaults   map[string]string
 	Partitions []Partition // Indexed by partition.
 
-	// DataID and Command, if not empty, replace Contents.ID and Contents.Command for a topic that can also be
-	// restored from a Source with other topics.
-	DataID, Command string
+	// DataID, if not empty, replaces Contents.ID for a topic that can also be restored from a Source with other topics.
+	DataID string
+	// Command is the command line that restores the topic, without secrets and without the flags that correspond to
+	// Options. It is stored in the topic, to tell operators how to resume.
+	Command string
 	// NextLeaderEpoch exceeds the leader epochs that the topic's clients have seen. It is 0 if they are unknown.
 	NextLeaderEpoch int32
 	// ExistsRemedy, if not empty, tells the operator how to proceed if the name is in use.
@@ -143,7 +142,7 @@ type Options struct {
 	BytesPerSecond int64
 	// Timeout is the time for which a request is retried. Zero means 5 minutes.
 	Timeout time.Duration
-	// Flags holds the command-line flags for these options. It continues Contents.Command.
+	// Flags holds the command-line flags for these options. It continues Topic.Command.
 	Flags string
 	// BeforeCreate, if not nil, is called by Plan.Run before it creates or resumes any topic, for example to
 	// apply ACLs. A rerun calls it again.

@@ -101,6 +101,12 @@ func ListJustDeleted(
 // IsPartialCopy reports whether the topic was deleted before a restore had completed it.
 func (t *DeletedTopic) IsPartialCopy() bool { return t.definition.WasRestoring }
 
+// LacksOwnRecords reports whether the topic is a partial copy, or is known never to have had a record.
+func (t *DeletedTopic) LacksOwnRecords() bool {
+	hadRecords := slices.ContainsFunc(t.plans, func(p partitionPlan) bool { return p.end > 0 })
+	return t.IsPartialCopy() || t.Complete && !hadRecords
+}
+
 // DependsOn reports whether less of a partition that broker has can be restored without it and the others.
 func (t *DeletedTopic) DependsOn(broker int32, others ...int32) bool {
 	remaining, isAffected := map[int32][]replica{}, map[int32]bool{}
@@ -311,11 +317,7 @@ func choose(inv *inventory, name, id string) (*DeletedTopic, error) {
 	all := inv.deletedTopics()
 	found := slices.DeleteFunc(slices.Clone(all), func(t *DeletedTopic) bool { return id != "" && t.ID != id })
 	// An undelete that was abandoned, or that has replaced an empty topic, must not make its repetition ambiguous.
-	relevant := slices.DeleteFunc(slices.Clone(found), func(t *DeletedTopic) bool {
-		hadRecords := slices.ContainsFunc(t.plans, func(p partitionPlan) bool { return p.end > 0 })
-		return t.definition.WasRestoring || t.Complete && !hadRecords
-	})
-	if len(relevant) > 0 {
+	if relevant := slices.DeleteFunc(slices.Clone(found), (*DeletedTopic).LacksOwnRecords); len(relevant) > 0 {
 		found = relevant
 	}
 	if len(found) == 1 {

@@ -122,6 +122,10 @@ func (s *Source) findTopics(ctx context.Context, id string) error {
 		}
 		if t.topic, err = choose(inv, name, id); err == nil {
 			t.wasHeld = slices.ContainsFunc(t.topic.replicas, func(r replica) bool { return r.IsHeld })
+			if all := inv.deletedTopics(); id == "" && all[len(all)-1].ID != t.topic.ID {
+				t.warnings = append(t.warnings, "this restores the deletion at "+t.topic.DeletedAt.Format(time.RFC3339)+
+					", because the later ones are empty or incomplete restores; --id selects another")
+			}
 			err = t.inspectTarget(ctx)
 		}
 		s.topics, errs = append(s.topics, t), append(errs, err)

@@ -283,7 +283,7 @@ func TestUndeleteRestoresRecordsConfigsAndOffsetsAfterRestartAndNameReuse(t *tes
 	require.WithinDuration(t, before[0].ExpiresAt, after[0].ExpiresAt, 10*time.Second)
 
 	_, _, err = s.undelete(Options{Names: []string{"orders"}})
-	require.ErrorContains(t, err, "never overwrites")
+	require.ErrorContains(t, err, "never overwrites records")
 	o := Options{Names: []string{"orders"}, Restore: restore.Options{As: "old"}}
 	source, plan := s.mustUndelete(o)
 	require.Empty(t, source.Warnings)
