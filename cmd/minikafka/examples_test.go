@@ -116,7 +116,7 @@ var exampleContexts = []exampleContext{
 	{
 		pattern:    `^minikafka schema|--schema |--decode`,
 		properties: []string{withSchemaRegistry},
-		script: `minikafka schema register customer customer.proto
+		script: `minikafka schema register customer.proto customer.proto
 minikafka schema register orders-value order.avsc
 sed s/int/long/ order.avsc | minikafka schema register orders-value -`,
 	},

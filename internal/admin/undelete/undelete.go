@@ -199,7 +199,8 @@ func (s *Source) topicNamed(name string) *topicSource {
 
 // inspectDefinition reads the topic's definition and offsets, holds its logs, and fails if it is incomplete.
 func (s *topicSource) inspectDefinition(ctx context.Context, o Options) error {
-	inv, err := collect(ctx, s.client, deletedtopic.Request{Operation: deletedtopic.Describe, ID: s.topic.definition.ID})
+	describe := deletedtopic.Request{Operation: deletedtopic.Describe, ID: s.topic.definition.ID}
+	inv, err := collect(ctx, s.client, describe)
 	if err != nil {
 		return err
 	}

@@ -149,7 +149,8 @@ func TestSingleReplicaDefaultEndsAfterRestartAndBalance(t *testing.T) {
 		cli.AddCommands(root)
 		root.SetOut(io.Discard)
 		root.SetContext(t.Context())
-		require.NoError(c, cli.Execute(root, strings.Fields("cluster balance --max-disk 100 --bootstrap-server "+kafka)))
+		args := strings.Fields("cluster balance --max-disk 100 --bootstrap-server " + kafka)
+		require.NoError(c, cli.Execute(root, args))
 	}, time.Minute, 100*time.Millisecond)
 	awaitProblem(t, kafka)
 }
