@@ -378,7 +378,14 @@ func TestOldClientsGetOnlyOriginalMembers(t *testing.T) {
 	old.expect("GET /schemas/ids/1", "", `{"schema":"\"int\""}`)
 	old.expect("GET /schemas/ids/1/schema", "", `"int"`)
 	require.NotEmpty(t, decodeVersion(current.ok("GET /schemas/ids/1", "")).GUID)
+	python := old
+	python.prepare = func(r *http.Request) {
+		old.prepare(r)
+		r.Header.Set("Confluent-Client-Version", "python/2.16.2")
+	}
+	require.NotEmpty(t, decodeVersion(python.ok("GET /subjects/s/versions/latest", "")).GUID)
 	old.ok("DELETE /subjects/s", "")
+	old.expect("GET /schemas?deleted=true", "", "["+version+"]")
 	old.expect("GET /subjects/s/versions/1?deleted=true", "", version)
 
 	old.expect("POST /subjects/j/versions", request(`{}`, asJSON), `{"id":2}`)
@@ -386,6 +393,9 @@ func TestOldClientsGetOnlyOriginalMembers(t *testing.T) {
 	const rules = `"ruleSet":{"domainRules":[{"name":"encrypt"}]}`
 	current.register("r", request(`"int"`, rules))
 	old.expect("POST /subjects/r/versions", request(`"int"`), request(`"int"`, `"id":3,"version":1`, rules))
+	const metadata = `"metadata":{"properties":{"a":"b","guid":"c"}}`
+	current.register("m", request(`"int"`, metadata))
+	old.expect("GET /schemas/ids/4", "", request(`"int"`, metadata))
 }
 
 func TestRejectionsAreJSONAndNameTheirSetting(t *testing.T) {

@@ -215,6 +215,23 @@ func TestPythonReadsEncodedLogicalTypes(t *testing.T) {
 	}
 }
 
+func TestPythonPutsGUIDInRecordHeader(t *testing.T) {
+	r, python := startRegistry(t), startPython(t)
+	for _, mode := range []string{"default", "lookup", "latest"} {
+		request := serdeRequest{
+			URL: r.url, Topic: "t", Type: schemaformat.Avro, Mode: mode, IDInHeader: true,
+			Schema: avroCustomer, Value: []byte(`{"name":"Ada Lovelace"}`), // The library needs at least 6 bytes.
+		}
+		written, err := python.serde(t, request)
+		require.NoError(t, err, mode)
+		require.Len(t, written.Headers["__value_schema_id"], 1+16, "a magic byte and the GUID")
+		request.Data, request.Headers = written.Data, written.Headers
+		read, err := python.serde(t, request)
+		require.NoError(t, err, mode)
+		require.JSONEq(t, string(request.Value), string(read.Value), mode)
+	}
+}
+
 func TestProtobufTextAndProtocDescriptorGetOneID(t *testing.T) {
 	r := startRegistry(t)
 	for _, name := range []string{"order.proto", "legacy.proto"} {

@@ -87,13 +87,18 @@ type serdeRequest struct {
 	Message     string          `json:"message,omitempty"`
 	Value       json.RawMessage `json:"value,omitempty"`
 	Data        []byte          `json:"data,omitempty"`
+	// IDInHeader puts the schema's GUID into a record header instead of its ID into the data. Only the Python
+	// worker supports it and Headers.
+	IDInHeader bool              `json:"idInHeader,omitempty"`
+	Headers    map[string][]byte `json:"headers,omitempty"`
 }
 
-// serdeResponse has Data, Value or Error.
+// serdeResponse has Data and Headers, Value or Error.
 type serdeResponse struct {
-	Data  []byte
-	Value json.RawMessage
-	Error string
+	Data    []byte
+	Headers map[string][]byte
+	Value   json.RawMessage
+	Error   string
 }
 
 func (w *worker) serde(t *testing.T, request serdeRequest) (response serdeResponse, err error) {

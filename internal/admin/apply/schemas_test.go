@@ -84,7 +84,8 @@ schemas:
 	c.write("car.avsc", fmt.Sprintf(carSchema, `,{"name":"doors","type":"int"}`))
 	for _, symbols := range []string{"", `,"BLUE"`} {
 		c.write("color.avsc", fmt.Sprintf(colorSchema, symbols))
-		require.Regexp(t, `^state.yaml:4: schema cars-value: the schema is not BACKWARD compatible: .*doors`,
+		require.Regexp(t, `^state.yaml:4: schema cars-value: the schema is not BACKWARD compatible: .*doors.*`+
+			`set compatibility: NONE in the subject's entry`,
 			c.apply(Options{}, fmt.Sprintf(state+"topics: {cars: {}}\n", "")))
 		require.Equal(t, before, export(t, c.client))
 	}
@@ -115,8 +116,12 @@ schemas:
 	_, err := registry.ByID(t.Context(), 4, "")
 	require.NoError(t, err, "the records remain decodable")
 
-	require.NoError(t, registry.Set(t.Context(), schema.Mode(), schema.Global, schema.ReadOnly, false))
-	require.Contains(t, c.apply(Options{}, fmt.Sprintf(state, "")), "its mode is READONLY")
+	for _, scope := range []string{schema.Global, ":.eu:", ":.eu:s"} {
+		require.NoError(t, registry.Set(t.Context(), schema.Mode(), scope, schema.ReadOnly, false))
+		require.Contains(t, c.apply(Options{}, `{version: 1, schemas: {":.eu:s": {schema: '"int"'}}}`),
+			strings.TrimSpace("its mode is READONLY; to allow changes, run: minikafka schema mode "+scope)+
+				" --set READWRITE")
+	}
 }
 
 func TestSchemasFollowTheRegistrysValidation(t *testing.T) {

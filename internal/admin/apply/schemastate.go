@@ -197,7 +197,7 @@ func (r *schemaReader) readReference(
 // checkRegistration returns the reason why the registry would reject a missing entry. def is nil if the entry
 // refers to another missing one.
 func (r *schemaReader) checkRegistration(ctx context.Context, v *versionSpec, def *schema.Definition) error {
-	parsed, err := r.registry.ParseNewSource(ctx, v.subject, r.sources[v])
+	parsed, err := r.registry.ParseNew(ctx, v.subject, r.sources[v])
 	if err != nil {
 		return err
 	}
@@ -224,17 +224,23 @@ func (r *schemaReader) checkRegistration(ctx context.Context, v *versionSpec, de
 	if def != nil && !hasMissing && level == current {
 		reasons, err = r.registry.Check(ctx, v.subject, def, false)
 	} else {
-		reasons = incompatibilities(level, parsed, earlier)
+		if _, _, transitive, _ := schemaformat.ParseLevel(level); !transitive {
+			earlier = earlier[len(earlier)-1:]
+		}
+		for _, old := range earlier {
+			reasons = append(reasons, schemaformat.CheckLevel(level, parsed, old, "an earlier version")...)
+		}
 	}
 	if len(reasons) == 0 {
 		return err
 	}
+	advice := "to skip this check, set compatibility: NONE in the subject's entry"
 	// An export has the subject's current level, which need not admit its history.
 	if _, exists := slices.BinarySearch(r.live, v.subject); !exists && v.label != 0 {
-		reasons = append(reasons, "to copy versions that another level admitted, use minikafka schema import, "+
-			"or apply them with compatibility: NONE first")
+		advice = "to copy versions that another level admitted, use minikafka schema import, " +
+			"or apply them with compatibility: NONE first"
 	}
-	return errors.New("the schema is not " + level + " compatible: " + strings.Join(reasons, "; "))
+	return fmt.Errorf("the schema is not %s compatible: %s; %s", level, strings.Join(reasons, "; "), advice)
 }
 
 // readWritableSubject returns the versions of a subject, or an error if its mode does not allow new ones.
@@ -257,10 +263,19 @@ func (r *schemaReader) readWritableSubject(ctx context.Context, subject string) 
 
 func (r *schemaReader) checkMode(ctx context.Context, subject string) error {
 	mode, _, err := r.registry.Effective(ctx, schema.Mode(), subject)
-	if err == nil && mode != "" && mode != schema.ReadWrite {
-		return errors.New("its mode is " + mode + "; see minikafka schema mode")
+	if err != nil || mode == "" || mode == schema.ReadWrite {
+		return err
 	}
-	return err
+	// The command must change the scope that sets the mode. The registry's is the fallback if none is readable.
+	command := "minikafka schema mode"
+	prefix, _ := schema.SplitContext(subject)
+	for _, scope := range []string{subject, prefix} {
+		if own, _ := r.registry.Own(ctx, schema.Mode(), scope); own == mode && scope != schema.Global {
+			command += " " + admin.ShellQuote(scope)
+			break
+		}
+	}
+	return fmt.Errorf("its mode is %s; to allow changes, run: %s --set %s", mode, command, schema.ReadWrite)
 }
 
 // plannedLevel returns the level of a subject after the plan's level changes. current is its effective level.
@@ -283,27 +298,6 @@ func (r *schemaReader) plannedLevel(ctx context.Context, subject, current string
 		}
 	}
 	return current, nil
-}
-
-// incompatibilities returns the reasons why level does not admit next after the versions in earlier.
-func incompatibilities(level string, next *schemaformat.Schema, earlier []*schemaformat.Schema) (reasons []string) {
-	direction, isTransitive := strings.CutSuffix(level, "_TRANSITIVE")
-	if !isTransitive {
-		earlier = earlier[len(earlier)-1:]
-	}
-	for _, old := range earlier {
-		var found []schemaformat.Incompatibility
-		if direction == "BACKWARD" || direction == "FULL" {
-			found = schemaformat.CanRead(next, old)
-		}
-		if direction == "FORWARD" || direction == "FULL" {
-			found = append(found, schemaformat.CanRead(old, next)...)
-		}
-		for _, incompatibility := range found {
-			reasons = append(reasons, incompatibility.String())
-		}
-	}
-	return reasons
 }
 
 func (r *schemaReader) isUnlisted(subject string) bool {

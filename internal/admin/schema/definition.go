@@ -181,18 +181,9 @@ func (r *Resolver) Parse(ctx context.Context, v *Version) (*schemaformat.Schema,
 	return parsed, wrapf(err, "failed to parse schema %d", v.ID)
 }
 
-// ParseNew parses a schema that is to be registered under subject.
-func (c *Client) ParseNew(ctx context.Context, subject string, def *Definition) (*schemaformat.Schema, error) {
-	source, err := c.NewResolver().Source(ctx, subject, def)
-	if err != nil {
-		return nil, err
-	}
-	return c.ParseNewSource(ctx, subject, source)
-}
-
-// ParseNewSource is like ParseNew for a schema whose references are loaded. Like the registry, it ignores
-// defects such as invalid names if the subject's config validateNewSchemas is false.
-func (c *Client) ParseNewSource(
+// ParseNew parses a schema that is to be registered under subject. Like the registry, it ignores defects such
+// as invalid names if the subject's config validateNewSchemas is false.
+func (c *Client) ParseNew(
 	ctx context.Context, subject string, source *schemaformat.Source,
 ) (*schemaformat.Schema, error) {
 	parsed, strictErr := c.budget.parse(schemaformat.Parse, source)
@@ -206,7 +197,8 @@ func (c *Client) ParseNewSource(
 	options, err := c.Options(ctx, subject)
 	if isOn, isSet := options[validateNewSchemas].(bool); err == nil && (isOn || !isSet) {
 		return nil, admin.Errorf(admin.ErrRejected, "%v; to accept this schema, turn off the config %s: "+
-			"minikafka schema config %s --validate-new-schemas false", strictErr, validateNewSchemas, subject)
+			"minikafka schema config %s --validate-new-schemas false", strictErr, validateNewSchemas,
+			admin.ShellQuote(subject))
 	}
 	return parsed, err
 }

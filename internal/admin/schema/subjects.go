@@ -394,7 +394,10 @@ func (c *Client) Check(ctx context.Context, subject string, def *Definition, nor
 	}
 	switch {
 	case errors.Is(err, admin.ErrNotFound):
-		_, err = c.ParseNew(ctx, subject, def)
+		source, err := c.NewResolver().Source(ctx, subject, def)
+		if err == nil {
+			_, err = c.ParseNew(ctx, subject, source)
+		}
 		return nil, err
 	case err != nil:
 		return nil, err

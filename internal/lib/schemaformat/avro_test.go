@@ -136,6 +136,8 @@ func TestAvroReaderNeedsUsableDefault(t *testing.T) {
 		found := CanRead(withDefault(c.unusable), writer)
 		require.Len(t, found, 1, c.typ)
 		require.Equal(t, "READER_FIELD_INVALID_DEFAULT_VALUE", found[0].Rule)
+		require.Regexp(t, `^version 1 \(reader\).*keep the field "\w+" in the writer`,
+			CheckLevel("FORWARD", writer, withDefault(c.unusable), "version 1")[0], "a stored reader cannot change")
 		require.Empty(t, CanRead(withDefault(c.unusable), withDefault(c.usable)), "the reader needs no default")
 	}
 }

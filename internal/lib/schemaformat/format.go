@@ -11,6 +11,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"strings"
 
 	"minikafka/internal/lib/schemaformat/internal/avro"
 	"minikafka/internal/lib/schemaformat/internal/base"
@@ -131,8 +132,7 @@ func (s *Schema) MemoryBytes() int64 { return s.memoryBytes }
 // Format returns the schema in the form that the REST parameter "format" selects:
 //
 //   - "resolved" (Avro) includes the definitions of referenced types;
-//   - "serialized" (Protobuf) is a FileDescriptorProto in base64;
-//   - "ignore_extensions" (Protobuf) omits extensions and custom options.
+//   - "serialized" (Protobuf) is a FileDescriptorProto in base64.
 //
 // Any other name selects Text, because clients send one name for schemas of all types.
 func (s *Schema) Format(name string) (_ string, err error) {
@@ -209,6 +209,33 @@ func (s *Schema) MessageName(payload []byte) string {
 // as READER_FIELD_MISSING_DEFAULT_VALUE, Path locates the field, and Message explains the cause and
 // the fix. String joins the three.
 type Incompatibility = base.Incompatibility
+
+// ParseLevel returns the directions that a compatibility level checks. ok is false for an unknown level.
+func ParseLevel(level string) (backward, forward, transitive, ok bool) {
+	direction, transitive := strings.CutSuffix(level, "_TRANSITIVE")
+	backward = direction == "BACKWARD" || direction == "FULL"
+	forward = direction == "FORWARD" || direction == "FULL"
+	return backward, forward, transitive, backward || forward || level == "NONE"
+}
+
+// CheckLevel returns the reasons why a compatibility level does not admit next after old. They refer to old
+// as oldName, such as "version 2".
+func CheckLevel(level string, next, old *Schema, oldName string) (reasons []string) {
+	check := func(reader, writer *Schema, readerName, writerName string) {
+		for _, found := range CanRead(reader, writer) {
+			reasons = append(reasons, fmt.Sprintf("%s (reader) cannot read data of %s (writer), which %s requires: %s",
+				readerName, writerName, level, found))
+		}
+	}
+	backward, forward, _, _ := ParseLevel(level)
+	if backward {
+		check(next, old, "the new schema", oldName)
+	}
+	if forward {
+		check(old, next, oldName, "the new schema")
+	}
+	return reasons
+}
 
 // CanRead returns the reasons why a consumer with the schema reader cannot read all records that
 // were written with the schema writer, or nil if it can. It returns at most 20 reasons.

@@ -188,9 +188,6 @@ func TestProtobufKeepsUndeclaredOptions(t *testing.T) {
 		extend google.protobuf.FileOptions { int32 level = 50000; } option (level) = 1;`)
 	require.Contains(t, s.Text(), `int32 a = 1 [(confluent.field_meta) = { doc : "x" }, (other).level = -1];`)
 	require.Equal(t, s.Text(), mustParse(t, Protobuf, s.Text()).Text())
-	plain, err := s.Format("ignore_extensions")
-	require.NoError(t, err)
-	require.NotContains(t, plain, "level")
 }
 
 // Square Wire, the parser of Confluent's Java clients, reads a number or a name as one word without a plus sign.

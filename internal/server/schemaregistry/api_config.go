@@ -8,6 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/internal/lib/schemaformat"
 	"minikafka/internal/server/coordinator"
 )
 
@@ -95,7 +96,7 @@ func invalidLevel() error {
 func (r *configRequest) validate(scope string) error {
 	if r.Compatibility != nil {
 		*r.Compatibility = strings.ToUpper(*r.Compatibility)
-		if _, _, _, ok := parseLevel(*r.Compatibility); !ok {
+		if _, _, _, ok := schemaformat.ParseLevel(*r.Compatibility); !ok {
 			return invalidLevel()
 		}
 	}

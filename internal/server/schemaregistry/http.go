@@ -7,6 +7,7 @@ import (
 	"errors"
 	"io"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -29,24 +30,28 @@ func (s *Service) Handler(authenticate registryapi.Authenticator) http.Handler {
 		if err != nil {
 			resp := errorResponse(err)
 			s.counters.countResponse(resp.Status)
-			s.writeResponse(w, resp)
+			writeResponse(w, resp)
 			return
 		}
 		resp := s.Serve(r.Context(), req)
-		if resp.Status == http.StatusOK && !strings.EqualFold(r.Header.Get(registryspec.AcceptUnknownHeader), "true") {
+		// The conversion for an old client and a slow reader both hold the response.
+		if size := int64(len(resp.Body)); size > smallBodyBytes {
+			if err := s.responses.acquireNow(size); err != nil {
+				resp = errorResponse(err)
+			} else {
+				defer s.responses.release(size)
+			}
+		}
+		// Confluent's Python client sends AcceptUnknownHeader only with a body, but its version always.
+		// No client that fails on unknown members sends its version.
+		acceptsNewMembers := strings.EqualFold(r.Header.Get(registryspec.AcceptUnknownHeader), "true") ||
+			r.Header.Get("Confluent-Client-Version") != ""
+		if resp.Status == http.StatusOK && !acceptsNewMembers {
 			resp = s.omitNewMembers(req, resp)
 		}
 		release()
-		s.writeResponse(w, resp)
+		writeResponse(w, resp)
 	})
-}
-
-// originalVersion holds the members of a schema or a version that a client gets without AcceptUnknownHeader.
-type originalVersion struct {
-	Subject string `json:"subject,omitempty"`
-	Version int32  `json:"version,omitempty"`
-	ID      *int32 `json:"id,omitempty"`
-	schemaBody
 }
 
 // omitNewMembers converts a successful response for clients that fail on unknown members, such as Confluent's
@@ -58,23 +63,31 @@ func (s *Service) omitNewMembers(req *registryspec.Request, resp *registryspec.R
 		return resp
 	}
 	// The leader has encoded the body, so decoding cannot fail.
-	var result any
-	if c.route.isList {
-		var versions []originalVersion
+	var body []byte
+	switch {
+	case c.route.isList:
+		var versions []versionResponse
 		_ = json.Unmarshal(resp.Body, &versions)
 		for i := range versions {
-			versions[i].GUID = ""
+			versions[i].GUID, versions[i].Deleted = "", false
 		}
-		result = versions
-	} else {
-		var v originalVersion
+		body = marshal(versions)
+	case c.route.api == apiRegister:
+		var v versionResponse
 		_ = json.Unmarshal(resp.Body, &v)
 		v.GUID = ""
-		if result = v; c.route.api == apiRegister && v.Metadata == nil && v.RuleSet == nil {
-			result = map[string]*int32{"id": v.ID}
+		if body = marshal(map[string]int32{"id": v.ID}); v.Metadata != nil || v.RuleSet != nil {
+			body = marshal(v)
 		}
+	default:
+		// Reads need no decoding: every schema has a GUID, and only new members follow it.
+		end := bytes.LastIndex(resp.Body, []byte(`,"guid":`))
+		if end < 0 {
+			return resp
+		}
+		body = slices.Concat(resp.Body[:end], []byte("}")) // The cache shares resp.Body.
 	}
-	return &registryspec.Response{Status: resp.Status, Body: marshal(result)}
+	return &registryspec.Response{Status: resp.Status, Body: body}
 }
 
 // readRequest authenticates r and only then reads its body. release frees the body's memory.
@@ -145,14 +158,7 @@ func (s *Service) acquireTransfer(ctx context.Context, bytes int64) error {
 	return s.requests.acquire(ctx, bytes)
 }
 
-func (s *Service) writeResponse(w http.ResponseWriter, resp *registryspec.Response) {
-	if size := int64(len(resp.Body)); size > smallBodyBytes { // A slow reader holds the response.
-		if err := s.responses.acquireNow(size); err != nil {
-			resp = errorResponse(err)
-		} else {
-			defer s.responses.release(size)
-		}
-	}
+func writeResponse(w http.ResponseWriter, resp *registryspec.Response) {
 	header := w.Header()
 	header.Set("Content-Type", registryspec.ContentType)
 	header.Set("Content-Length", strconv.Itoa(len(resp.Body)))

@@ -30,7 +30,7 @@ type schemaBody struct {
 	Metadata   json.RawMessage   `json:"metadata,omitempty"`
 	RuleSet    json.RawMessage   `json:"ruleSet,omitempty"`
 	Text       string            `json:"schema"`
-	GUID       string            `json:"guid,omitempty"`
+	GUID       string            `json:"guid,omitempty"` // It must be last; see omitNewMembers.
 }
 
 func (b *schemaBody) formatType() schemaformat.Type { return cmp.Or(b.Type, schemaformat.Avro) }

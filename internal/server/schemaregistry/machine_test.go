@@ -7,6 +7,7 @@ import (
 	"math"
 	"math/rand/v2"
 	"net/http"
+	"net/http/httptest"
 	"runtime"
 	"slices"
 	"strings"
@@ -22,6 +23,7 @@ import (
 	"minikafka/internal/server/coordinator"
 	"minikafka/internal/server/metadata"
 	"minikafka/internal/server/registryapi"
+	"minikafka/internal/server/security"
 	"minikafka/internal/spec/mirrorspec"
 	"minikafka/internal/spec/registryspec"
 	"minikafka/internal/spec/topics"
@@ -275,8 +277,9 @@ func TestMemoryLimitRejectsGrowthButNotReadsOrDeletions(t *testing.T) {
 	require.Equal(t, http.StatusOK, send(s, http.MethodGet, "/schemas/ids/1", "").Status)
 	require.True(t, hasCode(responseError(send(s, http.MethodGet, "/schemas", "")), codeTooLarge))
 	require.Equal(t, http.StatusOK, send(s, http.MethodGet, "/schemas?offset=10&limit=10", "").Status)
-	require.True(t,
-		hasCode(responseError(send(s, http.MethodPost, "/subjects/s", strings.Repeat(" ", 2<<20))), codeTooLarge))
+	tooLarge := responseError(send(s, http.MethodPost, "/subjects/s", strings.Repeat(" ", 2<<20)))
+	require.True(t, hasCode(tooLarge, codeTooLarge))
+	require.ErrorContains(t, tooLarge, "GOMEMLIMIT")
 	for i := range count / 2 {
 		for _, query := range []string{"", "?permanent=true"} {
 			require.Equal(t, http.StatusOK, send(s, http.MethodDelete, fmt.Sprint("/subjects/s", i, query), "").Status)
@@ -308,6 +311,22 @@ func TestListsWaitForMemoryBeforeTheyAreCollected(t *testing.T) {
 	resp := s.Serve(ctx, &registryspec.Request{Method: http.MethodGet, URI: "/subjects", Principal: "User:test"})
 	require.Contains(t, string(resp.Body), "busy")
 	require.Equal(t, http.StatusOK, send(s, http.MethodGet, "/schemas/ids/1", "").Status)
+}
+
+func TestConversionForOldClientNeedsResponseMemory(t *testing.T) {
+	s := startService(t, new(coordinator.MemLog), 0)
+	handler := s.Handler(func(*http.Request) (security.Client, error) {
+		return security.Client{Principal: "User:test"}, nil
+	})
+	schema := fmt.Sprintf(`{"type":"fixed","name":"F","size":1,"doc":%q}`, strings.Repeat("x", smallBodyBytes))
+	register := func() string {
+		w, body := httptest.NewRecorder(), strings.NewReader(fmt.Sprintf(`{"schema":%q}`, schema))
+		handler.ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), http.MethodPost, "/subjects/s/versions", body))
+		return w.Body.String()
+	}
+	require.JSONEq(t, `{"id":1}`, register())
+	require.NoError(t, s.responses.acquireNow(s.responses.limit))
+	require.Contains(t, register(), "busy", "the response is large only before its conversion")
 }
 
 func TestCopyReportsAbsenceOnlyOnceItHasCaughtUp(t *testing.T) {

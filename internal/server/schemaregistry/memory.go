@@ -8,6 +8,8 @@ import (
 	"minikafka/internal/lib/membudget"
 )
 
+const memoryAdvice = "raise the broker's memory limit, which is GOMEMLIMIT or else the limit of its container"
+
 // memoryLimits holds sizes in bytes. The account membudget.Schemas is charged for all of them.
 type memoryLimits struct {
 	// transfers limits each of large request bodies, large responses and lists. parsing limits working memory.
@@ -96,8 +98,8 @@ func (g *memoryGate) tryAcquire(bytes int64) (acquired bool, released <-chan str
 
 func (g *memoryGate) reject(bytes int64) error {
 	if limit := g.account.Limit(); bytes > limit {
-		e := newError(codeTooLarge, "The request needs %s of memory, but the broker's memory limit leaves only %s.",
-			humanize.Bytes(bytes), humanize.Bytes(limit))
+		e := newError(codeTooLarge, "The request needs %s of memory, but only %s is available; %s.",
+			humanize.Bytes(bytes), humanize.Bytes(limit), memoryAdvice)
 		e.isMemoryLimit = true
 		return e
 	}
@@ -118,7 +120,7 @@ func (g *memoryGate) release(bytes int64) {
 
 func outOfMemory() error {
 	return newError(codeStorage,
-		"The schema registry has no memory left. Delete schemas permanently, or raise the broker's memory limit.")
+		"The schema registry has no memory left. Delete schemas permanently, or %s.", memoryAdvice)
 }
 
 func charge(account *membudget.Account, bytes int64) {

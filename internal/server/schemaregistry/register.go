@@ -20,8 +20,6 @@ import (
 const (
 	// maxAnnotationBytes limits the metadata and the rule set of a schema, each.
 	maxAnnotationBytes = 64 << 10
-	// maxMessages limits the incompatibilities that a response lists.
-	maxMessages = 20
 	// maxUnprivilegedID is the highest ID that can be imported without AlterConfigs on the cluster.
 	maxUnprivilegedID = 1 << 30
 	guidLength        = 36
@@ -458,9 +456,13 @@ func (c *call) checkTargets(ctx context.Context, n *candidate) error {
 	isOwnSubject := func(name string) bool { return name == subject }
 	err := c.read(ctx, func(m *Machine) error {
 		for _, target := range n.basis.targets {
-			if !isReferenced[target] && !c.mayRead(target.subject) {
-				isReferenced[target] = m.findReadableSubject([]*version{target}, isOwnSubject) != ""
+			if isReferenced[target] || c.mayRead(target.subject) {
+				continue
 			}
+			if m.findReadableSubject([]*version{target}, isOwnSubject) == "" {
+				break // This target is denied below, and each further search could visit many referrers.
+			}
+			isReferenced[target] = true
 		}
 		return nil
 	})
@@ -496,14 +498,6 @@ func (c *call) parseOwnerOfID(ctx context.Context, id int32) error {
 	return err
 }
 
-// parseLevel returns the directions that a compatibility level checks. ok is false for an unknown level.
-func parseLevel(level string) (backward, forward, transitive, ok bool) {
-	base, transitive := strings.CutSuffix(level, "_TRANSITIVE")
-	backward = base == "BACKWARD" || base == "FULL"
-	forward = base == "FORWARD" || base == "FULL"
-	return backward, forward, transitive, backward || forward || level == "NONE"
-}
-
 // predecessors returns the versions with which the level requires n to be compatible, in ascending order.
 func (n *candidate) predecessors() []*version {
 	versions := filterVersions(n.basis.versions, false)
@@ -511,7 +505,7 @@ func (n *candidate) predecessors() []*version {
 		group := n.schema.properties()[name]
 		versions = slices.DeleteFunc(versions, func(v *version) bool { return v.schema.properties()[name] != group })
 	}
-	if _, _, transitive, _ := parseLevel(n.basis.level); !transitive && len(versions) > 1 {
+	if _, _, transitive, _ := schemaformat.ParseLevel(n.basis.level); !transitive && len(versions) > 1 {
 		return versions[len(versions)-1:]
 	}
 	return versions
@@ -520,7 +514,7 @@ func (n *candidate) predecessors() []*version {
 // findIncompatibilities describes how n violates the level for the newest of the versions for which it does.
 func (c *call) findIncompatibilities(ctx context.Context, n *candidate, versions []*version) ([]string, error) {
 	level := n.basis.level
-	backward, forward, _, ok := parseLevel(level)
+	backward, forward, _, ok := schemaformat.ParseLevel(level)
 	if !ok {
 		return nil, newError(codeInvalidLevel, "The stored compatibility level %q is unknown; set another: %s",
 			level, settingCommand("config", c.subject, "--compatibility "+defaultLevel))
@@ -539,31 +533,13 @@ func (c *call) findIncompatibilities(ctx context.Context, n *candidate, versions
 		}
 		var messages []string
 		err = c.compute(ctx, old.MemoryBytes()+n.parsed.MemoryBytes(), func() {
-			if backward {
-				prefix := fmt.Sprintf(
-					"the new schema (reader) cannot read data of version %d (writer), which %s requires",
-					v.number, level)
-				messages = appendMessages(messages, prefix, schemaformat.CanRead(n.parsed, old))
-			}
-			if forward {
-				prefix := fmt.Sprintf(
-					"version %d (reader) cannot read data of the new schema (writer), which %s requires",
-					v.number, level)
-				messages = appendMessages(messages, prefix, schemaformat.CanRead(old, n.parsed))
-			}
+			messages = schemaformat.CheckLevel(level, n.parsed, old, fmt.Sprint("version ", v.number))
 		})
 		if err != nil || len(messages) > 0 {
 			return messages, err
 		}
 	}
 	return nil, nil
-}
-
-func appendMessages(messages []string, prefix string, found []schemaformat.Incompatibility) []string {
-	for _, incompatibility := range found[:min(len(found), maxMessages)] {
-		messages = append(messages, prefix+": "+incompatibility.String())
-	}
-	return messages
 }
 
 // testCompatibility checks a schema against one version, or against those that a registration would check.

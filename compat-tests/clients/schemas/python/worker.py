@@ -5,7 +5,7 @@ import sys
 
 import google.protobuf.timestamp_pb2  # noqa: F401 (generated code registers the built-in files)
 import google.type.date_pb2  # noqa: F401
-from confluent_kafka.schema_registry import Schema, SchemaReference, SchemaRegistryClient
+from confluent_kafka.schema_registry import Schema, SchemaReference, SchemaRegistryClient, header_schema_id_serializer
 from confluent_kafka.schema_registry.avro import AvroDeserializer, AvroSerializer
 from confluent_kafka.schema_registry.json_schema import JSONDeserializer, JSONSerializer
 from confluent_kafka.schema_registry.protobuf import ProtobufDeserializer, ProtobufSerializer
@@ -27,6 +27,8 @@ def serialize(request, client, context):
     conf = {}
     if request["mode"] != "default":
         conf = {"auto.register.schemas": False, "use.latest.version": request["mode"] == "latest"}
+    if request.get("idInHeader"):
+        conf["schema.id.serializer"] = header_schema_id_serializer
     if request["type"] == "PROTOBUF":
         cls = message_class(request)
         return ProtobufSerializer(cls, client, conf)(json_format.ParseDict(request["value"], cls()), context)
@@ -49,13 +51,15 @@ def deserialize(request, client, context):
 
 for line in sys.stdin:
     request = json.loads(line)
-    context = SerializationContext(request["topic"], MessageField.VALUE)
+    headers = {name: base64.b64decode(value) for name, value in request.get("headers", {}).items()}
+    context = SerializationContext(request["topic"], MessageField.VALUE, headers)
     try:
         with SchemaRegistryClient({"url": request["url"]}) as client:
             if request.get("data"):
                 response = {"value": deserialize(request, client, context)}
             else:
                 response = {"data": base64.b64encode(serialize(request, client, context)).decode()}
+                response["headers"] = {name: base64.b64encode(value).decode() for name, value in headers.items()}
     except Exception as e:
         response = {"error": repr(e) + ": " + str(e)}
     print(json.dumps(response, default=str), flush=True)

@@ -150,8 +150,8 @@ func (c *checker) checkDefault(f *field, path *base.Path) base.Problems {
 		return nil
 	}
 	return c.Problemf("READER_FIELD_INVALID_DEFAULT_VALUE", path, "the writer does not write this field, and the "+
-		`reader cannot use its default value (%v); give the field %q a "default" of its type, or for the default `+
-		`null, a union that starts with "null"`, err, f.name)
+		`reader cannot use its default value (%v); keep the field %q in the writer, or if the reader is the new `+
+		`schema, give it a "default" of its type (null needs a union that starts with "null")`, err, f.name)
 }
 
 // matchingFields returns the fields of the record w that have the name or an alias of f.

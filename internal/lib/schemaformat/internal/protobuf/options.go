@@ -88,7 +88,7 @@ func (p *printer) formatOptions(options proto.Message) []string {
 		}
 		for _, value := range fieldValues(message, field) {
 			switch {
-			case field.IsExtension() && p.noExtensions, p.isFull():
+			case p.isFull():
 			case name == "uninterpreted_option":
 				uninterpreted = append(uninterpreted, value.Message().Interface().(*descriptorpb.UninterpretedOption))
 			default:
@@ -97,7 +97,7 @@ func (p *printer) formatOptions(options proto.Message) []string {
 		}
 	}
 	for _, option := range uninterpreted {
-		if !p.noExtensions && !p.isFull() {
+		if !p.isFull() {
 			result = append(result, p.charge(formatUninterpreted(option)))
 		}
 	}

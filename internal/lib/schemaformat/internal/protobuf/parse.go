@@ -420,17 +420,13 @@ func (s *Schema) Print() (printed base.Printed, err error) {
 	return printed, cmp.Or(errs[:]...)
 }
 
-// Format supports "serialized" and "ignore_extensions".
+// Format supports "serialized".
 func (s *Schema) Format(name string) (text string, supported bool, err error) {
-	switch name {
-	case "serialized":
-		data, err := proto.MarshalOptions{Deterministic: true, AllowPartial: true}.Marshal(s.descriptor)
-		return base64.StdEncoding.EncodeToString(data), true, err
-	case "ignore_extensions":
-		text, err = printFile(s.descriptor, s.annotations, style{noExtensions: true})
-		return text, true, err
+	if name != "serialized" {
+		return "", false, nil
 	}
-	return "", false, nil
+	data, err := proto.MarshalOptions{Deterministic: true, AllowPartial: true}.Marshal(s.descriptor)
+	return base64.StdEncoding.EncodeToString(data), true, err
 }
 
 // Messages returns the full names of the file's messages, each before its nested messages.

@@ -21,7 +21,6 @@ type style struct {
 	qualified     bool // print full type names instead of the source's spelling
 	sortedImports bool
 	sortedFields  bool // order fields, oneofs, enum values and reserved ranges by number
-	noExtensions  bool
 }
 
 // printer prints a descriptor as a .proto file, in the layout of Confluent's registry.
@@ -165,7 +164,7 @@ func (p *printer) printDeclarations(s *scope, enums []*descriptorpb.EnumDescript
 	for _, enum := range enums {
 		p.printEnum(enum)
 	}
-	for len(extensions) > 0 && !p.noExtensions {
+	for len(extensions) > 0 {
 		count := 1
 		// A block ends before a group, since an explicit message may have to precede the group.
 		for count < len(extensions) && extensions[count].GetExtendee() == extensions[0].GetExtendee() &&
@@ -211,10 +210,8 @@ func (p *printer) printMessageBody(parent *scope, message *messageProto) {
 	p.printFields(s, message)
 	p.blank = true
 	for _, r := range message.GetExtensionRange() {
-		if !p.noExtensions {
-			p.line("extensions %s%s;", formatRange(r.GetStart(), r.GetEnd()-1, maxFieldNumber),
-				bracketed(p.formatOptions(r.GetOptions())))
-		}
+		p.line("extensions %s%s;", formatRange(r.GetStart(), r.GetEnd()-1, maxFieldNumber),
+			bracketed(p.formatOptions(r.GetOptions())))
 	}
 	p.printDeclarations(s, message.GetEnumType(), message.GetExtension())
 }
