@@ -427,11 +427,12 @@ func schemaConfigCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "config [SUBJECT]",
 		Short: "Show or set the compatibility level and the other configs of a subject, or the registry's defaults",
+		Long:  "Show or set the configs of a subject or the registry. An empty value (--normalize=) removes an option.",
 		Example: "minikafka schema config\nminikafka schema config orders-value --compatibility FULL_TRANSITIVE\n" +
 			"minikafka schema config orders-value --validate-new-schemas false\n" +
 			"minikafka schema config orders-value --unset",
 	}
-	c := settingCmd{hasOptions: true, flags: []settingFlag{
+	c := settingCmd{flags: []settingFlag{
 		{"compatibility", "the new compatibility level", schema.Compatibility()},
 		{"normalize", "whether to store new schemas in normalized form", schema.Option("normalize")},
 		{
@@ -466,10 +467,9 @@ type settingFlag struct {
 
 // settingCmd holds the flags of schema config or schema mode. The first setting is always shown.
 type settingCmd struct {
-	flags      []settingFlag
-	hasOptions bool // Whether to show the other members of the config too.
-	unset      []string
-	force      bool
+	flags []settingFlag
+	unset bool // Whether to remove the first setting.
+	force bool
 }
 
 // settingChange is a new value of a setting, or its removal if value is empty.
@@ -485,8 +485,7 @@ func (c *settingCmd) register(cmd *cobra.Command) *cobra.Command {
 		complete := cobra.FixedCompletions(flag.setting.Values, cobra.ShellCompDirectiveNoFileComp)
 		_ = cmd.RegisterFlagCompletionFunc(flag.name, complete) // The flag exists.
 	}
-	f.StringSliceVar(&c.unset, "unset", nil, "remove these settings, so that they are inherited")
-	f.Lookup("unset").NoOptDefVal = c.flags[0].setting.Field
+	f.BoolVar(&c.unset, "unset", false, "remove the "+c.flags[0].setting.Name+" of SUBJECT, so that it is inherited")
 	return registryCommand(cmd, func(s *session, registry *schema.Client, args []string) error {
 		scope := strings.Join(args, "")
 		if len(args) == 1 && scope == "" { // An unset shell variable must not select the whole registry.
@@ -507,19 +506,13 @@ func (c *settingCmd) register(cmd *cobra.Command) *cobra.Command {
 
 // parseChanges validates all flags, so that a mistake in one changes nothing.
 func (c *settingCmd) parseChanges(f *pflag.FlagSet, scope string) (changes []settingChange, _ error) {
-	for _, name := range c.unset {
-		i := slices.IndexFunc(c.flags, func(flag settingFlag) bool {
-			return name == flag.name || name == flag.setting.Field
-		})
-		switch {
-		case i < 0:
-			return nil, usageError("--unset: unknown setting %q; use a name such as %s", name, c.flags[0].setting.Field)
-		case f.Changed(c.flags[i].name):
-			return nil, usageError("--unset cannot be combined with --%s", c.flags[i].name)
-		case i == 0 && scope == schema.Global:
-			return nil, usageError("--unset needs a subject")
-		}
-		changes = append(changes, settingChange{setting: c.flags[i].setting})
+	switch first := c.flags[0]; {
+	case c.unset && f.Changed(first.name):
+		return nil, usageError("--unset cannot be combined with --%s", first.name)
+	case c.unset && scope == schema.Global:
+		return nil, usageError("--unset needs a subject")
+	case c.unset:
+		changes = append(changes, settingChange{setting: first.setting})
 	}
 	for _, flag := range c.flags {
 		if !f.Changed(flag.name) {
@@ -538,7 +531,7 @@ func (c *settingCmd) show(s *session, registry *schema.Client, scope string) err
 	setting, owner := c.flags[0].setting, cmp.Or(scope, "the registry")
 	value, inherited, err := registry.Effective(s.ctx, setting, scope)
 	var options map[string]any
-	if err == nil && c.hasOptions {
+	if err == nil && len(c.flags) > 1 { // Only the config has options.
 		options, err = registry.Options(s.ctx, scope)
 	}
 	if err != nil {

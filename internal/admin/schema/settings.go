@@ -30,7 +30,7 @@ type Setting struct {
 	Field  string   // The member of a request that changes it.
 
 	endpoint, readField string
-	isBool              bool
+	isOption, isBool    bool
 }
 
 // Compatibility returns the setting for the compatibility level.
@@ -47,7 +47,7 @@ const validateNewSchemas = "validateNewSchemas"
 
 // Option returns the setting for a member of the config other than the compatibility level.
 func Option(field string) Setting {
-	s := Setting{Name: "config " + field, Field: field, endpoint: "config", readField: field}
+	s := Setting{Name: "config " + field, Field: field, endpoint: "config", readField: field, isOption: true}
 	if s.isBool = field == "normalize" || field == validateNewSchemas; s.isBool {
 		s.Values = []string{"true", "false"}
 	}
@@ -63,17 +63,15 @@ func Mode() Setting {
 }
 
 // Parse returns the valid value that equals text, ignoring case and the difference between '-' and '_'.
+// An Option may also be empty, which makes Set remove it.
 func (s Setting) Parse(text string) (string, error) {
-	if s.Values == nil && text != "" {
+	if s.Values == nil || s.isOption && text == "" {
 		return text, nil
 	}
 	for _, value := range s.Values {
 		if strings.EqualFold(value, strings.ReplaceAll(text, "-", "_")) {
 			return value, nil
 		}
-	}
-	if s.Values == nil {
-		return "", admin.Errorf(admin.ErrInvalidArgument, "the %s must not be empty", s.Name)
 	}
 	return "", admin.Errorf(admin.ErrInvalidArgument, "invalid %s %q: must be one of %s",
 		s.Name, text, strings.Join(s.Values, ", "))
@@ -167,7 +165,7 @@ func (c *Client) Set(ctx context.Context, s Setting, scope, value string, force 
 	}
 	var member any = value
 	switch {
-	case value == "" && (s.Field == Compatibility().Field || s.Field == Mode().Field):
+	case value == "" && !s.isOption:
 		return c.unset(ctx, s, scope)
 	case value == "":
 		member = nil
