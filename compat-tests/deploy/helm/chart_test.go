@@ -100,7 +100,6 @@ func TestChartRejectsInvalidValues(t *testing.T) {
 		{"global.imageRegistry=https://registry.example.com", "imageRegistry"},
 		{"persistence.enabled=false,brokers.replicas=2", "set controllers.replicas to 3"},
 		{three + "persistence.enabled=false,controllers.dedicated=true,brokers.replicas=1", "set brokers.replicas to"},
-		{"external.type=ClusterIP,external.trafficPolicy=Local", "no effect with external.type=ClusterIP"},
 		{`config.controller\.quorum\.voters=x`, "config must not set controller.quorum.voters"},
 		{sasl + `config.authorizer\.class\.name=`, "config must not set authorizer.class.name"},
 		{`config.listener\.name\.client\.ssl\.client\.auth=required`, "without tls.enabled"},
@@ -123,6 +122,27 @@ func TestChartAcceptsReferencesToSecrets(t *testing.T) {
 		"delegation.token.secret.key": "${dir:/etc/kafka/extra/passwords:key}",
 		"listener.name.client.plain.sasl.jaas.config": "M required user_a=\"${dir:/etc/kafka/extra/passwords:a}\";",
 		"listener.name.client.oauthbearer.sasl.jaas.config": "M required;"}`)
+}
+
+func TestChartAddsOwnNameToAllowedHosts(t *testing.T) {
+	const key = "minikafka.http.allowed.hosts"
+	for _, c := range [][3]string{
+		{"true", "old.example.com", "old.example.com,shop-minikafka.$(NAMESPACE)"},
+		{"true", "", "shop-minikafka.$(NAMESPACE)"},
+		{"false", "old.example.com", "old.example.com"},
+	} {
+		set := ofKind(render(t, "shop", "--set", "schemaRegistry.enabled="+c[0],
+			"--set-json", `config={"`+key+`":"`+c[1]+`"}`), "StatefulSet")[0]
+		template := specOf[struct{ Template json.RawMessage }](t, set).Template
+		assert.Contains(t, string(template), `"--override=`+key+"="+c[2]+`"`)
+	}
+}
+
+func TestChartOmitsTrafficPolicyForClusterIP(t *testing.T) {
+	objects := render(t, "shop", "--set", "external.type=ClusterIP,external.trafficPolicy=Local")
+	for _, service := range ofKind(objects, "Service") {
+		assert.Empty(t, specOf[struct{ ExternalTrafficPolicy string }](t, service).ExternalTrafficPolicy)
+	}
 }
 
 func TestChartNamesAreValidForLongNames(t *testing.T) {

@@ -145,7 +145,7 @@ external:
   firstNodePort: 30092
   # LoadBalancer: the CIDR ranges that may connect. Empty allows all.
   sourceRanges: []
-  # Cluster or Local. Local preserves the clients' addresses for ACLs and connection limits.
+  # Cluster or Local. Local preserves the clients' addresses for ACLs and connection limits. ClusterIP ignores it.
   trafficPolicy: Cluster
   # Allows NodePort and LoadBalancer without TLS or without SASL.
   allowInsecure: false

@@ -2,6 +2,8 @@
 
 {{- define "minikafka.args" -}}
 {{- $v := (first .).Values -}}
+{{- $c := index . 1 -}}
+{{- $hasRegistry := and $v.schemaRegistry.enabled (last .).isBroker -}}
 - --data-dir=/var/lib/kafka/data
 - --log-level={{ $v.log.level }}
 - --log-format={{ $v.log.format }}
@@ -11,7 +13,11 @@
 {{- range $key, $value := $v.config }}
 {{- /* toString would print a large number with an exponent. Kubernetes reduces $$ to $, and expands nothing else. */}}
 {{- $text := ternary (toString $value) (toJson $value) (kindIs "string" $value) }}
-- {{ printf "--override=%s=%s" $key $text | replace "$" "$$" | toJson }}
+{{- $text = replace "$" "$$" $text }}
+{{- if and $hasRegistry (eq $key "minikafka.http.allowed.hosts") }}{{/* It overrides the name in brokerEnv. */}}
+  {{- $text = list $text (print $c.name ".$(NAMESPACE)") | compact | join "," }}
+{{- end }}
+- {{ printf "--override=%s=%s" $key $text | toJson }}
 {{- end }}
 {{- end -}}
 

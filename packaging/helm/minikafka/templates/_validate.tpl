@@ -62,8 +62,6 @@
   "a broker has no external host: set external.host, such as kafka-{id}.example.com; only NodePort without TLS can use the nodes' IP addresses"
   (and (eq $external.type "LoadBalancer") (ne (len (uniq (compact $hosts))) (len (compact $hosts))))
   "each broker has its own load balancer, and needs its own host: put {id} into external.host"
-  (and (eq $external.type "ClusterIP") (eq $external.trafficPolicy "Local"))
-  "external.trafficPolicy has no effect with external.type=ClusterIP"
   (and $isNodePort (compact $hosts) (eq $external.trafficPolicy "Local"))
   "external.trafficPolicy=Local opens a node port only on the broker's node, which a fixed external.host cannot follow"
 
