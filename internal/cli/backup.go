@@ -296,10 +296,10 @@ func backupAdoptCommand() *cobra.Command {
 
 // backupRestoreFlags holds the flags of backup restore that topic undelete does not have.
 type backupRestoreFlags struct {
-	topics, skip        []string
-	allowSchemaMismatch bool
-	open                backup.OpenOptions
-	state               backup.StateOptions
+	topics, skip                      []string
+	skipExisting, allowSchemaMismatch bool
+	open                              backup.OpenOptions
+	state                             backup.StateOptions
 }
 
 func backupRestoreCommand() *cobra.Command {
@@ -316,7 +316,7 @@ func backupRestoreCommand() *cobra.Command {
 	shared := addRestoreFlags(cmd)
 	flags := cmd.Flags()
 	flags.StringSliceVarP(&own.topics, "topic", "t", nil, "restore only these topics and the groups' offsets in them")
-	flags.BoolVar(&own.state.SkipExisting, "skip-existing", false, "omit the topics that exist, instead of failing")
+	flags.BoolVar(&own.skipExisting, "skip-existing", false, "omit the topics that have had records, instead of failing")
 	flags.BoolVar(&own.allowSchemaMismatch, "allow-schema-mismatch", false,
 		"restore without _schemas although this cluster's registry has other schemas")
 	flags.StringSliceVar(&own.skip, "skip", nil,
@@ -355,7 +355,7 @@ func backupRestoreCommand() *cobra.Command {
 			return err
 		}
 		s.printStateRestore(state)
-		opts.Topics, opts.SkipExisting = own.topics, own.state.SkipExisting
+		opts.Topics, opts.SkipExisting = own.topics, own.skipExisting
 		opts.AllowSchemaMismatch, opts.BrokerConfigs = own.allowSchemaMismatch, state.BrokerConfigs
 		opts.BeforeCreate = func(ctx context.Context, _ *restore.Plan) error { return state.RunBeforeRecords(ctx) }
 		opts.Flags = strings.TrimSpace(opts.Flags + own.resumeFlags())

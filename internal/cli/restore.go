@@ -180,9 +180,7 @@ func (s *session) printRestorePlan(r *restore.Report) {
 		s.printf("\n")
 		s.printTable(rows...)
 	}
-	if s.printf("\n"); r.FencingToken > 0 {
-		s.printf("Locks continue with fencing tokens from %d.\n", r.FencingToken)
-	}
+	s.printf("\n")
 	s.warnAll(r.Warnings)
 }
 
@@ -194,6 +192,9 @@ func (s *session) warnAll(warnings []string) {
 }
 
 func (s *session) printRestoreSummary(r *restore.Report) {
+	if r.HasLocks && !s.DryRun {
+		s.printf("Locks continue with fencing tokens from %d.\n", r.FencingToken)
+	}
 	count := map[restore.Action]int{}
 	for _, t := range r.Topics {
 		count[t.Action]++

@@ -1,6 +1,8 @@
 package cli
 
 import (
+	"os"
+	"path/filepath"
 	"testing"
 	"time"
 
@@ -31,7 +33,6 @@ func TestRestoreReplacesUnusedTopicAndFollowsRestoredDefault(t *testing.T) {
 	s = startBrokerAndCLI(t, secured...)
 	s.runLine("topic create orders -p 3 -c retention.ms=1h")
 	// The lower default retention needs consent if a topic that it affects is not replaced.
-	require.Contains(t, s.runLine("backup restore latest --skip-existing"), "requires --allow-data-loss")
 	s.runLine("topic create __other")
 	require.NotContains(t, s.runLine("produce __other a"), "status")
 	require.Contains(t, s.runLine("backup restore latest"), "requires --allow-data-loss")
@@ -40,6 +41,70 @@ func TestRestoreReplacesUnusedTopicAndFollowsRestoredDefault(t *testing.T) {
 	require.Equal(t, "a\n", s.runLine("consume orders -o value"))
 	require.NotContains(t, s.runLine("topic show orders"), "retention.ms")
 	require.Contains(t, s.runLine("acl list"), "alice")
+}
+
+func TestRestoreComparesSchemasOfExistingRegistry(t *testing.T) {
+	t.Parallel()
+	url := " --url " + t.TempDir()
+	succeed := func(s testCLI, lines ...string) (output string) {
+		for _, line := range lines {
+			output = s.runLine(line)
+			require.NotContains(t, "\n"+output, "\nstatus", line)
+		}
+		return output
+	}
+	start := func(firstSchema string) testCLI {
+		s := startBrokerAndCLI(t, withSchemaRegistry)
+		require.Contains(t, s.run(firstSchema, "schema", "register", "orders-value", "-"), "Registered")
+		succeed(s, "topic create orders")
+		return s
+	}
+	source := start(`"long"`)
+	succeed(source, "produce orders 7 --schema orders-value", "backup create"+url)
+	source.run(`"string"`, "schema", "register", "other", "-")
+	succeed(source, "backup create"+url, "schema delete other", "schema delete other --permanent --allow-data-loss",
+		"backup create"+url)
+
+	s := start(`"int"`)
+	for _, flags := range []string{"", " --skip-existing", " --topic orders", " --topic _schemas"} {
+		require.Regexp(t, "ID 1 is orders-value version 1 in the destination.*\n.*topic delete _schemas.*\nstatus 1",
+			s.runLine("backup restore 1"+url+flags))
+	}
+	require.Contains(t, succeed(s, "backup restore 1 --allow-schema-mismatch"+url), "may be decoded wrongly")
+
+	s = start(`"long"`)
+	require.Regexp(t, "lacks 1 of (?s:.*)status 1", s.runLine("backup restore 2"+url))
+	require.Regexp(t, "permanently deleted(?s:.*)status 1", s.runLine("backup restore 3"+url))
+	require.Regexp(t, "_schemas is left as it is", succeed(s, "backup restore 1"+url))
+	require.Equal(t, "7\n", s.runLine("consume orders --decode -o value"))
+
+	require.NotContains(t, succeed(s, "backup restore 2 --topic _schemas --as saved"+url), "warning")
+	saved := filepath.Join(t.TempDir(), "saved.jsonl")
+	require.NoError(t, os.WriteFile(saved, []byte(s.runLine("consume saved")), 0o600))
+	succeed(s, "schema import --recover-ids --from-file "+saved, "backup restore 2 --topic orders --as copy"+url)
+}
+
+func TestRestoreOfClusterSkipsOnlyTopicsWithRecordsAndReportsOnlyUsedLocks(t *testing.T) {
+	t.Parallel()
+	source, s, url := startBrokerAndCLI(t), startBrokerAndCLI(t), " --url "+t.TempDir()
+	for _, line := range []string{
+		"produce empty a", "produce written b", "backup create" + url, "lock run job -- true", "backup create" + url,
+	} {
+		require.NotContains(t, source.runLine(line), "\nstatus", line)
+	}
+	s.runLine("topic create empty")
+	s.runLine("produce written new")
+	refusal := s.runLine("backup restore 2" + url)
+	require.Regexp(t, "add --skip-existing .* --topic written --as written-old\nstatus 1", refusal)
+	require.NotContains(t, refusal, "Locks")
+
+	output := s.runLine("backup restore 1 --skip-existing" + url)
+	require.Regexp(t, "Restored 1 topic.*\nSkipped 1 existing topic", output)
+	require.NotContains(t, output, "Locks")
+	require.Equal(t, "a\n", s.runLine("consume empty -o value"))
+	require.Equal(t, "new\n", s.runLine("consume written -o value"))
+	require.Contains(t, s.runLine("backup restore 1 --topic written --as written-old"+url), "Restored 1 topic")
+	require.Contains(t, s.runLine("backup restore 2 --skip-existing"+url), "Locks continue with fencing tokens")
 }
 
 func TestTopicThatInterruptedRestoreHasFrozenNamesItsRemedy(t *testing.T) {

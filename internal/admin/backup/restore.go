@@ -181,8 +181,6 @@ type StateOptions struct {
 	apply.Options
 	// MergeACLs permits adding ACLs to a cluster that has topics, in which they may have been revoked on purpose.
 	MergeACLs bool
-	// SkipExisting is restore.Options.SkipExisting.
-	SkipExisting bool
 }
 
 // PlanState compares the backup's resources of the given kinds with a cluster, and changes nothing. It returns the
@@ -198,7 +196,7 @@ func (b *Backup) PlanState(
 		return nil, err
 	}
 	// A lower default retention cannot delete records from the topics that the restore replaces.
-	opts.AllowDataLoss = opts.AllowDataLoss || replacesAll && !opts.SkipExisting
+	opts.AllowDataLoss = opts.AllowDataLoss || replacesAll
 	complete := apply.NewReconciler(client, opts.Options)
 	opts.KeepExisting = true
 	s := &StateRestore{reconciler: apply.NewReconciler(client, opts.Options), specs: map[apply.Kind]*apply.Spec{}}

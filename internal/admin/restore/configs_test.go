@@ -110,10 +110,6 @@ func TestTopicThatHasHadRecordsIsKept(t *testing.T) {
 	requireWritable := func() {
 		s.eventually(func(c *assert.CollectT) { require.Equal(c, mirrorspec.None, s.state("orders").State) })
 	}
-	skipping := s.plan(source, Options{SkipExisting: true})
-	require.Equal(t, Skip, skipping.Topics[0].Action)
-	require.Contains(t, strings.Join(skipping.Warnings, "\n"), "skipped, although it has never had a record")
-
 	remove := b.InjectFault(testcluster.Fault{API: "DeleteTopics", Error: "TOPIC_AUTHORIZATION_FAILED"})
 	require.ErrorContains(t, s.plan(source, Options{}).Run(s.ctx), "needs the Delete ACL")
 	remove()
@@ -134,6 +130,7 @@ func TestTopicThatHasHadRecordsIsKept(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, deleted.Error())
 	require.ErrorIs(t, s.plan(source, Options{}).Err(), admin.ErrRejected)
+	require.Equal(t, Skip, s.plan(source, Options{SkipExisting: true}).Topics[0].Action)
 	require.Equal(t, "1=new", s.produceNew("orders", 0))
 }
 

@@ -23,7 +23,6 @@ import (
 	"minikafka/internal/kclient"
 	"minikafka/internal/lib/humanize"
 	"minikafka/internal/spec/mirrorspec"
-	"minikafka/internal/spec/registryspec"
 	"minikafka/internal/spec/topics"
 	"minikafka/protocol"
 )
@@ -281,7 +280,7 @@ func (p *Plan) inspectExisting(ctx context.Context, t *topicRestore) error {
 	// A topic with the source's ID was never deleted, but it has lost its logs if the source has records.
 	hadRecords := slices.ContainsFunc(t.Partitions, func(p PartitionPlan) bool { return p.End > 0 })
 	isIntact := e.isUnused && e.ID == t.source.ID && !hadRecords
-	if e.isUnused && !isSameData && !isIntact && !p.opts.SkipExisting {
+	if e.isUnused && !isSameData && !isIntact {
 		p.planReplacement(t, e, configs)
 		return nil
 	}
@@ -292,13 +291,14 @@ func (p *Plan) inspectExisting(ctx context.Context, t *topicRestore) error {
 		t.ReplicationFactor = e.ReplicationFactor
 		p.adoptRestore(t, configs)
 	case isIntact, p.opts.SkipExisting:
-		if t.Action = Skip; e.isUnused && !isIntact {
-			t.warnf("is skipped, although it has never had a record; restore it without --skip-existing")
-		}
+		t.Action = Skip
 	case t.spec.State == mirrorspec.Restoring:
 		t.conflictf("belongs to an incomplete restore of other data or up to another time; %s", r.Remedy(t.Name))
-	case t.Name == topics.Schemas:
-		t.conflictf("exists, and a restore never overwrites records; %s", registryspec.ConflictAdvice)
+	case t.Name == topics.Schemas && t.SourceName == topics.Schemas:
+		t.Action = Skip // checkSchemas reports a conflict unless the registry has the source's schemas.
+	case len(p.opts.Topics) == 0:
+		t.conflictf("exists, and a restore never overwrites records; add --skip-existing to restore the other "+
+			"topics, and then restore this one with --topic %s --as %[1]s-old", t.Name)
 	default:
 		t.conflictf("exists, and a restore never overwrites records; %s",
 			cmp.Or(t.source.ExistsRemedy, renameRemedy+", or delete it first"))
@@ -545,6 +545,6 @@ func (p *Plan) summarize(ctx context.Context) {
 				"--replication-factor", humanize.Bytes(newBytes), humanize.Bytes(free)))
 	}
 	if len(p.opts.Topics) == 0 {
-		p.FencingToken = minFencingToken(p.contents, time.Now())
+		p.FencingToken, p.HasLocks = minFencingToken(p.contents, time.Now()), p.contents.LockOffset > 0
 	}
 }

@@ -14,7 +14,7 @@ const (
 	Create   Action = "create"
 	Resume   Action = "resume"   // An earlier restore of the same data created the topic and did not complete it.
 	Complete Action = "complete" // An earlier restore of the same data completed the topic. It is left as it is.
-	Skip     Action = "skip"     // The name is in use and Options.SkipExisting is set, or an empty topic is intact.
+	Skip     Action = "skip"     // The existing topic is kept: by Options.SkipExisting, or as it has what is needed.
 	Conflict Action = "conflict" // Report.Conflicts has the reason.
 )
 
@@ -26,6 +26,8 @@ type Report struct {
 	Bytes int64 `json:"bytes"`
 	// FencingToken is the lowest token that locks issue after the restore, or 0 if tokens are not advanced.
 	FencingToken int64 `json:"fencingToken,omitempty"`
+	// HasLocks is true if FencingToken is set and the source had issued tokens.
+	HasLocks bool `json:"-"`
 	// Conflicts lists the reasons why the restore cannot run, each with its fix.
 	Conflicts []string `json:"conflicts"`
 	// Warnings lists the differences between the source and the restored state.

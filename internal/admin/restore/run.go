@@ -192,7 +192,7 @@ func (p *Plan) createOrReplace(
 		if !errors.Is(err, kerr.TopicAlreadyExists) {
 			return id, err
 		}
-		if p.opts.SkipExisting || attempt == maxAttempts {
+		if attempt == maxAttempts {
 			break
 		}
 		if isFree, err := p.cluster.deleteIfUnused(ctx, t.Name, state.Restore); err != nil || !isFree {

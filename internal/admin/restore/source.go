@@ -126,7 +126,7 @@ type Options struct {
 	Configs map[string]string
 	// BrokerConfigs holds the cluster-wide broker configs that BeforeCreate sets.
 	BrokerConfigs map[string]string
-	// SkipExisting omits the topics whose names are in use, instead of reporting conflicts.
+	// SkipExisting omits the topics that exist and have had records, instead of reporting conflicts.
 	SkipExisting bool
 	// SkipGroups restores no group offsets.
 	SkipGroups bool

@@ -301,7 +301,9 @@ func (p *Import) planVersion(ctx context.Context, v, sameID *Version) {
 	switch {
 	case existing != nil && existing.ID != v.ID:
 		p.addConflict("%s has ID %d in the source and ID %d in the destination", v.Name(), v.ID, existing.ID)
-	case sameID != nil && !p.isSameSchema(ctx, v, sameID):
+	case sameID != nil && p.source.isRecovery && !p.isSameSchema(ctx, v, sameID): // v has the destination's name.
+		p.addConflict("ID %d is %s in the destination, but another schema in the source", v.ID, v.Name())
+	case sameID != nil && !p.source.isRecovery && !p.isSameSchema(ctx, v, sameID):
 		p.addConflict("ID %d is %s in the source, but another schema, %s, in the destination", v.ID, v.Name(),
 			sameID.Name())
 	case existing != nil && existing.Deleted && !v.Deleted:

@@ -23,7 +23,7 @@ const (
 	AcceptUnknownHeader = "Confluent-Accept-Unknown-Properties"
 	// BaseURL is a base URL for use with kclient.RegistryTransport, which ignores the scheme and the host.
 	BaseURL = "http://built-in-registry"
-	// ConflictAdvice follows the report that a mirror or a restore has found the registry's topic in its destination.
+	// ConflictAdvice follows the report that a mirror has found the registry's topic in its destination.
 	ConflictAdvice = "the two schema registries may have given one ID to different schemas, so the copied records " +
 		"may not be decoded correctly. Use one registry for both clusters, or copy its schemas into a context with " +
 		"`minikafka schema import`. If the destination's schemas are not needed, disable its registry and delete the topic"
