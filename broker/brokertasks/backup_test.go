@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"slices"
@@ -187,6 +188,18 @@ func awaitBackups(t *testing.T, client *kgo.Client, n int) {
 		require.NoError(c, err)
 		require.GreaterOrEqual(c, len(status.Recent), n)
 	})
+}
+
+func TestScheduleToDirectoryStartsWithoutWarning(t *testing.T) {
+	t.Parallel()
+	var log strings.Builder
+	env := task.NewEnv(connect(t, "127.0.0.1:1"), slog.New(slog.NewTextHandler(&log, nil)))
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	s := &backup.Schedule{Repository: backup.NewRepository(openDir(t, t.TempDir())), Interval: time.Hour}
+	_ = s.Run(ctx, env, task.Options{Lock: "backup", Value: "1"})
+	require.Contains(t, log.String(), "the same directory")
+	require.NotContains(t, log.String(), "level=WARN")
 }
 
 func TestStandbyReportsDirectoryThatIsNotShared(t *testing.T) {

@@ -62,8 +62,7 @@ func (s *Schedule) Validate() error {
 // their age and their failures, and checks that its own store has the newest one.
 func (s *Schedule) Run(ctx context.Context, env *task.Env, lock task.Options) error {
 	if s.Repository.IsDirectory() {
-		env.Logger.Warn("scheduled backups go to a directory; any broker can write them, so all brokers must mount "+
-			"the same one, and it must outlast their disks", "directory", s.Repository.URL())
+		env.Logger.Info("scheduled backups need the same directory on all brokers", "directory", s.Repository.URL())
 	}
 	store := state.NewStore(env.Client)
 	r := &reporter{env: env}
