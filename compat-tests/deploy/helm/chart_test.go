@@ -82,6 +82,8 @@ func TestChartRejectsInvalidValues(t *testing.T) {
 		{"state.prune=true", "state.prune and"},
 		{state + "state.content.acls[0].topic=a", "only with sasl.enabled"},
 		{state + "state.content.schemas.a.schema=b", "need schemaRegistry.enabled"},
+		{state + "state.content.schemas.a.file=schemas/b,state.files.b=c", "lacks schemas/b, the schema file of a"},
+		{state + "state.content.schemas.a.versions[0].file=b", "state.files lacks b"},
 		{state + "state.content.users.a.password=b", "password of user a would be readable"},
 		{`config.delegation\.token\.secret\.key=k`, "readable in the pods' arguments"},
 		{tls + `config.listener\.name\.external\.ssl\.key\.password=1234`, "readable in the pods' arguments"},
@@ -142,6 +144,24 @@ func TestChartOmitsTrafficPolicyForClusterIP(t *testing.T) {
 	objects := render(t, "shop", "--set", "external.type=ClusterIP,external.trafficPolicy=Local")
 	for _, service := range ofKind(objects, "Service") {
 		assert.Empty(t, specOf[struct{ ExternalTrafficPolicy string }](t, service).ExternalTrafficPolicy)
+	}
+}
+
+func TestChartAcceptsSchemasWithAndWithoutFiles(t *testing.T) {
+	render(t, "shop", "--set", "schemaRegistry.enabled=true", "--set-json", `state={"files": {"a.avsc": "{}"},
+		"content": {"version": 1, "schemas": {"<default>": {"compatibility": "FULL"}, "empty": null,
+		"a": {"versions": [{"schema": "{}"}, {"file": "a.avsc"}, {"file": "./a.avsc"}]}}}}`)
+}
+
+func TestChartRendersAllDigitTagExactly(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "values.yaml")
+	require.NoError(t, os.WriteFile(file, []byte("image: {tag: 123456789012}"), 0o600))
+	for flag, tag := range map[string]string{
+		"--set=image.tag=1234567": "1234567", "--set=image.tag=0123456": "0123456", "--values=" + file: "123456789012",
+	} {
+		set := ofKind(render(t, "shop", flag), "StatefulSet")[0]
+		template := specOf[struct{ Template json.RawMessage }](t, set).Template
+		assert.Contains(t, string(template), `"localhost/minikafka:`+tag+`"`, flag)
 	}
 }
 

@@ -23,7 +23,7 @@ commonAnnotations: {}
 image:
   # This name is local. Push the image to a registry that the cluster can pull from, and set its name here.
   repository: localhost/minikafka
-  # The default is the chart's appVersion.
+  # The default is the chart's appVersion. Quote it here, because YAML reads 1.0 as 1, and 0123456 as an octal number.
   tag: ""
   # sha256:… It takes precedence over the tag.
   digest: ""
@@ -173,7 +173,7 @@ metrics:
 state:
   # The file as YAML, starting with `version: 1`.
   content: {}
-  # Files that the content refers to, such as schemas, by name.
+  # Files that the content refers to, such as schemas, by a name without a directory.
   files: {}
   # A ConfigMap with the key state.yaml, instead of content and files. To prune topics, end it with the line `...`.
   existingConfigMap: ""

@@ -146,7 +146,8 @@ annotations: {{- toYaml . | nindent 2 }}
   {{- /* As in Docker, the first component is a registry if it is localhost, or has a dot or a port. */ -}}
   {{- $repository = print (trimSuffix "/" .) "/" (regexReplaceAll `^(localhost|[^/]*[.:][^/]*)/` $repository "") -}}
 {{- end -}}
-{{- $tagged := print $repository ":" (default .Chart.AppVersion $image.tag) -}}
+{{- /* toString would print an all-digit tag from a values file with an exponent. */ -}}
+{{- $tagged := print $repository ":" (toJson $image.tag | trimAll `"` | default .Chart.AppVersion) -}}
 image: {{ ternary $tagged (print $repository "@" $image.digest) (empty $image.digest) }}
 imagePullPolicy: {{ $image.pullPolicy }}
 {{- end -}}

@@ -111,6 +111,15 @@
       (printf "the password of user %v would be readable in a ConfigMap: refer to one of extraSecrets" $name)) -}}
   {{- end -}}
 {{- end -}}
+{{- range $subject, $entry := $v.state.content.schemas -}}
+  {{- $entry = ternary $entry dict (kindIs "map" $entry) -}}
+  {{- range append (default list $entry.versions) $entry -}}
+    {{- $file := get (ternary . dict (kindIs "map" .)) "file" | default "" | toString -}}
+    {{- $rules = concat $rules (list (and $file (not (hasKey $v.state.files (clean $file))))
+      (printf "state.files lacks %s, the schema file of %v: add it as %s, and refer to it by that name, without a directory"
+        $file $subject (base $file))) -}}
+  {{- end -}}
+{{- end -}}
 {{- range $v.extraEnv -}}
   {{- $rules = concat $rules (list (regexMatch "^(KAFKA_.*|CLUSTER_ID|STORAGE_FORMAT_ARGS|MINIKAFKA_APPLY|POD|NAMESPACE|HOST_IP)$" .name)
     (printf "extraEnv must not set %s: use config or the chart's other values" .name)) -}}
