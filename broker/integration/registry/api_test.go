@@ -227,7 +227,11 @@ func TestProtobufTextAndDescriptorGetOneID(t *testing.T) {
 	descriptor := decodeVersion(c.ok(fmt.Sprintf("GET /schemas/ids/%d?format=serialized", id), "")).Schema
 	require.NotContains(t, descriptor, "message")
 	require.Equal(t, id, c.register("s", request(descriptor, asProtobuf)))
-	require.Equal(t, id, c.register("t", request(descriptor, asProtobuf)))
+	registered := decodeVersion(c.ok("POST /subjects/t/versions", request(descriptor, asProtobuf)))
+	require.Equal(t, id, registered.ID)
+	require.Equal(t, descriptor, registered.Schema, "the response has the form of the request")
+	require.Contains(t, c.ok("POST /subjects/t/versions", request(text, asProtobuf)), "message M")
+	require.Contains(t, c.ok(fmt.Sprintf("GET /schemas/ids/%d", id), ""), "message M")
 	c.expect("GET /subjects/s/versions", "", `[1]`)
 }
 

@@ -215,6 +215,21 @@ func TestPythonReadsEncodedLogicalTypes(t *testing.T) {
 	}
 }
 
+// The client caches the response to a registration, and its deserializer uses that cache.
+func TestPythonWritesAndReadsWithOneClient(t *testing.T) {
+	r, python := startRegistry(t), startPython(t)
+	requests, referenced := fixtures(t)
+	for subject, schema := range referenced {
+		r.register(t, subject, schema)
+	}
+	for name, request := range requests {
+		request.URL, request.Topic, request.Mode, request.ReadBack = r.url, name, "default", true
+		response, err := python.serde(t, request)
+		require.NoError(t, err, name)
+		require.JSONEq(t, string(request.Value), string(response.Value), name)
+	}
+}
+
 func TestPythonPutsGUIDInRecordHeader(t *testing.T) {
 	r, python := startRegistry(t), startPython(t)
 	for _, mode := range []string{"default", "lookup", "latest"} {

@@ -91,9 +91,11 @@ type serdeRequest struct {
 	// worker supports it and Headers.
 	IDInHeader bool              `json:"idInHeader,omitempty"`
 	Headers    map[string][]byte `json:"headers,omitempty"`
+	// ReadBack makes the Python worker deserialize its own output with the same registry client.
+	ReadBack bool `json:"readBack,omitempty"`
 }
 
-// serdeResponse has Data and Headers, Value or Error.
+// serdeResponse has Data and Headers, Value (with ReadBack, all three) or Error.
 type serdeResponse struct {
 	Data    []byte
 	Headers map[string][]byte

@@ -34,6 +34,7 @@ func (s *Service) Handler(authenticate registryapi.Authenticator) http.Handler {
 			return
 		}
 		resp := s.Serve(r.Context(), req)
+		s.echoDescriptor(req, resp)
 		// The conversion for an old client and a slow reader both hold the response.
 		if size := int64(len(resp.Body)); size > smallBodyBytes {
 			if err := s.responses.acquireNow(size); err != nil {
@@ -52,6 +53,18 @@ func (s *Service) Handler(authenticate registryapi.Authenticator) http.Handler {
 		release()
 		writeResponse(w, resp)
 	})
+}
+
+// echoDescriptor replaces the text in the response to a registration by the request's Protobuf descriptor, if it
+// has one. Confluent's Python client caches that response, and its deserializer can parse only descriptors.
+func (s *Service) echoDescriptor(req *registryspec.Request, resp *registryspec.Response) {
+	c, err := s.newCall(req)
+	mayEcho := err == nil && c.route.api == apiRegister && c.format() == "" && resp.Status == http.StatusOK
+	var sent, stored versionResponse
+	if mayEcho && c.decodeBody(&sent) == nil && sent.isDescriptor() && json.Unmarshal(resp.Body, &stored) == nil {
+		stored.Text = sent.Text
+		resp.Body = marshal(stored)
+	}
 }
 
 // omitNewMembers converts a successful response for clients that fail on unknown members, such as Confluent's

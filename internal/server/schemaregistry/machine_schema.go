@@ -35,6 +35,11 @@ type schemaBody struct {
 
 func (b *schemaBody) formatType() schemaformat.Type { return cmp.Or(b.Type, schemaformat.Avro) }
 
+// isDescriptor reports whether Text is a Protobuf descriptor in base64 instead of a .proto file.
+func (b *schemaBody) isDescriptor() bool {
+	return b.Type == schemaformat.Protobuf && !strings.ContainsAny(b.Text, " \n;")
+}
+
 // digest is a truncated SHA-256 hash.
 type digest [16]byte
 

@@ -141,8 +141,8 @@ func (c *call) prepare(ctx context.Context, r *schemaRequest) (*candidate, error
 	if err := c.parseCandidate(ctx, n, &body); err != nil {
 		return nil, err
 	}
-	// An import keeps the text that the other registry has served. Only a Protobuf descriptor has no space.
-	if isImport && !n.normalize && (body.Type != schemaformat.Protobuf || strings.ContainsAny(r.Text, " \n;")) {
+	// An import keeps the text that the other registry has served.
+	if isImport && !n.normalize && !r.isDescriptor() {
 		body.Text = r.Text
 	}
 	n.schema = newSchema(body)

@@ -60,6 +60,8 @@ for line in sys.stdin:
             else:
                 response = {"data": base64.b64encode(serialize(request, client, context)).decode()}
                 response["headers"] = {name: base64.b64encode(value).decode() for name, value in headers.items()}
+                if request.get("readBack"):
+                    response["value"] = deserialize(request | response, client, context)
     except Exception as e:
         response = {"error": repr(e) + ": " + str(e)}
     print(json.dumps(response, default=str), flush=True)
