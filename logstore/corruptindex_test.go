@@ -116,6 +116,27 @@ func TestLoadRebuildsUnreadableTxnIndex(t *testing.T) {
 	require.NoError(t, s.Close(2))
 }
 
+func TestUnreadableIndexesKeepTheLogOnline(t *testing.T) {
+	for _, suffix := range []string{indexSuffix, timeIndexSuffix} {
+		mem := vfs.NewMem()
+		s, l := newIndexedLog(t, mem, 3)
+		end := l.LogEndOffset()
+		require.NoError(t, s.Close(1))
+		unreadable := vfs.FailNth(vfs.OpRead, suffix, 1, true, syscall.EIO)
+		s, err := testStore(t, vfs.Faulty(mem, unreadable), Options{DefaultConfig: *l.config.Load()})
+		require.NoError(t, err)
+		l = s.Log(crashTP)
+		require.NotNil(t, l, suffix)
+		for offset := range end {
+			r, err := l.Read(ReadOptions{Offset: offset, UpTo: end, MinOneBatch: true, Committed: true})
+			require.NoError(t, err, suffix)
+			r.Records.Release()
+		}
+		require.NoError(t, l.CheckOnline(), suffix)
+		require.NoError(t, s.Close(2))
+	}
+}
+
 func TestTruncationIOErrorTakesDirOffline(t *testing.T) {
 	mem := vfs.NewMem()
 	failingPath := ""

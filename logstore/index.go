@@ -306,12 +306,16 @@ func (x *timeIndex) truncateTo(offset int64) {
 // noEntry is the result of an offset index search that matches no entry.
 var noEntry = offsetEntry{-1, -1} //nolint:gochecknoglobals // never modified
 
-// searchOffsetFile calls searchIndexFile on an .index file and decodes the results.
+// searchOffsetFile calls searchIndexFile on an .index file and decodes the results. An unreadable file
+// counts as empty, so that an index never takes intact records offline.
 func searchOffsetFile(fsys vfs.FS, path string, above func(offsetEntry) bool) (last, first offsetEntry, err error) {
 	before, after, err := searchIndexFile(fsys, path, offsetEntrySize, func(e []byte) bool {
 		return above(decodeOffsetEntry(e))
 	})
 	last, first = noEntry, noEntry
+	if vfs.IsUnreadable(err) {
+		return last, first, nil
+	}
 	if before != nil {
 		last = decodeOffsetEntry(before)
 	}

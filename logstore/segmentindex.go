@@ -33,7 +33,7 @@ func (s *segment) loadIndexes(indexBytes int32) error {
 	if err == nil {
 		times, err = loadTimeIndex(fsys, s.filePath(timeIndexSuffix), s.base, indexBytes)
 	}
-	if errors.Is(err, fs.ErrNotExist) {
+	if errors.Is(err, fs.ErrNotExist) || vfs.IsUnreadable(err) {
 		return fmt.Errorf("%w: %w", errCorruptIndex, err)
 	}
 	if err != nil {
