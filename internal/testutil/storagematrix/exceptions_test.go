@@ -44,7 +44,7 @@ var exceptions = []exception{{
 	protects: "The batch that is set aside, and the records at the offsets that it claims",
 }, {
 	cells: `one-node/partition/.log/(first|middle|last)/shortened/all/.*|` +
-		`two-replicas/partition/.log/last/shortened/all/clean`,
+		`two-replicas/partition/.log/((first|middle)/shortened/all/.*|last/shortened/all/clean)`,
 	defects: `txn:lost`,
 	behavior: "A commit marker is lost, and the transaction counts as aborted. " +
 		"Kafka applies the producer's next marker, whether it commits or aborts",

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"slices"
 	"sync"
@@ -81,11 +82,16 @@ func (s *scenario) compareWithKafka(kafka observation) observation {
 		return nil
 	}
 	seen := s.restartAndObserve(s.t.Context())
+	s.t.Logf("Mini Kafka: %s\nApache Kafka: %s", seen, kafka)
+	hadDefects := len(seen) > 0
+	if matchesWhole(cellsWithoutEvidence, s.String()) {
+		maps.DeleteFunc(seen, func(d defect, _ bool) bool { return kafka[d] })
+	}
 	excess := excessDefects(seen, kafka)
-	s.t.Logf("Mini Kafka: %s\nApache Kafka: %s\nexcess: %s", seen, kafka, excess)
+	s.t.Logf("excess: %s", excess)
 	e := findException(s.String())
 	switch {
-	case matchesWhole(cellsWithoutEvidence, s.String()) && len(seen) > 0 && isSubset(seen, kafka):
+	case hadDefects && len(seen) == 0:
 		s.outcome = outcomeLost
 	case seen.hasKind(defectWrong):
 		s.outcome = outcomeWrong
@@ -103,16 +109,6 @@ func (s *scenario) compareWithKafka(kafka observation) observation {
 		s.outcome = outcomeLost
 	}
 	return excess
-}
-
-// isSubset reports whether Apache Kafka has each of the defects in seen.
-func isSubset(seen, kafka observation) bool {
-	for d := range seen {
-		if !kafka[d] {
-			return false
-		}
-	}
-	return true
 }
 
 // excessDefects returns the defects in seen that Apache Kafka's result does not excuse. It excuses the same defect, and
