@@ -116,8 +116,8 @@ func TestLoadRebuildsUnreadableTxnIndex(t *testing.T) {
 	require.NoError(t, s.Close(2))
 }
 
-func TestUnreadableIndexesKeepTheLogOnline(t *testing.T) {
-	for _, suffix := range []string{indexSuffix, timeIndexSuffix} {
+func TestUnreadableIndexesAndSnapshotsKeepTheLogOnline(t *testing.T) {
+	for _, suffix := range []string{indexSuffix, timeIndexSuffix, snapshotSuffix} {
 		mem := vfs.NewMem()
 		s, l := newIndexedLog(t, mem, 3)
 		end := l.LogEndOffset()

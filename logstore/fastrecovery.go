@@ -91,7 +91,7 @@ func (l *logLoader) loadNewestSnapshot(offset int64) (snapshotOffset int64, err 
 		if snapshotOffset <= offset {
 			break
 		}
-		data, err := l.fs.ReadFile(l.snapshots().path(snapshotOffset))
+		data, err := l.snapshots().read(snapshotOffset)
 		if err == nil {
 			err = l.producers.restore(data, l.clock.Now().UnixMilli())
 		}

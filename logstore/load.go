@@ -376,7 +376,7 @@ func (l *logLoader) loadProducerState() error {
 		keep := offset <= end &&
 			(offset == newest && offset > l.loaded.active().base || l.loaded[l.loaded.floor(offset)].base == offset)
 		if keep && !l.checkpoint.cleanShutdown && offset >= recoveredFrom {
-			data, err := l.fs.ReadFile(l.snapshots().path(offset))
+			data, err := l.snapshots().read(offset)
 			if err == nil {
 				_, err = parseSnapshot(data)
 			}

@@ -216,6 +216,15 @@ func (f snapshotFiles) path(offset int64) string {
 	return filepath.Join(f.dir, segmentFileName(offset, snapshotSuffix))
 }
 
+// read returns the contents of a snapshot. An unreadable one counts as corrupt, because the log can replace it.
+func (f snapshotFiles) read(offset int64) ([]byte, error) {
+	data, err := f.fs.ReadFile(f.path(offset))
+	if vfs.IsUnreadable(err) {
+		return nil, fmt.Errorf("%w: %w", errCorruptSnapshot, err)
+	}
+	return data, err
+}
+
 // snapshotProducers writes a producer snapshot for offset, the log end offset. It does not sync: a
 // torn snapshot fails its checksum, and recovery uses the previous one.
 func (l *Log) snapshotProducers(offset int64) error {
@@ -288,7 +297,7 @@ func (l *Log) rebuildProducerState(
 		if snapshotOffset > offset || snapshotOffset <= start {
 			continue
 		}
-		data, err := l.fs.ReadFile(l.snapshots().path(snapshotOffset))
+		data, err := l.snapshots().read(snapshotOffset)
 		if err == nil {
 			err = state.restore(data, nowMs)
 		}
@@ -302,7 +311,7 @@ func (l *Log) rebuildProducerState(
 		if !errors.Is(err, errCorruptSnapshot) {
 			return -1, err
 		}
-		if len(data) == 0 { // The process was killed between creating and writing the file.
+		if len(data) == 0 && !vfs.IsUnreadable(err) { // The process was killed between creating and writing the file.
 			l.logger.Info("deleting empty producer snapshot; rebuilding producer state from the log",
 				"snapshot", snapshotOffset)
 		} else {
