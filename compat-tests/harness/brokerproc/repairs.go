@@ -19,7 +19,7 @@ const FrequentScrubs = "minikafka.log.scrub.interval.ms=2000"
 
 // storageRepairLine matches the warnings and errors with which Mini Kafka reports or repairs damaged files.
 var storageRepairLine = regexp.MustCompile(`(?m)^.*level=(WARN|ERROR) msg="[^"]*(` +
-	`corrupt|damaged|malformed|manifest|offset gap|is lost|is missing|` +
+	`corrupt|damaged|malformed|manifest|offset gap|is lost|is missing|records are missing|` +
 	`rebuilding|restor|resigning replica|again from the leader|aside|stray|giving up leadership).*$`)
 
 // StorageRepairs returns the log lines and files that show that Mini Kafka has repaired or set aside
