@@ -336,6 +336,8 @@ func TestRecoverQuorumAcceptsDamageThatLeavesMetadataReadable(t *testing.T) {
 				require.Len(t, plan.Damage, 1)
 				survivor = n.restart(survivor, disk)
 				require.NoError(t, survivor.waitOpen())
+				n.waitForLeader([]*testHost{survivor}, time.Minute)
+				synctest.Wait() // The controller becomes active after it is elected.
 				require.True(t, survivor.hasMarker("0"))
 				require.NoError(t, survivor.commitMarker("recovered"))
 
