@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"log/slog"
 	"path/filepath"
 	"slices"
 	"time"
@@ -311,12 +312,7 @@ func (l *Log) rebuildProducerState(
 		if !errors.Is(err, errCorruptSnapshot) {
 			return -1, err
 		}
-		if len(data) == 0 && !vfs.IsUnreadable(err) { // The process was killed between creating and writing the file.
-			l.logger.Info("deleting empty producer snapshot; rebuilding producer state from the log",
-				"snapshot", snapshotOffset)
-		} else {
-			l.logger.Warn("deleting corrupt producer snapshot", "snapshot", snapshotOffset, "error", err)
-		}
+		logInvalidSnapshot(l.logger, snapshotOffset, data, err)
 		if err := l.fs.Remove(l.snapshots().path(snapshotOffset)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return -1, err
 		}
@@ -330,6 +326,15 @@ func (l *Log) rebuildProducerState(
 		}
 	}
 	return snapshot, nil
+}
+
+// logInvalidSnapshot logs the deletion of a snapshot whose contents, data, could not be read or parsed.
+func logInvalidSnapshot(logger *slog.Logger, offset int64, data []byte, err error) {
+	if len(data) == 0 && !vfs.IsUnreadable(err) { // The process was killed between creating and writing the file.
+		logger.Info("deleting empty producer snapshot; rebuilding producer state from the log", "snapshot", offset)
+	} else {
+		logger.Warn("deleting corrupt producer snapshot", "snapshot", offset, "error", err)
+	}
 }
 
 // reloadProducers rebuilds producer state after a truncation and deletes snapshots beyond the log

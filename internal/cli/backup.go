@@ -316,7 +316,8 @@ func backupRestoreCommand() *cobra.Command {
 	shared := addRestoreFlags(cmd)
 	flags := cmd.Flags()
 	flags.StringSliceVarP(&own.topics, "topic", "t", nil, "restore only these topics and the groups' offsets in them")
-	flags.BoolVar(&own.skipExisting, "skip-existing", false, "omit the topics that have had records, instead of failing")
+	flags.BoolVar(&own.skipExisting, "skip-existing", false,
+		"omit the topics that have had records, instead of failing")
 	flags.BoolVar(&own.allowSchemaMismatch, "allow-schema-mismatch", false,
 		"restore without _schemas although this cluster's registry has other schemas")
 	flags.StringSliceVar(&own.skip, "skip", nil,
