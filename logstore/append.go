@@ -14,7 +14,7 @@ import (
 // and relies on the order of the writes described here.
 //
 // An append normally ends in the page cache, and only the records below the recovery point are
-// known to be synced. Durability comes from replication, unless flush.messages or flush.ms asks for
+// known to be synced in the segments. Durability comes from replication, unless flush.messages or flush.ms asks for
 // more.
 //
 // Appends are serialized by appendMu. Readers do not take it: they load the immutable segment list,
@@ -291,7 +291,7 @@ func (l *Log) write(p *preparedAppend, config *Config) error {
 	}
 	// The batches are now in the file, so a later failure leaves the derived state behind them. Only
 	// recovery can reconcile the two, and handleIOError takes the log offline until then.
-	if err := l.assignEpochs(p.bytes); err != nil {
+	if err := l.epochs.assignFrom(p.bytes); err != nil {
 		return l.handleIOError("writing the leader epochs of", err)
 	}
 	if s.reserved != reserved {

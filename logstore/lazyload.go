@@ -171,7 +171,12 @@ func (s *Store) UnloadForRetry(tp TopicPartition, r Redundancy) {
 	c := l.Condition()
 	canSalvage := r.MaySalvage && (c.IsCorrupt || c.Corruption != nil) && !c.IsUnreadable
 	mayLoad := c.ReliesOnPeer && (!r.HasCompletePeer || r.IsOutOfSync)
-	if !canSalvage && !mayLoad || l.Close() != nil {
+	if !canSalvage && !mayLoad {
+		return
+	}
+	l.flushMu.Lock()
+	err := l.leaveJournal()
+	if l.flushMu.Unlock(); err != nil || l.Close() != nil {
 		return
 	}
 	state := checkpointState{

@@ -276,3 +276,18 @@ func (c *epochCache) update(f func(epochEntries) epochEntries) error {
 	c.saved, c.exists = e, true
 	return nil
 }
+
+// assignFrom adds new leader epochs in the batches to the cache. The next flush persists them.
+func (c *epochCache) assignFrom(b []byte) error {
+	for len(b) > 0 {
+		h, err := parseHeader(b, 0)
+		if err != nil {
+			return err
+		}
+		if entries := c.entries(); h.magic == 2 && h.epoch >= 0 && entries.latest() != h.epoch {
+			c.assignInMemory(h.epoch, h.baseOffset)
+		}
+		b = b[h.size:]
+	}
+	return nil
+}

@@ -203,6 +203,9 @@ func (l *logLoader) scanSegmentFiles() (segmentFiles, error) {
 			if files.manifest, err = l.fs.ReadFile(l.manifestPath()); vfs.IsUnreadable(err) {
 				files.manifest, err = []byte{}, nil // It is replaced, like an incomplete one.
 			}
+		case strings.HasPrefix(e.Name(), journalMarkerPrefix):
+			l.checkJournalMarker(e.Name())
+			err = l.fs.Remove(filepath.Join(dir, e.Name()))
 		case !ok || e.IsDir():
 		case strings.HasSuffix(suffix, deletedSuffix):
 			err = l.fs.Remove(filepath.Join(dir, e.Name()))

@@ -81,6 +81,7 @@ type Log struct {
 	// lastSnapshot is the offset of the newest producer snapshot, or -1 if unknown.
 	lastSnapshot int64
 
+	journal      journalState
 	flushRequest flushRequest
 	flushMu      sync.Mutex // flushMu is held across fdatasync. Acquire it before appendMu.
 	// recoverySnapshot is the offset of the last producer snapshot written for fast recovery.
@@ -189,7 +190,10 @@ func (l *Log) DirID() UUID { return l.logDir().id }
 func (l *Log) Dir() string { return l.logDir().path }
 
 // ConfirmEnd records that the log lacks no committed records that another replica could supply.
-func (l *Log) ConfirmEnd() { l.endUnconfirmed.Store(false) }
+func (l *Log) ConfirmEnd() {
+	l.endUnconfirmed.Store(false)
+	l.journal.wasLost.Store(false)
+}
 
 // SetConfig applies an updated topic configuration.
 func (l *Log) SetConfig(c Config) {
@@ -247,19 +251,4 @@ func (l *Log) EpochAt(offset int64) int32 { return l.epochs.entries().epochForOf
 // EpochStartAt returns the leader epoch of offset and that epoch's start offset, or (-1, 0) if unknown.
 func (l *Log) EpochStartAt(offset int64) (epoch int32, startOffset int64) {
 	return l.epochs.entries().startAt(offset)
-}
-
-// assignEpochs adds new leader epochs in the batches to the cache. The next flush persists them.
-func (l *Log) assignEpochs(b []byte) error {
-	for len(b) > 0 {
-		h, err := parseHeader(b, 0)
-		if err != nil {
-			return err
-		}
-		if entries := l.epochs.entries(); h.magic == 2 && h.epoch >= 0 && entries.latest() != h.epoch {
-			l.epochs.assignInMemory(h.epoch, h.baseOffset)
-		}
-		b = b[h.size:]
-	}
-	return nil
 }

@@ -30,6 +30,7 @@ type logDir struct {
 	failed    atomic.Pointer[offlineError]
 
 	flushes flushQueue
+	journal dirJournal
 
 	health dirHealth
 	space  diskSpace

@@ -144,8 +144,11 @@ func (l *Log) closeFiles() {
 func (l *Log) closeAndRename(dir string) error {
 	defer l.lockWrites()()
 	l.offline.CompareAndSwap(nil, &offlineError{errClosed})
-	l.closeFiles()
-	dir, err := l.renameWhenIdle(l.location.Load(), dir)
+	err := l.leaveJournal()
+	if l.closeFiles(); err != nil {
+		return err
+	}
+	dir, err = l.renameWhenIdle(l.location.Load(), dir)
 	if err != nil {
 		return l.handleIOError("renaming", classifyRenameError(l.fs, l.path().get(), err))
 	}

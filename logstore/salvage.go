@@ -242,7 +242,7 @@ func (s *salvage) recoverAndFill(i int) error {
 	seg.size.Add(int64(len(batches)))
 	// The hole may have had a producer's latest sequence numbers. An unknown producer can continue with any.
 	s.producers.removeEntries(func(p *producerEntry) bool { return start < s.holeEnd && p.TxnFirstOffset < 0 })
-	return errors.Join(err, s.assignEpochs(batches), seg.finalize(true))
+	return errors.Join(err, s.epochs.assignFrom(batches), seg.finalize(true))
 }
 
 // fillHole reports the offsets [start, end) as lost, and returns the batches that replace them up to maxOffset.

@@ -124,6 +124,7 @@ func (b *scheduler) periodicTasks(now time.Time) []periodicTask {
 		{interval: producerSweepInterval, fn: b.store.sweepIdleProducers},
 		{interval: o.ProducerExpirationCheckInterval, fn: b.store.removeExpiredProducers},
 		{interval: o.HighWatermarkInterval, fn: checkpoint(highWatermarkFile)},
+		{interval: o.RecoveryPointInterval, fn: func(time.Time) { b.maintainJournals(true) }},
 		{interval: o.RecoveryPointInterval, fn: checkpoint(recoveryPointFile)},
 		{interval: o.LogStartInterval, fn: checkpoint(logStartFile)},
 		{interval: o.RetentionCheckInterval, fn: func(time.Time) { b.store.deleteOldSegments() }},
@@ -181,6 +182,7 @@ func (b *scheduler) runDueTasks() (next time.Time) {
 		b.store.saveIdentityCopies()
 	}
 	b.flushRolledSegments()
+	b.maintainJournals(false)
 	next = b.store.retained.runDueRetainedMaintenance(b.clock.Now())
 	next = earlierDeadline(next, b.runDueDeletions())
 	if b.store.logStartDirty.Swap(false) {
@@ -236,6 +238,19 @@ func (b *scheduler) flushRolledSegments() {
 			}
 			l.refreshManifest()
 		})
+	}
+}
+
+// maintainJournals creates and checkpoints the journals that are due, or with all, checkpoints every journal.
+func (b *scheduler) maintainJournals(all bool) {
+	concurrency := checkpointConcurrency
+	if !b.started {
+		concurrency = 1 // A simulation must be reproducible.
+	}
+	for _, d := range b.store.logDirs {
+		if d.journal.isDue.Load() || all && d.journal.writer.Load() != nil {
+			b.runInDir(d, "journal", func() { d.maintainJournal(concurrency) })
+		}
 	}
 }
 

@@ -61,7 +61,8 @@ type Options struct {
 	// Cleaner configures compaction. The zero value uses Kafka's defaults.
 	Cleaner CleanerConfig
 	// Scrub configures background verification. The zero value disables it.
-	Scrub ScrubConfig
+	Scrub   ScrubConfig
+	Journal JournalConfig
 	// Lazy defers loading each log until Log or LoadAll is called.
 	Lazy bool
 	// RequireAllDirs makes Open fail, before formatting anything, if any directory is unusable.
@@ -223,6 +224,7 @@ func Open(ctx context.Context, o Options) (*Store, error) {
 	evicting.evictor = s.retained
 	for _, d := range s.dirs {
 		d.evictor = s.retained
+		d.journal.config, d.journal.wake = o.Journal.withDefaults(), s.scheduler.wake
 	}
 	s.env = &logEnv{
 		retry:            retry,

@@ -47,6 +47,7 @@ func (s *Store) closeDirs(dirs []*logDir, brokerEpoch int64) error {
 		if err == nil {
 			err = d.checkOnline()
 		}
+		err = errors.Join(err, d.closeJournal(err == nil && !hasOfflineLogs[d]))
 		// Logs that were never loaded are clean only if the previous shutdown was clean.
 		if err == nil && !hasOfflineLogs[d] && (d.hadCleanShutdown || !s.hasUnloadedLogs(d)) {
 			err = writeCleanShutdown(s.opts.FS, d.path, brokerEpoch, s.unconfirmedLogs(d)...)
@@ -109,11 +110,11 @@ func (s *Store) closeLogs(dirs []*logDir) map[*logDir]error {
 
 func (d *logDir) closeLogs(logs []*Log, threshold int) error {
 	if countUnflushed(logs) <= threshold || d.lock == nil {
-		return closeConcurrently(logs, (*Log).Close)
+		return eachConcurrently(logs, closeConcurrency, (*Log).Close)
 	}
 	var mu sync.Mutex
 	var closed []*Log
-	err := closeConcurrently(logs, func(l *Log) error {
+	err := eachConcurrently(logs, closeConcurrency, func(l *Log) error {
 		ok, err := l.closeWithoutSync()
 		if ok {
 			mu.Lock()
@@ -145,17 +146,17 @@ func countUnflushed(logs []*Log) (n int) {
 	return n
 }
 
-// closeConcurrently calls closeLog concurrently for each log and returns the last error, if any.
-func closeConcurrently(logs []*Log, closeLog func(l *Log) error) (lastErr error) {
+// eachConcurrently calls f for each log, for at most limit at a time, and returns the last error, if any.
+func eachConcurrently(logs []*Log, limit int, f func(l *Log) error) (lastErr error) {
 	work := make(chan *Log)
 	var mu sync.Mutex
 	var wg sync.WaitGroup
-	for range min(closeConcurrency, len(logs)) {
+	for range min(limit, len(logs)) {
 		wg.Go(func() {
 			for l := range work {
-				if err := closeLog(l); err != nil {
+				if err := f(l); err != nil {
 					mu.Lock()
-					lastErr = fmt.Errorf("closing %s: %w", l.tp, err)
+					lastErr = fmt.Errorf("flushing %s: %w", l.tp, err)
 					mu.Unlock()
 				}
 			}
