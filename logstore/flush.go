@@ -85,6 +85,9 @@ func (l *Log) flushSegments(segments segmentList, end int64) error {
 // isDurable reports whether flush.messages is 1, so that nothing is acknowledged before it is durable.
 func (c *Config) isDurable() bool { return c.FlushMessages == 1 }
 
+// flushesByCount reports whether flush.messages is set.
+func (c *Config) flushesByCount() bool { return c.FlushMessages != math.MaxInt64 }
+
 // flushLogStart makes the log start offset durable if StartNeedsFlush. On a full disk it waits for space, but
 // without locks, because only the deletion of segments may free any.
 func (l *Log) flushLogStart() error {

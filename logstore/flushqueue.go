@@ -111,16 +111,25 @@ func (d *logDir) queueFlush(l *Log) {
 	q, hasJournal := &d.flushes, d.journal.writer.Load() != nil
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if hasJournal && l.journal.token.Load() != 0 {
+	if hasJournal && f.mayUseJournal() {
 		q.group = append(q.group, f)
 		d.startCommitLocked()
 		return
 	}
 	q.waiting = append(q.waiting, f)
 	q.startNextLocked()
-	if !hasJournal && len(q.waiting)+len(q.running) >= d.journal.config.MinFlushes {
+	isBusy := len(q.waiting)+len(q.running) >= d.journal.config.MinFlushes
+	if !hasJournal && isBusy && l.config.Load().flushesByCount() {
 		d.journal.requestMaintenance()
 	}
+}
+
+// limit returns n, the concurrency of other syncs in the directory, or 1 if a simulation must be reproducible.
+func (q *flushQueue) limit(n int) int {
+	if q.manual {
+		return 1
+	}
+	return n
 }
 
 // requeue makes f a direct flush.
@@ -168,7 +177,7 @@ func (q *flushQueue) checkRunning(interval time.Duration) (age time.Duration) {
 // run performs one direct flush.
 func (q *flushQueue) run(f queuedFlush) {
 	l := f.log
-	l.flushRequest.begin()
+	l.flushRequest.clearPending()
 	f.joinJournal()
 	err := l.checkOnline()
 	if l.flushedEnd() < l.leo.Load() { // The journal may have all records already.
@@ -180,7 +189,7 @@ func (q *flushQueue) run(f queuedFlush) {
 	q.mu.Lock()
 	q.finishLocked(f.started)
 	q.mu.Unlock()
-	q.complete(f, err)
+	q.completeFlush(f, err)
 }
 
 // runCommit performs the waiting group of flushes with one commit of the journal.
@@ -192,7 +201,7 @@ func (d *logDir) runCommit() {
 	q.inCommit = len(group)
 	q.mu.Unlock()
 	for _, f := range group {
-		f.log.flushRequest.begin()
+		f.log.flushRequest.clearPending()
 	}
 	committed, err := d.commit(group, q.requeue)
 
@@ -206,15 +215,15 @@ func (d *logDir) runCommit() {
 		case errors.Is(err, journal.ErrNotWritten):
 			q.requeue(f)
 		case q.manual:
-			q.complete(f, err)
+			q.completeFlush(f, err)
 		default:
-			go q.complete(f, err)
+			go q.completeFlush(f, err)
 		}
 	}
 }
 
-// begin must be called before a flush looks at the log.
-func (r *flushRequest) begin() {
+// clearPending must be called before a flush reads the state of the log.
+func (r *flushRequest) clearPending() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.pending = false
@@ -226,8 +235,8 @@ func (q *flushQueue) finishLocked(started time.Duration) {
 	q.startNextLocked()
 }
 
-// complete ends a flush. It calls the listener last, because that may send responses to slow clients.
-func (q *flushQueue) complete(f queuedFlush, err error) {
+// completeFlush ends a flush. It calls the listener last, because that may send responses to slow clients.
+func (q *flushQueue) completeFlush(f queuedFlush, err error) {
 	l, r := f.log, &f.log.flushRequest
 	latency := clock.WithoutOffset(l.clock).Now().Sub(f.queuedAt)
 	q.completed.Add(1)

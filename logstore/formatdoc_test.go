@@ -113,7 +113,7 @@ var privateFiles = []privateFile{
 	{
 		"journalMarkerPrefix", "<partition>/09223372036854775807.journal-*.deleted",
 		"Empty. Only the journal entries that name it are replayed",
-		"", "", "Each removal of records; the next load", "Deletes it",
+		"", "", "Each removal of records; a clean shutdown; the next load", "Deletes it",
 	},
 	{
 		"corruptionFile", "<partition>/corruption-checkpoint",

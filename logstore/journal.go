@@ -2,6 +2,7 @@ package logstore
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -58,11 +59,9 @@ func (c JournalConfig) withDefaults() JournalConfig {
 // dirJournal is the journal of a log directory.
 type dirJournal struct {
 	config JournalConfig
-	// id is the ID of the journal file, or 0 if there is none. It is immutable once writer is set.
-	id uint64
-	// replayedID is the ID of the intact journal that startup has found, or 0. It is immutable afterwards.
-	replayedID uint64
-	writer     atomic.Pointer[journal.Writer] // Nil until enough flushes have coincided.
+	// id is the ID of the intact journal that startup has found, or else a new one. It is immutable afterwards.
+	id     uint64
+	writer atomic.Pointer[journal.Writer] // Nil until enough flushes have coincided.
 	// isDue is set while the scheduler should create the journal or checkpoint it.
 	isDue atomic.Bool
 	wake  func() // Wakes the scheduler.
@@ -81,9 +80,10 @@ type journalState struct {
 	end atomic.Int64
 	// token names the log's marker, and is 0 if it has none. It changes under Log.flushMu.
 	token atomic.Uint64
-	// The first size bytes of segment are durable. No other segment depends on the journal. Guarded by Log.flushMu.
+	// The first size bytes of segment are durable. No other segment depends on the journal. Both change under
+	// Log.flushMu.
 	segment *segment
-	size    int64
+	size    atomic.Int64
 	// wasLost is Condition.LostJournal.
 	wasLost atomic.Bool
 }
@@ -100,10 +100,21 @@ func journalMarkerName(id, token uint64) string {
 // flushedEnd returns the offset below which all records survive a power failure.
 func (l *Log) flushedEnd() int64 { return max(l.recoveryPoint.Load(), l.journal.end.Load()) }
 
+// mayUseJournal is a lock-free estimate of whether addEntry can succeed. It keeps a large flush from first waiting
+// for a commit.
+func (f queuedFlush) mayUseJournal() bool {
+	j, segments := &f.log.journal, f.log.segments()
+	if j.token.Load() == 0 {
+		return false
+	}
+	s := segments.active()
+	return s.size.Load()-max(s.synced.Load(), j.size.Load()) <= maxJournalEntryBytes
+}
+
 // joinJournal creates the log's marker if its directory has a journal. The next direct flush makes it durable.
 func (f queuedFlush) joinJournal() {
 	l := f.log
-	if l.logDir().journal.writer.Load() == nil || l.journal.token.Load() != 0 {
+	if l.logDir().journal.writer.Load() == nil || l.journal.token.Load() != 0 || !l.config.Load().flushesByCount() {
 		return
 	}
 	l.flushMu.Lock()
@@ -159,15 +170,15 @@ func (j *journalState) syncSegment(d *logDir, c *Config) error {
 	return nil
 }
 
-// journalEntry describes the entry that a commit has staged for a log.
+// journalEntry describes the entry that a commit has added for a log.
 type journalEntry struct {
 	segment   *segment
 	size, end int64 // The segment's size and the log's end offset after the entry.
 }
 
-// stage adds the log's unflushed bytes to the frame of d. It reports false if the log must be flushed directly. The
-// caller must hold flushMu. It does not take appendMu, which a roll can hold for long.
-func (f queuedFlush) stage(d *logDir, room int64) (e journalEntry, ok bool) {
+// addEntry adds the log's unflushed bytes to the frame of d. It reports false if the log must be flushed directly.
+// The caller must hold flushMu. It does not take appendMu, which a roll can hold for long.
+func (f queuedFlush) addEntry(d *logDir, capacity int64) (e journalEntry, ok bool) {
 	l := f.log
 	token := l.journal.token.Load()
 	if token == 0 || l.logDir() != d || l.checkOnline() != nil || l.StartNeedsFlush() {
@@ -178,11 +189,11 @@ func (f queuedFlush) stage(d *logDir, room int64) (e journalEntry, ok bool) {
 	isRestDurable := l.dirDurable && !l.dirDirty.Load() && l.recoveryPoint.Load() >= s.base && !s.truncated.Load()
 	from := s.synced.Load()
 	if s == l.journal.segment {
-		from = max(from, l.journal.size)
+		from = max(from, l.journal.size.Load())
 	}
 	e = journalEntry{segment: s, size: s.size.Load()}
 	name, size := filepath.Base(l.path().get()), e.size-from
-	isSmall := size <= maxJournalEntryBytes && d.journal.frame.Size()+journal.EntrySize(name, size) <= room
+	isSmall := size <= maxJournalEntryBytes && d.journal.frame.Size()+journal.EntrySize(name, size) <= capacity
 	if !isRestDurable || size <= 0 || !isSmall {
 		return e, false
 	}
@@ -222,13 +233,13 @@ func (d *logDir) commit(group []queuedFlush, flushDirectly func(queuedFlush)) (c
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.frame.Reset()
-	entries, room := make([]journalEntry, 0, len(group)), w.Room()
+	entries, capacity := make([]journalEntry, 0, len(group)), w.Capacity()
 	committed = group[:0]
 	for _, f := range group {
 		// One busy log must not delay the others. This also rules out a deadlock with the holders of two locks.
 		if !f.log.flushMu.TryLock() {
 			flushDirectly(f)
-		} else if e, ok := f.stage(d, room); ok {
+		} else if e, ok := f.addEntry(d, capacity); ok {
 			committed, entries = append(committed, f), append(entries, e)
 		} else {
 			f.log.flushMu.Unlock()
@@ -241,7 +252,8 @@ func (d *logDir) commit(group []queuedFlush, flushDirectly func(queuedFlush)) (c
 	now := d.clock.Now().UnixMilli()
 	for i, f := range committed {
 		if l, e := f.log, entries[i]; err == nil {
-			l.journal.segment, l.journal.size = e.segment, e.size
+			l.journal.segment = e.segment
+			l.journal.size.Store(e.size)
 			l.journal.end.Store(e.end)
 			l.lastFlush.Store(now)
 			j.logs[l] = struct{}{}
@@ -271,15 +283,16 @@ func (j *dirJournal) requestMaintenance() {
 }
 
 // maintainJournal creates or checkpoints the journal. If that is not possible now, it stays due, and logs are flushed
-// directly in the meantime. concurrency limits the flushes of a checkpoint.
-func (d *logDir) maintainJournal(concurrency int) {
-	if !d.acceptsPeriodicWrites() || d.isExhausted() { // A flush that waits for space would block retention.
-		return
-	}
-	if d.journal.writer.Load() == nil {
+// directly in the meantime.
+func (d *logDir) maintainJournal(isStopping func() bool) {
+	// A flush that waits for space would block retention.
+	mustPause := func() bool { return !d.acceptsPeriodicWrites() || d.isExhausted() || isStopping() }
+	switch {
+	case mustPause():
+	case d.journal.writer.Load() == nil:
 		d.createJournal()
-	} else {
-		d.checkpointJournal(concurrency)
+	default:
+		d.checkpointJournal(mustPause)
 	}
 }
 
@@ -293,20 +306,23 @@ func (d *logDir) createJournal() {
 	if size < journal.MinSize {
 		return
 	}
-	j.id = cmp.Or(j.id, randomID())
 	w, err := journal.Create(d.directFS, d.journalPath(), j.id, randomID(), size)
-	if err == nil {
+	switch {
+	case err == nil:
 		j.logs = map[*Log]struct{}{}
 		j.writer.Store(w)
 		j.isDue.Store(false)
 		d.logger.Info("created a journal for concurrent flushes", "file", d.journalPath(), "bytes", size)
-	} else if !isExhaustion(err) && !vfs.IsUnsupported(err) {
+	case vfs.IsDiskFull(err), vfs.IsUnsupported(err):
+		j.config.Bytes = 0 // Free space does not show a quota, which each attempt would exhaust again.
+		d.logger.Warn("failed to create a journal; each log is flushed separately until restart", "error", err)
+	case !vfs.IsTooManyOpenFiles(err):
 		_ = d.handleJournalError(err) // It is logged.
 	}
 }
 
 // checkpointJournal flushes the logs that have entries, and then releases these entries. Commits continue meanwhile.
-func (d *logDir) checkpointJournal(concurrency int) {
+func (d *logDir) checkpointJournal(mustPause func() bool) {
 	j := &d.journal
 	w := j.writer.Load()
 	j.mu.Lock()
@@ -321,12 +337,19 @@ func (d *logDir) checkpointJournal(concurrency int) {
 	byPartition := func(a, b *Log) int {
 		return cmp.Or(cmp.Compare(a.tp.Topic, b.tp.Topic), cmp.Compare(a.tp.Partition, b.tp.Partition))
 	}
-	err := eachConcurrently(slices.SortedFunc(maps.Keys(logs), byPartition), concurrency, func(l *Log) error {
-		if l.logDir() != d || l.Flush() == nil { // A log leaves the journal before it moves.
+	sorted := slices.SortedFunc(maps.Keys(logs), byPartition)
+	err := eachConcurrently(sorted, d.flushes.limit(checkpointConcurrency), func(l *Log) error {
+		if mustPause() {
+			return context.Canceled
+		}
+		if l.logDir() != d || l.Flush() == nil {
 			return nil
 		}
 		l.flushMu.Lock()
 		defer l.flushMu.Unlock()
+		if l.logDir() != d { // A log leaves the journal before it moves.
+			return nil
+		}
 		return l.journal.syncSegment(d, l.config.Load())
 	})
 	j.mu.Lock()
@@ -338,14 +361,20 @@ func (d *logDir) checkpointJournal(concurrency int) {
 	j.isDue.Store(false) // The next commit sets it again if necessary.
 }
 
-// closeJournal closes the journal. If all logs are synced, it leaves one without entries, which frees its space.
-func (d *logDir) closeJournal(isSynced bool) error {
+// closeJournal closes the journal. If the logs are all closed and synced, it deletes the entries and the markers.
+func (d *logDir) closeJournal(logs []*Log, isSynced bool) error {
 	w := d.journal.writer.Load()
 	if w == nil {
 		return nil
 	}
 	if err := w.Close(); err != nil || !isSynced {
 		return err
+	}
+	for _, l := range logs {
+		if token := l.journal.token.Load(); token != 0 && l.logDir() == d {
+			// A marker that remains matters only if its log is copied to another directory.
+			_ = d.fs.Remove(filepath.Join(l.path().get(), journalMarkerName(d.journal.id, token)))
+		}
 	}
 	return d.emptyJournal()
 }

@@ -19,34 +19,34 @@ import (
 // replayJournal completes the segments with the entries of the journal, and empties it. After an error, the journal
 // is unchanged.
 func (d *logDir) replayJournal(aside *setAsideIndex) error {
-	contents, damage := journal.Read(d.fs, d.journalPath())
+	contents, readErr := journal.Read(d.fs, d.journalPath())
 	switch {
-	case errors.Is(damage, fs.ErrNotExist):
+	case errors.Is(readErr, fs.ErrNotExist):
 		return nil
-	case damage != nil && !errors.Is(damage, journal.ErrDamaged):
-		return damage
+	case readErr != nil && !errors.Is(readErr, journal.ErrCorrupt):
+		return readErr
 	case d.hadCleanShutdown && len(contents.Entries) > 0:
 		// This broker empties the journal before it marks a shutdown as clean.
-		damage = errors.New("another broker has used the directory after an unclean shutdown")
+		readErr = errors.New("another broker has used the directory after an unclean shutdown")
 	default:
 		if err := d.writeEntries(contents.Entries, contents.ID); err != nil {
 			return err
 		}
 	}
-	if damage == nil {
-		d.journal.id, d.journal.replayedID = contents.ID, contents.ID
+	if readErr == nil {
+		d.journal.id = contents.ID
 		if contents.IsEmpty {
 			return nil
 		}
 		return d.emptyJournal()
 	}
 	if d.hadCleanShutdown && len(contents.Entries) == 0 {
-		d.logger.Warn("deleting a damaged journal, which a clean shutdown has left empty", "file", d.journalPath())
+		d.logger.Warn("deleting a corrupt journal, which a clean shutdown has left empty", "file", d.journalPath())
 		return d.fs.Remove(d.journalPath())
 	}
 	path := filepath.Join(d.path, fmt.Sprintf("journal-%016x%s", randomID(), invalidSuffix))
 	d.logger.Error("the journal cannot be replayed; after a power failure, it may have had acknowledged records",
-		"file", d.journalPath(), "keptAs", path, "error", damage)
+		"file", d.journalPath(), "keptAs", path, "error", readErr)
 	if err := d.fs.Rename(d.journalPath(), path); err != nil {
 		return err
 	}
@@ -93,26 +93,19 @@ func (d *logDir) writeEntries(entries []journal.Entry, id uint64) error {
 	if len(written) > 0 {
 		d.logger.Info("replayed the journal", "file", d.journalPath(), "segments", len(written))
 	}
-	if len(written) > syncFSThreshold {
-		return d.lock.SyncFS()
-	}
-	for _, path := range written {
-		if err := syncFile(d.fs, path); err != nil {
-			return err
-		}
-	}
-	return nil
+	sync := func(path string) error { return syncFile(d.fs, path) }
+	return eachConcurrently(written, d.flushes.limit(closeConcurrency), sync)
 }
 
 // checkJournalMarker reports that the log may have lost its last records if the marker with the given name, which the
 // caller then deletes, belongs to a journal that was not replayed.
 func (l *logLoader) checkJournalMarker(name string) {
 	d := l.logDir()
-	wasReplayed := strings.HasPrefix(name, fmt.Sprintf("%s%016x-", journalMarkerPrefix, d.journal.replayedID))
+	wasReplayed := strings.HasPrefix(name, fmt.Sprintf("%s%016x-", journalMarkerPrefix, d.journal.id))
 	if wasReplayed || l.checkpoint.cleanShutdown || l.env.standalone {
 		return
 	}
-	cause := fmt.Errorf("%s is missing or damaged after an unclean shutdown", d.journalPath())
+	cause := fmt.Errorf("%s is missing or corrupt after an unclean shutdown", d.journalPath())
 	if l.checkpoint.writesIntact {
 		l.logger.Warn("the journal is lost, but the log is complete", "error", cause)
 		return

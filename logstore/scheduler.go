@@ -243,13 +243,9 @@ func (b *scheduler) flushRolledSegments() {
 
 // maintainJournals creates and checkpoints the journals that are due, or with all, checkpoints every journal.
 func (b *scheduler) maintainJournals(all bool) {
-	concurrency := checkpointConcurrency
-	if !b.started {
-		concurrency = 1 // A simulation must be reproducible.
-	}
 	for _, d := range b.store.logDirs {
 		if d.journal.isDue.Load() || all && d.journal.writer.Load() != nil {
-			b.runInDir(d, "journal", func() { d.maintainJournal(concurrency) })
+			b.runInDir(d, "journal", func() { d.maintainJournal(b.isStopping) })
 		}
 	}
 }

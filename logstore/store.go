@@ -224,7 +224,7 @@ func Open(ctx context.Context, o Options) (*Store, error) {
 	evicting.evictor = s.retained
 	for _, d := range s.dirs {
 		d.evictor = s.retained
-		d.journal.config, d.journal.wake = o.Journal.withDefaults(), s.scheduler.wake
+		d.journal.config, d.journal.id, d.journal.wake = o.Journal.withDefaults(), randomID(), s.scheduler.wake
 	}
 	s.env = &logEnv{
 		retry:            retry,

@@ -47,7 +47,7 @@ func (s *Store) closeDirs(dirs []*logDir, brokerEpoch int64) error {
 		if err == nil {
 			err = d.checkOnline()
 		}
-		err = errors.Join(err, d.closeJournal(err == nil && !hasOfflineLogs[d]))
+		err = errors.Join(err, d.closeJournal(s.Logs(), err == nil && !hasOfflineLogs[d]))
 		// Logs that were never loaded are clean only if the previous shutdown was clean.
 		if err == nil && !hasOfflineLogs[d] && (d.hadCleanShutdown || !s.hasUnloadedLogs(d)) {
 			err = writeCleanShutdown(s.opts.FS, d.path, brokerEpoch, s.unconfirmedLogs(d)...)
@@ -146,24 +146,24 @@ func countUnflushed(logs []*Log) (n int) {
 	return n
 }
 
-// eachConcurrently calls f for each log, for at most limit at a time, and returns the last error, if any.
-func eachConcurrently(logs []*Log, limit int, f func(l *Log) error) (lastErr error) {
-	work := make(chan *Log)
+// eachConcurrently calls f for each item, for at most limit at a time, and returns the last error, if any.
+func eachConcurrently[T any](items []T, limit int, f func(T) error) (lastErr error) {
+	work := make(chan T)
 	var mu sync.Mutex
 	var wg sync.WaitGroup
-	for range min(limit, len(logs)) {
+	for range min(limit, len(items)) {
 		wg.Go(func() {
-			for l := range work {
-				if err := f(l); err != nil {
+			for item := range work {
+				if err := f(item); err != nil {
 					mu.Lock()
-					lastErr = fmt.Errorf("flushing %s: %w", l.tp, err)
+					lastErr = err
 					mu.Unlock()
 				}
 			}
 		})
 	}
-	for _, l := range logs {
-		work <- l
+	for _, item := range items {
+		work <- item
 	}
 	close(work)
 	wg.Wait()

@@ -16,7 +16,7 @@
 //
 //   - A frame is written only after the previous one is synced, so only the newest can be torn.
 //   - The newest intact frame names the oldest live one. A ring always has a frame, and all frames between these two
-//     are intact. Anything else is damage.
+//     are intact. Anything else is corruption.
 //   - The space of a frame is reused only after a synced frame has declared it dead.
 package journal
 
@@ -39,13 +39,13 @@ const (
 	entryHeaderSize = 30
 )
 
-// ErrDamaged means that live entries may be missing from a journal.
-var ErrDamaged = errors.New("journal is damaged")
+// ErrCorrupt means that live entries may be missing from a journal.
+var ErrCorrupt = errors.New("journal is corrupt")
 
 // Entry is a range of bytes that was appended to a segment.
 type Entry struct {
 	Log      string // The name of the partition directory.
-	Token    uint64 // Tells the entry from those of other logs that have had this name.
+	Token    uint64 // Distinguishes the logs that have had this name.
 	Segment  int64  // The base offset of the segment.
 	Position int64  // The position of Data in the segment, in bytes.
 	Data     []byte
@@ -170,18 +170,18 @@ type Contents struct {
 	Entries []Entry // The live entries, in the order in which they were committed.
 }
 
-// Read reads the journal at path into memory. A torn last frame is no error. After ErrDamaged, the result has the
+// Read reads the journal at path into memory. A torn last frame is no error. After ErrCorrupt, the result has the
 // live entries that are intact.
 func Read(fsys vfs.FS, path string) (Contents, error) {
 	data, err := fsys.ReadFile(path)
 	if vfs.IsUnreadable(err) {
-		return Contents{}, fmt.Errorf("%w: %w", ErrDamaged, err)
+		return Contents{}, fmt.Errorf("%w: %w", ErrCorrupt, err)
 	}
 	if err != nil {
 		return Contents{}, err
 	}
 	if len(data) < headerSize || binary.BigEndian.Uint32(data[24:]) != checksum(data[:24]) {
-		return Contents{}, fmt.Errorf("%w: its header is invalid", ErrDamaged)
+		return Contents{}, fmt.Errorf("%w: its header is invalid", ErrCorrupt)
 	}
 	h := header{
 		id: binary.BigEndian.Uint64(data), salt: binary.BigEndian.Uint64(data[8:]),
@@ -192,14 +192,14 @@ func Read(fsys vfs.FS, path string) (Contents, error) {
 	}
 	entries, err := liveEntries(scanFrames(data[min(len(data), pageSize):], h.salt))
 	if size := pageSize + h.ringSize; int64(len(data)) != size {
-		err = fmt.Errorf("%w: it has %d bytes instead of %d", ErrDamaged, len(data), size)
+		err = fmt.Errorf("%w: it has %d bytes instead of %d", ErrCorrupt, len(data), size)
 	}
 	return Contents{ID: h.id, Entries: entries}, err
 }
 
 func liveEntries(frames []storedFrame) (entries []Entry, err error) {
 	if len(frames) == 0 {
-		return nil, fmt.Errorf("%w: it has no intact frame", ErrDamaged)
+		return nil, fmt.Errorf("%w: it has no intact frame", ErrCorrupt)
 	}
 	next := frames[len(frames)-1].firstLive
 	for _, f := range frames {
@@ -208,7 +208,7 @@ func liveEntries(frames []storedFrame) (entries []Entry, err error) {
 		}
 		var isValid bool
 		if entries, isValid = appendEntries(entries, f.payload); !isValid || f.sequence != next {
-			err = cmp.Or(err, fmt.Errorf("%w: frame %d is invalid", ErrDamaged, next))
+			err = cmp.Or(err, fmt.Errorf("%w: frame %d is invalid", ErrCorrupt, next))
 		}
 		next = f.sequence + 1
 	}

@@ -73,8 +73,8 @@ func Create(fsys vfs.FS, path string, id, salt uint64, size int64) (*Writer, err
 
 func (w *Writer) used() int64 { return w.end.position - w.start.position }
 
-// Room returns the Frame.Size that the next Commit accepts. It may be negative.
-func (w *Writer) Room() int64 {
+// Capacity returns the Frame.Size that the next Commit accepts. It may be negative.
+func (w *Writer) Capacity() int64 {
 	// A frame that does not fit at the end of the ring skips fewer bytes than it has.
 	return min((w.ringSize-w.used()-slack)/2, w.ringSize/8)
 }
@@ -82,7 +82,7 @@ func (w *Writer) Room() int64 {
 // IsHalfFull reports whether the caller should Release frames.
 func (w *Writer) IsHalfFull() bool { return w.used() >= w.ringSize/2 }
 
-// Commit makes the entries of f durable. Their size must not exceed Room.
+// Commit makes the entries of f durable. Their size must not exceed Capacity.
 // After any error other than ErrNotWritten, all later calls fail.
 func (w *Writer) Commit(f *Frame) error { return w.write(f, w.start) }
 
