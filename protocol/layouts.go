@@ -1,5 +1,7 @@
 package protocol
 
+import "sync"
+
 // requestSchema describes all versions of an API's request.
 type requestSchema struct {
 	name     string
@@ -27,8 +29,8 @@ type fieldSchema struct {
 	fields        []fieldSchema // Fields of a struct or of an array's structs.
 }
 
-// requests holds the request layouts by API key. They are built in advance, so that CheckRequest
-// neither compares versions nor allocates.
+// requests holds the request layouts by API key. They are built when an API is first used, so that
+// CheckRequest afterwards neither compares versions nor allocates.
 //
 //nolint:gochecknoglobals // read-only lookup table
 var requests = buildRequestLayouts()
@@ -40,9 +42,12 @@ func buildRequestLayouts() (all [len(requestSchemas)]requestLayouts) {
 			continue
 		}
 		all[key].requestSchema = s
-		for version := s.min; version <= s.max; version++ {
-			all[key].layouts = append(all[key].layouts, buildLayout(s.fields, version, version >= s.flexible))
-		}
+		all[key].layouts = sync.OnceValue(func() (layouts []*layout) {
+			for version := s.min; version <= s.max; version++ {
+				layouts = append(layouts, buildLayout(s.fields, version, version >= s.flexible))
+			}
+			return layouts
+		})
 	}
 	return all
 }

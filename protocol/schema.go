@@ -61,7 +61,7 @@ type layoutField struct {
 // keys.
 type requestLayouts struct {
 	*requestSchema
-	layouts []*layout // layouts[v-min] is the request layout of version v.
+	layouts func() []*layout // layouts()[v-min] is the request layout of version v.
 }
 
 // APIName returns Apache Kafka's name for an API key, or the key in decimal if it is unknown.
@@ -133,7 +133,7 @@ func newLayoutError(reason string, value, limit int64) *LayoutError {
 // CheckRequest validates an untrusted request body before kmsg decodes it, and returns the total
 // number of array elements. It checks lengths, counts, nulls and tagged fields, bounds the memory
 // that decoding will allocate, and enforces maxElements. As in Kafka, trailing bytes are allowed.
-// It allocates only on failure.
+// It allocates only on failure and for an API's first request.
 //
 // The error is a *LayoutError or an *UnsupportedVersionError, or wraps ErrUnknownAPI. The caller
 // must close the connection unless IsTooManyElements is true. An ApiVersions request of an unknown
@@ -154,7 +154,7 @@ func CheckRequest(key, version int16, body []byte, maxElements int) (elements in
 		return 0, &UnsupportedVersionError{Key: key, Version: version, Min: api.min, Max: api.max}
 	}
 	w := schemaWalker{b: body, elements: maxElements, memory: decodeMemoryBase + decodeMemoryFactor*len(body)}
-	if layoutErr := w.walkLayout(api.layouts[version-api.min]); layoutErr != nil {
+	if layoutErr := w.walkLayout(api.layouts()[version-api.min]); layoutErr != nil {
 		layoutErr.API = api.name
 		layoutErr.Version = version
 		return 0, layoutErr

@@ -137,7 +137,7 @@ func randomRequestBody(rng *rand.Rand, req kmsg.Request, arrayLen int) []byte {
 	v := req.GetVersion()
 	f := &randomFiller{rng: rng, arrayLen: arrayLen, forbidden: map[string]bool{}}
 	api := lookupAPI(req.Key())
-	f.collectForbiddenTags(api.layouts[v-api.min])
+	f.collectForbiddenTags(api.layouts()[v-api.min])
 	f.fill(reflect.ValueOf(req).Elem(), 0)
 	req.SetVersion(v)
 	return req.AppendTo(nil)
@@ -148,7 +148,7 @@ func randomRequestBody(rng *rand.Rand, req kmsg.Request, arrayLen int) []byte {
 func estimateDecodeMemory(api *requestLayouts, version int16, body []byte) (memory int, rest []byte, err *LayoutError) {
 	const unlimited = 1 << 40
 	w := schemaWalker{b: body, elements: testElementLimit, memory: unlimited}
-	err = w.walkLayout(api.layouts[version-api.min])
+	err = w.walkLayout(api.layouts()[version-api.min])
 	return unlimited - w.memory, w.b, err
 }
 
@@ -361,7 +361,9 @@ func TestArrayElementLayoutsHavePositiveMinSize(t *testing.T) {
 			}
 		}
 	}
-	forEachRequestVersion(func(api *requestLayouts, req kmsg.Request) { visit(api.layouts[req.GetVersion()-api.min]) })
+	forEachRequestVersion(func(api *requestLayouts, req kmsg.Request) {
+		visit(api.layouts()[req.GetVersion()-api.min])
+	})
 }
 
 func TestCheckRequestAllocatesNothing(t *testing.T) {
