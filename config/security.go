@@ -119,6 +119,9 @@ func (v *Values) Listener(name, mechanism string) *Values {
 			}
 		}
 	}
+	if len(overrides)+len(v.topic)+len(v.broker)+len(v.cluster) == 0 { // No config needs to be parsed again.
+		return &Values{static: merged, effective: v.effective, topicDefaults: &topicDefaultsCache{}}
+	}
 	maps.Copy(merged, overrides)
 	return New(merged)
 }

@@ -33,3 +33,14 @@ func TestUppercaseListenerPrefixCausesWarning(t *testing.T) {
 	require.Equal(t, Ignored, Classify(BrokerScope, "listener.name.EXT.ssl.key.password", "x").Support)
 	require.Equal(t, Applied, Classify(BrokerScope, "listener.name.ext.ssl.key.password", "x").Support)
 }
+
+func TestListenerWithoutOverridesDoesNotParseConfigsAgain(t *testing.T) {
+	static := map[string]string{"connections.max.reauth.ms": "5", "listener.name.a.connections.max.reauth.ms": "7"}
+	v := New(static)
+	require.Equal(t, Get(v, ConnectionsMaxReauthMs), Get(v.Listener("B", "PLAIN"), ConnectionsMaxReauthMs))
+	require.NotEqual(t, Get(v, ConnectionsMaxReauthMs), Get(v.Listener("A", ""), ConnectionsMaxReauthMs))
+	require.Less(t, testing.AllocsPerRun(10, func() { v.Listener("B", "") }), 20.0)
+
+	dynamic := v.WithDynamic(map[string]string{"connections.max.reauth.ms": "9"}, nil)
+	require.Equal(t, Get(dynamic, ConnectionsMaxReauthMs), Get(dynamic.Listener("B", ""), ConnectionsMaxReauthMs))
+}
