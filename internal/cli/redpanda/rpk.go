@@ -172,14 +172,13 @@ func (s *session) dispatch(ctx context.Context, flags *pflag.FlagSet) error {
 		strings.Join(words[:min(len(words), 2)], " "), strings.Join(supported, ", "))
 }
 
-// clientSecurityVariablePattern matches the variables that give rpk credentials or TLS settings.
-var clientSecurityVariablePattern = regexp.MustCompile(
-	`^(RPK_(USER|PASS|SASL_\w+|(ADMIN_)?TLS_\w+)|REDPANDA_(SASL|(ADMIN_)?TLS)_\w+)$`)
-
 // connect resolves the addresses and creates the Kafka client, which connects on first use.
 func (s *session) connect() (err error) {
 	const fix = "for TLS and SASL, use minikafka or the kafka-* tools with --command-config"
 	env := parseEnviron(s.Environ)
+	// clientSecurityVariablePattern matches the variables that give rpk credentials or TLS settings.
+	clientSecurityVariablePattern := regexp.MustCompile(
+		`^(RPK_(USER|PASS|SASL_\w+|(ADMIN_)?TLS_\w+)|REDPANDA_(SASL|(ADMIN_)?TLS)_\w+)$`)
 	for _, name := range slices.Sorted(maps.Keys(env)) {
 		if clientSecurityVariablePattern.MatchString(name) && !isOff(env[name]) {
 			return fmt.Errorf("%s is not supported; %s", name, fix)

@@ -264,10 +264,6 @@ func (s *settings) applyAssignment(assignment string) error {
 	return s.setPath(name, value)
 }
 
-// securityVariablePattern matches the variables that request a secured broker.
-var securityVariablePattern = regexp.MustCompile(
-	`^(RP_BOOTSTRAP_USER|REDPANDA_\w*(SASL|TLS|SUPERUSER|AUTHORIZATION|AUTHENTICATION)\w*)$`)
-
 // readFiles reads the file that the last --config names, or else defaultFile, and the .bootstrap.yaml next
 // to it. The files that a --config replaces are checked for security settings, like every overridden source.
 func (s *settings) readFiles(defaultFile string, flags []flagValue) (hasBootstrap bool, err error) {
@@ -308,6 +304,9 @@ func readSettings(env map[string]string, configFile string) (*settings, error) {
 	if !isCommand && !s.hasFile && !hasBootstrap && len(s.values) == 0 && env["RP_BOOTSTRAP_USER"] == "" {
 		return nil, err
 	}
+	// securityVariablePattern matches the variables that request a secured broker.
+	securityVariablePattern := regexp.MustCompile(
+		`^(RP_BOOTSTRAP_USER|REDPANDA_\w*(SASL|TLS|SUPERUSER|AUTHORIZATION|AUTHENTICATION)\w*)$`)
 	for _, name := range slices.Sorted(maps.Keys(env)) {
 		if securityVariablePattern.MatchString(name) && !isOff(env[name]) {
 			err = errors.Join(err, securityError(name))

@@ -327,11 +327,10 @@ func formatVoters(seeds []address, firstID int) string {
 	return strings.Join(voters, ",")
 }
 
-var hostOrdinalPattern = regexp.MustCompile(`^[^.]*[^.\d]([1-9]\d{0,2})(\.|$)`)
-
 // deriveNodeID returns a stable ID for a broker that Redpanda would number automatically: the number at the
 // end of its host name, or else a hash of its address. The controller rejects a duplicate.
 func deriveNodeID(rpc address) int {
+	hostOrdinalPattern := regexp.MustCompile(`^[^.]*[^.\d]([1-9]\d{0,2})(\.|$)`)
 	if m := hostOrdinalPattern.FindStringSubmatch(rpc.host); m != nil && net.ParseIP(rpc.host) == nil {
 		id, _ := strconv.Atoi(m[1])
 		return id

@@ -167,11 +167,12 @@ func lookupEnv(environ []string, name string) string {
 // resolveSecretFiles replaces the KAFKA_SSL_*_FILENAME and *_CREDENTIALS variables, which name
 // files in dir, with the corresponding *_LOCATION paths and *_PASSWORD values.
 func resolveSecretFiles(environ []string, dir string) ([]string, error) {
+	pattern := regexp.MustCompile(`^(KAFKA_SSL_(?:KEY|KEYSTORE|TRUSTSTORE))_(FILENAME|CREDENTIALS)$`)
 	resolved := make([]string, 0, len(environ))
 	for _, kv := range environ {
 		name, file, _ := strings.Cut(kv, "=")
-		target, isFile := secretTargetVariable(name)
-		if !isFile || file == "" {
+		match := pattern.FindStringSubmatch(name)
+		if match == nil || file == "" {
 			resolved = append(resolved, kv)
 			continue
 		}
@@ -186,28 +187,15 @@ func resolveSecretFiles(environ []string, dir string) ([]string, error) {
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", name, err)
 		}
-		if strings.HasSuffix(target, "_PASSWORD") {
+		target := match[1] + "_LOCATION"
+		if match[2] == "CREDENTIALS" {
+			target = match[1] + "_PASSWORD"
 			value = strings.TrimRight(string(content), "\r\n")
 		}
 		resolved = append(resolved, target+"="+value)
 	}
 	return resolved, nil
 }
-
-// secretTargetVariable maps a *_FILENAME or *_CREDENTIALS variable to the *_LOCATION or *_PASSWORD
-// variable that replaces it.
-func secretTargetVariable(name string) (target string, ok bool) {
-	m := secretFileVariablePattern.FindStringSubmatch(name)
-	switch {
-	case m == nil:
-		return "", false
-	case m[2] == "FILENAME":
-		return m[1] + "_LOCATION", true
-	}
-	return m[1] + "_PASSWORD", true
-}
-
-var secretFileVariablePattern = regexp.MustCompile(`^(KAFKA_SSL_(?:KEY|KEYSTORE|TRUSTSTORE))_(FILENAME|CREDENTIALS)$`)
 
 // parseInitialTopics parses a comma-separated list of name[:partitions[:replicas[:cleanup.policy]]].
 // source names the flag or variable in errors.

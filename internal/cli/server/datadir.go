@@ -28,10 +28,9 @@ type mount struct {
 	anonymous bool
 }
 
-var anonymousVolumePattern = regexp.MustCompile(`/volumes/[0-9a-f]{64}(/_data)?$`)
-
 // parseMounts parses the content of /proc/self/mountinfo.
 func parseMounts(text string) (mounts []mount) {
+	anonymousVolumePattern := regexp.MustCompile(`/volumes/[0-9a-f]{64}(/_data)?$`)
 	for line := range strings.Lines(text) {
 		if f := strings.Fields(line); len(f) > 5 {
 			mounts = append(mounts, mount{

@@ -33,18 +33,17 @@ type imageEnv struct {
 	published  map[string]broker.PublishedAddress // See broker.Options.Published.
 }
 
-// serviceLinkPattern matches the variables that Kubernetes injects for a Service named kafka*.
-var serviceLinkPattern = regexp.MustCompile(
-	`^KAFKA_(\w+_)?(SERVICE_(HOST|PORT\w*)=|PORT=(tcp|udp)://|PORT_\d+_(TCP|UDP))`)
-
-// scriptVariablePattern matches variables that configure only the JVM or an image's scripts.
-var scriptVariablePattern = regexp.MustCompile(
-	`^KAFKA_(ENABLE_KRAFT|KRAFT_(ENABLED|MODE|VERSION)|JMX_\w+|JVM_OPTS|` +
-		`(VOLUME|BASE|CONF|DATA)_DIR|CLIENT_(LISTENER_NAME|SASL_MECHANISM)|ZOOKEEPER_(USER|PASSWORD|PROTOCOL|TLS_\w+))=`)
-
 func newImageEnv(root string, environ []string) *imageEnv {
 	e := &imageEnv{root: root, vars: map[string]string{}, derived: map[string]string{}}
 	e.published = map[string]broker.PublishedAddress{}
+	// serviceLinkPattern matches the variables that Kubernetes injects for a Service named kafka*.
+	serviceLinkPattern := regexp.MustCompile(
+		`^KAFKA_(\w+_)?(SERVICE_(HOST|PORT\w*)=|PORT=(tcp|udp)://|PORT_\d+_(TCP|UDP))`)
+	// scriptVariablePattern matches variables that configure only the JVM or an image's scripts.
+	scriptVariablePattern := regexp.MustCompile(
+		`^KAFKA_(ENABLE_KRAFT|KRAFT_(ENABLED|MODE|VERSION)|JMX_\w+|JVM_OPTS|` +
+			`(VOLUME|BASE|CONF|DATA)_DIR|CLIENT_(LISTENER_NAME|SASL_MECHANISM)|` +
+			`ZOOKEEPER_(USER|PASSWORD|PROTOCOL|TLS_\w+))=`)
 	for _, kv := range environ {
 		if !serviceLinkPattern.MatchString(kv) && !scriptVariablePattern.MatchString(kv) {
 			name, value, _ := strings.Cut(kv, "=")
@@ -127,12 +126,11 @@ func (e *imageEnv) translate(ctx context.Context, file []byte, overrides []strin
 	return e.translateBitnami()
 }
 
-// fileVariablePattern matches the variables whose value Bitnami's image reads from a file.
-var fileVariablePattern = regexp.MustCompile(
-	`^KAFKA_\w*(PASSWORDS?|USERS?|JAAS_CONFIG|CLUSTER_ID|INITIAL_CONTROLLERS)_FILE$`)
-
 // readFileVariables replaces NAME_FILE variables with NAME, set to the content of the file.
 func (e *imageEnv) readFileVariables() error {
+	// fileVariablePattern matches the variables whose value Bitnami's image reads from a file.
+	fileVariablePattern := regexp.MustCompile(
+		`^KAFKA_\w*(PASSWORDS?|USERS?|JAAS_CONFIG|CLUSTER_ID|INITIAL_CONTROLLERS)_FILE$`)
 	for _, name := range slices.Sorted(maps.Keys(e.vars)) {
 		// A config provider reads its password.file itself.
 		if !fileVariablePattern.MatchString(name) || strings.Contains(name, "_CONFIG_PROVIDERS_") {

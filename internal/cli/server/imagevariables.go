@@ -24,10 +24,12 @@ const (
 
 // otherVariablePattern matches the MINIKAFKA_* variables that are not translated: those of the other commands,
 // those of tests, and those that Kubernetes and `docker run --link` inject for a service named minikafka*.
-var otherVariablePattern = regexp.MustCompile(
-	`^MINIKAFKA_((APPLY|CONFIG|FEATURES|REDPANDA_ARGS|BROKERS|COMMAND_CONFIG|PROFILE|BACKUP_URL|LOCK_TOKEN|` +
-		`SCHEMA_REGISTRY_(URL|TOKEN|USER_INFO)|TEST_\w+)=|` +
-		`(\w+_)?(SERVICE_(HOST|PORT\w*)=|PORT=(tcp|udp)://|PORT_\d+_(TCP|UDP)|NAME=/|ENV_))`)
+func otherVariablePattern() *regexp.Regexp {
+	return regexp.MustCompile(
+		`^MINIKAFKA_((APPLY|CONFIG|FEATURES|REDPANDA_ARGS|BROKERS|COMMAND_CONFIG|PROFILE|BACKUP_URL|LOCK_TOKEN|` +
+			`SCHEMA_REGISTRY_(URL|TOKEN|USER_INFO)|TEST_\w+)=|` +
+			`(\w+_)?(SERVICE_(HOST|PORT\w*)=|PORT=(tcp|udp)://|PORT_\d+_(TCP|UDP)|NAME=/|ENV_))`)
+}
 
 // ownVariables returns the config that replaces each of the image's own variables where they do not apply.
 func ownVariables() map[string]string {
@@ -42,7 +44,7 @@ func ownVariables() map[string]string {
 
 // isOwnValue reports whether one of the image's own variables is set, and not by Kubernetes for a service.
 func isOwnValue(name, value string) bool {
-	return value != "" && !otherVariablePattern.MatchString(name+"="+value)
+	return value != "" && !otherVariablePattern().MatchString(name+"="+value)
 }
 
 // checkOwnVariablesApply rejects the image's own variables for a command that does not translate them.
@@ -60,9 +62,10 @@ func (s *serverFlags) checkOwnVariablesApply() error {
 // deployment for another image depends on tolerance.
 func (e *imageEnv) checkVariableNames() error {
 	known := slices.Sorted(maps.Keys(ownVariables()))
+	isOther := otherVariablePattern().MatchString
 	for _, name := range slices.Sorted(maps.Keys(e.vars)) {
 		isRead := slices.Contains(known, name) ||
-			otherVariablePattern.MatchString(name+"="+e.vars[name]) ||
+			isOther(name+"="+e.vars[name]) ||
 			strings.Contains(e.references, ":"+name+"}")
 		if strings.HasPrefix(name, "MINIKAFKA_") && !isRead {
 			return fmt.Errorf("unknown variable %s: use %s or %s; a minikafka.* config needs the prefix KAFKA_",

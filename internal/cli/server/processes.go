@@ -65,10 +65,6 @@ func isBrokerCommandLine(name string, args []string) bool {
 		slices.Contains([]string{"server", "container", "dev"}, args[0])
 }
 
-// brokerStartPattern matches the commands that start a broker in the image.
-var brokerStartPattern = regexp.MustCompile(`/docker/(run|launch)\b|(^|\s|kafka)/run\.sh|start-kafka\.sh|` +
-	`kafka-server-start|redpanda\s+start|minikafka\s+(container|server|dev)\b`)
-
 // expectsBroker reports whether a broker runs in this container, or the container's command starts one, directly
 // or in a script that it names. That broker may not have started yet, or may have exited.
 func expectsBroker(proc string) bool {
@@ -81,6 +77,9 @@ func expectsBroker(proc string) bool {
 			command += "\n" + string(script)
 		}
 	}
+	// brokerStartPattern matches the commands that start a broker in the image.
+	brokerStartPattern := regexp.MustCompile(`/docker/(run|launch)\b|(^|\s|kafka)/run\.sh|start-kafka\.sh|` +
+		`kafka-server-start|redpanda\s+start|minikafka\s+(container|server|dev)\b`)
 	return args == nil || brokerStartPattern.MatchString(command) || len(findBrokerProcesses(proc)) > 0
 }
 
