@@ -35,14 +35,14 @@ func main() {
 	}
 	name := filepath.Base(os.Args[0])
 	server.ExecShell(name)
-	cmd := commandForProgram(name, os.Args[1:])
+	cmd, args := commandForProgram(name, os.Args[1:])
 	// Calling SetOut needlessly would also redirect cobra's usage messages from stderr.
 	if out := logguard.Terminal(os.Stdout); out != os.Stdout {
 		cmd.SetOut(out)
 	}
 	execute := cmd.Execute
 	if cmd.Name() == "minikafka" {
-		execute = func() error { return cli.Execute(cmd, os.Args[1:]) }
+		execute = func() error { return cli.Execute(cmd, args) }
 	}
 	if err := execute(); err != nil {
 		if err.Error() != "" { // The message is empty if the tool already printed the error.
@@ -94,33 +94,35 @@ func isToolSubcommand(program, arg string) bool {
 
 // commandForProgram returns the Kafka tool or the image's program with the given name, or the root command
 // if there is none. The .sh suffix is optional: Apache Kafka's scripts have it and Confluent's do not.
-func commandForProgram(name string, args []string) *cobra.Command {
+// unparsed is args without the flags that the command has already parsed.
+func commandForProgram(name string, args []string) (_ *cobra.Command, unparsed []string) {
 	if cmd := server.ImageProgram(name, version); cmd != nil {
-		return cmd
+		return cmd, args
 	}
 	tool, ok := kafkaTools()[strings.TrimSuffix(name, ".sh")]
-	if !ok && startsBroker(args) {
-		// The flags of the client commands allocate 1 MB, which causes a garbage collection during startup.
-		return server.RootCommand(version)
-	}
 	if !ok {
-		return rootCommand()
+		// The flags of the client commands allocate 1 MB, which causes a garbage collection during startup.
+		if cmd, startsBroker := parseBrokerCommand(args); startsBroker {
+			return cmd.Root(), strings.Fields(cmd.CommandPath())[1:]
+		}
+		return rootCommand(), args
 	}
 	cmd := tool()
 	_, arguments, _ := strings.Cut(cmd.Use, " ")
 	cmd.Use = strings.TrimSpace(name + " " + arguments)
 	cmd.SilenceUsage, cmd.SilenceErrors = true, true
-	return cmd
+	return cmd, args
 }
 
-// startsBroker reports whether args are valid flags of the root, dev or server command.
-// It is false for --help, --version and usage errors, whose output needs every command.
-func startsBroker(args []string) bool {
+// parseBrokerCommand returns the root, dev, server or container command with the flags of args parsed.
+// ok is false for other commands, and for --help, --version and usage errors, whose output needs every command.
+func parseBrokerCommand(args []string) (_ *cobra.Command, ok bool) {
 	cmd, flags, err := server.RootCommand(version).Find(args)
-	if err != nil || !slices.Contains([]string{"minikafka", "minikafka dev", "minikafka server"}, cmd.CommandPath()) {
-		return false
+	paths := []string{"minikafka", "minikafka dev", "minikafka server", "minikafka container"}
+	if err != nil || !slices.Contains(paths, cmd.CommandPath()) {
+		return nil, false
 	}
-	return cmd.ParseFlags(flags) == nil && cmd.Flags().NArg() == 0
+	return cmd, cmd.ParseFlags(flags) == nil && cmd.Flags().NArg() == 0
 }
 
 func rootCommand() *cobra.Command {

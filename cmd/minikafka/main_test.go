@@ -10,6 +10,8 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/stretchr/testify/require"
+
+	"minikafka/internal/cli"
 )
 
 func TestVersionCommandPrintsVersion(t *testing.T) {
@@ -24,19 +26,21 @@ func TestVersionCommandPrintsVersion(t *testing.T) {
 func TestProgramNameSelectsKafkaTool(t *testing.T) {
 	for name := range kafkaTools() {
 		for _, programName := range []string{name, name + ".sh"} {
-			cmd := commandForProgram(programName, nil)
+			cmd, _ := commandForProgram(programName, nil)
 			require.Equal(t, programName, cmd.Name())
 			require.Nil(t, cmd.Flags().Lookup("listen"), "a tool must not have the server's flags")
 		}
 	}
-	require.Equal(t, "minikafka", commandForProgram("minikafka", nil).Name())
-	require.Equal(t, "minikafka", commandForProgram("broker", nil).Name())
+	for _, programName := range []string{"minikafka", "broker"} {
+		cmd, _ := commandForProgram(programName, nil)
+		require.Equal(t, "minikafka", cmd.Name())
+	}
 }
 
 func TestKafkaServerStartValidatesArguments(t *testing.T) {
 	properties := filepath.Join(t.TempDir(), "server.properties")
 	require.NoError(t, os.WriteFile(properties, []byte("num.partitions=2\n"), 0o600))
-	start := commandForProgram("kafka-server-start.sh", nil)
+	start, _ := commandForProgram("kafka-server-start.sh", nil)
 	start.SetArgs([]string{properties, "--override", "log.retention.ms=abc"})
 	require.ErrorContains(t, start.Execute(), "Invalid value abc for configuration log.retention.ms")
 	start.SetArgs([]string{})
@@ -59,6 +63,9 @@ func TestClientCommandsAreOmittedOnlyWhenBrokerStarts(t *testing.T) {
 		"--data-dir topic --listen :9092":    false,
 		"server --config server.properties":  false,
 		"dev --nodes 3":                      false,
+		"container --log-level debug":        false,
+		"container --help":                   true,
+		"dev --nodes three":                  true,
 		"--help":                             true,
 		"-h":                                 true,
 		"--version":                          true,
@@ -76,8 +83,28 @@ func TestClientCommandsAreOmittedOnlyWhenBrokerStarts(t *testing.T) {
 		"storage random-uuid":                true,
 		"config check --config a.properties": true,
 	} {
-		commands := commandForProgram("minikafka", strings.Fields(args)).Commands()
-		hasTopic := slices.ContainsFunc(commands, func(c *cobra.Command) bool { return c.Name() == "topic" })
+		cmd, _ := commandForProgram("minikafka", strings.Fields(args))
+		hasTopic := slices.ContainsFunc(cmd.Commands(), func(c *cobra.Command) bool { return c.Name() == "topic" })
 		require.Equal(t, wantClientCommands, hasTopic, "minikafka %s", args)
+	}
+}
+
+func TestBrokerFlagsAreParsedOnce(t *testing.T) {
+	for args, wantCommand := range map[string]string{
+		"--override a=1":           "",
+		"dev --override a=1":       "dev",
+		"--override a=1 server":    "server",
+		"container --override a=1": "container",
+	} {
+		root, unparsed := commandForProgram("minikafka", strings.Fields(args))
+		var overrides []string
+		cmd, _, err := root.Find(strings.Fields(wantCommand))
+		require.NoError(t, err)
+		cmd.RunE = func(cmd *cobra.Command, _ []string) (err error) {
+			overrides, err = cmd.Flags().GetStringArray("override")
+			return err
+		}
+		require.NoError(t, cli.Execute(root, unparsed), args)
+		require.Equal(t, []string{"a=1"}, overrides, args)
 	}
 }

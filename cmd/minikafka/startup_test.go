@@ -7,7 +7,9 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -130,4 +132,28 @@ func TestStartsFastWithLowMemoryAndShutsDownCleanly(t *testing.T) {
 	require.Less(t, latencies[0], time.Second,
 		"the fastest startup was too slow; startup is blocking on a timer or I/O")
 	require.Less(t, sizes[3], maxIdleRSSKiB)
+}
+
+// Every start pays for package initialization, mostly in page faults. The first garbage collection begins below
+// 4 MiB and costs as much as another 1 MiB, and the libraries' initialization already allocates 1.2 MiB.
+func TestPackageInitializationAllocatesLittle(t *testing.T) {
+	testtier.NoRace(t) // The race detector changes the sizes of allocations.
+	const maxBytes = 256 << 10
+	self, err := os.Executable()
+	require.NoError(t, err)
+	cmd := exec.Command(self, "-test.run=^$")
+	cmd.Env = append(os.Environ(), "GODEBUG=inittrace=1")
+	trace, err := cmd.CombinedOutput()
+	require.NoError(t, err, string(trace))
+	var total int
+	var packages string
+	for _, match := range regexp.MustCompile(`(?m)^init (minikafka/\S+) .* (\d+) bytes`).FindAllSubmatch(trace, -1) {
+		size, err := strconv.Atoi(string(match[2]))
+		require.NoError(t, err)
+		total += size
+		packages += fmt.Sprintf("%s: %d bytes\n", match[1], size)
+	}
+	t.Logf("%stotal: %d bytes", packages, total)
+	require.Positive(t, total)
+	require.Less(t, total, maxBytes, "build large tables and compile regular expressions when they are first used")
 }
