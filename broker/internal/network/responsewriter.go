@@ -164,12 +164,12 @@ func (w *responseWriter) sendRecordsChunked(src protocol.RecordSource, offset in
 	defer putBuffer(b)
 	for size := src.Size(); offset < size; {
 		chunk := b[:min(len(b), size-offset)]
-		readStart := w.diskWaits.startRead()
+		readStart, ioWaits := w.diskWaits.startRead()
 		start := w.timer.start()
 		if err := reader.ReadChunk(chunk, offset); err != nil {
 			return err
 		}
-		w.diskWaits.recordRead(time.Since(readStart), len(chunk))
+		w.diskWaits.recordRead(time.Since(readStart), ioWaits, len(chunk))
 		w.timer.stop(start)
 		offset += len(chunk)
 		if err := w.send(chunk, offset < size); err != nil {
@@ -231,9 +231,9 @@ func (w *responseWriter) sendBytes(fd int) error {
 }
 
 func (w *responseWriter) sendFile(fd int) error {
-	start := w.diskWaits.startRead()
+	start, ioWaits := w.diskWaits.startRead()
 	n, err := sysSendfile(fd, w.file, &w.offset, w.remaining)
-	w.diskWaits.recordRead(time.Since(start), max(n, 0))
+	w.diskWaits.recordRead(time.Since(start), ioWaits, max(n, 0))
 	if err != nil {
 		return wrapSendError("sendfile", err)
 	}

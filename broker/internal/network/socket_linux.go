@@ -122,6 +122,14 @@ func sysSendfile(fd, file int, offset *int64, n int) (int, error) {
 	return unix.Sendfile(fd, file, offset, min(n, maxSendfileBytes))
 }
 
+// threadIOWaits returns the sum of the calling thread's sleeps and blocks read from disk, or 0 if it
+// is unknown. Preemption does not change it.
+func threadIOWaits() int {
+	var usage unix.Rusage
+	_ = unix.Getrusage(unix.RUSAGE_THREAD, &usage) // A failure leaves the counts at 0.
+	return int(usage.Nvcsw + usage.Inblock)
+}
+
 // sendQueueBytes returns the unsent and unacknowledged bytes in a socket's send queue, or -1 on
 // error.
 func sendQueueBytes(fd int) int {

@@ -11,7 +11,7 @@ import (
 )
 
 // On systems other than Linux, connections use package net and records are copied through memory.
-// rawTCPConn returns nil, so the system call stubs are never called.
+// rawTCPConn returns nil, so the stubs of the socket calls are never called.
 
 // refuseConnections does nothing outside Linux, so clients wait in the accept backlog during
 // startup.
@@ -23,5 +23,6 @@ func rawTCPConn(net.Conn) syscall.RawConn              { return nil }
 func sysRead(int, []byte) (int, error)                 { return 0, errors.ErrUnsupported }
 func sysSend(int, []byte, bool) (int, error)           { return 0, errors.ErrUnsupported }
 func sysSendfile(int, int, *int64, int) (int, error)   { return 0, errors.ErrUnsupported }
+func threadIOWaits() int                               { return 0 }
 func sendQueueBytes(int) int                           { return -1 }
 func pollPeerState(int) peerState                      { return peerOpen }
