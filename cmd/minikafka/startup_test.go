@@ -134,8 +134,8 @@ func TestStartsFastWithLowMemoryAndShutsDownCleanly(t *testing.T) {
 	require.Less(t, sizes[3], maxIdleRSSKiB)
 }
 
-// Every start pays for package initialization, mostly in page faults. The first garbage collection begins below
-// 4 MiB and costs as much as another 1 MiB, and the libraries' initialization already allocates 1.2 MiB.
+// Every start pays for package initialization, mostly in page faults. A start also allocates only slightly less
+// than the amount that triggers the first garbage collection, which adds a tenth to its CPU time.
 func TestPackageInitializationAllocatesLittle(t *testing.T) {
 	testtier.NoRace(t) // The race detector changes the sizes of allocations.
 	const maxBytes = 256 << 10
@@ -148,6 +148,9 @@ func TestPackageInitializationAllocatesLittle(t *testing.T) {
 	var total int
 	var packages string
 	for _, match := range regexp.MustCompile(`(?m)^init (minikafka/\S+) .* (\d+) bytes`).FindAllSubmatch(trace, -1) {
+		if string(match[1]) == "minikafka/cmd/minikafka" {
+			continue // Its variables belong to the tests.
+		}
 		size, err := strconv.Atoi(string(match[2]))
 		require.NoError(t, err)
 		total += size
