@@ -91,9 +91,14 @@ func (t traffic) workload() workload {
 	w := workload{name: t.name(), cluster: true, fullOnly: true, bytes: 50_000_000, run: t.run}
 	if t.rate == unthrottled {
 		w.bytesPerSecond = 600_000_000 // The sum over three replicas.
+	} else if t.writesMuch() {
+		w.bytesPerSecond = int64(t.rate) * clusterSize * 550
 	}
 	return w
 }
+
+// writesMuch reports whether the writeback of a run's records would disturb the next run.
+func (t traffic) writesMuch() bool { return t.rate == unthrottled || t.rate > 2000 }
 
 // name returns the workload name, such as "application: 100 partitions, 2000 records/s, lz4, durable".
 func (t traffic) name() string {
@@ -132,8 +137,7 @@ func (t traffic) run(c *target, e *environment) (metricValues, resourceUsage, er
 		return nil, resourceUsage{}, err
 	}
 	v, u, err := t.measure(c, e, topic, func() error { return sleep(e.duration) })
-	if t.rate == unthrottled {
-		// Writeback of this run's records would disturb the next run.
+	if t.writesMuch() {
 		err = errors.Join(err, c.deleteReusedTopic())
 	}
 	return v, u, err
@@ -272,13 +276,16 @@ func (r *trafficRun) produceUnthrottled(ctx context.Context, cl *kgo.Client, sto
 	}
 }
 
+// sendInterval is the resolution of the schedule. At high rates, a sleep for each record would occupy a CPU.
+const sendInterval = 500 * time.Microsecond
+
 // produceAtRate uses the producers in turn. See sendAtRate for why it does not use a timer.
 func (r *trafficRun) produceAtRate(ctx context.Context, producers []*kgo.Client, stop *atomic.Bool) {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	_ = unix.Prctl(unix.PR_SET_TIMERSLACK, 1, 0, 0, 0)
 	for i := 0; !stop.Load() && ctx.Err() == nil; i++ {
-		due := time.Duration(i) * time.Second / time.Duration(r.rate)
+		due := (time.Duration(i) * time.Second / time.Duration(r.rate)).Truncate(sendInterval)
 		sleepUntil(r.start.Add(due))
 		r.sends = append(r.sends, delivery{due, time.Since(r.start)})
 		r.produce(ctx, producers[i%len(producers)], due)
@@ -324,8 +331,11 @@ func (r *trafficRun) summarize(from, to time.Duration, u resourceUsage) metricVa
 		v = latencyValues(latenciesMs, u)
 		v[senderP99] = latencyValues(delaysMs(r.sends, from, to), u)[p99]
 	}
+	if r.rate != unthrottled {
+		v[deliveredShare] = 100 * float64(received) / (to - from).Seconds() / float64(r.rate)
+	}
 	v[brokerCores] = u.brokerCPU / u.seconds
-	v[hostUsage] = 100 * (u.brokerCPU + u.clientCPU) / u.seconds / float64(runtime.NumCPU())
+	v[hostUsage] = u.hostPercent()
 	return v
 }
 

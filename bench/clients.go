@@ -6,9 +6,11 @@ import (
 	"fmt"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"runtime"
 	"slices"
 	"strconv"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -147,18 +149,21 @@ func endToEndLatency(rate int) runFunc {
 	}
 }
 
-// latencyValues sorts latenciesMs in place and returns its percentiles and the broker CPU time per
-// record.
+// latencyValues returns the percentiles and growth of latenciesMs, and the broker CPU time per record.
+// latenciesMs must be in the order of arrival, and is sorted in place.
 func latencyValues(latenciesMs []float64, u resourceUsage) metricValues {
+	third := max(1, len(latenciesMs)/3)
+	growth := median(latenciesMs[len(latenciesMs)-third:]) / median(latenciesMs[:third])
 	slices.Sort(latenciesMs)
 	quantile := func(q float64) float64 {
 		return latenciesMs[min(len(latenciesMs)-1, int(q*float64(len(latenciesMs))))]
 	}
 	return metricValues{
-		p50:          quantile(0.5),
-		p99:          quantile(0.99),
-		p999:         quantile(0.999),
-		cpuPerRecord: u.brokerCPU / float64(len(latenciesMs)) * 1e6,
+		p50:           quantile(0.5),
+		p99:           quantile(0.99),
+		p999:          quantile(0.999),
+		cpuPerRecord:  u.brokerCPU / float64(len(latenciesMs)) * 1e6,
+		latencyGrowth: growth,
 	}
 }
 
@@ -204,18 +209,41 @@ func javaProducerPerfTest(size, count int) runFunc {
 		if err := c.createTopic(topic, 1); err != nil {
 			return nil, resourceUsage{}, err
 		}
-		u, err := measureUsage(c, func() error {
-			return e.runKafkaTool("org.apache.kafka.tools.ProducerPerformance", "--topic", topic, "--num-records",
-				strconv.Itoa(count),
-				"--record-size", strconv.Itoa(size), "--throughput", "-1", "--bootstrap-server", c.addr)
+		args := []string{
+			"--bootstrap-server", c.addr, "--topic", topic, "--num-records", strconv.Itoa(count),
+			"--record-size", strconv.Itoa(size), "--throughput", "-1",
+		}
+		var out string
+		u, err := measureUsage(c, func() (err error) {
+			out, err = e.runKafkaTool("org.apache.kafka.tools.ProducerPerformance", args...)
+			return err
 		})
 		if err != nil {
 			return nil, u, err
 		}
+		summary, recordsPerSecond, err := parseProducerSummary(out, count)
+		if err != nil {
+			return nil, u, err
+		}
+		u.toolOutput = fmt.Sprintf("$ kafka-producer-perf-test.sh %s\n%s", strings.Join(args, " "), summary)
 		v := transferMetrics(u, int64(size)*int64(count))
-		v[recordRate] = float64(count) / u.seconds / 1e3
+		// The tool's own rate excludes the start of its JVM.
+		v[recordRate] = recordsPerSecond / 1e3
+		v[throughput] = recordsPerSecond * float64(size) / 1e6
 		return v, u, c.deleteTopic(topic)
 	}
+}
+
+// parseProducerSummary returns the summary line of kafka-producer-perf-test and the rate in it. It fails unless
+// count records were sent, because the tool exits with status 0 after failed sends.
+func parseProducerSummary(out string, count int) (line string, recordsPerSecond float64, err error) {
+	match := regexp.MustCompile(fmt.Sprintf(`(?m)^%d records sent, ([\d.]+) records/sec.*99\.9th.*$`, count)).
+		FindStringSubmatch(out)
+	if match == nil {
+		return "", 0, fmt.Errorf("kafka-producer-perf-test printed no summary of %d records:\n%s", count, out)
+	}
+	recordsPerSecond, err = strconv.ParseFloat(match[1], 64)
+	return match[0], recordsPerSecond, err
 }
 
 // javaConsumerPerfTest runs kafka-consumer-perf-test.
@@ -227,9 +255,10 @@ func javaConsumerPerfTest(size, count int) runFunc {
 			return nil, resourceUsage{}, err
 		}
 		u, err := measureUsage(c, func() error {
-			return e.runKafkaTool("org.apache.kafka.tools.ConsumerPerformance", "--topic", topic, "--num-records",
+			_, err := e.runKafkaTool("org.apache.kafka.tools.ConsumerPerformance", "--topic", topic, "--num-records",
 				strconv.Itoa(count),
 				"--group", topic, "--bootstrap-server", c.addr)
+			return err
 		})
 		if err != nil {
 			return nil, u, err
@@ -240,17 +269,17 @@ func javaConsumerPerfTest(size, count int) runFunc {
 	}
 }
 
-// runKafkaTool runs an Apache Kafka tool and waits for it to exit.
-func (e *environment) runKafkaTool(class string, args ...string) error {
+// runKafkaTool runs an Apache Kafka tool and returns its output.
+func (e *environment) runKafkaTool(class string, args ...string) (string, error) {
 	java := []string{
-		"-Xmx512m", "-XX:+UseG1GC",
+		"-Xmx512m", "-XX:+UseG1GC", "-Duser.language=en",
 		"-Dlog4j2.configurationFile=" + filepath.Join(e.root, "compat-tests/harness/kafka/log4j2.properties"),
-		"-cp", filepath.Join(e.cache, "tools-4.3.1", "*"), class,
+		"-cp", filepath.Join(e.cache, "tools-4.4.0", "*"), class,
 	}
 	cmd := exec.Command("java", append(java, args...)...)
 	out, err := combinedOutput(cmd)
 	if err != nil {
-		return fmt.Errorf("%s: %w\n%s", class, err, out)
+		return "", fmt.Errorf("%s: %w\n%s", class, err, out)
 	}
-	return nil
+	return string(out), nil
 }

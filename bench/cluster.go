@@ -184,6 +184,16 @@ func (c *target) awaitNodes(count int) error {
 	return fmt.Errorf("timed out waiting for %s to list %d brokers", c.addr, count)
 }
 
+// awaitFollowers waits until all followers fetch partition 0 of a new topic, by appending a record. Those of
+// Apache Kafka can start a second late. It does nothing on a single node.
+func (c *target) awaitFollowers(topic string) error {
+	if len(c.peers) == 0 {
+		return nil
+	}
+	_, err := primePartitions(c, topic, 1)
+	return err
+}
+
 // replicaAssignment assigns every partition to all nodes. The preferred leader is c, or each node in turn
 // if balanced is set.
 func (c *target) replicaAssignment(partitions int32, balanced bool) []kmsg.CreateTopicsRequestTopicReplicaAssignment {
@@ -254,6 +264,9 @@ func produceLatency(rate int) runFunc {
 		if err := c.createTopic(topic, 1); err != nil {
 			return nil, resourceUsage{}, err
 		}
+		if err := c.awaitFollowers(topic); err != nil {
+			return nil, resourceUsage{}, err
+		}
 		warmupCount := rate
 		count := rate + int(float64(rate)*e.duration.Seconds())
 		latenciesMs := make([]float64, 0, count)
@@ -278,6 +291,10 @@ func produceLatency(rate int) runFunc {
 		if err != nil {
 			return nil, u, err
 		}
-		return latencyValues(latenciesMs[warmupCount:], u), u, c.deleteTopic(topic)
+		v := latencyValues(latenciesMs[warmupCount:], u)
+		// The measured time ends with the last acknowledgment.
+		v[deliveredShare] = 100 * e.duration.Seconds() / u.seconds
+		v[hostUsage] = u.hostPercent()
+		return v, u, c.deleteTopic(topic)
 	}
 }

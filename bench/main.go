@@ -96,6 +96,15 @@ type options struct {
 	duration     time.Duration     // Measured period of the workloads with a fixed rate.
 	backlogBytes int64
 	fsyncDelay   time.Duration
+
+	// pageSection.options sets these fields.
+	pageWarmup []runFunc
+	setup      runSetup
+}
+
+// smokeDefaults holds the defaults of the flags with -smoke.
+var smokeDefaults = map[string]string{
+	"runs": "1", "scale": "0.01", "duration": "300ms", "warmup": "0s", "quiet-wait": "0s",
 }
 
 func parseFlags(args []string) (options, error) {
@@ -124,7 +133,8 @@ func parseFlags(args []string) (options, error) {
 	f.StringVar(&o.dir, "dir", "", "directory for broker data, on the disk to measure (default ROOT/bench/.data)")
 	f.StringVar(&o.out, "out", "", "result path without extension (default ROOT/bench/results/DATE-COMMIT)")
 	f.DurationVar(&o.warmup, "warmup", 30*time.Second,
-		"duration of Apache Kafka's JIT warm-up; other brokers get a tenth")
+		"duration of Apache Kafka's JIT warm-up; other brokers get a tenth.\n"+
+			"With -page, its minimum on three nodes; the maximum for all brokers is twice as long")
 	f.DurationVar(&o.quietWait, "quiet-wait", 20*time.Second, "maximum wait for an idle host before each run")
 	f.StringVar(&o.profile, "profile", "",
 		"write CPU, heap, mutex and block profiles of minikafka to `directory` instead of comparing targets")
@@ -138,9 +148,9 @@ func parseFlags(args []string) (options, error) {
 	if err := o.parseTargets(*targets); err != nil {
 		return o, err
 	}
-	targetsSet := false
-	f.Visit(func(set *flag.Flag) { targetsSet = targetsSet || set.Name == "targets" })
-	if o.full && !targetsSet {
+	isSet := map[string]bool{}
+	f.Visit(func(set *flag.Flag) { isSet[set.Name] = true })
+	if o.full && !isSet["targets"] {
 		o.targets = append(o.targets, "kfake")
 	}
 	if o.profile != "" {
@@ -148,12 +158,14 @@ func parseFlags(args []string) (options, error) {
 	}
 	if o.smoke {
 		o.page = true
-		o.runs = 1
-		o.scale = 0.01
-		o.duration = 300 * time.Millisecond
-		o.backlogBytes = 50_000_000
-		o.warmup = 0
-		o.quietWait = 0
+		for name, value := range smokeDefaults {
+			if isSet[name] {
+				continue
+			}
+			if err := f.Set(name, value); err != nil {
+				return o, err
+			}
+		}
 	} else if o.page && (o.targets[0] != minikafkaTarget || !slices.Contains(o.targets, kafkaTarget)) {
 		return o, errors.New("-page needs -targets minikafka,kafka, optionally followed by NAME=PATH")
 	}

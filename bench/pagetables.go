@@ -1,12 +1,14 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 )
 
 // The names of the two targets that every page run has. Any other target is an older binary.
@@ -15,23 +17,37 @@ const minikafkaTarget, kafkaTarget = "minikafka", "kafka"
 // beforeTarget is the name that bench/run gives to the executable in $BEFORE.
 const beforeTarget = "before"
 
+// notMeasured replaces a value that the stored results lack.
+const notMeasured = "not measured"
+
+// pageRows returns the rows of all sections.
+func pageRows() (rows []pageRow) {
+	for _, s := range pageSections() {
+		rows = append(rows, s.rows...)
+	}
+	return rows
+}
+
 // generatedBlocks returns the text of each generated block, by document and block name.
 func (r *report) generatedBlocks() map[string]map[string]string {
 	page := map[string]string{
 		"run":         r.runDescription(),
-		"summary":     r.summaryTable(func(s summaryRow) string { return s.english }),
-		"targets":     r.comparisonTable(),
+		"summary":     r.summaryTable(false),
+		"targets":     r.goalTable(),
 		"kafka-ahead": r.kafkaAheadTable(),
 	}
-	for _, s := range pageSections() {
-		for _, table := range s.tables {
-			page[table.name] = r.resultTable(table, s)
-		}
+	tables := map[string][]pageRow{}
+	for _, row := range pageRows() {
+		tables[row.table] = append(tables[row.table], row)
 	}
+	for name, rows := range tables {
+		page[name] = r.resultTable(rows)
+	}
+	page[perfTestTable] = r.perfTestOutput() + page[perfTestTable]
 	return map[string]map[string]string{
 		"docs/performance.md": page,
 		"README.md":           {"summary": page["summary"]},
-		"README.zh.md":        {"summary": r.summaryTable(func(s summaryRow) string { return s.chinese })},
+		"README.zh.md":        {"summary": r.summaryTable(true)},
 	}
 }
 
@@ -73,89 +89,168 @@ func replaceBlock(text, name, content string) (string, error) {
 	return before + begin + "\n" + content + "\n" + end + after, nil
 }
 
+// completeResult returns the result with the given name, or nil if it is missing or has failed.
+func (r *report) completeResult(name string) *workloadResult {
+	if w := r.result(name); w != nil && w.Error == "" {
+		return w
+	}
+	return nil
+}
+
+// appendDistinct appends s to list unless it is empty or already there.
+func appendDistinct(list []string, s string) []string {
+	if s == "" || slices.Contains(list, s) {
+		return list
+	}
+	return append(list, s)
+}
+
+// runDescription lists the hosts and settings of the page's rows.
 func (r *report) runDescription() string {
+	var machines, javas, settings []string
 	var loads []float64
-	for _, w := range r.Results {
+	for _, row := range pageRows() {
+		w := r.completeResult(row.name())
+		if w == nil {
+			continue
+		}
+		machines = appendDistinct(machines, w.Setup.Machine)
+		javas = appendDistinct(javas, w.Setup.Java)
+		settings = appendDistinct(settings, "`"+w.Setup.Settings+"`")
 		for _, run := range w.Runs {
 			loads = append(loads, 100*run.BackgroundLoad)
 		}
 	}
-	var b strings.Builder
-	b.WriteString("| | |\n|---|---|\n")
-	fmt.Fprintf(&b, "| Commit | `%s` |\n", r.Commit)
-	fmt.Fprintf(&b, "| Start and duration | %s, %d s |\n", r.Date, r.Seconds)
-	fmt.Fprintf(&b, "| Host | %s |\n", r.Machine)
-	fmt.Fprintf(&b, "| Apache Kafka | %s |\n", r.Java)
-	fmt.Fprintf(&b, "| Settings | `%s` |\n", r.Settings)
-	fmt.Fprintf(&b, "| Host CPU in use at the start | %.0f %% |\n", 100*r.IdleLoad)
-	if len(loads) > 0 {
-		fmt.Fprintf(&b, "| Background CPU during the runs | median %.0f %%, maximum %.0f %% |\n",
-			median(loads), slices.Max(loads))
+	join := func(list []string) string { return cmp.Or(strings.Join(list, "; "), notMeasured) }
+	return fmt.Sprintf("| | |\n|---|---|\n| Host | %s |\n| Apache Kafka | %s |\n| Settings | %s |\n"+
+		"| Background CPU during the runs, %% | %s |\n",
+		join(machines), join(javas), join(settings), formatMedianAndRange(loads))
+}
+
+// hidesLatency reports whether the metric is a latency of a saturated target. w may be nil.
+func (w *workloadResult) hidesLatency(target, metric string) bool {
+	return (metric == p50 || metric == p99) && w.saturated(target)
+}
+
+// publishedSamples is like samples, but returns nil for the latency of a saturated target.
+func (w *workloadResult) publishedSamples(target, metric string) []float64 {
+	if w.hidesLatency(target, metric) {
+		return nil
 	}
-	b.WriteString("| All values and ranges | [report](../bench/results/performance.md), " +
-		"[JSON](../bench/results/performance.json) |\n")
-	return b.String()
+	return w.samples(target, metric)
 }
 
-// olderBinaries returns the targets that were given as NAME=PATH.
-func (r *report) olderBinaries() []string {
-	return slices.DeleteFunc(slices.Clone(r.Targets), func(name string) bool {
-		return name == minikafkaTarget || name == kafkaTarget
-	})
-}
-
-// median returns the median of a metric, and false if it was not measured.
-func (r *report) median(workload, target, metric string) (float64, bool) {
-	samples := r.result(workload).samples(target, metric)
-	return median(samples), len(samples) > 0
-}
-
-// cell formats the median of a metric.
-func (r *report) cell(workload, target, metric string) string {
-	if x, ok := r.median(workload, target, metric); ok {
-		return formatNumber(x)
+// cell formats the median and range of a metric. w may be nil.
+func (w *workloadResult) cell(target, metric string) string {
+	if w.hidesLatency(target, metric) {
+		return "saturated"
 	}
-	return "–"
+	if samples := w.samples(target, metric); len(samples) > 0 {
+		return formatMedianAndRange(samples)
+	}
+	return notMeasured
+}
+
+// formatRatios formats the median and range of ratios.
+func formatRatios(ratios []float64) string {
+	if len(ratios) == 0 {
+		return "–"
+	}
+	digits := 2
+	if median(ratios) < 0.1 {
+		digits = 3
+	}
+	return fmt.Sprintf("%.*f (%.*f–%.*f)",
+		digits, median(ratios), digits, slices.Min(ratios), digits, slices.Max(ratios))
+}
+
+// targetLabel returns the name of a target in the documentation.
+func targetLabel(name string) string {
+	switch name {
+	case minikafkaTarget:
+		return "Mini Kafka"
+	case kafkaTarget:
+		return "Apache Kafka"
+	}
+	return "`" + name + "`"
+}
+
+// comparedTargets returns the targets other than Mini Kafka that have run one of the rows.
+func (r *report) comparedTargets(rows []pageRow) (names []string) {
+	for _, row := range rows {
+		if w := r.completeResult(row.name()); w != nil {
+			for _, run := range w.Runs {
+				names = appendDistinct(names, run.Target)
+			}
+		}
+	}
+	return slices.DeleteFunc(names, func(name string) bool { return name == minikafkaTarget })
 }
 
 // resultTable shows each metric of Mini Kafka, and of each other target with the ratio to it.
-func (r *report) resultTable(table pageTable, s pageSection) string {
-	others := append([]string{kafkaTarget}, r.olderBinaries()...)
+func (r *report) resultTable(rows []pageRow) string {
+	others := r.comparedTargets(rows)
 	var b strings.Builder
-	b.WriteString("| Workload | Metric | Mini Kafka | Apache Kafka | Ratio |")
-	for _, name := range others[1:] {
-		fmt.Fprintf(&b, " `%s` | Ratio |", name)
+	b.WriteString("| Workload | Metric | Mini Kafka |")
+	for _, name := range others {
+		fmt.Fprintf(&b, " %s | Ratio |", targetLabel(name))
 	}
 	fmt.Fprintf(&b, "\n|---|---|--:|%s\n", strings.Repeat("--:|--:|", len(others)))
-	for _, row := range table.rows {
-		name := resultName(row.workload, s.fsyncDelay)
-		w := r.result(name)
-		label := rowLabel(name) + w.noisyRunsMarker()
-		if w == nil || w.Error != "" {
-			label += " (incomplete)"
-		}
+	for _, row := range rows {
+		w := r.completeResult(row.name())
+		label := row.label + w.noisyRunsMarker()
 		for _, metric := range row.metrics {
-			fmt.Fprintf(&b, "| %s | %s | %s |", label, metricLabel(metric), r.cell(name, minikafkaTarget, metric))
+			fmt.Fprintf(&b, "| %s | %s | %s |", label, metricLabel(metric), w.cell(minikafkaTarget, metric))
 			for _, other := range others {
-				ratio := "–"
-				if x := medianRatio(w.samples(minikafkaTarget, metric), w.samples(other, metric)); x != 0 {
-					ratio = fmt.Sprintf("%.2f", x)
-				}
-				fmt.Fprintf(&b, " %s | %s |", r.cell(name, other, metric), ratio)
+				ratios := pairRatios(w.publishedSamples(minikafkaTarget, metric), w.publishedSamples(other, metric))
+				fmt.Fprintf(&b, " %s | %s |", w.cell(other, metric), formatRatios(ratios))
 			}
 			b.WriteString("\n")
 			label = ""
 		}
 	}
+	return b.String() + r.tableNotes(rows)
+}
+
+// tableNotes states the commit and warm-up of the rows. If these differ, each note names its rows.
+func (r *report) tableNotes(rows []pageRow) string {
+	var notes []string
+	labels := map[string][]string{}
+	for _, row := range rows {
+		if w := r.completeResult(row.name()); w != nil {
+			note := w.describeRun()
+			notes = appendDistinct(notes, note)
+			labels[note] = append(labels[note], row.label)
+		}
+	}
+	var b strings.Builder
+	for _, note := range notes {
+		if len(notes) > 1 {
+			note += " Rows: " + strings.Join(labels[note], "; ") + "."
+		}
+		fmt.Fprintf(&b, "\n<sub>%s</sub>\n", note)
+	}
 	return b.String()
 }
 
-// rowLabel removes the parts of a workload name that its table's heading conveys or that -scale changes.
-func rowLabel(name string) string {
-	for _, prefix := range []string{"application: ", "three replicas: ", "live traffic: "} {
-		name = strings.TrimPrefix(name, prefix)
+// describeRun returns sentences with the commit, date, other executables and warm-up of a result.
+func (w *workloadResult) describeRun() string {
+	text := fmt.Sprintf("Commit `%s`, %s.", w.Setup.Commit, w.Date)
+	if w.Setup.Builds != "" {
+		text += " " + w.Setup.Builds + "."
 	}
-	return strings.TrimSuffix(name, ", 1 GB a run")
+	var warmups []string
+	for _, warmup := range w.Warmups {
+		outcome := "level"
+		if !warmup.Level {
+			outcome = "**not level**"
+		}
+		warmups = append(warmups, fmt.Sprintf("%s %d s (%s)", targetLabel(warmup.Target), warmup.Seconds, outcome))
+	}
+	if len(warmups) > 0 {
+		text += " Warm-up: " + strings.Join(warmups, ", ") + "."
+	}
+	return text
 }
 
 func metricLabel(metric string) string {
@@ -170,129 +265,165 @@ func metricLabel(metric string) string {
 	return metric
 }
 
-// kafkaAheadTable lists every value of the page in which Apache Kafka's median is better.
+// perfTestOutput quotes the command line and summary of each broker's run with the median rate.
+func (r *report) perfTestOutput() string {
+	w := r.completeResult(perfTestTable + "/" + perfTestLabel)
+	var b strings.Builder
+	for _, target := range []string{minikafkaTarget, kafkaTarget} {
+		runs := w.runsOf(target)
+		if len(runs) == 0 {
+			continue
+		}
+		slices.SortFunc(runs, func(a, b runResult) int {
+			return cmp.Compare(a.Values[recordRate], b.Values[recordRate])
+		})
+		fmt.Fprintf(&b, "%s:\n\n```text\n%s\n```\n\n", targetLabel(target), runs[len(runs)/2].Output)
+	}
+	return b.String()
+}
+
+// kafkaAheadTable lists every value of the page in which Apache Kafka is better.
 func (r *report) kafkaAheadTable() string {
 	var b strings.Builder
-	for _, s := range pageSections() {
-		for _, table := range s.tables {
-			for _, row := range table.rows {
-				r.writeKafkaAheadRows(&b, resultName(row.workload, s.fsyncDelay), row.metrics)
+	for _, row := range pageRows() {
+		w := r.completeResult(row.name())
+		for _, metric := range row.metrics {
+			if w.isKafkaAhead(metric) {
+				fmt.Fprintf(&b, "| %s | %s | %s | %s |\n",
+					row.name(), metricLabel(metric), w.cell(minikafkaTarget, metric), w.cell(kafkaTarget, metric))
 			}
 		}
 	}
 	if b.Len() == 0 {
-		return "Apache Kafka had the better median in no row of this run.\n"
+		return "Apache Kafka has the better median in no measured row of this page.\n"
 	}
 	return "| Workload | Metric | Mini Kafka | Apache Kafka |\n|---|---|--:|--:|\n" + b.String()
 }
 
-func (r *report) writeKafkaAheadRows(b *strings.Builder, workload string, metrics []string) {
-	for _, metric := range metrics {
-		if metric == senderP99 { // It describes the host.
-			continue
-		}
-		ours, haveOurs := r.median(workload, minikafkaTarget, metric)
-		theirs, haveTheirs := r.median(workload, kafkaTarget, metric)
-		if haveOurs && haveTheirs && ours != theirs && higherIsBetter[metric] == (theirs > ours) {
-			fmt.Fprintf(b, "| %s | %s | %s | %s |\n",
-				workload, metricLabel(metric), formatNumber(ours), formatNumber(theirs))
-		}
+// isKafkaAhead reports whether Apache Kafka has the better median, or only Mini Kafka is saturated.
+func (w *workloadResult) isKafkaAhead(metric string) bool {
+	theirs := w.publishedSamples(kafkaTarget, metric)
+	ours := w.publishedSamples(minikafkaTarget, metric)
+	if len(theirs) == 0 || len(ours) == 0 {
+		return len(theirs) > 0 && w.hidesLatency(minikafkaTarget, metric)
 	}
+	return !meetsLimit(metric, median(ours), median(theirs))
 }
 
 // summaryRow is a row of the table that the READMEs share with the page.
-type summaryRow struct{ workload, metric, unit, english, chinese string }
+type summaryRow struct{ table, label, metric, english, chinese string }
 
-func (r *report) summaryTable(label func(summaryRow) string) string {
-	const threeNodeProduce = "three replicas: raw produce, 1 MB batches, 1 GB a run"
+var summaryRows = []summaryRow{
+	{footprintTable, idleLabel, startupMs, "Startup to first Metadata response, ms", "从启动到首个 Metadata 响应，ms"},
+	{footprintTable, idleLabel, memoryRSS, "Idle resident memory, MiB", "空闲时常驻内存，MiB"},
+	{
+		singleNodeTable, rawProduceLabel, throughput,
+		"Produce throughput, 1 MB batches, one connection, MB/s", "生产吞吐量（1 MB 批次，单连接），MB/s",
+	},
+	{singleNodeTable, rawFetchLabel, throughput, "Fetch throughput, one connection, MB/s", "拉取吞吐量（单连接），MB/s"},
+	{
+		perfTestTable, perfTestLabel, recordRate,
+		"`kafka-producer-perf-test`, 1 KiB records, thousands per second", "`kafka-producer-perf-test`（1 KiB 记录），千条/秒",
+	},
+	{
+		threeNodesTable, rawProduceLabel, cpuPerGB,
+		"CPU seconds per GB produced, three replicas, `acks=all`", "每生产 1 GB 的 CPU 秒数（三副本，`acks=all`）",
+	},
+	{
+		threeNodesTable, acknowledgedLabel, p50,
+		"Produce latency at 1,000 records/s, three replicas, p50 in ms", "生产延迟 p50（三副本，每秒 1,000 条），ms",
+	},
+	{
+		threeNodesTable, acknowledgedLabel, p99,
+		"Produce latency at 1,000 records/s, three replicas, p99 in ms", "生产延迟 p99（三副本，每秒 1,000 条），ms",
+	},
+}
+
+// summaryTable returns the table of the READMEs, followed by the commits of its rows.
+func (r *report) summaryTable(chinese bool) string {
 	var b strings.Builder
-	b.WriteString("| | Mini Kafka | Apache Kafka |\n|---|--:|--:|\n")
-	for _, s := range []summaryRow{
-		{"resident when idle", startupMs, "ms", "Startup to first Metadata response", "从启动到首个 Metadata 响应"},
-		{"resident when idle", memoryRSS, "MiB", "Idle resident memory", "空闲时常驻内存"},
-		{
-			"raw produce, 1 MB batches", throughput, "MB/s",
-			"Produce throughput, 1 MB batches, one connection", "生产吞吐量（1 MB 批次，单连接）",
-		},
-		{"raw fetch, 4 MB", throughput, "MB/s", "Fetch throughput, one connection", "拉取吞吐量（单连接）"},
-		{
-			threeNodeProduce, cpuPerGB, "s",
-			"CPU time per GB produced, three replicas, `acks=all`", "每生产 1 GB 的 CPU 时间（三副本，`acks=all`）",
-		},
-		{
-			"three replicas: acknowledged at 1,000 records/s", p50, "ms",
-			"Median produce latency, three replicas, `acks=all`", "生产延迟中位数（三副本，`acks=all`）",
-		},
-	} {
-		fmt.Fprintf(&b, "| %s | %s %s | %s %[3]s |\n", label(s),
-			r.cell(s.workload, minikafkaTarget, s.metric), s.unit, r.cell(s.workload, kafkaTarget, s.metric))
+	var commits []string
+	b.WriteString("| Median (range) | Mini Kafka | Apache Kafka |\n|---|--:|--:|\n")
+	for _, s := range summaryRows {
+		label := s.english
+		if chinese {
+			label = s.chinese
+		}
+		w := r.completeResult(s.table + "/" + s.label)
+		fmt.Fprintf(&b, "| %s | %s | %s |\n", label, w.cell(minikafkaTarget, s.metric), w.cell(kafkaTarget, s.metric))
+		if w != nil {
+			commits = appendDistinct(commits, "`"+w.Setup.Commit+"`")
+		}
+	}
+	if len(commits) > 0 {
+		fmt.Fprintf(&b, "\n<sub>Commit %s</sub>\n", strings.Join(commits, ", "))
+	}
+	if !chinese {
+		return b.String()
+	}
+	return strings.NewReplacer(
+		"Median (range)", "中位数（范围）", notMeasured, "未测量", "saturated", "已饱和", "Commit", "提交",
+	).Replace(b.String())
+}
+
+// pageGoal is a limit for the ratio of Mini Kafka's result in a row to the result of a reference.
+type pageGoal struct {
+	label, metric   string
+	row, reference  pageRow
+	referenceTarget string
+	limit           float64 // A maximum for costs and a minimum for rates.
+}
+
+// pageGoals returns the goals for durability, and then those of the rows' workloads.
+func pageGoals() (goals []pageGoal) {
+	for _, delay := range []time.Duration{0, pageFsyncDelay} {
+		for _, partitions := range []int{100, 1000} {
+			label := resultName(fmt.Sprintf("Durable p50, %d partitions to 1 partition", partitions), delay)
+			goals = append(goals,
+				pageGoal{label, p50, durableRow(partitions, delay), durableRow(1, delay), minikafkaTarget, 2})
+		}
+	}
+	goals = append(goals, pageGoal{
+		"Unthrottled throughput, durable to without fsync", recordRate,
+		unthrottledRow(true), unthrottledRow(false), minikafkaTarget, 0.8,
+	})
+	for _, row := range pageRows() {
+		for _, g := range row.workload.goals {
+			label := fmt.Sprintf("%s: %s to Apache Kafka's", row.name(), metricLabel(g.metric))
+			goals = append(goals, pageGoal{label, g.metric, row, row, kafkaTarget, g.ratio})
+		}
+	}
+	return goals
+}
+
+func (r *report) goalTable() string {
+	var b strings.Builder
+	b.WriteString("| Ratio | Result | Goal | |\n|---|--:|---|---|\n")
+	for _, g := range pageGoals() {
+		sign := "≤"
+		if higherIsBetter[g.metric] {
+			sign = "≥"
+		}
+		result, verdict := r.checkPageGoal(g)
+		fmt.Fprintf(&b, "| %s | %s | %s %.2g | %s |\n", g.label, result, sign, g.limit, verdict)
 	}
 	return b.String()
 }
 
-// comparison is a goal for the ratio of Mini Kafka's result to that of another workload or target.
-type comparison struct {
-	label, metric, workload    string
-	otherWorkload, otherTarget string
-	limit                      float64 // A maximum for costs and a minimum for rates.
-}
-
-func comparisons() []comparison {
-	name := func(partitions, rate int, durable bool) string {
-		return applicationTraffic(partitions, rate, noCompression, durable).name()
+// checkPageGoal returns the formatted ratio of a goal and its verdict, which is empty if it is unknown.
+func (r *report) checkPageGoal(g pageGoal) (result, verdict string) {
+	ours := r.completeResult(g.row.name())
+	reference := r.completeResult(g.reference.name())
+	ratios := pairRatios(ours.samples(minikafkaTarget, g.metric), reference.samples(g.referenceTarget, g.metric))
+	switch {
+	case ours.hidesLatency(minikafkaTarget, g.metric):
+		return "saturated", formatVerdict(false)
+	case reference.hidesLatency(g.referenceTarget, g.metric):
+		return "saturated", ""
+	case len(ratios) == 0:
+		return notMeasured, ""
 	}
-	return []comparison{{
-		"Durable with slow fsync: p50 of 100 partitions to 1 partition", p50,
-		resultName(name(100, 2000, true), pageFsyncDelay),
-		resultName(name(1, 2000, true), pageFsyncDelay), minikafkaTarget, 2,
-	}, {
-		"Unthrottled: durable throughput to Apache Kafka's without fsync", recordRate,
-		name(100, unthrottled, true), name(100, unthrottled, false), kafkaTarget, 1,
-	}, {
-		"100 partitions, 2000 records/s: CPU to `before`", brokerCores,
-		name(100, 2000, false), name(100, 2000, false), beforeTarget, 0.5,
-	}, {
-		"p99 of 1000 partitions to 100 partitions", p99,
-		name(1000, 2000, false), name(100, 2000, false), minikafkaTarget, 2,
-	}, {
-		"Live p99 during a raw cold read to `before`", p99, liveWithColdRaw, liveWithColdRaw, beforeTarget, 1.0 / 3,
-	}, {
-		"Live p99 during a franz-go cold read to `before`", p99,
-		liveWithColdFranz, liveWithColdFranz, beforeTarget, 1.0 / 3,
-	}}
-}
-
-// comparisonTable shows the comparisons, and then the goals of the page's workloads.
-func (r *report) comparisonTable() string {
-	var b strings.Builder
-	b.WriteString("| Comparison | Result | Goal | |\n|---|--:|---|---|\n")
-	for _, c := range comparisons() {
-		ours, haveOurs := r.median(c.workload, minikafkaTarget, c.metric)
-		other, _ := r.median(c.otherWorkload, c.otherTarget, c.metric)
-		if haveOurs && other != 0 {
-			b.WriteString(goalRow(c.label, c.metric, ours/other, c.limit))
-		}
-	}
-	for _, w := range r.Results {
-		for _, g := range w.Goals {
-			ratio := medianRatio(w.samples(minikafkaTarget, g.metric), w.samples(kafkaTarget, g.metric))
-			if g.ratio == 0 || ratio == 0 {
-				continue
-			}
-			label := strings.TrimSuffix(w.Workload, ", 1 GB a run") + ": " + metricLabel(g.metric)
-			b.WriteString(goalRow(label+" to Apache Kafka's", g.metric, ratio, g.ratio))
-		}
-	}
-	return b.String()
-}
-
-func goalRow(label, metric string, ratio, limit float64) string {
-	sign := "≤"
-	if higherIsBetter[metric] {
-		sign = "≥"
-	}
-	verdict := formatVerdict(meetsLimit(metric, ratio, limit))
-	return fmt.Sprintf("| %s | %.2f | %s %.2g | %s |\n", label, ratio, sign, limit, verdict)
+	return formatRatios(ratios), formatVerdict(meetsLimit(g.metric, median(ratios), g.limit))
 }
 
 func formatVerdict(met bool) string {

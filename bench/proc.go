@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"runtime"
 	"strconv"
 	"strings"
@@ -79,6 +80,24 @@ func cpuSeconds(pid int) (float64, error) {
 		return 0, fmt.Errorf("reading the CPU clock of process %d: %w", pid, err)
 	}
 	return float64(ts.Nano()) / 1e9, nil
+}
+
+// compilerCPUSeconds returns the CPU time of a JVM's JIT compiler threads, and 0 for any other process.
+func compilerCPUSeconds(pid int) (float64, error) {
+	paths, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", pid))
+	ticks := 0.0
+	for _, path := range paths {
+		text, _ := os.ReadFile(path) // The thread may have exited.
+		// The kernel truncates the names "C1 CompilerThread0" and "C2 CompilerThread0".
+		if _, rest, found := strings.Cut(string(text), " CompilerThre) "); found {
+			const utime, stime = 11, 12 // Indexes among the fields after the name.
+			for _, field := range strings.Fields(rest)[utime : stime+1] {
+				n, _ := strconv.ParseFloat(field, 64)
+				ticks += n
+			}
+		}
+	}
+	return ticks / 100, err
 }
 
 // harnessCPUSeconds returns the CPU time of this process and its reaped children.
@@ -161,6 +180,13 @@ type resourceUsage struct {
 	brokerCPU      float64 // CPU seconds used by the broker
 	clientCPU      float64
 	backgroundLoad float64 // fraction of the host's CPU used by other processes
+	// toolOutput holds the command line and summary of an external client, if the page quotes them.
+	toolOutput string
+}
+
+// hostPercent returns the share of all CPUs that the broker and the client used.
+func (u resourceUsage) hostPercent() float64 {
+	return 100 * (u.brokerCPU + u.clientCPU) / u.seconds / float64(runtime.NumCPU())
 }
 
 // measureUsage runs f and returns the CPU used by the broker, the client and other processes.

@@ -25,10 +25,10 @@ type report struct {
 	Targets []string `json:"contenders"`
 	// Settings holds the flags that determine the size of a run.
 	Settings string `json:"settings,omitempty"`
-	// IdleLoad is the fraction of the host's CPU that was in use at the start of a -page run.
-	IdleLoad float64           `json:"idleLoad,omitempty"`
-	Seconds  int               `json:"seconds"`
-	Results  []*workloadResult `json:"rows"`
+	// Page is true for the results of -page. Their date, commit and settings are stored with each workload.
+	Page    bool              `json:"page,omitempty"`
+	Seconds int               `json:"seconds"`
+	Results []*workloadResult `json:"rows"`
 }
 
 // workloadResult holds all runs of one workload.
@@ -37,6 +37,13 @@ type workloadResult struct {
 	Goals    []performanceGoal `json:"-"`
 	Runs     []runResult       `json:"runs"`
 	Error    string            `json:"error,omitempty"` // the error that aborted the remaining runs
+
+	// The following fields are set only with -page.
+	Date    string         `json:"date,omitempty"`
+	Setup   runSetup       `json:"setup,omitzero"`
+	Warmups []warmupResult `json:"warmups,omitempty"`
+	// SaturatedEarlier lists the targets that did not run, because a lower rate had saturated them.
+	SaturatedEarlier []string `json:"saturatedEarlier,omitempty"`
 }
 
 // runResult holds the measurements of one run against one target.
@@ -45,6 +52,7 @@ type runResult struct {
 	Values metricValues `json:"values"`
 	// Fraction of the host's CPU used by other processes.
 	BackgroundLoad float64 `json:"foreign"`
+	Output         string  `json:"output,omitempty"` // See resourceUsage.toolOutput.
 }
 
 // noiseThreshold is the fraction of the host's CPU that other processes may use before a run is
@@ -58,8 +66,7 @@ func newReport(o options) *report {
 	_ = unix.Sysinfo(&s)
 	r := &report{
 		Date: time.Now().UTC().Format(time.RFC3339), Commit: gitRevision(o.root), Targets: o.targets,
-		Settings: fmt.Sprintf("-runs %d -scale %g -duration %s -warmup %s -backlog-bytes %d",
-			o.runs, o.scale, o.duration, o.warmup, o.backlogBytes),
+		Settings: fmt.Sprintf("-runs %d -scale %g -duration %s -warmup %s", o.runs, o.scale, o.duration, o.warmup),
 		Machine: fmt.Sprintf("%s %s, %d CPUs, %d GiB, %s, %s", unix.ByteSliceToString(u.Sysname[:]),
 			unix.ByteSliceToString(u.Release[:]),
 			runtime.NumCPU(), (int64(s.Totalram)*int64(s.Unit)+1<<29)>>30, congestionControl, runtime.Version()),
@@ -92,17 +99,22 @@ func (r *report) setResult(w *workloadResult) {
 }
 
 func (w *workloadResult) addRun(targetName string, v metricValues, u resourceUsage) {
-	w.Runs = append(w.Runs, runResult{targetName, v, u.backgroundLoad})
+	w.Runs = append(w.Runs, runResult{targetName, v, u.backgroundLoad, u.toolOutput})
+}
+
+// runsOf returns a copy of a target's runs. w may be nil.
+func (w *workloadResult) runsOf(targetName string) []runResult {
+	if w == nil {
+		return nil
+	}
+	return slices.DeleteFunc(slices.Clone(w.Runs), func(r runResult) bool { return r.Target != targetName })
 }
 
 // samples returns a target's values for a metric in run order. w may be nil.
 func (w *workloadResult) samples(targetName, metric string) []float64 {
-	if w == nil {
-		return nil
-	}
 	var list []float64
-	for _, r := range w.Runs {
-		if v, ok := r.Values[metric]; ok && r.Target == targetName {
+	for _, r := range w.runsOf(targetName) {
+		if v, ok := r.Values[metric]; ok {
 			list = append(list, v)
 		}
 	}
@@ -120,15 +132,18 @@ func median(list []float64) float64 {
 	return s[len(s)/2]
 }
 
-// medianRatio returns the median of ours[i]/theirs[i], which compares two brokers run by run.
-func medianRatio(ours, theirs []float64) float64 {
+// medianRatio returns the median of pairRatios.
+func medianRatio(ours, theirs []float64) float64 { return median(pairRatios(ours, theirs)) }
+
+// pairRatios returns ours[i]/theirs[i], which compares two brokers run by run.
+func pairRatios(ours, theirs []float64) []float64 {
 	var list []float64
 	for i := range min(len(ours), len(theirs)) {
 		if theirs[i] != 0 {
 			list = append(list, ours[i]/theirs[i])
 		}
 	}
-	return median(list)
+	return list
 }
 
 // orderedMetrics returns the metric names of v in report order, primary metrics first.
@@ -136,7 +151,8 @@ func orderedMetrics(v metricValues) []string {
 	order := []string{
 		cpuPerGB, connectionRate, cpuPerRequest, throughput, recordRate, requestRate, p50, p99, p999, cpuPerRecord,
 		startupMs, memoryPSS, memoryRSS, memoryPerConn, idleCPU, topicCreationSeconds, firstProduceSeconds,
-		cleanRestartMs, uncleanRestartMs, brokerCores, hostUsage, clientCPU, senderP99,
+		cleanRestartMs, uncleanRestartMs, brokerCores, hostUsage, clientCPU, senderP99, deliveredShare, latencyGrowth,
+		compilerCores,
 	}
 	var list []string
 	for _, m := range order {
@@ -174,7 +190,7 @@ func formatMedianAndRange(list []float64) string {
 
 // printAndSave prints the result table and writes the report files.
 func (r *report) printAndSave(path string) error {
-	if len(r.Results) == 0 {
+	if len(r.Results) == 0 && !r.Page {
 		return nil
 	}
 	fmt.Print(r.markdown())
@@ -190,8 +206,12 @@ func (r *report) writeFiles(path string) error {
 	if err != nil {
 		return err
 	}
+	plot := r.ratioPlot
+	if r.Page {
+		plot = r.latencyPlot
+	}
 	err = errors.Join(os.WriteFile(path+".json", append(text, '\n'), 0o644),
-		os.WriteFile(path+".md", []byte(r.markdown()), 0o644), os.WriteFile(path+".svg", []byte(r.ratioPlot()), 0o644))
+		os.WriteFile(path+".md", []byte(r.markdown()), 0o644), os.WriteFile(path+".svg", []byte(plot()), 0o644))
 	if scaling := r.scalingPlot(); scaling != "" {
 		err = errors.Join(err, os.WriteFile(path+"-growth.svg", []byte(scaling), 0o644))
 	}
@@ -231,7 +251,12 @@ func readReport(path string) (*report, error) {
 // markdown returns the result table, with one line per workload and metric.
 func (r *report) markdown() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "# %s, commit %s\n\n%s. %s. Total time: %d s.\n\n", r.Date, r.Commit, r.Machine, r.Java, r.Seconds)
+	if r.Page {
+		b.WriteString("# All values of the performance page\n\nThey include the latencies of saturated brokers.\n\n")
+	} else {
+		fmt.Fprintf(&b, "# %s, commit %s\n\n%s. %s. Total time: %d s.\n\n",
+			r.Date, r.Commit, r.Machine, r.Java, r.Seconds)
+	}
 	b.WriteString(
 		"Values are median (min–max). The ratio is the median over paired runs of the first target to the second. ")
 	fmt.Fprintf(&b, "✗n: other processes used more than %.0f %% of the host's CPU in n runs.\n\n", noiseThreshold*100)
@@ -261,6 +286,9 @@ func (w *workloadResult) writeTableRows(b io.Writer, names []string, versus stri
 		label := ""
 		if i == 0 {
 			label = w.Workload + w.noisyRunsMarker()
+			if w.Setup.Commit != "" {
+				label += " (" + w.Setup.Commit + ")"
+			}
 		}
 		fmt.Fprintf(b, "| %s | %s |", label, m)
 		for _, n := range names {

@@ -19,6 +19,7 @@ type environment struct {
 	numCPU    float64
 	topics    int
 	baselines []*target
+	warmups   []warmupResult
 	total     int // number of selected workloads
 	done      int // number of workloads started
 	startTime time.Time
@@ -97,7 +98,9 @@ func (e *environment) runAll(r *report, list []*target, workloads []workload) er
 			if err := e.warmUp(c); err != nil {
 				return fmt.Errorf("warming up %s: %w", c.name, err)
 			}
+			c.suspendJVMs()
 		}
+		e.startTime = time.Now() // The estimate of the remaining time excludes the warm-up.
 		if e.profile != "" {
 			failed = e.profileAll(shared, list[0])
 			fresh = nil
@@ -122,46 +125,21 @@ func (e *environment) runAll(r *report, list []*target, workloads []workload) er
 	return failed
 }
 
-// warmUp applies a mixed load so that the JVM compiles Apache Kafka's hot paths. Other brokers get
-// a tenth of the duration.
-func (e *environment) warmUp(c *target) error {
-	if c.isBaseline() {
-		return nil
-	}
-	duration := e.warmup
-	if c.name != kafkaTarget {
-		duration /= 10
-	}
-	fmt.Fprintf(os.Stderr, "warming up %s for %s\n", c.name, duration)
-	load := []runFunc{
-		rawProduce(1000, 1024, 3*gb/10, 5), rawProduce(16, 1000, gb/10, 5), singleRecordProduce(64, 12_800, nil),
-		singleRecordProduce(1, 2_000, nil),
-		rawFetch(4*mib, gb), measureMetadataRequests(64, 12_800), franzProduce(1024, 200_000),
-		franzConsume(1024, 200_000),
-		singleRecordProduce(64, 3_200, []string{"flush.messages=1"}),
-	}
-	if e.cluster {
-		load = clusterWarmup()
-	}
-	if e.tls {
-		load = tlsWarmup()
-	}
-	measured, scale := e.duration, e.scale
-	defer func() { e.duration, e.scale = measured, scale }()
-	e.duration = time.Second
-	e.scale = 1
-	for i, deadline := 0, time.Now().Add(duration); time.Now().Before(deadline); i++ {
-		if _, _, err := load[i%len(load)](c, e); err != nil {
-			return err
-		}
-	}
-	return c.deleteReusedTopic()
-}
-
 // runWorkload runs one workload, replaces its result in r and saves r. A failure is also recorded in the
 // result.
 func (e *environment) runWorkload(r *report, c *workload, list []*target) error {
 	result := &workloadResult{Workload: resultName(c.name, e.fsyncDelay), Goals: c.goals}
+	if e.page {
+		result = &workloadResult{Workload: c.name, Date: time.Now().UTC().Format(time.DateOnly), Setup: e.setup}
+		if !c.fresh {
+			result.Warmups = e.warmups
+		}
+	}
+	for _, b := range list {
+		if r.completeResult(c.lowerRate).saturated(b.name) {
+			result.SaturatedEarlier = append(result.SaturatedEarlier, b.name)
+		}
+	}
 	e.done++
 	e.printProgress(e.done, result.Workload)
 	err := e.runInterleaved(result, c, list)
@@ -195,13 +173,13 @@ func (e *environment) printProgress(n int, name string) {
 }
 
 func (e *environment) runInterleaved(result *workloadResult, c *workload, list []*target) error {
-	n := e.runs
+	n := max(e.runs, c.minRuns)
 	if c.maxRuns > 0 && c.fullOnly == e.full {
 		n = min(n, c.maxRuns)
 	}
 	targets := slices.DeleteFunc(slices.Concat(list, e.baselines), func(b *target) bool {
 		return b.isBaseline() && b.name != c.baseline || b.name == "kfake" && !c.kfake ||
-			b.name == kafkaTarget && c.withoutKafka
+			slices.Contains(result.SaturatedEarlier, b.name)
 	})
 	var failed error
 	for pair := range n {
@@ -223,6 +201,12 @@ func (e *environment) runInterleaved(result *workloadResult, c *workload, list [
 }
 
 func (e *environment) runOnce(c *workload, b *target) (metricValues, resourceUsage, error) {
+	b.resumeJVMs()
+	defer b.suspendJVMs()
+	if b.name == minikafkaTarget {
+		defer func(duration time.Duration) { e.duration = duration }(e.duration)
+		e.duration = max(e.duration, c.minDuration)
+	}
 	awaitIdleHost(e.quietWait)
 	// Prefault memory last, immediately before the run uses it.
 	release, err := prefaultMemory(e.dir, e.bytesWritten(c))

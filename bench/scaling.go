@@ -110,10 +110,6 @@ const (
 func measurePartitionScaling(count int) runFunc {
 	return func(c *target, e *environment) (metricValues, resourceUsage, error) {
 		return withFreshBroker(c, e, func(time.Duration) (metricValues, error) {
-			count := count
-			if e.smoke {
-				count = scaled(e, count)
-			}
 			v, startTime := metricValues{}, time.Now()
 			topics, err := createTopics(c, e, count)
 			if err != nil {

@@ -59,7 +59,7 @@ transaction.state.log.min.isr=1
 share.coordinator.state.topic.replication.factor=1
 share.coordinator.state.topic.min.isr=1
 group.initial.rebalance.delay.ms=0
-log.segment.delete.delay.ms=1000
+log.segment.delete.delay.ms=250
 log.retention.check.interval.ms=300000
 `
 
@@ -140,7 +140,7 @@ func downloadKafkaJars(o options) error {
 		return nil
 	}
 	cmd := exec.Command(filepath.Join(o.root, "compat-tests", "apache-kafka"), "fetch")
-	cmd.Env = append(os.Environ(), "KAFKA_CACHE="+o.cache)
+	cmd.Env = append(os.Environ(), "KAFKA_CACHE="+o.cache, "TOOLS_VERSION=4.4.0")
 	cmd.Stdout, cmd.Stderr = os.Stderr, os.Stderr
 	return cmd.Run()
 }
@@ -162,6 +162,8 @@ func (c *target) createDataDir(parent string) (port int, err error) {
 	if c.name == kafkaTarget {
 		// By default, Apache Kafka deletes no files in its first 30 s, which would stall the warm-up.
 		text += "log.initial.task.delay.ms=1000\n"
+		// A cluster that resumes after suspendJVMs must not fence its brokers or shrink its ISRs.
+		text += "broker.session.timeout.ms=3600000\nreplica.lag.time.max.ms=3600000\n"
 	}
 	if clientTLSConfig != nil {
 		tlsProperties, err := c.configureTLS(port)
@@ -234,11 +236,26 @@ func (c *target) launch(port int) (time.Duration, error) {
 	)
 }
 
+// suspendJVMs stops the processes of Apache Kafka until resumeJVMs. Without load, three JVMs use a tenth of
+// two CPUs, and more while they compile. It does nothing for other targets.
+func (c *target) suspendJVMs() { c.signalJVMs(syscall.SIGSTOP) }
+
+func (c *target) resumeJVMs() { c.signalJVMs(syscall.SIGCONT) }
+
+func (c *target) signalJVMs(signal syscall.Signal) {
+	for _, node := range append([]*target{c}, c.peers...) {
+		if node.name == kafkaTarget && node.cmd != nil {
+			_ = node.cmd.Process.Signal(signal) // If the process has exited, its next run fails.
+		}
+	}
+}
+
 // stop sends SIGTERM to each node, followed by SIGKILL if it has not exited after a minute.
 func (c *target) stop() error {
 	if c.cmd == nil {
 		return nil
 	}
+	c.resumeJVMs()
 	if err := c.eachPeer((*target).stop); err != nil {
 		return err
 	}

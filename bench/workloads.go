@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"slices"
+	"time"
 )
 
 // metricValues maps metric names to the values measured in one run.
@@ -29,10 +30,16 @@ const (
 	// senderP99 is the part of the latency that passes before the client is called, because the host does not
 	// run the sending thread on time.
 	senderP99 = "sender delay p99 ms"
+	// deliveredShare is the achieved rate of a workload with a fixed rate, in percent of that rate.
+	deliveredShare = "delivered %"
+	// latencyGrowth is the ratio of the p50 in the last third of a run to that in the first third.
+	latencyGrowth = "p50 growth"
 )
 
 // higherIsBetter is the set of rate metrics. For all other metrics, lower is better.
-var higherIsBetter = map[string]bool{throughput: true, recordRate: true, requestRate: true, connectionRate: true}
+var higherIsBetter = map[string]bool{
+	throughput: true, recordRate: true, requestRate: true, connectionRate: true, deliveredShare: true,
+}
 
 // runFunc performs one run of a workload against a target.
 type runFunc func(*target, *environment) (metricValues, resourceUsage, error)
@@ -59,10 +66,13 @@ type workload struct {
 	kfake    bool // kfake is true if franz-go's fake broker supports the workload.
 	// rdkafka is true if the workload needs the librdkafka client built from rdkafka/client.c.
 	rdkafka bool
-	// withoutKafka is true if Apache Kafka does not run the workload.
-	withoutKafka bool
-	goals        []performanceGoal
-	// bytesPerSecond is added to bytes for a workload that writes at full speed for -duration.
+	goals   []performanceGoal
+	// minRuns raises -runs. minDuration raises -duration, but only for the target minikafka.
+	minRuns     int
+	minDuration time.Duration
+	// lowerRate names the result at the next lower rate, if any. A target that it has saturated does not run.
+	lowerRate string
+	// bytesPerSecond is added to bytes for a workload that writes for -duration.
 	bytesPerSecond int64
 }
 
@@ -261,6 +271,9 @@ func rawProduce(count, size int, total int64, window int) runFunc {
 		total := scaled(e, total)
 		topic := e.newTopicName()
 		if err := c.setUpTopic(topic, 1); err != nil {
+			return nil, resourceUsage{}, err
+		}
+		if err := c.awaitFollowers(topic); err != nil {
 			return nil, resourceUsage{}, err
 		}
 		batch := recordBatch(count, size)

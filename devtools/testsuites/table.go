@@ -404,7 +404,7 @@ func kafkaSuites() []suite {
 		load: cpuBound,
 		full: `bench/run smoke`,
 		short: `GOFLAGS=$development_goflags bench/run smoke ` +
-			`-targets minikafka -workloads '^raw fetch|raw reader|: 1 partition|zstd'`,
+			`-targets minikafka -workloads '^builds/|/1 partition|^latency/10000 records/s$'`,
 		release: sameAsShort,
 	}, {
 		name: "mixed", doc: "Clusters with nodes of both brokers", needs: "kafka",
