@@ -7,6 +7,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"minikafka/internal/lib/humanize"
 )
 
 // Type is the data type of a config. Its values match ConfigType in DescribeConfigs.
@@ -188,9 +190,8 @@ func durationKey(name string, def int64, doc string, opts ...definitionOption) K
 }
 
 func doubleKey(name string, def float64, doc string, opts ...definitionOption) Key[float64] {
-	return Key[float64]{
-		declareConfig(&Definition{Name: name, Type: Double, defaultValue: formatJavaDouble(def), Doc: doc}, opts),
-	}
+	text := humanize.JavaFloat(def, 64)
+	return Key[float64]{declareConfig(&Definition{Name: name, Type: Double, defaultValue: text, Doc: doc}, opts)}
 }
 
 func stringKey(name string, def string, doc string, opts ...definitionOption) Key[string] {

@@ -6,6 +6,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"minikafka/internal/lib/humanize"
 )
 
 // splitListValue splits a trimmed list as Java's \s*,\s* does, in which \s matches ASCII whitespace.
@@ -144,7 +146,7 @@ func formatValue(v any) string {
 	case int64:
 		return strconv.FormatInt(x, 10)
 	case float64:
-		return formatJavaDouble(x)
+		return humanize.JavaFloat(x, 64)
 	case []string:
 		return strings.Join(x, ",")
 	case string:
@@ -175,33 +177,6 @@ func parseJavaDouble(s string) (float64, bool) {
 		return 0, false
 	}
 	return f, true
-}
-
-// formatJavaDouble formats f like Java's Double.toString: decimal from 0.001 to 10^7, otherwise
-// scientific notation.
-func formatJavaDouble(f float64) string {
-	switch {
-	case math.IsNaN(f):
-		return "NaN"
-	case math.IsInf(f, 1):
-		return "Infinity"
-	case math.IsInf(f, -1):
-		return "-Infinity"
-	}
-	abs := math.Abs(f)
-	if abs == 0 || (abs >= 1e-3 && abs < 1e7) {
-		s := strconv.FormatFloat(f, 'f', -1, 64)
-		if !strings.Contains(s, ".") {
-			s += ".0"
-		}
-		return s
-	}
-	mantissa, exponent, _ := strings.Cut(strconv.FormatFloat(f, 'e', -1, 64), "e")
-	if !strings.Contains(mantissa, ".") {
-		mantissa += ".0"
-	}
-	n, _ := strconv.Atoi(exponent)
-	return mantissa + "E" + strconv.Itoa(n)
 }
 
 // withoutDuplicates returns l with repeated elements removed (KIP-1161).

@@ -12,6 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"minikafka/internal/lib/humanize"
 	"minikafka/internal/lib/vfs"
 	"minikafka/internal/server/metadata"
 	"minikafka/logstore"
@@ -228,7 +229,7 @@ func TestFormatJavaDouble(t *testing.T) {
 		0.0001:   "1.0E-4",
 		9999999:  "9999999.0",
 	} {
-		require.Equal(t, want, formatJavaDouble(v))
+		require.Equal(t, want, humanize.JavaFloat(v, 64))
 	}
 }
 

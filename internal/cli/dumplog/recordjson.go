@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"strings"
 
+	"minikafka/internal/lib/humanize"
 	"minikafka/internal/lib/schemadef"
 	"minikafka/protocol"
 )
@@ -307,7 +308,7 @@ func (r *recordReader) readValue(f *schemadef.Field) string {
 	case "int64":
 		return strconv.FormatInt(int64(r.readUint(8)), 10)
 	case "float64":
-		return formatJavaDouble(math.Float64frombits(r.readUint(8)))
+		return humanize.JavaFloat(math.Float64frombits(r.readUint(8)), 64)
 	case "uuid":
 		return strconv.Quote(base64.RawURLEncoding.EncodeToString(r.readBytes(16)))
 	case "string":
@@ -377,27 +378,4 @@ func jsonName(name string) string {
 		}
 	}
 	return strings.Join(words, "")
-}
-
-// formatJavaDouble formats v like Java's Double.toString: always with a fraction, and with an
-// exponent outside [1e-3, 1e7).
-func formatJavaDouble(v float64) string {
-	abs := math.Abs(v)
-	if abs != 0 && (abs < 1e-3 || abs >= 1e7) {
-		mantissa, exponent, _ := strings.Cut(strconv.FormatFloat(v, 'E', -1, 64), "E")
-		if !strings.Contains(mantissa, ".") {
-			mantissa += ".0"
-		}
-		exponent = strings.TrimPrefix(exponent, "+")
-		sign := ""
-		if rest, negative := strings.CutPrefix(exponent, "-"); negative {
-			sign, exponent = "-", rest
-		}
-		return mantissa + "E" + sign + strings.TrimLeft(exponent, "0")
-	}
-	text := strconv.FormatFloat(v, 'f', -1, 64)
-	if !slices.Contains([]byte(text), '.') {
-		text += ".0"
-	}
-	return text
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/internal/kclient/properties"
+	"minikafka/internal/lib/humanize"
 )
 
 // Class names of the supported Kafka message formatters.
@@ -116,35 +117,14 @@ func newDeserializer(class string) (func([]byte) (string, error), error) {
 		return number(8, func(b []byte) string { return strconv.FormatInt(int64(binary.BigEndian.Uint64(b)), 10) }), nil
 	case "FloatDeserializer":
 		return number(4, func(b []byte) string {
-			return formatJavaFloat(float64(math.Float32frombits(binary.BigEndian.Uint32(b))), 32)
+			return humanize.JavaFloat(float64(math.Float32frombits(binary.BigEndian.Uint32(b))), 32)
 		}), nil
 	case "DoubleDeserializer":
 		return number(8, func(b []byte) string {
-			return formatJavaFloat(math.Float64frombits(binary.BigEndian.Uint64(b)), 64)
+			return humanize.JavaFloat(math.Float64frombits(binary.BigEndian.Uint64(b)), 64)
 		}), nil
 	}
 	return nil, fmt.Errorf("%s: Java classes cannot be loaded; only String, Short, Integer, Long, Float and DoubleDeserializer are built in", class)
-}
-
-// formatJavaFloat formats x as Java does: always with a decimal point, and with an exponent outside
-// [1e-3, 1e7).
-func formatJavaFloat(x float64, bits int) string {
-	if a := math.Abs(x); a == 0 || a >= 1e-3 && a < 1e7 {
-		text := strconv.FormatFloat(x, 'f', -1, bits)
-		if !strings.Contains(text, ".") {
-			text += ".0"
-		}
-		return text
-	}
-	if math.IsInf(x, 0) || math.IsNaN(x) {
-		return strings.TrimPrefix(strings.Replace(strconv.FormatFloat(x, 'f', -1, bits), "Inf", "Infinity", 1), "+")
-	}
-	mantissa, exponent, _ := strings.Cut(strconv.FormatFloat(x, 'E', -1, bits), "E")
-	if !strings.Contains(mantissa, ".") {
-		mantissa += ".0"
-	}
-	n, _ := strconv.Atoi(exponent)
-	return mantissa + "E" + strconv.Itoa(n)
 }
 
 func (f *messageFormatter) print(out *bufio.Writer, r *kgo.Record) {

@@ -16,6 +16,7 @@ import (
 
 	"minikafka/config"
 	"minikafka/internal/kclient/properties"
+	"minikafka/internal/lib/humanize"
 )
 
 // quotaEntityType converts an --entity-type value to the protocol's quota entity type.
@@ -68,7 +69,7 @@ func describeQuotas(l *commandLine, a *adminClient, entities []configEntity) err
 			}
 		}
 		for _, v := range entry.Values {
-			quotaValues = append(quotaValues, v.Key+"="+formatJavaFloat(v.Value, 64))
+			quotaValues = append(quotaValues, v.Key+"="+humanize.JavaFloat(v.Value, 64))
 		}
 		l.printf("Quota configs for %s are %s\n", strings.Join(entityLabels, ", "), strings.Join(quotaValues, ", "))
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"minikafka/brokertest"
+	"minikafka/internal/lib/humanize"
 	"minikafka/internal/testutil/testtier"
 )
 
@@ -185,7 +186,7 @@ func TestFormatJavaFloat(t *testing.T) {
 		123456.5: "123456.5",
 		0:        "0.0",
 	} {
-		require.Equal(t, want, formatJavaFloat(number, 64))
+		require.Equal(t, want, humanize.JavaFloat(number, 64))
 	}
 }
 

@@ -1,9 +1,9 @@
-// Package humanize formats sizes and lists of IDs for messages, logs and tables. Package
-// internal/cli/kafkatools does not use it, because its output follows Apache Kafka's tools.
+// Package humanize formats sizes, numbers and lists of IDs for messages, logs and tables.
 package humanize
 
 import (
 	"fmt"
+	"math"
 	"strconv"
 	"strings"
 )
@@ -44,4 +44,30 @@ func IDSeries(ids []int32) string {
 		return IDs(ids, "")
 	}
 	return IDs(ids[:last], ", ") + " and " + IDs(ids[last:], "")
+}
+
+// JavaFloat formats a number of 32 or 64 bits like Java's Float.toString or Double.toString: always with a
+// decimal point, and with an exponent outside [1e-3, 1e7).
+func JavaFloat(x float64, bits int) string {
+	switch {
+	case math.IsNaN(x):
+		return "NaN"
+	case math.IsInf(x, 1):
+		return "Infinity"
+	case math.IsInf(x, -1):
+		return "-Infinity"
+	}
+	format := byte('E')
+	if abs := math.Abs(x); abs == 0 || abs >= 1e-3 && abs < 1e7 {
+		format = 'f'
+	}
+	mantissa, exponent, hasExponent := strings.Cut(strconv.FormatFloat(x, format, -1, bits), "E")
+	if !strings.Contains(mantissa, ".") {
+		mantissa += ".0"
+	}
+	if !hasExponent {
+		return mantissa
+	}
+	n, _ := strconv.Atoi(exponent) // Java omits the plus sign and leading zeros.
+	return mantissa + "E" + strconv.Itoa(n)
 }
