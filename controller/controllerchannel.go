@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/internal/lib/clock"
 	"minikafka/internal/server/metadata"
 	"minikafka/internal/spec/privatetag"
 	"minikafka/protocol"
@@ -198,12 +199,8 @@ func (f *forwarder) cancelOnLeaderChange(attemptCtx context.Context, cancel func
 	case <-attemptCtx.Done():
 		return
 	}
-	timer := f.o.Clock.NewTimer(deposedLeaderGracePeriod)
-	defer timer.Stop()
-	select {
-	case <-timer.C():
+	if clock.Sleep(attemptCtx, f.o.Clock, deposedLeaderGracePeriod) {
 		cancel()
-	case <-attemptCtx.Done():
 	}
 }
 

@@ -13,6 +13,7 @@ import (
 
 	"minikafka/config"
 	"minikafka/controller/fsm"
+	"minikafka/internal/lib/clock"
 	"minikafka/internal/server/metadata"
 	"minikafka/protocol"
 )
@@ -99,9 +100,7 @@ func (c *Controller) failIfDuplicate(ctx context.Context, incarnation string, fa
 		return other.ClusterID == c.o.ClusterID && other.Node.VoterID == c.o.NodeID && other.Incarnation != incarnation
 	}
 	for c.o.staticAddress(c.o.NodeID) != "" {
-		select {
-		case <-time.After(duplicateCheckInterval):
-		case <-ctx.Done():
+		if !clock.Sleep(ctx, clock.Real(), duplicateCheckInterval) {
 			return
 		}
 		for _, address := range c.ownStaticAddresses(ctx) {
@@ -226,9 +225,7 @@ func (c *Controller) registerBroker(ctx context.Context, req *kmsg.BrokerRegistr
 		if resp != nil {
 			return resp, nil
 		}
-		select {
-		case <-time.After(channelRetryBackoff):
-		case <-ctx.Done():
+		if !clock.Sleep(ctx, clock.Real(), channelRetryBackoff) {
 			return nil, ctx.Err()
 		}
 	}

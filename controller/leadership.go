@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"minikafka/controller/fsm"
+	"minikafka/internal/lib/clock"
 	"minikafka/internal/server/metadata"
 )
 
@@ -239,9 +240,7 @@ func (c *Controller) pipelineProgress() leaderProgress {
 func (c *Controller) pollUntil(ctx context.Context, timeout time.Duration, condition func() bool) {
 	for waited := time.Duration(0); waited < timeout && !condition(); {
 		interval := max(time.Millisecond, waited/8)
-		select {
-		case <-time.After(interval):
-		case <-ctx.Done():
+		if !clock.Sleep(ctx, clock.Real(), interval) {
 			return
 		}
 		waited += interval

@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/internal/lib/clock"
 	"minikafka/internal/server/metadata"
 	"minikafka/logstore"
 	"minikafka/protocol"
@@ -234,19 +235,10 @@ func (ob *Observer) fetchLoop(ctx context.Context) error {
 			return err
 		}
 		if backoff > 0 {
-			ob.sleep(ctx, backoff)
+			clock.Sleep(ctx, ob.o.Clock, backoff)
 		}
 	}
 	return ob.snapshots.waitForWrite()
-}
-
-func (ob *Observer) sleep(ctx context.Context, d time.Duration) {
-	timer := ob.o.Clock.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C():
-	case <-ctx.Done():
-	}
 }
 
 // pollSnapshots completes or starts a snapshot between two fetches.

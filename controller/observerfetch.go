@@ -150,7 +150,7 @@ func (f *metadataFetchServer) fetchPartition(
 	// Return an empty response until this leader has committed an entry in its epoch, because the
 	// previous leader may have reported a higher high watermark.
 	if !leader.established {
-		f.sleep(ctx, newLeaderFetchDelay)
+		clock.Sleep(ctx, f.clock, newLeaderFetchDelay)
 		return nil
 	}
 	if f.image().Broker(req.ReplicaState.ID) != nil {
@@ -179,15 +179,6 @@ func (f *metadataFetchServer) fetchPartition(
 // newLeaderFetchDelay delays the empty fetch responses of a leader that has not yet established its
 // high watermark.
 const newLeaderFetchDelay = 10 * time.Millisecond
-
-func (f *metadataFetchServer) sleep(ctx context.Context, d time.Duration) {
-	timer := f.clock.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C():
-	case <-ctx.Done():
-	}
-}
 
 // checkDivergence reports whether the broker must truncate its log, and sets the diverging epoch in
 // the response if so.

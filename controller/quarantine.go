@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"minikafka/internal/lib/clock"
 	"minikafka/internal/lib/vfs"
 	"minikafka/logstore"
 	"minikafka/protocol"
@@ -147,9 +148,7 @@ func awaitPeers(ctx context.Context, o Options, timeout time.Duration, isSuffici
 		if !time.Now().Before(deadline) {
 			return false
 		}
-		select {
-		case <-time.After(replacementRetryInterval):
-		case <-ctx.Done():
+		if !clock.Sleep(ctx, clock.Real(), replacementRetryInterval) {
 			return false
 		}
 	}

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
+	"minikafka/internal/lib/clock"
 	"minikafka/protocol"
 )
 
@@ -250,9 +251,7 @@ func (p *peerTransport) sendLoop(ctx context.Context, to *peer) {
 			warned = true
 			p.o.Logger.Warn("peer controller is unreachable", "address", to.client.Address, "error", err)
 		}
-		select {
-		case <-time.After(p.o.retryBackoff()):
-		case <-ctx.Done():
+		if !clock.Sleep(ctx, clock.Real(), p.o.retryBackoff()) {
 			return
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/controller"
+	"minikafka/internal/lib/clock"
 	"minikafka/internal/server/security"
 )
 
@@ -90,17 +91,10 @@ func (h *Handlers) awaitDenialThrottle(ctx context.Context, a API, r *Request) e
 	if !ok {
 		return errDenialFlood
 	}
-	if wait == 0 {
-		return nil
-	}
-	timer := h.Clock.NewTimer(wait)
-	defer timer.Stop()
-	select {
-	case <-timer.C():
-		return nil
-	case <-ctx.Done():
+	if wait != 0 && !clock.Sleep(ctx, h.Clock, wait) {
 		return ctx.Err()
 	}
+	return nil
 }
 
 // authContext holds the authorization state of one request, like Kafka's AuthHelper. It is nil if

@@ -120,12 +120,7 @@ func (h *Handlers) shareFetchErrorResult(req *kmsg.ShareFetchRequest, err error,
 		return Result{Response: resp}
 	}
 	return Result{Async: func(ctx context.Context) kmsg.Response {
-		timer := clock.WithoutOffset(h.Clock).NewTimer(wait)
-		defer timer.Stop()
-		select {
-		case <-timer.C():
-		case <-ctx.Done():
-		}
+		clock.Sleep(ctx, clock.WithoutOffset(h.Clock), wait)
 		return resp
 	}}
 }

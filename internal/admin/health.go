@@ -68,9 +68,7 @@ func (c *Cluster) CheckRestart(
 	if !check.Safe || delay == 0 {
 		return check, nil
 	}
-	select {
-	case <-time.After(delay):
-	case <-ctx.Done():
+	if !kclient.Sleep(ctx, delay) {
 		return nil, ctx.Err()
 	}
 	if s, err = c.healthSnapshot(ctx); err != nil {

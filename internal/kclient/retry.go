@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"minikafka/internal/lib/clock"
 )
 
 const (
@@ -67,13 +69,5 @@ func Retry(ctx context.Context, p Policy, attempt func(context.Context) error) e
 	}
 }
 
-// Sleep waits for d or until ctx is done, and reports whether ctx is still active.
-func Sleep(ctx context.Context, d time.Duration) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-ctx.Done():
-	case <-timer.C:
-	}
-	return ctx.Err() == nil
-}
+// Sleep is clock.Sleep on the system clock, which all clients use.
+func Sleep(ctx context.Context, d time.Duration) bool { return clock.Sleep(ctx, clock.Real(), d) }

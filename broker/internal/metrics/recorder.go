@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"minikafka/config"
+	"minikafka/internal/lib/clock"
 	"minikafka/internal/spec/history"
 )
 
@@ -44,10 +45,8 @@ func (h *Recorder) Start(
 		for {
 			intervalMs := h.interval.Milliseconds()
 			next := time.UnixMilli((time.Now().UnixMilli()/intervalMs + 1) * intervalMs)
-			select {
-			case <-ctx.Done():
+			if !clock.Sleep(ctx, clock.Real(), min(time.Until(next), h.interval)) {
 				return
-			case <-time.After(min(time.Until(next), h.interval)):
 			}
 			if sources := currentSources(); sources.Running {
 				sampleCtx, cancel := context.WithTimeout(ctx, max(h.interval/2, time.Second))

@@ -11,6 +11,7 @@ import (
 
 	"minikafka/config"
 	"minikafka/handlers"
+	"minikafka/internal/lib/clock"
 	"minikafka/internal/server/security"
 )
 
@@ -172,12 +173,7 @@ func (l *listener) throttleAccept(wait time.Duration) {
 	if wait <= 0 {
 		return
 	}
-	timer := l.group.clock.NewTimer(wait)
-	defer timer.Stop()
-	select {
-	case <-timer.C():
-	case <-l.ctx.Done():
-	}
+	clock.Sleep(l.ctx, l.group.clock, wait)
 }
 
 // maxThrottledConns limits the rejected connections whose close is delayed. Further ones are closed

@@ -19,6 +19,7 @@ import (
 	"minikafka/broker/internal/httpserver"
 	"minikafka/broker/internal/network"
 	"minikafka/handlers"
+	"minikafka/internal/lib/clock"
 	"minikafka/internal/server/metadata"
 	"minikafka/protocol"
 )
@@ -168,10 +169,7 @@ func (f *Faults) Wrap(serve ServeFunc, node int32, image func() *metadata.Image)
 		if hit == nil {
 			return serve(ctx, api, r, body)
 		}
-		select {
-		case <-time.After(time.Duration(hit.DelayMs) * time.Millisecond):
-		case <-ctx.Done():
-		}
+		clock.Sleep(ctx, clock.Real(), time.Duration(hit.DelayMs)*time.Millisecond)
 		return hit.inject(ctx, api, body, func() handlers.Result { return serve(ctx, api, r, body) })
 	}
 }

@@ -227,9 +227,7 @@ func (a *API) committedOffsets(ctx context.Context) ([]groupcoord.CommittedOffse
 		if failure == nil {
 			return all, nil
 		}
-		select {
-		case <-time.After(time.Millisecond):
-		case <-ctx.Done():
+		if !clock.Sleep(ctx, clock.Real(), time.Millisecond) {
 			return nil, fmt.Errorf("failed to read committed offsets: %w", failure)
 		}
 	}

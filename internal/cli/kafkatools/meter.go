@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/HdrHistogram/hdrhistogram-go"
+
+	"minikafka/internal/kclient"
 )
 
 // Meter accumulates record throughput and a latency histogram. It is not safe for concurrent use.
@@ -62,8 +64,5 @@ func ThrottleRate(ctx context.Context, start time.Time, sent int64, rate float64
 	if ahead <= time.Millisecond {
 		return
 	}
-	select {
-	case <-ctx.Done():
-	case <-time.After(ahead):
-	}
+	kclient.Sleep(ctx, ahead)
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"minikafka/config"
+	"minikafka/internal/kclient"
 	"minikafka/internal/spec/topics"
 )
 
@@ -97,10 +98,7 @@ func (c *volumeCheck) run(ctx context.Context, retryInterval time.Duration) erro
 			c.log.Warn("failed to check all pods for an existing cluster; creating a new cluster", "error", err)
 			return nil
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(retryInterval):
-		}
+		kclient.Sleep(ctx, retryInterval)
 	}
 }
 

@@ -16,6 +16,7 @@ import (
 	"github.com/go-zookeeper/zk"
 
 	"minikafka/config"
+	"minikafka/internal/kclient"
 	"minikafka/internal/lib/loopback"
 )
 
@@ -95,10 +96,8 @@ func (g *zooKeeperGuard) awaitLock(ctx context.Context, timeout time.Duration) e
 		} else if err == nil || conflicts == 0 && !time.Now().Before(deadline) {
 			return err
 		}
-		select {
-		case <-ctx.Done():
+		if !kclient.Sleep(ctx, zooKeeperPollInterval) {
 			return ctx.Err()
-		case <-time.After(zooKeeperPollInterval):
 		}
 	}
 }
@@ -152,10 +151,8 @@ func lockLoopback(ports []string, chroot string) (unlock func(), err error) {
 // watch retains the lock across ZooKeeper outages until ctx is done. It returns a conflict, or nil.
 func (g *zooKeeperGuard) watch(ctx context.Context) error {
 	for {
-		select {
-		case <-ctx.Done():
+		if !kclient.Sleep(ctx, zooKeeperSessionTimeout/3) {
 			return nil
-		case <-time.After(zooKeeperSessionTimeout / 3):
 		}
 		if err := g.awaitLock(ctx, 0); errors.Is(err, errZooKeeperConflict) {
 			return err

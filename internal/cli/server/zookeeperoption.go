@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"minikafka/config"
+	"minikafka/internal/kclient"
 )
 
 // zooKeeperLookupTimeout allows for a broker that starts at the same time as the tool.
@@ -91,10 +92,8 @@ func awaitBrokerAddress(ctx context.Context, client zooKeeperClient, chroot stri
 		if !time.Now().Before(deadline) {
 			return "", fmt.Errorf("no Mini Kafka broker registered within %v (%w)", zooKeeperLookupTimeout, err)
 		}
-		select {
-		case <-ctx.Done():
+		if !kclient.Sleep(ctx, zooKeeperPollInterval) {
 			return "", ctx.Err()
-		case <-time.After(zooKeeperPollInterval):
 		}
 	}
 }

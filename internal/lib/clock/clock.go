@@ -1,7 +1,10 @@
 // Package clock abstracts time so that tests can control it.
 package clock
 
-import "time"
+import (
+	"context"
+	"time"
+)
 
 // Clock provides the current time and timers.
 type Clock interface {
@@ -18,6 +21,17 @@ type Timer interface {
 	C() <-chan time.Time
 	Stop() bool
 	Reset(d time.Duration) bool
+}
+
+// Sleep waits for d on c or until ctx is done, and reports whether ctx is still active.
+func Sleep(ctx context.Context, c Clock, d time.Duration) bool {
+	timer := c.NewTimer(d)
+	defer timer.Stop()
+	select {
+	case <-timer.C():
+	case <-ctx.Done():
+	}
+	return ctx.Err() == nil
 }
 
 // Real returns the system clock.

@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"minikafka/internal/lib/clock"
 	"minikafka/internal/lib/limit"
 	"minikafka/internal/lib/membudget"
 	"minikafka/internal/lib/schemaformat"
@@ -232,9 +233,7 @@ func (s *Service) attemptUntilDone(ctx context.Context, c *call) *registryspec.R
 		if !resp.Retriable || !isRepeatable || time.Now().After(deadline) {
 			return resp
 		}
-		select {
-		case <-time.After(backoff):
-		case <-ctx.Done():
+		if !clock.Sleep(ctx, clock.Real(), backoff) {
 			return resp
 		}
 	}
