@@ -45,13 +45,13 @@ func (m *Machine) saveGroupEpoch(g *consumerGroup, epoch int32, hash int64) {
 
 func (m *Machine) saveTargetAssignment(g *consumerGroup, id string, a Assignment) {
 	g.target[id] = a
-	m.appendRecord(consumerGroupRecord(&consumerTargetMemberValue{TopicPartitions: a.toRecordValue()},
+	m.appendRecord(consumerGroupRecord(&targetMemberValue{TopicPartitions: a.toRecordValue()},
 		keyConsumerGroupTargetAssignmentMember, g.id, id))
 }
 
 func (m *Machine) saveAssignmentEpoch(g *consumerGroup, epoch int32, atMs int64) {
 	g.setAssignmentEpoch(epoch, atMs)
-	m.appendRecord(consumerGroupRecord(&consumerTargetValue{AssignmentEpoch: epoch, AssignmentTimestamp: atMs},
+	m.appendRecord(consumerGroupRecord(&targetEpochValue{AssignmentEpoch: epoch, AssignmentTimestamp: atMs},
 		keyConsumerGroupTargetAssignmentMetadata, g.id))
 }
 
@@ -163,13 +163,13 @@ func (g *consumerGroup) replay(p recordKey, value []byte) error {
 	case keyConsumerGroupMemberMetadata:
 		return g.replayMember(p.member, value)
 	case keyConsumerGroupTargetAssignmentMetadata:
-		var v consumerTargetValue
+		var v targetEpochValue
 		if err := parseConsumerGroupValue(value, &v); err != nil {
 			return err
 		}
 		g.setAssignmentEpoch(v.AssignmentEpoch, v.AssignmentTimestamp)
 	case keyConsumerGroupTargetAssignmentMember:
-		var v consumerTargetMemberValue
+		var v targetMemberValue
 		if err := parseConsumerGroupValue(value, &v); err != nil {
 			return err
 		}

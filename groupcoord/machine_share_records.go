@@ -38,13 +38,13 @@ func (m *Machine) bumpShareGroupEpoch(g *shareGroup) {
 
 func (m *Machine) saveShareAssignmentEpoch(g *shareGroup, atMs int64) {
 	g.assignmentEpoch, g.assignedAt = g.epoch, atMs
-	m.appendRecord(consumerGroupRecord(&shareTargetValue{AssignmentEpoch: g.epoch, AssignmentTimestamp: atMs},
+	m.appendRecord(consumerGroupRecord(&targetEpochValue{AssignmentEpoch: g.epoch, AssignmentTimestamp: atMs},
 		keyShareGroupTargetAssignmentMetadata, g.id))
 }
 
 func (m *Machine) saveShareTarget(g *shareGroup, member string, a Assignment) {
 	g.target[member] = a
-	m.appendRecord(consumerGroupRecord(&shareTargetMemberValue{TopicPartitions: a.toRecordValue()},
+	m.appendRecord(consumerGroupRecord(&targetMemberValue{TopicPartitions: a.toRecordValue()},
 		keyShareGroupTargetAssignmentMember, g.id, member))
 }
 
@@ -152,12 +152,12 @@ func (g *shareGroup) replay(p recordKey, value []byte) error {
 			g.setSubscription(s, sortedUnique(v.SubscribedTopicNames))
 		})
 	case keyShareGroupTargetAssignmentMetadata:
-		return replayValue(value, func(v *shareTargetValue) {
+		return replayValue(value, func(v *targetEpochValue) {
 			g.assignmentEpoch = v.AssignmentEpoch
 			g.assignedAt = v.AssignmentTimestamp
 		})
 	case keyShareGroupTargetAssignmentMember:
-		return replayValue(value, func(v *shareTargetMemberValue) {
+		return replayValue(value, func(v *targetMemberValue) {
 			g.target[p.member] = loadAssignment(v.TopicPartitions)
 		})
 	case keyShareGroupCurrentMemberAssignment:

@@ -62,7 +62,7 @@ func (m *Machine) bumpStreamsGroupEpoch(g *streamsGroup, metadata streamsGroupVa
 func (m *Machine) saveStreamsAssignmentEpoch(g *streamsGroup) {
 	g.assignmentEpoch, g.assignedAt, g.lastProgress = g.metadata.Epoch, m.nowMs(), m.now
 	m.appendRecord(
-		consumerGroupRecord(&streamsTargetValue{AssignmentEpoch: g.assignmentEpoch, AssignmentTimestamp: g.assignedAt},
+		consumerGroupRecord(&targetEpochValue{AssignmentEpoch: g.assignmentEpoch, AssignmentTimestamp: g.assignedAt},
 			keyStreamsGroupTargetAssignmentMetadata, g.id))
 }
 
@@ -155,7 +155,7 @@ func (g *streamsGroup) replay(p recordKey, value []byte) error {
 			g.setMetadata(g.getOrCreateMember(p.member), *v)
 		})
 	case keyStreamsGroupTargetAssignmentMetadata:
-		return replayValue(value, func(v *streamsTargetValue) {
+		return replayValue(value, func(v *targetEpochValue) {
 			g.assignmentEpoch = v.AssignmentEpoch
 			g.assignedAt = v.AssignmentTimestamp
 		})

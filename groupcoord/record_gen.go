@@ -138,13 +138,13 @@ func (x *classicProtocolValue) decode(r *protocol.FieldReader, v int16) {
 	r.SkipTags()
 }
 
-// consumerTargetValue is the value of __consumer_offsets record type 6, version 0.
-type consumerTargetValue struct {
+// targetEpochValue is the value of __consumer_offsets record type 6 or 12 or 20, version 0.
+type targetEpochValue struct {
 	AssignmentEpoch     int32
 	AssignmentTimestamp int64
 }
 
-func (x *consumerTargetValue) encode(dst []byte, v int16) []byte {
+func (x *targetEpochValue) encode(dst []byte, v int16) []byte {
 	dst = protocol.AppendInt32(dst, x.AssignmentEpoch)
 	var tags protocol.TaggedFields
 	if x.AssignmentTimestamp != 0 {
@@ -153,7 +153,7 @@ func (x *consumerTargetValue) encode(dst []byte, v int16) []byte {
 	return tags.AppendTo(dst)
 }
 
-func (x *consumerTargetValue) decode(r *protocol.FieldReader, v int16) {
+func (x *targetEpochValue) decode(r *protocol.FieldReader, v int16) {
 	x.AssignmentEpoch = r.Int32()
 	for tag, r := range r.Tags() {
 		switch {
@@ -165,22 +165,22 @@ func (x *consumerTargetValue) decode(r *protocol.FieldReader, v int16) {
 	}
 }
 
-// consumerTargetMemberValue is the value of __consumer_offsets record type 7, version 0.
-type consumerTargetMemberValue struct {
+// targetMemberValue is the value of __consumer_offsets record type 7 or 13, version 0.
+type targetMemberValue struct {
 	TopicPartitions []targetPartitions
 }
 
-func (x *consumerTargetMemberValue) encode(dst []byte, v int16) []byte {
+func (x *targetMemberValue) encode(dst []byte, v int16) []byte {
 	dst = protocol.AppendCompactStructs(dst, x.TopicPartitions, false, v, (*targetPartitions).encode)
 	return append(dst, 0) // no tags
 }
 
-func (x *consumerTargetMemberValue) decode(r *protocol.FieldReader, v int16) {
+func (x *targetMemberValue) decode(r *protocol.FieldReader, v int16) {
 	x.TopicPartitions = protocol.ReadCompactStructs(r, 18, false, v, (*targetPartitions).decode)
 	r.SkipTags()
 }
 
-// targetPartitions is an element of consumerTargetMemberValue's TopicPartitions.
+// targetPartitions is an element of targetMemberValue's TopicPartitions.
 type targetPartitions struct {
 	TopicID    UUID
 	Partitions []int32
@@ -315,48 +315,6 @@ func (x *shareGroupValue) encode(dst []byte, v int16) []byte {
 func (x *shareGroupValue) decode(r *protocol.FieldReader, v int16) {
 	x.Epoch = r.Int32()
 	x.MetadataHash = r.Int64()
-	r.SkipTags()
-}
-
-// shareTargetValue is the value of __consumer_offsets record type 12, version 0.
-type shareTargetValue struct {
-	AssignmentEpoch     int32
-	AssignmentTimestamp int64
-}
-
-func (x *shareTargetValue) encode(dst []byte, v int16) []byte {
-	dst = protocol.AppendInt32(dst, x.AssignmentEpoch)
-	var tags protocol.TaggedFields
-	if x.AssignmentTimestamp != 0 {
-		tags.Add(0, protocol.AppendInt64(nil, x.AssignmentTimestamp))
-	}
-	return tags.AppendTo(dst)
-}
-
-func (x *shareTargetValue) decode(r *protocol.FieldReader, v int16) {
-	x.AssignmentEpoch = r.Int32()
-	for tag, r := range r.Tags() {
-		switch {
-		case tag == 0:
-			x.AssignmentTimestamp = r.Int64()
-		default:
-			r.Skip()
-		}
-	}
-}
-
-// shareTargetMemberValue is the value of __consumer_offsets record type 13, version 0.
-type shareTargetMemberValue struct {
-	TopicPartitions []targetPartitions
-}
-
-func (x *shareTargetMemberValue) encode(dst []byte, v int16) []byte {
-	dst = protocol.AppendCompactStructs(dst, x.TopicPartitions, false, v, (*targetPartitions).encode)
-	return append(dst, 0) // no tags
-}
-
-func (x *shareTargetMemberValue) decode(r *protocol.FieldReader, v int16) {
-	x.TopicPartitions = protocol.ReadCompactStructs(r, 18, false, v, (*targetPartitions).decode)
 	r.SkipTags()
 }
 
@@ -571,33 +529,6 @@ func (x *endpointValue) decode(r *protocol.FieldReader, v int16) {
 	x.Host = r.CompactString()
 	x.Port = r.Uint16()
 	r.SkipTags()
-}
-
-// streamsTargetValue is the value of __consumer_offsets record type 20, version 0.
-type streamsTargetValue struct {
-	AssignmentEpoch     int32
-	AssignmentTimestamp int64
-}
-
-func (x *streamsTargetValue) encode(dst []byte, v int16) []byte {
-	dst = protocol.AppendInt32(dst, x.AssignmentEpoch)
-	var tags protocol.TaggedFields
-	if x.AssignmentTimestamp != 0 {
-		tags.Add(0, protocol.AppendInt64(nil, x.AssignmentTimestamp))
-	}
-	return tags.AppendTo(dst)
-}
-
-func (x *streamsTargetValue) decode(r *protocol.FieldReader, v int16) {
-	x.AssignmentEpoch = r.Int32()
-	for tag, r := range r.Tags() {
-		switch {
-		case tag == 0:
-			x.AssignmentTimestamp = r.Int64()
-		default:
-			r.Skip()
-		}
-	}
 }
 
 // streamsTargetMemberValue is the value of __consumer_offsets record type 21, version 0.

@@ -234,8 +234,8 @@ func TestKafkaShareGroupRecordsRoundTripAndReplay(t *testing.T) {
 		v := map[int16]consumerRecordValue{
 			keyShareGroupMemberMetadata:           &shareMemberValue{},
 			keyShareGroupMetadata:                 &shareGroupValue{},
-			keyShareGroupTargetAssignmentMetadata: &shareTargetValue{},
-			keyShareGroupTargetAssignmentMember:   &shareTargetMemberValue{},
+			keyShareGroupTargetAssignmentMetadata: &targetEpochValue{},
+			keyShareGroupTargetAssignmentMember:   &targetMemberValue{},
 			keyShareGroupCurrentMemberAssignment:  &shareCurrentValue{},
 			keyShareGroupStatePartitionMetadata:   &sharePartitionsValue{},
 		}[key.recordType]

@@ -119,25 +119,26 @@ func generateControlRecords(all []*schemadef.Message) (string, error) {
 }
 
 // groupRecordTypes maps the value schemas of consumer, share and streams group records to Go type
-// names. Record keys, classic group records and offset commits are encoded by kmsg or groupcoord.
+// names. Schemas with the same layout share a type. Record keys, classic group records and offset
+// commits are encoded by kmsg or groupcoord.
 //
 //nolint:gochecknoglobals // read-only lookup table
 var groupRecordTypes = []struct{ message, name string }{
 	{"ConsumerGroupMetadataValue", "consumerGroupValue"},
 	{"ConsumerGroupMemberMetadataValue", "consumerMemberValue"},
-	{"ConsumerGroupTargetAssignmentMetadataValue", "consumerTargetValue"},
-	{"ConsumerGroupTargetAssignmentMemberValue", "consumerTargetMemberValue"},
+	{"ConsumerGroupTargetAssignmentMetadataValue", "targetEpochValue"},
+	{"ConsumerGroupTargetAssignmentMemberValue", "targetMemberValue"},
 	{"ConsumerGroupCurrentMemberAssignmentValue", "consumerCurrentValue"},
 	{"ConsumerGroupRegularExpressionValue", "consumerRegexValue"},
 	{"ShareGroupMemberMetadataValue", "shareMemberValue"},
 	{"ShareGroupMetadataValue", "shareGroupValue"},
-	{"ShareGroupTargetAssignmentMetadataValue", "shareTargetValue"},
-	{"ShareGroupTargetAssignmentMemberValue", "shareTargetMemberValue"},
+	{"ShareGroupTargetAssignmentMetadataValue", "targetEpochValue"},
+	{"ShareGroupTargetAssignmentMemberValue", "targetMemberValue"},
 	{"ShareGroupCurrentMemberAssignmentValue", "shareCurrentValue"},
 	{"ShareGroupStatePartitionMetadataValue", "sharePartitionsValue"},
 	{"StreamsGroupMetadataValue", "streamsGroupValue"},
 	{"StreamsGroupMemberMetadataValue", "streamsMemberValue"},
-	{"StreamsGroupTargetAssignmentMetadataValue", "streamsTargetValue"},
+	{"StreamsGroupTargetAssignmentMetadataValue", "targetEpochValue"},
 	{"StreamsGroupTargetAssignmentMemberValue", "streamsTargetMemberValue"},
 	{"StreamsGroupCurrentMemberAssignmentValue", "streamsCurrentValue"},
 	{"StreamsGroupTopologyValue", "streamsTopologyValue"},
@@ -150,12 +151,14 @@ func generateGroupRecords(all []*schemadef.Message) (string, error) {
 	c.linef("import \"minikafka/protocol\"\n")
 	c.linef("// Group record types, stored in the first int16 of the record key.\nconst (")
 	var values []*schemadef.Message
+	keys := map[string]string{} // The record types of each Go type, such as "7 or 13".
 	for _, t := range groupRecordTypes {
 		i := slices.IndexFunc(all, func(m *schemadef.Message) bool { return m.Name == t.message })
 		if i < 0 {
 			return "", fmt.Errorf("schema %s not found", t.message)
 		}
 		values = append(values, all[i])
+		keys[t.name] = strings.TrimPrefix(fmt.Sprint(keys[t.name], " or ", all[i].Key), " or ")
 		c.linef("key%s int16 = %d", strings.TrimSuffix(t.message, "Value"), all[i].Key)
 	}
 	c.linef(")\n")
@@ -169,7 +172,7 @@ func generateGroupRecords(all []*schemadef.Message) (string, error) {
 			return "", err
 		}
 		s.name = groupRecordTypes[i].name
-		c.emitStruct(s, versions, fmt.Sprintf("is the value of __consumer_offsets record type %d, version 0.", m.Key))
+		c.emitStruct(s, versions, "is the value of __consumer_offsets record type "+keys[s.name]+", version 0.")
 	}
 	return c.String(), nil
 }

@@ -76,8 +76,8 @@ var nonZeroDefaults = map[string]string{
 var structNames = map[string]string{
 	"RegisterBrokerRecord.end_points":                                         "BrokerEndpoint",
 	"RegisterBrokerRecord.features":                                           "BrokerFeature",
-	"RegisterControllerRecord.end_points":                                     "ControllerEndpoint",
-	"RegisterControllerRecord.features":                                       "ControllerFeature",
+	"RegisterControllerRecord.end_points":                                     "BrokerEndpoint",
+	"RegisterControllerRecord.features":                                       "BrokerFeature",
 	"ClientQuotaRecord.entity":                                                "QuotaEntity",
 	"LeaderChangeMessage.voters":                                              "LeaderChangeVoter",
 	"LeaderChangeMessage.granting_voters":                                     "LeaderChangeVoter",

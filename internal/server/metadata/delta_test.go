@@ -158,7 +158,7 @@ func allSnapshotRecordTypes() []Record {
 		&FeatureLevelRecord{Name: "metadata.version", FeatureLevel: 33},
 		&RegisterControllerRecord{
 			ControllerID: 1,
-			EndPoints:    []ControllerEndpoint{{Name: "CONTROLLER", Host: "h", Port: 9093}},
+			EndPoints:    []BrokerEndpoint{{Name: "CONTROLLER", Host: "h", Port: 9093}},
 		},
 		&RegisterBrokerRecord{
 			BrokerID: 1, BrokerEpoch: 4, IncarnationID: UUID{3}, Rack: ptr("r"), Fenced: true, LogDirs: []UUID{{1}},

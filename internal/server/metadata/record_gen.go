@@ -906,16 +906,16 @@ type RegisterControllerRecord struct {
 	ControllerID     int32
 	IncarnationID    UUID
 	ZkMigrationReady bool
-	EndPoints        []ControllerEndpoint
-	Features         []ControllerFeature
+	EndPoints        []BrokerEndpoint
+	Features         []BrokerFeature
 }
 
 func (x *RegisterControllerRecord) encode(dst []byte, v int16) []byte {
 	dst = protocol.AppendInt32(dst, x.ControllerID)
 	dst = protocol.AppendUUID(dst, x.IncarnationID)
 	dst = protocol.AppendBool(dst, x.ZkMigrationReady)
-	dst = protocol.AppendCompactStructs(dst, x.EndPoints, false, v, (*ControllerEndpoint).encode)
-	dst = protocol.AppendCompactStructs(dst, x.Features, false, v, (*ControllerFeature).encode)
+	dst = protocol.AppendCompactStructs(dst, x.EndPoints, false, v, (*BrokerEndpoint).encode)
+	dst = protocol.AppendCompactStructs(dst, x.Features, false, v, (*BrokerFeature).encode)
 	return append(dst, 0) // no tags
 }
 
@@ -923,53 +923,8 @@ func (x *RegisterControllerRecord) decode(r *protocol.FieldReader, v int16) {
 	x.ControllerID = r.Int32()
 	x.IncarnationID = r.UUID()
 	x.ZkMigrationReady = r.Boolean()
-	x.EndPoints = protocol.ReadCompactStructs(r, 7, false, v, (*ControllerEndpoint).decode)
-	x.Features = protocol.ReadCompactStructs(r, 6, false, v, (*ControllerFeature).decode)
-	r.SkipTags()
-}
-
-// ControllerEndpoint is an element of RegisterControllerRecord's EndPoints.
-type ControllerEndpoint struct {
-	Name             string
-	Host             string
-	Port             uint16
-	SecurityProtocol int16
-}
-
-func (x *ControllerEndpoint) encode(dst []byte, v int16) []byte {
-	dst = protocol.AppendCompactString(dst, x.Name)
-	dst = protocol.AppendCompactString(dst, x.Host)
-	dst = protocol.AppendUint16(dst, x.Port)
-	dst = protocol.AppendInt16(dst, x.SecurityProtocol)
-	return append(dst, 0) // no tags
-}
-
-func (x *ControllerEndpoint) decode(r *protocol.FieldReader, v int16) {
-	x.Name = r.CompactString()
-	x.Host = r.CompactString()
-	x.Port = r.Uint16()
-	x.SecurityProtocol = r.Int16()
-	r.SkipTags()
-}
-
-// ControllerFeature is an element of RegisterControllerRecord's Features.
-type ControllerFeature struct {
-	Name                string
-	MinSupportedVersion int16
-	MaxSupportedVersion int16
-}
-
-func (x *ControllerFeature) encode(dst []byte, v int16) []byte {
-	dst = protocol.AppendCompactString(dst, x.Name)
-	dst = protocol.AppendInt16(dst, x.MinSupportedVersion)
-	dst = protocol.AppendInt16(dst, x.MaxSupportedVersion)
-	return append(dst, 0) // no tags
-}
-
-func (x *ControllerFeature) decode(r *protocol.FieldReader, v int16) {
-	x.Name = r.CompactString()
-	x.MinSupportedVersion = r.Int16()
-	x.MaxSupportedVersion = r.Int16()
+	x.EndPoints = protocol.ReadCompactStructs(r, 7, false, v, (*BrokerEndpoint).decode)
+	x.Features = protocol.ReadCompactStructs(r, 6, false, v, (*BrokerFeature).decode)
 	r.SkipTags()
 }
 
