@@ -47,8 +47,6 @@ func (x *consumerGroupValue) decode(r *protocol.FieldReader, v int16) {
 		switch {
 		case tag == 0:
 			x.MetadataHash = r.Int64()
-		default:
-			r.Skip()
 		}
 	}
 }
@@ -96,8 +94,6 @@ func (x *consumerMemberValue) decode(r *protocol.FieldReader, v int16) {
 				x.ClassicMemberMetadata = &classicMemberValue{}
 				x.ClassicMemberMetadata.decode(r, v)
 			}
-		default:
-			r.Skip()
 		}
 	}
 }
@@ -159,8 +155,6 @@ func (x *targetEpochValue) decode(r *protocol.FieldReader, v int16) {
 		switch {
 		case tag == 0:
 			x.AssignmentTimestamp = r.Int64()
-		default:
-			r.Skip()
 		}
 	}
 }
@@ -249,8 +243,6 @@ func (x *currentPartitions) decode(r *protocol.FieldReader, v int16) {
 		switch {
 		case tag == 0:
 			x.AssignmentEpochs = protocol.ReadCompactArray(r, 4, true, (*protocol.FieldReader).Int32)
-		default:
-			r.Skip()
 		}
 	}
 }
@@ -437,18 +429,13 @@ func (x *streamsGroupValue) decode(r *protocol.FieldReader, v int16) {
 	for tag, r := range r.Tags() {
 		switch {
 		case tag == 0:
-			value := r.Int32()
-			x.ValidatedTopologyEpoch = &value
+			x.ValidatedTopologyEpoch = new(r.Int32())
 		case tag == 1:
 			x.LastAssignmentConfigs = protocol.ReadCompactStructs(r, 3, true, v, (*keyValue).decode)
 		case tag == 2:
-			value := r.Int32()
-			x.StoredDescriptionTopologyEpoch = &value
+			x.StoredDescriptionTopologyEpoch = new(r.Int32())
 		case tag == 3:
-			value := r.Int32()
-			x.FailedDescriptionTopologyEpoch = &value
-		default:
-			r.Skip()
+			x.FailedDescriptionTopologyEpoch = new(r.Int32())
 		}
 	}
 }
@@ -633,8 +620,6 @@ func (x *currentTasks) decode(r *protocol.FieldReader, v int16) {
 		switch {
 		case tag == 0:
 			x.AssignmentEpochs = protocol.ReadCompactArray(r, 4, true, (*protocol.FieldReader).Int32)
-		default:
-			r.Skip()
 		}
 	}
 }

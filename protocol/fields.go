@@ -237,7 +237,8 @@ func (r *FieldReader) SkipCompact() {
 }
 
 // Tags iterates over a tagged field section, yielding each tag number and a reader of its value.
-// The caller must consume each value completely.
+// It skips a value that the caller does not read, such as that of an unknown tag. A value that is
+// read only in part is an error.
 func (r *FieldReader) Tags() iter.Seq2[uint64, *FieldReader] {
 	return func(yield func(uint64, *FieldReader) bool) {
 		for n := r.Uvarint(); n > 0 && r.err == nil; n-- {
@@ -246,7 +247,11 @@ func (r *FieldReader) Tags() iter.Seq2[uint64, *FieldReader] {
 			if r.err != nil {
 				return
 			}
+			size := len(field.b)
 			more := yield(tag, field)
+			if field.err == nil && len(field.b) == size {
+				field.b = nil
+			}
 			if err := field.CheckFullyRead(); err != nil {
 				r.err = fmt.Errorf("tag %d: %w", tag, err)
 				r.b = nil
@@ -258,13 +263,9 @@ func (r *FieldReader) Tags() iter.Seq2[uint64, *FieldReader] {
 	}
 }
 
-// Skip discards the remaining input, such as the value of an unknown tag.
-func (r *FieldReader) Skip() { r.b = nil }
-
 // SkipTags skips a tagged field section.
 func (r *FieldReader) SkipTags() {
-	for _, tag := range r.Tags() {
-		tag.Skip()
+	for range r.Tags() {
 	}
 }
 

@@ -352,12 +352,12 @@ func (c *codeWriter) emitDecoder(s *mergedStruct, all versionSet) {
 			}
 			c.linef("case %s:", condition)
 			if _, ok := nonZeroDefaults[s.name+"."+f.name]; ok {
-				c.linef("value := r.%s()\nx.%s = &value", readerMethod(f.typ, false), goName(f.name))
+				c.linef("x.%s = new(r.%s())", goName(f.name), readerMethod(f.typ, false))
 				continue
 			}
 			c.emitDecodeValue("x."+goName(f.name), f, f.typ)
 		}
-		c.linef("default: r.Skip()\n}\n}")
+		c.linef("}\n}")
 	case len(s.flexible) > 0:
 		condition := s.flexible.condition(all)
 		if condition != "" {

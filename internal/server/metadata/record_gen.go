@@ -156,8 +156,6 @@ func (x *RegisterBrokerRecord) decode(r *protocol.FieldReader, v int16) {
 			x.LogDirs = protocol.ReadCompactArray(r, 16, false, protocol.ReadUUID[UUID])
 		case tag == 1 && v == 4:
 			x.CordonedLogDirs = protocol.ReadCompactArray(r, 16, true, protocol.ReadUUID[UUID])
-		default:
-			r.Skip()
 		}
 	}
 }
@@ -316,8 +314,6 @@ func (x *PartitionRecord) decode(r *protocol.FieldReader, v int16) {
 			x.EligibleLeaderReplicas = protocol.ReadCompactArray(r, 4, true, (*protocol.FieldReader).Int32)
 		case tag == 2 && v == 2:
 			x.LastKnownELR = protocol.ReadCompactArray(r, 4, true, (*protocol.FieldReader).Int32)
-		default:
-			r.Skip()
 		}
 	}
 }
@@ -409,8 +405,7 @@ func (x *PartitionChangeRecord) decode(r *protocol.FieldReader, v int16) {
 		case tag == 0:
 			x.ISR = protocol.ReadCompactArray(r, 4, true, (*protocol.FieldReader).Int32)
 		case tag == 1:
-			value := r.Int32()
-			x.Leader = &value
+			x.Leader = new(r.Int32())
 		case tag == 2:
 			x.Replicas = protocol.ReadCompactArray(r, 4, true, (*protocol.FieldReader).Int32)
 		case tag == 3:
@@ -418,16 +413,13 @@ func (x *PartitionChangeRecord) decode(r *protocol.FieldReader, v int16) {
 		case tag == 4:
 			x.AddingReplicas = protocol.ReadCompactArray(r, 4, true, (*protocol.FieldReader).Int32)
 		case tag == 5:
-			value := r.Int8()
-			x.LeaderRecoveryState = &value
+			x.LeaderRecoveryState = new(r.Int8())
 		case tag == 6 && v == 2:
 			x.EligibleLeaderReplicas = protocol.ReadCompactArray(r, 4, true, (*protocol.FieldReader).Int32)
 		case tag == 7 && v == 2:
 			x.LastKnownELR = protocol.ReadCompactArray(r, 4, true, (*protocol.FieldReader).Int32)
 		case tag == 8 && v >= 1:
 			x.Directories = protocol.ReadCompactArray(r, 16, true, protocol.ReadUUID[UUID])
-		default:
-			r.Skip()
 		}
 	}
 }
@@ -696,8 +688,6 @@ func (x *BrokerRegistrationChangeRecord) decode(r *protocol.FieldReader, v int16
 			x.LogDirs = protocol.ReadCompactArray(r, 16, false, protocol.ReadUUID[UUID])
 		case tag == 3 && v == 3:
 			x.CordonedLogDirs = protocol.ReadCompactArray(r, 16, true, protocol.ReadUUID[UUID])
-		default:
-			r.Skip()
 		}
 	}
 }
@@ -833,8 +823,6 @@ func (x *BeginTransactionRecord) decode(r *protocol.FieldReader, v int16) {
 		switch {
 		case tag == 0:
 			x.Name = r.CompactNullableString()
-		default:
-			r.Skip()
 		}
 	}
 }
@@ -874,8 +862,6 @@ func (x *AbortTransactionRecord) decode(r *protocol.FieldReader, v int16) {
 		switch {
 		case tag == 0:
 			x.Reason = r.CompactNullableString()
-		default:
-			r.Skip()
 		}
 	}
 }

@@ -114,8 +114,6 @@ func decodeValue(recordType int16, b []byte) (v recordValue, err error) {
 			v.DeliveryCompleteCount = field.Int32()
 		case uint64(privatetag.ShareEpochLimit):
 			v.EpochLimit = max(field.Int32(), 0)
-		default:
-			field.Skip()
 		}
 	}
 	if r.Err() != nil {
