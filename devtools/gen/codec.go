@@ -38,12 +38,12 @@ func generateMetadataRecords(all []*schemadef.Message) (string, error) {
 		c.linef("Key%s int16 = %d", strings.TrimSuffix(m.Name, "Record"), m.Key)
 	}
 	c.linef(")\n")
-	c.linef("// newRecord returns an empty record of the given type and its highest supported version, or nil if\n// the type is unknown.")
-	c.linef("func newRecord(key int16) (rec Record, maxVersion int16) {\nswitch key {")
+	c.linef("// recordTypes describes each record type, by ID. The entry of an unused ID is zero.")
+	c.linef("var recordTypes = [...]recordType{")
 	for _, m := range records {
-		c.linef("case Key%s: return &%s{}, %d", strings.TrimSuffix(m.Name, "Record"), m.Name, m.MaxVersion)
+		c.linef("Key%s: {emptyRecord[%s], %d},", strings.TrimSuffix(m.Name, "Record"), m.Name, m.MaxVersion)
 	}
-	c.linef("}\nreturn nil, 0\n}\n")
+	c.linef("}\n")
 	for _, m := range records {
 		if m.MinVersion != 0 {
 			return "", fmt.Errorf("%s has minimum version %d, expected 0", m.Name, m.MinVersion)

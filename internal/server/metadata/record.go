@@ -37,19 +37,28 @@ func (e *UnknownRecordError) Error() string {
 	if e.Frame != 0 {
 		return fmt.Sprintf("metadata record of unknown frame version %d", e.Frame)
 	}
-	if rec, max := newRecordForWireKey(e.Key); rec != nil {
+	if rec, max := newRecord(e.Key); rec != nil {
 		return fmt.Sprintf("metadata record %T (key %d) of unknown version %d, the highest known is %d",
 			rec, e.Key, e.Version, max)
 	}
 	return fmt.Sprintf("metadata record of unknown key %d, version %d", e.Key, e.Version)
 }
 
-// newRecordForWireKey calls newRecord after checking that the decoded key fits in an int16.
-func newRecordForWireKey(key uint64) (rec Record, maxVersion int16) {
-	if key > 0x7fff {
+// recordType holds the constructor and the highest supported version of a record type.
+type recordType struct {
+	create     func() Record
+	maxVersion int16
+}
+
+func emptyRecord[R any]() Record { return any(new(R)).(Record) }
+
+// newRecord returns an empty record of the given type and its highest supported version, or nil if
+// the type is unknown.
+func newRecord[K int16 | uint64](key K) (rec Record, maxVersion int16) {
+	if uint64(key) >= uint64(len(recordTypes)) || recordTypes[key].create == nil {
 		return nil, 0
 	}
-	return newRecord(int16(key))
+	return recordTypes[key].create(), recordTypes[key].maxVersion
 }
 
 // AppendRecord appends the metadata log encoding of rec: frame version, type and version as
@@ -74,7 +83,7 @@ func DecodeRecord(b []byte) (rec Record, version int16, err error) {
 	if frame != frameVersion {
 		return nil, 0, &UnknownRecordError{Frame: frame}
 	}
-	rec, maxVersion := newRecordForWireKey(key)
+	rec, maxVersion := newRecord(key)
 	if rec == nil || v > uint64(maxVersion) {
 		return nil, 0, &UnknownRecordError{Key: key, Version: v}
 	}

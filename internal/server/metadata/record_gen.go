@@ -35,66 +35,35 @@ const (
 	KeyUnregisterController      int16 = 29
 )
 
-// newRecord returns an empty record of the given type and its highest supported version, or nil if
-// the type is unknown.
-func newRecord(key int16) (rec Record, maxVersion int16) {
-	switch key {
-	case KeyRegisterBroker:
-		return &RegisterBrokerRecord{}, 4
-	case KeyUnregisterBroker:
-		return &UnregisterBrokerRecord{}, 0
-	case KeyTopic:
-		return &TopicRecord{}, 0
-	case KeyPartition:
-		return &PartitionRecord{}, 2
-	case KeyConfig:
-		return &ConfigRecord{}, 0
-	case KeyPartitionChange:
-		return &PartitionChangeRecord{}, 2
-	case KeyFenceBroker:
-		return &FenceBrokerRecord{}, 0
-	case KeyUnfenceBroker:
-		return &UnfenceBrokerRecord{}, 0
-	case KeyRemoveTopic:
-		return &RemoveTopicRecord{}, 0
-	case KeyDelegationToken:
-		return &DelegationTokenRecord{}, 0
-	case KeyUserScramCredential:
-		return &UserScramCredentialRecord{}, 0
-	case KeyFeatureLevel:
-		return &FeatureLevelRecord{}, 0
-	case KeyClientQuota:
-		return &ClientQuotaRecord{}, 0
-	case KeyProducerIds:
-		return &ProducerIdsRecord{}, 0
-	case KeyBrokerRegistrationChange:
-		return &BrokerRegistrationChangeRecord{}, 3
-	case KeyAccessControlEntry:
-		return &AccessControlEntryRecord{}, 0
-	case KeyRemoveAccessControlEntry:
-		return &RemoveAccessControlEntryRecord{}, 0
-	case KeyNoOp:
-		return &NoOpRecord{}, 0
-	case KeyZkMigrationState:
-		return &ZkMigrationStateRecord{}, 0
-	case KeyRemoveUserScramCredential:
-		return &RemoveUserScramCredentialRecord{}, 0
-	case KeyBeginTransaction:
-		return &BeginTransactionRecord{}, 0
-	case KeyEndTransaction:
-		return &EndTransactionRecord{}, 0
-	case KeyAbortTransaction:
-		return &AbortTransactionRecord{}, 0
-	case KeyRemoveDelegationToken:
-		return &RemoveDelegationTokenRecord{}, 0
-	case KeyRegisterController:
-		return &RegisterControllerRecord{}, 0
-	case KeyClearElr:
-		return &ClearElrRecord{}, 0
-	case KeyUnregisterController:
-		return &UnregisterControllerRecord{}, 0
-	}
-	return nil, 0
+// recordTypes describes each record type, by ID. The entry of an unused ID is zero.
+var recordTypes = [...]recordType{
+	KeyRegisterBroker:            {emptyRecord[RegisterBrokerRecord], 4},
+	KeyUnregisterBroker:          {emptyRecord[UnregisterBrokerRecord], 0},
+	KeyTopic:                     {emptyRecord[TopicRecord], 0},
+	KeyPartition:                 {emptyRecord[PartitionRecord], 2},
+	KeyConfig:                    {emptyRecord[ConfigRecord], 0},
+	KeyPartitionChange:           {emptyRecord[PartitionChangeRecord], 2},
+	KeyFenceBroker:               {emptyRecord[FenceBrokerRecord], 0},
+	KeyUnfenceBroker:             {emptyRecord[UnfenceBrokerRecord], 0},
+	KeyRemoveTopic:               {emptyRecord[RemoveTopicRecord], 0},
+	KeyDelegationToken:           {emptyRecord[DelegationTokenRecord], 0},
+	KeyUserScramCredential:       {emptyRecord[UserScramCredentialRecord], 0},
+	KeyFeatureLevel:              {emptyRecord[FeatureLevelRecord], 0},
+	KeyClientQuota:               {emptyRecord[ClientQuotaRecord], 0},
+	KeyProducerIds:               {emptyRecord[ProducerIdsRecord], 0},
+	KeyBrokerRegistrationChange:  {emptyRecord[BrokerRegistrationChangeRecord], 3},
+	KeyAccessControlEntry:        {emptyRecord[AccessControlEntryRecord], 0},
+	KeyRemoveAccessControlEntry:  {emptyRecord[RemoveAccessControlEntryRecord], 0},
+	KeyNoOp:                      {emptyRecord[NoOpRecord], 0},
+	KeyZkMigrationState:          {emptyRecord[ZkMigrationStateRecord], 0},
+	KeyRemoveUserScramCredential: {emptyRecord[RemoveUserScramCredentialRecord], 0},
+	KeyBeginTransaction:          {emptyRecord[BeginTransactionRecord], 0},
+	KeyEndTransaction:            {emptyRecord[EndTransactionRecord], 0},
+	KeyAbortTransaction:          {emptyRecord[AbortTransactionRecord], 0},
+	KeyRemoveDelegationToken:     {emptyRecord[RemoveDelegationTokenRecord], 0},
+	KeyRegisterController:        {emptyRecord[RegisterControllerRecord], 0},
+	KeyClearElr:                  {emptyRecord[ClearElrRecord], 0},
+	KeyUnregisterController:      {emptyRecord[UnregisterControllerRecord], 0},
 }
 
 // RegisterBrokerRecord is metadata record type 0, versions 0 to 4.
