@@ -64,11 +64,11 @@ var (
 	controllerListeners = listKey("controller.listener.names", "", "Names of the controller listeners.", mustBeSet,
 		nonEmptyList)
 
-	SocketRequestMaxBytes = bytesKey("socket.request.max.bytes", 104857600,
+	SocketRequestMaxBytes = intKey("socket.request.max.bytes", 104857600,
 		"Maximum request size in bytes. A larger request closes the connection.", atLeast(1))
-	SocketSendBufferBytes = bytesKey("socket.send.buffer.bytes", 102400,
+	SocketSendBufferBytes = intKey("socket.send.buffer.bytes", 102400,
 		"Send buffer size (SO_SNDBUF) of accepted connections. If it is unset or -1, the OS sizes the buffer automatically.")
-	SocketReceiveBufferBytes = bytesKey("socket.receive.buffer.bytes", 102400,
+	SocketReceiveBufferBytes = intKey("socket.receive.buffer.bytes", 102400,
 		"Receive buffer size (SO_RCVBUF) of accepted connections. If it is unset or -1, the OS sizes the buffer automatically.")
 	ConnectionsMaxIdleMs = durationKey("connections.max.idle.ms", 600000,
 		"Idle time after which a connection is closed.")
@@ -93,7 +93,7 @@ var (
 		"Length of each controller mutation quota window.", withIntType, withUnit(time.Second), atLeast(1))
 	QueuedMaxRequestBytes = longKey("queued.max.request.bytes", -1,
 		"Total size of in-flight requests at which the broker stops reading new requests; -1 means no limit.")
-	FetchMaxBytes = bytesKey("fetch.max.bytes", 57671680,
+	FetchMaxBytes = intKey("fetch.max.bytes", 57671680,
 		"Maximum number of bytes returned for a Fetch request.", atLeast(1024))
 	MaxRequestPartitionSizeLimit = intKey("max.request.partition.size.limit", 2000,
 		"Maximum number of partitions in a DescribeTopicPartitions response.", atLeast(1))
@@ -219,7 +219,7 @@ var (
 
 	MetadataLogMaxRecordBytesBetweenSnapshots = longKey("metadata.log.max.record.bytes.between.snapshots", 20971520,
 		"Number of bytes appended to the metadata log that triggers a snapshot.", atLeast(1))
-	MetadataLogSegmentBytes = bytesKey("metadata.log.segment.bytes", 1<<30,
+	MetadataLogSegmentBytes = intKey("metadata.log.segment.bytes", 1<<30,
 		"Size at which a metadata log segment is rolled.",
 		atLeast(8<<20))
 	MetadataLogSegmentMs = durationKey("metadata.log.segment.ms", 604800000,

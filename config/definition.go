@@ -87,7 +87,8 @@ type Definition struct {
 	Support Support
 	Reason  string
 
-	// accepted lists the supported values other than the default; see AcceptedValues.
+	// accepted lists the values other than the default that the config is limited to. It is empty
+	// if an applied or irrelevant config accepts any valid value.
 	accepted []string
 	// defaultValue is the default as written in a properties file, or one of the constants null and
 	// required.
@@ -117,9 +118,6 @@ type Definition struct {
 func (r *Definition) Default() (string, bool) {
 	return r.defaultValue, r.defaultValue != null && r.defaultValue != required
 }
-
-// Required reports whether the config has no default and must be set.
-func (r *Definition) Required() bool { return r.defaultValue == required }
 
 // Synonyms returns the broker configs that supply a topic or group config's default, in precedence
 // order.
@@ -168,11 +166,6 @@ func intKey(name string, def int32, doc string, opts ...definitionOption) Key[in
 	return Key[int32]{
 		declareConfig(&Definition{Name: name, Type: Int, defaultValue: strconv.Itoa(int(def)), Doc: doc}, opts),
 	}
-}
-
-// bytesKey declares an INT config that holds a size in bytes.
-func bytesKey(name string, def int32, doc string, opts ...definitionOption) Key[int32] {
-	return intKey(name, def, doc, opts...)
 }
 
 func longKey(name string, def int64, doc string, opts ...definitionOption) Key[int64] {

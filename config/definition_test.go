@@ -86,7 +86,7 @@ func TestDefinitionsMatchKafka(t *testing.T) {
 func formatKafkaDefault(r *Definition) string {
 	text, ok := r.Default()
 	switch {
-	case r.Required():
+	case r.defaultValue == required:
 		return "REQUIRED"
 	case !ok:
 		return "null"
@@ -193,8 +193,7 @@ func exportedKeys(t *testing.T) (names []string) {
 }
 
 var keyConstructors = []string{
-	"boolKey", "shortKey", "intKey", "bytesKey", "longKey", "durationKey", "doubleKey", "stringKey", "listKey",
-	"passwordKey",
+	"boolKey", "shortKey", "intKey", "longKey", "durationKey", "doubleKey", "stringKey", "listKey", "passwordKey",
 }
 
 func isKeyDeclaration(v *ast.ValueSpec) bool {
@@ -302,7 +301,7 @@ func definitionMarkdown(r *Definition) string {
 	if text, ok := r.Default(); ok && text != "" {
 		line += ", default " + text
 	}
-	if r.Required() {
+	if r.defaultValue == required {
 		line += ", required"
 	}
 	if r.Validator != nil && r.Validator.String() != "" {
@@ -321,7 +320,7 @@ func definitionMarkdown(r *Definition) string {
 	if r.Support != Applied {
 		line += fmt.Sprintf(" *%s: %s.*", r.Support, r.Reason)
 	}
-	if values := r.AcceptedValues(); len(values) > 0 {
+	if values := r.accepted; len(values) > 0 {
 		line += " Also accepted: `" + strings.Join(values, "`, `") + "`."
 	}
 	return line + "\n"

@@ -24,12 +24,12 @@ var (
 		clusterWide, atLeast(0), hiddenUnlessSet)
 	GroupMaxSize = intKey("group.max.size", 2147483647, "Maximum number of members in a classic group.", atLeast(1))
 
-	OffsetMetadataMaxBytes = bytesKey("offset.metadata.max.bytes", 4096,
+	OffsetMetadataMaxBytes = intKey("offset.metadata.max.bytes", 4096,
 		"Maximum length of a committed offset's metadata, in UTF-16 code units.")
 	OffsetsCommitTimeoutMs = durationKey("offsets.commit.timeout.ms", 5000,
 		"Timeout for replicating offset commits and other group records to all in-sync replicas.", withIntType,
 		atLeast(1))
-	OffsetsLoadBufferSize = bytesKey("offsets.load.buffer.size", 5242880,
+	OffsetsLoadBufferSize = intKey("offsets.load.buffer.size", 5242880,
 		"Read size in bytes for loading a __consumer_offsets partition.", atLeast(1))
 	OffsetsRetentionMinutes = durationKey("offsets.retention.minutes", 10080,
 		"Retention time for committed offsets that no group member uses.", withIntType, withUnit(time.Minute),
@@ -41,6 +41,6 @@ var (
 		"Number of partitions of __consumer_offsets. Do not change it after the topic is created.", atLeast(1))
 	OffsetsTopicReplicationFactor = shortKey("offsets.topic.replication.factor", 3,
 		"Replication factor of __consumer_offsets.", atLeast(1))
-	OffsetsTopicSegmentBytes = bytesKey("offsets.topic.segment.bytes", 104857600, "Segment size of __consumer_offsets.",
+	OffsetsTopicSegmentBytes = intKey("offsets.topic.segment.bytes", 104857600, "Segment size of __consumer_offsets.",
 		atLeast(1))
 )

@@ -4,13 +4,13 @@ package config
 var (
 	NumReplicaFetchers = intKey("num.replica.fetchers", 1,
 		"Number of connections over which a follower fetches from each leader broker.", clusterWide, atLeast(1))
-	ReplicaFetchMaxBytes = bytesKey("replica.fetch.max.bytes", 1048576,
+	ReplicaFetchMaxBytes = intKey("replica.fetch.max.bytes", 1048576,
 		"Number of bytes that a follower fetches per partition and request. A larger first batch is still returned. "+
 			"If it is unset, the size grows with the round-trip time while a replica lags.", atLeast(0))
-	ReplicaFetchResponseMaxBytes = bytesKey("replica.fetch.response.max.bytes", 10485760,
+	ReplicaFetchResponseMaxBytes = intKey("replica.fetch.response.max.bytes", 10485760,
 		"Number of bytes that a follower fetches per request. A larger first batch is still returned. "+
 			"If it is unset, the size grows with the round-trip time while a replica lags.", atLeast(0))
-	ReplicaFetchMinBytes = bytesKey("replica.fetch.min.bytes", 1,
+	ReplicaFetchMinBytes = intKey("replica.fetch.min.bytes", 1,
 		"Number of bytes that the leader waits for, up to replica.fetch.wait.max.ms, before it responds to a follower.")
 	ReplicaFetchWaitMaxMs = durationKey("replica.fetch.wait.max.ms", 500,
 		"Maximum time that the leader delays the response to a follower's fetch.", withIntType)
@@ -19,6 +19,6 @@ var (
 		atLeast(0))
 	ReplicaSocketTimeoutMs = durationKey("replica.socket.timeout.ms", 30000,
 		"Timeout of a follower's request to the leader.", withIntType)
-	ReplicaSocketReceiveBufferBytes = bytesKey("replica.socket.receive.buffer.bytes", 65536,
+	ReplicaSocketReceiveBufferBytes = intKey("replica.socket.receive.buffer.bytes", 65536,
 		"Receive buffer size (SO_RCVBUF) of a follower's connections. If it is unset or -1, the OS sizes the buffer automatically.")
 )

@@ -61,7 +61,7 @@ var (
 
 // Share coordinator configs. Read them with Values.ShareCoordinator.
 var (
-	shareLoadBufferSize = bytesKey("share.coordinator.load.buffer.size", 5242880,
+	shareLoadBufferSize = intKey("share.coordinator.load.buffer.size", 5242880,
 		"Read size in bytes for loading a __share_group_state partition.", atLeast(1))
 	shareUpdatesPerSnapshot = intKey("share.coordinator.snapshot.update.records.per.snapshot", 500,
 		"Number of update records of a share partition between two snapshot records.", between(0, 500))
@@ -73,7 +73,7 @@ var (
 		"Number of partitions of __share_group_state. Do not change it after the topic is created.", atLeast(1))
 	shareTopicReplicationFactor = shortKey("share.coordinator.state.topic.replication.factor", 3,
 		"Replication factor of __share_group_state.", atLeast(1))
-	shareTopicSegmentBytes = bytesKey("share.coordinator.state.topic.segment.bytes", 104857600,
+	shareTopicSegmentBytes = intKey("share.coordinator.state.topic.segment.bytes", 104857600,
 		"Segment size of __share_group_state.", atLeast(1))
 )
 

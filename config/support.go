@@ -51,10 +51,6 @@ const acknowledgedPrefix = "listed in " + extensionPrefix + "ignored.configs; "
 // IsAcknowledged reports whether the setting is ignored because minikafka.ignored.configs lists it.
 func (f Finding) IsAcknowledged() bool { return strings.HasPrefix(f.Reason, acknowledgedPrefix) }
 
-// AcceptedValues returns the values other than the default that a config is limited to. It is
-// empty if an applied or irrelevant config accepts any valid value.
-func (r *Definition) AcceptedValues() []string { return r.accepted }
-
 // rejects reports whether value selects behavior that Mini Kafka does not implement.
 func (r *Definition) rejects(value string) bool {
 	if r.Support != Rejected && r.accepted == nil {

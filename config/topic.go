@@ -52,15 +52,15 @@ var (
 	FlushMs = durationKey("log.flush.interval.ms", unlimited, "Time after which unflushed records are flushed to disk.",
 		clusterWide, withNullDefault, withFallbacks(flushSchedulerMs.def),
 		topicConfig("flush.ms", withDefault("9223372036854775807"), atLeast(0)))
-	IndexIntervalBytes = bytesKey("log.index.interval.bytes", 4096, "Number of log bytes between offset index entries.",
+	IndexIntervalBytes = intKey("log.index.interval.bytes", 4096, "Number of log bytes between offset index entries.",
 		clusterWide, atLeast(0), topicConfig("index.interval.bytes"))
 	MaxCompactionLagMs = durationKey("log.cleaner.max.compaction.lag.ms", unlimited,
 		"Maximum time a record remains ineligible for compaction.",
 		clusterWide, atLeast(1), topicConfig("max.compaction.lag.ms"))
-	MaxDecompressedMessageBytes = bytesKey("max.decompressed.message.bytes", math.MaxInt32-8,
+	MaxDecompressedMessageBytes = intKey("max.decompressed.message.bytes", math.MaxInt32-8,
 		"Maximum decompressed size of a record in a compressed batch. The entire batch is limited to 256 MiB, or to this value if it is set higher.",
 		clusterWide, between(1, math.MaxInt32-8), topicConfig("max.decompressed.message.bytes"))
-	MaxMessageBytes = bytesKey("message.max.bytes", 1048588, "Maximum size of a record batch, after compression.",
+	MaxMessageBytes = intKey("message.max.bytes", 1048588, "Maximum size of a record batch, after compression.",
 		clusterWide, atLeast(0), topicConfig("max.message.bytes"))
 	MessageTimestampType = stringKey("log.message.timestamp.type", "CreateTime",
 		"Whether record timestamps are set by the producer (CreateTime) or the broker (LogAppendTime).",
@@ -88,9 +88,9 @@ var (
 	RetentionMs = durationKey("log.retention.ms", 604800000, "Age at which segments are deleted; -1 means no limit.",
 		clusterWide, withNullDefault, withFallbacks(retentionMinutes.def, retentionHours.def),
 		topicConfig("retention.ms", withDefault("604800000"), atLeast(-1)))
-	SegmentBytes = bytesKey("log.segment.bytes", 1<<30, "Size at which a segment is rolled.",
+	SegmentBytes = intKey("log.segment.bytes", 1<<30, "Size at which a segment is rolled.",
 		clusterWide, atLeast(1<<20), topicConfig("segment.bytes"))
-	SegmentIndexBytes = bytesKey("log.index.size.max.bytes", 10<<20, "Maximum size of a segment's index file.",
+	SegmentIndexBytes = intKey("log.index.size.max.bytes", 10<<20, "Maximum size of a segment's index file.",
 		clusterWide, atLeast(4), topicConfig("segment.index.bytes"))
 	SegmentJitterMs = durationKey("log.roll.jitter.ms", 0,
 		"Maximum random jitter subtracted from the segment roll time.",
@@ -114,7 +114,7 @@ var (
 		"Replicas that follower.replication.throttled.rate applies to.", topicOnly,
 		withValidator(throttledReplicasValidator{}))
 	// InternalSegmentBytes is 0 if unset.
-	InternalSegmentBytes = bytesKey("internal.segment.bytes", 0,
+	InternalSegmentBytes = intKey("internal.segment.bytes", 0,
 		"Replaces segment.bytes and may be below its minimum. Intended for tests.", topicOnly, withNullDefault,
 		hiddenUnlessSet, atLeast(1))
 )

@@ -18,7 +18,7 @@ var (
 	AddPartitionsRetryBackoffMaxMs = durationKey("add.partitions.to.txn.retry.backoff.max.ms", 100,
 		"Total time the broker retries AddPartitionsToTxn before it returns a retriable error to the producer.",
 		withIntType, atLeast(0))
-	TransactionStateLogLoadBufferSize = bytesKey("transaction.state.log.load.buffer.size", 5242880,
+	TransactionStateLogLoadBufferSize = intKey("transaction.state.log.load.buffer.size", 5242880,
 		"Read size in bytes for loading a __transaction_state partition.", atLeast(1))
 	TransactionStateLogMinISR = intKey("transaction.state.log.min.isr", 2,
 		"Minimum number of in-sync replicas for writes to __transaction_state.", atLeast(1))
@@ -26,6 +26,6 @@ var (
 		"Number of partitions of __transaction_state. Do not change it after the topic is created.", atLeast(1))
 	TransactionStateLogReplicationFactor = shortKey("transaction.state.log.replication.factor", 3,
 		"Replication factor of __transaction_state.", atLeast(1))
-	TransactionStateLogSegmentBytes = bytesKey("transaction.state.log.segment.bytes", 104857600,
+	TransactionStateLogSegmentBytes = intKey("transaction.state.log.segment.bytes", 104857600,
 		"Segment size of __transaction_state.", atLeast(1))
 )

@@ -33,7 +33,6 @@ type Assignment map[UUID][]int32
 type AssignMember struct {
 	ID         string
 	InstanceID string // group.instance.id; empty for a dynamic member
-	Rack       string // Rack is the member's client.rack, or empty if unknown.
 	// Subscribed lists the IDs of the existing topics that the member subscribes to, sorted and
 	// distinct. Members with the same subscription may share the slice.
 	Subscribed []UUID

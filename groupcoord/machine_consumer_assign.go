@@ -201,9 +201,6 @@ func (g *consumerGroup) buildAssignSpec(topics Topics) *AssignSpec {
 		if c.instanceID != nil {
 			member.InstanceID = *c.instanceID
 		}
-		if c.rack != nil {
-			member.Rack = *c.rack
-		}
 		spec.Members = append(spec.Members, member)
 	}
 	for i := range spec.Members {

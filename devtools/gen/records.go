@@ -157,7 +157,7 @@ func mergeLayouts(name string, byVersion map[int16]*schemadef.Layout, nameOf str
 			if f.Tag < 0 && i < pos || m.tag != f.Tag {
 				return nil, fmt.Errorf("%s.%s v%d: field order or tag differs from earlier versions", name, f.Name, v)
 			}
-			m.typ, m.types[v], m.signatures[v], m.present[v] = f.Type, f.Type, f.Type.Signature(), true
+			m.typ, m.types[v], m.signatures[v], m.present[v] = f.Type, f.Type, signature(f.Type), true
 			pos = i + 1
 		}
 	}
@@ -272,4 +272,20 @@ func (f *mergedField) versionComment(all versionSet) string {
 		return fmt.Sprintf("v%d+", low)
 	}
 	return fmt.Sprintf("v%d-v%d", low, high)
+}
+
+// signature returns a string that is equal for types with the same encoding. It omits struct
+// fields, which the caller must compare individually.
+func signature(t *schemadef.Type) string {
+	s := t.Kind
+	if t.Compact {
+		s = "compact_" + s
+	}
+	if t.Nullable {
+		s += "?"
+	}
+	if t.Elem != nil {
+		s += "[" + signature(t.Elem) + "]"
+	}
+	return s
 }

@@ -228,16 +228,6 @@ func splitList(text string) []string {
 	return strings.Fields(strings.ReplaceAll(text, ",", " "))
 }
 
-// Snapshot observes the cluster. It needs neither the lock nor the state topic, so no broker is
-// Dead or Draining. A broker that does not respond counts as fenced.
-func (b *Balancer) Snapshot(ctx context.Context) (planner.Snapshot, error) {
-	o, err := b.collector.collect(ctx)
-	if err != nil {
-		return planner.Snapshot{}, err
-	}
-	return o.Snapshot, nil
-}
-
 // Plan returns the moves that Balance would make, and the snapshot they are based on. It measures
 // write rates for the duration of sample, or for a second if nothing is written. It works without
 // the state topic, but then treats draining brokers as merely cordoned.

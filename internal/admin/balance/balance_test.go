@@ -313,7 +313,7 @@ func TestSnapshotFailsIfTopicIsHiddenByACL(t *testing.T) {
 			kmsg.ACLResourcePatternTypeLiteral, kmsg.ACLOperationRead, kmsg.ACLPermissionTypeAllow))
 	require.NoError(t, err)
 	c.eventually(func(t *assert.CollectT) {
-		_, err := New(c.client).Snapshot(c.t.Context())
+		_, err := New(c.client).snapshot(c.t.Context())
 		require.ErrorIs(t, err, kerr.TopicAuthorizationFailed)
 		require.ErrorContains(t, err, "lacks it on secret")
 	})

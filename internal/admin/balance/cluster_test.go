@@ -140,7 +140,7 @@ func (c *testCluster) eventually(check func(*assert.CollectT)) {
 }
 
 func (c *testCluster) snapshot(t require.TestingT) planner.Snapshot {
-	s, err := New(c.client).Snapshot(c.t.Context())
+	s, err := New(c.client).snapshot(c.t.Context())
 	require.NoError(t, err)
 	return s
 }
@@ -295,4 +295,14 @@ func isMoving(topic string) func(*Status) bool {
 	return func(s *Status) bool {
 		return slices.ContainsFunc(s.Moves, func(m MoveStatus) bool { return m.Topic == topic })
 	}
+}
+
+// snapshot observes the cluster. It needs neither the lock nor the state topic, so no broker is
+// Dead or Draining. A broker that does not respond counts as fenced.
+func (b *Balancer) snapshot(ctx context.Context) (planner.Snapshot, error) {
+	o, err := b.collector.collect(ctx)
+	if err != nil {
+		return planner.Snapshot{}, err
+	}
+	return o.Snapshot, nil
 }

@@ -49,7 +49,7 @@ type FactorRequest struct {
 	unsaved entries
 }
 
-// VisibleSnapshot observes the cluster once, without write rates. Unlike Balancer.Snapshot, it omits
+// VisibleSnapshot observes the cluster once, without write rates. Unlike a Balancer, it omits
 // the topics that the principal may not describe, so it must not be used to find empty brokers.
 func VisibleSnapshot(ctx context.Context, client *kgo.Client) (planner.Snapshot, error) {
 	c := newCollector(client)

@@ -56,22 +56,6 @@ type Type struct {
 	Layout   *Layout // struct layout if Kind is "struct"
 }
 
-// Signature returns a string that is equal for types with the same encoding. It omits struct
-// fields, which the caller must compare individually.
-func (t *Type) Signature() string {
-	s := t.Kind
-	if t.Compact {
-		s = "compact_" + s
-	}
-	if t.Nullable {
-		s += "?"
-	}
-	if t.Elem != nil {
-		s += "[" + t.Elem.Signature() + "]"
-	}
-	return s
-}
-
 // LayoutAt returns the "request", "response" or "record" layout of a version, or nil if the version
 // precedes the first layout. It does not check MaxVersion.
 func (m *Message) LayoutAt(kind string, version int16) *Layout {

@@ -91,10 +91,6 @@ func (m *Machine) State() BrokerState { return m.state }
 // Epoch returns the broker epoch, or -1 before registration.
 func (m *Machine) Epoch() int64 { return m.epoch }
 
-// CaughtUp reports whether the controller has confirmed that the broker's metadata includes its own
-// registration.
-func (m *Machine) CaughtUp() bool { return m.caughtUp }
-
 // NextRequestTime returns when the next request is due. The zero time means immediately.
 func (m *Machine) NextRequestTime() time.Time {
 	if m.dirty {
