@@ -22,59 +22,51 @@ func EncodeRequests(requests []Request) kmsg.Request {
 		type partition = kmsg.InitializeShareGroupStateRequestTopicPartition
 		req = &kmsg.InitializeShareGroupStateRequest{
 			GroupID: group,
-			Topics: groupByTopic(requests, func(_ int, r *Request) partition {
-				return partition{
-					Partition:   r.Key.Partition,
-					StateEpoch:  r.State.StateEpoch,
-					StartOffset: r.State.StartOffset,
-				}
-			}, func(id metadata.UUID, partitions []partition) kmsg.InitializeShareGroupStateRequestTopic {
-				return kmsg.InitializeShareGroupStateRequestTopic{TopicID: id, Partitions: partitions}
-			}),
+			Topics: groupByTopic[kmsg.InitializeShareGroupStateRequestTopic](requests,
+				func(_ int, r *Request) partition {
+					return partition{
+						Partition:   r.Key.Partition,
+						StateEpoch:  r.State.StateEpoch,
+						StartOffset: r.State.StartOffset,
+					}
+				}),
 		}
 	case Read:
 		type partition = kmsg.ReadShareGroupStateRequestTopicPartition
 		req = &kmsg.ReadShareGroupStateRequest{
 			GroupID: group,
-			Topics: groupByTopic(requests, func(_ int, r *Request) partition {
+			Topics: groupByTopic[kmsg.ReadShareGroupStateRequestTopic](requests, func(_ int, r *Request) partition {
 				return partition{Partition: r.Key.Partition, LeaderEpoch: r.State.LeaderEpoch}
-			}, func(id metadata.UUID, partitions []partition) kmsg.ReadShareGroupStateRequestTopic {
-				return kmsg.ReadShareGroupStateRequestTopic{TopicID: id, Partitions: partitions}
 			}),
 		}
 	case Write:
 		type partition = kmsg.WriteShareGroupStateRequestTopicPartition
 		req = &kmsg.WriteShareGroupStateRequest{
 			GroupID: group,
-			Topics: groupByTopic(requests, func(_ int, r *Request) partition {
+			Topics: groupByTopic[kmsg.WriteShareGroupStateRequestTopic](requests, func(_ int, r *Request) partition {
 				return partition{
 					Partition: r.Key.Partition, StateEpoch: r.State.StateEpoch, LeaderEpoch: r.State.LeaderEpoch,
 					StartOffset: r.State.StartOffset, DeliveryCompleteCount: r.State.DeliveryCompleteCount,
 					StateBatches: mapSlice(r.State.Batches, encodeWriteBatch), UnknownTags: r.State.encodeTags(),
 				}
-			}, func(id metadata.UUID, partitions []partition) kmsg.WriteShareGroupStateRequestTopic {
-				return kmsg.WriteShareGroupStateRequestTopic{TopicID: id, Partitions: partitions}
 			}),
 		}
 	case Delete:
 		type partition = kmsg.DeleteShareGroupStateRequestTopicPartition
 		req = &kmsg.DeleteShareGroupStateRequest{
 			GroupID: group,
-			Topics: groupByTopic(requests, func(_ int, r *Request) partition {
+			Topics: groupByTopic[kmsg.DeleteShareGroupStateRequestTopic](requests, func(_ int, r *Request) partition {
 				return partition{Partition: r.Key.Partition}
-			}, func(id metadata.UUID, partitions []partition) kmsg.DeleteShareGroupStateRequestTopic {
-				return kmsg.DeleteShareGroupStateRequestTopic{TopicID: id, Partitions: partitions}
 			}),
 		}
 	case ReadSummary:
 		type partition = kmsg.ReadShareGroupStateSummaryRequestTopicPartition
 		req = &kmsg.ReadShareGroupStateSummaryRequest{
 			GroupID: group,
-			Topics: groupByTopic(requests, func(_ int, r *Request) partition {
-				return partition{Partition: r.Key.Partition}
-			}, func(id metadata.UUID, partitions []partition) kmsg.ReadShareGroupStateSummaryRequestTopic {
-				return kmsg.ReadShareGroupStateSummaryRequestTopic{TopicID: id, Partitions: partitions}
-			}),
+			Topics: groupByTopic[kmsg.ReadShareGroupStateSummaryRequestTopic](requests,
+				func(_ int, r *Request) partition {
+					return partition{Partition: r.Key.Partition}
+				}),
 		}
 	}
 	req.SetVersion(req.MaxVersion())
@@ -83,58 +75,48 @@ func EncodeRequests(requests []Request) kmsg.Request {
 
 // DecodeRequests returns the requests in one of the five Kafka requests, in order. hasEmptyTopic
 // reports whether a topic entry has no partitions.
-//
-//nolint:gocognit // One flat case per API; kmsg has no common types to loop over.
 func DecodeRequests(req kmsg.Request) (requests []Request, hasEmptyTopic bool) {
 	switch req := req.(type) {
 	case *kmsg.InitializeShareGroupStateRequest:
-		for _, t := range req.Topics {
-			hasEmptyTopic = hasEmptyTopic || len(t.Partitions) == 0
-			for _, p := range t.Partitions {
-				requests = append(requests, Request{
-					Initialize,
-					Key{req.GroupID, t.TopicID, p.Partition},
-					State{StateEpoch: p.StateEpoch, StartOffset: p.StartOffset},
-				})
-			}
-		}
+		return decodeTopics(Initialize, req.GroupID, req.Topics,
+			func(p kmsg.InitializeShareGroupStateRequestTopicPartition) (int32, State) {
+				return p.Partition, State{StateEpoch: p.StateEpoch, StartOffset: p.StartOffset}
+			})
 	case *kmsg.ReadShareGroupStateRequest:
-		for _, t := range req.Topics {
-			hasEmptyTopic = hasEmptyTopic || len(t.Partitions) == 0
-			for _, p := range t.Partitions {
-				requests = append(requests, Request{
-					Read, Key{req.GroupID, t.TopicID, p.Partition}, State{LeaderEpoch: p.LeaderEpoch},
-				})
-			}
-		}
+		return decodeTopics(Read, req.GroupID, req.Topics,
+			func(p kmsg.ReadShareGroupStateRequestTopicPartition) (int32, State) {
+				return p.Partition, State{LeaderEpoch: p.LeaderEpoch}
+			})
 	case *kmsg.WriteShareGroupStateRequest:
-		for _, t := range req.Topics {
-			hasEmptyTopic = hasEmptyTopic || len(t.Partitions) == 0
-			for _, p := range t.Partitions {
-				requests = append(requests, Request{
-					Write,
-					Key{req.GroupID, t.TopicID, p.Partition},
-					State{
-						StateEpoch: p.StateEpoch, LeaderEpoch: p.LeaderEpoch, StartOffset: p.StartOffset,
-						DeliveryCompleteCount: p.DeliveryCompleteCount,
-						Batches:               mapSlice(p.StateBatches, decodeWriteBatch),
-					}.withTags(&p.UnknownTags),
-				})
-			}
-		}
+		return decodeTopics(Write, req.GroupID, req.Topics,
+			func(p kmsg.WriteShareGroupStateRequestTopicPartition) (int32, State) {
+				return p.Partition, State{
+					StateEpoch: p.StateEpoch, LeaderEpoch: p.LeaderEpoch, StartOffset: p.StartOffset,
+					DeliveryCompleteCount: p.DeliveryCompleteCount,
+					Batches:               mapSlice(p.StateBatches, decodeWriteBatch),
+				}.withTags(&p.UnknownTags)
+			})
 	case *kmsg.DeleteShareGroupStateRequest:
-		for _, t := range req.Topics {
-			hasEmptyTopic = hasEmptyTopic || len(t.Partitions) == 0
-			for _, p := range t.Partitions {
-				requests = append(requests, Request{Delete, Key{req.GroupID, t.TopicID, p.Partition}, State{}})
-			}
-		}
+		return decodeTopics(Delete, req.GroupID, req.Topics,
+			func(p kmsg.DeleteShareGroupStateRequestTopicPartition) (int32, State) { return p.Partition, State{} })
 	case *kmsg.ReadShareGroupStateSummaryRequest:
-		for _, t := range req.Topics {
-			hasEmptyTopic = hasEmptyTopic || len(t.Partitions) == 0
-			for _, p := range t.Partitions {
-				requests = append(requests, Request{ReadSummary, Key{req.GroupID, t.TopicID, p.Partition}, State{}})
-			}
+		return decodeTopics(ReadSummary, req.GroupID, req.Topics,
+			func(p kmsg.ReadShareGroupStateSummaryRequestTopicPartition) (int32, State) {
+				return p.Partition, State{}
+			})
+	}
+	return nil, false
+}
+
+func decodeTopics[T ~topicEntry[P], P any](
+	operation Operation, group string, topics []T, decode func(P) (partition int32, _ State),
+) (requests []Request, hasEmptyTopic bool) {
+	for _, topic := range topics {
+		t := topicEntry[P](topic)
+		hasEmptyTopic = hasEmptyTopic || len(t.Partitions) == 0
+		for _, p := range t.Partitions {
+			partition, state := decode(p)
+			requests = append(requests, Request{operation, Key{group, t.TopicID, partition}, state})
 		}
 	}
 	return requests, hasEmptyTopic
@@ -144,16 +126,10 @@ func DecodeRequests(req kmsg.Request) (requests []Request, hasEmptyTopic bool) {
 func EncodeResponses(resp kmsg.Response, requests []Request, responses []Response) {
 	switch resp := resp.(type) {
 	case *kmsg.InitializeShareGroupStateResponse:
-		type partition = kmsg.InitializeShareGroupStateResponseTopicPartition
-		resp.Topics = groupByTopic(requests, func(i int, req *Request) partition {
-			r := &responses[i]
-			return partition{Partition: req.Key.Partition, ErrorCode: r.errorCode(), ErrorMessage: r.errorMessage()}
-		}, func(id metadata.UUID, partitions []partition) kmsg.InitializeShareGroupStateResponseTopic {
-			return kmsg.InitializeShareGroupStateResponseTopic{TopicID: id, Partitions: partitions}
-		})
+		resp.Topics = encodeErrors[kmsg.InitializeShareGroupStateResponseTopic](requests, responses)
 	case *kmsg.ReadShareGroupStateResponse:
 		type partition = kmsg.ReadShareGroupStateResponseTopicPartition
-		resp.Topics = groupByTopic(requests, func(i int, req *Request) partition {
+		resp.Topics = groupByTopic[kmsg.ReadShareGroupStateResponseTopic](requests, func(i int, req *Request) partition {
 			r := &responses[i]
 			return partition{
 				Partition:    req.Key.Partition,
@@ -164,55 +140,34 @@ func EncodeResponses(resp kmsg.Response, requests []Request, responses []Respons
 				StateBatches: mapSlice(r.State.Batches, encodeReadBatch),
 				UnknownTags:  r.State.encodeTags(),
 			}
-		}, func(id metadata.UUID, partitions []partition) kmsg.ReadShareGroupStateResponseTopic {
-			return kmsg.ReadShareGroupStateResponseTopic{TopicID: id, Partitions: partitions}
 		})
 	case *kmsg.WriteShareGroupStateResponse:
-		type partition = kmsg.WriteShareGroupStateResponseTopicPartition
-		resp.Topics = groupByTopic(requests, func(i int, req *Request) partition {
-			r := &responses[i]
-			return partition{Partition: req.Key.Partition, ErrorCode: r.errorCode(), ErrorMessage: r.errorMessage()}
-		}, func(id metadata.UUID, partitions []partition) kmsg.WriteShareGroupStateResponseTopic {
-			return kmsg.WriteShareGroupStateResponseTopic{TopicID: id, Partitions: partitions}
-		})
+		resp.Topics = encodeErrors[kmsg.WriteShareGroupStateResponseTopic](requests, responses)
 	case *kmsg.DeleteShareGroupStateResponse:
-		type partition = kmsg.DeleteShareGroupStateResponseTopicPartition
-		resp.Topics = groupByTopic(requests, func(i int, req *Request) partition {
-			r := &responses[i]
-			return partition{Partition: req.Key.Partition, ErrorCode: r.errorCode(), ErrorMessage: r.errorMessage()}
-		}, func(id metadata.UUID, partitions []partition) kmsg.DeleteShareGroupStateResponseTopic {
-			return kmsg.DeleteShareGroupStateResponseTopic{TopicID: id, Partitions: partitions}
-		})
+		resp.Topics = encodeErrors[kmsg.DeleteShareGroupStateResponseTopic](requests, responses)
 	case *kmsg.ReadShareGroupStateSummaryResponse:
 		type partition = kmsg.ReadShareGroupStateSummaryResponseTopicPartition
-		resp.Topics = groupByTopic(requests, func(i int, req *Request) partition {
-			r := responses[i]
-			if r.Err != nil {
-				r.State = State{DeliveryCompleteCount: Unset}
-			}
-			return partition{
-				Partition: req.Key.Partition, ErrorCode: r.errorCode(), ErrorMessage: r.errorMessage(),
-				StateEpoch: r.State.StateEpoch, LeaderEpoch: r.State.LeaderEpoch, StartOffset: r.State.StartOffset,
-				DeliveryCompleteCount: r.State.DeliveryCompleteCount,
-			}
-		}, func(id metadata.UUID, partitions []partition) kmsg.ReadShareGroupStateSummaryResponseTopic {
-			return kmsg.ReadShareGroupStateSummaryResponseTopic{TopicID: id, Partitions: partitions}
-		})
+		resp.Topics = groupByTopic[kmsg.ReadShareGroupStateSummaryResponseTopic](requests,
+			func(i int, req *Request) partition {
+				r := responses[i]
+				if r.Err != nil {
+					r.State = State{DeliveryCompleteCount: Unset}
+				}
+				return partition{
+					Partition: req.Key.Partition, ErrorCode: r.errorCode(), ErrorMessage: r.errorMessage(),
+					StateEpoch: r.State.StateEpoch, LeaderEpoch: r.State.LeaderEpoch, StartOffset: r.State.StartOffset,
+					DeliveryCompleteCount: r.State.DeliveryCompleteCount,
+				}
+			})
 	}
 }
 
 // DecodeResponses returns the results in one of the five Kafka responses to a request for group.
-//
-//nolint:gocognit // One flat case per API; kmsg has no common types to loop over.
 func DecodeResponses(group string, resp kmsg.Response) map[Key]Response {
 	responses := map[Key]Response{}
 	switch resp := resp.(type) {
 	case *kmsg.InitializeShareGroupStateResponse:
-		for _, t := range resp.Topics {
-			for _, p := range t.Partitions {
-				responses[Key{group, t.TopicID, p.Partition}] = decodeResponse(p.ErrorCode, p.ErrorMessage, State{})
-			}
-		}
+		decodeErrors(responses, group, resp.Topics)
 	case *kmsg.ReadShareGroupStateResponse:
 		for _, t := range resp.Topics {
 			for _, p := range t.Partitions {
@@ -223,17 +178,9 @@ func DecodeResponses(group string, resp kmsg.Response) map[Key]Response {
 			}
 		}
 	case *kmsg.WriteShareGroupStateResponse:
-		for _, t := range resp.Topics {
-			for _, p := range t.Partitions {
-				responses[Key{group, t.TopicID, p.Partition}] = decodeResponse(p.ErrorCode, p.ErrorMessage, State{})
-			}
-		}
+		decodeErrors(responses, group, resp.Topics)
 	case *kmsg.DeleteShareGroupStateResponse:
-		for _, t := range resp.Topics {
-			for _, p := range t.Partitions {
-				responses[Key{group, t.TopicID, p.Partition}] = decodeResponse(p.ErrorCode, p.ErrorMessage, State{})
-			}
-		}
+		decodeErrors(responses, group, resp.Topics)
 	case *kmsg.ReadShareGroupStateSummaryResponse:
 		for _, t := range resp.Topics {
 			for _, p := range t.Partitions {
@@ -294,8 +241,40 @@ func (r *Response) errorMessage() *string {
 	return r.Err.Message()
 }
 
+// topicEntry is the topic entry of each of the ten messages. P is its partition entry.
+type topicEntry[P any] = struct {
+	TopicID     [16]byte
+	Partitions  []P
+	UnknownTags kmsg.Tags
+}
+
+// errorEntry is the partition entry of the responses that have no state.
+type errorEntry = struct {
+	Partition    int32
+	ErrorCode    int16
+	ErrorMessage *string
+	UnknownTags  kmsg.Tags
+}
+
+func encodeErrors[T ~topicEntry[P], P ~errorEntry](requests []Request, responses []Response) []T {
+	return groupByTopic[T](requests, func(i int, req *Request) P {
+		r := &responses[i]
+		return P{Partition: req.Key.Partition, ErrorCode: r.errorCode(), ErrorMessage: r.errorMessage()}
+	})
+}
+
+func decodeErrors[T ~topicEntry[P], P ~errorEntry](responses map[Key]Response, group string, topics []T) {
+	for _, topic := range topics {
+		t := topicEntry[P](topic)
+		for _, partition := range t.Partitions {
+			p := errorEntry(partition)
+			responses[Key{group, t.TopicID, p.Partition}] = decodeResponse(p.ErrorCode, p.ErrorMessage, State{})
+		}
+	}
+}
+
 // groupByTopic builds a message's topic entries, in order of first appearance.
-func groupByTopic[T, P any](requests []Request, partition func(int, *Request) P, topic func(metadata.UUID, []P) T) []T {
+func groupByTopic[T ~topicEntry[P], P any](requests []Request, partition func(int, *Request) P) []T {
 	var ids []metadata.UUID
 	partitions := map[metadata.UUID][]P{}
 	for i := range requests {
@@ -305,7 +284,7 @@ func groupByTopic[T, P any](requests []Request, partition func(int, *Request) P,
 		}
 		partitions[id] = append(partitions[id], partition(i, &requests[i]))
 	}
-	return mapSlice(ids, func(id metadata.UUID) T { return topic(id, partitions[id]) })
+	return mapSlice(ids, func(id metadata.UUID) T { return T{TopicID: id, Partitions: partitions[id]} })
 }
 
 func mapSlice[A, B any](from []A, convert func(A) B) []B {
