@@ -111,9 +111,9 @@ func (h *Handlers) handleCreateACLs(ctx context.Context, r *Request, req *kmsg.C
 	case filters:
 		return reject(&apiError{Code: kerr.UnknownServerError})
 	}
-	controllerResp, err := callController[*kmsg.CreateACLsResponse](r.controllerContext(ctx), h.Controller, req)
-	if err != nil {
-		return reject(h.controllerError("CreateAcls", err))
+	controllerResp, failed := forward(ctx, h, r, req)
+	if failed != nil {
+		return reject(failed)
 	}
 	for i := range controllerResp.Results {
 		if c := &req.Creations[i]; controllerResp.Results[i].ErrorCode == 0 {
@@ -154,9 +154,9 @@ func (h *Handlers) handleDeleteACLs(ctx context.Context, r *Request, req *kmsg.D
 	case h.Authorizer == nil:
 		return reject(&apiError{Code: kerr.SecurityDisabled, Text: noAuthorizerMessage})
 	}
-	controllerResp, err := callController[*kmsg.DeleteACLsResponse](r.controllerContext(ctx), h.Controller, req)
-	if err != nil {
-		return reject(h.controllerError("DeleteAcls", err))
+	controllerResp, failed := forward(ctx, h, r, req)
+	if failed != nil {
+		return reject(failed)
 	}
 	for i := range controllerResp.Results {
 		for _, m := range controllerResp.Results[i].MatchingACLs {

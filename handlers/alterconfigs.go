@@ -56,15 +56,13 @@ func (h *Handlers) handleIncrementalAlterConfigs(
 		all = append(all, a)
 	}
 	resp := req.ResponseKind().(*kmsg.IncrementalAlterConfigsResponse)
-	resp.Resources = h.alterConfigResources(ctx, r, "IncrementalAlterConfigs", all, req.ValidateOnly,
-		func(preprocessed []alterationValidationResult) ([]alterConfigResult, error) {
+	resp.Resources = h.alterConfigResources(ctx, r, all, req.ValidateOnly,
+		func(preprocessed []alterationValidationResult) ([]alterConfigResult, *apiError) {
 			forwarded := *req
 			forwarded.Resources = resourcesToForward(req.Resources, preprocessed)
-			controllerResp, err := callController[*kmsg.IncrementalAlterConfigsResponse](
-				r.controllerContext(ctx), h.Controller, &forwarded,
-			)
-			if err != nil {
-				return nil, err
+			controllerResp, failed := forward(ctx, h, r, &forwarded)
+			if failed != nil {
+				return nil, failed
 			}
 			return controllerResp.Resources, nil
 		})
@@ -81,15 +79,13 @@ func (h *Handlers) handleAlterConfigs(ctx context.Context, r *Request, req *kmsg
 		all = append(all, a)
 	}
 	resp := req.ResponseKind().(*kmsg.AlterConfigsResponse)
-	entries := h.alterConfigResources(ctx, r, "AlterConfigs", all, req.ValidateOnly,
-		func(preprocessed []alterationValidationResult) (entries []alterConfigResult, err error) {
+	entries := h.alterConfigResources(ctx, r, all, req.ValidateOnly,
+		func(preprocessed []alterationValidationResult) (entries []alterConfigResult, _ *apiError) {
 			forwarded := *req
 			forwarded.Resources = resourcesToForward(req.Resources, preprocessed)
-			controllerResp, err := callController[*kmsg.AlterConfigsResponse](
-				r.controllerContext(ctx), h.Controller, &forwarded,
-			)
-			if err != nil {
-				return nil, err
+			controllerResp, failed := forward(ctx, h, r, &forwarded)
+			if failed != nil {
+				return nil, failed
 			}
 			for _, entry := range controllerResp.Resources {
 				entries = append(entries, alterConfigResult(entry))
@@ -111,19 +107,16 @@ type alterConfigResult = kmsg.IncrementalAlterConfigsResponseResource
 func (h *Handlers) alterConfigResources(
 	ctx context.Context,
 	caller *Request,
-	api string,
 	all []configAlteration,
 	validateOnly bool,
-	send func([]alterationValidationResult) ([]alterConfigResult, error),
+	send func([]alterationValidationResult) ([]alterConfigResult, *apiError),
 ) []alterConfigResult {
 	preprocessed := h.preprocessAlterations(caller, all, validateOnly)
 	results := map[metadata.Resource]alterConfigResult{}
 	var failed *apiError
 	if slices.ContainsFunc(preprocessed, alterationValidationResult.needsForwarding) {
-		controllerResp, err := send(preprocessed)
-		if err != nil {
-			failed = h.controllerError(api, err)
-		}
+		var controllerResp []alterConfigResult
+		controllerResp, failed = send(preprocessed)
 		for _, r := range controllerResp {
 			results[metadata.Resource{Type: int8(r.ResourceType), Name: r.ResourceName}] = r
 		}

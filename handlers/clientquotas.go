@@ -147,11 +147,8 @@ func (h *Handlers) handleAlterClientQuotas(ctx context.Context, r *Request, req 
 	if len(forwarded.Entries) == 0 {
 		return Result{Response: resp}
 	}
-	controllerResp, err := callController[*kmsg.AlterClientQuotasResponse](
-		r.controllerContext(ctx), h.Controller, &forwarded,
-	)
-	if err != nil {
-		apiErr := h.controllerError("AlterClientQuotas", err)
+	controllerResp, apiErr := forward(ctx, h, r, &forwarded)
+	if apiErr != nil {
 		for i := range forwarded.Entries {
 			reject(&forwarded.Entries[i], apiErr)
 		}

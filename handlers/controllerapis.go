@@ -49,7 +49,7 @@ var ControllerTable = []API{
 	sharedAPI(kmsg.AlterUserSCRAMCredentials),
 	sharedAPI(kmsg.DescribeQuorum),
 	withClusterACL(
-		newAPI(kmsg.AlterPartition, 2, 3, maxPartitions, handleControllerRequest[*kmsg.AlterPartitionRequest]),
+		newAPI(kmsg.AlterPartition, 2, 3, maxPartitions, (*Handlers).handleControllerRequest),
 		opClusterAction,
 	),
 	sharedAPI(kmsg.UpdateFeatures),
@@ -63,10 +63,7 @@ var ControllerTable = []API{
 		opClusterAction,
 	),
 	withClusterACL(
-		newAPI(
-			kmsg.BrokerRegistration, 0, 4, maxShortListElements,
-			handleControllerRequest[*kmsg.BrokerRegistrationRequest],
-		),
+		newAPI(kmsg.BrokerRegistration, 0, 4, maxShortListElements, (*Handlers).handleControllerRequest),
 		opClusterAction,
 	),
 	withClusterACL(
@@ -74,22 +71,17 @@ var ControllerTable = []API{
 	),
 	sharedAPI(kmsg.UnregisterBroker),
 	withClusterACL(
-		newAPI(
-			kmsg.AllocateProducerIDs, 0, 0, maxShortListElements,
-			handleControllerRequest[*kmsg.AllocateProducerIDsRequest],
-		),
+		newAPI(kmsg.AllocateProducerIDs, 0, 0, maxShortListElements, (*Handlers).handleControllerRequest),
 		opClusterAction,
 	),
 	withClusterACL(
-		newAPI(
-			kmsg.AssignReplicasToDirs, 0, 0, maxPartitions, handleControllerRequest[*kmsg.AssignReplicasToDirsRequest],
-		),
+		newAPI(kmsg.AssignReplicasToDirs, 0, 0, maxPartitions, (*Handlers).handleControllerRequest),
 		opClusterAction,
 	),
 	sharedAPI(kmsg.AddRaftVoter),
 	sharedAPI(kmsg.RemoveRaftVoter),
 	withClusterACL(
-		newAPI(kmsg.UpdateRaftVoter, 0, 0, maxShortListElements, handleQuorumChange[*kmsg.UpdateRaftVoterRequest]),
+		newAPI(kmsg.UpdateRaftVoter, 0, 0, maxShortListElements, (*Handlers).handleQuorumChange),
 		opClusterAction,
 	),
 	sharedAPI(kmsg.UnregisterController),
@@ -187,9 +179,7 @@ func (h *Handlers) handleFetchSnapshot(_ context.Context, r *Request, req *kmsg.
 }
 
 // handleControllerRequest passes a broker's request to the active controller unchanged.
-//
-//nolint:revive // h comes first because methods cannot be generic
-func handleControllerRequest[Req kmsg.Request](h *Handlers, ctx context.Context, _ *Request, req Req) Result {
+func (h *Handlers) handleControllerRequest(ctx context.Context, _ *Request, req kmsg.Request) Result {
 	resp, err := h.Controller.Request(ctx, req)
 	if errors.Is(err, kerr.NotController) { // The broker retries at another controller.
 		return Result{Response: topLevelErrorResponse(req, kerr.NotController, "")}
@@ -202,7 +192,7 @@ func handleControllerRequest[Req kmsg.Request](h *Handlers, ctx context.Context,
 
 func (h *Handlers) handleBrokerHeartbeat(ctx context.Context, r *Request, req *kmsg.BrokerHeartbeatRequest) Result {
 	h.Quorum.WatchHeartbeatConn(ctx, req.BrokerID, req.BrokerEpoch)
-	result := handleControllerRequest(h, ctx, r, req)
+	result := h.handleControllerRequest(ctx, r, req)
 	// Send the controller's metadata offset. Until the broker has applied that offset, it may not
 	// know that it was fenced.
 	if resp, ok := result.Response.(*kmsg.BrokerHeartbeatResponse); ok {

@@ -30,17 +30,10 @@ func (h *Handlers) handleCreatePartitions(
 	}
 	forwarded := *req
 	forwarded.Topics = wanted
-	var controllerResp *kmsg.CreatePartitionsResponse
-	err := checkTimeout(req.TimeoutMillis)
-	if err == nil {
-		controllerResp, err = callController[*kmsg.CreatePartitionsResponse](
-			r.controllerContext(ctx), h.Controller, &forwarded,
-		)
-	}
-	if err != nil {
+	controllerResp, failed := forwardUnlessExpired(ctx, h, r, &forwarded, req.TimeoutMillis)
+	if failed != nil {
 		for _, t := range wanted {
-			resp.Topics = append(resp.Topics,
-				createPartitionsErrorEntry(t.Topic, h.controllerError("CreatePartitions", err)))
+			resp.Topics = append(resp.Topics, createPartitionsErrorEntry(t.Topic, failed))
 		}
 		return Result{Response: resp}
 	}

@@ -9,6 +9,7 @@ import (
 
 	"minikafka/controller"
 	"minikafka/internal/spec/topics"
+	"minikafka/protocol"
 )
 
 // This file implements CreateTopics v2-v7. The broker checks for duplicate names, the reserved
@@ -29,23 +30,16 @@ func (h *Handlers) handleCreateTopics(
 	if len(wanted) > 0 {
 		forwarded := *req
 		forwarded.Topics = wanted
-		var controllerResp *kmsg.CreateTopicsResponse
-		err := checkTimeout(req.TimeoutMillis)
-		if err == nil {
-			controllerResp, err = callController[*kmsg.CreateTopicsResponse](
-				r.controllerContext(ctx), h.Controller, &forwarded,
-			)
-		}
-		if err == nil && !req.ValidateOnly {
+		controllerResp, failed := forwardUnlessExpired(ctx, h, r, &forwarded, req.TimeoutMillis)
+		if failed == nil && !req.ValidateOnly {
 			h.recordCreationFailures(controllerResp)
 		}
-		if err == nil {
+		if failed == nil {
 			resp.Topics = append(resp.Topics, controllerResp.Topics...)
 			resp.ThrottleMillis = controllerResp.ThrottleMillis
 		} else {
 			for _, t := range wanted {
-				resp.Topics = append(resp.Topics,
-					createTopicsErrorEntry(t.Topic, h.controllerError("CreateTopics", err)))
+				resp.Topics = append(resp.Topics, createTopicsErrorEntry(t.Topic, failed))
 			}
 		}
 	}
@@ -127,7 +121,7 @@ func createTopicsErrorEntry(name string, r *apiError) kmsg.CreateTopicsResponseT
 }
 
 // controllerError maps a failed controller request to the error returned to the client.
-func (h *Handlers) controllerError(api string, err error) *apiError {
+func (h *Handlers) controllerError(req kmsg.Request, err error) *apiError {
 	known := (*kerr.Error)(nil)
 	switch {
 	case errors.Is(err, controller.ErrTimedOut), errors.Is(err, context.DeadlineExceeded):
@@ -137,16 +131,6 @@ func (h *Handlers) controllerError(api string, err error) *apiError {
 	case errors.As(err, &known):
 		return &apiError{Code: known}
 	}
-	h.Logger.Error("controller request failed", "api", api, "error", err)
+	h.Logger.Error("controller request failed", "api", protocol.APIName(req.Key()), "error", err)
 	return &apiError{Code: kerr.UnknownServerError}
-}
-
-// checkTimeout returns ErrTimedOut if the request timeout is zero or negative, because in Kafka
-// such a request expires before any work is done. The controller enforces positive timeouts with
-// its own, possibly simulated, clock.
-func checkTimeout(millis int32) error {
-	if millis <= 0 {
-		return controller.ErrTimedOut
-	}
-	return nil
 }

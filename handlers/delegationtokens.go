@@ -34,14 +34,12 @@ func (h *Handlers) handleCreateDelegationToken(
 	}):
 		code = kerr.InvalidPrincipalType
 	default:
-		controllerResp, err := callController[*kmsg.CreateDelegationTokenResponse](
-			r.controllerContext(ctx), h.Controller, req,
-		)
-		if err == nil {
+		controllerResp, failed := forward(ctx, h, r, req)
+		if failed == nil {
 			h.auditTokenChange(r, controllerResp.ErrorCode, "tokenId", controllerResp.TokenID, "owner", owner)
 			return Result{Response: controllerResp}
 		}
-		code = h.controllerError("CreateDelegationToken", err).Code
+		code = failed.Code
 	}
 	resp := req.ResponseKind().(*kmsg.CreateDelegationTokenResponse)
 	resp.ErrorCode, resp.HMAC = code.Code, []byte{}
@@ -60,17 +58,15 @@ func (h *Handlers) handleRenewDelegationToken(
 	code := kerr.DelegationTokenRequestNotAllowed
 	if r.AuthMethod == security.AuthCredential {
 		id := h.tokenID(req.HMAC)
-		controllerResp, err := callController[*kmsg.RenewDelegationTokenResponse](
-			r.controllerContext(ctx), h.Controller, req,
-		)
-		if err == nil {
+		controllerResp, failed := forward(ctx, h, r, req)
+		if failed == nil {
 			h.auditTokenChange(
 				r, controllerResp.ErrorCode, "tokenId", id, "expiry",
 				time.UnixMilli(controllerResp.ExpiryTimestamp).UTC(),
 			)
 			return Result{Response: controllerResp}
 		}
-		code = h.controllerError("RenewDelegationToken", err).Code
+		code = failed.Code
 	}
 	resp := req.ResponseKind().(*kmsg.RenewDelegationTokenResponse)
 	resp.ErrorCode = code.Code
@@ -85,17 +81,15 @@ func (h *Handlers) handleExpireDelegationToken(
 	code := kerr.DelegationTokenRequestNotAllowed
 	if r.AuthMethod == security.AuthCredential {
 		id := h.tokenID(req.HMAC)
-		controllerResp, err := callController[*kmsg.ExpireDelegationTokenResponse](
-			r.controllerContext(ctx), h.Controller, req,
-		)
-		if err == nil {
+		controllerResp, failed := forward(ctx, h, r, req)
+		if failed == nil {
 			h.auditTokenChange(
 				r, controllerResp.ErrorCode, "tokenId", id, "expiry",
 				time.UnixMilli(controllerResp.ExpiryTimestamp).UTC(),
 			)
 			return Result{Response: controllerResp}
 		}
-		code = h.controllerError("ExpireDelegationToken", err).Code
+		code = failed.Code
 	}
 	resp := req.ResponseKind().(*kmsg.ExpireDelegationTokenResponse)
 	resp.ErrorCode = code.Code

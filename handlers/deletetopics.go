@@ -31,14 +31,11 @@ func (h *Handlers) handleDeleteTopics(
 	forwarded := buildDeleteTopicsRequest(req.Version, wanted)
 	forwarded.TimeoutMillis = req.TimeoutMillis
 	controllerResp := kmsg.NewPtrDeleteTopicsResponse()
-	err := checkTimeout(req.TimeoutMillis)
-	if err == nil && len(wanted) > 0 {
-		controllerResp, err = callController[*kmsg.DeleteTopicsResponse](
-			r.controllerContext(ctx), h.Controller, forwarded,
-		)
-	}
-	if err != nil {
-		return Result{Response: deleteTopicsErrorResponse(req, topics, h.controllerError("DeleteTopics", err))}
+	if len(wanted) > 0 || req.TimeoutMillis <= 0 {
+		var failed *apiError
+		if controllerResp, failed = forwardUnlessExpired(ctx, h, r, forwarded, req.TimeoutMillis); failed != nil {
+			return Result{Response: deleteTopicsErrorResponse(req, topics, failed)}
+		}
 	}
 	resp := req.ResponseKind().(*kmsg.DeleteTopicsResponse)
 	resp.ThrottleMillis = controllerResp.ThrottleMillis

@@ -19,15 +19,11 @@ func (h *Handlers) handleElectLeaders(ctx context.Context, r *Request, req *kmsg
 			),
 		}
 	}
-	err := checkTimeout(req.TimeoutMillis)
-	if err == nil {
-		var controllerResp *kmsg.ElectLeadersResponse
-		controllerResp, err = callController[*kmsg.ElectLeadersResponse](r.controllerContext(ctx), h.Controller, req)
-		if err == nil {
-			return Result{Response: controllerResp}
-		}
+	resp, failed := forwardUnlessExpired(ctx, h, r, req, req.TimeoutMillis)
+	if failed != nil {
+		resp = electLeadersErrorResponse(req, failed)
 	}
-	return Result{Response: electLeadersErrorResponse(req, h.controllerError("ElectLeaders", err))}
+	return Result{Response: resp}
 }
 
 // electLeadersErrorResponse sets the error at the top level and on each partition, because v0 has

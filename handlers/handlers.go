@@ -10,6 +10,7 @@ import (
 
 	"minikafka/config"
 	"minikafka/groupcoord"
+	"minikafka/internal/kclient"
 	"minikafka/internal/lib/clock"
 	"minikafka/internal/lib/loggers"
 	"minikafka/internal/lib/membudget"
@@ -61,6 +62,30 @@ func callController[Resp kmsg.Response](ctx context.Context, c Controller, req k
 	resp, err := c.Request(ctx, req)
 	result, _ := resp.(Resp)
 	return result, err
+}
+
+// forward sends a request to the controller on behalf of the client. If there is no response, it
+// returns the error for the client.
+func forward[Resp kmsg.Response](
+	ctx context.Context, h *Handlers, r *Request, req kclient.Request[Resp],
+) (Resp, *apiError) {
+	resp, err := callController[Resp](r.controllerContext(ctx), h.Controller, req)
+	if err != nil {
+		return resp, h.controllerError(req, err)
+	}
+	return resp, nil
+}
+
+// forwardUnlessExpired is like forward, but fails if the request's timeout is zero or negative,
+// because in Kafka such a request expires before any work is done. The controller enforces positive
+// timeouts with its own, possibly simulated, clock.
+func forwardUnlessExpired[Resp kmsg.Response](
+	ctx context.Context, h *Handlers, r *Request, req kclient.Request[Resp], timeoutMillis int32,
+) (resp Resp, _ *apiError) {
+	if timeoutMillis <= 0 {
+		return resp, &apiError{Code: kerr.RequestTimedOut}
+	}
+	return forward(ctx, h, r, req)
 }
 
 // Handlers holds the broker components shared by all request handlers.

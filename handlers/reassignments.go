@@ -22,17 +22,11 @@ func (h *Handlers) handleAlterPartitionReassignments(
 		resp.ErrorMessage = new(string)
 		return Result{Response: resp}
 	}
-	err := checkTimeout(req.TimeoutMillis)
-	if err == nil {
-		var controllerResp *kmsg.AlterPartitionAssignmentsResponse
-		controllerResp, err = callController[*kmsg.AlterPartitionAssignmentsResponse](
-			r.controllerContext(ctx), h.Controller, req,
-		)
-		if err == nil {
-			return Result{Response: controllerResp}
-		}
+	controllerResp, failed := forwardUnlessExpired(ctx, h, r, req, req.TimeoutMillis)
+	if failed == nil {
+		return Result{Response: controllerResp}
 	}
-	rejectReassignments(req, resp, h.controllerError("AlterPartitionReassignments", err))
+	rejectReassignments(req, resp, failed)
 	return Result{Response: resp}
 }
 
@@ -51,19 +45,4 @@ func rejectReassignments(
 		}
 		resp.Topics = append(resp.Topics, results)
 	}
-}
-
-// handleListPartitionReassignments serves ListPartitionReassignments v0.
-func (h *Handlers) handleListPartitionReassignments(
-	ctx context.Context, r *Request, req *kmsg.ListPartitionReassignmentsRequest,
-) Result {
-	controllerResp, err := callController[*kmsg.ListPartitionReassignmentsResponse](
-		r.controllerContext(ctx), h.Controller, req,
-	)
-	if err != nil {
-		rejected := h.controllerError("ListPartitionReassignments", err)
-		controllerResp = req.ResponseKind().(*kmsg.ListPartitionReassignmentsResponse)
-		controllerResp.ErrorCode, controllerResp.ErrorMessage = rejected.Code.Code, rejected.Message()
-	}
-	return Result{Response: controllerResp}
 }

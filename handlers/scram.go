@@ -88,14 +88,12 @@ func (h *Handlers) handleAlterUserScramCredentials(
 ) Result {
 	apiErr := authorizationError(resourceCluster)
 	if r.authorizeCluster(opAlter) {
-		controllerResp, err := callController[*kmsg.AlterUserSCRAMCredentialsResponse](
-			r.controllerContext(ctx), h.Controller, req,
-		)
-		if err == nil {
+		controllerResp, failed := forward(ctx, h, r, req)
+		if failed == nil {
 			h.auditScramChanges(r, req, controllerResp)
 			return Result{Response: controllerResp}
 		}
-		apiErr = h.controllerError("AlterUserScramCredentials", err)
+		apiErr = failed
 	}
 	resp := req.ResponseKind().(*kmsg.AlterUserSCRAMCredentialsResponse)
 	resp.Results = []kmsg.AlterUserSCRAMCredentialsResponseResult{}

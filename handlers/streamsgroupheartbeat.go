@@ -122,9 +122,9 @@ func (h *Handlers) createStreamsTopics(ctx context.Context, r *Request, missing 
 	}
 	ctx, cancel := context.WithTimeout(ctx, streamsCreateTimeout)
 	defer cancel()
-	resp, err := callController[*kmsg.CreateTopicsResponse](r.controllerContext(ctx), h.Controller, create)
-	if err != nil {
-		return detail + "; Creation failed: " + h.controllerError("CreateTopics", err).Code.Description
+	resp, apiErr := forward(ctx, h, r, create)
+	if apiErr != nil {
+		return detail + "; Creation failed: " + apiErr.Code.Description
 	}
 	var failures []string
 	for _, t := range resp.Topics {

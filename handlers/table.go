@@ -354,7 +354,7 @@ var Table = []API{
 		requireACLs(resourceCluster, opAlter),
 	),
 	withClusterACL(
-		newAPI(kmsg.ListPartitionReassignments, 0, 0, maxPartitions, (*Handlers).handleListPartitionReassignments),
+		newAPI(kmsg.ListPartitionReassignments, 0, 0, maxPartitions, (*Handlers).handleForwarded),
 		opDescribe,
 	),
 	newAPI(
@@ -378,9 +378,9 @@ var Table = []API{
 		requireACLs(resourceCluster, opAlter),
 	),
 	withClusterACL(
-		newAPI(kmsg.DescribeQuorum, 0, 2, maxShortListElements, (*Handlers).handleDescribeQuorum), opDescribe,
+		newAPI(kmsg.DescribeQuorum, 0, 2, maxShortListElements, (*Handlers).handleForwarded), opDescribe,
 	),
-	withClusterACL(newAPI(kmsg.UpdateFeatures, 0, 2, maxShortListElements, (*Handlers).handleUpdateFeatures), opAlter),
+	withClusterACL(newAPI(kmsg.UpdateFeatures, 0, 2, maxShortListElements, (*Handlers).handleForwarded), opAlter),
 	newAPI(
 		kmsg.DescribeCluster, 0, 2, maxShortListElements, (*Handlers).handleDescribeCluster,
 		requireACLs(resourceCluster, opDescribe, opClusterAction),
@@ -390,7 +390,7 @@ var Table = []API{
 		requireACLs(resourceTopic, opRead),
 	),
 	withClusterACL(
-		newAPI(kmsg.UnregisterBroker, 0, 0, maxShortListElements, (*Handlers).handleUnregisterBroker), opAlter,
+		newAPI(kmsg.UnregisterBroker, 0, 0, maxShortListElements, (*Handlers).handleForwarded), opAlter,
 	),
 	withMemoryPool(PoolCoordinator, newAPI(
 		kmsg.DescribeTransactions, 0, 0, maxGroups, (*Handlers).handleDescribeTransactions,
@@ -438,10 +438,10 @@ var Table = []API{
 		requireACLs(resourceGroup, opRead), requireACLs(resourceTopic, opRead),
 	),
 	withClusterACL(
-		newAPI(kmsg.AddRaftVoter, 0, 1, maxShortListElements, handleQuorumChange[*kmsg.AddRaftVoterRequest]), opAlter,
+		newAPI(kmsg.AddRaftVoter, 0, 1, maxShortListElements, (*Handlers).handleQuorumChange), opAlter,
 	),
 	withClusterACL(
-		newAPI(kmsg.RemoveRaftVoter, 0, 0, maxShortListElements, handleQuorumChange[*kmsg.RemoveRaftVoterRequest]),
+		newAPI(kmsg.RemoveRaftVoter, 0, 0, maxShortListElements, (*Handlers).handleQuorumChange),
 		opAlter,
 	),
 	newAPI(
@@ -490,10 +490,7 @@ var Table = []API{
 		requireACLs(resourceGroup, opRead),
 	),
 	withClusterACL(
-		newAPI(
-			kmsg.UnregisterController, 0, 0, maxShortListElements,
-			handleQuorumChange[*kmsg.UnregisterControllerRequest],
-		),
+		newAPI(kmsg.UnregisterController, 0, 0, maxShortListElements, (*Handlers).handleQuorumChange),
 		opAlter,
 	),
 }
