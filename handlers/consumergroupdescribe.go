@@ -2,7 +2,6 @@ package handlers
 
 import (
 	"context"
-	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -15,26 +14,11 @@ import (
 func (h *Handlers) handleConsumerGroupDescribe(
 	_ context.Context, r *Request, req *kmsg.ConsumerGroupDescribeRequest,
 ) Result {
-	resp := kmsg.NewPtrConsumerGroupDescribeResponse()
-	req.Groups = limitDuplicates(req.Groups, identityKey)
-	if !h.Groups.ConsumerProtocolEnabled() {
-		resp.Groups = appendGroupErrors(
-			resp.Groups, req.Groups, groupcoord.ConsumerDescribeError, kerr.UnsupportedVersion,
-		)
-		return Result{Response: resp}
-	}
-	allowed, denied := r.splitByAuthorization(opDescribe, resourceGroup, req.Groups)
-	resp.Groups = appendGroupErrors(
-		resp.Groups, denied, groupcoord.ConsumerDescribeError, kerr.GroupAuthorizationFailed,
-	)
-	named := slices.DeleteFunc(allowed, func(id string) bool { return id == "" })
-	resp.Groups = appendGroupErrors(
-		resp.Groups, make([]string, len(allowed)-len(named)), groupcoord.ConsumerDescribeError, kerr.InvalidGroupID,
-	)
+	failed := groupcoord.ConsumerDescribeError
+	named, rejected := selectDescribableGroups(r, req.Groups, h.Groups.ConsumerProtocolEnabled(), failed)
 	return Result{Async: func(ctx context.Context) kmsg.Response {
-		resp.Groups = appendDescribedGroups(
-			ctx, h, resp.Groups, named, h.Groups.ConsumerDescribe, groupcoord.ConsumerDescribeError,
-		)
+		resp := kmsg.NewPtrConsumerGroupDescribeResponse()
+		resp.Groups = appendDescribedGroups(ctx, h, rejected, named, h.Groups.ConsumerDescribe, failed)
 		for i := range resp.Groups {
 			g := &resp.Groups[i]
 			if g.ErrorCode != 0 {

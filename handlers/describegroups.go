@@ -2,6 +2,7 @@ package handlers
 
 import (
 	"context"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -47,4 +48,19 @@ func serveDisconnectedMembers(c *extensionCall, group string) ([]groupmember.Dis
 		bytes += listingEntryBytes + len(m.MemberID) + len(m.ClientID)
 	}
 	return members, e == nil && reserveResponse(c.ctx, bytes)
+}
+
+// selectDescribableGroups returns the IDs of the consumer, share or streams groups to look up, and
+// the response entries of the other IDs. isEnabled reports whether the group protocol is enabled.
+func selectDescribableGroups[A any](
+	r *Request, ids []string, isEnabled bool, failed func(string, *kerr.Error) A,
+) (named []string, rejected []A) {
+	ids = limitDuplicates(ids, identityKey)
+	if !isEnabled {
+		return nil, appendGroupErrors(nil, ids, failed, kerr.UnsupportedVersion)
+	}
+	allowed, denied := r.splitByAuthorization(opDescribe, resourceGroup, ids)
+	rejected = appendGroupErrors(nil, denied, failed, kerr.GroupAuthorizationFailed)
+	named = slices.DeleteFunc(allowed, func(id string) bool { return id == "" })
+	return named, appendGroupErrors(rejected, make([]string, len(allowed)-len(named)), failed, kerr.InvalidGroupID)
 }

@@ -2,7 +2,6 @@ package handlers
 
 import (
 	"context"
-	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -12,24 +11,11 @@ import (
 
 // handleShareGroupDescribe serves ShareGroupDescribe v1.
 func (h *Handlers) handleShareGroupDescribe(_ context.Context, r *Request, req *kmsg.ShareGroupDescribeRequest) Result {
-	resp := kmsg.NewPtrShareGroupDescribeResponse()
-	req.GroupIDs = limitDuplicates(req.GroupIDs, identityKey)
-	if !h.shareGroupsEnabled() {
-		resp.Groups = appendGroupErrors(
-			resp.Groups, req.GroupIDs, groupcoord.ShareDescribeError, kerr.UnsupportedVersion,
-		)
-		return Result{Response: resp}
-	}
-	allowed, denied := r.splitByAuthorization(opDescribe, resourceGroup, req.GroupIDs)
-	resp.Groups = appendGroupErrors(resp.Groups, denied, groupcoord.ShareDescribeError, kerr.GroupAuthorizationFailed)
-	named := slices.DeleteFunc(allowed, func(id string) bool { return id == "" })
-	resp.Groups = appendGroupErrors(
-		resp.Groups, make([]string, len(allowed)-len(named)), groupcoord.ShareDescribeError, kerr.InvalidGroupID,
-	)
+	failed := groupcoord.ShareDescribeError
+	named, rejected := selectDescribableGroups(r, req.GroupIDs, h.shareGroupsEnabled(), failed)
 	return Result{Async: func(ctx context.Context) kmsg.Response {
-		resp.Groups = appendDescribedGroups(
-			ctx, h, resp.Groups, named, h.Groups.ShareDescribe, groupcoord.ShareDescribeError,
-		)
+		resp := kmsg.NewPtrShareGroupDescribeResponse()
+		resp.Groups = appendDescribedGroups(ctx, h, rejected, named, h.Groups.ShareDescribe, failed)
 		for i := range resp.Groups {
 			switch g := &resp.Groups[i]; {
 			case g.ErrorCode == kerr.NotCoordinator.Code:

@@ -18,24 +18,11 @@ const topologyDescriptionNotStored = 1
 func (h *Handlers) handleStreamsGroupDescribe(
 	_ context.Context, r *Request, req *kmsg.StreamsGroupDescribeRequest,
 ) Result {
-	resp := kmsg.NewPtrStreamsGroupDescribeResponse()
-	req.Groups = limitDuplicates(req.Groups, identityKey)
-	if !h.Groups.StreamsProtocolEnabled() {
-		resp.Groups = appendGroupErrors(
-			resp.Groups, req.Groups, groupcoord.StreamsDescribeError, kerr.UnsupportedVersion,
-		)
-		return Result{Response: resp}
-	}
-	allowed, denied := r.splitByAuthorization(opDescribe, resourceGroup, req.Groups)
-	resp.Groups = appendGroupErrors(resp.Groups, denied, groupcoord.StreamsDescribeError, kerr.GroupAuthorizationFailed)
-	named := slices.DeleteFunc(allowed, func(id string) bool { return id == "" })
-	resp.Groups = appendGroupErrors(
-		resp.Groups, make([]string, len(allowed)-len(named)), groupcoord.StreamsDescribeError, kerr.InvalidGroupID,
-	)
+	failed := groupcoord.StreamsDescribeError
+	named, rejected := selectDescribableGroups(r, req.Groups, h.Groups.StreamsProtocolEnabled(), failed)
 	return Result{Async: func(ctx context.Context) kmsg.Response {
-		resp.Groups = appendDescribedGroups(
-			ctx, h, resp.Groups, named, h.Groups.StreamsDescribe, groupcoord.StreamsDescribeError,
-		)
+		resp := kmsg.NewPtrStreamsGroupDescribeResponse()
+		resp.Groups = appendDescribedGroups(ctx, h, rejected, named, h.Groups.StreamsDescribe, failed)
 		for i := range resp.Groups {
 			g := &resp.Groups[i]
 			if g.ErrorCode == 0 && !r.canDescribeTopology(g.Topology) {
