@@ -205,11 +205,11 @@ func (m *Machine) Replay(recordOffset, producerID int64, r coordinator.Record) e
 	case p.recordType == keyGroupMetadata:
 		return m.replayClassicGroup(p.group, r.Value)
 	case isConsumerGroupRecordType(p.recordType):
-		return m.replayConsumerGroup(p, r.Value)
+		return replayGroupRecord(m, p, r.Value, newConsumerGroup)
 	case isShareGroupRecordType(p.recordType):
-		return m.replayShareGroup(p, r.Value)
+		return replayGroupRecord(m, p, r.Value, newShareGroup)
 	case isStreamsGroupRecordType(p.recordType):
-		return m.replayStreamsGroup(p, r.Value)
+		return replayGroupRecord(m, p, r.Value, newStreamsGroup)
 	}
 	return m.replayOffset(recordOffset, producerID, p, r.Value)
 }

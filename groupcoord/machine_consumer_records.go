@@ -102,32 +102,38 @@ func (g *consumerGroup) tombstones() []coordinator.Record {
 		consumerTombstone(keyConsumerGroupMetadata, g.id))
 }
 
-// replayConsumerGroup applies a consumer group record during loading. After loading, records are
+// replayedGroup is a consumer, share or streams group, whose state consists of several records.
+type replayedGroup interface {
+	group
+	// replay applies a non-tombstone record to the group.
+	replay(p recordKey, value []byte) error
+	replayTombstone(m *Machine, p recordKey)
+}
+
+// replayGroupRecord applies a record of a group of type G during loading. After loading, records are
 // already applied and are ignored.
-func (m *Machine) replayConsumerGroup(p recordKey, value []byte) error {
-	if m.loaded {
+func replayGroupRecord[G replayedGroup](m *Machine, p recordKey, value []byte, newGroup func(id string) G) error {
+	g, exists := m.groups[p.group].(G)
+	switch {
+	case m.loaded, value == nil && !exists:
 		return nil
-	}
-	g := m.findConsumerGroup(p.group)
-	if value == nil {
-		if g != nil {
-			m.replayTombstone(g, p)
-		}
+	case value == nil:
+		g.replayTombstone(m, p)
 		return nil
+	case exists:
+		return g.replay(p, value)
 	}
-	if g == nil {
-		g = newConsumerGroup(p.group)
-	}
+	g = newGroup(p.group)
 	if err := g.replay(p, value); err != nil {
 		return err
 	}
 	// This may replace the empty classic group that was created when earlier offset commits were
 	// replayed.
-	m.groups[g.id] = g
+	m.groups[p.group] = g
 	return nil
 }
 
-func (m *Machine) replayTombstone(g *consumerGroup, p recordKey) {
+func (g *consumerGroup) replayTombstone(m *Machine, p recordKey) {
 	switch p.recordType {
 	case keyConsumerGroupMetadata:
 		delete(m.groups, g.id)
@@ -155,33 +161,21 @@ func (m *Machine) replayTombstone(g *consumerGroup, p recordKey) {
 func (g *consumerGroup) replay(p recordKey, value []byte) error {
 	switch p.recordType {
 	case keyConsumerGroupMetadata:
-		var v consumerGroupValue
-		if err := parseConsumerGroupValue(value, &v); err != nil {
-			return err
-		}
-		g.epoch, g.hash = v.Epoch, v.MetadataHash
+		return replayValue(value, func(v *consumerGroupValue) { g.epoch, g.hash = v.Epoch, v.MetadataHash })
 	case keyConsumerGroupMemberMetadata:
 		return g.replayMember(p.member, value)
 	case keyConsumerGroupTargetAssignmentMetadata:
-		var v targetEpochValue
-		if err := parseConsumerGroupValue(value, &v); err != nil {
-			return err
-		}
-		g.setAssignmentEpoch(v.AssignmentEpoch, v.AssignmentTimestamp)
+		return replayValue(value, func(v *targetEpochValue) {
+			g.setAssignmentEpoch(v.AssignmentEpoch, v.AssignmentTimestamp)
+		})
 	case keyConsumerGroupTargetAssignmentMember:
-		var v targetMemberValue
-		if err := parseConsumerGroupValue(value, &v); err != nil {
-			return err
-		}
-		g.target[p.member] = loadAssignment(v.TopicPartitions)
+		return replayValue(value, func(v *targetMemberValue) { g.target[p.member] = loadAssignment(v.TopicPartitions) })
 	case keyConsumerGroupCurrentMemberAssignment:
 		return g.replayCurrentAssignment(p.member, value)
 	case keyConsumerGroupRegularExpression:
-		var v consumerRegexValue
-		if err := parseConsumerGroupValue(value, &v); err != nil {
-			return err
-		}
-		g.regexes[p.member] = resolvedRegex{slices.Sorted(slices.Values(v.Topics)), v.Version, v.Timestamp}
+		return replayValue(value, func(v *consumerRegexValue) {
+			g.regexes[p.member] = resolvedRegex{slices.Sorted(slices.Values(v.Topics)), v.Version, v.Timestamp}
+		})
 	}
 	return nil
 }

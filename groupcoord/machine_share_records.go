@@ -83,28 +83,7 @@ func (g *shareGroup) tombstones() []coordinator.Record {
 	}
 }
 
-// replayShareGroup applies a share group record during loading.
-func (m *Machine) replayShareGroup(p recordKey, value []byte) error {
-	g := m.findShareGroup(p.group)
-	switch {
-	case m.loaded:
-		return nil
-	case value == nil:
-		if g != nil {
-			m.replayShareTombstone(g, p)
-		}
-		return nil
-	case g == nil:
-		g = newShareGroup(p.group)
-	}
-	if err := g.replay(p, value); err != nil {
-		return err
-	}
-	m.groups[g.id] = g
-	return nil
-}
-
-func (m *Machine) replayShareTombstone(g *shareGroup, p recordKey) {
+func (g *shareGroup) replayTombstone(m *Machine, p recordKey) {
 	switch p.recordType {
 	case keyShareGroupMetadata:
 		delete(m.groups, g.id)

@@ -100,28 +100,7 @@ func (g *streamsGroup) tombstones() []coordinator.Record {
 	}
 }
 
-// replayStreamsGroup applies a streams group record during loading.
-func (m *Machine) replayStreamsGroup(p recordKey, value []byte) error {
-	g := m.findStreamsGroup(p.group)
-	switch {
-	case m.loaded:
-		return nil
-	case value == nil:
-		if g != nil {
-			m.replayStreamsTombstone(g, p)
-		}
-		return nil
-	case g == nil:
-		g = newStreamsGroup(p.group)
-	}
-	if err := g.replay(p, value); err != nil {
-		return err
-	}
-	m.groups[g.id] = g
-	return nil
-}
-
-func (m *Machine) replayStreamsTombstone(g *streamsGroup, p recordKey) {
+func (g *streamsGroup) replayTombstone(m *Machine, p recordKey) {
 	switch p.recordType {
 	case keyStreamsGroupMetadata:
 		delete(m.groups, g.id)
