@@ -360,13 +360,8 @@ func (a *adminClient) createACLs(r resourceACLs) error {
 		c.PermissionType = entry.permission
 		req.Creations = append(req.Creations, c)
 	}
-	resp, err := sendRequest[*kmsg.CreateACLsResponse](a, req)
-	if err != nil {
-		return err
-	}
-	return firstAPIError(resp.Results, func(r kmsg.CreateACLsResponseResult) (int16, *string) {
-		return r.ErrorCode, r.ErrorMessage
-	})
+	_, err := sendChecked(a, req)
+	return err
 }
 
 // describeACLs returns the ACLs that match filter, grouped and sorted by resource.
@@ -379,11 +374,8 @@ func (a *adminClient) describeACLs(filter resourcePattern) ([]resourceACLs, erro
 	}
 	req.Operation = kmsg.ACLOperationAny
 	req.PermissionType = kmsg.ACLPermissionTypeAny
-	resp, err := sendRequest[*kmsg.DescribeACLsResponse](a, req)
+	resp, err := sendChecked(a, req)
 	if err != nil {
-		return nil, err
-	}
-	if err := errorForCode(resp.ErrorCode, resp.ErrorMessage); err != nil {
 		return nil, err
 	}
 	list := make([]resourceACLs, 0, len(resp.Resources))
@@ -505,11 +497,6 @@ func (a *adminClient) deleteACLs(r resourceACLs) error {
 	if len(r.entries) == 0 {
 		add(func(*kmsg.DeleteACLsRequestFilter) {})
 	}
-	resp, err := sendRequest[*kmsg.DeleteACLsResponse](a, req)
-	if err != nil {
-		return err
-	}
-	return firstAPIError(resp.Results, func(r kmsg.DeleteACLsResponseResult) (int16, *string) {
-		return r.ErrorCode, r.ErrorMessage
-	})
+	_, err := sendChecked(a, req)
+	return err
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"reflect"
 	"strings"
 	"time"
 
@@ -111,8 +112,8 @@ func (a *adminClient) close() {
 
 // sendRequest sends req to the responsible broker or the controller, retrying dial errors until the
 // client's timeout.
-func sendRequest[R kmsg.Response](a *adminClient, req kmsg.Request) (R, error) {
-	var target requestor = a.Client
+func sendRequest[R kmsg.Response](a *adminClient, req kclient.Request[R]) (R, error) {
+	var target kmsg.Requestor = a.Client
 	if a.controller != nil {
 		target = a.controller
 	}
@@ -126,6 +127,15 @@ func sendRequest[R kmsg.Response](a *adminClient, req kmsg.Request) (R, error) {
 		return zero, a.requestError(err, req)
 	}
 	return resp.(R), nil
+}
+
+// sendChecked is like sendRequest, but also fails if the response has an error code at any level.
+func sendChecked[R kmsg.Response](a *adminClient, req kclient.Request[R]) (R, error) {
+	resp, err := sendRequest(a, req)
+	if err != nil {
+		return resp, err
+	}
+	return resp, firstAPIError(reflect.ValueOf(resp))
 }
 
 // waitBackoff sleeps for the retry backoff. It returns false if ctx is done first.
@@ -172,15 +182,29 @@ func errorForCode(code int16, message *string) error {
 	return &apiError{code, fmt.Sprintf("unknown error code %d", code)}
 }
 
-// firstAPIError returns the error of the first failed result, or nil. errorFields extracts a
-// result's error code and message.
-func firstAPIError[R any](results []R, errorFields func(R) (int16, *string)) error {
-	for _, r := range results {
-		if err := errorForCode(errorFields(r)); err != nil {
-			return err
+// firstAPIError returns the first error in a response or a part of it, or nil. The error of an entry
+// precedes those of its nested entries.
+func firstAPIError(v reflect.Value) (err error) {
+	v = reflect.Indirect(v)
+	if v.Kind() == reflect.Slice {
+		for i := 0; i < v.Len() && err == nil; i++ {
+			err = firstAPIError(v.Index(i))
 		}
 	}
-	return nil
+	if v.Kind() != reflect.Struct {
+		return err
+	}
+	if code := v.FieldByName("ErrorCode"); code.IsValid() {
+		var message *string
+		if field := v.FieldByName("ErrorMessage"); field.IsValid() {
+			message = field.Interface().(*string)
+		}
+		err = errorForCode(int16(code.Int()), message)
+	}
+	for i := 0; i < v.NumField() && err == nil; i++ {
+		err = firstAPIError(v.Field(i))
+	}
+	return err
 }
 
 // asJavaException prefixes an API error with its Java exception class, as some of Kafka's tools

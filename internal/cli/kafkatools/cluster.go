@@ -42,7 +42,7 @@ func (a *adminClient) describeCluster(fenced bool) (*kmsg.DescribeClusterRespons
 	if a.controller != nil {
 		req.EndpointType = endpointTypeController
 	}
-	resp, err := sendRequest[*kmsg.DescribeClusterResponse](a, req)
+	resp, err := sendRequest(a, req)
 	if err != nil {
 		return nil, err
 	}
@@ -55,11 +55,7 @@ func (a *adminClient) describeCluster(fenced bool) (*kmsg.DescribeClusterRespons
 func unregisterBroker(l *commandLine, a *adminClient) error {
 	req := kmsg.NewPtrUnregisterBrokerRequest()
 	req.BrokerID = int32(l.intFlag("id"))
-	resp, err := sendRequest[*kmsg.UnregisterBrokerResponse](a, req)
-	if err != nil {
-		return err
-	}
-	if err := errorForCode(resp.ErrorCode, resp.ErrorMessage); err != nil {
+	if _, err := sendChecked(a, req); err != nil {
 		return err
 	}
 	l.printf("Broker %d is no longer registered.\n", req.BrokerID)
@@ -69,11 +65,7 @@ func unregisterBroker(l *commandLine, a *adminClient) error {
 func unregisterController(l *commandLine, a *adminClient) error {
 	req := kmsg.NewPtrUnregisterControllerRequest()
 	req.ControllerID = int32(l.intFlag("id"))
-	resp, err := sendRequest[*kmsg.UnregisterControllerResponse](a, req)
-	if err != nil {
-		return err
-	}
-	if err := errorForCode(resp.ErrorCode, resp.ErrorMessage); err != nil {
+	if _, err := sendChecked(a, req); err != nil {
 		return err
 	}
 	l.printf("Controller %d is no longer registered.\n", req.ControllerID)
@@ -134,7 +126,7 @@ func printAPIVersions(l *commandLine, a *adminClient) error {
 		return err
 	}
 	for _, node := range cluster.Brokers {
-		var target requestor = a.Broker(int(node.NodeID))
+		var target kmsg.Requestor = a.Broker(int(node.NodeID))
 		if a.controller != nil && node.NodeID == cluster.ControllerID {
 			target = a.controller
 		}

@@ -292,21 +292,11 @@ func alterConfigs(l *commandLine, a *adminClient, e configEntity, set properties
 	}
 	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	req.Resources = append(req.Resources, resource)
-	if err := a.incrementalAlterConfigs(req); err != nil {
+	if _, err := sendChecked(a, req); err != nil {
 		return err
 	}
 	l.printConfigUpdated(e)
 	return nil
-}
-
-func (a *adminClient) incrementalAlterConfigs(req *kmsg.IncrementalAlterConfigsRequest) error {
-	resp, err := sendRequest[*kmsg.IncrementalAlterConfigsResponse](a, req)
-	if err != nil {
-		return err
-	}
-	return firstAPIError(resp.Resources, func(r kmsg.IncrementalAlterConfigsResponseResource) (int16, *string) {
-		return r.ErrorCode, r.ErrorMessage
-	})
 }
 
 func (l *commandLine) printConfigUpdated(e configEntity) {
@@ -337,7 +327,7 @@ func (a *adminClient) listEntityNames(e configEntity) ([]string, error) {
 		}
 		return append(names, ""), nil
 	case "groups":
-		resp, err := sendRequest[*kmsg.ListGroupsResponse](a, kmsg.NewPtrListGroupsRequest())
+		resp, err := sendRequest(a, kmsg.NewPtrListGroupsRequest())
 		if err != nil {
 			return nil, err
 		}
@@ -348,7 +338,7 @@ func (a *adminClient) listEntityNames(e configEntity) ([]string, error) {
 	req := kmsg.NewPtrListConfigResourcesRequest()
 	kind, _ := e.resourceType()
 	req.ResourceTypes = []int8{int8(kind)}
-	resp, err := sendRequest[*kmsg.ListConfigResourcesResponse](a, req)
+	resp, err := sendRequest(a, req)
 	if err != nil {
 		return nil, err
 	}
@@ -389,7 +379,7 @@ func describeEntity(l *commandLine, a *adminClient, e configEntity) error {
 	req := kmsg.NewPtrDescribeConfigsRequest()
 	req.Resources = append(req.Resources, resource)
 	req.IncludeSynonyms = true
-	resp, err := sendRequest[*kmsg.DescribeConfigsResponse](a, req)
+	resp, err := sendRequest(a, req)
 	if err != nil {
 		return err
 	}

@@ -143,7 +143,7 @@ func (a *adminClient) listConsumerGroups(states, types []string) ([]kmsg.ListGro
 	req := kmsg.NewPtrListGroupsRequest()
 	req.StatesFilter = states
 	req.TypesFilter = types
-	resp, err := sendRequest[*kmsg.ListGroupsResponse](a, req)
+	resp, err := sendRequest(a, req)
 	if err != nil {
 		return nil, err
 	}
@@ -241,7 +241,7 @@ func deleteGroups(l *commandLine, a *adminClient) error {
 	}
 	req := kmsg.NewPtrDeleteGroupsRequest()
 	req.Groups = names
-	resp, err := sendRequest[*kmsg.DeleteGroupsResponse](a, req)
+	resp, err := sendRequest(a, req)
 	if err != nil {
 		return err
 	}
@@ -294,7 +294,7 @@ func deletePartitionOffsets(
 		rt.Partitions = append(rt.Partitions, rp)
 		req.Topics = append(req.Topics, rt)
 	}
-	resp, err := sendRequest[*kmsg.OffsetDeleteResponse](a, req)
+	resp, err := sendRequest(a, req)
 	if err != nil {
 		return err
 	}

@@ -3,12 +3,15 @@ package kafkatools
 import (
 	"encoding/base64"
 	"fmt"
+	"reflect"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/internal/kclient"
 )
 
 // DelegationTokens returns the kafka-delegation-tokens command.
@@ -113,12 +116,12 @@ func (l *commandLine) int64Flag(name string) int64 {
 
 // sendTokenRequest sends a delegation token request and converts the response's error code to a
 // Java-style error.
-func sendTokenRequest[R kmsg.Response](a *adminClient, req kmsg.Request, code func(R) int16) (R, error) {
-	resp, err := sendRequest[R](a, req)
+func sendTokenRequest[R kmsg.Response](a *adminClient, req kclient.Request[R]) (R, error) {
+	resp, err := sendRequest(a, req)
 	if err != nil {
 		return resp, err
 	}
-	return resp, asJavaException(errorForCode(code(resp), nil))
+	return resp, asJavaException(firstAPIError(reflect.ValueOf(resp)))
 }
 
 func createToken(l *commandLine, a *adminClient) error {
@@ -144,7 +147,7 @@ func createToken(l *commandLine, a *adminClient) error {
 	}
 	l.printf("Calling create token operation with renewers :%s , max-life-time-period :%d\n",
 		formatPrincipals(renewers), req.MaxLifetimeMillis)
-	resp, err := sendTokenRequest(a, req, func(r *kmsg.CreateDelegationTokenResponse) int16 { return r.ErrorCode })
+	resp, err := sendTokenRequest(a, req)
 	if err != nil {
 		return err
 	}
@@ -204,7 +207,7 @@ func renewToken(l *commandLine, a *adminClient) (err error) {
 	if req.HMAC, err = l.tokenHMAC(); err != nil {
 		return err
 	}
-	resp, err := sendTokenRequest(a, req, func(r *kmsg.RenewDelegationTokenResponse) int16 { return r.ErrorCode })
+	resp, err := sendTokenRequest(a, req)
 	if err != nil {
 		return err
 	}
@@ -220,7 +223,7 @@ func expireToken(l *commandLine, a *adminClient) (err error) {
 	if req.HMAC, err = l.tokenHMAC(); err != nil {
 		return err
 	}
-	resp, err := sendTokenRequest(a, req, func(r *kmsg.ExpireDelegationTokenResponse) int16 { return r.ErrorCode })
+	resp, err := sendTokenRequest(a, req)
 	if err != nil {
 		return err
 	}
@@ -247,7 +250,7 @@ func describeTokens(l *commandLine, a *adminClient) error {
 	} else {
 		l.printf("Calling describe token operation for owners: %s\n", formatPrincipals(owners))
 	}
-	resp, err := sendTokenRequest(a, req, func(r *kmsg.DescribeDelegationTokenResponse) int16 { return r.ErrorCode })
+	resp, err := sendTokenRequest(a, req)
 	if err != nil {
 		return err
 	}

@@ -31,7 +31,7 @@ const missingColumnValue = "-"
 func (a *adminClient) describeGroup(name string) (*consumerGroup, error) {
 	req := kmsg.NewPtrConsumerGroupDescribeRequest()
 	req.Groups = []string{name}
-	resp, err := sendRequest[*kmsg.ConsumerGroupDescribeResponse](a, req)
+	resp, err := sendRequest(a, req)
 	if err != nil {
 		return nil, err
 	}
@@ -78,7 +78,7 @@ func assignedPartitions(a kmsg.Assignment) []topicPartition {
 func (a *adminClient) describeClassicGroup(name string) (*consumerGroup, error) {
 	req := kmsg.NewPtrDescribeGroupsRequest()
 	req.Groups = []string{name}
-	resp, err := sendRequest[*kmsg.DescribeGroupsResponse](a, req)
+	resp, err := sendRequest(a, req)
 	if err != nil {
 		return nil, err
 	}
@@ -166,7 +166,7 @@ func (g *consumerGroup) warnIfNotStable(l *commandLine) bool {
 func (a *adminClient) formatCoordinator(group string) (string, error) {
 	req := kmsg.NewPtrFindCoordinatorRequest()
 	req.CoordinatorKeys = []string{group}
-	resp, err := sendRequest[*kmsg.FindCoordinatorResponse](a, req)
+	resp, err := sendRequest(a, req)
 	if err != nil {
 		return "", err
 	}

@@ -79,7 +79,7 @@ func (a *adminClient) describeTopics(names []string, limit int32) ([]kmsg.Descri
 	}
 	var all []kmsg.DescribeTopicPartitionsResponseTopic
 	for {
-		resp, err := sendRequest[*kmsg.DescribeTopicPartitionsResponse](a, req)
+		resp, err := sendRequest(a, req)
 		if err != nil {
 			return nil, err
 		}
@@ -113,7 +113,7 @@ func (a *adminClient) fetchTopicDetails(names []string) (topicDetails, error) {
 	}
 	brokersReq := kmsg.NewPtrMetadataRequest()
 	brokersReq.Topics = []kmsg.MetadataRequestTopic{}
-	cluster, err := sendRequest[*kmsg.MetadataResponse](a, brokersReq)
+	cluster, err := sendRequest(a, brokersReq)
 	if err != nil {
 		return d, err
 	}
@@ -127,21 +127,16 @@ func (a *adminClient) fetchTopicDetails(names []string) (topicDetails, error) {
 		resource.ResourceName = name
 		req.Resources = append(req.Resources, resource)
 	}
-	configs, err := sendRequest[*kmsg.DescribeConfigsResponse](a, req)
+	configs, err := sendChecked(a, req)
 	if err != nil {
 		return d, err
 	}
 	for _, r := range configs.Resources {
-		if err := errorForCode(r.ErrorCode, r.ErrorMessage); err != nil {
-			return d, err
-		}
 		d.configs[r.ResourceName] = r.Configs
 	}
 	// The response's error code is ignored: as in Kafka, a user who may not list reassignments
 	// still sees the rest.
-	reassignments, err := sendRequest[*kmsg.ListPartitionReassignmentsResponse](
-		a, kmsg.NewPtrListPartitionReassignmentsRequest(),
-	)
+	reassignments, err := sendRequest(a, kmsg.NewPtrListPartitionReassignmentsRequest())
 	if err != nil {
 		return d, err
 	}

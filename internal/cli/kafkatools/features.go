@@ -163,7 +163,7 @@ func ReleaseFeatureLevels(release string) (levels map[string]int16, isLatest boo
 }
 
 func describeFeatures(l *commandLine, a *adminClient) error {
-	var target requestor = a.Client
+	var target kmsg.Requestor = a.Client
 	switch {
 	case a.controller != nil:
 		target = a.controller
@@ -315,7 +315,7 @@ func updateFeatures(verb string) func(*commandLine, *adminClient) error {
 			req.FeatureUpdates = append(req.FeatureUpdates, update)
 		}
 		slices.Sort(names)
-		resp, err := sendRequest[*kmsg.UpdateFeaturesResponse](a, req)
+		resp, err := sendRequest(a, req)
 		if err != nil {
 			return err
 		}

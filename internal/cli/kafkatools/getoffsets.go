@@ -131,7 +131,7 @@ func (a *adminClient) listOffsets(
 		rt.Topic, rt.Partitions = topic, list
 		req.Topics = append(req.Topics, rt)
 	}
-	resp, err := sendRequest[*kmsg.ListOffsetsResponse](a, req)
+	resp, err := sendRequest(a, req)
 	if err != nil {
 		return nil, nil, err
 	}

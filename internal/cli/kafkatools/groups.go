@@ -48,11 +48,8 @@ func Groups() *cobra.Command {
 }
 
 func listAllGroups(l *commandLine, a *adminClient) error {
-	resp, err := sendRequest[*kmsg.ListGroupsResponse](a, kmsg.NewPtrListGroupsRequest())
+	resp, err := sendChecked(a, kmsg.NewPtrListGroupsRequest())
 	if err != nil {
-		return err
-	}
-	if err := errorForCode(resp.ErrorCode, nil); err != nil {
 		return err
 	}
 	slices.SortFunc(resp.Groups, func(a, b kmsg.ListGroupsResponseGroup) int {

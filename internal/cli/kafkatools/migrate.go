@@ -97,7 +97,7 @@ func (f *migrationChecker) checkFeatures(a *adminClient, supports func(string, i
 	req := kmsg.NewPtrApiVersionsRequest()
 	req.ClientSoftwareName = "minikafka-tools"
 	req.ClientSoftwareVersion = KafkaVersion
-	resp, err := sendRequest[*kmsg.ApiVersionsResponse](a, req)
+	resp, err := sendRequest(a, req)
 	if err != nil {
 		return err
 	}
@@ -295,10 +295,7 @@ func (f *migrationChecker) checkTieredStorage(topics []kmsg.DescribeConfigsRespo
 }
 
 func (f *migrationChecker) checkGroups(a *adminClient) error {
-	resp, err := sendRequest[*kmsg.ListGroupsResponse](a, kmsg.NewPtrListGroupsRequest())
-	if err == nil {
-		err = errorForCode(resp.ErrorCode, nil)
-	}
+	resp, err := sendChecked(a, kmsg.NewPtrListGroupsRequest())
 	if err != nil {
 		return fmt.Errorf("failed to list groups: %w", err)
 	}
@@ -355,7 +352,7 @@ func (a *adminClient) describeConfigs(
 	if len(names) == 0 {
 		return nil, nil
 	}
-	resp, err := sendRequest[*kmsg.DescribeConfigsResponse](a, req)
+	resp, err := sendRequest(a, req)
 	if err != nil {
 		return nil, err
 	}

@@ -76,7 +76,7 @@ func deleteRecords(l *commandLine, a *adminClient) error {
 		req.Topics = append(req.Topics, rt)
 	}
 	l.printf("Executing records delete operation\n")
-	resp, err := sendRequest[*kmsg.DeleteRecordsResponse](a, req)
+	resp, err := sendRequest(a, req)
 	if err != nil {
 		return err
 	}
@@ -170,7 +170,7 @@ func electLeaders(l *commandLine) error {
 	if l.hasFlag("dry-run") {
 		return previewElections(l, a, req)
 	}
-	resp, err := sendRequest[*kmsg.ElectLeadersResponse](a, req)
+	resp, err := sendRequest(a, req)
 	if err != nil {
 		return err
 	}

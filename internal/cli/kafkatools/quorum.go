@@ -83,15 +83,11 @@ func (a *adminClient) describeQuorum() (
 	topic.Topic = topics.ClusterMetadata
 	topic.Partitions = append(topic.Partitions, metadata)
 	req.Topics = append(req.Topics, topic)
-	resp, err := sendRequest[*kmsg.DescribeQuorumResponse](a, req)
-	if err == nil {
-		err = errorForCode(resp.ErrorCode, resp.ErrorMessage)
-	}
+	resp, err := sendChecked(a, req)
 	if err != nil {
 		return p, nil, err
 	}
-	p = resp.Topics[0].Partitions[0]
-	return p, resp.Nodes, errorForCode(p.ErrorCode, p.ErrorMessage)
+	return resp.Topics[0].Partitions[0], resp.Nodes, nil
 }
 
 func quorumLeaderState(

@@ -44,11 +44,7 @@ func addController(l *commandLine, a *adminClient) error {
 	verb := "DRY RUN of adding"
 	if !l.hasFlag("dry-run") {
 		verb, req.TimeoutMillis = "Added", int32(props.Millis("request.timeout.ms", 30*time.Second).Milliseconds())
-		resp, err := sendRequest[*kmsg.AddRaftVoterResponse](a, req)
-		if err == nil {
-			err = errorForCode(resp.ErrorCode, resp.ErrorMessage)
-		}
-		if err != nil {
+		if _, err := sendChecked(a, req); err != nil {
 			return err
 		}
 	}
@@ -166,11 +162,7 @@ func removeController(l *commandLine, a *adminClient) error {
 	verb := "DRY RUN of removing "
 	if !l.hasFlag("dry-run") {
 		verb = "Removed "
-		resp, err := sendRequest[*kmsg.RemoveRaftVoterResponse](a, req)
-		if err == nil {
-			err = errorForCode(resp.ErrorCode, resp.ErrorMessage)
-		}
-		if err != nil {
+		if _, err := sendChecked(a, req); err != nil {
 			return err
 		}
 	}

@@ -42,7 +42,7 @@ func (a *adminClient) describeClientQuotas(entities []configEntity) ([]kmsg.Desc
 		}
 		req.Components = append(req.Components, c)
 	}
-	resp, err := sendRequest[*kmsg.DescribeClientQuotasResponse](a, req)
+	resp, err := sendRequest(a, req)
 	if err != nil {
 		return nil, err
 	}
@@ -183,17 +183,11 @@ func alterQuotas(l *commandLine, a *adminClient, entities []configEntity, set pr
 	}
 	req := kmsg.NewPtrAlterClientQuotasRequest()
 	req.Entries = append(req.Entries, entry)
-	resp, err := sendRequest[*kmsg.AlterClientQuotasResponse](a, req)
-	if err != nil {
+	if _, err := sendChecked(a, req); err != nil {
 		return err
 	}
-	err = firstAPIError(resp.Entries, func(e kmsg.AlterClientQuotasResponseEntry) (int16, *string) {
-		return e.ErrorCode, e.ErrorMessage
-	})
-	if err == nil {
-		l.printConfigUpdated(entities[0])
-	}
-	return err
+	l.printConfigUpdated(entities[0])
+	return nil
 }
 
 // alterScram sets or deletes a user's SCRAM credentials. Values have the form

@@ -159,7 +159,7 @@ func (a *adminClient) ongoingReassignments(
 		topic.Partitions = []int32{p.id}
 		req.Topics = append(req.Topics, topic)
 	}
-	resp, err := sendRequest[*kmsg.ListPartitionReassignmentsResponse](a, req)
+	resp, err := sendRequest(a, req)
 	if err != nil {
 		return nil, err
 	}
@@ -280,7 +280,7 @@ func (a *adminClient) alterReassignments(
 		}
 		req.Topics = append(req.Topics, topic)
 	}
-	resp, err := sendRequest[*kmsg.AlterPartitionAssignmentsResponse](a, req)
+	resp, err := sendRequest(a, req)
 	if err != nil {
 		return "", err
 	}

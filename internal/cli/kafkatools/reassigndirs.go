@@ -3,6 +3,7 @@ package kafkatools
 import (
 	"fmt"
 	"maps"
+	"reflect"
 	"slices"
 	"strconv"
 	"strings"
@@ -102,14 +103,7 @@ func (a *adminClient) alterReplicaLogDir(r partitionReplica, to string) error {
 	if err != nil {
 		return err
 	}
-	for _, t := range resp.(*kmsg.AlterReplicaLogDirsResponse).Topics {
-		for _, p := range t.Partitions {
-			if err := errorForCode(p.ErrorCode, nil); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
+	return firstAPIError(reflect.ValueOf(resp))
 }
 
 const (
@@ -283,5 +277,6 @@ func (a *adminClient) applyConfigChanges(list []configChange) error {
 	if len(req.Resources) == 0 {
 		return nil
 	}
-	return a.incrementalAlterConfigs(req)
+	_, err := sendChecked(a, req)
+	return err
 }

@@ -108,7 +108,7 @@ func validateShareResetFlags(l *commandLine) error {
 // listGroupsOfType returns the "share" or "streams" groups in the given states, or in any state,
 // sorted by ID.
 func (a *adminClient) listGroupsOfType(groupType string, states []string) ([]kmsg.ListGroupsResponseGroup, error) {
-	resp, err := sendRequest[*kmsg.ListGroupsResponse](a, &kmsg.ListGroupsRequest{
+	resp, err := sendRequest(a, &kmsg.ListGroupsRequest{
 		StatesFilter: states,
 		TypesFilter:  []string{capitalize(groupType)},
 	})
@@ -184,9 +184,7 @@ func selectGroupIDs(l *commandLine, all []kmsg.ListGroupsResponseGroup) []string
 }
 
 func (a *adminClient) describeShareGroup(name string) (*kmsg.ShareGroupDescribeResponseGroup, error) {
-	resp, err := sendRequest[*kmsg.ShareGroupDescribeResponse](a, &kmsg.ShareGroupDescribeRequest{GroupIDs: []string{
-		name,
-	}})
+	resp, err := sendRequest(a, &kmsg.ShareGroupDescribeRequest{GroupIDs: []string{name}})
 	if err != nil {
 		return nil, err
 	}
@@ -297,11 +295,12 @@ func (a *adminClient) deleteShareGroup(name string, all []kmsg.ListGroupsRespons
 }
 
 func (a *adminClient) deleteGroup(name string) error {
-	resp, err := sendRequest[*kmsg.DeleteGroupsResponse](a, &kmsg.DeleteGroupsRequest{Groups: []string{name}})
+	resp, err := sendRequest(a, &kmsg.DeleteGroupsRequest{Groups: []string{name}})
 	if err != nil {
 		return err
 	}
-	return firstAPIError(resp.Groups, func(g kmsg.DeleteGroupsResponseGroup) (int16, *string) {
-		return g.ErrorCode, nil
-	})
+	for _, g := range resp.Groups {
+		err = cmp.Or(err, errorForCode(g.ErrorCode, nil))
+	}
+	return err
 }

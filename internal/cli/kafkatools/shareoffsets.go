@@ -98,7 +98,7 @@ func (a *adminClient) alterShareOffsets(group string, plan map[topicPartition]in
 			StartOffset: plan[p],
 		})
 	}
-	resp, err := sendRequest[*kmsg.AlterShareGroupOffsetsResponse](a, req)
+	resp, err := sendRequest(a, req)
 	if err != nil {
 		return err
 	}
@@ -131,7 +131,7 @@ func deleteShareOffsets(l *commandLine, a *adminClient) error {
 	for _, topic := range slices.Compact(slices.Sorted(slices.Values(l.stringsFlag("topic")))) {
 		req.Topics = append(req.Topics, kmsg.DeleteShareGroupOffsetsRequestTopic{Topic: topic})
 	}
-	resp, err := sendRequest[*kmsg.DeleteShareGroupOffsetsResponse](a, req)
+	resp, err := sendRequest(a, req)
 	if err != nil {
 		return err
 	}

@@ -1,7 +1,6 @@
 package kafkatools
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -171,8 +170,3 @@ func (l *commandLine) connectBrokerOrController(file string) (*adminClient, erro
 
 // endpointTypeController is the DescribeCluster endpoint type for controllers. Brokers are type 1.
 const endpointTypeController = 2
-
-// requestor sends Kafka requests. It is implemented by *kgo.Client and *kgo.Broker.
-type requestor interface {
-	Request(ctx context.Context, req kmsg.Request) (kmsg.Response, error)
-}

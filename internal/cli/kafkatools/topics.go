@@ -151,7 +151,7 @@ func createTopic(l *commandLine, a *adminClient) error {
 	req := kmsg.NewPtrCreateTopicsRequest()
 	req.Topics = append(req.Topics, topic)
 	req.TimeoutMillis = 30000
-	resp, err := sendRequest[*kmsg.CreateTopicsResponse](a, req)
+	resp, err := sendRequest(a, req)
 	if err != nil {
 		return err
 	}
@@ -211,7 +211,7 @@ func compileTopicPattern(text string) (*regexp.Regexp, error) {
 
 // topicMetadata returns the metadata of all topics, sorted by name.
 func (a *adminClient) topicMetadata() ([]kmsg.MetadataResponseTopic, error) {
-	resp, err := sendRequest[*kmsg.MetadataResponse](a, kmsg.NewPtrMetadataRequest())
+	resp, err := sendRequest(a, kmsg.NewPtrMetadataRequest())
 	if err != nil {
 		return nil, err
 	}
@@ -271,13 +271,8 @@ func addPartitions(l *commandLine, a *adminClient) error {
 		}
 		req.Topics = append(req.Topics, topic)
 	}
-	resp, err := sendRequest[*kmsg.CreatePartitionsResponse](a, req)
-	if err != nil {
-		return err
-	}
-	return firstAPIError(resp.Topics, func(t kmsg.CreatePartitionsResponseTopic) (int16, *string) {
-		return t.ErrorCode, t.ErrorMessage
-	})
+	_, err = sendChecked(a, req)
+	return err
 }
 
 func deleteTopics(l *commandLine, a *adminClient) error {
@@ -292,13 +287,8 @@ func deleteTopics(l *commandLine, a *adminClient) error {
 		topic.Topic = t.Topic
 		req.Topics, req.TopicNames = append(req.Topics, topic), append(req.TopicNames, *t.Topic)
 	}
-	resp, err := sendRequest[*kmsg.DeleteTopicsResponse](a, req)
-	if err != nil {
-		return err
-	}
-	return firstAPIError(resp.Topics, func(t kmsg.DeleteTopicsResponseTopic) (int16, *string) {
-		return t.ErrorCode, t.ErrorMessage
-	})
+	_, err = sendChecked(a, req)
+	return err
 }
 
 // formatUUID encodes a UUID as unpadded URL-safe Base64, as Kafka does.

@@ -171,7 +171,7 @@ type producerState struct {
 
 // describeProducers returns the active producers of the partitions. target is either one broker or
 // the client, which routes to the partition leaders.
-func (a *adminClient) describeProducers(partitions []topicPartition, target requestor) ([]producerState, error) {
+func (a *adminClient) describeProducers(partitions []topicPartition, target kmsg.Requestor) ([]producerState, error) {
 	req := kmsg.NewPtrDescribeProducersRequest()
 	for _, p := range partitions {
 		if n := len(req.Topics); n > 0 && req.Topics[n-1].Topic == p.topic {
@@ -210,7 +210,7 @@ func (l *commandLine) selectedPartition() topicPartition {
 }
 
 func describeProducers(l *commandLine, a *adminClient) error {
-	target, name := requestor(a.Client), "leader"
+	target, name := kmsg.Requestor(a.Client), "leader"
 	if l.hasFlag("broker-id") {
 		target, name = a.Broker(l.intFlag("broker-id")), "broker "+l.stringFlag("broker-id")
 	}
@@ -274,28 +274,11 @@ func abortTransaction(l *commandLine, a *adminClient) error {
 	topic := kmsg.NewWriteTxnMarkersRequestMarkerTopic()
 	topic.Topic, topic.Partitions = l.selectedPartition().topic, []int32{l.selectedPartition().id}
 	marker.Topics = append(marker.Topics, topic)
-	if err := a.writeTxnMarker(marker); err != nil {
-		return transactionsErrorf(err, "Failed to abort transaction AbortTransactionSpec(topicPartition=%v, producerId=%d, producerEpoch=%d, coordinatorEpoch=%d)",
-			l.selectedPartition(), marker.ProducerID, marker.ProducerEpoch, marker.CoordinatorEpoch)
-	}
-	return nil
-}
-
-func (a *adminClient) writeTxnMarker(marker kmsg.WriteTxnMarkersRequestMarker) error {
 	req := kmsg.NewPtrWriteTxnMarkersRequest()
 	req.Markers = append(req.Markers, marker)
-	resp, err := sendRequest[*kmsg.WriteTxnMarkersResponse](a, req)
-	if err != nil {
-		return err
-	}
-	for _, m := range resp.Markers {
-		for _, t := range m.Topics {
-			for _, p := range t.Partitions {
-				if err := errorForCode(p.ErrorCode, nil); err != nil {
-					return err
-				}
-			}
-		}
+	if _, err := sendChecked(a, req); err != nil {
+		return transactionsErrorf(err, "Failed to abort transaction AbortTransactionSpec(topicPartition=%v, producerId=%d, producerEpoch=%d, coordinatorEpoch=%d)",
+			l.selectedPartition(), marker.ProducerID, marker.ProducerEpoch, marker.CoordinatorEpoch)
 	}
 	return nil
 }
@@ -312,7 +295,7 @@ func findHangingTransactions(l *commandLine, a *adminClient) error {
 	if err != nil {
 		return err
 	}
-	target := requestor(a.Client)
+	target := kmsg.Requestor(a.Client)
 	if l.hasFlag("broker-id") {
 		target = a.Broker(l.intFlag("broker-id"))
 	}
@@ -415,7 +398,7 @@ func terminateTransaction(l *commandLine, a *adminClient) error {
 	req.TransactionTimeoutMillis = 30000
 	req.ProducerID, req.ProducerEpoch = -1, -1
 	for {
-		resp, err := sendRequest[*kmsg.InitProducerIDResponse](a, req)
+		resp, err := sendRequest(a, req)
 		if err != nil {
 			return err
 		}
