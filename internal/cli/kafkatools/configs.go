@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/pflag"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/internal/kclient"
 	"minikafka/internal/kclient/properties"
 )
 
@@ -278,17 +279,10 @@ func alterConfigs(l *commandLine, a *adminClient, e configEntity, set properties
 	resource.ResourceType, _ = e.resourceType()
 	resource.ResourceName = e.name
 	for _, name := range l.configsToDelete() {
-		c := kmsg.NewIncrementalAlterConfigsRequestResourceConfig()
-		c.Name = name
-		c.Op = kmsg.IncrementalAlterConfigOpDelete
-		resource.Configs = append(resource.Configs, c)
+		resource.Configs = append(resource.Configs, kclient.SetConfig(name, nil))
 	}
 	for _, name := range slices.Sorted(maps.Keys(set)) {
-		c := kmsg.NewIncrementalAlterConfigsRequestResourceConfig()
-		c.Name = name
-		c.Op = kmsg.IncrementalAlterConfigOpSet
-		c.Value = kmsg.StringPtr(set[name])
-		resource.Configs = append(resource.Configs, c)
+		resource.Configs = append(resource.Configs, kclient.SetConfig(name, new(set[name])))
 	}
 	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	req.Resources = append(req.Resources, resource)
@@ -373,11 +367,7 @@ func describeConfigs(l *commandLine, a *adminClient, e configEntity) error {
 
 func describeEntity(l *commandLine, a *adminClient, e configEntity) error {
 	kind, source := e.resourceType()
-	resource := kmsg.NewDescribeConfigsRequestResource()
-	resource.ResourceType = kind
-	resource.ResourceName = e.name
-	req := kmsg.NewPtrDescribeConfigsRequest()
-	req.Resources = append(req.Resources, resource)
+	req := newDescribeConfigsRequest(kind, nil, e.name)
 	req.IncludeSynonyms = true
 	resp, err := sendRequest(a, req)
 	if err != nil {
@@ -412,6 +402,19 @@ func describeEntity(l *commandLine, a *adminClient, e configEntity) error {
 		}
 	}
 	return nil
+}
+
+// newDescribeConfigsRequest returns the request for resources of one type. If configNames is nil, it
+// selects all configs.
+func newDescribeConfigsRequest(
+	kind kmsg.ConfigResourceType, configNames []string, names ...string,
+) *kmsg.DescribeConfigsRequest {
+	req := kmsg.NewPtrDescribeConfigsRequest()
+	for _, name := range names {
+		r := kmsg.DescribeConfigsRequestResource{ResourceType: kind, ResourceName: name, ConfigNames: configNames}
+		req.Resources = append(req.Resources, r)
+	}
+	return req
 }
 
 func stringOrNull(s *string) string {

@@ -120,14 +120,7 @@ func (a *adminClient) fetchTopicDetails(names []string) (topicDetails, error) {
 	for _, b := range cluster.Brokers {
 		d.liveBrokers = append(d.liveBrokers, b.NodeID)
 	}
-	req := kmsg.NewPtrDescribeConfigsRequest()
-	for _, name := range names {
-		resource := kmsg.NewDescribeConfigsRequestResource()
-		resource.ResourceType = kmsg.ConfigResourceTypeTopic
-		resource.ResourceName = name
-		req.Resources = append(req.Resources, resource)
-	}
-	configs, err := sendChecked(a, req)
+	configs, err := sendChecked(a, newDescribeConfigsRequest(kmsg.ConfigResourceTypeTopic, nil, names...))
 	if err != nil {
 		return d, err
 	}

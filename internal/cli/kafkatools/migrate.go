@@ -341,18 +341,10 @@ func (f *migrationChecker) checkReassignments(a *adminClient) error {
 func (a *adminClient) describeConfigs(
 	kind kmsg.ConfigResourceType, configNames []string, names ...string,
 ) ([]kmsg.DescribeConfigsResponseResource, error) {
-	req := kmsg.NewPtrDescribeConfigsRequest()
-	for _, name := range names {
-		resource := kmsg.NewDescribeConfigsRequestResource()
-		resource.ResourceType = kind
-		resource.ResourceName = name
-		resource.ConfigNames = configNames
-		req.Resources = append(req.Resources, resource)
-	}
 	if len(names) == 0 {
 		return nil, nil
 	}
-	resp, err := sendRequest(a, req)
+	resp, err := sendRequest(a, newDescribeConfigsRequest(kind, configNames, names...))
 	if err != nil {
 		return nil, err
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/internal/kclient"
 	"minikafka/internal/lib/humanize"
 )
 
@@ -255,13 +256,6 @@ func (a *adminClient) applyConfigChanges(list []configChange) error {
 	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	indexByResource := map[[2]string]int{}
 	for _, c := range list {
-		config := kmsg.NewIncrementalAlterConfigsRequestResourceConfig()
-		config.Name = c.name
-		config.Op = kmsg.IncrementalAlterConfigOpDelete
-		if c.value != nil {
-			config.Op = kmsg.IncrementalAlterConfigOpSet
-			config.Value = c.value
-		}
 		key := [2]string{c.kind.String(), c.resourceName}
 		i, ok := indexByResource[key]
 		if !ok {
@@ -272,7 +266,7 @@ func (a *adminClient) applyConfigChanges(list []configChange) error {
 			resource.ResourceName = c.resourceName
 			req.Resources = append(req.Resources, resource)
 		}
-		req.Resources[i].Configs = append(req.Resources[i].Configs, config)
+		req.Resources[i].Configs = append(req.Resources[i].Configs, kclient.SetConfig(c.name, c.value))
 	}
 	if len(req.Resources) == 0 {
 		return nil
