@@ -171,6 +171,11 @@ func (l *commandLine) intFlag(name string) int {
 	return n
 }
 
+func (l *commandLine) int64Flag(name string) int64 {
+	n, _ := l.flags.GetInt64(name)
+	return n
+}
+
 func (l *commandLine) printf(format string, args ...any) {
 	_, _ = l.out.WriteString(logguard.Escape(fmt.Sprintf(format, args...), "\n\t"))
 }

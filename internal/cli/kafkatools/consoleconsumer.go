@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"os/signal"
 	"slices"
@@ -135,9 +136,7 @@ func (l *commandLine) consumerProperties() (properties.Properties, error) {
 	if len(groups) > 0 && l.hasFlag("partition") {
 		return nil, l.usageErrorf("Options group and partition cannot be specified together.")
 	}
-	for name, value := range overrides {
-		props[name] = value
-	}
+	maps.Copy(props, overrides)
 	reset, set := props["auto.offset.reset"]
 	switch {
 	case l.hasFlag("from-beginning") && set && reset != "earliest":

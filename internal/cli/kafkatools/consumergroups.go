@@ -221,17 +221,13 @@ func capitalize(word string) string {
 	return strings.ToUpper(word[:min(1, len(word))]) + word[min(1, len(word)):]
 }
 
-// selectedGroups returns the group IDs selected by --group or --all-groups.
+// selectedGroups returns the IDs of the consumer groups selected by --group or --all-groups.
 func selectedGroups(l *commandLine, a *adminClient) ([]string, error) {
 	if !l.hasFlag("all-groups") {
-		return slices.Compact(slices.Sorted(slices.Values(l.stringsFlag("group")))), nil
+		return selectGroupIDs(l, nil), nil
 	}
-	groups, err := a.listConsumerGroups(nil, []string{"Classic", "Consumer"})
-	names := make([]string, len(groups))
-	for i, g := range groups {
-		names[i] = g.Group
-	}
-	return names, err
+	all, err := a.listConsumerGroups(nil, []string{"Classic", "Consumer"})
+	return selectGroupIDs(l, all), err
 }
 
 func deleteGroups(l *commandLine, a *adminClient) error {

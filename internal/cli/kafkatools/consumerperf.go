@@ -89,10 +89,6 @@ func runConsumerPerf(l *commandLine) error {
 	if err := validateConsumerPerfFlags(l); err != nil {
 		return err
 	}
-	int64Flag := func(name string) int64 {
-		n, _ := l.flags.GetInt64(name)
-		return n
-	}
 	detailed := l.hasFlag("show-detailed-stats")
 	if !l.hasFlag("hide-header") {
 		first := "start.time, end.time"
@@ -111,9 +107,9 @@ func runConsumerPerf(l *commandLine) error {
 	now := start
 	last := start.timestamp
 	report := start
-	numRecords := int64Flag("num-records") + int64Flag("messages")
-	idleTimeout := time.Duration(int64Flag("timeout")) * time.Millisecond
-	interval := time.Duration(int64Flag("reporting-interval")) * time.Millisecond
+	numRecords := l.int64Flag("num-records") + l.int64Flag("messages")
+	idleTimeout := time.Duration(l.int64Flag("timeout")) * time.Millisecond
+	interval := time.Duration(l.int64Flag("reporting-interval")) * time.Millisecond
 	for now.records < numRecords && now.timestamp.Sub(last) <= idleTimeout && l.ctx.Err() == nil {
 		ctx, cancel := context.WithTimeout(l.ctx, 100*time.Millisecond)
 		fetches := client.PollRecords(ctx, 500) // the Java consumer's default max.poll.records

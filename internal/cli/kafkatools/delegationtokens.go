@@ -109,11 +109,6 @@ func formatPrincipals(list []principal) string {
 	return strings.ReplaceAll(fmt.Sprint(list), " ", ", ")
 }
 
-func (l *commandLine) int64Flag(name string) int64 {
-	ms, _ := l.flags.GetInt64(name)
-	return ms
-}
-
 // sendTokenRequest sends a delegation token request and converts the response's error code to a
 // Java-style error.
 func sendTokenRequest[R kmsg.Response](a *adminClient, req kclient.Request[R]) (R, error) {

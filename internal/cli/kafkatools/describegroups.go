@@ -328,30 +328,9 @@ func (g *consumerGroup) printOffsets(l *commandLine, a *adminClient) error {
 			g.name, r.topic, fmt.Sprint(r.id), epoch, current, end, lag, r.consumer, r.host, r.client,
 		})
 	}
-	printOffsetTable(l, table)
-	return nil
-}
-
-func printOffsetTable(l *commandLine, table [][]string) {
-	widths := []int{15, 15, 10, 15, 15, 15, 15, 15, 15, 0}
-	for _, row := range table[1:] {
-		for _, column := range []int{0, 1, 7, 8} {
-			widths[column] = max(widths[column], len(row[column]))
-		}
-	}
-	for _, row := range table {
-		l.printf("\n")
-		for column, field := range row {
-			switch {
-			case column == 3 && !l.hasFlag("verbose"):
-			case column == len(row)-1:
-				l.printf("%s", field)
-			default:
-				l.printf("%-*s ", widths[column], field)
-			}
-		}
-	}
 	l.printf("\n")
+	l.printColumns(table, 15, 15, 10, l.verboseWidth(15), 15, 15, 15, 15, 15)
+	return nil
 }
 
 // fetchCommittedOffsets returns a group's committed offsets by partition.

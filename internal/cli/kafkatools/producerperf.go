@@ -105,10 +105,7 @@ func validateProducerPerfFlags(l *commandLine) string {
 	if len(given) > 1 {
 		return fmt.Sprintf("argument --%s: not allowed with argument --%s", given[1], given[0])
 	}
-	number := func(name string) int64 {
-		n, _ := l.flags.GetInt64(name)
-		return n
-	}
+	number := l.int64Flag
 	keys := l.stringFlag("key-distribution")
 	for _, c := range []struct {
 		invalid bool

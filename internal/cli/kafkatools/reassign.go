@@ -197,9 +197,7 @@ func listReassignments(l *commandLine, a *adminClient) error {
 }
 
 func sortedPartitions[V any](partitions map[topicPartition]V) []topicPartition {
-	return slices.SortedFunc(maps.Keys(partitions), func(a, b topicPartition) int {
-		return cmp.Or(cmp.Compare(a.topic, b.topic), cmp.Compare(a.id, b.id))
-	})
+	return slices.SortedFunc(maps.Keys(partitions), comparePartitions)
 }
 
 // joinWithCommas formats a list of partitions or replicas.

@@ -131,6 +131,12 @@ func listShareGroups(l *commandLine, a *adminClient) error {
 	if err != nil {
 		return err
 	}
+	printGroupStates(l, groups)
+	return nil
+}
+
+// printGroupStates prints the IDs of share or streams groups, and with --state their states.
+func printGroupStates(l *commandLine, groups []kmsg.ListGroupsResponseGroup) {
 	rows := [][]string{{"GROUP", "STATE"}}
 	for _, g := range groups {
 		if rows = append(rows, []string{g.Group, g.GroupState}); !l.hasFlag("state") {
@@ -140,7 +146,6 @@ func listShareGroups(l *commandLine, a *adminClient) error {
 	if l.hasFlag("state") {
 		l.printColumns(rows, 15)
 	}
-	return nil
 }
 
 // printColumns prints one line per row. All columns but the last are padded to their longest field,
@@ -183,6 +188,15 @@ func selectGroupIDs(l *commandLine, all []kmsg.ListGroupsResponseGroup) []string
 	return slices.Compact(names)
 }
 
+// selectGroupsOfType returns the IDs of the "share" or "streams" groups selected by --group or --all-groups.
+func selectGroupsOfType(l *commandLine, a *adminClient, groupType string) ([]string, error) {
+	if !l.hasFlag("all-groups") {
+		return selectGroupIDs(l, nil), nil
+	}
+	all, err := a.listGroupsOfType(groupType, nil)
+	return selectGroupIDs(l, all), err
+}
+
 func (a *adminClient) describeShareGroup(name string) (*kmsg.ShareGroupDescribeResponseGroup, error) {
 	resp, err := sendRequest(a, &kmsg.ShareGroupDescribeRequest{GroupIDs: []string{name}})
 	if err != nil {
@@ -194,14 +208,12 @@ func (a *adminClient) describeShareGroup(name string) (*kmsg.ShareGroupDescribeR
 	return &resp.Groups[0], errorForCode(resp.Groups[0].ErrorCode, resp.Groups[0].ErrorMessage)
 }
 
-func describeShareGroups(l *commandLine, a *adminClient) (err error) {
-	var all []kmsg.ListGroupsResponseGroup
-	if l.hasFlag("all-groups") {
-		if all, err = a.listGroupsOfType("share", nil); err != nil {
-			return err
-		}
+func describeShareGroups(l *commandLine, a *adminClient) error {
+	names, err := selectGroupsOfType(l, a, "share")
+	if err != nil {
+		return err
 	}
-	for _, name := range selectGroupIDs(l, all) {
+	for _, name := range names {
 		g, err := a.describeShareGroup(name)
 		switch {
 		case err != nil:

@@ -119,17 +119,9 @@ func listStreamsGroups(l *commandLine, a *adminClient) error {
 	if err != nil {
 		return err
 	}
-	rows := [][]string{{"GROUP", "STATE"}}
-	for _, g := range groups {
-		if !l.hasFlag("state") {
-			l.printf("%s\n", g.Group)
-		} else if len(states) == 0 || slices.Contains(states, g.GroupState) {
-			rows = append(rows, []string{g.Group, g.GroupState})
-		}
-	}
-	if l.hasFlag("state") {
-		l.printColumns(rows, 15)
-	}
+	printGroupStates(l, slices.DeleteFunc(groups, func(g kmsg.ListGroupsResponseGroup) bool {
+		return len(states) > 0 && !slices.Contains(states, g.GroupState)
+	}))
 	return nil
 }
 
@@ -156,17 +148,8 @@ func (a *adminClient) describeStreamsGroup(name string) (*streamsGroup, error) {
 	}
 }
 
-// selectStreamsGroups returns the IDs selected by --group or --all-groups.
-func selectStreamsGroups(l *commandLine, a *adminClient) ([]string, error) {
-	if !l.hasFlag("all-groups") {
-		return selectGroupIDs(l, nil), nil
-	}
-	all, err := a.listGroupsOfType("streams", nil)
-	return selectGroupIDs(l, all), err
-}
-
 func describeStreamsGroups(l *commandLine, a *adminClient) error {
-	names, err := selectStreamsGroups(l, a)
+	names, err := selectGroupsOfType(l, a, "streams")
 	if err != nil {
 		return err
 	}

@@ -70,7 +70,7 @@ func selectInputPartitions(
 }
 
 func resetStreamsOffsets(l *commandLine, a *adminClient) error {
-	names, err := selectStreamsGroups(l, a)
+	names, err := selectGroupsOfType(l, a, "streams")
 	if err != nil {
 		return err
 	}
