@@ -384,7 +384,7 @@ func (a *Admin) writeStates(ctx context.Context, topics []*topic, next func(*top
 	changes := map[string]map[string]*string{}
 	for _, t := range topics {
 		if specs[t.name] = next(t); !specs[t.name].Equal(t.spec) {
-			changes[t.name] = stateChanges(t.spec, specs[t.name])
+			changes[t.name] = mirrorspec.Changes(t.spec, specs[t.name])
 		}
 	}
 	var written []*topic
@@ -438,17 +438,6 @@ func (c *cluster) awaitEarlierChange(
 // changeState moves the topics to state.
 func (a *Admin) changeState(ctx context.Context, topics []*topic, state mirrorspec.State) error {
 	return a.writeStates(ctx, topics, func(t *topic) mirrorspec.Topic { return t.spec.WithState(state, time.Now()) })
-}
-
-func stateChanges(old, next mirrorspec.Topic) map[string]*string {
-	changes := map[string]*string{}
-	for key := range old.Encode() {
-		changes[key] = nil
-	}
-	for key, value := range next.Encode() {
-		changes[key] = &value
-	}
-	return changes
 }
 
 // awaitStates waits until the brokers have the topics with their mirror states.

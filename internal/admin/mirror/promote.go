@@ -387,7 +387,7 @@ func (p *promotion) checkFreezable(ctx context.Context, copies []*topic) error {
 	}
 	changes := map[string]map[string]*string{}
 	for _, s := range sources {
-		changes[s.name] = stateChanges(s.spec, s.spec.WithFreeze(p.localID, time.Now()))
+		changes[s.name] = mirrorspec.Changes(s.spec, s.spec.WithFreeze(p.localID, time.Now()))
 	}
 	errs, err := p.source.alterConfigs(ctx, kmsg.ConfigResourceTypeTopic, changes, true)
 	if err = cmp.Or(err, firstError(errs)); err != nil {

@@ -305,7 +305,7 @@ func TestUnfreezeRejectsTopicBeingRestored(t *testing.T) {
 		State: mirrorspec.Restoring, SinceMs: 1,
 		Restore: &mirrorspec.Restore{ID: "id", Starts: []int64{0}, Ends: []int64{1}},
 	}
-	_, err := s.adm.CreateTopic(s.ctx, 1, 1, stateChanges(mirrorspec.Topic{}, restoring), "orders")
+	_, err := s.adm.CreateTopic(s.ctx, 1, 1, mirrorspec.Changes(mirrorspec.Topic{}, restoring), "orders")
 	require.NoError(t, err)
 	s.eventually(func(c *assert.CollectT) { require.True(c, s.hasTopic("orders")) })
 

@@ -488,7 +488,7 @@ func (l *link) createTopics(ctx context.Context, pairs []topicPair, validateOnly
 		}.WithState(mirrorspec.Mirroring, now)
 		configs, _ := configChanges(defaults, p.configs, resourceConfigs{}) // copyConfigs reports the invalid values.
 		if !validateOnly {
-			maps.Copy(configs, stateChanges(mirrorspec.Topic{}, p.local.spec))
+			maps.Copy(configs, mirrorspec.Changes(mirrorspec.Topic{}, p.local.spec))
 		}
 		topics[p.local.name] = p.local
 		requests[i] = kmsg.CreateTopicsRequestTopic{

@@ -113,14 +113,7 @@ func (c *cluster) readState(ctx context.Context, name string, partitions int) (m
 
 // writeState replaces the state old with next.
 func (c *cluster) writeState(ctx context.Context, name string, old, next mirrorspec.Topic) error {
-	values := map[string]*string{}
-	for key := range old.Encode() {
-		values[key] = nil
-	}
-	for key, value := range next.Encode() {
-		values[key] = &value
-	}
-	return c.alterConfigs(ctx, name, values)
+	return c.alterConfigs(ctx, name, mirrorspec.Changes(old, next))
 }
 
 // alterConfigs sets configs of a topic. A nil value deletes the key.

@@ -306,3 +306,15 @@ func ValidateChange(old, next Topic) error {
 
 // AlreadyInState is part of the message with which the controller rejects a change to the state that a copy has.
 const AlreadyInState = "the topic is already in the mirror state"
+
+// Changes returns the config changes that replace the state old with next. A nil value deletes its config.
+func Changes(old, next Topic) map[string]*string {
+	changes := map[string]*string{}
+	for key := range old.Encode() {
+		changes[key] = nil
+	}
+	for key, value := range next.Encode() {
+		changes[key] = &value
+	}
+	return changes
+}
