@@ -100,9 +100,7 @@ func (f *Inspection) bootstrapRecords(o Options) (records []metadata.Record, err
 	if len(f.bootstrap) > 0 {
 		return f.bootstrap, nil
 	}
-	for r := range f.image.Records() {
-		records = append(records, r)
-	}
+	records = slices.AppendSeq(records, f.image.Records())
 	if len(records) > 0 {
 		return records, nil
 	}

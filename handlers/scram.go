@@ -3,6 +3,7 @@ package handlers
 import (
 	"cmp"
 	"context"
+	"maps"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -54,9 +55,7 @@ func (h *Handlers) handleDescribeUserScramCredentials(
 		}
 	}
 	if len(req.Users) == 0 {
-		for name := range found {
-			names = append(names, name)
-		}
+		names = slices.AppendSeq(names, maps.Keys(found))
 		slices.Sort(names)
 	}
 	for _, name := range names {

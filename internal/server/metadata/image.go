@@ -1,6 +1,9 @@
 package metadata
 
-import "iter"
+import (
+	"iter"
+	"maps"
+)
 
 // Config resource types of ConfigRecord and the config APIs.
 const (
@@ -84,13 +87,7 @@ func (i *Image) BrokerCount() int { return len(i.brokers) }
 
 // Brokers iterates over all registered brokers in unspecified order.
 func (i *Image) Brokers() iter.Seq[*Broker] {
-	return func(yield func(*Broker) bool) {
-		for _, b := range i.brokers {
-			if !yield(b) {
-				return
-			}
-		}
-	}
+	return maps.Values(i.brokers)
 }
 
 // Configs returns a resource's dynamic configs, or nil. The caller must not modify the map.

@@ -2,6 +2,7 @@ package security
 
 import (
 	"cmp"
+	"maps"
 	"net/netip"
 	"slices"
 	"strings"
@@ -103,9 +104,7 @@ func (a *ACLIndex) copyOnWrite(changes map[resourcePattern]aclsByPrincipal, p re
 		return g
 	}
 	g := aclsByPrincipal{}
-	for principal, entries := range a.types[p.resourceType].lookup(p) {
-		g[principal] = entries
-	}
+	maps.Copy(g, a.types[p.resourceType].lookup(p))
 	changes[p] = g
 	return g
 }

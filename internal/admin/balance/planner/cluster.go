@@ -3,6 +3,7 @@ package planner
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"math"
 	"slices"
 
@@ -243,9 +244,7 @@ func (c *cluster) addBrokers(s Snapshot) map[int32]*broker {
 			}
 		}
 	}
-	for _, b := range byID {
-		c.brokers = append(c.brokers, b)
-	}
+	c.brokers = slices.AppendSeq(c.brokers, maps.Values(byID))
 	slices.SortFunc(c.brokers, func(a, b *broker) int { return cmp.Compare(a.ID, b.ID) })
 	for i, b := range c.brokers {
 		if b.index = i; b.isActive() {
