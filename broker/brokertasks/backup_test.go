@@ -21,6 +21,7 @@ import (
 
 	"minikafka/broker/brokertasks"
 	"minikafka/config"
+	"minikafka/devtools/objstoretest"
 	"minikafka/internal/admin"
 	"minikafka/internal/admin/backup"
 	"minikafka/internal/admin/task"
@@ -218,12 +219,13 @@ func TestScheduleWritesNothingToUnmountedDirectory(t *testing.T) {
 	unmounted := t.TempDir()
 	require.NoError(t, os.Symlink(t.TempDir(), mount))
 	var listings, completed atomic.Int32
-	report := runSchedule(t, client, objstore.Faulty(openDir(t, mount),
-		func(_ context.Context, call *objstore.Call, run func() error) error {
+	report := runSchedule(t, client, objstoretest.Faulty(openDir(t, mount),
+		func(_ context.Context, call *objstoretest.Call, run func() error) error {
 			switch {
-			case call.Op == objstore.OpPut && strings.HasSuffix(call.Key, "/summary"):
+			case call.Op == objstoretest.OpPut && strings.HasSuffix(call.Key, "/summary"):
 				completed.Add(1)
-			case call.Op == objstore.OpList && call.Key == "backups" && completed.Load() == 1 && listings.Add(1) == 2:
+			case call.Op == objstoretest.OpList && call.Key == "backups" &&
+				completed.Load() == 1 && listings.Add(1) == 2:
 				assert.NoError(t, errors.Join(os.Remove(mount), os.Symlink(unmounted, mount)))
 			}
 			return run()
@@ -253,10 +255,10 @@ func TestScheduleReportsGapUntilNextBackup(t *testing.T) {
 		require.NoError(c, kadm.NewClient(client).CommitAllOffsets(t.Context(), "shop", offsets(0)))
 	})
 	isReported := make(chan struct{})
-	report := runSchedule(t, client, objstore.Faulty(openDir(t, t.TempDir()),
-		func(ctx context.Context, call *objstore.Call, run func() error) error {
+	report := runSchedule(t, client, objstoretest.Faulty(openDir(t, t.TempDir()),
+		func(ctx context.Context, call *objstoretest.Call, run func() error) error {
 			switch {
-			case !strings.HasSuffix(call.Key, "/running") || call.Op != objstore.OpPut:
+			case !strings.HasSuffix(call.Key, "/running") || call.Op != objstoretest.OpPut:
 			case strings.HasPrefix(call.Key, "backups/000001-"):
 				_, err := kadm.NewClient(client).DeleteRecords(ctx, offsets(1))
 				assert.NoError(t, err)
@@ -358,8 +360,8 @@ func TestFailingStoreAffectsNeitherProducersNorEarlierBackups(t *testing.T) {
 			client, healthy := connect(t, b.Addr), openDir(t, t.TempDir())
 			var isFaulty, wasHit atomic.Bool
 			repaired := make(chan struct{})
-			report := runSchedule(t, client, objstore.Faulty(healthy,
-				func(ctx context.Context, call *objstore.Call, run func() error) error {
+			report := runSchedule(t, client, objstoretest.Faulty(healthy,
+				func(ctx context.Context, call *objstoretest.Call, run func() error) error {
 					if !isFaulty.Load() || !strings.HasPrefix(call.Key, "data/") {
 						return run()
 					}

@@ -24,8 +24,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"minikafka/compat-tests/harness/brokerproc"
+	"minikafka/devtools/objstoretest"
 	"minikafka/internal/lib/objstore"
-	"minikafka/internal/lib/objstore/objstoretest"
 )
 
 func TestS3MeetsContract(t *testing.T) {

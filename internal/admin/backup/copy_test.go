@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"minikafka/devtools/objstoretest"
 	"minikafka/internal/lib/objstore"
 	"minikafka/internal/spec/topics"
 	"minikafka/internal/testutil/testcluster"
@@ -329,7 +330,7 @@ func TestUnavailablePartitionFailsBackup(t *testing.T) {
 
 // countTransfers returns a store that adds the bytes of all reads and writes to total.
 func countTransfers(inner objstore.Store, total *atomic.Int64) objstore.Store {
-	return objstore.Faulty(inner, func(_ context.Context, call *objstore.Call, run func() error) error {
+	return objstoretest.Faulty(inner, func(_ context.Context, call *objstoretest.Call, run func() error) error {
 		defer func() { total.Add(int64(call.Bytes)) }()
 		return run()
 	})

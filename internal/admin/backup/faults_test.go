@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"minikafka/devtools/objstoretest"
 	"minikafka/internal/admin"
 	"minikafka/internal/admin/restore"
 	"minikafka/internal/lib/objstore"
@@ -55,7 +56,7 @@ func damages() map[string]func([]byte) []byte {
 }
 
 func readOnly(t *testing.T, store objstore.Store) objstore.Store {
-	return objstore.Faulty(store, func(_ context.Context, call *objstore.Call, run func() error) error {
+	return objstoretest.Faulty(store, func(_ context.Context, call *objstoretest.Call, run func() error) error {
 		assert.False(t, call.IsWrite(), "%s %s", call.Op, call.Key)
 		return run()
 	})
@@ -148,7 +149,7 @@ func TestBackupFindsDamageInReusedPacks(t *testing.T) {
 // If isCrash is not set, only that write fails. hasFailed reports whether it was reached.
 func failFromWrite(inner objstore.Store, n int32, isCrash, isLost bool) (_ objstore.Store, hasFailed func() bool) {
 	var writes atomic.Int32
-	return objstore.Faulty(inner, func(_ context.Context, call *objstore.Call, run func() error) error {
+	return objstoretest.Faulty(inner, func(_ context.Context, call *objstoretest.Call, run func() error) error {
 		count := writes.Load()
 		if call.IsWrite() {
 			count = writes.Add(1)
@@ -250,7 +251,7 @@ func (f *fixture) interruptAfterThreePacks(isKilled bool) {
 		isSaved := func(n string) bool { return err == nil && x.Packs[packName(id)+"/00000"+packName(n)].Size > 0 }
 		return stored.Load() == 3 && (!isKilled || isSaved("1") && isSaved("2") && isSaved("3"))
 	}
-	store := objstore.Faulty(f.store, func(_ context.Context, call *objstore.Call, run func() error) error {
+	store := objstoretest.Faulty(f.store, func(_ context.Context, call *objstoretest.Call, run func() error) error {
 		name, isPack := strings.CutPrefix(call.Key, dataDir+"/")
 		switch id := packName(name).owner(); {
 		case isDead.Load():
@@ -312,16 +313,17 @@ func runUntilCall(store objstore.Store, n int32, operation func(objstore.Store) 
 	var err error
 	go func() {
 		defer close(done)
-		err = operation(objstore.Faulty(store, func(_ context.Context, _ *objstore.Call, run func() error) error {
-			count := calls.Add(1)
-			if count == n {
-				close(paused)
-			}
-			if count >= n {
-				<-resume
-			}
-			return run()
-		}))
+		err = operation(objstoretest.Faulty(store,
+			func(_ context.Context, _ *objstoretest.Call, run func() error) error {
+				count := calls.Add(1)
+				if count == n {
+					close(paused)
+				}
+				if count >= n {
+					<-resume
+				}
+				return run()
+			}))
 	}()
 	r := pausedRun{finish: sync.OnceValue(func() error { close(resume); <-done; return err })}
 	select {
@@ -424,8 +426,8 @@ func TestDeletionRemovesNothingWithoutEvidence(t *testing.T) {
 func TestDeletionFreesFullStore(t *testing.T) {
 	t.Parallel()
 	f, _, second := startTwoBackups(t)
-	full := objstore.Faulty(f.store, func(_ context.Context, call *objstore.Call, run func() error) error {
-		if call.IsWrite() && call.Op != objstore.OpDelete {
+	full := objstoretest.Faulty(f.store, func(_ context.Context, call *objstoretest.Call, run func() error) error {
+		if call.IsWrite() && call.Op != objstoretest.OpDelete {
 			return objstore.ErrFull
 		}
 		return run()

@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"minikafka/devtools/objstoretest"
 	"minikafka/internal/admin"
 	"minikafka/internal/admin/restore"
 	"minikafka/internal/lib/objstore"
@@ -226,8 +227,8 @@ func (f *fixture) backUpDuring(action func()) *Details {
 	reached, resume := make(chan struct{}), make(chan struct{})
 	signal := sync.OnceFunc(func() { close(reached) })
 	var uploads atomic.Int32
-	store := objstore.Faulty(f.store, func(_ context.Context, call *objstore.Call, run func() error) error {
-		if call.Op == objstore.OpPut && strings.HasPrefix(call.Key, dataDir) {
+	store := objstoretest.Faulty(f.store, func(_ context.Context, call *objstoretest.Call, run func() error) error {
+		if call.Op == objstoretest.OpPut && strings.HasPrefix(call.Key, dataDir) {
 			if uploads.Add(1) > spareBuffers { // The worker has no buffer left.
 				signal()
 			}

@@ -9,8 +9,8 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"minikafka/devtools/objstoretest"
 	"minikafka/internal/admin"
-	"minikafka/internal/lib/objstore"
 	"minikafka/internal/testutil/testcluster"
 )
 
@@ -169,7 +169,7 @@ func TestStateIsNeverNewerThanOutput(t *testing.T) {
 	emit := sync.OnceFunc(func() {
 		f.send(f.client, keyed("output", "result", "x"), keyed(changelog, "emitted", "x"))
 	})
-	d := f.create(objstore.Faulty(f.store, func(_ context.Context, call *objstore.Call, run func() error) error {
+	d := f.create(objstoretest.Faulty(f.store, func(_ context.Context, call *objstoretest.Call, run func() error) error {
 		if call.IsWrite() {
 			emit()
 		}

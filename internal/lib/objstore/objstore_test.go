@@ -207,3 +207,13 @@ func TestS3GetRetriesBodyThatEndsEarly(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, "abc", string(data))
 }
+
+func TestDirectoryThatDisappearsIsNotCreatedAgain(t *testing.T) {
+	root := filepath.Join(t.TempDir(), "store")
+	s, err := Open(root, Options{})
+	require.NoError(t, err)
+	require.NoError(t, s.Put(t.Context(), "a/b", nil))
+	require.NoError(t, os.RemoveAll(root))
+	require.ErrorContains(t, s.Put(t.Context(), "a/b", nil), "check that it is mounted")
+	require.NoDirExists(t, root)
+}

@@ -1,4 +1,5 @@
-// Package objstoretest holds the contract test that every objstore.Store must pass.
+// Package objstoretest holds the contract test that every objstore.Store must pass, and a store
+// that injects faults.
 package objstoretest
 
 import (

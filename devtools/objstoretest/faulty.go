@@ -1,6 +1,10 @@
-package objstore
+package objstoretest
 
-import "context"
+import (
+	"context"
+
+	"minikafka/internal/lib/objstore"
+)
 
 // Op is a kind of operation of a Store.
 type Op string
@@ -28,11 +32,11 @@ func (c *Call) IsWrite() bool { return c.Op != OpGet && c.Op != OpList }
 // or lose its response. It is called concurrently.
 type FaultRule func(ctx context.Context, call *Call, run func() error) error
 
-// Faulty wraps a store to inject the faults of rule. It is for tests.
-func Faulty(inner Store, rule FaultRule) Store { return &faulty{inner, rule} }
+// Faulty wraps a store to inject the faults of rule.
+func Faulty(inner objstore.Store, rule FaultRule) objstore.Store { return &faulty{inner, rule} }
 
 type faulty struct {
-	inner Store
+	inner objstore.Store
 	rule  FaultRule
 }
 
@@ -52,7 +56,7 @@ func (f *faulty) Get(ctx context.Context, key string, offset, length int64) (dat
 	return data, err
 }
 
-func (f *faulty) List(ctx context.Context, dir string) (objects []Object, err error) {
+func (f *faulty) List(ctx context.Context, dir string) (objects []objstore.Object, err error) {
 	err = f.rule(ctx, &Call{Op: OpList, Key: dir}, func() (err error) {
 		objects, err = f.inner.List(ctx, dir)
 		return err
