@@ -1,6 +1,12 @@
 package handlers
 
-import "minikafka/internal/server/metadata"
+import (
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/internal/server/metadata"
+)
 
 // AutoAdvertisedAddress is this broker's address as derived from a client's connection, used if no
 // advertised listener is configured.
@@ -29,4 +35,28 @@ func (p endpointResolver) resolve(image *metadata.Image, b *metadata.Broker) (me
 		e.Port = p.autoAddress.Port
 	}
 	return e, ok
+}
+
+// nodeEndpoint is the layout of the broker entries of Produce, Fetch and ShareFetch responses.
+type nodeEndpoint = struct {
+	NodeID      int32
+	Host        string
+	Port        int32
+	Rack        *string
+	UnknownTags kmsg.Tags
+}
+
+// appendLeaderEndpoint adds the endpoint of a partition's current leader to nodes (KIP-951), unless it is
+// already listed or has no endpoint for the client's listener. leader may be nil.
+func appendLeaderEndpoint[N ~nodeEndpoint](
+	nodes []N, endpoints endpointResolver, image *metadata.Image, leader *metadata.Broker,
+) []N {
+	if leader == nil || slices.ContainsFunc(nodes, func(n N) bool { return nodeEndpoint(n).NodeID == leader.ID }) {
+		return nodes
+	}
+	e, ok := endpoints.resolve(image, leader)
+	if !ok {
+		return nodes
+	}
+	return append(nodes, N{NodeID: leader.ID, Host: e.Host, Port: int32(e.Port), Rack: leader.Rack})
 }

@@ -94,7 +94,8 @@ func (c *fetchCall) addPartitionResponse(a *fetchResponseStorage, index int) {
 		topic.Partitions = make([]kmsg.FetchResponseTopicPartition, 0, c.expectedPartitionCount(index))
 	}
 	if entry.CurrentLeader.LeaderID >= 0 && c.replica < 0 {
-		c.addLeaderEndpoint(resp.FetchResponse, entry.CurrentLeader.LeaderID)
+		leader := c.image.Broker(entry.CurrentLeader.LeaderID)
+		resp.Brokers = appendLeaderEndpoint(resp.Brokers, c.endpoints, c.image, leader)
 	}
 	topic.Partitions = append(topic.Partitions, entry)
 	// Without records, source must be a nil interface, not a typed nil pointer.
@@ -187,27 +188,6 @@ func (c *fetchCall) fillPartitionResponse(entry *kmsg.FetchResponseTopicPartitio
 	for i, a := range r.Aborted {
 		entry.AbortedTransactions[i].ProducerID = a.ProducerID
 		entry.AbortedTransactions[i].FirstOffset = a.FirstOffset
-	}
-}
-
-// addLeaderEndpoint adds the endpoint of a partition's current leader to resp (KIP-951).
-func (c *fetchCall) addLeaderEndpoint(resp *kmsg.FetchResponse, leader int32) {
-	for i := range resp.Brokers {
-		if resp.Brokers[i].NodeID == leader {
-			return
-		}
-	}
-	b := c.image.Broker(leader)
-	if b == nil {
-		return
-	}
-	if e, ok := c.endpoints.resolve(c.image, b); ok {
-		node := kmsg.NewFetchResponseBroker()
-		node.NodeID = b.ID
-		node.Host = e.Host
-		node.Port = int32(e.Port)
-		node.Rack = b.Rack
-		resp.Brokers = append(resp.Brokers, node)
 	}
 }
 

@@ -344,27 +344,8 @@ func (c *produceCall) addLeaderHints() {
 			entry.CurrentLeader.LeaderID, entry.CurrentLeader.LeaderEpoch, leader = currentLeader(
 				image, name, entry.Partition,
 			)
-			c.addLeaderEndpoint(leader)
+			c.resp.Brokers = appendLeaderEndpoint(c.resp.Brokers, c.endpoints, c.image, leader)
 		}
-	}
-}
-
-func (c *produceCall) addLeaderEndpoint(leader *metadata.Broker) {
-	if leader == nil {
-		return
-	}
-	for _, known := range c.resp.Brokers {
-		if known.NodeID == leader.ID {
-			return
-		}
-	}
-	if e, ok := c.endpoints.resolve(c.image, leader); ok {
-		b := kmsg.NewProduceResponseBroker()
-		b.NodeID = leader.ID
-		b.Host = e.Host
-		b.Port = int32(e.Port)
-		b.Rack = leader.Rack
-		c.resp.Brokers = append(c.resp.Brokers, b)
 	}
 }
 

@@ -258,22 +258,7 @@ func (l *leaderHints) leaderFor(tp sharefetch.TopicPartition, code int16) (id, e
 		return -1, -1
 	}
 	id, epoch, broker := currentLeader(image, topic.Name, tp.Partition)
-	if broker == nil {
-		return id, epoch
-	}
-	for i := range l.nodes {
-		if l.nodes[i].NodeID == id {
-			return id, epoch
-		}
-	}
-	if e, ok := l.endpoints.resolve(image, broker); ok {
-		l.nodes = append(l.nodes, kmsg.ShareFetchResponseNodeEndpoint{
-			NodeID: id,
-			Host:   e.Host,
-			Port:   int32(e.Port),
-			Rack:   broker.Rack,
-		})
-	}
+	l.nodes = appendLeaderEndpoint(l.nodes, l.endpoints, image, broker)
 	return id, epoch
 }
 
