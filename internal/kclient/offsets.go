@@ -54,3 +54,25 @@ func ListOffsets(
 	}
 	return offsets, nil
 }
+
+// ListOffset returns the first offset of one partition with at least the timestamp, or -1 if there is none.
+// The timestamps -1 and -2 select the high watermark and the log start offset.
+func ListOffset(ctx context.Context, to kmsg.Requestor, topic string, partition int32, timestamp int64) (int64, error) {
+	entry := kmsg.NewListOffsetsRequestTopicPartition()
+	entry.Partition = partition
+	entry.Timestamp = timestamp
+	req := kmsg.NewPtrListOffsetsRequest()
+	req.Topics = []kmsg.ListOffsetsRequestTopic{{
+		Topic:      topic,
+		Partitions: []kmsg.ListOffsetsRequestTopicPartition{entry},
+	}}
+	resp, err := Send(ctx, to, req)
+	if err != nil {
+		return 0, err
+	}
+	if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
+		return 0, &Error{kerr.OffsetNotAvailable, "invalid ListOffsets response"}
+	}
+	result := &resp.Topics[0].Partitions[0]
+	return result.Offset, ResponseError(result.ErrorCode, nil)
+}

@@ -9,9 +9,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kmsg"
-
 	"minikafka/internal/kclient"
 )
 
@@ -72,26 +69,11 @@ func (r *logReader) unexpiredStart(ctx context.Context) (start int64, err error)
 
 // offsetForTimestamp returns the first offset with at least the timestamp, or the end of the log.
 func (r *logReader) offsetForTimestamp(ctx context.Context, timestamp int64) (int64, error) {
-	partition := kmsg.NewListOffsetsRequestTopicPartition()
-	partition.Partition = r.partition
-	partition.Timestamp = timestamp
-	req := kmsg.NewPtrListOffsetsRequest()
-	req.Topics = []kmsg.ListOffsetsRequestTopic{{
-		Topic:      r.topic.name,
-		Partitions: []kmsg.ListOffsetsRequestTopicPartition{partition},
-	}}
-	resp, err := kclient.Send(ctx, r.cluster.client, req)
-	if err != nil {
-		return 0, err
+	offset, err := kclient.ListOffset(ctx, r.cluster.client, r.topic.name, r.partition, timestamp)
+	if offset < 0 {
+		return r.end, err
 	}
-	if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
-		return 0, kerr.OffsetNotAvailable
-	}
-	result := &resp.Topics[0].Partitions[0]
-	if result.Offset < 0 {
-		return r.end, kclient.ResponseError(result.ErrorCode, nil)
-	}
-	return result.Offset, kclient.ResponseError(result.ErrorCode, nil)
+	return offset, err
 }
 
 // hasRecords reports whether a data batch overlaps the offsets [from, to). Offsets alone do not show

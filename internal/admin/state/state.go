@@ -212,12 +212,12 @@ func (s *Store) read(
 // catchUp reads the topic into c up to its high watermark. It calls onProgress after each fetch.
 func (s *Store) catchUp(ctx context.Context, topic kadm.TopicDetail, c *cache, onProgress func()) error {
 	// Unlike Fetch, ListOffsets fails while a new leader's high watermark may be behind (KIP-207).
-	end, err := s.listOffset(ctx, topic, -1)
+	end, err := kclient.ListOffset(ctx, s.leader(topic), Topic, 0, -1)
 	if err != nil {
 		return err
 	}
 	if c.topicID != topic.ID || c.nextOffset > end || time.Since(c.readAt) > maxCacheAge {
-		start, err := s.listOffset(ctx, topic, -2)
+		start, err := kclient.ListOffset(ctx, s.leader(topic), Topic, 0, -2)
 		if err != nil {
 			return err
 		}
@@ -288,26 +288,6 @@ func (s *Store) describeTopic(ctx context.Context) (topic kadm.TopicDetail, err 
 		ID:         t.TopicID,
 		Partitions: kadm.PartitionDetails{0: {Leader: t.Partitions[0].Leader}},
 	}, nil
-}
-
-// listOffset returns the high watermark if timestamp is -1, and the log start offset if it is -2.
-func (s *Store) listOffset(ctx context.Context, topic kadm.TopicDetail, timestamp int64) (int64, error) {
-	partition := kmsg.NewListOffsetsRequestTopicPartition()
-	partition.Timestamp = timestamp
-	req := kmsg.NewPtrListOffsetsRequest()
-	req.Topics = []kmsg.ListOffsetsRequestTopic{{
-		Topic:      Topic,
-		Partitions: []kmsg.ListOffsetsRequestTopicPartition{partition},
-	}}
-	resp, err := kclient.Send(ctx, s.leader(topic), req)
-	if err != nil {
-		return 0, err
-	}
-	if len(resp.Topics) != 1 || len(resp.Topics[0].Partitions) != 1 {
-		return 0, errors.New("invalid ListOffsets response")
-	}
-	result := &resp.Topics[0].Partitions[0]
-	return result.Offset, kclient.ResponseError(result.ErrorCode, nil)
 }
 
 // retry calls attempt until it succeeds, fails permanently or ctx is done. action and acl
