@@ -127,17 +127,12 @@ func (s *Service) Apply(image *metadata.Image, delta *metadata.Delta) {
 	retention := map[UUID]time.Duration{}
 	for _, t := range delta.DeletedTopics {
 		if t.Name == Topic {
-			s.shards.UpdateLeadership(nil)
 			continue
 		}
 		deleted[t.Name] = t.ID
 		retention[t.ID] = s.deletedTopicRetention(t.Name, delta.Deletions[t.ID].Configs)
 	}
-	for _, t := range delta.Topics {
-		if t.Name == Topic {
-			s.shards.UpdateLeadership(t.LeaderEpochs(s.opts.NodeID))
-		}
-	}
+	delta.NotifyLeadership(Topic, s.opts.NodeID, s.shards.UpdateLeadership)
 	if len(deleted) > 0 {
 		for _, sh := range s.shards.All() {
 			// The shard writes the tombstones later, once its log is writable.

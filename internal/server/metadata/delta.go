@@ -306,3 +306,18 @@ func (b *imageBuilder) setBroker(id int32, broker *Broker) {
 	}
 	b.next.brokers[id] = broker
 }
+
+// NotifyLeadership passes the changes of one topic to update: nil if it was deleted, and then its
+// Topic.LeaderEpochs for broker if it was created or changed.
+func (d *Delta) NotifyLeadership(topic string, broker int32, update func(epochs []int32)) {
+	for _, t := range d.DeletedTopics {
+		if t.Name == topic {
+			update(nil)
+		}
+	}
+	for _, t := range d.Topics {
+		if t.Name == topic {
+			update(t.LeaderEpochs(broker))
+		}
+	}
+}

@@ -72,16 +72,7 @@ func NewService(o ServiceOptions) *Service {
 // after the partitions have applied the same image.
 func (s *Service) Apply(image *metadata.Image, delta *metadata.Delta) {
 	s.image.Store(image)
-	for _, t := range delta.DeletedTopics {
-		if t.Name == Topic {
-			s.shards.UpdateLeadership(nil)
-		}
-	}
-	for _, t := range delta.Topics {
-		if t.Name == Topic {
-			s.shards.UpdateLeadership(t.LeaderEpochs(s.opts.NodeID))
-		}
-	}
+	delta.NotifyLeadership(Topic, s.opts.NodeID, s.shards.UpdateLeadership)
 	if len(delta.DeletedTopics) == 0 {
 		return
 	}

@@ -88,16 +88,7 @@ func NewService(o ServiceOptions) *Service {
 // Apply implements metadata.Subscriber. It starts and stops shards as partition leadership changes,
 // and must run after the replication manager's Apply.
 func (s *Service) Apply(_ *metadata.Image, delta *metadata.Delta) {
-	for _, t := range delta.DeletedTopics {
-		if t.Name == Topic {
-			s.shards.UpdateLeadership(nil)
-		}
-	}
-	for _, t := range delta.Topics {
-		if t.Name == Topic {
-			s.shards.UpdateLeadership(t.LeaderEpochs(s.o.NodeID))
-		}
-	}
+	delta.NotifyLeadership(Topic, s.o.NodeID, s.shards.UpdateLeadership)
 }
 
 func (s *Service) startShard(partition, leaderEpoch int32) (*shard, bool) {
