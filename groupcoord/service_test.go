@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/config"
+	"minikafka/devtools/memlog"
 	"minikafka/internal/lib/clock"
 	"minikafka/internal/server/coordinator"
 	"minikafka/internal/server/metadata"
@@ -20,14 +21,14 @@ import (
 // serviceFixture is a Service on in-memory partitions whose leaders the test controls.
 type serviceFixture struct {
 	s     *Service
-	logs  []*coordinator.MemLog
+	logs  []*memlog.Log[coordinator.ProducerRules]
 	ids   int
 	epoch int32 // leader epoch of all partitions
 }
 
 func newServiceFixture(t *testing.T, properties map[string]string) *serviceFixture {
 	t.Helper()
-	fx := &serviceFixture{logs: []*coordinator.MemLog{{}, {}, {}, {}}}
+	fx := &serviceFixture{logs: []*memlog.Log[coordinator.ProducerRules]{{}, {}, {}, {}}}
 	if properties == nil {
 		properties = map[string]string{}
 	}

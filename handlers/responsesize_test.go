@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"minikafka/devtools/memlog"
 	"minikafka/groupcoord"
 	"minikafka/internal/lib/membudget"
 	"minikafka/internal/server/coordinator"
@@ -135,7 +136,7 @@ func TestDescribeTransactionsRejectsEntriesAboveReservation(t *testing.T) {
 	n.Transactions = txncoord.NewService(txncoord.ServiceOptions{
 		NodeID: 1, Clock: n.Clock, Logger: n.Logger, Config: n.Config(),
 		TransactionVersion: func() int16 { return 2 },
-		OpenLog:            func(int32, int32) coordinator.Log { return &coordinator.MemLog{} },
+		OpenLog:            func(int32, int32) coordinator.Log { return &memlog.Log[coordinator.ProducerRules]{} },
 	})
 	t.Cleanup(n.Transactions.Close)
 	n.Transactions.Apply(n.Image(), &metadata.Delta{Topics: map[metadata.UUID]*metadata.Topic{

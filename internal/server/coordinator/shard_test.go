@@ -15,6 +15,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"minikafka/devtools/memlog"
 	"minikafka/internal/lib/clock"
 	"minikafka/protocol"
 )
@@ -154,12 +155,12 @@ func TestQueuedWritesShareOneAppend(t *testing.T) {
 	for i, c := range calls {
 		require.Equal(t, i+1, mustWait(t, c), "each request must see the effects of earlier requests")
 	}
-	require.LessOrEqual(t, l.appended, 2)
+	require.LessOrEqual(t, l.Appended, 2)
 }
 
 func TestReplyWaitsForTheHighWatermark(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := &MemLog{holdHW: true}
+		l := &MemLog{HoldHW: true}
 		s := Start(testOptions(l))
 		defer s.Stop()
 		write, read := s.Write(addStep(7)), s.Read(readTotal)
@@ -168,7 +169,7 @@ func TestReplyWaitsForTheHighWatermark(t *testing.T) {
 		require.False(t, ready)
 		_, _, ready = read.Poll()
 		require.False(t, ready, "a read must not expose uncommitted state")
-		l.update(func() { l.hw = l.end })
+		l.Update(func() { l.HW = l.End })
 		require.Equal(t, 7, mustWait(t, write))
 		require.Equal(t, 7, mustWait(t, read))
 	})
@@ -176,7 +177,7 @@ func TestReplyWaitsForTheHighWatermark(t *testing.T) {
 
 func TestUncommittedWriteTimesOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := Start(testOptions(&MemLog{holdHW: true}))
+		s := Start(testOptions(&MemLog{HoldHW: true}))
 		defer s.Stop()
 		startTime := time.Now()
 		_, err := s.Write(addStep(1)).Wait(t.Context())
@@ -186,7 +187,7 @@ func TestUncommittedWriteTimesOut(t *testing.T) {
 }
 
 func TestUnwritableLogRejectsWriteWithoutStateChange(t *testing.T) {
-	l := &MemLog{writableErr: ErrUnavailable}
+	l := &MemLog{WritableErr: ErrUnavailable}
 	s := startShard(t, l)
 	_, err := s.Write(addStep(5)).Wait(t.Context())
 	require.ErrorIs(t, err, ErrUnavailable)
@@ -194,7 +195,7 @@ func TestUnwritableLogRejectsWriteWithoutStateChange(t *testing.T) {
 }
 
 func TestFormerLeaderRejectsReads(t *testing.T) {
-	s := startShard(t, &MemLog{writableErr: ErrNotCoordinator})
+	s := startShard(t, &MemLog{WritableErr: ErrNotCoordinator})
 	_, err := s.Read(readTotal).Wait(t.Context())
 	require.ErrorIs(t, err, ErrNotCoordinator)
 }
@@ -223,10 +224,10 @@ func TestTickWaitsUntilLogIsWritable(t *testing.T) {
 			c.wake = now.Add(time.Second)
 			return Result{}
 		})
-		l.update(func() { l.writableErr = ErrUnavailable })
+		l.Update(func() { l.WritableErr = ErrUnavailable })
 		time.Sleep(time.Minute)
 		require.Zero(t, l.LogEndOffset())
-		l.update(func() { l.writableErr = nil })
+		l.Update(func() { l.WritableErr = nil })
 		time.Sleep(time.Second)
 		require.Zero(t, l.LogEndOffset(), "timers must not fire during the grace period")
 		time.Sleep(expiryGracePeriod)
@@ -304,12 +305,12 @@ func TestShardReloadsAfterFailedAppend(t *testing.T) {
 		defer s.Stop()
 		require.Equal(t, 3, mustWait(t, s.Write(addStep(3))))
 		parked := s.Read(func(*counterMachine, time.Time, Token) Result { return Result{} })
-		l.update(func() { l.appendErr = errors.New("broken disk") })
+		l.Update(func() { l.AppendErr = errors.New("broken disk") })
 		_, err := s.Write(addStep(4)).Wait(t.Context())
 		require.ErrorIs(t, err, ErrNotCoordinator)
 		_, err = parked.Wait(t.Context())
 		require.ErrorIs(t, err, ErrNotCoordinator)
-		l.update(func() { l.appendErr = nil })
+		l.Update(func() { l.AppendErr = nil })
 		time.Sleep(time.Second)
 		require.Equal(t, 3, mustWait(t, s.Read(readTotal)), "the failed write must be rolled back")
 	})
@@ -318,7 +319,7 @@ func TestShardReloadsAfterFailedAppend(t *testing.T) {
 func TestShardLogsAnErrorUnlessAppendLostTheLeadership(t *testing.T) {
 	for appendErr, isError := range map[error]bool{errors.New("broken disk"): true, ErrNotCoordinator: false} {
 		var output strings.Builder
-		o := testOptions(&MemLog{appendErr: appendErr})
+		o := testOptions(&MemLog{AppendErr: appendErr})
 		o.Logger = slog.New(slog.NewTextHandler(&output, nil))
 		s := Start(o)
 		_, err := s.Write(addStep(1)).Wait(t.Context())
@@ -400,7 +401,7 @@ func TestShardRecoversFromStepPanic(t *testing.T) {
 }
 
 func TestOversizedResultIsSplitIntoBatches(t *testing.T) {
-	l := &MemLog{batchSize: 1000}
+	l := &MemLog{BatchSize: 1000}
 	s := startShard(t, l)
 	call := s.Write(func(_ *counterMachine, _ time.Time, from Token) Result {
 		o := Result{Replies: []Reply{{from, 0}}}
@@ -411,7 +412,7 @@ func TestOversizedResultIsSplitIntoBatches(t *testing.T) {
 	})
 	mustWait(t, call)
 	require.Equal(t, 5000, mustWait(t, s.Read(readTotal)))
-	require.Greater(t, l.appended, 5)
+	require.Greater(t, l.Appended, 5)
 }
 
 func TestLoadSkipsUnrecognizedRecords(t *testing.T) {
@@ -441,7 +442,7 @@ func TestLoadHandlesCompactionGaps(t *testing.T) {
 	for range 10 {
 		mustWait(t, s.Write(addStep(1)))
 	}
-	l.update(func() { l.batches = slices.Concat(l.batches[1:3], l.batches[5:8]) })
+	l.Update(func() { l.Batches = slices.Concat(l.Batches[1:3], l.Batches[5:8]) })
 	reloaded := startShard(t, l)
 	require.Eventually(t, func() bool {
 		got, err := reloaded.Read(readTotal).Wait(t.Context())
@@ -452,7 +453,7 @@ func TestLoadHandlesCompactionGaps(t *testing.T) {
 }
 
 func TestStopFailsPendingCalls(t *testing.T) {
-	l := &MemLog{holdHW: true}
+	l := &MemLog{HoldHW: true}
 	s := Start(testOptions(l))
 	never := s.Read(func(*counterMachine, time.Time, Token) Result { return Result{} })
 	uncommitted := s.Write(addStep(1))
@@ -464,7 +465,7 @@ func TestStopFailsPendingCalls(t *testing.T) {
 }
 
 func TestWaitHonorsContextCancellation(t *testing.T) {
-	s := startShard(t, &MemLog{holdHW: true})
+	s := startShard(t, &MemLog{HoldHW: true})
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	_, err := s.Write(addStep(1)).Wait(ctx)
@@ -487,3 +488,5 @@ func TestShardAppliesAllConcurrentWrites(t *testing.T) {
 	require.Equal(t, 8000, mustWait(t, s.Read(readTotal)))
 	require.Equal(t, int64(8000), l.LogEndOffset())
 }
+
+type MemLog = memlog.Log[ProducerRules]

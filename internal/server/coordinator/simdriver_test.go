@@ -42,10 +42,10 @@ func TestSimulatedShardReloadsAfterFailure(t *testing.T) {
 		require.NoError(t, err)
 
 		broken := errors.New("the disk is broken")
-		l.update(func() { l.appendErr = broken })
+		l.Update(func() { l.AppendErr = broken })
 		_, err = result(s.Write(addStep(3)))
 		require.ErrorIs(t, err, broken)
-		l.update(func() { l.appendErr = nil })
+		l.Update(func() { l.AppendErr = nil })
 		driver.runUntilIdle()
 		require.False(t, driver.Loaded(), "a wake-up must not cut the backoff short")
 

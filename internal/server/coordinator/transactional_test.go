@@ -19,15 +19,15 @@ func TestTransactionalWriteUsesSeparateBatch(t *testing.T) {
 	_, err := s.EndTransaction(Marker{ProducerID: 7, ProducerEpoch: 4, CoordinatorEpoch: 9}).Wait(t.Context())
 	require.NoError(t, err)
 	require.Equal(t, 7, mustWait(t, s.Write(addStep(1))), "appends must continue after the marker")
-	l.mu.Lock()
-	defer l.mu.Unlock()
+	l.Lock()
+	defer l.Unlock()
 	var producers []int64
-	for _, b := range l.batches {
+	for _, b := range l.Batches {
 		producers = append(producers, b.ProducerID())
 		require.Equal(t, b.ProducerID() == 7, b.IsTransactional())
 	}
 	require.Equal(t, []int64{-1, 7, -1, 7, -1}, producers)
-	marker, ok, err := protocol.ParseMarker(l.batches[3])
+	marker, ok, err := protocol.ParseMarker(l.Batches[3])
 	require.NoError(t, err)
 	require.True(t, ok)
 	require.Equal(t, protocol.Marker{CoordinatorEpoch: 9}, marker)
@@ -35,7 +35,7 @@ func TestTransactionalWriteUsesSeparateBatch(t *testing.T) {
 
 func TestFencedProducerIsRejectedWithoutFailingShard(t *testing.T) {
 	fenced := errors.New("fenced")
-	l := &MemLog{producerErr: fenced}
+	l := &MemLog{ProducerErr: fenced}
 	s := startShard(t, l)
 	_, err := s.WriteTransactional(Producer{ID: 7}, addStep(3)).Wait(t.Context())
 	require.ErrorIs(t, err, fenced)
@@ -46,7 +46,7 @@ func TestFencedProducerIsRejectedWithoutFailingShard(t *testing.T) {
 }
 
 func TestActionsWaitForTheHighWatermark(t *testing.T) {
-	l := &MemLog{holdHW: true}
+	l := &MemLog{HoldHW: true}
 	o := testOptions(l)
 	acted := make(chan any, 1)
 	o.RunAction = func(action any) { acted <- action }
@@ -57,7 +57,7 @@ func TestActionsWaitForTheHighWatermark(t *testing.T) {
 	})
 	require.Eventually(t, func() bool { return l.LogEndOffset() == 1 }, time.Minute, time.Millisecond)
 	require.Empty(t, acted)
-	l.update(func() { l.holdHW, l.hw = false, l.end })
+	l.Update(func() { l.HoldHW, l.HW = false, l.End })
 	mustWait(t, call)
 	require.Equal(t, "go", <-acted)
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/config"
+	"minikafka/devtools/memlog"
 	"minikafka/internal/lib/clock"
 	"minikafka/internal/lib/membudget"
 	"minikafka/internal/server/coordinator"
@@ -220,7 +221,7 @@ func TestMemoryEstimateCoversTheHeap(t *testing.T) {
 }
 
 // startService returns the service of a single broker whose log is in memory.
-func startService(t testing.TB, log *coordinator.MemLog, budget membudget.Budget) *Service {
+func startService(t testing.TB, log *memlog.Log[coordinator.ProducerRules], budget membudget.Budget) *Service {
 	values, _, err := config.Load(config.Sources{Defaults: config.DevDefaults("/d")})
 	require.NoError(t, err)
 	id := metadata.UUID{1}
@@ -260,7 +261,7 @@ func send(s *Service, method, uri, body string) *registryspec.Response {
 
 func TestMemoryLimitRejectsGrowthButNotReadsOrDeletions(t *testing.T) {
 	testtier.Slow(t)
-	s := startService(t, new(coordinator.MemLog), 16<<20)
+	s := startService(t, new(memlog.Log[coordinator.ProducerRules]), 16<<20)
 	account := s.o.Memory.Account(membudget.Schemas)
 	register := func(i int) *registryspec.Response {
 		schema := fmt.Sprintf(`{"type":"fixed","name":"F%d","size":1,"doc":%q}`, i, strings.Repeat("x", 8<<10))
@@ -292,7 +293,7 @@ func TestMemoryLimitRejectsGrowthButNotReadsOrDeletions(t *testing.T) {
 }
 
 func TestStateAboveTheMemoryLimitIsStillServed(t *testing.T) {
-	log := new(coordinator.MemLog)
+	log := new(memlog.Log[coordinator.ProducerRules])
 	const spaced = `{"schema":"{ \"type\": \"fixed\", \"name\": \"F\", \"size\": 1 }"}`
 	require.Equal(t, http.StatusOK,
 		send(startService(t, log, 0), http.MethodPost, "/subjects/s/versions", spaced).Status)
@@ -303,7 +304,7 @@ func TestStateAboveTheMemoryLimitIsStillServed(t *testing.T) {
 }
 
 func TestListsWaitForMemoryBeforeTheyAreCollected(t *testing.T) {
-	s := startService(t, new(coordinator.MemLog), 0)
+	s := startService(t, new(memlog.Log[coordinator.ProducerRules]), 0)
 	send(s, http.MethodPost, "/subjects/s/versions", `{"schema":"\"int\""}`)
 	require.NoError(t, s.lists.acquireNow(s.lists.limit))
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
@@ -314,7 +315,7 @@ func TestListsWaitForMemoryBeforeTheyAreCollected(t *testing.T) {
 }
 
 func TestConversionForOldClientNeedsResponseMemory(t *testing.T) {
-	s := startService(t, new(coordinator.MemLog), 0)
+	s := startService(t, new(memlog.Log[coordinator.ProducerRules]), 0)
 	handler := s.Handler(func(*http.Request) (security.Client, error) {
 		return security.Client{Principal: "User:test"}, nil
 	})
@@ -330,7 +331,7 @@ func TestConversionForOldClientNeedsResponseMemory(t *testing.T) {
 }
 
 func TestCopyReportsAbsenceOnlyOnceItHasCaughtUp(t *testing.T) {
-	s := startService(t, new(coordinator.MemLog), 0)
+	s := startService(t, new(memlog.Log[coordinator.ProducerRules]), 0)
 	current, _ := s.shards.ForPartition(0)
 	copied := &Service{o: s.o}
 	l := &leadership{service: copied, topicID: current.topicID, mirror: mirrorspec.Topic{State: mirrorspec.Mirroring}}
@@ -369,7 +370,7 @@ func FuzzRequests(f *testing.F) {
 		f.Add(seed[0], seed[1], seed[2])
 	}
 	f.Fuzz(func(t *testing.T, method, uri, body string) {
-		log := new(coordinator.MemLog)
+		log := new(memlog.Log[coordinator.ProducerRules])
 		s := startService(t, log, 0)
 		send(s, http.MethodPost, "/subjects/s/versions",
 			`{"schema":"{\"type\":\"record\",\"name\":\"R\",\"fields\":[]}"}`)

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"minikafka/config"
+	"minikafka/devtools/memlog"
 	"minikafka/internal/lib/clock"
 	"minikafka/internal/server/coordinator"
 	"minikafka/internal/server/metadata"
@@ -64,7 +65,7 @@ func (w *fakeMarkerWriter) writtenCount() int {
 }
 
 func newTestService(t *testing.T, w *fakeMarkerWriter) (s *Service, lead func(epoch int32)) {
-	log := &coordinator.MemLog{}
+	log := &memlog.Log[coordinator.ProducerRules]{}
 	s = NewService(ServiceOptions{
 		NodeID: 1, Clock: clock.Real(), Logger: slog.New(slog.DiscardHandler), Config: config.New(map[string]string{}),
 		TransactionVersion: func() int16 { return 2 },
@@ -168,7 +169,7 @@ func TestVerifyOnlySucceedsWhenLogIsUnwritable(t *testing.T) {
 	s, lead := newTestService(t, &fakeMarkerWriter{})
 	lead(4)
 	beginTransaction(t, s)
-	s.o.OpenLog(0, 4).(*coordinator.MemLog).RejectWrites(coordinator.ErrUnavailable)
+	s.o.OpenLog(0, 4).(*memlog.Log[coordinator.ProducerRules]).RejectWrites(coordinator.ErrUnavailable)
 	r := AddPartitionsRequest{TransactionalID: "t", ProducerID: 1000, VerifyOnly: true, Partitions: testPartitions}
 	added, e := Wait[AddPartitionsResult](t.Context(), s.AddPartitions(r))
 	require.Nil(t, e)
