@@ -1,6 +1,7 @@
 package kafkatools
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -18,8 +19,8 @@ type topicDetails struct {
 	liveBrokers []int32
 	// Topic configs, keyed by topic name.
 	configs map[string][]kmsg.DescribeConfigsResponseResourceConfig
-	// Ongoing reassignments, keyed by topic and partition.
-	reassignments map[string]map[int32]kmsg.ListPartitionReassignmentsResponseTopicPartition
+	// Ongoing reassignments.
+	reassignments map[topicPartition]kmsg.ListPartitionReassignmentsResponseTopicPartition
 }
 
 func describeTopics(l *commandLine, a *adminClient) error {
@@ -107,10 +108,7 @@ func (a *adminClient) describeTopics(names []string, limit int32) ([]kmsg.Descri
 }
 
 func (a *adminClient) fetchTopicDetails(names []string) (topicDetails, error) {
-	d := topicDetails{
-		configs:       map[string][]kmsg.DescribeConfigsResponseResourceConfig{},
-		reassignments: map[string]map[int32]kmsg.ListPartitionReassignmentsResponseTopicPartition{},
-	}
+	d := topicDetails{configs: map[string][]kmsg.DescribeConfigsResponseResourceConfig{}}
 	brokersReq := kmsg.NewPtrMetadataRequest()
 	brokersReq.Topics = []kmsg.MetadataRequestTopic{}
 	cluster, err := sendRequest(a, brokersReq)
@@ -129,15 +127,8 @@ func (a *adminClient) fetchTopicDetails(names []string) (topicDetails, error) {
 	}
 	// The response's error code is ignored: as in Kafka, a user who may not list reassignments
 	// still sees the rest.
-	reassignments, err := sendRequest(a, kmsg.NewPtrListPartitionReassignmentsRequest())
-	if err != nil {
+	if d.reassignments, err = a.ongoingReassignments(nil); !errors.As(err, new(*apiError)) {
 		return d, err
-	}
-	for _, t := range reassignments.Topics {
-		d.reassignments[t.Topic] = map[int32]kmsg.ListPartitionReassignmentsResponseTopicPartition{}
-		for _, p := range t.Partitions {
-			d.reassignments[t.Topic][p.Partition] = p
-		}
 	}
 	return d, nil
 }
@@ -185,7 +176,7 @@ func (d topicDetails) printTopic(l *commandLine, t kmsg.DescribeTopicPartitionsR
 // replicationFactor returns the partition's replica count, excluding replicas that a reassignment
 // is adding.
 func (d topicDetails) replicationFactor(topic string, p kmsg.DescribeTopicPartitionsResponseTopicPartition) int {
-	return len(p.Replicas) - len(d.reassignments[topic][p.Partition].AddingReplicas)
+	return len(p.Replicas) - len(d.reassignments[topicPartition{topic, p.Partition}].AddingReplicas)
 }
 
 func (d topicDetails) printPartition(
@@ -197,7 +188,7 @@ func (d topicDetails) printPartition(
 	}
 	l.printf("\tTopic: %s\tPartition: %d\tLeader: %s\tReplicas: %s\tIsr: %s",
 		topic, p.Partition, leader, humanize.IDs(p.Replicas, ","), humanize.IDs(p.ISR, ","))
-	if move, ok := d.reassignments[topic][p.Partition]; ok {
+	if move, ok := d.reassignments[topicPartition{topic, p.Partition}]; ok {
 		l.printf("\tAdding Replicas: %s\tRemoving Replicas: %s",
 			humanize.IDs(move.AddingReplicas, ","), humanize.IDs(move.RemovingReplicas, ","))
 	}
