@@ -55,45 +55,31 @@ func (h *Handlers) handleCreateDelegationToken(
 func (h *Handlers) handleRenewDelegationToken(
 	ctx context.Context, r *Request, req *kmsg.RenewDelegationTokenRequest,
 ) Result {
-	code := kerr.DelegationTokenRequestNotAllowed
-	if r.AuthMethod == security.AuthCredential {
-		id := h.tokenID(req.HMAC)
-		controllerResp, failed := forward(ctx, h, r, req)
-		if failed == nil {
-			h.auditTokenChange(
-				r, controllerResp.ErrorCode, "tokenId", id, "expiry",
-				time.UnixMilli(controllerResp.ExpiryTimestamp).UTC(),
-			)
-			return Result{Response: controllerResp}
-		}
-		code = failed.Code
-	}
-	resp := req.ResponseKind().(*kmsg.RenewDelegationTokenResponse)
-	resp.ErrorCode = code.Code
-	resp.ExpiryTimestamp = -1
-	return Result{Response: resp}
+	return h.changeTokenExpiry(ctx, r, req, req.HMAC)
 }
 
 // handleExpireDelegationToken serves ExpireDelegationToken v1-v2.
 func (h *Handlers) handleExpireDelegationToken(
 	ctx context.Context, r *Request, req *kmsg.ExpireDelegationTokenRequest,
 ) Result {
+	return h.changeTokenExpiry(ctx, r, req, req.HMAC)
+}
+
+// changeTokenExpiry forwards and audits a renewal or an expiration, whose responses have the same fields.
+func (h *Handlers) changeTokenExpiry(ctx context.Context, r *Request, req kmsg.Request, hmac []byte) Result {
 	code := kerr.DelegationTokenRequestNotAllowed
 	if r.AuthMethod == security.AuthCredential {
-		id := h.tokenID(req.HMAC)
-		controllerResp, failed := forward(ctx, h, r, req)
-		if failed == nil {
-			h.auditTokenChange(
-				r, controllerResp.ErrorCode, "tokenId", id, "expiry",
-				time.UnixMilli(controllerResp.ExpiryTimestamp).UTC(),
-			)
-			return Result{Response: controllerResp}
+		id := h.tokenID(hmac)
+		resp, err := h.Controller.Request(r.controllerContext(ctx), req)
+		if err == nil {
+			expiry := time.UnixMilli(messageField(resp, "ExpiryTimestamp").Int()).UTC()
+			h.auditTokenChange(r, int16(messageField(resp, "ErrorCode").Int()), "tokenId", id, "expiry", expiry)
+			return Result{Response: resp}
 		}
-		code = failed.Code
+		code = h.controllerError(req, err).Code
 	}
-	resp := req.ResponseKind().(*kmsg.ExpireDelegationTokenResponse)
-	resp.ErrorCode = code.Code
-	resp.ExpiryTimestamp = -1
+	resp := topLevelErrorResponse(req, code, "")
+	messageField(resp, "ExpiryTimestamp").SetInt(-1)
 	return Result{Response: resp}
 }
 
