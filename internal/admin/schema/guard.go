@@ -3,13 +3,13 @@ package schema
 import (
 	"context"
 	"slices"
-	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/internal/admin"
 	"minikafka/internal/kclient"
+	"minikafka/internal/spec/registryspec"
 )
 
 // maxTopicsPerRequest is below the brokers' limits on the entries of a request.
@@ -65,17 +65,6 @@ func authorizedOperations(ctx context.Context, cluster kmsg.Requestor, names []s
 	return operations, nil
 }
 
-// aclName returns the topic name whose ACLs apply to a subject, or Global for a context.
-func aclName(subject string) string {
-	_, name := SplitContext(subject)
-	for _, suffix := range []string{"-key", "-value"} {
-		if topic, ok := strings.CutSuffix(name, suffix); ok && topic != "" {
-			return topic
-		}
-	}
-	return name
-}
-
 // filter removes the subjects on which op is not allowed.
 func (g guard) filter(ctx context.Context, op kmsg.ACLOperation, subjects []string) ([]string, error) {
 	if g == nil || len(subjects) == 0 {
@@ -83,11 +72,11 @@ func (g guard) filter(ctx context.Context, op kmsg.ACLOperation, subjects []stri
 	}
 	var names []string
 	for _, subject := range subjects {
-		names = append(names, aclName(subject))
+		names = append(names, registryspec.ACLTopic(subject))
 	}
 	operations, err := g(ctx, slices.Compact(slices.Sorted(slices.Values(names))))
 	return slices.DeleteFunc(subjects, func(subject string) bool {
-		return operations[aclName(subject)]&(1<<op) == 0
+		return operations[registryspec.ACLTopic(subject)]&(1<<op) == 0
 	}), err
 }
 
@@ -97,7 +86,7 @@ func (g guard) check(ctx context.Context, op kmsg.ACLOperation, subject string) 
 	if err != nil || len(allowed) > 0 {
 		return err
 	}
-	if name := aclName(subject); name != Global {
+	if name := registryspec.ACLTopic(subject); name != Global {
 		return admin.Errorf(ErrDenied, "not authorized for subject %s: the principal needs %s on topic %s",
 			subject, op, name)
 	}

@@ -159,7 +159,7 @@ func (c *call) decide(op kmsg.ACLOperation, scope string) (security.Action, secu
 		Operation: op, ResourceType: kmsg.ACLResourceTypeCluster, Name: security.ClusterResourceName, API: c.route.api,
 	}
 	if isSubject(scope) {
-		action.ResourceType, action.Name = kmsg.ACLResourceTypeTopic, aclTopic(scope)
+		action.ResourceType, action.Name = kmsg.ACLResourceTypeTopic, registryspec.ACLTopic(scope)
 	}
 	return action, authorizer.Authorize(&c.client, op, action.ResourceType, action.Name)
 }

@@ -77,18 +77,6 @@ func hasSubjectPrefix(subject, prefix string) bool {
 	return context == wantContext && strings.HasPrefix(name, wantName)
 }
 
-// aclTopic returns the topic whose ACLs apply to a subject. The context does not matter, so that it cannot
-// be used to evade an ACL.
-func aclTopic(subject string) string {
-	_, name := splitSubject(subject)
-	for _, suffix := range []string{"-key", "-value"} {
-		if topic, ok := strings.CutSuffix(name, suffix); ok && topic != "" {
-			return topic
-		}
-	}
-	return name
-}
-
 // validateScope returns an error unless a subject or a context may be stored under this canonical name.
 func validateScope(scope string) error {
 	context, name := splitSubject(scope)

@@ -10,6 +10,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"strings"
 )
 
 const (
@@ -101,4 +102,19 @@ func (r *Response) Decode(data []byte) (err error) {
 		return fmt.Errorf("invalid response of the schema registry: %w", err)
 	}
 	return nil
+}
+
+// ACLTopic returns the topic whose ACLs apply to a subject, or "" for a context. The subject's context does
+// not matter, so that it cannot be used to evade an ACL.
+func ACLTopic(subject string) string {
+	name := subject
+	if strings.HasPrefix(subject, ":.") {
+		_, name, _ = strings.Cut(subject[1:], ":")
+	}
+	for _, suffix := range []string{"-key", "-value"} {
+		if topic, ok := strings.CutSuffix(name, suffix); ok && topic != "" {
+			return topic
+		}
+	}
+	return name
 }
