@@ -201,13 +201,15 @@ func liveEntries(frames []storedFrame) (entries []Entry, err error) {
 	if len(frames) == 0 {
 		return nil, fmt.Errorf("%w: it has no intact frame", ErrCorrupt)
 	}
-	next := frames[len(frames)-1].firstLive
+	first := frames[len(frames)-1].firstLive
+	next := first
 	for _, f := range frames {
-		if f.sequence < next {
+		if f.sequence < first {
 			continue
 		}
+		// A write that fails with ErrNotWritten can leave an intact frame, whose number the next frame repeats.
 		var isValid bool
-		if entries, isValid = appendEntries(entries, f.payload); !isValid || f.sequence != next {
+		if entries, isValid = appendEntries(entries, f.payload); !isValid || f.sequence > next {
 			err = cmp.Or(err, fmt.Errorf("%w: frame %d is invalid", ErrCorrupt, next))
 		}
 		next = f.sequence + 1
