@@ -42,7 +42,7 @@ func (d *logDir) replayJournal(aside *setAsideIndex) error {
 	}
 	if d.hadCleanShutdown && len(contents.Entries) == 0 {
 		d.logger.Warn("deleting a corrupt journal, which a clean shutdown has left empty", "file", d.journalPath())
-		return d.fs.Remove(d.journalPath())
+		return errors.Join(d.fs.Remove(d.journalPath()), d.fs.SyncDir(d.path))
 	}
 	path := filepath.Join(d.path, fmt.Sprintf("journal-%016x%s", randomID(), invalidSuffix))
 	d.logger.Error("the journal cannot be replayed; after a power failure, it may have had acknowledged records",
@@ -97,12 +97,38 @@ func (d *logDir) writeEntries(entries []journal.Entry, id uint64) error {
 	return eachConcurrently(written, d.flushes.limit(closeConcurrency), sync)
 }
 
-// checkJournalMarker reports that the log may have lost its last records if the marker with the given name, which the
-// caller then deletes, belongs to a journal that was not replayed.
+// ownsMarker reports whether the marker with the given name belongs to the journal. If so, startup has replayed it.
+func (j *dirJournal) ownsMarker(name string) bool {
+	return strings.HasPrefix(name, fmt.Sprintf("%s%016x-", journalMarkerPrefix, j.id))
+}
+
+// removeJournalMarkers deletes the markers of a log that has been loaded. A failed load keeps them for the next one.
+func (l *logLoader) removeJournalMarkers() error {
+	dir := l.path().get()
+	for _, name := range l.onDisk.markers {
+		isLost := !l.logDir().journal.ownsMarker(name)
+		// Without a replay, the page cache may have the only copy of acknowledged records.
+		for i := l.loaded.floor(l.recoveryPoint.Load()); isLost && i < len(l.loaded); i++ {
+			if err := l.loaded[i].sync(false); err != nil {
+				return err
+			}
+		}
+		err := l.fs.Remove(filepath.Join(dir, name))
+		if err == nil && isLost { // A power failure would otherwise report the loss again.
+			err = l.fs.SyncDir(dir)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// checkJournalMarker reports that the log may have lost its last records if the marker with the given name belongs to
+// a journal that was not replayed.
 func (l *logLoader) checkJournalMarker(name string) {
 	d := l.logDir()
-	wasReplayed := strings.HasPrefix(name, fmt.Sprintf("%s%016x-", journalMarkerPrefix, d.journal.id))
-	if wasReplayed || l.checkpoint.cleanShutdown || l.env.standalone {
+	if d.journal.ownsMarker(name) || l.checkpoint.cleanShutdown || l.env.standalone {
 		return
 	}
 	cause := fmt.Errorf("%s is missing or corrupt after an unclean shutdown", d.journalPath())

@@ -136,6 +136,9 @@ func (s *Store) loadLog(
 			if l = s.loadLog(d, tp, name, loader.checkpoint, config, r); l != nil && lacksSpace {
 				l.salvageBytes = loader.salvageBytes
 			}
+			if l != nil && loader.journal.wasLost.Load() {
+				l.journal.wasLost.Store(true)
+			}
 			return l
 		}
 	}
