@@ -57,7 +57,7 @@ func (o osFS) OpenFile(name string, flag int, perm fs.FileMode) (File, error) {
 	return osFile{f, o}, nil
 }
 
-func (osFS) ReadFile(name string) ([]byte, error)         { return os.ReadFile(name) }
+func (osFS) ReadFile(name string) ([]byte, error)         { return readFile(name) }
 func (osFS) Rename(from, to string) error                 { return rename(from, to) }
 func (osFS) Remove(name string) error                     { return os.Remove(name) }
 func (osFS) RemoveAll(name string) error                  { return os.RemoveAll(name) }

@@ -15,6 +15,8 @@ var (
 	descriptorErrors = []error{unix.EMFILE, unix.ENFILE}
 )
 
+const noAccessTimeFlag = 0 // These systems have no O_NOATIME.
+
 func diskSpaceBytes(name string) (total, usable int64, err error) {
 	var s unix.Statfs_t
 	err = unix.Statfs(name, &s)

@@ -20,6 +20,8 @@ var (
 	descriptorErrors = []error{unix.EMFILE, unix.ENFILE}
 )
 
+const noAccessTimeFlag = unix.O_NOATIME
+
 // Sync calls fdatasync, which persists data and length but avoids a journal commit for timestamps.
 func (f osFile) Sync() error {
 	if f.fs.noFdatasync.Load() {

@@ -1,12 +1,18 @@
 package vfs
 
 import (
+	"bytes"
 	"os"
 	"path/filepath"
+	"runtime"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
+	"golang.org/x/sys/unix"
+
+	"minikafka/internal/testutil/testtier"
 )
 
 func TestOSNextDataSkipsHoles(t *testing.T) { checkNextData(t, OS(), t.TempDir()) }
@@ -45,4 +51,53 @@ func TestSyncEachFileFollowsSymbolicLinks(t *testing.T) {
 func TestSpaceOfFileSystemWithoutSizeIsUnknown(t *testing.T) {
 	_, _, err := OS().Space("/proc")
 	require.True(t, IsUnsupported(err), "%v", err)
+}
+
+func TestReadFileReturnsContentsOfAnySize(t *testing.T) {
+	name := filepath.Join(t.TempDir(), "a")
+	for _, size := range []int{0, 1, smallFileBytes - 1, smallFileBytes, smallFileBytes + 1} {
+		want := bytes.Repeat([]byte("x"), size)
+		require.NoError(t, os.WriteFile(name, want, 0o600))
+		got, err := OS().ReadFile(name)
+		require.NoError(t, err)
+		require.NotNil(t, got, "callers use nil for a missing file")
+		require.Equal(t, want, got)
+	}
+	_, err := OS().ReadFile(name + ".missing")
+	require.ErrorIs(t, err, os.ErrNotExist)
+	_, err = OS().ReadFile(filepath.Dir(name))
+	require.Equal(t, &os.PathError{Op: "read", Path: filepath.Dir(name), Err: syscall.EISDIR}, err)
+}
+
+// os.ReadFile allocates an os.File, for which it also makes the additional system calls.
+func TestReadFileOfSmallFileAllocatesOnlyNameAndResult(t *testing.T) {
+	testtier.NoRace(t)
+	name := filepath.Join(t.TempDir(), "a")
+	require.NoError(t, os.WriteFile(name, []byte("hello"), 0o600))
+	require.LessOrEqual(t, testing.AllocsPerRun(10, func() { _, _ = readFile(name) }), 2.0)
+}
+
+func TestReadsLeaveAccessTimeUnchanged(t *testing.T) {
+	name := filepath.Join(t.TempDir(), "a")
+	require.NoError(t, os.WriteFile(name, []byte("hello"), 0o600))
+	require.NoError(t, os.Chtimes(name, time.Unix(1000, 0), time.Now()))
+	_, err := OS().ReadFile(name)
+	require.NoError(t, err)
+	f, err := OS().OpenFile(name, os.O_RDWR, 0)
+	require.NoError(t, err)
+	_, err = f.ReadAt(make([]byte, 1), 0)
+	require.NoError(t, err)
+	require.NoError(t, f.Close())
+	info, err := os.Stat(name)
+	require.NoError(t, err)
+	require.EqualValues(t, 1000, info.Sys().(*syscall.Stat_t).Atim.Sec)
+}
+
+func TestFileOfAnotherOwnerIsReadable(t *testing.T) {
+	const nobody = 65534
+	runtime.LockOSThread()                    // The file system user ID belongs to the thread, which exits with the test.
+	require.NoError(t, unix.Setfsuid(nobody)) // It has no effect unless the test runs as root.
+	data, err := OS().ReadFile("/proc/version")
+	require.NoError(t, err)
+	require.Contains(t, string(data), "Linux")
 }

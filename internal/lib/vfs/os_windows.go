@@ -54,6 +54,8 @@ func openFile(name string, flag int, perm fs.FileMode) (*os.File, error) {
 	return f, nil
 }
 
+func readFile(name string) ([]byte, error) { return os.ReadFile(name) }
+
 // rename retries while the file, or a file in the directory, is open elsewhere, for example in a
 // fetch from a deleted topic or a virus scanner.
 func rename(from, to string) error {
