@@ -93,11 +93,12 @@ func (s *Store) forEachDir(name string, f func(*logDir)) {
 	}
 }
 
-// forEachLog is like forEachDir, but calls f for each loaded log.
+// forEachLog is like forEachDir, but calls f for each loaded log. It skips the remaining logs once the store
+// is closing, so that a periodic task does not delay the shutdown.
 func (s *Store) forEachLog(name string, f func(*Log)) {
 	s.forEachDir(name, func(d *logDir) {
 		for _, l := range s.Logs() {
-			if l.logDir() == d {
+			if l.logDir() == d && !s.isClosing.Load() {
 				f(l)
 			}
 		}

@@ -83,11 +83,8 @@ func (l *logLoader) fastRecoverActiveSegment(f vfs.File) (end int64, truncated, 
 // loadNewestSnapshot restores producer state from the newest valid snapshot above offset. It
 // returns the snapshot's offset, or -1 if there is none.
 func (l *logLoader) loadNewestSnapshot(offset int64) (snapshotOffset int64, err error) {
-	offsets, err := l.snapshots().list()
-	if err != nil {
-		return -1, err
-	}
-	for _, snapshotOffset := range slices.Backward(offsets) {
+	// The recovery of earlier segments has not changed the snapshots above the active segment's base offset.
+	for _, snapshotOffset := range slices.Backward(l.onDisk.snapshots) {
 		if snapshotOffset <= offset {
 			break
 		}

@@ -38,14 +38,27 @@ type sparseIndex[E interface{ appendTo([]byte) []byte }] struct {
 	entries    []E
 	maxEntries int
 	written    int // Number of entries already written to the file.
+	// isSaved is set while the file has exactly these entries, although it may not be synced.
+	isSaved bool
 }
 
 // write writes the index file and optionally syncs it. The write need not be atomic, because a torn
-// index is rebuilt from the log.
+// index is rebuilt from the log. Unless sync is set, path must be the index's own file.
 func (x *sparseIndex[E]) write(fsys vfs.FS, path string, sync bool) error {
+	if x.isSaved && !sync {
+		return nil
+	}
 	x.written = 0
 	data, _ := x.takeUnwritten()
-	return overwriteFile(fsys, path, data, sync)
+	err := overwriteFile(fsys, path, data, sync)
+	x.isSaved = err == nil
+	return err
+}
+
+// setEntries replaces the entries with an extension or a prefix of them.
+func (x *sparseIndex[E]) setEntries(entries []E) {
+	x.isSaved = x.isSaved && len(entries) == len(x.entries)
+	x.entries = entries
 }
 
 // takeUnwritten returns the encoded entries that are not in the file yet and their file position.
@@ -101,6 +114,7 @@ func parseOffsetIndex(base int64, maxBytes int32, data []byte) (*offsetIndex, er
 		last = e
 	}
 	x.written = len(x.entries)
+	x.isSaved = len(data) == 0 // Preallocated space must be trimmed.
 	x.loadedPosition = last.position
 	return x, nil
 }
@@ -149,7 +163,7 @@ func (x *offsetIndex) append(lastOffset, position int64) error {
 		return fmt.Errorf("%w: offset index of segment %d: offset %d is not after the last indexed offset %d",
 			errInvalidIndexEntry, x.base, lastOffset, x.lastOffset())
 	}
-	x.entries = append(x.entries, offsetEntry{int32(relative), int32(position)})
+	x.setEntries(append(x.entries, offsetEntry{int32(relative), int32(position)}))
 	return nil
 }
 
@@ -191,7 +205,7 @@ func (x *offsetIndex) upperBound(position int64) offsetEntry {
 // truncateTo drops entries with offset >= offset.
 func (x *offsetIndex) truncateTo(offset int64) {
 	isRemoved := func(i int) bool { return x.base+int64(x.entries[i].relativeOffset) >= offset }
-	x.entries = x.entries[:sort.Search(len(x.entries), isRemoved)]
+	x.setEntries(x.entries[:sort.Search(len(x.entries), isRemoved)])
 }
 
 type timeEntry struct {
@@ -228,6 +242,7 @@ func parseTimeIndex(base int64, maxBytes int32, data []byte) (*timeIndex, error)
 		last = e
 	}
 	x.written = len(x.entries)
+	x.isSaved = len(data) == 0
 	return x, nil
 }
 
@@ -270,7 +285,7 @@ func (x *timeIndex) maybeAppend(timestamp, offset int64, closing bool) error {
 		return fmt.Errorf("%w: time index of segment %d: offset %d is before the last indexed offset %d",
 			errInvalidIndexEntry, x.base, offset, lastOffset)
 	}
-	x.entries = append(x.entries, timeEntry{timestamp, int32(relative)})
+	x.setEntries(append(x.entries, timeEntry{timestamp, int32(relative)}))
 	return nil
 }
 
@@ -300,7 +315,7 @@ func (x *timeIndex) lookup(target int64) (timestamp, offset int64) {
 // truncateTo drops entries with offset >= offset.
 func (x *timeIndex) truncateTo(offset int64) {
 	isRemoved := func(i int) bool { return x.base+int64(x.entries[i].relativeOffset) >= offset }
-	x.entries = x.entries[:sort.Search(len(x.entries), isRemoved)]
+	x.setEntries(x.entries[:sort.Search(len(x.entries), isRemoved)])
 }
 
 // noEntry is the result of an offset index search that matches no entry.

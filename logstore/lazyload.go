@@ -202,21 +202,10 @@ func (s *Store) UnloadForRetry(tp TopicPartition, r Redundancy) {
 // offsets. Missing logs are included so that the next startup still detects them. The caller must
 // hold checkpointMu.
 func (s *Store) preserveCheckpointEntries(d *logDir, name string, offsets map[TopicPartition]int64) {
-	for tp, f := range s.futures {
-		if offset, ok := d.checkpoints[name][tp]; ok && f.logDir == d && f.log == nil {
-			offsets[tp] = offset
-		}
-	}
-	for tp, u := range s.unloaded {
-		if u.logDir != d {
-			continue
-		}
-		if offset, ok := d.checkpoints[name][tp]; ok {
-			offsets[tp] = offset
-		}
-	}
-	for tp, disk := range s.missing {
-		if offset, ok := d.checkpoints[name][tp]; ok && disk == d {
+	for tp, offset := range d.checkpoints[name] {
+		f, u := s.futures[tp], s.unloaded[tp]
+		isUnloadedFuture := f != nil && f.logDir == d && f.log == nil
+		if isUnloadedFuture || u != nil && u.logDir == d || s.missing[tp] == d {
 			offsets[tp] = offset
 		}
 	}

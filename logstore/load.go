@@ -366,7 +366,8 @@ func (l *logLoader) loadProducerState() error {
 	snapshots := l.onDisk.snapshots
 	end := l.leo.Load()
 	newest := int64(-1)
-	if !l.checkpoint.cleanShutdown { // Recovery may have written new snapshots.
+	// Recovery may have written snapshots at the base offsets of segments, but not at offset 0.
+	if !l.checkpoint.cleanShutdown && l.loaded.active().base > 0 {
 		var err error
 		if snapshots, err = l.snapshots().list(); err != nil {
 			return err

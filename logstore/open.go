@@ -106,7 +106,7 @@ func (l *Log) closeWithoutSync() (bool, error) {
 // relies on. The caller must hold flushMu and appendMu.
 func (l *Log) writeShutdownState(sync bool) error {
 	s := l.segments().active()
-	if s.preallocated || s.indexesDirty && s.size.Load() > 0 {
+	if s.needsFinalize() {
 		if err := s.finalize(false); err != nil {
 			return l.handleIOError("finishing a segment of", err)
 		}

@@ -335,7 +335,9 @@ func (l *logLoader) verifyFrom(from segmentTail, i int) (end int64, truncated bo
 // recoverProducersTo rebuilds producer state up to the base offset of the next segment to recover,
 // and rewrites the snapshot there because it may be torn.
 func (l *logLoader) recoverProducersTo(base int64) error {
-	if l.producerStateOffset != base || base == 0 {
+	if base == 0 {
+		l.producers.reset()
+	} else if l.producerStateOffset != base {
 		offsets, err := l.snapshots().list()
 		if err != nil {
 			return err

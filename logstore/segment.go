@@ -184,6 +184,9 @@ func (s *segment) trim() error {
 	return nil
 }
 
+// needsFinalize reports whether the active segment must be finalized before a clean shutdown.
+func (s *segment) needsFinalize() bool { return s.preallocated || s.indexesDirty && s.size.Load() > 0 }
+
 // finalize trims a rolled or closed segment, appends the closing time index entry, and writes both
 // index files.
 func (s *segment) finalize(sync bool) error {

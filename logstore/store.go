@@ -164,9 +164,10 @@ type Store struct {
 	// brokerEpochDirty is set while the broker epoch in the .running files is out of date.
 	brokerEpochDirty atomic.Bool
 
-	// syncFSThreshold is the number of unflushed logs above which shutdown syncs the entire file
+	// syncFSThreshold is the number of unsynced logs above which shutdown syncs the entire file
 	// system. Tests override it.
 	syncFSThreshold int
+	isClosing       atomic.Bool
 	closeOnce       sync.Once
 	closeErr        error
 

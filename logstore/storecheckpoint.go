@@ -38,7 +38,7 @@ func (s *Store) writeCheckpoint(d *logDir, name string, optional bool) error {
 	if err := d.checkOnline(); err != nil {
 		return err
 	}
-	offsets := map[TopicPartition]int64{}
+	offsets := make(map[TopicPartition]int64, len(d.checkpoints[name]))
 	s.mu.RLock()
 	for _, l := range s.logs {
 		if l.logDir() == d {

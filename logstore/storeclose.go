@@ -20,6 +20,7 @@ func (s *Store) close(brokerEpoch int64) error {
 	if brokerEpoch < 0 {
 		brokerEpoch = s.brokerEpoch.Load()
 	}
+	s.isClosing.Store(true)
 	s.SetRetries(false)
 	s.StopUnlessStalled(s.cleaner.stop, s.scheduler.stop, s.probes.Wait)()
 	// The process is likely to be killed while it waits for a stalled directory, so that one comes last.
@@ -89,8 +90,8 @@ func (s *Store) dirsWithOfflineLogs() map[*logDir]bool {
 // closeConcurrency is the number of logs closed concurrently.
 const closeConcurrency = 32
 
-// syncFSThreshold is the number of unflushed logs in a directory above which shutdown syncs the
-// entire file system once instead of each file.
+// syncFSThreshold is the number of logs with unsynced files in a directory above which shutdown syncs
+// the entire file system once instead of each file.
 const syncFSThreshold = 64
 
 // closeLogs closes the logs in dirs and returns an error for each directory where closing failed.
@@ -109,7 +110,7 @@ func (s *Store) closeLogs(dirs []*logDir) map[*logDir]error {
 }
 
 func (d *logDir) closeLogs(logs []*Log, threshold int) error {
-	if countUnflushed(logs) <= threshold || d.lock == nil {
+	if countUnsynced(logs) <= threshold || d.lock == nil {
 		return eachConcurrently(logs, closeConcurrency, (*Log).Close)
 	}
 	var mu sync.Mutex
@@ -136,12 +137,15 @@ func (d *logDir) closeLogs(logs []*Log, threshold int) error {
 	return nil
 }
 
-// countUnflushed returns the number of logs with unflushed records.
-func countUnflushed(logs []*Log) (n int) {
+// countUnsynced returns the number of logs that need a sync to close. A flush leaves the indexes of the active
+// segment in memory, so these include the flushed logs that have changed.
+func countUnsynced(logs []*Log) (n int) {
 	for _, l := range logs {
-		if l.recoveryPoint.Load() < l.leo.Load() {
+		l.appendMu.Lock()
+		if l.recoveryPoint.Load() < l.leo.Load() || l.checkOnline() == nil && l.segments().active().needsFinalize() {
 			n++
 		}
+		l.appendMu.Unlock()
 	}
 	return n
 }

@@ -69,10 +69,8 @@ func (l *Log) truncateToLocked(offset int64) error {
 	if err != nil {
 		return l.handleReadError(err)
 	}
-	// With offset gaps the log may end below the truncation point, so lower the recovery point to
-	// the segment's base offset. Recovery reads the entire segment anyway.
 	recoveryPoint := l.recoveryPoint.Load()
-	if err := l.lowerCheckpoints(keep.active().base, batchBase, offset); err != nil {
+	if err := l.lowerCheckpoints(l.safeRecoveryPoint(keep.active(), offset), batchBase, offset); err != nil {
 		return err
 	}
 	removed := slices.Clone(segments[len(keep):])
@@ -112,6 +110,18 @@ func (l *Log) truncateToLocked(offset int64) error {
 		return l.handleTruncateError(keep.active(), err)
 	}
 	return nil
+}
+
+// safeRecoveryPoint returns a recovery point that is at most the log end offset after s is truncated to offset.
+// That is the checkpointed one if the batch before it remains, because a checkpoint write takes time proportional
+// to the number of logs. Otherwise it is the base offset of s: with offset gaps, the log may end below offset.
+func (l *Log) safeRecoveryPoint(s *segment, offset int64) int64 {
+	if saved := l.logDir().checkpointedOffset(recoveryPointFile, l.tp); saved > s.base {
+		if h, err := s.headerAt(saved - 1); err == nil && h.lastOffset < offset {
+			return saved
+		}
+	}
+	return s.base
 }
 
 // removeLogEndEvidence durably deletes the files that would make an interrupted truncation to offset look
@@ -244,5 +254,9 @@ func (l *Log) lowerCheckpoints(recovery, cleaned, logStart int64) error {
 		return nil
 	}
 	l.recoveryPoint.Store(recovery)
+	// checkpointedOffset waits for a write in progress, and later writes see the new value.
+	if l.logDir().checkpointedOffset(recoveryPointFile, l.tp) <= recovery {
+		return nil
+	}
 	return l.env.writeCheckpoint(l.logDir(), recoveryPointFile, false)
 }

@@ -1,0 +1,219 @@
+package logstore
+
+import (
+	"io/fs"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"minikafka/internal/lib/vfs"
+)
+
+const opReadDir vfs.Op = "readdir"
+
+// opRecorder is a file system that records the paths of its operations.
+type opRecorder struct {
+	vfs.FS
+	mem   *vfs.Mem
+	mu    sync.Mutex
+	paths map[vfs.Op][]string
+}
+
+func newOpRecorder(mem *vfs.Mem) *opRecorder {
+	r := &opRecorder{mem: mem, paths: map[vfs.Op][]string{}}
+	r.FS = vfs.Faulty(mem, func(op vfs.Op, name string, _ int) error {
+		r.record(op, name)
+		return nil
+	})
+	return r
+}
+
+func (r *opRecorder) record(op vfs.Op, name string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.paths[op] = append(r.paths[op], name)
+}
+
+func (r *opRecorder) ReadDir(name string) ([]fs.DirEntry, error) {
+	r.record(opReadDir, name)
+	return r.FS.ReadDir(name)
+}
+
+func (r *opRecorder) reset() { clear(r.paths) }
+
+// count returns the number of the given operations on paths that contain part.
+func (r *opRecorder) count(part string, ops ...vfs.Op) (n int) {
+	for _, op := range ops {
+		for _, path := range r.paths[op] {
+			if strings.Contains(path, part) {
+				n++
+			}
+		}
+	}
+	return n
+}
+
+// openCountedLogs opens a store without background tasks, and loads or creates the logs t-0 to t-3.
+func openCountedLogs(t *testing.T, fsys vfs.FS) (s *Store, logs []*Log) {
+	t.Helper()
+	config := Config{RetentionMs: -1, RetentionBytes: -1, IndexIntervalBytes: 4096}
+	s, err := testStore(t, fsys, Options{DefaultConfig: config, ManualScheduling: true})
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, s.Close(1)) })
+	for partition := range int32(4) {
+		tp := TopicPartition{"t", partition}
+		l := s.Log(tp)
+		if l == nil {
+			l, err = s.Create(tp, UUID{1}, config)
+			require.NoError(t, err)
+		}
+		require.NoError(t, l.CheckOnline())
+		logs = append(logs, l)
+	}
+	return s, logs
+}
+
+// appendToEach appends a batch of two records to each log.
+func appendToEach(t *testing.T, logs []*Log, value string) {
+	t.Helper()
+	for _, l := range logs {
+		_, err := l.Append(testBatch(t, 2, 1000+l.LogEndOffset(), value), 0, OriginClient, -1)
+		require.NoError(t, err)
+	}
+}
+
+func TestRestartWritesNothingForUnchangedLogs(t *testing.T) {
+	r := newOpRecorder(vfs.NewMem())
+	s, logs := openCountedLogs(t, r)
+	appendToEach(t, logs[1:], "v")
+	require.NoError(t, s.Close(1))
+	r.reset()
+	s, logs = openCountedLogs(t, r)
+	for _, l := range logs {
+		require.NoError(t, l.AssignEpoch(1, l.LogEndOffset()))
+	}
+	s.saveManifests(s.opts.Clock.Now())
+	require.NoError(t, s.Close(1))
+	require.Zero(t, r.count("/t-", vfs.OpWrite, vfs.OpTruncate, vfs.OpRename, vfs.OpRemove, vfs.OpSync, vfs.OpSyncDir))
+}
+
+func TestShutdownWritesOnlyChangedIndexes(t *testing.T) {
+	r := newOpRecorder(vfs.NewMem())
+	for range 2 { // The logs are new, and then loaded.
+		s, logs := openCountedLogs(t, r)
+		s.syncFSThreshold = 0
+		appendToEach(t, logs[:1], strings.Repeat("v", 4096))
+		appendToEach(t, logs, "v")
+		r.reset()
+		require.NoError(t, s.Close(1))
+		require.Equal(t, 1, r.count(indexSuffix, vfs.OpOpen))
+		require.Equal(t, len(logs), r.count(timeIndexSuffix, vfs.OpOpen))
+		for _, l := range logs {
+			verifyPartitionDir(t, r.mem.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepNone}), l.path().get())
+		}
+	}
+}
+
+func TestIndexIsWrittenUnlessItsFileHasExactlyItsEntries(t *testing.T) {
+	const path = "/0.index"
+	r := newOpRecorder(vfs.NewMem())
+	entry := offsetEntry{5, 100}.appendTo(nil)
+	preallocated := append(entry, make([]byte, offsetEntrySize)...)
+	require.NoError(t, overwriteFile(r, path, preallocated, false))
+	x, err := loadOffsetIndex(r, path, 0, 1024)
+	require.NoError(t, err)
+	requireWritten := func(want []byte) {
+		t.Helper()
+		require.NoError(t, x.write(r, path, false))
+		got, err := r.ReadFile(path)
+		require.NoError(t, err)
+		require.Equal(t, string(want), string(got))
+	}
+	requireWritten(entry)
+
+	x.truncateTo(5)
+	require.NoError(t, x.append(6, 200))
+	failing := vfs.Faulty(r, vfs.FailNth(vfs.OpWrite, "", 1, false, fs.ErrInvalid))
+	require.ErrorIs(t, x.write(failing, path, false), fs.ErrInvalid)
+	requireWritten(offsetEntry{6, 200}.appendTo(nil))
+
+	r.reset()
+	require.NoError(t, x.write(r, path, true))
+	require.Equal(t, 1, r.count(path, vfs.OpSync), "a saved index may still need a sync")
+	x.truncateTo(0)
+	requireWritten(nil)
+}
+
+func TestShutdownWithManyFlushedLogsUsesSingleSyncFS(t *testing.T) {
+	r := newOpRecorder(vfs.NewMem())
+	s, logs := openCountedLogs(t, r)
+	s.syncFSThreshold = len(logs) - 1
+	appendToEach(t, logs, "v")
+	for _, l := range logs {
+		require.NoError(t, l.Flush())
+	}
+	r.reset()
+	require.NoError(t, s.Close(1))
+	require.Len(t, r.paths[vfs.OpSyncFS], 1)
+	require.Zero(t, r.count("/t-", vfs.OpSync, vfs.OpSyncDir))
+	for _, l := range logs {
+		verifyPartitionDir(t, r.mem.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepNone}), l.path().get())
+	}
+}
+
+func TestPeriodicTaskSkipsRemainingLogsAtShutdown(t *testing.T) {
+	s, _ := openCountedLogs(t, vfs.NewMem())
+	visited := 0
+	s.forEachLog("test", func(*Log) {
+		visited++
+		require.NoError(t, s.Close(1))
+	})
+	require.Equal(t, 1, visited)
+}
+
+func TestRecoveryListsPartitionDirectoryOnce(t *testing.T) {
+	mem := vfs.NewMem()
+	_, logs := openCountedLogs(t, mem)
+	appendToEach(t, logs, "v")
+	require.NoError(t, logs[0].saveRecoveryState(1))
+	r := newOpRecorder(mem.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepAll}))
+	openCountedLogs(t, r)
+	require.Equal(t, len(logs), r.count("/t-", opReadDir))
+}
+
+// Each checkpoint write lists all logs, and a broker that rejoins may truncate thousands of them.
+func TestTruncationRewritesRecoveryPointCheckpointOnlyIfItRemovesCheckpointedRecords(t *testing.T) {
+	r := newOpRecorder(vfs.NewMem())
+	s, logs := openCountedLogs(t, r)
+	appendToEach(t, logs, "v")
+	appendToEach(t, logs, "v")
+	require.NoError(t, s.Close(1)) // The checkpointed recovery points are 4.
+	_, logs = openCountedLogs(t, r)
+	appendToEach(t, logs, "v")
+	for i, c := range []struct {
+		isFlushed       bool
+		offset, wantEnd int64
+		wantWrites      int
+	}{
+		{offset: 4, wantEnd: 4},
+		{offset: 5, wantEnd: 4, isFlushed: true},
+		{offset: 3, wantEnd: 2, wantWrites: 1},
+		{offset: 2, wantEnd: 2, wantWrites: 1, isFlushed: true},
+	} {
+		if c.isFlushed {
+			require.NoError(t, logs[i].Flush())
+		}
+		r.reset()
+		require.NoError(t, logs[i].Truncate(c.offset, Discard))
+		require.Equal(t, c.wantWrites, r.count(recoveryPointFile, vfs.OpRename), "%+v", c)
+		crashed := r.mem.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepNone})
+		points, err := readOffsets(crashed, filepath.Join("/d", recoveryPointFile))
+		require.NoError(t, err)
+		require.LessOrEqual(t, points[logs[i].tp], c.wantEnd, "%+v", c)
+		_, recovered := openCountedLogs(t, crashed)
+		require.Equal(t, c.wantEnd, recovered[i].LogEndOffset(), "%+v", c)
+	}
+}
