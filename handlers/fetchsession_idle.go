@@ -18,7 +18,7 @@ import (
 // list and becomes idle until it changes, a request lists it, or a sweep runs. Consumer sessions
 // work the same way, so that the cost of any fetch is proportional to the partitions that changed.
 //
-// A sweep reactivates all partitions, periodically and after metadata changes, so that each records
+// A sweep reactivates all partitions, periodically and when its sweepInputs change, so that each records
 // the follower as alive. It also propagates changes that trigger no wake-up, such as retention
 // advancing the log start offset.
 
@@ -49,10 +49,13 @@ type idlePartitions struct {
 	waiting atomic.Pointer[delayedFetch] // The delayed fetch to wake on a change.
 }
 
-// sweepInputs holds the metadata image and request parameters with which a fetch session last read all
+// sweepInputs holds the metadata and request parameters with which a fetch session last read all
 // its partitions. If any changes, the idle partitions are read again.
 type sweepInputs struct {
+	// image is nil for a follower. A change of a partition wakes its watch, so only the follower's registration
+	// matters. A sweep for each of the many images in which a broker rejoins the ISRs would take quadratic time.
 	image      *metadata.Image
+	follower   *metadata.Broker
 	replica    int32
 	isolation  replication.Isolation
 	anyReplica bool
@@ -143,7 +146,10 @@ func (c *fetchCall) activateIdlePartitions(s *fetchSession) {
 	interval := min(
 		baseSweepInterval+time.Duration(len(s.partitions))*sweepIntervalPerPartition, lagTime/minSweepsPerLagTime,
 	)
-	inputs := sweepInputs{c.image, c.replica, c.isolation, c.anyReplica}
+	inputs := sweepInputs{image: c.image, replica: c.replica, isolation: c.isolation, anyReplica: c.anyReplica}
+	if c.replica >= 0 {
+		inputs.image, inputs.follower = nil, c.image.Broker(c.replica)
+	}
 	if inputs != q.inputs || now.Sub(q.lastSweep) >= interval || !c.mayReadTopics(q.topics) {
 		q.inputs, q.lastSweep = inputs, now
 		clear(q.topics)

@@ -127,6 +127,15 @@ func TestIdlePartitionsAreReadOnTimerAndMetadataChange(t *testing.T) {
 	}
 }
 
+func TestPartitionChangeRereadsOnlyThatPartitionForFollower(t *testing.T) {
+	f := newSessionFollower(t)
+	before := f.leaderReadCount()
+	f.apply(&metadata.PartitionChangeRecord{TopicID: metadata.UUID{9}, PartitionID: 3, ISR: []int32{2, 1}})
+	require.Empty(t, f.fetchOnce())
+	require.Empty(t, f.fetchOnce())
+	require.EqualValues(t, 1, f.leaderReadCount()-before)
+}
+
 func TestPartitionWithUnfetchedRecordsStaysActive(t *testing.T) {
 	f := newSessionFollower(t)
 	f.appendOnLeader(7)
