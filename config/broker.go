@@ -175,7 +175,8 @@ var (
 	ReplicaHighWatermarkCheckpointIntervalMs = durationKey("replica.high.watermark.checkpoint.interval.ms", 5000,
 		"Interval between high watermark checkpoints; 0 checkpoints only once.")
 	NumRecoveryThreadsPerDataDir = intKey("num.recovery.threads.per.data.dir", 2,
-		"Number of logs per log directory that are loaded concurrently at startup.", clusterWide, atLeast(1))
+		"Number of logs per log directory that are loaded concurrently at startup. "+
+			"If it is not set, a broker with many logs loads one per 2,500 logs, up to 16.", clusterWide, atLeast(1))
 	ProducerIDExpirationMs = durationKey("producer.id.expiration.ms", 86400000,
 		"Idle time after which a partition expires a producer ID and its sequence numbers.", withIntType, clusterWide,
 		atLeast(1))

@@ -367,16 +367,26 @@ func (m *Manager) resolveTopicIDMismatch(
 	return nil
 }
 
-// OpenAll opens all unopened logs on num.recovery.threads.per.data.dir background goroutines and
-// resumes log directory moves. Call it only after the broker has registered: earlier images
-// describe its previous incarnation, whose leader epochs must not be restarted.
+// OpenAll opens all unopened logs in the background and resumes log directory moves. Call it only after the broker
+// has registered: earlier images describe its previous incarnation, whose leader epochs must not be restarted.
 func (m *Manager) OpenAll() {
 	m.resumeLogDirMoves()
 	pending := m.unopenedPartitions()
 	next := new(atomic.Int64)
-	for range min(int(config.Get(m.o.Config(), config.NumRecoveryThreadsPerDataDir)), len(pending)) {
+	for range min(recoveryThreads(m.o.Config(), len(pending)), len(pending)) {
 		m.runInBackground(func() { m.runOpenWorker(m.closing, pending, next) })
 	}
+}
+
+// recoveryThreads returns num.recovery.threads.per.data.dir, whose default grows with the number of logs. With a
+// cold page cache, loading a log waits for about eight small reads in sequence.
+func recoveryThreads(v *config.Values, logs int) int {
+	const logsPerThread, maxThreads = 2500, 16
+	threads := int(config.Get(v, config.NumRecoveryThreadsPerDataDir))
+	if _, isSet := v.Raw(config.NumRecoveryThreadsPerDataDir.Name()); isSet {
+		return threads
+	}
+	return max(threads, min(logs/logsPerThread, maxThreads))
 }
 
 // logOpenConcurrency is the number of logs that OpenAndWait or a fetcher opens in parallel.

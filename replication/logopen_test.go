@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"minikafka/config"
 	"minikafka/internal/lib/clock"
 	"minikafka/internal/lib/vfs"
 	"minikafka/internal/server/metadata"
@@ -152,4 +153,13 @@ func TestFollowerDoesNotRestoreStrayLog(t *testing.T) {
 		require.EqualValues(t, map[int32]int{1: 3, 2: 0}[leader], n.Partition("t", 0).Log().LogEndOffset())
 		n.Close()
 	}
+}
+
+func TestRecoveryThreadsGrowWithLogCountUnlessConfigured(t *testing.T) {
+	defaults := config.New(nil)
+	require.Equal(t, 2, recoveryThreads(defaults, 5000))
+	require.Equal(t, 4, recoveryThreads(defaults, 10_000))
+	require.Equal(t, 16, recoveryThreads(defaults, 100_000))
+	configured := config.New(map[string]string{config.NumRecoveryThreadsPerDataDir.Name(): "2"})
+	require.Equal(t, 2, recoveryThreads(configured, 100_000))
 }
