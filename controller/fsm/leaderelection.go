@@ -1,8 +1,8 @@
 package fsm
 
 import (
-	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 
 	"minikafka/config"
@@ -318,8 +318,7 @@ func minISR(image *metadata.Image, topic string) int {
 		{Type: metadata.ResourceTopic, Name: topic},
 		{Type: metadata.ResourceBroker},
 	} {
-		n := 0
-		if _, err := fmt.Sscan(image.Configs(r)[configMinISR], &n); err == nil {
+		if n, err := strconv.Atoi(strings.TrimSpace(image.Configs(r)[configMinISR])); err == nil {
 			return n
 		}
 	}
