@@ -25,6 +25,8 @@ import (
 var (
 	sizes        = flag.String("sizes", "", "increasing partition counts to measure on minikafka, such as 1000,10000")
 	kafkaSizes   = flag.String("kafka-sizes", "", "increasing partition counts to measure on Apache Kafka")
+	restartNodes = flag.Int("restart-nodes", 3, "number of nodes in TestRestartScaling: 1 or 3")
+	restartDir   = flag.String("restart-dir", "", "if set, TestRestartScaling leaves its data in this directory")
 	scaleTimeout = flag.Duration("scale-timeout", 10*time.Minute, "timeout for each start, stop or topic operation")
 )
 
@@ -60,10 +62,7 @@ func TestPartitionScaling(t *testing.T) {
 		t.Run(string(c.name), func(t *testing.T) {
 			nodes := brokerproc.StartCluster(t, brokerproc.CombinedNodes(c.name, 3, "min.insync.replicas=2")).Nodes
 			g := newScaleBench(t, &table, nodes)
-			for text := range strings.SplitSeq(c.sizes, ",") {
-				size, err := strconv.Atoi(text)
-				require.NoError(t, err)
-				require.Greater(t, size, g.size, "sizes must increase")
+			for _, size := range parseSizes(t, c.sizes) {
 				fmt.Fprintf(&table, "\n| %s | %d |", c.name, size)
 				g.addPartitions(size)
 				g.measureMemory()
@@ -76,6 +75,52 @@ func TestPartitionScaling(t *testing.T) {
 		})
 	}
 	fmt.Println(scaleTableHeader + table.String())
+}
+
+const restartTableHeader = `
+Each partition has a replica on every node and holds records. "Rejoin" is the time from the restart of a killed node
+until all its replicas are in sync. Then all nodes are stopped concurrently; "start" is the time from exec until
+all respond, and until each partition has acknowledged a record with acks=all.
+
+| nodes | partitions | growth | rejoin | stop | start: responding | start: writable |
+|--:|--:|--:|--:|--:|--:|--:|`
+
+// TestRestartScaling is the part of TestPartitionScaling that measures the restarts of Mini Kafka.
+func TestRestartScaling(t *testing.T) {
+	if *sizes == "" {
+		t.Skip("run with `make bench NAME=restart-scale`")
+	}
+	minISR := fmt.Sprint("min.insync.replicas=", min(*restartNodes, 2))
+	spec := brokerproc.CombinedNodes(brokerproc.MiniKafka, *restartNodes, minISR)
+	spec.Dir = *restartDir // Deleting millions of files can take longer than the measurements.
+	nodes := brokerproc.StartCluster(t, spec).Nodes
+	var table strings.Builder
+	defer func() { fmt.Println(restartTableHeader + table.String()) }()
+	g := newScaleBench(t, &table, nodes)
+	for _, size := range parseSizes(t, *sizes) {
+		fmt.Fprintf(&table, "\n| %d | %d |", len(nodes), size)
+		g.addPartitions(size)
+		if len(nodes) == 1 {
+			g.addTableCell("rejoin", "-")
+		} else {
+			victim := activeController(t, g.clients[0])
+			require.NoError(t, nodes[victim].Kill())
+			g.measureRejoin(victim)
+		}
+		g.measureRestart()
+	}
+}
+
+// parseSizes parses a comma-separated list of increasing partition counts.
+func parseSizes(t *testing.T, list string) (parsed []int) {
+	previous := 0
+	for text := range strings.SplitSeq(list, ",") {
+		size, err := strconv.Atoi(text)
+		require.NoError(t, err)
+		require.Greater(t, size, previous, "sizes must increase")
+		parsed, previous = append(parsed, size), size
+	}
+	return parsed
 }
 
 // scaleBench measures a cluster. Each measurement appends cells to the result table.
@@ -177,6 +222,12 @@ func (g *scaleBench) measureFailover() {
 		return p.Leader >= 0 && int(p.Leader) != victim+1
 	})
 	g.reportDuration("leader failover", time.Since(killed))
+	g.measureRejoin(victim)
+}
+
+// measureRejoin restarts a killed node once it has left every ISR.
+func (g *scaleBench) measureRejoin(victim int) {
+	other := (victim + 1) % len(g.nodes)
 	g.awaitAllPartitions(other, "under-replicated", func(p partition) bool { return !inSync(p) })
 	start := time.Now()
 	require.NoError(g.t, g.nodes[victim].Run())
@@ -253,7 +304,9 @@ func (g *scaleBench) directClient(node int) kmsg.Requestor { return g.clients[no
 
 func (g *scaleBench) createTopic(name string, count int) {
 	req := kmsg.NewPtrCreateTopicsRequest()
-	req.Topics = []kmsg.CreateTopicsRequestTopic{{Topic: name, NumPartitions: int32(count), ReplicationFactor: 3}}
+	req.Topics = []kmsg.CreateTopicsRequestTopic{{
+		Topic: name, NumPartitions: int32(count), ReplicationFactor: int16(len(g.nodes)),
+	}}
 	g.retry("creating "+name, func() error {
 		resp, err := req.RequestWith(g.t.Context(), g.directClient(0))
 		// An earlier attempt may have created the topic.
@@ -309,7 +362,7 @@ func (g *scaleBench) alterTopicConfig(node int) {
 
 type partition = kmsg.MetadataResponseTopicPartition
 
-func inSync(p partition) bool { return len(p.ISR) == 3 }
+func inSync(p partition) bool { return len(p.ISR) == len(p.Replicas) }
 
 func (g *scaleBench) describePartitions(node int, topic string) ([]partition, error) {
 	req := kmsg.NewPtrMetadataRequest()
