@@ -70,7 +70,8 @@ func (l *Log) truncateToLocked(offset int64) error {
 		return l.handleReadError(err)
 	}
 	recoveryPoint := l.recoveryPoint.Load()
-	if err := l.lowerCheckpoints(l.safeRecoveryPoint(keep.active(), offset), batchBase, offset); err != nil {
+	saved := l.logDir().checkpointedOffset(recoveryPointFile, l.tp)
+	if err := l.lowerCheckpoints(keep.active().safeRecoveryPoint(saved, offset), batchBase, offset); err != nil {
 		return err
 	}
 	removed := slices.Clone(segments[len(keep):])
@@ -113,13 +114,11 @@ func (l *Log) truncateToLocked(offset int64) error {
 }
 
 // safeRecoveryPoint returns a recovery point that is at most the log end offset after s is truncated to offset.
-// That is the checkpointed one if the batch before it remains, because a checkpoint write takes time proportional
-// to the number of logs. Otherwise it is the base offset of s: with offset gaps, the log may end below offset.
-func (l *Log) safeRecoveryPoint(s *segment, offset int64) int64 {
-	if saved := l.logDir().checkpointedOffset(recoveryPointFile, l.tp); saved > s.base {
-		if h, err := s.headerAt(saved - 1); err == nil && h.lastOffset < offset {
-			return saved
-		}
+// That is saved, the checkpointed one, if the batch before it remains: a checkpoint write takes time proportional
+// to the number of logs. Otherwise it is the base offset of s, because with offset gaps the log may end below offset.
+func (s *segment) safeRecoveryPoint(saved, offset int64) int64 {
+	if h, err := s.headerAt(max(saved-1, s.base)); err == nil && h.lastOffset < offset {
+		return max(saved, s.base)
 	}
 	return s.base
 }

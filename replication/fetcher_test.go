@@ -258,7 +258,12 @@ func TestFetchFromNewLeaderWaitsForPendingTruncation(t *testing.T) {
 	f.addPartition(p, 0)
 	replicateBatch(t, f, p, 0)
 	replicateBatch(t, f, p, 0)
-	require.NoError(t, p.log.Flush())
+	// After a restart, the truncation must first lower the checkpointed recovery point.
+	require.NoError(t, n.store.Close(1))
+	n.start()
+	n.applyStartupImage()
+	f, p = n.fetcherFrom(2), n.Partition("t", 0)
+	f.addPartition(p, 0)
 	resp := divergingResponse(requireNextFetch(t, f, 0), 0, 3)
 	end := disk.stall(t, "")
 	var truncating sync.WaitGroup
