@@ -91,7 +91,7 @@ func singleNodeSection() pageSection {
 }
 
 // latencyRates holds the records per second of the latency plot.
-var latencyRates = []int{2000, 10_000, 40_000, 100_000, 200_000}
+var latencyRates = []int{2000, 10_000, 40_000, 100_000}
 
 // latencyTraffic returns the traffic of the latency plot. One producer and one partition per node keep the
 // request rate low enough for three JVMs on two CPUs.
@@ -114,8 +114,9 @@ func clusterSection() pageSection {
 		cluster: true,
 		versus:  kafkaTarget,
 		warmup: []runFunc{
-			// The first has the highest request rate, so it triggers the compilation of the request path.
-			singleRecordProduce(1, 5_000, nil), produceLatency(1000), rawProduce(1000, 1024, gb/5, 5),
+			// The first two have the highest request rates, so they trigger the compilation of the request path.
+			singleRecordProduce(1, 5_000, nil), produceLatency(5000),
+			produceLatency(1000), rawProduce(1000, 1024, gb/5, 5),
 			latencyTraffic(10_000, false).run, latencyTraffic(10_000, true).run,
 		},
 	}

@@ -352,7 +352,11 @@ func (r *report) summaryTable(chinese bool) string {
 		w := r.completeResult(s.table + "/" + s.label)
 		fmt.Fprintf(&b, "| %s | %s | %s |\n", label, w.cell(minikafkaTarget, s.metric), w.cell(kafkaTarget, s.metric))
 		if w != nil {
-			commits = appendDistinct(commits, "`"+w.Setup.Commit+"`")
+			note := "`" + w.Setup.Commit + "`"
+			if slices.ContainsFunc(w.Warmups, func(u warmupResult) bool { return !u.Level }) {
+				note += " (**warm-up not level**)"
+			}
+			commits = appendDistinct(commits, note)
 		}
 	}
 	if len(commits) > 0 {
@@ -363,6 +367,7 @@ func (r *report) summaryTable(chinese bool) string {
 	}
 	return strings.NewReplacer(
 		"Median (range)", "中位数（范围）", notMeasured, "未测量", "saturated", "已饱和", "Commit", "提交",
+		"warm-up not level", "预热后结果仍未稳定",
 	).Replace(b.String())
 }
 

@@ -195,7 +195,7 @@ func (e *environment) runInterleaved(result *workloadResult, c *workload, list [
 			fmt.Fprintf(os.Stderr, "%-46s %d %-10s %s\n", c.name, pair+1, b.name, formatRun(v, u))
 			return false
 		})
-		slices.Reverse(targets) // No target may always be the first after another workload.
+		slices.Reverse(targets) // Neither target may always run first.
 	}
 	return failed
 }

@@ -44,7 +44,8 @@ type target struct {
 }
 
 // propertiesTemplate is the server.properties shared by all targets. The short segment delete delay
-// keeps one run's cleanup out of the next run. Unlisted configs have Kafka's defaults.
+// keeps one run's cleanup out of the next run. Mini Kafka adapts the buffer and fetch sizes by default, so
+// they are set to give Apache Kafka the same advantage. Unlisted configs have Kafka's defaults.
 const propertiesTemplate = `process.roles=broker,controller
 node.id=1
 controller.quorum.bootstrap.servers=127.0.0.1:%[2]d
@@ -61,6 +62,11 @@ share.coordinator.state.topic.min.isr=1
 group.initial.rebalance.delay.ms=0
 log.segment.delete.delay.ms=250
 log.retention.check.interval.ms=300000
+socket.send.buffer.bytes=-1
+socket.receive.buffer.bytes=-1
+replica.socket.receive.buffer.bytes=-1
+replica.fetch.max.bytes=8388608
+replica.fetch.response.max.bytes=33554432
 `
 
 // ports maps each target to its client port; its controller listens on port+1. Fixed ports are safe

@@ -35,7 +35,7 @@ func (e *environment) warmUp(c *target) error {
 	fmt.Fprintf(os.Stderr, "warming up %s\n", c.name)
 	duration, scale := e.duration, e.scale
 	defer func() { e.duration, e.scale = duration, scale }()
-	e.duration = time.Second
+	e.duration = 2 * time.Second
 	e.scale = 1
 	load := e.warmupWorkloads()
 	minimum, maximum := e.warmupLimits(c)

@@ -169,7 +169,8 @@ func TestStateIsNeverNewerThanOutput(t *testing.T) {
 	emit := sync.OnceFunc(func() {
 		f.send(f.client, keyed("output", "result", "x"), keyed(changelog, "emitted", "x"))
 	})
-	d := f.create(objstoretest.Faulty(f.store, func(_ context.Context, call *objstoretest.Call, run func() error) error {
+	type storeCall = objstoretest.Call
+	d := f.create(objstoretest.Faulty(f.store, func(_ context.Context, call *storeCall, run func() error) error {
 		if call.IsWrite() {
 			emit()
 		}

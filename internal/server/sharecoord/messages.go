@@ -129,7 +129,8 @@ func EncodeResponses(resp kmsg.Response, requests []Request, responses []Respons
 		resp.Topics = encodeErrors[kmsg.InitializeShareGroupStateResponseTopic](requests, responses)
 	case *kmsg.ReadShareGroupStateResponse:
 		type partition = kmsg.ReadShareGroupStateResponseTopicPartition
-		resp.Topics = groupByTopic[kmsg.ReadShareGroupStateResponseTopic](requests, func(i int, req *Request) partition {
+		type topic = kmsg.ReadShareGroupStateResponseTopic
+		resp.Topics = groupByTopic[topic](requests, func(i int, req *Request) partition {
 			r := &responses[i]
 			return partition{
 				Partition:    req.Key.Partition,
