@@ -95,7 +95,8 @@ func TestReadsLeaveAccessTimeUnchanged(t *testing.T) {
 
 func TestFileOfAnotherOwnerIsReadable(t *testing.T) {
 	const nobody = 65534
-	runtime.LockOSThread()                    // The file system user ID belongs to the thread, which exits with the test.
+	// The file system user ID belongs to the thread, which exits with the test.
+	runtime.LockOSThread()
 	require.NoError(t, unix.Setfsuid(nobody)) // It has no effect unless the test runs as root.
 	data, err := OS().ReadFile("/proc/version")
 	require.NoError(t, err)
