@@ -37,7 +37,7 @@ const (
 	journalMarkerPrefix = "09223372036854775807.journal-"
 
 	// maxJournalEntryBytes is the number of bytes above which a log is flushed directly, so that they are written once.
-	maxJournalEntryBytes = 64 << 10
+	maxJournalEntryBytes = 16 << 10
 	// A journal takes at most 1/journalSpaceDivisor of the free disk space.
 	journalSpaceDivisor = 64
 	// checkpointConcurrency is the number of logs that a checkpoint flushes at a time. More would delay the commits.
