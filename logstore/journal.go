@@ -86,6 +86,8 @@ type journalState struct {
 	size    atomic.Int64
 	// wasLost is Condition.LostJournal.
 	wasLost atomic.Bool
+	// unreported is the result of Log.ConfirmEnd.
+	unreported atomic.Pointer[JournalLoss]
 }
 
 // randomID returns a number that is not 0 and that clients cannot predict.
@@ -381,5 +383,10 @@ func (d *logDir) closeJournal(logs []*Log, isSynced bool) error {
 
 // emptyJournal discards all entries. The file stays, because markers without a journal are evidence of a loss.
 func (d *logDir) emptyJournal() error {
-	return WriteAtomic(d.fs, d.journalPath(), journal.Empty(d.journal.id))
+	empty := journal.Empty(d.journal.id)
+	if err := WriteAtomic(d.fs, d.journalPath(), empty); !vfs.IsDiskFull(err) {
+		return err
+	}
+	// The broker must start even without reserve files. This needs no space, but a power failure can tear it.
+	return overwriteFile(d.fs, d.journalPath(), empty, true)
 }

@@ -140,8 +140,23 @@ func (l *logLoader) checkJournalMarker(name string) {
 		"hasCompletePeer", l.replicas.HasCompletePeer, "error", cause)
 	l.env.integrity.corruptions.Add(1)
 	l.journal.wasLost.Store(true)
-	if !l.replicas.HasCompletePeer && !l.replicas.IsCopy {
-		const loss = "may have lost its last records, and then reuses their offsets"
-		l.lossReports().write(l.checkpoint.recoveryPoint, loss, cause)
+	switch loss := (&JournalLoss{l.lossReports(), l.checkpoint.recoveryPoint, cause}); {
+	case l.replicas.IsCopy:
+	case l.replicas.HasCompletePeer:
+		l.journal.unreported.Store(loss)
+	default:
+		loss.Report()
 	}
+}
+
+// JournalLoss describes a log that may have lost its last records with the journal.
+type JournalLoss struct {
+	reports lossReports
+	offset  int64
+	cause   error
+}
+
+// Report writes a loss report.
+func (j *JournalLoss) Report() {
+	j.reports.write(j.offset, "may have lost its last records, and then reuses their offsets", j.cause)
 }

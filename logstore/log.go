@@ -189,10 +189,12 @@ func (l *Log) DirID() UUID { return l.logDir().id }
 // Dir returns the path of the log directory (one of log.dirs) that contains the log.
 func (l *Log) Dir() string { return l.logDir().path }
 
-// ConfirmEnd records that the log lacks no committed records that another replica could supply.
-func (l *Log) ConfirmEnd() {
+// ConfirmEnd records that the log lacks no committed records that another replica could supply. It returns the
+// loss of the journal if that was not reported because a peer seemed complete, and otherwise nil.
+func (l *Log) ConfirmEnd() *JournalLoss {
 	l.endUnconfirmed.Store(false)
 	l.journal.wasLost.Store(false)
+	return l.journal.unreported.Swap(nil)
 }
 
 // SetConfig applies an updated topic configuration.

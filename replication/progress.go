@@ -194,7 +194,8 @@ func (m *Manager) logPosition(t *metadata.Topic, partition int32) (position meta
 	}
 	position.EndOffset = p.log.LogEndOffset()
 	condition := p.log.Condition()
-	position.Flushed = p.log.Config().FlushMessages == 1 && !condition.HasLostEnd && !condition.LostJournal
+	mayLackRecords := condition.HasLostEnd || condition.LostJournal || condition.EndsBelowCheckpoint
+	position.Flushed = p.log.Config().FlushMessages == 1 && !mayLackRecords
 	for i, end := 0, position.EndOffset; i < len(position.Epochs) && end > p.log.LogStartOffset(); i++ {
 		epoch, start := p.log.EpochStartAt(end - 1)
 		position.Epochs[i] = metadata.EpochRange{Epoch: epoch, Start: start, End: end}

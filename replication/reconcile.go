@@ -37,7 +37,10 @@ func (p *Partition) reconcileLocked(event recovery.Event, change *leadershipChan
 	}
 	p.recovery = next
 	if d.Actions.Has(recovery.ConfirmEnd) {
-		log.ConfirmEnd()
+		// The peers that seemed complete when the log was loaded may have lost their journals too.
+		if loss := log.ConfirmEnd(); loss != nil && !recovery.HasCompletePeer(state, p.manager.o.NodeID) {
+			p.manager.runAction(loss.Report)
+		}
 	}
 	if change != nil {
 		p.applyStateLocked(state, *change, d.Status)
