@@ -475,7 +475,7 @@ func TestJournalDamageAfterPowerFailureIsReported(t *testing.T) {
 				require.Subset(t, readAll(t, l), slices.Delete(s.acked[i], int(d.end), int(d.end)+1))
 			}
 			require.Equal(t, !d.isSilent, l.Condition().LostJournal)
-			l.ConfirmEnd()
+			require.Equal(t, !d.isSilent && s.redundancy.HasCompletePeer, l.ConfirmEnd() != nil, "unreported loss")
 			require.False(t, l.Condition().LostJournal)
 		}
 		switch {
