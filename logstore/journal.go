@@ -335,25 +335,7 @@ func (d *logDir) checkpointJournal(mustPause func() bool) {
 		j.isDue.Store(false)
 		return
 	}
-	// The order keeps a simulation reproducible.
-	byPartition := func(a, b *Log) int {
-		return cmp.Or(cmp.Compare(a.tp.Topic, b.tp.Topic), cmp.Compare(a.tp.Partition, b.tp.Partition))
-	}
-	sorted := slices.SortedFunc(maps.Keys(logs), byPartition)
-	err := eachConcurrently(sorted, d.flushes.limit(checkpointConcurrency), func(l *Log) error {
-		if mustPause() {
-			return context.Canceled
-		}
-		if l.logDir() != d || l.Flush() == nil {
-			return nil
-		}
-		l.flushMu.Lock()
-		defer l.flushMu.Unlock()
-		if l.logDir() != d { // A log leaves the journal before it moves.
-			return nil
-		}
-		return l.journal.syncSegment(d, l.config.Load())
-	})
+	err := d.flushJournaledLogs(logs, mustPause)
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	if err != nil || d.checkOnline() != nil || d.handleJournalError(w.Release(end)) != nil {
@@ -361,6 +343,35 @@ func (d *logDir) checkpointJournal(mustPause func() bool) {
 		return
 	}
 	j.isDue.Store(false) // The next commit sets it again if necessary.
+}
+
+// flushJournaledLogs makes the logs independent of their entries.
+func (d *logDir) flushJournaledLogs(logs map[*Log]struct{}, mustPause func() bool) error {
+	// The order keeps a simulation reproducible.
+	sorted := slices.SortedFunc(maps.Keys(logs), func(a, b *Log) int {
+		return cmp.Or(cmp.Compare(a.tp.Topic, b.tp.Topic), cmp.Compare(a.tp.Partition, b.tp.Partition))
+	})
+	return eachConcurrently(sorted, d.flushes.limit(checkpointConcurrency), func(l *Log) error {
+		if mustPause() {
+			return context.Canceled
+		}
+		isFlushed := l.logDir() == d && l.Flush() == nil
+		l.flushMu.Lock()
+		defer l.flushMu.Unlock()
+		token := l.journal.token.Load()
+		if token == 0 || l.logDir() != d { // The log has left the journal, as it does before it moves.
+			return nil
+		}
+		// An operator may have deleted all files with deletedSuffix. The next flush then creates a new marker.
+		_, err := d.fs.Stat(filepath.Join(l.path().get(), journalMarkerName(d.journal.id, token)))
+		switch {
+		case errors.Is(err, fs.ErrNotExist):
+			return l.leaveJournal()
+		case isFlushed:
+			return nil
+		}
+		return l.journal.syncSegment(d, l.config.Load())
+	})
 }
 
 // closeJournal closes the journal. If the logs are all closed and synced, it deletes the entries and the markers.

@@ -190,6 +190,17 @@ func TestJournalFlushesAllLogsWithOneSync(t *testing.T) {
 	s.requireIntactAfterPowerFailure()
 }
 
+func TestCheckpointReplacesDeletedMarkers(t *testing.T) {
+	s := newJournaledStore(t, journal.MinSize)
+	for _, path := range s.markers() {
+		require.NoError(t, errors.Join(s.mem.Remove(path), s.mem.SyncDir(filepath.Dir(path))))
+	}
+	s.checkpointJournal()
+	require.NoError(t, errors.Join(s.produce(10), s.produce(10)))
+	require.Len(t, s.entries(), journaledLogs)
+	s.requireIntactAfterPowerFailure()
+}
+
 func TestLargeBatchBypassesJournal(t *testing.T) {
 	s := newJournaledStore(t, 16*maxJournalEntryBytes)
 	require.Greater(t, s.dirs[0].journal.writer.Load().Capacity(), int64(maxJournalEntryBytes*3/2))

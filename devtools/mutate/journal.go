@@ -47,8 +47,8 @@ var journalMutants = []mutant{ //nolint:gochecknoglobals // immutable table
 	{
 		breaks: "a checkpoint syncs the segments before it releases their entries",
 		pkg:    "logstore",
-		old:    "if l.logDir() != d || l.Flush() == nil {",
-		new:    "if true {",
+		old:    "isFlushed := l.logDir() == d && l.Flush() == nil",
+		new:    "isFlushed := true",
 		test:   "TestCheckpointReleasesEntriesAfterSyncingSegments",
 	},
 	{
