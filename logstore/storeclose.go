@@ -110,7 +110,7 @@ func (s *Store) closeLogs(dirs []*logDir) map[*logDir]error {
 }
 
 func (d *logDir) closeLogs(logs []*Log, threshold int) error {
-	if countUnsynced(logs) <= threshold || d.lock == nil {
+	if countUnsynced(logs) <= threshold || d.lock == nil || !d.lock.HasSyncFS() {
 		return eachConcurrently(logs, closeConcurrency, (*Log).Close)
 	}
 	var mu sync.Mutex
@@ -141,8 +141,11 @@ func (d *logDir) closeLogs(logs []*Log, threshold int) error {
 // segment in memory, so these include the flushed logs that have changed.
 func countUnsynced(logs []*Log) (n int) {
 	for _, l := range logs {
+		if l.checkOnline() != nil { // It closes without a sync, and a stalled write may hold appendMu.
+			continue
+		}
 		l.appendMu.Lock()
-		if l.recoveryPoint.Load() < l.leo.Load() || l.checkOnline() == nil && l.segments().active().needsFinalize() {
+		if l.recoveryPoint.Load() < l.leo.Load() || l.segments().active().needsFinalize() {
 			n++
 		}
 		l.appendMu.Unlock()

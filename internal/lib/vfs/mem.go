@@ -398,6 +398,9 @@ type memLock struct {
 	file File
 }
 
+// HasSyncFS implements Lock.
+func (*memLock) HasSyncFS() bool { return true }
+
 // SyncFS implements Lock.
 func (l *memLock) SyncFS() error {
 	l.fs.mu.Lock()

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"io/fs"
 	"os"
-	"path/filepath"
 	"runtime"
 	"slices"
 	"syscall"
@@ -120,44 +119,6 @@ func (l osLock) acquire() error {
 		return nil
 	}
 	return err
-}
-
-// syncTree syncs dir and the entries up to depth levels below it. It follows symbolic links.
-func (l osLock) syncTree(dir string, depth int) error {
-	entries, err := os.ReadDir(dir)
-	if err != nil {
-		return err
-	}
-	for _, entry := range entries {
-		name := filepath.Join(dir, entry.Name())
-		info, err := os.Stat(name)
-		switch {
-		case err != nil:
-		case name == filepath.Clean(l.Name()): // Closing a descriptor would release a POSIX lock.
-		case info.IsDir() && depth > 1 && entry.Name() != "lost+found":
-			err = l.syncTree(name, depth-1)
-		case info.Mode().IsRegular():
-			err = l.fs.syncFile(name)
-		}
-		if err != nil && !errors.Is(err, fs.ErrNotExist) { // An entry may be deleted concurrently.
-			return err
-		}
-	}
-	return l.fs.SyncDir(dir)
-}
-
-// syncEachFile is the portable form of SyncFS. It covers a log directory and its partitions.
-func (l osLock) syncEachFile() error { return l.syncTree(filepath.Dir(l.Name()), 2) }
-
-func (o osFS) syncFile(name string) error {
-	f, err := o.OpenFile(name, os.O_RDWR, 0)
-	if errors.Is(err, fs.ErrPermission) {
-		return nil // The file belongs to someone else, so this process has not written to it.
-	}
-	if err != nil {
-		return err
-	}
-	return errors.Join(f.Sync(), f.Close())
 }
 
 // IsBusy reports whether a rename may have failed because a file in the directory is open, as it does

@@ -54,7 +54,7 @@ func (l osLock) probeSync() error {
 	if err = syncDir(dir); !IsUnsupported(err) {
 		return err
 	}
-	if err := l.syncfs(); err != nil {
+	if err := l.SyncFS(); err != nil {
 		return err
 	}
 	l.fs.noDirSync.Store(deviceOf(dir), true)
@@ -195,20 +195,14 @@ func diskSpaceBytes(name string) (total, usable int64, err error) {
 
 // SyncFS calls syncfs on the lock file's descriptor. On Linux 5.8 and later it reports all
 // writeback errors since the lock was acquired.
-func (l osLock) SyncFS() error {
-	err := l.syncfs()
-	// A writeback error can have any code, and must not be retried. A kernel or sandbox that offers
-	// syncfs rejects an invalid descriptor with EBADF, so only then is err the result of a sync.
-	if err == nil || errors.Is(unix.Syncfs(-1), unix.EBADF) {
-		return err
-	}
-	if l.fs.fallbacks.Check("syncfs", err, "each file is synced") {
-		return l.syncEachFile()
-	}
-	return err
-}
+func (l osLock) SyncFS() error { return callSync(l.File, "syncfs", unix.SYS_SYNCFS) }
 
-func (l osLock) syncfs() error { return callSync(l.File, "syncfs", unix.SYS_SYNCFS) }
+// HasSyncFS probes with an invalid descriptor, because the error of a real sync can have any code. A kernel or
+// sandbox that offers syncfs rejects the descriptor with EBADF.
+func (l osLock) HasSyncFS() bool {
+	err := unix.Syncfs(-1)
+	return err == nil || errors.Is(err, unix.EBADF) || !l.fs.fallbacks.Check("syncfs", err, "each file is synced")
+}
 
 // lockFile acquires an open file description (OFD) lock. Unlike flock, it conflicts with the fcntl
 // lock of Java's FileChannel.lock, which excludes Apache Kafka. Unlike a classic fcntl lock, it

@@ -36,14 +36,10 @@ func TestReserveKeepsFileSizeAndTruncateReleasesSpace(t *testing.T) {
 	require.Zero(t, f.Reserve(5, size), "a closed file must not reserve space")
 }
 
-func TestSyncEachFileFollowsSymbolicLinks(t *testing.T) {
-	target, link := t.TempDir(), filepath.Join(t.TempDir(), "link")
-	require.NoError(t, os.Symlink(target, link))
-	require.NoError(t, os.Symlink(t.TempDir(), filepath.Join(target, "orders-0")))
-	require.NoError(t, os.Symlink(target, filepath.Join(target, "orders-0", "loop")))
-	lock, err := OS().Lock(filepath.Join(link, ".lock"))
+func TestLinuxHasSyncFS(t *testing.T) {
+	lock, err := OS().Lock(filepath.Join(t.TempDir(), ".lock"))
 	require.NoError(t, err)
-	require.NoError(t, lock.(osLock).syncEachFile())
+	require.True(t, lock.HasSyncFS())
 	require.NoError(t, lock.Close())
 }
 

@@ -83,4 +83,6 @@ type Lock interface {
 	// SyncFS makes all data and directory entries on the lock's file system durable. On Linux it
 	// fails if any write failed since the lock was acquired, even to a closed file.
 	SyncFS() error
+	// HasSyncFS reports whether SyncFS is available. If it is not, the caller must sync each file.
+	HasSyncFS() bool
 }

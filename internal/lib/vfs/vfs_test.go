@@ -156,7 +156,11 @@ func TestSyncFSPersistsClosedFiles(t *testing.T) {
 		require.NoError(t, err)
 		require.NoError(t, fsys.MkdirAll(filepath.Join(dir, "a", "b"), 0o755))
 		require.NoError(t, createFile(t, fsys, filepath.Join(dir, "a", "b", "c"), "data").Close())
-		require.NoError(t, lock.SyncFS())
+		if err := lock.SyncFS(); lock.HasSyncFS() {
+			require.NoError(t, err)
+		} else {
+			require.Error(t, err)
+		}
 		if m, ok := fsys.(*Mem); ok {
 			data, err := m.CrashClone(CrashOptions{}).ReadFile("/data/a/b/c")
 			require.NoError(t, err)
