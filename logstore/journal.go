@@ -110,7 +110,11 @@ func (f queuedFlush) mayUseJournal() bool {
 		return false
 	}
 	s := segments.active()
-	return s.size.Load()-max(s.synced.Load(), j.size.Load()) <= maxJournalEntryBytes
+	size, durable := s.size.Load(), s.synced.Load()
+	if journaled := j.size.Load(); journaled <= size { // A larger value belongs to an earlier segment.
+		durable = max(durable, journaled)
+	}
+	return size-durable <= maxJournalEntryBytes
 }
 
 // joinJournal creates the log's marker if its directory has a journal. The next direct flush makes it durable.

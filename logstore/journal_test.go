@@ -341,6 +341,19 @@ func TestJournalIsNotUsedBeforeDirectoryIsSynced(t *testing.T) {
 	s.requireIntactAfterPowerFailure()
 }
 
+func TestLargeFlushAfterRollDoesNotWaitForCommit(t *testing.T) {
+	s := newJournaledStore(t, journal.MinSize)
+	require.NoError(t, errors.Join(s.produce(2*maxJournalEntryBytes), s.produce(10)))
+	l := s.logs[0]
+	require.True(t, queuedFlush{log: l}.mayUseJournal())
+	l.appendMu.Lock()
+	require.NoError(t, l.roll(l.LogEndOffset()))
+	l.appendMu.Unlock()
+	_, err := l.Append(testBatch(t, 1, 1000, strings.Repeat("v", maxJournalEntryBytes)), 0, OriginClient, -1)
+	require.NoError(t, err)
+	require.False(t, queuedFlush{log: l}.mayUseJournal())
+}
+
 func TestReplayDoesNotUndoTruncation(t *testing.T) {
 	s := newJournaledStore(t, journal.MinSize)
 	for _, l := range s.logs {
