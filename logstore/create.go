@@ -41,6 +41,7 @@ func (s *Store) CreateReplica(tp TopicPartition, topicID UUID, c Config, r Redun
 	}
 	s.mu.Lock()
 	s.logs[l.tp] = l
+	d.logCount.Add(1)
 	s.mu.Unlock()
 	return l, nil
 }
@@ -156,11 +157,8 @@ func (s *Store) leastLoadedDir() (*logDir, error) {
 	}
 	count := map[*logDir]int{}
 	s.mu.RLock()
-	for _, l := range s.logs {
-		count[l.logDir()]++
-	}
-	for _, u := range s.unloaded {
-		count[u.logDir]++
+	for _, d := range s.logDirs {
+		count[d] = int(d.logCount.Load())
 	}
 	for tp, d := range s.creating {
 		if s.logs[tp] == nil {

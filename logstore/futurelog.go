@@ -180,6 +180,7 @@ func (s *Store) PromoteFuture(tp TopicPartition) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.unloaded[tp] = &unloadedLog{logDir: f.logDir, checkpointState: f.checkpointState}
+	f.logDir.logCount.Add(1)
 	return nil
 }
 
@@ -331,6 +332,8 @@ func (s *Store) ReplaceCurrentWithFuture(tp TopicPartition) error {
 	}
 	from := l.location.Load()
 	l.adoptFutureLog(next)
+	source.logCount.Add(-1)
+	l.logDir().logCount.Add(1)
 	s.unregisterFuture(tp)
 	if end := l.leo.Load(); end > l.logStart.Load() {
 		if err := l.snapshotProducers(end); err != nil {

@@ -51,6 +51,8 @@ type logDir struct {
 	lossMu sync.Mutex
 	// cordoned is set if new logs should be placed in other directories.
 	cordoned atomic.Bool
+	// logCount is the number of entries of Store.logs and Store.unloaded in this directory. It only guides placement.
+	logCount atomic.Int64
 
 	renamed          unsyncedRenames
 	busyRenameLogged sync.Once

@@ -217,3 +217,76 @@ func TestTruncationRewritesRecoveryPointCheckpointOnlyIfItRemovesCheckpointedRec
 		require.Equal(t, c.wantEnd, recovered[i].LogEndOffset(), "%+v", c)
 	}
 }
+
+type lockWithoutSyncFS struct{ vfs.Lock }
+
+func (lockWithoutSyncFS) HasSyncFS() bool { return false }
+
+func TestShutdownWithoutSyncFSSyncsOnlyChangedLogs(t *testing.T) {
+	r := newOpRecorder(vfs.NewMem())
+	s, logs := openCountedLogs(t, r)
+	appendToEach(t, logs, "v")
+	require.NoError(t, s.Close(1))
+
+	s, logs = openCountedLogs(t, r)
+	s.syncFSThreshold, s.dirs[0].lock = 0, lockWithoutSyncFS{s.dirs[0].lock}
+	appendToEach(t, logs[:1], "v")
+	r.reset()
+	require.NoError(t, s.Close(1))
+	require.Empty(t, r.paths[vfs.OpSyncFS])
+	require.Equal(t, r.count("/t-0", vfs.OpSync, vfs.OpSyncDir), r.count("/t-", vfs.OpSync, vfs.OpSyncDir))
+
+	_, logs = openCountedLogs(t, r.mem.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepNone}))
+	require.EqualValues(t, 4, logs[0].LogEndOffset())
+}
+
+func TestCountUnsyncedDoesNotLockOfflineLogs(t *testing.T) {
+	_, logs := openCountedLogs(t, vfs.NewMem())
+	appendToEach(t, logs, "v")
+	require.NoError(t, logs[0].Close())
+	logs[0].appendMu.Lock()
+	defer logs[0].appendMu.Unlock()
+	require.Equal(t, len(logs)-1, countUnsynced(logs))
+}
+
+func TestPlacementUsesLogCounts(t *testing.T) {
+	mem := vfs.NewMem()
+	s, err := openTwoDirStore(t, mem)
+	require.NoError(t, err)
+	requireCounts := func(want ...int64) {
+		t.Helper()
+		require.Equal(t, want, []int64{s.dirs[0].logCount.Load(), s.dirs[1].logCount.Load()})
+	}
+	l, err := s.Create(movedTP, UUID{1}, movedConfig())
+	require.NoError(t, err)
+	requireCounts(1, 0)
+	m := &moveHarness{t: t, s: s, l: l}
+	m.append(1)
+	m.move(otherDir(l.Dir()))
+	requireCounts(0, 1)
+	require.NoError(t, s.MarkStray(movedTP))
+	requireCounts(0, 0)
+	require.NoError(t, s.Close(1))
+
+	s, err = openTwoDirStore(t, mem)
+	require.NoError(t, err)
+	require.NoError(t, s.RestoreStray(movedTP, UUID{1}))
+	requireCounts(0, 1)
+	for partition := range int32(4) {
+		_, err := s.Create(TopicPartition{"placed", partition}, UUID{2}, movedConfig())
+		require.NoError(t, err)
+	}
+	requireCounts(3, 2)
+	require.NoError(t, s.Delete(movedTP))
+	requireCounts(3, 1)
+	require.NoError(t, s.Close(1))
+
+	s, err = openTwoDirStore(t, mem)
+	require.NoError(t, err)
+	requireCounts(3, 1)
+	s.dirs[1].logCount.Add(3) // A scan of the logs would still select the second directory.
+	l, err = s.Create(movedTP, UUID{3}, movedConfig())
+	require.NoError(t, err)
+	require.Same(t, s.dirs[0], l.logDir())
+	require.NoError(t, s.Close(1))
+}

@@ -69,8 +69,10 @@ func (s *Store) discoverLogs(d *logDir) error {
 				if found, err = s.resolveDuplicateLogs(tp, found, other); err != nil {
 					return err
 				}
+				other.logDir.logCount.Add(-1)
 			}
 			s.unloaded[tp] = found
+			found.logDir.logCount.Add(1)
 		case suffix == futureDirSuffix:
 			if other := s.futures[tp]; other != nil {
 				s.opts.Logger.Warn("ignoring duplicate future log", "dir", path, "other", other.path)
@@ -291,12 +293,14 @@ func (s *Store) unregisterLog(tp TopicPartition) (*Log, removedLog) {
 	defer s.mu.Unlock()
 	if l := s.logs[tp]; l != nil {
 		delete(s.logs, tp) // Callers that still hold the log will find it closed.
+		l.logDir().logCount.Add(-1)
 		return l, removedLog{logDir: l.logDir(), delay: l.config.Load().FileDeleteDelay}
 	}
 	if !neverLoaded {
 		return nil, removedLog{}
 	}
 	delete(s.unloaded, tp)
+	u.logDir.logCount.Add(-1)
 	return nil, removedLog{logDir: u.logDir}
 }
 

@@ -200,6 +200,7 @@ func (s *Store) restoreStray(tp TopicPartition, topicID UUID, strays []strayLog)
 	defer s.mu.Unlock()
 	delete(s.missing, tp)
 	s.unloaded[tp] = &unloadedLog{logDir: best.logDir, checkpointState: best.checkpointState}
+	best.logDir.logCount.Add(1)
 	return nil
 }
 
