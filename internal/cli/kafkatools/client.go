@@ -1,6 +1,7 @@
 package kafkatools
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -214,11 +215,28 @@ func asJavaException(err error) error {
 	if !errors.As(err, &r) {
 		return err
 	}
-	class := ""
-	if e := kerr.TypedErrorForCode(r.code); e != nil {
-		for word := range strings.SplitSeq(e.Message, "_") {
-			class += word[:1] + strings.ToLower(word[1:])
-		}
+	return fmt.Errorf("org.apache.kafka.common.errors.%sException: %w", exceptionName(r.code), err)
+}
+
+// exceptionName returns the class of an error code of an admin API in Kafka's Errors, without the suffix Exception.
+func exceptionName(code int16) (name string) {
+	e := kerr.TypedErrorForCode(code)
+	if e == nil {
+		return ""
 	}
-	return fmt.Errorf("org.apache.kafka.common.errors.%sException: %w", class, err)
+	irregular := map[*kerr.Error]string{
+		kerr.RequestTimedOut:                  "Timeout",
+		kerr.TopicAlreadyExists:               "TopicExists",
+		kerr.InvalidConfig:                    "InvalidConfiguration",
+		kerr.NonEmptyGroup:                    "GroupNotEmpty",
+		kerr.DelegationTokenAuthDisabled:      "DelegationTokenDisabled",
+		kerr.DelegationTokenRequestNotAllowed: "UnsupportedByAuthentication",
+	}
+	for word := range strings.SplitSeq(e.Message, "_") {
+		name += word[:1] + strings.ToLower(word[1:])
+	}
+	name = strings.TrimSuffix(strings.TrimSuffix(name, "Error"), "Exception")
+	name = strings.NewReplacer("AuthorizationFailed", "Authorization", "AuthenticationFailed", "Authentication").
+		Replace(name)
+	return cmp.Or(irregular[e], name)
 }
