@@ -51,7 +51,7 @@ func (s *session) checkDurability(brokers []int32) checkResult {
 			"A write is durable only on the brokers with the value 1. Set one cluster-wide default, and delete the " +
 				"overrides of single brokers: docs/operations/deploy.md#durability."}
 	}
-	scope := " on " + describeBrokerIDs(brokers)
+	scope := " for " + describeBrokerIDs(brokers)
 	if byValue["1"] == nil {
 		return checkResult{true, "durable mode is off" + scope, ""}
 	}
