@@ -193,7 +193,7 @@ func changesDisk(op vfs.Op) bool { return op != vfs.OpRead && op != vfs.OpOpen &
 // crash is the workload's vfs.FaultRule.
 func (w *journalWorkload) crash(op vfs.Op, name string, _ int) error {
 	if !changesDisk(op) || len(w.models) == 0 || w.failure != nil {
-		return nil
+		return nil //nolint:nilerr // The rule only observes, and keeps its first failure.
 	}
 	if w.points++; w.points%w.stride != 0 {
 		return nil
@@ -271,7 +271,7 @@ func (w *journalWorkload) checkInterruptedReplay(disk *vfs.Mem) error {
 	isLoading := false
 	s, err := w.open(vfs.Faulty(disk, func(op vfs.Op, name string, _ int) error {
 		if !changesDisk(op) || failure != nil || isLoading && !strings.Contains(name, journalMarkerPrefix) {
-			return nil
+			return nil //nolint:nilerr // The rule only observes, and keeps its first failure.
 		}
 		w.counts["crash points in replays"]++
 		for _, unsynced := range []vfs.Unsynced{vfs.KeepAll, vfs.KeepNone, vfs.KeepRandom} {

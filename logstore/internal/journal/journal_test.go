@@ -266,7 +266,7 @@ func FuzzRead(f *testing.F) {
 		withRing := func(ring []byte) []byte {
 			file := make([]byte, pageSize)
 			copy(file, header{testID, testSalt, int64(len(ring))}.encode())
-			return append(file, ring...)
+			return slices.Concat(file, ring)
 		}
 		frame := Frame{buf: append(withHeader(nil), raw...)}
 		for _, file := range [][]byte{raw, withRing(raw), withRing(frame.seal(testSalt, sequence, firstLive))} {
