@@ -63,7 +63,7 @@ func TestMemoryPoolEvictsStalledConnections(t *testing.T) {
 				return handlers.Result{Response: resp}
 			}, func(s *ListenerGroup, _ *connectionQuotas) {
 				s.pools[framePool].limit = 2 * largeBufferBytes
-				s.timeouts.frame = 8 * time.Second
+				s.timeouts.frame = time.Minute // Longer than the deadline of the clients.
 				s.slowReaders.limit = 1 << 30
 			})
 			holders := []net.Conn{h.dial(), h.dial()}

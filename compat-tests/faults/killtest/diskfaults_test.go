@@ -190,7 +190,7 @@ func testFullDisk(t *testing.T, usesJournal bool) {
 	recordSize, fitAfterRestart := 300_000, 0
 	if usesJournal {
 		properties = append(properties, "log.flush.interval.messages=1")
-		recordSize = 40_000 // Small enough for an entry of the journal.
+		recordSize = 15_000 // Small enough for an entry of the journal.
 		fitAfterRestart = 3 // Startup frees the journal's space, at most 1/64 of the disk.
 	}
 	b, err := brokerproc.New(t.TempDir(), properties...)
@@ -207,7 +207,7 @@ func testFullDisk(t *testing.T, usesJournal bool) {
 		if usesJournal {
 			startJournal(t, b, dataDir)
 		}
-		acked, err := produceUntilError(t, b, 0, 0, recordSize, 2000)
+		acked, err := produceUntilError(t, b, 0, 0, recordSize, 5000)
 		require.ErrorIs(t, err, kerr.KafkaStorageError)
 		require.Equal(t, usesJournal, brokerproc.HasJournaled(dataDir, topic+"-0"))
 		require.Greater(t, acked, int64(10))
