@@ -391,7 +391,7 @@ func TestReplayedRecordsSurviveSecondPowerFailure(t *testing.T) {
 // journalDamage changes the journal of a store with three live commits, for the offsets 3 to 5.
 type journalDamage struct {
 	apply func(s *journalStore)
-	// isSilent is set if the damage cannot be told from an interrupted write, or affects nothing that is live.
+	// isSilent is set if the corruption is indistinguishable from a torn write, or affects no live frame.
 	isSilent bool
 	// end is the offset up to which the logs have their records after a power failure.
 	end int64
