@@ -35,6 +35,16 @@ has() { [ "$(k get "$2" -o name | wc -l)" = "$1" ]; }
 expect_pods() { await "$1 pods in $namespace" has "$1" pods; }
 expect_replicas() { [ "$(k get statefulsets -o 'jsonpath={.items[*].spec.replicas}')" = "$1" ] || die "not $1 nodes"; }
 
+# expect_no_drift MANIFESTS [OPTION...] checks that applying the manifests would change nothing. kubectl diff reads
+# each object twice, so it also reports a status that a controller updates in between. A retry does not see that.
+expect_no_drift() {
+  for _ in 1 2 3 4 5; do
+    k diff "${@:2}" -f - <<<"$1" >"$work/diff" && return
+    sleep 2
+  done
+  die "drift in $namespace: $(<"$work/diff")"
+}
+
 # rejects TEXT COMMAND... checks that a command fails, and that its output contains the text.
 rejects() {
   local output
@@ -68,7 +78,7 @@ for security in "" --tls --sasl "--tls --sasl"; do
   done
   expect_pods 7
   # shellcheck disable=SC2086
-  "$minikafka" generate k8s $options $security | k diff -f - || die "drift: generate k8s $options $security"
+  expect_no_drift "$("$minikafka" generate k8s $options $security)"
 done
 rejects "violates PodSecurity" k run unrestricted --image localhost/minikafka
 
@@ -78,7 +88,7 @@ for values in single:1 combined:3 dedicated:6 autoscaled:7; do
   use_namespace "${values%:*}"
   render -f "$chart/ci/$namespace-values.yaml" | apply --dry-run=server || die "rejected: $namespace-values.yaml"
   install -f "$chart/ci/$namespace-values.yaml"
-  render -f "$chart/ci/$namespace-values.yaml" | k diff --server-side -f - || die "drift: $namespace-values.yaml"
+  expect_no_drift "$(render -f "$chart/ci/$namespace-values.yaml")" --server-side
   installed=$(helm get manifest -n "$namespace" "$release")
   install --reuse-values
   [ "$(helm get manifest -n "$namespace" "$release")" = "$installed" ] || die "--reuse-values has changed the objects"

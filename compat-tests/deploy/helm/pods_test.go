@@ -269,11 +269,13 @@ func TestClusterOfPreviousChartGrowsAndRestartsOneBrokerAtATime(t *testing.T) {
 	c.deploy(previous+"/chart.tar.gz",
 		"--set", "external.type=NodePort,external.allowInsecure=true,external.firstNodePort=30130")
 	require.NotContains(t, c.log("-0"), "5L6g3nShT-eMCtK--X86sw", "the image's shared cluster ID")
+	c.requireHealthy(1)
 	c.cli("topic create shop.internal shop.external --partitions 4")
 	clients := c.startClients(nodeIP + ":30130")
 	c.requireNoRestart(func() { c.deploy(chartDir, "--reuse-values") })
 
 	c.deploy(chartDir, "--reuse-values", "--set", "controllers.replicas=3,brokers.replicas=1")
+	c.requireHealthy(3)
 	c.cli("topic alter shop.internal --replication-factor 3")
 	c.cli("topic alter shop.external --replication-factor 3")
 	c.cli("cluster balance --max-disk 100") // The volumes share the disk of the host.
@@ -396,6 +398,7 @@ func TestClusterWithoutPersistenceKeepsReplicatedRecordsAndServesPortForward(t *
 func TestClusterOfOneNodeWithoutPersistenceRestartsEmpty(t *testing.T) {
 	c := newCluster(t, "one-node")
 	c.deploy(chartDir, "--set", "persistence.enabled=false")
+	c.requireHealthy(1) // The pod can be ready before its DNS record exists.
 	c.cli("topic create numbers")
 	c.requireRollingUpdate(func() { c.deploy(chartDir, "--reuse-values", "--set", "log.format=json") })
 	c.requireHealthy(1)
