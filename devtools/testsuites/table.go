@@ -85,8 +85,8 @@ func tierSuites() []suite {
 			`make sim SEED=400000 HOURS="${KILL_ALL_HOURS:-5}" && make sim SEED=1000000 HOURS="${TWO_SITE_HOURS:-5}"`,
 		short: `make sim SEED=1 HOURS=1 && make sim SEED=400002 && make sim SEED=500000 && ` +
 			`make sim SEED=1000000 HOURS=0.5`,
-		// Four hours are the seeds 1 to 12. Only one mutant has a higher likelySeed.
-		release: "HOURS=4 DURABLE_HOURS=2 KILL_ALL_HOURS=2 TWO_SITE_HOURS=2",
+		// Five hours are the seeds 1 to 15, which detect every mutant of this mode.
+		release: "HOURS=5 DURABLE_HOURS=2 KILL_ALL_HOURS=2 TWO_SITE_HOURS=2",
 	}, {
 		name: "sim-mutants", doc: "The simulation detects every mutant", load: cpuBound,
 		full:    `make sim SEED=1 HOURS=0 MUTANT=all`,

@@ -80,7 +80,7 @@ var mutants = []mutant{ //nolint:gochecknoglobals // immutable table
 	{
 		name:       "unclean-election",
 		defect:     "an unclean election happens although the topic disables it",
-		likelySeed: 4,
+		likelySeed: 5,
 		pkg:        "controller/fsm",
 		old:        "i >= 0 && c.election == electUnclean {",
 		new:        "i >= 0 && (c.election == electUnclean || mutantEnabled) {",
@@ -88,7 +88,7 @@ var mutants = []mutant{ //nolint:gochecknoglobals // immutable table
 	{
 		name:       "unclean-elr-member",
 		defect:     "a broker stays in the ELR after an unclean shutdown",
-		likelySeed: 4,
+		likelySeed: 9,
 		pkg:        "controller/fsm",
 		old:        " &&\n\t\t\t!slices.Contains(c.uncleanShutdown, id) {",
 		new:        " && (mutantEnabled || !slices.Contains(c.uncleanShutdown, id)) {",
@@ -132,12 +132,11 @@ var mutants = []mutant{ //nolint:gochecknoglobals // immutable table
 		new:    "\t\tif mutantEnabled {\n\t\t\tend = localEnd\n\t\t}\n\t\treturn min(localEnd, end, log.endOffset)\n",
 	},
 	{
-		name:       "ignore-leader-log-start",
-		defect:     "a follower behind the leader's log start offset does not reset its log",
-		likelySeed: 5,
-		pkg:        "replication",
-		old:        "\tcase leaderStart > log.endOffset:\n",
-		new:        "\tcase leaderStart > log.endOffset && !mutantEnabled:\n",
+		name:   "ignore-leader-log-start",
+		defect: "a follower behind the leader's log start offset does not reset its log",
+		pkg:    "replication",
+		old:    "\tcase leaderStart > log.endOffset:\n",
+		new:    "\tcase leaderStart > log.endOffset && !mutantEnabled:\n",
 	},
 	{
 		name:   "log-start-off-by-one",
@@ -156,7 +155,7 @@ var mutants = []mutant{ //nolint:gochecknoglobals // immutable table
 	{
 		name:       "assume-clean-shutdown",
 		defect:     "a power failure is treated as a clean shutdown",
-		likelySeed: 4,
+		likelySeed: 8,
 		pkg:        "controller/fsm",
 		old:        "req.PreviousBrokerEpoch == old.Epoch\n",
 		new:        "(req.PreviousBrokerEpoch == old.Epoch || mutantEnabled)\n",
@@ -174,7 +173,7 @@ var mutants = []mutant{ //nolint:gochecknoglobals // immutable table
 	{
 		name:       "unflushed-metadata",
 		defect:     "a controller acknowledges metadata that is not flushed",
-		likelySeed: 95,
+		likelySeed: 3,
 		pkg:        "controller",
 		old:        "\tif err := s.log.Flush(); err != nil {",
 		new:        "\tif mutantEnabled {\n\t} else if err := s.log.Flush(); err != nil {",
@@ -191,7 +190,7 @@ var mutants = []mutant{ //nolint:gochecknoglobals // immutable table
 	{
 		name:       "keep-conflicting-entries",
 		defect:     "a controller does not truncate entries that conflict with the leader's",
-		likelySeed: 5,
+		likelySeed: 13,
 		pkg:        "controller",
 		old:        "\tif last, _ := s.LastIndex(); first <= last {",
 		new:        "\tif last, _ := s.LastIndex(); first <= last && mutantEnabled {\n\t\ts.entries = s.entries[:first-s.snapIndex-1]\n\t} else if first <= last {",
@@ -259,6 +258,7 @@ var mutants = []mutant{ //nolint:gochecknoglobals // immutable table
 	{
 		name:       "commit-all-on-startup",
 		defect:     "a restarted controller treats its entire log as committed",
+		likelySeed: 13,
 		pkg:        "controller",
 		old:        "\tif q.isSoleVoter() {\n\t\tcommit",
 		new:        "\tif q.isSoleVoter() || mutantEnabled && q.members.byRaftID(q.id) != nil {\n\t\tcommit",
