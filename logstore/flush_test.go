@@ -62,6 +62,7 @@ func TestRecoveryPointStaysBelowSegmentRolledDuringFlush(t *testing.T) {
 	}
 	require.NoError(t, l.Flush())
 	require.Len(t, l.segments(), 2)
+	require.Zero(t, l.recoveryPoint.Load(), "Apache Kafka would trust the segment's unsynced indexes")
 	require.NoError(t, s.checkpointAll(recoveryPointFile))
 
 	s, err = testStore(t, mem.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepNone}), Options{})

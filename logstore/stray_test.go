@@ -132,6 +132,27 @@ func TestRunOfApacheKafkaDoesNotLookLikeRestore(t *testing.T) {
 	}
 }
 
+// The broker last registered without /a, which is from the run before that one.
+func TestEarlierDiskHasOldLogsOnlyInPlaceOfRegisteredDir(t *testing.T) {
+	for _, isBeside := range []bool{false, true} {
+		mem := vfs.NewMem()
+		s, err := testStore(t, mem, Options{Dirs: []string{"/a"}, ClusterID: "c"})
+		require.NoError(t, err)
+		s.StartIncarnation(UUID{1}, Registration{}, false)
+		require.NoError(t, s.Close(1))
+
+		s, err = testStore(t, mem, Options{Dirs: []string{"/a", "/b"}, ClusterID: "c"})
+		require.NoError(t, err)
+		last := Registration{Incarnation: UUID{2}, Epoch: 7, Dirs: []UUID{{9}}}
+		if isBeside {
+			last.Dirs = []UUID{s.logDirs[1].id}
+		}
+		_, hasOldLogs := s.StartIncarnation(UUID{3}, last, false)
+		require.Equal(t, !isBeside, hasOldLogs)
+		require.NoError(t, s.Close(8))
+	}
+}
+
 // While /a was not mounted, its replica was fetched again into /b.
 func TestRefetchedLogReplacesLogOfReturningDir(t *testing.T) {
 	for name, ranTogether := range map[string]bool{"refetched": false, "copied by hand": true} {

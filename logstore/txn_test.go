@@ -111,7 +111,12 @@ func TestAbortedTransactionsSurviveAPowerFailure(t *testing.T) {
 			s.scheduler.stop()
 		}
 
-		s, err = testStore(t, mem.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepNone}), Options{})
+		crashed := mem.CrashClone(vfs.CrashOptions{Unsynced: vfs.KeepNone})
+		// Mini Kafka would rebuild an empty index, but Apache Kafka trusts it below the recovery point.
+		index, err := crashed.ReadFile(l.segments()[0].filePath(txnIndexSuffix))
+		require.NoError(t, err)
+		require.NotEmpty(t, index, "stopped: %v", stopped)
+		s, err = testStore(t, crashed, Options{})
 		require.NoError(t, err)
 		list, err := s.Log(crashTP).abortedTxns(0, fixedUpperBound(2))
 		require.NoError(t, err)

@@ -117,12 +117,11 @@ var brokerMutants = []mutant{ //nolint:gochecknoglobals // immutable table
 		test:    "TestReplicaElectedWhileItReplacesItsLogRestoresStrayLog",
 	},
 	{
-		breaks:  "a remounted stale disk does not hide newer records",
-		pkg:     "logstore",
-		old:     "hasReturned := !intact && stale && isDirMissing",
-		new:     "hasReturned := !intact && stale && isDirMissing && false",
-		test:    "TestRemountedStaleDiskIsNotElected",
-		testPkg: "broker/integration/cluster",
+		breaks: "a remounted stale disk does not hide newer records",
+		pkg:    "logstore",
+		old:    "hasReturned := !intact && stale && isDirMissing",
+		new:    "hasReturned := !intact && stale && isDirMissing && false",
+		test:   "TestEarlierDiskHasOldLogsOnlyInPlaceOfRegisteredDir",
 	},
 	{
 		breaks: "a corrupt index does not take a log directory offline",
