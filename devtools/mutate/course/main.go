@@ -68,7 +68,7 @@ func (r runner) runStage(s stage) error {
 	}
 	defer func() { _ = os.RemoveAll(tmp) }()
 	pkg := fmt.Sprintf("checks/stage%02d", s.number)
-	c := &checks{binary: filepath.Join(tmp, "checks"), dir: filepath.Join(courseDir, pkg), tmp: tmp}
+	c := &checks{binary: filepath.Join(tmp, "checks"), tmp: tmp}
 	if err := r.sources.BuildTest(pkg, c.binary); err != nil {
 		return err
 	}

@@ -44,8 +44,7 @@ type result struct {
 // checks is the test binary of one stage, with all mutants compiled in.
 type checks struct {
 	binary string
-	dir    string // working directory
-	tmp    string // receives the files that a failed check leaves behind
+	tmp    string // working directory; receives the files that a failed check leaves behind
 
 	tests   []string
 	reached map[int][]string // by mutant ID, the tests in which the mutant changes a value
@@ -60,7 +59,7 @@ func (c *checks) run(timeout time.Duration, tests []string, env ...string) resul
 	defer cancel()
 	//nolint:gosec // built by this command
 	cmd := exec.CommandContext(ctx, c.binary, "-test.failfast", "-test.run", "^("+strings.Join(tests, "|")+")$")
-	cmd.Dir = c.dir
+	cmd.Dir = c.tmp // A mutant that loses the path of its data directory writes to the working directory.
 	cmd.Env = append(append(os.Environ(), "TMPDIR="+c.tmp), env...)
 	cmd.WaitDelay = timeout
 	start := time.Now()
