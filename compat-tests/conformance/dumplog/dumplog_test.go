@@ -424,9 +424,10 @@ func compareAll(t *testing.T, dataDir string, w logOrigin) {
 	c.compare(t, glob(t, meta, "*.log", "*.checkpoint", "*.index", "*.timeindex"), "--cluster-metadata-decoder")
 	c.compare(t, glob(t, dataDir, "__consumer_offsets-*/*.log"), "--offsets-decoder")
 	c.compare(t, glob(t, dataDir, "__transaction_state-*/*.log"), "--transaction-log-decoder")
-	// Only dump-log supports checkpoint and partition.metadata files.
+	// Only dump-log supports checkpoint and partition.metadata files. A killed broker has a leader epoch
+	// checkpoint only for the logs that it has flushed.
 	metadataFiles := append(glob(t, dataDir, "*-checkpoint"),
-		glob(t, dataDir, "compacted-0/leader-epoch-checkpoint", "compacted-0/partition.metadata")...)
+		glob(t, dataDir, "*/leader-epoch-checkpoint", "compacted-0/partition.metadata")...)
 	out, errOut, code := runCommand(t, c.binary, "dump-log", "--files", strings.Join(metadataFiles, ","))
 	require.Zero(t, code, errOut)
 	require.Regexp(t, `topic: compacted partition: 0 offset: \d+\n`, out)
