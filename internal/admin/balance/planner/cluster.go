@@ -77,7 +77,7 @@ type volume struct {
 	deleting        int64
 	hardLimit       int64 // The usage up to which exceptions from the disk limit apply, or 0 if it is unknown.
 	logBytes        int64 // The part of used that replicas and stray logs take.
-	minimumSpace    int64 // The space for logs if grantMinimumSpace has raised limit, or else 0.
+	logSpace        int64 // The part of limit that other files leave to the logs.
 	used            int64 // After all moves and deletions complete.
 	// peak is the usage if all incoming copies complete before any replica is deleted. Checking new
 	// replicas against it keeps the moves of a plan independent.
@@ -230,7 +230,7 @@ func newCluster(s Snapshot, policy Policy) *cluster {
 	}
 	for _, b := range c.brokers {
 		for _, d := range b.dirs {
-			d.grantMinimumSpace()
+			d.setLogSpace()
 		}
 		// Searches sample a window of this list, which should therefore mix the topics.
 		const goldenRatio = 0x9E3779B9
@@ -359,13 +359,13 @@ const (
 	tinyReplicaDivisor = 10_000
 )
 
-// grantMinimumSpace raises the limit of a volume that other files have filled, as is common on a laptop.
-func (v *volume) grantMinimumSpace() {
-	otherBytes := v.used - v.logBytes
-	space := (v.hardLimit - otherBytes) / minimumSpaceDivisor
-	if otherBytes > 0 && otherBytes < v.hardLimit && otherBytes+space > v.limit {
-		v.limit, v.minimumSpace = otherBytes+space, space
+// setLogSpace sets logSpace. It raises the limit of a volume that other files have filled, as is common on a laptop.
+func (v *volume) setLogSpace() {
+	otherBytes := max(v.used-v.logBytes, 0)
+	if otherBytes > 0 && otherBytes < v.hardLimit {
+		v.limit = max(v.limit, otherBytes+(v.hardLimit-otherBytes)/minimumSpaceDivisor)
 	}
+	v.logSpace = max(v.limit-otherBytes, 0)
 }
 
 func newBroker(spec Broker) *broker {

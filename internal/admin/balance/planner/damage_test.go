@@ -107,8 +107,8 @@ func TestFullDirectoryIsRelievedBeforeLoadIsBalanced(t *testing.T) {
 	s.Brokers[0].Dirs[0].UsableBytes = 0
 	plan := Balance(s, Policy{})
 	require.Equal(t, "log directory /a of broker 0 is full", plan.Waiting)
-	require.Len(t, plan.Moves, 24)
-	require.Equal(t, GoalDiskLimit, plan.Moves[23].Goal)
+	require.Len(t, plan.Moves, 22, "200 GB above the limit, and a twentieth of the 400 GB that other files leave")
+	require.Equal(t, GoalDiskLimit, plan.Moves[21].Goal)
 }
 
 func TestInternalTopicIsRaisedOnlyIfEnoughBrokersAcceptReplicas(t *testing.T) {

@@ -1,6 +1,7 @@
 package planner
 
 import (
+	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -186,6 +187,14 @@ func TestRelievedDiskKeepsReplicasWithinItsAllowance(t *testing.T) {
 	s := nearlyFullCluster(2, 500e6, []int32{0}, []int32{0}, []int32{0}, []int32{0})
 	s.Brokers[1].Dirs[0].UsableBytes = 900e9
 	require.Len(t, Balance(s, Policy{Scope: ScopeRepair}).Moves, 2)
+}
+
+// Other files take 78 % of the disk, which leaves 20 GB to the logs.
+func TestReliefMarginExcludesOtherFiles(t *testing.T) {
+	s := nearlyFullCluster(2, 500e6, slices.Repeat([][]int32{{0}}, 44)...)
+	s.Brokers[0].Dirs[0].UsableBytes = 198e9
+	s.Brokers[1].Dirs[0].UsableBytes = 900e9
+	require.Len(t, Balance(s, Policy{Scope: ScopeRepair}).Moves, 6)
 }
 
 func TestRepairPlacesTinyReplicasAboveDiskLimit(t *testing.T) {

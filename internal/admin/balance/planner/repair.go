@@ -326,7 +326,7 @@ func (c *cluster) relieveDir(b *broker, d *logDir) {
 	reason := fmt.Sprintf("log directory %s of broker %d is above the disk limit of %g%%",
 		d.Path, b.ID, c.policy.MaxDiskPercent)
 	// On a disk that other files fill, a margin of the whole limit would exceed the size of all logs.
-	goal := d.limit - int64(float64(cmp.Or(d.minimumSpace, d.limit))*tolerance/2)
+	goal := d.limit - int64(float64(d.logSpace)*tolerance/2)
 	candidates := slices.DeleteFunc(slices.Clone(b.partitions), func(p *partition) bool {
 		return !p.isMovable() || p.Bytes == 0 || p.replicas[indexOf(p.replicas, b)].dir != d
 	})
