@@ -424,10 +424,13 @@ func compareAll(t *testing.T, dataDir string, w logOrigin) {
 	c.compare(t, glob(t, meta, "*.log", "*.checkpoint", "*.index", "*.timeindex"), "--cluster-metadata-decoder")
 	c.compare(t, glob(t, dataDir, "__consumer_offsets-*/*.log"), "--offsets-decoder")
 	c.compare(t, glob(t, dataDir, "__transaction_state-*/*.log"), "--transaction-log-decoder")
-	// Only dump-log supports checkpoint and partition.metadata files. A killed broker has a leader epoch
-	// checkpoint only for the logs that it has flushed.
+	epochs := "compacted-0/leader-epoch-checkpoint"
+	if w == originKilledMiniKafka {
+		epochs = "*/leader-epoch-checkpoint" // Only the logs that were flushed have the file.
+	}
+	// Only dump-log supports checkpoint and partition.metadata files.
 	metadataFiles := append(glob(t, dataDir, "*-checkpoint"),
-		glob(t, dataDir, "*/leader-epoch-checkpoint", "compacted-0/partition.metadata")...)
+		glob(t, dataDir, epochs, "compacted-0/partition.metadata")...)
 	out, errOut, code := runCommand(t, c.binary, "dump-log", "--files", strings.Join(metadataFiles, ","))
 	require.Zero(t, code, errOut)
 	require.Regexp(t, `topic: compacted partition: 0 offset: \d+\n`, out)
