@@ -154,8 +154,11 @@ func (c *Cluster) ResolveOffsets(
 	return offsets, err
 }
 
-// SeekOffsets sets every entry of offsets (keyed by partition) to position, which is "oldest",
-// "newest", an offset, a negative distance from the high watermark, or an RFC 3339 timestamp. Other
+// IsEndPosition reports whether a position of SeekOffsets is the end of a partition.
+func IsEndPosition(position string) bool { return position == "newest" || position == "latest" }
+
+// SeekOffsets sets every entry of offsets (keyed by partition) to position, which is "oldest" or "earliest",
+// "newest" or "latest", an offset, a negative distance from the high watermark, or an RFC 3339 timestamp. Other
 // values return ErrInvalidArgument. Partitions whose timestamp lookup fails are removed from the
 // map. The resulting offsets can be out of range; pass them to ClampOffsets before fetching.
 func (c *Cluster) SeekOffsets(
@@ -163,9 +166,9 @@ func (c *Cluster) SeekOffsets(
 ) error {
 	target, parseErr := strconv.ParseInt(position, 10, 64)
 	switch {
-	case position == "newest":
+	case IsEndPosition(position):
 		target = math.MaxInt64
-	case position == "oldest":
+	case position == "oldest" || position == "earliest":
 		target = 0
 	case parseErr != nil:
 		return c.seekToTimestamp(ctx, topic, offsets, position)

@@ -55,9 +55,11 @@ func (b *bytesInput) UnmarshalJSON(text []byte) error {
 		*b = bytesInput{true, binary.Base64}
 		return nil
 	}
-	err := json.Unmarshal(text, &s)
+	if json.Unmarshal(text, &s) != nil {
+		return fmt.Errorf(`%.40s is not a string, null or {"base64":"..."}; send JSON as a quoted string`, text)
+	}
 	*b = bytesInput{true, []byte(s)}
-	return err
+	return nil
 }
 
 // headersInput is a list of {"name":...,"value":...}, or an object, whose members are sorted by name.

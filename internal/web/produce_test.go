@@ -66,7 +66,7 @@ func TestResendKeepsBytesThatWereNotEdited(t *testing.T) {
 		{`{"source":{"topic":"from","offset":0}}`, `404 {"error":"from-0 has no readable record at offset 0"}`},
 		{`{"source":{"topic":"from","partition":1}}`, `404 {"error":"from-1 has no readable record`},
 		{`{"source":{"topic":"none"}}`, `404 {"error":"topic \"none\" does not exist"}`},
-		{`{"value":{"hex":"00"}}`, `400 {"error":"invalid request body`},
+		{`{"value":{"hex":"00"}}`, `400 {"error":"invalid request body: {\"hex\":\"00\"} is not a string`},
 		{`{"headers":[{"key":"a"}]}`, `400 {"error":"invalid request body`},
 		{`{"source":{"topic":"from","offset":2},"value":"1","valueSchema":{}}`, `value: the original has no schema`},
 	} {

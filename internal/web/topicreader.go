@@ -182,7 +182,7 @@ func (r *topicReader) initCursor(ctx context.Context, q url.Values) error {
 		r.offsets[p] = 0
 	}
 	from := cmp.Or(q.Get("from"), "newest")
-	r.reverse = from == "newest"
+	r.reverse = admin.IsEndPosition(from)
 	err := r.SeekOffsets(ctx, r.topic, r.offsets, from)
 	for p := range partitions {
 		if _, ok := r.offsets[p]; !ok { // The timestamp lookup failed.

@@ -335,6 +335,8 @@ func TestOutOfRangeStartOffsetsAreClamped(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, []string{"0:1", "0:2"}, s.readAllPages("/api/v1/topics/t/messages?from=0"))
 	require.Equal(t, []string{"0:2", "0:1"}, s.readAllPages("/api/v1/topics/t/messages?from=newest&limit=1"))
+	require.Equal(t, []string{"0:1", "0:2"}, s.readAllPages("/api/v1/topics/t/messages?from=earliest"))
+	require.Equal(t, []string{"0:2", "0:1"}, s.readAllPages("/api/v1/topics/t/messages?from=latest"))
 	require.Empty(t, s.readAllPages("/api/v1/topics/t/messages?from=99"))
 	require.Equal(t, []string{"0:2"}, s.readAllPages("/api/v1/topics/t/messages?from=-1"))
 	require.Equal(t, []string{"0:1", "0:2"}, s.readAllPages("/api/v1/topics/t/messages?from=-99"))
