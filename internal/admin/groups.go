@@ -287,15 +287,15 @@ func (c *Cluster) DeleteInactiveGroup(ctx context.Context, name string) (err err
 	}
 	if errors.Is(err, kerr.NonEmptyGroup) {
 		if g, err := c.Group(ctx, name); err == nil && len(g.Disconnected) > 0 && IsApplicationGroup(name) {
-			return disconnectedMembersError(g)
+			return DisconnectedMembersError(g)
 		}
 		return Errorf(ErrRejected, "group %s has active members; stop them first (see minikafka group show %[1]s)", name)
 	}
 	return err
 }
 
-// disconnectedMembersError rejects a change that needs g to be empty.
-func disconnectedMembersError(g *GroupDetail) error {
+// DisconnectedMembersError rejects a change that needs g to be empty.
+func DisconnectedMembersError(g *GroupDetail) error {
 	return Errorf(ErrRejected, "group %s has disconnected members; wait for their sessions to expire, or run: %s",
 		g.Name, removeMemberCommand(g, "--disconnected"))
 }

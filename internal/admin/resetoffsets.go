@@ -111,7 +111,7 @@ func (c *Cluster) findGroupToReset(ctx context.Context, name string, reset Offse
 	case err != nil:
 		return nil, err
 	case len(g.Disconnected) > 0 && IsApplicationGroup(name):
-		return nil, disconnectedMembersError(g)
+		return nil, DisconnectedMembersError(g)
 	case len(g.Members) > 0:
 		return nil, Errorf(ErrRejected, "group %s has %d active member(s); stop them before resetting offsets",
 			g.Name, len(g.Members))

@@ -184,7 +184,7 @@ var coarseDurationPattern = regexp.MustCompile(`\b(log\.[a-z.]+)\.(?:hours|minut
 func brokerConfigRemedy(err error) string {
 	switch text := err.Error(); {
 	case strings.Contains(text, "while ELR is enabled"):
-		return "\nSet a cluster-wide value instead, such as the default: minikafka config set min.insync.replicas=1"
+		return "\nSet a cluster-wide value instead: minikafka config set min.insync.replicas=N"
 	case strings.Contains(text, "Cannot update these configs dynamically"):
 		if match := coarseDurationPattern.FindStringSubmatch(text); match != nil {
 			return "\nSet " + match[1] + ".ms instead, which accepts values such as 1h"

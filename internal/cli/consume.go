@@ -369,6 +369,9 @@ func (c *consumeCmd) seekToCommitted() error {
 	if g.Type == admin.ShareGroupType {
 		return fmt.Errorf("%s is a share group; use --share-group or another name", c.group)
 	}
+	if len(g.Members) > 0 && len(g.Disconnected) >= len(g.Members) {
+		return admin.DisconnectedMembersError(g)
+	}
 	if len(g.Members) > 0 {
 		return fmt.Errorf("group %s already has %s; join it with --follow or stop the other consumers",
 			c.group, pluralize(len(g.Members), "member"))

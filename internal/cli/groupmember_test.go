@@ -86,6 +86,9 @@ func TestDisconnectedMemberIsDiagnosedAndRemoved(t *testing.T) {
 		require.Regexp(t, `^Would remove member app-`, s.runLine(command+" --dry-run"))
 		require.Contains(t, s.runLine("group reset --to earliest "+group), command)
 		require.Contains(t, s.runLine("group delete "+group), command+"\n")
+		if group != "share" {
+			require.Contains(t, s.runLine("consume orders --group "+group), command+"\n")
+		}
 		require.Regexp(t, `^Removed member app-\S+ \(client app on 127.0.0.1\).\n$`, s.runLine(command))
 		require.Contains(t, s.runLine("group show "+group), "is Empty: 0 members")
 	}

@@ -84,6 +84,13 @@ func (f writerFunc) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
+func TestProduceExplainsMissingKey(t *testing.T) {
+	t.Parallel()
+	s := startBrokerAndCLI(t)
+	s.runLine("topic create prices -c cleanup.policy=compact")
+	require.Contains(t, s.runLine("produce prices tea"), "the topic is compacted, so every record needs a key")
+}
+
 // The test also detects a change of the franz-go log message that retryReporter parses.
 func TestProduceNamesTheErrorThatItRetries(t *testing.T) {
 	t.Parallel()

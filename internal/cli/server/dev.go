@@ -89,7 +89,8 @@ func withDevMode(cmd *cobra.Command, version string) *cobra.Command {
 		}
 		own.VisitAll(func(f *pflag.Flag) {
 			if f.Changed {
-				err = fmt.Errorf("--%s cannot be combined with --config or a configured quorum; remove one", f.Name)
+				err = fmt.Errorf("--%s cannot be combined with --config or a configured quorum; "+
+					"remove it, or set the configs of a single node with --override NAME=VALUE", f.Name)
 			}
 		})
 		if err != nil {
