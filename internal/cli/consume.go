@@ -369,7 +369,8 @@ func (c *consumeCmd) seekToCommitted() error {
 	if g.Type == admin.ShareGroupType {
 		return fmt.Errorf("%s is a share group; use --share-group or another name", c.group)
 	}
-	if len(g.Members) > 0 && len(g.Disconnected) >= len(g.Members) {
+	isConnected := func(m admin.Member) bool { return !g.IsDisconnected(m.ID) }
+	if len(g.Members) > 0 && !slices.ContainsFunc(g.Members, isConnected) {
 		return admin.DisconnectedMembersError(g)
 	}
 	if len(g.Members) > 0 {

@@ -90,7 +90,8 @@ func withDevMode(cmd *cobra.Command, version string) *cobra.Command {
 		own.VisitAll(func(f *pflag.Flag) {
 			if f.Changed {
 				err = fmt.Errorf("--%s cannot be combined with --config or a configured quorum; "+
-					"remove it, or set the configs of a single node with --override NAME=VALUE", f.Name)
+					"remove --%[1]s, or remove the file and the quorum and set configs with --override NAME=VALUE",
+					f.Name)
 			}
 		})
 		if err != nil {
