@@ -4,7 +4,9 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"encoding/base64"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -51,9 +53,13 @@ type bytesInput struct {
 func (b *bytesInput) UnmarshalJSON(text []byte) error {
 	var s string
 	var binary struct{ Base64 []byte }
-	if json.Unmarshal(text, &binary) == nil && (binary.Base64 != nil || string(text) == "null") {
+	err := json.Unmarshal(text, &binary)
+	if err == nil && (binary.Base64 != nil || string(text) == "null") {
 		*b = bytesInput{true, binary.Base64}
 		return nil
+	}
+	if errors.As(err, new(base64.CorruptInputError)) {
+		return fmt.Errorf("%.40s: %w; use the standard alphabet and padding", text, err)
 	}
 	if json.Unmarshal(text, &s) != nil {
 		return fmt.Errorf(`%.40s is not a string, null or {"base64":"..."}; send JSON as a quoted string`, text)

@@ -67,6 +67,7 @@ func TestResendKeepsBytesThatWereNotEdited(t *testing.T) {
 		{`{"source":{"topic":"from","partition":1}}`, `404 {"error":"from-1 has no readable record`},
 		{`{"source":{"topic":"none"}}`, `404 {"error":"topic \"none\" does not exist"}`},
 		{`{"value":{"hex":"00"}}`, `400 {"error":"invalid request body: {\"hex\":\"00\"} is not a string`},
+		{`{"value":{"base64":"AP8"}}`, `illegal base64 data at input byte 0; use the standard alphabet and padding`},
 		{`{"headers":[{"key":"a"}]}`, `400 {"error":"invalid request body`},
 		{`{"source":{"topic":"from","offset":2},"value":"1","valueSchema":{}}`, `value: the original has no schema`},
 	} {
