@@ -134,7 +134,7 @@ func TestRunOfApacheKafkaDoesNotLookLikeRestore(t *testing.T) {
 
 // The broker last registered without /a, which is from the run before that one.
 func TestEarlierDiskHasOldLogsOnlyInPlaceOfRegisteredDir(t *testing.T) {
-	for _, isBeside := range []bool{false, true} {
+	for _, keepsRegisteredDir := range []bool{false, true} {
 		mem := vfs.NewMem()
 		s, err := testStore(t, mem, Options{Dirs: []string{"/a"}, ClusterID: "c"})
 		require.NoError(t, err)
@@ -144,11 +144,11 @@ func TestEarlierDiskHasOldLogsOnlyInPlaceOfRegisteredDir(t *testing.T) {
 		s, err = testStore(t, mem, Options{Dirs: []string{"/a", "/b"}, ClusterID: "c"})
 		require.NoError(t, err)
 		last := Registration{Incarnation: UUID{2}, Epoch: 7, Dirs: []UUID{{9}}}
-		if isBeside {
+		if keepsRegisteredDir {
 			last.Dirs = []UUID{s.logDirs[1].id}
 		}
 		_, hasOldLogs := s.StartIncarnation(UUID{3}, last, false)
-		require.Equal(t, !isBeside, hasOldLogs)
+		require.Equal(t, !keepsRegisteredDir, hasOldLogs)
 		require.NoError(t, s.Close(8))
 	}
 }

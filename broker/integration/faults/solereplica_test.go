@@ -226,8 +226,8 @@ func TestCoordinatorsContinueAfterLoss(t *testing.T) {
 }
 
 func TestEarlierDiskIsServedAgain(t *testing.T) {
-	for _, isBeside := range []bool{false, true} {
-		t.Run(fmt.Sprint("beside=", isBeside), func(t *testing.T) {
+	for _, keepsNewDir := range []bool{false, true} {
+		t.Run(fmt.Sprint("keepsNewDir=", keepsNewDir), func(t *testing.T) {
 			testtier.Slow(t)
 			t.Parallel()
 			const first = "log.dirs=/a metadata.log.dir=/m"
@@ -240,7 +240,7 @@ func TestEarlierDiskIsServedAgain(t *testing.T) {
 			require.NoError(t, b.Stop(t.Context()))
 
 			then, reportDir := first, "/a"
-			if isBeside {
+			if keepsNewDir {
 				then, reportDir = "log.dirs=/new,/a metadata.log.dir=/m", "/new"
 			}
 			for range 2 {
