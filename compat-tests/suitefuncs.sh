@@ -39,6 +39,7 @@ trap cleanup EXIT
 need_binary() { [ "$MINIKAFKA_TEST_BINARY" != "$PWD/bin/minikafka" ] || GOGC=400 make "${SUITE_BUILD:-build}"; }
 need_cc() { need cc --version -- gcc; }
 need_kcat() { need command -v kcat -- kcat; }
+need_rdkafka() { need_cc && need dpkg --status librdkafka-dev -- librdkafka-dev; }
 need_promtool() { need command -v promtool -- prometheus; }
 need_browser() { need command -v npm -- npm && need command -v chromium -- chromium; }
 need_langs() { compat-tests/clients/langs/setup; }

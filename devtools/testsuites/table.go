@@ -405,7 +405,7 @@ func kafkaSuites() []suite {
 		full:  mixed + `-run Migration`,
 		short: mixed + `-run TestClusterMigrationFromApacheKafka`,
 	}, {
-		name: "bench-smoke", doc: "Every row of the performance page runs, with tiny sizes", needs: "kafka root",
+		name: "bench-smoke", doc: "Every row of the performance page runs, with tiny sizes", needs: "kafka rdkafka root",
 		load: cpuBound,
 		full: `bench/run smoke`,
 		short: `GOFLAGS=$development_goflags bench/run smoke ` +
@@ -596,7 +596,7 @@ func productSuites() []suite {
 		full:    `with_kubernetes with_helm ` + chart + inSandbox + `-run TestCluster -parallel 4`,
 		notInCI: largeDownloads,
 	}, {
-		name: "testcontainers", doc: "The image with Testcontainers and Compose",
+		name: "testcontainers", doc: "The image with Testcontainers and Compose", needs: "kafka kcat podman root",
 		full:    `compat-tests/deploy/testcontainers/run "${args[@]}"`,
 		notInCI: largeDownloads,
 	}, {

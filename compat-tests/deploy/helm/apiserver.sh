@@ -78,7 +78,8 @@ for security in "" --tls --sasl "--tls --sasl"; do
   done
   expect_pods 7
   # shellcheck disable=SC2086
-  expect_no_drift "$("$minikafka" generate k8s $options $security)"
+  manifest=$("$minikafka" generate k8s $options $security)
+  expect_no_drift "$manifest"
 done
 rejects "violates PodSecurity" k run unrestricted --image localhost/minikafka
 
@@ -88,7 +89,8 @@ for values in single:1 combined:3 dedicated:6 autoscaled:7; do
   use_namespace "${values%:*}"
   render -f "$chart/ci/$namespace-values.yaml" | apply --dry-run=server || die "rejected: $namespace-values.yaml"
   install -f "$chart/ci/$namespace-values.yaml"
-  expect_no_drift "$(render -f "$chart/ci/$namespace-values.yaml")" --server-side
+  manifest=$(render -f "$chart/ci/$namespace-values.yaml")
+  expect_no_drift "$manifest" --server-side
   installed=$(helm get manifest -n "$namespace" "$release")
   install --reuse-values
   [ "$(helm get manifest -n "$namespace" "$release")" = "$installed" ] || die "--reuse-values has changed the objects"
