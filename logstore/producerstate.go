@@ -445,7 +445,14 @@ func (u *unstableTxns) firstUnstableOffset(highWatermark int64) int64 {
 
 // onHighWatermark prunes completed transactions whose marker is below offset.
 func (s *producerState) onHighWatermark(offset int64) {
-	s.unreplicated = s.unreplicated[searchMarker(s.unreplicated, offset):]
+	pruned := searchMarker(s.unreplicated, offset)
+	s.unreplicated = s.unreplicated[pruned:]
+	// A replay accumulates every transaction since the last snapshot, and a subslice would retain all of them.
+	// Fewer are copied than were pruned, so the total cost is linear.
+	const maxRetained = 64
+	if pruned > max(maxRetained, len(s.unreplicated)) {
+		s.unreplicated = slices.Clone(s.unreplicated)
+	}
 }
 
 // removeExpired removes producers that have been idle for producer.id.expiration.ms and have no

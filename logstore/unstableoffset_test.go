@@ -5,6 +5,7 @@ import (
 	"runtime"
 	"testing"
 	"time"
+	"weak"
 
 	"github.com/stretchr/testify/require"
 
@@ -96,4 +97,22 @@ func TestUnreplicatedTransactionsAllocateLinearly(t *testing.T) {
 		return after.TotalAlloc - before.TotalAlloc
 	}
 	require.Less(t, allocated(10_000), 20*allocated(1000), "allocations must grow linearly with the transaction count")
+}
+
+// A replay after a truncation or a kill accumulates every transaction since the last producer snapshot.
+func TestHighWatermarkFreesReplayedTransactions(t *testing.T) {
+	for _, remaining := range []int{0, 3} {
+		x := &txnModel{t: t, state: newProducerState(time.Hour)}
+		for range 1000 {
+			x.begin(1)
+			x.commit(1)
+		}
+		replayed := weak.Make(&x.state.unreplicated[0])
+		highWatermark := x.next - 2*int64(remaining)
+		x.state.onHighWatermark(highWatermark)
+		runtime.GC()
+		require.Nil(t, replayed.Value(), "%d transactions remain", remaining)
+		require.Len(t, x.state.unreplicated, remaining)
+		require.Equal(t, x.firstUnstable(highWatermark), x.state.unstableTxns().firstUnstableOffset(highWatermark))
+	}
 }
