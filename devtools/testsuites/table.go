@@ -405,8 +405,8 @@ func kafkaSuites() []suite {
 		full:  mixed + `-run Migration`,
 		short: mixed + `-run TestClusterMigrationFromApacheKafka`,
 	}, {
-		name: "bench-smoke", doc: "Every row of the performance page runs, with tiny sizes", needs: "kafka rdkafka root",
-		load: cpuBound,
+		name: "bench-smoke", doc: "Every row of the performance page runs, with tiny sizes",
+		needs: "kafka rdkafka root", load: cpuBound,
 		full: `bench/run smoke`,
 		short: `GOFLAGS=$development_goflags bench/run smoke ` +
 			`-targets minikafka -workloads '^builds/|/1 partition|^latency/10000 records/s$'`,
