@@ -67,7 +67,9 @@ func TestReadFileReturnsContentsOfAnySize(t *testing.T) {
 
 // os.ReadFile allocates an os.File, for which it also makes the additional system calls.
 func TestReadFileOfSmallFileAllocatesOnlyNameAndResult(t *testing.T) {
-	testtier.NoRace(t)
+	if testtier.RaceEnabled {
+		t.Skip("the race detector adds an allocation")
+	}
 	name := filepath.Join(t.TempDir(), "a")
 	require.NoError(t, os.WriteFile(name, []byte("hello"), 0o600))
 	require.LessOrEqual(t, testing.AllocsPerRun(10, func() { _, _ = readFile(name) }), 2.0)
