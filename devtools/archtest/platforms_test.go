@@ -66,7 +66,8 @@ func (c *platformChecker) check(t *testing.T, dir, goos string) (problems []stri
 		t.Context(), "go", "list", "-deps", "-test", "-json=ImportPath,Dir,GoFiles,ImportMap,ForTest,Module", "./...",
 	)
 	cmd.Dir, cmd.Stderr = dir, t.Output()
-	cmd.Env = append(os.Environ(), "GOOS="+goos, "GOARCH=amd64", "CGO_ENABLED=0")
+	// The Makefile's per-package compiler flags would make go list ten times slower.
+	cmd.Env = append(os.Environ(), "GOOS="+goos, "GOARCH=amd64", "CGO_ENABLED=0", "GOFLAGS=-buildvcs=false")
 	out, err := cmd.Output()
 	require.NoError(t, err)
 	checked := map[string]*types.Package{"unsafe": types.Unsafe}
