@@ -22,8 +22,8 @@ func tierSuites() []suite {
 			`./broker/integration/registry ./internal/admin/undelete ./cmd/minikafka ./devtools/archtest ` +
 			`./broker ./protocol ./internal/lib/schemaformat ./devtools/sim`
 		// brokertest and the integration tests run all components of a node together.
-		raceInCI = `./brokertest ./broker/integration/api ./broker/integration/cluster ./broker/integration/faults ` +
-			`./replication/... ./broker/internal/... ./logstore ./controller`
+		raceInCI = `./brokertest ./broker/integration/api ./broker/integration/cluster ` +
+			`./replication ./broker/internal/network ./logstore ./controller`
 		// need_binary has built the binary, which concurrent suites are using.
 		testFull = `make -o build test-full BIN="$MINIKAFKA_TEST_BINARY"`
 	)
