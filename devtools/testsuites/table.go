@@ -165,8 +165,8 @@ func chaosSuites() []suite {
 		needs: "kafka cc",
 		full: `with_matrix_journal storage-matrix-kafka ` + comparedMatrix + `-tags kafka -run TestRecordApacheKafka` +
 			everyNthCell + ` -parallel 12 -matrix.cells "${CELLS:-.}"`,
-		notInCI: validatesTests,
-		release: enduranceOnly,
+		// It rewrites a tracked file, which would end an endurance run.
+		notInCI: developmentTool,
 		// An overloaded Kafka would be recorded as unavailable.
 		assertsRates: true,
 	}, {
