@@ -95,6 +95,16 @@ func (c *cluster) requireHealthy(voters int) {
 	require.Len(c.t, health.Voters, voters)
 }
 
+// awaitOnlyProblem waits until health reports a problem with the code, and no other.
+func (c *cluster) awaitOnlyProblem(code string) {
+	await(c.t, "health to report only "+code, func() bool {
+		// The command exits with status 1 when it reports a problem.
+		out, _ := c.command(c.inPod("-0", "minikafka cluster health -o json")...).Output()
+		var health struct{ Problems []struct{ Code string } }
+		return json.Unmarshal(out, &health) == nil && len(health.Problems) == 1 && health.Problems[0].Code == code
+	})
+}
+
 // numbers returns the lines from 1 to 100.
 func numbers(t *testing.T) string { return run(t, "seq", "100") }
 
@@ -275,7 +285,8 @@ func TestClusterOfPreviousChartGrowsAndRestartsOneBrokerAtATime(t *testing.T) {
 	c.requireNoRestart(func() { c.deploy(chartDir, "--reuse-values") })
 
 	c.deploy(chartDir, "--reuse-values", "--set", "controllers.replicas=3,brokers.replicas=1")
-	c.requireHealthy(3)
+	// The new pods can be ready before their DNS records exist. The offsets topic still has one replica.
+	c.awaitOnlyProblem("too_few_replicas")
 	c.cli("topic alter shop.internal --replication-factor 3")
 	c.cli("topic alter shop.external --replication-factor 3")
 	c.cli("cluster balance --max-disk 100") // The volumes share the disk of the host.
