@@ -199,10 +199,10 @@ func (r *replica) stepMessage(m *raftpb.Message) error {
 		r.hasWithheldVote = true
 		return nil
 	}
-	r.quorum.resetProgressIfRolledBack(m)
 	if err := r.quorum.node.Step(m); err != nil {
 		r.o.Logger.Debug("raft rejected a peer message", "error", err)
 	}
+	r.quorum.resetProgressIfRolledBack(m)
 	// Persist the raft state after each message, because the next message may change the epoch.
 	return r.processReady()
 }

@@ -179,8 +179,12 @@ const phantomRaftID = 1 << 63
 //     leader alone would be a majority. A phantom voter with Match 0 is therefore added first and
 //     removed last. The number of voters never falls, and no Match rises.
 //
-// It must run before raft steps m. A recovering peer accepts entries only after the response to m,
-// so the leader then probes its log from a progress that is already reset.
+// It must run after raft steps m, and before raft's output is sent:
+//
+//   - Raft confirms the request with heartbeats. They must carry the commit index from before the reset,
+//     because detectRollback has no other evidence if the peer learned of the leader from an append.
+//   - A recovering peer accepts entries only after the response to m, so the leader then probes its
+//     log from a progress that is already reset.
 //
 // A needless reset, for example by a delayed request, costs only a probe: the commit index never
 // decreases, and the peer's next acknowledgment restores Match.

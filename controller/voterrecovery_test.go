@@ -113,30 +113,38 @@ func TestVoterRegainsVoteAfterDiskLoss(t *testing.T) {
 // Only the leader and the rolled-back voter had the last change. Neither a restart nor the loss of
 // the leader may let that voter elect the third.
 func TestRolledBackVoterDoesNotVoteBeforeCatchingUp(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		n := newTestNetwork(t, time.Millisecond)
-		leader, followers := n.waitForLeader(n.startQuorum(staticQuorumConfig("prod")), time.Second)
-		restored, lagging := followers[0], followers[1]
-		backup := restored.copyDisk()
-		lagging.kill()
-		time.Sleep(100 * time.Millisecond)
-		require.NoError(t, leader.commitMarker("acknowledged"))
-		restored = n.restart(restored, backup)
-		time.Sleep(time.Second)
-		require.Error(t, leader.commitMarker("unconfirmed"), "the voter cannot know that this leader is current")
+	// The delay before the next change decides which of the leader's messages the voter receives first.
+	for name, delay := range map[string]time.Duration{
+		"heartbeat first": time.Second,
+		"append first":    20 * time.Millisecond,
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				n := newTestNetwork(t, time.Millisecond)
+				leader, followers := n.waitForLeader(n.startQuorum(staticQuorumConfig("prod")), time.Second)
+				restored, lagging := followers[0], followers[1]
+				backup := restored.copyDisk()
+				lagging.kill()
+				time.Sleep(100 * time.Millisecond)
+				require.NoError(t, leader.commitMarker("acknowledged"))
+				restored = n.restart(restored, backup)
+				time.Sleep(delay)
+				require.Error(t, leader.commitMarker("unconfirmed"), "the voter cannot know that this leader is current")
 
-		leader.kill()
-		restored, lagging = n.restart(restored, restored.copyDisk()), n.restart(lagging, lagging.copyDisk())
-		time.Sleep(30 * time.Second)
-		for _, h := range []*testHost{restored, lagging} {
-			require.False(t, h.controller.Load().localHandshake().HasLeader)
-		}
-		leader = n.restart(leader, leader.copyDisk())
-		for _, h := range []*testHost{leader, restored, lagging} {
-			require.NoError(t, h.waitOpen())
-			require.True(t, h.hasMarker("acknowledged"))
-		}
-	})
+				leader.kill()
+				restored, lagging = n.restart(restored, restored.copyDisk()), n.restart(lagging, lagging.copyDisk())
+				time.Sleep(30 * time.Second)
+				for _, h := range []*testHost{restored, lagging} {
+					require.False(t, h.controller.Load().localHandshake().HasLeader)
+				}
+				leader = n.restart(leader, leader.copyDisk())
+				for _, h := range []*testHost{leader, restored, lagging} {
+					require.NoError(t, h.waitOpen())
+					require.True(t, h.hasMarker("acknowledged"))
+				}
+			})
+		})
+	}
 }
 
 // startGrownQuorum starts a standalone voter that two others join. It also returns a copy of the
