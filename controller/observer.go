@@ -209,12 +209,12 @@ func (ob *Observer) run(ctx context.Context) {
 	default:
 	}
 	ob.err = errors.Join(cause, closeErr)
-	close(ob.stopped)
 	if cause != nil {
 		ob.o.Logger.Error("metadata log replication failed permanently", "error", cause)
-		if ob.o.Fatal != nil {
-			ob.o.Fatal(cause)
-		}
+	}
+	close(ob.stopped)
+	if cause != nil && ob.o.Fatal != nil {
+		ob.o.Fatal(cause)
 	}
 }
 
