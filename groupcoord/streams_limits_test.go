@@ -109,6 +109,7 @@ func FuzzStreamsHeartbeat(f *testing.F) {
 func liveHeapBytes() int {
 	var stats runtime.MemStats
 	runtime.GC()
+	runtime.GC() // The objects in a sync.Pool survive one collection.
 	runtime.ReadMemStats(&stats)
 	return int(stats.HeapAlloc)
 }
