@@ -17,6 +17,13 @@ var quorumMutants = []mutant{ //nolint:gochecknoglobals // immutable table
 		test:   "TestRolledBackVoterDoesNotVoteBeforeCatchingUp",
 	},
 	{
+		breaks: "a restored voter detects the rollback if an append arrives before a heartbeat",
+		pkg:    "controller",
+		old:    "r.hasWithheldVote = true\n\t\treturn nil\n\t}\n",
+		new:    "r.hasWithheldVote = true\n\t\treturn nil\n\t}\n\tr.quorum.resetProgressIfRolledBack(m)\n",
+		test:   "TestRolledBackVoterDoesNotVoteBeforeCatchingUp",
+	},
+	{
 		breaks:  "a pending write does not block controller shutdown",
 		pkg:     "controller",
 		old:     "c.loader.applied.expireWrites(math.MaxInt64)",
