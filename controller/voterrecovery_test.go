@@ -129,7 +129,8 @@ func TestRolledBackVoterDoesNotVoteBeforeCatchingUp(t *testing.T) {
 				require.NoError(t, leader.commitMarker("acknowledged"))
 				restored = n.restart(restored, backup)
 				time.Sleep(delay)
-				require.Error(t, leader.commitMarker("unconfirmed"), "the voter cannot know that this leader is current")
+				err := leader.commitMarker("unconfirmed")
+				require.Error(t, err, "the voter cannot know that this leader is current")
 
 				leader.kill()
 				restored, lagging = n.restart(restored, restored.copyDisk()), n.restart(lagging, lagging.copyDisk())
