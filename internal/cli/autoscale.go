@@ -74,7 +74,7 @@ interrupted. A broker is always drained before it is removed. See docs/operation
 			return err
 		}
 		if c.dryRun {
-			return c.printDemand(s)
+			return cmp.Or(c.printDemand(s), s.requireEveryBroker())
 		}
 		return c.run(s)
 	})
@@ -183,6 +183,5 @@ func (c *autoscaleCmd) run(s *session) error {
 	if err := scaler.Run(ctx, env); ctx.Err() == nil {
 		return err
 	}
-	s.unreachable.Store(nil)
 	return nil
 }

@@ -188,7 +188,7 @@ func (s *session) showPlan(result planResult, path string) error {
 			return &exitError{exitFailure, err}
 		}
 	}
-	return s.printResult(result, func() {
+	err := s.printResult(result, func() {
 		s.printPlan(result, true)
 		switch {
 		case path == "":
@@ -201,6 +201,7 @@ func (s *session) showPlan(result planResult, path string) error {
 				path)
 		}
 	})
+	return cmp.Or(err, s.requireEveryBroker())
 }
 
 func registerPlanFile(flags *pflag.FlagSet, path *string) {
@@ -226,7 +227,6 @@ func (c *balanceCmd) runWatch(ctx context.Context, s *session, b *balance.Balanc
 	env.Logger.Info("waiting for the balancer's lock", "lock", balance.LockName)
 	err = b.Run(ctx, env, opts, balance.WatchOptions{Settings: settings, RepairAfter: c.repairAfter})
 	if ctx.Err() != nil {
-		s.unreachable.Store(nil)
 		return nil
 	}
 	return err
@@ -314,7 +314,6 @@ func balanceStatusCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		s.unreachable.Store(nil)
 		return s.printResult(status, func() { s.printBalanceStatus(status) })
 	})
 }

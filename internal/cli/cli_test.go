@@ -169,6 +169,8 @@ func TestUnreachableAdvertisedAddressIsReported(t *testing.T) {
 	require.Contains(t, text, "set MINIKAFKA_HOST_PORT="+strings.TrimPrefix(s.broker, "127.0.0.1:")+" instead.")
 	require.Contains(t, text, "status 3\n")
 	require.Contains(t, s.run("", "consume", "orders"), "broker 1 is unreachable at its advertised address")
+	require.Regexp(t, `(?s)^Cluster .*broker 1 is unreachable at its advertised address.*status 3`,
+		s.runLine("cluster info"))
 	require.Contains(t, s.run("", "doctor"),
 		"FAIL broker 1 is unreachable at its advertised address 127.0.0.1:1: connect: connection refused\n")
 }

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -32,7 +33,7 @@ func clusterInfoCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return s.printResult(o, func() { s.printOverview(o) })
+		return cmp.Or(s.printResult(o, func() { s.printOverview(o) }), s.requireEveryBroker())
 	})
 }
 

@@ -236,11 +236,12 @@ func (s *session) accessRemedy(denial *kerr.Error) string {
 }
 
 // annotateError adds an exit code and, for well-known failures, a suggested fix to a command's
-// error.
+// error. An unreachable broker explains an error or a gap, but does not fail a command that has
+// succeeded without it.
 func (s *session) annotateError(err error) error {
 	f, code := new(exitError), new(kerr.Error)
 	switch a := s.unreachable.Load(); {
-	case err == nil && a == nil, errors.As(err, &f):
+	case err == nil && (a == nil || s.isComplete()), errors.As(err, &f):
 		return err
 	case admin.IsNotFound(err):
 		return &exitError{exitNotFound, err}

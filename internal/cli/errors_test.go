@@ -1,8 +1,11 @@
 package cli
 
 import (
+	"context"
 	"crypto/x509"
+	"errors"
 	"fmt"
+	"io"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -13,6 +16,9 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"minikafka/internal/admin"
 )
 
 func TestConnectionAdviceNamesActualCause(t *testing.T) {
@@ -96,4 +102,60 @@ func TestLogLevelChangeReportsBrokerThatIsDown(t *testing.T) {
 			s.runLine("log-level set warn"))
 	}, time.Minute, 50*time.Millisecond)
 	require.Equal(t, "Changed root on broker 1.\n", s.runLine("log-level set warn --broker 1"))
+}
+
+func TestUnreachableBrokerFailsOnlyIncompleteResult(t *testing.T) {
+	t.Parallel()
+	client, err := kgo.NewClient(kgo.SeedBrokers(startBroker(t).Addr))
+	require.NoError(t, err)
+	defer client.Close()
+	s := &session{Cluster: admin.NewCluster(client), ctx: t.Context(), client: client}
+	broker := kgo.BrokerMetadata{NodeID: 3, Host: "127.0.0.1", Port: 1}
+
+	// Closing a client interrupts a connection during its dial or its handshake.
+	for _, interruption := range []error{context.Canceled, kgo.ErrClientClosed} {
+		s.OnBrokerConnect(broker, 0, nil, interruption)
+		require.Nil(t, s.unreachable.Load(), "%v", interruption)
+	}
+
+	s.OnBrokerConnect(broker, 0, nil, syscall.ECONNREFUSED)
+	require.NoError(t, s.annotateError(nil))
+
+	s.RecordGaps(admin.Gap{Action: "read the offsets of", Subject: "orders-0", Cause: "connection refused"})
+	err = s.annotateError(nil)
+	require.ErrorContains(t, err, "broker 3 is unreachable at its advertised address 127.0.0.1:1")
+	require.Equal(t, exitUnavailable, ExitCode(err))
+}
+
+// A script that repeats a failed produce command would duplicate its records.
+func TestProduceSucceedsAfterLeaderFailover(t *testing.T) {
+	t.Parallel()
+	c := starter().StartWithSingleController(t, 3)
+	s := newTestCLI(t, c.Node(1).Addr)
+	require.NotContains(t, s.runLine("topic create orders --partitions 3 --replication-factor 3"), "status")
+	require.Contains(t, s.runLine("cluster health --wait 60s"), "Cluster is healthy")
+	var records string
+	for p := range 3 { // Broker 3 leads one of the partitions.
+		records += fmt.Sprintf(`{"partition":%d,"value":"tea"}`+"\n", p)
+	}
+	input, lines := io.Pipe()
+	defer lines.Close()
+	root := s.newRootCommand()
+	root.SetIn(input)
+	root.SetErr(io.Discard)
+	root.SetContext(t.Context())
+	done := make(chan error, 1)
+	go func() {
+		defer input.Close()
+		done <- Execute(root, strings.Fields("produce orders --json --keep-partitions -X delivery.timeout.ms=60000"))
+	}()
+	_, err := io.WriteString(lines, records)
+	require.NoError(t, err)
+	require.NotContains(t, s.runLine("consume orders --follow --count 3"), "status")
+
+	c.KillNode(3)
+	_, err = io.WriteString(lines, records)
+	require.NoError(t, errors.Join(err, lines.Close()))
+	require.NoError(t, <-done)
+	require.Equal(t, strings.Repeat("tea\n", 6), s.runLine("consume orders --follow --count 6 -o value"))
 }

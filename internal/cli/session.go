@@ -175,8 +175,9 @@ func (s *session) withTimeout(timeout time.Duration, fn func() error) error {
 // OnBrokerConnect implements kgo.HookBrokerConnect. It tracks brokers that are unreachable at their
 // advertised address.
 func (s *session) OnBrokerConnect(b kgo.BrokerMetadata, _ time.Duration, _ net.Conn, err error) {
-	// Ignore seed brokers and dials canceled by shutdown.
-	if b.NodeID < 0 || errors.Is(err, context.Canceled) {
+	isSeed := b.NodeID < 0
+	isInterrupted := errors.Is(err, context.Canceled) || errors.Is(err, kgo.ErrClientClosed)
+	if isSeed || isInterrupted {
 		return
 	}
 	previous := s.unreachable.Load()
@@ -191,6 +192,15 @@ func (s *session) OnBrokerConnect(b kgo.BrokerMetadata, _ time.Duration, _ net.C
 			s.printAsyncNotice("reconnected to broker %d", b.NodeID)
 		}
 	}
+}
+
+// requireEveryBroker returns an error if a broker is unreachable. It is for a result that describes
+// all brokers. annotateError adds the diagnosis.
+func (s *session) requireEveryBroker() error {
+	if a := s.unreachable.Load(); a != nil {
+		return a.cause
+	}
+	return nil
 }
 
 // printAsyncNotice writes a line to standard error. It is safe for concurrent use.
