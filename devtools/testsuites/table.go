@@ -70,7 +70,8 @@ func tierSuites() []suite {
 		release: partOfOtherSuite,
 	}, {
 		name: "course-full", doc: "The course's checks reject the skeletons, and its programs work",
-		needs: "binary cc kcat", load: cpuBound,
+		// With the race detector, stage 9 needs a third of a core, which the suites with JVMs may not leave.
+		needs: "binary cc kcat", load: exclusive,
 		full: `go test -count=1 -timeout 30m -tags course ./devtools/course && ` +
 			`CGO_ENABLED=1 go test -C course -race ./... && CGO_ENABLED=1 go run -C course -race ./cmd/orders && ` +
 			`go test -C course -bench . -benchtime 10x ./checks/stage06`,
