@@ -147,7 +147,7 @@ func (c *balanceCmd) run(s *session) error {
 	}
 	result := newPlanResult(snapshot, plan, settings)
 	if s.DryRun || c.planFile != "" {
-		return s.showPlan(result, c.planFile)
+		return cmp.Or(s.showPlan(result, c.planFile), s.requireEveryBroker())
 	}
 	bar := s.newMoveProgress(result)
 	err = b.Balance(ctx, settings, bar.update)
@@ -160,7 +160,6 @@ func (c *balanceCmd) run(s *session) error {
 	if _, plan, err = b.Plan(ctx, settings, 0); err != nil {
 		return fmt.Errorf("the moves are complete, but checking the result failed: %w", err)
 	}
-	s.unreachable.Store(nil)
 	return s.printResult(balanceResult{bar.result(), plan.OfflineReplicas, plan.Notes}, func() {
 		if plan.OfflineReplicas == 0 {
 			s.printf("%sThe cluster is balanced.\n", bar.summary())
@@ -188,7 +187,7 @@ func (s *session) showPlan(result planResult, path string) error {
 			return &exitError{exitFailure, err}
 		}
 	}
-	err := s.printResult(result, func() {
+	return s.printResult(result, func() {
 		s.printPlan(result, true)
 		switch {
 		case path == "":
@@ -201,7 +200,6 @@ func (s *session) showPlan(result planResult, path string) error {
 				path)
 		}
 	})
-	return cmp.Or(err, s.requireEveryBroker())
 }
 
 func registerPlanFile(flags *pflag.FlagSet, path *string) {
@@ -297,8 +295,6 @@ func (s *session) withBalancer(fn func(context.Context, *balance.Balancer) error
 	err := fn(ctx, balance.New(s.client))
 	if errors.Is(err, context.DeadlineExceeded) && ctx.Err() != nil {
 		return exitErrorf(exitUnavailable, "timed out after %v: %s", balanceTimeout, s.timeoutCause())
-	} else if err == nil {
-		s.unreachable.Store(nil) // The balancer works around brokers that are down.
 	}
 	return annotateBalanceError(err)
 }

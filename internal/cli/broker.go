@@ -144,7 +144,7 @@ func (c *decommissionCmd) run(s *session, ids []int32) error {
 			err = &balance.BlockedError{Summary: "some replicas cannot move", Blocked: blocked}
 		}
 		printErr := s.showPlan(result, c.planFile)
-		return cmp.Or(printErr, s.out.Flush(), err)
+		return cmp.Or(printErr, s.out.Flush(), err, s.requireEveryBroker())
 	}
 	if err != nil {
 		return err
@@ -198,7 +198,6 @@ func (s *session) printDecommissioned(ctx context.Context, b *balance.Balancer, 
 	}
 	var deleted []*undelete.DeletedTopic
 	s.lookUpDeletedTopics(func(ctx context.Context) { deleted, _, _ = undelete.List(ctx, s.client, "") })
-	s.unreachable.Store(nil)
 	result := decommissionResult{moveTotals: bar.result()}
 	for _, id := range ids {
 		broker := drainedBroker{

@@ -146,16 +146,22 @@ func TestProduceSucceedsAfterLeaderFailover(t *testing.T) {
 	root.SetContext(t.Context())
 	done := make(chan error, 1)
 	go func() {
-		defer input.Close()
-		done <- Execute(root, strings.Fields("produce orders --json --keep-partitions -X delivery.timeout.ms=60000"))
+		err := Execute(root, strings.Fields("produce orders --json --keep-partitions -X delivery.timeout.ms=60000"))
+		input.CloseWithError(err)
+		done <- err
 	}()
+	awaitRecords := func(count int) {
+		require.EventuallyWithT(t, func(c *assert.CollectT) {
+			require.Equal(c, strings.Repeat("tea\n", count), s.runLine("consume orders -o value"))
+		}, time.Minute, 20*time.Millisecond)
+	}
 	_, err := io.WriteString(lines, records)
 	require.NoError(t, err)
-	require.NotContains(t, s.runLine("consume orders --follow --count 3"), "status")
+	awaitRecords(3)
 
 	c.KillNode(3)
 	_, err = io.WriteString(lines, records)
 	require.NoError(t, errors.Join(err, lines.Close()))
 	require.NoError(t, <-done)
-	require.Equal(t, strings.Repeat("tea\n", 6), s.runLine("consume orders --follow --count 6 -o value"))
+	awaitRecords(6)
 }

@@ -192,12 +192,9 @@ func (s *session) lockNames() (names []string) {
 	return names
 }
 
-// lockResult adds the exit code to an error of package lock. Success does not depend on every broker
-// being reachable, so it also discards a recorded outage.
+// lockResult adds the exit code to an error of package lock.
 func (s *session) lockResult(err error) error {
 	switch {
-	case err == nil:
-		s.unreachable.Store(nil)
 	case errors.Is(err, lock.ErrInvalidOptions):
 		return &exitError{exitUsage, err}
 	case errors.Is(err, lock.ErrNotHeld):

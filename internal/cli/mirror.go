@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -265,7 +266,7 @@ func mirrorListCommand() *cobra.Command {
 			a.Progress("Warning: these topics are frozen for a switch-over and reject records; see minikafka mirror unfreeze --help: " +
 				strings.Join(frozen, ", "))
 		}
-		return s.printResult(list, func() { s.printMirrors(list) })
+		return cmp.Or(s.printResult(list, func() { s.printMirrors(list) }), s.requireEveryBroker())
 	})
 }
 
@@ -280,14 +281,13 @@ func mirrorShowCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		if err := s.printResult(d, func() { s.printMirror(d, *partitions) }); err != nil ||
-			!cmd.Flags().Changed("max-rpo") {
+		if err := s.printResult(d, func() { s.printMirror(d, *partitions) }); err != nil {
 			return err
 		}
-		if err := d.CheckRPO(*maxRPO); err != nil {
+		if err := d.CheckRPO(*maxRPO); err != nil && cmd.Flags().Changed("max-rpo") {
 			return &exitError{exitMismatch, err}
 		}
-		return nil
+		return s.requireEveryBroker()
 	})
 }
 

@@ -118,8 +118,11 @@ func (r *perfConsumer) runConsumer(ctx context.Context, client *kgo.Client) erro
 	remaining := cmp.Or(r.count, math.MaxInt64)
 	for len(endOffsets) > 0 && remaining > 0 {
 		fetches, err := r.poll(ctx, client)
-		if err != nil || fetches.Empty() {
+		if err != nil {
 			return err
+		}
+		if fetches.Empty() {
+			return r.requireEveryBroker() // The unread partitions may be those of an unreachable broker.
 		}
 		now := time.Now()
 		r.mu.Lock()

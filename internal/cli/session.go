@@ -194,7 +194,7 @@ func (s *session) OnBrokerConnect(b kgo.BrokerMetadata, _ time.Duration, _ net.C
 	}
 }
 
-// requireEveryBroker returns an error if a broker is unreachable. It is for a result that describes
+// requireEveryBroker returns an error if a broker is unreachable. It is for a result that depends on
 // all brokers. annotateError adds the diagnosis.
 func (s *session) requireEveryBroker() error {
 	if a := s.unreachable.Load(); a != nil {
