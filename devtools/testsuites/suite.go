@@ -111,7 +111,8 @@ const (
 	// background suites are CPU-bound but have no timeouts. They run at idle priority and use the
 	// CPU time that the other suites leave.
 	background
-	// exclusive suites rewrite source files or measure time in their short form, so they run alone.
+	// exclusive suites run alone. They rewrite source files, measure time in their short form, or fail
+	// with a small share of the CPUs.
 	exclusive
 )
 
