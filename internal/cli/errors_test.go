@@ -139,7 +139,7 @@ func TestProduceSucceedsAfterLeaderFailover(t *testing.T) {
 		records += fmt.Sprintf(`{"partition":%d,"value":"tea"}`+"\n", p)
 	}
 	input, lines := io.Pipe()
-	defer lines.Close()
+	defer func() { _ = lines.Close() }()
 	root := s.newRootCommand()
 	root.SetIn(input)
 	root.SetErr(io.Discard)
