@@ -58,13 +58,7 @@ func TestGrowMovesMinimumAtRate(t *testing.T) {
 		require.InEpsilon(t, share, counts[id+1], 0.1)
 	}
 	require.LessOrEqual(t, result.Bytes, 1.1*share*size)
-	minShareOfRate := 0.8
-	if *brokers != "minikafka" {
-		// The rate is a limit. On a host with two slow cores, the JVMs reach only about three quarters of it.
-		minShareOfRate = 0.5
-	}
-	require.GreaterOrEqual(t, measured/rate, minShareOfRate)
-	require.LessOrEqual(t, measured/rate, 1.2)
+	require.InEpsilon(t, rate, measured, 0.2)
 	c.awaitThrottles()
 	require.Contains(t, c.run(0, balanceArgs("--dry-run")...), "No moves are planned")
 	l.verify()
