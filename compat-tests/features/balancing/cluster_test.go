@@ -66,8 +66,13 @@ func (c *cluster) nodeSpec(id int32) brokerproc.NodeSpec {
 	}
 	if *brokers == "kafka" || *brokers == "mixed" && id <= 2 {
 		spec.Implementation = brokerproc.ApacheKafka
-		// With its default of 11 windows, Kafka lets the first ten seconds' worth of bytes pass at once.
-		spec.Properties = []string{"replication.quota.window.num=2"}
+		spec.Properties = []string{
+			// With its default of 11 windows, Kafka lets the first ten seconds' worth of bytes pass at once.
+			// With 2, it copies about a fifth less than the limit, even if all moves run at the same time.
+			"replication.quota.window.num=4",
+			// A fetcher whose partitions are all throttled sleeps for this time, by default a whole window.
+			"replica.fetch.backoff.ms=50",
+		}
 	}
 	if c.customize != nil {
 		c.customize(&spec)
