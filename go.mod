@@ -5,6 +5,12 @@ go 1.26.0
 // Java accepts certificates with negative serial numbers, which older tools generate.
 godebug x509negativeserial=1
 
+// The pattern ./... fails if a build or a running broker deletes a directory while Go walks it.
+ignore (
+	./bin
+	./minikafka-data
+)
+
 require (
 	github.com/HdrHistogram/hdrhistogram-go v1.4.0
 	github.com/bufbuild/protocompile v0.14.1

@@ -126,11 +126,17 @@ func TestEveryImplementedConfigKeyIsUsed(t *testing.T) {
 	read := map[string]bool{}
 	root, err := filepath.Abs("..")
 	require.NoError(t, err)
+	skipped := []string{
+		filepath.Join(root, "config"),
+		// A build or a running broker may delete directories in these during the walk.
+		filepath.Join(root, "bin"), filepath.Join(root, "minikafka-data"),
+	}
 	require.NoError(t, filepath.WalkDir(root, func(path string, d fs.DirEntry, err error) error {
 		if err != nil {
 			return err
 		}
-		if d.IsDir() && (strings.HasPrefix(d.Name(), ".") && path != root || path == filepath.Join(root, "config")) {
+		hidden := strings.HasPrefix(d.Name(), ".") && path != root
+		if d.IsDir() && (hidden || slices.Contains(skipped, path)) {
 			return fs.SkipDir
 		}
 		if strings.HasSuffix(path, ".go") && !strings.HasSuffix(path, "_test.go") {

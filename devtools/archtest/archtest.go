@@ -27,7 +27,8 @@ type Source struct {
 	set       *token.FileSet
 }
 
-// Load parses every Go file below root, except nested modules, testdata and hidden directories.
+// Load parses every Go file below root, except nested modules, testdata, hidden directories, and the
+// directories that go.mod ignores.
 func Load(root string) ([]Source, error) {
 	var sources []Source
 	err := filepath.WalkDir(root, func(path string, d fs.DirEntry, err error) error {
@@ -55,6 +56,9 @@ func skipDir(root, path, name string) error {
 		return nil
 	}
 	if strings.HasPrefix(name, ".") || strings.HasPrefix(name, "_") || name == "testdata" {
+		return filepath.SkipDir
+	}
+	if path == filepath.Join(root, "bin") || path == filepath.Join(root, "minikafka-data") {
 		return filepath.SkipDir
 	}
 	if _, err := os.Stat(filepath.Join(path, "go.mod")); err == nil {

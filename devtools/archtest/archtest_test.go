@@ -100,6 +100,8 @@ func TestPolicyViolationsAreReported(t *testing.T) {
 		}
 		write(t, root, path, fmt.Sprintf("%spackage p\n\nimport _ %q\n", doc, imported))
 	}
+	write(t, root, "bin/output.go", "not Go")
+	write(t, root, "minikafka-data/topic.go", "not Go")
 	write(t, root, "nested/go.mod", "module x\n")
 	sources, err := Load(root)
 	require.NoError(t, err)
