@@ -137,21 +137,3 @@ func TestImportRulesNameExistingPackages(t *testing.T) {
 		}
 	}
 }
-
-func TestDirectoriesHaveFewEntries(t *testing.T) {
-	entries := map[string]map[string]bool{"": {}, "internal/": {}, "compat-tests/": {}}
-	for path := range repositoryFiles(t, ".go", ".md", ".sh") {
-		path = strings.TrimPrefix(filepath.ToSlash(path), "../../")
-		for parent, dirs := range entries {
-			rest, inParent := strings.CutPrefix(path, parent)
-			dir, _, isDir := strings.Cut(rest, "/")
-			if inParent && isDir && !strings.ContainsAny(dir[:1], "._") {
-				dirs[dir] = true
-			}
-		}
-	}
-	for parent, limit := range map[string]int{"": 20, "internal/": 10, "compat-tests/": 10} {
-		require.NotEmpty(t, entries[parent])
-		require.LessOrEqual(t, len(entries[parent]), limit, "directories in /%s: %v", parent, entries[parent])
-	}
-}

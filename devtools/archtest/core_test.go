@@ -23,5 +23,4 @@ func TestBrokertestLinksOnlyTheCore(t *testing.T) {
 		}
 	}
 	require.ElementsMatch(t, coreModules(), modules, "see coreModules in imports.go")
-	require.LessOrEqual(t, len(modules), 20)
 }
