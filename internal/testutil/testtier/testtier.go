@@ -1,22 +1,110 @@
-// Package testtier assigns tests to the tiers described in CONTRIBUTING.md. A test that calls
-// neither [Slow] nor [NoRace] runs in all of them: `make test`, `make test-full` and `make race`.
+// Package testtier selects tests and their sizes by one environment variable, MINIKAFKA_TEST_LEVEL.
+// See CONTRIBUTING.md.
+//
+// If the variable is unset, every test runs, at its smallest size. `go test -short` is then the
+// same as the quick level.
 package testtier
 
 import (
+	"fmt"
 	"os"
+	"slices"
 	"testing"
+	"time"
 )
 
-// Slow excludes a test from `make test` by skipping it under -short. Use it for stress tests and
-// for any test that takes more than 2 CPU-seconds or 5 seconds.
-func Slow(t testing.TB) {
+// Variable is the environment variable that holds the name of the level.
+const Variable = "MINIKAFKA_TEST_LEVEL"
+
+// Level is the thoroughness of a test run. A level includes the tests of the levels below it.
+type Level int
+
+// The levels, in ascending order.
+const (
+	Quick     Level = iota + 1 // `make test`. The tests need only Go.
+	CI                         // `.ci/run`
+	Release                    // `make release-check`
+	Endurance                  // `make endurance`
+)
+
+// unset is the level of a run that has neither the variable nor -short.
+const unset Level = 0
+
+var levelNames = []string{unset: "", Quick: "quick", CI: "ci", Release: "release", Endurance: "endurance"}
+
+// String returns the level's value of [Variable].
+func (l Level) String() string { return levelNames[l] }
+
+// Parse returns the level with the given name. The empty name gives the zero Level.
+func Parse(name string) (Level, error) {
+	index := slices.Index(levelNames, name)
+	if index < 0 {
+		return unset, fmt.Errorf("invalid test level %q: use quick, ci, release or endurance", name)
+	}
+	return Level(index), nil
+}
+
+// current returns the level of this run. It reads the variable during the test, because Go's test
+// cache ignores what a package reads while it initializes.
+func current(t testing.TB) Level {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("slow test: runs in `make test-full`")
+	level, err := Parse(os.Getenv(Variable))
+	if err != nil {
+		t.Fatalf("%s: %v", Variable, err)
+	}
+	if level == unset && testing.Short() {
+		return Quick
+	}
+	return level
+}
+
+// Require skips the test if the run's level is below lowest. A test that does not call it belongs
+// to the quick level, and may take at most 2 CPU-seconds and 5 seconds.
+func Require(t testing.TB, lowest Level) {
+	t.Helper()
+	if level := current(t); level != unset && level < lowest {
+		t.Skipf("runs from the %s level on", lowest)
 	}
 }
 
-// ShortOr returns short in `make test`, and full otherwise. Use it for the seeds or sizes of a test.
+// AtLeast reports whether the run was given this level or a higher one. Use it to add work to a
+// test. Unlike [Require], it treats a run without a level as the smallest.
+func AtLeast(t testing.TB, level Level) bool {
+	t.Helper()
+	return max(current(t), Quick) >= level
+}
+
+// Sized holds a test's parameter for each level. A zero field means "as at the level below".
+type Sized[T comparable] struct{ Quick, CI, Release, Endurance T }
+
+// Size is a count for each level, such as a number of seeds or faults.
+type Size = Sized[int]
+
+// Duration is a running time for each level.
+type Duration = Sized[time.Duration]
+
+// Get returns the value for the run's level. If no field at or below that level is set, or the run
+// has no level, it returns the lowest field that is set.
+func (s Sized[T]) Get(t testing.TB) T {
+	t.Helper()
+	level := current(t)
+	var chosen, zero T
+	for i, value := range []T{s.Quick, s.CI, s.Release, s.Endurance} {
+		isReached := Quick+Level(i) <= level
+		if value != zero && (isReached || chosen == zero) {
+			chosen = value
+		}
+	}
+	return chosen
+}
+
+// Slow is Require(t, CI).
+func Slow(t testing.TB) {
+	t.Helper()
+	Require(t, CI)
+}
+
+// ShortOr returns short below the ci level, and full otherwise.
 func ShortOr[T any](short, full T) T {
 	if testing.Short() {
 		return short
