@@ -69,8 +69,8 @@ type AppendInfo struct {
 	Duplicate bool
 }
 
-// preparedAppend holds a validated append until it is written. It is stored in the Log so that
-// appends do not allocate.
+// preparedAppend holds a validated append until it is written. It refers to the caller's buffer,
+// which may be an entire request, so it must stay on the stack.
 type preparedAppend struct {
 	bytes        []byte
 	firstOffset  int64
@@ -79,8 +79,8 @@ type preparedAppend struct {
 }
 
 // Append writes batches that have passed protocol.Validate. It modifies batches in place to assign
-// offsets and the leader epoch. logAppendTime is -1 for CreateTime topics. It does not flush; see
-// NeedsFlush.
+// offsets and the leader epoch, and does not retain them. logAppendTime is -1 for CreateTime topics.
+// It does not flush; see NeedsFlush.
 func (l *Log) Append(batches []byte, leaderEpoch int32, origin Origin, logAppendTime int64) (AppendInfo, error) {
 	return l.AppendWithOptions(AppendOptions{Origin: origin}, batches, leaderEpoch, logAppendTime)
 }
@@ -108,18 +108,19 @@ func (l *Log) append(batches []byte, leaderEpoch int32, opts AppendOptions) (inf
 	if err := l.checkOnline(); err != nil {
 		return info, err
 	}
+	p := new(preparedAppend)
 	if opts.Origin == OriginReplication {
-		if batches, err = l.prepareReplicated(batches, leaderEpoch); err == nil && opts.Contiguous {
+		batches, err = l.prepareReplicated(p, batches, leaderEpoch)
+		if err == nil && opts.Contiguous {
 			err = checkContiguous(batches, l.leo.Load(), l.EpochAt(l.leo.Load()-1))
 		}
 	} else {
-		err = l.prepared.assignOffsets(batches, l.leo.Load(), leaderEpoch)
+		err = p.assignOffsets(batches, l.leo.Load(), leaderEpoch)
 	}
 	if err != nil || len(batches) == 0 {
 		info.FirstOffset, info.LastOffset = l.leo.Load(), l.leo.Load()-1
 		return info, err
 	}
-	p := &l.prepared
 	config := l.config.Load()
 	if opts.Origin <= OriginCoordinator && len(batches) > int(config.SegmentBytes) {
 		return info, fmt.Errorf("%w: batch size is %d bytes", ErrRecordListTooBig, len(batches))
@@ -150,7 +151,6 @@ func (l *Log) append(batches []byte, leaderEpoch int32, opts AppendOptions) (inf
 	}
 	info.FirstOffset = p.firstOffset
 	info.LastOffset = p.nextOffset - 1
-	p.bytes = nil // The buffer belongs to the caller.
 	return info, nil
 }
 
@@ -175,10 +175,9 @@ func (p *preparedAppend) assignOffsets(batches []byte, next int64, leaderEpoch i
 	return nil
 }
 
-// prepareReplicated validates batches fetched by a follower and returns the prefix to append. It
-// stops at a partial batch or at the first batch with an epoch newer than leaderEpoch.
-func (l *Log) prepareReplicated(batches []byte, leaderEpoch int32) ([]byte, error) {
-	p := &l.prepared
+// prepareReplicated validates batches fetched by a follower, fills p and returns the prefix to
+// append. It stops at a partial batch or at the first batch with an epoch newer than leaderEpoch.
+func (l *Log) prepareReplicated(p *preparedAppend, batches []byte, leaderEpoch int32) ([]byte, error) {
 	next := l.leo.Load()
 	*p = preparedAppend{firstOffset: next, maxTimestamp: -1}
 	pos := 0

@@ -76,7 +76,6 @@ type Log struct {
 	epochs *epochCache
 
 	appendMu  sync.Mutex
-	prepared  preparedAppend
 	producers *producerState
 	// lastSnapshot is the offset of the newest producer snapshot, or -1 if unknown.
 	lastSnapshot int64

@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/internal/server/metadata"
+	"minikafka/internal/testutil/testbuffer"
 )
 
 func TestScramErrorOfFirstEntryPrecedesDuplicateError(t *testing.T) {
@@ -23,4 +24,19 @@ func TestScramErrorOfFirstEntryPrecedesDuplicateError(t *testing.T) {
 	require.Len(t, resp.Results, 2)
 	require.Equal(t, kerr.UnsupportedSaslMechanism.Code, resp.Results[0].ErrorCode)
 	require.Equal(t, kerr.DuplicateResource.Code, resp.Results[1].ErrorCode)
+}
+
+// The active controller keeps the records in its image, and encodes them after a canceled request has
+// returned its buffer to the pool.
+func TestScramRecordsDoNotRetainRequestBuffer(t *testing.T) {
+	req := &kmsg.AlterUserSCRAMCredentialsRequest{Upsertions: []kmsg.AlterUserSCRAMCredentialsRequestUpsertion{{
+		Name: "alice", Mechanism: metadata.ScramSHA256, Iterations: minScramIterations,
+		Salt: []byte("salt"), SaltedPassword: []byte("salted"),
+	}}}
+	var records []metadata.Record
+	testbuffer.RequireRequestReleased(t, req, func(req *kmsg.AlterUserSCRAMCredentialsRequest) {
+		records, _ = new(Machine).alterUserScramCredentials(View{Image: metadata.Empty("cluster")}, req)
+	})
+	require.Len(t, records, 1)
+	require.Equal(t, []byte("salt"), records[0].(*metadata.UserScramCredentialRecord).Salt)
 }

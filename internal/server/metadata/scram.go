@@ -1,6 +1,7 @@
 package metadata
 
 import (
+	"bytes"
 	"crypto/hmac"
 	"crypto/sha256"
 	"crypto/sha512"
@@ -15,7 +16,8 @@ const (
 )
 
 // NewScramCredential derives the StoredKey and ServerKey from a salted password (RFC 5802). The
-// password itself is not stored.
+// password itself is not stored. The result refers to neither slice, so they may be part of a
+// request buffer.
 func NewScramCredential(
 	name string, mechanism int8, salt, saltedPassword []byte, iterations int32,
 ) *UserScramCredentialRecord {
@@ -29,7 +31,7 @@ func NewScramCredential(
 		return h.Sum(nil)
 	}
 	return &UserScramCredentialRecord{
-		Name: name, Mechanism: mechanism, Salt: salt, Iterations: iterations,
+		Name: name, Mechanism: mechanism, Salt: bytes.Clone(salt), Iterations: iterations,
 		StoredKey: digest(newHash, sign("Client Key")), ServerKey: sign("Server Key"),
 	}
 }
