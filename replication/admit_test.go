@@ -157,5 +157,5 @@ func TestRequestsToHealthyReplicaSkipRecovery(t *testing.T) {
 		_ = p.mayFetch()
 		_ = p.currentFetchPosition(0)
 	}))
-	require.EqualValues(t, 1, p.highWatermark.Load())
+	require.EqualValues(t, 1, p.log.HighWatermark())
 }

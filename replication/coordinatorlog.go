@@ -10,9 +10,12 @@ func (p *Partition) CheckWritable(leaderEpoch int32) error {
 // HighWatermarkInEpoch returns the high watermark, or -1 if this broker no longer leads in
 // leaderEpoch: another leader's records may then occupy the same offsets.
 func (p *Partition) HighWatermarkInEpoch(leaderEpoch int32) int64 {
+	if p.log == nil {
+		return -1
+	}
 	// Read the high watermark before checking leadership, so that it cannot come from a later
 	// leader epoch.
-	highWatermark := p.highWatermark.Load()
+	highWatermark := p.log.HighWatermark()
 	if p.role.Load().checkLeader(leaderEpoch) != nil {
 		return -1
 	}

@@ -13,7 +13,7 @@ func (p *Partition) DeleteRecords(offset int64) (logStart int64, err error) {
 	if !p.config.Load().deletable {
 		return -1, ErrPolicyViolation
 	}
-	highWatermark := p.highWatermark.Load()
+	highWatermark := p.log.HighWatermark()
 	if offset == -1 {
 		offset = highWatermark
 	}

@@ -79,7 +79,7 @@ func flushMessages(topic, value string) metadata.Record {
 
 func awaitHighWatermark(t *testing.T, p *Partition, want int64) {
 	t.Helper()
-	require.Eventually(t, func() bool { return p.highWatermark.Load() == want }, time.Minute, time.Millisecond)
+	require.Eventually(t, func() bool { return p.log.HighWatermark() == want }, time.Minute, time.Millisecond)
 }
 
 // requireUnacknowledged checks that neither an acks=1 nor an acks=all request may complete.
@@ -117,7 +117,7 @@ func TestFlushMessagesDelaysOnlyAppendsThatReachIt(t *testing.T) {
 	p := n.Partition("t", 0)
 	require.False(t, mustAppend(t, p, 2).NeedsFlush)
 	requireUnacknowledged(t, p, mustAppend(t, p, 1))
-	require.EqualValues(t, 2, p.highWatermark.Load())
+	require.EqualValues(t, 2, p.log.HighWatermark())
 	disk.results <- nil
 	awaitHighWatermark(t, p, 3)
 	require.False(t, mustAppend(t, p, 2).NeedsFlush)
@@ -160,7 +160,7 @@ func TestFailedFlushFailsWaitersAndIsNotRetried(t *testing.T) {
 	require.ErrorIs(t, err, logstore.ErrStorage)
 	require.Eventually(t, func() bool { return n.store.FlushStats()[0].Completed == 2 }, time.Minute, time.Millisecond)
 	require.EqualValues(t, 1, disk.started.Load())
-	require.Zero(t, p.highWatermark.Load())
+	require.Zero(t, p.log.HighWatermark())
 }
 
 func TestNewLeaderEpochDoesNotCommitUnflushedRecords(t *testing.T) {
@@ -172,7 +172,7 @@ func TestNewLeaderEpochDoesNotCommitUnflushedRecords(t *testing.T) {
 		n.apply(&metadata.PartitionChangeRecord{TopicID: metadata.UUID{7}, Leader: &leader})
 	}
 	n.Open(p)
-	require.Zero(t, p.highWatermark.Load())
+	require.Zero(t, p.log.HighWatermark())
 	disk.open()
 	awaitHighWatermark(t, p, 2)
 }

@@ -52,7 +52,7 @@ func (f *partitionFetchState) resolveOutOfRange(log logView, leaderStart, leader
 // truncate truncates p's log and warns if that removes committed records. The log itself reports
 // every truncation.
 func (f *fetcher) truncate(p *fetcherPartition, offset int64, fully bool) error {
-	highWatermark := p.p.highWatermark.Load()
+	highWatermark := p.p.log.HighWatermark()
 	if err := p.p.truncateAsFollower(p.position, offset, fully); err != nil {
 		return err
 	}
@@ -86,7 +86,7 @@ func (p *Partition) truncateLocked(offset int64, fully bool) error {
 	case fully:
 		truncateLog = p.log.TruncateFullyAndStartAt
 	case p.role.Load().mode.mayTruncateCommitted():
-	case max(offset, p.log.LogStartOffset()) < p.highWatermark.Load():
+	case max(offset, p.log.LogStartOffset()) < p.log.HighWatermark():
 		// This may be the last copy of these records.
 		disposal = logstore.SetAside
 	case max(offset, p.log.LogStartOffset()) < p.loadedEnd:
@@ -96,9 +96,6 @@ func (p *Partition) truncateLocked(offset int64, fully bool) error {
 		return fmt.Errorf("truncating follower log %v to offset %d: %w", p.tp, offset, err)
 	}
 	p.loadedEnd = min(p.loadedEnd, p.log.LogEndOffset())
-	p.publishMu.Lock()
-	p.highWatermark.Store(p.log.HighWatermark())
-	p.publishMu.Unlock()
 	if p.needsFlush() { // A truncation can lower the recovery point below the new log end offset.
 		p.requestFlush()
 	}

@@ -82,7 +82,7 @@ func (p *Partition) updateCommittedAsLeader(old, next *replicaRole) {
 	case next.recovery.LostEpoch > 0: // Other records may have the same leader epochs; see ADR 0046.
 		p.committedAsLeader.Store(nil)
 	case old != nil && old.isLeader && old.epochStarted && !next.isLeader && !old.recovery.AwaitsPeer:
-		end := p.highWatermark.Load()
+		end := p.log.HighWatermark()
 		p.committedAsLeader.Store(&CommittedEnd{TopicID: p.topicID, Offset: end, LastEpoch: p.log.EpochAt(end - 1)})
 	}
 }

@@ -25,7 +25,7 @@ func startWithUncommittedRecords(t *testing.T, committed int64) (*killedNode, *P
 	}
 	require.NoError(t, n.fetch(2, committed))
 	p := n.Partition("t", 0)
-	require.Equal(t, committed, p.highWatermark.Load())
+	require.Equal(t, committed, p.log.HighWatermark())
 	return n, p
 }
 
@@ -43,7 +43,7 @@ func TestLastReplicaAdoptsHighWatermarkFromPollOfPreviousLeader(t *testing.T) {
 	n.apply(electionRecord(1, 1, 2))
 	require.NoError(t, n.produce()) // Offset 6 is in epoch 1.
 	p.AdoptHighWatermark(committed, 1)
-	require.EqualValues(t, 2, p.highWatermark.Load(), "with a full ISR, the fetches advance it")
+	require.EqualValues(t, 2, p.log.HighWatermark(), "with a full ISR, the fetches advance it")
 
 	n.apply(&metadata.PartitionChangeRecord{
 		TopicID: id, ISR: []int32{1}, EligibleLeaderReplicas: []int32{2},
@@ -60,11 +60,11 @@ func TestLastReplicaAdoptsHighWatermarkFromPollOfPreviousLeader(t *testing.T) {
 		"lower high watermark":     {CommittedEnd{TopicID: id, Offset: 1}, 1},
 	} {
 		p.AdoptHighWatermark(c.committed, c.leaderEpoch)
-		require.EqualValues(t, 2, p.highWatermark.Load(), name)
+		require.EqualValues(t, 2, p.log.HighWatermark(), name)
 		require.EqualValues(t, 2, p.isr.highWatermark, name)
 	}
 	p.AdoptHighWatermark(committed, 1)
-	require.EqualValues(t, 4, p.highWatermark.Load())
+	require.EqualValues(t, 4, p.log.HighWatermark())
 }
 
 func TestPollOmitsCheckpointedHighWatermark(t *testing.T) {
@@ -72,7 +72,7 @@ func TestPollOmitsCheckpointedHighWatermark(t *testing.T) {
 	require.ErrorIs(t, n.produce(), errAwaitingPeer) // It has opened its log as the leader.
 	n.elect(2, 1)
 	fetcher, entry := n.follower()
-	require.EqualValues(t, 4, entry.p.highWatermark.Load())
+	require.EqualValues(t, 4, entry.p.log.HighWatermark())
 	req := fetcher.newOutOfRangePartitions([]*fetcherPartition{entry}).buildPollRequest()
 	_, ok := ParseReplicaHighWatermark(&req.Topics[0].Partitions[0])
 	require.False(t, ok)

@@ -224,5 +224,5 @@ func (p *Partition) appendFetched(leaderEpoch int32, batches []byte, highWaterma
 // follower. In-sync followers fetch records that were just validated and written, so these are
 // verified only after a follower has failed to append them.
 func (p *Partition) mustVerifyRead(offset int64) bool {
-	return offset < p.highWatermark.Load() || offset+1 == p.repeatedFetch.Load() || p.log.Condition().Corruption != nil
+	return offset < p.log.HighWatermark() || offset+1 == p.repeatedFetch.Load() || p.log.Condition().Corruption != nil
 }

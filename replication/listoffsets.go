@@ -113,5 +113,5 @@ func (p *Partition) filterVisibleOffset(
 func (p *Partition) highWatermarkBelowEpochStart() bool {
 	p.mu.RLock()
 	defer p.mu.RUnlock()
-	return p.isr != nil && p.highWatermark.Load() < p.isr.epochStart
+	return p.isr != nil && p.log.HighWatermark() < p.isr.epochStart
 }

@@ -197,6 +197,7 @@ func (m *Manager) openLog(p *Partition, u *pendingOpen) error {
 	if p.isOffline() {
 		return nil
 	}
+	p.log, p.loadedEnd = nil, 0 // Nothing of an earlier attempt's log may remain.
 	p.mu.RLock()
 	state, c := p.state.Load(), p.config.Load().log
 	r := logstore.Redundancy{IsCopy: u.roleOpts.mode.isCopy()}
@@ -233,7 +234,6 @@ func (m *Manager) openLog(p *Partition, u *pendingOpen) error {
 	if log = m.o.Store.LoadReplica(p.tp, c, r); log != nil {
 		p.log = log
 		p.loadedEnd = log.LogEndOffset()
-		p.highWatermark.Store(log.HighWatermark())
 		p.reportLostEnd(state, r)
 		return p.flushIfSoleReplica(state)
 	}
@@ -316,7 +316,6 @@ func (m *Manager) createLog(
 			lost = fmt.Errorf("%w; if disks are only unmounted, stop all affected nodes, mount, then start them", lost)
 		}
 		err = log.StartAfterLoss(end, lost)
-		p.highWatermark.Store(log.HighWatermark())
 	}
 	if u.lostLog != nil && err == nil {
 		log.InheritLoss(u.lostLog)
@@ -324,7 +323,6 @@ func (m *Manager) createLog(
 	}
 	if copied := m.initialLogFor(p.tp); copied != nil && err == nil {
 		err = log.Populate(copied)
-		p.highWatermark.Store(log.HighWatermark())
 	}
 	return err
 }

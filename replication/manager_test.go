@@ -407,7 +407,7 @@ func TestConcurrentAppendsWakeAllCommitWaiters(t *testing.T) {
 	}
 	wg.Wait()
 	require.Zero(t, p.watchers.count.Load())
-	require.EqualValues(t, writers*each, p.highWatermark.Load())
+	require.EqualValues(t, writers*each, p.log.HighWatermark())
 }
 
 func TestAppendWithoutWaitersDoesNotAllocate(t *testing.T) {

@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"minikafka/internal/lib/vfs"
@@ -111,6 +112,29 @@ func TestLogReportedAsLostIsReplacedIfLeaderIsElectedWhileItLoads(t *testing.T) 
 		require.False(t, p.isLogUnusable())
 		require.Equal(t, metadata.UUID(p.Log().DirID()), n.assigned[len(n.assigned)-1])
 		require.Len(t, strayDirs(t, n.fs), 1)
+	})
+}
+
+// The log that fails to load has a checkpointed high watermark, which must not outlive it.
+func TestReplicaThatIsRebuiltAfterRepeatedOpenCommitsItsRecords(t *testing.T) {
+	forEachOpenRace(t, func(t *testing.T, race func(*killedNode, *metadata.PartitionChangeRecord)) {
+		n := startNodeWithTornBatch(t)
+		n.elect(2, 1)
+		race(n, &metadata.PartitionChangeRecord{TopicID: metadata.UUID{1}, EligibleLeaderReplicas: []int32{}})
+		p := n.Partition("t", 0)
+		_, highWatermark, _, logEnd := p.Offsets()
+		require.Zero(t, logEnd)
+		assert.Zero(t, highWatermark)
+
+		position := p.currentFetchPosition(p.role.Load().leaderEpoch)
+		require.NoError(t, p.appendAsFollower(position, testBatch(t, 4), 4, 0))
+		n.elect(1)
+		for _, isolation := range []Isolation{ReadUncommitted, ReadCommitted} {
+			request := ListOffsetsRequest{Timestamp: TimestampLatest, Isolation: isolation, CurrentLeaderEpoch: -1}
+			latest, err := p.ListOffset(request)
+			require.NoError(t, err)
+			require.EqualValues(t, 4, latest.Offset, "isolation %d", isolation)
+		}
 	})
 }
 

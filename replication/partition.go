@@ -30,13 +30,12 @@ type Partition struct {
 	state atomic.Pointer[metadata.Partition]
 	role  atomic.Pointer[replicaRole]
 
-	// highWatermark never decreases within a leader epoch. It is stored under publishMu together
-	// with the log's copy, so both are updated in the same order.
-	highWatermark atomic.Int64
 	// pendingOpen is nil once the log is open, which is always so after Manager.Partition returns.
 	pendingOpen atomic.Pointer[pendingOpen]
-	publishMu   sync.Mutex
-	watchers    watchers
+	// publishMu serializes the raises of the high watermark, so that it never decreases within a
+	// leader epoch. Only the log stores the high watermark: a copy here could outlive its log.
+	publishMu sync.Mutex
+	watchers  watchers
 
 	// diskMu is held during log writes, which can block indefinitely. Leader appends share it.
 	// Opening the log, starting a leader epoch and follower writes hold it exclusively, so they
@@ -164,12 +163,7 @@ func (p *Partition) Offsets() (logStart, highWatermark, lastStable, logEnd int64
 	if p.log == nil {
 		return -1, -1, -1, -1
 	}
-	return p.log.LogStartOffset(), p.highWatermark.Load(), p.lastStableOffset(), p.log.LogEndOffset()
-}
-
-// lastStableOffset returns the read_committed limit, which never exceeds the high watermark.
-func (p *Partition) lastStableOffset() int64 {
-	return min(p.log.LastStableOffset(), p.highWatermark.Load())
+	return p.log.LogStartOffset(), p.log.HighWatermark(), p.log.LastStableOffset(), p.log.LogEndOffset()
 }
 
 // publishHighWatermark raises the high watermark and wakes the waiters, or queues them in actions.
@@ -183,11 +177,10 @@ func (p *Partition) publishHighWatermark(highWatermark int64, actions *ActionQue
 func (p *Partition) raiseHighWatermark(highWatermark int64) bool {
 	p.publishMu.Lock()
 	defer p.publishMu.Unlock()
-	if highWatermark <= p.highWatermark.Load() {
+	if highWatermark <= p.log.HighWatermark() {
 		return false
 	}
 	p.log.SetHighWatermark(highWatermark)
-	p.highWatermark.Store(highWatermark)
 	return true
 }
 

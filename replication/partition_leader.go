@@ -71,7 +71,7 @@ func (p *Partition) applyISRUpdate(state *metadata.Partition, c leadershipChange
 	now := p.now()
 	// A sole replica advances the high watermark without updating the ISR tracker.
 	if p.isr.epochStart != epochNotStarted {
-		p.isr.highWatermark = max(p.isr.highWatermark, p.highWatermark.Load())
+		p.isr.highWatermark = max(p.isr.highWatermark, p.log.HighWatermark())
 		p.isr.logEnd = max(p.isr.logEnd, p.isr.highWatermark)
 	}
 	if state.PartitionEpoch >= p.isr.partitionEpoch {

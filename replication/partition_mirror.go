@@ -93,7 +93,7 @@ func (w CopyWriter) restartLocked(offset int64) error {
 // lower.
 func (w CopyWriter) AdvanceStart(offset int64) error {
 	p := w.p
-	if offset = min(offset, p.highWatermark.Load()); offset <= p.log.LogStartOffset() {
+	if offset = min(offset, p.log.HighWatermark()); offset <= p.log.LogStartOffset() {
 		return nil
 	}
 	return w.withLock(opCopy, func() error {

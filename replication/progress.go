@@ -81,7 +81,7 @@ func (m *Manager) checkFollowers() {
 	removed := map[int32]int{}
 	m.forEachLeader((*Partition).commitsMayWait, func(p *Partition) {
 		if p.role.Load().soleReplica {
-			p.isr.checkSoleProgress(p.highWatermark.Load(), p.needsFlush())
+			p.isr.checkSoleProgress(p.log.HighWatermark(), p.needsFlush())
 			return
 		}
 		if p.role.Load().recovery.AwaitsPeer {

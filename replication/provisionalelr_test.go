@@ -27,7 +27,7 @@ func TestLeaderCommitsOnlyAfterELRIsCleared(t *testing.T) {
 		n.apply(fence)
 		mustAppend(t, p, 5)
 		respond := func(errorCode int16, epochIncrement int32) {
-			require.Zero(t, p.highWatermark.Load())
+			require.Zero(t, p.log.HighWatermark())
 			require.False(t, p.isr.isSettled(5))
 			q, proposal, ok := p.pendingISRProposal()
 			require.True(t, ok)
@@ -42,7 +42,7 @@ func TestLeaderCommitsOnlyAfterELRIsCleared(t *testing.T) {
 		respond(0, 0) // The controller has changed nothing.
 		n.checkFollowers()
 		respond(0, 1)
-		require.EqualValues(t, 5, p.highWatermark.Load())
+		require.EqualValues(t, 5, p.log.HighWatermark())
 	}
 }
 

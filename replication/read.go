@@ -68,10 +68,10 @@ func (p *Partition) readLimit(i Isolation) int64 {
 	case ReadLogEnd:
 		return p.log.LogEndOffset()
 	case ReadCommitted:
-		return p.lastStableOffset()
+		return p.log.LastStableOffset()
 	case ReadUncommitted:
 	}
-	return p.highWatermark.Load()
+	return p.log.HighWatermark()
 }
 
 // ReadyToRead reports whether Read may return records, new offsets or an error. It costs only a few
@@ -81,7 +81,7 @@ func (p *Partition) ReadyToRead(r *ReadRequest) bool {
 		return true
 	}
 	start := p.log.LogStartOffset()
-	return r.Offset < p.readLimit(r.Isolation) || r.Offset < start || r.HasOffsetUpdate(start, p.highWatermark.Load())
+	return r.Offset < p.readLimit(r.Isolation) || r.Offset < start || r.HasOffsetUpdate(start, p.log.HighWatermark())
 }
 
 // Read reads from the leader's log, or from a follower's if r.AnyReplica is set. The caller must
@@ -103,7 +103,7 @@ func (p *Partition) Read(r ReadRequest) (ReadResult, error) {
 	// that the aborted transaction list covers.
 	end := p.readLimit(r.Isolation)
 	result := ReadResult{
-		HighWatermark: p.highWatermark.Load(), LastStableOffset: p.lastStableOffset(),
+		HighWatermark: p.log.HighWatermark(), LastStableOffset: p.log.LastStableOffset(),
 		LogStartOffset: p.log.LogStartOffset(), DivergingEpoch: -1, DivergingEndOffset: -1,
 	}
 	if r.Isolation == ReadCommitted {

@@ -239,7 +239,7 @@ func (w *commitWaiter) complete(err error) {
 
 // MayBeCommitted is a lock-free check of whether CheckCommitted could report done.
 func (p *Partition) MayBeCommitted(lastOffset int64, leaderEpoch int32) bool {
-	return p.highWatermark.Load() > lastOffset || !p.role.Load().hasLedSince(leaderEpoch) || p.flushErr.Load() != nil
+	return p.log.HighWatermark() > lastOffset || !p.role.Load().hasLedSince(leaderEpoch) || p.flushErr.Load() != nil
 }
 
 // CheckCommitted reports whether the wait for lastOffset, appended in leaderEpoch, is done. When
@@ -247,7 +247,7 @@ func (p *Partition) MayBeCommitted(lastOffset int64, leaderEpoch int32) bool {
 func (p *Partition) CheckCommitted(lastOffset int64, leaderEpoch int32) (done bool, err error) {
 	// Read the high watermark before checking leadership. A later value could belong to another
 	// leader epoch with different records.
-	highWatermark := p.highWatermark.Load()
+	highWatermark := p.log.HighWatermark()
 	r := p.role.Load()
 	if err := r.checkLedSince(leaderEpoch); err != nil {
 		return true, err

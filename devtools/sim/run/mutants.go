@@ -8,7 +8,7 @@ var mutants = []mutant{ //nolint:gochecknoglobals // immutable table
 		defect: "a new follower truncates to its high watermark instead of by leader epoch (KIP-101)",
 		pkg:    "replication",
 		old:    "\tcase !next.isLeader:\n",
-		new:    "\tcase !next.isLeader && mutantEnabled:\n\t\tp.isr = nil\n\t\tif p.log != nil {\n\t\t\t_ = p.log.Truncate(p.highWatermark.Load(), logstore.Discard)\n\t\t}\n\tcase !next.isLeader:\n",
+		new:    "\tcase !next.isLeader && mutantEnabled:\n\t\tp.isr = nil\n\t\tif p.log != nil {\n\t\t\t_ = p.log.Truncate(p.log.HighWatermark(), logstore.Discard)\n\t\t}\n\tcase !next.isLeader:\n",
 	},
 	{
 		name:   "divergence",
@@ -142,8 +142,8 @@ var mutants = []mutant{ //nolint:gochecknoglobals // immutable table
 		name:   "log-start-off-by-one",
 		defect: "a follower deletes more records than the leader",
 		pkg:    "replication",
-		old:    "\tif logStart = min(logStart, p.highWatermark.Load()); ",
-		new:    "\tif mutantEnabled && logStart > 0 {\n\t\tlogStart++\n\t}\n\tif logStart = min(logStart, p.highWatermark.Load()); ",
+		old:    "\tif logStart = min(logStart, p.log.HighWatermark()); ",
+		new:    "\tif mutantEnabled && logStart > 0 {\n\t\tlogStart++\n\t}\n\tif logStart = min(logStart, p.log.HighWatermark()); ",
 	},
 	{
 		name:   "out-of-sync-preferred-leader",
