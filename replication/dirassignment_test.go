@@ -81,7 +81,7 @@ func TestLeaderWithUnreadableLogRepeatsItsReport(t *testing.T) {
 	n.requireRepeatedReport(metadata.LostDirectory)
 }
 
-func TestReplicaThatMustRestoreStrayLogRepeatsItsReport(t *testing.T) {
+func TestReplicaRestoresStrayLogIfComparisonBeginsWhileItIsReplaced(t *testing.T) {
 	n := startKilledNode(t, func(disk *vfs.Mem) { resizeSegment(t, disk, len(testBatch(t, 2))+20) }, 2)
 	require.NoError(t, n.store.Close(1))
 	needsComparison := false
@@ -96,7 +96,8 @@ func TestReplicaThatMustRestoreStrayLogRepeatsItsReport(t *testing.T) {
 		return nil
 	}))
 	n.elect(2)
-	require.Zero(t, n.Partition("t", 0).Log().LogEndOffset())
+	require.EqualValues(t, 2, n.Partition("t", 0).Log().LogEndOffset())
 	require.True(t, needsComparison)
-	n.requireRepeatedReport(metadata.LostDirectory)
+	require.EqualValues(t, 2, n.logPositions(n.lastImage)[0].EndOffset)
+	require.NotContains(t, n.assigned, metadata.LostDirectory)
 }

@@ -7,6 +7,7 @@ import (
 
 	"minikafka/internal/lib/clock"
 	"minikafka/internal/server/metadata"
+	"minikafka/logstore"
 )
 
 // This file applies flush.messages to replication (ADR 0037). Appends do not flush. They request a
@@ -60,11 +61,11 @@ func (p *Partition) needsFlush() bool { return p.log.NeedsFlush(p.log.LogEndOffs
 
 // flushIfSoleReplica flushes the recovered records of a log that was just opened. Otherwise ListOffsets would
 // fail until the first background flush, which it never does on a sole replica in Apache Kafka.
-func (p *Partition) flushIfSoleReplica(state *metadata.Partition) error {
-	if len(state.Replicas) > 1 || p.log.Condition().IsCorrupt || !p.needsFlush() {
+func flushIfSoleReplica(log *logstore.Log, state *metadata.Partition) error {
+	if len(state.Replicas) > 1 || log.Condition().IsCorrupt || !log.NeedsFlush(log.LogEndOffset()) {
 		return nil
 	}
-	return p.log.Flush()
+	return log.Flush()
 }
 
 // flushesByCount reports whether the topic sets flush.messages.

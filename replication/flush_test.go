@@ -79,7 +79,8 @@ func flushMessages(topic, value string) metadata.Record {
 
 func awaitHighWatermark(t *testing.T, p *Partition, want int64) {
 	t.Helper()
-	require.Eventually(t, func() bool { return p.log.HighWatermark() == want }, time.Minute, time.Millisecond)
+	isReached := func() bool { return !p.NeedsLogOpen() && p.log.HighWatermark() == want }
+	require.Eventually(t, isReached, time.Minute, time.Millisecond)
 }
 
 // requireUnacknowledged checks that neither an acks=1 nor an acks=all request may complete.

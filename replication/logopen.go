@@ -2,7 +2,6 @@ package replication
 
 import (
 	"context"
-	"fmt"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -18,18 +17,7 @@ type pendingOpen struct {
 	// Closed once the log of a deleted same-named partition is removed. Nil if there is none.
 	oldLogDeleted <-chan struct{}
 	expectLog     bool
-	// The log was lost or corrupt and is replicated again from the leader.
-	refetch bool
-	// isMissing and triedSalvage are the fields of recovery.Opened for the last attempt.
-	isMissing, triedSalvage bool
-	// lostLog is the last eligible log, if it has lost its topic ID and its records and is replaced.
-	lostLog     *logstore.Log
-	mustSalvage bool // See recovery.SalvageLog.
-	hadPeer     bool // A complete peer existed when the salvage was decided, so it lacks the records too.
-	// skippedStray is recovery.OpenPlan.SkipsStray, once an attempt has reached the stray log.
-	skippedStray bool
-	// loadState is the partition metadata with which the last attempt to open the log began.
-	loadState *metadata.Partition
+	salvageFor    *metadata.Partition // See recovery.Opened.SalvageFor.
 	// roleOpts are applied with Partition.state once the log is open. They are guarded by Partition.mu.
 	roleOpts leadershipChangeOptions
 }
@@ -60,12 +48,11 @@ func (m *Manager) applyReplicaUpdate(w *replicaUpdate, c leadershipChangeOptions
 	p := &Partition{
 		tp: w.tp, topicID: w.topic.id, config: &w.topic.config, manager: m, clock: m.o.Clock, logger: m.o.Logger,
 	}
-	p.pendingOpen.Store(&pendingOpen{
-		oldLogDeleted: m.deletions.doneChan(w.tp),
-		expectLog:     w.expectLog,
-		mustSalvage:   actions.Has(recovery.SalvageLog),
-		hadPeer:       recovery.HasCompletePeer(w.state, m.o.NodeID),
-	})
+	pending := &pendingOpen{oldLogDeleted: m.deletions.doneChan(w.tp), expectLog: w.expectLog}
+	if actions.Has(recovery.SalvageLog) {
+		pending.salvageFor = w.state
+	}
+	p.pendingOpen.Store(pending)
 	p.applyState(w.state, c)
 	*w.slot = p
 }
@@ -143,17 +130,17 @@ func (m *Manager) openPartition(p *Partition) {
 	if u == nil {
 		return
 	}
-	// A leader does not skip its stray log, so a second attempt succeeds unless the state changes again.
+	if u.oldLogDeleted != nil {
+		<-u.oldLogDeleted
+	}
+	// An attempt is repeated only if the metadata or the config has changed during it.
+	attempt := recovery.Opened{IsNew: !u.expectLog, SalvageFor: u.salvageFor}
 	for isOpen := false; !isOpen; {
-		err := m.openLog(p, u)
-		if err != nil && u.isMissing && m.planOpen(u.loadState).RecoversFromPeer &&
-			u.loadState.ReplicaDirectory(m.o.NodeID) != metadata.LostDirectory {
-			m.o.Logger.Warn("log is missing; the replica is offline until it is replicated again",
-				"topic", p.tp.Topic, "partition", p.tp.Partition)
-		} else if err != nil {
-			m.o.Logger.Error("failed to open log", "topic", p.tp.Topic, "partition", p.tp.Partition, "error", err)
+		var err error
+		if !p.isOffline() {
+			p.log, err = p.openLog(u, &attempt)
 		}
-		isOpen = p.finishOpen(u, err)
+		isOpen = p.finishOpen(u, attempt, err)
 	}
 	if err := p.startLeaderEpochLocked(); err != nil {
 		m.handleEpochStartError(p, err)
@@ -162,12 +149,9 @@ func (m *Manager) openPartition(p *Partition) {
 
 // finishOpen applies the latest role and topic config after an attempt to open the log, which ended with err. It
 // returns false, and applies no role, if the caller must open the log again.
-func (p *Partition) finishOpen(u *pendingOpen, err error) bool {
-	opened := recovery.Opened{
-		PlannedFor: u.loadState, Failed: err != nil, IsNew: !u.expectLog, WasReplaced: u.refetch,
-		IsMissing: u.isMissing, TriedSalvage: u.triedSalvage,
-		SkippedStray: u.skippedStray, StrayEnd: p.manager.o.Store.Strays().End(p.tp, logstore.UUID(p.topicID)),
-	}
+func (p *Partition) finishOpen(u *pendingOpen, attempt recovery.Opened, err error) bool {
+	attempt.Failed = err != nil
+	attempt.StrayEnd = p.manager.o.Store.Strays().End(p.tp, logstore.UUID(p.topicID))
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.log != nil {
@@ -175,7 +159,7 @@ func (p *Partition) finishOpen(u *pendingOpen, err error) bool {
 	}
 	c := u.roleOpts
 	c.openErr = err
-	if p.reconcileLocked(opened, &c).Has(recovery.Reopen) {
+	if p.reconcileLocked(attempt, &c).Has(recovery.Reopen) {
 		return false
 	}
 	p.pendingOpen.Store(nil)
@@ -189,144 +173,6 @@ func (p *Partition) isOffline() bool {
 	return r != nil && r.offlineErr != nil
 }
 
-// openLog loads or creates the log. If it fails, requests to the partition return its error.
-func (m *Manager) openLog(p *Partition, u *pendingOpen) error {
-	if u.oldLogDeleted != nil {
-		<-u.oldLogDeleted
-	}
-	if p.isOffline() {
-		return nil
-	}
-	p.log, p.loadedEnd = nil, 0 // Nothing of an earlier attempt's log may remain.
-	p.mu.RLock()
-	state, c := p.state.Load(), p.config.Load().log
-	r := logstore.Redundancy{IsCopy: u.roleOpts.mode.isCopy()}
-	p.mu.RUnlock()
-	r.IsReplicated = len(state.Replicas) > 1
-	r.IsSoleReplica = !r.IsReplicated
-	r.HasCompletePeer = recovery.HasCompletePeer(state, m.o.NodeID)
-	r.MaySalvage = m.planOpen(state).MaySalvage || u.mustSalvage && (u.hadPeer || !r.HasCompletePeer)
-	r.IsOutOfSync = m.planOpen(state).MayReplace
-	m.o.Store.UnloadForRetry(p.tp, r)
-	u.loadState, u.isMissing, u.triedSalvage = state, false, r.MaySalvage
-	log := m.o.Store.LoadReplica(p.tp, c, r)
-	if log != nil && metadata.UUID(log.TopicID()) != p.topicID && !mustKeepFailedLog(log, r) {
-		if !r.HasCompletePeer && log.Condition().IsCorrupt && log.TopicID() == (logstore.UUID{}) {
-			u.lostLog = log
-		}
-		if err := m.resolveTopicIDMismatch(p, log, state, u.expectLog); err != nil {
-			return err
-		}
-	}
-	if log != nil && log.Condition().IsCorrupt && m.planOpen(state).MayReplace {
-		m.o.Logger.Warn("log is corrupt; marking it stray and replicating it again from the leader",
-			"topic", p.tp.Topic, "partition", p.tp.Partition, "leader", state.Leader)
-		if err := m.o.Store.MarkStray(p.tp); err != nil {
-			return err
-		}
-		u.refetch = true
-	}
-	if u.skippedStray = m.planOpen(state).SkipsStray; !u.skippedStray {
-		if err := m.restoreStray(p, c, r); err != nil {
-			return err
-		}
-	}
-	if log = m.o.Store.LoadReplica(p.tp, c, r); log != nil {
-		p.log = log
-		p.loadedEnd = log.LogEndOffset()
-		p.reportLostEnd(state, r)
-		return p.flushIfSoleReplica(state)
-	}
-	return m.createLog(p, u, state, c, r)
-}
-
-// planOpen is called for each decision, because a directory can fail while a log is loaded.
-func (m *Manager) planOpen(state *metadata.Partition) recovery.OpenPlan {
-	return recovery.PlanOpen(state, m.o.NodeID, m.anyDirOffline(), isStrict(m.o.Config()))
-}
-
-func isStrict(v *config.Values) bool { return config.Get(v, config.SoleReplicaStrictEnable) }
-
-// restoreStray replaces a missing or empty log with its stray log, if there is one. That log loads without the
-// checkpoints that revealed its damage, so the records beyond its valid end are set aside.
-func (m *Manager) restoreStray(p *Partition, c logstore.Config, r logstore.Redundancy) error {
-	store := m.o.Store
-	replaced := store.LoadReplica(p.tp, c, r)
-	validEnd := store.Strays().End(p.tp, logstore.UUID(p.topicID))
-	if err := store.RestoreStray(p.tp, logstore.UUID(p.topicID)); err != nil {
-		return err
-	}
-	log := store.LoadReplica(p.tp, c, r)
-	if log == nil || log == replaced || validEnd == 0 || log.LogEndOffset() <= validEnd || log.Condition().IsCorrupt {
-		return nil
-	}
-	return log.Truncate(validEnd, logstore.SetAside)
-}
-
-// reportLostEnd reports the records that a log that was just opened has lost, unless a mirror copies them again.
-func (p *Partition) reportLostEnd(state *metadata.Partition, r logstore.Redundancy) {
-	switch {
-	case r.IsCopy:
-	case p.log.CheckOnline() == nil && state.HasLostEpoch(p.log.LatestEpoch()):
-		p.log.ReportLostEnd(p.log.LatestEpoch() + 1)
-	default:
-		p.log.ReportLostEnd(state.LeaderEpoch)
-	}
-}
-
-// mustKeepFailedLog reports whether a log that lacks the partition's topic ID must stay offline under its name.
-// An empty replacement could lead.
-func mustKeepFailedLog(log *logstore.Log, r logstore.Redundancy) bool {
-	if log.TopicID() != (logstore.UUID{}) {
-		return false // It belongs to another topic.
-	}
-	if !r.HasCompletePeer && log.Condition().IsUnreadable {
-		return true // It may be the only copy, and the next start loads it again.
-	}
-	// It has lost its topic ID together with its records, and is recovered from the peer like any corrupt log.
-	return log.Condition().ReliesOnPeer
-}
-
-// createLog creates the log of a new replica, or of one that may replace its lost log.
-func (m *Manager) createLog(
-	p *Partition, u *pendingOpen, state *metadata.Partition, c logstore.Config, r logstore.Redundancy,
-) error {
-	var lost error
-	plan := m.planOpen(state)
-	path, end := m.o.Store.MissingLog(p.tp)
-	if u.expectLog && !u.refetch {
-		lost = m.checkLogNotLost(path, state)
-	}
-	if lost != nil {
-		if u.isMissing = !plan.MayReplace && !plan.MayStartEmpty; u.isMissing {
-			return fmt.Errorf("%w: %w", logstore.ErrStorage, lost)
-		}
-		if plan.MayReplace {
-			m.o.Logger.Warn("log is missing; replicating it again from the leader",
-				"topic", p.tp.Topic, "partition", p.tp.Partition, "leader", state.Leader)
-		}
-		m.o.Store.ClearMissing(p.tp)
-		u.refetch = true
-	}
-	log, err := m.o.Store.CreateReplica(p.tp, p.topicID, c, r)
-	p.log = log
-	// An operator may have just restored the log, and a mirror copies its records again.
-	if lost != nil && plan.MayStartEmpty && err == nil && log.LogEndOffset() == 0 && end >= 0 && !r.IsCopy {
-		if len(state.Replicas) > 1 { // A replica that returned alone would follow the empty log.
-			lost = fmt.Errorf("%w; if disks are only unmounted, stop all affected nodes, mount, then start them", lost)
-		}
-		err = log.StartAfterLoss(end, lost)
-	}
-	if u.lostLog != nil && err == nil {
-		log.InheritLoss(u.lostLog)
-		p.reportLostEnd(state, r)
-	}
-	if copied := m.initialLogFor(p.tp); copied != nil && err == nil {
-		err = log.Populate(copied)
-	}
-	return err
-}
-
 // SetInitialLogs sets the log copies from which logs created from now on are restored before their
 // first use. With nil, new logs start empty again.
 func (m *Manager) SetInitialLogs(copies map[logstore.TopicPartition]*logstore.Contents) {
@@ -337,31 +183,6 @@ func (m *Manager) initialLogFor(tp logstore.TopicPartition) *logstore.Contents {
 	if copies := m.initialLogs.Load(); copies != nil {
 		return (*copies)[tp]
 	}
-	return nil
-}
-
-// resolveTopicIDMismatch handles a log whose stored topic ID differs from the metadata. A power
-// failure may have lost or torn partition.metadata, but may also have undone the deletion of a
-// same-named topic. So if another replica leads, the records are replicated again instead of
-// trusted.
-func (m *Manager) resolveTopicIDMismatch(
-	p *Partition, log *logstore.Log, state *metadata.Partition, expectLog bool,
-) error {
-	if restored, err := log.RestoreTopicID(p.topicID); restored || err != nil {
-		return err
-	}
-	if log.LogEndOffset() == 0 || !m.planOpen(state).MayReplace {
-		if adopted, err := log.AdoptTopicID(p.topicID); adopted || err != nil {
-			return err
-		}
-	}
-	// A log that this process created has no history. It is still here if its deletion has failed.
-	if id := metadata.UUID(log.TopicID()); expectLog && id != (metadata.UUID{}) && m.wasNeverAssigned(p.tp, id) {
-		m.markReplicaLost(p.tp)
-		return nil
-	}
-	// The topic may have been deleted and recreated while this broker was down.
-	m.markLogStray(p.tp, m.o.Store.MarkStray)
 	return nil
 }
 

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 
+	"minikafka/config"
 	"minikafka/internal/server/metadata"
 	"minikafka/logstore"
 	"minikafka/replication/internal/recovery"
@@ -176,6 +177,8 @@ func dirCondition(state logstore.DirState, writesBlocked, full, slow bool) recov
 	return recovery.Healthy
 }
 
+func isStrict(v *config.Values) bool { return config.Get(v, config.SoleReplicaStrictEnable) }
+
 // facts returns the input of recovery.Step. log is nil if it is missing or not open yet. change may be nil.
 func (p *Partition) facts(
 	state *metadata.Partition, log *logstore.Log, change *leadershipChangeOptions,
@@ -192,7 +195,7 @@ func (p *Partition) facts(
 		Self: m.o.NodeID, Partition: state, Log: logFacts(log), Now: p.now(),
 		IsOffline: role.offlineErr != nil, AnyDirOffline: m.anyDirOffline(), IsStrict: isStrict(m.o.Config()),
 		SelfRepair: m.selfRepairEnabled(), MinISR: int(c.minInsync), AllowsUncleanElection: c.allowsUncleanElection,
-		MayEndWithGap: role.mode.rejectsWrites(), IgnoresPowerLoss: role.mode.isCopy(),
+		MayEndWithGap: role.mode.rejectsWrites(), IsCopy: role.mode.isCopy(),
 	}
 }
 

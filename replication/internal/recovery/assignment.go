@@ -79,8 +79,8 @@ func (s *step) reportLoss() {
 // mustReportLostDirectory reports whether the reason for an earlier LostDirectory still holds.
 func (s *step) mustReportLostDirectory() bool {
 	hasYielded := s.End == Yielded || s.Log == LossShared || s.Log == LastCopyUnreadable
-	needsReopen := s.f.Log.ReliesOnPeer || s.mustRestoreStray()
-	return hasYielded || s.assignment.isLossPending || needsReopen && !s.f.AnyDirOffline
+	needsPeer := s.f.Log.ReliesOnPeer && !s.f.AnyDirOffline
+	return hasYielded || s.assignment.isLossPending || needsPeer
 }
 
 // mustRevertLostDirectory reports whether a replica that is assigned to LostDirectory must become electable again. The

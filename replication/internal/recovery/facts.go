@@ -25,9 +25,10 @@ func IsSoleReplica(p *metadata.Partition) bool {
 	return len(p.Replicas) == 1 && slices.Equal(p.ISR, p.Replicas)
 }
 
-// isOutOfSyncFollower reports whether another broker leads, and self is in neither the ISR nor the ELR.
-func isOutOfSyncFollower(p *metadata.Partition, self int32) bool {
-	return p.Leader != metadata.NoLeader && p.Leader != self && !isEligible(p, self)
+// isOutOfSyncFollower reports whether another broker leads, and this replica is in neither the ISR
+// nor the ELR.
+func (f *Facts) isOutOfSyncFollower() bool {
+	return f.Partition.Leader != metadata.NoLeader && !f.isLeader() && !isEligible(f.Partition, f.Self)
 }
 
 func isEligible(p *metadata.Partition, self int32) bool {

@@ -77,8 +77,8 @@ type Facts struct {
 	AllowsUncleanElection bool // The topic's unclean.leader.election.enable.
 	// MayEndWithGap is true if the last batch may follow an offset gap before it is committed, as in a mirror.
 	MayEndWithGap bool
-	// IgnoresPowerLoss is true if a mirror copies lost records again, or removes them on purpose.
-	IgnoresPowerLoss bool
+	// IsCopy is true if a mirror copies lost records again, or removes them on purpose.
+	IsCopy bool
 }
 
 // LogFacts describes a replica's log. The fields that logstore.Condition also has are documented there.
@@ -94,6 +94,17 @@ type LogFacts struct {
 	ValidEnd                                        int64
 	// TailStart and TailEnd are the bounds of logstore.Condition.UnconfirmedTail.
 	TailStart, TailEnd int64
+
+	// The remaining fields are set only for PlanOpen.
+
+	LacksTopicID    bool // The log's topic ID is missing, malformed or unreadable.
+	HasOtherTopicID bool // The log belongs to another topic with the same name.
+	// WasNeverAssigned is true if the metadata has never given this broker that topic's replica.
+	WasNeverAssigned bool
+	// HasExisted is true if a checkpoint or the metadata shows that a missing log has existed.
+	HasExisted bool
+	// HadNoOffsets is true if a missing log is known to have ended at offset 0.
+	HadNoOffsets bool
 }
 
 // Event is an input of Step.
@@ -235,7 +246,7 @@ func (MetadataChanged) applyTo(s *step) {
 	case s.Log == Unopened: // Opened applies the latest metadata.
 	case s.mustSalvageSharedLoss(), s.mustReopenToContinue():
 		s.do(SalvageLog | Reopen)
-	case s.mustRefetch(), s.mustLoadWithoutPeer(), s.mustRestoreStray():
+	case s.mustReopen():
 		s.do(Reopen)
 	case p.PartitionEpoch != s.partitionEpoch || p.LeaderEpoch != s.leaderEpoch:
 		s.applyMetadata()

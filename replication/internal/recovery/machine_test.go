@@ -69,7 +69,7 @@ func newReplica(p *metadata.Partition, log LogFacts) *replica {
 }
 
 func open(p *metadata.Partition, log LogFacts) *replica {
-	return newReplica(p, log).send(Opened{PlannedFor: p})
+	return newReplica(p, log).send(Opened{plannedFor: p})
 }
 
 func (r *replica) send(e Event) *replica {
@@ -115,7 +115,7 @@ func TestEndCheckRules(t *testing.T) {
 	require.False(t, open(newPartition("12", "", "---"), killedLog()).AwaitsPeer, "it has admitted a follower")
 	require.Equal(t, Confirmed, open(newPartition("1", "", "-"), killedLog()).End)
 	p := newPartition("1", "2", "---")
-	require.Equal(t, Confirmed, newReplica(p, killedLog()).send(Opened{PlannedFor: p, IsNew: true}).End)
+	require.Equal(t, Confirmed, newReplica(p, killedLog()).send(Opened{plannedFor: p, IsNew: true}).End)
 
 	follower := open(newPartition("21", "", "---"), killedLog())
 	require.Equal(t, Unconfirmed, follower.apply(newPartition("213", "", "---")).End, "the ISR may predate the kill")
@@ -176,10 +176,10 @@ func TestLostLogRules(t *testing.T) {
 
 	p := newPartition("21", "", "---")
 	r = newReplica(p, LogFacts{})
-	require.Equal(t, LostDirectory, r.send(Opened{PlannedFor: p, Failed: true}).Directory)
+	require.Equal(t, LostDirectory, r.send(Opened{plannedFor: p, Failed: true}).Directory)
 	r = newReplica(p, LogFacts{})
 	r.facts.AnyDirOffline = true
-	require.Equal(t, NoAssignment, r.send(Opened{PlannedFor: p, Failed: true}).Directory, "it may have the log")
+	require.Equal(t, NoAssignment, r.send(Opened{plannedFor: p, Failed: true}).Directory, "it may have the log")
 
 	r = open(newPartition("1", "2", "---"), failedLog(true))
 	require.Equal(t, Reopen, r.apply(newPartition("1", "", "---")).Actions)
@@ -187,7 +187,7 @@ func TestLostLogRules(t *testing.T) {
 
 func TestOpenIsRepeatedIfItsPlanIsObsolete(t *testing.T) {
 	reopens := func(plannedFor, p *metadata.Partition, log LogFacts) bool {
-		e := Opened{PlannedFor: plannedFor, SkippedStray: true, StrayEnd: 5}
+		e := Opened{plannedFor: plannedFor, skippedStray: true, StrayEnd: 5}
 		return newReplica(p, log).send(e).Actions.Has(Reopen)
 	}
 	eligible, outOfSync := newPartition("1", "2", "---"), newPartition("2", "", "L--")
@@ -195,12 +195,14 @@ func TestOpenIsRepeatedIfItsPlanIsObsolete(t *testing.T) {
 	require.True(t, reopens(eligible, outOfSync, failedLog(true)))
 	require.True(t, reopens(eligible, newPartition("1", "", "---"), failedLog(true)))
 	require.True(t, reopens(outOfSync, uncleanlyElected(), emptyLog()))
+	require.True(t, reopens(outOfSync, newPartition("", "", "---"), emptyLog()), "the logs are compared")
+	require.False(t, reopens(outOfSync, outOfSync, LogFacts{}), "the replacement would fail again")
 }
 
 func TestStrayLogRules(t *testing.T) {
 	rebuild := func(log LogFacts, strayEnd int64) *replica {
 		p := newPartition("2", "", "---")
-		return newReplica(p, log).send(Opened{PlannedFor: p, WasReplaced: true, SkippedStray: true, StrayEnd: strayEnd})
+		return newReplica(p, log).send(Opened{plannedFor: p, wasReplaced: true, skippedStray: true, StrayEnd: strayEnd})
 	}
 	r := rebuild(emptyLog(), 5)
 	require.Equal(t, RealDirectory, r.Directory)
@@ -260,15 +262,14 @@ func TestRepairRules(t *testing.T) {
 func TestOnlyCopyRules(t *testing.T) {
 	sole := func() *metadata.Partition { return newPartition("1", "", "-") }
 	yielded := func() *metadata.Partition { return newPartition("", "1", "L") }
-	require.Equal(t, OpenPlan{MaySalvage: true, MayStartEmpty: true}, PlanOpen(sole(), 1, false, false))
-	require.Equal(t, OpenPlan{MaySalvage: true}, PlanOpen(sole(), 1, true, false), "the directory may have the log")
-	require.Equal(t, OpenPlan{}, PlanOpen(sole(), 1, false, true))
-	require.Equal(t, OpenPlan{}, PlanOpen(newPartition("1", "", "---"), 1, false, false))
-
 	for _, log := range []LogFacts{repairingLog(), failedLog(false), {}} {
 		r := newReplica(sole(), log)
 		r.facts.IsStrict = true
-		r.send(Opened{PlannedFor: sole(), Failed: !log.Exists, IsMissing: !log.Exists})
+		if log.Exists {
+			r.send(Opened{plannedFor: sole()})
+		} else {
+			r.send(Opened{plannedFor: sole(), Failed: true, lastStep: StayOffline})
+		}
 		require.Equal(t, NoAssignment, r.send(Tick{}).Directory)
 		r.facts.IsStrict = false
 		require.Equal(t, LostDirectory, r.send(MetadataChanged{}).Directory)
@@ -278,10 +279,10 @@ func TestOnlyCopyRules(t *testing.T) {
 	unreadable := LogFacts{Exists: true, IsCorrupt: true, IsUnreadable: true}
 	require.Equal(t, NoAssignment, open(sole(), unreadable).Directory, "the disk is failing")
 
-	r := newReplica(sole(), repairingLog()).send(Opened{PlannedFor: sole(), TriedSalvage: true})
+	r := newReplica(sole(), repairingLog()).send(Opened{plannedFor: sole(), MaySalvage: true})
 	require.Equal(t, NoAssignment, r.Directory, "the salvage has just failed")
 	require.Equal(t, LostDirectory, r.advance(repairRetryInterval).send(Tick{}).Directory)
-	r = newReplica(sole(), failedLog(false)).send(Opened{PlannedFor: sole(), TriedSalvage: true})
+	r = newReplica(sole(), failedLog(false)).send(Opened{plannedFor: sole(), MaySalvage: true})
 	require.True(t, r.send(Tick{}).Actions.Has(ScheduleTick))
 
 	growing := newPartition("1", "", "--")
@@ -293,7 +294,7 @@ func TestOnlyCopyRules(t *testing.T) {
 func TestFailedSalvageIsRepeatedOnceTheDiskHasSpace(t *testing.T) {
 	for _, log := range []LogFacts{repairingLog(), failedLog(false)} {
 		yielded := newPartition("", "1", "L")
-		r := newReplica(yielded, log).send(Opened{PlannedFor: yielded, TriedSalvage: true})
+		r := newReplica(yielded, log).send(Opened{plannedFor: yielded, MaySalvage: true})
 		require.Equal(t, RealDirectory, r.Directory)
 		r.apply(newPartition("1", "", "-")).send(Tick{})
 		require.NotEqual(t, LostDirectory, r.Directory)
@@ -308,7 +309,7 @@ func TestRulesForLogThatIsMissingOnAllReplicas(t *testing.T) {
 	missing := func(p *metadata.Partition, anyDirOffline bool) *replica {
 		r := newReplica(p, LogFacts{})
 		r.facts.AnyDirOffline = anyDirOffline
-		return r.send(Opened{PlannedFor: newPartition("", "1", "---"), Failed: true, IsMissing: true})
+		return r.send(Opened{plannedFor: newPartition("", "1", "---"), Failed: true, lastStep: StayOffline})
 	}
 	require.Equal(t, NoAssignment, missing(newPartition("1", "", "-LL"), true).Directory)
 	r := missing(newPartition("1", "", "-L-"), false)
@@ -334,7 +335,7 @@ func TestRulesForLogThatIsMissingOnAllReplicas(t *testing.T) {
 func TestEmptyReplacementDoesNotDelayEmptyStart(t *testing.T) {
 	rebuild := func(log LogFacts, strayEnd int64) *replica {
 		p := newPartition("2", "", "--")
-		return newReplica(p, log).send(Opened{PlannedFor: p, WasReplaced: true, StrayEnd: strayEnd})
+		return newReplica(p, log).send(Opened{plannedFor: p, wasReplaced: true, StrayEnd: strayEnd})
 	}
 	leaderLost := func() *metadata.Partition { return newPartition("", "2", "-L") }
 	r := rebuild(emptyLog(), 0)
@@ -437,7 +438,7 @@ func TestPowerLossRules(t *testing.T) {
 	require.False(t, r.Actions.Has(ReportPowerLoss), "the ISR may predate the power failure")
 	require.False(t, r.apply(newPartition("1", "2", "---")).Actions.Has(ReportPowerLoss), "the peer may have more")
 	mirror := *r
-	mirror.facts.IgnoresPowerLoss = true
+	mirror.facts.IsCopy = true
 	require.False(t, mirror.apply(uncleanlyElected()).Actions.Has(ReportPowerLoss))
 	require.True(t, r.apply(uncleanlyElected()).Actions.Has(ReportPowerLoss))
 }

@@ -23,8 +23,20 @@ func isOnlyCopy(p *metadata.Partition, self int32) bool {
 	return len(p.Replicas)-len(p.Adding) == 1 && !slices.Contains(p.Adding, self) && !HasCompletePeer(p, self)
 }
 
-// mayStartEmpty reports whether every replica that counts has reported its log as lost, and self would be elected.
-func mayStartEmpty(p *metadata.Partition, self int32) bool {
+// mayContinueAlone reports whether the partition has one replica, which may give up lost records.
+func (f *Facts) mayContinueAlone() bool { return !f.IsStrict && len(f.Partition.Replicas) == 1 }
+
+// mayStartEmpty reports whether a missing log may be replaced with an empty one that leads.
+func (f *Facts) mayStartEmpty() bool {
+	if f.IsStrict || f.AnyDirOffline {
+		return false
+	}
+	return len(f.Partition.Replicas) == 1 || isLostOnAllReplicas(f.Partition, f.Self)
+}
+
+// isLostOnAllReplicas reports whether every replica that counts has reported its log as lost, and
+// self would be elected.
+func isLostOnAllReplicas(p *metadata.Partition, self int32) bool {
 	hasLog := func(id int32) bool {
 		return p.ReplicaDirectory(id) != metadata.LostDirectory && (id == self || !isOnlyCopy(p, self))
 	}
@@ -58,7 +70,7 @@ func (s *step) mustYieldToContinue() bool {
 // mustReopenToContinue reports whether the replica has yielded, and opening its log again would let it continue.
 func (s *step) mustReopenToContinue() bool {
 	hasYielded := s.mustYieldToContinue() && s.f.directory() == metadata.LostDirectory
-	return hasYielded && (!s.replacement.isMissing || s.f.planOpen().MayStartEmpty)
+	return hasYielded && (!s.replacement.isMissing || s.f.mayStartEmpty())
 }
 
 // yieldToContinue follows every event of an open log.

@@ -176,22 +176,40 @@ func (m *model) send(b *modelBroker, e Event) {
 	b.facts.IsOffline = b.facts.IsOffline || b.isCorrupt && b.facts.isLeader() // Its leader epoch cannot start.
 }
 
+// open is the model's Partition.openLog.
 func (m *model) open(b *modelBroker) {
 	f := &b.facts
-	plan := PlanOpen(f.Partition, f.Self, false, false)
-	e := Opened{PlannedFor: f.Partition, SkippedStray: plan.SkipsStray, WasReplaced: b.isCorrupt && plan.MayReplace}
-	if e.WasReplaced {
-		b.strayEnd, b.end, b.isCorrupt = b.end, 0, false
-	} else if !plan.SkipsStray && b.end == 0 {
-		b.strayEnd, b.end = 0, b.strayEnd
+	f.IsOffline = false
+	attempt := BeginOpen(Opened{}, *f)
+	exists := true
+	for step := OpenStep(0); !step.IsLast(); {
+		b.loadLog(exists)
+		attempt, step = PlanOpen(attempt, *f)
+		switch {
+		case step == ReplaceLog:
+			b.strayEnd, b.end, b.isCorrupt = b.end, 0, false
+			exists = false
+		case step == RestoreStray && b.end == 0:
+			b.strayEnd, b.end = 0, b.strayEnd
+		}
 	}
-	e.StrayEnd, f.IsOffline = b.strayEnd, false
-	f.Log = LogFacts{Exists: true, IsOnline: true, End: b.end, EndUnconfirmed: f.Log.EndUnconfirmed && !e.WasReplaced}
+	b.loadLog(true)
+	attempt.StrayEnd = b.strayEnd
+	m.send(b, attempt)
+}
+
+// loadLog updates the facts about the log.
+func (b *modelBroker) loadLog(exists bool) {
+	f := &b.facts
+	if !exists {
+		f.Log = LogFacts{}
+		return
+	}
+	f.Log = LogFacts{Exists: true, IsOnline: true, End: b.end, EndUnconfirmed: f.Log.EndUnconfirmed}
 	if b.isCorrupt {
 		f.Log.IsOnline, f.Log.IsCorrupt, f.Log.ReliesOnPeer = false, true, f.hasCompletePeer()
 		f.Log.HasValidEnd, f.Log.ValidEnd = true, b.end
 	}
-	m.send(b, e)
 }
 
 func (m *model) start(b *modelBroker) bool {

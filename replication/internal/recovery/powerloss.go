@@ -32,7 +32,7 @@ func (s *step) updatePowerLoss() {
 	}
 	c.hasLeftISR = c.hasLeftISR || !f.inISR() || len(f.Partition.ISR) == 1
 	switch {
-	case f.IgnoresPowerLoss:
+	case f.IsCopy:
 		c.isPending = false
 	case c.hasLeftISR && f.inISR() && f.Partition.Leader != metadata.NoLeader && !s.awaitsPeer():
 		c.isPending = false

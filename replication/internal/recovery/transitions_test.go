@@ -107,7 +107,7 @@ func TestDocumentedTransitionsAreCurrent(t *testing.T) {
 		}
 	}
 	outOfSync := newPartition("2", "", "---")
-	replaced := Opened{PlannedFor: outOfSync, WasReplaced: true, SkippedStray: true, StrayEnd: 5}
+	replaced := Opened{plannedFor: outOfSync, wasReplaced: true, skippedStray: true, StrayEnd: 5}
 	visit(State{}, "Opened", *newReplica(outOfSync, emptyLog()).send(replaced))
 	var want, documented []string
 	for _, key := range slices.Sorted(maps.Keys(found)) {
